@@ -21,7 +21,7 @@ linters:
           files:
             - $all
             - "!$test"
-            - "!**/internal/dbtest/*.go"
+            - "!**/internal/test/dbtest/*.go"
           deny:
             - pkg: github.com/stretchr/testify
               desc: only in tests
@@ -31,13 +31,13 @@ linters:
               desc: only in tests
             - pkg: pgregory.net/rapid
               desc: only in tests
-            - pkg: github.com/notifyq/notifyq/internal/dbtest
+            - pkg: github.com/notifyq/notifyq/internal/test/dbtest
               desc: only in tests
-        # internal/dbtest is imported by tests only, and brings the database and the leak check with it.
+        # internal/test/dbtest is imported by tests only, and brings the database and the leak check with it.
         dbtest:
           list-mode: lax
           files:
-            - "**/internal/dbtest/*.go"
+            - "**/internal/test/dbtest/*.go"
             - "!$test"
           deny:
             - pkg: github.com/stretchr/testify
@@ -70,7 +70,7 @@ linters:
       - path: _test\.go
         linters: [contextcheck, noctx]
       # The README leaves out what a reader knows to write.
-      - path: internal/readme/
+      - path: internal/test/docs/
         linters: [ineffassign, staticcheck]
       # It knows rows.Err only where it is called by hand; pgx.ForEachRow and pgx.CollectRows call it.
       - linters: [rowserrcheck]

@@ -16,7 +16,7 @@ ARG TARGETARCH
 RUN --mount=type=cache,target=/go/pkg/mod --mount=type=cache,target=/root/.cache/go-build \
     CGO_ENABLED=0 GOOS=$TARGETOS GOARCH=$TARGETARCH \
     go build -trimpath -buildvcs=false \
-    -ldflags="-s -w -X github.com/notifyq/notifyq/internal/buildinfo.version=$VERSION" \
+    -ldflags="-s -w -X github.com/notifyq/notifyq/internal/base/buildinfo.version=$VERSION" \
     -o /out/ ./cmd/notifyq-api ./cmd/notifyq-worker ./cmd/notifyq
 
 FROM scratch

@@ -8,7 +8,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/notifyq/notifyq/internal/strictjson"
+	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
 
 // check.go holds the rules for what comes from outside. Each names the field and the rule, never the value.

@@ -9,11 +9,11 @@ import (
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/notifyq/notifyq/internal/connect"
 	"github.com/notifyq/notifyq/internal/engine"
-	"github.com/notifyq/notifyq/internal/replica"
-	"github.com/notifyq/notifyq/internal/schema"
+	"github.com/notifyq/notifyq/internal/postgres/dbpool"
+	"github.com/notifyq/notifyq/internal/postgres/replica"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/store/schema"
 )
 
 // ClientConfig has working defaults in its zero value.
@@ -74,7 +74,7 @@ type Client struct {
 // seconds when the database's host has vanished and another one has taken its place; a pool as pgx has it may take more than a minute. It
 // also hears when somebody cancels a commit that waits for a standby.
 func TendPool(cfg *pgxpool.Config) {
-	connect.Patient(cfg.ConnConfig)
+	dbpool.Patient(cfg.ConnConfig)
 	store.Tend(cfg)
 }
 

@@ -10,9 +10,9 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/notifyq/notifyq/internal/connect"
-	"github.com/notifyq/notifyq/internal/schema"
+	"github.com/notifyq/notifyq/internal/postgres/dbpool"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/store/schema"
 )
 
 // dbError is an error of the database with what may be said of it. The original, which can quote values, is there for
@@ -78,7 +78,7 @@ func retryConflicts(ctx context.Context, do func() error) (err error) {
 
 // awaitSchema waits for a database with a schema that fits; see connect.AwaitSchema.
 func awaitSchema(ctx context.Context, pool *pgxpool.Pool, name string, log *slog.Logger, away string) error {
-	err := connect.AwaitSchema(ctx, pool, name, log, away)
+	err := dbpool.AwaitSchema(ctx, pool, name, log, away)
 	var unfit *schema.Error
 	switch {
 	case err == nil || ctx.Err() != nil:

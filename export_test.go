@@ -3,7 +3,7 @@ package notifyq
 import (
 	"time"
 
-	"github.com/notifyq/notifyq/internal/timing"
+	"github.com/notifyq/notifyq/internal/base/timing"
 )
 
 // What the tests of the worker see of the inside.

@@ -8,8 +8,8 @@ import (
 
 	"github.com/google/uuid"
 
-	"github.com/notifyq/notifyq/internal/grouping"
-	"github.com/notifyq/notifyq/internal/replica"
+	"github.com/notifyq/notifyq/internal/intake/groupcommit"
+	"github.com/notifyq/notifyq/internal/postgres/replica"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -31,7 +31,7 @@ func (c *Client) Get(ctx context.Context, id uuid.UUID) (Job, error) {
 }
 
 // reads lets calls of Get that come at the same time share a statement, whatever their tenants: each keeps to its own.
-type reads = grouping.Group[uuid.UUID, foundJob]
+type reads = groupcommit.Group[uuid.UUID, foundJob]
 
 type foundJob struct {
 	job Job
@@ -41,7 +41,7 @@ type foundJob struct {
 func newReads(c *Client) *reads { return &reads{Run: c.readTogether} }
 
 // readTogether answers each call with its job, or with ErrNotFound. Jobs that the replica does not have are asked of the primary.
-func (c *Client) readTogether(ctx context.Context, calls []*grouping.Call[uuid.UUID, foundJob]) (separate []*grouping.Call[uuid.UUID, foundJob]) {
+func (c *Client) readTogether(ctx context.Context, calls []*groupcommit.Call[uuid.UUID, foundJob]) (separate []*groupcommit.Call[uuid.UUID, foundJob]) {
 	found, missing := make(map[uuid.UUID]foundJob, len(calls)), make(map[uuid.UUID]bool, len(calls))
 	for _, call := range calls {
 		missing[call.Ask] = true

@@ -17,7 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/dbtest"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
 func TestMain(m *testing.M) { dbtest.Main(m) }
@@ -31,7 +31,7 @@ const (
 var errNo = errors.New("no")
 
 // bundle is a schema, a client on it, and the log of its workers, for the few tests that need a hook of export_test.go. The
-// others have a larger one in internal/integration.
+// others have a larger one in internal/test/integration.
 type bundle struct {
 	*dbtest.DB
 	t      *testing.T

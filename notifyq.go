@@ -81,7 +81,7 @@ import (
 
 	"github.com/google/uuid"
 
-	"github.com/notifyq/notifyq/internal/schema"
+	"github.com/notifyq/notifyq/internal/store/schema"
 )
 
 // Limits of a notification. They hold in the library, whatever door a notification comes through; the first that is

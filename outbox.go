@@ -7,7 +7,7 @@ import (
 
 	"github.com/google/uuid"
 
-	"github.com/notifyq/notifyq/internal/timing"
+	"github.com/notifyq/notifyq/internal/base/timing"
 )
 
 // Topics of the events that notifyq writes itself, one per terminal state that is worth telling. A CANCELLED job

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/notifyq/notifyq/internal/replica"
+	"github.com/notifyq/notifyq/internal/postgres/replica"
 	"github.com/notifyq/notifyq/internal/store"
 )
 

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/notifyq/notifyq/internal/ratelimit"
+	"github.com/notifyq/notifyq/internal/policy/ratelimit"
 )
 
 // RateLimit allows each recipient at most Max deliveries in any span of length Window, over all workers. Several limits

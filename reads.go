@@ -5,8 +5,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/notifyq/notifyq/internal/replica"
-	"github.com/notifyq/notifyq/internal/timing"
+	"github.com/notifyq/notifyq/internal/base/timing"
+	"github.com/notifyq/notifyq/internal/postgres/replica"
 )
 
 // reads.go says which server answers a read. What decides something, and what an operator does, is always the primary's.

@@ -13,12 +13,12 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/notifyq/notifyq/internal/connect"
-	"github.com/notifyq/notifyq/internal/notify"
+	"github.com/notifyq/notifyq/internal/base/timing"
+	"github.com/notifyq/notifyq/internal/postgres/dbpool"
+	"github.com/notifyq/notifyq/internal/postgres/listen"
 	"github.com/notifyq/notifyq/internal/relay"
-	"github.com/notifyq/notifyq/internal/schema"
 	"github.com/notifyq/notifyq/internal/store"
-	"github.com/notifyq/notifyq/internal/timing"
+	"github.com/notifyq/notifyq/internal/store/schema"
 )
 
 // RelayConfig needs a Publisher; every other field has a default.
@@ -80,7 +80,7 @@ type Relay struct {
 	store    *store.Store
 	log      *slog.Logger
 	engine   atomic.Pointer[relay.Relay]     // nil before Run
-	listener atomic.Pointer[notify.Listener] // nil before Run, and with PollOnly
+	listener atomic.Pointer[listen.Listener] // nil before Run, and with PollOnly
 	started  atomic.Bool
 	schedule bool // an endpoint's Schedule counts
 }
@@ -164,11 +164,11 @@ func (r *Relay) Run(ctx context.Context) error {
 	if !r.started.CompareAndSwap(false, true) {
 		return invalid("Relay", "must be run only once")
 	}
-	own, err := connect.OwnPool(ctx, r.pool, 2)
+	own, err := dbpool.OwnPool(ctx, r.pool, 2)
 	if err != nil {
 		return err
 	}
-	defer connect.ClosePool(own, time.Second)
+	defer dbpool.ClosePool(own, time.Second)
 	if err := awaitSchema(ctx, own, r.cfg.Schema, r.log, "relay.database_away"); err != nil {
 		if ctx.Err() != nil {
 			return nil // stopped before it started
@@ -193,8 +193,8 @@ func (r *Relay) Run(ctx context.Context) error {
 // listen wakes the relay for what other processes tell.
 func (r *Relay) listen(ctx context.Context, own *pgxpool.Pool) (wait func()) {
 	e := r.engine.Load()
-	l, wait := connect.Listen(ctx, own, notify.Config{
-		Store: r.store, Logger: r.log, Send: connect.Notifier(e.BackgroundCall, r.store, own),
+	l, wait := dbpool.Listen(ctx, own, listen.Config{
+		Store: r.store, Logger: r.log, Send: dbpool.Notifier(e.BackgroundCall, r.store, own),
 		Wake: map[string]func(){store.KindEvents: e.Wake},
 	})
 	r.listener.Store(l)
@@ -213,7 +213,7 @@ const maxRelayPause = 30 * time.Second
 
 func (r *Relay) engineConfig(own *pgxpool.Pool) relay.Config {
 	cfg := relay.Config{
-		Store: r.store, Pool: own, Connections: connect.Taken(own, !r.cfg.PollOnly), Logger: r.cfg.Logger, ID: r.cfg.ID,
+		Store: r.store, Pool: own, Connections: dbpool.Taken(own, !r.cfg.PollOnly), Logger: r.cfg.Logger, ID: r.cfg.ID,
 		Concurrency: r.cfg.Concurrency, PollInterval: r.cfg.PollInterval, Timeout: r.cfg.Timeout, Lease: r.cfg.Lease,
 		SampleInterval: r.cfg.SampleInterval, ShutdownTimeout: r.cfg.ShutdownTimeout, Retention: r.cfg.EventRetention,
 		ParkedRetention: r.cfg.ParkedRetention,

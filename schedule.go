@@ -13,11 +13,11 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
-	"github.com/notifyq/notifyq/internal/address"
-	"github.com/notifyq/notifyq/internal/fingerprint"
-	"github.com/notifyq/notifyq/internal/grouping"
+	"github.com/notifyq/notifyq/internal/base/timing"
+	"github.com/notifyq/notifyq/internal/intake/address"
+	"github.com/notifyq/notifyq/internal/intake/fingerprint"
+	"github.com/notifyq/notifyq/internal/intake/groupcommit"
 	"github.com/notifyq/notifyq/internal/store"
-	"github.com/notifyq/notifyq/internal/timing"
 )
 
 // schedule.go stores notifications. All ways lead to a batch: it is checked, inserted, and what could not be inserted is
@@ -101,13 +101,13 @@ func (c *Client) scheduleIn(ctx context.Context, tx store.Querier, ns []Notifica
 
 // commits lets calls of Schedule that come at the same time share a transaction, since what a call costs is its commit.
 // Each returns only when its notification is committed.
-type commits = grouping.Group[store.NewJob, Scheduled]
+type commits = groupcommit.Group[store.NewJob, Scheduled]
 
 // sharedLockWait is how long a shared transaction waits for somebody else's uncommitted key. Then its calls go one by one,
 // so that only those wait that have to.
 const sharedLockWait = 50 * time.Millisecond
 
-type commitCall = grouping.Call[store.NewJob, Scheduled]
+type commitCall = groupcommit.Call[store.NewJob, Scheduled]
 
 func newCommits(c *Client) *commits {
 	return &commits{Run: c.commitTogether, Alone: c.commitAlone, Size: func(job store.NewJob) int { return len(job.Payload) }}

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/notifyq/notifyq/internal/signature"
+	"github.com/notifyq/notifyq/internal/wire/signature"
 )
 
 // DefaultWebhookTolerance is how far the clocks of a webhook's receiver and of the sender's database may be apart, the way

@@ -6,7 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/notifyq/notifyq/internal/notify"
+	"github.com/notifyq/notifyq/internal/postgres/listen"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -37,7 +37,7 @@ func (c *Client) wakeIn(ctx context.Context, tx store.Querier) error {
 
 // wakers are the loops to wake for one kind of work: those of this process, and then those of others.
 type wakers struct {
-	others *notify.Throttle
+	others *listen.Throttle
 
 	mu    sync.Mutex
 	funcs map[int]func()
@@ -47,7 +47,7 @@ type wakers struct {
 func (c *Client) newWakers(kind string) *wakers {
 	return &wakers{
 		funcs: make(map[int]func()),
-		others: notify.NewNotifier(kind, c.log, func(ctx context.Context, kind string) error {
+		others: listen.NewNotifier(kind, c.log, func(ctx context.Context, kind string) error {
 			return c.store.Notify(ctx, c.pool, kind)
 		}),
 	}

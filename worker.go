@@ -16,17 +16,17 @@ import (
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/notifyq/notifyq/internal/buildinfo"
-	"github.com/notifyq/notifyq/internal/connect"
-	"github.com/notifyq/notifyq/internal/doubt"
+	"github.com/notifyq/notifyq/internal/base/buildinfo"
+	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/engine"
-	"github.com/notifyq/notifyq/internal/minutes"
-	"github.com/notifyq/notifyq/internal/notify"
-	"github.com/notifyq/notifyq/internal/rehearsal"
-	"github.com/notifyq/notifyq/internal/roster"
-	"github.com/notifyq/notifyq/internal/schema"
+	"github.com/notifyq/notifyq/internal/engine/testmode"
+	"github.com/notifyq/notifyq/internal/maintenance/heartbeat"
+	"github.com/notifyq/notifyq/internal/maintenance/rollup"
+	"github.com/notifyq/notifyq/internal/policy/breaker"
+	"github.com/notifyq/notifyq/internal/postgres/dbpool"
+	"github.com/notifyq/notifyq/internal/postgres/listen"
 	"github.com/notifyq/notifyq/internal/store"
-	"github.com/notifyq/notifyq/internal/timing"
+	"github.com/notifyq/notifyq/internal/store/schema"
 )
 
 // ErrDrainTimeout is what Worker.Run returns when deliveries were still running, or outcomes still unwritten, at the end
@@ -148,7 +148,7 @@ type Worker struct {
 	log      *slog.Logger
 	relay    *Relay                          // nil without a Publisher
 	engine   atomic.Pointer[engine.Engine]   // nil before Run
-	listener atomic.Pointer[notify.Listener] // nil before Run, and with PollOnly
+	listener atomic.Pointer[listen.Listener] // nil before Run, and with PollOnly
 	stopped  atomic.Bool
 	started  atomic.Bool
 }
@@ -214,7 +214,7 @@ func (cfg WorkerConfig) withDefaults() (WorkerConfig, error) {
 	cfg.ShutdownTimeout = cmp.Or(cfg.ShutdownTimeout, 10*time.Second)
 	cfg.Retry = cfg.Retry.withDefaults()
 	cfg.DatabaseHints = cmp.Or(cfg.DatabaseHints, HintsAuto)
-	cfg.firstPause = cmp.Or(cfg.firstPause, doubt.Usual.First)
+	cfg.firstPause = cmp.Or(cfg.firstPause, breaker.Usual.First)
 	if cfg.Logger == nil {
 		cfg.Logger = slog.Default()
 	}
@@ -328,11 +328,11 @@ func (w *Worker) Run(ctx context.Context) error {
 	if w.cfg.Archive != nil {
 		conns++
 	}
-	own, err := connect.OwnPool(ctx, w.pool, conns)
+	own, err := dbpool.OwnPool(ctx, w.pool, conns)
 	if err != nil {
 		return err
 	}
-	defer connect.ClosePool(own, time.Second)
+	defer dbpool.ClosePool(own, time.Second)
 	if err := awaitSchema(ctx, own, w.cfg.Schema, w.log, "worker.database_away"); err != nil {
 		if ctx.Err() != nil {
 			return nil // stopped before it started
@@ -375,10 +375,10 @@ func (w *Worker) meetDatabase(ctx context.Context, own *pgxpool.Pool) {
 
 // work runs the engine until it has drained.
 func (w *Worker) work(ctx context.Context, own *pgxpool.Pool) error {
-	tell := connect.Notifier(w.backgroundCall, w.store, own)
-	events := notify.NewNotifier(store.KindEvents, w.log, tell)
+	tell := dbpool.Notifier(w.backgroundCall, w.store, own)
+	events := listen.NewNotifier(store.KindEvents, w.log, tell)
 	cfg := w.engineConfig(own, events)
-	if rehearsal.Is(ctx) {
+	if testmode.Is(ctx) {
 		cfg.Decide, cfg.NoDoubts = w.rehearse, true
 	}
 	entry := w.newEntry(own, cfg.Lanes)
@@ -393,13 +393,13 @@ func (w *Worker) work(ctx context.Context, own *pgxpool.Pool) error {
 			defer w.cfg.Client.workers.Add(e)()
 		}
 	}
-	if !rehearsal.Is(ctx) {
+	if !testmode.Is(ctx) {
 		defer keep(ctx, entry, w.newMinutes(own, entry))()
 	}
 	if !w.cfg.PollOnly {
 		defer w.listen(ctx, own, tell, entry)()
 	}
-	defer connect.Within(time.Second, events.Wait) // the drain records events too
+	defer dbpool.Within(time.Second, events.Wait) // the drain records events too
 	stuck, unrecorded := e.Run(ctx)
 	if len(stuck) == 0 && unrecorded == 0 {
 		return nil
@@ -417,27 +417,27 @@ func (w *Worker) backgroundCall(ctx context.Context, call func(ctx context.Conte
 }
 
 // newEntry is the worker's row among all workers.
-func (w *Worker) newEntry(own *pgxpool.Pool, lanes []engine.LaneConfig) *roster.Entry {
+func (w *Worker) newEntry(own *pgxpool.Pool, lanes []engine.LaneConfig) *heartbeat.Entry {
 	channels := make([]string, len(lanes))
 	for i := range lanes {
 		channels[i] = lanes[i].Channel
 	}
-	return roster.New(roster.Config{
+	return heartbeat.New(heartbeat.Config{
 		Store: w.store, Pool: own, Logger: w.log, Call: w.backgroundCall, Name: w.cfg.ID, Version: buildinfo.Version(), Channels: channels,
 		LeftAlone: func() []store.LeftAlone { return w.engine.Load().LeftAlone() },
 	})
 }
 
 // newMinutes tells how the worker's deliveries end.
-func (w *Worker) newMinutes(own *pgxpool.Pool, entry *roster.Entry) *minutes.Writer {
-	return minutes.New(minutes.Config{
+func (w *Worker) newMinutes(own *pgxpool.Pool, entry *heartbeat.Entry) *rollup.Writer {
+	return rollup.New(rollup.Config{
 		Store: w.store, Pool: own, Logger: w.log, Call: w.backgroundCall, Worker: entry.ID(),
 		Tallies: func() []store.Tally { return w.engine.Load().Tallies() },
 	})
 }
 
 // keep writes what a worker tells of itself until the worker has drained, which end tells.
-func keep(ctx context.Context, entry *roster.Entry, counts *minutes.Writer) (end func()) {
+func keep(ctx context.Context, entry *heartbeat.Entry, counts *rollup.Writer) (end func()) {
 	life, stop := context.WithCancel(context.WithoutCancel(ctx))
 	var kept sync.WaitGroup
 	kept.Go(func() { entry.Run(life) })
@@ -446,31 +446,31 @@ func keep(ctx context.Context, entry *roster.Entry, counts *minutes.Writer) (end
 	return func() {
 		release()
 		stop()
-		connect.Within(2*time.Second, kept.Wait)
+		dbpool.Within(2*time.Second, kept.Wait)
 	}
 }
 
 // listen wakes the worker and its relay for what other processes tell.
-func (w *Worker) listen(ctx context.Context, own *pgxpool.Pool, tell func(ctx context.Context, kind string) error, entry *roster.Entry) (wait func()) {
+func (w *Worker) listen(ctx context.Context, own *pgxpool.Pool, tell func(ctx context.Context, kind string) error, entry *heartbeat.Entry) (wait func()) {
 	wake := map[string]func(){store.KindJobs: w.engine.Load().Wake, store.KindRedrives: w.engine.Load().WakeRedrives}
 	if w.relay != nil {
 		wake[store.KindEvents] = w.relay.wake
 	}
-	l, wait := connect.Listen(ctx, own, notify.Config{Store: w.store, Logger: w.log, Send: tell, Wake: wake, Settled: entry.Hold})
+	l, wait := dbpool.Listen(ctx, own, listen.Config{Store: w.store, Logger: w.log, Send: tell, Wake: wake, Settled: entry.Hold})
 	w.listener.Store(l)
 	return wait
 }
 
-func (w *Worker) engineConfig(own *pgxpool.Pool, events *notify.Throttle) engine.Config {
+func (w *Worker) engineConfig(own *pgxpool.Pool, events *listen.Throttle) engine.Config {
 	cfg := engine.Config{
-		Store: w.store, Pool: own, Connections: connect.Taken(own, !w.cfg.PollOnly), Logger: w.cfg.Logger, ID: w.cfg.ID,
+		Store: w.store, Pool: own, Connections: dbpool.Taken(own, !w.cfg.PollOnly), Logger: w.cfg.Logger, ID: w.cfg.ID,
 		Concurrency: w.cfg.Concurrency, BatchSize: w.cfg.BatchSize, BatchMost: w.cfg.batchMost, LowShare: w.cfg.LowPriorityShare,
 		PollInterval: w.cfg.PollInterval, Lease: w.cfg.Lease, RecoveryInterval: w.cfg.RecoveryInterval,
 		ShutdownTimeout: w.cfg.ShutdownTimeout, Retention: w.cfg.Retention, EventRetention: w.cfg.EventRetention,
 		ParkedRetention: w.cfg.ParkedRetention,
 		Events:          w.cfg.RecordEvents, Deliver: w.deliver, Decide: w.decide, Limits: newLimits(w.cfg.RateLimits),
 		GivenUp: ErrLeaseLost, Clean: cleanError, Random: rand.Float64,
-		Pauses: doubt.Pauses{First: w.cfg.firstPause, Max: max(doubt.Usual.Max, w.cfg.firstPause)},
+		Pauses: breaker.Pauses{First: w.cfg.firstPause, Max: max(breaker.Usual.Max, w.cfg.firstPause)},
 		Clock:  w.cfg.clock,
 	}
 	if w.cfg.Archive != nil {

@@ -8,7 +8,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/address"
+	"github.com/notifyq/notifyq/internal/intake/address"
 )
 
 const (

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/notifyq/notifyq/internal/errorkind"
+	"github.com/notifyq/notifyq/internal/base/errorkind"
 )
 
 // dots stand for what is not shown. Their number tells nothing.

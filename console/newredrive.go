@@ -8,7 +8,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/errorkind"
+	"github.com/notifyq/notifyq/internal/base/errorkind"
 )
 
 // newRedrive asks what is to go back to the queue. The address may name a notification, and those like it are meant: no error stands in it.

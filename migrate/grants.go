@@ -8,7 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/notifyq/notifyq/internal/schema"
+	"github.com/notifyq/notifyq/internal/store/schema"
 )
 
 // Grants returns the statements that let a role work with the schema and change nothing about it, for services whose

@@ -12,8 +12,8 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/notifyq/notifyq/internal/connstring"
-	"github.com/notifyq/notifyq/internal/schema"
+	"github.com/notifyq/notifyq/internal/postgres/dsn"
+	"github.com/notifyq/notifyq/internal/store/schema"
 )
 
 // oldestServer is the first with SQL-standard function bodies, which the migrations use.
@@ -64,7 +64,7 @@ func connect(ctx context.Context, pool *pgxpool.Pool, opts Options) (*pgx.Conn, 
 
 func connConfig(ctx context.Context, pool *pgxpool.Pool, opts Options) (*pgx.ConnConfig, error) {
 	if opts.DirectURL != "" {
-		cfg, err := connstring.Parse(opts.DirectURL)
+		cfg, err := dsn.Parse(opts.DirectURL)
 		if err != nil {
 			return nil, fmt.Errorf("Options.DirectURL: %w", err)
 		}

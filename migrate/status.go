@@ -7,7 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/notifyq/notifyq/internal/schema"
+	"github.com/notifyq/notifyq/internal/store/schema"
 )
 
 // State is which migrations a schema has.

@@ -12,7 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/rehearsal"
+	"github.com/notifyq/notifyq/internal/engine/testmode"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -49,7 +49,7 @@ func RunDue(ctx context.Context, pool *pgxpool.Pool, cfg notifyq.WorkerConfig) e
 	if err != nil {
 		return err
 	}
-	running, stop := context.WithCancel(rehearsal.With(ctx))
+	running, stop := context.WithCancel(testmode.With(ctx))
 	defer stop()
 	done := make(chan error, 1)
 	go func() { done <- worker.Run(running) }()

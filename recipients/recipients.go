@@ -35,7 +35,7 @@ import (
 	"golang.org/x/text/unicode/norm"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/address"
+	"github.com/notifyq/notifyq/internal/intake/address"
 )
 
 // Config says what a spelling alone does not tell. The zero value is usable.

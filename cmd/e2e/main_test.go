@@ -16,9 +16,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq/cmd/internal/app"
+	"github.com/notifyq/notifyq/cmd/internal/cli"
 	"github.com/notifyq/notifyq/cmd/internal/dev"
-	"github.com/notifyq/notifyq/cmd/internal/oncall"
-	"github.com/notifyq/notifyq/internal/dbtest"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
 // patience is for what other processes do. Nothing that passes waits for its end.
@@ -26,7 +26,7 @@ const patience = 2 * time.Minute
 
 func TestMain(m *testing.M) {
 	// The go command keeps the result of a test for as long as its binary is the same, and knows nothing of what tests build.
-	runtime.KeepAlive([]any{app.Main, dev.Run, oncall.Main})
+	runtime.KeepAlive([]any{app.Main, dev.Run, cli.Main})
 	dbtest.Main(m)
 }
 

@@ -16,7 +16,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/notifyq/notifyq/internal/dbtest"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
 // neighboursByHand is the variable that makes TestWildTenantDoesNotDisturbItsNeighbour as large as it is meant. That takes three minutes

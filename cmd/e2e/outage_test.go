@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/notifyq/notifyq/internal/dbtest"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
 // The database crashes and comes back. Nothing is restarted, nothing that was answered is lost, and what was delivered

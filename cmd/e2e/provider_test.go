@@ -13,7 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/notifyq/notifyq/internal/dbtest"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
 // What happens to every provider now and then. On each of these days the last release lost messages or sent them twice: with its

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/notifyq/notifyq/internal/dbtest"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
 // The API's keys, by what they may do.

@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/dbtest"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
 func TestMain(m *testing.M) { dbtest.Main(m) }

@@ -4,12 +4,12 @@ package main
 import (
 	"os"
 
-	"github.com/notifyq/notifyq/cmd/internal/oncall"
+	"github.com/notifyq/notifyq/cmd/internal/cli"
 )
 
 func main() {
-	os.Exit(oncall.Main(oncall.Program{
+	os.Exit(cli.Main(cli.Program{
 		Args: os.Args[1:], Environ: os.Environ(), Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr,
-		Width: oncall.Width(os.Stdout), Person: oncall.Width(os.Stdin) > 0,
+		Width: cli.Width(os.Stdout), Person: cli.Width(os.Stdin) > 0,
 	}))
 }

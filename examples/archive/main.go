@@ -19,7 +19,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/devdb"
+	"github.com/notifyq/notifyq/internal/dev/devdb"
 	"github.com/notifyq/notifyq/migrate"
 )
 

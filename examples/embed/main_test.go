@@ -5,7 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/notifyq/notifyq/internal/devdb"
+	"github.com/notifyq/notifyq/internal/dev/devdb"
 )
 
 func TestExampleRunsToItsEnd(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/notifyq/notifyq/internal/devdb"
+	"github.com/notifyq/notifyq/internal/dev/devdb"
 	"github.com/notifyq/notifyq/migrate"
 )
 

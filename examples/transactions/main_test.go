@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/devdb"
+	"github.com/notifyq/notifyq/internal/dev/devdb"
 )
 
 func TestExampleRunsToItsEnd(t *testing.T) {

@@ -7,8 +7,8 @@ import (
 	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
 
-	"github.com/notifyq/notifyq/internal/doubt"
-	"github.com/notifyq/notifyq/internal/timing"
+	"github.com/notifyq/notifyq/internal/base/timing"
+	"github.com/notifyq/notifyq/internal/policy/breaker"
 )
 
 func boardOf(concurrency, batch int, lanes ...LaneConfig) *board {
@@ -18,7 +18,7 @@ func boardOf(concurrency, batch int, lanes ...LaneConfig) *board {
 	}
 	return newBoard(Config{
 		Lanes: lanes, Concurrency: concurrency, BatchSize: batch, Lease: time.Minute,
-		Pauses: doubt.Pauses{First: time.Second, Max: 4 * time.Second},
+		Pauses: breaker.Pauses{First: time.Second, Max: 4 * time.Second},
 	})
 }
 

@@ -7,9 +7,9 @@ import (
 
 	"github.com/google/uuid"
 
-	"github.com/notifyq/notifyq/internal/disclaim"
+	"github.com/notifyq/notifyq/internal/base/timing"
+	"github.com/notifyq/notifyq/internal/lease/orphan"
 	"github.com/notifyq/notifyq/internal/store"
-	"github.com/notifyq/notifyq/internal/timing"
 )
 
 // claimer takes due jobs from the queue onto the board.
@@ -223,7 +223,7 @@ func (c *claimer) claim(ctx context.Context, lanes []store.Lane, full bool) ([]*
 		c.look.Took(sent.Add(turn.Waited)) // if it failed too: one that takes too long must not be tried again at once
 	}
 	if err != nil {
-		c.e.lost.Failed(disclaim.Claim{Token: by.Token, Sent: sent}, err)
+		c.e.lost.Failed(orphan.Claim{Token: by.Token, Sent: sent}, err)
 		return nil, turn, err
 	}
 	c.e.counts.claimed.Add(int64(len(rows)))

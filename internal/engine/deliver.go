@@ -6,7 +6,7 @@ import (
 	"runtime/debug"
 	"time"
 
-	"github.com/notifyq/notifyq/internal/timing"
+	"github.com/notifyq/notifyq/internal/base/timing"
 )
 
 // abandonGrace is how long a call may run on after its context has ended before it is given up. It is well inside the

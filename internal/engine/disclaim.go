@@ -5,11 +5,11 @@ import (
 
 	"github.com/google/uuid"
 
-	"github.com/notifyq/notifyq/internal/disclaim"
+	"github.com/notifyq/notifyq/internal/lease/orphan"
 )
 
 // disclaim gives back what was claimed for this worker without its knowledge.
-func (e *Engine) disclaim(ctx context.Context, lost []disclaim.Claim) error {
+func (e *Engine) disclaim(ctx context.Context, lost []orphan.Claim) error {
 	tokens := make([]uuid.UUID, len(lost))
 	for i := range lost {
 		tokens[i] = lost[i].Token

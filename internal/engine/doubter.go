@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
+	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/store"
-	"github.com/notifyq/notifyq/internal/timing"
 )
 
 // doubter speaks with the other workers about providers in doubt, through one row a channel. While there is none it sleeps.

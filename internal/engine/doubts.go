@@ -5,7 +5,7 @@ import (
 
 	"github.com/google/uuid"
 
-	"github.com/notifyq/notifyq/internal/doubt"
+	"github.com/notifyq/notifyq/internal/policy/breaker"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -14,8 +14,8 @@ import (
 // is served, only this worker leaves the provider alone, and tries it after each pause. Otherwise all do, and take turns in trying
 // it. One success ends it. A try counts from its start on: one that hangs holds up no other. The board's lock guards all of this.
 type doubts struct {
-	pauses doubt.Pauses
-	judge  doubt.Judge
+	pauses breaker.Pauses
+	judge  breaker.Judge
 	served time.Time // when a call last succeeded
 
 	since  time.Time // when the doubt began here; zero: there is none
@@ -30,7 +30,7 @@ type doubts struct {
 	probe  bool      // and it is this one's turn to try
 	turnAt time.Time // since when
 
-	opening doubt.Opening
+	opening breaker.Opening
 	off     bool // a provider that fails is not left alone
 }
 
@@ -177,7 +177,7 @@ func (d *doubts) patience() time.Duration {
 // resolved notes that the others are served. If this worker has failed it tries one job before it believes that.
 func (d *doubts) resolved(now time.Time, active int) {
 	failed := !d.judge.FailingSince().IsZero()
-	d.judge = doubt.Judge{}
+	d.judge = breaker.Judge{}
 	switch {
 	case !d.shared:
 		d.asked = false // and if it is in doubt, it goes on alone

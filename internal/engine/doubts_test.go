@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/notifyq/notifyq/internal/doubt"
+	"github.com/notifyq/notifyq/internal/policy/breaker"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -23,7 +23,7 @@ func calledAt(at time.Time) *Job {
 
 // failedFor are doubts of a worker for which three jobs have failed, the last of them now.
 func failedFor(now time.Time) *doubts {
-	d := &doubts{pauses: doubt.Usual}
+	d := &doubts{pauses: breaker.Usual}
 	for range 3 {
 		d.failed(calledAt(now.Add(-time.Second)), failure, now.Add(-time.Second), 0)
 	}
@@ -34,7 +34,7 @@ func failedFor(now time.Time) *doubts {
 func TestOneFailureStopsNothing(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
-	d := &doubts{pauses: doubt.Usual}
+	d := &doubts{pauses: breaker.Usual}
 	own, _ := d.failed(calledAt(now), failure, now, 0)
 	require.True(t, own)
 	require.False(t, d.stopped(now))
@@ -102,7 +102,7 @@ func TestWorkerThatFailsAloneStopsAlone(t *testing.T) {
 func TestWorkerThatIsServedObjects(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
-	d := &doubts{pauses: doubt.Usual, asked: true}
+	d := &doubts{pauses: breaker.Usual, asked: true}
 	require.Equal(t, nothing, d.heard(store.Doubt{Raised: true, For: time.Second}, now, 0))
 	require.False(t, d.stopped(now), "a call on its way may succeed")
 	d.succeeded(now, now, 1, 10)
@@ -136,7 +136,7 @@ func TestWorkerThatFailedTriesOneJobFirst(t *testing.T) {
 func TestRefusalOfTheJobIsNoFailureOfTheProvider(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
-	d := &doubts{pauses: doubt.Usual}
+	d := &doubts{pauses: breaker.Usual}
 	for i := range 10 {
 		at := now.Add(time.Duration(i) * time.Second)
 		own, _ := d.failed(calledAt(at), Result{Class: ClassPermanent}, at, 0)
@@ -149,12 +149,12 @@ func TestMisconfiguredMeansTheJobOnlyWhileOthersAreServed(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
 	refused := Result{Class: ClassMisconfigured}
-	d := &doubts{pauses: doubt.Usual}
+	d := &doubts{pauses: breaker.Usual}
 	own, pause := d.failed(calledAt(now), refused, now, 0)
 	require.False(t, own, "nobody has ever been served")
 	require.Equal(t, 5*time.Second, pause)
 
-	d = &doubts{pauses: doubt.Usual}
+	d = &doubts{pauses: breaker.Usual}
 	d.succeeded(now, now, 1, 10)
 	poisoned := calledAt(now)
 	for i := range 10 {

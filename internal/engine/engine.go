@@ -33,11 +33,11 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sync/semaphore"
 
-	"github.com/notifyq/notifyq/internal/disclaim"
-	"github.com/notifyq/notifyq/internal/doubt"
-	"github.com/notifyq/notifyq/internal/ratelimit"
+	"github.com/notifyq/notifyq/internal/base/timing"
+	"github.com/notifyq/notifyq/internal/lease/orphan"
+	"github.com/notifyq/notifyq/internal/policy/breaker"
+	"github.com/notifyq/notifyq/internal/policy/ratelimit"
 	"github.com/notifyq/notifyq/internal/store"
-	"github.com/notifyq/notifyq/internal/timing"
 )
 
 // Config is what a worker needs. Every field is set and checked by the caller.
@@ -85,7 +85,7 @@ type Config struct {
 	// Clock is nil but in tests.
 	Clock *timing.Clock
 	// Pauses are how long a provider in doubt is left alone.
-	Pauses doubt.Pauses
+	Pauses breaker.Pauses
 	// NoDoubts has providers called however they fail.
 	NoDoubts bool
 }
@@ -163,7 +163,7 @@ type Engine struct {
 	keeper   *keeper
 	doubter  *doubter
 	redriver *redriver
-	lost     *disclaim.Queue
+	lost     *orphan.Queue
 	counts   counters
 	// deliveries is what provider calls run under: it outlives the stop and ends with the drain.
 	deliveries context.Context
@@ -194,7 +194,7 @@ func New(cfg Config) *Engine {
 	e.keeper = newKeeper(e)
 	e.doubter = newDoubter(e)
 	e.redriver = newRedriver(e)
-	e.lost = disclaim.New(disclaim.Config{Disclaim: e.disclaim, Random: cfg.Random})
+	e.lost = orphan.New(orphan.Config{Disclaim: e.disclaim, Random: cfg.Random})
 	return e
 }
 

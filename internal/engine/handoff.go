@@ -8,7 +8,7 @@ import (
 
 	"github.com/google/uuid"
 
-	"github.com/notifyq/notifyq/internal/disclaim"
+	"github.com/notifyq/notifyq/internal/lease/orphan"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -83,7 +83,7 @@ func (e *Engine) reserve(wanted map[string]int) *Handoff {
 func (h *Handoff) Finish(jobs []store.NewJob, indexes []int, inserted []store.Inserted, err error) {
 	if err != nil {
 		h.e.board.endHandoff(nil, h.reserved, time.Now())
-		h.e.lost.Failed(disclaim.Claim{Token: h.To.Token, Sent: h.sent}, err)
+		h.e.lost.Failed(orphan.Claim{Token: h.To.Token, Sent: h.sent}, err)
 		return
 	}
 	var rows []store.Claimed

@@ -8,9 +8,9 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/notifyq/notifyq/internal/pruning"
+	"github.com/notifyq/notifyq/internal/base/timing"
+	"github.com/notifyq/notifyq/internal/maintenance/retention"
 	"github.com/notifyq/notifyq/internal/store"
-	"github.com/notifyq/notifyq/internal/timing"
 )
 
 // Bounds of one step of housekeeping, and of what one run may do before the next worker's turn.
@@ -137,23 +137,23 @@ func (e *Engine) repeat(ctx context.Context, failure string, step func(ctx conte
 
 // prune removes old rows.
 func (e *Engine) prune(ctx context.Context) {
-	var tables []pruning.Table
+	var tables []retention.Table
 	if e.cfg.Limits != nil {
-		tables = append(tables, pruning.Of("reservations", e.cfg.Pool, 2*e.limitWindow(), e.cfg.Store.PruneReservations))
+		tables = append(tables, retention.Of("reservations", e.cfg.Pool, 2*e.limitWindow(), e.cfg.Store.PruneReservations))
 	}
 	if e.cfg.Retention > 0 && e.cfg.Archive == nil {
-		tables = append(tables, pruning.Of("jobs", e.cfg.Pool, e.cfg.Retention, e.cfg.Store.PruneJobs))
+		tables = append(tables, retention.Of("jobs", e.cfg.Pool, e.cfg.Retention, e.cfg.Store.PruneJobs))
 	}
 	if e.cfg.Retention > 0 {
-		tables = append(tables, pruning.Of("redrives", e.cfg.Pool, e.cfg.Retention, e.cfg.Store.PruneRedrives))
+		tables = append(tables, retention.Of("redrives", e.cfg.Pool, e.cfg.Retention, e.cfg.Store.PruneRedrives))
 	}
 	if e.cfg.EventRetention > 0 {
-		tables = append(tables, pruning.Events(e.cfg.Store, e.cfg.Pool, e.cfg.EventRetention)...)
+		tables = append(tables, retention.Events(e.cfg.Store, e.cfg.Pool, e.cfg.EventRetention)...)
 	}
 	if e.cfg.ParkedRetention > 0 {
-		tables = append(tables, pruning.Of("parked events", e.cfg.Pool, e.cfg.ParkedRetention, e.cfg.Store.PruneParked))
+		tables = append(tables, retention.Of("parked events", e.cfg.Pool, e.cfg.ParkedRetention, e.cfg.Store.PruneParked))
 	}
-	pruning.Loop(ctx, pruning.Config{Tables: tables, Call: e.chore, Logger: e.log, Random: e.cfg.Random})
+	retention.Loop(ctx, retention.Config{Tables: tables, Call: e.chore, Logger: e.log, Random: e.cfg.Random})
 }
 
 // archive prunes jobs where they go to an archive first. That may take its time, so it has a connection of its own, and nothing waits for it.
@@ -166,8 +166,8 @@ func (e *Engine) archive(ctx context.Context) {
 			return e.cfg.Archive(ctx, tx, jobs)
 		})
 	}
-	pruning.Loop(ctx, pruning.Config{
-		Tables: []pruning.Table{pruning.Of("jobs", e.cfg.Pool, e.cfg.Retention, step)}, Logger: e.log, Random: e.cfg.Random,
+	retention.Loop(ctx, retention.Config{
+		Tables: []retention.Table{retention.Of("jobs", e.cfg.Pool, e.cfg.Retention, step)}, Logger: e.log, Random: e.cfg.Random,
 		Call: func(ctx context.Context, call func(ctx context.Context) error) error {
 			ctx, cancel := e.callWithin(ctx, housekeepingTimeout)
 			defer cancel()

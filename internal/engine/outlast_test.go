@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/notifyq/notifyq/internal/timing"
+	"github.com/notifyq/notifyq/internal/base/timing"
 )
 
 // longDelivery runs for up to a minute under a lease of 20 s, which began a second ago.

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/notifyq/notifyq/internal/lease/writeback"
 	"github.com/notifyq/notifyq/internal/store"
-	"github.com/notifyq/notifyq/internal/writeback"
 )
 
 // recorder writes outcomes; see package writeback. While it can't, the leases of what it keeps are renewed, and claiming

@@ -6,9 +6,9 @@ import (
 
 	"github.com/google/uuid"
 
-	"github.com/notifyq/notifyq/internal/errorkind"
+	"github.com/notifyq/notifyq/internal/base/errorkind"
+	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/store"
-	"github.com/notifyq/notifyq/internal/timing"
 )
 
 // redriver does the redrives that operators have started, together with those of all other workers: whoever locks one does its next step.

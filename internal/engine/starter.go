@@ -6,9 +6,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/notifyq/notifyq/internal/ratelimit"
+	"github.com/notifyq/notifyq/internal/base/timing"
+	"github.com/notifyq/notifyq/internal/policy/ratelimit"
 	"github.com/notifyq/notifyq/internal/store"
-	"github.com/notifyq/notifyq/internal/timing"
 )
 
 // starter brings jobs to their start that need the database before: for the rate limit (admissions.go), for a lease that may be

@@ -5,15 +5,15 @@ import (
 
 	"github.com/google/uuid"
 
-	"github.com/notifyq/notifyq/internal/doubt"
+	"github.com/notifyq/notifyq/internal/policy/breaker"
 )
 
 // caution is how carefully a relay sends to one receiver. In doubt, one event goes to it after each pause. A success ends that.
 type caution struct {
-	judge   doubt.Judge
+	judge   breaker.Judge
 	pauses  int       // that have begun since doubt arose; 0: there is none
 	until   time.Time // the end of the last one
-	opening doubt.Opening
+	opening breaker.Opening
 }
 
 func (c *caution) inDoubt() bool { return c.pauses > 0 }
@@ -34,7 +34,7 @@ func (c *caution) began(now time.Time, random func() float64) {
 }
 
 func (c *caution) pause(now time.Time, random func() float64) {
-	c.until = now.Add(doubt.Usual.After(c.pauses, random()))
+	c.until = now.Add(breaker.Usual.After(c.pauses, random()))
 	c.pauses++
 }
 
@@ -52,7 +52,7 @@ func (c *caution) succeeded(now time.Time, active, most int) (ended bool) {
 
 func (c *caution) failed(id uuid.UUID, now time.Time, asksForLess bool, random func() float64) {
 	if c.judge.Failed(id, now, asksForLess) && !c.inDoubt() {
-		c.opening = doubt.Opening{}
+		c.opening = breaker.Opening{}
 		c.pause(now, random)
 	}
 }

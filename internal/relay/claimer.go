@@ -6,9 +6,9 @@ import (
 
 	"github.com/google/uuid"
 
-	"github.com/notifyq/notifyq/internal/disclaim"
+	"github.com/notifyq/notifyq/internal/base/timing"
+	"github.com/notifyq/notifyq/internal/lease/orphan"
 	"github.com/notifyq/notifyq/internal/store"
-	"github.com/notifyq/notifyq/internal/timing"
 )
 
 // claimer claims due events. Each claim goes on from where the last one ended, past the entries of earlier claims, which
@@ -129,7 +129,7 @@ func (c *claimer) claim(ctx context.Context, limit, bytes int, full bool) ([]*Ev
 		c.look.Took(sent) // if it failed too: one that takes too long must not be tried again at once
 	}
 	if err != nil {
-		c.r.lost.Failed(disclaim.Claim{Token: by.Token, Sent: sent}, err)
+		c.r.lost.Failed(orphan.Claim{Token: by.Token, Sent: sent}, err)
 		return nil, err
 	}
 	c.r.counts.claimed.Add(int64(len(rows)))

@@ -6,11 +6,11 @@ import (
 
 	"github.com/google/uuid"
 
-	"github.com/notifyq/notifyq/internal/disclaim"
+	"github.com/notifyq/notifyq/internal/lease/orphan"
 )
 
 // disclaim releases the events of claims whose answers were lost. Those older than the lease have come back by themselves.
-func (r *Relay) disclaim(ctx context.Context, lost []disclaim.Claim) error {
+func (r *Relay) disclaim(ctx context.Context, lost []orphan.Claim) error {
 	var tokens []uuid.UUID
 	var ago time.Duration
 	now := time.Now()

@@ -5,8 +5,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/store"
-	"github.com/notifyq/notifyq/internal/timing"
 )
 
 // endpoints are the receivers to which this relay has had events. What all relays know of them is in the database. It is

@@ -6,8 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/notifyq/notifyq/internal/lease/writeback"
 	"github.com/notifyq/notifyq/internal/store"
-	"github.com/notifyq/notifyq/internal/writeback"
 )
 
 // recorder writes outcomes; see package writeback. An event stays in flight until its outcome is written, so claiming stops

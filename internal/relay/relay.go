@@ -31,10 +31,10 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sync/semaphore"
 
-	"github.com/notifyq/notifyq/internal/disclaim"
-	"github.com/notifyq/notifyq/internal/pruning"
+	"github.com/notifyq/notifyq/internal/base/timing"
+	"github.com/notifyq/notifyq/internal/lease/orphan"
+	"github.com/notifyq/notifyq/internal/maintenance/retention"
 	"github.com/notifyq/notifyq/internal/store"
-	"github.com/notifyq/notifyq/internal/timing"
 )
 
 // Config is what a relay needs. Every field is set and checked by the caller.
@@ -106,7 +106,7 @@ type Relay struct {
 	inFlight  *inFlight
 	claimer   *claimer
 	recorder  *recorder
-	lost      *disclaim.Queue
+	lost      *orphan.Queue
 	endpoints *endpoints
 	counts    counters
 	sample    atomic.Pointer[Sample]
@@ -125,7 +125,7 @@ func New(cfg Config) *Relay {
 	r.inFlight = newInFlight(cfg.Concurrency, cfg.Clock)
 	r.claimer = &claimer{r: r, short: true, dueTimes: make(chan time.Time, 64)}
 	r.recorder = newRecorder(r)
-	r.lost = disclaim.New(disclaim.Config{Disclaim: r.disclaim, Random: cfg.Random})
+	r.lost = orphan.New(orphan.Config{Disclaim: r.disclaim, Random: cfg.Random})
 	r.endpoints = newEndpoints(r)
 	return r
 }
@@ -234,14 +234,14 @@ func (r *Relay) chore(ctx context.Context, call func(ctx context.Context) error)
 }
 
 func (r *Relay) prune(ctx context.Context) {
-	var tables []pruning.Table
+	var tables []retention.Table
 	if r.cfg.Retention > 0 {
-		tables = pruning.Events(r.cfg.Store, r.cfg.Pool, r.cfg.Retention)
+		tables = retention.Events(r.cfg.Store, r.cfg.Pool, r.cfg.Retention)
 	}
 	if r.cfg.ParkedRetention > 0 {
-		tables = append(tables, pruning.Of("parked events", r.cfg.Pool, r.cfg.ParkedRetention, r.cfg.Store.PruneParked))
+		tables = append(tables, retention.Of("parked events", r.cfg.Pool, r.cfg.ParkedRetention, r.cfg.Store.PruneParked))
 	}
-	pruning.Loop(ctx, pruning.Config{Tables: tables, Logger: r.log, Random: r.cfg.Random, Call: r.chore})
+	retention.Loop(ctx, retention.Config{Tables: tables, Logger: r.log, Random: r.cfg.Random, Call: r.chore})
 }
 
 // renewEvery is how often the relay looks for leases to renew.

@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
+	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/store"
-	"github.com/notifyq/notifyq/internal/timing"
 )
 
 // Sample is what the outbox looked like at a time.

@@ -6,7 +6,7 @@ import (
 	"runtime/debug"
 	"time"
 
-	"github.com/notifyq/notifyq/internal/timing"
+	"github.com/notifyq/notifyq/internal/base/timing"
 )
 
 // abandonGrace is how long a send may run on after its context has ended before the watchdog gives it up.

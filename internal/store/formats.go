@@ -6,7 +6,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/notifyq/notifyq/internal/schema"
+	"github.com/notifyq/notifyq/internal/store/schema"
 )
 
 // In two of pgx's query modes values travel as text, which the session's settings shape. pgx reads no times but those of

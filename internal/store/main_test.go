@@ -3,7 +3,7 @@ package store
 import (
 	"testing"
 
-	"github.com/notifyq/notifyq/internal/dbtest"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
 func TestMain(m *testing.M) { dbtest.Main(m) }

@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/notifyq/notifyq/internal/schema"
+	"github.com/notifyq/notifyq/internal/store/schema"
 )
 
 // The states of a job, as the database stores them.

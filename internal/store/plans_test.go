@@ -8,7 +8,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
 
-	"github.com/notifyq/notifyq/internal/dbtest"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
 // planned is a statement, and what has to be so about its plan.

@@ -1,6 +1,6 @@
 package apns
 
-import "github.com/notifyq/notifyq/internal/vendorapi"
+import "github.com/notifyq/notifyq/providers/internal/vendorapi"
 
 const responses = "[responses](https://developer.apple.com/documentation/usernotifications/handling-notification-responses-from-apns)"
 

@@ -34,10 +34,10 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/es256"
-	"github.com/notifyq/notifyq/internal/payload"
-	"github.com/notifyq/notifyq/internal/push"
-	"github.com/notifyq/notifyq/internal/vendorapi"
+	"github.com/notifyq/notifyq/providers/internal/es256"
+	"github.com/notifyq/notifyq/providers/internal/payload"
+	"github.com/notifyq/notifyq/providers/internal/push"
+	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
 
 // Where Apple's servers are. An app that Xcode has put on a device has a token for the second.

@@ -1,6 +1,6 @@
 package fcm
 
-import "github.com/notifyq/notifyq/internal/vendorapi"
+import "github.com/notifyq/notifyq/providers/internal/vendorapi"
 
 const (
 	errorCodes = "[error codes](https://firebase.google.com/docs/reference/fcm/rest/v1/ErrorCode)"

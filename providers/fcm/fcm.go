@@ -35,9 +35,9 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/payload"
-	"github.com/notifyq/notifyq/internal/push"
-	"github.com/notifyq/notifyq/internal/vendorapi"
+	"github.com/notifyq/notifyq/providers/internal/payload"
+	"github.com/notifyq/notifyq/providers/internal/push"
+	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
 
 const (

@@ -17,8 +17,8 @@ import (
 	"golang.org/x/oauth2/jwt"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/outbound"
-	"github.com/notifyq/notifyq/internal/vendorapi"
+	"github.com/notifyq/notifyq/internal/wire/httpclient"
+	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
 
 const (
@@ -77,7 +77,7 @@ func newTokens(a account) *tokens {
 		cfg: jwt.Config{
 			Email: a.ClientEmail, PrivateKey: []byte(a.PrivateKey), PrivateKeyID: a.PrivateKeyID, Scopes: []string{scope}, TokenURL: a.TokenURI,
 		},
-		transport: &http.Transport{TLSClientConfig: outbound.TLS(nil), DisableKeepAlives: true},
+		transport: &http.Transport{TLSClientConfig: httpclient.TLS(nil), DisableKeepAlives: true},
 		turn:      make(chan struct{}, 1),
 	}
 }
@@ -156,9 +156,9 @@ func tokenError(ctx context.Context, err, failed error) error {
 		}
 		return notifyq.Misconfigured(told)
 	case errors.As(failed, &certificate):
-		return notifyq.Misconfigured(fmt.Errorf("the token server: %w", outbound.Reason(ctx, failed)))
+		return notifyq.Misconfigured(fmt.Errorf("the token server: %w", httpclient.Reason(ctx, failed)))
 	case failed != nil:
-		if reason := outbound.Reason(ctx, failed); reason != nil {
+		if reason := httpclient.Reason(ctx, failed); reason != nil {
 			return notifyq.Unavailable(fmt.Errorf("no answer of the token server: %w", reason))
 		}
 		return notifyq.Unavailable(errors.New("no answer of the token server"))

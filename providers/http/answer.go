@@ -7,7 +7,7 @@ import (
 	"regexp"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/vendorapi"
+	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
 
 // StatusError is an answer that is not a 2xx. It is inside the error of Deliver; errors.As finds it.

@@ -1,6 +1,6 @@
 package httpprovider
 
-import "github.com/notifyq/notifyq/internal/vendorapi"
+import "github.com/notifyq/notifyq/providers/internal/vendorapi"
 
 const idempotencyKey = "[Idempotency-Key](https://datatracker.ietf.org/doc/draft-ietf-httpapi-idempotency-key-header/)"
 

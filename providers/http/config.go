@@ -15,9 +15,9 @@ import (
 	"golang.org/x/net/http/httpguts"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/outbound"
-	"github.com/notifyq/notifyq/internal/signature"
-	"github.com/notifyq/notifyq/internal/vendorapi"
+	"github.com/notifyq/notifyq/internal/wire/httpclient"
+	"github.com/notifyq/notifyq/internal/wire/signature"
+	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
 
 // Defaults of Config.
@@ -145,7 +145,7 @@ func (c Config) validate() error {
 			return invalid("Header", "must hold values without control characters")
 		}
 	}
-	if rule := outbound.BrokenTLSRule(c.URL, c.TLS); rule != "" {
+	if rule := httpclient.BrokenTLSRule(c.URL, c.TLS); rule != "" {
 		return invalid("TLS", rule)
 	}
 	return nil

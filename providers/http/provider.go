@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/signature"
-	"github.com/notifyq/notifyq/internal/traceparent"
-	"github.com/notifyq/notifyq/internal/vendorapi"
+	"github.com/notifyq/notifyq/internal/wire/signature"
+	"github.com/notifyq/notifyq/internal/wire/traceparent"
+	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
 
 // name is how errors begin.

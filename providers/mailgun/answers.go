@@ -1,6 +1,6 @@
 package mailgun
 
-import "github.com/notifyq/notifyq/internal/vendorapi"
+import "github.com/notifyq/notifyq/providers/internal/vendorapi"
 
 const (
 	codes    = "[response codes](https://documentation.mailgun.com/docs/mailgun/quickstart-guide/responses)"

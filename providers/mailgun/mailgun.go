@@ -37,8 +37,8 @@ import (
 	"strings"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/email"
-	"github.com/notifyq/notifyq/internal/vendorapi"
+	"github.com/notifyq/notifyq/providers/internal/email"
+	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
 
 const (

@@ -18,9 +18,9 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/vendorapi"
-	"github.com/notifyq/notifyq/internal/vendorapi/vendortest"
 	"github.com/notifyq/notifyq/notifyqtest"
+	"github.com/notifyq/notifyq/providers/internal/vendorapi"
+	"github.com/notifyq/notifyq/providers/internal/vendorapi/vendortest"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

@@ -1,6 +1,6 @@
 package postmark
 
-import "github.com/notifyq/notifyq/internal/vendorapi"
+import "github.com/notifyq/notifyq/providers/internal/vendorapi"
 
 const (
 	errorCodes = "[error codes](https://postmarkapp.com/developer/api/overview#error-codes)"

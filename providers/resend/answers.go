@@ -3,7 +3,7 @@ package resend
 import (
 	"time"
 
-	"github.com/notifyq/notifyq/internal/vendorapi"
+	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
 
 const (

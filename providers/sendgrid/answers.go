@@ -1,6 +1,6 @@
 package sendgrid
 
-import "github.com/notifyq/notifyq/internal/vendorapi"
+import "github.com/notifyq/notifyq/providers/internal/vendorapi"
 
 const (
 	statuses  = "[errors](https://www.twilio.com/docs/sendgrid/api-reference/how-to-use-the-sendgrid-v3-api/errors)"

@@ -31,9 +31,9 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/email"
-	"github.com/notifyq/notifyq/internal/retryafter"
-	"github.com/notifyq/notifyq/internal/vendorapi"
+	"github.com/notifyq/notifyq/internal/wire/retryafter"
+	"github.com/notifyq/notifyq/providers/internal/email"
+	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
 
 // DefaultURL is where SendGrid's API is. That of the European Union is https://api.eu.sendgrid.com.

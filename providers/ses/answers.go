@@ -1,8 +1,8 @@
 package ses
 
 import (
-	"github.com/notifyq/notifyq/internal/awsapi"
-	"github.com/notifyq/notifyq/internal/vendorapi"
+	"github.com/notifyq/notifyq/providers/internal/awsapi"
+	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
 
 const (

@@ -38,11 +38,11 @@ import (
 	"strings"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/awsapi"
-	"github.com/notifyq/notifyq/internal/email"
-	"github.com/notifyq/notifyq/internal/email/render"
-	"github.com/notifyq/notifyq/internal/payload"
-	"github.com/notifyq/notifyq/internal/vendorapi"
+	"github.com/notifyq/notifyq/providers/internal/awsapi"
+	"github.com/notifyq/notifyq/providers/internal/email"
+	"github.com/notifyq/notifyq/providers/internal/email/render"
+	"github.com/notifyq/notifyq/providers/internal/payload"
+	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
 
 // Config is what New needs. Region and From are required.

@@ -1,6 +1,6 @@
 package slack
 
-import "github.com/notifyq/notifyq/internal/vendorapi"
+import "github.com/notifyq/notifyq/providers/internal/vendorapi"
 
 const (
 	method   = "[chat.postMessage](https://docs.slack.dev/reference/methods/chat.postMessage)"

@@ -30,9 +30,9 @@ import (
 	"strings"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/payload"
-	"github.com/notifyq/notifyq/internal/sms"
-	"github.com/notifyq/notifyq/internal/vendorapi"
+	"github.com/notifyq/notifyq/providers/internal/payload"
+	"github.com/notifyq/notifyq/providers/internal/sms"
+	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
 
 const (

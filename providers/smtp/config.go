@@ -13,7 +13,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/email"
+	"github.com/notifyq/notifyq/providers/internal/email"
 )
 
 // TLSMode says how the connection is encrypted. There is no opportunistic mode: whoever can remove the offer of

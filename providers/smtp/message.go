@@ -7,8 +7,8 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/email"
-	"github.com/notifyq/notifyq/internal/email/render"
+	"github.com/notifyq/notifyq/providers/internal/email"
+	"github.com/notifyq/notifyq/providers/internal/email/render"
 )
 
 // errNoKey guards the Message-ID: equal ids would make receivers drop all messages but the first.

@@ -16,8 +16,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/notifyq/notifyq/internal/email"
-	"github.com/notifyq/notifyq/internal/email/render"
+	"github.com/notifyq/notifyq/providers/internal/email"
+	"github.com/notifyq/notifyq/providers/internal/email/render"
 )
 
 // FuzzPayload: what is accepted can be rendered, and its header ends where it should.

@@ -14,7 +14,7 @@ import (
 	"github.com/wneessen/go-mail/smtp"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/email"
+	"github.com/notifyq/notifyq/providers/internal/email"
 )
 
 // Provider sends email. It is safe for concurrent use and holds nothing open between calls.

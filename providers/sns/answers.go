@@ -1,8 +1,8 @@
 package sns
 
 import (
-	"github.com/notifyq/notifyq/internal/awsapi"
-	"github.com/notifyq/notifyq/internal/vendorapi"
+	"github.com/notifyq/notifyq/providers/internal/awsapi"
+	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
 
 const publish = "[Publish](https://docs.aws.amazon.com/sns/latest/api/API_Publish.html)"

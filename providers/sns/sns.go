@@ -38,9 +38,9 @@ import (
 	"strconv"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/awsapi"
-	"github.com/notifyq/notifyq/internal/sms"
-	"github.com/notifyq/notifyq/internal/vendorapi"
+	"github.com/notifyq/notifyq/providers/internal/awsapi"
+	"github.com/notifyq/notifyq/providers/internal/sms"
+	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
 
 // maxCharacters is SNS's limit, in as many messages as it takes.

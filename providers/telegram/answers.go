@@ -1,6 +1,6 @@
 package telegram
 
-import "github.com/notifyq/notifyq/internal/vendorapi"
+import "github.com/notifyq/notifyq/providers/internal/vendorapi"
 
 const (
 	requests = "[requests](https://core.telegram.org/bots/api#making-requests)"

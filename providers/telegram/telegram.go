@@ -33,10 +33,10 @@ import (
 	"unicode/utf8"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/payload"
-	"github.com/notifyq/notifyq/internal/retryafter"
-	"github.com/notifyq/notifyq/internal/sms"
-	"github.com/notifyq/notifyq/internal/vendorapi"
+	"github.com/notifyq/notifyq/internal/wire/retryafter"
+	"github.com/notifyq/notifyq/providers/internal/payload"
+	"github.com/notifyq/notifyq/providers/internal/sms"
+	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
 
 const (

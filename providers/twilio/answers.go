@@ -1,6 +1,6 @@
 package twilio
 
-import "github.com/notifyq/notifyq/internal/vendorapi"
+import "github.com/notifyq/notifyq/providers/internal/vendorapi"
 
 const (
 	errorCodes = "[error codes](https://www.twilio.com/docs/api/errors)"

@@ -1,6 +1,6 @@
 package vonage
 
-import "github.com/notifyq/notifyq/internal/vendorapi"
+import "github.com/notifyq/notifyq/providers/internal/vendorapi"
 
 const (
 	statuses = "[status codes](https://developer.vonage.com/messaging/sms/guides/troubleshooting-sms)"

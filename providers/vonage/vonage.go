@@ -32,8 +32,8 @@ import (
 	"strings"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/sms"
-	"github.com/notifyq/notifyq/internal/vendorapi"
+	"github.com/notifyq/notifyq/providers/internal/sms"
+	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
 
 const (

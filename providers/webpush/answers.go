@@ -1,6 +1,6 @@
 package webpush
 
-import "github.com/notifyq/notifyq/internal/vendorapi"
+import "github.com/notifyq/notifyq/providers/internal/vendorapi"
 
 const (
 	autopush = "[Mozilla](https://mozilla-services.github.io/autopush-rs/errors.html)"

@@ -8,9 +8,9 @@ import (
 	"net/url"
 	"strings"
 
-	"github.com/notifyq/notifyq/internal/outbound"
-	"github.com/notifyq/notifyq/internal/payload"
-	"github.com/notifyq/notifyq/internal/vendorapi"
+	"github.com/notifyq/notifyq/internal/wire/httpclient"
+	"github.com/notifyq/notifyq/providers/internal/payload"
+	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
 
 // subscription is what a browser makes of its PushSubscription in JSON.
@@ -51,10 +51,10 @@ func parseSubscription(raw json.RawMessage) (subscription, error) {
 }
 
 // anywhere leaves out what depends on the operator's AllowCIDRs: Check does not know them.
-var anywhere = outbound.Guard{Allow: []netip.Prefix{netip.MustParsePrefix("0.0.0.0/0"), netip.MustParsePrefix("::/0")}}
+var anywhere = httpclient.Guard{Allow: []netip.Prefix{netip.MustParsePrefix("0.0.0.0/0"), netip.MustParsePrefix("::/0")}}
 
 // target takes an endpoint, or names the rule that it breaks.
-func target(guard outbound.Guard, endpoint string) (*url.URL, string) {
+func target(guard httpclient.Guard, endpoint string) (*url.URL, string) {
 	u, rule := guard.Target(endpoint)
 	if rule == "" && u.Scheme != "https" && !vendorapi.IsLoopback(u.Hostname()) {
 		rule = "must begin with https://"

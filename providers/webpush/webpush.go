@@ -49,11 +49,11 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/es256"
-	"github.com/notifyq/notifyq/internal/outbound"
-	"github.com/notifyq/notifyq/internal/payload"
-	"github.com/notifyq/notifyq/internal/push"
-	"github.com/notifyq/notifyq/internal/vendorapi"
+	"github.com/notifyq/notifyq/internal/wire/httpclient"
+	"github.com/notifyq/notifyq/providers/internal/es256"
+	"github.com/notifyq/notifyq/providers/internal/payload"
+	"github.com/notifyq/notifyq/providers/internal/push"
+	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
 
 const (
@@ -111,7 +111,7 @@ func New(cfg Config) (*Provider, error) {
 	if err != nil {
 		return nil, api.Invalid("Key", "must be a private VAPID key, 32 bytes in base64url")
 	}
-	s := sender{key: key, public: base64.RawURLEncoding.EncodeToString(public), subject: cfg.Subject, guard: outbound.Guard{Allow: cfg.AllowCIDRs}}
+	s := sender{key: key, public: base64.RawURLEncoding.EncodeToString(public), subject: cfg.Subject, guard: httpclient.Guard{Allow: cfg.AllowCIDRs}}
 	api.Transport.DialContext = (&net.Dialer{Timeout: connectTimeout, ControlContext: s.guard.Control}).DialContext
 	api.Build = s.request
 	return &Provider{api, s.public}, nil
@@ -172,7 +172,7 @@ func parse(d notifyq.Delivery) (message, error) {
 type sender struct {
 	key             *ecdsa.PrivateKey
 	public, subject string
-	guard           outbound.Guard
+	guard           httpclient.Guard
 }
 
 func (s sender) request(ctx context.Context, d notifyq.Delivery) (*http.Request, error) {

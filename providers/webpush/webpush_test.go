@@ -23,10 +23,10 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/outbound"
-	"github.com/notifyq/notifyq/internal/vendorapi"
-	"github.com/notifyq/notifyq/internal/vendorapi/vendortest"
+	"github.com/notifyq/notifyq/internal/wire/httpclient"
 	"github.com/notifyq/notifyq/notifyqtest"
+	"github.com/notifyq/notifyq/providers/internal/vendorapi"
+	"github.com/notifyq/notifyq/providers/internal/vendorapi/vendortest"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -230,7 +230,7 @@ func TestEndpointsOutsideThePublicInternet(t *testing.T) {
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, server.URL, http.NoBody)
 	require.NoError(t, err)
 	_, err = p.api.Transport.RoundTrip(req) //nolint:bodyclose // there is no answer
-	require.ErrorIs(t, err, outbound.ErrAddress)
+	require.ErrorIs(t, err, httpclient.ErrAddress)
 }
 
 func TestSettings(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 	"unicode"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/retryafter"
+	"github.com/notifyq/notifyq/internal/wire/retryafter"
 )
 
 const (

@@ -14,7 +14,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/outbound"
+	"github.com/notifyq/notifyq/internal/wire/httpclient"
 )
 
 // Defaults of Config.
@@ -137,7 +137,7 @@ func (c Config) validate() error {
 			return invalid("AllowCIDRs", "must hold prefixes of IPv4 or IPv6 addresses")
 		}
 	}
-	if rule := outbound.BrokenTLSRule(c.URL, c.TLS); rule != "" {
+	if rule := httpclient.BrokenTLSRule(c.URL, c.TLS); rule != "" {
 		return invalid("TLS", rule)
 	}
 	return nil

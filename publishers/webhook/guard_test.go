@@ -15,7 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/outbound"
+	"github.com/notifyq/notifyq/internal/wire/httpclient"
 )
 
 // forms are hosts that lead to this machine, to private networks or to nobody.
@@ -185,7 +185,7 @@ func TestEveryConnectionIsGuarded(t *testing.T) {
 	asked.Store(1)
 	err = send(t, p, newEvent("x"))
 	requireNotSent(t, err)
-	require.ErrorIs(t, err, outbound.ErrAddress)
+	require.ErrorIs(t, err, httpclient.ErrAddress)
 	require.EqualValues(t, 1, conns.Load())
 }
 
@@ -218,7 +218,7 @@ func FuzzTarget(f *testing.F) {
 		require.Nil(t, p.url.User)
 		require.NotEmpty(t, p.url.Hostname())
 		if addr, err := netip.ParseAddr(p.url.Hostname()); err == nil {
-			require.True(t, outbound.Guard{}.Allows(addr))
+			require.True(t, httpclient.Guard{}.Allows(addr))
 		}
 		_, err = p.request(t.Context(), newEvent("x"))
 		require.NoError(t, err)

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/outbound"
-	"github.com/notifyq/notifyq/internal/signature"
+	"github.com/notifyq/notifyq/internal/wire/httpclient"
+	"github.com/notifyq/notifyq/internal/wire/signature"
 )
 
 // Publisher sends events to one endpoint. It is safe for concurrent use.
@@ -47,7 +47,7 @@ func secretParts(target *url.URL) [][]byte {
 // names it and never shows its value. A URL whose host is an address outside the public internet is one, as is a name
 // that can lead nowhere else, localhost say, unless AllowCIDRs allows it.
 func New(cfg Config) (*Publisher, error) {
-	guard := outbound.Guard{Allow: cfg.AllowCIDRs}
+	guard := httpclient.Guard{Allow: cfg.AllowCIDRs}
 	target, rule := guard.Target(cfg.URL)
 	if rule != "" {
 		return nil, invalid("URL", rule)
@@ -88,7 +88,7 @@ func (p *Publisher) Start(ctx context.Context, e notifyq.Event) (notifyq.Pending
 	if err := ctx.Err(); err != nil {
 		return nil, notifyq.NotSent(fmt.Errorf("webhook: %w", err))
 	}
-	w := &outbound.Passage{}
+	w := &httpclient.Passage{}
 	ctx, cancel := context.WithTimeout(w.Watch(ctx), p.cfg.Timeout)
 	if e.AttemptedAt.IsZero() { // it does not come from a relay
 		e.AttemptedAt = time.Now()
@@ -120,7 +120,7 @@ func (p *Publisher) Format(f fmt.State, _ rune) { _, _ = f.Write([]byte(p.name))
 func (p *Publisher) LogValue() slog.Value { return slog.StringValue(p.name) }
 
 // post sends a request and reads the answer.
-func (p *Publisher) post(req *http.Request, w *outbound.Passage, e notifyq.Event) error {
+func (p *Publisher) post(req *http.Request, w *httpclient.Passage, e notifyq.Event) error {
 	p.underWay.Add(1)
 	defer p.underWay.Add(-1)
 	answer, err := p.transport.RoundTrip(req)

@@ -8,7 +8,7 @@ import (
 	"strconv"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/signature"
+	"github.com/notifyq/notifyq/internal/wire/signature"
 )
 
 // Names of the headers that the standard does not have.

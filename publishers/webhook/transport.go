@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/notifyq/notifyq/internal/outbound"
+	"github.com/notifyq/notifyq/internal/wire/httpclient"
 )
 
 const (
@@ -19,7 +19,7 @@ const (
 func newTransport(cfg Config, dialer *net.Dialer) *http.Transport {
 	return &http.Transport{
 		DialContext:            dialer.DialContext,
-		TLSClientConfig:        outbound.TLS(cfg.TLS),
+		TLSClientConfig:        httpclient.TLS(cfg.TLS),
 		TLSHandshakeTimeout:    cfg.ConnectTimeout,
 		ForceAttemptHTTP2:      true,
 		DisableCompression:     true,

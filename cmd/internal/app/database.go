@@ -11,8 +11,8 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/cmd/internal/settings"
-	"github.com/notifyq/notifyq/internal/connect"
-	"github.com/notifyq/notifyq/internal/connstring"
+	"github.com/notifyq/notifyq/internal/postgres/dbpool"
+	"github.com/notifyq/notifyq/internal/postgres/dsn"
 )
 
 // closeTimeout is how long a server that does not answer can hold up the end of the process.
@@ -20,7 +20,7 @@ const closeTimeout = time.Second
 
 // openPool connects to nothing yet. Its errors hold nothing of the URL.
 func openPool(ctx context.Context, s settings.Settings, name string) (*pgxpool.Pool, error) {
-	cfg, err := connstring.Parse(s.DatabaseURL)
+	cfg, err := dsn.Parse(s.DatabaseURL)
 	if err != nil {
 		return nil, fmt.Errorf("DATABASE_URL: %w", err)
 	}
@@ -45,5 +45,5 @@ func closePools(pools ...*pgxpool.Pool) {
 	for _, pool := range pools {
 		closing.Go(pool.Close)
 	}
-	connect.Within(closeTimeout, closing.Wait)
+	dbpool.Within(closeTimeout, closing.Wait)
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq/cmd/internal/settings"
-	"github.com/notifyq/notifyq/internal/dbtest"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
 // openNode runs an API, with everything that it can have, in this process.

@@ -5,8 +5,8 @@ import (
 	"net"
 	"syscall"
 
-	"github.com/notifyq/notifyq/internal/schema"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/store/schema"
 	"github.com/notifyq/notifyq/migrate"
 )
 

@@ -10,10 +10,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/notifyq/notifyq/cmd/internal/auth"
 	"github.com/notifyq/notifyq/cmd/internal/settings"
-	"github.com/notifyq/notifyq/internal/schema"
+	"github.com/notifyq/notifyq/internal/server/auth"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/store/schema"
 )
 
 // keysTimeout bounds what a command about keys waits for the database.

@@ -12,9 +12,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/notifyq/notifyq/cmd/internal/auth"
 	"github.com/notifyq/notifyq/cmd/internal/settings"
-	"github.com/notifyq/notifyq/internal/dbtest"
+	"github.com/notifyq/notifyq/internal/server/auth"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/migrate"
 )
 

@@ -11,8 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq/cmd/internal/settings"
-	"github.com/notifyq/notifyq/internal/dbtest"
-	"github.com/notifyq/notifyq/internal/schema"
+	"github.com/notifyq/notifyq/internal/store/schema"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
 // buffer is written to by many.

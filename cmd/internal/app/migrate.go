@@ -15,9 +15,9 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/cmd/internal/settings"
-	"github.com/notifyq/notifyq/internal/connect"
+	"github.com/notifyq/notifyq/internal/base/timing"
+	"github.com/notifyq/notifyq/internal/postgres/dbpool"
 	"github.com/notifyq/notifyq/internal/store"
-	"github.com/notifyq/notifyq/internal/timing"
 	"github.com/notifyq/notifyq/migrate"
 )
 
@@ -68,7 +68,7 @@ func (p Process) migrateSQL(s settings.Settings) int {
 }
 
 func migrateUp(ctx context.Context, pool *pgxpool.Pool, opts migrate.Options, out io.Writer) error {
-	patient, err := connect.OwnPool(ctx, pool, 1) // it gives up a host that does not answer, to ask again
+	patient, err := dbpool.OwnPool(ctx, pool, 1) // it gives up a host that does not answer, to ask again
 	if err != nil {
 		return err
 	}

@@ -14,14 +14,14 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/cmd/internal/api"
-	"github.com/notifyq/notifyq/cmd/internal/auth"
-	"github.com/notifyq/notifyq/cmd/internal/health"
-	"github.com/notifyq/notifyq/cmd/internal/httpserver"
-	"github.com/notifyq/notifyq/cmd/internal/metrics"
 	"github.com/notifyq/notifyq/cmd/internal/provider"
 	"github.com/notifyq/notifyq/cmd/internal/settings"
-	"github.com/notifyq/notifyq/internal/connect"
+	"github.com/notifyq/notifyq/httpapi"
+	"github.com/notifyq/notifyq/internal/postgres/dbpool"
+	"github.com/notifyq/notifyq/internal/server/auth"
+	"github.com/notifyq/notifyq/internal/server/health"
+	"github.com/notifyq/notifyq/internal/server/httpserver"
+	"github.com/notifyq/notifyq/metrics"
 	"github.com/notifyq/notifyq/recipients"
 )
 
@@ -150,7 +150,7 @@ func (n *Node) openReplica(ctx context.Context) (*pgxpool.Pool, error) {
 
 // probed is how health asks the server of a pool: on one connection of its own.
 func (n *Node) probed(ctx context.Context, pool *pgxpool.Pool) (health.Server, error) {
-	own, err := connect.OwnPool(ctx, pool, 1)
+	own, err := dbpool.OwnPool(ctx, pool, 1)
 	if err != nil {
 		return health.Server{}, err
 	}
@@ -170,7 +170,7 @@ func (n *Node) routes() (http.Handler, error) {
 	}
 	s := n.cfg.Settings
 	n.keys = newRing(n.pool, s.DatabaseSchema, n.log)
-	cfg := api.Config{
+	cfg := httpapi.Config{
 		Client: n.client, Keys: s.APIKeys, Stored: n.keys, Public: auth.RequireKeys(s.Host, nil) != nil, RequireReason: s.APIRequireReason,
 		Channels: s.Channels, Docs: s.Docs, Console: n.consoleSecret(), Logger: n.log, Health: n.health, Metrics: n.metrics,
 		Memory: int64(s.APIMemoryMB) << 20, Requests: s.APIMaxConnections / 4 * 3, Connections: s.DatabasePoolMax,
@@ -182,7 +182,7 @@ func (n *Node) routes() (http.Handler, error) {
 		}
 		cfg.Demo = receiver
 	}
-	return api.New(cfg)
+	return httpapi.New(cfg)
 }
 
 // probes are the patterns that health answers, and scrape is the one of metrics.
@@ -193,7 +193,7 @@ const scrape = "GET /metrics"
 // patterns are those by which requests are counted.
 func (n *Node) patterns() ([]string, error) {
 	if n.cfg.API {
-		return api.Patterns()
+		return httpapi.Patterns()
 	}
 	return append(probes(), scrape), nil
 }

@@ -8,9 +8,9 @@ import (
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/notifyq/notifyq/cmd/internal/httpserver"
 	"github.com/notifyq/notifyq/cmd/internal/settings"
-	"github.com/notifyq/notifyq/internal/demo"
+	"github.com/notifyq/notifyq/internal/dev/demo"
+	"github.com/notifyq/notifyq/internal/server/httpserver"
 )
 
 // receiver makes the demo receiver's table with the first request for which there is a database.

@@ -18,9 +18,9 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/cmd/internal/app"
 	"github.com/notifyq/notifyq/cmd/internal/dev"
-	"github.com/notifyq/notifyq/cmd/internal/metrics"
 	"github.com/notifyq/notifyq/cmd/internal/settings"
-	"github.com/notifyq/notifyq/internal/dbtest"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/metrics"
 )
 
 // screen is all that a process prints. It calls told with each line of the log.

@@ -9,9 +9,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/notifyq/notifyq/cmd/internal/api"
 	"github.com/notifyq/notifyq/cmd/internal/settings"
-	"github.com/notifyq/notifyq/internal/dbtest"
+	"github.com/notifyq/notifyq/httpapi"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
 // Every series is stored for weeks by who scrapes, so that somebody without a key must not be able to make many.
@@ -30,7 +30,7 @@ func TestStrangersCannotMakeManySeries(t *testing.T) {
 		node.handler.ServeHTTP(w, httptest.NewRequest(method, target, strings.NewReader("x")))
 		return w.Body.String()
 	}
-	patterns, err := api.Patterns()
+	patterns, err := httpapi.Patterns()
 	require.NoError(t, err)
 	for _, pattern := range patterns {
 		path := pattern[strings.Index(pattern, "/"):]

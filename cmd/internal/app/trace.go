@@ -4,7 +4,7 @@ import (
 	"context"
 	"net/http"
 
-	"github.com/notifyq/notifyq/internal/traceparent"
+	"github.com/notifyq/notifyq/internal/wire/traceparent"
 )
 
 // A trace goes on over the queue: the traceparent of a POST is kept with the job, and the http provider sends it on.

@@ -1,6 +1,6 @@
 package app
 
-import "github.com/notifyq/notifyq/internal/buildinfo"
+import "github.com/notifyq/notifyq/internal/base/buildinfo"
 
 // Version is that of the binary.
 func Version() string { return buildinfo.Version() }

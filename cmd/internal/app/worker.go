@@ -11,10 +11,10 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/cmd/internal/metrics"
 	"github.com/notifyq/notifyq/cmd/internal/provider"
 	"github.com/notifyq/notifyq/cmd/internal/settings"
-	"github.com/notifyq/notifyq/internal/schema"
+	"github.com/notifyq/notifyq/internal/store/schema"
+	"github.com/notifyq/notifyq/metrics"
 	"github.com/notifyq/notifyq/publishers/webhook"
 )
 

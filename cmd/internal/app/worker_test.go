@@ -11,8 +11,8 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/cmd/internal/settings"
-	"github.com/notifyq/notifyq/internal/dbtest"
-	"github.com/notifyq/notifyq/internal/demo"
+	"github.com/notifyq/notifyq/internal/dev/demo"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
 const (

@@ -11,8 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.yaml.in/yaml/v3"
 
-	"github.com/notifyq/notifyq/cmd/internal/httpserver"
 	"github.com/notifyq/notifyq/cmd/internal/settings"
+	"github.com/notifyq/notifyq/internal/server/httpserver"
 )
 
 // spare is what a process has to have beyond its drain: see notifyq.WorkerConfig.

@@ -12,9 +12,9 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.yaml.in/yaml/v3"
 
-	"github.com/notifyq/notifyq/cmd/internal/health"
-	"github.com/notifyq/notifyq/cmd/internal/httpserver"
 	"github.com/notifyq/notifyq/cmd/internal/settings"
+	"github.com/notifyq/notifyq/internal/server/health"
+	"github.com/notifyq/notifyq/internal/server/httpserver"
 )
 
 type manifest struct {

@@ -67,7 +67,7 @@ func TestAlertsAreOfMetricsThatExistAndInTheRunbook(t *testing.T) {
 // Whoever is woken has one thing to type.
 func TestRunbookNamesACommandForEachAlert(t *testing.T) {
 	t.Parallel()
-	page, commands := read(t, "docs/runbook.md"), read(t, "cmd/internal/oncall/commands.go")
+	page, commands := read(t, "docs/runbook.md"), read(t, "cmd/internal/cli/commands.go")
 	for _, a := range alerts(t) {
 		_, section, _ := strings.Cut(page, "\n### "+a.Alert+"\n")
 		section, _, _ = strings.Cut(section, "\n#")

@@ -18,7 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq/cmd/internal/settings"
-	"github.com/notifyq/notifyq/internal/dbtest"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
 var headingPattern = regexp.MustCompile(`(?m)^#+ (.+)$`)
@@ -236,7 +236,7 @@ func TestRunbookExplainsEveryCodeOfProblems(t *testing.T) {
 	_, table, _ := strings.Cut(read(t, "docs/runbook.md"), "## Problem codes")
 	table, _, _ = strings.Cut(table, "\n## ")
 	var codes []string
-	for _, name := range []string{"cmd/internal/api/failure.go", "cmd/internal/httpserver/problem.go", "cmd/internal/metrics/metrics.go"} {
+	for _, name := range []string{"httpapi/failure.go", "internal/server/httpserver/problem.go", "metrics/metrics.go"} {
 		for _, code := range regexp.MustCompile(`(?:\b[cC]ode[A-Z]\w* += |Code: )"([a-z_]+)"`).FindAllStringSubmatch(read(t, name), -1) {
 			codes = append(codes, code[1])
 			require.True(t, strings.Contains(table, "`"+code[1]+"`"), "the runbook does not say what %s means", code[1])

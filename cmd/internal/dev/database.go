@@ -8,9 +8,9 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/cmd/internal/settings"
-	"github.com/notifyq/notifyq/internal/connstring"
-	"github.com/notifyq/notifyq/internal/demo"
-	"github.com/notifyq/notifyq/internal/devdb"
+	"github.com/notifyq/notifyq/internal/dev/demo"
+	"github.com/notifyq/notifyq/internal/dev/devdb"
+	"github.com/notifyq/notifyq/internal/postgres/dsn"
 	"github.com/notifyq/notifyq/migrate"
 )
 
@@ -30,7 +30,7 @@ func openDatabase(ctx context.Context, url string) (*devdb.Server, error) {
 
 // prepare migrates the schema and makes it one of -dev.
 func prepare(ctx context.Context, s settings.Settings, own bool, show screen) error {
-	cfg, err := connstring.Parse(s.DatabaseURL)
+	cfg, err := dsn.Parse(s.DatabaseURL)
 	if err != nil {
 		return fmt.Errorf("DATABASE_URL: %w", err)
 	}

@@ -13,8 +13,8 @@ import (
 	"strconv"
 
 	"github.com/notifyq/notifyq/cmd/internal/app"
-	"github.com/notifyq/notifyq/cmd/internal/httpserver"
 	"github.com/notifyq/notifyq/cmd/internal/settings"
+	"github.com/notifyq/notifyq/internal/server/httpserver"
 )
 
 // Run works until ctx ends. Of a database of its own it leaves nothing behind. What people read goes to d.Stdout, the log

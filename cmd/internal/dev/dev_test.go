@@ -17,7 +17,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/cmd/internal/app"
 	"github.com/notifyq/notifyq/cmd/internal/settings"
-	"github.com/notifyq/notifyq/internal/dbtest"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
 func TestMain(m *testing.M) { dbtest.Main(m) }

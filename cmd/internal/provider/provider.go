@@ -12,7 +12,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/cmd/internal/settings"
 	"github.com/notifyq/notifyq/cmd/internal/vendors"
-	"github.com/notifyq/notifyq/internal/demo"
+	"github.com/notifyq/notifyq/internal/dev/demo"
 	httpprovider "github.com/notifyq/notifyq/providers/http"
 	"github.com/notifyq/notifyq/providers/smtp"
 )

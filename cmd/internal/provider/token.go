@@ -16,7 +16,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/cmd/internal/settings"
-	"github.com/notifyq/notifyq/internal/outbound"
+	"github.com/notifyq/notifyq/internal/wire/httpclient"
 )
 
 const (
@@ -43,7 +43,7 @@ func newTokens(s settings.Settings) *tokens {
 		},
 		client: &http.Client{
 			Timeout:   tokenTimeout,
-			Transport: &http.Transport{TLSClientConfig: outbound.TLS(nil), DisableKeepAlives: true},
+			Transport: &http.Transport{TLSClientConfig: httpclient.TLS(nil), DisableKeepAlives: true},
 			// A redirect would take the secret elsewhere.
 			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		},
@@ -83,7 +83,7 @@ var tokenErrorCode = regexp.MustCompile(`^[a-z_]{1,64}$`)
 func tokenError(ctx context.Context, err error) error {
 	var refused *oauth2.RetrieveError
 	var certificate *tls.CertificateVerificationError
-	reason := outbound.Reason(ctx, err)
+	reason := httpclient.Reason(ctx, err)
 	switch {
 	case errors.As(err, &refused):
 		status := refused.Response.StatusCode

@@ -15,9 +15,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/cmd/internal/api"
 	"github.com/notifyq/notifyq/cmd/internal/app"
 	"github.com/notifyq/notifyq/cmd/internal/settings"
+	"github.com/notifyq/notifyq/httpapi"
 )
 
 // document is the part of an OpenAPI document that programs depend on.
@@ -59,7 +59,7 @@ type schema struct {
 // as one answer, "problem".
 func routes(t *testing.T) surface {
 	found := make(surface)
-	patterns, err := api.Patterns()
+	patterns, err := httpapi.Patterns()
 	require.NoError(t, err)
 	patterns = slices.DeleteFunc(patterns, func(pattern string) bool { return strings.HasPrefix(pattern, "GET /docs/") })
 	for _, pattern := range patterns {
@@ -79,7 +79,7 @@ func routes(t *testing.T) surface {
 
 func documented(t *testing.T) (d document) {
 	absent := http.NotFoundHandler()
-	h, err := api.New(api.Config{Client: new(notifyq.Client), Docs: true, Health: absent, Metrics: absent, Demo: absent})
+	h, err := httpapi.New(httpapi.Config{Client: new(notifyq.Client), Docs: true, Health: absent, Metrics: absent, Demo: absent})
 	require.NoError(t, err)
 	w := httptest.NewRecorder()
 	h.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/openapi.json", nil))

@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/cmd/internal/metrics"
+	"github.com/notifyq/notifyq/metrics"
 )
 
 // stats has something of everything.

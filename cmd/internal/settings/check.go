@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/cmd/internal/auth"
+	"github.com/notifyq/notifyq/internal/server/auth"
 	"github.com/notifyq/notifyq/providers/smtp"
 	"github.com/notifyq/notifyq/publishers/webhook"
 )

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/cmd/internal/auth"
 	"github.com/notifyq/notifyq/cmd/internal/vendors"
+	"github.com/notifyq/notifyq/internal/server/auth"
 )
 
 // Settings is what a binary works with: every field is checked, and has its default where nothing was set. It prints

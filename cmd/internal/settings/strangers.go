@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/notifyq/notifyq/cmd/internal/vendors"
-	"github.com/notifyq/notifyq/internal/spelling"
+	"github.com/notifyq/notifyq/internal/base/suggest"
 )
 
 const (
@@ -70,7 +70,7 @@ func nearest(name string, rows []setting) (found string) {
 		if min(len(name), len(known)) < minLength {
 			continue
 		}
-		if d := spelling.Distance(strings.ToUpper(name), known); d < least {
+		if d := suggest.Distance(strings.ToUpper(name), known); d < least {
 			least, found = d, known
 		}
 	}

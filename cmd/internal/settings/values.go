@@ -14,11 +14,11 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/cmd/internal/auth"
-	"github.com/notifyq/notifyq/internal/connstring"
-	"github.com/notifyq/notifyq/internal/outbound"
-	"github.com/notifyq/notifyq/internal/schema"
-	"github.com/notifyq/notifyq/internal/signature"
+	"github.com/notifyq/notifyq/internal/postgres/dsn"
+	"github.com/notifyq/notifyq/internal/server/auth"
+	"github.com/notifyq/notifyq/internal/store/schema"
+	"github.com/notifyq/notifyq/internal/wire/httpclient"
+	"github.com/notifyq/notifyq/internal/wire/signature"
 	httpprovider "github.com/notifyq/notifyq/providers/http"
 	"github.com/notifyq/notifyq/providers/smtp"
 	"github.com/notifyq/notifyq/publishers/webhook"
@@ -181,7 +181,7 @@ func host(into *string) value {
 
 func databaseURL(into *string) value {
 	return value{"postgres://user:password@host:5432/name, or key=value words", func(given string) error {
-		if _, err := connstring.Parse(given); err != nil {
+		if _, err := dsn.Parse(given); err != nil {
 			return err
 		}
 		*into = given
@@ -380,7 +380,7 @@ func webhookSecrets(into *[]string) value {
 
 func cidrs(into *[]netip.Prefix) value {
 	return value{"10.0.0.0/8,fd00::/8,…", func(given string) error {
-		found, err := outbound.ParseNetworks(given)
+		found, err := httpclient.ParseNetworks(given)
 		if err != nil {
 			return err
 		}

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/outbound"
+	"github.com/notifyq/notifyq/internal/wire/httpclient"
 	"github.com/notifyq/notifyq/providers/apns"
 	"github.com/notifyq/notifyq/providers/fcm"
 	"github.com/notifyq/notifyq/providers/mailgun"
@@ -221,7 +221,7 @@ func pushes() []Vendor {
 				cfg := webpush.Config{Key: set["WEBPUSH_KEY"], Subject: set["WEBPUSH_SUBJECT"]}
 				if text := set["WEBPUSH_ALLOW_CIDRS"]; text != "" {
 					var err error
-					if cfg.AllowCIDRs, err = outbound.ParseNetworks(text); err != nil {
+					if cfg.AllowCIDRs, err = httpclient.ParseNetworks(text); err != nil {
 						return nil, &notifyq.InvalidError{Field: "AllowCIDRs", Rule: err.Error()}
 					}
 				}

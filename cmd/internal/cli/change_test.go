@@ -1,0 +1,148 @@
+package cli
+
+import (
+	"context"
+	"strings"
+	"testing"
+
+	"github.com/google/uuid"
+	"github.com/stretchr/testify/require"
+)
+
+func TestAChangeNeedsAReason(t *testing.T) {
+	t.Parallel()
+	answers := map[string]string{"POST /channels/SMS/pause": `{"channel":"SMS","paused":true}`}
+	api := newFake(t, answers)
+	require.Equal(t, exitUsage, api.run(t, "pause", "SMS").code)
+	require.Equal(t, exitUsage, api.person(t, "\n", "pause", "SMS").code, "an empty answer is none")
+	require.Empty(t, api.requests())
+	got := api.person(t, "the provider moves\n", "pause", "SMS")
+	require.Equal(t, said{"SMS is paused. Undo it: notifyq resume SMS\n", "Why? ", exitDone}, got)
+	require.Equal(t, []string{`POST /channels/SMS/pause {"reason":"the provider moves"}`}, api.requests())
+}
+
+func TestRedriveById(t *testing.T) {
+	t.Parallel()
+	api := newFake(t, map[string]string{
+		"POST /notifications/" + jobID + "/retry":   aJob(jobID, "PENDING"),
+		"POST /notifications/" + otherID + "/retry": `{"status":409,"code":"not_redrivable","detail":"Only a failed one.","currentStatus":"SENT"}`,
+	})
+	require.Equal(t, exitDone, api.run(t, "redrive", jobID, "-reason", "x").code)
+	require.Equal(t, exitForbidden, api.run(t, "redrive", otherID, "-reason", "x").code)
+	require.Equal(t, exitNotFound, api.run(t, "redrive", uuid.NewString(), "-reason", "x").code)
+	got := api.run(t, "redrive", otherID, jobID, "-reason", "x")
+	require.Equal(t, exitRemain, got.code)
+	require.Contains(t, got.out, jobID+" is PENDING again", "one that can't be is no reason to leave the others")
+	require.Contains(t, got.err, otherID+": it is SENT")
+	asked := api.requests()
+	got = api.person(t, "", "redrive", "ann lee@example.com")
+	require.Equal(t, said{"", "notifyq redrive: redrive takes ids of jobs, and ann lee@example.com is none. Find it: notifyq explain 'ann lee@example.com'\nTry notifyq redrive -help.\n", exitUsage}, got)
+	require.Contains(t, api.run(t, "redrive", "-dry-run", jobID).err, "An id is one job, and needs no count")
+	require.Equal(t, asked, api.requests())
+}
+
+const counted = `{"id":null,"state":"counted","total":1204,"done":0}`
+
+func redriveState(state, done string) string {
+	return `{"id":"r1","state":"` + state + `","total":1204,"done":` + done + `}`
+}
+
+func TestRedriveOfManyIsCountedAskedAndFollowed(t *testing.T) {
+	t.Parallel()
+	args := []string{"redrive", "-status", "FAILED", "-channel", "SMS", "-since", "2h", "-error", "550 no", "-per-second", "20"}
+	api := newFake(t, map[string]string{"POST /redrives": counted, "GET /redrives/r1": redriveState("running", "600")})
+	require.Equal(t, "1,204 FAILED would be redriven.\n", api.run(t, append(args, "-dry-run")...).out)
+	const body = `{"status":"FAILED","channel":"SMS","since":"2026-01-02T01:26:00Z","error":"550 no","perSecond":20`
+	require.Equal(t, []string{"POST /redrives " + body + `,"dryRun":true}`}, api.requests())
+
+	got := api.person(t, "x\nn\n", args...)
+	require.Equal(t, exitFailed, got.code)
+	require.Contains(t, got.err, "Redrive 1,204 FAILED? [y/N] ")
+	require.Equal(t, exitUsage, api.run(t, append(args, "-reason", "x")...).code, "nobody can be asked")
+	require.Len(t, api.requests(), 3, "all have only counted")
+
+	api.then("POST /redrives", `{"status":503,"code":"x","detail":"The database does not answer"}`).then("POST /redrives", counted)
+	got = api.run(t, append(args, "-reason", "x", "-yes")...)
+	require.Equal(t, exitFailed, got.code)
+	require.Contains(t, got.err, "The database does not answer. It may have begun all the same: see notifyq redrives")
+
+	api.then("POST /redrives", redriveState("running", "0")).then("GET /redrives/r1", `{"status":503,"code":"x"}`).then("GET /redrives/r1", redriveState("done", "1204"))
+	got = api.person(t, "the provider is back\ny\n", args...)
+	require.Equal(t, exitDone, got.code, got.err)
+	require.Contains(t, got.out, "Redrive r1 is running: 600 of 1,204")
+	require.True(t, strings.HasSuffix(got.out, "Redrive r1 is done: 1,204 of 1,204 went back to the queue\n"), got.out)
+	require.Contains(t, api.requests(), "POST /redrives "+body+`,"reason":"the provider is back"}`)
+}
+
+func TestRedriveOfNoneTellsOfTheOtherStatus(t *testing.T) {
+	t.Parallel()
+	for _, args := range []string{"redrive -dry-run -error x", "redrive -error x"} {
+		api := newFake(t, map[string]string{"POST /redrives": `{"state":"counted","total":0}`})
+		api.then("POST /redrives", `{"state":"counted","total":39}`)
+		got := api.run(t, strings.Fields(args)...)
+		require.Equal(t, exitDone, got.code, got.err)
+		require.Contains(t, got.err, "But 39 FAILED would be: take -status FAILED\n")
+		require.Equal(t, `POST /redrives {"status":"FAILED","error":"x","dryRun":true}`, api.requests()[1])
+	}
+}
+
+func TestRedrivesTellWhoBeganThemAndHowFarTheyAre(t *testing.T) {
+	t.Parallel()
+	api := newFake(t, map[string]string{"GET /redrives": `{"items":[{"id":"r1","state":"running","total":40,"done":18,"startedAt":"2026-01-02T03:20:00Z","startedBy":"bob","reason":"x"}]}`})
+	got := api.run(t, "redrives")
+	require.Equal(t, "ID  STATE    QUEUED  OF  BEGUN      BY   REASON\nr1  running  18      40  6 min ago  bob  x\n", got.out)
+	require.Contains(t, got.err, "QUEUED went back to the queue. That is not sent yet")
+}
+
+// The API brings back as many events as a request has time for.
+func TestEnableBringsBackAllThatAReceiverMissed(t *testing.T) {
+	t.Parallel()
+	const route = "POST /webhook-endpoints/a shop/enable"
+	api := newFake(t, map[string]string{route: `{"name":"a shop","retried":10000,"more":true}`}).then(route, `{"name":"a shop","retried":5,"more":false}`)
+	require.Equal(t, exitUsage, api.run(t, "enable", "a shop").code, "without a reason")
+	require.Equal(t, said{"a shop is enabled. 10,005 events that it missed will be sent again.\n", "", exitDone}, api.run(t, "enable", "a shop", "-reason", "x"))
+	require.Equal(t, []string{route + ` {"reason":"x"}`, route + ` {"reason":"x"}`}, api.requests())
+
+	api = newFake(t, map[string]string{route: `{"name":"a shop","retried":10000,"more":true}`}).then(route, `{"status":503,"code":"x","detail":"The database does not answer."}`)
+	got := api.run(t, "enable", "a shop", "-reason", "x")
+	require.Equal(t, exitRemain, got.code)
+	require.Contains(t, got.err, "The database does not answer. 10,000 events went back before that: go on with the same command")
+	got = api.run(t, "enable", "nobody", "-reason", "x")
+	require.Equal(t, exitNotFound, got.code)
+	require.Contains(t, got.err, "no receiver of events is called nobody: see notifyq status")
+}
+
+func TestRedriveThatIsLeftSaysHowToGoOn(t *testing.T) {
+	t.Parallel()
+	api := newFake(t, map[string]string{"GET /redrives/r1": redriveState("running", "600")})
+	ctx, stop := context.WithCancel(t.Context())
+	stop()
+	s, out := api.session(t)
+	err := s.follow(ctx, &redrive{ID: "r1", State: "running", Total: 1204, Done: 600}, nil)
+	require.Equal(t, exitRemain, codeOf(err))
+	require.EqualError(t, err, "the API goes on with it, 600 of 1,204 so far. Follow it: notifyq redrives follow r1. Stop it: notifyq redrives cancel r1")
+	require.Empty(t, out.String())
+	api.then("GET /redrives/r1", redriveState("paused", "700"))
+	got := api.run(t, "redrives", "follow", "r1")
+	require.Equal(t, exitRemain, got.code)
+	require.Contains(t, got.err, "Go on: notifyq redrives resume r1")
+	api = newFake(t, map[string]string{"GET /redrives/r1": `{"id":"r1","state":"failed","failure":"a job can't be changed","total":1000,"more":true,"done":7}`})
+	got = api.run(t, "redrives", "follow", "r1")
+	require.Equal(t, "Redrive r1 is failed: 7 of more than 1,000 went back to the queue\n", got.out)
+	require.Contains(t, got.err, "it ended too early: a job can't be changed. Go on: notifyq redrives resume r1")
+}
+
+func TestRedriveByAnOlderAPI(t *testing.T) {
+	t.Parallel()
+	api := newFake(t, map[string]string{"POST /notifications/retry": `{"retried":1000,"remaining":500}`})
+	api.then("POST /notifications/retry", `{"retried":500,"remaining":3}`)
+	got := api.run(t, "redrive", "-status", "FAILED", "-since", "2h", "-reason", "x", "-yes")
+	require.Equal(t, exitRemain, got.code, "what failed again is not redriven again and again")
+	require.Equal(t, "1,500 were redriven.\n", got.out)
+	require.Equal(t, `POST /notifications/retry {"status":"FAILED","since":"2026-01-02T01:26:00Z","reason":"x","limit":1000}`, api.requests()[1])
+	for _, args := range []string{"-channel SMS -yes", "-error x -yes", "-until 1h -yes", "-dry-run"} {
+		got := api.run(t, append([]string{"redrive", "-reason", "x"}, strings.Fields(args)...)...)
+		require.Equal(t, exitFailed, got.code, args)
+		require.Contains(t, got.err, "has no POST /redrives: it must be notifyq-api, at least as new")
+	}
+}

@@ -1,0 +1,83 @@
+package httpapi
+
+import (
+	"context"
+	"net/http"
+	"net/http/cookiejar"
+	"net/url"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+)
+
+// withConsole has the console, and an http.Client that keeps cookies.
+func withConsole(t *testing.T, change func(*Config)) *server {
+	t.Helper()
+	s := serve(t, func(c *Config) {
+		c.Console = func(context.Context) ([]byte, error) { return make([]byte, 32), nil }
+		change(c)
+	})
+	var err error
+	s.http.Jar, err = cookiejar.New(nil)
+	require.NoError(t, err)
+	return s
+}
+
+func (s *server) signIn(t *testing.T, key, to string) answered {
+	t.Helper()
+	form := url.Values{"key": {key}, "to": {to}}
+	return s.post(t, "/console/signin", form.Encode(), "Content-Type", "application/x-www-form-urlencoded", "Sec-Fetch-Site", "same-origin")
+}
+
+func TestConsoleIsServedToWhoHasAKey(t *testing.T) {
+	t.Parallel()
+	s := withConsole(t, manyKeys(t))
+	require.Contains(t, s.get(t, "/console").body, `name="key"`)
+	require.Equal(t, http.StatusUnauthorized, s.signIn(t, "guess-0123456789", "").status)
+	a := s.signIn(t, allSystem, "channels")
+	require.Equal(t, http.StatusOK, a.status)
+	require.Contains(t, a.body, "Channels and workers")
+	require.Contains(t, a.header.Get("Content-Security-Policy"), "script-src 'self'")
+	require.Equal(t, http.StatusNotFound, s.get(t, "/console/nothing/ann@example.com").status)
+
+	s.get(t, "/notifications/").requireProblem(t, http.StatusNotFound, "not_found")
+	s.get(t, "/console//channels").requireProblem(t, http.StatusNotFound, "not_found")
+	s.do(t, http.MethodDelete, "/console/channels", "").requireProblem(t, http.StatusMethodNotAllowed, "method_not_allowed")
+
+	require.Contains(t, s.logs.String(), `"path":"/console/{page...}","status":401`)
+	for _, personal := range []string{"ann@", "guess", allSystem} {
+		require.NotContains(t, s.logs.String(), personal)
+	}
+	require.NotContains(t, s.get(t, "/openapi.json").body, "/console")
+}
+
+func TestConsoleIsAbsentUnlessItIsAskedFor(t *testing.T) {
+	t.Parallel()
+	s := serve(t, nil)
+	for _, path := range []string{"/console", "/console/", "/console/signin", "/console/assets/style.css"} {
+		s.get(t, path).requireProblem(t, http.StatusNotFound, "not_found")
+	}
+}
+
+// Who looks has the share of their key, and what others have is left to them.
+func TestConsoleTakesNoMoreThanAKeysShare(t *testing.T) {
+	t.Parallel()
+	a, err := newAPI(Config{Client: new(notifyq.Client), Requests: 4})
+	require.NoError(t, err)
+	const key = "ann"
+	serving, end := make(chan struct{}), make(chan struct{})
+	hold := http.HandlerFunc(func(http.ResponseWriter, *http.Request) { serving <- struct{}{}; <-end })
+	r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "/", nil)
+	require.NoError(t, err)
+	held := make(chan error, 1)
+	go func() { held <- a.shareConsole(nil, r, key, hold) }()
+	<-serving
+	other := a.shares.visit(key)
+	require.NoError(t, other.request.Take(1))
+	require.Error(t, a.shareConsole(nil, r, key, hold), "half of four")
+	other.end()
+	close(end)
+	require.NoError(t, <-held)
+}

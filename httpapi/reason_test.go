@@ -1,0 +1,46 @@
+package httpapi
+
+import (
+	"net/http"
+	"net/url"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestChangesNeedAReasonWhereTheServerAsksForOne(t *testing.T) {
+	t.Parallel()
+	s := serve(t, func(c *Config) { manyKeys(t)(c); c.RequireReason = true })
+	a, err := newAPI(Config{Client: s.client})
+	require.NoError(t, err)
+	asked := 0
+	for _, e := range a.endpoints() {
+		if !e.changes() {
+			continue
+		}
+		asked++
+		require.True(t, e.takesReason(), "%s: who changes something can say why", e.op.Path)
+		target := strings.NewReplacer("{id}", nobodysID, "{channel}", "EMAIL", "{name}", "x").Replace(e.op.Path)
+		because := func(reason string) answered {
+			query, text := "", `{"reason":"`+reason+`"}`
+			if e.body == nil {
+				query, text = "?reason="+url.QueryEscape(reason), ""
+			}
+			return s.do(t, e.op.Method, target+query, text, bearer(allSystem)...)
+		}
+		s.do(t, e.op.Method, target, "", bearer(allSystem)...).requireFault(t, "reason")
+		because("  ").requireFault(t, "reason")
+		require.NotEqual(t, http.StatusBadRequest, because("the provider is back").status, target)
+		if e.body != nil {
+			for text, field := range map[string]string{`{}`: "reason", `{"reason":7}`: "reason", `{"reason":null}`: "reason", `[]`: "body"} {
+				s.do(t, e.op.Method, target, text, bearer(allSystem)...).requireFault(t, field)
+			}
+		}
+	}
+	require.GreaterOrEqual(t, asked, 6)
+	require.Equal(t, http.StatusOK, s.do(t, http.MethodPost, "/redrives", `{"dryRun":true}`, bearer(allSystem)...).status, "counting changes nothing")
+	s.do(t, http.MethodPost, "/redrives", `{"dryRun":false}`, bearer(allSystem)...).requireFault(t, "reason")
+	require.Equal(t, http.StatusOK, s.get(t, "/webhook-endpoints", bearer(allSystem)...).status, "reading needs none")
+	s.schedule(t, body(), bearer(acmeAll)...)
+}

@@ -1,0 +1,255 @@
+package httpapi
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// access is what each key gets on each route: about a job of its own tenant, one of another tenant, and none. 403* is the refusal
+// of what only a key of the whole system may do. The keys with one scope are acme's. Jobs have failed, but for those to cancel.
+const access = `
+route                                          job     nobody unknown schedule read operate acme other empty system
+POST   /notifications                          own     401    401     200      403  403     200  200   200   200
+POST   /notifications                          theirs  401    401     201      403  403     201  201   201   201
+POST   /notifications                          none    401    401     201      403  403     201  201   201   201
+POST   /notifications/batch                    -       401    401     200      403  403     200  200   200   200
+GET    /notifications?idempotencyKey={key}     own     401    401     403      200  403     200  200   200   200
+GET    /notifications?idempotencyKey={key}     theirs  401    401     403      200  403     200  200   200   200
+GET    /notifications?idempotencyKey={key}     none    401    401     403      200  403     200  200   200   200
+GET    /notifications?recipient={recipient}    own     401    401     403      200  403     200  200   200   200
+GET    /notifications?recipient={recipient}    theirs  401    401     403      200  403     200  200   200   200
+GET    /notifications?recipient={recipient}    none    401    401     403      200  403     200  200   200   200
+GET    /notifications/{id}                     own     401    401     403      200  403     200  200   200   200
+GET    /notifications/{id}                     theirs  401    401     403      404  403     404  404   404   200
+GET    /notifications/{id}                     none    401    401     403      404  403     404  404   404   404
+GET    /notifications/{id}/attempts            own     401    401     403      200  403     200  200   200   200
+GET    /notifications/{id}/attempts            theirs  401    401     403      404  403     404  404   404   200
+GET    /notifications/{id}/attempts            none    401    401     403      404  403     404  404   404   404
+GET    /notifications/{id}/explain             own     401    401     403      200  403     200  200   200   200
+GET    /notifications/{id}/explain             theirs  401    401     403      404  403     404  404   404   200
+GET    /notifications/{id}/explain             none    401    401     403      404  403     404  404   404   404
+POST   /notifications/search                   own     401    401     403      200  403     200  200   200   200
+POST   /notifications/search                   theirs  401    401     403      200  403     200  200   200   200
+POST   /notifications/search                   none    401    401     403      200  403     200  200   200   200
+DELETE /notifications/{id}                     own     401    401     403      403  200     200  200   200   200
+DELETE /notifications/{id}                     theirs  401    401     403      403  404     404  404   404   200
+DELETE /notifications/{id}                     none    401    401     403      403  404     404  404   404   404
+POST   /notifications/{id}/retry               own     401    401     403      403  200     200  200   200   200
+POST   /notifications/{id}/retry               theirs  401    401     403      403  404     404  404   404   200
+POST   /notifications/{id}/retry               none    401    401     403      403  404     404  404   404   404
+POST   /notifications/retry                    own     401    401     403      403  200     200  200   200   200
+POST   /notifications/retry                    theirs  401    401     403      403  200     200  200   200   200
+POST   /notifications/retry                    none    401    401     403      403  200     200  200   200   200
+GET    /failures                               -       401    401     403      200  403     200  200   200   200
+POST   /redrives                               own     401    401     403      403  200     200  200   200   200
+POST   /redrives                               theirs  401    401     403      403  200     200  200   200   200
+POST   /redrives                               none    401    401     403      403  200     200  200   200   200
+GET    /redrives                               -       401    401     403      200  403     200  200   200   200
+GET    /redrives/{id}                          own     401    401     403      200  403     200  200   200   200
+GET    /redrives/{id}                          theirs  401    401     403      404  403     404  404   404   200
+GET    /redrives/{id}                          none    401    401     403      404  403     404  404   404   404
+POST   /redrives/{id}/pause                    own     401    401     403      403  200     200  200   200   200
+POST   /redrives/{id}/pause                    theirs  401    401     403      403  404     404  404   404   200
+POST   /redrives/{id}/pause                    none    401    401     403      403  404     404  404   404   404
+POST   /redrives/{id}/resume                   own     401    401     403      403  200     200  200   200   200
+POST   /redrives/{id}/resume                   theirs  401    401     403      403  404     404  404   404   200
+POST   /redrives/{id}/resume                   none    401    401     403      403  404     404  404   404   404
+POST   /redrives/{id}/cancel                   own     401    401     403      403  200     200  200   200   200
+POST   /redrives/{id}/cancel                   theirs  401    401     403      403  404     404  404   404   200
+POST   /redrives/{id}/cancel                   none    401    401     403      403  404     404  404   404   404
+GET    /channels                               -       401    401     403      403* 403     403* 403*  403*  200
+GET    /workers                                -       401    401     403      403* 403     403* 403*  403*  200
+POST   /channels/{channel}/pause               -       401    401     403      403  403*    403* 403*  403*  200
+POST   /channels/{channel}/resume              -       401    401     403      403  403*    403* 403*  403*  200
+GET    /webhook-endpoints                      -       401    401     403      403  403*    403* 403*  403*  200
+POST   /webhook-endpoints/{name}/enable        -       401    401     403      403  403*    403* 403*  403*  200
+GET    /health                                 -       200    200     200      200  200     200  200   200   200
+GET    /livez                                  -       200    200     200      200  200     200  200   200   200
+GET    /readyz                                 -       200    200     200      200  200     200  200   200   200
+GET    /metrics                                -       200    200     200      200  200     200  200   200   200
+POST   /webhooks/mock                          -       200    200     200      200  200     200  200   200   200
+GET    /openapi.json                           -       200    200     200      200  200     200  200   200   200
+GET    /docs                                   -       200    200     200      200  200     200  200   200   200
+GET    /docs/start.js                          -       200    200     200      200  200     200  200   200   200
+GET    /docs/frame.css                         -       200    200     200      200  200     200  200   200   200
+GET    /docs/swagger-ui.css                    -       200    200     200      200  200     200  200   200   200
+GET    /docs/swagger-ui-bundle.js              -       200    200     200      200  200     200  200   200   200
+GET    /docs/favicon-32x32.png                 -       200    200     200      200  200     200  200   200   200
+`
+
+// keyNamed are the columns: the key, one of its tenant that may schedule, and one of another tenant.
+var keyNamed = map[string]struct{ key, own, theirs string }{
+	"nobody":   {"", acmeAll, otherAll},
+	"unknown":  {"unknown-key-0123456789", acmeAll, otherAll},
+	"schedule": {scheduler, acmeAll, otherAll},
+	"read":     {acmeRead, acmeAll, otherAll},
+	"operate":  {operator, acmeAll, otherAll},
+	"acme":     {acmeAll, acmeAll, otherAll},
+	"other":    {otherAll, otherAll, noTenant},
+	"empty":    {noTenant, noTenant, acmeAll},
+	"system":   {allSystem, allSystem, acmeAll},
+}
+
+// cell is one of the table, and the request that it is about.
+type cell struct {
+	method, route, job, key string
+	want                    string
+	names                   *strings.Replacer // what stands in for the names in braces
+}
+
+func cells() (all []cell) {
+	lines := strings.Split(strings.TrimSpace(access), "\n")
+	columns := strings.Fields(lines[0])[2:]
+	for _, line := range lines[1:] {
+		row := strings.Fields(line)
+		for i, key := range columns {
+			all = append(all, cell{method: row[0], route: row[1], job: row[2], key: key, want: row[3+i]})
+		}
+	}
+	return all
+}
+
+// prepare makes the job that the cell is about, or the redrive.
+func (c *cell) prepare(t *testing.T, s *server, i int) {
+	t.Helper()
+	id, key, recipient := nobodysID, "k"+strconv.Itoa(i), "invalid"+strconv.Itoa(i)
+	if by := map[string]string{"own": keyNamed[c.key].own, "theirs": keyNamed[c.key].theirs}[c.job]; by != "" {
+		text := body("idempotencyKey", strconv.Quote(key), "recipient", strconv.Quote(recipient))
+		if c.method == http.MethodDelete {
+			text = body("idempotencyKey", strconv.Quote(key), "delaySeconds", "3600")
+		}
+		id = s.schedule(t, text, bearer(by)...)["id"].(string)
+		if strings.HasPrefix(c.route, "/redrives/") {
+			id = s.do(t, http.MethodPost, "/redrives", "", bearer(by)...).object(t)["id"].(string)
+			s.do(t, http.MethodPost, "/redrives/"+id+"/pause", "", bearer(by)...) // so that it does not end before it is asked for
+		}
+	}
+	c.names = strings.NewReplacer("{id}", id, "{key}", key, "{recipient}", recipient, "{channel}", "EMAIL", "{name}", "x")
+}
+
+const nobodysID = "01890000-0000-7000-8000-000000000001"
+
+// ask sends the request under an id that is always the same, so that answers can be.
+func (c *cell) ask(t *testing.T, s *server) answered {
+	t.Helper()
+	one := body("idempotencyKey", `"{key}"`, "recipient", `"{recipient}"`)
+	text := map[string]string{
+		"/notifications":        one,
+		"/notifications/batch":  `{"notifications":[` + one + `]}`,
+		"/notifications/retry":  `{"status":"FAILED","recipient":"{recipient}"}`,
+		"/notifications/search": `{"recipient":"{recipient}"}`,
+		"/redrives":             `{"status":"FAILED","recipient":"{recipient}","dryRun":true}`,
+	}[c.route]
+	if c.method != http.MethodPost {
+		text = ""
+	}
+	headers := []string{"X-Request-ID", "same"}
+	if key := keyNamed[c.key].key; key != "" {
+		headers = append(headers, bearer(key)...)
+	}
+	a := s.do(t, c.method, c.names.Replace(c.route), c.names.Replace(text), headers...)
+	a.header.Del("Date")
+	return a
+}
+
+func TestEveryRouteGivesEachKeyItsOwnAndNothingElse(t *testing.T) {
+	t.Parallel()
+	for kind, keys := range map[string]func(*Config){"of the settings": manyKeys(t), "stored": storedKeys(manyKeys(t))} {
+		t.Run(kind, func(t *testing.T) {
+			t.Parallel()
+			everyRoute(t, serve(t, func(c *Config) { keys(c); everything(c) }))
+		})
+	}
+}
+
+func everyRoute(t *testing.T, s *server) {
+	t.Helper()
+	_, err := s.db.Pool.Exec(t.Context(), "insert into "+s.db.Schema+".webhook_endpoints (name, target) values ('x', '')")
+	require.NoError(t, err)
+	all := cells()
+	for i := range all {
+		all[i].prepare(t, s, i)
+	}
+	s.deliver(t)
+	codes := map[string]string{"401": "unauthorized", "403": "missing_scope", "403*": "tenant_key", "404": "not_found"}
+	answers := map[string]answered{}
+	for _, c := range all {
+		a := c.ask(t, s)
+		name := c.method + " " + c.route + " by " + c.key
+		require.Equal(t, c.want[:3], strconv.Itoa(a.status), "%s, job: %s: %s", name, c.job, a.body)
+		if code := codes[c.want]; code != "" {
+			a.requireProblem(t, a.status, code)
+		}
+		if c.method == http.MethodGet {
+			c.method = http.MethodHead
+			require.Equal(t, a.status, c.ask(t, s).status, "HEAD for %s", name)
+		}
+		answers[name+c.job] = a
+		if c.job != "none" || a.status == http.StatusCreated {
+			continue
+		}
+		if c.key != "system" {
+			require.Equal(t, a, answers[name+"theirs"], "%s: another tenant's job shows", name)
+		}
+		if a.status < 300 || a.status == http.StatusNotFound {
+			require.NotEqual(t, a, answers[name+"own"], "%s: its own job does not show", name)
+		}
+	}
+}
+
+func TestEveryRouteIsInTheTableOfKeys(t *testing.T) {
+	t.Parallel()
+	known := map[string]bool{}
+	for _, c := range cells() {
+		path, _, _ := strings.Cut(c.route, "?")
+		known[c.method+" "+path] = true
+	}
+	patterns, err := Patterns()
+	require.NoError(t, err)
+	for _, pattern := range patterns {
+		if strings.Contains(pattern, " "+consolePath) {
+			continue // it is for people, who have a cookie: see console_test.go
+		}
+		if !known[pattern] {
+			t.Errorf("%s has no row: say in routes_test.go what each key gets", pattern)
+		}
+		delete(known, pattern)
+	}
+	require.Empty(t, known, "rows without a route")
+}
+
+// Whoever asks, and whatever the id: it is the path that lacks them.
+func TestMethodsThatAPathLacksAreRefusedToAllAlike(t *testing.T) {
+	t.Parallel()
+	cfg := Config{Docs: true}
+	s := serve(t, func(c *Config) { manyKeys(t)(c); everything(c); cfg = *c })
+	a, err := newAPI(cfg)
+	require.NoError(t, err)
+	id := s.schedule(t, body(), bearer(acmeAll)...)["id"].(string)
+	for _, pattern := range a.patterns {
+		_, path := split(pattern)
+		for _, method := range []string{"GET", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"} {
+			if _, served := a.mux.Handler(httptest.NewRequest(method, path, nil)); served != "" {
+				continue
+			}
+			var first *answered
+			for key := range keyNamed {
+				for _, job := range []string{id, nobodysID} {
+					c := cell{method: method, route: path, key: key, names: strings.NewReplacer("{id}", job)}
+					got := c.ask(t, s)
+					if first == nil {
+						first = &got
+						got.requireProblem(t, http.StatusMethodNotAllowed, "method_not_allowed")
+						require.NotEmpty(t, got.header.Get("Allow"))
+					}
+					require.Equal(t, *first, got, "%s %s by %s", method, path, key)
+				}
+			}
+		}
+	}
+}

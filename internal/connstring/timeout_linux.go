@@ -1,9 +1,0 @@
-package connstring
-
-import "syscall"
-
-// setUserTimeout sets TCP_USER_TIMEOUT, for which syscall has no name on every architecture.
-func setUserTimeout(fd uintptr, millis int) error {
-	const tcpUserTimeout = 0x12
-	return syscall.SetsockoptInt(int(fd), syscall.IPPROTO_TCP, tcpUserTimeout, millis)
-}

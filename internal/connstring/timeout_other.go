@@ -1,6 +1,0 @@
-//go:build !linux
-
-package connstring
-
-// setUserTimeout does nothing where the system has no such thing, as in libpq.
-func setUserTimeout(uintptr, int) error { return nil }

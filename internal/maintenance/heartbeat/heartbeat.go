@@ -1,0 +1,162 @@
+// Package heartbeat keeps a worker's row in the table of workers, so that people can ask who serves a channel. The row is written when
+// something in it changes. Between that, a lock on the listening connection shows that the worker lives, and costs nothing. A worker without
+// that connection writes its row every half minute.
+package heartbeat
+
+import (
+	"context"
+	"log/slog"
+	"math/rand/v2"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/notifyq/notifyq/internal/base/timing"
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// Config is what an Entry needs.
+type Config struct {
+	Store  *store.Store
+	Pool   *pgxpool.Pool
+	Logger *slog.Logger
+	// Call makes a call that nothing waits for.
+	Call func(ctx context.Context, call func(ctx context.Context) error) error
+
+	Name, Version string
+	Channels      []string
+	// LeftAlone lists the channels whose providers the worker leaves alone.
+	LeftAlone func() []store.LeftAlone
+}
+
+// Entry is a worker's row.
+type Entry struct {
+	cfg      Config
+	id       uuid.UUID
+	lockKey  int64
+	held     atomic.Int32 // connections that show that the worker lives
+	draining atomic.Bool
+	changed  chan struct{}
+	written  bool // at least once
+}
+
+// callTimeout bounds one write, and farewell the last one.
+const (
+	callTimeout = 5 * time.Second
+	farewell    = time.Second
+)
+
+// New makes an Entry; Run writes it.
+func New(cfg Config) *Entry {
+	return &Entry{cfg: cfg, id: uuid.New(), lockKey: rand.Int64(), changed: make(chan struct{}, 1)}
+}
+
+// ID is that of the row.
+func (e *Entry) ID() uuid.UUID { return e.id }
+
+// Changed has the row written if it has.
+func (e *Entry) Changed() {
+	select {
+	case e.changed <- struct{}{}:
+	default:
+	}
+}
+
+// Drain tells that the worker stops.
+func (e *Entry) Drain() {
+	e.draining.Store(true)
+	e.Changed()
+}
+
+// Hold shows by a connection that the worker lives, until it is told that the connection is gone. Where there are no such locks, the row has
+// to be written again and again.
+func (e *Entry) Hold(ctx context.Context, conn *pgx.Conn) (over func()) {
+	if err := store.HoldLock(ctx, conn, e.lockKey); err != nil {
+		return func() {}
+	}
+	e.held.Add(1)
+	e.Changed()
+	return func() {
+		e.held.Add(-1)
+		e.Changed()
+	}
+}
+
+// Run writes the row until ctx ends, and then removes it.
+func (e *Entry) Run(ctx context.Context) {
+	defer e.remove(ctx)
+	var last store.WorkerRow
+	var at time.Time
+	for failures := 0; ctx.Err() == nil; {
+		row, wait := e.row(), time.Duration(0)
+		if !e.written || !same(&row, &last) || (row.Beats && time.Since(at) >= store.BeatEvery) {
+			if err := e.write(ctx, &row); err != nil {
+				failures++
+				wait = timing.Backoff(failures, rand.Float64())
+				e.complain(ctx, err, failures)
+			} else {
+				last, at, failures, e.written = row, time.Now(), 0, true
+			}
+		}
+		if row.Beats && failures == 0 {
+			wait = store.BeatEvery
+		}
+		e.await(ctx, wait)
+	}
+}
+
+// await waits for a change, for d at most if it is not 0.
+func (e *Entry) await(ctx context.Context, d time.Duration) {
+	var again <-chan time.Time
+	if d > 0 {
+		timer := time.NewTimer(d)
+		defer timer.Stop()
+		again = timer.C
+	}
+	select {
+	case <-ctx.Done():
+	case <-e.changed:
+	case <-again:
+	}
+}
+
+func (e *Entry) complain(ctx context.Context, err error, failures int) {
+	if failures == 1 && ctx.Err() == nil {
+		e.cfg.Logger.Warn("worker.unlisted", "error", store.Describe(err))
+	}
+}
+
+func (e *Entry) row() store.WorkerRow {
+	return store.WorkerRow{
+		ID: e.id, LockKey: e.lockKey, Beats: e.held.Load() == 0, Draining: e.draining.Load(),
+		Name: e.cfg.Name, Version: e.cfg.Version, Channels: e.cfg.Channels, LeftAlone: e.cfg.LeftAlone(),
+	}
+}
+
+// same compares what changes.
+func same(a, b *store.WorkerRow) bool {
+	return a.Beats == b.Beats && a.Draining == b.Draining && slices.Equal(a.LeftAlone, b.LeftAlone)
+}
+
+// write is not cancelled by the end: the server might still do it, after the row was removed.
+func (e *Entry) write(ctx context.Context, row *store.WorkerRow) error {
+	return e.cfg.Call(context.WithoutCancel(ctx), func(ctx context.Context) error {
+		ctx, cancel := context.WithTimeout(ctx, callTimeout)
+		defer cancel()
+		return e.cfg.Store.WriteWorker(ctx, e.cfg.Pool, row)
+	})
+}
+
+// remove tells that the worker has stopped. If it can't, others notice.
+func (e *Entry) remove(ctx context.Context) {
+	if !e.written {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), farewell)
+	defer cancel()
+	_ = e.cfg.Store.RemoveWorker(ctx, e.cfg.Pool, e.id)
+}

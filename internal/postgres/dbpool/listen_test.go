@@ -1,0 +1,46 @@
+package dbpool
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"testing"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/internal/test/dbtest"
+)
+
+func TestMain(m *testing.M) { dbtest.Main(m) }
+
+// While commits hang, calls time out one after the other and take their connections with them. Others are to be had, and a listener that
+// gave its own up would be away for half a minute.
+func TestListenerIsNotNeededWhereConnectionsAreToBeHad(t *testing.T) {
+	t.Parallel()
+	cfg := dbtest.New(t).Pool.Config()
+	var full atomic.Bool
+	cfg.MinConns, cfg.MinIdleConns = 0, 0
+	cfg.BeforeConnect = func(context.Context, *pgx.ConnConfig) error {
+		if full.Load() {
+			return errors.New("too many clients")
+		}
+		return nil
+	}
+	pool, err := pgxpool.NewWithConfig(t.Context(), cfg)
+	require.NoError(t, err)
+	t.Cleanup(pool.Close)
+	needed := without(pool)
+	for range 3 {
+		conn, err := pool.Acquire(t.Context())
+		require.NoError(t, err)
+		require.NoError(t, conn.Hijack().Close(t.Context()))
+		require.False(t, needed())
+	}
+	full.Store(true)
+	_, err = pool.Acquire(t.Context())
+	require.Error(t, err)
+	require.True(t, needed())
+	require.False(t, needed(), "nobody has tried since")
+}

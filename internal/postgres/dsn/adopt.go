@@ -1,0 +1,156 @@
+package dsn
+
+import (
+	"crypto/tls"
+	"errors"
+	"maps"
+	"net"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+)
+
+// adopter turns parameters that are the client's business into what pgx has for them.
+type adopter struct {
+	*pgx.ConnConfig
+	dialer *net.Dialer // nil while pgx's own will do
+}
+
+// adopt takes the client's parameters out of those for the server.
+func adopt(c *pgx.ConnConfig) error {
+	a := &adopter{ConnConfig: c}
+	for _, p := range clientParameters {
+		value, given := c.RuntimeParams[p.name]
+		delete(c.RuntimeParams, p.name)
+		if !given || value == "" { // which is the default, as for psql
+			continue
+		}
+		if err := p.take(a, value); err != nil {
+			return broken(p.name, err.Error())
+		}
+	}
+	if a.dialer != nil {
+		c.DialFunc = a.dialer.DialContext
+	}
+	for _, name := range slices.Sorted(maps.Keys(c.RuntimeParams)) {
+		if err := judge(name); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// clientParameters are what libpq of PostgreSQL 14 to 18 knows and pgx does not. Of several that are wrong the first
+// is named.
+var clientParameters = []struct {
+	name string
+	take func(a *adopter, value string) error
+}{
+	// What protects a connection is kept or refused.
+	{"ssl_min_protocol_version", (*adopter).leastTLS},
+	{"ssl_max_protocol_version", (*adopter).mostTLS},
+	{"gssencmode", only("must be disable or prefer: there is no encryption by GSSAPI", "disable", "prefer")},
+	{"requirepeer", refuse("can't be kept: the server's user is not looked at")},
+	{"requiressl", only("is out of date: write sslmode=require", "0")},
+	{"sslcrl", refuse("can't be kept: revocation lists are not read")},
+	{"sslcrldir", refuse("can't be kept: revocation lists are not read")},
+	{"sslkeylogfile", refuse("can't be kept: keys are not written anywhere")},
+	{"scram_client_key", refuse("can't be used: give the password")},
+	{"scram_server_key", refuse("can't be used: give the password")},
+	{"oauth_issuer", refuse("can't be used: there is no login by OAuth")},
+	{"oauth_client_id", refuse("can't be used: there is no login by OAuth")},
+	{"oauth_client_secret", refuse("can't be used: there is no login by OAuth")},
+	{"oauth_scope", refuse("can't be used: there is no login by OAuth")},
+	// What else changes something.
+	{"hostaddr", (*adopter).address},
+	{"load_balance_hosts", only("must be disable: hosts are tried in their order", "disable")},
+	{"replication", only("must be false", "false", "off", "no", "0")},
+	{"keepalives", (*adopter).keepalives},
+	{"keepalives_idle", seconds(func(k *net.KeepAliveConfig) *time.Duration { return &k.Idle })},
+	{"keepalives_interval", seconds(func(k *net.KeepAliveConfig) *time.Duration { return &k.Interval })},
+	{"keepalives_count", (*adopter).keepaliveCount},
+	{"tcp_user_timeout", (*adopter).userTimeout},
+	{"fallback_application_name", (*adopter).fallbackName},
+	{"client_encoding", (*adopter).encoding},
+	// And what changes nothing: there is neither compression nor GSSAPI.
+	{"sslcompression", ignore},
+	{"gsslib", ignore},
+	{"gssdelegation", ignore},
+}
+
+func ignore(*adopter, string) error { return nil }
+
+func refuse(rule string) func(*adopter, string) error {
+	return func(*adopter, string) error { return errors.New(rule) }
+}
+
+// only takes values that ask for what is the case anyway.
+func only(rule string, values ...string) func(*adopter, string) error {
+	return func(_ *adopter, value string) error {
+		if !slices.Contains(values, value) {
+			return errors.New(rule)
+		}
+		return nil
+	}
+}
+
+func (a *adopter) fallbackName(value string) error {
+	if a.RuntimeParams["application_name"] == "" {
+		a.RuntimeParams["application_name"] = value
+	}
+	return nil
+}
+
+// encoding takes UTF-8 by all of its names; auto is that of the terminal. Another one is named by the check of the schema.
+func (a *adopter) encoding(value string) error {
+	switch strings.ToLower(strings.ReplaceAll(value, "-", "")) {
+	case "utf8", "unicode", "auto":
+		a.RuntimeParams["client_encoding"] = "UTF8"
+		return nil
+	}
+	return errors.New("must be UTF8")
+}
+
+var versionsOfTLS = map[string]uint16{
+	"tlsv1": tls.VersionTLS10, "tlsv1.1": tls.VersionTLS11, "tlsv1.2": tls.VersionTLS12, "tlsv1.3": tls.VersionTLS13,
+}
+
+// leastTLS never goes below Go's own least.
+func (a *adopter) leastTLS(value string) error {
+	version, known := versionsOfTLS[strings.ToLower(value)]
+	if !known {
+		return errors.New("must be TLSv1.2 or TLSv1.3")
+	}
+	a.eachTLS(func(t *tls.Config) { t.MinVersion = max(version, tls.VersionTLS12) })
+	return nil
+}
+
+func (a *adopter) mostTLS(value string) error {
+	version := versionsOfTLS[strings.ToLower(value)]
+	if version < tls.VersionTLS12 {
+		return errors.New("must be TLSv1.2 or TLSv1.3")
+	}
+	fits := true
+	a.eachTLS(func(t *tls.Config) {
+		t.MaxVersion = version
+		fits = fits && t.MinVersion <= version
+	})
+	if !fits {
+		return errors.New("must be at least ssl_min_protocol_version")
+	}
+	return nil
+}
+
+// eachTLS changes them in place: pgx knows the files of certificates by these pointers.
+func (a *adopter) eachTLS(change func(*tls.Config)) {
+	if a.TLSConfig != nil {
+		change(a.TLSConfig)
+	}
+	for _, f := range a.Fallbacks {
+		if f.TLSConfig != nil && f.TLSConfig != a.TLSConfig {
+			change(f.TLSConfig)
+		}
+	}
+}

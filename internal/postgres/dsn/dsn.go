@@ -1,0 +1,85 @@
+// Package dsn reads connection strings as psql does. pgx hands every parameter that it does not know to the server, which
+// refuses the connection: that looks like an outage. Here each is kept, or of no effect, or refused by its name.
+package dsn
+
+import (
+	"errors"
+	"strings"
+
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgxpool"
+)
+
+// Parse reads a URL or key=value words. Its errors are rules for who wrote the text. They hold nothing of it but names of
+// parameters, since a password may be anywhere in what is wrong.
+func Parse(text string) (*pgxpool.Config, error) {
+	text, err := unwrap(text)
+	if err != nil {
+		return nil, err
+	}
+	cfg, err := pgxpool.ParseConfig(text)
+	if err != nil {
+		return nil, explain(err)
+	}
+	if err := adopt(cfg.ConnConfig); err != nil {
+		return nil, err
+	}
+	return cfg, nil
+}
+
+const form = "must be a PostgreSQL URL (postgres://user:password@host:5432/name), in which special characters of the " +
+	"password are percent-encoded, or key=value words"
+
+// explain names the parameter whose value pgx refuses.
+func explain(err error) error {
+	var refused *pgconn.ParseConfigError
+	if !errors.As(err, &refused) {
+		return errors.New(form)
+	}
+	bare := *refused
+	bare.ConnString = "" // what is left of the message is pgx's, and the value
+	message := bare.Error()
+	if strings.Contains(message, "failed to parse as") {
+		return errors.New(form)
+	}
+	for _, p := range pgxParameters {
+		if strings.Contains(message, p.sign) {
+			return broken(p.name, p.rule)
+		}
+	}
+	return errors.New(form + "; files that it names must be readable")
+}
+
+func broken(name, rule string) error { return errors.New("its parameter " + name + " " + rule) }
+
+// pgxParameters are those that pgx reads, by what its errors say of them.
+var pgxParameters = []struct{ sign, name, rule string }{
+	{"sslmode is invalid", "sslmode", "must be disable, allow, prefer, require, verify-ca or verify-full"},
+	{"CA file", "sslrootcert", "must be system or a file that can be read"},
+	{"CA to cert pool", "sslrootcert", "must name a file with certificates in PEM"},
+	{`"sslcert" and "sslkey"`, "sslcert", "must be given together with sslkey"},
+	{"sslpassword", "sslpassword", "must be given, since sslkey is encrypted"},
+	{"decrypt key", "sslpassword", "must be that of sslkey"},
+	{"sslkey", "sslkey", "must name a key in PEM that can be read"},
+	{"cert:", "sslcert", "must name a certificate in PEM that can be read and fits sslkey"},
+	{"sslcertmode", "sslcertmode", "must be disable, allow or require"},
+	{"invalid port", "port", "must be a number from 1 to 65535; special characters of a password are percent-encoded"},
+	{"connect_timeout", "connect_timeout", "must be a whole number of seconds"},
+	{"target_session_attrs", "target_session_attrs", "must be any, read-write, read-only, primary, standby or prefer-standby"},
+	{"channel_binding", "channel_binding", "must be disable, prefer or require"},
+	{"require_auth", "require_auth", "must be names of methods, separated by commas"},
+	{"min_protocol_version", "min_protocol_version", "must be 3.0, 3.2 or latest, and at most max_protocol_version"},
+	{"max_protocol_version", "max_protocol_version", "must be 3.0, 3.2 or latest"},
+	{"failed to read service", "service", "must be in a service file that can be read"},
+	{"default_query_exec_mode", "default_query_exec_mode", "must be cache_statement, cache_describe, describe_exec, exec or simple_protocol"},
+	{"statement_cache_capacity", "statement_cache_capacity", "must be a whole number"},
+	{"description_cache_capacity", "description_cache_capacity", "must be a whole number"},
+	{"pool_max_conns", "pool_max_conns", "must be a whole number of at least 1"},
+	{"pool_min_conns", "pool_min_conns", "must be a whole number"},
+	{"pool_min_idle_conns", "pool_min_idle_conns", "must be a whole number"},
+	{"pool_max_conn_lifetime_jitter", "pool_max_conn_lifetime_jitter", "must be a duration such as 5m"},
+	{"pool_max_conn_lifetime", "pool_max_conn_lifetime", "must be a duration such as 1h"},
+	{"pool_max_conn_idle_time", "pool_max_conn_idle_time", "must be a duration such as 30m"},
+	{"pool_health_check_period", "pool_health_check_period", "must be a duration such as 1m"},
+	{"pool_ping_timeout", "pool_ping_timeout", "must be a duration such as 5s"},
+}

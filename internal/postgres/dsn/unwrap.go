@@ -1,0 +1,46 @@
+package dsn
+
+import (
+	"errors"
+	"regexp"
+	"strings"
+	"unicode"
+)
+
+var (
+	// before is what people copy along: a variable's name from an env file, or the command from a provider's page.
+	before = regexp.MustCompile(`^(?:psql\s+|(?:export\s+)?[A-Za-z_][A-Za-z0-9_]*\s*=\s*)(["']?postgres(?:ql)?://)` +
+		`|^(?:export\s+)?[A-Z_]+_URL\s*=\s*`)
+	scheme = regexp.MustCompile(`^(?i:(jdbc:)?([a-z][a-z0-9.-]*)(\+[a-z0-9_.-]+)?://)`)
+)
+
+// unwrap takes off what can't be meant: white space and a byte order mark from a file, quotes and a name from an env file.
+func unwrap(text string) (string, error) {
+	text = strings.TrimLeftFunc(text, invisible)
+	text = before.ReplaceAllString(text, "$1")
+	if inner := strings.TrimRightFunc(text, invisible); len(inner) > 1 && (inner[0] == '"' || inner[0] == '\'') {
+		if inner[len(inner)-1] != inner[0] {
+			return "", errors.New("must not begin with a quotation mark")
+		}
+		text = strings.TrimLeftFunc(inner[1:len(inner)-1], invisible)
+	}
+	if strings.TrimFunc(text, invisible) == "" {
+		return "", errors.New("must not be blank")
+	}
+	url := scheme.FindStringSubmatch(text)
+	if url == nil {
+		return text, nil // in words a blank at the end may belong to the last value
+	}
+	name := strings.ToLower(url[2])
+	switch {
+	case url[1] != "":
+		return "", errors.New("must begin with postgres://, not with jdbc:, and have user and password before the host")
+	case name != "postgres" && name != "postgresql":
+		return "", errors.New("must begin with postgres://")
+	case url[3] != "":
+		return "", errors.New("must begin with postgres://, without the name of a driver after a plus sign")
+	}
+	return name + strings.TrimRightFunc(text[len(name):], invisible), nil
+}
+
+func invisible(r rune) bool { return unicode.IsSpace(r) || r == '\ufeff' || r == '\u200b' }

@@ -1,0 +1,150 @@
+package listen
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"sync"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/notifyq/notifyq/internal/base/timing"
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// farewell bounds what a connection gets to be closed in good order.
+const farewell = time.Second
+
+// session is the life of one connection.
+func (l *Listener) session(ctx context.Context) error {
+	conn, err := l.connect(ctx)
+	if err != nil {
+		return err
+	}
+	defer hangUp(ctx, conn)
+	for _, wake := range l.wake {
+		wake.Trigger() // what was told before is past hearing
+	}
+	if err := l.selfTest(ctx, conn); err != nil {
+		return err
+	}
+	l.heard() // so it is a session of our own, and no pooler's
+	if l.cfg.Settled != nil {
+		defer l.cfg.Settled(ctx, conn)()
+	}
+	store.StayIdle(ctx, conn)
+	ctx, end := context.WithCancelCause(ctx)
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	defer end(nil)
+	watching.Go(func() { l.yield(ctx, end) })
+	for {
+		if err := l.next(ctx, conn); err != nil {
+			return cmp.Or(context.Cause(ctx), err)
+		}
+	}
+}
+
+// yield ends a session whose connection others need.
+func (l *Listener) yield(ctx context.Context, end context.CancelCauseFunc) {
+	for {
+		timing.Sleep(ctx, l.cfg.Times.Needed)
+		switch {
+		case ctx.Err() != nil:
+			return
+		case l.cfg.Needed != nil && l.cfg.Needed():
+			end(errNeeded)
+			return
+		}
+	}
+}
+
+func (l *Listener) connect(ctx context.Context) (*pgx.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, l.cfg.Times.Connect)
+	defer cancel()
+	conn, err := l.cfg.Connect(ctx)
+	if err != nil {
+		return nil, err
+	}
+	_, events := l.wake[store.KindEvents]
+	if err := l.cfg.Store.Listen(ctx, conn, events); err != nil {
+		hangUp(ctx, conn)
+		return nil, err
+	}
+	return conn, nil
+}
+
+// hangUp closes a connection. Through a pooler it takes the LISTEN back from the connection behind, if it reaches the
+// same one again: there it would go on for whoever has that next.
+func hangUp(ctx context.Context, conn *pgx.Conn) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), farewell)
+	defer cancel()
+	if !conn.IsClosed() {
+		_ = store.Unlisten(ctx, conn)
+	}
+	_ = conn.Close(ctx)
+	select {
+	case <-conn.PgConn().CleanupDone():
+	case <-ctx.Done():
+	}
+}
+
+// selfTest waits for something that another connection sends, on a connection that is idle, since one behind a pooler
+// may hear while it asks. What it sends takes the only transaction id that an idle worker ever uses.
+func (l *Listener) selfTest(ctx context.Context, conn *pgx.Conn) error {
+	test := "test " + rand.Text()
+	ctx, end := context.WithCancelCause(ctx)
+	var sending sync.WaitGroup
+	defer sending.Wait()
+	defer end(nil)
+	sending.Go(func() {
+		if err := l.cfg.Send(ctx, test); err != nil {
+			end(err)
+			return
+		}
+		timing.Sleep(ctx, l.cfg.Times.Patience)
+		end(errDeaf)
+	})
+	for {
+		kind, err := l.hear(ctx, conn)
+		switch {
+		case kind == test:
+			return nil
+		case ctx.Err() != nil:
+			return context.Cause(ctx)
+		case err != nil:
+			return err
+		}
+	}
+}
+
+// next waits for what is told, or, if that is nothing for a while, for an answer: a connection can die without a sign.
+func (l *Listener) next(ctx context.Context, conn *pgx.Conn) error {
+	idle, cancel := context.WithTimeout(ctx, l.cfg.Times.Check)
+	defer cancel()
+	_, err := l.hear(idle, conn)
+	if err == nil || ctx.Err() != nil || conn.IsClosed() || !pgconn.Timeout(err) {
+		return err
+	}
+	ask, cancel := context.WithTimeout(ctx, l.cfg.Times.Patience)
+	defer cancel()
+	return conn.Ping(ask)
+}
+
+// hear waits for one message, and wakes the loop that it is for.
+func (l *Listener) hear(ctx context.Context, conn *pgx.Conn) (kind string, err error) {
+	told, err := conn.WaitForNotification(ctx)
+	if err != nil {
+		return "", err
+	}
+	kind, ours := l.cfg.Store.NotifiedKind(told.Payload)
+	if !ours {
+		return "", nil
+	}
+	if wake := l.wake[kind]; wake != nil {
+		wake.Trigger()
+	}
+	return kind, nil
+}

@@ -1,0 +1,150 @@
+package replica
+
+import (
+	"context"
+	"log/slog"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
+)
+
+func TestMain(m *testing.M) { dbtest.Main(m) }
+
+func TestBoundIsTheLatestMomentThatWasReplayed(t *testing.T) {
+	t.Parallel()
+	var b bound
+	begun := time.Now()
+	at := func(second int) time.Time { return begun.Add(time.Duration(second) * time.Second) }
+	b.written(at(1), 100)
+	b.written(at(2), 200)
+	b.written(at(3), 200)
+	require.False(t, b.replayed(99))
+	require.Zero(t, b.asOf)
+	require.False(t, b.replayed(199))
+	require.Equal(t, at(1), b.asOf)
+	require.True(t, b.replayed(200))
+	require.Equal(t, at(3), b.asOf)
+
+	for second := 4; second < 10_000; second++ { // a standby that hangs for hours
+		b.written(at(second), int64(100*second))
+		require.LessOrEqual(t, len(b.marks), maxMarks)
+	}
+	b.replayed(500_000)
+	require.False(t, b.asOf.After(at(5000)), "it can only be older")
+	require.True(t, b.asOf.After(at(4500)), "and not much")
+	require.True(t, b.replayed(999_900))
+	require.Equal(t, at(9999), b.asOf)
+}
+
+// What a standby replays may be in the way of a read, which is cancelled then.
+func TestReadThatReplayCancelsIsRepeatedOnceAndThenThePrimarys(t *testing.T) {
+	t.Parallel()
+	server := dbtest.NewServer(t, "max_standby_streaming_delay", "0")
+	primary := server.New(t).Pool
+	_, err := primary.Exec(t.Context(), `create table read as select 1 as one`)
+	require.NoError(t, err)
+	replica := server.Standby(t)
+	replica.CatchUp(t)
+	standby, err := pgxpool.New(t.Context(), replica.URL())
+	require.NoError(t, err)
+	defer standby.Close()
+	r := New(primary, standby, slog.New(slog.DiscardHandler))
+
+	for conflicts, want := range [][]bool{{true}, {true, true}, {true, true, false}} {
+		var asked []bool
+		err := r.Do(t.Context(), time.Minute, func(ctx context.Context, s Server) (bool, error) {
+			asked = append(asked, s.Standby)
+			err := pgx.BeginFunc(ctx, s.Pool, func(tx pgx.Tx) error {
+				_, err := tx.Exec(ctx, `select from read`)
+				if err != nil || len(asked) > conflicts {
+					return err
+				}
+				if _, err := primary.Exec(ctx, `truncate read`); err != nil {
+					return err
+				}
+				_, err = tx.Exec(ctx, `select pg_sleep(60)`)
+				require.True(t, store.MayRepeat(err), "%v", err)
+				return err
+			})
+			return true, err
+		})
+		require.NoError(t, err)
+		require.Equal(t, want, asked)
+	}
+}
+
+// Its replication may be broken, which nobody would see from its answers.
+func TestStandbyThatIsFarBehindIsLeftAloneWhileThePrimaryAnswers(t *testing.T) {
+	t.Parallel()
+	server := dbtest.NewServer(t)
+	primary := server.New(t).Pool
+	replica := server.Standby(t)
+	standby, err := pgxpool.New(t.Context(), replica.URL())
+	require.NoError(t, err)
+	defer standby.Close()
+	r := New(primary, standby, slog.New(slog.DiscardHandler))
+	r.maxBehind = 0
+	catchUp := replica.Lag(t)
+	_, err = primary.Exec(t.Context(), `create table written ()`)
+	require.NoError(t, err)
+	require.ErrorIs(t, r.compare(t.Context()), errBehind)
+	catchUp()
+	replica.CatchUp(t)
+	require.NoError(t, r.compare(t.Context()))
+	replica.Lag(t)
+	server.Stop(t)
+	require.NoError(t, r.compare(t.Context()), "there is no other")
+}
+
+// Under load there is always a read that was answered meanwhile.
+func TestServerThatIsNoStandbyIsLeftAloneUnderLoad(t *testing.T) {
+	t.Parallel()
+	primary := dbtest.New(t).Pool
+	r := New(primary, primary, slog.New(slog.DiscardHandler))
+	looked := make(chan struct{})
+	go func() {
+		defer close(looked)
+		r.run(t.Context(), make(chan struct{}))
+	}()
+	for done := false; !done; {
+		r.heard(nil)
+		select {
+		case <-looked:
+			done = true
+		default:
+		}
+	}
+	_, away := r.server()
+	require.True(t, away)
+}
+
+// A hung server must not cost each read its limit, and a read that takes long is no server that hangs.
+func TestReadThatTakesLongIsThePrimarysAndTheStandbyStays(t *testing.T) {
+	t.Parallel()
+	server := dbtest.NewServer(t)
+	primary := server.New(t).Pool
+	standby, err := pgxpool.New(t.Context(), server.Standby(t).URL())
+	require.NoError(t, err)
+	defer standby.Close()
+	require.NoError(t, standby.Ping(t.Context()))
+	r := New(primary, standby, slog.New(slog.DiscardHandler))
+	var asked []bool
+	err = r.Do(t.Context(), 50*time.Millisecond, func(ctx context.Context, s Server) (bool, error) {
+		asked = append(asked, s.Standby)
+		if s.Standby {
+			_, err := s.Pool.Exec(ctx, `select pg_sleep(60)`)
+			return true, err
+		}
+		return true, nil
+	})
+	require.NoError(t, err)
+	require.Equal(t, []bool{true, false}, asked)
+	_, away := r.server()
+	require.False(t, away)
+}

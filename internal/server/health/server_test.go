@@ -1,0 +1,187 @@
+package health
+
+import (
+	"bytes"
+	"context"
+	"log/slog"
+	"net/http"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/internal/postgres/dbpool"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
+)
+
+// ownServer is how a process asks its server.
+func ownServer(t *testing.T, pool *pgxpool.Pool) Server {
+	t.Helper()
+	own, err := dbpool.OwnPool(t.Context(), pool, 1)
+	require.NoError(t, err)
+	t.Cleanup(own.Close)
+	return Server{Pool: Pool{pool}, Own: Pool{own}}
+}
+
+// hold takes every connection that a pool has left, as requests do under load, until the test ends.
+func hold(t *testing.T, pool *pgxpool.Pool) {
+	t.Helper()
+	for range pool.Config().MaxConns - pool.Stat().AcquiredConns() {
+		conn, err := pool.Acquire(t.Context())
+		require.NoError(t, err)
+		t.Cleanup(conn.Release)
+	}
+}
+
+func TestRequestsThatTakeEveryConnectionDoNotMakeTheProcessUnready(t *testing.T) {
+	t.Parallel()
+	db := dbtest.New(t)
+	c := New(Config{Database: ownServer(t, db.Pool), Schema: db.Schema})
+	hold(t, db.Pool)
+	code, body := get(c, "/readyz")
+	require.Equal(t, http.StatusOK, code, body)
+	code, body = get(c, "/health")
+	require.Equal(t, http.StatusOK, code, body)
+}
+
+// As by idle_session_timeout, or by a pooler.
+func TestConnectionThatTheServerEndedIsOpenedAgain(t *testing.T) {
+	t.Parallel()
+	db := dbtest.New(t)
+	server := ownServer(t, db.Pool)
+	c := New(Config{Database: server, Schema: db.Schema})
+	admin, err := db.Pool.Acquire(t.Context())
+	require.NoError(t, err)
+	defer admin.Release()
+	hold(t, db.Pool)
+	require.Equal(t, found{up: true, fit: true}, c.look.ask())
+	var pid int
+	require.NoError(t, server.Own.QueryRow(t.Context(), `select pg_backend_pid()`).Scan(&pid))
+	var ended bool
+	require.NoError(t, admin.QueryRow(t.Context(), `select pg_terminate_backend($1, 10000)`, pid).Scan(&ended))
+	require.True(t, ended)
+	require.Equal(t, found{up: true, fit: true}, c.look.ask())
+}
+
+func TestServerWithoutAConnectionToSpareIsAskedOnThePool(t *testing.T) {
+	t.Parallel()
+	server := dbtest.NewServer(t, "max_connections", "15")
+	db := server.New(t)
+	require.NoError(t, db.Pool.Ping(t.Context())) // so it has a connection
+	c := New(Config{Database: ownServer(t, db.Pool), Schema: db.Schema})
+	release := server.Occupy(t)
+	defer release()
+	code, body := get(c, "/readyz")
+	require.Equal(t, http.StatusOK, code, body)
+}
+
+// Operators freeze a database so, and providers one whose disk is full. What it holds can still be read.
+func TestGuardedDatabaseIsNotReadyUntilTheGuardIsLifted(t *testing.T) {
+	t.Parallel()
+	server := dbtest.NewServer(t)
+	db := server.New(t)
+	asked := ownServer(t, db.Pool)
+	c := New(Config{Database: asked, Schema: db.Schema})
+	require.Empty(t, c.state(t.Context()).failing)
+	alter := func(sql string) {
+		t.Helper()
+		err := pgx.BeginTxFunc(t.Context(), db.Pool, pgx.TxOptions{AccessMode: pgx.ReadWrite}, func(tx pgx.Tx) error {
+			_, err := tx.Exec(t.Context(), sql)
+			return err
+		})
+		require.NoError(t, err)
+	}
+
+	alter(`alter database postgres set default_transaction_read_only = on`)
+	asked.Own.Reset() // what was open before may write, until the operator ends it
+	db.Pool.Reset()
+	c.forget()
+	code, body := get(c, "/readyz")
+	require.Equal(t, http.StatusServiceUnavailable, code)
+	require.Equal(t, `{"status":"unready","failing":["database"],`+
+		`"reason":"the database is guarded against writes: default_transaction_read_only is on"}`, body)
+
+	alter(`alter database postgres reset default_transaction_read_only`) // which leaves a guarded session in the pool
+	c.forget()
+	require.Empty(t, c.state(t.Context()).failing)
+	var guarded bool
+	require.NoError(t, db.Pool.QueryRow(t.Context(), `select current_setting('default_transaction_read_only')::bool`).Scan(&guarded))
+	require.False(t, guarded)
+}
+
+// What was known stands while a busy server takes its time.
+func TestAnswerStandsUntilTheNextOneComes(t *testing.T) {
+	t.Parallel()
+	answers := make(chan found, 1)
+	l := newLook(func() found { return <-answers })
+	answers <- found{up: true, fit: true}
+	known, answered := l.at(t.Context())
+	require.True(t, answered && known.up)
+	l.askedAt = time.Time{}
+	known, answered = l.at(t.Context())
+	require.True(t, answered && known.up)
+	pending := l.pending
+	answers <- found{reason: "away"}
+	<-pending
+	known, answered = l.at(t.Context())
+	require.True(t, answered && !known.up)
+}
+
+// counted counts what it is asked.
+type counted struct {
+	Database
+	asked atomic.Int32
+}
+
+func (c *counted) QueryRow(ctx context.Context, sql string, args ...any) pgx.Row {
+	c.asked.Add(1)
+	return c.Database.QueryRow(ctx, sql, args...)
+}
+
+func TestSchemaThatFitsIsNotLookedOverEachTime(t *testing.T) {
+	t.Parallel()
+	db := dbtest.New(t)
+	asked := &counted{Database: db.Pool}
+	c := New(Config{Database: Server{Pool: asked}, Schema: db.Schema})
+	require.Empty(t, c.state(t.Context()).failing)
+	before := asked.asked.Load()
+	c.forget()
+	require.Empty(t, c.state(t.Context()).failing)
+	require.EqualValues(t, 1, asked.asked.Load()-before)
+}
+
+func TestProcessIsReadyWithEitherServerAndSaysWhichIsAway(t *testing.T) {
+	t.Parallel()
+	server := dbtest.NewServer(t)
+	db := server.New(t)
+	standby := server.Standby(t)
+	standby.CatchUp(t)
+	replica, err := pgxpool.New(t.Context(), standby.URL())
+	require.NoError(t, err)
+	t.Cleanup(replica.Close)
+	var logs bytes.Buffer
+	c := New(Config{
+		Database: ownServer(t, db.Pool), Replica: ownServer(t, replica), Schema: db.Schema, Logger: slog.New(slog.NewTextHandler(&logs, nil)),
+	})
+	probe := func(want int) string {
+		t.Helper()
+		c.forget()
+		c.replica.askedAt = time.Time{}
+		code, body := get(c, "/readyz")
+		require.Equal(t, want, code, body)
+		return body
+	}
+	require.Equal(t, `{"status":"ready","failing":[]}`, probe(http.StatusOK))
+	server.Stop(t)
+	require.Contains(t, probe(http.StatusOK), `{"status":"ready","failing":[],"impaired":["database"],"reason":"database `)
+	code, _ := get(c, "/health")
+	require.Equal(t, http.StatusServiceUnavailable, code)
+	require.Contains(t, logs.String(), "level=WARN msg=health.ready impaired=[database]")
+	standby.Stop(t)
+	require.Contains(t, probe(http.StatusServiceUnavailable), `{"status":"unready","failing":["database"],"impaired":["replica"],"reason":"database `)
+	server.Restart(t)
+	require.Contains(t, probe(http.StatusOK), `{"status":"ready","failing":[],"impaired":["replica"],"reason":"replica: database `)
+}

@@ -1,0 +1,223 @@
+// Package quota divides what a server has among keys, so that none can take it from the others. Nobody sets how much a
+// key may have: it is as much as it leaves free. One key alone gets half, and who comes next finds room.
+package quota
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+)
+
+// Why somebody gets nothing.
+var (
+	// ErrShare means that the key has its share already.
+	ErrShare = errors.New("share: the key has its share")
+	// ErrFull means that others have everything: it was taken when they were fewer.
+	ErrFull = errors.New("share: nothing is left")
+)
+
+// Total is what is divided.
+type Total struct {
+	size  int64
+	turns bool
+	spare int64 // turns that stay free for keys that have none
+
+	mu    sync.Mutex
+	used  int64
+	held  map[string]int64 // by key, and only by those that hold something
+	lines []*line          // in the order of their turns, and none is empty
+}
+
+// line is of the calls of a key that wait, first come first served.
+type line struct {
+	key     string
+	waiting []*waiter
+}
+
+type waiter struct {
+	n     int64
+	ready chan struct{} // closed when it has what it waits for
+}
+
+// New divides size.
+func New(size int64) *Total { return &Total{size: size, held: make(map[string]int64)} }
+
+// NewTurns divides what is given back in a moment, so that little has to stay free: spare, for keys that have nothing. The others have
+// equal parts of the rest.
+func NewTurns(size, spare int64) *Total {
+	t := New(size)
+	t.turns, t.spare = true, spare
+	return t
+}
+
+// Part is what one request of a key holds. It is for one goroutine.
+type Part struct {
+	of   *Total
+	key  string
+	held int64
+}
+
+// Part begins with nothing.
+func (t *Total) Part(key string) *Part { return &Part{of: t, key: key} }
+
+// Take takes n more at once, or nothing: the error is ErrShare or ErrFull then.
+func (p *Part) Take(n int64) error {
+	p.of.mu.Lock()
+	defer p.of.mu.Unlock()
+	if !p.of.allows(p.key, n) {
+		return p.of.reason(p.key, n)
+	}
+	p.add(n)
+	return nil
+}
+
+// Add takes n more, whatever is left, for what can't be refused any more.
+func (p *Part) Add(n int64) {
+	p.of.mu.Lock()
+	defer p.of.mu.Unlock()
+	p.add(n)
+}
+
+func (p *Part) add(n int64) {
+	p.of.hold(p.key, n)
+	p.held += n
+}
+
+// Wait takes n more when it is the key's turn. More than there is counts as all. If ctx ends before, the error is
+// context.Canceled, or, at a deadline, ErrShare or ErrFull.
+func (p *Part) Wait(ctx context.Context, n int64) error {
+	t, w := p.of, &waiter{min(n, p.of.size), make(chan struct{})}
+	t.mu.Lock()
+	t.enqueue(p.key, w)
+	t.serve()
+	t.mu.Unlock()
+	select {
+	case <-w.ready:
+	case <-ctx.Done():
+		if err := t.leave(ctx, p.key, w); err != nil {
+			return err
+		}
+	}
+	p.held += w.n
+	return nil
+}
+
+// Release gives everything back.
+func (p *Part) Release() {
+	if p.held == 0 {
+		return
+	}
+	p.of.mu.Lock()
+	defer p.of.mu.Unlock()
+	p.of.hold(p.key, -p.held)
+	p.held = 0
+	p.of.serve()
+}
+
+// allows lets who has nothing have all that is left, so that it is never the rule that stops a small server.
+func (t *Total) allows(key string, n int64) bool {
+	free, held := t.size-t.used-n, t.held[key]
+	switch {
+	case free < 0:
+		return false
+	case held == 0:
+		return true
+	case !t.turns:
+		return held+n <= free
+	}
+	keys := t.keys(key)
+	return free >= t.spare && held+n <= (t.size-t.spare+keys-1)/keys
+}
+
+// keys counts those that hold something or wait, and the one that asks.
+func (t *Total) keys(asks string) int64 {
+	n := len(t.held)
+	if t.held[asks] == 0 {
+		n++
+	}
+	for _, l := range t.lines {
+		if l.key != asks && t.held[l.key] == 0 {
+			n++
+		}
+	}
+	return int64(n)
+}
+
+// reason tells who is to blame for a refusal: a key that wants no more than would be its own is not.
+func (t *Total) reason(key string, n int64) error {
+	held := t.held[key]
+	if held == 0 || (held+n)*int64(len(t.held)+1) <= t.size {
+		return ErrFull
+	}
+	return ErrShare
+}
+
+func (t *Total) hold(key string, n int64) {
+	t.used += n
+	if t.held[key] += n; t.held[key] == 0 {
+		delete(t.held, key)
+	}
+}
+
+func (t *Total) enqueue(key string, w *waiter) {
+	i := t.lineOf(key)
+	if i < 0 {
+		i = len(t.lines)
+		t.lines = append(t.lines, &line{key: key})
+	}
+	t.lines[i].waiting = append(t.lines[i].waiting, w)
+}
+
+func (t *Total) lineOf(key string) int {
+	return slices.IndexFunc(t.lines, func(l *line) bool { return l.key == key })
+}
+
+// serve gives to the keys in turn. One that has its share is passed over; one that has nothing is not, or small calls
+// would keep a large one waiting for ever.
+func (t *Total) serve() {
+	for i := 0; i < len(t.lines); {
+		l := t.lines[i]
+		w := l.waiting[0]
+		switch {
+		case t.allows(l.key, w.n):
+			t.hold(l.key, w.n)
+			close(w.ready)
+			t.lines = slices.Delete(t.lines, i, i+1)
+			if l.waiting = l.waiting[1:]; len(l.waiting) > 0 {
+				t.lines = append(t.lines, l)
+			}
+		case t.held[l.key] == 0:
+			return
+		default:
+			i++
+		}
+	}
+}
+
+// leave ends a wait, unless it was over at the same moment.
+func (t *Total) leave(ctx context.Context, key string, w *waiter) error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	select {
+	case <-w.ready:
+		return nil
+	default:
+	}
+	i := t.lineOf(key)
+	l := t.lines[i]
+	l.waiting = slices.DeleteFunc(l.waiting, func(other *waiter) bool { return other == w })
+	alone := len(l.waiting) == 0 && t.held[key] == 0
+	if len(l.waiting) == 0 {
+		t.lines = slices.Delete(t.lines, i, i+1)
+	}
+	t.serve() // it may have been in the way
+	switch {
+	case !errors.Is(ctx.Err(), context.DeadlineExceeded):
+		return ctx.Err()
+	case alone:
+		return ErrFull
+	default: // it waited for others of its key, too
+		return ErrShare
+	}
+}

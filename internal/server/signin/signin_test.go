@@ -1,0 +1,354 @@
+package signin
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"io"
+	"log/slog"
+	"net/http"
+	"net/http/cookiejar"
+	"net/http/httptest"
+	"net/url"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/server/auth"
+	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
+)
+
+func TestMain(m *testing.M) { dbtest.Main(m) }
+
+const (
+	operator = "operator-0123456789"
+	reader   = "reader-0123456789"
+	shop     = "shop-0123456789ab"
+	writer   = "writer-0123456789"
+)
+
+// site is a console behind a proxy that strips a part of the path. Its keys can be taken away.
+type site struct {
+	*Config
+	db     *dbtest.DB
+	server *httptest.Server
+	mu     sync.Mutex
+	keys   []auth.Key
+	away   error
+}
+
+func open(t *testing.T) *site {
+	t.Helper()
+	s := &site{db: dbtest.New(t)}
+	keys, err := auth.ParseKeys(operator + ":*:read+operate," + reader + ":*:read," + shop + ":shop:read+operate," + writer + ":*:schedule")
+	require.NoError(t, err)
+	s.keys = keys
+	client, err := notifyq.NewClient(s.db.Pool, notifyq.ClientConfig{Schema: s.db.Schema, Logger: slog.New(slog.DiscardHandler)})
+	require.NoError(t, err)
+	s.Config = &Config{
+		Client: client, Door: &auth.Door{Stored: auth.NewRing(s.known)}, Secret: s.secret, Logger: slog.New(slog.DiscardHandler),
+		Share: func(w http.ResponseWriter, r *http.Request, _ string, next http.Handler) error {
+			next.ServeHTTP(w, r)
+			return nil
+		},
+	}
+	s.server = s.process(t)
+	return s
+}
+
+func (s *site) known(context.Context) (auth.Known, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return auth.Known{Keys: s.keys, Ever: true}, s.away
+}
+
+// revoke takes all keys away. Where they are held, they hold for up to 5 s more, so the test gets a process that knows nothing.
+func (s *site) revoke(t *testing.T) {
+	t.Helper()
+	s.mu.Lock()
+	s.keys = nil
+	s.mu.Unlock()
+	s.Door.Stored = auth.NewRing(s.known)
+}
+
+func (s *site) secret(ctx context.Context) ([]byte, error) {
+	offered := make([]byte, 32)
+	_, _ = rand.Read(offered)
+	return store.NewConsoleSeals(s.db.Schema).Secret(ctx, s.db.Pool, offered)
+}
+
+// process is one more that serves the console, at /x/y of its host.
+func (s *site) process(t *testing.T) *httptest.Server {
+	t.Helper()
+	mux := http.NewServeMux()
+	mux.Handle("/x/y/", http.StripPrefix("/x/y", New(*s.Config)))
+	server := httptest.NewServer(mux)
+	t.Cleanup(server.Close)
+	return server
+}
+
+// browser keeps cookies as browsers do, by their paths.
+type browser struct {
+	*site
+	http *http.Client
+}
+
+func (s *site) browser(t *testing.T) *browser {
+	t.Helper()
+	jar, err := cookiejar.New(nil)
+	require.NoError(t, err)
+	return &browser{s, &http.Client{Jar: jar}}
+}
+
+type answer struct {
+	status     int
+	path, body string // of the page where it ended
+	header     http.Header
+}
+
+func (b *browser) send(t *testing.T, method, path string, form url.Values, header ...string) answer {
+	t.Helper()
+	r, err := http.NewRequestWithContext(t.Context(), method, b.server.URL+"/x/y/"+path, strings.NewReader(form.Encode()))
+	require.NoError(t, err)
+	if method == http.MethodPost {
+		r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+		r.Header.Set("Sec-Fetch-Site", "same-origin")
+	}
+	if len(header) == 2 {
+		r.Header.Set(header[0], header[1])
+	}
+	got, err := b.http.Do(r)
+	require.NoError(t, err)
+	defer got.Body.Close()
+	body, err := io.ReadAll(got.Body)
+	require.NoError(t, err)
+	return answer{got.StatusCode, got.Request.URL.RequestURI(), string(body), got.Header}
+}
+
+func (b *browser) get(t *testing.T, path string, header ...string) answer {
+	t.Helper()
+	return b.send(t, http.MethodGet, path, nil, header...)
+}
+
+func (b *browser) signIn(t *testing.T, key, to string) answer {
+	t.Helper()
+	return b.send(t, http.MethodPost, "signin", url.Values{"key": {key}, "to": {to}})
+}
+
+// cookies are those that the browser would send to a page.
+func (b *browser) cookies(t *testing.T, path string) []*http.Cookie {
+	t.Helper()
+	at, err := url.Parse(b.server.URL + path)
+	require.NoError(t, err)
+	return b.http.Jar.Cookies(at)
+}
+
+// has puts a session into the browser.
+func (b *browser) has(t *testing.T, s session) {
+	t.Helper()
+	box := newSeal(b.secret)
+	value, err := box.closed(t.Context(), s)
+	require.NoError(t, err)
+	at, err := url.Parse(b.server.URL + "/x/y/")
+	require.NoError(t, err)
+	b.http.Jar.SetCookies(at, []*http.Cookie{{Name: cookieName, Value: value}})
+}
+
+func TestWhoSignsInLandsWhereTheyWanted(t *testing.T) {
+	t.Parallel()
+	b := open(t).browser(t)
+	asked := b.get(t, "channels?a=b")
+	require.Equal(t, "/x/y/signin?to=channels%3Fa%3Db", asked.path)
+	require.Contains(t, asked.body, `name="to" value="channels?a=b"`)
+	require.Contains(t, asked.body, `autocomplete="current-password"`)
+	require.Equal(t, http.StatusOK, b.get(t, "assets/style.css").status)
+
+	in := b.signIn(t, " "+operator+"\n", "channels?a=b")
+	require.Equal(t, "/x/y/channels?a=b", in.path)
+	require.Contains(t, in.body, "Sign out")
+	require.Len(t, b.cookies(t, "/x/y/jobs/1"), 1)
+	require.Empty(t, b.cookies(t, "/x/other"), "the console's alone")
+	require.Equal(t, "/x/y/channels", b.get(t, "signin?to=channels").path, "who is signed in is not asked")
+
+	out := b.send(t, http.MethodPost, "signout", nil)
+	require.Equal(t, "/x/y/signin", out.path)
+	require.Empty(t, b.cookies(t, "/x/y/"))
+	require.Contains(t, b.send(t, http.MethodPost, "channels/SMS/pause", nil).body, "Nothing was changed")
+}
+
+func TestCookieIsForTheServerAlone(t *testing.T) {
+	t.Parallel()
+	b := open(t).browser(t)
+	b.http.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+	in := b.signIn(t, operator, "")
+	require.Regexp(t, `^notifyq_console=[\w-]+; Max-Age=\d+; HttpOnly; SameSite=Strict$`, in.header.Get("Set-Cookie"))
+	require.NotContains(t, in.header.Get("Set-Cookie"), operator)
+	in = b.send(t, http.MethodPost, "signin", url.Values{"key": {operator}}, "X-Forwarded-Proto", "https")
+	require.Contains(t, in.header.Get("Set-Cookie"), "; Secure")
+}
+
+func TestKeyThatDoesNotHoldOpensNothing(t *testing.T) {
+	t.Parallel()
+	b := open(t).browser(t)
+	for key, status := range map[string]int{"": 401, "guess-0123456789": 401, strings.Repeat("x", maxForm): 400, writer: 403} {
+		a := b.signIn(t, key, "channels")
+		require.Equal(t, status, a.status, a.body)
+		require.Empty(t, b.cookies(t, "/x/y/"))
+		if key != "" {
+			require.NotContains(t, a.body, key)
+		}
+	}
+	require.Contains(t, b.signIn(t, writer, "").body, "it lacks the scope read")
+}
+
+func TestRevokedKeyEndsItsSessions(t *testing.T) {
+	t.Parallel()
+	b := open(t).browser(t)
+	require.Equal(t, "/x/y/", b.signIn(t, operator, "").path)
+	b.revoke(t)
+	require.Equal(t, "/x/y/signin", b.get(t, "").path)
+
+	a := b.send(t, http.MethodPost, "channels/EMAIL/pause", nil)
+	require.Contains(t, a.body, "Nothing was changed.")
+	require.Contains(t, a.body, `value="channels/EMAIL/pause"`, "which leads back to the channels")
+}
+
+func TestEveryProcessOpensTheCookie(t *testing.T) {
+	t.Parallel()
+	b := open(t).browser(t)
+	b.signIn(t, operator, "")
+	b.server = b.process(t) // cookies don't tell ports apart
+	require.Equal(t, "/x/y/channels", b.get(t, "channels").path)
+}
+
+func TestSessionEndsUnlessItIsUsed(t *testing.T) {
+	t.Parallel()
+	s, now := open(t), time.Now()
+	for name, c := range map[string]struct {
+		has            session
+		holds, renewed bool
+	}{
+		"new":            {begin(operator, now), true, false},
+		"used":           {begin(operator, now.Add(-2*time.Hour)), true, true},
+		"left alone":     {begin(operator, now.Add(-idleFor)), false, false},
+		"for a day":      {begin(operator, now.Add(-lastsFor)).renewed(now), false, false},
+		"for almost one": {begin(operator, now.Add(-lastsFor+time.Hour)).renewed(now), true, false},
+	} {
+		for _, page := range []string{"channels", "jobs/01890000-0000-7000-8000-000000000001"} {
+			b := s.browser(t)
+			b.has(t, c.has)
+			had := b.cookies(t, "/x/y/")
+			a := b.get(t, page)
+			require.Equal(t, c.holds, a.path == "/x/y/"+page, "%s: %s", name, a.path)
+			require.Equal(t, c.renewed, had[0].Value != b.cookies(t, "/x/y/")[0].Value, name)
+			require.Len(t, b.cookies(t, "/x/y/jobs/1"), 1, name)
+		}
+	}
+}
+
+func TestCookieThatWasChangedOpensNothing(t *testing.T) {
+	t.Parallel()
+	b := open(t).browser(t)
+	b.signIn(t, operator, "")
+	value := b.cookies(t, "/x/y/")[0].Value
+	for _, changed := range []string{"x", value[:len(value)-4], "AAAA" + value[4:], value[:30] + "AAAA" + value[34:]} {
+		other := b.site.browser(t)
+		require.Equal(t, "/x/y/signin", other.get(t, "", "Cookie", cookieName+"="+changed).path)
+	}
+}
+
+func TestOtherSitesCanNeitherSignInNorOut(t *testing.T) {
+	t.Parallel()
+	b := open(t).browser(t)
+	b.signIn(t, operator, "")
+	for _, path := range []string{"signin", "signout", "channels/SMS/pause"} {
+		a := b.send(t, http.MethodPost, path, url.Values{"key": {reader}}, "Sec-Fetch-Site", "cross-site")
+		require.Equal(t, http.StatusForbidden, a.status)
+	}
+	require.Equal(t, "/x/y/", b.get(t, "").path, "still signed in")
+}
+
+// Browsers keep a strict cookie back then, until a page of the console itself asks.
+func TestLinkOfAnotherSiteIsAskedForAgain(t *testing.T) {
+	t.Parallel()
+	b := open(t).browser(t)
+	a := b.get(t, "signin?to=jobs%2F1", "Sec-Fetch-Site", "cross-site")
+	require.Equal(t, "0; url=signin?to=jobs%2F1&again=1", a.header.Get("Refresh"))
+	a = b.get(t, "signin?to=jobs%2F1&again=1", "Sec-Fetch-Site", "cross-site")
+	require.Empty(t, a.header.Get("Refresh"), "once")
+}
+
+func TestKeysSeeAndDoWhatTheyMay(t *testing.T) {
+	t.Parallel()
+	s := open(t)
+	b := s.browser(t)
+	b.signIn(t, operator, "")
+	a := b.send(t, http.MethodPost, "channels/SMS/pause", nil)
+	require.Contains(t, a.body, "Paused.")
+	require.Contains(t, a.body, "Resume SMS")
+
+	b = s.browser(t)
+	require.NotContains(t, b.signIn(t, reader, "channels").body, "Resume SMS")
+	require.Equal(t, http.StatusForbidden, b.send(t, http.MethodPost, "channels/SMS/resume", nil).status)
+
+	b = s.browser(t)
+	require.Equal(t, http.StatusForbidden, b.signIn(t, shop, "channels").status)
+	for _, tenant := range []string{"shop", "other", "other"} {
+		_, err := s.Client.Schedule(t.Context(), notifyq.Notification{
+			IdempotencyKey: rand.Text(), Tenant: tenant, Recipient: "a@b.example", Channel: notifyq.ChannelEmail, Payload: []byte(`{}`),
+		})
+		require.NoError(t, err)
+	}
+	require.Contains(t, b.get(t, "").body, "<dd>1</dd>", "of three")
+}
+
+func TestDatabaseThatIsAwayIsSaid(t *testing.T) {
+	t.Parallel()
+	s := open(t)
+	s.away = errors.New("away")
+	b := s.browser(t)
+	for _, a := range []answer{b.get(t, "channels"), b.get(t, "signin"), b.signIn(t, operator, "")} {
+		require.Equal(t, http.StatusServiceUnavailable, a.status)
+		require.Contains(t, a.body, "The database does not answer")
+	}
+}
+
+func TestWithoutKeysTheOwnMachineIsLetIn(t *testing.T) {
+	t.Parallel()
+	s := open(t)
+	s.Door.Stored = nil
+	b := s.browser(t)
+	a := b.get(t, "channels")
+	require.Equal(t, "/x/y/channels", a.path)
+	require.Contains(t, a.body, "<span>anonymous</span>")
+	require.NotContains(t, a.body, "Sign out")
+	r := httptest.NewRequest(http.MethodGet, "/", nil)
+	r.Host = "queue.example"
+	w := httptest.NewRecorder()
+	New(*s.Config).ServeHTTP(w, r)
+	require.Equal(t, http.StatusForbidden, w.Code)
+}
+
+func TestSigningInLeadsToTheConsoleOnly(t *testing.T) {
+	t.Parallel()
+	for to, want := range map[string]string{
+		"": "", "jobs/1": "jobs/1", "find?q=a%26b": "find?q=a%26b", "a%2Fb": "a%2Fb", "a:b": "a:b",
+		"/other.example": "", "//other.example": "", "https://other.example": "", `\\other.example`: "", `a\..\..\b`: "", "../notifications": "",
+		"jobs/../../x": "", "%2e%2e/x": "", "jobs//1": "", "a\nb": "", "%0d%0aSet-Cookie:x": "", "%zz": "",
+	} {
+		require.Equal(t, want, within(to), to)
+	}
+}
+
+func TestBrowserForgetsWhatWasFoundByWhoLeaves(t *testing.T) {
+	t.Parallel()
+	b := open(t).browser(t)
+	b.signIn(t, operator, "")
+	b.http.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+	require.Equal(t, `"cache"`, b.send(t, http.MethodPost, "signout", nil).header.Get("Clear-Site-Data"))
+}

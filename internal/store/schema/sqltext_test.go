@@ -1,0 +1,161 @@
+package schema
+
+import (
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"io/fs"
+	"os"
+	"regexp"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+)
+
+// sqlText finds the beginning of a statement in a text of the sources.
+var sqlText = regexp.MustCompile(`(?is)^[\s(]*(with\s+\w+ as|select\s|insert\s+into|update\s+\S+\s+(\w+\s+)?set|delete\s+from|` +
+	`(create|drop|alter)\s+(table|schema|role|index|function|view|database)|grant\s|revoke\s|set\s+(local\s|\w+\s*(=|to))|listen\s|notify\s)`)
+
+const walks = "walks through indexes, of which all parts are constants"
+
+// joined lists, by file, how often SQL is put together of parts, and by what it is safe. Whatever is not listed has
+// to be one constant with parameters.
+var joined = map[string]struct {
+	times int
+	why   string
+}{
+	"internal/store/schema/schema.go": {1, "Quote"},
+	"internal/store/store.go":         {1, "expand, which quotes; the parts are constants and numbers of states"},
+	"internal/store/list.go":          {1, "parts that are constants, by which filters there are"},
+	"internal/store/erase.go":         {1, walks},
+	"internal/store/failures.go":      {1, walks},
+	"internal/store/forms.go":         {3, walks},
+	"internal/store/redrive.go":       {1, walks},
+	"internal/store/redrives.go":      {1, walks},
+	"internal/store/tenant_stats.go":  {1, walks},
+	"internal/store/parked.go":        {2, "parts that are constants, by which filters there are"},
+	"internal/dev/demo/provider.go":   {3, "schema.Quote"},
+	"internal/dev/demo/receiver.go":   {3, "schema.Quote"},
+	"internal/dev/demo/foreign.go":    {2, "schema.Quote"},
+	"migrate/migrate.go":              {1, "schema.Quote"},
+	"migrate/steps.go":                {1, "schema.Quote"},
+	"migrate/citus.go":                {1, "schema.Quote"},
+	"migrate/files.go":                {3, "schema.Quote, and our own migrations"},
+	"migrate/grants.go":               {4, "schema.Quote, and the driver's for a role, which may have any name"},
+	"cmd/internal/app/migrate.go":     {1, "it is printed"},
+}
+
+// runsNowhere are the folders of what is shown, measured and tested with.
+var runsNowhere = map[string]bool{"examples": true, "internal/test/browser": true, "internal/test/bench": true, "internal/test/faults": true, "internal/test/dbtest": true, "testdata": true}
+
+// SQL is made of constants and of names that one function has quoted: everywhere else a text that begins a statement is
+// neither added to, nor formatted.
+func TestSQLIsPutTogetherInFewPlaces(t *testing.T) {
+	t.Parallel()
+	found := map[string][]string{}
+	root := os.DirFS("../../..")
+	err := fs.WalkDir(root, ".", func(path string, d fs.DirEntry, err error) error {
+		switch {
+		case err != nil:
+			return err
+		case d.IsDir() && strings.HasPrefix(d.Name(), ".") && path != ".", d.IsDir() && runsNowhere[path]:
+			return fs.SkipDir
+		case d.IsDir() || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go"):
+			return nil
+		}
+		text, err := fs.ReadFile(root, path)
+		if err != nil {
+			return err
+		}
+		files := token.NewFileSet()
+		file, err := parser.ParseFile(files, path, text, 0)
+		if err != nil {
+			return err
+		}
+		ast.Inspect(file, func(n ast.Node) bool {
+			if joinsSQL(n) {
+				found[path] = append(found[path], files.Position(n.Pos()).String())
+				return false
+			}
+			return true
+		})
+		return nil
+	})
+	require.NoError(t, err)
+	for path, places := range found {
+		assert.Len(t, places, joined[path].times, "%q: %s", places, joined[path].why)
+	}
+	for path := range joined {
+		require.NotEmpty(t, found[path], "%s is listed for nothing", path)
+	}
+}
+
+// joinsSQL tells an addition or a call for a text whose first part is SQL, and one of whose others is no constant's text.
+func joinsSQL(n ast.Node) bool {
+	switch n := n.(type) {
+	case *ast.BinaryExpr:
+		return n.Op == token.ADD && isSQL(leftmost(n)) && !constantSum(n)
+	case *ast.CallExpr:
+		name := ""
+		switch f := n.Fun.(type) {
+		case *ast.SelectorExpr:
+			name = f.Sel.Name
+		case *ast.Ident:
+			name = f.Name
+		}
+		switch name {
+		case "Sprintf", "Appendf", "Fprintf", "Replace", "ReplaceAll", "WriteString", "expand":
+			return len(n.Args) > 0 && anySQL(n.Args)
+		}
+	}
+	return false
+}
+
+func anySQL(args []ast.Expr) bool {
+	for _, a := range args {
+		if isSQL(a) {
+			return true
+		}
+	}
+	return false
+}
+
+// isSQL knows texts by how they begin, and the store's constants by their names.
+func isSQL(e ast.Expr) bool {
+	switch e := e.(type) {
+	case *ast.BasicLit:
+		text, err := strconv.Unquote(e.Value)
+		return e.Kind == token.STRING && err == nil && sqlText.MatchString(text)
+	case *ast.Ident:
+		return strings.HasSuffix(e.Name, "SQL") || e.Name == "sql"
+	default:
+		return false
+	}
+}
+
+func leftmost(e ast.Expr) ast.Expr {
+	for {
+		sum, ok := e.(*ast.BinaryExpr)
+		if !ok {
+			return e
+		}
+		e = sum.X
+	}
+}
+
+// constantSum tells a sum of texts and of names that are constants here: those of columns.
+func constantSum(e ast.Expr) bool {
+	switch e := e.(type) {
+	case *ast.BinaryExpr:
+		return constantSum(e.X) && constantSum(e.Y)
+	case *ast.BasicLit:
+		return true
+	case *ast.Ident:
+		return strings.HasSuffix(e.Name, "SQL") || strings.HasSuffix(e.Name, "Columns") || e.Name == "notifyChannel"
+	default:
+		return false
+	}
+}

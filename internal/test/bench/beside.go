@@ -1,0 +1,148 @@
+package main
+
+import (
+	"context"
+	"debug/buildinfo"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+)
+
+// runBeside measures this build and another one in turn. Peers would only take time: the other build is what this one is compared with.
+func (o options) runBeside(ctx context.Context) error {
+	other, version, err := findBuild(o.beside)
+	if err != nil {
+		return fmt.Errorf("-beside: %w", err)
+	}
+	all, err := o.comparisons()
+	if err != nil {
+		return err
+	}
+	at, err := o.besideConditions(ctx)
+	if err != nil {
+		return err
+	}
+	fmt.Printf("%s\nthis: built with %s; other: %s, built with %s\n%s\n", at, runtime.Version(), o.beside, version, legend)
+	err = takeTurns(ctx, o.rounds, all, func(ctx context.Context, ofOther bool, m measurement, c contender) (figures, error) {
+		if ofOther {
+			c.task.build = other
+		}
+		return o.alone(ctx, m, c)
+	})
+	// What was measured before an error or Ctrl-C may have taken an hour.
+	all = slices.DeleteFunc(all, func(c *comparison) bool { return len(c.rounds) == 0 })
+	for _, c := range all {
+		c.print(os.Stdout)
+	}
+	if o.json != "" && len(all) > 0 {
+		err = errors.Join(err, writeComparisons(o.json, at, version, all))
+	}
+	return err
+}
+
+// findBuild makes sure that a path is that of a build of this command, before it is run, and says with which Go it was built.
+func findBuild(path string) (program, version string, err error) {
+	if program, err = filepath.Abs(path); err != nil { // a bare name would be looked for in PATH
+		return "", "", err
+	}
+	if _, err := exec.LookPath(program); err != nil {
+		return "", "", err
+	}
+	info, err := buildinfo.ReadFile(program)
+	if err != nil {
+		return "", "", fmt.Errorf("not a build of internal/test/bench: %w", err)
+	}
+	if !strings.HasSuffix(info.Path, "/internal/test/bench") {
+		return "", "", fmt.Errorf("%s is a build of %s, not of internal/test/bench", path, info.Path)
+	}
+	return program, info.GoVersion, nil
+}
+
+// comparisons are the chosen measurements' contenders that both builds can run.
+func (o options) comparisons() ([]*comparison, error) {
+	selected, err := o.selected()
+	if err != nil {
+		return nil, err
+	}
+	var all []*comparison
+	for _, m := range selected {
+		found := len(all)
+		for _, c := range m.contenders {
+			// notifyq-api is a program of its own, of which the other build's is not at hand.
+			if strings.HasPrefix(c.task.Do, "notifyq ") && c.task.Do != "notifyq http" && c.name != m.yardstick {
+				all = append(all, &comparison{measurement: m, contender: c})
+			}
+		}
+		if len(all) == found && o.only != "" {
+			return nil, fmt.Errorf("-beside can't measure %s", m.name)
+		}
+	}
+	return all, nil
+}
+
+func (o options) besideConditions(ctx context.Context) (conditions, error) {
+	b, err := o.start(ctx)
+	if err != nil {
+		return conditions{}, err
+	}
+	defer func() { _ = b.server.Stop() }()
+	return b.conditions(ctx)
+}
+
+// alone runs a contender once on a server that has done nothing before, and so has no checkpoint or vacuum of the other build's to do.
+func (o options) alone(ctx context.Context, m measurement, c contender) (figures, error) {
+	b, err := o.start(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = b.server.Stop() }()
+	return b.contend(ctx, m, c)
+}
+
+// runner runs a contender once, by this build or by the other one.
+type runner func(ctx context.Context, ofOther bool, m measurement, c contender) (figures, error)
+
+// takeTurns runs everything in every round, so that a slow minute of the machine meets both builds and spoils no measurement as a whole.
+// The other build begins, which shows at once if it can't do the work.
+func takeTurns(ctx context.Context, rounds int, all []*comparison, run runner) error {
+	for round := range rounds {
+		for _, c := range all {
+			if round == 0 {
+				c.setPace(all)
+			}
+			fmt.Fprintf(os.Stderr, "\r\033[Kround %d of %d, %s: %s …", round+1, rounds, c.name, c.contender.name)
+			p, err := c.measure(ctx, round%2 == 0, run)
+			fmt.Fprint(os.Stderr, "\r\033[K")
+			if err != nil {
+				return err
+			}
+			c.rounds = append(c.rounds, p)
+		}
+	}
+	return nil
+}
+
+// measure has one build do the work, and then the other.
+func (c *comparison) measure(ctx context.Context, otherFirst bool, run runner) (p pair, err error) {
+	for _, ofOther := range []bool{otherFirst, !otherFirst} {
+		build, into := "this build", &p.This
+		if ofOther {
+			build, into = "the other build", &p.Other
+		}
+		f, err := run(ctx, ofOther, c.measurement, c.contender)
+		if err != nil {
+			return p, fmt.Errorf("%s, %s: %w", c.name, build, err)
+		}
+		if _, ok := f[c.figure]; !ok {
+			return p, fmt.Errorf("%s, %s: no %q among its figures, which are %q", c.name, build, c.figure, slices.Sorted(maps.Keys(f)))
+		}
+		*into = f
+	}
+	return p, nil
+}

@@ -1,0 +1,100 @@
+package main
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+
+	"github.com/chromedp/chromedp"
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/internal/test/dbtest"
+)
+
+// launch starts one of the binaries, and returns where it listens.
+func launch(t *testing.T, path string, environ ...string) (address string) {
+	t.Helper()
+	command := exec.CommandContext(context.WithoutCancel(t.Context()), path)
+	command.Env = environ
+	said, err := command.StdoutPipe()
+	require.NoError(t, err)
+	require.NoError(t, command.Start())
+	t.Cleanup(func() {
+		_ = command.Process.Signal(syscall.SIGTERM)
+		_ = command.Wait()
+	})
+	lines := bufio.NewScanner(said)
+	for lines.Scan() {
+		var line struct{ Msg, Address string }
+		if json.Unmarshal(lines.Bytes(), &line) == nil && line.Msg == "process.started" {
+			go func() {
+				for lines.Scan() { // or it could write no more
+				}
+			}()
+			return line.Address
+		}
+	}
+	require.Fail(t, filepath.Base(path)+" did not start")
+	return ""
+}
+
+// The way of somebody in support: from the form that takes the key, by the customer's address, to the notification that goes out after all.
+func TestSupportFindsOutWhyNothingCameAndSendsItAgain(t *testing.T) {
+	tab := openTab(t)
+	folder := t.TempDir()
+	build := exec.CommandContext(t.Context(), "go", "build", "-buildvcs=false", "-o", folder+"/", "./cmd/notifyq-api", "./cmd/notifyq-worker")
+	build.Dir = "../../.."
+	out, err := build.CombinedOutput()
+	require.NoError(t, err, string(out))
+
+	var mended atomic.Bool
+	gateway := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		if !mended.Load() {
+			http.Error(w, `{"error":"no such template"}`, http.StatusUnprocessableEntity)
+		}
+	}))
+	t.Cleanup(gateway.Close)
+	db := dbtest.New(t)
+	const key = "support-key-0123456789"
+	environ := []string{"DATABASE_URL=" + db.URL, "DATABASE_SCHEMA=" + db.Schema, "PORT=0", "API_KEYS=" + key + ":*:schedule+read+operate"}
+	address := launch(t, folder+"/notifyq-api", environ...)
+	launch(t, folder+"/notifyq-worker", append(environ, "PROVIDER=http", "PROVIDER_URL="+gateway.URL)...)
+
+	// People reach it through a proxy that takes a prefix away.
+	proxy := httptest.NewServer(http.StripPrefix("/ops", &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
+		r.SetURL(&url.URL{Scheme: "http", Host: address})
+		r.Out.Host = r.In.Host
+	}}))
+	t.Cleanup(proxy.Close)
+	r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+address+"/notifications", strings.NewReader(
+		`{"idempotencyKey":"k","recipient":"ann@example.com","channel":"EMAIL","payload":{"text":"Hello"}}`))
+	require.NoError(t, err)
+	r.Header.Set("Authorization", "Bearer "+key)
+	r.Header.Set("Content-Type", "application/json")
+	answer, err := http.DefaultClient.Do(r)
+	require.NoError(t, err)
+	_ = answer.Body.Close()
+	require.Equal(t, http.StatusCreated, answer.StatusCode)
+
+	do(t, tab, chromedp.Navigate(proxy.URL+"/ops/console/"), chromedp.SendKeys(`input[name=key]`, key), chromedp.Click(`main button`),
+		chromedp.SendKeys(`header input[name=q]`, "ann@example.com"), chromedp.Click(`header .search button`), chromedp.WaitVisible(`#why`))
+	got(t, tab, chromedp.Poll[bool](`document.querySelector('#why').innerText.includes('The provider refused it for good')`))
+	require.Contains(t, got(t, tab, chromedp.Text(`#why`)), "no such template")
+
+	mended.Store(true)
+	do(t, tab, chromedp.Click(`details:first-of-type summary`), chromedp.SendKeys(`details[open] input[name=reason]`, "the template is back"),
+		chromedp.Click(`details[open] button`), chromedp.WaitVisible(`[role=status]`))
+	got(t, tab, chromedp.Poll[bool](`document.querySelector('#why').innerText.includes('The provider accepted it')`)) // without a reload
+	require.Contains(t, got(t, tab, chromedp.Text(`#story`)), "the template is back")
+	do(t, tab, chromedp.Click(`.who button`), chromedp.WaitVisible(`input[name=key]`))
+}

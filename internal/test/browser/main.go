@@ -1,0 +1,83 @@
+// Command browser shows the console on a morning on which much is wrong, to look at it or to take its pictures:
+//
+//	go run . -address 127.0.0.1:8055     serves it until Ctrl-C
+//	go run . -pictures DIR               writes a PNG of each page, light and dark, wide and narrow
+//	go run . -pictures ../../docs/console -only home-light-1280,job-given-up-light-1280
+//	                                     writes those that the README shows
+//
+// It starts a PostgreSQL of its own, unless DATABASE_URL names one. The tests beside it drive the real notifyq-api by Chromium.
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"log"
+	"net"
+	"net/http"
+	"os"
+	"os/signal"
+	"syscall"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/notifyq/notifyq/internal/dev/devdb"
+	"github.com/notifyq/notifyq/migrate"
+)
+
+func main() {
+	address := flag.String("address", "127.0.0.1:8055", "where to serve the console")
+	pictures := flag.String("pictures", "", "the folder to write pictures to")
+	only := flag.String("only", "", "the names of the pictures, separated by commas; empty: all")
+	flag.Parse()
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	err := run(ctx, *address, *pictures, *only)
+	interrupted := ctx.Err() != nil
+	stop()
+	if err != nil && !interrupted {
+		log.Fatal(err)
+	}
+}
+
+func run(ctx context.Context, address, pictures, only string) (err error) {
+	server, err := devdb.Start(ctx, devdb.Config{URL: os.Getenv("DATABASE_URL")})
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, server.Stop()) }()
+	pool, err := pgxpool.New(ctx, server.URL())
+	if err != nil {
+		return err
+	}
+	defer pool.Close()
+	const schema = "notifyq_morning"
+	if _, err := migrate.Up(ctx, pool, migrate.Options{Schema: schema}); err != nil {
+		return err
+	}
+	defer func() {
+		_, dropped := pool.Exec(context.WithoutCancel(ctx), "drop schema "+schema+" cascade")
+		err = errors.Join(err, dropped)
+	}()
+	m, err := begin(ctx, pool, schema)
+	if err != nil {
+		return err
+	}
+	defer m.end()
+
+	listener, err := (&net.ListenConfig{}).Listen(ctx, "tcp", address)
+	if err != nil {
+		return err
+	}
+	serving := &http.Server{Handler: m.service(), ReadHeaderTimeout: 5 * time.Second}
+	go func() { _ = serving.Serve(listener) }()
+	defer func() { _ = serving.Close() }()
+	base := "http://" + listener.Addr().String() + prefix
+	if pictures != "" {
+		return takePictures(ctx, base, pictures, only, m)
+	}
+	fmt.Println("The console is at", base)
+	<-ctx.Done()
+	return nil
+}

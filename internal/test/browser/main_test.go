@@ -1,0 +1,102 @@
+package main
+
+import (
+	"context"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/chromedp/chromedp"
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/internal/test/dbtest"
+)
+
+func TestMain(m *testing.M) { dbtest.Main(m) }
+
+// chromium is the one browser of all tests, since its start takes longer than all else. It runs for as long as somebody has a tab: every test
+// is begun before the first parallel one goes on.
+var chromium struct {
+	mu   sync.Mutex
+	tabs int
+	ctx  context.Context //nolint:containedctx // the browser lives in it
+	end  func()
+	err  error
+}
+
+func holdBrowser(t *testing.T) context.Context {
+	t.Helper()
+	c := &chromium
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.tabs++; c.tabs == 1 {
+		c.ctx, c.end = openBrowser(context.Background())
+		c.err = chromedp.Do(c.ctx)
+	}
+	t.Cleanup(func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		if c.tabs--; c.tabs == 0 {
+			c.end()
+		}
+	})
+	require.NoError(t, c.err)
+	return c.ctx
+}
+
+// openTab opens a tab, and fails the test if a page has anything to say on its console. It skips where there is no browser.
+func openTab(t *testing.T) context.Context {
+	t.Helper()
+	if _, err := exec.LookPath("chromium"); err != nil && os.Getenv("CI") == "" {
+		t.Skip("chromium is not installed")
+	}
+	browser := holdBrowser(t)
+	t.Parallel()
+	tab, closeTab := chromedp.NewContext(browser)
+	require.NoError(t, chromedp.Do(tab, chromedp.EmulateViewport(1280, 800)))
+	said := chromedp.Console(tab)
+	t.Cleanup(func() {
+		time.AfterFunc(100*time.Millisecond, closeTab) // ends the messages
+		for message, err := range said {
+			if err != nil {
+				break
+			}
+			if message.Type == "debug" || message.Type == "info" { // advice about password forms, and that signing out cleared the cache
+				continue
+			}
+			t.Errorf("the page says on its console: %s: %s", message.Type, message.Text)
+		}
+	})
+	limited, cancel := context.WithTimeout(tab, 3*time.Minute) // nothing that passes waits for it
+	t.Cleanup(cancel)
+	return limited
+}
+
+// awake is a bad morning, and where its console is.
+func awake(t *testing.T) (m *morning, base string) {
+	t.Helper()
+	db := dbtest.New(t)
+	m, err := begin(t.Context(), db.Pool, db.Schema)
+	require.NoError(t, err)
+	t.Cleanup(m.end)
+	server := httptest.NewServer(m.service())
+	t.Cleanup(server.Close)
+	return m, server.URL + prefix
+}
+
+// do fails the test unless all steps work.
+func do(t *testing.T, tab context.Context, steps ...chromedp.Action[chromedp.Void]) { //nolint:revive // the test comes first everywhere here
+	t.Helper()
+	require.NoError(t, chromedp.Do(tab, steps...))
+}
+
+// got is what an action finds.
+func got[T any](t *testing.T, tab context.Context, a chromedp.Action[T]) T { //nolint:revive // the test comes first everywhere here
+	t.Helper()
+	found, err := chromedp.Run(tab, a)
+	require.NoError(t, err)
+	return found
+}

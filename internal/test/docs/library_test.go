@@ -1,0 +1,113 @@
+package docs_test
+
+import (
+	"errors"
+	"fmt"
+	"log"
+	"net/http"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/console"
+	"github.com/notifyq/notifyq/notifyqtest"
+	"github.com/notifyq/notifyq/recipients"
+)
+
+// What docs/library.md shows; its first program is in the folder firstprogram.
+
+func remind() {
+	_, err := client.Schedule(ctx, notifyq.Notification{
+		IdempotencyKey: "reminder-" + order.ID,
+		Recipient:      order.Email,
+		Channel:        notifyq.ChannelEmail,
+		Payload:        payload,
+		Priority:       notifyq.PriorityLow,
+		Delay:          24 * time.Hour,
+		ExpiresAt:      time.Now().Add(72 * time.Hour),
+	})
+	check(err)
+}
+
+func joinSpellings() {
+	client, err := notifyq.NewClient(pool, notifyq.ClientConfig{
+		RecipientKey: recipients.Keys(recipients.Config{Country: "DE"}), // where numbers without a country code belong
+	})
+	use(client, err)
+}
+
+func showQueue() {
+	mux.Handle("/queue/", http.StripPrefix("/queue", console.Handler(client, console.Options{
+		Viewer: func(r *http.Request) (console.Viewer, error) {
+			user, err := signedIn(r) // by whatever lets people into your service
+			return console.Viewer{Actor: user.Name, MayOperate: user.OnCall}, err
+		},
+	})))
+}
+
+func operate() error {
+	job, err := client.Cancel(ctx, id, notifyq.Operation{Actor: "ann", Reason: "order cancelled"})
+	if errors.Is(err, notifyq.ErrNotCancellable) {
+		log.Printf("too late: it is %s", job.Status)
+	}
+
+	// The provider is back after an outage: have workers send what was given up, 20 a second.
+	redrive, err := client.StartRedrive(ctx, notifyq.StartRedriveParams{
+		Since: outageBegan, PerSecond: 20, Operation: notifyq.Operation{Actor: "ann", Reason: "provider is back"},
+	})
+	if err != nil {
+		return err
+	}
+	redrive, err = client.GetRedrive(ctx, redrive.ID) // redrive.Done of redrive.Total
+	use(redrive)
+	return err
+}
+
+func tried(t require.TestingT) {
+	provider := &notifyqtest.Provider{}
+	require.NoError(t, placeOrder(ctx, pool, order)) // your code, which calls ScheduleTx
+
+	err := notifyqtest.RunDue(ctx, pool, notifyq.WorkerConfig{
+		Providers: map[notifyq.Channel]notifyq.ProviderConfig{
+			notifyq.ChannelEmail: {Provider: provider},
+		},
+	})
+	require.NoError(t, err)
+	require.Len(t, provider.To(order.Email), 1)
+}
+
+func explain() {
+	why, err := client.Explain(ctx, id)
+	check(err)
+	for _, cause := range why.Causes { // the most important first
+		fmt.Println(cause.Text, cause.Do)
+	}
+}
+
+func reveal() {
+	shown, err := client.Reveal(ctx, id, notifyq.Operation{Actor: "ann", Reason: "the customer asks what we sent"})
+	check(err)
+	fmt.Println(shown.Job.Recipient, string(shown.Payload))
+
+	done, err := client.Operations(ctx, id)
+	check(err)
+	for _, d := range done { // the oldest first
+		fmt.Println(d.At, d.What, d.Actor, d.Reason)
+	}
+}
+
+func readOnReplica() {
+	ctx, age := notifyq.WithReadAge(ctx)
+	page, err := client.List(ctx, notifyq.ListParams{Status: notifyq.StatusFailed})
+	most, known := age.Max() // zero if the primary answered
+	use(page, err, most, known)
+}
+
+var _ = []any{remind, joinSpellings, explain, reveal, showQueue, operate, tried, readOnReplica}
+
+var (
+	id          uuid.UUID
+	outageBegan time.Time
+)

@@ -1,0 +1,187 @@
+package integration
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
+)
+
+// patience bounds every wait for something that has to happen. No test measures it.
+const patience = 2 * time.Minute
+
+// poll is how often a wait looks where nothing gives a signal.
+const poll = 20 * time.Millisecond
+
+// bundle is what a test needs: a schema of its own, a client on it, and the log of all that works there.
+type bundle struct {
+	*dbtest.DB
+	t      testing.TB
+	client *notifyq.Client
+	store  *store.Store
+	logs   *logBook
+	keys   atomic.Int64
+}
+
+func newBundle(t testing.TB) *bundle {
+	t.Helper()
+	return bundleOn(t, dbtest.New(t))
+}
+
+func bundleOn(t testing.TB, db *dbtest.DB) *bundle {
+	t.Helper()
+	b := &bundle{DB: db, t: t, logs: newLogBook()}
+	b.client = b.newClient(db.Pool, notifyq.ClientConfig{})
+	b.store = store.New(db.Schema, store.Guards{Cancel: []int16{0}, Redrive: []int16{3, 4}})
+	return b
+}
+
+// fewAttempts is the budget of jobs that name none, so that what fails again and again ends within a test.
+const fewAttempts = 4
+
+// newClient is another client on the bundle's schema.
+func (b *bundle) newClient(pool *pgxpool.Pool, cfg notifyq.ClientConfig) *notifyq.Client {
+	cfg.MaxAttempts = cmp.Or(cfg.MaxAttempts, fewAttempts)
+	b.t.Helper()
+	cfg.Schema, cfg.Logger = b.Schema, b.logs.logger()
+	client, err := notifyq.NewClient(pool, cfg)
+	require.NoError(b.t, err)
+	return client
+}
+
+// sql fills in the schema: '@' stands before a name of notifyq's.
+func (b *bundle) sql(text string) string { return strings.ReplaceAll(text, "@", b.Schema+".") }
+
+// exec runs one statement and tells how many rows it touched.
+func (b *bundle) exec(text string, args ...any) int64 {
+	b.t.Helper()
+	tag, err := b.Pool.Exec(b.t.Context(), b.sql(text), args...)
+	require.NoError(b.t, err)
+	return tag.RowsAffected()
+}
+
+// one reads a single value.
+func one[T any](b *bundle, text string, args ...any) T {
+	b.t.Helper()
+	rows, err := b.Pool.Query(b.t.Context(), b.sql(text), args...)
+	require.NoError(b.t, err)
+	value, err := pgx.CollectExactlyOneRow(rows, pgx.RowTo[T])
+	require.NoError(b.t, err)
+	return value
+}
+
+func (b *bundle) count(from string, args ...any) int {
+	b.t.Helper()
+	return one[int](b, "select count(*) from "+from, args...)
+}
+
+// inTx runs do in a transaction of its caller's and commits it.
+func (b *bundle) inTx(isolation pgx.TxIsoLevel, do func(tx pgx.Tx)) {
+	b.t.Helper()
+	tx, err := b.Pool.BeginTx(b.t.Context(), pgx.TxOptions{IsoLevel: isolation})
+	require.NoError(b.t, err)
+	defer func() { _ = tx.Rollback(context.WithoutCancel(b.t.Context())) }()
+	do(tx)
+	require.NoError(b.t, tx.Commit(b.t.Context()))
+}
+
+// awaitLock returns when a statement on the bundle's schema waits for a lock.
+func (b *bundle) awaitLock() {
+	b.t.Helper()
+	require.Eventually(b.t, func() bool {
+		var waits bool
+		err := b.Pool.QueryRow(b.t.Context(), `select exists (select from pg_stat_activity
+			where wait_event_type = 'Lock' and strpos(query, $1) > 0)`, b.Schema).Scan(&waits)
+		return err == nil && waits
+	}, patience, poll)
+}
+
+// sabotage lets an operation on a table fail with a SQLSTATE for rows that meet a condition, until mend.
+func (b *bundle) sabotage(table, operation, condition, code string) (mend func()) {
+	b.t.Helper()
+	name := fmt.Sprintf("sabotage_%d", b.keys.Add(1))
+	b.exec(fmt.Sprintf(`create function @%s() returns trigger language plpgsql as
+		$$begin raise exception 'canary-detail' using errcode = '%s'; end$$`, name, code))
+	b.exec(fmt.Sprintf(`create trigger %s before %s on @%s for each row when (%s) execute function @%s()`,
+		name, operation, table, condition, name))
+	return func() {
+		b.t.Helper()
+		b.exec(fmt.Sprintf(`drop trigger %s on @%s`, name, table))
+	}
+}
+
+// requireInvalid wants an error that names the field and holds nothing of what was given.
+func requireInvalid(t *testing.T, err error, field string) {
+	t.Helper()
+	require.ErrorIs(t, err, notifyq.ErrInvalid)
+	var broken *notifyq.InvalidError
+	require.ErrorAs(t, err, &broken)
+	require.Equal(t, field, broken.Field, "%v", err)
+	require.NotEmpty(t, broken.Rule)
+}
+
+// together calls do n times at once and returns when all have returned.
+func together(n int, do func(i int)) {
+	var wg sync.WaitGroup
+	start := make(chan struct{})
+	for i := range n {
+		wg.Go(func() {
+			<-start
+			do(i)
+		})
+	}
+	close(start)
+	wg.Wait()
+}
+
+// everyCall is each call of the client that asks the database something.
+func everyCall(c *notifyq.Client, id uuid.UUID) map[string]func(ctx context.Context) error {
+	op := notifyq.Operation{}
+	return map[string]func(ctx context.Context) error{
+		"Schedule":       func(ctx context.Context) error { _, err := c.Schedule(ctx, email("every-call")); return err },
+		"ScheduleMany":   func(ctx context.Context) error { _, err := c.ScheduleMany(ctx, emails("every", 2)); return err },
+		"Get":            func(ctx context.Context) error { _, err := c.Get(ctx, id); return err },
+		"GetByKey":       func(ctx context.Context) error { _, err := c.GetByKey(ctx, "every-call"); return err },
+		"Attempts":       func(ctx context.Context) error { _, err := c.Attempts(ctx, id); return err },
+		"List":           func(ctx context.Context) error { _, err := c.List(ctx, notifyq.ListParams{}); return err },
+		"Cancel":         func(ctx context.Context) error { _, err := c.Cancel(ctx, id, op); return err },
+		"Redrive":        func(ctx context.Context) error { _, err := c.Redrive(ctx, id, op); return err },
+		"RedriveMany":    func(ctx context.Context) error { _, err := c.RedriveMany(ctx, notifyq.RedriveParams{}); return err },
+		"PauseChannel":   func(ctx context.Context) error { return c.PauseChannel(ctx, "EMAIL", op) },
+		"ResumeChannel":  func(ctx context.Context) error { return c.ResumeChannel(ctx, "EMAIL", op) },
+		"EraseRecipient": func(ctx context.Context) error { _, err := c.EraseRecipient(ctx, "u@example.test"); return err },
+		"ListByKey":      func(ctx context.Context) error { _, err := c.ListByKey(ctx, "every-call"); return err },
+		"Explain":        func(ctx context.Context) error { _, err := c.Explain(ctx, id); return err },
+		"Operations":     func(ctx context.Context) error { _, err := c.Operations(ctx, id); return err },
+		"JobEvents":      func(ctx context.Context) error { _, err := c.JobEvents(ctx, id); return err },
+		"Workers":        func(ctx context.Context) error { _, err := c.Workers(ctx); return err },
+		"ChannelStates":  func(ctx context.Context) error { _, err := c.ChannelStates(ctx); return err },
+		"Stats":          func(ctx context.Context) error { _, err := c.Stats(ctx); return err },
+		"Reveal": func(ctx context.Context) error {
+			_, err := c.Reveal(ctx, id, notifyq.Operation{Reason: "every call"})
+			return err
+		},
+		"StartRedrive": func(ctx context.Context) error {
+			_, err := c.StartRedrive(ctx, notifyq.StartRedriveParams{})
+			return err
+		},
+		"GetRedrive":   func(ctx context.Context) error { _, err := c.GetRedrive(ctx, id); return err },
+		"Redrives":     func(ctx context.Context) error { _, err := c.Redrives(ctx); return err },
+		"PauseRedrive": func(ctx context.Context) error { _, err := c.PauseRedrive(ctx, id, op); return err },
+		"Outcomes":     func(ctx context.Context) error { _, err := c.Outcomes(ctx, notifyq.OutcomesParams{}); return err },
+		"Failures":     func(ctx context.Context) error { _, err := c.Failures(ctx, notifyq.FailuresParams{}); return err },
+	}
+}

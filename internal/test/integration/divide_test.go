@@ -1,0 +1,51 @@
+package integration
+
+import (
+	"context"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+)
+
+// The file is what docs/scaling.md has people run when tenants that share a schema part.
+func TestATenantIsTakenOutOfASchema(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	of := func(tenant string) func(*notifyq.Notification) {
+		return func(n *notifyq.Notification) { n.Tenant = tenant }
+	}
+	stays, goes := b.scheduleMany(5, of("acme")), b.scheduleMany(5, of("bolt"))
+	none := b.schedule()
+	c := newCourier(nil)
+	c.answer = func(_ context.Context, d notifyq.Delivery) error {
+		if d.Attempt == 1 {
+			return errNo // which leaves a row in notification_attempts
+		}
+		return nil
+	}
+	cfg := b.config(c)
+	cfg.RateLimits, cfg.RecordEvents = []notifyq.RateLimit{{Max: 1000, Window: time.Hour}}, true
+	b.start(cfg)
+	b.awaitCount(notifyq.StatusSent, 11)
+	b.publish(1)
+
+	file, err := os.ReadFile("../../../examples/shards/divide.sql")
+	require.NoError(t, err)
+	text := strings.NewReplacer(":schema", b.Schema, ":gone", "tenant = any ('{bolt}')", `\set ON_ERROR_STOP on`, "").Replace(string(file))
+	_, err = b.Pool.Exec(t.Context(), text, pgx.QueryExecModeSimpleProtocol)
+	require.NoError(t, err)
+
+	for table, id := range map[string]string{
+		"notifications": "id", "notification_outcomes": "id", "notification_attempts": "id", "outbox_events": "job_id", "rate_limit_reservations": "job_id",
+	} {
+		require.Zero(t, b.count("@"+table+" where "+id+" = any($1)", goes), table)
+		require.Equal(t, 6, b.count("@"+table+" where "+id+" = any($1)", append(stays, none)), table)
+	}
+	require.Equal(t, 1, b.count("@outbox_events where job_id is null"), "an event of the service's own")
+}

@@ -1,0 +1,219 @@
+package integration
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"maps"
+	"net/url"
+	"slices"
+	"testing"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/migrate"
+)
+
+type settings = map[string]string
+
+// What an administrator may have set for our role, for the sake of others or by mistake, and what must not matter. Groups
+// that can't get in each other's way stand together.
+var hostile = map[string]settings{
+	"serializable":          {"default_transaction_isolation": "serializable", "default_transaction_deferrable": "on"},
+	"repeatable read":       {"default_transaction_isolation": "repeatable read"},
+	"short timeouts":        {"statement_timeout": "5s", "lock_timeout": "20ms", "idle_in_transaction_session_timeout": "500ms"},
+	"odd times":             {"timezone": "Asia/Kathmandu", "datestyle": "SQL, DMY", "intervalstyle": "sql_standard"},
+	"other odd times":       {"timezone": "America/St_Johns", "datestyle": "German", "intervalstyle": "iso_8601"},
+	"odd texts":             {"bytea_output": "escape", "extra_float_digits": "-15", "array_nulls": "off", "quote_all_identifiers": "on"},
+	"old strings":           {"standard_conforming_strings": "off", "backslash_quote": "off", "transform_null_equals": "on"},
+	"planner made to guess": {"plan_cache_mode": "force_generic_plan", "enable_indexscan": "off", "enable_nestloop": "off", "enable_sort": "off"},
+	"planner made to plan": {
+		"plan_cache_mode": "force_custom_plan", "jit": "on", "jit_above_cost": "0", "join_collapse_limit": "1", "geqo_threshold": "2",
+		"parallel_setup_cost": "0", "parallel_tuple_cost": "0", "min_parallel_table_scan_size": "0", "min_parallel_index_scan_size": "0",
+	},
+	"no triggers":        {"session_replication_role": "replica"},
+	"no row security":    {"row_security": "off", "synchronous_commit": "off"},
+	"nowhere to put it":  {"default_tablespace": "no_such_place", "temp_tablespaces": "no_such_place", "work_mem": "64kB"},
+	"talkative":          {"client_min_messages": "debug1"},
+	"no search path":     {"search_path": ""},
+	"other small things": {"default_toast_compression": "pglz", "track_activities": "off", "constraint_exclusion": "on", "xmloption": "document"},
+}
+
+func TestSettingsOfTheRoleDoNotMatter(t *testing.T) {
+	t.Parallel()
+	for name, set := range hostile {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			b := newBundle(t)
+			pool := b.poolOf(b.newRole(set))
+			b.client = b.newClient(pool, notifyq.ClientConfig{})
+			b.liveThroughEverything(pool)
+		})
+	}
+}
+
+// What comes as text depends on how the session writes it, in the modes in which it does.
+func TestFormatsOfTheRoleDoNotMatterInAnyQueryMode(t *testing.T) {
+	t.Parallel()
+	formats := []settings{
+		{"datestyle": "ISO, DMY", "intervalstyle": "sql_standard", "bytea_output": "escape", "extra_float_digits": "-15"},
+		{"datestyle": "SQL, DMY", "intervalstyle": "postgres", "bytea_output": "hex", "array_nulls": "off"},
+		{"datestyle": "German", "intervalstyle": "postgres_verbose", "bytea_output": "escape", "timezone": "America/St_Johns"},
+		{"datestyle": "Postgres, MDY", "intervalstyle": "iso_8601", "bytea_output": "escape", "extra_float_digits": "3"},
+	}
+	for _, mode := range queryModes {
+		for _, set := range formats {
+			t.Run(mode.String()+" "+set["datestyle"], func(t *testing.T) {
+				t.Parallel()
+				b := newBundle(t)
+				pool := b.poolOf(b.newRole(set), func(cfg *pgxpool.Config) { cfg.ConnConfig.DefaultQueryExecMode = mode })
+				b.client = b.newClient(pool, notifyq.ClientConfig{})
+				b.liveThroughEverything(pool)
+			})
+		}
+	}
+}
+
+// role is somebody who may work with the bundle's schema.
+type role struct{ name, password string }
+
+// newRole makes one with settings of its own.
+func (b *bundle) newRole(set settings) role {
+	b.t.Helper()
+	r := role{name: "role_" + b.Schema, password: rand.Text()}
+	rights := "login"
+	if _, found := set["session_replication_role"]; found {
+		rights += " superuser" // which it takes
+	}
+	b.exec(fmt.Sprintf(`create role %s %s password '%s'`, r.name, rights, r.password))
+	b.t.Cleanup(func() {
+		for _, statement := range []string{`drop owned by `, `drop role `} {
+			_, err := b.Pool.Exec(context.WithoutCancel(b.t.Context()), statement+r.name)
+			require.NoError(b.t, err)
+		}
+	})
+	grants, err := migrate.Grants(b.Schema, r.name)
+	require.NoError(b.t, err)
+	b.exec(grants)
+	for _, name := range slices.Sorted(maps.Keys(set)) {
+		b.exec(fmt.Sprintf(`alter role %s set %s to '%s'`, r.name, name, set[name]))
+	}
+	return r
+}
+
+// poolOf opens a pool as a role.
+func (b *bundle) poolOf(r role, edit ...func(cfg *pgxpool.Config)) *pgxpool.Pool {
+	b.t.Helper()
+	u, err := url.Parse(b.URL)
+	require.NoError(b.t, err)
+	u.User = url.UserPassword(r.name, r.password)
+	return openPool(b.t, u.String(), edit...)
+}
+
+// Our own reading and writing must not change how the caller's goes on.
+func TestACallersTransactionKeepsItsFormats(t *testing.T) {
+	t.Parallel()
+	for _, mode := range queryModes {
+		t.Run(mode.String(), func(t *testing.T) {
+			t.Parallel()
+			b := newBundle(t)
+			pool := b.newPool(func(cfg *pgxpool.Config) { cfg.ConnConfig.DefaultQueryExecMode = mode })
+			const set = `select set_config('datestyle', 'German', true), set_config('bytea_output', 'escape', true), set_config('array_nulls', 'off', true)`
+			b.client = b.newClient(pool, notifyq.ClientConfig{})
+			tx, err := pool.Begin(t.Context())
+			require.NoError(t, err)
+			defer func() { _ = tx.Rollback(context.WithoutCancel(t.Context())) }()
+			_, err = tx.Exec(t.Context(), set)
+			require.NoError(t, err)
+			first, err := b.client.ScheduleTx(t.Context(), tx, email("k"))
+			require.NoError(t, err)
+			again, err := b.client.ScheduleTx(t.Context(), tx, email("k"))
+			require.NoError(t, err)
+			require.True(t, again.Replayed)
+			_, err = b.client.PublishTx(t.Context(), tx, notifyq.Event{Topic: "t", Body: []byte("\x00")})
+			require.NoError(t, err)
+			_, err = b.client.CancelTx(t.Context(), tx, first.ID, notifyq.Operation{})
+			require.NoError(t, err)
+			var formats string
+			require.NoError(t, tx.QueryRow(t.Context(), `select current_setting('datestyle') || current_setting('bytea_output') ||
+				current_setting('array_nulls')`).Scan(&formats))
+			require.Equal(t, "German, DMYescapeoff", formats)
+			require.NoError(t, tx.Commit(t.Context()))
+		})
+	}
+}
+
+// Under another encoding "é" would be stored as "Ã©", and come back as it was sent: nobody would notice but the recipient.
+func TestAnotherClientEncodingIsRefused(t *testing.T) {
+	t.Parallel()
+	for _, mode := range queryModes {
+		t.Run(mode.String(), func(t *testing.T) {
+			t.Parallel()
+			b := newBundle(t)
+			b.requireRefused(b.newPool(func(cfg *pgxpool.Config) {
+				cfg.ConnConfig.DefaultQueryExecMode = mode
+				cfg.ConnConfig.RuntimeParams["client_encoding"] = "LATIN1"
+			}), "client_encoding")
+		})
+	}
+}
+
+func TestDatabaseThatIsNotUTF8IsRefused(t *testing.T) {
+	t.Parallel()
+	for _, encoding := range []string{"LATIN1", "SQL_ASCII"} {
+		t.Run(encoding, func(t *testing.T) {
+			t.Parallel()
+			b := newBundle(t)
+			url := dbtest.NewDatabase(t, "encoding '"+encoding+"' lc_collate 'C' lc_ctype 'C'")
+			b.requireRefused(openPool(t, url), encoding)
+		})
+	}
+}
+
+// The simple protocol quotes values for new strings, so pgx refuses to use it with old ones.
+func TestSimpleProtocolWithOldStringsIsRefused(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	pool := b.newPool(func(cfg *pgxpool.Config) {
+		cfg.ConnConfig.DefaultQueryExecMode = pgx.QueryExecModeSimpleProtocol
+		cfg.ConnConfig.RuntimeParams["standard_conforming_strings"] = "off"
+	})
+	require.ErrorContains(t, b.runWorker(pool), "standard_conforming_strings")
+}
+
+// requireRefused wants neither a client nor a worker to get anywhere on this pool, and to say why.
+func (b *bundle) requireRefused(pool *pgxpool.Pool, why string) {
+	b.t.Helper()
+	client := b.newClient(pool, notifyq.ClientConfig{})
+	_, scheduled := client.Schedule(b.t.Context(), email("é"))
+	tx, err := pool.Begin(b.t.Context())
+	require.NoError(b.t, err)
+	_, scheduledTx := client.ScheduleTx(b.t.Context(), tx, email("é"))
+	_, published := client.PublishTx(b.t.Context(), tx, notifyq.Event{Topic: "é", Body: []byte("x")})
+	require.NoError(b.t, tx.Rollback(b.t.Context()))
+	for call, err := range map[string]error{
+		"Schedule": scheduled, "ScheduleTx": scheduledTx, "PublishTx": published, "Worker": b.runWorker(pool),
+	} {
+		require.ErrorContains(b.t, err, why, call)
+		require.ErrorIs(b.t, err, notifyq.ErrSchema, call)
+	}
+}
+
+// runWorker returns what a worker ends with that is not stopped.
+func (b *bundle) runWorker(pool *pgxpool.Pool) error {
+	b.t.Helper()
+	worker, err := notifyq.NewWorker(pool, notifyq.WorkerConfig{
+		Schema: b.Schema, Client: b.newClient(pool, notifyq.ClientConfig{}), Logger: b.logs.logger(),
+		Providers: map[notifyq.Channel]notifyq.ProviderConfig{
+			notifyq.ChannelEmail: {Provider: provider(func(notifyq.Delivery) error { return nil })},
+		},
+	})
+	require.NoError(b.t, err)
+	ctx, cancel := context.WithTimeout(b.t.Context(), patience)
+	defer cancel()
+	return worker.Run(ctx)
+}

@@ -1,0 +1,12 @@
+package integration
+
+import (
+	"testing"
+
+	"github.com/notifyq/notifyq/internal/test/dbtest"
+)
+
+func TestMain(m *testing.M) {
+	dbtest.AtOnce(6)
+	dbtest.Main(m)
+}

@@ -1,0 +1,396 @@
+package integration
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
+)
+
+func TestTerminatedBackendsCostNoJobAndNoRepetition(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	name := "victim-" + b.Schema
+	victim := b.through(b.newPool(with("application_name", name)))
+	var kills, delivered atomic.Int64
+	c := newCourier(func(ctx context.Context, _ notifyq.Delivery) error {
+		if delivered.Add(1)%40 == 0 {
+			_, err := b.Pool.Exec(ctx, `select pg_terminate_backend(pid) from pg_stat_activity where application_name = $1`, name)
+			kills.Add(1)
+			return err
+		}
+		return nil
+	})
+	cfg := victim.config(c)
+	cfg.Client, cfg.BatchSize = nil, 20
+	ids := b.scheduleMany(300)
+	victim.start(cfg)
+	b.awaitCount(notifyq.StatusSent, len(ids))
+	require.GreaterOrEqual(t, kills.Load(), int64(7))
+	requireOnce(t, c, ids)
+}
+
+// Packets vanish, and no connection is cut. A call gets a quarter of the lease; after that the worker knows, and what it
+// holds is still its own when there is an answer again.
+func TestBlackHoleIsNoticedAndSurvived(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	proxy := dbtest.NewProxy(t, b.URL)
+	c, answers := held()
+	cfg := b.config(c)
+	cfg.Lease = 12 * time.Second
+	ids := b.scheduleMany(1)
+	b.behind(proxy).start(cfg)
+	c.next(t)
+
+	lighten := proxy.Darken()
+	dark := time.Now()
+	close(answers)
+	b.logs.await(t, "worker.poll_failed")
+	b.logs.await(t, "worker.record_failed")
+	require.Less(t, time.Since(dark), cfg.Lease/2)
+	ids = append(ids, b.scheduleMany(10)...)
+	require.Equal(t, notifyq.StatusProcessing, b.job(ids[0]).Status)
+
+	lighten()
+	b.awaitCount(notifyq.StatusSent, len(ids))
+	requireOnce(t, c, ids)
+}
+
+// A connection that is asked for while packets vanish is never made. The worker has two, and pgx alone would wait for
+// each of them for two minutes, whatever the network does meanwhile.
+func TestConnectionsThatAreNeverMadeAreGivenUp(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	var dark atomic.Bool
+	dark.Store(true)
+	pool := b.newPool(func(cfg *pgxpool.Config) {
+		dial := cfg.ConnConfig.DialFunc
+		cfg.ConnConfig.DialFunc = func(ctx context.Context, network, address string) (net.Conn, error) {
+			if dark.Load() {
+				<-ctx.Done()
+				return nil, ctx.Err()
+			}
+			return dial(ctx, network, address)
+		}
+	})
+	id := b.schedule()
+	b.through(pool).run(accepting())
+	require.Eventually(t, func() bool { return len(b.logs.matching("worker.database_away", nil)) > 1 }, patience, poll)
+	dark.Store(false)
+	b.await(id, notifyq.StatusSent)
+}
+
+// On a server of its own.
+func TestWorkerOutlivesItsDatabase(t *testing.T) {
+	t.Parallel()
+	server := dbtest.NewServer(t)
+	b := bundleOn(t, server.New(t))
+	c, answers := held()
+	cfg := b.config(c)
+	cfg.Concurrency = 20
+
+	// The database is not there when the worker starts.
+	first := b.schedule()
+	server.Stop(t)
+	w := b.start(cfg)
+	b.logs.await(t, "worker.database_away")
+	server.Restart(t)
+	c.next(t)
+	answerAll(t, answers, 1, nil)
+	b.await(first, notifyq.StatusSent)
+
+	// It crashes while deliveries run and comes back within their lease: what ended meanwhile is kept and written.
+	ids := b.scheduleMany(20)
+	for range ids {
+		c.next(t)
+	}
+	server.Crash(t)
+	answerAll(t, answers, len(ids)/2, nil)
+	b.logs.await(t, "worker.record_failed")
+	server.Restart(t)
+	answerAll(t, answers, len(ids)/2, nil)
+	b.awaitCount(notifyq.StatusSent, len(ids)+1)
+	requireOnce(t, c, append(ids, first))
+	b.logs.await(t, "worker.record_recovered")
+	require.NoError(t, w.stop())
+	require.Empty(t, b.logs.matching("jobs.recovered", nil))
+
+	// It stays away for longer than the leases: whoever comes first, the outcome or recovery, has it, and a repetition
+	// goes under the same key.
+	c, answers = held()
+	cfg = b.config(c)
+	cfg.Concurrency, cfg.Lease = 20, time.Second
+	cfg.Providers["EMAIL"] = notifyq.ProviderConfig{Provider: c, Timeout: 900 * time.Millisecond}
+	ids = b.scheduleMany(5)
+	b.start(cfg)
+	for range ids {
+		c.next(t)
+	}
+	server.Stop(t)
+	close(answers)
+	<-time.After(1200 * time.Millisecond) // the lease
+	server.Restart(t)
+	for _, id := range ids {
+		b.await(id, notifyq.StatusSent)
+		require.LessOrEqual(t, c.times()[id], 2)
+	}
+}
+
+func TestRefusedCredentialsAreNotWaitedFor(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	cfg, err := pgxpool.ParseConfig(b.URL)
+	require.NoError(t, err)
+	cfg.ConnConfig.Database = "no_such_database"
+	pool, err := pgxpool.NewWithConfig(t.Context(), cfg)
+	require.NoError(t, err)
+	t.Cleanup(pool.Close)
+	wcfg := b.config(accepting())
+	wcfg.Client = nil
+	worker, err := notifyq.NewWorker(pool, wcfg)
+	require.NoError(t, err)
+	err = worker.Run(t.Context())
+	require.Error(t, err)
+	require.NotErrorIs(t, err, notifyq.ErrSchema)
+}
+
+// What was delivered and can't be recorded is kept under its lease, nothing more is claimed, and nothing is sent
+// again.
+func TestOutcomesThatCannotBeWrittenAreKept(t *testing.T) {
+	t.Parallel()
+	for _, code := range []string{"53100", "57014", "40P01", "40001"} {
+		t.Run(code, func(t *testing.T) {
+			t.Parallel()
+			b := newBundle(t)
+			mend := b.sabotage("notification_outcomes", "insert", "true", code)
+			ids := b.scheduleMany(3)
+			c := accepting()
+			cfg := b.config(c)
+			cfg.Lease = time.Second
+			cfg.Providers["EMAIL"] = notifyq.ProviderConfig{Provider: c, Timeout: 800 * time.Millisecond}
+			b.start(cfg)
+			entry := b.logs.await(t, "worker.record_failed")
+			require.Equal(t, "database error "+code, entry.attrs["error"])
+			for range ids {
+				c.next(t)
+			}
+			leases := func() (until time.Time) {
+				return one[time.Time](b, `select min(leased_until) from @notification_queue where status = 1`)
+			}
+			first := leases()
+			require.Eventually(t, func() bool { // longer than the lease, which is renewed all the time
+				return one[bool](b, `select now() > $1`, first) && one[bool](b, `select now() < $1`, leases())
+			}, patience, poll)
+			later := b.schedule()
+			renewed := leases()
+			require.Eventually(t, func() bool { return leases().After(renewed) }, patience, poll)
+			require.Equal(t, notifyq.StatusPending, b.job(later).Status, "claiming pauses")
+			mend()
+			b.awaitCount(notifyq.StatusSent, len(ids)+1)
+			requireOnce(t, c, append(ids, later))
+			b.logs.await(t, "worker.record_recovered")
+		})
+	}
+}
+
+// blockRecords holds the row of a job that is being delivered, so that outcomes pile up behind its record.
+func (b *bundle) blockRecords(id uuid.UUID) (release func()) {
+	b.t.Helper()
+	tx, err := b.Pool.Begin(b.t.Context())
+	require.NoError(b.t, err)
+	_, err = tx.Exec(b.t.Context(), b.sql(`select from @notification_queue where id = $1 for update`), id)
+	require.NoError(b.t, err)
+	return func() { require.NoError(b.t, tx.Rollback(b.t.Context())) }
+}
+
+// A batch is written as a whole. A row that can't be stored must not sink the others.
+func TestRowThatCannotBeStoredDoesNotSinkItsBatch(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		condition string
+		mends     bool // without its text it can be stored
+	}{
+		"because of its text": {"new.id = '%s' and new.provider_id is not null", true},
+		"whatever it says":    {"new.id = '%s'", false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			b := newBundle(t)
+			p, answers := held()
+			cfg := b.config(p)
+			cfg.Concurrency = 8
+			ids := b.scheduleMany(8)
+			bad := ids[5]
+			mend := b.sabotage("notification_outcomes", "insert", fmt.Sprintf(c.condition, bad), "22001")
+			b.start(cfg)
+			for range ids {
+				p.next(t)
+			}
+			// Every row of theirs is held until all have answered, so that they are in few batches.
+			release := b.blockRecords(ids[0])
+			answerAll(t, answers, len(ids), nil)
+			release()
+			for _, id := range ids {
+				if id != bad {
+					require.NotEmpty(t, b.await(id, notifyq.StatusSent).ProviderID)
+				}
+			}
+			if c.mends {
+				require.Empty(t, b.await(bad, notifyq.StatusSent).ProviderID)
+			} else {
+				b.logs.awaitJob(t, "worker.record_refused", bad)
+				require.Equal(t, notifyq.StatusProcessing, b.job(bad).Status, "it is left to its lease")
+				mend()
+				b.expireLeases(bad)
+				p.next(t)
+				answerAll(t, answers, 1, nil)
+				b.await(bad, notifyq.StatusSent)
+			}
+		})
+	}
+}
+
+func TestIsolationLevelOfTheRoleDoesNotMatter(t *testing.T) {
+	t.Parallel()
+	for _, level := range []string{"serializable", "repeatable read"} {
+		t.Run(level, func(t *testing.T) {
+			t.Parallel()
+			b := newBundle(t)
+			strict := b.through(b.newPool(with("default_transaction_isolation", level, "default_transaction_deferrable", "on")))
+			c := newCourier(func(_ context.Context, d notifyq.Delivery) error {
+				if d.Attempt == 1 && d.Key[15]%4 == 0 {
+					return errNo
+				}
+				return nil
+			})
+			ids := strict.scheduleMany(200, parked)
+			for range 4 {
+				cfg := strict.config(c)
+				cfg.BatchSize, cfg.RecordEvents = 10, true
+				strict.start(cfg)
+			}
+			b.awaitCount(notifyq.StatusSent, len(ids))
+			for _, event := range []string{"worker.poll_failed", "worker.record_failed", "worker.recovery_failed", "worker.expiry_failed", "worker.start_failed"} {
+				require.Empty(t, b.logs.matching(event, nil), event)
+			}
+		})
+	}
+}
+
+// Claims, records, recovery, bulk redrives and cancels take the same rows all the time.
+func TestBulkWorkAndClaimsDoNotDeadlock(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	hasty := b.through(b.newPool(with("deadlock_timeout", "5ms")))
+	c := newCourier(func(_ context.Context, d notifyq.Delivery) error {
+		if d.Key[15]%2 == 0 {
+			return errNo
+		}
+		return nil
+	})
+	ids := hasty.scheduleMany(200, withAttempts(1))
+	for range 2 {
+		cfg := hasty.config(c)
+		cfg.BatchSize, cfg.RecordEvents, cfg.Concurrency = 50, true, 20
+		hasty.start(cfg)
+	}
+	ctx := t.Context()
+	var wg sync.WaitGroup
+	const rounds = 40
+	loop := func(do func(round int) error) {
+		wg.Go(func() {
+			for round := range rounds {
+				if err := do(round); err != nil {
+					t.Errorf("round %d: %v", round, err)
+				}
+			}
+		})
+	}
+	for range 2 {
+		loop(func(int) error {
+			_, err := hasty.client.RedriveMany(ctx, notifyq.RedriveParams{Limit: 50})
+			return err
+		})
+	}
+	loop(func(round int) error {
+		_, err := hasty.client.Cancel(ctx, ids[(round*37)%len(ids)], notifyq.Operation{})
+		if errors.Is(err, notifyq.ErrNotCancellable) {
+			return nil
+		}
+		return err
+	})
+	loop(func(round int) error {
+		_, err := hasty.Pool.Exec(ctx, hasty.sql(`update @notification_queue set leased_until = now() - interval '1 s'
+			where id in (select id from @notification_queue where status = 1 order by id limit 3 for update skip locked)`))
+		return err
+	})
+	loop(func(int) error {
+		_, err := hasty.store.Recover(ctx, hasty.Pool, 20, true)
+		return err
+	})
+	wg.Wait()
+	for _, event := range []string{"worker.poll_failed", "worker.record_failed", "worker.recovery_failed", "worker.renew_failed"} {
+		require.Empty(t, b.logs.matching(event, nil), event)
+	}
+}
+
+// While a snapshot is held nobody can clean up what was claimed, and a claim that walked it each time would read the
+// square of the jobs. The index's own count of entries read tells.
+func TestHeldSnapshotDoesNotMakeClaimsWalkTheDead(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	const jobs, batch = 3000, 20
+	b.scheduleMany(jobs)
+	old, err := b.Pool.BeginTx(t.Context(), pgx.TxOptions{IsoLevel: pgx.RepeatableRead})
+	require.NoError(t, err)
+	defer func() { _ = old.Rollback(context.Background()) }()
+	_, err = old.Exec(t.Context(), b.sql(`select count(*) from @notification_queue`))
+	require.NoError(t, err)
+	cfg := b.config(accepting())
+	cfg.Concurrency, cfg.BatchSize = batch, batch
+	w := b.start(cfg)
+	require.Eventually(t, func() bool { // not by Stats, which reads that index too
+		return one[int64](b, `select count(*) from @notification_outcomes`) == jobs
+	}, patience, 10*poll)
+	require.NoError(t, w.stop()) // which makes its connections report what they counted
+	var read int64
+	require.Eventually(t, func() bool {
+		read = one[int64](b, `select idx_tup_read from pg_stat_user_indexes where schemaname = $1 and indexrelname = 'notification_queue_due'`, b.Schema)
+		return read >= jobs
+	}, patience, 10*poll, "nothing was counted")
+	t.Logf("%d index entries for %d jobs", read, jobs)
+	require.Less(t, read, int64(jobs/batch*jobs/2/4), "a quarter of the square")
+}
+
+func TestStatsTellOfAHeldSnapshot(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	old, err := b.Pool.BeginTx(t.Context(), pgx.TxOptions{IsoLevel: pgx.RepeatableRead})
+	require.NoError(t, err)
+	defer func() { _ = old.Rollback(context.Background()) }()
+	_, err = old.Exec(t.Context(), "select 1")
+	require.NoError(t, err)
+	const jobs = 50
+	for _, id := range b.scheduleMany(jobs) { // a transaction and a dead row each
+		_, err := b.client.Cancel(t.Context(), id, notifyq.Operation{})
+		require.NoError(t, err)
+	}
+	require.Eventually(t, func() bool { // the server counts with some delay
+		stats, err := b.client.Stats(t.Context())
+		require.NoError(t, err)
+		return stats.SnapshotAge >= jobs && stats.DeadRows >= jobs
+	}, patience, 10*poll)
+}

@@ -1,0 +1,77 @@
+package integration
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/migrate"
+)
+
+// PgBouncer in transaction mode, with two connections for the client, the worker, its relay and its listener together. Left
+// out is what pgx does not promise there: named statements, and a description that is used in a second round trip, which
+// another server may answer.
+func TestEverythingWorksThroughPgBouncer(t *testing.T) {
+	t.Parallel()
+	for _, mode := range []pgx.QueryExecMode{pgx.QueryExecModeCacheDescribe, pgx.QueryExecModeExec, pgx.QueryExecModeSimpleProtocol} {
+		t.Run(mode.String(), func(t *testing.T) {
+			t.Parallel()
+			b := newBundle(t)
+			pool := openPool(t, dbtest.NewPooler(t, b.URL, 2), func(cfg *pgxpool.Config) {
+				cfg.ConnConfig.DefaultQueryExecMode = mode
+			})
+			b.client = b.newClient(pool, notifyq.ClientConfig{})
+			b.liveThroughEverything(pool)
+			require.NotContains(t, b.logs.written(), "_failed")
+		})
+	}
+}
+
+func TestWorkerThroughPgBouncerFindsOutThatListenBringsNothing(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	pool := openPool(t, dbtest.NewPooler(t, b.URL, 2), func(cfg *pgxpool.Config) {
+		cfg.ConnConfig.DefaultQueryExecMode = pgx.QueryExecModeCacheDescribe
+	})
+	b.client = b.newClient(pool, notifyq.ClientConfig{})
+	b.through(pool).run(accepting())
+	require.Eventually(t, func() bool { return strings.Contains(b.logs.written(), "listener.deaf") }, patience, poll)
+	b.await(b.scheduled(email("k")).ID, notifyq.StatusSent)
+}
+
+// pgx prepares statements by default, which the next transaction's connection does not know.
+func TestPreparedStatementsThroughPgBouncerAreExplained(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	pool := openPool(t, dbtest.NewPooler(t, b.URL, 2))
+	client := b.newClient(pool, notifyq.ClientConfig{})
+	require.Eventually(t, func() bool {
+		errs := make([]error, 8)
+		together(len(errs), func(i int) { _, errs[i] = client.Stats(t.Context()) })
+		for _, err := range errs {
+			if err != nil {
+				require.ErrorContains(t, err, "QueryExecModeCacheDescribe")
+				return true
+			}
+		}
+		return false
+	}, patience, poll)
+}
+
+func TestMigrationsThroughPgBouncerNeedADirectConnection(t *testing.T) {
+	t.Parallel()
+	direct := dbtest.NewDatabase(t)
+	pool := openPool(t, dbtest.NewPooler(t, direct, 2), func(cfg *pgxpool.Config) {
+		cfg.ConnConfig.DefaultQueryExecMode = pgx.QueryExecModeCacheDescribe
+	})
+	_, err := migrate.Up(t.Context(), pool, migrate.Options{})
+	require.ErrorIs(t, err, migrate.ErrPooled)
+	_, err = migrate.Up(t.Context(), pool, migrate.Options{DirectURL: direct})
+	require.NoError(t, err)
+	require.NoError(t, migrate.Validate(t.Context(), pool, migrate.Options{}))
+}

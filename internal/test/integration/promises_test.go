@@ -1,0 +1,291 @@
+package integration
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
+)
+
+// What was promised must hold on databases that somebody else has set up.
+
+// moment is how long a call gets that must not succeed.
+const moment = 500 * time.Millisecond
+
+// standbyAway makes every commit wait for a standby that there is not. back ends that.
+func (b *bundle) standbyAway() (back func()) {
+	b.t.Helper()
+	waits := func() bool {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(b.t.Context()), moment)
+		defer cancel()
+		_, err := b.Pool.Exec(ctx, b.sql(`insert into @channel_states (channel) values ('X') on conflict (channel) do update set channel = 'X'`))
+		return errors.Is(err, context.DeadlineExceeded)
+	}
+	set := func(names string) {
+		ctx := context.WithoutCancel(b.t.Context())
+		_, err := b.Pool.Exec(ctx, `alter system set synchronous_standby_names = '`+names+`'`)
+		require.NoError(b.t, err)
+		_, err = b.Pool.Exec(ctx, `select pg_reload_conf()`)
+		require.NoError(b.t, err)
+		require.Eventually(b.t, func() bool { return waits() == (names != "") }, patience, poll)
+	}
+	set("nobody")
+	b.t.Cleanup(func() { set("") })
+	return func() { set("") }
+}
+
+// Whoever repeats a call that no standby has confirmed must not be told that it was accepted: after a failover the job does not exist.
+func TestWhatNoStandbyHasIsNotAccepted(t *testing.T) {
+	t.Parallel()
+	server := dbtest.NewServer(t)
+	b := bundleOn(t, server.New(t))
+	known := b.scheduled(email("known"))
+	cancelled := b.schedule()
+	_, err := b.client.Cancel(t.Context(), cancelled, notifyq.Operation{})
+	require.NoError(t, err)
+	back := b.standbyAway()
+	hasty := b.client
+	calls := map[string]func(ctx context.Context) error{
+		"Schedule": func(ctx context.Context) error {
+			_, err := hasty.Schedule(ctx, email("new"))
+			return err
+		},
+		"ScheduleMany": func(ctx context.Context) error {
+			_, err := hasty.ScheduleMany(ctx, []notifyq.Notification{email("known"), email("many")})
+			return err
+		},
+		"a replay": func(ctx context.Context) error {
+			_, err := hasty.Schedule(ctx, email("known"))
+			return err
+		},
+		"a replay in a transaction": func(ctx context.Context) error {
+			return pgx.BeginFunc(ctx, b.Pool, func(tx pgx.Tx) error {
+				_, err := hasty.ScheduleTx(ctx, tx, email("known"))
+				return err
+			})
+		},
+		"Cancel again": func(ctx context.Context) error {
+			_, err := hasty.Cancel(ctx, cancelled, notifyq.Operation{})
+			return err
+		},
+	}
+	for name, call := range calls {
+		for range 2 {
+			ctx, cancel := context.WithTimeout(t.Context(), moment)
+			require.ErrorIs(t, call(ctx), context.DeadlineExceeded, name)
+			cancel()
+		}
+	}
+	back()
+	for name, call := range calls {
+		require.NoError(t, call(t.Context()), name)
+	}
+	again := b.scheduled(email("known"))
+	require.True(t, again.Replayed)
+	require.Equal(t, known.ID, again.ID)
+}
+
+// PostgreSQL answers that a commit is done when somebody cancels its wait for a standby.
+func TestWaitForAStandbyThatIsCancelledIsNoSuccess(t *testing.T) {
+	t.Parallel()
+	server := dbtest.NewServer(t)
+	b := bundleOn(t, server.New(t))
+	back := b.standbyAway()
+	client := b.newClient(b.newPool(notifyq.TendPool), notifyq.ClientConfig{})
+	done := make(chan error, 1)
+	go func() {
+		_, err := client.Schedule(t.Context(), email("k"))
+		done <- err
+	}()
+	require.Eventually(t, func() bool {
+		return one[int](b, `select count(pg_cancel_backend(pid)) from pg_stat_activity where wait_event = 'SyncRep'`) > 0
+	}, patience, poll)
+	require.ErrorContains(t, <-done, "cancelled while it waited for a standby")
+	back()
+	again, err := client.Schedule(t.Context(), email("k"))
+	require.NoError(t, err)
+	require.True(t, again.Replayed)
+}
+
+// A statement_timeout that ends while a commit waits for a standby makes the server answer that it is done.
+func TestStatementTimeoutOfTheRoleDoesNotReplaceAStandby(t *testing.T) {
+	t.Parallel()
+	server := dbtest.NewServer(t)
+	b := bundleOn(t, server.New(t))
+	id := b.schedule()
+	b.standbyAway()
+	hasty := b.newClient(b.newPool(with("statement_timeout", "2s")), notifyq.ClientConfig{})
+	for name, call := range map[string]func(ctx context.Context) error{
+		"Schedule": func(ctx context.Context) error {
+			_, err := hasty.Schedule(ctx, email("k"))
+			return err
+		},
+		"Cancel": func(ctx context.Context) error {
+			_, err := hasty.Cancel(ctx, id, notifyq.Operation{})
+			return err
+		},
+		"PauseChannel": func(ctx context.Context) error { return hasty.PauseChannel(ctx, "SMS", notifyq.Operation{}) },
+	} {
+		ctx, cancel := context.WithTimeout(t.Context(), 4*time.Second) // twice as long
+		require.ErrorIs(t, call(ctx), context.DeadlineExceeded, name)
+		cancel()
+	}
+}
+
+// What was accepted is there after a crash, also where the role's commits need not be.
+func TestAcceptedOutlastsACrashWhateverTheRoleCommitsBy(t *testing.T) {
+	t.Parallel()
+	server := dbtest.NewServer(t, "synchronous_commit", "off", "wal_writer_delay", "10s", "bgwriter_delay", "10s")
+	b := bundleOn(t, server.New(t))
+	b.exec(`select pg_switch_wal()`)
+	ids := []string{b.schedule().String()}
+	many, err := b.client.ScheduleMany(t.Context(), []notifyq.Notification{email("a"), email("b")})
+	require.NoError(t, err)
+	ids = append(ids, many[0].ID.String(), many[1].ID.String())
+	require.NoError(t, b.client.PauseChannel(t.Context(), "SMS", notifyq.Operation{}))
+	server.Crash(t)
+	server.Restart(t)
+	b.Pool.Reset()
+	require.Equal(t, len(ids), b.count(`@notifications where id = any($1::uuid[])`, ids))
+	require.Equal(t, 1, b.count(`@channel_states where paused_at is not null`))
+}
+
+// A caller's transaction is the caller's: what it commits by stays, and so does every value that says more than off.
+func TestCommitsKeepWhatIsAskedOfThem(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	b.exec(`create table @seen (value text)`)
+	b.exec(`create function @look() returns trigger language plpgsql as $$
+		begin insert into @seen select current_setting('synchronous_commit') || ' ' || current_setting('statement_timeout'); return null; end$$`)
+	b.exec(`create constraint trigger look after insert on @notifications deferrable initially deferred
+		for each row execute function @look()`) // which runs at the commit
+	for set, want := range map[string]string{"off": "local", "local": "local", "on": "on", "remote_write": "remote_write", "remote_apply": "remote_apply"} {
+		pool := b.newPool(with("synchronous_commit", set, "statement_timeout", "9s"))
+		client := b.newClient(pool, notifyq.ClientConfig{})
+		_, err := client.Schedule(t.Context(), email(set))
+		require.NoError(t, err)
+		require.Equal(t, want+" 0", one[string](b, `delete from @seen returning value`))
+		require.NoError(t, pgx.BeginFunc(t.Context(), pool, func(tx pgx.Tx) error {
+			_, err := client.ScheduleTx(t.Context(), tx, email(set+" tx"))
+			return err
+		}))
+		require.Equal(t, set+" 9s", one[string](b, `delete from @seen returning value`))
+	}
+}
+
+// A guarded database is left as it is, and whoever wants to write is told. When the guard is lifted everything goes on, on the same
+// connections where it was the server's, and on new ones where it was the role's.
+func TestGuardOfTheOwnerIsRespected(t *testing.T) {
+	t.Parallel()
+	for name, guard := range map[string]struct{ set, lift string }{
+		"of the server": {`alter system set default_transaction_read_only = on`, `alter system reset default_transaction_read_only`},
+		"of the database": {
+			`alter database postgres set default_transaction_read_only = on`, `alter database postgres reset default_transaction_read_only`,
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			server := dbtest.NewServer(t)
+			b := bundleOn(t, server.New(t))
+			owner, err := pgx.Connect(t.Context(), b.URL+"&options=-cdefault_transaction_read_only%3Doff")
+			require.NoError(t, err)
+			defer func() { _ = owner.Close(context.WithoutCancel(t.Context())) }()
+			do := func(sql string) {
+				_, err := owner.Exec(t.Context(), sql)
+				require.NoError(t, err)
+				_, err = owner.Exec(t.Context(), `select pg_reload_conf()`)
+				require.NoError(t, err)
+			}
+			c := accepting()
+			b.start(b.config(c))
+			first := b.schedule()
+			b.await(first, notifyq.StatusSent)
+
+			do(guard.set)
+			_, err = owner.Exec(t.Context(), `select pg_terminate_backend(pid) from pg_stat_activity where pid <> pg_backend_pid() and backend_type = 'client backend'`)
+			require.NoError(t, err) // or sessions go on as they began
+			b.Pool.Reset()
+			b.logs.awaitMatch(t, "worker.poll_failed", func(e logEntry) bool {
+				return e.attrs["error"] == "the database is guarded against writing, by default_transaction_read_only (database error 25006)"
+			})
+			for call, err := range map[string]error{
+				"Schedule": func() error { _, err := b.client.Schedule(t.Context(), email("late")); return err }(),
+				"Cancel":   func() error { _, err := b.client.Cancel(t.Context(), first, notifyq.Operation{}); return err }(),
+				"Pause":    b.client.PauseChannel(t.Context(), "SMS", notifyq.Operation{}),
+			} {
+				require.ErrorContains(t, err, "guarded against writing", call)
+			}
+			require.Equal(t, 1, b.count(`@notifications`))
+
+			do(guard.lift)
+			late := email("late")
+			require.Eventually(t, func() bool {
+				_, err := b.client.Schedule(t.Context(), late)
+				return err == nil
+			}, patience, poll)
+			b.awaitCount(notifyq.StatusSent, 2)
+		})
+	}
+}
+
+// A short statement_timeout of the role leaves time for a piece of the work, and the rest is done by the next call.
+func TestBulkWorkFitsIntoAShortStatementTimeout(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	ids := b.dead("slow", 60, nil)
+	// Each row takes 5 ms, whatever the machine.
+	b.exec(`create function @slow() returns trigger language plpgsql as $$begin perform pg_sleep(0.005); return new; end$$`)
+	b.exec(`create trigger slow before insert on @notification_queue for each row execute function @slow()`)
+	short := b.newClient(b.newPool(with("statement_timeout", "200ms")), notifyq.ClientConfig{})
+	retried := 0
+	for left := 1; left > 0; {
+		done, err := short.RedriveMany(t.Context(), notifyq.RedriveParams{Limit: 1000})
+		require.NoError(t, err)
+		retried += done.Retried
+		left = done.Remaining
+	}
+	require.Equal(t, len(ids), retried)
+}
+
+// A listener that waits is not idle as a forgotten session is.
+func TestIdleSessionTimeoutOfTheRoleEndsNoListener(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	short := b.through(b.newPool(with("idle_session_timeout", "3s")))
+	worker := short.listening(accepting(), func(cfg *notifyq.WorkerConfig) { cfg.PollInterval = time.Minute })
+	for range 2 { // sessions that wait as long are ended
+		conn, err := pgx.ConnectConfig(t.Context(), short.Pool.Config().ConnConfig)
+		require.NoError(t, err)
+		_, err = conn.WaitForNotification(t.Context())
+		require.Error(t, err)
+	}
+	require.True(t, worker.Stats().Listening)
+	require.Empty(t, b.logs.matching("listener.lost", nil))
+}
+
+// Claims of a channel take turns. Who waits for one is in a transaction, and must not lose its session for that.
+func TestTransactionTimeoutOfTheRoleEndsNoWorker(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	if one[int](b, `select current_setting('server_version_num')::int / 10000`) < 17 {
+		t.Skip("PostgreSQL 17 has it")
+	}
+	short := b.through(b.newPool(with("transaction_timeout", "200ms")))
+	c := accepting()
+	b.exec(`create function @slow() returns trigger language plpgsql as $$begin perform pg_sleep(0.005); return new; end$$`)
+	b.exec(`create trigger slow before update on @notification_queue for each row
+		when (new.status = 1 and old.status = 0) execute function @slow()`)
+	ids := b.scheduleMany(100) // half a second's claim
+	for range 3 {
+		short.start(short.config(c))
+	}
+	b.awaitCount(notifyq.StatusSent, len(ids))
+	requireOnce(t, c, ids)
+	require.Empty(t, b.logs.matching("worker.poll_failed", nil))
+}

@@ -1,0 +1,260 @@
+package integration
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/store/schema"
+	"github.com/notifyq/notifyq/migrate"
+)
+
+// What a released version has stored opens whole in this one, and nothing of it is lost, now or at any later date.
+func TestWhatAReleaseHasStoredIsKeptAndWorkedOff(t *testing.T) {
+	t.Parallel()
+	for name, ahead := range map[string]time.Duration{"now": 0, "in ten years": 3650 * day} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			r := openReleased(t, ahead)
+			for what, condition := range kinds {
+				require.Positive(t, r.count(condition), what)
+			}
+			before := r.contents()
+			// Other tests hold transactions in this database, for which the building of an index waits.
+			result, err := migrate.Up(t.Context(), r.Pool, migrate.Options{Schema: r.Schema, LockTimeout: 5 * patience})
+			require.NoError(t, err)
+			require.Equal(t, migrate.Result{From: 1, To: schema.Version}, result)
+			after := r.contents()
+			for _, table := range schema.Tables() {
+				lost := slices.DeleteFunc(slices.Clone(before[table]), func(row string) bool { return slices.Contains(after[table], row) })
+				require.Empty(t, lost, "%s has lost or changed rows", table)
+				require.Len(t, after[table], len(before[table]), table)
+			}
+			r.CheckInvariants(t)
+			asked := r.read()
+			r.replay(asked)
+			r.finish(asked)
+		})
+	}
+}
+
+// kinds are what the data has to have, or the test would show little.
+var kinds = map[string]string{
+	"due":                          `@notification_queue where status = 0 and next_attempt_at = updated_at`,
+	"far ahead":                    `@notification_queue where next_attempt_at > updated_at + interval '300 days'`,
+	"left by a killed worker":      `@notification_queue where status = 1 and not reconciliation_granted`,
+	"in reconciliation":            `@notification_queue where status = 1 and reconciliation_granted`,
+	"redriven, at a pace":          `@notification_queue where redrive_count > 0 and next_attempt_at > last_redriven_at`,
+	"redriven, due at once":        `@notification_queue where redrive_count > 0 and next_attempt_at = last_redriven_at`,
+	"expired, and not yet told":    `@notification_queue where expires_at < updated_at + interval '1 minute'`,
+	"expired":                      `@notification_outcomes where reason = 'expired'`,
+	"parked for ambiguity":         `@notification_outcomes where reason = 'ambiguous'`,
+	"sent after a redrive":         `@notification_outcomes where status = 2 and redrive_count > 0`,
+	"erased":                       `@notifications where erased_at is not null`,
+	"a claim's mark":               `@claim_marks`,
+	"a paused channel":             `@channel_states where paused_at is not null`,
+	"a booked slot":                `@rate_limit_reservations where booked`,
+	"an admission":                 `@rate_limit_reservations where not booked`,
+	"a job's event, pending":       `@outbox_events where job_id is not null and published_at is null and parked_at is null and claim_token is null`,
+	"a job's event, being sent":    `@outbox_events where job_id is not null and claim_token is not null`,
+	"a service's event, pending":   `@outbox_events where topic is not null and published_at is null and parked_at is null`,
+	"a service's event, published": `@outbox_events where topic is not null and published_at is not null`,
+	"a failing endpoint":           `@webhook_endpoints where failures > 0 and disabled_at is null`,
+	"a disabled endpoint":          `@webhook_endpoints where disabled_at is not null`,
+}
+
+// released is a schema as a release left it.
+type released struct {
+	*bundle
+	columns map[string]string // by table: those that it had then
+}
+
+// openReleased loads the data over the first version's schema. It finds the clock that it was told: functions of the schema's own
+// go before PostgreSQL's.
+func openReleased(t *testing.T, ahead time.Duration) *released {
+	t.Helper()
+	r := &released{bundle: newBundle(t), columns: map[string]string{}}
+	newest, err := migrate.SQL(r.Schema)
+	require.NoError(t, err)
+	end := fmt.Sprintf("update %s.%s set version = 1;", schema.Quote(r.Schema), schema.VersionTable)
+	first, _, found := strings.Cut(newest, end)
+	require.True(t, found)
+	data, err := os.ReadFile("../../../testdata/released/data.sql")
+	require.NoError(t, err)
+
+	r.exec(`drop schema ` + r.Schema + ` cascade`)
+	r.exec(`create schema ` + r.Schema)
+	for _, name := range []string{"now", "statement_timestamp", "clock_timestamp"} {
+		r.exec(fmt.Sprintf(`create function @%s() returns timestamptz language sql stable as
+			$$select pg_catalog.%[1]s() + interval '%[2]d seconds'$$`, name, int(ahead.Seconds())))
+	}
+	cfg := r.Pool.Config()
+	cfg.ConnConfig.RuntimeParams["search_path"] = r.Schema + ", pg_catalog"
+	r.Pool.Close()
+	r.Pool, err = pgxpool.NewWithConfig(t.Context(), cfg)
+	require.NoError(t, err)
+	r.bundle = bundleOn(t, r.DB)
+	_, err = r.Pool.Exec(t.Context(), first+end+string(data))
+	require.NoError(t, err)
+	for _, table := range schema.Tables() {
+		if !one[bool](r.bundle, `select to_regclass($1) is not null`, table) {
+			continue // it came later
+		}
+		r.columns[table] = one[string](r.bundle, `select string_agg(quote_ident(attname), ', ' order by attnum) from pg_attribute
+			where attrelid = $1::regclass and attnum > 0 and not attisdropped`, table)
+	}
+	return r
+}
+
+// contents is every row of every table, in the columns of then.
+func (r *released) contents() map[string][]string {
+	r.t.Helper()
+	rows := map[string][]string{}
+	for table, columns := range r.columns {
+		rows[table] = column[string](r, fmt.Sprintf(`select row(%s)::text from @%s order by 1`, columns, table))
+	}
+	return rows
+}
+
+func column[T any](r *released, query string, args ...any) []T {
+	r.t.Helper()
+	rows, err := r.Pool.Query(r.t.Context(), r.sql(query), args...)
+	require.NoError(r.t, err)
+	values, err := pgx.CollectRows(rows, pgx.RowTo[T])
+	require.NoError(r.t, err)
+	return values
+}
+
+// read gets everything by the client, in each way that it has, and returns the jobs.
+func (r *released) read() map[uuid.UUID]notifyq.Job {
+	r.t.Helper()
+	ctx := r.t.Context()
+	stats, err := r.client.Stats(ctx)
+	require.NoError(r.t, err)
+	jobs := map[uuid.UUID]notifyq.Job{}
+	for status := range stats.Jobs {
+		var counted int64
+		for p := (notifyq.ListParams{Status: status, Limit: 7}); ; {
+			page, err := r.client.List(ctx, p)
+			require.NoError(r.t, err)
+			for _, listed := range page.Jobs {
+				require.Equal(r.t, listed, r.job(listed.ID))
+				r.attempts(listed.ID)
+				jobs[listed.ID] = listed
+				counted++
+			}
+			if p.Cursor = page.Next; page.Next == "" {
+				break
+			}
+		}
+		require.Positive(r.t, counted, status)
+		require.Equal(r.t, stats.Jobs[status], counted, status)
+	}
+	require.Len(r.t, jobs, r.count(`@notifications`))
+
+	parked, err := r.client.ListParked(ctx, notifyq.ParkedParams{Limit: 1000})
+	require.NoError(r.t, err)
+	reasons := map[notifyq.ParkedReason]int{}
+	for _, e := range parked.Events {
+		reasons[e.Reason]++
+	}
+	require.Len(r.t, reasons, 3, "each is there")
+	require.Len(r.t, parked.Events, r.count(`@outbox_events where parked_at is not null`))
+	endpoints, err := r.client.Endpoints(ctx)
+	require.NoError(r.t, err)
+	require.NotEmpty(r.t, endpoints)
+	return jobs
+}
+
+// replay asks for everything once more, as it was asked for then.
+func (r *released) replay(jobs map[uuid.UUID]notifyq.Job) {
+	r.t.Helper()
+	for id, job := range jobs {
+		if !job.ErasedAt.IsZero() {
+			continue
+		}
+		n := notifyq.Notification{
+			Tenant: job.Tenant, IdempotencyKey: job.IdempotencyKey, Recipient: job.Recipient, Channel: job.Channel, Priority: job.Priority,
+			Payload:   one[[]byte](r.bundle, `select convert_to(payload::text, 'UTF8') from @notifications where id = $1`, id),
+			ExpiresAt: job.ExpiresAt,
+		}
+		if !job.ScheduledAt.Equal(job.CreatedAt) {
+			n.SendAt = job.ScheduledAt
+		}
+		again, err := r.client.Schedule(r.t.Context(), n)
+		require.NoError(r.t, err, job.IdempotencyKey)
+		require.True(r.t, again.Replayed)
+		require.Equal(r.t, id, again.ID)
+	}
+}
+
+// finish lets a worker and a relay do what is left, and accounts for every job and every event.
+func (r *released) finish(before map[uuid.UUID]notifyq.Job) {
+	r.t.Helper()
+	ctx, op := r.t.Context(), notifyq.Operation{Actor: "test"}
+	require.NoError(r.t, r.client.ResumeChannel(ctx, notifyq.ChannelPush, op))
+	provider, publisher := accepting(), acknowledging()
+	cfg := r.config(provider)
+	for _, channel := range column[string](r, `select distinct channel from @notifications`) {
+		cfg.Providers[notifyq.Channel(channel)] = notifyq.ProviderConfig{Provider: provider}
+	}
+	cfg.RateLimits = []notifyq.RateLimit{{Max: 1000, Window: time.Hour}}
+	cfg.RecordEvents = true
+	worker := r.start(cfg)
+	relay := r.relay(at(publisher, notifyq.Endpoint{Name: "default", Target: "of today"}))
+	r.settle()
+	for _, status := range []notifyq.Status{notifyq.StatusDeadLettered, notifyq.StatusFailed} {
+		done, err := r.client.RedriveMany(ctx, notifyq.RedriveParams{Status: status, Limit: 1000, Operation: op})
+		require.NoError(r.t, err)
+		require.Zero(r.t, done.Remaining)
+	}
+	_, err := r.client.EnableEndpoint(ctx, notifyq.EnableParams{Name: "default", Operation: op})
+	require.NoError(r.t, err)
+	_, err = r.client.RedriveEvents(ctx, notifyq.RedriveEventsParams{Limit: 1000, Operation: op})
+	require.NoError(r.t, err)
+	r.settle()
+	require.NoError(r.t, worker.drain())
+	require.NoError(r.t, relay.drain())
+
+	now := one[time.Time](r.bundle, `select statement_timestamp()`)
+	times := provider.times()
+	for id, was := range before {
+		is := r.job(id)
+		want, calls := notifyq.StatusSent, 1
+		switch {
+		case was.Status == notifyq.StatusSent || was.Status == notifyq.StatusCancelled || !was.ErasedAt.IsZero():
+			want, calls = was.Status, 0
+		case !was.ExpiresAt.IsZero() && was.ExpiresAt.Before(now):
+			want, calls = notifyq.StatusFailed, 0
+		case is.NextAttemptAt.After(now):
+			want, calls = notifyq.StatusPending, 0
+		}
+		require.Equal(r.t, want, is.Status, "%+v was %+v", is, was)
+		require.Equal(r.t, calls, times[id], "%+v was %+v", is, was)
+	}
+	require.Len(r.t, before, r.count(`@notifications`))
+	require.Zero(r.t, r.count(`@outbox_events where published_at is null`))
+	r.CheckInvariants(r.t)
+}
+
+// settle waits until nothing is due or under way.
+func (r *released) settle() {
+	r.t.Helper()
+	require.Eventually(r.t, func() bool {
+		var left int
+		err := r.Pool.QueryRow(context.WithoutCancel(r.t.Context()), r.sql(`select
+			(select count(*) from @notification_queue where status = 1 or next_attempt_at <= statement_timestamp()) +
+			(select count(*) from @outbox_events where published_at is null and parked_at is null)`)).Scan(&left)
+		return err == nil && left == 0
+	}, patience, poll)
+}

@@ -1,0 +1,116 @@
+package integration
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgxpool"
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/migrate"
+)
+
+// limitedBundle is a bundle whose every call is made by a role with the grants and nothing else.
+func limitedBundle(t *testing.T) *bundle {
+	t.Helper()
+	db := dbtest.New(t)
+	role := "r_" + db.Schema
+	grants, err := migrate.Grants(db.Schema, role)
+	require.NoError(t, err)
+	_, err = db.Pool.Exec(t.Context(), fmt.Sprintf(`create role %s; %s; revoke execute on all functions in schema %s from public`, role, grants, db.Schema))
+	require.NoError(t, err)
+	t.Cleanup(func() {
+		_, err := db.Pool.Exec(context.WithoutCancel(t.Context()), fmt.Sprintf("drop owned by %s; drop role %[1]s", role))
+		require.NoError(t, err)
+	})
+	cfg := db.Pool.Config()
+	cfg.ConnConfig.RuntimeParams["role"] = role
+	pool, err := pgxpool.NewWithConfig(t.Context(), cfg)
+	require.NoError(t, err)
+	t.Cleanup(pool.Close)
+	return bundleOn(t, &dbtest.DB{Pool: pool, Schema: db.Schema, URL: db.URL})
+}
+
+// internal/store sees to it that no grant is idle.
+func TestRoleWithTheGrantsRunsEverything(t *testing.T) {
+	t.Parallel()
+	b := limitedBundle(t)
+	b.runEverything()
+	b.requireNothingDenied()
+}
+
+// runEverything leads jobs through their whole lives, with all that an operator can do with them.
+func (b *bundle) runEverything() {
+	t := b.t
+	t.Helper()
+	ctx := t.Context()
+	by := notifyq.Operation{Actor: "operator", Reason: "test"}
+	c := newCourier(nil)
+	c.answer = func(_ context.Context, d notifyq.Delivery) error {
+		switch d.Recipient {
+		case "refused@example.test":
+			return notifyq.Permanent(errNo)
+		case "dead@example.test":
+			return errNo
+		default:
+			return nil
+		}
+	}
+	to := func(address string) func(*notifyq.Notification) {
+		return func(n *notifyq.Notification) { n.Recipient = address }
+	}
+	cancelled := b.schedule(func(n *notifyq.Notification) { n.Delay = time.Hour })
+	expired := b.schedule(expiring)
+	b.expire(expired)
+	sent, refused, dead := b.schedule(to("sent@example.test"), parked), b.schedule(to("refused@example.test")), b.schedule(to("dead@example.test"), withAttempts(2))
+	cfg := b.config(c)
+	cfg.RateLimits = []notifyq.RateLimit{{Max: 1000, Window: time.Minute}}
+	cfg.Retention, cfg.EventRetention, cfg.RecordEvents = time.Minute, time.Minute, true
+	b.start(cfg)
+	p := acknowledging()
+	p.begin = func(_ context.Context, e notifyq.Event) error {
+		if e.Topic == "parked" {
+			return notifyq.Rejected(errors.New("no"))
+		}
+		return nil
+	}
+	b.relay(p, func(cfg *notifyq.RelayConfig) { cfg.MaxAttempts = 1 })
+
+	_, err := b.client.Cancel(ctx, cancelled, by)
+	require.NoError(t, err)
+	b.await(expired, notifyq.StatusFailed)
+	b.await(sent, notifyq.StatusSent)
+	b.await(refused, notifyq.StatusFailed)
+	b.await(dead, notifyq.StatusDeadLettered)
+	own, bad := b.publish(1)[0], b.publish(1, withTopic("parked"))[0]
+	b.awaitPublished(own)
+	b.awaitEvent(bad, func(e eventRow) bool { return e.Parked })
+
+	require.NoError(t, b.client.RedriveEvent(ctx, bad, by))
+	_, err = b.client.Redrive(ctx, refused, by)
+	require.NoError(t, err)
+	_, err = b.client.RedriveMany(ctx, notifyq.RedriveParams{Status: notifyq.StatusDeadLettered, Operation: by})
+	require.NoError(t, err)
+	require.NoError(t, b.client.PauseChannel(ctx, "SMS", by))
+	require.NoError(t, b.client.ResumeChannel(ctx, "SMS", by))
+	_, err = b.client.List(ctx, notifyq.ListParams{})
+	require.NoError(t, err)
+	_, err = b.client.Attempts(ctx, dead)
+	require.NoError(t, err)
+	_, err = b.client.Stats(ctx)
+	require.NoError(t, err)
+	_, err = b.client.EraseRecipient(ctx, "sent@example.test")
+	require.NoError(t, err)
+	require.NoError(t, migrate.Validate(ctx, b.Pool, migrate.Options{Schema: b.Schema}))
+}
+
+// requireNothingDenied: what a loop is refused it only logs.
+func (b *bundle) requireNothingDenied() {
+	b.t.Helper()
+	require.NotContains(b.t, b.logs.written(), "42501")
+}

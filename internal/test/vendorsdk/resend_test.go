@@ -1,0 +1,62 @@
+package vendorsdk
+
+import (
+	"bytes"
+	"net/http"
+	"testing"
+
+	client "github.com/resend/resend-go/v3"
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/providers/resend"
+)
+
+func TestResend(t *testing.T) {
+	t.Parallel()
+	r := record(t)
+	ours, err := resend.New(resend.Config{Key: "re_123", From: from, URL: r.URL})
+	require.NoError(t, err)
+	theirs := client.NewCustomClient(r.client(), "re_123")
+	common := client.SendEmailRequest{
+		From: from, To: []string{"ann@example.test"}, Tags: []client.Tag{{Name: "notifyq", Value: key.String()}},
+	}
+	whole, filled := common, common
+	whole.Subject, whole.Text, whole.Html, whole.ReplyTo = "Grüße", "Hello", "<p>Hello</p>", "help@shop.example"
+	whole.Headers = map[string]string{"X-Order": "7"}
+	whole.Attachments = []*client.Attachment{
+		{Filename: "a.pdf", ContentType: "application/pdf", Content: []byte("hi")},
+		{Filename: "b.png", ContentType: "image/png", Content: []byte("hi"), ContentId: "logo"},
+	}
+	filled.Subject = "for SMTP"
+	filled.Template = &client.EmailTemplate{Id: "welcome", Variables: map[string]any{"name": "Ann"}}
+	accepted := answer{Status: 200, Body: `{"id":"49a3999c"}`}
+	for payload, message := range map[string]client.SendEmailRequest{mail: whole, templated: filled} {
+		var id string
+		want := r.sent(accepted, func() {
+			receipt, err := theirs.Emails.SendWithOptions(t.Context(), &message, &client.SendEmailOptions{IdempotencyKey: key.String()})
+			require.NoError(t, err)
+			id = receipt.Id
+		})
+		got, told := r.deliver(ours, "ann@example.test", payload, accepted)
+		want.Body = bytes.ReplaceAll(want.Body, []byte("[104,105]"), []byte(`"aGk="`)) // Resend takes files as arrays and in base64
+		same(t, want, got, "Authorization", "Content-Type", "Idempotency-Key")
+		require.Equal(t, resend.DefaultURL, "https://"+want.Host)
+		require.Equal(t, id, told)
+	}
+
+	failed := answer{Status: 422, Body: `{"statusCode":422,"name":"validation_error","message":"No such thing"}`}
+	r.sent(failed, func() {
+		_, err := theirs.Emails.Send(&whole)
+		require.ErrorContains(t, err, "No such thing")
+	})
+	_, told := r.deliver(ours, "ann@example.test", mail, failed)
+	require.Equal(t, "resend: 422 Unprocessable Entity: validation_error", told)
+
+	failed = answer{Status: 429, Header: http.Header{"Retry-After": {"3"}}, Body: `{"statusCode":429,"name":"rate_limit_exceeded","message":"Slow down"}`}
+	r.sent(failed, func() {
+		_, err := theirs.Emails.Send(&whole)
+		var limited *client.RateLimitError
+		require.ErrorAs(t, err, &limited)
+		require.Equal(t, "3", limited.RetryAfter)
+	})
+}

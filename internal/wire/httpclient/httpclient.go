@@ -1,0 +1,110 @@
+// Package httpclient is what the providers and publishers that speak HTTP share: what may be told of a request that got no answer,
+// whether it may have been sent all the same, the rules for TLS, and a guard for URLs that others choose.
+package httpclient
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"io"
+	"net"
+	"net/http/httptrace"
+	"strings"
+	"sync/atomic"
+	"syscall"
+)
+
+// Passage watches a request on its way. From the moment a connection takes it, it may have been sent: the transport can
+// return, as its context ends, and write a moment later.
+type Passage struct{ begun atomic.Bool }
+
+// Watch makes the transport report to p. It starts over with every connection: the transport asks for another one only
+// when the one before did not take the request.
+func (p *Passage) Watch(ctx context.Context) context.Context {
+	return httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
+		GetConn: func(string) { p.begun.Store(false) },
+		GotConn: func(httptrace.GotConnInfo) { p.begun.Store(true) },
+	})
+}
+
+// Begun tells whether the request may have been sent.
+func (p *Passage) Begun() bool { return p.begun.Load() }
+
+// Reason is what can be told of a transport's error, or nil. The error itself may quote the URL, and what the other side sent.
+func Reason(ctx context.Context, err error) error {
+	var (
+		lookup      *net.DNSError
+		certificate *tls.CertificateVerificationError
+		noTLS       tls.RecordHeaderError
+		operation   *net.OpError
+		errno       syscall.Errno
+		timeout     net.Error
+	)
+	switch {
+	case errors.As(err, &certificate):
+		return untrusted(certificate.Err)
+	case ctx.Err() != nil:
+		return ctx.Err()
+	case errors.As(err, &lookup) && lookup.IsNotFound:
+		return errors.New("the host's name does not exist")
+	case errors.As(err, &lookup):
+		return errors.New("the host's name can't be looked up")
+	case errors.As(err, &noTLS):
+		return errors.New("the server does not speak TLS")
+	case errors.As(err, &operation) && strings.HasSuffix(operation.Op, " error"): // "remote error", "local error"
+		return errors.New(operation.Err.Error()) // a TLS alert: a fixed text for its code
+	case errors.As(err, &errno):
+		return errno
+	case errors.As(err, &timeout) && timeout.Timeout():
+		return errors.New("timeout")
+	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
+		return errors.New("the connection was closed")
+	default:
+		return nil
+	}
+}
+
+func untrusted(err error) error {
+	var (
+		authority x509.UnknownAuthorityError
+		name      x509.HostnameError
+		invalid   x509.CertificateInvalidError
+	)
+	switch {
+	case errors.As(err, &authority):
+		return errors.New("the certificate is of an unknown authority")
+	case errors.As(err, &name):
+		return errors.New("the certificate is for another name")
+	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
+		return errors.New("the certificate has expired or is not valid yet")
+	default:
+		return errors.New("the certificate does not verify")
+	}
+}
+
+// BrokenTLSRule is the rule that a TLS setting breaks for a URL, or empty. Nil is the default.
+func BrokenTLSRule(url string, cfg *tls.Config) string {
+	switch {
+	case cfg == nil:
+		return ""
+	case !strings.HasPrefix(strings.ToLower(url), "https:"):
+		return "needs a URL that begins with https://"
+	case cfg.MinVersion != 0 && cfg.MinVersion < tls.VersionTLS12, cfg.MaxVersion != 0 && cfg.MaxVersion < tls.VersionTLS12:
+		return "must not allow less than TLS 1.2"
+	default:
+		return ""
+	}
+}
+
+// TLS is the configuration to shake hands with: a copy of cfg, which may be nil, that allows nothing below TLS 1.2.
+func TLS(cfg *tls.Config) *tls.Config {
+	if cfg == nil {
+		return &tls.Config{MinVersion: tls.VersionTLS12}
+	}
+	cfg = cfg.Clone()
+	if cfg.MinVersion == 0 {
+		cfg.MinVersion = tls.VersionTLS12
+	}
+	return cfg
+}

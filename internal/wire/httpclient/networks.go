@@ -1,0 +1,20 @@
+package httpclient
+
+import (
+	"errors"
+	"net/netip"
+	"strings"
+)
+
+// ParseNetworks reads what an operator writes for Guard.Allow.
+func ParseNetworks(text string) ([]netip.Prefix, error) {
+	var found []netip.Prefix
+	for part := range strings.SplitSeq(text, ",") {
+		prefix, err := netip.ParsePrefix(part)
+		if err != nil || prefix.Addr().Is4In6() || prefix != prefix.Masked() {
+			return nil, errors.New("must hold networks such as 10.0.0.0/8, separated by commas without blanks")
+		}
+		found = append(found, prefix)
+	}
+	return found, nil
+}

@@ -1,0 +1,122 @@
+package httpclient
+
+import (
+	"net/netip"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// badPorts are those that browsers refuse, by the Fetch standard: whoever listens there speaks another protocol, and
+// might take a request's body for it.
+var badPorts = []uint16{
+	0, 1, 7, 9, 11, 13, 15, 17, 19, 20, 21, 22, 23, 25, 37, 42, 43, 53, 69, 77, 79, 87, 95, 101, 102, 103, 104, 109, 110,
+	111, 113, 115, 117, 119, 123, 135, 137, 139, 143, 161, 179, 389, 427, 465, 512, 513, 514, 515, 526, 530, 531, 532,
+	540, 548, 554, 556, 563, 587, 601, 636, 989, 990, 993, 995, 1719, 1720, 1723, 2049, 3659, 4045, 4190, 5060, 5061,
+	6000, 6566, 6665, 6666, 6667, 6668, 6669, 6679, 6697, 10080,
+}
+
+// maxURLBytes is what servers and proxies between them take.
+const maxURLBytes = 2048
+
+// Target takes a URL that may be sent to, or names the rule that it breaks. The guard looks at the host only where it says by
+// itself what it is; names are its business when they have been resolved.
+func (g Guard) Target(rawURL string) (target *url.URL, rule string) {
+	if rawURL == "" {
+		return nil, "is required"
+	}
+	if len(rawURL) > maxURLBytes {
+		return nil, "must be at most 2,048 bytes"
+	}
+	u, err := url.Parse(rawURL)
+	if err != nil { // the parser's own error quotes the URL
+		return nil, "is malformed"
+	}
+	switch {
+	case u.Scheme != "https" && u.Scheme != "http":
+		return nil, "must begin with https:// or http://"
+	case u.User != nil:
+		return nil, "must not hold a user or a password"
+	case u.Opaque != "" || u.Hostname() == "":
+		return nil, "must name a host"
+	case strings.Contains(rawURL, "#"):
+		return nil, "must not have a fragment"
+	case !validPort(u):
+		return nil, "must have a port that HTTP may use, or none"
+	}
+	if rule := g.brokenHostRule(u.Hostname()); rule != "" {
+		return nil, rule
+	}
+	return u, ""
+}
+
+func validPort(u *url.URL) bool {
+	if u.Port() == "" {
+		return !strings.HasSuffix(u.Host, ":")
+	}
+	port, err := strconv.ParseUint(u.Port(), 10, 16)
+	return err == nil && !slices.Contains(badPorts, uint16(port))
+}
+
+func (g Guard) brokenHostRule(host string) string {
+	const refused = "must not lead outside the public internet; AllowCIDRs makes exceptions"
+	if addr, err := netip.ParseAddr(host); err == nil {
+		switch {
+		case !g.Allows(addr):
+			return refused
+		case addr.Zone() != "" && !isHostname(addr.Zone()): // net/http would find that out, for each event anew
+			return "must have a zone of letters, digits, '-', '_' and '.'"
+		}
+		return ""
+	}
+	if !isHostname(host) {
+		return "must have a host of letters, digits, '-', '_' and '.'"
+	}
+	labels := strings.Split(strings.ToLower(strings.TrimSuffix(host, ".")), ".")
+	last := labels[len(labels)-1]
+	switch {
+	case isNumber(last):
+		// 127.1, 0x7f.1, 0177.0.0.1 and 2130706433 are addresses to some resolvers and names to others.
+		return "must have an IP address in its usual form, or a name"
+	case last == "localhost":
+		if !g.Allows(netip.MustParseAddr("127.0.0.1")) && !g.Allows(netip.IPv6Loopback()) {
+			return refused
+		}
+	case last == "internal", last == "local", strings.HasSuffix(strings.Join(labels, "."), "home.arpa"):
+		// Names that exist in private networks only, metadata.google.internal among them.
+		if len(g.Allow) == 0 {
+			return refused
+		}
+	}
+	return ""
+}
+
+// isNumber reports whether a last label makes an address of a host, by the URL standard.
+func isNumber(label string) bool {
+	digits, base := label, 10
+	if rest, ok := strings.CutPrefix(label, "0x"); ok {
+		digits, base = rest, 16
+	}
+	if digits == "" {
+		return true
+	}
+	return strings.IndexFunc(digits, func(r rune) bool {
+		_, err := strconv.ParseUint(string(r), base, 8)
+		return err != nil
+	}) < 0
+}
+
+// isHostname is wider than DNS: container networks have names with underscores.
+func isHostname(host string) bool {
+	if len(host) > 253 {
+		return false
+	}
+	for _, r := range host {
+		letter := 'a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9'
+		if !letter && r != '-' && r != '_' && r != '.' {
+			return false
+		}
+	}
+	return true
+}

@@ -1,0 +1,154 @@
+package vendorapi
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/wire/httpclient"
+)
+
+func TestEndpointDemandsTLSOutsideOfTheMachine(t *testing.T) {
+	t.Parallel()
+	api := New("vendor", nil, nil)
+	for given, want := range map[string]string{
+		"": "https://default.example", "https://eu.vendor.example/": "https://eu.vendor.example", "https://h:8443/v2": "https://h:8443/v2",
+		"http://127.0.0.1:1": "http://127.0.0.1:1", "http://localhost/a": "http://localhost/a", "http://[::1]:1": "http://[::1]:1",
+		"http://vendor.example": "", "http://127.0.0.1.example": "", "vendor.example": "", "https://": "", "https:x": "", "ftp://localhost": "",
+		"https://u:p@h": "", "https://h?x": "", "https://h#x": "", "https://h\n": "",
+	} {
+		got, err := api.Endpoint(given, "https://default.example")
+		require.Equal(t, want, got, given)
+		require.Equal(t, want == "", errors.Is(err, notifyq.ErrInvalid), given)
+	}
+}
+
+// A code that may be a part of the notification is only told if the table has it.
+func TestCodesOfRefusals(t *testing.T) {
+	t.Parallel()
+	api := New("vendor", Answers{
+		{Status: "400", Codes: "21211, 300", Outcome: Misconfigured}, {Status: Others, Outcome: Permanent},
+	}, func(_ http.Header, body []byte) (id, code string) { return "", string(body) })
+	d := notifyq.Delivery{Recipient: "+1555300404", Payload: []byte(`{"text":"your code is 482913, ann"}`), Tenant: "acme"}
+	for code, told := range map[string]string{
+		"300": ": 300", "21211": ": 21211", "404": "", "482913": "", "21610": ": 21610", "ann": "", "acme": "", "no_number": ": no_number",
+		"two words": "", "+1555300404": "", "": "", "a\nb": "", "1234567": "",
+	} {
+		answer := &http.Response{StatusCode: 400, Body: io.NopCloser(strings.NewReader(code))}
+		_, err := api.Judge(answer, d, time.Now())
+		require.EqualError(t, err, "vendor: 400 Bad Request"+told, code)
+		require.Equal(t, code == "300" || code == "21211", notifyq.IsMisconfigured(err), code)
+	}
+}
+
+func TestOutcomeOfWhatCanNotBeBuilt(t *testing.T) {
+	t.Parallel()
+	api := New("vendor", nil, nil)
+	for _, c := range []struct {
+		err error
+		is  func(error) bool
+	}{
+		{errors.New("no subject"), notifyq.IsPermanent},
+		{notifyq.Misconfigured(errors.New("the key is expired")), notifyq.IsMisconfigured},
+		{notifyq.Unavailable(errors.New("no token")), notifyq.IsUnavailable},
+	} {
+		api.Build = func(context.Context, notifyq.Delivery) (*http.Request, error) { return nil, c.err }
+		_, err := api.Deliver(t.Context(), notifyq.Delivery{})
+		require.True(t, c.is(err), "%v", err)
+		require.EqualError(t, err, "vendor: "+c.err.Error())
+	}
+}
+
+// A request for a token goes out under the same context, and is not the notification.
+func TestWhatEndsAfterItsTokenIsNotSent(t *testing.T) {
+	t.Parallel()
+	server := httptest.NewServer(http.NotFoundHandler())
+	defer server.Close()
+	ctx, cancel := context.WithCancel(t.Context())
+	api := New("vendor", nil, nil)
+	defer api.Transport.CloseIdleConnections()
+	api.Build = func(ctx context.Context, _ notifyq.Delivery) (*http.Request, error) {
+		req, err := PostForm(ctx, server.URL, "")
+		if err == nil {
+			var answer *http.Response
+			answer, err = api.Transport.RoundTrip(req)
+			require.NoError(t, err)
+			require.NoError(t, answer.Body.Close())
+		}
+		cancel()
+		return req, err
+	}
+	_, err := api.Deliver(ctx, notifyq.Delivery{})
+	require.True(t, notifyq.IsNotSent(err), "%v", err)
+}
+
+func TestRowOfAnAnswer(t *testing.T) {
+	t.Parallel()
+	table := Answers{
+		{Status: "409", Later: true}, {Status: "5xx", After: 23 * time.Hour}, {Status: "200", Codes: "9"}, {Status: "409, 5xx"}, {Status: Others},
+	}
+	now := time.Now()
+	for _, c := range []struct {
+		status, attempt int
+		code            string
+		age             time.Duration
+		row             int
+	}{
+		{409, 1, "", 0, 3},
+		{409, 2, "", 0, 0},
+		{500, 9, "", 23*time.Hour - 1, 3},
+		{500, 9, "", 23 * time.Hour, 1},
+		{200, 1, "9", 0, 2},
+		{200, 1, "90", 0, 4},
+		{200, 1, "", 0, 4},
+		{600, 1, "", 0, 4},
+	} {
+		d := notifyq.Delivery{Attempt: c.attempt, FirstAttemptAt: now.Add(-c.age)}
+		require.Equal(t, c.row, table.Row(c.status, c.code, d, now), "%+v", c)
+	}
+	require.Equal(t, 3, table.Row(500, "", notifyq.Delivery{}, now), "a delivery without a first attempt")
+}
+
+func TestRequestThatCanNotBeMadeTellsNothing(t *testing.T) {
+	t.Parallel()
+	_, err := PostJSON(t.Context(), "https://vendor.example", json.RawMessage(`{"canary`))
+	require.EqualError(t, err, "the request can't be made")
+	_, err = PostForm(t.Context(), "https://canary\n", "")
+	require.EqualError(t, err, "the request can't be made")
+}
+
+func TestWaitThatTheBodyAsksFor(t *testing.T) {
+	t.Parallel()
+	api := New("vendor", Answers{{Status: Others, Outcome: Slowed}}, func(http.Header, []byte) (id, code string) { return "", "" })
+	api.WaitInBody = func(body []byte) time.Duration { return time.Duration(len(body)) * time.Hour }
+	for body, want := range map[string]time.Duration{"": time.Second, "ab": 2 * time.Hour, strings.Repeat("a", 30): 24 * time.Hour} {
+		answer := &http.Response{StatusCode: 429, Header: http.Header{"Retry-After": {"1"}}, Body: io.NopCloser(strings.NewReader(body))}
+		_, err := api.Judge(answer, notifyq.Delivery{}, time.Now())
+		wait, _ := notifyq.RetryDelay(err)
+		require.Equal(t, want, wait)
+	}
+}
+
+func TestGuardedAddressIsTheRecipientsFault(t *testing.T) {
+	t.Parallel()
+	server := httptest.NewServer(http.NotFoundHandler())
+	defer server.Close()
+	api := New("vendor", nil, nil)
+	api.Transport.DialContext = (&net.Dialer{ControlContext: httpclient.Guard{}.Control}).DialContext
+	api.Build = func(ctx context.Context, _ notifyq.Delivery) (*http.Request, error) {
+		return PostForm(ctx, server.URL, "")
+	}
+	_, err := api.Deliver(t.Context(), notifyq.Delivery{})
+	require.True(t, notifyq.IsPermanent(err))
+	require.EqualError(t, err, "vendor: no connection: the address is not allowed")
+}

@@ -1,0 +1,117 @@
+// Package vendortest holds a vendor's table of answers against the answers that the vendor documents, and the documentation against the table.
+package vendortest
+
+import (
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/notifyqtest"
+	"github.com/notifyq/notifyq/providers/internal/vendorapi"
+)
+
+// Recorded is an answer as the vendor documents it.
+type Recorded struct {
+	Status int
+	Header http.Header
+	Body   string
+	// Attempt is the delivery's. 0 is 1.
+	Attempt int
+	// Age is how long ago the first attempt was.
+	Age time.Duration
+	// Outcome is what has to follow.
+	Outcome vendorapi.Outcome
+	// Told is the ProviderID of what was accepted, or else the error without the vendor's name.
+	Told string
+	// Wait is for how long the answer asks to wait.
+	Wait time.Duration
+}
+
+// Answers delivers d once for each answer, over a real connection. Every row of the table has to be met by one of them.
+func Answers(t *testing.T, api *vendorapi.API, open func(url string) (notifyq.Provider, error), d notifyq.Delivery, all []Recorded) {
+	t.Helper()
+	met := map[int]bool{}
+	for _, r := range all {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+			_, _ = io.Copy(io.Discard, req.Body)
+			for name, values := range r.Header {
+				w.Header()[name] = values
+			}
+			w.WriteHeader(r.Status)
+			_, _ = io.WriteString(w, r.Body)
+		}))
+		p, err := open(server.URL)
+		if err != nil {
+			t.Fatal(err)
+		}
+		d.Key, d.Attempt, d.FirstAttemptAt = uuid.New(), max(r.Attempt, 1), time.Now().Add(-r.Age)
+		receipt, err := p.Deliver(t.Context(), d)
+		r.compare(t, api.Name, receipt, err)
+		_, code := api.Read(r.Header, []byte(r.Body))
+		row := api.Answers.Row(r.Status, code, d, time.Now())
+		if met[row] = true; api.Answers[row].Outcome != r.Outcome {
+			t.Errorf("%d %s: the table says %q instead of %q", r.Status, r.Body, api.Answers[row].Outcome, r.Outcome)
+		}
+		server.CloseClientConnections()
+		server.Close()
+	}
+	for i, a := range api.Answers {
+		if !met[i] {
+			t.Errorf("the row %s %s has no recorded answer, or an earlier row hides it", a.Status, a.Codes)
+		}
+	}
+}
+
+func (r Recorded) compare(t *testing.T, name string, receipt notifyq.Receipt, err error) {
+	t.Helper()
+	told := receipt.ProviderID
+	if err != nil {
+		told = strings.TrimPrefix(err.Error(), name+": ")
+	}
+	if told != r.Told {
+		t.Errorf("%d %s: told %q instead of %q", r.Status, r.Body, told, r.Told)
+	}
+	if strings.Contains(told, notifyqtest.Canary) {
+		t.Errorf("%d: the error repeats the vendor's message", r.Status)
+	}
+	if wait, _ := notifyq.RetryDelay(err); wait != r.Wait {
+		t.Errorf("%d %s: waits for %v instead of %v", r.Status, r.Body, wait, r.Wait)
+	}
+	if !fits(r.Outcome, err) {
+		t.Errorf("%d %s: the error is not %s: %v", r.Status, r.Body, r.Outcome, err)
+	}
+}
+
+func fits(o vendorapi.Outcome, err error) bool {
+	switch o {
+	case vendorapi.Accepted:
+		return err == nil
+	case vendorapi.Misconfigured:
+		return notifyq.IsMisconfigured(err)
+	case vendorapi.Permanent:
+		return notifyq.IsPermanent(err)
+	case vendorapi.Ambiguous:
+		return notifyq.IsAmbiguous(err)
+	default:
+		return err != nil && notifyq.IsTransient(err)
+	}
+}
+
+// Documented compares the table with the one in docs/providers, and prints it if it is another. docs/providers.md has to link that page.
+func Documented(t *testing.T, page, who string, answers vendorapi.Answers) {
+	t.Helper()
+	text, _ := os.ReadFile("../../docs/providers/" + page) // one that does not exist lacks the table, too
+	if table := answers.Markdown(who); !strings.Contains(string(text), "\n"+table+"\n") {
+		t.Errorf("docs/providers/%s lacks this table:\n%s", page, table)
+	}
+	if all, _ := os.ReadFile("../../docs/providers.md"); !strings.Contains(string(all), "](providers/"+page+")") {
+		t.Errorf("the list of packages in docs/providers.md has no link to providers/%s", page)
+	}
+}
