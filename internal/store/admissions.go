@@ -55,13 +55,13 @@ const aliveSQL = `set_config('tcp_keepalives_idle', '5', true), set_config('tcp_
 const busyKeysSQL = `select k from unnest($1::bigint[]) k where not pg_try_advisory_xact_lock(k)`
 
 // Counted, so that one row comes back and not one for each.
-const lockKeysSQL = `select count(pg_advisory_xact_lock(k)), ` + noHurrySQL + ` from unnest($1::bigint[]) k`
+var lockKeysSQL = register(`select count(pg_advisory_xact_lock(k)), ` + noHurrySQL + ` from unnest($1::bigint[]) k`)
 
 // A second statement, whose snapshot is newer than the locks: read in the same statement, the snapshot would precede the
 // lock, and two admissions would both see the last slot free. The first row is the clock. Each part walks
 // rate_limit_reservations_key from an end of its range and stops at its limit, whatever the recipient has booked.
 // Admissions are read apart from bookings, so that no number of these can hide one.
-const reservationsSQL = `
+var reservationsSQL = register(`
 select null::uuid, null::uuid, '', statement_timestamp(), false
 union all
 select r.job_id, r.limit_key, r.channel, r.reserved_at, r.booked
@@ -96,17 +96,17 @@ select r.job_id, r.limit_key, r.channel, r.reserved_at, r.booked
        limit k.last)) r
 union all
 select r.job_id, r.limit_key, r.channel, r.reserved_at, r.booked
-  from @rate_limit_reservations r where r.job_id = any($8::uuid[])`
+  from @rate_limit_reservations r where r.job_id = any($8::uuid[])`)
 
-const reserveSQL = `
+var reserveSQL = register(`
 insert into @rate_limit_reservations as r (job_id, limit_key, channel, reserved_at, booked)
 select * from unnest($1::uuid[], $2::uuid[], $3::text[], $4::timestamptz[], $5::boolean[])
 on conflict (job_id) do update
-   set limit_key = excluded.limit_key, reserved_at = excluded.reserved_at, booked = excluded.booked`
+   set limit_key = excluded.limit_key, reserved_at = excluded.reserved_at, booked = excluded.booked`)
 
 // The slot is booked in the statement that gives the job back, and only if its claim is not lost. A job that books nothing
 // gives up what it had booked; an admission stays.
-const deferSQL = `
+var deferSQL = register(`
 with back as (
     update @notification_queue q
        set status = 0, next_attempt_at = d.due, attempt_count = q.attempt_count - 1,
@@ -124,7 +124,7 @@ with back as (
 ), given as (
     delete from @rate_limit_reservations r using back where r.job_id = any(array[back.id]) and back.limit_key is null and r.booked
 )
-select id from back`
+select id from back`)
 
 // Decide tells, from what is reserved, what to reserve and which jobs to defer. now is the database's, and sent the local
 // time before it was asked for.
@@ -150,8 +150,8 @@ func (s *Store) admit(ctx context.Context, conn *pgx.Conn, locks []int64, readin
 	open(read, conn, beginSQL, patient)
 	read.Queue(impatientSQL)
 	s.queueStripes(read, shareStripesSQL, locks)
-	read.Queue(s.sql.lockKeys, locks)
-	read.Queue(s.sql.reservations, append(readingArgs(readings), uuids(jobs))...).Query(func(rows pgx.Rows) (err error) {
+	read.Queue(s.sql(lockKeysSQL), locks)
+	read.Queue(s.sql(reservationsSQL), append(readingArgs(readings), uuids(jobs))...).Query(func(rows pgx.Rows) (err error) {
 		now, reserved, err = collectReservations(rows)
 		return err
 	})
@@ -163,10 +163,10 @@ func (s *Store) admit(ctx context.Context, conn *pgx.Conn, locks []int64, readin
 	var deferred []uuid.UUID
 	write := &pgx.Batch{}
 	if len(reserve) > 0 {
-		write.Queue(s.sql.reserve, reserveArgs(reserve)...)
+		write.Queue(s.sql(reserveSQL), reserveArgs(reserve)...)
 	}
 	if len(deferrals) > 0 {
-		write.Queue(s.sql.deferred, deferArgs(deferrals)...).Query(collectIDs(&deferred))
+		write.Queue(s.sql(deferSQL), deferArgs(deferrals)...).Query(collectIDs(&deferred))
 	}
 	write.Queue(`commit`)
 	err := conn.SendBatch(ctx, write).Close()
@@ -194,7 +194,7 @@ func (s *Store) Postpone(ctx context.Context, pool *pgxpool.Pool, claims Claims,
 	var deferred []uuid.UUID
 	err := pinned(ctx, pool, func(b *pgx.Batch) {
 		noErrors := column(claims.IDs, func(*uuid.UUID) pgtype.Text { return pgtype.Text{} })
-		b.Queue(s.sql.release, append(claims.args(), micros(d), noErrors, []int64{})...).Query(collectIDs(&deferred))
+		b.Queue(s.sql(releaseSQL), append(claims.args(), micros(d), noErrors, []int64{})...).Query(collectIDs(&deferred))
 	})
 	return deferred, err
 }

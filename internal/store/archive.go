@@ -29,23 +29,23 @@ func (e *UntakenError) Unwrap() error { return e.Err }
 
 // What is read comes after the lock, in a statement of its own: the snapshot of a single one could precede it, and show what was erased
 // meanwhile. An erasure locks the same rows.
-const takeOldSQL = oldJobsSQL + `
-select (select count(*) from walk), (select max(id::text)::uuid from walk), array(select mine.id from mine order by mine.id)`
+var takeOldSQL = register(oldJobsSQL + `
+select (select count(*) from walk), (select max(id::text)::uuid from walk), array(select mine.id from mine order by mine.id)`)
 
-const archivedSQL = `
+var archivedSQL = register(`
 select` + jobColumns + `, n.payload
   from unnest($1::uuid[]) x (id)
   join @notifications n on n.id = any(array[x.id])
   left join @notification_queue q on q.id = any(array[x.id])
-  left join @notification_outcomes o on o.id = any(array[x.id])`
+  left join @notification_outcomes o on o.id = any(array[x.id])`)
 
 // The attempt that ended in SENT is told by the outcome. Asked for an order, the planner reads the index from its beginning.
-const archivedAttemptsSQL = `
+var archivedAttemptsSQL = register(`
 select a.id, a.redrive_count, a.number, a.started_at, a.ended_at, a.class, coalesce(a.error, ''), a.worker
   from unnest($1::uuid[]) x (id)
-  join @notification_attempts a on a.id = any(array[x.id])`
+  join @notification_attempts a on a.id = any(array[x.id])`)
 
-const deleteOldSQL = `
+var deleteOldSQL = register(`
 with mine as materialized (
     select x.id from unnest($1::uuid[]) x (id)
 ), outcome as (
@@ -55,7 +55,7 @@ with mine as materialized (
 ), asked as (
     delete from @notifications n using mine where n.id = any(array[mine.id])
 )
-select count(*) from outcome`
+select count(*) from outcome`)
 
 // ArchiveJobs is PruneJobs for jobs that take gets before they are deleted, in the same transaction: none is deleted that it did not take.
 func (s *Store) ArchiveJobs(ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, keep time.Duration, limit int,
@@ -64,7 +64,7 @@ func (s *Store) ArchiveJobs(ctx context.Context, pool *pgxpool.Pool, after uuid.
 	err = InTx(ctx, pool, func(q Querier) error {
 		var last pgtype.UUID
 		var ids []pgtype.UUID
-		err := q.QueryRow(ctx, s.sql.takeOld, pgUUID(after), micros(keep), limit).Scan(&done.Read, &last, &ids)
+		err := q.QueryRow(ctx, s.sql(takeOldSQL), pgUUID(after), micros(keep), limit).Scan(&done.Read, &last, &ids)
 		done.Last = last.Bytes
 		if err != nil || len(ids) == 0 {
 			return err
@@ -75,19 +75,19 @@ func (s *Store) ArchiveJobs(ctx context.Context, pool *pgxpool.Pool, after uuid.
 		}
 		tx, ok := q.(pgx.Tx)
 		if !ok {
-			return fmt.Errorf("%T is no transaction", q)
+			return fmt.Errorf("%T is not a transaction", q)
 		}
 		if err := take(tx, jobs); err != nil {
 			return &UntakenError{err}
 		}
-		return q.QueryRow(ctx, s.sql.deleteOld, ids).Scan(&done.Deleted)
+		return q.QueryRow(ctx, s.sql(deleteOldSQL), ids).Scan(&done.Deleted)
 	})
 	return done, err
 }
 
 // archived reads jobs with their attempts, the oldest first.
 func (s *Store) archived(ctx context.Context, q Querier, ids []pgtype.UUID) ([]Archived, error) {
-	found, err := collect(ctx, q, s.sql.archived, []any{ids}, func(row pgx.CollectableRow) (a Archived, err error) {
+	found, err := collect(ctx, q, s.sql(archivedSQL), []any{ids}, func(row pgx.CollectableRow) (a Archived, err error) {
 		err = row.Scan(append(a.Job.targets(), &a.Payload)...)
 		return a, err
 	})
@@ -98,7 +98,7 @@ func (s *Store) archived(ctx context.Context, q Querier, ids []pgtype.UUID) ([]A
 	for i := range found {
 		place[found[i].Job.ID] = i
 	}
-	_, err = collect(ctx, q, s.sql.archivedAttempts, []any{ids}, func(row pgx.CollectableRow) (none struct{}, err error) {
+	_, err = collect(ctx, q, s.sql(archivedAttemptsSQL), []any{ids}, func(row pgx.CollectableRow) (none struct{}, err error) {
 		var id uuid.UUID
 		var a Attempt
 		err = row.Scan(&id, &a.RedriveCount, &a.Number, moment{&a.StartedAt}, moment{&a.EndedAt}, &a.Class, &a.Error, &a.Worker)

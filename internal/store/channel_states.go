@@ -24,7 +24,7 @@ type ChannelRow struct {
 const limitedCap = 300
 
 // The names are those that somebody has paused, serves or has live jobs for; the latter are found by one step through the index each.
-const channelStatesSQL = `
+var channelStatesSQL = register(`
 with recursive live(channel) as (
     (select q.channel from @notification_queue q where q.status = {pending} order by q.channel limit 1)
     union all
@@ -58,12 +58,12 @@ select n.channel, c.paused_at, coalesce(p.actor, ''), coalesce(p.reason, ''), c.
                       and q.next_attempt_at <= statement_timestamp()
                     order by q.next_attempt_at limit $1) q) x) d on true
  order by n.channel
- limit 1000`
+ limit 1000`)
 
 // ChannelStates reads every channel that is known.
 func (s *Store) ChannelStates(ctx context.Context, pool *pgxpool.Pool) (known []ChannelRow, err error) {
 	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
-		each(b, s.sql.channelStates, []any{AheadCap + 1, limitedCap}, func(row pgx.CollectableRow) error {
+		each(b, s.sql(channelStatesSQL), []any{AheadCap + 1, limitedCap}, func(row pgx.CollectableRow) error {
 			var c ChannelRow
 			var lag int64
 			err := row.Scan(&c.Name, moment{&c.PausedAt}, &c.PausedBy.Actor, &c.PausedBy.Reason, moment{&c.DoubtedAt}, moment{&c.ProbeAt}, &c.Due, &lag, &c.Limited)

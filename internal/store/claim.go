@@ -87,7 +87,7 @@ type RowLocation = pgtype.TID
 //
 // '= any(array[…])' is a lookup that no other join order can serve: see pinSQL. Rows come back in no order: the caller
 // sorts.
-const claimSQL = `
+const claimTemplate = `
 with due as materialized (
     select l.channel, d.priority, d.next_attempt_at, d.id, d.location
       from (select l.channel, l.cap, l.number
@@ -151,6 +151,11 @@ returning q.id, n.tenant, n.channel, n.recipient, n.recipient_key, n.payload, n.
                    case when q.attempt_count > 5 then (select count(*) from @notification_attempts a
                         where a.id = q.id and a.redrive_count = q.redrive_count and a.class = 'permanent') else 0 end]::bigint[] end`
 
+var (
+	claimSQL     = register(claimTemplate, withHints...)
+	claimByIDSQL = register(claimTemplate, withoutHints...)
+)
+
 // What differs in claimSQL by whether the server takes hints. Citus refuses to choose between a column and the time
 // in COALESCE; LEAST does the same unless the server's clock was set back.
 var (
@@ -200,7 +205,7 @@ func (s *Store) claim(ctx context.Context, pool *pgxpool.Pool, by Claimant, lane
 	for _, l := range lanes {
 		total += l.Limit
 	}
-	sql, err := s.claimSQL(ctx, pool)
+	sql, err := s.claimText(ctx, pool)
 	if err != nil {
 		return nil, err
 	}
@@ -260,7 +265,7 @@ func collectClaimed(rows pgx.Rows, limit int) ([]Claimed, error) {
 // Rows are taken with SKIP LOCKED: a row that recovery or another statement of this worker holds is left for the next
 // round rather than waited for, so renewing can't deadlock with recording. A skipped row is not a lost one; losing shows
 // by the token. The answer also tells whether the job has expired, which a worker's own clocks can't.
-const renewSQL = `
+var renewSQL = register(`
 with mine as materialized (
     select q.id, statement_timestamp() as now
       from unnest($1::uuid[], $2::uuid[]) as m(id, token)
@@ -270,7 +275,7 @@ with mine as materialized (
 update @notification_queue q
    set leased_until = statement_timestamp() + $3::bigint * interval '1 microsecond'
   from mine where q.id = any(array[mine.id])
-returning q.id, q.claim_token, ` + expiresAfterSQL
+returning q.id, q.claim_token, ` + expiresAfterSQL)
 
 // expiresAfterSQL is Renewed.ExpiresAfter in microseconds.
 const expiresAfterSQL = `case when q.expires_at <= mine.now then -1
@@ -278,11 +283,11 @@ const expiresAfterSQL = `case when q.expires_at <= mine.now then -1
 
 // Renew prolongs leases by d from now and returns the claims for which that worked.
 func (s *Store) Renew(ctx context.Context, pool *pgxpool.Pool, claims Claims, d time.Duration) (Renewed, error) {
-	return s.fenced(ctx, pool, s.sql.renew, claims, micros(d))
+	return s.fenced(ctx, pool, s.sql(renewSQL), claims, micros(d))
 }
 
 // The mark that a call is about to be made, for jobs that must not be repeated when their outcome is unknown.
-const startSQL = `
+var startSQL = register(`
 with mine as materialized (
     select q.id, statement_timestamp() as now
       from unnest($1::uuid[], $2::uuid[]) as m(id, token)
@@ -292,11 +297,11 @@ with mine as materialized (
 update @notification_queue q
    set started_at = statement_timestamp(), leased_until = statement_timestamp() + $3::bigint * interval '1 microsecond'
   from mine where q.id = any(array[mine.id])
-returning q.id, q.claim_token, ` + expiresAfterSQL
+returning q.id, q.claim_token, ` + expiresAfterSQL)
 
 // Start writes started_at and renews the lease by d.
 func (s *Store) Start(ctx context.Context, pool *pgxpool.Pool, claims Claims, d time.Duration) (Renewed, error) {
-	return s.fenced(ctx, pool, s.sql.start, claims, micros(d))
+	return s.fenced(ctx, pool, s.sql(startSQL), claims, micros(d))
 }
 
 // Claims are jobs with the tokens they are held by, in parallel.

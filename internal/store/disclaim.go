@@ -11,7 +11,7 @@ import (
 
 // Claims whose answer was lost: nobody knows of them, so nothing of them has been started. Only claims in progress are read,
 // and whoever holds a row is ending its claim.
-const disclaimSQL = `
+var disclaimSQL = register(`
 with mine as materialized (
     select q.id
       from @notification_queue q
@@ -25,16 +25,16 @@ update @notification_queue q
        claim_token = null, locked_by = null, locked_at = null, leased_until = null, started_at = null,
        updated_at = statement_timestamp()
   from mine where q.id = any(array[mine.id])
-returning q.id`
+returning q.id`)
 
 // Disclaim gives back whatever jobs were claimed with these tokens, with the attempts refunded.
 func (s *Store) Disclaim(ctx context.Context, pool *pgxpool.Pool, tokens []uuid.UUID) ([]uuid.UUID, error) {
-	return s.disclaim(ctx, pool, s.sql.disclaim, uuids(tokens))
+	return s.disclaim(ctx, pool, s.sql(disclaimSQL), uuids(tokens))
 }
 
 // There is no index of claimed events. But a claim writes the end of its lease to where they are due, so that those of the
 // last while stand together.
-const disclaimEventsSQL = `
+var disclaimEventsSQL = register(`
 with mine as materialized (
     select e.id
       from @outbox_events e
@@ -47,12 +47,12 @@ with mine as materialized (
 update @outbox_events e
    set claim_token = null, locked_by = null, next_attempt_at = statement_timestamp()
   from mine where e.id = any(array[mine.id])
-returning e.id`
+returning e.id`)
 
 // DisclaimEvents gives back whatever events were claimed with these tokens for lease, the first of them so long ago, without
 // a failure.
 func (s *Store) DisclaimEvents(ctx context.Context, pool *pgxpool.Pool, tokens []uuid.UUID, lease, ago time.Duration) ([]uuid.UUID, error) {
-	return s.disclaim(ctx, pool, s.sql.disclaimEvents, uuids(tokens), micros(lease), micros(ago))
+	return s.disclaim(ctx, pool, s.sql(disclaimEventsSQL), uuids(tokens), micros(lease), micros(ago))
 }
 
 func (s *Store) disclaim(ctx context.Context, pool *pgxpool.Pool, sql string, args ...any) (back []uuid.UUID, err error) {

@@ -31,38 +31,38 @@ func scanEndpoint(row pgx.CollectableRow) (Endpoint, error) {
 }
 
 // A receiver is shown at the address that a relay met last.
-const listEndpointsSQL = `
+var listEndpointsSQL = register(`
 select distinct on (w.name)` + endpointColumns + `
   from @webhook_endpoints w
  order by w.name, w.met_at desc
- limit $1`
+ limit $1`)
 
 // ListEndpoints reads the first receivers, by name.
 func (s *Store) ListEndpoints(ctx context.Context, q Querier, limit int) ([]Endpoint, error) {
-	return collect(ctx, q, s.sql.listEndpoints, []any{limit}, scanEndpoint)
+	return collect(ctx, q, s.sql(listEndpointsSQL), []any{limit}, scanEndpoint)
 }
 
-const endpointsSQL = `
+var endpointsSQL = register(`
 select` + endpointColumns + `
   from unnest($1::text[], $2::text[]) as k(name, target)
-  join @webhook_endpoints w on w.name = k.name and w.target = k.target`
+  join @webhook_endpoints w on w.name = k.name and w.target = k.target`)
 
 // Endpoints reads the receivers that are named.
 func (s *Store) Endpoints(ctx context.Context, pool *pgxpool.Pool, keys []EndpointKey) ([]Endpoint, error) {
-	return s.endpoints(ctx, pool, s.sql.endpoints, keys)
+	return s.endpoints(ctx, pool, s.sql(endpointsSQL), keys)
 }
 
 // Rows are locked in the order of their keys, which is that of bytes.
-const meetEndpointsSQL = `
+var meetEndpointsSQL = register(`
 insert into @webhook_endpoints as w (name, target)
 select k.name, k.target from unnest($1::text[], $2::text[]) as k(name, target) group by k.name, k.target
  order by k.name collate "C", k.target collate "C"
 on conflict (name, target) do update set met_at = excluded.met_at
-returning` + endpointColumns
+returning` + endpointColumns)
 
 // MeetEndpoints writes that there are these receivers, and returns what is known of them.
 func (s *Store) MeetEndpoints(ctx context.Context, pool *pgxpool.Pool, keys []EndpointKey) ([]Endpoint, error) {
-	return s.endpoints(ctx, pool, s.sql.meetEndpoints, keys)
+	return s.endpoints(ctx, pool, s.sql(meetEndpointsSQL), keys)
 }
 
 func (s *Store) endpoints(ctx context.Context, pool *pgxpool.Pool, sql string, keys []EndpointKey) (found []Endpoint, err error) {
@@ -89,7 +89,7 @@ type EndpointReport struct {
 
 // One row, by its key. Disabling is decided here, on the database's clock, by the row that several relays write; a disabled
 // receiver stays as it is until somebody enables it.
-const reportEndpointSQL = `
+var reportEndpointSQL = register(`
 update @webhook_endpoints w
    set failures = $4::bigint + case when $3::boolean then 0 else w.failures end,
        failing_since = case when $4::bigint > 0
@@ -103,7 +103,7 @@ update @webhook_endpoints w
   from (select statement_timestamp() as now, statement_timestamp() - $5::bigint * interval '1 microsecond' as first_failure,
                statement_timestamp() - $7::bigint * interval '1 microsecond' as too_long_ago offset 0) t
  where w.name = $1 and w.target = $2
-returning` + endpointColumns
+returning`+endpointColumns, "{failing}", failingTooLong)
 
 // failingTooLong stands for {failing}: it fails now, did so all the time, and has for long enough.
 const failingTooLong = `(not $3::boolean and $4::bigint > 0 and $7::bigint > 0
@@ -113,7 +113,7 @@ const failingTooLong = `(not $3::boolean and $4::bigint > 0 and $7::bigint > 0
 func (s *Store) ReportEndpoint(ctx context.Context, pool *pgxpool.Pool, r EndpointReport) (e Endpoint, found bool, err error) {
 	var rows []Endpoint
 	err = pipeline(ctx, pool, beginSQL, unpinned, func(b *pgx.Batch) {
-		b.Queue(s.sql.reportEndpoint, r.Name, r.Target, r.Succeeded, r.Failures, micros(r.FailingFor), r.Gone, micros(r.DisableAfter)).
+		b.Queue(s.sql(reportEndpointSQL), r.Name, r.Target, r.Succeeded, r.Failures, micros(r.FailingFor), r.Gone, micros(r.DisableAfter)).
 			Query(func(got pgx.Rows) (err error) {
 				rows, err = pgx.CollectRows(got, scanEndpoint)
 				return err
@@ -126,7 +126,7 @@ func (s *Store) ReportEndpoint(ctx context.Context, pool *pgxpool.Pool, r Endpoi
 }
 
 // What was missed is remembered until it is back, so that enabling can be repeated after an error.
-const enableEndpointSQL = `
+var enableEndpointSQL = register(`
 with enabled as (
     update @webhook_endpoints w
        set missed_since = least(w.missed_since, w.failing_since, w.disabled_at), enabled_at = statement_timestamp(),
@@ -138,38 +138,38 @@ with enabled as (
     insert into @operations (id, what, endpoint, actor, reason) overriding system value
     select distinct {operation_id}, 'enable_endpoint', name, $2, $3 from enabled
 )
-select count(*), min(missed_since) from enabled`
+select count(*), min(missed_since) from enabled`)
 
 // EnableEndpoint lets events go to a receiver again. found is false if there is none of that name; since is from when on it
 // has missed events, or zero.
 func (s *Store) EnableEndpoint(ctx context.Context, q Querier, name string, by By) (since time.Time, found bool, err error) {
 	var n int
-	err = q.QueryRow(ctx, s.sql.enableEndpoint, name, by.Actor, by.Reason).Scan(&n, moment{&since})
+	err = q.QueryRow(ctx, s.sql(enableEndpointSQL), name, by.Actor, by.Reason).Scan(&n, moment{&since})
 	return since, n > 0, err
 }
 
-const nothingMissedSQL = `update @webhook_endpoints set missed_since = null where name = $1 and missed_since = $2`
+var nothingMissedSQL = register(`update @webhook_endpoints set missed_since = null where name = $1 and missed_since = $2`)
 
 // NothingMissed notes that what a receiver had missed since then is back.
 func (s *Store) NothingMissed(ctx context.Context, q Querier, name string, since time.Time) error {
-	_, err := q.Exec(ctx, s.sql.nothingMissed, name, stored(since))
+	_, err := q.Exec(ctx, s.sql(nothingMissedSQL), name, stored(since))
 	return err
 }
 
 // Events that were held for an address that is no more, or just after their endpoint was enabled.
-const heldSQL = `
+var heldSQL = register(`
 select n.name
   from unnest($1::text[]) as n(name)
  cross join lateral (
      select from @outbox_events e
       where e.parked_reason = 'disabled' and e.endpoint >= n.name and e.endpoint <= n.name
         and e.parked_at < statement_timestamp() - interval '10 seconds'
-      order by e.endpoint limit 1) e`
+      order by e.endpoint limit 1) e`)
 
 // Held tells for which receivers events have been held for a while.
 func (s *Store) Held(ctx context.Context, pool *pgxpool.Pool, names []string) (found []string, err error) {
 	err = pinned(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql.held, names).Query(func(rows pgx.Rows) (err error) {
+		b.Queue(s.sql(heldSQL), names).Query(func(rows pgx.Rows) (err error) {
 			found, err = pgx.CollectRows(rows, pgx.RowTo[string])
 			return err
 		})

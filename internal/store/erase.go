@@ -28,7 +28,7 @@ select (select count(*) from page), (select max(id::text)::uuid from page),
               cross join lateral (select from @notification_queue q where q.id = page.id and q.status + 0 in ({cancellable}) offset 0) found
               order by page.id)`
 
-const cancelForErasureSQL = `
+var cancelForErasureSQL = register(`
 with mine as materialized (
     select q.id from @notification_queue q where q.id = any($1::uuid[]) and q.status + 0 in ({cancellable}) order by q.id for update skip locked
 ), gone as (
@@ -43,7 +43,7 @@ with mine as materialized (
 ), slot as (
     delete from @rate_limit_reservations r using gone where r.job_id = any(array[gone.id]) and r.booked
 )
-select count(*) from gone`
+select count(*) from gone`)
 
 const lockFinishedSQL = `
 select o.id
@@ -54,7 +54,7 @@ select o.id
  limit $5
    for update of o, x skip locked`
 
-const eraseFinishedSQL = `
+var eraseFinishedSQL = register(`
 with mine as materialized (
     select o.id from @notification_outcomes o where o.id = any($1::uuid[])
 ), outcome as (
@@ -70,7 +70,7 @@ with mine as materialized (
       from mine where n.id = any(array[mine.id])
     returning n.id
 )
-select count(*) from erased`
+select count(*) from erased`)
 
 // Jobs that ended after the last batch count too: they are not erased. The order is there to name the index.
 const eraseHeldSQL = `
@@ -105,7 +105,7 @@ func (s *Store) Waiting(ctx context.Context, pool *pgxpool.Pool, e *Erasure, aft
 
 // CancelForErasure cancels those of the jobs that still wait, and returns how many it was.
 func (s *Store) CancelForErasure(ctx context.Context, q Querier, jobs []uuid.UUID) (n int, err error) {
-	err = q.QueryRow(ctx, s.sql.cancelForErasure, uuids(jobs)).Scan(&n)
+	err = q.QueryRow(ctx, s.sql(cancelForErasureSQL), uuids(jobs)).Scan(&n)
 	return n, err
 }
 
@@ -119,7 +119,7 @@ func (s *Store) EraseFinished(ctx context.Context, q Querier, e *Erasure, after 
 	if err != nil || len(ids) == 0 {
 		return 0, last, err
 	}
-	err = q.QueryRow(ctx, s.sql.eraseFinished, ids).Scan(&n)
+	err = q.QueryRow(ctx, s.sql(eraseFinishedSQL), ids).Scan(&n)
 	return n, ids[len(ids)-1].Bytes, err
 }
 
@@ -137,9 +137,9 @@ func (s *Store) EraseEnd(ctx context.Context, q Querier, of []Erasure, tenant *s
 	for i := range of {
 		keys[i] = of[i].Of.Key
 	}
-	if _, err = q.Exec(ctx, s.sql.forgetRedrives, keys, tenant); err != nil {
+	if _, err = q.Exec(ctx, s.sql(forgetRedrivesSQL), keys, tenant); err != nil {
 		return 0, err
 	}
-	_, err = q.Exec(ctx, s.sql.operation, "erase", tenant, nil, "", "", erased)
+	_, err = q.Exec(ctx, s.sql(operationSQL), "erase", tenant, nil, "", "", erased)
 	return held, err
 }

@@ -128,18 +128,18 @@ func Describe(err error) string {
 	case errors.As(err, &refused) && refused.standby:
 		return "the server is a standby, which can't write (database error " + readOnlyCode + ")"
 	case errors.As(err, &refused):
-		return "the database is guarded against writing, by default_transaction_read_only (database error " + readOnlyCode + ")"
+		return "the database is read-only because of default_transaction_read_only (database error " + readOnlyCode + ")"
 	case IsReadOnly(err):
-		return "the server takes no writes: it is a standby, or default_transaction_read_only is on (database error " + readOnlyCode + ")"
+		return "the server is read-only: it is a standby, or default_transaction_read_only is on (database error " + readOnlyCode + ")"
 	case errors.As(err, &pg) && pg.ConstraintName != "":
 		return fmt.Sprintf("database error %s (constraint %s)", pg.Code, pg.ConstraintName)
 	case IsPooled(err):
-		return "database error " + pg.Code + ": a pooler such as PgBouncer in transaction mode keeps no prepared statements; set " +
+		return "database error " + pg.Code + ": a pooler such as PgBouncer in transaction mode does not keep prepared statements; set " +
 			"the pool's DefaultQueryExecMode to pgx.QueryExecModeCacheDescribe (default_query_exec_mode=cache_describe in its URL)"
 	case errors.Is(err, errUnconfirmed):
 		return errUnconfirmed.Error()
 	case errors.As(err, new(*pgconn.ConnectError)) && Code(err) == "42704":
-		return "database error 42704: the connection string has a parameter that the server does not know; those of psql alone are not for Go"
+		return "database error 42704: the connection string has a parameter that the server does not know; psql-only parameters are not supported"
 	case errors.As(err, &pg):
 		return "database error " + pg.Code
 	case errors.Is(err, context.DeadlineExceeded):
@@ -149,7 +149,7 @@ func Describe(err error) string {
 	case pgconn.Timeout(err):
 		return "database connection timed out"
 	case IsMisfit(err):
-		return fmt.Sprintf("statement and values do not fit (%T)", err)
+		return fmt.Sprintf("the values do not match the statement (%T)", err)
 	default:
 		return fmt.Sprintf("database connection failed (%T)", err)
 	}

@@ -12,11 +12,11 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 )
 
-const publishSQL = `
+var publishSQL = register(`
 insert into @outbox_events (id, topic, key, body)
 select coalesce($1::uuid, (lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) || $5)::uuid), $2, $3, $4::bytea
   from (select (extract(epoch from statement_timestamp()) * 1000000)::bigint as us) t
-returning id`
+returning id`)
 
 // Publish writes an event of the service's own. A nil id is made up.
 func (s *Store) Publish(ctx context.Context, q Querier, id uuid.UUID, topic, key string, body []byte) (uuid.UUID, error) {
@@ -24,7 +24,7 @@ func (s *Store) Publish(ctx context.Context, q Querier, id uuid.UUID, topic, key
 	given.Valid = id != uuid.Nil
 	random := uuid.New()
 	args := []any{given, topic, key, body, idTail(0, random[:6])}
-	err := query(ctx, q, s.sql.publish, args, func(rows pgx.Rows) (err error) {
+	err := query(ctx, q, s.sql(publishSQL), args, func(rows pgx.Rows) (err error) {
 		id, err = pgx.CollectExactlyOneRow(rows, pgx.RowTo[uuid.UUID])
 		return err
 	})
@@ -50,7 +50,7 @@ type ClaimedEvent struct {
 //
 // Bodies of a service's own events are up to 1 MiB, so a claim also ends where they add up to too much; what was locked for nothing is free again
 // at the commit.
-const claimEventsSQL = `
+var claimEventsSQL = register(`
 with due as materialized (
     select e.id, e.next_attempt_at, coalesce(octet_length(e.body), 0) as size
       from @outbox_events e
@@ -71,14 +71,14 @@ update @outbox_events e
   from fitting f
  where e.id = any(array[f.id])
 returning e.id, e.job_id, e.status, e.attempt_count, e.topic, e.key, e.body, e.created_at, f.now, e.failure_count,
-          f.next_attempt_at`
+          f.next_attempt_at`)
 
 // ClaimEvents takes up to limit due events behind a mark, and no more once their bodies have reached maxBytes. They come in
 // no order.
 func (s *Store) ClaimEvents(ctx context.Context, pool *pgxpool.Pool, by Claimant, low Mark, limit, maxBytes int) ([]ClaimedEvent, error) {
 	var events []ClaimedEvent
 	err := pinned(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql.claimEvents, lowAt(low), pgUUID(low.ID), limit, maxBytes, pgUUID(by.Token), by.Worker, micros(by.Lease)).
+		b.Queue(s.sql(claimEventsSQL), lowAt(low), pgUUID(low.ID), limit, maxBytes, pgUUID(by.Token), by.Worker, micros(by.Lease)).
 			Query(func(rows pgx.Rows) (err error) {
 				events, err = pgx.CollectRows(rows, scanEvent)
 				return err
@@ -109,7 +109,7 @@ func lowAt(m Mark) pgtype.Timestamptz {
 }
 
 // See renewSQL for SKIP LOCKED.
-const renewEventsSQL = `
+var renewEventsSQL = register(`
 with mine as materialized (
     select e.id
       from unnest($1::uuid[], $2::uuid[]) as m(id, token)
@@ -119,11 +119,11 @@ with mine as materialized (
 update @outbox_events e
    set next_attempt_at = statement_timestamp() + $3::bigint * interval '1 microsecond'
   from mine where e.id = any(array[mine.id])
-returning e.id, e.claim_token, 0::bigint`
+returning e.id, e.claim_token, 0::bigint`)
 
 // RenewEvents prolongs claims by d from now and returns those for which that worked.
 func (s *Store) RenewEvents(ctx context.Context, pool *pgxpool.Pool, claims Claims, d time.Duration) (Claims, error) {
-	renewed, err := s.fenced(ctx, pool, s.sql.renewEvents, claims, micros(d))
+	renewed, err := s.fenced(ctx, pool, s.sql(renewEventsSQL), claims, micros(d))
 	return renewed.Claims, err
 }
 
@@ -153,14 +153,14 @@ type EventBatch struct {
 
 // Fenced by the token and nothing else, as sentSQL is; the rows are locked in the order of the parameters, which is that of
 // the ids.
-const publishedSQL = `
+var publishedSQL = register(`
 update @outbox_events e
    set published_at = statement_timestamp(), claim_token = null, locked_by = null
   from unnest($1::uuid[], $2::uuid[]) as p(id, token)
  where e.id = any(array[p.id]) and e.claim_token = p.token
-returning e.id`
+returning e.id`)
 
-const eventFailedSQL = `
+var eventFailedSQL = register(`
 update @outbox_events e
    set failure_count = e.failure_count + (not f.uncounted)::int, last_error = coalesce(f.error, e.last_error), claim_token = null, locked_by = null,
        next_attempt_at = f.due, parked_at = f.parked_at, parked_reason = f.parked, endpoint = case when f.parked is not null then f.endpoint end
@@ -168,12 +168,12 @@ update @outbox_events e
                case when f.parked is not null then statement_timestamp() end as parked_at
           from unnest({arrays}) as f({columns}) offset 0) f
  where e.id = any(array[f.id]) and e.claim_token = f.token
-returning e.id`
+returning e.id`, eventFailedColumns.parts(1)...)
 
 // Parking for a disabled endpoint and enabling it exclude each other by the endpoint's row, which is locked here before
 // the events' and is updated there before they are brought back. Without that an event could be parked just after
 // everything that was missed had been brought back, and stay.
-const eventReleasedSQL = `
+var eventReleasedSQL = register(`
 with disabled as materialized (
     select w.name, w.target from @webhook_endpoints w
      where (w.name, w.target) in (select k.name, k.target from unnest($4::text[], $5::text[]) as k(name, target))
@@ -187,7 +187,7 @@ update @outbox_events e
                (select d.name from disabled d where d.name = r.endpoint and d.target = r.target) as off
           from unnest($1::uuid[], $2::uuid[], $3::bigint[], $4::text[], $5::text[]) as r(id, token, delay, endpoint, target) offset 0) r
  where e.id = any(array[r.id]) and e.claim_token = r.token
-returning e.id`
+returning e.id`)
 
 // RecordEvents writes a batch in one transaction and returns the ids whose claims were still held.
 func (s *Store) RecordEvents(ctx context.Context, pool *pgxpool.Pool, batch *EventBatch) ([]uuid.UUID, error) {
@@ -196,13 +196,13 @@ func (s *Store) RecordEvents(ctx context.Context, pool *pgxpool.Pool, batch *Eve
 	done := make([]uuid.UUID, 0, batch.Published.Len()+len(batch.Failed)+len(batch.Released))
 	err := recording(ctx, pool, func(b *pgx.Batch) {
 		if len(batch.Released) > 0 { // first: it locks endpoints, which come before events
-			b.Queue(s.sql.eventReleased, releasedArgs(batch.Released)...).Query(collectIDs(&done))
+			b.Queue(s.sql(eventReleasedSQL), releasedArgs(batch.Released)...).Query(collectIDs(&done))
 		}
 		if batch.Published.Len() > 0 {
-			b.Queue(s.sql.published, batch.Published.args()...).Query(collectIDs(&done))
+			b.Queue(s.sql(publishedSQL), batch.Published.args()...).Query(collectIDs(&done))
 		}
 		if len(batch.Failed) > 0 {
-			b.Queue(s.sql.eventFailed, failedArgs(batch.Failed)...).Query(collectIDs(&done))
+			b.Queue(s.sql(eventFailedSQL), failedArgs(batch.Failed)...).Query(collectIDs(&done))
 		}
 	})
 	if err != nil {

@@ -40,7 +40,7 @@ type JobEvent struct {
 const AheadCap = 10_000
 
 // {seen} is which of them the asker may know of. Others are read as well, so that the count ends.
-const situationSQL = `
+const situationTemplate = `
 with job as materialized (
     select q.id, q.tenant, q.channel, q.priority, q.status, q.next_attempt_at, q.locked_at from @notification_queue q where q.id = $1
 )
@@ -65,25 +65,30 @@ select statement_timestamp(), j.locked_at, c.paused_at, coalesce(p.actor, ''), c
   left join lateral (select o.actor, o.reason from @operations o
                       where o.channel = j.channel and o.what = 'pause' order by o.at desc limit 1) p on c.paused_at is not null`
 
-const lastAskedSQL = `
-select o.what, o.at, o.actor, o.reason from @operations o where o.job_id = $1 and o.what <> 'reveal' order by o.at desc, o.id desc limit 1`
+var (
+	situationSQL          = register(situationTemplate, "{seen}", "")
+	situationForTenantSQL = register(situationTemplate, "{seen}", "filter (where x.tenant = $3)")
+)
 
-const jobEventSQL = `
+var lastAskedSQL = register(`
+select o.what, o.at, o.actor, o.reason from @operations o where o.job_id = $1 and o.what <> 'reveal' order by o.at desc, o.id desc limit 1`)
+
+var jobEventSQL = register(`
 select e.published_at, e.parked_at, e.next_attempt_at, e.failure_count, coalesce(e.parked_reason, ''), coalesce(e.endpoint, ''),
        coalesce(e.last_error, '')
   from @notification_outcomes o
   join @outbox_events e on e.id = any(array[@event_id(o.id, o.status, o.redrive_count)])
- where o.id = $1 and o.status <> {cancelled}`
+ where o.id = $1 and o.status <> {cancelled}`)
 
 // Situation reads all that may hold a job back or have ended it; ok is false if there is no such job. What is told of others is told of the
 // tenant's only, if there is one.
 func (s *Store) Situation(ctx context.Context, pool *pgxpool.Pool, id uuid.UUID, tenant *string) (at Situation, ok bool, err error) {
-	sql, args := s.sql.situation, []any{pgUUID(id), AheadCap + 1}
+	sql, args := s.sql(situationSQL), []any{pgUUID(id), AheadCap + 1}
 	if tenant != nil {
-		sql, args = s.sql.situationForTenant, append(args, *tenant)
+		sql, args = s.sql(situationForTenantSQL), append(args, *tenant)
 	}
 	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
-		each(b, s.sql.jobs, []any{uuids([]uuid.UUID{id}), tenant}, func(row pgx.CollectableRow) error {
+		each(b, s.sql(jobsSQL), []any{uuids([]uuid.UUID{id}), tenant}, func(row pgx.CollectableRow) error {
 			ok = true
 			return row.Scan(at.Job.targets()...)
 		})
@@ -91,15 +96,15 @@ func (s *Store) Situation(ctx context.Context, pool *pgxpool.Pool, id uuid.UUID,
 			return row.Scan(&at.Now, moment{&at.LockedAt}, moment{&at.PausedAt}, &at.PausedBy.Actor, &at.PausedBy.Reason,
 				moment{&at.DoubtedAt}, moment{&at.ProbeAt}, moment{&at.TurnAt}, &at.Ahead)
 		})
-		each(b, s.sql.lastAsked, []any{pgUUID(id)}, func(row pgx.CollectableRow) error {
+		each(b, s.sql(lastAskedSQL), []any{pgUUID(id)}, func(row pgx.CollectableRow) error {
 			return row.Scan(&at.What, &at.AskedAt, &at.Asked.Actor, &at.Asked.Reason)
 		})
-		each(b, s.sql.jobEvent, []any{pgUUID(id)}, func(row pgx.CollectableRow) error {
+		each(b, s.sql(jobEventSQL), []any{pgUUID(id)}, func(row pgx.CollectableRow) error {
 			at.Event = &JobEvent{}
 			return row.Scan(moment{&at.Event.PublishedAt}, moment{&at.Event.ParkedAt}, moment{&at.Event.NextAttemptAt}, &at.Event.Failures,
 				&at.Event.Reason, &at.Event.Endpoint, &at.Event.LastError)
 		})
-		each(b, s.sql.workers, []any{MaxWorkers}, func(row pgx.CollectableRow) error {
+		each(b, s.sql(workersSQL), []any{MaxWorkers}, func(row pgx.CollectableRow) error {
 			w, err := scanWorker(row)
 			at.Workers = append(at.Workers, w)
 			return err

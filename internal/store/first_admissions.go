@@ -21,7 +21,7 @@ type FirstAdmission struct {
 // are. Jobs that have a reservation of their own, however old, are left out: a plain insert costs a third less than one that minds conflicts.
 // The locks are taken by the statement before, so the snapshot of this one shows what was written under them. OFFSET 0 keeps
 // the questions one for each recipient: as a join they read the whole index once where the planner thought that it was small.
-const admitFirstSQL = `
+var admitFirstSQL = register(`
 with free as materialized (
 select c.job_id, c.limit_key, c.channel
   from (select unnest($1::uuid[]) as job_id, unnest($2::uuid[]) as limit_key, unnest($3::text[]) as channel) c
@@ -33,7 +33,7 @@ select c.job_id, c.limit_key, c.channel
 )
 insert into @rate_limit_reservations as r (job_id, limit_key, channel, reserved_at, booked)
 select job_id, limit_key, channel, statement_timestamp() + $5::bigint * interval '1 microsecond', false from free
-returning r.job_id`
+returning r.job_id`)
 
 // AdmitFirst admits those jobs whose recipients have nothing within window, and returns them. The slot of each is lead after waited,
 // which is how long the locks took. No two may have one key. It is an Admit of one round trip for what is usual where most
@@ -51,7 +51,7 @@ func (s *Store) AdmitFirst(
 		b.Queue(stripePatienceSQL)
 		s.queueStripes(b, lockStripesSQL, locks)
 		b.Queue(waitedSQL).QueryRow(func(row pgx.Row) error { return row.Scan(&waitedMicros, nil) })
-		b.Queue(s.sql.admitFirst, firstAdmissionArgs(jobs, window, lead)...).Query(collectIDs(&admitted))
+		b.Queue(s.sql(admitFirstSQL), firstAdmissionArgs(jobs, window, lead)...).Query(collectIDs(&admitted))
 	})
 	return admitted, time.Duration(waitedMicros) * time.Microsecond, err
 }

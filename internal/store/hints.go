@@ -19,11 +19,11 @@ const (
 )
 
 // engineSQL names what keeps the rows, if that isn't PostgreSQL itself.
-const engineSQL = `
+var engineSQL = register(`
 select case when ` + isCitusSQL + ` then 'citus'
             when version() like '%-YB-%' then 'yugabytedb'
             else coalesce((select a.amname::text from pg_class c join pg_am a on a.oid = c.relam
-                            where c.oid = to_regclass('@notification_queue') and a.amname <> 'heap'), '') end`
+                            where c.oid = to_regclass('@notification_queue') and a.amname <> 'heap'), '') end`)
 
 // isCitusSQL costs less than a look at pg_extension, so that every transaction can ask.
 const isCitusSQL = `current_setting('citus.version', true) is not null`
@@ -33,7 +33,7 @@ func (s *Store) SetHints(h Hints) { s.hints.Store(int32(h)) }
 
 // Engine asks what keeps the rows: "" for PostgreSQL itself. Claims follow the answer, unless SetHints has decided.
 func (s *Store) Engine(ctx context.Context, pool *pgxpool.Pool) (name string, err error) {
-	err = query(ctx, pool, s.sql.engine, nil, func(rows pgx.Rows) (err error) {
+	err = query(ctx, pool, s.sql(engineSQL), nil, func(rows pgx.Rows) (err error) {
 		name, err = pgx.CollectExactlyOneRow(rows, pgx.RowTo[string])
 		return err
 	})
@@ -48,15 +48,15 @@ func (s *Store) Engine(ctx context.Context, pool *pgxpool.Pool) (name string, er
 	return name, nil
 }
 
-// claimSQL is the claim that suits the server.
-func (s *Store) claimSQL(ctx context.Context, pool *pgxpool.Pool) (string, error) {
+// claimText returns the claim statement that suits the server.
+func (s *Store) claimText(ctx context.Context, pool *pgxpool.Pool) (string, error) {
 	if Hints(s.hints.Load()) == HintsAuto {
 		if _, err := s.Engine(ctx, pool); err != nil {
 			return "", err
 		}
 	}
 	if Hints(s.hints.Load()) == HintsOff {
-		return s.sql.claimByID, nil
+		return s.sql(claimByIDSQL), nil
 	}
-	return s.sql.claim, nil
+	return s.sql(claimSQL), nil
 }

@@ -34,31 +34,31 @@ const jobColumns = `
 // No index serves IS NOT DISTINCT FROM: that of tenants would be walked for all jobs of one. The plan is not pinned, here as in
 // readBackSQL: where the planner takes an index for empty, a lookup costs all of it, and it may read a table from end to end until the
 // next ANALYZE.
-const jobsSQL = `
+var jobsSQL = register(`
 select` + jobColumns + `
   from @notifications n
   left join @notification_queue q on q.id = n.id
   left join @notification_outcomes o on o.id = n.id
- where n.id = any($1::uuid[]) and ($2::text is null or n.tenant is not distinct from $2)`
+ where n.id = any($1::uuid[]) and ($2::text is null or n.tenant is not distinct from $2)`)
 
-const jobByKeySQL = `
+var jobByKeySQL = register(`
 select` + jobColumns + `
   from @notifications n
   left join @notification_queue q on q.id = n.id
   left join @notification_outcomes o on o.id = n.id
- where n.tenant = $1 and n.idempotency_key = $2`
+ where n.tenant = $1 and n.idempotency_key = $2`)
 
-const jobsByKeySQL = `
+var jobsByKeySQL = register(`
 select` + jobColumns + `
   from @notifications n
   left join @notification_queue q on q.id = n.id
   left join @notification_outcomes o on o.id = n.id
  where n.idempotency_key = $1
  order by n.id desc
- limit 1000`
+ limit 1000`)
 
 // Keys compare by bytes, so those that begin alike stand together. The inner limit bounds how many are looked at for a tenant.
-const jobsByPrefixSQL = `
+var jobsByPrefixSQL = register(`
 with found as materialized (
     select k.id
       from (select n.id, n.tenant from @notifications n where n.idempotency_key >= $1 and n.idempotency_key < $2
@@ -71,26 +71,26 @@ select` + jobColumns + `
   join @notifications n on n.id = any(array[f.id])
   left join @notification_queue q on q.id = n.id
   left join @notification_outcomes o on o.id = n.id
- order by n.idempotency_key, n.tenant`
+ order by n.idempotency_key, n.tenant`)
 
 // Jobs reads jobs by id, in no order; a nil tenant means every tenant's.
 func (s *Store) Jobs(ctx context.Context, q Querier, tenant *string, ids ...uuid.UUID) ([]Job, error) {
-	return collectJobs(ctx, q, s.sql.jobs, uuids(ids), tenant)
+	return collectJobs(ctx, q, s.sql(jobsSQL), uuids(ids), tenant)
 }
 
 // JobByKey reads the job that holds a key; no rows if none does.
 func (s *Store) JobByKey(ctx context.Context, q Querier, tenant, key string) ([]Job, error) {
-	return collectJobs(ctx, q, s.sql.jobByKey, tenant, key)
+	return collectJobs(ctx, q, s.sql(jobByKeySQL), tenant, key)
 }
 
 // JobsByKey reads the jobs of all tenants that hold a key, newest first.
 func (s *Store) JobsByKey(ctx context.Context, q Querier, key string) ([]Job, error) {
-	return collectJobs(ctx, q, s.sql.jobsByKey, key)
+	return collectJobs(ctx, q, s.sql(jobsByKeySQL), key)
 }
 
 // JobsByPrefix reads the first 50 jobs whose keys begin so, by key; a nil tenant means every tenant's.
 func (s *Store) JobsByPrefix(ctx context.Context, q Querier, prefix string, tenant *string) ([]Job, error) {
-	return collectJobs(ctx, q, s.sql.jobsByPrefix, prefix, prefix+"\U0010ffff", tenant)
+	return collectJobs(ctx, q, s.sql(jobsByPrefixSQL), prefix, prefix+"\U0010ffff", tenant)
 }
 
 func collectJobs(ctx context.Context, q Querier, sql string, args ...any) ([]Job, error) {
@@ -127,17 +127,17 @@ type Attempt struct {
 	Class, Error, Worker string
 }
 
-const attemptsSQL = `
+var attemptsSQL = register(`
 select a.redrive_count, a.number, a.started_at, a.ended_at, a.class, coalesce(a.error, ''), a.worker
   from @notification_attempts a where a.id = $1
 union all
 select o.redrive_count, o.attempt_count, null, o.finished_at, 'sent', '', ''
   from @notification_outcomes o where o.id = $1 and o.status = {sent}
- order by 1, 2`
+ order by 1, 2`)
 
 // Attempts reads the attempts of a job, oldest first.
 func (s *Store) Attempts(ctx context.Context, q Querier, id uuid.UUID) ([]Attempt, error) {
-	return collect(ctx, q, s.sql.attempts, []any{pgUUID(id)}, func(row pgx.CollectableRow) (Attempt, error) {
+	return collect(ctx, q, s.sql(attemptsSQL), []any{pgUUID(id)}, func(row pgx.CollectableRow) (Attempt, error) {
 		var a Attempt
 		err := row.Scan(&a.RedriveCount, &a.Number, moment{&a.StartedAt}, moment{&a.EndedAt}, &a.Class, &a.Error, &a.Worker)
 		return a, err

@@ -62,7 +62,7 @@ const faultOf = `case when i.due_at > statement_timestamp() + interval '8760 hou
 // What is handed off is stored as the claim would leave it. {handed_off} tells which: those without a time of their own, and none of a
 // paused channel. Without a Handoff it is false, and the planner drops what depends on it. {committing} sets what the commit of our own
 // transaction needs, for which a statement more would cost a tenth of a small one.
-const insertSQL = `
+const insertTemplate = `
 with clock as materialized (
     select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
       from (select (extract(epoch from statement_timestamp()) * 1000000)::bigint as us) t
@@ -93,13 +93,25 @@ with clock as materialized (
 )
 select statement_timestamp(), array_agg(id), array_agg(id) filter (where {handed_off}), {committing} from fresh f`
 
+const insertCommits = `num_nonnulls(` + committingSQL + `)`
+
+var (
+	insertSQL          = registerInsert("false", "null")
+	insertCommittedSQL = registerInsert("false", insertCommits)
+	insertHandedOffSQL = registerInsert(dueNow, insertCommits)
+)
+
+func registerInsert(handedOff, committing string) statement {
+	return register(insertTemplate, append(newJobColumns.parts(8), "{fault}", faultOf, "{handed_off}", handedOff, "{committing}", committing)...)
+}
+
 const dueNow = `(f.channel = any(array(select channel from open_channels)) and f.scheduled_at = f.created_at)`
 
 // Insert stores new jobs in a caller's transaction and answers job i at answerIndexes[i], which is below 2^14. jobs must be sorted
 // by (tenant, key); ids of one batch are in the order of the answers.
 func (s *Store) Insert(ctx context.Context, q Querier, jobs []NewJob, answerIndexes []int) ([]Inserted, error) {
 	var out []Inserted
-	err := query(ctx, q, s.sql.insert, insertArgs(jobs, answerIndexes, Handoff{}), func(rows pgx.Rows) (err error) {
+	err := query(ctx, q, s.sql(insertSQL), insertArgs(jobs, answerIndexes, Handoff{}), func(rows pgx.Rows) (err error) {
 		out, err = collectInserted(rows, jobs, answerIndexes)
 		return err
 	})
@@ -114,9 +126,9 @@ func (s *Store) InsertCommitted(ctx context.Context, pool *pgxpool.Pool, jobs []
 		if lockWait > 0 {
 			b.Queue(lockTimeoutSQL, strconv.FormatInt(lockWait.Milliseconds(), 10))
 		}
-		sql := s.sql.insertCommitted
+		sql := s.sql(insertCommittedSQL)
 		if len(handoff.Channels) > 0 {
-			sql = s.sql.insertHandedOff
+			sql = s.sql(insertHandedOffSQL)
 		}
 		b.Queue(sql, insertArgs(jobs, answerIndexes, handoff)...).Query(func(rows pgx.Rows) (err error) {
 			out, err = collectInserted(rows, jobs, answerIndexes)
@@ -234,19 +246,19 @@ func (j *NewJob) dueAt(created time.Time) time.Time {
 
 // A new statement, since one that reads beside the insert has the insert's snapshot and would not see the row that won. It is followed by a
 // write, for what is found: see witnessSQL.
-const readBackSQL = `
+var readBackSQL = register(`
 with taken as materialized (
     select n.id, n.tenant, n.idempotency_key, n.request_fingerprint, n.recipient, n.max_attempts, n.on_ambiguous
       from unnest($1::text[], $2::text[]) as i(tenant, idempotency_key)
       join @notifications n on n.tenant = i.tenant and n.idempotency_key = i.idempotency_key
 )
 select i.position - 1, n.id, n.request_fingerprint, n.recipient, n.max_attempts, n.on_ambiguous = {park}, {fault},
-       (select ` + witnessSQL + ` is null from taken limit 1)
+       (select `+witnessSQL+` is null from taken limit 1)
   from (select i.*, coalesce(i.send_at, statement_timestamp() + i.delay_us * interval '1 microsecond') as due_at
           from unnest($1::text[], $2::text[], $3::timestamptz[], $4::bigint[], $5::timestamptz[]) with ordinality
                as i(tenant, idempotency_key, send_at, delay_us, expires_at, position)
         offset 0) i
-  left join taken n on n.tenant = i.tenant and n.idempotency_key = i.idempotency_key`
+  left join taken n on n.tenant = i.tenant and n.idempotency_key = i.idempotency_key`, "{fault}", faultOf)
 
 // ExistingJob is the job that a key belongs to already. MaxAttempts and Park are those of its request with the defaults of the client
 // that made it, and stay that whatever becomes of the job's budget.
@@ -285,9 +297,9 @@ func (s *Store) ReadBack(ctx context.Context, q Querier, jobs []NewJob) ([]Exist
 	}
 	pool, own := q.(*pgxpool.Pool)
 	if !own {
-		return existing, query(ctx, q, s.sql.readBack, readBackArgs(jobs), read)
+		return existing, query(ctx, q, s.sql(readBackSQL), readBackArgs(jobs), read)
 	}
-	err := pipeline(ctx, pool, beginSQL, unpinned, func(b *pgx.Batch) { b.Queue(s.sql.readBack, readBackArgs(jobs)...).Query(read) })
+	err := pipeline(ctx, pool, beginSQL, unpinned, func(b *pgx.Batch) { b.Queue(s.sql(readBackSQL), readBackArgs(jobs)...).Query(read) })
 	return existing, err
 }
 

@@ -17,7 +17,7 @@ const operationID = `((extract(epoch from statement_timestamp()) * 1000000)::big
 // One conditional statement. If a claim holds the row, this waits for it, checks the condition again, finds PROCESSING
 // and changes nothing: a job is either cancelled and never claimed, or claimed and not cancelled. 'q.status + 0' proves no
 // partial index: one of them was walked from end to end for the id that stands last in it.
-const cancelSQL = `
+var cancelSQL = register(`
 with gone as (
     delete from @notification_queue q
      where q.id = $1::uuid and q.status + 0 in ({cancellable}) and ($2::text is null or q.tenant = $2)
@@ -34,11 +34,11 @@ with gone as (
     insert into @operations (id, what, tenant, job_id, actor, reason) overriding system value
     select {operation_id}, 'cancel', tenant, id, $3, $4 from gone
 )
-select count(*) from gone`
+select count(*) from gone`)
 
 // Cancel ends a pending job and tells whether it did.
 func (s *Store) Cancel(ctx context.Context, q Querier, id uuid.UUID, tenant *string, by By) (bool, error) {
-	return s.changed(ctx, q, s.sql.cancel, pgUUID(id), tenant, by.Actor, by.Reason)
+	return s.changed(ctx, q, s.sql(cancelSQL), pgUUID(id), tenant, by.Actor, by.Reason)
 }
 
 // Redriving and erasing a finished job exclude each other: both lock its outcome and then its notification, in this
@@ -47,7 +47,7 @@ func (s *Store) Cancel(ctx context.Context, q Querier, id uuid.UUID, tenant *str
 // A redriven job starts over: due now, with the budget it was asked for and a fresh grant. Its last error stays as
 // context. One that has expired would end at once and one that was erased has nothing left to send. redrive_count ends
 // at 1,000, which is what an event's id has room for.
-const redriveSQL = `
+var redriveSQL = register(`
 with mine as materialized (
     select o.id, n.tenant, n.channel, n.priority, n.expires_at, n.max_attempts, n.on_ambiguous, o.redrive_count,
            o.first_attempt_at, o.last_error
@@ -69,11 +69,11 @@ with mine as materialized (
     insert into @operations (id, what, tenant, job_id, actor, reason) overriding system value
     select {operation_id}, 'redrive', tenant, id, $3, $4 from gone
 )
-select count(*) from gone`
+select count(*) from gone`)
 
 // Redrive sends one ended job back to the queue and tells whether it did.
 func (s *Store) Redrive(ctx context.Context, q Querier, id uuid.UUID, tenant *string, by By) (bool, error) {
-	return s.changed(ctx, q, s.sql.redrive, pgUUID(id), tenant, by.Actor, by.Reason)
+	return s.changed(ctx, q, s.sql(redriveSQL), pgUUID(id), tenant, by.Actor, by.Reason)
 }
 
 func (s *Store) changed(ctx context.Context, q Querier, sql string, args ...any) (bool, error) {
@@ -82,27 +82,27 @@ func (s *Store) changed(ctx context.Context, q Querier, sql string, args ...any)
 	return n > 0, err
 }
 
-const operationSQL = `
+var operationSQL = register(`
 insert into @operations (id, what, tenant, channel, actor, reason, affected) overriding system value
-values ({operation_id}, $1, $2, $3, $4, $5, $6)`
+values ({operation_id}, $1, $2, $3, $4, $5, $6)`)
 
-const pauseSQL = `
+var pauseSQL = register(`
 insert into @channel_states as c (channel, paused_at) values ($1, statement_timestamp())
-on conflict (channel) do update set paused_at = excluded.paused_at where c.paused_at is null`
+on conflict (channel) do update set paused_at = excluded.paused_at where c.paused_at is null`)
 
-const resumeSQL = `
-update @channel_states set paused_at = null where channel = $1 and paused_at is not null`
+var resumeSQL = register(`
+update @channel_states set paused_at = null where channel = $1 and paused_at is not null`)
 
 // SetPaused pauses or resumes a channel. Doing either twice changes nothing, but is recorded.
 func (s *Store) SetPaused(ctx context.Context, q Querier, channel string, paused bool, by By) error {
-	sql, what := s.sql.resume, "resume"
+	sql, what := s.sql(resumeSQL), "resume"
 	if paused {
-		sql, what = s.sql.pause, "pause"
+		sql, what = s.sql(pauseSQL), "pause"
 	}
 	if _, err := q.Exec(ctx, sql, channel); err != nil {
 		return err
 	}
-	_, err := q.Exec(ctx, s.sql.operation, what, nil, channel, by.Actor, by.Reason, 1)
+	_, err := q.Exec(ctx, s.sql(operationSQL), what, nil, channel, by.Actor, by.Reason, 1)
 	return err
 }
 

@@ -26,7 +26,7 @@ type Outbox struct {
 // What is pending is never sorted or read to its end: counts stop at $1, and ages are the first entries of indexes. The
 // first due event is the oldest of those that are as they were written, or older than they; the others are in an index of
 // their own, by age. What is published has no index, and is counted only where the whole table is small.
-const outboxSQL = `
+var outboxSQL = register(`
 with pending as (
     select count(*) as n from (select from @outbox_events e where e.published_at is null and e.parked_at is null limit $1) t
 ), parked as (
@@ -61,13 +61,13 @@ select pending.n, parked.n, parked.disabled, pending.n >= $1 or parked.n >= $1, 
           from unnest($2::int[]) with ordinality as t(least, position)),
        (select count(*) from (select distinct on (w.name) w.disabled_at from @webhook_endpoints w order by w.name, w.met_at desc) w
          where w.disabled_at is not null)
-  from pending, parked, first, published`
+  from pending, parked, first, published`)
 
 // Outbox measures the outbox, with pinned plans: what was drained a moment ago is not what the planner knows. thresholds are
 // counts of failures, at least 1.
 func (s *Store) Outbox(ctx context.Context, pool *pgxpool.Pool, thresholds []int32) (o Outbox, err error) {
 	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql.outbox, EventCap, thresholds).QueryRow(func(row pgx.Row) error {
+		b.Queue(s.sql(outboxSQL), EventCap, thresholds).QueryRow(func(row pgx.Row) error {
 			var pending, due pgtype.Int8
 			err := row.Scan(&o.Pending, &o.Parked, &o.Disabled, &o.Capped, &o.Published, &o.Estimated, &pending, &due, &o.Failing, &o.DisabledEndpoints)
 			o.OldestPending, o.OldestDue = span(pending.Int64), span(due.Int64)
@@ -77,15 +77,15 @@ func (s *Store) Outbox(ctx context.Context, pool *pgxpool.Pool, thresholds []int
 	return o, err
 }
 
-const eventsDueSoonSQL = `
+var eventsDueSoonSQL = register(`
 select count(*)
   from @outbox_events e
  where e.published_at is null and e.parked_at is null
-   and (e.claim_token is not null or e.next_attempt_at <= statement_timestamp() + $1::bigint * interval '1 microsecond')`
+   and (e.claim_token is not null or e.next_attempt_at <= statement_timestamp() + $1::bigint * interval '1 microsecond')`)
 
 // EventsDueSoon counts the events that are claimed, or due within d. It reads all that are pending: it is for tests.
 func (s *Store) EventsDueSoon(ctx context.Context, q Querier, d time.Duration) (int, error) {
 	var n int
-	err := q.QueryRow(ctx, s.sql.eventsDueSoon, micros(d)).Scan(&n)
+	err := q.QueryRow(ctx, s.sql(eventsDueSoonSQL), micros(d)).Scan(&n)
 	return n, err
 }

@@ -25,18 +25,18 @@ func (t *Tally) Merge(o *Tally) {
 	t.Count, t.Late, t.MostLate = t.Count+o.Count, t.Late+o.Late, max(t.MostLate, o.MostLate)
 }
 
-const addOutcomesSQL = `
+var addOutcomesSQL = register(`
 insert into @outcome_minutes as m (worker, outcome, channel, count, late_total, late_most)
 select $1, t.outcome, t.channel, t.count, t.late * interval '1 microsecond', t.most * interval '1 microsecond'
   from unnest($2::smallint[], $3::text[], $4::int[], $5::bigint[], $6::bigint[]) as t(outcome, channel, count, late, most)
 on conflict (minute, channel, outcome, worker) do update
    set count = m.count + excluded.count, late_total = m.late_total + excluded.late_total,
-       late_most = greatest(m.late_most, excluded.late_most)`
+       late_most = greatest(m.late_most, excluded.late_most)`)
 
 // AddOutcomes counts a worker's deliveries for this minute. After an error it may have done so all the same.
 func (s *Store) AddOutcomes(ctx context.Context, pool *pgxpool.Pool, worker uuid.UUID, all []Tally) error {
 	return pipeline(ctx, pool, beginSQL, forgetful, func(b *pgx.Batch) {
-		b.Queue(s.sql.addOutcomes, pgUUID(worker),
+		b.Queue(s.sql(addOutcomesSQL), pgUUID(worker),
 			column(all, func(t *Tally) pgtype.Int2 { return int2(t.Status) }),
 			column(all, func(t *Tally) pgtype.Text { return text(t.Channel) }),
 			column(all, func(t *Tally) pgtype.Int4 { return int4(int(min(t.Count, math.MaxInt32/2))) }),
@@ -47,7 +47,7 @@ func (s *Store) AddOutcomes(ctx context.Context, pool *pgxpool.Pool, worker uuid
 
 // The rows that are read last are the oldest, so they are missing if there are too many. Steps are counted from a fixed time, so that those of
 // the next question are the same.
-const outcomesSQL = `
+var outcomesSQL = register(`
 select date_bin($3::bigint * interval '1 microsecond', m.minute, {zero}), m.channel,
        coalesce(sum(m.count) filter (where m.outcome = {sent}), 0), coalesce(sum(m.count) filter (where m.outcome = {pending}), 0),
        coalesce(sum(m.count) filter (where m.outcome = {failed}), 0), coalesce(sum(m.count) filter (where m.outcome = {dead_lettered}), 0),
@@ -60,7 +60,7 @@ select date_bin($3::bigint * interval '1 microsecond', m.minute, {zero}), m.chan
          order by m.minute desc
          limit $5) m
  group by 1, 2
- order by 1, 2`
+ order by 1, 2`, "{zero}", stepsFrom, "{ages}", ages)
 
 // What {zero} and {ages} stand for: where steps begin, and more than anything is late, which 'infinity' is not.
 const (
@@ -84,7 +84,7 @@ type OutcomesStep struct {
 func (s *Store) Outcomes(ctx context.Context, pool *pgxpool.Pool, since, until time.Time, step time.Duration, channel string) (steps []OutcomesStep, err error) {
 	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
 		args := []any{optionalTime(since), optionalTime(until), micros(step), optional(channel), outcomesCap}
-		each(b, s.sql.outcomes, args, func(row pgx.CollectableRow) error {
+		each(b, s.sql(outcomesSQL), args, func(row pgx.CollectableRow) error {
 			var o OutcomesStep
 			var mean, most int64
 			err := row.Scan(moment{&o.At}, &o.Channel, &o.Sent, &o.Retried, &o.Failed, &o.DeadLettered, &mean, &most)
@@ -96,7 +96,7 @@ func (s *Store) Outcomes(ctx context.Context, pool *pgxpool.Pool, since, until t
 	return steps, err
 }
 
-const pruneOutcomesSQL = `
+var pruneOutcomesSQL = register(`
 with old as materialized (
     select m.minute, m.channel, m.outcome, m.worker from @outcome_minutes m
      where m.minute < statement_timestamp() - interval '8 days'
@@ -104,9 +104,9 @@ with old as materialized (
 )
 delete from @outcome_minutes m using old o
  where m.minute = any(array[o.minute]) and m.channel = any(array[o.channel]) and m.outcome = any(array[o.outcome])
-   and m.worker = any(array[o.worker])`
+   and m.worker = any(array[o.worker])`)
 
 // PruneOutcomes deletes up to limit rows that nobody looks at any more.
 func (s *Store) PruneOutcomes(ctx context.Context, pool *pgxpool.Pool, limit int) (deleted int, err error) {
-	return deleteUpTo(ctx, pool, s.sql.pruneOutcomes, limit)
+	return deleteUpTo(ctx, pool, s.sql(pruneOutcomesSQL), limit)
 }

@@ -31,20 +31,21 @@ type ParkedFilter struct {
 // Two texts, one for each index, since a plan that fits both is a walk over the larger one: outbox_events_parked and
 // outbox_events_parked_endpoint hold parked events only, in the order of the list. One endpoint is asked for as a range in the
 // order of endpoints: only the second can do that.
-const (
-	parkedColumns = `
+const parkedColumns = `
 select e.id, e.job_id, e.status, e.topic, e.key, e.endpoint, e.parked_reason, e.last_error, e.failure_count, e.created_at,
        e.parked_at
   from @outbox_events e`
-	parkedSQL   = parkedColumns + ` where e.parked_at is not null and e.id > $1 order by e.id limit $2`
-	parkedAtSQL = parkedColumns + ` where e.parked_at is not null and e.endpoint <= $3 and (e.endpoint, e.id) > ($3, $1) order by e.endpoint, e.id limit $2`
+
+var (
+	parkedSQL   = register(parkedColumns + ` where e.parked_at is not null and e.id > $1 order by e.id limit $2`)
+	parkedAtSQL = register(parkedColumns + ` where e.parked_at is not null and e.endpoint <= $3 and (e.endpoint, e.id) > ($3, $1) order by e.endpoint, e.id limit $2`)
 )
 
 // Parked reads up to limit parked events behind after, in the order of their ids: all, or those of one endpoint.
 func (s *Store) Parked(ctx context.Context, pool *pgxpool.Pool, endpoint string, after uuid.UUID, limit int) (events []ParkedEvent, err error) {
-	sql, args := s.sql.parked, []any{pgUUID(after), limit}
+	sql, args := s.sql(parkedSQL), []any{pgUUID(after), limit}
 	if endpoint != "" {
-		sql, args = s.sql.parkedAt, append(args, endpoint)
+		sql, args = s.sql(parkedAtSQL), append(args, endpoint)
 	}
 	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(sql, args...).Query(func(rows pgx.Rows) (err error) {
@@ -66,7 +67,7 @@ func scanParked(row pgx.CollectableRow) (e ParkedEvent, err error) {
 }
 
 // An event that comes back starts over: due now, with a fresh budget. Its last error stays as context.
-const redriveEventSQL = `
+var redriveEventSQL = register(`
 with back as (
     update @outbox_events e
        set parked_at = null, parked_reason = null, endpoint = null, failure_count = 0, next_attempt_at = statement_timestamp()
@@ -76,12 +77,12 @@ with back as (
     insert into @operations (id, what, event_id, actor, reason) overriding system value
     select {operation_id}, 'redrive_event', id, $2, $3 from back
 )
-select (select count(*) from back), (select count(*) from @outbox_events where id = $1)`
+select (select count(*) from back), (select count(*) from @outbox_events where id = $1)`)
 
 // RedriveEvent brings one parked event back and tells whether it did, and whether there is such an event.
 func (s *Store) RedriveEvent(ctx context.Context, q Querier, id uuid.UUID, by By) (done, found bool, err error) {
 	var back, there int
-	err = q.QueryRow(ctx, s.sql.redriveEvent, pgUUID(id), by.Actor, by.Reason).Scan(&back, &there)
+	err = q.QueryRow(ctx, s.sql(redriveEventSQL), pgUUID(id), by.Actor, by.Reason).Scan(&back, &there)
 	return back > 0, there > 0, err
 }
 
@@ -96,7 +97,7 @@ const (
 
 // By id with SKIP LOCKED, so that two calls at once share the events, paced as redriveManySQL is. {endpoint} is one of two
 // texts, since each has its own index.
-const redriveEventsSQL = `
+const redriveEventsTemplate = `
 with chosen as materialized (
     select e.id
       from @outbox_events e
@@ -123,19 +124,29 @@ with chosen as materialized (
 )
 select count(*), max(id::text)::uuid from back`
 
-const parkedCountSQL = `
+var (
+	redriveEventsSQL   = register(redriveEventsTemplate, "{endpoint}", ofAnyEndpoint)
+	redriveEventsAtSQL = register(redriveEventsTemplate, "{endpoint}", ofOneEndpoint)
+)
+
+const parkedCountTemplate = `
 select count(*), max(id::text)::uuid from (select e.id from @outbox_events e where{endpoint}` + parkedScope + ` order by e.id limit $6) t`
+
+var (
+	parkedCountSQL   = register(parkedCountTemplate, "{endpoint}", ofAnyEndpoint)
+	parkedCountAtSQL = register(parkedCountTemplate, "{endpoint}", ofOneEndpoint)
+)
 
 // RedriveEvents brings up to limit parked events back, and tells how many, and the last one.
 func (s *Store) RedriveEvents(
 	ctx context.Context, q Querier, f ParkedFilter, limit int, every time.Duration, by By,
 ) (back int, last uuid.UUID, err error) {
-	redrive := s.sql.redriveEvents
+	redrive := s.sql(redriveEventsSQL)
 	if f.Endpoint != "" {
-		redrive = s.sql.redriveEventsAt
+		redrive = s.sql(redriveEventsAtSQL)
 	}
 	if every > 0 {
-		if _, err = q.Exec(ctx, s.sql.paceLock, "events "+f.Endpoint); err != nil {
+		if _, err = q.Exec(ctx, s.sql(paceLockSQL), "events "+f.Endpoint); err != nil {
 			return 0, last, err
 		}
 	}
@@ -146,9 +157,9 @@ func (s *Store) RedriveEvents(
 
 // EventsLeft counts the parked events that a redrive would choose.
 func (s *Store) EventsLeft(ctx context.Context, pool *pgxpool.Pool, f ParkedFilter) int {
-	count := s.sql.parkedCount
+	count := s.sql(parkedCountSQL)
 	if f.Endpoint != "" {
-		count = s.sql.parkedCountAt
+		count = s.sql(parkedCountAtSQL)
 	}
 	return countLeft(ctx, pool, f.After, func(after uuid.UUID, limit int) (string, []any) {
 		return count, append(f.scope(after), limit)

@@ -34,21 +34,21 @@ with walk as materialized (
        for update of o skip locked
 )`
 
-const pruneJobsSQL = oldJobsSQL + `, outcome as (
+var pruneJobsSQL = register(oldJobsSQL + `, outcome as (
     delete from @notification_outcomes o using mine where o.id = any(array[mine.id]) returning o.id
 ), attempt as (
     delete from @notification_attempts a using mine where a.id = any(array[mine.id])
 ), asked as (
     delete from @notifications n using mine where n.id = any(array[mine.id])
 )
-select (select count(*) from walk), (select count(*) from outcome), (select max(id::text)::uuid from walk)`
+select (select count(*) from walk), (select count(*) from outcome), (select max(id::text)::uuid from walk)`)
 
 // PruneJobs deletes jobs that finished longer than keep ago, among at most limit that stand behind after.
 func (s *Store) PruneJobs(ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, keep time.Duration, limit int) (Pruned, error) {
-	return s.prune(ctx, pool, s.sql.pruneJobs, after, keep, limit)
+	return s.prune(ctx, pool, s.sql(pruneJobsSQL), after, keep, limit)
 }
 
-const pruneEventsSQL = `
+var pruneEventsSQL = register(`
 with walk as materialized (
     select e.id, e.published_at < statement_timestamp() - $2::bigint * interval '1 microsecond' as old
       from @outbox_events e
@@ -62,10 +62,10 @@ with walk as materialized (
      where e.id = any(array[mine.id])
     returning e.id
 )
-select (select count(*) from walk), (select count(*) from gone), (select max(id::text)::uuid from walk)`
+select (select count(*) from walk), (select count(*) from gone), (select max(id::text)::uuid from walk)`)
 
 // One that failed or is paused has not ended: somebody may go on with it.
-const pruneRedrivesSQL = `
+var pruneRedrivesSQL = register(`
 with walk as materialized (
     select r.id, r.ended_at < statement_timestamp() - $2::bigint * interval '1 microsecond' as old
       from @redrives r
@@ -76,21 +76,21 @@ with walk as materialized (
 ), gone as (
     delete from @redrives r using walk where walk.old and r.id = any(array[walk.id]) returning r.id
 )
-select (select count(*) from walk), (select count(*) from gone), (select max(id::text)::uuid from walk)`
+select (select count(*) from walk), (select count(*) from gone), (select max(id::text)::uuid from walk)`)
 
 // PruneRedrives deletes redrives that ended longer than keep ago.
 func (s *Store) PruneRedrives(ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, keep time.Duration, limit int) (Pruned, error) {
-	return s.prune(ctx, pool, s.sql.pruneRedrives, after, keep, limit)
+	return s.prune(ctx, pool, s.sql(pruneRedrivesSQL), after, keep, limit)
 }
 
 // PruneEvents deletes events that were published longer than keep ago; one that was not stays, whatever its age.
 func (s *Store) PruneEvents(ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, keep time.Duration, limit int) (Pruned, error) {
-	return s.prune(ctx, pool, s.sql.pruneEvents, after, keep, limit)
+	return s.prune(ctx, pool, s.sql(pruneEventsSQL), after, keep, limit)
 }
 
 // Parked events are few, so all are walked: their ids don't tell when they were parked. One that is redriven meanwhile stays: the
 // second look at parked_at is in a form that no index serves.
-const pruneParkedSQL = `
+var pruneParkedSQL = register(`
 with walk as materialized (
     select e.id, e.parked_at < statement_timestamp() - $2::bigint * interval '1 microsecond' as old
       from @outbox_events e
@@ -105,15 +105,15 @@ with walk as materialized (
      where e.id = any(array[mine.id])
     returning e.id
 )
-select (select count(*) from walk), (select count(*) from gone), (select max(id::text)::uuid from walk)`
+select (select count(*) from walk), (select count(*) from gone), (select max(id::text)::uuid from walk)`)
 
 // PruneParked deletes events that were parked longer than keep ago.
 func (s *Store) PruneParked(ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, keep time.Duration, limit int) (Pruned, error) {
-	return s.prune(ctx, pool, s.sql.pruneParked, after, keep, limit)
+	return s.prune(ctx, pool, s.sql(pruneParkedSQL), after, keep, limit)
 }
 
 // A service may give its own events any ids, so they are found by when they were published, from where the last step was.
-const pruneOwnEventsSQL = `
+var pruneOwnEventsSQL = register(`
 with mine as materialized (
     select e.id, e.published_at from @outbox_events e
      where e.topic is not null and e.published_at >= $1::timestamptz
@@ -122,12 +122,12 @@ with mine as materialized (
 ), gone as (
     delete from @outbox_events e using mine where e.id = any(array[mine.id]) returning e.id
 )
-select (select count(*) from gone), (select max(published_at) from mine)`
+select (select count(*) from gone), (select max(published_at) from mine)`)
 
 // PruneOwnEvents is PruneEvents for the events of a service's own. from is where to start, and last where to go on.
 func (s *Store) PruneOwnEvents(ctx context.Context, pool *pgxpool.Pool, from time.Time, keep time.Duration, limit int) (deleted int, last time.Time, err error) {
 	err = discarding(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql.pruneOwnEvents, lowAt(Mark{At: from}), micros(keep), limit).QueryRow(func(row pgx.Row) error {
+		b.Queue(s.sql(pruneOwnEventsSQL), lowAt(Mark{At: from}), micros(keep), limit).QueryRow(func(row pgx.Row) error {
 			return row.Scan(&deleted, moment{&last})
 		})
 	})
@@ -136,7 +136,7 @@ func (s *Store) PruneOwnEvents(ctx context.Context, pool *pgxpool.Pool, from tim
 
 // The second look at reserved_at is not in a form that an index serves: PostgreSQL 18, which skips through
 // rate_limit_reservations_key, read all of that for it.
-const pruneReservationsSQL = `
+var pruneReservationsSQL = register(`
 with walk as materialized (
     select r.job_id as id, r.reserved_at < statement_timestamp() - $2::bigint * interval '1 microsecond' as old
       from @rate_limit_reservations r
@@ -152,27 +152,27 @@ with walk as materialized (
      where r.job_id = any(array[mine.job_id])
     returning r.job_id
 )
-select (select count(*) from walk), (select count(*) from gone), (select max(id::text)::uuid from walk)`
+select (select count(*) from walk), (select count(*) from gone), (select max(id::text)::uuid from walk)`)
 
 // PruneReservations deletes reservations that have left every window of length keep.
 func (s *Store) PruneReservations(ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, keep time.Duration, limit int) (Pruned, error) {
-	return s.prune(ctx, pool, s.sql.pruneReservations, after, keep, limit)
+	return s.prune(ctx, pool, s.sql(pruneReservationsSQL), after, keep, limit)
 }
 
 // They serve for a second; see claimSQL. A row is found by its whole key at once: PostgreSQL 14 looked for the channel alone where it knew
 // nothing of the table.
-const pruneMarksSQL = `
+var pruneMarksSQL = register(`
 with old as materialized (
     select o.channel, o.priority, o.marked_at, o.id from @claim_marks o
      where o.marked_at < statement_timestamp() - interval '1 minute' limit $1
 )
 delete from @claim_marks m using old o
  where (m.channel, m.priority, m.marked_at, m.id) >= (o.channel, o.priority, o.marked_at, o.id)
-   and (m.channel, m.priority, m.marked_at, m.id) <= (o.channel, o.priority, o.marked_at, o.id)`
+   and (m.channel, m.priority, m.marked_at, m.id) <= (o.channel, o.priority, o.marked_at, o.id)`)
 
 // PruneMarks deletes up to limit marks of claims that are no longer of use.
 func (s *Store) PruneMarks(ctx context.Context, pool *pgxpool.Pool, limit int) (deleted int, err error) {
-	return deleteUpTo(ctx, pool, s.sql.pruneMarks, limit)
+	return deleteUpTo(ctx, pool, s.sql(pruneMarksSQL), limit)
 }
 
 func deleteUpTo(ctx context.Context, pool *pgxpool.Pool, sql string, limit int) (deleted int, err error) {

@@ -67,7 +67,7 @@ type Batch struct {
 // The ids are compared all the same, since another row may stand there by now. One that moved is not found so, and looked for by
 // id in a statement of its own. generate_subscripts lets the planner expect a thousand parameters instead of ten, so that it puts the
 // rows into the hash and goes through the parameters: what is written is then in the order of the ids, and fills the pages of its indexes.
-const sentSQL = `
+const sentTemplate = `
 with gone as (
     delete from @notification_queue q
      using (select unnest($1::uuid[]) as id, unnest($2::uuid[]) as token, unnest($3::text[]) as provider_id,
@@ -87,13 +87,18 @@ with gone as (
 )
 select array_agg(id) from gone`
 
+var (
+	sentSQL     = register(sentTemplate, "{found}", foundByLocation)
+	sentByIDSQL = register(sentTemplate, "{found}", foundByID)
+)
+
 const (
 	foundByLocation = `q.ctid = any($6::tid[]) and q.id = f.id`
 	foundByID       = `q.id = any(array[f.id])`
 )
 
 // The same for the other ends, with the attempt beside the outcome.
-const endedSQL = `
+var endedSQL = register(`
 with gone as (
     delete from @notification_queue q
      using unnest({arrays}) as f({columns})
@@ -119,11 +124,11 @@ with gone as (
     insert into @outbox_events (id, job_id, status, redrive_count, attempt_count)
     select @event_id(id, status, redrive_count), id, status, redrive_count, attempt_count from gone where $2
 )
-select id from gone`
+select id from gone`, endedColumns.parts(3)...)
 
 // The row goes back to wait and its attempt is written, in one statement. How long it waits is the caller's business; from
 // when on is the database's.
-const retrySQL = `
+var retrySQL = register(`
 with back as (
     update @notification_queue q
        set status = {pending}, next_attempt_at = r.due, last_error = r.error,
@@ -139,12 +144,12 @@ with back as (
            statement_timestamp() - (started_ago - lasted) * interval '1 microsecond', class, error, $1
       from back
 )
-select id from back`
+select id from back`, retriedColumns.parts(2)...)
 
 // The attempt is refunded and leaves no trace but, if the provider said why, its error. A job that was never tried loses the time of its
 // first attempt too: so both "counted at the claim" and "nothing reached the provider" are true. An error is the provider's, which was
 // called, so that time stays. The time for retries begins anew, since nothing was tried in it.
-const releaseSQL = `
+var releaseSQL = register(`
 update @notification_queue q
    set status = {pending}, attempt_count = q.attempt_count - 1,
        next_attempt_at = statement_timestamp() + ($3::bigint + coalesce(r.delay, 0)) * interval '1 microsecond',
@@ -155,7 +160,7 @@ update @notification_queue q
        updated_at = statement_timestamp()
   from unnest($1::uuid[], $2::uuid[], $4::text[], $5::bigint[]) as r(id, token, error, delay)
  where q.id = any(array[r.id]) and q.claim_token = r.token
-returning q.id`
+returning q.id`)
 
 // Record writes a batch in one transaction and returns the ids whose claims were still held. The others lost theirs:
 // nothing of them was written. Rows that are not where their claims left them take a second transaction; see InPart.
@@ -168,20 +173,20 @@ func (s *Store) Record(ctx context.Context, pool *pgxpool.Pool, batch *Batch) ([
 	found, done := make([]uuid.UUID, 0, len(located)), make([]uuid.UUID, 0, batch.Len())
 	err := recording(ctx, pool, func(b *pgx.Batch) {
 		if len(unlocated) > 0 {
-			b.Queue(s.sql.sentByID, sentArgs(unlocated, batch.Events)...).Query(collectArray(&done))
+			b.Queue(s.sql(sentByIDSQL), sentArgs(unlocated, batch.Events)...).Query(collectArray(&done))
 		}
 		if len(batch.Ended) > 0 {
-			b.Queue(s.sql.ended, endedArgs(batch)...).Query(collectIDs(&done))
+			b.Queue(s.sql(endedSQL), endedArgs(batch)...).Query(collectIDs(&done))
 		}
 		if len(batch.Retried) > 0 {
-			b.Queue(s.sql.retry, retryArgs(batch)...).Query(collectIDs(&done))
+			b.Queue(s.sql(retrySQL), retryArgs(batch)...).Query(collectIDs(&done))
 		}
 		if len(batch.Released) > 0 {
-			b.Queue(s.sql.release, releaseArgs(batch.Released)...).Query(collectIDs(&done))
+			b.Queue(s.sql(releaseSQL), releaseArgs(batch.Released)...).Query(collectIDs(&done))
 		}
 		if len(located) > 0 { // last: it changes how the transaction joins
 			b.Queue(hashedSQL)
-			b.Queue(s.sql.sent, locatedArgs(located, batch.Events)...).Query(collectArray(&found))
+			b.Queue(s.sql(sentSQL), locatedArgs(located, batch.Events)...).Query(collectArray(&found))
 		}
 	})
 	if err != nil {
@@ -190,7 +195,7 @@ func (s *Store) Record(ctx context.Context, pool *pgxpool.Pool, batch *Batch) ([
 	done = append(done, found...)
 	if moved := without(located, found); len(moved) > 0 {
 		err = recording(ctx, pool, func(b *pgx.Batch) {
-			b.Queue(s.sql.sentByID, sentArgs(moved, batch.Events)...).Query(collectArray(&done))
+			b.Queue(s.sql(sentByIDSQL), sentArgs(moved, batch.Events)...).Query(collectArray(&done))
 		})
 		if err != nil {
 			return nil, &partError{err}

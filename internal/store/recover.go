@@ -18,7 +18,7 @@ const leaseExpired = `'the claim expired before an outcome was recorded'`
 // A history that has the attempt or the event already, whoever wrote it, must not keep the other claims from recovering.
 // SKIP LOCKED, so that workers recovering at the same time share the work, and one that is just being recorded or
 // renewed is left to that.
-const recoverSQL = `
+var recoverSQL = register(`
 with stale as materialized (
     select q.id, q.redrive_count, q.attempt_count, q.locked_by, q.locked_at,
            case when q.on_ambiguous = {park} and q.started_at is not null then 'ambiguous'
@@ -63,7 +63,7 @@ with stale as materialized (
 )
 select id, 0::smallint, '' from back
 union all
-select id, attempt_count, reason from gone`
+select id, attempt_count, reason from gone`)
 
 // Recovered are the claims that had expired.
 type Recovered struct {
@@ -82,7 +82,7 @@ type DeadLetter struct {
 func (s *Store) Recover(ctx context.Context, pool *pgxpool.Pool, limit int, events bool) (Recovered, error) {
 	var r Recovered
 	err := pinned(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql.recover, limit, events).Query(func(rows pgx.Rows) error {
+		b.Queue(s.sql(recoverSQL), limit, events).Query(func(rows pgx.Rows) error {
 			defer rows.Close()
 			for rows.Next() {
 				var d DeadLetter
@@ -105,7 +105,7 @@ func (s *Store) Recover(ctx context.Context, pool *pgxpool.Pool, limit int, even
 }
 
 // A job that has expired ends where it waits, whatever its channel. The index holds only jobs that can expire.
-const expireSQL = `
+var expireSQL = register(`
 with over as materialized (
     select q.id
       from @notification_queue q
@@ -131,13 +131,13 @@ with over as materialized (
     select @event_id(id, {failed}::smallint, redrive_count), id, {failed}, redrive_count, attempt_count from gone where $2
     on conflict do nothing
 )
-select id from gone`
+select id from gone`)
 
 // Expire ends up to limit waiting jobs that have expired.
 func (s *Store) Expire(ctx context.Context, pool *pgxpool.Pool, limit int, events bool) ([]uuid.UUID, error) {
 	var ids []uuid.UUID
 	err := pinned(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql.expire, limit, events).Query(collectIDs(&ids))
+		b.Queue(s.sql(expireSQL), limit, events).Query(collectIDs(&ids))
 	})
 	return ids, err
 }

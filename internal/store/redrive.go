@@ -66,7 +66,7 @@ const sentBackSQL = `), gone as (
 // With SKIP LOCKED, so that of two calls at once that found the same jobs none redrives one twice, and the condition is checked
 // again on the locked row. A paced call begins where the last paced one of the same scope ends, so that calling again and
 // again keeps the pace.
-const redriveManySQL = `
+var redriveManySQL = register(`
 with chosen as materialized (
     select o.id, o.tenant, o.redrive_count, o.first_attempt_at, o.last_error, ` + askedSQL + `
       from @notification_outcomes o
@@ -85,20 +85,20 @@ with chosen as materialized (
     select {operation_id}, 'redrive_many', $2, $8, $9, count(*), case when $7::bigint > 0 then max(due) + $7::bigint * interval '1 microsecond' end
       from paced having count(*) > 0
 )
-select count(*) from gone`
+select count(*) from gone`)
 
 // Paced calls of one scope take turns, or two at once would begin at the same moment and double the pace.
-const paceLockSQL = `select pg_advisory_xact_lock(hashtextextended('@ pace ' || coalesce($1::text, '*'), 0))`
+var paceLockSQL = register(`select pg_advisory_xact_lock(hashtextextended('@ pace ' || coalesce($1::text, '*'), 0))`)
 
 // RedriveMany sends those of the jobs back to the queue that may still be redriven, and tells how many.
 func (s *Store) RedriveMany(ctx context.Context, q Querier, bulk *Bulk, jobs []uuid.UUID, by By) (retried int, err error) {
 	if bulk.Every > 0 {
-		if _, err = q.Exec(ctx, s.sql.paceLock, bulk.Tenant); err != nil {
+		if _, err = q.Exec(ctx, s.sql(paceLockSQL), bulk.Tenant); err != nil {
 			return 0, err
 		}
 	}
 	args := append(bulk.scope(), uuids(jobs), micros(bulk.Every), by.Actor, by.Reason)
-	err = q.QueryRow(ctx, s.sql.redriveMany, args...).Scan(&retried)
+	err = q.QueryRow(ctx, s.sql(redriveManySQL), args...).Scan(&retried)
 	return retried, err
 }
 

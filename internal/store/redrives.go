@@ -62,19 +62,19 @@ const redriveColumns = `r.id, r.owner, r.status, r.tenant, coalesce(r.channel, '
        r.changed_by, r.changed_for, r.passed, r.missed, case when r.per_second > 0 then r.not_before end`
 
 // As with jobs, the id is a time.
-const startRedriveSQL = `
+var startRedriveSQL = register(`
 with new as (
     insert into @redrives (id, owner, status, tenant, channel, recipient_keys, recipient_channels, ended_since, ended_before, error, per_second,
                            total, more, actor, reason)
     values ((lpad(to_hex((extract(epoch from statement_timestamp()) * 1000)::bigint), 12, '0') || '7' || substr($1::text, 16, 3) || right($1::text, 18))::uuid, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15)
     returning *
 )
-select ` + redriveColumns + ` from new r`
+select ` + redriveColumns + ` from new r`)
 
 // StartRedrive stores a redrive, which workers do.
 func (s *Store) StartRedrive(ctx context.Context, q Querier, r *Redrive) (Redrive, error) {
 	scope := r.scope() // status, tenant, keys, channels, since
-	return readRedrive(q.QueryRow(ctx, s.sql.startRedrive, uuid.NewString(), r.Owner, scope[0], scope[1], optional(r.Channel), scope[2], scope[3], scope[4],
+	return readRedrive(q.QueryRow(ctx, s.sql(startRedriveSQL), uuid.NewString(), r.Owner, scope[0], scope[1], optional(r.Channel), scope[2], scope[3], scope[4],
 		optionalTime(r.Before), optional(r.Kind), r.PerSecond, r.Total, r.More, r.By.Actor, r.By.Reason))
 }
 
@@ -98,16 +98,16 @@ func readRedrive(row pgx.Row, more ...any) (r Redrive, err error) {
 	return r, err
 }
 
-const redriveByIDSQL = `
-select ` + redriveColumns + ` from @redrives r where r.id = $1 and ($2::text is null or r.owner = $2)`
+var redriveByIDSQL = register(`
+select ` + redriveColumns + ` from @redrives r where r.id = $1 and ($2::text is null or r.owner = $2)`)
 
-const redrivesSQL = `
+var redrivesSQL = register(`
 select ` + redriveColumns + `
-  from @redrives r where $1::text is null or r.owner = $1 order by r.id desc limit 1000`
+  from @redrives r where $1::text is null or r.owner = $1 order by r.id desc limit 1000`)
 
 // RedriveByID reads a redrive that a client of owner started, or any if that is nil. ok is false if there is none.
 func (s *Store) RedriveByID(ctx context.Context, q Querier, id uuid.UUID, owner *string) (r Redrive, ok bool, err error) {
-	found, err := collect(ctx, q, s.sql.redriveByID, []any{pgUUID(id), owner}, func(row pgx.CollectableRow) (Redrive, error) { return readRedrive(row) })
+	found, err := collect(ctx, q, s.sql(redriveByIDSQL), []any{pgUUID(id), owner}, func(row pgx.CollectableRow) (Redrive, error) { return readRedrive(row) })
 	if err != nil || len(found) == 0 {
 		return r, false, err
 	}
@@ -117,7 +117,7 @@ func (s *Store) RedriveByID(ctx context.Context, q Querier, id uuid.UUID, owner 
 // Redrives lists up to 1,000, the latest first.
 func (s *Store) Redrives(ctx context.Context, pool *pgxpool.Pool, owner *string) (all []Redrive, err error) {
 	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
-		each(b, s.sql.redrives, []any{owner}, func(row pgx.CollectableRow) error {
+		each(b, s.sql(redrivesSQL), []any{owner}, func(row pgx.CollectableRow) error {
 			r, err := readRedrive(row)
 			all = append(all, r)
 			return err
@@ -126,25 +126,25 @@ func (s *Store) Redrives(ctx context.Context, pool *pgxpool.Pool, owner *string)
 	return all, err
 }
 
-const changeRedriveSQL = `
+var changeRedriveSQL = register(`
 update @redrives r
    set state = $3, changed_at = statement_timestamp(), changed_by = $5, changed_for = $6, failure = null,
        ended_at = case when $3 = 'cancelled' then statement_timestamp() end,
        recipient_keys = case when $3 <> 'cancelled' then recipient_keys end, recipient_channels = case when $3 <> 'cancelled' then recipient_channels end
- where r.id = $1 and ($2::text is null or r.owner = $2) and r.state = any($4::text[])`
+ where r.id = $1 and ($2::text is null or r.owner = $2) and r.state = any($4::text[])`)
 
 // ChangeRedrive brings a redrive that is in one of the states from into another, and tells whether it did.
 func (s *Store) ChangeRedrive(ctx context.Context, q Querier, id uuid.UUID, owner *string, from []string, to string, by By) (bool, error) {
-	tag, err := q.Exec(ctx, s.sql.changeRedrive, pgUUID(id), owner, to, from, by.Actor, by.Reason)
+	tag, err := q.Exec(ctx, s.sql(changeRedriveSQL), pgUUID(id), owner, to, from, by.Actor, by.Reason)
 	return tag.RowsAffected() > 0, err
 }
 
 // An erased recipient has nothing left to redrive, and must not be named any more.
-const forgetRedrivesSQL = `
+var forgetRedrivesSQL = register(`
 update @redrives r
    set state = 'cancelled', changed_at = statement_timestamp(), changed_by = '', changed_for = 'erased', failure = null, ended_at = statement_timestamp(),
        recipient_keys = null, recipient_channels = null
- where r.ended_at is null and r.recipient_keys && $1::text[] and ($2::text is null or r.tenant = $2)`
+ where r.ended_at is null and r.recipient_keys && $1::text[] and ($2::text is null or r.tenant = $2)`)
 
 // Some entries of the index of failures after an id, and which of them a redrive chooses. See listSQL for OFFSET 0.
 const findChosenSQL = bulkSQL + `, page as materialized (
@@ -220,9 +220,9 @@ func (s *Store) CountChosen(ctx context.Context, pool *pgxpool.Pool, c *Choice, 
 }
 
 // Nothing is written, and no transaction id taken. The index is empty while there is no redrive.
-const runningRedrivesSQL = `
+var runningRedrivesSQL = register(`
 select r.id, coalesce((extract(epoch from r.not_before - ` + againSQL + ` - statement_timestamp()) * 1000000)::bigint, 0)
-  from @redrives r where r.ended_at is null and r.state = 'running' order by r.started_at limit 100`
+  from @redrives r where r.ended_at is null and r.state = 'running' order by r.started_at limit 100`)
 
 // RunningRedrive is one that workers have to do, and how long its pace lets them wait.
 type RunningRedrive struct {
@@ -233,7 +233,7 @@ type RunningRedrive struct {
 // RunningRedrives lists them, the oldest first.
 func (s *Store) RunningRedrives(ctx context.Context, pool *pgxpool.Pool) (running []RunningRedrive, err error) {
 	err = patientRead(ctx, pool, func(b *pgx.Batch) {
-		each(b, s.sql.runningRedrives, nil, func(row pgx.CollectableRow) error {
+		each(b, s.sql(runningRedrivesSQL), nil, func(row pgx.CollectableRow) error {
 			var r RunningRedrive
 			var wait int64
 			err := row.Scan(&r.ID, &wait)
@@ -246,16 +246,16 @@ func (s *Store) RunningRedrives(ctx context.Context, pool *pgxpool.Pool) (runnin
 }
 
 // With SKIP LOCKED, so that workers never wait for each other.
-const takeRedriveSQL = `
+var takeRedriveSQL = register(`
 select ` + redriveColumns + `,
        case when r.per_second > 0 then greatest(1, least($2::integer, floor(r.per_second * extract(epoch from
            statement_timestamp() + ` + aheadSQL + ` - greatest(r.not_before, statement_timestamp()))))) else $2::integer end::integer
   from @redrives r
  where r.id = $1 and r.state = 'running' and (r.not_before is null or r.not_before <= statement_timestamp() + ` + againSQL + `)
-   for update skip locked`
+   for update skip locked`)
 
 // What had not ended by $8, which is the start, has failed again.
-const stepRedriveSQL = `
+var stepRedriveSQL = register(`
 with chosen as materialized (
     select o.id, o.tenant, o.redrive_count, o.first_attempt_at, o.last_error, ` + askedSQL + `
       from @notification_outcomes o
@@ -270,16 +270,16 @@ with chosen as materialized (
     insert into @operations (id, what, tenant, actor, reason, affected) overriding system value
     select {operation_id}, 'redrive_many', $2, $10, $11, count(*) from paced having count(*) > 0
 )
-select count(*), case when $7::bigint > 0 then max(due) + $7::bigint * interval '1 microsecond' end from paced`
+select count(*), case when $7::bigint > 0 then max(due) + $7::bigint * interval '1 microsecond' end from paced`)
 
-const noteRedriveSQL = `
+var noteRedriveSQL = register(`
 update @redrives r
    set done = r.done + $2, total = greatest(r.total, r.done + $2), passed = $3, missed = $4,
        not_before = greatest($6, case when r.per_second > 0 then r.not_before end,
                              case when $5 then statement_timestamp() + ` + missedSQL + ` + ` + againSQL + ` end),
        state = case when $7 then 'done' else r.state end, ended_at = case when $7 then statement_timestamp() end, more = r.more and not $7,
        recipient_keys = case when not $7 then r.recipient_keys end, recipient_channels = case when not $7 then r.recipient_channels end
- where r.id = $1`
+ where r.id = $1`)
 
 // RedriveStep is what a step has done.
 type RedriveStep struct {
@@ -296,7 +296,7 @@ func (s *Store) StepRedrive(ctx context.Context, pool *pgxpool.Pool, id uuid.UUI
 		step = RedriveStep{}
 		r := &step.Redrive
 		var room int
-		*r, err = readRedrive(q.QueryRow(ctx, s.sql.takeRedrive, pgUUID(id), limit), &room)
+		*r, err = readRedrive(q.QueryRow(ctx, s.sql(takeRedriveSQL), pgUUID(id), limit), &room)
 		if errors.Is(err, pgx.ErrNoRows) {
 			return nil
 		}
@@ -329,7 +329,7 @@ func (s *Store) stepRedrive(ctx context.Context, q Querier, step *RedriveStep, l
 			every = time.Duration(float64(time.Second) / r.PerSecond)
 		}
 		args := append(r.scope(), uuids(found.chosen), micros(every), optionalTime(r.StartedAt), optionalTime(r.next), r.By.Actor, r.By.Reason)
-		if err := q.QueryRow(ctx, s.sql.stepRedrive, args...).Scan(&step.Redriven, &next); err != nil {
+		if err := q.QueryRow(ctx, s.sql(stepRedriveSQL), args...).Scan(&step.Redriven, &next); err != nil {
 			return err
 		}
 		missed = missed || step.Redriven < n
@@ -339,7 +339,7 @@ func (s *Store) stepRedrive(ctx context.Context, q Querier, step *RedriveStep, l
 		passed, missed = uuid.Nil, false
 	}
 	step.Ended = atEnd && !again
-	_, err = q.Exec(ctx, s.sql.noteRedrive, pgUUID(r.ID), step.Redriven, pgUUID(passed), missed, again, next, step.Ended)
+	_, err = q.Exec(ctx, s.sql(noteRedriveSQL), pgUUID(r.ID), step.Redriven, pgUUID(passed), missed, again, next, step.Ended)
 	return err
 }
 
@@ -362,13 +362,13 @@ func (s *Store) nextChosen(ctx context.Context, q Querier, r *Redrive, limit int
 	return found, nil
 }
 
-const failRedriveSQL = `
-update @redrives r set state = 'failed', failure = $3, passed = $2 where r.id = $1 and r.state = 'running'`
+var failRedriveSQL = register(`
+update @redrives r set state = 'failed', failure = $3, passed = $2 where r.id = $1 and r.state = 'running'`)
 
 // FailRedrive stops a redrive at a job that can't be redriven. If it is resumed, it goes on behind that.
 func (s *Store) FailRedrive(ctx context.Context, pool *pgxpool.Pool, id, job uuid.UUID, failure string) error {
 	return InTx(ctx, pool, func(q Querier) error {
-		_, err := q.Exec(ctx, s.sql.failRedrive, pgUUID(id), pgUUID(job), failure)
+		_, err := q.Exec(ctx, s.sql(failRedriveSQL), pgUUID(id), pgUUID(job), failure)
 		return err
 	})
 }

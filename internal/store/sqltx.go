@@ -18,7 +18,7 @@ type SQLTx interface {
 }
 
 // ErrNoTransaction says that the statements of an SQLTx don't share a transaction. Nothing was written.
-var ErrNoTransaction = errors.New("this is no open transaction")
+var ErrNoTransaction = errors.New("not an open transaction")
 
 // InSQLTx runs do in a caller's transaction. The statements are those of pgx, and so is what reads their rows: values travel as text, as
 // in pgx's simple protocol, since that is what all drivers hand through.

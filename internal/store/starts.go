@@ -10,7 +10,7 @@ import (
 
 // A start is never further ahead than the workers have reserved, a second each. If it is, the clock was set back. Citus takes only immutable
 // functions where a row is there already, which is why the gap is added in a time zone that is named.
-const reserveStartsSQL = `
+var reserveStartsSQL = register(`
 with reserved as (
     insert into @channel_states as c (channel, next_start) values ($1, statement_timestamp() + $2::bigint * interval '1 microsecond')
     on conflict (channel) do update
@@ -19,14 +19,14 @@ with reserved as (
                                            (c.next_start at time zone 'UTC' + $2::bigint * interval '1 microsecond') at time zone 'UTC') end
     returning c.next_start
 )
-select (extract(epoch from r.next_start - statement_timestamp()) * 1000000)::bigint - $2 from reserved r`
+select (extract(epoch from r.next_start - statement_timestamp()) * 1000000)::bigint - $2 from reserved r`)
 
 // ReserveStarts gives a worker the next n starts of a channel whose rate all workers share, one every gap, and tells in how long the
 // first one is.
 func (s *Store) ReserveStarts(ctx context.Context, pool *pgxpool.Pool, channel string, n int, gap time.Duration) (time.Duration, error) {
 	var first int64
 	err := pinned(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql.reserveStarts, channel, micros(time.Duration(n)*gap)).QueryRow(func(row pgx.Row) error { return row.Scan(&first) })
+		b.Queue(s.sql(reserveStartsSQL), channel, micros(time.Duration(n)*gap)).QueryRow(func(row pgx.Row) error { return row.Scan(&first) })
 	})
 	return max(0, time.Duration(first)*time.Microsecond), err
 }

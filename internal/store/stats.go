@@ -22,7 +22,7 @@ type Stats struct {
 
 // No count reads more than $1 entries. What is live and what failed is counted where there is nothing else. SENT is nearly all of history:
 // it is counted while it is small and estimated by the planner's figure after that.
-const statsSQL = `
+var statsSQL = register(`
 with live as (
     select count(*) filter (where status = {pending}) as pending, count(*) filter (where status = {processing}) as processing, count(*) >= $1 as at_all
       from (select q.status from @notification_queue q limit $1) t
@@ -43,11 +43,11 @@ select {sent}::smallint,
   from history h
  cross join lateral (
      select count(*) as counted
-       from (select from @notification_outcomes o where h.rows < $1 and o.status = {sent} limit $1) t) c`
+       from (select from @notification_outcomes o where h.rows < $1 and o.status = {sent} limit $1) t) c`)
 
 // One index descent for each channel that has waiting jobs (found by skipping from one to the next) and priority. It reads what a held
 // snapshot keeps in front of the first live entry: 57,000 pages at 300,000 dead ones.
-const lagSQL = `
+var lagSQL = register(`
 with recursive channel as (
     (select q.channel from @notification_queue q where q.status = {pending} order by q.channel limit 1)
     union all
@@ -64,20 +64,20 @@ select coalesce((extract(epoch from max(statement_timestamp() - d.next_attempt_a
         and q.next_attempt_at > '-infinity'
       order by q.next_attempt_at limit 1) d
  where c.channel is not null
-   and not exists (select from @channel_states s where s.channel = c.channel and s.paused_at is not null)`
+   and not exists (select from @channel_states s where s.channel = c.channel and s.paused_at is not null)`)
 
 // A transaction, a standby, a replication slot and a prepared transaction all hold snapshots. Everybody may see how old they are in
 // transactions; for the time one has to be allowed to monitor.
-const deadSQL = `
+var deadSQL = register(`
 select pg_catalog.pg_stat_get_dead_tuples('@notification_queue'::regclass),
        (select coalesce(max(pg_catalog.age(held.xmin)), 0)
           from (select backend_xmin from pg_catalog.pg_stat_activity where datname = current_database() or datname is null
                 union all select xmin from pg_catalog.pg_replication_slots
-                union all select transaction from pg_catalog.pg_prepared_xacts where database = current_database()) as held(xmin))`
+                union all select transaction from pg_catalog.pg_prepared_xacts where database = current_database()) as held(xmin))`)
 
 // Stats counts the jobs of all tenants.
 func (s *Store) Stats(ctx context.Context, q Querier) (Stats, error) {
-	rows, err := q.Query(ctx, s.sql.stats, CountCap+1)
+	rows, err := q.Query(ctx, s.sql(statsSQL), CountCap+1)
 	if err != nil {
 		return Stats{}, err
 	}
@@ -86,7 +86,7 @@ func (s *Store) Stats(ctx context.Context, q Querier) (Stats, error) {
 		return out, err
 	}
 	var lagMicros int64
-	if err := q.QueryRow(ctx, s.sql.lag).Scan(&lagMicros); err != nil {
+	if err := q.QueryRow(ctx, s.sql(lagSQL)).Scan(&lagMicros); err != nil {
 		return out, err
 	}
 	out.Lag = span(lagMicros)
@@ -111,19 +111,19 @@ func collectCounts(rows pgx.Rows) (Stats, error) {
 
 // Dead returns DeadRows and SnapshotAge, which are a server's own: those of a standby are of no interest.
 func (s *Store) Dead(ctx context.Context, q Querier) (rows, snapshotAge int64, err error) {
-	err = q.QueryRow(ctx, s.sql.dead).Scan(&rows, &snapshotAge)
+	err = q.QueryRow(ctx, s.sql(deadSQL)).Scan(&rows, &snapshotAge)
 	return rows, snapshotAge, err
 }
 
-const dueSoonSQL = `
+var dueSoonSQL = register(`
 select count(*)
   from @notification_queue q
  where q.channel = any($1) and (q.status = {processing} or q.next_attempt_at <= statement_timestamp() + $2::bigint * interval '1 microsecond')
-   and not exists (select from @channel_states c where c.channel = q.channel and c.paused_at is not null)`
+   and not exists (select from @channel_states c where c.channel = q.channel and c.paused_at is not null)`)
 
 // DueSoon counts the jobs of some channels that are claimed, or due within d. It reads the whole queue: it is for tests.
 func (s *Store) DueSoon(ctx context.Context, q Querier, channels []string, d time.Duration) (int, error) {
 	var n int
-	err := q.QueryRow(ctx, s.sql.dueSoon, channels, micros(d)).Scan(&n)
+	err := q.QueryRow(ctx, s.sql(dueSoonSQL), channels, micros(d)).Scan(&n)
 	return n, err
 }

@@ -20,24 +20,24 @@ type Operation struct {
 	By   By
 }
 
-const jobOperationsSQL = `
-select o.at, o.what, o.actor, o.reason from @operations o where o.job_id = $1 order by o.id desc limit $2`
+var jobOperationsSQL = register(`
+select o.at, o.what, o.actor, o.reason from @operations o where o.job_id = $1 order by o.id desc limit $2`)
 
 // An operation's id begins with its time, and that of a redrive is also the jobs': see operationID.
-const redrivenTogetherSQL = `
+var redrivenTogetherSQL = register(`
 select o.actor, o.reason from @operations o
- where o.id >= $1::bigint and o.id < $1::bigint + 2048 and o.at = $2 and o.what = 'redrive_many' limit 2`
+ where o.id >= $1::bigint and o.id < $1::bigint + 2048 and o.at = $2 and o.what = 'redrive_many' limit 2`)
 
 // Operations reads what operators did to a job, oldest first; ok is false if there is no such job. A redrive of many leaves no row with
 // the job, but the job has the time of the last one.
 func (s *Store) Operations(ctx context.Context, pool *pgxpool.Pool, id uuid.UUID, tenant *string) (done []Operation, ok bool, err error) {
 	var job Job
 	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
-		each(b, s.sql.jobs, []any{uuids([]uuid.UUID{id}), tenant}, func(row pgx.CollectableRow) error {
+		each(b, s.sql(jobsSQL), []any{uuids([]uuid.UUID{id}), tenant}, func(row pgx.CollectableRow) error {
 			ok = true
 			return row.Scan(job.targets()...)
 		})
-		each(b, s.sql.jobOperations, []any{pgUUID(id), storyCap}, func(row pgx.CollectableRow) error {
+		each(b, s.sql(jobOperationsSQL), []any{pgUUID(id), storyCap}, func(row pgx.CollectableRow) error {
 			var o Operation
 			err := row.Scan(moment{&o.At}, &o.What, &o.By.Actor, &o.By.Reason)
 			done = append(done, o)
@@ -64,7 +64,7 @@ func (s *Store) Operations(ctx context.Context, pool *pgxpool.Pool, id uuid.UUID
 func (s *Store) redrivenTogether(ctx context.Context, pool *pgxpool.Pool, at time.Time) (by By, err error) {
 	var found []By
 	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
-		each(b, s.sql.redrivenTogether, []any{at.UnixMicro() << 11, stored(at)}, func(row pgx.CollectableRow) error {
+		each(b, s.sql(redrivenTogetherSQL), []any{at.UnixMicro() << 11, stored(at)}, func(row pgx.CollectableRow) error {
 			var by By
 			err := row.Scan(&by.Actor, &by.Reason)
 			found = append(found, by)
@@ -88,7 +88,7 @@ type PastEvent struct {
 }
 
 // No index has the jobs of events. But a job ends once after each redrive, in one of three ways, and the event's id follows from that.
-const jobEventsSQL = `
+var jobEventsSQL = register(`
 with job as materialized (
     select q.redrive_count as redrives from @notification_queue q where q.id = $1
     union all
@@ -100,16 +100,16 @@ select e.id, e.status, e.redrive_count, e.created_at, coalesce(e.last_error, '')
  cross join lateral generate_series(greatest(job.redrives - $2::integer + 1, 0), job.redrives) redrive(number)
  cross join (values ({sent}::smallint), ({failed}::smallint), ({dead_lettered}::smallint)) ended(status)
   join @outbox_events e on e.id = any(array[@event_id($1, ended.status, redrive.number)]) and e.job_id is not null
- order by e.redrive_count`
+ order by e.redrive_count`)
 
 // JobEvents reads the events of a job, oldest first; ok is false if there is no such job.
 func (s *Store) JobEvents(ctx context.Context, pool *pgxpool.Pool, id uuid.UUID, tenant *string) (events []PastEvent, ok bool, err error) {
 	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
-		each(b, s.sql.jobs, []any{uuids([]uuid.UUID{id}), tenant}, func(pgx.CollectableRow) error {
+		each(b, s.sql(jobsSQL), []any{uuids([]uuid.UUID{id}), tenant}, func(pgx.CollectableRow) error {
 			ok = true
 			return nil
 		})
-		each(b, s.sql.jobEvents, []any{pgUUID(id), storyCap}, func(row pgx.CollectableRow) error {
+		each(b, s.sql(jobEventsSQL), []any{pgUUID(id), storyCap}, func(row pgx.CollectableRow) error {
 			var e PastEvent
 			err := row.Scan((*[16]byte)(&e.ID), &e.Status, &e.RedriveCount, moment{&e.CreatedAt}, &e.LastError,
 				moment{&e.PublishedAt}, moment{&e.ParkedAt}, moment{&e.NextAttemptAt}, &e.Failures, &e.Reason, &e.Endpoint)
@@ -123,19 +123,19 @@ func (s *Store) JobEvents(ctx context.Context, pool *pgxpool.Pool, id uuid.UUID,
 	return events, ok, err
 }
 
-const noteRevealSQL = `
+var noteRevealSQL = register(`
 with seen as materialized (
     select n.tenant, n.id from @notifications n where n.id = $1 and ($2::text is null or n.tenant is not distinct from $2)
 )
 insert into @operations (id, what, tenant, job_id, actor, reason) overriding system value
-select {operation_id}, 'reveal', tenant, id, $3, $4 from seen`
+select {operation_id}, 'reveal', tenant, id, $3, $4 from seen`)
 
-const revealSQL = `
+var revealSQL = register(`
 select` + jobColumns + `, n.payload
   from @notifications n
   left join @notification_queue q on q.id = n.id
   left join @notification_outcomes o on o.id = n.id
- where n.id = $1`
+ where n.id = $1`)
 
 // Revealed is a job with its payload.
 type Revealed struct {
@@ -146,11 +146,11 @@ type Revealed struct {
 // Reveal notes who looks at a job, and then reads it; no rows if there is no such job. What it returns must not be shown before q has
 // committed.
 func (s *Store) Reveal(ctx context.Context, q Querier, id uuid.UUID, tenant *string, by By) ([]Revealed, error) {
-	tag, err := q.Exec(ctx, s.sql.noteReveal, pgUUID(id), tenant, by.Actor, by.Reason)
+	tag, err := q.Exec(ctx, s.sql(noteRevealSQL), pgUUID(id), tenant, by.Actor, by.Reason)
 	if err != nil || tag.RowsAffected() == 0 {
 		return nil, err
 	}
-	return collect(ctx, q, s.sql.reveal, []any{pgUUID(id)}, func(row pgx.CollectableRow) (Revealed, error) {
+	return collect(ctx, q, s.sql(revealSQL), []any{pgUUID(id)}, func(row pgx.CollectableRow) (Revealed, error) {
 		var r Revealed
 		err := row.Scan(append(r.Job.targets(), &r.Payload)...)
 		return r, err

@@ -21,11 +21,11 @@ import (
 //
 // The clock is read when all locks are there, as it stands beside an aggregate. The answer also names the channels whose providers
 // are in doubt, for those workers that have not found out by themselves.
-const turnsSQL = `
+var turnsSQL = register(`
 select clock_timestamp(), (extract(epoch from clock_timestamp() - statement_timestamp()) * 1000000)::bigint,
        count(pg_advisory_xact_lock(k)), array(select c.channel from @channel_states c where c.doubted_at is not null),
        ` + noHurrySQL + `
-  from unnest($1::bigint[]) k`
+  from unnest($1::bigint[]) k`)
 
 // turnPatience is how long a claim waits for its turn: never so long that no time is left to claim without one.
 func turnPatience(ctx context.Context) time.Duration {
@@ -44,7 +44,7 @@ func (s *Store) queueTurns(ctx context.Context, b *pgx.Batch, lanes []Lane, turn
 	}
 	slices.Sort(keys)
 	b.Queue(hurrySQL, strconv.FormatInt(turnPatience(ctx).Milliseconds(), 10))
-	b.Queue(s.sql.turns, keys).QueryRow(func(row pgx.Row) error {
+	b.Queue(s.sql(turnsSQL), keys).QueryRow(func(row pgx.Row) error {
 		var micros, locks int64
 		err := row.Scan(&turn.At, &micros, &locks, &turn.Doubted, nil)
 		turn.Waited = time.Duration(micros) * time.Microsecond

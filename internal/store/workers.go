@@ -38,15 +38,15 @@ const (
 // goneFor is how long a worker is shown that went without a word.
 const goneFor = `interval '1 day'`
 
-const writeWorkerSQL = `
+var writeWorkerSQL = register(`
 insert into @workers as w (id, lock_key, beats, draining, name, version, channels, left_alone, left_until, left_for)
 select $1::uuid, $2::bigint, $3::boolean, $4::boolean, $5::text, $6::text, $7::text[], $8::text[], t.until, $10::uuid[]
   from (select array(select statement_timestamp() + t.us * interval '1 microsecond' from unnest($9::bigint[]) t(us)) as until) t
 on conflict (id) do update
    set beats = excluded.beats, draining = excluded.draining, left_alone = excluded.left_alone, left_until = excluded.left_until,
-       left_for = excluded.left_for, seen_at = excluded.seen_at, gone_at = null`
+       left_for = excluded.left_for, seen_at = excluded.seen_at, gone_at = null`)
 
-const removeWorkerSQL = `delete from @workers where id = $1`
+var removeWorkerSQL = register(`delete from @workers where id = $1`)
 
 // WriteWorker tells of a worker.
 func (s *Store) WriteWorker(ctx context.Context, pool *pgxpool.Pool, w *WorkerRow) error {
@@ -57,14 +57,14 @@ func (s *Store) WriteWorker(ctx context.Context, pool *pgxpool.Pool, w *WorkerRo
 	job := func(l *LeftAlone) pgtype.UUID { return pgtype.UUID{Bytes: l.Job, Valid: l.Job != uuid.Nil} }
 	channels := column(w.Channels, func(name *string) pgtype.Text { return text(*name) })
 	return pipeline(ctx, pool, beginSQL, unpinned, func(b *pgx.Batch) {
-		b.Queue(s.sql.writeWorker, pgUUID(w.ID), w.LockKey, w.Beats, w.Draining, w.Name, w.Version, channels,
+		b.Queue(s.sql(writeWorkerSQL), pgUUID(w.ID), w.LockKey, w.Beats, w.Draining, w.Name, w.Version, channels,
 			column(w.LeftAlone, named), column(w.LeftAlone, pause), column(w.LeftAlone, job))
 	})
 }
 
 // RemoveWorker tells that a worker has stopped.
 func (s *Store) RemoveWorker(ctx context.Context, pool *pgxpool.Pool, id uuid.UUID) error {
-	return pipeline(ctx, pool, beginSQL, unpinned, func(b *pgx.Batch) { b.Queue(s.sql.removeWorker, pgUUID(id)) })
+	return pipeline(ctx, pool, beginSQL, unpinned, func(b *pgx.Batch) { b.Queue(s.sql(removeWorkerSQL), pgUUID(id)) })
 }
 
 // A session that nobody is behind any more is ended by the server's own clocks, so that the lock goes with a host that vanished.
@@ -102,15 +102,15 @@ locks as materialized (
 )
 
 // Nothing is written, and no transaction id taken, while nobody is gone.
-const sweepWorkersSQL = `
+var sweepWorkersSQL = register(`
 with` + workerLocksSQL + `, missed as (
     update @workers w set gone_at = statement_timestamp() where w.gone_at is null and not ` + workerLivesSQL + `
 )
-delete from @workers w where w.gone_at < statement_timestamp() - ` + goneFor
+delete from @workers w where w.gone_at < statement_timestamp() - ` + goneFor)
 
 // SweepWorkers notes which workers live no more, and removes those that have not for long.
 func (s *Store) SweepWorkers(ctx context.Context, pool *pgxpool.Pool) error {
-	return pipeline(ctx, pool, beginSQL, unpinned, func(b *pgx.Batch) { b.Queue(s.sql.sweepWorkers) })
+	return pipeline(ctx, pool, beginSQL, unpinned, func(b *pgx.Batch) { b.Queue(s.sql(sweepWorkersSQL)) })
 }
 
 // KnownWorker is a worker as others see it.
@@ -120,13 +120,13 @@ type KnownWorker struct {
 	StartedAt, GoneAt time.Time
 }
 
-const workersSQL = `
+var workersSQL = register(`
 with` + workerLocksSQL + `
 select w.id, w.name, w.version, w.draining, w.channels, w.started_at, ` + workerLivesSQL + ` as alive, w.gone_at,
        w.left_alone, w.left_until, w.left_for
   from @workers w
  order by alive desc, w.started_at desc, w.id
- limit $1`
+ limit $1`)
 
 // MaxWorkers is how many are read.
 const MaxWorkers = 1000
@@ -134,7 +134,7 @@ const MaxWorkers = 1000
 // Workers reads the workers, those that live first.
 func (s *Store) Workers(ctx context.Context, pool *pgxpool.Pool) (known []KnownWorker, err error) {
 	err = pipeline(ctx, pool, beginReadSQL, prelude{}, func(b *pgx.Batch) {
-		b.Queue(s.sql.workers, MaxWorkers).Query(func(rows pgx.Rows) (err error) {
+		b.Queue(s.sql(workersSQL), MaxWorkers).Query(func(rows pgx.Rows) (err error) {
 			known, err = pgx.CollectRows(rows, scanWorker)
 			return err
 		})
