@@ -9,53 +9,51 @@ import (
 	"github.com/google/uuid"
 )
 
-// Provider hands one notification to the outside: an email server, an SMS gateway, a push service.
+// Provider delivers notifications to an external service, such as a mail server, an SMS gateway or a push service.
 //
-// Deliver may be called from many goroutines at once. It must return when ctx ends; a call that does not is abandoned
-// and its late result ignored. A nil error means the provider accepted the notification. Any other error is transient
-// and leads to a retry, unless it was made by Permanent, RetryAfter, Ambiguous, Misconfigured or Unavailable. A panic counts as
-// ambiguous.
+// Deliver must be safe for concurrent use and must return when ctx is done; otherwise the call is abandoned and its result
+// ignored. A nil error means that the service accepted the notification. Any other error is retried with backoff, unless
+// it is wrapped by [Permanent], [RetryAfter], [SlowDown], [Ambiguous], [Misconfigured] or [Unavailable]. A panic is
+// treated as ambiguous.
 //
-// A provider that fails for one notification after the other is left alone, with pauses of up to 25 s, and tried with one at a time
-// until it accepts one. All workers on the schema do that together, or only this one, if others are served.
+// When calls keep failing, a circuit breaker holds jobs back and sends only probes until one succeeds.
 //
-// The same Delivery.Key comes with every attempt, after a crash and after a redrive too: a provider that honours
-// idempotency keys delivers once, and one that does not may deliver twice when a worker dies between acceptance and
-// record.
+// Every attempt has the same Delivery.Key, even after a crash or a redrive. A service that honours idempotency keys
+// therefore delivers once. Any other may deliver twice if a worker crashes before it records the outcome.
 type Provider interface {
 	Deliver(ctx context.Context, d Delivery) (Receipt, error)
 }
 
-// ProviderFunc makes a Provider of a function.
+// ProviderFunc adapts a function to the [Provider] interface.
 type ProviderFunc func(ctx context.Context, d Delivery) (Receipt, error)
 
 // Deliver calls f.
 func (f ProviderFunc) Deliver(ctx context.Context, d Delivery) (Receipt, error) { return f(ctx, d) }
 
-// Delivery is one attempt.
+// Delivery describes one attempt to deliver a notification.
 type Delivery struct {
-	// Key is the job's id: the delivery key, equal in every attempt.
+	// Key is the job's id. It is the same in every attempt, so use it as the idempotency key.
 	Key uuid.UUID
-	// Attempt counts from 1 in each redrive generation.
+	// Attempt counts from 1 and restarts after a redrive.
 	Attempt int
-	// FirstAttemptAt is when the first attempt of the job began, by the database's clock, over all generations. A
-	// provider whose keys are forgotten after a while can tell from it whether the key still protects.
+	// FirstAttemptAt is when the job's first attempt began, by the database clock. A redrive does not reset it. Use it to
+	// check whether the service still remembers the idempotency key.
 	FirstAttemptAt time.Time
 	Tenant         string
 	Recipient      string
 	Channel        Channel
 	Payload        json.RawMessage
-	// TraceContext is what ClientConfig.TraceContext read when the job was scheduled; empty without one.
+	// TraceContext is the value that ClientConfig.TraceContext returned when the job was scheduled, if any.
 	TraceContext string
 }
 
-// Receipt is what an accepting provider answers.
+// Receipt is returned by a provider that accepted a notification.
 type Receipt struct {
-	// ProviderID is the provider's own id of the message, kept with the job. At most 255 bytes; more is cut.
+	// ProviderID is the service's id for the message. It is stored with the job, truncated to 255 bytes.
 	ProviderID string
 }
 
-// deliveryError carries a class beside the provider's own error.
+// deliveryError attaches a class to a provider's error.
 type deliveryError struct {
 	class       deliveryClass
 	after       time.Duration
@@ -78,11 +76,11 @@ const (
 func (e *deliveryError) Error() string { return e.err.Error() }
 func (e *deliveryError) Unwrap() error { return e.err }
 
-// Permanent marks an error that no repetition can mend: the job becomes FAILED at once. A nil err stays nil.
+// Permanent marks an error that a retry cannot fix. The job becomes FAILED immediately. It returns nil if err is nil.
 func Permanent(err error) error { return classify(classPermanent, err) }
 
-// RetryAfter marks a transient error after which this notification has to wait: for the longer of d and its own backoff, and at most
-// 24 hours. A nil err stays nil.
+// RetryAfter marks a transient error and delays this job by d or by its backoff, whichever is longer, up to 24 hours.
+// It returns nil if err is nil.
 func RetryAfter(err error, d time.Duration) error {
 	if err == nil {
 		return nil
@@ -90,8 +88,8 @@ func RetryAfter(err error, d time.Duration) error {
 	return &deliveryError{class: classTransient, after: d, err: err}
 }
 
-// SlowDown is RetryAfter where the provider takes fewer calls than it gets, a 429 for one. The worker finds out how many calls a second
-// are accepted, and makes no more. d is 0 if no time was named. A nil err stays nil.
+// SlowDown is like [RetryAfter] for a call that was rate-limited, for example with HTTP 429. The worker also lowers its
+// send rate to what the service accepts. Pass 0 if the response named no delay. It returns nil if err is nil.
 func SlowDown(err error, d time.Duration) error {
 	if err == nil {
 		return nil
@@ -99,14 +97,14 @@ func SlowDown(err error, d time.Duration) error {
 	return &deliveryError{class: classTransient, after: d, asksForLess: true, err: err}
 }
 
-// Ambiguous marks an error after which the provider may have accepted: the request was written and no answer came.
-// The notification's OnAmbiguous decides. A nil err stays nil.
+// Ambiguous marks an error after which the outcome is unknown, such as a request that was sent but got no response. The
+// notification's OnAmbiguous decides whether it is retried. It returns nil if err is nil.
 func Ambiguous(err error) error { return classify(classAmbiguous, err) }
 
-// Misconfigured marks a fault of the provider's account or settings, and not of the notification: wrong credentials, an
-// unverified sender, no credit. The provider is paused, with growing pauses, and no job's attempt is used up. The job
-// that met it goes back to wait with err as its LastError, since logs don't hold it. While the provider accepts others, the
-// notification is to blame after all, and FAILED after six attempts. A nil err stays nil.
+// Misconfigured marks an account or configuration error, such as wrong credentials, an unverified sender or exhausted
+// credit. The job returns to the queue without using an attempt, with err as its LastError. If the provider accepts
+// other notifications meanwhile, the job is considered at fault and becomes FAILED after six such attempts. It returns
+// nil if err is nil.
 func Misconfigured(err error) error { return classify(classMisconfigured, err) }
 
 func classify(class deliveryClass, err error) error {
@@ -125,10 +123,10 @@ func IsAmbiguous(err error) bool { return classOf(err) == classAmbiguous }
 // IsMisconfigured reports whether err was marked by Misconfigured.
 func IsMisconfigured(err error) bool { return classOf(err) == classMisconfigured }
 
-// IsTransient reports whether err leads to a retry: every error does that is not marked otherwise.
+// IsTransient reports whether err is an ordinary retryable error, as every unmarked error is.
 func IsTransient(err error) bool { return classOf(err) == classTransient }
 
-// RetryDelay is the wait that RetryAfter put into err.
+// RetryDelay returns the delay that [RetryAfter] or [SlowDown] attached to err, if any.
 func RetryDelay(err error) (time.Duration, bool) {
 	var marked *deliveryError
 	if errors.As(err, &marked) && marked.after > 0 {
@@ -137,7 +135,7 @@ func RetryDelay(err error) (time.Duration, bool) {
 	return 0, false
 }
 
-// classOf is the mark nearest to the surface, or transient for an error without one, or empty for nil.
+// classOf returns the outermost class of err: transient if it has none, and empty for nil.
 func classOf(err error) deliveryClass {
 	if err == nil {
 		return ""

@@ -7,17 +7,15 @@ import (
 	"github.com/notifyq/notifyq/internal/policy/ratelimit"
 )
 
-// RateLimit allows each recipient at most Max deliveries in any span of length Window, over all workers. Several limits
-// hold together.
+// RateLimit allows each recipient at most Max deliveries in any sliding Window, across all workers. If several limits
+// are configured, a delivery must satisfy all of them.
 //
-// What is counted are admissions, not successes: an attempt that failed has used its slot, and a retry of the same
-// notification within the window keeps the slot it has. One whose worker died may have been delivered or not, so that it
-// keeps its slot, and counts from its next attempt on. A notification that may not go now books a later slot and waits
-// for it without using up an attempt; one of a higher priority that arrives later takes the next slot that nobody has
-// booked.
+// The limit counts started deliveries, not successful ones. A retry within the window reuses the job's slot. After a
+// worker crash, the slot counts from the job's next attempt. A job over the limit books the next free slot and waits for
+// it without using an attempt.
 //
-// All workers on a schema should have the same limits. A lower limit holds from the next delivery on. After a higher
-// one, what has booked keeps its slot, and the slots between are there for what comes later.
+// Configure the same limits on all workers of a schema. A lowered limit applies from the next delivery. After a limit is
+// raised, waiting jobs keep their booked slots and new jobs use the additional ones.
 type RateLimit struct {
 	// Max is at least 1 and at most 10,000.
 	Max int

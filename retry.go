@@ -14,24 +14,26 @@ const (
 	DefaultGiveUpAfter    = 24 * time.Hour
 )
 
-// RetryPolicy says how long a job waits after an attempt that may be repeated, exponential backoff with equal jitter,
-// capped, and when it is given up. With the defaults it is tried again after 1, 2, 4 s and so on up to an hour, some 40 times
-// within a day: outages of providers last for hours.
+// RetryPolicy configures capped exponential backoff with jitter, and when a failing job is dead-lettered. The defaults
+// retry after about 1 s, 2 s, 4 s and so on up to an hour, about 40 times in a day, because provider outages can last
+// for hours.
 type RetryPolicy struct {
-	// BaseDelay is the full delay after the first attempt; each further attempt doubles it. Default 1 s; at least 1 ms.
+	// BaseDelay is the delay after the first attempt, before jitter. It doubles with each attempt. The default is 1 s and
+	// the minimum 1 ms.
 	BaseDelay time.Duration
-	// MaxDelay caps the doubled delay. Default 1 h; at least BaseDelay, at most 24 h.
+	// MaxDelay caps the delay. The default is 1 h. It must be between BaseDelay and 24 h.
 	MaxDelay time.Duration
-	// GiveUpAfter is how long after its first attempt a job is tried for the last time. A redrive begins anew, and so does an
-	// attempt that the provider's settings are to blame for. It is for jobs that name no MaxAttempts, or 1,000: any other
-	// number is used up, however long that takes. Default 24 h; at least 1 s, at most 365 days. 1,000 attempts end it too: with an hour
-	// between them, in a month.
+	// GiveUpAfter is the time from a job's first attempt to its last. The default is 24 h; the range is 1 s to 365 days.
+	// The period restarts after a redrive and after an account error that is not the job's fault.
+	//
+	// It applies to jobs whose MaxAttempts is unset or 1,000. A job with a lower MaxAttempts uses all its attempts,
+	// however long that takes. No job gets more than 1,000 attempts.
 	GiveUpAfter time.Duration
 }
 
-// Delay is how long to wait after the given attempt (1 is the first): d/2 plus a random part of d/2, where d is
-// BaseDelay·2^(attempt−1) capped at MaxDelay. Half of d is kept so that a delay never collapses to nothing, and half is
-// random so that jobs which failed together do not return together. random is in [0, 1).
+// Delay returns the wait after the given attempt, counted from 1. With d = BaseDelay·2^(attempt−1), capped at MaxDelay,
+// the result is d/2 + random·d/2, where random is in [0, 1). The fixed half keeps the delay from collapsing, and the
+// random half spreads out jobs that failed together.
 func (p RetryPolicy) Delay(attempt int, random float64) time.Duration {
 	d := p.BaseDelay
 	for i := 1; i < attempt && d < p.MaxDelay; i++ {
@@ -87,7 +89,7 @@ const blamedAttempts = 6
 // two exceptions. A job that died in its last attempt gets one more, once, since that attempt may never have been made. And the
 // time to give up is left to the next attempt. TestRecoveryFollowsTheRuleOfRetries compares the two.
 func (p RetryPolicy) decide(j *engine.Job, r engine.Result, tried time.Duration, random float64) engine.Decision {
-	timed := j.MaxAttempts >= MaxAttemptsLimit
+	timed := limitedByTime(j)
 	unknown := r.Class == engine.ClassAmbiguous || r.Class == engine.ClassTimeout || r.Class == engine.ClassPanic
 	refused := r.Class == engine.ClassPermanent || (r.Class == engine.ClassMisconfigured && !r.InDoubt && j.Blamed+1 >= blamedAttempts)
 	switch {
@@ -108,6 +110,10 @@ func (p RetryPolicy) decide(j *engine.Job, r engine.Result, tried time.Duration,
 	delay = max(delay, min(r.RetryAfter, maxRetryAfter))
 	return engine.Decision{Retry: true, Delay: delay}
 }
+
+// limitedByTime reports whether GiveUpAfter ends j's retries. Stored jobs cannot distinguish an unset MaxAttempts from
+// its default, so both mean that.
+func limitedByTime(j *engine.Job) bool { return j.MaxAttempts >= DefaultMaxAttempts }
 
 func stop(s Status, reason string) engine.Decision {
 	number, _ := s.number()

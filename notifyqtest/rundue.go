@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/engine"
 	"github.com/notifyq/notifyq/internal/engine/testmode"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -22,15 +23,14 @@ const (
 	soon = 50 * time.Millisecond
 )
 
-// RunDue delivers everything that is due in the channels of cfg.Providers, one job after another, highest priority first
-// and oldest due time first, and returns when none is due any more. Retries follow at once instead of after their
-// backoff, so a job runs to its end: SENT, FAILED, DEAD_LETTERED, or a wait that a provider or a rate limit asked for. One that
-// names no MaxAttempts is tried as often as cfg.Retry allows within its time, some 40 times by default.
-// Jobs for later stay as they are. With a cfg.Publisher the events that are due are published too, those of PublishTx among
-// them.
+// RunDue delivers every due job in the channels of cfg.Providers, one at a time and highest priority first, and returns
+// when none is due. Retries skip their backoff, so each job runs until it is SENT, FAILED or DEAD_LETTERED, or until a
+// provider or a rate limit postpones it. A job without MaxAttempts gets as many attempts as fit into
+// cfg.Retry.GiveUpAfter, about 40 by default. Jobs scheduled for later are not touched. If cfg.Publisher is set, due
+// events are published too, including those from PublishTx.
 //
-// cfg needs Providers; its Concurrency, BatchSize and PollInterval are replaced, and Logger is silent if nil. A
-// provider that keeps answering Misconfigured keeps its jobs due: give ctx a deadline.
+// RunDue overrides Concurrency, BatchSize and PollInterval, and discards logs if Logger is nil. Give ctx a deadline: jobs
+// stay due as long as their provider returns Misconfigured.
 func RunDue(ctx context.Context, pool *pgxpool.Pool, cfg notifyq.WorkerConfig) error {
 	cfg.Schema = cmp.Or(cfg.Schema, notifyq.DefaultSchema)
 	cfg.Concurrency, cfg.BatchSize, cfg.PollInterval, cfg.PollOnly = 1, 1, pollEvery, true
@@ -45,17 +45,37 @@ func RunDue(ctx context.Context, pool *pgxpool.Pool, cfg notifyq.WorkerConfig) e
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
+	testmode.Set(&cfg, testmode.Options{Retry: skipBackoff(cfg.Retry), DisableBreaker: true, DisableHeartbeat: true})
 	worker, err := notifyq.NewWorker(pool, cfg)
 	if err != nil {
 		return err
 	}
-	running, stop := context.WithCancel(testmode.With(ctx))
+	running, stop := context.WithCancel(ctx)
 	defer stop()
 	done := make(chan error, 1)
 	go func() { done <- worker.Run(running) }()
 	err = awaitQuiet(ctx, pool, cfg, done)
 	stop()
 	return errors.Join(err, <-done)
+}
+
+// skipBackoff retries immediately, but decides as if each attempt had waited for its backoff.
+func skipBackoff(p notifyq.RetryPolicy) func(engine.RetryPolicy) engine.RetryPolicy {
+	p.BaseDelay = cmp.Or(p.BaseDelay, notifyq.DefaultBaseRetryDelay)
+	p.MaxDelay = cmp.Or(p.MaxDelay, max(notifyq.DefaultMaxRetryDelay, p.BaseDelay))
+	return func(decide engine.RetryPolicy) engine.RetryPolicy {
+		return func(j *engine.Job, r engine.Result, _ time.Duration, _ float64) engine.Decision {
+			var tried time.Duration
+			for n := 1; n < int(j.AttemptCount); n++ {
+				tried += p.Delay(n, 0.5)
+			}
+			d := decide(j, r, tried, 0.5)
+			if d.Retry {
+				d.Delay = max(time.Millisecond, min(r.RetryAfter, d.Delay))
+			}
+			return d
+		}
+	}
 }
 
 // awaitQuiet returns when nothing is due and nothing is being delivered or published.

@@ -99,7 +99,7 @@ func newBoard(cfg Config) *board {
 			clock:      cfg.Clock,
 			more:       true,
 			pace:       pacer{most: lc.RatePerSecond, shared: lc.RateShared},
-			doubts:     doubts{pauses: cfg.Pauses, off: cfg.NoDoubts},
+			doubts:     doubts{pauses: cfg.Pauses, off: cfg.DisableBreaker},
 		}
 		b.lanes = append(b.lanes, l)
 		b.byChannel[lc.Channel] = l

@@ -83,9 +83,9 @@ func (e *Engine) decide(j *Job, r Result) {
 		o.kind = sent
 	case v.doubted && r.refunded():
 		o.kind, o.why = released, "provider "+string(r.Class)
-		o.decision = Decision{Delay: e.cfg.Decide(j, r).Delay} // so that the provider is tried with others first
+		o.decision = Decision{Delay: e.cfg.Decide(j, r, j.Tried(now), e.cfg.Random()).Delay} // so that the provider is tried with others first
 	default:
-		o.decision = e.cfg.Decide(j, r)
+		o.decision = e.cfg.Decide(j, r, j.Tried(now), e.cfg.Random())
 		o.kind = finished
 		if o.decision.Retry {
 			o.kind = retried

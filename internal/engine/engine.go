@@ -57,6 +57,7 @@ type Config struct {
 	PollInterval     time.Duration
 	Lease            time.Duration
 	RecoveryInterval time.Duration
+	RecoveryGrace    time.Duration // 0 except in tests
 	ShutdownTimeout  time.Duration
 	Retention        time.Duration // 0 keeps finished jobs
 	EventRetention   time.Duration // 0 keeps published events
@@ -69,7 +70,7 @@ type Config struct {
 	Deliver func(ctx context.Context, job *Job) Result
 	// Decide is the policy: what an attempt that was not accepted leads to. ClassMisconfigured and ClassUnavailable come here only
 	// if others are delivered, so that the notification is to blame.
-	Decide func(job *Job, r Result) Decision
+	Decide RetryPolicy
 	// Doubted is called after LeftAlone may have changed.
 	Doubted func()
 	// Recorded, if set, is called after events were written: there is something to publish.
@@ -86,8 +87,8 @@ type Config struct {
 	Clock *timing.Clock
 	// Pauses are how long a provider in doubt is left alone.
 	Pauses breaker.Pauses
-	// NoDoubts has providers called however they fail.
-	NoDoubts bool
+	// DisableBreaker turns off the circuit breaker.
+	DisableBreaker bool
 }
 
 // LaneConfig is one channel.
@@ -143,6 +144,9 @@ const (
 	ClassPanic         Class = "panic"
 )
 
+// RetryPolicy decides what follows a failed attempt of a job that has been failing for tried. random is in [0, 1).
+type RetryPolicy func(job *Job, r Result, tried time.Duration, random float64) Decision
+
 // Decision is what follows an attempt that was not accepted: back to wait for Delay, or the end in Status.
 type Decision struct {
 	Retry    bool
@@ -154,17 +158,17 @@ type Decision struct {
 
 // Engine runs one worker.
 type Engine struct {
-	cfg      Config
-	log      *slog.Logger
-	board    *board
-	claimer  *claimer
-	starter  *starter
-	recorder *recorder
-	keeper   *keeper
-	doubter  *doubter
-	redriver *redriver
-	lost     *orphan.Queue
-	counts   counters
+	cfg        Config
+	log        *slog.Logger
+	board      *board
+	claimer    *claimer
+	starter    *starter
+	recorder   *recorder
+	keeper     *keeper
+	doubter    *doubter
+	newRedrive chan struct{}
+	lost       *orphan.Queue
+	counts     counters
 	// deliveries is what provider calls run under: it outlives the stop and ends with the drain.
 	deliveries context.Context
 	// calls is what ends database calls when the time of the drain is over.
@@ -173,8 +177,8 @@ type Engine struct {
 	callTimeout time.Duration
 	// background lets one background call run at a time, so that a connection is always left to claims and outcomes.
 	background *semaphore.Weighted
-	// chores ends the call of housekeeping that is being made; nil without one.
-	chores atomic.Pointer[context.CancelFunc]
+	// runningTask cancels the running maintenance statement; nil if there is none.
+	runningTask atomic.Pointer[context.CancelFunc]
 	// failedAt is when the database last failed us; nil: never.
 	failedAt atomic.Pointer[time.Time]
 }
@@ -193,7 +197,7 @@ func New(cfg Config) *Engine {
 	e.recorder = newRecorder(e)
 	e.keeper = newKeeper(e)
 	e.doubter = newDoubter(e)
-	e.redriver = newRedriver(e)
+	e.newRedrive = make(chan struct{}, 1)
 	e.lost = orphan.New(orphan.Config{Disclaim: e.disclaim, Random: cfg.Random})
 	return e
 }
@@ -223,7 +227,7 @@ func (e *Engine) Run(ctx context.Context) (stuck []uuid.UUID, unrecorded int) {
 
 	back, stopBack := context.WithCancel(context.WithoutCancel(ctx)) // what must outlive the deliveries
 	defer stopBack()
-	var behind, front, chores errgroup.Group
+	var behind, front, tasks errgroup.Group
 	run := func(g *errgroup.Group, ctx context.Context, loop func(context.Context)) {
 		g.Go(func() error { loop(ctx); return nil })
 	}
@@ -234,10 +238,7 @@ func (e *Engine) Run(ctx context.Context) (stuck []uuid.UUID, unrecorded int) {
 	run(&front, ctx, e.claimer.loop)
 	run(&front, ctx, e.starter.loop)
 	run(&front, ctx, e.doubter.loop)
-	run(&chores, ctx, e.housekeep)
-	run(&chores, ctx, e.prune)
-	run(&chores, ctx, e.archive)
-	run(&chores, ctx, e.redriver.loop)
+	run(&tasks, ctx, e.maintain)
 
 	e.log.Info("worker.started", "channels", len(e.cfg.Lanes), "concurrency", e.cfg.Concurrency, "batchSize", e.cfg.BatchSize,
 		"connections", e.cfg.Connections)
@@ -254,7 +255,7 @@ func (e *Engine) Run(ctx context.Context) (stuck []uuid.UUID, unrecorded int) {
 	stuck = e.awaitRunning(deadline)
 	endDeliveries(e.cfg.GivenUp)
 	unrecorded = e.recorder.Drain(deadline.Add(recordGrace))
-	_ = chores.Wait() // a recovery in progress is waited for, but nothing has waited for it
+	_ = tasks.Wait() // a recovery in progress is waited for, but nothing has waited for it
 	stopBack()
 	_ = behind.Wait()
 	e.log.Info("worker.drained", "stuck", len(stuck), "unrecorded", unrecorded, "durationMs", time.Since(began).Milliseconds())
@@ -309,7 +310,7 @@ func (e *Engine) call(ctx context.Context) (context.Context, context.CancelFunc)
 	call, cancel := e.callWithin(ctx, e.callTimeout)
 	stop := context.AfterFunc(call, func() {
 		if errors.Is(call.Err(), context.DeadlineExceeded) {
-			e.endChore()
+			e.cancelTask()
 		}
 	})
 	return call, func() { stop(); cancel() }

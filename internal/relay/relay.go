@@ -33,6 +33,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/lease/orphan"
+	"github.com/notifyq/notifyq/internal/maintenance"
 	"github.com/notifyq/notifyq/internal/maintenance/retention"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -234,14 +235,9 @@ func (r *Relay) chore(ctx context.Context, call func(ctx context.Context) error)
 }
 
 func (r *Relay) prune(ctx context.Context) {
-	var tables []retention.Table
-	if r.cfg.Retention > 0 {
-		tables = retention.Events(r.cfg.Store, r.cfg.Pool, r.cfg.Retention)
-	}
-	if r.cfg.ParkedRetention > 0 {
-		tables = append(tables, retention.Of("parked events", r.cfg.Pool, r.cfg.ParkedRetention, r.cfg.Store.PruneParked))
-	}
-	retention.Loop(ctx, retention.Config{Tables: tables, Logger: r.log, Random: r.cfg.Random, Call: r.chore})
+	db := maintenance.Database{Store: r.cfg.Store, Pool: r.cfg.Pool, Logger: r.log, Call: r.chore}
+	keep := retention.Policy{Events: r.cfg.Retention, ParkedEvents: r.cfg.ParkedRetention}
+	maintenance.Run(ctx, keep.Tasks(db), r.cfg.Random)
 }
 
 // renewEvery is how often the relay looks for leases to renew.

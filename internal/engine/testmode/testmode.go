@@ -1,12 +1,37 @@
-// Package testmode tells a worker that it runs in a service's test, where notifyqtest.RunDue lets no time pass between two attempts.
+// Package testmode lets notifyqtest and this module's tests inject policies and waits into a worker without adding to
+// the public API.
 package testmode
 
-import "context"
+import (
+	"time"
 
-type key struct{}
+	"github.com/notifyq/notifyq/internal/engine"
+)
 
-// With makes a worker that runs under ctx a rehearsal.
-func With(ctx context.Context) context.Context { return context.WithValue(ctx, key{}, true) }
+// Options override parts of a worker. The zero value overrides nothing.
+type Options struct {
+	// Retry wraps the configured retry policy.
+	Retry func(engine.RetryPolicy) engine.RetryPolicy
+	// DisableBreaker turns off the circuit breaker.
+	DisableBreaker bool
+	// DisableHeartbeat keeps the worker out of the worker list and the per-minute rollups.
+	DisableHeartbeat bool
+	// Cooldown is the first wait before an open circuit is probed.
+	Cooldown time.Duration
+	// RecoveryGrace is how long recovery waits after a database outage.
+	RecoveryGrace time.Duration
+}
 
-// Is tells whether it is one.
-func Is(ctx context.Context) bool { return ctx.Value(key{}) != nil }
+// Slot is embedded in notifyq.WorkerConfig. It exports no field or method, so it is invisible to users.
+type Slot struct{ options Options }
+
+func (s *Slot) slot() *Slot { return s }
+
+// Config is implemented by *notifyq.WorkerConfig.
+type Config interface{ slot() *Slot }
+
+// Set replaces the options of cfg.
+func Set(cfg Config, o Options) { cfg.slot().options = o }
+
+// Get returns the options of cfg.
+func Get(cfg Config) Options { return cfg.slot().options }

@@ -1,129 +1,122 @@
-// Package retention removes rows that have been kept long enough, in small steps.
+// Package retention has the maintenance tasks that delete or archive old rows.
 package retention
 
 import (
 	"context"
-	"log/slog"
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/notifyq/notifyq/internal/base/timing"
+	"github.com/notifyq/notifyq/internal/maintenance"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// Bounds of one step, and of what one pass does before the next process's turn.
 const (
-	batch     = 1000
-	steps     = 200
-	every     = time.Minute
-	fromStart = time.Hour
+	batch       = 1000 // rows per statement
+	stepBatches = 200
+	every       = time.Minute
+	// rescanEvery restarts a scan from the lowest id, because a job can end long after its id was generated.
+	rescanEvery = time.Hour
 )
 
-// Table is walked by id, from where the last walk was to where rows may be deleted, and from the start again once an hour:
-// a row may have ended long after its id was made.
-type Table struct {
-	Name string // for the log
-	// Step deletes what it may among at most limit rows behind after.
-	Step func(ctx context.Context, after uuid.UUID, limit int) (store.Pruned, error)
+// Policy is how long each kind of row is kept. Zero keeps it forever.
+type Policy struct {
+	Jobs, Events, ParkedEvents, Reservations time.Duration
+	// Archive, if set, receives jobs in the transaction that deletes them, which runs under ArchiveCall.
+	Archive     func(ctx context.Context, tx pgx.Tx, jobs []store.Archived) error
+	ArchiveCall maintenance.Call
 }
 
-// Events are the tables of published events.
-func Events(s *store.Store, pool *pgxpool.Pool, keep time.Duration) []Table {
+// Tasks returns one task for each table with a retention period.
+func (p Policy) Tasks(db maintenance.Database) (tasks []maintenance.Task) {
+	jobs := &scan{db: db, table: "jobs", keep: p.Jobs, prune: db.Store.PruneJobs}
+	if p.Archive != nil {
+		jobs.db.Call, jobs.prune = p.ArchiveCall, p.archive(db.Store)
+	}
+	for _, s := range []*scan{
+		jobs,
+		{db: db, table: "reservations", keep: p.Reservations, prune: db.Store.PruneReservations},
+		{db: db, table: "redrives", keep: p.Jobs, prune: db.Store.PruneRedrives},
+		{db: db, table: "events", keep: p.Events, prune: db.Store.PruneEvents},
+		{db: db, table: "own events", keep: p.Events, prune: pruneOwnEvents(db.Store)},
+		{db: db, table: "parked events", keep: p.ParkedEvents, prune: db.Store.PruneParked},
+	} {
+		if s.keep > 0 {
+			tasks = append(tasks, maintenance.Task{Name: "retention of " + s.table, Every: every, Step: s.step})
+		}
+	}
+	return tasks
+}
+
+// pruneFunc reads up to limit rows after an id and deletes those older than keep.
+type pruneFunc func(ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, keep time.Duration, limit int) (store.Pruned, error)
+
+func (p Policy) archive(s *store.Store) pruneFunc {
+	return func(ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, keep time.Duration, limit int) (store.Pruned, error) {
+		return s.ArchiveJobs(ctx, pool, after, keep, limit, func(tx pgx.Tx, jobs []store.Archived) error {
+			return p.Archive(ctx, tx, jobs)
+		})
+	}
+}
+
+// pruneOwnEvents scans by publication time, because a service's own event ids need not be time-ordered.
+func pruneOwnEvents(s *store.Store) pruneFunc {
 	var from time.Time
-	own := func(ctx context.Context, after uuid.UUID, limit int) (done store.Pruned, err error) {
+	return func(ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, keep time.Duration, limit int) (done store.Pruned, err error) {
 		if after == uuid.Nil {
-			from = time.Time{} // a walk from the start
+			from = time.Time{}
 		}
 		done.Deleted, from, err = s.PruneOwnEvents(ctx, pool, from, keep, limit)
 		done.Read, done.Last = done.Deleted, uuid.Max
 		return done, err
 	}
-	return []Table{Of("events", pool, keep, s.PruneEvents), {Name: "own events", Step: own}}
 }
 
-// Of makes a Table of one of the store's statements.
-func Of(name string, pool *pgxpool.Pool, keep time.Duration, step storeStep) Table {
-	return Table{Name: name, Step: func(ctx context.Context, after uuid.UUID, limit int) (store.Pruned, error) {
-		return step(ctx, pool, after, keep, limit)
-	}}
+// scan walks one table in id order and resumes where it stopped.
+type scan struct {
+	db    maintenance.Database
+	table string
+	keep  time.Duration
+	prune pruneFunc
+
+	started time.Time
+	cursor  uuid.UUID
+	denied  bool // the role may not delete; logged once per rescan instead of every minute
 }
 
-type storeStep func(ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, keep time.Duration, limit int) (store.Pruned, error)
-
-// Config says what to prune, and how.
-type Config struct {
-	Tables []Table
-	// Call makes one call of the database, within its own limits.
-	Call   func(ctx context.Context, call func(ctx context.Context) error) error
-	Logger *slog.Logger
-	Random func() float64
-}
-
-// Loop prunes until ctx ends, a bounded number of steps at a time, and goes on at once while there are more.
-func Loop(ctx context.Context, cfg Config) {
-	p := pruner{cfg: cfg}
-	for len(cfg.Tables) > 0 {
-		wait := timing.Jitter(every, cfg.Random())
-		if p.pass(ctx) {
-			wait = 0
-		}
-		if timing.Sleep(ctx, wait); ctx.Err() != nil {
-			return
-		}
+func (s *scan) step(ctx context.Context) time.Duration {
+	if now := time.Now(); now.Sub(s.started) > rescanEvery {
+		s.started, s.cursor, s.denied = now, uuid.Nil, false
 	}
-}
-
-type pruner struct {
-	cfg   Config
-	start time.Time
-	marks []uuid.UUID
-	// denied are tables of which the role may delete nothing. Nobody has to read that every minute, so they are left until the next walk from
-	// the start.
-	denied []bool
-}
-
-// pass goes over all tables once and tells whether there was more to do than it did.
-func (p *pruner) pass(ctx context.Context) (more bool) {
-	if now := time.Now(); now.Sub(p.start) > fromStart {
-		p.start, p.marks, p.denied = now, make([]uuid.UUID, len(p.cfg.Tables)), make([]bool, len(p.cfg.Tables))
-	}
-	for i := range p.cfg.Tables {
-		more = (!p.denied[i] && p.walk(ctx, i)) || more
-	}
-	return more
-}
-
-// walk goes on from the table's mark for a bounded number of steps. A failure ends it; the next one comes anyway.
-func (p *pruner) walk(ctx context.Context, i int) (more bool) {
 	deleted := 0
 	defer func() {
 		if deleted > 0 {
-			p.cfg.Logger.Info("housekeeping.pruned", "table", p.cfg.Tables[i].Name, "rows", deleted)
+			s.db.Logger.Info("housekeeping.pruned", "table", s.table, "rows", deleted)
 		}
 	}()
-	for range steps {
-		if ctx.Err() != nil {
-			return false
+	for range stepBatches {
+		if s.denied || ctx.Err() != nil {
+			return maintenance.Idle
 		}
 		var done store.Pruned
-		err := p.cfg.Call(ctx, func(ctx context.Context) (err error) {
-			done, err = p.cfg.Tables[i].Step(ctx, p.marks[i], batch)
+		err := s.db.Call(ctx, func(ctx context.Context) (err error) {
+			done, err = s.prune(ctx, s.db.Pool, s.cursor, s.keep, batch)
 			return err
 		})
 		if err != nil {
-			p.cfg.Logger.Warn("housekeeping.prune_failed", "table", p.cfg.Tables[i].Name, "error", store.Describe(err))
-			p.denied[i] = store.Code(err) == "42501"
-			return false
+			s.db.Logger.Warn("housekeeping.prune_failed", "table", s.table, "error", store.Describe(err))
+			s.denied = store.Code(err) == "42501"
+			return maintenance.Idle
 		}
 		if done.Read > 0 {
-			p.marks[i] = done.Last
+			s.cursor = done.Last
 		}
 		deleted += done.Deleted
 		if done.Read < batch {
-			return false
+			return maintenance.Idle
 		}
 	}
-	return true
+	return 0
 }

@@ -1,0 +1,121 @@
+package maintenance
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// batch is the most rows that one statement changes.
+const batch = 500
+
+// Call runs one database call under the caller's timeout and connection budget.
+type Call func(ctx context.Context, call func(ctx context.Context) error) error
+
+// Database is what all tasks work on.
+type Database struct {
+	Store  *store.Store
+	Pool   *pgxpool.Pool
+	Logger *slog.Logger
+	Call   Call
+}
+
+// Queue configures the tasks that keep jobs moving.
+type Queue struct {
+	Database
+	Every  time.Duration
+	Events bool // write an outbox event for each job that a task ends
+	// RecoveryDelay returns how long recovery must wait. After a database outage, workers first write the outcomes that
+	// they still hold; recovering those claims would deliver the jobs again.
+	RecoveryDelay func() time.Duration
+	// Changed reports what a step did to jobs.
+	Changed func(Changes)
+	// NewRedrive signals that an operator has started a redrive.
+	NewRedrive <-chan struct{}
+}
+
+// Changes counts the jobs that a step changed.
+type Changes struct{ Requeued, DeadLettered, Expired, Redriven int }
+
+// Tasks returns the queue's tasks.
+func (q Queue) Tasks() []Task {
+	return []Task{
+		{Name: "recovery", Every: q.Every, Step: q.recover},
+		{Name: "expiry", Every: q.Every, Step: q.expire},
+		{Name: "redrives", Every: q.Every, Step: q.redrive, Wake: q.NewRedrive},
+		{Name: "claim marks", Every: q.Every, Step: q.prune("worker.unmark_failed", q.Store.PruneMarks)},
+		{Name: "rollups", Every: 10 * q.Every, Step: q.prune("worker.forget_failed", q.Store.PruneOutcomes)},
+		{Name: "offline workers", Every: 10 * q.Every, Step: q.sweepWorkers},
+	}
+}
+
+// recover ends expired claims.
+func (q Queue) recover(ctx context.Context) time.Duration {
+	if wait := q.RecoveryDelay(); wait > 0 {
+		return wait
+	}
+	var done Changes
+	q.repeat(ctx, "worker.recovery_failed", func(ctx context.Context) (int, error) {
+		if q.RecoveryDelay() > 0 { // an outage began while this call waited for a connection
+			return 0, nil
+		}
+		r, err := q.Store.Recover(ctx, q.Pool, batch, q.Events)
+		done.Requeued += len(r.Requeued)
+		done.DeadLettered += len(r.DeadLettered)
+		for _, d := range r.DeadLettered {
+			q.Logger.Warn("job.dead_letter", "jobId", d.ID, "attempt", d.Attempt, "reason", d.Reason)
+		}
+		return len(r.Requeued) + len(r.DeadLettered), err
+	})
+	if done != (Changes{}) {
+		q.Changed(done)
+		q.Logger.Warn("jobs.recovered", "requeued", done.Requeued, "deadLettered", done.DeadLettered)
+	}
+	return Idle
+}
+
+// expire fails pending jobs that are past their expiry.
+func (q Queue) expire(ctx context.Context) time.Duration {
+	q.repeat(ctx, "worker.expiry_failed", func(ctx context.Context) (int, error) {
+		expired, err := q.Store.Expire(ctx, q.Pool, batch, q.Events)
+		q.Changed(Changes{Expired: len(expired)})
+		for _, id := range expired {
+			q.Logger.Warn("job.fail", "jobId", id, "reason", "expired")
+		}
+		return len(expired), err
+	})
+	return Idle
+}
+
+// sweepWorkers marks workers that stopped without deregistering as offline.
+func (q Queue) sweepWorkers(ctx context.Context) time.Duration {
+	q.repeat(ctx, "worker.sweep_failed", func(ctx context.Context) (int, error) { return 0, q.Store.SweepWorkers(ctx, q.Pool) })
+	return Idle
+}
+
+func (q Queue) prune(failure string, remove func(context.Context, *pgxpool.Pool, int) (int, error)) func(context.Context) time.Duration {
+	return func(ctx context.Context) time.Duration {
+		q.repeat(ctx, failure, func(ctx context.Context) (int, error) { return remove(ctx, q.Pool, batch) })
+		return Idle
+	}
+}
+
+// repeat runs a statement until it changes less than a full batch or fails.
+func (d Database) repeat(ctx context.Context, failure string, statement func(ctx context.Context) (rows int, err error)) {
+	for rows := batch; rows == batch && ctx.Err() == nil; {
+		err := d.Call(ctx, func(call context.Context) (err error) {
+			if ctx.Err() == nil { // shutdown does not wait for tasks that are still queued
+				rows, err = statement(call)
+			}
+			return err
+		})
+		if err != nil {
+			d.Logger.Warn(failure, "error", store.Describe(err))
+			return
+		}
+	}
+}

@@ -1,0 +1,265 @@
+package notifyq
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/notifyq/notifyq/internal/base/timing"
+	"github.com/notifyq/notifyq/internal/engine/testmode"
+	"github.com/notifyq/notifyq/internal/store/schema"
+)
+
+// ProviderConfig configures delivery for one channel.
+type ProviderConfig struct {
+	Provider Provider
+	// Timeout limits one provider call. The default is 10 s. The maximum is 1 h, or the worker's Lease minus 100 ms if
+	// that is longer. The worker renews the lease of a call that may outlast it. If renewal keeps failing, the call's
+	// context is cancelled with cause [ErrLeaseLost] before another worker can claim the job.
+	Timeout time.Duration
+	// Concurrency limits this channel's concurrent calls. The default and the maximum are the worker's Concurrency.
+	Concurrency int
+	// RatePerSecond limits how many calls this worker starts per second, evenly spaced. Zero means no limit.
+	RatePerSecond float64
+	// RateShared applies RatePerSecond to the total of all workers on the schema that set it. It adds one statement to
+	// each claim.
+	RateShared bool
+}
+
+// WorkerConfig configures a [Worker]. Only Providers is required.
+type WorkerConfig struct {
+	// Providers maps each channel to its provider. Jobs of other channels are left to other workers.
+	Providers map[Channel]ProviderConfig
+	// MaintenanceOnly creates a worker without Providers. It delivers nothing, but runs recovery, expiry, redrives,
+	// retention and the Archive like any other worker.
+	MaintenanceOnly bool
+	// Schema is the PostgreSQL schema that holds notifyq's tables. The default is "notifyq".
+	Schema string
+	// ID identifies the worker in logs and attempt records, in at most 255 bytes. The default combines the host name,
+	// the process id and a random suffix.
+	ID string
+	// Logger receives log events. The default is slog.Default(). Payloads, recipients, keys and providers' error
+	// messages are never logged.
+	Logger *slog.Logger
+	// Client, if set, wakes the worker in-process when it schedules a due job. If both use the same pool and the worker
+	// has spare capacity, the job is inserted already claimed, which saves a round trip.
+	Client *Client
+	// PollOnly turns off LISTEN, which saves a connection; jobs scheduled by other processes are then found by polling.
+	// Set it behind a pooler in transaction mode. Without it, a worker that cannot listen falls back to polling and
+	// tries again every ten minutes.
+	PollOnly bool
+	// DatabaseHints controls the ctid fast path. The default is [HintsAuto].
+	DatabaseHints DatabaseHints
+
+	// Concurrency limits concurrent provider calls across all channels. Each channel is guaranteed one of these slots,
+	// unless there are more channels than slots. The default is 10, or BatchSize if that is smaller; the maximum is
+	// 10,000.
+	Concurrency int
+	// BatchSize limits how many jobs the worker holds, whether waiting, running or not yet recorded. Half of it is
+	// reserved for the channels in equal parts. It must be between Concurrency and 10,000. By default it adapts to
+	// throughput: the larger of 100 and Concurrency, plus 200 ms of deliveries.
+	BatchSize int
+	// PollInterval is how often an idle worker looks for due jobs. The default is 1 s and the minimum 10 ms.
+	PollInterval time.Duration
+	// Lease is how long a claim lasts before another worker may recover the job. It is renewed for waiting jobs and long
+	// calls. The default is 5 min and the minimum 1 s.
+	Lease time.Duration
+	// RecoveryInterval is how often the worker recovers expired claims and fails expired jobs. The default is 30 s and
+	// the minimum 100 ms.
+	RecoveryInterval time.Duration
+	// ShutdownTimeout is how long a graceful shutdown waits for running calls. The default is 10 s. Recording their
+	// outcomes can take 2 s more, so give the process a grace period at least 5 s longer than this.
+	ShutdownTimeout time.Duration
+	// Retry sets the exponential backoff. By default the delay doubles from 1 s up to 1 h, and retries end after 24 h.
+	Retry RetryPolicy
+	// RateLimits limit deliveries per recipient across all workers. There are none by default.
+	RateLimits []RateLimit
+	// LowPriorityShare is the fraction of deliveries, from 0 to 0.9, that lower priorities may take ahead of higher
+	// ones. At the default, 0, priority is strict, so a continuous stream of high-priority jobs starves the others.
+	LowPriorityShare float64
+	// RecordEvents writes an event to the transactional outbox whenever a job becomes SENT, FAILED or DEAD_LETTERED. It
+	// is off by default, so that events do not accumulate without a relay. Use the same value for all workers on a
+	// schema, because any of them can recover or expire a job.
+	RecordEvents bool
+	// Publisher, if set, turns on RecordEvents and runs a [Relay] inside the worker, on two more connections.
+	Publisher Publisher
+	// Relay configures that relay. Publisher, Schema, ID, Logger, Client, PollOnly, EventRetention and ParkedRetention
+	// come from the worker and must not be set here. ShutdownTimeout defaults to the worker's.
+	Relay RelayConfig
+	// Retention is how long finished jobs and redrives are kept, at least 1 min. The default, 0, keeps them forever.
+	Retention time.Duration
+	// Archive, if set, receives jobs before Retention deletes them. It uses one more connection.
+	Archive Archive
+	// EventRetention is how long published events are kept, at least 1 min. The default, 0, keeps them forever.
+	EventRetention time.Duration
+	// ParkedRetention is how long parked events are kept, including those of a disabled endpoint, at least 1 min. A
+	// deleted event cannot be redriven. The default, 0, keeps them forever.
+	ParkedRetention time.Duration
+
+	batchMost int           // upper bound of the adaptive batch; 0 if BatchSize was set
+	clock     *timing.Clock // nil except in tests
+	testOptions
+}
+
+type testOptions = testmode.Slot
+
+// DatabaseHints controls the ctid fast path, in which a worker finds its claimed rows by their physical location. It
+// affects only speed, and requires PostgreSQL's own heap storage.
+type DatabaseHints string
+
+// Values of [DatabaseHints].
+const (
+	HintsAuto DatabaseHints = "auto" // detect whether the server supports the fast path
+	HintsOn   DatabaseHints = "on"   // unsafe on PostgreSQL-compatible engines with other storage
+	HintsOff  DatabaseHints = "off"
+)
+
+// LeaseMargin is how much longer than a Timeout a Lease must be to cover a whole call. A relay requires this margin. A
+// worker without it renews leases while calls run.
+const LeaseMargin = 100 * time.Millisecond
+
+// maxTimeout is the longest provider Timeout that is allowed with any Lease.
+const maxTimeout = time.Hour
+
+// newRelay builds the relay that runs inside the worker.
+func (cfg *WorkerConfig) newRelay(pool *pgxpool.Pool) (*Relay, error) {
+	r := cfg.Relay
+	if r.Publisher != nil || r.Schema != "" || r.ID != "" || r.Logger != nil || r.Client != nil || r.PollOnly || r.EventRetention != 0 || r.ParkedRetention != 0 {
+		return nil, invalid("Relay", "must not set Publisher, Schema, ID, Logger, Client, PollOnly, EventRetention or ParkedRetention: they come from the worker")
+	}
+	r.Publisher, r.Schema, r.ID, r.Logger, r.Client = cfg.Publisher, cfg.Schema, cfg.ID, cfg.Logger, cfg.Client
+	r.PollOnly = true // the worker listens for both
+	r.clock = cfg.clock
+	r.ShutdownTimeout = cmp.Or(r.ShutdownTimeout, cfg.ShutdownTimeout)
+	made, err := NewRelay(pool, r)
+	if err != nil {
+		return nil, fmt.Errorf("Relay: %w", err)
+	}
+	return made, nil
+}
+
+// maxBatch is the largest BatchSize.
+const maxBatch = 10_000
+
+func (cfg WorkerConfig) withDefaults() (WorkerConfig, error) {
+	cfg.Schema = cmp.Or(cfg.Schema, DefaultSchema)
+	cfg.ID = cmp.Or(cfg.ID, defaultID())
+	if cfg.Concurrency == 0 {
+		cfg.Concurrency = 10
+		if cfg.BatchSize > 0 {
+			cfg.Concurrency = min(10, cfg.BatchSize)
+		}
+	}
+	if cfg.BatchSize == 0 {
+		cfg.BatchSize, cfg.batchMost = max(100, cfg.Concurrency), maxBatch
+	}
+	cfg.PollInterval = cmp.Or(cfg.PollInterval, time.Second)
+	cfg.Lease = cmp.Or(cfg.Lease, 5*time.Minute)
+	cfg.RecoveryInterval = cmp.Or(cfg.RecoveryInterval, 30*time.Second)
+	cfg.ShutdownTimeout = cmp.Or(cfg.ShutdownTimeout, 10*time.Second)
+	cfg.Retry = cfg.Retry.withDefaults()
+	cfg.DatabaseHints = cmp.Or(cfg.DatabaseHints, HintsAuto)
+	if cfg.Logger == nil {
+		cfg.Logger = slog.Default()
+	}
+	if cfg.Concurrency < 1 {
+		return cfg, invalid("Concurrency", "must be between 1 and 10,000")
+	}
+	providers := make(map[Channel]ProviderConfig, len(cfg.Providers))
+	for channel, p := range cfg.Providers {
+		p.Timeout = cmp.Or(p.Timeout, 10*time.Second)
+		p.Concurrency = cmp.Or(p.Concurrency, cfg.Concurrency)
+		providers[channel] = p
+	}
+	cfg.Providers = providers
+	cfg.RateLimits = slices.Clone(cfg.RateLimits)
+	cfg.RecordEvents = cfg.RecordEvents || cfg.Publisher != nil
+	return cfg, nil
+}
+
+// defaultID is unique across workers and names the host and process.
+func defaultID() string {
+	host, err := os.Hostname()
+	if err != nil || checkText("ID", host, 200) != nil {
+		host = "worker"
+	}
+	return fmt.Sprintf("%s-%d-%08x", host, os.Getpid(), rand.Uint32())
+}
+
+func (cfg *WorkerConfig) validate() error {
+	const day = 24 * time.Hour
+	if !schema.ValidName(cfg.Schema) {
+		return invalid("Schema", schemaRule)
+	}
+	switch {
+	case cfg.Concurrency > 10_000:
+		return invalid("Concurrency", "must be between 1 and 10,000")
+	case cfg.BatchSize < cfg.Concurrency || cfg.BatchSize > maxBatch:
+		return invalid("BatchSize", fmt.Sprintf("must be between the Concurrency (%d) and 10,000", cfg.Concurrency))
+	case !(cfg.LowPriorityShare >= 0 && cfg.LowPriorityShare <= 0.9):
+		return invalid("LowPriorityShare", "must be between 0 and 0.9")
+	case cfg.Retention != 0 && cfg.Retention < time.Minute:
+		return invalid("Retention", "must be 0 or at least 1m")
+	case cfg.Archive != nil && cfg.Retention == 0:
+		return invalid("Archive", "must not be set without a Retention")
+	case cfg.EventRetention != 0 && cfg.EventRetention < time.Minute:
+		return invalid("EventRetention", "must be 0 or at least 1m")
+	case cfg.ParkedRetention != 0 && cfg.ParkedRetention < time.Minute:
+		return invalid("ParkedRetention", "must be 0 or at least 1m")
+	case cfg.Client != nil && cfg.Client.cfg.Schema != cfg.Schema:
+		return invalid("Client", "must use the same schema as the worker")
+	case cfg.DatabaseHints != HintsAuto && cfg.DatabaseHints != HintsOn && cfg.DatabaseHints != HintsOff:
+		return invalid("DatabaseHints", `must be "auto", "on" or "off"`)
+	case cfg.Publisher == nil && cfg.Relay != RelayConfig{}:
+		return invalid("Relay", "must not be set without a Publisher")
+	}
+	err := errors.Join(
+		checkName("ID", cfg.ID, 255),
+		checkDuration("PollInterval", cfg.PollInterval, 10*time.Millisecond, time.Hour),
+		checkDuration("Lease", cfg.Lease, time.Second, day),
+		checkDuration("RecoveryInterval", cfg.RecoveryInterval, 100*time.Millisecond, day),
+		checkDuration("ShutdownTimeout", cfg.ShutdownTimeout, 0, time.Hour),
+		cfg.Retry.validate(),
+		cfg.validateProviders(),
+	)
+	for i, limit := range cfg.RateLimits {
+		err = errors.Join(err, limit.validate(i))
+	}
+	return err
+}
+
+func (cfg *WorkerConfig) validateProviders() error {
+	switch {
+	case cfg.MaintenanceOnly && len(cfg.Providers) > 0:
+		return invalid("Providers", "must be empty when MaintenanceOnly is set")
+	case !cfg.MaintenanceOnly && len(cfg.Providers) == 0:
+		return invalid("Providers", "must name at least one channel")
+	}
+	longest := max(maxTimeout, cfg.Lease-LeaseMargin)
+	for channel, p := range cfg.Providers {
+		field := func(name string) string { return fmt.Sprintf("Providers[%s].%s", channel, name) }
+		if err := checkChannel("Providers", channel); err != nil {
+			return err
+		}
+		switch {
+		case p.Provider == nil:
+			return invalid(field("Provider"), "must not be nil")
+		case p.Timeout < time.Millisecond || p.Timeout > longest:
+			return invalid(field("Timeout"), fmt.Sprintf("must be between 1ms and %v", longest))
+		case p.Concurrency < 1 || p.Concurrency > cfg.Concurrency:
+			return invalid(field("Concurrency"), fmt.Sprintf("must be between 1 and the worker's Concurrency (%d)", cfg.Concurrency))
+		case p.RateShared && p.RatePerSecond == 0:
+			return invalid(field("RateShared"), "must not be set without a RatePerSecond")
+		case p.RatePerSecond != 0 && !(p.RatePerSecond >= 0.001 && p.RatePerSecond <= 1e6):
+			return invalid(field("RatePerSecond"), "must be 0 or between 0.001 and 1,000,000")
+		}
+	}
+	return nil
+}
