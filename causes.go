@@ -12,64 +12,66 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// explain finds the causes of a situation, the most important first.
+// explain returns the causes of a job's current state, most important first.
 func explain(job *Job, at *store.Situation) []Cause {
 	switch job.Status {
 	case StatusPending:
-		return waiting(job, at)
+		return pendingCauses(job, at)
 	case StatusProcessing:
-		return []Cause{claimed(job, at)}
+		return []Cause{processingCause(job, at)}
 	case StatusSent, StatusFailed, StatusDeadLettered, StatusCancelled:
 	}
-	causes := []Cause{ended(job, at)}
-	if c, ok := untold(at.Event, at.Now); ok {
+	causes := []Cause{finishedCause(job, at)}
+	if c, ok := eventCause(at.Event, at.Now); ok {
 		causes = append(causes, c)
 	}
 	return causes
 }
 
-// clock is how a sentence tells a time.
+// clock formats a time for Cause.Text. The CLI and the console match this format to show local times.
 func clock(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05 UTC") }
 
-// anew is what can be done about a job that has expired.
-const anew = "Schedule it anew if it is still of use."
+// The CLI matches these phrases to add details and commands: "A worker", "see its last error", "redrive it", and
+// advice that starts with "Resume the channel", "Enable" or "Redrive".
 
-// remedy is for all that a provider can refuse: a redrive sends the same to the same recipient.
-const remedy = "If the recipient or the payload is wrong, the service has to schedule a new notification. Else mend what the error tells, and then redrive it."
+const adviceExpired = "Schedule a new notification if it is still needed."
 
-func ended(job *Job, at *store.Situation) Cause {
+// adviceRejected covers both cases because a redrive sends the same payload to the same recipient.
+const adviceRejected = "If the recipient or payload is wrong, schedule a corrected notification. Otherwise, fix the error and redrive it."
+
+func finishedCause(job *Job, at *store.Situation) Cause {
 	c := outcome(job, at)
 	failed := (job.Status == StatusFailed && job.Reason != ReasonExpired) || (job.Status == StatusDeadLettered && job.Reason != ReasonAmbiguous)
 	if failed && job.RedriveCount > 0 {
-		c.Text = "A redrive at " + clock(job.LastRedrivenAt) + " did not help. " + c.Text
+		c.Text = "The job failed again after a redrive at " + clock(job.LastRedrivenAt) + ". " + c.Text
 	}
 	return c
 }
 
 func outcome(job *Job, at *store.Situation) Cause {
-	again := "Redrive it to have it delivered again."
+	again := "To retry the job, redrive it."
 	if job.RedriveCount > 0 {
-		again = "Only when the cause is mended, redrive it again."
+		again = "Fix the cause before you redrive it again."
 	}
 	switch job.Status {
 	case StatusSent:
 		return Cause{
-			Code: CauseSent, Text: "The provider accepted it at " + clock(job.SentAt) + ". Whether it arrived, the provider knows.",
-			Do: "Look it up at the provider by its provider id, or by the job's id.",
+			Code: CauseSent, Text: "The provider accepted the notification at " + clock(job.SentAt) + ". This does not confirm that it reached the recipient.",
+			Do: "Search the provider's logs for the provider ID or the job ID.",
 		}
 	case StatusCancelled:
-		c := Cause{Code: CauseCancelled, Text: "It was cancelled at " + clock(job.CancelledAt) + ".", Reason: job.Reason}
+		c := Cause{Code: CauseCancelled, Text: "The job was cancelled at " + clock(job.CancelledAt) + ".", Reason: job.Reason}
 		if job.Reason == ReasonErased {
-			c.Text = "Its recipient was erased at " + clock(job.CancelledAt) + ", before it was delivered."
+			c.Text = "The job was cancelled at " + clock(job.CancelledAt) + " because its recipient's data was erased."
 		}
 		if at.What == "cancel" {
 			c.By = at.Asked.Actor
 		}
 		return c
 	case StatusFailed:
-		c := Cause{Code: CauseFailed, Text: "The provider refused it for good at " + clock(job.FailedAt) + ": see its last error.", Do: remedy}
+		c := Cause{Code: CauseFailed, Text: "The provider permanently rejected the job at " + clock(job.FailedAt) + ": see its last error.", Do: adviceRejected}
 		if job.Reason == ReasonExpired {
-			c.Text, c.Do = "It expired at "+clock(job.ExpiresAt)+" before it was delivered.", anew
+			c.Text, c.Do = "The job expired at "+clock(job.ExpiresAt)+" before it could be sent.", adviceExpired
 		}
 		return c
 	case StatusPending, StatusProcessing, StatusDeadLettered:
@@ -78,18 +80,18 @@ func outcome(job *Job, at *store.Situation) Cause {
 	when := " at " + clock(job.DeadLetteredAt)
 	switch job.Reason {
 	case ReasonAmbiguous:
-		c.Text = "Nobody knows whether the provider accepted it, and it must not be sent twice. It was given up" + when + "."
-		c.Do = "Ask the provider for the job's id. If it was not accepted, redrive it."
+		c.Text = "The job was dead-lettered" + when + " to avoid a duplicate, because the provider may already have accepted it."
+		c.Do = "Search the provider's logs for the job ID. If the job was not accepted, redrive it."
 	case ReasonLeaseExpired:
-		c.Text = "The workers that tried it never reported. It was given up" + when + "."
+		c.Text = "The job was dead-lettered" + when + " because its lease expired before a worker recorded a result."
 	default:
-		c.Text = "It was given up" + when + " after " + count(job.AttemptCount, "attempt") + ": see its last error."
+		c.Text = "The job was dead-lettered" + when + " after " + count(job.AttemptCount, "attempt") + ": see its last error."
 	}
 	return c
 }
 
-// untold is what keeps the event of an ended job from its receiver.
-func untold(e *store.JobEvent, now time.Time) (c Cause, ok bool) {
+// eventCause explains why a finished job's event is unpublished. ok is false if there is no such event.
+func eventCause(e *store.JobEvent, now time.Time) (c Cause, ok bool) {
 	if e == nil || !e.PublishedAt.IsZero() {
 		return c, false
 	}
@@ -98,57 +100,57 @@ func untold(e *store.JobEvent, now time.Time) (c Cause, ok bool) {
 	switch {
 	case !e.ParkedAt.IsZero() && e.Reason == string(ParkedDisabled):
 		c.Code = CauseReceiverDisabled
-		c.Text, c.Do = "The event that tells of it is kept, since its receiver is disabled.", "Enable the receiver when it is well."
+		c.Text, c.Do = "The job's event is parked because its webhook endpoint is disabled.", "Enable the endpoint once it has recovered."
 	case !e.ParkedAt.IsZero() && e.Reason == string(ParkedRefused):
-		c.Text = "The event that tells of it can't be sent as it is, and was given up at " + clock(e.ParkedAt) + "."
-		c.Do = "Mend what its error tells, and then redrive the event."
+		c.Text = "The job's event was parked at " + clock(e.ParkedAt) + " because of a permanent error."
+		c.Do = "Fix the error, then redrive the event."
 	case !e.ParkedAt.IsZero():
-		c.Text = "The event that tells of it was given up at " + clock(e.ParkedAt) + " after " + failures + "."
-		c.Do = "Redrive the event when its receiver is well."
+		c.Text = "The job's event was parked at " + clock(e.ParkedAt) + " after " + failures + "."
+		c.Do = "Redrive the event once its destination has recovered."
 	case e.Failures > 0 && e.NextAttemptAt.After(now):
 		c.Code, c.Until = CauseEventWaiting, utc(e.NextAttemptAt)
-		c.Text = "The event that tells of it could not be published, after " + failures + ". The next try comes at " + clock(e.NextAttemptAt) + "."
-		c.Do = "Look at its receiver."
+		c.Text = "The job's event is still pending after " + failures + ". The next attempt is at " + clock(e.NextAttemptAt) + "."
+		c.Do = "Check the webhook endpoint or message broker."
 	default:
 		c.Code = CauseEventWaiting
-		c.Text, c.Do = "The event that tells of it has not been published yet.", "If that stays so, see whether a relay runs."
+		c.Text, c.Do = "The job's event is pending and has not been published yet.", "If it stays pending, check that a relay is running."
 	}
 	return c, true
 }
 
-// claimed is about a job that a worker has.
-func claimed(job *Job, at *store.Situation) Cause {
-	known, lives := false, false
+// processingCause explains a job that a worker has claimed.
+func processingCause(job *Job, at *store.Situation) Cause {
+	known, alive := false, false
 	for i := range at.Workers {
 		if at.Workers[i].Name == job.LockedBy {
-			known, lives = true, lives || at.Workers[i].Alive
+			known, alive = true, alive || at.Workers[i].Alive
 		}
 	}
 	over := !job.LeasedUntil.After(at.Now)
 	switch {
-	case known && !lives, over:
+	case known && !alive, over:
 		c := Cause{
-			Code: CauseWorkerGone, Text: "A worker took it at " + clock(at.LockedAt) + " and went without a word. Another one takes it over when the claim has run out, at " + clock(job.LeasedUntil) + ".",
+			Code: CauseWorkerGone, Text: "A worker claimed the job at " + clock(at.LockedAt) + " and is now offline. Another worker will recover the job after its lease expires at " + clock(job.LeasedUntil) + ".",
 			Until: job.LeasedUntil, By: job.LockedBy,
 		}
 		if over {
-			c.Text = "A worker took it at " + clock(at.LockedAt) + " and never reported. Its claim has run out, and the next housekeeping of any worker sends it back to the queue."
-			c.Do = "If that does not happen within a minute, see whether any worker runs."
+			c.Text = "A worker claimed the job at " + clock(at.LockedAt) + " but recorded no result before the lease expired. The next maintenance run on any worker will recover the job."
+			c.Do = "If this takes more than a minute, check that a worker is running."
 		}
-		if serving, _ := servants(job.Channel, at.Workers); serving == 0 {
-			c.Do = fmt.Sprintf("Start a worker that serves the channel %s: none is known.", job.Channel)
+		if serving, _ := channelWorkers(job.Channel, at.Workers); serving == 0 {
+			c.Do = fmt.Sprintf("No running worker is registered for the %s channel. Start one.", job.Channel)
 		}
 		return c
 	default:
 		return Cause{
-			Code: CauseDelivering, Text: "A worker has it since " + clock(at.LockedAt) + ", and delivers it or is about to.", Until: job.LeasedUntil, By: job.LockedBy,
-			Do: "If it takes too long, look at that worker's log.",
+			Code: CauseDelivering, Text: "A worker claimed the job at " + clock(at.LockedAt) + " and is processing it.", Until: job.LeasedUntil, By: job.LockedBy,
+			Do: "If this takes too long, check the worker's logs.",
 		}
 	}
 }
 
-// waiting lists all that keeps a job from being claimed.
-func waiting(job *Job, at *store.Situation) (causes []Cause) {
+// pendingCauses returns every reason why a pending job has not been claimed.
+func pendingCauses(job *Job, at *store.Situation) (causes []Cause) {
 	add := func(holds bool, c Cause) {
 		if holds {
 			causes = append(causes, c)
@@ -156,36 +158,36 @@ func waiting(job *Job, at *store.Situation) (causes []Cause) {
 	}
 	expired := !job.ExpiresAt.IsZero() && !job.ExpiresAt.After(at.Now)
 	add(expired, Cause{
-		Code: CauseExpired, Text: "It expired at " + clock(job.ExpiresAt) + " before it was delivered, and ends as FAILED with the next housekeeping of any worker.",
-		Do: anew,
+		Code: CauseExpired, Text: "The job expired at " + clock(job.ExpiresAt) + " before it could be sent. The next maintenance run on any worker will mark it as failed.",
+		Do: adviceExpired,
 	})
 	add(!at.PausedAt.IsZero(), Cause{
-		Code: CauseChannelPaused, Text: fmt.Sprintf("The channel %s is paused since %s.", job.Channel, clock(at.PausedAt)),
-		Do: "Resume the channel when the reason is gone.", By: at.PausedBy.Actor, Reason: at.PausedBy.Reason,
+		Code: CauseChannelPaused, Text: fmt.Sprintf("The %s channel was paused at %s.", job.Channel, clock(at.PausedAt)),
+		Do: "Resume the channel when the pause is no longer needed.", By: at.PausedBy.Actor, Reason: at.PausedBy.Reason,
 	})
-	serving, left := servants(job.Channel, at.Workers)
+	serving, open := channelWorkers(job.Channel, at.Workers)
 	add(serving == 0, Cause{
-		Code: CauseNoWorker, Text: fmt.Sprintf("No known worker serves the channel %s.", job.Channel),
-		Do: "Start a worker that has a provider for it, or look for a mistake in the channel's name.",
+		Code: CauseNoWorker, Text: fmt.Sprintf("No running worker is registered for the %s channel.", job.Channel),
+		Do: "Check the channel name, or start a worker with a provider for this channel.",
 	})
-	add(!at.DoubtedAt.IsZero() || (serving > 0 && len(left) == serving), leftAlone(job, at, left))
+	add(!at.DoubtedAt.IsZero() || (serving > 0 && len(open) == serving), circuitCause(job, at, open))
 	if expired {
-		return causes // its turn does not matter any more
+		return causes // its position in the queue no longer matters
 	}
 	if due := !job.NextAttemptAt.After(at.Now); !due {
-		return append(causes, beforeExpiry(job, later(job, at)))
+		return append(causes, beforeExpiry(job, notDueCause(job, at)))
 	}
 	others := behind(at.Ahead)
 	if len(causes) > 0 {
 		others.Do = "" // more workers would not help
 	}
 	add(at.Ahead > 0, others)
-	add(len(causes) == 0, Cause{Code: CauseNext, Text: "It is due and the next of its channel. A worker takes it as soon as one has room.", Do: "If it stays so, all that serve the channel are busy or frozen: look at their logs, or start another one."})
+	add(len(causes) == 0, Cause{Code: CauseNext, Text: "The job is due and first in its channel's queue. The next worker with free capacity will claim it.", Do: "If it stays pending, the channel's workers are busy or stuck. Check their logs or start another worker."})
 	return causes
 }
 
-// servants counts the workers that serve a channel, and lists what they say of those that leave its provider alone.
-func servants(channel Channel, workers []store.KnownWorker) (serving int, left []store.LeftAlone) {
+// channelWorkers counts a channel's running workers and returns the open circuits that they report for it.
+func channelWorkers(channel Channel, workers []store.KnownWorker) (serving int, open []store.LeftAlone) {
 	for i := range workers {
 		w := &workers[i]
 		if !w.Alive || w.Draining || !slices.Contains(w.Channels, string(channel)) {
@@ -194,18 +196,18 @@ func servants(channel Channel, workers []store.KnownWorker) (serving int, left [
 		serving++
 		for _, l := range w.LeftAlone {
 			if l.Channel == string(channel) {
-				left = append(left, l)
+				open = append(open, l)
 			}
 		}
 	}
-	return serving, left
+	return serving, open
 }
 
-func leftAlone(job *Job, at *store.Situation, left []store.LeftAlone) Cause {
+func circuitCause(job *Job, at *store.Situation, open []store.LeftAlone) Cause {
 	c := Cause{
-		Code: CauseProviderLeftAlone, Until: utc(at.ProbeAt), Text: fmt.Sprintf("The provider of %s fails, and is left alone but for a try now and then.", job.Channel),
+		Code: CauseProviderLeftAlone, Until: utc(at.ProbeAt), Text: fmt.Sprintf("The %s provider is failing. Its circuit is open, so only probes are sent.", job.Channel),
 	}
-	for _, l := range left {
+	for _, l := range open {
 		if c.JobID == uuid.Nil {
 			c.JobID = l.Job
 		}
@@ -214,59 +216,59 @@ func leftAlone(job *Job, at *store.Situation, left []store.LeftAlone) Cause {
 		}
 	}
 	if c.Until.After(at.Now) {
-		c.Text += " The next one comes at " + clock(c.Until) + "."
+		c.Text += " The next probe is at " + clock(c.Until) + "."
 	}
 	switch c.JobID {
 	case uuid.Nil:
-		c.Do = "See the provider's own status."
+		c.Do = "Check the provider's status page."
 	case job.ID:
-		c.Do = "See its last error, and the provider's own status."
+		c.Do = "Check the job's last error and the provider's status page."
 	default:
-		c.Do = "See the last error of the job that is named, and the provider's own status."
+		c.Do = "Check the referenced job's last error and the provider's status page."
 	}
 	return c
 }
 
-// beforeExpiry corrects a cause that promises a time which the job does not live to see.
+// beforeExpiry amends c if the job expires before c.Until.
 func beforeExpiry(job *Job, c Cause) Cause {
 	if job.ExpiresAt.IsZero() || job.ExpiresAt.After(c.Until) {
 		return c
 	}
-	c.Text = strings.TrimSuffix(c.Text, ".") + ", but the notification expires before that, at " + clock(job.ExpiresAt) + "."
-	c.Until, c.Do = job.ExpiresAt, "Schedule it anew if it is still of use then."
+	c.Text = strings.TrimSuffix(c.Text, ".") + ", but the job expires before that, at " + clock(job.ExpiresAt) + "."
+	c.Until, c.Do = job.ExpiresAt, adviceExpired
 	return c
 }
 
-// later is why a job is not due yet.
-func later(job *Job, at *store.Situation) Cause {
+// notDueCause explains why a job is not due yet.
+func notDueCause(job *Job, at *store.Situation) Cause {
 	next := cmp.Or(at.TurnAt, job.NextAttemptAt)
 	switch {
 	case !at.TurnAt.IsZero():
-		return Cause{Code: CauseRateLimited, Until: utc(next), Text: "Its recipient has had as many as the rate limit allows. Its turn comes at " + clock(next) + "."}
+		return Cause{Code: CauseRateLimited, Until: utc(next), Text: "The recipient has reached the rate limit. The job is deferred until " + clock(next) + "."}
 	case job.AttemptCount > 0:
 		tried := count(job.AttemptCount, "attempt")
 		if job.MaxAttempts < MaxAttemptsLimit {
 			tried = fmt.Sprintf("%d of %d attempts", job.AttemptCount, job.MaxAttempts)
 		}
-		return Cause{Code: CauseRetry, Until: job.NextAttemptAt, Text: tried + " failed. The next one comes at " + clock(job.NextAttemptAt) + ".", Do: "See its last error."}
+		return Cause{Code: CauseRetry, Until: job.NextAttemptAt, Text: tried + " failed. The next attempt is at " + clock(job.NextAttemptAt) + ".", Do: "See its last error."}
 	case !job.LastRedrivenAt.IsZero() && job.UpdatedAt.Equal(job.LastRedrivenAt):
-		return Cause{Code: CauseNotDue, Until: job.NextAttemptAt, Text: "It was redriven at a pace, and is due at " + clock(job.NextAttemptAt) + "."}
+		return Cause{Code: CauseNotDue, Until: job.NextAttemptAt, Text: "A rate-limited redrive scheduled the job for " + clock(job.NextAttemptAt) + "."}
 	case job.LastError != "" && job.NextAttemptAt.After(job.ScheduledAt):
-		return Cause{Code: CauseRetry, Until: job.NextAttemptAt, Text: "It was not delivered yet, which counts as no attempt. The next one comes at " + clock(job.NextAttemptAt) + ".", Do: "See its last error."}
+		return Cause{Code: CauseRetry, Until: job.NextAttemptAt, Text: "Delivery was deferred without using an attempt. The next attempt is at " + clock(job.NextAttemptAt) + ".", Do: "See its last error."}
 	default:
-		return Cause{Code: CauseNotDue, Until: job.NextAttemptAt, Text: "It is due at " + clock(job.NextAttemptAt) + "."}
+		return Cause{Code: CauseNotDue, Until: job.NextAttemptAt, Text: "The job is scheduled for " + clock(job.NextAttemptAt) + "."}
 	}
 }
 
 func behind(n int) Cause {
-	number, come := count(n, "other"), "come"
-	if n == 1 {
-		come = "comes"
-	}
+	number := count(n, "other")
 	if n > store.AheadCap {
 		number = fmt.Sprintf("more than %d others", store.AheadCap)
 	}
-	return Cause{Code: CauseBehind, Text: "It is due, and " + number + " of its channel " + come + " first.", Do: "If it takes too long, add workers, or raise their concurrency."}
+	return Cause{
+		Code: CauseBehind, Text: "The job is due and queued behind " + number + " in its channel.",
+		Do: "If this takes too long, add workers or increase their concurrency.",
+	}
 }
 
 func count(n int, what string) string {

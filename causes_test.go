@@ -11,7 +11,7 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// Whatever surrounds a job that has not ended, there is a cause, and none is "next" while another one holds.
+// Every unfinished job has a cause, and CauseNext never appears with another cause.
 func TestEveryUnfinishedJobHasACause(t *testing.T) {
 	t.Parallel()
 	now := time.Date(2026, 12, 20, 3, 14, 0, 0, time.UTC)
@@ -60,8 +60,8 @@ func TestEveryUnfinishedJobHasACause(t *testing.T) {
 	}
 }
 
-// What it says of the future is what workers do: they don't claim what has expired.
-func TestNoTimeIsPromisedThatAJobDoesNotLiveToSee(t *testing.T) {
+// Workers do not claim expired jobs, so no cause may promise an attempt after the expiry.
+func TestCauseReportsExpiryBeforeNextAttempt(t *testing.T) {
 	t.Parallel()
 	now := time.Date(2026, 12, 20, 3, 14, 0, 0, time.UTC)
 	job := Job{Status: StatusPending, Channel: ChannelSMS, NextAttemptAt: now.Add(time.Hour), ExpiresAt: now.Add(time.Minute), AttemptCount: 1, MaxAttempts: 3}
@@ -77,20 +77,19 @@ func TestNoTimeIsPromisedThatAJobDoesNotLiveToSee(t *testing.T) {
 	require.Equal(t, job.NextAttemptAt, explain(&job, &at)[0].Until)
 }
 
-// Whoever redrove it once in vain is not told to do just that again.
-func TestAJobThatFailedAgainAfterARedriveSaysSo(t *testing.T) {
+func TestCauseReportsFailureAfterRedrive(t *testing.T) {
 	t.Parallel()
 	now := time.Date(2026, 12, 20, 3, 14, 0, 0, time.UTC)
 	job := Job{Status: StatusDeadLettered, AttemptCount: 2, DeadLetteredAt: now, RedriveCount: 1, LastRedrivenAt: now.Add(-time.Minute)}
 	again := explain(&job, &store.Situation{Now: now})[0]
-	require.Equal(t, "A redrive at 2026-12-20 03:13:00 UTC did not help. It was given up at 2026-12-20 03:14:00 UTC after 2 attempts: see its last error.", again.Text)
+	require.Equal(t, "The job failed again after a redrive at 2026-12-20 03:13:00 UTC. The job was dead-lettered at 2026-12-20 03:14:00 UTC after 2 attempts: see its last error.", again.Text)
 	job.RedriveCount = 0
 	first := explain(&job, &store.Situation{Now: now})[0]
-	require.Equal(t, "It was given up at 2026-12-20 03:14:00 UTC after 2 attempts: see its last error.", first.Text)
+	require.Equal(t, "The job was dead-lettered at 2026-12-20 03:14:00 UTC after 2 attempts: see its last error.", first.Text)
 	require.NotEqual(t, first.Do, again.Do)
 
 	job = Job{Status: StatusFailed, FailedAt: now, RedriveCount: 2, LastRedrivenAt: now.Add(-time.Minute)}
-	require.Contains(t, explain(&job, &store.Situation{Now: now})[0].Text, "did not help. The provider refused it for good")
+	require.Contains(t, explain(&job, &store.Situation{Now: now})[0].Text, "after a redrive at 2026-12-20 03:13:00 UTC. The provider permanently rejected")
 	job.Reason, job.ExpiresAt = ReasonExpired, now
 	require.NotContains(t, explain(&job, &store.Situation{Now: now})[0].Text, "redrive", "nothing was tried")
 }

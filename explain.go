@@ -9,58 +9,62 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// Explanation is why a job is where it is.
+// Explanation describes why a job is in its current state.
 type Explanation struct {
 	Job Job
-	// Causes are all that hold it back now, or what ended it, the most important first. There is at least one.
+	// Causes lists what is delaying the job or how it finished, most important first. It is never empty.
 	Causes []Cause
 }
 
-// Cause is one thing that holds a job back, or that ended it.
+// Cause is one reason for a job's current state.
 type Cause struct {
 	Code CauseCode
-	// Text is a sentence for people, and Do another one that tells what they can do; empty if that is nothing.
+	// Text describes the cause, and Do suggests an action or is empty. Both are meant for display and may change between
+	// releases; programs should use Code.
 	Text, Do string
-	// Until is when it ends by itself, as far as anybody knows; zero if nobody does.
+	// Until is when the cause is expected to clear without intervention, or zero if that is unknown.
 	Until time.Time
-	// By is who did it, and Reason what they gave: an operator, the worker that has the job, or the receiver of its event. A client made by
-	// ForTenant is not told.
+	// By names the operator, worker or webhook endpoint involved. Reason is the operator's reason or the event's last
+	// error. Both are empty for a client returned by [Client.ForTenant].
 	By, Reason string
-	// JobID is a job whose LastError tells why, where it is another one's; else uuid.Nil.
+	// JobID identifies a job, possibly a different one, whose LastError shows why the circuit is open. It is uuid.Nil if
+	// there is none.
 	JobID uuid.UUID
 }
 
-// CauseCode is a cause in one word. There may be more of them in later releases.
+// CauseCode identifies the kind of a [Cause]. Later releases may add codes.
 type CauseCode string
 
-// What can hold a job back, in the order in which Explain tells it.
+// Causes for pending and processing jobs, in the order that [Client.Explain] returns them.
 const (
-	CauseDelivering        CauseCode = "delivering"          // a worker has it
-	CauseWorkerGone        CauseCode = "worker_gone"         // a worker had it, and went without a word
-	CauseExpired           CauseCode = "expired"             // it is too late to deliver it
-	CauseChannelPaused     CauseCode = "channel_paused"      // by an operator
-	CauseNoWorker          CauseCode = "no_known_worker"     // none that serves its channel
-	CauseProviderLeftAlone CauseCode = "provider_left_alone" // since it fails for one job after the other
-	CauseRateLimited       CauseCode = "rate_limited"        // its recipient had too many
-	CauseRetry             CauseCode = "retry"               // an attempt failed, and the next one is not due yet
-	CauseNotDue            CauseCode = "not_due"             // it was asked for a later time
-	CauseBehind            CauseCode = "behind_others"       // that are claimed first
-	CauseNext              CauseCode = "next"                // a worker takes it when it has room, or looks again
+	CauseDelivering        CauseCode = "delivering"          // a worker is processing the job
+	CauseWorkerGone        CauseCode = "worker_gone"         // the job's worker is offline or its lease expired
+	CauseExpired           CauseCode = "expired"             // the job expired before it was sent
+	CauseChannelPaused     CauseCode = "channel_paused"      // an operator paused the channel
+	CauseNoWorker          CauseCode = "no_known_worker"     // no running worker is registered for the channel
+	CauseProviderLeftAlone CauseCode = "provider_left_alone" // the channel's circuit is open
+	CauseRateLimited       CauseCode = "rate_limited"        // the recipient has reached the rate limit
+	CauseRetry             CauseCode = "retry"               // an attempt failed and the retry is not due yet
+	CauseNotDue            CauseCode = "not_due"             // the job is scheduled for later
+	CauseBehind            CauseCode = "behind_others"       // other due jobs will be claimed first
+	CauseNext              CauseCode = "next"                // the job is first in its channel's queue
 )
 
-// What can have ended it, and what may be the matter with the event that tells of the end.
+// Causes for finished jobs and their unpublished events.
 const (
 	CauseSent             CauseCode = "sent"
 	CauseFailed           CauseCode = "failed"
 	CauseDeadLettered     CauseCode = "dead_lettered"
 	CauseCancelled        CauseCode = "cancelled"
-	CauseEventWaiting     CauseCode = "event_waiting"     // to be published
-	CauseEventParked      CauseCode = "event_parked"      // its receiver did not take it
-	CauseReceiverDisabled CauseCode = "receiver_disabled" // and it is kept until somebody enables it
+	CauseEventWaiting     CauseCode = "event_waiting"     // the event is pending
+	CauseEventParked      CauseCode = "event_parked"      // the event is parked because publishing failed
+	CauseReceiverDisabled CauseCode = "receiver_disabled" // the event is parked until its endpoint is enabled
 )
 
-// Explain tells why a job waits, who has it, or what ended it: all that holds, from one look at the primary. ErrNotFound if there is no such
-// job, or it is another tenant's. A client made by ForTenant is told nothing of other tenants, operators and workers.
+// Explain reports why a job is pending, which worker is processing it, or how it finished. It reads from the primary
+// and returns [ErrNotFound] if the job does not exist or belongs to another tenant.
+//
+// For a client returned by [Client.ForTenant], the result omits details of other tenants, operators and workers.
 func (c *Client) Explain(ctx context.Context, id uuid.UUID) (Explanation, error) {
 	if c.broken != nil {
 		return Explanation{}, c.broken
@@ -77,44 +81,47 @@ func (c *Client) Explain(ctx context.Context, id uuid.UUID) (Explanation, error)
 	if c.tenant != nil {
 		job.LockedBy = ""
 		for i := range causes {
-			causes[i].keepFromTenant()
+			causes[i].redactForTenant()
 		}
 	}
 	return Explanation{Job: job, Causes: causes}, nil
 }
 
-// keepFromTenant takes out what is not a tenant's to know, and advice that only an operator can follow.
-func (c *Cause) keepFromTenant() {
+// redactForTenant removes details that tenants must not see and advice that only an operator can follow.
+func (c *Cause) redactForTenant() {
 	c.By, c.Reason, c.JobID = "", "", uuid.Nil
 	switch c.Code {
 	case CauseExpired, CauseRateLimited, CauseRetry, CauseNotDue, CauseSent, CauseFailed, CauseDeadLettered, CauseCancelled:
 	default:
-		c.Do = "If it takes too long, ask whoever runs notifyq."
+		c.Do = "If this takes too long, contact your notifyq operator."
 	}
 }
 
-// KnownWorker is a worker as others see it. Those of the first release tell nothing of themselves.
+// KnownWorker describes a worker that is registered in the database. Workers from releases that predate registration
+// are not listed.
 type KnownWorker struct {
-	Name      string // its WorkerConfig.ID
-	Version   string // of notifyq
+	Name      string // the worker's WorkerConfig.ID
+	Version   string // the notifyq version that the worker runs
 	Channels  []Channel
 	StartedAt time.Time
-	// Alive tells that it works, or drains. One that stopped is removed; one that went without a word stays for a day.
+	// Alive reports whether the worker is running or draining. A worker is removed after a graceful shutdown. One that
+	// goes offline unexpectedly stays listed for a day.
 	Alive    bool
-	GoneAt   time.Time // when somebody noticed; zero if it is alive, or nobody has yet
+	GoneAt   time.Time // when the worker was marked offline; zero if it is alive or not yet marked
 	Draining bool
-	// LeftAlone are the channels whose providers it does not call for a while, since they fail.
+	// LeftAlone lists the worker's open circuits.
 	LeftAlone []LeftAlone
 }
 
-// LeftAlone is a provider that a worker does not call for a while.
+// LeftAlone describes an open circuit: a channel's provider keeps failing, so the worker sends it only probes.
 type LeftAlone struct {
 	Channel Channel
-	Until   time.Time // when it tries again; it may be in the past, as long as nothing is due
-	JobID   uuid.UUID // whose LastError tells why; uuid.Nil if it is another worker that knows
+	Until   time.Time // when the next probe is allowed; may be in the past while no job is due
+	JobID   uuid.UUID // a job whose LastError shows the failure; uuid.Nil if another worker opened the circuit
 }
 
-// Workers lists up to 1,000 workers, those first that live. It asks the primary. A client made by ForTenant may not ask.
+// Workers returns up to 1,000 registered workers, with offline workers last. It reads from the primary. It fails with
+// a validation error on a client returned by [Client.ForTenant].
 func (c *Client) Workers(ctx context.Context) ([]KnownWorker, error) {
 	if err := c.checkWhole("workers serve all tenants"); err != nil {
 		return nil, err
@@ -144,29 +151,31 @@ func workerFromRow(r *store.KnownWorker) KnownWorker {
 	return w
 }
 
-// ChannelState is how a channel stands.
+// ChannelState describes a channel's current state and backlog.
 type ChannelState struct {
 	Channel Channel
-	// PausedAt is since when it is paused, by whom and why; zero if it is not.
+	// PausedAt, PausedBy and PausedFor record when the channel was paused, by whom and why. They are zero if the channel
+	// is not paused.
 	PausedAt  time.Time
 	PausedBy  string
 	PausedFor string
-	// DoubtedAt is since when all workers leave its provider alone, and ProbeAt when one of them tries it next; zero if they don't.
+	// DoubtedAt is when the circuit that all workers share was opened, and ProbeAt is the time of the next probe. Both are
+	// zero while the circuit is closed.
 	DoubtedAt, ProbeAt time.Time
-	// Workers is how many known ones live and serve it.
+	// Workers is the number of running workers registered for the channel, excluding draining workers.
 	Workers int
-	// Due is how many of its jobs wait to be claimed, counted up to 10,001, and Lag how long the oldest has.
+	// Due is the number of due jobs, capped at 10,001. Lag is how long the oldest of them has been due.
 	Due int
 	Lag time.Duration
-	// Limited is how many of its jobs wait for their recipient's rate limit. It is counted among those that are due next, 300 of each
-	// priority: where more are scheduled before them, those that wait for long are missing.
+	// Limited is the number of jobs deferred by a recipient's rate limit. It is a lower bound: only the next 300 jobs to
+	// become due in each priority are examined.
 	Limited int
 }
 
-// ChannelStates lists the channels that somebody has paused, serves or has waiting jobs for. It asks the primary. A client made by ForTenant
-// may not ask.
+// ChannelStates returns every channel that is paused, has a worker or has pending jobs. It reads from the primary. It
+// fails with a validation error on a client returned by [Client.ForTenant].
 func (c *Client) ChannelStates(ctx context.Context) ([]ChannelState, error) {
-	if err := c.checkWhole("a channel is all tenants'"); err != nil {
+	if err := c.checkWhole("channels are shared by all tenants"); err != nil {
 		return nil, err
 	}
 	rows, err := c.store.ChannelStates(ctx, c.pool)
@@ -196,7 +205,7 @@ func (c *Client) ChannelStates(ctx context.Context) ([]ChannelState, error) {
 	return states, nil
 }
 
-// checkWhole refuses what is not one tenant's.
+// checkWhole rejects a tenant-scoped client for operations that span all tenants.
 func (c *Client) checkWhole(why string) error {
 	if c.broken != nil {
 		return c.broken

@@ -11,19 +11,19 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// story.go tells what happened to one job, beside its attempts.
-
-// JobOperation is one thing that an operator did to a job, or to many of which it was one.
+// JobOperation is an audit log entry for an operator action on a job, either alone or as part of a bulk redrive.
 type JobOperation struct {
 	At time.Time
-	// What is "cancel", "redrive", "redrive_many" or "reveal". There may be more in later releases.
+	// What is "cancel", "redrive", "redrive_many" or "reveal". Later releases may add values.
 	What string
-	// Operation is who did it and why. A client made by ForTenant is not told.
+	// Operation holds the actor and the reason. It is empty for a client returned by [Client.ForTenant].
 	Operation
 }
 
-// Operations lists what operators did to a job, oldest first: the latest 100. Of the redrives that it had together with others only the last
-// is known, and Job.RedriveCount counts them all. It asks the primary. ErrNotFound if there is no such job, or it is another tenant's.
+// Operations returns a job's latest 100 audit log entries, oldest first. Only the most recent bulk redrive is
+// included; Job.RedriveCount counts every redrive.
+//
+// It reads from the primary and returns [ErrNotFound] if the job does not exist or belongs to another tenant.
 func (c *Client) Operations(ctx context.Context, id uuid.UUID) ([]JobOperation, error) {
 	if c.broken != nil {
 		return nil, c.broken
@@ -38,30 +38,31 @@ func (c *Client) Operations(ctx context.Context, id uuid.UUID) ([]JobOperation, 
 	done := make([]JobOperation, len(rows))
 	for i, r := range rows {
 		done[i] = JobOperation{At: utc(r.At), What: r.What}
-		if c.tenant == nil { // whose row it is says whose job it was, not who did it
+		if c.tenant == nil { // the actor may not belong to the job's tenant
 			done[i].Operation = Operation{Actor: r.By.Actor, Reason: r.By.Reason}
 		}
 	}
 	return done, nil
 }
 
-// JobEvent is an event that tells of a job's end.
+// JobEvent is an outbox event that reports a job's outcome.
 type JobEvent struct {
 	ID           uuid.UUID
 	Topic        string
-	RedriveCount int // of the job, when it ended
+	RedriveCount int // the job's RedriveCount when it finished
 	CreatedAt    time.Time
-	// PublishedAt is when its receiver took it, ParkedAt when it was given up, and NextAttemptAt when it is due if it is neither, or until when
-	// a relay has it.
+	// PublishedAt and ParkedAt are when the event was published or parked. NextAttemptAt is set only while the event is
+	// pending: it is when the event is due or, if a relay has claimed it, when the lease expires.
 	PublishedAt, ParkedAt, NextAttemptAt time.Time
-	Reason                               ParkedReason // why it is parked
-	Failures                             int          // since it was written, or redriven
-	// Endpoint is its receiver, where that is known, and LastError what came of the last failure. A client made by ForTenant is not told.
+	Reason                               ParkedReason // why the event is parked
+	Failures                             int          // failed attempts since the event was created or redriven
+	// Endpoint names the webhook endpoint, if known, and LastError is the error from the last failed attempt. Both are
+	// empty for a client returned by [Client.ForTenant].
 	Endpoint, LastError string
 }
 
-// JobEvents lists the events of a job, oldest first: those of its latest 100 ends, as long as they are kept. It asks the primary. ErrNotFound
-// if there is no such job, or it is another tenant's.
+// JobEvents returns the retained events for a job's latest 100 outcomes, oldest first. It reads from the primary and
+// returns [ErrNotFound] if the job does not exist or belongs to another tenant.
 func (c *Client) JobEvents(ctx context.Context, id uuid.UUID) ([]JobEvent, error) {
 	if c.broken != nil {
 		return nil, c.broken
@@ -83,28 +84,30 @@ func (c *Client) JobEvents(ctx context.Context, id uuid.UUID) ([]JobEvent, error
 		if r.PublishedAt.IsZero() && r.ParkedAt.IsZero() {
 			events[i].NextAttemptAt = utc(r.NextAttemptAt)
 		}
-		if c.tenant == nil { // the outbox is all tenants'
+		if c.tenant == nil { // endpoints are shared by all tenants
 			events[i].Endpoint, events[i].LastError = r.Endpoint, r.LastError
 		}
 	}
 	return events, nil
 }
 
-// Revealed is a job with all that is personal.
+// Revealed holds a job and its payload, including personal data.
 type Revealed struct {
 	Job     Job
 	Payload json.RawMessage // null if the job was erased
 }
 
-// Reveal is for programs that mask recipients, errors and payloads until somebody asks: it keeps in the table operations who looked, and why,
-// and returns nothing if it can't. Operation.Reason has to be given. Of an erased job there is what is left. ErrNotFound if there is no such
-// job, or it is another tenant's.
+// Reveal returns a job and its payload, and records the access in the audit log (the operations table). Use it in
+// tools that mask recipients, errors and payloads by default. op.Reason is required. If the audit entry cannot be
+// written, Reveal returns an error and no data. For an erased job, it returns the fields that remain.
+//
+// It returns [ErrNotFound] if the job does not exist or belongs to another tenant.
 func (c *Client) Reveal(ctx context.Context, id uuid.UUID, op Operation) (Revealed, error) {
 	if err := checkOperation(op); err != nil {
 		return Revealed{}, err
 	}
 	if strings.TrimSpace(op.Reason) == "" {
-		return Revealed{}, invalid("Reason", "must be given, and not be blank")
+		return Revealed{}, invalid("Reason", "must not be blank")
 	}
 	var found []store.Revealed
 	err := c.inTx(ctx, func(q store.Querier) (err error) {
