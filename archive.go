@@ -36,7 +36,7 @@ type ArchivedJob struct {
 func (a Archive) take(ctx context.Context, tx pgx.Tx, found []store.Archived) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			err = fmt.Errorf("it panicked: %T", p) // whose text may quote a job
+			err = fmt.Errorf("archive function panicked: %T", p) // whose text may quote a job
 		}
 	}()
 	jobs := make([]ArchivedJob, len(found))

@@ -133,7 +133,7 @@ func (c *Client) ForTenant(tenant string) *Client {
 	switch {
 	case c.broken != nil: // and stays so
 	case c.tenant != nil && *c.tenant != tenant:
-		limited.broken = invalid("Tenant", "must be the client's own")
+		limited.broken = invalid("Tenant", "must match the client's tenant")
 	default:
 		limited.broken = checkText("Tenant", tenant, MaxTenantBytes)
 	}

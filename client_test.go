@@ -73,7 +73,7 @@ func FuzzCursor(f *testing.F) {
 			}
 			var refused *InvalidError
 			require.True(t, errors.As(err, &refused))
-			require.Equal(t, InvalidError{Field: "Cursor", Rule: "must be the Next of a page of the same list"}, *refused)
+			require.Equal(t, InvalidError{Field: "Cursor", Rule: "must be a cursor returned by a previous page with the same filters"}, *refused)
 		}
 		var last uuid.UUID
 		copy(last[:], id)
@@ -103,7 +103,7 @@ func FuzzParkedCursor(f *testing.F) {
 		case err == nil:
 			require.Equal(t, text, sealParkedCursor(last))
 		default:
-			require.Equal(t, &InvalidError{Field: "Cursor", Rule: "must be the Next of a page"}, err)
+			require.Equal(t, &InvalidError{Field: "Cursor", Rule: "must be a cursor returned by a previous page"}, err)
 		}
 		copy(last[:], id)
 		opened, err := openParkedCursor(sealParkedCursor(last))

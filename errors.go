@@ -26,7 +26,7 @@ func (e *dbError) Error() string {
 	switch {
 	case !errors.Is(e.err, ErrSchema):
 	case store.Code(e.err) == "42501":
-		return "notifyq: " + e.what + ": the role lacks a right on the schema (" + store.Describe(e.err) + ")"
+		return "notifyq: " + e.what + ": the database role lacks a privilege on the schema (" + store.Describe(e.err) + ")"
 	case store.Code(e.err) != "":
 		return "notifyq: " + e.what + ": the schema does not exist or is too old; run the migrations (" + store.Describe(e.err) + ")"
 	}

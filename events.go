@@ -31,7 +31,7 @@ func (c *Client) publishIn(ctx context.Context, tx store.Querier, e Event) (uuid
 		return uuid.Nil, err
 	}
 	if e.Topic == TopicSent || e.Topic == TopicFailed || e.Topic == TopicDeadLettered {
-		return uuid.Nil, invalid("Topic", "must not be one of notifyq's own")
+		return uuid.Nil, invalid("Topic", "must not be a topic reserved by notifyq")
 	}
 	if err := checkText("Key", e.Key, MaxEventKeyBytes); err != nil {
 		return uuid.Nil, err
@@ -40,7 +40,7 @@ func (c *Client) publishIn(ctx context.Context, tx store.Querier, e Event) (uuid
 		return uuid.Nil, invalid("Body", "must be 1 byte to 1 MiB")
 	}
 	if e.ID != uuid.Nil && e.ID.Version() == 8 {
-		return uuid.Nil, invalid("ID", "must not be a version 8 UUID, as notifyq's own events have")
+		return uuid.Nil, invalid("ID", "must not be a version 8 UUID, which is reserved for notifyq events")
 	}
 	id, err := c.store.Publish(ctx, tx, e.ID, e.Topic, e.Key, e.Body)
 	if err != nil {
@@ -126,7 +126,7 @@ func openParkedCursor(cursor string) (id uuid.UUID, err error) {
 	}
 	b, err := base64.RawURLEncoding.Strict().DecodeString(cursor)
 	if err != nil || len(b) != len(id) || sealParkedCursor(uuid.UUID(b)) != cursor { // the decoder overlooks line ends
-		return uuid.Nil, invalid("Cursor", "must be the Next of a page")
+		return uuid.Nil, invalid("Cursor", "must be a cursor returned by a previous page")
 	}
 	return uuid.UUID(b), nil
 }
@@ -335,7 +335,7 @@ func (c *Client) wholeOutbox() error {
 	case c.broken != nil:
 		return c.broken
 	case c.tenant != nil:
-		return invalid("Tenant", "must not be set: the outbox is all tenants'")
+		return invalid("Tenant", "must not be set: the outbox is shared by all tenants")
 	}
 	return nil
 }

@@ -117,7 +117,7 @@ func sealCursor(f store.Filter, last uuid.UUID) string {
 }
 
 func (p *ListParams) openCursor(f store.Filter) (uuid.UUID, error) {
-	refused := invalid("Cursor", "must be the Next of a page of the same list")
+	refused := invalid("Cursor", "must be a cursor returned by a previous page with the same filters")
 	const idEnd = 1 + len(uuid.UUID{})
 	encoding := base64.RawURLEncoding.Strict()
 	if len(p.Cursor) != encoding.EncodedLen(idEnd+cursorSumBytes) { // the decoder would overlook line ends

@@ -257,7 +257,7 @@ var (
 	// ErrInvalid is any input that breaks a rule; errors.As with *InvalidError gives the field and the rule.
 	ErrInvalid = errors.New("invalid")
 	// ErrKeyReused is an idempotency key that belongs to another request. Nothing was stored.
-	ErrKeyReused = errors.New("idempotency key was used for another request")
+	ErrKeyReused = errors.New("idempotency key was already used for a different request")
 	// ErrNotFound is an id, key or name that does not exist, or belongs to another tenant.
 	ErrNotFound = errors.New("not found")
 	// ErrNotCancellable is a job that is no longer PENDING. The job as it is comes with it.
@@ -273,7 +273,7 @@ var (
 	ErrSchema = schema.ErrUnfit
 	// ErrLeaseLost is the cause (context.Cause) of the end of a delivery's context when the worker has stopped waiting
 	// for it and leaves its job to another.
-	ErrLeaseLost = errors.New("the claim is given up")
+	ErrLeaseLost = errors.New("lease lost")
 )
 
 // InvalidError names the field that broke a rule, and the rule. It never holds the value: values are personal.

@@ -194,7 +194,7 @@ func (c *Client) narrow(tenant string) (*string, error) {
 	case tenant == "":
 		return c.tenant, nil
 	case c.tenant != nil && *c.tenant != tenant:
-		return nil, invalid("Tenant", "must be empty or the client's own")
+		return nil, invalid("Tenant", "must be empty or match the client's tenant")
 	}
 	return &tenant, checkText("Tenant", tenant, MaxTenantBytes)
 }
@@ -216,7 +216,7 @@ func (c *Client) ResumeChannel(ctx context.Context, channel Channel, op Operatio
 
 func (c *Client) setPaused(ctx context.Context, channel Channel, paused bool, op Operation) error {
 	if c.tenant != nil {
-		return invalid("Tenant", "must not be set: a channel is paused for all tenants")
+		return invalid("Tenant", "must not be set: pausing a channel affects all tenants")
 	}
 	if err := checkChannel("Channel", channel); err != nil {
 		return err

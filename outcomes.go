@@ -84,11 +84,11 @@ func (p *OutcomesParams) check(now time.Time) error {
 	}
 	switch {
 	case p.Step < time.Minute || p.Step%time.Minute != 0:
-		return invalid("Step", "must be a number of whole minutes")
+		return invalid("Step", "must be a whole number of minutes")
 	case !p.Since.IsZero() && !p.Until.IsZero() && !p.Since.Before(p.Until):
 		return invalid("Until", "must be after Since")
 	case span/p.Step > maxOutcomesSteps || span%p.Step != 0 && span/p.Step == maxOutcomesSteps:
-		return invalid("Step", fmt.Sprintf("must leave at most %d steps between Since and Until", maxOutcomesSteps))
+		return invalid("Step", fmt.Sprintf("must divide the time range into at most %d steps", maxOutcomesSteps))
 	}
 	return nil
 }

@@ -132,7 +132,7 @@ func (cfg *RelayConfig) validate() error {
 	case cfg.Concurrency < 1 || cfg.Concurrency > 10_000:
 		return invalid("Concurrency", "must be between 1 and 10,000")
 	case onlyEndpoint(cfg.Publisher).Concurrency > 0 && cfg.Concurrency > onlyEndpoint(cfg.Publisher).Concurrency:
-		return invalid("Concurrency", fmt.Sprintf("must be at most that of the publisher's only endpoint (%d)", onlyEndpoint(cfg.Publisher).Concurrency))
+		return invalid("Concurrency", fmt.Sprintf("must not exceed the concurrency of the publisher's only endpoint (%d)", onlyEndpoint(cfg.Publisher).Concurrency))
 	case cfg.MaxAttempts < 0 || cfg.MaxAttempts > MaxAttemptsLimit:
 		return invalid("MaxAttempts", fmt.Sprintf("must be between 0 and %d", MaxAttemptsLimit))
 	case cfg.EventRetention != 0 && cfg.EventRetention < time.Minute:
@@ -140,7 +140,7 @@ func (cfg *RelayConfig) validate() error {
 	case cfg.ParkedRetention != 0 && cfg.ParkedRetention < time.Minute:
 		return invalid("ParkedRetention", "must be 0 or at least 1m")
 	case cfg.Client != nil && cfg.Client.cfg.Schema != cfg.Schema:
-		return invalid("Client", "must work on the relay's schema")
+		return invalid("Client", "must use the same schema as the relay")
 	}
 	return errors.Join(
 		checkName("ID", cfg.ID, 255),
@@ -187,7 +187,7 @@ func (r *Relay) Run(ctx context.Context) error {
 	if handedBack == 0 && unrecorded == 0 {
 		return nil
 	}
-	return fmt.Errorf("%w: %d events handed back unacknowledged, %d outcomes not recorded", ErrDrainTimeout, handedBack, unrecorded)
+	return fmt.Errorf("%w: %d unacknowledged events released, %d outcomes not recorded", ErrDrainTimeout, handedBack, unrecorded)
 }
 
 // listen wakes the relay for what other processes tell.

@@ -180,7 +180,7 @@ func (c *Client) newBatch(ctx context.Context, ns []Notification) (*batch, error
 		payloads += len(ns[i].Payload)
 	}
 	if payloads > MaxBatchPayloadBytes {
-		return nil, invalid("Notifications", fmt.Sprintf("must have at most %d bytes of payload together", MaxBatchPayloadBytes))
+		return nil, invalid("Notifications", fmt.Sprintf("must have at most %d bytes of payload in total", MaxBatchPayloadBytes))
 	}
 	b := &batch{c: c, answers: make([]Scheduled, len(ns)), jobs: make([]store.NewJob, 0, len(ns)), indexes: make([]int, 0, len(ns))}
 	b.refused = &batch{c: c, answers: b.answers}
@@ -223,7 +223,7 @@ func (c *Client) newJob(n Notification) (store.NewJob, error) {
 	n.OnAmbiguous = cmp.Or(n.OnAmbiguous, c.cfg.OnAmbiguous)
 	if c.tenant != nil {
 		if n.Tenant != "" && n.Tenant != *c.tenant {
-			return store.NewJob{}, invalid("Tenant", "must be empty or the client's own")
+			return store.NewJob{}, invalid("Tenant", "must be empty or match the client's tenant")
 		}
 		n.Tenant = *c.tenant
 	}
@@ -310,7 +310,7 @@ func (b *batch) store(ctx context.Context, tx store.Querier, lockWait time.Durat
 			return err
 		}
 	}
-	return fmt.Errorf("keys were taken and freed again %d times", rounds)
+	return fmt.Errorf("jobs with the same idempotency keys were concurrently created and deleted %d times", rounds)
 }
 
 // sortByKey brings jobs into the order of their keys, in which every batch takes its locks.

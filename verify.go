@@ -16,7 +16,7 @@ const DefaultWebhookTolerance = 5 * time.Minute
 
 // ErrWebhookSignature is a webhook request that is not to be trusted: answer 401 and do nothing else. Its text names the
 // rule that was broken, and nothing of the request or the secrets.
-var ErrWebhookSignature = errors.New("notifyq: the webhook is not verified")
+var ErrWebhookSignature = errors.New("notifyq: webhook verification failed")
 
 // VerifyWebhook is for those who receive the events that package publishers/webhook sends: it checks that a request was
 // signed with one of the secrets, at most tolerance before or after now, and returns the event's id, the one to

@@ -74,7 +74,7 @@ func SQL(schemaName string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	fmt.Fprintf(&b, "\n-- For a role that works with the schema and changes nothing about it, by whatever name, after each upgrade:\n--\n")
+	fmt.Fprintf(&b, "\n-- If the application uses a separate role, substitute its name and run these grants after each upgrade:\n--\n")
 	for line := range strings.Lines(grants) {
 		b.WriteString("-- " + line)
 	}

@@ -20,7 +20,7 @@ func Grants(schemaName, role string) (string, error) {
 		return "", fmt.Errorf("migrate: %w", err)
 	}
 	if role == "" || strings.ContainsRune(role, 0) {
-		return "", errors.New("migrate: the role must have a name")
+		return "", errors.New("migrate: role name must not be empty or contain NUL")
 	}
 	to := pgx.Identifier{role}.Sanitize()
 	within := func(names []string) string {

@@ -33,10 +33,10 @@ func lockKey(schemaName string) int64 {
 func lock(ctx context.Context, conn *pgx.Conn, opts Options) error {
 	deadline := time.Now().Add(opts.LockTimeout)
 	if err := poll(ctx, conn, opts, lockKey(opts.Schema), deadline); err != nil {
-		return fmt.Errorf("%w of schema %s", err, opts.Schema)
+		return fmt.Errorf("%w (migration lock of schema %s)", err, opts.Schema)
 	}
 	if err := poll(ctx, conn, opts, ternLock, deadline); err != nil {
-		return fmt.Errorf("%w by tern in this database, of another schema or of the host; Up can't run inside one", err)
+		return fmt.Errorf("%w (database-wide lock used by tern; Up cannot run inside another tern migration)", err)
 	}
 	return nil
 }
@@ -47,14 +47,14 @@ func poll(ctx context.Context, conn *pgx.Conn, opts Options, key int64, deadline
 	for {
 		var taken bool
 		if err := conn.QueryRow(ctx, "select pg_catalog.pg_try_advisory_lock($1)", key).Scan(&taken); err != nil {
-			return fmt.Errorf("take the lock: %w", err)
+			return fmt.Errorf("acquire the lock: %w", err)
 		}
 		now := time.Now()
 		switch {
 		case taken:
 			return nil
 		case now.After(deadline):
-			return fmt.Errorf("%w: backend %d holds the lock for longer than LockTimeout (%s)", ErrLocked,
+			return fmt.Errorf("%w: backend %d held the lock for longer than LockTimeout (%s)", ErrLocked,
 				holder(ctx, conn, key), opts.LockTimeout)
 		case now.After(notice):
 			opts.Logger.InfoContext(ctx, "waiting for another migration", "schema", opts.Schema,

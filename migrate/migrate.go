@@ -58,7 +58,7 @@ var (
 	// ErrLocked is a migration, or a lock of someone else, that lasted longer than LockTimeout.
 	ErrLocked = errors.New("another migration is running")
 	// ErrPooled is a connection through a pooler, on which Up can't hold a lock.
-	ErrPooled = errors.New("the connection goes through a pooler such as PgBouncer; set Options.DirectURL to one that does not")
+	ErrPooled = errors.New("the connection goes through a pooler such as PgBouncer; set Options.DirectURL to connect directly")
 )
 
 func (o Options) withDefaults() (Options, error) {
@@ -72,7 +72,7 @@ func (o Options) withDefaults() (Options, error) {
 		o.LockTimeout = DefaultLockTimeout
 	}
 	if o.LockTimeout < time.Millisecond || o.LockTimeout > math.MaxInt32*time.Millisecond {
-		return o, fmt.Errorf("LockTimeout %s: it must be between a millisecond and 24 days", o.LockTimeout)
+		return o, fmt.Errorf("LockTimeout %s must be between 1 ms and 24 days", o.LockTimeout)
 	}
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)

@@ -23,14 +23,14 @@ func TestRoleThatMayNotCreateLeavesNothingHalfMade(t *testing.T) {
 	admin, role, pool := withRole(t)
 	err := upError(t, pool, migrate.Options{})
 	require.ErrorIs(t, err, migrate.ErrSchema)
-	require.ErrorContains(t, err, "role "+role+" lacks the right CREATE on database")
+	require.ErrorContains(t, err, "role "+role+" lacks the CREATE privilege on database")
 	require.ErrorContains(t, migrate.Validate(t.Context(), pool, migrate.Options{}), "schema notifyq does not exist")
 	require.Zero(t, count(t, admin, "select count(*) from pg_namespace where nspname = 'notifyq'"))
 
 	exec(t, admin, "create schema notifyq; grant usage on schema notifyq to %s", role)
 	err = upError(t, pool, migrate.Options{})
 	require.ErrorIs(t, err, migrate.ErrSchema)
-	require.ErrorContains(t, err, "role "+role+" lacks the right CREATE on schema notifyq")
+	require.ErrorContains(t, err, "role "+role+" lacks the CREATE privilege on schema notifyq")
 	require.Zero(t, count(t, admin, "select count(*) from pg_class where relnamespace = 'notifyq'::regnamespace"))
 }
 
@@ -102,7 +102,7 @@ func TestUpMigratesNothingForARoleThatDoesNotExist(t *testing.T) {
 	pool := open(t, dbtest.NewDatabase(t))
 	err := upError(t, pool, migrate.Options{GrantTo: "nobody"})
 	require.ErrorIs(t, err, migrate.ErrSchema)
-	require.ErrorContains(t, err, "role nobody, which is to work with schema notifyq, does not exist")
+	require.ErrorContains(t, err, "role nobody does not exist")
 	require.Zero(t, count(t, pool, "select count(*) from pg_namespace where nspname = 'notifyq'"))
 }
 
@@ -112,7 +112,7 @@ func TestMissingRightIsNamedWithItsTable(t *testing.T) {
 	_, err := migrate.Up(t.Context(), admin, migrate.Options{})
 	require.NoError(t, err)
 	require.ErrorContains(t, migrate.Validate(t.Context(), pool, migrate.Options{}),
-		"role "+role+" lacks the right USAGE on schema notifyq")
+		"role "+role+" lacks the USAGE privilege on schema notifyq")
 	grants, err := migrate.Grants("", role)
 	require.NoError(t, err)
 	for revoked, want := range map[string]string{
@@ -130,7 +130,7 @@ func TestMissingRightIsNamedWithItsTable(t *testing.T) {
 		exec(t, admin, "revoke execute on all functions in schema notifyq from public; revoke %s from %s", revoked, role)
 		err := migrate.Validate(t.Context(), pool, migrate.Options{})
 		require.ErrorIs(t, err, migrate.ErrSchema, revoked)
-		require.ErrorContains(t, err, "role "+role+" lacks the right", revoked)
+		require.ErrorContains(t, err, "role "+role+" lacks the ", revoked)
 		require.ErrorContains(t, err, want, revoked)
 	}
 }
@@ -146,7 +146,7 @@ func TestValidateTellsWhatIsMissing(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, validate())
 	exec(t, pool, "update notifyq.schema_version set version = version - 1")
-	require.ErrorContains(t, validate(), fmt.Sprintf("has version %d and at least %d is needed", schema.Version-1, schema.Version))
+	require.ErrorContains(t, validate(), fmt.Sprintf("has version %d, but at least %d is required", schema.Version-1, schema.Version))
 	exec(t, pool, "delete from notifyq.schema_version")
 	require.ErrorContains(t, validate(), "has version 0")
 	exec(t, pool, "insert into notifyq.schema_version values (%d); drop table notifyq.webhook_endpoints", schema.Version)

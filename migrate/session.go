@@ -89,7 +89,7 @@ func explainConnect(err error) error {
 	case pg.Code == codeProtocolViolation && strings.Contains(pg.Message, "startup parameter"):
 		return fmt.Errorf("%w: %w", ErrPooled, err)
 	case pg.Code == codeUndefinedObject:
-		return fmt.Errorf("%w: PostgreSQL 14 or later is needed: %w", ErrSchema, err)
+		return fmt.Errorf("%w: PostgreSQL 14 or later is required: %w", ErrSchema, err)
 	}
 	return err
 }
@@ -129,7 +129,7 @@ func checkServer(ctx context.Context, conn *pgx.Conn, opts Options) error {
 	}
 	switch {
 	case server < oldestServer:
-		return fmt.Errorf("%w: PostgreSQL 14 or later is needed", ErrSchema)
+		return fmt.Errorf("%w: PostgreSQL 14 or later is required", ErrSchema)
 	// A pooler that is told to ignore start-up parameters does not pass ours on.
 	case lockTimeout != strconv.FormatInt(opts.LockTimeout.Milliseconds(), 10):
 		return ErrPooled
@@ -157,12 +157,12 @@ func checkMayCreate(ctx context.Context, conn *pgx.Conn, schemaName string) erro
 	case err != nil:
 		return err
 	case readOnly:
-		return fmt.Errorf("%w: schema %s has to be migrated, and the session is read-only: the server is a standby, or "+
+		return fmt.Errorf("%w: cannot migrate schema %s because the session is read-only: the server is a standby, or "+
 			"default_transaction_read_only is set", ErrSchema, schemaName)
 	case exists && !within:
 		return &schema.Error{Problem: schema.RightMissing, Schema: schemaName, Role: role, Right: "CREATE"}
 	case !exists && !onDatabase:
-		return fmt.Errorf("%w: schema %s does not exist, and role %s lacks the right CREATE on database %s to create it",
+		return fmt.Errorf("%w: schema %s does not exist, and role %s lacks the CREATE privilege on database %s",
 			ErrSchema, schemaName, role, database)
 	}
 	return nil
@@ -185,7 +185,7 @@ func explain(err error) error {
 	}
 	switch pg.Code {
 	case codeLockNotAvailable:
-		return fmt.Errorf("%w, or something else held a lock for longer than LockTimeout: %w", ErrLocked, err)
+		return fmt.Errorf("%w, or another session held a lock for longer than LockTimeout: %w", ErrLocked, err)
 	case codeFeatureRefused: // such as to change a column that a view of somebody's shows
 		return fmt.Errorf("%w (%s)", err, pg.Detail)
 	case codeInsufficientRights:

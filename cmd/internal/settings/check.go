@@ -34,7 +34,7 @@ func (c *checker) check() {
 	c.checkTimeout("PROVIDER_TIMEOUT_MS", s.ProviderTimeout)
 	c.checkLanes()
 	if c.whole("WORKER_BATCH_SIZE", "WORKER_CONCURRENCY") && s.WorkerBatchSize > 0 && s.WorkerBatchSize < s.WorkerConcurrency {
-		c.add("WORKER_BATCH_SIZE", "must be at least WORKER_CONCURRENCY; not set, it follows the pace")
+		c.add("WORKER_BATCH_SIZE", "must be at least WORKER_CONCURRENCY; leave it unset to adapt to throughput")
 	}
 	if c.whole("MAX_RETRY_DELAY_MS", "BASE_RETRY_DELAY_MS") && s.MaxRetryDelay < s.BaseRetryDelay {
 		c.add("MAX_RETRY_DELAY_MS", "must be at least BASE_RETRY_DELAY_MS")
@@ -90,7 +90,7 @@ func (c *checker) checkTokens() {
 	case tokens && (server.Username == "" || server.Password != ""):
 		c.add("SMTP_URL", "must have a user and no password with SMTP_TOKEN_URL: smtp://user@host:587")
 	case !tokens && server.Username != "" && server.Password == "":
-		c.add("SMTP_URL", "must have a password beside its user, unless SMTP_TOKEN_URL is set")
+		c.add("SMTP_URL", "must include a password for the user, unless SMTP_TOKEN_URL is set")
 	}
 }
 
@@ -98,7 +98,7 @@ func (c *checker) checkWebhook() {
 	urlGiven, secretGiven := c.given["WEBHOOK_URL"] != "", c.given["WEBHOOK_SECRET"] != ""
 	switch {
 	case urlGiven && !secretGiven:
-		c.add("WEBHOOK_SECRET", "is required with WEBHOOK_URL: unsigned events could come from anybody")
+		c.add("WEBHOOK_SECRET", "is required with WEBHOOK_URL so that the receiver can authenticate events")
 	case secretGiven && !urlGiven && !c.o.Dev: // the demo receiver of -dev takes it
 		c.add("WEBHOOK_URL", "is required with WEBHOOK_SECRET")
 	}

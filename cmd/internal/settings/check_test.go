@@ -11,7 +11,7 @@ import (
 func TestWorkerDeliversByAccidentWithNoMock(t *testing.T) {
 	t.Parallel()
 	_, err := Load([]string{dsn}, Options{Role: RoleWorker})
-	require.EqualError(t, err, "PROVIDER: is required: smtp or http, or mock, which delivers nothing, or another that -help lists")
+	require.EqualError(t, err, "PROVIDER: is required: use smtp, http, a vendor listed by -help, or mock (which delivers nothing)")
 	for _, o := range []Options{{Role: RoleAPI}, {Role: RoleAPI, Dev: true}} {
 		s, err := Load([]string{dsn}, o)
 		require.NoError(t, err)
@@ -38,7 +38,7 @@ func TestSettingsThatGoTogether(t *testing.T) {
 		{dsn + " PROVIDER_TIMEOUT_MS=3600001 JOB_VISIBILITY_TIMEOUT_SECONDS=5", worker, "PROVIDER_TIMEOUT_MS: must be at most 3600000"},
 		{dsn + " PROVIDER_TIMEOUT_MS=7199900 JOB_VISIBILITY_TIMEOUT_SECONDS=7200", worker, ""},
 		{dsn + " PROVIDER_TIMEOUT_MS=7199901 JOB_VISIBILITY_TIMEOUT_SECONDS=7200", api, "PROVIDER_TIMEOUT_MS"},
-		{dsn + " WORKER_CONCURRENCY=20 WORKER_BATCH_SIZE=19", worker, "WORKER_BATCH_SIZE: must be at least WORKER_CONCURRENCY; not set, it follows the pace"},
+		{dsn + " WORKER_CONCURRENCY=20 WORKER_BATCH_SIZE=19", worker, "WORKER_BATCH_SIZE: must be at least WORKER_CONCURRENCY; leave it unset to adapt to throughput"},
 		{dsn + " BASE_RETRY_DELAY_MS=2 MAX_RETRY_DELAY_MS=1", worker, "MAX_RETRY_DELAY_MS: must be at least"},
 		{dsn + " PROVIDER=http", worker, "PROVIDER_URL: is required"},
 		{dsn + " PROVIDER=http", api, ""}, // the API needs no secret of the worker's
@@ -47,12 +47,12 @@ func TestSettingsThatGoTogether(t *testing.T) {
 		{dsn + " PROVIDER=smtp SMTP_URL=smtp://h", worker, "SMTP_FROM: is required"},
 		{dsn + " PROVIDER=smtp SMTP_URL=smtp://h SMTP_FROM=canary", worker, "SMTP_FROM: must be one address"},
 		{dsn + " PROVIDER=smtp SMTP_URL=smtp://h SMTP_FROM=a@b.example", worker, ""},
-		{dsn + " PROVIDER=smtp SMTP_URL=smtp://h SMTP_FROM=a@b.example CHANNELS=SMS", worker, "CHANNELS: must hold EMAIL"},
+		{dsn + " PROVIDER=smtp SMTP_URL=smtp://h SMTP_FROM=a@b.example CHANNELS=SMS", worker, "CHANNELS: must include EMAIL"},
 		{dsn + oauth + " SMTP_URL=smtp://u@h", worker, ""},
 		{dsn + oauth + " SMTP_URL=smtp://u@h SMTP_REFRESH_TOKEN=canary0123456789", worker, ""},
 		{dsn + oauth + " SMTP_URL=smtp://u:canary@h", worker, "SMTP_URL: must have a user and no password"},
 		{dsn + oauth + " SMTP_URL=smtp://h", worker, "SMTP_URL: must have a user and no password"},
-		{dsn + " PROVIDER=smtp SMTP_FROM=a@b.example SMTP_URL=smtp://canary@h", worker, "SMTP_URL: must have a password beside its user"},
+		{dsn + " PROVIDER=smtp SMTP_FROM=a@b.example SMTP_URL=smtp://canary@h", worker, "SMTP_URL: must include a password beside its user"},
 		{dsn + strings.Replace(oauth, "SMTP_CLIENT_ID", "X", 1) + " SMTP_URL=smtp://u@h", worker, "SMTP_CLIENT_ID: is required"},
 		{dsn + strings.Replace(oauth, "SMTP_CLIENT_SECRET", "X", 1) + " SMTP_URL=smtp://u@h", worker, "SMTP_CLIENT_SECRET: is required"},
 		{dsn + strings.Replace(oauth, "SMTP_TOKEN_URL", "X", 1) + " SMTP_URL=smtp://u:p@h", worker, "SMTP_TOKEN_URL: is required with SMTP_CLIENT_ID"},

@@ -104,17 +104,17 @@ func channelSetting(channel notifyq.Channel) string {
 // ownRows are the settings of one channel, by the name that channelSetting gives.
 func ownRows(name string, own *Own) []setting {
 	by := word(&own.Provider, providers()...)
-	by.form = "as PROVIDER"
+	by.form = "same as PROVIDER"
 	return group(
 		groupProvider,
-		row(name, "", by, "who delivers this channel; its name is in capitals here, with _ for what is no letter or digit"),
-		row(name+"_TIMEOUT_MS", "", unlessZero(&own.Timeout, millis(&own.Timeout, 1, maxDelayMs)), "as PROVIDER_TIMEOUT_MS, for this channel"),
+		row(name, "", by, "provider for one channel; write the channel name in upper case, with _ in place of . and -"),
+		row(name+"_TIMEOUT_MS", "", unlessZero(&own.Timeout, millis(&own.Timeout, 1, maxDelayMs)), "overrides PROVIDER_TIMEOUT_MS for this channel"),
 		row(name+"_CONCURRENCY", "", unlessZero(&own.Concurrency, whole(&own.Concurrency, 1, 10_000)),
-			"deliveries of this channel at once; at most WORKER_CONCURRENCY, which is the default"),
+			"maximum concurrent deliveries on this channel; defaults to, and cannot exceed, WORKER_CONCURRENCY"),
 		row(name+"_RATE_PER_SECOND", "", unlessZero(&own.RatePerSecond, rate(&own.RatePerSecond)),
-			"how many deliveries a worker starts in a second; without it there is no limit"),
+			"maximum deliveries that a worker starts per second on this channel; unlimited if unset"),
 		row(name+"_RATE_SHARED", "", unlessZero(&own.RateShared, boolean(&own.RateShared)),
-			"whether the rate is that of all workers together"),
+			"share the channel's rate limit across all workers"),
 	)
 }
 
@@ -196,7 +196,7 @@ func (c *checker) checkDelivery() {
 	own := s.hasOwnProvider() || slices.ContainsFunc(s.Channels, func(ch notifyq.Channel) bool { return c.broken[channelSetting(ch)] })
 	if !own {
 		c.need(!c.o.Dev && c.whole("PROVIDER"), "PROVIDER",
-			"is required: smtp or http, or mock, which delivers nothing, or another that -help lists")
+			"is required: use smtp, http, a vendor listed by -help, or mock (which delivers nothing)")
 	}
 	served := 0
 	for _, channel := range s.Channels {
@@ -205,14 +205,14 @@ func (c *checker) checkDelivery() {
 		case by != "" && home != "" && home != channel && slices.Contains(builtIn, channel):
 			c.add(name, fmt.Sprintf("must not be %s, which delivers %s", by, home))
 		case by == "" && own && c.whole(name, "PROVIDER"):
-			c.add(name, fmt.Sprintf("is required: CHANNELS has %s, which nothing else serves", channel))
+			c.add(name, fmt.Sprintf("is required: CHANNELS includes %s, which has no provider", channel))
 		}
 		if by != "" {
 			served++
 		}
 	}
 	if home := homeOf(s.Provider); served == 0 && !own && home != "" && c.whole("CHANNELS") {
-		c.add("CHANNELS", fmt.Sprintf("must hold %s with PROVIDER=%s, which serves nothing else", home, s.Provider))
+		c.add("CHANNELS", fmt.Sprintf("must include %s with PROVIDER=%s, which supports no other channel", home, s.Provider))
 	}
 	for _, v := range vendors.All() {
 		if by := c.namedBy(v.Name); by != "" {
@@ -250,7 +250,7 @@ func (c *checker) checkVendor(v *vendors.Vendor, by string) {
 	}
 	if _, err := v.New(c.s.Vendors); err != nil {
 		name, _, _ := strings.Cut(by, "=")
-		c.add(name, "can't be "+v.Name+" with these settings, of which one "+vendors.Rule(err).Error())
+		c.add(name, "cannot use "+v.Name+": one of its settings "+vendors.Rule(err).Error())
 	}
 }
 

@@ -23,9 +23,9 @@ func TestEachChannelHasSomebodyWhoDelivers(t *testing.T) {
 		problem string // its beginning; empty for none
 	}{
 		{"PROVIDER=resend" + resend, worker, ""}, // SMS and PUSH are left to other workers, as with smtp
-		{"PROVIDER=resend CHANNELS=SMS" + resend, worker, "CHANNELS: must hold EMAIL with PROVIDER=resend"},
+		{"PROVIDER=resend CHANNELS=SMS" + resend, worker, "CHANNELS: must include EMAIL with PROVIDER=resend"},
 		{"CHANNELS=EMAIL PROVIDER_EMAIL=resend" + resend, worker, ""},
-		{"CHANNELS=EMAIL,PUSH PROVIDER_EMAIL=resend" + resend, worker, "PROVIDER_PUSH: is required: CHANNELS has PUSH"},
+		{"CHANNELS=EMAIL,PUSH PROVIDER_EMAIL=resend" + resend, worker, "PROVIDER_PUSH: is required: CHANNELS includes PUSH"},
 		{"CHANNELS=EMAIL,PUSH PROVIDER_EMAIL=resend" + resend, api, ""},
 		{"CHANNELS=EMAIL,PUSH PROVIDER_EMAIL=resend" + resend, dev, ""}, // the mock has the rest
 		{"CHANNELS=EMAIL,PUSH PROVIDER=mock PROVIDER_EMAIL=resend" + resend, worker, ""},
@@ -132,7 +132,7 @@ func TestProviderOfAnotherWorkersChannelIsNoMistake(t *testing.T) {
 	}, Options{Role: RoleWorker})
 	require.NoError(t, err)
 	require.Equal(t, []string{
-		"PROVIDER_EMIAL is no setting; is PROVIDER_EMAIL meant?", "PROVIDER_FAX is no setting, unless CHANNELS has its channel",
+		"unknown environment variable PROVIDER_EMIAL; did you mean PROVIDER_EMAIL?", "unknown environment variable PROVIDER_FAX; per-channel settings apply only to channels listed in CHANNELS",
 	}, s.Warnings)
 }
 

@@ -47,11 +47,11 @@ func strangers(given map[string]string, rows []setting) []string {
 		meant := nearest(name, rows)
 		switch {
 		case meant != "":
-			found = append(found, fmt.Sprintf("%s is no setting; is %s meant?", name, meant))
+			found = append(found, fmt.Sprintf("unknown environment variable %s; did you mean %s?", name, meant))
 		case strings.HasPrefix(name, "PROVIDER_"):
-			found = append(found, name+" is no setting, unless CHANNELS has its channel")
+			found = append(found, "unknown environment variable "+name+"; per-channel settings apply only to channels listed in CHANNELS")
 		case slices.ContainsFunc(prefixes, func(p string) bool { return strings.HasPrefix(name, p) }):
-			found = append(found, name+" is no setting")
+			found = append(found, "unknown environment variable "+name)
 		}
 	}
 	slices.Sort(found)

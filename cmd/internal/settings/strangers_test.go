@@ -17,10 +17,10 @@ func TestMistypedNamesAreWarnedOf(t *testing.T) {
 	}, Options{Role: RoleWorker})
 	require.NoError(t, err)
 	require.Equal(t, []string{
-		"DATABSE_POOL_MAX is no setting; is DATABASE_POOL_MAX meant?",
-		"SMTP_URI is no setting; is SMTP_URL meant?",
-		"WEBHOOK_RETRIES is no setting",
-		"WORKER_CONCURENCY is no setting; is WORKER_CONCURRENCY meant?",
-		"database_url is no setting; is DATABASE_URL meant?",
+		"unknown environment variable DATABSE_POOL_MAX; did you mean DATABASE_POOL_MAX?",
+		"unknown environment variable SMTP_URI; did you mean SMTP_URL?",
+		"unknown environment variable WEBHOOK_RETRIES",
+		"unknown environment variable WORKER_CONCURENCY; did you mean WORKER_CONCURRENCY?",
+		"unknown environment variable database_url; did you mean DATABASE_URL?",
 	}, s.Warnings)
 }

@@ -51,77 +51,77 @@ func table(s *Settings) []setting {
 func databaseRows(s *Settings) []setting {
 	return group(
 		groupDatabase,
-		row("DATABASE_URL", "", databaseURL(&s.DatabaseURL), "where PostgreSQL is; required, but with -dev, which uses it if it is set").keptSecret(),
-		row("DATABASE_READ_URL", "", databaseURL(&s.DatabaseReadURL), "a hot standby that answers the reads of notifyq-api").keptSecret(),
-		row("DATABASE_SCHEMA", notifyq.DefaultSchema, schemaName(&s.DatabaseSchema), "the schema with notifyq's tables"),
+		row("DATABASE_URL", "", databaseURL(&s.DatabaseURL), "PostgreSQL connection string; required except with -dev, which starts its own server if this is unset").keptSecret(),
+		row("DATABASE_READ_URL", "", databaseURL(&s.DatabaseReadURL), "connection string of a read replica for notifyq-api").keptSecret(),
+		row("DATABASE_SCHEMA", notifyq.DefaultSchema, schemaName(&s.DatabaseSchema), "schema that contains the notifyq tables"),
 		row("DATABASE_GRANT_TO", "", role(&s.DatabaseGrantTo),
-			"the role of API and workers, which migrate up gives its rights, where that is not the role that migrates"),
+			"role that migrate up grants privileges to; set it if the API and workers do not use the migration role"),
 		row("DATABASE_HINTS", string(notifyq.HintsAuto), word(&s.DatabaseHints, notifyq.HintsAuto, notifyq.HintsOn, notifyq.HintsOff),
-			"whether a worker uses where PostgreSQL keeps its rows; auto asks the server, since Citus and others keep them elsewhere"),
+			"whether workers use the ctid fast path; auto disables it on engines that store rows differently, such as Citus"),
 		row("DATABASE_POOL_MAX", "10", whole(&s.DatabasePoolMax, 1, 1000),
-			"connections of the pool; beside it probes have 1 and a worker 3, one more with RATE_LIMIT_MAX, two more with WEBHOOK_URL"),
+			"connection pool size; health checks open 1 more connection and a worker 3, plus 1 with RATE_LIMIT_MAX and 2 with WEBHOOK_URL"),
 	)
 }
 
 func httpRows(s *Settings) []setting {
 	return group(
 		groupHTTP,
-		row("HOST", "127.0.0.1", host(&s.Host), "the address to listen on; 0.0.0.0 or :: for all"),
-		row("PORT", "3000", whole(&s.Port, 0, 65535), "the port to listen on; 0 takes any free one"),
-		row("LOG_LEVEL", "info", level(&s.LogLevel), "the least that is logged"),
+		row("HOST", "127.0.0.1", host(&s.Host), "address to listen on; 0.0.0.0 or :: listens on all interfaces"),
+		row("PORT", "3000", whole(&s.Port, 0, 65535), "port to listen on; 0 picks a free port"),
+		row("LOG_LEVEL", "info", level(&s.LogLevel), "minimum log level"),
 		row("API_KEYS", "", apiKeys(&s.APIKeys),
-			"who may call the API, beside the keys that notifyq-api keys makes; without any it listens on loopback only").keptSecret(),
-		row("API_REQUIRE_REASON", "false", boolean(&s.APIRequireReason), "refuse what operators change without a reason"),
+			"API keys, in addition to keys created with notifyq-api keys; without any key the API can only listen on loopback").keptSecret(),
+		row("API_REQUIRE_REASON", "false", boolean(&s.APIRequireReason), "reject operator actions that do not include a reason"),
 		row("API_MEMORY_MB", "128", whole(&s.APIMemoryMB, 16, 1<<20),
-			"MiB for bodies and answers that are on their way; a key has at most half"),
+			"memory limit in MiB for in-flight request and response bodies; one API key can use at most half"),
 		row("API_MAX_CONNECTIONS", "4096", whole(&s.APIMaxConnections, 16, 1<<20),
-			"connections of clients, of which a key may have requests on a third; who has waited longest for one makes room"),
+			"maximum client connections; one API key can use a third, and the longest-idle connection is closed at the limit"),
 		row("DOCS", "true", boolean(&s.Docs), "serve /openapi.json and /docs"),
-		row("CONSOLE", "true", boolean(&s.Console), "serve /console, which shows the queue in a browser to who has a key"),
-		row("DEMO", "false", boolean(&s.Demo), "serve the demo receiver, POST /webhooks/mock"),
+		row("CONSOLE", "true", boolean(&s.Console), "serve the web console at /console"),
+		row("DEMO", "false", boolean(&s.Demo), "serve the demo webhook receiver at POST /webhooks/mock"),
 	)
 }
 
 func jobRows(s *Settings) []setting {
 	return group(
 		groupJobs,
-		row("CHANNELS", "EMAIL,SMS,PUSH", channels(&s.Channels), "the channels that the API accepts and the worker serves"),
+		row("CHANNELS", "EMAIL,SMS,PUSH", channels(&s.Channels), "channels that the API accepts and the worker delivers"),
 		row("MAX_RETRIES", "999", whole(&s.MaxRetries, 0, notifyq.MaxAttemptsLimit-1),
-			"attempts less one of a notification that does not say; at 999 GIVE_UP_AFTER_HOURS ends them"),
+			"default number of retries after the first attempt; at 999, retries stop after GIVE_UP_AFTER_HOURS"),
 		row("AMBIGUOUS_POLICY", string(notifyq.AmbiguousRetry),
 			word(&s.AmbiguousPolicy, notifyq.AmbiguousRetry, notifyq.AmbiguousPark),
-			"what becomes of a delivery of unknown outcome, where the notification does not say"),
+			"default action when the outcome of a delivery is unknown; park dead-letters the job"),
 		row("RECIPIENT_FORMS", FormsApart, word(&s.RecipientForms, FormsApart, FormsTogether, FormsAliases),
-			"whether Ann@… and ann@…, 0171 … and +49171… are one recipient; aliases takes ann+shop@… for ann@… too; notifyq-api needs it"),
-		row("RECIPIENT_COUNTRY", "", country(&s.RecipientCountry), "where phone numbers without a country code belong, for RECIPIENT_FORMS"),
+			"recipient matching in notifyq-api; together ignores email case and phone number formatting, and aliases also ignores +tags"),
+		row("RECIPIENT_COUNTRY", "", country(&s.RecipientCountry), "default country for phone numbers without a country code; requires RECIPIENT_FORMS"),
 	)
 }
 
 func workerRows(s *Settings) []setting {
 	return group(
 		groupWorker,
-		row("WORKER_CONCURRENCY", "10", whole(&s.WorkerConcurrency, 1, 10_000), "deliveries at once"),
+		row("WORKER_CONCURRENCY", "10", whole(&s.WorkerConcurrency, 1, 10_000), "maximum concurrent deliveries per worker"),
 		row("WORKER_BATCH_SIZE", "", whole(&s.WorkerBatchSize, 1, 10_000).ifSet(&s.WorkerBatchSize),
-			"jobs held at most; at least WORKER_CONCURRENCY. Not set: 100, and more at a higher pace"),
+			"maximum jobs a worker holds, at least WORKER_CONCURRENCY; if unset, it starts at 100 and grows with throughput"),
 		row("WORKER_POLL_INTERVAL_MS", "1000", millis(&s.WorkerPollInterval, 10, maxHourMs),
-			"how often an idle worker looks for due jobs"),
+			"how often an idle worker polls for due jobs"),
 		row("WORKER_SHUTDOWN_TIMEOUT_MS", "10000", millis(&s.WorkerShutdownTimeout, 1, maxHourMs),
-			"what running deliveries get at a stop; kill the process 5 s later at the earliest"),
+			"time that in-flight deliveries get during graceful shutdown; allow 5 s more before killing the process"),
 		row("JOB_VISIBILITY_TIMEOUT_SECONDS", "300", seconds(&s.VisibilityTimeout, 1, daySeconds),
-			"how long a claim holds; renewed for deliveries that may take longer"),
+			"lease duration, after which a crashed worker's jobs are recovered; leases of long deliveries are renewed"),
 		row("RECOVERY_INTERVAL_MS", "30000", millis(&s.RecoveryInterval, 100, maxDelayMs),
-			"how often claims that ran out are looked for"),
+			"how often a worker checks for expired leases"),
 		row("BASE_RETRY_DELAY_MS", "1000", millis(&s.BaseRetryDelay, 1, maxDelayMs),
-			"the wait after the first failure; doubled after each further one"),
+			"initial delay of the exponential backoff; doubles after each failed attempt"),
 		row("MAX_RETRY_DELAY_MS", "3600000", millis(&s.MaxRetryDelay, 1, maxDelayMs),
-			"where the doubling ends; at least BASE_RETRY_DELAY_MS"),
+			"maximum backoff delay; at least BASE_RETRY_DELAY_MS"),
 		row("GIVE_UP_AFTER_HOURS", "24", hours(&s.GiveUpAfter, 1, 365*24),
-			"for how long a notification is tried that has no number of attempts"),
+			"how long a job without an attempt limit is retried before it is dead-lettered"),
 		row("LOW_PRIORITY_SHARE", "0", fraction(&s.LowPriorityShare, 0.9),
-			"part of each claim that lower priorities may take first"),
+			"fraction of each claim offered to lower priorities first, to prevent starvation; 0 means strict priority"),
 		row("RATE_LIMIT_MAX", "0", whole(&s.RateLimitMax, 0, 10_000),
-			"deliveries a recipient gets in each window; 0 is no limit"),
-		row("RATE_LIMIT_WINDOW_SECONDS", "3600", seconds(&s.RateLimitWindow, 1, 31*daySeconds), "the window"),
+			"maximum deliveries per recipient in the rate limit window; 0 disables the limit"),
+		row("RATE_LIMIT_WINDOW_SECONDS", "3600", seconds(&s.RateLimitWindow, 1, 31*daySeconds), "length of the sliding rate limit window"),
 	)
 }
 
@@ -129,29 +129,29 @@ func providerRows(s *Settings) []setting {
 	rows := group(
 		groupProvider,
 		row("PROVIDER", "", word(&s.Provider, providers()...),
-			"who delivers; notifyq-worker needs it named, -dev takes mock, which delivers nothing"),
+			"default provider; notifyq-worker requires it unless every channel has its own, and -dev defaults to mock, which delivers nothing"),
 		row("PROVIDER_TIMEOUT_MS", "10000", millis(&s.ProviderTimeout, 1, maxDelayMs),
-			"bounds a delivery; more than 3600000 only if JOB_VISIBILITY_TIMEOUT_SECONDS is longer; unless it is set, 60000 with a vendor and 600000 with smtp"),
+			"timeout per attempt; the default is 60000 for vendors and 600000 for smtp; above 3600000, JOB_VISIBILITY_TIMEOUT_SECONDS must be longer"),
 	)
 	rows = append(rows, group(
 		groupOf(ProviderMock),
-		row("MOCK_FAILURE_RATE", "0", fraction(&s.MockFailureRate, 1), "part of the attempts that fail transiently"),
+		row("MOCK_FAILURE_RATE", "0", fraction(&s.MockFailureRate, 1), "fraction of attempts that fail with a transient error"),
 	)...)
 	rows = append(rows, group(
 		groupOf(ProviderSMTP),
-		row("SMTP_URL", "", smtpURL(&s.SMTPURL), "the server").keptSecret(),
-		row("SMTP_FROM", "", sender(&s.SMTPFrom), "the sender"),
+		row("SMTP_URL", "", smtpURL(&s.SMTPURL), "SMTP server address and credentials").keptSecret(),
+		row("SMTP_FROM", "", sender(&s.SMTPFrom), "sender address"),
 		row("SMTP_TOKEN_URL", "", tokenURL(&s.SMTPTokenURL),
-			"where OAuth 2 gives tokens, which replace the password of the user in SMTP_URL"),
-		row("SMTP_CLIENT_ID", "", clientID(&s.SMTPClientID), "who asks for tokens"),
-		row("SMTP_CLIENT_SECRET", "", credential(&s.SMTPClientSecret), "its secret").keptSecret(),
-		row("SMTP_TOKEN_SCOPE", "", scopes(&s.SMTPTokenScope), "what the tokens are for"),
+			"OAuth 2 token endpoint; access tokens replace the password in SMTP_URL"),
+		row("SMTP_CLIENT_ID", "", clientID(&s.SMTPClientID), "OAuth 2 client ID"),
+		row("SMTP_CLIENT_SECRET", "", credential(&s.SMTPClientSecret), "OAuth 2 client secret").keptSecret(),
+		row("SMTP_TOKEN_SCOPE", "", scopes(&s.SMTPTokenScope), "OAuth 2 scopes to request"),
 		row("SMTP_REFRESH_TOKEN", "", credential(&s.SMTPRefreshToken),
-			"with what Google gives tokens; without it the client's credentials do").keptSecret(),
+			"OAuth 2 refresh token, required by Google; if unset, the client credentials grant is used").keptSecret(),
 	)...)
 	return append(rows, group(
 		groupOf(ProviderHTTP),
-		row("PROVIDER_URL", "", providerURL(&s.ProviderURL), "where deliveries are posted").keptSecret(),
+		row("PROVIDER_URL", "", providerURL(&s.ProviderURL), "URL that deliveries are posted to").keptSecret(),
 	)...)
 }
 
@@ -174,16 +174,16 @@ func webhookRows(s *Settings) []setting {
 	return group(
 		groupWebhook,
 		row("WEBHOOK_URL", "", webhookURL(&s.WebhookURL),
-			"where events of finished jobs are posted; without it none are recorded").keptSecret(),
+			"URL that receives job outcome events; set it on every worker, because a worker without it records no events").keptSecret(),
 		row("WEBHOOK_SECRET", "", webhookSecrets(&s.WebhookSecrets),
-			"what signs them, the newest first").keptSecret(),
+			"webhook signing secrets, newest first").keptSecret(),
 		row("WEBHOOK_POLL_INTERVAL_MS", "1000", millis(&s.WebhookPollInterval, 10, maxHourMs),
-			"how often an idle relay looks for due events"),
-		row("WEBHOOK_TIMEOUT_MS", "15000", millis(&s.WebhookTimeout, 1, maxHourMs), "bounds a request"),
+			"how often an idle relay polls for due events"),
+		row("WEBHOOK_TIMEOUT_MS", "15000", millis(&s.WebhookTimeout, 1, maxHourMs), "timeout per webhook request"),
 		row("WEBHOOK_MAX_ATTEMPTS", "10", whole(&s.WebhookMaxAttempts, 1, notifyq.MaxAttemptsLimit),
-			"after how many failures an event is given up"),
+			"number of failed attempts after which an event is parked"),
 		row("WEBHOOK_ALLOW_CIDRS", "", cidrs(&s.WebhookAllowCIDRs),
-			"addresses outside the public internet that may be posted to"),
+			"private networks that are exempt from the webhook's SSRF protection"),
 	)
 }
 
@@ -191,11 +191,11 @@ func retentionRows(s *Settings) []setting {
 	return group(
 		groupRetention,
 		row("RETENTION_DAYS", "0", whole(&s.RetentionDays, 0, maxKeepDays),
-			"finished jobs and redrives are deleted after this, and not archived; 0 keeps them"),
+			"days until finished jobs and redrives are deleted, without archiving; 0 keeps them forever"),
 		row("EVENT_RETENTION_DAYS", "0", whole(&s.EventRetentionDays, 0, maxKeepDays),
-			"published events are deleted after this; 0 keeps them"),
+			"days until published events are deleted; 0 keeps them forever"),
 		row("PARKED_EVENT_RETENTION_DAYS", "0", whole(&s.ParkedEventRetentionDays, 0, maxKeepDays),
-			"parked events are deleted after this; 0 keeps them"),
+			"days until parked events are deleted, including events for a disabled endpoint; 0 keeps them forever"),
 	)
 }
 

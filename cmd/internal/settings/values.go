@@ -170,9 +170,9 @@ func level(into *slog.Level) value {
 var hostForm = regexp.MustCompile(`^[A-Za-z0-9_]([A-Za-z0-9_.-]{0,251}[A-Za-z0-9_.])?$`)
 
 func host(into *string) value {
-	return value{"an IP address or a name", func(given string) error {
+	return value{"an IP address or a host name", func(given string) error {
 		if _, err := netip.ParseAddr(given); err != nil && !hostForm.MatchString(given) {
-			return errors.New("must be an IP address or a host name, without port and brackets")
+			return errors.New("must be an IP address or a host name, without a port or brackets")
 		}
 		*into = given
 		return nil
@@ -180,7 +180,7 @@ func host(into *string) value {
 }
 
 func databaseURL(into *string) value {
-	return value{"postgres://user:password@host:5432/name, or key=value words", func(given string) error {
+	return value{"postgres://user:password@host:5432/name or key=value pairs", func(given string) error {
 		if _, err := dsn.Parse(given); err != nil {
 			return err
 		}
@@ -204,9 +204,9 @@ var roleForm = regexp.MustCompile(`\A[A-Za-z0-9_.@$ -]{1,63}\z`)
 
 // role is a name as PostgreSQL has it, without quotes.
 func role(into *string) value {
-	return value{"a role's name", func(given string) error {
+	return value{"a role name", func(given string) error {
 		if !roleForm.MatchString(given) {
-			return errors.New("must be a role's name: letters, digits, blanks and _-.@$, at most 63 bytes")
+			return errors.New("must be a role name of at most 63 letters, digits, spaces and _-.@$")
 		}
 		*into = given
 		return nil
@@ -214,13 +214,13 @@ func role(into *string) value {
 }
 
 func apiKeys(into *[]auth.Key) value {
-	return value{"key:tenant:scope+scope,… of schedule, read, operate", func(given string) error {
+	return value{"key:tenant:scope+scope,… with the scopes schedule, read and operate", func(given string) error {
 		keys, err := auth.ParseKeys(given)
 		if err != nil {
 			return errors.New(strings.TrimPrefix(err.Error(), "API_KEYS: "))
 		}
 		if len(keys) == 0 {
-			return errors.New("must hold at least one key")
+			return errors.New("must contain at least one key")
 		}
 		*into = keys
 		return nil
@@ -233,21 +233,21 @@ var channelForm = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_.-]{0,63}$`)
 const maxChannels = 100
 
 func channels(into *[]notifyq.Channel) value {
-	return value{"names, separated by commas", func(given string) error {
+	return value{"comma-separated names", func(given string) error {
 		var found []notifyq.Channel
 		for name := range strings.SplitSeq(given, ",") {
 			channel := notifyq.Channel(name)
 			switch {
 			case !channelForm.MatchString(name):
-				return errors.New("must hold names of 1 to 64 letters, digits, '_', '.' and '-' that start with a letter, " +
-					"separated by commas without blanks")
+				return errors.New("must contain names of 1 to 64 letters, digits, '_', '.' and '-' that start with a letter, " +
+					"separated by commas without spaces")
 			case slices.Contains(found, channel):
-				return errors.New("must not hold a name twice")
+				return errors.New("must not contain duplicate names")
 			}
 			found = append(found, channel)
 		}
 		if len(found) > maxChannels {
-			return fmt.Errorf("must hold at most %d names", maxChannels)
+			return fmt.Errorf("must contain at most %d names", maxChannels)
 		}
 		*into = found
 		return nil
@@ -255,7 +255,7 @@ func channels(into *[]notifyq.Channel) value {
 }
 
 func country(into *string) value {
-	return value{"two letters as in ISO 3166, such as GB", func(given string) error {
+	return value{"a two-letter ISO 3166 code, such as GB", func(given string) error {
 		if err := (recipients.Config{Country: given}).Check(); err != nil {
 			return ruleOf(err)
 		}
@@ -285,7 +285,7 @@ func smtpURL(into *string) value {
 
 // sender lets the provider check it, with some server.
 func sender(into *string) value {
-	return value{"an address, with or without a name", func(given string) error {
+	return value{"an email address with an optional display name", func(given string) error {
 		if _, err := smtp.New(smtp.Config{Host: "localhost", From: given}); err != nil {
 			return ruleOf(err)
 		}
@@ -299,10 +299,10 @@ func tokenURL(into *string) value {
 	return value{"https://host/path", func(given string) error {
 		u, err := url.Parse(given)
 		if err != nil || u.User != nil || u.Fragment != "" || httpRule(given) != nil {
-			return errors.New("must be a URL such as https://login.example.com/token, without user and fragment")
+			return errors.New("must be a URL such as https://login.example.com/token, without credentials or a fragment")
 		}
 		if u.Scheme != "https" && u.Hostname() != "localhost" && !net.ParseIP(u.Hostname()).IsLoopback() {
-			return errors.New("must begin with https://: a secret is sent there")
+			return errors.New("must begin with https:// because the client secret is sent to it")
 		}
 		*into = given
 		return nil
@@ -323,7 +323,7 @@ func credential(into *string) value {
 	return text(into, "at least 16 visible ASCII characters", credentialForm)
 }
 
-func scopes(into *string) value { return text(into, "names or URLs, separated by blanks", scopesForm) }
+func scopes(into *string) value { return text(into, "space-separated names or URLs", scopesForm) }
 
 // text is what a pattern allows, which form has in words.
 func text(into *string, form string, allowed *regexp.Regexp) value {
@@ -368,7 +368,7 @@ func webhookURL(into *string) value {
 }
 
 func webhookSecrets(into *[]string) value {
-	return value{"whsec_… of 24 to 64 random bytes, several by commas", func(given string) error {
+	return value{"comma-separated whsec_… secrets of 24 to 64 random bytes in base64", func(given string) error {
 		secrets := strings.Split(given, ",")
 		if _, err := signature.ParseSecrets(secrets); err != nil {
 			return err

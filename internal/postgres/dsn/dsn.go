@@ -27,8 +27,8 @@ func Parse(text string) (*pgxpool.Config, error) {
 	return cfg, nil
 }
 
-const form = "must be a PostgreSQL URL (postgres://user:password@host:5432/name), in which special characters of the " +
-	"password are percent-encoded, or key=value words"
+const form = "must be a PostgreSQL URL (postgres://user:password@host:5432/name, with special characters in the " +
+	"password percent-encoded) or key=value pairs"
 
 // explain names the parameter whose value pgx refuses.
 func explain(err error) error {
@@ -47,30 +47,30 @@ func explain(err error) error {
 			return broken(p.name, p.rule)
 		}
 	}
-	return errors.New(form + "; files that it names must be readable")
+	return errors.New(form + "; any files it refers to must be readable")
 }
 
-func broken(name, rule string) error { return errors.New("its parameter " + name + " " + rule) }
+func broken(name, rule string) error { return errors.New("parameter " + name + " " + rule) }
 
 // pgxParameters are those that pgx reads, by what its errors say of them.
 var pgxParameters = []struct{ sign, name, rule string }{
 	{"sslmode is invalid", "sslmode", "must be disable, allow, prefer, require, verify-ca or verify-full"},
-	{"CA file", "sslrootcert", "must be system or a file that can be read"},
-	{"CA to cert pool", "sslrootcert", "must name a file with certificates in PEM"},
-	{`"sslcert" and "sslkey"`, "sslcert", "must be given together with sslkey"},
-	{"sslpassword", "sslpassword", "must be given, since sslkey is encrypted"},
-	{"decrypt key", "sslpassword", "must be that of sslkey"},
-	{"sslkey", "sslkey", "must name a key in PEM that can be read"},
-	{"cert:", "sslcert", "must name a certificate in PEM that can be read and fits sslkey"},
+	{"CA file", "sslrootcert", "must be system or a readable file"},
+	{"CA to cert pool", "sslrootcert", "must name a PEM certificate file"},
+	{`"sslcert" and "sslkey"`, "sslcert", "must be set together with sslkey"},
+	{"sslpassword", "sslpassword", "is required because sslkey is encrypted"},
+	{"decrypt key", "sslpassword", "does not decrypt sslkey"},
+	{"sslkey", "sslkey", "must name a readable PEM key file"},
+	{"cert:", "sslcert", "must name a readable PEM certificate that matches sslkey"},
 	{"sslcertmode", "sslcertmode", "must be disable, allow or require"},
-	{"invalid port", "port", "must be a number from 1 to 65535; special characters of a password are percent-encoded"},
+	{"invalid port", "port", "must be a number from 1 to 65535; check that special characters in the password are percent-encoded"},
 	{"connect_timeout", "connect_timeout", "must be a whole number of seconds"},
 	{"target_session_attrs", "target_session_attrs", "must be any, read-write, read-only, primary, standby or prefer-standby"},
 	{"channel_binding", "channel_binding", "must be disable, prefer or require"},
-	{"require_auth", "require_auth", "must be names of methods, separated by commas"},
+	{"require_auth", "require_auth", "must be a comma-separated list of authentication methods"},
 	{"min_protocol_version", "min_protocol_version", "must be 3.0, 3.2 or latest, and at most max_protocol_version"},
 	{"max_protocol_version", "max_protocol_version", "must be 3.0, 3.2 or latest"},
-	{"failed to read service", "service", "must be in a service file that can be read"},
+	{"failed to read service", "service", "must be defined in a readable service file"},
 	{"default_query_exec_mode", "default_query_exec_mode", "must be cache_statement, cache_describe, describe_exec, exec or simple_protocol"},
 	{"statement_cache_capacity", "statement_cache_capacity", "must be a whole number"},
 	{"description_cache_capacity", "description_cache_capacity", "must be a whole number"},

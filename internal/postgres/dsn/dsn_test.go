@@ -87,11 +87,11 @@ func TestWhatCannotBeKeptIsRefusedByItsName(t *testing.T) {
 	t.Parallel()
 	for query, words := range map[string]string{
 		"gssencmode=require":               "parameter gssencmode must be disable or prefer",
-		"requirepeer=canary":               "parameter requirepeer can't be kept",
-		"requiressl=1":                     "write sslmode=require",
-		"sslcrl=/canary":                   "parameter sslcrl can't be kept",
-		"sslcrldir=/canary":                "parameter sslcrldir can't be kept",
-		"sslkeylogfile=/canary":            "parameter sslkeylogfile can't be kept",
+		"requirepeer=canary":               "parameter requirepeer is not supported",
+		"requiressl=1":                     "use sslmode=require",
+		"sslcrl=/canary":                   "parameter sslcrl is not supported",
+		"sslcrldir=/canary":                "parameter sslcrldir is not supported",
+		"sslkeylogfile=/canary":            "parameter sslkeylogfile is not supported",
 		"scram_client_key=canary":          "parameter scram_client_key",
 		"oauth_issuer=canary":              "parameter oauth_issuer",
 		"require_auth=canary":              "parameter require_auth",
@@ -108,7 +108,7 @@ func TestWhatCannotBeKeptIsRefusedByItsName(t *testing.T) {
 		"client_encoding=LATIN1":                                            "parameter client_encoding must be UTF8",
 		"sslmode=canary":                                                    "parameter sslmode must be disable, allow",
 		"sslmode=verify-full&sslrootcert=/canary":                           "parameter sslrootcert must be",
-		"sslmode=require&sslcert=/canary&sslkey=/canary":                    "parameter sslkey must name a key",
+		"sslmode=require&sslcert=/canary&sslkey=/canary":                    "parameter sslkey must name a readable PEM key",
 		"connect_timeout=5s":                                                "parameter connect_timeout must be a whole number",
 		"target_session_attrs=canary":                                       "parameter target_session_attrs must be",
 		"service=canary":                                                    "parameter service must be",
@@ -121,8 +121,8 @@ func TestWhatCannotBeKeptIsRefusedByItsName(t *testing.T) {
 		"ssl_mode=require":                                                  "did you mean sslmode?",
 		"sslMode=require":                                                   "did you mean sslmode?",
 		"pool_max_con=5":                                                    "did you mean pool_max_conns?",
-		"ssl=1":                                                             "write sslmode",
-		"schema=canary":                                                     "leave it out",
+		"ssl=1":                                                             "use sslmode",
+		"schema=canary":                                                     "remove it",
 		"pgbouncer=true":                                                    "default_query_exec_mode=cache_describe",
 	} {
 		_, err := dsn.Parse("postgres://u:canary@h/canary?" + query)
@@ -140,13 +140,13 @@ func TestTextThatIsNoConnectionStringIsToldWhy(t *testing.T) {
 		"postgres://u:canary%zz@h/x":         "percent-encoded",
 		"postgres://u:canary/canary@h/x":     "percent-encoded",
 		`"postgres://u:canary@h/x`:           "quotation mark",
-		"postgresql+asyncpg://u:canary@h/x":  "without the name of a driver",
-		"postgres+psycopg2://u:canary@h/x":   "without the name of a driver",
+		"postgresql+asyncpg://u:canary@h/x":  "without a +driver suffix",
+		"postgres+psycopg2://u:canary@h/x":   "without a +driver suffix",
 		"jdbc:postgresql://h/x?user=canary":  "not with jdbc:",
 		"mysql://u:canary@h/x":               "must begin with postgres://",
 		"hots=canary user=u":                 "did you mean host?",
 		"Server=canary;Port=5432;User Id=u;": "semicolons",
-		"host=h username=canary":             "write user",
+		"host=h username=canary":             "use user",
 	} {
 		_, err := dsn.Parse(text)
 		require.ErrorContains(t, err, words, "%q", text)

@@ -9,20 +9,20 @@ import (
 
 // foreign are parameters of other programs' URLs, with what to write here.
 var foreign = map[string]string{
-	"ssl":              "is not PostgreSQL's: write sslmode",
-	"sslaccept":        "is Prisma's: write sslmode",
-	"schema":           "is Prisma's: leave it out",
-	"connection_limit": "is Prisma's: leave it out",
-	"pool_timeout":     "is Prisma's: leave it out",
-	"pgbouncer":        "is Prisma's: write default_query_exec_mode=cache_describe",
-	"username":         "is unknown: write user",
-	"hostname":         "is unknown: write host",
-	"pass":             "is unknown: write password",
-	"pwd":              "is unknown: write password",
-	"db":               "is unknown: write dbname",
-	"server":           "is .NET's: write host, and blanks in place of semicolons",
-	"currentschema":    "is JDBC's: leave it out",
-	"preparethreshold": "is JDBC's: write default_query_exec_mode=cache_describe",
+	"ssl":              "is not a PostgreSQL parameter: use sslmode",
+	"sslaccept":        "is specific to Prisma: use sslmode",
+	"schema":           "is specific to Prisma: remove it",
+	"connection_limit": "is specific to Prisma: remove it",
+	"pool_timeout":     "is specific to Prisma: remove it",
+	"pgbouncer":        "is specific to Prisma: use default_query_exec_mode=cache_describe",
+	"username":         "is unknown: use user",
+	"hostname":         "is unknown: use host",
+	"pass":             "is unknown: use password",
+	"pwd":              "is unknown: use password",
+	"db":               "is unknown: use dbname",
+	"server":           "is specific to .NET: use host, and separate parameters with spaces instead of semicolons",
+	"currentschema":    "is specific to JDBC: remove it",
+	"preparethreshold": "is specific to JDBC: use default_query_exec_mode=cache_describe",
 }
 
 // judge refuses what no server knows. A name that looks like none is not repeated anywhere: after a question mark in a password

@@ -80,11 +80,11 @@ func (a *adopter) address(value string) error {
 	}
 	for _, f := range a.Fallbacks {
 		if f.Host != a.Host {
-			return errors.New("must not be given with several hosts")
+			return errors.New("cannot be used with multiple hosts")
 		}
 	}
 	if strings.HasPrefix(a.Host, "/") { // which is also the host of who gives none
-		return errors.New("must be given together with host")
+		return errors.New("must be set together with host")
 	}
 	a.LookupFunc = func(context.Context, string) ([]string, error) { return []string{value}, nil }
 	return nil

@@ -38,7 +38,7 @@ func unwrap(text string) (string, error) {
 	case name != "postgres" && name != "postgresql":
 		return "", errors.New("must begin with postgres://")
 	case url[3] != "":
-		return "", errors.New("must begin with postgres://, without the name of a driver after a plus sign")
+		return "", errors.New("must begin with postgres://, without a +driver suffix")
 	}
 	return name + strings.TrimRightFunc(text[len(name):], invisible), nil
 }

@@ -7,7 +7,7 @@ import (
 )
 
 // ErrUnfit is what every *Error is, for errors.Is.
-var ErrUnfit = errors.New("the database schema does not fit this version of notifyq")
+var ErrUnfit = errors.New("the database schema is incompatible with this version of notifyq")
 
 // Problem is a reason why a schema can't be used.
 type Problem int
@@ -40,13 +40,13 @@ type Error struct {
 func (e *Error) Error() string {
 	switch e.Problem {
 	case NameInvalid:
-		return fmt.Sprintf("schema name %q: it must match [a-z_][a-z0-9_]*, have at most %d bytes and not begin with pg_",
+		return fmt.Sprintf("schema name %q must match [a-z_][a-z0-9_]*, be at most %d bytes and not begin with pg_",
 			e.Schema, maxNameBytes)
 	case EncodingNotUTF8:
-		return fmt.Sprintf("the database's encoding is %s, which can't hold every text; create the database with "+
+		return fmt.Sprintf("the database's encoding is %s, but UTF8 is required; create the database with "+
 			"ENCODING 'UTF8' TEMPLATE template0", e.Encoding)
 	case ClientEncodingNotUTF8:
-		return fmt.Sprintf("the connection's client_encoding is %s, which would garble texts; leave it out of the connection "+
+		return fmt.Sprintf("the connection's client_encoding is %s, but UTF8 is required; remove it from the connection "+
 			"string, or set it to UTF8 for the role and the database", e.Encoding)
 	case SchemaMissing:
 		return fmt.Sprintf("schema %s does not exist; run the migrations", e.Schema)
@@ -55,16 +55,16 @@ func (e *Error) Error() string {
 	case VersionMissing:
 		return fmt.Sprintf("table %s.%s does not exist; run the migrations", e.Schema, VersionTable)
 	case Outdated:
-		return fmt.Sprintf("schema %s has version %d and at least %d is needed; run the migrations", e.Schema, e.Found,
+		return fmt.Sprintf("schema %s has version %d, but at least %d is required; run the migrations", e.Schema, e.Found,
 			Version)
 	case ObjectMissing:
-		return fmt.Sprintf("%s.%s does not exist, although %s.%s says that it was created; is the schema shared with "+
-			"something else?", e.Schema, e.Object, e.Schema, VersionTable)
+		return fmt.Sprintf("%s.%s does not exist, although %s.%s lists its migration as applied; is the schema shared with "+
+			"another application?", e.Schema, e.Object, e.Schema, VersionTable)
 	case RowsHidden:
-		return fmt.Sprintf("row level security hides all rows of %s.%s from role %s; disable it for notifyq's tables, or make a policy",
+		return fmt.Sprintf("row level security hides all rows of %s.%s from role %s; disable it for notifyq's tables or create a policy",
 			e.Schema, e.Object, e.Role)
 	case RoleMissing:
-		return fmt.Sprintf("role %s, which is to work with schema %s, does not exist; create it", e.Role, e.Schema)
+		return fmt.Sprintf("role %s does not exist; create it before granting it access to schema %s", e.Role, e.Schema)
 	default:
 		return fmt.Sprintf("schema %s: problem %d", e.Schema, int(e.Problem))
 	}
@@ -73,11 +73,11 @@ func (e *Error) Error() string {
 func (e *Error) rightMissing() string {
 	switch {
 	case e.Object != "":
-		return fmt.Sprintf("role %s lacks the right %s on %s.%s; run the grants", e.Role, e.Right, e.Schema, e.Object)
+		return fmt.Sprintf("role %s lacks the %s privilege on %s.%s; run the grants", e.Role, e.Right, e.Schema, e.Object)
 	case e.Right == "USAGE":
-		return fmt.Sprintf("role %s lacks the right %s on schema %s; run the grants", e.Role, e.Right, e.Schema)
+		return fmt.Sprintf("role %s lacks the %s privilege on schema %s; run the grants", e.Role, e.Right, e.Schema)
 	default: // CREATE, which none of the grants gives
-		return fmt.Sprintf("role %s lacks the right %s on schema %s", e.Role, e.Right, e.Schema)
+		return fmt.Sprintf("role %s lacks the %s privilege on schema %s", e.Role, e.Right, e.Schema)
 	}
 }
 

@@ -173,7 +173,7 @@ func lookUp(ctx context.Context, db Querier, name string) (p premises, err error
 	err = db.QueryRow(ctx, sql, name, VersionTable).
 		Scan(&p.encoding, &p.clientEncoding, &p.role, &p.schemaExists, &p.mayUse, &p.versionExists, &p.mayRead)
 	if err != nil {
-		return p, fmt.Errorf("look for the schema: %w", err)
+		return p, fmt.Errorf("look up the schema: %w", err)
 	}
 	return p, nil
 }
