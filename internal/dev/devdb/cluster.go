@@ -49,6 +49,9 @@ type cluster struct {
 
 func newCluster(ctx context.Context, bin string, cfg Config) (*cluster, error) {
 	c := &cluster{bin: bin, password: rand.Text(), settings: serverSettings(cfg)}
+	if cfg.Fast {
+		return c.create(ctx, cfg.Dir, func(ctx context.Context) error { return c.initializeCached(ctx, cfg.cache) })
+	}
 	return c.create(ctx, cfg.Dir, c.initialize)
 }
 
@@ -104,8 +107,11 @@ func (c *cluster) initialize(ctx context.Context) error {
 		return err
 	}
 	defer func() { _ = os.Remove(passwordFile) }() // if not here, then with the folder
-	return c.run(ctx, c.command(ctx, "initdb", "-D", c.data(), "-U", superuser, "--pwfile="+passwordFile, "-A", "scram-sha-256",
-		"-E", "UTF8", "--locale=C", "-N"))
+	return c.run(ctx, c.command(ctx, "initdb", append(initdbArgs(), "-D", c.data(), "--pwfile="+passwordFile)...))
+}
+
+func initdbArgs() []string {
+	return []string{"-U", superuser, "-A", "scram-sha-256", "-E", "UTF8", "--locale=C", "-N"}
 }
 
 // run waits for a program that makes the data folder.

@@ -28,7 +28,7 @@ type Config struct {
 	URL string
 	// Fast gives up surviving a crash of the machine for speed: fsync, synchronous_commit and full_page_writes are
 	// off. An immediate stop may then lose the last commits, too, unless Settings turns synchronous_commit on again.
-	// For tests only.
+	// The result of initdb is cached in the user's cache directory, under notifyq/initdb. For tests only.
 	Fast bool
 	// Settings are server settings such as max_connections, stronger than those of Fast.
 	Settings map[string]string
@@ -42,6 +42,8 @@ type Config struct {
 
 	// binaries overrides where binaries are looked for, so that tests can look nowhere.
 	binaries func(context.Context) []string
+	// cache overrides the user's cache directory in tests.
+	cache string
 }
 
 // Fallback is another way to a database. It has one of the two functions.

@@ -10,8 +10,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
-
-	"github.com/notifyq/notifyq/migrate"
 )
 
 // cleanupTimeout bounds what happens after a test, so that one that left a lock behind fails instead of hanging.
@@ -26,31 +24,35 @@ type DB struct {
 	admin *pgxpool.Pool // for checks and cleanup, whatever the test did to Pool
 }
 
-// New makes a schema for one test. When the test is over its invariants are checked and it is dropped.
+// New returns an empty, migrated schema that the test may use and alter freely. Its invariants are checked when the
+// test ends.
 func New(t testing.TB) *DB {
 	t.Helper()
 	server, admin := shared.start(t)
-	db := newDB(t, server.URL(), admin)
-	t.Cleanup(func() { db.drop(t) })
-	t.Cleanup(func() { db.closePool(t, cleanupTimeout) })
+	s, err := shared.schemas.acquire(t.Context())
+	if err != nil {
+		t.Fatalf("dbtest: %v", err)
+	}
+	t.Cleanup(func() {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), cleanupTimeout)
+		defer cancel()
+		if err := shared.schemas.release(ctx, s); err != nil {
+			t.Errorf("release schema %s: %v", s.name, err)
+		}
+	})
+	db := newDB(t, server.URL(), s.name, admin)
 	t.Cleanup(func() { db.CheckInvariants(t) })
 	return db
 }
 
-func newDB(t testing.TB, url string, admin *pgxpool.Pool) *DB {
+func newDB(t testing.TB, url, schema string, admin *pgxpool.Pool) *DB {
 	t.Helper()
-	db := &DB{Schema: uniqueName("t"), URL: url, admin: admin}
-	sql, err := migrate.SQL(db.Schema)
+	pool, err := connect(t.Context(), url)
 	if err != nil {
-		t.Fatal(err)
-	}
-	// The same statements as Up runs, without the locks that would make parallel tests wait for each other.
-	if _, err := admin.Exec(t.Context(), sql); err != nil {
-		t.Fatalf("dbtest: create schema %s: %v", db.Schema, err)
-	}
-	if db.Pool, err = connect(t.Context(), url); err != nil {
 		t.Fatalf("dbtest: %v", err)
 	}
+	db := &DB{Pool: pool, Schema: schema, URL: url, admin: admin}
+	t.Cleanup(func() { db.closePool(t, cleanupTimeout) })
 	return db
 }
 
@@ -60,7 +62,7 @@ func (db *DB) CheckInvariants(t testing.TB) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), cleanupTimeout)
 	defer cancel()
 	sql := fmt.Sprintf("select invariant, job_id::text, detail from %s.check_invariants()", db.Schema)
-	rows, err := db.admin.Query(ctx, sql)
+	rows, err := db.admin.Query(ctx, sql, pgx.QueryExecModeExec) // not cached: the text is new for each test
 	if err != nil {
 		t.Errorf("check the invariants: %v", err)
 		return
@@ -90,14 +92,6 @@ func (db *DB) closePool(t testing.TB, timeout time.Duration) {
 	case <-closed:
 	case <-time.After(timeout):
 		t.Errorf("the test still holds %d of the pool's connections", db.Pool.Stat().AcquiredConns())
-	}
-}
-
-func (db *DB) drop(t testing.TB) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), cleanupTimeout)
-	defer cancel()
-	if _, err := db.admin.Exec(ctx, "drop schema "+db.Schema+" cascade"); err != nil {
-		t.Errorf("drop schema %s: %v", db.Schema, err)
 	}
 }
 

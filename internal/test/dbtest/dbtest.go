@@ -21,7 +21,6 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"runtime"
 	"strconv"
 	"sync"
 	"testing"
@@ -36,6 +35,9 @@ import (
 // startTimeout covers a container's image that has to be fetched.
 const startTimeout = 5 * time.Minute
 
+// minParallel is how many tests run concurrently even on two cores: database tests spend most of their time waiting.
+const minParallel = 4
+
 // maxConns is the size of every pool a test gets.
 const maxConns = 10
 
@@ -47,6 +49,8 @@ type binary struct {
 	server *devdb.Server
 	admin  *pgxpool.Pool
 	err    error
+
+	schemas schemaPool
 }
 
 var shared binary
@@ -56,6 +60,7 @@ func Main(m *testing.M) {
 	shared.mu.Lock()
 	shared.main = true
 	shared.mu.Unlock()
+	AtOnce(minParallel)
 	code := m.Run()
 	if err := shared.stop(); err != nil {
 		fmt.Fprintln(os.Stderr, "dbtest: stop the server:", err)
@@ -70,10 +75,13 @@ func Main(m *testing.M) {
 	os.Exit(code)
 }
 
-// AtOnce lets at least n tests of a package run at the same time, for those that wait most of the time: for leases, windows
-// and pauses. It is called before Main, and the flag -parallel still decides.
+// AtOnce runs at least n of the package's tests concurrently. Call it before Main. The -parallel flag overrides it.
 func AtOnce(n int) {
-	if err := flag.Set("test.parallel", strconv.Itoa(max(n, runtime.GOMAXPROCS(0)))); err != nil {
+	parallel := flag.Lookup("test.parallel").Value
+	if current, _ := strconv.Atoi(parallel.String()); current >= n || flag.Parsed() {
+		return
+	}
+	if err := parallel.Set(strconv.Itoa(n)); err != nil {
 		panic(err)
 	}
 }
@@ -88,6 +96,7 @@ func (b *binary) start(t testing.TB) (*devdb.Server, *pgxpool.Pool) {
 	}
 	if b.server == nil && b.err == nil {
 		b.server, b.admin, b.err = startShared()
+		b.schemas.admin = b.admin
 	}
 	if b.err != nil {
 		t.Fatal(b.err)
@@ -131,7 +140,7 @@ func checkMajor(ctx context.Context, pool *pgxpool.Pool) error {
 
 // settings let pg_stat_activity have statements to their end, for the test that looks there for what must not show.
 func settings() map[string]string {
-	all := map[string]string{"max_connections": "300", "track_activity_query_size": "16kB"}
+	all := map[string]string{"max_connections": "500", "track_activity_query_size": "16kB"}
 	if os.Getenv("NOTIFYQ_TEST_HINTS") == "off" {
 		all["citus.version"] = "none, but a test's"
 	}
@@ -141,13 +150,14 @@ func settings() map[string]string {
 func (b *binary) stop() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.admin != nil {
-		b.admin.Close()
-	}
 	if b.server == nil {
 		return nil
 	}
-	return b.server.Stop()
+	ctx, cancel := context.WithTimeout(context.Background(), cleanupTimeout)
+	defer cancel()
+	err := b.schemas.close(ctx)
+	b.admin.Close()
+	return errors.Join(err, b.server.Stop())
 }
 
 func connect(ctx context.Context, url string) (*pgxpool.Pool, error) {

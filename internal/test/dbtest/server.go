@@ -57,8 +57,11 @@ func (s *Server) New(t testing.TB) *DB {
 	if err := checkMajor(t.Context(), admin); err != nil {
 		t.Fatalf("dbtest: %v", err)
 	}
-	db := newDB(t, s.URL(), admin)
-	t.Cleanup(func() { db.closePool(t, cleanupTimeout) })
+	schema, err := createSchema(t.Context(), admin)
+	if err != nil {
+		t.Fatalf("dbtest: %v", err)
+	}
+	db := newDB(t, s.URL(), schema, admin)
 	t.Cleanup(func() {
 		if err := s.server.Start(context.WithoutCancel(t.Context())); err != nil {
 			t.Errorf("start the server: %v", err)
