@@ -4,13 +4,14 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq/internal/base/timing"
+	"github.com/notifyq/notifyq/internal/engine/testmode"
 )
 
 // What the tests of the worker see of the inside.
 
 // WithFirstPause shortens the first pause of a misconfigured provider.
 func (cfg WorkerConfig) WithFirstPause(d time.Duration) WorkerConfig {
-	cfg.firstPause = d
+	testmode.Set(&cfg, testmode.Options{Cooldown: d})
 	return cfg
 }
 

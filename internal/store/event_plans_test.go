@@ -14,25 +14,25 @@ func (p *planTables) eventPlans() map[string]planned {
 	parked := []string{"outbox_events_parked"}
 	return map[string]planned{
 		"claim": {
-			sql:    p.store.sql.claimEvents,
+			sql:    p.store.sql(claimEventsSQL),
 			args:   []any{lowAt(p.lowEvent), pgUUID(p.lowEvent.ID), planBatch, 1 << 20, pgUUID(uuid.New()), "w", micros(time.Minute)},
 			reads:  []string{"outbox_events_due", "outbox_events_pkey"},
 			bounds: map[string]string{"outbox_events_due": "ROW(next_attempt_at, id) > ROW("},
 		},
 		"disclaim": {
-			sql: p.store.sql.disclaimEvents, args: []any{uuids([]uuid.UUID{p.token}), micros(time.Hour), micros(time.Hour)},
+			sql: p.store.sql(disclaimEventsSQL), args: []any{uuids([]uuid.UUID{p.token}), micros(time.Hour), micros(time.Hour)},
 			reads: []string{"outbox_events_due", "outbox_events_pkey"}, bounds: map[string]string{"outbox_events_due": "next_attempt_at >= "},
 		},
-		"renew":     {sql: p.store.sql.renewEvents, args: append(claims.args(), micros(time.Minute)), reads: key},
-		"published": {sql: p.store.sql.published, args: claims.args(), reads: key},
-		"failed":    {sql: p.store.sql.eventFailed, args: failedArgs(p.failedEvents()), reads: key},
-		"released":  {sql: p.store.sql.eventReleased, args: releasedArgs(p.releasedEvents()), reads: append(key, "webhook_endpoints_pkey")},
+		"renew":     {sql: p.store.sql(renewEventsSQL), args: append(claims.args(), micros(time.Minute)), reads: key},
+		"published": {sql: p.store.sql(publishedSQL), args: claims.args(), reads: key},
+		"failed":    {sql: p.store.sql(eventFailedSQL), args: failedArgs(p.failedEvents()), reads: key},
+		"released":  {sql: p.store.sql(eventReleasedSQL), args: releasedArgs(p.releasedEvents()), reads: append(key, "webhook_endpoints_pkey")},
 		"list": {
-			sql: p.store.sql.parked, args: []any{pgUUID(uuid.Nil), planBatch}, walks: true,
+			sql: p.store.sql(parkedSQL), args: []any{pgUUID(uuid.Nil), planBatch}, walks: true,
 			reads: parked, bounds: map[string]string{parked[0]: "id > "},
 		},
-		"count":   {sql: p.store.sql.parkedCount, args: append(all, planBatch), reads: parked, walks: true},
-		"redrive": {sql: p.store.sql.redriveEvents, args: redriveArgs(""), walks: true, reads: append(parked, "outbox_events_pkey", "operations_paced")},
+		"count":   {sql: p.store.sql(parkedCountSQL), args: append(all, planBatch), reads: parked, walks: true},
+		"redrive": {sql: p.store.sql(redriveEventsSQL), args: redriveArgs(""), walks: true, reads: append(parked, "outbox_events_pkey", "operations_paced")},
 	}
 }
 
@@ -64,10 +64,10 @@ func (p *planTables) endpointPlans(name string) map[string]planned {
 	index := []string{"outbox_events_parked_endpoint"}
 	bounds := map[string]string{index[0]: "ROW(endpoint, id) > ROW("}
 	return map[string]planned{
-		"list":    {sql: p.store.sql.parkedAt, args: []any{pgUUID(uuid.Nil), planBatch, name}, walks: true, reads: index, bounds: bounds},
-		"redrive": {sql: p.store.sql.redriveEventsAt, args: redriveArgs(name), walks: true, reads: append(index, "outbox_events_pkey", "operations_paced"), bounds: bounds},
-		"count":   {sql: p.store.sql.parkedCountAt, args: append(parkedArgs(name), planBatch), walks: true, reads: index, bounds: bounds},
-		"held":    {sql: p.store.sql.held, args: []any{[]string{name, "unknown"}}, reads: []string{"outbox_events_held"}},
+		"list":    {sql: p.store.sql(parkedAtSQL), args: []any{pgUUID(uuid.Nil), planBatch, name}, walks: true, reads: index, bounds: bounds},
+		"redrive": {sql: p.store.sql(redriveEventsAtSQL), args: redriveArgs(name), walks: true, reads: append(index, "outbox_events_pkey", "operations_paced"), bounds: bounds},
+		"count":   {sql: p.store.sql(parkedCountAtSQL), args: append(parkedArgs(name), planBatch), walks: true, reads: index, bounds: bounds},
+		"held":    {sql: p.store.sql(heldSQL), args: []any{[]string{name, "unknown"}}, reads: []string{"outbox_events_held"}},
 	}
 }
 
@@ -76,7 +76,7 @@ func (p *planTables) samplePlans() map[string]planned {
 	lag := []string{"notification_queue_due", "Seq Scan on channel_states"} // some rows at most
 	return map[string]planned{
 		"outbox": {
-			sql: p.store.sql.outbox, args: []any{EventCap, []int32{1, 3, 10}}, most: 3 * EventCap, walks: true, sorts: 1, // of endpoints
+			sql: p.store.sql(outboxSQL), args: []any{EventCap, []int32{1, 3, 10}}, most: 3 * EventCap, walks: true, sorts: 1, // of endpoints
 			reads: []string{
 				"outbox_events_due", "outbox_events_failing", "outbox_events_parked", "outbox_events_pkey",
 				"outbox_events_touched", "pg_class_oid_index", "webhook_endpoints_pkey",
@@ -89,15 +89,15 @@ func (p *planTables) samplePlans() map[string]planned {
 			},
 		},
 		"channel states": {
-			sql: p.store.sql.channelStates, args: []any{AheadCap + 1, limitedCap}, most: 9 * (AheadCap + 1), walks: true, sorts: 1, // of channels, of which there are three
+			sql: p.store.sql(channelStatesSQL), args: []any{AheadCap + 1, limitedCap}, most: 9 * (AheadCap + 1), walks: true, sorts: 1, // of channels, of which there are three
 			reads: []string{
 				"Seq Scan on workers", "channel_states_pkey", "notification_queue_due", "operations_channel", "rate_limit_reservations_pkey",
 			},
 		},
 		"outcomes": {
-			sql: p.store.sql.outcomes, args: []any{nil, nil, micros(time.Minute), nil, outcomesCap}, sorts: 1,
+			sql: p.store.sql(outcomesSQL), args: []any{nil, nil, micros(time.Minute), nil, outcomesCap}, sorts: 1,
 			reads: []string{"outcome_minutes_pkey"}, bounds: map[string]string{"outcome_minutes_pkey": "minute >= "},
 		},
-		"lag": {sql: p.store.sql.lag, free: true, walks: true, reads: lag},
+		"lag": {sql: p.store.sql(lagSQL), free: true, walks: true, reads: lag},
 	}
 }

@@ -13,7 +13,7 @@ func (p *planTables) claimPlans() map[string]planned {
 	fenced := []string{"notification_queue_pkey"}
 	return map[string]planned{
 		"claim": {
-			sql:  p.store.sql.claim,
+			sql:  p.store.sql(claimSQL),
 			args: claimArgs(Claimant{"w", uuid.New(), time.Minute}, []Lane{p.lane()}),
 			reads: []string{
 				"channel_states_pkey", "claim_marks_last", "notification_queue_due", placeScan, "notifications_pkey",
@@ -24,17 +24,17 @@ func (p *planTables) claimPlans() map[string]planned {
 			},
 		},
 		"claim by id": {
-			sql:  p.store.sql.claimByID,
+			sql:  p.store.sql(claimByIDSQL),
 			args: claimArgs(Claimant{"w", uuid.New(), time.Minute}, []Lane{p.lane()}),
 			reads: []string{
 				"channel_states_pkey", "claim_marks_last", "notification_queue_due", "notification_queue_pkey", "notifications_pkey",
 				"notification_attempts_pkey",
 			},
 		},
-		"renew": {sql: p.store.sql.renew, args: lease, reads: fenced},
-		"start": {sql: p.store.sql.start, args: lease, reads: fenced},
+		"renew": {sql: p.store.sql(renewSQL), args: lease, reads: fenced},
+		"start": {sql: p.store.sql(startSQL), args: lease, reads: fenced},
 		"disclaim": {
-			sql: p.store.sql.disclaim, args: []any{uuids([]uuid.UUID{p.token})}, walks: true,
+			sql: p.store.sql(disclaimSQL), args: []any{uuids([]uuid.UUID{p.token})}, walks: true,
 			reads: append(fenced, "notification_queue_processing"),
 		},
 	}
@@ -53,11 +53,11 @@ func (p *planTables) recordPlans() map[string]planned {
 	sent := located[:len(located)-1]
 	key := "notification_queue_pkey"
 	return map[string]planned{
-		"sent":       {sql: p.store.sql.sent, args: located, hashed: true, reads: []string{placeScan}, bounds: map[string]string{placeScan: "ctid = ANY"}},
-		"sent by id": {sql: p.store.sql.sentByID, args: sent, reads: []string{key}},
-		"ended":      {sql: p.store.sql.ended, args: endedArgs(batch), reads: []string{key, "rate_limit_reservations_pkey"}},
-		"retry":      {sql: p.store.sql.retry, args: retryArgs(batch), reads: []string{key}},
-		"release":    {sql: p.store.sql.release, args: releaseArgs(batch.Released), reads: []string{key}},
+		"sent":       {sql: p.store.sql(sentSQL), args: located, hashed: true, reads: []string{placeScan}, bounds: map[string]string{placeScan: "ctid = ANY"}},
+		"sent by id": {sql: p.store.sql(sentByIDSQL), args: sent, reads: []string{key}},
+		"ended":      {sql: p.store.sql(endedSQL), args: endedArgs(batch), reads: []string{key, "rate_limit_reservations_pkey"}},
+		"retry":      {sql: p.store.sql(retrySQL), args: retryArgs(batch), reads: []string{key}},
+		"release":    {sql: p.store.sql(releaseSQL), args: releaseArgs(batch.Released), reads: []string{key}},
 	}
 }
 
@@ -76,9 +76,9 @@ func (p *planTables) schedulePlans() map[string]planned {
 	handoff := Handoff{Claimant: Claimant{Worker: "w", Token: uuid.New(), Lease: time.Minute}, Channels: []string{"EMAIL"}}
 	paused := []string{"Seq Scan on channel_states"} // a row for each channel that was ever paused
 	return map[string]planned{
-		"insert":    {sql: p.store.sql.insert, args: insertArgs(jobs, answerIndexes, Handoff{}), free: true},
-		"hand over": {sql: p.store.sql.insertHandedOff, args: insertArgs(jobs, answerIndexes, handoff), free: true, reads: paused},
-		"read back": {sql: p.store.sql.readBack, args: readBackArgs(held), free: true, reads: []string{"notifications_idempotency"}},
+		"insert":    {sql: p.store.sql(insertSQL), args: insertArgs(jobs, answerIndexes, Handoff{}), free: true},
+		"hand over": {sql: p.store.sql(insertHandedOffSQL), args: insertArgs(jobs, answerIndexes, handoff), free: true, reads: paused},
+		"read back": {sql: p.store.sql(readBackSQL), args: readBackArgs(held), free: true, reads: []string{"notifications_idempotency"}},
 	}
 }
 
@@ -89,15 +89,15 @@ func (p *planTables) readPlans() map[string]planned {
 	}
 	many, none := "many", (*string)(nil)
 	return map[string]planned{
-		"jobs":             {sql: p.store.sql.jobs, args: []any{uuids(p.ids()), none}, free: true, reads: job()},
-		"jobs of a tenant": {sql: p.store.sql.jobs, args: []any{uuids(p.ids()), many}, free: true, reads: job()},
-		"one job":          {sql: p.store.sql.jobs, args: []any{uuids(p.ids()[:1]), none}, free: true, reads: job()},
+		"jobs":             {sql: p.store.sql(jobsSQL), args: []any{uuids(p.ids()), none}, free: true, reads: job()},
+		"jobs of a tenant": {sql: p.store.sql(jobsSQL), args: []any{uuids(p.ids()), many}, free: true, reads: job()},
+		"one job":          {sql: p.store.sql(jobsSQL), args: []any{uuids(p.ids()[:1]), none}, free: true, reads: job()},
 		"by key": {
-			sql: p.store.sql.jobByKey, args: []any{"", "k1000"}, free: true,
+			sql: p.store.sql(jobByKeySQL), args: []any{"", "k1000"}, free: true,
 			reads: []string{"notifications_idempotency", "notification_queue_pkey", "notification_outcomes_pkey"},
 		},
 		"attempts": {
-			sql: p.store.sql.attempts, args: []any{pgUUID(anID)}, free: true, sorts: 1,
+			sql: p.store.sql(attemptsSQL), args: []any{pgUUID(anID)}, free: true, sorts: 1,
 			reads: []string{"notification_attempts_pkey", "notification_outcomes_pkey"},
 		},
 	}
@@ -109,54 +109,54 @@ func (p *planTables) housekeepingPlans() map[string]planned {
 	bounds := func(index, bound string) map[string]string { return map[string]string{index: bound} }
 	return map[string]planned{
 		"recover": {
-			sql: p.store.sql.recover, args: []any{planBatch, true}, walks: true,
+			sql: p.store.sql(recoverSQL), args: []any{planBatch, true}, walks: true,
 			reads: []string{"notification_queue_processing", "notification_queue_pkey"},
 		},
 		"expire": {
-			sql: p.store.sql.expire, args: []any{planBatch, true},
+			sql: p.store.sql(expireSQL), args: []any{planBatch, true},
 			reads:  []string{"notification_queue_expiry", "notification_queue_pkey", "rate_limit_reservations_pkey"},
 			bounds: bounds("notification_queue_expiry", "expires_at <= statement_timestamp()"),
 		},
-		"prune marks": {sql: p.store.sql.pruneMarks, args: []any{planBatch}, reads: []string{"claim_marks_last"}, walks: true},
+		"prune marks": {sql: p.store.sql(pruneMarksSQL), args: []any{planBatch}, reads: []string{"claim_marks_last"}, walks: true},
 		"prune outcomes": {
-			sql: p.store.sql.pruneOutcomes, args: []any{planBatch}, reads: []string{"outcome_minutes_pkey"},
+			sql: p.store.sql(pruneOutcomesSQL), args: []any{planBatch}, reads: []string{"outcome_minutes_pkey"},
 			bounds: bounds("outcome_minutes_pkey", "minute < "),
 		},
 		"prune jobs": {
-			sql: p.store.sql.pruneJobs, args: from,
+			sql: p.store.sql(pruneJobsSQL), args: from,
 			reads:  []string{"notification_outcomes_pkey", "notification_attempts_pkey", "notifications_pkey"},
 			bounds: bounds("notification_outcomes_pkey", "id > "),
 		},
 		"prune events": {
-			sql: p.store.sql.pruneEvents, args: from, walks: true,
+			sql: p.store.sql(pruneEventsSQL), args: from, walks: true,
 			reads: []string{"outbox_events_pkey"}, bounds: bounds("outbox_events_pkey", "id > "),
 		},
 		"prune parked events": {
-			sql: p.store.sql.pruneParked, args: from,
+			sql: p.store.sql(pruneParkedSQL), args: from,
 			reads: []string{"outbox_events_parked", "outbox_events_pkey"}, bounds: bounds("outbox_events_parked", "id > "),
 		},
 		"take old jobs": {
-			sql: p.store.sql.takeOld, args: from,
+			sql: p.store.sql(takeOldSQL), args: from,
 			reads: []string{"notification_outcomes_pkey"}, bounds: bounds("notification_outcomes_pkey", "id > "),
 		},
 		"archived": {
-			sql: p.store.sql.archived, args: []any{uuids([]uuid.UUID{anID})},
+			sql: p.store.sql(archivedSQL), args: []any{uuids([]uuid.UUID{anID})},
 			reads: []string{"notifications_pkey", "notification_queue_pkey", "notification_outcomes_pkey"},
 		},
 		"archived attempts": {
-			sql: p.store.sql.archivedAttempts, args: []any{uuids([]uuid.UUID{anID})},
+			sql: p.store.sql(archivedAttemptsSQL), args: []any{uuids([]uuid.UUID{anID})},
 			reads: []string{"notification_attempts_pkey"},
 		},
 		"delete old jobs": {
-			sql: p.store.sql.deleteOld, args: []any{uuids([]uuid.UUID{anID})},
+			sql: p.store.sql(deleteOldSQL), args: []any{uuids([]uuid.UUID{anID})},
 			reads: []string{"notification_outcomes_pkey", "notification_attempts_pkey", "notifications_pkey"},
 		},
 		"prune own events": {
-			sql: p.store.sql.pruneOwnEvents, args: []any{lowAt(Mark{}), micros(time.Hour), planBatch},
+			sql: p.store.sql(pruneOwnEventsSQL), args: []any{lowAt(Mark{}), micros(time.Hour), planBatch},
 			reads: []string{"outbox_events_published", "outbox_events_pkey"}, bounds: bounds("outbox_events_published", "published_at >= "),
 		},
 		"prune reservations": {
-			sql: p.store.sql.pruneReservations, args: from,
+			sql: p.store.sql(pruneReservationsSQL), args: from,
 			reads: []string{"rate_limit_reservations_pkey"}, bounds: bounds("rate_limit_reservations_pkey", "job_id > "),
 		},
 	}

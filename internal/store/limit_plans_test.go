@@ -23,17 +23,17 @@ func (p *planTables) limitPlans() map[string]planned {
 	read := []string{key, "rate_limit_reservations_pkey"}
 	jobs, one := uuids(p.ids()), aReading(hotKey)
 	return map[string]planned{
-		"read": {sql: p.store.sql.reservations, args: append(readingArgs(readings), jobs), reads: read, bounds: window},
+		"read": {sql: p.store.sql(reservationsSQL), args: append(readingArgs(readings), jobs), reads: read, bounds: window},
 		"read a hot one": {
-			sql: p.store.sql.reservations, args: append(readingArgs([]Reading{one}), jobs[:1]), reads: read, bounds: window,
+			sql: p.store.sql(reservationsSQL), args: append(readingArgs([]Reading{one}), jobs[:1]), reads: read, bounds: window,
 		},
-		"reserve": {sql: p.store.sql.reserve, args: reserveArgs(reserve)},
+		"reserve": {sql: p.store.sql(reserveSQL), args: reserveArgs(reserve)},
 		"admit first ones": {
-			sql: p.store.sql.admitFirst, args: firstAdmissionArgs(first, time.Minute, time.Second),
+			sql: p.store.sql(admitFirstSQL), args: firstAdmissionArgs(first, time.Minute, time.Second),
 			reads: read, bounds: map[string]string{key: "(limit_key = c.limit_key) AND (reserved_at > (statement_timestamp() - "},
 		},
 		"send back": {
-			sql: p.store.sql.deferred, args: deferArgs(send),
+			sql: p.store.sql(deferSQL), args: deferArgs(send),
 			reads: []string{"notification_queue_pkey", "rate_limit_reservations_pkey"},
 		},
 	}

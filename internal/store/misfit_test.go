@@ -27,7 +27,7 @@ func TestMisfitsAreNoBrokenConnections(t *testing.T) {
 	} {
 		require.Error(t, err, what)
 		require.True(t, IsMisfit(fmt.Errorf("wrapped: %w", err)), "%s: %v", what, err)
-		require.Contains(t, Describe(err), "do not fit", what)
+		require.Contains(t, Describe(err), "do not match", what)
 		require.NotContains(t, Describe(err), "canary", what)
 	}
 	_, refused := pgconn.Connect(t.Context(), "postgres://nobody@127.0.0.1:1/x")

@@ -23,11 +23,11 @@ func (p *planTables) operatorPlans() map[string]planned {
 	none := (*string)(nil)
 	id, by := pgUUID(anID), []any{"actor", "reason"}
 	all := map[string]planned{
-		"cancel":             {sql: p.store.sql.cancel, args: append([]any{id, none}, by...), reads: []string{queueByID, slotByID}},
-		"redrive":            {sql: p.store.sql.redrive, args: append([]any{id, none}, by...), reads: []string{outcomeByID, jobByID}},
-		"cancel for erasure": {sql: p.store.sql.cancelForErasure, args: []any{uuids(p.ids())}, reads: []string{queueByID, slotByID}},
+		"cancel":             {sql: p.store.sql(cancelSQL), args: append([]any{id, none}, by...), reads: []string{queueByID, slotByID}},
+		"redrive":            {sql: p.store.sql(redriveSQL), args: append([]any{id, none}, by...), reads: []string{outcomeByID, jobByID}},
+		"cancel for erasure": {sql: p.store.sql(cancelForErasureSQL), args: []any{uuids(p.ids())}, reads: []string{queueByID, slotByID}},
 		"erase finished": {
-			sql: p.store.sql.eraseFinished, args: []any{uuids(p.ids())},
+			sql: p.store.sql(eraseFinishedSQL), args: []any{uuids(p.ids())},
 			reads: []string{jobByID, outcomeByID, "notification_attempts_pkey", slotByID},
 		},
 	}
@@ -84,7 +84,7 @@ func (p *planTables) tenantPlans(tenant *string) map[string]planned {
 	channels, channelArgs := p.store.channels(tenant)
 	plans := map[string]planned{
 		"redrive many": {
-			sql: p.store.sql.redriveMany, args: append(bulk.scope(), uuids(p.ids()), micros(time.Second), "actor", "reason"),
+			sql: p.store.sql(redriveManySQL), args: append(bulk.scope(), uuids(p.ids()), micros(time.Second), "actor", "reason"),
 			reads: []string{outcomeByID, jobByID, "operations_paced"},
 		},
 		"find redrivable":       {sql: found, args: foundArgs, sorts: 1, reads: []string{ended, outcomeByID, jobByID}},

@@ -21,7 +21,7 @@ func TestPruningNoOutcomesTakesNoTransactionID(t *testing.T) {
 	require.NoError(t, err)
 	defer func() { _ = tx.Rollback(context.WithoutCancel(t.Context())) }()
 	var none bool
-	_, err = tx.Exec(t.Context(), s.sql.pruneOutcomes, 500)
+	_, err = tx.Exec(t.Context(), s.sql(pruneOutcomesSQL), 500)
 	require.NoError(t, err)
 	require.NoError(t, tx.QueryRow(t.Context(), `select pg_current_xact_id_if_assigned() is null`).Scan(&none))
 	require.True(t, none)

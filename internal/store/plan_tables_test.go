@@ -31,8 +31,8 @@ type planTables struct {
 }
 
 const (
-	drainedRows = 20_000
-	deadLive    = 2_000
+	smallRows = 5_000
+	deadLive  = 2_000
 )
 
 func newPlanTables(t *testing.T) *planTables {

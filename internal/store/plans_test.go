@@ -159,13 +159,15 @@ func TestPlansOnEmptyTables(t *testing.T) {
 	p.checkAll(t, "analyzed")
 }
 
-func TestPlansOnFullTables(t *testing.T) {
+// The system tier repeats the following tests at full size.
+func TestPlansOnSmallTables(t *testing.T) {
 	t.Parallel()
 	p := newPlanTables(t)
-	rows := 1_000_000
-	if testing.Short() {
-		rows, p.little = 20_000, true
-	}
+	p.little = true
+	p.checkFilled(t, smallRows)
+}
+
+func (p *planTables) checkFilled(t *testing.T, rows int) {
 	p.fillEmpty(t, rows)
 	p.analyze(t)
 	p.claim(t)
@@ -176,30 +178,29 @@ func TestPlansOnFullTables(t *testing.T) {
 // thinks that there is nothing, or what was left, and that it belongs to one endpoint.
 func TestPlansOnTablesThatWereDrained(t *testing.T) {
 	t.Parallel()
-	for name, left := range map[string]int{"nothing left": 0, "one left": 1, "20 left": 20} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			p := newPlanTables(t)
-			p.fill(t, drainedRows)
-			p.drain(t, left)
-			p.fill(t, drainedRows)
-			p.claim(t)
-			p.little = true
-			p.checkAll(t, "filled again")
-			p.analyze(t)
-			p.checkAll(t, "analyzed")
-		})
-	}
+	checkDrained(t, smallRows, 1)
+}
+
+func checkDrained(t *testing.T, rows, left int) {
+	p := newPlanTables(t)
+	p.fill(t, rows)
+	p.drain(t, left)
+	p.fill(t, rows)
+	p.claim(t)
+	p.little = true
+	p.checkAll(t, "filled again")
+	p.analyze(t)
+	p.checkAll(t, "analyzed")
 }
 
 // Rows that are gone stay in the way as long as anybody may still see them.
 func TestPlansUnderAHeldSnapshot(t *testing.T) {
 	t.Parallel()
+	checkHeldSnapshot(t, smallRows)
+}
+
+func checkHeldSnapshot(t *testing.T, dead int) {
 	p := newPlanTables(t)
-	dead := 300_000
-	if testing.Short() {
-		dead = 20_000
-	}
 	p.analyze(t)
 	p.hold(t)
 	p.bury(t, dead)

@@ -23,12 +23,12 @@ func (p *planTables) redrivePlans(tenant *string) map[string]planned {
 		},
 		"latest failures" + of: {sql: failures, args: failureArgs, reads: []string{ended, jobByID}},
 		"redrive step" + of: {
-			sql:   p.store.sql.stepRedrive,
+			sql:   p.store.sql(stepRedriveSQL),
 			args:  append(choice.scope(), uuids(p.ids()), micros(time.Second), optionalTime(time.Now()), optionalTime(time.Now()), "actor", "reason"),
 			reads: []string{outcomeByID, jobByID},
 		},
-		"take redrive":     {sql: p.store.sql.takeRedrive, args: []any{id, planBatch}, reads: []string{"redrives_pkey"}},
-		"running redrives": {sql: p.store.sql.runningRedrives, reads: []string{"redrives_open"}},
-		"redrives":         {sql: p.store.sql.redrives, args: []any{none}, reads: []string{"redrives_pkey"}},
+		"take redrive":     {sql: p.store.sql(takeRedriveSQL), args: []any{id, planBatch}, reads: []string{"redrives_pkey"}},
+		"running redrives": {sql: p.store.sql(runningRedrivesSQL), reads: []string{"redrives_open"}},
+		"redrives":         {sql: p.store.sql(redrivesSQL), args: []any{none}, reads: []string{"redrives_pkey"}},
 	}
 }

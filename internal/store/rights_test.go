@@ -3,7 +3,6 @@ package store
 import (
 	"context"
 	"fmt"
-	"reflect"
 	"strings"
 	"testing"
 
@@ -49,13 +48,12 @@ func TestGrantsAreWhatTheStatementsNeedAndNoMore(t *testing.T) {
 	require.Empty(t, denied(t, conn, params))
 }
 
-// textsOf is every statement of the store, by its field's name. A list's text is made of its filter; these read no other
+// textsOf is every statement of the store. A list's text is made of its filter; these read no other
 // tables.
 func textsOf(s *Store) map[string]string {
 	texts := map[string]string{}
-	v := reflect.ValueOf(s.sql)
-	for i := range v.NumField() {
-		texts[v.Type().Field(i).Name] = v.Field(i).String()
+	for i, text := range s.texts {
+		texts[fmt.Sprint(i)] = text
 	}
 	keys := NewAPIKeys(s.schema) // who has the grants may read them, and nothing more
 	texts["holdingKeys"], texts["anyKey"], texts["listKeys"] = keys.hold, keys.any, keys.list
@@ -94,7 +92,7 @@ func prepareAll(t *testing.T, conn *pgx.Conn, statements map[string]string) map[
 	explained := map[string]string{}
 	for name, sql := range statements {
 		prepared, err := conn.Prepare(t.Context(), "s_"+name, sql)
-		require.NoError(t, err, name)
+		require.NoError(t, err, sql)
 		explained[name] = `explain execute "s_` + name + `"`
 		if n := len(prepared.ParamOIDs); n > 0 {
 			explained[name] += "(" + strings.TrimSuffix(strings.Repeat("null,", n), ",") + ")"
@@ -112,7 +110,7 @@ func denied(t *testing.T, conn *pgx.Conn, explained map[string]string) (names []
 			names = append(names, name)
 			continue
 		}
-		require.NoError(t, err, name)
+		require.NoError(t, err, sql)
 	}
 	return names
 }

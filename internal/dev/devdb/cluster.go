@@ -32,7 +32,7 @@ const (
 	leftoverPatience = 20 // tries
 )
 
-var errLeftovers = errors.New("processes of the server's previous run are left")
+var errLeftovers = errors.New("processes from the server's previous run are still running")
 
 // cluster is a private server: its folder, and its process while it runs.
 type cluster struct {
@@ -184,9 +184,9 @@ func (c *cluster) awaitReady(ctx context.Context, p *process) error {
 	for {
 		select {
 		case <-p.done:
-			return fmt.Errorf("the server ended while it started: %w\n%s", p.err, c.logTail())
+			return fmt.Errorf("the server exited during startup: %w\n%s", p.err, c.logTail())
 		case <-ctx.Done():
-			return fmt.Errorf("the server did not get ready: %w\n%s", ctx.Err(), c.logTail())
+			return fmt.Errorf("the server did not become ready: %w\n%s", ctx.Err(), c.logTail())
 		case <-tick.C:
 			if c.ready(p.pid()) {
 				return nil

@@ -20,7 +20,7 @@ import (
 )
 
 // ErrNotOurs is the answer to Shutdown, Crash, Start and Restart of a server that Start did not start from local binaries.
-var ErrNotOurs = errors.New("devdb: only a server started from local binaries can be stopped and started again")
+var ErrNotOurs = errors.New("devdb: only a server started from local binaries can be stopped and restarted")
 
 // Config says where a database may come from. The zero value is a private cluster from local binaries.
 type Config struct {
@@ -68,7 +68,7 @@ func (f Fallback) start(ctx context.Context, cfg Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	cfg.Log.InfoContext(ctx, "started a throw-away PostgreSQL", "from", f.Name)
+	cfg.Log.InfoContext(ctx, "started a temporary PostgreSQL server", "from", f.Name)
 	return &Server{url: url, stop: stop}, nil
 }
 
@@ -117,8 +117,8 @@ func Start(ctx context.Context, cfg Config) (*Server, error) {
 func startLocal(ctx context.Context, cfg Config, tried *attempts) *Server {
 	folders := cfg.binaries(ctx)
 	if len(folders) == 0 {
-		tried.add("local binaries", errors.New("no initdb and postgres on PATH, in "+
-			strings.Join(binaryGlobs(), " or ")+", or where pg_config points"))
+		tried.add("local binaries", errors.New("initdb and postgres not found on PATH, in "+
+			strings.Join(binaryGlobs(), " or ")+", or in pg_config --bindir"))
 	}
 	removeStale(cfg.Dir, cfg.Log)
 	for _, bin := range folders {
@@ -139,7 +139,7 @@ func startCluster(ctx context.Context, bin string, cfg Config) (*Server, error) 
 	if err != nil {
 		return nil, err
 	}
-	cfg.Log.InfoContext(ctx, "started a throw-away PostgreSQL", "from", bin, "port", c.port)
+	cfg.Log.InfoContext(ctx, "started a temporary PostgreSQL server", "from", bin, "port", c.port)
 	return &Server{url: c.url(), cluster: c, stop: c.remove}, nil
 }
 
@@ -192,6 +192,6 @@ type attempts []error
 func (a *attempts) add(what string, err error) { *a = append(*a, fmt.Errorf("%s: %w", what, err)) }
 
 func (a *attempts) error() error {
-	return fmt.Errorf("devdb: no PostgreSQL to use; give the URL of one or install the server's binaries. Tried:\n%w",
+	return fmt.Errorf("devdb: no PostgreSQL server is available; provide a database URL or install PostgreSQL. Tried:\n%w",
 		errors.Join(*a...))
 }

@@ -178,7 +178,7 @@ func TestErrorListsWhatWasTried(t *testing.T) {
 
 	cfg.binaries = func(context.Context) []string { return nil }
 	_, err = Start(t.Context(), cfg)
-	wantText(t, err, "no initdb and postgres on PATH", "/usr/lib/postgresql", "pg_config", "no engine", "give the URL")
+	wantText(t, err, "initdb and postgres not found on PATH", "/usr/lib/postgresql", "pg_config", "no engine", "provide a database URL")
 }
 
 func TestServerThatRefusesASettingSaysWhy(t *testing.T) {

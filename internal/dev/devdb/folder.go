@@ -73,7 +73,7 @@ func removeStale(parent string, log *slog.Logger) {
 	}
 	folders, err := filepath.Glob(filepath.Join(parent, folderPattern))
 	if err != nil { // a parent with glob characters in its name
-		log.Warn("could not look for stale folders", "error", err)
+		log.Warn("could not look for stale data directories", "error", err)
 		return
 	}
 	for _, path := range folders {
@@ -81,7 +81,7 @@ func removeStale(parent string, log *slog.Logger) {
 			continue
 		}
 		if err := os.RemoveAll(path); err != nil {
-			log.Warn("could not remove a stale folder", "error", fmt.Errorf("%s: %w", path, err))
+			log.Warn("could not remove a stale data directory", "error", fmt.Errorf("%s: %w", path, err))
 		}
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"strconv"
 )
 
-var errPortTaken = errors.New("another process took the port")
+var errPortTaken = errors.New("the port is in use by another process")
 
 // Ports come from below the ranges that systems take the ports of outgoing connections from (32768 and up on Linux,
 // 49152 and up elsewhere). In such a range a client that dials a stopped server's port again and again is sooner or

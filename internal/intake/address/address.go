@@ -18,9 +18,9 @@ const (
 
 // The rules. Their texts never hold the recipient.
 const (
-	ruleBlank  = "must not have blanks or invisible characters within the address"
+	ruleBlank  = "must not contain whitespace or invisible characters"
 	ruleParts  = "must have a name before the @ and a domain after it"
-	ruleNumber = "must be one phone number"
+	ruleNumber = "must be a single phone number"
 )
 
 const (

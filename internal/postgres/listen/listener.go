@@ -71,10 +71,10 @@ const (
 )
 
 // errDeaf tells that a connection listens and nothing arrives on it.
-var errDeaf = errors.New("nothing arrives on the listening connection")
+var errDeaf = errors.New("the LISTEN connection receives no notifications")
 
 // errNeeded tells that others need the connection more: listening only shortens their waits.
-var errNeeded = errors.New("the server has no other connection to spare")
+var errNeeded = errors.New("the server has no free connections, so the listener released its own")
 
 // New makes a Listener; Run starts it.
 func New(cfg Config) *Listener {

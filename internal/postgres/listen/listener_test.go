@@ -11,6 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -243,13 +244,15 @@ func TestSelfTestThatCannotBeSentIsNotTakenForDeafness(t *testing.T) {
 // muteConn lets nothing through to the server once it is muted, as a network that swallows packets.
 type muteConn struct {
 	net.Conn
-	muted *atomic.Bool
+	muted  *atomic.Bool
+	writes *atomic.Int64
 }
 
 func (c muteConn) Write(p []byte) (int, error) {
 	if c.muted.Load() {
 		return len(p), nil
 	}
+	c.writes.Add(1)
 	return c.Conn.Write(p)
 }
 
@@ -258,20 +261,22 @@ func TestConnectionThatDiedWithoutASignIsNoticed(t *testing.T) {
 	e := newEar(t)
 	e.cfg.Times.Check, e.cfg.Times.Patience, e.cfg.Times.Deaf = 20*time.Millisecond, time.Second, time.Millisecond
 	var muted atomic.Bool
+	var writes atomic.Int64
 	e.cfg.Connect = func(ctx context.Context) (*pgx.Conn, error) {
 		cfg, here := e.Pool.Config().ConnConfig, &atomic.Bool{}
 		dial := cfg.DialFunc
 		cfg.DialFunc = func(ctx context.Context, network, address string) (net.Conn, error) {
 			conn, err := dial(ctx, network, address)
 			if muted.Load() {
-				return muteConn{conn, here}, err // a new one works
+				return muteConn{conn, here, &writes}, err // a new one works
 			}
-			return muteConn{conn, &muted}, err
+			return muteConn{conn, &muted, &writes}, err
 		}
 		return pgx.ConnectConfig(ctx, cfg)
 	}
 	e.listens()
-	time.Sleep(5 * e.cfg.Times.Check) // some checks pass
+	before := writes.Load()
+	require.Eventually(t, func() bool { return writes.Load() > before+3 }, patience, time.Millisecond, "some checks pass")
 	require.Zero(t, e.count("listener.lost"))
 	muted.Store(true)
 	e.awaitLog("listener.lost")
@@ -288,20 +293,21 @@ func TestDeafListenerHangsUpAndSaysSoOnce(t *testing.T) {
 	elsewhere, err := pgx.ParseConfig(dbtest.NewDatabase(t))
 	require.NoError(t, err)
 	elsewhere.RuntimeParams["application_name"] = e.name()
-	var tries atomic.Int64
-	var mended atomic.Bool
+	var last *pgx.Conn
+	var fixed atomic.Bool
 	again := make(chan bool, 1000)
 	e.cfg.Times.Patience, e.cfg.Times.Deaf = 100*time.Millisecond, 50*time.Millisecond
 	e.cfg.Connect = func(ctx context.Context) (*pgx.Conn, error) {
-		tries.Add(1)
 		again <- true
-		if mended.Load() {
+		if fixed.Load() {
 			return pgx.ConnectConfig(ctx, e.named())
 		}
-		if n := len(e.backends(ctx)); n != 0 { // it is between two tries
-			t.Errorf("a deaf listener keeps %d connections", n)
+		if last != nil && !last.IsClosed() {
+			t.Error("the listener kept a connection that receives nothing")
 		}
-		return pgx.ConnectConfig(ctx, elsewhere)
+		conn, err := pgx.ConnectConfig(ctx, elsewhere)
+		last = conn
+		return conn, err
 	}
 	e.start()
 	for range 4 {
@@ -309,7 +315,7 @@ func TestDeafListenerHangsUpAndSaysSoOnce(t *testing.T) {
 	}
 	require.Equal(t, 1, e.count("listener.deaf"))
 	require.False(t, e.l.Listening())
-	mended.Store(true)
+	fixed.Store(true)
 	e.awaitListening(true)
 	e.awaitLog("listener.back")
 	require.Equal(t, 1, e.count("listener.deaf"))
@@ -333,7 +339,7 @@ func TestWorkToldDuringTheSelfTestIsHeard(t *testing.T) {
 	require.False(t, e.l.Listening())
 }
 
-func TestListenerStopsWhateverItIsAt(t *testing.T) {
+func TestListenerStopsInEveryState(t *testing.T) {
 	t.Parallel()
 	until := func(c chan bool) func(ctx context.Context) error {
 		return func(ctx context.Context) error { close(c); <-ctx.Done(); return ctx.Err() }
@@ -348,17 +354,6 @@ func TestListenerStopsWhateverItIsAt(t *testing.T) {
 		"waiting for the self-test": func(e *ear, reached chan bool) {
 			e.cfg.Send = func(context.Context, string) error { close(reached); return nil }
 		},
-		"waiting for a retry": func(e *ear, reached chan bool) {
-			e.cfg.Times.Retry = time.Hour
-			e.cfg.Random = func() float64 { return 1 }
-			var tries int
-			e.cfg.Connect = func(context.Context) (*pgx.Conn, error) {
-				if tries++; tries == 6 { // its backoff is 3.2 s
-					close(reached)
-				}
-				return nil, errors.New("away")
-			}
-		},
 		"listening": func(e *ear, reached chan bool) {
 			send := e.cfg.Send
 			e.cfg.Send = func(ctx context.Context, kind string) error { close(reached); return send(ctx, kind) }
@@ -368,16 +363,32 @@ func TestListenerStopsWhateverItIsAt(t *testing.T) {
 			t.Parallel()
 			e := newEar(t)
 			reached := make(chan bool)
+			e.cfg.Times = listen.Times{Connect: time.Hour, Patience: time.Hour, Needed: time.Hour, Check: time.Hour} // no timeout can end Run
 			change(e, reached)
 			e.start()
 			await(t, reached, "it does not come to that")
-			began := time.Now()
 			e.stop()
-			require.Less(t, time.Since(began), 2*time.Second)
 			require.False(t, e.l.Listening())
-			if name != "waiting for a retry" {
-				require.Empty(t, e.events, "a stop is no loss")
-			}
+			require.Empty(t, e.events, "shutdown is not logged as a lost connection")
 		})
 	}
+}
+
+func TestListenerStopsDuringBackoff(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		l := listen.New(listen.Config{
+			Logger: slog.New(slog.DiscardHandler), Random: func() float64 { return 1 },
+			Connect: func(context.Context) (*pgx.Conn, error) { return nil, errors.New("unavailable") },
+		})
+		ctx, cancel := context.WithCancel(t.Context())
+		var stopped atomic.Bool
+		go func() { l.Run(ctx); stopped.Store(true) }()
+		synctest.Wait()
+		require.False(t, stopped.Load())
+		cancel()
+		synctest.Wait()
+		require.True(t, stopped.Load())
+		require.False(t, l.Listening())
+	})
 }

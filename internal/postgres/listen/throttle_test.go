@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -49,17 +50,18 @@ func TestThrottleRunsOnceMoreForWhatCameMeanwhile(t *testing.T) {
 	p.Wait()
 }
 
-func TestThrottleKeepsItsPaceHoweverOftenItIsTriggered(t *testing.T) {
+func TestThrottleRunsOncePerInterval(t *testing.T) {
 	t.Parallel()
-	var done atomic.Int64
-	p := listen.NewThrottle(func() { done.Add(1) })
-	began := time.Now()
-	for time.Since(began) < 100*time.Millisecond {
-		p.Trigger()
-	}
-	p.Wait()
-	require.Positive(t, done.Load())
-	require.LessOrEqual(t, done.Load(), int64(time.Since(began)/(10*time.Millisecond))+1)
+	synctest.Test(t, func(t *testing.T) {
+		var runs atomic.Int64
+		p := listen.NewThrottle(func() { runs.Add(1) })
+		for range 95 {
+			p.Trigger()
+			time.Sleep(time.Millisecond)
+		}
+		p.Wait()
+		require.EqualValues(t, 11, runs.Load(), "at 0, 10, ..., 100 ms")
+	})
 }
 
 func TestFailedNotifyIsLoggedForDebuggingOnly(t *testing.T) {

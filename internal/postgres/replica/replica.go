@@ -182,7 +182,7 @@ func (r *Reads) run(ctx context.Context, done chan struct{}) {
 
 // Why a server that answers is left alone while its primary does, too.
 var (
-	errNoStandby = errors.New("the server is no standby") // it was promoted, and shows a past of its own
+	errNoStandby = errors.New("the server is not a standby") // it was promoted, so its data has diverged
 	errBehind    = errors.New("the standby is more than a minute behind")
 )
 

@@ -43,7 +43,7 @@ func TestBoundIsTheLatestMomentThatWasReplayed(t *testing.T) {
 }
 
 // What a standby replays may be in the way of a read, which is cancelled then.
-func TestReadThatReplayCancelsIsRepeatedOnceAndThenThePrimarys(t *testing.T) {
+func TestRecoveryConflictIsRetriedOnceThenFallsBackToPrimary(t *testing.T) {
 	t.Parallel()
 	server := dbtest.NewServer(t, "max_standby_streaming_delay", "0")
 	primary := server.New(t).Pool
@@ -80,7 +80,7 @@ func TestReadThatReplayCancelsIsRepeatedOnceAndThenThePrimarys(t *testing.T) {
 }
 
 // Its replication may be broken, which nobody would see from its answers.
-func TestStandbyThatIsFarBehindIsLeftAloneWhileThePrimaryAnswers(t *testing.T) {
+func TestLaggingStandbyIsSkippedWhilePrimaryIsUp(t *testing.T) {
 	t.Parallel()
 	server := dbtest.NewServer(t)
 	primary := server.New(t).Pool
@@ -103,7 +103,7 @@ func TestStandbyThatIsFarBehindIsLeftAloneWhileThePrimaryAnswers(t *testing.T) {
 }
 
 // Under load there is always a read that was answered meanwhile.
-func TestServerThatIsNoStandbyIsLeftAloneUnderLoad(t *testing.T) {
+func TestNonStandbyIsSkippedUnderLoad(t *testing.T) {
 	t.Parallel()
 	primary := dbtest.New(t).Pool
 	r := New(primary, primary, slog.New(slog.DiscardHandler))
@@ -125,7 +125,7 @@ func TestServerThatIsNoStandbyIsLeftAloneUnderLoad(t *testing.T) {
 }
 
 // A hung server must not cost each read its limit, and a read that takes long is no server that hangs.
-func TestReadThatTakesLongIsThePrimarysAndTheStandbyStays(t *testing.T) {
+func TestSlowReadFallsBackToPrimaryAndKeepsTheStandby(t *testing.T) {
 	t.Parallel()
 	server := dbtest.NewServer(t)
 	primary := server.New(t).Pool

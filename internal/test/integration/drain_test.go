@@ -255,15 +255,14 @@ func TestRunReturnsInTimeWhenOutcomesCannotBeWritten(t *testing.T) {
 	require.Equal(t, map[uuid.UUID]int{id: 2}, c.times(), "sent again, under the same key")
 }
 
-// A database that does not answer must not hold the process past what its supervisor allows: with a lease of a minute
-// each call may take 15 s otherwise.
+// An unresponsive database must not delay shutdown, although each call may take a quarter of the lease.
 func TestRunReturnsInTimeFromADatabaseThatDoesNotAnswer(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	c, answers := held()
 	id := b.schedule()
 	cfg := b.config(c)
-	cfg.ShutdownTimeout = 50 * time.Millisecond
+	cfg.ShutdownTimeout, cfg.Lease = 50*time.Millisecond, time.Hour
 	w := b.start(cfg)
 	c.next(t)
 	tx, err := b.Pool.Begin(t.Context())
@@ -271,14 +270,9 @@ func TestRunReturnsInTimeFromADatabaseThatDoesNotAnswer(t *testing.T) {
 	_, err = tx.Exec(t.Context(), b.sql(`lock table @notification_queue in access exclusive mode`))
 	require.NoError(t, err)
 	answerAll(t, answers, 1, nil)
-	w.cancel()
-	select {
-	case <-w.done:
-	case <-time.After(10 * time.Second):
-		t.Error("Run waits for the database")
-	}
+	err = w.drain() // returns while the table is still locked
 	require.NoError(t, tx.Rollback(t.Context()))
-	require.ErrorIs(t, w.drain(), notifyq.ErrDrainTimeout)
+	require.ErrorIs(t, err, notifyq.ErrDrainTimeout)
 	b.expireLeases(id)
 	b.run(accepting())
 	b.await(id, notifyq.StatusSent)

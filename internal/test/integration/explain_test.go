@@ -169,7 +169,7 @@ func TestExplainTellsATenantOnlyOfItself(t *testing.T) {
 	require.Contains(t, why.Causes[len(why.Causes)-1].Text, "1 other ")
 	for _, c := range why.Causes {
 		require.Empty(t, c.By+c.Reason)
-		require.Equal(t, "If it takes too long, ask whoever runs notifyq.", c.Do)
+		require.Equal(t, "If this takes too long, contact your notifyq operator.", c.Do)
 	}
 	b.hold(id)
 	why, err = b.client.ForTenant("shop").Explain(t.Context(), id)

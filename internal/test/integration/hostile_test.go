@@ -31,16 +31,12 @@ var hostile = map[string]settings{
 	"odd texts":             {"bytea_output": "escape", "extra_float_digits": "-15", "array_nulls": "off", "quote_all_identifiers": "on"},
 	"old strings":           {"standard_conforming_strings": "off", "backslash_quote": "off", "transform_null_equals": "on"},
 	"planner made to guess": {"plan_cache_mode": "force_generic_plan", "enable_indexscan": "off", "enable_nestloop": "off", "enable_sort": "off"},
-	"planner made to plan": {
-		"plan_cache_mode": "force_custom_plan", "jit": "on", "jit_above_cost": "0", "join_collapse_limit": "1", "geqo_threshold": "2",
-		"parallel_setup_cost": "0", "parallel_tuple_cost": "0", "min_parallel_table_scan_size": "0", "min_parallel_index_scan_size": "0",
-	},
-	"no triggers":        {"session_replication_role": "replica"},
-	"no row security":    {"row_security": "off", "synchronous_commit": "off"},
-	"nowhere to put it":  {"default_tablespace": "no_such_place", "temp_tablespaces": "no_such_place", "work_mem": "64kB"},
-	"talkative":          {"client_min_messages": "debug1"},
-	"no search path":     {"search_path": ""},
-	"other small things": {"default_toast_compression": "pglz", "track_activities": "off", "constraint_exclusion": "on", "xmloption": "document"},
+	"no triggers":           {"session_replication_role": "replica"},
+	"no row security":       {"row_security": "off", "synchronous_commit": "off"},
+	"nowhere to put it":     {"default_tablespace": "no_such_place", "temp_tablespaces": "no_such_place", "work_mem": "64kB"},
+	"talkative":             {"client_min_messages": "debug1"},
+	"no search path":        {"search_path": ""},
+	"other small things":    {"default_toast_compression": "pglz", "track_activities": "off", "constraint_exclusion": "on", "xmloption": "document"},
 }
 
 func TestSettingsOfTheRoleDoNotMatter(t *testing.T) {
@@ -48,34 +44,40 @@ func TestSettingsOfTheRoleDoNotMatter(t *testing.T) {
 	for name, set := range hostile {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			b := newBundle(t)
-			pool := b.poolOf(b.newRole(set))
-			b.client = b.newClient(pool, notifyq.ClientConfig{})
-			b.liveThroughEverything(pool)
+			liveAsRole(t, set, pgx.QueryExecModeCacheStatement)
 		})
 	}
 }
 
-// What comes as text depends on how the session writes it, in the modes in which it does.
-func TestFormatsOfTheRoleDoNotMatterInAnyQueryMode(t *testing.T) {
+// formats change how the server writes values as text.
+var formats = []settings{
+	{"datestyle": "ISO, DMY", "intervalstyle": "sql_standard", "bytea_output": "escape", "extra_float_digits": "-15"},
+	{"datestyle": "SQL, DMY", "intervalstyle": "postgres", "bytea_output": "hex", "array_nulls": "off"},
+	{"datestyle": "German", "intervalstyle": "postgres_verbose", "bytea_output": "escape", "timezone": "America/St_Johns"},
+	{"datestyle": "Postgres, MDY", "intervalstyle": "iso_8601", "bytea_output": "escape", "extra_float_digits": "3"},
+}
+
+// The simple protocol receives every value as text. The system tier covers the other query modes.
+func TestRoleFormatsDoNotAffectTheSimpleProtocol(t *testing.T) {
 	t.Parallel()
-	formats := []settings{
-		{"datestyle": "ISO, DMY", "intervalstyle": "sql_standard", "bytea_output": "escape", "extra_float_digits": "-15"},
-		{"datestyle": "SQL, DMY", "intervalstyle": "postgres", "bytea_output": "hex", "array_nulls": "off"},
-		{"datestyle": "German", "intervalstyle": "postgres_verbose", "bytea_output": "escape", "timezone": "America/St_Johns"},
-		{"datestyle": "Postgres, MDY", "intervalstyle": "iso_8601", "bytea_output": "escape", "extra_float_digits": "3"},
+	liveWithEachFormat(t, pgx.QueryExecModeSimpleProtocol)
+}
+
+func liveWithEachFormat(t *testing.T, mode pgx.QueryExecMode) {
+	for _, set := range formats {
+		t.Run(mode.String()+" "+set["datestyle"], func(t *testing.T) {
+			t.Parallel()
+			liveAsRole(t, set, mode)
+		})
 	}
-	for _, mode := range queryModes {
-		for _, set := range formats {
-			t.Run(mode.String()+" "+set["datestyle"], func(t *testing.T) {
-				t.Parallel()
-				b := newBundle(t)
-				pool := b.poolOf(b.newRole(set), func(cfg *pgxpool.Config) { cfg.ConnConfig.DefaultQueryExecMode = mode })
-				b.client = b.newClient(pool, notifyq.ClientConfig{})
-				b.liveThroughEverything(pool)
-			})
-		}
-	}
+}
+
+// liveAsRole runs liveThroughEverything as a role with the given settings.
+func liveAsRole(t *testing.T, set settings, mode pgx.QueryExecMode) {
+	b := newBundle(t)
+	pool := b.poolOf(b.newRole(set), func(cfg *pgxpool.Config) { cfg.ConnConfig.DefaultQueryExecMode = mode })
+	b.client = b.newClient(pool, notifyq.ClientConfig{})
+	b.liveThroughEverything(pool)
 }
 
 // role is somebody who may work with the bundle's schema.

@@ -41,8 +41,13 @@ func (b *bundle) allowed(statement string, args ...any) bool {
 	return tag.RowsAffected() > 0
 }
 
-func TestATimeThatGoHasNotBreaksNoRead(t *testing.T) {
+func TestInfiniteTimestampBreaksNoRead(t *testing.T) {
 	t.Parallel()
+	readWithTime(t, infinite[0]) // the system tier covers the other values
+}
+
+// readWithTime stores value in each timestamp column in turn, and makes every read each time.
+func readWithTime(t *testing.T, value string) {
 	b := newBundle(t)
 	ids := b.scheduleMany(7, expiring)
 	b.hold(ids[1])
@@ -76,23 +81,24 @@ func TestATimeThatGoHasNotBreaksNoRead(t *testing.T) {
 	for _, table := range schema.Tables() {
 		b.exec(fmt.Sprintf(`create table @kept_%s as table @%[1]s`, table))
 	}
+	changed := 0
 	for _, c := range b.timeColumns() {
 		table, column := c[0], c[1]
 		if strings.HasPrefix(table, "kept_") {
 			continue
 		}
-		met := false
-		for _, value := range infinite {
-			if !b.allowed(fmt.Sprintf(`update @%s set %s = $1::text::timestamptz where %[2]s is not null`, table, column), value) {
-				continue
-			}
-			met = true
-			b.readEverything(fmt.Sprintf("%s of %s is %s", column, table, value), ids)
-			b.exec(fmt.Sprintf(`truncate @%s`, table))
-			b.exec(fmt.Sprintf(`insert into @%s overriding system value table @kept_%[1]s`, table))
+		if column != "erased_at" {
+			require.NotZero(t, b.count(fmt.Sprintf(`@%s where %s is not null`, table, column)), "no row has a value in %s of %s", column, table)
 		}
-		require.True(t, met || column == "erased_at", "no row has a value in %s of %s", column, table)
+		if !b.allowed(fmt.Sprintf(`update @%s set %s = $1::text::timestamptz where %[2]s is not null`, table, column), value) {
+			continue
+		}
+		changed++
+		b.readEverything(fmt.Sprintf("%s of %s is %s", column, table, value), ids)
+		b.exec(fmt.Sprintf(`delete from @%s`, table)) // TRUNCATE would invalidate the cached plans
+		b.exec(fmt.Sprintf(`insert into @%s overriding system value table @kept_%[1]s`, table))
 	}
+	require.Greater(t, changed, 30, "constraints rejected the value in too many columns")
 }
 
 // readEverything gets what can be got, and writes it as the API does.
@@ -156,7 +162,7 @@ func (b *bundle) readEverything(what string, ids []uuid.UUID) {
 }
 
 // Whoever wrote the time meant one row, and the others have to go on.
-func TestATimeThatGoHasNotHoldsUpNoOtherRow(t *testing.T) {
+func TestOutOfRangeTimestampBlocksNoOtherRow(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	victims := map[string]uuid.UUID{}
@@ -207,7 +213,7 @@ func TestATimeThatGoHasNotHoldsUpNoOtherRow(t *testing.T) {
 		}
 	}
 	require.NotContains(t, b.logs.written(), "database error 22")
-	require.NotContains(t, b.logs.written(), "do not fit")
+	require.NotContains(t, b.logs.written(), "do not match")
 }
 
 // A date of no meaning but "never" is further away than Go can count nanoseconds.
@@ -221,7 +227,7 @@ func TestAJobThatExpiresInAnotherAgeIsDelivered(t *testing.T) {
 }
 
 // Paced calls go on where the last one ends, and an endpoint is asked for what it has missed since a time that is then taken out.
-func TestATimeThatGoHasNotIsNeitherAPaceNorKept(t *testing.T) {
+func TestInfiniteTimestampIsIgnoredByRedrives(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	b.exec(`insert into @operations (what, actor, reason, paced_until) values ('redrive_many', 'a', '', 'infinity'), ('redrive_events', 'a', '', 'infinity')`)

@@ -7,6 +7,6 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	dbtest.AtOnce(6)
+	dbtest.AtOnce(10)
 	dbtest.Main(m)
 }

@@ -1,7 +1,6 @@
 package integration
 
 import (
-	"context"
 	"testing"
 	"time"
 
@@ -9,7 +8,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
 // outlasting is a worker whose deliveries may take longer than its lease.
@@ -41,45 +39,6 @@ func TestDeliveryThatOutlastsItsLeaseIsMadeOnce(t *testing.T) {
 	requireOnce(t, c, ids)
 	require.Empty(t, second.all())
 	require.Empty(t, b.logs.matching("jobs.recovered", nil))
-}
-
-// Nobody can renew the lease, so the job will be another worker's. The call ends before.
-func TestDeliveryEndsBeforeALeaseThatCannotBeRenewed(t *testing.T) {
-	t.Parallel()
-	b := newBundle(t)
-	proxy := dbtest.NewProxy(t, b.URL)
-	id := b.schedule()
-	type end struct{ cause, err error }
-	ended := make(chan end, 1)
-	c := newCourier(func(ctx context.Context, d notifyq.Delivery) error {
-		<-ctx.Done()
-		err := b.Pool.QueryRow(context.WithoutCancel(ctx), b.sql(`select from @notification_queue
-			where id = $1 and locked_by = 'first' and leased_until > clock_timestamp()`), d.Key).Scan()
-		ended <- end{context.Cause(ctx), err}
-		return ctx.Err()
-	})
-	first := b.behind(proxy).start(b.outlasting(c, "first", 4*time.Second, time.Minute))
-	c.next(t)
-	lighten := proxy.Darken()
-	defer lighten()
-	second := accepting()
-	b.start(b.outlasting(second, "second", 4*time.Second, time.Minute))
-
-	select {
-	case e := <-ended:
-		require.ErrorIs(t, e.cause, notifyq.ErrLeaseLost)
-		require.NoError(t, e.err, "the lease is over, and another worker may have the job")
-	case <-time.After(patience):
-		require.FailNow(t, "it goes on")
-	}
-	b.logs.awaitJob(t, "job.cut_off", id)
-	job := b.await(id, notifyq.StatusSent)
-	require.Equal(t, 2, job.AttemptCount)
-	require.Equal(t, 1, second.times()[id])
-	lighten()
-	require.NoError(t, first.stop())
-	require.Equal(t, job, b.job(id), "what the first one tells comes too late")
-	require.Equal(t, 1, c.times()[id])
 }
 
 func TestHungDeliveryIsGivenUpAtItsTimeoutHoweverShortTheLease(t *testing.T) {

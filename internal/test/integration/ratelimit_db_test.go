@@ -96,7 +96,7 @@ func (r *limitRun) started() []limitStart {
 // await returns the starts as soon as enough says so of them.
 func (r *limitRun) await(enough func(starts []limitStart) bool) []limitStart {
 	r.t.Helper()
-	deadline := time.After(60 * time.Second)
+	deadline := time.After(patience)
 	for {
 		if starts := r.started(); enough(starts) {
 			return starts
@@ -104,7 +104,7 @@ func (r *limitRun) await(enough func(starts []limitStart) bool) []limitStart {
 		select {
 		case <-r.news:
 		case <-deadline:
-			require.Fail(r.t, "too few deliveries", "%d", len(r.started()))
+			require.FailNow(r.t, "too few deliveries", "%d", len(r.started()))
 		}
 	}
 }
@@ -117,12 +117,12 @@ func (r *limitRun) awaitStarts(n int) []limitStart {
 // awaitCount waits until so many rows are there.
 func (r *limitRun) awaitCount(n int, from string, args ...any) {
 	r.t.Helper()
-	deadline := time.Now().Add(60 * time.Second)
+	deadline := time.Now().Add(patience)
 	for got := r.count(from, args...); got != n; got = r.count(from, args...) {
 		if time.Now().After(deadline) {
 			require.Equal(r.t, n, got, from)
 		}
-		time.Sleep(20 * time.Millisecond)
+		time.Sleep(poll)
 	}
 }
 
@@ -385,7 +385,7 @@ func TestRateLimitBookedMomentsComeFreeAgain(t *testing.T) {
 		n.Recipient = "hot@example.test"
 		id := r.scheduled(n).ID
 		limited++
-		require.Eventually(t, func() bool { return strings.Count(r.logs.written(), "job.rate_limited") == limited }, 30*time.Second, 10*time.Millisecond)
+		require.Eventually(t, func() bool { return strings.Count(r.logs.written(), "job.rate_limited") == limited }, patience, poll)
 		return id, one[time.Time](r.bundle, "select next_attempt_at from @notification_queue where id = $1", id)
 	}
 	n := email("first")
@@ -409,9 +409,10 @@ func TestRateLimitBookedMomentsComeFreeAgain(t *testing.T) {
 
 	// One whose turn would come too late takes none, and ends.
 	late := email("late")
-	late.ExpiresAt = time.Now().Add(2 * time.Second)
+	late.ExpiresAt = time.Now().Add(30 * time.Minute)
 	expiring, _ := next(late)
 	require.Zero(t, r.count("@rate_limit_reservations where job_id = $1", expiring))
+	r.exec("update @notification_queue set expires_at = now() where id = $1", expiring)
 	r.awaitCount(1, "@notification_outcomes where id = $1 and reason = 'expired'", expiring)
 
 	// One that booked, was late, and would now come too late, gives its moment back.
@@ -424,7 +425,7 @@ func TestRateLimitBookedMomentsComeFreeAgain(t *testing.T) {
 	r.exec(`update @notification_queue q set expires_at = n.expires_at, next_attempt_at = now() from @notifications n
 		where n.id = q.id and q.id = $1`, ending)
 	limited++
-	require.Eventually(t, func() bool { return strings.Count(r.logs.written(), "job.rate_limited") == limited }, 30*time.Second, 10*time.Millisecond)
+	require.Eventually(t, func() bool { return strings.Count(r.logs.written(), "job.rate_limited") == limited }, patience, poll)
 	require.Zero(t, r.count("@rate_limit_reservations where job_id = $1", ending))
 	require.Equal(t, 1, r.count("@notification_queue where id = $1 and next_attempt_at > expires_at", ending))
 }
@@ -439,20 +440,10 @@ func (r *limitRun) countClaims() {
 		when (old.status = 0 and new.status = 1) execute function @count_claim()`)
 }
 
-// A hot recipient's backlog is put aside, claimed no more often than it has to be, and delays nobody.
+// A hot recipient's backlog is deferred, is claimed no more often than necessary, and delays no other recipient.
 func TestRateLimitHotRecipientDelaysNobody(t *testing.T) {
 	t.Parallel()
-	t.Run("2,000 and 200", func(t *testing.T) {
-		t.Parallel()
-		hotRecipient(t, 2_000, 200, notifyq.RateLimit{Max: 5, Window: time.Second}, 15)
-	})
-	t.Run("10,000 and 1,000", func(t *testing.T) {
-		if testing.Short() {
-			t.Skip("10 s")
-		}
-		t.Parallel()
-		hotRecipient(t, 10_000, 1_000, notifyq.RateLimit{Max: 5, Window: 10 * time.Second}, 5)
-	})
+	hotRecipient(t, 2_000, 200, notifyq.RateLimit{Max: 5, Window: time.Second}, 15)
 }
 
 // hotRecipient has others delivered while the backlog of one is put aside, and goes on until more of that are sent.
@@ -500,18 +491,31 @@ func (c slowConn) Write(p []byte) (int, error) {
 // not be counted at a time at which it did not start.
 func TestRateLimitCountsTheStartOfAJobThatWasAdmittedAhead(t *testing.T) {
 	t.Parallel()
-	const jobs, slots, hold = 3000, 4, 2 * time.Second
+	const jobs, slots, hold = 3000, 4, time.Second
 	r := newLimitRun(t)
 	ns := emails("m", jobs)
 	for i := range ns {
 		ns[i].Recipient = fmt.Sprintf("user%d@example.test", i)
 	}
 	r.scheduleAll(ns)
+	// Every slot is occupied twice, because no job may happen to be admitted ahead the first time.
+	stalls := []struct {
+		began time.Time
+		over  chan struct{}
+	}{{over: make(chan struct{})}, {over: make(chan struct{})}}
 	var n atomic.Int32
 	r.fail = func(notifyq.Delivery) error {
-		if i := n.Add(1); i >= jobs/3 && i%(jobs/3) < slots {
-			time.Sleep(hold) // every slot is taken meanwhile, twice: it is chance whether any job is admitted ahead just then
+		i := n.Add(1)
+		round, slot := i/(jobs/3), i%(jobs/3)
+		if round < 1 || round > 2 || slot >= slots {
+			return nil
 		}
+		stall := &stalls[round-1]
+		if slot == slots-1 {
+			stall.began = time.Now()
+			time.AfterFunc(hold, func() { close(stall.over) })
+		}
+		<-stall.over
 		return nil
 	}
 	r.work(1, notifyq.WorkerConfig{Concurrency: slots, BatchSize: 1000}, notifyq.RateLimit{Max: 5, Window: time.Hour})
@@ -528,7 +532,11 @@ func TestRateLimitCountsTheStartOfAJobThatWasAdmittedAhead(t *testing.T) {
 	_, err = pgx.ForEachRow(rows, []any{&id, &at}, func() error { counted[id] = at; return nil })
 	require.NoError(t, err)
 	for _, s := range starts {
-		require.Less(t, r.began.Add(s.at).Sub(counted[s.job]), hold/2)
+		for _, stall := range stalls {
+			if middle := stall.began.Add(hold / 2); r.began.Add(s.at).After(middle) {
+				require.True(t, counted[s.job].After(middle), "a job that started after a stall kept its earlier reservation")
+			}
+		}
 	}
 }
 

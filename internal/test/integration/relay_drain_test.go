@@ -121,7 +121,7 @@ func TestStopHandsBackWhatIsUnacknowledgedAtTheDeadline(t *testing.T) {
 	b.next(p)
 	err := r.drain()
 	require.ErrorIs(t, err, notifyq.ErrDrainTimeout)
-	require.ErrorContains(t, err, "2 events handed back")
+	require.ErrorContains(t, err, "2 unacknowledged events released")
 	require.ErrorIs(t, <-over, notifyq.ErrLeaseLost)
 	b.noEventIsClaimed()
 	for _, id := range ids {

@@ -2,7 +2,6 @@ package integration
 
 import (
 	"context"
-	"fmt"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -186,34 +185,4 @@ func TestTwoAddressesOfOneReceiverDoNotDisturbEachOther(t *testing.T) {
 	require.NoError(t, err)
 	require.LessOrEqual(t, n, len(ids))
 	b.awaitPublished(append(ids, b.publish(1)...)...)
-}
-
-func TestManyReceiversAreEnabledEach(t *testing.T) {
-	t.Parallel()
-	b := newBundle(t)
-	const n = 1100
-	var back atomic.Bool
-	p := newPost(func(context.Context, notifyq.Event) error {
-		if back.Load() {
-			return nil
-		}
-		return notifyq.Gone(errSend)
-	})
-	b.exec(`insert into @outbox_events (id, topic, key, body)
-		select gen_random_uuid(), 'r' || lpad(i::text, 4, '0'), '', 'x' from generate_series(1, $1::int) i`, n)
-	b.relay(hub{p, func(e notifyq.Event) notifyq.Endpoint { return notifyq.Endpoint{Name: e.Topic} }},
-		func(cfg *notifyq.RelayConfig) { cfg.Concurrency = 100 })
-	require.Eventually(t, func() bool {
-		return one[int](b, `select count(*)::int from @outbox_events where parked_at is not null`) == n
-	}, patience, poll)
-	back.Store(true)
-	for _, i := range []int{1, n} {
-		name := fmt.Sprintf("r%04d", i)
-		brought, err := b.client.EnableEndpoint(t.Context(), notifyq.EnableParams{Name: name})
-		require.NoError(t, err)
-		require.Equal(t, 1, brought)
-		require.Eventually(t, func() bool {
-			return one[int](b, `select count(*)::int from @outbox_events where topic = $1 and published_at is not null`, name) == 1
-		}, patience, poll)
-	}
 }

@@ -103,7 +103,7 @@ func TestVerifyWebhookRefusesReplayAndChange(t *testing.T) {
 	} {
 		id, err := notifyq.VerifyWebhook(c.header, []byte(c.body), secrets, 0)
 		require.ErrorIs(t, err, notifyq.ErrWebhookSignature, what)
-		require.EqualError(t, err, "notifyq: the webhook is not verified: "+c.rule, what)
+		require.EqualError(t, err, "notifyq: webhook verification failed: "+c.rule, what)
 		require.Empty(t, id)
 	}
 }

@@ -1,3 +1,5 @@
+//go:build system
+
 package integration
 
 import (
@@ -76,7 +78,7 @@ func drainedOutbox(t *testing.T) (url string) {
 
 // What operators ask for is found by its index, however much there is of everything else, and however little the planner
 // knows of it.
-func TestOperatorsWalkTheIndexesOfTheOutbox(t *testing.T) {
+func TestSystemEventRedrivesUseOutboxIndexes(t *testing.T) {
 	t.Parallel()
 	url := drainedOutbox(t)
 	redrive := func(endpoint string) func(c *notifyq.Client) error {

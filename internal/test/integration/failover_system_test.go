@@ -1,3 +1,5 @@
+//go:build system
+
 package integration
 
 import (
@@ -57,7 +59,7 @@ var failovers = map[string]func(t *testing.T, old, next *dbtest.Server) pair{
 
 // After a failover all goes on by itself, nothing that was accepted is missing, and no call has to be made twice because of a connection
 // that was left.
-func TestFailoverIsSurvived(t *testing.T) {
+func TestSystemFailoverLosesNoJob(t *testing.T) {
 	t.Parallel()
 	for name, prepare := range failovers {
 		t.Run(name, func(t *testing.T) {
@@ -95,7 +97,7 @@ func TestFailoverIsSurvived(t *testing.T) {
 }
 
 // A worker has three connections. When all of them lead into nothing, it renews its leases on new ones, before they are over.
-func TestLeasesOutlastTheirConnections(t *testing.T) {
+func TestSystemLeasesAreRenewedOnNewConnections(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	host := dbtest.NewProxy(t, b.URL)

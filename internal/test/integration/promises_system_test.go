@@ -1,0 +1,157 @@
+//go:build system
+
+package integration
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
+)
+
+// moment is how long a call gets that must not succeed.
+const moment = 500 * time.Millisecond
+
+// standbyAway makes every commit wait for a standby that there is not. back ends that.
+func (b *bundle) standbyAway() (back func()) {
+	b.t.Helper()
+	waits := func() bool {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(b.t.Context()), moment)
+		defer cancel()
+		_, err := b.Pool.Exec(ctx, b.sql(`insert into @channel_states (channel) values ('X') on conflict (channel) do update set channel = 'X'`))
+		return errors.Is(err, context.DeadlineExceeded)
+	}
+	set := func(names string) {
+		ctx := context.WithoutCancel(b.t.Context())
+		_, err := b.Pool.Exec(ctx, `alter system set synchronous_standby_names = '`+names+`'`)
+		require.NoError(b.t, err)
+		_, err = b.Pool.Exec(ctx, `select pg_reload_conf()`)
+		require.NoError(b.t, err)
+		require.Eventually(b.t, func() bool { return waits() == (names != "") }, patience, poll)
+	}
+	set("nobody")
+	b.t.Cleanup(func() { set("") })
+	return func() { set("") }
+}
+
+// Whoever repeats a call that no standby has confirmed must not be told that it was accepted: after a failover the job does not exist.
+func TestSystemUnreplicatedCommitIsNotAcknowledged(t *testing.T) {
+	t.Parallel()
+	server := dbtest.NewServer(t)
+	b := bundleOn(t, server.New(t))
+	known := b.scheduled(email("known"))
+	cancelled := b.schedule()
+	_, err := b.client.Cancel(t.Context(), cancelled, notifyq.Operation{})
+	require.NoError(t, err)
+	back := b.standbyAway()
+	hasty := b.client
+	calls := map[string]func(ctx context.Context) error{
+		"Schedule": func(ctx context.Context) error {
+			_, err := hasty.Schedule(ctx, email("new"))
+			return err
+		},
+		"ScheduleMany": func(ctx context.Context) error {
+			_, err := hasty.ScheduleMany(ctx, []notifyq.Notification{email("known"), email("many")})
+			return err
+		},
+		"a replay": func(ctx context.Context) error {
+			_, err := hasty.Schedule(ctx, email("known"))
+			return err
+		},
+		"a replay in a transaction": func(ctx context.Context) error {
+			return pgx.BeginFunc(ctx, b.Pool, func(tx pgx.Tx) error {
+				_, err := hasty.ScheduleTx(ctx, tx, email("known"))
+				return err
+			})
+		},
+		"Cancel again": func(ctx context.Context) error {
+			_, err := hasty.Cancel(ctx, cancelled, notifyq.Operation{})
+			return err
+		},
+	}
+	for name, call := range calls {
+		for range 2 {
+			ctx, cancel := context.WithTimeout(t.Context(), moment)
+			require.ErrorIs(t, call(ctx), context.DeadlineExceeded, name)
+			cancel()
+		}
+	}
+	back()
+	for name, call := range calls {
+		require.NoError(t, call(t.Context()), name)
+	}
+	again := b.scheduled(email("known"))
+	require.True(t, again.Replayed)
+	require.Equal(t, known.ID, again.ID)
+}
+
+// PostgreSQL answers that a commit is done when somebody cancels its wait for a standby.
+func TestSystemCancelledStandbyWaitIsAnError(t *testing.T) {
+	t.Parallel()
+	server := dbtest.NewServer(t)
+	b := bundleOn(t, server.New(t))
+	back := b.standbyAway()
+	client := b.newClient(b.newPool(notifyq.TendPool), notifyq.ClientConfig{})
+	done := make(chan error, 1)
+	go func() {
+		_, err := client.Schedule(t.Context(), email("k"))
+		done <- err
+	}()
+	require.Eventually(t, func() bool {
+		return one[int](b, `select count(pg_cancel_backend(pid)) from pg_stat_activity where wait_event = 'SyncRep'`) > 0
+	}, patience, poll)
+	require.ErrorContains(t, <-done, "cancelled while it waited for a standby")
+	back()
+	again, err := client.Schedule(t.Context(), email("k"))
+	require.NoError(t, err)
+	require.True(t, again.Replayed)
+}
+
+// A statement_timeout that ends while a commit waits for a standby makes the server answer that it is done.
+func TestSystemStatementTimeoutDoesNotEndStandbyWait(t *testing.T) {
+	t.Parallel()
+	server := dbtest.NewServer(t)
+	b := bundleOn(t, server.New(t))
+	id := b.schedule()
+	b.standbyAway()
+	hasty := b.newClient(b.newPool(with("statement_timeout", "2s")), notifyq.ClientConfig{})
+	for name, call := range map[string]func(ctx context.Context) error{
+		"Schedule": func(ctx context.Context) error {
+			_, err := hasty.Schedule(ctx, email("k"))
+			return err
+		},
+		"Cancel": func(ctx context.Context) error {
+			_, err := hasty.Cancel(ctx, id, notifyq.Operation{})
+			return err
+		},
+		"PauseChannel": func(ctx context.Context) error { return hasty.PauseChannel(ctx, "SMS", notifyq.Operation{}) },
+	} {
+		ctx, cancel := context.WithTimeout(t.Context(), 4*time.Second) // twice as long
+		require.ErrorIs(t, call(ctx), context.DeadlineExceeded, name)
+		cancel()
+	}
+}
+
+// What was accepted is there after a crash, also where the role's commits need not be.
+func TestSystemAcceptedJobSurvivesCrashWithAsynchronousCommit(t *testing.T) {
+	t.Parallel()
+	server := dbtest.NewServer(t, "synchronous_commit", "off", "wal_writer_delay", "10s", "bgwriter_delay", "10s")
+	b := bundleOn(t, server.New(t))
+	b.exec(`select pg_switch_wal()`)
+	ids := []string{b.schedule().String()}
+	many, err := b.client.ScheduleMany(t.Context(), []notifyq.Notification{email("a"), email("b")})
+	require.NoError(t, err)
+	ids = append(ids, many[0].ID.String(), many[1].ID.String())
+	require.NoError(t, b.client.PauseChannel(t.Context(), "SMS", notifyq.Operation{}))
+	server.Crash(t)
+	server.Restart(t)
+	b.Pool.Reset()
+	require.Equal(t, len(ids), b.count(`@notifications where id = any($1::uuid[])`, ids))
+	require.Equal(t, 1, b.count(`@channel_states where paused_at is not null`))
+}

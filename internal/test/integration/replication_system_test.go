@@ -1,0 +1,57 @@
+//go:build system
+
+package integration
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/store/schema"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/migrate"
+)
+
+// The steps are those of docs/databases.md.
+func TestSystemLogicalSwitchoverLosesNothing(t *testing.T) {
+	t.Parallel()
+	from := dbtest.NewServer(t, "wal_level", "logical")
+	old := bundleOn(t, from.New(t))
+	old.exec(`insert into @operations (what, actor, reason) select 'erase', 'an earlier release', '' from generate_series(1, 100)`)
+	old.runEverything()
+	old.scheduleMany(20, func(n *notifyq.Notification) { n.Delay = time.Hour })
+	old.publish(5)
+
+	to := dbtest.NewServer(t, "wal_level", "logical")
+	db := *old.DB
+	db.URL, db.Pool = to.URL(), openPool(t, to.URL())
+	_, err := migrate.Up(t.Context(), db.Pool, migrate.Options{Schema: old.Schema})
+	require.NoError(t, err)
+	b := bundleOn(t, &db)
+	b.exec(`truncate @schema_version`) // as pg_dump --schema-only leaves it
+	old.exec(`create publication notifyq for all tables`)
+	_, err = b.Pool.Exec(t.Context(), fmt.Sprintf(`create subscription notifyq connection '%s' publication notifyq`, from.URL()))
+	require.NoError(t, err)
+	late := old.scheduleMany(20, func(n *notifyq.Notification) { n.Delay = time.Hour })
+	require.Eventually(t, func() bool {
+		return b.count(`pg_subscription_rel where srsubstate <> 'r'`) == 0 && b.count(`@notification_queue where id = any($1)`, late) == len(late)
+	}, patience, poll)
+	contents := func(b *bundle, table string) string {
+		return one[string](b, fmt.Sprintf(`select coalesce(string_agg(t::text, e'\n' order by t::text), '') from @%s t`, table))
+	}
+	for _, table := range schema.Tables() {
+		require.Equal(t, contents(old, table), contents(b, table), table)
+	}
+	b.exec(`drop subscription notifyq`)
+	b.keys.Store(old.keys.Load()) // or it would ask for the same jobs again
+
+	b.exec(`update @notification_queue set next_attempt_at = now()`)
+	b.runEverything()
+	for _, id := range late {
+		b.await(id, notifyq.StatusSent)
+	}
+	db.CheckInvariants(t)
+}
