@@ -44,7 +44,7 @@ func (s HTTPService) Open(t *testing.T) ProviderHarness {
 	t.Helper()
 	for _, b := range []Behaviour{Accepts, Rejects, Defers, Bars} {
 		if s.Answers[b].Status == 0 {
-			t.Fatalf("HTTPService.Answers lacks that of a service that %v", b)
+			t.Fatalf("HTTPService.Answers has no response for the behaviour %v", b)
 		}
 	}
 	h := &httpHarness{HTTPService: s, t: t}
@@ -112,7 +112,7 @@ func (h *httpHarness) Behave(b Behaviour) bool {
 	case away:
 		ln, err := listen(h.address)
 		if err != nil {
-			h.t.Errorf("the service can't come back: %v", err)
+			h.t.Errorf("cannot restart the test server: %v", err)
 			return true
 		}
 		h.serve(ln)

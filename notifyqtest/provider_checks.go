@@ -49,7 +49,7 @@ func checkProviderAccepts(tr *providerTrial) {
 		tr.expectAccepted(a)
 		for _, r := range tr.requests(a) {
 			if !strings.Contains(r.Text, a.words+text) {
-				tr.faultf("the service got another text:\n got %q\nwant %q", head([]byte(r.Text)), a.words+text)
+				tr.faultf("the service received the wrong text:\n got %q\nwant %q", head([]byte(r.Text)), a.words+text)
 			}
 		}
 	}
@@ -62,7 +62,7 @@ func whenItAnswers(b Behaviour, want string, is func(error) bool) func(*provider
 		tr.expectAccepted(tr.notification("")) // a connection is there
 		if !tr.Behave(b) {
 			if b != Redirects && b != Defers {
-				tr.faultf("the harness is wrong: every service %v", b)
+				tr.faultf("invalid harness: Behave must support the behaviour %v", b)
 			}
 			return
 		}
@@ -73,9 +73,9 @@ func whenItAnswers(b Behaviour, want string, is func(error) bool) func(*provider
 			cancel()
 			switch {
 			case err == nil:
-				tr.faultf("Deliver returned nil from a service that %v", b)
+				tr.faultf("behaviour %v: Deliver returned nil, want an error", b)
 			case !is(err):
-				tr.faultf("the service %v, and the error is not marked by %s: %w", b, want, err)
+				tr.faultf("behaviour %v: want an error marked with %s, got: %w", b, want, err)
 			}
 			tr.expectRequests(a, n)
 			a = a.again()
@@ -104,9 +104,9 @@ func checkProviderSilent(tr *providerTrial) {
 	switch {
 	case errors.Is(err, errStuck):
 	case err == nil:
-		tr.faultf("Deliver returned nil without an answer")
+		tr.faultf("Deliver returned nil without a response")
 	case !notifyq.IsAmbiguous(err) && !unmarked:
-		tr.faultf("the notification was sent, nobody answered, and the outcome is not left unknown: %w", err)
+		tr.faultf("the request got no response: want an ambiguous error, got: %w", err)
 	}
 	tr.expectRequests(a, 1)
 	tr.Behave(Accepts)
@@ -125,9 +125,9 @@ func checkProviderAway(tr *providerTrial) {
 		unknown := n == 1 && notifyq.IsAmbiguous(err)
 		switch {
 		case err == nil:
-			tr.faultf("Deliver returned nil, and the service is away")
+			tr.faultf("Deliver returned nil although the service is unavailable")
 		case !notifyq.IsNotSent(err) && !unknown:
-			tr.faultf("the service is away, and the error is not marked by notifyq.Unavailable or NotSent: %w", err)
+			tr.faultf("the service is unavailable: want notifyq.Unavailable or NotSent, got: %w", err)
 		}
 		a = a.again()
 	}
@@ -142,9 +142,9 @@ func checkProviderEnded(tr *providerTrial) {
 	cancel()
 	switch err := tr.deliver(ctx, a); {
 	case err == nil:
-		tr.faultf("a context that had ended before Deliver led to no error")
+		tr.faultf("Deliver returned nil for an already cancelled context")
 	case !notifyq.IsNotSent(err):
-		tr.faultf("a context that had ended before Deliver led to an error that is not marked by notifyq.NotSent or Unavailable: %w", err)
+		tr.faultf("Deliver with an already cancelled context: want notifyq.NotSent or Unavailable, got: %w", err)
 	}
 	tr.expectAccepted(tr.notification("")) // whatever was sent before has arrived
 	tr.expectRequests(a, 0)
@@ -162,7 +162,7 @@ func checkProviderHundred(tr *providerTrial) {
 		tr.expectRequests(a, 1)
 	}
 	if n := len(tr.Requests()); n != len(all) {
-		tr.faultf("%d notifications were delivered, and %d requests came", len(all), n)
+		tr.faultf("delivered %d notifications, but the service received %d requests", len(all), n)
 	}
 }
 
@@ -174,11 +174,11 @@ func checkProviderLarge(tr *providerTrial) {
 		err := tr.deliver(ctx, a)
 		cancel()
 		if err != nil && !notifyq.IsPermanent(err) {
-			tr.faultf("a text of %d bytes is neither accepted nor marked by notifyq.Permanent: %w", len(text), err)
+			tr.faultf("text of %d bytes: want nil or notifyq.Permanent, got: %w", len(text), err)
 		}
 		for _, r := range tr.requests(a) {
 			if !strings.Contains(r.Text, a.words+text) {
-				tr.faultf("of a text of %d bytes the service got %d", len(text), len(r.Text))
+				tr.faultf("sent a text of %d bytes, but the service received %d bytes that do not contain it", len(text), len(r.Text))
 			}
 		}
 	}
@@ -208,12 +208,12 @@ func checkProviderPoison(tr *providerTrial) {
 		err := tr.deliver(ctx, a)
 		cancel()
 		if err != nil && !notifyq.IsPermanent(err) {
-			tr.faultf("a notification that can't be sent is not marked by notifyq.Permanent: %w", err)
+			tr.faultf("invalid notification: want notifyq.Permanent, got: %w", err)
 		}
 	}
 	for _, r := range tr.Requests() {
 		if r.Recipient == "eve@example.test" {
-			tr.faultf("a recipient that holds two addresses was sent to the second")
+			tr.faultf("the provider sent to a second address injected into the recipient")
 		}
 	}
 	tr.expectAccepted(tr.notification(""))
@@ -222,6 +222,6 @@ func checkProviderPoison(tr *providerTrial) {
 func checkProviderPrints(tr *providerTrial) {
 	p := tr.Provider()
 	if text := fmt.Sprintf("%v %+v %#v %s", p, p, p, p); strings.Contains(text, Canary) {
-		tr.faultf("the provider shows a secret, or the path of its URL, when it is printed")
+		tr.faultf("printing the provider reveals a secret or the URL path")
 	}
 }

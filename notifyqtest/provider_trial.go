@@ -65,7 +65,7 @@ func (tr *providerTrial) judge(a attempt, err error) {
 		text := fmt.Sprintf("%s %v %+v", err, err, err)
 		personal := len(a.Recipient) > 3 && strings.Contains(text, a.Recipient)
 		if personal || strings.Contains(text, Canary) {
-			tr.faultf("the error repeats the recipient, the payload, a secret or the URL: %w", err)
+			tr.faultf("the error leaks the recipient, the payload, a secret or the URL: %w", err)
 		}
 	}
 }
@@ -76,7 +76,7 @@ func (tr *providerTrial) expectAccepted(a attempt) {
 	defer cancel()
 	before := len(tr.requests(a))
 	if err := tr.deliver(ctx, a); err != nil {
-		tr.faultf("attempt %d of a notification that the service accepts: %w", a.Attempt, err)
+		tr.faultf("attempt %d failed although the service accepts notifications: %w", a.Attempt, err)
 		return
 	}
 	tr.expectRequests(a, before+1)
@@ -86,14 +86,14 @@ func (tr *providerTrial) expectAccepted(a attempt) {
 func (tr *providerTrial) expectRequests(a attempt, n int) {
 	got := tr.requests(a)
 	if len(got) != n {
-		tr.faultf("%d requests for %d attempts that had to reach the service", len(got), n)
+		tr.faultf("the service received %d requests, want %d", len(got), n)
 	}
 	for _, r := range got {
 		switch {
 		case r.Key != a.Key.String():
-			tr.faultf("an attempt came under the key %q instead of the delivery's", r.Key)
+			tr.faultf("the request has the key %q, want the delivery key", r.Key)
 		case r.Recipient != a.Recipient:
-			tr.faultf("a notification went to another recipient than its own")
+			tr.faultf("a notification was sent to the wrong recipient")
 		}
 	}
 }

@@ -98,7 +98,7 @@ func TestPublisher(t *testing.T, open func(t *testing.T) PublisherHarness) {
 		})
 		// A check that fails leaves calls behind that never return; they are not news.
 		if passed && left != "" {
-			t.Errorf("%s: goroutines are left:\n%s", check.name, left)
+			t.Errorf("%s: leaked goroutines:\n%s", check.name, left)
 		}
 	}
 }

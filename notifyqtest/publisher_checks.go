@@ -44,7 +44,7 @@ func checkAccepted(tr *trial) {
 	}
 	all := tr.Received()
 	if len(all) != 3 {
-		tr.faultf("3 events were sent, and %d accepted", len(all))
+		tr.faultf("the receiver accepted %d events, want 3", len(all))
 	}
 }
 
@@ -54,7 +54,7 @@ func checkRepeated(tr *trial) {
 	ctx, cancel := tr.within(tr.limits.accept)
 	defer cancel()
 	if tr.send(ctx, e) == nil {
-		tr.faultf("Wait returned nil, and the receiver refused the event")
+		tr.faultf("Wait returned nil although the receiver rejected the event")
 	}
 	tr.Behave(Accepts)
 	for range 2 {
@@ -63,7 +63,7 @@ func checkRepeated(tr *trial) {
 	}
 	for _, got := range tr.Received() {
 		if got.ID != e.ID {
-			tr.faultf("an attempt of an event arrived under another id")
+			tr.faultf("a retry arrived with a different event ID")
 		}
 	}
 }
@@ -76,7 +76,7 @@ func checkSilent(tr *trial) {
 	defer cancel()
 	pending, err := tr.start(ctx, e)
 	if err != nil {
-		tr.faultf("Start, with a receiver that takes the event and does not answer: %w", err)
+		tr.faultf("Start failed with a silent receiver: %w", err)
 		return
 	}
 	err = tr.wait(ctx, e, pending)
@@ -84,7 +84,7 @@ func checkSilent(tr *trial) {
 	case err == nil:
 		tr.faultf("Wait returned nil without an acknowledgement")
 	case notifyq.IsNotSent(err), notifyq.IsRejected(err), notifyq.IsPermanent(err):
-		tr.faultf("nobody answered, and the outcome is not left unknown: %w", err)
+		tr.faultf("the receiver did not respond: want an unknown outcome, got: %w", err)
 	}
 	tr.Behave(Accepts)
 	tr.deliverAgain(e)
@@ -123,7 +123,7 @@ func checkCancelled(tr *trial) {
 		err = tr.wait(waiting, e, pending)
 		done()
 		if err == nil && (c.then == Silent || len(tr.copies(e)) == 0) {
-			tr.faultf("%s, with a receiver that was %v and then %v: Wait returned nil without an acknowledgement",
+			tr.faultf("%s, behaviour %v then %v: Wait returned nil without an acknowledgement",
 				c.what, c.before, c.then)
 		}
 	}
@@ -140,12 +140,12 @@ func checkRejected(tr *trial) {
 		cancel()
 		switch {
 		case err == nil:
-			tr.faultf("Wait returned nil, and the receiver refused the event")
+			tr.faultf("Wait returned nil although the receiver rejected the event")
 		case !notifyq.IsRejected(err):
-			tr.faultf("a refusal is not marked by notifyq.Rejected: %w", err)
+			tr.faultf("the receiver rejected the event: want notifyq.Rejected, got: %w", err)
 		}
 		if len(tr.copies(e)) > 0 {
-			tr.faultf("the harness is wrong: its receiver refuses and has accepted")
+			tr.faultf("invalid harness: the receiver accepted an event under the behaviour Rejects")
 		}
 	}
 	tr.Behave(Accepts)
@@ -183,9 +183,9 @@ func checkLost(tr *trial) {
 func (tr *trial) judgeAway(err error) {
 	switch {
 	case err == nil:
-		tr.faultf("Wait returned nil, and the receiver is away")
+		tr.faultf("Wait returned nil although the receiver is unavailable")
 	case notifyq.IsRejected(err), notifyq.IsPermanent(err):
-		tr.faultf("the receiver is away, and the error says that it refused: %w", err)
+		tr.faultf("the receiver is unavailable, but the error is marked as rejected or permanent: %w", err)
 	}
 }
 
@@ -196,13 +196,13 @@ func checkEnded(tr *trial) {
 	e := uglyEvent()
 	switch err := tr.send(ctx, e); {
 	case err == nil:
-		tr.faultf("a context that had ended before Start led to no error")
+		tr.faultf("Start and Wait returned nil for an already cancelled context")
 	case !notifyq.IsNotSent(err):
-		tr.faultf("a context that had ended before Start led to an error that is not marked by notifyq.NotSent: %w", err)
+		tr.faultf("Start with an already cancelled context: want notifyq.NotSent, got: %w", err)
 	}
 	tr.deliver(uglyEvent()) // whatever was sent before has arrived
 	if len(tr.copies(e)) > 0 {
-		tr.faultf("an event was sent under a context that had ended before Start")
+		tr.faultf("Start sent an event although its context was already cancelled")
 	}
 }
 
@@ -220,7 +220,7 @@ func checkHundred(tr *trial) {
 		}
 	}
 	if n := len(tr.Received()); n != len(events) {
-		tr.faultf("%d events were sent, and %d accepted", len(events), n)
+		tr.faultf("sent %d events, but the receiver accepted %d", len(events), n)
 	}
 }
 
@@ -279,11 +279,11 @@ func checkEndpoint(tr *trial) {
 		first, second := publisher.Endpoint(e.Event), publisher.Endpoint(later.Event)
 		switch {
 		case first != second:
-			tr.faultf("Endpoint answers differently for equal topics, keys and bodies: %+v, %+v", first, second)
+			tr.faultf("Endpoint returned different values for the same topic, key and body: %+v, %+v", first, second)
 		case first.Name == "" || len(first.Name) > 255 || len(first.Target) > 255:
 			tr.faultf("Endpoint.Name must be 1 to 255 bytes and Target at most 255: %d, %d", len(first.Name), len(first.Target))
 		case strings.Contains(first.Name+first.Target, canary):
-			tr.faultf("Endpoint repeats the event's body or key")
+			tr.faultf("Endpoint leaks the event's body or key")
 		case first.Concurrency < 0 || first.MaxAttempts < 0 || first.DisableAfter < 0:
 			tr.faultf("Endpoint has a negative limit")
 		}

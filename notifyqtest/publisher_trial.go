@@ -37,7 +37,7 @@ func patient() limits {
 	}
 }
 
-var errStuck = errors.New("it did not return in time")
+var errStuck = errors.New("the call did not return in time")
 
 // trial is one check on its way. What breaks the contract is collected as faults.
 type trial struct {
@@ -145,7 +145,7 @@ func (tr *trial) deliver(e event) {
 	ctx, cancel := tr.within(tr.limits.accept)
 	defer cancel()
 	if err := tr.send(ctx, e); err != nil {
-		tr.faultf("attempt %d of an event that the receiver accepts: %w", e.Attempt, err)
+		tr.faultf("attempt %d failed although the receiver accepts events: %w", e.Attempt, err)
 		return
 	}
 	tr.expectReceived(e)
@@ -166,7 +166,7 @@ func (tr *trial) deliverAgain(e event) {
 		}
 		select {
 		case <-over.Done():
-			tr.faultf("the receiver is back, and the publisher does not deliver to it: %w", err)
+			tr.faultf("the publisher did not recover after the receiver became available: %w", err)
 			return
 		case <-time.After(pollEvery):
 		}
@@ -176,11 +176,11 @@ func (tr *trial) deliverAgain(e event) {
 func (tr *trial) expectReceived(e event) {
 	copies := tr.copies(e)
 	if len(copies) == 0 {
-		tr.faultf("Wait returned nil, and the receiver has not accepted an event of that id")
+		tr.faultf("Wait returned nil, but the receiver has no event with that ID")
 	}
 	for _, got := range copies {
 		if !bytes.Equal(got.Body, e.want) {
-			tr.faultf("the receiver got another body:\n got %q\nwant %q", head(got.Body), head(e.want))
+			tr.faultf("the receiver got the wrong body:\n got %q\nwant %q", head(got.Body), head(e.want))
 		}
 	}
 }
@@ -204,7 +204,7 @@ func (tr *trial) check(method string, e event, err error) {
 	case errors.As(err, &panicked):
 		tr.faultf("%s: %w: topic %q, %d bytes", method, err, head([]byte(e.Topic)), len(e.want))
 	case strings.Contains(fmt.Sprintf("%s %v %+v", err, err, err), canary):
-		tr.faultf("%s: the error repeats the event's body or key: %w", method, err)
+		tr.faultf("%s: the error leaks the event's body or key: %w", method, err)
 	}
 }
 

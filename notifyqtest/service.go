@@ -65,7 +65,7 @@ func TestProvider(t *testing.T, open func(t *testing.T) ProviderHarness) {
 			})
 		})
 		if passed && left != "" {
-			t.Errorf("%s: goroutines are left:\n%s", check.name, left)
+			t.Errorf("%s: leaked goroutines:\n%s", check.name, left)
 		}
 	}
 }

@@ -52,7 +52,7 @@ type Config struct {
 // Check tells whether Keys takes the configuration: nil, or a *notifyq.InvalidError.
 func (c Config) Check() error {
 	if c.Country != "" && !phonenumbers.GetSupportedRegions()[c.Country] {
-		return &notifyq.InvalidError{Field: "Country", Rule: `must be two capital letters as in ISO 3166, such as "GB"`}
+		return &notifyq.InvalidError{Field: "Country", Rule: `must be an uppercase two-letter ISO 3166 code, such as "GB"`}
 	}
 	return nil
 }

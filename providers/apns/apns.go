@@ -100,11 +100,11 @@ func New(cfg Config) (*Provider, error) {
 	}
 	switch {
 	case !idForm.MatchString(cfg.KeyID):
-		return nil, api.Invalid("KeyID", "must be 10 capital letters and digits")
+		return nil, api.Invalid("KeyID", "must be 10 uppercase letters or digits")
 	case !idForm.MatchString(cfg.TeamID):
-		return nil, api.Invalid("TeamID", "must be 10 capital letters and digits")
+		return nil, api.Invalid("TeamID", "must be 10 uppercase letters or digits")
 	case !topicForm.MatchString(cfg.Topic):
-		return nil, api.Invalid("Topic", "must be the app's bundle id")
+		return nil, api.Invalid("Topic", "must be the app's bundle ID")
 	case cfg.Type != "" && cfg.Type != Alert && cfg.Type != Background && cfg.Type != VoIP:
 		return nil, api.Invalid("Type", "must be alert, background or voip, or empty")
 	}
@@ -158,7 +158,7 @@ func (c Config) message(d notifyq.Delivery) (message, error) {
 	}
 	aps, ok := body["aps"].(map[string]any)
 	if !ok {
-		return message{}, payload.Invalid("apns", "must have an object as its aps, or none")
+		return message{}, payload.Invalid("apns", "must set aps to an object or omit it")
 	}
 	body[push.Key] = d.Key.String()
 	if m.kind == "" {

@@ -254,5 +254,5 @@ func TestSizes(t *testing.T) {
 		}
 	}
 	require.NoError(t, Check(notification(strings.Repeat("&", 3900)).Payload), "HTML's characters are not escaped")
-	require.EqualError(t, Check([]byte(`{"apns":{"aps":7}}`)), "payload: apns must have an object as its aps, or none")
+	require.EqualError(t, Check([]byte(`{"apns":{"aps":7}}`)), "payload: apns must set aps to an object or omit it")
 }

@@ -10,13 +10,13 @@ const (
 // answers is read from its beginning, and the first row that fits counts. docs/providers/fcm.md shows the same table.
 var answers = vendorapi.Answers{
 	{Status: "2xx", Outcome: vendorapi.Accepted, Why: "`name` becomes the `ProviderID`", Source: "[send](https://firebase.google.com/docs/reference/fcm/rest/v1/projects.messages/send)"},
-	{Status: "404", Codes: "UNREGISTERED", Outcome: vendorapi.Permanent, Why: "the app is gone from the device: delete the token", Source: errorCodes},
-	{Status: "401, 403", Outcome: vendorapi.Misconfigured, Why: "the service account; with `THIRD_PARTY_AUTH_ERROR` what Firebase has of Apple's keys; with `SENDER_ID_MISMATCH` the token is another project's", Source: errorCodes},
+	{Status: "404", Codes: "UNREGISTERED", Outcome: vendorapi.Permanent, Why: "the app was uninstalled; delete the token", Source: errorCodes},
+	{Status: "401, 403", Outcome: vendorapi.Misconfigured, Why: "invalid service account; `THIRD_PARTY_AUTH_ERROR`: invalid APNs credentials in Firebase; `SENDER_ID_MISMATCH`: the token belongs to another project", Source: errorCodes},
 	vendorapi.WrongURL,
 	vendorapi.NotProcessed,
-	{Status: "429", Outcome: vendorapi.Slowed, Why: "the project's quota, or the device's", Source: errorCodes + "; " + quotas},
-	{Status: "4xx", Outcome: vendorapi.Permanent, Why: "the notification is at fault", Source: errorCodes},
+	{Status: "429", Outcome: vendorapi.Slowed, Why: "project or device quota exceeded", Source: errorCodes + "; " + quotas},
+	{Status: "4xx", Outcome: vendorapi.Permanent, Why: "invalid notification", Source: errorCodes},
 	{Status: "503", Outcome: vendorapi.Away, Why: "FCM is overloaded", Source: errorCodes},
-	{Status: "5xx", Outcome: vendorapi.Ambiguous, Why: "without idempotency keys a repetition may be a second message", Source: errorCodes},
+	{Status: "5xx", Outcome: vendorapi.Ambiguous, Why: "a retry may send a duplicate", Source: errorCodes},
 	vendorapi.NoHTTP,
 }

@@ -127,7 +127,7 @@ func message(d notifyq.Delivery) (map[string]any, error) {
 	}
 	for name := range p.Data {
 		if name == "from" || name == "message_type" || strings.HasPrefix(name, "google") || strings.HasPrefix(name, "gcm") {
-			return nil, payload.Invalid("data", "must not have the members from and message_type, nor any that begin with google or gcm")
+			return nil, payload.Invalid("data", "must not use reserved keys: from, message_type, or keys beginning with google or gcm")
 		}
 	}
 	key := d.Key.String()
@@ -154,11 +154,11 @@ func message(d notifyq.Delivery) (map[string]any, error) {
 	}
 	data, ok := m["data"].(map[string]any)
 	if !ok {
-		return nil, payload.Invalid("fcm", "must have an object as its data, or none")
+		return nil, payload.Invalid("fcm", "must set data to an object or omit it")
 	}
 	data[push.Key], m["token"] = key, d.Recipient
 	if size(m["notification"])+size(data) > maxBytes {
-		return nil, payload.Invalid("", "must be at most 4,096 bytes for the device")
+		return nil, payload.Invalid("", "must have at most 4,096 bytes of notification and data")
 	}
 	return m, nil
 }

@@ -172,12 +172,12 @@ func TestTokenServerThatRefuses(t *testing.T) {
 		is     func(error) bool
 		told   string
 	}{
-		{400, `{"error":"invalid_grant","error_description":"canary"}`, notifyq.IsMisconfigured, "fcm: the token server answers 400: invalid_grant"},
-		{302, ``, notifyq.IsMisconfigured, "fcm: the token server answers 302"},
-		{200, `{}`, notifyq.IsMisconfigured, "fcm: the token server answers without a token"},
-		{200, `canary`, notifyq.IsMisconfigured, "fcm: the token server answers without a token"},
-		{503, `canary`, notifyq.IsUnavailable, "fcm: the token server answers 503"},
-		{0, ``, notifyq.IsUnavailable, "fcm: no answer of the token server: the connection was closed"},
+		{400, `{"error":"invalid_grant","error_description":"canary"}`, notifyq.IsMisconfigured, "fcm: the token server returned status 400: invalid_grant"},
+		{302, ``, notifyq.IsMisconfigured, "fcm: the token server returned status 302"},
+		{200, `{}`, notifyq.IsMisconfigured, "fcm: the token server returned no token"},
+		{200, `canary`, notifyq.IsMisconfigured, "fcm: the token server returned no token"},
+		{503, `canary`, notifyq.IsUnavailable, "fcm: the token server returned status 503"},
+		{0, ``, notifyq.IsUnavailable, "fcm: no response from the token server: the connection was closed"},
 	} {
 		p, err := openerWith(t, func(w http.ResponseWriter, _ *http.Request) {
 			if c.status == 0 {
@@ -239,9 +239,9 @@ func TestTokenIsKept(t *testing.T) {
 func TestSettings(t *testing.T) {
 	t.Parallel()
 	for account, want := range map[string]string{
-		"": "must be the contents of a service account's file", `{"canary":1}`: "must be the contents of a service account's file",
-		serviceAccount(map[string]string{"project_id": "../canary"}):            "must be the contents of a service account's file",
-		serviceAccount(map[string]string{"private_key": "canary"}):              "must have a private_key in PEM",
+		"": "must be the contents of a service account key file", `{"canary":1}`: "must be the contents of a service account key file",
+		serviceAccount(map[string]string{"project_id": "../canary"}):            "must be the contents of a service account key file",
+		serviceAccount(map[string]string{"private_key": "canary"}):              "must have a PEM-encoded private_key",
 		serviceAccount(map[string]string{"token_uri": "http://canary.example"}): "must have a token_uri that begins with https://",
 	} {
 		_, err := New(Config{ServiceAccount: account})
@@ -257,11 +257,11 @@ func TestPayloads(t *testing.T) {
 	t.Parallel()
 	require.NoError(t, Check([]byte(`{"title":"`+strings.Repeat("a", 4000)+`"}`)))
 	for payload, want := range map[string]string{
-		`{"title":"` + strings.Repeat("a", 4096) + `"}`: "payload: must be at most 4,096 bytes for the device",
+		`{"title":"` + strings.Repeat("a", 4096) + `"}`: "payload: must have at most 4,096 bytes of notification and data",
 		`{"title":"a","fcm":{"topic":"news"}}`:          "payload: fcm must not have topic or condition: the recipient is a device",
-		`{"title":"a","fcm":{"data":7}}`:                "payload: fcm must have an object as its data, or none",
+		`{"title":"a","fcm":{"data":7}}`:                "payload: fcm must set data to an object or omit it",
 		`{"title":"a","fcm":[]}`:                        "payload: fcm must be an object",
-		`{"data":{"google.canary":"a"}}`:                "payload: data must not have the members from and message_type, nor any that begin with google or gcm",
+		`{"data":{"google.canary":"a"}}`:                "payload: data must not use reserved keys: from, message_type, or keys beginning with google or gcm",
 	} {
 		require.EqualError(t, Check([]byte(payload)), want)
 	}

@@ -45,14 +45,14 @@ var projectForm = regexp.MustCompile(`^[a-z0-9.:-]{1,64}$`)
 func parseAccount(api *vendorapi.API, text string) (account, error) {
 	var a account
 	if json.Unmarshal([]byte(text), &a) != nil || a.ClientEmail == "" || !projectForm.MatchString(a.ProjectID) {
-		return account{}, errors.New("must be the contents of a service account's file")
+		return account{}, errors.New("must be the contents of a service account key file")
 	}
 	block, _ := pem.Decode([]byte(a.PrivateKey))
 	if block == nil {
-		return account{}, errors.New("must have a private_key in PEM")
+		return account{}, errors.New("must have a PEM-encoded private_key")
 	}
 	if key, err := x509.ParsePKCS8PrivateKey(block.Bytes); err != nil {
-		return account{}, errors.New("must have a private_key of the form PKCS #8")
+		return account{}, errors.New("must have a private_key in PKCS #8 format")
 	} else if _, ok := key.(*rsa.PrivateKey); !ok {
 		return account{}, errors.New("must have an RSA key as its private_key")
 	}
@@ -146,7 +146,7 @@ func tokenError(ctx context.Context, err, failed error) error {
 	switch {
 	case errors.As(err, &refused):
 		status := refused.Response.StatusCode
-		told := fmt.Errorf("the token server answers %d", status)
+		told := fmt.Errorf("the token server returned status %d", status)
 		var body struct{ Error string }
 		if json.Unmarshal(refused.Body, &body) == nil && tokenErrorCode.MatchString(body.Error) {
 			told = fmt.Errorf("%w: %s", told, body.Error)
@@ -156,13 +156,13 @@ func tokenError(ctx context.Context, err, failed error) error {
 		}
 		return notifyq.Misconfigured(told)
 	case errors.As(failed, &certificate):
-		return notifyq.Misconfigured(fmt.Errorf("the token server: %w", httpclient.Reason(ctx, failed)))
+		return notifyq.Misconfigured(fmt.Errorf("token server: %w", httpclient.Reason(ctx, failed)))
 	case failed != nil:
 		if reason := httpclient.Reason(ctx, failed); reason != nil {
-			return notifyq.Unavailable(fmt.Errorf("no answer of the token server: %w", reason))
+			return notifyq.Unavailable(fmt.Errorf("no response from the token server: %w", reason))
 		}
-		return notifyq.Unavailable(errors.New("no answer of the token server"))
+		return notifyq.Unavailable(errors.New("no response from the token server"))
 	default:
-		return notifyq.Misconfigured(errors.New("the token server answers without a token"))
+		return notifyq.Misconfigured(errors.New("the token server returned no token"))
 	}
 }

@@ -6,14 +6,14 @@ const idempotencyKey = "[Idempotency-Key](https://datatracker.ietf.org/doc/draft
 
 // answers is read from its beginning, and the first row that fits counts. docs/providers.md shows the same table.
 var answers = vendorapi.Answers{
-	{Status: "2xx", Outcome: vendorapi.Accepted, Why: "a member `id` becomes the `ProviderID`", Source: "RFC 9110, 15.3"},
-	{Status: "401, 402, 403, 407", Outcome: vendorapi.Misconfigured, Why: "no access, or no credit", Source: "RFC 9110, 15.5.2 to 15.5.4, 15.5.8"},
+	{Status: "2xx", Outcome: vendorapi.Accepted, Why: "`id` becomes the `ProviderID`", Source: "RFC 9110, 15.3"},
+	{Status: "401, 402, 403, 407", Outcome: vendorapi.Misconfigured, Why: "access denied or out of credit", Source: "RFC 9110, 15.5.2 to 15.5.4, 15.5.8"},
 	vendorapi.WrongURL,
 	{Status: "408, 421, 423, 425", Outcome: vendorapi.Repeated, Why: "the request was not processed", Source: "RFC 9110, 15.5.9, 15.5.20; RFC 4918, 11.3; RFC 8470, 5.2"},
-	{Status: "409", Later: true, Outcome: vendorapi.Repeated, Why: "the attempt before is still being processed", Source: idempotencyKey},
-	{Status: "409", Outcome: vendorapi.Permanent, Why: "it contradicts what the gateway has", Source: "RFC 9110, 15.5.10"},
+	{Status: "409", Later: true, Outcome: vendorapi.Repeated, Why: "the previous attempt is still being processed", Source: idempotencyKey},
+	{Status: "409", Outcome: vendorapi.Permanent, Why: "the request conflicts with the gateway's state", Source: "RFC 9110, 15.5.10"},
 	{Status: "429", Outcome: vendorapi.Slowed, Why: "too many requests", Source: "RFC 6585, 4"},
-	{Status: "4xx", Outcome: vendorapi.Permanent, Why: "the notification is at fault", Source: "RFC 9110, 15.5"},
-	{Status: "5xx", Outcome: vendorapi.Away, Why: "the gateway is at fault", Source: "RFC 9110, 15.6"},
+	{Status: "4xx", Outcome: vendorapi.Permanent, Why: "invalid notification", Source: "RFC 9110, 15.5"},
+	{Status: "5xx", Outcome: vendorapi.Away, Why: "server error", Source: "RFC 9110, 15.6"},
 	vendorapi.NoHTTP,
 }

@@ -93,13 +93,13 @@ func (c Config) target() (*url.URL, error) {
 	case u.Scheme != "https" && u.Scheme != "http":
 		return nil, invalid("URL", "must begin with https:// or http://")
 	case u.Opaque != "" || u.Hostname() == "":
-		return nil, invalid("URL", "must name a host")
+		return nil, invalid("URL", "must include a host")
 	case strings.Contains(c.URL, "#"):
 		return nil, invalid("URL", "must not have a fragment; percent-encode # in a password")
 	case !validPort(u):
 		return nil, invalid("URL", "must have a port from 1 to 65535, or none")
 	case u.User != nil && u.Scheme == "http" && !vendorapi.IsLoopback(u.Hostname()):
-		return nil, invalid("URL", "must begin with https:// with a user: the password would cross the network in clear")
+		return nil, invalid("URL", "must begin with https:// if it contains credentials, so that they are not sent in cleartext")
 	}
 	return u, nil
 }
@@ -125,7 +125,7 @@ var signed = []string{signature.HeaderID, signature.HeaderTimestamp, signature.H
 func (c Config) validate() error {
 	switch {
 	case c.UserAgent != "" && !headerSafe(c.UserAgent):
-		return invalid("UserAgent", "must be printable ASCII without outer blanks")
+		return invalid("UserAgent", "must be printable ASCII without leading or trailing spaces")
 	case c.ConnectTimeout < 0:
 		return invalid("ConnectTimeout", "must not be negative")
 	case c.MaxIdle < 0:
@@ -133,16 +133,16 @@ func (c Config) validate() error {
 	}
 	for name, values := range c.Header {
 		if !httpguts.ValidHeaderFieldName(name) {
-			return invalid("Header", "must hold names of letters, digits and '-'")
+			return invalid("Header", "must have names of letters, digits and '-'")
 		}
 		if slices.Contains(reserved, http.CanonicalHeaderKey(name)) {
 			return invalid("Header", "must not set "+http.CanonicalHeaderKey(name))
 		}
 		if len(c.Secrets) > 0 && slices.Contains(signed, strings.ToLower(name)) {
-			return invalid("Header", "must not set "+strings.ToLower(name)+" beside Secrets")
+			return invalid("Header", "must not set "+strings.ToLower(name)+" when Secrets is set")
 		}
 		if slices.ContainsFunc(values, func(value string) bool { return !httpguts.ValidHeaderFieldValue(value) }) {
-			return invalid("Header", "must hold values without control characters")
+			return invalid("Header", "must have values without control characters")
 		}
 	}
 	if rule := httpclient.BrokenTLSRule(c.URL, c.TLS); rule != "" {

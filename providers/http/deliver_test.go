@@ -276,7 +276,7 @@ func TestCertificateThatDoesNotVerifyIsMisconfigured(t *testing.T) {
 	defer server.Close()
 	_, err := provider(t, server.URL).Deliver(t.Context(), delivery())
 	require.Equal(t, "misconfigured", class(err))
-	require.EqualError(t, err, "http provider: the certificate is of an unknown authority")
+	require.EqualError(t, err, "http provider: the certificate is signed by an unknown authority")
 
 	trusting, err := New(Config{URL: server.URL, TLS: server.Client().Transport.(*http.Transport).TLSClientConfig})
 	require.NoError(t, err)

@@ -64,7 +64,7 @@ func New(cfg Config) (*Provider, error) {
 	password, _ := target.User.Password()
 	if target.User != nil {
 		if p.header.Get("Authorization") != "" {
-			return nil, invalid("Header", "must not set Authorization beside a user in the URL")
+			return nil, invalid("Header", "must not set Authorization when the URL contains credentials")
 		}
 		req := http.Request{Header: p.header}
 		req.SetBasicAuth(target.User.Username(), password)
@@ -128,7 +128,7 @@ func (p *Provider) request(ctx context.Context, d notifyq.Delivery) (*http.Reque
 	}
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, p.url.String(), bytes.NewReader(text))
 	if err != nil {
-		return nil, errors.New("the request can't be made") // the error quotes the URL
+		return nil, errors.New("cannot build the request") // the error quotes the URL
 	}
 	req.Header = p.header.Clone()
 	vendorapi.SetKey(req, d.Key.String())

@@ -10,14 +10,14 @@ const (
 // answers is read from its beginning, and the first row that fits counts. docs/providers/mailgun.md shows the same table.
 var answers = vendorapi.Answers{
 	{Status: "2xx", Outcome: vendorapi.Accepted, Why: "`id` becomes the `ProviderID`", Source: messages},
-	{Status: "401, 402, 403", Outcome: vendorapi.Misconfigured, Why: "the key, the account, or the domain, which may not be verified", Source: codes + "; RFC 9110, 15.5.3"},
-	{Status: "404", Outcome: vendorapi.Misconfigured, Why: "the domain is unknown, for a moment if it is new, or is in the other region", Source: codes},
+	{Status: "401, 402, 403", Outcome: vendorapi.Misconfigured, Why: "invalid key, account problem or unverified domain", Source: codes + "; RFC 9110, 15.5.3"},
+	{Status: "404", Outcome: vendorapi.Misconfigured, Why: "the domain is unknown, was only just added, or is in the other region", Source: codes},
 	vendorapi.WrongURL,
 	vendorapi.NotProcessed,
 	{Status: "429", Outcome: vendorapi.Slowed, Why: "too many requests", Source: codes},
-	{Status: "4xx", Outcome: vendorapi.Permanent, Why: "the notification is at fault", Source: codes},
+	{Status: "4xx", Outcome: vendorapi.Permanent, Why: "invalid notification", Source: codes},
 	{
-		Status: "5xx", Outcome: vendorapi.Ambiguous, Why: "without idempotency keys a repetition may be a second mail: some were sent after such an answer",
+		Status: "5xx", Outcome: vendorapi.Ambiguous, Why: "a retry may send a duplicate; emails have been delivered despite a 5xx",
 		Source: codes + "; [a report](https://feedback.mailgun.com/users/921341509-marketsmart)",
 	},
 	vendorapi.NoHTTP,

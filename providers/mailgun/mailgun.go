@@ -114,7 +114,7 @@ func (c Config) request(ctx context.Context, d notifyq.Delivery) (*http.Request,
 	var body bytes.Buffer
 	form := multipart.NewWriter(&body)
 	if err := c.fill(form, to, d.Key.String(), payload); err != nil {
-		return nil, errors.New("the form can't be written")
+		return nil, errors.New("cannot encode the multipart form")
 	}
 	req, err := vendorapi.PostForm(ctx, c.URL+"/v3/"+c.Domain+"/messages", body.String())
 	if err != nil {

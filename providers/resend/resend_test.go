@@ -119,12 +119,12 @@ func TestSettings(t *testing.T) {
 	require.NoError(t, err)
 	for want, change := range map[string]func(*Config){
 		"notifyq: invalid resend Key: is required":                                  func(c *Config) { c.Key = "" },
-		"notifyq: invalid resend Key: must be printable ASCII without blanks":       func(c *Config) { c.Key = "canary\n" },
+		"notifyq: invalid resend Key: must be printable ASCII without spaces":       func(c *Config) { c.Key = "canary\n" },
 		"notifyq: invalid resend From: must be one address, with or without a name": func(c *Config) { c.From = "canary" },
-		"notifyq: invalid resend URL: must begin with https://: the key would cross the network in clear": func(c *Config) {
+		"notifyq: invalid resend URL: must begin with https:// so that credentials are not sent in cleartext": func(c *Config) {
 			c.URL = "http://canary.example"
 		},
-		"notifyq: invalid resend URL: must be https:// and a host, and may have a path": func(c *Config) { c.URL = "https://canary@h" },
+		"notifyq: invalid resend URL: must be an https:// URL with only a host and an optional path": func(c *Config) { c.URL = "https://canary@h" },
 	} {
 		cfg := good
 		change(&cfg)

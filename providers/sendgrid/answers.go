@@ -11,13 +11,13 @@ const (
 // answers is read from its beginning, and the first row that fits counts. docs/providers/sendgrid.md shows the same table.
 var answers = vendorapi.Answers{
 	{Status: "2xx", Outcome: vendorapi.Accepted, Why: "`X-Message-Id` becomes the `ProviderID`", Source: "[send](https://www.twilio.com/docs/sendgrid/api-reference/mail-send/mail-send)"},
-	{Status: "401, 403", Outcome: vendorapi.Misconfigured, Why: "the key, no credit, an unverified sender, or a block after many bad requests", Source: responses},
-	{Status: "451", Outcome: vendorapi.Misconfigured, Why: "the data has to stay in another region", Source: statuses},
+	{Status: "401, 403", Outcome: vendorapi.Misconfigured, Why: "invalid key, no credit, unverified sender, or blocked after repeated bad requests", Source: responses},
+	{Status: "451", Outcome: vendorapi.Misconfigured, Why: "data residency rules require another region", Source: statuses},
 	vendorapi.WrongURL,
 	vendorapi.NotProcessed,
-	{Status: "429", Outcome: vendorapi.Slowed, Why: "too many requests, until `X-RateLimit-Reset`", Source: limits},
-	{Status: "4xx", Outcome: vendorapi.Permanent, Why: "the notification is at fault", Source: statuses},
+	{Status: "429", Outcome: vendorapi.Slowed, Why: "rate-limited until `X-RateLimit-Reset`", Source: limits},
+	{Status: "4xx", Outcome: vendorapi.Permanent, Why: "invalid notification", Source: statuses},
 	{Status: "503", Outcome: vendorapi.Away, Why: "the API is not available", Source: responses},
-	{Status: "5xx", Outcome: vendorapi.Ambiguous, Why: "without idempotency keys a repetition may be a second mail", Source: statuses},
+	{Status: "5xx", Outcome: vendorapi.Ambiguous, Why: "a retry may send a duplicate", Source: statuses},
 	vendorapi.NoHTTP,
 }

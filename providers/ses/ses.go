@@ -107,7 +107,7 @@ func Check(payload json.RawMessage) error {
 // checkReplyTo refuses what needs SMTPUTF8, which SES does not speak.
 func checkReplyTo(letter email.Payload) error {
 	if letter.ReplyTo.UTF8 {
-		return payload.Invalid("replyTo", "must be ASCII before the @: Amazon SES takes no other")
+		return payload.Invalid("replyTo", "must be ASCII before the @: Amazon SES does not support SMTPUTF8")
 	}
 	return nil
 }
@@ -161,7 +161,7 @@ func (s sender) request(ctx context.Context, d notifyq.Delivery) (*http.Request,
 		return nil, err
 	}
 	if !email.IsASCII(to) {
-		return nil, errors.New("recipient must be ASCII before the @: Amazon SES takes no other")
+		return nil, errors.New("recipient must be ASCII before the @: Amazon SES does not support SMTPUTF8")
 	}
 	if err := checkReplyTo(letter); err != nil {
 		return nil, err
@@ -178,7 +178,7 @@ func (s sender) request(ctx context.Context, d notifyq.Delivery) (*http.Request,
 		_, domain, _ := strings.Cut(s.from.Address, "@")
 		whole, err := render.Message(d.Key.String()+"@"+domain, s.from, to, letter)
 		if err != nil {
-			return nil, errors.New("the message can't be rendered")
+			return nil, errors.New("cannot render the message")
 		}
 		m.Content.Raw = &raw{whole}
 	}

@@ -66,10 +66,10 @@ func New(cfg Config) (*Provider, error) {
 	api := vendorapi.New("slack", answers, read)
 	if cfg.WebhookURL != "" {
 		if _, err := api.Endpoint(cfg.WebhookURL, ""); err != nil {
-			return nil, api.Invalid("WebhookURL", "must be as Slack gives it, with https://")
+			return nil, api.Invalid("WebhookURL", "must be the https:// URL of a Slack incoming webhook")
 		}
 		if cfg.Token != "" {
-			return nil, api.Invalid("Token", "must be empty with WebhookURL")
+			return nil, api.Invalid("Token", "must be empty when WebhookURL is set")
 		}
 	} else if err := api.Secret("Token", cfg.Token); err != nil {
 		return nil, err

@@ -14,9 +14,9 @@ type outcome string
 
 const (
 	accepted      outcome = "accepted"
-	repeated      outcome = "tried again"
-	slowed        outcome = "tried again, with fewer calls for a while"
-	unavailable   outcome = "tried again once the server is back"
+	repeated      outcome = "retried"
+	slowed        outcome = "throttled"
+	unavailable   outcome = "unavailable"
 	misconfigured outcome = "misconfigured"
 	permanent     outcome = "permanent"
 	ambiguous     outcome = "ambiguous"
@@ -27,8 +27,8 @@ type moment string
 
 const (
 	beforeMail moment = "before MAIL"
-	toMail     moment = "to MAIL" // which names only the configured sender, unless the recipient made it ask for SMTPUTF8
-	afterDot   moment = "to the message"
+	toMail     moment = "in reply to MAIL" // which names only the configured sender, unless the recipient made it ask for SMTPUTF8
+	afterDot   moment = "after the message body"
 )
 
 // answer is a row of the table that says what a reply means. Its code and moment have to fit, and one of the enhanced codes and

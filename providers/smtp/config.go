@@ -190,7 +190,7 @@ func (c Config) validateTLS() error {
 		return invalid("TLSConfig", "needs TLS to be starttls or implicit")
 	}
 	if c.Username != "" && !isLoopback(c.Host) {
-		return invalid("TLS", "must not be none with a Username: the password would cross the network in clear")
+		return invalid("TLS", "must not be none when Username is set: the password would be sent in cleartext")
 	}
 	return nil
 }

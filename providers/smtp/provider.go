@@ -38,7 +38,7 @@ func New(cfg Config) (*Provider, error) {
 		return nil, err
 	}
 	if cfg.Username != "" && cfg.Password == "" && cfg.Tokens == nil {
-		return nil, invalid("Password", "is required with a Username, or Tokens are")
+		return nil, invalid("Password", "is required with a Username, unless Tokens is set")
 	}
 	from, err := email.ParseSender(cfg.From)
 	if err != nil {

@@ -22,10 +22,10 @@ import (
 const quitTimeout = time.Second
 
 var (
-	errNoStartTLS = errors.New("the server does not offer STARTTLS; to send in clear, set TLS to none")
+	errNoStartTLS = errors.New("the server does not offer STARTTLS; to send unencrypted, set TLS to none")
 	errNoAuth     = errors.New("the server offers neither AUTH PLAIN nor AUTH LOGIN")
 	errNoXOAUTH2  = errors.New("the server does not offer AUTH XOAUTH2")
-	errNoToken    = errors.New("there is no access token")
+	errNoToken    = errors.New("cannot obtain an access token")
 	errNoSMTPUTF8 = errors.New("an address needs SMTPUTF8, which the server does not offer")
 )
 

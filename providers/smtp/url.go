@@ -26,7 +26,7 @@ func ParseURL(rawURL string) (Config, error) {
 	case u.Scheme != "smtp" && u.Scheme != "smtps":
 		return Config{}, invalid("URL", "must begin with smtp:// or smtps://")
 	case u.Opaque != "" || u.Host == "" || u.Hostname() == "":
-		return Config{}, invalid("URL", "must name a host")
+		return Config{}, invalid("URL", "must include a host")
 	case u.Path != "" && u.Path != "/":
 		return Config{}, invalid("URL", "must not have a path")
 	case u.Fragment != "":
@@ -73,7 +73,7 @@ func (c *Config) setParameters(scheme, rawQuery string) error {
 				return invalid("URL", "must have a retryDelay like 5m or 90s")
 			}
 		default:
-			return invalid("URL", "has an unknown parameter; known are tls, helo, messageIdDomain and retryDelay")
+			return invalid("URL", "has an unknown parameter; valid parameters are tls, helo, messageIdDomain and retryDelay")
 		}
 	}
 	return c.setScheme(scheme)
@@ -82,7 +82,7 @@ func (c *Config) setParameters(scheme, rawQuery string) error {
 func (c *Config) setScheme(scheme string) error {
 	if scheme == "smtps" {
 		if c.TLS != TLSDefault && c.TLS != TLSImplicit {
-			return invalid("URL", "must not contradict smtps:// by its tls parameter")
+			return invalid("URL", "has a tls parameter that conflicts with smtps://")
 		}
 		c.TLS = TLSImplicit
 		return nil

@@ -19,7 +19,7 @@ var answers = vendorapi.Answers{
 		Status: "429", Outcome: vendorapi.Slowed, Why: "too many requests",
 		Source: "[Throttled](https://docs.aws.amazon.com/sns/latest/api/API_CheckIfPhoneNumberIsOptedOut.html)",
 	},
-	{Status: "4xx", Outcome: vendorapi.Permanent, Why: "the notification is at fault: `InvalidParameter` for what is no number", Source: publish},
-	{Status: "5xx", Outcome: vendorapi.Ambiguous, Why: "without idempotency keys a repetition may be a second message", Source: publish},
+	{Status: "4xx", Outcome: vendorapi.Permanent, Why: "invalid notification; `InvalidParameter`: invalid phone number", Source: publish},
+	{Status: "5xx", Outcome: vendorapi.Ambiguous, Why: "a retry may send a duplicate", Source: publish},
 	vendorapi.NoHTTP,
 }

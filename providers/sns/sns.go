@@ -99,7 +99,7 @@ func New(cfg Config) (*Provider, error) {
 	}
 	switch {
 	case cfg.From != "" && !number.MatchString(cfg.From) && (!name.MatchString(cfg.From) || !letter.MatchString(cfg.From)):
-		return nil, api.Invalid("From", "must be a number, or a name of 3 to 11 letters and digits")
+		return nil, api.Invalid("From", "must be a phone number, or a sender ID of 3 to 11 letters and digits")
 	case cfg.Type != "" && cfg.Type != Transactional && cfg.Type != Promotional:
 		return nil, api.Invalid("Type", "must be Transactional or Promotional")
 	}

@@ -10,21 +10,21 @@ const (
 // answers is read from its beginning, and the first row that fits counts. docs/providers/twilio.md shows the same table.
 var answers = vendorapi.Answers{
 	{Status: "2xx", Outcome: vendorapi.Accepted, Why: "`sid` becomes the `ProviderID`", Source: "[messages](https://www.twilio.com/docs/messaging/api/message-resource)"},
-	{Status: "401, 403", Outcome: vendorapi.Misconfigured, Why: "the account, or its secret", Source: errorCodes},
+	{Status: "401, 403", Outcome: vendorapi.Misconfigured, Why: "invalid account or secret", Source: errorCodes},
 	{
 		Status: "4xx", Codes: "21212, 21401, 21601, 21603, 21606, 21607, 21659, 21660, 21661, 21701, 21703, 21705, 21790", Outcome: vendorapi.Misconfigured,
-		Why: "the sender, or the messaging service", Source: errorCodes,
+		Why: "invalid sender or messaging service", Source: errorCodes,
 	},
 	{Status: "4xx", Codes: "21608", Outcome: vendorapi.Misconfigured, Why: "a trial account sends to verified numbers only", Source: errorCodes},
 	{Status: "4xx", Codes: "21730", Outcome: vendorapi.Away, Why: "maintenance", Source: "[21730](https://www.twilio.com/docs/api/errors/21730)"},
 	{
-		Status: "4xx", Codes: "21611", Outcome: vendorapi.Slowed, Why: "hours of messages wait for the sender already",
+		Status: "4xx", Codes: "21611", Outcome: vendorapi.Slowed, Why: "the sender's queue is full",
 		Source: "[21611](https://www.twilio.com/docs/api/errors/21611)",
 	},
 	vendorapi.WrongURL,
 	vendorapi.NotProcessed,
-	{Status: "429", Outcome: vendorapi.Slowed, Why: "too many requests; none of them was processed", Source: tooMany},
-	{Status: "4xx", Outcome: vendorapi.Permanent, Why: "the notification is at fault: 21211 no such number, 21610 unsubscribed, 21614 no mobile", Source: errorCodes},
-	{Status: "5xx", Outcome: vendorapi.Ambiguous, Why: "without idempotency keys a repetition may be a second message", Source: "[20500](https://www.twilio.com/docs/api/errors/20500)"},
+	{Status: "429", Outcome: vendorapi.Slowed, Why: "rate-limited; the request was not processed", Source: tooMany},
+	{Status: "4xx", Outcome: vendorapi.Permanent, Why: "invalid notification; 21211: invalid number; 21610: unsubscribed; 21614: not a mobile number", Source: errorCodes},
+	{Status: "5xx", Outcome: vendorapi.Ambiguous, Why: "a retry may send a duplicate", Source: "[20500](https://www.twilio.com/docs/api/errors/20500)"},
 	vendorapi.NoHTTP,
 }

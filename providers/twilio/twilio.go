@@ -85,11 +85,11 @@ func New(cfg Config) (*Provider, error) {
 	status, err := url.Parse(cfg.StatusURL)
 	switch {
 	case !sid.MatchString(cfg.Account) || cfg.Account[:2] != "AC":
-		return nil, api.Invalid("Account", "must be AC and 32 hexadecimal digits")
+		return nil, api.Invalid("Account", "must be AC followed by 32 hexadecimal digits")
 	case cfg.KeySID != "" && (!sid.MatchString(cfg.KeySID) || cfg.KeySID[:2] != "SK"):
-		return nil, api.Invalid("KeySID", "must be SK and 32 hexadecimal digits")
+		return nil, api.Invalid("KeySID", "must be SK followed by 32 hexadecimal digits")
 	case cfg.From == "" || strings.TrimSpace(cfg.From) != cfg.From:
-		return nil, api.Invalid("From", "must be a number, a short code, a name or the SID of a messaging service")
+		return nil, api.Invalid("From", "must be a phone number, short code, sender ID or messaging service SID")
 	case cfg.StatusURL != "" && (err != nil || status.Scheme != "https" && status.Scheme != "http" || status.Hostname() == ""):
 		return nil, api.Invalid("StatusURL", "must be a URL that Twilio can reach")
 	}

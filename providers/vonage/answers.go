@@ -12,23 +12,23 @@ const (
 // answers is read from its beginning, and the first row that fits counts. docs/providers/vonage.md shows the same table.
 var answers = vendorapi.Answers{
 	{Status: "2xx", Codes: "0", Outcome: vendorapi.Accepted, Why: "the first `message-id` becomes the `ProviderID`", Source: statuses},
-	{Status: "2xx", Codes: partial, Outcome: vendorapi.Ambiguous, Why: "some parts of a long text were taken, and a repetition sends them again", Source: parts},
+	{Status: "2xx", Codes: partial, Outcome: vendorapi.Ambiguous, Why: "only some parts were accepted; a retry duplicates them", Source: parts},
 	{
 		Status: "2xx", Codes: "4, 8, 9, 11, 14, 15, 23, 29, 32", Outcome: vendorapi.Misconfigured,
-		Why: "the key, the account, its credit or its settings, or the sender", Source: statuses,
+		Why: "problem with the credentials, account, balance, account settings or sender", Source: statuses,
 	},
-	{Status: "2xx", Codes: "1, 10", Outcome: vendorapi.Slowed, Why: "too many messages, or connections", Source: statuses},
+	{Status: "2xx", Codes: "1, 10", Outcome: vendorapi.Slowed, Why: "too many messages or connections", Source: statuses},
 	{
 		Status: "2xx", Codes: "2, 3, 6, 7, 12, 22, 33", Outcome: vendorapi.Permanent,
-		Why: "the notification is at fault: 6 no such prefix, 7 barred, 12 too long, 33 no longer in use", Source: statuses,
+		Why: "invalid notification; 6: unknown prefix; 7: number barred; 12: too long; 33: number deactivated", Source: statuses,
 	},
-	{Status: "2xx", Codes: "5", Outcome: vendorapi.Ambiguous, Why: "a fault while the message was processed", Source: statuses},
-	{Status: "2xx", Outcome: vendorapi.Ambiguous, Why: "no status, or an unknown one", Source: statuses},
-	{Status: "401, 402, 403", Outcome: vendorapi.Misconfigured, Why: "the key, or no credit", Source: "RFC 9110, 15.5.2 to 15.5.4"},
+	{Status: "2xx", Codes: "5", Outcome: vendorapi.Ambiguous, Why: "internal error while processing the message", Source: statuses},
+	{Status: "2xx", Outcome: vendorapi.Ambiguous, Why: "missing or unknown status", Source: statuses},
+	{Status: "401, 402, 403", Outcome: vendorapi.Misconfigured, Why: "invalid key or no credit", Source: "RFC 9110, 15.5.2 to 15.5.4"},
 	vendorapi.WrongURL,
 	vendorapi.NotProcessed,
 	{Status: "429", Outcome: vendorapi.Slowed, Why: "too many requests", Source: "RFC 6585, 4"},
-	{Status: "4xx", Outcome: vendorapi.Permanent, Why: "the notification is at fault", Source: "RFC 9110, 15.5"},
-	{Status: "5xx", Outcome: vendorapi.Ambiguous, Why: "without idempotency keys a repetition may be a second message", Source: "RFC 9110, 15.6"},
+	{Status: "4xx", Outcome: vendorapi.Permanent, Why: "invalid notification", Source: "RFC 9110, 15.5"},
+	{Status: "5xx", Outcome: vendorapi.Ambiguous, Why: "a retry may send a duplicate", Source: "RFC 9110, 15.6"},
 	vendorapi.NoHTTP,
 }

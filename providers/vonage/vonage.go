@@ -74,7 +74,7 @@ func New(cfg Config) (*Provider, error) {
 		return nil, err
 	}
 	if cfg.From == "" || strings.TrimSpace(cfg.From) != cfg.From {
-		return nil, api.Invalid("From", "must be a number or a name")
+		return nil, api.Invalid("From", "must be a phone number or a sender ID")
 	}
 	var err error
 	if cfg.URL, err = api.Endpoint(cfg.URL, DefaultURL); err != nil {

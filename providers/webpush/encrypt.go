@@ -23,7 +23,7 @@ const (
 	lastRecord = 2
 )
 
-var errEncrypt = errors.New("the message can't be encrypted")
+var errEncrypt = errors.New("cannot encrypt the message")
 
 // encrypt makes the body of a message by RFC 8291, with a key and a salt of its own.
 func encrypt(plain []byte, browser *ecdh.PublicKey, auth []byte) ([]byte, error) {

@@ -45,7 +45,7 @@ func parseSubscription(raw json.RawMessage) (subscription, error) {
 		return subscription{}, payload.Invalid("subscription", "must have a public key as keys.p256dh")
 	}
 	if s.auth, err = decode(found.Keys.Auth); err != nil || len(s.auth) != 16 {
-		return subscription{}, payload.Invalid("subscription", "must have a secret of 16 bytes as keys.auth")
+		return subscription{}, payload.Invalid("subscription", "must have a 16-byte secret as keys.auth")
 	}
 	return s, nil
 }

@@ -100,11 +100,11 @@ func New(cfg Config) (*Provider, error) {
 	}
 	subject, err := url.Parse(cfg.Subject)
 	if err != nil || strings.ContainsAny(cfg.Subject, " <>") || (subject.Scheme != "mailto" || !strings.Contains(subject.Opaque, "@")) && (subject.Scheme != "https" || subject.Host == "") {
-		return nil, api.Invalid("Subject", "must be mailto: and an address, or a URL with https://")
+		return nil, api.Invalid("Subject", "must be a mailto: address or an https:// URL")
 	}
 	for _, prefix := range cfg.AllowCIDRs {
 		if !prefix.IsValid() || prefix.Addr().Is4In6() {
-			return nil, api.Invalid("AllowCIDRs", "must hold prefixes of IPv4 or IPv6 addresses")
+			return nil, api.Invalid("AllowCIDRs", "must contain valid IPv4 or IPv6 prefixes")
 		}
 	}
 	public, err := key.PublicKey.Bytes()
@@ -157,7 +157,7 @@ func parse(d notifyq.Delivery) (message, error) {
 	}
 	data, ok := body["data"].(map[string]any)
 	if !ok {
-		return message{}, payload.Invalid("webpush", "must have an object as its data, or none")
+		return message{}, payload.Invalid("webpush", "must set data to an object or omit it")
 	}
 	data[push.Key] = d.Key.String()
 	if m.text, err = vendorapi.JSON(body); err != nil {
@@ -200,7 +200,7 @@ func (s sender) request(ctx context.Context, d notifyq.Delivery) (*http.Request,
 	}
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, target.String(), bytes.NewReader(body))
 	if err != nil {
-		return nil, errors.New("the request can't be made") // the error quotes the URL
+		return nil, errors.New("cannot build the request") // the error quotes the URL
 	}
 	ttl := keep
 	if m.TTL != nil {

@@ -149,7 +149,7 @@ func TestAnswers(t *testing.T) {
 		{Status: 404, Body: `{"code":404,"errno":102}`, Outcome: vendorapi.Permanent, Told: "404 Not Found"},
 		{Status: 401, Body: `{"code":401,"errno":109}`, Outcome: vendorapi.Misconfigured, Told: "401 Unauthorized"},
 		{Status: 403, Body: `{"reason":"BadJwtToken"}`, Outcome: vendorapi.Misconfigured, Told: "403 Forbidden"},
-		{Status: 301, Outcome: vendorapi.Misconfigured, Told: "301 Moved Permanently: a redirect, not followed"},
+		{Status: 301, Outcome: vendorapi.Misconfigured, Told: "301 Moved Permanently: redirect not followed"},
 		{Status: 408, Outcome: vendorapi.Repeated, Told: "408 Request Timeout"},
 		{Status: 406, Outcome: vendorapi.Repeated, Told: "406 Not Acceptable"},
 		{Status: 429, Header: http.Header{"Retry-After": {"30"}}, Wait: 30 * time.Second, Outcome: vendorapi.Repeated, Told: "429 Too Many Requests"},
@@ -224,7 +224,7 @@ func TestEndpointsOutsideThePublicInternet(t *testing.T) {
 	d.Recipient = server.URL
 	_, err = p.Deliver(t.Context(), d)
 	require.True(t, notifyq.IsPermanent(err))
-	require.EqualError(t, err, "webpush: the subscription's endpoint must not lead outside the public internet; AllowCIDRs makes exceptions")
+	require.EqualError(t, err, "webpush: the subscription's endpoint must point to the public internet, or to a range in AllowCIDRs")
 
 	// What only shows when a name is resolved: the dialer asks, too.
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, server.URL, http.NoBody)
@@ -263,7 +263,7 @@ func TestPayloads(t *testing.T) {
 		`{"body":"a","subscription":"canary"}`:                                          "payload: subscription must be a browser's PushSubscription in JSON",
 		subscription("canary", browserAuth):                                             "payload: subscription must have a public key as keys.p256dh",
 		subscription(browserAuth, browserAuth):                                          "payload: subscription must have a public key as keys.p256dh",
-		subscription(browserPublic, "canary"):                                           "payload: subscription must have a secret of 16 bytes as keys.auth",
+		subscription(browserPublic, "canary"):                                           "payload: subscription must have a 16-byte secret as keys.auth",
 		string(notification(strings.Repeat("a", 4000)).Payload):                         "payload: must be at most 3993 bytes for the browser",
 		strings.Replace(subscription(browserPublic, browserAuth), "https:", "ftp:", 1):  "payload: subscription.endpoint must begin with https:// or http://",
 		strings.Replace(subscription(browserPublic, browserAuth), "https:", "http:", 1): "payload: subscription.endpoint must begin with https://",

@@ -101,7 +101,7 @@ func parseServers(list string) ([]*url.URL, error) {
 			return nil, invalid("URL", "must begin with nats://, tls://, ws:// or wss://")
 		}
 		if u.Hostname() == "" {
-			return nil, invalid("URL", "must name a host in each of its parts")
+			return nil, invalid("URL", "must include a host for every server")
 		}
 		servers = append(servers, u)
 	}

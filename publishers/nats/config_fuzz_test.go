@@ -31,7 +31,7 @@ func FuzzServers(f *testing.F) {
 		require.Equal(t, "nats URL", refused.Field)
 		require.Contains(t, []string{
 			"is required", "is malformed; special characters in user and password must be percent-encoded",
-			"must begin with nats://, tls://, ws:// or wss://", "must name a host in each of its parts",
+			"must begin with nats://, tls://, ws:// or wss://", "must include a host for every server",
 		}, refused.Rule)
 	})
 }

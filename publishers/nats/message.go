@@ -25,12 +25,12 @@ const MaxSubjectBytes = 512
 // The rules of a message. Their texts hold nothing of the event.
 var (
 	errSubjectLength   = errors.New("the subject must be 1 to 512 bytes")
-	errSubjectToken    = errors.New("the subject must not have an empty token: no dot at an end, no two in a row")
-	errSubjectChars    = errors.New("the subject must be UTF-8 without spaces and control characters")
+	errSubjectToken    = errors.New("the subject must not have leading, trailing or consecutive dots")
+	errSubjectChars    = errors.New("the subject must be UTF-8 without spaces or control characters")
 	errSubjectWildcard = errors.New("the subject must not have a wildcard, * or >")
-	errSubjectReserved = errors.New("the subject must not begin with $ or _INBOX, which are the server's")
-	errTopicHeader     = errors.New("the topic must be UTF-8 without control characters and spaces at its ends, to be a header")
-	errKeyHeader       = errors.New("the key must be UTF-8 without control characters and spaces at its ends, to be a header")
+	errSubjectReserved = errors.New("the subject must not begin with the reserved prefix $ or _INBOX")
+	errTopicHeader     = errors.New("the topic must be UTF-8 without control characters or surrounding spaces")
+	errKeyHeader       = errors.New("the key must be UTF-8 without control characters or surrounding spaces")
 )
 
 // message is what is sent for an event.

@@ -14,10 +14,10 @@ import (
 
 var (
 	errClosed      = errors.New("nats: the publisher is closed")
-	errNoStream    = errors.New("nats: no stream takes the subject")
-	errWrongStream = errors.New("nats: another stream than the configured one acknowledged")
+	errNoStream    = errors.New("nats: no stream matches the subject")
+	errWrongStream = errors.New("nats: acknowledged by an unexpected stream")
 	errLost        = errors.New("nats: the connection was closed before an acknowledgement")
-	errNoAck       = errors.New("nats: no acknowledgement in time")
+	errNoAck       = errors.New("nats: timed out waiting for an acknowledgement")
 )
 
 // startError gives an error of handing a message to the client its class.
@@ -25,7 +25,7 @@ func startError(err error, limit func() int64) error {
 	switch {
 	case errors.Is(err, natsgo.ErrMaxPayload):
 		return notifyq.Permanent(notifyq.Rejected(
-			fmt.Errorf("%w: with its headers, the message is over the server's %d bytes", err, limit())))
+			fmt.Errorf("%w: the message and its headers exceed the server's limit of %d bytes", err, limit())))
 	case errors.Is(err, jetstream.ErrTooManyStalledMsgs):
 		return notifyq.NotSent(err)
 	case errors.Is(err, natsgo.ErrReconnectBufExceeded), // no buffer: there is no connection now

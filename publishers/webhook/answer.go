@@ -34,7 +34,7 @@ func (e *AnswerError) Error() string {
 		text += " " + known
 	}
 	if e.Status/100 == 3 {
-		text += ": a redirect, not followed"
+		text += ": redirect not followed"
 	}
 	if e.Text != "" {
 		text += ": " + e.Text

@@ -82,7 +82,7 @@ func TestRedirectsAreNotFollowed(t *testing.T) {
 			at.Store(int64(i))
 			err := send(t, p, newEvent("x"))
 			requireRejected(t, err)
-			require.ErrorContains(t, err, "a redirect, not followed")
+			require.ErrorContains(t, err, "redirect not followed")
 			if locations[i] != "" {
 				require.NotContains(t, err.Error(), locations[i])
 			}

@@ -105,9 +105,9 @@ func (c Config) validate() error {
 	case len(c.Name) > 255:
 		return invalid("Name", "must be at most 255 bytes")
 	case c.Name != "" && !headerSafe(c.Name):
-		return invalid("Name", "must be UTF-8 without control characters and outer blanks")
+		return invalid("Name", "must be UTF-8 without control characters or surrounding spaces")
 	case c.UserAgent != "" && (!headerSafe(c.UserAgent) || !isASCII(c.UserAgent)):
-		return invalid("UserAgent", "must be printable ASCII without outer blanks")
+		return invalid("UserAgent", "must be printable ASCII without leading or trailing spaces")
 	case c.Concurrency < 0 || c.Concurrency > 10_000:
 		return invalid("Concurrency", "must be between 0 and 10,000")
 	case c.MaxAttempts < 0 || c.MaxAttempts > notifyq.MaxAttemptsLimit:
@@ -134,7 +134,7 @@ func (c Config) validate() error {
 	}
 	for _, prefix := range c.AllowCIDRs {
 		if !prefix.IsValid() || prefix.Addr().Is4In6() {
-			return invalid("AllowCIDRs", "must hold prefixes of IPv4 or IPv6 addresses")
+			return invalid("AllowCIDRs", "must contain valid IPv4 or IPv6 prefixes")
 		}
 	}
 	if rule := httpclient.BrokenTLSRule(c.URL, c.TLS); rule != "" {

@@ -18,9 +18,9 @@ func failure(ctx context.Context, begun bool, err error) error {
 	}
 	switch {
 	case begun && told == nil:
-		return errors.New("webhook: no answer: the server does not keep to HTTP")
+		return errors.New("webhook: malformed HTTP response")
 	case begun:
-		return fmt.Errorf("webhook: no answer: %w", told)
+		return fmt.Errorf("webhook: no response: %w", told)
 	case told == nil:
 		return notifyq.NotSent(errors.New("webhook: no connection"))
 	default:

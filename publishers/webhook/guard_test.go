@@ -132,7 +132,7 @@ func TestNoConnectionToRefusedAddresses(t *testing.T) {
 		require.NoError(t, err)
 		err = send(t, p, newEvent("x"))
 		requireNotSent(t, err)
-		if !strings.Contains(err.Error(), "name does not exist") { // what a resolver says to some numbers
+		if !strings.Contains(err.Error(), "no such host") { // what a resolver says to some numbers
 			require.EqualError(t, err, "webhook: no connection: the address is not allowed", host)
 			refused++
 		}

@@ -18,7 +18,7 @@ const (
 	headerKey     = "X-Webhook-Key"
 )
 
-var errTopic = errors.New("webhook: the topic can't stand in a header")
+var errTopic = errors.New("webhook: the topic is not a valid header value")
 
 // request makes the request of one attempt. It copies the body: the transport may still read from it when the attempt
 // is over.
@@ -28,7 +28,7 @@ func (p *Publisher) request(ctx context.Context, e notifyq.Event) (*http.Request
 	}
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, p.url.String(), bytes.NewReader(bytes.Clone(e.Body)))
 	if err != nil {
-		return nil, errors.New("webhook: the request can't be made") // the error quotes the URL
+		return nil, errors.New("webhook: cannot build the request") // the error quotes the URL
 	}
 	id := e.ID.String()
 	req.Header = http.Header{

@@ -173,7 +173,7 @@ func requireTimeout(t testing.TB, err error) {
 	t.Helper()
 	requireUnknown(t, err)
 	require.ErrorIs(t, err, context.DeadlineExceeded)
-	require.ErrorContains(t, err, "webhook: no answer: ")
+	require.ErrorContains(t, err, "webhook: no response: ")
 }
 
 func requireAcknowledged(t testing.TB, err error) {
@@ -251,7 +251,7 @@ func TestNoConnection(t *testing.T) {
 	}}
 	err = send(t, p, newEvent("x"))
 	requireNotSent(t, err)
-	require.EqualError(t, err, "webhook: no connection: the host's name can't be looked up")
+	require.EqualError(t, err, "webhook: no connection: DNS lookup failed")
 
 	hanging, _ := rawServer(t, func(c net.Conn) { _, _ = c.Read(make([]byte, 1)); _, _ = io.Copy(io.Discard, c) })
 	p = newPublisher(t, strings.Replace(hanging, "http:", "https:", 1), func(cfg *Config) { cfg.ConnectTimeout = short })

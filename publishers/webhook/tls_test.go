@@ -39,12 +39,12 @@ func TestServersThatAreNotTrusted(t *testing.T) {
 	clientAuth.ClientAuth = tls.RequireAndVerifyClientCert
 	clientAuth.MaxVersion = tls.VersionTLS12 // 1.3 asks when the handshake is over for the client
 	for want, c := range map[string]struct{ server, client *tls.Config }{
-		"the certificate is of an unknown authority":            {good, nil},
-		"the certificate is for another name":                   {other, trustingOther},
-		"the certificate has expired or is not valid yet":       {expired, trustingExpired},
-		"tls: protocol version not supported":                   {old, trusting},
-		"webhook: no connection: tls: handshake failure":        {clientAuth, trusting},
-		"webhook: no connection: the server does not speak TLS": {nil, trusting},
+		"the certificate is signed by an unknown authority":       {good, nil},
+		"the certificate does not match the host name":            {other, trustingOther},
+		"the certificate has expired or is not valid yet":         {expired, trustingExpired},
+		"tls: protocol version not supported":                     {old, trusting},
+		"webhook: no connection: tls: handshake failure":          {clientAuth, trusting},
+		"webhook: no connection: the server does not support TLS": {nil, trusting},
 	} {
 		s := newSink(t, c.server, status(http.StatusOK))
 		p := newPublisher(t, strings.Replace(s.url, "http:", "https:", 1), func(cfg *Config) { cfg.TLS = c.client })
@@ -62,5 +62,5 @@ func TestWhatIsNoTLSIsNotTold(t *testing.T) {
 	url, _ := rawServer(t, func(c net.Conn) { _, _ = c.Write([]byte("220 hush-hush.internal ESMTP\r\n")) })
 	err := send(t, newPublisher(t, strings.Replace(url, "http:", "https:", 1)), newEvent("x"))
 	requireNotSent(t, err)
-	require.EqualError(t, err, "webhook: no connection: the server does not speak TLS")
+	require.EqualError(t, err, "webhook: no connection: the server does not support TLS")
 }

@@ -59,7 +59,7 @@ func New(s settings.Settings, pool *pgxpool.Pool, logger *slog.Logger) (Set, err
 		}
 	}
 	if len(set.Channels) == 0 {
-		return Set{}, errors.New("CHANNELS: must hold one that PROVIDER serves")
+		return Set{}, errors.New("CHANNELS: must include a channel that PROVIDER serves")
 	}
 	return set, nil
 }
@@ -112,7 +112,7 @@ func newProvider(name string, s settings.Settings, pool *pgxpool.Pool, logger *s
 	}
 	vendor := vendors.Find(name)
 	if vendor == nil {
-		return nil, errors.New("PROVIDER: is unknown")
+		return nil, errors.New("PROVIDER: unknown provider")
 	}
 	made, err := vendor.New(s.Vendors)
 	if err != nil {

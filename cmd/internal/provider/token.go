@@ -87,7 +87,7 @@ func tokenError(ctx context.Context, err error) error {
 	switch {
 	case errors.As(err, &refused):
 		status := refused.Response.StatusCode
-		told := fmt.Errorf("the token server answers %d", status)
+		told := fmt.Errorf("the token server returned status %d", status)
 		if tokenErrorCode.MatchString(refused.ErrorCode) {
 			told = fmt.Errorf("%w: %s", told, refused.ErrorCode)
 		}
@@ -96,10 +96,10 @@ func tokenError(ctx context.Context, err error) error {
 		}
 		return notifyq.Misconfigured(told)
 	case reason == nil:
-		return notifyq.Misconfigured(errors.New("the token server answers without a token"))
+		return notifyq.Misconfigured(errors.New("the token server returned no token"))
 	case errors.As(err, &certificate):
-		return notifyq.Misconfigured(fmt.Errorf("the token server: %w", reason))
+		return notifyq.Misconfigured(fmt.Errorf("token server: %w", reason))
 	default:
-		return notifyq.Unavailable(fmt.Errorf("no answer of the token server: %w", reason))
+		return notifyq.Unavailable(fmt.Errorf("no response from the token server: %w", reason))
 	}
 }

@@ -166,9 +166,9 @@ func TestWithoutATokenTheReasonIsToldAndNoSecret(t *testing.T) {
 	}{
 		"wrong secret":    {401, `{"error":"invalid_client","error_description":"canary-secret-0123"}`, true, "answers 401: invalid_client"},
 		"an echo":         {400, `{"error":"canary-secret-0123"}`, true, "answers 400"},
-		"no token":        {200, `{"canary":1}`, true, "without a token"},
-		"another page":    {200, `<html>canary`, true, "without a token"},
-		"a redirect":      {307, ``, true, "answers 307"},
+		"no token":        {200, `{"canary":1}`, true, "returned no token"},
+		"another page":    {200, `<html>canary`, true, "returned no token"},
+		"a redirect":      {307, ``, true, "returned status 307"},
 		"down":            {503, `canary`, false, "answers 503"},
 		"too many":        {429, `canary`, false, "answers 429"},
 		"of no use there": {200, `{"access_token":"canary-other"}`, true, "smtp: AUTH: 535"},

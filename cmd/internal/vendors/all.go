@@ -36,8 +36,8 @@ func mails() []Vendor {
 		{
 			Name: "resend", Channel: notifyq.ChannelEmail, Payload: resend.Check,
 			Settings: []Setting{
-				{Name: "RESEND_API_KEY", Meaning: "a key that may send", Example: "re_0123456789", Secret: true},
-				{Name: "RESEND_FROM", Meaning: "the sender, of a verified domain", Example: shop},
+				{Name: "RESEND_API_KEY", Meaning: "Resend API key with sending access", Example: "re_0123456789", Secret: true},
+				{Name: "RESEND_FROM", Meaning: "sender address, on a verified domain", Example: shop},
 				endpoint("RESEND_URL", resend.DefaultURL),
 			},
 			New: func(set Values) (notifyq.Provider, error) {
@@ -47,9 +47,9 @@ func mails() []Vendor {
 		{
 			Name: "postmark", Channel: notifyq.ChannelEmail, Payload: postmark.Check,
 			Settings: []Setting{
-				{Name: "POSTMARK_TOKEN", Meaning: "the API token of a server", Example: "01234567-89ab-cdef-0123-456789abcdef", Secret: true},
-				{Name: "POSTMARK_FROM", Meaning: "the sender, whose domain or signature is confirmed", Example: shop},
-				{Name: "POSTMARK_STREAM", Meaning: "the message stream", Example: "outbound", Optional: true, Check: identifier},
+				{Name: "POSTMARK_TOKEN", Meaning: "Postmark server API token", Example: "01234567-89ab-cdef-0123-456789abcdef", Secret: true},
+				{Name: "POSTMARK_FROM", Meaning: "sender address, with a confirmed domain or sender signature", Example: shop},
+				{Name: "POSTMARK_STREAM", Meaning: "message stream ID", Example: "outbound", Optional: true, Check: identifier},
 				endpoint("POSTMARK_URL", postmark.DefaultURL),
 			},
 			New: func(set Values) (notifyq.Provider, error) {
@@ -61,8 +61,8 @@ func mails() []Vendor {
 		{
 			Name: "sendgrid", Channel: notifyq.ChannelEmail, Payload: sendgrid.Check,
 			Settings: []Setting{
-				{Name: "SENDGRID_API_KEY", Meaning: "a key that may send mail", Example: "SG.0123456789", Secret: true},
-				{Name: "SENDGRID_FROM", Meaning: "a verified sender", Example: shop},
+				{Name: "SENDGRID_API_KEY", Meaning: "SendGrid API key with permission to send mail", Example: "SG.0123456789", Secret: true},
+				{Name: "SENDGRID_FROM", Meaning: "verified sender address", Example: shop},
 				endpoint("SENDGRID_URL", "https://api.eu.sendgrid.com"),
 			},
 			New: func(set Values) (notifyq.Provider, error) {
@@ -72,9 +72,9 @@ func mails() []Vendor {
 		{
 			Name: "mailgun", Channel: notifyq.ChannelEmail, Payload: mailgun.Check,
 			Settings: []Setting{
-				{Name: "MAILGUN_API_KEY", Meaning: "a key of the account, or for sending", Example: "key-0123456789", Secret: true},
-				{Name: "MAILGUN_DOMAIN", Meaning: "the domain that Mailgun sends from", Example: "mg.shop.example"},
-				{Name: "MAILGUN_FROM", Meaning: "the sender", Example: shop},
+				{Name: "MAILGUN_API_KEY", Meaning: "Mailgun account API key or domain sending key", Example: "key-0123456789", Secret: true},
+				{Name: "MAILGUN_DOMAIN", Meaning: "sending domain", Example: "mg.shop.example"},
+				{Name: "MAILGUN_FROM", Meaning: "sender address", Example: shop},
 				endpoint("MAILGUN_URL", "https://api.eu.mailgun.net"),
 			},
 			New: func(set Values) (notifyq.Provider, error) {
@@ -91,10 +91,10 @@ func amazonSES() Vendor {
 	return Vendor{
 		Name: "ses", Channel: notifyq.ChannelEmail, Payload: ses.Check,
 		Settings: append([]Setting{
-			{Name: "SES_REGION", Meaning: "where the sender is verified", Example: "eu-central-1"},
-			{Name: "SES_FROM", Meaning: "a verified sender", Example: shop},
+			{Name: "SES_REGION", Meaning: "AWS region in which the sender is verified", Example: "eu-central-1"},
+			{Name: "SES_FROM", Meaning: "verified sender address", Example: shop},
 			{
-				Name: "SES_CONFIGURATION_SET", Meaning: "the one that publishes events", Example: "shop", Optional: true,
+				Name: "SES_CONFIGURATION_SET", Meaning: "configuration set that publishes delivery events", Example: "shop", Optional: true,
 				Check: identifier,
 			},
 			endpoint("SES_URL", "https://email.eu-central-1.amazonaws.com"),
@@ -113,9 +113,9 @@ func texts() []Vendor {
 		{
 			Name: "sns", Channel: notifyq.ChannelSMS, Payload: sns.Check,
 			Settings: append([]Setting{
-				{Name: "SNS_REGION", Meaning: "one from which SNS sends text messages", Example: "eu-central-1"},
-				{Name: "SNS_FROM", Meaning: "a number of the account's, or a name", Example: "MyShop", Optional: true},
-				{Name: "SNS_TYPE", Meaning: "Transactional or Promotional", Example: sns.Transactional, Optional: true},
+				{Name: "SNS_REGION", Meaning: "AWS region with SMS support", Example: "eu-central-1"},
+				{Name: "SNS_FROM", Meaning: "sender: one of the account's phone numbers, or an alphanumeric sender ID", Example: "MyShop", Optional: true},
+				{Name: "SNS_TYPE", Meaning: "message type: Transactional or Promotional", Example: sns.Transactional, Optional: true},
 				endpoint("SNS_URL", "https://sns.eu-central-1.amazonaws.com"),
 			}, amazon()...),
 			New: func(set Values) (notifyq.Provider, error) {
@@ -127,15 +127,15 @@ func texts() []Vendor {
 		{
 			Name: "twilio", Channel: notifyq.ChannelSMS, Payload: twilio.Check,
 			Settings: []Setting{
-				{Name: "TWILIO_ACCOUNT_SID", Meaning: "the account", Example: "AC0123456789abcdef0123456789abcdef"},
+				{Name: "TWILIO_ACCOUNT_SID", Meaning: "Twilio account SID", Example: "AC0123456789abcdef0123456789abcdef"},
 				{
-					Name: "TWILIO_API_KEY_SID", Meaning: "an API key; without it TWILIO_SECRET is the account's auth token",
+					Name: "TWILIO_API_KEY_SID", Meaning: "API key SID; if unset, TWILIO_SECRET must be the account's auth token",
 					Example: "SK0123456789abcdef0123456789abcdef", Optional: true,
 				},
-				{Name: "TWILIO_SECRET", Meaning: "the secret of the API key, or the auth token", Example: "0123456789abcdef", Secret: true},
-				{Name: "TWILIO_FROM", Meaning: "a number, a short code, a name, or the SID of a messaging service", Example: "+15550100"},
+				{Name: "TWILIO_SECRET", Meaning: "API key secret, or the account's auth token", Example: "0123456789abcdef", Secret: true},
+				{Name: "TWILIO_FROM", Meaning: "sender: a phone number, short code, sender ID or messaging service SID", Example: "+15550100"},
 				{
-					Name: "TWILIO_STATUS_URL", Meaning: "where Twilio reports what becomes of a message", Example: "https://shop.example/twilio",
+					Name: "TWILIO_STATUS_URL", Meaning: "URL that receives Twilio's status callbacks", Example: "https://shop.example/twilio",
 					Optional: true, Secret: true,
 				},
 				endpoint("TWILIO_URL", twilio.DefaultURL),
@@ -150,9 +150,9 @@ func texts() []Vendor {
 		{
 			Name: "vonage", Channel: notifyq.ChannelSMS, Payload: vonage.Check,
 			Settings: []Setting{
-				{Name: "VONAGE_API_KEY", Meaning: "the account's key", Example: "01234567", Secret: true},
-				{Name: "VONAGE_API_SECRET", Meaning: "its secret", Example: "0123456789abcdef", Secret: true},
-				{Name: "VONAGE_FROM", Meaning: "a number of the account's, or a name", Example: "MyShop"},
+				{Name: "VONAGE_API_KEY", Meaning: "Vonage API key", Example: "01234567", Secret: true},
+				{Name: "VONAGE_API_SECRET", Meaning: "Vonage API secret", Example: "0123456789abcdef", Secret: true},
+				{Name: "VONAGE_FROM", Meaning: "sender: one of the account's phone numbers, or an alphanumeric sender ID", Example: "MyShop"},
 				endpoint("VONAGE_URL", vonage.DefaultURL),
 			},
 			New: func(set Values) (notifyq.Provider, error) {
@@ -170,7 +170,7 @@ func pushes() []Vendor {
 			Name: "fcm", Channel: notifyq.ChannelPush, Payload: fcm.Check,
 			Settings: []Setting{
 				{
-					Name: "FCM_SERVICE_ACCOUNT", Meaning: "the JSON file of a service account that may send: its path, or its contents",
+					Name: "FCM_SERVICE_ACCOUNT", Meaning: "path or contents of the JSON key file of a service account with permission to send",
 					Example: "/run/secrets/service-account.json", Sample: sampleAccount, Secret: true, Open: file("{", mendJSON),
 				},
 				endpoint("FCM_URL", fcm.DefaultURL),
@@ -183,18 +183,18 @@ func pushes() []Vendor {
 			Name: "apns", Channel: notifyq.ChannelPush, Payload: apns.Check,
 			Settings: []Setting{
 				{
-					Name: "APNS_KEY", Meaning: "the .p8 file of a key for push notifications: its path, or its contents",
+					Name: "APNS_KEY", Meaning: "path or contents of the APNs signing key (.p8 file)",
 					Example: "/run/secrets/AuthKey_ABC123DEFG.p8", Sample: sampleKey, Secret: true, Open: file("-----BEGIN", mendPEM),
 				},
-				{Name: "APNS_KEY_ID", Meaning: "the key's id, which its file has in its name", Example: "ABC123DEFG"},
-				{Name: "APNS_TEAM_ID", Meaning: "the id of the developer's account", Example: "DEF123GHIJ"},
-				{Name: "APNS_TOPIC", Meaning: "the app's bundle id", Example: "example.shop.app"},
+				{Name: "APNS_KEY_ID", Meaning: "key ID, as shown in the name of the .p8 file", Example: "ABC123DEFG"},
+				{Name: "APNS_TEAM_ID", Meaning: "Apple Developer team ID", Example: "DEF123GHIJ"},
+				{Name: "APNS_TOPIC", Meaning: "bundle ID of the app", Example: "example.shop.app"},
 				{
-					Name: "APNS_TYPE", Meaning: "alert, background or voip; without it a message that shows nothing is background, and others alert",
+					Name: "APNS_TYPE", Meaning: "push type: alert, background or voip; if unset, background for silent messages and alert otherwise",
 					Example: apns.Alert, Optional: true,
 				},
 				{
-					Name: "APNS_URL", Meaning: "replaces the service's address; apps that Xcode has put on a device need the sandbox's",
+					Name: "APNS_URL", Meaning: "overrides the APNs URL; use the sandbox URL for development builds",
 					Example: apns.SandboxURL, Optional: true, Secret: true,
 				},
 			},
@@ -209,12 +209,12 @@ func pushes() []Vendor {
 			Name: "webpush", Channel: notifyq.ChannelPush, Payload: webpush.Check,
 			Settings: []Setting{
 				{
-					Name: "WEBPUSH_KEY", Meaning: "the private one of the keys that npx web-push generate-vapid-keys makes",
+					Name: "WEBPUSH_KEY", Meaning: "VAPID private key, as generated by npx web-push generate-vapid-keys",
 					Example: "yfWPiYE-n46HLnH0…", Sample: sampleVAPID, Secret: true,
 				},
-				{Name: "WEBPUSH_SUBJECT", Meaning: "how push services reach whoever sends: an address or a page", Example: "mailto:ops@shop.example"},
-				{ // instead of a URL, since browsers say where their push services are
-					Name: "WEBPUSH_ALLOW_CIDRS", Meaning: "private addresses that may be posted to", Example: "10.0.0.0/8,fd00::/8", Optional: true,
+				{Name: "WEBPUSH_SUBJECT", Meaning: "your contact address for push services: a mailto: or https: URL", Example: "mailto:ops@shop.example"},
+				{ // There is no URL setting, because each subscription names its push service.
+					Name: "WEBPUSH_ALLOW_CIDRS", Meaning: "private CIDR ranges in which push endpoints are allowed", Example: "10.0.0.0/8,fd00::/8", Optional: true,
 				},
 			},
 			New: func(set Values) (notifyq.Provider, error) {
@@ -236,7 +236,7 @@ func chats() []Vendor {
 		{
 			Name: "slack", Channel: chat, Payload: slack.Check,
 			Settings: []Setting{
-				{Name: "SLACK_TOKEN", Meaning: "the token of an app's bot that may write", Example: "xoxb-0123456789", Secret: true},
+				{Name: "SLACK_TOKEN", Meaning: "Slack bot token with the chat:write scope", Example: "xoxb-0123456789", Secret: true},
 				endpoint("SLACK_URL", slack.DefaultURL),
 			},
 			New: func(set Values) (notifyq.Provider, error) {
@@ -246,7 +246,7 @@ func chats() []Vendor {
 		{
 			Name: "telegram", Channel: chat, Payload: telegram.Check,
 			Settings: []Setting{
-				{Name: "TELEGRAM_TOKEN", Meaning: "the bot's token", Example: "123456:ABC-DEF0123456789", Secret: true},
+				{Name: "TELEGRAM_TOKEN", Meaning: "Telegram bot token", Example: "123456:ABC-DEF0123456789", Secret: true},
 				endpoint("TELEGRAM_URL", telegram.DefaultURL),
 			},
 			New: func(set Values) (notifyq.Provider, error) {
@@ -258,16 +258,16 @@ func chats() []Vendor {
 
 // endpoint is a secret since its path may be.
 func endpoint(name, example string) Setting {
-	return Setting{Name: name, Meaning: "replaces the service's address, for a region say", Example: example, Optional: true, Secret: true}
+	return Setting{Name: name, Meaning: "overrides the vendor's API URL, for example to select a region", Example: example, Optional: true, Secret: true}
 }
 
 // amazon has the names that all programs for AWS take.
 func amazon() []Setting {
 	return []Setting{
-		{Name: "AWS_ACCESS_KEY_ID", Meaning: "the key, for ses and sns", Example: "AKIDEXAMPLE", Secret: true, Check: visible},
-		{Name: "AWS_SECRET_ACCESS_KEY", Meaning: "its secret", Example: "0123456789abcdef", Secret: true, Check: visible},
+		{Name: "AWS_ACCESS_KEY_ID", Meaning: "AWS access key ID, for ses and sns", Example: "AKIDEXAMPLE", Secret: true, Check: visible},
+		{Name: "AWS_SECRET_ACCESS_KEY", Meaning: "AWS secret access key", Example: "0123456789abcdef", Secret: true, Check: visible},
 		{
-			Name: "AWS_SESSION_TOKEN", Meaning: "what a key that expires needs", Example: "0123456789abcdef",
+			Name: "AWS_SESSION_TOKEN", Meaning: "AWS session token, required with temporary credentials", Example: "0123456789abcdef",
 			Optional: true, Secret: true, Check: visible,
 		},
 	}
@@ -284,7 +284,7 @@ var (
 
 func visible(value string) error {
 	if !visibleForm.MatchString(value) {
-		return errors.New("must be printable ASCII without blanks")
+		return errors.New("must be printable ASCII without spaces")
 	}
 	return nil
 }

@@ -19,7 +19,7 @@ func file(beginning string, mend func(contents string) string) func(given string
 		if !strings.HasPrefix(contents, beginning) {
 			var err error
 			if contents, err = readFile(given); err != nil {
-				return "", errors.New("must be the path of a file, or its contents, which begin with " + beginning + "; " + err.Error())
+				return "", errors.New("must be a file path, or file contents beginning with " + beginning + "; " + err.Error())
 			}
 		}
 		return mend(strings.TrimSpace(contents)), nil
@@ -37,11 +37,11 @@ func readFile(path string) (string, error) {
 	}
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return "", errors.New("there is no such file")
+		return "", errors.New("no such file")
 	case errors.Is(err, fs.ErrPermission):
-		return "", errors.New("this process may not read it")
+		return "", errors.New("permission denied")
 	default:
-		return "", errors.New("it can't be read")
+		return "", errors.New("cannot read the file")
 	}
 }
 

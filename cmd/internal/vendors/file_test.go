@@ -48,11 +48,11 @@ func TestFileThatIsNoneIsNotShown(t *testing.T) {
 	require.NoError(t, os.WriteFile(wrong, []byte("canary"), 0o600))
 	apple := Find("apns")
 	for given, rule := range map[string]string{
-		filepath.Join(folder, "x"): "must be the path of a file, or its contents, which begin with -----BEGIN; there is no such file",
-		folder:                     "must be the path of a file, or its contents, which begin with -----BEGIN; it can't be read",
-		"canary\x00":               "must be the path of a file, or its contents, which begin with -----BEGIN; it can't be read",
-		wrong:                      "must be a private key in PEM",
-		"-----BEGIN canary":        "must be a private key in PEM",
+		filepath.Join(folder, "x"): "must be a file path, or file contents beginning with -----BEGIN; no such file",
+		folder:                     "must be a file path, or file contents beginning with -----BEGIN; it can't be read",
+		"canary\x00":               "must be a file path, or file contents beginning with -----BEGIN; it can't be read",
+		wrong:                      "must be a PEM-encoded private key",
+		"-----BEGIN canary":        "must be a PEM-encoded private key",
 	} {
 		_, err := apple.Read(apple.Settings[0], given)
 		require.EqualError(t, err, rule)

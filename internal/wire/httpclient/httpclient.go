@@ -47,11 +47,11 @@ func Reason(ctx context.Context, err error) error {
 	case ctx.Err() != nil:
 		return ctx.Err()
 	case errors.As(err, &lookup) && lookup.IsNotFound:
-		return errors.New("the host's name does not exist")
+		return errors.New("no such host")
 	case errors.As(err, &lookup):
-		return errors.New("the host's name can't be looked up")
+		return errors.New("DNS lookup failed")
 	case errors.As(err, &noTLS):
-		return errors.New("the server does not speak TLS")
+		return errors.New("the server does not support TLS")
 	case errors.As(err, &operation) && strings.HasSuffix(operation.Op, " error"): // "remote error", "local error"
 		return errors.New(operation.Err.Error()) // a TLS alert: a fixed text for its code
 	case errors.As(err, &errno):
@@ -73,13 +73,13 @@ func untrusted(err error) error {
 	)
 	switch {
 	case errors.As(err, &authority):
-		return errors.New("the certificate is of an unknown authority")
+		return errors.New("the certificate is signed by an unknown authority")
 	case errors.As(err, &name):
-		return errors.New("the certificate is for another name")
+		return errors.New("the certificate does not match the host name")
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
 		return errors.New("the certificate has expired or is not valid yet")
 	default:
-		return errors.New("the certificate does not verify")
+		return errors.New("certificate verification failed")
 	}
 }
 
@@ -89,9 +89,9 @@ func BrokenTLSRule(url string, cfg *tls.Config) string {
 	case cfg == nil:
 		return ""
 	case !strings.HasPrefix(strings.ToLower(url), "https:"):
-		return "needs a URL that begins with https://"
+		return "requires an https:// URL"
 	case cfg.MinVersion != 0 && cfg.MinVersion < tls.VersionTLS12, cfg.MaxVersion != 0 && cfg.MaxVersion < tls.VersionTLS12:
-		return "must not allow less than TLS 1.2"
+		return "must not allow versions below TLS 1.2"
 	default:
 		return ""
 	}

@@ -12,7 +12,7 @@ func ParseNetworks(text string) ([]netip.Prefix, error) {
 	for part := range strings.SplitSeq(text, ",") {
 		prefix, err := netip.ParsePrefix(part)
 		if err != nil || prefix.Addr().Is4In6() || prefix != prefix.Masked() {
-			return nil, errors.New("must hold networks such as 10.0.0.0/8, separated by commas without blanks")
+			return nil, errors.New("must be a comma-separated list of CIDR ranges without spaces, such as 10.0.0.0/8")
 		}
 		found = append(found, prefix)
 	}

@@ -37,13 +37,13 @@ func (g Guard) Target(rawURL string) (target *url.URL, rule string) {
 	case u.Scheme != "https" && u.Scheme != "http":
 		return nil, "must begin with https:// or http://"
 	case u.User != nil:
-		return nil, "must not hold a user or a password"
+		return nil, "must not contain a username or password"
 	case u.Opaque != "" || u.Hostname() == "":
-		return nil, "must name a host"
+		return nil, "must include a host"
 	case strings.Contains(rawURL, "#"):
 		return nil, "must not have a fragment"
 	case !validPort(u):
-		return nil, "must have a port that HTTP may use, or none"
+		return nil, "must not use an invalid or blocked port"
 	}
 	if rule := g.brokenHostRule(u.Hostname()); rule != "" {
 		return nil, rule
@@ -60,7 +60,7 @@ func validPort(u *url.URL) bool {
 }
 
 func (g Guard) brokenHostRule(host string) string {
-	const refused = "must not lead outside the public internet; AllowCIDRs makes exceptions"
+	const refused = "must point to the public internet, or to a range in AllowCIDRs"
 	if addr, err := netip.ParseAddr(host); err == nil {
 		switch {
 		case !g.Allows(addr):
@@ -78,7 +78,7 @@ func (g Guard) brokenHostRule(host string) string {
 	switch {
 	case isNumber(last):
 		// 127.1, 0x7f.1, 0177.0.0.1 and 2130706433 are addresses to some resolvers and names to others.
-		return "must have an IP address in its usual form, or a name"
+		return "must have a host name or an IP address in standard notation"
 	case last == "localhost":
 		if !g.Allows(netip.MustParseAddr("127.0.0.1")) && !g.Allows(netip.IPv6Loopback()) {
 			return refused

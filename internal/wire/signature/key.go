@@ -28,10 +28,10 @@ func (k Key) Format(f fmt.State, _ rune) { _, _ = f.Write([]byte("[key]")) }
 // ParseSecrets decodes secrets, keeping their order. The error names the rule that is broken and never the value.
 func ParseSecrets(secrets []string) ([]Key, error) {
 	if len(secrets) == 0 {
-		return nil, errors.New("must hold at least one secret")
+		return nil, errors.New("must contain at least one secret")
 	}
 	if len(secrets) > maxSecrets {
-		return nil, fmt.Errorf("must hold at most %d secrets", maxSecrets)
+		return nil, fmt.Errorf("must contain at most %d secrets", maxSecrets)
 	}
 	keys := make([]Key, len(secrets))
 	for i, secret := range secrets {
@@ -48,15 +48,15 @@ func parseSecret(secret string) (Key, error) {
 	// What was read from a file ends in a newline.
 	encoded := strings.TrimPrefix(strings.TrimSpace(secret), SecretPrefix)
 	if encoded == "" {
-		return Key{}, errors.New("must not hold an empty secret")
+		return Key{}, errors.New("must not contain an empty secret")
 	}
 	raw, err := base64.StdEncoding.Strict().DecodeString(encoded)
 	// The decoder skips line breaks: two secrets on two lines would become one that nobody else has.
 	if err != nil || strings.ContainsAny(encoded, "\r\n") {
-		return Key{}, errors.New("must hold " + SecretPrefix + " and standard base64")
+		return Key{}, errors.New("must be " + SecretPrefix + " followed by standard base64")
 	}
 	if len(raw) < MinSecretBytes || len(raw) > MaxSecretBytes {
-		return Key{}, fmt.Errorf("must hold secrets of %d to %d bytes, in base64", MinSecretBytes, MaxSecretBytes)
+		return Key{}, fmt.Errorf("must contain base64-encoded secrets of %d to %d bytes", MinSecretBytes, MaxSecretBytes)
 	}
 	return Key{raw}, nil
 }

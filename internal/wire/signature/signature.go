@@ -56,7 +56,7 @@ func Verify(keys []Key, m Message, now time.Time, tolerance time.Duration) error
 	}
 	at, ok := parseTimestamp(m.Timestamp)
 	if !ok {
-		return errors.New(HeaderTimestamp + " must be whole seconds since 1970")
+		return errors.New(HeaderTimestamp + " must be a Unix timestamp in seconds")
 	}
 	// The signature comes before the time: only its owner learns how far their clock is off.
 	if !matches(keys, m) {

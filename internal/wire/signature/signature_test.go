@@ -90,7 +90,7 @@ func TestEveryPartIsSigned(t *testing.T) {
 		require.Error(t, err, what)
 		require.NotContains(t, err.Error(), "2432232314")
 		if strings.HasPrefix(what, "timestamp, ") || strings.HasPrefix(what, "timestamp ") {
-			require.EqualError(t, err, "webhook-timestamp must be whole seconds since 1970", what)
+			require.EqualError(t, err, "webhook-timestamp must be a Unix timestamp in seconds", what)
 		}
 	}
 	err := Verify(keysOf(t, otherSecrets(1)...), vector(), time.Unix(vectorTime, 0), time.Minute)
@@ -170,11 +170,11 @@ func TestParseSecrets(t *testing.T) {
 		require.Len(t, keys[0].raw, n)
 	}
 	for want, list := range map[string][][]string{
-		"must hold at least one secret":                  {nil, {}},
-		"must not hold an empty secret":                  {{""}, {" \n"}, {"whsec_"}, {"whsec_\n"}, {vectorSecret, ""}},
-		"must hold at most 10 secrets":                   {otherSecrets(11)},
-		"must hold secrets of 24 to 64 bytes, in base64": {{encoded(23)}, {encoded(65)}, {"whsec_" + encoded(1)}},
-		"must hold whsec_ and standard base64":           {{"hunter2!"}, {"whsec_" + encoded(25)[:35]}, {"WHSEC_" + encoded(24)}, {"whsec_whsec_" + encoded(24)}, {strings.ReplaceAll(encoded(24), "+", "-")}, {encoded(24) + "," + encoded(24)}, {encoded(24) + "\n" + encoded(24)}, {encoded(24)[:8] + "\n" + encoded(24)[8:]}, {encoded(25)[:33] + "x=="}},
+		"must contain at least one secret":                      {nil, {}},
+		"must not contain an empty secret":                      {{""}, {" \n"}, {"whsec_"}, {"whsec_\n"}, {vectorSecret, ""}},
+		"must contain at most 10 secrets":                       {otherSecrets(11)},
+		"must contain base64-encoded secrets of 24 to 64 bytes": {{encoded(23)}, {encoded(65)}, {"whsec_" + encoded(1)}},
+		"must be whsec_ followed by standard base64":            {{"hunter2!"}, {"whsec_" + encoded(25)[:35]}, {"WHSEC_" + encoded(24)}, {"whsec_whsec_" + encoded(24)}, {strings.ReplaceAll(encoded(24), "+", "-")}, {encoded(24) + "," + encoded(24)}, {encoded(24) + "\n" + encoded(24)}, {encoded(24)[:8] + "\n" + encoded(24)[8:]}, {encoded(25)[:33] + "x=="}},
 	} {
 		for _, secrets := range list {
 			_, err := ParseSecrets(secrets)

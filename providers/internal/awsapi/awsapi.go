@@ -28,7 +28,7 @@ var region = regexp.MustCompile(`^[a-z]{2,}(-[a-z0-9]+)+$`)
 // NewSigner checks what a Config has. Without credentials the environment's are taken, for each request anew.
 func NewSigner(api *vendorapi.API, service, in string, credentials Credentials) (Signer, error) {
 	if !region.MatchString(in) {
-		return Signer{}, api.Invalid("Region", "must be one of Amazon's, eu-central-1 say")
+		return Signer{}, api.Invalid("Region", "must be an AWS region, such as eu-central-1")
 	}
 	if credentials == nil {
 		credentials = fromEnvironment
@@ -42,7 +42,7 @@ func NewSigner(api *vendorapi.API, service, in string, credentials Credentials) 
 func fromEnvironment(context.Context) (id, secret, session string, err error) {
 	id, secret, session = os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY"), os.Getenv("AWS_SESSION_TOKEN")
 	if id == "" || secret == "" {
-		return "", "", "", errors.New("no key in the environment")
+		return "", "", "", errors.New("no AWS credentials in the environment")
 	}
 	return id, secret, session, nil
 }
@@ -62,7 +62,7 @@ func (s Signer) Sign(ctx context.Context, req *http.Request) error {
 }
 
 var (
-	errNoKey = errors.New("the credentials give no key")
+	errNoKey = errors.New("cannot retrieve valid AWS credentials")
 	header   = regexp.MustCompile(`^[!-~]+$`)
 )
 
@@ -72,9 +72,9 @@ const commonErrors = "[common errors](https://docs.aws.amazon.com/ses/latest/API
 var (
 	Denied = vendorapi.Answer{
 		Status: "400", Codes: "AccessDeniedException, IncompleteSignature, NotAuthorized, RequestExpired", Outcome: vendorapi.Misconfigured,
-		Why: "the key, its rights, or this machine's clock", Source: commonErrors,
+		Why: "invalid credentials, missing permissions or clock skew", Source: commonErrors,
 	}
-	Forbidden = vendorapi.Answer{Status: "401, 403", Outcome: vendorapi.Misconfigured, Why: "the key, or its rights", Source: commonErrors}
+	Forbidden = vendorapi.Answer{Status: "401, 403", Outcome: vendorapi.Misconfigured, Why: "invalid credentials or missing permissions", Source: commonErrors}
 	Throttled = vendorapi.Answer{
 		Status: "400", Codes: "Throttling, ThrottlingException", Outcome: vendorapi.Slowed, Why: "too many requests", Source: commonErrors,
 	}

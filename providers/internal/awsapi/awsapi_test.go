@@ -62,7 +62,7 @@ func TestWithoutAKeyNothingIsSigned(t *testing.T) {
 		require.NoError(t, err)
 		err = s.Sign(t.Context(), req)
 		require.True(t, c.is(err), "%v", err)
-		require.EqualError(t, err, "the credentials give no key")
+		require.EqualError(t, err, "cannot retrieve valid AWS credentials")
 		require.Empty(t, req.Header)
 	}
 }

@@ -59,7 +59,7 @@ func (s Signer) sign(req *http.Request, id, secret, session string, now time.Tim
 	return nil
 }
 
-var errUnreadable = errors.New("the request can't be signed")
+var errUnreadable = errors.New("cannot sign the request")
 
 func hash(s string) string {
 	sum := sha256.Sum256([]byte(s))

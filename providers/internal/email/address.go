@@ -22,7 +22,7 @@ const (
 var (
 	errAddressForm   = errors.New("must be a plain address, local@domain")
 	errAddressLength = errors.New("must be at most 254 bytes, 64 of them before the @")
-	errAddressLocal  = errors.New("has characters before the @ that a plain address can't have")
+	errAddressLocal  = errors.New("has invalid characters before the @")
 	errDomain        = errors.New("has no valid domain")
 )
 

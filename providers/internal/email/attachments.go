@@ -62,7 +62,7 @@ func parseAttachment(field string, raw json.RawMessage) (Attachment, error) {
 		into := members[name]
 		switch {
 		case into == nil:
-			return payload.Invalid(field, "must have no members but name, type, content and contentId")
+			return payload.Invalid(field, "must contain only name, type, content and contentId")
 		case json.Unmarshal(value, into) != nil:
 			return payload.Invalid(field+"."+name, "must be a string")
 		}
@@ -76,9 +76,9 @@ func parseAttachment(field string, raw json.RawMessage) (Attachment, error) {
 	}
 	switch {
 	case a.Name == "" || len(a.Name) > maxNameBytes || !IsHeaderSafe(a.Name) || strings.ContainsAny(a.Name, `"/:<>?\|`):
-		return a, payload.Invalid(field+".name", `must have 1 to 200 bytes, and neither control characters nor any of "/:<>?\|`)
+		return a, payload.Invalid(field+".name", `must be 1 to 200 bytes, without control characters or any of "/:<>?\|`)
 	case !fileType.MatchString(a.Type):
-		return a, payload.Invalid(field+".type", "must be a media type, application/pdf say")
+		return a, payload.Invalid(field+".type", "must be a media type, such as application/pdf")
 	case strings.HasPrefix(strings.ToLower(a.Type), "multipart/"): // base64 hides its parts
 		return a, payload.Invalid(field+".type", "must not be multipart")
 	case a.ContentID != "" && !contentID.MatchString(a.ContentID):
@@ -86,7 +86,7 @@ func parseAttachment(field string, raw json.RawMessage) (Attachment, error) {
 	}
 	a.Content, err = base64.StdEncoding.Strict().DecodeString(content)
 	if err != nil || content == "" || strings.ContainsAny(content, "\r\n") {
-		return a, payload.Invalid(field+".content", "must be a file in base64, with padding and without line breaks")
+		return a, payload.Invalid(field+".content", "must be base64, with padding and without line breaks")
 	}
 	return a, nil
 }

@@ -40,7 +40,7 @@ func parseHeaders(raw json.RawMessage) (map[string]string, error) {
 		case !headerName.MatchString(name):
 			return payload.Invalid("headers", "must have names of letters, digits and '-', at most 60 bytes")
 		case ownedHeaders[key], strings.HasPrefix(key, "Content-"), strings.HasPrefix(key, "Resent-"), strings.HasPrefix(key, "Arc-"):
-			return payload.Invalid("headers", "must not hold what the provider and the servers set, sender and recipients above all")
+			return payload.Invalid("headers", "must not include reserved headers, such as From, To or Bcc")
 		case *text == "" || len(*text) > maxHeaderBytes || !IsHeaderSafe(*text) || !IsASCII(*text):
 			return payload.Invalid("headers", "must have values of printable ASCII, at most 900 bytes")
 		case headers[key] != "":
@@ -55,7 +55,7 @@ func parseHeaders(raw json.RawMessage) (map[string]string, error) {
 	case errors.Is(err, payload.ErrDuplicate):
 		return nil, errRepeated
 	case err == nil && len(headers) > maxHeaders:
-		return nil, payload.Invalid("headers", "must be at most 20")
+		return nil, payload.Invalid("headers", "must have at most 20 entries")
 	}
 	return headers, err
 }

@@ -54,7 +54,7 @@ func ParseForSMTP(raw json.RawMessage) (Payload, error) {
 	}
 	err = p.complete()
 	if err != nil && p.Template != nil {
-		return Payload{}, payload.Invalid("template", "is for providers that keep templates: SMTP needs subject, and text or html")
+		return Payload{}, payload.Invalid("template", "is not supported by SMTP: provide subject, and text or html")
 	}
 	p.Template = nil
 	return p, err
@@ -99,7 +99,7 @@ func parse(raw json.RawMessage, strict bool) (p Payload, err error) {
 	case err != nil:
 		return Payload{}, err
 	case body != "" && p.Text != "":
-		return Payload{}, payload.Invalid("body", "is another name for text, give only one")
+		return Payload{}, payload.Invalid("body", "is an alias of text; set only one")
 	case len(p.Subject) > maxSubjectBytes:
 		return Payload{}, payload.Invalid("subject", "must be at most 1000 bytes")
 	case !IsHeaderSafe(p.Subject):
@@ -128,7 +128,7 @@ func parseTemplate(raw json.RawMessage) (*Template, error) {
 			}
 			t.Variables = value
 		default:
-			return payload.Invalid("template", "must have no members but id and variables")
+			return payload.Invalid("template", "must contain only id and variables")
 		}
 		return nil
 	})

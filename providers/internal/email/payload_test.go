@@ -54,25 +54,25 @@ func TestRulesNameTheirField(t *testing.T) {
 		`{"subject":"canary"}`:              {"Payload.text", "payload: text or html is required"},
 		`{"subject":"s","text":["canary"]}`: {"Payload.text", "payload: text must be a string"},
 		`{"subject":"s","text":"canary","body":"canary"}`: {
-			"Payload.body", "payload: body is another name for text, give only one",
+			"Payload.body", "payload: body is an alias of text; set only one",
 		},
 		`{"subject":"s","text":"t","replyTo":"canary"}`: {
 			"Payload.replyTo", "payload: replyTo must be a plain address, local@domain",
 		},
 		`{"template":"canary"}`:                               {"Payload.template", "payload: template must be a JSON object with id and variables"},
 		`{"template":{"id":7}}`:                               {"Payload.template.id", "payload: template.id must be a string"},
-		`{"template":{"name":"canary"}}`:                      {"Payload.template", "payload: template must have no members but id and variables"},
+		`{"template":{"name":"canary"}}`:                      {"Payload.template", "payload: template must contain only id and variables"},
 		`{"template":{"id":"a","variables":["canary"]}}`:      {"Payload.template.variables", "payload: template.variables must be a JSON object"},
 		`{"subject":"s","text":"t","attachments":"canary"}`:   {"Payload.attachments", "payload: attachments must be an array of at most 20 JSON objects"},
 		`{"subject":"s","text":"t","attachments":["canary"]}`: {"Payload.attachments[0]", "payload: attachments[0] must be a JSON object"},
 		`{"subject":"s","text":"t","attachments":[{"name":"a/canary","content":"eA=="}]}`: {
-			"Payload.attachments[0].name", `payload: attachments[0].name must have 1 to 200 bytes, and neither control characters nor any of "/:<>?\|`,
+			"Payload.attachments[0].name", `payload: attachments[0].name must be 1 to 200 bytes, without control characters or any of "/:<>?\|`,
 		},
 		`{"subject":"s","text":"t","attachments":[{"name":"a","content":"canary!"}]}`: {
-			"Payload.attachments[0].content", "payload: attachments[0].content must be a file in base64, with padding and without line breaks",
+			"Payload.attachments[0].content", "payload: attachments[0].content must be base64, with padding and without line breaks",
 		},
 		`{"subject":"s","text":"t","attachments":[{"name":"a","content":"eA==","type":"canary"}]}`: {
-			"Payload.attachments[0].type", "payload: attachments[0].type must be a media type, application/pdf say",
+			"Payload.attachments[0].type", "payload: attachments[0].type must be a media type, such as application/pdf",
 		},
 		`{"subject":"s","text":"t","attachments":[{"name":"a","content":"eA==","type":"Multipart/mixed"}]}`: {
 			"Payload.attachments[0].type", "payload: attachments[0].type must not be multipart",
@@ -81,7 +81,7 @@ func TestRulesNameTheirField(t *testing.T) {
 			"Payload.attachments[0].contentId", "payload: attachments[0].contentId must be 1 to 100 letters, digits, '.', '_', '@' and '-'",
 		},
 		`{"subject":"s","text":"t","attachments":[{"name":"a","content":"eA==","url":"canary"}]}`: {
-			"Payload.attachments[0]", "payload: attachments[0] must have no members but name, type, content and contentId",
+			"Payload.attachments[0]", "payload: attachments[0] must contain only name, type, content and contentId",
 		},
 	} {
 		_, err := Parse([]byte(payload))
@@ -92,7 +92,7 @@ func TestRulesNameTheirField(t *testing.T) {
 		require.ErrorIs(t, err, notifyq.ErrInvalid)
 	}
 	_, err := ParseForSMTP([]byte(`{"template":{"id":"a"}}`))
-	require.EqualError(t, err, "payload: template is for providers that keep templates: SMTP needs subject, and text or html")
+	require.EqualError(t, err, "payload: template is not supported by SMTP: provide subject, and text or html")
 }
 
 func TestWholePayload(t *testing.T) {

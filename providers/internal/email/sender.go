@@ -32,7 +32,7 @@ func ParseSender(s string) (mail.Address, error) {
 		return mail.Address{}, errors.New("must have an ASCII local part")
 	}
 	if !IsHeaderSafe(from.Name) {
-		return mail.Address{}, errors.New("must not hide control characters in its name")
+		return mail.Address{}, errors.New("must not have encoded control characters in the display name")
 	}
 	return mail.Address{Name: from.Name, Address: addr.Wire}, nil
 }

@@ -19,7 +19,7 @@ import (
 func ParseKey(text string) (*ecdsa.PrivateKey, error) {
 	block, _ := pem.Decode([]byte(text))
 	if block == nil {
-		return nil, errors.New("must be a private key in PEM")
+		return nil, errors.New("must be a PEM-encoded private key")
 	}
 	if parsed, err := x509.ParsePKCS8PrivateKey(block.Bytes); err == nil {
 		if key, ok := parsed.(*ecdsa.PrivateKey); ok && key.Curve == elliptic.P256() {
@@ -29,7 +29,7 @@ func ParseKey(text string) (*ecdsa.PrivateKey, error) {
 	if key, err := x509.ParseECPrivateKey(block.Bytes); err == nil && key.Curve == elliptic.P256() {
 		return key, nil
 	}
-	return nil, errors.New("must be a private key of the curve P-256")
+	return nil, errors.New("must be a P-256 private key")
 }
 
 // Token is a JSON Web Token. Equal values make equal tokens, whoever makes them: the signature is deterministic (RFC 6979).
@@ -38,7 +38,7 @@ func Token(key *ecdsa.PrivateKey, header, claims map[string]any) (string, error)
 	for i, part := range []map[string]any{header, claims} {
 		text, err := json.Marshal(part)
 		if err != nil {
-			return "", errors.New("the token can't be made")
+			return "", errors.New("cannot encode the token")
 		}
 		if i > 0 {
 			signed += "."
@@ -48,11 +48,11 @@ func Token(key *ecdsa.PrivateKey, header, claims map[string]any) (string, error)
 	digest := sha256.Sum256([]byte(signed))
 	der, err := key.Sign(nil, digest[:], crypto.SHA256)
 	if err != nil {
-		return "", errors.New("the token can't be signed")
+		return "", errors.New("cannot sign the token")
 	}
 	var pair struct{ R, S *big.Int }
 	if _, err := asn1.Unmarshal(der, &pair); err != nil {
-		return "", errors.New("the token can't be signed")
+		return "", errors.New("cannot sign the token")
 	}
 	signature := make([]byte, 64)
 	pair.R.FillBytes(signature[:32])

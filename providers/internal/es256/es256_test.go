@@ -50,5 +50,5 @@ func TestKeys(t *testing.T) {
 		}
 	}
 	_, err := ParseKey("canary")
-	require.EqualError(t, err, "must be a private key in PEM")
+	require.EqualError(t, err, "must be a PEM-encoded private key")
 }

@@ -61,7 +61,7 @@ func Parse(raw json.RawMessage, vendor string) (Payload, error) {
 		return Payload{}, err
 	}
 	if text != "" && p.Body != "" {
-		return Payload{}, payload.Invalid("text", "is another name for body, give only one")
+		return Payload{}, payload.Invalid("text", "is an alias of body; set only one")
 	}
 	p.Body += text
 	own := string(p.Others[vendor])

@@ -25,7 +25,7 @@ func TestPayloads(t *testing.T) {
 	for raw, want := range map[string]string{
 		`[]`: "payload: must be one JSON object", `{}`: "payload: body is required", `{"apns":{}}`: "payload: body is required",
 		`{"title":7}`: "payload: title must be a string", `{"data":{"a":7}}`: "payload: data must be an object of strings",
-		`{"body":"a","text":"b"}`: "payload: text is another name for body, give only one", `{"data":{"notifyq":"a"}}`: "payload: data must not have the member notifyq",
+		`{"body":"a","text":"b"}`: "payload: text is an alias of body; set only one", `{"data":{"notifyq":"a"}}`: "payload: data must not have the member notifyq",
 		`{"body":"a","ttl":-1}`: "payload: ttl must be whole seconds, at most 2419200", `{"body":"a","ttl":2419201}`: "payload: ttl must be whole seconds, at most 2419200",
 		`{"body":"a","collapseId":"\n"}`:                              "payload: collapseId must be at most 64 printable ASCII characters",
 		`{"body":"a","collapseId":"` + strings.Repeat("a", 65) + `"}`: "payload: collapseId must be at most 64 printable ASCII characters",

@@ -29,7 +29,7 @@ func Parse(raw json.RawMessage, maxCharacters int) (string, error) {
 	case err != nil:
 		return "", err
 	case text != "" && body != "":
-		return "", payload.Invalid("body", "is another name for text, give only one")
+		return "", payload.Invalid("body", "is an alias of text; set only one")
 	}
 	text += body
 	switch {
@@ -49,7 +49,7 @@ var number = regexp.MustCompile(`^\+[1-9][0-9]{5,14}$`)
 // CheckNumber tells whether a recipient has the form that every vendor takes.
 func CheckNumber(recipient string) error {
 	if !number.MatchString(recipient) {
-		return errors.New("recipient must be a phone number with its country, '+' and 6 to 15 digits")
+		return errors.New("recipient must be an E.164 phone number: '+' followed by 6 to 15 digits")
 	}
 	return nil
 }

@@ -22,7 +22,7 @@ func TestTextOfAPayload(t *testing.T) {
 	for raw, want := range map[string]string{
 		`[]`: "payload: must be one JSON object", `{"text":7}`: "payload: text must be a string", `{}`: "payload: text is required",
 		`{"text":" \n"}`: "payload: text is required", `{"text":"canary-6789"}`: "payload: text must have at most 10 characters",
-		`{"text":"a","body":"b"}`: "payload: body is another name for text, give only one", `{"text":"a","text":"b"}`: "payload: must not repeat a member",
+		`{"text":"a","body":"b"}`: "payload: body is an alias of text; set only one", `{"text":"a","text":"b"}`: "payload: must not repeat a member",
 		`{"text":"a\u0000"}`: "payload: text must not have NUL characters",
 	} {
 		_, err := Parse([]byte(raw), 10)

@@ -17,11 +17,11 @@ type Outcome string
 const (
 	Accepted Outcome = "accepted"
 	// Repeated is for this notification alone.
-	Repeated Outcome = "tried again"
+	Repeated Outcome = "retried"
 	// Slowed asks for fewer calls.
-	Slowed Outcome = "tried again, with fewer calls for a while"
+	Slowed Outcome = "throttled"
 	// Away is a fault of the service, after which nothing was accepted, or a key protects from a second message.
-	Away          Outcome = "tried again; `Retry-After` holds for the others too"
+	Away          Outcome = "retried; throttled if `Retry-After` is set"
 	Misconfigured Outcome = "misconfigured"
 	Permanent     Outcome = "permanent"
 	Ambiguous     Outcome = "ambiguous"
@@ -55,7 +55,7 @@ var (
 		Status: "408, 421, 425", Outcome: Repeated, Why: "the request was not processed",
 		Source: "RFC 9110, 15.5.9, 15.5.20; RFC 8470, 5.2",
 	}
-	NoHTTP = Answer{Status: Others, Outcome: Ambiguous, Why: "not an answer of HTTP", Source: "RFC 9110, 15"}
+	NoHTTP = Answer{Status: Others, Outcome: Ambiguous, Why: "unexpected HTTP status", Source: "RFC 9110, 15"}
 )
 
 // Answers is read from its beginning, and the first row that fits counts. The last has to fit everything.
@@ -91,14 +91,14 @@ func (t Answers) list(code string) bool {
 // Markdown is the table as the documentation shows it.
 func (t Answers) Markdown(who string) string {
 	var table strings.Builder
-	fmt.Fprintf(&table, "| %s answers | outcome | why | source |\n|---|---|---|---|\n", who)
+	fmt.Fprintf(&table, "| %s response | Outcome | Meaning | Source |\n|---|---|---|---|\n", who)
 	for _, a := range t {
 		when := a.Status
 		if a.Codes != "" {
 			when += " with `" + strings.ReplaceAll(a.Codes, ", ", "`, `") + "`"
 		}
 		if a.Later {
-			when += " to a second or later attempt"
+			when += " on a retry"
 		}
 		if a.After > 0 {
 			when += fmt.Sprintf(", %d h or more after the first attempt", int(a.After.Hours()))

@@ -28,9 +28,9 @@ func (a *API) Endpoint(given, fallback string) (string, error) {
 	u, err := url.Parse(given)
 	switch {
 	case err != nil, u.Opaque != "", u.Hostname() == "", u.User != nil, strings.ContainsAny(given, "?#"):
-		return "", a.Invalid("URL", "must be https:// and a host, and may have a path")
+		return "", a.Invalid("URL", "must be an https:// URL with only a host and an optional path")
 	case u.Scheme != "https" && (u.Scheme != "http" || !IsLoopback(u.Hostname())):
-		return "", a.Invalid("URL", "must begin with https://: the key would cross the network in clear")
+		return "", a.Invalid("URL", "must begin with https:// so that credentials are not sent in cleartext")
 	}
 	return strings.TrimRight(given, "/"), nil
 }
@@ -46,7 +46,7 @@ func (a *API) Secret(field, value string) error {
 	case value == "":
 		return a.Invalid(field, "is required")
 	case strings.IndexFunc(value, func(r rune) bool { return r <= ' ' || r > '~' }) >= 0:
-		return a.Invalid(field, "must be printable ASCII without blanks")
+		return a.Invalid(field, "must be printable ASCII without spaces")
 	}
 	return nil
 }

@@ -23,7 +23,7 @@ func (e *Refusal) Error() string {
 		text += " " + known
 	}
 	if e.Status/100 == 3 {
-		text += ": a redirect, not followed"
+		text += ": redirect not followed"
 	}
 	if e.Code != "" {
 		text += ": " + e.Code

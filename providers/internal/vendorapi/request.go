@@ -13,7 +13,7 @@ import (
 func PostJSON(ctx context.Context, url string, value any) (*http.Request, error) {
 	body, err := JSON(value)
 	if err != nil {
-		return nil, errors.New("the request can't be made") // the encoder's error may quote the payload
+		return nil, errors.New("cannot build the request") // the encoder's error may quote the payload
 	}
 	return post(ctx, url, "application/json", string(body))
 }
@@ -35,7 +35,7 @@ func PostForm(ctx context.Context, url, form string) (*http.Request, error) {
 func post(ctx context.Context, url, contentType, body string) (*http.Request, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, url, strings.NewReader(body))
 	if err != nil {
-		return nil, errors.New("the request can't be made") // the error quotes the URL
+		return nil, errors.New("cannot build the request") // the error quotes the URL
 	}
 	req.Header.Set("Content-Type", contentType)
 	req.Header.Set("Accept", "application/json")

@@ -153,9 +153,9 @@ func (a *API) failure(ctx context.Context, begun bool, err error) error {
 	case !begun:
 		return a.notSent(told)
 	case told == nil:
-		return notifyq.Ambiguous(errors.New(a.Name + ": no answer: the server does not keep to HTTP"))
+		return notifyq.Ambiguous(errors.New(a.Name + ": malformed HTTP response"))
 	default:
-		return notifyq.Ambiguous(fmt.Errorf("%s: no answer: %w", a.Name, told))
+		return notifyq.Ambiguous(fmt.Errorf("%s: no response: %w", a.Name, told))
 	}
 }
 

@@ -122,9 +122,9 @@ func TestRowOfAnAnswer(t *testing.T) {
 func TestRequestThatCanNotBeMadeTellsNothing(t *testing.T) {
 	t.Parallel()
 	_, err := PostJSON(t.Context(), "https://vendor.example", json.RawMessage(`{"canary`))
-	require.EqualError(t, err, "the request can't be made")
+	require.EqualError(t, err, "cannot build the request")
 	_, err = PostForm(t.Context(), "https://canary\n", "")
-	require.EqualError(t, err, "the request can't be made")
+	require.EqualError(t, err, "cannot build the request")
 }
 
 func TestWaitThatTheBodyAsksFor(t *testing.T) {

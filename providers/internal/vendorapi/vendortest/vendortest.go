@@ -57,14 +57,14 @@ func Answers(t *testing.T, api *vendorapi.API, open func(url string) (notifyq.Pr
 		_, code := api.Read(r.Header, []byte(r.Body))
 		row := api.Answers.Row(r.Status, code, d, time.Now())
 		if met[row] = true; api.Answers[row].Outcome != r.Outcome {
-			t.Errorf("%d %s: the table says %q instead of %q", r.Status, r.Body, api.Answers[row].Outcome, r.Outcome)
+			t.Errorf("%d %s: the table gives %q, want %q", r.Status, r.Body, api.Answers[row].Outcome, r.Outcome)
 		}
 		server.CloseClientConnections()
 		server.Close()
 	}
 	for i, a := range api.Answers {
 		if !met[i] {
-			t.Errorf("the row %s %s has no recorded answer, or an earlier row hides it", a.Status, a.Codes)
+			t.Errorf("row %s %s has no recorded response, or an earlier row shadows it", a.Status, a.Codes)
 		}
 	}
 }
@@ -76,13 +76,13 @@ func (r Recorded) compare(t *testing.T, name string, receipt notifyq.Receipt, er
 		told = strings.TrimPrefix(err.Error(), name+": ")
 	}
 	if told != r.Told {
-		t.Errorf("%d %s: told %q instead of %q", r.Status, r.Body, told, r.Told)
+		t.Errorf("%d %s: got %q, want %q", r.Status, r.Body, told, r.Told)
 	}
 	if strings.Contains(told, notifyqtest.Canary) {
 		t.Errorf("%d: the error repeats the vendor's message", r.Status)
 	}
 	if wait, _ := notifyq.RetryDelay(err); wait != r.Wait {
-		t.Errorf("%d %s: waits for %v instead of %v", r.Status, r.Body, wait, r.Wait)
+		t.Errorf("%d %s: retry delay is %v, want %v", r.Status, r.Body, wait, r.Wait)
 	}
 	if !fits(r.Outcome, err) {
 		t.Errorf("%d %s: the error is not %s: %v", r.Status, r.Body, r.Outcome, err)
