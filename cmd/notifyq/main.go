@@ -1,4 +1,4 @@
-// Command notifyq asks the API what is wrong, why a notification did not come, and mends it. Run it with -help.
+// Command notifyq inspects and manages a notification queue through its HTTP API. Run it with -help for usage.
 package main
 
 import (
@@ -10,6 +10,6 @@ import (
 func main() {
 	os.Exit(cli.Main(cli.Program{
 		Args: os.Args[1:], Environ: os.Environ(), Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr,
-		Width: cli.Width(os.Stdout), Person: cli.Width(os.Stdin) > 0,
+		Width: cli.Width(os.Stdout), Interactive: cli.Width(os.Stdin) > 0,
 	}))
 }

@@ -11,13 +11,13 @@ import (
 
 func TestAChangeNeedsAReason(t *testing.T) {
 	t.Parallel()
-	answers := map[string]string{"POST /channels/SMS/pause": `{"channel":"SMS","paused":true}`}
-	api := newFake(t, answers)
+	responses := map[string]string{"POST /channels/SMS/pause": `{"channel":"SMS","paused":true}`}
+	api := newFake(t, responses)
 	require.Equal(t, exitUsage, api.run(t, "pause", "SMS").code)
-	require.Equal(t, exitUsage, api.person(t, "\n", "pause", "SMS").code, "an empty answer is none")
+	require.Equal(t, exitUsage, api.interactive(t, "\n", "pause", "SMS").code, "an empty answer is none")
 	require.Empty(t, api.requests())
-	got := api.person(t, "the provider moves\n", "pause", "SMS")
-	require.Equal(t, said{"SMS is paused. Undo it: notifyq resume SMS\n", "Why? ", exitDone}, got)
+	got := api.interactive(t, "the provider moves\n", "pause", "SMS")
+	require.Equal(t, output{"SMS is paused. To resume: notifyq resume SMS\n", "Reason: ", exitDone}, got)
 	require.Equal(t, []string{`POST /channels/SMS/pause {"reason":"the provider moves"}`}, api.requests())
 }
 
@@ -32,13 +32,13 @@ func TestRedriveById(t *testing.T) {
 	require.Equal(t, exitNotFound, api.run(t, "redrive", uuid.NewString(), "-reason", "x").code)
 	got := api.run(t, "redrive", otherID, jobID, "-reason", "x")
 	require.Equal(t, exitRemain, got.code)
-	require.Contains(t, got.out, jobID+" is PENDING again", "one that can't be is no reason to leave the others")
-	require.Contains(t, got.err, otherID+": it is SENT")
-	asked := api.requests()
-	got = api.person(t, "", "redrive", "ann lee@example.com")
-	require.Equal(t, said{"", "notifyq redrive: redrive takes ids of jobs, and ann lee@example.com is none. Find it: notifyq explain 'ann lee@example.com'\nTry notifyq redrive -help.\n", exitUsage}, got)
-	require.Contains(t, api.run(t, "redrive", "-dry-run", jobID).err, "An id is one job, and needs no count")
-	require.Equal(t, asked, api.requests())
+	require.Contains(t, got.out, jobID+" is PENDING again", "one failure does not stop the rest")
+	require.Contains(t, got.err, otherID+": the job is SENT")
+	received := api.requests()
+	got = api.interactive(t, "", "redrive", "ann lee@example.com")
+	require.Equal(t, output{"", "notifyq redrive: ann lee@example.com is not a job ID. To find the ID: notifyq explain 'ann lee@example.com'\nTry notifyq redrive -help.\n", exitUsage}, got)
+	require.Contains(t, api.run(t, "redrive", "-dry-run", jobID).err, "not with job IDs")
+	require.Equal(t, received, api.requests())
 }
 
 const counted = `{"id":null,"state":"counted","total":1204,"done":0}`
@@ -47,72 +47,72 @@ func redriveState(state, done string) string {
 	return `{"id":"r1","state":"` + state + `","total":1204,"done":` + done + `}`
 }
 
-func TestRedriveOfManyIsCountedAskedAndFollowed(t *testing.T) {
+func TestBulkRedriveCountsConfirmsAndFollows(t *testing.T) {
 	t.Parallel()
 	args := []string{"redrive", "-status", "FAILED", "-channel", "SMS", "-since", "2h", "-error", "550 no", "-per-second", "20"}
 	api := newFake(t, map[string]string{"POST /redrives": counted, "GET /redrives/r1": redriveState("running", "600")})
-	require.Equal(t, "1,204 FAILED would be redriven.\n", api.run(t, append(args, "-dry-run")...).out)
+	require.Equal(t, "1,204 FAILED jobs would be redriven.\n", api.run(t, append(args, "-dry-run")...).out)
 	const body = `{"status":"FAILED","channel":"SMS","since":"2026-01-02T01:26:00Z","error":"550 no","perSecond":20`
 	require.Equal(t, []string{"POST /redrives " + body + `,"dryRun":true}`}, api.requests())
 
-	got := api.person(t, "x\nn\n", args...)
+	got := api.interactive(t, "x\nn\n", args...)
 	require.Equal(t, exitFailed, got.code)
-	require.Contains(t, got.err, "Redrive 1,204 FAILED? [y/N] ")
-	require.Equal(t, exitUsage, api.run(t, append(args, "-reason", "x")...).code, "nobody can be asked")
+	require.Contains(t, got.err, "Redrive 1,204 FAILED jobs? [y/N] ")
+	require.Equal(t, exitUsage, api.run(t, append(args, "-reason", "x")...).code, "no terminal to confirm on")
 	require.Len(t, api.requests(), 3, "all have only counted")
 
-	api.then("POST /redrives", `{"status":503,"code":"x","detail":"The database does not answer"}`).then("POST /redrives", counted)
+	api.then("POST /redrives", `{"status":503,"code":"x","detail":"The database is unavailable"}`).then("POST /redrives", counted)
 	got = api.run(t, append(args, "-reason", "x", "-yes")...)
 	require.Equal(t, exitFailed, got.code)
-	require.Contains(t, got.err, "The database does not answer. It may have begun all the same: see notifyq redrives")
+	require.Contains(t, got.err, "The database is unavailable. The redrive may still have started: see notifyq redrives")
 
 	api.then("POST /redrives", redriveState("running", "0")).then("GET /redrives/r1", `{"status":503,"code":"x"}`).then("GET /redrives/r1", redriveState("done", "1204"))
-	got = api.person(t, "the provider is back\ny\n", args...)
+	got = api.interactive(t, "the provider is back\ny\n", args...)
 	require.Equal(t, exitDone, got.code, got.err)
-	require.Contains(t, got.out, "Redrive r1 is running: 600 of 1,204")
-	require.True(t, strings.HasSuffix(got.out, "Redrive r1 is done: 1,204 of 1,204 went back to the queue\n"), got.out)
+	require.Contains(t, got.out, "Redrive r1 (running): 600 of 1,204")
+	require.True(t, strings.HasSuffix(got.out, "Redrive r1 (done): 1,204 of 1,204 jobs requeued\n"), got.out)
 	require.Contains(t, api.requests(), "POST /redrives "+body+`,"reason":"the provider is back"}`)
 }
 
-func TestRedriveOfNoneTellsOfTheOtherStatus(t *testing.T) {
+func TestEmptyRedriveSuggestsOtherStatus(t *testing.T) {
 	t.Parallel()
 	for _, args := range []string{"redrive -dry-run -error x", "redrive -error x"} {
 		api := newFake(t, map[string]string{"POST /redrives": `{"state":"counted","total":0}`})
 		api.then("POST /redrives", `{"state":"counted","total":39}`)
 		got := api.run(t, strings.Fields(args)...)
 		require.Equal(t, exitDone, got.code, got.err)
-		require.Contains(t, got.err, "But 39 FAILED would be: take -status FAILED\n")
+		require.Contains(t, got.err, "With -status FAILED, the filters match 39 FAILED jobs.\n")
 		require.Equal(t, `POST /redrives {"status":"FAILED","error":"x","dryRun":true}`, api.requests()[1])
 	}
 }
 
-func TestRedrivesTellWhoBeganThemAndHowFarTheyAre(t *testing.T) {
+func TestRedrivesShowsActorAndProgress(t *testing.T) {
 	t.Parallel()
 	api := newFake(t, map[string]string{"GET /redrives": `{"items":[{"id":"r1","state":"running","total":40,"done":18,"startedAt":"2026-01-02T03:20:00Z","startedBy":"bob","reason":"x"}]}`})
 	got := api.run(t, "redrives")
-	require.Equal(t, "ID  STATE    QUEUED  OF  BEGUN      BY   REASON\nr1  running  18      40  6 min ago  bob  x\n", got.out)
-	require.Contains(t, got.err, "QUEUED went back to the queue. That is not sent yet")
+	require.Equal(t, "ID  STATE    REQUEUED  TOTAL  STARTED    BY   REASON\nr1  running  18        40     6 min ago  bob  x\n", got.out)
+	require.Contains(t, got.err, "Requeued jobs may fail again")
 }
 
-// The API brings back as many events as a request has time for.
-func TestEnableBringsBackAllThatAReceiverMissed(t *testing.T) {
+// The API redrives only as many events as fit in one request.
+func TestEnableRedrivesAllParkedEvents(t *testing.T) {
 	t.Parallel()
 	const route = "POST /webhook-endpoints/a shop/enable"
 	api := newFake(t, map[string]string{route: `{"name":"a shop","retried":10000,"more":true}`}).then(route, `{"name":"a shop","retried":5,"more":false}`)
 	require.Equal(t, exitUsage, api.run(t, "enable", "a shop").code, "without a reason")
-	require.Equal(t, said{"a shop is enabled. 10,005 events that it missed will be sent again.\n", "", exitDone}, api.run(t, "enable", "a shop", "-reason", "x"))
+	require.Equal(t, output{"a shop is enabled. 10,005 events redriven.\n", "", exitDone}, api.run(t, "enable", "a shop", "-reason", "x"))
 	require.Equal(t, []string{route + ` {"reason":"x"}`, route + ` {"reason":"x"}`}, api.requests())
 
-	api = newFake(t, map[string]string{route: `{"name":"a shop","retried":10000,"more":true}`}).then(route, `{"status":503,"code":"x","detail":"The database does not answer."}`)
+	api = newFake(t, map[string]string{route: `{"name":"a shop","retried":10000,"more":true}`}).then(route, `{"status":503,"code":"x","detail":"The database is unavailable."}`)
 	got := api.run(t, "enable", "a shop", "-reason", "x")
 	require.Equal(t, exitRemain, got.code)
-	require.Contains(t, got.err, "The database does not answer. 10,000 events went back before that: go on with the same command")
+	require.Contains(t, got.err, "The database is unavailable. 10,000 events redriven so far; run the same command to continue")
 	got = api.run(t, "enable", "nobody", "-reason", "x")
 	require.Equal(t, exitNotFound, got.code)
-	require.Contains(t, got.err, "no receiver of events is called nobody: see notifyq status")
+	require.Contains(t, got.err, "unknown webhook endpoint nobody: see notifyq status")
 }
 
-func TestRedriveThatIsLeftSaysHowToGoOn(t *testing.T) {
+func TestInterruptedRedriveShowsHowToContinue(t *testing.T) {
 	t.Parallel()
 	api := newFake(t, map[string]string{"GET /redrives/r1": redriveState("running", "600")})
 	ctx, stop := context.WithCancel(t.Context())
@@ -120,16 +120,16 @@ func TestRedriveThatIsLeftSaysHowToGoOn(t *testing.T) {
 	s, out := api.session(t)
 	err := s.follow(ctx, &redrive{ID: "r1", State: "running", Total: 1204, Done: 600}, nil)
 	require.Equal(t, exitRemain, codeOf(err))
-	require.EqualError(t, err, "the API goes on with it, 600 of 1,204 so far. Follow it: notifyq redrives follow r1. Stop it: notifyq redrives cancel r1")
+	require.EqualError(t, err, "the redrive continues on the server (600 of 1,204 so far). To follow it: notifyq redrives follow r1. To stop it: notifyq redrives cancel r1")
 	require.Empty(t, out.String())
 	api.then("GET /redrives/r1", redriveState("paused", "700"))
 	got := api.run(t, "redrives", "follow", "r1")
 	require.Equal(t, exitRemain, got.code)
-	require.Contains(t, got.err, "Go on: notifyq redrives resume r1")
+	require.Contains(t, got.err, "To continue: notifyq redrives resume r1")
 	api = newFake(t, map[string]string{"GET /redrives/r1": `{"id":"r1","state":"failed","failure":"a job can't be changed","total":1000,"more":true,"done":7}`})
 	got = api.run(t, "redrives", "follow", "r1")
-	require.Equal(t, "Redrive r1 is failed: 7 of more than 1,000 went back to the queue\n", got.out)
-	require.Contains(t, got.err, "it ended too early: a job can't be changed. Go on: notifyq redrives resume r1")
+	require.Equal(t, "Redrive r1 (failed): 7 of more than 1,000 jobs requeued\n", got.out)
+	require.Contains(t, got.err, "the redrive failed: a job can't be changed. To continue: notifyq redrives resume r1")
 }
 
 func TestRedriveByAnOlderAPI(t *testing.T) {
@@ -138,11 +138,11 @@ func TestRedriveByAnOlderAPI(t *testing.T) {
 	api.then("POST /notifications/retry", `{"retried":500,"remaining":3}`)
 	got := api.run(t, "redrive", "-status", "FAILED", "-since", "2h", "-reason", "x", "-yes")
 	require.Equal(t, exitRemain, got.code, "what failed again is not redriven again and again")
-	require.Equal(t, "1,500 were redriven.\n", got.out)
+	require.Equal(t, "1,500 jobs redriven.\n", got.out)
 	require.Equal(t, `POST /notifications/retry {"status":"FAILED","since":"2026-01-02T01:26:00Z","reason":"x","limit":1000}`, api.requests()[1])
 	for _, args := range []string{"-channel SMS -yes", "-error x -yes", "-until 1h -yes", "-dry-run"} {
 		got := api.run(t, append([]string{"redrive", "-reason", "x"}, strings.Fields(args)...)...)
 		require.Equal(t, exitFailed, got.code, args)
-		require.Contains(t, got.err, "has no POST /redrives: it must be notifyq-api, at least as new")
+		require.Contains(t, got.err, "does not support POST /redrives: use a notifyq-api version at least as new")
 	}
 }

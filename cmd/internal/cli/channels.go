@@ -11,17 +11,17 @@ import (
 
 func pauseCommand() command {
 	return command{
-		name: "pause", args: "CHANNEL", does: "stop the delivery of a channel, for all tenants",
-		more:    "What is claimed already goes on. Nothing is lost but what expires meanwhile.",
-		example: `notifyq pause SMS -reason "the provider moves"`,
+		name: "pause", args: "CHANNEL", summary: "pause delivery on a channel for all tenants",
+		more:    "Jobs that are already processing continue. Pending jobs stay queued, but can still expire.",
+		example: `notifyq pause SMS -reason "provider maintenance"`,
 		prepare: changeChannel("pause"),
 	}
 }
 
 func resumeCommand() command {
 	return command{
-		name: "resume", args: "CHANNEL", does: "undo a pause",
-		example: `notifyq resume SMS -reason "the provider is back"`,
+		name: "resume", args: "CHANNEL", summary: "resume delivery on a paused channel",
+		example: `notifyq resume SMS -reason "maintenance finished"`,
 		prepare: changeChannel("resume"),
 	}
 }
@@ -38,70 +38,66 @@ func changeChannel(change string) func(*flag.FlagSet) run {
 				return err
 			}
 			var after channelState
-			raw, err := s.post(ctx, "/channels/"+url.PathEscape(channel)+"/"+change, because{*reason}, &after)
+			raw, err := s.post(ctx, "/channels/"+url.PathEscape(channel)+"/"+change, reasonBody{*reason}, &after)
 			switch {
 			case hasStatus(err, http.StatusNotFound):
-				return &failure{exitNotFound, "the API serves no channel " + channel + ": see notifyq status"}
+				return &failure{exitNotFound, "unknown channel " + channel + ": see notifyq status"}
 			case err != nil:
 				return err
 			case s.json:
 				return s.object(raw)
 			case after.Paused:
-				s.say(after.Channel + " is paused. Undo it: notifyq resume " + after.Channel)
+				s.println(after.Channel + " is paused. To resume: notifyq resume " + after.Channel)
 			default:
-				s.say(after.Channel + " is open.")
+				s.println(after.Channel + " is active.")
 			}
 			return nil
 		}
 	}
 }
 
-// resuming is what to do about a pause, which somebody meant.
-func resuming(channel, reason string) string {
-	when := "When nobody needs that any more"
-	if reason != "" {
-		when = "When that is over"
+// resumeAdvice includes a command if the channel name is safe to paste.
+func resumeAdvice(channel string) string {
+	if channel, ok := shellQuote(channel); ok {
+		return "When the pause is no longer needed: notifyq resume " + channel
 	}
-	if channel, ok := word(channel); ok {
-		return when + ": notifyq resume " + channel
-	}
-	return when + ", resume it"
+	return "Resume the channel when the pause is no longer needed"
 }
 
-// because is the body of a change.
-type because struct {
+// reasonBody is the request body of an operator action.
+type reasonBody struct {
 	Reason string `json:"reason"`
 }
 
 func bindReason(flags *flag.FlagSet) *string {
-	return flags.String("reason", "", "this `text` is kept with who asked. Without it you are asked")
+	return flags.String("reason", "", "`text` to record in the audit log; prompted for if omitted")
 }
 
-// needReason asks who gave none.
+// needReason prompts for a missing reason, or fails if stdin is not a terminal.
 func (s *session) needReason(ctx context.Context, reason *string) error {
-	if strings.TrimSpace(*reason) == "" && s.Person {
-		answer, err := s.question(ctx, "Why? ")
+	if strings.TrimSpace(*reason) == "" && s.Interactive {
+		response, err := s.prompt(ctx, "Reason: ")
 		if err != nil {
 			return err
 		}
-		*reason = answer
+		*reason = response
 	}
 	if *reason = strings.TrimSpace(*reason); *reason == "" {
-		return misused("-reason is missing: say why, for those who ask later")
+		return usageError("-reason is required for the audit log")
 	}
 	return nil
 }
 
-// confirm asks before much is changed. Where nobody can be asked, -yes is the answer.
+// confirm prompts before a bulk change, or fails if stdin is not a terminal.
 func (s *session) confirm(ctx context.Context, what string) error {
-	if !s.Person {
-		return misused("%s Nobody can be asked here: add -yes if that is meant", what)
+	if !s.Interactive {
+		return usageError("%s Cannot prompt without a terminal: add -yes to confirm", what)
 	}
-	answer, err := s.question(ctx, what+" [y/N] ")
+	response, err := s.prompt(ctx, what+" [y/N] ")
 	if err != nil {
 		return err
 	}
-	if answer = strings.ToLower(answer); answer != "y" && answer != "yes" {
+	if response = strings.ToLower(response); response != "y" && response != "yes" {
 		return errors.New("nothing was changed")
 	}
 	return nil

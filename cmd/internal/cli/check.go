@@ -8,28 +8,30 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+
+	"github.com/notifyq/notifyq/internal/policy/diagnosis"
 )
 
 func checkCommand() command {
 	return command{
-		name: "check", does: "answer a monitoring system: one line, and an exit code of its own",
-		more: "Exit codes: 0 OK, 1 WARNING, 2 CRITICAL, 3 UNKNOWN, which also is wrong use, a refused key, or no answer at all. An API whose\n" +
-			"database is away is CRITICAL. Behind the | stand seconds that the oldest due job has waited, and due jobs, of each channel.",
+		name: "check", summary: "run a health check for Nagios-compatible monitoring",
+		more: "Exit codes: 0 OK, 1 WARNING, 2 CRITICAL, 3 UNKNOWN. An unavailable database is CRITICAL. A usage error, a rejected\n" +
+			"API key or an unreachable API is UNKNOWN. Performance data follows the |: lag in seconds and due jobs per channel.",
 		example: "notifyq check -warning 2m -critical 15m -paused critical",
 		prepare: func(flags *flag.FlagSet) run {
-			l := usualLimits
-			flags.DurationVar(&l.warning, "warning", l.warning, "the oldest due job of a channel waits as `long`")
-			flags.DurationVar(&l.critical, "critical", l.critical, "the same, `long` enough to wake somebody")
-			flags.Var(&l.paused, "paused", "the `level` of a paused channel: ok, warning or critical")
-			flags.Var(&l.deserted, "no-worker", "the `level` of a channel with due jobs and no worker")
-			flags.Var(&l.doubtful, "provider", "the `level` of a channel whose provider all workers leave alone, since it fails")
+			l := diagnosis.DefaultRules()
+			flags.DurationVar(&l.LagWarning, "warning", l.LagWarning, "report WARNING when a job has been due for this `duration`")
+			flags.DurationVar(&l.LagCritical, "critical", l.LagCritical, "report CRITICAL when a job has been due for this `duration`")
+			flags.Var((*level)(&l.Paused), "paused", "`level` for a paused channel: ok, warning or critical")
+			flags.Var((*level)(&l.Unserved), "no-worker", "`level` for a channel with due jobs and no running worker")
+			flags.Var((*level)(&l.CircuitOpen), "provider", "`level` for a channel whose circuit is open")
 			return func(s *session, ctx context.Context, args []string) error { return s.check(ctx, args, &l) }
 		},
 		ended: (*session).checked,
 	}
 }
 
-// verdict is how a check ends that could be made.
+// verdict is the result of a completed check. It implements error so that it reaches checked.
 type verdict struct {
 	Level       level           `json:"-"`
 	Name        string          `json:"level"`
@@ -40,20 +42,22 @@ type verdict struct {
 
 func (v *verdict) Error() string { return v.Text }
 
-func (s *session) check(ctx context.Context, args []string, l *limits) error {
+func (s *session) check(ctx context.Context, args []string, l *diagnosis.Rules) error {
 	if len(args) > 0 {
-		return misused("check takes flags only")
+		return usageError("check takes no arguments")
 	}
 	var known items[channelState]
 	raw, err := s.get(ctx, "/channels", &known)
 	if err != nil {
-		return needs(err)
+		return explainMissingRoute(err)
 	}
-	v := &verdict{Text: count(len(known.Items), "channel") + ", none in trouble", Channels: raw}
+	v := &verdict{Text: count(len(known.Items), "channel") + ", no problems", Channels: raw}
 	var texts []string
-	for _, t := range s.troubles(known.Items, l) {
-		v.Level = max(v.Level, t.level)
-		texts = append(texts, t.text)
+	state := health{channels: known.Items}
+	for _, p := range l.ChannelProblems(state.snapshot(s.now())) {
+		v.Level = max(v.Level, level(p.Level))
+		text, _ := s.describe(&state, p)
+		texts = append(texts, text)
 	}
 	if texts != nil {
 		v.Text = strings.Join(texts, "; ")
@@ -64,12 +68,12 @@ func (s *session) check(ctx context.Context, args []string, l *limits) error {
 	return v
 }
 
-// checked prints the line, whatever came of it.
+// checked prints the result, or the error that prevented the check, and returns the exit code.
 func (s *session) checked(err error) int {
 	v, ok := err.(*verdict) //nolint:errorlint // it is never wrapped
 	if !ok {
 		v = &verdict{Level: unknown, Text: err.Error()}
-		var p *problem
+		var p *apiError
 		if errors.As(err, &p) && p.code == "database_unavailable" {
 			v.Level = critical
 		}
@@ -81,7 +85,7 @@ func (s *session) checked(err error) int {
 		}
 		return int(v.Level)
 	}
-	rest := " - " + strings.ReplaceAll(v.Text, "|", "/") // where the performance data begins
+	rest := " - " + strings.ReplaceAll(v.Text, "|", "/") // a | would start the performance data
 	if v.performance != "" {
 		rest += " |" + v.performance
 	}
@@ -89,10 +93,10 @@ func (s *session) checked(err error) int {
 	return int(v.Level)
 }
 
-// performance is 'label'=value;warning;critical;least.
-func (c *channelState) performance(l *limits) string {
+// performance formats Nagios performance data: 'label'=value;warning;critical;min.
+func (c *channelState) performance(l *diagnosis.Rules) string {
 	name := strings.NewReplacer("'", "", "=", "", "|", "").Replace(c.Channel)
-	return fmt.Sprintf(" '%s wait'=%ss;%s;%s;0 '%s due'=%d;;;0", name, decimal(c.WaitSeconds), decimal(l.warning.Seconds()), decimal(l.critical.Seconds()), name, c.Due)
+	return fmt.Sprintf(" '%s wait'=%ss;%s;%s;0 '%s due'=%d;;;0", name, decimal(c.WaitSeconds), decimal(l.LagWarning.Seconds()), decimal(l.LagCritical.Seconds()), name, c.Due)
 }
 
 func decimal(f float64) string { return strconv.FormatFloat(f, 'f', -1, 64) }

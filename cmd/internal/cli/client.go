@@ -15,18 +15,18 @@ import (
 	"time"
 )
 
-// client asks the API.
+// client calls the HTTP API.
 type client struct {
 	base    *url.URL
 	key     string
-	keyFrom string // what to look at if the key is refused
+	keyFrom string // the key's source, for error messages
 	http    *http.Client
 }
 
-// Bounds of a request.
+// Request limits.
 const (
-	patience  = 10 * time.Second // the API itself gives up after 5 s
-	maxAnswer = 64 << 20
+	requestTimeout   = 10 * time.Second // the API's own timeout is 5 s
+	maxResponseBytes = 64 << 20
 )
 
 func newClient(address, keyFile string, env func(string) string) (*client, error) {
@@ -39,11 +39,11 @@ func newClient(address, keyFile string, env func(string) string) (*client, error
 	}
 	base, err := url.Parse(strings.TrimRight(strings.TrimSpace(address), "/"))
 	if err != nil || (base.Scheme != "http" && base.Scheme != "https") || base.Host == "" || base.RawQuery != "" || base.User != nil {
-		return nil, misused("%s must be such as http://notifyq.example.com:3000", from)
+		return nil, usageError("%s must be a URL such as http://notifyq.example.com:3000", from)
 	}
 	c := &client{base: base, http: &http.Client{
-		Timeout: patience,
-		// A POST would arrive as a GET, and the key at another server.
+		Timeout: requestTimeout,
+		// A redirect could turn a POST into a GET or send the key to another server.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}}
 	c.key, c.keyFrom, err = readKey(keyFile, env)
@@ -58,31 +58,31 @@ func readKey(file string, env func(string) string) (key, from string, err error)
 			file, named = env(envKeyFile), envKeyFile
 		}
 		if file == "" {
-			return "", "", nil // without keys the API answers its own machine
+			return "", "", nil // an API without keys accepts local requests
 		}
 		text, err := os.ReadFile(file)
 		if err != nil {
-			return "", "", misused("%s: %s", named, err)
+			return "", "", usageError("%s: %s", named, err)
 		}
 		key, from = string(text), "the file "+file
 	}
 	key = strings.TrimSpace(key)
 	if key == "" || strings.ContainsFunc(key, func(r rune) bool { return r <= ' ' || r > '~' }) {
-		return "", "", misused("%s holds no API key: that is one word of visible ASCII", from)
+		return "", "", usageError("%s does not contain a valid API key: expected printable ASCII without spaces", from)
 	}
 	return key, from, nil
 }
 
-// get reads an answer into the value, and returns it as it came.
+// get decodes the response into the given value and also returns the raw body.
 func (c *client) get(ctx context.Context, path string, into any) (json.RawMessage, error) {
-	return c.ask(ctx, http.MethodGet, path, nil, into)
+	return c.request(ctx, http.MethodGet, path, nil, into)
 }
 
 func (c *client) post(ctx context.Context, path string, body, into any) (json.RawMessage, error) {
-	return c.ask(ctx, http.MethodPost, path, body, into)
+	return c.request(ctx, http.MethodPost, path, body, into)
 }
 
-func (c *client) ask(ctx context.Context, method, path string, body, into any) (json.RawMessage, error) {
+func (c *client) request(ctx context.Context, method, path string, body, into any) (json.RawMessage, error) {
 	var sent io.Reader
 	if body != nil {
 		text, err := json.Marshal(body)
@@ -102,45 +102,45 @@ func (c *client) ask(ctx context.Context, method, path string, body, into any) (
 	if c.key != "" {
 		r.Header.Set("Authorization", "Bearer "+c.key)
 	}
-	answer, err := c.http.Do(r)
+	response, err := c.http.Do(r)
 	if err != nil {
 		return nil, c.unreachable(ctx, err)
 	}
-	defer func() { _ = answer.Body.Close() }()
-	text, err := io.ReadAll(io.LimitReader(answer.Body, maxAnswer))
+	defer func() { _ = response.Body.Close() }()
+	text, err := io.ReadAll(io.LimitReader(response.Body, maxResponseBytes))
 	if err != nil {
 		return nil, c.unreachable(ctx, err)
 	}
-	if answer.StatusCode < 200 || answer.StatusCode > 299 {
-		return nil, c.refused(r, answer, text)
+	if response.StatusCode < 200 || response.StatusCode > 299 {
+		return nil, c.refused(r, response, text)
 	}
 	if err := json.Unmarshal(text, into); err != nil {
-		return nil, fmt.Errorf("%s answers %s, and not as notifyq-api does: is it the API's address?", c.base, path)
+		return nil, fmt.Errorf("unexpected response from %s%s: check that the URL points to notifyq-api", c.base, path)
 	}
 	return text, nil
 }
 
 func (c *client) unreachable(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
-		return errors.New("stopped before the API had answered")
+		return errors.New("interrupted before the API responded")
 	}
 	var wrapped *url.Error
 	if errors.As(err, &wrapped) {
-		err = wrapped.Err // without the path, which may hold somebody's address
+		err = wrapped.Err // drop the URL, which may contain personal data
 		if wrapped.Timeout() {
-			err = fmt.Errorf("no answer within %s", span(patience))
+			err = fmt.Errorf("timed out after %s", span(requestTimeout))
 		}
 	}
-	return &problem{detail: fmt.Sprintf("can't reach the API at %s: %s. Is it up, and is %s or -url right?", c.base, err, envURL)}
+	return &apiError{detail: fmt.Sprintf("cannot reach the API at %s: %s. Check that it is running and that %s or -url is correct", c.base, err, envURL)}
 }
 
-func (c *client) refused(r *http.Request, answer *http.Response, text []byte) error {
-	p := &problem{status: answer.StatusCode, client: c, route: r.Method + " " + r.URL.Path, retryAfter: answer.Header.Get("Retry-After")}
+func (c *client) refused(r *http.Request, response *http.Response, text []byte) error {
+	p := &apiError{status: response.StatusCode, client: c, route: r.Method + " " + r.URL.Path, retryAfter: response.Header.Get("Retry-After")}
 	var body struct {
 		Code, Detail, CurrentStatus string
 		Errors                      []fieldError
 	}
-	kind, _, _ := mime.ParseMediaType(answer.Header.Get("Content-Type"))
+	kind, _, _ := mime.ParseMediaType(response.Header.Get("Content-Type"))
 	if kind == "application/problem+json" && json.Unmarshal(text, &body) == nil {
 		p.code, p.detail, p.current, p.errors = body.Code, body.Detail, body.CurrentStatus, body.Errors
 	}

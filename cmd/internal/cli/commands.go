@@ -7,14 +7,14 @@ import (
 	"strings"
 )
 
-// command is what stands behind the program's name.
+// command is a subcommand.
 type command struct {
 	name, args string
-	does       string // in a line
-	more       string // for its own help
+	summary    string // one line
+	more       string // shown in the command's -help
 	example    string
 	prepare    func(*flag.FlagSet) run
-	// ended tells how it ended, and returns the exit code. Nil: as all do.
+	// ended, if set, replaces the default error reporting and returns the exit code.
 	ended func(*session, error) int
 }
 
@@ -27,51 +27,51 @@ func commands() []command {
 	}
 }
 
-// overview is the help for all.
+// overview prints the top-level help.
 func (s *session) overview() {
-	s.say("notifyq tells what is wrong with notifications, and mends it, through the API of notifyq-api.")
-	s.say("")
-	s.say("Usage: notifyq COMMAND [flags]")
-	s.say("")
+	s.println("notifyq inspects and manages a notification queue through its HTTP API.")
+	s.println("")
+	s.println("Usage: notifyq COMMAND [flags]")
+	s.println("")
 	var names []string
 	for _, c := range commands() {
-		names = append(names, c.name, c.does)
+		names = append(names, c.name, c.summary)
 	}
 	s.facts(names...)
 	s.print(`
-A customer says that nothing came:
+To find out why a notification did not arrive:
   notifyq explain ann@example.com
 
-Words:
-  FAILED           the provider refused it for good, or it expired
-  DEAD_LETTERED    it was given up: no attempt was left, or nobody knows whether it was sent
-  redrive          deliver again what ended as one of these two
-  idempotency key  the name that the service gave a notification, such as order-17
-  receiver         a server of yours that is told how each notification ended
+Terms:
+  FAILED           the provider permanently rejected the job, or the job expired
+  DEAD_LETTERED    the job ran out of retries, or its outcome is unknown
+  redrive          requeue failed or dead-lettered jobs
+  idempotency key  your application's unique key for a notification, such as order-17
+  endpoint         a webhook endpoint that receives an event when a job finishes
 
-Settings, in the environment:
-  NOTIFYQ_URL       where the API is; http://127.0.0.1:3000 unless set. Or -url
-  NOTIFYQ_API_KEY   one of the API's keys; none if it has none
-  NOTIFYQ_KEY_FILE  a file with the key instead. Or -key-file
-  NO_COLOR          no colours
+Environment variables:
+  NOTIFYQ_URL       API URL (default http://127.0.0.1:3000); overridden by -url
+  NOTIFYQ_API_KEY   API key, if the API requires one; overridden by -key-file
+  NOTIFYQ_KEY_FILE  file containing the API key, used if NOTIFYQ_API_KEY is not set
+  NO_COLOR          disables coloured output
 
--o json prints one object a line, with the members of the API. -version prints the version.
+-o json prints one JSON object per line. -version prints the version.
 
 Exit codes:
-  0  done
-  1  failed: no answer, a refused key
-  2  wrong use
-  3  there is no such job or channel
-  4  the job's state forbids it
-  5  some jobs remain
+  0  success
+  1  failure, such as an unreachable API or a rejected key
+  2  usage error
+  3  not found
+  4  not allowed in the current state
+  5  partly completed; some jobs or events remain
 `)
-	s.say("notifyq COMMAND -help has the flags of each, and an example.")
+	s.println("Run notifyq COMMAND -help for a command's flags and an example.")
 }
 
-// help is that of a command.
+// help prints the help for one command.
 func (s *session) help(c *command, flags *flag.FlagSet) {
-	s.say(strings.TrimSpace("Usage: notifyq "+c.name+" "+c.args) + " [flags]")
-	s.print("\n" + sentenceOf(c.does) + "\n")
+	s.println(strings.TrimSpace("Usage: notifyq "+c.name+" "+c.args) + " [flags]")
+	s.print("\n" + sentenceOf(c.summary) + "\n")
 	if c.more != "" {
 		s.print(c.more + "\n")
 	}
@@ -80,14 +80,14 @@ func (s *session) help(c *command, flags *flag.FlagSet) {
 	flags.VisitAll(func(f *flag.Flag) {
 		value, usage := flag.UnquoteUsage(f)
 		if f.DefValue != "" && f.DefValue != "false" && f.DefValue != "0" {
-			usage += " (" + f.DefValue + ")"
+			usage += " (default " + f.DefValue + ")"
 		}
 		names = append(names, strings.TrimSpace("-"+f.Name+" "+value), usage)
 	})
 	s.facts(names...)
 }
 
-func sentenceOf(does string) string { return strings.ToUpper(does[:1]) + does[1:] + "." }
+func sentenceOf(summary string) string { return strings.ToUpper(summary[:1]) + summary[1:] + "." }
 
-// print is for text of our own, of several lines.
+// print writes text without escaping it. Use it only for constants.
 func (s *screen) print(text string) { _, _ = fmt.Fprint(s.out, text) }

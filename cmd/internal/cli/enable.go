@@ -10,13 +10,13 @@ import (
 
 func enableCommand() command {
 	return command{
-		name: "enable", args: "RECEIVER", does: "send events to a receiver again, and what it has missed",
-		more:    "Mend the receiver first. notifyq status names those that are disabled.",
-		example: `notifyq enable default -reason "the shop is back"`,
+		name: "enable", args: "ENDPOINT", summary: "enable a webhook endpoint and redrive its parked events",
+		more:    "Make sure that the endpoint has recovered first. notifyq status lists disabled endpoints.",
+		example: `notifyq enable default -reason "endpoint fixed"`,
 		prepare: func(flags *flag.FlagSet) run {
 			reason := bindReason(flags)
 			return func(s *session, ctx context.Context, args []string) error {
-				name, err := one(args, "receiver of events")
+				name, err := one(args, "endpoint name")
 				if err != nil {
 					return err
 				}
@@ -29,29 +29,29 @@ func enableCommand() command {
 	}
 }
 
-// enabling is what to do about a receiver that is disabled.
-func enabling(name string) string {
-	if name, ok := word(name); ok {
-		return "When it is well: notifyq enable " + name
+// enableAdvice includes a command if the endpoint name is safe to paste.
+func enableAdvice(name string) string {
+	if name, ok := shellQuote(name); ok {
+		return "Once the endpoint has recovered: notifyq enable " + name
 	}
-	return "Enable it when it is well"
+	return "Enable the endpoint once it has recovered"
 }
 
-// enable asks again while the API has brought back only a part.
+// enable repeats the request until the API has redriven every parked event.
 func (s *session) enable(ctx context.Context, name, reason string) error {
 	for total := 0; ; {
 		var step struct {
 			Retried int
 			More    bool
 		}
-		raw, err := s.post(ctx, "/webhook-endpoints/"+url.PathEscape(name)+"/enable", because{reason}, &step)
+		raw, err := s.post(ctx, "/webhook-endpoints/"+url.PathEscape(name)+"/enable", reasonBody{reason}, &step)
 		total += step.Retried
 		switch {
 		case hasStatus(err, http.StatusNotFound):
-			return &failure{exitNotFound, "no receiver of events is called " + name + ": see notifyq status"}
+			return &failure{exitNotFound, "unknown webhook endpoint " + name + ": see notifyq status"}
 		case err != nil && total > 0:
-			s.passing("")
-			return &failure{exitRemain, strings.TrimSuffix(err.Error(), ".") + ". " + count(total, "event") + " went back before that: go on with the same command"}
+			s.showProgress("")
+			return &failure{exitRemain, strings.TrimSuffix(err.Error(), ".") + ". " + count(total, "event") + " redriven so far; run the same command to continue"}
 		case err != nil:
 			return err
 		case s.json:
@@ -59,10 +59,10 @@ func (s *session) enable(ctx context.Context, name, reason string) error {
 				return err
 			}
 		case !step.More:
-			s.passing("")
-			s.say(name + " is enabled. " + count(total, "event") + " that it missed will be sent again.")
+			s.showProgress("")
+			s.println(name + " is enabled. " + count(total, "event") + " redriven.")
 		default:
-			s.passing(count(total, "event") + " so far")
+			s.showProgress(count(total, "event") + " redriven so far")
 		}
 		if !step.More {
 			return nil

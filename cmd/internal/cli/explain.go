@@ -12,16 +12,16 @@ import (
 
 func explainCommand() command {
 	return command{
-		name: "explain", args: "ID|ADDRESS|KEY", does: "tell why a notification did not come",
-		more: "Give what you have: a job's id, the customer's address or number, or the idempotency key, in quotes if it has blanks. Of\n" +
-			"several jobs the latest is explained. The first line is the answer; then come other causes, and the facts.",
+		name: "explain", args: "ID|ADDRESS|KEY", summary: "explain why a notification has not arrived",
+		more: "Takes a job ID, a recipient or an idempotency key; quote it if it contains spaces. If several jobs match, the latest\n" +
+			"is used. The first line shows the main cause, followed by any other causes and the job's details.",
 		example: "notifyq explain ann@example.com",
 		prepare: func(*flag.FlagSet) run { return (*session).explain },
 	}
 }
 
 func (s *session) explain(ctx context.Context, args []string) error {
-	given, err := one(args, "id, address or idempotency key")
+	given, err := one(args, "job ID, recipient or idempotency key")
 	if err != nil {
 		return err
 	}
@@ -33,47 +33,47 @@ func (s *session) explain(ctx context.Context, args []string) error {
 	raw, err := s.get(ctx, "/notifications/"+f.job.ID+"/explain", &e)
 	switch {
 	case err != nil:
-		return needs(err)
+		return explainMissingRoute(err)
 	case s.json:
 		return s.object(raw)
 	case len(e.Causes) == 0:
-		return fmt.Errorf("the API gives no cause for job %s", e.Job.ID)
+		return fmt.Errorf("the API returned no cause for job %s", e.Job.ID)
 	}
 	for i := range e.Causes {
-		told := s.sentence(ctx, &e.Job, &e.Causes[i])
+		line := s.sentence(ctx, &e.Job, &e.Causes[i])
 		if i == 0 {
-			s.headline(colourOf(e.Job.Status), e.Job.Status, ": "+lower(told))
+			s.headline(colourOf(e.Job.Status), e.Job.Status, ": "+lower(line))
 			s.spelling(&f)
 			continue
 		}
-		s.say("Also: " + told)
+		s.println("Also: " + line)
 	}
-	s.say("")
+	s.println("")
 	s.jobFacts(&e.Job)
 	s.others(&f)
 	return nil
 }
 
-// sentence tells a cause and what to do about it, with a command to paste where there is one.
+// sentence formats a cause and its advice, adding a command where one applies.
 func (s *session) sentence(ctx context.Context, j *job, c *cause) string {
 	text := s.clocks(strings.TrimSuffix(strings.TrimSuffix(c.Text, "."), ": see its last error"))
 	do := c.Do
 	switch c.Code {
 	case "channel_paused":
 		text += by(c.By, c.Reason)
-		if strings.HasPrefix(do, "Resume the channel") { // a tenant is told something else
-			do = resuming(j.Channel, c.Reason)
+		if strings.HasPrefix(do, "Resume the channel") { // tenants get different advice
+			do = resumeAdvice(j.Channel)
 		}
 		return text + ". " + do
 	case "cancelled":
 		text += by(c.By, c.Reason)
 	case "delivering", "worker_gone":
 		if c.By != "" {
-			text = strings.Replace(text, "A worker", "The worker "+c.By, 1)
+			text = strings.Replace(text, "A worker", "Worker "+c.By, 1)
 		}
 	case "sent":
 		if j.ProviderID != "" {
-			do = "Look it up there: " + j.ProviderID
+			do = "Search the provider's logs for " + j.ProviderID
 		}
 	case "failed", "dead_lettered", "retry":
 		text += lastError(j.LastError)
@@ -85,12 +85,13 @@ func (s *session) sentence(ctx context.Context, j *job, c *cause) string {
 		}
 	case "provider_left_alone":
 		if c.JobID == j.ID && j.LastError != "" {
-			text, do = text+lastError(j.LastError), keyOrStatus
+			text, do = text+lastError(j.LastError), providerAdvice
 		}
 	case "event_waiting", "event_parked", "receiver_disabled":
 		text += lastError(c.Reason)
-		if name, ok := word(c.By); ok && c.Code != "event_waiting" && !strings.HasPrefix(do, "Mend") {
-			do = "When its receiver is well, this sends what that has missed: notifyq enable " + name
+		// Enabling the endpoint does not help an event with a permanent error, whose advice starts differently.
+		if c.By != "" && (strings.HasPrefix(do, "Enable") || strings.HasPrefix(do, "Redrive")) {
+			do = enableAdvice(c.By)
 		}
 	default:
 		if c.By != "" {
@@ -100,26 +101,26 @@ func (s *session) sentence(ctx context.Context, j *job, c *cause) string {
 	if c.JobID != "" && c.JobID != j.ID {
 		var other job
 		if _, err := s.get(ctx, "/notifications/"+c.JobID, &other); err == nil && other.LastError != "" {
-			text, do = text+lastError(other.LastError), keyOrStatus+" See also: notifyq explain "+c.JobID
+			text, do = text+lastError(other.LastError), providerAdvice+" See also: notifyq explain "+c.JobID
 		}
 	}
 	if !c.Until.IsZero() && !timeOfAPI.MatchString(c.Text) {
-		text += ". Until " + s.clock(c.Until)
+		text += ". Expected to clear at " + s.clock(c.Until)
 	}
 	return strings.TrimSpace(text + ". " + do)
 }
 
-// keyOrStatus is what to do about a provider whose error has been told.
-const keyOrStatus = "If that is about a key or the account, mend it; else see the provider's own status."
+// providerAdvice follows the error that opened a circuit.
+const providerAdvice = "Check your provider credentials and account, then the provider's status page."
 
 func lastError(text string) string {
 	if text == "" {
 		return ""
 	}
-	return `. Its last error: "` + text + `"`
+	return `. Last error: "` + text + `"`
 }
 
-// by tells who did something, and why.
+// by formats an actor and a reason, either of which may be empty.
 func by(who, reason string) string {
 	text := ""
 	if who != "" {
@@ -131,13 +132,13 @@ func by(who, reason string) string {
 	return text
 }
 
-// lower is a sentence as it stands behind a colon.
+// lower lowercases the first letter of a sentence.
 func lower(sentence string) string {
 	r, size := utf8.DecodeRuneInString(sentence)
 	return string(unicode.ToLower(r)) + sentence[size:]
 }
 
-// others says how many more jobs somebody may mean.
+// others summarizes the other jobs that matched the search.
 func (s *session) others(f *found) {
 	if len(f.others) == 0 {
 		return
@@ -159,13 +160,13 @@ func (s *session) others(f *found) {
 	if f.by.IdempotencyKey != "" {
 		flag, value = "-key", f.by.IdempotencyKey
 	}
-	line := "It is the latest of " + total + ". Those before it: " + strings.Join(parts, ", ")
-	if value, ok := word(value); ok {
-		line += ". See them: notifyq list " + flag + " " + value
+	line := "This is the latest of " + total + " matching jobs. Earlier jobs: " + strings.Join(parts, ", ")
+	if value, ok := shellQuote(value); ok {
+		line += ". To list them: notifyq list " + flag + " " + value
 	}
-	s.say("")
-	s.say(line)
+	s.println("")
+	s.println(line)
 	if i := slices.IndexFunc(f.others, func(j job) bool { return j.Status != "SENT" }); i >= 0 && f.job.Status == "SENT" {
-		s.say("The latest that was not sent: notifyq explain " + f.others[i].ID)
+		s.println("Latest unsent job: notifyq explain " + f.others[i].ID)
 	}
 }

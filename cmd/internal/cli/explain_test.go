@@ -13,7 +13,7 @@ const (
 	otherID = "01890000-0000-7000-8000-000000000002"
 )
 
-// aJob is one as the API sends it.
+// aJob returns a job object in the API's format.
 func aJob(id, status string, members ...string) string {
 	all := append([]string{
 		fmt.Sprintf(`"id":%q,"status":%q`, id, status),
@@ -33,63 +33,63 @@ func explained(t *testing.T, job, causes string) *fake {
 	})
 }
 
-func TestTheFirstLineAnswersTheQuestion(t *testing.T) {
+func TestExplainPrintsMainCauseFirst(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ job, cause, want string }{
 		{
 			aJob(jobID, "PENDING"),
-			`{"code":"channel_paused","text":"The channel SMS is paused since 2026-01-02 03:14:00 UTC.","do":"Resume the channel.","by":"ann","reason":"the provider moves","until":null,"jobId":null}`,
-			`PENDING: the channel SMS is paused since 03:14 (12 min ago) by ann: "the provider moves". When that is over: notifyq resume SMS`,
+			`{"code":"channel_paused","text":"The SMS channel was paused at 2026-01-02 03:14:00 UTC.","do":"Resume the channel.","by":"ann","reason":"the provider moves","until":null,"jobId":null}`,
+			`PENDING: the SMS channel was paused at 03:14 (12 min ago) by ann: "the provider moves". When the pause is no longer needed: notifyq resume SMS`,
 		},
 		{
 			aJob(jobID, "PENDING"),
-			`{"code":"channel_paused","text":"The channel SMS is paused since 2026-01-02 03:14:00 UTC.","do":"Resume the channel when the reason is gone.","by":null,"reason":null}`,
-			`PENDING: the channel SMS is paused since 03:14 (12 min ago). When nobody needs that any more: notifyq resume SMS`,
+			`{"code":"channel_paused","text":"The SMS channel was paused at 2026-01-02 03:14:00 UTC.","do":"Resume the channel when the reason is gone.","by":null,"reason":null}`,
+			`PENDING: the SMS channel was paused at 03:14 (12 min ago). When the pause is no longer needed: notifyq resume SMS`,
 		},
 		{
 			aJob(jobID, "PENDING"),
-			`{"code":"channel_paused","text":"The channel SMS is paused since 2026-01-02 03:14:00 UTC.","do":"Ask whoever runs notifyq."}`,
-			`PENDING: the channel SMS is paused since 03:14 (12 min ago). Ask whoever runs notifyq.`,
+			`{"code":"channel_paused","text":"The SMS channel was paused at 2026-01-02 03:14:00 UTC.","do":"Contact your notifyq operator."}`,
+			`PENDING: the SMS channel was paused at 03:14 (12 min ago). Contact your notifyq operator.`,
 		},
 		{
-			aJob(jobID, "PENDING", `"lastError":"503 away"`),
-			`{"code":"provider_left_alone","text":"The provider of SMS fails.","do":"See its last error.","jobId":"` + jobID + `"}`,
-			`PENDING: the provider of SMS fails. Its last error: "503 away". If that is about a key or the account, mend it; else see the provider's own status.`,
+			aJob(jobID, "PENDING", `"lastError":"503 unavailable"`),
+			`{"code":"provider_left_alone","text":"The SMS provider is failing.","do":"See its last error.","jobId":"` + jobID + `"}`,
+			`PENDING: the SMS provider is failing. Last error: "503 unavailable". Check your provider credentials and account, then the provider's status page.`,
 		},
 		{
 			aJob(jobID, "PENDING", `"lastError":"421 try later"`),
 			`{"code":"retry","text":"2 of 5 attempts failed. The next one comes at 2026-01-02 03:30:00 UTC.","do":"See its last error.","until":"2026-01-02T03:30:00Z"}`,
-			`PENDING: 2 of 5 attempts failed. The next one comes at 03:30 (in 4 min). Its last error: "421 try later".`,
+			`PENDING: 2 of 5 attempts failed. The next one comes at 03:30 (in 4 min). Last error: "421 try later".`,
 		},
 		{
 			aJob(jobID, "FAILED", `"lastError":"550 no such user"`),
-			`{"code":"failed","text":"The provider refused it for good at 2026-01-01 23:00:00 UTC: see its last error.","do":"Mend what the error tells, and then redrive it."}`,
-			`FAILED: the provider refused it for good at 2026-01-01 23:00 (4 h ago). Its last error: "550 no such user". Mend what the error tells, and then redrive it: notifyq redrive ` + jobID,
+			`{"code":"failed","text":"The provider permanently rejected the job at 2026-01-01 23:00:00 UTC: see its last error.","do":"Fix the error and redrive it."}`,
+			`FAILED: the provider permanently rejected the job at 2026-01-01 23:00 (4 h ago). Last error: "550 no such user". Fix the error and redrive it: notifyq redrive ` + jobID,
 		},
 		{
 			aJob(jobID, "PROCESSING"),
-			`{"code":"delivering","text":"A worker has it since 2026-01-02 03:25:50 UTC, and delivers it or is about to.","do":"If it takes too long, look at that worker's log.","by":"w-3","until":"2026-01-02T03:30:00Z"}`,
-			`PROCESSING: the worker w-3 has it since 03:25 (10 s ago), and delivers it or is about to. If it takes too long, look at that worker's log.`,
+			`{"code":"delivering","text":"A worker claimed the job at 2026-01-02 03:25:50 UTC and is processing it.","do":"If it takes too long, look at that worker's log.","by":"w-3","until":"2026-01-02T03:30:00Z"}`,
+			`PROCESSING: worker w-3 claimed the job at 03:25 (10 s ago) and is processing it. If it takes too long, look at that worker's log.`,
 		},
 		{
 			aJob(jobID, "SENT", `"providerId":"SM1"`),
-			`{"code":"sent","text":"The provider accepted it at 2026-01-02 03:25:50 UTC. Whether it arrived, the provider knows.","do":"Look it up."}`,
-			`SENT: the provider accepted it at 03:25 (10 s ago). Whether it arrived, the provider knows. Look it up there: SM1`,
+			`{"code":"sent","text":"The provider accepted it at 2026-01-02 03:25:50 UTC.","do":"Look it up."}`,
+			`SENT: the provider accepted it at 03:25 (10 s ago). Search the provider's logs for SM1`,
 		},
 		{
 			aJob(jobID, "SENT"),
-			`{"code":"receiver_disabled","text":"The event is kept.","do":"Enable the receiver when it is well.","by":"a/b","reason":"410 Gone"}`,
-			`SENT: the event is kept. Its last error: "410 Gone". When its receiver is well, this sends what that has missed: notifyq enable a/b`,
+			`{"code":"receiver_disabled","text":"The event is kept.","do":"Enable the endpoint.","by":"a/b","reason":"410 Gone"}`,
+			`SENT: the event is kept. Last error: "410 Gone". Once the endpoint has recovered: notifyq enable a/b`,
 		},
 		{
 			aJob(jobID, "SENT"),
-			`{"code":"event_parked","text":"The event can't be sent as it is.","do":"Mend it.","by":"default","reason":"too long"}`,
-			`SENT: the event can't be sent as it is. Its last error: "too long". Mend it.`,
+			`{"code":"event_parked","text":"The event can't be sent as it is.","do":"Fix it.","by":"default","reason":"too long"}`,
+			`SENT: the event can't be sent as it is. Last error: "too long". Fix it.`,
 		},
 		{
 			aJob(jobID, "PENDING"),
 			`{"code":"of_a_later_release","text":"The moon is full.","do":"Wait.","until":"2026-01-02T03:30:00Z"}`,
-			`PENDING: the moon is full. Until 03:30 (in 4 min). Wait.`,
+			`PENDING: the moon is full. Expected to clear at 03:30 (in 4 min). Wait.`,
 		},
 	} {
 		got := explained(t, c.job, c.cause).run(t, "explain", jobID)
@@ -102,24 +102,23 @@ func TestOtherCausesFollowWithTheErrorOfTheJobThatTheyName(t *testing.T) {
 	t.Parallel()
 	api := explained(t, aJob(jobID, "PENDING"),
 		`{"code":"no_known_worker","text":"No known worker serves the channel SMS.","do":"Start one."},
-		 {"code":"provider_left_alone","text":"The provider of SMS fails.","do":"See it.","jobId":"`+otherID+`"}`)
-	api.then("GET /notifications/"+otherID, aJob(otherID, "PENDING", `"lastError":"503 away"`))
+		 {"code":"provider_left_alone","text":"The SMS provider is failing.","do":"See it.","jobId":"`+otherID+`"}`)
+	api.then("GET /notifications/"+otherID, aJob(otherID, "PENDING", `"lastError":"503 unavailable"`))
 	got := api.run(t, "explain", jobID)
 	lines := strings.Split(got.out, "\n")
 	require.Equal(t, "PENDING: no known worker serves the channel SMS. Start one.", lines[0])
-	require.Equal(t, `Also: The provider of SMS fails. Its last error: "503 away". `+keyOrStatus+` See also: notifyq explain `+otherID, lines[1])
+	require.Equal(t, `Also: The SMS provider is failing. Last error: "503 unavailable". `+providerAdvice+` See also: notifyq explain `+otherID, lines[1])
 	require.Contains(t, got.out, "recipient  ann@example.com")
 }
 
-// A customer has no id.
-func TestWhatACustomerGaveIsFound(t *testing.T) {
+func TestExplainFindsJobByRecipientOrKey(t *testing.T) {
 	t.Parallel()
 	for _, given := range []string{"ann@example.com", " ann@example.com "} {
 		api := explained(t, aJob(jobID, "PENDING"), `{"code":"next","text":"It is due."}`)
 		api.then("POST /notifications/search", page(aJob(jobID, "PENDING"), aJob(otherID, "SENT"), aJob(otherID, "SENT")))
 		got := api.run(t, "explain", given)
 		require.Equal(t, "PENDING: it is due.", got.first(), got.err)
-		require.Contains(t, got.out, "It is the latest of 3. Those before it: 2 SENT. See them: notifyq list -recipient ann@example.com")
+		require.Contains(t, got.out, "This is the latest of 3 matching jobs. Earlier jobs: 2 SENT. To list them: notifyq list -recipient ann@example.com")
 		require.Contains(t, api.requests()[0], `"recipient":"ann@example.com"`)
 	}
 
@@ -127,7 +126,7 @@ func TestWhatACustomerGaveIsFound(t *testing.T) {
 		t.Parallel()
 		api := explained(t, aJob(jobID, "SENT"), `{"code":"sent","text":"It was accepted."}`)
 		api.then("POST /notifications/search", page(aJob(jobID, "SENT"), aJob(otherID, "PENDING")))
-		require.Contains(t, api.run(t, "explain", "ann@example.com").out, "The latest that was not sent: notifyq explain "+otherID+"\n")
+		require.Contains(t, api.run(t, "explain", "ann@example.com").out, "Latest unsent job: notifyq explain "+otherID+"\n")
 	})
 	t.Run("a key", func(t *testing.T) {
 		t.Parallel()
@@ -147,16 +146,15 @@ func TestWhatACustomerGaveIsFound(t *testing.T) {
 		api := newFake(t, map[string]string{"POST /notifications/search": page()})
 		got := api.run(t, "explain", "nobody@example.com")
 		require.Equal(t, exitNotFound, got.code)
-		require.Contains(t, got.err, "NOT FOUND: no job has the recipient or idempotency key nobody@example.com\n  - It is spelt otherwise. ")
-		for _, hint := range []string{"Nobody scheduled it", "It ended so long ago", "Your API key"} {
+		require.Contains(t, got.err, "NOT FOUND: no job has the recipient or idempotency key nobody@example.com\n  - Check the spelling. ")
+		for _, hint := range []string{"The application may not", "The job may have been deleted", "Your API key"} {
 			require.Contains(t, got.err, "\n  - "+hint, "a line each")
 		}
-		require.Contains(t, api.run(t, "explain", jobID).err, "no job has the id, recipient or idempotency key "+jobID)
+		require.Contains(t, api.run(t, "explain", jobID).err, "no job has the ID, recipient or idempotency key "+jobID)
 	})
 }
 
-// What was typed counts, as long as there is a job that has it.
-func TestWhatWasTypedNearlyRightIsFound(t *testing.T) {
+func TestSearchTriesOtherSpellings(t *testing.T) {
 	t.Parallel()
 	search := "POST /notifications/search"
 	for _, command := range []string{"explain", "show"} {
@@ -165,20 +163,20 @@ func TestWhatWasTypedNearlyRightIsFound(t *testing.T) {
 		api.then(search, page()).then(search, page()).then(search, page(aJob(jobID, "PENDING")))
 		got := api.run(t, command, "Ann@Example.com")
 		require.Equal(t, exitDone, got.code, got.err)
-		require.Equal(t, "Found under ann@example.com: there is none under Ann@Example.com.", strings.Split(got.out, "\n")[1])
+		require.Equal(t, "No jobs found for Ann@Example.com. Showing ann@example.com instead.", strings.Split(got.out, "\n")[1])
 		require.Contains(t, api.requests()[2], `"recipient":"ann@example.com"`)
 	}
 	api := newFake(t, map[string]string{search: page()}).then(search, page(aJob(jobID, "PENDING")))
 	got := api.run(t, "list", "-recipient", "Ann@Example.com")
 	require.Regexp(t, jobID+".* k\n", got.out, "with its idempotency key")
-	require.Contains(t, got.err, "Found under ann@example.com: there is none under Ann@Example.com.")
+	require.Contains(t, got.err, "No jobs found for Ann@Example.com. Showing ann@example.com instead.")
 }
 
 func TestBlanksNeedQuotes(t *testing.T) {
 	t.Parallel()
 	got := newFake(t, nil).run(t, "explain", "Ann", "Lee,", "4", "Main", "Street")
 	require.Equal(t, exitUsage, got.code)
-	require.Contains(t, got.err, "If that is one, put it in quotes: 'Ann Lee, 4 Main Street'\n")
+	require.Contains(t, got.err, "Quote a value that contains spaces: 'Ann Lee, 4 Main Street'\n")
 }
 
 func TestShowHasJobAndAttempts(t *testing.T) {
@@ -190,7 +188,7 @@ func TestShowHasJobAndAttempts(t *testing.T) {
 	})
 	got := api.run(t, "show", jobID)
 	require.Equal(t, "FAILED", got.first())
-	require.Regexp(t, `ended +2026-01-02 03:20:00 \+00:00 \(6 min ago\)`, got.out)
+	require.Regexp(t, `finished +2026-01-02 03:20:00 \+00:00 \(6 min ago\)`, got.out)
 	require.Regexp(t, `1 +6 min ago +2.0 s +permanent +550 no +w-1\n`, got.out)
 	require.Contains(t, api.run(t, "show", jobID, "-o", "json").out, `"failedAt":"2026-01-02T03:20:00Z","attempts":[{"redriveCount":0,`)
 }

@@ -8,8 +8,8 @@ import (
 
 func failuresCommand() command {
 	return command{
-		name: "failures", does: "tell why jobs fail: equal errors as one, the most frequent first",
-		more:    "Over the latest failures, as many as the API looks at.",
+		name: "failures", summary: "group recent failures by error, most frequent first",
+		more:    "The counts cover only the most recent failed and dead-lettered jobs.",
 		example: "notifyq failures",
 		prepare: func(*flag.FlagSet) run { return (*session).failures },
 	}
@@ -17,14 +17,14 @@ func failuresCommand() command {
 
 func (s *session) failures(ctx context.Context, args []string) error {
 	if len(args) > 0 {
-		return misused("failures takes no %s", args[0])
+		return usageError("unexpected argument: %s", args[0])
 	}
 	var known struct {
 		Items    []json.RawMessage
 		LookedAt int
 	}
 	if _, err := s.get(ctx, "/failures", &known); err != nil {
-		return needs(err)
+		return explainMissingRoute(err)
 	}
 	var rows [][]string
 	command := ""
@@ -46,20 +46,20 @@ func (s *session) failures(ctx context.Context, args []string) error {
 	}
 	switch {
 	case rows != nil:
-		s.table([]column{{name: "COUNT"}, {name: "STATUS"}, {name: "CHANNEL", least: 7}, {name: "LATEST"}, {name: "ERROR", least: 24}, {name: "LATEST JOB", spare: 1}}, rows)
+		s.table([]column{{name: "COUNT"}, {name: "STATUS"}, {name: "CHANNEL", minWidth: 7}, {name: "LATEST"}, {name: "ERROR", minWidth: 24}, {name: "LATEST JOB", dropOrder: 1}}, rows)
 		if command != "" {
-			s.warn("When the cause is mended, all of a kind can be redriven. Those of the first line: " + command)
+			s.warn("After fixing the cause, redrive the first group with: " + command)
 		}
 	case len(known.Items) == 0:
-		s.warn("There is none.")
+		s.warn("No failures found.")
 	}
 	return nil
 }
 
-// redriving is the command for all that failed so, or nothing if it can't be pasted.
+// redriving returns the command that redrives the group, or "" if it would not be safe to paste.
 func (f *failureKind) redriving() string {
-	channel, known := word(f.Channel)
-	text, ok := word(f.Error)
+	channel, known := shellQuote(f.Channel)
+	text, ok := shellQuote(f.Error)
 	if !known || !ok {
 		return ""
 	}

@@ -17,30 +17,30 @@ const testKey = "canary-0123456789abcdef"
 
 var testNow = time.Date(2026, 1, 2, 3, 26, 0, 0, time.UTC)
 
-// fake is an API whose answers are given, by method and path.
+// fake is an API with canned responses, keyed by method and path.
 type fake struct {
 	*httptest.Server
-	mu      sync.Mutex
-	answers map[string][]string // the last one stays
-	asked   []string            // "METHOD /path body"
-	last    func()              // called when the last answer of a route is given
+	mu        sync.Mutex
+	responses map[string][]string // the last one repeats
+	received  []string            // "METHOD /path body"
+	last      func()              // called when a route's last response is served
 }
 
-func newFake(t *testing.T, answers map[string]string) *fake {
-	f := &fake{answers: map[string][]string{}}
-	for route, answer := range answers {
-		f.answers[route] = []string{answer}
+func newFake(t *testing.T, responses map[string]string) *fake {
+	f := &fake{responses: map[string][]string{}}
+	for route, response := range responses {
+		f.responses[route] = []string{response}
 	}
 	f.Server = httptest.NewServer(f)
 	t.Cleanup(f.Close)
 	return f
 }
 
-// then adds an answer that comes after those before.
-func (f *fake) then(route, answer string) *fake {
+// then queues another response for a route.
+func (f *fake) then(route, response string) *fake {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.answers[route] = append(f.answers[route], answer)
+	f.responses[route] = append(f.responses[route], response)
 	return f
 }
 
@@ -49,29 +49,29 @@ func (f *fake) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	route := r.Method + " " + r.URL.Path
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.asked = append(f.asked, strings.TrimSpace(route+" "+string(body)))
-	answers := f.answers[route]
+	f.received = append(f.received, strings.TrimSpace(route+" "+string(body)))
+	responses := f.responses[route]
 	switch {
 	case r.Header.Get("Authorization") != "Bearer "+testKey:
 		refuse(w, http.StatusUnauthorized, `{"code":"unauthorized"}`)
 		return
-	case len(answers) == 0:
+	case len(responses) == 0:
 		refuse(w, http.StatusNotFound, `{"code":"not_found","detail":"There is nothing here."}`)
 		return
-	case len(answers) > 1:
-		f.answers[route] = answers[1:]
+	case len(responses) > 1:
+		f.responses[route] = responses[1:]
 	case f.last != nil:
 		f.last()
 	}
-	var problem struct {
+	var apiError struct {
 		Status int
 		Code   string
 	}
-	if json.Unmarshal([]byte(answers[0]), &problem) == nil && problem.Code != "" {
-		refuse(w, problem.Status, answers[0])
+	if json.Unmarshal([]byte(responses[0]), &apiError) == nil && apiError.Code != "" {
+		refuse(w, apiError.Status, responses[0])
 		return
 	}
-	_, _ = io.WriteString(w, answers[0])
+	_, _ = io.WriteString(w, responses[0])
 }
 
 func refuse(w http.ResponseWriter, status int, body string) {
@@ -83,30 +83,30 @@ func refuse(w http.ResponseWriter, status int, body string) {
 func (f *fake) requests() []string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return append([]string(nil), f.asked...)
+	return append([]string(nil), f.received...)
 }
 
-// said is what a call has printed, and its exit code.
-type said struct {
+// output is the result of one invocation.
+type output struct {
 	out, err string
 	code     int
 }
 
-func (s said) first() string { return strings.SplitN(s.out, "\n", 2)[0] }
+func (s output) first() string { return strings.SplitN(s.out, "\n", 2)[0] }
 
-// person is a call on a terminal; what he types answers questions.
-func (f *fake) person(t *testing.T, types string, args ...string) said {
+// interactive runs the CLI on a terminal with the given input.
+func (f *fake) interactive(t *testing.T, types string, args ...string) output {
 	t.Helper()
-	return f.call(t, Program{Args: args, Width: 80, Person: true, Stdin: strings.NewReader(types), Environ: []string{"NO_COLOR=1"}})
+	return f.call(t, Program{Args: args, Width: 80, Interactive: true, Stdin: strings.NewReader(types), Environ: []string{"NO_COLOR=1"}})
 }
 
-// run is a call of a script.
-func (f *fake) run(t *testing.T, args ...string) said {
+// run runs the CLI without a terminal.
+func (f *fake) run(t *testing.T, args ...string) output {
 	t.Helper()
 	return f.call(t, Program{Args: args, Stdin: strings.NewReader("")})
 }
 
-// session is one to call the parts of a command with.
+// session returns a session for testing parts of a command.
 func (f *fake) session(t *testing.T) (*session, *strings.Builder) {
 	t.Helper()
 	var out strings.Builder
@@ -118,7 +118,7 @@ func (f *fake) session(t *testing.T) (*session, *strings.Builder) {
 	return s, &out
 }
 
-func (f *fake) call(t *testing.T, p Program) said {
+func (f *fake) call(t *testing.T, p Program) output {
 	t.Helper()
 	var out, err strings.Builder
 	p.Stdout, p.Stderr, p.followEvery = &out, &err, time.Microsecond
@@ -126,5 +126,5 @@ func (f *fake) call(t *testing.T, p Program) said {
 	p.Environ = append([]string{"NOTIFYQ_URL=" + f.URL, "NOTIFYQ_API_KEY=" + testKey}, p.Environ...)
 	code := p.main(t.Context())
 	require.NotContains(t, out.String()+err.String(), testKey)
-	return said{out.String(), err.String(), code}
+	return output{out.String(), err.String(), code}
 }

@@ -10,23 +10,23 @@ import (
 
 func listCommand() command {
 	return command{
-		name: "list", does: "list jobs, newest first",
-		more:    "All filters hold together, but -key, which stands alone.",
+		name: "list", summary: "list jobs, newest first",
+		more:    "Jobs must match every filter. -key cannot be combined with other filters.",
 		example: "notifyq list -status DEAD_LETTERED -limit 20",
 		prepare: func(flags *flag.FlagSet) run {
 			var f filter
-			flags.StringVar(&f.Recipient, "recipient", "", "only to this `address`")
-			flags.StringVar(&f.Status, "status", "", "only of this `status`: PENDING, PROCESSING, SENT, FAILED, DEAD_LETTERED or CANCELLED")
-			flags.StringVar(&f.Channel, "channel", "", "only of this `channel`")
-			flags.StringVar(&f.IdempotencyKey, "key", "", "only with this idempotency `key`")
-			limit := flags.Int("limit", 50, "this `number` at most")
-			all := flags.Bool("all", false, "all there are")
+			flags.StringVar(&f.Recipient, "recipient", "", "filter by recipient `address`")
+			flags.StringVar(&f.Status, "status", "", "filter by `status`: PENDING, PROCESSING, SENT, FAILED, DEAD_LETTERED or CANCELLED")
+			flags.StringVar(&f.Channel, "channel", "", "filter by `channel`")
+			flags.StringVar(&f.IdempotencyKey, "key", "", "filter by idempotency `key`")
+			limit := flags.Int("limit", 50, "maximum `number` of jobs to list")
+			all := flags.Bool("all", false, "list all matching jobs")
 			return func(s *session, ctx context.Context, args []string) error {
 				switch {
 				case len(args) > 0:
-					return misused("list takes flags only: -recipient %s?", args[0])
+					return usageError("unexpected argument; did you mean -recipient %s?", args[0])
 				case *limit < 1:
-					return misused("-limit must be 1 or more")
+					return usageError("-limit must be at least 1")
 				case *all:
 					*limit = 0
 				}
@@ -51,9 +51,9 @@ func (s *session) list(ctx context.Context, f filter, limit int) error {
 	case err != nil || s.json:
 		return err
 	case more:
-		s.warn("There are more: -all lists them, -limit some.")
+		s.warn("More jobs match. Use -all or a higher -limit to list them.")
 	case found == 0:
-		s.warn("There is none.")
+		s.warn("No jobs found.")
 	}
 	return nil
 }
@@ -73,7 +73,7 @@ func (s *session) listExactly(ctx context.Context, f filter, limit int) (found i
 			failed = s.object(j.raw)
 			return failed == nil
 		}
-		if rows = append(rows, s.jobRow(j)); len(rows) == maxPage { // widths are the page's, so that a long list begins at once
+		if rows = append(rows, s.jobRow(j)); len(rows) == maxPage { // print page by page so that output starts early
 			print()
 		}
 		return true
@@ -86,10 +86,10 @@ var jobColumns = []column{
 	{name: "ID"},
 	{name: "STATUS"},
 	{name: "CREATED"},
-	{name: "CHANNEL", spare: 2},
-	{name: "RECIPIENT", least: 12},
-	{name: "ERROR", least: 16, spare: 3},
-	{name: "KEY", spare: 4},
+	{name: "CHANNEL", dropOrder: 2},
+	{name: "RECIPIENT", minWidth: 12},
+	{name: "ERROR", minWidth: 16, dropOrder: 3},
+	{name: "KEY", dropOrder: 4},
 }
 
 func (s *session) jobRow(j *job) []string {

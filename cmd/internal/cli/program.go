@@ -1,6 +1,7 @@
-// Package cli is what the binary notifyq is made of: a client of the HTTP API for whoever is told that something did not come.
+// Package cli implements the notifyq command, an HTTP API client for operators.
 //
-// Each command has a file. All they print goes through screen, which lets no control character of anybody's text reach a terminal.
+// Each subcommand has its own file. All output goes through screen, which escapes control characters in untrusted
+// text.
 package cli
 
 import (
@@ -21,21 +22,21 @@ import (
 	"github.com/notifyq/notifyq/internal/base/buildinfo"
 )
 
-// Program is what the binary is given.
+// Program holds the process's arguments, environment and standard streams.
 type Program struct {
 	Args           []string // without the binary's name
 	Environ        []string
 	Stdin          io.Reader
 	Stdout, Stderr io.Writer
-	Width          int  // columns of the terminal that Stdout is; 0: it is none
-	Person         bool // somebody is at Stdin who can be asked
+	Width          int  // terminal width of Stdout; 0 if it is not a terminal
+	Interactive    bool // whether Stdin is a terminal
 
 	// For tests.
 	at          func() time.Time
 	followEvery time.Duration
 }
 
-// Width is how many columns the terminal has that file is, or 0 if it is none.
+// Width returns the terminal width of file in columns, or 0 if file is not a terminal.
 func Width(file *os.File) int {
 	const usual = 80
 	fd := int(file.Fd())
@@ -48,11 +49,11 @@ func Width(file *os.File) int {
 	return usual
 }
 
-// Main does what the arguments say and returns the exit code.
+// Main runs the command and returns its exit code.
 func Main(p Program) int {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	context.AfterFunc(ctx, stop) // a second signal ends the process as it would have ended without us
+	context.AfterFunc(ctx, stop) // a second signal terminates the process immediately
 	return p.main(ctx)
 }
 
@@ -69,10 +70,10 @@ func (p Program) main(ctx context.Context) int {
 	case err != nil:
 		return s.ended("notifyq", err)
 	case *version:
-		s.say("notifyq " + buildinfo.Version())
+		s.println("notifyq " + buildinfo.Version())
 		return exitDone
 	case len(args) == 0:
-		return s.ended("notifyq", misused("what to do? It takes a command"))
+		return s.ended("notifyq", usageError("missing command"))
 	case args[0] == "help" && len(args) == 1:
 		s.overview()
 		return exitDone
@@ -82,7 +83,7 @@ func (p Program) main(ctx context.Context) int {
 	all := commands()
 	i := slices.IndexFunc(all, func(c command) bool { return c.name == args[0] })
 	if i < 0 {
-		return s.ended("notifyq", misused("unknown command: %s", args[0]))
+		return s.ended("notifyq", usageError("unknown command: %s", args[0]))
 	}
 	return s.do(ctx, &all[i], args[1:])
 }
@@ -109,12 +110,12 @@ func (s *session) do(ctx context.Context, c *command, args []string) int {
 	return s.ended(flags.Name(), err)
 }
 
-// parse reads flags, which may also stand behind what else there is: `pause SMS -reason x`.
-func parse(flags *flag.FlagSet, args []string, behind bool) (others []string, err error) {
+// parse parses flags. If interspersed is set, flags may follow arguments, as in `pause SMS -reason x`.
+func parse(flags *flag.FlagSet, args []string, interspersed bool) (others []string, err error) {
 	flags.SetOutput(io.Discard) // errors are printed by ended
 	flags.Usage = func() {}
 	var literal []string
-	if i := slices.Index(args, "--"); i >= 0 && behind {
+	if i := slices.Index(args, "--"); i >= 0 && interspersed {
 		args, literal = args[:i], args[i+1:]
 	}
 	for {
@@ -122,16 +123,16 @@ func parse(flags *flag.FlagSet, args []string, behind bool) (others []string, er
 			if errors.Is(err, flag.ErrHelp) {
 				return nil, err
 			}
-			return nil, misused("%s", err)
+			return nil, usageError("%s", err)
 		}
-		if flags.NArg() == 0 || !behind {
+		if flags.NArg() == 0 || !interspersed {
 			return append(append(others, flags.Args()...), literal...), nil
 		}
 		others, args = append(others, flags.Arg(0)), flags.Args()[1:]
 	}
 }
 
-// session is one call of the program.
+// session holds the state of one invocation.
 type session struct {
 	Program
 	*screen
@@ -139,7 +140,7 @@ type session struct {
 	url, keyFile, form string
 }
 
-// The settings in the environment.
+// Environment variables and the default URL.
 const (
 	envURL     = "NOTIFYQ_URL"
 	envKey     = "NOTIFYQ_API_KEY"
@@ -147,27 +148,27 @@ const (
 	defaultURL = "http://127.0.0.1:3000"
 )
 
-// bind adds the flags that stand before a command or behind it.
+// bind registers the global flags, which may come before or after the command.
 func (s *session) bind(flags *flag.FlagSet) {
-	flags.StringVar(&s.url, "url", s.url, "the `URL` of the API; else "+envURL+", else "+defaultURL)
-	flags.StringVar(&s.keyFile, "key-file", s.keyFile, "a `file` with the API key; else "+envKey+", else the file that "+envKeyFile+" names")
-	flags.StringVar(&s.form, "o", s.form, "`json` prints one object a line, as the API gives them")
+	flags.StringVar(&s.url, "url", s.url, "API `URL`; defaults to "+envURL+", then "+defaultURL)
+	flags.StringVar(&s.keyFile, "key-file", s.keyFile, "`file` containing the API key; overrides "+envKey+" and "+envKeyFile)
+	flags.StringVar(&s.form, "o", s.form, "output `format`: table, or json for one object per line")
 }
 
-// connect makes what the flags and the environment say.
+// connect applies the global flags and creates the API client.
 func (s *session) connect() (err error) {
 	switch s.form {
 	case "", "table":
 	case "json":
 		s.json = true
 	default:
-		return misused("-o takes table or json")
+		return usageError("-o must be table or json")
 	}
 	s.client, err = newClient(s.url, s.keyFile, s.env)
 	return err
 }
 
-// env is a variable of the environment; of a name that is there twice the last one counts.
+// env returns an environment variable. If it is set twice, the last value wins.
 func (p *Program) env(name string) (value string) {
 	for _, setting := range p.Environ {
 		if rest, ok := strings.CutPrefix(setting, name+"="); ok {
@@ -177,7 +178,7 @@ func (p *Program) env(name string) (value string) {
 	return value
 }
 
-// ended tells an error and returns the exit code.
+// ended prints err, if any, and returns the exit code.
 func (s *session) ended(name string, err error) int {
 	if err == nil {
 		return exitDone
@@ -196,7 +197,7 @@ func (s *session) ended(name string, err error) int {
 	return code
 }
 
-// wait waits, and returns false if the program is to end.
+// wait sleeps for d. It returns false if ctx is cancelled first.
 func wait(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-ctx.Done():
@@ -212,8 +213,8 @@ const (
 	exitFailed    = 1
 	exitUsage     = 2
 	exitNotFound  = 3
-	exitForbidden = 4 // the state forbids it
-	exitRemain    = 5 // some remain
+	exitForbidden = 4 // not allowed in the current state
+	exitRemain    = 5 // partly completed
 )
 
 // failure is an error with its exit code.
@@ -224,7 +225,7 @@ type failure struct {
 
 func (f *failure) Error() string { return f.text }
 
-// hinted is a failure that may have several causes.
+// hinted is an error with a list of possible causes.
 type hinted struct {
 	error
 	hints []string // the likeliest first
@@ -232,13 +233,13 @@ type hinted struct {
 
 func (h *hinted) Unwrap() error { return h.error }
 
-func misused(format string, args ...any) error {
+func usageError(format string, args ...any) error {
 	return &failure{exitUsage, fmt.Sprintf(format, args...)}
 }
 
 func codeOf(err error) int {
 	var known *failure
-	var refused *problem
+	var refused *apiError
 	switch {
 	case errors.As(err, &known):
 		return known.code

@@ -12,40 +12,40 @@ import (
 
 func TestErrorsSayWhatToDo(t *testing.T) {
 	t.Parallel()
-	answers := func(answer string) *fake {
-		return newFake(t, map[string]string{"GET /channels": answer, "POST /channels/SMS/pause": answer, "POST /notifications/" + jobID + "/retry": answer})
+	responses := func(response string) *fake {
+		return newFake(t, map[string]string{"GET /channels": response, "POST /channels/SMS/pause": response, "POST /notifications/" + jobID + "/retry": response})
 	}
 	for _, c := range []struct {
-		answer, args, want string
-		code               int
+		response, args, want string
+		code                 int
 	}{
-		{`{"status":403,"code":"missing_scope","detail":"The API key lacks the scope operate."}`, "pause SMS -reason x", "The API key lacks the scope operate: take a key that has it (now: NOTIFYQ_API_KEY)", 1},
-		{`{"status":403,"code":"tenant_key","detail":"…"}`, "status", "this concerns all tenants, and the key in NOTIFYQ_API_KEY is bound to one: take a key of the tenant *", 1},
-		{`{"status":404,"code":"not_found"}`, "pause SMS -reason x", "the API serves no channel SMS", 3},
-		{`{"status":409,"code":"not_redrivable","detail":"Only a failed one.","currentStatus":"SENT"}`, "redrive -reason x " + jobID, "it is SENT. Only a failed one.", 4},
+		{`{"status":403,"code":"missing_scope","detail":"The API key lacks the scope operate."}`, "pause SMS -reason x", "The API key lacks the scope operate: use a key with that scope (the current key is in NOTIFYQ_API_KEY)", 1},
+		{`{"status":403,"code":"tenant_key","detail":"…"}`, "status", "the key in NOTIFYQ_API_KEY is limited to one tenant: this command needs a key for all tenants (*)", 1},
+		{`{"status":404,"code":"not_found"}`, "pause SMS -reason x", "unknown channel SMS", 3},
+		{`{"status":409,"code":"not_redrivable","detail":"Only a failed one.","currentStatus":"SENT"}`, "redrive -reason x " + jobID, "the job is SENT. Only a failed one.", 4},
 		{`{"status":400,"code":"invalid_request","errors":[{"field":"reason","rule":"must be at most 255 bytes"}]}`, "pause SMS -reason x", "reason must be at most 255 bytes", 2},
-		{`{"status":503,"code":"database_unavailable","detail":"The database does not answer."}`, "status", "The database does not answer.", 1},
-		{`<html>`, "status", "and not as notifyq-api does: is it the API's address?", 1},
+		{`{"status":503,"code":"database_unavailable","detail":"The database is unavailable."}`, "status", "The database is unavailable.", 1},
+		{`<html>`, "status", "check that the URL points to notifyq-api", 1},
 	} {
-		got := answers(c.answer).run(t, splitArgs(c.args)...)
+		got := responses(c.response).run(t, splitArgs(c.args)...)
 		require.Equal(t, c.code, got.code, got.err)
 		require.Contains(t, got.err, c.want)
 	}
 	got := newFake(t, nil).run(t, "status")
-	require.Contains(t, got.err, "has no GET /channels: it must be notifyq-api, at least as new as this program")
+	require.Contains(t, got.err, "does not support GET /channels: use a notifyq-api version at least as new as this CLI")
 }
 
-func TestAKeyThatIsRefusedIsNamedByWhereItIs(t *testing.T) {
+func TestRejectedKeyErrorNamesItsSource(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "key")
 	require.NoError(t, os.WriteFile(file, []byte("wrong-0123456789abcdef\n"), 0o600))
 	api := newFake(t, map[string]string{"GET /channels": `{"items":[]}`})
 	got := api.run(t, "status", "-key-file", file)
 	require.Equal(t, exitFailed, got.code)
-	require.Contains(t, got.err, "the API does not know the key in the file "+file)
+	require.Contains(t, got.err, "the API rejected the key in the file "+file)
 	require.NotContains(t, got.err, "wrong-")
 	got = api.call(t, Program{Args: []string{"status"}, Environ: []string{"NOTIFYQ_API_KEY="}})
-	require.Contains(t, got.err, "the API wants a key: put one into NOTIFYQ_API_KEY")
+	require.Contains(t, got.err, "an API key is required: set NOTIFYQ_API_KEY")
 	require.NoError(t, os.WriteFile(file, []byte(testKey+"\n"), 0o600))
 	require.Equal(t, exitDone, api.run(t, "check", "-key-file", file).code)
 	require.Equal(t, exitDone, api.call(t, Program{Args: []string{"check"}, Environ: []string{"NOTIFYQ_API_KEY=", "NOTIFYQ_KEY_FILE=" + file}}).code)
@@ -63,11 +63,11 @@ func TestRedirectsAreNotFollowed(t *testing.T) {
 	require.Error(t, c.http.CheckRedirect(nil, nil))
 }
 
-func TestAddressesThatAreNone(t *testing.T) {
+func TestInvalidURLsAreRejected(t *testing.T) {
 	t.Parallel()
 	for _, address := range []string{"example.com", "ftp://example.com", "http://", "http://ann:secret@example.com", "http://example.com?x=1"} {
 		_, err := newClient(address, "", func(string) string { return "" })
-		require.ErrorContains(t, err, "-url must be such as http://")
+		require.ErrorContains(t, err, "-url must be a URL such as http://")
 		require.NotContains(t, err.Error(), "secret")
 	}
 	c, err := newClient("", "", func(string) string { return "" })
@@ -75,11 +75,11 @@ func TestAddressesThatAreNone(t *testing.T) {
 	require.Equal(t, defaultURL, c.base.String())
 }
 
-func TestFlagsMayStandAnywhere(t *testing.T) {
+func TestFlagsMayFollowArguments(t *testing.T) {
 	t.Parallel()
 	for _, args := range []string{"-o json pause SMS -reason x", "pause -reason x SMS -o json", "pause SMS -reason x -o=json"} {
 		api := newFake(t, map[string]string{"POST /channels/SMS/pause": `{"channel":"SMS","paused":true}`})
-		require.Equal(t, said{"{\"channel\":\"SMS\",\"paused\":true}\n", "", 0}, api.run(t, strings.Fields(args)...))
+		require.Equal(t, output{"{\"channel\":\"SMS\",\"paused\":true}\n", "", 0}, api.run(t, strings.Fields(args)...))
 	}
 	api := newFake(t, map[string]string{"POST /notifications/search": page()})
 	api.run(t, "explain", "--", "-17")
@@ -91,14 +91,14 @@ func TestEveryCommandHasHelpWithAnExampleThatWorks(t *testing.T) {
 	t.Parallel()
 	for _, c := range commands() {
 		api := explained(t, aJob(jobID, "PENDING"), `{"code":"next","text":"It is due."}`)
-		for route, answer := range map[string]string{
+		for route, response := range map[string]string{
 			"POST /notifications/search": page(aJob(jobID, "PENDING")), "GET /notifications/" + jobID + "/attempts": `{"items":[]}`,
 			"GET /channels": `{"items":[]}`, "GET /workers": `{"items":[]}`, "GET /webhook-endpoints": `{"items":[]}`,
 			"GET /failures": `{"items":[]}`, "GET /redrives": `{"items":[]}`, "POST /redrives": `{"total":1}`,
 			"POST /channels/SMS/pause": `{}`, "POST /channels/SMS/resume": `{}`,
 			"POST /webhook-endpoints/default/enable": `{}`,
 		} {
-			api.then(route, answer)
+			api.then(route, response)
 		}
 		help := api.run(t, c.name, "-help")
 		require.Equal(t, exitDone, help.code)
@@ -122,14 +122,17 @@ func TestEveryCommandHasHelpWithAnExampleThatWorks(t *testing.T) {
 	}
 }
 
-func TestThePageHasEveryCommand(t *testing.T) {
+func TestReferenceListsEveryCommandAndFlag(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("../../../docs/service.md")
+	page, err := os.ReadFile("../../../docs/reference/cli.md")
 	require.NoError(t, err)
-	_, table, _ := strings.Cut(string(page), "| command | does | scope |")
+	_, table, _ := strings.Cut(string(page), "| Command | Description | Scope |")
 	table, _, _ = strings.Cut(table, "\n\n")
 	for _, c := range commands() {
-		require.True(t, strings.Contains(table, "`"+c.name+"`"), "docs/service.md lacks %s", c.name)
+		require.True(t, strings.Contains(table, "`"+c.name+"`"), "docs/reference/cli.md lacks %s", c.name)
+		flagsOf(&c).VisitAll(func(f *flag.Flag) {
+			require.True(t, strings.Contains(string(page), "`-"+f.Name+"`"), "docs/reference/cli.md lacks %s -%s", c.name, f.Name)
+		})
 	}
 }
 

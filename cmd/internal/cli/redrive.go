@@ -10,22 +10,22 @@ import (
 
 func redriveCommand() command {
 	return command{
-		name: "redrive", args: "[ID…]", does: "have failed or dead-lettered jobs delivered again",
-		more: "Give ids, or flags that choose many. Many are counted first, and redriven at the API, which goes on without you:\n" +
-			"see notifyq redrives. Expired and erased jobs are left out.",
+		name: "redrive", args: "[ID…]", summary: "requeue failed or dead-lettered jobs",
+		more: "Pass job IDs, or filters for a bulk redrive. A bulk redrive counts the jobs first and then runs on the server, even\n" +
+			"if this command exits; see notifyq redrives. Expired and erased jobs are skipped.",
 		example: `notifyq redrive -status DEAD_LETTERED -since 2h -per-second 20 -dry-run`,
 		prepare: func(flags *flag.FlagSet) run {
 			var r redriveRequest
 			var since, until string
-			flags.StringVar(&r.Status, "status", "", "only of this `status`: DEAD_LETTERED, as it is without, or FAILED")
-			flags.StringVar(&r.Channel, "channel", "", "only of this `channel`")
-			flags.StringVar(&r.Recipient, "recipient", "", "only to this `address`")
-			flags.StringVar(&since, "since", "", "only what ended since this `time`: 2h is two hours ago; or 2026-01-02T03:00:00Z")
-			flags.StringVar(&until, "until", "", "only what ended before this `time`")
-			flags.StringVar(&r.Error, "error", "", "only with this last `error`, as notifyq failures shows it")
-			flags.Float64Var(&r.PerSecond, "per-second", 0, "this `number`, which the provider stands; 0 is all at once")
-			flags.BoolVar(&r.DryRun, "dry-run", false, "only count them")
-			yes := flags.Bool("yes", false, "don't ask before many")
+			flags.StringVar(&r.Status, "status", "", "filter by `status`: DEAD_LETTERED (the default) or FAILED")
+			flags.StringVar(&r.Channel, "channel", "", "filter by `channel`")
+			flags.StringVar(&r.Recipient, "recipient", "", "filter by recipient `address`")
+			flags.StringVar(&since, "since", "", "only jobs that finished since this `time`: 2h for two hours ago, or 2026-01-02T03:00:00Z")
+			flags.StringVar(&until, "until", "", "only jobs that finished before this `time`")
+			flags.StringVar(&r.Error, "error", "", "filter by last `error`, as shown by notifyq failures")
+			flags.Float64Var(&r.PerSecond, "per-second", 0, "maximum `number` of jobs to redrive per second; 0 means no limit")
+			flags.BoolVar(&r.DryRun, "dry-run", false, "count the matching jobs without redriving them")
+			yes := flags.Bool("yes", false, "skip the confirmation prompt")
 			reason := bindReason(flags)
 			return func(s *session, ctx context.Context, args []string) (err error) {
 				many := false
@@ -37,11 +37,11 @@ func redriveCommand() command {
 				})
 				switch {
 				case r.DryRun && !many && len(args) > 0:
-					return misused("-dry-run counts what flags choose, such as -status FAILED. An id is one job, and needs no count")
+					return usageError("-dry-run works with filters such as -status FAILED, not with job IDs")
 				case many && len(args) > 0:
-					return misused("give ids, or flags that choose many, not both")
+					return usageError("pass job IDs or filters, not both")
 				case !many && !r.DryRun && len(args) == 0:
-					return misused("which? Give ids, or flags that choose many, such as -status DEAD_LETTERED")
+					return usageError("expected job IDs or a filter such as -status DEAD_LETTERED")
 				case len(args) > 0:
 					return s.redriveEach(ctx, args, reason)
 				}
@@ -57,11 +57,11 @@ func redriveCommand() command {
 	}
 }
 
-// redriveEach redrives by id, one after the other, and goes on past those that can't be.
+// redriveEach redrives the jobs one by one and continues after errors.
 func (s *session) redriveEach(ctx context.Context, ids []string, reason *string) error {
 	for _, id := range ids {
-		if whole, ok := word(id); ok && !isID(id) {
-			return misused("redrive takes ids of jobs, and %s is none. Find it: notifyq explain %s", id, whole)
+		if whole, ok := shellQuote(id); ok && !isID(id) {
+			return usageError("%s is not a job ID. To find the ID: notifyq explain %s", id, whole)
 		}
 	}
 	if err := s.needReason(ctx, reason); err != nil {
@@ -70,7 +70,7 @@ func (s *session) redriveEach(ctx context.Context, ids []string, reason *string)
 	failed := 0
 	for _, id := range ids {
 		var after job
-		raw, err := s.post(ctx, "/notifications/"+url.PathEscape(id)+"/retry", because{*reason}, &after)
+		raw, err := s.post(ctx, "/notifications/"+url.PathEscape(id)+"/retry", reasonBody{*reason}, &after)
 		switch {
 		case err != nil && len(ids) == 1:
 			return err
@@ -82,16 +82,16 @@ func (s *session) redriveEach(ctx context.Context, ids []string, reason *string)
 				return err
 			}
 		default:
-			s.say(id + " is " + after.Status + " again. See what becomes of it: notifyq explain " + id)
+			s.println(id + " is " + after.Status + " again. To check on it: notifyq explain " + id)
 		}
 	}
 	if failed > 0 {
-		return &failure{exitRemain, fmt.Sprintf("%d of %d were not redriven", failed, len(ids))}
+		return &failure{exitRemain, fmt.Sprintf("%d of %d jobs could not be redriven", failed, len(ids))}
 	}
 	return nil
 }
 
-// moment reads a time, or how long ago it was.
+// moment parses an RFC 3339 time, or a duration before now.
 func (s *screen) moment(name, text string) (string, error) {
 	if text == "" {
 		return "", nil
@@ -102,7 +102,7 @@ func (s *screen) moment(name, text string) (string, error) {
 	if t, err := time.Parse(time.RFC3339, text); err == nil {
 		return t.UTC().Format(time.RFC3339Nano), nil
 	}
-	return "", misused("%s takes how long ago, such as 90m or 2h, or a time such as 2026-01-02T03:00:00Z", name)
+	return "", usageError("%s must be a duration such as 90m or 2h, or a time such as 2026-01-02T03:00:00Z", name)
 }
 
 // redriveRequest is the body of POST /redrives.
@@ -118,14 +118,14 @@ type redriveRequest struct {
 	DryRun    bool    `json:"dryRun,omitempty"`
 }
 
-// otherwise tells whoever chose no job of those that ended with the other status.
-func (s *session) otherwise(ctx context.Context, r redriveRequest) {
+// suggestStatus prints a hint if the filters would match jobs in the other redrivable status.
+func (s *session) suggestStatus(ctx context.Context, r redriveRequest) {
 	if r.Status = map[string]string{"DEAD_LETTERED": "FAILED", "FAILED": "DEAD_LETTERED"}[r.Status]; r.Status == "" {
 		return
 	}
 	var counted redrive
 	if _, err := s.post(ctx, "/redrives", r, &counted); err == nil && counted.Total > 0 {
-		s.warn("But " + counted.total() + " " + r.Status + " would be: take -status " + r.Status)
+		s.warn("With -status " + r.Status + ", the filters match " + counted.jobs(r.Status) + ".")
 	}
 }
 
@@ -139,18 +139,18 @@ func (s *session) redriveMany(ctx context.Context, r *redriveRequest, reason *st
 	raw, err := s.post(ctx, "/redrives", count, &counted)
 	switch {
 	case isOlder(err) && !r.DryRun && r.Channel == "" && r.Until == "" && r.Error == "":
-		return s.redriveInPieces(ctx, r, reason, yes)
+		return s.redriveInBatches(ctx, r, reason, yes)
 	case err != nil:
-		return needs(err)
+		return explainMissingRoute(err)
 	case r.DryRun && s.json:
 		return s.object(raw)
 	case r.DryRun:
-		s.say(counted.total() + " " + r.Status + " would be redriven.")
+		s.println(counted.jobs(r.Status) + " would be redriven.")
 	case counted.Total == 0:
-		s.warn("There is none to redrive.")
+		s.warn("No matching jobs to redrive.")
 	}
 	if counted.Total == 0 {
-		s.otherwise(ctx, count)
+		s.suggestStatus(ctx, count)
 	}
 	if counted.Total == 0 || r.DryRun {
 		return nil
@@ -159,7 +159,7 @@ func (s *session) redriveMany(ctx context.Context, r *redriveRequest, reason *st
 		return err
 	}
 	if counted.Total > 1 && !yes {
-		if err := s.confirm(ctx, "Redrive "+counted.total()+" "+r.Status+"?"); err != nil {
+		if err := s.confirm(ctx, "Redrive "+counted.jobs(r.Status)+"?"); err != nil {
 			return err
 		}
 	}
@@ -168,7 +168,7 @@ func (s *session) redriveMany(ctx context.Context, r *redriveRequest, reason *st
 	raw, err = s.post(ctx, "/redrives", r, &started)
 	switch {
 	case err != nil && (ctx.Err() != nil || isTemporary(err)):
-		return fmt.Errorf("%w. It may have begun all the same: see notifyq redrives", err)
+		return fmt.Errorf("%w. The redrive may still have started: see notifyq redrives", err)
 	case err != nil:
 		return err
 	}

@@ -10,20 +10,20 @@ import (
 	"time"
 )
 
-// redrive is one of many jobs, which the API works on.
+// redrive is a bulk redrive, which runs on the server.
 type redrive struct {
 	ID, State, Failure, Reason string
 	Status, Channel, StartedBy string
-	Total, Done                int  // Done went back to the queue
-	More                       bool // than Total
+	Total, Done                int  // Done counts requeued jobs
+	More                       bool // Total is a lower bound
 	StartedAt, EndedAt         time.Time
 }
 
 func redrivesCommand() command {
 	return command{
-		name: "redrives", args: "[follow|pause|resume|cancel ID]", does: "list the redrives of many jobs, or change one",
-		more: "A redrive sends jobs back to the queue, at a pace. Workers deliver them from there, and some may fail again. follow only\n" +
-			"watches: Ctrl-C does not stop the redrive, cancel does.",
+		name: "redrives", args: "[follow|pause|resume|cancel ID]", summary: "list or control bulk redrives",
+		more: "A bulk redrive requeues jobs at a set rate. Workers then deliver them, and some may fail again. follow only shows\n" +
+			"progress: Ctrl-C leaves the redrive running. Use cancel to stop it.",
 		example: "notifyq redrives",
 		prepare: func(flags *flag.FlagSet) run {
 			reason := bindReason(flags)
@@ -32,7 +32,7 @@ func redrivesCommand() command {
 				case len(args) == 0:
 					return s.redrives(ctx)
 				case len(args) != 2:
-					return misused("give follow, pause, resume or cancel, and the id of a redrive")
+					return usageError("expected follow, pause, resume or cancel, and a redrive ID")
 				}
 				path := "/redrives/" + url.PathEscape(args[1])
 				var r redrive
@@ -47,16 +47,16 @@ func redrivesCommand() command {
 					if err := s.needReason(ctx, reason); err != nil {
 						return err
 					}
-					raw, err := s.post(ctx, path+"/"+args[0], because{*reason}, &r)
+					raw, err := s.post(ctx, path+"/"+args[0], reasonBody{*reason}, &r)
 					if err == nil && s.json {
 						return s.object(raw)
 					}
 					if err == nil {
-						s.say(r.progress())
+						s.println(r.progress())
 					}
 					return err
 				default:
-					return misused("a redrive can be followed, paused, resumed and cancelled, and not: %s", args[0])
+					return usageError("unknown action %s: expected follow, pause, resume or cancel", args[0])
 				}
 			}
 		},
@@ -66,7 +66,7 @@ func redrivesCommand() command {
 func (s *session) redrives(ctx context.Context) error {
 	var known items[json.RawMessage]
 	if _, err := s.get(ctx, "/redrives", &known); err != nil {
-		return needs(err)
+		return explainMissingRoute(err)
 	}
 	var rows [][]string
 	for _, raw := range known.Items {
@@ -84,22 +84,21 @@ func (s *session) redrives(ctx context.Context) error {
 	}
 	switch {
 	case rows != nil:
-		s.table([]column{{name: "ID"}, {name: "STATE"}, {name: "QUEUED"}, {name: "OF"}, {name: "BEGUN", spare: 2}, {name: "BY", least: 6}, {name: "REASON", least: 8, spare: 1}}, rows)
+		s.table([]column{{name: "ID"}, {name: "STATE"}, {name: "REQUEUED"}, {name: "TOTAL"}, {name: "STARTED", dropOrder: 2}, {name: "BY", minWidth: 6}, {name: "REASON", minWidth: 8, dropOrder: 1}}, rows)
 		s.warn(queuedAgain)
 	case len(known.Items) == 0:
-		s.warn("There is none.")
+		s.warn("No redrives found.")
 	}
 	return nil
 }
 
-// queuedAgain is what people should know of a redrive's numbers.
-const queuedAgain = "QUEUED went back to the queue. That is not sent yet, and may fail again: notifyq tail -status SENT,FAILED,DEAD_LETTERED"
+const queuedAgain = "Requeued jobs may fail again. To watch the results: notifyq tail -status SENT,FAILED,DEAD_LETTERED"
 
 func (r *redrive) progress() string {
-	return fmt.Sprintf("Redrive %s is %s: %s of %s went back to the queue", r.ID, r.State, number(r.Done), r.total())
+	return fmt.Sprintf("Redrive %s (%s): %s of %s jobs requeued", r.ID, r.State, number(r.Done), r.total())
 }
 
-// total is how many jobs it is about. The API counts for a moment only.
+// total formats the number of matching jobs, which is a lower bound if the API stopped counting early.
 func (r *redrive) total() string {
 	if r.More {
 		return "more than " + number(r.Total)
@@ -107,19 +106,27 @@ func (r *redrive) total() string {
 	return number(r.Total)
 }
 
-// Following a redrive: how often it is asked for, and how many answers in a row may be missing.
+// jobs formats the total with a status, as in "39 FAILED jobs".
+func (r *redrive) jobs(status string) string {
+	if r.Total == 1 {
+		return r.total() + " " + status + " job"
+	}
+	return r.total() + " " + status + " jobs"
+}
+
+// The polling interval of follow, and the number of consecutive temporary errors that it tolerates.
 const (
 	followEvery  = time.Second
 	followMisses = 30
 )
 
-// follow tells how far a redrive is until it ends. It does not depend on whoever follows it.
+// follow shows a redrive's progress until it stops running.
 func (s *session) follow(ctx context.Context, r *redrive, raw json.RawMessage) error {
 	for misses := 0; r.State == "running"; {
-		s.passing(r.progress())
+		s.showProgress(r.progress())
 		if !wait(ctx, cmp.Or(s.followEvery, followEvery)) {
-			s.passing("")
-			return &failure{exitRemain, fmt.Sprintf("the API goes on with it, %s of %s so far. Follow it: notifyq redrives follow %s. Stop it: notifyq redrives cancel %[3]s",
+			s.showProgress("")
+			return &failure{exitRemain, fmt.Sprintf("the redrive continues on the server (%s of %s so far). To follow it: notifyq redrives follow %s. To stop it: notifyq redrives cancel %[3]s",
 				number(r.Done), r.total(), r.ID)}
 		}
 		var now redrive
@@ -128,42 +135,42 @@ func (s *session) follow(ctx context.Context, r *redrive, raw json.RawMessage) e
 		case err == nil:
 			*r, raw, misses = now, text, 0
 		case ctx.Err() == nil && (!isTemporary(err) || misses == followMisses):
-			s.passing("")
+			s.showProgress("")
 			return err
 		default:
 			misses++
 		}
 	}
-	s.passing("")
+	s.showProgress("")
 	if s.json {
 		if err := s.object(raw); err != nil {
 			return err
 		}
 	} else {
-		s.say(r.progress())
+		s.println(r.progress())
 	}
 	switch r.State {
 	case "done":
 		return nil
 	case "paused":
-		return &failure{exitRemain, "some remain. Go on: notifyq redrives resume " + r.ID}
+		return &failure{exitRemain, "the redrive is paused. To continue: notifyq redrives resume " + r.ID}
 	case "failed":
-		return &failure{exitRemain, "it ended too early: " + r.Failure + ". Go on: notifyq redrives resume " + r.ID}
+		return &failure{exitRemain, "the redrive failed: " + r.Failure + ". To continue: notifyq redrives resume " + r.ID}
 	default:
-		return &failure{exitRemain, "some remain: redrive them with the same flags"}
+		return &failure{exitRemain, "some jobs remain: start a new redrive with the same filters"}
 	}
 }
 
-// piece is how long the jobs of one request keep the provider busy, at the pace that was asked for.
-const piece = 10 * time.Second
+// batchSpan sizes a batch: it holds as many jobs as the requested rate allows in this time.
+const batchSpan = 10 * time.Second
 
-// redriveInPieces does with POST /notifications/retry what an API without redrives can.
-func (s *session) redriveInPieces(ctx context.Context, r *redriveRequest, reason *string, yes bool) error {
+// redriveInBatches falls back to POST /notifications/retry for an API that has no /redrives.
+func (s *session) redriveInBatches(ctx context.Context, r *redriveRequest, reason *string, yes bool) error {
 	if err := s.needReason(ctx, reason); err != nil {
 		return err
 	}
 	if !yes {
-		if err := s.confirm(ctx, "Redrive all "+r.Status+" that you chose? This API can't count them first."); err != nil {
+		if err := s.confirm(ctx, "Redrive all matching "+r.Status+" jobs? This API version cannot count them first."); err != nil {
 			return err
 		}
 	}
@@ -173,31 +180,31 @@ func (s *session) redriveInPieces(ctx context.Context, r *redriveRequest, reason
 	}{r, maxPage}
 	r.Reason = *reason
 	if r.PerSecond > 0 {
-		body.Limit = max(1, min(maxPage, int(r.PerSecond*piece.Seconds())))
+		body.Limit = max(1, min(maxPage, int(r.PerSecond*batchSpan.Seconds())))
 	}
 	done, total := 0, 0
 	for {
 		var step struct{ Retried, Remaining int }
 		if _, err := s.post(ctx, "/notifications/retry", body, &step); err != nil {
-			s.passing("")
-			s.warn(number(done) + " were redriven.")
+			s.showProgress("")
+			s.warn(count(done, "job") + " redriven.")
 			return err
 		}
 		if done += step.Retried; total == 0 {
 			total = done + step.Remaining
 		}
-		// What fails again meanwhile is found again. So it ends at the number that it began with.
+		// Jobs that fail again match the filter again, so stop at the initial total.
 		if step.Remaining == 0 || step.Retried == 0 || done >= total {
-			s.passing("")
+			s.showProgress("")
 			return s.redriven(done, step.Remaining)
 		}
-		s.passing(number(done) + " of " + number(total))
-		pace := time.Duration(0)
+		s.showProgress(number(done) + " of " + number(total))
+		delay := time.Duration(0)
 		if r.PerSecond > 0 {
-			pace = time.Duration(float64(step.Retried) / r.PerSecond * float64(time.Second))
+			delay = time.Duration(float64(step.Retried) / r.PerSecond * float64(time.Second))
 		}
-		if !wait(ctx, pace) {
-			s.passing("")
+		if !wait(ctx, delay) {
+			s.showProgress("")
 			return s.redriven(done, step.Remaining)
 		}
 	}
@@ -209,10 +216,10 @@ func (s *session) redriven(done, remaining int) error {
 			return err
 		}
 	} else {
-		s.say(number(done) + " were redriven.")
+		s.println(count(done, "job") + " redriven.")
 	}
 	if remaining > 0 {
-		return &failure{exitRemain, number(remaining) + " remain: go on with the same command"}
+		return &failure{exitRemain, count(remaining, "job") + " remaining: run the same command to continue"}
 	}
 	return nil
 }

@@ -8,10 +8,10 @@ import (
 	"time"
 )
 
-// screen is where everything is printed.
+// screen formats and writes all output.
 type screen struct {
 	out, err io.Writer
-	width    int // columns of the terminal; 0: it is none
+	width    int // terminal width; 0 if the output is not a terminal
 	colours  bool
 	json     bool
 	now      func() time.Time
@@ -28,7 +28,7 @@ func newScreen(p *Program) *screen {
 	return s
 }
 
-// colour is one of the terminal's.
+// colour is an ANSI colour code.
 type colour int
 
 const (
@@ -37,7 +37,7 @@ const (
 	yellow colour = 33
 )
 
-// paint is for text that is plain already.
+// paint colours text that is already escaped.
 func (s *screen) paint(c colour, text string) string {
 	if !s.colours || c == 0 {
 		return text
@@ -58,25 +58,25 @@ func colourOf(status string) colour {
 	}
 }
 
-// say prints a line.
-func (s *screen) say(line string) { _, _ = fmt.Fprintln(s.out, plain(line)) }
+// println prints an escaped line to stdout.
+func (s *screen) println(line string) { _, _ = fmt.Fprintln(s.out, plain(line)) }
 
-// headline is a line whose first word has a colour.
+// headline prints a line with a coloured prefix.
 func (s *screen) headline(c colour, first, rest string) {
 	_, _ = fmt.Fprintln(s.out, s.paint(c, plain(first))+plain(rest))
 }
 
-// warn prints a line for people alone.
+// warn prints an escaped line to stderr.
 func (s *screen) warn(line string) { _, _ = fmt.Fprintln(s.err, plain(line)) }
 
-// passing shows a line on a terminal until the next one takes its place.
-func (s *screen) passing(line string) {
+// showProgress overwrites the current line. It does nothing unless the output is a terminal.
+func (s *screen) showProgress(line string) {
 	if s.width > 0 && !s.json {
 		_, _ = fmt.Fprint(s.out, "\r\x1b[K"+cut(plain(line), s.width-1))
 	}
 }
 
-// object prints what the API gave, in a line.
+// object prints a JSON object on one line.
 func (s *screen) object(raw json.RawMessage) error {
 	line, err := plainJSON(raw)
 	if err == nil {
@@ -85,16 +85,16 @@ func (s *screen) object(raw json.RawMessage) error {
 	return err
 }
 
-// column is one of a table.
+// column describes a table column.
 type column struct {
 	name string
-	// least is what it may be cut to; 0: it is never cut.
-	least int
-	// spare is left out where there is no room, the highest first; 0: it stays.
-	spare int
+	// minWidth is the width that the column may be truncated to; 0 means never truncate.
+	minWidth int
+	// dropOrder decides which columns are dropped to fit the terminal, highest first; 0 means never drop.
+	dropOrder int
 }
 
-// table prints rows under their names, without columns that are empty. On a terminal it fits, if it can.
+// table prints rows under a header, omits empty columns and tries to fit the terminal.
 func (s *screen) table(of []column, rows [][]string) {
 	widths := make([]int, len(of))
 	for i, c := range of {
@@ -127,7 +127,7 @@ func (s *screen) row(widths []int, cells []string) {
 			continue
 		}
 		cell = cut(cell, widths[i])
-		if cell != "" { // blanks at the end of a line are in the way of whoever copies it
+		if cell != "" { // avoid trailing spaces
 			line.WriteString(strings.Repeat(" ", gap) + s.paint(colourOf(cell), cell))
 			gap = 0
 		}
@@ -136,7 +136,7 @@ func (s *screen) row(widths []int, cells []string) {
 	_, _ = fmt.Fprintln(s.out, line.String())
 }
 
-// fit narrows columns until all are in the room. One that is left out gets 0.
+// fit shrinks widths to fit room. A dropped column gets width 0.
 func fit(of []column, widths []int, room int) {
 	for {
 		over := -2 - room
@@ -148,18 +148,18 @@ func fit(of []column, widths []int, room int) {
 		if over <= 0 {
 			return
 		}
-		if !narrow(of, widths, over) && !leaveOut(of, widths) {
+		if !narrow(of, widths, over) && !dropColumn(of, widths) {
 			return
 		}
 	}
 }
 
-// narrow takes what is too much from the widest column that can be cut, or from several in turn, if that is enough.
+// narrow truncates the widest columns by a total of over. If that is impossible, it changes nothing and returns false.
 func narrow(of []column, widths []int, over int) bool {
 	slack := 0
 	for i, c := range of {
-		if c.least > 0 {
-			slack += max(0, widths[i]-c.least)
+		if c.minWidth > 0 {
+			slack += max(0, widths[i]-c.minWidth)
 		}
 	}
 	if slack < over {
@@ -168,7 +168,7 @@ func narrow(of []column, widths []int, over int) bool {
 	for ; over > 0; over-- {
 		widest := -1
 		for i, c := range of {
-			if c.least > 0 && widths[i] > c.least && (widest < 0 || widths[i] > widths[widest]) {
+			if c.minWidth > 0 && widths[i] > c.minWidth && (widest < 0 || widths[i] > widths[widest]) {
 				widest = i
 			}
 		}
@@ -177,21 +177,21 @@ func narrow(of []column, widths []int, over int) bool {
 	return true
 }
 
-func leaveOut(of []column, widths []int) bool {
-	least := -1
+func dropColumn(of []column, widths []int) bool {
+	drop := -1
 	for i, c := range of {
-		if c.spare > 0 && widths[i] > 0 && (least < 0 || c.spare > of[least].spare) {
-			least = i
+		if c.dropOrder > 0 && widths[i] > 0 && (drop < 0 || c.dropOrder > of[drop].dropOrder) {
+			drop = i
 		}
 	}
-	if least < 0 {
+	if drop < 0 {
 		return false
 	}
-	widths[least] = 0
+	widths[drop] = 0
 	return true
 }
 
-// facts prints names and what they stand for, but for what is empty.
+// facts prints aligned name-value pairs and skips empty values.
 func (s *screen) facts(pairs ...string) {
 	widest := 0
 	for i := 0; i < len(pairs); i += 2 {
@@ -201,7 +201,7 @@ func (s *screen) facts(pairs ...string) {
 	}
 	for i := 0; i < len(pairs); i += 2 {
 		if pairs[i+1] != "" {
-			s.say(fmt.Sprintf("  %-*s  %s", widest, pairs[i], pairs[i+1]))
+			s.println(fmt.Sprintf("  %-*s  %s", widest, pairs[i], pairs[i+1]))
 		}
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/notifyq/notifyq/internal/intake/address"
 )
 
-// filter is what POST /notifications/search takes. There a recipient stands in no log of a proxy.
+// filter is the body of POST /notifications/search. Using POST keeps recipients out of proxy logs.
 type filter struct {
 	Recipient      string `json:"recipient,omitempty"`
 	Status         string `json:"status,omitempty"`
@@ -25,8 +25,8 @@ type filter struct {
 // maxPage is the largest limit that the API takes.
 const maxPage = 1000
 
-// search hands over jobs, newest first, until there is none, or the limit is reached, or each returns false. A limit of 0 is none.
-// It reports whether there are more. The filter's own limit is that of a page.
+// search calls each for up to limit jobs (0 for all), newest first, until each returns false. It reports whether more
+// jobs match. f.Limit sets the page size.
 func (s *session) search(ctx context.Context, f filter, limit int, each func(*job) bool) (more bool, err error) {
 	size := cmp.Or(f.Limit, maxPage)
 	for left := limit; ; {
@@ -39,7 +39,7 @@ func (s *session) search(ctx context.Context, f filter, limit int, each func(*jo
 			NextCursor string
 		}
 		if _, err := s.post(ctx, "/notifications/search", f, &page); err != nil {
-			return false, needs(err)
+			return false, explainMissingRoute(err)
 		}
 		for i := range page.Items {
 			if !each(&page.Items[i]) {
@@ -54,19 +54,19 @@ func (s *session) search(ctx context.Context, f filter, limit int, each func(*jo
 	}
 }
 
-// found is the job that somebody means, and others that he may mean.
+// found holds the latest job that matches a search term, and the other matches.
 type found struct {
 	job    *job
-	by     filter // of the others
-	given  string // what was typed, if the job has another spelling of it
+	by     filter // the filter that matched
+	given  string // the search term, if only a different spelling matched
 	others []job
-	more   bool // others than these
+	more   bool // others is incomplete
 }
 
-// maxOthers is how many others are looked at, to say how many there are.
+// maxOthers limits how many matches are counted.
 const maxOthers = 100
 
-// find takes what a customer gave: an id, an address or an idempotency key. Of several jobs it is the latest.
+// find returns the latest job with the given ID, recipient or idempotency key.
 func (s *session) find(ctx context.Context, given string) (f found, err error) {
 	given = strings.TrimSpace(given)
 	what := "recipient or idempotency key"
@@ -76,7 +76,7 @@ func (s *session) find(ctx context.Context, given string) (f found, err error) {
 		if !hasStatus(err, http.StatusNotFound) { // it may be a key
 			return f, err
 		}
-		what = "id, " + what
+		what = "ID, " + what
 	}
 	searches := []filter{{Recipient: given}, {IdempotencyKey: given}}
 	for _, other := range address.Spellings(given) {
@@ -89,7 +89,7 @@ func (s *session) find(ctx context.Context, given string) (f found, err error) {
 			jobs = append(jobs, *j)
 			return true
 		})
-		if err != nil && !hasStatus(err, http.StatusBadRequest) { // too long for a key, say
+		if err != nil && !hasStatus(err, http.StatusBadRequest) { // a 400 means that the term is invalid for this filter
 			return f, err
 		}
 		if len(jobs) > 0 {
@@ -102,37 +102,37 @@ func (s *session) find(ctx context.Context, given string) (f found, err error) {
 		}
 	}
 	return f, &hinted{&failure{exitNotFound, "NOT FOUND: no job has the " + what + " " + given}, []string{
-		"It is spelt otherwise. An idempotency key has to be whole",
-		"Nobody scheduled it: ask the service",
-		"It ended so long ago that it was removed",
-		"Your API key is bound to one tenant, and the job is another's",
+		"Check the spelling. An idempotency key must match in full",
+		"The application may not have scheduled the notification",
+		"The job may have been deleted after its retention period",
+		"Your API key may be limited to a different tenant",
 	}}
 }
 
-// isID tells what is an id of a job, or may be one.
+// isID reports whether text has the format of a job ID.
 func isID(text string) bool {
 	_, err := uuid.Parse(text)
 	return err == nil && len(text) == len(uuid.UUID{}.String()) // it would also take braces, urn:uuid: and bare digits
 }
 
-// spelling says that a job was found which has not quite what was typed.
+// spelling prints a note if the job matched a different spelling of the search term.
 func (s *session) spelling(f *found) {
 	if f.given != "" {
-		s.say(foundUnder(f.by.Recipient, f.given))
+		s.println(foundUnder(f.by.Recipient, f.given))
 	}
 }
 
 func foundUnder(recipient, given string) string {
-	return "Found under " + recipient + ": there is none under " + given + "."
+	return "No jobs found for " + given + ". Showing " + recipient + " instead."
 }
 
-// one is the only argument of a command.
+// one returns a command's single argument.
 func one(args []string, what string) (string, error) {
-	if whole, ok := word(strings.Join(args, " ")); ok && len(args) > 1 {
-		return "", misused("give one %s. If that is one, put it in quotes: %s", what, whole)
+	if whole, ok := shellQuote(strings.Join(args, " ")); ok && len(args) > 1 {
+		return "", usageError("expected one %s. Quote a value that contains spaces: %s", what, whole)
 	}
 	if len(args) != 1 || strings.TrimSpace(args[0]) == "" {
-		return "", misused("give one %s", what)
+		return "", usageError("expected one %s", what)
 	}
 	return args[0], nil
 }

@@ -10,15 +10,15 @@ import (
 
 func showCommand() command {
 	return command{
-		name: "show", args: "ID|ADDRESS|KEY", does: "show a job and its attempts",
-		more:    "Of several jobs it is the latest. With -o json the attempts are a member of the job.",
+		name: "show", args: "ID|ADDRESS|KEY", summary: "show a job and its attempts",
+		more:    "If several jobs match, the latest is shown. With -o json, the job object includes an attempts array.",
 		example: "notifyq show ann@example.com",
 		prepare: func(*flag.FlagSet) run { return (*session).show },
 	}
 }
 
 func (s *session) show(ctx context.Context, args []string) error {
-	given, err := one(args, "id, address or idempotency key")
+	given, err := one(args, "job ID, recipient or idempotency key")
 	if err != nil {
 		return err
 	}
@@ -43,17 +43,17 @@ func (s *session) show(ctx context.Context, args []string) error {
 	s.spelling(&f)
 	s.jobFacts(f.job)
 	if len(attempts.Items) > 0 {
-		s.say("")
+		s.println("")
 		s.attempts(attempts.Items)
 	}
 	s.others(&f)
 	return nil
 }
 
-// endless is the MaxAttempts of a job that time ends, and not their number.
+// endless is the MaxAttempts of a job whose retries are limited by time instead of by count.
 const endless = 1000
 
-// jobFacts lists what is known of a job, and when exactly.
+// jobFacts prints a job's details.
 func (s *session) jobFacts(j *job) {
 	due, next := "", ""
 	if !j.ScheduledAt.Equal(j.CreatedAt) {
@@ -67,11 +67,11 @@ func (s *session) jobFacts(j *job) {
 		attempts += " of " + number(j.MaxAttempts)
 	}
 	if j.RedriveCount > 0 {
-		attempts += fmt.Sprintf(", and redriven %s, last %s", count(j.RedriveCount, "time"), s.exact(j.LastRedrivenAt))
+		attempts += fmt.Sprintf("; redriven %s, most recently at %s", count(j.RedriveCount, "time"), s.exact(j.LastRedrivenAt))
 	}
 	s.facts("id", j.ID, "tenant", j.Tenant, "key", j.IdempotencyKey, "recipient", j.Recipient, "channel", j.Channel, "priority", j.Priority,
 		"created", s.exact(j.CreatedAt), "due", due, "next attempt", next, "expires", s.exact(j.ExpiresAt),
-		"ended", s.exact(j.endedAt()), "attempts", attempts, "last error", j.LastError, "reason", j.Reason, "provider id", j.ProviderID)
+		"finished", s.exact(j.endedAt()), "attempts", attempts, "last error", j.LastError, "reason", j.Reason, "provider id", j.ProviderID)
 }
 
 func (s *session) attempts(all []attempt) {
@@ -83,5 +83,5 @@ func (s *session) attempts(all []attempt) {
 		}
 		rows[i] = []string{fmt.Sprint(i + 1), s.ago(a.EndedAt), took, a.Class, a.Error, a.Worker}
 	}
-	s.table([]column{{name: "ATTEMPT"}, {name: "ENDED"}, {name: "TOOK", spare: 1}, {name: "CLASS"}, {name: "ERROR", least: 20}, {name: "WORKER", spare: 2, least: 8}}, rows)
+	s.table([]column{{name: "ATTEMPT"}, {name: "FINISHED"}, {name: "DURATION", dropOrder: 1}, {name: "CLASS"}, {name: "ERROR", minWidth: 20}, {name: "WORKER", dropOrder: 2, minWidth: 8}}, rows)
 }

@@ -13,7 +13,7 @@ const channelsNow = `{"items":[
 	{"channel":"SMS","paused":true,"pausedAt":"2026-01-02T03:14:00Z","pausedBy":"ann","reason":"the provider moves","workers":1,"due":0,"waitSeconds":0},
 	{"channel":"FAX","paused":false,"workers":1,"due":1,"waitSeconds":1}]}`
 
-func TestStatusTellsTheWorstFirst(t *testing.T) {
+func TestStatusOrdersProblemsBySeverity(t *testing.T) {
 	t.Parallel()
 	api := newFake(t, map[string]string{
 		"GET /channels": channelsNow,
@@ -28,31 +28,31 @@ func TestStatusTellsTheWorstFirst(t *testing.T) {
 	})
 	got := api.run(t, "status")
 	require.Equal(t, exitDone, got.code, got.err)
-	require.Equal(t, `CRITICAL: No known worker serves PUSH. 3 jobs are due, the oldest for 30 s. Start one that has a provider for it
-WARNING: The provider of CHAT fails since 03:20 (6 min ago) and is left alone, next try in 10 s. More than 10,000 jobs are due, the oldest for 11 min. See what it answers: notifyq explain j3
-WARNING: EMAIL is late. 5 jobs are due, the oldest for 61 s. See whether its workers are busy, or its provider is slow
-WARNING: SMS is paused since 03:14 (12 min ago) by ann: "the provider moves". When that is over: notifyq resume SMS
-WARNING: 1,200 jobs of EMAIL FAILED, the latest 60 s ago: "550 no". One of them: notifyq explain j1
-WARNING: The receiver of events default is disabled since 03:00 (26 min ago): "gone". When it is well: notifyq enable default
-WARNING: The receiver of events shop fails since 03:16 (10 min ago), 3 times by now. See what it answers, in its own logs or in webhook.failed
-WARNING: Went without a word: 2 workers, w-2 (26 min ago), w-3. Others take over their jobs when the claims run out. See why they died
+	require.Equal(t, `CRITICAL: No running worker is registered for PUSH. 3 jobs are due, the oldest for 30 s. Start a worker with a provider for this channel
+WARNING: The CHAT provider is failing. Its circuit has been open since 03:20 (6 min ago); the next probe is in 10 s. More than 10,000 jobs are due, the oldest for 11 min. To see the error: notifyq explain j3
+WARNING: EMAIL is lagging. 5 jobs are due, the oldest for 61 s. Check for busy workers or a slow provider
+WARNING: SMS was paused at 03:14 (12 min ago) by ann: "the provider moves". When the pause is no longer needed: notifyq resume SMS
+WARNING: 1,200 FAILED jobs on EMAIL, most recently 60 s ago: "550 no". For an example: notifyq explain j1
+WARNING: Webhook endpoint default was disabled at 03:00 (26 min ago): "gone". Once the endpoint has recovered: notifyq enable default
+WARNING: Webhook endpoint shop has failed 3 times since 03:16 (10 min ago). Check its logs and the webhook.failed log events
+WARNING: 2 workers went offline unexpectedly: w-2 (26 min ago), w-3. Claimed jobs are recovered when their leases expire. Check the worker logs
 
-Jobs, as counted up to 30 s ago: 12,345 PENDING, 0 PROCESSING, 2 DEAD_LETTERED, 0 FAILED, 0 SENT (estimated)
-Events: 1,200 to be published, 3 given up, or held for a receiver that is disabled
+Jobs (cached for up to 30 s): 12,345 PENDING, 0 PROCESSING, 2 DEAD_LETTERED, 0 FAILED, 0 SENT (estimated)
+Events: 1,200 pending, 3 parked
 
-Told to stop, and not done yet: w-4
+Draining workers: w-4
 
-CHANNEL  STATE              WORKERS  DUE     OLDEST WAITS
-EMAIL    open               2        5       61 s
-PUSH     open               0        3       30 s
-CHAT     provider in doubt  1        10,001  11 min
-SMS      paused             1        0
-FAX      open               1        1       1 s
+CHANNEL  STATE         WORKERS  DUE     LAG
+EMAIL    active        2        5       61 s
+PUSH     active        0        3       30 s
+CHAT     circuit open  1        10,001  11 min
+SMS      paused        1        0
+FAX      active        1        1       1 s
 `, got.out)
 }
 
-// What a colleague has redriven, and fails again, is no new incident.
-func TestStatusNamesTheRedriveThatFailuresMayBeOf(t *testing.T) {
+// Redriven jobs that fail again should not look like a new incident.
+func TestStatusLinksFailuresToRecentRedrive(t *testing.T) {
 	t.Parallel()
 	api := newFake(t, map[string]string{
 		"GET /channels": `{"items":[]}`, "GET /workers": `{"items":[{"name":"w-1","alive":true}]}`, "GET /webhook-endpoints": `{"items":[]}`,
@@ -61,22 +61,22 @@ func TestStatusNamesTheRedriveThatFailuresMayBeOf(t *testing.T) {
 		"GET /redrives": `{"items":[{"id":"r1","state":"running","status":"FAILED","channel":"EMAIL","total":40,"done":5,"startedAt":"2026-01-02T03:21:00Z","startedBy":"bob","reason":"the mailbox is back"},
 			{"id":"r0","state":"done","status":"FAILED","total":7,"done":7,"startedAt":"2026-01-01T03:21:00Z","endedAt":"2026-01-01T03:22:00Z"}]}`,
 	})
-	require.Equal(t, `WARNING: 40 jobs of EMAIL FAILED, the latest 3 s ago: "550 no". They may be old ones that fail again, see REDRIVE below. One of them: notifyq explain j1
-WARNING: 2 jobs of SMS FAILED, the latest 3 s ago: "21211". One of them: notifyq explain j2
-REDRIVE running: begun at 03:21 (5 min ago) by bob: "the mailbox is back". 5 of 40 jobs that were FAILED went back to the queue. Stop it: notifyq redrives cancel r1
+	require.Equal(t, `WARNING: 40 FAILED jobs on EMAIL, most recently 3 s ago: "550 no". These may be redriven jobs failing again; see REDRIVE below. For an example: notifyq explain j1
+WARNING: 2 FAILED jobs on SMS, most recently 3 s ago: "21211". For an example: notifyq explain j2
+REDRIVE running: started at 03:21 (5 min ago) by bob: "the mailbox is back". 5 of 40 FAILED jobs requeued. To stop it: notifyq redrives cancel r1
 `, api.run(t, "status").out)
 }
 
-func TestWorkersTellWhoLivesAndWhatTheyServe(t *testing.T) {
+func TestWorkersShowsStateAndChannels(t *testing.T) {
 	t.Parallel()
 	api := newFake(t, map[string]string{"GET /workers": `{"items":[
 		{"name":"mail-1","version":"v1.0.0","channels":["EMAIL","SMS"],"startedAt":"2026-01-02T03:00:00Z","alive":true,"leftAlone":[{"channel":"SMS"}]},
 		{"name":"push-1","version":"v1.0.0","channels":["PUSH"],"startedAt":"2026-01-02T03:00:00Z","alive":true,"draining":true},
 		{"name":"push-2","version":"v1.0.0","channels":["PUSH"],"startedAt":"2026-01-02T03:00:00Z","alive":false,"goneAt":"2026-01-02T03:20:00Z"}]}`})
-	require.Equal(t, `NAME    STATE           CHANNELS   BEGUN       VERSION  LEFT ALONE
-mail-1  alive           EMAIL,SMS  26 min ago  v1.0.0   SMS
-push-1  told to stop    PUSH       26 min ago  v1.0.0
-push-2  gone 6 min ago  PUSH       26 min ago  v1.0.0
+	require.Equal(t, `NAME    STATE                CHANNELS   STARTED     VERSION  OPEN CIRCUITS
+mail-1  running              EMAIL,SMS  26 min ago  v1.0.0   SMS
+push-1  draining             PUSH       26 min ago  v1.0.0
+push-2  offline (6 min ago)  PUSH       26 min ago  v1.0.0
 `, api.run(t, "workers").out)
 	require.Contains(t, api.run(t, "workers", "-o", "json").first(), `"name":"mail-1"`)
 }
@@ -93,7 +93,7 @@ func TestStatusOfAWholeSystemThatWorks(t *testing.T) {
 		"GET /channels": `{"items":[]}`, "GET /workers": `{"items":[{"name":"w-1","alive":true}]}`,
 		"GET /webhook-endpoints": `{"status":403,"code":"missing_scope","detail":"The API key lacks the scope operate."}`,
 	})
-	require.Equal(t, "OK: nothing is wrong. 1 worker at work.\n", api.run(t, "status").out, "without what the key may not see, and without metrics")
+	require.Equal(t, "OK: no problems found. 1 worker running.\n", api.run(t, "status").out, "without what the key may not see, and without metrics")
 	api = newFake(t, map[string]string{"GET /channels": `{"items":[]}`, "GET /workers": `{"items":[]}`, "GET /webhook-endpoints": `{"items":[]}`})
-	require.Equal(t, "CRITICAL: No worker is known to live: nothing is delivered. Start one\n", api.run(t, "status").out)
+	require.Equal(t, "CRITICAL: No running workers are registered. Start a worker to deliver jobs\n", api.run(t, "status").out)
 }

@@ -11,22 +11,21 @@ import (
 
 func tailCommand() command {
 	return command{
-		name: "tail", does: "follow what fails, a line each, until Ctrl-C",
-		more: "It begins with the latest ten. It asks POST /notifications/search for each status again and again, where the newest jobs come\n" +
-			"first, and reads on until it meets one that it knows. So a job that fails long after it was made shows only as long as fewer\n" +
-			"than 200 younger ones have the same status.",
+		name: "tail", summary: "print jobs as they fail, until interrupted",
+		more: "Prints the latest ten jobs, then polls for more. Each poll reads jobs by creation time, newest first, so a job that\n" +
+			"finishes late can be missed if 200 or more newer jobs have the same status.",
 		example: "notifyq tail -status FAILED,DEAD_LETTERED,SENT",
 		prepare: func(flags *flag.FlagSet) run {
-			statuses := flags.String("status", "FAILED,DEAD_LETTERED", "`statuses` to follow, of those in which jobs end")
-			channel := flags.String("channel", "", "only of this `channel`")
-			every := flags.Duration("every", 2*time.Second, "how `often` to ask")
+			statuses := flags.String("status", "FAILED,DEAD_LETTERED", "comma-separated final `statuses` to follow")
+			channel := flags.String("channel", "", "filter by `channel`")
+			every := flags.Duration("every", 2*time.Second, "polling `interval`")
 			return func(s *session, ctx context.Context, args []string) error {
 				if len(args) > 0 || *every < 100*time.Millisecond {
-					return misused("tail takes flags only, and -every 100ms or more")
+					return usageError("tail takes no arguments, and -every must be at least 100ms")
 				}
 				t := tail{session: s, known: map[string]time.Time{}}
 				for status := range strings.SplitSeq(*statuses, ",") {
-					t.filters = append(t.filters, filter{Status: strings.TrimSpace(status), Channel: *channel, Limit: tailLook})
+					t.filters = append(t.filters, filter{Status: strings.TrimSpace(status), Channel: *channel, Limit: tailWindow})
 				}
 				return t.run(ctx, *every)
 			}
@@ -34,27 +33,27 @@ func tailCommand() command {
 	}
 }
 
-// tail is what has been printed, or was there before.
+// tail tracks the jobs that it has already seen.
 type tail struct {
 	*session
 	filters []filter
-	known   map[string]time.Time // ids, and when the job ended
-	begin   time.Time            // what ended before is old, whenever it comes into sight
+	known   map[string]time.Time // finish time by job ID
+	begin   time.Time            // jobs that finished earlier are ignored
 }
 
-// Of each status.
+// The number of jobs read per status and poll, and the number printed at startup.
 const (
-	tailLook  = 200
-	tailFirst = 10
+	tailWindow = 200
+	tailFirst  = 10
 )
 
 func (t *tail) run(ctx context.Context, every time.Duration) error {
 	first := true
 	for {
-		fresh, err := t.look(ctx)
+		fresh, err := t.poll(ctx)
 		switch {
 		case ctx.Err() != nil:
-			return nil // it was told to stop
+			return nil // interrupted
 		case err != nil && (first || !isTemporary(err)):
 			return err
 		case err != nil:
@@ -65,12 +64,12 @@ func (t *tail) run(ctx context.Context, every time.Duration) error {
 			fresh = fresh[max(0, len(fresh)-tailFirst):]
 		}
 		for i := range fresh {
-			if err := t.tell(&fresh[i]); err != nil {
+			if err := t.printJob(&fresh[i]); err != nil {
 				return err
 			}
 		}
 		if first {
-			t.warn("From here on as it happens, until Ctrl-C.")
+			t.warn("Waiting for more jobs. Press Ctrl-C to stop.")
 		}
 		first = false
 		if !wait(ctx, every) {
@@ -79,8 +78,8 @@ func (t *tail) run(ctx context.Context, every time.Duration) error {
 	}
 }
 
-// look returns what is new, the oldest first.
-func (t *tail) look(ctx context.Context) (fresh []job, err error) {
+// poll returns newly finished jobs, oldest first.
+func (t *tail) poll(ctx context.Context) (fresh []job, err error) {
 	for _, f := range t.filters {
 		looked := 0
 		_, err := t.search(ctx, f, 0, func(j *job) bool {
@@ -90,7 +89,7 @@ func (t *tail) look(ctx context.Context) (fresh []job, err error) {
 			if isNew {
 				fresh = append(fresh, *j)
 			}
-			return looked < tailLook || (isNew && !t.begin.IsZero())
+			return looked < tailWindow || (isNew && !t.begin.IsZero())
 		})
 		if err != nil {
 			return nil, err
@@ -105,7 +104,7 @@ func (t *tail) look(ctx context.Context) (fresh []job, err error) {
 	return fresh, nil
 }
 
-func (t *tail) tell(j *job) error {
+func (t *tail) printJob(j *job) error {
 	if t.json {
 		return t.object(j.raw)
 	}

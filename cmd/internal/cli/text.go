@@ -13,7 +13,7 @@ import (
 	"golang.org/x/text/width"
 )
 
-// plain shows what a terminal would act on: control characters, escape sequences, and marks that turn the direction of text.
+// plain escapes control characters, terminal escape sequences and bidirectional text marks.
 func plain(text string) string {
 	var b strings.Builder
 	for i := 0; i < len(text); {
@@ -32,7 +32,7 @@ func plain(text string) string {
 	return b.String()
 }
 
-// plainJSON is the same for an object, which stays one with the same meaning.
+// plainJSON is like plain, but uses JSON escapes so that the value is unchanged.
 func plainJSON(object json.RawMessage) (string, error) {
 	var line bytes.Buffer
 	if err := json.Compact(&line, object); err != nil {
@@ -53,7 +53,7 @@ func plainJSON(object json.RawMessage) (string, error) {
 	return b.String(), nil
 }
 
-// columns is how many a text takes on a terminal.
+// columns returns the display width of text.
 func columns(text string) (n int) {
 	for _, r := range text {
 		n += columnsOf(r)
@@ -73,22 +73,22 @@ func columnsOf(r rune) int {
 	}
 }
 
-// cut shortens a text to so many columns.
-func cut(text string, most int) string {
-	if columns(text) <= most {
+// cut truncates text to a display width.
+func cut(text string, limit int) string {
+	if columns(text) <= limit {
 		return text
 	}
 	n := 1 // for the dots
 	for i, r := range text {
-		if n += columnsOf(r); n > most {
+		if n += columnsOf(r); n > limit {
 			return text[:i] + "…"
 		}
 	}
 	return text
 }
 
-// word is a text as one word of a shell, to be pasted. Not ok: it holds what can't be shown.
-func word(text string) (quoted string, ok bool) {
+// shellQuote quotes text as one shell word. ok is false if text is empty or has unprintable characters.
+func shellQuote(text string) (quoted string, ok bool) {
 	if plain(text) != text || text == "" {
 		return "", false
 	}
@@ -98,7 +98,7 @@ func word(text string) (quoted string, ok bool) {
 	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'", true
 }
 
-// number has a comma at the thousands.
+// number formats n with thousands separators.
 func number(n int) string {
 	text := strconv.Itoa(n)
 	for i := len(text) - 3; i > 0; i -= 3 {
@@ -107,7 +107,7 @@ func number(n int) string {
 	return text
 }
 
-// count is a number of things, whose plural has an s.
+// count formats n with a singular or plural noun.
 func count(n int, what string) string {
 	if n == 1 {
 		return "1 " + what

@@ -12,7 +12,7 @@ import (
 // hostile would colour, move and turn what follows it, and break the line.
 const hostile = "a\x1b]0;title\x07\x1b[31mb\u009b2Jc\u202ed\r\ne\u2066\u200ff"
 
-func TestTextOfUsersNeverReachesTheTerminalAsItIs(t *testing.T) {
+func TestUntrustedTextIsEscaped(t *testing.T) {
 	t.Parallel()
 	text, err := json.Marshal(hostile)
 	require.NoError(t, err)
@@ -33,7 +33,7 @@ func TestTextOfUsersNeverReachesTheTerminalAsItIs(t *testing.T) {
 		"explain " + jobID, "explain x", "show x", "list", "status", "check", "failures", "redrives", "workers", "pause x -reason y",
 	} {
 		for _, form := range []string{"table", "json"} {
-			got := api.person(t, "", append(strings.Fields(args), "-o", form)...)
+			got := api.interactive(t, "", append(strings.Fields(args), "-o", form)...)
 			all := got.out + got.err
 			require.NotEmpty(t, all, args)
 			require.Equal(t, -1, strings.IndexFunc(all, func(r rune) bool {
@@ -57,7 +57,7 @@ func TestTablesFitTheTerminal(t *testing.T) {
 	long := strings.Repeat("é漢", 100)
 	job := strings.Replace(aJob(jobID, "DEAD_LETTERED", `"lastError":"`+long+`"`), "ann@example.com", long, 1)
 	api := newFake(t, map[string]string{"POST /notifications/search": page(job)})
-	for line := range strings.Lines(api.person(t, "", "list").out) {
+	for line := range strings.Lines(api.interactive(t, "", "list").out) {
 		require.LessOrEqual(t, columns(strings.TrimSuffix(line, "\n")), 80, line)
 		require.True(t, utf8.ValidString(line))
 	}
@@ -69,10 +69,10 @@ func TestWordsCanBePasted(t *testing.T) {
 	for text, want := range map[string]string{
 		"ann+1@example.com": "ann+1@example.com", "Ann Lee": "'Ann Lee'", "$(id)": "'$(id)'", "it's": `'it'\''s'`,
 	} {
-		got, ok := word(text)
+		got, ok := shellQuote(text)
 		require.True(t, ok)
 		require.Equal(t, want, got)
 	}
-	_, ok := word("a\nb")
+	_, ok := shellQuote("a\nb")
 	require.False(t, ok)
 }

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// span is a duration in one unit.
+// span formats a duration in a single unit.
 func span(d time.Duration) string {
 	switch d = d.Abs(); {
 	case d < time.Second:
@@ -22,7 +22,7 @@ func span(d time.Duration) string {
 	}
 }
 
-// ago tells a time as seen from now.
+// ago formats t relative to now.
 func (s *screen) ago(t time.Time) string {
 	switch now := s.now(); {
 	case t.IsZero():
@@ -34,7 +34,7 @@ func (s *screen) ago(t time.Time) string {
 	}
 }
 
-// clock tells a time as people say it.
+// clock formats t in local time, omitting the date if it is today.
 func (s *screen) clock(t time.Time) string {
 	now := s.now()
 	t = t.In(now.Location())
@@ -45,7 +45,7 @@ func (s *screen) clock(t time.Time) string {
 	return t.Format(form) + " (" + s.ago(t) + ")"
 }
 
-// exact tells a time to the second.
+// exact formats t with seconds and the UTC offset.
 func (s *screen) exact(t time.Time) string {
 	if t.IsZero() {
 		return ""
@@ -55,7 +55,7 @@ func (s *screen) exact(t time.Time) string {
 
 var timeOfAPI = regexp.MustCompile(`\d{4}-\d\d-\d\d \d\d:\d\d:\d\d UTC`)
 
-// clocks has the times in a sentence of the API told as people say them.
+// clocks converts the UTC timestamps in a message from the API to local time.
 func (s *screen) clocks(sentence string) string {
 	return timeOfAPI.ReplaceAllStringFunc(sentence, func(text string) string {
 		t, err := time.Parse("2006-01-02 15:04:05 UTC", text)

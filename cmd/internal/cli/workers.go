@@ -10,9 +10,9 @@ import (
 
 func workersCommand() command {
 	return command{
-		name: "workers", does: "list the workers: whether they live, and what they serve",
-		more: "One that stopped is not there. One that went without a word stays for a day. LEFT ALONE are channels whose providers a worker\n" +
-			"does not call for a while, since they fail.",
+		name: "workers", summary: "list workers with their state and channels",
+		more: "A worker is running, draining or offline. It is removed after a graceful shutdown; an offline worker stays listed for\n" +
+			"a day. OPEN CIRCUITS lists the channels whose provider is failing and receives only probes.",
 		example: "notifyq workers",
 		prepare: func(*flag.FlagSet) run { return (*session).workers },
 	}
@@ -20,11 +20,11 @@ func workersCommand() command {
 
 func (s *session) workers(ctx context.Context, args []string) error {
 	if len(args) > 0 {
-		return misused("workers takes no %s", args[0])
+		return usageError("unexpected argument: %s", args[0])
 	}
 	var known items[json.RawMessage]
 	if _, err := s.get(ctx, "/workers", &known); err != nil {
-		return needs(err)
+		return explainMissingRoute(err)
 	}
 	var rows [][]string
 	for _, raw := range known.Items {
@@ -38,17 +38,17 @@ func (s *session) workers(ctx context.Context, args []string) error {
 		if err := json.Unmarshal(raw, &w); err != nil {
 			return err
 		}
-		var left []string
+		var open []string
 		for _, l := range w.LeftAlone {
-			left = append(left, l.Channel)
+			open = append(open, l.Channel)
 		}
-		rows = append(rows, []string{w.Name, s.stateOf(&w), strings.Join(w.Channels, ","), s.ago(w.StartedAt), w.Version, strings.Join(left, ",")})
+		rows = append(rows, []string{w.Name, s.stateOf(&w), strings.Join(w.Channels, ","), s.ago(w.StartedAt), w.Version, strings.Join(open, ",")})
 	}
 	switch {
 	case rows != nil:
-		s.table([]column{{name: "NAME"}, {name: "STATE"}, {name: "CHANNELS", least: 12}, {name: "BEGUN", spare: 1}, {name: "VERSION", least: 8, spare: 2}, {name: "LEFT ALONE", least: 10}}, rows)
+		s.table([]column{{name: "NAME"}, {name: "STATE"}, {name: "CHANNELS", minWidth: 12}, {name: "STARTED", dropOrder: 1}, {name: "VERSION", minWidth: 8, dropOrder: 2}, {name: "OPEN CIRCUITS", minWidth: 13}}, rows)
 	case len(known.Items) == 0:
-		s.warn("There is none: nothing is delivered.")
+		s.warn("No workers are registered.")
 	}
 	return nil
 }
@@ -56,10 +56,10 @@ func (s *session) workers(ctx context.Context, args []string) error {
 func (s *screen) stateOf(w *knownWorker) string {
 	switch {
 	case !w.Alive:
-		return "gone " + cmp.Or(s.ago(w.GoneAt), "just now")
+		return "offline (" + cmp.Or(s.ago(w.GoneAt), "just now") + ")"
 	case w.Draining:
-		return "told to stop"
+		return "draining"
 	default:
-		return "alive"
+		return "running"
 	}
 }

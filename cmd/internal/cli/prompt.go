@@ -8,17 +8,17 @@ import (
 	"strings"
 )
 
-// question reads a line from whoever is there. A signal ends it, which a read alone would not notice.
-func (s *session) question(ctx context.Context, text string) (string, error) {
+// prompt reads a line from stdin. It reads in a goroutine so that a signal can interrupt it.
+func (s *session) prompt(ctx context.Context, text string) (string, error) {
 	_, _ = fmt.Fprint(s.Stderr, plain(text))
-	type answer struct {
+	type reply struct {
 		line string
 		err  error
 	}
-	done := make(chan answer, 1)
+	done := make(chan reply, 1)
 	go func() {
 		line, err := readLine(s.Stdin)
-		done <- answer{line, err}
+		done <- reply{line, err}
 	}()
 	select {
 	case <-ctx.Done():
@@ -29,7 +29,7 @@ func (s *session) question(ctx context.Context, text string) (string, error) {
 	}
 }
 
-// readLine takes no more than the line, since another question may follow.
+// readLine reads without buffering, because another prompt may follow.
 func readLine(from io.Reader) (string, error) {
 	var line []byte
 	for b := make([]byte, 1); ; {

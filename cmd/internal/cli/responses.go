@@ -5,17 +5,17 @@ import (
 	"time"
 )
 
-// job is one as the API shows it, as far as it is read here.
+// job holds the members of the API's job object that the CLI reads.
 type job struct {
 	ID, Status, Tenant, IdempotencyKey, Recipient, Channel, Priority string
 	AttemptCount, MaxAttempts, RedriveCount                          int
-	LastError, Reason, ProviderID                                    string // null is empty
+	LastError, Reason, ProviderID                                    string // empty if null
 	ScheduledAt, NextAttemptAt, ExpiresAt, CreatedAt, UpdatedAt      time.Time
 	SentAt, FailedAt, DeadLetteredAt, CancelledAt, LastRedrivenAt    time.Time
 	raw                                                              json.RawMessage
 }
 
-// UnmarshalJSON keeps the whole as well.
+// UnmarshalJSON also keeps the raw object for -o json.
 func (j *job) UnmarshalJSON(text []byte) error {
 	type members job
 	err := json.Unmarshal(text, (*members)(j))
@@ -23,7 +23,7 @@ func (j *job) UnmarshalJSON(text []byte) error {
 	return err
 }
 
-// endedAt is when it got its status; zero if it is live.
+// endedAt returns when the job finished, or zero if it has not.
 func (j *job) endedAt() time.Time {
 	for _, t := range []time.Time{j.SentAt, j.FailedAt, j.DeadLetteredAt, j.CancelledAt} {
 		if !t.IsZero() {
@@ -56,7 +56,6 @@ type channelState struct {
 	PausedAt, DoubtedAt, NextTryAt time.Time
 	Workers, Due                   int
 	WaitSeconds                    float64
-	doubtedFor                     string // a job whose last error tells why
 }
 
 type knownWorker struct {
@@ -67,18 +66,18 @@ type knownWorker struct {
 	LeftAlone         []struct{ Channel, JobID string }
 }
 
-// failureKind are failures with equal errors.
+// failureKind is a group of failures with the same error.
 type failureKind struct {
 	Status, Channel, Error, JobID string
 	Count                         int
 	LatestAt                      time.Time
 }
 
-type receiver struct {
+type endpoint struct {
 	Name, Reason             string
 	Failures                 int
 	FailingSince, DisabledAt time.Time
 }
 
-// items is a list that is no page.
+// items is an unpaginated list response.
 type items[T any] struct{ Items []T }
