@@ -1,4 +1,4 @@
-// Package buildinfo tells which notifyq a program was built with.
+// Package buildinfo reports the notifyq version that a program was built with.
 package buildinfo
 
 import (
@@ -11,7 +11,7 @@ const module = "github.com/notifyq/notifyq"
 // version is set by the linker, for builds without a checkout: see the Dockerfile.
 var version string
 
-// Version is what the linker was told, or the module's version, or the commit that it was built from.
+// Version returns the version set by the linker, the module version or the commit, in that order of preference.
 var Version = sync.OnceValue(func() string {
 	if version != "" {
 		return version

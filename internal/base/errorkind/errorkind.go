@@ -1,4 +1,5 @@
-// Package errorkind tells which errors are of one kind: those that differ in numbers, ids and addresses only.
+// Package errorkind normalizes error messages, so that errors that differ only in numbers, IDs and addresses can be
+// grouped.
 package errorkind
 
 import (
@@ -7,16 +8,16 @@ import (
 	"unicode/utf8"
 )
 
-// MaxBytes is how much of an error makes its kind.
+// MaxBytes is the length of the prefix that determines an error's kind.
 const MaxBytes = 300
 
-// Of is the kind of an error: its text with a * for each word that has a digit or an @ in it, but for the codes by which servers say what is
-// wrong, as in "550 5.1.1 <*> unknown". The kind of a kind is itself.
+// Of replaces each word that contains a digit or an @ with *, but keeps status codes, as in "550 5.1.1 <*> unknown".
+// It is idempotent.
 func Of(text string) string {
 	var b strings.Builder
-	code := true // a number that comes now is one
+	code := true // whether a number at this position is a status code
 	for rest := strings.TrimLeftFunc(cut(text), isBlank); rest != ""; {
-		end := strings.IndexFunc(rest, parts)
+		end := strings.IndexFunc(rest, isSeparator)
 		if end == 0 {
 			r, size := utf8.DecodeRuneInString(rest)
 			if isBlank(r) {
@@ -31,37 +32,37 @@ func Of(text string) string {
 			end = len(rest)
 		}
 		word := strings.TrimRight(rest[:end], ".:!?")
-		if isParticular(word, code) {
+		if isVariable(word, code) {
 			b.WriteByte('*')
 		} else {
 			b.WriteString(word)
 		}
 		b.WriteString(rest[len(word):end])
-		code = strings.HasSuffix(rest[:end], ":") || announces(word)
+		code = strings.HasSuffix(rest[:end], ":") || precedesCode(word)
 		rest = rest[end:]
 	}
 	return strings.TrimRight(b.String(), " ")
 }
 
-// cut leaves whole words of a text that is too long: a part of an address would be taken for a word.
+// cut truncates text at a word boundary, because a partial address would not be masked.
 func cut(text string) string {
 	if len(text) <= MaxBytes {
 		return text
 	}
-	if end := strings.LastIndexFunc(text[:MaxBytes], parts); end >= 0 {
+	if end := strings.LastIndexFunc(text[:MaxBytes], isSeparator); end >= 0 {
 		return text[:end+1]
 	}
 	return "*"
 }
 
-// parts tells what stands between words.
-func parts(r rune) bool { return isBlank(r) || strings.ContainsRune(`<>()[]{}"',;=|`, r) }
+// isSeparator reports whether r separates words.
+func isSeparator(r rune) bool { return isBlank(r) || strings.ContainsRune(`<>()[]{}"',;=|`, r) }
 
 func isBlank(r rune) bool {
 	return unicode.IsSpace(r) || unicode.IsControl(r) || unicode.Is(unicode.Bidi_Control, r)
 }
 
-func isParticular(word string, code bool) bool {
+func isVariable(word string, code bool) bool {
 	if strings.ContainsRune(word, '@') {
 		return true
 	}
@@ -70,10 +71,10 @@ func isParticular(word string, code bool) bool {
 	return !known && strings.ContainsFunc(word, unicode.IsDigit)
 }
 
-// isCode tells a number that is as long as a code of SMTP or HTTP, or of a vendor.
+// isCode reports whether word looks like an SMTP, HTTP or vendor status code.
 func isCode(word string) bool { return len(word) >= 3 && len(word) <= 5 && isNumber(word) }
 
-// isStatus tells an enhanced status code of RFC 3463.
+// isStatus reports whether word is an RFC 3463 enhanced status code.
 func isStatus(word string) bool {
 	p := strings.Split(word, ".")
 	return len(p) == 3 && (p[0] == "2" || p[0] == "4" || p[0] == "5") && len(p[1]) <= 3 && isNumber(p[1]) && len(p[2]) <= 3 && isNumber(p[2])
@@ -81,8 +82,8 @@ func isStatus(word string) bool {
 
 func isNumber(word string) bool { return word != "" && strings.Trim(word, "0123456789") == "" }
 
-// announces tells a word after which a number is a code.
-func announces(word string) bool {
+// precedesCode reports whether a number after word is a status code.
+func precedesCode(word string) bool {
 	switch strings.ToLower(word) {
 	case "status", "code", "answers", "error", "http":
 		return true

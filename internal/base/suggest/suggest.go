@@ -1,7 +1,7 @@
-// Package suggest finds the name that somebody meant.
+// Package suggest helps to suggest corrections for misspelled names.
 package suggest
 
-// Distance is how many letters have to be put in, taken out or changed to make b of a.
+// Distance returns the Levenshtein distance between a and b, in bytes.
 func Distance(a, b string) int {
 	row := make([]int, len(b)+1)
 	for j := range row {

@@ -5,20 +5,20 @@ import (
 	"time"
 )
 
-// Alarm rings at the times it was set for. It keeps the nearest ones only: it shortens a wait that polling would end.
+// Alarm fires at each time that it is set for. It keeps only the earliest times, because polling covers the rest.
 type Alarm struct {
 	times []time.Time // ascending
 	timer *time.Timer
 }
 
-// alarmsKept and alarmHorizon bound the memory of an alarm; alarmGrain is how close two times may be to count as one.
+// alarmsKept and alarmHorizon limit memory use. Times less than alarmGrain apart are merged.
 const (
 	alarmsKept   = 256
 	alarmHorizon = time.Hour
 	alarmGrain   = time.Millisecond
 )
 
-// Set adds a time; zero, past the horizon or near another one is ignored.
+// Set adds t, unless it is zero, beyond alarmHorizon or within alarmGrain of an existing time.
 func (a *Alarm) Set(t time.Time) {
 	if t.IsZero() || time.Until(t) > alarmHorizon {
 		return
@@ -31,7 +31,7 @@ func (a *Alarm) Set(t time.Time) {
 	a.times = a.times[:min(len(a.times), alarmsKept)]
 }
 
-// Ring is ready when the nearest time has come; nil, which never is, without one.
+// Ring returns a channel that fires at the earliest time, or nil if no time is set.
 func (a *Alarm) Ring() <-chan time.Time {
 	if len(a.times) == 0 {
 		return nil
@@ -44,7 +44,7 @@ func (a *Alarm) Ring() <-chan time.Time {
 	return a.timer.C
 }
 
-// Rang forgets the times that have come.
+// Rang removes the times up to now.
 func (a *Alarm) Rang(now time.Time) {
 	i := 0
 	for i < len(a.times) && !a.times[i].After(now) {

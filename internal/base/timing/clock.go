@@ -5,8 +5,9 @@ import (
 	"time"
 )
 
-// Clock measures on both clocks of the machine. It may make a process ask the database, and never decide: what does is measured
-// by Time.Sub, on the monotonic clock. See DESIGN.md. Nil is the machine as it is; tests make one to step its wall clock.
+// Clock measures elapsed time on both the monotonic and the wall clock. Use it only to trigger a check against the
+// database; base decisions on Time.Sub, which is monotonic. A nil Clock uses the system clocks. Tests create one to
+// simulate wall clock jumps.
 type Clock struct {
 	mu    sync.Mutex
 	steps []step
@@ -24,13 +25,13 @@ func (c *Clock) Step(by time.Duration) {
 	c.steps = append(c.steps, step{time.Now(), by})
 }
 
-// Elapsed is the larger of what the monotonic clock and the wall clock say has passed: the monotonic one may stand still
-// while the machine sleeps, the wall clock may be set back.
+// Elapsed returns the larger of the monotonic and the wall clock difference. The monotonic clock may stop while the
+// machine is suspended, and the wall clock may be set back.
 func (c *Clock) Elapsed(from, to time.Time) time.Duration {
 	return max(to.Sub(from), to.Round(0).Sub(from.Round(0))+c.stepped(from, to))
 }
 
-// stepped is by how much the wall clock was stepped in between.
+// stepped returns the sum of the simulated jumps between from and to.
 func (c *Clock) stepped(from, to time.Time) (by time.Duration) {
 	if c == nil {
 		return 0

@@ -1,5 +1,4 @@
-// Package timing is how loops wait and measure: waits end with their context, repeated ones are spread, and a Clock says when
-// what the database told may be out of date.
+// Package timing provides cancellable sleeps, jitter, backoff and clocks for polling loops.
 package timing
 
 import (
@@ -17,12 +16,13 @@ func Sleep(ctx context.Context, d time.Duration) {
 	}
 }
 
-// Jitter is d give or take a tenth, so that processes that started together do not poll together. random is in [0, 1).
+// Jitter varies d by up to 10%, so that processes that start together do not poll together. random is in [0, 1).
 func Jitter(d time.Duration, random float64) time.Duration {
 	return d + time.Duration((random-0.5)*0.2*float64(d))
 }
 
-// Backoff is the wait after the nth failure of the database in a row: up to 5 s, half of it random.
+// Backoff returns the delay after the nth consecutive database failure. It is exponential up to 5 s, and half of it is
+// jitter.
 func Backoff(n int, random float64) time.Duration {
 	return BackoffTo(5*time.Second, n, random)
 }
@@ -33,17 +33,17 @@ func BackoffTo(limit time.Duration, n int, random float64) time.Duration {
 	return d/2 + time.Duration(random*float64(d)/2)
 }
 
-// CallTimeout bounds a call of the database by somebody who holds leases. When the database's host vanishes, and another one has taken its
-// place, work goes on after this time at the latest.
+// CallTimeout returns the timeout for a database call by a lease holder. It limits how long work stalls on a dead
+// connection after a failover.
 func CallTimeout(lease time.Duration) time.Duration {
 	return min(max(lease/4, time.Second), 8*time.Second)
 }
 
-// FullLook decides when a claim that goes on from a mark is to look from the beginning again, for what committed late:
-// after one that came back short and at least every second, but for no more than a tenth of the time, since behind the
-// mark lie all the entries that a held snapshot keeps.
+// FullLook decides when a claim should scan from the start of the index instead of from its cursor, to find rows that
+// committed late. A full scan is due after a short batch and once a second. It may take at most a tenth of the time,
+// because an old snapshot can keep many dead entries before the cursor.
 type FullLook struct {
-	last time.Time // when the last one ended
+	last time.Time // when the last full scan finished
 	took time.Duration
 }
 
@@ -52,7 +52,7 @@ const (
 	fullLookShare = 10
 )
 
-// Due tells whether the next claim is to look from the beginning. short tells that the last claim was.
+// Due reports whether the next claim should do a full scan. short means that the last batch was not full.
 func (f *FullLook) Due(now time.Time, short bool) bool {
 	if !short && now.Sub(f.last) < fullLookEvery {
 		return false
@@ -60,10 +60,10 @@ func (f *FullLook) Due(now time.Time, short bool) bool {
 	return !now.Before(f.Next())
 }
 
-// Next is when the next one may be made.
+// Next returns the earliest time for the next full scan.
 func (f *FullLook) Next() time.Time { return f.last.Add((fullLookShare - 1) * f.took) }
 
-// Took notes such a look, which was sent at a time and has just ended.
+// Took records a full scan that started at sent and has just finished.
 func (f *FullLook) Took(sent time.Time) {
 	f.last = time.Now()
 	f.took = f.last.Sub(sent)
