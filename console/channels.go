@@ -7,31 +7,36 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// channels shows who serves what, and lets people stop a channel.
-func (s *site) channels(v *visit) error {
-	o, err := s.overviews.latest(v.ctx())
+type channelsPage struct {
+	*overview
+	OpenCircuits map[notifyq.Channel]bool
+}
+
+// channels serves the list of channels and workers.
+func (s *site) channels(req *request) error {
+	o, err := s.overviews.latest(req.ctx())
 	if err != nil {
 		return err
 	}
-	v.show(http.StatusOK, "channels", "Channels and workers", o)
+	req.render(http.StatusOK, "channels", "Channels and workers", channelsPage{o, o.openCircuits()})
 	return nil
 }
 
-func (s *site) pauseChannel(v *visit) error {
-	return s.changeChannel(v, v.client.PauseChannel, "paused")
+func (s *site) pauseChannel(req *request) error {
+	return s.changeChannel(req, req.client.PauseChannel, "paused")
 }
 
-func (s *site) resumeChannel(v *visit) error {
-	return s.changeChannel(v, v.client.ResumeChannel, "resumed")
+func (s *site) resumeChannel(req *request) error {
+	return s.changeChannel(req, req.client.ResumeChannel, "resumed")
 }
 
-func (s *site) changeChannel(v *visit, change func(ctx context.Context, channel notifyq.Channel, op notifyq.Operation) error, notice string) error {
-	op, err := v.operation()
+func (s *site) changeChannel(req *request, change func(ctx context.Context, channel notifyq.Channel, op notifyq.Operation) error, notice string) error {
+	op, err := req.operation()
 	if err != nil {
 		return err
 	}
-	if err := change(v.ctx(), notifyq.Channel(v.r.PathValue("channel")), op); err != nil {
+	if err := change(req.ctx(), notifyq.Channel(req.r.PathValue("channel")), op); err != nil {
 		return err
 	}
-	return v.done("channels", notice)
+	return req.done("channels", notice)
 }

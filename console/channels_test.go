@@ -18,19 +18,19 @@ func TestChannelIsPausedAndResumedWithAReason(t *testing.T) {
 
 	status, body := b.post("channels/SMS/pause", url.Values{"reason": {" "}})
 	require.Equal(t, http.StatusBadRequest, status)
-	require.Contains(t, body, "Say why")
+	require.Contains(t, body, "A reason is required")
 	status, body = b.post("channels/SMS/pause", url.Values{"reason": {"the <b>provider</b> moves"}})
 	require.Equal(t, http.StatusOK, status, "which is the page that it leads to")
-	require.Contains(t, body, "Paused. What is under way still ends.")
+	require.Contains(t, body, "Channel paused.")
 	require.Contains(t, body, "by ann: “the &lt;b&gt;provider&lt;/b&gt; moves”")
 	_, body = b.post("channels/SMS/resume", url.Values{"reason": {"it has moved"}})
 	require.Contains(t, body, "Pause SMS")
 }
 
-func TestChangeIsSeenWhicheverProcessAnswers(t *testing.T) {
+func TestChangeByAnotherProcessIsVisible(t *testing.T) {
 	t.Parallel()
 	b := open(t, console.Options{})
-	b.letter("k", "ann@example.com")
+	b.scheduleEmail("k", "ann@example.com")
 	require.Contains(t, b.get("channels"), "Pause EMAIL")
 	require.NoError(t, b.client.PauseChannel(t.Context(), notifyq.ChannelEmail, notifyq.Operation{})) // as another process does
 	require.Contains(t, b.get("channels?done=paused"), "Resume EMAIL")
@@ -49,7 +49,7 @@ func TestOverviewStaysShortWithManyChannels(t *testing.T) {
 	}
 	page := b.get("")
 	require.Less(t, len(page), 100_000)
-	require.Contains(t, page, "Deliveries of c-1001 over time")
-	require.Contains(t, page, "977 channels more had fewer deliveries.")
-	require.Contains(t, page, "more are less urgent.")
+	require.Contains(t, page, "c-1001 deliveries over time")
+	require.Contains(t, page, "977 channels with fewer deliveries not shown.")
+	require.Contains(t, page, "more problems not shown.")
 }

@@ -1,13 +1,14 @@
-// Package console shows the queue in a browser: why a notification did not come, what is wrong now, and what can be done about it.
+// Package console provides a web UI for a notifyq queue. Operators use it to see current problems, find out why a
+// notification has not arrived, pause channels, and redrive or cancel jobs.
 //
-// Handler is for a service's own mux, behind whatever lets people in:
+// Mount [Handler] on your own mux, behind your authentication middleware:
 //
 //	mux.Handle("/queue/", http.StripPrefix("/queue", console.Handler(client, console.Options{
 //		Viewer: func(r *http.Request) (console.Viewer, error) { return console.Viewer{Actor: "ann", MayOperate: true}, nil },
 //	})))
 //
-// All links are relative, so it works behind any prefix. Recipients, errors and payloads are masked until somebody reveals those of one job,
-// which is recorded with who and why.
+// All links are relative, so the console works under any path prefix. Recipients, errors and payloads are masked. A
+// user can reveal them for one job at a time; the user and their reason are recorded in the audit log.
 package console
 
 import (
@@ -20,39 +21,43 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// Options say who may look, and at what.
+// Options configures a [Handler].
 type Options struct {
-	// Viewer tells who sends a request. Its error refuses the request. Required: without it nobody gets in.
+	// Viewer authenticates a request. Returning an error denies access. It is required: if it is nil, access to every page
+	// is denied.
 	Viewer func(r *http.Request) (Viewer, error)
-	// Refused answers who was refused, as by a redirect to where people sign in. Default: a page that says so.
+	// Refused writes the response when access is denied, for example a redirect to your sign-in page. The default is a 403
+	// page.
 	Refused func(w http.ResponseWriter, r *http.Request, err error)
-	// SignOut is where the button "Sign out" posts to, relative to the console. Empty: there is no button.
+	// SignOut is the URL that the "Sign out" button posts to, relative to the console's root. If it is empty, the button
+	// is hidden.
 	SignOut string
-	// Name tells one installation from another, as "production". It stands in every title.
+	// Name identifies the installation, such as "production". It appears in every page's title and header.
 	Name string
-	// RequireReason refuses changes that do not say why. Who reveals something has to say so in any case.
+	// RequireReason rejects changes that have no reason. Revealing personal data always requires one.
 	RequireReason bool
-	// Origins are those that the console is seen under, as "https://ops.example.com", where a proxy does not pass the Host on. Without them
-	// browsers' requests to change something are refused there.
+	// Origins lists the console's public origins, such as "https://ops.example.com". Set it if a reverse proxy rewrites
+	// the Host header; otherwise cross-origin (CSRF) protection may reject form submissions.
 	Origins []string
-	// Logger gets what goes wrong. Default slog.Default().
+	// Logger receives errors. The default is slog.Default().
 	Logger *slog.Logger
 }
 
-// Viewer is who looks.
+// Viewer is an authenticated user of the console.
 type Viewer struct {
-	// Actor is recorded with what they do. Required.
+	// Actor identifies the user in the audit log. It is required.
 	Actor string
-	// MayOperate lets them change something: redrive, cancel, pause, resume, enable. Everybody may reveal.
+	// MayOperate allows the user to redrive, cancel, pause, resume and enable. Users without it can still reveal personal
+	// data.
 	MayOperate bool
-	// Tenant, if set, shows them this tenant's jobs alone, and nothing of operators and workers.
+	// Tenant, if set, limits the user to that tenant's jobs and hides details of operators and workers.
 	Tenant *string
 }
 
-// errNobody refuses everybody where Options has no Viewer, or that forgot to name somebody.
-var errNobody = errors.New("console: Options.Viewer must name an Actor")
+// errNoActor denies access if Options.Viewer is nil or returns an empty Actor.
+var errNoActor = errors.New("console: Options.Viewer must be set and return a non-empty Actor")
 
-// Handler serves the console at the root of its paths.
+// Handler returns a handler that serves the console at "/". Use [http.StripPrefix] to mount it under a prefix.
 func Handler(client *notifyq.Client, o Options) http.Handler {
 	if o.Logger == nil {
 		o.Logger = slog.Default()
@@ -63,16 +68,16 @@ func Handler(client *notifyq.Client, o Options) http.Handler {
 			o.Logger.Error("console.origin_unusable", "error", err)
 		}
 	}
-	s.cross.SetDenyHandler(http.HandlerFunc(s.refuseForeign))
+	s.cross.SetDenyHandler(http.HandlerFunc(s.rejectCrossOrigin))
 	for pattern, serve := range s.routes() {
-		s.mux.HandleFunc(pattern, s.to(serve))
+		s.mux.HandleFunc(pattern, s.authenticated(serve))
 	}
 	s.mux.HandleFunc("GET /assets/{file}", s.asset)
-	s.mux.HandleFunc("/", s.to(func(*visit) error { return errNoPage }))
+	s.mux.HandleFunc("/", s.authenticated(func(*request) error { return errNoPage }))
 	return secured(s.cross.Handler(s.mux))
 }
 
-// site is what all visits share.
+// site holds the state shared by all requests.
 type site struct {
 	client    *notifyq.Client
 	options   Options
@@ -82,21 +87,21 @@ type site struct {
 	overviews *overviews
 }
 
-// routes are the pages, and what can be done. Nothing is changed by a GET.
-func (s *site) routes() map[string]func(*visit) error {
-	return map[string]func(*visit) error{
+// routes maps patterns to handlers. GET requests never change anything.
+func (s *site) routes() map[string]func(*request) error {
+	return map[string]func(*request) error{
 		"GET /{$}": s.home,
 
-		"GET /find":               s.askFind,
+		"GET /find":               s.searchForm,
 		"POST /find":              s.find,
 		"GET /jobs/{id}":          s.job,
 		"POST /jobs/{id}/reveal":  s.revealJob,
 		"POST /jobs/{id}/redrive": operate(s.redriveJob),
 		"POST /jobs/{id}/cancel":  operate(s.cancelJob),
 
-		"GET /channels":                   whole(s.channels),
-		"POST /channels/{channel}/pause":  whole(operate(s.pauseChannel)),
-		"POST /channels/{channel}/resume": whole(operate(s.resumeChannel)),
+		"GET /channels":                   allTenants(s.channels),
+		"POST /channels/{channel}/pause":  allTenants(operate(s.pauseChannel)),
+		"POST /channels/{channel}/resume": allTenants(operate(s.resumeChannel)),
 
 		"GET /failures":              s.failures,
 		"GET /redrives":              s.redrives,
@@ -108,51 +113,52 @@ func (s *site) routes() map[string]func(*visit) error {
 		"POST /redrives/{id}/resume": operate(s.resumeRedrive),
 		"POST /redrives/{id}/cancel": operate(s.cancelRedrive),
 
-		"GET /receivers":                     whole(s.receivers),
-		"GET /receivers/events":              whole(s.heldEvents),
-		"POST /receivers/enable":             whole(operate(s.enableReceiver)),
-		"POST /receivers/events/resend":      whole(operate(s.resendEvents)),
-		"POST /receivers/events/{id}/resend": whole(operate(s.resendEvent)),
+		"GET /receivers":                     allTenants(s.endpoints),
+		"GET /receivers/events":              allTenants(s.parkedEvents),
+		"POST /receivers/enable":             allTenants(operate(s.enableEndpoint)),
+		"POST /receivers/events/resend":      allTenants(operate(s.redriveEvents)),
+		"POST /receivers/events/{id}/resend": allTenants(operate(s.redriveEvent)),
 
-		"GET /jobs/{id}/{asked}":            above(1),
-		"GET /channels/{channel}/{asked}":   above(2),
-		"GET /redrives/{id}/{asked}":        above(1),
-		"GET /receivers/enable":             above(1),
-		"GET /receivers/events/resend":      above(1),
-		"GET /receivers/events/{id}/resend": above(2),
+		"GET /jobs/{id}/{action}":           redirectUp(1),
+		"GET /channels/{channel}/{action}":  redirectUp(2),
+		"GET /redrives/{id}/{action}":       redirectUp(1),
+		"GET /receivers/enable":             redirectUp(1),
+		"GET /receivers/events/resend":      redirectUp(1),
+		"GET /receivers/events/{id}/resend": redirectUp(2),
 	}
 }
 
-// above leads from where something was asked for to its page: people reload such an address, send it to others, or have to sign in first.
-func above(steps int) func(*visit) error {
-	return func(v *visit) error {
-		at := strings.Split(strings.TrimPrefix(v.r.URL.EscapedPath(), "/"), "/")
-		return v.lead(strings.Join(at[:len(at)-steps], "/"))
+// redirectUp redirects a GET of a form's action URL to the form's page. Such requests come from reloads, shared links
+// and redirects after sign-in.
+func redirectUp(steps int) func(*request) error {
+	return func(req *request) error {
+		at := strings.Split(strings.TrimPrefix(req.r.URL.EscapedPath(), "/"), "/")
+		return req.redirect(strings.Join(at[:len(at)-steps], "/"))
 	}
 }
 
-// whole keeps what is not one tenant's from those who may see one only.
-func whole(serve func(*visit) error) func(*visit) error {
-	return func(v *visit) error {
-		if v.viewer.Tenant != nil {
-			return errNotYours
+// allTenants rejects viewers who are limited to one tenant.
+func allTenants(serve func(*request) error) func(*request) error {
+	return func(req *request) error {
+		if req.viewer.Tenant != nil {
+			return errTenantScoped
 		}
-		return serve(v)
+		return serve(req)
 	}
 }
 
-// operate keeps changes from those who may only look.
-func operate(serve func(*visit) error) func(*visit) error {
-	return func(v *visit) error {
-		if !v.viewer.MayOperate {
+// operate rejects read-only viewers.
+func operate(serve func(*request) error) func(*request) error {
+	return func(req *request) error {
+		if !req.viewer.MayOperate {
 			return errReadOnly
 		}
-		return serve(v)
+		return serve(req)
 	}
 }
 
-// to finds out who comes, and serves them.
-func (s *site) to(serve func(*visit) error) http.HandlerFunc {
+// authenticated identifies the viewer, calls serve and renders any error.
+func (s *site) authenticated(serve func(*request) error) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		viewer, err := s.viewer(r)
 		if err != nil {
@@ -160,31 +166,31 @@ func (s *site) to(serve func(*visit) error) http.HandlerFunc {
 				s.options.Refused(w, r, err)
 				return
 			}
-			s.fail(&visit{site: s, w: w, r: r}, errRefused)
+			s.fail(&request{site: s, w: w, r: r}, errRefused)
 			return
 		}
 		ctx, cancel := context.WithTimeout(r.Context(), pageTimeout)
 		defer cancel()
-		v := &visit{site: s, w: w, r: r.WithContext(ctx), viewer: viewer, client: s.client}
+		req := &request{site: s, w: w, r: r.WithContext(ctx), viewer: viewer, client: s.client}
 		if viewer.Tenant != nil {
-			v.client = s.client.ForTenant(*viewer.Tenant)
+			req.client = s.client.ForTenant(*viewer.Tenant)
 		}
-		if r.URL.Query().Has("done") { // maybe by another process, which led here
-			s.overviews.forget()
+		if r.URL.Query().Has("done") { // another process may have made the change
+			s.overviews.invalidate()
 		}
-		if err := serve(v); err != nil {
-			s.fail(v, err)
+		if err := serve(req); err != nil {
+			s.fail(req, err)
 		}
 	}
 }
 
 func (s *site) viewer(r *http.Request) (Viewer, error) {
 	if s.options.Viewer == nil {
-		return Viewer{}, errNobody
+		return Viewer{}, errNoActor
 	}
 	viewer, err := s.options.Viewer(r)
 	if err == nil && viewer.Actor == "" {
-		err = errNobody
+		err = errNoActor
 	}
 	return viewer, err
 }

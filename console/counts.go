@@ -10,37 +10,37 @@ import (
 )
 
 const (
-	// countsAge is how old the counts may be: where millions have failed, each takes a moment.
+	// countsAge is how long job counts are cached. Counting is slow when millions of jobs have failed.
 	countsAge = 20 * time.Second
-	// countsWait is for how long a page waits for the first ones.
+	// countsWait is how long a page waits for the first count.
 	countsWait = 100 * time.Millisecond
 )
 
-// counts has the counts of all notifications at hand. It counts beside the pages, and only while somebody looks at them.
+// counts caches the job counts and refreshes them in the background, on demand.
 type counts struct {
 	client *notifyq.Client
 	log    *slog.Logger
 
-	mu    sync.Mutex
-	last  part[notifyq.Stats]
-	begun time.Time
-	ended chan struct{} // closed when the count that was begun last is over; nil before the first
+	mu      sync.Mutex
+	last    part[notifyq.Stats]
+	started time.Time
+	ended   chan struct{} // closed when the latest refresh finishes; nil before the first
 }
 
 func newCounts(client *notifyq.Client, log *slog.Logger) *counts {
-	return &counts{client: client, log: log, last: part[notifyq.Stats]{Late: true}}
+	return &counts{client: client, log: log, last: part[notifyq.Stats]{Unavailable: true}}
 }
 
-// latest is what is known by now.
+// latest returns the cached counts and starts a refresh if they are stale.
 func (c *counts) latest(ctx context.Context) part[notifyq.Stats] {
 	c.mu.Lock()
-	if c.ended == nil || isOver(c.ended) && time.Since(c.begun) >= countsAge {
-		c.begun, c.ended = time.Now(), make(chan struct{})
-		go c.count(context.WithoutCancel(ctx), c.ended) // whoever asked first may leave
+	if c.ended == nil || isOver(c.ended) && time.Since(c.started) >= countsAge {
+		c.started, c.ended = time.Now(), make(chan struct{})
+		go c.count(context.WithoutCancel(ctx), c.ended) // outlives the request that started it
 	}
 	last, ended := c.last, c.ended
 	c.mu.Unlock()
-	if !last.Late {
+	if !last.Unavailable {
 		return last
 	}
 	select {
@@ -64,10 +64,10 @@ func isOver(ended chan struct{}) bool {
 func (c *counts) count(ctx context.Context, ended chan struct{}) {
 	defer close(ended)
 	var made part[notifyq.Stats]
-	g := newGathering(c.log)
-	gather(ctx, g, &made, c.client.Stats)
-	_ = g.wait() // the last ones stay until there are others
-	if made.Late {
+	g := newLoader(c.log)
+	load(ctx, g, &made, c.client.Stats)
+	_ = g.wait() // on failure, keep the previous counts
+	if made.Unavailable {
 		return
 	}
 	c.mu.Lock()

@@ -10,59 +10,59 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// maxFailureKinds is how many kinds of failures a page has. The rest are rare.
+// maxFailureKinds limits the page to the most frequent failure groups.
 const maxFailureKinds = 100
 
-// failureKind is one kind of failures on a page.
+// failureKind is a group of failures with the same error.
 type failureKind struct {
 	notifyq.FailureKind
-	Cause string // in words, or the masked error
-	Again bool   // somebody can send them back to the queue, chosen by their error
+	Cause      string // the masked error, or a description if there is none
+	Redrivable bool   // whether to offer a bulk redrive filtered by this error
 }
 
-// failures tells why notifications failed lately, equal errors as one.
-func (s *site) failures(v *visit) error {
-	found, err := s.latestFailures(v)
+// failures serves recent failures, grouped by error.
+func (s *site) failures(req *request) error {
+	found, err := s.latestFailures(req)
 	if err != nil {
 		return err
 	}
-	shown := found.Got.Kinds[:min(len(found.Got.Kinds), maxFailureKinds)]
+	shown := found.Value.Kinds[:min(len(found.Value.Kinds), maxFailureKinds)]
 	kinds := make([]failureKind, len(shown))
 	for i, kind := range shown {
-		kinds[i] = failureKind{kind, causeOf(kind.Error), v.viewer.MayOperate && kind.JobID != uuid.Nil && causes[kind.Error] == ""}
+		kinds[i] = failureKind{kind, causeOf(kind.Error), req.viewer.MayOperate && kind.JobID != uuid.Nil && causes[kind.Error] == ""}
 	}
-	v.show(http.StatusOK, "failures", "Failures", struct {
-		Late           bool
+	req.render(http.StatusOK, "failures", "Failures", struct {
+		Unavailable    bool
 		Kinds          []failureKind
 		LookedAt, More int
-	}{found.Late, kinds, found.Got.LookedAt, len(found.Got.Kinds) - len(kinds)})
+	}{found.Unavailable, kinds, found.Value.LookedAt, len(found.Value.Kinds) - len(kinds)})
 	return nil
 }
 
-// latestFailures are those of the overview, which is made once for everybody, or a tenant's own.
-func (s *site) latestFailures(v *visit) (found part[notifyq.Failures], err error) {
-	if v.viewer.Tenant == nil {
-		o, err := s.overviews.latest(v.ctx())
+// latestFailures uses the cached overview unless the viewer is limited to one tenant.
+func (s *site) latestFailures(req *request) (found part[notifyq.Failures], err error) {
+	if req.viewer.Tenant == nil {
+		o, err := s.overviews.latest(req.ctx())
 		if err != nil {
 			return found, err
 		}
 		return o.Failures, nil
 	}
-	g := newGathering(s.options.Logger)
-	gather(v.ctx(), g, &found, func(ctx context.Context) (notifyq.Failures, error) {
-		return v.client.Failures(ctx, notifyq.FailuresParams{})
+	g := newLoader(s.options.Logger)
+	load(req.ctx(), g, &found, func(ctx context.Context) (notifyq.Failures, error) {
+		return req.client.Failures(ctx, notifyq.FailuresParams{})
 	})
 	return found, g.wait()
 }
 
-// causes say in words what stands for the error of a notification that has none.
+// causes describes failures that have a reason code but no error message.
 var causes = map[string]string{
-	"":                         "It left no error.",
-	notifyq.ReasonExpired:      "It waited until it had expired.",
-	notifyq.ReasonRefused:      "The provider refused it, and said no more.",
-	notifyq.ReasonExhausted:    "Its last attempt failed, and left no error.",
-	notifyq.ReasonLeaseExpired: "Its workers went without a word.",
-	notifyq.ReasonAmbiguous:    "Nobody knows whether the provider took it.",
+	"":                         "No error was recorded.",
+	notifyq.ReasonExpired:      "The job expired before it could be sent.",
+	notifyq.ReasonRefused:      "The provider rejected the job without an error message.",
+	notifyq.ReasonExhausted:    "The last attempt failed without an error message.",
+	notifyq.ReasonLeaseExpired: "The lease expired before a worker recorded a result.",
+	notifyq.ReasonAmbiguous:    "The outcome is unknown: the provider may have accepted the job.",
 }
 
 func causeOf(kind string) string { return cmp.Or(causes[kind], "“"+maskedText(kind)+"”") }

@@ -17,7 +17,7 @@ import (
 	"github.com/notifyq/notifyq/notifyqtest"
 )
 
-// refused schedules notifications to n mailboxes that are unknown to the provider, and returns when it has said so.
+// refused creates n jobs that the provider has permanently rejected.
 func (b *browser) refused(tenant string, n int) (ids []uuid.UUID) {
 	b.t.Helper()
 	for i := range n {
@@ -37,20 +37,20 @@ func (b *browser) refused(tenant string, n int) (ids []uuid.UUID) {
 	return ids
 }
 
-// looking is somebody who may change nothing.
-func looking(*http.Request) (console.Viewer, error) { return console.Viewer{Actor: "bob"}, nil }
+// readOnly authenticates a viewer who cannot make changes.
+func readOnly(*http.Request) (console.Viewer, error) { return console.Viewer{Actor: "bob"}, nil }
 
-// of is somebody who operates what one tenant has.
+// of authenticates an operator who is limited to one tenant.
 func of(tenant string) func(*http.Request) (console.Viewer, error) {
 	return func(*http.Request) (console.Viewer, error) {
 		return console.Viewer{Actor: "carl", MayOperate: true, Tenant: &tenant}, nil
 	}
 }
 
-func TestEqualFailuresAreShownAsOneWithoutTheirRecipients(t *testing.T) {
+func TestFailuresAreGroupedAndMasked(t *testing.T) {
 	t.Parallel()
 	b := open(t, console.Options{})
-	require.Contains(t, b.get("failures"), "None has failed.")
+	require.Contains(t, b.get("failures"), "No failures found.")
 	b = open(t, console.Options{})
 	ids := b.refused("", 3)
 	body := b.get("failures")
@@ -61,16 +61,16 @@ func TestEqualFailuresAreShownAsOneWithoutTheirRecipients(t *testing.T) {
 	require.NotContains(t, body, "ann2")
 }
 
-func TestWhoMayOnlyLookIsOfferedNoRedrive(t *testing.T) {
+func TestReadOnlyViewerCannotRedrive(t *testing.T) {
 	t.Parallel()
-	b := open(t, console.Options{Viewer: looking})
+	b := open(t, console.Options{Viewer: readOnly})
 	b.refused("", 1)
 	require.NotContains(t, b.get("failures"), "redrives/new")
 	require.NotContains(t, b.get("redrives"), "redrives/new")
 	for _, path := range []string{"redrives/new", "redrives"} {
 		status, body := b.post(path, nil)
 		require.Equal(t, http.StatusForbidden, status)
-		require.Contains(t, body, "You may look, and change nothing")
+		require.Contains(t, body, "You have read-only access")
 	}
 }
 
@@ -78,31 +78,31 @@ func TestTenantSeesItsOwnFailures(t *testing.T) {
 	t.Parallel()
 	b := open(t, console.Options{Viewer: of("acme")})
 	b.refused("", 2)
-	require.Contains(t, b.get("failures"), "None has failed.")
+	require.Contains(t, b.get("failures"), "No failures found.")
 	b.refused("acme", 1)
 	require.Contains(t, b.get("failures"), "<strong>1</strong> of 1")
-	status, _ := b.answer(http.MethodGet, "receivers", nil)
+	status, _ := b.send(http.MethodGet, "receivers", nil)
 	require.Equal(t, http.StatusForbidden, status)
 }
 
-// There is no error to choose them by: all others of the channel would go along.
-func TestFailuresWithoutAnErrorAreNotSentAgainTogether(t *testing.T) {
+// Without an error to filter by, the redrive would match every failure on the channel.
+func TestFailuresWithoutErrorOfferNoBulkRedrive(t *testing.T) {
 	t.Parallel()
 	b := open(t, console.Options{})
-	b.letter("k", "ann@example.com")
+	b.scheduleEmail("k", "ann@example.com")
 	b.deliver(notifyq.Permanent(errors.New("")))
 	page := b.get("failures")
-	require.Contains(t, page, "The provider refused it, and said no more.")
+	require.Contains(t, page, "The provider rejected the job without an error message.")
 	require.NotContains(t, page, "redrives/new?like=")
 }
 
-func TestPartThatTheDatabaseRefusesIsToldInTheLog(t *testing.T) {
+func TestFailedSectionIsLogged(t *testing.T) {
 	t.Parallel()
 	var log bytes.Buffer
 	b := open(t, console.Options{Logger: slog.New(slog.NewTextHandler(&log, nil))})
 	_, err := b.db.Pool.Exec(t.Context(), "drop table "+b.db.Schema+".outcome_minutes")
 	require.NoError(t, err)
-	require.Contains(t, b.get(""), "or refuses it")
+	require.Contains(t, b.get(""), "This section could not be loaded")
 	require.Contains(t, log.String(), "console.part_missing")
 	require.Contains(t, log.String(), "42P01")
 }

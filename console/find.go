@@ -14,61 +14,61 @@ import (
 const (
 	// perPage is how many notifications a page lists.
 	perPage = 25
-	// explained is how many of them tell why they wait: each takes a look at the queue.
-	explained = 10
+	// maxExplained limits the Explain queries per page of results.
+	maxExplained = 10
 )
 
-// found is what a search found.
+// found holds search results.
 type found struct {
-	Asked string // as it was typed
+	Query string // the search term
 	ByKey bool
 	Jobs  []foundJob
 	Next  string // the cursor of the next page
-	Paged bool   // this is not the first
+	Paged bool   // true after the first page
 }
 
 type foundJob struct {
 	notifyq.Job
-	Why part[[]notifyq.Cause] // it is not done yet
+	Why part[[]notifyq.Cause] // set only for unfinished jobs
 }
 
-// askFind has the form alone: what is looked for is personal, so it is in no address.
-func (s *site) askFind(v *visit) error {
-	v.show(http.StatusOK, "find", "Find a notification", nil)
+// searchForm serves the empty form. Searches use POST to keep personal data out of URLs.
+func (s *site) searchForm(req *request) error {
+	req.render(http.StatusOK, "find", "Find a notification", nil)
 	return nil
 }
 
-// find takes a recipient, an idempotency key or an id, whichever it is.
-func (s *site) find(v *visit) error {
-	if err := v.form(); err != nil {
+// find searches by job ID, idempotency key or recipient.
+func (s *site) find(req *request) error {
+	if err := req.form(); err != nil {
 		return err
 	}
-	f := found{Asked: strings.TrimSpace(v.r.PostForm.Get("q")), Paged: v.r.PostForm.Get("cursor") != ""}
-	if f.Asked == "" {
-		return s.askFind(v)
+	f := found{Query: strings.TrimSpace(req.r.PostForm.Get("q")), Paged: req.r.PostForm.Get("cursor") != ""}
+	if f.Query == "" {
+		return s.searchForm(req)
 	}
-	if id, err := uuid.Parse(f.Asked); err == nil {
-		if _, err := v.client.Get(v.ctx(), id); err == nil {
-			return v.lead("jobs/" + id.String())
+	if id, err := uuid.Parse(f.Query); err == nil {
+		if _, err := req.client.Get(req.ctx(), id); err == nil {
+			return req.redirect("jobs/" + id.String())
 		}
 	}
-	jobs, err := f.look(v)
+	jobs, err := f.search(req)
 	if err != nil {
 		return err
 	}
 	if len(jobs) == 1 && !f.Paged && f.Next == "" {
-		return v.lead("jobs/" + jobs[0].ID.String())
+		return req.redirect("jobs/" + jobs[0].ID.String())
 	}
-	f.Jobs = explainSome(v, jobs)
-	v.w.Header().Set("Cache-Control", "private, max-age=0") // who goes back to it would be asked to send the form again
-	v.show(http.StatusOK, "find", "Find a notification", f)
+	f.Jobs = explainSome(req, jobs)
+	req.w.Header().Set("Cache-Control", "private, max-age=0") // lets the Back button work without resubmitting
+	req.render(http.StatusOK, "find", "Find a notification", f)
 	return nil
 }
 
-// look asks for the key first: it belongs to one notification, or to one of each tenant.
-func (f *found) look(v *visit) ([]notifyq.Job, error) {
+// search tries the idempotency key first, because it matches at most one job per tenant.
+func (f *found) search(req *request) ([]notifyq.Job, error) {
 	if !f.Paged {
-		jobs, err := v.client.ListByKey(v.ctx(), f.Asked)
+		jobs, err := req.client.ListByKey(req.ctx(), f.Query)
 		if len(jobs) > 0 {
 			f.ByKey = true
 			return jobs[:min(len(jobs), perPage)], nil
@@ -77,18 +77,18 @@ func (f *found) look(v *visit) ([]notifyq.Job, error) {
 			return nil, err
 		}
 	}
-	typed := f.Asked
-	page, err := f.list(v)
+	typed := f.Query
+	page, err := f.list(req)
 	for _, other := range address.Spellings(typed) {
 		if f.Paged || err != nil || len(page.Jobs) > 0 {
 			break
 		}
-		f.Asked = other
-		page, err = f.list(v)
+		f.Query = other
+		page, err = f.list(req)
 	}
-	if !f.Paged && (isInvalid(err) || err == nil && len(page.Jobs) == 0) { // or it is the beginning of a key
-		f.ByKey, f.Asked = true, typed
-		jobs, err := v.client.ListByKeyPrefix(v.ctx(), f.Asked)
+	if !f.Paged && (isInvalid(err) || err == nil && len(page.Jobs) == 0) { // fall back to a key prefix
+		f.ByKey, f.Query = true, typed
+		jobs, err := req.client.ListByKeyPrefix(req.ctx(), f.Query)
 		if isInvalid(err) {
 			return nil, nil
 		}
@@ -98,24 +98,24 @@ func (f *found) look(v *visit) ([]notifyq.Job, error) {
 	return page.Jobs, err
 }
 
-func (f *found) list(v *visit) (notifyq.Page, error) {
-	return v.client.List(v.ctx(), notifyq.ListParams{Recipient: f.Asked, Limit: perPage, Cursor: v.r.PostForm.Get("cursor")})
+func (f *found) list(req *request) (notifyq.Page, error) {
+	return req.client.List(req.ctx(), notifyq.ListParams{Recipient: f.Query, Limit: perPage, Cursor: req.r.PostForm.Get("cursor")})
 }
 
-// explainSome tells of the first that wait why they do.
-func explainSome(v *visit, jobs []notifyq.Job) []foundJob {
-	all, g, asked := make([]foundJob, len(jobs)), newGathering(v.options.Logger), 0
+// explainSome adds causes to the first maxExplained unfinished jobs.
+func explainSome(req *request, jobs []notifyq.Job) []foundJob {
+	all, g, asked := make([]foundJob, len(jobs)), newLoader(req.options.Logger), 0
 	for i := range jobs {
 		all[i].Job = jobs[i]
-		if waits := jobs[i].Status == notifyq.StatusPending || jobs[i].Status == notifyq.StatusProcessing; !waits || asked == explained {
+		if waits := jobs[i].Status == notifyq.StatusPending || jobs[i].Status == notifyq.StatusProcessing; !waits || asked == maxExplained {
 			continue
 		}
 		asked++
-		gather(v.ctx(), g, &all[i].Why, func(ctx context.Context) ([]notifyq.Cause, error) {
-			why, err := v.client.Explain(ctx, jobs[i].ID)
+		load(req.ctx(), g, &all[i].Why, func(ctx context.Context) ([]notifyq.Cause, error) {
+			why, err := req.client.Explain(ctx, jobs[i].ID)
 			return why.Causes, err
 		})
 	}
-	_ = g.wait() // the list stands without
+	_ = g.wait() // the causes are optional
 	return all
 }

@@ -10,65 +10,65 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// home tells what is wrong now.
-func (s *site) home(v *visit) error {
-	if v.viewer.Tenant != nil {
-		return s.tenantHome(v)
+// home serves the overview page.
+func (s *site) home(req *request) error {
+	if req.viewer.Tenant != nil {
+		return s.tenantHome(req)
 	}
-	o, err := s.overviews.latest(v.ctx())
+	o, err := s.overviews.latest(req.ctx())
 	if err != nil {
 		return err
 	}
-	page := homePage{overview: o, Troubles: o.troubles(time.Now()), Alive: o.alive(), Curves: draw(o.Outcomes.Got, o.At)}
-	if len(page.Curves) > maxCurves {
-		slices.SortStableFunc(page.Curves, func(a, b *curves) int { return cmp.Compare(b.Sent+b.Failed, a.Sent+a.Failed) })
+	page := homePage{overview: o, Problems: o.problems(time.Now()), Alive: o.alive(), Series: seriesByChannel(o.Outcomes.Value, o.At)}
+	if len(page.Series) > maxSeries {
+		slices.SortStableFunc(page.Series, func(a, b *timeSeries) int { return cmp.Compare(b.Sent+b.Failed, a.Sent+a.Failed) })
 	}
-	page.Curves, page.MoreCurves = most(page.Curves, maxCurves)
-	page.Troubles, page.MoreTroubles = most(page.Troubles, maxTroubles)
-	v.show(http.StatusOK, "home", "Overview", page)
+	page.Series, page.MoreSeries = truncate(page.Series, maxSeries)
+	page.Problems, page.MoreProblems = truncate(page.Problems, maxProblems)
+	req.render(http.StatusOK, "home", "Overview", page)
 	return nil
 }
 
-// What the overview shows at most, since it is asked for every ten seconds.
+// These limits keep the page small, because it refreshes every ten seconds.
 const (
-	maxCurves   = 24
-	maxTroubles = 50
+	maxSeries   = 24
+	maxProblems = 50
 )
 
 type homePage struct {
 	*overview
-	Troubles                 []trouble
+	Problems                 []problem
 	Alive                    int
-	Curves                   []*curves
-	MoreTroubles, MoreCurves int // that are left out
+	Series                   []*timeSeries
+	MoreProblems, MoreSeries int // the numbers omitted
 }
 
-// most is the beginning of a list, and how many more it has.
-func most[T any](all []T, n int) (first []T, more int) {
+// truncate returns the first n items and the number omitted.
+func truncate[T any](all []T, n int) (first []T, more int) {
 	n = min(n, len(all))
 	return all[:n], len(all) - n
 }
 
 func (o *overview) alive() (n int) {
-	for i := range o.Workers.Got {
-		if o.Workers.Got[i].Alive {
+	for i := range o.Workers.Value {
+		if o.Workers.Value[i].Alive {
 			n++
 		}
 	}
 	return n
 }
 
-// tenantHome has a tenant's own counts and failures.
-func (s *site) tenantHome(v *visit) error {
-	made, g := &overview{At: time.Now()}, newGathering(s.options.Logger)
-	gather(v.ctx(), g, &made.Stats, v.client.Stats)
-	gather(v.ctx(), g, &made.Failures, func(ctx context.Context) (notifyq.Failures, error) {
-		return v.client.Failures(ctx, notifyq.FailuresParams{})
+// tenantHome serves an overview of one tenant's counts and failures.
+func (s *site) tenantHome(req *request) error {
+	made, g := &overview{At: time.Now()}, newLoader(s.options.Logger)
+	load(req.ctx(), g, &made.Stats, req.client.Stats)
+	load(req.ctx(), g, &made.Failures, func(ctx context.Context) (notifyq.Failures, error) {
+		return req.client.Failures(ctx, notifyq.FailuresParams{})
 	})
 	if err := g.wait(); err != nil {
 		return err
 	}
-	made.Workers.Late = true // so that nothing is said of them
-	v.show(http.StatusOK, "home", "Overview", homePage{overview: made, Troubles: made.troubles(made.At)})
+	made.Workers.Unavailable = true // tenants do not see worker problems
+	req.render(http.StatusOK, "home", "Overview", homePage{overview: made, Problems: made.problems(made.At)})
 	return nil
 }

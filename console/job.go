@@ -13,91 +13,91 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// jobPage is a job's page: why it is where it is, what happened to it, and what can be done.
+// jobPage is the template data for one job.
 type jobPage struct {
 	notifyq.Job
 	Causes   []shownCause
-	Events   []shownCause // what keeps others from hearing of it
-	Story    part[[]happening]
+	Events   []shownCause // why the job's event is unpublished
+	Timeline part[[]timelineEntry]
 	Revealed bool
 	Payload  string // once revealed
 }
 
-// Redrivable tells that it can be sent again.
+// Redrivable reports whether the job can be redriven.
 func (p *jobPage) Redrivable() bool {
 	ended := p.Status == notifyq.StatusFailed || p.Status == notifyq.StatusDeadLettered
 	return ended && p.ErasedAt.IsZero() && p.Reason != notifyq.ReasonExpired && (p.ExpiresAt.IsZero() || p.ExpiresAt.After(time.Now()))
 }
 
-// shownCause is a cause with a link to where it is mended.
+// shownCause is a cause with a link to the page where it can be resolved.
 type shownCause struct {
 	notifyq.Cause
 	Link, To string
 }
 
-// job shows one notification.
-func (s *site) job(v *visit) error { return v.showJob(nil) }
+// job serves a job's page with personal data masked.
+func (s *site) job(req *request) error { return req.showJob(nil) }
 
-// revealJob shows it with all that is personal, which is recorded first.
-func (s *site) revealJob(v *visit) error {
-	id, err := v.jobID()
+// revealJob records the access in the audit log, then serves the unmasked page.
+func (s *site) revealJob(req *request) error {
+	id, err := req.jobID()
 	if err != nil {
 		return err
 	}
-	op, err := v.operation()
+	op, err := req.operation()
 	if err != nil {
 		return err
 	}
 	if op.Reason == "" {
 		return errNoReason
 	}
-	revealed, err := v.client.Reveal(v.ctx(), id, op)
+	revealed, err := req.client.Reveal(req.ctx(), id, op)
 	if err != nil {
 		return err
 	}
-	return v.showJob(&revealed)
+	return req.showJob(&revealed)
 }
 
-func (s *site) redriveJob(v *visit) error { return v.changeJob(v.client.Redrive, "redriven") }
+func (s *site) redriveJob(req *request) error { return req.changeJob(req.client.Redrive, "redriven") }
 
-func (s *site) cancelJob(v *visit) error { return v.changeJob(v.client.Cancel, "cancelled") }
+func (s *site) cancelJob(req *request) error { return req.changeJob(req.client.Cancel, "cancelled") }
 
-func (v *visit) changeJob(change func(ctx context.Context, id uuid.UUID, op notifyq.Operation) (notifyq.Job, error), notice string) error {
-	id, err := v.jobID()
+func (req *request) changeJob(change func(ctx context.Context, id uuid.UUID, op notifyq.Operation) (notifyq.Job, error), notice string) error {
+	id, err := req.jobID()
 	if err != nil {
 		return err
 	}
-	op, err := v.operation()
+	op, err := req.operation()
 	if err != nil {
 		return err
 	}
-	if _, err := change(v.ctx(), id, op); err != nil {
+	if _, err := change(req.ctx(), id, op); err != nil {
 		return err
 	}
-	return v.done("jobs/"+id.String(), notice)
+	return req.done("jobs/"+id.String(), notice)
 }
 
-func (v *visit) jobID() (uuid.UUID, error) {
-	id, err := uuid.Parse(v.r.PathValue("id"))
+func (req *request) jobID() (uuid.UUID, error) {
+	id, err := uuid.Parse(req.r.PathValue("id"))
 	if err != nil {
 		return id, errNoJob
 	}
 	return id, nil
 }
 
-// showJob masks what is personal unless it was revealed.
-func (v *visit) showJob(revealed *notifyq.Revealed) error {
-	id, err := v.jobID()
+// showJob masks personal data if revealed is nil.
+func (req *request) showJob(revealed *notifyq.Revealed) error {
+	id, err := req.jobID()
 	if err != nil {
 		return err
 	}
-	why, err := v.client.Explain(v.ctx(), id)
+	why, err := req.client.Explain(req.ctx(), id)
 	if err != nil {
 		return err
 	}
 	page := jobPage{Job: why.Job, Revealed: revealed != nil}
 	for i := range why.Causes {
-		switch c := v.linked(&why.Causes[i], id); c.Code {
+		switch c := req.linked(&why.Causes[i], id); c.Code {
 		case notifyq.CauseEventWaiting, notifyq.CauseEventParked, notifyq.CauseReceiverDisabled:
 			page.Events = append(page.Events, c)
 		default:
@@ -109,33 +109,35 @@ func (v *visit) showJob(revealed *notifyq.Revealed) error {
 	} else {
 		page.Recipient, page.LastError, page.IdempotencyKey = maskedRecipient(page.Recipient), maskedText(page.LastError), maskedKey(page.IdempotencyKey, why.Job.Recipient)
 	}
-	g := newGathering(v.options.Logger)
-	gather(v.ctx(), g, &page.Story, func(ctx context.Context) ([]happening, error) { return v.story(ctx, &why.Job, revealed != nil) })
-	_ = g.wait() // the page stands without
-	v.show(http.StatusOK, "job", string(why.Job.Channel)+" to "+maskedRecipient(why.Job.Recipient), &page)
+	g := newLoader(req.options.Logger)
+	load(req.ctx(), g, &page.Timeline, func(ctx context.Context) ([]timelineEntry, error) {
+		return req.timeline(ctx, &why.Job, revealed != nil)
+	})
+	_ = g.wait() // the timeline is optional
+	req.render(http.StatusOK, "job", string(why.Job.Channel)+" to "+maskedRecipient(why.Job.Recipient), &page)
 	return nil
 }
 
-// linked leads from a cause to where it is mended.
-func (v *visit) linked(c *notifyq.Cause, id uuid.UUID) shownCause {
+// linked adds the relevant link to a cause.
+func (req *request) linked(c *notifyq.Cause, id uuid.UUID) shownCause {
 	shown := shownCause{Cause: *c}
-	switch c.Code { //nolint:exhaustive // the others are mended on this page, or by nobody
+	switch c.Code { //nolint:exhaustive // other causes need no link
 	case notifyq.CauseChannelPaused, notifyq.CauseNoWorker, notifyq.CauseWorkerGone, notifyq.CauseBehind:
 		shown.Link, shown.To = "channels", "Channels and workers"
 	case notifyq.CauseEventParked, notifyq.CauseReceiverDisabled:
-		shown.Link, shown.To = "receivers", "Receivers of events"
+		shown.Link, shown.To = "receivers", "Webhook endpoints"
 	case notifyq.CauseProviderLeftAlone:
 		if c.JobID != uuid.Nil && c.JobID != id {
-			shown.Link, shown.To = "jobs/"+c.JobID.String(), "See what it answers"
+			shown.Link, shown.To = "jobs/"+c.JobID.String(), "View the error"
 		}
 	}
-	if v.viewer.Tenant != nil {
+	if req.viewer.Tenant != nil {
 		shown.Link = ""
 	}
 	return shown
 }
 
-// indented is a payload for people.
+// indented pretty-prints a payload.
 func indented(payload json.RawMessage) string {
 	var b bytes.Buffer
 	if json.Indent(&b, payload, "", "  ") != nil {

@@ -14,31 +14,31 @@ import (
 	"github.com/notifyq/notifyq/console"
 )
 
-func TestJobTellsItsStoryWithoutWhatIsPersonal(t *testing.T) {
+func TestJobPageMasksPersonalData(t *testing.T) {
 	t.Parallel()
 	b := open(t, console.Options{})
-	job := b.letter("invoice:ann.lee@example.com", "ann.lee@example.com")
+	job := b.scheduleEmail("invoice:ann.lee@example.com", "ann.lee@example.com")
 	b.deliver(notifyq.Permanent(errors.New("550 5.1.1 <ann.lee@example.com>: <script>alert('error')</script> unknown")))
 
 	page := b.get("jobs/" + job.ID.String())
-	for _, told := range []string{"EMAIL to a•••@e•••.com", "The provider refused it for good", "550 5.1.1", "Attempt 1 was refused for good", "invoice:•••"} {
-		require.Contains(t, page, told)
+	for _, want := range []string{"EMAIL to a•••@e•••.com", "The provider permanently rejected the job", "550 5.1.1", "Attempt 1 was permanently rejected", "invoice:•••"} {
+		require.Contains(t, page, want)
 	}
 	for _, personal := range []string{"ann.lee", "alert('subject')", "<script>alert"} {
 		require.NotContains(t, page, personal)
 	}
 }
 
-func TestWhatIsPersonalIsShownOnceItIsRecordedWhoLooked(t *testing.T) {
+func TestRevealRequiresAuditEntry(t *testing.T) {
 	t.Parallel()
 	b := open(t, console.Options{Viewer: func(*http.Request) (console.Viewer, error) { return console.Viewer{Actor: "sue"}, nil }})
-	job := b.letter("k", "ann.lee@example.com")
+	job := b.scheduleEmail("k", "ann.lee@example.com")
 	at := "jobs/" + job.ID.String()
 
 	status, page := b.post(at+"/reveal", url.Values{"reason": {"  "}})
 	require.Equal(t, http.StatusBadRequest, status)
 	require.NotContains(t, page, "ann.lee")
-	require.Empty(t, b.looks(job.ID))
+	require.Empty(t, b.auditLog(job.ID))
 
 	status, page = b.post(at+"/reveal", url.Values{"reason": {"she asks <i>why</i>"}})
 	require.Equal(t, http.StatusOK, status)
@@ -46,18 +46,18 @@ func TestWhatIsPersonalIsShownOnceItIsRecordedWhoLooked(t *testing.T) {
 	require.Contains(t, page, "&lt;script&gt;alert(&#39;subject&#39;)&lt;/script&gt;")
 	require.NotContains(t, page, "<script>alert")
 	require.NotContains(t, page, "data-live", "a refresh would mask it again")
-	require.Equal(t, []string{"sue: she asks <i>why</i>"}, b.looks(job.ID))
-	require.Contains(t, b.get(at), "Looked at, unmasked,</strong> by sue: “she asks &lt;i&gt;why&lt;/i&gt;”")
+	require.Equal(t, []string{"sue: she asks <i>why</i>"}, b.auditLog(job.ID))
+	require.Contains(t, b.get(at), "Personal data revealed</strong> by sue: “she asks &lt;i&gt;why&lt;/i&gt;”")
 
 	_, err := b.db.Pool.Exec(t.Context(), "alter table "+b.db.Schema+".operations add constraint full_up check (what <> 'reveal') not valid")
 	require.NoError(t, err)
 	status, page = b.post(at+"/reveal", url.Values{"reason": {"again"}})
-	require.Equal(t, http.StatusServiceUnavailable, status, "nobody looks unrecorded")
+	require.Equal(t, http.StatusServiceUnavailable, status, "no reveal without an audit entry")
 	require.NotContains(t, page, "ann.lee")
 }
 
-// looks lists who looked at a job, and why.
-func (b *browser) looks(id uuid.UUID) (all []string) {
+// auditLog lists the actor and reason of each operation on a job.
+func (b *browser) auditLog(id uuid.UUID) (all []string) {
 	b.t.Helper()
 	done, err := b.client.Operations(b.t.Context(), id)
 	require.NoError(b.t, err)
@@ -67,42 +67,42 @@ func (b *browser) looks(id uuid.UUID) (all []string) {
 	return all
 }
 
-func TestJobIsRedrivenAndCancelledByWhoMay(t *testing.T) {
+func TestOnlyOperatorsRedriveAndCancel(t *testing.T) {
 	t.Parallel()
 	b := open(t, console.Options{})
-	job := b.letter("k", "ann@example.com")
+	job := b.scheduleEmail("k", "ann@example.com")
 	b.deliver(notifyq.Permanent(errors.New("550 no")))
 	at := "jobs/" + job.ID.String()
 
 	_, page := b.post(at+"/redrive", url.Values{"reason": {"the mailbox is back"}})
-	require.Contains(t, page, "Sent back to the queue.")
+	require.Contains(t, page, "Job redriven.")
 	require.Contains(t, page, "by ann: “the mailbox is back”")
 	status, page := b.post(at+"/redrive", nil)
 	require.Equal(t, http.StatusConflict, status)
-	require.Contains(t, page, "It has moved on meanwhile")
+	require.Contains(t, page, "The state has changed")
 	_, page = b.post(at+"/cancel", nil)
-	require.Contains(t, page, "Cancelled.")
+	require.Contains(t, page, "Job cancelled.")
 
 	onlooker := open(t, console.Options{Viewer: func(*http.Request) (console.Viewer, error) { return console.Viewer{Actor: "sue"}, nil }})
-	job = onlooker.letter("k", "ann@example.com")
+	job = onlooker.scheduleEmail("k", "ann@example.com")
 	at = "jobs/" + job.ID.String()
 	require.NotContains(t, onlooker.get(at), at+"/cancel")
 	status, _ = onlooker.post(at+"/cancel", nil)
 	require.Equal(t, http.StatusForbidden, status)
 }
 
-func TestTenantsViewerSeesItsOwnJobsAlone(t *testing.T) {
+func TestTenantSeesOnlyItsOwnJobs(t *testing.T) {
 	t.Parallel()
 	shop := "shop"
 	b := open(t, console.Options{Viewer: func(*http.Request) (console.Viewer, error) { return console.Viewer{Actor: "sue", Tenant: &shop}, nil }})
-	foreign := b.letter("k", "ann@example.com")
+	foreign := b.scheduleEmail("k", "ann@example.com")
 	own, err := b.client.ForTenant(shop).Schedule(t.Context(), notifyq.Notification{
 		IdempotencyKey: "k", Recipient: "ann@example.com", Channel: notifyq.ChannelEmail, Payload: []byte(`{}`),
 	})
 	require.NoError(t, err)
 	require.NoError(t, b.client.PauseChannel(t.Context(), notifyq.ChannelEmail, notifyq.Operation{Actor: "bob", Reason: "secret plans"}))
 
-	status, _ := b.answer(http.MethodGet, "jobs/"+foreign.ID.String(), nil)
+	status, _ := b.send(http.MethodGet, "jobs/"+foreign.ID.String(), nil)
 	require.Equal(t, http.StatusNotFound, status)
 	for _, page := range []string{b.get("jobs/" + own.ID.String()), b.get("")} {
 		require.NotContains(t, page, "bob")
@@ -110,7 +110,7 @@ func TestTenantsViewerSeesItsOwnJobsAlone(t *testing.T) {
 		require.NotContains(t, page, `href="../channels"`)
 	}
 	for _, path := range []string{"channels"} {
-		status, _ := b.answer(http.MethodGet, path, nil)
+		status, _ := b.send(http.MethodGet, path, nil)
 		require.Equal(t, http.StatusForbidden, status, path)
 	}
 	_, page := b.post("find", url.Values{"q": {"ann@example.com"}})
@@ -118,10 +118,10 @@ func TestTenantsViewerSeesItsOwnJobsAlone(t *testing.T) {
 	require.NotContains(t, page, foreign.ID.String())
 }
 
-func TestNotificationIsFoundByWhateverSomebodyHas(t *testing.T) {
+func TestSearchByIDKeyOrRecipient(t *testing.T) {
 	t.Parallel()
 	b := open(t, console.Options{})
-	first, second := b.letter("order-1", "ann@example.com"), b.letter("order-2", "ann@example.com")
+	first, second := b.scheduleEmail("order-1", "ann@example.com"), b.scheduleEmail("order-2", "ann@example.com")
 
 	for _, asked := range []string{"order-1", first.ID.String(), strings.ToUpper(first.ID.String()), " order-1 "} {
 		_, page := b.post("find", url.Values{"q": {asked}})
@@ -130,15 +130,15 @@ func TestNotificationIsFoundByWhateverSomebodyHas(t *testing.T) {
 	_, page := b.post("find", url.Values{"q": {" ann@Example.com "}})
 	require.Contains(t, page, "jobs/"+first.ID.String())
 	require.Contains(t, page, "jobs/"+second.ID.String())
-	require.Contains(t, page, "No known worker serves the channel EMAIL")
+	require.Contains(t, page, "No running worker is registered for the EMAIL channel")
 	for _, unknown := range []string{"bob@example.com", uuid.NewString(), strings.Repeat("x", 1000), "a\x00b", hostile} {
 		status, page := b.post("find", url.Values{"q": {unknown}})
 		require.Equal(t, http.StatusOK, status, unknown)
-		require.Contains(t, page, "Nothing was found", unknown)
+		require.Contains(t, page, "No jobs found", unknown)
 		require.NotContains(t, page, hostile)
 	}
 	for i := range 30 {
-		b.letter("many-"+string(rune('a'+i)), "bob@example.com")
+		b.scheduleEmail("many-"+string(rune('a'+i)), "bob@example.com")
 	}
 	_, page = b.post("find", url.Values{"q": {"bob@example.com"}})
 	require.Equal(t, 25, strings.Count(page, `href="./jobs/`))
@@ -148,17 +148,17 @@ func TestNotificationIsFoundByWhateverSomebodyHas(t *testing.T) {
 	require.Equal(t, 5, strings.Count(page, `href="./jobs/`))
 }
 
-func TestBeginningOfAKeyIsEnough(t *testing.T) {
+func TestSearchByKeyPrefix(t *testing.T) {
 	t.Parallel()
 	b := open(t, console.Options{})
-	first, second := b.letter("order-77-shipped", "ann@example.com"), b.letter("order-77-invoice", "bob@example.com")
-	b.letter("order-78-shipped", "carl@example.com")
+	first, second := b.scheduleEmail("order-77-shipped", "ann@example.com"), b.scheduleEmail("order-77-invoice", "bob@example.com")
+	b.scheduleEmail("order-78-shipped", "carl@example.com")
 	_, page := b.post("find", url.Values{"q": {"order-77"}})
 	require.Contains(t, page, "jobs/"+first.ID.String())
 	require.Contains(t, page, "jobs/"+second.ID.String())
 	require.NotContains(t, page, "order-78")
 
-	invoice := b.letter("INV-9-Ann", "ann@example.com")
+	invoice := b.scheduleEmail("INV-9-Ann", "ann@example.com")
 	_, page = b.post("find", url.Values{"q": {"INV-9"}})
 	require.Contains(t, page, "<code>"+invoice.ID.String()+"</code>")
 }
@@ -176,10 +176,10 @@ func TestNumberIsFoundHoweverItIsWritten(t *testing.T) {
 	}
 }
 
-func TestReasonThatCantBeKeptIsNotTypedAgain(t *testing.T) {
+func TestInvalidReasonStaysInForm(t *testing.T) {
 	t.Parallel()
 	b := open(t, console.Options{})
-	at := "jobs/" + b.letter("k", "ann@example.com").ID.String()
+	at := "jobs/" + b.scheduleEmail("k", "ann@example.com").ID.String()
 	long := strings.Repeat("長", 200) // as long as the field takes, and too many bytes
 	status, page := b.post(at+"/cancel", url.Values{"reason": {long}})
 	require.Equal(t, http.StatusBadRequest, status)
@@ -187,26 +187,26 @@ func TestReasonThatCantBeKeptIsNotTypedAgain(t *testing.T) {
 	require.Contains(t, page, long)
 }
 
-func TestAddressOfWhatWasAskedForLeadsToTheNotification(t *testing.T) {
+func TestActionURLRedirectsToItsPage(t *testing.T) {
 	t.Parallel()
 	b := open(t, console.Options{})
-	at := "jobs/" + b.letter("k", "ann@example.com").ID.String()
+	at := "jobs/" + b.scheduleEmail("k", "ann@example.com").ID.String()
 	require.Contains(t, b.get(at+"/reveal"), "EMAIL to a•••@e•••.com")
 	require.Contains(t, b.get("channels/EMAIL/pause"), "Channels and workers")
-	require.Contains(t, b.get("receivers/events/"+uuid.NewString()+"/resend?of=x"), "Events that are held")
-	status, _ := b.answer(http.MethodGet, "jobs/none/reveal", nil)
+	require.Contains(t, b.get("receivers/events/"+uuid.NewString()+"/resend?of=x"), "Parked events")
+	status, _ := b.send(http.MethodGet, "jobs/none/reveal", nil)
 	require.Equal(t, http.StatusNotFound, status)
 }
 
 func TestErasedNotificationIsNotSentAgain(t *testing.T) {
 	t.Parallel()
 	b := open(t, console.Options{})
-	at := "jobs/" + b.letter("k", "ann@example.com").ID.String()
+	at := "jobs/" + b.scheduleEmail("k", "ann@example.com").ID.String()
 	b.deliver(notifyq.Permanent(errors.New("550 no")))
 	require.Contains(t, b.get(at), "/redrive")
 	_, err := b.client.EraseRecipient(t.Context(), "ann@example.com")
 	require.NoError(t, err)
 	require.NotContains(t, b.get(at), "/redrive")
 	_, page := b.post(at+"/reveal", url.Values{"reason": {"she asks"}})
-	require.Contains(t, page, "Its text was erased")
+	require.Contains(t, page, "The payload was erased")
 }

@@ -20,7 +20,7 @@ import (
 
 func TestMain(m *testing.M) { dbtest.Main(m) }
 
-// browser looks at a console as somebody.
+// browser is an HTTP client for a console under test.
 type browser struct {
 	t      *testing.T
 	db     *dbtest.DB
@@ -57,18 +57,18 @@ func open(t *testing.T, o console.Options) *browser {
 // get returns a page.
 func (b *browser) get(path string) string {
 	b.t.Helper()
-	status, body := b.answer(http.MethodGet, path, nil)
+	status, body := b.send(http.MethodGet, path, nil)
 	require.Equal(b.t, http.StatusOK, status, body)
 	return body
 }
 
-// post sends a form, as a browser does from one of the console's own pages, and returns where that leads.
+// post submits a same-origin form and follows the redirect.
 func (b *browser) post(path string, form url.Values) (status int, body string) {
 	b.t.Helper()
-	return b.answer(http.MethodPost, path, form)
+	return b.send(http.MethodPost, path, form)
 }
 
-func (b *browser) answer(method, path string, form url.Values) (status int, body string) {
+func (b *browser) send(method, path string, form url.Values) (status int, body string) {
 	b.t.Helper()
 	r, err := http.NewRequestWithContext(b.t.Context(), method, b.server.URL+"/x/y/"+path, strings.NewReader(form.Encode()))
 	require.NoError(b.t, err)
@@ -76,16 +76,16 @@ func (b *browser) answer(method, path string, form url.Values) (status int, body
 		r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 		r.Header.Set("Sec-Fetch-Site", "same-origin")
 	}
-	answer, err := b.server.Client().Do(r)
+	response, err := b.server.Client().Do(r)
 	require.NoError(b.t, err)
-	defer func() { _ = answer.Body.Close() }()
-	text, err := io.ReadAll(answer.Body)
+	defer func() { _ = response.Body.Close() }()
+	text, err := io.ReadAll(response.Body)
 	require.NoError(b.t, err)
-	return answer.StatusCode, string(text)
+	return response.StatusCode, string(text)
 }
 
-// letter is scheduled with a text that a browser must not run.
-func (b *browser) letter(key, recipient string) notifyq.Job {
+// scheduleEmail schedules a job whose payload must be escaped.
+func (b *browser) scheduleEmail(key, recipient string) notifyq.Job {
 	b.t.Helper()
 	made, err := b.client.Schedule(b.t.Context(), notifyq.Notification{
 		IdempotencyKey: key, Recipient: recipient, Channel: notifyq.ChannelEmail, Payload: []byte(`{"subject":"` + hostile + `"}`), MaxAttempts: 1,
@@ -96,11 +96,11 @@ func (b *browser) letter(key, recipient string) notifyq.Job {
 
 const hostile = `<script>alert('subject')</script>`
 
-// deliver has a provider answer for all that is due.
-func (b *browser) deliver(answer error) {
+// deliver runs all due jobs against a provider that returns the given error.
+func (b *browser) deliver(response error) {
 	b.t.Helper()
 	provider := notifyq.ProviderFunc(func(context.Context, notifyq.Delivery) (notifyq.Receipt, error) {
-		return notifyq.Receipt{ProviderID: "msg-1"}, answer
+		return notifyq.Receipt{ProviderID: "msg-1"}, response
 	})
 	require.NoError(b.t, notifyqtest.RunDue(b.t.Context(), b.db.Pool, notifyq.WorkerConfig{
 		Schema: b.db.Schema, Client: b.client, Providers: map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelEmail: {Provider: provider}},

@@ -8,13 +8,14 @@ import (
 	"github.com/notifyq/notifyq/internal/base/errorkind"
 )
 
-// dots stand for what is not shown. Their number tells nothing.
+// dots replaces masked text. Its fixed length hides the length of the original.
 const dots = "•••"
 
-// mailbox is a mail address, with the end of its domain. Whatever else has an @ in it, as the URL of a hook may, tells too much by its end.
+// mailbox matches an email address and captures its top-level domain. It excludes URLs that contain an @, because they
+// may end in a secret.
 var mailbox = regexp.MustCompile(`^[^@:/]+@[^@:/?#]+(\.\pL+)$`)
 
-// maskedRecipient leaves as much of a recipient as tells two apart that somebody knows.
+// maskedRecipient keeps just enough of a recipient to distinguish it from other known recipients.
 func maskedRecipient(recipient string) string {
 	switch mail := mailbox.FindStringSubmatch(recipient); {
 	case recipient == "":
@@ -40,18 +41,18 @@ func lastTwo(text string) int {
 	return last + before
 }
 
-// maskedText leaves of an error, or of a key, the words that have no digit and no @ in them, and the codes of servers.
+// maskedText masks words that contain a digit or an @, except status codes.
 func maskedText(text string) string { return strings.ReplaceAll(errorkind.Of(text), "*", dots) }
 
-// addresses are what a key may hold of a recipient: keys are often made of several words.
+// addresses matches email addresses and phone numbers within an idempotency key.
 var addresses = regexp.MustCompile(`[^\s:/|,;]*@[^\s:/|,;]*|\+\d{7,}`)
 
-// maskedKey leaves an idempotency key readable, but for addresses in it.
+// maskedKey masks the recipient and any other addresses in an idempotency key.
 func maskedKey(key, recipient string) string {
 	name, _, _ := strings.Cut(recipient, "@")
 	parts := []string{recipient, name}
 	if number, phone := strings.CutPrefix(recipient, "+"); phone {
-		parts = append(parts, number, number[max(0, len(number)-8):]) // as it is written within its country
+		parts = append(parts, number, number[max(0, len(number)-8):]) // also match the national format
 	}
 	for _, part := range parts {
 		if len(part) >= 3 {

@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestMaskedRecipientTellsNobodyWhoItIs(t *testing.T) {
+func TestMaskedRecipientHidesIdentity(t *testing.T) {
 	t.Parallel()
 	for recipient, want := range map[string]string{
 		"":                         "erased",

@@ -11,16 +11,17 @@ import (
 	"github.com/notifyq/notifyq/internal/base/errorkind"
 )
 
-// newRedrive asks what is to go back to the queue. The address may name a notification, and those like it are meant: no error stands in it.
-func (s *site) newRedrive(v *visit) error {
-	query := v.r.URL.Query()
-	f := filled{Values: url.Values{"Status": query["status"], "Channel": query["channel"], "PerSecond": {usualPace}}}
+// newRedrive serves the bulk redrive form. The "like" parameter names a job whose channel and error prefill the form,
+// which keeps error text out of the URL.
+func (s *site) newRedrive(req *request) error {
+	query := req.r.URL.Query()
+	f := formData{Values: url.Values{"Status": query["status"], "Channel": query["channel"], "PerSecond": {defaultRate}}}
 	if like := query.Get("like"); like != "" {
 		id, err := uuid.Parse(like)
 		if err != nil {
 			return errNoJob
 		}
-		job, err := v.client.Get(v.ctx(), id)
+		job, err := req.client.Get(req.ctx(), id)
 		if err != nil {
 			return err
 		}
@@ -29,84 +30,84 @@ func (s *site) newRedrive(v *visit) error {
 		f.Set("Kind", kind)
 		f.Set("Error", kind)
 	}
-	showNewRedrive(v, f, nil)
+	showNewRedrive(req, f, nil)
 	return nil
 }
 
-// countRedrive tells how many notifications are chosen, and only then offers to redrive them.
-func (s *site) countRedrive(v *visit) error {
-	f, err := v.filled()
+// countRedrive serves the preview that precedes a bulk redrive.
+func (s *site) countRedrive(req *request) error {
+	f, err := req.formData()
 	if err != nil {
 		return err
 	}
-	return offerRedrive(v, f, f.redrive())
+	return offerRedrive(req, f, f.redrive())
 }
 
-func (s *site) startRedrive(v *visit) error {
-	f, err := v.filled()
+func (s *site) startRedrive(req *request) error {
+	f, err := req.formData()
 	if err != nil {
 		return err
 	}
 	p := f.redrive()
-	p.Operation = f.operation(v)
-	if len(f.Wrong) == 0 {
-		r, err := v.client.StartRedrive(v.ctx(), p)
+	p.Operation = f.operation(req)
+	if len(f.Errors) == 0 {
+		r, err := req.client.StartRedrive(req.ctx(), p)
 		if err == nil {
-			return v.done("redrives/"+r.ID.String(), "started")
+			return req.done("redrives/"+r.ID.String(), "started")
 		}
-		if err := f.refused(err); err != nil {
+		if err := f.recordInvalid(err); err != nil {
 			return err
 		}
 	}
-	return offerRedrive(v, f, p)
+	return offerRedrive(req, f, p)
 }
 
-// redrive is what was chosen.
-func (f filled) redrive() notifyq.StartRedriveParams {
+// redrive converts the form to redrive parameters.
+func (f formData) redrive() notifyq.StartRedriveParams {
 	return notifyq.StartRedriveParams{
 		Status: notifyq.Status(f.text("Status")), Channel: notifyq.Channel(f.text("Channel")), Error: f.Get("Error"),
-		Since: f.time("Since"), Until: f.time("Until"), PerSecond: f.pace(),
+		Since: f.time("Since"), Until: f.time("Until"), PerSecond: f.rate(),
 	}
 }
 
-// offerRedrive counts, unless there is something wrong with the choice.
-func offerRedrive(v *visit, f filled, p notifyq.StartRedriveParams) error {
-	if wrong := len(f.Wrong); wrong > 1 || wrong == 1 && f.Wrong["Reason"] == "" {
-		showNewRedrive(v, f, nil)
+// offerRedrive counts the matching jobs if the filters are valid.
+func offerRedrive(req *request, f formData, p notifyq.StartRedriveParams) error {
+	if wrong := len(f.Errors); wrong > 1 || wrong == 1 && f.Errors["Reason"] == "" {
+		showNewRedrive(req, f, nil)
 		return nil
 	}
 	p.DryRun, p.Operation = true, notifyq.Operation{}
-	counted, err := v.client.StartRedrive(v.ctx(), p)
-	switch refused := f.refused(err); {
+	counted, err := req.client.StartRedrive(req.ctx(), p)
+	switch refused := f.recordInvalid(err); {
 	case refused != nil:
 		return refused
 	case err != nil:
-		showNewRedrive(v, f, nil)
+		showNewRedrive(req, f, nil)
 	default:
-		showNewRedrive(v, f, &redrive{counted})
+		showNewRedrive(req, f, &redrive{counted})
 	}
 	return nil
 }
 
-// showNewRedrive shows the form, and what was counted if it was.
-func showNewRedrive(v *visit, f filled, counted *redrive) {
-	status, title := http.StatusOK, "Send many again"
+// showNewRedrive renders the form, with a preview if counted is not nil.
+func showNewRedrive(req *request, f formData, counted *redrive) {
+	status, title := http.StatusOK, "New bulk redrive"
 	if counted != nil {
-		title = "Send " + counted.Chosen() + " again?"
+		title = "Redrive " + counted.Chosen() + "?"
 	}
-	if len(f.Wrong) > 0 {
-		status, title = http.StatusBadRequest, "Mend what is marked"
+	if len(f.Errors) > 0 {
+		status, title = http.StatusBadRequest, "Correct the highlighted fields"
 	}
-	v.show(status, "newredrive", title, struct {
-		filled
-		Choice  []string // the fields of it
+	req.render(status, "newredrive", title, struct {
+		formData
+		Choice  []string // fields to carry over to the confirmation form
 		Counted *redrive
-		Trouble string // that the channel has
+		Problem string // the channel's current problem, if any
 		Now     string
 	}{
 		f,
 		[]string{"Status", "Channel", "Kind", "Error", "Since", "Until", "PerSecond"},
-		counted, v.trouble(notifyq.Channel(f.text("Channel"))),
+		counted, req.channelProblem(notifyq.Channel(f.text("Channel"))),
 		time.Now().UTC().Format(readable),
 	})
 }

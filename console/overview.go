@@ -9,40 +9,40 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// overviewAge is how old an overview may be that others asked for.
+// overviewAge is how long an overview is cached.
 const overviewAge = 5 * time.Second
 
-// overview is how the whole system stands.
+// overview is the state of the whole system.
 type overview struct {
 	At        time.Time
 	Channels  part[[]notifyq.ChannelState]
 	Workers   part[[]notifyq.KnownWorker]
 	Failures  part[notifyq.Failures]
-	Receivers part[[]notifyq.EndpointStatus]
+	Endpoints part[[]notifyq.EndpointStatus]
 	Stats     part[notifyq.Stats]
 	Outcomes  part[[]notifyq.Outcomes]
 }
 
-// overviews keeps the last one, since everybody who is worried looks at it again and again.
+// overviews caches the overview, because many users reload it during an incident.
 type overviews struct {
-	client *notifyq.Client
-	log    *slog.Logger
-	counts *counts
-	mu     sync.Mutex
-	begun  time.Time
-	last   func() (*overview, error) // makes it for who calls first; the others wait for the same, also if that fails
+	client  *notifyq.Client
+	log     *slog.Logger
+	counts  *counts
+	mu      sync.Mutex
+	started time.Time
+	last    func() (*overview, error) // concurrent callers share one load, including its error
 }
 
 func newOverviews(client *notifyq.Client, log *slog.Logger) *overviews {
 	return &overviews{client: client, log: log, counts: newCounts(client, log)}
 }
 
-// latest is one that is 5 s old at most.
+// latest returns an overview that is at most overviewAge old.
 func (o *overviews) latest(ctx context.Context) (*overview, error) {
 	o.mu.Lock()
-	if o.last == nil || time.Since(o.begun) >= overviewAge {
-		o.begun = time.Now()
-		o.last = sync.OnceValues(func() (*overview, error) { return look(context.WithoutCancel(ctx), o.client, o.log) }) // whoever asked first may leave
+	if o.last == nil || time.Since(o.started) >= overviewAge {
+		o.started = time.Now()
+		o.last = sync.OnceValues(func() (*overview, error) { return loadOverview(context.WithoutCancel(ctx), o.client, o.log) }) // outlives the request that started it
 	}
 	last := o.last
 	o.mu.Unlock()
@@ -55,22 +55,22 @@ func (o *overviews) latest(ctx context.Context) (*overview, error) {
 	return &counted, nil
 }
 
-func look(ctx context.Context, client *notifyq.Client, log *slog.Logger) (*overview, error) {
-	made, g := &overview{At: time.Now()}, newGathering(log)
-	gather(ctx, g, &made.Channels, client.ChannelStates)
-	gather(ctx, g, &made.Workers, client.Workers)
-	gather(ctx, g, &made.Receivers, client.Endpoints)
-	gather(ctx, g, &made.Outcomes, func(ctx context.Context) ([]notifyq.Outcomes, error) {
-		return client.Outcomes(ctx, notifyq.OutcomesParams{Since: made.At.Add(-curveSpan), Step: curveStep})
+func loadOverview(ctx context.Context, client *notifyq.Client, log *slog.Logger) (*overview, error) {
+	made, g := &overview{At: time.Now()}, newLoader(log)
+	load(ctx, g, &made.Channels, client.ChannelStates)
+	load(ctx, g, &made.Workers, client.Workers)
+	load(ctx, g, &made.Endpoints, client.Endpoints)
+	load(ctx, g, &made.Outcomes, func(ctx context.Context) ([]notifyq.Outcomes, error) {
+		return client.Outcomes(ctx, notifyq.OutcomesParams{Since: made.At.Add(-seriesSpan), Step: seriesStep})
 	})
-	gather(ctx, g, &made.Failures, func(ctx context.Context) (notifyq.Failures, error) {
+	load(ctx, g, &made.Failures, func(ctx context.Context) (notifyq.Failures, error) {
 		return client.Failures(ctx, notifyq.FailuresParams{})
 	})
 	return made, g.wait()
 }
 
-// forget has the next visitor see what was just changed.
-func (o *overviews) forget() {
+// invalidate drops the cached overview so that the next request sees a change.
+func (o *overviews) invalidate() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.last = nil

@@ -3,53 +3,61 @@ package console
 import (
 	"context"
 	"log/slog"
-	"net"
-	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
 )
 
-func TestNobodyWaitsForTheOthersWhenTheDatabaseHangs(t *testing.T) {
+func TestRequestsShareOneTimeoutWhenDatabaseHangs(t *testing.T) {
 	t.Parallel()
-	silent, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	defer func() { _ = silent.Close() }()
-	pool, err := pgxpool.New(t.Context(), "postgres://nobody@"+silent.Addr().String()+"/none?sslmode=disable")
-	require.NoError(t, err)
-	defer pool.Close()
-	client, err := notifyq.NewClient(pool, notifyq.ClientConfig{})
-	require.NoError(t, err)
+	synctest.Test(t, func(t *testing.T) {
+		config, err := pgxpool.ParseConfig("postgres://test@127.0.0.1/none?sslmode=disable")
+		require.NoError(t, err)
+		config.BeforeConnect = func(ctx context.Context, _ *pgx.ConnConfig) error {
+			<-ctx.Done()
+			return ctx.Err()
+		}
+		pool, err := pgxpool.NewWithConfig(t.Context(), config)
+		require.NoError(t, err)
+		defer pool.Close()
+		client, err := notifyq.NewClient(pool, notifyq.ClientConfig{})
+		require.NoError(t, err)
 
-	o, begun := newOverviews(client, slog.New(slog.DiscardHandler)), time.Now()
-	var visitors sync.WaitGroup
-	for range 5 {
-		visitors.Go(func() {
-			_, err := o.latest(context.Background())
-			require.Error(t, err)
-		})
-	}
-	visitors.Wait()
-	require.Less(t, time.Since(begun), 2*partTimeout)
+		// The requests run in sequence, because the fake clock cannot advance while one waits on sync.Once.
+		o, start := newOverviews(client, slog.New(slog.DiscardHandler)), time.Now()
+		for range 5 {
+			_, err := o.latest(t.Context())
+			require.ErrorIs(t, err, context.DeadlineExceeded)
+		}
+		require.Equal(t, partTimeout, time.Since(start))
+	})
 }
 
-func TestPageLeavesConnectionsToTheService(t *testing.T) {
+func TestPageLimitsConcurrentQueries(t *testing.T) {
 	t.Parallel()
-	var now, most atomic.Int32
-	parts, g := make([]part[int], 10), newGathering(slog.Default())
-	for i := range parts {
-		gather(t.Context(), g, &parts[i], func(context.Context) (int, error) {
-			defer now.Add(-1)
-			most.Store(max(most.Load(), now.Add(1)))
-			time.Sleep(10 * time.Millisecond)
-			return 0, nil
-		})
-	}
-	require.NoError(t, g.wait())
-	require.LessOrEqual(t, most.Load(), int32(sideBySide))
+	synctest.Test(t, func(t *testing.T) {
+		var started atomic.Int32
+		release := make(chan struct{})
+		parts, g := make([]part[int], 10), newLoader(slog.Default())
+		for i := range parts {
+			load(t.Context(), g, &parts[i], func(context.Context) (int, error) {
+				started.Add(1)
+				<-release
+				return 0, nil
+			})
+		}
+		synctest.Wait()
+		concurrent := started.Load()
+		close(release)
+		require.NoError(t, g.wait())
+		require.EqualValues(t, maxConcurrentLoads, concurrent)
+		require.EqualValues(t, len(parts), started.Load())
+	})
 }

@@ -16,9 +16,9 @@ var files embed.FS
 // pages are the templates by name.
 type pages map[string]*template.Template
 
-// parsePages reads every page within the frame that they share. They are embedded: an error is one of this package.
+// parsePages parses each page with the shared layout. The templates are embedded, so an error is a bug and panics.
 func parsePages() pages {
-	frame := template.Must(template.New("frame.html").Funcs(words).ParseFS(files, "pages/frame.html", "pages/parts.html"))
+	frame := template.Must(template.New("frame.html").Funcs(templateFuncs).ParseFS(files, "pages/frame.html", "pages/parts.html"))
 	entries, err := files.ReadDir("pages")
 	if err != nil {
 		panic(err)
@@ -33,21 +33,21 @@ func parsePages() pages {
 	return all
 }
 
-// asset serves the style, the script and the icon, to everybody: there is nothing in them.
+// asset serves static files. They contain no private data and need no authentication.
 func (s *site) asset(w http.ResponseWriter, r *http.Request) {
 	name := "assets/" + path.Base(r.PathValue("file"))
 	if _, err := files.ReadFile(name); err != nil {
 		http.NotFound(w, r)
 		return
 	}
-	if r.URL.RawQuery == edition {
+	if r.URL.RawQuery == assetVersion {
 		w.Header().Set("Cache-Control", "public, max-age=31536000, immutable")
 	}
 	http.ServeFileFS(w, r, files, name)
 }
 
-// edition changes with the assets, so that browsers may keep those that they have.
-var edition = func() string {
+// assetVersion is a hash of the assets, used for cache busting.
+var assetVersion = func() string {
 	sum := fnv.New64a()
 	for _, name := range []string{"style.css", "script.js", "icon.svg"} {
 		text, err := files.ReadFile("assets/" + name)

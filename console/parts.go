@@ -8,39 +8,40 @@ import (
 	"sync"
 )
 
-// part is what a part of a page shows. Late tells that the database took too long, or did not answer: the page stands without it.
+// part holds the data for one section of a page. If its query fails or times out, Unavailable is set and the page
+// renders without it.
 type part[T any] struct {
-	Got  T
-	Late bool
-	err  error
+	Value       T
+	Unavailable bool
+	err         error
 }
 
-// sideBySide is how many parts are asked for at once: each takes a connection, and the service that has the console needs some for itself.
-const sideBySide = 3
+// maxConcurrentLoads limits the connections that one page takes from the host service's pool.
+const maxConcurrentLoads = 3
 
-// gathering asks for the parts of a page, for partTimeout at most.
-type gathering struct {
+// loader loads the parts of a page concurrently, each within partTimeout.
+type loader struct {
 	log    *slog.Logger
-	turns  chan struct{}
+	slots  chan struct{}
 	group  sync.WaitGroup
 	mu     sync.Mutex
 	failed []error
 	got    int
 }
 
-func newGathering(log *slog.Logger) *gathering {
-	return &gathering{log: log, turns: make(chan struct{}, sideBySide)}
+func newLoader(log *slog.Logger) *loader {
+	return &loader{log: log, slots: make(chan struct{}, maxConcurrentLoads)}
 }
 
-// gather asks for a part.
-func gather[T any](ctx context.Context, g *gathering, into *part[T], ask func(ctx context.Context) (T, error)) {
+// load starts loading a part.
+func load[T any](ctx context.Context, g *loader, into *part[T], query func(ctx context.Context) (T, error)) {
 	g.group.Go(func() {
 		ctx, cancel := context.WithTimeout(ctx, partTimeout)
 		defer cancel()
-		g.turns <- struct{}{} // who has one gives it back in time
-		defer func() { <-g.turns }()
-		into.Got, into.err = ask(ctx)
-		into.Late = into.err != nil
+		g.slots <- struct{}{} // holders release their slots within partTimeout
+		defer func() { <-g.slots }()
+		into.Value, into.err = query(ctx)
+		into.Unavailable = into.err != nil
 		g.mu.Lock()
 		defer g.mu.Unlock()
 		if into.err != nil {
@@ -51,8 +52,8 @@ func gather[T any](ctx context.Context, g *gathering, into *part[T], ask func(ct
 	})
 }
 
-// wait returns an error if there is no part at all.
-func (g *gathering) wait() error {
+// wait waits for all parts. It returns an error only if all of them failed.
+func (g *loader) wait() error {
 	g.group.Wait()
 	refused := func(err error) bool {
 		return !errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, context.Canceled)

@@ -11,17 +11,17 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// maxRedrives is how many redrives a page has.
+// maxRedrives limits the list of redrives.
 const maxRedrives = 50
 
-var errNoRedrive = &failure{http.StatusNotFound, "There is no such redrive", "Its id may be mistyped, or it may be another tenant's."}
+var errNoRedrive = &pageError{http.StatusNotFound, "Redrive not found", "Check the ID. The redrive may belong to another tenant."}
 
-// redrive is a redrive on a page.
+// redrive adds template methods to a bulk redrive.
 type redrive struct{ notifyq.Redrive }
 
-// redrives lists the latest.
-func (s *site) redrives(v *visit) error {
-	found, err := v.client.Redrives(v.ctx())
+// redrives serves the most recent bulk redrives.
+func (s *site) redrives(req *request) error {
+	found, err := req.client.Redrives(req.ctx())
 	if err != nil {
 		return err
 	}
@@ -30,78 +30,63 @@ func (s *site) redrives(v *visit) error {
 	for i := range found {
 		shown[i] = redrive{found[i]}
 	}
-	v.show(http.StatusOK, "redrives", "What was sent again", shown)
+	req.render(http.StatusOK, "redrives", "Bulk redrives", shown)
 	return nil
 }
 
-// redrive tells how far one is.
-func (s *site) redrive(v *visit) error {
-	id, err := uuid.Parse(v.r.PathValue("id"))
+// redrive serves the progress of one bulk redrive.
+func (s *site) redrive(req *request) error {
+	id, err := uuid.Parse(req.r.PathValue("id"))
 	if err != nil {
 		return errNoRedrive
 	}
-	r, err := v.client.GetRedrive(v.ctx(), id)
+	r, err := req.client.GetRedrive(req.ctx(), id)
 	if err != nil {
 		return missing(err, errNoRedrive)
 	}
-	v.show(http.StatusOK, "redrive", "Send "+redrive{r}.Chosen()+" again", redrive{r})
+	req.render(http.StatusOK, "redrive", "Redrive of "+redrive{r}.Chosen(), redrive{r})
 	return nil
 }
 
-func (s *site) pauseRedrive(v *visit) error {
-	return changeRedrive(v, v.client.PauseRedrive, "redrive-paused")
+func (s *site) pauseRedrive(req *request) error {
+	return changeRedrive(req, req.client.PauseRedrive, "redrive-paused")
 }
 
-func (s *site) resumeRedrive(v *visit) error {
-	return changeRedrive(v, v.client.ResumeRedrive, "redrive-resumed")
+func (s *site) resumeRedrive(req *request) error {
+	return changeRedrive(req, req.client.ResumeRedrive, "redrive-resumed")
 }
 
-func (s *site) cancelRedrive(v *visit) error {
-	return changeRedrive(v, v.client.CancelRedrive, "redrive-cancelled")
+func (s *site) cancelRedrive(req *request) error {
+	return changeRedrive(req, req.client.CancelRedrive, "redrive-cancelled")
 }
 
-func changeRedrive(v *visit, change func(ctx context.Context, id uuid.UUID, op notifyq.Operation) (notifyq.Redrive, error), notice string) error {
-	op, err := v.operation()
+func changeRedrive(req *request, change func(ctx context.Context, id uuid.UUID, op notifyq.Operation) (notifyq.Redrive, error), notice string) error {
+	op, err := req.operation()
 	if err != nil {
 		return err
 	}
-	id, err := uuid.Parse(v.r.PathValue("id"))
+	id, err := uuid.Parse(req.r.PathValue("id"))
 	if err != nil {
 		return errNoRedrive
 	}
-	if _, err := change(v.ctx(), id, op); err != nil {
+	if _, err := change(req.ctx(), id, op); err != nil {
 		return missing(err, errNoRedrive)
 	}
-	return v.done("redrives/"+id.String(), notice)
+	return req.done("redrives/"+id.String(), notice)
 }
 
-// Chosen is how many it has to do, as far as they were counted.
+// Chosen formats the number of matching jobs.
 func (r redrive) Chosen() string {
 	if r.More {
-		return "more than " + count(r.Total, "notification")
+		return "more than " + count(r.Total, "job")
 	}
-	return count(r.Total, "notification")
+	return count(r.Total, "job")
 }
 
-// Word and Class say how it stands, and how that is coloured.
-func (r redrive) Word() string {
-	switch r.State {
-	case notifyq.RedriveRunning:
-		return "under way"
-	case notifyq.RedriveDone:
-		return "all are queued"
-	case notifyq.RedriveFailed:
-		return "stopped at an error"
-	default:
-		return string(r.State)
-	}
-}
-
+// Class returns the CSS class of the state badge.
 func (r redrive) Class() string {
 	switch r.State {
-	case notifyq.RedriveRunning:
-		return "open"
-	case notifyq.RedriveDone:
+	case notifyq.RedriveRunning, notifyq.RedriveDone:
 		return "open"
 	case notifyq.RedrivePaused:
 		return "warn"
@@ -112,10 +97,10 @@ func (r redrive) Class() string {
 	}
 }
 
-// Of is what Done is measured by: more can be done than were counted, and a bar needs an end.
+// Of returns the maximum of the progress bar. Done can exceed Total.
 func (r redrive) Of() int { return max(r.Total, r.Done, 1) }
 
-// Takes is how long the rest takes at its pace, or empty if there is none.
+// Takes estimates the remaining time. It returns "" if the redrive has finished or has no rate limit.
 func (r redrive) Takes() string {
 	left := r.Total - r.Done
 	if r.PerSecond == 0 || left <= 0 || !r.EndedAt.IsZero() {
@@ -127,7 +112,7 @@ func (r redrive) Takes() string {
 // maxSeconds fits into a time.Duration.
 const maxSeconds = 9e9
 
-// Ended says which ends it is limited to.
+// Ended describes the redrive's filter on finish time.
 func (r redrive) Ended() string {
 	switch {
 	case r.Since.IsZero() && r.Until.IsZero():
@@ -143,5 +128,5 @@ func (r redrive) Ended() string {
 
 var jobIDs = regexp.MustCompile(`[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}`)
 
-// StoppedAt is the id of the notification at which it failed.
+// StoppedAt returns the ID of the job that caused the redrive to fail.
 func (r redrive) StoppedAt() string { return jobIDs.FindString(r.Failure) }

@@ -1,12 +1,12 @@
-// What pages do better with a script. They work without it.
+// Progressive enhancements. Every page also works without JavaScript.
 'use strict'
 
-// Times are written in UTC. Who lives elsewhere gets their own beside it.
+// Pages show UTC. Add the local time for users in other time zones.
 const local = new Intl.DateTimeFormat(undefined, { dateStyle: 'medium', timeStyle: 'medium' })
-const abroad = new Date().getTimezoneOffset() !== 0
+const outsideUTC = new Date().getTimezoneOffset() !== 0
 
 function addLocalTimes(within) {
-	if (!abroad) return
+	if (!outsideUTC) return
 	for (const time of within.querySelectorAll('time[datetime]:not([data-local])')) {
 		time.dataset.local = ''
 		const own = document.createElement('span')
@@ -16,22 +16,22 @@ function addLocalTimes(within) {
 	}
 }
 
-// A double click asks once.
+// Prevent a double click from submitting twice.
 let sent = -Infinity
 document.addEventListener('submit', event => {
 	if (event.timeStamp - sent < 1000) event.preventDefault()
 	else sent = event.timeStamp
 })
 
-// Parts that are marked are replaced by what the page says now, every ten seconds: not while somebody reads closely, which is where the
-// focus, a selection or an open detail is, and not while nobody looks.
+// Refresh data-live sections every ten seconds while the tab is visible. Skip a section that has the focus, a
+// selection or an open form.
 const every = 10000
 const parts = () => [...document.querySelectorAll('[data-live][id]')]
 const freshness = document.getElementById('freshness')
 const toggle = document.getElementById('refreshing')
 let on = true
 let seen = Date.now()
-let asking = null
+let inFlight = null
 
 function busy(part) {
 	const selection = document.getSelection()
@@ -40,13 +40,13 @@ function busy(part) {
 }
 
 async function refresh() {
-	if (!on || document.hidden || asking) return
-	asking = new AbortController()
-	const limit = setTimeout(() => asking.abort(), every)
+	if (!on || document.hidden || inFlight) return
+	inFlight = new AbortController()
+	const limit = setTimeout(() => inFlight.abort(), every)
 	try {
-		const answer = await fetch(location.href, { signal: asking.signal, headers: { Accept: 'text/html' } })
-		if (!answer.ok || answer.redirected) return
-		const fresh = new DOMParser().parseFromString(await answer.text(), 'text/html')
+		const response = await fetch(location.href, { signal: inFlight.signal, headers: { Accept: 'text/html' } })
+		if (!response.ok || response.redirected) return
+		const fresh = new DOMParser().parseFromString(await response.text(), 'text/html')
 		for (const part of parts()) {
 			const next = fresh.getElementById(part.id)
 			if (next && !busy(part)) {
@@ -56,31 +56,31 @@ async function refresh() {
 		}
 		seen = Date.now()
 	} catch {
-		// The age of what is shown tells.
+		// showAge reports that the data is stale.
 	} finally {
 		clearTimeout(limit)
-		asking = null
-		tellAge()
+		inFlight = null
+		showAge()
 	}
 }
 
-function tellAge() {
+function showAge() {
 	const age = Math.round((Date.now() - seen) / 1000)
-	freshness.querySelector('span').textContent = !on ? 'is off. What is shown is ' + age + ' seconds old.' :
-		age < 2 * every / 1000 ? 'is on, every 10 seconds.' : 'is on, but nothing new came for ' + age + ' seconds.'
+	freshness.querySelector('span').textContent = !on ? 'is off. The data is ' + age + ' seconds old.' :
+		age < 2 * every / 1000 ? 'is on, every 10 seconds.' : 'is on, but the page has not updated for ' + age + ' seconds.'
 }
 
 addLocalTimes(document)
 if (parts().length > 0) {
 	freshness.hidden = false
-	tellAge()
+	showAge()
 	setInterval(refresh, every)
-	setInterval(tellAge, 5000)
+	setInterval(showAge, 5000)
 	document.addEventListener('visibilitychange', refresh)
 	toggle.addEventListener('click', () => {
 		on = !on
 		toggle.setAttribute('aria-pressed', String(on))
 		refresh()
-		tellAge()
+		showAge()
 	})
 }

@@ -15,36 +15,36 @@ var pageText string
 
 var pageTemplate = template.Must(template.New("page").Parse(pageText))
 
-// policy is the console's own, without a script.
+// policy is the console's content security policy without scripts.
 const policy = "default-src 'none'; style-src 'self'; img-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
 
-// page is what people get who do not see the console.
+// page is the sign-in form or an error page.
 type page struct {
-	Status      int
-	Title, Text string
-	Form, Wrong bool   // asks for a key; that was given was none
-	To          string // where they go then
-	Root        string // leads to the console's own
+	Status        int
+	Title, Text   string
+	Form, Invalid bool   // show the form; mark the submitted key as invalid
+	To            string // the page to return to after sign-in
+	Root          string // relative URL of the console's root
 }
 
 var (
-	unreadable = page{Status: http.StatusBadRequest, Title: "The form can't be read", Text: "Go back and send it again."}
-	foreign    = page{
-		Status: http.StatusForbidden, Title: "This was asked for by another site's page",
-		Text: "If it was you, a proxy may change the Host header: let it pass that on.",
+	unreadable  = page{Status: http.StatusBadRequest, Title: "Invalid form data", Text: "Go back and submit the form again."}
+	crossOrigin = page{
+		Status: http.StatusForbidden, Title: "Cross-origin request blocked",
+		Text: "If you submitted this form, a proxy may be rewriting the Host header. Configure it to forward the header.",
 	}
 	unknownHost = page{
-		Status: http.StatusForbidden, Title: "This address is not served",
-		Text: "Without API keys the server answers only by an address of the loopback, or by a name without a dot.",
+		Status: http.StatusForbidden, Title: "Host not allowed",
+		Text: "Without API keys, the server accepts requests only for a loopback address or a host name without a dot.",
 	}
-	yours = page{
-		Status: http.StatusTooManyRequests, Title: "Too much is under way for your API key",
-		Text: "Whatever else uses it counts, too. Try again in a moment, or sign in with a key of your own.",
+	overQuota = page{
+		Status: http.StatusTooManyRequests, Title: "Too many concurrent requests for your API key",
+		Text: "The limit is shared by every client that uses this key. Try again in a moment, or sign in with your own key.",
 	}
-	busy = page{Status: http.StatusServiceUnavailable, Title: "Too much is under way at once", Text: "Try again in a moment."}
-	away = page{
-		Status: http.StatusServiceUnavailable, Title: "The database does not answer",
-		Text: "It is needed to tell who may look here. Try again in a moment.",
+	busy        = page{Status: http.StatusServiceUnavailable, Title: "The server is busy", Text: "Try again in a moment."}
+	unavailable = page{
+		Status: http.StatusServiceUnavailable, Title: "The database is unavailable",
+		Text: "Your access cannot be verified right now. Try again in a moment.",
 	}
 )
 
@@ -52,7 +52,7 @@ func (h *handler) show(w http.ResponseWriter, r *http.Request, p page) {
 	p.Root = root(r)
 	var body bytes.Buffer
 	if err := pageTemplate.Execute(&body, p); err != nil {
-		panic(err) // it is made of strings
+		panic(err) // the template is static and its data cannot fail to render
 	}
 	head := w.Header()
 	head.Set("Content-Type", "text/html; charset=utf-8")
@@ -63,42 +63,42 @@ func (h *handler) show(w http.ResponseWriter, r *http.Request, p page) {
 	}
 	w.WriteHeader(p.Status)
 	if r.Method != http.MethodHead {
-		_, _ = body.WriteTo(w) // who no longer listens can't be told
+		_, _ = body.WriteTo(w) // fails only if the client has disconnected
 	}
 }
 
-// root leads from a page to the console's own root.
+// root returns the relative URL of the console's root.
 func root(r *http.Request) string {
 	return "./" + strings.Repeat("../", strings.Count(strings.TrimPrefix(r.URL.Path, "/"), "/"))
 }
 
-// atRoot tells that a page is a child of the root, and no deeper.
+// atRoot reports whether the page is directly below the console's root.
 func atRoot(r *http.Request) bool { return root(r) == "./" }
 
-// lead sends people to a page of the console.
-func lead(w http.ResponseWriter, r *http.Request, to string) {
-	w.Header().Set("Location", root(r)+to) // http.Redirect would take the path for the host's
+// redirect redirects to a console page.
+func redirect(w http.ResponseWriter, r *http.Request, to string) {
+	w.Header().Set("Location", root(r)+to) // http.Redirect would lose the mount prefix
 	w.WriteHeader(http.StatusSeeOther)
 }
 
-// form is the form's address, for who wants to go on to a page.
+// form returns the URL of a sign-in form that returns to the given page.
 func form(to string) string { return "signin?to=" + url.QueryEscape(to) }
 
 func formFor(r *http.Request) string {
-	if to := asked(r); to != "" {
+	if to := requestedPage(r); to != "" {
 		return form(to)
 	}
 	return "signin"
 }
 
-// asked is the page of a request, as within takes it.
-func asked(r *http.Request) string {
+// requestedPage returns the request's URL relative to the console's root.
+func requestedPage(r *http.Request) string {
 	to := url.URL{Path: strings.TrimPrefix(r.URL.Path, "/"), RawQuery: r.URL.RawQuery}
 	return to.EscapedPath() + query(&to)
 }
 
-// within is an address as far as it leads to a page of the console, and else its overview. It is only ever used behind "./", so that it names
-// no other host.
+// within prevents open redirects: it returns to if that is a console URL, and otherwise "", the overview. Callers
+// prefix the result with "./", so it cannot name another host.
 func within(to string) string {
 	u, err := url.Parse("/" + to)
 	if err != nil || u.Host != "" || u.Path != "/" && strings.TrimSuffix(u.Path, "/") != path.Clean(u.Path) ||

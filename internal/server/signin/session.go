@@ -13,24 +13,24 @@ import (
 
 const (
 	cookieName = "notifyq_console"
-	// idleFor is how long a session lasts that nobody uses, and lastsFor how long one does at most.
+	// A session expires after idleFor without use, and after lastsFor in any case.
 	idleFor  = 8 * time.Hour
 	lastsFor = 24 * time.Hour
-	// renewAfter is how much of idleFor is gone when a request renews the cookie.
+	// renewAfter is the minimum extension for which a cookie is reissued.
 	renewAfter = time.Hour
 )
 
-// session is what a cookie holds.
+// session is the content of the cookie.
 type session struct {
 	key       string
-	end, last time.Time // when it ends unless it is renewed, and when in any case
+	end, last time.Time // idle and absolute expiry
 }
 
 func begin(key string, now time.Time) session {
 	return session{key: key, end: now.Add(idleFor), last: now.Add(lastsFor)}
 }
 
-// renewed is the session as if somebody had signed in now, but for its last end.
+// renewed extends the idle expiry, up to the absolute expiry.
 func (s session) renewed(now time.Time) session {
 	if s.end = now.Add(idleFor); s.end.After(s.last) {
 		s.end = s.last
@@ -40,20 +40,20 @@ func (s session) renewed(now time.Time) session {
 
 func (s session) renewable(now time.Time) bool { return s.renewed(now).end.Sub(s.end) >= renewAfter }
 
-// seal closes and opens cookies. All processes have the same secret.
+// seal encrypts and decrypts cookies with a secret that all processes share.
 type seal struct {
 	secret func(ctx context.Context) ([]byte, error)
-	turn   chan struct{} // holds one element, which who looks at box takes out; a lock that can be waited for with a limit
+	lock   chan struct{} // guards box; a channel so that waiting can time out
 	box    *cipher.AEAD
 }
 
 func newSeal(secret func(ctx context.Context) ([]byte, error)) seal {
-	s := seal{secret: secret, turn: make(chan struct{}, 1), box: new(cipher.AEAD)}
-	s.turn <- struct{}{}
+	s := seal{secret: secret, lock: make(chan struct{}, 1), box: new(cipher.AEAD)}
+	s.lock <- struct{}{}
 	return s
 }
 
-// secretTimeout bounds the wait for the secret, which the database has.
+// secretTimeout limits reading the secret from the database.
 const secretTimeout = 5 * time.Second
 
 // ready reads the secret once.
@@ -61,11 +61,11 @@ func (s *seal) ready(ctx context.Context) (cipher.AEAD, error) {
 	ctx, cancel := context.WithTimeout(ctx, secretTimeout)
 	defer cancel()
 	select {
-	case <-s.turn:
+	case <-s.lock:
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	defer func() { s.turn <- struct{}{} }()
+	defer func() { s.lock <- struct{}{} }()
 	if *s.box != nil {
 		return *s.box, nil
 	}
@@ -81,10 +81,10 @@ func (s *seal) ready(ctx context.Context) (cipher.AEAD, error) {
 	return *s.box, err
 }
 
-// purpose keeps what may be sealed by the same secret for something else from being a session.
+// purpose is authenticated data that stops other values encrypted with this secret from being used as sessions.
 var purpose = []byte("session 1")
 
-func (s *seal) closed(ctx context.Context, of session) (string, error) {
+func (s *seal) encrypt(ctx context.Context, of session) (string, error) {
 	box, err := s.ready(ctx)
 	if err != nil {
 		return "", err
@@ -94,9 +94,9 @@ func (s *seal) closed(ctx context.Context, of session) (string, error) {
 	return base64.RawURLEncoding.EncodeToString(box.Seal(nil, nil, append(text, of.key...), purpose)), nil
 }
 
-// opened is the session of a request, or nil if it has none that holds. There may be cookies of other consoles beside it, of a path above or
-// another port.
-func (s *seal) opened(r *http.Request) (*session, error) {
+// decrypt returns the request's session, or nil if it has no valid one. It tries every cookie with the name, because
+// consoles on a parent path or another port set their own.
+func (s *seal) decrypt(r *http.Request) (*session, error) {
 	given := r.CookiesNamed(cookieName)
 	if len(given) == 0 {
 		return nil, nil
@@ -123,8 +123,8 @@ func (s *seal) opened(r *http.Request) (*session, error) {
 	return nil, nil
 }
 
-// cookie has no Path. Browsers take the folder of the page that sets it then, as they see it, which no process behind a proxy can know. So only
-// pages at the console's root may set it.
+// cookie omits Path, because a process behind a proxy cannot know its public path. Browsers then use the directory of
+// the page that sets the cookie, so only pages at the console's root may set it.
 func cookie(r *http.Request, value string, maxAge int) *http.Cookie {
 	proto, _, _ := strings.Cut(r.Header.Get("X-Forwarded-Proto"), ",")
 	return &http.Cookie{

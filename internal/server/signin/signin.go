@@ -1,5 +1,5 @@
-// Package signin lets people into the console: a form takes an API key once, and a sealed cookie has it from then on. Each request asks for the
-// key again, so that a session ends with it.
+// Package signin authenticates console users. The sign-in form stores an API key in an encrypted cookie. The key is
+// checked on every request, so revoking it ends the session.
 package signin
 
 import (
@@ -18,21 +18,21 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// Config is what New needs.
+// Config configures New.
 type Config struct {
 	Client *notifyq.Client
-	// Door knows the keys.
+	// Door looks up API keys.
 	Door *auth.Door
-	// Secret reads what cookies are sealed by. It is asked until it has once answered.
+	// Secret returns the cookie encryption key. The first successful result is cached.
 	Secret func(ctx context.Context) ([]byte, error)
-	// Share serves a request within what its key may have at once, or returns an error instead. Nobody's is that of who has no key yet.
+	// Share serves a request within the key's concurrency quota, or returns an error.
 	Share func(w http.ResponseWriter, r *http.Request, key string, next http.Handler) error
-	// RequireReason refuses changes that do not say why.
+	// RequireReason rejects changes that have no reason.
 	RequireReason bool
 	Logger        *slog.Logger
 }
 
-// Nobody is the key of who is about to sign in. No key has this name.
+// Nobody is the quota key for sign-in requests. No API key has this name.
 const Nobody = ""
 
 type handler struct {
@@ -40,12 +40,12 @@ type handler struct {
 	seal  seal
 	cross http.CrossOriginProtection
 	mux   *http.ServeMux
-	// With keys the console has a button to sign out by, and without them nobody could.
+	// Only signedIn shows a sign-out button.
 	signedIn, anonymous http.Handler
 }
 
-// New serves the console at the root of its paths, and /signin and /signout beside it. It never learns under which path browsers see it, since
-// proxies may strip a part: all links are relative.
+// New returns a handler for the console, /signin and /signout. All links are relative, because a proxy may strip a
+// path prefix.
 func New(cfg Config) http.Handler {
 	h := &handler{cfg: cfg, seal: newSeal(cfg.Secret), mux: http.NewServeMux()}
 	o := console.Options{Viewer: viewerOf, RequireReason: cfg.RequireReason, Logger: cfg.Logger}
@@ -53,23 +53,23 @@ func New(cfg Config) http.Handler {
 	o.SignOut = "signout"
 	h.signedIn = console.Handler(cfg.Client, o)
 	h.mux.Handle("GET /assets/{file}", h.anonymous) // for the form, too
-	h.mux.HandleFunc("GET /signin", h.ask)
+	h.mux.HandleFunc("GET /signin", h.serveForm)
 	h.mux.HandleFunc("POST /signin", h.signIn)
 	h.mux.HandleFunc("POST /signout", h.signOut)
-	h.mux.HandleFunc("/", h.visit)
+	h.mux.HandleFunc("/", h.serveConsole)
 	return h
 }
 
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if h.cross.Check(r) != nil {
-		h.show(w, r, foreign)
+		h.show(w, r, crossOrigin)
 		return
 	}
 	h.mux.ServeHTTP(w, r)
 }
 
-// visitor is who sends a request.
-type visitor struct {
+// user is the authenticated sender of a request.
+type user struct {
 	console.Viewer
 	session *session // nil where no key is needed
 }
@@ -84,104 +84,102 @@ func viewerOf(r *http.Request) (console.Viewer, error) {
 	return viewer, nil
 }
 
-// errNoRead refuses a key that may not read.
-var errNoRead = errors.New("the key lacks the scope read")
+var errNoRead = errors.New("the key lacks the read scope")
 
-// who finds out who sends a request, by its cookie.
-func (h *handler) who(r *http.Request) (visitor, error) {
-	s, err := h.seal.opened(r)
+// authenticate identifies the user from the session cookie.
+func (h *handler) authenticate(r *http.Request) (user, error) {
+	s, err := h.seal.decrypt(r)
 	if err != nil {
-		return visitor{}, err
+		return user{}, err
 	}
 	if s == nil {
-		return h.holder(r, nil, "")
+		return h.userForKey(r, nil, "")
 	}
-	return h.holder(r, s, s.key)
+	return h.userForKey(r, s, s.key)
 }
 
-// holder is who has a key, or anybody on the own machine while there is none.
-func (h *handler) holder(r *http.Request, s *session, presented string) (visitor, error) {
+// userForKey returns the key's user. If no keys exist, local requests get an anonymous operator.
+func (h *handler) userForKey(r *http.Request, s *session, presented string) (user, error) {
 	key, err := h.cfg.Door.Find(r.Context(), presented)
 	switch {
 	case errors.Is(err, auth.ErrNoKeys):
-		return visitor{Viewer: console.Viewer{Actor: auth.Anonymous, MayOperate: true}}, auth.RequireLoopback(r)
+		return user{Viewer: console.Viewer{Actor: auth.Anonymous, MayOperate: true}}, auth.RequireLoopback(r)
 	case err != nil:
-		return visitor{}, err
+		return user{}, err
 	case !key.Allows(auth.ScopeRead):
-		return visitor{}, errNoRead
+		return user{}, errNoRead
 	}
-	return visitor{console.Viewer{Actor: key.Name(), MayOperate: key.Allows(auth.ScopeOperate), Tenant: key.Tenant()}, s}, nil
+	return user{console.Viewer{Actor: key.Name(), MayOperate: key.Allows(auth.ScopeOperate), Tenant: key.Tenant()}, s}, nil
 }
 
-// visit shows the console to who may see it, and leads others to the form.
-func (h *handler) visit(w http.ResponseWriter, r *http.Request) {
-	v, err := h.who(r)
+// serveConsole serves authenticated users and redirects others to the sign-in form.
+func (h *handler) serveConsole(w http.ResponseWriter, r *http.Request) {
+	v, err := h.authenticate(r)
 	switch {
 	case err != nil && !refused(err):
 		h.fail(w, r, err)
 	case err != nil && r.Method != http.MethodGet && r.Method != http.MethodHead:
-		lead(w, r, form(asked(r))+"&undone=1")
+		redirect(w, r, form(requestedPage(r))+"&undone=1")
 	case err != nil:
-		lead(w, r, formFor(r))
+		redirect(w, r, formFor(r))
 	case v.session == nil:
 		h.share(w, r, v, h.anonymous)
 	case !v.session.renewable(time.Now()):
 		h.share(w, r, v, h.signedIn)
 	case atRoot(r):
-		h.keep(w, r, v.session.renewed(time.Now()))
+		h.setCookie(w, r, v.session.renewed(time.Now()))
 		h.share(w, r, v, h.signedIn)
 	case r.Method == http.MethodGet:
-		lead(w, r, formFor(r)) // which renews it and leads back
+		redirect(w, r, formFor(r)) // renews the cookie and redirects back
 	default:
 		h.share(w, r, v, h.signedIn)
 	}
 }
 
-func (h *handler) share(w http.ResponseWriter, r *http.Request, v visitor, next http.Handler) {
+func (h *handler) share(w http.ResponseWriter, r *http.Request, v user, next http.Handler) {
 	r = r.WithContext(context.WithValue(r.Context(), viewerKey{}, v.Viewer))
 	if err := h.cfg.Share(w, r, v.Actor, next); err != nil {
 		h.fail(w, r, err)
 	}
 }
 
-// ask shows the form to who needs it. Others go on to where they wanted, with a new cookie if they have one.
-func (h *handler) ask(w http.ResponseWriter, r *http.Request) {
+// serveForm shows the sign-in form. If the user is already signed in, it renews the cookie and redirects.
+func (h *handler) serveForm(w http.ResponseWriter, r *http.Request) {
 	query := r.URL.Query()
 	to := within(query.Get("to"))
-	v, err := h.who(r)
+	v, err := h.authenticate(r)
 	switch {
 	case err == nil:
 		if v.session != nil {
-			h.keep(w, r, v.session.renewed(time.Now()))
+			h.setCookie(w, r, v.session.renewed(time.Now()))
 		}
-		lead(w, r, to)
+		redirect(w, r, to)
 	case !refused(err):
 		h.fail(w, r, err)
 	default:
-		// Browsers keep the cookie back where a link of another site led here, as in a chat or a mail. They send it when this page, and not the
-		// other one, asks again.
+		// Browsers omit a SameSite=Strict cookie after a cross-site link. Reloading from this page makes them send it.
 		if r.Header.Get("Sec-Fetch-Site") == "cross-site" && !query.Has("again") {
 			w.Header().Set("Refresh", "0; url="+form(to)+"&again=1")
 		}
-		asked := page{Status: http.StatusOK, Title: "Sign in", Form: true, To: to}
+		prompt := page{Status: http.StatusOK, Title: "Sign in", Form: true, To: to}
 		if query.Has("undone") {
-			asked.Text = "You were not signed in any more. Nothing was changed."
+			prompt.Text = "Your session has ended. Nothing was changed."
 		}
-		h.show(w, r, asked)
+		h.show(w, r, prompt)
 	}
 }
 
-// What a form may take: few bytes, and not the time that a large batch has. Nobody needs a key to send one.
+// The form is unauthenticated, so its size and read time are tightly limited.
 const (
 	maxForm  = 8 << 10
 	formTime = 5 * time.Second
 )
 
-// signIn takes the form.
+// signIn handles the submitted form.
 func (h *handler) signIn(w http.ResponseWriter, r *http.Request) {
 	err := h.cfg.Share(w, r, Nobody, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		control := http.NewResponseController(w)
-		_ = control.SetReadDeadline(time.Now().Add(formTime)) // without it the server's own holds
+		_ = control.SetReadDeadline(time.Now().Add(formTime)) // on failure, the server's timeout applies
 		r.Body = http.MaxBytesReader(w, r.Body, maxForm)
 		if err := r.ParseForm(); err != nil {
 			w.Header().Set("Connection", "close")
@@ -189,21 +187,21 @@ func (h *handler) signIn(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 		_ = control.SetReadDeadline(time.Time{})
-		h.take(w, r, strings.TrimSpace(r.PostForm.Get("key")), within(r.PostForm.Get("to")))
+		h.startSession(w, r, strings.TrimSpace(r.PostForm.Get("key")), within(r.PostForm.Get("to")))
 	}))
 	if err != nil {
 		h.fail(w, r, err)
 	}
 }
 
-// take lets in who has a key that holds. The log tells of one that does not, and nothing of the key.
-func (h *handler) take(w http.ResponseWriter, r *http.Request, key, to string) {
+// startSession signs in a user with a valid key. A rejection is logged without the key.
+func (h *handler) startSession(w http.ResponseWriter, r *http.Request, key, to string) {
 	s := begin(key, time.Now())
-	v, err := h.holder(r, &s, key)
-	again := page{Status: http.StatusUnauthorized, Title: "Sign in", Form: true, To: to, Wrong: true, Text: "This key does not hold."}
+	v, err := h.userForKey(r, &s, key)
+	again := page{Status: http.StatusUnauthorized, Title: "Sign in", Form: true, To: to, Invalid: true, Text: "This API key is invalid, expired or revoked."}
 	switch {
 	case errors.Is(err, errNoRead):
-		again.Status, again.Text = http.StatusForbidden, "This key may not look at anything: it lacks the scope read."
+		again.Status, again.Text = http.StatusForbidden, "This API key does not have the read scope."
 		fallthrough
 	case errors.Is(err, auth.ErrUnknownKey):
 		httpserver.Explain(r.Context(), "sign-in refused")
@@ -213,22 +211,22 @@ func (h *handler) take(w http.ResponseWriter, r *http.Request, key, to string) {
 		h.show(w, r, again)
 	case err != nil:
 		h.fail(w, r, err)
-	case v.session == nil || h.keep(w, r, s):
-		lead(w, r, to)
+	case v.session == nil || h.setCookie(w, r, s):
+		redirect(w, r, to)
 	default:
-		h.show(w, r, away)
+		h.show(w, r, unavailable)
 	}
 }
 
 func (h *handler) signOut(w http.ResponseWriter, r *http.Request) {
 	http.SetCookie(w, cookie(r, "", -1))
-	w.Header().Set("Clear-Site-Data", `"cache"`) // browsers keep what was found for the way back
-	lead(w, r, "signin")
+	w.Header().Set("Clear-Site-Data", `"cache"`) // the browser cache may hold search results
+	redirect(w, r, "signin")
 }
 
-// keep sends a session's cookie. It reports false if that can't be sealed now.
-func (h *handler) keep(w http.ResponseWriter, r *http.Request, s session) bool {
-	sealed, err := h.seal.closed(r.Context(), s)
+// setCookie sends the session cookie. It returns false if encryption fails.
+func (h *handler) setCookie(w http.ResponseWriter, r *http.Request, s session) bool {
+	sealed, err := h.seal.encrypt(r.Context(), s)
 	if err != nil {
 		httpserver.Explain(r.Context(), store.Describe(err))
 		return false
@@ -237,24 +235,24 @@ func (h *handler) keep(w http.ResponseWriter, r *http.Request, s session) bool {
 	return true
 }
 
-// refused tells that another key would let somebody in.
+// refused reports whether err means that the user needs a different key.
 func refused(err error) bool { return errors.Is(err, auth.ErrUnknownKey) || errors.Is(err, errNoRead) }
 
-// fail says why nobody can be let in here, or now.
+// fail renders the page for an error that signing in cannot fix.
 func (h *handler) fail(w http.ResponseWriter, r *http.Request, err error) {
 	switch {
 	case errors.Is(err, auth.ErrUnknownHost):
 		h.show(w, r, unknownHost)
 	case errors.Is(err, auth.ErrCrossOrigin):
-		h.show(w, r, foreign)
+		h.show(w, r, crossOrigin)
 	case errors.Is(err, quota.ErrShare):
-		h.show(w, r, yours)
+		h.show(w, r, overQuota)
 	case errors.Is(err, quota.ErrFull):
 		h.show(w, r, busy)
 	case r.Context().Err() != nil:
 		w.WriteHeader(httpserver.StatusClientGone)
 	default:
 		httpserver.Explain(r.Context(), store.Describe(err))
-		h.show(w, r, away)
+		h.show(w, r, unavailable)
 	}
 }

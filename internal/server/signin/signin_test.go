@@ -35,11 +35,11 @@ const (
 // site is a console behind a proxy that strips a part of the path. Its keys can be taken away.
 type site struct {
 	*Config
-	db     *dbtest.DB
-	server *httptest.Server
-	mu     sync.Mutex
-	keys   []auth.Key
-	away   error
+	db          *dbtest.DB
+	server      *httptest.Server
+	mu          sync.Mutex
+	keys        []auth.Key
+	unavailable error
 }
 
 func open(t *testing.T) *site {
@@ -64,7 +64,7 @@ func open(t *testing.T) *site {
 func (s *site) known(context.Context) (auth.Known, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return auth.Known{Keys: s.keys, Ever: true}, s.away
+	return auth.Known{Keys: s.keys, Ever: true}, s.unavailable
 }
 
 // revoke takes all keys away. Where they are held, they hold for up to 5 s more, so the test gets a process that knows nothing.
@@ -105,13 +105,13 @@ func (s *site) browser(t *testing.T) *browser {
 	return &browser{s, &http.Client{Jar: jar}}
 }
 
-type answer struct {
+type response struct {
 	status     int
 	path, body string // of the page where it ended
 	header     http.Header
 }
 
-func (b *browser) send(t *testing.T, method, path string, form url.Values, header ...string) answer {
+func (b *browser) send(t *testing.T, method, path string, form url.Values, header ...string) response {
 	t.Helper()
 	r, err := http.NewRequestWithContext(t.Context(), method, b.server.URL+"/x/y/"+path, strings.NewReader(form.Encode()))
 	require.NoError(t, err)
@@ -127,15 +127,15 @@ func (b *browser) send(t *testing.T, method, path string, form url.Values, heade
 	defer got.Body.Close()
 	body, err := io.ReadAll(got.Body)
 	require.NoError(t, err)
-	return answer{got.StatusCode, got.Request.URL.RequestURI(), string(body), got.Header}
+	return response{got.StatusCode, got.Request.URL.RequestURI(), string(body), got.Header}
 }
 
-func (b *browser) get(t *testing.T, path string, header ...string) answer {
+func (b *browser) get(t *testing.T, path string, header ...string) response {
 	t.Helper()
 	return b.send(t, http.MethodGet, path, nil, header...)
 }
 
-func (b *browser) signIn(t *testing.T, key, to string) answer {
+func (b *browser) signIn(t *testing.T, key, to string) response {
 	t.Helper()
 	return b.send(t, http.MethodPost, "signin", url.Values{"key": {key}, "to": {to}})
 }
@@ -152,20 +152,20 @@ func (b *browser) cookies(t *testing.T, path string) []*http.Cookie {
 func (b *browser) has(t *testing.T, s session) {
 	t.Helper()
 	box := newSeal(b.secret)
-	value, err := box.closed(t.Context(), s)
+	value, err := box.encrypt(t.Context(), s)
 	require.NoError(t, err)
 	at, err := url.Parse(b.server.URL + "/x/y/")
 	require.NoError(t, err)
 	b.http.Jar.SetCookies(at, []*http.Cookie{{Name: cookieName, Value: value}})
 }
 
-func TestWhoSignsInLandsWhereTheyWanted(t *testing.T) {
+func TestSignInReturnsToRequestedPage(t *testing.T) {
 	t.Parallel()
 	b := open(t).browser(t)
-	asked := b.get(t, "channels?a=b")
-	require.Equal(t, "/x/y/signin?to=channels%3Fa%3Db", asked.path)
-	require.Contains(t, asked.body, `name="to" value="channels?a=b"`)
-	require.Contains(t, asked.body, `autocomplete="current-password"`)
+	prompt := b.get(t, "channels?a=b")
+	require.Equal(t, "/x/y/signin?to=channels%3Fa%3Db", prompt.path)
+	require.Contains(t, prompt.body, `name="to" value="channels?a=b"`)
+	require.Contains(t, prompt.body, `autocomplete="current-password"`)
 	require.Equal(t, http.StatusOK, b.get(t, "assets/style.css").status)
 
 	in := b.signIn(t, " "+operator+"\n", "channels?a=b")
@@ -192,7 +192,7 @@ func TestCookieIsForTheServerAlone(t *testing.T) {
 	require.Contains(t, in.header.Get("Set-Cookie"), "; Secure")
 }
 
-func TestKeyThatDoesNotHoldOpensNothing(t *testing.T) {
+func TestInvalidKeyIsRejected(t *testing.T) {
 	t.Parallel()
 	b := open(t).browser(t)
 	for key, status := range map[string]int{"": 401, "guess-0123456789": 401, strings.Repeat("x", maxForm): 400, writer: 403} {
@@ -203,7 +203,7 @@ func TestKeyThatDoesNotHoldOpensNothing(t *testing.T) {
 			require.NotContains(t, a.body, key)
 		}
 	}
-	require.Contains(t, b.signIn(t, writer, "").body, "it lacks the scope read")
+	require.Contains(t, b.signIn(t, writer, "").body, "does not have the read scope")
 }
 
 func TestRevokedKeyEndsItsSessions(t *testing.T) {
@@ -251,7 +251,7 @@ func TestSessionEndsUnlessItIsUsed(t *testing.T) {
 	}
 }
 
-func TestCookieThatWasChangedOpensNothing(t *testing.T) {
+func TestTamperedCookieIsRejected(t *testing.T) {
 	t.Parallel()
 	b := open(t).browser(t)
 	b.signIn(t, operator, "")
@@ -274,7 +274,7 @@ func TestOtherSitesCanNeitherSignInNorOut(t *testing.T) {
 }
 
 // Browsers keep a strict cookie back then, until a page of the console itself asks.
-func TestLinkOfAnotherSiteIsAskedForAgain(t *testing.T) {
+func TestCrossSiteLinkReloadsToSendCookie(t *testing.T) {
 	t.Parallel()
 	b := open(t).browser(t)
 	a := b.get(t, "signin?to=jobs%2F1", "Sec-Fetch-Site", "cross-site")
@@ -283,13 +283,13 @@ func TestLinkOfAnotherSiteIsAskedForAgain(t *testing.T) {
 	require.Empty(t, a.header.Get("Refresh"), "once")
 }
 
-func TestKeysSeeAndDoWhatTheyMay(t *testing.T) {
+func TestScopesAndTenantLimitAccess(t *testing.T) {
 	t.Parallel()
 	s := open(t)
 	b := s.browser(t)
 	b.signIn(t, operator, "")
 	a := b.send(t, http.MethodPost, "channels/SMS/pause", nil)
-	require.Contains(t, a.body, "Paused.")
+	require.Contains(t, a.body, "Channel paused.")
 	require.Contains(t, a.body, "Resume SMS")
 
 	b = s.browser(t)
@@ -307,18 +307,18 @@ func TestKeysSeeAndDoWhatTheyMay(t *testing.T) {
 	require.Contains(t, b.get(t, "").body, "<dd>1</dd>", "of three")
 }
 
-func TestDatabaseThatIsAwayIsSaid(t *testing.T) {
+func TestSignInReturns503WhenDatabaseIsDown(t *testing.T) {
 	t.Parallel()
 	s := open(t)
-	s.away = errors.New("away")
+	s.unavailable = errors.New("away")
 	b := s.browser(t)
-	for _, a := range []answer{b.get(t, "channels"), b.get(t, "signin"), b.signIn(t, operator, "")} {
+	for _, a := range []response{b.get(t, "channels"), b.get(t, "signin"), b.signIn(t, operator, "")} {
 		require.Equal(t, http.StatusServiceUnavailable, a.status)
-		require.Contains(t, a.body, "The database does not answer")
+		require.Contains(t, a.body, "The database is unavailable")
 	}
 }
 
-func TestWithoutKeysTheOwnMachineIsLetIn(t *testing.T) {
+func TestLoopbackIsAllowedWithoutKeys(t *testing.T) {
 	t.Parallel()
 	s := open(t)
 	s.Door.Stored = nil
@@ -345,7 +345,7 @@ func TestSigningInLeadsToTheConsoleOnly(t *testing.T) {
 	}
 }
 
-func TestBrowserForgetsWhatWasFoundByWhoLeaves(t *testing.T) {
+func TestSignOutClearsBrowserCache(t *testing.T) {
 	t.Parallel()
 	b := open(t).browser(t)
 	b.signIn(t, operator, "")

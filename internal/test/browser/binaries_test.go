@@ -26,14 +26,14 @@ func launch(t *testing.T, path string, environ ...string) (address string) {
 	t.Helper()
 	command := exec.CommandContext(context.WithoutCancel(t.Context()), path)
 	command.Env = environ
-	said, err := command.StdoutPipe()
+	output, err := command.StdoutPipe()
 	require.NoError(t, err)
 	require.NoError(t, command.Start())
 	t.Cleanup(func() {
 		_ = command.Process.Signal(syscall.SIGTERM)
 		_ = command.Wait()
 	})
-	lines := bufio.NewScanner(said)
+	lines := bufio.NewScanner(output)
 	for lines.Scan() {
 		var line struct{ Msg, Address string }
 		if json.Unmarshal(lines.Bytes(), &line) == nil && line.Msg == "process.started" {
@@ -48,8 +48,8 @@ func launch(t *testing.T, path string, environ ...string) (address string) {
 	return ""
 }
 
-// The way of somebody in support: from the form that takes the key, by the customer's address, to the notification that goes out after all.
-func TestSupportFindsOutWhyNothingCameAndSendsItAgain(t *testing.T) {
+// Covers the support workflow: sign in, search by recipient, read the cause and redrive the job.
+func TestSignInFindAndRedrive(t *testing.T) {
 	tab := openTab(t)
 	folder := t.TempDir()
 	build := exec.CommandContext(t.Context(), "go", "build", "-buildvcs=false", "-o", folder+"/", "./cmd/notifyq-api", "./cmd/notifyq-worker")
@@ -57,9 +57,9 @@ func TestSupportFindsOutWhyNothingCameAndSendsItAgain(t *testing.T) {
 	out, err := build.CombinedOutput()
 	require.NoError(t, err, string(out))
 
-	var mended atomic.Bool
+	var fixed atomic.Bool
 	gateway := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		if !mended.Load() {
+		if !fixed.Load() {
 			http.Error(w, `{"error":"no such template"}`, http.StatusUnprocessableEntity)
 		}
 	}))
@@ -81,20 +81,20 @@ func TestSupportFindsOutWhyNothingCameAndSendsItAgain(t *testing.T) {
 	require.NoError(t, err)
 	r.Header.Set("Authorization", "Bearer "+key)
 	r.Header.Set("Content-Type", "application/json")
-	answer, err := http.DefaultClient.Do(r)
+	response, err := http.DefaultClient.Do(r)
 	require.NoError(t, err)
-	_ = answer.Body.Close()
-	require.Equal(t, http.StatusCreated, answer.StatusCode)
+	_ = response.Body.Close()
+	require.Equal(t, http.StatusCreated, response.StatusCode)
 
 	do(t, tab, chromedp.Navigate(proxy.URL+"/ops/console/"), chromedp.SendKeys(`input[name=key]`, key), chromedp.Click(`main button`),
 		chromedp.SendKeys(`header input[name=q]`, "ann@example.com"), chromedp.Click(`header .search button`), chromedp.WaitVisible(`#why`))
-	got(t, tab, chromedp.Poll[bool](`document.querySelector('#why').innerText.includes('The provider refused it for good')`))
+	got(t, tab, chromedp.Poll[bool](`document.querySelector('#why').innerText.includes('The provider permanently rejected the job')`))
 	require.Contains(t, got(t, tab, chromedp.Text(`#why`)), "no such template")
 
-	mended.Store(true)
+	fixed.Store(true)
 	do(t, tab, chromedp.Click(`details:first-of-type summary`), chromedp.SendKeys(`details[open] input[name=reason]`, "the template is back"),
 		chromedp.Click(`details[open] button`), chromedp.WaitVisible(`[role=status]`))
-	got(t, tab, chromedp.Poll[bool](`document.querySelector('#why').innerText.includes('The provider accepted it')`)) // without a reload
-	require.Contains(t, got(t, tab, chromedp.Text(`#story`)), "the template is back")
+	got(t, tab, chromedp.Poll[bool](`document.querySelector('#why').innerText.includes('The provider accepted the notification')`)) // without a reload
+	require.Contains(t, got(t, tab, chromedp.Text(`#timeline`)), "the template is back")
 	do(t, tab, chromedp.Click(`.who button`), chromedp.WaitVisible(`input[name=key]`))
 }

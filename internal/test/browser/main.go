@@ -1,11 +1,11 @@
-// Command browser shows the console on a morning on which much is wrong, to look at it or to take its pictures:
+// Command browser serves the console with a simulated incident, for manual review and screenshots:
 //
 //	go run . -address 127.0.0.1:8055     serves it until Ctrl-C
 //	go run . -pictures DIR               writes a PNG of each page, light and dark, wide and narrow
-//	go run . -pictures ../../docs/console -only home-light-1280,job-given-up-light-1280
-//	                                     writes those that the README shows
+//	go run . -pictures ../../../docs/console -only home-light-1280,job-given-up-light-1280
+//	                                     writes the README's screenshots
 //
-// It starts a PostgreSQL of its own, unless DATABASE_URL names one. The tests beside it drive the real notifyq-api by Chromium.
+// It starts its own PostgreSQL unless DATABASE_URL is set. The tests in this package drive the console in Chromium.
 package main
 
 import (
@@ -28,9 +28,9 @@ import (
 )
 
 func main() {
-	address := flag.String("address", "127.0.0.1:8055", "where to serve the console")
-	pictures := flag.String("pictures", "", "the folder to write pictures to")
-	only := flag.String("only", "", "the names of the pictures, separated by commas; empty: all")
+	address := flag.String("address", "127.0.0.1:8055", "listen address")
+	pictures := flag.String("pictures", "", "directory to write screenshots to")
+	only := flag.String("only", "", "comma-separated screenshot names (default all)")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	err := run(ctx, *address, *pictures, *only)
@@ -52,7 +52,7 @@ func run(ctx context.Context, address, pictures, only string) (err error) {
 		return err
 	}
 	defer pool.Close()
-	const schema = "notifyq_morning"
+	const schema = "notifyq_incident"
 	if _, err := migrate.Up(ctx, pool, migrate.Options{Schema: schema}); err != nil {
 		return err
 	}

@@ -17,8 +17,8 @@ import (
 
 func TestMain(m *testing.M) { dbtest.Main(m) }
 
-// chromium is the one browser of all tests, since its start takes longer than all else. It runs for as long as somebody has a tab: every test
-// is begun before the first parallel one goes on.
+// chromium is shared by all tests because it is slow to start. It runs while any test holds it; every test takes its
+// hold before the parallel tests continue.
 var chromium struct {
 	mu   sync.Mutex
 	tabs int
@@ -47,7 +47,7 @@ func holdBrowser(t *testing.T) context.Context {
 	return c.ctx
 }
 
-// openTab opens a tab, and fails the test if a page has anything to say on its console. It skips where there is no browser.
+// openTab opens a tab and fails the test on JavaScript console errors. Outside CI, it skips if Chromium is missing.
 func openTab(t *testing.T) context.Context {
 	t.Helper()
 	if _, err := exec.LookPath("chromium"); err != nil && os.Getenv("CI") == "" {
@@ -57,10 +57,10 @@ func openTab(t *testing.T) context.Context {
 	t.Parallel()
 	tab, closeTab := chromedp.NewContext(browser)
 	require.NoError(t, chromedp.Do(tab, chromedp.EmulateViewport(1280, 800)))
-	said := chromedp.Console(tab)
+	output := chromedp.Console(tab)
 	t.Cleanup(func() {
 		time.AfterFunc(100*time.Millisecond, closeTab) // ends the messages
-		for message, err := range said {
+		for message, err := range output {
 			if err != nil {
 				break
 			}
@@ -75,8 +75,8 @@ func openTab(t *testing.T) context.Context {
 	return limited
 }
 
-// awake is a bad morning, and where its console is.
-func awake(t *testing.T) (m *morning, base string) {
+// serveIncident starts a simulated incident and returns its console's URL.
+func serveIncident(t *testing.T) (m *incident, base string) {
 	t.Helper()
 	db := dbtest.New(t)
 	m, err := begin(t.Context(), db.Pool, db.Schema)

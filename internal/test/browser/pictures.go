@@ -15,13 +15,13 @@ import (
 )
 
 // takePictures writes each page as PAGE-SCHEME-WIDTH.png, or only those that are named.
-func takePictures(ctx context.Context, base, folder, only string, m *morning) error {
+func takePictures(ctx context.Context, base, folder, only string, m *incident) error {
 	if err := os.MkdirAll(folder, 0o755); err != nil { //nolint:gosec // pictures for everybody
 		return err
 	}
 	ctx, end := openBrowser(ctx)
 	defer end()
-	for name, s := range m.sights() {
+	for name, s := range m.scenes() {
 		for _, scheme := range []string{"light", "dark"} {
 			for _, width := range []int64{1280, 390} {
 				file := fmt.Sprintf("%s-%s-%d", name, scheme, width)
@@ -44,7 +44,7 @@ func takePictures(ctx context.Context, base, folder, only string, m *morning) er
 	return nil
 }
 
-// inScheme shows pages to somebody who likes them light, or dark.
+// inScheme emulates a light or dark colour scheme.
 func inScheme(scheme string) chromedp.Action[chromedp.Void] {
 	return chromedp.Func(func(ctx context.Context, t *chromedp.Target) error {
 		_, err := cdp.Call(ctx, t, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{
@@ -54,10 +54,10 @@ func inScheme(scheme string) chromedp.Action[chromedp.Void] {
 	})
 }
 
-// sight is a page, or what comes of it when somebody types, if there is something to type, and presses something.
-type sight struct{ path, types, presses, comes string }
+// scene is a page, optionally after typing text and clicking an element.
+type scene struct{ path, types, presses, comes string }
 
-func (s *sight) open(base string) chromedp.Action[chromedp.Void] {
+func (s *scene) open(base string) chromedp.Action[chromedp.Void] {
 	steps := []chromedp.Action[chromedp.Void]{chromedp.Navigate(base + s.path)}
 	if s.types != "" {
 		steps = append(steps, chromedp.SendKeys(`main input`, s.types))
@@ -68,17 +68,17 @@ func (s *sight) open(base string) chromedp.Action[chromedp.Void] {
 	return chromedp.Steps(steps...)
 }
 
-// sights are all that there is to see, by name.
-func (m *morning) sights() map[string]*sight {
-	unmask := sight{path: "jobs/" + m.refused.String(), presses: "details:last-of-type summary", comes: "details[open] button"}
-	return map[string]*sight{
+// scenes returns every page state by name.
+func (m *incident) scenes() map[string]*scene {
+	unmask := scene{path: "jobs/" + m.refused.String(), presses: "details:last-of-type summary", comes: "details[open] button"}
+	return map[string]*scene{
 		"home": {}, "channels": {path: "channels"}, "find": {path: "find"},
 		"found":       {path: "find", types: "+15550100", presses: "main button", comes: "main [role=status]"},
 		"notfound":    {path: "find", types: "nobody@example.com", presses: "main button", comes: "main [role=status]"},
-		"job-refused": {path: "jobs/" + m.refused.String()}, "job-given-up": {path: "jobs/" + m.givenUp.String()}, "unmask": &unmask,
+		"job-refused": {path: "jobs/" + m.refused.String()}, "job-given-up": {path: "jobs/" + m.deadLettered.String()}, "unmask": &unmask,
 		"job-sent": {path: "jobs/" + m.sent.String()}, "job-waiting": {path: "jobs/" + m.waiting.String()},
-		"failures": {path: "failures"}, "newredrive": {path: "redrives/new?status=DEAD_LETTERED&like=" + m.givenUp.String()},
-		"countedredrive": {path: "redrives/new?like=" + m.givenUp.String(), presses: "main button", comes: "main form[action$=redrives]"},
+		"failures": {path: "failures"}, "newredrive": {path: "redrives/new?status=DEAD_LETTERED&like=" + m.deadLettered.String()},
+		"countedredrive": {path: "redrives/new?like=" + m.deadLettered.String(), presses: "main button", comes: "main form[action$=redrives]"},
 		"redrives":       {path: "redrives"}, "redrive": {path: "redrives/" + m.redrive.String()},
 		"receivers": {path: "receivers"}, "heldevents": {path: "receivers/events?of=shop"}, "givenupevents": {path: "receivers/events?of=books"},
 		"enable": {path: "receivers/events?of=shop", presses: "main summary", comes: "main details[open] button"},

@@ -36,29 +36,29 @@ func tabTo(t *testing.T, tab context.Context, name string) { //nolint:revive // 
 
 func TestNotificationIsFoundAndRedrivenByKeyboardAlone(t *testing.T) {
 	tab := openTab(t)
-	m, base := awake(t)
+	m, base := serveIncident(t)
 	do(t, tab, chromedp.Navigate(base), press(kb.Tab))
-	require.Equal(t, "Skip to the content", got(t, tab, chromedp.Evaluate[string](focused)))
-	tabTo(t, tab, "Recipient, key or id")
+	require.Equal(t, "Skip to content", got(t, tab, chromedp.Evaluate[string](focused)))
+	tabTo(t, tab, "Recipient, key or ID")
 	do(t, tab, press("gone39@example.com", kb.Enter), chromedp.WaitVisible(`#why`))
-	require.Contains(t, got(t, tab, chromedp.Text(`#why`)), "The provider refused it for good")
+	require.Contains(t, got(t, tab, chromedp.Text(`#why`)), "The provider permanently rejected the job")
 	require.Contains(t, got(t, tab, chromedp.Location()), m.refused.String())
 
-	tabTo(t, tab, "Send again …")
+	tabTo(t, tab, "Redrive …")
 	do(t, tab, press(kb.Enter))
 	tabTo(t, tab, "reason")
 	do(t, tab, press("the mailbox is back"))
-	tabTo(t, tab, "Send again")
+	tabTo(t, tab, "Redrive")
 	do(t, tab, press(kb.Enter), chromedp.WaitVisible(`[role=status]`))
-	require.Equal(t, "Sent back to the queue.", got(t, tab, chromedp.Text(`[role=status]`)))
-	require.Contains(t, got(t, tab, chromedp.Text(`#story`)), "the mailbox is back")
+	require.Equal(t, "Job redriven.", got(t, tab, chromedp.Text(`[role=status]`)))
+	require.Contains(t, got(t, tab, chromedp.Text(`#timeline`)), "the mailbox is back")
 }
 
-func TestRefreshTakesNothingAway(t *testing.T) {
+func TestRefreshKeepsSelectionAndOpenForms(t *testing.T) {
 	tab := openTab(t)
-	m, base := awake(t)
-	// Who comes back to a page has it refreshed at once. The marks tell which parts are still those from before.
-	const refresh = `document.querySelectorAll('[data-live]').forEach(p => p.before1 = true); asking = null; refresh().then(() =>
+	m, base := serveIncident(t)
+	// Mark the live sections, refresh, and return the sections that were not replaced.
+	const refresh = `document.querySelectorAll('[data-live]').forEach(p => p.before1 = true); inFlight = null; refresh().then(() =>
 		[...document.querySelectorAll('[data-live]')].filter(p => p.before1).map(p => p.id))`
 	refreshed := func() []string { return got(t, tab, chromedp.Evaluate[[]string](refresh, chromedp.EvalAwaitPromise)) }
 
@@ -72,11 +72,11 @@ func TestRefreshTakesNothingAway(t *testing.T) {
 
 func TestConsoleWorksWithoutScript(t *testing.T) {
 	tab := openTab(t)
-	m, base := awake(t)
+	m, base := serveIncident(t)
 	do(t, tab, chromedp.Func(func(ctx context.Context, target *chromedp.Target) error {
 		_, err := cdp.Call(ctx, target, emulation.SetScriptExecutionDisabled, emulation.SetScriptExecutionDisabledParams{Value: true})
 		return err
-	}), chromedp.Navigate(base+"jobs/"+m.givenUp.String()))
+	}), chromedp.Navigate(base+"jobs/"+m.deadLettered.String()))
 	do(t, tab, chromedp.Click(`details:last-of-type summary`), chromedp.SendKeys(`details:last-of-type input[name=reason]`, "she asks"+kb.Enter),
 		chromedp.WaitReady(`main section pre`))
 	page := got(t, tab, chromedp.OuterHTML(`main`))
@@ -85,9 +85,9 @@ func TestConsoleWorksWithoutScript(t *testing.T) {
 	do(t, tab, chromedp.Click(`nav a[href$=channels]`), chromedp.WaitReady(`#workers`))
 }
 
-func TestSearchIsStillThereOnTheWayBack(t *testing.T) {
+func TestBackButtonKeepsSearchResults(t *testing.T) {
 	tab := openTab(t)
-	_, base := awake(t)
+	_, base := serveIncident(t)
 	do(t, tab, chromedp.Navigate(base+"find"), chromedp.SendKeys(`main input[name=q]`, "order-4"+kb.Enter), chromedp.WaitReady(`.rows a`))
 	do(t, tab, chromedp.Click(`.rows a`), chromedp.WaitReady(`#why`), chromedp.NavigateBack(), chromedp.WaitReady(`.rows a`))
 	require.Contains(t, got(t, tab, chromedp.Location()), "/find")

@@ -2,11 +2,11 @@ package console
 
 import "net/http"
 
-// policy lets pages load what they are made of, from here, and nothing else: neither inline script or style, nor anything of others.
+// policy allows same-origin resources only, and no inline scripts or styles.
 const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; " +
 	"base-uri 'none'; frame-ancestors 'none'"
 
-// secured sets what browsers are to hold to. It replaces what the host may have set for its own pages.
+// secured sets the security headers, replacing any that the host service has set.
 func secured(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h := w.Header()
@@ -20,7 +20,7 @@ func secured(next http.Handler) http.Handler {
 	})
 }
 
-// refuseForeign answers what another site's page wants to be done here, or what looks like it behind a proxy.
-func (s *site) refuseForeign(w http.ResponseWriter, r *http.Request) {
-	s.fail(&visit{site: s, w: w, r: r}, errForeign)
+// rejectCrossOrigin responds to a request that failed the cross-origin check.
+func (s *site) rejectCrossOrigin(w http.ResponseWriter, r *http.Request) {
+	s.fail(&request{site: s, w: w, r: r}, errCrossOrigin)
 }

@@ -17,26 +17,26 @@ import (
 	"github.com/notifyq/notifyq/console"
 )
 
-// morning is a system with a provider that fails, a paused channel, one that nobody serves, and customers who ask.
-type morning struct {
+// incident is a queue with a failing provider, a paused channel, a channel without workers and failed jobs.
+type incident struct {
 	client  *notifyq.Client
 	pool    *pgxpool.Pool
 	schema  string
 	stop    context.CancelFunc
 	working sync.WaitGroup
 
-	refused, givenUp, waiting, sent uuid.UUID // jobs to look at
-	redrive                         uuid.UUID
+	refused, deadLettered, waiting, sent uuid.UUID // jobs to look at
+	redrive                              uuid.UUID
 }
 
-// begin returns when the morning is as bad as it gets.
-func begin(ctx context.Context, pool *pgxpool.Pool, schema string) (*morning, error) {
+// begin starts the workers and returns once the failures have occurred.
+func begin(ctx context.Context, pool *pgxpool.Pool, schema string) (*incident, error) {
 	silent := slog.New(slog.DiscardHandler)
 	client, err := notifyq.NewClient(pool, notifyq.ClientConfig{Schema: schema, Logger: silent, MaxAttempts: 2})
 	if err != nil {
 		return nil, err
 	}
-	m := &morning{client: client, pool: pool, schema: schema}
+	m := &incident{client: client, pool: pool, schema: schema}
 	working, stop := context.WithCancel(context.WithoutCancel(ctx))
 	m.stop = stop
 	limits := []notifyq.RateLimit{{Max: 3, Window: time.Hour, Channel: notifyq.ChannelSMS}}
@@ -55,7 +55,7 @@ func begin(ctx context.Context, pool *pgxpool.Pool, schema string) (*morning, er
 		m.working.Go(func() { _ = worker.Run(working) })
 	}
 	relay, err := notifyq.NewRelay(pool, notifyq.RelayConfig{
-		Schema: schema, Client: client, Logger: silent, Publisher: receivers{}, MaxAttempts: 2,
+		Schema: schema, Client: client, Logger: silent, Publisher: endpoints{}, MaxAttempts: 2,
 		Retry: notifyq.RetryPolicy{BaseDelay: 10 * time.Millisecond, MaxDelay: 20 * time.Millisecond},
 	})
 	if err != nil {
@@ -70,11 +70,11 @@ func begin(ctx context.Context, pool *pgxpool.Pool, schema string) (*morning, er
 	return m, nil
 }
 
-// prefix is where a service has put the console among its own pages.
+// prefix is the console's mount point.
 const prefix = "/ops/queue/"
 
-// service is the service whose queue it is.
-func (m *morning) service() http.Handler {
+// service returns the host service's handler.
+func (m *incident) service() http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle(prefix, http.StripPrefix(strings.TrimSuffix(prefix, "/"), console.Handler(m.client, console.Options{
 		Name: "production",
@@ -85,7 +85,7 @@ func (m *morning) service() http.Handler {
 	return mux
 }
 
-func (m *morning) end() {
+func (m *incident) end() {
 	m.stop()
 	m.working.Wait()
 }
@@ -105,14 +105,14 @@ func push(context.Context, notifyq.Delivery) (notifyq.Receipt, error) {
 	return notifyq.Receipt{}, notifyq.Misconfigured(errors.New("403 the certificate has expired"))
 }
 
-// receivers are a shop that has gone, books that fail, and a desk that is well.
-type receivers struct{}
+// endpoints simulates three webhook endpoints: shop is gone, books is failing and desk is healthy.
+type endpoints struct{}
 
-func (receivers) Endpoint(e notifyq.Event) notifyq.Endpoint {
+func (endpoints) Endpoint(e notifyq.Event) notifyq.Endpoint {
 	return notifyq.Endpoint{Name: map[string]string{notifyq.TopicSent: "desk", notifyq.TopicFailed: "shop", notifyq.TopicDeadLettered: "books"}[e.Topic]}
 }
 
-func (receivers) Start(_ context.Context, e notifyq.Event) (notifyq.Pending, error) {
+func (endpoints) Start(_ context.Context, e notifyq.Event) (notifyq.Pending, error) {
 	switch e.Topic {
 	case notifyq.TopicFailed:
 		return nil, notifyq.Gone(notifyq.Rejected(errors.New("410 Gone")))
@@ -129,9 +129,9 @@ func (taken) Wait(context.Context) error { return nil }
 
 const letter = `{"subject":"Your order is on its way","text":"Hello, <script>alert(1)</script> your parcel left our house today."}`
 
-func (m *morning) fill(ctx context.Context) error {
-	for i := range 40 { // mixed, or the provider would be in doubt
-		for mailbox, id := range map[string]*uuid.UUID{"ann%d.lee": &m.sent, "bob%d": &m.sent, "carl%d": &m.sent, "gone%d": &m.refused, "slow%d": &m.givenUp} {
+func (m *incident) fill(ctx context.Context) error {
+	for i := range 40 { // interleave successes to keep the circuit closed
+		for mailbox, id := range map[string]*uuid.UUID{"ann%d.lee": &m.sent, "bob%d": &m.sent, "carl%d": &m.sent, "gone%d": &m.refused, "slow%d": &m.deadLettered} {
 			if err := m.schedule(ctx, i, notifyq.ChannelEmail, fmt.Sprintf(mailbox, i)+"@example.com", letter, id); err != nil {
 				return err
 			}
@@ -149,21 +149,21 @@ func (m *morning) fill(ctx context.Context) error {
 	if err := m.settled(ctx); err != nil {
 		return err
 	}
-	if err := m.remember(ctx); err != nil {
+	if err := m.seedHistory(ctx); err != nil {
 		return err
 	}
-	if err := m.client.PauseChannel(ctx, notifyq.ChannelSMS, notifyq.Operation{Actor: "bob", Reason: "the provider moves"}); err != nil {
+	if err := m.client.PauseChannel(ctx, notifyq.ChannelSMS, notifyq.Operation{Actor: "bob", Reason: "provider maintenance"}); err != nil {
 		return err
 	}
 	redrive, err := m.client.StartRedrive(ctx, notifyq.StartRedriveParams{
-		Status: notifyq.StatusFailed, PerSecond: 0.1, Operation: notifyq.Operation{Actor: "bob", Reason: "their mailboxes are back"},
+		Status: notifyq.StatusFailed, PerSecond: 0.1, Operation: notifyq.Operation{Actor: "bob", Reason: "mailboxes restored"},
 	})
 	m.redrive = redrive.ID
 	return errors.Join(err, m.schedule(ctx, 1, notifyq.ChannelSMS, "+15550123", `{"text":"Your code is 4711"}`, &m.waiting))
 }
 
-// schedule asks for a notification, and notes its id if somebody wants to look at it.
-func (m *morning) schedule(ctx context.Context, order int, channel notifyq.Channel, to, payload string, id *uuid.UUID) error {
+// schedule enqueues a job and stores its ID in id, if id is not nil.
+func (m *incident) schedule(ctx context.Context, order int, channel notifyq.Channel, to, payload string, id *uuid.UUID) error {
 	made, err := m.client.Schedule(ctx, notifyq.Notification{
 		IdempotencyKey: fmt.Sprintf("order-%d-%s", 4000+order, strings.SplitN(to, "@", 2)[0]), Recipient: to, Channel: channel, Payload: []byte(payload),
 	})
@@ -173,8 +173,8 @@ func (m *morning) schedule(ctx context.Context, order int, channel notifyq.Chann
 	return err
 }
 
-// remember makes up the hours before, as workers would have noted them: the mail server was slow for a while.
-func (m *morning) remember(ctx context.Context) error {
+// seedHistory inserts three hours of outcomes, including a period of slow email delivery.
+func (m *incident) seedHistory(ctx context.Context) error {
 	_, err := m.pool.Exec(ctx, `
 insert into `+m.schema+`.outcome_minutes (minute, worker, outcome, channel, count, late_total, late_most)
 select date_trunc('minute', now()) - i * interval '1 minute', gen_random_uuid(), o.outcome, c.channel,
@@ -185,8 +185,8 @@ select date_trunc('minute', now()) - i * interval '1 minute', gen_random_uuid(),
 	return err
 }
 
-// settled waits until mail is done.
-func (m *morning) settled(ctx context.Context) error {
+// settled waits until all email jobs have finished.
+func (m *incident) settled(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	for {
@@ -199,7 +199,7 @@ func (m *morning) settled(ctx context.Context) error {
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("the morning does not begin: %v: %w", stats.Jobs, ctx.Err())
+			return fmt.Errorf("email jobs did not finish: %v: %w", stats.Jobs, ctx.Err())
 		case <-time.After(100 * time.Millisecond):
 		}
 	}

@@ -13,8 +13,8 @@ import (
 	"github.com/notifyq/notifyq/console"
 )
 
-// receiver makes a receiver known that is disabled, or only fails, and has missed n events.
-func (b *browser) receiver(name string, disabled bool, n int) {
+// endpoint creates a disabled or failing endpoint with n parked events.
+func (b *browser) endpoint(name string, disabled bool, n int) {
 	b.t.Helper()
 	reason := notifyq.ParkedExhausted
 	if disabled {
@@ -33,83 +33,83 @@ func (b *browser) exec(text string, args ...any) {
 	require.NoError(b.t, err)
 }
 
-// held is how many events of a receiver are not sent.
-func (b *browser) held(name string) int {
+// parked counts an endpoint's parked events.
+func (b *browser) parked(name string) int {
 	b.t.Helper()
 	page, err := b.client.ListParked(b.t.Context(), notifyq.ParkedParams{Endpoint: name, Limit: 1000})
 	require.NoError(b.t, err)
 	return len(page.Events)
 }
 
-// odd is a name that needs care in an address.
+// odd is an endpoint name that must be escaped in URLs.
 const odd = `shop/"1"&<b>?`
 
-func TestReceiversTellWhichAreDisabledAndWhatIsHeldForThem(t *testing.T) {
+func TestEndpointsShowStateAndParkedEvents(t *testing.T) {
 	t.Parallel()
 	b := open(t, console.Options{})
-	b.receiver("a", false, 1)
-	b.receiver(odd, true, 45)
+	b.endpoint("a", false, 1)
+	b.endpoint(odd, true, 45)
 	body := b.get("receivers")
-	require.Contains(t, body, "it said that it wants no more events.")
-	require.Less(t, strings.Index(body, "disabled"), strings.Index(body, "fails"), "the worst comes first")
+	require.Contains(t, body, "the endpoint reported that it is gone.")
+	require.Less(t, strings.Index(body, "disabled"), strings.Index(body, "enabled, failing"), "the worst comes first")
 	address := "receivers/events?of=" + url.QueryEscape(odd)
 	require.Contains(t, strings.ToLower(body), strings.ToLower(address))
 
 	body = b.get(address)
-	require.Contains(t, body, "45 events, the oldest first")
+	require.Contains(t, body, "45 events, oldest first")
 	require.Equal(t, 20, strings.Count(body, "order.paid"))
-	require.Contains(t, body, "waits until the receiver is enabled")
+	require.Contains(t, body, "endpoint disabled")
 	require.NotContains(t, body, "example.com")
 	require.NotContains(t, body, "customer 7")
-	require.NotContains(t, body, "Send all again", "they would be held again")
+	require.NotContains(t, body, "Redrive all", "they would be parked again")
 	_, next, found := strings.Cut(body, "&amp;from=")
 	require.True(t, found)
 	next, _, _ = strings.Cut(next, `"`)
 	require.Equal(t, 20, strings.Count(b.get(address+"&from="+next), "order.paid"))
-	status, _ := b.answer(http.MethodGet, address+"&from=x", nil)
+	status, _ := b.send(http.MethodGet, address+"&from=x", nil)
 	require.Equal(t, http.StatusBadRequest, status)
 }
 
-func TestReceiverIsEnabledWithAReasonAndAPace(t *testing.T) {
+func TestEndpointIsEnabledWithReasonAndRate(t *testing.T) {
 	t.Parallel()
 	b := open(t, console.Options{RequireReason: true})
-	b.receiver(odd, true, 2)
+	b.endpoint(odd, true, 2)
 	address := "receivers/enable?" + url.Values{"of": {odd}}.Encode()
 	status, body := b.post(address, url.Values{"reason": {""}, "PerSecond": {"many"}})
 	require.Equal(t, http.StatusBadRequest, status)
 	require.Contains(t, body, `<details class="ask" open>`)
 	require.Contains(t, body, `value="many" aria-invalid="true"`)
-	require.Contains(t, body, "Say why.")
-	require.Equal(t, 2, b.held(odd))
+	require.Contains(t, body, "A reason is required.")
+	require.Equal(t, 2, b.parked(odd))
 	status, body = b.post(address, url.Values{"reason": {"it is back"}, "PerSecond": {"5"}})
 	require.Equal(t, http.StatusOK, status)
-	require.Contains(t, body, "Enabled. What it missed is sent now.")
-	require.Zero(t, b.held(odd))
+	require.Contains(t, body, "Endpoint enabled. Its parked events were redriven.")
+	require.Zero(t, b.parked(odd))
 	status, body = b.post("receivers/enable?of=nobody", url.Values{"reason": {"why"}, "PerSecond": {"5"}})
 	require.Equal(t, http.StatusNotFound, status)
-	require.Contains(t, body, "There is no such receiver")
+	require.Contains(t, body, "Webhook endpoint not found")
 }
 
-func TestEventsAreSentAgainOneByOneOrManyAtOnce(t *testing.T) {
+func TestEventsAreRedrivenSinglyOrInBulk(t *testing.T) {
 	t.Parallel()
 	b := open(t, console.Options{})
-	b.receiver(odd, false, 1003)
+	b.endpoint(odd, false, 1003)
 	page, err := b.client.ListParked(t.Context(), notifyq.ParkedParams{Limit: 1})
 	require.NoError(t, err)
 	of := "?" + url.Values{"of": {odd}}.Encode()
 	one := "receivers/events/" + page.Events[0].ID.String() + "/resend" + of
 	_, body := b.post(one, nil)
-	require.Contains(t, body, "The event is sent again.")
+	require.Contains(t, body, "Event redriven.")
 	require.Contains(t, body, "More than 200 events")
 	status, _ := b.post(one, nil)
-	require.Equal(t, http.StatusConflict, status, "it is not held any more")
+	require.Equal(t, http.StatusConflict, status, "it is not parked any more")
 	_, body = b.post("receivers/events/resend"+of, url.Values{"PerSecond": {"0"}})
-	require.Contains(t, body, "Still held: 2 events.")
-	require.Equal(t, 2, b.held(odd))
+	require.Contains(t, body, "Still parked: 2 events.")
+	require.Equal(t, 2, b.parked(odd))
 
-	b.receiver("disabled", true, 1)
+	b.endpoint("disabled", true, 1)
 	_, body = b.post("receivers/events/resend", url.Values{"PerSecond": {"0"}})
-	require.Contains(t, body, "waits until the receiver is enabled")
-	require.Zero(t, b.held(odd))
-	require.Equal(t, 1, b.held("disabled"), "it would be held again")
+	require.Contains(t, body, "endpoint disabled")
+	require.Zero(t, b.parked(odd))
+	require.Equal(t, 1, b.parked("disabled"), "it would be parked again")
 }

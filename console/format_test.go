@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestTimesFarAwayAreToldAsSuch(t *testing.T) {
+func TestAgoHandlesExtremeTimes(t *testing.T) {
 	t.Parallel()
 	now := time.Date(2026, 12, 31, 0, 0, 0, 0, time.UTC)
 	require.Equal(t, "in 106751 days", ago(now, now.AddDate(7000, 0, 0)))

@@ -13,14 +13,14 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// words are how templates say things.
-var words = template.FuncMap{
-	"when": when, "told": told, "span": span, "number": anyNumber, "count": count, "state": state, "stateClass": stateClass, "states": func() []notifyq.Status { return states },
-	"recipient": maskedRecipient, "masked": maskedText, "key": maskedKey, "edition": func() string { return edition },
-	"form": func(v view, action, button, why string) reasonForm { return reasonForm{v, action, button, why} },
+// templateFuncs are the functions available to templates.
+var templateFuncs = template.FuncMap{
+	"when": when, "markTimes": markTimes, "span": span, "number": anyNumber, "count": count, "state": state, "stateClass": stateClass, "states": func() []notifyq.Status { return states },
+	"recipient": maskedRecipient, "masked": maskedText, "key": maskedKey, "assetVersion": func() string { return assetVersion },
+	"form": func(req view, action, button, why string) reasonForm { return reasonForm{req, action, button, why} },
 }
 
-// reasonForm is a part of a page that asks why, and then does something.
+// reasonForm is the template data for a form that asks for a reason and confirms an action.
 type reasonForm struct {
 	view
 	Action, Button, Why string
@@ -28,7 +28,7 @@ type reasonForm struct {
 
 const readable = "2006-01-02 15:04:05 UTC"
 
-// when tells a time, and how long ago that is. The script adds the reader's own.
+// when renders a relative and an absolute time. The script adds the local time.
 func when(now, t time.Time) template.HTML {
 	if t.IsZero() {
 		return "–"
@@ -40,11 +40,12 @@ func clock(t time.Time) string {
 	return `<time datetime="` + t.UTC().Format(time.RFC3339) + `">` + t.UTC().Format(readable) + `</time>`
 }
 
-// clocks are the times in the library's sentences.
+// clocks matches the timestamps in Explain texts.
 var clocks = regexp.MustCompile(`\d{4}-\d\d-\d\d \d\d:\d\d:\d\d UTC`)
 
-// told is a sentence of the library, whose times the script can read. The last error stands beside it anyway.
-func told(text string) template.HTML {
+// markTimes escapes text and wraps its timestamps in time elements. It drops the reference to the last error, which
+// the page already shows.
+func markTimes(text string) template.HTML {
 	text = strings.Replace(text, ": see its last error.", ".", 1)
 	return template.HTML(clocks.ReplaceAllStringFunc(template.HTMLEscapeString(text), func(found string) string { //nolint:gosec // escaped
 		t, err := time.Parse(readable, found)
@@ -61,13 +62,13 @@ func ago(now, t time.Time) string {
 	case d < 0 && d > -time.Second, d >= 0 && d < time.Second:
 		return "now"
 	case d < 0:
-		return "in " + span(-max(d, -math.MaxInt64)) // the least has no opposite
+		return "in " + span(-max(d, -math.MaxInt64)) // negating MinInt64 would overflow
 	default:
 		return span(d) + " ago"
 	}
 }
 
-// span is a duration as people say it, in its largest unit.
+// span formats a duration in a single unit.
 func span(d time.Duration) string {
 	switch {
 	case d < time.Second:
@@ -83,10 +84,10 @@ func span(d time.Duration) string {
 	}
 }
 
-// anyNumber is number for templates, which know no conversions.
+// anyNumber accepts any integer type, because templates cannot convert.
 func anyNumber(n any) string { return number(int(reflect.ValueOf(n).Int())) }
 
-// number parts thousands.
+// number formats n with thousands separators.
 func number(n int) string {
 	digits := strconv.Itoa(n)
 	for i := len(digits) - 3; i > 0 && digits[i-1] != '-'; i -= 3 {
@@ -95,7 +96,7 @@ func number(n int) string {
 	return digits
 }
 
-// count is a number of things.
+// count formats n with a singular or plural noun.
 func count(n int, what string) string {
 	if n != 1 {
 		what += "s"
@@ -103,24 +104,24 @@ func count(n int, what string) string {
 	return number(n) + " " + what
 }
 
-// states are in the order in which a notification comes through them.
+// states lists the statuses in lifecycle order.
 var states = []notifyq.Status{
 	notifyq.StatusPending, notifyq.StatusProcessing, notifyq.StatusSent, notifyq.StatusFailed, notifyq.StatusDeadLettered, notifyq.StatusCancelled,
 }
 
-// state says how a notification stands, in words that promise nothing: what the provider accepted may still not arrive.
+// state returns the display name of a status.
 func state(s notifyq.Status) string {
 	switch s {
 	case notifyq.StatusPending:
-		return "Waiting"
+		return "Pending"
 	case notifyq.StatusProcessing:
-		return "Being sent"
+		return "Processing"
 	case notifyq.StatusSent:
-		return "Handed to the provider"
+		return "Sent"
 	case notifyq.StatusFailed:
 		return "Failed"
 	case notifyq.StatusDeadLettered:
-		return "Given up"
+		return "Dead-lettered"
 	case notifyq.StatusCancelled:
 		return "Cancelled"
 	default:
@@ -128,7 +129,7 @@ func state(s notifyq.Status) string {
 	}
 }
 
-// stateClass is how it is coloured.
+// stateClass returns the CSS class of a status.
 func stateClass(s notifyq.Status) string {
 	switch s {
 	case notifyq.StatusSent:
@@ -142,7 +143,7 @@ func stateClass(s notifyq.Status) string {
 	return "off"
 }
 
-// by tells who did something, and why.
+// by formats an actor and a reason, either of which may be empty.
 func by(who, reason string) string {
 	text := ""
 	if who != "" {

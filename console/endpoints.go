@@ -1,0 +1,109 @@
+package console
+
+import (
+	"cmp"
+	"net/http"
+	"net/url"
+	"slices"
+
+	"github.com/notifyq/notifyq"
+)
+
+// endpoint adds template methods to a webhook endpoint's status.
+type endpoint struct{ notifyq.EndpointStatus }
+
+// endpoints serves the list of webhook endpoints, with disabled and failing ones first.
+func (s *site) endpoints(req *request) error {
+	o, err := s.overviews.latest(req.ctx())
+	if err != nil {
+		return err
+	}
+	all := make([]endpoint, len(o.Endpoints.Value))
+	for i, status := range o.Endpoints.Value {
+		all[i] = endpoint{status}
+	}
+	slices.SortStableFunc(all, func(a, b endpoint) int { return cmp.Compare(a.urgency(), b.urgency()) })
+	req.render(http.StatusOK, "endpoints", "Webhook endpoints", struct {
+		Unavailable bool
+		Endpoints   []endpoint
+		Stats       part[notifyq.Stats]
+		Failed      int64
+	}{o.Endpoints.Unavailable, all, o.Stats, max(0, o.Stats.Value.Outbox.Parked-o.Stats.Value.Outbox.Held)})
+	return nil
+}
+
+// Disabled reports whether the endpoint is disabled.
+func (r endpoint) Disabled() bool { return !r.DisabledAt.IsZero() }
+
+func (r endpoint) urgency() int { return slices.Index([]string{"bad", "warn", "good"}, r.Class()) }
+
+// Label and Class return the text and CSS class of the state badge.
+func (r endpoint) Label() string {
+	return map[string]string{"bad": "disabled", "warn": "enabled, failing", "good": "enabled"}[r.Class()]
+}
+
+func (r endpoint) Class() string {
+	switch {
+	case r.Disabled():
+		return "bad"
+	case !r.FailingSince.IsZero():
+		return "warn"
+	default:
+		return "good"
+	}
+}
+
+// Streak formats the number of consecutive failures.
+func (r endpoint) Streak() string { return count(int(r.Failures), "failure") + " in a row" }
+
+// Why describes why the endpoint was disabled.
+func (r endpoint) Why() string {
+	if r.Reason == "gone" {
+		return "the endpoint reported that it is gone."
+	}
+	return "the endpoint failed continuously for too long."
+}
+
+// endpointFrom returns the endpoint named in the URL, or nil if there is no such endpoint.
+func (s *site) endpointFrom(req *request) (*endpoint, error) {
+	o, err := s.overviews.latest(req.ctx())
+	if err != nil {
+		return nil, err
+	}
+	i := slices.IndexFunc(o.Endpoints.Value, func(r notifyq.EndpointStatus) bool { return r.Name == endpointName(req) })
+	if i < 0 {
+		return nil, nil //nolint:nilnil // the endpoint is optional
+	}
+	return &endpoint{o.Endpoints.Value[i]}, nil
+}
+
+// endpointName reads the name from the query, because names may contain characters that are unsafe in a path.
+func endpointName(req *request) string { return req.r.URL.Query().Get("of") }
+
+func eventsOf(name string) string { return "receivers/events?" + url.Values{"of": {name}}.Encode() }
+
+var errNoEndpoint = &pageError{http.StatusNotFound, "Webhook endpoint not found", "No relay has published to an endpoint with this name."}
+
+// maxEnabled limits the events redriven when an endpoint is enabled. The HTTP API has the same limit.
+const maxEnabled = 10_000
+
+func (s *site) enableEndpoint(req *request) error {
+	f, err := req.formData()
+	if err != nil {
+		return err
+	}
+	p := notifyq.EnableParams{Name: endpointName(req), Limit: maxEnabled, PerSecond: f.rate(), Operation: f.operation(req)}
+	if len(f.Errors) == 0 {
+		back, err := req.client.EnableEndpoint(req.ctx(), p)
+		if err == nil {
+			if back == maxEnabled {
+				return req.done(eventsOf(p.Name), "enabled-partly")
+			}
+			return req.done(eventsOf(p.Name), "enabled")
+		}
+		if err := f.recordInvalid(err); err != nil {
+			return missing(err, errNoEndpoint)
+		}
+	}
+	return s.showParkedEvents(req, f)
+}

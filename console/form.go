@@ -1,0 +1,79 @@
+package console
+
+import (
+	"errors"
+	"net/url"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/notifyq/notifyq"
+)
+
+// defaultRate is the suggested redrive rate per second, low enough for a service that has just recovered.
+const defaultRate = "10"
+
+// formData holds submitted values and their validation errors, keyed by the library's field names.
+type formData struct {
+	url.Values
+	Errors map[string]string
+}
+
+// formData parses a form so that it can be rendered again with its values.
+func (req *request) formData() (formData, error) {
+	err := req.form()
+	return formData{req.r.PostForm, map[string]string{}}, err
+}
+
+func (f formData) text(field string) string { return strings.TrimSpace(f.Get(field)) }
+
+// time parses a datetime-local input as UTC.
+func (f formData) time(field string) time.Time {
+	text := strings.Replace(f.text(field), " ", "T", 1)
+	if text == "" {
+		return time.Time{}
+	}
+	for _, layout := range []string{"2006-01-02T15:04", "2006-01-02T15:04:05"} {
+		if t, err := time.Parse(layout, text); err == nil {
+			return t
+		}
+	}
+	f.Errors[field] = "Use the format 2026-12-31 23:59."
+	return time.Time{}
+}
+
+func (f formData) rate() float64 {
+	perSecond, err := strconv.ParseFloat(f.text("PerSecond"), 64)
+	if err != nil {
+		f.Errors["PerSecond"] = rules["PerSecond"]
+	}
+	return perSecond
+}
+
+func (f formData) operation(req *request) notifyq.Operation {
+	op := notifyq.Operation{Actor: req.viewer.Actor, Reason: f.text("reason")}
+	if op.Reason == "" && req.options.RequireReason {
+		f.Errors["Reason"] = "A reason is required."
+	}
+	return op
+}
+
+// rules holds the validation message for each field.
+var rules = map[string]string{
+	"Status":    "Select a status from the list.",
+	"Channel":   "Use up to 64 letters, digits, “_”, “.” and “-”, starting with a letter.",
+	"Since":     "Enter a valid time.",
+	"Until":     "The end time must be after the start time.",
+	"PerSecond": "Enter a number from 0.001 to 1,000,000, or 0 for no limit.",
+	"Reason":    "Enter a shorter reason.",
+}
+
+// recordInvalid attaches a validation error to its field. It returns any other error unchanged.
+func (f formData) recordInvalid(err error) error {
+	var invalid *notifyq.InvalidError
+	if errors.As(err, &invalid) && rules[invalid.Field] != "" {
+		f.Errors[invalid.Field] = rules[invalid.Field]
+		return nil
+	}
+	return err
+}

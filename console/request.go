@@ -1,0 +1,125 @@
+package console
+
+import (
+	"bytes"
+	"context"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/notifyq/notifyq"
+)
+
+const (
+	// pageTimeout limits a request, and partTimeout limits one optional section of a page.
+	pageTimeout = 8 * time.Second
+	partTimeout = 2 * time.Second
+	// maxForm is the maximum form size in bytes.
+	maxForm = 64 << 10
+)
+
+// request is an HTTP request with its viewer.
+type request struct {
+	*site
+	w      http.ResponseWriter
+	r      *http.Request
+	viewer Viewer
+	client *notifyq.Client // scoped to the viewer's tenant
+}
+
+func (req *request) ctx() context.Context { return req.r.Context() }
+
+// root returns the relative URL of the console's root.
+func (req *request) root() string {
+	depth := strings.Count(strings.TrimPrefix(req.r.URL.Path, "/"), "/")
+	if depth == 0 {
+		return "./"
+	}
+	return strings.Repeat("../", depth)
+}
+
+// view is the data passed to every template.
+type view struct {
+	Title, Name string
+	Root        string // relative URL of the console's root
+	Section     string // the active navigation item
+	Viewer      Viewer
+	SignOut     string
+	NeedsReason bool // changes require a reason
+	Notice      string
+	Now         time.Time
+	Data        any // specific to the page
+}
+
+// render writes a page.
+func (req *request) render(status int, page, title string, data any) {
+	section, _, _ := strings.Cut(strings.TrimPrefix(req.r.URL.Path, "/"), "/")
+	shown := view{
+		Title: title, Name: req.options.Name, Root: req.root(), Section: section, Viewer: req.viewer, SignOut: req.options.SignOut,
+		NeedsReason: req.options.RequireReason, Notice: notices[req.r.URL.Query().Get("done")], Now: time.Now(), Data: data,
+	}
+	var body bytes.Buffer
+	if err := req.pages[page].Execute(&body, shown); err != nil {
+		req.options.Logger.Error("console.page_broken", "page", page, "error", err)
+		http.Error(req.w, "The page could not be rendered. See the service logs for details.", http.StatusInternalServerError)
+		return
+	}
+	req.w.Header().Set("Content-Type", "text/html; charset=utf-8")
+	req.w.WriteHeader(status)
+	if req.r.Method != http.MethodHead {
+		_, _ = body.WriteTo(req.w)
+	}
+}
+
+// notices holds the confirmation messages. URLs carry only the key, so a crafted link cannot inject text.
+var notices = map[string]string{
+	"paused":            "Channel paused. Jobs that are already processing will finish.",
+	"resumed":           "Channel resumed.",
+	"cancelled":         "Job cancelled.",
+	"redriven":          "Job redriven.",
+	"started":           "Redrive started.",
+	"redrive-paused":    "Redrive paused.",
+	"redrive-resumed":   "Redrive resumed.",
+	"redrive-cancelled": "Redrive cancelled. Jobs that were already requeued stay in the queue.",
+	"enabled":           "Endpoint enabled. Its parked events were redriven.",
+	"enabled-partly":    "Endpoint enabled. 10,000 parked events were redriven; any others are listed below.",
+	"event-redriven":    "Event redriven.",
+	"events-redriven":   "Events redriven (up to 1,000 at a time).",
+}
+
+// done redirects to a page that shows the given notice.
+func (req *request) done(to, notice string) error {
+	sign := "?"
+	if strings.Contains(to, "?") {
+		sign = "&"
+	}
+	return req.redirect(to + sign + "done=" + notice)
+}
+
+// redirect redirects to a console page. http.Redirect would make the URL absolute and lose the mount prefix.
+func (req *request) redirect(to string) error {
+	req.w.Header().Set("Location", req.root()+to)
+	req.w.WriteHeader(http.StatusSeeOther)
+	return nil
+}
+
+// form parses the request's form.
+func (req *request) form() error {
+	req.r.Body = http.MaxBytesReader(req.w, req.r.Body, maxForm)
+	if err := req.r.ParseForm(); err != nil {
+		return &pageError{http.StatusBadRequest, "Invalid form data", "Go back and submit the form again."}
+	}
+	return nil
+}
+
+// operation returns the actor and the submitted reason for a change.
+func (req *request) operation() (notifyq.Operation, error) {
+	if err := req.form(); err != nil {
+		return notifyq.Operation{}, err
+	}
+	op := notifyq.Operation{Actor: req.viewer.Actor, Reason: strings.TrimSpace(req.r.PostForm.Get("reason"))}
+	if op.Reason == "" && req.options.RequireReason {
+		return op, errNoReason
+	}
+	return op, nil
+}

@@ -1,0 +1,121 @@
+package console
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/notifyq/notifyq"
+)
+
+// timelineEntry is one step in a job's history.
+type timelineEntry struct {
+	At     time.Time
+	Class  string // good, bad, warn or open
+	Text   string
+	Detail string // masked unless it was revealed
+	By     string // the actor and reason
+}
+
+// timeline returns a job's history, oldest first.
+func (req *request) timeline(ctx context.Context, job *notifyq.Job, revealed bool) ([]timelineEntry, error) {
+	attempts, failed := req.client.Attempts(ctx, job.ID)
+	events, err := req.client.JobEvents(ctx, job.ID)
+	done, err2 := req.client.Operations(ctx, job.ID)
+	if err := errors.Join(failed, err, err2); err != nil {
+		return nil, err
+	}
+	show := maskedText
+	if revealed {
+		show = func(text string) string { return text }
+	}
+	all := []timelineEntry{{At: job.CreatedAt, Text: createdText(job)}}
+	for i := range attempts {
+		a := &attempts[i]
+		if a.Class == "sent" { // covered by finalEntries
+			continue
+		}
+		all = append(all, timelineEntry{At: a.EndedAt, Class: "bad", Text: "Attempt " + strconv.Itoa(a.Number) + " " + attemptResults[a.Class], Detail: show(a.Error), By: req.worker(a.Worker)})
+	}
+	cancelled := false
+	for _, d := range done {
+		cancelled = cancelled || d.What == "cancel"
+		all = append(all, timelineEntry{At: d.At, Class: "warn", Text: operationLabels[d.What], By: by(d.Actor, d.Reason)})
+	}
+	all = append(all, finalEntries(job, cancelled)...)
+	for i := range events {
+		all = append(all, eventEntry(&events[i], show))
+	}
+	slices.SortStableFunc(all, func(a, b timelineEntry) int { return a.At.Compare(b.At) })
+	return all, nil
+}
+
+// attemptResults describes unsuccessful attempts by error class.
+var attemptResults = map[string]string{
+	"transient": "failed", "permanent": "was permanently rejected", "ambiguous": "had an unknown outcome: the provider may have accepted it",
+	"timeout": "timed out: the provider may have accepted it", "panic": "failed with a panic in the provider",
+	"lease_expired": "recorded no result before its lease expired",
+}
+
+var operationLabels = map[string]string{
+	"cancel": "Cancelled", "redrive": "Redriven", "redrive_many": "Redriven in bulk", "reveal": "Personal data revealed",
+}
+
+func createdText(job *notifyq.Job) string {
+	text := "Created"
+	if job.ScheduledAt.Sub(job.CreatedAt) > time.Second {
+		text += " and scheduled for " + job.ScheduledAt.Format(readable)
+	}
+	return text
+}
+
+// worker names an attempt's worker, unless the viewer is limited to one tenant.
+func (req *request) worker(name string) string {
+	if name == "" || req.viewer.Tenant != nil {
+		return ""
+	}
+	return " (worker " + name + ")"
+}
+
+// finalEntries describes the job's latest outcome and its erasure.
+func finalEntries(job *notifyq.Job, cancelled bool) (all []timelineEntry) {
+	add := func(at time.Time, class, text string) {
+		if !at.IsZero() {
+			all = append(all, timelineEntry{At: at, Class: class, Text: text})
+		}
+	}
+	add(job.SentAt, "good", "Sent")
+	add(job.FailedAt, "bad", "Failed: "+reasons[job.Reason])
+	add(job.DeadLetteredAt, "bad", "Dead-lettered: "+reasons[job.Reason])
+	if !cancelled {
+		add(job.CancelledAt, "", "Cancelled")
+	}
+	add(job.ErasedAt, "", "Recipient data erased")
+	return all
+}
+
+var reasons = map[string]string{
+	notifyq.ReasonExpired: "expired", notifyq.ReasonRefused: "rejected by the provider", notifyq.ReasonExhausted: "retries exhausted",
+	notifyq.ReasonAmbiguous: "outcome unknown", notifyq.ReasonLeaseExpired: "lease expired",
+}
+
+func eventEntry(e *notifyq.JobEvent, show func(string) string) timelineEntry {
+	event := "Event " + e.Topic
+	if e.Endpoint != "" {
+		event += " for endpoint " + e.Endpoint
+	}
+	switch {
+	case !e.PublishedAt.IsZero():
+		return timelineEntry{At: e.PublishedAt, Class: "good", Text: event + " was published"}
+	case !e.ParkedAt.IsZero() && e.Reason == notifyq.ParkedDisabled:
+		return timelineEntry{At: e.ParkedAt, Class: "warn", Text: event + " was parked because the endpoint is disabled"}
+	case !e.ParkedAt.IsZero():
+		return timelineEntry{At: e.ParkedAt, Class: "bad", Text: event + " was parked after " + count(e.Failures, "failure"), Detail: show(e.LastError)}
+	case e.Failures > 0:
+		return timelineEntry{At: e.CreatedAt, Class: "warn", Text: event + " is pending after " + count(e.Failures, "failure"), Detail: show(e.LastError)}
+	default:
+		return timelineEntry{At: e.CreatedAt, Class: "open", Text: event + " is pending"}
+	}
+}
