@@ -17,7 +17,7 @@ import (
 var templateFuncs = template.FuncMap{
 	"when": when, "markTimes": markTimes, "span": span, "number": anyNumber, "count": count, "state": state, "stateClass": stateClass, "states": func() []notifyq.Status { return states },
 	"recipient": maskedRecipient, "masked": maskedText, "key": maskedKey, "assetVersion": func() string { return assetVersion },
-	"form": func(req view, action, button, why string) reasonForm { return reasonForm{req, action, button, why} },
+	"form": func(v view, action, button, why string) reasonForm { return reasonForm{v, action, button, why} },
 }
 
 // reasonForm is the template data for a form that asks for a reason and confirms an action.
