@@ -1,63 +1,71 @@
 package httpapi
 
 import (
+	"context"
 	"errors"
 	"net/http"
+	"slices"
 
 	"github.com/notifyq/notifyq/internal/server/auth"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// authorize lets a request in, and limits its client to the tenant of its key.
+// authorize checks that the caller may use the endpoint, and restricts the call's client to the caller's tenant.
 func (a *api) authorize(c *call, r *http.Request, e *endpoint) error {
-	key, err := a.door.Find(r.Context(), auth.Presented(r))
-	switch {
-	case errors.Is(err, auth.ErrNoKeys):
-		c.client, c.actor = a.cfg.Client, auth.Anonymous
-		return requireLoopback(r)
-	case errors.Is(err, auth.ErrUnknownKey):
-		return &refusal{
-			status: http.StatusUnauthorized, code: codeUnauthorized,
-			detail: "A valid API key is needed: Authorization: Bearer <key>.",
-			header: [][2]string{{"WWW-Authenticate", auth.Challenge}},
-		}
-	case err != nil && r.Context().Err() == nil:
-		httpserver.Explain(r.Context(), store.Describe(err))
-		return &refusal{
-			status: http.StatusServiceUnavailable, code: codeUnavailable,
-			detail: "The database, which has the API keys, does not answer. Try again.",
-			header: [][2]string{{"Retry-After", retryAfter}},
-		}
-	case err != nil:
-		return err
-	case !key.Allows(e.scope):
-		return &refusal{
-			status: http.StatusForbidden, code: codeMissingScope, detail: "The API key lacks the scope " + string(e.scope) + ".",
-		}
-	case e.wholeSystem && !key.WholeSystem():
-		return &refusal{
-			status: http.StatusForbidden, code: codeTenantKey,
-			detail: "This is for all tenants, and the API key is bound to one.",
-		}
+	id, err := a.cfg.Authenticate(r)
+	if err != nil {
+		return authenticationProblem(r.Context(), err)
 	}
-	c.client, c.actor = key.Client(a.cfg.Client), key.Name()
+	if err := id.validate(); err != nil {
+		httpserver.Explain(r.Context(), err.Error())
+		return internalError()
+	}
+	switch {
+	case auth.Presented(r) == "" && new(http.CrossOriginProtection).Check(r) != nil:
+		return forbidden(codeCrossOrigin, "Cross-origin browser requests must use a bearer token.")
+	case !slices.Contains(id.Scopes, e.scope):
+		return forbidden(codeMissingScope, "This request requires the "+string(e.scope)+" scope.")
+	case e.allTenants && !id.AllTenants:
+		return forbidden(codeTenantKey, "This request requires access to all tenants, but your credentials are restricted to one.")
+	}
+	c.client, c.actor = a.cfg.Client, id.Actor
+	if !id.AllTenants {
+		c.client = c.client.ForTenant(id.Tenant)
+	}
 	return nil
 }
 
-// requireLoopback says in HTTP why a request to a server without keys is refused.
-func requireLoopback(r *http.Request) error {
-	switch err := auth.RequireLoopback(r); {
+// authenticationProblem maps an error from Config.Authenticate to a response. Only notifyq-api's own hook can return
+// the errors of package auth.
+func authenticationProblem(ctx context.Context, err error) error {
+	switch {
+	case errors.Is(err, ErrUnauthenticated):
+		return unauthorized("The request's credentials are missing or invalid.")
+	case errors.Is(err, auth.ErrUnknownKey):
+		return unauthorized("A valid API key is required. Send it as Authorization: Bearer <key>.")
 	case errors.Is(err, auth.ErrUnknownHost):
-		return &refusal{
-			status: http.StatusForbidden, code: codeUnknownHost,
-			detail: "Without API keys the server answers only by an address of the loopback, or by a name without a dot.",
-		}
-	case err != nil:
-		return &refusal{
-			status: http.StatusForbidden, code: codeCrossOrigin,
-			detail: "Without API keys the server takes nothing from pages of other sites.",
-		}
+		return forbidden(codeUnknownHost, "No API keys are configured, so the Host header must be a loopback address or a name without a dot.")
+	case errors.Is(err, auth.ErrCrossOrigin):
+		return forbidden(codeCrossOrigin, "No API keys are configured, so cross-origin browser requests are rejected.")
+	case errors.Is(ctx.Err(), context.Canceled):
+		return ctx.Err()
+	case errors.Is(err, auth.ErrKeysUnavailable):
+		httpserver.Explain(ctx, store.Describe(err))
+		return unavailable(codeUnavailable, "The API key could not be checked because the database is unavailable. Try again.")
+	default:
+		httpserver.Explain(ctx, "authenticate: "+err.Error())
+		return unavailable(httpserver.CodeUnavailable, "The request's credentials could not be checked. Try again.")
 	}
-	return nil
+}
+
+func unauthorized(detail string) *refusal {
+	return &refusal{
+		status: http.StatusUnauthorized, code: codeUnauthorized, detail: detail,
+		header: [][2]string{{"WWW-Authenticate", auth.Challenge}},
+	}
+}
+
+func forbidden(code, detail string) *refusal {
+	return &refusal{status: http.StatusForbidden, code: code, detail: detail}
 }

@@ -1,10 +1,12 @@
-package httpapi
+package httpapi_test
 
 import (
 	"net/http"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/internal/server/standalone"
 )
 
 const (
@@ -19,7 +21,7 @@ const (
 	allScopes = ":schedule+read+operate"
 )
 
-func manyKeys(t *testing.T) func(*Config) {
+func manyKeys(t *testing.T) func(*standalone.Config) {
 	t.Helper()
 	return keys(t, acmeAll+":acme"+allScopes+","+acmeNew+":acme"+allScopes+", "+acmeRead+":acme:read,"+otherAll+":other"+allScopes+","+
 		noTenant+":"+allScopes+","+allSystem+":*"+allScopes+","+scheduler+":acme:schedule,"+operator+":acme:operate")

@@ -6,8 +6,6 @@ import (
 	"time"
 
 	"github.com/danielgtaylor/huma/v2"
-
-	"github.com/notifyq/notifyq/internal/server/auth"
 )
 
 // channelStateBody is how a channel stands.
@@ -39,9 +37,9 @@ func (a *api) channelStatesEndpoint() endpoint {
 			Description: "Those that somebody has paused, serves or has waiting jobs for.",
 			Tags:        []string{tagChannels},
 		},
-		scope:       auth.ScopeRead,
-		wholeSystem: true,
-		successes:   []success{{status: http.StatusOK, words: "The channels", body: channelStatesBody{}}},
+		scope:      ScopeRead,
+		allTenants: true,
+		successes:  []success{{status: http.StatusOK, words: "The channels", body: channelStatesBody{}}},
 		serve: func(ctx context.Context, c *call) (reply, error) {
 			states, err := c.client.ChannelStates(ctx)
 			items := make([]channelStateBody, len(states))

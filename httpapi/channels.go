@@ -7,7 +7,6 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/server/auth"
 )
 
 // channelBody is a channel as it was left.
@@ -33,14 +32,14 @@ func (a *api) resumeEndpoint() endpoint {
 
 func (a *api) channelEndpoint(paused bool) endpoint {
 	return endpoint{
-		op:          huma.Operation{Method: http.MethodPost, Tags: []string{tagChannels}},
-		scope:       auth.ScopeOperate,
-		wholeSystem: true,
-		body:        reasonOnly(),
-		successes:   []success{{status: http.StatusOK, words: "The channel", body: channelBody{}}},
-		problems:    []int{http.StatusNotFound},
+		op:         huma.Operation{Method: http.MethodPost, Tags: []string{tagChannels}},
+		scope:      ScopeOperate,
+		allTenants: true,
+		body:       reasonOnly(),
+		successes:  []success{{status: http.StatusOK, words: "The channel", body: channelBody{}}},
+		problems:   []int{http.StatusNotFound},
 		serve: func(ctx context.Context, c *call) (reply, error) {
-			channel := a.channel(c.path("channel"))
+			channel := a.channel(c.request.PathValue("channel"))
 			if !a.serves(channel) {
 				return reply{}, notifyq.ErrNotFound
 			}

@@ -1,4 +1,4 @@
-package httpapi
+package httpapi_test
 
 import (
 	"context"
@@ -9,13 +9,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/server/standalone"
 )
 
 // withConsole has the console, and an http.Client that keeps cookies.
-func withConsole(t *testing.T, change func(*Config)) *server {
+func withConsole(t *testing.T, change func(*standalone.Config)) *server {
 	t.Helper()
-	s := serve(t, func(c *Config) {
+	s := serve(t, func(c *standalone.Config) {
 		c.Console = func(context.Context) ([]byte, error) { return make([]byte, 32), nil }
 		change(c)
 	})
@@ -59,25 +59,4 @@ func TestConsoleIsAbsentUnlessItIsAskedFor(t *testing.T) {
 	for _, path := range []string{"/console", "/console/", "/console/signin", "/console/assets/style.css"} {
 		s.get(t, path).requireProblem(t, http.StatusNotFound, "not_found")
 	}
-}
-
-// Who looks has the share of their key, and what others have is left to them.
-func TestConsoleTakesNoMoreThanAKeysShare(t *testing.T) {
-	t.Parallel()
-	a, err := newAPI(Config{Client: new(notifyq.Client), Requests: 4})
-	require.NoError(t, err)
-	const key = "ann"
-	serving, end := make(chan struct{}), make(chan struct{})
-	hold := http.HandlerFunc(func(http.ResponseWriter, *http.Request) { serving <- struct{}{}; <-end })
-	r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "/", nil)
-	require.NoError(t, err)
-	held := make(chan error, 1)
-	go func() { held <- a.shareConsole(nil, r, key, hold) }()
-	<-serving
-	other := a.shares.visit(key)
-	require.NoError(t, other.request.Take(1))
-	require.Error(t, a.shareConsole(nil, r, key, hold), "half of four")
-	other.end()
-	close(end)
-	require.NoError(t, <-held)
 }

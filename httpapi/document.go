@@ -57,7 +57,7 @@ func newDocument() *huma.OpenAPI {
 func (a *api) document(e endpoint) *huma.Operation {
 	op := e.op
 	op.Description = strings.TrimSpace(op.Description + " Needs the scope " + string(e.scope) + ".")
-	if e.wholeSystem {
+	if e.allTenants {
 		op.Description += " Not for keys that are bound to a tenant."
 	}
 	if e.asksWhy {
@@ -73,7 +73,7 @@ func (a *api) document(e endpoint) *huma.Operation {
 		op.Responses[statusText(s.status)] = a.documentSuccess(s)
 	}
 	for _, status := range e.allProblems() {
-		op.Responses[statusText(status)] = a.documentProblem(status)
+		op.Responses[statusText(status)] = a.ProblemResponse(status)
 	}
 	return &op
 }
@@ -119,7 +119,7 @@ func (a *api) documentSuccess(s success) *huma.Response {
 	return response
 }
 
-func (a *api) documentProblem(status int) *huma.Response {
+func (a *api) ProblemResponse(status int) *huma.Response {
 	response := &huma.Response{
 		Description: http.StatusText(status),
 		Content: map[string]*huma.MediaType{

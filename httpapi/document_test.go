@@ -1,23 +1,22 @@
-package httpapi
+package httpapi_test
 
 import (
 	"encoding/json"
 	"maps"
 	"net/http"
-	"net/http/httptest"
-	"reflect"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/danielgtaylor/huma/v2"
 	"github.com/stretchr/testify/require"
 
-	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/server/standalone"
 )
 
-func everything(c *Config) {
+func everything(c *standalone.Config) {
 	ok := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusOK) })
 	c.Health, c.Metrics, c.Demo = ok, ok, ok
 }
@@ -84,14 +83,10 @@ func TestDocumentAndRoutesAgree(t *testing.T) {
 			if a.status == http.StatusNotFound {
 				require.Contains(t, a.body, "of this name", "the route is there, and the job is not")
 			}
-			require.Contains(t, slices.Collect(maps.Keys(op.Responses)), statusText(a.status), method+path)
+			require.Contains(t, slices.Collect(maps.Keys(op.Responses)), strconv.Itoa(a.status), method+path)
 		}
 	}
-	cfg := Config{Client: s.client, Docs: true}
-	everything(&cfg)
-	a, err := newAPI(cfg)
-	require.NoError(t, err)
-	open := slices.DeleteFunc(slices.Clone(a.patterns), func(p string) bool { return strings.HasPrefix(p, "GET /docs") || p == "GET /openapi.json" })
+	open := slices.DeleteFunc(slices.Clone(s.serves.Patterns()), func(p string) bool { return strings.HasPrefix(p, "GET /docs") || p == "GET /openapi.json" })
 	require.ElementsMatch(t, open, documented)
 	contract := []string{
 		"POST /notifications", "POST /notifications/batch", "GET /notifications/{id}", "GET /notifications/{id}/attempts", "GET /notifications",
@@ -130,58 +125,6 @@ func TestDocumentedExamplesAreAccepted(t *testing.T) {
 	require.Equal(t, 8, tried)
 }
 
-// The types that document bodies are not those that read them. Every member must be known, and nothing else.
-func TestDocumentedMembersAreThoseThatAreRead(t *testing.T) {
-	t.Parallel()
-	a, err := newAPI(Config{Client: new(notifyq.Client)})
-	require.NoError(t, err)
-	read := map[string]func(string) error{
-		"notificationBody": func(s string) error {
-			_, broken := a.decodeNotification("body", []byte(s))
-			return orNil(broken != nil, breaks(broken))
-		},
-		"bulkRetryBody":    func(s string) error { _, err := decodeBulkRetry([]byte(s)); return err },
-		"startRedriveBody": func(s string) error { _, err := a.decodeStartRedrive([]byte(s)); return err },
-		"enableBody":       func(s string) error { _, err := decodeEnable([]byte(s)); return err },
-		"reasonBody":       func(s string) error { _, err := decodeReason([]byte(s)); return err },
-		"batchBody":        func(s string) error { _, err := decodeBatch([]byte(s)); return err },
-		"searchBody":       func(s string) error { _, _, err := a.decodeSearch([]byte(s)); return err },
-	}
-	seen := map[string]bool{}
-	for _, e := range a.endpoints() {
-		if e.body == nil {
-			continue
-		}
-		model := reflect.TypeOf(e.body.model)
-		decode := read[model.Name()]
-		require.NotNil(t, decode, model.Name())
-		seen[model.Name()] = true
-		for i := range model.NumField() {
-			name, _, _ := strings.Cut(model.Field(i).Tag.Get("json"), ",")
-			require.NotContains(t, faults(decode(`{"`+name+`":1}`)), "body", name)
-		}
-		require.Contains(t, faults(decode(`{"somethingElse":1}`)), "body")
-	}
-	require.Len(t, seen, len(read))
-}
-
-func orNil(is bool, err error) error {
-	if is {
-		return err
-	}
-	return nil
-}
-
-func faults(err error) (fields []string) {
-	if err == nil {
-		return nil
-	}
-	for _, f := range refusalOf(err).errors {
-		fields = append(fields, f.Field)
-	}
-	return fields
-}
-
 // The job has exactly the members of the contract.
 func TestJobHasTheDocumentedMembers(t *testing.T) {
 	t.Parallel()
@@ -205,9 +148,7 @@ func TestAnswersFitTheirSchemas(t *testing.T) {
 	failed := s.made(t, "2", "invalid@example.test", "expiresAt", `"2200-01-01T00:00:00Z"`)
 	s.made(t, "3", "ok@example.test", "delaySeconds", "60")
 	s.deliver(t)
-	a, err := newAPI(Config{Client: s.client})
-	require.NoError(t, err)
-	registry := a.huma.OpenAPI().Components.Schemas
+	registry := s.serves.OpenAPI().Components.Schemas
 	fits := func(model, text string) {
 		t.Helper()
 		var value any
@@ -257,7 +198,7 @@ func TestDocsPageLoadsNothingFromElsewhere(t *testing.T) {
 
 func TestDocsCanBeSwitchedOff(t *testing.T) {
 	t.Parallel()
-	s := serve(t, func(c *Config) { c.Docs = false })
+	s := serve(t, func(c *standalone.Config) { c.Docs = false })
 	for _, target := range []string{"/docs", "/openapi.json", "/docs/swagger-ui.css", "/docs/start.js"} {
 		s.get(t, target).requireProblem(t, http.StatusNotFound, "not_found")
 	}
@@ -265,23 +206,10 @@ func TestDocsCanBeSwitchedOff(t *testing.T) {
 
 func TestMountedHandlersNeedNoKey(t *testing.T) {
 	t.Parallel()
-	s := serve(t, func(c *Config) { manyKeys(t)(c); everything(c) })
+	s := serve(t, func(c *standalone.Config) { manyKeys(t)(c); everything(c) })
 	for _, target := range []string{"/health", "/livez", "/readyz", "/metrics"} {
 		require.Equal(t, http.StatusOK, s.get(t, target+"?verbose=1").status)
 	}
 	require.Equal(t, http.StatusOK, s.post(t, "/webhooks/mock", "{}").status)
 	require.Equal(t, 1, strings.Count(s.logs.String(), "http.request"), "probes that succeed are not logged")
-}
-
-func TestConfigIsChecked(t *testing.T) {
-	t.Parallel()
-	_, err := New(Config{})
-	require.Error(t, err)
-	_, err = New(Config{Client: new(notifyq.Client), Timeout: -1})
-	require.Error(t, err)
-	h, err := New(Config{Client: new(notifyq.Client)})
-	require.NoError(t, err)
-	w := httptest.NewRecorder()
-	h.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/nope", nil))
-	require.Equal(t, http.StatusNotFound, w.Code)
 }

@@ -14,15 +14,14 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/server/auth"
 )
 
 // endpoint is one route.
 type endpoint struct {
 	op    huma.Operation // method, path, id, and words
-	scope auth.Scope
-	// wholeSystem marks what is not a tenant's: a key that is bound to one is refused.
-	wholeSystem bool
+	scope Scope
+	// allTenants marks what is not a tenant's: a key that is bound to one is refused.
+	allTenants bool
 	// grouped marks what goes to the database together with others of its kind, and so needs no turn there.
 	grouped   bool
 	asksWhy   bool // there has to be a reason
@@ -43,11 +42,11 @@ type success struct {
 
 // call is a request that has passed the gates.
 type call struct {
-	client *notifyq.Client
-	actor  string
-	query  url.Values
-	body   []byte // strict JSON, or nothing where the endpoint allows that
-	path   func(name string) string
+	client  *notifyq.Client
+	actor   string
+	query   url.Values
+	body    []byte // strict JSON, or nothing where the endpoint allows that
+	request *http.Request
 }
 
 // reply is what is sent of a success.
@@ -60,7 +59,7 @@ type reply struct {
 
 // jobID is the {id} of the path: of a job, or of a redrive.
 func (c *call) jobID() (uuid.UUID, error) {
-	text := c.path("id")
+	text := c.request.PathValue("id")
 	id, err := uuid.Parse(text)
 	if err != nil || len(text) != len(uuid.UUID{}.String()) { // it would also take braces, urn:uuid: and bare digits
 		return uuid.Nil, invalidRequest("id", "must be a UUID")
@@ -77,13 +76,13 @@ func (c *call) operation(reason string) notifyq.Operation {
 func (a *api) add(e endpoint) {
 	e.asksWhy = a.cfg.RequireReason && e.changes() && e.takesReason()
 	op := a.document(e)
-	a.handle(op, func(w http.ResponseWriter, r *http.Request) {
-		c := &call{path: r.PathValue}
+	a.Handle(op, func(w http.ResponseWriter, r *http.Request) {
+		c := &call{request: r}
 		if err := a.authorize(c, r, &e); err != nil {
 			a.fail(w, r, err)
 			return
 		}
-		v := a.shares.visit(c.actor)
+		v := a.quotas.visit(c.actor)
 		defer v.end()
 		done, err := a.answer(w, r, &e, c, v)
 		if err != nil {

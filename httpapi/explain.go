@@ -8,7 +8,6 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/server/auth"
 )
 
 // explanationBody is why a job is where it is.
@@ -38,7 +37,7 @@ func (a *api) explainEndpoint() endpoint {
 			Description: "As it is now: the primary is asked.",
 			Tags:        []string{tagNotifications},
 		},
-		scope:     auth.ScopeRead,
+		scope:     ScopeRead,
 		successes: []success{{status: http.StatusOK, words: "Why", body: explanationBody{}}},
 		problems:  []int{http.StatusNotFound},
 		serve: func(ctx context.Context, c *call) (reply, error) {

@@ -7,7 +7,6 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/server/auth"
 )
 
 // failureKindBody are failures that differ in numbers, ids and addresses only.
@@ -35,7 +34,7 @@ func (a *api) failuresEndpoint() endpoint {
 			Description: "The latest 10,000 failures by kinds of error, the most frequent first.",
 			Tags:        []string{tagRedrives},
 		},
-		scope: auth.ScopeRead,
+		scope: ScopeRead,
 		query: []parameter{{"status", "Only jobs of this status", &huma.Schema{
 			Type: huma.TypeString, Enum: []any{string(notifyq.StatusDeadLettered), string(notifyq.StatusFailed)},
 		}}},

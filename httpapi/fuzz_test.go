@@ -14,9 +14,9 @@ import (
 
 func seeds(f *testing.F) {
 	for _, text := range []string{
-		body(), body("sendAt", `"2030-01-31T09:30:00.5+02:00"`, "maxAttempts", "7", "priority", `"LOW"`, "onAmbiguous", `"park"`),
-		body("delaySeconds", "9223372036854775808"), body("payload", ` {"a":[1,"\"}",{"b" : null}] , "c\\":"\\"}`), "null", "[]", `{"a":1,"\u0061b":{}}`,
-		`{"notifications":[` + body() + `,{},null]}`, `{"limit":1,"perSecond":1e9,"since":"2030-01-31T09:30:00Z","reason":"é"}`,
+		Body(), Body("sendAt", `"2030-01-31T09:30:00.5+02:00"`, "maxAttempts", "7", "priority", `"LOW"`, "onAmbiguous", `"park"`),
+		Body("delaySeconds", "9223372036854775808"), Body("payload", ` {"a":[1,"\"}",{"b" : null}] , "c\\":"\\"}`), "null", "[]", `{"a":1,"\u0061b":{}}`,
+		`{"notifications":[` + Body() + `,{},null]}`, `{"limit":1,"perSecond":1e9,"since":"2030-01-31T09:30:00Z","reason":"é"}`,
 	} {
 		f.Add([]byte(text))
 	}

@@ -2,11 +2,10 @@ package httpapi
 
 import (
 	"cmp"
-	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"net/http"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -14,108 +13,97 @@ import (
 	"github.com/danielgtaylor/huma/v2/adapters/humago"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/server/auth"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 )
 
-// DefaultTimeout is how long a request may wait for the database.
-const DefaultTimeout = 5 * time.Second
+const (
+	defaultTimeout        = 5 * time.Second
+	defaultMaxMemoryBytes = 128 << 20
+	defaultMaxRequests    = 4096
+	defaultPoolSize       = 10
+)
 
-// Config is what New needs. Client is required.
+// Config configures the handler. Client and Authenticate are required. A zero limit selects the default, and a negative
+// limit is an error.
 type Config struct {
-	// Client is the plain client; a key's calls go through its tenant's.
+	// Client accesses the queue. The handler restricts it to the caller's tenant for each request.
 	Client *notifyq.Client
-	// Keys are who may call. Without any, and without stored ones, everybody may do everything: see auth.RequireKeys.
-	Keys []auth.Key
-	// Stored are the keys of the database, which hold beside them. Nil: there are none.
-	Stored *auth.Ring
-	// Public says that others than the own machine reach the server: nobody gets in without a key, also while there is none.
-	Public bool
-	// RequireReason refuses changes by operators that do not say why.
-	RequireReason bool
-	// Channels are those that notifications may name. None means that every channel may be named.
+
+	// Authenticate identifies the caller. It is called concurrently, before the request body is read, and must not
+	// read the body. Return [ErrUnauthenticated] to respond with 401. Any other error means that the credentials could
+	// not be checked: the handler logs the error and responds with 503. The error text is never sent to the caller.
+	//
+	// Browsers attach cookies automatically, so the handler rejects cross-origin POST and DELETE requests from browsers
+	// with 403 unless they carry a bearer token.
+	Authenticate func(r *http.Request) (Identity, error)
+
+	// Channels lists the channels that callers may use. If it is empty, any channel is accepted.
 	Channels []notifyq.Channel
-	// Docs serves /openapi.json and /docs.
-	Docs bool
-	// Console reads what the cookies of /console are sealed by. Nil: the console is absent.
-	Console func(ctx context.Context) ([]byte, error)
-	// Logger gets a line a request. Nil is silent.
+
+	// RequireReason rejects operator actions, such as cancelling a job, that do not include a reason for the audit log.
+	RequireReason bool
+
+	// Logger receives one http.request event per request. If it is nil, nothing is logged.
 	Logger *slog.Logger
-	// Health serves /health, /livez and /readyz. Nil: they are absent.
-	Health http.Handler
-	// Metrics serves /metrics. Nil: it is absent.
-	Metrics http.Handler
-	// Demo serves POST /webhooks/mock. Nil: it is absent.
-	Demo http.Handler
-	// Timeout bounds a request's wait for its turn and for the database, after which it is answered with a 503, or with a 429 if it is the
-	// key's other requests that took the time. Default 5 s.
+
+	// Timeout limits how long a request waits for a connection and for the database. After that the response is 503, or
+	// 429 if the same actor's other requests caused the wait. The default is 5 seconds.
 	Timeout time.Duration
 
-	// The API keys share the following. Each may have as much as it leaves free: half, if no other has any. Who wants more
-	// gets a 429, or waits where it is soon over.
+	// MaxRequests limits the number of concurrent requests. An actor may use as many as it leaves free for others, so
+	// at most half, and receives 429 beyond that. The default is 4096.
+	MaxRequests int
 
-	// Memory bounds, in bytes, what bodies and answers take together. Default 128 MiB. Below 16 MiB a batch of the largest
-	// size is refused.
-	Memory int64
-	// Requests bounds how many are under way at once. Default 4096.
-	Requests int
-	// Connections is how many the client's pool has. Default 10.
-	Connections int
+	// MaxMemoryBytes limits the memory held by request and response bodies. Actors share it like MaxRequests. Below
+	// 16 MiB, the largest batches are rejected. The default is 128 MiB.
+	MaxMemoryBytes int64
+
+	// PoolSize is the size of Client's connection pool. The handler divides that many connections fairly among actors.
+	// The default is 10.
+	PoolSize int
 }
 
-// api is what the endpoints share.
+// api holds the state shared by all endpoints.
 type api struct {
+	http.Handler // mux, wrapped in middleware
+
 	cfg      Config
 	mux      *http.ServeMux
 	huma     huma.API
-	patterns []string // that the mux has
-	door     auth.Door
-	shares   shares
-	served   atomic.Int64 // requests that the database had an answer to
+	patterns []string // registered in mux
+	quotas   quotas
+	served   atomic.Int64 // requests that the database responded to
 }
 
-// New is the whole API in its layers, for httpserver.Run.
+// New returns a handler that serves the API at the root path; use [http.StripPrefix] to mount it under a prefix. New
+// does not connect to the database, and the handler does not need to be closed.
 func New(cfg Config) (http.Handler, error) {
-	a, err := newAPI(cfg)
-	if err != nil {
-		return nil, err
+	switch {
+	case cfg.Client == nil:
+		return nil, errors.New("httpapi: Client is required")
+	case cfg.Authenticate == nil:
+		return nil, errors.New("httpapi: Authenticate is required")
+	case cfg.Timeout < 0 || cfg.MaxRequests < 0 || cfg.MaxMemoryBytes < 0 || cfg.PoolSize < 0:
+		return nil, errors.New("httpapi: Timeout, MaxRequests, MaxMemoryBytes and PoolSize must not be negative")
 	}
-	return httpserver.Wrap(cfg.Logger, httpserver.Routes(a.mux)), nil
+	return newAPI(cfg), nil
 }
 
-func newAPI(cfg Config) (*api, error) {
-	if cfg.Client == nil {
-		return nil, errors.New("api: Client must not be nil")
-	}
-	if cfg.Timeout < 0 {
-		return nil, errors.New("api: Timeout must not be negative")
-	}
-	if cfg.Memory < 0 || cfg.Requests < 0 || cfg.Connections < 0 {
-		return nil, errors.New("api: Memory, Requests and Connections must not be negative")
-	}
-	cfg.Timeout = cmp.Or(cfg.Timeout, DefaultTimeout)
-	cfg.Memory = cmp.Or(cfg.Memory, DefaultMemory)
-	cfg.Requests = cmp.Or(cfg.Requests, DefaultRequests)
-	cfg.Connections = cmp.Or(cfg.Connections, DefaultConnections)
-	a := &api{cfg: cfg, mux: http.NewServeMux(), shares: newShares(&cfg)}
-	a.door = auth.Door{Keys: cfg.Keys, Stored: cfg.Stored, Public: cfg.Public}
+func newAPI(cfg Config) *api {
+	cfg.Channels = slices.Clone(cfg.Channels)
+	cfg.Timeout = cmp.Or(cfg.Timeout, defaultTimeout)
+	cfg.MaxMemoryBytes = cmp.Or(cfg.MaxMemoryBytes, defaultMaxMemoryBytes)
+	cfg.MaxRequests = cmp.Or(cfg.MaxRequests, defaultMaxRequests)
+	cfg.PoolSize = cmp.Or(cfg.PoolSize, defaultPoolSize)
+	a := &api{cfg: cfg, mux: http.NewServeMux(), quotas: newQuotas(&cfg)}
+	a.Handler = httpserver.Wrap(cfg.Logger, httpserver.Routes(a.mux))
 	a.huma = humago.New(a.mux, huma.Config{OpenAPI: newDocument()})
 	for _, e := range a.endpoints() {
 		a.add(e)
 	}
-	a.mount()
-	if cfg.Console != nil {
-		a.addConsole()
-	}
-	if cfg.Docs {
-		if err := a.addDocs(); err != nil {
-			return nil, fmt.Errorf("api: %w", err)
-		}
-	}
-	return a, nil
+	return a
 }
 
-// endpoints are the routes that are this package's own.
 func (a *api) endpoints() []endpoint {
 	return append([]endpoint{
 		a.scheduleEndpoint(), a.batchEndpoint(),
@@ -127,8 +115,8 @@ func (a *api) endpoints() []endpoint {
 	}, a.changeRedriveEndpoints()...)
 }
 
-// handle puts an operation into the mux and into the document, so that neither has what the other has not.
-func (a *api) handle(op *huma.Operation, serve http.HandlerFunc) {
+// Handle adds an operation to both the mux and the OpenAPI document, so that the two always agree.
+func (a *api) Handle(op *huma.Operation, serve http.HandlerFunc) {
 	a.patterns = append(a.patterns, op.Method+" "+op.Path)
 	a.huma.Adapter().Handle(op, func(ctx huma.Context) {
 		r, w := humago.Unwrap(ctx)

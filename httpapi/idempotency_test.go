@@ -1,4 +1,4 @@
-package httpapi
+package httpapi_test
 
 import (
 	"net/http"
@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/server/standalone"
 )
 
 func TestSameRequestIsReplayedAndAnotherIsAConflict(t *testing.T) {
@@ -58,7 +59,7 @@ func TestSameRequestIsReplayedAndAnotherIsAConflict(t *testing.T) {
 func TestSameRequestIsReplayedUnderOtherSettings(t *testing.T) {
 	t.Parallel()
 	before := serve(t, nil)
-	after := serveOn(t, before.db, func(c *Config) {
+	after := serveOn(t, before.db, func(c *standalone.Config) {
 		var err error
 		c.Client, err = notifyq.NewClient(before.db.Pool, notifyq.ClientConfig{
 			Schema: before.db.Schema, MaxAttempts: 9, OnAmbiguous: notifyq.AmbiguousPark,

@@ -9,7 +9,6 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/server/auth"
 )
 
 // reasonBody documents a change that may say why.
@@ -50,7 +49,7 @@ func (a *api) cancelEndpoint() endpoint {
 			Description: "Ends a pending job: it is never delivered. Cancelling it again changes nothing.",
 			Tags:        []string{tagNotifications},
 		},
-		scope:     auth.ScopeOperate,
+		scope:     ScopeOperate,
 		query:     []parameter{{"reason", "Why; kept with who asked. At most 255 bytes", &huma.Schema{Type: huma.TypeString}}},
 		successes: []success{{status: http.StatusOK, words: "The job, cancelled", body: jobBody{}}},
 		problems:  []int{http.StatusNotFound, http.StatusConflict},
@@ -73,7 +72,7 @@ func (a *api) retryEndpoint() endpoint {
 				"same delivery key.",
 			Tags: []string{tagNotifications},
 		},
-		scope:     auth.ScopeOperate,
+		scope:     ScopeOperate,
 		body:      reasonOnly(),
 		successes: []success{{status: http.StatusOK, words: "The job, pending", body: jobBody{}}},
 		problems:  []int{http.StatusNotFound, http.StatusConflict},
@@ -126,7 +125,7 @@ func (a *api) bulkRetryEndpoint() endpoint {
 			Description: "Oldest first. Repeat it until nothing remains. Calls at the same time share the jobs.",
 			Tags:        []string{tagNotifications},
 		},
-		scope: auth.ScopeOperate,
+		scope: ScopeOperate,
 		body: &bodyType{
 			model: bulkRetryBody{}, example: `{"limit": 500, "perSecond": 20, "reason": "the provider is back"}`,
 			maxBytes: maxBodyBytes, optional: true,

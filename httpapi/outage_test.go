@@ -1,4 +1,4 @@
-package httpapi
+package httpapi_test
 
 import (
 	"context"
@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/stretchr/testify/require"
 
+	"github.com/notifyq/notifyq/internal/server/standalone"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
@@ -68,7 +69,7 @@ func TestDatabaseThatDoesNotAnswerIsNotWaitedFor(t *testing.T) {
 	cfg.ConnConfig.DialFunc = func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return (&net.Dialer{}).DialContext(ctx, "tcp", silent)
 	}
-	s := serveOn(t, withPool(db, poolOf(t, cfg)), func(c *Config) { c.Timeout = 100 * time.Millisecond })
+	s := serveOn(t, withPool(db, poolOf(t, cfg)), func(c *standalone.Config) { c.Timeout = 100 * time.Millisecond })
 	for _, c := range everyCall("01890000-0000-7000-8000-000000000001") {
 		a := s.call(t, c)
 		a.requireProblem(t, http.StatusServiceUnavailable, "database_unavailable")
@@ -106,7 +107,7 @@ func listenSilently(t *testing.T) string {
 func TestPoolThatIsExhaustedIsNotWaitedForLong(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
-	s := serveOn(t, db, func(c *Config) { c.Timeout = time.Second })
+	s := serveOn(t, db, func(c *standalone.Config) { c.Timeout = time.Second })
 	var held []func()
 	for range db.Pool.Config().MaxConns {
 		conn, err := db.Pool.Acquire(t.Context())
@@ -123,7 +124,7 @@ func TestPoolThatIsExhaustedIsNotWaitedForLong(t *testing.T) {
 func TestLockedTableIsNotWaitedForLong(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
-	s := serveOn(t, db, func(c *Config) { c.Timeout = time.Second })
+	s := serveOn(t, db, func(c *standalone.Config) { c.Timeout = time.Second })
 	require.NoError(t, pgx.BeginFunc(t.Context(), db.Pool, func(tx pgx.Tx) error {
 		_, err := tx.Exec(t.Context(), "lock table "+db.Schema+".notifications in exclusive mode")
 		require.NoError(t, err)
@@ -149,7 +150,7 @@ func TestGuardedDatabaseIsNotWrittenTo(t *testing.T) {
 			require.Equal(t, http.StatusOK, a.status, "%s: %s", c, a.body)
 			continue
 		}
-		require.Contains(t, a.requireProblem(t, http.StatusServiceUnavailable, "database_unavailable").Detail, "guarded", c)
+		require.Contains(t, a.requireProblem(t, http.StatusServiceUnavailable, "database_unavailable").Detail, "read-only", c)
 		require.NotEmpty(t, a.header.Get("Retry-After"), c)
 	}
 	require.Equal(t, 1, open.stored(t))
@@ -164,7 +165,7 @@ func TestWaitForADatabaseThatIsAwayIsNoFaultOfTheKey(t *testing.T) {
 	cfg.ConnConfig.DialFunc = func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return (&net.Dialer{}).DialContext(ctx, "tcp", silent)
 	}
-	s := serveOn(t, withPool(db, poolOf(t, cfg)), func(c *Config) { c.Timeout = 300 * time.Millisecond })
+	s := serveOn(t, withPool(db, poolOf(t, cfg)), func(c *standalone.Config) { c.Timeout = 300 * time.Millisecond })
 	var all sync.WaitGroup
 	for range 20 {
 		all.Go(func() {

@@ -4,12 +4,10 @@ import (
 	"context"
 	"maps"
 	"net/http"
-	"net/url"
 
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/server/auth"
 )
 
 func fromReplica() map[string]string { return map[string]string{headerReplicaAge: replicaAgeWords} }
@@ -20,7 +18,7 @@ func (a *api) getEndpoint() endpoint {
 			OperationID: "get-notification", Method: http.MethodGet, Path: "/notifications/{id}", Summary: "Read a job",
 			Tags: []string{tagNotifications},
 		},
-		scope:     auth.ScopeRead,
+		scope:     ScopeRead,
 		grouped:   true,
 		successes: []success{{status: http.StatusOK, words: "The job", body: jobBody{}, headers: fromReplica()}},
 		problems:  []int{http.StatusNotFound},
@@ -49,7 +47,7 @@ func (a *api) attemptsEndpoint() endpoint {
 			Description: "Over all retries by hand, oldest first.",
 			Tags:        []string{tagNotifications},
 		},
-		scope:     auth.ScopeRead,
+		scope:     ScopeRead,
 		successes: []success{{status: http.StatusOK, words: "The attempts", body: attemptsBody{}, headers: fromReplica()}},
 		problems:  []int{http.StatusNotFound},
 		serve: func(ctx context.Context, c *call) (reply, error) {
@@ -82,7 +80,7 @@ func (a *api) listEndpoint() endpoint {
 				"In a query a plus sign means a blank: write that of a phone number as %2B.",
 			Tags: []string{tagNotifications},
 		},
-		scope: auth.ScopeRead,
+		scope: ScopeRead,
 		query: listParameters(),
 		successes: []success{{
 			status: http.StatusOK, words: "A page", body: pageBody{},
@@ -132,7 +130,7 @@ func (a *api) list(ctx context.Context, c *call) (reply, error) {
 	})
 	done := reply{body: page}
 	if page.NextCursor != nil {
-		done.header = [][2]string{{"Link", nextLink(c.query, *page.NextCursor)}}
+		done.header = [][2]string{{"Link", nextLink(c, *page.NextCursor)}}
 	}
 	return done, err
 }
@@ -168,8 +166,8 @@ func findByKey(ctx context.Context, c *call, key string) (reply, error) {
 	return reply{body: newPage(jobs, "")}, err
 }
 
-func nextLink(query url.Values, cursor string) string {
-	next := maps.Clone(query)
+func nextLink(c *call, cursor string) string {
+	next := maps.Clone(c.query)
 	next.Set("cursor", cursor)
-	return `</notifications?` + next.Encode() + `>; rel="next"`
+	return "<" + mountPrefix(c.request) + "/notifications?" + next.Encode() + `>; rel="next"`
 }

@@ -5,13 +5,11 @@ import (
 	"reflect"
 	"slices"
 	"strings"
-
-	"github.com/notifyq/notifyq/internal/server/auth"
 )
 
 // changes tells an endpoint by which operators change something. They can say why.
 func (e *endpoint) changes() bool {
-	return e.scope == auth.ScopeOperate && e.op.Method != http.MethodGet
+	return e.scope == ScopeOperate && e.op.Method != http.MethodGet
 }
 
 func (e *endpoint) takesReason() bool {

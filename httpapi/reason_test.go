@@ -1,4 +1,4 @@
-package httpapi
+package httpapi_test
 
 import (
 	"net/http"
@@ -7,34 +7,32 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/httpapi"
+	"github.com/notifyq/notifyq/internal/server/standalone"
 )
 
 func TestChangesNeedAReasonWhereTheServerAsksForOne(t *testing.T) {
 	t.Parallel()
-	s := serve(t, func(c *Config) { manyKeys(t)(c); c.RequireReason = true })
-	a, err := newAPI(Config{Client: s.client})
-	require.NoError(t, err)
+	s := serve(t, func(c *standalone.Config) { manyKeys(t)(c); c.RequireReason = true })
 	asked := 0
-	for _, e := range a.endpoints() {
-		if !e.changes() {
-			continue
-		}
+	for _, e := range httpapi.OperatorActions() {
 		asked++
-		require.True(t, e.takesReason(), "%s: who changes something can say why", e.op.Path)
-		target := strings.NewReplacer("{id}", nobodysID, "{channel}", "EMAIL", "{name}", "x").Replace(e.op.Path)
+		require.True(t, e.TakesReason, "%s: who changes something can say why", e.Path)
+		target := strings.NewReplacer("{id}", nobodysID, "{channel}", "EMAIL", "{name}", "x").Replace(e.Path)
 		because := func(reason string) answered {
 			query, text := "", `{"reason":"`+reason+`"}`
-			if e.body == nil {
+			if !e.HasBody {
 				query, text = "?reason="+url.QueryEscape(reason), ""
 			}
-			return s.do(t, e.op.Method, target+query, text, bearer(allSystem)...)
+			return s.do(t, e.Method, target+query, text, bearer(allSystem)...)
 		}
-		s.do(t, e.op.Method, target, "", bearer(allSystem)...).requireFault(t, "reason")
+		s.do(t, e.Method, target, "", bearer(allSystem)...).requireFault(t, "reason")
 		because("  ").requireFault(t, "reason")
 		require.NotEqual(t, http.StatusBadRequest, because("the provider is back").status, target)
-		if e.body != nil {
+		if e.HasBody {
 			for text, field := range map[string]string{`{}`: "reason", `{"reason":7}`: "reason", `{"reason":null}`: "reason", `[]`: "body"} {
-				s.do(t, e.op.Method, target, text, bearer(allSystem)...).requireFault(t, field)
+				s.do(t, e.Method, target, text, bearer(allSystem)...).requireFault(t, field)
 			}
 		}
 	}

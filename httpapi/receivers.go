@@ -7,7 +7,6 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/server/auth"
 )
 
 // receiversBody is the answer to a list of receivers.
@@ -24,9 +23,9 @@ func (a *api) receiversEndpoint() endpoint {
 			Description: "Those that were sent to, by name, at most 1,000.",
 			Tags:        []string{tagWebhooks},
 		},
-		scope:       auth.ScopeOperate,
-		wholeSystem: true,
-		successes:   []success{{status: http.StatusOK, words: "The receivers", body: receiversBody{}}},
+		scope:      ScopeOperate,
+		allTenants: true,
+		successes:  []success{{status: http.StatusOK, words: "The receivers", body: receiversBody{}}},
 		serve: func(ctx context.Context, c *call) (reply, error) {
 			statuses, err := c.client.Endpoints(ctx)
 			items := make([]receiverBody, len(statuses))
@@ -64,8 +63,8 @@ func (a *api) enableEndpoint() endpoint {
 			Description: "Lets events go to it again, and brings back those that it missed, up to 10,000. Repeat it while there are more.",
 			Tags:        []string{tagWebhooks},
 		},
-		scope:       auth.ScopeOperate,
-		wholeSystem: true,
+		scope:      ScopeOperate,
+		allTenants: true,
 		body: &bodyType{
 			model: enableBody{}, example: `{"perSecond": 20, "reason": "the receiver is back"}`,
 			maxBytes: maxBodyBytes, optional: true,
@@ -77,7 +76,7 @@ func (a *api) enableEndpoint() endpoint {
 			if err != nil {
 				return reply{}, err
 			}
-			params.Name, params.Limit, params.Operation.Actor = c.path("name"), maxEnabled, c.actor
+			params.Name, params.Limit, params.Operation.Actor = c.request.PathValue("name"), maxEnabled, c.actor
 			retried, err := c.client.EnableEndpoint(ctx, params)
 			return reply{body: enabledBody{Name: params.Name, Retried: retried, More: retried == maxEnabled}}, err
 		},

@@ -1,10 +1,12 @@
-package httpapi
+package httpapi_test
 
 import (
 	"net/http"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/httpapi"
 )
 
 // miss makes a receiver that is disabled and has missed this many events.
@@ -33,7 +35,7 @@ func (s *server) missing(t *testing.T, name string) (count int) {
 func TestReceiverWithALargeBacklogIsEnabledInSeveralRequests(t *testing.T) {
 	t.Parallel()
 	s := serve(t, nil)
-	s.miss(t, "shop", maxEnabled+10)
+	s.miss(t, "shop", httpapi.MaxEnabled+10)
 	a := s.post(t, "/webhook-endpoints/shop/enable", "")
 	require.Equal(t, http.StatusOK, a.status, a.body)
 	require.JSONEq(t, `{"name":"shop","retried":10000,"more":true}`, a.body)

@@ -9,7 +9,6 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/server/auth"
 )
 
 // startRedriveBody documents which jobs a redrive takes.
@@ -71,7 +70,7 @@ func (a *api) startRedriveEndpoint() endpoint {
 			Description: "Workers do it, at a pace if one is given. Jobs that fail again are not retried twice.",
 			Tags:        []string{tagRedrives},
 		},
-		scope: auth.ScopeOperate,
+		scope: ScopeOperate,
 		body: &bodyType{
 			model: startRedriveBody{}, example: `{"channel": "EMAIL", "perSecond": 20, "reason": "the provider is back"}`,
 			maxBytes: maxBodyBytes, optional: true,
@@ -131,7 +130,7 @@ func (a *api) redrivesEndpoint() endpoint {
 			Description: "Up to 1,000, the latest first.",
 			Tags:        []string{tagRedrives},
 		},
-		scope:     auth.ScopeRead,
+		scope:     ScopeRead,
 		successes: []success{{status: http.StatusOK, words: "The redrives", body: redrivesBody{}}},
 		serve: func(ctx context.Context, c *call) (reply, error) {
 			all, err := c.client.Redrives(ctx)
@@ -150,7 +149,7 @@ func (a *api) redriveEndpoint() endpoint {
 			OperationID: "get-redrive", Method: http.MethodGet, Path: "/redrives/{id}", Summary: "Read a redrive",
 			Tags: []string{tagRedrives},
 		},
-		scope:     auth.ScopeRead,
+		scope:     ScopeRead,
 		successes: []success{{status: http.StatusOK, words: "The redrive", body: redriveBody{}}},
 		problems:  []int{http.StatusNotFound},
 		serve: func(ctx context.Context, c *call) (reply, error) {
@@ -173,7 +172,7 @@ func (a *api) changeRedriveEndpoints() []endpoint {
 				OperationID: name + "-redrive", Method: http.MethodPost, Path: "/redrives/{id}/" + name, Summary: summary, Description: description,
 				Tags: []string{tagRedrives},
 			},
-			scope:     auth.ScopeOperate,
+			scope:     ScopeOperate,
 			body:      reasonOnly(),
 			successes: []success{{status: http.StatusOK, words: "The redrive", body: redriveBody{}}},
 			problems:  []int{http.StatusNotFound, http.StatusConflict},

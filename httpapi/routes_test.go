@@ -1,4 +1,4 @@
-package httpapi
+package httpapi_test
 
 import (
 	"net/http"
@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/internal/server/standalone"
 )
 
 // access is what each key gets on each route: about a job of its own tenant, one of another tenant, and none. 403* is the refusal
@@ -159,10 +161,10 @@ func (c *cell) ask(t *testing.T, s *server) answered {
 
 func TestEveryRouteGivesEachKeyItsOwnAndNothingElse(t *testing.T) {
 	t.Parallel()
-	for kind, keys := range map[string]func(*Config){"of the settings": manyKeys(t), "stored": storedKeys(manyKeys(t))} {
+	for kind, keys := range map[string]func(*standalone.Config){"of the settings": manyKeys(t), "stored": storedKeys(manyKeys(t))} {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()
-			everyRoute(t, serve(t, func(c *Config) { keys(c); everything(c) }))
+			everyRoute(t, serve(t, func(c *standalone.Config) { keys(c); everything(c) }))
 		})
 	}
 }
@@ -209,10 +211,10 @@ func TestEveryRouteIsInTheTableOfKeys(t *testing.T) {
 		path, _, _ := strings.Cut(c.route, "?")
 		known[c.method+" "+path] = true
 	}
-	patterns, err := Patterns()
+	patterns, err := standalone.Patterns()
 	require.NoError(t, err)
 	for _, pattern := range patterns {
-		if strings.Contains(pattern, " "+consolePath) {
+		if strings.Contains(pattern, " /console") {
 			continue // it is for people, who have a cookie: see console_test.go
 		}
 		if !known[pattern] {
@@ -226,15 +228,16 @@ func TestEveryRouteIsInTheTableOfKeys(t *testing.T) {
 // Whoever asks, and whatever the id: it is the path that lacks them.
 func TestMethodsThatAPathLacksAreRefusedToAllAlike(t *testing.T) {
 	t.Parallel()
-	cfg := Config{Docs: true}
-	s := serve(t, func(c *Config) { manyKeys(t)(c); everything(c); cfg = *c })
-	a, err := newAPI(cfg)
-	require.NoError(t, err)
+	s := serve(t, func(c *standalone.Config) { manyKeys(t)(c); everything(c) })
+	mux := http.NewServeMux()
+	for _, pattern := range s.serves.Patterns() {
+		mux.HandleFunc(pattern, http.NotFound)
+	}
 	id := s.schedule(t, body(), bearer(acmeAll)...)["id"].(string)
-	for _, pattern := range a.patterns {
+	for _, pattern := range s.serves.Patterns() {
 		_, path := split(pattern)
 		for _, method := range []string{"GET", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"} {
-			if _, served := a.mux.Handler(httptest.NewRequest(method, path, nil)); served != "" {
+			if _, served := mux.Handler(httptest.NewRequest(method, path, nil)); served != "" {
 				continue
 			}
 			var first *answered

@@ -7,7 +7,6 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/server/auth"
 )
 
 const notificationExample = `{
@@ -26,7 +25,7 @@ func (a *api) scheduleEndpoint() endpoint {
 				"key gives the same job; it is safe to repeat after any failure.",
 			Tags: []string{tagNotifications},
 		},
-		scope:   auth.ScopeSchedule,
+		scope:   ScopeSchedule,
 		grouped: true,
 		body: &bodyType{
 			model: notificationBody{}, words: notificationWords(), example: notificationExample, maxBytes: maxBodyBytes,
@@ -54,7 +53,7 @@ func (a *api) schedule(ctx context.Context, c *call) (reply, error) {
 	if err != nil {
 		return reply{}, err
 	}
-	header := [][2]string{{"Location", "/notifications/" + scheduled.ID.String()}}
+	header := [][2]string{{"Location", mountPrefix(c.request) + "/notifications/" + scheduled.ID.String()}}
 	if scheduled.Replayed {
 		header = append(header, [2]string{headerReplayed, "true"})
 		return reply{status: http.StatusOK, body: newJobBody(&scheduled.Job), header: header}, nil
@@ -71,7 +70,7 @@ func (a *api) batchEndpoint() endpoint {
 				"also if none is.",
 			Tags: []string{tagNotifications},
 		},
-		scope: auth.ScopeSchedule,
+		scope: ScopeSchedule,
 		body: &bodyType{
 			model: batchBody{}, example: `{"notifications": [` + notificationExample + `]}`, maxBytes: maxBatchBytes,
 		},

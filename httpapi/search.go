@@ -7,7 +7,6 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/server/auth"
 )
 
 // searchBody documents which jobs to look for.
@@ -27,7 +26,7 @@ func (a *api) searchEndpoint() endpoint {
 			Description: "As GET /notifications does, newest first. Here a recipient stands in the body, and in no log of a proxy.",
 			Tags:        []string{tagNotifications},
 		},
-		scope: auth.ScopeRead,
+		scope: ScopeRead,
 		body:  &bodyType{model: searchBody{}, example: `{"recipient": "ann@example.com"}`, maxBytes: maxBodyBytes},
 		successes: []success{{
 			status: http.StatusOK, words: "A page", body: pageBody{}, headers: fromReplica(),

@@ -1,4 +1,4 @@
-package httpapi
+package httpapi_test
 
 import (
 	"bytes"
@@ -17,8 +17,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/httpapi"
 	"github.com/notifyq/notifyq/internal/server/auth"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
+	"github.com/notifyq/notifyq/internal/server/standalone"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
@@ -29,7 +31,7 @@ type server struct {
 	logs   *logs
 	url    string
 	http   *http.Client
-	serves http.Handler
+	serves *standalone.Handler
 }
 
 // logs is what was logged.
@@ -50,27 +52,27 @@ func (l *logs) String() string {
 	return l.text.String()
 }
 
-func serve(t *testing.T, change func(*Config)) *server {
+func serve(t *testing.T, change func(*standalone.Config)) *server {
 	t.Helper()
 	return serveOn(t, dbtest.New(t), change)
 }
 
-func serveOn(t *testing.T, db *dbtest.DB, change func(*Config)) *server {
+func serveOn(t *testing.T, db *dbtest.DB, change func(*standalone.Config)) *server {
 	t.Helper()
 	s := &server{db: db, logs: &logs{}}
 	logger := slog.New(slog.NewJSONHandler(s.logs, &slog.HandlerOptions{Level: slog.LevelDebug}))
 	var err error
 	s.client, err = notifyq.NewClient(db.Pool, notifyq.ClientConfig{Schema: db.Schema, Logger: logger})
 	require.NoError(t, err)
-	cfg := Config{
-		Client: s.client, Docs: true, Logger: logger,
+	cfg := standalone.Config{Docs: true, Config: httpapi.Config{
+		Client: s.client, Logger: logger,
 		Channels: []notifyq.Channel{notifyq.ChannelEmail, notifyq.ChannelSMS, notifyq.ChannelPush},
 		Timeout:  time.Minute, // which the tests of an outage make shorter: a busy machine is none
-	}
+	}}
 	if change != nil {
 		change(&cfg)
 	}
-	handler, err := New(cfg)
+	handler, err := standalone.New(cfg)
 	require.NoError(t, err)
 	listening := httptest.NewServer(handler)
 	t.Cleanup(listening.Close)
@@ -174,30 +176,11 @@ func (a answered) requireFault(t *testing.T, field string) {
 	require.NotEmpty(t, p.Errors[0].Rule)
 }
 
-// body is a valid notification with members changed: a value of raw JSON, or nothing to leave it out.
-func body(changes ...string) string {
-	members := map[string]string{
-		"idempotencyKey": `"k"`, "recipient": `"u@example.test"`, "channel": `"EMAIL"`, "payload": `{"t":1}`,
-	}
-	order := []string{"idempotencyKey", "recipient", "channel", "payload"}
-	for pair := range slices.Chunk(changes, 2) {
-		if _, known := members[pair[0]]; !known {
-			order = append(order, pair[0])
-		}
-		members[pair[0]] = pair[1]
-	}
-	var parts []string
-	for _, name := range order {
-		if members[name] != "" {
-			parts = append(parts, `"`+name+`":`+members[name])
-		}
-	}
-	return "{" + strings.Join(parts, ",") + "}"
-}
+var body = httpapi.Body
 
-func keys(t *testing.T, text string) func(*Config) {
+func keys(t *testing.T, text string) func(*standalone.Config) {
 	t.Helper()
 	parsed, err := auth.ParseKeys(text)
 	require.NoError(t, err)
-	return func(c *Config) { c.Keys = parsed }
+	return func(c *standalone.Config) { c.Keys = parsed }
 }

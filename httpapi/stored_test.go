@@ -1,4 +1,4 @@
-package httpapi
+package httpapi_test
 
 import (
 	"context"
@@ -11,11 +11,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq/internal/server/auth"
+	"github.com/notifyq/notifyq/internal/server/standalone"
 )
 
 // storedKeys has the keys that keys would set in the database instead.
-func storedKeys(keys func(*Config)) func(*Config) {
-	return func(c *Config) {
+func storedKeys(keys func(*standalone.Config)) func(*standalone.Config) {
+	return func(c *standalone.Config) {
 		keys(c)
 		known := auth.Known{Ever: true, Keys: c.Keys}
 		c.Keys, c.Stored = nil, auth.NewRing(func(context.Context) (auth.Known, error) { return known, nil })
@@ -54,7 +55,7 @@ func TestNobodyGetsInWithoutAKeyOnceOneWasStored(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s := serve(t, func(cfg *Config) {
+			s := serve(t, func(cfg *standalone.Config) {
 				cfg.Stored = auth.NewRing((&ring{known: c.known, err: c.err}).read)
 				cfg.Public = c.public
 				if c.set {
@@ -82,7 +83,7 @@ func TestNobodyGetsInWithoutAKeyOnceOneWasStored(t *testing.T) {
 func TestRecordShowsTheNameOfAStoredKey(t *testing.T) {
 	t.Parallel()
 	known := auth.Known{Ever: true, Keys: []auth.Key{auth.Stored("ann", "*", []string{"operate", "teleport"}, auth.Hash(acmeAll), time.Time{})}}
-	s := serve(t, func(c *Config) { c.Stored = auth.NewRing((&ring{known: known}).read) })
+	s := serve(t, func(c *standalone.Config) { c.Stored = auth.NewRing((&ring{known: known}).read) })
 	require.Equal(t, http.StatusOK, s.post(t, "/channels/SMS/pause", `{"reason":"broken"}`, bearer(acmeAll)...).status)
 	var actor string
 	require.NoError(t, s.db.Pool.QueryRow(t.Context(), "select actor from "+s.db.Schema+".operations").Scan(&actor))

@@ -1,4 +1,4 @@
-package httpapi
+package httpapi_test
 
 import (
 	"bufio"
@@ -14,6 +14,9 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/httpapi"
+	"github.com/notifyq/notifyq/internal/server/standalone"
 )
 
 func TestUnknownRoutesAndMethodsAreProblems(t *testing.T) {
@@ -158,7 +161,7 @@ func TestAnnouncedBodiesThatDoNotCome(t *testing.T) {
 func TestBodyThatTakesTooLongIsAnswered(t *testing.T) {
 	t.Parallel()
 	s := serve(t, nil)
-	handler, err := New(Config{Client: s.client})
+	handler, err := standalone.New(standalone.Config{Config: httpapi.Config{Client: s.client}})
 	require.NoError(t, err)
 	impatient := httptest.NewUnstartedServer(handler)
 	impatient.Config.ReadTimeout = 100 * time.Millisecond

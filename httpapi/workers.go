@@ -7,7 +7,6 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/server/auth"
 )
 
 // workerBody is a worker as it is sent.
@@ -44,9 +43,9 @@ func (a *api) workersEndpoint() endpoint {
 			Description: "Up to 1,000, those first that live. Workers of the first release are not known.",
 			Tags:        []string{tagWorkers},
 		},
-		scope:       auth.ScopeRead,
-		wholeSystem: true,
-		successes:   []success{{status: http.StatusOK, words: "The workers", body: workersBody{}}},
+		scope:      ScopeRead,
+		allTenants: true,
+		successes:  []success{{status: http.StatusOK, words: "The workers", body: workersBody{}}},
 		serve: func(ctx context.Context, c *call) (reply, error) {
 			known, err := c.client.Workers(ctx)
 			items := make([]workerBody, len(known))

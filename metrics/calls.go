@@ -9,20 +9,21 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// Calls times the calls of a worker's providers.
-type Calls struct{ took *prometheus.HistogramVec }
-
-// NewCalls has timed nothing yet.
-func NewCalls() *Calls {
-	return &Calls{prometheus.NewHistogramVec(prometheus.HistogramOpts{
-		Name: "notifyq_provider_call_duration_seconds", Help: "How long this worker's providers took for a delivery, whatever came of it.",
+func newCallDurations() *prometheus.HistogramVec {
+	return prometheus.NewHistogramVec(prometheus.HistogramOpts{
+		Name: "notifyq_provider_call_duration_seconds", Help: "Duration of provider calls, including failed calls.",
 		Buckets: []float64{.01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10, 30, 60, 300},
-	}, []string{"channel"})}
+	}, []string{"channel"})
 }
 
-// Timed is p as the provider of a channel, whose calls count.
-func (c *Calls) Timed(channel notifyq.Channel, p notifyq.Provider) notifyq.Provider {
-	return timed{p, c.took.WithLabelValues(string(channel))}
+// InstrumentProvider returns a provider that calls p and records the duration of each call under the given channel.
+// It returns nil if p is nil, so that [notifyq.NewWorker] still reports the missing provider.
+func (c *Collector) InstrumentProvider(channel notifyq.Channel, p notifyq.Provider) notifyq.Provider {
+	took := c.calls.WithLabelValues(string(channel))
+	if p == nil {
+		return nil
+	}
+	return timed{p, took}
 }
 
 type timed struct {

@@ -12,15 +12,15 @@ import (
 
 func TestCallsAreTimedByChannel(t *testing.T) {
 	t.Parallel()
-	calls, away := NewCalls(), errors.New("away")
-	mail := calls.Timed("EMAIL", notifyq.ProviderFunc(func(context.Context, notifyq.Delivery) (notifyq.Receipt, error) {
-		return notifyq.Receipt{ProviderID: "1"}, away
+	calls, unavailable := newMetrics(t, Config{Client: &source{}}), errors.New("unavailable")
+	mail := calls.InstrumentProvider("EMAIL", notifyq.ProviderFunc(func(context.Context, notifyq.Delivery) (notifyq.Receipt, error) {
+		return notifyq.Receipt{ProviderID: "1"}, unavailable
 	}))
-	calls.Timed("SMS", mail)
+	calls.InstrumentProvider("SMS", mail)
 	receipt, err := mail.Deliver(t.Context(), notifyq.Delivery{})
 	require.Equal(t, "1", receipt.ProviderID)
-	require.Equal(t, away, err)
-	text := get(newMetrics(t, Config{Source: &source{}, Calls: calls}), "").Body.String()
+	require.Equal(t, unavailable, err)
+	text := gather(t, calls)
 	require.Contains(t, text, `notifyq_provider_call_duration_seconds_count{channel="EMAIL"} 1`+"\n")
 	require.Contains(t, text, `notifyq_provider_call_duration_seconds_count{channel="SMS"} 0`+"\n")
 }

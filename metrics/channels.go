@@ -2,16 +2,18 @@ package metrics
 
 import (
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/notifyq/notifyq/internal/server/sampler"
 )
 
 // channelCollector shows what the last sample says of each channel: what holds its jobs back.
 type channelCollector struct {
-	sampler *sampler
+	sampler *sampler.Sampler
 
 	paused, leftAlone, due, oldestDue, limited, workers *prometheus.Desc
 }
 
-func newChannelCollector(s *sampler) *channelCollector {
+func newChannelCollector(s *sampler.Sampler) *channelCollector {
 	return &channelCollector{
 		sampler: s,
 		paused:  desc("channel_paused", "1 if an operator has paused the channel.", "channel"),
@@ -32,12 +34,12 @@ func (c *channelCollector) Describe(to chan<- *prometheus.Desc) {
 }
 
 func (c *channelCollector) Collect(to chan<- prometheus.Metric) {
-	last, _ := c.sampler.current()
+	last, _ := c.sampler.Current()
 	if last == nil {
 		return
 	}
-	for i := range last.channels {
-		s := &last.channels[i]
+	for i := range last.Channels {
+		s := &last.Channels[i]
 		name := string(s.Channel)
 		to <- gauge(c.paused, truth(!s.PausedAt.IsZero()), name)
 		to <- gauge(c.leftAlone, truth(!s.DoubtedAt.IsZero()), name)

@@ -14,15 +14,15 @@ import (
 func TestChannelsAreShown(t *testing.T) {
 	t.Parallel()
 	m := newMetrics(t, Config{
-		Source: &source{stats: sampleStats()}, Channels: func(context.Context) ([]notifyq.ChannelState, error) {
+		Client: &source{stats: sampleStats(), channels: func(context.Context) ([]notifyq.ChannelState, error) {
 			return []notifyq.ChannelState{
 				{Channel: "EMAIL", Workers: 3, Due: 4, Limited: 5, Lag: 1500 * time.Millisecond},
 				{Channel: "SMS", PausedAt: time.Now(), DoubtedAt: time.Now()},
 			}, nil
-		},
+		}},
 	})
-	m.sampler.take(t.Context())
-	text := get(m, "").Body.String()
+	m.sampler.Take(t.Context())
+	text := gather(t, m)
 	for _, line := range []string{
 		`notifyq_channel_paused{channel="EMAIL"} 0`, `notifyq_channel_paused{channel="SMS"} 1`,
 		`notifyq_channel_provider_left_alone{channel="EMAIL"} 0`, `notifyq_channel_provider_left_alone{channel="SMS"} 1`,
@@ -37,12 +37,12 @@ func TestChannelsAreShown(t *testing.T) {
 func TestChannelsThatNobodyTellsOfAreLeftOut(t *testing.T) {
 	t.Parallel()
 	m := newMetrics(t, Config{
-		Source: &source{stats: sampleStats()}, Channels: func(context.Context) ([]notifyq.ChannelState, error) {
+		Client: &source{stats: sampleStats(), channels: func(context.Context) ([]notifyq.ChannelState, error) {
 			return nil, errors.New("away")
-		},
+		}},
 	})
-	m.sampler.take(t.Context())
-	text := get(m, "").Body.String()
+	m.sampler.Take(t.Context())
+	text := gather(t, m)
 	require.Contains(t, text, "notifyq_queue_lag_seconds 1.5\n")
 	require.Contains(t, text, "notifyq_sample_failures_total 0\n")
 	require.NotContains(t, text, "notifyq_channel_")

@@ -2,56 +2,51 @@ package metrics
 
 import (
 	"context"
-	"encoding/json"
 	"net/http"
 	"net/http/httptest"
 	"regexp"
 	"runtime"
-	"strings"
-	"sync"
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgxpool"
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/server/httpserver"
-	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/base/buildinfo"
 )
 
-func TestMain(m *testing.M) { dbtest.Main(m) }
-
-// source answers with what is put into it.
+// source returns fixed statistics and counts the queries.
 type source struct {
-	mu    sync.Mutex
-	stats notifyq.Stats
-	err   error
-	asked int
-	hold  chan struct{} // if set, a question waits for it
-	begun chan struct{}
+	stats    notifyq.Stats
+	channels func(context.Context) ([]notifyq.ChannelState, error)
+	queries  int
 }
 
-func (s *source) Stats(ctx context.Context) (notifyq.Stats, error) {
-	s.mu.Lock()
-	s.asked++
-	stats, err, hold := s.stats, s.err, s.hold
-	s.mu.Unlock()
-	if hold != nil {
-		s.begun <- struct{}{}
-		select {
-		case <-hold:
-		case <-ctx.Done():
-			return notifyq.Stats{}, ctx.Err()
-		}
+func (s *source) Stats(context.Context) (notifyq.Stats, error) {
+	s.queries++
+	return s.stats, nil
+}
+
+func (s *source) ChannelStates(ctx context.Context) ([]notifyq.ChannelState, error) {
+	if s.channels == nil {
+		return nil, nil
 	}
-	return stats, err
+	return s.channels(ctx)
 }
 
-func (s *source) set(stats notifyq.Stats, err error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.stats, s.err = stats, err
+// gather returns the text that a scrape of c produces.
+func gather(t *testing.T, c *Collector) string {
+	t.Helper()
+	registry := prometheus.NewPedanticRegistry()
+	require.NoError(t, registry.Register(c))
+	w := httptest.NewRecorder()
+	promhttp.HandlerFor(registry, promhttp.HandlerOpts{}).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/", nil))
+	require.Equal(t, http.StatusOK, w.Code, w.Body.String())
+	return w.Body.String()
 }
 
 func sampleStats() notifyq.Stats {
@@ -68,55 +63,32 @@ func sampleStats() notifyq.Stats {
 	}
 }
 
-func newMetrics(t *testing.T, cfg Config) *Metrics {
+func newMetrics(t *testing.T, cfg Config) *Collector {
 	m, err := New(cfg)
 	require.NoError(t, err)
 	return m
 }
 
-func get(m *Metrics, accept string) *httptest.ResponseRecorder {
-	w := httptest.NewRecorder()
-	r := httptest.NewRequest(http.MethodGet, "/metrics", nil)
-	if accept != "" {
-		r.Header.Set("Accept", accept)
-	}
-	m.ServeHTTP(w, r)
-	return w
-}
-
-// run samples until the test ends.
-func run(t *testing.T, m *Metrics) {
-	ctx, cancel := context.WithCancel(context.Background())
-	ended := make(chan struct{})
-	go func() {
-		m.Run(ctx)
-		close(ended)
-	}()
-	t.Cleanup(func() {
-		cancel()
-		<-ended
-	})
-}
-
 func TestNamesAreByConvention(t *testing.T) {
 	t.Parallel()
-	db := dbtest.New(t)
-	m := newMetrics(t, Config{
-		Source: &source{stats: sampleStats()}, Pool: db.Pool, Routes: []string{"GET /notifications/{id}"}, Version: "v1",
-		Worker: func() (notifyq.WorkerStats, bool) {
-			now := time.Now()
-			return notifyq.WorkerStats{PolledAt: now, Relay: notifyq.RelayStats{PolledAt: now}}, true
-		},
+	pool, err := pgxpool.New(t.Context(), "host="+t.TempDir()) // never connects
+	require.NoError(t, err)
+	defer pool.Close()
+	m := newMetrics(t, Config{Client: &source{stats: sampleStats()}, Pool: pool})
+	m.AddWorker(func() notifyq.WorkerStats {
+		return notifyq.WorkerStats{PolledAt: time.Now(), Relay: notifyq.RelayStats{PolledAt: time.Now()}}
 	})
-	m.sampler.take(t.Context())
+	registry := prometheus.NewPedanticRegistry()
+	registry.MustRegister(m)
+	m.sampler.Take(t.Context())
 	answers := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
-	m.Count(answers).ServeHTTP(httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/", nil))
-	problems, err := testutil.GatherAndLint(m.registry)
+	m.InstrumentHandler(answers).ServeHTTP(httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/", nil))
+	problems, err := testutil.GatherAndLint(registry)
 	require.NoError(t, err)
 	require.Empty(t, problems)
-	families, err := m.registry.Gather()
+	families, err := registry.Gather()
 	require.NoError(t, err)
-	names := regexp.MustCompile(`^(notifyq_|go_|process_)[a-z_]+$`)
+	names := regexp.MustCompile(`^notifyq_[a-z_]+$`)
 	for _, family := range families {
 		require.Regexp(t, names, family.GetName())
 		require.LessOrEqual(t, len(family.GetMetric()), 10, family.GetName())
@@ -125,14 +97,12 @@ func TestNamesAreByConvention(t *testing.T) {
 
 func TestPrometheusTextHasTheSample(t *testing.T) {
 	t.Parallel()
-	m := newMetrics(t, Config{Source: &source{stats: sampleStats()}, Binary: "notifyq-api", Version: "v1.2.3"})
-	body := get(m, "").Body.String()
+	m := newMetrics(t, Config{Client: &source{stats: sampleStats()}, Binary: "notifyq-api"})
+	body := gather(t, m)
 	require.NotContains(t, body, "notifyq_jobs", "nothing is known yet")
 	require.Contains(t, body, "notifyq_sample_failures_total 0")
-	m.sampler.take(t.Context())
-	answer := get(m, "")
-	require.Equal(t, http.StatusOK, answer.Code)
-	require.True(t, strings.HasPrefix(answer.Header().Get("Content-Type"), "text/plain"))
+	m.sampler.Take(t.Context())
+	body = gather(t, m)
 	for _, line := range []string{
 		`notifyq_jobs{status="pending"} 1`, `notifyq_jobs{status="processing"} 2`, `notifyq_jobs{status="sent"} 3`,
 		`notifyq_jobs{status="failed"} 4`, `notifyq_jobs{status="dead_lettered"} 5`, `notifyq_jobs{status="cancelled"} 6`,
@@ -142,60 +112,39 @@ func TestPrometheusTextHasTheSample(t *testing.T) {
 		`notifyq_outbox_oldest_pending_seconds 11`, `notifyq_outbox_oldest_due_seconds 12`,
 		`notifyq_outbox_failing_events{at_least="1"} 13`, `notifyq_outbox_failing_events{at_least="3"} 14`,
 		`notifyq_outbox_failing_events{at_least="10"} 15`, `notifyq_outbox_disabled_endpoints 16`, `notifyq_stats_estimated 0`,
-		`notifyq_build_info{binary="notifyq-api",goversion="` + runtime.Version() + `",version="v1.2.3"} 1`,
+		`notifyq_build_info{binary="notifyq-api",goversion="` + runtime.Version() + `",version="` + buildinfo.Version() + `"} 1`,
 	} {
-		require.Contains(t, answer.Body.String(), line+"\n")
+		require.Contains(t, body, line+"\n")
 	}
 }
 
-func TestSourceIsRequired(t *testing.T) {
+func TestClientIsRequired(t *testing.T) {
 	t.Parallel()
 	_, err := New(Config{})
 	require.Error(t, err)
+	_, err = New(Config{Client: (*notifyq.Client)(nil)})
+	require.Error(t, err)
 }
 
-// Whoever is refused gets the one form of an error, as from every other route.
-func TestRefusalsAreProblems(t *testing.T) {
+func TestScrapesDoNotQueryTheDatabase(t *testing.T) {
 	t.Parallel()
-	hold, begun := make(chan struct{}), make(chan struct{}, maxScrapes)
-	m := newMetrics(t, Config{Source: &source{}, Worker: func() (notifyq.WorkerStats, bool) {
-		begun <- struct{}{}
-		<-hold
-		return notifyq.WorkerStats{}, false
-	}})
-	m.sampler.failing = true
-	mux := http.NewServeMux()
-	mux.Handle("GET /metrics", m)
-	served := httpserver.Wrap(nil, httpserver.Routes(mux))
-	ask := func(method, accept string) (int, httpserver.Problem) {
-		w := httptest.NewRecorder()
-		r := httptest.NewRequest(method, "/metrics", nil)
-		r.Header.Set("Accept", accept)
-		served.ServeHTTP(w, r)
-		require.Equal(t, httpserver.ContentTypeProblem, w.Header().Get("Content-Type"))
-		var p httpserver.Problem
-		require.NoError(t, json.Unmarshal(w.Body.Bytes(), &p))
-		require.Equal(t, "about:blank", p.Type)
-		require.Equal(t, w.Code, p.Status)
-		require.NotEmpty(t, p.Code)
-		require.NotNil(t, p.Errors)
-		require.Equal(t, w.Header().Get("X-Request-Id"), p.RequestID)
-		return w.Code, p
+	src := &source{stats: sampleStats()}
+	m := newMetrics(t, Config{Client: src})
+	m.sampler.Take(t.Context())
+	for range 50 {
+		gather(t, m)
 	}
-	code, _ := ask(http.MethodGet, "application/json")
-	require.Equal(t, http.StatusServiceUnavailable, code, "without a sample")
-	code, _ = ask(http.MethodPost, "")
-	require.Equal(t, http.StatusMethodNotAllowed, code)
-	var scrapes sync.WaitGroup
-	for range maxScrapes {
-		scrapes.Go(func() { get(m, "") })
+	require.Equal(t, 1, src.queries)
+}
+
+func TestTwoQueuesShareARegistry(t *testing.T) {
+	t.Parallel()
+	registry := prometheus.NewPedanticRegistry()
+	for _, queue := range []string{"a", "b"} {
+		labelled := prometheus.WrapRegistererWith(prometheus.Labels{"queue": queue}, registry)
+		require.NoError(t, labelled.Register(newMetrics(t, Config{Client: &source{}})))
 	}
-	for range maxScrapes {
-		<-begun
-	}
-	code, p := ask(http.MethodGet, "text/plain")
-	require.Equal(t, http.StatusServiceUnavailable, code)
-	require.Contains(t, p.Detail, "Too many scrapes")
-	close(hold)
-	scrapes.Wait()
+	count, err := testutil.GatherAndCount(registry, "notifyq_build_info")
+	require.NoError(t, err)
+	require.Equal(t, 2, count)
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/server/sampler"
 )
 
 // statusLabels are the values of the label status, in Prometheus' spelling.
@@ -39,14 +40,14 @@ func buildInfo(binary, version string) prometheus.Collector {
 
 // queueCollector shows the last sample.
 type queueCollector struct {
-	sampler *sampler
+	sampler *sampler.Sampler
 
 	jobs, lag, estimated, deadRows, snapshotAge   *prometheus.Desc
 	events, oldestPending, oldestDue, failing     *prometheus.Desc
 	disabledEndpoints, age, duration, failedCount *prometheus.Desc
 }
 
-func newQueueCollector(s *sampler) *queueCollector {
+func newQueueCollector(s *sampler.Sampler) *queueCollector {
 	return &queueCollector{
 		sampler: s,
 		jobs:    desc("jobs", "Jobs by status, over all workers.", "status"),
@@ -78,23 +79,23 @@ func (c *queueCollector) Describe(to chan<- *prometheus.Desc) {
 }
 
 func (c *queueCollector) Collect(to chan<- prometheus.Metric) {
-	last, failures := c.sampler.current()
+	last, failures := c.sampler.Current()
 	to <- counter(c.failedCount, float64(failures))
 	if last == nil {
 		return // zeros would be a lie
 	}
-	to <- gauge(c.age, last.age().Seconds())
-	to <- gauge(c.duration, last.took.Seconds())
+	to <- gauge(c.age, last.Age().Seconds())
+	to <- gauge(c.duration, last.Took.Seconds())
 	for status, label := range statusLabels {
-		to <- gauge(c.jobs, float64(last.stats.Jobs[status]), label)
+		to <- gauge(c.jobs, float64(last.Stats.Jobs[status]), label)
 	}
-	to <- gauge(c.lag, last.stats.QueueLag.Seconds())
-	if last.stats.DeadRows >= 0 { // else a replica answered, which does not know
-		to <- gauge(c.deadRows, float64(last.stats.DeadRows))
-		to <- gauge(c.snapshotAge, float64(last.stats.SnapshotAge))
+	to <- gauge(c.lag, last.Stats.QueueLag.Seconds())
+	if last.Stats.DeadRows >= 0 { // else a replica answered, which does not know
+		to <- gauge(c.deadRows, float64(last.Stats.DeadRows))
+		to <- gauge(c.snapshotAge, float64(last.Stats.SnapshotAge))
 	}
-	o := last.stats.Outbox
-	to <- gauge(c.estimated, truth(last.stats.Estimated || o.Estimated))
+	o := last.Stats.Outbox
+	to <- gauge(c.estimated, truth(last.Stats.Estimated || o.Estimated))
 	to <- gauge(c.events, float64(o.Pending), "pending")
 	to <- gauge(c.events, float64(o.Parked-o.Held), "parked")
 	to <- gauge(c.events, float64(o.Held), "held")

@@ -1,7 +1,6 @@
 package metrics
 
 import (
-	"errors"
 	"net/http"
 	"strconv"
 	"strings"
@@ -17,14 +16,12 @@ const other = "other"
 
 // requests counts what was asked of a server.
 type requests struct {
-	routes   *http.ServeMux // its handlers are never called
 	total    *prometheus.CounterVec
 	duration *prometheus.HistogramVec
 }
 
-func newRequests(routes []string) (*requests, error) {
-	r := &requests{
-		routes: http.NewServeMux(),
+func newRequests() *requests {
+	return &requests{
 		total: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "notifyq_http_requests_total", Help: "Requests that were answered.",
 		}, []string{"method", "route", "code"}),
@@ -33,36 +30,32 @@ func newRequests(routes []string) (*requests, error) {
 			Buckets: []float64{.001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10},
 		}, []string{"method", "route"}),
 	}
-	for _, pattern := range routes {
-		if !strings.Contains(pattern, " ") {
-			return nil, errors.New("metrics: Routes must have a method each")
-		}
-		r.routes.Handle(pattern, http.NotFoundHandler())
-	}
-	return r, nil
 }
 
-// Count makes a handler's requests count.
-func (m *Metrics) Count(next http.Handler) http.Handler {
+// InstrumentHandler returns a handler that counts and times the requests to next, which should be the handler from
+// httpapi.New or middleware around it. The route label is the API's route pattern without the mount prefix. Requests
+// that match no API route are labelled "other".
+func (c *Collector) InstrumentHandler(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		begun := time.Now()
-		answered := &httpserver.Recorder{ResponseWriter: w}
+		response := &httpserver.Recorder{ResponseWriter: w}
+		ctx, route := httpserver.WithRoute(r.Context())
 		returned := false
 		defer func() {
-			if !returned && answered.Status == 0 {
-				answered.Status = http.StatusInternalServerError // a panic
+			if !returned && response.Status == 0 {
+				response.Status = http.StatusInternalServerError // a panic
 			}
-			m.http.count(r, answered.Status, time.Since(begun))
+			c.requests.count(route(), response.Status, time.Since(begun))
 		}()
-		next.ServeHTTP(answered, r)
+		next.ServeHTTP(response, r.WithContext(ctx))
 		returned = true
 	})
 }
 
 // count has the method of the route, so that a HEAD is a GET. Without a key anybody can be refused by every route, and what
 // would be the most series is a histogram for each of them; what is refused is not what a server's speed is about.
-func (q *requests) count(r *http.Request, code int, took time.Duration) {
-	method, route, found := strings.Cut(httpserver.Match(q.routes, r), " ")
+func (q *requests) count(pattern string, code int, took time.Duration) {
+	method, route, found := strings.Cut(pattern, " ")
 	if !found {
 		method, route = other, other
 	}

@@ -10,15 +10,15 @@ import (
 	"github.com/google/uuid"
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/internal/server/httpserver"
 )
 
 // However many ids, methods and paths clients think of, the labels stay few.
 func TestRequestLabelsAreBounded(t *testing.T) {
 	t.Parallel()
-	m := newMetrics(t, Config{
-		Source: &source{}, Routes: []string{"GET /notifications", "POST /notifications", "GET /notifications/{id}", "GET /panic"},
-	})
-	h := m.Count(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	m := newMetrics(t, Config{Client: &source{}})
+	serve := func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
 		case "/panic":
 			panic(http.ErrAbortHandler)
@@ -28,9 +28,14 @@ func TestRequestLabelsAreBounded(t *testing.T) {
 			w.WriteHeader(http.StatusTeapot)
 			_, _ = io.WriteString(w, "x")
 		}
-	}))
+	}
+	mux := http.NewServeMux()
+	for _, pattern := range []string{"GET /notifications", "POST /notifications", "GET /notifications/{id}", "GET /panic"} {
+		mux.HandleFunc(pattern, serve)
+	}
+	h := m.InstrumentHandler(http.StripPrefix("/queue", httpserver.Routes(mux)))
 	ask := func(method, target string) {
-		h.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest(method, target, nil))
+		h.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest(method, "/queue"+target, nil))
 	}
 	for i := range 50 {
 		id := uuid.NewString()
@@ -43,13 +48,14 @@ func TestRequestLabelsAreBounded(t *testing.T) {
 	ask(http.MethodPost, "/notifications")
 	ask(http.MethodHead, "/notifications")
 	require.Panics(t, func() { ask(http.MethodGet, "/panic") })
-	require.Equal(t, 5, testutil.CollectAndCount(m.http.total))
-	require.Equal(t, 3, testutil.CollectAndCount(m.http.duration), "none of what was refused")
-	text := get(m, "").Body.String()
+	require.Equal(t, 6, testutil.CollectAndCount(m.requests.total))
+	require.Equal(t, 3, testutil.CollectAndCount(m.requests.duration), "none of what was refused")
+	text := gather(t, m)
 	require.NotContains(t, strings.ToLower(text), "canary")
 	for _, line := range []string{
 		`notifyq_http_requests_total{code="418",method="GET",route="/notifications/{id}"} 50`,
-		`notifyq_http_requests_total{code="418",method="other",route="other"} 200`,
+		`notifyq_http_requests_total{code="404",method="other",route="other"} 100`,
+		`notifyq_http_requests_total{code="405",method="other",route="other"} 100`,
 		`notifyq_http_requests_total{code="200",method="POST",route="/notifications"} 1`,
 		`notifyq_http_requests_total{code="200",method="GET",route="/notifications"} 1`,
 		`notifyq_http_requests_total{code="500",method="GET",route="/panic"} 1`,
@@ -57,10 +63,4 @@ func TestRequestLabelsAreBounded(t *testing.T) {
 	} {
 		require.Contains(t, text, line+"\n")
 	}
-}
-
-func TestRoutesAreCountedByMethodToo(t *testing.T) {
-	t.Parallel()
-	_, err := New(Config{Source: &source{}, Routes: []string{"/notifications"}})
-	require.ErrorContains(t, err, "Routes")
 }

@@ -10,16 +10,16 @@ import (
 
 // workerCollector shows what this process' worker has done, and what its relay has.
 type workerCollector struct {
-	stats func() (notifyq.WorkerStats, bool)
+	running *running
 
 	claimed, outcomes, recovered, jobs, polled, draining, doubted *prometheus.Desc
 	deliveries, late                                              *prometheus.Desc
 	relayClaimed, relayEvents, relaySending, relayPolled          *prometheus.Desc
 }
 
-func newWorkerCollector(stats func() (notifyq.WorkerStats, bool)) *workerCollector {
+func newWorkerCollector(running *running) *workerCollector {
 	return &workerCollector{
-		stats:   stats,
+		running: running,
 		claimed: desc("worker_claimed_total", "Jobs that this worker claimed."),
 		outcomes: desc("worker_outcomes_total",
 			"What became of jobs that this worker claimed; lease_lost ones were told too late.", "outcome"),
@@ -51,10 +51,16 @@ func (c *workerCollector) Describe(to chan<- *prometheus.Desc) {
 }
 
 func (c *workerCollector) Collect(to chan<- prometheus.Metric) {
-	s, ok := c.stats()
-	if !ok {
-		return
+	t := c.running.totals()
+	if t.hasWorker {
+		c.collectWorker(to, &t.WorkerStats)
 	}
+	if t.hasRelay {
+		c.collectRelay(to, &t.Relay)
+	}
+}
+
+func (c *workerCollector) collectWorker(to chan<- prometheus.Metric, s *notifyq.WorkerStats) {
 	to <- counter(c.claimed, float64(s.Claimed))
 	for outcome, n := range map[string]int64{
 		"sent": s.Sent, "retried": s.Retried, "failed": s.Failed, "dead_lettered": s.DeadLettered, "released": s.Released,
@@ -79,7 +85,9 @@ func (c *workerCollector) Collect(to chan<- prometheus.Metric) {
 	if !s.PolledAt.IsZero() {
 		to <- gauge(c.polled, time.Since(s.PolledAt).Seconds())
 	}
-	r := s.Relay
+}
+
+func (c *workerCollector) collectRelay(to chan<- prometheus.Metric, r *notifyq.RelayStats) {
 	to <- counter(c.relayClaimed, float64(r.Claimed))
 	for outcome, n := range map[string]int64{
 		"published": r.Published, "failed": r.Failed, "parked": r.Parked, "released": r.Released, "lease_lost": r.LeaseLost,

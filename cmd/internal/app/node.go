@@ -21,6 +21,8 @@ import (
 	"github.com/notifyq/notifyq/internal/server/auth"
 	"github.com/notifyq/notifyq/internal/server/health"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
+	"github.com/notifyq/notifyq/internal/server/scrape"
+	"github.com/notifyq/notifyq/internal/server/standalone"
 	"github.com/notifyq/notifyq/metrics"
 	"github.com/notifyq/notifyq/recipients"
 )
@@ -51,7 +53,7 @@ type Node struct {
 	keys    *auth.Ring // nil without the API
 	worker  *worker    // nil without
 	health  *health.Checker
-	metrics *metrics.Metrics
+	metrics *scrape.Handler
 	handler http.Handler
 }
 
@@ -95,32 +97,26 @@ func (n *Node) assemble(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	patterns, err := n.patterns()
+	n.metrics, err = scrape.New(metrics.Config{Client: n.client, Pool: n.pool, Binary: n.cfg.Name, Logger: n.log})
 	if err != nil {
 		return err
 	}
-	shown := metrics.Config{
-		Source: n.client, Channels: n.client.ChannelStates, Pool: n.pool, Binary: n.cfg.Name, Version: Version(), Logger: n.log, Routes: patterns,
-	}
 	if n.cfg.Worker {
-		if n.worker, err = newWorker(s, n.pool, n.client, n.log); err != nil {
+		if n.worker, err = newWorker(s, n.pool, n.client, n.metrics.Collector, n.log); err != nil {
 			return err
 		}
-		checks.Beating, shown.Worker, shown.Calls = n.worker.beating, n.worker.stats, n.worker.calls
+		checks.Beating = n.worker.beating
 		if by := s.NamedBy(settings.ProviderMock); by != "" {
 			checks.Note = by + "=mock delivers nothing"
 			n.log.Warn("worker.delivers_nothing", "provider", settings.ProviderMock)
 		}
 	}
 	n.health = health.New(checks)
-	if n.metrics, err = metrics.New(shown); err != nil {
-		return err
-	}
 	inner, err := n.routes()
 	if err != nil {
 		return err
 	}
-	n.handler = n.metrics.Count(withTrace(inner))
+	n.handler = n.metrics.InstrumentHandler(withTrace(inner))
 	return nil
 }
 
@@ -162,18 +158,21 @@ func (n *Node) probed(ctx context.Context, pool *pgxpool.Pool) (health.Server, e
 func (n *Node) routes() (http.Handler, error) {
 	if !n.cfg.API {
 		mux := http.NewServeMux()
-		for _, pattern := range probes() {
+		for _, pattern := range []string{"GET /health", "GET /livez", "GET /readyz"} {
 			mux.Handle(pattern, n.health)
 		}
-		mux.Handle(scrape, n.metrics)
+		mux.Handle("GET /metrics", n.metrics)
 		return httpserver.Wrap(n.log, httpserver.Routes(mux)), nil
 	}
 	s := n.cfg.Settings
 	n.keys = newRing(n.pool, s.DatabaseSchema, n.log)
-	cfg := httpapi.Config{
-		Client: n.client, Keys: s.APIKeys, Stored: n.keys, Public: auth.RequireKeys(s.Host, nil) != nil, RequireReason: s.APIRequireReason,
-		Channels: s.Channels, Docs: s.Docs, Console: n.consoleSecret(), Logger: n.log, Health: n.health, Metrics: n.metrics,
-		Memory: int64(s.APIMemoryMB) << 20, Requests: s.APIMaxConnections / 4 * 3, Connections: s.DatabasePoolMax,
+	cfg := standalone.Config{
+		Config: httpapi.Config{
+			Client: n.client, Channels: s.Channels, RequireReason: s.APIRequireReason, Logger: n.log,
+			MaxMemoryBytes: int64(s.APIMemoryMB) << 20, MaxRequests: s.APIMaxConnections / 4 * 3, PoolSize: s.DatabasePoolMax,
+		},
+		Keys: s.APIKeys, Stored: n.keys, Public: auth.RequireKeys(s.Host, nil) != nil,
+		Docs: s.Docs, Console: n.consoleSecret(), Health: n.health, Metrics: n.metrics,
 	}
 	if s.Demo {
 		receiver, err := newReceiver(s, n.pool, n.log)
@@ -182,20 +181,7 @@ func (n *Node) routes() (http.Handler, error) {
 		}
 		cfg.Demo = receiver
 	}
-	return httpapi.New(cfg)
-}
-
-// probes are the patterns that health answers, and scrape is the one of metrics.
-func probes() []string { return []string{"GET /health", "GET /livez", "GET /readyz"} }
-
-const scrape = "GET /metrics"
-
-// patterns are those by which requests are counted.
-func (n *Node) patterns() ([]string, error) {
-	if n.cfg.API {
-		return httpapi.Patterns()
-	}
-	return append(probes(), scrape), nil
+	return standalone.New(cfg)
 }
 
 // Listen opens the port of the settings.

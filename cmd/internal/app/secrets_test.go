@@ -146,7 +146,7 @@ func TestNoFormOfDatabaseURLIsEverPrinted(t *testing.T) {
 }
 
 // refused is a source of metrics whose database quotes values.
-type refused struct{}
+type refused struct{ metrics.Source }
 
 func (refused) Stats(context.Context) (notifyq.Stats, error) {
 	return notifyq.Stats{}, fmt.Errorf("stats: %w", &pgconn.PgError{Code: "23505", Message: "canary", Detail: "canary"})
@@ -163,7 +163,7 @@ func TestSampleThatFailsIsLoggedWithoutTheServersWords(t *testing.T) {
 			cancel()
 		}
 	}
-	m, err := metrics.New(metrics.Config{Source: refused{}, Logger: app.NewLogger(out, slog.LevelDebug)})
+	m, err := metrics.New(metrics.Config{Client: refused{}, Logger: app.NewLogger(out, slog.LevelDebug)})
 	require.NoError(t, err)
 	m.Run(ctx)
 	require.Contains(t, out.String(), "database error 23505")

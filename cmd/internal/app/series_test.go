@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq/cmd/internal/settings"
-	"github.com/notifyq/notifyq/httpapi"
+	"github.com/notifyq/notifyq/internal/server/standalone"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
@@ -30,7 +30,7 @@ func TestStrangersCannotMakeManySeries(t *testing.T) {
 		node.handler.ServeHTTP(w, httptest.NewRequest(method, target, strings.NewReader("x")))
 		return w.Body.String()
 	}
-	patterns, err := httpapi.Patterns()
+	patterns, err := standalone.Patterns()
 	require.NoError(t, err)
 	for _, pattern := range patterns {
 		path := pattern[strings.Index(pattern, "/"):]

@@ -34,19 +34,18 @@ type worker struct {
 	pool      *pgxpool.Pool
 	log       *slog.Logger
 	providers provider.Set
-	calls     *metrics.Calls
 	current   atomic.Pointer[notifyq.Worker]
 }
 
 // newWorker checks everything that running it will need.
-func newWorker(s settings.Settings, pool *pgxpool.Pool, client *notifyq.Client, log *slog.Logger) (*worker, error) {
+func newWorker(s settings.Settings, pool *pgxpool.Pool, client *notifyq.Client, collector *metrics.Collector, log *slog.Logger) (*worker, error) {
 	providers, err := provider.New(s, pool, log)
 	if err != nil {
 		return nil, err
 	}
-	w := &worker{pool: pool, log: log, providers: providers, calls: metrics.NewCalls()}
+	w := &worker{pool: pool, log: log, providers: providers}
 	for channel, p := range providers.Channels {
-		p.Provider = w.calls.Timed(channel, p.Provider)
+		p.Provider = collector.InstrumentProvider(channel, p.Provider)
 		providers.Channels[channel] = p
 	}
 	w.cfg = workerConfig(s)
@@ -65,6 +64,7 @@ func newWorker(s settings.Settings, pool *pgxpool.Pool, client *notifyq.Client, 
 	if err := w.renew(); err != nil {
 		return nil, err
 	}
+	collector.AddWorker(func() notifyq.WorkerStats { return w.current.Load().Stats() })
 	if len(providers.Unserved) > 0 {
 		log.Warn("worker.channels_left", "channels", providers.Unserved, "provider", s.Provider)
 	}
@@ -139,9 +139,6 @@ func (w *worker) closeIdle() {
 		p.CloseIdleConnections()
 	}
 }
-
-// stats is for the metrics.
-func (w *worker) stats() (notifyq.WorkerStats, bool) { return w.current.Load().Stats(), true }
 
 // beating reports whether the loops that claim work. They begin with their first poll.
 func (w *worker) beating() bool {

@@ -100,14 +100,19 @@ func wrongTenant(tenant string) string {
 	switch {
 	case len(tenant) > notifyq.MaxTenantBytes:
 		return fmt.Sprintf("of at most %d bytes", notifyq.MaxTenantBytes)
-	case !utf8.ValidString(tenant) || strings.ContainsFunc(tenant, unsafeInTenant):
+	case !Printable(tenant):
 		return "without control characters"
 	default:
 		return ""
 	}
 }
 
-func unsafeInTenant(r rune) bool {
+// Printable reports whether name is valid UTF-8 without control characters.
+func Printable(name string) bool {
+	return utf8.ValidString(name) && !strings.ContainsFunc(name, isControl)
+}
+
+func isControl(r rune) bool {
 	return unicode.IsControl(r) || r == '\u2028' || r == '\u2029' || unicode.Is(unicode.Bidi_Control, r)
 }
 

@@ -13,6 +13,8 @@ var (
 	ErrUnknownKey = errors.New("no such API key")
 	// ErrNoKeys means that no key was ever stored.
 	ErrNoKeys = errors.New("there are no API keys")
+	// ErrKeysUnavailable wraps a failure to read the stored keys.
+	ErrKeysUnavailable = errors.New("cannot read API keys")
 )
 
 // How old may be what a Ring knows.

@@ -14,6 +14,7 @@ const (
 	CodeNotFound         = "not_found"
 	CodeMethodNotAllowed = "method_not_allowed"
 	CodeInternal         = "internal_error"
+	CodeUnavailable      = "unavailable"
 )
 
 // Problem is the one form of an error. It names fields and rules, and never holds a value that was submitted.

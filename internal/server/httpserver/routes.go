@@ -1,13 +1,15 @@
 package httpserver
 
 import (
+	"context"
 	"net/http"
 	"path"
+	"sync/atomic"
 )
 
-// Match is the pattern of mux that serves a request, or empty. Nothing serves a path that is not clean: the mux would
+// match is the pattern of mux that serves a request, or empty. Nothing serves a path that is not clean: the mux would
 // redirect it, but a body that is sent twice is no favour.
-func Match(mux *http.ServeMux, r *http.Request) string {
+func match(mux *http.ServeMux, r *http.Request) string {
 	if !clean(r) {
 		return ""
 	}
@@ -24,8 +26,11 @@ func clean(r *http.Request) bool {
 // Routes serves what mux has patterns for, and answers the rest with problems: 404, or 405 with Allow.
 func Routes(mux *http.ServeMux) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if pattern := Match(mux, r); pattern != "" {
+		if pattern := match(mux, r); pattern != "" {
 			routed(r.Context(), pattern)
+			if route, ok := r.Context().Value(routeKey{}).(*atomic.Value); ok {
+				route.Store(pattern)
+			}
 			mux.ServeHTTP(w, r)
 			return
 		}
@@ -42,6 +47,17 @@ func Routes(mux *http.ServeMux) http.Handler {
 			Status: http.StatusMethodNotAllowed, Code: CodeMethodNotAllowed, Detail: "This path does not have this method.",
 		})
 	})
+}
+
+type routeKey struct{}
+
+// WithRoute lets outer middleware find out which pattern Routes matched. The function returns "" if none matched.
+func WithRoute(ctx context.Context) (context.Context, func() string) {
+	var route atomic.Value // an http.TimeoutHandler in between runs Routes on another goroutine
+	return context.WithValue(ctx, routeKey{}, &route), func() string {
+		pattern, _ := route.Load().(string)
+		return pattern
+	}
 }
 
 // statusOnly takes down how a mux refuses a request.

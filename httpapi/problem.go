@@ -104,27 +104,24 @@ func refusalOf(err error) *refusal {
 	case errors.Is(err, notifyq.ErrRedriveOver):
 		return &refusal{status: http.StatusConflict, code: codeRedriveOver, detail: "The redrive has ended."}
 	case errors.Is(err, notifyq.ErrSchema):
-		return &refusal{
-			status: http.StatusServiceUnavailable, code: codeUnavailable,
-			detail: "The database does not have the schema that this server needs, or lacks a right on it.",
-			header: [][2]string{{"Retry-After", retryAfter}},
-		}
+		return unavailable(codeUnavailable, "The database schema is missing or incompatible, or the server lacks a privilege on it.")
 	case store.IsGuarded(err):
-		return &refusal{
-			status: http.StatusServiceUnavailable, code: codeUnavailable,
-			detail: "The database is guarded against writing for now. Nothing was changed. Try again later.",
-			header: [][2]string{{"Retry-After", retryAfter}},
-		}
+		return unavailable(codeUnavailable, "The database is currently read-only. Nothing was changed. Try again later.")
 	case databaseAway(err):
-		return &refusal{
-			status: http.StatusServiceUnavailable, code: codeUnavailable, detail: "The database does not answer. Try again.",
-			header: [][2]string{{"Retry-After", retryAfter}},
-		}
+		return unavailable(codeUnavailable, "The database is unavailable. Try again.")
 	default:
-		return &refusal{
-			status: http.StatusInternalServerError, code: httpserver.CodeInternal, detail: "Something went wrong here.",
-		}
+		return internalError()
 	}
+}
+
+func unavailable(code, detail string) *refusal {
+	return &refusal{
+		status: http.StatusServiceUnavailable, code: code, detail: detail, header: [][2]string{{"Retry-After", retryAfter}},
+	}
+}
+
+func internalError() *refusal {
+	return &refusal{status: http.StatusInternalServerError, code: httpserver.CodeInternal, detail: "An internal error occurred."}
 }
 
 // fieldError gives a field of the library the name that it has in JSON, and leaves nothing of Go in its rule.

@@ -1,7 +1,6 @@
-package httpapi
+package httpapi_test
 
 import (
-	"fmt"
 	"net/http"
 	"testing"
 
@@ -41,18 +40,7 @@ func TestDatabaseWithoutTheSchemaIsSaid(t *testing.T) {
 	for _, a := range []answered{s.post(t, "/notifications", body()), s.get(t, "/notifications")} {
 		p := a.requireProblem(t, http.StatusServiceUnavailable, "database_unavailable")
 		require.Contains(t, p.Detail, "schema")
-		require.NotContains(t, p.Detail, "does not answer")
+		require.NotContains(t, p.Detail, "is unavailable")
 		require.NotEmpty(t, a.header.Get("Retry-After"))
-	}
-}
-
-func TestWhatTheServerSaysTellsWhetherToTryAgain(t *testing.T) {
-	t.Parallel()
-	for code, status := range map[string]int{
-		"25006": 503, "0A000": 503, // it refuses to write; a statement was prepared before a migration
-		"57P01": 503, "53300": 503, "08006": 503, "28P01": 503, "3D000": 503, "40001": 503, "55P03": 503,
-		"22P02": 500, "23514": 500, "42601": 500, "XX000": 500,
-	} {
-		require.Equal(t, status, refusalOf(fmt.Errorf("x: %w", &pgconn.PgError{Code: code})).status, code)
 	}
 }

@@ -1,4 +1,4 @@
-package metrics
+package scrape
 
 import (
 	"bytes"
@@ -7,21 +7,21 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
-	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/metrics"
 )
 
 func TestJSONIsTheContract(t *testing.T) {
 	t.Parallel()
 	src := &source{stats: sampleStats()}
-	m := newMetrics(t, Config{Source: src})
-	m.sampler.take(t.Context())
-	m.sampler.last.took = time.Hour // a costly one is not repeated
+	m := newMetrics(t, metrics.Config{Client: src})
+	m.sampler.Take(t.Context())
+	lastSample(m).Took = time.Hour // a costly one is not repeated
 	answer := get(m, "application/json")
 	require.Equal(t, http.StatusOK, answer.Code)
 	require.Equal(t, "application/json", answer.Header().Get("Content-Type"))
@@ -32,45 +32,36 @@ func TestJSONIsTheContract(t *testing.T) {
 	require.Equal(t, 1, src.asked)
 }
 
-// Who reads the JSON has often just done something.
-func TestJSONSeesWhatWasDoneBefore(t *testing.T) {
+func TestJSONReflectsEarlierWrites(t *testing.T) {
 	t.Parallel()
-	db := dbtest.New(t)
-	client, err := notifyq.NewClient(db.Pool, notifyq.ClientConfig{Schema: db.Schema})
-	require.NoError(t, err)
-	m := newMetrics(t, Config{Source: client})
-	m.sampler.take(t.Context())
-	m.sampler.last.took = 0 // whatever this machine made of it
-	run(t, m)
-	_, err = client.Schedule(t.Context(), notifyq.Notification{
-		IdempotencyKey: uuid.NewString(), Recipient: "canary", Channel: "X", Payload: []byte(`1`), Delay: time.Hour,
+	synctest.Test(t, func(t *testing.T) {
+		src := &source{}
+		m := newMetrics(t, metrics.Config{Client: src})
+		go m.Run(t.Context())
+		synctest.Wait()
+		src.set(sampleStats(), nil)
+		require.Contains(t, get(m, "application/json").Body.String(), `"pending":1`)
 	})
-	require.NoError(t, err)
-	require.Eventually(t, func() bool {
-		return strings.Contains(get(m, "application/json").Body.String(), `"pending":1`)
-	}, 20*time.Second, 10*time.Millisecond)
 }
 
 func TestDatabaseAwayLeavesTheLastValuesForAMinute(t *testing.T) {
 	t.Parallel()
 	src := &source{err: errors.New("database connection failed")}
 	var logs bytes.Buffer
-	m := newMetrics(t, Config{Source: src, Logger: slog.New(slog.NewTextHandler(&logs, nil))})
-	m.sampler.take(t.Context())
+	m := newMetrics(t, metrics.Config{Client: src, Logger: slog.New(slog.NewTextHandler(&logs, nil))})
+	m.sampler.Take(t.Context())
 	answer := get(m, "application/json")
 	require.Equal(t, http.StatusServiceUnavailable, answer.Code)
 	require.Equal(t, "1", answer.Header().Get("Retry-After"))
 	require.Equal(t, "application/problem+json", answer.Header().Get("Content-Type"))
 
 	src.set(sampleStats(), nil)
-	m.sampler.take(t.Context())
+	m.sampler.Take(t.Context())
 	src.set(notifyq.Stats{}, errors.New("database connection failed"))
-	m.sampler.take(t.Context())
-	m.sampler.take(t.Context())
+	m.sampler.Take(t.Context())
+	m.sampler.Take(t.Context())
 	older := func(by time.Duration) {
-		m.sampler.mu.Lock()
-		defer m.sampler.mu.Unlock()
-		m.sampler.last.at = m.sampler.last.at.Add(-by)
+		lastSample(m).At = lastSample(m).At.Add(-by)
 	}
 	older(45 * time.Second)
 	answer = get(m, "application/json")
@@ -90,8 +81,8 @@ func TestDatabaseAwayLeavesTheLastValuesForAMinute(t *testing.T) {
 	require.Equal(t, 2, strings.Count(logs.String(), "metrics.sample_failed"), "once an outage")
 
 	src.set(sampleStats(), nil)
-	m.sampler.take(t.Context())
-	m.sampler.last.took = time.Hour // one that is not repeated
+	m.sampler.Take(t.Context())
+	lastSample(m).Took = time.Hour // one that is not repeated
 	require.Equal(t, http.StatusOK, get(m, "application/json").Code)
 }
 

@@ -1,4 +1,4 @@
-package metrics
+package scrape
 
 import (
 	"encoding/json"
@@ -40,29 +40,29 @@ const maxAge = time.Minute
 // serveJSON answers a person or a script, who often has just done something and wants to see it: where a sample is cheap it
 // waits for a new one. Age tells how old the values are. Few look at it, so that what an outage has left behind is not given
 // out for long.
-func (m *Metrics) serveJSON(w http.ResponseWriter, r *http.Request) {
-	last := m.sampler.fresh(r.Context())
+func (h *Handler) serveJSON(w http.ResponseWriter, r *http.Request) {
+	last := h.sampler.Fresh(r.Context())
 	switch {
 	case last == nil:
 		unavailable(w, r, "The database has not answered yet.")
 		return
-	case time.Since(last.at) > maxAge:
+	case time.Since(last.At) > maxAge:
 		unavailable(w, r, "The database has not answered for a while.")
 		return
 	}
-	jobs := last.stats.Jobs
-	w.Header().Set("Age", strconv.Itoa(int(last.age().Seconds())))
+	jobs := last.Stats.Jobs
+	w.Header().Set("Age", strconv.Itoa(int(last.Age().Seconds())))
 	text, _ := json.Marshal(overview{ // numbers and booleans
 		Jobs: jobCounts{
 			Pending: jobs[notifyq.StatusPending], Processing: jobs[notifyq.StatusProcessing], Sent: jobs[notifyq.StatusSent],
 			Failed: jobs[notifyq.StatusFailed], DeadLettered: jobs[notifyq.StatusDeadLettered],
 			Cancelled: jobs[notifyq.StatusCancelled],
 		},
-		QueueLagSeconds: last.stats.QueueLag.Seconds(),
+		QueueLagSeconds: last.Stats.QueueLag.Seconds(),
 		Webhooks: webhookCounts{
-			Pending: last.stats.Outbox.Pending, Delivered: last.stats.Outbox.Published, GivenUp: last.stats.Outbox.Parked,
+			Pending: last.Stats.Outbox.Pending, Delivered: last.Stats.Outbox.Published, GivenUp: last.Stats.Outbox.Parked,
 		},
-		Estimated: last.stats.Estimated || last.stats.Outbox.Estimated,
+		Estimated: last.Stats.Estimated || last.Stats.Outbox.Estimated,
 	})
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Cache-Control", "no-store")

@@ -9,13 +9,6 @@ import (
 	"github.com/notifyq/notifyq/internal/server/quota"
 )
 
-// Defaults of Config.
-const (
-	DefaultMemory      = 128 << 20
-	DefaultRequests    = 4096
-	DefaultConnections = 10
-)
-
 const (
 	// A batch takes about seven times its size while it is checked and stored: what it has, and six times as much.
 	storingFactor = 6
@@ -27,29 +20,29 @@ const (
 	spareConnections = 3
 )
 
-// shares are what the API keys divide among themselves, so that none can take it from the others.
-type shares struct {
+// quotas are what the API keys divide among themselves, so that none can take it from the others.
+type quotas struct {
 	requests *quota.Total // at once
 	memory   *quota.Total // for bodies and answers
 	storing  *quota.Total // memory too, of batches on their way into the database
 	database *quota.Total // connections, for calls that have one each
 }
 
-func newShares(cfg *Config) shares {
-	return shares{
-		requests: quota.New(int64(cfg.Requests)),
-		memory:   quota.New(cfg.Memory),
+func newQuotas(cfg *Config) quotas {
+	return quotas{
+		requests: quota.New(int64(cfg.MaxRequests)),
+		memory:   quota.New(cfg.MaxMemoryBytes),
 		storing:  quota.New(storingMemory),
-		database: quota.NewTurns(int64(cfg.Connections), int64(min(spareConnections, cfg.Connections/2))),
+		database: quota.NewTurns(int64(cfg.PoolSize), int64(min(spareConnections, cfg.PoolSize/2))),
 	}
 }
 
-// visit is what one request holds of the shares, from the end of its head to the last byte of its answer.
+// visit is what one request holds of the quotas, from the end of its head to the last byte of its answer.
 type visit struct {
 	request, memory, storing, database *quota.Part
 }
 
-func (s *shares) visit(key string) *visit {
+func (s *quotas) visit(key string) *visit {
 	return &visit{s.requests.Part(key), s.memory.Part(key), s.storing.Part(key), s.database.Part(key)}
 }
 

@@ -1,4 +1,4 @@
-package httpapi
+package standalone
 
 import (
 	"embed"
@@ -21,25 +21,25 @@ const pageCSP = "default-src 'none'; script-src 'self'; style-src 'self'; img-sr
 
 // addDocs serves the document, and a page that shows it and loads nothing from elsewhere. Everything else must have been
 // added before.
-func (a *api) addDocs() error {
-	document, err := json.Marshal(a.huma.OpenAPI())
+func (h *Handler) addDocs() error {
+	document, err := json.Marshal(h.OpenAPI())
 	if err != nil {
 		return fmt.Errorf("the OpenAPI document: %w", err)
 	}
-	a.handle(hidden("/openapi.json"), func(w http.ResponseWriter, _ *http.Request) {
+	h.Handle(hidden("/openapi.json"), func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
 		_, _ = w.Write(document)
 	})
 	own := map[string]string{"/docs": "index.html", "/docs/start.js": "start.js", "/docs/frame.css": "frame.css"}
 	for path, file := range own {
-		a.handle(hidden(path), func(w http.ResponseWriter, r *http.Request) {
+		h.Handle(hidden(path), func(w http.ResponseWriter, r *http.Request) {
 			pageHeaders(w)
 			http.ServeFileFS(w, r, pageFiles, "page/"+file)
 		})
 	}
 	bundle := v5emb.New("notifyq", "/openapi.json", "/docs")
 	for _, file := range []string{"swagger-ui.css", "swagger-ui-bundle.js", "favicon-32x32.png"} {
-		a.handle(hidden("/docs/"+file), func(w http.ResponseWriter, r *http.Request) {
+		h.Handle(hidden("/docs/"+file), func(w http.ResponseWriter, r *http.Request) {
 			pageHeaders(w)
 			bundle.ServeHTTP(w, r)
 		})

@@ -1,4 +1,4 @@
-package metrics
+package sampler
 
 import (
 	"context"
@@ -12,44 +12,6 @@ import (
 
 	"github.com/notifyq/notifyq"
 )
-
-func TestScrapesOfTextAskNothing(t *testing.T) {
-	t.Parallel()
-	src := &source{stats: sampleStats()}
-	m := newMetrics(t, Config{Source: src})
-	m.sampler.take(t.Context())
-	for range 50 {
-		get(m, "")
-	}
-	require.Equal(t, 1, src.asked)
-}
-
-// One that joins while a question runs must not get its answer, which may be older than what was done.
-func TestJSONWaitsForAQuestionThatBeginsAfterIt(t *testing.T) {
-	t.Parallel()
-	src := &source{stats: sampleStats()}
-	m := newMetrics(t, Config{Source: src})
-	m.sampler.take(t.Context())
-	src.mu.Lock()
-	src.hold, src.begun = make(chan struct{}), make(chan struct{})
-	src.mu.Unlock()
-	go m.sampler.take(t.Context())
-	<-src.begun // with the old numbers
-	m.sampler.mu.Lock()
-	next := m.sampler.next
-	m.sampler.mu.Unlock()
-	close(src.hold)
-	select {
-	case <-next:
-		t.Fatal("the question that ran already is not the next one")
-	default:
-	}
-	src.mu.Lock()
-	src.hold = nil
-	src.mu.Unlock()
-	m.sampler.take(t.Context())
-	<-next
-}
 
 func TestSamplingLeavesTheDatabaseAlone(t *testing.T) {
 	t.Parallel()
@@ -69,7 +31,7 @@ type slow struct {
 func (s *slow) Stats(context.Context) (notifyq.Stats, error) {
 	time.Sleep(s.took)
 	s.busy += s.took
-	return sampleStats(), nil
+	return notifyq.Stats{}, nil
 }
 
 // However many read the JSON, and however the samples' cost lies to the limits.
@@ -81,19 +43,19 @@ func TestReadersOfJSONLeaveTheDatabaseAlone(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			const minutes = 10
 			src := &slow{took: took}
-			s := newSampler(src, slog.New(slog.DiscardHandler))
+			s := For(src, slog.New(slog.DiscardHandler))
 			ctx, cancel := context.WithTimeout(t.Context(), minutes*time.Minute)
 			defer cancel()
 			var readers sync.WaitGroup
 			for range 3 {
 				readers.Go(func() {
 					for ctx.Err() == nil {
-						s.fresh(ctx)
+						s.Fresh(ctx)
 						time.Sleep(5 * time.Millisecond)
 					}
 				})
 			}
-			s.run(ctx)
+			s.Run(ctx)
 			readers.Wait()
 			require.LessOrEqual(t, src.busy, minutes*time.Minute/(restFactor+1)+took, took)
 			require.Positive(t, src.busy)
@@ -105,15 +67,29 @@ func TestReadersOfJSONLeaveTheDatabaseAlone(t *testing.T) {
 func TestReaderOfJSONGetsANewSampleWithinItsPatience(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		s := newSampler(&slow{took: cheap}, slog.New(slog.DiscardHandler))
+		s := For(&slow{took: cheap}, slog.New(slog.DiscardHandler))
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		go s.run(ctx)
+		go s.Run(ctx)
 		time.Sleep(cheap + time.Millisecond) // the worst moment: the rest has just begun
 		asked := time.Now()
-		sample := s.fresh(ctx)
-		require.False(t, sample.at.Before(asked))
+		sample := s.Fresh(ctx)
+		require.False(t, sample.At.Before(asked))
 		cancel()
 		synctest.Wait()
+	})
+}
+
+func (*slow) ChannelStates(context.Context) ([]notifyq.ChannelState, error) { return nil, nil }
+
+// A sample that is already running may miss the caller's latest write.
+func TestFreshWaitsForASampleThatStartsLater(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := For(&slow{took: 10 * time.Millisecond}, nil)
+		go s.Run(t.Context())
+		time.Sleep(5 * time.Millisecond)
+		called := time.Now()
+		require.True(t, s.Fresh(t.Context()).At.After(called))
 	})
 }

@@ -1,4 +1,4 @@
-package httpapi
+package httpapi_test
 
 import (
 	"context"
@@ -13,6 +13,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/notifyq/notifyq/httpapi"
+	"github.com/notifyq/notifyq/internal/server/standalone"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
@@ -26,9 +28,9 @@ const (
 // by is the header of a key's request.
 func by(key string) []string { return []string{"Authorization", "Bearer " + key} }
 
-func serveBoth(t *testing.T, change func(*Config)) *server {
+func serveBoth(t *testing.T, change func(*standalone.Config)) *server {
 	t.Helper()
-	return serve(t, func(c *Config) {
+	return serve(t, func(c *standalone.Config) {
 		keys(t, bothKeys)(c)
 		if change != nil {
 			change(c)
@@ -118,7 +120,7 @@ func (u *unread) Write(b []byte) (int, error) {
 
 func TestBodiesThatDoNotEndTakeNoMoreThanAShare(t *testing.T) {
 	t.Parallel()
-	s := serveBoth(t, func(c *Config) { c.Memory = 1 << 20 })
+	s := serveBoth(t, func(c *standalone.Config) { c.MaxMemoryBytes = 1 << 20 })
 	text := body("payload", `"`+strings.Repeat("x", 60<<10)+`"`)
 	became := s.hold(t, 100, "POST /notifications", text).count()
 	require.Equal(t, map[int]int{stuck: 8, http.StatusTooManyRequests: 92}, became)
@@ -130,7 +132,7 @@ func TestBodiesThatDoNotEndTakeNoMoreThanAShare(t *testing.T) {
 
 func TestAnswersThatAreNotReadTakeNoMoreThanAShare(t *testing.T) {
 	t.Parallel()
-	s := serveBoth(t, func(c *Config) { c.Memory = 16 << 20 })
+	s := serveBoth(t, func(c *standalone.Config) { c.MaxMemoryBytes = 16 << 20 })
 	for _, key := range []string{greedy, neighbour} {
 		s.fill(t, 1000, by(key)...)
 	}
@@ -146,7 +148,7 @@ func TestAnswersThatAreNotReadTakeNoMoreThanAShare(t *testing.T) {
 func TestSlowBatchesDoNotKeepOthersOut(t *testing.T) {
 	t.Parallel()
 	s := serveBoth(t, nil)
-	became := s.hold(t, 4, "POST /notifications/batch", batchOf(maxBatchBytes-100<<10)).count()
+	became := s.hold(t, 4, "POST /notifications/batch", batchOf(httpapi.MaxBatchBytes-100<<10)).count()
 	require.Equal(t, map[int]int{stuck: 4}, became)
 	a := s.post(t, "/notifications/batch", batchOf(1600<<10), by(neighbour)...)
 	require.Equal(t, http.StatusOK, a.status, a.body)
@@ -182,7 +184,7 @@ func TestSlowCallsDoNotTakeAllConnections(t *testing.T) {
 
 func TestKeyHasNoMoreThanItsShareOfRequests(t *testing.T) {
 	t.Parallel()
-	s := serveBoth(t, func(c *Config) { c.Requests = 4; everything(c) })
+	s := serveBoth(t, func(c *standalone.Config) { c.MaxRequests = 4; everything(c) })
 	became := s.hold(t, 3, "POST /notifications", "{").count()
 	require.Equal(t, map[int]int{stuck: 2, http.StatusTooManyRequests: 1}, became)
 	s.get(t, "/notifications", by(greedy)...).requireProblem(t, http.StatusTooManyRequests, "too_many_requests")
@@ -195,7 +197,7 @@ func TestKeyHasNoMoreThanItsShareOfRequests(t *testing.T) {
 // What anybody does at once with the settings as they are, however slow the machine is.
 func TestManyCallsOfAKeyAtOnceJustWork(t *testing.T) {
 	t.Parallel()
-	s := serveBoth(t, func(c *Config) { c.Timeout = time.Minute })
+	s := serveBoth(t, func(c *standalone.Config) { c.Timeout = time.Minute })
 	s.fill(t, 1000, by(greedy)...)
 	statuses := make(chan int, 550)
 	for i := range 500 {
@@ -219,7 +221,7 @@ func TestOneConnectionIsEnough(t *testing.T) {
 	db := dbtest.New(t)
 	cfg := db.Pool.Config().Copy()
 	cfg.MaxConns, cfg.MinConns, cfg.MinIdleConns = 1, 0, 0
-	s := serveOn(t, withPool(db, poolOf(t, cfg)), func(c *Config) { c.Connections, c.Timeout = 1, time.Minute })
+	s := serveOn(t, withPool(db, poolOf(t, cfg)), func(c *standalone.Config) { c.PoolSize, c.Timeout = 1, time.Minute })
 	id := s.made(t, "first", "ok", "delaySeconds", "60")
 	var all sync.WaitGroup
 	for _, c := range append(everyCall(id), everyCall(id)...) {
@@ -230,5 +232,5 @@ func TestOneConnectionIsEnough(t *testing.T) {
 		})
 	}
 	all.Wait()
-	require.Equal(t, http.StatusOK, s.post(t, "/notifications/batch", batchOf(maxBatchBytes-100<<10)).status)
+	require.Equal(t, http.StatusOK, s.post(t, "/notifications/batch", batchOf(httpapi.MaxBatchBytes-100<<10)).status)
 }

@@ -1,4 +1,4 @@
-package httpapi
+package httpapi_test
 
 import (
 	"encoding/hex"
@@ -11,6 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/httpapi"
+	"github.com/notifyq/notifyq/internal/server/standalone"
 )
 
 // The first request is one that the first release stored, with what it stored of it (testdata/released/data.sql). Whoever repeats
@@ -58,7 +60,7 @@ func TestOtherSpellingsAreTheSameRequest(t *testing.T) {
 // Names that differ only in case can be two channels. Then each is only what it is called.
 func TestChannelsThatDifferInCaseAreToldApart(t *testing.T) {
 	t.Parallel()
-	s := serve(t, func(c *Config) { c.Channels = []notifyq.Channel{"EMAIL", "email", "WhatsApp", "SMS"} })
+	s := serve(t, func(c *standalone.Config) { c.Channels = []notifyq.Channel{"EMAIL", "email", "WhatsApp", "SMS"} })
 	for name, want := range map[string]string{
 		"EMAIL": "EMAIL", "email": "email", "WhatsApp": "WhatsApp", "whatsapp": "WhatsApp", "sms": "SMS", "Email": "", "ſMS": "",
 	} {
@@ -98,9 +100,9 @@ func TestMistakesAreToldWithWhatIsMeant(t *testing.T) {
 		{body("send_at", "1"), "must not have other members than documented; did you mean sendAt?"},
 		{body("Priority", "1"), "must not have other members than documented; did you mean priority?"},
 		{body("subject", "1"), "must not have other members than documented"},
-		{body("sendAt", `"tomorrow"`), timeRule},
-		{body("sendAt", `"01/02/2026"`), timeRule},
-		{body("sendAt", `"2026-01-02T03:04:05"`), timeRule},
+		{body("sendAt", `"tomorrow"`), httpapi.TimeRule},
+		{body("sendAt", `"01/02/2026"`), httpapi.TimeRule},
+		{body("sendAt", `"2026-01-02T03:04:05"`), httpapi.TimeRule},
 	} {
 		p := s.post(t, "/notifications", c.body).requireProblem(t, http.StatusBadRequest, "invalid_request")
 		require.Len(t, p.Errors, 1)
@@ -111,20 +113,4 @@ func TestMistakesAreToldWithWhatIsMeant(t *testing.T) {
 	require.Contains(t, s.get(t, "/notifications?idempotency_key=x").body, "did you mean idempotencyKey?")
 	require.Contains(t, s.post(t, "/notifications/retry", `{"per_second":1}`).body, "did you mean perSecond?")
 	require.Zero(t, s.stored(t))
-}
-
-func TestWholeNumbers(t *testing.T) {
-	t.Parallel()
-	for text, want := range map[string]int64{
-		"0": 0, "-0": 0, "-0.0": 0, "60": 60, "60.0": 60, "6e1": 60, "6E+1": 60, "600e-1": 60, "-6.0": -6, "9007199254740993": 9007199254740993,
-		"9223372036854775808": 1<<63 - 1, "1e300": 1<<63 - 1, "-1e300": -1 << 63,
-	} {
-		got, whole := wholeNumber(text)
-		require.True(t, whole, text)
-		require.Equal(t, want, got, text)
-	}
-	for _, text := range []string{"", "60.5", "1e-1", "+5", " 5", "0x10", "0x1p4", "1_0", "inf", "NaN", "null", "true", `"5"`, "[5]", "5.", ".5"} {
-		_, whole := wholeNumber(text)
-		require.False(t, whole, text)
-	}
 }

@@ -1,0 +1,48 @@
+package httpapi
+
+import (
+	"slices"
+	"strings"
+)
+
+const (
+	MaxBatchBytes = maxBatchBytes
+	MaxEnabled    = maxEnabled
+	TimeRule      = timeRule
+)
+
+// OperatorAction describes a route that changes state on an operator's behalf.
+type OperatorAction struct {
+	Method, Path         string
+	HasBody, TakesReason bool
+}
+
+func OperatorActions() (actions []OperatorAction) {
+	for _, e := range new(api).endpoints() {
+		if e.changes() {
+			actions = append(actions, OperatorAction{e.op.Method, e.op.Path, e.body != nil, e.takesReason()})
+		}
+	}
+	return actions
+}
+
+// Body is a valid notification with members changed: a value of raw JSON, or nothing to leave it out.
+func Body(changes ...string) string {
+	members := map[string]string{
+		"idempotencyKey": `"k"`, "recipient": `"u@example.test"`, "channel": `"EMAIL"`, "payload": `{"t":1}`,
+	}
+	order := []string{"idempotencyKey", "recipient", "channel", "payload"}
+	for pair := range slices.Chunk(changes, 2) {
+		if _, known := members[pair[0]]; !known {
+			order = append(order, pair[0])
+		}
+		members[pair[0]] = pair[1]
+	}
+	var parts []string
+	for _, name := range order {
+		if members[name] != "" {
+			parts = append(parts, `"`+name+`":`+members[name])
+		}
+	}
+	return "{" + strings.Join(parts, ",") + "}"
+}

@@ -1,0 +1,112 @@
+package httpapi
+
+import (
+	"fmt"
+	"net/http"
+	"reflect"
+	"strings"
+	"testing"
+
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+)
+
+// The types that document bodies are not those that read them. Every member must be known, and nothing else.
+func TestDocumentedMembersAreThoseThatAreRead(t *testing.T) {
+	t.Parallel()
+	a := newAPI(Config{Client: new(notifyq.Client)})
+	read := map[string]func(string) error{
+		"notificationBody": func(s string) error {
+			_, broken := a.decodeNotification("body", []byte(s))
+			return orNil(broken != nil, breaks(broken))
+		},
+		"bulkRetryBody":    func(s string) error { _, err := decodeBulkRetry([]byte(s)); return err },
+		"startRedriveBody": func(s string) error { _, err := a.decodeStartRedrive([]byte(s)); return err },
+		"enableBody":       func(s string) error { _, err := decodeEnable([]byte(s)); return err },
+		"reasonBody":       func(s string) error { _, err := decodeReason([]byte(s)); return err },
+		"batchBody":        func(s string) error { _, err := decodeBatch([]byte(s)); return err },
+		"searchBody":       func(s string) error { _, _, err := a.decodeSearch([]byte(s)); return err },
+	}
+	seen := map[string]bool{}
+	for _, e := range a.endpoints() {
+		if e.body == nil {
+			continue
+		}
+		model := reflect.TypeOf(e.body.model)
+		decode := read[model.Name()]
+		require.NotNil(t, decode, model.Name())
+		seen[model.Name()] = true
+		for i := range model.NumField() {
+			name, _, _ := strings.Cut(model.Field(i).Tag.Get("json"), ",")
+			require.NotContains(t, faults(decode(`{"`+name+`":1}`)), "body", name)
+		}
+		require.Contains(t, faults(decode(`{"somethingElse":1}`)), "body")
+	}
+	require.Len(t, seen, len(read))
+}
+
+func orNil(is bool, err error) error {
+	if is {
+		return err
+	}
+	return nil
+}
+
+func faults(err error) (fields []string) {
+	if err == nil {
+		return nil
+	}
+	for _, f := range refusalOf(err).errors {
+		fields = append(fields, f.Field)
+	}
+	return fields
+}
+
+func TestWholeNumbers(t *testing.T) {
+	t.Parallel()
+	for text, want := range map[string]int64{
+		"0": 0, "-0": 0, "-0.0": 0, "60": 60, "60.0": 60, "6e1": 60, "6E+1": 60, "600e-1": 60, "-6.0": -6, "9007199254740993": 9007199254740993,
+		"9223372036854775808": 1<<63 - 1, "1e300": 1<<63 - 1, "-1e300": -1 << 63,
+	} {
+		got, whole := wholeNumber(text)
+		require.True(t, whole, text)
+		require.Equal(t, want, got, text)
+	}
+	for _, text := range []string{"", "60.5", "1e-1", "+5", " 5", "0x10", "0x1p4", "1_0", "inf", "NaN", "null", "true", `"5"`, "[5]", "5.", ".5"} {
+		_, whole := wholeNumber(text)
+		require.False(t, whole, text)
+	}
+}
+
+func TestWhatTheServerSaysTellsWhetherToTryAgain(t *testing.T) {
+	t.Parallel()
+	for code, status := range map[string]int{
+		"25006": 503, "0A000": 503, // it refuses to write; a statement was prepared before a migration
+		"57P01": 503, "53300": 503, "08006": 503, "28P01": 503, "3D000": 503, "40001": 503, "55P03": 503,
+		"22P02": 500, "23514": 500, "42601": 500, "XX000": 500,
+	} {
+		require.Equal(t, status, refusalOf(fmt.Errorf("x: %w", &pgconn.PgError{Code: code})).status, code)
+	}
+}
+
+// Who looks has the share of their key, and what others have is left to them.
+func TestConsoleTakesNoMoreThanAKeysShare(t *testing.T) {
+	t.Parallel()
+	a := newAPI(Config{Client: new(notifyq.Client), MaxRequests: 4})
+	const key = "ann"
+	serving, end := make(chan struct{}), make(chan struct{})
+	hold := http.HandlerFunc(func(http.ResponseWriter, *http.Request) { serving <- struct{}{}; <-end })
+	r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "/", nil)
+	require.NoError(t, err)
+	held := make(chan error, 1)
+	go func() { held <- a.ServePage(nil, r, key, hold) }()
+	<-serving
+	other := a.quotas.visit(key)
+	require.NoError(t, other.request.Take(1))
+	require.Error(t, a.ServePage(nil, r, key, hold), "half of four")
+	other.end()
+	close(end)
+	require.NoError(t, <-held)
+}

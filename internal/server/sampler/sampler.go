@@ -1,0 +1,178 @@
+// Package sampler polls queue statistics in the background, so that scrapes never query the database.
+//
+// The pause between samples is 20 times the duration of the last one, and between 1 and 30 seconds. Sampling therefore
+// uses less than 5% of one connection, or 25% if every sample runs into its timeout. Callers of Fresh can shorten the
+// pause after a cheap sample, but never raise the load above 20%.
+package sampler
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/notifyq/notifyq"
+)
+
+const (
+	// sampleTimeout bounds a sample.
+	sampleTimeout = 10 * time.Second
+	minPause      = time.Second
+	maxPause      = 30 * time.Second
+	// pauseFactor keeps sampling below a twentieth of the time, up to samples for which maxPause is shorter.
+	pauseFactor = 20
+	// minRest and restFactor are what is left of the pause where somebody waits: anybody may ask, as often as they like.
+	minRest    = 50 * time.Millisecond
+	restFactor = 4
+	// patience is how long somebody who reads the JSON waits for a new sample.
+	patience = 500 * time.Millisecond
+	// cheap is what a sample may have taken for that to be worth it: rest and sample are over within the patience.
+	cheap = patience / (restFactor + 1)
+)
+
+// Source is implemented by *notifyq.Client.
+type Source interface {
+	Stats(ctx context.Context) (notifyq.Stats, error)
+	ChannelStates(ctx context.Context) ([]notifyq.ChannelState, error)
+}
+
+// Sample is an immutable snapshot of the queue.
+type Sample struct {
+	Stats      notifyq.Stats
+	Channels   []notifyq.ChannelState // empty if only a replica is available
+	At         time.Time
+	Took       time.Duration
+	replicaLag time.Duration
+}
+
+// Age returns the maximum age of the values, including replica lag.
+func (s *Sample) Age() time.Duration { return time.Since(s.At) + s.replicaLag }
+
+// Sampler takes one sample at a time and keeps the latest.
+type Sampler struct {
+	Source
+	logger *slog.Logger
+	kick   chan struct{} // signals that a caller is waiting for a new sample
+
+	mu       sync.Mutex
+	last     *Sample // nil before the first sample
+	failing  bool    // the last attempt failed
+	partial  bool    // the last sample has no channels
+	failures int64
+	next     chan struct{} // closed when the next attempt to start has finished
+}
+
+// For returns a sampler for source. If source is already a Sampler, For returns it, so that the Prometheus and JSON
+// formats can share one set of queries. A nil logger discards events.
+func For(source Source, logger *slog.Logger) *Sampler {
+	if shared, ok := source.(*Sampler); ok {
+		return shared
+	}
+	logger = cmp.Or(logger, slog.New(slog.DiscardHandler))
+	return &Sampler{Source: source, logger: logger, kick: make(chan struct{}, 1), next: make(chan struct{})}
+}
+
+// Run takes samples until ctx is cancelled, starting immediately.
+func (s *Sampler) Run(ctx context.Context) {
+	for ctx.Err() == nil {
+		s.pause(ctx, s.Take(ctx))
+	}
+}
+
+// pause waits after a try that took so long. Whoever reads the JSON shortens it, and not below the rest: otherwise a client
+// in a loop would keep a connection busy for all of the time.
+func (s *Sampler) pause(ctx context.Context, took time.Duration) {
+	rest := time.NewTimer(restAfter(took))
+	defer rest.Stop()
+	select {
+	case <-ctx.Done():
+		return
+	case <-rest.C:
+	}
+	remaining := time.NewTimer(pauseAfter(took) - restAfter(took))
+	defer remaining.Stop()
+	select {
+	case <-ctx.Done():
+	case <-remaining.C:
+	case <-s.kick:
+	}
+}
+
+func pauseAfter(took time.Duration) time.Duration {
+	return min(max(pauseFactor*took, minPause), maxPause)
+}
+
+func restAfter(took time.Duration) time.Duration { return min(max(restFactor*took, minRest), maxPause) }
+
+// Take makes one try and returns how long it took.
+func (s *Sampler) Take(ctx context.Context) time.Duration {
+	s.mu.Lock()
+	done := s.next
+	s.next = make(chan struct{}) // who comes from now on waits for the next try: this one may see less than they did
+	s.mu.Unlock()
+	defer close(done)
+
+	begun := time.Now()
+	call, cancel := context.WithTimeout(ctx, sampleTimeout)
+	call, age := notifyq.WithReadAge(call)
+	stats, err := s.Stats(call)
+	var channels []notifyq.ChannelState
+	var channelsErr error // of the channels, while a replica tells the rest
+	if err == nil {
+		channels, channelsErr = s.ChannelStates(call)
+	}
+	cancel()
+	took := time.Since(begun)
+	late, _ := age.Max()
+	if ctx.Err() != nil {
+		return took
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch {
+	case err == nil:
+		s.last = &Sample{stats, channels, begun, took, late}
+		if channelsErr != nil && !s.partial {
+			s.logger.WarnContext(ctx, "metrics.sample_failed", "of", "channels", "error", channelsErr)
+		}
+		s.partial = channelsErr != nil
+	default:
+		s.failures++
+		if !s.failing { // once for each time that it begins to fail
+			s.logger.WarnContext(ctx, "metrics.sample_failed", "error", err)
+		}
+	}
+	s.failing = err != nil
+	return took
+}
+
+// Current is the last sample, or nil before the first.
+func (s *Sampler) Current() (last *Sample, failures int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.last, s.failures
+}
+
+// Fresh is a sample that was begun after now, if that is cheap to have, and else the last one.
+func (s *Sampler) Fresh(ctx context.Context) *Sample {
+	s.mu.Lock()
+	last, failing, next := s.last, s.failing, s.next
+	s.mu.Unlock()
+	if failing || last != nil && last.Took > cheap {
+		return last
+	}
+	select {
+	case s.kick <- struct{}{}:
+	default: // somebody else has
+	}
+	timer := time.NewTimer(patience)
+	defer timer.Stop()
+	select {
+	case <-next:
+	case <-timer.C:
+	case <-ctx.Done():
+	}
+	last, _ = s.Current()
+	return last
+}

@@ -1,0 +1,30 @@
+package standalone
+
+import (
+	"cmp"
+	"log/slog"
+	"net/http"
+
+	"github.com/danielgtaylor/huma/v2"
+
+	"github.com/notifyq/notifyq/internal/server/auth"
+	"github.com/notifyq/notifyq/internal/server/signin"
+)
+
+const consolePath = "/console"
+
+// addConsole mounts the console under one wildcard route, which keeps personal data in its paths out of logs and
+// metrics.
+func (h *Handler) addConsole(keys *auth.Door) {
+	console := http.StripPrefix(consolePath, signin.New(signin.Config{
+		Client: h.cfg.Client, Door: keys, Secret: h.cfg.Console, Share: h.ServePage, RequireReason: h.cfg.RequireReason,
+		Logger: cmp.Or(h.cfg.Logger, slog.New(slog.DiscardHandler)),
+	}))
+	h.Handle(hidden(consolePath), func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Location", "console/") // relative, because a proxy may have stripped a prefix
+		w.WriteHeader(http.StatusSeeOther)
+	})
+	for _, method := range []string{http.MethodGet, http.MethodPost} {
+		h.Handle(&huma.Operation{Method: method, Path: consolePath + "/{page...}", Hidden: true}, console.ServeHTTP)
+	}
+}

@@ -1,0 +1,36 @@
+package standalone
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+
+	"github.com/notifyq/notifyq/httpapi"
+	"github.com/notifyq/notifyq/internal/server/auth"
+)
+
+// authenticate maps a request's API key to an identity.
+func authenticate(keys *auth.Door, r *http.Request) (httpapi.Identity, error) {
+	scopes := []httpapi.Scope{httpapi.ScopeSchedule, httpapi.ScopeRead, httpapi.ScopeOperate}
+	key, err := keys.Find(r.Context(), auth.Presented(r))
+	switch {
+	case errors.Is(err, auth.ErrNoKeys):
+		if err := auth.RequireLoopback(r); err != nil {
+			return httpapi.Identity{}, err
+		}
+		return httpapi.Identity{Actor: auth.Anonymous, AllTenants: true, Scopes: scopes}, nil
+	case errors.Is(err, auth.ErrUnknownKey):
+		return httpapi.Identity{}, err
+	case err != nil:
+		return httpapi.Identity{}, fmt.Errorf("%w: %w", auth.ErrKeysUnavailable, err)
+	}
+	id := httpapi.Identity{
+		Actor: key.Name(), AllTenants: key.WholeSystem(),
+		Scopes: slices.DeleteFunc(scopes, func(s httpapi.Scope) bool { return !key.Allows(auth.Scope(s)) }),
+	}
+	if tenant := key.Tenant(); tenant != nil {
+		id.Tenant = *tenant
+	}
+	return id, nil
+}

@@ -1,0 +1,85 @@
+// Package standalone builds notifyq-api's handler: package httpapi plus API keys, the console with its sign-in page,
+// the API documentation, health checks and metrics.
+package standalone
+
+import (
+	"context"
+	"net/http"
+
+	"github.com/danielgtaylor/huma/v2"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/httpapi"
+	"github.com/notifyq/notifyq/internal/server/auth"
+)
+
+// Config configures the handler. Only Client is required. New sets Authenticate.
+type Config struct {
+	httpapi.Config
+
+	// Keys are the keys from API_KEYS. With no keys here or in Stored, local callers have full access.
+	Keys []auth.Key
+	// Stored holds the keys from the database. It may be nil.
+	Stored *auth.Ring
+	// Public means that other machines can reach the server, so a key is required even if none exists yet.
+	Public bool
+	// Docs enables /openapi.json and /docs.
+	Docs bool
+	// Console returns the secret that encrypts session cookies. Nil disables /console.
+	Console func(ctx context.Context) ([]byte, error)
+	// Health serves /health, /livez and /readyz, Metrics serves /metrics, and Demo serves POST /webhooks/mock. A nil
+	// handler disables its routes.
+	Health, Metrics, Demo http.Handler
+}
+
+// extensible is implemented by the handler that httpapi.New returns. Routes added through it share the API's
+// middleware, OpenAPI document and quotas, without adding to httpapi's public surface.
+type extensible interface {
+	http.Handler
+	Handle(op *huma.Operation, serve http.HandlerFunc)
+	OpenAPI() *huma.OpenAPI
+	Patterns() []string
+	ProblemResponse(status int) *huma.Response
+	ServePage(w http.ResponseWriter, r *http.Request, actor string, next http.Handler) error
+}
+
+// Handler serves all of notifyq-api's routes.
+type Handler struct {
+	extensible
+	cfg Config
+}
+
+// New returns the handler, including its middleware.
+func New(cfg Config) (*Handler, error) {
+	keys := &auth.Door{Keys: cfg.Keys, Stored: cfg.Stored, Public: cfg.Public}
+	cfg.Authenticate = func(r *http.Request) (httpapi.Identity, error) { return authenticate(keys, r) }
+	api, err := httpapi.New(cfg.Config)
+	if err != nil {
+		return nil, err
+	}
+	h := &Handler{extensible: api.(extensible), cfg: cfg}
+	h.mount()
+	if cfg.Console != nil {
+		h.addConsole(keys)
+	}
+	if cfg.Docs {
+		if err := h.addDocs(); err != nil {
+			return nil, err
+		}
+	}
+	return h, nil
+}
+
+// Patterns returns the http.ServeMux patterns of every route, including the optional ones.
+func Patterns() ([]string, error) {
+	unused := http.NotFoundHandler()
+	h, err := New(Config{
+		Config: httpapi.Config{Client: new(notifyq.Client)}, // never called
+		Docs:   true, Health: unused, Metrics: unused, Demo: unused,
+		Console: func(context.Context) ([]byte, error) { return nil, nil },
+	})
+	if err != nil {
+		return nil, err
+	}
+	return h.Patterns(), nil
+}
