@@ -76,7 +76,7 @@ func (p paths) answers(t *testing.T, base, method, path, body string, header ...
 	status, got, text := exchange(t, method, base+target, body, header...)
 	known := slices.Collect(maps.Keys(p[path][strings.ToLower(method)].Responses))
 	require.Contains(t, known, strconv.Itoa(status), method+" "+path+text)
-	probe := slices.Contains(probes(), http.MethodGet+" "+path) // whose bodies are what orchestrators know
+	probe := slices.Contains([]string{"GET /health", "GET /livez", "GET /readyz"}, http.MethodGet+" "+path) // whose bodies are what orchestrators know
 	if status < http.StatusBadRequest || probe {
 		return status
 	}

@@ -106,7 +106,7 @@ func TestWorkerDeliversWithTheMockTellsTheWebhookAndEndsCleanly(t *testing.T) {
 	require.Zero(t, p.end())
 	require.Contains(t, p.stdout(), "process.stopped")
 	require.Contains(t, p.stdout(), "job.sent")
-	require.Contains(t, p.stdout(), "WORKER_CONCURENCY is no setting; is WORKER_CONCURRENCY meant?")
+	require.Contains(t, p.stdout(), "unknown environment variable WORKER_CONCURENCY; did you mean WORKER_CONCURRENCY?")
 	requireNoCanary(t, p)
 }
 

@@ -1,20 +1,26 @@
 package deploy_test
 
 import (
-	"context"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/httpapi"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/metrics"
+	"github.com/notifyq/notifyq/notifyqtest"
 )
 
 // registry is what a scrape brings: values of labels by metric and label. The parts of a histogram count as metrics.
@@ -25,57 +31,67 @@ var (
 	labelPattern  = regexp.MustCompile(`([a-z_]+)="([^"]*)"`)
 )
 
-// source has something of everything.
-type source struct{}
-
-func (source) Stats(context.Context) (notifyq.Stats, error) {
-	return notifyq.Stats{Outbox: notifyq.OutboxStats{Failing: map[int]int64{1: 1, 3: 1, 10: 1}}}, nil
-}
-
-// scraped is what a process exports that is API and worker in one.
+// scraped runs a service that embeds a worker, a relay and the HTTP API through the public packages, and returns its
+// metrics. The binaries use the same collector, so checking the alerts and the dashboard against it covers both.
 func scraped(t *testing.T) registry {
 	t.Helper()
-	calls := metrics.NewCalls()
-	calls.Timed(notifyq.ChannelEmail, nil)
-	m, err := metrics.New(metrics.Config{
-		Calls:  calls,
-		Source: source{}, Channels: func(context.Context) ([]notifyq.ChannelState, error) {
-			return []notifyq.ChannelState{{Channel: notifyq.ChannelEmail}}, nil
-		},
-		Pool: dbtest.New(t).Pool, Routes: []string{"POST /notifications", "GET /livez"}, Binary: "notifyq-api", Version: "v0",
-		Worker: func() (notifyq.WorkerStats, bool) {
-			return notifyq.WorkerStats{
-				PolledAt: time.Now(), Doubted: map[notifyq.Channel]bool{notifyq.ChannelEmail: false},
-				Deliveries: map[notifyq.Channel]notifyq.DeliveryCounts{notifyq.ChannelEmail: {}},
-				Relay:      notifyq.RelayStats{PolledAt: time.Now()},
-			}, true
+	db, logger := dbtest.New(t), slog.New(slog.DiscardHandler)
+	client, err := notifyq.NewClient(db.Pool, notifyq.ClientConfig{Schema: db.Schema, Logger: logger})
+	require.NoError(t, err)
+	collector, err := metrics.New(metrics.Config{Client: client, Pool: db.Pool, Binary: "notifyq-api"})
+	require.NoError(t, err)
+	worker, err := notifyq.NewWorker(db.Pool, notifyq.WorkerConfig{
+		Schema: db.Schema, Logger: logger, Publisher: &notifyqtest.Publisher{},
+		Providers: map[notifyq.Channel]notifyq.ProviderConfig{
+			notifyq.ChannelEmail: {Provider: collector.InstrumentProvider(notifyq.ChannelEmail, &notifyqtest.Provider{})},
 		},
 	})
 	require.NoError(t, err)
-	ctx, stop := context.WithCancel(t.Context())
-	ended := make(chan struct{})
-	go func() {
-		defer close(ended)
-		m.Run(ctx)
-	}()
-	defer func() {
-		stop()
-		<-ended
-	}()
-	ask := func(accept string) *httptest.ResponseRecorder {
-		r := httptest.NewRequestWithContext(ctx, http.MethodGet, "/metrics", nil)
-		r.Header.Set("Accept", accept)
-		w := httptest.NewRecorder()
-		m.ServeHTTP(w, r)
-		return w
-	}
-	for ask("application/json").Code != http.StatusOK { // it waits for a sample
-		require.NoError(t, ctx.Err())
-	}
-	post := httptest.NewRequestWithContext(ctx, http.MethodPost, "/notifications", nil)
-	stored := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusCreated) })
-	m.Count(stored).ServeHTTP(httptest.NewRecorder(), post)
-	return parsed(ask("text/plain").Body.String())
+	collector.AddWorker(worker.Stats)
+	mux := serviceMux(t, client, collector)
+
+	post := httptest.NewRequest(http.MethodPost, "/queue/notifications",
+		strings.NewReader(`{"idempotencyKey":"k","recipient":"user@example.test","channel":"EMAIL","payload":{}}`))
+	post.Header.Set("Content-Type", "application/json")
+	created := httptest.NewRecorder()
+	mux.ServeHTTP(created, post)
+	require.Equal(t, http.StatusCreated, created.Code, created.Body.String())
+
+	var running sync.WaitGroup
+	t.Cleanup(running.Wait)
+	running.Go(func() { collector.Run(t.Context()) })
+	running.Go(func() {
+		if err := worker.Run(t.Context()); err != nil {
+			t.Error(err)
+		}
+	})
+	var found registry
+	require.Eventually(t, func() bool {
+		stats, w := worker.Stats(), httptest.NewRecorder()
+		mux.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/metrics", nil))
+		found = parsed(w.Body.String())
+		return stats.Sent == 1 && !stats.PolledAt.IsZero() && !stats.Relay.PolledAt.IsZero() &&
+			found["notifyq_channel_workers"] != nil && found["notifyq_jobs"] != nil
+	}, time.Minute, 20*time.Millisecond)
+	require.Equal(t, []string{"/notifications"}, found["notifyq_http_requests_total"]["route"], "alerts match routes without the prefix")
+	return found
+}
+
+func serviceMux(t *testing.T, client *notifyq.Client, collector *metrics.Collector) *http.ServeMux {
+	t.Helper()
+	api, err := httpapi.New(httpapi.Config{
+		Client: client, Timeout: time.Minute,
+		Authenticate: func(*http.Request) (httpapi.Identity, error) {
+			return httpapi.Identity{Actor: "test", Scopes: []httpapi.Scope{httpapi.ScopeSchedule}}, nil
+		},
+	})
+	require.NoError(t, err)
+	own := prometheus.NewPedanticRegistry()
+	own.MustRegister(collector, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	mux := http.NewServeMux()
+	mux.Handle("/queue/", http.StripPrefix("/queue", collector.InstrumentHandler(api)))
+	mux.Handle("GET /metrics", promhttp.HandlerFor(own, promhttp.HandlerOpts{}))
+	return mux
 }
 
 func parsed(text string) registry {

@@ -165,7 +165,7 @@ func TestMissingRightNamesTheGrants(t *testing.T) {
 	})
 	code, body := get(c, "/readyz")
 	require.Equal(t, http.StatusServiceUnavailable, code)
-	require.Contains(t, body, "role of the database's URL lacks the right USAGE on schema notifyq; run the grants")
+	require.Contains(t, body, "role of the database's URL lacks the USAGE privilege on schema notifyq; run the grants")
 	require.Contains(t, logs.String(), `run="DATABASE_GRANT_TO=pg_monitor notifyq-api migrate up"`)
 }
 
