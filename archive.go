@@ -14,29 +14,30 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// Archive takes finished jobs, the oldest first and up to 1,000 at a time, before a worker deletes them. If it returns an error, or panics, they
-// stay, and come again after a minute.
+// Archive is called with finished jobs before retention deletes them, oldest first and in batches of up to 1,000. If it
+// returns an error or panics, the jobs are kept and the call is retried after a minute.
 //
-// tx deletes them: what Archive writes there is committed with the deletion, exactly once. What it takes elsewhere may come again, after a
-// crash or a lost connection, and the last one counts. A job comes to one worker at a time, and each worker calls its Archive once at a time.
+// tx is the transaction that deletes the jobs, so writes to tx commit exactly once. Writes to other systems may be
+// repeated after a crash or a lost connection; keep the latest copy. Only one worker archives a job at a time, and a
+// worker never calls its Archive concurrently.
 //
-// Meanwhile the jobs are locked, and vacuum can't remove what others delete: be done within seconds. After two minutes, and
-// at the end of a drain, ctx ends.
+// The function should return within seconds, because the transaction locks the jobs and holds back vacuum. ctx is
+// cancelled after two minutes or at the end of a graceful shutdown.
 type Archive func(ctx context.Context, tx pgx.Tx, jobs []ArchivedJob) error
 
-// ArchivedJob is a job that is about to be deleted, with all that is known of it. As JSON it has the names and the forms of the HTTP API, with
-// erasedAt, payload and attempts beside them.
+// ArchivedJob is the complete record of a job that is about to be deleted. Its JSON encoding matches the HTTP API's
+// job, with the additional members erasedAt, payload and attempts.
 type ArchivedJob struct {
 	Job      Job
 	Payload  json.RawMessage // null if the job was erased
-	Attempts []Attempt       // as Client.Attempts returns them
+	Attempts []Attempt       // as returned by Client.Attempts
 }
 
-// take calls the archive with what the store has read.
+// take converts the rows and calls the archive function.
 func (a Archive) take(ctx context.Context, tx pgx.Tx, found []store.Archived) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			err = fmt.Errorf("archive function panicked: %T", p) // whose text may quote a job
+			err = fmt.Errorf("archive function panicked: %T", p) // the panic value may contain personal data
 		}
 	}()
 	jobs := make([]ArchivedJob, len(found))
@@ -51,9 +52,9 @@ func (a Archive) take(ctx context.Context, tx pgx.Tx, found []store.Archived) (e
 	return a(ctx, tx, jobs)
 }
 
-// JSONLines is an Archive that writes each job as a line of JSON. Jobs are deleted once w has taken them; if it has a method Sync, as an
-// os.File does, once that has returned. A crash may leave half a line at the end, so begin a new file with each start. It may serve
-// several workers.
+// JSONLines returns an [Archive] that writes each job to w as one line of JSON. Jobs are deleted only after the write
+// succeeds. If w has a Sync method, as [os.File] does, Sync must succeed too. A crash can leave a partial last line, so
+// open a new file on each start. Multiple workers can share the returned Archive.
 func JSONLines(w io.Writer) Archive {
 	var mu sync.Mutex
 	torn := false
@@ -85,7 +86,7 @@ func JSONLines(w io.Writer) Archive {
 // MarshalJSON implements json.Marshaler.
 func (j ArchivedJob) MarshalJSON() ([]byte, error) { return json.Marshal(j.body()) }
 
-// archivedBody repeats the members of the HTTP API's job, to which a test holds it.
+// archivedBody mirrors the HTTP API's job. A test keeps the two in sync.
 type archivedBody struct {
 	ID             string            `json:"id"`
 	Status         Status            `json:"status"`
@@ -152,7 +153,7 @@ func orNull(text string) *string {
 	return &text
 }
 
-// archivedTime is null if it is zero.
+// archivedTime encodes the zero time as null.
 type archivedTime time.Time
 
 // MarshalJSON implements json.Marshaler.

@@ -11,10 +11,10 @@ import (
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
 
-// check.go holds the rules for what comes from outside. Each names the field and the rule, never the value.
+// Input validation. Errors name the field and the rule, never the value.
 
-// checkText is for texts that become keys, headers or log-safe names: valid UTF-8 without control characters, line
-// separators or characters that turn the direction of a line.
+// checkText validates text used in keys, headers and logs. It must be valid UTF-8 without control characters, line
+// separators or bidirectional controls.
 func checkText(field, value string, maxBytes int) error {
 	switch {
 	case len(value) > maxBytes:
@@ -32,7 +32,7 @@ func checkText(field, value string, maxBytes int) error {
 	return nil
 }
 
-// isPlain tells whether text is nothing but ASCII that can be seen, and spaces, as nearly all of it is.
+// isPlain reports whether text is printable ASCII, which is the common case.
 func isPlain(text string) bool {
 	for i := range len(text) {
 		if text[i] < ' ' || text[i] > '~' {
@@ -42,7 +42,7 @@ func isPlain(text string) bool {
 	return true
 }
 
-// checkName is checkText for something that must be there.
+// checkName is like checkText but also rejects blank values.
 func checkName(field, value string, maxBytes int) error {
 	if err := checkText(field, value, maxBytes); err != nil {
 		return err
@@ -82,7 +82,7 @@ func checkPayload(payload []byte) error {
 	return err
 }
 
-// checkTime refuses what RFC 3339 can't hold as it is stored: rounding may lead into another year.
+// checkTime rejects times that RFC 3339 cannot represent. It rounds first, because rounding can change the year.
 func checkTime(field string, t time.Time) error {
 	if year := wholeMicros(t).Year(); year < 1 || year > 9999 {
 		return invalid(field, "must be between the years 1 and 9999")
@@ -149,17 +149,17 @@ func (n *Notification) checkSchedule() error {
 	return nil
 }
 
-// cleanError makes an outside text storable: valid UTF-8 without NUL, at most 2 KB.
+// cleanError sanitizes external error text for storage: valid UTF-8 without NUL, at most 2 KB.
 func cleanError(text string) string { return cleanText(text, 2048) }
 
 func cleanText(text string, maxBytes int) string {
-	text = cut(text, 2*maxBytes) // before the costly part: it may be of any size
+	text = cut(text, 2*maxBytes) // bounds the cost of the next steps
 	text = strings.ToValidUTF8(text, "\uFFFD")
 	text = strings.ReplaceAll(text, "\x00", "\uFFFD")
 	return cut(text, maxBytes)
 }
 
-// cut shortens text to at most maxBytes, between characters.
+// cut truncates text to at most maxBytes at a rune boundary.
 func cut(text string, maxBytes int) string {
 	if len(text) <= maxBytes {
 		return text

@@ -16,69 +16,74 @@ import (
 	"github.com/notifyq/notifyq/internal/store/schema"
 )
 
-// ClientConfig has working defaults in its zero value.
+// ClientConfig configures a [Client]. The zero value is ready to use.
 type ClientConfig struct {
-	// Schema holds notifyq's tables. Default "notifyq"; [a-z_][a-z0-9_]*, at most 63 bytes.
+	// Schema is the PostgreSQL schema that contains the notifyq tables. It must match [a-z_][a-z0-9_]* and be at most
+	// 63 bytes. The default is "notifyq".
 	Schema string
-	// Logger gets the operator events (job.cancelled, job.redriven and the like). Default slog.Default().
+	// Logger records operator actions such as job.cancelled and job.redriven. The default is slog.Default().
 	Logger *slog.Logger
-	// MaxAttempts is the budget of a notification that names none. Default 1,000, with which not their number ends the
-	// attempts but the worker's RetryPolicy.GiveUpAfter; 1 to 1,000. It may be changed at any time:
-	// the same request again is the same job as before, with the budget that it got then.
+	// MaxAttempts is the default for Notification.MaxAttempts, from 1 to 1,000. At the default of 1,000, retries are
+	// limited by the worker's RetryPolicy.GiveUpAfter instead. Changing it does not affect idempotency: a repeated
+	// request returns the original job with its original limit.
 	MaxAttempts int
-	// OnAmbiguous is the policy of a notification that names none. Default AmbiguousRetry. It may be changed likewise.
+	// OnAmbiguous is the default for Notification.OnAmbiguous, and itself defaults to AmbiguousRetry. Changing it does
+	// not affect idempotency.
 	OnAmbiguous AmbiguousPolicy
-	// RecipientKey makes what rate limits, lists and erasure go by of a recipient, so that two spellings of one address
-	// can count as one: recipients.Keys is one that is ready. It gets the recipient in its normal form, as
-	// Notification.Recipient has it, and may make another key for each channel. Default: the recipient in its normal form.
-	// What is asked without a channel calls it for each that is known, and with an empty one; and looking for jobs also
-	// calls it with the recipient as given, by which the first release stored them.
+	// RecipientKey maps a normalized recipient to the key used for rate limits, listing and erasure, so that different
+	// spellings of an address count as one recipient. The key may depend on the channel. See recipients.Keys for an
+	// implementation. By default the key is the normalized recipient.
+	//
+	// A lookup without a channel calls the function for every known channel and for the empty channel. Lookups also
+	// call it with the unnormalized recipient, to find jobs stored by older releases.
 	RecipientKey func(channel Channel, recipient string) string
-	// Channels names those beside EMAIL, SMS and PUSH for which RecipientKey makes keys of their own. Without it they are found
-	// as long as one of the latest 5,000 jobs has them, or if they were ever paused or in doubt.
+	// Channels lists the custom channels for which RecipientKey returns channel-specific keys. Lookups find an unlisted
+	// channel only if it occurs in the latest 5,000 jobs, was ever paused, or ever had an open circuit.
 	Channels []Channel
-	// Payloads are the checks of the channels' providers, as ses.Check and twilio.Check: what one refuses is not stored, and Schedule returns
-	// the field and the rule. A request that was stored before is still answered with its job. An error that holds no InvalidError comes
-	// back as the rule of Payload. Default none: then a payload that the provider does not take ends as FAILED.
+	// Payloads holds an optional payload validator for each channel, such as ses.Check or twilio.Check. If validation
+	// fails, Schedule stores nothing and returns an *InvalidError; other error types are converted to one for the
+	// Payload field. Repeating an already stored request still returns its job. Without a validator, a job with an
+	// invalid payload fails at delivery time.
 	Payloads map[Channel]func(payload json.RawMessage) error
-	// TraceContext reads what a trace goes on by, a W3C traceparent, from the context of a Schedule. It is stored with the
-	// job and handed to the provider as Delivery.TraceContext. At most 512 bytes without control characters; anything else
-	// is left out. Default none.
+	// TraceContext, if set, extracts a trace context, such as a W3C traceparent, from the context passed to Schedule.
+	// The value is stored with the job and passed to the provider as Delivery.TraceContext. It is dropped if it exceeds
+	// 512 bytes or contains control characters.
 	TraceContext func(ctx context.Context) string
-	// Reads, if set, leads to one hot standby of the pool's server. Get, GetByKey, ListByKey, Attempts, List and Stats ask it first, and the
-	// primary for a job that it does not have yet, or while it does not answer. Everything else is the primary's. WithReadAge tells
-	// how old an answer may be. The pool stays the caller's.
+	// Reads is an optional pool connected to a single read replica (hot standby). Get, GetByKey, ListByKey,
+	// ListByKeyPrefix, Attempts, List, Outcomes and Stats query it first. They fall back to the primary if the replica
+	// is unavailable or does not have the job yet. Use WithReadAge to measure staleness. The caller must close the
+	// pool.
 	Reads *pgxpool.Pool
 }
 
-// Client schedules notifications and reads and operates on jobs. It is safe for concurrent use, holds no connection of
-// its own and needs no closing.
+// Client schedules notifications and queries and manages jobs. It is safe for concurrent use. It opens no connections
+// outside its pools and does not need to be closed.
 type Client struct {
 	pool     *pgxpool.Pool
 	store    *store.Store
 	cfg      ClientConfig
 	log      *slog.Logger
-	ownKeys  bool    // RecipientKey is the service's
-	tenant   *string // nil: every tenant's
-	broken   error   // of ForTenant: returned by every call
+	ownKeys  bool    // the caller supplied RecipientKey
+	tenant   *string // nil means all tenants
+	broken   error   // error from ForTenant, returned by every call
 	wakers   *wakers // for due jobs
 	relays   *wakers // for due events
-	redrives *wakers // for redrives of any number
+	redrives *wakers // for background redrives
 	workers  *engine.LocalWorkers
 	commits  *commits
 	reads    *reads
-	servers  *replica.Reads // who answers them
+	servers  *replica.Reads // routes reads to the replica or the primary
 }
 
-// TendPool prepares the configuration of a pool that a Client is to use, before the pool is made from it. With that a Client goes on within
-// seconds when the database's host has vanished and another one has taken its place; a pool as pgx has it may take more than a minute. It
-// also hears when somebody cancels a commit that waits for a standby.
+// TendPool configures a connection pool for fast failover. Call it before creating the pool for a [Client]. The client
+// then recovers within seconds when the database host disappears and is replaced; with pgx's defaults, this can take
+// over a minute. It also lets the client detect when a commit's wait for a synchronous standby was cancelled.
 func TendPool(cfg *pgxpool.Config) {
 	dbpool.Patient(cfg.ConnConfig)
 	store.Tend(cfg)
 }
 
-// NewClient checks the configuration; it does not touch the database. The pool stays the caller's.
+// NewClient validates cfg and returns a client. It does not connect to the database. The caller must close the pool.
 func NewClient(pool *pgxpool.Pool, cfg ClientConfig) (*Client, error) {
 	if pool == nil {
 		return nil, invalid("pool", "must not be nil")
@@ -124,14 +129,16 @@ func newStore(name string) *store.Store {
 	})
 }
 
-// ForTenant is the client limited to one tenant: what it schedules belongs to it, and another tenant's jobs do not exist
-// for it. At most 64 bytes without control characters; with another name, every call of the returned client fails with
-// ErrInvalid, as it does if c is limited to another tenant already. The empty name is the tenant of jobs that name none.
+// ForTenant returns a tenant-scoped client, which schedules jobs for that tenant and cannot see other tenants' jobs.
+// The empty name selects jobs that were scheduled without a tenant.
+//
+// The name must be at most 64 bytes without control characters. If it is invalid, or c is already scoped to a different
+// tenant, every call on the returned client fails with [ErrInvalid].
 func (c *Client) ForTenant(tenant string) *Client {
 	limited := *c
 	limited.tenant = &tenant
 	switch {
-	case c.broken != nil: // and stays so
+	case c.broken != nil: // keep the earlier error
 	case c.tenant != nil && *c.tenant != tenant:
 		limited.broken = invalid("Tenant", "must match the client's tenant")
 	default:

@@ -15,8 +15,8 @@ import (
 	"github.com/notifyq/notifyq/internal/store/schema"
 )
 
-// dbError is an error of the database with what may be said of it. The original, which can quote values, is there for
-// errors.As.
+// dbError wraps a database error in a message that is safe to log. The original, which may quote values, is available
+// through errors.As.
 type dbError struct {
 	what string
 	err  error
@@ -35,7 +35,7 @@ func (e *dbError) Error() string {
 
 func (e *dbError) Unwrap() error { return e.err }
 
-// databaseError maps what the database said to what a caller may branch on, and leaves what was mapped already.
+// databaseError maps a database error to this package's errors. Errors that are already mapped pass through.
 func databaseError(what string, err error) error {
 	for _, known := range []error{ErrInvalid, ErrKeyReused, ErrNotFound, ErrNotParked, ErrNotCancellable, ErrNotRedrivable, ErrRedriveOver, pgx.ErrTxClosed, sql.ErrTxDone} {
 		if errors.Is(err, known) {
@@ -46,7 +46,7 @@ func databaseError(what string, err error) error {
 	switch {
 	case err == nil:
 		return nil
-	case errors.As(err, &mapped) && store.IsReadOnly(err): // who refuses to write is found out last
+	case errors.As(err, &mapped) && store.IsReadOnly(err): // the read-only cause is added after the first mapping
 		return &dbError{mapped.what, err}
 	case mapped != nil:
 		return err
@@ -62,8 +62,7 @@ func databaseError(what string, err error) error {
 	return &dbError{what, err}
 }
 
-// retryConflicts repeats do, a few times, while its transaction fails for a conflict with another one, and once for a server that is no
-// primary any more.
+// retryConflicts retries do a few times after transaction conflicts, and once if the server is no longer the primary.
 func retryConflicts(ctx context.Context, do func() error) (err error) {
 	const tries = 5
 	for try := range tries {
@@ -76,7 +75,7 @@ func retryConflicts(ctx context.Context, do func() error) (err error) {
 	return err
 }
 
-// awaitSchema waits for a database with a schema that fits; see connect.AwaitSchema.
+// awaitSchema waits until the database is available and has a compatible schema; see dbpool.AwaitSchema.
 func awaitSchema(ctx context.Context, pool *pgxpool.Pool, name string, log *slog.Logger, away string) error {
 	err := dbpool.AwaitSchema(ctx, pool, name, log, away)
 	var unfit *schema.Error
@@ -84,7 +83,7 @@ func awaitSchema(ctx context.Context, pool *pgxpool.Pool, name string, log *slog
 	case err == nil || ctx.Err() != nil:
 		return err
 	case errors.As(err, &unfit):
-		return fmt.Errorf("notifyq: %w", err) // it is an ErrSchema
+		return fmt.Errorf("notifyq: %w", err) // already matches ErrSchema
 	case store.IsMisfit(err):
 		return fmt.Errorf("notifyq: %w: %w", ErrSchema, err)
 	default:

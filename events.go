@@ -13,12 +13,12 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// events.go is what a Client does with the outbox.
-
-// PublishTx writes an event of the caller's own into the outbox, in the caller's transaction: it is published at least
-// once if that commits, and never if it does not. Topic is 1 to 255 bytes, Key at most 255, without control characters;
-// Body is 1 byte to 1 MiB and is sent as it is; CreatedAt, Attempt and AttemptedAt are not the caller's. A nil ID is made up; an
-// ID that was used before is an error of the database. The id under which it is published is returned.
+// PublishTx writes an application event to the transactional outbox and returns its ID. The event is published at least
+// once if tx commits, and never if tx rolls back.
+//
+// Topic must be 1 to 255 bytes and Key at most 255 bytes, both without control characters. Body must be 1 byte to 1 MiB
+// and is sent unchanged. CreatedAt, Attempt and AttemptedAt are ignored. If ID is uuid.Nil, one is generated. A
+// duplicate ID causes a database error.
 func (c *Client) PublishTx(ctx context.Context, tx pgx.Tx, e Event) (uuid.UUID, error) {
 	return c.publishIn(ctx, tx, e)
 }
@@ -49,44 +49,45 @@ func (c *Client) publishIn(ctx context.Context, tx store.Querier, e Event) (uuid
 	return id, nil
 }
 
-// ParkedReason says why an event is parked.
+// ParkedReason explains why an event is parked.
 type ParkedReason string
 
-// The reasons.
+// Reasons for parking an event.
 const (
-	ParkedExhausted ParkedReason = "exhausted" // it failed as often as it may
-	ParkedRefused   ParkedReason = "refused"   // its publisher says that no repetition can help
-	ParkedDisabled  ParkedReason = "disabled"  // its endpoint is disabled
+	ParkedExhausted ParkedReason = "exhausted" // the event reached its attempt limit
+	ParkedRefused   ParkedReason = "refused"   // the publisher returned a permanent error
+	ParkedDisabled  ParkedReason = "disabled"  // the event's endpoint is disabled
 )
 
-// ParkedEvent is an event that is not sent any more unless it is redriven.
+// ParkedEvent is an event that is no longer retried. Redrive it to publish it again.
 type ParkedEvent struct {
 	ID        uuid.UUID
 	Topic     string
 	Key       string
-	JobID     uuid.UUID // zero for a service's own event
-	Endpoint  string    // empty where the publisher has none
+	JobID     uuid.UUID // zero for application events
+	Endpoint  string    // empty if the publisher has no endpoints
 	Reason    ParkedReason
 	Failures  int
-	LastError string // cleaned and cut at 4 KB
+	LastError string // sanitized and truncated to 4 KB
 	CreatedAt time.Time
 	ParkedAt  time.Time
 }
 
-// ParkedParams choose parked events.
+// ParkedParams holds the filter and pagination options for [Client.ListParked].
 type ParkedParams struct {
-	Endpoint string // empty: of all
+	Endpoint string // empty means all endpoints
 	Limit    int    // default 50, 1 to 1,000
-	Cursor   string // ParkedPage.Next of the page before; empty for the first
+	Cursor   string // ParkedPage.Next from the previous page; empty for the first page
 }
 
-// ParkedPage is one page of parked events, by id. Only an empty Next ends the list.
+// ParkedPage is one page of parked events, ordered by ID. Next is empty on the last page.
 type ParkedPage struct {
 	Events []ParkedEvent
 	Next   string
 }
 
-// ListParked reads one page of parked events. It is not for a client made by ForTenant: the outbox has no tenants.
+// ListParked returns one page of parked events. It returns [ErrInvalid] on a tenant-scoped client, because all tenants
+// share the outbox.
 func (c *Client) ListParked(ctx context.Context, p ParkedParams) (ParkedPage, error) {
 	if err := c.wholeOutbox(); err != nil {
 		return ParkedPage{}, err
@@ -125,7 +126,7 @@ func openParkedCursor(cursor string) (id uuid.UUID, err error) {
 		return uuid.Nil, nil
 	}
 	b, err := base64.RawURLEncoding.Strict().DecodeString(cursor)
-	if err != nil || len(b) != len(id) || sealParkedCursor(uuid.UUID(b)) != cursor { // the decoder overlooks line ends
+	if err != nil || len(b) != len(id) || sealParkedCursor(uuid.UUID(b)) != cursor { // the decoder ignores newlines
 		return uuid.Nil, invalid("Cursor", "must be a cursor returned by a previous page")
 	}
 	return uuid.UUID(b), nil
@@ -142,8 +143,8 @@ func parkedFromRow(r *store.ParkedEvent) ParkedEvent {
 	return e
 }
 
-// RedriveEvent brings one parked event back: due now, under the same id, with a fresh budget of attempts. ErrNotFound if
-// there is no such event, ErrNotParked if it is not parked.
+// RedriveEvent makes a parked event due immediately, with the same ID and a reset attempt count. It returns
+// [ErrNotFound] if the event does not exist and [ErrNotParked] if it is not parked.
 func (c *Client) RedriveEvent(ctx context.Context, id uuid.UUID, op Operation) error {
 	if err := cmp.Or(c.wholeOutbox(), checkOperation(op)); err != nil {
 		return err
@@ -166,22 +167,24 @@ func (c *Client) RedriveEvent(ctx context.Context, id uuid.UUID, op Operation) e
 	return nil
 }
 
-// RedriveEventsParams choose the events of a bulk redrive. Its zero value means the 100 first parked ones, due now.
+// RedriveEventsParams selects events for [Client.RedriveEvents]. The zero value redrives the first 100 parked events
+// immediately.
 type RedriveEventsParams struct {
-	// Endpoint and Reason narrow the choice where they are not empty.
+	// Endpoint and Reason are optional filters.
 	Endpoint string
 	Reason   ParkedReason
-	// Since leaves out what was parked before it.
+	// Since excludes events that were parked before this time.
 	Since time.Time
-	// Limit is how many at most: default 100, at most 1,000. Call again until Remaining is 0.
+	// Limit is the maximum number of events to redrive, up to 1,000. The default is 100. To redrive more, repeat the
+	// call until Redriven.Remaining is 0.
 	Limit int
-	// PerSecond spaces the due times, so that what has piled up does not fall upon the receiver at once. A further paced
-	// call goes on where the one before ends. Zero makes all due now; at most 1,000,000.
+	// PerSecond staggers the due times so that the backlog does not overload the receiver. A later call continues the
+	// schedule of the previous one. The maximum is 1,000,000. Zero makes all events due immediately.
 	PerSecond float64
 	Operation Operation
 }
 
-// RedriveEvents brings parked events back, by id. Calls at the same time share them.
+// RedriveEvents redrives parked events in ID order. Concurrent calls redrive different events.
 func (c *Client) RedriveEvents(ctx context.Context, p RedriveEventsParams) (Redriven, error) {
 	filter, every, err := c.parkedFilter(&p)
 	if err != nil {
@@ -208,12 +211,12 @@ func (c *Client) parkedFilter(p *RedriveEventsParams) (f store.ParkedFilter, eve
 	return store.ParkedFilter{Endpoint: p.Endpoint, Reason: string(p.Reason), Since: p.Since}, every, err
 }
 
-// pace is the time between two redrives.
+// pace validates a redrive rate and converts it to an interval.
 func pace(perSecond float64) (time.Duration, error) {
 	switch {
 	case perSecond == 0:
 		return 0, nil
-	case !(perSecond > 0 && perSecond <= 1_000_000): // NaN is neither
+	case !(perSecond > 0 && perSecond <= 1_000_000): // also rejects NaN
 		return 0, invalid("PerSecond", "must be between 0 and 1,000,000")
 	case perSecond < 0.001:
 		return 0, invalid("PerSecond", "must be 0 or at least 0.001")
@@ -237,16 +240,16 @@ func (c *Client) redriveEvents(ctx context.Context, f store.ParkedFilter, limit 
 	return done, last, nil
 }
 
-// EndpointStatus is what is known of a receiver of events.
+// EndpointStatus describes the health of an event endpoint.
 type EndpointStatus struct {
 	Name         string
 	Failures     int64     // since the last success
-	FailingSince time.Time // zero: it does not fail
-	DisabledAt   time.Time // zero: it is enabled
-	Reason       string    // of the disabling: gone or failing
+	FailingSince time.Time // zero if the endpoint is healthy
+	DisabledAt   time.Time // zero if the endpoint is enabled
+	Reason       string    // why it was disabled: gone or failing
 }
 
-// Endpoints lists the receivers that relays have met, the first 1,000 by name.
+// Endpoints returns up to 1,000 endpoints that relays have used, ordered by name.
 func (c *Client) Endpoints(ctx context.Context) ([]EndpointStatus, error) {
 	if err := c.wholeOutbox(); err != nil {
 		return nil, err
@@ -264,21 +267,23 @@ func (c *Client) Endpoints(ctx context.Context) ([]EndpointStatus, error) {
 	return list, nil
 }
 
-// EnableParams say which endpoint to enable.
+// EnableParams holds the arguments of [Client.EnableEndpoint].
 type EnableParams struct {
 	Name string
-	// PerSecond spaces what it missed, as RedriveEventsParams.PerSecond does.
+	// PerSecond staggers the missed events; see RedriveEventsParams.PerSecond.
 	PerSecond float64
-	// Limit is how many events to bring back at most, for callers that have no time for all: call again while as many came
-	// back. Zero is all; at most 1,000,000. A relay brings back by itself, unpaced, what is still held some seconds later.
+	// Limit is the maximum number of events to redrive, up to 1,000,000. Zero means no limit. Repeat the call until it
+	// returns less than Limit. After a few seconds, a relay redrives any events still held for the endpoint, without
+	// staggering them.
 	Limit     int
 	Operation Operation
 }
 
-// EnableEndpoint lets events go to an endpoint again, and brings back what it missed: the events that were held for it,
-// and those that were given up since it began to fail. It returns how many. It can be called again after an error, and goes
-// on with what is left. What was given up before an endpoint recovered by itself is for RedriveEvents. Relays notice
-// within seconds. ErrNotFound if no relay has met an endpoint of this name.
+// EnableEndpoint enables an endpoint, redrives the events it missed and returns their number. These are the events held
+// while it was disabled and the events parked since it started failing. For events from an earlier outage, use
+// [Client.RedriveEvents]. Relays pick up the change within seconds.
+//
+// After an error, call it again to continue. It returns [ErrNotFound] if no relay has used an endpoint with that name.
 func (c *Client) EnableEndpoint(ctx context.Context, p EnableParams) (int, error) {
 	every, err := pace(p.PerSecond)
 	if err = cmp.Or(err, c.wholeOutbox(), checkName("Name", p.Name, maxEndpointBytes), checkOperation(p.Operation)); err != nil {
@@ -302,12 +307,12 @@ func (c *Client) EnableEndpoint(ctx context.Context, p EnableParams) (int, error
 	c.log.Info("endpoint.enabled", "endpoint", p.Name, "actor", p.Operation.Actor)
 	missed := store.ParkedFilter{Endpoint: p.Name, OrHeld: true, Reason: string(ParkedDisabled)}
 	if !since.IsZero() {
-		// The first failures may have been recorded before the endpoint was known to fail.
+		// The first failures may have been recorded before the endpoint was marked as failing.
 		missed.Reason, missed.Since = "", since.Add(-time.Minute)
 	}
 	limit := cmp.Or(p.Limit, math.MaxInt)
 	total, err := c.bringBack(ctx, missed, limit, every, p.Operation)
-	if err != nil || total == limit || since.IsZero() { // at the limit there may be more, which since is needed to find
+	if err != nil || total == limit || since.IsZero() { // at the limit, the next call still needs since
 		return total, err
 	}
 	return total, databaseError("enable", c.store.NothingMissed(ctx, c.pool, p.Name, since))
@@ -316,7 +321,7 @@ func (c *Client) EnableEndpoint(ctx context.Context, p EnableParams) (int, error
 // maxEnable bounds EnableParams.Limit.
 const maxEnable = 1_000_000
 
-// bringBack redrives what is chosen, in steps, up to limit.
+// bringBack redrives up to limit matching events in batches.
 func (c *Client) bringBack(ctx context.Context, f store.ParkedFilter, limit int, every time.Duration, op Operation) (total int, err error) {
 	for total < limit {
 		done, last, err := c.redriveEvents(ctx, f, min(limit-total, maxRedrive), every, op)
@@ -329,7 +334,7 @@ func (c *Client) bringBack(ctx context.Context, f store.ParkedFilter, limit int,
 	return total, nil
 }
 
-// wholeOutbox refuses a client that is limited to a tenant.
+// wholeOutbox returns an error for a tenant-scoped client.
 func (c *Client) wholeOutbox() error {
 	switch {
 	case c.broken != nil:

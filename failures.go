@@ -12,36 +12,39 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// FailuresParams choose what Failures looks at; the zero value means all that the client may see.
+// FailuresParams filters [Client.Failures]. The zero value selects all failures visible to the client.
 type FailuresParams struct {
-	Status Status // StatusDeadLettered or StatusFailed; empty: both
+	Status Status // StatusDeadLettered or StatusFailed; empty means both
 	Tenant string
 }
 
-// Failures are the kinds of the latest failures.
+// Failures summarizes recent failures, grouped by error.
 type Failures struct {
-	Kinds []FailureKind // the most frequent first, 1,000 at most
-	// LookedAt is how many failures were looked at, the latest by their ids: 10,000 at most, or fewer where the database allows no time for them.
+	Kinds []FailureKind // up to 1,000 groups, most frequent first
+	// LookedAt is the number of failures examined: the latest 10,000 by job ID, or fewer under a short statement
+	// timeout.
 	LookedAt int
 }
 
-// FailureKind are failures of one status and channel whose errors differ in numbers, ids and addresses only.
+// FailureKind is a group of failures with the same status and channel whose errors differ only in numbers, IDs and
+// addresses.
 type FailureKind struct {
 	Status  Status
 	Channel Channel
-	// Error is what they have in common, with a * for what differs; see StartRedriveParams.Error. It is the Reason of jobs without an error.
+	// Error is the common error text, with * in place of the variable parts. It can be used as
+	// StartRedriveParams.Error. For jobs without an error, it is their Reason.
 	Error    string
 	Count    int
 	LatestAt time.Time
-	JobID    uuid.UUID // of the latest
+	JobID    uuid.UUID // the most recent failure
 }
 
 const (
-	maxFailures = 10_000 // that Failures looks at
-	maxKinds    = 1000   // that it returns
+	maxFailures = 10_000 // rows examined
+	maxKinds    = 1000   // groups returned
 )
 
-// Failures tells why jobs failed lately.
+// Failures groups recently failed and dead-lettered jobs by error.
 func (c *Client) Failures(ctx context.Context, p FailuresParams) (Failures, error) {
 	if c.broken != nil {
 		return Failures{}, c.broken
@@ -65,7 +68,7 @@ func (c *Client) Failures(ctx context.Context, p FailuresParams) (Failures, erro
 	return groupFailures(rows), nil
 }
 
-// groupFailures sorts failures, which come newest first, by their kinds.
+// groupFailures groups rows by error pattern. The rows must be ordered newest first.
 func groupFailures(rows []store.FailureRow) Failures {
 	type key struct {
 		status        int16

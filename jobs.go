@@ -13,8 +13,8 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// Get reads one job. ErrNotFound if there is none with this id, or another tenant's. Calls that come at the same time
-// share a statement, which is sent after they began.
+// Get returns the job with the given ID. It returns [ErrNotFound] if the job does not exist or belongs to another
+// tenant. Concurrent calls are batched into one query, which always starts after each call began.
 func (c *Client) Get(ctx context.Context, id uuid.UUID) (Job, error) {
 	if c.broken != nil {
 		return Job{}, c.broken
@@ -30,7 +30,7 @@ func (c *Client) Get(ctx context.Context, id uuid.UUID) (Job, error) {
 	return found.job, nil
 }
 
-// reads lets calls of Get that come at the same time share a statement, whatever their tenants: each keeps to its own.
+// reads batches concurrent Get calls across tenants. Each call checks the tenant of its own result.
 type reads = groupcommit.Group[uuid.UUID, foundJob]
 
 type foundJob struct {
@@ -40,7 +40,7 @@ type foundJob struct {
 
 func newReads(c *Client) *reads { return &reads{Run: c.readTogether} }
 
-// readTogether answers each call with its job, or with ErrNotFound. Jobs that the replica does not have are asked of the primary.
+// readTogether completes each call with its job or ErrNotFound. Jobs missing on the replica are read from the primary.
 func (c *Client) readTogether(ctx context.Context, calls []*groupcommit.Call[uuid.UUID, foundJob]) (separate []*groupcommit.Call[uuid.UUID, foundJob]) {
 	found, missing := make(map[uuid.UUID]foundJob, len(calls)), make(map[uuid.UUID]bool, len(calls))
 	for _, call := range calls {
@@ -55,10 +55,10 @@ func (c *Client) readTogether(ctx context.Context, calls []*groupcommit.Call[uui
 		return len(missing) == 0, err
 	})
 	for _, call := range calls {
-		answer, ok := found[call.Ask]
+		result, ok := found[call.Ask]
 		switch {
 		case ok:
-			call.Answer = answer
+			call.Answer = result
 		case err != nil:
 			call.Err = err
 		default:
@@ -76,8 +76,8 @@ func (c *Client) get(ctx context.Context, q store.Querier, id uuid.UUID) (Job, e
 	return only(rows, err)
 }
 
-// GetByKey reads the job that holds an idempotency key in the client's tenant; for a client without one, in the empty
-// tenant. ErrNotFound if there is none.
+// GetByKey returns the job with the given idempotency key in the client's tenant, or [ErrNotFound]. An unscoped client
+// searches only jobs without a tenant; use [Client.ListByKey] to search all tenants.
 func (c *Client) GetByKey(ctx context.Context, key string) (Job, error) {
 	if c.broken != nil {
 		return Job{}, c.broken
@@ -97,8 +97,8 @@ func (c *Client) GetByKey(ctx context.Context, key string) (Job, error) {
 	return only(rows, err)
 }
 
-// ListByKey lists the jobs that hold an idempotency key, newest first: at most one for a client made by ForTenant, and one of each tenant, up
-// to 1,000, for one that sees all.
+// ListByKey returns the jobs with the given idempotency key, newest first. A tenant-scoped client gets at most one job.
+// An unscoped client gets one per tenant, up to 1,000.
 func (c *Client) ListByKey(ctx context.Context, key string) ([]Job, error) {
 	if c.broken != nil {
 		return nil, c.broken
@@ -108,7 +108,7 @@ func (c *Client) ListByKey(ctx context.Context, key string) ([]Job, error) {
 	}
 	var rows []store.Job
 	err := c.read(ctx, readLimit, func(ctx context.Context, from replica.Server) (found bool, err error) {
-		if c.tenant != nil { // however many others hold the same key
+		if c.tenant != nil { // unaffected by how many other tenants use the key
 			rows, err = c.store.JobByKey(ctx, from.Pool, *c.tenant, key)
 		} else {
 			rows, err = c.store.JobsByKey(ctx, from.Pool, key)
@@ -118,8 +118,9 @@ func (c *Client) ListByKey(ctx context.Context, key string) ([]Job, error) {
 	return jobsFromRows(rows), databaseError("read", err)
 }
 
-// ListByKeyPrefix lists the first 50 jobs whose idempotency keys begin so, by key: for people who know the number of an order, where the key
-// has more. A client made by ForTenant finds its own among the first 10,000 of all tenants.
+// ListByKeyPrefix returns up to 50 jobs whose idempotency keys start with prefix, ordered by key. Use it, for example,
+// to find all notifications for an order. A tenant-scoped client searches only the first 10,000 matches across all
+// tenants.
 func (c *Client) ListByKeyPrefix(ctx context.Context, prefix string) ([]Job, error) {
 	if c.broken != nil {
 		return nil, c.broken
@@ -153,8 +154,8 @@ func only(rows []store.Job, err error) (Job, error) {
 	return jobFromRow(&rows[0]), nil
 }
 
-// Attempts lists the attempts of a job over all its redrive generations, oldest first. Refunded ones are not among
-// them. The start of the attempt that ended in SENT is not recorded, and zero.
+// Attempts returns a job's attempt history, oldest first, including attempts before a redrive. Refunded attempts are
+// omitted. StartedAt is not recorded for the successful attempt and is zero.
 func (c *Client) Attempts(ctx context.Context, id uuid.UUID) ([]Attempt, error) {
 	if c.broken != nil {
 		return nil, c.broken
@@ -185,7 +186,7 @@ func attemptsFromRows(rows []store.Attempt) []Attempt {
 	return attempts
 }
 
-// jobFromRow is the one place where a job's stored numbers become words.
+// jobFromRow converts a stored row to a Job.
 func jobFromRow(r *store.Job) Job {
 	j := Job{
 		ID: r.ID, Status: statusFromNumber(r.Status), Tenant: r.Tenant, IdempotencyKey: r.Key, Recipient: r.Recipient,

@@ -14,26 +14,27 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// ListParams choose jobs. All filters hold together; the zero value lists everything the client may see.
+// ListParams holds the filters and pagination options for [Client.List]. A job must match all filters. The zero value
+// lists all jobs visible to the client.
 type ListParams struct {
 	Status    Status
-	Recipient string // in whatever form; compared by its RecipientKey
+	Recipient string // matched by its RecipientKey
 	Channel   Channel
 	Tenant    string
 	Limit     int    // default 50, 1 to 1,000
-	Cursor    string // Page.Next of the page before; empty for the first
+	Cursor    string // Page.Next from the previous page; empty for the first page
 }
 
-// Page is one page of a list, newest first.
+// Page is one page of jobs, newest first.
 type Page struct {
 	Jobs []Job
-	// Next is the cursor of the next page. A page reads a bounded number of entries, so it may be short or even empty
-	// before the list ends: only an empty Next ends it.
+	// Next is the cursor for the next page. Each call scans a bounded number of rows, so a page can be short or empty
+	// even though more results follow. Continue until Next is empty.
 	Next string
 }
 
-// List reads one page of jobs, newest first. A job that exists during the whole walk and matches all the time appears
-// exactly once.
+// List returns one page of jobs, newest first. A job that matches the filters throughout the pagination appears exactly
+// once.
 func (c *Client) List(ctx context.Context, p ListParams) (Page, error) {
 	filter, err := c.filter(&p)
 	if err != nil {
@@ -46,7 +47,7 @@ func (c *Client) List(ctx context.Context, p ListParams) (Page, error) {
 		}
 	}
 	var rows store.Page
-	var refused error // the caller's doing, and no server's
+	var refused error // invalid input, which must not count as a replica failure
 	err = c.read(ctx, readLimit, func(ctx context.Context, from replica.Server) (complete bool, err error) {
 		if p.Recipient != "" {
 			filter.RecipientKeys, err = c.recipientKeys(ctx, from.Pool, filter.Tenant, p.Channel, p.Recipient, formsListed)
@@ -99,13 +100,12 @@ func (c *Client) filter(p *ListParams) (f store.Filter, err error) {
 		return f, err
 	}
 	key := c.recipientKey(p.Channel, p.Recipient)
-	f.RecipientKey = &key // which the cursor goes by
+	f.RecipientKey = &key // part of the cursor checksum
 	return f, nil
 }
 
-// A cursor is the last id that was read and a check sum over it and the filters, so that a damaged one, or one of
-// another list, is refused instead of giving a wrong page. It is no secret: who forges one gets a page of what he may
-// read anyway.
+// A cursor holds the last ID read and a checksum of that ID and the filters, so a corrupt or mismatched cursor is
+// rejected. It is not signed, because a forged cursor reveals only jobs that the caller can already list.
 const (
 	cursorVersion  = 1
 	cursorSumBytes = 8
@@ -120,7 +120,7 @@ func (p *ListParams) openCursor(f store.Filter) (uuid.UUID, error) {
 	refused := invalid("Cursor", "must be a cursor returned by a previous page with the same filters")
 	const idEnd = 1 + len(uuid.UUID{})
 	encoding := base64.RawURLEncoding.Strict()
-	if len(p.Cursor) != encoding.EncodedLen(idEnd+cursorSumBytes) { // the decoder would overlook line ends
+	if len(p.Cursor) != encoding.EncodedLen(idEnd+cursorSumBytes) { // the decoder ignores newlines
 		return uuid.Nil, refused
 	}
 	b, err := encoding.DecodeString(p.Cursor)
@@ -147,26 +147,26 @@ func cursorSum(f store.Filter, b []byte) []byte {
 	return h.Sum(nil)[:cursorSumBytes]
 }
 
-// Stats is the state of the queue.
+// Stats is a snapshot of the queue.
 type Stats struct {
-	// Jobs counts by status, every status present.
+	// Jobs is the number of jobs in each status. Every status has an entry.
 	Jobs map[Status]int64
-	// Estimated tells that a count is an estimate, as that of all SENT jobs past a million, or a lower bound, as that of a
-	// tenant's SENT jobs, of which the latest 100,000 jobs are looked at.
+	// Estimated reports whether any count is approximate. The number of sent jobs is estimated above one million. For a
+	// tenant it is a lower bound, based on the latest 100,000 jobs.
 	Estimated bool
-	// QueueLag is how long the oldest due job of a channel that is not paused has waited to be claimed: the signal for
-	// more workers. It is as much too long as the answer is old: see WithReadAge.
+	// QueueLag is how long the oldest due job has waited to be claimed, ignoring paused channels. Use it to decide when
+	// to add workers. On a read replica it includes the replication lag; see WithReadAge.
 	QueueLag time.Duration
-	// DeadRows is how many old versions of the queue's rows PostgreSQL has yet to remove, by its own estimate, and SnapshotAge how
-	// many transactions ago the oldest snapshot was taken for which it may have to keep them. If both only grow, somebody holds a
-	// transaction, a standby or a replication slot back. Both are zero for a client made by ForTenant, and -1 if ClientConfig.Reads
-	// answered and the primary, which alone knows them, did not.
+	// DeadRows is PostgreSQL's estimate of the dead tuples in the queue table. SnapshotAge is the age, in transactions,
+	// of the oldest snapshot that may prevent their removal. If both keep growing, a long transaction, a standby or a
+	// replication slot is blocking vacuum. Both are zero for a tenant-scoped client, and -1 if the replica served the
+	// call while the primary was unavailable.
 	DeadRows, SnapshotAge int64
-	// Outbox is the state of the events; zero for a client made by ForTenant, since the outbox is all tenants'.
+	// Outbox holds the event statistics. It is zero for a tenant-scoped client.
 	Outbox OutboxStats
 }
 
-// Stats counts jobs and events and measures the lags. Its cost does not grow with history.
+// Stats returns job and event counts and the queue lag. Its cost does not grow with the number of finished jobs.
 func (c *Client) Stats(ctx context.Context) (Stats, error) {
 	if c.broken != nil {
 		return Stats{}, c.broken
@@ -181,7 +181,7 @@ func (c *Client) Stats(ctx context.Context) (Stats, error) {
 		if rows, err = c.store.Stats(ctx, from.Pool); err != nil {
 			return true, err
 		}
-		if from.Standby { // vacuum works on the primary, and only that counts what it has to do
+		if from.Standby { // only the primary has vacuum statistics
 			rows.DeadRows, rows.SnapshotAge = c.dead(ctx)
 		}
 		outbox, err = c.store.Outbox(ctx, from.Pool, failureThresholds())
@@ -200,7 +200,7 @@ func (c *Client) Stats(ctx context.Context) (Stats, error) {
 	return stats, nil
 }
 
-// dead asks the primary for DeadRows and SnapshotAge, for a second at most: the rest is known without it.
+// dead reads DeadRows and SnapshotAge from the primary. The timeout is short because Stats is useful without them.
 func (c *Client) dead(ctx context.Context) (rows, age int64) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()

@@ -1,76 +1,3 @@
-// Package notifyq is a notification queue on PostgreSQL, as a library.
-//
-// A service schedules a notification inside its own transaction, and workers, in the same process or in others, deliver
-// it through a [Provider]: at its due time, highest priority first, with retries, a rolling limit per recipient, leases
-// that survive crashes, dead letters that can be redriven, and an event for each outcome in a transactional outbox.
-// PostgreSQL is all it needs.
-//
-//	client, err := notifyq.NewClient(pool, notifyq.ClientConfig{})
-//
-//	err = pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error {
-//		if err := placeOrder(ctx, tx, order); err != nil {
-//			return err
-//		}
-//		_, err := client.ScheduleTx(ctx, tx, notifyq.Notification{
-//			IdempotencyKey: "order-confirmed-" + order.ID,
-//			Recipient:      order.Email,
-//			Channel:        notifyq.ChannelEmail,
-//			Payload:        payload, // any JSON
-//		})
-//		return err
-//	})
-//
-//	worker, err := notifyq.NewWorker(pool, notifyq.WorkerConfig{
-//		Client: client,
-//		Providers: map[notifyq.Channel]notifyq.ProviderConfig{
-//			notifyq.ChannelEmail: {Provider: provider},
-//		},
-//	})
-//	err = worker.Run(ctx) // until ctx ends, then drains
-//
-// A service that works with database/sql, or with a library on top of it, hands its transaction to Client.ScheduleSQLTx; see [SQLTx].
-//
-// With a [Publisher] the worker also runs a [Relay], which sends the events to a webhook or a broker.
-//
-// The tables are made by package [github.com/notifyq/notifyq/migrate], before the first use.
-//
-// # The life of a job
-//
-//	         claim (attempt + 1)
-//	PENDING ───────────────────▶ PROCESSING ───▶ SENT            accepted by the provider
-//	   ▲                             │ ├───────▶ FAILED          refused for good, or expired
-//	   └─────────────────────────────┘ └───────▶ DEAD_LETTERED   attempts used up
-//	     retry, rate limit, shutdown, recovery
-//
-//	PENDING ──▶ CANCELLED                by Client.Cancel
-//	FAILED, DEAD_LETTERED ──▶ PENDING    by Client.Redrive
-//
-// # What is promised
-//
-// At most one worker holds a job at a time. Every attempt carries the same delivery key, the job's id, after a crash and
-// after a redrive too: a provider that honours keys delivers once. Nothing that was accepted is lost by a crash at any
-// point. A provider, or a recipient, that makes trouble slows only itself.
-//
-// # Caveats
-//
-// Delivery is at least once. Between a provider's acceptance and its record lies a moment in which a worker can die, and
-// its job is then delivered again under the same key. With a provider that ignores keys the recipient sees it twice; a
-// notification that must rather be missed than repeated sets OnAmbiguous to [AmbiguousPark].
-//
-// Events are published at least once, too: a receiver de-duplicates by their ids.
-//
-// No order is promised among jobs of one priority, or among events. Priority is strict unless LowPriorityShare is set:
-// an endless stream of high priority holds the rest up.
-//
-// A rate limit counts admissions, not successes, and holds in this library's workers only.
-//
-// A worker opens three connections of its own, besides the pool it is given, and a fourth if it has RateLimits. A [Relay] opens
-// three, and one beside a worker two. One of the three is for LISTEN, and is saved by PollOnly: other processes tell there that something is due.
-// Polling finds that too, only later. Behind PgBouncer in transaction mode nothing is heard, which workers notice; the
-// pool's configuration needs DefaultQueryExecMode set to pgx.QueryExecModeCacheDescribe (or Exec) there, and migrations a
-// direct connection.
-//
-// Everything that is ordered or limited by time goes by the database's clock.
 package notifyq
 
 import (
@@ -84,45 +11,45 @@ import (
 	"github.com/notifyq/notifyq/internal/store/schema"
 )
 
-// Limits of a notification. They hold in the library, whatever door a notification comes through; the first that is
-// broken comes back as an *InvalidError, and nothing is stored.
+// Limits and defaults for notifications. A notification that exceeds a limit is not stored, and the call returns an
+// [*InvalidError] for the first violation. Horizon is how far ahead a notification can be scheduled.
 const (
 	MaxIdempotencyKeyBytes = 255
 	MaxRecipientBytes      = 320 // RFC 5321: 64 for the local part, 255 for the domain, and the @
 	MaxPayloadBytes        = 64 << 10
-	MaxPayloadDepth        = 64 // the payload's root is 1
+	MaxPayloadDepth        = 64 // the top-level value has depth 1
 	MaxChannelBytes        = 64
 	MaxTenantBytes         = 64
 	MaxAttemptsLimit       = 1000
-	MaxBatch               = 10_000   // notifications in one ScheduleMany
-	MaxBatchPayloadBytes   = 64 << 20 // of all payloads in one ScheduleMany together
+	MaxBatch               = 10_000   // notifications per ScheduleMany call
+	MaxBatchPayloadBytes   = 64 << 20 // total payload size per ScheduleMany call
 	Horizon                = 365 * 24 * time.Hour
-	DefaultMaxAttempts     = MaxAttemptsLimit // time ends the retries: see RetryPolicy.GiveUpAfter
+	DefaultMaxAttempts     = MaxAttemptsLimit // retries are limited by RetryPolicy.GiveUpAfter instead
 	DefaultSchema          = "notifyq"
 )
 
-// Channel names a way of delivery and chooses the provider. Channels are an open set: any name of up to 64 letters,
-// digits, '_', '-' and '.' that starts with a letter.
+// Channel identifies a delivery method and selects the provider. Applications can define their own channels. A name
+// starts with a letter and has up to 64 letters, digits, '_', '-' and '.'.
 type Channel string
 
-// The channels most services have.
+// Predefined channels.
 const (
 	ChannelEmail Channel = "EMAIL"
 	ChannelSMS   Channel = "SMS"
 	ChannelPush  Channel = "PUSH"
 )
 
-// Priority orders jobs that are due: a higher one is always claimed first, unless a worker sets LowPriorityShare.
+// Priority orders due jobs. Workers claim higher priorities first, unless WorkerConfig.LowPriorityShare is set.
 type Priority int
 
-// The three priorities. The zero Priority of a Notification means PriorityNormal.
+// Priority levels. A zero Notification.Priority means PriorityNormal.
 const (
 	PriorityLow    Priority = 1
 	PriorityNormal Priority = 2
 	PriorityHigh   Priority = 3
 )
 
-// String is the word of the view: LOW, NORMAL or HIGH.
+// String returns LOW, NORMAL or HIGH, as in the notification_jobs view.
 func (p Priority) String() string {
 	switch p {
 	case PriorityLow:
@@ -136,63 +63,68 @@ func (p Priority) String() string {
 	}
 }
 
-// AmbiguousPolicy says what becomes of a job whose provider may or may not have accepted it: the request was written
-// and no answer came, or the worker died in the call.
+// AmbiguousPolicy determines what happens when the outcome of an attempt is unknown, for example because the provider
+// did not respond or the worker crashed during the call.
 type AmbiguousPolicy string
 
 const (
-	// AmbiguousRetry tries again with the same delivery key. A provider that honours keys then delivers once.
+	// AmbiguousRetry retries with the same delivery key (at-least-once delivery). A provider that supports idempotency
+	// keys discards the duplicate.
 	AmbiguousRetry AmbiguousPolicy = "retry"
-	// AmbiguousPark dead-letters the job with reason "ambiguous" and leaves the decision to a person: for what must
-	// rather be missed than sent twice.
+	// AmbiguousPark dead-letters the job with ReasonAmbiguous for an operator to review (at-most-once delivery). Use it
+	// when a duplicate is worse than a missed notification.
 	AmbiguousPark AmbiguousPolicy = "park"
 )
 
-// Notification is what a caller asks for.
+// Notification is a request to deliver one message to one recipient.
 type Notification struct {
-	// IdempotencyKey names the request, 1 to 255 bytes, not blank, compared byte by byte within the tenant. Scheduling
-	// the same request under the same key again returns the first job; another request under it is ErrKeyReused.
-	// A request that leaves MaxAttempts or OnAmbiguous out does not differ by them from the first.
+	// IdempotencyKey identifies the request within its tenant. It must be 1 to 255 bytes and not blank, and is compared
+	// byte for byte. Repeating a request returns the original job; using the key for a different request returns
+	// ErrKeyReused. A repeat that omits MaxAttempts or OnAmbiguous matches any original value.
 	IdempotencyKey string
-	// Recipient is handed to the provider in its normal form, and is what rate limits count unless the client has a
-	// RecipientKey function. It has 1 to 320 bytes and no control characters. Blanks and invisible characters around it are
-	// taken away, and for ChannelEmail also those within an address, or it is refused: a blank between two words. For
-	// ChannelSMS what stands between the digits of a number goes. Within an id, or a token, nothing is changed.
+	// Recipient is the address, phone number, device token or user ID: 1 to 320 bytes without control characters. Rate
+	// limits apply per recipient, or per ClientConfig.RecipientKey if that is set.
+	//
+	// The recipient is normalized before it is stored. Surrounding spaces and invisible characters are trimmed. For
+	// ChannelEmail they are also removed inside an address, but a space between two words is an error. For ChannelSMS,
+	// separators between digits are removed. IDs and tokens are only trimmed.
 	Recipient string
-	// Channel chooses the provider. A channel that no worker serves is accepted and waits.
+	// Channel selects the provider. If no worker serves the channel, the job stays pending.
 	Channel Channel
-	// Payload is any JSON value up to 64 KiB and 64 levels, handed to the provider as given, number literals included.
+	// Payload is any JSON value of up to 64 KiB and 64 nesting levels. The provider receives it unchanged, including
+	// number literals.
 	Payload json.RawMessage
-	// Priority is PriorityNormal if zero.
+	// Priority defaults to PriorityNormal.
 	Priority Priority
-	// SendAt is the earliest time of delivery; a time in the past, or none, means now. Not together with Delay.
+	// SendAt is the earliest delivery time. A zero or past time means now. It cannot be combined with Delay.
 	SendAt time.Time
-	// Delay is the same relative to the database's clock.
+	// Delay sets the earliest delivery time relative to the database clock.
 	Delay time.Duration
-	// ExpiresAt is when delivering no longer makes sense: a job still waiting then ends as FAILED with reason
-	// "expired". It must be after the due time. Zero means never.
+	// ExpiresAt is the delivery deadline. A job that is still pending at that time fails with ReasonExpired. It must be
+	// after the due time. Zero means no deadline.
 	ExpiresAt time.Time
-	// Tenant separates customers of one service. A client made by ForTenant fills it in.
+	// Tenant identifies the customer in a multi-tenant application. A client returned by Client.ForTenant sets it
+	// automatically.
 	Tenant string
-	// MaxAttempts is how many attempts may be started before the job is dead-lettered, 1 to 1,000. Zero means the
-	// client's MaxAttempts.
+	// MaxAttempts is the number of attempts after which the job is dead-lettered, from 1 to 1,000. It defaults to
+	// ClientConfig.MaxAttempts.
 	MaxAttempts int
-	// OnAmbiguous is the client's policy if empty.
+	// OnAmbiguous defaults to ClientConfig.OnAmbiguous.
 	OnAmbiguous AmbiguousPolicy
 }
 
-// Reasons of an outcome that the status alone does not tell.
+// Values of Job.Reason, which explains why a job reached its terminal status.
 const (
-	ReasonExpired      = "expired"       // FAILED: ExpiresAt passed while the job waited
-	ReasonRefused      = "refused"       // FAILED: the provider said no
+	ReasonExpired      = "expired"       // FAILED: ExpiresAt passed before delivery
+	ReasonRefused      = "refused"       // FAILED: the provider returned a permanent error
 	ReasonExhausted    = "exhausted"     // DEAD_LETTERED: the last attempt failed
-	ReasonLeaseExpired = "lease_expired" // DEAD_LETTERED: the last attempts' workers never reported
-	ReasonAmbiguous    = "ambiguous"     // DEAD_LETTERED: the outcome is unknown and the policy is to park
+	ReasonLeaseExpired = "lease_expired" // DEAD_LETTERED: the leases of the last attempts expired without a result
+	ReasonAmbiguous    = "ambiguous"     // DEAD_LETTERED: the outcome is unknown and the policy is AmbiguousPark
 	ReasonErased       = "erased"        // CANCELLED: by EraseRecipient
 )
 
-// Job is the state of a notification, as the view notification_jobs shows it. The payload is not part of it. All times
-// are the database's, in UTC; a zero time is one that does not apply.
+// Job is the current state of a notification, without its payload. It corresponds to a row of the notification_jobs
+// view. Times come from the database clock and are in UTC; times that do not apply are zero.
 type Job struct {
 	ID             uuid.UUID // also the delivery key of every attempt
 	Status         Status
@@ -202,14 +134,14 @@ type Job struct {
 	Channel        Channel
 	Priority       Priority
 	ScheduledAt    time.Time
-	NextAttemptAt  time.Time // of a live job
+	NextAttemptAt  time.Time // zero once the job is finished
 	ExpiresAt      time.Time
-	AttemptCount   int // attempts started and not refunded, in this redrive generation
+	AttemptCount   int // attempts started since the last redrive, excluding refunded attempts
 	MaxAttempts    int
-	LastError      string // of the last attempt that failed, or was refunded for a misconfigured provider
-	Reason         string // one of the Reason constants, or what an operator gave
-	ProviderID     string // what the provider called it
-	LockedBy       string // the worker that holds it, for people
+	LastError      string // error of the last failed attempt, or of a misconfigured provider
+	Reason         string // a Reason constant, or the reason supplied by an operator
+	ProviderID     string // message ID assigned by the provider
+	LockedBy       string // ID of the worker that holds the lease; informational only
 	LeasedUntil    time.Time
 	SentAt         time.Time
 	FailedAt       time.Time
@@ -218,65 +150,68 @@ type Job struct {
 	ErasedAt       time.Time
 	RedriveCount   int
 	LastRedrivenAt time.Time
-	// ReconciliationGranted tells that recovery gave one attempt more, because the last one's outcome was unknown.
+	// ReconciliationGranted reports whether recovery allowed one extra attempt because the outcome of the final attempt
+	// was unknown.
 	ReconciliationGranted bool
 	CreatedAt             time.Time
 	UpdatedAt             time.Time
 }
 
-// Attempt is one delivery that was tried.
+// Attempt records one delivery attempt.
 type Attempt struct {
-	RedriveCount int // the generation: 0 before the first redrive
-	Number       int // 1 is the first of its generation
+	RedriveCount int // number of redrives before this attempt
+	Number       int // starts at 1, and restarts after each redrive
 	StartedAt    time.Time
 	EndedAt      time.Time
 	Class        string // sent, transient, permanent, ambiguous, timeout, panic or lease_expired
-	Error        string // cleaned and cut at 2 KB
+	Error        string // sanitized and truncated to 2 KB
 	Worker       string
 }
 
-// Scheduled is the answer to one notification.
+// Scheduled is the result of scheduling one notification.
 type Scheduled struct {
 	ID uuid.UUID
-	// Replayed tells that the same request had been scheduled before; Job is then that job as it is now.
+	// Replayed reports whether the same request was already scheduled. If so, Job is the current state of the original
+	// job.
 	Replayed bool
 	Job      Job
-	// Err is set by ScheduleMany for an item that was not stored: an *InvalidError or ErrKeyReused.
+	// Err is set by ScheduleMany if the item was not stored. It is an *InvalidError or ErrKeyReused.
 	Err error
 }
 
-// Operation says who asked for a change and why. It is kept in the table operations. Neither may hold control
-// characters; each is at most 255 bytes.
+// Operation records who requested a change and why. It is written to the audit log (the operations table). Each field
+// is limited to 255 bytes and must not contain control characters.
 type Operation struct {
 	Actor  string
 	Reason string
 }
 
-// What a caller may have to tell apart. Each is asked for with errors.Is.
+// Errors returned by this package. Test for them with [errors.Is].
 var (
-	// ErrInvalid is any input that breaks a rule; errors.As with *InvalidError gives the field and the rule.
+	// ErrInvalid means that an argument failed validation. Use errors.As with *InvalidError for the details.
 	ErrInvalid = errors.New("invalid")
-	// ErrKeyReused is an idempotency key that belongs to another request. Nothing was stored.
+	// ErrKeyReused means that the idempotency key belongs to a different request. Nothing was stored.
 	ErrKeyReused = errors.New("idempotency key was already used for a different request")
-	// ErrNotFound is an id, key or name that does not exist, or belongs to another tenant.
+	// ErrNotFound means that the ID, key or name does not exist or belongs to another tenant.
 	ErrNotFound = errors.New("not found")
-	// ErrNotCancellable is a job that is no longer PENDING. The job as it is comes with it.
+	// ErrNotCancellable means that the job is no longer pending. The current job is returned with the error.
 	ErrNotCancellable = errors.New("only a pending notification can be cancelled")
-	// ErrNotRedrivable is a job that is neither FAILED nor DEAD_LETTERED, has expired, or was erased. The job as it is
-	// comes with it.
+	// ErrNotRedrivable means that the job is neither failed nor dead-lettered, has expired, or was erased. The current
+	// job is returned with the error.
 	ErrNotRedrivable = errors.New("only a failed or dead-lettered notification that has neither expired nor been erased can be redriven")
-	// ErrNotParked is an event that is published, or still to be.
+	// ErrNotParked means that the event is pending or already published.
 	ErrNotParked = errors.New("only a parked event can be redriven")
-	// ErrRedriveOver is a redrive that has ended, and can't be changed any more. The redrive comes with it.
+	// ErrRedriveOver means that the redrive is already done or cancelled. The redrive is returned with the error.
 	ErrRedriveOver = errors.New("the redrive has ended")
-	// ErrSchema is a database without the schema, or with an older version than this library needs.
+	// ErrSchema means that the database schema is missing, too old, or not accessible to the database role.
 	ErrSchema = schema.ErrUnfit
-	// ErrLeaseLost is the cause (context.Cause) of the end of a delivery's context when the worker has stopped waiting
-	// for it and leaves its job to another.
+	// ErrLeaseLost is the context.Cause of a delivery's context when the worker abandons the attempt, so that another
+	// worker can claim the job.
 	ErrLeaseLost = errors.New("lease lost")
 )
 
-// InvalidError names the field that broke a rule, and the rule. It never holds the value: values are personal.
+// InvalidError describes a validation failure. It names the field and the violated rule, but never includes the value,
+// which may be personal data.
 type InvalidError struct {
 	Field string
 	Rule  string
@@ -286,7 +221,7 @@ func (e *InvalidError) Error() string {
 	return fmt.Sprintf("notifyq: invalid %s: %s", e.Field, e.Rule)
 }
 
-// Is makes errors.Is(err, ErrInvalid) hold.
+// Is reports whether target is [ErrInvalid].
 func (e *InvalidError) Is(target error) bool { return target == ErrInvalid }
 
 func invalid(field, rule string) error { return &InvalidError{Field: field, Rule: rule} }

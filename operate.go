@@ -12,8 +12,9 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// Cancel ends a PENDING job: it will never be delivered, and no event is written. A job that is CANCELLED already is
-// returned unchanged; any other is returned with ErrNotCancellable. It races safely with claiming: exactly one wins.
+// Cancel cancels a pending job. The job is never delivered, and no event is written. If the job is already cancelled,
+// Cancel returns it unchanged. In any other status, it returns the job and [ErrNotCancellable]. If Cancel races with a
+// worker's claim, exactly one of them succeeds.
 func (c *Client) Cancel(ctx context.Context, id uuid.UUID, op Operation) (job Job, err error) {
 	err = c.inTx(ctx, func(q store.Querier) error {
 		job, err = c.cancel(ctx, q, id, op)
@@ -24,7 +25,7 @@ func (c *Client) Cancel(ctx context.Context, id uuid.UUID, op Operation) (job Jo
 	return job, err
 }
 
-// CancelTx is Cancel in the caller's transaction. It holds the job's row until that ends.
+// CancelTx is like [Client.Cancel] but runs in tx. The job's row stays locked until tx ends.
 func (c *Client) CancelTx(ctx context.Context, tx pgx.Tx, id uuid.UUID, op Operation) (Job, error) {
 	if c.broken != nil {
 		return Job{}, c.broken
@@ -36,7 +37,7 @@ func (c *Client) cancel(ctx context.Context, q store.Querier, id uuid.UUID, op O
 	if err := checkOperation(op); err != nil {
 		return Job{}, err
 	}
-	// A claim that ends between the two statements leaves a job that could not be cancelled and now can be.
+	// Retry if the job returns to pending between the two statements.
 	const tries = 5
 	for try := 1; ; try++ {
 		done, err := c.store.Cancel(ctx, q, id, c.tenant, store.By{Actor: op.Actor, Reason: op.Reason})
@@ -47,7 +48,7 @@ func (c *Client) cancel(ctx context.Context, q store.Querier, id uuid.UUID, op O
 		switch {
 		case err != nil || done:
 			return job, err
-		case job.Status == StatusCancelled: // by whom, and whether that was on every standby by then, nobody knows
+		case job.Status == StatusCancelled: // the earlier cancellation may not be replicated yet
 			return job, databaseError("cancel", c.store.Witness(ctx, q))
 		case job.Status != StatusPending || try == tries:
 			return job, ErrNotCancellable
@@ -55,9 +56,9 @@ func (c *Client) cancel(ctx context.Context, q store.Querier, id uuid.UUID, op O
 	}
 }
 
-// Redrive sends a FAILED or DEAD_LETTERED job back to the queue, due now, with a fresh budget of attempts and the same
-// delivery key; its last error stays until the next attempt. Any other job, and one that has expired or was erased, is
-// returned with ErrNotRedrivable.
+// Redrive requeues a failed or dead-lettered job for immediate delivery, with the same delivery key and a reset attempt
+// count. LastError is kept until the next attempt. If the job has another status, has expired or was erased, Redrive
+// returns the job and [ErrNotRedrivable].
 func (c *Client) Redrive(ctx context.Context, id uuid.UUID, op Operation) (job Job, err error) {
 	if err := checkOperation(op); err != nil {
 		return Job{}, err
@@ -81,33 +82,37 @@ func (c *Client) Redrive(ctx context.Context, id uuid.UUID, op Operation) (job J
 	return job, err
 }
 
-// RedriveParams choose the jobs of a bulk redrive. Its zero value means the 100 oldest DEAD_LETTERED jobs, due now.
+// RedriveParams selects jobs for [Client.RedriveMany]. The zero value redrives the 100 oldest dead letters immediately.
 type RedriveParams struct {
-	// Status is StatusDeadLettered, which is the default, or StatusFailed.
+	// Status is StatusDeadLettered (the default) or StatusFailed.
 	Status Status
-	// Recipient, in whatever form, and Tenant narrow the choice where they are not empty.
+	// Recipient and Tenant are optional filters. Recipient is matched by its RecipientKey.
 	Recipient string
 	Tenant    string
-	// Since leaves out what ended before it: what died before an outage began.
+	// Since excludes jobs that finished before this time, such as the start of an outage.
 	Since time.Time
-	// Limit is how many at most: default 100, at most 1,000. Call again until Remaining is 0.
+	// Limit is the maximum number of jobs to redrive, up to 1,000. The default is 100. To redrive more, repeat the call
+	// until Redriven.Remaining is 0.
 	Limit int
-	// PerSecond spaces the due times, so that a large dead-letter queue does not fall upon the provider at once. A
-	// further paced call goes on where the one before ends. Zero makes all due now; at most 1,000,000.
+	// PerSecond staggers the due times so that a large dead-letter queue does not overload the provider. A later call
+	// continues the schedule of the previous one. The maximum is 1,000,000. Zero makes all jobs due immediately.
 	PerSecond float64
 	Operation Operation
 }
 
-// Redriven is what a bulk redrive did.
+// Redriven is the result of a bulk redrive.
 type Redriven struct {
 	Retried   int
-	Remaining int // that the same parameters would still choose; counted up to 100,000
+	Remaining int // items that still match the parameters, counted up to 100,000
 }
 
 const maxRedrive = 1000
 
-// RedriveMany redrives ended jobs, oldest first. Calls at the same time share the jobs; none is redriven twice. Where the database allows
-// no time for all at once, it takes several transactions; if one fails after others, what those did is returned without an error.
+// RedriveMany redrives up to 1,000 failed or dead-lettered jobs, oldest first. Concurrent calls never redrive the same
+// job twice. For larger backlogs, see [Client.StartRedrive].
+//
+// Under a short statement timeout, the work is split into several transactions. If a later one fails, RedriveMany
+// returns the partial result without an error.
 func (c *Client) RedriveMany(ctx context.Context, p RedriveParams) (Redriven, error) {
 	p.Limit = cmp.Or(p.Limit, 100)
 	bulk, err := c.bulk(ctx, p)
@@ -135,10 +140,11 @@ func (c *Client) RedriveMany(ctx context.Context, p RedriveParams) (Redriven, er
 	return done, nil
 }
 
-// redriveSome redrives up to limit jobs after an id and returns how many it was, and the last that it tried: none if there are no more.
+// redriveSome redrives up to limit jobs with IDs above after. It returns the count and the last ID tried, or uuid.Nil
+// if no jobs remain.
 func (c *Client) redriveSome(ctx context.Context, bulk *store.Bulk, after uuid.UUID, limit int, op Operation) (retried int, last uuid.UUID, err error) {
 	found, err := c.store.Redrivable(ctx, c.pool, bulk, after, limit)
-	if err == nil && len(found) == 0 && after == uuid.Nil { // a database that takes no writes says so
+	if err == nil && len(found) == 0 && after == uuid.Nil { // report a read-only database even if nothing matches
 		err = c.inTx(ctx, func(q store.Querier) error {
 			_, err := c.store.RedriveMany(ctx, q, bulk, nil, store.By{})
 			return err
@@ -188,7 +194,7 @@ func (c *Client) bulk(ctx context.Context, p RedriveParams) (store.Bulk, error) 
 	return b, databaseError("redrive", err)
 }
 
-// narrow is the tenant that a call is limited to: the client's own, or the one that the call names, or none.
+// narrow returns the tenant filter for a call: the client's tenant, the requested tenant, or nil for all.
 func (c *Client) narrow(tenant string) (*string, error) {
 	switch {
 	case tenant == "":
@@ -199,13 +205,13 @@ func (c *Client) narrow(tenant string) (*string, error) {
 	return &tenant, checkText("Tenant", tenant, MaxTenantBytes)
 }
 
-// PauseChannel keeps workers from claiming jobs of a channel until ResumeChannel; what is claimed already goes on. It
-// holds for all tenants, so a client made by ForTenant may not.
+// PauseChannel stops workers from claiming jobs on a channel until [Client.ResumeChannel] is called. Jobs that are
+// already claimed are still delivered. Pausing affects all tenants, so a tenant-scoped client gets [ErrInvalid].
 func (c *Client) PauseChannel(ctx context.Context, channel Channel, op Operation) error {
 	return c.setPaused(ctx, channel, true, op)
 }
 
-// ResumeChannel undoes PauseChannel. Resuming a channel that is not paused changes nothing.
+// ResumeChannel resumes a paused channel. It has no effect if the channel is not paused.
 func (c *Client) ResumeChannel(ctx context.Context, channel Channel, op Operation) error {
 	err := c.setPaused(ctx, channel, false, op)
 	if err == nil {
@@ -238,23 +244,24 @@ func (c *Client) setPaused(ctx context.Context, channel Channel, paused bool, op
 	return nil
 }
 
-// Erased is what EraseRecipient did.
+// Erased is the result of [Client.EraseRecipient].
 type Erased struct {
-	Cancelled int // live jobs that were cancelled
-	Erased    int // jobs that lost their recipient, payload and error texts, the cancelled ones among them
-	// InFlight are jobs that are left, since a worker holds them or held them a moment ago. They end within their lease;
-	// call again then.
+	Cancelled int // pending jobs that were cancelled
+	Erased    int // jobs whose personal data was removed, including the cancelled jobs
+	// InFlight is the number of jobs skipped because a worker was processing them. If it is not zero, call
+	// EraseRecipient again after the lease duration.
 	InFlight int
 }
 
-// eraseBatch bounds one transaction of an erasure.
+// eraseBatch is the maximum number of jobs erased per transaction.
 const eraseBatch = 500
 
-// EraseRecipient removes what is personal of a recipient's jobs: waiting ones are cancelled, and every finished one
-// loses recipient, payload, error texts and the provider's id, and can't be redriven. What happened to them, their keys
-// and the events, which name no recipient, stay. It goes by the RecipientKeys of all channels, whatever form the recipient is
-// written in, in bounded transactions, and can be called again after an error. A zero Erased means that there was nothing of this
-// recipient.
+// EraseRecipient removes a recipient's personal data (PII), for example to fulfil a GDPR erasure request. It cancels
+// pending jobs and clears the recipient, payload, error texts and provider ID of finished jobs. Erased jobs cannot be
+// redriven. Statuses, idempotency keys and events are kept; events do not contain the recipient.
+//
+// Jobs on all channels are matched by RecipientKey. The work runs in small transactions, and the call is safe to repeat
+// after an error. A zero result means that no jobs matched.
 func (c *Client) EraseRecipient(ctx context.Context, recipient string) (Erased, error) {
 	var total Erased
 	if c.broken != nil {
@@ -281,7 +288,7 @@ func (c *Client) EraseRecipient(ctx context.Context, recipient string) (Erased, 
 	return total, nil
 }
 
-// erase walks the jobs, again and again until nothing is left to do: a job may have ended behind it. It adds what it did to total.
+// erase repeats until a pass erases nothing, because jobs can finish during a pass. It adds its counts to total.
 func (c *Client) erase(ctx context.Context, e *store.Erasure, total *Erased) error {
 	for {
 		if err := c.cancelWaiting(ctx, e, total); err != nil {
@@ -328,7 +335,7 @@ func (c *Client) eraseFinished(ctx context.Context, e *store.Erasure, total *Era
 	}
 }
 
-// inTx runs do in a READ COMMITTED transaction and repeats it on a conflict with another one.
+// inTx runs do in a READ COMMITTED transaction and retries on conflicts.
 func (c *Client) inTx(ctx context.Context, do func(q store.Querier) error) error {
 	if c.broken != nil {
 		return c.broken
@@ -336,7 +343,7 @@ func (c *Client) inTx(ctx context.Context, do func(q store.Querier) error) error
 	return retryConflicts(ctx, func() error { return store.InTx(ctx, c.pool, do) })
 }
 
-// inPieces is inTx for what can be done in smaller pieces, where the role's statement_timeout leaves no time for limit at once.
+// inPieces is like inTx but retries with a smaller limit after a statement timeout.
 func (c *Client) inPieces(ctx context.Context, limit int, do func(q store.Querier, limit int) error) error {
 	for {
 		err := c.inTx(ctx, func(q store.Querier) error { return do(q, limit) })

@@ -10,96 +10,96 @@ import (
 	"github.com/notifyq/notifyq/internal/base/timing"
 )
 
-// Topics of the events that notifyq writes itself, one per terminal state that is worth telling. A CANCELLED job
-// writes none: whoever cancelled it knows.
+// Topics of the events that notifyq writes when a job finishes. Cancelling a job does not write an event.
 const (
 	TopicSent         = "notification.sent"
 	TopicFailed       = "notification.failed"
 	TopicDeadLettered = "notification.dead_lettered"
 )
 
-// Limits of an event of a caller's own.
+// Size limits for application events.
 const (
 	MaxTopicBytes     = 255
 	MaxEventKeyBytes  = 255
 	MaxEventBodyBytes = 1 << 20
 )
 
-// Event is one row of the outbox. It is published at least once; ID is the same on every attempt and is what receivers
-// de-duplicate by.
+// Event is a message in the transactional outbox. It is published at least once. ID is the same on every attempt, so
+// receivers can use it to deduplicate.
 type Event struct {
 	ID        uuid.UUID
 	Topic     string
-	Key       string // handed through to the broker; notifyq promises no order
+	Key       string // passed to the broker; notifyq does not order events by key
 	Body      []byte // the exact bytes to send
 	CreatedAt time.Time
-	Attempt   int // 1 is the first
-	// AttemptedAt is when this attempt began, by the database's clock: what to sign or date it with, since the machine's may be
-	// wrong.
+	Attempt   int // starts at 1
+	// AttemptedAt is the start of this attempt according to the database clock. Use it for signatures and timestamps,
+	// because the local clock may be wrong.
 	AttemptedAt time.Time
 }
 
-// Publisher hands events to a broker or a webhook, in two phases: Start returns when sending has begun, and
-// Pending.Wait when the receiver has accepted. It may be called from many goroutines at once.
+// Publisher sends events to a message broker or a webhook. Publishing has two phases: Start begins sending, and
+// Pending.Wait waits for the acknowledgement. Implementations must be safe for concurrent use.
 //
-// An error says what is known of the event by how it was made:
+// Wrap an error to classify the failure:
 //
-//	NotSent       nothing left the process
-//	Rejected      the receiver answered, and did not accept it
-//	Permanent     no repetition can help: it is parked at once
-//	RetryAfter    the receiver asked to wait
-//	Unavailable   it is not the event: nothing can be sent now, and the relay pauses
-//	Gone          the receiver wants no more events: its endpoint is disabled
+//	NotSent       no data was sent
+//	Rejected      the receiver responded but did not accept the event
+//	Permanent     retrying cannot succeed; the event is parked immediately
+//	RetryAfter    the receiver requested a delay
+//	Unavailable   the broker is unavailable; the relay backs off
+//	Gone          the receiver wants no more events; its endpoint is disabled
 //
-// They can be put around each other: RetryAfter(Rejected(err), d). Any other error leaves the outcome unknown. Whatever
-// it is, an event that was not acknowledged stays in the outbox and is sent again under the same ID. A panic is an
-// unknown outcome.
+// Wrappers can be combined, as in RetryAfter(Rejected(err), d). An unclassified error or a panic means that the outcome
+// is unknown. An unacknowledged event always stays in the outbox, and retries use the same ID.
 type Publisher interface {
-	// Start hands e to the transport. After a nil error the outcome is unknown until Wait returns. It must not wait for
-	// the acknowledgement, and not change or keep e.Body after Wait has returned.
+	// Start begins sending e and must not wait for the acknowledgement. If it succeeds, the outcome is unknown until
+	// Wait returns. The publisher must not modify e.Body or retain it after Wait returns.
 	Start(ctx context.Context, e Event) (Pending, error)
 }
 
-// Pending is an event on its way. Wait is called once, and returns nil when the receiver has accepted the event, or an
-// error when it has not, or when ctx ends.
+// Pending represents an in-flight event. Wait is called once. It returns nil when the receiver accepts the event, or an
+// error if publishing fails or ctx is done.
 type Pending interface {
 	Wait(ctx context.Context) error
 }
 
-// EndpointPublisher is a Publisher whose receivers can fail, be slow and be switched off one by one, as those of webhooks
-// can. The relay keeps what it knows of each in webhook_endpoints.
+// EndpointPublisher is a [Publisher] whose receivers, such as webhook endpoints, are limited and disabled individually.
+// The relay tracks their health in the webhook_endpoints table.
 type EndpointPublisher interface {
 	Publisher
-	// Endpoint tells where e goes: the zero Endpoint if nowhere in particular. It does no I/O, and says the same of equal
-	// names. It is also asked for the zero Event: a publisher with one endpoint only answers it, others with the zero Endpoint.
+	// Endpoint returns the destination of e, or the zero Endpoint if it has none. It must not perform I/O, and
+	// endpoints with the same name must be equal. For the zero Event, a publisher with a single endpoint returns that
+	// endpoint, and other publishers return the zero Endpoint.
 	Endpoint(e Event) Endpoint
 }
 
-// Endpoint is one receiver.
+// Endpoint describes one receiver of events.
 type Endpoint struct {
-	// Name stands for the receiver in webhook_endpoints, metrics and logs: 1 to 255 bytes, nothing secret.
+	// Name identifies the endpoint in the database, metrics and logs. It must be 1 to 255 bytes and must not contain
+	// secrets.
 	Name string
-	// Target changes when the receiver's address does; what was known of the old one is then forgotten. At most 255 bytes
-	// and stored, so it is a hash of the address if that holds a secret.
+	// Target identifies the receiver's address, in at most 255 bytes. When it changes, the endpoint's failure history
+	// is reset. It is stored in the database, so use a hash if the address contains a secret.
 	Target string
-	// Concurrency is how many events one relay has on their way to it at once. Zero leaves it to the relay's.
+	// Concurrency is the maximum number of in-flight events per relay. Zero means RelayConfig.Concurrency.
 	Concurrency int
-	// MaxAttempts is after how many failures an event is parked. Zero leaves it to the relay's.
+	// MaxAttempts is the number of failures after which an event is parked. Zero means RelayConfig.MaxAttempts.
 	MaxAttempts int
-	// DisableAfter is for how long it may do nothing but fail before it is disabled. Zero never disables it.
+	// DisableAfter is how long the endpoint can fail continuously before it is disabled. Zero means never.
 	DisableAfter time.Duration
-	// Schedule is how long an event waits after each failure, unless the relay's Retry is set. Empty is the relay's backoff.
+	// Schedule sets the retry delays, unless RelayConfig.Retry is set. Empty means the relay's default backoff.
 	Schedule RetrySchedule
 }
 
-// RetrySchedule names a list of waits.
+// RetrySchedule names a predefined sequence of retry delays.
 type RetrySchedule string
 
-// ScheduleWebhooks is what Standard Webhooks recommends: 5 s, 5 and 30 min, 2, 5, 10, 14 and 20 h, and 24 h from then on, give
-// or take a tenth. Ten attempts take three days, so that a receiver may be away for a weekend.
+// ScheduleWebhooks is the retry schedule recommended by Standard Webhooks: 5 s, 5 min, 30 min, 2 h, 5 h, 10 h, 14 h, 20
+// h and then every 24 h, with 10% jitter. Ten attempts span three days, which covers a weekend outage.
 const ScheduleWebhooks RetrySchedule = "webhooks"
 
-// delay is the wait after the nth failure.
+// delay returns the retry delay after the given number of failures.
 func (s RetrySchedule) delay(failures int, random float64) time.Duration {
 	waits := [...]time.Duration{
 		5 * time.Second, 5 * time.Minute, 30 * time.Minute, 2 * time.Hour, 5 * time.Hour, 10 * time.Hour, 14 * time.Hour, 20 * time.Hour,
@@ -125,19 +125,22 @@ const (
 func (e *publishError) Error() string { return e.err.Error() }
 func (e *publishError) Unwrap() error { return e.err }
 
-// NotSent marks an error before which nothing left the process. A nil err stays nil. Providers may use it, and Rejected, too.
+// NotSent marks err as a failure that occurred before any data was sent. Both publishers and providers can use it. It
+// returns nil if err is nil.
 func NotSent(err error) error { return ofPublish(classNotSent, err) }
 
-// Rejected marks an answer in which the receiver did not accept the event: it is tried again. A nil err stays nil.
+// Rejected marks err as a negative response from the receiver, which is retried. Both publishers and providers can use
+// it. It returns nil if err is nil.
 func Rejected(err error) error { return ofPublish(classRejected, err) }
 
-// Unavailable marks an error that is not the event's: the broker is away. Nothing left the process. The event goes back
-// without a failure counted, and the relay pauses for a growing while, up to 30 s. A Provider may return it too, if it could not
-// reach the gateway: no attempt is used up then, unless others get through. A nil err stays nil.
+// Unavailable marks err as an outage in which no data was sent. The event is released without counting a failure, and
+// the relay backs off for up to 30 s. A [Provider] can use it when its gateway is unreachable; the attempt is then
+// refunded, unless other deliveries are succeeding. It returns nil if err is nil.
 func Unavailable(err error) error { return ofPublish(classUnavailable, err) }
 
-// Gone marks an answer in which the receiver asked for no more events. Its endpoint is disabled and the event kept for
-// when it is enabled again; a publisher without endpoints is told apart no further than Rejected. A nil err stays nil.
+// Gone marks err as a request from the receiver to stop sending events. The endpoint is disabled, and the event is held
+// until it is enabled again. For a publisher without endpoints, Gone is equivalent to [Rejected]. It returns nil if err
+// is nil.
 func Gone(err error) error { return ofPublish(classGone, err) }
 
 func ofPublish(class publishClass, err error) error {
@@ -165,7 +168,7 @@ func IsRejected(err error) bool {
 // IsGone reports whether err was marked by Gone.
 func IsGone(err error) bool { return publishClassOf(err) == classGone }
 
-// publishClassOf is the mark nearest to the surface, or 0.
+// publishClassOf returns the outermost classification of err, or 0.
 func publishClassOf(err error) publishClass {
 	var marked *publishError
 	if errors.As(err, &marked) {

@@ -10,33 +10,34 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// OutcomesParams choose what Outcomes tells; the zero value means the last three hours, minute by minute.
+// OutcomesParams selects the time series returned by [Client.Outcomes]. The zero value selects the last three hours in
+// one-minute steps.
 type OutcomesParams struct {
-	Since, Until time.Time     // zero: three hours before Until, and now
-	Step         time.Duration // whole minutes; zero: one. There may be 1,500 steps at most
-	Channel      Channel       // empty: all
+	Since, Until time.Time     // Until defaults to now, and Since to three hours before Until
+	Step         time.Duration // whole minutes, default 1; the range can have at most 1,500 steps
+	Channel      Channel       // empty means all channels
 }
 
-// Outcomes is what became of a channel's deliveries in one step. Workers count them in memory and write that once a minute: the last minute is
-// not complete, and that of a worker that was killed is missing. What ended without a delivery, by expiry say, is not counted.
+// Outcomes counts a channel's delivery results in one time step. Workers flush their counts once a minute, so the
+// latest minute is incomplete and a crashed worker loses its last counts. Jobs that finish without an attempt, such as
+// expired jobs, are not counted.
 type Outcomes struct {
-	At      time.Time // the beginning of the step
+	At      time.Time // start of the step
 	Channel Channel
-	// Retried deliveries failed, and their jobs wait for another attempt.
+	// Retried counts failed attempts whose jobs were scheduled for a retry.
 	Sent, Retried, Failed, DeadLettered int
-	// MeanLate and MostLate are how long after their due times deliveries started.
+	// MeanLate and MostLate are the mean and maximum delay between the due time and the start of delivery.
 	MeanLate, MostLate time.Duration
 }
 
-// What Outcomes gives at most, and from whom it takes a beginning that is not given.
+// The maximum number of steps and the default time range of Outcomes.
 const (
 	maxOutcomesSteps = 1500
 	outcomesSpan     = 3 * time.Hour
 )
 
-// Outcomes tells how deliveries ended and how late they started, over the last eight days, ordered by time and channel. Steps in which nothing
-// happened are left out, and a step begins where it would if they were counted from the year 2000 on, in UTC. A client made by ForTenant may not
-// ask.
+// Outcomes returns a time series of delivery results and latency, ordered by time and channel. Data is kept for eight
+// days. Steps are aligned to 2000-01-01 UTC, and empty steps are omitted. A tenant-scoped client gets [ErrInvalid].
 func (c *Client) Outcomes(ctx context.Context, p OutcomesParams) ([]Outcomes, error) {
 	if err := c.checkWhole("outcomes are counted for all tenants"); err != nil {
 		return nil, err
@@ -64,7 +65,7 @@ func (c *Client) Outcomes(ctx context.Context, p OutcomesParams) ([]Outcomes, er
 	return all, nil
 }
 
-// check takes this machine's word for the time: the database's decides what is returned.
+// check validates p against the local clock. The query itself uses the database clock.
 func (p *OutcomesParams) check(now time.Time) error {
 	if err := cmp.Or(checkTime("Since", p.Since), checkTime("Until", p.Until)); err != nil {
 		return err

@@ -9,15 +9,15 @@ import (
 	"github.com/notifyq/notifyq/internal/postgres/replica"
 )
 
-// reads.go says which server answers a read. What decides something, and what an operator does, is always the primary's.
+// Read routing. Writes, and the reads they depend on, always use the primary.
 
-// For how long the replica is asked before the primary is.
+// Timeouts for a query on the replica before it falls back to the primary.
 const (
 	readLimit  = 2 * time.Second
 	statsLimit = 5 * time.Second
 )
 
-// ReadAge tells how old the answers may be that calls with its context got. It is safe for concurrent use.
+// ReadAge reports the staleness of reads made with a context from [WithReadAge]. It is safe for concurrent use.
 type ReadAge struct {
 	mu      sync.Mutex
 	replica bool
@@ -27,23 +27,25 @@ type ReadAge struct {
 
 type readAgeKey struct{}
 
-// WithReadAge returns a context to read with, and what tells of the answers afterwards. Only those of ClientConfig.Reads have an
-// age.
+// WithReadAge returns a context that records the staleness of reads in the returned [ReadAge]. Only reads served by
+// ClientConfig.Reads can be stale.
 func WithReadAge(ctx context.Context) (context.Context, *ReadAge) {
 	age := &ReadAge{}
 	return context.WithValue(ctx, readAgeKey{}, age), age
 }
 
-// FromReplica reports whether an answer came from ClientConfig.Reads.
+// FromReplica reports whether the read replica served any of the reads.
 func (a *ReadAge) FromReplica() bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.replica
 }
 
-// Max is how old the oldest answer may be by now: all that was committed before is in it. It tells false if the replica does
-// not say how far it is. Commits that don't wait for the disk (synchronous_commit = off) may be 0.6 s older. Until the replica was
-// first seen to have caught up, the servers' clocks tell.
+// Max returns an upper bound on the current age of the oldest result: the results include every transaction committed
+// longer ago than that. known is false if the replica does not report its position.
+//
+// With synchronous_commit = off, commits up to 0.6 s older may be missing. Until the replica has caught up once, the
+// age is estimated from the servers' clocks.
 func (a *ReadAge) Max() (age time.Duration, known bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -53,7 +55,7 @@ func (a *ReadAge) Max() (age time.Duration, known bool) {
 	return (*timing.Clock)(nil).Elapsed(a.asOf, time.Now()), true
 }
 
-// noteAge keeps who answered for whoever asked by WithReadAge.
+// noteAge updates the ReadAge in ctx, if there is one.
 func noteAge(ctx context.Context, from replica.Server) {
 	a, ok := ctx.Value(readAgeKey{}).(*ReadAge)
 	if !ok || !from.Standby {
@@ -67,8 +69,8 @@ func noteAge(ctx context.Context, from replica.Server) {
 	a.replica, a.unknown = true, a.unknown || from.AsOf.IsZero()
 }
 
-// read asks for something that the replica may answer. ask returns false if that may not have all of it yet, and is called again
-// with the primary then.
+// read runs a query on the replica if possible. If ask reports an incomplete result, it is called again with the
+// primary.
 func (c *Client) read(ctx context.Context, limit time.Duration, ask func(ctx context.Context, from replica.Server) (complete bool, err error)) error {
 	var by replica.Server
 	err := c.servers.Do(ctx, limit, func(ctx context.Context, from replica.Server) (bool, error) {

@@ -11,13 +11,12 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// recipient.go finds the jobs of a recipient, however it was written.
-
-// formsListed bounds the search for forms of a recipient where people wait for the answer: a second. Usual tables need a hundredth.
+// formsListed limits the search for a recipient's spellings to about a second in interactive calls. Typical tables need
+// a hundredth of that.
 const formsListed = 1000
 
-// recipientKeys are the keys under which a tenant, or any if it is nil, may have jobs to a recipient in channel, which may be empty for
-// any. No job has two of them. The server says which there are; steps is as for store.Forms.
+// recipientKeys returns the keys under which the recipient's jobs may be stored. A nil tenant or an empty channel
+// matches all. Each job matches at most one key. For steps, see store.Forms.
 func (c *Client) recipientKeys(
 	ctx context.Context, server *pgxpool.Pool, tenant *string, channel Channel, recipient string, steps int,
 ) ([]store.RecipientKey, error) {
@@ -32,7 +31,7 @@ func (c *Client) recipientKeys(
 	var found recipientKeys
 	for _, ch := range channels {
 		found.add(ch, c.recipientKey(ch, recipient))
-		found.add(ch, c.cfg.RecipientKey(ch, recipient)) // the first release stored what was made of the recipient as given
+		found.add(ch, c.cfg.RecipientKey(ch, recipient)) // older releases did not normalize recipients
 	}
 	if len(found) == 0 {
 		return nil, invalid("RecipientKey", "must not be empty or blank")
@@ -52,7 +51,7 @@ func (c *Client) recipientKeys(
 	return found, nil
 }
 
-// recipientKey is the key of a recipient's normal form.
+// recipientKey normalizes the recipient and returns its key.
 func (c *Client) recipientKey(channel Channel, recipient string) string {
 	clean, _ := address.Clean(string(channel), recipient)
 	return c.cfg.RecipientKey(channel, clean)
@@ -60,7 +59,8 @@ func (c *Client) recipientKey(channel Channel, recipient string) string {
 
 type recipientKeys []store.RecipientKey
 
-// add adds a key in one channel, since two ids may be the same as phone numbers and nowhere else, or in all if that is empty.
+// add adds a key for one channel, or for all if channel is empty. Keys are per channel because two strings can be the
+// same phone number but different IDs.
 func (k *recipientKeys) add(channel Channel, key string) {
 	added, everywhere := store.RecipientKey{Key: key, Channel: string(channel)}, store.RecipientKey{Key: key}
 	if !isRecipientKey(key) || slices.Contains(*k, added) || slices.Contains(*k, everywhere) {
@@ -72,16 +72,16 @@ func (k *recipientKeys) add(channel Channel, key string) {
 	*k = append(*k, added)
 }
 
-// isRecipientKey tells what a job can have.
+// isRecipientKey reports whether key is valid for a job.
 func isRecipientKey(key string) bool { return checkName("RecipientKey", key, MaxRecipientBytes) == nil }
 
-// letters are those of the keys that the recipient may have in the database, each once. Jobs from before the service had a RecipientKey
-// have the normal form of one spelling or another as their key. A wrong guess does no harm: what is found is compared.
+// letters returns the distinct search terms for the recipient's possible keys. Jobs stored before RecipientKey was
+// configured may use any spelling as their key. False matches are harmless, because the caller compares the results.
 func (c *Client) letters(found recipientKeys, channels []Channel, recipient string) (all []string) {
 	add := func(text string) {
 		text = address.Letters(text)
 		if !slices.ContainsFunc(all, func(there string) bool {
-			return there == text || c.ownKeys && strings.EqualFold(there, text) // both cases are looked for
+			return there == text || c.ownKeys && strings.EqualFold(there, text) // the search covers both cases
 		}) {
 			all = append(all, text)
 		}
@@ -101,8 +101,8 @@ func (c *Client) letters(found recipientKeys, channels []Channel, recipient stri
 	return all
 }
 
-// channelsOf are the channels that a recipient may have jobs in, if none is named: those that are known, and the empty one for the
-// others. The database is asked only for a RecipientKey that may tell them apart.
+// channelsOf returns the channels to search: the given one, or all known channels plus the empty channel as a wildcard.
+// It queries the database only if there is a custom RecipientKey.
 func (c *Client) channelsOf(ctx context.Context, server *pgxpool.Pool, tenant *string, channel Channel) ([]Channel, error) {
 	if channel != "" {
 		return []Channel{channel}, nil

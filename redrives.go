@@ -10,42 +10,44 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// StartRedriveParams choose the jobs of a redrive of any number. All that is given holds together; the zero value means every DEAD_LETTERED
-// job, due now.
+// StartRedriveParams selects jobs for [Client.StartRedrive]. A job must match all filters. The zero value redrives all
+// dead letters immediately.
 type StartRedriveParams struct {
-	// Status is StatusDeadLettered, which is the default, or StatusFailed.
+	// Status is StatusDeadLettered (the default) or StatusFailed.
 	Status  Status
 	Channel Channel
-	// Recipient, in whatever form.
+	// Recipient is matched by its RecipientKey.
 	Recipient string
 	Tenant    string
-	// Since and Until narrow down when the jobs ended: at Since or later, and before Until.
+	// Since (inclusive) and Until (exclusive) filter by the time the job finished.
 	Since, Until time.Time
-	// Error is the LastError of a job, or a FailureKind's: only jobs with an error of that kind are taken.
+	// Error selects jobs with a similar error. Pass a Job.LastError or a FailureKind.Error.
 	Error string
-	// PerSecond spaces the due times. The jobs go back to the queue not long before they are due, so that the rest can still be stopped. Zero
-	// sends all back as fast as it goes; at most 1,000,000.
+	// PerSecond limits the redrive rate, up to 1,000,000. Jobs are requeued shortly before they are due, so the
+	// remainder can still be paused or cancelled. Zero means no limit.
 	PerSecond float64
-	// DryRun counts the jobs and does nothing.
+	// DryRun counts the matching jobs without redriving them.
 	DryRun    bool
 	Operation Operation
 }
 
-// Redrive is a redrive of any number of jobs. Workers do it, whichever are there, and go on after one that died. It takes what had ended when it
-// was started, and nothing twice: what fails again stays so.
+// Redrive is a background task that redrives any number of jobs. Any worker can run it, and another takes over after a
+// crash. It covers only jobs that finished before it started, so a job that fails again is not redriven twice.
 type Redrive struct {
 	ID    uuid.UUID // uuid.Nil after a dry run
 	State RedriveState
-	// Failure is why it is RedriveFailed.
+	// Failure describes the error if State is RedriveFailed.
 	Failure string
-	// Total is how many jobs were chosen at the start, and More tells that there were still more: counting ends after two seconds.
+	// Total is the number of jobs that matched at the start. Counting stops after two seconds; More then reports that
+	// Total is a lower bound.
 	Total int
 	More  bool
-	// Done is how many went back to the queue. Some may not have had to: redriven by hand, expired or erased in the meantime.
+	// Done is the number of jobs requeued so far. It can end below Total if jobs expire, are erased or are redriven
+	// separately in the meantime.
 	Done int
 
 	Status    Status
-	Channel   Channel // empty: of all, as with Tenant and Error
+	Channel   Channel // empty means no filter, as for Tenant and Error
 	Tenant    string
 	Error     string
 	Since     time.Time
@@ -55,27 +57,28 @@ type Redrive struct {
 	StartedAt time.Time
 	EndedAt   time.Time // zero until it is done or cancelled
 	StartedBy Operation
-	// ChangedBy is who paused, resumed or cancelled it last. A client made by ForTenant is not told.
+	// ChangedBy records the last pause, resume or cancellation. It is zero for a tenant-scoped client.
 	ChangedBy Operation
 }
 
-// RedriveState is how a redrive stands.
+// RedriveState is the state of a background redrive.
 type RedriveState string
 
-// The states of a redrive. The last two are its end.
+// Redrive states. RedriveDone and RedriveCancelled are terminal.
 const (
-	RedriveCounted   RedriveState = "counted" // by a dry run: there is no redrive
+	RedriveCounted   RedriveState = "counted" // result of a dry run; nothing was started
 	RedriveRunning   RedriveState = "running"
 	RedrivePaused    RedriveState = "paused"
-	RedriveFailed    RedriveState = "failed" // at one job. ResumeRedrive goes on behind it
+	RedriveFailed    RedriveState = "failed" // stopped at a job; ResumeRedrive continues after that job
 	RedriveDone      RedriveState = "done"
 	RedriveCancelled RedriveState = "cancelled"
 )
 
-// countingFor bounds the count at the start of a redrive, for which people wait.
+// countingFor limits the initial count, which blocks the caller.
 const countingFor = 2 * time.Second
 
-// StartRedrive counts the jobs that p chooses, and has workers redrive them.
+// StartRedrive counts the jobs that match p and starts a background redrive, which workers carry out. Use
+// [Client.GetRedrive] to follow its progress.
 func (c *Client) StartRedrive(ctx context.Context, p StartRedriveParams) (Redrive, error) {
 	r, err := c.newRedrive(ctx, &p)
 	if err != nil {
@@ -103,7 +106,7 @@ func (c *Client) StartRedrive(ctx context.Context, p StartRedriveParams) (Redriv
 	return c.redriveFromRow(&r), nil
 }
 
-// newRedrive is the row of a redrive that has not been counted yet.
+// newRedrive validates p and builds the redrive's row, without the count.
 func (c *Client) newRedrive(ctx context.Context, p *StartRedriveParams) (r store.Redrive, err error) {
 	bulk, err := c.bulk(ctx, RedriveParams{
 		Status: p.Status, Recipient: p.Recipient, Tenant: p.Tenant, Since: p.Since, PerSecond: p.PerSecond, Operation: p.Operation, Limit: 1,
@@ -148,7 +151,8 @@ func (c *Client) redriveFromRow(r *store.Redrive) Redrive {
 	return out
 }
 
-// GetRedrive reads one redrive: ErrNotFound if there is none, or if a client made by ForTenant did not start it for its own tenant.
+// GetRedrive returns the redrive with the given ID, or [ErrNotFound]. A tenant-scoped client sees only redrives started
+// by clients of the same tenant.
 func (c *Client) GetRedrive(ctx context.Context, id uuid.UUID) (r Redrive, err error) {
 	if c.broken != nil {
 		return Redrive{}, c.broken
@@ -168,7 +172,8 @@ func (c *Client) redrive(ctx context.Context, q store.Querier, id uuid.UUID) (Re
 	return c.redriveFromRow(&row), nil
 }
 
-// Redrives lists up to 1,000 redrives, the latest first. A client made by ForTenant sees those that its tenant's clients started.
+// Redrives returns up to 1,000 redrives, newest first. A tenant-scoped client sees only redrives started by clients of
+// the same tenant.
 func (c *Client) Redrives(ctx context.Context) ([]Redrive, error) {
 	if c.broken != nil {
 		return nil, c.broken
@@ -181,14 +186,14 @@ func (c *Client) Redrives(ctx context.Context) ([]Redrive, error) {
 	return all, databaseError("list redrives", err)
 }
 
-// PauseRedrive keeps workers from a redrive until ResumeRedrive. What went back to the queue is delivered. One that is paused already, or
-// has failed, is returned unchanged, and one that has ended with ErrRedriveOver.
+// PauseRedrive pauses a redrive until [Client.ResumeRedrive] is called. Jobs that are already requeued are still
+// delivered. A paused or failed redrive is returned unchanged. A finished redrive is returned with [ErrRedriveOver].
 func (c *Client) PauseRedrive(ctx context.Context, id uuid.UUID, op Operation) (Redrive, error) {
 	return c.changeRedrive(ctx, id, RedrivePaused, op, RedriveRunning)
 }
 
-// ResumeRedrive lets workers go on with a redrive that is paused or has failed. One that runs is returned unchanged, and one that has ended
-// with ErrRedriveOver.
+// ResumeRedrive resumes a paused or failed redrive. A running redrive is returned unchanged. A finished redrive is
+// returned with [ErrRedriveOver].
 func (c *Client) ResumeRedrive(ctx context.Context, id uuid.UUID, op Operation) (Redrive, error) {
 	r, err := c.changeRedrive(ctx, id, RedriveRunning, op, RedrivePaused, RedriveFailed)
 	if err == nil {
@@ -197,8 +202,8 @@ func (c *Client) ResumeRedrive(ctx context.Context, id uuid.UUID, op Operation) 
 	return r, err
 }
 
-// CancelRedrive ends a redrive. What went back to the queue stays there. One that is cancelled already is returned unchanged, and one that is
-// done with ErrRedriveOver.
+// CancelRedrive stops a redrive permanently. Jobs that are already requeued stay in the queue. A cancelled redrive is
+// returned unchanged. A completed redrive is returned with [ErrRedriveOver].
 func (c *Client) CancelRedrive(ctx context.Context, id uuid.UUID, op Operation) (Redrive, error) {
 	return c.changeRedrive(ctx, id, RedriveCancelled, op, RedriveRunning, RedrivePaused, RedriveFailed)
 }

@@ -21,59 +21,59 @@ import (
 	"github.com/notifyq/notifyq/internal/store/schema"
 )
 
-// RelayConfig needs a Publisher; every other field has a default.
+// RelayConfig configures a [Relay]. Only Publisher is required.
 type RelayConfig struct {
-	// Publisher sends the events. One relay publishes all events of its schema, so routing by topic is a Publisher.
+	// Publisher sends the events. A relay publishes every event in its schema, so any routing by topic belongs in the
+	// Publisher.
 	Publisher Publisher
-	// Schema holds notifyq's tables. Default "notifyq".
+	// Schema is the PostgreSQL schema that contains the notifyq tables. The default is "notifyq".
 	Schema string
-	// ID names the relay in logs and rows, for people; claims go by a fresh token each. Default host, process id and a
-	// random part. At most 255 bytes.
+	// ID identifies the relay in logs and in the database, in at most 255 bytes. It is informational; each claim has
+	// its own token. The default combines the host name, the process ID and a random suffix.
 	ID string
-	// Logger gets the events. Default slog.Default(). No body, key or publisher's error text is ever logged.
+	// Logger defaults to slog.Default(). Event bodies, keys and publisher error texts are never logged.
 	Logger *slog.Logger
-	// Client, if set, wakes this relay when its Wake is called, after the commit of a PublishTx, without the way through the
-	// database.
+	// Client, if set, lets Client.Wake wake this relay directly, without a database round trip.
 	Client *Client
-	// PollOnly saves the connection on which the relay hears of events that other processes have written: see
-	// WorkerConfig.PollOnly.
+	// PollOnly disables LISTEN and saves one connection; see WorkerConfig.PollOnly.
 	PollOnly bool
 
-	// Concurrency is how many events are on their way at once, and how many the relay claims at most. Default 500, or the
-	// Concurrency of the endpoint if the Publisher has a single one; at most 10,000. Throughput is about Concurrency over
-	// the time to the acknowledgement.
+	// Concurrency is the maximum number of claimed or in-flight events, up to 10,000. The default is 500, or the
+	// endpoint's Concurrency if the Publisher has a single endpoint. Throughput is roughly Concurrency divided by the
+	// acknowledgement latency.
 	Concurrency int
-	// PollInterval is how often an idle relay looks for due events. Default 1 s; at least 10 ms.
+	// PollInterval is how often an idle relay polls for due events. The default is 1 s and the minimum 10 ms.
 	PollInterval time.Duration
-	// Timeout bounds one attempt, from Start to the acknowledgement. Default 30 s; at least 1 ms.
+	// Timeout limits one attempt, from Start to the acknowledgement. The default is 30 s and the minimum 1 ms.
 	Timeout time.Duration
-	// Lease is how long a claim is worth: after it, another relay may send what this one has not recorded. It is renewed
-	// for what can't be recorded. Default 1 min, or twice the Timeout if that is more; at least 1 s and 100 ms more than
-	// the Timeout.
+	// Lease is how long a claim lasts before another relay can take over the event. It is renewed while an outcome
+	// cannot be recorded. The default is 1 min or twice Timeout, whichever is longer. It must be at least 1 s and
+	// exceed Timeout by at least 100 ms.
 	Lease time.Duration
-	// MaxAttempts is after how many failures an event is parked: given up, visible in Stats and ListParked, and brought
-	// back by RedriveEvent. Default 0, which never gives up; an Endpoint may say otherwise.
+	// MaxAttempts is the number of failures after which an event is parked; see Client.ListParked and
+	// Client.RedriveEvent. The default of 0 retries forever. Endpoint.MaxAttempts overrides it.
 	MaxAttempts int
-	// Retry is the backoff after a failure. Default the Schedule of the event's Endpoint, or else 1 s doubled up to 5 min. Its
-	// GiveUpAfter means nothing here: see MaxAttempts.
+	// Retry sets the backoff after a failure. The default is the endpoint's Schedule if it has one, and otherwise
+	// exponential backoff from 1 s to 5 min. GiveUpAfter is ignored; use MaxAttempts.
 	Retry RetryPolicy
-	// ShutdownTimeout is what events on their way get at a stop. Default 10 s. Two seconds more may be needed to write
-	// what came of them; give the process 5 s more than this before it is killed.
+	// ShutdownTimeout is how long a graceful shutdown waits for in-flight events. The default is 10 s. Recording the
+	// outcomes can take 2 s more, so allow the process an extra 5 s before killing it.
 	ShutdownTimeout time.Duration
-	// SampleInterval is how often the outbox is measured for Stats. Default 15 s; at least 100 ms.
+	// SampleInterval is how often the outbox is sampled for Stats. The default is 15 s and the minimum 100 ms.
 	SampleInterval time.Duration
-	// EventRetention removes events that were published longer ago. Default 0, which keeps them; at least 1 min.
+	// EventRetention is how long published events are kept, at least 1 min. The default of 0 keeps them forever.
 	EventRetention time.Duration
-	// ParkedRetention removes events that were parked longer ago, those held for a disabled endpoint among them: nobody can redrive them
-	// then. Default 0, which keeps them; at least 1 min.
+	// ParkedRetention is how long parked events are kept, including events held for a disabled endpoint. Deleted events
+	// cannot be redriven. The minimum is 1 min. The default of 0 keeps them forever.
 	ParkedRetention time.Duration
 
-	// clock replaces the machine's in tests.
+	// clock replaces the system clock in tests.
 	clock *timing.Clock
 }
 
-// Relay publishes the events of the outbox: those that workers write with RecordEvents, and those of PublishTx. Any number
-// may run on one database. An event is published at least once: it leaves the outbox only after its acknowledgement.
+// Relay publishes events from the transactional outbox: job outcomes recorded by workers, and application events from
+// [Client.PublishTx]. Any number of relays can share a database. Delivery is at least once, because an event is marked
+// as published only after it is acknowledged.
 type Relay struct {
 	cfg      RelayConfig
 	pool     *pgxpool.Pool
@@ -82,11 +82,11 @@ type Relay struct {
 	engine   atomic.Pointer[relay.Relay]     // nil before Run
 	listener atomic.Pointer[listen.Listener] // nil before Run, and with PollOnly
 	started  atomic.Bool
-	schedule bool // an endpoint's Schedule counts
+	schedule bool // Retry is unset, so Endpoint.Schedule applies
 }
 
-// NewRelay checks the configuration; it does not touch the database. The relay takes only the address and the credentials
-// from pool and opens three connections of its own, or two if it is PollOnly.
+// NewRelay validates cfg and returns a relay. It does not connect to the database. The relay uses pool only for its
+// connection settings and opens three connections of its own, or two with PollOnly.
 func NewRelay(pool *pgxpool.Pool, cfg RelayConfig) (*Relay, error) {
 	if pool == nil {
 		return nil, invalid("pool", "must not be nil")
@@ -102,7 +102,7 @@ func NewRelay(pool *pgxpool.Pool, cfg RelayConfig) (*Relay, error) {
 	return &Relay{cfg: cfg, pool: pool, store: newStore(cfg.Schema), log: cfg.Logger.With("relayId", cfg.ID), schedule: schedule}, nil
 }
 
-// defaultMaxEventDelay caps the backoff of events that go to no webhook.
+// defaultMaxEventDelay caps the backoff for events without a retry schedule.
 const defaultMaxEventDelay = 5 * time.Minute
 
 func (cfg RelayConfig) withDefaults() RelayConfig {
@@ -153,13 +153,12 @@ func (cfg *RelayConfig) validate() error {
 	)
 }
 
-// Run publishes until ctx ends, and then drains: nothing more is claimed, what has not started goes back at once, and what
-// is on its way gets ShutdownTimeout under a context that the stop does not cancel. What is unacknowledged then stays in
-// the outbox, and its claims are given back, without a failure counted, before Run returns: nil if there was none of it,
-// and ErrDrainTimeout otherwise.
+// Run publishes events until ctx is done and then shuts down gracefully. It stops claiming, releases events that have
+// not started, and gives in-flight events ShutdownTimeout to finish. If any are still unacknowledged, Run releases them
+// without counting a failure and returns [ErrDrainTimeout]. After a clean shutdown it returns nil.
 //
-// A database that is away is waited for, at the start too. ErrSchema means that waiting can't help: the schema is missing
-// or too old, or the role may not use it. A relay runs once.
+// If the database is unavailable, even at startup, Run waits for it. It returns [ErrSchema] if the schema is missing,
+// too old or not accessible to the role. Run can be called only once.
 func (r *Relay) Run(ctx context.Context) error {
 	if !r.started.CompareAndSwap(false, true) {
 		return invalid("Relay", "must be run only once")
@@ -190,7 +189,7 @@ func (r *Relay) Run(ctx context.Context) error {
 	return fmt.Errorf("%w: %d unacknowledged events released, %d outcomes not recorded", ErrDrainTimeout, handedBack, unrecorded)
 }
 
-// listen wakes the relay for what other processes tell.
+// listen wakes the relay on a NOTIFY from another process.
 func (r *Relay) listen(ctx context.Context, own *pgxpool.Pool) (wait func()) {
 	e := r.engine.Load()
 	l, wait := dbpool.Listen(ctx, own, listen.Config{
@@ -201,14 +200,14 @@ func (r *Relay) listen(ctx context.Context, own *pgxpool.Pool) (wait func()) {
 	return wait
 }
 
-// wake makes a relay that runs look for due events now.
+// wake makes a running relay poll immediately.
 func (r *Relay) wake() {
 	if e := r.engine.Load(); e != nil {
 		e.Wake()
 	}
 }
 
-// maxRelayPause bounds the pauses of a publisher that is Unavailable.
+// maxRelayPause caps the backoff while the publisher is unavailable.
 const maxRelayPause = 30 * time.Second
 
 func (r *Relay) engineConfig(own *pgxpool.Pool) relay.Config {
@@ -235,10 +234,10 @@ func (r *Relay) delay(ep relay.Endpoint, failures int) time.Duration {
 	return r.cfg.Retry.Delay(failures, rand.Float64())
 }
 
-// onlyEndpoint is that of a publisher which has but one; its Name is empty otherwise.
+// onlyEndpoint returns the endpoint of a single-endpoint publisher, and the zero Endpoint otherwise.
 func onlyEndpoint(p Publisher) (only Endpoint) {
 	defer func() {
-		if recover() != nil { // it wants a real event
+		if recover() != nil { // the publisher does not handle the zero Event
 			only = Endpoint{}
 		}
 	}()
@@ -248,7 +247,7 @@ func onlyEndpoint(p Publisher) (only Endpoint) {
 	return only
 }
 
-// endpoint leaves out what can't be stored; events go there as to no endpoint in particular.
+// endpoint converts ep for the engine. An invalid endpoint is logged and treated as no endpoint.
 func (r *Relay) endpoint(ep Endpoint) relay.Endpoint {
 	if ep.Name == "" {
 		return relay.Endpoint{}
@@ -263,7 +262,7 @@ func (r *Relay) endpoint(ep Endpoint) relay.Endpoint {
 	}
 }
 
-// eventOf gives the event of a job its topic and key, which are not stored.
+// eventOf converts a stored event. The topic and key of a job's event are derived, not stored.
 func eventOf(e *relay.Event) Event {
 	out := Event{
 		ID: e.ID, Topic: e.Topic, Key: e.Key, Body: e.Body, CreatedAt: utc(e.CreatedAt), Attempt: int(e.Failures) + 1,
@@ -275,7 +274,7 @@ func eventOf(e *relay.Event) Event {
 	return out
 }
 
-// topicOf is the topic of a job's event by the number of its status.
+// topicOf returns the event topic for a stored job status.
 func topicOf(status int16) string {
 	switch statusFromNumber(status) {
 	case StatusSent:
@@ -287,7 +286,7 @@ func topicOf(status int16) string {
 	}
 }
 
-// publish makes one attempt: both phases of the publisher, and what its error says.
+// publish makes one attempt and classifies the result.
 func (r *Relay) publish(ctx context.Context, e *relay.Event) relay.Result {
 	pending, err := r.cfg.Publisher.Start(ctx, eventOf(e))
 	if err == nil {
@@ -305,7 +304,7 @@ func (r *Relay) publish(ctx context.Context, e *relay.Event) relay.Result {
 	return relay.Result{Class: class, RetryAfter: after, Error: cleanText(string(class)+": "+err.Error(), maxEventErrorBytes)}
 }
 
-// maxEventErrorBytes is how much of a publisher's error is kept with the event.
+// maxEventErrorBytes limits the publisher error stored with an event.
 const maxEventErrorBytes = 4096
 
 func resultOf(err error) relay.Class {
@@ -326,45 +325,47 @@ func resultOf(err error) relay.Class {
 	}
 }
 
-// failureThresholds are the numbers of failures by which Stats counts events that fail again and again.
+// failureThresholds returns the keys of OutboxStats.Failing.
 func failureThresholds() []int32 { return []int32{1, 3, 10} }
 
-// OutboxStats is the state of the outbox, measured on its rows.
+// OutboxStats is a snapshot of the outbox.
 type OutboxStats struct {
-	// Pending are events that are neither published nor parked; Parked were given up, or wait for a disabled endpoint,
-	// which Held counts apart.
+	// Pending counts events that are neither published nor parked. Parked counts events that are no longer retried.
+	// Held counts the parked events that are waiting for a disabled endpoint.
 	Pending, Parked, Held int64
-	// Published is what the outbox still keeps of published events.
+	// Published counts the published events that have not been deleted yet.
 	Published int64
-	// Estimated tells that a count is a lower bound, which those above 100,000 are, or that Published is an estimate.
+	// Estimated reports whether a count was capped at 100,000 or Published is an estimate.
 	Estimated bool
-	// OldestPending is the age of the oldest pending event, whatever it waits for. OldestDue is how long the event that is
-	// due for longest has waited to be claimed: the signal for more relays. Zero without such an event.
+	// OldestPending is the age of the oldest pending event, including events in backoff. OldestDue is the longest time
+	// a due event has waited to be claimed; use it to decide when to add relays. Each is zero if there is no such
+	// event.
 	OldestPending, OldestDue time.Duration
-	// Failing counts pending events by how often they failed: at least once, 3 and 10 times.
+	// Failing counts the pending events that have failed at least 1, 3 and 10 times.
 	Failing map[int]int64
-	// DisabledEndpoints are receivers that get nothing until somebody enables them.
+	// DisabledEndpoints is the number of disabled endpoints.
 	DisabledEndpoints int64
 }
 
-// RelayStats is what a relay has done since it started, and its last look at the outbox.
+// RelayStats holds a relay's counters since it started and its latest sample of the outbox.
 type RelayStats struct {
 	Claimed, Published, Failed int64
-	Parked                     int64 // of the failed ones
-	Released                   int64 // handed back without a failure: at a stop, or with the receiver busy or away
-	LeaseLost                  int64 // what was told too late: another relay had the event
-	Sending                    int   // now
-	// PolledAt is when the relay last looked for due events, or had no room for any. Zero before the first.
+	Parked                     int64 // failures that parked the event
+	Released                   int64 // events released without a failure: shutdown, or a busy or unavailable receiver
+	LeaseLost                  int64 // results discarded because the lease was lost
+	Sending                    int   // events currently in flight
+	// PolledAt is when the relay last polled, or skipped a poll because it was at capacity. It is zero before the first
+	// poll.
 	PolledAt time.Time
-	// Listening tells that the relay hears of events that other processes have written, as far as it knows.
+	// Listening reports whether the relay's LISTEN connection is believed to be working.
 	Listening bool
-	// Outbox is the same for all relays of a schema: alert on the maximum, not on the sum. SampledAt is zero before the
-	// first look.
+	// Outbox is the same for all relays on a schema, so aggregate it with max, not sum. SampledAt is zero before the
+	// first sample.
 	Outbox    OutboxStats
 	SampledAt time.Time
 }
 
-// Stats reads counters and the last sample. It does not ask the database.
+// Stats returns the relay's counters and latest sample. It does not query the database.
 func (r *Relay) Stats() RelayStats {
 	e := r.engine.Load()
 	if e == nil {

@@ -20,14 +20,14 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// schedule.go stores notifications. All ways lead to a batch: it is checked, inserted, and what could not be inserted is
-// answered with the job that holds its key.
+// Every scheduling method builds a batch, validates it and inserts it. Items whose key already exists are resolved
+// against the existing job.
 
-// Schedule stores one notification and returns once it is committed, in a transaction of its own or one that it shares
-// with other calls that come at the same time. It returns an *InvalidError or ErrKeyReused if nothing was stored because of
-// the request, and any other error if the database did not answer: then the same call may be repeated safely.
+// Schedule enqueues one notification and returns after it is committed. Concurrent calls may share a transaction. A job
+// that is already due may be delivered before Schedule returns.
 //
-// A job that is due may be delivered before Schedule returns.
+// If the request is rejected, Schedule stores nothing and returns an [*InvalidError] or [ErrKeyReused]. After any other
+// error, the job may or may not have been stored, and it is safe to repeat the call.
 func (c *Client) Schedule(ctx context.Context, n Notification) (Scheduled, error) {
 	if c.broken != nil {
 		return Scheduled{}, c.broken
@@ -43,18 +43,20 @@ func (c *Client) Schedule(ctx context.Context, n Notification) (Scheduled, error
 	if err != nil {
 		return Scheduled{Err: err}, err
 	}
-	job.Payload = bytes.Clone(job.Payload) // it may be stored after the caller has left
+	job.Payload = bytes.Clone(job.Payload) // the insert can outlive this call
 	job.Fingerprint, job.TraceContext = fingerprint.Of(&job), c.traceContext(ctx)
 	scheduled, err := c.commits.Do(ctx, job) // runs commitTogether
 	return scheduled, databaseError("schedule", err)
 }
 
-// ScheduleTx stores one notification in the caller's transaction: it exists if and only if that commits. A key that is
-// taken leaves a READ COMMITTED transaction usable. At REPEATABLE READ and above PostgreSQL may end the transaction with
-// SQLSTATE 40001, which comes back as such. The lock on a new key is held until the transaction ends.
+// ScheduleTx enqueues one notification in tx. The job exists if and only if tx commits.
 //
-// Workers do not see the job before the commit, and find it by polling after it. Wake after the commit, or WakeTx before
-// it, shortens that.
+// A duplicate idempotency key does not abort a READ COMMITTED transaction. At REPEATABLE READ and above, PostgreSQL may
+// abort tx with a serialization failure (SQLSTATE 40001), which is returned to the caller. A new key stays locked until
+// tx ends.
+//
+// Workers find the job at their next poll after the commit. To start delivery sooner, call [Client.Wake] after the
+// commit or [Client.WakeTx] before it.
 func (c *Client) ScheduleTx(ctx context.Context, tx pgx.Tx, n Notification) (Scheduled, error) {
 	many, err := c.ScheduleManyTx(ctx, tx, []Notification{n})
 	if err != nil {
@@ -63,8 +65,8 @@ func (c *Client) ScheduleTx(ctx context.Context, tx pgx.Tx, n Notification) (Sch
 	return many[0], many[0].Err
 }
 
-// ScheduleMany stores up to 10,000 notifications in one transaction and answers each at its index. An item that is
-// invalid, or whose key was used for another request, has its Err set, and the others are stored all the same.
+// ScheduleMany enqueues up to 10,000 notifications in one transaction and returns their results in the same order. If
+// an item is invalid or reuses the key of a different request, its Err field is set; the other items are still stored.
 func (c *Client) ScheduleMany(ctx context.Context, ns []Notification) ([]Scheduled, error) {
 	b, err := c.newBatch(ctx, ns)
 	if err != nil {
@@ -76,12 +78,12 @@ func (c *Client) ScheduleMany(ctx context.Context, ns []Notification) ([]Schedul
 	if b.due {
 		c.wakers.wake()
 	}
-	return b.answers, nil
+	return b.results, nil
 }
 
-// ScheduleManyTx is ScheduleMany in the caller's transaction; see ScheduleTx.
+// ScheduleManyTx is like [Client.ScheduleMany] but runs in tx; see [Client.ScheduleTx].
 func (c *Client) ScheduleManyTx(ctx context.Context, tx pgx.Tx, ns []Notification) ([]Scheduled, error) {
-	if tx == nil { // or it would commit what the caller may roll back
+	if tx == nil { // batch.store would commit in a separate transaction
 		return nil, invalid("tx", "must not be nil")
 	}
 	return c.scheduleIn(ctx, tx, ns)
@@ -96,15 +98,14 @@ func (c *Client) scheduleIn(ctx context.Context, tx store.Querier, ns []Notifica
 	if err := b.store(ctx, tx, 0); err != nil {
 		return nil, databaseError("schedule", err)
 	}
-	return b.answers, nil
+	return b.results, nil
 }
 
-// commits lets calls of Schedule that come at the same time share a transaction, since what a call costs is its commit.
-// Each returns only when its notification is committed.
+// commits groups concurrent Schedule calls into one transaction, because the commit dominates their cost.
 type commits = groupcommit.Group[store.NewJob, Scheduled]
 
-// sharedLockWait is how long a shared transaction waits for somebody else's uncommitted key. Then its calls go one by one,
-// so that only those wait that have to.
+// sharedLockWait is how long a shared transaction waits for a key locked by another transaction. After that, its calls
+// are retried separately so that only the affected call blocks.
 const sharedLockWait = 50 * time.Millisecond
 
 type commitCall = groupcommit.Call[store.NewJob, Scheduled]
@@ -113,8 +114,8 @@ func newCommits(c *Client) *commits {
 	return &commits{Run: c.commitTogether, Alone: c.commitAlone, Size: func(job store.NewJob) int { return len(job.Payload) }}
 }
 
-// commitTogether stores calls in one transaction. They can't share it if one's values are refused, if its key is held by a transaction that is
-// still open, or if the role's statement_timeout leaves no time for all of them.
+// commitTogether stores calls in one transaction. After a data error, lock timeout or statement timeout, it returns the
+// calls that must be retried separately.
 func (c *Client) commitTogether(ctx context.Context, calls []*commitCall) (separate []*commitCall) {
 	separate, err := c.commit(ctx, calls)
 	if store.IsDataError(err) || isLockTimeout(err) || store.TookTooLong(err) {
@@ -123,8 +124,8 @@ func (c *Client) commitTogether(ctx context.Context, calls []*commitCall) (separ
 	return nil
 }
 
-// commitAlone stores a call that could not go with others. For its key it waits as long as its caller does, at most a minute, and
-// without a connection for most of that: others may wait for theirs, and the service's pool is for all.
+// commitAlone stores a single call. It waits for a locked key until the caller's context ends, at most a minute. It
+// releases the connection between tries so that blocked calls cannot exhaust the application's pool.
 func (c *Client) commitAlone(ctx context.Context, call *commitCall) {
 	for tries := 1; ; tries++ {
 		if _, err := c.commit(ctx, []*commitCall{call}); !isLockTimeout(err) {
@@ -138,9 +139,9 @@ func (c *Client) commitAlone(ctx context.Context, call *commitCall) {
 	}
 }
 
-// commit answers calls, and returns those that were not stored for an error of the database's.
+// commit sets each call's result and returns the calls that failed with a database error.
 func (c *Client) commit(ctx context.Context, calls []*commitCall) (failed []*commitCall, err error) {
-	b := &batch{c: c, answers: make([]Scheduled, len(calls))}
+	b := &batch{c: c, results: make([]Scheduled, len(calls))}
 	for i, call := range calls {
 		b.jobs, b.indexes = append(b.jobs, call.Ask), append(b.indexes, i)
 	}
@@ -149,8 +150,8 @@ func (c *Client) commit(ctx context.Context, calls []*commitCall) (failed []*com
 		c.wakers.wake()
 	}
 	for i, call := range calls {
-		call.Answer, call.Err = b.answers[i], b.answers[i].Err
-		if err != nil && call.Err == nil && call.Answer.Job.ID == uuid.Nil { // a part may have been answered before the error
+		call.Answer, call.Err = b.results[i], b.results[i].Err
+		if err != nil && call.Err == nil && call.Answer.Job.ID == uuid.Nil { // some calls may have completed before the error
 			call.Err = err
 			failed = append(failed, call)
 		}
@@ -158,14 +159,14 @@ func (c *Client) commit(ctx context.Context, calls []*commitCall) (failed []*com
 	return failed, err
 }
 
-// batch is notifications on their way into the database.
+// batch is a set of notifications being inserted.
 type batch struct {
 	c       *Client
-	answers []Scheduled
-	jobs    []store.NewJob // the valid ones that have no answer yet
-	indexes []int          // of the answer of each
-	refused *batch         // for their recipients, which the first release took
-	due     bool           // some are due now, and no worker has them
+	results []Scheduled
+	jobs    []store.NewJob // valid jobs that have no result yet
+	indexes []int          // index of each job's result
+	refused *batch         // invalid jobs that may still be replays; see newJob
+	due     bool           // some jobs are due and were not handed to a worker
 }
 
 func (c *Client) newBatch(ctx context.Context, ns []Notification) (*batch, error) {
@@ -182,14 +183,14 @@ func (c *Client) newBatch(ctx context.Context, ns []Notification) (*batch, error
 	if payloads > MaxBatchPayloadBytes {
 		return nil, invalid("Notifications", fmt.Sprintf("must have at most %d bytes of payload in total", MaxBatchPayloadBytes))
 	}
-	b := &batch{c: c, answers: make([]Scheduled, len(ns)), jobs: make([]store.NewJob, 0, len(ns)), indexes: make([]int, 0, len(ns))}
-	b.refused = &batch{c: c, answers: b.answers}
+	b := &batch{c: c, results: make([]Scheduled, len(ns)), jobs: make([]store.NewJob, 0, len(ns)), indexes: make([]int, 0, len(ns))}
+	b.refused = &batch{c: c, results: b.results}
 	trace := c.traceContext(ctx)
 	for i := range ns {
 		to := b
 		job, err := c.newJob(ns[i])
 		if err != nil {
-			b.answers[i].Err = err
+			b.results[i].Err = err
 			to = b.refused
 		}
 		if job.Key != "" {
@@ -201,7 +202,7 @@ func (c *Client) newBatch(ctx context.Context, ns []Notification) (*batch, error
 	return b, nil
 }
 
-// traceContext is what is stored of the caller's trace.
+// traceContext returns the trace context to store, or "" if it is missing or invalid.
 func (c *Client) traceContext(ctx context.Context) string {
 	const maxBytes = 512
 	if c.cfg.TraceContext == nil {
@@ -214,8 +215,8 @@ func (c *Client) traceContext(ctx context.Context) string {
 	return trace
 }
 
-// newJob checks n and fills in its defaults. With an error it returns a job, too, if the same request may have been stored all the same: by
-// the first release, which took such a recipient, or by a client that does not know the provider.
+// newJob validates n and applies defaults. It returns both a job and an error if the request is invalid here but may
+// have been stored by an older release or by a client without the payload validator.
 func (c *Client) newJob(n Notification) (store.NewJob, error) {
 	attemptsLeftOut, parkLeftOut := n.MaxAttempts == 0, n.OnAmbiguous == ""
 	n.Priority = cmp.Or(n.Priority, PriorityNormal)
@@ -251,7 +252,7 @@ func (c *Client) newJob(n Notification) (store.NewJob, error) {
 	return job, c.checkPayload(n)
 }
 
-// checkPayload asks the channel's provider, if the client knows it.
+// checkPayload runs the channel's payload validator, if there is one.
 func (c *Client) checkPayload(n Notification) error {
 	check := c.cfg.Payloads[n.Channel]
 	if check == nil {
@@ -269,8 +270,8 @@ func (c *Client) checkPayload(n Notification) error {
 	}
 }
 
-// wholeMicros rounds up to what PostgreSQL stores: rounding down could send before the time asked for, and what comes
-// back must be what was stored.
+// wholeMicros rounds t up to PostgreSQL's precision, so that returned and stored times match. Rounding down could
+// deliver early.
 func wholeMicros(t time.Time) time.Time {
 	if t.IsZero() {
 		return t
@@ -282,11 +283,10 @@ func wholeMicros(t time.Time) time.Time {
 	return whole.UTC()
 }
 
-// store stores the batch in the caller's transaction or, if tx is nil, in one of its own, in which it waits for keys that
-// other transactions have not committed for lockWait at most; 0 sets no limit.
+// store inserts the batch in tx. If tx is nil, it uses its own transaction and waits up to lockWait for keys locked by
+// other transactions; 0 means no limit.
 //
-// Whoever holds a key may be cleaned up between the insert that it stops and the look at it. That leaves the key free, so
-// that the item is inserted again.
+// Retention can delete a conflicting job between the insert and the lookup. The insert is then retried.
 func (b *batch) store(ctx context.Context, tx store.Querier, lockWait time.Duration) error {
 	if b.refused != nil && len(b.refused.jobs) > 0 {
 		if err := b.refused.replay(ctx, tx); err != nil {
@@ -303,17 +303,17 @@ func (b *batch) store(ctx context.Context, tx store.Querier, lockWait time.Durat
 		if err != nil {
 			return err
 		}
-		if b.answerInserted(inserted); len(b.jobs) == 0 {
+		if b.resolveInserted(inserted); len(b.jobs) == 0 {
 			return nil
 		}
-		if err := b.answerExisting(ctx, tx); err != nil {
+		if err := b.resolveExisting(ctx, tx); err != nil {
 			return err
 		}
 	}
 	return fmt.Errorf("jobs with the same idempotency keys were concurrently created and deleted %d times", rounds)
 }
 
-// sortByKey brings jobs into the order of their keys, in which every batch takes its locks.
+// sortByKey sorts the jobs so that all batches lock keys in the same order, which prevents deadlocks.
 func (b *batch) sortByKey() {
 	order := make([]int, len(b.jobs))
 	for i := range order {
@@ -325,7 +325,7 @@ func (b *batch) sortByKey() {
 	b.keep(order)
 }
 
-// keep leaves only the jobs at the given positions, in their order.
+// keep retains the jobs at the given positions, in that order.
 func (b *batch) keep(positions []int) {
 	jobs, indexes := make([]store.NewJob, len(positions)), make([]int, len(positions))
 	for to, from := range positions {
@@ -334,18 +334,18 @@ func (b *batch) keep(positions []int) {
 	b.jobs, b.indexes = jobs, indexes
 }
 
-// insert stores what has a free key, and hands what is due to a worker of this process if one has room for it.
+// insert stores the jobs with unused keys and hands due jobs to an in-process worker that has capacity.
 func (b *batch) insert(ctx context.Context, tx store.Querier, lockWait time.Duration) ([]store.Inserted, error) {
-	if tx != nil { // whether and when it commits is the caller's, so no worker can have the jobs
+	if tx != nil { // no handoff, because the caller may still roll back
 		return b.c.store.Insert(ctx, tx, b.jobs, b.indexes)
 	}
 	handoff := b.c.workers.Reserve(b.jobs)
 	if handoff == nil {
 		return b.insertCommitted(ctx, store.Handoff{}, lockWait)
 	}
-	inserted, err := b.insertCommitted(ctx, handoff.To, sharedLockWait) // the worker keeps room free meanwhile
+	inserted, err := b.insertCommitted(ctx, handoff.To, sharedLockWait) // short wait: worker capacity is reserved
 	handoff.Finish(b.jobs, b.indexes, inserted, err)
-	if isLockTimeout(err) { // now only the caller waits for the key
+	if isLockTimeout(err) { // retry without holding worker capacity
 		return b.insertCommitted(ctx, store.Handoff{}, lockWait)
 	}
 	return inserted, err
@@ -360,11 +360,11 @@ func (b *batch) insertCommitted(ctx context.Context, to store.Handoff, lockWait 
 	return inserted, err
 }
 
-// isLockTimeout tells that an open transaction holds a key for longer than the statement may wait.
+// isLockTimeout reports whether the statement timed out waiting for a lock.
 func isLockTimeout(err error) bool { return store.Code(err) == "55P03" }
 
-// answerInserted answers what was stored, and keeps the rest.
-func (b *batch) answerInserted(inserted []store.Inserted) {
+// resolveInserted sets the results of inserted jobs and removes them from the batch.
+func (b *batch) resolveInserted(inserted []store.Inserted) {
 	var rest []int
 	for i, index := range b.indexes {
 		in := inserted[index]
@@ -372,7 +372,7 @@ func (b *batch) answerInserted(inserted []store.Inserted) {
 			rest = append(rest, i)
 			continue
 		}
-		b.answers[index] = Scheduled{ID: in.ID, Job: freshJob(&b.jobs[i], in)}
+		b.results[index] = Scheduled{ID: in.ID, Job: freshJob(&b.jobs[i], in)}
 		b.due = b.due || (!in.HandedOff && !in.NextAttemptAt.After(in.CreatedAt))
 	}
 	b.keep(rest)
@@ -387,10 +387,10 @@ func freshJob(n *store.NewJob, in store.Inserted) Job {
 	}
 }
 
-// answerExisting answers what was not stored because its key is taken, or because the database's clock found it wrong, and
-// keeps what has neither reason any more. A replay comes before a fault: a request that was accepted stays accepted when its
-// times have gone by.
-func (b *batch) answerExisting(ctx context.Context, tx store.Querier) error {
+// resolveExisting sets the results of jobs that were skipped because of a duplicate key or an invalid time, and keeps
+// the rest for another try. Replays take precedence, so an accepted request can be repeated after its times have
+// passed.
+func (b *batch) resolveExisting(ctx context.Context, tx store.Querier) error {
 	q := b.querier(tx)
 	existing, err := b.readBack(ctx, q)
 	if err != nil {
@@ -398,18 +398,18 @@ func (b *batch) answerExisting(ctx context.Context, tx store.Querier) error {
 	}
 	var again, replayed []int
 	for i := range existing {
-		found, answer := &existing[i], &b.answers[b.indexes[i]]
+		found, result := &existing[i], &b.results[b.indexes[i]]
 		taken := found.ID != uuid.Nil
 		switch {
 		case taken && !fingerprint.Same(found, &b.jobs[i]):
-			answer.Err = ErrKeyReused
+			result.Err = ErrKeyReused
 		case taken:
-			answer.ID, answer.Replayed = found.ID, true
+			result.ID, result.Replayed = found.ID, true
 			replayed = append(replayed, b.indexes[i])
 		case found.Fault == store.FaultHorizon:
-			answer.Err = invalid("SendAt", "must be at most 365 days ahead")
+			result.Err = invalid("SendAt", "must be at most 365 days ahead")
 		case found.Fault == store.FaultExpiry:
-			answer.Err = invalid("ExpiresAt", "must be after the due time")
+			result.Err = invalid("ExpiresAt", "must be after the due time")
 		default:
 			again = append(again, i)
 		}
@@ -419,7 +419,7 @@ func (b *batch) answerExisting(ctx context.Context, tx store.Querier) error {
 }
 
 func (b *batch) readBack(ctx context.Context, q store.Querier) (existing []store.ExistingJob, err error) {
-	if q != store.Querier(b.c.pool) { // a conflict has ended the caller's transaction
+	if q != store.Querier(b.c.pool) { // a conflict aborts the caller's transaction, so do not retry
 		return b.c.store.ReadBack(ctx, q, b.jobs)
 	}
 	err = retryConflicts(ctx, func() error {
@@ -429,7 +429,7 @@ func (b *batch) readBack(ctx context.Context, q store.Querier) (existing []store
 	return existing, err
 }
 
-// querier is the caller's transaction, or the pool without one.
+// querier returns tx, or the pool if tx is nil.
 func (b *batch) querier(tx store.Querier) store.Querier {
 	if tx == nil {
 		return b.c.pool
@@ -437,7 +437,7 @@ func (b *batch) querier(tx store.Querier) store.Querier {
 	return tx
 }
 
-// replay answers the requests that were accepted by the first release, as every request that comes again. The others keep their errors.
+// replay resolves invalid requests that match an existing job. The others keep their errors.
 func (b *batch) replay(ctx context.Context, tx store.Querier) error {
 	q := b.querier(tx)
 	existing, err := b.readBack(ctx, q)
@@ -448,21 +448,21 @@ func (b *batch) replay(ctx context.Context, tx store.Querier) error {
 	var replayed []int
 	for i := range existing {
 		if found := &existing[i]; found.ID != uuid.Nil && fingerprint.Same(found, &b.jobs[i]) {
-			b.answers[b.indexes[i]] = Scheduled{ID: found.ID, Replayed: true}
+			b.results[b.indexes[i]] = Scheduled{ID: found.ID, Replayed: true}
 			replayed = append(replayed, b.indexes[i])
 		}
 	}
 	return b.readReplayed(ctx, q, replayed)
 }
 
-// readReplayed fills in the present state of the jobs whose requests came again.
+// readReplayed loads the current state of replayed jobs.
 func (b *batch) readReplayed(ctx context.Context, q store.Querier, indexes []int) error {
 	if len(indexes) == 0 {
 		return nil
 	}
 	ids := make([]uuid.UUID, len(indexes))
 	for i, index := range indexes {
-		ids[i] = b.answers[index].ID
+		ids[i] = b.results[index].ID
 	}
 	rows, err := b.c.store.Jobs(ctx, q, nil, ids...)
 	if err != nil {
@@ -473,7 +473,7 @@ func (b *batch) readReplayed(ctx context.Context, q store.Querier, indexes []int
 		byID[rows[i].ID] = jobFromRow(&rows[i])
 	}
 	for _, index := range indexes {
-		b.answers[index].Job = byID[b.answers[index].ID]
+		b.results[index].Job = byID[b.results[index].ID]
 	}
 	return nil
 }

@@ -10,14 +10,15 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// SQLTx is a transaction of database/sql, or of a library on top of it, with pgx or lib/pq as the driver. *sql.Tx, *sqlx.Tx and
-// bun.Tx are ones as they are, and so are the Statement.ConnPool of GORM's and an ent.Tx that was generated with --feature
-// sql/execquery. A *sql.Conn is one after a BEGIN. Whatever has no transaction open, as a *sql.DB has not, is refused with ErrInvalid.
+// SQLTx is a database/sql transaction that uses the pgx or lib/pq driver. It is implemented by *sql.Tx, *sqlx.Tx,
+// bun.Tx, GORM's Statement.ConnPool, an ent.Tx generated with --feature sql/execquery, and a *sql.Conn after BEGIN. A
+// value without an open transaction, such as a *sql.DB, is rejected with [ErrInvalid].
 type SQLTx interface {
 	QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error)
 }
 
-// ScheduleSQLTx is ScheduleTx for a transaction of database/sql: the notification exists if and only if that commits.
+// ScheduleSQLTx is like [Client.ScheduleTx] but takes a database/sql transaction. The job exists if and only if tx
+// commits.
 func (c *Client) ScheduleSQLTx(ctx context.Context, tx SQLTx, n Notification) (Scheduled, error) {
 	many, err := c.ScheduleManySQLTx(ctx, tx, []Notification{n})
 	if err != nil {
@@ -26,16 +27,16 @@ func (c *Client) ScheduleSQLTx(ctx context.Context, tx SQLTx, n Notification) (S
 	return many[0], many[0].Err
 }
 
-// ScheduleManySQLTx is ScheduleManyTx for a transaction of database/sql.
-func (c *Client) ScheduleManySQLTx(ctx context.Context, tx SQLTx, ns []Notification) (answers []Scheduled, err error) {
+// ScheduleManySQLTx is like [Client.ScheduleManyTx] but takes a database/sql transaction.
+func (c *Client) ScheduleManySQLTx(ctx context.Context, tx SQLTx, ns []Notification) (results []Scheduled, err error) {
 	err = inSQLTx(ctx, tx, "schedule", func(q store.Querier) error {
-		answers, err = c.scheduleIn(ctx, q, ns)
+		results, err = c.scheduleIn(ctx, q, ns)
 		return err
 	})
-	return answers, err
+	return results, err
 }
 
-// CancelSQLTx is CancelTx for a transaction of database/sql.
+// CancelSQLTx is like [Client.CancelTx] but takes a database/sql transaction.
 func (c *Client) CancelSQLTx(ctx context.Context, tx SQLTx, id uuid.UUID, op Operation) (job Job, err error) {
 	err = inSQLTx(ctx, tx, "cancel", func(q store.Querier) error {
 		if c.broken != nil {
@@ -47,7 +48,7 @@ func (c *Client) CancelSQLTx(ctx context.Context, tx SQLTx, id uuid.UUID, op Ope
 	return job, err
 }
 
-// PublishSQLTx is PublishTx for a transaction of database/sql.
+// PublishSQLTx is like [Client.PublishTx] but takes a database/sql transaction.
 func (c *Client) PublishSQLTx(ctx context.Context, tx SQLTx, e Event) (id uuid.UUID, err error) {
 	err = inSQLTx(ctx, tx, "publish", func(q store.Querier) error {
 		id, err = c.publishIn(ctx, q, e)
@@ -56,7 +57,8 @@ func (c *Client) PublishSQLTx(ctx context.Context, tx SQLTx, e Event) (id uuid.U
 	return id, err
 }
 
-// WakeSQLTx is WakeTx for a transaction of database/sql. Wake, after the commit, does without one.
+// WakeSQLTx is like [Client.WakeTx] but takes a database/sql transaction. Alternatively, call [Client.Wake] after the
+// commit.
 func (c *Client) WakeSQLTx(ctx context.Context, tx SQLTx) error {
 	return inSQLTx(ctx, tx, "wake", func(q store.Querier) error { return c.wakeIn(ctx, q) })
 }

@@ -2,20 +2,20 @@ package notifyq
 
 import "github.com/notifyq/notifyq/internal/store"
 
-// Status is where a job stands in its life. The words are the ones of the view notification_jobs.
+// Status is the state of a job. The values match the notification_jobs view.
 type Status string
 
-// The states of a job. SENT, FAILED, DEAD_LETTERED and CANCELLED are terminal: nothing leaves them by itself.
+// Job statuses. SENT, FAILED, DEAD_LETTERED and CANCELLED are terminal.
 const (
 	StatusPending      Status = "PENDING"       // waiting for its due time, a retry or a rate-limit slot
 	StatusProcessing   Status = "PROCESSING"    // claimed by one worker under a lease
 	StatusSent         Status = "SENT"          // the provider accepted it
-	StatusFailed       Status = "FAILED"        // the provider refused it for good, or it expired
-	StatusDeadLettered Status = "DEAD_LETTERED" // its attempts are used up, or its outcome is unknown and must not be repeated
-	StatusCancelled    Status = "CANCELLED"     // an operator withdrew it before it was claimed
+	StatusFailed       Status = "FAILED"        // the provider returned a permanent error, or the job expired
+	StatusDeadLettered Status = "DEAD_LETTERED" // retries are exhausted, or the outcome is unknown under AmbiguousPark
+	StatusCancelled    Status = "CANCELLED"     // cancelled while it was pending
 )
 
-// statuses is every state, at the number that stands for it in the database.
+// statuses maps stored status numbers to statuses.
 var statuses = [...]Status{
 	store.StatusPending:      StatusPending,
 	store.StatusProcessing:   StatusProcessing,
@@ -25,22 +25,22 @@ var statuses = [...]Status{
 	store.StatusCancelled:    StatusCancelled,
 }
 
-// automaticTransitions is what workers may do. A retry, a rate-limit deferral, a release and a recovery are all
-// PROCESSING to PENDING; PENDING to FAILED is a job that expired while it waited.
+// automaticTransitions lists the transitions that workers make. Retries, rate limit deferrals, releases and recoveries
+// all go from PROCESSING to PENDING. Expiry goes from PENDING to FAILED.
 var automaticTransitions = map[Status][]Status{
 	StatusPending:    {StatusProcessing, StatusFailed},
 	StatusProcessing: {StatusPending, StatusSent, StatusFailed, StatusDeadLettered},
 }
 
-// operatorTransitions is what a person may ask for. It is a table of its own so that a new operator action can never
-// widen what workers do by themselves.
+// operatorTransitions lists the transitions that operators can request. It is separate so that a new operator action
+// cannot widen what workers do automatically.
 var operatorTransitions = map[Status][]Status{
 	StatusPending:      {StatusCancelled},
 	StatusFailed:       {StatusPending},
 	StatusDeadLettered: {StatusPending},
 }
 
-// Terminal reports whether nothing leaves s by itself.
+// Terminal reports whether s is a final status, which never changes automatically.
 func (s Status) Terminal() bool {
 	return s.valid() && len(automaticTransitions[s]) == 0
 }
@@ -50,7 +50,7 @@ func (s Status) valid() bool {
 	return ok
 }
 
-// number is how s is stored.
+// number returns the stored representation of s.
 func (s Status) number() (int16, bool) {
 	for i, known := range statuses {
 		if s == known {
@@ -67,8 +67,7 @@ func statusFromNumber(n int16) Status {
 	return statuses[n]
 }
 
-// sourcesOf lists, as stored numbers, the states from which table allows to reach target: the guard that the SQL of
-// that transition carries.
+// sourcesOf returns the stored statuses from which table allows a transition to target. The SQL uses them as a guard.
 func sourcesOf(table map[Status][]Status, target Status) []int16 {
 	var sources []int16
 	for i, from := range statuses {

@@ -10,34 +10,27 @@ import (
 	"github.com/notifyq/notifyq/internal/wire/signature"
 )
 
-// DefaultWebhookTolerance is how far the clocks of a webhook's receiver and of the sender's database may be apart, the way
-// included.
+// DefaultWebhookTolerance is the default maximum difference between a webhook's timestamp and the receiver's clock. It
+// covers both clock skew and transit time.
 const DefaultWebhookTolerance = 5 * time.Minute
 
-// ErrWebhookSignature is a webhook request that is not to be trusted: answer 401 and do nothing else. Its text names the
-// rule that was broken, and nothing of the request or the secrets.
+// ErrWebhookSignature means that a webhook request failed verification. Respond with 401 and discard the request. The
+// error text names the failed check and never includes request data or secrets.
 var ErrWebhookSignature = errors.New("notifyq: webhook verification failed")
 
-// VerifyWebhook is for those who receive the events that package publishers/webhook sends: it checks that a request was
-// signed with one of the secrets, at most tolerance before or after now, and returns the event's id, the one to
-// de-duplicate by. The same event comes again, under the same id, until it was answered with a 2xx.
+// VerifyWebhook authenticates a request sent by package publishers/webhook and returns the event ID. The request must
+// be signed with one of the secrets, and its timestamp must be within tolerance of the current time. A zero tolerance
+// means [DefaultWebhookTolerance].
 //
-//	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, 2<<20))
-//	...
-//	id, err := notifyq.VerifyWebhook(r.Header, body, secrets, 0)
-//	if err != nil {
-//		http.Error(w, "unauthorized", http.StatusUnauthorized)
-//		return
-//	}
+// body must be the raw request body. secrets holds up to 10 secrets in any order, which allows rotation. Each is 24 to
+// 64 bytes in base64, with an optional "whsec_" prefix; surrounding white space is ignored.
 //
-// body is the body as it came, before anything has parsed it. secrets are 24 to 64 bytes in base64, with or without
-// "whsec_", at most 10; those of a rotation may all be given, in any order, and white space around one is ignored. Zero
-// tolerance is DefaultWebhookTolerance. The scheme is that of Standard Webhooks 1.0.0, so that requests of other senders
-// can be checked too: of several signatures one must match, and those of other versions are skipped. Signatures are
-// compared in constant time.
+// The scheme is Standard Webhooks 1.0.0, so other conforming senders can be verified too. One matching signature is
+// enough, and unknown signature versions are skipped. Signatures are compared in constant time.
 //
-// The error is ErrWebhookSignature, or an *InvalidError if the secrets or the tolerance are wrong. A request that is
-// sent again by somebody else within the tolerance passes; de-duplication is what stops it.
+// VerifyWebhook returns [ErrWebhookSignature] if verification fails, or an [*InvalidError] if secrets or tolerance is
+// invalid. Always deduplicate by event ID: the sender retries until it gets a 2xx response, and a request replayed
+// within the tolerance passes verification.
 func VerifyWebhook(header http.Header, body []byte, secrets []string, tolerance time.Duration) (eventID string, err error) {
 	keys, err := signature.ParseSecrets(secrets)
 	if err != nil {
@@ -65,7 +58,7 @@ func VerifyWebhook(header http.Header, body []byte, secrets []string, tolerance 
 	return message.ID, nil
 }
 
-// webhookHeader finds the values in any spelling: not every header map was filled by net/http.
+// webhookHeader looks up a header case-insensitively, because maps built outside net/http may have non-canonical keys.
 func webhookHeader(header http.Header, name string) (values []string) {
 	for key, list := range header {
 		if strings.EqualFold(key, name) {

@@ -10,20 +10,22 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// Wake makes workers and relays look for what is due now instead of at their next poll: for callers that have just
-// committed a ScheduleTx or PublishTx. It returns at once. Those of this process that were given this client are woken
-// directly, those of other processes by a NOTIFY, which many calls share: it goes out in a statement of its own on the
-// client's pool. If it fails they poll. What the client commits by itself needs no Wake.
+// Wake makes workers and relays check for due work now instead of at their next poll. Call it after committing a
+// transaction that used [Client.ScheduleTx] or [Client.PublishTx]. Methods that commit their own transaction do this
+// automatically.
+//
+// Wake does not block. It directly wakes workers and relays configured with this client, and reaches other processes
+// with a NOTIFY on the client's pool. Calls are coalesced. If the NOTIFY fails, polling still finds the work.
 func (c *Client) Wake() {
 	c.wakers.wake()
 	c.relays.wake()
 }
 
-// WakeTx is Wake at the commit of the caller's transaction, as a part of it: nobody is woken if it is rolled back, and
-// nothing is lost if the process ends just after the commit. A worker or relay with PollOnly does not notice.
+// WakeTx is like [Client.Wake] but takes effect when tx commits, even if the process exits right afterwards. It has no
+// effect if tx rolls back, or on workers and relays that use PollOnly.
 //
-// It is for rare transactions. The commit of each takes a lock that all transactions with a NOTIFY share, whatever their
-// database, and holds it until it is on disk, and on standbys that it waits for: they commit one by one. Wake does not.
+// Prefer Wake for frequent transactions. PostgreSQL serializes the commits of all transactions that use NOTIFY with a
+// server-wide lock, which is held until the commit reaches the disk and any synchronous standbys.
 func (c *Client) WakeTx(ctx context.Context, tx pgx.Tx) error {
 	return c.wakeIn(ctx, tx)
 }
@@ -35,7 +37,7 @@ func (c *Client) wakeIn(ctx context.Context, tx store.Querier) error {
 	return databaseError("wake", c.store.NotifyTx(ctx, tx))
 }
 
-// wakers are the loops to wake for one kind of work: those of this process, and then those of others.
+// wakers wakes the loops for one kind of work, first in this process and then in others.
 type wakers struct {
 	others *listen.Throttle
 

@@ -13,13 +13,13 @@ import (
 )
 
 var (
-	statement   = regexp.MustCompile(`(?ms)^\S.*?;$(?:\nend;$)?`) // with the end of a body that is SQL
+	statement   = regexp.MustCompile(`(?ms)^\S.*?;$(?:\nend;$)?`) // includes the END of a SQL function body
 	alteration  = regexp.MustCompile(`(?ms)^alter table (\S+)\n.+`)
 	nextChange  = regexp.MustCompile(`,\n    (add|alter|drop) `)
 	droppedPair = regexp.MustCompile(`drop index if exists (\S+), (\S+);`)
 )
 
-// inPLpgSQL writes check_invariants() anew as it is, since Citus runs no function of SQL that reads its tables.
+// inPLpgSQL recreates check_invariants() in PL/pgSQL, because Citus cannot run SQL functions that read its tables.
 const inPLpgSQL = `
 do $$
 declare made text := rtrim(pg_get_functiondef('%s.check_invariants()'::regprocedure), e' \n');
@@ -30,13 +30,13 @@ begin
     end if;
 end $$;`
 
-// onCitus tells whether the server is one of Citus, whose tables may be on other nodes.
+// onCitus reports whether the server runs Citus.
 func onCitus(ctx context.Context, conn *pgx.Conn) (citus bool, err error) {
 	err = conn.QueryRow(ctx, "select pg_catalog.current_setting('citus.version', true) is not null").Scan(&citus)
 	return citus, err
 }
 
-// runOnCitus lets every migration run by statements that Citus takes.
+// runOnCitus rewrites the migrations into statements that Citus supports.
 func runOnCitus(m *migrate.Migrator, opts Options, from int) {
 	for _, migration := range m.Migrations[:firstInSteps-1] {
 		statements := forCitus(migration.UpSQL)
@@ -61,9 +61,10 @@ func runOnCitus(m *migrate.Migrator, opts Options, from int) {
 	}
 }
 
-// forCitus parts a text into statements with the same result. Citus passes on the whole text in which a statement came, so that each has to come
-// alone. It adds a constraint, and drops an index, only where nothing else is done in the statement. And a table that a DO makes stays on the
-// coordinator, so that won't do instead. A step with a body in it ($$) is one statement already.
+// forCitus splits sql into equivalent single statements. Citus forwards the whole query text to its nodes, so each
+// statement must be sent separately. Adding a constraint or dropping an index must be the only action in its statement.
+// A DO block is no alternative, because tables created in it stay on the coordinator. A step that contains $$ is
+// already a single statement.
 func forCitus(sql string) (statements []string) {
 	if strings.Contains(sql, "$$") {
 		return []string{droppedPair.ReplaceAllString(sql, "drop index if exists $1; drop index if exists $2;")}

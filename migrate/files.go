@@ -15,7 +15,7 @@ import (
 //go:embed sql/*.sql
 var files embed.FS
 
-// load reads the migrations for a schema. Its name is the only thing that the files leave open.
+// load reads the migration templates, whose only parameter is the schema name.
 func load(m *migrate.Migrator, schemaName string) error {
 	folder, err := fs.Sub(files, "sql")
 	if err != nil {
@@ -28,7 +28,7 @@ func load(m *migrate.Migrator, schemaName string) error {
 	return nil
 }
 
-// migrations reads them without a database.
+// migrations loads the migrations without a database connection.
 func migrations(ctx context.Context, schemaName string) ([]*migrate.Migration, error) {
 	m, err := migrate.NewMigrator(ctx, nil, versionTable(schemaName))
 	if err != nil {
@@ -40,18 +40,18 @@ func migrations(ctx context.Context, schemaName string) ([]*migrate.Migration, e
 	return m.Migrations, nil
 }
 
-// versionTable is quoted, because tern splices it into its statements. That it then does not find an existing one by
-// name costs nothing: it creates it if it does not exist.
+// versionTable returns the quoted table name, because tern splices it into SQL. Quoting defeats tern's existence check,
+// which is harmless because tern uses IF NOT EXISTS.
 func versionTable(schemaName string) string {
 	return schema.Quote(schemaName) + "." + schema.VersionTable
 }
 
-// exampleRole is who the grants in SQL's comments are for.
+// exampleRole is the placeholder role in the output of SQL.
 const exampleRole = "notifyq_app"
 
-// SQL returns all migrations as text for another tool, with the bookkeeping that makes Up, Status and Validate
-// understand the result. It is for an empty schema, and is to be run in one transaction (psql -1). It ends with the
-// grants for a role that only works with the schema, as comments. An empty name means notifyq.
+// SQL returns all migrations as one script for use with another migration tool. Run it on an empty schema in a single
+// transaction (psql -1). The script records the schema version, so [Up], [Status] and [Validate] work afterwards. It
+// ends with commented-out grants for an application role. An empty schemaName means "notifyq".
 func SQL(schemaName string) (string, error) {
 	opts, err := Options{Schema: schemaName}.withDefaults()
 	if err != nil {

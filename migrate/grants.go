@@ -11,9 +11,9 @@ import (
 	"github.com/notifyq/notifyq/internal/store/schema"
 )
 
-// Grants returns the statements that let a role work with the schema and change nothing about it, for services whose
-// role is not the one that migrates. To be run by the schema's owner after every upgrade; running them again is
-// harmless. An empty schema name means notifyq.
+// Grants returns the GRANT statements that let role use the schema without being able to alter it. They are needed when
+// the application and the migrations use different roles. Run them as the schema owner after every upgrade; they are
+// idempotent. An empty schemaName means "notifyq".
 func Grants(schemaName, role string) (string, error) {
 	opts, err := Options{Schema: schemaName}.withDefaults()
 	if err != nil {
@@ -41,7 +41,7 @@ func Grants(schemaName, role string) (string, error) {
 	return b.String(), nil
 }
 
-// checkGrantee asks for the role before anything is migrated for it.
+// checkGrantee verifies that the GrantTo role exists before any migration runs.
 func checkGrantee(ctx context.Context, conn *pgx.Conn, opts Options) error {
 	if opts.GrantTo == "" {
 		return nil
@@ -54,13 +54,13 @@ func checkGrantee(ctx context.Context, conn *pgx.Conn, opts Options) error {
 	return err
 }
 
-// grant runs the grants. The caller holds the lock: two that change the rights of one table at once fail.
+// grant runs the grants. The caller must hold the lock, because concurrent grants on one table fail.
 func grant(ctx context.Context, conn *pgx.Conn, opts Options) error {
 	sql, err := Grants(opts.Schema, opts.GrantTo)
 	if err != nil {
 		return err
 	}
-	// All or none, in one message: the simple protocol's.
+	// A single simple-protocol message makes the grants atomic.
 	if _, err := conn.PgConn().Exec(ctx, sql).ReadAll(); err != nil {
 		return explain(fmt.Errorf("grant: %w", err))
 	}

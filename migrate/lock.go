@@ -11,25 +11,25 @@ import (
 )
 
 const (
-	// ternLock is the one key that every tern in a database locks, in a statement that waits for ever. Holding it
-	// already, in the same session, it does not wait.
+	// ternLock is tern's database-wide advisory lock key. tern waits for it without a timeout, so Up acquires it first
+	// in the same session.
 	ternLock = 9628173550095224
 
 	firstPoll = 25 * time.Millisecond
 	lastPoll  = time.Second
-	// noticeEvery is how often waiting is logged.
+	// noticeEvery is the interval between progress log messages.
 	noticeEvery = 5 * time.Second
 )
 
-// lockKey is the schema's own lock, taken before anything exists that could be locked.
+// lockKey returns the schema's advisory lock key, which works even before the schema exists.
 func lockKey(schemaName string) int64 {
 	h := fnv.New64a()
 	h.Write([]byte("notifyq:" + schemaName))
 	return int64(h.Sum64())
 }
 
-// lock takes the schema's lock and then tern's, which is shared with the host's own migrations. All migrators take them
-// in this order, and no one waits for one in a statement. They end with the session.
+// lock acquires the schema's lock and then tern's, which the application's own migrations may also use. The fixed order
+// prevents deadlocks. Both locks are released when the session ends.
 func lock(ctx context.Context, conn *pgx.Conn, opts Options) error {
 	deadline := time.Now().Add(opts.LockTimeout)
 	if err := poll(ctx, conn, opts, lockKey(opts.Schema), deadline); err != nil {
@@ -41,7 +41,7 @@ func lock(ctx context.Context, conn *pgx.Conn, opts Options) error {
 	return nil
 }
 
-// poll asks for a lock until it has it.
+// poll tries to acquire an advisory lock until the deadline.
 func poll(ctx context.Context, conn *pgx.Conn, opts Options, key int64, deadline time.Time) error {
 	pause, notice := firstPoll, time.Now()
 	for {
@@ -61,7 +61,7 @@ func poll(ctx context.Context, conn *pgx.Conn, opts Options, key int64, deadline
 				"backend", holder(ctx, conn, key), "secondsLeft", int(deadline.Sub(now).Seconds()))
 			notice = now.Add(noticeEvery)
 		}
-		// Jitter, so that those who wait don't ask in step.
+		// Jitter keeps waiting processes from polling in lockstep.
 		if err := sleep(ctx, min(pause/2+rand.N(pause), deadline.Sub(now)+time.Millisecond)); err != nil {
 			return err
 		}
@@ -80,7 +80,7 @@ func sleep(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// holder is the backend that has a lock, for people. 0 if it has just let it go.
+// holder returns the PID of the backend that holds the lock, or 0 if it was just released.
 func holder(ctx context.Context, conn *pgx.Conn, key int64) (pid int) {
 	const sql = `
 		select l.pid from pg_catalog.pg_locks l

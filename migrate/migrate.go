@@ -1,14 +1,15 @@
-// Package migrate creates and upgrades notifyq's database schema. It is a package of its own so that services that
-// import only the library carry no migration tool.
+// Package migrate creates and upgrades the notifyq database schema. It is a separate package so that applications that
+// do not run migrations do not link a migration tool.
 //
-// Up may be called by any number of processes at once. It takes a session's advisory lock before it creates anything,
-// asks for it again and again instead of waiting in the database (a waiting statement holds a snapshot, for which a
-// CREATE INDEX CONCURRENTLY of the holder would wait in turn). Migrations run in transactions, or in steps that may run again,
-// so that whatever happens half-way, the next Up continues. No statement that workers have to wait for stands in line for
-// a lock for longer than a moment. A schema of a later release is left as it
-// is: an old binary that restarts during an upgrade, or after it was rolled back, goes on.
+// [Up] is safe to call from many processes concurrently, because it holds an advisory lock. It polls for the lock
+// instead of blocking: a blocked statement holds a snapshot, which would stall the lock holder's CREATE INDEX
+// CONCURRENTLY.
 //
-// Hosts with a migration tool of their own take SQL and Grants instead, and Validate at the start of their services.
+// Migrations run in transactions or in idempotent steps, so the next call resumes an interrupted upgrade. Statements
+// that block workers wait only briefly for their locks and are retried. A schema from a newer release is left
+// unchanged, so older binaries keep working during a rolling upgrade or after a rollback.
+//
+// To use another migration tool, apply the output of [SQL] and [Grants], and call [Validate] at startup.
 package migrate
 
 import (
@@ -26,38 +27,41 @@ import (
 	"github.com/notifyq/notifyq/internal/store/schema"
 )
 
-// DefaultLockTimeout is Options.LockTimeout if that is zero.
+// DefaultLockTimeout is the default for Options.LockTimeout.
 const DefaultLockTimeout = time.Minute
 
-// Options of a migration. The zero value is fine where there is no connection pooler.
+// Options configures [Up], [Status] and [Validate]. The zero value works unless the pool connects through a connection
+// pooler.
 type Options struct {
-	// Schema is where the tables are: [a-z_][a-z0-9_]*, at most 63 bytes. Empty means notifyq.
+	// Schema is the PostgreSQL schema for the notifyq tables. It must match [a-z_][a-z0-9_]* and be at most 63 bytes.
+	// The default is "notifyq".
 	Schema string
-	// DirectURL is a connection string that leads past a connection pooler such as PgBouncer, whose clients don't keep
-	// their session. It may be whatever psql takes, or an error names the parameter that can't be kept. Only Up needs it.
-	// Empty means that the pool's own connections are direct.
+	// DirectURL is a connection string that bypasses a pooler such as PgBouncer. Only Up uses it, because Up needs a
+	// dedicated session. It has the same syntax as for psql; unsupported parameters cause an error. If it is empty, Up
+	// uses the pool's connection settings.
 	DirectURL string
-	// LockTimeout is how long Up waits for another migration, and for any lock on a table. At least a millisecond;
-	// zero means DefaultLockTimeout.
+	// LockTimeout is how long Up waits for another migration or for a table lock. The minimum is 1 ms. Zero means
+	// DefaultLockTimeout.
 	LockTimeout time.Duration
-	// GrantTo is a role that Up gives the rights of Grants, each time: the services' own, where it is not the one that migrates. That
-	// one must own the schema then.
+	// GrantTo is the application's role, if it differs from the migration role. Each call to Up grants it the
+	// privileges listed by Grants. The migration role must own the schema.
 	GrantTo string
-	// Logger hears of migrations that run, of waiting, and of a schema ahead of this release. Nil discards it.
+	// Logger records progress, lock waits and a warning if the schema is newer than this release. Nil disables logging.
 	Logger *slog.Logger
 }
 
-// Result tells the schema's version before and after. They are the same if nothing was to do.
+// Result holds the schema version before and after [Up]. The two are equal if no migration ran.
 type Result struct {
 	From, To int
 }
 
 var (
-	// ErrSchema is a schema, or a database, that can't be used: none there, too old, rights missing, not UTF-8.
+	// ErrSchema means that the schema is missing or too old, the role lacks privileges, or the database is unsuitable,
+	// for example because its encoding is not UTF-8.
 	ErrSchema = schema.ErrUnfit
-	// ErrLocked is a migration, or a lock of someone else, that lasted longer than LockTimeout.
+	// ErrLocked means that another migration or session held a lock for longer than LockTimeout.
 	ErrLocked = errors.New("another migration is running")
-	// ErrPooled is a connection through a pooler, on which Up can't hold a lock.
+	// ErrPooled means that the connection goes through a pooler, where Up cannot hold a session lock.
 	ErrPooled = errors.New("the connection goes through a pooler such as PgBouncer; set Options.DirectURL to connect directly")
 )
 
@@ -80,10 +84,13 @@ func (o Options) withDefaults() (Options, error) {
 	return o, nil
 }
 
-// Up brings the schema to this release's version, over one connection of its own with the pool's configuration. It needs
-// the right to create the schema, or to create tables in it; where nothing is to do it needs only those of Grants. The
-// pool's AfterConnect does not run; for tables that belong to another role set the parameter role in the configuration.
-// Its errors are ErrSchema, ErrLocked, ErrPooled, and PostgreSQL's.
+// Up migrates the schema to this release's version. It opens a dedicated connection with the pool's configuration, but
+// does not run the pool's AfterConnect hook. To create the tables under a different owner, set the "role" connection
+// parameter.
+//
+// The role needs the CREATE privilege on the schema, or on the database if the schema does not exist. If the schema is
+// up to date, the privileges from [Grants] are enough. Errors wrap [ErrSchema], [ErrLocked], [ErrPooled] or a
+// PostgreSQL error.
 func Up(ctx context.Context, pool *pgxpool.Pool, opts Options) (Result, error) {
 	result, err := up(ctx, pool, opts)
 	if err != nil {
@@ -112,7 +119,7 @@ func up(ctx context.Context, pool *pgxpool.Pool, opts Options) (Result, error) {
 	if err := lock(ctx, conn, opts); err != nil {
 		return Result{}, err
 	}
-	// Whoever held the lock may have done it all, or done more.
+	// The previous lock holder may have migrated the schema already.
 	if version, err = preflight(ctx, conn, opts); err != nil {
 		return Result{}, err
 	}
@@ -131,8 +138,8 @@ func up(ctx context.Context, pool *pgxpool.Pool, opts Options) (Result, error) {
 	return result, nil
 }
 
-// settled is the answer where there is nothing to do. A version table that belongs to something else is not taken for
-// ours. Rights are Validate's: the role that migrates need not be the one that works.
+// settled returns the result for an up-to-date schema, after checking that the version table is not another
+// application's. It ignores missing privileges, because the application may use a different role.
 func settled(ctx context.Context, conn *pgx.Conn, opts Options, version int) (Result, error) {
 	_, err := schema.Check(ctx, conn, opts.Schema)
 	var unfit *schema.Error
@@ -143,9 +150,9 @@ func settled(ctx context.Context, conn *pgx.Conn, opts Options, version int) (Re
 	return Result{From: version, To: version}, nil
 }
 
-// run creates the schema and runs what is missing. The caller holds the lock.
+// run creates the schema and applies pending migrations. The caller must hold the lock.
 func run(ctx context.Context, conn *pgx.Conn, opts Options, from int) error {
-	if err := endless(ctx, conn); err != nil {
+	if err := disableTransactionTimeout(ctx, conn); err != nil {
 		return err
 	}
 	if err := createSchema(ctx, conn, opts.Schema); err != nil {
@@ -169,7 +176,7 @@ func run(ctx context.Context, conn *pgx.Conn, opts Options, from int) error {
 	}
 	started := time.Now()
 	m.OnStart = func(version int32, name, _, _ string) {
-		_ = endless(ctx, conn) // a failure fails the transaction, and the migration with it
+		_ = disableTransactionTimeout(ctx, conn) // an error aborts the transaction, so the migration reports it
 		opts.Logger.InfoContext(ctx, "migration starts", "schema", opts.Schema, "version", version, "name", name)
 	}
 	if err := m.MigrateTo(ctx, schema.Version); err != nil {
@@ -180,7 +187,7 @@ func run(ctx context.Context, conn *pgx.Conn, opts Options, from int) error {
 	return nil
 }
 
-// createSchema leaves one that is there alone: even with IF NOT EXISTS the statement needs the right to create schemas.
+// createSchema checks for the schema first, because even CREATE SCHEMA IF NOT EXISTS requires the CREATE privilege.
 func createSchema(ctx context.Context, conn *pgx.Conn, name string) error {
 	var exists bool
 	err := conn.QueryRow(ctx, "select exists (select from pg_catalog.pg_namespace where nspname = $1)", name).Scan(&exists)

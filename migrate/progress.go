@@ -6,13 +6,14 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// Building an index takes minutes where a table is large, and longer where it waits for somebody's transaction.
+// An index build can take minutes on a large table, and longer if it waits for another transaction.
 const progressSQL = `
 	select p.phase, coalesce(100 * p.blocks_done / nullif(p.blocks_total, 0), 0), coalesce(p.current_locker_pid, 0)
 	  from pg_catalog.pg_stat_progress_create_index p where p.pid = $1`
 
-// tellProgress logs how far conn's statement is, from another connection, until stop. Without one it says nothing.
-func tellProgress(ctx context.Context, conn *pgx.Conn, opts Options, s step) (stop func()) {
+// logProgress logs the progress of conn's index build until stop is called. It logs nothing if it cannot open a second
+// connection.
+func logProgress(ctx context.Context, conn *pgx.Conn, opts Options, s step) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	cfg, builder, done := conn.Config(), conn.PgConn().PID(), make(chan struct{})
 	go func() {

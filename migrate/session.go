@@ -16,10 +16,10 @@ import (
 	"github.com/notifyq/notifyq/internal/store/schema"
 )
 
-// oldestServer is the first with SQL-standard function bodies, which the migrations use.
+// oldestServer is the first PostgreSQL version with SQL-standard function bodies, which the migrations use.
 const oldestServer = 140000
 
-// SQLSTATEs that get a sentence of their own.
+// SQLSTATE codes that get special handling.
 const (
 	codeProtocolViolation  = "08P01"
 	codeUndefinedObject    = "42704"
@@ -29,9 +29,8 @@ const (
 	codeInsufficientRights = "42501"
 )
 
-// connect opens a connection of Up's own, whatever the pool is busy with. What its role or database has set by default
-// must not decide whether a migration succeeds, so that it brings settings of its own. They are start-up parameters
-// because tern resets the session after each migration, and these are what it is reset to.
+// connect opens a dedicated connection and overrides role and database defaults that could break a migration. The
+// overrides are startup parameters so that they survive tern's session reset after each migration.
 func connect(ctx context.Context, pool *pgxpool.Pool, opts Options) (*pgx.Conn, error) {
 	cfg, err := connConfig(ctx, pool, opts)
 	if err != nil {
@@ -50,7 +49,7 @@ func connect(ctx context.Context, pool *pgxpool.Pool, opts Options) (*pgx.Conn, 
 	} {
 		cfg.RuntimeParams[name] = value
 	}
-	if cfg.OnNotice == nil { // a grant by who may not give the right is a warning and no error
+	if cfg.OnNotice == nil { // an unauthorized GRANT raises only a warning
 		cfg.OnNotice = func(_ *pgconn.PgConn, n *pgconn.Notice) {
 			opts.Logger.WarnContext(ctx, "PostgreSQL warns", "code", n.Code, "message", n.Message)
 		}
@@ -71,7 +70,7 @@ func connConfig(ctx context.Context, pool *pgxpool.Pool, opts Options) (*pgx.Con
 		return cfg.ConnConfig, nil
 	}
 	cfg := pool.Config()
-	if cfg.BeforeConnect != nil { // such as one that fetches a short-lived password
+	if cfg.BeforeConnect != nil { // may fetch a short-lived password
 		if err := cfg.BeforeConnect(ctx, cfg.ConnConfig); err != nil {
 			return nil, err
 		}
@@ -85,7 +84,7 @@ func explainConnect(err error) error {
 		return err
 	}
 	switch {
-	// PgBouncer refuses every start-up parameter that it does not know.
+	// PgBouncer rejects unknown startup parameters.
 	case pg.Code == codeProtocolViolation && strings.Contains(pg.Message, "startup parameter"):
 		return fmt.Errorf("%w: %w", ErrPooled, err)
 	case pg.Code == codeUndefinedObject:
@@ -94,14 +93,14 @@ func explainConnect(err error) error {
 	return err
 }
 
-// disconnect gives up the locks with the session, also when ctx is over.
+// disconnect closes the session and releases its locks, even if ctx is done.
 func disconnect(ctx context.Context, conn *pgx.Conn) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
 	defer cancel()
-	_ = conn.Close(ctx) // there is nothing left that could fail
+	_ = conn.Close(ctx) // the result no longer depends on the connection
 }
 
-// preflight returns the schema's version, 0 if there is none, and refuses what would fail half-way.
+// preflight checks the prerequisites of a migration and returns the schema version, or 0 if there is no schema.
 func preflight(ctx context.Context, conn *pgx.Conn, opts Options) (version int, err error) {
 	if err := checkServer(ctx, conn, opts); err != nil {
 		return 0, err
@@ -130,15 +129,15 @@ func checkServer(ctx context.Context, conn *pgx.Conn, opts Options) error {
 	switch {
 	case server < oldestServer:
 		return fmt.Errorf("%w: PostgreSQL 14 or later is required", ErrSchema)
-	// A pooler that is told to ignore start-up parameters does not pass ours on.
+	// A pooler configured to ignore startup parameters drops lock_timeout.
 	case lockTimeout != strconv.FormatInt(opts.LockTimeout.Milliseconds(), 10):
 		return ErrPooled
 	}
 	return nil
 }
 
-// checkMayCreate asks for the right to create, so that a role without it leaves nothing half made. A session that is
-// read-only by default stays so: that is how a database is frozen for a while.
+// checkMayCreate checks the CREATE privilege up front to avoid a partial migration. It respects
+// default_transaction_read_only, which operators use to freeze a database.
 func checkMayCreate(ctx context.Context, conn *pgx.Conn, schemaName string) error {
 	const sql = `
 		select pg_catalog.current_database(), current_user::text, n.oid is not null,
@@ -168,16 +167,16 @@ func checkMayCreate(ctx context.Context, conn *pgx.Conn, schemaName string) erro
 	return nil
 }
 
-// endless lifts the limit that PostgreSQL 17 can set on a transaction. It can't be a start-up parameter, because older
-// servers refuse one that they don't know.
-func endless(ctx context.Context, conn *pgx.Conn) error {
+// disableTransactionTimeout turns off PostgreSQL 17's transaction_timeout. It cannot be a startup parameter, because
+// older servers would reject it.
+func disableTransactionTimeout(ctx context.Context, conn *pgx.Conn) error {
 	const sql = `
 		select pg_catalog.set_config(s.name, '0', false) from pg_catalog.pg_settings s where s.name = 'transaction_timeout'`
 	_, err := conn.Exec(ctx, sql)
 	return err
 }
 
-// explain adds what PostgreSQL's message leaves out.
+// explain adds context to PostgreSQL errors.
 func explain(err error) error {
 	var pg *pgconn.PgError
 	if !errors.As(err, &pg) {
@@ -186,7 +185,7 @@ func explain(err error) error {
 	switch pg.Code {
 	case codeLockNotAvailable:
 		return fmt.Errorf("%w, or another session held a lock for longer than LockTimeout: %w", ErrLocked, err)
-	case codeFeatureRefused: // such as to change a column that a view of somebody's shows
+	case codeFeatureRefused: // for example, altering a column that a user's view depends on
 		return fmt.Errorf("%w (%s)", err, pg.Detail)
 	case codeInsufficientRights:
 		return fmt.Errorf("%w: the role must own the schema's tables: %w", ErrSchema, err)

@@ -10,23 +10,23 @@ import (
 	"github.com/notifyq/notifyq/internal/store/schema"
 )
 
-// State is which migrations a schema has.
+// State describes which migrations have been applied to a schema.
 type State struct {
-	// Current is the schema's version, 0 if there is no schema. It may be above Latest.
+	// Current is the schema version, or 0 if the schema does not exist. It can be greater than Latest.
 	Current int
-	// Latest is this release's version.
+	// Latest is the schema version of this release.
 	Latest     int
 	Migrations []Migration
 }
 
-// Migration is one step of this release.
+// Migration describes one migration included in this release.
 type Migration struct {
 	Version int
 	Name    string
 	Applied bool
 }
 
-// Status reads which migrations a schema has. A schema that does not exist has none.
+// Status reports which migrations have been applied. A missing schema is reported as version 0.
 func Status(ctx context.Context, pool *pgxpool.Pool, opts Options) (State, error) {
 	state, err := status(ctx, pool, opts)
 	if err != nil {
@@ -56,8 +56,8 @@ func status(ctx context.Context, pool *pgxpool.Pool, opts Options) (State, error
 	return s, nil
 }
 
-// Validate returns nil if the pool's role can work with the schema, and otherwise an error that is ErrSchema and says
-// what is missing. A schema ahead of this release is fine and logged.
+// Validate checks that the pool's role can use the schema. If not, it returns an error that wraps [ErrSchema] and
+// describes the problem. A schema from a newer release is accepted with a logged warning.
 func Validate(ctx context.Context, pool *pgxpool.Pool, opts Options) error {
 	opts, err := opts.withDefaults()
 	if err != nil {
@@ -71,7 +71,7 @@ func Validate(ctx context.Context, pool *pgxpool.Pool, opts Options) error {
 	return nil
 }
 
-// installed is the schema's version, 0 if there is no schema.
+// installed returns the schema version, or 0 if the schema does not exist.
 func installed(ctx context.Context, db schema.Querier, name string) (int, error) {
 	version, err := schema.Installed(ctx, db, name)
 	var unfit *schema.Error

@@ -19,27 +19,27 @@ const (
 	// firstInSteps is the first migration that runs step by step, each in a transaction of its own.
 	firstInSteps = 4
 
-	// lockTry is how much longer than PostgreSQL's deadlock_timeout a statement stands in line for a lock that excludes workers, who all
-	// stand behind it. After that timeout an autovacuum that has the table gives way.
+	// lockTry is how long a statement waits for a table lock beyond deadlock_timeout, after which autovacuum yields. It
+	// is short because workers queue behind the waiting statement.
 	lockTry = 500 * time.Millisecond
-	// lockPause lets those who stood behind it work.
+	// lockPause lets blocked workers catch up between tries.
 	lockPause = 2 * time.Second
 )
 
 var (
 	stepMark = regexp.MustCompile(`(?m)^---- step: (.+) ----$`)
-	// concurrently is what can't run in a transaction with others, and need not where nobody uses the tables yet.
+	// concurrently matches statements that cannot run inside a transaction.
 	concurrently = regexp.MustCompile(`(?m)^(create index|drop index) concurrently `)
 	building     = regexp.MustCompile(`(?m)^create index concurrently if not exists (\w+) `)
 )
 
-// step is a part of a migration. It changes nothing if it has run before. alone are its statements where each has to be sent by itself.
+// step is an idempotent part of a migration. If alone is set, it holds the statements to send separately.
 type step struct {
 	what, sql string
 	alone     []string
 }
 
-// stepsOf parts a migration at its marks. One without any is a single step.
+// stepsOf splits a migration at its step markers. A migration without markers is a single step.
 func stepsOf(m *migrate.Migration) (steps []step) {
 	marks := stepMark.FindAllStringSubmatchIndex(m.UpSQL, -1)
 	if len(marks) == 0 {
@@ -55,11 +55,11 @@ func stepsOf(m *migrate.Migration) (steps []step) {
 	return steps
 }
 
-// inOneTransaction is a migration's text for tables that nobody uses yet.
+// inOneTransaction removes CONCURRENTLY, which is unnecessary for tables that are not in use yet.
 func inOneTransaction(sql string) string { return concurrently.ReplaceAllString(sql, "$1 ") }
 
-// runInSteps lets the migrations that can run on large tables do so without holding up who uses them. On a new schema they run
-// as migrate.SQL has them: building an index concurrently would wait for every transaction of the host.
+// runInSteps makes migrations run step by step so that they do not block users of large tables. On a new schema, each
+// runs in one transaction, because a concurrent index build would wait for all of the application's transactions.
 func runInSteps(m *migrate.Migrator, opts Options, from int) {
 	for _, migration := range m.Migrations[firstInSteps-1:] {
 		steps := stepsOf(migration)
@@ -86,10 +86,10 @@ func runSteps(migration *migrate.Migration, opts Options, steps []step) {
 	}
 }
 
-// runStep tries a step until it has its locks, or LockTimeout is over.
+// runStep retries a step until it acquires its locks or LockTimeout passes.
 func runStep(ctx context.Context, conn *pgx.Conn, opts Options, s step) error {
 	if concurrently.MatchString(s.sql) {
-		return tryStep(ctx, conn, opts, s, opts.LockTimeout) // nobody stands behind it, and it would begin from the start
+		return tryStep(ctx, conn, opts, s, opts.LockTimeout) // blocks no workers, and a retry would restart the build
 	}
 	const sql = `select s.setting::bigint from pg_catalog.pg_settings s where s.name = 'deadlock_timeout'`
 	var vacuumStays int64 // in milliseconds
@@ -117,13 +117,13 @@ func tryStep(ctx context.Context, conn *pgx.Conn, opts Options, s step, wait tim
 		return err
 	}
 	if index := building.FindStringSubmatch(s.sql); index != nil {
-		// Citus would take IF NOT EXISTS for a build that has failed.
+		// On Citus, IF NOT EXISTS on an existing index is treated as a failed build.
 		if done, err := built(ctx, conn, opts.Schema, index[1]); done || err != nil {
 			return err
 		}
 	}
 	if concurrently.MatchString(s.sql) {
-		defer tellProgress(ctx, conn, opts, s)()
+		defer logProgress(ctx, conn, opts, s)()
 	}
 	if s.alone == nil {
 		_, err := conn.Exec(ctx, s.sql)
@@ -132,7 +132,7 @@ func tryStep(ctx context.Context, conn *pgx.Conn, opts Options, s step, wait tim
 	return pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error { return execEach(ctx, tx.Conn(), s.alone) })
 }
 
-// built tells whether an index is there, and removes what a build that failed has left: one that is kept up to date and serves nobody.
+// built reports whether a valid index exists. It drops an invalid index left by a failed build.
 func built(ctx context.Context, conn *pgx.Conn, schemaName, index string) (valid bool, err error) {
 	const find = `
 		select i.indisvalid from pg_catalog.pg_index i
@@ -150,14 +150,14 @@ func built(ctx context.Context, conn *pgx.Conn, schemaName, index string) (valid
 	return false, err
 }
 
-// lockedOut tells an error after which the same step can simply be tried again.
+// lockedOut reports whether err is a lock timeout or deadlock, after which the step can be retried.
 func lockedOut(err error) bool {
 	var pg *pgconn.PgError
 	return errors.As(err, &pg) && (pg.Code == codeLockNotAvailable || pg.Code == codeDeadlock)
 }
 
-// oldestUser is, for people, the backend that has used a table of the schema for the longest time, and for how many seconds. 0 if
-// there is none left, and for the time if the role may not see it.
+// oldestUser returns the PID and age of the oldest transaction that locks a table in the schema. Both are 0 if there is
+// none, and the age is 0 if the role cannot see it.
 func oldestUser(ctx context.Context, conn *pgx.Conn, schemaName string) (pid, seconds int) {
 	const sql = `
 		select l.pid, coalesce(extract(epoch from pg_catalog.clock_timestamp() - a.xact_start), 0)::int

@@ -1,7 +1,6 @@
 package settings
 
 import (
-	"os"
 	"strings"
 	"testing"
 	"time"
@@ -134,27 +133,4 @@ func TestProviderOfAnotherWorkersChannelIsNoMistake(t *testing.T) {
 	require.Equal(t, []string{
 		"unknown environment variable PROVIDER_EMIAL; did you mean PROVIDER_EMAIL?", "unknown environment variable PROVIDER_FAX; per-channel settings apply only to channels listed in CHANNELS",
 	}, s.Warnings)
-}
-
-// docs/service.md has a table for each vendor, which this test prints if it is another.
-func TestDocumentationHasEveryVendor(t *testing.T) {
-	t.Parallel()
-	page, err := os.ReadFile("../../../docs/service.md")
-	require.NoError(t, err)
-	for _, v := range vendors.All() {
-		if !strings.Contains(string(page), document(v)) {
-			t.Errorf("put this into docs/service.md:\n\n%s", document(v))
-		}
-	}
-}
-
-func document(v vendors.Vendor) string {
-	var text strings.Builder
-	text.WriteString("**Provider `" + v.Name + "`**, for " + string(v.Channel) + "\n\n| setting | default | meaning | values |\n|---|---|---|---|\n")
-	for _, row := range vendorRows(vendors.Values{}, everyVendor) {
-		if row.group == groupOf(v.Name) {
-			text.WriteString("| `" + row.name + "` | | " + row.meaning + " | " + strings.Replace(row.form, "such as ", "such as `", 1) + "` |\n")
-		}
-	}
-	return text.String()
 }

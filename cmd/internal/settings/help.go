@@ -6,7 +6,7 @@ import (
 	"io"
 )
 
-// Help prints every setting with its default, its meaning and its values.
+// Help prints every environment variable with its default, description and allowed values.
 func Help(w io.Writer) {
 	rows := everything()
 	names, fallbacks := 0, 0

@@ -1,5 +1,5 @@
-// Package settings reads the settings of the binaries from the environment. One table has them all: what it says is what
-// Load checks and what Help prints.
+// Package settings reads the binaries' configuration from environment variables. One table drives validation, the -help
+// output and the tables in docs/reference/settings.md.
 package settings
 
 import (
@@ -14,8 +14,7 @@ import (
 	"github.com/notifyq/notifyq/internal/server/auth"
 )
 
-// Settings is what a binary works with: every field is checked, and has its default where nothing was set. It prints
-// without secrets.
+// Settings is the validated configuration, with defaults applied. Printing it redacts secrets.
 type Settings struct {
 	DatabaseURL     string
 	DatabaseReadURL string // empty without a replica
@@ -83,28 +82,28 @@ type Settings struct {
 	EventRetentionDays       int // 0 keeps
 	ParkedEventRetentionDays int // 0 keeps
 
-	// Warnings are for the log: names in the environment that are no settings and look like mistyped ones.
+	// Warnings lists unknown environment variables that look like mistyped settings.
 	Warnings []string
 
 	more []slog.Attr // what is printed beside the table's
 }
 
-// The providers that are no vendor's.
+// Providers that are not vendor APIs.
 const (
 	ProviderMock = "mock"
 	ProviderSMTP = "smtp"
 	ProviderHTTP = "http"
 )
 
-// What RECIPIENT_FORMS makes of two forms of one address or number.
+// Values of RECIPIENT_FORMS.
 const (
 	FormsApart    = "apart"
 	FormsTogether = "together"
 	FormsAliases  = "aliases" // together, and aliases too
 )
 
-// Role is which binary reads the settings. Both take the same environment, and each value in it is checked by both; what
-// is required, and what goes with what, depends on who needs it, so that a secret has to be given to that one only.
+// Role identifies the binary. Both binaries validate every value, but each requires only the settings it uses, so
+// secrets need not be shared.
 type Role string
 
 // The roles.
@@ -113,7 +112,7 @@ const (
 	RoleWorker Role = "worker"
 )
 
-// Options is what decides which settings are needed.
+// Options determines which settings are required.
 type Options struct {
 	Role Role
 	// Dev is the system in one process, with a database of its own: it needs no DATABASE_URL.
@@ -143,8 +142,8 @@ func (o Options) delivers() bool { return o.Role == RoleWorker || o.Dev }
 // answers tells whether the process runs the API.
 func (o Options) answers() bool { return o.Role == RoleAPI }
 
-// Load reads name=value entries, as os.Environ gives them; of a repeated name the first counts, as for os.Getenv. An empty
-// value is none. The error joins one line for every problem, which names the setting and the rule and never the value.
+// Load parses name=value entries in the format of os.Environ. The first entry for a name wins, and an empty value
+// counts as unset. The error has one line per problem, which names the variable and the rule but never the value.
 func Load(environ []string, o Options) (Settings, error) {
 	given := lookup(environ)
 	s := &Settings{}
@@ -159,7 +158,7 @@ func Load(environ []string, o Options) (Settings, error) {
 	if len(c.problems) > 0 {
 		return Settings{}, errors.Join(c.problems...)
 	}
-	s.Warnings = strangers(given, rows)
+	s.Warnings = unknownVariables(given, rows)
 	return *s, nil
 }
 

@@ -7,8 +7,8 @@ import (
 	"github.com/notifyq/notifyq/cmd/internal/vendors"
 )
 
-// setting is a row of the table. form and meaning are for people; the fallback is read like a given value. An error of read
-// is the rule, and does not hold the text.
+// setting describes one environment variable. fallback is its default and is parsed like a supplied value. Parse errors
+// must not include the value.
 type setting struct {
 	group    string
 	name     string
@@ -29,7 +29,7 @@ const (
 	groupRetention = "Retention"
 )
 
-// Limits of the settings. Those that the library has too are the library's.
+// Upper bounds, which match the library's where it has them.
 const (
 	maxDelayMs  = 24 * 60 * 60 * 1000
 	maxHourMs   = 60 * 60 * 1000
@@ -158,7 +158,7 @@ func providerRows(s *Settings) []setting {
 // groupOf is the heading over a provider's own settings.
 func groupOf(provider string) string { return groupProvider + " " + provider }
 
-// everything is the table with what it leaves out, since that depends on the channels and on who delivers them.
+// everything returns the table plus the per-channel and vendor settings.
 func everything() []setting {
 	rows := table(&Settings{})
 	before := func(group string, more []setting) {

@@ -241,5 +241,5 @@ func TestBadSettings(t *testing.T) {
 		require.ErrorIs(t, err, schema.ErrUnfit)
 	}
 	_, err := demo.NewReceiver(nil, demo.ReceiverConfig{Schema: "notifyq", Secrets: []string{"hunter2"}})
-	require.EqualError(t, err, "secrets must hold whsec_ and standard base64")
+	require.EqualError(t, err, "secrets must be whsec_ followed by standard base64")
 }

@@ -1,5 +1,5 @@
-// Package dsn reads connection strings as psql does. pgx hands every parameter that it does not know to the server, which
-// refuses the connection: that looks like an outage. Here each is kept, or of no effect, or refused by its name.
+// Package dsn parses connection strings as psql does. pgx passes unknown parameters to the server, whose rejection
+// looks like an outage. This package instead applies each parameter, ignores it, or rejects it by name.
 package dsn
 
 import (
@@ -10,8 +10,8 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 )
 
-// Parse reads a URL or key=value words. Its errors are rules for who wrote the text. They hold nothing of it but names of
-// parameters, since a password may be anywhere in what is wrong.
+// Parse parses a URL or key=value pairs. Its errors quote only parameter names, because a malformed string can have a
+// password anywhere.
 func Parse(text string) (*pgxpool.Config, error) {
 	text, err := unwrap(text)
 	if err != nil {
@@ -52,7 +52,7 @@ func explain(err error) error {
 
 func broken(name, rule string) error { return errors.New("parameter " + name + " " + rule) }
 
-// pgxParameters are those that pgx reads, by what its errors say of them.
+// pgxParameters maps fragments of pgx's error messages to parameters and their rules.
 var pgxParameters = []struct{ sign, name, rule string }{
 	{"sslmode is invalid", "sslmode", "must be disable, allow, prefer, require, verify-ca or verify-full"},
 	{"CA file", "sslrootcert", "must be system or a readable file"},

@@ -6,27 +6,27 @@ import (
 	"strings"
 )
 
-// ErrUnfit is what every *Error is, for errors.Is.
+// ErrUnfit matches every *Error in errors.Is.
 var ErrUnfit = errors.New("the database schema is incompatible with this version of notifyq")
 
 // Problem is a reason why a schema can't be used.
 type Problem int
 
-// The problems, in the order in which they are looked for.
+// Problems, in the order in which they are checked.
 const (
 	NameInvalid Problem = iota + 1
 	EncodingNotUTF8
 	ClientEncodingNotUTF8
 	SchemaMissing
-	RightMissing // of Role: Right on Object, or on the schema if Object is empty
+	RightMissing // Role lacks the privilege Right on Object, or on the schema if Object is empty
 	VersionMissing
 	Outdated // Found is less than Version
 	ObjectMissing
-	RowsHidden  // of Object from Role, by row level security
-	RoleMissing // Role, which was to get the grants
+	RowsHidden  // row level security hides Object's rows from Role
+	RoleMissing // the grantee Role does not exist
 )
 
-// Error says why a schema can't be used, and what to do about it.
+// Error describes why a schema cannot be used and how to fix it.
 type Error struct {
 	Problem  Problem
 	Schema   string
@@ -81,8 +81,8 @@ func (e *Error) rightMissing() string {
 	}
 }
 
-// Command is what binaries run against the problem, given the command that migrates: where a right is missing, that alone has nothing
-// left to do. It names a schema that is not the default, for whoever pastes it into another shell.
+// Command returns the shell command that fixes the problem. It prefixes the migrate command with the environment
+// variables needed to grant privileges and to select a non-default schema.
 func (e *Error) Command(migrate string) string {
 	if e.Problem == RightMissing {
 		migrate = "DATABASE_GRANT_TO=" + shellWord(e.Role) + " " + migrate
@@ -93,7 +93,7 @@ func (e *Error) Command(migrate string) string {
 	return migrate
 }
 
-// shellWord is a name as a shell takes it for one word: PostgreSQL allows any character in it.
+// shellWord quotes name for a shell if necessary. PostgreSQL names can contain any character.
 func shellWord(name string) string {
 	if strings.Trim(name, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-.") == "" {
 		return name

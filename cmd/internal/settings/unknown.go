@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// maxDistance is how many letters may be wrong in a name that is taken for a mistyped setting.
+	// maxDistance is the largest edit distance that counts as a typo.
 	maxDistance = 2
 	// minLength keeps HOME from being taken for HOST.
 	minLength = 8
@@ -20,13 +20,12 @@ const (
 	maxNameBytes = 64
 )
 
-// prefixes begin names that nobody else uses.
+// prefixes are unlikely to be used by other programs.
 var prefixes = []string{"WORKER_", "WEBHOOK_", "RATE_LIMIT_", "MOCK_"}
 
-// strangers are names in the environment that are no settings and look like ones. They are ignored, and whoever mistyped a
-// setting would wonder why it does nothing. Their values are not looked at. rows are the settings that count; those of vendors
-// that are not used are known, but nobody has mistyped them.
-func strangers(given map[string]string, rows []setting) []string {
+// unknownVariables returns warnings for environment variables that look like mistyped settings. It suggests only names
+// in rows, which excludes unused vendors.
+func unknownVariables(given map[string]string, rows []setting) []string {
 	known := make(map[string]bool, len(rows))
 	for i := range rows {
 		known[rows[i].name] = true
@@ -58,7 +57,7 @@ func strangers(given map[string]string, rows []setting) []string {
 	return found[:min(len(found), maxWarnings)]
 }
 
-// byKubernetes tells the variables that a pod gets for each service, WORKER_SERVICE_HOST say.
+// byKubernetes reports whether name looks like a Kubernetes service variable, such as WORKER_SERVICE_HOST.
 func byKubernetes(name string) bool {
 	return strings.Contains(name, "_SERVICE_") || strings.HasSuffix(name, "_PORT") || strings.Contains(name, "_PORT_")
 }

@@ -1,0 +1,73 @@
+package settings
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/cmd/internal/vendors"
+)
+
+var update = flag.Bool("update", false, "regenerate the tables in docs/reference/settings.md")
+
+func TestReferenceMatchesSettings(t *testing.T) {
+	t.Parallel()
+	const (
+		path    = "../../../docs/reference/settings.md"
+		command = "go test ./cmd/internal/settings -run TestReference -update"
+		begin   = "<!-- Begin generated tables: " + command + " -->\n"
+		end     = "\n<!-- End generated tables -->\n"
+	)
+	page, err := os.ReadFile(path)
+	require.NoError(t, err)
+	head, rest, _ := strings.Cut(string(page), begin)
+	tables, tail, found := strings.Cut(rest, end)
+	require.True(t, found, "the page must contain both markers")
+	if *update {
+		require.NoError(t, os.WriteFile(path, []byte(head+begin+referenceTables()+end+tail), 0o600))
+		return
+	}
+	require.Equal(t, referenceTables(), tables, "run: "+command)
+}
+
+func referenceTables() string {
+	var text strings.Builder
+	group := ""
+	for _, row := range everything() {
+		if row.group != group {
+			group = row.group
+			fmt.Fprintf(&text, "\n%s\n\n| Variable | Default | Description | Values |\n|---|---|---|---|\n", heading(group))
+		}
+		fallback := " "
+		if row.fallback != "" {
+			fallback = " `" + row.fallback + "` "
+		}
+		values := markCode(row.form)
+		if example, ok := strings.CutPrefix(row.form, "such as "); ok {
+			values = "such as `" + example + "`"
+		}
+		fmt.Fprintf(&text, "| `%s` |%s| %s | %s |\n", row.name, fallback, markCode(row.meaning), values)
+	}
+	return text.String()
+}
+
+func heading(group string) string {
+	name, ok := strings.CutPrefix(group, groupOf(""))
+	if !ok {
+		return "## " + group
+	}
+	if v := vendors.Find(name); v != nil {
+		return fmt.Sprintf("### %s\n\nDelivers the `%s` channel. See the [provider's page](../providers/%[1]s.md).", name, v.Channel)
+	}
+	return "### " + name
+}
+
+// code matches variable names, URLs, patterns and commands.
+var code = regexp.MustCompile(`[A-Z]+(_[A-Z]+)+|\S+://\S+|\S+…|\[\S+|-\._\S+|-dev\b|migrate up|notifyq-(api keys|api|worker)`)
+
+func markCode(text string) string { return code.ReplaceAllString(text, "`$0`") }

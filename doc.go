@@ -1,0 +1,85 @@
+// Package notifyq is a PostgreSQL-backed queue for email, SMS, push and other notifications.
+//
+// An application enqueues a notification in the same transaction as its own data. Workers, in the same process or in
+// others, deliver it through a [Provider]. The queue supports scheduled delivery, priorities, idempotency keys, retries
+// with exponential backoff, per-recipient rate limits, a circuit breaker per channel, a dead-letter queue and a
+// transactional outbox. It requires PostgreSQL 14 or later and no other infrastructure.
+//
+// # Getting started
+//
+// Create the tables with [github.com/notifyq/notifyq/migrate.Up], then schedule notifications with a [Client]:
+//
+//	client, err := notifyq.NewClient(pool, notifyq.ClientConfig{})
+//	...
+//	err = pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error {
+//		if err := placeOrder(ctx, tx, order); err != nil {
+//			return err
+//		}
+//		_, err := client.ScheduleTx(ctx, tx, notifyq.Notification{
+//			IdempotencyKey: "order-confirmed-" + order.ID,
+//			Recipient:      order.Email,
+//			Channel:        notifyq.ChannelEmail,
+//			Payload:        payload, // any JSON
+//		})
+//		return err
+//	})
+//
+// With database/sql, sqlx, GORM, Bun or Ent, use [Client.ScheduleSQLTx]. Outside a transaction, use [Client.Schedule].
+//
+// Run a [Worker] with one provider for each channel:
+//
+//	worker, err := notifyq.NewWorker(pool, notifyq.WorkerConfig{
+//		Client: client,
+//		Providers: map[notifyq.Channel]notifyq.ProviderConfig{
+//			notifyq.ChannelEmail: {Provider: provider},
+//		},
+//	})
+//	...
+//	err = worker.Run(ctx) // shuts down gracefully when ctx is done
+//
+// The packages under providers/ implement SMTP and vendor APIs. A worker that has a [Publisher] also runs a [Relay],
+// which publishes outcome events to a webhook or a message broker. To test code that uses the queue, see
+// [github.com/notifyq/notifyq/notifyqtest].
+//
+// # Job lifecycle
+//
+// Each scheduled notification becomes a [Job]:
+//
+//	         claim (attempt + 1)
+//	PENDING ───────────────────▶ PROCESSING ───▶ SENT            accepted by the provider
+//	   ▲                             │ ├───────▶ FAILED          permanent error, or expired
+//	   └─────────────────────────────┘ └───────▶ DEAD_LETTERED   retries exhausted
+//	     retry, rate limit, shutdown, recovery
+//
+//	PENDING ──▶ CANCELLED                by Client.Cancel
+//	FAILED, DEAD_LETTERED ──▶ PENDING    by Client.Redrive
+//
+// # Guarantees
+//
+//   - A crash never loses a committed notification.
+//   - At most one worker holds the lease on a job at a time.
+//   - Every attempt uses the job ID as its delivery key, even after a crash or a redrive. A provider that supports
+//     idempotency keys therefore delivers the notification once.
+//   - A failing provider or a rate-limited recipient does not block other channels or recipients.
+//   - Due times, leases and rate limits use the database clock.
+//
+// # Caveats
+//
+// Delivery is at least once. If a worker crashes after the provider accepts a notification but before the outcome is
+// recorded, the job is delivered again with the same key. If the provider ignores keys, the recipient gets a duplicate.
+// For at-most-once delivery, set Notification.OnAmbiguous to [AmbiguousPark]. Events are also published at least once,
+// so receivers must deduplicate them by ID.
+//
+// Neither events nor jobs of equal priority have a guaranteed order. Priority is strict unless
+// WorkerConfig.LowPriorityShare is set, so a steady stream of high-priority jobs can starve the rest.
+//
+// Rate limits count admitted jobs, not successful deliveries, and apply only to notifyq workers.
+//
+// A worker opens three connections in addition to the pool, and a fourth if it has RateLimits. A standalone [Relay]
+// opens three; a relay inside a worker adds two. One of the three uses LISTEN to learn of new work from other
+// processes. PollOnly saves that connection at the cost of latency.
+//
+// Behind PgBouncer in transaction mode, LISTEN does not work, and workers fall back to polling. Set the pool's
+// DefaultQueryExecMode to pgx.QueryExecModeCacheDescribe or pgx.QueryExecModeExec, and run migrations over a direct
+// connection.
+package notifyq
