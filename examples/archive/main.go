@@ -1,5 +1,5 @@
-// Command archive keeps what retention removes: a worker writes old jobs into a file, a line of JSON for each, and deletes them. It starts a
-// PostgreSQL of its own, lets a month pass there, and ends by itself.
+// Command archive runs a maintenance-only worker that writes old jobs to a JSON Lines file before retention deletes
+// them. It starts a temporary PostgreSQL server and backdates some jobs by a month.
 //
 //	go run ./examples/archive
 package main
@@ -37,7 +37,7 @@ func main() {
 }
 
 func run(ctx context.Context) (err error) {
-	server, err := devdb.Start(ctx, devdb.Config{}) // of its own, since it changes the time of jobs
+	server, err := devdb.Start(ctx, devdb.Config{}) // always a temporary server, because the example backdates jobs
 	if err != nil {
 		return err
 	}
@@ -50,55 +50,54 @@ func run(ctx context.Context) (err error) {
 	if _, err := migrate.Up(ctx, pool, migrate.Options{}); err != nil {
 		return err
 	}
-	client, err := notifyq.NewClient(pool, notifyq.ClientConfig{})
+	client, err := notifyq.NewClient(pool, notifyq.ClientConfig{Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		return err
 	}
 	for _, who := range []string{"ann", "bob", "cleo"} {
-		_, err := client.Schedule(ctx, notifyq.Notification{
+		scheduled, err := client.Schedule(ctx, notifyq.Notification{
 			IdempotencyKey: "welcome-" + who, Recipient: who + "@example.test", Channel: notifyq.ChannelEmail,
 			Payload: []byte(`{"subject":"Welcome","text":"Hello ` + who + `"}`),
 		})
 		if err != nil {
 			return err
 		}
+		// Retention applies only to finished jobs: sent, failed, dead-lettered or cancelled.
+		if _, err := client.Cancel(ctx, scheduled.ID, notifyq.Operation{Reason: "campaign ended"}); err != nil {
+			return err
+		}
 	}
-	if err := work(ctx, pool, notifyq.WorkerConfig{}, `select count(*) = 3 from notifyq.notification_outcomes`); err != nil {
-		return err
-	}
-	fmt.Println("Three mails were sent. A month passes.")
+	fmt.Println("Scheduled and cancelled three emails. Backdating them by 31 days.")
 	if _, err := pool.Exec(ctx, monthSQL); err != nil {
 		return err
 	}
 
-	// A new file with each start: a crash may leave half a line at the end of the last one.
+	// Open a new file on each start, because a crash can leave a partial last line.
 	file, err := os.CreateTemp("", "notifyq-"+time.Now().UTC().Format("2006-01-02")+"-*.jsonl")
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, file.Close()) }()
-	cfg := notifyq.WorkerConfig{Retention: 30 * 24 * time.Hour, Archive: notifyq.JSONLines(file)}
-	if err := work(ctx, pool, cfg, `select count(*) = 0 from notifyq.notifications`); err != nil {
+	if err := archive(ctx, pool, file); err != nil {
 		return err
 	}
 	text, err := os.ReadFile(file.Name())
 	if err != nil {
 		return err
 	}
-	fmt.Printf("The database has none of them any more, and %s has %d lines. The first:\n%s", file.Name(), strings.Count(string(text), "\n"),
+	fmt.Printf("Retention deleted the jobs. The archive %s has %d lines, starting with:\n%s", file.Name(), strings.Count(string(text), "\n"),
 		strings.SplitAfter(string(text), "\n")[0])
 	return nil
 }
 
-// work runs a worker until the database says that something is so.
-func work(ctx context.Context, pool *pgxpool.Pool, cfg notifyq.WorkerConfig, until string) error {
-	cfg.Logger = slog.New(slog.DiscardHandler)
-	cfg.Providers = map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelEmail: {Provider: notifyq.ProviderFunc(
-		func(context.Context, notifyq.Delivery) (notifyq.Receipt, error) {
-			return notifyq.Receipt{ProviderID: "demo"}, nil
-		},
-	)}}
-	worker, err := notifyq.NewWorker(pool, cfg)
+// archive runs a worker without providers until all jobs are archived and deleted.
+func archive(ctx context.Context, pool *pgxpool.Pool, file *os.File) error {
+	worker, err := notifyq.NewWorker(pool, notifyq.WorkerConfig{
+		MaintenanceOnly: true,
+		Retention:       30 * 24 * time.Hour,
+		Archive:         notifyq.JSONLines(file),
+		Logger:          slog.New(slog.DiscardHandler),
+	})
 	if err != nil {
 		return err
 	}
@@ -107,12 +106,12 @@ func work(ctx context.Context, pool *pgxpool.Pool, cfg notifyq.WorkerConfig, unt
 	ended := make(chan error, 1)
 	go func() { ended <- worker.Run(working) }()
 	for done := false; !done; {
-		if err := pool.QueryRow(ctx, until).Scan(&done); err != nil {
+		if err := pool.QueryRow(ctx, `select count(*) = 0 from notifyq.notifications`).Scan(&done); err != nil {
 			return err
 		}
 		select {
 		case err := <-ended:
-			return errors.Join(errors.New("the worker ended too early"), err)
+			return errors.Join(errors.New("the worker stopped unexpectedly"), err)
 		case <-time.After(50 * time.Millisecond):
 		}
 	}
@@ -120,7 +119,7 @@ func work(ctx context.Context, pool *pgxpool.Pool, cfg notifyq.WorkerConfig, unt
 	return <-ended
 }
 
-// monthSQL makes all jobs 31 days older, with their ids, which are made of the time. Never do this to jobs of yours.
+// monthSQL backdates all jobs and their time-based IDs by 31 days. Never run it on real data.
 const monthSQL = `
 with older as (
     select id, (lpad(to_hex(('x' || left(replace(id::text, '-', ''), 12))::bit(48)::bigint - 31 * 86400000::bigint), 12, '0')

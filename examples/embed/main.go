@@ -1,5 +1,5 @@
-// Command embed is an existing service with notifyq in it: an order and its message in one transaction, and a worker. It uses
-// nothing that your service can't import, so copy what you need.
+// Command embed shows how to add notifyq to an existing service: it schedules a message in a transaction and runs a
+// worker. It imports only public packages, so you can copy it into your own module.
 package main
 
 import (
@@ -21,7 +21,7 @@ func main() {
 	defer stop()
 	url := os.Getenv("DATABASE_URL")
 	if url == "" {
-		log.Fatal("set DATABASE_URL to a database of yours, such as postgres://localhost/shop; the tables go into a schema of their own")
+		log.Fatal("set DATABASE_URL, for example to postgres://localhost/shop; the tables are created in the notifyq schema")
 	}
 	pool, err := pgxpool.New(ctx, url)
 	check(err)
@@ -37,7 +37,7 @@ func main() {
 		return notifyq.Receipt{ProviderID: "demo"}, nil
 	})
 	worker, err := notifyq.NewWorker(pool, notifyq.WorkerConfig{
-		Client:    client, // optional: what it schedules is delivered at once instead of at the next poll
+		Client:    client, // optional: this client wakes the worker directly
 		Providers: map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelSMS: {Provider: provider}},
 	})
 	check(err)
@@ -45,12 +45,12 @@ func main() {
 	drained := make(chan error)
 	go func() { drained <- worker.Run(work) }()
 
-	check(pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error { // the service's own transaction
+	check(pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error { // your application's transaction
 		_, err := client.ScheduleTx(ctx, tx, notifyq.Notification{
 			IdempotencyKey: "order-" + time.Now().String(), Recipient: "+15550100", Channel: notifyq.ChannelSMS,
 			Payload: []byte(`{"text":"Your order is on its way."}`),
 		})
-		return err // after an error, or a crash before the commit, the message never existed
+		return err // the message is sent only if the transaction commits
 	}))
 	client.Wake()
 	fmt.Printf("delivered %s\n", (<-sent).Payload)

@@ -8,10 +8,10 @@ import (
 	"github.com/notifyq/notifyq/internal/dev/devdb"
 )
 
-func TestExampleRunsToItsEnd(t *testing.T) {
-	db, err := devdb.Start(t.Context(), devdb.Config{Fast: true}) // of its own, since the example uses the default schema
+func TestExampleRuns(t *testing.T) {
+	db, err := devdb.Start(t.Context(), devdb.Config{Fast: true}) // a private server, because the example uses the default schema
 	if err != nil {
-		t.Skipf("it needs PostgreSQL's server binaries: %v", err)
+		t.Skipf("requires the PostgreSQL server binaries: %v", err)
 	}
 	defer func() { require.NoError(t, db.Stop()) }()
 	t.Setenv("DATABASE_URL", db.URL())

@@ -13,7 +13,7 @@ import (
 
 const streamName = "SHOP"
 
-// broker is the company's NATS, with a stream for what the shop publishes.
+// broker is an in-process NATS server with a stream for the shop's events.
 type broker struct {
 	server *server.Server
 	folder string

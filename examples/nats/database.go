@@ -14,7 +14,7 @@ import (
 	"github.com/notifyq/notifyq/migrate"
 )
 
-// database holds notifyq's schema, of this run's own, and the shop's table beside its tables.
+// database holds a temporary schema with the notifyq tables and the shop's orders table.
 type database struct {
 	server *devdb.Server
 	pool   *pgxpool.Pool
@@ -44,9 +44,9 @@ func openDatabase(ctx context.Context) (_ *database, err error) {
 	return db, err
 }
 
-// close drops what this run made, and stops the server if it is ours.
+// close drops the schema and stops the server if the example started it.
 //
-//nolint:contextcheck // it cleans up after a run that took too long, too
+//nolint:contextcheck // cleanup must also run after cancellation
 func (db *database) close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()

@@ -1,10 +1,10 @@
-// Command nats is a shop that tells the rest of the company about its orders through NATS JetStream: an order and its
-// event are written in one transaction, a relay publishes the event, and a receiver handles it once.
+// Command nats demonstrates the transactional outbox with NATS JetStream. A shop writes an order and its event in one
+// transaction, a relay publishes the event, and a consumer deduplicates it.
 //
 //	go run ./examples/nats
 //
-// It needs nothing set up: PostgreSQL is started from local binaries, or DATABASE_URL names one, and the NATS server runs
-// inside. It ends by itself, and nothing is left behind.
+// It uses DATABASE_URL if set, and otherwise starts a temporary PostgreSQL server from local binaries. NATS runs
+// in-process. All data is removed on exit.
 package main
 
 import (
@@ -50,7 +50,7 @@ func run(ctx context.Context, out io.Writer) (err error) {
 	}
 	defer broker.stop()
 
-	logger := slog.New(slog.DiscardHandler) // yours, in earnest
+	logger := slog.New(slog.DiscardHandler) // use your application's logger in production
 	client, err := notifyq.NewClient(db.pool, notifyq.ClientConfig{Schema: db.schema, Logger: logger})
 	if err != nil {
 		return err
@@ -81,7 +81,7 @@ func run(ctx context.Context, out io.Writer) (err error) {
 	return receive(ctx, broker, out, 2)
 }
 
-// shop is the service. Its orders are its own business, and so are its events.
+// shop is the application that publishes order events.
 type shop struct {
 	db     *database
 	client *notifyq.Client
@@ -89,13 +89,13 @@ type shop struct {
 
 var errOutOfStock = errors.New("out of stock")
 
-// sell places two orders, and a third that fails after its event was written.
+// sell places three orders. The third rolls back after its event is written.
 func (s *shop) sell(ctx context.Context, out io.Writer) error {
 	for id, item := range []string{"tea", "cups", "a kettle"} {
 		err := s.placeOrder(ctx, id+1, item)
 		switch {
 		case errors.Is(err, errOutOfStock):
-			fmt.Fprintf(out, "order %d: %s, %v: rolled back, and its event with it\n", id+1, item, err)
+			fmt.Fprintf(out, "order %d: %s, %v: the order and its event were rolled back\n", id+1, item, err)
 		case err != nil:
 			return err
 		default:
@@ -123,7 +123,7 @@ func (s *shop) placeOrder(ctx context.Context, id int, item string) error {
 		return err
 	})
 	if err == nil {
-		s.client.Wake() // the relay need not wait for its next poll
+		s.client.Wake() // publish now instead of at the next poll
 	}
 	return err
 }

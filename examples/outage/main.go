@@ -1,5 +1,6 @@
-// Command outage plays a bad morning: a text message does not come, and Client.Explain tells why at each turn, until it is
-// out. It starts a PostgreSQL of its own, and ends by itself.
+// Command outage uses Client.Explain to troubleshoot an undelivered SMS: first the channel is paused, then no worker is
+// running, and then the circuit is open. It uses DATABASE_URL if set, and otherwise starts a temporary PostgreSQL
+// server.
 //
 //	go run ./examples/outage
 package main
@@ -64,18 +65,18 @@ func run(ctx context.Context) (err error) {
 	return play(ctx, pool, client, schema)
 }
 
-// gateway sends text messages, once its password is right.
-type gateway struct{ mended atomic.Bool }
+// gateway is an SMS provider that fails until its password is fixed.
+type gateway struct{ fixed atomic.Bool }
 
 func (g *gateway) Deliver(context.Context, notifyq.Delivery) (notifyq.Receipt, error) {
-	if !g.mended.Load() {
-		return notifyq.Receipt{}, notifyq.Misconfigured(errors.New("401 the password is wrong"))
+	if !g.fixed.Load() {
+		return notifyq.Receipt{}, notifyq.Misconfigured(errors.New("401 invalid password"))
 	}
 	return notifyq.Receipt{ProviderID: "sms-4711"}, nil
 }
 
 func play(ctx context.Context, pool *pgxpool.Pool, client *notifyq.Client, schema string) error {
-	ann := notifyq.Operation{Actor: "ann", Reason: "the provider moves"}
+	ann := notifyq.Operation{Actor: "ann", Reason: "provider migration"}
 	if err := client.PauseChannel(ctx, notifyq.ChannelSMS, ann); err != nil {
 		return err
 	}
@@ -87,10 +88,10 @@ func play(ctx context.Context, pool *pgxpool.Pool, client *notifyq.Client, schem
 	}
 	await := func(what string, cause notifyq.CauseCode) error { return await(ctx, client, code.ID, what, cause) }
 
-	if err := await("A customer says that no code came.", notifyq.CauseChannelPaused); err != nil {
+	if err := await("A customer reports that a login code did not arrive.", notifyq.CauseChannelPaused); err != nil {
 		return err
 	}
-	if err := client.ResumeChannel(ctx, notifyq.ChannelSMS, notifyq.Operation{Actor: "bob", Reason: "it has moved"}); err != nil {
+	if err := client.ResumeChannel(ctx, notifyq.ChannelSMS, notifyq.Operation{Actor: "bob", Reason: "migration finished"}); err != nil {
 		return err
 	}
 	if err := await("Bob resumes the channel.", notifyq.CauseNoWorker); err != nil {
@@ -113,7 +114,7 @@ func play(ctx context.Context, pool *pgxpool.Pool, client *notifyq.Client, schem
 	if err := await("Bob starts a worker.", notifyq.CauseProviderLeftAlone); err != nil {
 		return err
 	}
-	sms.mended.Store(true)
+	sms.fixed.Store(true)
 	if err := await("Bob corrects the password.", notifyq.CauseSent); err != nil {
 		return err
 	}
@@ -122,7 +123,7 @@ func play(ctx context.Context, pool *pgxpool.Pool, client *notifyq.Client, schem
 	return err
 }
 
-// await asks until a cause is told, and shows it.
+// await polls Explain until it reports the expected cause, and prints the explanation.
 func await(ctx context.Context, client *notifyq.Client, id uuid.UUID, what string, want notifyq.CauseCode) error {
 	fmt.Println(what)
 	for {
@@ -136,7 +137,7 @@ func await(ctx context.Context, client *notifyq.Client, id uuid.UUID, what strin
 				fmt.Printf("  By %s: %s.\n", cause.By, cause.Reason)
 			}
 			if why.Job.LastError != "" && want == notifyq.CauseProviderLeftAlone {
-				fmt.Printf("  The provider says: %s\n", why.Job.LastError)
+				fmt.Printf("  Provider error: %s\n", why.Job.LastError)
 			}
 			fmt.Printf("  %s\n\n", cause.Do)
 			return nil

@@ -14,18 +14,18 @@ import (
 	"github.com/notifyq/notifyq/migrate"
 )
 
-// database is a migrated schema for notifyq and one for the shop, both of this run's own.
+// database holds two temporary schemas, one for notifyq and one for the shop.
 type database struct {
 	server *devdb.Server
 	pool   *pgxpool.Pool
-	schema string // notifyq's
-	shop   string // the shop's
+	schema string // schema of the notifyq tables
+	shop   string // schema of the orders table
 }
 
 func openDatabase(ctx context.Context, url string) (_ *database, err error) {
 	server, err := devdb.Start(ctx, devdb.Config{URL: url})
 	if err != nil {
-		return nil, fmt.Errorf("%w\nSet DATABASE_URL to a PostgreSQL, or install its server (Debian and Ubuntu: apt-get install postgresql)", err)
+		return nil, fmt.Errorf("%w\nSet DATABASE_URL, or install the PostgreSQL server (Debian and Ubuntu: apt-get install postgresql)", err)
 	}
 	db := &database{server: server, schema: fmt.Sprintf("notifyq_quickstart_%d", os.Getpid())}
 	db.shop = db.schema + "_shop"
@@ -46,9 +46,9 @@ func openDatabase(ctx context.Context, url string) (_ *database, err error) {
 	return db, err
 }
 
-// close drops what this run made, and stops the server if it is ours.
+// close drops the schemas and stops the server if the example started it.
 //
-//nolint:contextcheck // it cleans up after an interrupted run too
+//nolint:contextcheck // cleanup must also run after cancellation
 func (db *database) close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()

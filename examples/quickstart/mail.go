@@ -15,10 +15,10 @@ import (
 	"github.com/notifyq/notifyq/providers/smtp"
 )
 
-// mailing is where mails go: a given server, or one inside this process that makes trouble for some recipients.
+// mailing connects to the server at SMTP_URL, or to an in-process server that simulates failures.
 type mailing struct {
 	provider notifyq.Provider
-	server   *gosmtp.Server // nil if it is not ours
+	server   *gosmtp.Server // nil if SMTP_URL is set
 	served   chan struct{}
 
 	mu       sync.Mutex
@@ -46,7 +46,7 @@ func openMail(ctx context.Context, url string) (*mailing, error) {
 
 func (m *mailing) ours() bool { return m.server != nil }
 
-// serve starts the SMTP server on a free port of this machine.
+// serve starts the SMTP server on a free loopback port.
 func (m *mailing) serve(ctx context.Context) (address string, err error) {
 	listener, err := (&net.ListenConfig{}).Listen(ctx, "tcp", "127.0.0.1:0")
 	if err != nil {
@@ -54,7 +54,7 @@ func (m *mailing) serve(ctx context.Context) (address string, err error) {
 	}
 	m.server = gosmtp.NewServer(gosmtp.BackendFunc(func(*gosmtp.Conn) (gosmtp.Session, error) { return &session{mailing: m}, nil }))
 	m.server.Domain = "mail.shop.example"
-	m.server.ErrorLog = log.New(io.Discard, "", 0) // clients that hang up are no news
+	m.server.ErrorLog = log.New(io.Discard, "", 0) // client disconnects are expected
 	go func() {
 		defer close(m.served)
 		_ = m.server.Serve(listener)
@@ -76,8 +76,8 @@ func (m *mailing) repair() {
 	m.repaired = true
 }
 
-// answer is what the server says to a recipient.
-func (m *mailing) answer(to string) error {
+// respond returns the server's response to RCPT TO.
+func (m *mailing) respond(to string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.seen[to]++
@@ -92,7 +92,7 @@ func (m *mailing) answer(to string) error {
 	return nil
 }
 
-// session is one connection to our server.
+// session is one connection to the in-process server.
 type session struct {
 	mailing *mailing
 	rcpt    bool
@@ -102,7 +102,7 @@ func (s *session) Mail(string, *gosmtp.MailOptions) error { return nil }
 
 func (s *session) Rcpt(to string, _ *gosmtp.RcptOptions) error {
 	s.rcpt = true
-	return s.mailing.answer(to)
+	return s.mailing.respond(to)
 }
 
 func (s *session) Data(r io.Reader) error {

@@ -1,9 +1,9 @@
-// Command quickstart is a small shop that sends its mails through notifyq, and shows what happens to each of them.
+// Command quickstart simulates a shop that sends email through notifyq, and prints the progress of each job.
 //
 //	go run ./examples/quickstart
 //
-// It needs nothing set up: it starts a PostgreSQL of its own from local server binaries, and an SMTP server inside this
-// process that refuses, delays and loses mails on purpose. Ctrl-C drains the worker, and nothing is left behind.
+// It starts a temporary PostgreSQL server from local binaries, and an in-process SMTP server that simulates transient
+// and permanent failures. Ctrl-C shuts the worker down gracefully and removes the temporary data.
 package main
 
 import (
@@ -17,17 +17,17 @@ import (
 	"time"
 )
 
-const usage = `A shop that sends its mails through notifyq, in about ten seconds.
+const usage = `Simulates a shop that sends email through notifyq. Takes about ten seconds.
 
   go run ./examples/quickstart
 
-Settings, both optional:
-  DATABASE_URL   a PostgreSQL (14 or newer) to use instead of a private one. The example works in
-                 schemas of its own, notifyq_quickstart_*, and drops them at the end.
-  SMTP_URL       a mail server to use instead of the one inside, as smtp://user:password@host:587
-                 or smtps://host. Its answers decide how the jobs end.
+Environment variables (optional):
+  DATABASE_URL   PostgreSQL 14 or later to use instead of a temporary server. The example
+                 creates schemas named notifyq_quickstart_* and drops them on exit.
+  SMTP_URL       Mail server to use instead of the built-in one: smtp://user:password@host:587
+                 or smtps://host. The job outcomes then depend on its responses.
 
-Exit code 0: every job ended, with the server inside as the story says. 1: it did not. 130: interrupted.
+Exit codes: 0 if all jobs finished as expected, 1 on failure, 130 if interrupted.
 `
 
 func main() {
@@ -43,7 +43,7 @@ func main() {
 	stop()
 	switch {
 	case interrupted && (err == nil || errors.Is(err, context.Canceled)):
-		fmt.Println("\nInterrupted; the worker has drained and nothing is left behind.")
+		fmt.Println("\nInterrupted. The worker shut down and the temporary data was removed.")
 		os.Exit(130)
 	case err != nil:
 		fmt.Fprintln(os.Stderr, "quickstart:", err)
@@ -51,7 +51,7 @@ func main() {
 	}
 }
 
-// run plays the story from an empty database to the table at its end.
+// run sets up the database, runs the scenario and prints the results.
 func run(ctx context.Context, databaseURL, smtpURL string) (err error) {
 	began := time.Now()
 	db, err := openDatabase(ctx, databaseURL)
@@ -78,12 +78,12 @@ func run(ctx context.Context, databaseURL, smtpURL string) (err error) {
 	if err != nil {
 		return err
 	}
-	story := shop.operate(ctx, mails)
+	operateErr := shop.operate(ctx, mails)
 	if err := stopWorker(); err != nil {
-		return errors.Join(story, err)
+		return errors.Join(operateErr, err)
 	}
-	if story != nil {
-		return story
+	if operateErr != nil {
+		return operateErr
 	}
 	if err := showTable(ctx, db); err != nil {
 		return err

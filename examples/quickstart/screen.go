@@ -10,7 +10,7 @@ import (
 	"github.com/google/uuid"
 )
 
-// screen prints what happens, one line an event, with the jobs' names in place of their ids.
+// screen prints one line per event and shows idempotency keys instead of job IDs.
 type screen struct {
 	mu    sync.Mutex
 	began time.Time
@@ -37,7 +37,7 @@ func (s *screen) line(event, subject, note string) {
 	fmt.Printf("  %6.2fs  %-18s %-15s%s\n", time.Since(s.began).Seconds(), event, subject, note)
 }
 
-// logger turns notifyq's log events into lines.
+// logger returns a logger that prints to the screen.
 func (s *screen) logger() *slog.Logger { return slog.New(&events{screen: s}) }
 
 // events is a slog.Handler.
@@ -73,10 +73,10 @@ func (e *events) Handle(_ context.Context, r slog.Record) error {
 		}
 	}
 	if v, ok := values["delayMs"]; ok {
-		note += fmt.Sprintf("  again in %v ms", v)
+		note += fmt.Sprintf("  retry in %v ms", v)
 	}
 	if v, ok := values["until"]; ok {
-		note += fmt.Sprintf("  its turn comes in %.1f s", time.Until(v.Time()).Seconds())
+		note += fmt.Sprintf("  deferred for %.1f s", time.Until(v.Time()).Seconds())
 	}
 	e.screen.line(r.Message, name, note)
 	return nil

@@ -13,7 +13,7 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// shop is the service: it places orders and has mails sent about them.
+// shop is the application. It places orders and schedules their emails.
 type shop struct {
 	db     *database
 	client *notifyq.Client
@@ -26,7 +26,7 @@ func openShop(db *database, show *screen) (*shop, error) {
 	return &shop{db: db, client: client, show: show, jobs: make(map[string]uuid.UUID)}, err
 }
 
-// mail is what the shop wants to say. Its key makes asking twice harmless.
+// mail describes an email. Its idempotency key makes scheduling safe to retry.
 type mail struct {
 	key, to, subject string
 	priority         notifyq.Priority
@@ -44,7 +44,7 @@ func (m mail) notification() notifyq.Notification {
 
 var errChangedMind = errors.New("the customer changed their mind")
 
-// placeOrder writes the order and its mail in one transaction: both exist, or neither.
+// placeOrder stores the order and its email in one transaction, which rolls back if then is not nil.
 func (s *shop) placeOrder(ctx context.Context, id int, m mail, then error) error {
 	var scheduled notifyq.Scheduled
 	err := pgx.BeginFunc(ctx, s.db.pool, func(tx pgx.Tx) (err error) {
@@ -62,7 +62,7 @@ func (s *shop) placeOrder(ctx context.Context, id int, m mail, then error) error
 	return err
 }
 
-// send schedules a mail that belongs to no order.
+// send schedules an email outside a transaction.
 func (s *shop) send(ctx context.Context, m mail) error {
 	scheduled, err := s.client.Schedule(ctx, m.notification())
 	if err == nil {
@@ -77,20 +77,20 @@ func (s *shop) remember(m mail, scheduled notifyq.Scheduled) {
 	note := ""
 	switch {
 	case scheduled.Replayed:
-		note = "  (asked for before: the same job, no second mail)"
+		note = "  (repeated request: returns the same job)"
 	case m.delay > 0:
 		note = fmt.Sprintf("  (due in %v)", m.delay)
 	case m.priority == notifyq.PriorityHigh:
-		note = "  (HIGH: overtakes what waits)"
+		note = "  (HIGH: delivered first)"
 	case m.priority == notifyq.PriorityLow:
 		note = "  (LOW)"
 	}
 	s.show.line("scheduled", m.key, note)
 }
 
-// placeOrders schedules everything before the worker runs, so that it all waits together.
+// placeOrders schedules all emails before the worker starts, so that the effect of priorities is visible.
 func (s *shop) placeOrders(ctx context.Context) error {
-	s.show.title("The shop places orders, each in a transaction with its mail")
+	s.show.title("The shop places orders and schedules each email in the order's transaction")
 	order := func(id int, to string) mail {
 		return mail{key: fmt.Sprintf("order-%d", id), to: to, subject: fmt.Sprintf("Order %d is confirmed", id)}
 	}
@@ -98,17 +98,17 @@ func (s *shop) placeOrders(ctx context.Context) error {
 		return err
 	}
 	if err := s.placeOrder(ctx, 1002, order(1002, "ben@example.test"), errChangedMind); !errors.Is(err, errChangedMind) {
-		return fmt.Errorf("the order was to be rolled back: %w", err)
+		return fmt.Errorf("expected the order to roll back: %w", err)
 	}
-	s.show.line("rolled back", "order-1002", "  (its mail never existed)")
-	if err := s.send(ctx, order(1001, "ada@example.test")); err != nil { // a client that retries
+	s.show.line("rolled back", "order-1002", "  (no email is sent)")
+	if err := s.send(ctx, order(1001, "ada@example.test")); err != nil { // simulate a retried request
 		return err
 	}
 	_, err := s.client.Schedule(ctx, mail{key: "order-1001", to: "eve@example.test", subject: "Other"}.notification())
 	if !errors.Is(err, notifyq.ErrKeyReused) {
-		return fmt.Errorf("another mail under a used key was to be refused: %w", err)
+		return fmt.Errorf("expected the reused key to be rejected: %w", err)
 	}
-	s.show.line("refused", "order-1001", "  (another request under a used key)")
+	s.show.line("rejected", "order-1001", "  (idempotency key reused for a different request)")
 
 	mails := []mail{
 		{key: "newsletter-1", to: "ada@example.test", subject: "News", priority: notifyq.PriorityLow},
@@ -135,7 +135,7 @@ func (s *shop) placeOrders(ctx context.Context) error {
 	return err
 }
 
-// operate waits for the outage to use up its attempts, repairs the mail server and redrives, and waits for the rest.
+// operate waits until the outage job is dead-lettered, ends the outage, redrives the job and waits for all jobs.
 func (s *shop) operate(ctx context.Context, mails *mailing) error {
 	if err := s.await(ctx, s.jobs["outage"]); err != nil {
 		return err
@@ -146,7 +146,7 @@ func (s *shop) operate(ctx context.Context, mails *mailing) error {
 		return err
 	}
 	if job.Status == notifyq.StatusDeadLettered {
-		op := notifyq.Operation{Actor: "quickstart", Reason: "the mail server is repaired"}
+		op := notifyq.Operation{Actor: "quickstart", Reason: "the mail server is back up"}
 		if _, err := s.client.Redrive(ctx, job.ID, op); err != nil {
 			return err
 		}
@@ -159,9 +159,9 @@ func (s *shop) operate(ctx context.Context, mails *mailing) error {
 	return nil
 }
 
-// await polls until a job has ended.
+// await polls until the job reaches a terminal status.
 func (s *shop) await(ctx context.Context, id uuid.UUID) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, time.Minute, fmt.Errorf("job %s did not end within a minute", id))
+	ctx, cancel := context.WithTimeoutCause(ctx, time.Minute, fmt.Errorf("job %s did not finish within a minute", id))
 	defer cancel()
 	ticker := time.NewTicker(20 * time.Millisecond)
 	defer ticker.Stop()
@@ -183,7 +183,7 @@ func (s *shop) await(ctx context.Context, id uuid.UUID) error {
 	}
 }
 
-// check compares how the jobs ended with the story; another mail server than our own may have answered otherwise.
+// check verifies each job's final status. It is skipped for an external mail server, whose responses may differ.
 func (s *shop) check(ctx context.Context, mails *mailing) error {
 	if !mails.ours() {
 		return nil

@@ -9,9 +9,9 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// showTable prints every job from the view that is there for people.
+// showTable prints all jobs from the notification_jobs view.
 func showTable(ctx context.Context, db *database) error {
-	fmt.Printf("\nAll jobs, from the view notification_jobs\n")
+	fmt.Printf("\nAll jobs, from the notification_jobs view\n")
 	rows, err := db.pool.Query(ctx, `
 		select idempotency_key, recipient, priority, status, attempt_count, redrive_count, coalesce(reason, ''), left(coalesce(last_error, ''), 60)
 		  from `+db.schema+`.notification_jobs

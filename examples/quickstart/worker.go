@@ -7,9 +7,9 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// startWorker runs a worker until the returned function is called, which drains it.
+// startWorker starts a worker and returns a function that shuts it down gracefully.
 //
-//nolint:contextcheck // an interrupt ends the story first, and then the worker
+//nolint:contextcheck // on interrupt, the scenario stops before the worker
 func startWorker(db *database, mails *mailing, client *notifyq.Client, show *screen) (stop func() error, err error) {
 	worker, err := notifyq.NewWorker(db.pool, notifyq.WorkerConfig{
 		Schema: db.schema,
@@ -26,7 +26,7 @@ func startWorker(db *database, mails *mailing, client *notifyq.Client, show *scr
 	if err != nil {
 		return nil, err
 	}
-	show.title("A worker delivers them: two at a time, at most three per recipient in any four seconds")
+	show.title("A worker delivers two emails at a time, with a rate limit of three per recipient in four seconds")
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() { done <- worker.Run(ctx) }()

@@ -1,4 +1,5 @@
--- Deletes the tenants that live in the other copy of a schema: see docs/scaling.md. psql gets the schema's name, and in "gone" a condition for them:
+-- Deletes the tenants that belong to the other shard after a schema is copied; see docs/guides/scale.md.
+-- Set the psql variable "schema" to the schema name, and "gone" to a condition that selects the tenants to delete:
 --
 --   psql "$NEW" -v schema=notifyq -v gone="tenant <> all ('{bolt,dune}')" -f divide.sql
 \set ON_ERROR_STOP on

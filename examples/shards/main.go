@@ -1,5 +1,6 @@
-// Command shards spreads tenants over four databases, each with a worker of its own. One of them is taken away and comes back, and the tenants of
-// the others notice nothing. It starts the four by itself, and takes up to a minute.
+// Command shards distributes tenants across four databases, each with its own worker. It stops and restarts one
+// database to show that tenants on the others are unaffected. It starts four temporary PostgreSQL servers and takes up
+// to a minute.
 //
 //	go run ./examples/shards
 package main
@@ -20,21 +21,21 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// clients says where each tenant lives. Keep such a map in your configuration, and change it when a tenant moves.
+// clients maps each tenant to its shard. Keep this mapping in your configuration and update it when a tenant moves.
 type clients map[string]*notifyq.Client
 
-// of is the client for one tenant.
+// of returns a client scoped to the tenant.
 func (c clients) of(tenant string) (*notifyq.Client, error) {
 	client, ok := c[tenant]
 	if !ok {
-		return nil, fmt.Errorf("no database is known for the tenant %q", tenant)
+		return nil, fmt.Errorf("no database is configured for tenant %q", tenant)
 	}
 	return client.ForTenant(tenant), nil
 }
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	ctx, cancel := context.WithTimeout(ctx, 3*time.Minute) // a busy machine needs most of the first
+	ctx, cancel := context.WithTimeout(ctx, 3*time.Minute) // allows for a busy machine
 	err := run(ctx)
 	interrupted := errors.Is(ctx.Err(), context.Canceled)
 	cancel()
@@ -48,7 +49,7 @@ func main() {
 }
 
 func run(ctx context.Context) (err error) {
-	fmt.Println("Four databases start.")
+	fmt.Println("Starting four databases.")
 	shards := []*shard{
 		{name: "north", tenants: []string{"acme", "bolt"}},
 		{name: "east", tenants: []string{"core", "dune"}},
@@ -74,7 +75,7 @@ func run(ctx context.Context) (err error) {
 		}
 	}
 
-	// Each tenant schedules without a pause. What its database does not accept is asked for again, under the same key.
+	// Each tenant schedules continuously and retries failed calls with the same idempotency key.
 	scheduling, enough := context.WithCancel(ctx)
 	defer enough()
 	var tenants errgroup.Group
@@ -95,10 +96,10 @@ func run(ctx context.Context) (err error) {
 	})
 }
 
-// play takes the south away and brings it back.
+// play stops and restarts the south shard.
 func play(ctx context.Context, shards []*shard, enough func() error) error {
 	south := shards[2]
-	fmt.Printf("\n%-32s", "delivered for the tenants of")
+	fmt.Printf("\n%-32s", "deliveries by shard")
 	for _, s := range shards {
 		fmt.Printf("%12s", s.name)
 	}
@@ -108,48 +109,48 @@ func play(ctx context.Context, shards []*shard, enough func() error) error {
 	}
 	fmt.Println()
 	const each = 200
-	if err := deliver(ctx, "while all four run", shards, each, nil); err != nil {
+	if err := deliver(ctx, "all shards up", shards, each, nil); err != nil {
 		return err
 	}
 	if err := south.server.Shutdown(); err != nil {
 		return err
 	}
-	if err := deliver(ctx, "while the south is away", shards, each, south); err != nil {
+	if err := deliver(ctx, "south down", shards, each, south); err != nil {
 		return err
 	}
 	if err := south.server.Start(ctx); err != nil {
 		return err
 	}
-	if err := deliver(ctx, "once it is back", shards, each, nil); err != nil {
+	if err := deliver(ctx, "south restarted", shards, each, nil); err != nil {
 		return err
 	}
 	if err := enough(); err != nil {
 		return err
 	}
-	fmt.Printf("%-32s", "accepted, and delivered, in all")
+	fmt.Printf("%-32s", "total accepted and delivered")
 	for _, s := range shards {
 		if err := await(ctx, func() bool { return s.delivered.Load() >= s.accepted.Load() }); err != nil {
 			return fmt.Errorf("%s: %d accepted, %d delivered: %w", s.name, s.accepted.Load(), s.delivered.Load(), err)
 		}
 		fmt.Printf("%12d", s.accepted.Load())
 	}
-	fmt.Printf("\n\nThe south refused %d calls of its own tenants while it was away, and took them later. The others refused %d.\n",
-		south.refused.Load(), shards[0].refused.Load()+shards[1].refused.Load()+shards[3].refused.Load())
+	fmt.Printf("\n\n%d Schedule calls failed on south and were retried. %d failed on the other shards.\n",
+		south.failed.Load(), shards[0].failed.Load()+shards[1].failed.Load()+shards[3].failed.Load())
 	return nil
 }
 
-// deliver waits until each shard but one has delivered so many more, and prints how many all of them have.
-func deliver(ctx context.Context, when string, shards []*shard, each int64, but *shard) error {
+// deliver waits for a number of further deliveries on every shard except skip, and prints the counts.
+func deliver(ctx context.Context, when string, shards []*shard, each int64, skip *shard) error {
 	before := make([]int64, len(shards))
 	for i, s := range shards {
 		before[i] = s.delivered.Load()
 	}
 	for i, s := range shards {
-		if s == but {
+		if s == skip {
 			continue
 		}
 		if err := await(ctx, func() bool { return s.delivered.Load() >= before[i]+each }); err != nil {
-			return fmt.Errorf("%s, the %s: %w", when, s.name, err)
+			return fmt.Errorf("%s, shard %s: %w", when, s.name, err)
 		}
 	}
 	fmt.Printf("%-32s", when)

@@ -16,7 +16,7 @@ import (
 	"github.com/notifyq/notifyq/migrate"
 )
 
-// shard is a database with the tenants that live there, and its worker.
+// shard is one database with its tenants and its worker.
 type shard struct {
 	name    string
 	tenants []string
@@ -26,8 +26,8 @@ type shard struct {
 	client *notifyq.Client
 	drain  func() error
 
-	accepted, refused, delivered atomic.Int64
-	keys                         sync.Map
+	accepted, failed, delivered atomic.Int64
+	keys                        sync.Map
 }
 
 func (s *shard) start(ctx context.Context) (err error) {
@@ -45,7 +45,7 @@ func (s *shard) start(ctx context.Context) (err error) {
 	if _, err := migrate.Up(ctx, s.pool, migrate.Options{}); err != nil {
 		return err
 	}
-	quiet := slog.New(slog.DiscardHandler) // an outage is what this is about
+	quiet := slog.New(slog.DiscardHandler) // connection errors are expected here
 	if s.client, err = notifyq.NewClient(s.pool, notifyq.ClientConfig{Logger: quiet}); err != nil {
 		return err
 	}
@@ -79,7 +79,7 @@ func (s *shard) stop() (err error) {
 	return err
 }
 
-// deliver counts. After an outage a job may come twice, under the same key, and this provider honours keys.
+// deliver counts deliveries. It deduplicates by key, because a job can be delivered again after an outage.
 func (s *shard) deliver(_ context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
 	if _, twice := s.keys.LoadOrStore(d.Key, true); !twice {
 		s.delivered.Add(1)
@@ -87,7 +87,7 @@ func (s *shard) deliver(_ context.Context, d notifyq.Delivery) (notifyq.Receipt,
 	return notifyq.Receipt{}, nil
 }
 
-// schedule goes on until ctx ends.
+// schedule enqueues notifications until ctx is done.
 func (s *shard) schedule(ctx context.Context, client *notifyq.Client, tenant string) error {
 	for i := 0; ctx.Err() == nil; i++ {
 		n := notifyq.Notification{
@@ -104,7 +104,7 @@ func (s *shard) schedule(ctx context.Context, client *notifyq.Client, tenant str
 			if errors.Is(err, notifyq.ErrInvalid) || errors.Is(err, notifyq.ErrSchema) {
 				return fmt.Errorf("%s: %w", tenant, err)
 			}
-			s.refused.Add(1)
+			s.failed.Add(1)
 			if !pause(ctx, 100*time.Millisecond) {
 				return nil
 			}

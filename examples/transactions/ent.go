@@ -10,7 +10,7 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// placeWithEnt uses ent's driver, so that no generated code has to be here.
+// placeWithEnt uses Ent's driver directly so that the example needs no generated code.
 func placeWithEnt(ctx context.Context, db *sql.DB, client *notifyq.Client, order Order) error {
 	tx, err := entsql.OpenDB(dialect.Postgres, db).Tx(ctx)
 	if err != nil {

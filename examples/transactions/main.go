@@ -1,5 +1,5 @@
-// Command transactions places an order and schedules its mail in one transaction, by database/sql and by the libraries on top of
-// it: a file for each. It runs with nothing set up, in a module of its own:
+// Command transactions stores an order and schedules its email in one transaction, using database/sql, GORM, Bun, sqlx
+// and Ent. Each library has its own file. The example is a separate module and starts a temporary PostgreSQL server:
 //
 //	cd examples/transactions && go run .
 package main
@@ -22,13 +22,13 @@ import (
 	"github.com/notifyq/notifyq/migrate"
 )
 
-// Order is what the service stores.
+// Order is a row of the application's orders table.
 type Order struct {
 	ID    string
 	Email string
 }
 
-// libraries are the ways to place an order.
+// libraries maps each library to its implementation.
 var libraries = map[string]func(ctx context.Context, db *sql.DB, client *notifyq.Client, order Order) error{
 	"database/sql": placeWithSQL,
 	"gorm":         placeWithGORM,
@@ -60,7 +60,7 @@ func run() (err error) {
 	if err != nil {
 		return err
 	}
-	db := stdlib.OpenDBFromPool(pool) // for your library: it takes its connections from the client's pool
+	db := stdlib.OpenDBFromPool(pool) // shares the client's connection pool
 	defer db.Close()
 	for _, name := range slices.Sorted(maps.Keys(libraries)) {
 		if err := libraries[name](ctx, db, client, Order{ID: name, Email: "ann@example.com"}); err != nil {
@@ -70,12 +70,12 @@ func run() (err error) {
 		if err != nil {
 			return err
 		}
-		fmt.Printf("%-12s the mail for the order is %s\n", name, job.Status)
+		fmt.Printf("%-12s confirmation email is %s\n", name, job.Status)
 	}
 	return nil
 }
 
-// open makes the tables.
+// open creates the tables and the client.
 func open(ctx context.Context, pool *pgxpool.Pool) (*notifyq.Client, error) {
 	if _, err := migrate.Up(ctx, pool, migrate.Options{}); err != nil {
 		return nil, err
@@ -86,7 +86,7 @@ func open(ctx context.Context, pool *pgxpool.Pool) (*notifyq.Client, error) {
 	return notifyq.NewClient(pool, notifyq.ClientConfig{})
 }
 
-// confirmation is the mail for an order.
+// confirmation returns the confirmation email for an order.
 func confirmation(order Order) notifyq.Notification {
 	return notifyq.Notification{
 		IdempotencyKey: "order-" + order.ID,

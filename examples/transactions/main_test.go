@@ -13,7 +13,7 @@ import (
 	"github.com/notifyq/notifyq/internal/dev/devdb"
 )
 
-func TestExampleRunsToItsEnd(t *testing.T) {
+func TestExampleRuns(t *testing.T) {
 	t.Parallel()
 	require.NoError(t, run())
 }
@@ -33,7 +33,7 @@ func TestMailExistsIfAndOnlyIfTheOrderIsCommitted(t *testing.T) {
 
 	client, err := open(ctx, pool)
 	require.NoError(t, err)
-	// What breaks it comes out at the commit, when everything else has succeeded.
+	// A deferred constraint fails at commit, after the notification has been scheduled.
 	_, err = pool.Exec(ctx, `alter table orders add unique (email) deferrable initially deferred`)
 	require.NoError(t, err)
 	for driver, db := range drivers {

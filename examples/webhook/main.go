@@ -1,5 +1,7 @@
-// Command webhook tells another service what became of a message: a worker with a webhook publisher, and a receiver that
-// verifies what it gets, and does each thing once. It ends by itself.
+// Command webhook reports delivery outcomes to another service. It runs a worker with a webhook publisher, and a
+// receiver that verifies signatures and deduplicates events.
+//
+//	go run ./examples/webhook
 package main
 
 import (
@@ -25,7 +27,7 @@ import (
 	"github.com/notifyq/notifyq/publishers/webhook"
 )
 
-const secret = "whsec_bm90aWZ5cSBleGFtcGxlIHNlY3JldCBrZXk=" // yours comes from your settings
+const secret = "whsec_bm90aWZ5cSBleGFtcGxlIHNlY3JldCBrZXk=" // in production, load it from your configuration
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
@@ -41,7 +43,7 @@ func main() {
 }
 
 func run(ctx context.Context) (err error) {
-	db, err := devdb.Start(ctx, devdb.Config{URL: os.Getenv("DATABASE_URL")}) // your own database, or one for this demo
+	db, err := devdb.Start(ctx, devdb.Config{URL: os.Getenv("DATABASE_URL")}) // starts a temporary server if unset
 	if err != nil {
 		return err
 	}
@@ -62,7 +64,7 @@ func run(ctx context.Context) (err error) {
 	publisher, err := webhook.New(webhook.Config{
 		URL:        server.URL,
 		Secrets:    []string{secret},
-		AllowCIDRs: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}, // private addresses are refused otherwise
+		AllowCIDRs: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}, // private addresses are blocked by default
 	})
 	if err != nil {
 		return err
@@ -75,7 +77,7 @@ func run(ctx context.Context) (err error) {
 	}
 	worker, err := notifyq.NewWorker(pool, notifyq.WorkerConfig{
 		Client:    client,
-		Publisher: publisher, // records the outcomes, and publishes them
+		Publisher: publisher, // enables outcome events and runs a relay
 		Providers: map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelSMS: {Provider: notifyq.ProviderFunc(
 			func(context.Context, notifyq.Delivery) (notifyq.Receipt, error) { return notifyq.Receipt{}, nil })}},
 	})
@@ -104,10 +106,10 @@ func run(ctx context.Context) (err error) {
 	return nil
 }
 
-// receiver is the other service.
+// receiver is the service that receives the webhooks.
 type receiver struct {
 	mu   sync.Mutex
-	seen map[string]int // in earnest a table, written in the transaction that acts on the event
+	seen map[string]int // in production, store IDs in the transaction that handles the event
 	done chan struct{}
 }
 
@@ -127,9 +129,9 @@ func (r *receiver) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	switch r.seen[id]++; r.seen[id] {
 	case 1:
 		fmt.Printf("received %s\n", body)
-		w.WriteHeader(http.StatusServiceUnavailable) // as if this service had died before it could answer
+		w.WriteHeader(http.StatusServiceUnavailable) // simulate a failure after handling the event
 	case 2:
-		fmt.Println("it came again under the same id, and is known: answered with 200")
+		fmt.Println("received the same event ID again: ignored the duplicate and responded with 200")
 		close(r.done)
 	}
 }
