@@ -12,8 +12,12 @@ import (
 
 func TestSchemaIsTheSameOnCitus(t *testing.T) {
 	t.Parallel()
+	checkCitusUpgrades(t, sampleVersions)
+}
+
+func checkCitusUpgrades(t *testing.T, versions []int) {
 	want := text(t, atVersion(t, schema.Version), definitions)
-	for version := range schema.Version {
+	for _, version := range versions {
 		pool := atVersion(t, version)
 		exec(t, pool, `do $$ begin execute format('alter database %%I set citus.version = ''none, but a test''''s''', current_database()); end $$`)
 		result, err := migrate.Up(t.Context(), pool, migrate.Options{})

@@ -12,7 +12,7 @@ import (
 	"github.com/notifyq/notifyq/migrate"
 )
 
-// A service that may create tables brings the schema up when it starts. Any number of them may start at once.
+// Migrate at startup. Any number of instances can do this concurrently.
 func ExampleUp() {
 	ctx := context.Background()
 	pool, err := pgxpool.New(ctx, os.Getenv("DATABASE_URL"))
@@ -27,7 +27,7 @@ func ExampleUp() {
 	fmt.Printf("from version %d to %d\n", result.From, result.To)
 }
 
-// A team with a migration tool of its own takes the statements, and what the service's role needs.
+// Export the schema and the application role's grants for another migration tool.
 func ExampleSQL() {
 	ddl, err := migrate.SQL("notifyq")
 	if err != nil {

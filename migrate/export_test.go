@@ -1,6 +1,12 @@
 package migrate
 
-import "context"
+import (
+	"context"
+	"time"
+)
+
+// ShortenWaits must be called before any test starts.
+func ShortenWaits() { lockPause, progressEvery = 50*time.Millisecond, 100*time.Millisecond }
 
 // LockKey is for tests that hold the schema's lock.
 func LockKey(schemaName string) int64 { return lockKey(schemaName) }

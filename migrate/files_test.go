@@ -17,8 +17,7 @@ import (
 	"github.com/notifyq/notifyq/migrate"
 )
 
-// A released migration is never edited: databases have it already, and would never get the change. Until the first
-// release a changed hash is entered here; from then on a change is a new file.
+// Existing databases would never get a change to a released migration. Add a new file instead, and list its hash here.
 func TestMigrationsAreNeverEdited(t *testing.T) {
 	t.Parallel()
 	want := map[string]string{

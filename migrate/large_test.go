@@ -1,3 +1,5 @@
+//go:build system
+
 package migrate_test
 
 import (
@@ -16,8 +18,8 @@ import (
 	"github.com/notifyq/notifyq/migrate"
 )
 
-// A service writes while a large outbox is migrated. NOTIFYQ_MIGRATE_ROWS=10000000 measures it, for docs/schema.md.
-func TestLargeOutboxIsMigratedWhileItIsWritten(t *testing.T) {
+// Set NOTIFYQ_MIGRATE_ROWS=10000000 and use -v to measure how long the migration blocks writers.
+func TestSystemLargeOutboxIsMigratedDuringWrites(t *testing.T) {
 	t.Parallel()
 	rows := 20_000
 	if given := os.Getenv("NOTIFYQ_MIGRATE_ROWS"); given != "" {
@@ -60,7 +62,7 @@ func TestLargeOutboxIsMigratedWhileItIsWritten(t *testing.T) {
 		rows, took, writes.n, writes.slowest, writes.began.Sub(started), lists.n, lists.slowest)
 }
 
-// watched is what became of a statement that was run again and again.
+// watched summarizes repeated runs of one statement.
 type watched struct {
 	n       int
 	slowest time.Duration

@@ -17,7 +17,7 @@ const (
 
 	firstPoll = 25 * time.Millisecond
 	lastPoll  = time.Second
-	// noticeEvery is the interval between progress log messages.
+	// noticeEvery is the interval between log messages while waiting for the lock.
 	noticeEvery = 5 * time.Second
 )
 

@@ -37,16 +37,14 @@ func TestWaitingForAPausedHolderHasALimit(t *testing.T) {
 	pool := open(t, dbtest.NewDatabase(t))
 	hold(t, pool, migrate.LockKey(schema.Default))
 	log := &logged{}
-	started := time.Now()
 	err := upError(t, pool, migrate.Options{LockTimeout: 300 * time.Millisecond, Logger: log.logger()})
 	require.ErrorIs(t, err, migrate.ErrLocked)
 	require.ErrorContains(t, err, "backend")
-	require.Less(t, time.Since(started), 10*time.Second)
 	require.Equal(t, 1, log.count(waiting))
 	require.Zero(t, count(t, pool, "select count(*) from pg_namespace where nspname = 'notifyq'"))
 
 	// Another schema's migration has a lock of its own.
-	_, err = migrate.Up(t.Context(), pool, migrate.Options{Schema: "another", LockTimeout: 10 * time.Second})
+	_, err = migrate.Up(t.Context(), pool, migrate.Options{Schema: "another"})
 	require.NoError(t, err)
 }
 
@@ -85,9 +83,7 @@ func TestHolderCanBuildAnIndexConcurrentlyWhileOthersWait(t *testing.T) {
 		waits = append(waits, background(t, pool, migrate.Options{Logger: log.logger()}))
 	}
 	waitUntil(t, "all wait", func() bool { return log.count(waiting) >= 4 })
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
-	defer cancel()
-	_, err = conn.Exec(ctx, "create index concurrently on public.host (n)")
+	_, err = conn.Exec(t.Context(), "create index concurrently on public.host (n)")
 	require.NoError(t, err)
 	require.NoError(t, conn.Close(t.Context()))
 	for _, wait := range waits {

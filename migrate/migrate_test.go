@@ -16,11 +16,18 @@ import (
 	"github.com/notifyq/notifyq/migrate"
 )
 
-func TestMain(m *testing.M) { dbtest.Main(m) }
+func TestMain(m *testing.M) {
+	migrate.ShortenWaits()
+	dbtest.Main(m)
+}
 
 func TestMigratorsStartedTogetherAllSucceedAndOneMigrates(t *testing.T) {
 	t.Parallel()
-	const migrators, rounds = 8, 5
+	checkConcurrentMigrators(t, 1)
+}
+
+func checkConcurrentMigrators(t *testing.T, rounds int) {
+	const migrators = 8
 	for range rounds {
 		url := dbtest.NewDatabase(t)
 		results := make([]migrate.Result, migrators)
@@ -111,7 +118,7 @@ func TestForeignVersionTableIsNotTakenForOurs(t *testing.T) {
 	opts := migrate.Options{Schema: "public"}
 	for _, err := range []error{upError(t, pool, opts), migrate.Validate(t.Context(), pool, opts)} {
 		require.ErrorIs(t, err, migrate.ErrSchema)
-		require.ErrorContains(t, err, "is the schema shared with something else?")
+		require.ErrorContains(t, err, "is the schema shared with another application?")
 	}
 }
 

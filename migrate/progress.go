@@ -2,9 +2,13 @@ package migrate
 
 import (
 	"context"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 )
+
+// progressEvery is the interval between progress log messages. Tests shorten it.
+var progressEvery = 5 * time.Second
 
 // An index build can take minutes on a large table, and longer if it waits for another transaction.
 const progressSQL = `
@@ -18,7 +22,7 @@ func logProgress(ctx context.Context, conn *pgx.Conn, opts Options, s step) (sto
 	cfg, builder, done := conn.Config(), conn.PgConn().PID(), make(chan struct{})
 	go func() {
 		defer close(done)
-		if sleep(ctx, noticeEvery) != nil {
+		if sleep(ctx, progressEvery) != nil {
 			return
 		}
 		onlooker, err := pgx.ConnectConfig(ctx, cfg)
@@ -33,7 +37,7 @@ func logProgress(ctx context.Context, conn *pgx.Conn, opts Options, s step) (sto
 				opts.Logger.InfoContext(ctx, "an index is being built", "schema", opts.Schema, "step", s.what, "phase", phase,
 					"percent", percent, "waitsForBackend", waitsFor)
 			}
-			if sleep(ctx, noticeEvery) != nil {
+			if sleep(ctx, progressEvery) != nil {
 				return
 			}
 		}

@@ -22,9 +22,10 @@ const (
 	// lockTry is how long a statement waits for a table lock beyond deadlock_timeout, after which autovacuum yields. It
 	// is short because workers queue behind the waiting statement.
 	lockTry = 500 * time.Millisecond
-	// lockPause lets blocked workers catch up between tries.
-	lockPause = 2 * time.Second
 )
+
+// lockPause lets blocked workers catch up between tries. Tests shorten it.
+var lockPause = 2 * time.Second
 
 var (
 	stepMark = regexp.MustCompile(`(?m)^---- step: (.+) ----$`)

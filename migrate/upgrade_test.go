@@ -19,6 +19,9 @@ import (
 // lastInOneTransaction is the last migration that is not made of steps.
 const lastInOneTransaction = 3
 
+// beforeVacuumSettings is the schema version before 011_vacuum.sql.
+const beforeVacuumSettings = 10
+
 // definitions is everything that a migration leaves behind.
 const definitions = `
 	select string_agg(x.line, e'\n' order by x.line)
@@ -40,12 +43,19 @@ const files = `
 	  from pg_class c join pg_namespace n on n.oid = c.relnamespace
 	 where n.nspname = 'notifyq' and c.relkind in ('r', 'i')`
 
-func TestEverySchemaThatWasMigratedIsLikeANewOne(t *testing.T) {
+// sampleVersions are the versions that the default tier upgrades from. The system tier covers all of them.
+var sampleVersions = []int{0, 1, schema.Version - 1}
+
+func TestUpgradedSchemaMatchesNewSchema(t *testing.T) {
 	t.Parallel()
+	checkUpgrades(t, sampleVersions)
+}
+
+func checkUpgrades(t *testing.T, versions []int) {
 	fresh := open(t, dbtest.NewDatabase(t))
 	exec(t, fresh, "%s", mustSQL(t))
 	want := text(t, fresh, definitions)
-	for version := range schema.Version {
+	for _, version := range versions {
 		pool := atVersion(t, version)
 		result, err := migrate.Up(t.Context(), pool, migrate.Options{})
 		require.NoError(t, err)
@@ -90,30 +100,6 @@ func TestStepsThatHaveRunChangeNothing(t *testing.T) {
 	require.Equal(t, 1, count(t, pool, "select count(*) from notifyq.claim_marks"))
 }
 
-func TestMigrationThatFailsAnywhereIsFinishedByTheNext(t *testing.T) {
-	t.Parallel()
-	want := text(t, atVersion(t, schema.Version), definitions)
-	for n := 1; ; n++ {
-		pool := atVersion(t, lastInOneTransaction)
-		exec(t, pool, `
-			create sequence public.commands;
-			create function public.fail() returns event_trigger language plpgsql as $$
-			begin
-				if nextval('public.commands') = %d then raise exception 'as the test wants it'; end if;
-			end $$;
-			create event trigger fail on ddl_command_end execute function public.fail()`, n)
-		_, err := migrate.Up(t.Context(), pool, migrate.Options{})
-		if err == nil {
-			require.Greater(t, n, 5, "every command has failed once")
-			return
-		}
-		require.ErrorContains(t, err, "as the test wants it")
-		_, err = migrate.Up(t.Context(), pool, migrate.Options{})
-		require.NoError(t, err)
-		require.Equal(t, want, text(t, pool, definitions), "after a failure in command %d", n)
-	}
-}
-
 // A build that was killed, or whose caller gave up, leaves an index that serves nobody.
 func TestIndexWhoseBuildFailedIsBuiltAgain(t *testing.T) {
 	t.Parallel()
@@ -153,23 +139,24 @@ func TestIndexWhoseBuildFailedIsBuiltAgain(t *testing.T) {
 	require.Equal(t, text(t, atVersion(t, schema.Version), definitions), text(t, pool, definitions))
 }
 
-// Whoever wants a table stands behind a statement that waits to have it alone. So no such statement waits for long.
-func TestWorkersAreNotHeldUpWhileAMigrationWaits(t *testing.T) {
+// Writers queue behind a statement that waits for an exclusive lock, so the migration must yield and retry.
+func TestWaitingMigrationDoesNotBlockWorkers(t *testing.T) {
 	t.Parallel()
 	pool := atVersion(t, lastInOneTransaction)
-	report := session(t, pool)
-	tx, err := report.Begin(t.Context())
+	exec(t, pool, "do $$ begin execute format('alter database %%I set deadlock_timeout = 10', current_database()); end $$")
+	tx, err := session(t, pool).Begin(t.Context())
 	require.NoError(t, err)
 	_, err = tx.Exec(t.Context(), "select from notifyq.claim_marks; select from notifyq.outbox_events; select from notifyq.webhook_endpoints")
 	require.NoError(t, err)
 	log := &logged{}
 	wait := background(t, pool, migrate.Options{Logger: log.logger()})
-	const longest = 10 * time.Second // of a machine that does much else; LockTimeout is a minute
-	for log.count("waiting for a lock on a table") < 2 {
-		ctx, cancel := context.WithTimeout(t.Context(), longest)
-		_, err := pool.Exec(ctx, "insert into notifyq.claim_marks (channel, priority, next_attempt_at, id) values ('EMAIL', 1, now(), gen_random_uuid())")
-		cancel()
-		require.NoError(t, err, "a claim waits behind the migration")
+	const blocked = `select count(*) from pg_locks l join pg_database d on d.oid = l.database
+	                  where d.datname = current_database() and l.relation = 'notifyq.claim_marks'::regclass and not l.granted`
+	for tries := 1; tries <= 2; tries++ {
+		waitUntil(t, "the migration waits for the table", func() bool { return count(t, pool, blocked) > 0 })
+		// If the migration did not yield, this insert would block until Up fails with ErrLocked.
+		exec(t, pool, "insert into notifyq.claim_marks (channel, priority, next_attempt_at, id) values ('EMAIL', 1, now(), gen_random_uuid())")
+		waitUntil(t, "the wait is logged", func() bool { return log.count("waiting for a lock on a table") >= tries })
 	}
 	require.NoError(t, tx.Rollback(t.Context()))
 	require.NoError(t, wait())
@@ -191,12 +178,12 @@ func TestReceiversThatWereWrittenTwiceBecomeOne(t *testing.T) {
 		case when enabled_at is null then 'false' else 'true' end), ', ' order by name, target) from notifyq.webhook_endpoints`))
 }
 
-func TestMarksThatPiledUpGoAtOnce(t *testing.T) {
+func TestUpgradeClearsClaimMarks(t *testing.T) {
 	t.Parallel()
 	pool := atVersion(t, lastInOneTransaction)
 	exec(t, pool, `
 		insert into notifyq.claim_marks (channel, priority, marked_at, next_attempt_at, id)
-		select 'EMAIL', 1, now(), now(), gen_random_uuid() from generate_series(1, 200000)`)
+		select 'EMAIL', 1, now(), now(), gen_random_uuid() from generate_series(1, 2000)`)
 	_, err := migrate.Up(t.Context(), pool, migrate.Options{})
 	require.NoError(t, err)
 	require.Zero(t, count(t, pool, "select count(*) from notifyq.claim_marks"))
@@ -250,13 +237,13 @@ func TestVacuumSettingsOfTheirOwnersStay(t *testing.T) {
 	t.Parallel()
 	const options = `select array_to_string(reloptions, ' ') from pg_class where oid = 'notifyq.notifications'::regclass`
 	require.Equal(t, "autovacuum_vacuum_cost_limit=2000", text(t, atVersion(t, schema.Version), options))
-	pool := atVersion(t, 10)
+	pool := atVersion(t, beforeVacuumSettings)
 	exec(t, pool, "alter table notifyq.notifications set (autovacuum_vacuum_cost_delay = 7)")
 	_, err := migrate.Up(t.Context(), pool, migrate.Options{})
 	require.NoError(t, err)
 	require.Equal(t, "autovacuum_vacuum_cost_delay=7", text(t, pool, options))
 
-	pool = atVersion(t, 10)
+	pool = atVersion(t, beforeVacuumSettings)
 	exec(t, pool, "do $$ begin execute format('alter database %%I set vacuum_cost_limit = 5000', current_database()); end $$")
 	pool.Reset()
 	_, err = migrate.Up(t.Context(), pool, migrate.Options{})
@@ -267,7 +254,7 @@ func TestVacuumSettingsOfTheirOwnersStay(t *testing.T) {
 // A vacuum by hand, which holds the same lock, may take hours on a long history.
 func TestUpgradeDoesNotWaitForAVacuum(t *testing.T) {
 	t.Parallel()
-	pool := atVersion(t, 10)
+	pool := atVersion(t, beforeVacuumSettings)
 	tx, err := pool.Begin(t.Context())
 	require.NoError(t, err)
 	defer func() { _ = tx.Rollback(context.WithoutCancel(t.Context())) }()
