@@ -178,12 +178,12 @@ func TestReceiversThatWereWrittenTwiceBecomeOne(t *testing.T) {
 		case when enabled_at is null then 'false' else 'true' end), ', ' order by name, target) from notifyq.webhook_endpoints`))
 }
 
-func TestUpgradeClearsClaimMarks(t *testing.T) {
+func TestUpgradeTruncatesBloatedClaimMarks(t *testing.T) {
 	t.Parallel()
 	pool := atVersion(t, lastInOneTransaction)
 	exec(t, pool, `
 		insert into notifyq.claim_marks (channel, priority, marked_at, next_attempt_at, id)
-		select 'EMAIL', 1, now(), now(), gen_random_uuid() from generate_series(1, 2000)`)
+		select 'EMAIL', 1, now(), now(), gen_random_uuid() from generate_series(1, 200000)`) // above the 10 MB threshold
 	_, err := migrate.Up(t.Context(), pool, migrate.Options{})
 	require.NoError(t, err)
 	require.Zero(t, count(t, pool, "select count(*) from notifyq.claim_marks"))

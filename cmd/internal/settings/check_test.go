@@ -10,10 +10,10 @@ import (
 // The mock would mark real mail as SENT.
 func TestWorkerDeliversByAccidentWithNoMock(t *testing.T) {
 	t.Parallel()
-	_, err := Load([]string{dsn}, Options{Role: RoleWorker})
+	_, err := Load([]string{databaseEnv}, Options{Role: RoleWorker})
 	require.EqualError(t, err, "PROVIDER: is required: use smtp, http, a vendor listed by -help, or mock (which delivers nothing)")
 	for _, o := range []Options{{Role: RoleAPI}, {Role: RoleAPI, Dev: true}} {
-		s, err := Load([]string{dsn}, o)
+		s, err := Load([]string{databaseEnv}, o)
 		require.NoError(t, err)
 		require.Equal(t, ProviderMock, s.Provider)
 	}
@@ -34,46 +34,46 @@ func TestSettingsThatGoTogether(t *testing.T) {
 		{"", api, "DATABASE_URL: is required"},
 		{"", dev, ""},
 		{"DATABASE_URL=canary", dev, "DATABASE_URL: must be"},
-		{dsn + " PROVIDER_TIMEOUT_MS=3600000 JOB_VISIBILITY_TIMEOUT_SECONDS=5", worker, ""}, // the claim is renewed
-		{dsn + " PROVIDER_TIMEOUT_MS=3600001 JOB_VISIBILITY_TIMEOUT_SECONDS=5", worker, "PROVIDER_TIMEOUT_MS: must be at most 3600000"},
-		{dsn + " PROVIDER_TIMEOUT_MS=7199900 JOB_VISIBILITY_TIMEOUT_SECONDS=7200", worker, ""},
-		{dsn + " PROVIDER_TIMEOUT_MS=7199901 JOB_VISIBILITY_TIMEOUT_SECONDS=7200", api, "PROVIDER_TIMEOUT_MS"},
-		{dsn + " WORKER_CONCURRENCY=20 WORKER_BATCH_SIZE=19", worker, "WORKER_BATCH_SIZE: must be at least WORKER_CONCURRENCY; leave it unset to adapt to throughput"},
-		{dsn + " BASE_RETRY_DELAY_MS=2 MAX_RETRY_DELAY_MS=1", worker, "MAX_RETRY_DELAY_MS: must be at least"},
-		{dsn + " PROVIDER=http", worker, "PROVIDER_URL: is required"},
-		{dsn + " PROVIDER=http", api, ""}, // the API needs no secret of the worker's
+		{databaseEnv + " PROVIDER_TIMEOUT_MS=3600000 JOB_VISIBILITY_TIMEOUT_SECONDS=5", worker, ""}, // the claim is renewed
+		{databaseEnv + " PROVIDER_TIMEOUT_MS=3600001 JOB_VISIBILITY_TIMEOUT_SECONDS=5", worker, "PROVIDER_TIMEOUT_MS: must be at most 3600000"},
+		{databaseEnv + " PROVIDER_TIMEOUT_MS=7199900 JOB_VISIBILITY_TIMEOUT_SECONDS=7200", worker, ""},
+		{databaseEnv + " PROVIDER_TIMEOUT_MS=7199901 JOB_VISIBILITY_TIMEOUT_SECONDS=7200", api, "PROVIDER_TIMEOUT_MS"},
+		{databaseEnv + " WORKER_CONCURRENCY=20 WORKER_BATCH_SIZE=19", worker, "WORKER_BATCH_SIZE: must be at least WORKER_CONCURRENCY; leave it unset to adapt to throughput"},
+		{databaseEnv + " BASE_RETRY_DELAY_MS=2 MAX_RETRY_DELAY_MS=1", worker, "MAX_RETRY_DELAY_MS: must be at least"},
+		{databaseEnv + " PROVIDER=http", worker, "PROVIDER_URL: is required"},
+		{databaseEnv + " PROVIDER=http", api, ""}, // the API needs no secret of the worker's
 		{"PROVIDER=http", dev, "PROVIDER_URL: is required"},
-		{dsn + " PROVIDER=smtp SMTP_FROM=a@b.example", worker, "SMTP_URL: is required"},
-		{dsn + " PROVIDER=smtp SMTP_URL=smtp://h", worker, "SMTP_FROM: is required"},
-		{dsn + " PROVIDER=smtp SMTP_URL=smtp://h SMTP_FROM=canary", worker, "SMTP_FROM: must be one address"},
-		{dsn + " PROVIDER=smtp SMTP_URL=smtp://h SMTP_FROM=a@b.example", worker, ""},
-		{dsn + " PROVIDER=smtp SMTP_URL=smtp://h SMTP_FROM=a@b.example CHANNELS=SMS", worker, "CHANNELS: must include EMAIL"},
-		{dsn + oauth + " SMTP_URL=smtp://u@h", worker, ""},
-		{dsn + oauth + " SMTP_URL=smtp://u@h SMTP_REFRESH_TOKEN=canary0123456789", worker, ""},
-		{dsn + oauth + " SMTP_URL=smtp://u:canary@h", worker, "SMTP_URL: must have a user and no password"},
-		{dsn + oauth + " SMTP_URL=smtp://h", worker, "SMTP_URL: must have a user and no password"},
-		{dsn + " PROVIDER=smtp SMTP_FROM=a@b.example SMTP_URL=smtp://canary@h", worker, "SMTP_URL: must include a password beside its user"},
-		{dsn + strings.Replace(oauth, "SMTP_CLIENT_ID", "X", 1) + " SMTP_URL=smtp://u@h", worker, "SMTP_CLIENT_ID: is required"},
-		{dsn + strings.Replace(oauth, "SMTP_CLIENT_SECRET", "X", 1) + " SMTP_URL=smtp://u@h", worker, "SMTP_CLIENT_SECRET: is required"},
-		{dsn + strings.Replace(oauth, "SMTP_TOKEN_URL", "X", 1) + " SMTP_URL=smtp://u:p@h", worker, "SMTP_TOKEN_URL: is required with SMTP_CLIENT_ID"},
-		{dsn + " WEBHOOK_URL=https://h.example", worker, "WEBHOOK_SECRET: is required"},
-		{dsn + " WEBHOOK_URL=https://h.example", api, ""},
-		{dsn + " WEBHOOK_SECRET=" + secret, worker, "WEBHOOK_URL: is required"},
-		{dsn + " WEBHOOK_SECRET=" + secret, api, ""}, // the demo receiver's
+		{databaseEnv + " PROVIDER=smtp SMTP_FROM=a@b.example", worker, "SMTP_URL: is required"},
+		{databaseEnv + " PROVIDER=smtp SMTP_URL=smtp://h", worker, "SMTP_FROM: is required"},
+		{databaseEnv + " PROVIDER=smtp SMTP_URL=smtp://h SMTP_FROM=canary", worker, "SMTP_FROM: must be one address"},
+		{databaseEnv + " PROVIDER=smtp SMTP_URL=smtp://h SMTP_FROM=a@b.example", worker, ""},
+		{databaseEnv + " PROVIDER=smtp SMTP_URL=smtp://h SMTP_FROM=a@b.example CHANNELS=SMS", worker, "CHANNELS: must include EMAIL"},
+		{databaseEnv + oauth + " SMTP_URL=smtp://u@h", worker, ""},
+		{databaseEnv + oauth + " SMTP_URL=smtp://u@h SMTP_REFRESH_TOKEN=canary0123456789", worker, ""},
+		{databaseEnv + oauth + " SMTP_URL=smtp://u:canary@h", worker, "SMTP_URL: must have a user and no password"},
+		{databaseEnv + oauth + " SMTP_URL=smtp://h", worker, "SMTP_URL: must have a user and no password"},
+		{databaseEnv + " PROVIDER=smtp SMTP_FROM=a@b.example SMTP_URL=smtp://canary@h", worker, "SMTP_URL: must include a password beside its user"},
+		{databaseEnv + strings.Replace(oauth, "SMTP_CLIENT_ID", "X", 1) + " SMTP_URL=smtp://u@h", worker, "SMTP_CLIENT_ID: is required"},
+		{databaseEnv + strings.Replace(oauth, "SMTP_CLIENT_SECRET", "X", 1) + " SMTP_URL=smtp://u@h", worker, "SMTP_CLIENT_SECRET: is required"},
+		{databaseEnv + strings.Replace(oauth, "SMTP_TOKEN_URL", "X", 1) + " SMTP_URL=smtp://u:p@h", worker, "SMTP_TOKEN_URL: is required with SMTP_CLIENT_ID"},
+		{databaseEnv + " WEBHOOK_URL=https://h.example", worker, "WEBHOOK_SECRET: is required"},
+		{databaseEnv + " WEBHOOK_URL=https://h.example", api, ""},
+		{databaseEnv + " WEBHOOK_SECRET=" + secret, worker, "WEBHOOK_URL: is required"},
+		{databaseEnv + " WEBHOOK_SECRET=" + secret, api, ""}, // the demo receiver's
 		{"WEBHOOK_SECRET=" + secret, dev, ""},
-		{dsn + " WEBHOOK_SECRET=" + secret + " WEBHOOK_URL=http://127.0.0.1/canary", worker, "WEBHOOK_URL: must not lead outside"},
-		{dsn + " WEBHOOK_SECRET=" + secret + " WEBHOOK_URL=http://127.0.0.1/canary WEBHOOK_ALLOW_CIDRS=127.0.0.0/8", worker, ""},
-		{dsn + " WEBHOOK_SECRET=" + secret + " WEBHOOK_URL=canary", worker, "WEBHOOK_URL: must begin with"},
-		{dsn + " HOST=0.0.0.0", worker, ""},
-		{dsn + " HOST=0.0.0.0", api, ""}, // the database may have keys
+		{databaseEnv + " WEBHOOK_SECRET=" + secret + " WEBHOOK_URL=http://127.0.0.1/canary", worker, "WEBHOOK_URL: must not lead outside"},
+		{databaseEnv + " WEBHOOK_SECRET=" + secret + " WEBHOOK_URL=http://127.0.0.1/canary WEBHOOK_ALLOW_CIDRS=127.0.0.0/8", worker, ""},
+		{databaseEnv + " WEBHOOK_SECRET=" + secret + " WEBHOOK_URL=canary", worker, "WEBHOOK_URL: must begin with"},
+		{databaseEnv + " HOST=0.0.0.0", worker, ""},
+		{databaseEnv + " HOST=0.0.0.0", api, ""}, // the database may have keys
 		{"HOST=0.0.0.0", dev, "HOST: must be a loopback address unless API_KEYS is set"},
 		{"HOST=example.com", dev, "HOST"},
 		{"HOST=0.0.0.0 API_KEYS=" + key, dev, ""},
-		{dsn + " HOST=0.0.0.0 API_KEYS=" + key, api, ""},
-		{dsn + " HOST=::1", api, ""},
-		{dsn + " HOST=localhost", api, ""},
+		{databaseEnv + " HOST=0.0.0.0 API_KEYS=" + key, api, ""},
+		{databaseEnv + " HOST=::1", api, ""},
+		{databaseEnv + " HOST=localhost", api, ""},
 		{"", Options{Role: RoleWorker, Only: PartDatabase}, "DATABASE_URL: is required"},
-		{dsn + " PORT=canary PROVIDER=http", Options{Role: RoleWorker, Only: PartDatabase}, ""},
+		{databaseEnv + " PORT=canary PROVIDER=http", Options{Role: RoleWorker, Only: PartDatabase}, ""},
 		{"DATABASE_SCHEMA=x", Options{Role: RoleWorker, Only: PartSchema}, ""},
 		{"DATABASE_SCHEMA=X", Options{Role: RoleWorker, Only: PartSchema}, "DATABASE_SCHEMA"},
 		{"HOST=0.0.0.0", Options{Role: RoleAPI, Only: PartHTTP}, ""},

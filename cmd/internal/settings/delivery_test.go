@@ -43,7 +43,7 @@ func TestEachChannelHasSomebodyWhoDelivers(t *testing.T) {
 		{"PROVIDER=mock PROVIDER_SMS_RATE_PER_SECOND=1e3", worker, "PROVIDER_SMS_RATE_PER_SECOND: must be a number from 0.001"},
 		{"PROVIDER=mock PROVIDER_SMS_RATE_SHARED=true", worker, "PROVIDER_SMS_RATE_PER_SECOND: is required with PROVIDER_SMS_RATE_SHARED"},
 	} {
-		_, err := Load(append(strings.Fields(c.environ), dsn), c.o)
+		_, err := Load(append(strings.Fields(c.environ), databaseEnv), c.o)
 		if c.problem == "" {
 			require.NoError(t, err, c.environ)
 			continue
@@ -59,7 +59,7 @@ func TestEveryVendorsSettingIsNamedAndNotShown(t *testing.T) {
 	for _, v := range vendors.All() {
 		for _, s := range v.Settings {
 			for value, wrong := range map[string]bool{"": !s.Optional, "canary\n": true} {
-				environ := []string{dsn, "PROVIDER=" + v.Name, "CHANNELS=" + string(v.Channel), s.Name + "=" + value}
+				environ := []string{databaseEnv, "PROVIDER=" + v.Name, "CHANNELS=" + string(v.Channel), s.Name + "=" + value}
 				for _, other := range v.Settings {
 					environ = append(environ, other.Name+"="+other.Valid())
 				}
@@ -88,7 +88,7 @@ func TestEveryVendorsSettingIsNamedAndNotShown(t *testing.T) {
 func TestVendorsSecretsAreNotPrinted(t *testing.T) {
 	t.Parallel()
 	for _, v := range vendors.All() {
-		environ := []string{dsn, "PROVIDER=" + v.Name, "CHANNELS=" + string(v.Channel)}
+		environ := []string{databaseEnv, "PROVIDER=" + v.Name, "CHANNELS=" + string(v.Channel)}
 		for _, s := range v.Settings {
 			environ = append(environ, s.Name+"="+s.Valid())
 		}
@@ -108,7 +108,7 @@ func TestVendorsSecretsAreNotPrinted(t *testing.T) {
 // Mail takes longer than a text message, whichever of the two PROVIDER is.
 func TestTimeoutSuitsTheProviderOfTheChannel(t *testing.T) {
 	t.Parallel()
-	mail := []string{dsn, "CHANNELS=EMAIL,SMS", "SMTP_URL=smtp://h", "SMTP_FROM=a@b.example"}
+	mail := []string{databaseEnv, "CHANNELS=EMAIL,SMS", "SMTP_URL=smtp://h", "SMTP_FROM=a@b.example"}
 	for environ, want := range map[string][2]time.Duration{
 		"PROVIDER=smtp PROVIDER_SMS=mock": {10 * time.Minute, 10 * time.Second},
 		"PROVIDER=mock PROVIDER_SMS=twilio TWILIO_ACCOUNT_SID=AC0123456789abcdef0123456789abcdef TWILIO_SECRET=0123456789abcdef TWILIO_FROM=+15550100": {10 * time.Second, time.Minute},
@@ -126,7 +126,7 @@ func TestTimeoutSuitsTheProviderOfTheChannel(t *testing.T) {
 func TestProviderOfAnotherWorkersChannelIsNoMistake(t *testing.T) {
 	t.Parallel()
 	s, err := Load([]string{
-		dsn, "CHANNELS=EMAIL", "PROVIDER_EMAIL=mock", "PROVIDER_SMS=twilio", "PROVIDER_SMS_TIMEOUT_MS=5", "PROVIDER_EMIAL=ses",
+		databaseEnv, "CHANNELS=EMAIL", "PROVIDER_EMAIL=mock", "PROVIDER_SMS=twilio", "PROVIDER_SMS_TIMEOUT_MS=5", "PROVIDER_EMIAL=ses",
 		"PROVIDER_FAX=ses", "AWS_REGION=x", "RESEND_FORM=x",
 	}, Options{Role: RoleWorker})
 	require.NoError(t, err)

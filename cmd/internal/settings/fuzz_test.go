@@ -25,7 +25,7 @@ func FuzzLoad(f *testing.F) {
 		if api {
 			o.Role = RoleAPI
 		}
-		s, err := Load([]string{dsn, name + "=" + value}, o)
+		s, err := Load([]string{databaseEnv, name + "=" + value}, o)
 		if (err == nil) == (s.DatabaseURL == "") {
 			t.Fatal("either settings or problems")
 		}

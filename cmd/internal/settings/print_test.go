@@ -14,7 +14,7 @@ import (
 func TestSettingsPrintWithoutSecrets(t *testing.T) {
 	t.Parallel()
 	s, err := Load([]string{
-		dsn, "API_KEYS=" + key, "SMTP_URL=smtp://canary:canary@localhost", "PROVIDER_URL=https://canary:canary@h/canary",
+		databaseEnv, "API_KEYS=" + key, "SMTP_URL=smtp://canary:canary@localhost", "PROVIDER_URL=https://canary:canary@h/canary",
 		"WEBHOOK_URL=https://h.example/canary?canary", "WEBHOOK_SECRET=" + secret, "WORKER_CONCURRENCY=7", "PROVIDER=mock",
 		"SMTP_TOKEN_URL=https://h/token", "SMTP_CLIENT_SECRET=canary0123456789", "SMTP_REFRESH_TOKEN=canary0123456789",
 	}, Options{Role: RoleWorker})

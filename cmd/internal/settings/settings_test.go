@@ -13,16 +13,16 @@ import (
 )
 
 const (
-	dsn    = "DATABASE_URL=postgres://u:canary@h/db"
-	secret = "whsec_Y2FuYXJ5LWNhbmFyeS1jYW5hcnktY2FuYXJ5LTEyMzQ="
-	other  = "whsec_b3RoZXItb3RoZXItb3RoZXItb3RoZXItb3RoZXItMTI="
-	key    = "canary-0123456789:acme:schedule+read"
+	databaseEnv = "DATABASE_URL=postgres://u:canary@h/db"
+	secret      = "whsec_Y2FuYXJ5LWNhbmFyeS1jYW5hcnktY2FuYXJ5LTEyMzQ="
+	other       = "whsec_b3RoZXItb3RoZXItb3RoZXItb3RoZXItb3RoZXItMTI="
+	key         = "canary-0123456789:acme:schedule+read"
 )
 
 func TestDefaultsAreTheContract(t *testing.T) {
 	t.Parallel()
 	for _, role := range []Role{RoleAPI, RoleWorker} {
-		s, err := Load([]string{dsn, "PORT=", "UNRELATED=x", "PROVIDER=mock"}, Options{Role: role})
+		s, err := Load([]string{databaseEnv, "PORT=", "UNRELATED=x", "PROVIDER=mock"}, Options{Role: role})
 		require.NoError(t, err)
 		require.Equal(t, Settings{
 			DatabaseURL: "postgres://u:canary@h/db", DatabaseSchema: "notifyq", DatabaseHints: notifyq.HintsAuto, DatabasePoolMax: 10,
@@ -139,7 +139,7 @@ func TestBadValueIsNamedAndNotShown(t *testing.T) {
 		for _, value := range values {
 			environ := []string{name + "=" + value}
 			if name != "DATABASE_URL" {
-				environ = append(environ, dsn)
+				environ = append(environ, databaseEnv)
 			}
 			s, err := Load(environ, Options{Role: RoleAPI})
 			require.Error(t, err, "%s=%q", name, value)
@@ -163,7 +163,7 @@ func TestEverySettingIsCheckedWhoeverNeedsIt(t *testing.T) {
 	for _, row := range table(&Settings{}) {
 		for _, o := range []Options{{Role: RoleAPI}, {Role: RoleWorker}, {Role: RoleAPI, Dev: true}} {
 			for _, garbage := range []string{"canary!,", "<canary", "canary\u202e"} {
-				_, err := Load([]string{row.name + "=" + garbage, dsn}, o)
+				_, err := Load([]string{row.name + "=" + garbage, databaseEnv}, o)
 				require.ErrorContains(t, err, row.name+": ", "%s=%q", row.name, garbage)
 				require.NotContains(t, err.Error(), "canary")
 			}
@@ -175,7 +175,7 @@ func TestEverySettingIsCheckedWhoeverNeedsIt(t *testing.T) {
 func TestCountryGoesWithForms(t *testing.T) {
 	t.Parallel()
 	for _, role := range []Role{RoleAPI, RoleWorker} {
-		_, err := Load([]string{dsn, "PROVIDER=mock", "RECIPIENT_COUNTRY=DE"}, Options{Role: role})
+		_, err := Load([]string{databaseEnv, "PROVIDER=mock", "RECIPIENT_COUNTRY=DE"}, Options{Role: role})
 		require.EqualError(t, err, "RECIPIENT_FORMS: must be together or aliases with RECIPIENT_COUNTRY")
 	}
 }
@@ -206,7 +206,7 @@ func TestDefaultsFollowWhatIsSet(t *testing.T) {
 		"MAX_RETRY_DELAY_MS=500":                    {10, 0, 500, 500},
 		"BASE_RETRY_DELAY_MS=1 MAX_RETRY_DELAY_MS=": {10, 0, 1, 3_600_000},
 	} {
-		s, err := Load(append(strings.Fields(environ), dsn, "PROVIDER=mock"), Options{Role: RoleWorker})
+		s, err := Load(append(strings.Fields(environ), databaseEnv, "PROVIDER=mock"), Options{Role: RoleWorker})
 		require.NoError(t, err, environ)
 		require.Equal(t, want, [4]int{
 			s.WorkerConcurrency, s.WorkerBatchSize, int(s.BaseRetryDelay.Milliseconds()), int(s.MaxRetryDelay.Milliseconds()),
@@ -217,7 +217,7 @@ func TestDefaultsFollowWhatIsSet(t *testing.T) {
 // A mail that is given up before its server has answered is sent again.
 func TestMailHasAsLongAsItsServerMayTake(t *testing.T) {
 	t.Parallel()
-	mail := []string{dsn, "PROVIDER=smtp", "SMTP_URL=smtp://h", "SMTP_FROM=a@b.example", "JOB_VISIBILITY_TIMEOUT_SECONDS=5"}
+	mail := []string{databaseEnv, "PROVIDER=smtp", "SMTP_URL=smtp://h", "SMTP_FROM=a@b.example", "JOB_VISIBILITY_TIMEOUT_SECONDS=5"}
 	s, err := Load(mail, Options{Role: RoleWorker})
 	require.NoError(t, err)
 	require.Equal(t, 10*time.Minute, s.ProviderTimeout)
@@ -228,7 +228,7 @@ func TestMailHasAsLongAsItsServerMayTake(t *testing.T) {
 
 func TestFirstOfARepeatedNameCounts(t *testing.T) {
 	t.Parallel()
-	s, err := Load([]string{dsn, "PORT=1", "PORT=2", "PROVIDER=mock"}, Options{Role: RoleWorker})
+	s, err := Load([]string{databaseEnv, "PORT=1", "PORT=2", "PROVIDER=mock"}, Options{Role: RoleWorker})
 	require.NoError(t, err)
 	require.Equal(t, 1, s.Port)
 }

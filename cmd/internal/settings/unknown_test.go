@@ -10,7 +10,7 @@ import (
 func TestMistypedNamesAreWarnedOf(t *testing.T) {
 	t.Parallel()
 	s, err := Load([]string{
-		dsn, "WORKER_CONCURENCY=canary", "database_url=canary", "DATABSE_POOL_MAX=1", "WEBHOOK_RETRIES=canary", "SMTP_URI=x",
+		databaseEnv, "WORKER_CONCURENCY=canary", "database_url=canary", "DATABSE_POOL_MAX=1", "WEBHOOK_RETRIES=canary", "SMTP_URI=x",
 		"HOME=/", "POST=1", "DOCKER_HOST=x", "PATH=/", "WORKER_SERVICE_HOST=10.0.0.1", "WORKER_PORT=tcp://x", "DATABASE_NAME=x",
 		"WEBHOOK_PORT_80_TCP=x", "WORKER_" + strings.Repeat("X", 100) + "=1", "=x", "x",
 		"PROVIDER=mock",

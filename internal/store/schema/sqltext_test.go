@@ -40,6 +40,7 @@ var joined = map[string]struct {
 	"internal/dev/demo/provider.go":   {3, "schema.Quote"},
 	"internal/dev/demo/receiver.go":   {3, "schema.Quote"},
 	"internal/dev/demo/foreign.go":    {2, "schema.Quote"},
+	"internal/dev/devdb/cache.go":     {1, "a constant role name and a generated password"},
 	"migrate/migrate.go":              {1, "schema.Quote"},
 	"migrate/steps.go":                {1, "schema.Quote"},
 	"migrate/citus.go":                {1, "schema.Quote"},
