@@ -9,10 +9,10 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// Publisher keeps every event it is asked for, in order, and accepts it unless Answer says otherwise. Its zero value is
-// ready; it is safe for concurrent use.
+// Publisher is a fake notifyq.Publisher that records events in order and by default accepts them. The zero value is
+// ready to use, and it is safe for concurrent use.
 type Publisher struct {
-	// Answer, if set before the first event, decides what becomes of one. It may return what any Publisher may.
+	// Answer optionally returns the result of each publish attempt. Set it before the first event is published.
 	Answer func(notifyq.Event) error
 
 	mu     sync.Mutex
@@ -40,14 +40,14 @@ func (a answered) Wait(context.Context) error {
 	return a.p.Answer(a.e)
 }
 
-// Events is a copy of what was published so far, failed attempts included.
+// Events returns a copy of the recorded events, including failed attempts.
 func (p *Publisher) Events() []notifyq.Event {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return slices.Clone(p.events)
 }
 
-// Of is what was published under one topic.
+// Of returns the recorded events with the given topic.
 func (p *Publisher) Of(topic string) []notifyq.Event {
 	return slices.DeleteFunc(p.Events(), func(e notifyq.Event) bool { return e.Topic != topic })
 }

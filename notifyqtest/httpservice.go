@@ -15,23 +15,23 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// HTTPService makes harnesses for a provider that speaks HTTP. Behind each is a server on this machine that answers as the
-// real service would:
+// HTTPService creates harnesses for an HTTP-based provider. Each harness runs a loopback server that imitates the
+// vendor's API:
 //
 //	notifyqtest.TestProvider(t, notifyqtest.HTTPService{…}.Open)
 type HTTPService struct {
-	// Provider makes the one to be tested, for a service at url, which has Canary in its path.
+	// Provider creates the provider under test for the server at url. The URL's path contains Canary.
 	Provider func(url string) (notifyq.Provider, error)
-	// Notification is one that the provider takes, of which the recipient reads text.
+	// Notification returns a valid delivery whose message is text.
 	Notification func(text string) notifyq.Delivery
-	// Request finds in what came what is to be sent. The body has been read.
+	// Request extracts the key, recipient and text from an HTTP request. r.Body has already been read into body.
 	Request func(r *http.Request, body []byte) Request
-	// Answers are for Accepts, Rejects, Defers and Bars. Put Canary into the messages of the last three, as services like
-	// to quote what they refuse. Defers comes with the header Retry-After.
+	// Answers holds the responses for Accepts, Rejects, Defers and Bars. Include Canary in the three error responses,
+	// because real services often quote the rejected input. The server adds a Retry-After header for Defers.
 	Answers map[Behaviour]HTTPAnswer
 }
 
-// HTTPAnswer is one of an HTTPService.
+// HTTPAnswer is a canned response of an HTTPService.
 type HTTPAnswer struct {
 	Status int
 	Body   string
@@ -39,7 +39,7 @@ type HTTPAnswer struct {
 	Header http.Header
 }
 
-// Open starts a harness that ends with t.
+// Open starts a harness and stops it when t finishes.
 func (s HTTPService) Open(t *testing.T) ProviderHarness {
 	t.Helper()
 	for _, b := range []Behaviour{Accepts, Rejects, Defers, Bars} {
@@ -67,8 +67,7 @@ func (s HTTPService) Open(t *testing.T) ProviderHarness {
 	return h
 }
 
-// quietAddress is one of this machine's that nobody else uses, where there are many, as on Linux: a port there stays free while the service
-// is away.
+// quietAddress returns a random loopback address, so that no other test takes the port while the server is stopped.
 func quietAddress() string {
 	return net.IPv4(127, byte(1+rand.N(250)), byte(rand.N(250)), byte(1+rand.N(250))).String()
 }
@@ -86,7 +85,7 @@ type httpHarness struct {
 	mu       sync.Mutex
 	now      Behaviour
 	requests []Request
-	server   *http.Server // nil while away
+	server   *http.Server // nil while stopped
 	done     chan struct{}
 }
 

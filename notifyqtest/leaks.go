@@ -11,9 +11,8 @@ import (
 // leakTimeout is how long goroutines may take to end after a test. Servers and closed connections need a moment.
 const leakTimeout = 10 * time.Second
 
-// withoutLeaks runs f and returns the stacks of the goroutines that it started, directly or not, and that do not end.
-// They are known by a profiler label, which goroutines inherit: unlike a count, it is not confused by what other tests
-// do at the same time.
+// withoutLeaks runs f and returns the stacks of the goroutines it leaked. It finds them by an inherited profiler
+// label, so parallel tests do not interfere.
 func withoutLeaks(f func()) string { return leaksWithin(leakTimeout, f) }
 
 func leaksWithin(timeout time.Duration, f func()) string {

@@ -1,5 +1,5 @@
-// Package notifyqtest helps services test what they schedule: a provider that keeps what it was given, and RunDue, which
-// runs everything that is due to its end and returns, so that a test can look at what came of it without waiting.
+// Package notifyqtest helps test code that uses notifyq. Provider records deliveries, and RunDue processes all due
+// jobs before it returns, so a test can check the results without polling.
 //
 //	provider := &notifyqtest.Provider{}
 //	placeOrder(ctx, pool) // the code under test, which calls ScheduleTx
@@ -8,8 +8,8 @@
 //	})
 //	sent := provider.Deliveries()
 //
-// Publisher does the same for events. For those who write a notifyq.Provider or a notifyq.Publisher of their own, TestProvider
-// and TestPublisher prove that it keeps the contract.
+// Publisher records events in the same way. TestProvider and TestPublisher are conformance suites for custom
+// implementations of notifyq.Provider and notifyq.Publisher.
 package notifyqtest
 
 import (
@@ -21,11 +21,11 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// Provider keeps every delivery it is asked for, in order, and accepts it unless Answer says otherwise. Its zero value is
-// ready; it is safe for concurrent use.
+// Provider is a fake notifyq.Provider that records deliveries in order and by default accepts them. The zero value is
+// ready to use, and it is safe for concurrent use.
 type Provider struct {
-	// Answer, if set before the first delivery, decides what becomes of one. It may return what any provider may:
-	// notifyq.Permanent(err), notifyq.Ambiguous(err), or panic.
+	// Answer optionally returns the result of each delivery. Like a real provider, it may return a classified error
+	// such as notifyq.Permanent(err), or panic. Set it before the first delivery.
 	Answer func(notifyq.Delivery) (notifyq.Receipt, error)
 
 	mu         sync.Mutex
@@ -44,14 +44,14 @@ func (p *Provider) Deliver(_ context.Context, d notifyq.Delivery) (notifyq.Recei
 	return p.Answer(d)
 }
 
-// Deliveries is a copy of what was delivered so far, failed attempts included.
+// Deliveries returns a copy of the recorded deliveries, including failed attempts.
 func (p *Provider) Deliveries() []notifyq.Delivery {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return slices.Clone(p.deliveries)
 }
 
-// To is what was delivered to one recipient.
+// To returns the recorded deliveries for recipient.
 func (p *Provider) To(recipient string) []notifyq.Delivery {
 	return slices.DeleteFunc(p.Deliveries(), func(d notifyq.Delivery) bool { return d.Recipient != recipient })
 }

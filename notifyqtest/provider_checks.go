@@ -10,7 +10,7 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// providerCheck is one promise of the contract.
+// providerCheck tests one requirement of the contract.
 type providerCheck struct {
 	name string
 	try  func(*providerTrial)
@@ -34,7 +34,7 @@ func providerChecks() []providerCheck {
 	}
 }
 
-// run returns what broke the contract, joined.
+// run returns the contract violations as one joined error.
 func (c providerCheck) run(ctx context.Context, h ProviderHarness, l limits) error {
 	tr := &providerTrial{ProviderHarness: h, ctx: ctx, limits: l}
 	c.try(tr)
@@ -55,8 +55,8 @@ func checkProviderAccepts(tr *providerTrial) {
 	}
 }
 
-// whenItAnswers makes two attempts that the service answers as b says, and a third that it accepts. Each has to be one request,
-// under the same key.
+// whenItAnswers makes two attempts under behaviour b and a third that is accepted. Each must be a single request with
+// the same key.
 func whenItAnswers(b Behaviour, want string, is func(error) bool) func(*providerTrial) {
 	return func(tr *providerTrial) {
 		tr.expectAccepted(tr.notification("")) // a connection is there

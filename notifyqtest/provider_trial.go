@@ -13,10 +13,10 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// deferred is for how long a service that Defers asks to wait.
+// deferred is the retry delay that Defers requests.
 const deferred = 7 * time.Second
 
-// providerTrial is one check of a provider on its way.
+// providerTrial is the state of one running provider check.
 type providerTrial struct {
 	ProviderHarness
 	ctx    context.Context
@@ -24,13 +24,13 @@ type providerTrial struct {
 	faults
 }
 
-// attempt is a notification to be delivered, and the words by which the service's requests for it are known.
+// attempt is a delivery plus a unique marker that identifies its requests.
 type attempt struct {
 	notifyq.Delivery
 	words string
 }
 
-// notification has text for its reader, and words of its own in front of it.
+// notification returns a delivery whose message is a unique marker followed by text.
 func (tr *providerTrial) notification(text string) attempt {
 	key := uuid.Must(uuid.NewV7())
 	words := "[" + Canary + " " + key.String()[24:] + "]"
@@ -44,7 +44,7 @@ func (a attempt) again() attempt {
 	return a
 }
 
-// deliver makes one attempt, and judges what every one has to keep.
+// deliver makes one attempt and checks the rules that apply to every call.
 func (tr *providerTrial) deliver(ctx context.Context, a attempt) error {
 	payload := bytes.Clone(a.Payload)
 	_, err := call(ctx.Done(), tr.limits.late, func() (notifyq.Receipt, error) { return tr.Provider().Deliver(ctx, a.Delivery) })
@@ -70,7 +70,7 @@ func (tr *providerTrial) judge(a attempt, err error) {
 	}
 }
 
-// expectAccepted delivers what has to be accepted, and looks at what the service got.
+// expectAccepted delivers a and checks that the service received it once.
 func (tr *providerTrial) expectAccepted(a attempt) {
 	ctx, cancel := context.WithTimeout(tr.ctx, tr.limits.accept)
 	defer cancel()
@@ -107,7 +107,7 @@ func (tr *providerTrial) requests(a attempt) (found []Request) {
 	return found
 }
 
-// arrived waits until the service has read a request for a, and then ends the context.
+// cancelOnArrival calls cancel once the service has read a request for a.
 func (tr *providerTrial) cancelOnArrival(a attempt, cancel context.CancelFunc) {
 	defer cancel()
 	for deadline := time.Now().Add(tr.limits.accept); len(tr.requests(a)) == 0; time.Sleep(pollEvery) {

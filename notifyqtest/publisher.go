@@ -6,26 +6,26 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// Behaviour is how the receiver of a PublisherHarness, or the service of a ProviderHarness, treats what it gets.
+// Behaviour selects how the server behind a PublisherHarness or ProviderHarness responds.
 type Behaviour int
 
 const (
-	// Accepts takes events and acknowledges them. A harness begins with it.
+	// Accepts acknowledges every request. It is the initial behaviour of a harness.
 	Accepts Behaviour = iota
-	// Rejects answers that it does not want them.
+	// Rejects rejects every request.
 	Rejects
-	// Silent takes events and never acknowledges them.
+	// Silent reads requests but never responds.
 	Silent
-	// Away can't be reached: connections are refused, and those that exist are cut.
+	// Away makes the server unavailable: it refuses new connections and closes existing ones.
 	Away
 
-	// Defers answers that the notification has to wait for 7 s. This and the next ones are for services only.
+	// Defers asks the client to retry after 7 s. This and the following behaviours apply only to a ProviderHarness.
 	Defers
-	// Bars answers that the account is at fault: a wrong key, no credit.
+	// Bars reports an account problem, such as an invalid key or no credit.
 	Bars
-	// Cuts takes the notification whole, and ends the connection instead of answering.
+	// Cuts reads the whole request and closes the connection without responding.
 	Cuts
-	// Redirects answers that the notification is to be sent elsewhere, to another path of the service.
+	// Redirects redirects the request to another path on the same server.
 	Redirects
 )
 
@@ -51,41 +51,40 @@ func (b Behaviour) String() string {
 	return "unknown"
 }
 
-// PublisherHarness is a publisher and the receiver it sends to. The receiver should be a real one, over a real
-// connection: what goes wrong goes wrong there.
+// PublisherHarness pairs a publisher with its receiver. Connect them over a real connection, so that the suite
+// exercises network failures.
 type PublisherHarness interface {
-	// Publisher returns the same one every time. It should give up a dead connection, and try a new one, within a few
-	// seconds.
+	// Publisher returns the same publisher on every call. It should detect a dead connection and reconnect within a
+	// few seconds.
 	Publisher() notifyq.Publisher
-	// Behave changes the receiver from now on. The new behaviour holds when it returns. What happened under the old one
-	// is not undone: an event that met a Silent receiver may be acknowledged later or never.
+	// Behave sets the receiver's behaviour, which must be in effect when Behave returns. Events received while Silent
+	// may be acknowledged later or never.
 	Behave(Behaviour)
-	// Received is what the receiver accepted so far, in order. Repeats are included, unless the receiver itself drops
-	// them by their id. ID and Body at least are filled in. What it took while Silent may be there or not.
+	// Received returns the accepted events in order, with at least ID and Body set. It includes duplicates unless the
+	// receiver deduplicates by ID. Events received while Silent are optional.
 	Received() []notifyq.Event
 }
 
-// TestPublisher proves that a publisher keeps the contract of notifyq.Publisher, and of notifyq.EndpointPublisher if it
-// is one. Each promise is a subtest with a harness of its own; what open starts must end with the t that it is given,
-// goroutines included. The whole takes a few seconds. It is best run with -race: half of the contract is about
+// TestPublisher checks that a publisher satisfies the contract of notifyq.Publisher and, if implemented,
+// notifyq.EndpointPublisher. Each subtest calls open for a new harness, which must release its resources and
+// goroutines when t finishes. The suite takes a few seconds. Run it with -race, since much of the contract concerns
 // concurrency.
 //
 //	func TestContract(t *testing.T) {
 //		notifyqtest.TestPublisher(t, func(t *testing.T) notifyqtest.PublisherHarness { return newHarness(t) })
 //	}
 //
-// It proves that
+// It checks that:
 //
-//   - an accepted event arrives with its id and its exact bytes, on every attempt, and Wait returns nil only then;
-//   - Start does not wait for the acknowledgement, and Wait ends with its context, leaving the outcome unknown;
-//   - a refusal is marked by notifyq.Rejected, and nothing is sent under a context that has ended, which is marked by
+//   - every attempt carries the event's ID and exact body, and Wait returns nil only after an acknowledgement;
+//   - Start does not wait for the acknowledgement, and Wait reports an unknown outcome when its context is done;
+//   - a rejection returns notifyq.Rejected, and an already cancelled context sends nothing and returns
 //     notifyq.NotSent;
-//   - a receiver that is away or goes away leads to an error in time, never to nil, and does not have to come back to
-//     another publisher;
-//   - a hundred events at once arrive once each;
-//   - topics, keys and bodies at their worst do not panic or hang, and do no harm to the events behind them;
-//   - no error repeats an event's body or key, and Body is neither changed nor kept;
-//   - no goroutine is left.
+//   - an unavailable receiver causes a timely error, and the same publisher recovers when the receiver returns;
+//   - 100 concurrent events each arrive once;
+//   - malformed topics, keys and bodies cause no panic or hang, and do not affect later events;
+//   - errors do not contain the event's body or key, and Body is neither modified nor retained;
+//   - no goroutines leak.
 func TestPublisher(t *testing.T, open func(t *testing.T) PublisherHarness) {
 	for _, check := range publisherChecks() {
 		passed := false
@@ -96,7 +95,7 @@ func TestPublisher(t *testing.T, open func(t *testing.T) PublisherHarness) {
 				}
 			})
 		})
-		// A check that fails leaves calls behind that never return; they are not news.
+		// A failed check can leave blocked calls behind, so report leaks only if it passed.
 		if passed && left != "" {
 			t.Errorf("%s: leaked goroutines:\n%s", check.name, left)
 		}

@@ -9,7 +9,7 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// publisherCheck is one promise of the contract.
+// publisherCheck tests one requirement of the contract.
 type publisherCheck struct {
 	name string
 	try  func(*trial)
@@ -31,7 +31,7 @@ func publisherChecks() []publisherCheck {
 	}
 }
 
-// run returns what broke the contract, joined.
+// run returns the contract violations as one joined error.
 func (c publisherCheck) run(ctx context.Context, h PublisherHarness, l limits) error {
 	tr := &trial{PublisherHarness: h, ctx: ctx, publisher: h.Publisher(), limits: l}
 	c.try(tr)
@@ -224,7 +224,7 @@ func checkHundred(tr *trial) {
 	}
 }
 
-// poison is what no topic, key or body should be, and one day is.
+// poison returns events with malformed or extreme topics, keys and bodies.
 func poison() []event {
 	body := []byte(canary)
 	var events []event

@@ -17,16 +17,16 @@ import (
 // canary is in every body and key, and must be in no error.
 const canary = Canary
 
-// maxFaults is how many a check reports: what happens to one event of a hundred mostly happens to all.
+// maxFaults limits the failures reported per check, because one bug usually affects every event.
 const maxFaults = 10
 
-// limits is how long things may take.
+// limits holds the suite's timeouts.
 type limits struct {
 	start   time.Duration // Start, which only begins
 	late    time.Duration // a Wait, after its context has ended
 	accept  time.Duration // an acknowledgement
-	silence time.Duration // how long a receiver that never answers is listened to
-	away    time.Duration // the context of an event whose receiver is away
+	silence time.Duration // how long to wait for a silent receiver
+	away    time.Duration // deadline of an attempt while the receiver is unavailable
 	recover time.Duration // until a publisher delivers again
 }
 
@@ -39,7 +39,7 @@ func patient() limits {
 
 var errStuck = errors.New("the call did not return in time")
 
-// trial is one check on its way. What breaks the contract is collected as faults.
+// trial is the state of one running publisher check.
 type trial struct {
 	PublisherHarness
 	ctx       context.Context
@@ -48,7 +48,7 @@ type trial struct {
 	faults
 }
 
-// faults are what breaks the contract.
+// faults collects contract violations.
 type faults struct {
 	mu    sync.Mutex
 	found []error
@@ -69,7 +69,7 @@ func (f *faults) joined() error {
 	return errors.Join(f.found...)
 }
 
-// event is one that is to be published, with what its body has to stay.
+// event is a test event and a copy of its original body.
 type event struct {
 	notifyq.Event
 	want []byte
@@ -103,7 +103,7 @@ func (tr *trial) within(d time.Duration) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(tr.ctx, d)
 }
 
-// start calls Start and judges what every call of it has to keep.
+// start calls Start and checks the rules that apply to every call.
 func (tr *trial) start(ctx context.Context, e event) (notifyq.Pending, error) {
 	now := make(chan struct{})
 	close(now)
@@ -116,7 +116,7 @@ func (tr *trial) start(ctx context.Context, e event) (notifyq.Pending, error) {
 	return pending, err
 }
 
-// wait calls Wait, and then overwrites the body, which the publisher has no claim to any more.
+// wait calls Wait and then overwrites the body, to detect a publisher that retains it.
 func (tr *trial) wait(ctx context.Context, e event, pending notifyq.Pending) error {
 	_, err := call(ctx.Done(), tr.limits.late, func() (struct{}, error) { return struct{}{}, pending.Wait(ctx) })
 	tr.check("Wait", e, err)
@@ -140,7 +140,7 @@ func (tr *trial) send(ctx context.Context, e event) error {
 	return tr.wait(ctx, e, pending)
 }
 
-// deliver sends what has to be accepted, and looks at once whether it was.
+// deliver publishes e and checks that the receiver accepted it.
 func (tr *trial) deliver(e event) {
 	ctx, cancel := tr.within(tr.limits.accept)
 	defer cancel()
@@ -194,7 +194,7 @@ func (tr *trial) copies(e event) (found []notifyq.Event) {
 	return found
 }
 
-// check collects what no call may do, whatever comes of the event.
+// check reports hangs, panics and errors that leak event data.
 func (tr *trial) check(method string, e event, err error) {
 	var panicked *panicError
 	switch {
@@ -212,7 +212,7 @@ type panicError struct{ value any }
 
 func (e *panicError) Error() string { return fmt.Sprintf("panic: %v", e.value) }
 
-// call returns what f does, or errStuck if f has not returned when ended has been closed for as long as late.
+// call returns the result of f, or errStuck if f is still running late after ended is closed.
 func call[T any](ended <-chan struct{}, late time.Duration, f func() (T, error)) (T, error) {
 	type outcome struct {
 		value T

@@ -6,54 +6,55 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// Canary is in the recipient and the payload of each notification with which TestProvider tries a provider. Put it into the secrets of the
-// provider and into the path of its URL too, and into what the service answers: no error may repeat it.
+// Canary is a marker for detecting leaks: the suite fails if an error contains it. TestProvider puts it in the
+// notifications it sends. Also include it in the provider's secrets, its URL path and the server's error responses.
 const Canary = "canary-6f0d2b9ae1"
 
-// Request is what a service was asked to send.
+// Request is a send request as the service received it.
 type Request struct {
-	// Key is the delivery key, wherever the provider puts it: an idempotency key, a tag, a callback's URL.
+	// Key is the delivery key, taken from wherever the provider sends it, such as a header, a tag or a callback URL.
 	Key string
-	// Recipient is to whom.
+	// Recipient is the destination address.
 	Recipient string
-	// Text is what the recipient will read.
+	// Text is the message text.
 	Text string
 }
 
-// ProviderHarness is a provider and the service behind it. The service should be reached over a real connection: what
-// goes wrong goes wrong there. HTTPService makes one for a provider that speaks HTTP.
+// ProviderHarness pairs a provider with a fake service. Connect them over a real connection, so that the suite
+// exercises network failures. HTTPService creates a harness for HTTP-based providers.
 type ProviderHarness interface {
-	// Provider returns the same one every time.
+	// Provider returns the same provider on every call.
 	Provider() notifyq.Provider
-	// Notification is one that the provider takes, of which the recipient reads text. The suite fills in the rest.
+	// Notification returns a valid delivery whose message is text. The suite sets the key, attempt and tenant.
 	Notification(text string) notifyq.Delivery
-	// Behave changes the service from now on. The new behaviour holds when it returns. It returns false for Redirects
-	// and Defers if the protocol knows no such thing.
+	// Behave sets the service's behaviour, which must be in effect when Behave returns. It returns false for
+	// Redirects or Defers if the protocol has no equivalent.
 	Behave(Behaviour) bool
-	// Requests are what the service has read whole so far, in order, whatever it answered.
+	// Requests returns every request that the service has read completely, in order, regardless of the response.
 	Requests() []Request
 }
 
-// TestProvider proves that a provider keeps the contract of notifyq.Provider. Each promise is a subtest with a harness of its
-// own; what open starts must end with the t that it is given, goroutines included. The whole takes a few seconds, and is
-// best run with -race.
+// TestProvider checks that a provider satisfies the contract of notifyq.Provider. Each subtest calls open for a new
+// harness, which must release its resources and goroutines when t finishes. The suite takes a few seconds. Run it
+// with -race.
 //
 //	func TestContract(t *testing.T) {
 //		notifyqtest.TestProvider(t, func(t *testing.T) notifyqtest.ProviderHarness { return newHarness(t) })
 //	}
 //
-// It proves that
+// It checks that:
 //
-//   - an accepted notification arrives with its whole text, whatever the alphabet, and the payload is left alone;
-//   - every attempt has the same key, and is one request: the provider does not repeat by itself, nor follow a redirect;
-//   - a refusal is marked by notifyq.Permanent, one that names a time by notifyq.RetryAfter or SlowDown, and one of the account
-//     by notifyq.Misconfigured;
-//   - after a notification that was sent and not answered the outcome is unknown, and Deliver ends with its context;
-//   - a service that can't be reached leads to notifyq.NotSent or Unavailable, and so does a context that has ended;
-//   - a hundred at once arrive once each, and none is mixed up with another;
-//   - large, empty and broken notifications neither panic nor hang, and arrive whole or not at all;
-//   - no error repeats the recipient, the payload, a secret or the URL's path, and the provider prints no secret;
-//   - no goroutine is left.
+//   - the text arrives intact in any script, and the payload is not modified;
+//   - each attempt is one request with the same key: the provider neither retries nor follows redirects;
+//   - a rejection returns notifyq.Permanent, a requested delay notifyq.RetryAfter or SlowDown, and an account problem
+//     notifyq.Misconfigured;
+//   - a request without a response is ambiguous, and Deliver returns when its context is done;
+//   - an unreachable service or an already cancelled context returns notifyq.NotSent or Unavailable;
+//   - 100 concurrent notifications each arrive once, with their own data;
+//   - large, empty and malformed notifications cause no panic or hang, and are never truncated;
+//   - errors do not contain the recipient, payload, secrets or URL path, and printing the provider reveals no
+//     secrets;
+//   - no goroutines leak.
 func TestProvider(t *testing.T, open func(t *testing.T) ProviderHarness) {
 	for _, check := range providerChecks() {
 		passed := false

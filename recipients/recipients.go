@@ -1,18 +1,19 @@
-// Package recipients makes one recipient of several spellings, for rate limits, lists, bulk redrives and erasure:
+// Package recipients normalizes email addresses and phone numbers, so that rate limits, listing, bulk redrives and
+// erasure treat different spellings as one recipient:
 //
 //	client, err := notifyq.NewClient(pool, notifyq.ClientConfig{
 //		RecipientKey: recipients.Keys(recipients.Config{Country: "DE"}),
 //	})
 //
-// The provider still gets the recipient as it was given.
+// Only the recipient key is normalized. The provider receives the original recipient.
 //
-//   - EMAIL: upper and lower case are one, and so are bücher.example and xn--bcher-kva.example.
-//   - SMS: 0171 1234567, 0049 171 1234567 and +49 171 1234567 are one.
-//   - Every other channel: the recipient stays as it is, since push tokens differ by case.
+//   - EMAIL: case is ignored, and bücher.example equals xn--bcher-kva.example.
+//   - SMS: 0171 1234567, 0049 171 1234567 and +49 171 1234567 have the same key.
+//   - Other channels: the recipient is unchanged, because push tokens are case-sensitive.
 //
-// What is no address or no valid number keeps the key that it has without this package.
+// A recipient that is not a valid address or phone number keeps its default key.
 //
-// A channel of your own can follow the rules of another one:
+// A custom channel can reuse the rules of a built-in channel:
 //
 //	keys := recipients.Keys(recipients.Config{Country: "DE"})
 //	cfg.Channels = []notifyq.Channel{"whatsapp"}
@@ -38,18 +39,18 @@ import (
 	"github.com/notifyq/notifyq/internal/intake/address"
 )
 
-// Config says what a spelling alone does not tell. The zero value is usable.
+// Config configures normalization. The zero value is ready to use.
 type Config struct {
-	// Country is where phone numbers without a country code belong: two letters as in ISO 3166, such as "GB". Empty leaves those numbers
-	// as they are.
+	// Country is the ISO 3166 two-letter code, such as "GB", assumed for phone numbers without a country code. If it
+	// is empty, such numbers are not normalized.
 	Country string
-	// Aliases makes ann+shop@example.com and ann@example.com one recipient, and at Gmail a.nn@gmail.com and ann@gmail.com too. Then whoever
-	// erases one of them erases all. Some domains give such addresses to different people. Jobs from before this was set are found by the
-	// alias that they have.
+	// Aliases treats ann+shop@example.com as ann@example.com and, for Gmail, a.nn@gmail.com as ann@gmail.com. Erasing
+	// one alias then erases all of them, although some domains assign such addresses to different people. Jobs
+	// scheduled before Aliases was enabled are still found by their original alias.
 	Aliases bool
 }
 
-// Check tells whether Keys takes the configuration: nil, or a *notifyq.InvalidError.
+// Check validates the configuration. It returns nil or a *notifyq.InvalidError.
 func (c Config) Check() error {
 	if c.Country != "" && !phonenumbers.GetSupportedRegions()[c.Country] {
 		return &notifyq.InvalidError{Field: "Country", Rule: `must be an uppercase two-letter ISO 3166 code, such as "GB"`}
@@ -57,8 +58,11 @@ func (c Config) Check() error {
 	return nil
 }
 
-// Keys returns a function for notifyq.ClientConfig.RecipientKey. It is safe for concurrent use, and no recipient makes it fail. Keys itself
-// panics if Config.Check returns an error, since national numbers would silently count apart: check a country that comes from a setting.
+// Keys returns a function for notifyq.ClientConfig.RecipientKey. The function accepts any recipient and is safe for
+// concurrent use.
+//
+// Keys panics if cfg is invalid, because national numbers would otherwise silently get separate keys. Call
+// Config.Check first if Country is not a constant.
 func Keys(cfg Config) func(channel notifyq.Channel, recipient string) string {
 	if err := cfg.Check(); err != nil {
 		panic("recipients.Keys: " + err.Error())
@@ -84,10 +88,10 @@ func Keys(cfg Config) func(channel notifyq.Channel, recipient string) string {
 	}
 }
 
-// domains are read as browsers do, but for names that no mail server can have.
+// domains maps names as browsers do, but rejects names that a mail server cannot have.
 var domains = idna.New(idna.MapForLookup(), idna.BidiRule(), idna.CheckHyphens(false), idna.VerifyDNSLength(true))
 
-// email is empty for an id, and for a text that is more than an address.
+// email returns the normalized address, or "" if text is not a plain address.
 func (c Config) email(text string) string {
 	name, domain, _ := strings.Cut(text, "@")
 	if strings.ContainsAny(text, `"(),:;<>[]\`) {
@@ -113,7 +117,7 @@ func withoutAlias(name, domain string) (string, string) {
 	return cmp.Or(plain, name), domain
 }
 
-// phone is empty for a number that no country has given out: it may be a short code, or an id that the provider knows.
+// phone returns the E.164 form, or "" for an invalid number, which may be a short code or a provider's ID.
 func (c Config) phone(number string) string {
 	if strings.Trim(number, "+()0123456789") != "" { // phonenumbers would read letters as digits
 		return ""
@@ -126,7 +130,8 @@ func (c Config) phone(number string) string {
 	return e164(number, c.Country)
 }
 
-// lacksPlus tells 49171… from a national number. Where those begin with no 0 or the like, only phonenumbers can tell by their length.
+// lacksPlus reports whether number is international without its plus, like 49171…. In countries without a trunk
+// prefix, phonenumbers decides by length instead.
 func (c Config) lacksPlus(number string) bool {
 	return phonenumbers.GetNddPrefixForRegion(c.Country, true) != "" &&
 		strings.HasPrefix(number, strconv.Itoa(phonenumbers.GetCountryCodeForRegion(c.Country)))

@@ -4,7 +4,7 @@ import "github.com/notifyq/notifyq/providers/internal/vendorapi"
 
 const responses = "[responses](https://developer.apple.com/documentation/usernotifications/handling-notification-responses-from-apns)"
 
-// answers is read from its beginning, and the first row that fits counts. docs/providers/apns.md shows the same table.
+// responses is matched in order; the first matching row applies. docs/providers/apns.md shows the same table.
 var answers = vendorapi.Answers{
 	{Status: "2xx", Outcome: vendorapi.Accepted, Why: "`apns-id` becomes the `ProviderID`", Source: responses},
 	{Status: "410", Outcome: vendorapi.Permanent, Why: "the app was uninstalled; delete the token", Source: responses},

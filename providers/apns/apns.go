@@ -1,24 +1,26 @@
-// Package apns delivers notifications to iPhones and other devices of Apple's through the Apple Push Notification service.
+// Package apns sends push notifications to Apple devices through the Apple Push Notification service (APNs).
 //
 //	push, err := apns.New(apns.Config{Key: pem, KeyID: "ABC123DEFG", TeamID: "DEF123GHIJ", Topic: "example.shop.app"})
 //
-// The payload is that of all push providers; see docs/providers.md. Members of its object "apns" go into Apple's payload as they are:
-// {"apns":{"aps":{"sound":"default"}}}. The recipient is a device token, in hexadecimal.
+// It accepts the push payload described in docs/providers/payloads.md. Fields of the "apns" object are merged into
+// the APNs payload, as in {"apns":{"aps":{"sound":"default"}}}. The recipient is a hexadecimal device token.
 //
-// # Not once
+// # Duplicates
 //
-// The delivery key is the apns-id, but Apple does not promise to drop a second message with the same one. After a request without an answer,
-// and after a 500, nobody knows whether the message goes out. That is ambiguous, and the notification's OnAmbiguous decides. The key is the
-// collapse id, too, so that a second copy takes the place of the first on the screen.
+// The delivery key is sent as the apns-id, but Apple does not guarantee deduplication. If a request gets no response
+// or a 500, the outcome is ambiguous: the job's OnAmbiguous policy either retries it, risking a duplicate, or
+// dead-letters it. The key is also the default collapse ID, so a duplicate replaces the original on screen.
 //
 // # Receipts
 //
-// Apple reports nothing later. The app finds the delivery key in the payload, as "notifyq". The receipt's ProviderID is the apns-id.
+// APNs sends no delivery reports. The app receives the delivery key in the payload field "notifyq". The receipt's
+// ProviderID is the apns-id.
 //
-// # Not tried
+// # Limitations
 //
-// The package was tested against answers as Apple documents them, and never against the real service: neither its tokens, its limits nor how
-// it takes the connections of many deliveries that begin at once. Only tokens are supported, no certificates, and no Live Activities and broadcasts.
+// The package is tested against documented responses, not against the live service. Authentication, rate limits and
+// bursts of new connections are unverified. Certificate authentication, Live Activities and broadcasts are not
+// supported.
 package apns
 
 import (
@@ -40,13 +42,13 @@ import (
 	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
 
-// Where Apple's servers are. An app that Xcode has put on a device has a token for the second.
+// Base URLs of APNs. Device tokens of development builds work only with SandboxURL.
 const (
 	DefaultURL = "https://api.push.apple.com"
 	SandboxURL = "https://api.sandbox.push.apple.com"
 )
 
-// Types of messages, for Config.Type.
+// Push types for Config.Type.
 const (
 	Alert      = "alert"
 	Background = "background"
@@ -59,23 +61,23 @@ const (
 	maxVoIPBytes = 5120
 )
 
-// Config is what New needs. Key, KeyID, TeamID and Topic are required.
+// Config configures a Provider. Key, KeyID, TeamID and Topic are required.
 type Config struct {
-	// Key is the private key that Apple gives as a file, AuthKey_….p8: its contents, not its name.
+	// Key is the contents of the signing key file, AuthKey_….p8.
 	Key string `json:"-"`
-	// KeyID is the key's, of 10 characters.
+	// KeyID is the 10-character key ID.
 	KeyID string
-	// TeamID is that of the developer's account, of 10 characters.
+	// TeamID is the 10-character Apple Developer team ID.
 	TeamID string
-	// Topic is the app's bundle id: example.shop.app. VoIP wants .voip after it.
+	// Topic is the app's bundle ID, such as example.shop.app. For VoIP, append ".voip".
 	Topic string
-	// Type is Alert, Background or VoIP. Empty is Background for a payload that shows nothing, and Alert for others.
+	// Type is Alert, Background or VoIP. The default is Background for silent payloads and Alert otherwise.
 	Type string
-	// URL replaces DefaultURL: SandboxURL, or a server in tests.
+	// URL overrides DefaultURL, for example with SandboxURL.
 	URL string `json:"-"`
 }
 
-// Format prints no secret, whatever the verb.
+// Format implements fmt.Formatter. It prints only the provider's name, so that secrets stay out of logs.
 func (Config) Format(f fmt.State, _ rune) { _, _ = io.WriteString(f, "apns") }
 
 // Provider sends push messages. It is safe for concurrent use.
@@ -90,8 +92,8 @@ var (
 	deviceForm = regexp.MustCompile(`^[0-9a-fA-F]{16,200}$`)
 )
 
-// New checks the configuration and connects to nothing. The error for a bad field is a *notifyq.InvalidError, which
-// names it and never shows its value.
+// New validates cfg and returns a Provider without connecting. If a field is invalid, it returns a
+// *notifyq.InvalidError that names the field but omits its value.
 func New(cfg Config) (*Provider, error) {
 	api := vendorapi.New("apns", answers, read)
 	key, err := es256.ParseKey(cfg.Key)
@@ -119,19 +121,19 @@ func New(cfg Config) (*Provider, error) {
 	return &Provider{api}, nil
 }
 
-// Check tells whether a payload can be delivered: nil, or an error that has a *notifyq.InvalidError inside. It names the member and
-// the rule that it breaks, and never shows its value. Nothing is sent. VoIP may have a kilobyte more than Check allows.
+// Check validates a payload without sending it. The error wraps a *notifyq.InvalidError that names the field and the
+// rule but omits the value. Check applies the 4,096-byte limit even though VoIP payloads may have 5,120 bytes.
 func Check(payload json.RawMessage) error {
 	_, err := Config{}.message(notifyq.Delivery{Payload: payload})
 	return err
 }
 
-// Deliver sends one message to one device. docs/providers/apns.md has the outcomes.
+// Deliver sends one message to one device. See docs/providers/apns.md for how responses are classified.
 func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
 	return p.api.Deliver(ctx, d)
 }
 
-// CloseIdleConnections closes the connections that no request is using. They close by themselves after 90 s.
+// CloseIdleConnections closes idle connections, which otherwise time out after 90 s.
 func (p *Provider) CloseIdleConnections() { p.api.Transport.CloseIdleConnections() }
 
 type message struct {
@@ -207,7 +209,7 @@ func (c Config) request(ctx context.Context, d notifyq.Delivery, t *tokens) (*ht
 		req.Header.Set(name, value)
 	}
 	if m.kind == Background {
-		req.Header.Set("apns-priority", "5") // Apple takes no other
+		req.Header.Set("apns-priority", "5") // required for background pushes
 	}
 	if m.TTL != nil {
 		req.Header.Set("apns-expiration", push.Expiration(*m.TTL, now))
@@ -221,15 +223,15 @@ func read(header http.Header, body []byte) (id, code string) {
 	return header.Get("apns-id"), found.Reason
 }
 
-// Apple wants a token that is between 20 and 60 minutes old to be replaced, and the same one from all who use a key.
+// Apple requires a new token every 20 to 60 minutes, shared by all users of a key.
 const (
 	renewEvery = 30 * time.Minute
-	// atLeast keeps a clock that is ahead from making tokens of the future.
+	// atLeast backdates tokens to tolerate a fast clock.
 	atLeast = 5 * time.Minute
 )
 
-// tokens gives all workers the same token at the same time, without a word between them: its time is a round one, and its signature
-// has nothing random.
+// tokens gives all workers the same token without coordination: the issue time is rounded and the signature is
+// deterministic.
 type tokens struct {
 	key           *ecdsa.PrivateKey
 	keyID, teamID string

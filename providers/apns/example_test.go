@@ -36,7 +36,7 @@ func Example() {
 	// payload: data must not have the member aps
 }
 
-// exampleKey stands for the one that Apple makes.
+// exampleKey generates a stand-in for a key from Apple.
 func exampleKey() string {
 	key, _ := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	der, _ := x509.MarshalPKCS8PrivateKey(key)

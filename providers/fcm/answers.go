@@ -7,7 +7,7 @@ const (
 	quotas     = "[quotas](https://firebase.google.com/docs/cloud-messaging/throttling-and-quotas)"
 )
 
-// answers is read from its beginning, and the first row that fits counts. docs/providers/fcm.md shows the same table.
+// responses is matched in order; the first matching row applies. docs/providers/fcm.md shows the same table.
 var answers = vendorapi.Answers{
 	{Status: "2xx", Outcome: vendorapi.Accepted, Why: "`name` becomes the `ProviderID`", Source: "[send](https://firebase.google.com/docs/reference/fcm/rest/v1/projects.messages/send)"},
 	{Status: "404", Codes: "UNREGISTERED", Outcome: vendorapi.Permanent, Why: "the app was uninstalled; delete the token", Source: errorCodes},

@@ -21,7 +21,7 @@ func Example() {
 	defer func() { _ = os.RemoveAll(filepath.Dir(example)) }()
 	_ = os.Setenv("FCM_SERVICE_ACCOUNT", example)
 
-	file, err := os.ReadFile(os.Getenv("FCM_SERVICE_ACCOUNT")) // service-account.json, from the console of Firebase
+	file, err := os.ReadFile(os.Getenv("FCM_SERVICE_ACCOUNT")) // service-account.json from the Firebase console
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -38,7 +38,7 @@ func Example() {
 	// payload: title must be a string
 }
 
-// exampleFile stands for the one that Google makes.
+// exampleFile generates a stand-in for a key file from Google.
 func exampleFile() string {
 	key, _ := rsa.GenerateKey(rand.Reader, 2048)
 	der, _ := x509.MarshalPKCS8PrivateKey(key)

@@ -1,26 +1,26 @@
-// Package fcm delivers notifications to apps on Android, on Apple's devices and in browsers through Firebase Cloud Messaging.
+// Package fcm sends push notifications to Android, Apple and web apps through Firebase Cloud Messaging.
 //
 //	file, err := os.ReadFile("service-account.json")
 //	push, err := fcm.New(fcm.Config{ServiceAccount: string(file)})
 //
-// The payload is that of all push providers; see docs/providers.md. Members of its object "fcm" go into FCM's message as they are. The
-// recipient is the registration token of a device.
+// It accepts the push payload described in docs/providers/payloads.md. Fields of the "fcm" object are merged into the
+// FCM message. The recipient is a device's registration token.
 //
-// # Not once
+// # Duplicates
 //
-// FCM has no idempotency keys. After a request without an answer, and after most 5xx, nobody knows whether the message goes out. That is
-// ambiguous, and the notification's OnAmbiguous decides. A second copy takes the place of the first on the screen: on Android its tag is
-// the delivery key, and on Apple's devices its collapse id.
+// FCM has no idempotency keys. If a request gets no response or a 5xx other than 503, the outcome is ambiguous: the
+// job's OnAmbiguous policy either retries it, risking a duplicate, or dead-letters it. The delivery key is the
+// Android tag and the APNs collapse ID, so a duplicate replaces the original on screen.
 //
 // # Receipts
 //
-// The app finds the delivery key in the message's data, as "notifyq", and can report what became of it. The receipt's ProviderID is
-// FCM's name of the message.
+// The app receives the delivery key in the data field "notifyq" and can use it to confirm delivery. The receipt's
+// ProviderID is the FCM message name.
 //
-// # Not tried
+// # Limitations
 //
-// The package was tested against answers as Google documents them, and never against the real service: neither its tokens, its quotas,
-// nor how it counts the size of a message. Topics and conditions are not supported.
+// The package is tested against documented responses, not against the live service. Authentication, quotas and the
+// size calculation are unverified. Topics and conditions are not supported.
 package fcm
 
 import (
@@ -41,21 +41,22 @@ import (
 )
 
 const (
-	// DefaultURL is where FCM's API is.
+	// DefaultURL is the base URL of the FCM API.
 	DefaultURL = "https://fcm.googleapis.com"
 	// maxBytes is FCM's limit for what the device gets.
 	maxBytes = 4096
 )
 
-// Config is what New needs. ServiceAccount is required.
+// Config configures a Provider. ServiceAccount is required.
 type Config struct {
-	// ServiceAccount is the file of a service account that may send, as the console of Firebase gives it: its contents, not its name.
+	// ServiceAccount is the contents of a service account's JSON key file from the Firebase console. The account
+	// needs permission to send messages.
 	ServiceAccount string `json:"-"`
-	// URL replaces DefaultURL, in tests for one.
+	// URL overrides DefaultURL, for example in tests.
 	URL string `json:"-"`
 }
 
-// Format prints no secret, whatever the verb.
+// Format implements fmt.Formatter. It prints only the provider's name, so that secrets stay out of logs.
 func (Config) Format(f fmt.State, _ rune) { _, _ = io.WriteString(f, "fcm") }
 
 // Provider sends push messages. It is safe for concurrent use.
@@ -67,8 +68,8 @@ type Provider struct {
 
 var _ notifyq.Provider = (*Provider)(nil)
 
-// New checks the configuration and connects to nothing. The error for a bad field is a *notifyq.InvalidError, which
-// names it and never shows its value.
+// New validates cfg and returns a Provider without connecting. If a field is invalid, it returns a
+// *notifyq.InvalidError that names the field but omits its value.
 func New(cfg Config) (*Provider, error) {
 	api := vendorapi.New("fcm", answers, read)
 	url, err := api.Endpoint(cfg.URL, DefaultURL)
@@ -100,14 +101,14 @@ func New(cfg Config) (*Provider, error) {
 	return &Provider{api, tokens.forget}, nil
 }
 
-// Check tells whether a payload can be delivered: nil, or an error that has a *notifyq.InvalidError inside. It names the member and
-// the rule that it breaks, and never shows its value. Nothing is sent.
+// Check validates a payload without sending it. The error wraps a *notifyq.InvalidError that names the field and the
+// rule but omits the value.
 func Check(payload json.RawMessage) error {
 	_, err := message(notifyq.Delivery{Payload: payload})
 	return err
 }
 
-// Deliver sends one message to one device. docs/providers/fcm.md has the outcomes.
+// Deliver sends one message to one device. See docs/providers/fcm.md for how responses are classified.
 func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
 	receipt, err := p.api.Deliver(ctx, d)
 	var refusal *vendorapi.Refusal
@@ -117,7 +118,7 @@ func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Rec
 	return receipt, err
 }
 
-// CloseIdleConnections closes the connections that no request is using. They close by themselves after 90 s.
+// CloseIdleConnections closes idle connections, which otherwise time out after 90 s.
 func (p *Provider) CloseIdleConnections() { p.api.Transport.CloseIdleConnections() }
 
 func message(d notifyq.Delivery) (map[string]any, error) {

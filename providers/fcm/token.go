@@ -26,7 +26,8 @@ const (
 	tokenTimeout = 10 * time.Second
 	// renewBefore is how long before its end a token, which is good for an hour, is replaced.
 	renewBefore = 5 * time.Minute
-	// askEvery spares those who deliver from waiting for a token server that is away, while the old token is good.
+	// askEvery limits refresh attempts while the current token is valid, so that an unavailable token server does not
+	// delay every delivery.
 	askEvery = 30 * time.Second
 )
 
@@ -67,7 +68,7 @@ func parseAccount(api *vendorapi.API, text string) (account, error) {
 type tokens struct {
 	cfg       jwt.Config
 	transport *http.Transport
-	turn      chan struct{} // who holds it may ask, and use the fields below
+	turn      chan struct{} // guards refreshes and the fields below
 	last      *oauth2.Token // nil before the first
 	asked     time.Time
 }
@@ -103,7 +104,7 @@ func (t *tokens) get(ctx context.Context) (string, error) {
 	return t.last.AccessToken, nil
 }
 
-// forget makes the next delivery ask for a new token. If somebody is asking already, that one is new.
+// forget discards the cached token, unless a refresh is already in progress.
 func (t *tokens) forget() {
 	select {
 	case t.turn <- struct{}{}:
@@ -139,7 +140,8 @@ func (f roundTrip) RoundTrip(r *http.Request) (*http.Response, error) { return f
 
 var tokenErrorCode = regexp.MustCompile(`^[a-z_]{1,64}$`)
 
-// tokenError tells why there is no token. The errors themselves may quote the URL and the answer.
+// tokenError classifies a failed token request. It drops the original error, which may quote the URL and the
+// response.
 func tokenError(ctx context.Context, err, failed error) error {
 	var refused *oauth2.RetrieveError
 	var certificate *tls.CertificateVerificationError

@@ -10,13 +10,13 @@ import (
 	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
 
-// StatusError is an answer that is not a 2xx. It is inside the error of Deliver; errors.As finds it.
+// StatusError describes a non-2xx response. Use errors.As to extract it from the error returned by Deliver.
 type StatusError struct {
 	// Status is the status code.
 	Status int
-	// Code is the member "code" of a JSON object in the answer, or empty.
+	// Code is the "code" field of a JSON response, if any.
 	Code string
-	// Words are what the endpoint says itself, up to 300 bytes, without what it repeats of the notification or of the secrets.
+	// Words is the endpoint's error message, truncated to 300 bytes, with notification data and secrets redacted.
 	Words string
 }
 
@@ -34,8 +34,7 @@ func (p *Provider) refused(status int, code string, body []byte, d notifyq.Deliv
 
 var codeForm = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_.:-]{0,63}$`)
 
-// read finds what is of interest in an answer. What is no JSON object has none of it. To have no id is no failure: the endpoint
-// has accepted.
+// read extracts the message ID and error code from a JSON response. Both are optional.
 func read(_ http.Header, body []byte) (id, code string) {
 	var found struct{ ID, Code json.RawMessage }
 	_ = json.Unmarshal(bytes.TrimSpace(body), &found)

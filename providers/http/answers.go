@@ -4,7 +4,7 @@ import "github.com/notifyq/notifyq/providers/internal/vendorapi"
 
 const idempotencyKey = "[Idempotency-Key](https://datatracker.ietf.org/doc/draft-ietf-httpapi-idempotency-key-header/)"
 
-// answers is read from its beginning, and the first row that fits counts. docs/providers.md shows the same table.
+// responses is matched in order; the first matching row applies. docs/providers/http.md shows the same table.
 var answers = vendorapi.Answers{
 	{Status: "2xx", Outcome: vendorapi.Accepted, Why: "`id` becomes the `ProviderID`", Source: "RFC 9110, 15.3"},
 	{Status: "401, 402, 403, 407", Outcome: vendorapi.Misconfigured, Why: "access denied or out of credit", Source: "RFC 9110, 15.5.2 to 15.5.4, 15.5.8"},

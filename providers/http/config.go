@@ -20,7 +20,7 @@ import (
 	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
 
-// Defaults of Config.
+// Default values of Config fields.
 const (
 	DefaultUserAgent      = "notifyq"
 	DefaultConnectTimeout = 5 * time.Second
@@ -30,32 +30,33 @@ const (
 // maxURLBytes is what servers and proxies between them take.
 const maxURLBytes = 2048
 
-// Config is what New needs. URL is required; every other zero value is the stated default. It prints without the URL's
-// user, path and query and without the headers.
+// Config configures a Provider. Only URL is required. Printing a Config omits the headers and the URL's credentials,
+// path and query.
 type Config struct {
-	// URL is the endpoint: https or http, with a host, without fragment, at most 2,048 bytes. All of it but the host may
-	// be secret.
+	// URL is the http or https endpoint. It must have a host, no fragment, and at most 2,048 bytes. Its credentials,
+	// path and query are treated as secret.
 	URL string `json:"-"`
-	// Header is sent with every request: an Authorization, say. It may not set what the provider sets itself
-	// (Content-Type, Content-Length, Idempotency-Key, Host and what governs the connection), nor Authorization beside a
-	// user in the URL.
+	// Header holds extra headers for every request, such as Authorization. It must not set Content-Type,
+	// Content-Length, Idempotency-Key, Host, User-Agent, Traceparent or connection headers. It must not set
+	// Authorization if URL contains credentials.
 	Header http.Header `json:"-"`
-	// Secrets sign every request as Standard Webhooks has it, the newest first: at most 10, each 24 to 64 random bytes in standard base64, with
-	// or without "whsec_" before them. notifyq.VerifyWebhook checks it. None by default.
+	// Secrets enables Standard Webhooks signatures, which notifyq.VerifyWebhook verifies. List up to 10 secrets,
+	// newest first. Each is 24 to 64 random bytes in standard base64, with an optional "whsec_" prefix. By default
+	// requests are unsigned.
 	Secrets []string `json:"-"`
-	// UserAgent is who asks. Empty means notifyq.
+	// UserAgent is the User-Agent header. The default is "notifyq".
 	UserAgent string
-	// ConnectTimeout bounds lookup and connecting, and then the TLS handshake. Zero means 5 s.
+	// ConnectTimeout limits DNS lookup plus connecting and, separately, the TLS handshake. The default is 5 s.
 	ConnectTimeout time.Duration
-	// MaxIdle is how many connections are kept for the next requests. As many as run at once, or more, avoids making new
-	// ones under load. Zero means 100.
+	// MaxIdle is the maximum number of idle connections. Set it to at least the delivery concurrency to avoid
+	// reconnecting under load. The default is 100.
 	MaxIdle int
-	// TLS replaces the default client configuration: the system's roots, TLS 1.2 or later. A MinVersion that is 0
-	// becomes TLS 1.2, and one below that is an error. Only with https.
+	// TLS overrides the default TLS configuration (system roots, TLS 1.2 or later) and requires an https URL. A zero
+	// MinVersion means TLS 1.2; lower versions are an error.
 	TLS *tls.Config
 }
 
-// String is the URL without user, path and query.
+// String returns the scheme and host of the URL.
 func (c Config) String() string {
 	u, err := url.Parse(c.URL)
 	if err != nil || u.Host == "" {
@@ -64,10 +65,10 @@ func (c Config) String() string {
 	return u.Scheme + "://" + u.Host
 }
 
-// Format prints String for every verb, so that %+v and %#v show no secret.
+// Format implements fmt.Formatter. It prints String for every verb, so that %+v and %#v do not reveal secrets.
 func (c Config) Format(f fmt.State, _ rune) { _, _ = f.Write([]byte(c.String())) }
 
-// LogValue is String.
+// LogValue implements slog.LogValuer and returns the same text as String.
 func (c Config) LogValue() slog.Value { return slog.StringValue(c.String()) }
 
 func (c Config) withDefaults() Config {

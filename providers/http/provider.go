@@ -30,13 +30,13 @@ type Provider struct {
 	keys   []signature.Key // none if requests are not signed
 	api    *vendorapi.API
 
-	secrets []string // what an endpoint may repeat of them, in lower case
+	secrets []string // lowercase strings to redact from responses
 }
 
 var _ notifyq.Provider = (*Provider)(nil)
 
-// New checks the configuration and connects to nothing. The error for a bad field is a *notifyq.InvalidError, which
-// names it and never shows its value.
+// New validates cfg and returns a Provider without connecting. If a field is invalid, it returns a
+// *notifyq.InvalidError that names the field but omits its value.
 func New(cfg Config) (*Provider, error) {
 	target, err := cfg.target()
 	if err != nil {
@@ -77,7 +77,7 @@ func New(cfg Config) (*Provider, error) {
 	return p, nil
 }
 
-// secretsOf lists the words of what opens an endpoint.
+// secretsOf returns the words of the endpoint's credentials, for redaction.
 func secretsOf(target *url.URL, password string, header http.Header) (words []string) {
 	all := []string{password, target.Path}
 	for _, values := range target.Query() {
@@ -94,12 +94,12 @@ func secretsOf(target *url.URL, password string, header http.Header) (words []st
 	return words
 }
 
-// Deliver posts one notification. The package comment has the outcomes.
+// Deliver posts one notification. See the package documentation for how errors are classified.
 func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
 	return p.api.Deliver(ctx, d)
 }
 
-// Check tells whether a payload can be delivered: nil, or an error that has a *notifyq.InvalidError inside. Any JSON can.
+// Check accepts any valid JSON payload. Otherwise it returns a *notifyq.InvalidError.
 func Check(payload json.RawMessage) error {
 	if len(payload) > 0 && !json.Valid(payload) {
 		return &notifyq.InvalidError{Field: "Payload", Rule: "must be a JSON value"}
@@ -107,17 +107,16 @@ func Check(payload json.RawMessage) error {
 	return nil
 }
 
-// CloseIdleConnections closes the connections that no request is using. A Provider that is not needed any more leaves
-// nothing behind after it; without it they close by themselves after 90 s.
+// CloseIdleConnections closes idle connections, which otherwise time out after 90 s. No other cleanup is needed.
 func (p *Provider) CloseIdleConnections() { p.api.Transport.CloseIdleConnections() }
 
-// String is the URL without user, path and query.
+// String returns the scheme and host of the URL.
 func (p *Provider) String() string { return p.name }
 
-// Format prints String for every verb, so that %#v shows no secret.
+// Format implements fmt.Formatter. It prints String for every verb, so that %+v and %#v do not reveal secrets.
 func (p *Provider) Format(f fmt.State, _ rune) { _, _ = f.Write([]byte(p.name)) }
 
-// LogValue is String.
+// LogValue implements slog.LogValuer and returns the same text as String.
 func (p *Provider) LogValue() slog.Value { return slog.StringValue(p.name) }
 
 // request makes the request of one attempt.

@@ -10,19 +10,18 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// maxWords bounds what is kept of an endpoint's own words, in bytes.
+// maxWords is the maximum length of a stored error message, in bytes.
 const maxWords = 300
 
-// hidden stands for what may be personal.
+// hidden replaces redacted text.
 const hidden = "…"
 
-// wordsOf is what an endpoint says about a refusal: a member of its JSON, as RFC 9457 and most APIs have it, or a line of plain text. What
-// it repeats of the notification or of the secrets is left out.
+// wordsOf returns the redacted error message of a JSON (RFC 9457 or similar) or plain-text response.
 func wordsOf(body []byte, d notifyq.Delivery, secrets ...string) string {
 	body = bytes.TrimSpace(body)
 	var said string
 	switch {
-	case len(body) == 0 || body[0] == '<': // a page of a proxy's
+	case len(body) == 0 || body[0] == '<': // HTML, probably from a proxy
 		return ""
 	case body[0] == '{':
 		said = member(body)
@@ -48,7 +47,7 @@ func member(object []byte) string {
 	return said
 }
 
-// withoutPersonal hides each word that may be an address or a number, and what the payload has, too: whole texts, and two words in a row.
+// withoutPersonal redacts likely addresses and numbers, and any value or pair of consecutive words from the payload.
 func withoutPersonal(said string, d notifyq.Delivery, secrets []string) string {
 	words := strings.FieldsFunc(said, func(r rune) bool { return unicode.IsSpace(r) || !unicode.IsPrint(r) })
 	texts, all := payloadTexts(d)
@@ -80,12 +79,12 @@ func withoutPersonal(said string, d notifyq.Delivery, secrets []string) string {
 	return text
 }
 
-// looksPersonal is for addresses, phone numbers and tokens, whoever's they are.
+// looksPersonal reports whether word resembles an address, a phone number or a token.
 func looksPersonal(word string) bool {
 	return strings.ContainsRune(word, '@') || digits(word) > maxDigits || len(word) > 40
 }
 
-// How many digits may be nobody's: in a word, and in words that follow each other, such as 550 5.1.1.
+// The most digits considered harmless in one word, and in consecutive words such as 550 5.1.1.
 const (
 	maxDigits        = 4
 	maxGroupedDigits = 6
@@ -125,7 +124,7 @@ func holdsAny(word string, texts []string) bool {
 	return false
 }
 
-// payloadTexts are the short texts of a notification, of which none may be told, and all of them in one.
+// payloadTexts returns a notification's single-word strings, and all its strings joined.
 func payloadTexts(d notifyq.Delivery) (short []string, all string) {
 	var joined strings.Builder
 	add := func(text string) {

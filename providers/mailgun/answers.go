@@ -7,7 +7,7 @@ const (
 	messages = "[messages](https://documentation.mailgun.com/docs/mailgun/api-reference/send/mailgun/messages)"
 )
 
-// answers is read from its beginning, and the first row that fits counts. docs/providers/mailgun.md shows the same table.
+// responses is matched in order; the first matching row applies. docs/providers/mailgun.md shows the same table.
 var answers = vendorapi.Answers{
 	{Status: "2xx", Outcome: vendorapi.Accepted, Why: "`id` becomes the `ProviderID`", Source: messages},
 	{Status: "401, 402, 403", Outcome: vendorapi.Misconfigured, Why: "invalid key, account problem or unverified domain", Source: codes + "; RFC 9110, 15.5.3"},

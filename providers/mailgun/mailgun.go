@@ -1,25 +1,25 @@
-// Package mailgun delivers notifications as email through the API of Mailgun.
+// Package mailgun sends email through the Mailgun API.
 //
 //	email, err := mailgun.New(mailgun.Config{
 //		Key: os.Getenv("MAILGUN_API_KEY"), Domain: "mg.shop.example", From: "Shop <no-reply@shop.example>", URL: mailgun.EuropeanURL,
 //	})
 //
-// The payload is that of all providers of email; see docs/providers.md.
+// It accepts the email payload described in docs/providers/payloads.md.
 //
-// # Not once
+// # Duplicates
 //
-// Mailgun has no idempotency keys. After a request without an answer, and after a 5xx, nobody knows whether the mail goes out. That is
-// ambiguous: it is sent again, maybe for the second time, or given up, as the notification's OnAmbiguous says.
+// Mailgun has no idempotency keys. If a request gets no response or a 5xx, the outcome is ambiguous: the job's
+// OnAmbiguous policy either retries it, risking a duplicate, or dead-letters it.
 //
 // # Receipts
 //
-// Each mail has the delivery key as its variable "notifyq", which Mailgun's events repeat among their user-variables, and which a recipient can
-// find in the header. The receipt's ProviderID is the Message-ID, without its brackets as in events.
+// The delivery key is sent as the variable "notifyq". It appears in the user-variables of Mailgun events and in the
+// email's headers. The receipt's ProviderID is the Message-ID without angle brackets, as in events.
 //
-// # Not tried
+// # Limitations
 //
-// The package was tested against answers as Mailgun documents them, and never against the real service: neither its limits, its templates,
-// the European region nor inline attachments.
+// The package is tested against documented responses, not against the live service. Limits, templates, the EU region
+// and inline attachments are unverified.
 package mailgun
 
 import (
@@ -42,25 +42,25 @@ import (
 )
 
 const (
-	// DefaultURL is where Mailgun's API is for domains in the United States.
+	// DefaultURL is the base URL for domains in Mailgun's US region.
 	DefaultURL = "https://api.mailgun.net"
-	// EuropeanURL is where it is for domains in the European Union.
+	// EuropeanURL is the base URL for domains in Mailgun's EU region.
 	EuropeanURL = "https://api.eu.mailgun.net"
 )
 
-// Config is what New needs. Key, Domain and From are required.
+// Config configures a Provider. Key, Domain and From are required.
 type Config struct {
-	// Key is an API key, of the account or for sending from the domain.
+	// Key is an account API key or a domain sending key.
 	Key string `json:"-"`
-	// Domain is the one that Mailgun sends from.
+	// Domain is the sending domain.
 	Domain string
 	// From is the sender: "Shop <no-reply@shop.example>".
 	From string
-	// URL replaces DefaultURL, for a region or in tests.
+	// URL overrides DefaultURL, for example to select a region.
 	URL string `json:"-"`
 }
 
-// Format prints no secret, whatever the verb.
+// Format implements fmt.Formatter. It prints only the provider's name, so that secrets stay out of logs.
 func (Config) Format(f fmt.State, _ rune) { _, _ = io.WriteString(f, "mailgun") }
 
 // Provider sends email. It is safe for concurrent use.
@@ -68,8 +68,8 @@ type Provider struct{ api *vendorapi.API }
 
 var _ notifyq.Provider = (*Provider)(nil)
 
-// New checks the configuration and connects to nothing. The error for a bad field is a *notifyq.InvalidError, which
-// names it and never shows its value.
+// New validates cfg and returns a Provider without connecting. If a field is invalid, it returns a
+// *notifyq.InvalidError that names the field but omits its value.
 func New(cfg Config) (*Provider, error) {
 	api := vendorapi.New("mailgun", answers, read)
 	if err := api.Secret("Key", cfg.Key); err != nil {
@@ -91,19 +91,19 @@ func New(cfg Config) (*Provider, error) {
 	return &Provider{api}, nil
 }
 
-// Check tells whether a payload can be delivered: nil, or an error that has a *notifyq.InvalidError inside. It names the member and
-// the rule that it breaks, and never shows its value. Nothing is sent.
+// Check validates a payload without sending it. The error wraps a *notifyq.InvalidError that names the field and the
+// rule but omits the value.
 func Check(payload json.RawMessage) error {
 	_, err := email.Parse(payload)
 	return err
 }
 
-// Deliver sends one email to one recipient. docs/providers/mailgun.md has the outcomes.
+// Deliver sends one email to one recipient. See docs/providers/mailgun.md for how responses are classified.
 func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
 	return p.api.Deliver(ctx, d)
 }
 
-// CloseIdleConnections closes the connections that no request is using. They close by themselves after 90 s.
+// CloseIdleConnections closes idle connections, which otherwise time out after 90 s.
 func (p *Provider) CloseIdleConnections() { p.api.Transport.CloseIdleConnections() }
 
 func (c Config) request(ctx context.Context, d notifyq.Delivery) (*http.Request, error) {

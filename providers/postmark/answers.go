@@ -7,8 +7,8 @@ const (
 	statuses   = "[response codes](https://postmarkapp.com/developer/api/overview#response-codes)"
 )
 
-// answers is read from its beginning, and the first row that fits counts. docs/providers/postmark.md shows the same table. Postmark's own
-// codes come first, since some answers of 200 hold a refusal.
+// responses is matched in order; the first matching row applies. docs/providers/postmark.md shows the same table.
+// Postmark's codes come first because a 200 can contain an error.
 var answers = vendorapi.Answers{
 	{Status: "200, 401, 422", Codes: "10", Outcome: vendorapi.Misconfigured, Why: "invalid token", Source: errorCodes},
 	{Status: "200, 422", Codes: "400, 401", Outcome: vendorapi.Misconfigured, Why: "the sender is not confirmed", Source: errorCodes},

@@ -15,7 +15,7 @@ func Example() {
 
 	email, err := postmark.New(postmark.Config{
 		Token: os.Getenv("POSTMARK_TOKEN"),
-		From:  "Shop <no-reply@shop.example>", // which Postmark has confirmed
+		From:  "Shop <no-reply@shop.example>", // a confirmed sender
 	})
 	if err != nil {
 		log.Fatal(err)

@@ -1,23 +1,24 @@
-// Package postmark delivers notifications as email through the API of Postmark.
+// Package postmark sends email through the Postmark API.
 //
 //	email, err := postmark.New(postmark.Config{Token: os.Getenv("POSTMARK_TOKEN"), From: "Shop <no-reply@shop.example>"})
 //
-// The payload is that of all providers of email; see docs/providers.md. A template's id is its number or its alias.
+// It accepts the email payload described in docs/providers/payloads.md. A template is identified by its numeric ID or
+// its alias.
 //
-// # Not once
+// # Duplicates
 //
-// Postmark has no idempotency keys. After a request without an answer, and after a 5xx other than 503, nobody knows whether the mail goes
-// out. That is ambiguous: it is sent again, maybe for the second time, or given up, as the notification's OnAmbiguous says.
+// Postmark has no idempotency keys. If a request gets no response or a 5xx other than 503, the outcome is ambiguous:
+// the job's OnAmbiguous policy either retries it, risking a duplicate, or dead-letters it.
 //
 // # Receipts
 //
-// Each mail has the delivery key in its metadata, as "notifyq", which Postmark's webhooks repeat. The receipt's ProviderID is Postmark's
-// MessageID.
+// The delivery key is sent as the metadata field "notifyq", which Postmark includes in webhooks. The receipt's
+// ProviderID is Postmark's MessageID.
 //
-// # Not tried
+// # Limitations
 //
-// The package was tested against answers as Postmark documents them, and never against the real service: neither its limits,
-// its templates, streams nor inline attachments.
+// The package is tested against documented responses, not against the live service. Limits, templates, streams and
+// inline attachments are unverified.
 package postmark
 
 import (
@@ -35,22 +36,22 @@ import (
 	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
 
-// DefaultURL is where Postmark's API is.
+// DefaultURL is the base URL of the Postmark API.
 const DefaultURL = "https://api.postmarkapp.com"
 
-// Config is what New needs. Token and From are required.
+// Config configures a Provider. Token and From are required.
 type Config struct {
-	// Token is the API token of a server.
+	// Token is the server API token.
 	Token string `json:"-"`
-	// From is the sender, whose domain or signature Postmark has confirmed: "Shop <no-reply@shop.example>".
+	// From is the sender, such as "Shop <no-reply@shop.example>". It needs a confirmed domain or sender signature.
 	From string
-	// Stream is the message stream. Empty means Postmark's default, for transactional mail.
+	// Stream is the message stream ID. The default is Postmark's transactional stream.
 	Stream string
-	// URL replaces DefaultURL, in tests for one.
+	// URL overrides DefaultURL, for example in tests.
 	URL string `json:"-"`
 }
 
-// Format prints no secret, whatever the verb.
+// Format implements fmt.Formatter. It prints only the provider's name, so that secrets stay out of logs.
 func (Config) Format(f fmt.State, _ rune) { _, _ = io.WriteString(f, "postmark") }
 
 // Provider sends email. It is safe for concurrent use.
@@ -58,8 +59,8 @@ type Provider struct{ api *vendorapi.API }
 
 var _ notifyq.Provider = (*Provider)(nil)
 
-// New checks the configuration and connects to nothing. The error for a bad field is a *notifyq.InvalidError, which
-// names it and never shows its value.
+// New validates cfg and returns a Provider without connecting. If a field is invalid, it returns a
+// *notifyq.InvalidError that names the field but omits its value.
 func New(cfg Config) (*Provider, error) {
 	api := vendorapi.New("postmark", answers, read)
 	if err := api.Secret("Token", cfg.Token); err != nil {
@@ -77,19 +78,19 @@ func New(cfg Config) (*Provider, error) {
 	return &Provider{api}, nil
 }
 
-// Check tells whether a payload can be delivered: nil, or an error that has a *notifyq.InvalidError inside. It names the member and
-// the rule that it breaks, and never shows its value. Nothing is sent.
+// Check validates a payload without sending it. The error wraps a *notifyq.InvalidError that names the field and the
+// rule but omits the value.
 func Check(payload json.RawMessage) error {
 	_, err := email.Parse(payload)
 	return err
 }
 
-// Deliver sends one email to one recipient. docs/providers/postmark.md has the outcomes.
+// Deliver sends one email to one recipient. See docs/providers/postmark.md for how responses are classified.
 func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
 	return p.api.Deliver(ctx, d)
 }
 
-// CloseIdleConnections closes the connections that no request is using. They close by themselves after 90 s.
+// CloseIdleConnections closes idle connections, which otherwise time out after 90 s.
 func (p *Provider) CloseIdleConnections() { p.api.Transport.CloseIdleConnections() }
 
 type message struct {

@@ -14,7 +14,7 @@ const (
 	forgotten = 23 * time.Hour
 )
 
-// answers is read from its beginning, and the first row that fits counts. docs/providers/resend.md shows the same table.
+// responses is matched in order; the first matching row applies. docs/providers/resend.md shows the same table.
 var answers = vendorapi.Answers{
 	{Status: "2xx", Outcome: vendorapi.Accepted, Why: "`id` becomes the `ProviderID`", Source: "[send](https://resend.com/docs/api-reference/emails/send-email)"},
 	{Status: "400", Codes: "invalid_api_key", Outcome: vendorapi.Misconfigured, Why: "malformed API key, detected from the error message", Source: errorCodes},

@@ -15,7 +15,7 @@ func Example() {
 
 	email, err := resend.New(resend.Config{
 		Key:  os.Getenv("RESEND_API_KEY"),
-		From: "Shop <no-reply@shop.example>", // of a domain that Resend has verified
+		From: "Shop <no-reply@shop.example>", // on a verified domain
 	})
 	if err != nil {
 		log.Fatal(err)

@@ -1,24 +1,24 @@
-// Package resend delivers notifications as email through the API of Resend.
+// Package resend sends email through the Resend API.
 //
 //	email, err := resend.New(resend.Config{Key: os.Getenv("RESEND_API_KEY"), From: "Shop <no-reply@shop.example>"})
 //
-// The payload is that of all providers of email; see docs/providers.md.
+// It accepts the email payload described in docs/providers/payloads.md.
 //
-// # Once
+// # Duplicates
 //
-// The delivery key goes out as the Idempotency-Key, which Resend remembers for 24 hours: until then a repetition is no second mail.
-// After a day nothing protects any more, so a 5xx, which is tried again before, is ambiguous then, and the notification's
-// OnAmbiguous decides. Changing From in between makes another request of it, which Resend refuses under the same key.
+// The delivery key is sent as the Idempotency-Key, and Resend deduplicates by it for 24 hours. A 5xx is therefore
+// retried during the first 23 hours. After that it is ambiguous, and the job's OnAmbiguous policy applies. If From
+// changes between attempts, Resend rejects the retry as a different request with the same key.
 //
 // # Receipts
 //
-// Each mail has a tag "notifyq" with the delivery key, which comes back with every webhook event of it. The receipt's ProviderID is
-// Resend's id of the mail.
+// The delivery key is sent as the tag "notifyq", which Resend includes in webhooks. The receipt's ProviderID is
+// Resend's email ID.
 //
-// # Not tried
+// # Limitations
 //
-// The package was tested against answers as Resend documents them, and never against the real service: neither its limits,
-// its templates, inline attachments, nor how it compares two requests under one key.
+// The package is tested against documented responses, not against the live service. Limits, templates, inline
+// attachments and the comparison of requests with the same key are unverified.
 package resend
 
 import (
@@ -34,20 +34,20 @@ import (
 	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
 
-// DefaultURL is where Resend's API is.
+// DefaultURL is the base URL of the Resend API.
 const DefaultURL = "https://api.resend.com"
 
-// Config is what New needs. Key and From are required.
+// Config configures a Provider. Key and From are required.
 type Config struct {
-	// Key is an API key that may send.
+	// Key is an API key with permission to send email.
 	Key string `json:"-"`
-	// From is the sender, of a domain that Resend has verified: "Shop <no-reply@shop.example>".
+	// From is a sender on a verified domain, such as "Shop <no-reply@shop.example>".
 	From string
-	// URL replaces DefaultURL, in tests for one.
+	// URL overrides DefaultURL, for example in tests.
 	URL string `json:"-"`
 }
 
-// Format prints no secret, whatever the verb.
+// Format implements fmt.Formatter. It prints only the provider's name, so that secrets stay out of logs.
 func (Config) Format(f fmt.State, _ rune) { _, _ = io.WriteString(f, "resend") }
 
 // Provider sends email. It is safe for concurrent use.
@@ -55,8 +55,8 @@ type Provider struct{ api *vendorapi.API }
 
 var _ notifyq.Provider = (*Provider)(nil)
 
-// New checks the configuration and connects to nothing. The error for a bad field is a *notifyq.InvalidError, which
-// names it and never shows its value.
+// New validates cfg and returns a Provider without connecting. If a field is invalid, it returns a
+// *notifyq.InvalidError that names the field but omits its value.
 func New(cfg Config) (*Provider, error) {
 	api := vendorapi.New("resend", answers, read)
 	if err := api.Secret("Key", cfg.Key); err != nil {
@@ -74,19 +74,19 @@ func New(cfg Config) (*Provider, error) {
 	return &Provider{api}, nil
 }
 
-// Check tells whether a payload can be delivered: nil, or an error that has a *notifyq.InvalidError inside. It names the member and
-// the rule that it breaks, and never shows its value. Nothing is sent.
+// Check validates a payload without sending it. The error wraps a *notifyq.InvalidError that names the field and the
+// rule but omits the value.
 func Check(payload json.RawMessage) error {
 	_, err := email.Parse(payload)
 	return err
 }
 
-// Deliver sends one email to one recipient. docs/providers/resend.md has the outcomes.
+// Deliver sends one email to one recipient. See docs/providers/resend.md for how responses are classified.
 func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
 	return p.api.Deliver(ctx, d)
 }
 
-// CloseIdleConnections closes the connections that no request is using. They close by themselves after 90 s.
+// CloseIdleConnections closes idle connections, which otherwise time out after 90 s.
 func (p *Provider) CloseIdleConnections() { p.api.Transport.CloseIdleConnections() }
 
 type message struct {
@@ -131,7 +131,7 @@ func (c Config) request(ctx context.Context, d notifyq.Delivery) (*http.Request,
 	for _, a := range content.Attachments {
 		m.Attachments = append(m.Attachments, attachment{a.Name, a.Content, a.Type, a.ContentID})
 	}
-	if t := content.Template; t != nil { // beside which Resend takes neither text nor HTML
+	if t := content.Template; t != nil { // Resend rejects text and HTML together with a template
 		m.Template, m.Text, m.HTML = &template{t.ID, t.Variables}, "", ""
 	}
 	req, err := vendorapi.PostJSON(ctx, c.URL+"/emails", m)
@@ -143,7 +143,7 @@ func (c Config) request(ctx context.Context, d notifyq.Delivery) (*http.Request,
 	return req, nil
 }
 
-// read knows a key that Resend refuses as any other faulty field.
+// read detects a malformed API key by its message, because Resend reports it as a generic validation error.
 func read(_ http.Header, body []byte) (id, code string) {
 	var found struct{ ID, Name, Message string }
 	_ = json.Unmarshal(body, &found)

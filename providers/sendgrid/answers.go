@@ -8,7 +8,7 @@ const (
 	limits    = "[limits](https://www.twilio.com/docs/sendgrid/api-reference/how-to-use-the-sendgrid-v3-api/rate-limits)"
 )
 
-// answers is read from its beginning, and the first row that fits counts. docs/providers/sendgrid.md shows the same table.
+// responses is matched in order; the first matching row applies. docs/providers/sendgrid.md shows the same table.
 var answers = vendorapi.Answers{
 	{Status: "2xx", Outcome: vendorapi.Accepted, Why: "`X-Message-Id` becomes the `ProviderID`", Source: "[send](https://www.twilio.com/docs/sendgrid/api-reference/mail-send/mail-send)"},
 	{Status: "401, 403", Outcome: vendorapi.Misconfigured, Why: "invalid key, no credit, unverified sender, or blocked after repeated bad requests", Source: responses},

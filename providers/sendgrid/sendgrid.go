@@ -1,23 +1,23 @@
-// Package sendgrid delivers notifications as email through the API of SendGrid.
+// Package sendgrid sends email through the SendGrid API.
 //
 //	email, err := sendgrid.New(sendgrid.Config{Key: os.Getenv("SENDGRID_API_KEY"), From: "Shop <no-reply@shop.example>"})
 //
-// The payload is that of all providers of email; see docs/providers.md. Templates are dynamic ones, d-….
+// It accepts the email payload described in docs/providers/payloads.md. Templates must be dynamic templates (d-…).
 //
-// # Not once
+// # Duplicates
 //
-// SendGrid has no idempotency keys. After a request without an answer, and after a 5xx other than 503, nobody knows whether the mail goes
-// out. That is ambiguous: it is sent again, maybe for the second time, or given up, as the notification's OnAmbiguous says.
+// SendGrid has no idempotency keys. If a request gets no response or a 5xx other than 503, the outcome is ambiguous:
+// the job's OnAmbiguous policy either retries it, risking a duplicate, or dead-letters it.
 //
 // # Receipts
 //
-// Each mail has the delivery key among its custom arguments, as "notifyq", which SendGrid's events repeat at their top level. The receipt's
-// ProviderID is the X-Message-Id, with which the sg_message_id of events begins.
+// The delivery key is sent as the custom argument "notifyq", a top-level field in SendGrid events. The receipt's
+// ProviderID is the X-Message-Id, which is the prefix of an event's sg_message_id.
 //
-// # Not tried
+// # Limitations
 //
-// The package was tested against answers as SendGrid documents them, and never against the real service: neither its limits,
-// its templates, the EU's region nor inline attachments.
+// The package is tested against documented responses, not against the live service. Limits, templates, the EU region
+// and inline attachments are unverified.
 package sendgrid
 
 import (
@@ -36,20 +36,20 @@ import (
 	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
 
-// DefaultURL is where SendGrid's API is. That of the European Union is https://api.eu.sendgrid.com.
+// DefaultURL is the base URL of the SendGrid API. The EU region uses https://api.eu.sendgrid.com.
 const DefaultURL = "https://api.sendgrid.com"
 
-// Config is what New needs. Key and From are required.
+// Config configures a Provider. Key and From are required.
 type Config struct {
-	// Key is an API key that may send mail.
+	// Key is an API key with permission to send email.
 	Key string `json:"-"`
 	// From is a verified sender: "Shop <no-reply@shop.example>".
 	From string
-	// URL replaces DefaultURL, for a region or in tests.
+	// URL overrides DefaultURL, for example to select a region.
 	URL string `json:"-"`
 }
 
-// Format prints no secret, whatever the verb.
+// Format implements fmt.Formatter. It prints only the provider's name, so that secrets stay out of logs.
 func (Config) Format(f fmt.State, _ rune) { _, _ = io.WriteString(f, "sendgrid") }
 
 // Provider sends email. It is safe for concurrent use.
@@ -63,8 +63,8 @@ type sender struct {
 	from mail.Address
 }
 
-// New checks the configuration and connects to nothing. The error for a bad field is a *notifyq.InvalidError, which
-// names it and never shows its value.
+// New validates cfg and returns a Provider without connecting. If a field is invalid, it returns a
+// *notifyq.InvalidError that names the field but omits its value.
 func New(cfg Config) (*Provider, error) {
 	api := vendorapi.New("sendgrid", answers, read)
 	if err := api.Secret("Key", cfg.Key); err != nil {
@@ -81,19 +81,19 @@ func New(cfg Config) (*Provider, error) {
 	return &Provider{api}, nil
 }
 
-// Check tells whether a payload can be delivered: nil, or an error that has a *notifyq.InvalidError inside. It names the member and
-// the rule that it breaks, and never shows its value. Nothing is sent.
+// Check validates a payload without sending it. The error wraps a *notifyq.InvalidError that names the field and the
+// rule but omits the value.
 func Check(payload json.RawMessage) error {
 	_, err := email.Parse(payload)
 	return err
 }
 
-// Deliver sends one email to one recipient. docs/providers/sendgrid.md has the outcomes.
+// Deliver sends one email to one recipient. See docs/providers/sendgrid.md for how responses are classified.
 func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
 	return p.api.Deliver(ctx, d)
 }
 
-// CloseIdleConnections closes the connections that no request is using. They close by themselves after 90 s.
+// CloseIdleConnections closes idle connections, which otherwise time out after 90 s.
 func (p *Provider) CloseIdleConnections() { p.api.Transport.CloseIdleConnections() }
 
 type message struct {
@@ -176,7 +176,7 @@ func contents(payload email.Payload) (all []content) {
 // read finds no code: SendGrid describes its refusals in words alone.
 func read(header http.Header, _ []byte) (id, code string) { return header.Get("X-Message-Id"), "" }
 
-// wait is until the limit starts anew. Every answer tells when, and it matters once nothing is left.
+// wait returns Retry-After or, if the rate limit is exhausted, the time until it resets.
 func wait(header http.Header, now time.Time) time.Duration {
 	if asked := retryafter.Of(header, now); asked > 0 || header.Get("X-RateLimit-Remaining") != "0" {
 		return asked

@@ -8,11 +8,11 @@ import (
 const (
 	sendEmail = "[SendEmail](https://docs.aws.amazon.com/ses/latest/APIReference-V2/API_SendEmail.html)"
 	sending   = "[sending errors](https://docs.aws.amazon.com/ses/latest/dg/troubleshoot-error-messages.html)"
-	// unverified is a MessageRejected for which no mail is to blame. Only its message tells.
+	// unverified is a MessageRejected caused by an unverified identity, detected from its message.
 	unverified = "MessageRejected.NotVerified"
 )
 
-// answers is read from its beginning, and the first row that fits counts. docs/providers/ses.md shows the same table.
+// responses is matched in order; the first matching row applies. docs/providers/ses.md shows the same table.
 var answers = vendorapi.Answers{
 	{Status: "2xx", Outcome: vendorapi.Accepted, Why: "`MessageId` becomes the `ProviderID`", Source: sendEmail},
 	{

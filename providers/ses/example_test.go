@@ -18,7 +18,7 @@ func Example() {
 	email, err := ses.New(ses.Config{
 		Region:           "eu-central-1",
 		From:             "Shop <no-reply@shop.example>", // a verified sender
-		ConfigurationSet: "shop",                         // optional: publishes what becomes of mails
+		ConfigurationSet: "shop",                         // optional: publishes delivery events
 	})
 	if err != nil {
 		log.Fatal(err)
@@ -32,7 +32,7 @@ func Example() {
 	// payload: text or html is required
 }
 
-// The key of a role, from Amazon's SDK or from wherever you have it.
+// Use IAM role credentials from the AWS SDK or another source.
 func Example_role() {
 	var role sdk
 	email, err := ses.New(ses.Config{
@@ -47,7 +47,7 @@ func Example_role() {
 	// Output: true <nil>
 }
 
-// sdk stands for an aws.CredentialsProvider.
+// sdk is a stand-in for an aws.CredentialsProvider.
 type sdk struct{}
 
 type credentials struct{ AccessKeyID, SecretAccessKey, SessionToken string }

@@ -1,28 +1,28 @@
-// Package ses delivers notifications as email through the API of Amazon SES, version 2.
+// Package ses sends email through the Amazon SES v2 API.
 //
 //	email, err := ses.New(ses.Config{Region: "eu-central-1", From: "Shop <no-reply@shop.example>", ConfigurationSet: "shop"})
 //
-// The payload is that of all providers of email; see docs/providers.md. The package signs its requests itself and does without Amazon's SDK.
+// It accepts the email payload described in docs/providers/payloads.md. The package does not depend on the AWS SDK.
 //
-// # Accepted is not sent
+// # Dropped messages
 //
-// SES accepts a mail to an address on its suppression lists, returns an id, and drops the mail. The same happens to a mail whose template
-// misses a variable. The job is SENT, and only the events of the configuration set tell.
+// SES accepts and then drops an email if the address is on a suppression list or a template variable is missing. The
+// job is still marked sent; only the configuration set's events report the failure.
 //
-// # Not once
+// # Duplicates
 //
-// SES has no idempotency keys. After a request without an answer, and after a 5xx, nobody knows whether the mail goes out. That is
-// ambiguous: it is sent again, maybe for the second time, or given up, as the notification's OnAmbiguous says.
+// SES has no idempotency keys. If a request gets no response or a 5xx, the outcome is ambiguous: the job's
+// OnAmbiguous policy either retries it, risking a duplicate, or dead-letters it.
 //
 // # Receipts
 //
-// Each mail has the delivery key as its tag "notifyq", which the events of a configuration set repeat. The receipt's ProviderID is SES's
-// message id.
+// The delivery key is sent as the tag "notifyq", which appears in the configuration set's events. The receipt's
+// ProviderID is the SES message ID.
 //
-// # Not tried
+// # Limitations
 //
-// The package was tested against answers as Amazon documents them and against Amazon's examples of signatures, and never against the real
-// service: neither its limits, its templates, configuration sets nor keys of roles.
+// The package is tested against documented responses, not against the live service. Signing is tested against
+// Amazon's examples. Limits, templates, configuration sets and role credentials are unverified.
 package ses
 
 import (
@@ -45,22 +45,23 @@ import (
 	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
 
-// Config is what New needs. Region and From are required.
+// Config configures a Provider. Region and From are required.
 type Config struct {
-	// Region is where the sender is verified: eu-central-1.
+	// Region is the AWS region in which the sender is verified, such as eu-central-1.
 	Region string
 	// From is a verified sender: "Shop <no-reply@shop.example>".
 	From string
-	// Credentials give the key for each request, so that those of roles can expire. session is empty for a key that does not. Nil takes
-	// AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN from the environment. No metadata service is asked.
+	// Credentials is called for every request, so it can return temporary credentials. session is empty for long-term
+	// credentials. The default reads the environment variables AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and
+	// AWS_SESSION_TOKEN; it never queries the instance metadata service.
 	Credentials func(context.Context) (id, secret, session string, err error) `json:"-"`
-	// ConfigurationSet names the one that publishes events. Empty is the sender's own.
+	// ConfigurationSet is the configuration set that publishes events. If it is empty, the sender's default applies.
 	ConfigurationSet string
-	// URL replaces the region's, for an endpoint in a private network or in tests.
+	// URL overrides the regional endpoint, for example with a VPC endpoint.
 	URL string `json:"-"`
 }
 
-// Format prints no secret, whatever the verb.
+// Format implements fmt.Formatter. It prints only the provider's name, so that secrets stay out of logs.
 func (Config) Format(f fmt.State, _ rune) { _, _ = io.WriteString(f, "ses") }
 
 // Provider sends email. It is safe for concurrent use.
@@ -75,8 +76,8 @@ type sender struct {
 	signer awsapi.Signer
 }
 
-// New checks the configuration and connects to nothing. The error for a bad field is a *notifyq.InvalidError, which
-// names it and never shows its value.
+// New validates cfg and returns a Provider without connecting. If a field is invalid, it returns a
+// *notifyq.InvalidError that names the field but omits its value.
 func New(cfg Config) (*Provider, error) {
 	api := vendorapi.New("ses", answers, read)
 	signer, err := awsapi.NewSigner(api, "ses", cfg.Region, cfg.Credentials)
@@ -94,8 +95,8 @@ func New(cfg Config) (*Provider, error) {
 	return &Provider{api}, nil
 }
 
-// Check tells whether a payload can be delivered: nil, or an error that has a *notifyq.InvalidError inside. It names the member and
-// the rule that it breaks, and never shows its value. Nothing is sent.
+// Check validates a payload without sending it. The error wraps a *notifyq.InvalidError that names the field and the
+// rule but omits the value.
 func Check(payload json.RawMessage) error {
 	letter, err := email.Parse(payload)
 	if err != nil {
@@ -112,12 +113,12 @@ func checkReplyTo(letter email.Payload) error {
 	return nil
 }
 
-// Deliver sends one email to one recipient. docs/providers/ses.md has the outcomes.
+// Deliver sends one email to one recipient. See docs/providers/ses.md for how responses are classified.
 func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
 	return p.api.Deliver(ctx, d)
 }
 
-// CloseIdleConnections closes the connections that no request is using. They close by themselves after 90 s.
+// CloseIdleConnections closes idle connections, which otherwise time out after 90 s.
 func (p *Provider) CloseIdleConnections() { p.api.Transport.CloseIdleConnections() }
 
 type message struct {

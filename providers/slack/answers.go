@@ -8,13 +8,13 @@ const (
 	limits   = "[limits](https://docs.slack.dev/apis/web-api/rate-limits)"
 )
 
-// accepted and unreadable are codes of this package's: Slack answers most errors with 200, too.
+// accepted and unreadable are synthetic codes, needed because Slack returns 200 for most errors.
 const (
 	accepted   = "ok"
 	unreadable = "unreadable"
 )
 
-// answers is read from its beginning, and the first row that fits counts. docs/providers/slack.md shows the same table.
+// responses is matched in order; the first matching row applies. docs/providers/slack.md shows the same table.
 var answers = vendorapi.Answers{
 	{Status: "2xx", Codes: accepted, Outcome: vendorapi.Accepted, Why: "`ts` becomes the `ProviderID`; a webhook has none", Source: method},
 	{Status: "2xx", Codes: "ratelimited, rate_limited", Outcome: vendorapi.Slowed, Why: "too many messages", Source: method},

@@ -9,11 +9,11 @@ import (
 	"github.com/notifyq/notifyq/providers/slack"
 )
 
-// A provider for a channel of your own name.
+// A provider for a custom channel.
 func Example() {
 	_ = os.Setenv("SLACK_BOT_TOKEN", "xoxb-123")
 
-	chat, err := slack.New(slack.Config{Token: os.Getenv("SLACK_BOT_TOKEN")}) // of an app with the scope chat:write
+	chat, err := slack.New(slack.Config{Token: os.Getenv("SLACK_BOT_TOKEN")}) // needs the chat:write scope
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -1,24 +1,25 @@
-// Package slack delivers notifications to channels and people in Slack, with an app's token or through an incoming webhook.
+// Package slack sends messages to Slack channels and users, with a bot token or through an incoming webhook.
 //
 //	chat, err := slack.New(slack.Config{Token: os.Getenv("SLACK_BOT_TOKEN")})
 //
-// The payload is a JSON object with the member "text", of at most 40,000 characters; "body" is another name for it. Members of the object
-// "slack" go into the message as they are: {"slack":{"blocks":[…]}}. Other members are left aside. The recipient is the id of a channel or of a
-// person. A webhook posts to its own channel, whoever the recipient is.
+// The payload is a JSON object whose "text" field (alias "body") has at most 40,000 characters. Fields of the "slack"
+// object are merged into the message, as in {"slack":{"blocks":[…]}}. Other fields are ignored. The recipient is a
+// channel ID or a user ID. An incoming webhook ignores the recipient and posts to its own channel.
 //
-// # Not once
+// # Duplicates
 //
-// Slack has no idempotency keys. After a request without an answer, and after a 5xx, nobody knows whether the message is there. That is
-// ambiguous: it is sent again, maybe for the second time, or given up, as the notification's OnAmbiguous says.
+// Slack has no idempotency keys. If a request gets no response or a 5xx, the outcome is ambiguous: the job's
+// OnAmbiguous policy either retries it, risking a duplicate, or dead-letters it.
 //
 // # Receipts
 //
-// A message that was sent with a token has the delivery key in its metadata, as "notifyq", which comes back with Slack's events and in the
-// channel's history. The receipt's ProviderID is the message's ts. A webhook has neither.
+// With a token, the delivery key is sent in the message metadata as "notifyq", which appears in Slack events and the
+// channel history. The receipt's ProviderID is the message's ts. Incoming webhooks support neither.
 //
-// # Not tried
+// # Limitations
 //
-// The package was tested against answers as Slack documents them, and never against the real service: neither its limits nor its metadata.
+// The package is tested against documented responses, not against the live service. Limits and message metadata are
+// unverified.
 package slack
 
 import (
@@ -36,23 +37,23 @@ import (
 )
 
 const (
-	// DefaultURL is where Slack's API is.
+	// DefaultURL is the base URL of the Slack API.
 	DefaultURL = "https://slack.com/api"
 	// maxCharacters is where Slack cuts a text off.
 	maxCharacters = 40_000
 )
 
-// Config is what New needs: either Token or WebhookURL.
+// Config configures a Provider. Set either Token or WebhookURL.
 type Config struct {
-	// Token is that of an app's bot, xoxb-…, with the scope chat:write.
+	// Token is a bot token (xoxb-…) with the chat:write scope.
 	Token string `json:"-"`
-	// WebhookURL is that of an incoming webhook. All of it is secret.
+	// WebhookURL is the URL of an incoming webhook. The whole URL is treated as secret.
 	WebhookURL string `json:"-"`
-	// URL replaces DefaultURL, in tests for one. Webhooks don't need it.
+	// URL overrides DefaultURL, for example in tests. It is not used with WebhookURL.
 	URL string `json:"-"`
 }
 
-// Format prints no secret, whatever the verb.
+// Format implements fmt.Formatter. It prints only the provider's name, so that secrets stay out of logs.
 func (Config) Format(f fmt.State, _ rune) { _, _ = io.WriteString(f, "slack") }
 
 // Provider sends messages. It is safe for concurrent use.
@@ -60,8 +61,8 @@ type Provider struct{ api *vendorapi.API }
 
 var _ notifyq.Provider = (*Provider)(nil)
 
-// New checks the configuration and connects to nothing. The error for a bad field is a *notifyq.InvalidError, which
-// names it and never shows its value.
+// New validates cfg and returns a Provider without connecting. If a field is invalid, it returns a
+// *notifyq.InvalidError that names the field but omits its value.
 func New(cfg Config) (*Provider, error) {
 	api := vendorapi.New("slack", answers, read)
 	if cfg.WebhookURL != "" {
@@ -82,19 +83,19 @@ func New(cfg Config) (*Provider, error) {
 	return &Provider{api}, nil
 }
 
-// Check tells whether a payload can be delivered: nil, or an error that has a *notifyq.InvalidError inside. It names the member and
-// the rule that it breaks, and never shows its value. Nothing is sent.
+// Check validates a payload without sending it. The error wraps a *notifyq.InvalidError that names the field and the
+// rule but omits the value.
 func Check(payload json.RawMessage) error {
 	_, err := message(payload)
 	return err
 }
 
-// Deliver sends one message. docs/providers/slack.md has the outcomes.
+// Deliver sends one message. See docs/providers/slack.md for how responses are classified.
 func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
 	return p.api.Deliver(ctx, d)
 }
 
-// CloseIdleConnections closes the connections that no request is using. They close by themselves after 90 s.
+// CloseIdleConnections closes idle connections, which otherwise time out after 90 s.
 func (p *Provider) CloseIdleConnections() { p.api.Transport.CloseIdleConnections() }
 
 func message(raw json.RawMessage) (map[string]any, error) {
@@ -127,8 +128,8 @@ func (c Config) request(ctx context.Context, d notifyq.Delivery) (*http.Request,
 	return req, nil
 }
 
-// read takes the answers of both: those of the API are JSON, and those of a webhook a word. An answer ends with the whole message, in the
-// middle of which a long one is cut off, so what comes before that counts.
+// read parses the API's JSON or a webhook's one-word response. The API echoes the message last, so a long response
+// may be truncated; the fields before that point are still used.
 func read(_ http.Header, body []byte) (id, code string) {
 	var ok, refused bool
 	members := map[string]any{"ok": &ok, "error": &code, "ts": &id}

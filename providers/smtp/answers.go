@@ -9,7 +9,7 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// outcome is what follows from a reply, as the documentation calls it.
+// outcome is the classification of a reply, as named in the documentation.
 type outcome string
 
 const (
@@ -22,7 +22,7 @@ const (
 	ambiguous     outcome = "ambiguous"
 )
 
-// moment is when a reply came. None is any.
+// moment is the point in the session at which a reply arrived. Empty matches any.
 type moment string
 
 const (
@@ -31,11 +31,11 @@ const (
 	afterDot   moment = "after the message body"
 )
 
-// answer is a row of the table that says what a reply means. Its code and moment have to fit, and one of the enhanced codes and
-// texts if it has any.
+// response is a row of the classification table. A reply must match its code, its moment and, if any are listed, one
+// enhanced code or text.
 //
-// The reply code comes first: it tells whether a repetition can help, whatever the first digit of the enhanced code says.
-// The rest tells who is meant: this mail, its recipient, or whoever sends.
+// The reply code decides whether to retry. The enhanced code and text identify the cause: message, recipient or
+// account.
 type answer struct {
 	code     string // codes, or classes such as 4yz. Empty is 4yz and 5yz
 	moment   moment
@@ -59,7 +59,7 @@ const (
 	outlook    = "[Outlook.com](https://dmarcian.com/microsoft-enforces-spf-dkim-dmarc)"
 )
 
-// answers is read from its beginning, and the first row that fits counts. docs/providers.md shows the same table.
+// responses is matched in order; the first matching row applies. docs/providers/smtp.md shows the same table.
 var answers = []answer{
 	// The account: its quota, its credit, its sender, or that it is blocked.
 	{texts: []string{
@@ -96,7 +96,7 @@ var answers = []answer{
 		source: "RFC 7372, 3; RFC 7505, 4.2",
 	},
 
-	// The rate, but for that of one recipient.
+	// Rate limits. A per-recipient limit does not throttle the channel.
 	{code: "4yz", enhanced: "x.7.28", texts: []string{"unusual rate", "peak smtp relay limit"}, outcome: slowed, source: gmail},
 	{code: "432", outcome: slowed, source: submission},
 	{
@@ -160,7 +160,7 @@ func (a answer) fitsEnhanced(code string) bool {
 	return slices.ContainsFunc(strings.Split(a.enhanced, ", "), func(listed string) bool { return listed == code || listed == subject })
 }
 
-// mark gives an error its class. wait is the least that a repetition has to wait.
+// mark classifies err. wait is the minimum retry delay.
 func (o outcome) mark(err error, wait time.Duration) error {
 	switch o {
 	case misconfigured:
@@ -179,7 +179,7 @@ func (o outcome) mark(err error, wait time.Duration) error {
 	}
 	err = notifyq.Rejected(err)
 	if wait > 0 {
-		return notifyq.RetryAfter(err, wait) // it is this mail that has to wait
+		return notifyq.RetryAfter(err, wait) // delays only this job
 	}
 	return err
 }

@@ -16,23 +16,23 @@ import (
 	"github.com/notifyq/notifyq/providers/internal/email"
 )
 
-// TLSMode says how the connection is encrypted. There is no opportunistic mode: whoever can remove the offer of
-// STARTTLS from a reply would read the mail and the password.
+// TLSMode selects how the connection is encrypted. There is no opportunistic mode, because an attacker could strip
+// the STARTTLS offer and read the message and the password.
 type TLSMode string
 
 const (
-	// TLSDefault is TLSStartTLS, but TLSNone if Host is the machine itself: localhost, 127.0.0.0/8 or ::1.
+	// TLSDefault means TLSNone for a loopback Host (localhost, 127.0.0.0/8 or ::1) and TLSStartTLS otherwise.
 	TLSDefault TLSMode = ""
-	// TLSStartTLS begins in clear and demands STARTTLS before anything else. A server that does not offer it is
-	// Misconfigured, and sees neither message nor password.
+	// TLSStartTLS requires STARTTLS. If the server does not offer it, Deliver returns a Misconfigured error without
+	// sending the message or the password.
 	TLSStartTLS TLSMode = "starttls"
-	// TLSImplicit speaks TLS from the first byte, as on port 465.
+	// TLSImplicit uses TLS from the start of the connection, as on port 465.
 	TLSImplicit TLSMode = "implicit"
-	// TLSNone never encrypts. Together with a Username it is refused unless Host is the machine itself.
+	// TLSNone disables encryption. It can be combined with a Username only for a loopback Host.
 	TLSNone TLSMode = "none"
 )
 
-// Defaults of Config. The waits for a command and for the message are those of RFC 5321, section 4.5.3.2.
+// Default values of Config fields. The command and data timeouts follow RFC 5321, section 4.5.3.2.
 const (
 	DefaultPort           = 587
 	DefaultPortImplicit   = 465
@@ -41,51 +41,52 @@ const (
 	DefaultDataTimeout    = 10 * time.Minute
 )
 
-// TokenSource gives access tokens of OAuth 2. It is asked for each mail and by many at once, so it keeps a token for as long as
-// that is good. An error that Misconfigured or Unavailable marked is kept with the job, so it must hold no secret; of any other
-// nothing is told.
+// TokenSource supplies OAuth 2 access tokens. Token is called concurrently, once per email, so it should cache
+// tokens. The text of a Misconfigured or Unavailable error is stored with the job and must not contain secrets. Other
+// errors are replaced with a generic message.
 type TokenSource interface {
 	Token(ctx context.Context) (string, error)
 }
 
-// Config is what New needs. Host and From are required; every other zero value is the stated default. It prints without
-// the password.
+// Config configures a Provider. Host and From are required. Printing a Config omits the credentials.
 type Config struct {
-	// Host is the server's name or IP address, and the name its certificate must carry.
+	// Host is the server's name or IP address. The server's certificate must match it.
 	Host string
 	// Port is 1 to 65,535. Zero means 465 for TLSImplicit and 587 otherwise.
 	Port int
-	// TLS is the encryption. The zero value demands STARTTLS, except on the machine itself.
+	// TLS is the encryption mode. The default requires STARTTLS, except on loopback.
 	TLS TLSMode
-	// TLSConfig replaces the default client configuration: the system's roots, TLS 1.2 or later, ServerName = Host.
-	// Where it leaves ServerName or MinVersion empty, those are filled in. Not with TLSNone.
+	// TLSConfig overrides the default TLS configuration, which uses the system roots. ServerName defaults to Host and
+	// MinVersion to TLS 1.2. It must be nil with TLSNone.
 	TLSConfig *tls.Config
-	// Username and Password authenticate with PLAIN, or LOGIN if that is all the server offers. Both or neither.
+	// Username and Password are used for PLAIN authentication, or LOGIN if the server does not offer PLAIN.
 	Username string
 	Password string `json:"-"`
-	// Tokens authenticate Username with XOAUTH2 instead, as Microsoft 365 and Google Workspace ask for. Not with a Password.
+	// Tokens authenticates Username with XOAUTH2, for Microsoft 365 and Google Workspace. It cannot be combined with
+	// Password.
 	Tokens TokenSource `json:"-"`
-	// From is the sender, an address with or without a name: "Shop <no-reply@shop.example>". Its address is the
-	// envelope sender too, so bounces go there. Its local part must be ASCII.
+	// From is the sender, with an optional display name: "Shop <no-reply@shop.example>". It is also the envelope
+	// sender, which receives bounces. The local part must be ASCII.
 	From string
-	// MessageIDDomain stands right of the @ in every Message-ID. Changing it changes the ids of jobs under way. Empty
-	// means the domain of From.
+	// MessageIDDomain is the domain part of every Message-ID. Changing it changes the Message-ID of jobs that are
+	// being retried. The default is the domain of From.
 	MessageIDDomain string
 	// HELO is the name given in EHLO. Empty means the domain of From.
 	HELO string
-	// ConnectTimeout bounds lookup and connecting, and then the TLS handshake. Zero means 30 s.
+	// ConnectTimeout limits DNS lookup plus connecting and, separately, the TLS handshake. The default is 30 s.
 	ConnectTimeout time.Duration
-	// CommandTimeout bounds the greeting and each command: busy servers connect at once and greet late. Zero means 5 min.
+	// CommandTimeout limits the wait for the greeting, which busy servers delay, and for each command. The default is
+	// 5 min.
 	CommandTimeout time.Duration
-	// DataTimeout bounds sending the message, and then the wait for the reply to it. Zero means 10 min; a shorter one risks
-	// duplicates. The context of Deliver bounds all of them together.
+	// DataTimeout limits writing the message and, separately, waiting for the reply. The default is 10 min; a shorter
+	// timeout risks duplicates. The context passed to Deliver limits the whole session.
 	DataTimeout time.Duration
-	// RetryDelay is the least wait after a 4yz reply to MAIL, RCPT, DATA or the message. Greylisting servers want
-	// about 5 min. Zero leaves the wait to the worker's backoff.
+	// RetryDelay is the minimum delay after a 4yz reply to MAIL, RCPT, DATA or the message. About 5 min suits
+	// greylisting servers. By default only the worker's backoff applies.
 	RetryDelay time.Duration
 }
 
-// String is the server without user and password.
+// String returns the server URL without credentials.
 func (c Config) String() string {
 	scheme, mode := "smtp", c.mode()
 	if mode == TLSImplicit {
@@ -95,10 +96,10 @@ func (c Config) String() string {
 	return u.String()
 }
 
-// Format prints String for every verb, so that %+v and %#v do not show the password.
+// Format implements fmt.Formatter. It prints String for every verb, so that %+v and %#v do not reveal secrets.
 func (c Config) Format(f fmt.State, _ rune) { _, _ = f.Write([]byte(c.String())) }
 
-// LogValue is String.
+// LogValue implements slog.LogValuer and returns the same text as String.
 func (c Config) LogValue() slog.Value { return slog.StringValue(c.String()) }
 
 func (c Config) mode() TLSMode {

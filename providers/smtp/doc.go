@@ -6,69 +6,67 @@
 //
 // # Payload
 //
-// The payload is a JSON object, the same for all providers of email:
+// The payload is the JSON object shared by all email providers:
 //
 //	subject      required, not blank, at most 1,000 bytes
-//	text         the plain text; "body" is another name for it, not to be used beside it
-//	html         the HTML; text, html or both are required, and with both the reader's program chooses
+//	text         plain-text body; "body" is an alias, and only one of the two may be set
+//	html         HTML body; at least one of text and html is required
 //	replyTo      optional, one bare address
-//	headers      optional, an object of further headers: {"List-Unsubscribe":"<https://shop.example/u/…>"}. At most 20, of
-//	             printable ASCII; none that the provider or the servers set
+//	headers      optional, up to 20 extra headers in printable ASCII, such as List-Unsubscribe;
+//	             headers set by the provider or by mail servers are not allowed
 //
-//	attachments  optional, an array of {"name", "type", "content"}, the content in base64. With a contentId, the HTML shows it
-//	template     left aside: there is a message without it, or the payload is refused
+//	attachments  optional, an array of {"name", "type", "content"} with base64 content; add "contentId" to inline one
+//	template     ignored; the subject and a body are still required
 //
-// A member that is null counts as absent. Other members are ignored, so that one payload can serve several channels.
-// A duplicate member, a value of another type and anything else that breaks a rule is permanent. Check finds that before anything is
-// scheduled.
+// Null fields count as absent. Unknown fields are ignored, so one payload can serve several channels. Duplicate
+// fields, wrong types and other violations are permanent errors. Use Check to detect them before scheduling.
 //
-// # What goes out
+// # Messages
 //
-// One message to one recipient per call, in a connection of its own: there is no pool, so that no message meets a
-// connection that went stale, and a worker holds at most as many connections as it delivers at once. Nothing is retried
-// in here; that is the queue's work.
+// Each call sends one message to one recipient over a new connection. There is no connection pool, so connections
+// never go stale and their number is limited by the delivery concurrency. Retries are left to the queue.
 //
-// The Message-ID is <delivery key@domain>, equal in every attempt and after a redrive. SMTP has no idempotency keys: a
-// receiver that keeps Message-IDs can drop the second copy; none has to. The receipt's ProviderID is what the server calls
-// the message in its answer, by which its log and its support know it, or else the Message-ID. Messages carry
-// "Auto-Submitted: auto-generated" (RFC 3834), so that holiday notices stay away.
+// SMTP has no idempotency keys. The Message-ID is <delivery key@domain> on every attempt and after a redrive, so
+// receivers can drop duplicates, but they are not required to. The receipt's ProviderID is the server's queue ID if
+// the reply contains one, and the Message-ID otherwise. Messages carry "Auto-Submitted: auto-generated" (RFC 3834) to
+// suppress automatic replies.
 //
-// The recipient, the sender, replyTo and the subject never carry a control character or a line separator into a header
-// or a command: such a notification is refused before a connection is opened. Addresses must be plain: no display name,
-// no comment, no quoted local part (`"a b"@example.com`), no address literal. A domain outside ASCII is sent in its
-// xn-- form. A local part outside ASCII is sent only to a server that offers SMTPUTF8, and is permanent otherwise.
+// To prevent header injection, control characters and line separators in an address or the subject are rejected
+// before connecting. The recipient and replyTo must be plain addresses, without a display name, comment, quoted local
+// part or address literal. Internationalized domains are sent in xn-- form. A non-ASCII local part fails permanently
+// unless the server supports SMTPUTF8.
 //
 // # Outcomes
 //
-// What a reply means stands in a table, answers.go, which docs/providers.md shows with the source of each row. In short:
+// See docs/providers/smtp.md for the full classification of replies. In summary:
 //
-//   - The reply code comes first: 4yz is tried again, 5yz is permanent.
-//   - The enhanced status code (RFC 3463) and known texts tell whether the account is meant instead, its quota, its credit or its
-//     sender, which is misconfigured whatever the code; or the rate, after which the worker sends less for a while.
-//   - 5yz before MAIL, and to MAIL, which names only the configured sender, is misconfigured. So are a certificate that does not
-//     verify, and a server without STARTTLS or AUTH where those are needed. It sees neither message nor password.
+//   - By default, 4yz replies are retried and 5yz replies are permanent.
+//   - Enhanced status codes (RFC 3463) and known texts override the default. Quota, credit and sender problems are
+//     classified as misconfigured. Rate limits make the worker slow down.
+//   - A 5yz reply to MAIL or an earlier command is classified as misconfigured. So are an invalid certificate and
+//     missing STARTTLS or AUTH support; in these cases neither the message nor the password is sent.
 //
-// "The dot" is the line that ends the message; until it is written, nothing was sent.
+// Other failures depend on whether the final dot, which ends the message, has been written:
 //
-//	no connection, no TLS, no word before MAIL                       unavailable
-//	the context ends, or the connection is lost, before the dot      not sent, tried again
-//	the context ends, or the connection is lost, after the dot       ambiguous
-//	the recipient or the payload breaks a rule                       permanent, nothing is sent
-//	a non-ASCII local part, and no SMTPUTF8                          permanent
-//	QUIT fails after the message was accepted                        accepted
+//	connection failure, TLS failure or timeout before MAIL   unavailable
+//	cancellation or lost connection before the dot           not sent, retried
+//	cancellation or lost connection after the dot            ambiguous
+//	invalid recipient or payload                             permanent, not sent
+//	non-ASCII local part without SMTPUTF8                    permanent
+//	QUIT fails after the message was accepted                accepted
 //
-// 5.7.1 says both "relaying denied" and "this recipient does not want you": its text decides, and without one of the known ones it
-// is permanent.
+// Servers use 5.7.1 both for "relaying denied" and for a recipient's policy. It is permanent unless its text matches
+// a known account problem.
 //
-// # Time
+// # Timeouts
 //
-// Deliver returns when its context ends. The waits for each step are those of RFC 5321, section 4.5.3.2: five minutes for the
-// greeting and for each command, and ten for the reply to the dot. Giving up early is what makes duplicates: give an email
-// channel a provider timeout as long, whatever the worker's lease.
+// Deliver returns when its context is done. The default timeouts follow RFC 5321, section 4.5.3.2: five minutes for
+// the greeting and each command, and ten for the reply to the final dot. Timing out earlier causes duplicates, so
+// give the channel an equally long provider timeout. It may exceed the worker's lease.
 //
 // # Caveats
 //
-//   - Accepted means that the server took the message. Bounces come later, to the sender's mailbox.
-//   - No DKIM: the submission server signs.
-//   - Authentication is PLAIN, LOGIN or XOAUTH2, and only over TLS or to the machine itself.
+//   - Acceptance by the server does not guarantee delivery. Bounces arrive later in the sender's mailbox.
+//   - The provider does not sign with DKIM. Configure signing on the submission server.
+//   - PLAIN, LOGIN and XOAUTH2 authentication are supported, and require TLS except on loopback.
 package smtp

@@ -17,7 +17,7 @@ import (
 	"github.com/notifyq/notifyq/providers/internal/email"
 )
 
-// Provider sends email. It is safe for concurrent use and holds nothing open between calls.
+// Provider sends email. It is safe for concurrent use and keeps no connections open between calls.
 type Provider struct {
 	cfg      Config // with defaults filled in, without the password
 	from     mail.Address
@@ -31,8 +31,8 @@ type Provider struct {
 
 var _ notifyq.Provider = (*Provider)(nil)
 
-// New checks the configuration and connects to nothing. The error for a bad field is a *notifyq.InvalidError, which
-// names it and never shows its value.
+// New validates cfg and returns a Provider without connecting. If a field is invalid, it returns a
+// *notifyq.InvalidError that names the field but omits its value.
 func New(cfg Config) (*Provider, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
@@ -62,8 +62,9 @@ func New(cfg Config) (*Provider, error) {
 	return p, nil
 }
 
-// Deliver sends one email to one recipient and returns what the server calls it as the ProviderID, or its Message-ID. The
-// package comment has the payload and the outcomes. A refusal by the server comes as a *ReplyError inside the error.
+// Deliver sends one email to one recipient. The receipt's ProviderID is the server's queue ID, or else the
+// Message-ID. If the server rejects the email, the error wraps a *ReplyError. See the package documentation for the
+// payload and error classes.
 func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
 	msg, err := p.compose(d)
 	if err != nil {
@@ -76,18 +77,18 @@ func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Rec
 	return notifyq.Receipt{ProviderID: cmp.Or(queued, msg.id)}, nil
 }
 
-// Check tells whether a payload can be delivered: nil, or an error that has a *notifyq.InvalidError inside. It names the member and
-// the rule that it breaks, and never shows its value. Nothing is sent.
+// Check validates a payload without sending it. The error wraps a *notifyq.InvalidError that names the field and the
+// rule but omits the value.
 func Check(payload json.RawMessage) error {
 	_, err := email.ParseForSMTP(payload)
 	return err
 }
 
-// String is the server without user and password.
+// String returns the server URL without credentials.
 func (p *Provider) String() string { return p.cfg.String() }
 
-// authOf makes the answers to AUTH: PLAIN or LOGIN, or nil. The last argument lets go-mail send a password in clear;
-// validate allows that to the machine itself only.
+// authOf returns a constructor for PLAIN and LOGIN authentication. The last argument lets go-mail send a cleartext
+// password, which validate allows only on loopback.
 func authOf(cfg Config) func(mechanism string) smtp.Auth {
 	return func(mechanism string) smtp.Auth {
 		switch mechanism {

@@ -25,7 +25,7 @@ const (
 	stageDot      stage = "end of message" // the dot and the reply to it
 )
 
-// inMessage tells that the server has let us in and judges this one message.
+// inMessage reports whether the stage concerns this message rather than the connection.
 func (s stage) inMessage() bool {
 	switch s {
 	case stageMAIL, stageRCPT, stageDATA, stageContent, stageDot:
@@ -35,7 +35,7 @@ func (s stage) inMessage() bool {
 	return false
 }
 
-// moment is the stage for the table of answers. utf8 tells that MAIL asks for SMTPUTF8.
+// moment maps the stage to the response table. utf8 is true if MAIL requested SMTPUTF8.
 func (s stage) moment(utf8 bool) moment {
 	switch {
 	case !s.inMessage():
@@ -49,15 +49,15 @@ func (s stage) moment(utf8 bool) moment {
 	}
 }
 
-// ReplyError is a server's refusal.
+// ReplyError is an error reply from the SMTP server.
 type ReplyError struct {
-	// Stage is what was answered: greeting, EHLO, STARTTLS, AUTH, MAIL, RCPT, DATA or "end of message".
+	// Stage is the step that failed: greeting, EHLO, STARTTLS, AUTH, MAIL, RCPT, DATA or "end of message".
 	Stage string
-	// Code is the basic status code, 550 say.
+	// Code is the reply code, such as 550.
 	Code int
-	// EnhancedCode is the enhanced status code (RFC 3463), "5.1.1" say, or empty if the reply began with none.
+	// EnhancedCode is the RFC 3463 status code, such as "5.1.1", if the reply has one.
 	EnhancedCode string
-	// Text is the rest of the reply. The password and the recipient are taken out of it, whatever a server puts in.
+	// Text is the rest of the reply, with the password and the recipient redacted.
 	Text string
 }
 
@@ -76,7 +76,7 @@ var enhancedCode = regexp.MustCompile(`^([245]\.\d{1,3}\.\d{1,3})(?:\s+|$)`)
 // queuedAs finds the id in replies such as "2.0.0 Ok: queued as 4WzX", "OK id=1t2-3" and Amazon SES's "Ok 0100018f-…".
 var queuedAs = regexp.MustCompile(`(?i)(?:\bqueued as|\bid=|^ok:?)\s*<?([a-z0-9][a-z0-9._-]{3,199})>?\s*$`)
 
-// queueID is what the server calls a message that it has accepted, or empty.
+// queueID returns the server's ID for an accepted message, or "".
 func queueID(reply string) string {
 	if enhanced := enhancedCode.FindString(reply); enhanced != "" {
 		reply = reply[len(enhanced):]

@@ -18,7 +18,7 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// quitTimeout bounds the farewell. Whatever comes of it, the message's fate is known by then.
+// quitTimeout limits QUIT, which cannot change the outcome.
 const quitTimeout = time.Second
 
 var (
@@ -46,7 +46,7 @@ type session struct {
 	token  string // of XOAUTH2
 }
 
-// send takes a message to the server, and returns what that calls it, if it says. The error has its class.
+// send delivers msg and returns the server's queue ID, if any, or a classified error.
 func (p *Provider) send(ctx context.Context, msg *message) (queued string, err error) {
 	s := &session{p: p, msg: msg, at: stageConnect}
 	dialCtx, cancel := context.WithTimeout(ctx, p.cfg.ConnectTimeout)
@@ -74,7 +74,7 @@ func (p *Provider) send(ctx context.Context, msg *message) (queued string, err e
 	return s.queued, failure
 }
 
-// open goes as far as MAIL may be said.
+// open runs the session up to, but not including, MAIL.
 func (s *session) open(ctx context.Context) error {
 	var stream net.Conn = s.conn
 	if s.p.cfg.TLS == TLSImplicit {
@@ -186,7 +186,7 @@ func (s *session) transfer() error {
 // finish sends the dot and reads the reply.
 func (s *session) finish(writer io.WriteCloser) error {
 	before := s.conn.written
-	err := writer.Close() // tells only what came of the reply, so the connection is asked about the dot
+	err := writer.Close() // reports only the reply; conn records whether the dot was written
 	s.asked = !s.conn.broken && s.conn.written > before
 	if closer, ok := writer.(*smtp.DataCloser); ok {
 		s.queued = queueID(closer.ServerResponse())
@@ -205,15 +205,14 @@ func (s *session) within(limit time.Duration, command func() error) error {
 	return command()
 }
 
-// quit says goodbye. A failure is of no interest.
+// quit sends QUIT and ignores errors.
 func (s *session) quit() {
 	if s.client != nil && s.client.HasConnection() {
 		_ = s.within(quitTimeout, s.client.Quit)
 	}
 }
 
-// inStep tells that client and server wait for each other's next word: the server's last was a reply, or we stopped by
-// ourselves. After any other error a QUIT could end up inside the message.
+// inStep reports whether the server is waiting for a command. Otherwise QUIT could end up inside the message.
 func inStep(err error) bool {
 	var reply *textproto.Error
 	return errors.As(err, &reply) || notifyq.IsMisconfigured(err) || notifyq.IsPermanent(err)

@@ -6,16 +6,16 @@ import (
 	"time"
 )
 
-// ParseURL reads a server's settings from a URL; From is to be set by the caller before New.
+// ParseURL parses an SMTP server URL into a Config. The caller must set From before calling New.
 //
 //	smtp://user:password@mail.example.com:587?tls=starttls
 //	smtps://user:password@mail.example.com
 //	smtp://localhost:1025
 //
-// The scheme smtp takes tls=starttls or tls=none, by default starttls, and none on the machine itself; smtps is TLS
-// from the first byte. Other parameters are helo, messageIdDomain and retryDelay ("5m"), as in Config. User and
-// password are percent-encoded; a user without a password is for Config.Tokens. Anything else is an error that shows
-// nothing of the URL's user and password.
+// The smtp scheme accepts tls=starttls (the default) or tls=none (the default on loopback). The smtps scheme uses
+// implicit TLS. The parameters helo, messageIdDomain and retryDelay (such as "5m") set the corresponding Config
+// fields; other parameters are an error. Credentials must be percent-encoded and never appear in errors. Omit the
+// password when using Config.Tokens.
 func ParseURL(rawURL string) (Config, error) {
 	u, err := url.Parse(rawURL)
 	if err != nil {

@@ -7,7 +7,7 @@ import (
 
 const publish = "[Publish](https://docs.aws.amazon.com/sns/latest/api/API_Publish.html)"
 
-// answers is read from its beginning, and the first row that fits counts. docs/providers/sns.md shows the same table.
+// responses is matched in order; the first matching row applies. docs/providers/sns.md shows the same table.
 var answers = vendorapi.Answers{
 	{Status: "2xx", Outcome: vendorapi.Accepted, Why: "`MessageId` becomes the `ProviderID`", Source: publish},
 	awsapi.Denied,

@@ -16,7 +16,7 @@ func Example() {
 
 	sms, err := sns.New(sns.Config{
 		Region: "eu-central-1",
-		From:   "Shop", // or a number of the account's
+		From:   "Shop", // or one of the account's phone numbers
 		Type:   sns.Transactional,
 	})
 	if err != nil {

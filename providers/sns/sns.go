@@ -2,28 +2,28 @@
 //
 //	sms, err := sns.New(sns.Config{Region: "eu-central-1", From: "Shop", Type: sns.Transactional})
 //
-// The payload is a JSON object with the member "text", of at most 1,600 characters; "body" is another name for it. Other members are left
-// aside. The recipient is a number as E.164 has it: +15550100. The package signs its requests itself and does without Amazon's SDK.
+// The payload is a JSON object whose "text" field (alias "body") has at most 1,600 characters. Other fields are
+// ignored. The recipient is an E.164 phone number, such as +15550100. The package does not depend on the AWS SDK.
 //
-// # Accepted is not sent
+// # Dropped messages
 //
-// SNS accepts a message to a number that has opted out, or that would cost more than the account may spend, and drops it. The job is SENT, and
-// only the delivery log in CloudWatch tells.
+// SNS accepts and then drops a message if the number has opted out or the account's spending limit would be exceeded.
+// The job is still marked sent; only the CloudWatch delivery log reports the failure.
 //
-// # Not once
+// # Duplicates
 //
-// SNS has no idempotency keys for text messages. After a request without an answer, and after a 5xx, nobody knows whether the message goes out.
-// That is ambiguous: it is sent again, maybe for the second time, or given up, as the notification's OnAmbiguous says.
+// For SMS, SNS has no idempotency keys. If a request gets no response or a 5xx, the outcome is ambiguous: the job's
+// OnAmbiguous policy either retries it, risking a duplicate, or dead-letters it.
 //
 // # Receipts
 //
-// The delivery log knows a message by its id alone, which is the receipt's ProviderID. SNS has no field for a reference of ours. The delivery
-// key goes out in the header amz-sdk-invocation-id, as the id of a call that Amazon's SDKs repeat, and does not come back.
+// The receipt's ProviderID is the message ID shown in the delivery log. SNS has no field for a client reference. The
+// delivery key is sent in the amz-sdk-invocation-id header, but SNS does not report it back.
 //
-// # Not tried
+// # Limitations
 //
-// The package was tested against answers as Amazon documents them and against Amazon's examples of signatures, and never against the real
-// service: neither its limits, its senders nor keys of roles.
+// The package is tested against documented responses, not against the live service. Signing is tested against
+// Amazon's examples. Limits, senders and role credentials are unverified.
 package sns
 
 import (
@@ -46,30 +46,32 @@ import (
 // maxCharacters is SNS's limit, in as many messages as it takes.
 const maxCharacters = 1600
 
-// The types of messages.
+// Message types for Config.Type.
 const (
-	// Transactional is for codes and whatever else has to arrive.
+	// Transactional is for critical messages, such as one-time codes.
 	Transactional = "Transactional"
 	// Promotional is cheaper in some countries.
 	Promotional = "Promotional"
 )
 
-// Config is what New needs. Region is required.
+// Config configures a Provider. Region is required.
 type Config struct {
-	// Region is one from which SNS sends text messages: eu-central-1.
+	// Region is an AWS region with SMS support, such as eu-central-1.
 	Region string
-	// From is the sender: a number of the account's, or a name of 3 to 11 letters and digits. Empty leaves it to SNS.
+	// From is one of the account's phone numbers, or a sender ID of 3 to 11 letters and digits. By default SNS
+	// chooses the sender.
 	From string
-	// Type is Transactional or Promotional. Empty is the account's, which begins as Promotional.
+	// Type is Transactional or Promotional. The default is the account's setting, which is initially Promotional.
 	Type string
-	// Credentials give the key for each request, so that those of roles can expire. session is empty for a key that does not. Nil takes
-	// AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN from the environment. No metadata service is asked.
+	// Credentials is called for every request, so it can return temporary credentials. session is empty for long-term
+	// credentials. The default reads the environment variables AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and
+	// AWS_SESSION_TOKEN; it never queries the instance metadata service.
 	Credentials func(context.Context) (id, secret, session string, err error) `json:"-"`
-	// URL replaces the region's, for an endpoint in a private network or in tests.
+	// URL overrides the regional endpoint, for example with a VPC endpoint.
 	URL string `json:"-"`
 }
 
-// Format prints no secret, whatever the verb.
+// Format implements fmt.Formatter. It prints only the provider's name, so that secrets stay out of logs.
 func (Config) Format(f fmt.State, _ rune) { _, _ = io.WriteString(f, "sns") }
 
 // Provider sends text messages. It is safe for concurrent use.
@@ -89,8 +91,8 @@ var (
 	letter = regexp.MustCompile(`[A-Za-z]`)
 )
 
-// New checks the configuration and connects to nothing. The error for a bad field is a *notifyq.InvalidError, which
-// names it and never shows its value.
+// New validates cfg and returns a Provider without connecting. If a field is invalid, it returns a
+// *notifyq.InvalidError that names the field but omits its value.
 func New(cfg Config) (*Provider, error) {
 	api := vendorapi.New("sns", answers, read)
 	signer, err := awsapi.NewSigner(api, "sns", cfg.Region, cfg.Credentials)
@@ -110,19 +112,19 @@ func New(cfg Config) (*Provider, error) {
 	return &Provider{api}, nil
 }
 
-// Check tells whether a payload can be delivered: nil, or an error that has a *notifyq.InvalidError inside. It names the member and
-// the rule that it breaks, and never shows its value. Nothing is sent.
+// Check validates a payload without sending it. The error wraps a *notifyq.InvalidError that names the field and the
+// rule but omits the value.
 func Check(payload json.RawMessage) error {
 	_, err := sms.Parse(payload, maxCharacters)
 	return err
 }
 
-// Deliver sends one message to one number. docs/providers/sns.md has the outcomes.
+// Deliver sends one message to one number. See docs/providers/sns.md for how responses are classified.
 func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
 	return p.api.Deliver(ctx, d)
 }
 
-// CloseIdleConnections closes the connections that no request is using. They close by themselves after 90 s.
+// CloseIdleConnections closes idle connections, which otherwise time out after 90 s.
 func (p *Provider) CloseIdleConnections() { p.api.Transport.CloseIdleConnections() }
 
 func (s sender) request(ctx context.Context, d notifyq.Delivery) (*http.Request, error) {

@@ -8,7 +8,7 @@ const (
 	errorsOf = "[a list of errors](https://github.com/vrumger/telegram-errors)"
 )
 
-// answers is read from its beginning, and the first row that fits counts. docs/providers/telegram.md shows the same table.
+// responses is matched in order; the first matching row applies. docs/providers/telegram.md shows the same table.
 var answers = vendorapi.Answers{
 	{Status: "2xx", Outcome: vendorapi.Accepted, Why: "`message_id` becomes the `ProviderID`", Source: "[sendMessage](https://core.telegram.org/bots/api#sendmessage)"},
 	{Status: "401", Outcome: vendorapi.Misconfigured, Why: "invalid token; a malformed token returns 404", Source: errorsOf},

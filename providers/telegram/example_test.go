@@ -9,7 +9,7 @@ import (
 	"github.com/notifyq/notifyq/providers/telegram"
 )
 
-// A provider for a channel of your own name.
+// A provider for a custom channel.
 func Example() {
 	_ = os.Setenv("TELEGRAM_BOT_TOKEN", "123456:ABC-DEF")
 

@@ -2,23 +2,24 @@
 //
 //	chat, err := telegram.New(telegram.Config{Token: os.Getenv("TELEGRAM_BOT_TOKEN")})
 //
-// The payload is a JSON object with the member "text", of at most 4,096 characters; "body" is another name for it. Members of the object
-// "telegram" go into the message as they are: {"telegram":{"parse_mode":"HTML"}}. Other members are left aside. The recipient is the id of a
-// chat, or the @name of a channel.
+// The payload is a JSON object whose "text" field (alias "body") has at most 4,096 characters. Fields of the
+// "telegram" object are merged into the message, as in {"telegram":{"parse_mode":"HTML"}}. Other fields are ignored.
+// The recipient is a chat ID or the @name of a channel.
 //
-// # Not once
+// # Duplicates
 //
-// Telegram has no idempotency keys. After a request without an answer, and after a 5xx, nobody knows whether the message is there. That is
-// ambiguous: it is sent again, maybe for the second time, or given up, as the notification's OnAmbiguous says.
+// Telegram has no idempotency keys. If a request gets no response or a 5xx, the outcome is ambiguous: the job's
+// OnAmbiguous policy either retries it, risking a duplicate, or dead-letters it.
 //
 // # Receipts
 //
-// Telegram keeps nothing with a message that only the bot sees, so the delivery key does not come back. It goes out as the header
-// Idempotency-Key, for a Bot API server or a proxy of one's own. The receipt's ProviderID is the message's id within its chat.
+// Telegram messages have no private metadata, so the delivery key is not reported back. It is sent in the
+// Idempotency-Key header for use by a self-hosted Bot API server or proxy. The receipt's ProviderID is the message
+// ID, which is unique within its chat.
 //
-// # Not tried
+// # Limitations
 //
-// The package was tested against answers as they are documented, and never against the real service: neither its limits nor its markup.
+// The package is tested against documented responses, not against the live service. Limits and markup are unverified.
 package telegram
 
 import (
@@ -40,21 +41,21 @@ import (
 )
 
 const (
-	// DefaultURL is where Telegram's Bot API is.
+	// DefaultURL is the base URL of the Telegram Bot API.
 	DefaultURL = "https://api.telegram.org"
 	// maxCharacters is Telegram's limit, which does not count markup.
 	maxCharacters = 4096
 )
 
-// Config is what New needs. Token is required.
+// Config configures a Provider. Token is required.
 type Config struct {
-	// Token is the bot's, from @BotFather: 123456:ABC-DEF….
+	// Token is the bot token from @BotFather, such as 123456:ABC-DEF….
 	Token string `json:"-"`
-	// URL replaces DefaultURL, for a Bot API server of one's own or in tests.
+	// URL overrides DefaultURL, for example with a self-hosted Bot API server.
 	URL string `json:"-"`
 }
 
-// Format prints no secret, whatever the verb.
+// Format implements fmt.Formatter. It prints only the provider's name, so that secrets stay out of logs.
 func (Config) Format(f fmt.State, _ rune) { _, _ = io.WriteString(f, "telegram") }
 
 // Provider sends messages. It is safe for concurrent use.
@@ -64,8 +65,8 @@ var _ notifyq.Provider = (*Provider)(nil)
 
 var tokenForm = regexp.MustCompile(`^[0-9]+:[A-Za-z0-9_-]+$`)
 
-// New checks the configuration and connects to nothing. The error for a bad field is a *notifyq.InvalidError, which
-// names it and never shows its value.
+// New validates cfg and returns a Provider without connecting. If a field is invalid, it returns a
+// *notifyq.InvalidError that names the field but omits its value.
 func New(cfg Config) (*Provider, error) {
 	api := vendorapi.New("telegram", answers, read)
 	if !tokenForm.MatchString(cfg.Token) {
@@ -79,19 +80,19 @@ func New(cfg Config) (*Provider, error) {
 	return &Provider{api}, nil
 }
 
-// Check tells whether a payload can be delivered: nil, or an error that has a *notifyq.InvalidError inside. It names the member and
-// the rule that it breaks, and never shows its value. Nothing is sent.
+// Check validates a payload without sending it. The error wraps a *notifyq.InvalidError that names the field and the
+// rule but omits the value.
 func Check(payload json.RawMessage) error {
 	_, err := message(payload)
 	return err
 }
 
-// Deliver sends one message to one chat. docs/providers/telegram.md has the outcomes.
+// Deliver sends one message to one chat. See docs/providers/telegram.md for how responses are classified.
 func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
 	return p.api.Deliver(ctx, d)
 }
 
-// CloseIdleConnections closes the connections that no request is using. They close by themselves after 90 s.
+// CloseIdleConnections closes idle connections, which otherwise time out after 90 s.
 func (p *Provider) CloseIdleConnections() { p.api.Transport.CloseIdleConnections() }
 
 func message(raw json.RawMessage) (map[string]any, error) {
@@ -134,7 +135,7 @@ type answer struct {
 	}
 }
 
-// descriptions are the texts that tell what to do about a chat. Telegram has no codes.
+// descriptions maps Telegram's error texts to codes, since the API has none.
 var descriptions = [][2]string{
 	{"blocked by the user", "blocked"},
 	{"user is deactivated", "deactivated"},

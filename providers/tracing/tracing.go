@@ -1,12 +1,12 @@
-// Package tracing carries OpenTelemetry traces through the queue: what was traced when a notification was scheduled goes on
-// when it is delivered, minutes or days later, by another process.
+// Package tracing propagates OpenTelemetry trace context through the queue, from the request that schedules a
+// notification to the worker that delivers it.
 //
 //	client, err := notifyq.NewClient(pool, notifyq.ClientConfig{TraceContext: tracing.TraceContext})
 //
 //	provider := tracing.Provider(smtpProvider, tracing.Config{})
 //
-// Each delivery is a span of its own that is linked to the trace of the schedule, and not a child of it: a trace would
-// otherwise last as long as the delay, and hold every retry. No recipient, key or payload is in any attribute.
+// Each attempt gets a span that links to the scheduling span. By default it is not a child, because the trace would
+// then span the whole delay and every retry. Attributes never include the recipient, idempotency key or payload.
 package tracing
 
 import (
@@ -27,22 +27,23 @@ const (
 	header = "traceparent"
 )
 
-// TraceContext is for notifyq.ClientConfig.TraceContext: the W3C traceparent of the span in ctx, or nothing without one.
+// TraceContext returns the W3C traceparent of the span in ctx, or "" if there is none. Use it as
+// notifyq.ClientConfig.TraceContext.
 func TraceContext(ctx context.Context) string {
 	carrier := propagation.MapCarrier{}
 	propagation.TraceContext{}.Inject(ctx, carrier)
 	return carrier.Get(header)
 }
 
-// Config is how deliveries are traced. Its zero value works.
+// Config configures tracing. The zero value is ready to use.
 type Config struct {
-	// TracerProvider makes the tracer. Nil means the global one.
+	// TracerProvider creates the tracer. The default is the global provider.
 	TracerProvider trace.TracerProvider
-	// Parent makes deliveries children of the schedule's span, instead of linking them to it.
+	// Parent makes delivery spans children of the scheduling span instead of linking to it.
 	Parent bool
 }
 
-// Provider traces the deliveries of p, as the messaging conventions of OpenTelemetry say.
+// Provider wraps p so that each delivery records a span, following the OpenTelemetry messaging conventions.
 func Provider(p notifyq.Provider, cfg Config) notifyq.Provider {
 	if cfg.TracerProvider == nil {
 		cfg.TracerProvider = otel.GetTracerProvider()

@@ -7,7 +7,7 @@ const (
 	tooMany    = "[20429](https://www.twilio.com/docs/api/errors/20429)"
 )
 
-// answers is read from its beginning, and the first row that fits counts. docs/providers/twilio.md shows the same table.
+// responses is matched in order; the first matching row applies. docs/providers/twilio.md shows the same table.
 var answers = vendorapi.Answers{
 	{Status: "2xx", Outcome: vendorapi.Accepted, Why: "`sid` becomes the `ProviderID`", Source: "[messages](https://www.twilio.com/docs/messaging/api/message-resource)"},
 	{Status: "401, 403", Outcome: vendorapi.Misconfigured, Why: "invalid account or secret", Source: errorCodes},

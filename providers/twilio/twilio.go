@@ -1,26 +1,26 @@
-// Package twilio delivers notifications as text messages through the API of Twilio.
+// Package twilio sends text messages through the Twilio API.
 //
 //	sms, err := twilio.New(twilio.Config{
 //		Account: "AC…", Secret: os.Getenv("TWILIO_AUTH_TOKEN"), From: "+15550100", StatusURL: "https://shop.example/twilio",
 //	})
 //
-// The payload is a JSON object with the member "text", of at most 1,600 characters; "body" is another name for it. Other members are left
-// aside. The recipient is a number as E.164 has it: +15550100.
+// The payload is a JSON object whose "text" field (alias "body") has at most 1,600 characters. Other fields are
+// ignored. The recipient is an E.164 phone number, such as +15550100.
 //
-// # Not once
+// # Duplicates
 //
-// Twilio has no idempotency keys. After a request without an answer, and after a 5xx, nobody knows whether the message goes out. That is
-// ambiguous: it is sent again, maybe for the second time, or given up, as the notification's OnAmbiguous says.
+// Twilio has no idempotency keys. If a request gets no response or a 5xx, the outcome is ambiguous: the job's
+// OnAmbiguous policy either retries it, risking a duplicate, or dead-letters it.
 //
 // # Receipts
 //
-// Twilio reports to StatusURL what becomes of a message. The delivery key is in the query, as "notifyq". The receipt's ProviderID is the
-// message's SID.
+// Twilio sends status callbacks to StatusURL, with the delivery key in the query parameter "notifyq". The receipt's
+// ProviderID is the message SID.
 //
-// # Not tried
+// # Limitations
 //
-// The package was tested against answers as Twilio documents them, and never against the real service: neither its limits nor messaging
-// services, nor its regions. WhatsApp and media are not supported.
+// The package is tested against documented responses, not against the live service. Limits, messaging services and
+// regions are unverified. WhatsApp and media are not supported.
 package twilio
 
 import (
@@ -39,29 +39,29 @@ import (
 )
 
 const (
-	// DefaultURL is where Twilio's API is.
+	// DefaultURL is the base URL of the Twilio API.
 	DefaultURL = "https://api.twilio.com"
 	// maxCharacters is Twilio's limit, in as many segments as it takes.
 	maxCharacters = 1600
 )
 
-// Config is what New needs. Account, Secret and From are required.
+// Config configures a Provider. Account, Secret and From are required.
 type Config struct {
 	// Account is the account's SID, AC….
 	Account string
-	// KeySID is that of an API key, SK…. Empty means that Secret is the account's auth token.
+	// KeySID is the SID of an API key (SK…). If it is empty, Secret must be the account's auth token.
 	KeySID string
-	// Secret is the API key's, or the auth token.
+	// Secret is the API key's secret or the account's auth token.
 	Secret string `json:"-"`
-	// From is the sender: a number, a short code, a name, or the SID of a messaging service, MG….
+	// From is a phone number, short code, sender ID or messaging service SID (MG…).
 	From string
-	// StatusURL is where Twilio reports what becomes of a message. The query gets the delivery key. Empty asks for no reports.
+	// StatusURL optionally receives status callbacks. The delivery key is appended to its query.
 	StatusURL string `json:"-"`
-	// URL replaces DefaultURL, for a region or in tests.
+	// URL overrides DefaultURL, for example to select a region.
 	URL string `json:"-"`
 }
 
-// Format prints no secret, whatever the verb.
+// Format implements fmt.Formatter. It prints only the provider's name, so that secrets stay out of logs.
 func (Config) Format(f fmt.State, _ rune) { _, _ = io.WriteString(f, "twilio") }
 
 // Provider sends text messages. It is safe for concurrent use.
@@ -71,8 +71,8 @@ var _ notifyq.Provider = (*Provider)(nil)
 
 var sid = regexp.MustCompile(`^(AC|SK)[0-9a-fA-F]{32}$`)
 
-// New checks the configuration and connects to nothing. The error for a bad field is a *notifyq.InvalidError, which
-// names it and never shows its value.
+// New validates cfg and returns a Provider without connecting. If a field is invalid, it returns a
+// *notifyq.InvalidError that names the field but omits its value.
 func New(cfg Config) (*Provider, error) {
 	api := vendorapi.New("twilio", answers, read)
 	var err error
@@ -97,19 +97,19 @@ func New(cfg Config) (*Provider, error) {
 	return &Provider{api}, nil
 }
 
-// Check tells whether a payload can be delivered: nil, or an error that has a *notifyq.InvalidError inside. It names the member and
-// the rule that it breaks, and never shows its value. Nothing is sent.
+// Check validates a payload without sending it. The error wraps a *notifyq.InvalidError that names the field and the
+// rule but omits the value.
 func Check(payload json.RawMessage) error {
 	_, err := sms.Parse(payload, maxCharacters)
 	return err
 }
 
-// Deliver sends one message to one number. docs/providers/twilio.md has the outcomes.
+// Deliver sends one message to one number. See docs/providers/twilio.md for how responses are classified.
 func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
 	return p.api.Deliver(ctx, d)
 }
 
-// CloseIdleConnections closes the connections that no request is using. They close by themselves after 90 s.
+// CloseIdleConnections closes idle connections, which otherwise time out after 90 s.
 func (p *Provider) CloseIdleConnections() { p.api.Transport.CloseIdleConnections() }
 
 func (c Config) request(ctx context.Context, d notifyq.Delivery) (*http.Request, error) {

@@ -5,11 +5,11 @@ import "github.com/notifyq/notifyq/providers/internal/vendorapi"
 const (
 	statuses = "[status codes](https://developer.vonage.com/messaging/sms/guides/troubleshooting-sms)"
 	parts    = "[parts](https://developer.vonage.com/messaging/sms/guides/concatenation-and-encoding)"
-	// partial stands for the statuses of a text of which Vonage took some parts and refused others.
+	// partial is a synthetic code for a multipart message that was only partly accepted.
 	partial = "partial"
 )
 
-// answers is read from its beginning, and the first row that fits counts. docs/providers/vonage.md shows the same table.
+// responses is matched in order; the first matching row applies. docs/providers/vonage.md shows the same table.
 var answers = vendorapi.Answers{
 	{Status: "2xx", Codes: "0", Outcome: vendorapi.Accepted, Why: "the first `message-id` becomes the `ProviderID`", Source: statuses},
 	{Status: "2xx", Codes: partial, Outcome: vendorapi.Ambiguous, Why: "only some parts were accepted; a retry duplicates them", Source: parts},

@@ -17,7 +17,7 @@ func Example() {
 	sms, err := vonage.New(vonage.Config{
 		Key:    os.Getenv("VONAGE_API_KEY"),
 		Secret: os.Getenv("VONAGE_API_SECRET"),
-		From:   "Shop", // or a number of the account's
+		From:   "Shop", // or one of the account's phone numbers
 	})
 	if err != nil {
 		log.Fatal(err)

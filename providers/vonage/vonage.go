@@ -1,25 +1,25 @@
-// Package vonage delivers notifications as text messages through the SMS API of Vonage, once Nexmo.
+// Package vonage sends text messages through the Vonage (formerly Nexmo) SMS API.
 //
 //	sms, err := vonage.New(vonage.Config{Key: os.Getenv("VONAGE_API_KEY"), Secret: os.Getenv("VONAGE_API_SECRET"), From: "Shop"})
 //
-// The payload is a JSON object with the member "text", of at most 3,600 characters; "body" is another name for it. Other members are left
-// aside. The recipient is a number as E.164 has it: +15550100.
+// The payload is a JSON object whose "text" field (alias "body") has at most 3,600 characters. Other fields are
+// ignored. The recipient is an E.164 phone number, such as +15550100.
 //
-// # Not once
+// # Duplicates
 //
-// Vonage has no idempotency keys. After a request without an answer, and after a 5xx, nobody knows whether the message goes out. The same holds
-// for a long text of which Vonage took some parts alone. That is ambiguous: it is sent again, maybe for the second time, or given up, as the
-// notification's OnAmbiguous says.
+// Vonage has no idempotency keys. If a request gets no response or a 5xx, the outcome is ambiguous: the job's
+// OnAmbiguous policy either retries it, risking a duplicate, or dead-letters it. The same applies when Vonage accepts
+// only some parts of a long message.
 //
 // # Receipts
 //
-// Each message has the delivery key as its client-ref, which Vonage's delivery receipts repeat. A long text has a receipt for each part. The
-// receipt's ProviderID is the id of the first.
+// The delivery key is sent as the client-ref, which Vonage includes in delivery receipts. Each part of a long message
+// has its own delivery receipt. ProviderID is the ID of the first part.
 //
-// # Not tried
+// # Limitations
 //
-// The package was tested against answers as Vonage documents them, and never against the real service: neither its limits, its senders nor
-// texts of several parts.
+// The package is tested against documented responses, not against the live service. Limits, senders and multipart
+// messages are unverified.
 package vonage
 
 import (
@@ -37,25 +37,25 @@ import (
 )
 
 const (
-	// DefaultURL is where Vonage's SMS API is.
+	// DefaultURL is the base URL of the Vonage SMS API.
 	DefaultURL = "https://rest.nexmo.com"
 	// maxCharacters is what resellers name. Vonage documents no limit, and refuses what it finds too long.
 	maxCharacters = 3600
 )
 
-// Config is what New needs. All but URL are required.
+// Config configures a Provider. All fields except URL are required.
 type Config struct {
 	// Key is the account's API key.
 	Key string
 	// Secret is the account's API secret.
 	Secret string `json:"-"`
-	// From is the sender: a number of the account's, or a name where countries allow one.
+	// From is one of the account's phone numbers, or an alphanumeric sender ID in countries that allow it.
 	From string
-	// URL replaces DefaultURL, in tests.
+	// URL overrides DefaultURL, for example in tests.
 	URL string `json:"-"`
 }
 
-// Format prints no secret, whatever the verb.
+// Format implements fmt.Formatter. It prints only the provider's name, so that secrets stay out of logs.
 func (Config) Format(f fmt.State, _ rune) { _, _ = io.WriteString(f, "vonage") }
 
 // Provider sends text messages. It is safe for concurrent use.
@@ -63,8 +63,8 @@ type Provider struct{ api *vendorapi.API }
 
 var _ notifyq.Provider = (*Provider)(nil)
 
-// New checks the configuration and connects to nothing. The error for a bad field is a *notifyq.InvalidError, which
-// names it and never shows its value.
+// New validates cfg and returns a Provider without connecting. If a field is invalid, it returns a
+// *notifyq.InvalidError that names the field but omits its value.
 func New(cfg Config) (*Provider, error) {
 	api := vendorapi.New("vonage", answers, read)
 	if err := api.Secret("Key", cfg.Key); err != nil {
@@ -84,19 +84,19 @@ func New(cfg Config) (*Provider, error) {
 	return &Provider{api}, nil
 }
 
-// Check tells whether a payload can be delivered: nil, or an error that has a *notifyq.InvalidError inside. It names the member and
-// the rule that it breaks, and never shows its value. Nothing is sent.
+// Check validates a payload without sending it. The error wraps a *notifyq.InvalidError that names the field and the
+// rule but omits the value.
 func Check(payload json.RawMessage) error {
 	_, err := sms.Parse(payload, maxCharacters)
 	return err
 }
 
-// Deliver sends one text to one number. docs/providers/vonage.md has the outcomes.
+// Deliver sends one text to one number. See docs/providers/vonage.md for how responses are classified.
 func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
 	return p.api.Deliver(ctx, d)
 }
 
-// CloseIdleConnections closes the connections that no request is using. They close by themselves after 90 s.
+// CloseIdleConnections closes idle connections, which otherwise time out after 90 s.
 func (p *Provider) CloseIdleConnections() { p.api.Transport.CloseIdleConnections() }
 
 func (c Config) request(ctx context.Context, d notifyq.Delivery) (*http.Request, error) {

@@ -7,8 +7,8 @@ const (
 	apple    = "[Apple](https://developer.apple.com/documentation/usernotifications/sending-web-push-notifications-in-web-apps-and-browsers)"
 )
 
-// answers is read from its beginning, and the first row that fits counts. docs/providers/webpush.md shows the same table. No row asks for
-// fewer calls: the endpoint is the recipient's choice, and may not slow the others down.
+// responses is matched in order; the first matching row applies. docs/providers/webpush.md shows the same table. No
+// row throttles the channel: the recipient chooses the endpoint and must not be able to slow other deliveries.
 var answers = vendorapi.Answers{
 	{Status: "2xx", Outcome: vendorapi.Accepted, Why: "the push service stored the message", Source: "RFC 8030, 5"},
 	{Status: "404, 410", Outcome: vendorapi.Permanent, Why: "the subscription has expired; delete it", Source: "RFC 8030, 7.3; " + autopush},

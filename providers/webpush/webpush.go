@@ -1,32 +1,33 @@
-// Package webpush delivers notifications to browsers through the push services of their makers.
+// Package webpush sends notifications to browsers with the Web Push protocol.
 //
 //	push, err := webpush.New(webpush.Config{Key: os.Getenv("VAPID_PRIVATE_KEY"), Subject: "mailto:ops@shop.example"})
 //
-// The payload is that of all push providers, see docs/providers.md, with one member more: "subscription" is the browser's PushSubscription in
-// JSON. Its endpoint is where the message goes. Without one that is the recipient.
+// It accepts the push payload described in docs/providers/payloads.md, plus a required "subscription" field with the
+// browser's PushSubscription as JSON. If the subscription has no endpoint, the recipient is used as the endpoint URL.
 //
-// The page's service worker gets a JSON object with "title", "body", "data", and what the payload has in its object "webpush". The message is
-// encrypted for the browser, so that the push service can't read it.
+// The service worker receives a JSON object with "title", "body", "data" and the fields of the payload's "webpush"
+// object. The message is encrypted end to end, so the push service cannot read it.
 //
-// # Not once
+// # Duplicates
 //
-// Push services have no idempotency keys. After a request without an answer, and after most 5xx, nobody knows whether the message goes out.
-// That is ambiguous, and the notification's OnAmbiguous decides. The delivery key is the topic, so that a second copy replaces one that the
-// browser has not fetched yet, and it can be the notification's tag on the page.
+// Push services have no idempotency keys. If a request gets no response or a 5xx other than 503, the outcome is
+// ambiguous: the job's OnAmbiguous policy either retries it, risking a duplicate, or dead-letters it. The delivery
+// key is sent as the Topic, so a duplicate replaces a message that the browser has not fetched yet. The page can also
+// use the key as the notification's tag.
 //
 // # Receipts
 //
-// The service worker finds the delivery key in the data, as "notifyq", and can report what became of it. The receipt has no ProviderID: a push
-// service's name of a message is a URL that lets whoever has it take the message back.
+// The service worker receives the delivery key in the data field "notifyq" and can use it to confirm delivery.
+// ProviderID is empty, because a push service identifies a message by a URL that also allows deleting it.
 //
-// # Addresses
+// # SSRF protection
 //
-// Endpoints come from outside. Only those on the public internet are connected to, whatever their names resolve to.
+// Endpoints are untrusted input, so the provider connects only to public IP addresses, checked after DNS resolution.
 //
-// # Not tried
+// # Limitations
 //
-// The encryption was tested against the example of RFC 8291, and the rest against answers as they are documented. No push service and no
-// browser has seen a message of this package.
+// The package is tested against documented responses, not against the live service. Encryption is tested against the
+// example in RFC 8291, but not with a real browser.
 package webpush
 
 import (
@@ -64,18 +65,19 @@ const (
 	tokenLife = 12 * time.Hour
 )
 
-// Config is what New needs. Key and Subject are required.
+// Config configures a Provider. Key and Subject are required.
 type Config struct {
-	// Key is the private VAPID key: 32 bytes in base64url, as most tools make it. Browsers subscribe with the public one, PublicKey.
+	// Key is the VAPID private key: 32 bytes in base64url. Browsers subscribe with the matching Provider.PublicKey.
 	Key string `json:"-"`
-	// Subject is how a push service reaches whoever sends: mailto:ops@shop.example, or a URL with https. Apple refuses what can't exist.
+	// Subject is your contact address for push services: a mailto: or https: URL. Apple rejects addresses that cannot
+	// exist.
 	Subject string
-	// AllowCIDRs are the addresses outside the public internet that may be sent to: 10.1.0.0/16 for a push service of one's own. Not for
-	// anybody but the operator to choose. None by default.
+	// AllowCIDRs lists non-public ranges to which requests are allowed, such as 10.1.0.0/16 or 127.0.0.0/8. The
+	// default is none. Never set it from untrusted input.
 	AllowCIDRs []netip.Prefix
 }
 
-// Format prints no secret, whatever the verb.
+// Format implements fmt.Formatter. It prints only the provider's name, so that secrets stay out of logs.
 func (Config) Format(f fmt.State, _ rune) { _, _ = io.WriteString(f, "webpush") }
 
 // Provider sends push messages. It is safe for concurrent use.
@@ -86,8 +88,8 @@ type Provider struct {
 
 var _ notifyq.Provider = (*Provider)(nil)
 
-// New checks the configuration and connects to nothing. The error for a bad field is a *notifyq.InvalidError, which
-// names it and never shows its value.
+// New validates cfg and returns a Provider without connecting. If a field is invalid, it returns a
+// *notifyq.InvalidError that names the field but omits its value.
 func New(cfg Config) (*Provider, error) {
 	api := vendorapi.New("webpush", answers, read)
 	raw, err := decode(cfg.Key)
@@ -117,22 +119,22 @@ func New(cfg Config) (*Provider, error) {
 	return &Provider{api, s.public}, nil
 }
 
-// PublicKey is what browsers subscribe with, as their applicationServerKey.
+// PublicKey returns the VAPID public key, which browsers pass as applicationServerKey when subscribing.
 func (p *Provider) PublicKey() string { return p.public }
 
-// Check tells whether a payload can be delivered: nil, or an error that has a *notifyq.InvalidError inside. It names the member and
-// the rule that it breaks, and never shows its value. Nothing is sent.
+// Check validates a payload without sending it. The error wraps a *notifyq.InvalidError that names the field and the
+// rule but omits the value.
 func Check(payload json.RawMessage) error {
 	_, err := parse(notifyq.Delivery{Payload: payload})
 	return err
 }
 
-// Deliver sends one message to one browser. docs/providers/webpush.md has the outcomes.
+// Deliver sends one message to one browser. See docs/providers/webpush.md for how responses are classified.
 func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
 	return p.api.Deliver(ctx, d)
 }
 
-// CloseIdleConnections closes the connections that no request is using. They close by themselves after 90 s.
+// CloseIdleConnections closes idle connections, which otherwise time out after 90 s.
 func (p *Provider) CloseIdleConnections() { p.api.Transport.CloseIdleConnections() }
 
 type message struct {
@@ -224,5 +226,5 @@ func topic(collapseID string, d notifyq.Delivery) string {
 	return base64.RawURLEncoding.EncodeToString(sum[:24])
 }
 
-// read takes nothing: whoever has chosen the endpoint would write into the job.
+// read ignores the response, so that an untrusted endpoint cannot write text into the job.
 func read(http.Header, []byte) (id, code string) { return "", "" }

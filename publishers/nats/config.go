@@ -13,7 +13,7 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// DefaultAckTimeout is Config.AckTimeout where that is zero.
+// DefaultAckTimeout is the default value of Config.AckTimeout.
 const DefaultAckTimeout = 10 * time.Second
 
 const (
@@ -21,33 +21,33 @@ const (
 	maxStreamNameBytes = 255
 )
 
-// Config is what New needs. URL is required; every other zero value is the stated default. It prints without what may be
-// secret in it.
+// Config configures a Publisher. Only URL is required. Printing a Config omits the credentials.
 type Config struct {
-	// URL names the servers, one or several separated by commas: nats://host:4222, tls://, ws:// or wss://, with user and
-	// password, or a token, if they want one.
+	// URL is a comma-separated list of servers, such as nats://host:4222. The schemes tls, ws and wss are also
+	// supported. Each URL may include a username and password, or a token.
 	URL string `json:"-"`
-	// Options are further settings of the connection, such as nats.UserCredentials, nats.RootCAs or nats.ReconnectWait.
-	// What the package comment lists under Connection is set after them and can't be undone by them. Handlers among them
-	// are called, and must not block; a nats.ErrorHandler gets the server's complaints instead of Logger.
+	// Options are extra connection options, such as nats.UserCredentials, nats.RootCAs or nats.ReconnectWait. They
+	// cannot override the settings listed under Connection in the package documentation. Handlers must not block. If
+	// a nats.ErrorHandler is set, it receives server errors instead of Logger.
 	Options []natsgo.Option `json:"-"`
-	// SubjectPrefix is put before every subject, with its dot: "shop.events.". At most 255 bytes. Default: nothing.
+	// SubjectPrefix is an optional prefix of at most 255 bytes for every subject. Include the trailing dot, as in
+	// "shop.events.".
 	SubjectPrefix string
-	// Subject gives the subject of an event, to which SubjectPrefix is added. It answers the same for the same event, or
-	// its repetitions are not recognized. Default: the topic.
+	// Subject returns an event's subject, without SubjectPrefix. It must be deterministic, or retries may not be
+	// deduplicated. The default returns the topic.
 	Subject func(e notifyq.Event) string `json:"-"`
-	// Stream is the only stream that an event may be stored in. An event whose subject another stream takes is then
-	// rejected. At most 255 bytes. Default: whichever stream takes the subject.
+	// Stream is the name of the expected stream, at most 255 bytes. Events whose subject matches a different stream
+	// are rejected. By default any stream is accepted.
 	Stream string
-	// AckTimeout is how long an acknowledgement is waited for. Zero means 10 s. Together with the relay's backoff it should
-	// stay below the stream's window for duplicates, 2 min by default, or a late repetition is stored twice.
+	// AckTimeout limits the wait for an acknowledgement. The default is 10 s. Keep AckTimeout plus the relay's
+	// backoff below the stream's duplicate window (2 min by default), or a retry may be stored twice.
 	AckTimeout time.Duration
-	// Logger gets connections lost and won, and what the server complains of, such as missing permissions. It never gets
-	// a URL, and a subject only from such a complaint. Default slog.Default().
+	// Logger receives connection changes and server errors, such as missing permissions. URLs are never logged, and
+	// subjects appear only within server errors. The default is slog.Default().
 	Logger *slog.Logger `json:"-"`
 }
 
-// String is the servers without user, password and token.
+// String returns the server URLs without credentials.
 func (c Config) String() string {
 	servers, _ := parseServers(c.URL)
 	var names []string
@@ -57,10 +57,10 @@ func (c Config) String() string {
 	return strings.Join(names, ",")
 }
 
-// Format prints String for every verb, so that %+v and %#v do not show the password.
+// Format implements fmt.Formatter. It prints String for every verb, so that %+v and %#v do not reveal secrets.
 func (c Config) Format(f fmt.State, _ rune) { _, _ = f.Write([]byte(c.String())) }
 
-// LogValue is String.
+// LogValue implements slog.LogValuer and returns the same text as String.
 func (c Config) LogValue() slog.Value { return slog.StringValue(c.String()) }
 
 func (c Config) validate() error {

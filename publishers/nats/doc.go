@@ -5,64 +5,64 @@
 //
 // # The stream
 //
-// It is the operator's: the publisher creates none and changes none. Its subjects must take what is published, it must
-// acknowledge (NoAck unset), and its window for duplicates should outlast the relay's first repetitions; 2 min is the
-// server's default. To keep what it has acknowledged through the loss of a machine it needs three replicas.
+// You must create the stream; the publisher never creates or changes one. The stream must cover the published
+// subjects and send acknowledgements (NoAck unset). Its duplicate window, 2 min by default, should cover the relay's
+// first retries. Use three replicas if acknowledged events must survive the loss of a server.
 //
-// # What goes out
+// # Messages
 //
-// One message per event. The data are the event's body, byte for byte. The subject is SubjectPrefix and the topic, or
-// what Config.Subject makes of the event. The headers are
+// Each event is one message whose data is the event's body, byte for byte. The subject is SubjectPrefix followed by
+// the topic or the result of Config.Subject. The headers are:
 //
 //	Nats-Msg-Id           the event's id, the same on every attempt
 //	Notifyq-Topic         the topic
 //	Notifyq-Key           the key, if there is one
 //	Nats-Expected-Stream  Config.Stream, if it is set
 //
-// A subject must be 1 to 512 bytes of UTF-8 in tokens separated by dots, without spaces, control characters and wildcards
-// (* and >), and a topic must not lead to subjects of the server's own ($JS.API.…, _INBOX.…). A topic or key must not
-// have spaces at its ends or control characters, which would not arrive as they are. An event that breaks this is parked
-// at once.
+// A subject must be 1 to 512 bytes of dot-separated UTF-8 tokens, without spaces, control characters or wildcards (*
+// and >). A topic must not produce a reserved subject ($JS.API.…, _INBOX.…). Topics and keys must not have
+// surrounding spaces or control characters, which headers do not preserve. An event that violates these rules is
+// parked immediately.
 //
 // # Connection
 //
-// The publisher has a connection of its own, set up like this whatever Config.Options say:
+// The publisher opens its own connection. Regardless of Config.Options:
 //
-//   - nothing is buffered while there is no connection: what the client buffers goes out after it has been reported as
-//     failed, or never;
-//   - it reconnects for ever, when the first attempt fails and when credentials are refused, too;
-//   - a write that fails costs the connection, and does not only lose what was to be written;
-//   - when the client closes the connection for good, which it does at some complaints of the server, another is opened,
-//     after nats.ReconnectWait.
+//   - it does not buffer while disconnected, because buffered messages could be sent after being reported as failed;
+//   - it reconnects indefinitely, including after a failed first attempt or an authentication error;
+//   - a failed write triggers a reconnect;
+//   - if the client closes the connection permanently after a server error, the publisher opens a new one after
+//     nats.ReconnectWait.
 //
-// Defaults that Options may change are the name notifyq, 5 s for a write and a ping every 20 s.
+// Options can override the connection name (notifyq), the write timeout (5 s) and the ping interval (20 s).
 //
 // # Outcomes
 //
-//	what happened                                                  outcome
-//	the subject, topic or key breaks a rule                        permanent, not sent
-//	no connection: not yet, lost, or the publisher is closed       unavailable: the relay pauses
-//	the context had ended before Start                             not sent
-//	65,536 events wait for their acknowledgements, 200 ms long     not sent
-//	over the server's max_payload, headers included                permanent, rejected
-//	over the stream's MaxMsgSize                                   permanent, rejected
-//	no stream takes the subject, or JetStream is off               rejected
-//	any other refusal: the stream is full, not the expected one …  rejected
-//	no acknowledgement within AckTimeout, or before ctx ends       unknown
-//	the connection is lost, or Close called, before it             unknown
-//	an answer that is no acknowledgement, or another stream's      unknown
-//	acknowledged                                                   accepted
-//	acknowledged as a duplicate: an earlier attempt is stored      accepted
+//	condition                                               outcome
+//	invalid subject, topic or key                           permanent, not sent
+//	disconnected, or the publisher is closed                unavailable: the relay pauses
+//	context done before Start                               not sent
+//	65,536 acknowledgements outstanding for 200 ms          not sent
+//	message and headers exceed the server's max_payload     permanent, rejected
+//	message exceeds the stream's MaxMsgSize                 permanent, rejected
+//	no stream matches the subject, or JetStream is off      rejected
+//	other JetStream error, such as a full or wrong stream   rejected
+//	AckTimeout expires or the context is done               unknown
+//	connection lost or closed before the acknowledgement    unknown
+//	invalid acknowledgement, or one from another stream     unknown
+//	acknowledged                                            accepted
+//	acknowledged as a duplicate of an earlier attempt       accepted
 //
-// A missing permission to publish has no answer, so its outcome is unknown after AckTimeout; the server's complaint goes
-// to Config.Logger. A server that lowers its max_payload announces that to new connections only, and cuts off whoever
-// exceeds it: such an event costs the connection once, and everything on its way an unknown outcome, before it is parked.
+// Publishing without permission gets no reply, so the outcome is unknown after AckTimeout; the server's error goes to
+// Config.Logger. A server announces a lowered max_payload only to new connections and disconnects clients that exceed
+// it. An oversized event then causes one reconnect, with an unknown outcome for all in-flight events, before it is
+// parked.
 //
 // # Caveats
 //
-//   - The server recognizes a repetition only within its window, and forgets it earlier in some failures: receivers have
-//     to de-duplicate by Nats-Msg-Id themselves.
-//   - NATS Server 2.11 or later: older clusters could answer that a message is a duplicate when it was not stored.
-//   - max_payload is 1 MiB by default, and the headers count: an event's body of up to 1 MiB may be too large.
-//   - There is no order, not even among events of one key.
+//   - The server deduplicates only within its duplicate window, and some failures shorten that window. Consumers must
+//     also deduplicate by Nats-Msg-Id.
+//   - Use NATS Server 2.11 or later. Older clusters could report a message as a duplicate without having stored it.
+//   - max_payload defaults to 1 MiB and includes headers, so an event body close to 1 MiB may be too large.
+//   - Events are not ordered, even if they have the same key.
 package nats

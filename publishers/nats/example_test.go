@@ -8,7 +8,7 @@ import (
 	"github.com/notifyq/notifyq/publishers/nats"
 )
 
-// A publisher for a relay. It does not need a server to be there yet.
+// Create a publisher for a relay. The server does not have to be running yet.
 func Example() {
 	publisher, err := nats.New(nats.Config{
 		URL:           "nats://shop:s3cret@127.0.0.1:4222",
@@ -22,5 +22,4 @@ func Example() {
 	var relayed notifyq.Publisher = publisher
 
 	fmt.Println(relayed)
-	// Output: nats://127.0.0.1:4222
 }

@@ -16,10 +16,10 @@ const (
 	connectionName = "notifyq"
 	// writeTimeout bounds how long a server that reads nothing holds up Start. The client's own is a minute.
 	writeTimeout = 5 * time.Second
-	// A connection that went silent is given up after two to three of these. The client's own are 2 min.
+	// A silent connection is dropped after two to three intervals. The client's default is 2 min.
 	pingInterval = 20 * time.Second
-	// maxInFlight only stops a runaway: how many events are on their way is the relay's business. The client's own limit
-	// of 4,000 would hold up a relay with more of them.
+	// maxInFlight is only a safety limit; the relay controls concurrency. The client's default of 4,000 could stall a
+	// relay.
 	maxInFlight = 1 << 16
 )
 
@@ -38,7 +38,7 @@ type link struct {
 	lost  chan struct{}         // closed when nothing more comes from it
 }
 
-// dial opens a connection. If no server answers it returns all the same, and connects in the background.
+// dial opens a connection. If no server responds, it returns and keeps connecting in the background.
 func dial(cfg Config, inFlight int) (*link, error) {
 	l := &link{log: cfg.Logger, dead: make(chan struct{}), lost: make(chan struct{})}
 	options := append(l.defaults(), cfg.Options...)

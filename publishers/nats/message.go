@@ -12,14 +12,14 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// Headers of a message, beside Nats-Msg-Id, which holds the event's id.
+// Message headers. The event ID is sent in Nats-Msg-Id.
 const (
 	HeaderTopic = "Notifyq-Topic"
 	HeaderKey   = "Notifyq-Key" // absent if the event has no key
 )
 
-// MaxSubjectBytes is the longest subject that is sent. A server closes the connection over a command line of more than
-// 4,096 bytes, its default; the subject is the only part of ours that can be long.
+// MaxSubjectBytes is the maximum subject length. It keeps protocol lines below the server's default limit of 4,096
+// bytes, above which the server disconnects.
 const MaxSubjectBytes = 512
 
 // The rules of a message. Their texts hold nothing of the event.

@@ -38,7 +38,7 @@ func startError(err error, limit func() int64) error {
 	return fmt.Errorf("nats: publish: %w", plain(err)) // a write may have failed after the last byte
 }
 
-// ackError gives the answer to a message its class.
+// ackError classifies a failed acknowledgement.
 func ackError(err error) error {
 	var refusal *jetstream.APIError
 	switch {
@@ -51,13 +51,13 @@ func ackError(err error) error {
 	case errors.Is(err, jetstream.ErrAsyncPublishTimeout):
 		return errNoAck
 	}
-	return err // disconnected, or an answer that is no acknowledgement: it may be stored
+	return err // disconnected or invalid acknowledgement: the message may be stored
 }
 
 // pending is a message whose acknowledgement is to come.
 type pending struct {
 	future jetstream.PubAckFuture
-	lost   <-chan struct{} // no answer comes any more
+	lost   <-chan struct{} // closed when the connection is gone
 	stream string          // the only one that may acknowledge, or empty
 }
 
@@ -71,7 +71,7 @@ func (p *pending) Wait(ctx context.Context) error {
 	case <-p.lost:
 	case <-ctx.Done():
 	}
-	select { // an answer that came at the same time is worth more
+	select { // prefer an acknowledgement that arrived at the same time
 	case ack := <-p.future.Ok():
 		return p.accepted(ack)
 	case err := <-p.future.Err():

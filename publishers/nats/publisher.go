@@ -26,10 +26,10 @@ type Publisher struct {
 
 var _ notifyq.Publisher = (*Publisher)(nil)
 
-// New checks the configuration, connects, and returns without an error if no server answers: each is waited for at most
-// 2 s (nats.Timeout), and then tried again in the background for as long as it takes. The error for a bad field is a
-// *notifyq.InvalidError, which names it and never shows its value; any other is of one of the Options. Close ends the
-// connection.
+// New validates cfg and connects. An unreachable server is not an error: New waits up to 2 s per server
+// (nats.Timeout) and then keeps retrying in the background. If a field is invalid, New returns a
+// *notifyq.InvalidError that names the field but omits its value. Other errors come from Options. Call Close to
+// release the connection.
 func New(cfg Config) (*Publisher, error) { return open(cfg, maxInFlight) }
 
 func open(cfg Config, inFlight int) (*Publisher, error) {
@@ -54,8 +54,8 @@ func open(cfg Config, inFlight int) (*Publisher, error) {
 	return p, nil
 }
 
-// Start hands an event to the connection and returns. The package comment has the outcomes. It does not wait for the
-// server, but for up to 5 s (nats.FlusherTimeout) while that reads nothing of what it is sent.
+// Start sends an event without waiting for the acknowledgement. It can block for up to 5 s (nats.FlusherTimeout) if
+// the server stops reading. See the package documentation for the outcomes.
 func (p *Publisher) Start(ctx context.Context, e notifyq.Event) (notifyq.Pending, error) {
 	msg, err := p.message(e)
 	if err != nil {
@@ -68,8 +68,7 @@ func (p *Publisher) Start(ctx context.Context, e notifyq.Event) (notifyq.Pending
 	if !l.up.Load() {
 		return nil, p.away(l)
 	}
-	// The client is not to repeat it when no stream answers: that's the relay's work, and a repetition that meets a
-	// disconnect can leave the client locked for ever.
+	// Disable the client's retries. The relay retries, and a client retry during a disconnect can deadlock.
 	future, err := l.js.PublishMsgAsync(msg, jetstream.WithRetryAttempts(0))
 	if err != nil {
 		return nil, startError(err, l.conn.MaxPayload)
@@ -78,7 +77,7 @@ func (p *Publisher) Start(ctx context.Context, e notifyq.Event) (notifyq.Pending
 	return &pending{future: future, lost: l.lost, stream: p.cfg.Stream}, nil
 }
 
-// away is the error of an event that is not sent because there is no connection.
+// unavailable returns the error for an event that cannot be sent because there is no connection.
 func (p *Publisher) away(l *link) error {
 	err := errNotConnected
 	if cause := l.cause.Load(); cause != nil {
@@ -92,19 +91,18 @@ func (p *Publisher) away(l *link) error {
 	return notifyq.Unavailable(err)
 }
 
-// Close ends the connection and waits for that. What still waits for its acknowledgement gets an unknown outcome, and
-// every later Start is Unavailable, so it belongs after the end of the relay. It may be called more than once.
+// Close closes the connection and waits for it to shut down. Call it after the relay has stopped: unacknowledged
+// events get an unknown outcome, and later calls to Start return Unavailable. Close is idempotent.
 func (p *Publisher) Close() {
 	p.stop()
 	<-p.done
 }
 
-// String is the servers without user, password and token.
+// String returns the server URLs without credentials.
 func (p *Publisher) String() string { return p.cfg.String() }
 
-// keep replaces the connection whenever the client has given it up. It does that at any complaint of the server that it
-// does not know to be harmless: the one about a message over the limit is of these, and comes when the limit was lowered
-// after the server had announced it.
+// keep replaces the connection when the client closes it permanently. The client does so on any server error it does
+// not know to be harmless, such as exceeding a lowered max_payload.
 func (p *Publisher) keep(l *link) {
 	defer close(p.done)
 	for l != nil {

@@ -15,16 +15,16 @@ import (
 const (
 	// maxDrainBytes is how much of a 2xx is read to keep its connection. Making a new one is cheaper than reading more.
 	maxDrainBytes = 64 << 10
-	// maxTextBytes is how much of another answer is read and kept.
+	// maxTextBytes is how much of an error response is stored.
 	maxTextBytes = 4 << 10
 )
 
-// AnswerError is an answer that is not a 2xx. It is inside the error of Wait; errors.As finds it.
+// AnswerError describes a non-2xx response. Use errors.As to extract it from the error returned by Wait.
 type AnswerError struct {
 	// Status is the status code.
 	Status int
-	// Text is the beginning of the body, up to 4 KB: valid UTF-8, on one line, without control characters. What it
-	// repeats of the event, the URL or the secrets is taken out.
+	// Text is the first 4 KB of the body, as one line of valid UTF-8 without control characters. Event data, the URL
+	// and secrets are redacted.
 	Text string
 }
 
@@ -69,7 +69,7 @@ func (p *Publisher) refusal(answer *http.Response, e notifyq.Event, now time.Tim
 	return err
 }
 
-// text is what of an answer's body may be shown.
+// text returns the sanitized and redacted response body.
 func (p *Publisher) text(body io.Reader, e notifyq.Event) string {
 	raw, _ := io.ReadAll(io.LimitReader(body, maxTextBytes)) // what came before an error is better than nothing
 	repeated := append([][]byte{e.Body, []byte(e.Key)}, p.private...)

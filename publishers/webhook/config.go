@@ -17,7 +17,7 @@ import (
 	"github.com/notifyq/notifyq/internal/wire/httpclient"
 )
 
-// Defaults of Config.
+// Default values of Config fields.
 const (
 	DefaultName           = "default"
 	DefaultContentType    = "application/json"
@@ -29,45 +29,46 @@ const (
 	DefaultDisableAfter   = 5 * 24 * time.Hour
 )
 
-// Config is what New needs. URL and Secrets are required; every other zero value is the stated default. It prints
-// without the URL's path and the secrets.
+// Config configures a Publisher. URL and Secrets are required. Printing a Config omits the secrets and the URL's path
+// and query.
 type Config struct {
-	// URL is the endpoint: https or http, with a host, without user and fragment, at most 2,048 bytes. The path and the
-	// query may be secret. A host that is not ASCII is given in its xn-- form.
+	// URL is the http or https endpoint. It must have a host, no credentials or fragment, and at most 2,048 bytes.
+	// The path and query are treated as secret. Write an internationalized host name in xn-- form.
 	URL string `json:"-"`
-	// Secrets sign every request, the newest first: 1 to 10, each 24 to 64 random bytes in standard base64, with or
-	// without "whsec_" before them. White space around one is ignored, as what was read from a file ends in a newline.
+	// Secrets holds 1 to 10 signing secrets, newest first. Each is 24 to 64 random bytes in standard base64, with an
+	// optional "whsec_" prefix. Surrounding whitespace is ignored.
 	Secrets []string `json:"-"`
-	// Name stands for the endpoint in tables, metrics and logs: 1 to 255 bytes, nothing secret. Empty means "default".
+	// Name identifies the endpoint in the database, metrics and logs. It has at most 255 bytes and must not be
+	// secret. The default is "default".
 	Name string
-	// ContentType is what the bodies are. Empty means application/json.
+	// ContentType is the Content-Type header. The default is application/json.
 	ContentType string
-	// UserAgent is who asks. Empty means notifyq.
+	// UserAgent is the User-Agent header. The default is "notifyq".
 	UserAgent string
-	// Timeout bounds an attempt, from the lookup to the end of the answer. Zero means 15 s. The context of Start bounds
-	// it too.
+	// Timeout limits one attempt, from DNS lookup to the end of the response. The default is 15 s. The context passed
+	// to Start also applies.
 	Timeout time.Duration
-	// ConnectTimeout bounds lookup and connecting, and then the TLS handshake. Zero means 5 s.
+	// ConnectTimeout limits DNS lookup plus connecting and, separately, the TLS handshake. The default is 5 s.
 	ConnectTimeout time.Duration
-	// Concurrency is how many events one relay has on their way at once. Zero means 10.
+	// Concurrency is the maximum number of in-flight events per relay. The default is 10.
 	Concurrency int
-	// MaxAttempts is after how many failures an event is parked. Zero means 10, which takes three days on the schedule of
-	// Standard Webhooks (notifyq.ScheduleWebhooks). RelayConfig.Retry replaces that.
+	// MaxAttempts is the number of failed attempts after which an event is parked. The default is 10, which spans
+	// three days with notifyq.ScheduleWebhooks. RelayConfig.Retry overrides the schedule.
 	MaxAttempts int
-	// DisableAfter is for how long the endpoint may do nothing but fail before it is disabled. Zero means 5 days.
+	// DisableAfter is how long the endpoint can fail continuously before it is disabled. The default is 5 days.
 	DisableAfter time.Duration
-	// NeverDisable leaves an endpoint enabled that does nothing but fail. It is still disabled by a 410. Not together
-	// with DisableAfter.
+	// NeverDisable keeps a continuously failing endpoint enabled. A 410 response still disables it. DisableAfter must
+	// be zero if NeverDisable is set.
 	NeverDisable bool
-	// AllowCIDRs are the addresses outside the public internet that may be sent to: 10.1.0.0/16 for a receiver in one's
-	// own network, 127.0.0.0/8 for one on the same machine. Not for anybody but the operator to choose. None by default.
+	// AllowCIDRs lists non-public ranges to which requests are allowed, such as 10.1.0.0/16 or 127.0.0.0/8. The
+	// default is none. Never set it from untrusted input.
 	AllowCIDRs []netip.Prefix
-	// TLS replaces the default client configuration: the system's roots, TLS 1.2 or later. A MinVersion that is 0
-	// becomes TLS 1.2, and one below that is an error. Only with https.
+	// TLS overrides the default TLS configuration (system roots, TLS 1.2 or later) and requires an https URL. A zero
+	// MinVersion means TLS 1.2; lower versions are an error.
 	TLS *tls.Config
 }
 
-// String is the name, and the URL without path and query.
+// String returns the endpoint's name and the scheme and host of its URL.
 func (c Config) String() string {
 	u, err := url.Parse(c.URL)
 	if err != nil || u.Host == "" {
@@ -76,10 +77,10 @@ func (c Config) String() string {
 	return fmt.Sprintf("%s (%s://%s)", c.name(), u.Scheme, u.Host)
 }
 
-// Format prints String for every verb, so that %+v and %#v do not show the secrets.
+// Format implements fmt.Formatter. It prints String for every verb, so that %+v and %#v do not reveal secrets.
 func (c Config) Format(f fmt.State, _ rune) { _, _ = f.Write([]byte(c.String())) }
 
-// LogValue is String.
+// LogValue implements slog.LogValuer and returns the same text as String.
 func (c Config) LogValue() slog.Value { return slog.StringValue(c.String()) }
 
 func (c Config) name() string { return cmp.Or(c.Name, DefaultName) }
@@ -143,8 +144,7 @@ func (c Config) validate() error {
 	return nil
 }
 
-// headerSafe reports whether a text arrives in a header as it is: HTTP takes outer blanks off, and control characters
-// would end the header, or the reader's patience.
+// headerSafe reports whether text survives unchanged as a header value.
 func headerSafe(text string) bool {
 	if text == "" || text != strings.TrimSpace(text) || !utf8.ValidString(text) {
 		return false

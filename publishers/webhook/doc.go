@@ -1,63 +1,62 @@
-// Package webhook publishes events to an HTTP endpoint, as Standard Webhooks 1.0.0.
+// Package webhook publishes events to an HTTP endpoint according to Standard Webhooks 1.0.0.
 //
 //	publisher, err := webhook.New(webhook.Config{
 //		URL:     "https://shop.example/webhooks",
 //		Secrets: []string{os.Getenv("WEBHOOK_SECRET")}, // whsec_…
 //	})
 //
-// # What goes out
+// # Requests
 //
-// One POST an attempt. The body is the event's Body, byte for byte, and the same on every attempt. The headers are
+// Each attempt is one POST of the event's Body, byte for byte. The headers are:
 //
 //	webhook-id            the event's id, the same on every attempt: receivers de-duplicate by it
-//	webhook-timestamp     the time of this attempt by the database's clock, in seconds since 1970
+//	webhook-timestamp     Unix time of this attempt, from the database clock
 //	webhook-signature     "v1," and a signature for each secret, separated by spaces, over id.timestamp.body
-//	X-Webhook-Event-Id    the event's id once more
+//	X-Webhook-Event-Id    the same value as webhook-id
 //	X-Webhook-Topic       the event's topic
-//	X-Webhook-Key         the event's key, unless it is empty or can't stand in a header
+//	X-Webhook-Key         the event's key, unless it is empty or not a valid header value
 //	Content-Type          application/json, or as configured
 //	User-Agent            notifyq, or as configured
 //
-// Header names have no case: HTTP/2 sends all of them in lower case. Topic and key are sent as UTF-8 and are not signed;
-// what a receiver relies on belongs into the body. A topic that can't stand in a header, because it is empty or has
-// control characters or outer blanks, is permanent. Receivers in Go check a request with notifyq.VerifyWebhook, those
-// in other languages with the libraries of Standard Webhooks.
+// Header names are case-insensitive, and HTTP/2 sends them in lowercase. The topic and key are sent as UTF-8 and are
+// not signed, so put any data that the receiver must trust in the body. A topic that is empty or has control
+// characters or surrounding spaces is a permanent error. Receivers verify requests with notifyq.VerifyWebhook or any
+// Standard Webhooks library.
 //
-// To change a secret, put the new one before the old one, give receivers both, and take the old one away a while later.
+// To rotate a secret, list the new secret before the old one, update the receivers, and then remove the old one.
 //
 // # Outcomes
 //
-//	what happened                                             outcome
-//	any 2xx, when its headers have been read                  acknowledged
-//	410                                                       notifyq.Gone: the endpoint is disabled
-//	3xx                                                       rejected; redirects are not followed
-//	502, 504: from a gateway, which does not know either      unknown
-//	every other status                                        rejected
-//	  any of them but 410, with a usable Retry-After          and notifyq.RetryAfter, at most 24 h
-//	the address is not allowed, the name does not resolve,    not sent
-//	  there is no connection or no TLS, the context had ended
-//	timeout or lost connection after that, no valid answer    unknown
-//	the topic can't stand in a header                         permanent
+//	condition                                          outcome
+//	2xx, once the headers are read                     acknowledged
+//	410                                                notifyq.Gone: the endpoint is disabled
+//	3xx                                                rejected; redirects are not followed
+//	502 or 504 from a gateway                          unknown
+//	any other status                                   rejected
+//	any failure except 410 with a valid Retry-After    also notifyq.RetryAfter, at most 24 h
+//	blocked address; DNS, connection or TLS failure    not sent
+//	context done before connecting                     not sent
+//	timeout, lost connection or malformed response     unknown
+//	the topic is not a valid header value              permanent
 //
-// Retry-After is whole seconds or an HTTP date, by the clock of the answer's Date. Anything else in it, a time that has
-// passed and a repeated header are ignored: the relay's own backoff holds then, and it does in any case, as the least wait.
+// Retry-After may be whole seconds or an HTTP date, which is compared with the response's Date header. Invalid, past
+// and repeated values are ignored. The relay's backoff is always the minimum delay.
 //
-// After a 2xx up to 64 KB of the body are read, so that the connection can be used again; whatever comes of that, the
-// event is acknowledged. Of another answer 4 KB are read and kept in an [AnswerError], without what they repeat of the
-// event, the URL's path or the secrets, and the connection is not used again. Errors never tell the URL, the secrets,
-// the body or the key; those of connections tell nothing of what the other side sent.
+// After a 2xx, the publisher drains up to 64 KB of the body to reuse the connection; read errors do not affect the
+// outcome. For other statuses it keeps the first 4 KB, redacted, in an [AnswerError], and closes idle connections if
+// no other request is in flight. Errors never include the URL, secrets, body or key, and connection errors include no
+// data from the server.
 //
-// # Where it does not go
+// # SSRF protection
 //
-// Connections are made only to addresses of the public internet. Loopback, private, link-local, carrier-grade NAT,
-// multicast and documentation ranges are refused, behind NAT64 too: by New, if the URL names one, and in any case after the
-// name was resolved and before the connection is made, so that a name can't lead there. Config.AllowCIDRs is the
-// operator's exception. Redirects are not followed, no proxy is taken from the environment, and the ports that browsers
-// refuse, 25 among them, are refused here too.
+// The publisher connects only to public IP addresses. It blocks loopback, private, link-local, carrier-grade NAT,
+// multicast and documentation ranges, including their NAT64 forms. New checks addresses written in the URL, and every
+// connection is checked again after DNS resolution. Use Config.AllowCIDRs to allow specific ranges. Redirects are not
+// followed, proxy environment variables are ignored, and ports that browsers block, such as 25, are rejected.
 //
 // # Caveats
 //
-//   - Events come at least once and in no order.
-//   - Over http:// everybody on the way reads the events. Their signature still shows changes.
-//   - The body is never compressed, and an answer's is never decompressed.
+//   - Events are delivered at least once and are not ordered.
+//   - With http://, events are sent in cleartext. The signature still detects tampering.
+//   - Requests are not compressed, and responses are not decompressed.
 package webhook

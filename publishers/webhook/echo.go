@@ -16,8 +16,8 @@ const (
 	echoMark = "[…]"
 )
 
-// withoutEchoes replaces what a text repeats of the sources. Receivers quote what they did not understand, and errors
-// must not be where a body ends up.
+// withoutEchoes redacts the parts of text that also occur in sources, because receivers often quote the request in
+// errors.
 func withoutEchoes(text []byte, sources ...[]byte) string {
 	echoed := make([]bool, len(text))
 	windows := make(map[uint64]bool)

@@ -8,7 +8,7 @@ import (
 	"github.com/notifyq/notifyq/publishers/webhook"
 )
 
-// A publisher for one receiver in the company's own network, in the middle of a change of secrets.
+// Create a publisher for a receiver on a private network, during a secret rotation.
 func Example() {
 	publisher, err := webhook.New(webhook.Config{
 		URL:        "https://10.1.2.3/webhooks",

@@ -9,8 +9,8 @@ import (
 	"github.com/notifyq/notifyq/internal/wire/httpclient"
 )
 
-// failure is what is told of a request that got no answer. The error of the transport is not in it: it may quote the
-// URL, and what the other side sent, which is nobody's business if that was no webhook.
+// failure classifies a request that got no response. It drops the transport's error, which may quote the URL or data
+// from the server.
 func failure(ctx context.Context, begun bool, err error) error {
 	told := httpclient.Reason(ctx, err)
 	if errors.Is(err, httpclient.ErrAddress) {

@@ -22,7 +22,7 @@ type Publisher struct {
 	name      string // what it prints as
 	url       *url.URL
 	keys      []signature.Key
-	private   [][]byte // what must not be told of an answer, beside the event
+	private   [][]byte // values to redact from responses, in addition to the event
 	endpoint  notifyq.Endpoint
 	dialer    *net.Dialer
 	transport *http.Transport
@@ -43,9 +43,9 @@ func secretParts(target *url.URL) [][]byte {
 	return parts
 }
 
-// New checks the configuration and connects to nothing. The error for a bad field is a *notifyq.InvalidError, which
-// names it and never shows its value. A URL whose host is an address outside the public internet is one, as is a name
-// that can lead nowhere else, localhost say, unless AllowCIDRs allows it.
+// New validates cfg and returns a Publisher without connecting. If a field is invalid, it returns a
+// *notifyq.InvalidError that names the field but omits its value. A URL with a non-public address or a local name
+// such as localhost is invalid unless AllowCIDRs permits it.
 func New(cfg Config) (*Publisher, error) {
 	guard := httpclient.Guard{Allow: cfg.AllowCIDRs}
 	target, rule := guard.Target(cfg.URL)
@@ -79,11 +79,11 @@ func New(cfg Config) (*Publisher, error) {
 	return p, nil
 }
 
-// Endpoint is the same for every event. Its Target is a hash of the URL.
+// Endpoint returns the same endpoint for every event. Its Target is a hash of the URL.
 func (p *Publisher) Endpoint(notifyq.Event) notifyq.Endpoint { return p.endpoint }
 
-// Start begins the request and returns. The request ends with ctx, with the context of Wait, or after Config.Timeout. The
-// package comment has the outcomes.
+// Start sends the request in the background. The request is cancelled when ctx or the context passed to Wait is done,
+// or after Config.Timeout. See the package documentation for the outcomes.
 func (p *Publisher) Start(ctx context.Context, e notifyq.Event) (notifyq.Pending, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, notifyq.NotSent(fmt.Errorf("webhook: %w", err))
@@ -106,17 +106,16 @@ func (p *Publisher) Start(ctx context.Context, e notifyq.Event) (notifyq.Pending
 	return a, nil
 }
 
-// CloseIdleConnections closes the connections that no request is using. A Publisher that is not needed any more leaves
-// nothing behind after it; without it they close by themselves after 90 s.
+// CloseIdleConnections closes idle connections, which otherwise time out after 90 s. No other cleanup is needed.
 func (p *Publisher) CloseIdleConnections() { p.transport.CloseIdleConnections() }
 
-// String is the endpoint's name, and its URL without path and query.
+// String returns the endpoint's name and the scheme and host of its URL.
 func (p *Publisher) String() string { return p.name }
 
-// Format prints String for every verb, so that %#v does not show the secrets.
+// Format implements fmt.Formatter. It prints String for every verb, so that %+v and %#v do not reveal secrets.
 func (p *Publisher) Format(f fmt.State, _ rune) { _, _ = f.Write([]byte(p.name)) }
 
-// LogValue is String.
+// LogValue implements slog.LogValuer and returns the same text as String.
 func (p *Publisher) LogValue() slog.Value { return slog.StringValue(p.name) }
 
 // post sends a request and reads the answer.
@@ -148,8 +147,8 @@ type attempt struct {
 	done   chan error
 }
 
-// Wait returns what came of the request. When ctx ends first the request is cancelled, and what is known of it then is
-// the outcome; it may have been acknowledged just before.
+// Wait returns the request's result. If ctx is done first, it cancels the request, which may still have been
+// acknowledged.
 func (a *attempt) Wait(ctx context.Context) error {
 	select {
 	case err := <-a.done:

@@ -6,7 +6,7 @@ import (
 	"net/url"
 )
 
-// targetID tells one URL from another and nothing of either.
+// targetID identifies a URL without revealing it.
 func targetID(u *url.URL) string {
 	sum := sha256.Sum256([]byte(u.String()))
 	return hex.EncodeToString(sum[:16])

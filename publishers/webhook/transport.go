@@ -14,8 +14,7 @@ const (
 	idleConnTimeout = 90 * time.Second
 )
 
-// newTransport is one without a proxy, without decompression and, as nobody but http.Client follows them, without
-// redirects.
+// newTransport returns a transport without proxies or decompression. Using it directly also avoids redirects.
 func newTransport(cfg Config, dialer *net.Dialer) *http.Transport {
 	return &http.Transport{
 		DialContext:            dialer.DialContext,

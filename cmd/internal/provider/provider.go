@@ -1,4 +1,4 @@
-// Package provider makes what delivers from the settings.
+// Package provider builds providers from the settings.
 package provider
 
 import (
@@ -64,7 +64,7 @@ func New(s settings.Settings, pool *pgxpool.Pool, logger *slog.Logger) (Set, err
 	return set, nil
 }
 
-// Checks are what the providers of the channels say of a payload. The API needs no secret of theirs for it.
+// Checks returns the payload validator of each channel. It needs no credentials.
 func Checks(s settings.Settings) map[notifyq.Channel]func(json.RawMessage) error {
 	checks := make(map[notifyq.Channel]func(json.RawMessage) error)
 	for _, channel := range s.Channels {

@@ -20,8 +20,7 @@ import (
 )
 
 const (
-	// tokenKept is for how long a token is used without asking for a newer one. It is good for an hour, but rights that were
-	// given since it was made are not in it.
+	// tokenKept is how long a token is cached. Tokens last an hour, but do not include permissions granted later.
 	tokenKept    = 5 * time.Minute
 	tokenTimeout = 10 * time.Second
 )
@@ -30,7 +29,7 @@ const (
 type tokens struct {
 	cfg    clientcredentials.Config
 	client *http.Client
-	turn   chan struct{} // who holds it may ask, and use the fields below
+	turn   chan struct{} // guards refreshes and the fields below
 	last   *oauth2.Token // nil before the first
 	asked  time.Time
 }
@@ -79,7 +78,8 @@ func (t *tokens) Token(ctx context.Context) (string, error) {
 
 var tokenErrorCode = regexp.MustCompile(`^[a-z_]{1,64}$`)
 
-// tokenError tells why there is no token. The error itself may quote the URL and the answer.
+// tokenError classifies a failed token request. It drops the original error, which may quote the URL and the
+// response.
 func tokenError(ctx context.Context, err error) error {
 	var refused *oauth2.RetrieveError
 	var certificate *tls.CertificateVerificationError

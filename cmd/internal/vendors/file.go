@@ -11,8 +11,8 @@ import (
 // maxFileBytes is many times what a key's file has.
 const maxFileBytes = 1 << 16
 
-// file takes the path of a file, or its contents, which begin as no path does. Whoever pastes those may have lost or gained newlines,
-// which mend undoes. Its errors show nothing of what was given: that may be a key with something before it.
+// file returns a loader for a setting that is either a path or file contents with the given prefix. fix repairs
+// newlines damaged by pasting. Errors omit the value, which may be a key.
 func file(beginning string, mend func(contents string) string) func(given string) (string, error) {
 	return func(given string) (string, error) {
 		contents := strings.TrimSpace(given)
@@ -45,10 +45,10 @@ func readFile(path string) (string, error) {
 	}
 }
 
-// mendPEM takes \n for a newline, since an environment file has one line for each setting.
+// fixPEM converts \n to a newline, since an environment file has one line per setting.
 func mendPEM(text string) string { return strings.ReplaceAll(text, `\n`, "\n") }
 
-// mendJSON takes \n between the members for a newline, and a newline within a text, which JSON does not allow, for \n.
+// fixJSON converts \n outside strings to a newline, and escapes literal newlines inside strings.
 func mendJSON(text string) string {
 	var mended strings.Builder
 	quoted := false

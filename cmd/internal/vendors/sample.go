@@ -12,7 +12,7 @@ import (
 	"sync"
 )
 
-// Private keys are made, since somebody would use one that is written down.
+// Sample private keys are generated, so that the source contains no key that could be reused.
 var (
 	sampleAccount = sync.OnceValue(func() string {
 		return string(must(json.Marshal(map[string]string{

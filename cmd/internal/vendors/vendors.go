@@ -1,5 +1,5 @@
-// Package vendors has the services that PROVIDER can name, each with its settings. What an entry of All says is what is
-// checked at the start, printed by -help and documented.
+// Package vendors lists the vendors that PROVIDER accepts. The entries of All drive validation, -help and the
+// settings reference.
 package vendors
 
 import (
@@ -29,15 +29,16 @@ type Vendor struct {
 type Setting struct {
 	Name    string
 	Meaning string
-	// Example is what Help shows, and unless there is a Sample, a value that New takes: the other settings are checked beside it.
+	// Example is shown by -help. Unless Sample is set, it must be valid, because it is used to validate the other
+	// settings.
 	Example string
-	// Sample makes such a value where it can't be shown: a private key, say. It is called often, so it should keep it.
+	// Sample generates a valid value that cannot be shown, such as a private key. It should cache its result.
 	Sample   func() string
 	Optional bool
 	Secret   bool
-	// Open makes what New gets of what was given: the contents of a file, say. Nil leaves it as it is.
+	// Open optionally converts the raw value for New, for example by reading a file.
 	Open func(given string) (string, error)
-	// Check is for what New does not look at. Its error is the rule, without the value.
+	// Check adds validation that New does not perform. Its error must omit the value.
 	Check func(value string) error
 }
 
@@ -62,9 +63,9 @@ func Find(name string) *Vendor {
 	return &all[i]
 }
 
-// Read makes the value for New of what was given, or tells which rule that breaks, whatever the other settings are.
+// Read converts and validates one setting, independently of the others.
 func (v *Vendor) Read(s Setting, given string) (value string, err error) {
-	// What is no secret is printed at the start.
+	// Non-secret values are logged at startup.
 	if !s.Secret && strings.ContainsFunc(given, func(r rune) bool { return !unicode.IsPrint(r) }) {
 		return "", errors.New("must be printable and on one line")
 	}
@@ -89,7 +90,7 @@ func (v *Vendor) Read(s Setting, given string) (value string, err error) {
 	return value, Rule(err)
 }
 
-// Rule is what a configuration breaks, without the name of its field, which is none of the environment's.
+// Rule returns the violated rule without the Config field name, which differs from the environment variable's.
 func Rule(err error) error {
 	var invalid *notifyq.InvalidError
 	switch {

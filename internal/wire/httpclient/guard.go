@@ -7,7 +7,7 @@ import (
 	"syscall"
 )
 
-// ErrAddress is all that a refused address leads to. Nothing was asked of the address, so nothing is told of it.
+// ErrAddress is returned for a blocked address. It reveals nothing about the address.
 var ErrAddress = errors.New("the address is not allowed")
 
 // global6 is where public IPv6 addresses are. Loopback, mapped, private, link-local, site-local and
@@ -51,9 +51,9 @@ func translated(addr netip.Addr) netip.Addr {
 	return netip.AddrFrom4([4]byte(bytes[12:]))
 }
 
-// Guard decides which addresses may be connected to, where somebody else chooses the URL.
+// Guard restricts the addresses that untrusted URLs can reach (SSRF protection).
 type Guard struct {
-	// Allow are exceptions: addresses outside the public internet that the operator lets requests go to.
+	// Allow lists the non-public ranges that the operator permits.
 	Allow []netip.Prefix
 }
 
@@ -81,8 +81,7 @@ func (g Guard) Allows(addr netip.Addr) bool {
 	return true
 }
 
-// Control is for net.Dialer: it runs for each address that a name resolved to, before the connection is made. A check of
-// the name alone would look at one answer of a resolver, and the connection would go to the next.
+// Control is a net.Dialer hook that checks each resolved address before connecting, which defeats DNS rebinding.
 func (g Guard) Control(_ context.Context, network, address string, _ syscall.RawConn) error {
 	to, err := netip.ParseAddrPort(address)
 	if err != nil || network != "tcp4" && network != "tcp6" || !g.Allows(to.Addr()) {

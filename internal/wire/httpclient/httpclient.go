@@ -1,5 +1,5 @@
-// Package httpclient is what the providers and publishers that speak HTTP share: what may be told of a request that got no answer,
-// whether it may have been sent all the same, the rules for TLS, and a guard for URLs that others choose.
+// Package httpclient holds the HTTP client code shared by providers and publishers: error sanitizing, send tracking,
+// TLS rules and SSRF protection.
 package httpclient
 
 import (
@@ -15,8 +15,8 @@ import (
 	"syscall"
 )
 
-// Passage watches a request on its way. From the moment a connection takes it, it may have been sent: the transport can
-// return, as its context ends, and write a moment later.
+// SendTracker records whether a request may have been sent. That is true as soon as it has a connection, because the
+// transport can still write after returning on cancellation.
 type Passage struct{ begun atomic.Bool }
 
 // Watch makes the transport report to p. It starts over with every connection: the transport asks for another one only
@@ -28,10 +28,11 @@ func (p *Passage) Watch(ctx context.Context) context.Context {
 	})
 }
 
-// Begun tells whether the request may have been sent.
+// Begun reports whether the request may have been sent.
 func (p *Passage) Begun() bool { return p.begun.Load() }
 
-// Reason is what can be told of a transport's error, or nil. The error itself may quote the URL, and what the other side sent.
+// Reason returns a sanitized form of a transport error, or nil if it is not recognized. The original may quote the
+// URL or data from the server.
 func Reason(ctx context.Context, err error) error {
 	var (
 		lookup      *net.DNSError

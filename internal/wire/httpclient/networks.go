@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// ParseNetworks reads what an operator writes for Guard.Allow.
+// ParseNetworks parses a comma-separated list of CIDR ranges for Guard.Allow.
 func ParseNetworks(text string) ([]netip.Prefix, error) {
 	var found []netip.Prefix
 	for part := range strings.SplitSeq(text, ",") {

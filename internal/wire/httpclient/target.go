@@ -8,8 +8,7 @@ import (
 	"strings"
 )
 
-// badPorts are those that browsers refuse, by the Fetch standard: whoever listens there speaks another protocol, and
-// might take a request's body for it.
+// badPorts are blocked by the Fetch standard, to prevent cross-protocol attacks.
 var badPorts = []uint16{
 	0, 1, 7, 9, 11, 13, 15, 17, 19, 20, 21, 22, 23, 25, 37, 42, 43, 53, 69, 77, 79, 87, 95, 101, 102, 103, 104, 109, 110,
 	111, 113, 115, 117, 119, 123, 135, 137, 139, 143, 161, 179, 389, 427, 465, 512, 513, 514, 515, 526, 530, 531, 532,
@@ -20,8 +19,8 @@ var badPorts = []uint16{
 // maxURLBytes is what servers and proxies between them take.
 const maxURLBytes = 2048
 
-// Target takes a URL that may be sent to, or names the rule that it breaks. The guard looks at the host only where it says by
-// itself what it is; names are its business when they have been resolved.
+// Target parses an allowed URL, or returns the rule it violates. It checks IP literals and local names; Control
+// checks other names after resolution.
 func (g Guard) Target(rawURL string) (target *url.URL, rule string) {
 	if rawURL == "" {
 		return nil, "is required"

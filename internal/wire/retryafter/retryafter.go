@@ -1,4 +1,4 @@
-// Package retryafter reads how long the answer of an HTTP server asks to wait.
+// Package retryafter parses the Retry-After header.
 package retryafter
 
 import (
@@ -7,11 +7,11 @@ import (
 	"time"
 )
 
-// Max bounds what a server may ask for: it is what the queue waits for at most.
+// Max is the longest delay that the queue honours.
 const Max = 24 * time.Hour
 
-// Of is the wait that an answer asks for, 0 for none. What can't be understood asks for nothing. A date is by the clock of
-// whoever sent it, so it is compared with the answer's own Date, and with now only where there is none.
+// Of returns the requested delay, or 0 if the header is missing or invalid. A date is compared with the response's
+// Date header, to cancel out clock skew, or else with now.
 func Of(header http.Header, now time.Time) time.Duration {
 	values := header.Values("Retry-After")
 	if len(values) != 1 {
@@ -31,7 +31,7 @@ func Of(header http.Header, now time.Time) time.Duration {
 	return min(max(date.Sub(now), 0), Max)
 }
 
-// digits reads whole seconds. More of them than anybody waits for are a day's, whatever they say.
+// digits parses whole seconds. A value that overflows becomes Max.
 func digits(text string) (seconds int64, ok bool) {
 	if text == "" {
 		return 0, false

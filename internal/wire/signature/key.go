@@ -51,7 +51,7 @@ func parseSecret(secret string) (Key, error) {
 		return Key{}, errors.New("must not contain an empty secret")
 	}
 	raw, err := base64.StdEncoding.Strict().DecodeString(encoded)
-	// The decoder skips line breaks: two secrets on two lines would become one that nobody else has.
+	// The decoder skips line breaks, which would silently join two secrets.
 	if err != nil || strings.ContainsAny(encoded, "\r\n") {
 		return Key{}, errors.New("must be " + SecretPrefix + " followed by standard base64")
 	}

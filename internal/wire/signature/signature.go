@@ -90,7 +90,7 @@ func matches(keys []Key, m Message) bool {
 	for word := range strings.FieldsSeq(m.Signatures) {
 		encoded, ok := strings.CutPrefix(word, version)
 		if !ok {
-			continue // a scheme of today's others, or of tomorrow
+			continue // another signature scheme
 		}
 		got, err := base64.StdEncoding.Strict().DecodeString(encoded)
 		if err != nil {

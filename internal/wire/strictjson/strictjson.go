@@ -95,7 +95,7 @@ type checker struct {
 func (c *checker) fail(rule string, at int) error {
 	if rule == RuleSyntax || rule == RuleTrailing {
 		if r, size := utf8.DecodeRune(c.b[at:]); r == utf8.RuneError && size == 1 {
-			rule = RuleUTF8 // UTF-16, say
+			rule = RuleUTF8 // such as UTF-16
 		}
 	}
 	return &Error{Rule: rule, Offset: at}
@@ -324,7 +324,7 @@ func inRange(whole, fraction []byte, exponent int, literal []byte) bool {
 	return err == nil
 }
 
-// text reads a string from quote to quote, and tells whether it holds escapes.
+// text reads a quoted string and reports whether it contains escapes.
 func (c *checker) text() (escaped bool, err error) {
 	c.pos++
 	for c.pos < len(c.b) {

@@ -1,4 +1,4 @@
-// Package traceparent knows the one form in which a trace goes on over the queue: the traceparent of W3C Trace Context.
+// Package traceparent validates W3C Trace Context traceparent values.
 package traceparent
 
 import "regexp"
@@ -8,6 +8,5 @@ const Header = "Traceparent"
 
 var form = regexp.MustCompile(`^[0-9a-f]{2}-[0-9a-f]{32}-[0-9a-f]{16}-[0-9a-f]{2}$`)
 
-// Valid tells whether a text has the form. Version, trace and parent are not looked into: who reads them may know more
-// than we do.
+// Valid reports whether text has the traceparent syntax. It does not interpret the fields, so future versions pass.
 func Valid(text string) bool { return form.MatchString(text) }

@@ -1,5 +1,5 @@
-// Package awsapi is what providers for Amazon's services share: whose key signs a request, Signature Version 4, and the answers that all
-// services give. It asks no metadata service for keys, and makes no request of its own.
+// Package awsapi holds the credentials, Signature Version 4 signing and common responses of the AWS providers. It
+// makes no requests, not even to the metadata service.
 package awsapi
 
 import (

@@ -15,7 +15,7 @@ import (
 // Attachment is a file that goes out with a message.
 type Attachment struct {
 	Name    string
-	Type    string // application/pdf, say
+	Type    string // such as application/pdf
 	Content []byte
 	// ContentID makes it part of the HTML, which shows it by <img src="cid:…">. Empty for a file.
 	ContentID string
@@ -32,7 +32,7 @@ var (
 	contentID = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._@-]{0,99}$`)
 )
 
-// looksAttached tells our attachments from another channel's member of that name.
+// looksAttached distinguishes email attachments from another channel's field of the same name.
 func looksAttached(raw json.RawMessage) bool {
 	var files []struct{ Content *string }
 	return json.Unmarshal(raw, &files) == nil &&

@@ -22,7 +22,7 @@ type Payload struct {
 	Headers map[string]string
 	// Attachments are files, and pictures that the HTML shows.
 	Attachments []Attachment
-	// Template is one that the vendor keeps, or nil. What is beside it may be missing.
+	// Template is a vendor-hosted template, or nil. If it is set, the other fields are optional.
 	Template *Template
 }
 
@@ -44,9 +44,8 @@ func Parse(raw json.RawMessage) (Payload, error) {
 	return p, p.complete()
 }
 
-// ParseForSMTP reads a payload for a server that sends what it is given. What was sent when there were neither attachments
-// nor templates still is: members of those names that are not ours are another channel's, and a template is left aside
-// where there is a message without it.
+// ParseForSMTP parses a payload without template support. For compatibility, it ignores attachments and template
+// fields meant for other channels, and ignores a template if the message is complete without it.
 func ParseForSMTP(raw json.RawMessage) (Payload, error) {
 	p, err := parse(raw, false)
 	if err != nil {
@@ -60,7 +59,7 @@ func ParseForSMTP(raw json.RawMessage) (Payload, error) {
 	return p, err
 }
 
-// complete tells what is missing in a message without a template.
+// complete checks the fields that are required without a template.
 func (p Payload) complete() error {
 	switch {
 	case strings.TrimSpace(p.Subject) == "":

@@ -32,7 +32,8 @@ func ParseKey(text string) (*ecdsa.PrivateKey, error) {
 	return nil, errors.New("must be a P-256 private key")
 }
 
-// Token is a JSON Web Token. Equal values make equal tokens, whoever makes them: the signature is deterministic (RFC 6979).
+// Token returns a signed JSON Web Token. The signature is deterministic (RFC 6979), so equal inputs give equal
+// tokens.
 func Token(key *ecdsa.PrivateKey, header, claims map[string]any) (string, error) {
 	signed := ""
 	for i, part := range []map[string]any{header, claims} {

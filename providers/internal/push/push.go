@@ -28,7 +28,7 @@ type Payload struct {
 	Data map[string]string
 	// CollapseID is the same for messages of which the last replaces the others. Empty is the delivery key's place.
 	CollapseID string
-	// TTL is for how long a device that is away may still get the message. Nil leaves it to the vendor.
+	// TTL is how long the message is stored for an offline device. Nil means the vendor's default.
 	TTL *time.Duration
 	// Others are the members that this package does not know: the vendors' own.
 	Others map[string]json.RawMessage

@@ -46,7 +46,7 @@ func Parse(raw json.RawMessage, maxCharacters int) (string, error) {
 // number is the form of E.164.
 var number = regexp.MustCompile(`^\+[1-9][0-9]{5,14}$`)
 
-// CheckNumber tells whether a recipient has the form that every vendor takes.
+// CheckNumber checks that recipient is an E.164 number.
 func CheckNumber(recipient string) error {
 	if !number.MatchString(recipient) {
 		return errors.New("recipient must be an E.164 phone number: '+' followed by 6 to 15 digits")

@@ -10,35 +10,36 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// Outcome is what follows from an answer, as the documentation calls it.
+// Outcome is the classification of a response, as named in the documentation.
 type Outcome string
 
 // The outcomes.
 const (
 	Accepted Outcome = "accepted"
-	// Repeated is for this notification alone.
+	// Retried affects only this job.
 	Repeated Outcome = "retried"
-	// Slowed asks for fewer calls.
+	// Throttled also lowers the channel's request rate.
 	Slowed Outcome = "throttled"
-	// Away is a fault of the service, after which nothing was accepted, or a key protects from a second message.
+	// ServerError is safe to retry, because nothing was accepted or an idempotency key prevents a duplicate.
 	Away          Outcome = "retried; throttled if `Retry-After` is set"
 	Misconfigured Outcome = "misconfigured"
 	Permanent     Outcome = "permanent"
 	Ambiguous     Outcome = "ambiguous"
 )
 
-// Others is the status of a row that fits every answer.
+// Others matches any status.
 const Others = "any other"
 
-// Answer is a row of the table that says what an answer means.
+// Response is a row of a vendor's classification table.
 type Answer struct {
 	// Status has codes, classes such as 5xx, or Others.
 	Status string
-	// Codes are those of the vendor, with commas between them. Empty fits whatever it says.
+	// Codes is a comma-separated list of vendor error codes. Empty matches any code.
 	Codes string
 	// Later is for the second or a later attempt only.
 	Later bool
-	// After is for attempts that begin so long after the first one, when the vendor has forgotten the key.
+	// After restricts the row to attempts at least this long after the first, when the idempotency key may have
+	// expired.
 	After time.Duration
 	Outcome
 	Why    string
@@ -58,14 +59,14 @@ var (
 	NoHTTP = Answer{Status: Others, Outcome: Ambiguous, Why: "unexpected HTTP status", Source: "RFC 9110, 15"}
 )
 
-// Answers is read from its beginning, and the first row that fits counts. The last has to fit everything.
+// Responses is matched in order. The last row must match every response.
 type Answers []Answer
 
 func (t Answers) of(status int, code string, d notifyq.Delivery, now time.Time) Outcome {
 	return t[t.Row(status, code, d, now)].Outcome
 }
 
-// Row is the index of the row that counts.
+// Row returns the index of the first matching row.
 func (t Answers) Row(status int, code string, d notifyq.Delivery, now time.Time) int {
 	return slices.IndexFunc(t, func(a Answer) bool {
 		return a.fits(status, code) && (!a.Later || d.Attempt > 1) &&
@@ -83,7 +84,7 @@ func (a Answer) fits(status int, code string) bool {
 	})
 }
 
-// list tells whether a code stands in the table, so that it is the vendor's word for certain.
+// list reports whether the table contains code, which is then known not to be personal data.
 func (t Answers) list(code string) bool {
 	return slices.ContainsFunc(t, func(a Answer) bool { return a.Codes != "" && slices.Contains(strings.Split(a.Codes, ", "), code) })
 }
@@ -108,7 +109,7 @@ func (t Answers) Markdown(who string) string {
 	return table.String()
 }
 
-// mark gives an error its class. wait is what the answer asks for.
+// mark classifies err. wait is the minimum retry delay.
 func (o Outcome) mark(err error, wait time.Duration) error {
 	switch {
 	case o == Misconfigured:
@@ -118,7 +119,7 @@ func (o Outcome) mark(err error, wait time.Duration) error {
 	case o == Slowed, o == Away && wait > 0:
 		return notifyq.SlowDown(err, wait)
 	case o == Repeated && wait > 0:
-		return notifyq.RetryAfter(notifyq.Rejected(err), wait) // it is this notification that has to wait
+		return notifyq.RetryAfter(notifyq.Rejected(err), wait) // delays only this job
 	case o == Repeated, o == Away:
 		return notifyq.Rejected(err)
 	default:

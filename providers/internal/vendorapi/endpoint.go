@@ -9,7 +9,7 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// Connections are the vendors' own: nobody has asked for settings yet.
+// Connection settings for all vendors.
 const (
 	connectTimeout = 5 * time.Second
 	maxIdle        = 100
@@ -20,7 +20,7 @@ func New(name string, answers Answers, read Reader) *API {
 	return &API{Name: name, Answers: answers, Read: read, Transport: NewTransport(connectTimeout, maxIdle, nil)}
 }
 
-// Endpoint checks the URL of a vendor's API, which regions and tests set, and is fallback if it is empty. It has no slash at its end.
+// Endpoint validates a base URL and trims trailing slashes. It returns fallback if given is empty.
 func (a *API) Endpoint(given, fallback string) (string, error) {
 	if given == "" {
 		return fallback, nil
@@ -40,7 +40,7 @@ func (a *API) Invalid(field, rule string) error {
 	return &notifyq.InvalidError{Field: a.Name + " " + field, Rule: rule}
 }
 
-// Secret checks one that goes out in a header.
+// Secret validates a credential that is sent in a header.
 func (a *API) Secret(field, value string) error {
 	switch {
 	case value == "":
@@ -51,7 +51,7 @@ func (a *API) Secret(field, value string) error {
 	return nil
 }
 
-// IsLoopback tells the machine itself from others.
+// IsLoopback reports whether host is localhost or a loopback address.
 func IsLoopback(host string) bool {
 	return strings.EqualFold(host, "localhost") || net.ParseIP(host).IsLoopback()
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// Refusal is an answer that accepts nothing. It is inside the error of Deliver.
+// Refusal describes an error response. The error returned by Deliver wraps it.
 type Refusal struct {
 	API    string
 	Status int
@@ -33,7 +33,7 @@ func (e *Refusal) Error() string {
 
 var codeForm = regexp.MustCompile(`^([A-Za-z][A-Za-z0-9_.:-]{0,63}|[0-9]{1,6})$`)
 
-// withoutPersonal is the code of a refusal, unless it may be something of the notification, which some services put there.
+// withoutPersonal returns code, or "" if it might contain notification data.
 func withoutPersonal(code string, d notifyq.Delivery) string {
 	if !codeForm.MatchString(code) || d.Recipient != "" && strings.Contains(code, d.Recipient) {
 		return ""

@@ -1,10 +1,9 @@
-// Package vendorapi is what providers for the HTTP APIs of others share. A vendor is a package with a table of answers and a function that
-// makes its request. This one sends it, once, and says what came of it:
+// Package vendorapi is the HTTP client shared by vendor providers. A vendor supplies a request builder and a response
+// table. This package sends each request once and classifies the result:
 //
-//   - it follows no redirect and takes no proxy from the environment, and New demands TLS outside of the machine itself;
-//   - it reads 64 KiB of an answer at most, for no longer than 2 s once the status is known;
-//   - its errors hold the status and the vendor's code, and nothing else of the answer unless API.Refused adds it, and nothing of
-//     the URL, the headers, the recipient and the payload.
+//   - it ignores redirects and proxy environment variables, and Endpoint requires TLS except on loopback;
+//   - it reads at most 64 KiB of a response body, for at most 2 s;
+//   - its errors contain only the status and the vendor's code, unless API.Refused adds more.
 package vendorapi
 
 import (
@@ -32,32 +31,31 @@ const (
 	idleConnTimeout = 90 * time.Second
 )
 
-// Reader finds in an answer what the vendor calls the message, and its code for a refusal. Either may be empty, and body is if it
-// could not be read.
+// Reader extracts the vendor's message ID and error code from a response. Either may be empty. body is nil if reading
+// it failed.
 type Reader func(header http.Header, body []byte) (id, code string)
 
-// API is one that takes notifications. It is not changed once it is used.
+// API is a client for one vendor. It must not be modified after first use.
 type API struct {
 	// Name is how errors begin.
 	Name string
 	// Build makes the request of an attempt. Its errors are permanent, unless they are marked by notifyq.Misconfigured, Unavailable or
 	// NotSent, as one without an access token is. Secrets are safe with it: functions print as addresses.
 	Build func(context.Context, notifyq.Delivery) (*http.Request, error)
-	// Answers say what an answer means.
+	// Responses classifies the vendor's responses.
 	Answers Answers
 	Read    Reader
-	// Wait is for how long an answer asks to wait. Nil reads Retry-After.
+	// Wait returns the retry delay that a response requests. Nil reads Retry-After.
 	Wait func(header http.Header, now time.Time) time.Duration
-	// WaitInBody is the same for a vendor that says it in the body. Nil, and an answer of 0, leave it to Wait.
+	// WaitInBody reads the delay from the body. If it is nil or returns 0, Wait applies.
 	WaitInBody func(body []byte) time.Duration
-	// Refused makes the error of an answer that accepts nothing. Nil makes a *Refusal.
+	// Refused builds the error for an unsuccessful response. Nil builds a *Refusal.
 	Refused func(status int, code string, body []byte, d notifyq.Delivery) error
 
 	Transport *http.Transport
 }
 
-// NewTransport is one without a proxy, without decompression and, as nobody but http.Client follows them, without
-// redirects.
+// NewTransport returns a transport without proxies or decompression. Using it directly also avoids redirects.
 func NewTransport(connectTimeout time.Duration, maxIdle int, tlsConfig *tls.Config) *http.Transport {
 	return &http.Transport{
 		DialContext:            (&net.Dialer{Timeout: connectTimeout}).DialContext,
@@ -100,7 +98,7 @@ func (a *API) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt,
 	return a.Judge(answer, d, time.Now())
 }
 
-// Judge gives an answer its outcome.
+// Classify converts a response into a receipt or a classified error.
 func (a *API) Judge(answer *http.Response, d notifyq.Delivery, now time.Time) (notifyq.Receipt, error) {
 	var body []byte
 	if answer.StatusCode != http.StatusSwitchingProtocols { // whose body is the connection
@@ -120,7 +118,7 @@ func (a *API) Judge(answer *http.Response, d notifyq.Delivery, now time.Time) (n
 	return notifyq.Receipt{}, outcome.mark(a.refused(answer.StatusCode, code, body, d), a.wait(answer.Header, body, now))
 }
 
-// wait is for how long an answer asks to wait.
+// wait returns the retry delay that a response requests.
 func (a *API) wait(header http.Header, body []byte, now time.Time) time.Duration {
 	if a.WaitInBody != nil {
 		if wait := a.WaitInBody(body); wait > 0 {
@@ -140,8 +138,8 @@ func (a *API) refused(status int, code string, body []byte, d notifyq.Delivery) 
 	return &Refusal{API: a.Name, Status: status, Code: code}
 }
 
-// failure is what is told of a request that got no answer. The error of the transport is not in it: it may quote the
-// URL, and what the other side sent.
+// failure classifies a request that got no response. It drops the transport's error, which may quote the URL or data
+// from the server.
 func (a *API) failure(ctx context.Context, begun bool, err error) error {
 	var certificate *tls.CertificateVerificationError
 	told := httpclient.Reason(ctx, err)

@@ -1,4 +1,5 @@
-// Package vendortest holds a vendor's table of answers against the answers that the vendor documents, and the documentation against the table.
+// Package vendortest checks a vendor's response table against documented responses and against its page in
+// docs/providers.
 package vendortest
 
 import (
@@ -28,9 +29,9 @@ type Recorded struct {
 	Age time.Duration
 	// Outcome is what has to follow.
 	Outcome vendorapi.Outcome
-	// Told is the ProviderID of what was accepted, or else the error without the vendor's name.
+	// Want is the expected ProviderID, or the error text without the vendor's name.
 	Told string
-	// Wait is for how long the answer asks to wait.
+	// Wait is the expected retry delay.
 	Wait time.Duration
 }
 
@@ -104,7 +105,7 @@ func fits(o vendorapi.Outcome, err error) bool {
 	}
 }
 
-// Documented compares the table with the one in docs/providers, and prints it if it is another. docs/providers.md has to link that page.
+// Documented checks that the page contains the table and that docs/providers.md links to the page.
 func Documented(t *testing.T, page, who string, answers vendorapi.Answers) {
 	t.Helper()
 	text, _ := os.ReadFile("../../docs/providers/" + page) // one that does not exist lacks the table, too
