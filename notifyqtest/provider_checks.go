@@ -19,11 +19,11 @@ type providerCheck struct {
 func providerChecks() []providerCheck {
 	return []providerCheck{
 		{"AcceptedTextArrivesWhole", checkProviderAccepts},
-		{"RefusalIsPermanent", whenItAnswers(Rejects, "notifyq.Permanent", notifyq.IsPermanent)},
-		{"DeferralNamesItsTime", whenItAnswers(Defers, "notifyq.RetryAfter or SlowDown with 7 s", isDeferred)},
-		{"BarredAccountIsMisconfigured", whenItAnswers(Bars, "notifyq.Misconfigured", notifyq.IsMisconfigured)},
-		{"LostAnswerIsAmbiguous", whenItAnswers(Cuts, "notifyq.Ambiguous", notifyq.IsAmbiguous)},
-		{"RedirectIsNotFollowed", whenItAnswers(Redirects, "notifyq.Misconfigured", notifyq.IsMisconfigured)},
+		{"RefusalIsPermanent", checkErrorClass(Rejects, "notifyq.Permanent", notifyq.IsPermanent)},
+		{"DeferralNamesItsTime", checkErrorClass(Defers, "notifyq.RetryAfter or SlowDown with 7 s", isDeferred)},
+		{"BarredAccountIsMisconfigured", checkErrorClass(Bars, "notifyq.Misconfigured", notifyq.IsMisconfigured)},
+		{"LostAnswerIsAmbiguous", checkErrorClass(Cuts, "notifyq.Ambiguous", notifyq.IsAmbiguous)},
+		{"RedirectIsNotFollowed", checkErrorClass(Redirects, "notifyq.Misconfigured", notifyq.IsMisconfigured)},
 		{"SilenceIsAmbiguousAndEndsWithTheContext", checkProviderSilent},
 		{"AwayIsNotSent", checkProviderAway},
 		{"EndedContextSendsNothing", checkProviderEnded},
@@ -55,9 +55,9 @@ func checkProviderAccepts(tr *providerTrial) {
 	}
 }
 
-// whenItAnswers makes two attempts under behaviour b and a third that is accepted. Each must be a single request with
+// checkErrorClass makes two attempts under behaviour b and a third that is accepted. Each must be a single request with
 // the same key.
-func whenItAnswers(b Behaviour, want string, is func(error) bool) func(*providerTrial) {
+func checkErrorClass(b Behaviour, want string, is func(error) bool) func(*providerTrial) {
 	return func(tr *providerTrial) {
 		tr.expectAccepted(tr.notification("")) // a connection is there
 		if !tr.Behave(b) {

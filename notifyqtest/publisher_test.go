@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/google/uuid"
@@ -423,14 +424,16 @@ func TestBrokenPublishersAreCaught(t *testing.T) {
 	for what, c := range brokenPublishers() {
 		t.Run(what, func(t *testing.T) {
 			t.Parallel()
-			c.publisher.memory = newMemory()
-			checks := publisherChecks()
-			i := slices.IndexFunc(checks, func(check publisherCheck) bool { return check.name == c.caught })
-			require.GreaterOrEqual(t, i, 0, c.caught)
-			defer c.publisher.Behave(Away)
-			err := checks[i].run(t.Context(), c.publisher, hurried())
-			require.Error(t, err)
-			t.Log(err)
+			synctest.Test(t, func(t *testing.T) {
+				c.publisher.memory = newMemory()
+				checks := publisherChecks()
+				i := slices.IndexFunc(checks, func(check publisherCheck) bool { return check.name == c.caught })
+				require.GreaterOrEqual(t, i, 0, c.caught)
+				defer c.publisher.Behave(Away)
+				err := checks[i].run(t.Context(), c.publisher, hurried())
+				require.Error(t, err)
+				t.Log(err)
+			})
 		})
 	}
 }
@@ -443,7 +446,9 @@ func TestEveryCheckCatchesSomething(t *testing.T) {
 			found = found || c.caught == check.name
 		}
 		require.True(t, found, check.name)
-		require.NoError(t, check.run(t.Context(), newMemory(), hurried()), check.name)
+		synctest.Test(t, func(t *testing.T) {
+			require.NoError(t, check.run(t.Context(), newMemory(), hurried()), check.name)
+		})
 	}
 }
 

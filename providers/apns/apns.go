@@ -95,7 +95,7 @@ var (
 // New validates cfg and returns a Provider without connecting. If a field is invalid, it returns a
 // *notifyq.InvalidError that names the field but omits its value.
 func New(cfg Config) (*Provider, error) {
-	api := vendorapi.New("apns", answers, read)
+	api := vendorapi.New("apns", responses, read)
 	key, err := es256.ParseKey(cfg.Key)
 	if err != nil {
 		return nil, api.Invalid("Key", err.Error())

@@ -73,27 +73,27 @@ func TestContract(t *testing.T) {
 	}.Open)
 }
 
-func TestAnswers(t *testing.T) {
+func TestResponses(t *testing.T) {
 	t.Parallel()
 	failed := func(reason string) string { return `{"reason":"` + reason + `"}` }
-	vendortest.Answers(t, vendorapi.New("apns", answers, read), open, notification("Hi"), []vendortest.Recorded{
-		{Status: 200, Header: http.Header{"Apns-Id": {"eabeae54-14a8-11e5-b60b-1697f925ec7b"}}, Outcome: vendorapi.Accepted, Told: "eabeae54-14a8-11e5-b60b-1697f925ec7b"},
-		{Status: 410, Body: `{"reason":"Unregistered","timestamp":1454948015990}`, Outcome: vendorapi.Permanent, Told: "410 Gone: Unregistered"},
-		{Status: 410, Body: failed("ExpiredToken"), Outcome: vendorapi.Permanent, Told: "410 Gone: ExpiredToken"},
-		{Status: 400, Body: failed("BadDeviceToken"), Outcome: vendorapi.Misconfigured, Told: "400 Bad Request: BadDeviceToken"},
-		{Status: 400, Body: failed("IdleTimeout"), Outcome: vendorapi.Repeated, Told: "400 Bad Request: IdleTimeout"},
-		{Status: 400, Body: failed("PayloadEmpty"), Outcome: vendorapi.Permanent, Told: "400 Bad Request: PayloadEmpty"},
-		{Status: 403, Body: failed("ExpiredProviderToken"), Outcome: vendorapi.Misconfigured, Told: "403 Forbidden: ExpiredProviderToken"},
-		{Status: 404, Body: failed("BadPath"), Outcome: vendorapi.Misconfigured, Told: "404 Not Found: BadPath"},
-		{Status: 408, Outcome: vendorapi.Repeated, Told: "408 Request Timeout"},
-		{Status: 413, Body: failed("PayloadTooLarge"), Outcome: vendorapi.Permanent, Told: "413 Request Entity Too Large: PayloadTooLarge"},
-		{Status: 429, Body: failed("TooManyRequests"), Outcome: vendorapi.Repeated, Told: "429 Too Many Requests: TooManyRequests"},
-		{Status: 429, Body: failed("TooManyProviderTokenUpdates"), Outcome: vendorapi.Slowed, Told: "429 Too Many Requests: TooManyProviderTokenUpdates"},
-		{Status: 500, Body: failed("InternalServerError"), Outcome: vendorapi.Ambiguous, Told: "500 Internal Server Error: InternalServerError"},
-		{Status: 503, Body: failed("Shutdown"), Outcome: vendorapi.Away, Told: "503 Service Unavailable: Shutdown"},
-		{Status: 600, Outcome: vendorapi.Ambiguous, Told: "600"},
+	vendortest.Responses(t, vendorapi.New("apns", responses, read), open, notification("Hi"), []vendortest.Recorded{
+		{Status: 200, Header: http.Header{"Apns-Id": {"eabeae54-14a8-11e5-b60b-1697f925ec7b"}}, Outcome: vendorapi.Accepted, Want: "eabeae54-14a8-11e5-b60b-1697f925ec7b"},
+		{Status: 410, Body: `{"reason":"Unregistered","timestamp":1454948015990}`, Outcome: vendorapi.Permanent, Want: "410 Gone: Unregistered"},
+		{Status: 410, Body: failed("ExpiredToken"), Outcome: vendorapi.Permanent, Want: "410 Gone: ExpiredToken"},
+		{Status: 400, Body: failed("BadDeviceToken"), Outcome: vendorapi.Misconfigured, Want: "400 Bad Request: BadDeviceToken"},
+		{Status: 400, Body: failed("IdleTimeout"), Outcome: vendorapi.Retried, Want: "400 Bad Request: IdleTimeout"},
+		{Status: 400, Body: failed("PayloadEmpty"), Outcome: vendorapi.Permanent, Want: "400 Bad Request: PayloadEmpty"},
+		{Status: 403, Body: failed("ExpiredProviderToken"), Outcome: vendorapi.Misconfigured, Want: "403 Forbidden: ExpiredProviderToken"},
+		{Status: 404, Body: failed("BadPath"), Outcome: vendorapi.Misconfigured, Want: "404 Not Found: BadPath"},
+		{Status: 408, Outcome: vendorapi.Retried, Want: "408 Request Timeout"},
+		{Status: 413, Body: failed("PayloadTooLarge"), Outcome: vendorapi.Permanent, Want: "413 Request Entity Too Large: PayloadTooLarge"},
+		{Status: 429, Body: failed("TooManyRequests"), Outcome: vendorapi.Retried, Want: "429 Too Many Requests: TooManyRequests"},
+		{Status: 429, Body: failed("TooManyProviderTokenUpdates"), Outcome: vendorapi.Throttled, Want: "429 Too Many Requests: TooManyProviderTokenUpdates"},
+		{Status: 500, Body: failed("InternalServerError"), Outcome: vendorapi.Ambiguous, Want: "500 Internal Server Error: InternalServerError"},
+		{Status: 503, Body: failed("Shutdown"), Outcome: vendorapi.ServerError, Want: "503 Service Unavailable: Shutdown"},
+		{Status: 600, Outcome: vendorapi.Ambiguous, Want: "600"},
 	})
-	vendortest.Documented(t, "apns.md", "Apple", answers)
+	vendortest.Documented(t, "apns.md", "Apple", responses)
 }
 
 // overHTTP2 starts a server and makes a provider that trusts it.
@@ -112,7 +112,7 @@ func overHTTP2(t *testing.T, server *httptest.Server) *Provider {
 }
 
 // Apple allows a connection one request at a time until it has seen a good token. The transport makes more connections then.
-func TestManyAtOnceWhereAConnectionTakesOne(t *testing.T) {
+func TestConcurrentDeliveriesWithOneStreamPerConnection(t *testing.T) {
 	t.Parallel()
 	var requests atomic.Int64
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
@@ -136,7 +136,7 @@ func TestManyAtOnceWhereAConnectionTakesOne(t *testing.T) {
 }
 
 // The transport repeats some requests by itself. One attempt is to be one request.
-func TestLostAnswerOverHTTP2(t *testing.T) {
+func TestLostResponseOverHTTP2(t *testing.T) {
 	t.Parallel()
 	var requests atomic.Int64
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {

@@ -71,7 +71,7 @@ var _ notifyq.Provider = (*Provider)(nil)
 // New validates cfg and returns a Provider without connecting. If a field is invalid, it returns a
 // *notifyq.InvalidError that names the field but omits its value.
 func New(cfg Config) (*Provider, error) {
-	api := vendorapi.New("fcm", answers, read)
+	api := vendorapi.New("fcm", responses, read)
 	url, err := api.Endpoint(cfg.URL, DefaultURL)
 	if err != nil {
 		return nil, err

@@ -58,8 +58,8 @@ func opener(t *testing.T) func(url string) (notifyq.Provider, error) {
 	})
 }
 
-func openerWith(t *testing.T, answer http.HandlerFunc) func(url string) (notifyq.Provider, error) {
-	server := httptest.NewServer(answer)
+func openerWith(t *testing.T, response http.HandlerFunc) func(url string) (notifyq.Provider, error) {
+	server := httptest.NewServer(response)
 	t.Cleanup(server.Close)
 	return func(url string) (notifyq.Provider, error) {
 		return New(Config{ServiceAccount: serviceAccount(map[string]string{"token_uri": server.URL + "/" + notifyqtest.Canary}), URL: url})
@@ -103,25 +103,25 @@ func TestContract(t *testing.T) {
 	}.Open)
 }
 
-func TestAnswers(t *testing.T) {
+func TestResponses(t *testing.T) {
 	t.Parallel()
-	vendortest.Answers(t, vendorapi.New("fcm", answers, read), opener(t), notification("Hi"), []vendortest.Recorded{
-		{Status: 200, Body: `{"name":"projects/shop/messages/0:15"}`, Outcome: vendorapi.Accepted, Told: "projects/shop/messages/0:15"},
-		{Status: 404, Body: failed("NOT_FOUND", "UNREGISTERED"), Outcome: vendorapi.Permanent, Told: "404 Not Found: UNREGISTERED"},
-		{Status: 404, Body: `{"error":{"status":"NOT_FOUND"}}`, Outcome: vendorapi.Misconfigured, Told: "404 Not Found: NOT_FOUND"},
-		{Status: 401, Body: failed("UNAUTHENTICATED", "THIRD_PARTY_AUTH_ERROR"), Outcome: vendorapi.Misconfigured, Told: "401 Unauthorized: THIRD_PARTY_AUTH_ERROR"},
-		{Status: 403, Body: failed("PERMISSION_DENIED", "SENDER_ID_MISMATCH"), Outcome: vendorapi.Misconfigured, Told: "403 Forbidden: SENDER_ID_MISMATCH"},
-		{Status: 408, Outcome: vendorapi.Repeated, Told: "408 Request Timeout"},
+	vendortest.Responses(t, vendorapi.New("fcm", responses, read), opener(t), notification("Hi"), []vendortest.Recorded{
+		{Status: 200, Body: `{"name":"projects/shop/messages/0:15"}`, Outcome: vendorapi.Accepted, Want: "projects/shop/messages/0:15"},
+		{Status: 404, Body: failed("NOT_FOUND", "UNREGISTERED"), Outcome: vendorapi.Permanent, Want: "404 Not Found: UNREGISTERED"},
+		{Status: 404, Body: `{"error":{"status":"NOT_FOUND"}}`, Outcome: vendorapi.Misconfigured, Want: "404 Not Found: NOT_FOUND"},
+		{Status: 401, Body: failed("UNAUTHENTICATED", "THIRD_PARTY_AUTH_ERROR"), Outcome: vendorapi.Misconfigured, Want: "401 Unauthorized: THIRD_PARTY_AUTH_ERROR"},
+		{Status: 403, Body: failed("PERMISSION_DENIED", "SENDER_ID_MISMATCH"), Outcome: vendorapi.Misconfigured, Want: "403 Forbidden: SENDER_ID_MISMATCH"},
+		{Status: 408, Outcome: vendorapi.Retried, Want: "408 Request Timeout"},
 		{
 			Status: 429, Body: failed("RESOURCE_EXHAUSTED", "QUOTA_EXCEEDED"), Header: http.Header{"Retry-After": {"60"}}, Wait: time.Minute,
-			Outcome: vendorapi.Slowed, Told: "429 Too Many Requests: QUOTA_EXCEEDED",
+			Outcome: vendorapi.Throttled, Want: "429 Too Many Requests: QUOTA_EXCEEDED",
 		},
-		{Status: 400, Body: failed("INVALID_ARGUMENT", "INVALID_ARGUMENT"), Outcome: vendorapi.Permanent, Told: "400 Bad Request: INVALID_ARGUMENT"},
-		{Status: 500, Body: failed("INTERNAL", "INTERNAL"), Outcome: vendorapi.Ambiguous, Told: "500 Internal Server Error: INTERNAL"},
-		{Status: 503, Body: failed("UNAVAILABLE", "UNAVAILABLE"), Outcome: vendorapi.Away, Told: "503 Service Unavailable: UNAVAILABLE"},
-		{Status: 600, Outcome: vendorapi.Ambiguous, Told: "600"},
+		{Status: 400, Body: failed("INVALID_ARGUMENT", "INVALID_ARGUMENT"), Outcome: vendorapi.Permanent, Want: "400 Bad Request: INVALID_ARGUMENT"},
+		{Status: 500, Body: failed("INTERNAL", "INTERNAL"), Outcome: vendorapi.Ambiguous, Want: "500 Internal Server Error: INTERNAL"},
+		{Status: 503, Body: failed("UNAVAILABLE", "UNAVAILABLE"), Outcome: vendorapi.ServerError, Want: "503 Service Unavailable: UNAVAILABLE"},
+		{Status: 600, Outcome: vendorapi.Ambiguous, Want: "600"},
 	})
-	vendortest.Documented(t, "fcm.md", "FCM", answers)
+	vendortest.Documented(t, "fcm.md", "FCM", responses)
 }
 
 func TestRequest(t *testing.T) {

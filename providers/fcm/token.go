@@ -68,7 +68,7 @@ func parseAccount(api *vendorapi.API, text string) (account, error) {
 type tokens struct {
 	cfg       jwt.Config
 	transport *http.Transport
-	turn      chan struct{} // guards refreshes and the fields below
+	lock      chan struct{} // guards refreshes and the fields below
 	last      *oauth2.Token // nil before the first
 	asked     time.Time
 }
@@ -79,14 +79,14 @@ func newTokens(a account) *tokens {
 			Email: a.ClientEmail, PrivateKey: []byte(a.PrivateKey), PrivateKeyID: a.PrivateKeyID, Scopes: []string{scope}, TokenURL: a.TokenURI,
 		},
 		transport: &http.Transport{TLSClientConfig: httpclient.TLS(nil), DisableKeepAlives: true},
-		turn:      make(chan struct{}, 1),
+		lock:      make(chan struct{}, 1),
 	}
 }
 
 func (t *tokens) get(ctx context.Context) (string, error) {
 	select {
-	case t.turn <- struct{}{}:
-		defer func() { <-t.turn }()
+	case t.lock <- struct{}{}:
+		defer func() { <-t.lock }()
 	case <-ctx.Done():
 		return "", notifyq.Unavailable(ctx.Err())
 	}
@@ -107,9 +107,9 @@ func (t *tokens) get(ctx context.Context) (string, error) {
 // forget discards the cached token, unless a refresh is already in progress.
 func (t *tokens) forget() {
 	select {
-	case t.turn <- struct{}{}:
+	case t.lock <- struct{}{}:
 		t.last = nil
-		<-t.turn
+		<-t.lock
 	default:
 	}
 }
@@ -119,10 +119,10 @@ func (t *tokens) ask(ctx context.Context) (*oauth2.Token, error) {
 	defer cancel()
 	var failed error // oauth2 keeps no more than its text
 	client := &http.Client{
-		Transport: roundTrip(func(r *http.Request) (answer *http.Response, err error) {
-			answer, err = t.transport.RoundTrip(r)
+		Transport: roundTrip(func(r *http.Request) (response *http.Response, err error) {
+			response, err = t.transport.RoundTrip(r)
 			failed = err
-			return answer, err
+			return response, err
 		}),
 		// A redirect would take the signed request elsewhere.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
@@ -148,15 +148,15 @@ func tokenError(ctx context.Context, err, failed error) error {
 	switch {
 	case errors.As(err, &refused):
 		status := refused.Response.StatusCode
-		told := fmt.Errorf("the token server returned status %d", status)
+		cause := fmt.Errorf("the token server returned status %d", status)
 		var body struct{ Error string }
 		if json.Unmarshal(refused.Body, &body) == nil && tokenErrorCode.MatchString(body.Error) {
-			told = fmt.Errorf("%w: %s", told, body.Error)
+			cause = fmt.Errorf("%w: %s", cause, body.Error)
 		}
 		if status/100 == 5 || status == http.StatusTooManyRequests {
-			return notifyq.Unavailable(told)
+			return notifyq.Unavailable(cause)
 		}
-		return notifyq.Misconfigured(told)
+		return notifyq.Misconfigured(cause)
 	case errors.As(failed, &certificate):
 		return notifyq.Misconfigured(fmt.Errorf("token server: %w", httpclient.Reason(ctx, failed)))
 	case failed != nil:

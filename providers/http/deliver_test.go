@@ -1,6 +1,7 @@
 package httpprovider
 
 import (
+	"bufio"
 	"context"
 	"crypto/tls"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -70,7 +72,7 @@ func TestUserInTheURLIsBasicAuthentication(t *testing.T) {
 	require.Equal(t, []string{"us er", "p@ss"}, []string{user, password})
 }
 
-func TestAnswersByStatus(t *testing.T) {
+func TestResponsesByStatus(t *testing.T) {
 	t.Parallel()
 	for status, want := range map[int]string{
 		200: "accepted", 201: "accepted", 202: "accepted", 204: "accepted", 299: "accepted",
@@ -110,7 +112,7 @@ func TestAnswersByStatus(t *testing.T) {
 	}
 }
 
-func TestProviderIDOfAnAnswer(t *testing.T) {
+func TestProviderIDOfAResponse(t *testing.T) {
 	t.Parallel()
 	for body, want := range map[string]string{
 		`{"id":"msg-1"}`:                     "msg-1",
@@ -123,9 +125,9 @@ func TestProviderIDOfAnAnswer(t *testing.T) {
 		`id`:                                 "",
 		``:                                   "",
 		`{"id":"` + strings.Repeat("x", 300): "",
-		`{"id":"far","x":"` + strings.Repeat("x", vendorapi.MaxAnswerBytes) + `"}`: "",
+		`{"id":"far","x":"` + strings.Repeat("x", vendorapi.MaxResponseBytes) + `"}`: "",
 	} {
-		p, _ := endpoint(t, answerWith(202, body))
+		p, _ := endpoint(t, respondWith(202, body))
 		receipt, err := p.Deliver(t.Context(), delivery())
 		require.NoError(t, err)
 		require.Equal(t, want, receipt.ProviderID, body[:min(len(body), 40)])
@@ -142,7 +144,7 @@ func TestCodeOfARefusal(t *testing.T) {
 		"x@example.com":  "http provider: 422 Unprocessable Entity",
 		"":               "http provider: 422 Unprocessable Entity",
 	} {
-		p, _ := endpoint(t, answerWith(422, fmt.Sprintf(`{"code":%q,"detail":%q}`, code, canaryRecipient)))
+		p, _ := endpoint(t, respondWith(422, fmt.Sprintf(`{"code":%q,"detail":%q}`, code, canaryRecipient)))
 		_, err := p.Deliver(t.Context(), delivery())
 		require.EqualError(t, err, want)
 	}
@@ -155,14 +157,14 @@ func TestRetryAfterIsHonoured(t *testing.T) {
 			"7": 7 * time.Second, "0": 0, "-1": 0, "1.5": 0, "soon": 0, "999999999999": 24 * time.Hour,
 			"Wed, 21 Oct 2015 07:28:00 GMT": 0, "Fri, 31 Dec 9999 23:59:59 GMT": 24 * time.Hour,
 		} {
-			p, _ := endpoint(t, answerWith(status, "", "Retry-After", value))
+			p, _ := endpoint(t, respondWith(status, "", "Retry-After", value))
 			_, err := p.Deliver(t.Context(), delivery())
 			require.True(t, notifyq.IsTransient(err))
 			wait, _ := notifyq.RetryDelay(err)
 			require.Equal(t, want, wait, value)
 		}
 	}
-	p, _ := endpoint(t, answerWith(429, "", "Retry-After", "7", "Retry-After", "8"))
+	p, _ := endpoint(t, respondWith(429, "", "Retry-After", "7", "Retry-After", "8"))
 	_, err := p.Deliver(t.Context(), delivery())
 	wait, _ := notifyq.RetryDelay(err)
 	require.Zero(t, wait)
@@ -192,8 +194,8 @@ func TestConnectionLostAfterTheRequestIsAmbiguousAndNotRepeated(t *testing.T) {
 	t.Parallel()
 	var requests atomic.Int32
 	p := provider(t, raw(t, func(conn net.Conn) {
-		// The first request of a connection is answered, so that the second finds it kept; that one is read and left
-		// without an answer.
+		// The first request of a connection gets a response, so that the second finds it kept; that one is read and left
+		// without a response.
 		readRequest(conn)
 		requests.Add(1)
 		_, _ = io.WriteString(conn, "HTTP/1.1 202 Accepted\r\nContent-Length: 0\r\n\r\n")
@@ -209,7 +211,7 @@ func TestConnectionLostAfterTheRequestIsAmbiguousAndNotRepeated(t *testing.T) {
 	requireNothingPersonal(t, err)
 }
 
-func TestAnswerThatIsNoHTTPIsAmbiguous(t *testing.T) {
+func TestMalformedResponseIsAmbiguous(t *testing.T) {
 	t.Parallel()
 	for _, text := range []string{"220 canary-banner ESMTP\r\n", "HTTP/1.1 canary\r\n\r\n", "HTTP/1.1 101 Switching Protocols\r\n\r\n"} {
 		p := provider(t, raw(t, func(conn net.Conn) {
@@ -270,7 +272,7 @@ func TestTimeoutInConnectingSentNothing(t *testing.T) {
 
 func TestCertificateThatDoesNotVerifyIsMisconfigured(t *testing.T) {
 	t.Parallel()
-	server := httptest.NewUnstartedServer(answerWith(200, `{"id":"1"}`))
+	server := httptest.NewUnstartedServer(respondWith(200, `{"id":"1"}`))
 	server.Config.ErrorLog = nil
 	server.StartTLS()
 	defer server.Close()
@@ -296,7 +298,7 @@ func TestConnectionsAreUsedAgain(t *testing.T) {
 		connections[r.RemoteAddr] = true
 		mu.Unlock()
 		w.WriteHeader(int(status.Load()))
-		_, _ = io.WriteString(w, strings.Repeat("x", vendorapi.MaxAnswerBytes/2))
+		_, _ = io.WriteString(w, strings.Repeat("x", vendorapi.MaxResponseBytes/2))
 	})
 	for _, s := range []int32{200, 202, 503, 422, 429, 200} {
 		status.Store(s)
@@ -306,7 +308,7 @@ func TestConnectionsAreUsedAgain(t *testing.T) {
 }
 
 // An endpoint that accepts and then sends for ever has accepted.
-func TestEndlessAnswerIsCutOff(t *testing.T) {
+func TestEndlessResponseIsCutOff(t *testing.T) {
 	t.Parallel()
 	p, _ := endpoint(t, func(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(202)
@@ -321,20 +323,28 @@ func TestEndlessAnswerIsCutOff(t *testing.T) {
 	require.Empty(t, receipt.ProviderID)
 }
 
-func TestDrippingAnswerIsCutOff(t *testing.T) {
+func TestStalledResponseBodyIsCutOff(t *testing.T) {
 	t.Parallel()
-	p, _ := endpoint(t, func(w http.ResponseWriter, r *http.Request) {
-		w.WriteHeader(202)
-		_ = http.NewResponseController(w).Flush()
-		<-r.Context().Done()
+	synctest.Test(t, func(t *testing.T) {
+		client, server := net.Pipe()
+		p := provider(t, "http://gateway.example")
+		p.api.Transport.DialContext = func(context.Context, string, string) (net.Conn, error) { return client, nil }
+		go func() {
+			if r, err := http.ReadRequest(bufio.NewReader(server)); err == nil {
+				_, _ = io.Copy(io.Discard, r.Body)
+				_, _ = io.WriteString(server, "HTTP/1.1 202 Accepted\r\n\r\n")
+			}
+		}()
+		start := time.Now()
+		_, err := p.Deliver(t.Context(), delivery())
+		require.NoError(t, err)
+		require.Equal(t, 2*time.Second, time.Since(start))
 	})
-	_, err := p.Deliver(t.Context(), delivery())
-	require.NoError(t, err)
 }
 
 func TestPayloadThatIsNotJSONIsPermanent(t *testing.T) {
 	t.Parallel()
-	p := provider(t, "http://127.0.0.1:1")
+	p, _ := endpoint(t, func(http.ResponseWriter, *http.Request) { t.Error("unexpected request") })
 	d := delivery()
 	d.Payload = []byte(`{"canary`)
 	_, err := p.Deliver(t.Context(), d)

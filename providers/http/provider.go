@@ -53,7 +53,7 @@ func New(cfg Config) (*Provider, error) {
 	}
 	cfg = cfg.withDefaults()
 	p := &Provider{keys: keys, name: cfg.String(), url: target, header: http.Header{}, api: &vendorapi.API{
-		Name: name, Answers: answers, Read: read,
+		Name: name, Responses: responses, Read: read,
 		Transport: vendorapi.NewTransport(cfg.ConnectTimeout, cfg.MaxIdle, cfg.TLS),
 	}}
 	for name, values := range cfg.Header {

@@ -113,7 +113,7 @@ func class(err error) string {
 	}
 }
 
-func answerWith(status int, body string, header ...string) http.HandlerFunc {
+func respondWith(status int, body string, header ...string) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
 		for i := 0; i < len(header); i += 2 {

@@ -51,7 +51,7 @@ func TestSecretsThatCanNotSign(t *testing.T) {
 	_, err := New(Config{URL: "https://gateway.example", Header: own})
 	require.NoError(t, err, "without a signature the header is free")
 	_, err = New(Config{URL: "https://gateway.example", Header: own, Secrets: []string{secret("a")}})
-	require.EqualError(t, err, "notifyq: invalid http Header: must not set webhook-id beside Secrets")
+	require.EqualError(t, err, "notifyq: invalid http Header: must not set webhook-id when Secrets is set")
 	_, err = New(Config{URL: "https://gateway.example", Secrets: []string{"canary"}})
 	require.ErrorContains(t, err, "notifyq: invalid http Secrets: ")
 	require.NotContains(t, err.Error(), "canary")

@@ -38,6 +38,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/providers/internal/email"
+	"github.com/notifyq/notifyq/providers/internal/emailapi"
 	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
 
@@ -54,7 +55,7 @@ type Config struct {
 	Key string `json:"-"`
 	// Domain is the sending domain.
 	Domain string
-	// From is the sender: "Shop <no-reply@shop.example>".
+	// From is the sender, such as "Shop <no-reply@shop.example>".
 	From string
 	// URL overrides DefaultURL, for example to select a region.
 	URL string `json:"-"`
@@ -71,23 +72,15 @@ var _ notifyq.Provider = (*Provider)(nil)
 // New validates cfg and returns a Provider without connecting. If a field is invalid, it returns a
 // *notifyq.InvalidError that names the field but omits its value.
 func New(cfg Config) (*Provider, error) {
-	api := vendorapi.New("mailgun", answers, read)
-	if err := api.Secret("Key", cfg.Key); err != nil {
-		return nil, err
-	}
+	api := vendorapi.New("mailgun", responses, read)
 	var err error
 	if cfg.Domain, err = email.ASCIIDomain(cfg.Domain); err != nil {
 		return nil, api.Invalid("Domain", "must be a domain")
 	}
-	from, err := email.ParseSender(cfg.From)
-	if err != nil {
-		return nil, api.Invalid("From", err.Error())
-	}
-	if cfg.URL, err = api.Endpoint(cfg.URL, DefaultURL); err != nil {
+	account := emailapi.Account{KeyField: "Key", Key: cfg.Key, From: cfg.From, URL: cfg.URL, DefaultURL: DefaultURL}
+	if err := emailapi.Configure(api, account, cfg.request); err != nil {
 		return nil, err
 	}
-	cfg.From = from.String()
-	api.Build = cfg.request
 	return &Provider{api}, nil
 }
 
@@ -106,17 +99,13 @@ func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Rec
 // CloseIdleConnections closes idle connections, which otherwise time out after 90 s.
 func (p *Provider) CloseIdleConnections() { p.api.Transport.CloseIdleConnections() }
 
-func (c Config) request(ctx context.Context, d notifyq.Delivery) (*http.Request, error) {
-	to, payload, err := email.Of(d)
-	if err != nil {
-		return nil, err
-	}
+func (c Config) request(ctx context.Context, baseURL string, msg emailapi.Message) (*http.Request, error) {
 	var body bytes.Buffer
 	form := multipart.NewWriter(&body)
-	if err := c.fill(form, to, d.Key.String(), payload); err != nil {
+	if err := fill(form, msg); err != nil {
 		return nil, errors.New("cannot encode the multipart form")
 	}
-	req, err := vendorapi.PostForm(ctx, c.URL+"/v3/"+c.Domain+"/messages", body.String())
+	req, err := vendorapi.PostForm(ctx, baseURL+"/v3/"+c.Domain+"/messages", body.String())
 	if err != nil {
 		return nil, err
 	}
@@ -125,14 +114,14 @@ func (c Config) request(ctx context.Context, d notifyq.Delivery) (*http.Request,
 	return req, nil
 }
 
-func (c Config) fill(form *multipart.Writer, to, key string, payload email.Payload) error {
+func fill(form *multipart.Writer, msg emailapi.Message) error {
 	fields := map[string]string{
-		"from": c.From, "to": to, "subject": payload.Subject, "text": payload.Text, "html": payload.HTML, "h:Reply-To": payload.ReplyTo.Wire, "v:notifyq": key,
+		"from": msg.From.String(), "to": msg.To, "subject": msg.Subject, "text": msg.Text, "html": msg.HTML, "h:Reply-To": msg.ReplyTo.Wire, "v:notifyq": msg.DeliveryKey,
 	}
-	if t := payload.Template; t != nil { // which has a text of its own, and may have no subject
+	if t := msg.Template; t != nil { // the template supplies the body, but may lack a subject
 		fields["template"], fields["t:variables"], fields["text"], fields["html"] = t.ID, string(t.Variables), "", ""
 	}
-	for name, value := range payload.Headers {
+	for name, value := range msg.Headers {
 		fields["h:"+name] = value
 	}
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
@@ -143,7 +132,7 @@ func (c Config) fill(form *multipart.Writer, to, key string, payload email.Paylo
 			return err
 		}
 	}
-	for _, a := range payload.Attachments {
+	for _, a := range msg.Attachments {
 		field, name := "attachment", a.Name
 		if a.ContentID != "" {
 			field, name = "inline", a.ContentID // the HTML finds it by its name
@@ -161,7 +150,7 @@ func (c Config) fill(form *multipart.Writer, to, key string, payload email.Paylo
 	return form.Close()
 }
 
-// read finds no code: Mailgun describes its refusals in words alone.
+// read returns no code, because Mailgun errors have only a message.
 func read(_ http.Header, body []byte) (id, code string) {
 	var found struct{ ID string }
 	_ = json.Unmarshal(body, &found)

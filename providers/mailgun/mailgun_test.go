@@ -76,25 +76,25 @@ func TestContract(t *testing.T) {
 	}.Open)
 }
 
-func TestAnswers(t *testing.T) {
+func TestResponses(t *testing.T) {
 	t.Parallel()
-	vendortest.Answers(t, vendorapi.New("mailgun", answers, read), open, notification("Hi"), []vendortest.Recorded{
+	vendortest.Responses(t, vendorapi.New("mailgun", responses, read), open, notification("Hi"), []vendortest.Recorded{
 		{
 			Status: 200, Body: `{"id":"<20111114174239.25659.5817@samples.mailgun.org>","message":"Queued. Thank you."}`,
-			Outcome: vendorapi.Accepted, Told: "20111114174239.25659.5817@samples.mailgun.org",
+			Outcome: vendorapi.Accepted, Want: "20111114174239.25659.5817@samples.mailgun.org",
 		},
-		{Status: 401, Body: "Forbidden", Outcome: vendorapi.Misconfigured, Told: "401 Unauthorized"},
-		{Status: 403, Body: failed, Outcome: vendorapi.Misconfigured, Told: "403 Forbidden"},
-		{Status: 404, Body: failed, Outcome: vendorapi.Misconfigured, Told: "404 Not Found"},
-		{Status: 405, Outcome: vendorapi.Misconfigured, Told: "405 Method Not Allowed"},
-		{Status: 408, Outcome: vendorapi.Repeated, Told: "408 Request Timeout"},
-		{Status: 429, Header: http.Header{"Retry-After": {"3"}}, Wait: 3 * time.Second, Outcome: vendorapi.Slowed, Told: "429 Too Many Requests"},
-		{Status: 400, Body: `{"message":"to parameter is not a valid address. please check documentation"}`, Outcome: vendorapi.Permanent, Told: "400 Bad Request"},
-		{Status: 413, Outcome: vendorapi.Permanent, Told: "413 Request Entity Too Large"},
-		{Status: 500, Outcome: vendorapi.Ambiguous, Told: "500 Internal Server Error"},
-		{Status: 600, Outcome: vendorapi.Ambiguous, Told: "600"},
+		{Status: 401, Body: "Forbidden", Outcome: vendorapi.Misconfigured, Want: "401 Unauthorized"},
+		{Status: 403, Body: failed, Outcome: vendorapi.Misconfigured, Want: "403 Forbidden"},
+		{Status: 404, Body: failed, Outcome: vendorapi.Misconfigured, Want: "404 Not Found"},
+		{Status: 405, Outcome: vendorapi.Misconfigured, Want: "405 Method Not Allowed"},
+		{Status: 408, Outcome: vendorapi.Retried, Want: "408 Request Timeout"},
+		{Status: 429, Header: http.Header{"Retry-After": {"3"}}, Wait: 3 * time.Second, Outcome: vendorapi.Throttled, Want: "429 Too Many Requests"},
+		{Status: 400, Body: `{"message":"to parameter is not a valid address. please check documentation"}`, Outcome: vendorapi.Permanent, Want: "400 Bad Request"},
+		{Status: 413, Outcome: vendorapi.Permanent, Want: "413 Request Entity Too Large"},
+		{Status: 500, Outcome: vendorapi.Ambiguous, Want: "500 Internal Server Error"},
+		{Status: 600, Outcome: vendorapi.Ambiguous, Want: "600"},
 	})
-	vendortest.Documented(t, "mailgun.md", "Mailgun", answers)
+	vendortest.Documented(t, "mailgun.md", "Mailgun", responses)
 }
 
 func TestRequest(t *testing.T) {

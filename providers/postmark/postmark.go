@@ -33,6 +33,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/providers/internal/email"
+	"github.com/notifyq/notifyq/providers/internal/emailapi"
 	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
 
@@ -62,19 +63,11 @@ var _ notifyq.Provider = (*Provider)(nil)
 // New validates cfg and returns a Provider without connecting. If a field is invalid, it returns a
 // *notifyq.InvalidError that names the field but omits its value.
 func New(cfg Config) (*Provider, error) {
-	api := vendorapi.New("postmark", answers, read)
-	if err := api.Secret("Token", cfg.Token); err != nil {
+	api := vendorapi.New("postmark", responses, read)
+	account := emailapi.Account{KeyField: "Token", Key: cfg.Token, From: cfg.From, URL: cfg.URL, DefaultURL: DefaultURL}
+	if err := emailapi.Configure(api, account, cfg.request); err != nil {
 		return nil, err
 	}
-	from, err := email.ParseSender(cfg.From)
-	if err != nil {
-		return nil, api.Invalid("From", err.Error())
-	}
-	if cfg.URL, err = api.Endpoint(cfg.URL, DefaultURL); err != nil {
-		return nil, err
-	}
-	cfg.From = from.String()
-	api.Build = cfg.request
 	return &Provider{api}, nil
 }
 
@@ -117,34 +110,31 @@ type attachment struct {
 	ContentID   string `json:",omitempty"`
 }
 
-func (c Config) request(ctx context.Context, d notifyq.Delivery) (*http.Request, error) {
-	to, content, err := email.Of(d)
-	if err != nil {
-		return nil, err
-	}
+func (c Config) request(ctx context.Context, baseURL string, msg emailapi.Message) (*http.Request, error) {
 	path := "/email"
 	m := message{
-		From: c.From, To: to, Subject: content.Subject, TextBody: content.Text, HTMLBody: content.HTML, ReplyTo: content.ReplyTo.Wire,
-		MessageStream: c.Stream, Metadata: map[string]string{"notifyq": d.Key.String()},
+		From: msg.From.String(), To: msg.To, Subject: msg.Subject, TextBody: msg.Text, HTMLBody: msg.HTML, ReplyTo: msg.ReplyTo.Wire,
+		MessageStream: c.Stream, Metadata: map[string]string{"notifyq": msg.DeliveryKey},
 	}
-	for name, value := range content.Headers {
+	for name, value := range msg.Headers {
 		m.Headers = append(m.Headers, header{name, value})
 	}
 	slices.SortFunc(m.Headers, func(a, b header) int { return strings.Compare(a.Name, b.Name) })
-	for _, a := range content.Attachments {
+	for _, a := range msg.Attachments {
 		one := attachment{Name: a.Name, Content: a.Content, ContentType: a.Type}
 		if a.ContentID != "" {
 			one.ContentID = "cid:" + a.ContentID
 		}
 		m.Attachments = append(m.Attachments, one)
 	}
-	if t := content.Template; t != nil { // which has a subject of its own
+	if t := msg.Template; t != nil { // the template supplies the subject and body
 		path, m.Subject, m.TextBody, m.HTMLBody, m.TemplateModel = "/email/withTemplate", "", "", "", t.Variables
+		var err error
 		if m.TemplateID, err = strconv.ParseInt(t.ID, 10, 64); err != nil {
 			m.TemplateID, m.TemplateAlias = 0, t.ID
 		}
 	}
-	req, err := vendorapi.PostJSON(ctx, c.URL+path, m)
+	req, err := vendorapi.PostJSON(ctx, baseURL+path, m)
 	if err != nil {
 		return nil, err
 	}

@@ -52,32 +52,32 @@ func TestContract(t *testing.T) {
 	}.Open)
 }
 
-func TestAnswers(t *testing.T) {
+func TestResponses(t *testing.T) {
 	t.Parallel()
-	vendortest.Answers(t, vendorapi.New("postmark", answers, read), open, notification("Hi"), []vendortest.Recorded{
+	vendortest.Responses(t, vendorapi.New("postmark", responses, read), open, notification("Hi"), []vendortest.Recorded{
 		{
 			Status: 200, Body: `{"To":"a@example.test","MessageID":"b7bc2f4a-e38e-4336-af7d-e6c392c2f817","ErrorCode":0,"Message":"OK"}`,
-			Outcome: vendorapi.Accepted, Told: "b7bc2f4a-e38e-4336-af7d-e6c392c2f817",
+			Outcome: vendorapi.Accepted, Want: "b7bc2f4a-e38e-4336-af7d-e6c392c2f817",
 		},
-		{Status: 401, Body: failed(10), Outcome: vendorapi.Misconfigured, Told: "401 Unauthorized: 10"},
-		{Status: 422, Body: failed(400), Outcome: vendorapi.Misconfigured, Told: "422 Unprocessable Entity: 400"},
-		{Status: 422, Body: failed(412), Outcome: vendorapi.Misconfigured, Told: "422 Unprocessable Entity: 412"},
-		{Status: 422, Body: failed(1235), Outcome: vendorapi.Misconfigured, Told: "422 Unprocessable Entity: 1235"},
-		{Status: 200, Body: failed(1101), Outcome: vendorapi.Ambiguous, Told: "200 OK: 1101"},
-		{Status: 503, Body: failed(100), Outcome: vendorapi.Away, Told: "503 Service Unavailable: 100"},
-		{Status: 422, Body: failed(429), Outcome: vendorapi.Slowed, Told: "422 Unprocessable Entity: 429"},
-		{Status: 422, Body: failed(300), Outcome: vendorapi.Permanent, Told: "422 Unprocessable Entity: 300"},
-		{Status: 200, Body: failed(406), Outcome: vendorapi.Permanent, Told: "200 OK: 406"},
-		{Status: 403, Body: `<html>`, Outcome: vendorapi.Misconfigured, Told: "403 Forbidden"},
-		{Status: 404, Outcome: vendorapi.Misconfigured, Told: "404 Not Found"},
-		{Status: 408, Outcome: vendorapi.Repeated, Told: "408 Request Timeout"},
-		{Status: 429, Outcome: vendorapi.Slowed, Told: "429 Too Many Requests"},
-		{Status: 422, Body: failed(1101), Outcome: vendorapi.Permanent, Told: "422 Unprocessable Entity: 1101"},
-		{Status: 503, Outcome: vendorapi.Away, Told: "503 Service Unavailable"},
-		{Status: 500, Outcome: vendorapi.Ambiguous, Told: "500 Internal Server Error"},
-		{Status: 600, Outcome: vendorapi.Ambiguous, Told: "600"},
+		{Status: 401, Body: failed(10), Outcome: vendorapi.Misconfigured, Want: "401 Unauthorized: 10"},
+		{Status: 422, Body: failed(400), Outcome: vendorapi.Misconfigured, Want: "422 Unprocessable Entity: 400"},
+		{Status: 422, Body: failed(412), Outcome: vendorapi.Misconfigured, Want: "422 Unprocessable Entity: 412"},
+		{Status: 422, Body: failed(1235), Outcome: vendorapi.Misconfigured, Want: "422 Unprocessable Entity: 1235"},
+		{Status: 200, Body: failed(1101), Outcome: vendorapi.Ambiguous, Want: "200 OK: 1101"},
+		{Status: 503, Body: failed(100), Outcome: vendorapi.ServerError, Want: "503 Service Unavailable: 100"},
+		{Status: 422, Body: failed(429), Outcome: vendorapi.Throttled, Want: "422 Unprocessable Entity: 429"},
+		{Status: 422, Body: failed(300), Outcome: vendorapi.Permanent, Want: "422 Unprocessable Entity: 300"},
+		{Status: 200, Body: failed(406), Outcome: vendorapi.Permanent, Want: "200 OK: 406"},
+		{Status: 403, Body: `<html>`, Outcome: vendorapi.Misconfigured, Want: "403 Forbidden"},
+		{Status: 404, Outcome: vendorapi.Misconfigured, Want: "404 Not Found"},
+		{Status: 408, Outcome: vendorapi.Retried, Want: "408 Request Timeout"},
+		{Status: 429, Outcome: vendorapi.Throttled, Want: "429 Too Many Requests"},
+		{Status: 422, Body: failed(1101), Outcome: vendorapi.Permanent, Want: "422 Unprocessable Entity: 1101"},
+		{Status: 503, Outcome: vendorapi.ServerError, Want: "503 Service Unavailable"},
+		{Status: 500, Outcome: vendorapi.Ambiguous, Want: "500 Internal Server Error"},
+		{Status: 600, Outcome: vendorapi.Ambiguous, Want: "600"},
 	})
-	vendortest.Documented(t, "postmark.md", "Postmark", answers)
+	vendortest.Documented(t, "postmark.md", "Postmark", responses)
 }
 
 func TestRequest(t *testing.T) {

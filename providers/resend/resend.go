@@ -31,6 +31,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/providers/internal/email"
+	"github.com/notifyq/notifyq/providers/internal/emailapi"
 	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
 
@@ -58,19 +59,11 @@ var _ notifyq.Provider = (*Provider)(nil)
 // New validates cfg and returns a Provider without connecting. If a field is invalid, it returns a
 // *notifyq.InvalidError that names the field but omits its value.
 func New(cfg Config) (*Provider, error) {
-	api := vendorapi.New("resend", answers, read)
-	if err := api.Secret("Key", cfg.Key); err != nil {
+	api := vendorapi.New("resend", responses, read)
+	account := emailapi.Account{KeyField: "Key", Key: cfg.Key, From: cfg.From, URL: cfg.URL, DefaultURL: DefaultURL}
+	if err := emailapi.Configure(api, account, cfg.request); err != nil {
 		return nil, err
 	}
-	from, err := email.ParseSender(cfg.From)
-	if err != nil {
-		return nil, api.Invalid("From", err.Error())
-	}
-	if cfg.URL, err = api.Endpoint(cfg.URL, DefaultURL); err != nil {
-		return nil, err
-	}
-	cfg.From = from.String()
-	api.Build = cfg.request
 	return &Provider{api}, nil
 }
 
@@ -119,27 +112,23 @@ type tag struct {
 	Value string `json:"value"`
 }
 
-func (c Config) request(ctx context.Context, d notifyq.Delivery) (*http.Request, error) {
-	to, content, err := email.Of(d)
-	if err != nil {
-		return nil, err
-	}
+func (c Config) request(ctx context.Context, baseURL string, msg emailapi.Message) (*http.Request, error) {
 	m := message{
-		From: c.From, To: []string{to}, Subject: content.Subject, Text: content.Text, HTML: content.HTML,
-		ReplyTo: content.ReplyTo.Wire, Headers: content.Headers, Tags: []tag{{"notifyq", d.Key.String()}},
+		From: msg.From.String(), To: []string{msg.To}, Subject: msg.Subject, Text: msg.Text, HTML: msg.HTML,
+		ReplyTo: msg.ReplyTo.Wire, Headers: msg.Headers, Tags: []tag{{"notifyq", msg.DeliveryKey}},
 	}
-	for _, a := range content.Attachments {
+	for _, a := range msg.Attachments {
 		m.Attachments = append(m.Attachments, attachment{a.Name, a.Content, a.Type, a.ContentID})
 	}
-	if t := content.Template; t != nil { // Resend rejects text and HTML together with a template
+	if t := msg.Template; t != nil { // Resend rejects text and HTML together with a template
 		m.Template, m.Text, m.HTML = &template{t.ID, t.Variables}, "", ""
 	}
-	req, err := vendorapi.PostJSON(ctx, c.URL+"/emails", m)
+	req, err := vendorapi.PostJSON(ctx, baseURL+"/emails", m)
 	if err != nil {
 		return nil, err
 	}
 	req.Header.Set("Authorization", "Bearer "+c.Key)
-	vendorapi.SetKey(req, d.Key.String())
+	vendorapi.SetKey(req, msg.DeliveryKey)
 	return req, nil
 }
 

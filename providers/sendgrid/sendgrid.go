@@ -26,13 +26,13 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"net/mail"
 	"strconv"
 	"time"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/wire/retryafter"
 	"github.com/notifyq/notifyq/providers/internal/email"
+	"github.com/notifyq/notifyq/providers/internal/emailapi"
 	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
 
@@ -57,27 +57,15 @@ type Provider struct{ api *vendorapi.API }
 
 var _ notifyq.Provider = (*Provider)(nil)
 
-// sender is a Config that New has checked.
-type sender struct {
-	Config
-	from mail.Address
-}
-
 // New validates cfg and returns a Provider without connecting. If a field is invalid, it returns a
 // *notifyq.InvalidError that names the field but omits its value.
 func New(cfg Config) (*Provider, error) {
-	api := vendorapi.New("sendgrid", answers, read)
-	if err := api.Secret("Key", cfg.Key); err != nil {
+	api := vendorapi.New("sendgrid", responses, read)
+	api.Wait = wait
+	account := emailapi.Account{KeyField: "Key", Key: cfg.Key, From: cfg.From, URL: cfg.URL, DefaultURL: DefaultURL}
+	if err := emailapi.Configure(api, account, cfg.request); err != nil {
 		return nil, err
 	}
-	from, err := email.ParseSender(cfg.From)
-	if err != nil {
-		return nil, api.Invalid("From", err.Error())
-	}
-	if cfg.URL, err = api.Endpoint(cfg.URL, DefaultURL); err != nil {
-		return nil, err
-	}
-	api.Build, api.Wait = sender{cfg, from}.request, wait
 	return &Provider{api}, nil
 }
 
@@ -131,49 +119,45 @@ type attachment struct {
 	ContentID   string `json:"content_id,omitempty"`
 }
 
-func (s sender) request(ctx context.Context, d notifyq.Delivery) (*http.Request, error) {
-	to, payload, err := email.Of(d)
-	if err != nil {
-		return nil, err
+func (c Config) request(ctx context.Context, baseURL string, msg emailapi.Message) (*http.Request, error) {
+	m := message{From: address{msg.From.Address, msg.From.Name}, Subject: msg.Subject, Headers: msg.Headers}
+	person := personalization{To: []address{{Email: msg.To}}, CustomArgs: map[string]string{"notifyq": msg.DeliveryKey}}
+	if msg.ReplyTo.Wire != "" {
+		m.ReplyTo = &address{Email: msg.ReplyTo.Wire}
 	}
-	m := message{From: address{s.from.Address, s.from.Name}, Subject: payload.Subject, Headers: payload.Headers}
-	person := personalization{To: []address{{Email: to}}, CustomArgs: map[string]string{"notifyq": d.Key.String()}}
-	if payload.ReplyTo.Wire != "" {
-		m.ReplyTo = &address{Email: payload.ReplyTo.Wire}
-	}
-	for _, a := range payload.Attachments {
+	for _, a := range msg.Attachments {
 		disposition := "attachment"
 		if a.ContentID != "" {
 			disposition = "inline"
 		}
 		m.Attachments = append(m.Attachments, attachment{a.Content, a.Type, a.Name, disposition, a.ContentID})
 	}
-	if t := payload.Template; t != nil { // which has a subject and a text of its own
+	if t := msg.Template; t != nil { // the template supplies the subject and body
 		m.TemplateID, person.TemplateData, m.Subject = t.ID, t.Variables, ""
 	} else {
-		m.Content = contents(payload)
+		m.Content = contents(msg)
 	}
 	m.Personalizations = []personalization{person}
-	req, err := vendorapi.PostJSON(ctx, s.URL+"/v3/mail/send", m)
+	req, err := vendorapi.PostJSON(ctx, baseURL+"/v3/mail/send", m)
 	if err != nil {
 		return nil, err
 	}
-	req.Header.Set("Authorization", "Bearer "+s.Key)
+	req.Header.Set("Authorization", "Bearer "+c.Key)
 	return req, nil
 }
 
 // contents have the plain text first, as SendGrid demands.
-func contents(payload email.Payload) (all []content) {
-	if payload.Text != "" {
-		all = append(all, content{"text/plain", payload.Text})
+func contents(msg emailapi.Message) (all []content) {
+	if msg.Text != "" {
+		all = append(all, content{"text/plain", msg.Text})
 	}
-	if payload.HTML != "" {
-		all = append(all, content{"text/html", payload.HTML})
+	if msg.HTML != "" {
+		all = append(all, content{"text/html", msg.HTML})
 	}
 	return all
 }
 
-// read finds no code: SendGrid describes its refusals in words alone.
+// read returns no code, because SendGrid errors have only a message.
 func read(header http.Header, _ []byte) (id, code string) { return header.Get("X-Message-Id"), "" }
 
 // wait returns Retry-After or, if the rate limit is exhausted, the time until it resets.

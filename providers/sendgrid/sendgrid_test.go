@@ -53,23 +53,23 @@ func TestContract(t *testing.T) {
 	}.Open)
 }
 
-func TestAnswers(t *testing.T) {
+func TestResponses(t *testing.T) {
 	t.Parallel()
-	vendortest.Answers(t, vendorapi.New("sendgrid", answers, read), open, notification("Hi"), []vendortest.Recorded{
-		{Status: 202, Header: http.Header{"X-Message-Id": {"14c5d75ce93"}}, Outcome: vendorapi.Accepted, Told: "14c5d75ce93"},
-		{Status: 401, Body: failed, Outcome: vendorapi.Misconfigured, Told: "401 Unauthorized"},
-		{Status: 403, Body: failed, Outcome: vendorapi.Misconfigured, Told: "403 Forbidden"},
-		{Status: 451, Outcome: vendorapi.Misconfigured, Told: "451 Unavailable For Legal Reasons"},
-		{Status: 404, Outcome: vendorapi.Misconfigured, Told: "404 Not Found"},
-		{Status: 408, Outcome: vendorapi.Repeated, Told: "408 Request Timeout"},
-		{Status: 429, Header: http.Header{"Retry-After": {"3"}}, Wait: 3 * time.Second, Outcome: vendorapi.Slowed, Told: "429 Too Many Requests"},
-		{Status: 400, Body: failed, Outcome: vendorapi.Permanent, Told: "400 Bad Request"},
-		{Status: 413, Outcome: vendorapi.Permanent, Told: "413 Request Entity Too Large"},
-		{Status: 503, Outcome: vendorapi.Away, Told: "503 Service Unavailable"},
-		{Status: 500, Outcome: vendorapi.Ambiguous, Told: "500 Internal Server Error"},
-		{Status: 600, Outcome: vendorapi.Ambiguous, Told: "600"},
+	vendortest.Responses(t, vendorapi.New("sendgrid", responses, read), open, notification("Hi"), []vendortest.Recorded{
+		{Status: 202, Header: http.Header{"X-Message-Id": {"14c5d75ce93"}}, Outcome: vendorapi.Accepted, Want: "14c5d75ce93"},
+		{Status: 401, Body: failed, Outcome: vendorapi.Misconfigured, Want: "401 Unauthorized"},
+		{Status: 403, Body: failed, Outcome: vendorapi.Misconfigured, Want: "403 Forbidden"},
+		{Status: 451, Outcome: vendorapi.Misconfigured, Want: "451 Unavailable For Legal Reasons"},
+		{Status: 404, Outcome: vendorapi.Misconfigured, Want: "404 Not Found"},
+		{Status: 408, Outcome: vendorapi.Retried, Want: "408 Request Timeout"},
+		{Status: 429, Header: http.Header{"Retry-After": {"3"}}, Wait: 3 * time.Second, Outcome: vendorapi.Throttled, Want: "429 Too Many Requests"},
+		{Status: 400, Body: failed, Outcome: vendorapi.Permanent, Want: "400 Bad Request"},
+		{Status: 413, Outcome: vendorapi.Permanent, Want: "413 Request Entity Too Large"},
+		{Status: 503, Outcome: vendorapi.ServerError, Want: "503 Service Unavailable"},
+		{Status: 500, Outcome: vendorapi.Ambiguous, Want: "500 Internal Server Error"},
+		{Status: 600, Outcome: vendorapi.Ambiguous, Want: "600"},
 	})
-	vendortest.Documented(t, "sendgrid.md", "SendGrid", answers)
+	vendortest.Documented(t, "sendgrid.md", "SendGrid", responses)
 }
 
 func TestWaitIsUntilTheLimitStartsAnew(t *testing.T) {

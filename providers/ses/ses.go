@@ -79,7 +79,7 @@ type sender struct {
 // New validates cfg and returns a Provider without connecting. If a field is invalid, it returns a
 // *notifyq.InvalidError that names the field but omits its value.
 func New(cfg Config) (*Provider, error) {
-	api := vendorapi.New("ses", answers, read)
+	api := vendorapi.New("ses", responses, read)
 	signer, err := awsapi.NewSigner(api, "ses", cfg.Region, cfg.Credentials)
 	if err != nil {
 		return nil, err

@@ -71,43 +71,43 @@ func TestContract(t *testing.T) {
 	}.Open)
 }
 
-func TestAnswers(t *testing.T) {
+func TestResponses(t *testing.T) {
 	t.Parallel()
-	vendortest.Answers(t, vendorapi.New("ses", answers, read), open, notification("Hi"), []vendortest.Recorded{
-		{Status: 200, Body: `{"MessageId":"010701852f"}`, Outcome: vendorapi.Accepted, Told: "010701852f"},
-		{Status: 400, Header: refused("SendingPausedException"), Body: failed, Outcome: vendorapi.Misconfigured, Told: "400 Bad Request: SendingPausedException"},
+	vendortest.Responses(t, vendorapi.New("ses", responses, read), open, notification("Hi"), []vendortest.Recorded{
+		{Status: 200, Body: `{"MessageId":"010701852f"}`, Outcome: vendorapi.Accepted, Want: "010701852f"},
+		{Status: 400, Header: refused("SendingPausedException"), Body: failed, Outcome: vendorapi.Misconfigured, Want: "400 Bad Request: SendingPausedException"},
 		{
-			Status: 400, Header: refused("MessageRejected"), Outcome: vendorapi.Misconfigured, Told: "400 Bad Request: MessageRejected.NotVerified",
+			Status: 400, Header: refused("MessageRejected"), Outcome: vendorapi.Misconfigured, Want: "400 Bad Request: MessageRejected.NotVerified",
 			Body: `{"message":"Email address is not verified. The following identities failed the check in region EU-CENTRAL-1: ` + notifyqtest.Canary + `"}`,
 		},
 		{
 			Status: 400, Header: refused("AccessDeniedException:http://internal.amazon.com/coral/"), Body: failed,
-			Outcome: vendorapi.Misconfigured, Told: "400 Bad Request: AccessDeniedException",
+			Outcome: vendorapi.Misconfigured, Want: "400 Bad Request: AccessDeniedException",
 		},
 		{
 			Status: 400, Body: `{"__type":"com.amazonaws.sesv2#SendingPausedException","message":"` + notifyqtest.Canary + `"}`,
-			Outcome: vendorapi.Misconfigured, Told: "400 Bad Request: SendingPausedException",
+			Outcome: vendorapi.Misconfigured, Want: "400 Bad Request: SendingPausedException",
 		},
 		{
 			Status: 400, Body: `{"code":"AccessDeniedException","message":"` + notifyqtest.Canary + `"}`,
-			Outcome: vendorapi.Misconfigured, Told: "400 Bad Request: AccessDeniedException",
+			Outcome: vendorapi.Misconfigured, Want: "400 Bad Request: AccessDeniedException",
 		},
-		{Status: 403, Header: refused("InvalidSignatureException"), Body: failed, Outcome: vendorapi.Misconfigured, Told: "403 Forbidden: InvalidSignatureException"},
-		{Status: 404, Header: refused("NotFoundException"), Body: failed, Outcome: vendorapi.Misconfigured, Told: "404 Not Found: NotFoundException"},
-		{Status: 404, Outcome: vendorapi.Misconfigured, Told: "404 Not Found"},
-		{Status: 408, Outcome: vendorapi.Repeated, Told: "408 Request Timeout"},
-		{Status: 400, Header: refused("ThrottlingException"), Body: failed, Outcome: vendorapi.Slowed, Told: "400 Bad Request: ThrottlingException"},
-		{Status: 400, Header: refused("LimitExceededException"), Body: failed, Outcome: vendorapi.Slowed, Told: "400 Bad Request: LimitExceededException"},
+		{Status: 403, Header: refused("InvalidSignatureException"), Body: failed, Outcome: vendorapi.Misconfigured, Want: "403 Forbidden: InvalidSignatureException"},
+		{Status: 404, Header: refused("NotFoundException"), Body: failed, Outcome: vendorapi.Misconfigured, Want: "404 Not Found: NotFoundException"},
+		{Status: 404, Outcome: vendorapi.Misconfigured, Want: "404 Not Found"},
+		{Status: 408, Outcome: vendorapi.Retried, Want: "408 Request Timeout"},
+		{Status: 400, Header: refused("ThrottlingException"), Body: failed, Outcome: vendorapi.Throttled, Want: "400 Bad Request: ThrottlingException"},
+		{Status: 400, Header: refused("LimitExceededException"), Body: failed, Outcome: vendorapi.Throttled, Want: "400 Bad Request: LimitExceededException"},
 		{
 			Status: 429, Header: refused("TooManyRequestsException"), Body: `{"message":"Maximum sending rate exceeded."}`,
-			Outcome: vendorapi.Slowed, Told: "429 Too Many Requests: TooManyRequestsException",
+			Outcome: vendorapi.Throttled, Want: "429 Too Many Requests: TooManyRequestsException",
 		},
-		{Status: 400, Header: refused("MessageRejected"), Body: failed, Outcome: vendorapi.Permanent, Told: "400 Bad Request: MessageRejected"},
-		{Status: 400, Header: refused("BadRequestException"), Body: failed, Outcome: vendorapi.Permanent, Told: "400 Bad Request: BadRequestException"},
-		{Status: 500, Header: refused("InternalFailure"), Body: failed, Outcome: vendorapi.Ambiguous, Told: "500 Internal Server Error: InternalFailure"},
-		{Status: 600, Outcome: vendorapi.Ambiguous, Told: "600"},
+		{Status: 400, Header: refused("MessageRejected"), Body: failed, Outcome: vendorapi.Permanent, Want: "400 Bad Request: MessageRejected"},
+		{Status: 400, Header: refused("BadRequestException"), Body: failed, Outcome: vendorapi.Permanent, Want: "400 Bad Request: BadRequestException"},
+		{Status: 500, Header: refused("InternalFailure"), Body: failed, Outcome: vendorapi.Ambiguous, Want: "500 Internal Server Error: InternalFailure"},
+		{Status: 600, Outcome: vendorapi.Ambiguous, Want: "600"},
 	})
-	vendortest.Documented(t, "ses.md", "Amazon SES", answers)
+	vendortest.Documented(t, "ses.md", "Amazon SES", responses)
 }
 
 func TestRequest(t *testing.T) {
@@ -160,7 +160,9 @@ func TestRequest(t *testing.T) {
 
 func TestAddressesHaveToBeASCIIBeforeTheAt(t *testing.T) {
 	t.Parallel()
-	p, err := open("http://127.0.0.1:1")
+	server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("unexpected request") }))
+	defer server.Close()
+	p, err := open(server.URL)
 	require.NoError(t, err)
 	d := notification("Hi")
 	d.Recipient = "jürgen@example.test"

@@ -64,7 +64,7 @@ var _ notifyq.Provider = (*Provider)(nil)
 // New validates cfg and returns a Provider without connecting. If a field is invalid, it returns a
 // *notifyq.InvalidError that names the field but omits its value.
 func New(cfg Config) (*Provider, error) {
-	api := vendorapi.New("slack", answers, read)
+	api := vendorapi.New("slack", responses, read)
 	if cfg.WebhookURL != "" {
 		if _, err := api.Endpoint(cfg.WebhookURL, ""); err != nil {
 			return nil, api.Invalid("WebhookURL", "must be the https:// URL of a Slack incoming webhook")

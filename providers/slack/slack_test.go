@@ -59,37 +59,37 @@ func TestContract(t *testing.T) {
 	}.Open)
 }
 
-func TestAnswers(t *testing.T) {
+func TestResponses(t *testing.T) {
 	t.Parallel()
-	vendortest.Answers(t, vendorapi.New("slack", answers, read), open, notification("Hi"), []vendortest.Recorded{
-		{Status: 200, Body: `{"ok":true,"channel":"C123ABC456","ts":"1503435956.000247"}`, Outcome: vendorapi.Accepted, Told: "1503435956.000247"},
+	vendortest.Responses(t, vendorapi.New("slack", responses, read), open, notification("Hi"), []vendortest.Recorded{
+		{Status: 200, Body: `{"ok":true,"channel":"C123ABC456","ts":"1503435956.000247"}`, Outcome: vendorapi.Accepted, Want: "1503435956.000247"},
 		{Status: 200, Body: "ok", Outcome: vendorapi.Accepted},
 		{ // which repeats a long message, and is cut
-			Status: 200, Body: `{"ok":true,"channel":"C0","ts":"1503435956.000247","message":{"text":"` + strings.Repeat(`\u0436`, vendorapi.MaxAnswerBytes/6) + `"}}`,
-			Outcome: vendorapi.Accepted, Told: "1503435956.000247",
+			Status: 200, Body: `{"ok":true,"channel":"C0","ts":"1503435956.000247","message":{"text":"` + strings.Repeat(`\u0436`, vendorapi.MaxResponseBytes/6) + `"}}`,
+			Outcome: vendorapi.Accepted, Want: "1503435956.000247",
 		},
-		{Status: 200, Body: failed("rate_limited"), Outcome: vendorapi.Slowed, Told: "200 OK: rate_limited"},
-		{Status: 200, Body: failed("token_revoked"), Outcome: vendorapi.Misconfigured, Told: "200 OK: token_revoked"},
-		{Status: 200, Body: failed("service_unavailable"), Outcome: vendorapi.Away, Told: "200 OK: service_unavailable"},
-		{Status: 200, Body: failed("request_timeout"), Outcome: vendorapi.Repeated, Told: "200 OK: request_timeout"},
-		{Status: 200, Body: failed("fatal_error"), Outcome: vendorapi.Ambiguous, Told: "200 OK: fatal_error"},
-		{Status: 200, Body: "<html>" + notifyqtest.Canary, Outcome: vendorapi.Ambiguous, Told: "200 OK: unreadable"},
-		{Status: 200, Body: `{}`, Outcome: vendorapi.Ambiguous, Told: "200 OK: unreadable"},
-		{Status: 200, Body: ``, Outcome: vendorapi.Ambiguous, Told: "200 OK: unreadable"},
-		{Status: 200, Body: failed("is_archived"), Outcome: vendorapi.Permanent, Told: "200 OK: is_archived"},
-		{Status: 403, Body: "action_prohibited", Outcome: vendorapi.Misconfigured, Told: "403 Forbidden: action_prohibited"},
-		{Status: 410, Body: "channel_is_archived", Outcome: vendorapi.Misconfigured, Told: "410 Gone: channel_is_archived"},
-		{Status: 404, Body: "no_service", Outcome: vendorapi.Misconfigured, Told: "404 Not Found: no_service"},
-		{Status: 408, Outcome: vendorapi.Repeated, Told: "408 Request Timeout: unreadable"},
+		{Status: 200, Body: failed("rate_limited"), Outcome: vendorapi.Throttled, Want: "200 OK: rate_limited"},
+		{Status: 200, Body: failed("token_revoked"), Outcome: vendorapi.Misconfigured, Want: "200 OK: token_revoked"},
+		{Status: 200, Body: failed("service_unavailable"), Outcome: vendorapi.ServerError, Want: "200 OK: service_unavailable"},
+		{Status: 200, Body: failed("request_timeout"), Outcome: vendorapi.Retried, Want: "200 OK: request_timeout"},
+		{Status: 200, Body: failed("fatal_error"), Outcome: vendorapi.Ambiguous, Want: "200 OK: fatal_error"},
+		{Status: 200, Body: "<html>" + notifyqtest.Canary, Outcome: vendorapi.Ambiguous, Want: "200 OK: unreadable"},
+		{Status: 200, Body: `{}`, Outcome: vendorapi.Ambiguous, Want: "200 OK: unreadable"},
+		{Status: 200, Body: ``, Outcome: vendorapi.Ambiguous, Want: "200 OK: unreadable"},
+		{Status: 200, Body: failed("is_archived"), Outcome: vendorapi.Permanent, Want: "200 OK: is_archived"},
+		{Status: 403, Body: "action_prohibited", Outcome: vendorapi.Misconfigured, Want: "403 Forbidden: action_prohibited"},
+		{Status: 410, Body: "channel_is_archived", Outcome: vendorapi.Misconfigured, Want: "410 Gone: channel_is_archived"},
+		{Status: 404, Body: "no_service", Outcome: vendorapi.Misconfigured, Want: "404 Not Found: no_service"},
+		{Status: 408, Outcome: vendorapi.Retried, Want: "408 Request Timeout: unreadable"},
 		{
 			Status: 429, Body: failed("ratelimited"), Header: http.Header{"Retry-After": {"30"}}, Wait: 30 * time.Second,
-			Outcome: vendorapi.Slowed, Told: "429 Too Many Requests: ratelimited",
+			Outcome: vendorapi.Throttled, Want: "429 Too Many Requests: ratelimited",
 		},
-		{Status: 400, Body: "invalid_payload", Outcome: vendorapi.Permanent, Told: "400 Bad Request: invalid_payload"},
-		{Status: 500, Body: "rollup_error", Outcome: vendorapi.Ambiguous, Told: "500 Internal Server Error: rollup_error"},
-		{Status: 600, Outcome: vendorapi.Ambiguous, Told: "600: unreadable"},
+		{Status: 400, Body: "invalid_payload", Outcome: vendorapi.Permanent, Want: "400 Bad Request: invalid_payload"},
+		{Status: 500, Body: "rollup_error", Outcome: vendorapi.Ambiguous, Want: "500 Internal Server Error: rollup_error"},
+		{Status: 600, Outcome: vendorapi.Ambiguous, Want: "600: unreadable"},
 	})
-	vendortest.Documented(t, "slack.md", "Slack", answers)
+	vendortest.Documented(t, "slack.md", "Slack", responses)
 }
 
 func TestRequest(t *testing.T) {

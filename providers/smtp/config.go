@@ -52,7 +52,7 @@ type TokenSource interface {
 type Config struct {
 	// Host is the server's name or IP address. The server's certificate must match it.
 	Host string
-	// Port is 1 to 65,535. Zero means 465 for TLSImplicit and 587 otherwise.
+	// Port is the server's TCP port. The default is 465 for TLSImplicit and 587 otherwise.
 	Port int
 	// TLS is the encryption mode. The default requires STARTTLS, except on loopback.
 	TLS TLSMode
@@ -71,7 +71,7 @@ type Config struct {
 	// MessageIDDomain is the domain part of every Message-ID. Changing it changes the Message-ID of jobs that are
 	// being retried. The default is the domain of From.
 	MessageIDDomain string
-	// HELO is the name given in EHLO. Empty means the domain of From.
+	// HELO is the host name sent in EHLO. The default is the domain of From.
 	HELO string
 	// ConnectTimeout limits DNS lookup plus connecting and, separately, the TLS handshake. The default is 30 s.
 	ConnectTimeout time.Duration

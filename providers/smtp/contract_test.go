@@ -18,7 +18,7 @@ import (
 	"github.com/notifyq/notifyq/notifyqtest"
 )
 
-// harness is a provider and a server that answers the end of each message as it is told to.
+// harness is a provider and a server whose reply to each message is configurable.
 type harness struct {
 	provider *Provider
 
@@ -31,7 +31,7 @@ type harness struct {
 func newHarness(t *testing.T) *harness {
 	h := &harness{changed: make(chan struct{})}
 	s := startServer(t, func(s *server, _ *gosmtp.Server) {
-		s.onSession, s.onMessage = h.greet, h.answer
+		s.onSession, s.onMessage = h.greet, h.response
 	})
 	cfg := s.config()
 	cfg.Username, cfg.Password, cfg.RetryDelay = testUser, testPassword+notifyqtest.Canary, 7*time.Second
@@ -76,7 +76,7 @@ func (h *harness) greet(c *gosmtp.Conn) error {
 	return nil
 }
 
-func (h *harness) answer(s *serverSession) error {
+func (h *harness) response(s *serverSession) error {
 	m, err := mail.ReadMessage(strings.NewReader(s.now.data))
 	if err != nil {
 		return err

@@ -8,7 +8,7 @@ import (
 	"github.com/notifyq/notifyq/providers/smtp"
 )
 
-// A provider for the EMAIL channel, from the setting SMTP_URL and a sender.
+// Create a provider for the EMAIL channel from a server URL and a sender.
 func Example() {
 	cfg, err := smtp.ParseURL("smtp://mailer:s3cret@mail.example.com:587")
 	if err != nil {

@@ -133,7 +133,7 @@ func TestProviderIDIsWhatTheServerCallsTheMessage(t *testing.T) {
 	require.Equal(t, "4WzXk21b8zQ", receipt.ProviderID)
 }
 
-func TestReplyErrorTellsCodeAndText(t *testing.T) {
+func TestReplyErrorHasCodeAndText(t *testing.T) {
 	t.Parallel()
 	s := (&script{replies: map[string]string{
 		"EHLO": "250-script\r\n250 AUTH PLAIN LOGIN",
@@ -197,51 +197,25 @@ func atStep(t *testing.T, step string, cfg Config) (*Provider, notifyq.Delivery)
 	return p, delivery(t, "subject", "large", "text", strings.Repeat("0123456789abcdef\n", 1<<16))
 }
 
-func TestServerHangsUntilContextEnds(t *testing.T) {
+func TestContextInterruptsEveryStep(t *testing.T) {
 	t.Parallel()
 	for _, c := range steps {
-		t.Run(c.step, func(t *testing.T) {
-			t.Parallel()
-			s := (&script{hangAt: c.step}).start(t)
-			p, d := atStep(t, c.step, s.config())
-			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-			defer cancel()
-			start := time.Now()
-			_, err := p.Deliver(ctx, d)
-			require.Less(t, time.Since(start), time.Minute, "long before the provider's own timeouts")
-			requireClass(t, c.class, err)
-			if err != nil {
-				require.ErrorIs(t, err, context.DeadlineExceeded)
-			}
-		})
-	}
-}
-
-func TestCancelReturnsAtOnce(t *testing.T) {
-	t.Parallel()
-	for _, c := range steps {
-		t.Run(c.step, func(t *testing.T) {
-			t.Parallel()
-			s := (&script{hangAt: c.step}).start(t)
-			p, d := atStep(t, c.step, s.config())
-			ctx, cancel := context.WithCancel(t.Context())
-			defer cancel()
-			var cancelled time.Time
-			waiting := make(chan struct{})
-			go func() {
-				defer close(waiting)
-				<-s.hung
-				cancelled = time.Now()
-				cancel()
-			}()
-			_, err := p.Deliver(ctx, d)
-			<-waiting
-			require.Less(t, time.Since(cancelled), 500*time.Millisecond)
-			requireClass(t, c.class, err)
-			if err != nil {
-				require.ErrorIs(t, err, context.Canceled)
-			}
-		})
+		for _, cause := range []error{context.Canceled, context.DeadlineExceeded} {
+			t.Run(c.step+"/"+cause.Error(), func(t *testing.T) {
+				t.Parallel()
+				s := (&script{hangAt: c.step}).start(t)
+				p, d := atStep(t, c.step, s.config())
+				holdDeadlines(p) // only the context can end the call
+				ctx, cancel := context.WithCancelCause(t.Context())
+				defer cancel(nil)
+				s.onHang(func() { cancel(cause) })
+				_, err := p.Deliver(ctx, d)
+				requireClass(t, c.class, err)
+				if err != nil {
+					require.ErrorIs(t, err, cause)
+				}
+			})
+		}
 	}
 }
 
@@ -252,13 +226,16 @@ func TestOwnTimeouts(t *testing.T) {
 			t.Parallel()
 			s := (&script{hangAt: c.step}).start(t)
 			cfg := s.config()
+			cfg.ConnectTimeout, cfg.CommandTimeout, cfg.DataTimeout = 3*time.Hour, 3*time.Hour, 3*time.Hour
 			switch c.step {
 			case "connect", "EHLO", "MAIL", "RCPT", "DATA":
-				cfg.CommandTimeout = 300 * time.Millisecond
+				cfg.CommandTimeout = time.Hour
 			default:
-				cfg.DataTimeout = 300 * time.Millisecond
+				cfg.DataTimeout = time.Hour
 			}
 			p, d := atStep(t, c.step, cfg)
+			clock := holdDeadlines(p)
+			s.onHang(func() { clock.advance(2 * time.Hour) })
 			_, err := p.Deliver(t.Context(), d)
 			requireClass(t, c.class, err)
 			var timeout net.Error

@@ -57,9 +57,20 @@ func (s *script) start(t *testing.T) *script {
 
 func (s *script) config() Config { return Config{Host: s.host, Port: s.port, From: testFrom} }
 
+// onHang calls f when the server reaches hangAt.
+func (s *script) onHang(f func()) {
+	s.wg.Go(func() {
+		select {
+		case <-s.hung:
+			f()
+		case <-s.stop:
+		}
+	})
+}
+
 func (s *script) talk(c net.Conn) {
 	reader := bufio.NewReader(c)
-	if !s.answer(c, "connect", "220 script") {
+	if !s.respond(c, "connect", "220 script") {
 		return
 	}
 	for {
@@ -71,7 +82,12 @@ func (s *script) talk(c net.Conn) {
 		s.heard = append(s.heard, strings.TrimRight(line, "\r\n"))
 		s.mu.Unlock()
 		verb, _, _ := strings.Cut(strings.TrimRight(strings.ToUpper(line), "\r\n"), " ")
-		if !s.answer(c, verb, map[string]string{"DATA": "354 go", "QUIT": "221 bye"}[verb]) || verb == "QUIT" {
+		if !s.respond(c, verb, map[string]string{"DATA": "354 go", "QUIT": "221 bye"}[verb]) || verb == "QUIT" {
+			return
+		}
+		if verb == "STARTTLS" && s.hangAt == "TLS" {
+			_, _ = reader.ReadByte() // the handshake has begun
+			s.respond(c, "TLS", "")
 			return
 		}
 		if verb == "DATA" && !s.read(c, reader) {
@@ -85,7 +101,7 @@ func (s *script) read(c net.Conn, reader *bufio.Reader) bool {
 		return true
 	}
 	if s.hangAt == "content" || s.closeAt == "content" {
-		return s.answer(c, "content", "")
+		return s.respond(c, "content", "")
 	}
 	var message strings.Builder
 	for {
@@ -101,10 +117,10 @@ func (s *script) read(c net.Conn, reader *bufio.Reader) bool {
 	s.mu.Lock()
 	s.messages = append(s.messages, message.String())
 	s.mu.Unlock()
-	return s.answer(c, ".", "250 2.0.0 queued as 1234")
+	return s.respond(c, ".", "250 2.0.0 queued as 1234")
 }
 
-func (s *script) answer(c net.Conn, step, reply string) bool {
+func (s *script) respond(c net.Conn, step, reply string) bool {
 	switch step {
 	case s.hangAt:
 		s.hung <- struct{}{}

@@ -47,7 +47,7 @@ func TestImplicitTLS(t *testing.T) {
 	require.True(t, s.only(t).tls)
 
 	// Ambiguous works through TLS too, where a lost connection looks different.
-	s.onData = func() error { panic("gone") } // go-smtp answers 421 and closes
+	s.onData = func() error { panic("gone") } // go-smtp responds 421 and closes
 	_, err = newProvider(t, cfg).Deliver(t.Context(), delivery(t))
 	requireClass(t, "transient", err)
 	require.Len(t, s.all(), 1)
@@ -139,7 +139,7 @@ func TestStartTLSFailures(t *testing.T) {
 	} {
 		s := (&script{replies: map[string]string{"EHLO": offer, "STARTTLS": c.reply}}).start(t)
 		cfg := s.config()
-		cfg.TLS, cfg.ConnectTimeout = TLSStartTLS, 500*time.Millisecond
+		cfg.TLS = TLSStartTLS
 		_, err := newProvider(t, cfg).Deliver(t.Context(), delivery(t))
 		requireClass(t, c.class, err)
 		for _, line := range s.commands() {
@@ -150,12 +150,13 @@ func TestStartTLSFailures(t *testing.T) {
 	s := (&script{hangAt: "TLS", replies: map[string]string{"EHLO": offer, "STARTTLS": "220 go"}}).start(t)
 	cfg := s.config()
 	cfg.TLS = TLSStartTLS
-	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
+	cfg.ConnectTimeout = time.Hour // only the context can end the handshake
+	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	start := time.Now()
+	s.onHang(cancel)
 	_, err := newProvider(t, cfg).Deliver(ctx, delivery(t))
 	requireClass(t, "transient", err)
-	require.Less(t, time.Since(start), 2*time.Second)
+	require.ErrorIs(t, err, context.Canceled)
 }
 
 func TestUntrustedCertificate(t *testing.T) {

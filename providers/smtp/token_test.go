@@ -28,8 +28,8 @@ func TestAccessTokenAuthenticates(t *testing.T) {
 	require.NoError(t, err)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	answer := base64.StdEncoding.EncodeToString([]byte("user=" + testUser + "\x01auth=Bearer ya29.canary\x01\x01"))
-	require.Contains(t, s.heard, "AUTH XOAUTH2 "+answer)
+	response := base64.StdEncoding.EncodeToString([]byte("user=" + testUser + "\x01auth=Bearer ya29.canary\x01\x01"))
+	require.Contains(t, s.heard, "AUTH XOAUTH2 "+response)
 }
 
 func TestWithoutATokenNothingIsSent(t *testing.T) {

@@ -94,7 +94,7 @@ var (
 // New validates cfg and returns a Provider without connecting. If a field is invalid, it returns a
 // *notifyq.InvalidError that names the field but omits its value.
 func New(cfg Config) (*Provider, error) {
-	api := vendorapi.New("sns", answers, read)
+	api := vendorapi.New("sns", responses, read)
 	signer, err := awsapi.NewSigner(api, "sns", cfg.Region, cfg.Credentials)
 	if err != nil {
 		return nil, err

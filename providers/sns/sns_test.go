@@ -61,22 +61,22 @@ func TestContract(t *testing.T) {
 	}.Open)
 }
 
-func TestAnswers(t *testing.T) {
+func TestResponses(t *testing.T) {
 	t.Parallel()
-	vendortest.Answers(t, vendorapi.New("sns", answers, read), open, notification("Hi"), []vendortest.Recorded{
-		{Status: 200, Body: accepted, Outcome: vendorapi.Accepted, Told: "567910cd-659e-55d4-8ccb-5aaf14679dc0"},
-		{Status: 400, Body: refused("RequestExpired"), Outcome: vendorapi.Misconfigured, Told: "400 Bad Request: RequestExpired"},
-		{Status: 403, Body: refused("SignatureDoesNotMatch"), Outcome: vendorapi.Misconfigured, Told: "403 Forbidden: SignatureDoesNotMatch"},
-		{Status: 404, Body: refused("NotFound"), Outcome: vendorapi.Misconfigured, Told: "404 Not Found: NotFound"},
-		{Status: 408, Outcome: vendorapi.Repeated, Told: "408 Request Timeout"},
-		{Status: 400, Body: refused("Throttling"), Outcome: vendorapi.Slowed, Told: "400 Bad Request: Throttling"},
-		{Status: 429, Body: refused("Throttled"), Outcome: vendorapi.Slowed, Told: "429 Too Many Requests: Throttled"},
-		{Status: 400, Body: refused("InvalidParameter"), Outcome: vendorapi.Permanent, Told: "400 Bad Request: InvalidParameter"},
-		{Status: 500, Body: refused("InternalError"), Outcome: vendorapi.Ambiguous, Told: "500 Internal Server Error: InternalError"},
-		{Status: 503, Body: "<html>", Outcome: vendorapi.Ambiguous, Told: "503 Service Unavailable"},
-		{Status: 600, Outcome: vendorapi.Ambiguous, Told: "600"},
+	vendortest.Responses(t, vendorapi.New("sns", responses, read), open, notification("Hi"), []vendortest.Recorded{
+		{Status: 200, Body: accepted, Outcome: vendorapi.Accepted, Want: "567910cd-659e-55d4-8ccb-5aaf14679dc0"},
+		{Status: 400, Body: refused("RequestExpired"), Outcome: vendorapi.Misconfigured, Want: "400 Bad Request: RequestExpired"},
+		{Status: 403, Body: refused("SignatureDoesNotMatch"), Outcome: vendorapi.Misconfigured, Want: "403 Forbidden: SignatureDoesNotMatch"},
+		{Status: 404, Body: refused("NotFound"), Outcome: vendorapi.Misconfigured, Want: "404 Not Found: NotFound"},
+		{Status: 408, Outcome: vendorapi.Retried, Want: "408 Request Timeout"},
+		{Status: 400, Body: refused("Throttling"), Outcome: vendorapi.Throttled, Want: "400 Bad Request: Throttling"},
+		{Status: 429, Body: refused("Throttled"), Outcome: vendorapi.Throttled, Want: "429 Too Many Requests: Throttled"},
+		{Status: 400, Body: refused("InvalidParameter"), Outcome: vendorapi.Permanent, Want: "400 Bad Request: InvalidParameter"},
+		{Status: 500, Body: refused("InternalError"), Outcome: vendorapi.Ambiguous, Want: "500 Internal Server Error: InternalError"},
+		{Status: 503, Body: "<html>", Outcome: vendorapi.Ambiguous, Want: "503 Service Unavailable"},
+		{Status: 600, Outcome: vendorapi.Ambiguous, Want: "600"},
 	})
-	vendortest.Documented(t, "sns.md", "Amazon SNS", answers)
+	vendortest.Documented(t, "sns.md", "Amazon SNS", responses)
 }
 
 func TestRequest(t *testing.T) {

@@ -68,7 +68,7 @@ var tokenForm = regexp.MustCompile(`^[0-9]+:[A-Za-z0-9_-]+$`)
 // New validates cfg and returns a Provider without connecting. If a field is invalid, it returns a
 // *notifyq.InvalidError that names the field but omits its value.
 func New(cfg Config) (*Provider, error) {
-	api := vendorapi.New("telegram", answers, read)
+	api := vendorapi.New("telegram", responses, read)
 	if !tokenForm.MatchString(cfg.Token) {
 		return nil, api.Invalid("Token", "must be digits, a colon and the bot's secret")
 	}
@@ -124,7 +124,7 @@ func (c Config) request(ctx context.Context, d notifyq.Delivery) (*http.Request,
 	return req, nil
 }
 
-type answer struct {
+type response struct {
 	Result struct {
 		ID json.Number `json:"message_id"`
 	}
@@ -147,7 +147,7 @@ var descriptions = [][2]string{
 }
 
 func read(_ http.Header, body []byte) (id, code string) {
-	var found answer
+	var found response
 	_ = json.Unmarshal(body, &found)
 	if found.Parameters.MigratedTo != 0 {
 		return "", "migrated"
@@ -161,7 +161,7 @@ func read(_ http.Header, body []byte) (id, code string) {
 }
 
 func wait(body []byte) time.Duration {
-	var found answer
+	var found response
 	_ = json.Unmarshal(body, &found)
 	return time.Duration(min(found.Parameters.RetryAfter, int64(retryafter.Max/time.Second))) * time.Second
 }

@@ -56,28 +56,28 @@ func TestContract(t *testing.T) {
 	}.Open)
 }
 
-func TestAnswers(t *testing.T) {
+func TestResponses(t *testing.T) {
 	t.Parallel()
-	vendortest.Answers(t, vendorapi.New("telegram", answers, read), open, notification("Hi"), []vendortest.Recorded{
-		{Status: 200, Body: `{"ok":true,"result":{"message_id":4711,"chat":{"id":-100}}}`, Outcome: vendorapi.Accepted, Told: "4711"},
-		{Status: 401, Body: failed(401, "Unauthorized", ""), Outcome: vendorapi.Misconfigured, Told: "401 Unauthorized"},
-		{Status: 403, Body: failed(403, "Forbidden: bot was blocked by the user", ""), Outcome: vendorapi.Permanent, Told: "403 Forbidden: blocked"},
-		{Status: 403, Body: failed(403, "Forbidden: bot can't initiate conversation with a user", ""), Outcome: vendorapi.Permanent, Told: "403 Forbidden: not_started"},
-		{Status: 404, Body: failed(404, "Not Found", ""), Outcome: vendorapi.Misconfigured, Told: "404 Not Found"},
-		{Status: 408, Outcome: vendorapi.Repeated, Told: "408 Request Timeout"},
+	vendortest.Responses(t, vendorapi.New("telegram", responses, read), open, notification("Hi"), []vendortest.Recorded{
+		{Status: 200, Body: `{"ok":true,"result":{"message_id":4711,"chat":{"id":-100}}}`, Outcome: vendorapi.Accepted, Want: "4711"},
+		{Status: 401, Body: failed(401, "Unauthorized", ""), Outcome: vendorapi.Misconfigured, Want: "401 Unauthorized"},
+		{Status: 403, Body: failed(403, "Forbidden: bot was blocked by the user", ""), Outcome: vendorapi.Permanent, Want: "403 Forbidden: blocked"},
+		{Status: 403, Body: failed(403, "Forbidden: bot can't initiate conversation with a user", ""), Outcome: vendorapi.Permanent, Want: "403 Forbidden: not_started"},
+		{Status: 404, Body: failed(404, "Not Found", ""), Outcome: vendorapi.Misconfigured, Want: "404 Not Found"},
+		{Status: 408, Outcome: vendorapi.Retried, Want: "408 Request Timeout"},
 		{
 			Status: 429, Body: failed(429, "Too Many Requests: retry after 34", `"retry_after":34`), Wait: 34 * time.Second,
-			Outcome: vendorapi.Slowed, Told: "429 Too Many Requests",
+			Outcome: vendorapi.Throttled, Want: "429 Too Many Requests",
 		},
-		{Status: 400, Body: failed(400, "Bad Request: chat not found", ""), Outcome: vendorapi.Permanent, Told: "400 Bad Request: chat_not_found"},
+		{Status: 400, Body: failed(400, "Bad Request: chat not found", ""), Outcome: vendorapi.Permanent, Want: "400 Bad Request: chat_not_found"},
 		{
 			Status: 400, Body: failed(400, "Bad Request: group chat was upgraded to a supergroup chat", `"migrate_to_chat_id":-1001`),
-			Outcome: vendorapi.Permanent, Told: "400 Bad Request: migrated",
+			Outcome: vendorapi.Permanent, Want: "400 Bad Request: migrated",
 		},
-		{Status: 502, Body: "<html>", Outcome: vendorapi.Ambiguous, Told: "502 Bad Gateway"},
-		{Status: 600, Outcome: vendorapi.Ambiguous, Told: "600"},
+		{Status: 502, Body: "<html>", Outcome: vendorapi.Ambiguous, Want: "502 Bad Gateway"},
+		{Status: 600, Outcome: vendorapi.Ambiguous, Want: "600"},
 	})
-	vendortest.Documented(t, "telegram.md", "Telegram", answers)
+	vendortest.Documented(t, "telegram.md", "Telegram", responses)
 }
 
 func TestRequest(t *testing.T) {

@@ -76,7 +76,7 @@ func TestDeliveryCanBeAChildOfItsSchedule(t *testing.T) {
 	require.Empty(t, spans.Ended()[0].Links())
 }
 
-func TestFailureIsToldByItsClassAndNotInTheProvidersWords(t *testing.T) {
+func TestSpanRecordsErrorClassButNotText(t *testing.T) {
 	t.Parallel()
 	for class, failed := range map[string]error{
 		"transient": errors.New("canary"), "permanent": notifyq.Permanent(errors.New("canary")),

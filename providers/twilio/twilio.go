@@ -74,7 +74,7 @@ var sid = regexp.MustCompile(`^(AC|SK)[0-9a-fA-F]{32}$`)
 // New validates cfg and returns a Provider without connecting. If a field is invalid, it returns a
 // *notifyq.InvalidError that names the field but omits its value.
 func New(cfg Config) (*Provider, error) {
-	api := vendorapi.New("twilio", answers, read)
+	api := vendorapi.New("twilio", responses, read)
 	var err error
 	if cfg.URL, err = api.Endpoint(cfg.URL, DefaultURL); err != nil {
 		return nil, err

@@ -66,7 +66,7 @@ var _ notifyq.Provider = (*Provider)(nil)
 // New validates cfg and returns a Provider without connecting. If a field is invalid, it returns a
 // *notifyq.InvalidError that names the field but omits its value.
 func New(cfg Config) (*Provider, error) {
-	api := vendorapi.New("vonage", answers, read)
+	api := vendorapi.New("vonage", responses, read)
 	if err := api.Secret("Key", cfg.Key); err != nil {
 		return nil, err
 	}

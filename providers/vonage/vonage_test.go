@@ -31,8 +31,8 @@ func notification(text string) notifyq.Delivery {
 	return notifyq.Delivery{Recipient: "+15550100", Channel: notifyq.ChannelSMS, Payload: payload}
 }
 
-// answer has the status of each part.
-func answer(statuses ...string) string {
+// response has the status of each part.
+func response(statuses ...string) string {
 	var all []string
 	for i, status := range statuses {
 		part := fmt.Sprintf(`{"to":"15550100","message-id":"0A%d","status":%q,"remaining-balance":"3.14","network":"12345"}`, i, status)
@@ -54,38 +54,38 @@ func TestContract(t *testing.T) {
 			return notifyqtest.Request{Key: form.Get("client-ref"), Recipient: "+" + form.Get("to"), Text: form.Get("text")}
 		},
 		Answers: map[notifyqtest.Behaviour]notifyqtest.HTTPAnswer{
-			notifyqtest.Accepts: {Status: 200, Body: answer("0")},
-			notifyqtest.Rejects: {Status: 200, Body: answer("6")},
-			notifyqtest.Defers:  {Status: 200, Body: answer("1")},
-			notifyqtest.Bars:    {Status: 200, Body: answer("4")},
+			notifyqtest.Accepts: {Status: 200, Body: response("0")},
+			notifyqtest.Rejects: {Status: 200, Body: response("6")},
+			notifyqtest.Defers:  {Status: 200, Body: response("1")},
+			notifyqtest.Bars:    {Status: 200, Body: response("4")},
 		},
 	}.Open)
 }
 
-func TestAnswers(t *testing.T) {
+func TestResponses(t *testing.T) {
 	t.Parallel()
-	vendortest.Answers(t, vendorapi.New("vonage", answers, read), open, notification("Hi"), []vendortest.Recorded{
-		{Status: 200, Body: answer("0"), Outcome: vendorapi.Accepted, Told: "0A0"},
-		{Status: 200, Body: answer("0", "0", "0"), Outcome: vendorapi.Accepted, Told: "0A0"},
-		{Status: 200, Body: answer("0", "1", "0"), Outcome: vendorapi.Ambiguous, Told: "200 OK: partial"},
-		{Status: 200, Body: answer("9", "0"), Outcome: vendorapi.Ambiguous, Told: "200 OK: partial"},
-		{Status: 200, Body: answer("4"), Outcome: vendorapi.Misconfigured, Told: "200 OK: 4"},
-		{Status: 200, Body: answer("9", "9"), Outcome: vendorapi.Misconfigured, Told: "200 OK: 9"},
-		{Status: 200, Body: answer("1"), Outcome: vendorapi.Slowed, Told: "200 OK: 1"},
-		{Status: 200, Body: answer("7"), Outcome: vendorapi.Permanent, Told: "200 OK: 7"},
-		{Status: 200, Body: answer("5"), Outcome: vendorapi.Ambiguous, Told: "200 OK: 5"},
-		{Status: 200, Body: answer("99"), Outcome: vendorapi.Ambiguous, Told: "200 OK: 99"},
-		{Status: 200, Body: answer(), Outcome: vendorapi.Ambiguous, Told: "200 OK"},
-		{Status: 200, Body: "<html>", Outcome: vendorapi.Ambiguous, Told: "200 OK"},
-		{Status: 401, Outcome: vendorapi.Misconfigured, Told: "401 Unauthorized"},
-		{Status: 404, Outcome: vendorapi.Misconfigured, Told: "404 Not Found"},
-		{Status: 408, Outcome: vendorapi.Repeated, Told: "408 Request Timeout"},
-		{Status: 429, Header: http.Header{"Retry-After": {"3"}}, Wait: 3 * time.Second, Outcome: vendorapi.Slowed, Told: "429 Too Many Requests"},
-		{Status: 422, Outcome: vendorapi.Permanent, Told: "422 Unprocessable Entity"},
-		{Status: 500, Outcome: vendorapi.Ambiguous, Told: "500 Internal Server Error"},
-		{Status: 600, Outcome: vendorapi.Ambiguous, Told: "600"},
+	vendortest.Responses(t, vendorapi.New("vonage", responses, read), open, notification("Hi"), []vendortest.Recorded{
+		{Status: 200, Body: response("0"), Outcome: vendorapi.Accepted, Want: "0A0"},
+		{Status: 200, Body: response("0", "0", "0"), Outcome: vendorapi.Accepted, Want: "0A0"},
+		{Status: 200, Body: response("0", "1", "0"), Outcome: vendorapi.Ambiguous, Want: "200 OK: partial"},
+		{Status: 200, Body: response("9", "0"), Outcome: vendorapi.Ambiguous, Want: "200 OK: partial"},
+		{Status: 200, Body: response("4"), Outcome: vendorapi.Misconfigured, Want: "200 OK: 4"},
+		{Status: 200, Body: response("9", "9"), Outcome: vendorapi.Misconfigured, Want: "200 OK: 9"},
+		{Status: 200, Body: response("1"), Outcome: vendorapi.Throttled, Want: "200 OK: 1"},
+		{Status: 200, Body: response("7"), Outcome: vendorapi.Permanent, Want: "200 OK: 7"},
+		{Status: 200, Body: response("5"), Outcome: vendorapi.Ambiguous, Want: "200 OK: 5"},
+		{Status: 200, Body: response("99"), Outcome: vendorapi.Ambiguous, Want: "200 OK: 99"},
+		{Status: 200, Body: response(), Outcome: vendorapi.Ambiguous, Want: "200 OK"},
+		{Status: 200, Body: "<html>", Outcome: vendorapi.Ambiguous, Want: "200 OK"},
+		{Status: 401, Outcome: vendorapi.Misconfigured, Want: "401 Unauthorized"},
+		{Status: 404, Outcome: vendorapi.Misconfigured, Want: "404 Not Found"},
+		{Status: 408, Outcome: vendorapi.Retried, Want: "408 Request Timeout"},
+		{Status: 429, Header: http.Header{"Retry-After": {"3"}}, Wait: 3 * time.Second, Outcome: vendorapi.Throttled, Want: "429 Too Many Requests"},
+		{Status: 422, Outcome: vendorapi.Permanent, Want: "422 Unprocessable Entity"},
+		{Status: 500, Outcome: vendorapi.Ambiguous, Want: "500 Internal Server Error"},
+		{Status: 600, Outcome: vendorapi.Ambiguous, Want: "600"},
 	})
-	vendortest.Documented(t, "vonage.md", "Vonage", answers)
+	vendortest.Documented(t, "vonage.md", "Vonage", responses)
 }
 
 func TestRequest(t *testing.T) {
@@ -104,7 +104,7 @@ func TestRequest(t *testing.T) {
 		d := notification(text)
 		d.Key = uuid.MustParse("0199c0de-0000-7000-8000-000000000000")
 		_, err = p.Deliver(t.Context(), d)
-		require.True(t, notifyq.IsAmbiguous(err), "an answer without a body")
+		require.True(t, notifyq.IsAmbiguous(err), "a response without a body")
 		p.CloseIdleConnections()
 		r := <-requests
 		user, password, _ := r.BasicAuth()

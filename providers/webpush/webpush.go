@@ -91,7 +91,7 @@ var _ notifyq.Provider = (*Provider)(nil)
 // New validates cfg and returns a Provider without connecting. If a field is invalid, it returns a
 // *notifyq.InvalidError that names the field but omits its value.
 func New(cfg Config) (*Provider, error) {
-	api := vendorapi.New("webpush", answers, read)
+	api := vendorapi.New("webpush", responses, read)
 	raw, err := decode(cfg.Key)
 	var key *ecdsa.PrivateKey
 	if err == nil {

@@ -134,7 +134,7 @@ func TestContract(t *testing.T) {
 	})
 }
 
-func TestAnswers(t *testing.T) {
+func TestResponses(t *testing.T) {
 	t.Parallel()
 	open := func(url string) (notifyq.Provider, error) {
 		p, err := New(config())
@@ -143,22 +143,22 @@ func TestAnswers(t *testing.T) {
 			return p.Deliver(ctx, d)
 		}), err
 	}
-	vendortest.Answers(t, vendorapi.New("webpush", answers, read), open, notification("Hi"), []vendortest.Recorded{
+	vendortest.Responses(t, vendorapi.New("webpush", responses, read), open, notification("Hi"), []vendortest.Recorded{
 		{Status: 201, Header: http.Header{"Location": {"https://push.example/m/1"}}, Outcome: vendorapi.Accepted},
-		{Status: 410, Body: `{"code":410,"errno":106,"error":"Gone","message":"` + notifyqtest.Canary + `"}`, Outcome: vendorapi.Permanent, Told: "410 Gone"},
-		{Status: 404, Body: `{"code":404,"errno":102}`, Outcome: vendorapi.Permanent, Told: "404 Not Found"},
-		{Status: 401, Body: `{"code":401,"errno":109}`, Outcome: vendorapi.Misconfigured, Told: "401 Unauthorized"},
-		{Status: 403, Body: `{"reason":"BadJwtToken"}`, Outcome: vendorapi.Misconfigured, Told: "403 Forbidden"},
-		{Status: 301, Outcome: vendorapi.Misconfigured, Told: "301 Moved Permanently: redirect not followed"},
-		{Status: 408, Outcome: vendorapi.Repeated, Told: "408 Request Timeout"},
-		{Status: 406, Outcome: vendorapi.Repeated, Told: "406 Not Acceptable"},
-		{Status: 429, Header: http.Header{"Retry-After": {"30"}}, Wait: 30 * time.Second, Outcome: vendorapi.Repeated, Told: "429 Too Many Requests"},
-		{Status: 413, Outcome: vendorapi.Permanent, Told: "413 Request Entity Too Large"},
-		{Status: 503, Outcome: vendorapi.Repeated, Told: "503 Service Unavailable"},
-		{Status: 500, Outcome: vendorapi.Ambiguous, Told: "500 Internal Server Error"},
-		{Status: 600, Outcome: vendorapi.Ambiguous, Told: "600"},
+		{Status: 410, Body: `{"code":410,"errno":106,"error":"Gone","message":"` + notifyqtest.Canary + `"}`, Outcome: vendorapi.Permanent, Want: "410 Gone"},
+		{Status: 404, Body: `{"code":404,"errno":102}`, Outcome: vendorapi.Permanent, Want: "404 Not Found"},
+		{Status: 401, Body: `{"code":401,"errno":109}`, Outcome: vendorapi.Misconfigured, Want: "401 Unauthorized"},
+		{Status: 403, Body: `{"reason":"BadJwtToken"}`, Outcome: vendorapi.Misconfigured, Want: "403 Forbidden"},
+		{Status: 301, Outcome: vendorapi.Misconfigured, Want: "301 Moved Permanently: redirect not followed"},
+		{Status: 408, Outcome: vendorapi.Retried, Want: "408 Request Timeout"},
+		{Status: 406, Outcome: vendorapi.Retried, Want: "406 Not Acceptable"},
+		{Status: 429, Header: http.Header{"Retry-After": {"30"}}, Wait: 30 * time.Second, Outcome: vendorapi.Retried, Want: "429 Too Many Requests"},
+		{Status: 413, Outcome: vendorapi.Permanent, Want: "413 Request Entity Too Large"},
+		{Status: 503, Outcome: vendorapi.Retried, Want: "503 Service Unavailable"},
+		{Status: 500, Outcome: vendorapi.Ambiguous, Want: "500 Internal Server Error"},
+		{Status: 600, Outcome: vendorapi.Ambiguous, Want: "600"},
 	})
-	vendortest.Documented(t, "webpush.md", "the push service", answers)
+	vendortest.Documented(t, "webpush.md", "Push service", responses)
 }
 
 func TestRequest(t *testing.T) {
@@ -229,7 +229,7 @@ func TestEndpointsOutsideThePublicInternet(t *testing.T) {
 	// What only shows when a name is resolved: the dialer asks, too.
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, server.URL, http.NoBody)
 	require.NoError(t, err)
-	_, err = p.api.Transport.RoundTrip(req) //nolint:bodyclose // there is no answer
+	_, err = p.api.Transport.RoundTrip(req) //nolint:bodyclose // there is no response
 	require.ErrorIs(t, err, httpclient.ErrAddress)
 }
 

@@ -65,7 +65,7 @@ func TestSecretsStayInside(t *testing.T) {
 	b := startBroker(t, func(o *server.Options) { o.Username, o.Password = "relay", "right" })
 	logged := make(logChannel, 100)
 	cfg := Config{
-		URL:     "nats://relay:s3cret@" + b.srv.Addr().String() + ", tls://t0ken@broker.example",
+		URL:     "nats://relay:s3cret@" + b.srv.Addr().String() + ", tls://t0ken@" + b.srv.Addr().String(),
 		Options: quick(), Logger: slog.New(slog.NewTextHandler(logged, nil)),
 	}
 	p, err := New(cfg)
@@ -78,7 +78,7 @@ func TestSecretsStayInside(t *testing.T) {
 	for _, secret := range []string{"relay", "s3cret", "t0ken"} {
 		require.NotContains(t, said, secret)
 	}
-	require.Equal(t, "nats://"+b.srv.Addr().String()+",tls://broker.example", cfg.LogValue().String())
+	require.Equal(t, "nats://"+b.srv.Addr().String()+",tls://"+b.srv.Addr().String(), cfg.LogValue().String())
 }
 
 func TestOptionsCannotUndoTheRules(t *testing.T) {
@@ -140,11 +140,11 @@ func (c logChannel) Write(p []byte) (int, error) {
 
 func TestNetworkErrorsNameNoHost(t *testing.T) {
 	t.Parallel()
-	p := connect(t, "nats://127.0.0.1:1")
+	p := connect(t, "nats://127.0.0.1:1", offline)
 	require.Eventually(t, func() bool {
 		_, err := p.Start(t.Context(), event())
 		require.NotContains(t, err.Error(), "127.0.0.1")
 		return strings.Contains(err.Error(), "refused")
 	}, patience, time.Millisecond)
-	require.True(t, errors.Is(p.away(p.link.Load()), errNotConnected))
+	require.True(t, errors.Is(p.unavailable(p.link.Load()), errNotConnected))
 }

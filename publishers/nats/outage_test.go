@@ -80,7 +80,7 @@ func TestReconnectWithPendingAcks(t *testing.T) {
 	b.requireStored(all...)
 }
 
-func TestNothingIsBufferedWhileAway(t *testing.T) {
+func TestNothingIsBufferedWhileDisconnected(t *testing.T) {
 	t.Parallel()
 	b, px := between(t)
 	p := connect(t, px.url(), func(c *Config) { c.Options = append(c.Options, natsgo.ReconnectBufSize(8<<20)) })
@@ -161,10 +161,9 @@ func TestStartDoesNotWaitForADial(t *testing.T) {
 	p := connect(t, "nats://127.0.0.1:1", func(c *Config) { c.Options = append(c.Options, natsgo.SetCustomDialer(d)) })
 	defer close(d.release)
 	<-d.dialing
-	started := time.Now()
+	// The dial stays blocked until the test returns, so a Start that waited for it would hang.
 	_, err := p.Start(t.Context(), event())
 	requireClass(t, "unavailable", err)
-	require.Less(t, time.Since(started), time.Second)
 }
 
 // stuckDialer fails at first, and hangs from then on.

@@ -61,7 +61,7 @@ type pending struct {
 	stream string          // the only one that may acknowledge, or empty
 }
 
-// Wait returns nil once the message is in the stream. That it was there before, from an earlier attempt, is as good.
+// Wait returns nil once the message is stored, by this attempt or an earlier one.
 func (p *pending) Wait(ctx context.Context) error {
 	select {
 	case ack := <-p.future.Ok():

@@ -28,20 +28,20 @@ func TestNoStreamIsRejected(t *testing.T) {
 	require.NoError(t, publish(t, p, e))
 }
 
-// Somebody listens on the subject, and no stream: whatever is answered, nothing is stored.
+// A reply from a plain subscriber is not an acknowledgement, because nothing is stored.
 func TestOnlyAStreamAcknowledges(t *testing.T) {
 	t.Parallel()
 	b := startBroker(t)
 	p := connect(t, b.url(), func(c *Config) { c.Stream, c.AckTimeout = testStream, silence })
-	for subject, answer := range map[string]string{
-		"answers.nothing": "",
-		"answers.ok":      "ok",
-		"answers.json":    `{"status":"ok"}`,
-		"answers.another": `{"stream":"ANOTHER","seq":1}`,
+	for subject, response := range map[string]string{
+		"responses.nothing": "",
+		"responses.ok":      "ok",
+		"responses.json":    `{"status":"ok"}`,
+		"responses.another": `{"stream":"ANOTHER","seq":1}`,
 	} {
 		_, err := b.conn.Subscribe(subject, func(msg *natsgo.Msg) {
-			if answer != "" {
-				_ = msg.Respond([]byte(answer))
+			if response != "" {
+				_ = msg.Respond([]byte(response))
 			}
 		})
 		require.NoError(t, err)
@@ -199,7 +199,7 @@ func TestAckBeatsTheEndOfTheContext(t *testing.T) {
 }
 
 // The acknowledgement of an attempt that was given up comes while another event is on its way.
-func TestLateAckIsNobodyElses(t *testing.T) {
+func TestLateAckDoesNotMatchAnotherEvent(t *testing.T) {
 	t.Parallel()
 	b, px := between(t)
 	_, err := b.conn.Subscribe("swallowed", func(*natsgo.Msg) {})

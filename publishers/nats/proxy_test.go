@@ -17,7 +17,7 @@ type proxy struct {
 	wg      sync.WaitGroup
 	mu      sync.Mutex
 	changed *sync.Cond
-	silent  bool // keeps back what the broker answers
+	silent  bool // withholds responses from the broker
 	deaf    bool // does not read what the publisher sends
 	away    bool
 	conns   map[net.Conn]net.Conn // the client's side to the broker's
@@ -106,7 +106,7 @@ func (p *proxy) beDeaf(deaf bool) {
 	p.changed.Broadcast()
 }
 
-// be changes the behaviour: answers are kept back while silent, connections are refused and cut while away.
+// be changes the behaviour: responses are withheld while silent, connections are refused and cut while away.
 func (p *proxy) be(silent, away bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

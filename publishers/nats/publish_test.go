@@ -68,7 +68,7 @@ func TestDuplicateIsSuccess(t *testing.T) {
 }
 
 // The client's own limit of acknowledgements waited for is 4,000.
-func TestThousandsAreOnTheirWayAtOnce(t *testing.T) {
+func TestThousandsOfEventsInFlight(t *testing.T) {
 	t.Parallel()
 	b, px := between(t)
 	p := connect(t, px.url())
@@ -115,7 +115,7 @@ func TestConcurrentPublishersDoNotMix(t *testing.T) {
 func TestPoisonIsPermanentAndNotSent(t *testing.T) {
 	t.Parallel()
 	// Nobody listens: what is poison is so without a broker.
-	p := connect(t, "nats://127.0.0.1:1")
+	p := connect(t, "nats://127.0.0.1:1", offline)
 	for _, topic := range []string{
 		"", ".", "a.", ".a", "a..b", "a b", "a\tb", "a\r\nPUB x 0", "a\x00b", "a\x7fb", "a\u0085b", "a\u00a0b", "a\u2028b",
 		"\xff", "*", "a.*", "a*b", ">", "a.>", "a>b", "$SYS.a", "$JS.API.STREAM.DELETE.EVENTS", "_INBOX.a",
@@ -138,7 +138,7 @@ func TestPoisonIsPermanentAndNotSent(t *testing.T) {
 
 func TestTopicThatIsNoHeaderIsPermanent(t *testing.T) {
 	t.Parallel()
-	p := connect(t, "nats://127.0.0.1:1", func(c *Config) {
+	p := connect(t, "nats://127.0.0.1:1", offline, func(c *Config) {
 		c.Subject = func(notifyq.Event) string { return testTopic }
 	})
 	e := event()

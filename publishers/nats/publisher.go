@@ -14,7 +14,7 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// Publisher sends events to JetStream. It is safe for concurrent use, and can serve several relays.
+// Publisher sends events to JetStream. It is safe for concurrent use and can be shared by several relays.
 type Publisher struct {
 	cfg      Config // with defaults filled in
 	inFlight int
@@ -66,7 +66,7 @@ func (p *Publisher) Start(ctx context.Context, e notifyq.Event) (notifyq.Pending
 	}
 	l := p.link.Load()
 	if !l.up.Load() {
-		return nil, p.away(l)
+		return nil, p.unavailable(l)
 	}
 	// Disable the client's retries. The relay retries, and a client retry during a disconnect can deadlock.
 	future, err := l.js.PublishMsgAsync(msg, jetstream.WithRetryAttempts(0))
@@ -78,7 +78,7 @@ func (p *Publisher) Start(ctx context.Context, e notifyq.Event) (notifyq.Pending
 }
 
 // unavailable returns the error for an event that cannot be sent because there is no connection.
-func (p *Publisher) away(l *link) error {
+func (p *Publisher) unavailable(l *link) error {
 	err := errNotConnected
 	if cause := l.cause.Load(); cause != nil {
 		err = fmt.Errorf("%w: %w", err, *cause)

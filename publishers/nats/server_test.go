@@ -3,6 +3,7 @@ package nats
 import (
 	"context"
 	"net"
+	"syscall"
 	"testing"
 	"time"
 
@@ -206,4 +207,13 @@ func requireClass(t *testing.T, class string, err error) {
 		got += ", permanent"
 	}
 	require.Equal(t, class, got, "%v", err)
+}
+
+// offline makes every dial fail without opening a socket.
+func offline(c *Config) { c.Options = append(c.Options, natsgo.SetCustomDialer(refusingDialer{})) }
+
+type refusingDialer struct{}
+
+func (refusingDialer) Dial(network, _ string) (net.Conn, error) {
+	return nil, &net.OpError{Op: "dial", Net: network, Addr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)}, Err: syscall.ECONNREFUSED}
 }

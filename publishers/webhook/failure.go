@@ -12,18 +12,18 @@ import (
 // failure classifies a request that got no response. It drops the transport's error, which may quote the URL or data
 // from the server.
 func failure(ctx context.Context, begun bool, err error) error {
-	told := httpclient.Reason(ctx, err)
+	cause := httpclient.Reason(ctx, err)
 	if errors.Is(err, httpclient.ErrAddress) {
-		told = httpclient.ErrAddress
+		cause = httpclient.ErrAddress
 	}
 	switch {
-	case begun && told == nil:
+	case begun && cause == nil:
 		return errors.New("webhook: malformed HTTP response")
 	case begun:
-		return fmt.Errorf("webhook: no response: %w", told)
-	case told == nil:
+		return fmt.Errorf("webhook: no response: %w", cause)
+	case cause == nil:
 		return notifyq.NotSent(errors.New("webhook: no connection"))
 	default:
-		return notifyq.NotSent(fmt.Errorf("webhook: no connection: %w", told))
+		return notifyq.NotSent(fmt.Errorf("webhook: no connection: %w", cause))
 	}
 }

@@ -37,7 +37,7 @@ var forms = []string{
 	"http://" + strings.Repeat("a", 254) + "/", "http://shop.example/" + strings.Repeat("a", 2048), "http://a.1.0x7f/",
 }
 
-func TestTargetsThatAreRefusedAtOnce(t *testing.T) {
+func TestNewRejectsUnsafeTargets(t *testing.T) {
 	t.Parallel()
 	for _, raw := range forms {
 		_, err := New(Config{URL: raw, Secrets: []string{secret("a")}})
@@ -70,7 +70,7 @@ func TestTargetsThatAreTaken(t *testing.T) {
 	}
 }
 
-// fakeDNS answers every name with the address that the function gives it.
+// fakeDNS resolves every name with lookup.
 func fakeDNS(t *testing.T, lookup func(name string) netip.Addr) *net.Resolver {
 	server, err := (&net.ListenConfig{}).ListenPacket(context.Background(), "udp", "127.0.0.1:0")
 	require.NoError(t, err)
@@ -81,7 +81,7 @@ func fakeDNS(t *testing.T, lookup func(name string) netip.Addr) *net.Resolver {
 			if err != nil {
 				return
 			}
-			_, _ = server.WriteTo(dnsAnswer(query[:n], lookup), from)
+			_, _ = server.WriteTo(dnsResponse(query[:n], lookup), from)
 		}
 	})
 	t.Cleanup(func() {
@@ -93,8 +93,8 @@ func fakeDNS(t *testing.T, lookup func(name string) netip.Addr) *net.Resolver {
 	}}
 }
 
-// dnsAnswer turns a question into its answer: the header, the question, and one record if it was for an IPv4 address.
-func dnsAnswer(query []byte, lookup func(name string) netip.Addr) []byte {
+// dnsResponse turns a question into its response: the header, the question, and one record if it was for an IPv4 address.
+func dnsResponse(query []byte, lookup func(name string) netip.Addr) []byte {
 	var name strings.Builder
 	end := 12
 	for query[end] != 0 {
@@ -104,20 +104,20 @@ func dnsAnswer(query []byte, lookup func(name string) netip.Addr) []byte {
 		end = next
 	}
 	end += 5
-	answer := append([]byte{query[0], query[1], 0x81, 0x80, 0, 1, 0, 0, 0, 0, 0, 0}, query[12:end]...)
+	response := append([]byte{query[0], query[1], 0x81, 0x80, 0, 1, 0, 0, 0, 0, 0, 0}, query[12:end]...)
 	if addr := lookup(name.String()); binary.BigEndian.Uint16(query[end-4:]) == 1 && addr.IsValid() {
-		answer[7] = 1
-		answer = append(answer, 0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 0, 0, 4)
-		answer = append(answer, addr.AsSlice()...)
+		response[7] = 1
+		response = append(response, 0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 0, 0, 4)
+		response = append(response, addr.AsSlice()...)
 	}
-	return answer
+	return response
 }
 
 // What New can't see is caught when the name has been resolved, and so is what it would have seen. All names lead to this test's own server,
 // so that nobody else hears of it if the guard fails: its table of addresses has a test of its own.
 func TestNoConnectionToRefusedAddresses(t *testing.T) {
 	t.Parallel()
-	target, conns := rawServer(t, answering(func(c net.Conn) { _, _ = c.Write([]byte("HTTP/1.1 200 OK\r\n\r\n")) }))
+	target, conns := rawServer(t, responding(func(c net.Conn) { _, _ = c.Write([]byte("HTTP/1.1 200 OK\r\n\r\n")) }))
 	at, err := url.Parse(target)
 	require.NoError(t, err)
 	resolver := fakeDNS(t, func(string) netip.Addr { return netip.MustParseAddr("127.0.0.1") })
@@ -147,7 +147,7 @@ func TestNoConnectionToRefusedAddresses(t *testing.T) {
 	require.EqualValues(t, 1, conns.Load())
 }
 
-func TestRefusalDoesNotTellWhetherThePortIsOpen(t *testing.T) {
+func TestGuardDoesNotRevealOpenPorts(t *testing.T) {
 	t.Parallel()
 	open, _ := rawServer(t, func(net.Conn) {})
 	closed := listen(t)
@@ -166,7 +166,7 @@ func TestRefusalDoesNotTellWhetherThePortIsOpen(t *testing.T) {
 // A name may lead to a public address when it is looked at, and elsewhere a moment later.
 func TestEveryConnectionIsGuarded(t *testing.T) {
 	t.Parallel()
-	target, conns := rawServer(t, answering(func(c net.Conn) {
+	target, conns := rawServer(t, responding(func(c net.Conn) {
 		_, _ = c.Write([]byte("HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n"))
 	}))
 	at, err := url.Parse(target)
@@ -191,7 +191,7 @@ func TestEveryConnectionIsGuarded(t *testing.T) {
 
 // The environment's proxy would connect in our place, past the guard.
 func TestNoProxyFromTheEnvironment(t *testing.T) {
-	proxy, asked := rawServer(t, answering(func(net.Conn) {}))
+	proxy, asked := rawServer(t, responding(func(net.Conn) {}))
 	t.Setenv("HTTP_PROXY", proxy)
 	t.Setenv("http_proxy", proxy)
 	s := newSink(t, nil, status(http.StatusOK))

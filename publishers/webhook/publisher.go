@@ -26,7 +26,7 @@ type Publisher struct {
 	endpoint  notifyq.Endpoint
 	dialer    *net.Dialer
 	transport *http.Transport
-	underWay  atomic.Int64 // requests
+	inFlight  atomic.Int64 // requests
 }
 
 var _ notifyq.EndpointPublisher = (*Publisher)(nil)
@@ -88,7 +88,7 @@ func (p *Publisher) Start(ctx context.Context, e notifyq.Event) (notifyq.Pending
 	if err := ctx.Err(); err != nil {
 		return nil, notifyq.NotSent(fmt.Errorf("webhook: %w", err))
 	}
-	w := &httpclient.Passage{}
+	w := &httpclient.SendTracker{}
 	ctx, cancel := context.WithTimeout(w.Watch(ctx), p.cfg.Timeout)
 	if e.AttemptedAt.IsZero() { // it does not come from a relay
 		e.AttemptedAt = time.Now()
@@ -118,24 +118,24 @@ func (p *Publisher) Format(f fmt.State, _ rune) { _, _ = f.Write([]byte(p.name))
 // LogValue implements slog.LogValuer and returns the same text as String.
 func (p *Publisher) LogValue() slog.Value { return slog.StringValue(p.name) }
 
-// post sends a request and reads the answer.
-func (p *Publisher) post(req *http.Request, w *httpclient.Passage, e notifyq.Event) error {
-	p.underWay.Add(1)
-	defer p.underWay.Add(-1)
-	answer, err := p.transport.RoundTrip(req)
+// post sends a request and reads the response.
+func (p *Publisher) post(req *http.Request, w *httpclient.SendTracker, e notifyq.Event) error {
+	p.inFlight.Add(1)
+	defer p.inFlight.Add(-1)
+	response, err := p.transport.RoundTrip(req)
 	if err != nil {
 		return failure(req.Context(), w.Begun(), err)
 	}
-	if accepted(answer) {
-		drain(answer.Body)
-		_ = answer.Body.Close()
+	if accepted(response) {
+		drain(response.Body)
+		_ = response.Body.Close()
 		return nil
 	}
-	refusal := p.refusal(answer, e, time.Now())
-	_ = answer.Body.Close()
+	refusal := p.refusal(response, e, time.Now())
+	_ = response.Body.Close()
 	// The connection is idle by now, if it can be used again at all. To close it by itself could hit a request that has
 	// taken it a moment ago, and to close all that are idle hits some that are under way, too.
-	if p.underWay.Load() == 1 {
+	if p.inFlight.Load() == 1 {
 		p.transport.CloseIdleConnections()
 	}
 	return refusal

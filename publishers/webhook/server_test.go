@@ -87,7 +87,7 @@ func (s *sink) got() []request {
 }
 
 // newSink serves plain HTTP, or HTTPS with the given configuration.
-func newSink(t testing.TB, secured *tls.Config, answer http.HandlerFunc) *sink {
+func newSink(t testing.TB, secured *tls.Config, response http.HandlerFunc) *sink {
 	s := &sink{url: "http://"}
 	s.server = &http.Server{
 		TLSConfig: secured,
@@ -102,7 +102,7 @@ func newSink(t testing.TB, secured *tls.Config, answer http.HandlerFunc) *sink {
 			s.mu.Lock()
 			s.requests = append(s.requests, request{r, body, time.Now()})
 			s.mu.Unlock()
-			answer(w, r)
+			response(w, r)
 		}),
 	}
 	ln := listen(t)
@@ -187,8 +187,8 @@ func contentLength(head []byte) int {
 	return 0
 }
 
-// answering reads a request and writes what talk writes, once a connection.
-func answering(talk func(net.Conn)) func(net.Conn) {
+// responding reads a request and writes what talk writes, once a connection.
+func responding(talk func(net.Conn)) func(net.Conn) {
 	return func(c net.Conn) {
 		readRequest(c)
 		talk(c)
@@ -235,9 +235,9 @@ func requireNotSent(t testing.TB, err error) {
 	require.False(t, notifyq.IsUnavailable(err), "%v", err)
 }
 
-// askedBy is the wait that an answer leads to.
-func askedBy(t testing.TB, answer string) time.Duration {
-	url, _ := rawServer(t, answering(func(c net.Conn) { _, _ = io.WriteString(c, answer) }))
+// askedBy is the wait that a response leads to.
+func askedBy(t testing.TB, response string) time.Duration {
+	url, _ := rawServer(t, responding(func(c net.Conn) { _, _ = io.WriteString(c, response) }))
 	err := send(t, newPublisher(t, url), newEvent("x"))
 	requireRejected(t, err)
 	wait, _ := notifyq.RetryDelay(err)

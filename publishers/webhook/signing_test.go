@@ -24,19 +24,19 @@ func TestEveryAttemptSendsTheSameBytesUnderAFreshSignature(t *testing.T) {
 	t.Parallel()
 	server, client := certificate(t)
 	for _, secured := range []bool{false, true} {
-		var answers atomic.Int64
-		answer := func(w http.ResponseWriter, _ *http.Request) {
-			if answers.Add(1) < 4 {
+		var responses atomic.Int64
+		response := func(w http.ResponseWriter, _ *http.Request) {
+			if responses.Add(1) < 4 {
 				w.WriteHeader(http.StatusInternalServerError)
 			}
 		}
 		var s *sink
 		var p *Publisher
 		if secured {
-			s = newSink(t, server.Clone(), answer)
+			s = newSink(t, server.Clone(), response)
 			p = newPublisher(t, s.url, func(cfg *Config) { cfg.TLS = client })
 		} else {
-			s = newSink(t, nil, answer)
+			s = newSink(t, nil, response)
 			p = newPublisher(t, s.url)
 		}
 		e := newEvent(ugly)

@@ -12,16 +12,13 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 )
 
-const (
-	short = 200 * time.Millisecond
-	// soon is how late the end of a short timeout may be noticed on a busy machine.
-	soon = 5 * time.Second
-)
+const short = 200 * time.Millisecond
 
 // drip writes a byte now and then until the other side has gone.
 func drip(c io.Writer, text string) {
@@ -45,14 +42,14 @@ func flood(c io.Writer, text string, written *atomic.Int64) {
 	}
 }
 
-func TestSlowAndEndlessAnswers(t *testing.T) {
+func TestSlowAndEndlessResponses(t *testing.T) {
 	t.Parallel()
 	for what, c := range map[string]struct {
 		talk func(c net.Conn, written *atomic.Int64)
 		want func(testing.TB, error)
 		late bool // it takes the whole timeout
 	}{
-		"no answer": {
+		"no response": {
 			func(c net.Conn, _ *atomic.Int64) { _, _ = c.Read(make([]byte, 1)) }, requireTimeout, true,
 		},
 		"headers byte by byte": {
@@ -141,32 +138,49 @@ func TestSlowAndEndlessAnswers(t *testing.T) {
 		t.Run(what, func(t *testing.T) {
 			t.Parallel()
 			var written atomic.Int64
-			url, conns := rawServer(t, answering(func(conn net.Conn) { c.talk(conn, &written) }))
-			limit := 5 * time.Second
-			if c.late {
-				limit = short
+			serve := responding(func(conn net.Conn) { c.talk(conn, &written) })
+			check := func(t *testing.T, p *Publisher, conns *atomic.Int64) {
+				err := send(t, p, newEvent("x"))
+				c.want(t, err)
+				if err != nil {
+					require.NotContains(t, err.Error(), "hush")
+					require.NotContains(t, err.Error(), p.url.String())
+				}
+				// The count includes the kernel's socket buffers.
+				require.Less(t, written.Load(), int64(64<<20))
+				_ = send(t, p, newEvent("y"))
+				require.EqualValues(t, 2, conns.Load(), "the connection was reused")
 			}
-			p := newPublisher(t, url, timeout(limit))
-			start := time.Now()
-			err := send(t, p, newEvent("x"))
-			took := time.Since(start)
-			c.want(t, err)
-			if c.late {
-				require.GreaterOrEqual(t, took, limit)
-				require.Less(t, took, limit+soon)
-			} else {
-				require.Less(t, took, limit)
+			if !c.late {
+				url, conns := rawServer(t, serve)
+				check(t, newPublisher(t, url, timeout(time.Hour)), conns) // must end without the timeout
+				return
 			}
-			if err != nil {
-				require.NotContains(t, err.Error(), "hush")
-				require.NotContains(t, err.Error(), url)
-			}
-			// What the system's buffers took is counted too.
-			require.Less(t, written.Load(), int64(64<<20))
-			_ = send(t, p, newEvent("y"))
-			require.EqualValues(t, 2, conns.Load(), "the connection was used again")
+			synctest.Test(t, func(t *testing.T) {
+				p := newPublisher(t, "http://shop.example/hook", timeout(time.Second))
+				start := time.Now()
+				check(t, p, serveInMemory(t, p, serve))
+				require.Equal(t, 2*time.Second, time.Since(start), "each attempt takes exactly the timeout")
+			})
 		})
 	}
+}
+
+// serveInMemory connects p to serve through pipes, which work with synctest's clock. It returns the connection count.
+func serveInMemory(t *testing.T, p *Publisher, serve func(net.Conn)) *atomic.Int64 {
+	var conns atomic.Int64
+	var group sync.WaitGroup
+	t.Cleanup(group.Wait)
+	p.transport.DialContext = func(context.Context, string, string) (net.Conn, error) {
+		client, server := net.Pipe()
+		conns.Add(1)
+		group.Go(func() {
+			defer server.Close()
+			serve(server)
+		})
+		return client, nil
+	}
+	return &conns
 }
 
 func requireTimeout(t testing.TB, err error) {
@@ -181,7 +195,7 @@ func requireAcknowledged(t testing.TB, err error) {
 	require.NoError(t, err)
 }
 
-// One that does not answer holds up itself and nothing else.
+// A hanging request must not block other requests.
 func TestHangingRequestsDoNotHoldUpOthers(t *testing.T) {
 	t.Parallel()
 	hung := make(chan struct{}, 20)

@@ -24,7 +24,7 @@ func TestProtocols(t *testing.T) {
 			require.NoError(t, send(t, p, newEvent("x")))
 		}
 		require.Equal(t, want, s.got()[0].ProtoMajor)
-		require.EqualValues(t, 1, s.conns.Load(), "good answers keep the connection")
+		require.EqualValues(t, 1, s.conns.Load(), "good responses keep the connection")
 	}
 }
 
@@ -56,8 +56,8 @@ func TestServersThatAreNotTrusted(t *testing.T) {
 	}
 }
 
-// The server's answer in clear to a client of TLS is not told: it is what reads services that were not meant.
-func TestWhatIsNoTLSIsNotTold(t *testing.T) {
+// Errors must not quote a cleartext reply to a TLS handshake, which could expose an unrelated service.
+func TestNonTLSResponseIsNotQuoted(t *testing.T) {
 	t.Parallel()
 	url, _ := rawServer(t, func(c net.Conn) { _, _ = c.Write([]byte("220 hush-hush.internal ESMTP\r\n")) })
 	err := send(t, newPublisher(t, strings.Replace(url, "http:", "https:", 1)), newEvent("x"))

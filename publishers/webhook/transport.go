@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	// maxHeaderBytes bounds the headers of an answer, informational ones included.
+	// maxHeaderBytes bounds the headers of a response, informational ones included.
 	maxHeaderBytes  = 64 << 10
 	idleConnTimeout = 90 * time.Second
 )

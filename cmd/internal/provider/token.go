@@ -29,7 +29,7 @@ const (
 type tokens struct {
 	cfg    clientcredentials.Config
 	client *http.Client
-	turn   chan struct{} // guards refreshes and the fields below
+	lock   chan struct{} // guards refreshes and the fields below
 	last   *oauth2.Token // nil before the first
 	asked  time.Time
 }
@@ -46,7 +46,7 @@ func newTokens(s settings.Settings) *tokens {
 			// A redirect would take the secret elsewhere.
 			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		},
-		turn: make(chan struct{}, 1),
+		lock: make(chan struct{}, 1),
 	}
 	if s.SMTPRefreshToken != "" {
 		t.cfg.EndpointParams = url.Values{"grant_type": {"refresh_token"}, "refresh_token": {s.SMTPRefreshToken}}
@@ -57,8 +57,8 @@ func newTokens(s settings.Settings) *tokens {
 // Token is for smtp.Config. Its errors hold nothing of the settings.
 func (t *tokens) Token(ctx context.Context) (string, error) {
 	select {
-	case t.turn <- struct{}{}:
-		defer func() { <-t.turn }()
+	case t.lock <- struct{}{}:
+		defer func() { <-t.lock }()
 	case <-ctx.Done():
 		return "", notifyq.Unavailable(ctx.Err())
 	}
@@ -87,14 +87,14 @@ func tokenError(ctx context.Context, err error) error {
 	switch {
 	case errors.As(err, &refused):
 		status := refused.Response.StatusCode
-		told := fmt.Errorf("the token server returned status %d", status)
+		cause := fmt.Errorf("the token server returned status %d", status)
 		if tokenErrorCode.MatchString(refused.ErrorCode) {
-			told = fmt.Errorf("%w: %s", told, refused.ErrorCode)
+			cause = fmt.Errorf("%w: %s", cause, refused.ErrorCode)
 		}
 		if status/100 == 5 || status == http.StatusTooManyRequests {
-			return notifyq.Unavailable(told)
+			return notifyq.Unavailable(cause)
 		}
-		return notifyq.Misconfigured(told)
+		return notifyq.Misconfigured(cause)
 	case reason == nil:
 		return notifyq.Misconfigured(errors.New("the token server returned no token"))
 	case errors.As(err, &certificate):

@@ -55,9 +55,9 @@ func (l *letter) AuthMechanisms() []string { return []string{"XOAUTH2"} }
 
 func (l *letter) Auth(string) (sasl.Server, error) { return l, nil }
 
-// Next is XOAUTH2: one answer with user and token.
-func (l *letter) Next(answer []byte) (challenge []byte, done bool, err error) {
-	if string(answer) != "user=mailer@shop.example\x01auth=Bearer "+l.m.token+"\x01\x01" {
+// Next is XOAUTH2: one response with user and token.
+func (l *letter) Next(response []byte) (challenge []byte, done bool, err error) {
+	if string(response) != "user=mailer@shop.example\x01auth=Bearer "+l.m.token+"\x01\x01" {
 		return nil, true, gosmtp.ErrAuthFailed
 	}
 	l.known = true
@@ -95,8 +95,8 @@ func mail() notifyq.Delivery {
 	return notifyq.Delivery{Key: uuid.New(), Recipient: "a@b.example", Payload: []byte(`{"subject":"x","text":"y"}`)}
 }
 
-func answering(t *testing.T, answer http.HandlerFunc) string {
-	server := httptest.NewServer(answer)
+func responding(t *testing.T, response http.HandlerFunc) string {
+	server := httptest.NewServer(response)
 	t.Cleanup(server.Close)
 	return server.URL
 }
@@ -112,7 +112,7 @@ func TestMailGoesOutWithATokenThatIsKept(t *testing.T) {
 		want.Set("client_id", "canary-client")
 		want.Set("client_secret", "canary-secret-0123")
 		asked := make(chan url.Values, 10)
-		tokens := answering(t, func(w http.ResponseWriter, r *http.Request) {
+		tokens := responding(t, func(w http.ResponseWriter, r *http.Request) {
 			_ = r.ParseForm()
 			asked <- r.PostForm
 			w.Header().Set("Content-Type", "application/json")
@@ -133,14 +133,14 @@ func TestMailGoesOutWithATokenThatIsKept(t *testing.T) {
 // A token that lacks a right is good for an hour, and whoever gives the right doesn't want to wait for that.
 func TestTokenIsRenewedEarlyAndOutlivesItsServer(t *testing.T) {
 	t.Parallel()
-	answers := []string{`{"access_token":"first","expires_in":3600}`, `{"access_token":"second","expires_in":3600}`, "down"}
+	responses := []string{`{"access_token":"first","expires_in":3600}`, `{"access_token":"second","expires_in":3600}`, "down"}
 	asked := 0
-	source := newTokens(load(t, "SMTP_TOKEN_URL="+answering(t, func(w http.ResponseWriter, _ *http.Request) {
+	source := newTokens(load(t, "SMTP_TOKEN_URL="+responding(t, func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
-		if answers[asked] == "down" {
+		if responses[asked] == "down" {
 			w.WriteHeader(http.StatusServiceUnavailable)
 		}
-		_, _ = io.WriteString(w, answers[asked])
+		_, _ = io.WriteString(w, responses[asked])
 		asked++
 	})))
 	for _, want := range []string{"first", "second", "second"} {
@@ -154,7 +154,7 @@ func TestTokenIsRenewedEarlyAndOutlivesItsServer(t *testing.T) {
 	require.Equal(t, 3, asked)
 }
 
-func TestWithoutATokenTheReasonIsToldAndNoSecret(t *testing.T) {
+func TestTokenErrorHasReasonButNoSecret(t *testing.T) {
 	t.Parallel()
 	box := &mailbox{token: "canary-token"}
 	address := box.start(t)
@@ -164,19 +164,19 @@ func TestWithoutATokenTheReasonIsToldAndNoSecret(t *testing.T) {
 		misconfigured bool
 		told          string
 	}{
-		"wrong secret":    {401, `{"error":"invalid_client","error_description":"canary-secret-0123"}`, true, "answers 401: invalid_client"},
-		"an echo":         {400, `{"error":"canary-secret-0123"}`, true, "answers 400"},
+		"wrong secret":    {401, `{"error":"invalid_client","error_description":"canary-secret-0123"}`, true, "returned status 401: invalid_client"},
+		"an echo":         {400, `{"error":"canary-secret-0123"}`, true, "returned status 400"},
 		"no token":        {200, `{"canary":1}`, true, "returned no token"},
 		"another page":    {200, `<html>canary`, true, "returned no token"},
 		"a redirect":      {307, ``, true, "returned status 307"},
-		"down":            {503, `canary`, false, "answers 503"},
-		"too many":        {429, `canary`, false, "answers 429"},
+		"down":            {503, `canary`, false, "returned status 503"},
+		"too many":        {429, `canary`, false, "returned status 429"},
 		"of no use there": {200, `{"access_token":"canary-other"}`, true, "smtp: AUTH: 535"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			var asked atomic.Int32
-			p := mailer(t, address, answering(t, func(w http.ResponseWriter, _ *http.Request) {
+			p := mailer(t, address, responding(t, func(w http.ResponseWriter, _ *http.Request) {
 				asked.Add(1)
 				w.Header().Set("Content-Type", "application/json")
 				w.Header().Set("Location", "/canary")
@@ -194,11 +194,11 @@ func TestWithoutATokenTheReasonIsToldAndNoSecret(t *testing.T) {
 	require.Zero(t, box.mails.Load())
 }
 
-func TestTokenServerThatHangsHoldsNobodyLonger(t *testing.T) {
+func TestHangingTokenServerRespectsContext(t *testing.T) {
 	t.Parallel()
 	arrived, leave := make(chan struct{}), make(chan struct{})
 	defer close(leave)
-	source := newTokens(load(t, "SMTP_TOKEN_URL="+answering(t, func(http.ResponseWriter, *http.Request) {
+	source := newTokens(load(t, "SMTP_TOKEN_URL="+responding(t, func(http.ResponseWriter, *http.Request) {
 		close(arrived)
 		<-leave
 	})))

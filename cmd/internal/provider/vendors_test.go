@@ -20,34 +20,34 @@ import (
 	"github.com/notifyq/notifyq/cmd/internal/vendors"
 )
 
-// fakes are what each vendor answers to a message, and where it finds the secret. A new vendor needs a line.
+// fakes holds the success response and credential location of each vendor. A new vendor needs an entry.
 var fakes = map[string]struct {
-	answer string
-	secret func(r *http.Request) string
-	want   string
-	id     string // of the message; empty: told
+	response string
+	secret   func(r *http.Request) string
+	want     string
+	id       string // of the message; empty: told
 	// given replaces settings by others, which may need the server's address.
 	given func(url string) map[string]string
 	// recipient and payload are what the vendor takes, where it is not what others of its channel do.
 	recipient, payload string
 }{
-	"resend":   {answer: `{"id":"told"}`, secret: header("Authorization"), want: "Bearer re_0123456789"},
-	"postmark": {answer: `{"ErrorCode":0,"MessageID":"told"}`, secret: header("X-Postmark-Server-Token"), want: "01234567-89ab-cdef-0123-456789abcdef"},
-	"sendgrid": {answer: ``, secret: header("Authorization"), want: "Bearer SG.0123456789"},
-	"mailgun":  {answer: `{"id":"<told>"}`, secret: basic, want: "api:key-0123456789"},
-	"ses":      {answer: `{"MessageId":"told"}`, secret: signer, want: "AWS4-HMAC-SHA256 Credential=AKIDEXAMPLE"},
+	"resend":   {response: `{"id":"told"}`, secret: header("Authorization"), want: "Bearer re_0123456789"},
+	"postmark": {response: `{"ErrorCode":0,"MessageID":"told"}`, secret: header("X-Postmark-Server-Token"), want: "01234567-89ab-cdef-0123-456789abcdef"},
+	"sendgrid": {response: ``, secret: header("Authorization"), want: "Bearer SG.0123456789"},
+	"mailgun":  {response: `{"id":"<told>"}`, secret: basic, want: "api:key-0123456789"},
+	"ses":      {response: `{"MessageId":"told"}`, secret: signer, want: "AWS4-HMAC-SHA256 Credential=AKIDEXAMPLE"},
 	"sns": {
-		answer: `<PublishResponse><PublishResult><MessageId>told</MessageId></PublishResult></PublishResponse>`, secret: signer,
+		response: `<PublishResponse><PublishResult><MessageId>told</MessageId></PublishResult></PublishResponse>`, secret: signer,
 		want: "AWS4-HMAC-SHA256 Credential=AKIDEXAMPLE",
 	},
-	"twilio": {answer: `{"sid":"told"}`, secret: basic, want: "AC0123456789abcdef0123456789abcdef:0123456789abcdef"},
-	"slack":  {answer: `{"ok":true,"channel":"C0","ts":"told"}`, secret: header("Authorization"), want: "Bearer xoxb-0123456789"},
+	"twilio": {response: `{"sid":"told"}`, secret: basic, want: "AC0123456789abcdef0123456789abcdef:0123456789abcdef"},
+	"slack":  {response: `{"ok":true,"channel":"C0","ts":"told"}`, secret: header("Authorization"), want: "Bearer xoxb-0123456789"},
 	"telegram": {
-		answer: `{"ok":true,"result":{"message_id":7}}`, id: "7",
+		response: `{"ok":true,"result":{"message_id":7}}`, id: "7",
 		secret: func(r *http.Request) string { return r.URL.Path }, want: "/bot123456:ABC-DEF0123456789/sendMessage",
 	},
 	"fcm": { // Google gives the token, by the address in the service account's file
-		answer: `{"name":"told","access_token":"granted","expires_in":3600}`, secret: header("Authorization"), want: "Bearer granted",
+		response: `{"name":"told","access_token":"granted","expires_in":3600}`, secret: header("Authorization"), want: "Bearer granted",
 		given: func(url string) map[string]string {
 			account := vendors.Find("fcm").Settings[0].Valid()
 			return map[string]string{"FCM_SERVICE_ACCOUNT": strings.Replace(account, "https://token.example", url, 1)}
@@ -62,7 +62,7 @@ var fakes = map[string]struct {
 		payload: `{"text":"y","subscription":{"keys":{"auth":"BTBZMqHH6r4Tts7J_aSIgg",` +
 			`"p256dh":"BCVxsr7N_eNgVRqvHtD0zTZsEc6-VV-JvLexhqUzORcxaOzi6-AYWXvTBHm4bjyPjs7Vd8pZGH6SRpkNtoIAiw4"}}}`,
 	},
-	"vonage": {answer: `{"messages":[{"status":"0","message-id":"told"}]}`, secret: basic, want: "01234567:0123456789abcdef"},
+	"vonage": {response: `{"messages":[{"status":"0","message-id":"told"}]}`, secret: basic, want: "01234567:0123456789abcdef"},
 }
 
 func header(name string) func(*http.Request) string {
@@ -101,7 +101,7 @@ func TestEveryVendorDeliversByItsSettings(t *testing.T) {
 			w.Header().Set("X-Message-Id", "told")
 			w.Header().Set("Apns-Id", "told")
 			w.Header().Set("Content-Type", "application/json")
-			_, _ = io.WriteString(w, fake.answer)
+			_, _ = io.WriteString(w, fake.response)
 		}))
 		given := map[string]string{strings.ToUpper(v.Name) + "_URL": server.URL}
 		if fake.given != nil {
@@ -158,7 +158,7 @@ func TestChannelsHaveTheirOwn(t *testing.T) {
 }
 
 // The API has the names of the providers, and none of their secrets.
-func TestPayloadsAreCheckedByWhoeverTheSettingsName(t *testing.T) {
+func TestConfiguredProviderChecksPayloads(t *testing.T) {
 	t.Parallel()
 	s, err := settings.Load([]string{
 		"DATABASE_URL=postgres://h/d", "CHANNELS=EMAIL,SMS,PUSH,FAX", "PROVIDER=http", "PROVIDER_EMAIL=ses", "PROVIDER_SMS=twilio", "PROVIDER_FAX=smtp",

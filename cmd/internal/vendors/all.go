@@ -171,7 +171,7 @@ func pushes() []Vendor {
 			Settings: []Setting{
 				{
 					Name: "FCM_SERVICE_ACCOUNT", Meaning: "path or contents of the JSON key file of a service account with permission to send",
-					Example: "/run/secrets/service-account.json", Sample: sampleAccount, Secret: true, Open: file("{", mendJSON),
+					Example: "/run/secrets/service-account.json", Sample: sampleAccount, Secret: true, Open: file("{", fixJSON),
 				},
 				endpoint("FCM_URL", fcm.DefaultURL),
 			},
@@ -184,7 +184,7 @@ func pushes() []Vendor {
 			Settings: []Setting{
 				{
 					Name: "APNS_KEY", Meaning: "path or contents of the APNs signing key (.p8 file)",
-					Example: "/run/secrets/AuthKey_ABC123DEFG.p8", Sample: sampleKey, Secret: true, Open: file("-----BEGIN", mendPEM),
+					Example: "/run/secrets/AuthKey_ABC123DEFG.p8", Sample: sampleKey, Secret: true, Open: file("-----BEGIN", fixPEM),
 				},
 				{Name: "APNS_KEY_ID", Meaning: "key ID, as shown in the name of the .p8 file", Example: "ABC123DEFG"},
 				{Name: "APNS_TEAM_ID", Meaning: "Apple Developer team ID", Example: "DEF123GHIJ"},

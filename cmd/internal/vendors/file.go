@@ -13,7 +13,7 @@ const maxFileBytes = 1 << 16
 
 // file returns a loader for a setting that is either a path or file contents with the given prefix. fix repairs
 // newlines damaged by pasting. Errors omit the value, which may be a key.
-func file(beginning string, mend func(contents string) string) func(given string) (string, error) {
+func file(beginning string, fix func(contents string) string) func(given string) (string, error) {
 	return func(given string) (string, error) {
 		contents := strings.TrimSpace(given)
 		if !strings.HasPrefix(contents, beginning) {
@@ -22,7 +22,7 @@ func file(beginning string, mend func(contents string) string) func(given string
 				return "", errors.New("must be a file path, or file contents beginning with " + beginning + "; " + err.Error())
 			}
 		}
-		return mend(strings.TrimSpace(contents)), nil
+		return fix(strings.TrimSpace(contents)), nil
 	}
 }
 
@@ -46,29 +46,29 @@ func readFile(path string) (string, error) {
 }
 
 // fixPEM converts \n to a newline, since an environment file has one line per setting.
-func mendPEM(text string) string { return strings.ReplaceAll(text, `\n`, "\n") }
+func fixPEM(text string) string { return strings.ReplaceAll(text, `\n`, "\n") }
 
 // fixJSON converts \n outside strings to a newline, and escapes literal newlines inside strings.
-func mendJSON(text string) string {
-	var mended strings.Builder
+func fixJSON(text string) string {
+	var fixed strings.Builder
 	quoted := false
 	for i := 0; i < len(text); i++ {
 		c, next := text[i], text[min(i+1, len(text)-1)]
 		switch {
 		case c == '\\' && quoted: // with what it escapes
-			mended.WriteByte(c)
-			mended.WriteByte(next)
+			fixed.WriteByte(c)
+			fixed.WriteByte(next)
 			i++
 		case c == '\\' && next == 'n':
-			mended.WriteByte('\n')
+			fixed.WriteByte('\n')
 			i++
 		case c == '\n' && quoted:
-			mended.WriteString(`\n`)
+			fixed.WriteString(`\n`)
 		case c == '\r': // of Windows
 		default:
 			quoted = quoted != (c == '"')
-			mended.WriteByte(c)
+			fixed.WriteByte(c)
 		}
 	}
-	return mended.String()
+	return fixed.String()
 }

@@ -49,8 +49,8 @@ func TestFileThatIsNoneIsNotShown(t *testing.T) {
 	apple := Find("apns")
 	for given, rule := range map[string]string{
 		filepath.Join(folder, "x"): "must be a file path, or file contents beginning with -----BEGIN; no such file",
-		folder:                     "must be a file path, or file contents beginning with -----BEGIN; it can't be read",
-		"canary\x00":               "must be a file path, or file contents beginning with -----BEGIN; it can't be read",
+		folder:                     "must be a file path, or file contents beginning with -----BEGIN; cannot read the file",
+		"canary\x00":               "must be a file path, or file contents beginning with -----BEGIN; cannot read the file",
 		wrong:                      "must be a PEM-encoded private key",
 		"-----BEGIN canary":        "must be a PEM-encoded private key",
 	} {

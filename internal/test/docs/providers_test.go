@@ -18,7 +18,7 @@ import (
 	"github.com/notifyq/notifyq/providers/twilio"
 )
 
-// What docs/providers.md shows.
+// Snippets from docs/providers.md and docs/providers/.
 
 func channels() {
 	worker, err := notifyq.NewWorker(pool, notifyq.WorkerConfig{
@@ -36,11 +36,11 @@ func (p *Twilio) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Recei
 	id, err := p.send(ctx, d.Recipient, d.Payload, d.Key) // d.Key: the same in every attempt
 	switch {
 	case isBadNumber(err):
-		return notifyq.Receipt{}, notifyq.Permanent(err) // FAILED, no retry
+		return notifyq.Receipt{}, notifyq.Permanent(err) // the job fails without a retry
 	case isWrongPassword(err):
-		return notifyq.Receipt{}, notifyq.Misconfigured(err) // left alone until it is mended
+		return notifyq.Receipt{}, notifyq.Misconfigured(err) // an account problem; may open the circuit
 	case isTimeoutAfterWrite(err):
-		return notifyq.Receipt{}, notifyq.Ambiguous(err) // retry or park, as the notification says
+		return notifyq.Receipt{}, notifyq.Ambiguous(err) // the job's OnAmbiguous policy applies
 	}
 	return notifyq.Receipt{ProviderID: id}, err // any other error: retried with backoff
 }
@@ -48,11 +48,11 @@ func (p *Twilio) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Recei
 func contract(t *testing.T) {
 	notifyqtest.TestProvider(t, notifyqtest.HTTPService{
 		Provider: func(url string) (notifyq.Provider, error) { return NewTwilio(url, "token-"+notifyqtest.Canary) },
-		Notification: func(text string) notifyq.Delivery { // of which the recipient reads text
+		Notification: func(text string) notifyq.Delivery { // a valid delivery with this text
 			payload, _ := json.Marshal(map[string]string{"text": text})
 			return notifyq.Delivery{Recipient: "+15550100", Payload: payload}
 		},
-		Request: func(r *http.Request, body []byte) notifyqtest.Request { // what your provider has sent
+		Request: func(r *http.Request, body []byte) notifyqtest.Request { // parses the provider's request
 			form, _ := url.ParseQuery(string(body))
 			return notifyqtest.Request{Key: form.Get("key"), Recipient: form.Get("To"), Text: form.Get("Body")}
 		},
@@ -98,10 +98,10 @@ func traced() {
 
 var _ = []any{channels, contract, mail, gateway, checked, traced}
 
-// NewTwilio stands for what makes yours.
+// NewTwilio is a stand-in for a custom constructor.
 var NewTwilio func(url, token string) (notifyq.Provider, error)
 
-// Twilio stands for any provider.
+// Twilio is a stand-in for a custom provider.
 type Twilio struct {
 	send func(ctx context.Context, to string, payload json.RawMessage, key any) (string, error)
 }

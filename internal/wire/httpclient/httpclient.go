@@ -17,11 +17,11 @@ import (
 
 // SendTracker records whether a request may have been sent. That is true as soon as it has a connection, because the
 // transport can still write after returning on cancellation.
-type Passage struct{ begun atomic.Bool }
+type SendTracker struct{ begun atomic.Bool }
 
 // Watch makes the transport report to p. It starts over with every connection: the transport asks for another one only
 // when the one before did not take the request.
-func (p *Passage) Watch(ctx context.Context) context.Context {
+func (p *SendTracker) Watch(ctx context.Context) context.Context {
 	return httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
 		GetConn: func(string) { p.begun.Store(false) },
 		GotConn: func(httptrace.GotConnInfo) { p.begun.Store(true) },
@@ -29,7 +29,7 @@ func (p *Passage) Watch(ctx context.Context) context.Context {
 }
 
 // Begun reports whether the request may have been sent.
-func (p *Passage) Begun() bool { return p.begun.Load() }
+func (p *SendTracker) Begun() bool { return p.begun.Load() }
 
 // Reason returns a sanitized form of a transport error, or nil if it is not recognized. The original may quote the
 // URL or data from the server.

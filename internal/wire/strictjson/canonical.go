@@ -5,11 +5,6 @@ import (
 	"slices"
 )
 
-// Canonical is AppendCanonical to nothing.
-func Canonical(b []byte) []byte {
-	return AppendCanonical(make([]byte, 0, len(b)), b)
-}
-
 // AppendCanonical appends the canonical form of b, which Check must have accepted; anything else may panic. Two values
 // have the same canonical form if and only if they are the same JSON up to the order of members, white space and the
 // spelling of escapes:

@@ -29,7 +29,7 @@ func TestCanonicalForm(t *testing.T) {
 			if err := Check([]byte(c.input), Limits{}); err != nil {
 				t.Fatal(err)
 			}
-			if got := string(Canonical([]byte(c.input))); got != c.want {
+			if got := string(AppendCanonical(nil, []byte(c.input))); got != c.want {
 				t.Fatalf("got  %s\nwant %s", got, c.want)
 			}
 			if got := string(AppendCanonical([]byte("v1:"), []byte(c.input))); got != "v1:"+c.want {
@@ -39,7 +39,7 @@ func TestCanonicalForm(t *testing.T) {
 	}
 }
 
-func TestCanonicalTellsRequestsApart(t *testing.T) {
+func TestCanonicalDistinguishesRequests(t *testing.T) {
 	t.Parallel()
 	for _, pair := range [][2]string{
 		{`{}`, `{"x":1}`},
@@ -57,7 +57,7 @@ func TestCanonicalTellsRequestsApart(t *testing.T) {
 		{`"\\n"`, `"\n"`},
 		{`{"a":{"b":1}}`, `{"b":{"a":1}}`},
 	} {
-		if a, b := string(Canonical([]byte(pair[0]))), string(Canonical([]byte(pair[1]))); a == b {
+		if a, b := string(AppendCanonical(nil, []byte(pair[0]))), string(AppendCanonical(nil, []byte(pair[1]))); a == b {
 			t.Errorf("%s and %s are both %s", pair[0], pair[1], a)
 		}
 	}
@@ -73,8 +73,8 @@ func TestCanonicalOfWideObjects(t *testing.T) {
 		}
 		return "{" + strings.Join(members, ",") + "}"
 	}
-	once := Canonical([]byte(wide(wide("1"))))
-	if again := Canonical([]byte(wide(wide("1")))); string(again) != string(once) {
+	once := AppendCanonical(nil, []byte(wide(wide("1"))))
+	if again := AppendCanonical(nil, []byte(wide(wide("1")))); string(again) != string(once) {
 		t.Fatal("the order of members shows")
 	}
 	if !strings.HasPrefix(string(once), `{"00":{"00":1,"01":1,`) {

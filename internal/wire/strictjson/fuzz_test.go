@@ -104,11 +104,11 @@ func FuzzCanonical(f *testing.F) {
 		if Check(a, fuzzLimits) != nil {
 			return
 		}
-		canonical := Canonical(a)
+		canonical := AppendCanonical(nil, a)
 		if err := Check(canonical, fuzzLimits); err != nil {
 			t.Fatalf("canonical form %s: %v", canonical, err)
 		}
-		if again := Canonical(canonical); !bytes.Equal(again, canonical) {
+		if again := AppendCanonical(nil, canonical); !bytes.Equal(again, canonical) {
 			t.Fatalf("not idempotent: %s, then %s", canonical, again)
 		}
 		if !reflect.DeepEqual(decode(t, a), decode(t, canonical)) {
@@ -124,14 +124,14 @@ func FuzzCanonical(f *testing.F) {
 		if err := Check(other.out.Bytes(), Limits{MaxDepth: fuzzLimits.MaxDepth}); err != nil {
 			t.Fatalf("respelled as %s: %v", other.out.Bytes(), err)
 		}
-		if respelled := Canonical(other.out.Bytes()); !bytes.Equal(respelled, canonical) {
+		if respelled := AppendCanonical(nil, other.out.Bytes()); !bytes.Equal(respelled, canonical) {
 			t.Fatalf("respelled as %s: %s, not %s", other.out.Bytes(), respelled, canonical)
 		}
 		if Check(b, fuzzLimits) != nil {
 			return
 		}
-		if same := reflect.DeepEqual(decode(t, a), decode(t, b)); bytes.Equal(canonical, Canonical(b)) != same {
-			t.Fatalf("equality should be %v: %s, %s", same, canonical, Canonical(b))
+		if same := reflect.DeepEqual(decode(t, a), decode(t, b)); bytes.Equal(canonical, AppendCanonical(nil, b)) != same {
+			t.Fatalf("equality should be %v: %s, %s", same, canonical, AppendCanonical(nil, b))
 		}
 	})
 }

@@ -70,12 +70,12 @@ const commonErrors = "[common errors](https://docs.aws.amazon.com/ses/latest/API
 
 // Rows that the tables of all services have.
 var (
-	Denied = vendorapi.Answer{
+	Denied = vendorapi.Response{
 		Status: "400", Codes: "AccessDeniedException, IncompleteSignature, NotAuthorized, RequestExpired", Outcome: vendorapi.Misconfigured,
 		Why: "invalid credentials, missing permissions or clock skew", Source: commonErrors,
 	}
-	Forbidden = vendorapi.Answer{Status: "401, 403", Outcome: vendorapi.Misconfigured, Why: "invalid credentials or missing permissions", Source: commonErrors}
-	Throttled = vendorapi.Answer{
-		Status: "400", Codes: "Throttling, ThrottlingException", Outcome: vendorapi.Slowed, Why: "too many requests", Source: commonErrors,
+	Forbidden = vendorapi.Response{Status: "401, 403", Outcome: vendorapi.Misconfigured, Why: "invalid credentials or missing permissions", Source: commonErrors}
+	Throttled = vendorapi.Response{
+		Status: "400", Codes: "Throttling, ThrottlingException", Outcome: vendorapi.Throttled, Why: "too many requests", Source: commonErrors,
 	}
 )

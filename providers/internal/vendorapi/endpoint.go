@@ -16,8 +16,8 @@ const (
 )
 
 // New is the API of a vendor, with connections of its own.
-func New(name string, answers Answers, read Reader) *API {
-	return &API{Name: name, Answers: answers, Read: read, Transport: NewTransport(connectTimeout, maxIdle, nil)}
+func New(name string, responses Responses, read Reader) *API {
+	return &API{Name: name, Responses: responses, Read: read, Transport: NewTransport(connectTimeout, maxIdle, nil)}
 }
 
 // Endpoint validates a base URL and trims trailing slashes. It returns fallback if given is empty.

@@ -44,5 +44,5 @@ func post(ctx context.Context, url, contentType, body string) (*http.Request, er
 }
 
 // SetKey sends an idempotency key. The name is in lower case because the transport looks for the usual spelling: it repeats such a
-// request by itself when a kept connection ends before the answer, and one attempt is to be one request.
+// request by itself when a kept connection ends before the response, and one attempt is to be one request.
 func SetKey(req *http.Request, key string) { req.Header["idempotency-key"] = []string{key} }

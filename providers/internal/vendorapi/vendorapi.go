@@ -22,11 +22,11 @@ import (
 )
 
 const (
-	// MaxAnswerBytes is how much of an answer is read. The rest costs its connection.
-	MaxAnswerBytes = 64 << 10
+	// MaxResponseBytes is how much of a response is read. The rest costs its connection.
+	MaxResponseBytes = 64 << 10
 	// maxReadTime is for how long it is read once its status is known.
 	maxReadTime = 2 * time.Second
-	// maxHeaderBytes bounds the headers of an answer, informational ones included.
+	// maxHeaderBytes bounds the headers of a response, informational ones included.
 	maxHeaderBytes  = 64 << 10
 	idleConnTimeout = 90 * time.Second
 )
@@ -43,8 +43,8 @@ type API struct {
 	// NotSent, as one without an access token is. Secrets are safe with it: functions print as addresses.
 	Build func(context.Context, notifyq.Delivery) (*http.Request, error)
 	// Responses classifies the vendor's responses.
-	Answers Answers
-	Read    Reader
+	Responses Responses
+	Read      Reader
 	// Wait returns the retry delay that a response requests. Nil reads Retry-After.
 	Wait func(header http.Header, now time.Time) time.Duration
 	// WaitInBody reads the delay from the body. If it is nil or returns 0, Wait applies.
@@ -79,7 +79,7 @@ func (a *API) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt,
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	w := &httpclient.Passage{}
+	w := &httpclient.SendTracker{}
 	req, err := a.Build(ctx, d)
 	if err != nil {
 		err = fmt.Errorf("%s: %w", a.Name, err)
@@ -88,34 +88,34 @@ func (a *API) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt,
 		}
 		return notifyq.Receipt{}, err
 	}
-	answer, err := a.Transport.RoundTrip(req.WithContext(w.Watch(ctx))) // and not what Build has asked for, a token say
+	response, err := a.Transport.RoundTrip(req.WithContext(w.Watch(ctx))) // and not what Build has asked for, a token say
 	if err != nil {
 		return notifyq.Receipt{}, a.failure(ctx, w.Begun(), err)
 	}
-	defer func() { _ = answer.Body.Close() }()
+	defer func() { _ = response.Body.Close() }()
 	// The outcome is known: a body that drips in may not hold the delivery up.
 	defer time.AfterFunc(maxReadTime, cancel).Stop()
-	return a.Judge(answer, d, time.Now())
+	return a.Classify(response, d, time.Now())
 }
 
 // Classify converts a response into a receipt or a classified error.
-func (a *API) Judge(answer *http.Response, d notifyq.Delivery, now time.Time) (notifyq.Receipt, error) {
+func (a *API) Classify(response *http.Response, d notifyq.Delivery, now time.Time) (notifyq.Receipt, error) {
 	var body []byte
-	if answer.StatusCode != http.StatusSwitchingProtocols { // whose body is the connection
+	if response.StatusCode != http.StatusSwitchingProtocols { // whose body is the connection
 		var err error
-		if body, err = io.ReadAll(io.LimitReader(answer.Body, MaxAnswerBytes)); err != nil {
+		if body, err = io.ReadAll(io.LimitReader(response.Body, MaxResponseBytes)); err != nil {
 			body = nil
 		}
 	}
-	id, code := a.Read(answer.Header, body)
-	outcome := a.Answers.of(answer.StatusCode, code, d, now)
+	id, code := a.Read(response.Header, body)
+	outcome := a.Responses.of(response.StatusCode, code, d, now)
 	if outcome == Accepted {
 		return notifyq.Receipt{ProviderID: id}, nil
 	}
-	if !a.Answers.list(code) {
+	if !a.Responses.list(code) {
 		code = withoutPersonal(code, d)
 	}
-	return notifyq.Receipt{}, outcome.mark(a.refused(answer.StatusCode, code, body, d), a.wait(answer.Header, body, now))
+	return notifyq.Receipt{}, outcome.mark(a.refused(response.StatusCode, code, body, d), a.wait(response.Header, body, now))
 }
 
 // wait returns the retry delay that a response requests.
@@ -142,18 +142,18 @@ func (a *API) refused(status int, code string, body []byte, d notifyq.Delivery) 
 // from the server.
 func (a *API) failure(ctx context.Context, begun bool, err error) error {
 	var certificate *tls.CertificateVerificationError
-	told := httpclient.Reason(ctx, err)
+	cause := httpclient.Reason(ctx, err)
 	switch {
 	case errors.Is(err, httpclient.ErrAddress): // the recipient's, as only those are guarded
 		return notifyq.Permanent(fmt.Errorf("%s: no connection: %w", a.Name, httpclient.ErrAddress))
 	case errors.As(err, &certificate):
-		return notifyq.Misconfigured(fmt.Errorf("%s: %w", a.Name, told))
+		return notifyq.Misconfigured(fmt.Errorf("%s: %w", a.Name, cause))
 	case !begun:
-		return a.notSent(told)
-	case told == nil:
+		return a.notSent(cause)
+	case cause == nil:
 		return notifyq.Ambiguous(errors.New(a.Name + ": malformed HTTP response"))
 	default:
-		return notifyq.Ambiguous(fmt.Errorf("%s: no response: %w", a.Name, told))
+		return notifyq.Ambiguous(fmt.Errorf("%s: no response: %w", a.Name, cause))
 	}
 }
 

@@ -36,7 +36,7 @@ func TestEndpointDemandsTLSOutsideOfTheMachine(t *testing.T) {
 // A code that may be a part of the notification is only told if the table has it.
 func TestCodesOfRefusals(t *testing.T) {
 	t.Parallel()
-	api := New("vendor", Answers{
+	api := New("vendor", Responses{
 		{Status: "400", Codes: "21211, 300", Outcome: Misconfigured}, {Status: Others, Outcome: Permanent},
 	}, func(_ http.Header, body []byte) (id, code string) { return "", string(body) })
 	d := notifyq.Delivery{Recipient: "+1555300404", Payload: []byte(`{"text":"your code is 482913, ann"}`), Tenant: "acme"}
@@ -44,8 +44,8 @@ func TestCodesOfRefusals(t *testing.T) {
 		"300": ": 300", "21211": ": 21211", "404": "", "482913": "", "21610": ": 21610", "ann": "", "acme": "", "no_number": ": no_number",
 		"two words": "", "+1555300404": "", "": "", "a\nb": "", "1234567": "",
 	} {
-		answer := &http.Response{StatusCode: 400, Body: io.NopCloser(strings.NewReader(code))}
-		_, err := api.Judge(answer, d, time.Now())
+		response := &http.Response{StatusCode: 400, Body: io.NopCloser(strings.NewReader(code))}
+		_, err := api.Classify(response, d, time.Now())
 		require.EqualError(t, err, "vendor: 400 Bad Request"+told, code)
 		require.Equal(t, code == "300" || code == "21211", notifyq.IsMisconfigured(err), code)
 	}
@@ -80,10 +80,10 @@ func TestWhatEndsAfterItsTokenIsNotSent(t *testing.T) {
 	api.Build = func(ctx context.Context, _ notifyq.Delivery) (*http.Request, error) {
 		req, err := PostForm(ctx, server.URL, "")
 		if err == nil {
-			var answer *http.Response
-			answer, err = api.Transport.RoundTrip(req)
+			var response *http.Response
+			response, err = api.Transport.RoundTrip(req)
 			require.NoError(t, err)
-			require.NoError(t, answer.Body.Close())
+			require.NoError(t, response.Body.Close())
 		}
 		cancel()
 		return req, err
@@ -92,9 +92,9 @@ func TestWhatEndsAfterItsTokenIsNotSent(t *testing.T) {
 	require.True(t, notifyq.IsNotSent(err), "%v", err)
 }
 
-func TestRowOfAnAnswer(t *testing.T) {
+func TestRowOfAResponse(t *testing.T) {
 	t.Parallel()
-	table := Answers{
+	table := Responses{
 		{Status: "409", Later: true}, {Status: "5xx", After: 23 * time.Hour}, {Status: "200", Codes: "9"}, {Status: "409, 5xx"}, {Status: Others},
 	}
 	now := time.Now()
@@ -119,7 +119,7 @@ func TestRowOfAnAnswer(t *testing.T) {
 	require.Equal(t, 3, table.Row(500, "", notifyq.Delivery{}, now), "a delivery without a first attempt")
 }
 
-func TestRequestThatCanNotBeMadeTellsNothing(t *testing.T) {
+func TestBuildErrorLeaksNothing(t *testing.T) {
 	t.Parallel()
 	_, err := PostJSON(t.Context(), "https://vendor.example", json.RawMessage(`{"canary`))
 	require.EqualError(t, err, "cannot build the request")
@@ -129,11 +129,11 @@ func TestRequestThatCanNotBeMadeTellsNothing(t *testing.T) {
 
 func TestWaitThatTheBodyAsksFor(t *testing.T) {
 	t.Parallel()
-	api := New("vendor", Answers{{Status: Others, Outcome: Slowed}}, func(http.Header, []byte) (id, code string) { return "", "" })
+	api := New("vendor", Responses{{Status: Others, Outcome: Throttled}}, func(http.Header, []byte) (id, code string) { return "", "" })
 	api.WaitInBody = func(body []byte) time.Duration { return time.Duration(len(body)) * time.Hour }
 	for body, want := range map[string]time.Duration{"": time.Second, "ab": 2 * time.Hour, strings.Repeat("a", 30): 24 * time.Hour} {
-		answer := &http.Response{StatusCode: 429, Header: http.Header{"Retry-After": {"1"}}, Body: io.NopCloser(strings.NewReader(body))}
-		_, err := api.Judge(answer, notifyq.Delivery{}, time.Now())
+		response := &http.Response{StatusCode: 429, Header: http.Header{"Retry-After": {"1"}}, Body: io.NopCloser(strings.NewReader(body))}
+		_, err := api.Classify(response, notifyq.Delivery{}, time.Now())
 		wait, _ := notifyq.RetryDelay(err)
 		require.Equal(t, want, wait)
 	}

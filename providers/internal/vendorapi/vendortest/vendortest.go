@@ -18,7 +18,7 @@ import (
 	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
 
-// Recorded is an answer as the vendor documents it.
+// Recorded is a response as the vendor documents it.
 type Recorded struct {
 	Status int
 	Header http.Header
@@ -30,13 +30,13 @@ type Recorded struct {
 	// Outcome is what has to follow.
 	Outcome vendorapi.Outcome
 	// Want is the expected ProviderID, or the error text without the vendor's name.
-	Told string
+	Want string
 	// Wait is the expected retry delay.
 	Wait time.Duration
 }
 
-// Answers delivers d once for each answer, over a real connection. Every row of the table has to be met by one of them.
-func Answers(t *testing.T, api *vendorapi.API, open func(url string) (notifyq.Provider, error), d notifyq.Delivery, all []Recorded) {
+// Responses delivers d once for each response, over a real connection. Every row of the table has to be met by one of them.
+func Responses(t *testing.T, api *vendorapi.API, open func(url string) (notifyq.Provider, error), d notifyq.Delivery, all []Recorded) {
 	t.Helper()
 	met := map[int]bool{}
 	for _, r := range all {
@@ -56,14 +56,14 @@ func Answers(t *testing.T, api *vendorapi.API, open func(url string) (notifyq.Pr
 		receipt, err := p.Deliver(t.Context(), d)
 		r.compare(t, api.Name, receipt, err)
 		_, code := api.Read(r.Header, []byte(r.Body))
-		row := api.Answers.Row(r.Status, code, d, time.Now())
-		if met[row] = true; api.Answers[row].Outcome != r.Outcome {
-			t.Errorf("%d %s: the table gives %q, want %q", r.Status, r.Body, api.Answers[row].Outcome, r.Outcome)
+		row := api.Responses.Row(r.Status, code, d, time.Now())
+		if met[row] = true; api.Responses[row].Outcome != r.Outcome {
+			t.Errorf("%d %s: the table gives %q, want %q", r.Status, r.Body, api.Responses[row].Outcome, r.Outcome)
 		}
 		server.CloseClientConnections()
 		server.Close()
 	}
-	for i, a := range api.Answers {
+	for i, a := range api.Responses {
 		if !met[i] {
 			t.Errorf("row %s %s has no recorded response, or an earlier row shadows it", a.Status, a.Codes)
 		}
@@ -72,14 +72,14 @@ func Answers(t *testing.T, api *vendorapi.API, open func(url string) (notifyq.Pr
 
 func (r Recorded) compare(t *testing.T, name string, receipt notifyq.Receipt, err error) {
 	t.Helper()
-	told := receipt.ProviderID
+	got := receipt.ProviderID
 	if err != nil {
-		told = strings.TrimPrefix(err.Error(), name+": ")
+		got = strings.TrimPrefix(err.Error(), name+": ")
 	}
-	if told != r.Told {
-		t.Errorf("%d %s: got %q, want %q", r.Status, r.Body, told, r.Told)
+	if got != r.Want {
+		t.Errorf("%d %s: got %q, want %q", r.Status, r.Body, got, r.Want)
 	}
-	if strings.Contains(told, notifyqtest.Canary) {
+	if strings.Contains(got, notifyqtest.Canary) {
 		t.Errorf("%d: the error repeats the vendor's message", r.Status)
 	}
 	if wait, _ := notifyq.RetryDelay(err); wait != r.Wait {
@@ -106,10 +106,10 @@ func fits(o vendorapi.Outcome, err error) bool {
 }
 
 // Documented checks that the page contains the table and that docs/providers.md links to the page.
-func Documented(t *testing.T, page, who string, answers vendorapi.Answers) {
+func Documented(t *testing.T, page, who string, responses vendorapi.Responses) {
 	t.Helper()
 	text, _ := os.ReadFile("../../docs/providers/" + page) // one that does not exist lacks the table, too
-	if table := answers.Markdown(who); !strings.Contains(string(text), "\n"+table+"\n") {
+	if table := responses.Markdown(who); !strings.Contains(string(text), "\n"+table+"\n") {
 		t.Errorf("docs/providers/%s lacks this table:\n%s", page, table)
 	}
 	if all, _ := os.ReadFile("../../docs/providers.md"); !strings.Contains(string(all), "](providers/"+page+")") {

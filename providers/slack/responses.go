@@ -15,21 +15,21 @@ const (
 )
 
 // responses is matched in order; the first matching row applies. docs/providers/slack.md shows the same table.
-var answers = vendorapi.Answers{
+var responses = vendorapi.Responses{
 	{Status: "2xx", Codes: accepted, Outcome: vendorapi.Accepted, Why: "`ts` becomes the `ProviderID`; a webhook has none", Source: method},
-	{Status: "2xx", Codes: "ratelimited, rate_limited", Outcome: vendorapi.Slowed, Why: "too many messages", Source: method},
+	{Status: "2xx", Codes: "ratelimited, rate_limited", Outcome: vendorapi.Throttled, Why: "too many messages", Source: method},
 	{
 		Status: "2xx", Codes: "not_authed, invalid_auth, account_inactive, token_revoked, token_expired, no_permission, missing_scope, not_allowed_token_type, " +
 			"access_denied, ekm_access_denied, team_access_not_granted", Outcome: vendorapi.Misconfigured, Why: "invalid token or missing permissions", Source: method,
 	},
-	{Status: "2xx", Codes: "service_unavailable, team_added_to_org, org_login_required", Outcome: vendorapi.Away, Why: "Slack is unavailable, or the workspace is being migrated", Source: method},
-	{Status: "2xx", Codes: "request_timeout", Outcome: vendorapi.Repeated, Why: "the request was truncated", Source: method},
+	{Status: "2xx", Codes: "service_unavailable, team_added_to_org, org_login_required", Outcome: vendorapi.ServerError, Why: "Slack is unavailable, or the workspace is being migrated", Source: method},
+	{Status: "2xx", Codes: "request_timeout", Outcome: vendorapi.Retried, Why: "the request was truncated", Source: method},
 	{Status: "2xx", Codes: "internal_error, fatal_error, unreadable", Outcome: vendorapi.Ambiguous, Why: "the request may have partly succeeded", Source: method},
 	{Status: "2xx", Outcome: vendorapi.Permanent, Why: "invalid notification or Slack channel: `channel_not_found`, `not_in_channel`, `is_archived`", Source: method},
 	{Status: "401, 403, 410", Outcome: vendorapi.Misconfigured, Why: "the webhook is not allowed to post, or its channel is archived", Source: webhooks},
 	vendorapi.WrongURL,
 	vendorapi.NotProcessed,
-	{Status: "429", Outcome: vendorapi.Slowed, Why: "too many messages", Source: limits},
+	{Status: "429", Outcome: vendorapi.Throttled, Why: "too many messages", Source: limits},
 	{Status: "4xx", Outcome: vendorapi.Permanent, Why: "invalid notification", Source: webhooks},
 	{Status: "5xx", Outcome: vendorapi.Ambiguous, Why: "a retry may send a duplicate", Source: webhooks},
 	vendorapi.NoHTTP,

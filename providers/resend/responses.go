@@ -15,18 +15,18 @@ const (
 )
 
 // responses is matched in order; the first matching row applies. docs/providers/resend.md shows the same table.
-var answers = vendorapi.Answers{
+var responses = vendorapi.Responses{
 	{Status: "2xx", Outcome: vendorapi.Accepted, Why: "`id` becomes the `ProviderID`", Source: "[send](https://resend.com/docs/api-reference/emails/send-email)"},
 	{Status: "400", Codes: "invalid_api_key", Outcome: vendorapi.Misconfigured, Why: "malformed API key, detected from the error message", Source: errorCodes},
 	{Status: "401, 403", Outcome: vendorapi.Misconfigured, Why: "invalid API key or sender domain", Source: errorCodes},
 	{Status: "422", Codes: "invalid_from_address", Outcome: vendorapi.Misconfigured, Why: "invalid sender", Source: errorCodes},
 	vendorapi.WrongURL,
 	vendorapi.NotProcessed,
-	{Status: "409", Codes: "concurrent_idempotent_requests", Outcome: vendorapi.Repeated, Why: "the previous attempt is still being processed", Source: keys},
+	{Status: "409", Codes: "concurrent_idempotent_requests", Outcome: vendorapi.Retried, Why: "the previous attempt is still being processed", Source: keys},
 	{Status: "429", Codes: "daily_quota_exceeded, monthly_quota_exceeded", Outcome: vendorapi.Misconfigured, Why: "the account's quota is used up", Source: limits},
-	{Status: "429", Outcome: vendorapi.Slowed, Why: "per-second rate limit exceeded", Source: limits},
+	{Status: "429", Outcome: vendorapi.Throttled, Why: "per-second rate limit exceeded", Source: limits},
 	{Status: "4xx", Outcome: vendorapi.Permanent, Why: "invalid notification, or the key was already used for a different request", Source: errorCodes + "; " + keys},
 	{Status: "5xx", After: forgotten, Outcome: vendorapi.Ambiguous, Why: "idempotency keys expire after 24 h", Source: keys},
-	{Status: "5xx", Outcome: vendorapi.Away, Why: "the idempotency key prevents a duplicate", Source: errorCodes + "; " + keys},
+	{Status: "5xx", Outcome: vendorapi.ServerError, Why: "the idempotency key prevents a duplicate", Source: errorCodes + "; " + keys},
 	vendorapi.NoHTTP,
 }

@@ -44,7 +44,7 @@ func TestStatusDecidesOutcome(t *testing.T) {
 		},
 	} {
 		for _, code := range codes {
-			url, conns := rawServer(t, answering(func(c net.Conn) {
+			url, conns := rawServer(t, responding(func(c net.Conn) {
 				_, _ = fmt.Fprintf(c, "HTTP/1.1 %d Whatever\r\nContent-Length: 0\r\n\r\n", code)
 			}))
 			err := send(t, newPublisher(t, url), newEvent("x"))
@@ -53,9 +53,9 @@ func TestStatusDecidesOutcome(t *testing.T) {
 			if err == nil {
 				continue
 			}
-			var answer *AnswerError
-			require.ErrorAs(t, err, &answer)
-			require.Equal(t, AnswerError{Status: code}, *answer)
+			var response *AnswerError
+			require.ErrorAs(t, err, &response)
+			require.Equal(t, AnswerError{Status: code}, *response)
 			require.Contains(t, err.Error(), fmt.Sprintf("webhook: %d", code))
 			require.NotContains(t, err.Error(), "Whatever")
 		}
@@ -93,7 +93,7 @@ func TestRedirectsAreNotFollowed(t *testing.T) {
 	require.Zero(t, conns.Load())
 }
 
-func TestRetryAfterOfAnswers(t *testing.T) {
+func TestRetryAfterOfResponses(t *testing.T) {
 	t.Parallel()
 	var code atomic.Int64
 	s := newSink(t, nil, func(w http.ResponseWriter, _ *http.Request) {
@@ -119,7 +119,7 @@ func TestRetryAfterOfAnswers(t *testing.T) {
 	require.NoError(t, send(t, p, newEvent("x")))
 }
 
-func TestTextOfAnswers(t *testing.T) {
+func TestTextOfResponses(t *testing.T) {
 	t.Parallel()
 	for raw, want := range map[string]string{
 		"":                                  "",
@@ -140,17 +140,17 @@ func TestTextOfAnswers(t *testing.T) {
 			_, _ = io.WriteString(w, raw)
 		})
 		err := send(t, newPublisher(t, s.url), newEvent("{}"))
-		var answer *AnswerError
-		require.ErrorAs(t, err, &answer)
-		require.Equal(t, want, answer.Text, "%.50q", raw)
-		require.LessOrEqual(t, len(answer.Text), maxTextBytes)
-		require.True(t, utf8.ValidString(answer.Text))
-		require.Equal(t, -1, strings.IndexFunc(answer.Text, unicode.IsControl))
+		var response *AnswerError
+		require.ErrorAs(t, err, &response)
+		require.Equal(t, want, response.Text, "%.50q", raw)
+		require.LessOrEqual(t, len(response.Text), maxTextBytes)
+		require.True(t, utf8.ValidString(response.Text))
+		require.Equal(t, -1, strings.IndexFunc(response.Text, unicode.IsControl))
 		require.NotContains(t, err.Error(), "hush")
 	}
 }
 
-func TestAnswersAreNotDecompressed(t *testing.T) {
+func TestResponsesAreNotDecompressed(t *testing.T) {
 	t.Parallel()
 	// A gzip stream of zeros is itself mostly zeros.
 	bomb := append([]byte{0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 2, 3}, make([]byte, 1<<20)...)
@@ -209,10 +209,9 @@ func TestEchoes(t *testing.T) {
 	} {
 		require.Equal(t, c.want, withoutEchoes([]byte(c.text), []byte(c.source)), "%+v", c)
 	}
-	large := strings.Repeat("0123456789abcdef", 1<<16) // a megabyte, in a moment
-	start := time.Now()
-	require.Equal(t, "x[…]y", withoutEchoes([]byte("x"+large[:4000]+"y"), []byte(large)))
-	require.Less(t, time.Since(start), 2*time.Second)
+	// With a megabyte on each side, a quadratic search would not finish.
+	large, other := strings.Repeat("0123456789abcdef", 1<<16), strings.Repeat("fedcba9876543210", 1<<16)
+	require.Equal(t, "x[…]y"+other, withoutEchoes([]byte("x"+large[:4000]+"y"+other), []byte(large)))
 }
 
 func FuzzEchoes(f *testing.F) {
@@ -232,14 +231,14 @@ func FuzzEchoes(f *testing.F) {
 	})
 }
 
-// The next request finds a new connection after a bad answer, and the old one after a good one.
-func TestConnectionIsNotUsedAgainAfterABadAnswer(t *testing.T) {
+// The next request finds a new connection after a bad response, and the old one after a good one.
+func TestConnectionIsNotUsedAgainAfterABadResponse(t *testing.T) {
 	t.Parallel()
 	server, client := certificate(t)
 	for what, body := range map[string]string{"nothing": "", "little": "no", "much": strings.Repeat("no", 5000)} {
 		for _, secured := range []bool{false, true} {
 			var requests atomic.Int64
-			answer := func(w http.ResponseWriter, _ *http.Request) {
+			response := func(w http.ResponseWriter, _ *http.Request) {
 				if requests.Add(1)%2 == 0 {
 					w.WriteHeader(http.StatusInternalServerError)
 				}
@@ -250,10 +249,10 @@ func TestConnectionIsNotUsedAgainAfterABadAnswer(t *testing.T) {
 			if secured {
 				tlsConfig := server.Clone()
 				tlsConfig.NextProtos = []string{"http/1.1"}
-				s = newSink(t, tlsConfig, answer)
+				s = newSink(t, tlsConfig, response)
 				p = newPublisher(t, s.url, func(cfg *Config) { cfg.TLS = client })
 			} else {
-				s = newSink(t, nil, answer)
+				s = newSink(t, nil, response)
 				p = newPublisher(t, s.url)
 			}
 			for i := range 20 {
@@ -266,7 +265,7 @@ func TestConnectionIsNotUsedAgainAfterABadAnswer(t *testing.T) {
 }
 
 // What others have under way at that moment is not disturbed, and nothing is sent twice.
-func TestBadAnswersDisturbNobodyElse(t *testing.T) {
+func TestBadResponsesDoNotAffectOtherRequests(t *testing.T) {
 	t.Parallel()
 	s := newSink(t, nil, func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get(headerTopic) == "bad" {

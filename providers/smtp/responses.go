@@ -14,8 +14,8 @@ type outcome string
 
 const (
 	accepted      outcome = "accepted"
-	repeated      outcome = "retried"
-	slowed        outcome = "throttled"
+	retried       outcome = "retried"
+	throttled     outcome = "throttled"
 	unavailable   outcome = "unavailable"
 	misconfigured outcome = "misconfigured"
 	permanent     outcome = "permanent"
@@ -36,7 +36,7 @@ const (
 //
 // The reply code decides whether to retry. The enhanced code and text identify the cause: message, recipient or
 // account.
-type answer struct {
+type response struct {
 	code     string // codes, or classes such as 4yz. Empty is 4yz and 5yz
 	moment   moment
 	enhanced string   // x.7.28, or x.2.z for all that begin so
@@ -60,7 +60,7 @@ const (
 )
 
 // responses is matched in order; the first matching row applies. docs/providers/smtp.md shows the same table.
-var answers = []answer{
+var responses = []response{
 	// The account: its quota, its credit, its sender, or that it is blocked.
 	{texts: []string{
 		"daily message quota exceeded", "email address is not verified", "is not authorized to perform",
@@ -97,37 +97,37 @@ var answers = []answer{
 	},
 
 	// Rate limits. A per-recipient limit does not throttle the channel.
-	{code: "4yz", enhanced: "x.7.28", texts: []string{"unusual rate", "peak smtp relay limit"}, outcome: slowed, source: gmail},
-	{code: "432", outcome: slowed, source: submission},
+	{code: "4yz", enhanced: "x.7.28", texts: []string{"unusual rate", "peak smtp relay limit"}, outcome: throttled, source: gmail},
+	{code: "432", outcome: throttled, source: submission},
 	{
 		code: "4yz", enhanced: "x.1.z, x.2.z", texts: []string{"greylist", "graylist", "receiving mail", "receiving email"},
-		outcome: repeated, source: "RFC 3463, 3.2, 3.3; RFC 6647; " + gmail,
+		outcome: retried, source: "RFC 3463, 3.2, 3.3; RFC 6647; " + gmail,
 	},
-	{code: "4yz", enhanced: "x.4.5", outcome: slowed, source: "RFC 3463, 3.5"},
+	{code: "4yz", enhanced: "x.4.5", outcome: throttled, source: "RFC 3463, 3.5"},
 	{code: "4yz", texts: []string{
 		"too many", "too much", "too fast", "too quickly", "too frequent", "rate limit", "rate exceeded", "concurrent connections",
 		"throttl", "server busy",
-	}, outcome: slowed, source: amazonSES + "; " + microsoft + "; " + fieldManual},
+	}, outcome: throttled, source: amazonSES + "; " + microsoft + "; " + fieldManual},
 
 	// All else.
 	{code: "4yz", moment: beforeMail, outcome: unavailable, source: "RFC 5321, 3.1, 4.2.1"},
 	{code: "5yz", moment: beforeMail, outcome: misconfigured, source: "RFC 5321, 3.1, 4.2.1"},
 	{code: "5yz", moment: toMail, outcome: misconfigured, source: "RFC 5321, 3.3"},
-	{code: "4yz", outcome: repeated, source: "RFC 5321, 4.2.1"},
+	{code: "4yz", outcome: retried, source: "RFC 5321, 4.2.1"},
 	{code: "5yz", outcome: permanent, source: "RFC 5321, 4.2.1"},
 	{code: "2yz", moment: afterDot, outcome: accepted, source: "RFC 5321, 4.2.1"},
 	{code: others, moment: afterDot, outcome: ambiguous, source: "RFC 5321, 4.2.1"},
-	{code: others, outcome: repeated, source: "RFC 5321, 4.2.1"},
+	{code: others, outcome: retried, source: "RFC 5321, 4.2.1"},
 }
 
 const others = "any other"
 
 // outcomeOf looks a reply up.
 func outcomeOf(reply *ReplyError, when moment) outcome {
-	return answers[slices.IndexFunc(answers, func(a answer) bool { return a.fits(reply, when) })].outcome
+	return responses[slices.IndexFunc(responses, func(a response) bool { return a.fits(reply, when) })].outcome
 }
 
-func (a answer) fits(reply *ReplyError, when moment) bool {
+func (a response) fits(reply *ReplyError, when moment) bool {
 	if a.moment != "" && a.moment != when || !a.fitsCode(strconv.Itoa(reply.Code)) {
 		return false
 	}
@@ -139,7 +139,7 @@ func (a answer) fits(reply *ReplyError, when moment) bool {
 		slices.ContainsFunc(a.texts, func(part string) bool { return strings.Contains(text, part) })
 }
 
-func (a answer) fitsCode(code string) bool {
+func (a response) fitsCode(code string) bool {
 	class := code[:1] + "yz"
 	switch a.code {
 	case others:
@@ -151,7 +151,7 @@ func (a answer) fitsCode(code string) bool {
 	}
 }
 
-func (a answer) fitsEnhanced(code string) bool {
+func (a response) fitsEnhanced(code string) bool {
 	if code == "" || a.enhanced == "" {
 		return false
 	}
@@ -171,11 +171,11 @@ func (o outcome) mark(err error, wait time.Duration) error {
 		return notifyq.Ambiguous(err)
 	case unavailable:
 		return notifyq.Unavailable(err)
-	case slowed:
+	case throttled:
 		return notifyq.SlowDown(err, wait)
 	case accepted:
 		return nil
-	case repeated:
+	case retried:
 	}
 	err = notifyq.Rejected(err)
 	if wait > 0 {

@@ -17,11 +17,11 @@ type Outcome string
 const (
 	Accepted Outcome = "accepted"
 	// Retried affects only this job.
-	Repeated Outcome = "retried"
+	Retried Outcome = "retried"
 	// Throttled also lowers the channel's request rate.
-	Slowed Outcome = "throttled"
+	Throttled Outcome = "throttled"
 	// ServerError is safe to retry, because nothing was accepted or an idempotency key prevents a duplicate.
-	Away          Outcome = "retried; throttled if `Retry-After` is set"
+	ServerError   Outcome = "retried; throttled if `Retry-After` is set"
 	Misconfigured Outcome = "misconfigured"
 	Permanent     Outcome = "permanent"
 	Ambiguous     Outcome = "ambiguous"
@@ -31,7 +31,7 @@ const (
 const Others = "any other"
 
 // Response is a row of a vendor's classification table.
-type Answer struct {
+type Response struct {
 	// Status has codes, classes such as 5xx, or Others.
 	Status string
 	// Codes is a comma-separated list of vendor error codes. Empty matches any code.
@@ -48,33 +48,33 @@ type Answer struct {
 
 // Rows that most tables have.
 var (
-	WrongURL = Answer{
+	WrongURL = Response{
 		Status: "3xx, 404, 405", Outcome: Misconfigured, Why: "the URL is wrong; redirects are not followed",
 		Source: "RFC 9110, 15.4, 15.5.5, 15.5.6",
 	}
-	NotProcessed = Answer{
-		Status: "408, 421, 425", Outcome: Repeated, Why: "the request was not processed",
+	NotProcessed = Response{
+		Status: "408, 421, 425", Outcome: Retried, Why: "the request was not processed",
 		Source: "RFC 9110, 15.5.9, 15.5.20; RFC 8470, 5.2",
 	}
-	NoHTTP = Answer{Status: Others, Outcome: Ambiguous, Why: "unexpected HTTP status", Source: "RFC 9110, 15"}
+	NoHTTP = Response{Status: Others, Outcome: Ambiguous, Why: "unexpected HTTP status", Source: "RFC 9110, 15"}
 )
 
 // Responses is matched in order. The last row must match every response.
-type Answers []Answer
+type Responses []Response
 
-func (t Answers) of(status int, code string, d notifyq.Delivery, now time.Time) Outcome {
+func (t Responses) of(status int, code string, d notifyq.Delivery, now time.Time) Outcome {
 	return t[t.Row(status, code, d, now)].Outcome
 }
 
 // Row returns the index of the first matching row.
-func (t Answers) Row(status int, code string, d notifyq.Delivery, now time.Time) int {
-	return slices.IndexFunc(t, func(a Answer) bool {
+func (t Responses) Row(status int, code string, d notifyq.Delivery, now time.Time) int {
+	return slices.IndexFunc(t, func(a Response) bool {
 		return a.fits(status, code) && (!a.Later || d.Attempt > 1) &&
 			(a.After == 0 || !d.FirstAttemptAt.IsZero() && now.Sub(d.FirstAttemptAt) >= a.After)
 	})
 }
 
-func (a Answer) fits(status int, code string) bool {
+func (a Response) fits(status int, code string) bool {
 	if a.Codes != "" && !slices.Contains(strings.Split(a.Codes, ", "), code) {
 		return false
 	}
@@ -85,12 +85,12 @@ func (a Answer) fits(status int, code string) bool {
 }
 
 // list reports whether the table contains code, which is then known not to be personal data.
-func (t Answers) list(code string) bool {
-	return slices.ContainsFunc(t, func(a Answer) bool { return a.Codes != "" && slices.Contains(strings.Split(a.Codes, ", "), code) })
+func (t Responses) list(code string) bool {
+	return slices.ContainsFunc(t, func(a Response) bool { return a.Codes != "" && slices.Contains(strings.Split(a.Codes, ", "), code) })
 }
 
 // Markdown is the table as the documentation shows it.
-func (t Answers) Markdown(who string) string {
+func (t Responses) Markdown(who string) string {
 	var table strings.Builder
 	fmt.Fprintf(&table, "| %s response | Outcome | Meaning | Source |\n|---|---|---|---|\n", who)
 	for _, a := range t {
@@ -116,11 +116,11 @@ func (o Outcome) mark(err error, wait time.Duration) error {
 		return notifyq.Misconfigured(err)
 	case o == Permanent:
 		return notifyq.Permanent(err)
-	case o == Slowed, o == Away && wait > 0:
+	case o == Throttled, o == ServerError && wait > 0:
 		return notifyq.SlowDown(err, wait)
-	case o == Repeated && wait > 0:
+	case o == Retried && wait > 0:
 		return notifyq.RetryAfter(notifyq.Rejected(err), wait) // delays only this job
-	case o == Repeated, o == Away:
+	case o == Retried, o == ServerError:
 		return notifyq.Rejected(err)
 	default:
 		return notifyq.Ambiguous(err)

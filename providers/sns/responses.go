@@ -8,7 +8,7 @@ import (
 const publish = "[Publish](https://docs.aws.amazon.com/sns/latest/api/API_Publish.html)"
 
 // responses is matched in order; the first matching row applies. docs/providers/sns.md shows the same table.
-var answers = vendorapi.Answers{
+var responses = vendorapi.Responses{
 	{Status: "2xx", Outcome: vendorapi.Accepted, Why: "`MessageId` becomes the `ProviderID`", Source: publish},
 	awsapi.Denied,
 	awsapi.Forbidden,
@@ -16,7 +16,7 @@ var answers = vendorapi.Answers{
 	vendorapi.NotProcessed,
 	awsapi.Throttled,
 	{
-		Status: "429", Outcome: vendorapi.Slowed, Why: "too many requests",
+		Status: "429", Outcome: vendorapi.Throttled, Why: "too many requests",
 		Source: "[Throttled](https://docs.aws.amazon.com/sns/latest/api/API_CheckIfPhoneNumberIsOptedOut.html)",
 	},
 	{Status: "4xx", Outcome: vendorapi.Permanent, Why: "invalid notification; `InvalidParameter`: invalid phone number", Source: publish},

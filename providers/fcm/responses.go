@@ -8,15 +8,15 @@ const (
 )
 
 // responses is matched in order; the first matching row applies. docs/providers/fcm.md shows the same table.
-var answers = vendorapi.Answers{
+var responses = vendorapi.Responses{
 	{Status: "2xx", Outcome: vendorapi.Accepted, Why: "`name` becomes the `ProviderID`", Source: "[send](https://firebase.google.com/docs/reference/fcm/rest/v1/projects.messages/send)"},
 	{Status: "404", Codes: "UNREGISTERED", Outcome: vendorapi.Permanent, Why: "the app was uninstalled; delete the token", Source: errorCodes},
 	{Status: "401, 403", Outcome: vendorapi.Misconfigured, Why: "invalid service account; `THIRD_PARTY_AUTH_ERROR`: invalid APNs credentials in Firebase; `SENDER_ID_MISMATCH`: the token belongs to another project", Source: errorCodes},
 	vendorapi.WrongURL,
 	vendorapi.NotProcessed,
-	{Status: "429", Outcome: vendorapi.Slowed, Why: "project or device quota exceeded", Source: errorCodes + "; " + quotas},
+	{Status: "429", Outcome: vendorapi.Throttled, Why: "project or device quota exceeded", Source: errorCodes + "; " + quotas},
 	{Status: "4xx", Outcome: vendorapi.Permanent, Why: "invalid notification", Source: errorCodes},
-	{Status: "503", Outcome: vendorapi.Away, Why: "FCM is overloaded", Source: errorCodes},
+	{Status: "503", Outcome: vendorapi.ServerError, Why: "FCM is overloaded", Source: errorCodes},
 	{Status: "5xx", Outcome: vendorapi.Ambiguous, Why: "a retry may send a duplicate", Source: errorCodes},
 	vendorapi.NoHTTP,
 }

@@ -12,9 +12,9 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// FuzzAnswer: whatever an endpoint answers has exactly one class, read twice the same, and an error that holds nothing of
+// FuzzResponse: every response has exactly one class, read twice the same, and an error that holds nothing of
 // the notification and nothing that is not a code's form.
-func FuzzAnswer(f *testing.F) {
+func FuzzResponse(f *testing.F) {
 	for _, body := range []string{
 		`{"id":"m-1"}`, `{"id":12345678901234567890}`, `{"code":"ann@example.test"}`, `{"code":"ann"}`, `{"code":"rate.limited"}`,
 		`{"code":"a\r\nb"}`, `[]`, ``, `{"id":{},"code":[]}`, "{\"id\":\"\xff\"}", `{"id":"a","ID":"b"}`,
@@ -30,11 +30,11 @@ func FuzzAnswer(f *testing.F) {
 		if status < 100 || status > 999 {
 			t.Skip("net/http lets none through")
 		}
-		answer := func() *http.Response {
+		response := func() *http.Response {
 			return &http.Response{StatusCode: status, Header: http.Header{"Retry-After": {wait}}, Body: io.NopCloser(strings.NewReader(body))}
 		}
-		receipt, err := p.api.Judge(answer(), d, now) //nolint:bodyclose // a text
-		again, same := p.api.Judge(answer(), d, now)  //nolint:bodyclose // a text
+		receipt, err := p.api.Classify(response(), d, now) //nolint:bodyclose // a text
+		again, same := p.api.Classify(response(), d, now)  //nolint:bodyclose // a text
 		require.Equal(t, receipt, again)
 		require.Equal(t, err, same)
 		require.Equal(t, status/100 == 2, err == nil)

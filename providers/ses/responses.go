@@ -13,7 +13,7 @@ const (
 )
 
 // responses is matched in order; the first matching row applies. docs/providers/ses.md shows the same table.
-var answers = vendorapi.Answers{
+var responses = vendorapi.Responses{
 	{Status: "2xx", Outcome: vendorapi.Accepted, Why: "`MessageId` becomes the `ProviderID`", Source: sendEmail},
 	{
 		Status: "400", Codes: "AccountSuspendedException, SendingPausedException, MailFromDomainNotVerifiedException", Outcome: vendorapi.Misconfigured,
@@ -29,8 +29,8 @@ var answers = vendorapi.Answers{
 	vendorapi.WrongURL,
 	vendorapi.NotProcessed,
 	awsapi.Throttled,
-	{Status: "400", Codes: "LimitExceededException", Outcome: vendorapi.Slowed, Why: "account limit exceeded", Source: sendEmail},
-	{Status: "429", Outcome: vendorapi.Slowed, Why: "sending rate or daily quota exceeded", Source: sendEmail},
+	{Status: "400", Codes: "LimitExceededException", Outcome: vendorapi.Throttled, Why: "account limit exceeded", Source: sendEmail},
+	{Status: "429", Outcome: vendorapi.Throttled, Why: "sending rate or daily quota exceeded", Source: sendEmail},
 	{Status: "4xx", Outcome: vendorapi.Permanent, Why: "invalid notification", Source: sendEmail},
 	{Status: "5xx", Outcome: vendorapi.Ambiguous, Why: "a retry may send a duplicate", Source: sendEmail},
 	vendorapi.NoHTTP,

@@ -21,13 +21,13 @@ var examples = []struct {
 }{
 	// Amazon SES
 	{".", "454 Throttling failure: Daily message quota exceeded.", misconfigured},
-	{".", "454 Throttling failure: Maximum sending rate exceeded.", slowed},
+	{".", "454 Throttling failure: Maximum sending rate exceeded.", throttled},
 	{".", "554 Message rejected: Email address is not verified. The following identities failed the check in region X", misconfigured},
 	{".", "554 Access denied: User X is not authorized to perform ses:SendRawEmail on resource Y", misconfigured},
 	{".", "554 Message rejected: Sending suspended for this account.", misconfigured},
 	{".", "554 Message rejected: Sending paused for this account.", misconfigured},
-	{"connect", "421 Too many concurrent SMTP connections", slowed},
-	{".", "451 Temporary service failure", repeated},
+	{"connect", "421 Too many concurrent SMTP connections", throttled},
+	{".", "451 Temporary service failure", retried},
 	{"EHLO", "454 Temporary service failure", unavailable},
 	{"RCPT", "530 Authentication required", misconfigured},
 	{".", "552 Message is too long.", permanent},
@@ -37,21 +37,21 @@ var examples = []struct {
 	{"RCPT", "550 Daily user sending limit exceeded", misconfigured},
 	{"RCPT", "550 5.7.1 Daily SMTP relay sending limit exceeded for this customer.", misconfigured},
 	{"RCPT", "550-5.7.1 Invalid credentials\r\n550 5.7.1 for relay", misconfigured},
-	{"RCPT", "450 4.2.1 Peak SMTP relay limit exceeded for customer. This is a temporary error.", slowed},
-	{".", "421-4.7.28 Our system has detected an unusual rate\r\n421 4.7.28 of unsolicited mail", slowed},
-	{".", "421-4.7.0 Our system has detected an unusual\r\n421 4.7.0 rate of unsolicited mail", slowed},
-	{"RCPT", "421 4.4.5 Server busy, try again later.", slowed},
-	{"RCPT", "450 4.2.1 The user you are trying to contact is receiving mail too quickly.", repeated},
-	{"RCPT", "450 User is receiving mail too quickly", repeated},
-	{"RCPT", "452 4.2.2 The recipient's inbox is out of storage space", repeated},
+	{"RCPT", "450 4.2.1 Peak SMTP relay limit exceeded for customer. This is a temporary error.", throttled},
+	{".", "421-4.7.28 Our system has detected an unusual rate\r\n421 4.7.28 of unsolicited mail", throttled},
+	{".", "421-4.7.0 Our system has detected an unusual\r\n421 4.7.0 rate of unsolicited mail", throttled},
+	{"RCPT", "421 4.4.5 Server busy, try again later.", throttled},
+	{"RCPT", "450 4.2.1 The user you are trying to contact is receiving mail too quickly.", retried},
+	{"RCPT", "450 User is receiving mail too quickly", retried},
+	{"RCPT", "452 4.2.2 The recipient's inbox is out of storage space", retried},
 	{"RCPT", "550 5.1.1 The email account that you tried to reach does not exist.", permanent},
 	{".", "550 5.7.26 This mail has been blocked because the sender is unauthenticated.", misconfigured},
 
 	// Microsoft 365
-	{"MAIL", "432 4.3.2 Concurrent connections limit exceeded.", slowed},
-	{".", "432 4.3.2 STOREDRV.ClientSubmit; sender thread limit exceeded", slowed},
-	{".", "451 4.7.500 Server busy. Please try again later", slowed},
-	{".", "451 4.7.650 The mail server [x] has been temporarily rate limited due to IP reputation.", slowed},
+	{"MAIL", "432 4.3.2 Concurrent connections limit exceeded.", throttled},
+	{".", "432 4.3.2 STOREDRV.ClientSubmit; sender thread limit exceeded", throttled},
+	{".", "451 4.7.500 Server busy. Please try again later", throttled},
+	{".", "451 4.7.650 The mail server [x] has been temporarily rate limited due to IP reputation.", throttled},
 	{".", "554 5.2.0 STOREDRV.Submission.Exception:SubmissionQuotaExceededException", misconfigured},
 	{".", "554 5.2.2 mailbox full; STOREDRV.Submission.Exception:QuotaExceededException.MapiExceptionShutoffQuotaExceeded", misconfigured},
 	{".", "554 5.2.0 STOREDRV.Submission.Exception:SendAsDeniedException.MapiExceptionSendAsDenied", misconfigured},
@@ -74,16 +74,16 @@ var examples = []struct {
 	{".", "550 You tried to send to recipient(s) that have been marked as inactive.", permanent},
 
 	// Others
-	{"RCPT", "450 4.2.0 <u@example.test>: Recipient address rejected: Greylisted, see http://postgrey.example", repeated},
-	{"RCPT", "451 4.7.1 Greylisting in action, please come back later", repeated},
-	{"RCPT", "451 You are greylisted, please try again in 300 s.", repeated},
-	{"RCPT", "450 4.7.1 Error: too much mail from 192.0.2.1", slowed},
-	{"connect", "421 4.7.0 mail.example.test Error: too many connections from 192.0.2.1", slowed},
-	{"RCPT", "450 too frequent connects from 192.0.2.1, please try again later.", slowed},
-	{"RCPT", "452 4.1.1 <u@example.test> too many recent messages; Try again later", repeated},
+	{"RCPT", "450 4.2.0 <u@example.test>: Recipient address rejected: Greylisted, see http://postgrey.example", retried},
+	{"RCPT", "451 4.7.1 Greylisting in action, please come back later", retried},
+	{"RCPT", "451 You are greylisted, please try again in 300 s.", retried},
+	{"RCPT", "450 4.7.1 Error: too much mail from 192.0.2.1", throttled},
+	{"connect", "421 4.7.0 mail.example.test Error: too many connections from 192.0.2.1", throttled},
+	{"RCPT", "450 too frequent connects from 192.0.2.1, please try again later.", throttled},
+	{"RCPT", "452 4.1.1 <u@example.test> too many recent messages; Try again later", retried},
 	{"MAIL", "432 4.7.12 A password transition is needed", misconfigured},
 	{"MAIL", "550 5.1.8 Sender address rejected: Domain not found", misconfigured},
-	{"MAIL", "450 4.1.8 Sender address rejected: Domain not found", repeated},
+	{"MAIL", "450 4.1.8 Sender address rejected: Domain not found", retried},
 	{"RCPT", "550 5.1.8 Sender domain not found", misconfigured},
 	{"RCPT", "553 5.7.1 <shop@example.test>: Sender address rejected: not owned by user u", misconfigured},
 	{"RCPT", "554 5.7.1 <u@example.test>: Relay access denied", misconfigured},
@@ -92,7 +92,7 @@ var examples = []struct {
 	{"connect", "421 4.3.2 Service shutting down", unavailable},
 	{"connect", "554 5.7.1 Your host is blocked", misconfigured},
 	{"MAIL", "550 Sender rejected", misconfigured},
-	{"RCPT", "354 what?", repeated},
+	{"RCPT", "354 what?", retried},
 	{".", "251 will forward", accepted},
 	{".", "354 what?", ambiguous},
 }
@@ -127,13 +127,13 @@ func told(err error) outcome {
 	case notifyq.IsUnavailable(err):
 		return unavailable
 	case notifyq.IsRejected(err):
-		return repeated
+		return retried
 	default:
-		return slowed
+		return throttled
 	}
 }
 
-func TestEachAnswerHasAnExample(t *testing.T) {
+func TestEachResponseHasAnExample(t *testing.T) {
 	t.Parallel()
 	found := map[int]bool{}
 	for _, c := range examples {
@@ -144,27 +144,27 @@ func TestEachAnswerHasAnExample(t *testing.T) {
 		_, _, err := textproto.NewReader(bufio.NewReader(strings.NewReader(c.reply + "\r\n"))).ReadResponse(999)
 		reply := replyError(at, err, func(text string) string { return text })
 		require.NotNil(t, reply, c.reply)
-		found[slices.IndexFunc(answers, func(a answer) bool { return a.fits(reply, at.moment(false)) })] = true
+		found[slices.IndexFunc(responses, func(a response) bool { return a.fits(reply, at.moment(false)) })] = true
 	}
-	for i, a := range answers {
+	for i, a := range responses {
 		require.True(t, found[i], "no example, or an earlier row hides %+v", a)
 	}
 }
 
-func TestDocumentationHasTheTableOfAnswers(t *testing.T) {
+func TestDocumentationHasTheTableOfResponses(t *testing.T) {
 	t.Parallel()
 	var table strings.Builder
-	table.WriteString("| the server answers | outcome | source |\n|---|---|---|\n")
-	for _, a := range answers {
+	table.WriteString("| Reply | Outcome | Source |\n|---|---|---|\n")
+	for _, a := range responses {
 		fmt.Fprintf(&table, "| %s | %s | %s |\n", a.inWords(), a.outcome, a.source)
 	}
-	page, err := os.ReadFile("../../docs/providers.md")
+	page, err := os.ReadFile("../../docs/providers/smtp.md")
 	require.NoError(t, err)
-	require.True(t, strings.Contains(string(page), "\n"+table.String()+"\n"), "docs/providers.md lacks this table:\n%s", &table)
+	require.True(t, strings.Contains(string(page), "\n"+table.String()+"\n"), "docs/providers/smtp.md lacks this table:\n%s", &table)
 }
 
 // inWords is what the row asks for.
-func (a answer) inWords() string {
+func (a response) inWords() string {
 	words := a.code
 	if words == "" {
 		words = "4yz, 5yz"

@@ -42,20 +42,20 @@ func (e *AnswerError) Error() string {
 	return text
 }
 
-// accepted reports whether an answer acknowledges the event, which is settled by its status.
-func accepted(answer *http.Response) bool { return answer.StatusCode/100 == 2 }
+// accepted reports whether a response acknowledges the event, which is settled by its status.
+func accepted(response *http.Response) bool { return response.StatusCode/100 == 2 }
 
-// drain reads the rest of an answer, so that its connection can be used again. A longer one costs the connection.
+// drain reads the rest of a response, so that its connection can be used again. A longer one costs the connection.
 func drain(body io.Reader) { _, _ = io.Copy(io.Discard, io.LimitReader(body, maxDrainBytes)) }
 
-// refusal reads an answer that is not a 2xx and gives it its class.
-func (p *Publisher) refusal(answer *http.Response, e notifyq.Event, now time.Time) error {
-	found := &AnswerError{Status: answer.StatusCode}
-	if answer.StatusCode != http.StatusSwitchingProtocols { // which has no body, but the connection
-		found.Text = p.text(answer.Body, e)
+// refusal reads a response that is not a 2xx and gives it its class.
+func (p *Publisher) refusal(response *http.Response, e notifyq.Event, now time.Time) error {
+	found := &AnswerError{Status: response.StatusCode}
+	if response.StatusCode != http.StatusSwitchingProtocols { // which has no body, but the connection
+		found.Text = p.text(response.Body, e)
 	}
 	var err error
-	switch answer.StatusCode {
+	switch response.StatusCode {
 	case http.StatusGone:
 		return notifyq.Gone(found)
 	case http.StatusBadGateway, http.StatusGatewayTimeout:
@@ -63,7 +63,7 @@ func (p *Publisher) refusal(answer *http.Response, e notifyq.Event, now time.Tim
 	default:
 		err = notifyq.Rejected(found)
 	}
-	if wait := retryafter.Of(answer.Header, now); wait > 0 {
+	if wait := retryafter.Of(response.Header, now); wait > 0 {
 		return notifyq.RetryAfter(err, wait)
 	}
 	return err

@@ -13,7 +13,7 @@ import (
 )
 
 // One status of each that a row lists, in the first attempt and in the second.
-func TestEachAnswerHasItsOutcome(t *testing.T) {
+func TestEachResponseHasItsOutcome(t *testing.T) {
 	t.Parallel()
 	covered := map[int]bool{}
 	for status, want := range map[int][2]string{
@@ -25,7 +25,7 @@ func TestEachAnswerHasItsOutcome(t *testing.T) {
 		408: {"transient", "transient"}, 421: {"transient", "transient"},
 		423: {"transient", "transient"}, 425: {"transient", "transient"},
 		409: {"permanent", "transient"},
-		429: {"slowed", "slowed"},
+		429: {"throttled", "throttled"},
 		400: {"permanent", "permanent"}, 410: {"permanent", "permanent"}, 422: {"permanent", "permanent"},
 		500: {"transient", "transient"}, 503: {"transient", "transient"}, 504: {"transient", "transient"},
 		600: {"ambiguous", "ambiguous"},
@@ -36,24 +36,24 @@ func TestEachAnswerHasItsOutcome(t *testing.T) {
 			d.Attempt = i + 1
 			_, err := p.Deliver(t.Context(), d)
 			require.Equal(t, class, classOrSlowed(err), "%d to attempt %d", status, d.Attempt)
-			covered[answers.Row(status, "", d, time.Now())] = true
+			covered[responses.Row(status, "", d, time.Now())] = true
 		}
 	}
-	require.Len(t, covered, len(answers), "a row without an example, or one that an earlier row hides")
+	require.Len(t, covered, len(responses), "a row without an example, or one that an earlier row hides")
 }
 
-// classOrSlowed tells an answer that asks for fewer calls from one that is only to be repeated.
+// classOrSlowed tells a response that asks for fewer calls from one that is only to be repeated.
 func classOrSlowed(err error) string {
 	if err != nil && notifyq.IsTransient(err) && !notifyq.IsRejected(err) {
-		return "slowed"
+		return "throttled"
 	}
 	return class(err)
 }
 
-func TestDocumentationHasTheTableOfAnswers(t *testing.T) {
+func TestDocumentationHasTheTableOfResponses(t *testing.T) {
 	t.Parallel()
-	table := answers.Markdown("the gateway")
-	page, err := os.ReadFile("../../docs/providers.md")
+	table := responses.Markdown("Gateway")
+	page, err := os.ReadFile("../../docs/providers/http.md")
 	require.NoError(t, err)
-	require.True(t, strings.Contains(string(page), "\n"+table+"\n"), "docs/providers.md lacks this table:\n%s", table)
+	require.True(t, strings.Contains(string(page), "\n"+table+"\n"), "docs/providers/http.md lacks this table:\n%s", table)
 }
