@@ -14,7 +14,7 @@ func TestAChangeNeedsAReason(t *testing.T) {
 	responses := map[string]string{"POST /channels/SMS/pause": `{"channel":"SMS","paused":true}`}
 	api := newFake(t, responses)
 	require.Equal(t, exitUsage, api.run(t, "pause", "SMS").code)
-	require.Equal(t, exitUsage, api.interactive(t, "\n", "pause", "SMS").code, "an empty answer is none")
+	require.Equal(t, exitUsage, api.interactive(t, "\n", "pause", "SMS").code, "an empty reason is rejected")
 	require.Empty(t, api.requests())
 	got := api.interactive(t, "the provider moves\n", "pause", "SMS")
 	require.Equal(t, output{"SMS is paused. To resume: notifyq resume SMS\n", "Reason: ", exitDone}, got)

@@ -32,7 +32,7 @@ const (
 	writer   = "writer-0123456789"
 )
 
-// site is a console behind a proxy that strips a part of the path. Its keys can be taken away.
+// site is a console with revocable keys, behind a proxy that strips a path prefix.
 type site struct {
 	*Config
 	db          *dbtest.DB
@@ -67,7 +67,7 @@ func (s *site) known(context.Context) (auth.Known, error) {
 	return auth.Known{Keys: s.keys, Ever: true}, s.unavailable
 }
 
-// revoke takes all keys away. Where they are held, they hold for up to 5 s more, so the test gets a process that knows nothing.
+// revoke revokes all keys and starts a new server, because a running one caches keys for up to 5 s.
 func (s *site) revoke(t *testing.T) {
 	t.Helper()
 	s.mu.Lock()
@@ -222,7 +222,7 @@ func TestEveryProcessOpensTheCookie(t *testing.T) {
 	t.Parallel()
 	b := open(t).browser(t)
 	b.signIn(t, operator, "")
-	b.server = b.process(t) // cookies don't tell ports apart
+	b.server = b.process(t) // cookies are shared across ports
 	require.Equal(t, "/x/y/channels", b.get(t, "channels").path)
 }
 
@@ -310,7 +310,7 @@ func TestScopesAndTenantLimitAccess(t *testing.T) {
 func TestSignInReturns503WhenDatabaseIsDown(t *testing.T) {
 	t.Parallel()
 	s := open(t)
-	s.unavailable = errors.New("away")
+	s.unavailable = errors.New("unavailable")
 	b := s.browser(t)
 	for _, a := range []response{b.get(t, "channels"), b.get(t, "signin"), b.signIn(t, operator, "")} {
 		require.Equal(t, http.StatusServiceUnavailable, a.status)

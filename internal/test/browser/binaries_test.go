@@ -70,7 +70,7 @@ func TestSignInFindAndRedrive(t *testing.T) {
 	address := launch(t, folder+"/notifyq-api", environ...)
 	launch(t, folder+"/notifyq-worker", append(environ, "PROVIDER=http", "PROVIDER_URL="+gateway.URL)...)
 
-	// People reach it through a proxy that takes a prefix away.
+	// The browser connects through a proxy that strips a path prefix.
 	proxy := httptest.NewServer(http.StripPrefix("/ops", &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
 		r.SetURL(&url.URL{Scheme: "http", Host: address})
 		r.Out.Host = r.In.Host
