@@ -116,15 +116,15 @@ func TestMissingRightIsNamedWithItsTable(t *testing.T) {
 	grants, err := migrate.Grants("", role)
 	require.NoError(t, err)
 	for revoked, want := range map[string]string{
-		"usage on schema notifyq":                   "USAGE on schema notifyq",
-		"select on notifyq.schema_version":          "SELECT on notifyq.schema_version",
-		"select on notifyq.notification_jobs":       "SELECT on notifyq.notification_jobs",
-		"select on notifyq.notification_queue":      "SELECT on notifyq.notification_queue",
-		"insert on notifyq.notification_attempts":   "INSERT on notifyq.notification_attempts",
-		"update on notifyq.outbox_events":           "UPDATE on notifyq.outbox_events",
-		"delete on notifyq.rate_limit_reservations": "DELETE on notifyq.rate_limit_reservations",
-		"execute on function notifyq.event_id":      "EXECUTE on notifyq.event_id",
-		"insert on notifyq.operations":              "INSERT on notifyq.operations",
+		"usage on schema notifyq":                   "USAGE privilege on schema notifyq",
+		"select on notifyq.schema_version":          "SELECT privilege on notifyq.schema_version",
+		"select on notifyq.notification_jobs":       "SELECT privilege on notifyq.notification_jobs",
+		"select on notifyq.notification_queue":      "SELECT privilege on notifyq.notification_queue",
+		"insert on notifyq.notification_attempts":   "INSERT privilege on notifyq.notification_attempts",
+		"update on notifyq.outbox_events":           "UPDATE privilege on notifyq.outbox_events",
+		"delete on notifyq.rate_limit_reservations": "DELETE privilege on notifyq.rate_limit_reservations",
+		"execute on function notifyq.event_id":      "EXECUTE privilege on notifyq.event_id",
+		"insert on notifyq.operations":              "INSERT privilege on notifyq.operations",
 	} {
 		exec(t, admin, "%s", grants)
 		exec(t, admin, "revoke execute on all functions in schema notifyq from public; revoke %s from %s", revoked, role)

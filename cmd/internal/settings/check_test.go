@@ -52,7 +52,7 @@ func TestSettingsThatGoTogether(t *testing.T) {
 		{databaseEnv + oauth + " SMTP_URL=smtp://u@h SMTP_REFRESH_TOKEN=canary0123456789", worker, ""},
 		{databaseEnv + oauth + " SMTP_URL=smtp://u:canary@h", worker, "SMTP_URL: must have a user and no password"},
 		{databaseEnv + oauth + " SMTP_URL=smtp://h", worker, "SMTP_URL: must have a user and no password"},
-		{databaseEnv + " PROVIDER=smtp SMTP_FROM=a@b.example SMTP_URL=smtp://canary@h", worker, "SMTP_URL: must include a password beside its user"},
+		{databaseEnv + " PROVIDER=smtp SMTP_FROM=a@b.example SMTP_URL=smtp://canary@h", worker, "SMTP_URL: must include a password for the user"},
 		{databaseEnv + strings.Replace(oauth, "SMTP_CLIENT_ID", "X", 1) + " SMTP_URL=smtp://u@h", worker, "SMTP_CLIENT_ID: is required"},
 		{databaseEnv + strings.Replace(oauth, "SMTP_CLIENT_SECRET", "X", 1) + " SMTP_URL=smtp://u@h", worker, "SMTP_CLIENT_SECRET: is required"},
 		{databaseEnv + strings.Replace(oauth, "SMTP_TOKEN_URL", "X", 1) + " SMTP_URL=smtp://u:p@h", worker, "SMTP_TOKEN_URL: is required with SMTP_CLIENT_ID"},
@@ -61,7 +61,7 @@ func TestSettingsThatGoTogether(t *testing.T) {
 		{databaseEnv + " WEBHOOK_SECRET=" + secret, worker, "WEBHOOK_URL: is required"},
 		{databaseEnv + " WEBHOOK_SECRET=" + secret, api, ""}, // the demo receiver's
 		{"WEBHOOK_SECRET=" + secret, dev, ""},
-		{databaseEnv + " WEBHOOK_SECRET=" + secret + " WEBHOOK_URL=http://127.0.0.1/canary", worker, "WEBHOOK_URL: must not lead outside"},
+		{databaseEnv + " WEBHOOK_SECRET=" + secret + " WEBHOOK_URL=http://127.0.0.1/canary", worker, "WEBHOOK_URL: must point to the public internet, or to a range in WEBHOOK_ALLOW_CIDRS"},
 		{databaseEnv + " WEBHOOK_SECRET=" + secret + " WEBHOOK_URL=http://127.0.0.1/canary WEBHOOK_ALLOW_CIDRS=127.0.0.0/8", worker, ""},
 		{databaseEnv + " WEBHOOK_SECRET=" + secret + " WEBHOOK_URL=canary", worker, "WEBHOOK_URL: must begin with"},
 		{databaseEnv + " HOST=0.0.0.0", worker, ""},

@@ -140,7 +140,7 @@ func (r *Receiver) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	if err != nil {
 		r.logger.WarnContext(req.Context(), "demo.unavailable", "eventId", id, "error", store.Describe(err))
 		w.Header().Set("Retry-After", retryAfter)
-		r.refuse(w, req, http.StatusServiceUnavailable, "the event can't be stored now")
+		r.refuse(w, req, http.StatusServiceUnavailable, "failed to store the event; try again later")
 		return
 	}
 	r.logger.InfoContext(req.Context(), "demo.received", "eventId", id, "redeliveries", redeliveries)
@@ -151,7 +151,7 @@ func (r *Receiver) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 func (r *Receiver) accept(w http.ResponseWriter, req *http.Request) (uuid.UUID, *problem) {
 	if req.Method != http.MethodPost {
 		w.Header().Set("Allow", http.MethodPost)
-		return uuid.Nil, &problem{http.StatusMethodNotAllowed, "events are sent by POST"}
+		return uuid.Nil, &problem{http.StatusMethodNotAllowed, "the method must be POST"}
 	}
 	if kind, _, err := mime.ParseMediaType(req.Header.Get("Content-Type")); err != nil || kind != "application/json" {
 		return uuid.Nil, &problem{http.StatusUnsupportedMediaType, "Content-Type must be application/json"}
