@@ -209,7 +209,9 @@ func (w *Worker) listen(ctx context.Context, own *pgxpool.Pool, notify func(ctx 
 	if w.relay != nil {
 		wake[store.KindEvents] = w.relay.wake
 	}
-	l, wait := dbpool.Listen(ctx, own, listen.Config{Store: w.store, Logger: w.log, Send: notify, Wake: wake, Settled: entry.Hold})
+	l, wait := dbpool.Listen(ctx, own, listen.Config{
+		Store: w.store, Logger: w.log, Send: notify, Wake: wake, Settled: entry.Hold, Times: testmode.Get(&w.cfg).Listener,
+	})
 	w.listener.Store(l)
 	return wait
 }

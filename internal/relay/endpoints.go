@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"time"
@@ -19,8 +20,7 @@ type endpoints struct {
 	byName map[string]*endpoint
 }
 
-// endpointsEvery is how often they are written and read.
-const endpointsEvery = 5 * time.Second
+const defaultEndpointSync = 5 * time.Second
 
 func newEndpoints(r *Relay) *endpoints {
 	shared := &sends{most: r.cfg.Concurrency, only: r.cfg.Only.Name != "", random: r.cfg.Random}
@@ -93,7 +93,7 @@ func (p *endpoints) loop(ctx context.Context) {
 	if p.r.cfg.Endpoint == nil {
 		return
 	}
-	for wait := time.Duration(0); ; wait = timing.Jitter(endpointsEvery, p.r.cfg.Random()) {
+	for wait := time.Duration(0); ; wait = timing.Jitter(cmp.Or(p.r.cfg.EndpointSync, defaultEndpointSync), p.r.cfg.Random()) {
 		if timing.Sleep(ctx, wait); ctx.Err() != nil {
 			return
 		}

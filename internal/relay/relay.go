@@ -76,6 +76,8 @@ type Config struct {
 	Thresholds []int32
 	// MaxPause bounds the pauses of a publisher that is unavailable.
 	MaxPause time.Duration
+	// EndpointSync is how often endpoint state is written and read. The default is 5 s.
+	EndpointSync time.Duration
 }
 
 // Result is what an attempt came to.

@@ -6,9 +6,10 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq/internal/engine"
+	"github.com/notifyq/notifyq/internal/postgres/listen"
 )
 
-// Options override parts of a worker. The zero value overrides nothing.
+// Options override parts of a worker or relay. The zero value overrides nothing.
 type Options struct {
 	// Retry wraps the configured retry policy.
 	Retry func(engine.RetryPolicy) engine.RetryPolicy
@@ -20,18 +21,28 @@ type Options struct {
 	Cooldown time.Duration
 	// RecoveryGrace is how long recovery waits after a database outage.
 	RecoveryGrace time.Duration
+	// Listener overrides the timeouts of a worker's LISTEN connection.
+	Listener listen.Times
+	// EndpointSync is how often a relay synchronizes endpoint state with the database.
+	EndpointSync time.Duration
 }
 
-// Slot is embedded in notifyq.WorkerConfig. It exports no field or method, so it is invisible to users.
-type Slot struct{ options Options }
+// Slot is embedded in notifyq.WorkerConfig and notifyq.RelayConfig. It exports no field or method, so it is invisible
+// to users. The pointer keeps RelayConfig comparable.
+type Slot struct{ options *Options }
 
 func (s *Slot) slot() *Slot { return s }
 
-// Config is implemented by *notifyq.WorkerConfig.
+// Config is implemented by *notifyq.WorkerConfig and *notifyq.RelayConfig.
 type Config interface{ slot() *Slot }
 
 // Set replaces the options of cfg.
-func Set(cfg Config, o Options) { cfg.slot().options = o }
+func Set(cfg Config, o Options) { cfg.slot().options = &o }
 
 // Get returns the options of cfg.
-func Get(cfg Config) Options { return cfg.slot().options }
+func Get(cfg Config) Options {
+	if o := cfg.slot().options; o != nil {
+		return *o
+	}
+	return Options{}
+}

@@ -116,7 +116,7 @@ func startShared() (*devdb.Server, *pgxpool.Pool, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	admin, err := connect(ctx, server.URL())
+	admin, err := connect(ctx, server.URL(), withoutJIT)
 	if err == nil {
 		err = checkMajor(ctx, admin)
 	}
@@ -160,11 +160,17 @@ func (b *binary) stop() error {
 	return errors.Join(err, b.server.Stop())
 }
 
-func connect(ctx context.Context, url string) (*pgxpool.Pool, error) {
+// withoutJIT keeps the server from compiling check_invariants(), which takes longer than running it.
+func withoutJIT(cfg *pgxpool.Config) { cfg.ConnConfig.RuntimeParams["jit"] = "off" }
+
+func connect(ctx context.Context, url string, edits ...func(*pgxpool.Config)) (*pgxpool.Pool, error) {
 	cfg, err := pgxpool.ParseConfig(url)
 	if err != nil {
 		return nil, errors.New("the database's URL is not a connection string") // which holds a password
 	}
 	cfg.MaxConns = maxConns
+	for _, edit := range edits {
+		edit(cfg)
+	}
 	return pgxpool.NewWithConfig(ctx, cfg)
 }

@@ -24,7 +24,7 @@ import (
 const patience = 2 * time.Minute
 
 // poll is how often a wait looks where nothing gives a signal.
-const poll = 20 * time.Millisecond
+const poll = 30 * time.Millisecond
 
 // bundle is what a test needs: a schema of its own, a client on it, and the log of all that works there.
 type bundle struct {

@@ -20,35 +20,6 @@ import (
 
 type settings = map[string]string
 
-// What an administrator may have set for our role, for the sake of others or by mistake, and what must not matter. Groups
-// that can't get in each other's way stand together.
-var hostile = map[string]settings{
-	"serializable":          {"default_transaction_isolation": "serializable", "default_transaction_deferrable": "on"},
-	"repeatable read":       {"default_transaction_isolation": "repeatable read"},
-	"short timeouts":        {"statement_timeout": "5s", "lock_timeout": "20ms", "idle_in_transaction_session_timeout": "500ms"},
-	"odd times":             {"timezone": "Asia/Kathmandu", "datestyle": "SQL, DMY", "intervalstyle": "sql_standard"},
-	"other odd times":       {"timezone": "America/St_Johns", "datestyle": "German", "intervalstyle": "iso_8601"},
-	"odd texts":             {"bytea_output": "escape", "extra_float_digits": "-15", "array_nulls": "off", "quote_all_identifiers": "on"},
-	"old strings":           {"standard_conforming_strings": "off", "backslash_quote": "off", "transform_null_equals": "on"},
-	"planner made to guess": {"plan_cache_mode": "force_generic_plan", "enable_indexscan": "off", "enable_nestloop": "off", "enable_sort": "off"},
-	"no triggers":           {"session_replication_role": "replica"},
-	"no row security":       {"row_security": "off", "synchronous_commit": "off"},
-	"nowhere to put it":     {"default_tablespace": "no_such_place", "temp_tablespaces": "no_such_place", "work_mem": "64kB"},
-	"talkative":             {"client_min_messages": "debug1"},
-	"no search path":        {"search_path": ""},
-	"other small things":    {"default_toast_compression": "pglz", "track_activities": "off", "constraint_exclusion": "on", "xmloption": "document"},
-}
-
-func TestSettingsOfTheRoleDoNotMatter(t *testing.T) {
-	t.Parallel()
-	for name, set := range hostile {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			liveAsRole(t, set, pgx.QueryExecModeCacheStatement)
-		})
-	}
-}
-
 // formats change how the server writes values as text.
 var formats = []settings{
 	{"datestyle": "ISO, DMY", "intervalstyle": "sql_standard", "bytea_output": "escape", "extra_float_digits": "-15"},

@@ -18,6 +18,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/engine/testmode"
+	"github.com/notifyq/notifyq/internal/postgres/listen"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
@@ -249,7 +251,7 @@ func (m *muffled) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-func TestWorkerThatHearsNothingPolls(t *testing.T) {
+func TestWorkerPollsWhenNotificationsAreLost(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	name := "deaf-" + b.Schema
@@ -264,6 +266,7 @@ func TestWorkerThatHearsNothingPolls(t *testing.T) {
 	})
 	cfg := b.through(pool).config(accepting())
 	cfg.Client = nil
+	testmode.Set(&cfg, testmode.Options{Listener: listen.Times{Patience: 2 * time.Second}})
 	worker, err := notifyq.NewWorker(pool, cfg)
 	require.NoError(t, err)
 	b.startRun(worker.Run)

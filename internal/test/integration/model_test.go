@@ -78,12 +78,24 @@ type model struct {
 
 func TestStoreFollowsTheModelOfStatesAndFences(t *testing.T) {
 	t.Parallel()
+	followModel(t, false)
+}
+
+// followModel compares the store with the model after each random step. check_invariants() costs more than a step, so
+// it runs only at the end of each sequence unless everyStep is set.
+func followModel(t *testing.T, everyStep bool) {
 	b := newBundle(t)
 	rapid.Check(t, func(r *rapid.T) {
 		m := newModel(b, r)
 		defer m.clear()
+		compare := func(r *rapid.T) {
+			m.compare(r)
+			if everyStep {
+				m.checkInvariants(r)
+			}
+		}
 		r.Repeat(map[string]func(*rapid.T){
-			"":           m.compare,
+			"":           compare,
 			"claim":      m.claim,
 			"renew":      m.renew,
 			"start":      m.start,
@@ -97,6 +109,7 @@ func TestStoreFollowsTheModelOfStatesAndFences(t *testing.T) {
 			"expire":     m.expire,
 			"comeDue":    m.comeDue,
 		})
+		m.checkInvariants(r)
 	})
 }
 
@@ -140,10 +153,14 @@ func (m *model) compare(r *rapid.T) {
 		require.LessOrEqual(r, j.Attempts, j.Max)
 	}
 	require.Equal(r, want, got)
-	var recorded, broken int
-	require.NoError(r, m.b.Pool.QueryRow(m.ctx, m.b.sql(`select (select count(*) from @outbox_events), (select count(*) from @check_invariants())`)).
-		Scan(&recorded, &broken))
+	var recorded int
+	require.NoError(r, m.b.Pool.QueryRow(m.ctx, m.b.sql(`select count(*) from @outbox_events`)).Scan(&recorded))
 	require.Equal(r, events, recorded)
+}
+
+func (m *model) checkInvariants(r *rapid.T) {
+	var broken int
+	require.NoError(r, m.b.Pool.QueryRow(m.ctx, m.b.sql(`select count(*) from @check_invariants()`)).Scan(&broken))
 	require.Zero(r, broken, "invariants")
 }
 

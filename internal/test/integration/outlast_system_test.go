@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/google/uuid"
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
@@ -50,4 +51,27 @@ func TestSystemDeliveryIsCancelledBeforeUnrenewableLeaseExpires(t *testing.T) {
 	require.NoError(t, first.stop())
 	require.Equal(t, job, b.job(id), "what the first one tells comes too late")
 	require.Equal(t, 1, c.times()[id])
+}
+
+// A mail server may take ten minutes for the final dot. Whoever asks again meanwhile sends the mail twice.
+func TestSystemDeliveryThatOutlastsItsLeaseIsMadeOnce(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	ids := []uuid.UUID{b.schedule(), b.schedule(parked)}
+	c, answers := held()
+	b.start(b.outlasting(c, "first", 3*time.Second, time.Minute))
+	for range ids {
+		c.next(t)
+	}
+	second := accepting()
+	b.start(b.outlasting(second, "second", 3*time.Second, time.Minute)) // it recovers all the time
+	claimed := one[time.Time](b, `select min(locked_at) from @notification_queue`)
+	require.Eventually(t, func() bool { return one[bool](b, `select now() > $1::timestamptz + interval '7 seconds'`, claimed) }, patience, poll)
+	answerAll(t, answers, len(ids), nil)
+	for _, id := range ids {
+		require.Equal(t, 1, b.await(id, notifyq.StatusSent).AttemptCount)
+	}
+	requireOnce(t, c, ids)
+	require.Empty(t, second.all())
+	require.Empty(t, b.logs.matching("jobs.recovered", nil))
 }

@@ -4,7 +4,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
@@ -16,29 +15,6 @@ func (b *bundle) outlasting(p notifyq.Provider, id string, lease, timeout time.D
 	cfg.ID, cfg.Lease = id, lease
 	cfg.Providers["EMAIL"] = notifyq.ProviderConfig{Provider: p, Timeout: timeout}
 	return cfg
-}
-
-// A mail server may take ten minutes for the final dot. Whoever asks again meanwhile sends the mail twice.
-func TestDeliveryThatOutlastsItsLeaseIsMadeOnce(t *testing.T) {
-	t.Parallel()
-	b := newBundle(t)
-	ids := []uuid.UUID{b.schedule(), b.schedule(parked)}
-	c, answers := held()
-	b.start(b.outlasting(c, "first", 3*time.Second, time.Minute))
-	for range ids {
-		c.next(t)
-	}
-	second := accepting()
-	b.start(b.outlasting(second, "second", 3*time.Second, time.Minute)) // it recovers all the time
-	claimed := one[time.Time](b, `select min(locked_at) from @notification_queue`)
-	require.Eventually(t, func() bool { return one[bool](b, `select now() > $1::timestamptz + interval '7 seconds'`, claimed) }, patience, poll)
-	answerAll(t, answers, len(ids), nil)
-	for _, id := range ids {
-		require.Equal(t, 1, b.await(id, notifyq.StatusSent).AttemptCount)
-	}
-	requireOnce(t, c, ids)
-	require.Empty(t, second.all())
-	require.Empty(t, b.logs.matching("jobs.recovered", nil))
 }
 
 func TestHungDeliveryIsGivenUpAtItsTimeoutHoweverShortTheLease(t *testing.T) {

@@ -3,12 +3,15 @@ package integration
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/engine/testmode"
+	"github.com/notifyq/notifyq/internal/postgres/listen"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/migrate"
 )
@@ -32,14 +35,17 @@ func TestEverythingWorksThroughPgBouncer(t *testing.T) {
 	}
 }
 
-func TestWorkerThroughPgBouncerFindsOutThatListenBringsNothing(t *testing.T) {
+func TestWorkerBehindPgBouncerFallsBackToPolling(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	pool := openPool(t, dbtest.NewPooler(t, b.URL, 2), func(cfg *pgxpool.Config) {
 		cfg.ConnConfig.DefaultQueryExecMode = pgx.QueryExecModeCacheDescribe
 	})
 	b.client = b.newClient(pool, notifyq.ClientConfig{})
-	b.through(pool).run(accepting())
+	pooled := b.through(pool)
+	cfg := pooled.config(accepting())
+	testmode.Set(&cfg, testmode.Options{Listener: listen.Times{Patience: 2 * time.Second}})
+	pooled.start(cfg)
 	require.Eventually(t, func() bool { return strings.Contains(b.logs.written(), "listener.deaf") }, patience, poll)
 	b.await(b.scheduled(email("k")).ID, notifyq.StatusSent)
 }

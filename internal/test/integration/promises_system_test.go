@@ -155,3 +155,74 @@ func TestSystemAcceptedJobSurvivesCrashWithAsynchronousCommit(t *testing.T) {
 	require.Equal(t, len(ids), b.count(`@notifications where id = any($1::uuid[])`, ids))
 	require.Equal(t, 1, b.count(`@channel_states where paused_at is not null`))
 }
+
+// A guarded database is left as it is, and whoever wants to write is told. When the guard is lifted everything goes on, on the same
+// connections where it was the server's, and on new ones where it was the role's.
+func TestSystemReadOnlyDefaultIsRespected(t *testing.T) {
+	t.Parallel()
+	for name, guard := range map[string]struct{ set, lift string }{
+		"of the server": {`alter system set default_transaction_read_only = on`, `alter system reset default_transaction_read_only`},
+		"of the database": {
+			`alter database postgres set default_transaction_read_only = on`, `alter database postgres reset default_transaction_read_only`,
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			server := dbtest.NewServer(t)
+			b := bundleOn(t, server.New(t))
+			owner, err := pgx.Connect(t.Context(), b.URL+"&options=-cdefault_transaction_read_only%3Doff")
+			require.NoError(t, err)
+			defer func() { _ = owner.Close(context.WithoutCancel(t.Context())) }()
+			do := func(sql string) {
+				_, err := owner.Exec(t.Context(), sql)
+				require.NoError(t, err)
+				_, err = owner.Exec(t.Context(), `select pg_reload_conf()`)
+				require.NoError(t, err)
+			}
+			c := accepting()
+			b.start(b.config(c))
+			first := b.schedule()
+			b.await(first, notifyq.StatusSent)
+
+			do(guard.set)
+			_, err = owner.Exec(t.Context(), `select pg_terminate_backend(pid) from pg_stat_activity where pid <> pg_backend_pid() and backend_type = 'client backend'`)
+			require.NoError(t, err) // or sessions go on as they began
+			b.Pool.Reset()
+			b.logs.awaitMatch(t, "worker.poll_failed", func(e logEntry) bool {
+				return e.attrs["error"] == "the database is read-only because of default_transaction_read_only (database error 25006)"
+			})
+			for call, err := range map[string]error{
+				"Schedule": func() error { _, err := b.client.Schedule(t.Context(), email("late")); return err }(),
+				"Cancel":   func() error { _, err := b.client.Cancel(t.Context(), first, notifyq.Operation{}); return err }(),
+				"Pause":    b.client.PauseChannel(t.Context(), "SMS", notifyq.Operation{}),
+			} {
+				require.ErrorContains(t, err, "read-only", call)
+			}
+			require.Equal(t, 1, b.count(`@notifications`))
+
+			do(guard.lift)
+			late := email("late")
+			require.Eventually(t, func() bool {
+				_, err := b.client.Schedule(t.Context(), late)
+				return err == nil
+			}, patience, poll)
+			b.awaitCount(notifyq.StatusSent, 2)
+		})
+	}
+}
+
+// A listener that waits is not idle as a forgotten session is.
+func TestSystemListenerSurvivesIdleSessionTimeout(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	short := b.through(b.newPool(with("idle_session_timeout", "3s")))
+	worker := short.listening(accepting(), func(cfg *notifyq.WorkerConfig) { cfg.PollInterval = time.Minute })
+	for range 2 { // sessions that wait as long are ended
+		conn, err := pgx.ConnectConfig(t.Context(), short.Pool.Config().ConnConfig)
+		require.NoError(t, err)
+		_, err = conn.WaitForNotification(t.Context())
+		require.Error(t, err)
+	}
+	require.True(t, worker.Stats().Listening)
+	require.Empty(t, b.logs.matching("listener.lost", nil))
+}

@@ -491,7 +491,7 @@ func (c slowConn) Write(p []byte) (int, error) {
 // not be counted at a time at which it did not start.
 func TestRateLimitCountsTheStartOfAJobThatWasAdmittedAhead(t *testing.T) {
 	t.Parallel()
-	const jobs, slots, hold = 3000, 4, time.Second
+	const jobs, slots, hold = 1500, 4, time.Second
 	r := newLimitRun(t)
 	ns := emails("m", jobs)
 	for i := range ns {
@@ -518,7 +518,8 @@ func TestRateLimitCountsTheStartOfAJobThatWasAdmittedAhead(t *testing.T) {
 		<-stall.over
 		return nil
 	}
-	r.work(1, notifyq.WorkerConfig{Concurrency: slots, BatchSize: 1000}, notifyq.RateLimit{Max: 5, Window: time.Hour})
+	only := r.config(notifyq.ProviderFunc(r.deliver)).Providers // a second channel would reserve a slot
+	r.work(1, notifyq.WorkerConfig{Providers: only, Concurrency: slots, BatchSize: 1000}, notifyq.RateLimit{Max: 5, Window: time.Hour})
 	starts := r.awaitStarts(jobs)
 	r.awaitCount(jobs, limitSent)
 

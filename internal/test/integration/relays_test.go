@@ -112,8 +112,8 @@ func at(p *post, ep notifyq.Endpoint) hub {
 func (b *bundle) relayConfig(p notifyq.Publisher) notifyq.RelayConfig {
 	return notifyq.RelayConfig{
 		Publisher: p, Schema: b.Schema, Client: b.client, Logger: b.logs.logger(),
-		Concurrency: 10, PollInterval: 20 * time.Millisecond, Timeout: patience,
-		ShutdownTimeout: patience, SampleInterval: 100 * time.Millisecond,
+		Concurrency: 10, PollInterval: 50 * time.Millisecond, Timeout: patience,
+		ShutdownTimeout: patience, SampleInterval: 500 * time.Millisecond,
 		Retry: notifyq.RetryPolicy{BaseDelay: time.Millisecond, MaxDelay: 2 * time.Millisecond},
 	}
 }

@@ -1,0 +1,12 @@
+//go:build system
+
+package integration
+
+import (
+	"testing"
+)
+
+func TestSystemInvariantsHoldAfterEveryModelStep(t *testing.T) {
+	t.Parallel()
+	followModel(t, true)
+}

@@ -1,0 +1,41 @@
+//go:build system
+
+package integration
+
+import (
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+)
+
+// In doubt, one event at a time tries whether the receiver is back. The others wait, and that costs them no attempt.
+func TestSystemOpenEndpointCircuitSendsOneProbeAtATime(t *testing.T) {
+	t.Parallel()
+	for name, publisher := range map[string]func(*post) notifyq.Publisher{
+		"the only one":   func(p *post) notifyq.Publisher { return at(p, notifyq.Endpoint{Name: "shop", Concurrency: 10}) },
+		"one of several": func(p *post) notifyq.Publisher { return byTopic(p) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			b := newBundle(t)
+			var back atomic.Bool
+			p := awayUntil(&back, notifyq.Rejected(errSend))
+			ids := b.publish(20)
+			b.relay(publisher(p))
+			last, e := b.next(p), b.next(p)
+			for e.AttemptedAt.Sub(last.AttemptedAt) < 3*time.Second { // until then all are sent again and again
+				last, e = e, b.next(p)
+			}
+			b.awaitEvent(e.ID, func(row eventRow) bool { return row.Failures == e.Attempt })
+			back.Store(true)
+			waiting := b.publish(200)
+			require.Greater(t, b.next(p).AttemptedAt.Sub(e.AttemptedAt), 3*time.Second, "they wait for the next pause to end")
+			b.awaitPublished(append(ids, waiting...)...)
+			require.Zero(t, one[int](b, `select sum(failure_count)::int from @outbox_events where id = any($1)`, waiting))
+		})
+	}
+}
