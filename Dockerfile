@@ -1,9 +1,9 @@
-# One image for all binaries, of nothing but them and the roots of TLS:
+# The image contains the three binaries and the root CA certificates:
 #
 #   docker build -t notifyq --build-arg VERSION=$(git describe --tags --always --dirty) .
 #   docker run --rm notifyq /notifyq-worker -help
 #
-# It is built by BuildKit, the default of Docker 23 and later. -dev is not for the image: it holds no PostgreSQL.
+# Building requires BuildKit, the default since Docker 23. The image has no PostgreSQL server for -dev.
 
 ARG GO_VERSION=1.26
 
@@ -29,19 +29,19 @@ LABEL org.opencontainers.image.title="notifyq" \
       org.opencontainers.image.licenses="Apache-2.0" \
       org.opencontainers.image.version="$VERSION"
 
-# Loopback would be the container's own. The API listens there only if there are API keys, and says so without.
+# Loopback is unreachable from outside the container. On 0.0.0.0, the API requires an API key.
 ENV HOST=0.0.0.0
 EXPOSE 3000
 
-# Numeric, so that Kubernetes can tell that it is not root.
+# A numeric ID lets Kubernetes verify that the user is not root.
 USER 65532:65532
 
-# Give it WORKER_SHUTDOWN_TIMEOUT_MS and 5 s more: docker stop -t 20, for the default.
+# Allow at least WORKER_SHUTDOWN_TIMEOUT_MS plus 5 s for shutdown, for example with docker stop -t 20.
 STOPSIGNAL SIGTERM
 
-# It goes by HOST and PORT, so it does for both binaries. /livez and not /readyz: a process whose database is away waits for
-# it, and would gain nothing by a restart.
+# The check uses HOST and PORT, so it works for both servers. It uses /livez because a restart does not fix a database
+# outage.
 HEALTHCHECK --interval=10s --timeout=4s --start-period=5s --retries=3 CMD ["/notifyq-api", "healthcheck", "/livez"]
 
-# Exec form: the binary itself gets the signal.
+# The exec form delivers signals directly to the binary.
 CMD ["/notifyq-api"]

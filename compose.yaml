@@ -1,4 +1,4 @@
-# The whole system on one machine, to try and to copy from:
+# Runs a demo of the whole system on one machine:
 #
 #   docker compose up --build --wait
 #
@@ -9,21 +9,22 @@
 #
 #   docker compose logs -f worker receiver
 #   docker compose up --wait --scale worker=5
-#   docker compose down       # -v removes the data too
+#   docker compose down       # add -v to delete the data
 #
-# Every secret in here is public. Put your own into the environment or a .env file that is not committed: POSTGRES_PASSWORD
-# (which goes into a URL: letters and digits), API_KEYS, WEBHOOK_SECRET. What is published is published on loopback only.
+# The secrets in this file are public. Override POSTGRES_PASSWORD (letters and digits only, because it is part of a
+# URL), API_KEYS and WEBHOOK_SECRET in the environment or an uncommitted .env file. Ports are published on loopback
+# only.
 
 name: notifyq
 
-# What all of our containers have in common.
+# Settings shared by all notifyq containers.
 x-notifyq: &notifyq
-  image: notifyq:local # built by the service migrate
+  image: notifyq:local # built by the migrate service
   restart: unless-stopped
-  # Process 1 ignores signals that it has no handler for, the second Ctrl-C of an impatient person among them.
+  # Without an init process, PID 1 would ignore unhandled signals such as a second Ctrl-C.
   init: true
-  # Ten seconds to drain, which is WORKER_SHUTDOWN_TIMEOUT_MS and what the API gives to its requests, five to write what
-  # came of it, and some more. Docker's own ten would cut deliveries off, and they would be repeated.
+  # Allows 10 s for draining, 5 s for recording outcomes, and a margin. Docker's default of 10 s could interrupt
+  # deliveries and cause duplicates.
   stop_grace_period: 20s
   read_only: true
   cap_drop: [ALL]
@@ -31,10 +32,10 @@ x-notifyq: &notifyq
 
 x-database-url: &database-url postgres://notifyq:${POSTGRES_PASSWORD:-demoonly}@postgres:5432/notifyq?sslmode=disable
 
-# whsec_ and the base64 of 24 to 64 random bytes: echo whsec_$(openssl rand -base64 32)
+# A secret is whsec_ followed by 24 to 64 random bytes in base64: echo whsec_$(openssl rand -base64 32)
 x-webhook-secret: &webhook-secret ${WEBHOOK_SECRET:-whsec_ZGVtby1vbmx5LXJlcGxhY2UtaXQtMTIzNDU2Nzg5MCE=}
 
-# Not /livez, as in the image: here nothing is restarted for it, and "up --wait" waits for a database with its schema.
+# Checks readiness, so that "up --wait" waits for the schema. Compose does not restart unhealthy containers.
 x-healthcheck: &healthcheck
   test: [CMD, /notifyq-api, healthcheck, /readyz]
   interval: 5s
@@ -46,7 +47,7 @@ services:
   postgres:
     image: postgres:17-alpine
     restart: unless-stopped
-    # terse: the DETAIL of an error quotes rows, and with them recipients and keys.
+    # terse omits error details, which can contain recipients and keys.
     command: [postgres, -c, log_error_verbosity=terse]
     environment:
       POSTGRES_DB: notifyq
@@ -58,7 +59,7 @@ services:
     volumes:
       - postgres:/var/lib/postgresql/data
     healthcheck:
-      # Over TCP: the server that sets up the database listens on its socket only, and goes again.
+      # Uses TCP to skip the temporary initialization server, which listens only on a Unix socket.
       test: [CMD, pg_isready, -q, -h, 127.0.0.1, -U, notifyq, -d, notifyq]
       interval: 2s
       timeout: 3s
@@ -86,10 +87,10 @@ services:
     command: [/notifyq-api]
     environment:
       DATABASE_URL: *database-url
-      HOST: 0.0.0.0 # the container's addresses; for it API_KEYS is required
+      HOST: 0.0.0.0 # requires an API key
       PORT: "3000"
-      # key:tenant:scopes. The first schedules and reads as tenant demo. The second is an operator's: the tenant * is all of
-      # them, and operate is for cancel, retry, pause and enable.
+      # The format is key:tenant:scopes. The first key schedules and reads for the tenant "demo". The second is an
+      # operator key for all tenants.
       API_KEYS: >-
         ${API_KEYS:-demo-key-of-tenant-demo:demo:schedule+read,demo-key-of-operator:*:read+operate}
     ports:
@@ -101,7 +102,7 @@ services:
       migrate:
         condition: service_completed_successfully
 
-  worker: # publishes no port: /readyz and /metrics are for the network of the containers
+  worker: # /readyz and /metrics are reachable only inside the Compose network
     <<: *notifyq
     command: [/notifyq-worker]
     deploy:
@@ -111,15 +112,15 @@ services:
       HOST: 0.0.0.0
       PORT: "3000"
       PROVIDER: mock
-      MOCK_FAILURE_RATE: "0.1" # something to see: one attempt of ten fails, and is repeated
+      MOCK_FAILURE_RATE: "0.1" # fails one attempt in ten to demonstrate retries
       WEBHOOK_URL: http://receiver:3000/webhooks/mock
       WEBHOOK_SECRET: *webhook-secret
-      # Private addresses are refused unless they are named. Docker takes those of its networks from here.
+      # Private addresses are blocked by default. Docker allocates its networks from these ranges.
       WEBHOOK_ALLOW_CIDRS: 172.16.0.0/12,192.168.0.0/16,10.0.0.0/8
     healthcheck: *healthcheck
     depends_on: *migrated
 
-  receiver: # of the workers' webhook, for the demo: it checks signatures and counts repetitions. Yours takes its place
+  receiver: # a demo webhook receiver that verifies signatures and counts duplicates
     <<: *notifyq
     command: [/notifyq-api]
     environment:
@@ -128,7 +129,7 @@ services:
       PORT: "3000"
       DEMO: "true"
       DOCS: "false"
-      API_KEYS: demo-key-that-nobody-uses:demo:read # this one is here for its receiver, which asks for signatures instead
+      API_KEYS: demo-key-that-nobody-uses:demo:read # required to start; the receiver itself uses signatures
       WEBHOOK_SECRET: *webhook-secret
     healthcheck: *healthcheck
     depends_on: *migrated

@@ -1,15 +1,16 @@
-# An example to copy from: kubectl apply -n notifyq -f deploy/kubernetes.yaml
+# Example deployment: kubectl apply -n notifyq -f deploy/kubernetes.yaml
 #
-# It needs a PostgreSQL, the image in a registry of yours, and these, which no file should hold (README.md has the commands):
+# It requires PostgreSQL, the image in your registry, and these objects (see README.md for the commands):
 #
 #   secret notifyq-database    url: postgres://…?sslmode=verify-full&sslrootcert=/etc/notifyq/ca.crt
-#   secret notifyq-migration   url: the same for the role that owns the schema, past any PgBouncer
+#   secret notifyq-migration   url: the schema owner's connection string, bypassing PgBouncer
 #   secret notifyq-api         keys: key:tenant:scope+scope,…
 #   secret notifyq-worker      provider-url, webhook-url, webhook-secret
-#   config map notifyq-ca      ca.crt: who signed the database's certificate
+#   config map notifyq-ca      ca.crt: the CA certificate for the database
 #
-# The Job has the version in its name, since a Job can't be changed. It waits for the database, and nobody has to wait for it:
-# until the schema fits, the others run, answer 503 at /readyz, and go on by themselves. An upgrade is this file with the new version (docs/runbook.md).
+# Jobs are immutable, so the migration Job's name includes the version. Startup order does not matter: the Job waits for
+# the database, and the other pods become ready once the schema is current. To upgrade, apply this file with the new
+# version (see docs/guides/upgrade.md).
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -37,7 +38,7 @@ spec:
           env:
             - name: DATABASE_URL
               valueFrom: {secretKeyRef: {name: notifyq-migration, key: url}}
-            # The role in the url of notifyq-database, which gets its rights here. Leave it out if both urls have the same one.
+            # Grants access to the role in notifyq-database. Omit this if both URLs use the same role.
             - {name: DATABASE_GRANT_TO, value: notifyq_app}
           securityContext:
             allowPrivilegeEscalation: false
@@ -67,7 +68,7 @@ spec:
     metadata:
       labels: {app.kubernetes.io/name: notifyq, app.kubernetes.io/component: api}
     spec:
-      # 5 s of preStop, 10 s for requests that run, and 5 s to spare.
+      # 5 s for preStop, 10 s for running requests, and a 5 s margin.
       terminationGracePeriodSeconds: 25
       automountServiceAccountToken: false
       enableServiceLinks: false
@@ -94,24 +95,24 @@ spec:
             - {name: HOST, value: 0.0.0.0}
             - {name: PORT, value: "3000"}
             - {name: DOCS, value: "false"}
-            - {name: GOMEMLIMIT, value: 450MiB} # Go's own; a little less than the limit below
+            - {name: GOMEMLIMIT, value: 450MiB} # slightly below the container's memory limit
           ports:
             - {name: http, containerPort: 3000}
-          # Restarted only if it does not answer at all. The database is not asked: a restart would not bring it back.
+          # Liveness ignores the database, because a restart does not fix a database outage.
           livenessProbe:
             httpGet: {path: /livez, port: http}
             periodSeconds: 10
             timeoutSeconds: 3
             failureThreshold: 6
-          # Longer than the 1.5 s that it waits for the database.
+          # The timeout must exceed the 1.5 s that /readyz waits for the database.
           readinessProbe:
             httpGet: {path: /readyz, port: http}
             periodSeconds: 5
             timeoutSeconds: 3
             failureThreshold: 2
           lifecycle:
-            # The Service forgets a pod some moments after it was told to stop; until then requests still come. Done by the
-            # kubelet, from Kubernetes 1.30 on: the image holds no sleep.
+            # Keeps serving until the Service stops routing to this pod. The sleep action requires Kubernetes 1.30; the
+            # image has no sleep command.
             preStop: {sleep: {seconds: 5}}
           securityContext:
             allowPrivilegeEscalation: false
@@ -141,7 +142,7 @@ spec:
     metadata:
       labels: {app.kubernetes.io/name: notifyq, app.kubernetes.io/component: worker}
     spec:
-      # WORKER_SHUTDOWN_TIMEOUT_MS and at least 5 s more, or deliveries are cut off and repeated.
+      # At least WORKER_SHUTDOWN_TIMEOUT_MS plus 5 s, or deliveries can be interrupted and repeated.
       terminationGracePeriodSeconds: 30
       automountServiceAccountToken: false
       enableServiceLinks: false
@@ -163,7 +164,7 @@ spec:
           env:
             - name: DATABASE_URL
               valueFrom: {secretKeyRef: {name: notifyq-database, key: url}}
-            - {name: DATABASE_POOL_MAX, value: "3"} # for metrics; beside it 1 for probes, 3 to deliver by, 2 for the webhook
+            - {name: DATABASE_POOL_MAX, value: "3"} # plus 1 for health checks, 3 for delivery and 2 for webhooks
             - {name: HOST, value: 0.0.0.0}
             - {name: PORT, value: "3000"}
             - {name: WORKER_CONCURRENCY, value: "20"}
@@ -186,7 +187,7 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 3
             failureThreshold: 6
-          # No request depends on it, but a roll-out does: it goes on when the new worker delivers.
+          # Makes a rollout wait until the new worker is ready.
           readinessProbe:
             httpGet: {path: /readyz, port: http}
             periodSeconds: 5
@@ -205,8 +206,8 @@ spec:
         - name: ca
           configMap: {name: notifyq-ca}
 ---
-# Workers have none: nobody sends them anything. Behind an ingress, let only /notifications, /channels and
-# /webhook-endpoints through: /metrics, /health and the docs ask for no key.
+# Workers need no Service. At an ingress, expose only the routes that clients need: /metrics, the health checks and
+# /docs are unauthenticated.
 apiVersion: v1
 kind: Service
 metadata:

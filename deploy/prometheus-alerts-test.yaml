@@ -1,11 +1,11 @@
-# Histories, and what prometheus-alerts.yaml raises at the end of each: promtool test rules deploy/prometheus-alerts-test.yaml
+# Tests for the alert rules: promtool test rules deploy/prometheus-alerts-test.yaml
 #
-# Change them together with the rules. An empty exp_alerts is a promise too: nobody is called for that.
+# Update them together with the rules. An empty exp_alerts asserts that the alert does not fire.
 rule_files: [prometheus-alerts.yaml]
 evaluation_interval: 30s
 
 tests:
-  - name: a namespace has an API alone, the other a worker
+  - name: one namespace has only an API, and another has a worker
     interval: 30s
     input_series:
       - {series: 'notifyq_build_info{namespace="a",binary="notifyq-api",instance="a:1"}', values: 1x240}
@@ -17,10 +17,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, namespace: a}
             exp_annotations: &no_worker_in_a
-              summary: No worker of notifyq is at work in a
-              runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/runbook.md#notifyqnoworker
+              summary: No notifyq worker is running in a
+              runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqnoworker
 
-  - name: all have workers
+  - name: every namespace has a worker
     interval: 30s
     input_series:
       - {series: 'notifyq_build_info{namespace="b",binary="notifyq-worker",instance="b:2"}', values: 1x240}
@@ -39,7 +39,7 @@ tests:
           - exp_labels: {severity: page, namespace: a}
             exp_annotations: *no_worker_in_a
 
-  - name: all of a namespace is gone since an hour
+  - name: a namespace has been down for an hour
     interval: 30s
     input_series:
       - {series: 'notifyq_build_info{namespace="a",binary="notifyq-worker"}', values: 1x120 _x120}
@@ -52,7 +52,7 @@ tests:
           - exp_labels: {severity: page, namespace: a}
             exp_annotations: *no_worker_in_a
 
-  - name: there is nothing at all
+  - name: there are no metrics
     interval: 30s
     input_series:
       - {series: 'up{job="else"}', values: 1x240}
@@ -62,10 +62,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page}
             exp_annotations:
-              summary: No worker of notifyq is at work
-              runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/runbook.md#notifyqnoworker
+              summary: No notifyq worker is running
+              runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqnoworker
 
-  - name: the API is gone since an hour
+  - name: the API has been down for an hour
     interval: 30s
     input_series:
       - {series: 'notifyq_build_info{namespace="a",binary="notifyq-api"}', values: 1x120 _x120}
@@ -76,8 +76,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, namespace: a}
             exp_annotations:
-              summary: No API of notifyq answers in a
-              runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/runbook.md#notifyqnoapi
+              summary: No notifyq API is reachable in a
+              runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqnoapi
 
   - name: an API without requests
     interval: 30s
@@ -87,14 +87,14 @@ tests:
     alert_rule_test:
       - {alertname: NotifyqNoAPI, eval_time: 2h, exp_alerts: []}
 
-  - name: never an API
+  - name: an installation without an API
     interval: 30s
     input_series:
       - {series: 'notifyq_build_info{namespace="a",binary="notifyq-worker",instance="a:2"}', values: 1x240}
     alert_rule_test:
       - {alertname: NotifyqNoAPI, eval_time: 2h, exp_alerts: []}
 
-  - name: one bad address in a quiet night
+  - name: one bad address at low traffic
     interval: 30s
     input_series:
       - {series: 'notifyq_worker_outcomes_total{outcome="failed",namespace="a"}', values: 0x215 1x25}
@@ -102,7 +102,7 @@ tests:
     alert_rule_test:
       - {alertname: NotifyqGivingUp, eval_time: 2h, exp_alerts: []}
 
-  - name: three channels wait, and a worker serves one, one is paused, and one is forgotten
+  - name: of three channels with due jobs, one is served, one paused and one unserved
     interval: 30s
     input_series:
       - {series: 'notifyq_channel_oldest_due_seconds{namespace="a",instance="a:1",channel="EMAIL"}', values: 0+30x240}
@@ -124,18 +124,18 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, namespace: a, channel: PUSH}
             exp_annotations:
-              summary: "Nobody delivers PUSH: notifications are due, and no worker that is known serves it"
-              runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/runbook.md#notifyqchannelunserved
+              summary: "Channel PUSH has due notifications but no worker"
+              runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqchannelunserved
       - {alertname: NotifyqChannelPaused, eval_time: 50m, exp_alerts: []}
       - alertname: NotifyqChannelPaused
         eval_time: 65m
         exp_alerts:
           - exp_labels: {severity: ticket, namespace: a, channel: SMS}
             exp_annotations:
-              summary: SMS has been paused for an hour, and 8 notifications wait
-              runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/runbook.md#notifyqchannelpaused
+              summary: SMS has been paused for an hour, and 8 notifications are due
+              runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqchannelpaused
 
-  - name: a worker of the first release serves a channel until it is replaced after half an hour, by one that does not
+  - name: an old worker is replaced after 30 minutes by one that does not serve its channel
     interval: 30s
     input_series:
       - {series: 'notifyq_channel_oldest_due_seconds{namespace="a",instance="a:1",channel="PUSH"}', values: 90x240}
@@ -150,10 +150,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, namespace: a, channel: PUSH}
             exp_annotations:
-              summary: "Nobody delivers PUSH: notifications are due, and no worker that is known serves it"
-              runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/runbook.md#notifyqchannelunserved
+              summary: "Channel PUSH has due notifications but no worker"
+              runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqchannelunserved
 
-  - name: a trouble of 90 s is over before anybody is called
+  - name: a 90 s outage does not page
     interval: 30s
     input_series:
       - {series: 'notifyq_worker_draining{namespace="a",job="j",instance="a:1"}', values: 0x240}
@@ -164,7 +164,7 @@ tests:
       - {alertname: NotifyqHandingBack, eval_time: 75m, exp_alerts: []}
       - {alertname: NotifyqHandingBack, eval_time: 80m, exp_alerts: []}
 
-  - name: a provider refuses its account, and two workers try it in turn
+  - name: a provider rejects the credentials, and two workers alternate probes
     interval: 30s
     input_series:
       - {series: 'notifyq_worker_draining{namespace="a",job="j",instance="a:1"}', values: 0x240}
@@ -180,8 +180,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, namespace: a}
             exp_annotations:
-              summary: Workers hand jobs back without delivering them
-              runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/runbook.md#notifyqhandingback
+              summary: Workers are releasing jobs without delivering them
+              runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqhandingback
 
   - name: attempts fail for 90 s, and then nothing is sent for a while
     interval: 30s
@@ -203,8 +203,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, namespace: a}
             exp_annotations:
-              summary: 66.67% of the attempts fail and will be repeated
-              runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/runbook.md#notifyqretrying
+              summary: 66.67% of delivery attempts are failing and will be retried
+              runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqretrying
 
   - name: a provider that one of two workers can't reach
     interval: 30s
@@ -219,10 +219,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, namespace: a, channel: SMS}
             exp_annotations:
-              summary: The provider of SMS fails, and is only tried now and then
-              runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/runbook.md#notifyqprovideraway
+              summary: The SMS provider is failing, and its circuit is open
+              runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqprovideraway
 
-  - name: one of eleven is refused
+  - name: one job in eleven is rejected
     interval: 30s
     input_series:
       - {series: 'notifyq_worker_outcomes_total{outcome="sent",namespace="a"}', values: 0+10x240}
@@ -234,10 +234,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, namespace: a}
             exp_annotations:
-              summary: 9.091% of the notifications that end are not delivered
-              runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/runbook.md#notifyqgivingup
+              summary: 9.091% of finished notifications failed or were dead-lettered
+              runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqgivingup
 
-  - name: outcomes can't be written since ten minutes
+  - name: recording has failed for ten minutes
     interval: 30s
     input_series:
       - series: notifyq_worker_outcomes_total{outcome="sent",namespace="a",job="j",instance="a:2"}
@@ -250,8 +250,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, state: unrecorded, namespace: a, job: j, instance: "a:2"}
             exp_annotations: &unwritten
-              summary: a:2 keeps 5 outcomes in memory that it can't write
-              runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/runbook.md#notifyqoutcomesnotwritten
+              summary: a:2 cannot record 5 outcomes and is holding them in memory
+              runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqoutcomesnotwritten
 
   - name: outcomes wait while others are written
     interval: 30s
@@ -263,7 +263,7 @@ tests:
     alert_rule_test:
       - {alertname: NotifyqOutcomesNotWritten, eval_time: 2h, exp_alerts: []}
 
-  # They may be delivered twice: the page is not to wait for the rate of better times to fade.
+  # These jobs risk duplicate delivery, so earlier successes must not delay the page.
   - name: unwritten outcomes page within five minutes
     interval: 30s
     input_series:
@@ -277,14 +277,14 @@ tests:
           - exp_labels: {severity: page, state: unrecorded, job: j, instance: "a:2"}
             exp_annotations: *unwritten
 
-  - name: refused events stay
+  - name: old parked events do not alert
     interval: 30s
     input_series:
       - {series: 'notifyq_outbox_events{state="parked",namespace="a"}', values: 3x240}
     alert_rule_test:
       - {alertname: NotifyqEventsParked, eval_time: 2h, exp_alerts: []}
 
-  - name: events are given up
+  - name: newly parked events alert
     interval: 30s
     input_series:
       - {series: 'notifyq_outbox_events{state="parked",namespace="a"}', values: 3x200 4x40}
@@ -294,5 +294,5 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, namespace: a}
             exp_annotations:
-              summary: 1 more events are given up than half an hour ago
-              runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/runbook.md#notifyqeventsparked
+              summary: The number of parked events grew by 1 in 30 minutes
+              runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqeventsparked

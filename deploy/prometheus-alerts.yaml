@@ -1,24 +1,24 @@
-# Alert rules for Prometheus; what each means and what to do about it is in docs/runbook.md.
+# Prometheus alert rules for notifyq. The runbook is docs/reference/alerts.md.
 #
-# page: people wait for notifications, or soon will. ticket: look at it today.
+# Severity "page" means that notifications are delayed or soon will be. "ticket" needs attention the same day.
 #
-# What the database says of queue and outbox is exported by every process, each from a sample of its own, so it is the maximum
-# that counts and never the sum. Rules group by namespace: one installation each. Without that label all is one installation;
-# with another one, replace the word.
+# Every process exports its own sample of the queue and outbox metrics, so aggregate them with max, never sum. The rules
+# assume one installation per namespace label, or a single installation if the label is absent. Replace the label if you
+# separate installations differently.
 groups:
   - name: notifyq-processes
     rules:
       - alert: NotifyqTargetDown
-        # Whatever its job is called: a target that was notifyq within the hour.
+        # Matches any target that exported notifyq metrics in the last hour, regardless of its job name.
         expr: up == 0 and on (job, instance) last_over_time(notifyq_build_info[1h])
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.instance }} of notifyq does not answer Prometheus"
-          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/runbook.md#notifyqtargetdown
+          summary: "Prometheus cannot scrape notifyq instance {{ $labels.instance }}"
+          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqtargetdown
       - alert: NotifyqNoWorker
-        # In each namespace that had anything of notifyq within the day; or nothing of it is seen anywhere. An installation that
-        # was taken down on purpose pages for that day, unless you silence it.
+        # Fires for each namespace that had notifyq metrics in the last day, or if there are no metrics at all. Silence
+        # it for a day when you remove an installation.
         expr: |
           count by (namespace) (last_over_time(notifyq_build_info[1d]))
             unless on (namespace) count by (namespace) (notifyq_worker_poll_age_seconds)
@@ -26,54 +26,54 @@ groups:
         for: 5m
         labels: {severity: page}
         annotations:
-          summary: "No worker of notifyq is at work{{ with $labels.namespace }} in {{ . }}{{ end }}"
-          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/runbook.md#notifyqnoworker
+          summary: "No notifyq worker is running{{ with $labels.namespace }} in {{ . }}{{ end }}"
+          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqnoworker
       - alert: NotifyqNoAPI
-        # Where there was one within the day: services that schedule with the library have none.
+        # Requires an API to have run in the last day, because library users may have none.
         expr: |
           count by (namespace) (last_over_time(notifyq_build_info{binary="notifyq-api"}[1d]))
             unless on (namespace) count by (namespace) (notifyq_build_info{binary="notifyq-api"})
         for: 5m
         labels: {severity: page}
         annotations:
-          summary: "No API of notifyq answers{{ with $labels.namespace }} in {{ . }}{{ end }}"
-          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/runbook.md#notifyqnoapi
+          summary: "No notifyq API is reachable{{ with $labels.namespace }} in {{ . }}{{ end }}"
+          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqnoapi
       - alert: NotifyqRestarting
         expr: changes(process_start_time_seconds[30m]) >= 3 and on (job, instance) notifyq_build_info
         for: 1m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.instance }} of notifyq was started {{ $value }} times in half an hour"
-          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/runbook.md#notifyqrestarting
+          summary: "notifyq instance {{ $labels.instance }} restarted {{ $value }} times in 30 minutes"
+          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqrestarting
       - alert: NotifyqWorkerStalled
-        # Above WORKER_POLL_INTERVAL_MS, if that is long.
+        # Keep the threshold above WORKER_POLL_INTERVAL_MS.
         expr: notifyq_worker_poll_age_seconds > 60 and on (job, instance) notifyq_worker_draining == 0
         for: 2m
         labels: {severity: ticket}
         annotations:
-          summary: "The worker {{ $labels.instance }} has not looked for jobs for {{ $value | humanizeDuration }}"
-          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/runbook.md#notifyqworkerstalled
+          summary: "Worker {{ $labels.instance }} has not polled for {{ $value | humanizeDuration }}"
+          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqworkerstalled
       - alert: NotifyqDrainStuck
-        # Longer than WORKER_SHUTDOWN_TIMEOUT_MS.
+        # Keep "for" above WORKER_SHUTDOWN_TIMEOUT_MS.
         expr: notifyq_worker_draining == 1
         for: 3m
         labels: {severity: ticket}
         annotations:
-          summary: "The worker {{ $labels.instance }} was told to stop and has not"
-          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/runbook.md#notifyqdrainstuck
+          summary: "Worker {{ $labels.instance }} has been draining for over 3 minutes"
+          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqdrainstuck
 
   - name: notifyq-database
     rules:
       - alert: NotifyqDatabaseAway
-        # No process has a sample that is younger, and samples fail.
+        # Sampling is failing, and no process has a recent sample.
         expr: |
           sum by (namespace) (rate(notifyq_sample_failures_total[5m])) > 0
           unless on (namespace) min by (namespace) (notifyq_sample_age_seconds) < 90
         for: 2m
         labels: {severity: page}
         annotations:
-          summary: notifyq can't read its database
-          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/runbook.md#notifyqdatabaseaway
+          summary: The notifyq database is unavailable
+          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqdatabaseaway
       - alert: NotifyqOutcomesNotWritten
         expr: |
           notifyq_worker_jobs{state="unrecorded"} > 0
@@ -81,16 +81,16 @@ groups:
         for: 2m
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.instance }} keeps {{ $value }} outcomes in memory that it can't write"
-          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/runbook.md#notifyqoutcomesnotwritten
+          summary: "{{ $labels.instance }} cannot record {{ $value }} outcomes and is holding them in memory"
+          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqoutcomesnotwritten
       - alert: NotifyqPoolExhausted
-        # That many callers wait for a connection at any moment.
+        # The rate equals the average number of waiting callers.
         expr: rate(notifyq_db_pool_wait_seconds_total[5m]) > 1
         for: 10m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $value | humanize }} callers at a time wait for a connection in {{ $labels.instance }}"
-          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/runbook.md#notifyqpoolexhausted
+          summary: "{{ $value | humanize }} callers on average are waiting for a database connection on {{ $labels.instance }}"
+          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqpoolexhausted
 
   - name: notifyq-queue
     rules:
@@ -100,17 +100,17 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "The oldest due notification has waited for {{ $value | humanizeDuration }}"
-          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/runbook.md#notifyqqueuelag
+          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqqueuelag
       - alert: NotifyqQueueStuck
         expr: max by (namespace) (notifyq_queue_lag_seconds) > 600
         for: 5m
         labels: {severity: page}
         annotations:
           summary: "The oldest due notification has waited for {{ $value | humanizeDuration }}"
-          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/runbook.md#notifyqqueuestuck
+          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqqueuestuck
       - alert: NotifyqChannelUnserved
-        # Workers of the first release tell nobody what they serve, and don't have the metric of the last line. While one of them runs, as in an
-        # upgrade, only NotifyqQueueLag and NotifyqQueueStuck tell of a channel that waits.
+        # The last line suppresses the alert while older workers run, because they do not register their channels.
+        # NotifyqQueueLag and NotifyqQueueStuck still apply.
         expr: |
           max by (namespace, channel) (notifyq_channel_oldest_due_seconds) > 60
           unless on (namespace, channel) max by (namespace, channel) (notifyq_channel_workers) > 0
@@ -119,8 +119,8 @@ groups:
         for: 5m
         labels: {severity: page}
         annotations:
-          summary: "Nobody delivers {{ $labels.channel }}: notifications are due, and no worker that is known serves it"
-          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/runbook.md#notifyqchannelunserved
+          summary: "Channel {{ $labels.channel }} has due notifications but no worker"
+          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqchannelunserved
       - alert: NotifyqChannelPaused
         expr: |
           max by (namespace, channel) (notifyq_channel_due_jobs) > 0
@@ -128,26 +128,26 @@ groups:
         for: 1h
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.channel }} has been paused for an hour, and {{ $value | printf \"%.0f\" }} notifications wait"
-          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/runbook.md#notifyqchannelpaused
+          summary: "{{ $labels.channel }} has been paused for an hour, and {{ $value | printf \"%.0f\" }} notifications are due"
+          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqchannelpaused
       - alert: NotifyqHandingBack
-        # Outside of a stop and for so long, this is nearly always a provider that refuses its account. It is tried every 25 s, by any
-        # worker. The window is half of the time that it has to last, so that nobody is called for what is over.
+        # Outside shutdown, the usual cause is rejected credentials, where every probe releases a job. The rate window
+        # is half of "for", so that a brief outage does not page.
         expr: |
           sum by (namespace) (
             increase(notifyq_worker_outcomes_total{outcome="released"}[5m]) and on (job, instance) notifyq_worker_draining == 0) > 0
         for: 10m
         labels: {severity: page}
         annotations:
-          summary: Workers hand jobs back without delivering them
-          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/runbook.md#notifyqhandingback
+          summary: Workers are releasing jobs without delivering them
+          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqhandingback
       - alert: NotifyqProviderAway
         expr: max by (namespace, channel) (notifyq_worker_provider_doubted) == 1
         for: 10m
         labels: {severity: page}
         annotations:
-          summary: "The provider of {{ $labels.channel }} fails, and is only tried now and then"
-          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/runbook.md#notifyqprovideraway
+          summary: "The {{ $labels.channel }} provider is failing, and its circuit is open"
+          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqprovideraway
       - alert: NotifyqRetrying
         expr: |
           sum by (namespace) (rate(notifyq_worker_outcomes_total{outcome="retried"}[5m]))
@@ -155,10 +155,10 @@ groups:
         for: 10m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $value | humanizePercentage }} of the attempts fail and will be repeated"
-          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/runbook.md#notifyqretrying
+          summary: "{{ $value | humanizePercentage }} of delivery attempts are failing and will be retried"
+          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqretrying
       - alert: NotifyqGivingUp
-        # Of ten and more: one bad address in a quiet night is nobody's page.
+        # Requires ten failures, so that one bad address at low traffic does not page.
         expr: |
           sum by (namespace) (rate(notifyq_worker_outcomes_total{outcome=~"failed|dead_lettered"}[15m]))
             / sum by (namespace) (rate(notifyq_worker_outcomes_total{outcome=~"sent|failed|dead_lettered"}[15m])) > 0.05
@@ -167,22 +167,22 @@ groups:
         for: 10m
         labels: {severity: page}
         annotations:
-          summary: "{{ $value | humanizePercentage }} of the notifications that end are not delivered"
-          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/runbook.md#notifyqgivingup
+          summary: "{{ $value | humanizePercentage }} of finished notifications failed or were dead-lettered"
+          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqgivingup
       - alert: NotifyqDeadLetters
         expr: max by (namespace) (delta(notifyq_jobs{status="dead_lettered"}[30m])) > 0
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $value | printf \"%.0f\" }} more notifications are dead letters than half an hour ago"
-          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/runbook.md#notifyqdeadletters
+          summary: "The dead-letter queue grew by {{ $value | printf \"%.0f\" }} in 30 minutes"
+          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqdeadletters
       - alert: NotifyqJobsRecovered
         expr: sum by (namespace) (increase(notifyq_worker_recovered_total[30m])) > 0
         for: 1m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $value | printf \"%.0f\" }} claims ran out: a worker died or was cut off"
-          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/runbook.md#notifyqjobsrecovered
+          summary: "{{ $value | printf \"%.0f\" }} leases expired because a worker crashed or lost its connection"
+          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqjobsrecovered
       - alert: NotifyqClaimsLost
         expr: |
           sum by (namespace) (increase(notifyq_worker_outcomes_total{outcome="lease_lost"}[30m])) > 0
@@ -190,8 +190,8 @@ groups:
         for: 1m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $value | printf \"%.0f\" }} results came after their claim had run out"
-          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/runbook.md#notifyqclaimslost
+          summary: "{{ $value | printf \"%.0f\" }} results were discarded because the lease was lost"
+          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqclaimslost
 
   - name: notifyq-events
     rules:
@@ -200,45 +200,45 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: A webhook's receiver is disabled; its events are held until somebody enables it
-          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/runbook.md#notifyqendpointdisabled
+          summary: A webhook endpoint is disabled, and its events are parked
+          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqendpointdisabled
       - alert: NotifyqEventsParked
-        # New ones. Those that were refused stay, and a ticket that never closes is not read.
+        # Alerts on growth only. Permanently rejected events stay parked and would keep the alert firing.
         expr: max by (namespace) (delta(notifyq_outbox_events{state="parked"}[30m])) > 0
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $value | printf \"%.0f\" }} more events are given up than half an hour ago"
-          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/runbook.md#notifyqeventsparked
+          summary: "The number of parked events grew by {{ $value | printf \"%.0f\" }} in 30 minutes"
+          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqeventsparked
       - alert: NotifyqEventsFailing
         expr: max by (namespace) (notifyq_outbox_failing_events{at_least="3"}) > 0
         for: 10m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $value | printf \"%.0f\" }} events have failed three times and more"
-          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/runbook.md#notifyqeventsfailing
+          summary: "{{ $value | printf \"%.0f\" }} events have failed at least three times"
+          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqeventsfailing
       - alert: NotifyqOutboxLag
         expr: max by (namespace) (notifyq_outbox_oldest_due_seconds) > 120
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "The oldest due event has waited for {{ $value | humanizeDuration }} to be sent"
-          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/runbook.md#notifyqoutboxlag
+          summary: "The oldest due event has waited for {{ $value | humanizeDuration }} to be published"
+          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqoutboxlag
       - alert: NotifyqOutboxOld
         expr: max by (namespace) (notifyq_outbox_oldest_pending_seconds) > 1800
         for: 10m
         labels: {severity: ticket}
         annotations:
-          summary: "The oldest event that is not published is {{ $value | humanizeDuration }} old"
-          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/runbook.md#notifyqoutboxold
+          summary: "The oldest pending event is {{ $value | humanizeDuration }} old"
+          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqoutboxold
       - alert: NotifyqRelayStalled
-        # Above WEBHOOK_POLL_INTERVAL_MS, if that is long.
+        # Keep the threshold above WEBHOOK_POLL_INTERVAL_MS.
         expr: notifyq_relay_poll_age_seconds > 60 and on (job, instance) notifyq_worker_draining == 0
         for: 2m
         labels: {severity: ticket}
         annotations:
-          summary: "The relay of {{ $labels.instance }} has not looked for events for {{ $value | humanizeDuration }}"
-          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/runbook.md#notifyqrelaystalled
+          summary: "The relay on {{ $labels.instance }} has not polled for {{ $value | humanizeDuration }}"
+          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqrelaystalled
 
   - name: notifyq-api
     rules:
@@ -249,8 +249,8 @@ groups:
         for: 5m
         labels: {severity: page}
         annotations:
-          summary: "{{ $value | humanizePercentage }} of the API's answers are errors of the server"
-          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/runbook.md#notifyqapierrors
+          summary: "{{ $value | humanizePercentage }} of API responses are server errors"
+          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqapierrors
       - alert: NotifyqAPISlow
         expr: |
           histogram_quantile(0.99, sum by (namespace, le) (
@@ -258,5 +258,5 @@ groups:
         for: 10m
         labels: {severity: ticket}
         annotations:
-          summary: "One in a hundred POST /notifications takes {{ $value | humanizeDuration }} or longer"
-          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/runbook.md#notifyqapislow
+          summary: "The p99 latency of POST /notifications is {{ $value | humanizeDuration }}"
+          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqapislow

@@ -1,5 +1,4 @@
-// Package deploy_test checks what a team runs notifyq with against the code: image, compose file, Kubernetes example,
-// alerts, dashboard and runbook. There is no package to go with it.
+// Package deploy_test checks the deployment files and the reference pages against the code.
 package deploy_test
 
 import (
@@ -19,10 +18,10 @@ import (
 
 func TestMain(m *testing.M) { dbtest.Main(m) }
 
-// pathOf is where a file of the repository is from here.
+// pathOf converts a path relative to the repository root.
 func pathOf(name string) string { return filepath.Join("..", "..", "..", filepath.FromSlash(name)) }
 
-// read is what stands in one.
+// read returns the contents of a repository file.
 func read(t *testing.T, name string) string {
 	t.Helper()
 	text, err := os.ReadFile(pathOf(name))
@@ -30,7 +29,7 @@ func read(t *testing.T, name string) string {
 	return string(text)
 }
 
-// decode is strict: a key that is not in T is an error, and so is one that is there twice.
+// decode parses YAML and rejects unknown and duplicate keys.
 func decode[T any](t *testing.T, text string) (out T) {
 	t.Helper()
 	d := yaml.NewDecoder(strings.NewReader(text))
@@ -39,10 +38,10 @@ func decode[T any](t *testing.T, text string) (out T) {
 	return out
 }
 
-// goSettings are what the Go runtime reads.
+// goSettings are the Go runtime's environment variables.
 var goSettings = []string{"GOMEMLIMIT", "GOMAXPROCS"}
 
-// load reads an environment as a binary does, and fails for what it does not know.
+// load parses an environment as a binary does, and fails on unknown variables.
 func load(t *testing.T, role settings.Role, env map[string]string) settings.Settings {
 	t.Helper()
 	known := settingNames(t)
@@ -68,7 +67,7 @@ func settingNames(t *testing.T) (names []string) {
 	return names
 }
 
-// roleOf tells which binary a command runs, and whether it is a subcommand.
+// roleOf returns the binary that command runs, and whether it runs a subcommand.
 func roleOf(t *testing.T, command []string) (role settings.Role, once bool) {
 	t.Helper()
 	require.NotEmpty(t, command)

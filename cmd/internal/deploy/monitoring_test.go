@@ -37,11 +37,11 @@ func alerts(t *testing.T) (all []alert) {
 	return all
 }
 
-const runbookURL = "https://github.com/notifyq/notifyq/blob/main/docs/runbook.md#"
+const runbookURL = "https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#"
 
-func TestAlertsAreOfMetricsThatExistAndInTheRunbook(t *testing.T) {
+func TestAlertsUseExportedMetricsAndAreDocumented(t *testing.T) {
 	t.Parallel()
-	exported, anchors := scraped(t), anchors(read(t, "docs/runbook.md"))
+	exported, page := scraped(t), read(t, "docs/reference/alerts.md")
 	seen := make(map[string]bool)
 	for _, a := range alerts(t) {
 		require.False(t, seen[a.Alert], "%s is there twice", a.Alert)
@@ -54,20 +54,31 @@ func TestAlertsAreOfMetricsThatExistAndInTheRunbook(t *testing.T) {
 		require.Contains(t, []string{"page", "ticket"}, a.Labels.Severity, a.Alert)
 		require.NotEmpty(t, a.Annotations.Summary, a.Alert)
 		require.Equal(t, runbookURL+strings.ToLower(a.Alert), a.Annotations.RunbookURL)
-		require.Contains(t, anchors, strings.ToLower(a.Alert), "the runbook has nothing about it")
+		require.True(t, strings.Contains(page, "\n### "+a.Alert+"\n"), "%s is not documented", a.Alert)
 	}
-	for _, anchor := range anchors {
-		if strings.HasPrefix(anchor, "notifyq") {
-			require.True(t, slices.ContainsFunc(alerts(t), func(a alert) bool { return strings.ToLower(a.Alert) == anchor }),
-				"the runbook has %s, which no rule raises", anchor)
-		}
+	for _, section := range regexp.MustCompile(`(?m)^### (.+)$`).FindAllStringSubmatch(page, -1) {
+		require.True(t, seen[section[1]], "%s is documented but has no rule", section[1])
 	}
 }
 
-// Whoever is woken has one thing to type.
+func TestEveryMetricIsDocumented(t *testing.T) {
+	t.Parallel()
+	var exported []string
+	histogramSuffix := regexp.MustCompile(`_(bucket|sum|count)$`)
+	for name := range scraped(t) {
+		if strings.HasPrefix(name, "notifyq_") {
+			exported = append(exported, histogramSuffix.ReplaceAllString(name, ""))
+		}
+	}
+	slices.Sort(exported)
+	documented := regexp.MustCompile(`notifyq_[a-z_]+`).FindAllString(read(t, "docs/reference/metrics.md"), -1)
+	require.ElementsMatch(t, slices.Compact(exported), documented)
+}
+
+// The on-call operator needs a first command to run.
 func TestRunbookNamesACommandForEachAlert(t *testing.T) {
 	t.Parallel()
-	page, commands := read(t, "docs/runbook.md"), read(t, "cmd/internal/cli/commands.go")
+	page, commands := read(t, "docs/reference/alerts.md"), read(t, "cmd/internal/cli/commands.go")
 	for _, a := range alerts(t) {
 		_, section, _ := strings.Cut(page, "\n### "+a.Alert+"\n")
 		section, _, _ = strings.Cut(section, "\n#")
@@ -125,8 +136,8 @@ func TestDashboardShowsEveryMetricAndNoOther(t *testing.T) {
 	}
 }
 
-// What the database says is the same in every process: added up it would be too much.
-func TestValuesOfTheDatabaseAreNotAddedUp(t *testing.T) {
+// Every process exports the same database values, so a sum would overcount.
+func TestDatabaseMetricsAreNotSummed(t *testing.T) {
 	t.Parallel()
 	var exprs []string
 	for _, a := range alerts(t) {

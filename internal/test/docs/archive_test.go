@@ -10,10 +10,10 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// What docs/library.md shows of archives.
+// Snippets from docs/guides/retention.md.
 
 func archiveLines() {
-	file, err := os.Create("jobs-" + time.Now().UTC().Format("20060102T150405") + ".jsonl") // a new one with each start
+	file, err := os.Create("jobs-" + time.Now().UTC().Format("20060102T150405") + ".jsonl") // one file per process start
 	check(err)
 	worker, err := notifyq.NewWorker(pool, notifyq.WorkerConfig{
 		Providers: providers,
@@ -35,18 +35,16 @@ func archiveRows() {
 	use(notifyq.WorkerConfig{Archive: archive})
 }
 
-func archiveBeside(file *os.File, refuse func(context.Context, notifyq.Delivery) (notifyq.Receipt, error)) {
+func archiveOnly(file *os.File) {
 	archiver, err := notifyq.NewWorker(pool, notifyq.WorkerConfig{
-		Schema:    "notifyq", // DATABASE_SCHEMA
-		Providers: map[notifyq.Channel]notifyq.ProviderConfig{"archive": {Provider: notifyq.ProviderFunc(refuse)}},
-		Retention: 90 * 24 * time.Hour,
-		Archive:   notifyq.JSONLines(file),
-
-		RecordEvents: true, // if notifyq-worker has a WEBHOOK_URL: this one may find that a job has expired
+		MaintenanceOnly: true,
+		Retention:       90 * 24 * time.Hour,
+		Archive:         notifyq.JSONLines(file),
+		RecordEvents:    true, // if the other workers publish events: this one also expires jobs
 	})
 	check(err)
 	err = archiver.Run(ctx)
 	check(err)
 }
 
-var _ = []any{archiveLines, archiveRows, archiveBeside}
+var _ = []any{archiveLines, archiveRows, archiveOnly}

@@ -1,137 +1,134 @@
-// Package readme_test compiles the Go that the README and the pages under docs/ show. It stands in the files of this folder, one a
-// page, or in the examples of the providers, and the test compares the two.
+// Package docs_test checks the Markdown pages: snippets compile, links resolve, named files exist and guides stay short.
 package docs_test
 
 import (
-	"context"
-	"encoding/json"
 	"io/fs"
-	"net/http"
 	"os"
-	"path/filepath"
+	"path"
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
-	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
-
-	"github.com/notifyq/notifyq"
 )
 
-func schedule() {
-	client, err := notifyq.NewClient(pool, notifyq.ClientConfig{})
-
-	err = pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error {
-		if err := placeOrder(ctx, tx, order); err != nil {
-			return err
-		}
-		_, err := client.ScheduleTx(ctx, tx, notifyq.Notification{
-			IdempotencyKey: "order-confirmed-" + order.ID,
-			Recipient:      order.Email,
-			Channel:        notifyq.ChannelEmail,
-			Payload:        payload, // any JSON
-		})
-		return err // commit: the mail is queued. Roll back: it never existed.
-	})
-	check(err)
-}
-
-func work() {
-	worker, err := notifyq.NewWorker(pool, notifyq.WorkerConfig{
-		Client: client,
-		Providers: map[notifyq.Channel]notifyq.ProviderConfig{
-			notifyq.ChannelEmail: {Provider: provider, Timeout: time.Minute},
-		},
-		RateLimits: []notifyq.RateLimit{{Max: 5, Window: time.Hour}}, // for each recipient
-	})
-	err = worker.Run(ctx) // until ctx ends, then drains
-	check(err)
-}
-
-var _ = []any{schedule, work}
-
-var (
-	ctx      context.Context
-	pool     *pgxpool.Pool
-	client   *notifyq.Client
-	provider notifyq.Provider
-	payload  json.RawMessage
-	order    struct{ ID, Email string }
-
-	mux      *http.ServeMux
-	signedIn func(r *http.Request) (struct {
-		Name   string
-		OnCall bool
-	}, error)
-
-	placeOrder func(ctx context.Context, db, order any) error
-	check      func(error)
-	use        func(...any)
+const (
+	manualPages   = `^(README|DESIGN|CHANGELOG|deploy/README|docs/.+)\.md$`
+	maxGuideWords = 1000
 )
 
-func TestShownCodeCompiles(t *testing.T) {
-	t.Parallel()
-	words := func(code []byte) string { return strings.Join(strings.Fields(string(code)), " ") }
-	var compiled strings.Builder
-	add := func(name string) error {
-		source, err := os.ReadFile(name)
-		compiled.WriteString(words(source) + "\n")
-		return err
-	}
-	for _, folder := range []string{".", "../../../examples/transactions"} { // which has tests of its own
-		require.NoError(t, filepath.WalkDir(folder, func(path string, _ fs.DirEntry, err error) error {
-			if err != nil || filepath.Ext(path) != ".go" {
-				return err
-			}
-			return add(path)
-		}))
-	}
-	examples, err := filepath.Glob("../../../providers/*/example_test.go")
-	require.NoError(t, err)
-	for _, name := range examples {
-		require.NoError(t, add(name))
-	}
-	pages, err := filepath.Glob("../../../docs/*.md")
-	require.NoError(t, err)
-	vendors, err := filepath.Glob("../../../docs/providers/*.md")
-	require.NoError(t, err)
-	shown := 0
-	for _, name := range append(append(pages, vendors...), "../../../README.md") {
-		page, err := os.ReadFile(name)
-		require.NoError(t, err)
-		for _, block := range strings.Split(string(page), "```go\n")[1:] {
-			code, _, _ := strings.Cut(block, "```")
-			assert.True(t, strings.Contains(compiled.String(), words([]byte(code))),
-				"%s shows code that nothing compiles. Put it into a file of internal/test/docs, or into a provider's example_test.go:\n%s", name, code)
-			shown++
-		}
-	}
-	require.Positive(t, shown)
-}
+var repository = os.DirFS("../../..")
 
-// A name may leave out the folders before it.
-func TestNamedFilesExist(t *testing.T) {
-	t.Parallel()
-	const root = "../../.."
-	var files strings.Builder
-	require.NoError(t, filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
-		if err == nil && d.Name() == ".git" && d.IsDir() {
+// paths returns the repository's files and folders that match pattern. There must be at least one.
+func paths(t *testing.T, pattern string) (names []string) {
+	t.Helper()
+	wanted := regexp.MustCompile(pattern)
+	require.NoError(t, fs.WalkDir(repository, ".", func(name string, d fs.DirEntry, err error) error {
+		if err == nil && name == ".git" && d.IsDir() {
 			return fs.SkipDir
 		}
-		files.WriteString(filepath.ToSlash(path) + "\n")
+		if wanted.MatchString(name) {
+			names = append(names, name)
+		}
 		return err
 	}))
-	pages, err := filepath.Glob(root + "/docs/*.md")
+	require.NotEmpty(t, names, pattern)
+	return names
+}
+
+func read(t *testing.T, name string) string {
+	t.Helper()
+	text, err := fs.ReadFile(repository, name)
 	require.NoError(t, err)
-	for _, name := range append(pages, root+"/README.md", root+"/DESIGN.md") {
-		page, err := os.ReadFile(name)
-		require.NoError(t, err)
-		for _, file := range regexp.MustCompile("`([\\w.][\\w./-]*\\.(?:go|sql|md|yaml|json|sh))`").FindAllStringSubmatch(string(page), -1) {
-			assert.True(t, strings.Contains(files.String(), "/"+file[1]+"\n"), "%s names %s", name, file[1])
+	return string(text)
+}
+
+var codeBlock = regexp.MustCompile("(?s)```.*?```")
+
+// prose returns a page without its code blocks, whose contents can look like headings and links.
+func prose(t *testing.T, page string) string {
+	t.Helper()
+	return codeBlock.ReplaceAllString(read(t, page), "")
+}
+
+func TestSnippetsCompile(t *testing.T) {
+	t.Parallel()
+	normalize := func(code string) string { return strings.Join(strings.Fields(code), " ") }
+	var compiled strings.Builder
+	for _, name := range paths(t, `^(internal/test/docs|examples)/.+\.go$|(^|/)example\w*_test\.go$`) {
+		compiled.WriteString(normalize(read(t, name)) + "\n")
+	}
+	snippets := 0
+	for _, page := range paths(t, manualPages) {
+		for _, block := range strings.Split(read(t, page), "```go\n")[1:] {
+			code, _, _ := strings.Cut(block, "```")
+			assert.True(t, strings.Contains(compiled.String(), normalize(code)),
+				"%s has a snippet that is not compiled. Add it to internal/test/docs or an example:\n%s", page, code)
+			snippets++
 		}
+	}
+	require.Positive(t, snippets)
+}
+
+// A name may omit its leading folders.
+func TestNamedFilesExist(t *testing.T) {
+	t.Parallel()
+	files := "/" + strings.Join(paths(t, "."), "\n/") + "\n"
+	named := regexp.MustCompile("`([\\w.][\\w./-]*\\.(?:go|sql|md|yaml|json|sh)|(?:internal|cmd|examples|\\.ci)/[\\w/-]+)`")
+	for _, page := range paths(t, manualPages) {
+		for _, file := range named.FindAllStringSubmatch(read(t, page), -1) {
+			assert.True(t, strings.Contains(files, "/"+file[1]+"\n"), "%s names %s", page, file[1])
+		}
+	}
+}
+
+var (
+	heading     = regexp.MustCompile(`(?m)^#+ (.+)$`)
+	punctuation = regexp.MustCompile(`[^a-z0-9 _-]`)
+)
+
+// anchors returns the anchors that GitHub generates for the headings in text.
+func anchors(text string) (found []string) {
+	for _, title := range heading.FindAllStringSubmatch(text, -1) {
+		found = append(found, strings.ReplaceAll(punctuation.ReplaceAllString(strings.ToLower(title[1]), ""), " ", "-"))
+	}
+	return found
+}
+
+func TestLinksResolve(t *testing.T) {
+	t.Parallel()
+	links := regexp.MustCompile(`\]\(([^)]+)\)`)
+	for _, page := range paths(t, manualPages) {
+		for _, link := range links.FindAllStringSubmatch(prose(t, page), -1) {
+			if strings.HasPrefix(link[1], "https://") {
+				continue
+			}
+			name, anchor, _ := strings.Cut(link[1], "#")
+			target := page
+			if name != "" {
+				target = path.Join(path.Dir(page), name)
+			}
+			if _, err := fs.Stat(repository, target); err != nil {
+				t.Errorf("%s links to %s: %v", page, link[1], err)
+			} else if anchor != "" {
+				assert.Contains(t, anchors(prose(t, target)), anchor, "%s links to %s", page, link[1])
+			}
+		}
+	}
+}
+
+func TestIndexListsEveryPage(t *testing.T) {
+	t.Parallel()
+	index := read(t, "docs/README.md")
+	for _, page := range paths(t, `^docs/(guides|reference)/.+\.md$`) {
+		assert.True(t, strings.Contains(index, "("+strings.TrimPrefix(page, "docs/")+")"), "the index omits %s", page)
+	}
+}
+
+func TestGuidesAreShort(t *testing.T) {
+	t.Parallel()
+	for _, page := range paths(t, `^docs/(tutorial|guides/.+)\.md$`) {
+		assert.LessOrEqual(t, len(strings.Fields(read(t, page))), maxGuideWords, "split %s into one task per page", page)
 	}
 }

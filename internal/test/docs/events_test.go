@@ -14,7 +14,7 @@ import (
 	"github.com/notifyq/notifyq/publishers/webhook"
 )
 
-// What docs/events.md shows.
+// Snippets from the guides on events, webhooks and publishers.
 
 func publishing() {
 	worker, err := notifyq.NewWorker(pool, notifyq.WorkerConfig{
@@ -27,7 +27,7 @@ func publishing() {
 
 func relaying() {
 	relay, err := notifyq.NewRelay(pool, notifyq.RelayConfig{Publisher: publisher, Client: client})
-	err = relay.Run(ctx) // until ctx ends, then drains
+	err = relay.Run(ctx) // runs until ctx is cancelled, then shuts down gracefully
 	check(err)
 }
 
@@ -62,7 +62,7 @@ func receive(w http.ResponseWriter, r *http.Request) {
 
 func jetstream() {
 	publisher, err := nats.New(nats.Config{URL: os.Getenv("NATS_URL"), SubjectPrefix: "shop.", Stream: "SHOP"})
-	defer publisher.Close() // after the worker or relay has ended
+	defer publisher.Close() // after the worker or relay has stopped
 	check(err)
 }
 
@@ -92,7 +92,7 @@ func (c confirmation) Wait(ctx context.Context) error {
 
 var _ = []any{publishing, relaying, business, hooks, receive, jetstream}
 
-// Queue stands for the client of any broker.
+// Queue is a placeholder for a broker client.
 type Queue struct {
 	Send func(id, topic string, body []byte) (<-chan error, error)
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/notifyq/notifyq/recipients"
 )
 
-// What docs/library.md shows; its first program is in the folder firstprogram.
+// Snippets from the remaining guides. The tutorial's program is in firstprogram.
 
 func remind() {
 	_, err := client.Schedule(ctx, notifyq.Notification{
@@ -33,7 +33,7 @@ func remind() {
 
 func joinSpellings() {
 	client, err := notifyq.NewClient(pool, notifyq.ClientConfig{
-		RecipientKey: recipients.Keys(recipients.Config{Country: "DE"}), // where numbers without a country code belong
+		RecipientKey: recipients.Keys(recipients.Config{Country: "DE"}), // default country for phone numbers
 	})
 	use(client, err)
 }
@@ -41,7 +41,7 @@ func joinSpellings() {
 func showQueue() {
 	mux.Handle("/queue/", http.StripPrefix("/queue", console.Handler(client, console.Options{
 		Viewer: func(r *http.Request) (console.Viewer, error) {
-			user, err := signedIn(r) // by whatever lets people into your service
+			user, err := signedIn(r) // your service's authentication
 			return console.Viewer{Actor: user.Name, MayOperate: user.OnCall}, err
 		},
 	})))
@@ -50,12 +50,12 @@ func showQueue() {
 func operate() error {
 	job, err := client.Cancel(ctx, id, notifyq.Operation{Actor: "ann", Reason: "order cancelled"})
 	if errors.Is(err, notifyq.ErrNotCancellable) {
-		log.Printf("too late: it is %s", job.Status)
+		log.Printf("cannot cancel: job is %s", job.Status)
 	}
 
-	// The provider is back after an outage: have workers send what was given up, 20 a second.
+	// Redrive the dead letters of an outage at 20 jobs per second.
 	redrive, err := client.StartRedrive(ctx, notifyq.StartRedriveParams{
-		Since: outageBegan, PerSecond: 20, Operation: notifyq.Operation{Actor: "ann", Reason: "provider is back"},
+		Since: outageBegan, PerSecond: 20, Operation: notifyq.Operation{Actor: "ann", Reason: "provider recovered"},
 	})
 	if err != nil {
 		return err
@@ -81,19 +81,19 @@ func tried(t require.TestingT) {
 func explain() {
 	why, err := client.Explain(ctx, id)
 	check(err)
-	for _, cause := range why.Causes { // the most important first
+	for _, cause := range why.Causes { // most important first
 		fmt.Println(cause.Text, cause.Do)
 	}
 }
 
 func reveal() {
-	shown, err := client.Reveal(ctx, id, notifyq.Operation{Actor: "ann", Reason: "the customer asks what we sent"})
+	shown, err := client.Reveal(ctx, id, notifyq.Operation{Actor: "ann", Reason: "support ticket 4711"})
 	check(err)
 	fmt.Println(shown.Job.Recipient, string(shown.Payload))
 
 	done, err := client.Operations(ctx, id)
 	check(err)
-	for _, d := range done { // the oldest first
+	for _, d := range done { // oldest first
 		fmt.Println(d.At, d.What, d.Actor, d.Reason)
 	}
 }
@@ -101,8 +101,8 @@ func reveal() {
 func readOnReplica() {
 	ctx, age := notifyq.WithReadAge(ctx)
 	page, err := client.List(ctx, notifyq.ListParams{Status: notifyq.StatusFailed})
-	most, known := age.Max() // zero if the primary answered
-	use(page, err, most, known)
+	maxAge, known := age.Max() // zero if the primary served the read
+	use(page, err, maxAge, known)
 }
 
 var _ = []any{remind, joinSpellings, explain, reveal, showQueue, operate, tried, readOnReplica}
