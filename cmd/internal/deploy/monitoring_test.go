@@ -11,11 +11,11 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-type ruleFile struct {
-	Groups []struct {
-		Name  string
-		Rules []alert
-	}
+type ruleFile struct{ Groups []ruleGroup }
+
+type ruleGroup struct {
+	Name  string
+	Rules []alert
 }
 
 type alert struct {

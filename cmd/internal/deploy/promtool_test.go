@@ -12,7 +12,7 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// promtool fails the test for what Prometheus' own tool finds wrong. Without the tool it skips the test, but not in CI.
+// promtool runs Prometheus's rule checker. If it is not installed, the test fails in CI and is skipped elsewhere.
 func promtool(t *testing.T, args ...string) {
 	t.Helper()
 	program, err := exec.LookPath("promtool")
@@ -23,8 +23,8 @@ func promtool(t *testing.T, args ...string) {
 		}
 		t.Skip(reason)
 	}
-	said, err := exec.CommandContext(t.Context(), program, args...).CombinedOutput()
-	require.NoError(t, err, "%s", said)
+	output, err := exec.CommandContext(t.Context(), program, args...).CombinedOutput()
+	require.NoError(t, err, "%s", output)
 }
 
 type recording struct {
@@ -47,36 +47,63 @@ func TestPrometheusParsesAlertsAndDashboard(t *testing.T) {
 		}
 		groups = append(groups, group)
 	}
-	text, err := yaml.Marshal(map[string]any{"groups": groups})
+	promtool(t, "check", "rules", pathOf("deploy/prometheus-alerts.yaml"), writeYAML(t, map[string][]recordings{"groups": groups}))
+}
+
+func writeYAML[T any](t *testing.T, document T) (name string) {
+	t.Helper()
+	text, err := yaml.Marshal(document)
 	require.NoError(t, err)
-	name := filepath.Join(t.TempDir(), "dashboard.yaml")
+	name = filepath.Join(t.TempDir(), "file.yaml")
 	require.NoError(t, os.WriteFile(name, text, 0o600))
-	promtool(t, "check", "rules", pathOf("deploy/prometheus-alerts.yaml"), name)
+	return name
 }
 
-const histories = "deploy/prometheus-alerts-test.yaml"
-
-func TestAlertsAreRaised(t *testing.T) {
-	t.Parallel()
-	promtool(t, "test", "rules", pathOf(histories))
+// ruleTests is the input of "promtool test rules".
+type ruleTests struct {
+	RuleFiles []string `yaml:"rule_files"`
+	Interval  string   `yaml:"evaluation_interval"`
+	Tests     []scenario
 }
 
-// Promtool is content with silence of an alert that doesn't exist, or that nothing raises.
-func TestEachAlertWithHistoriesIsRaisedByOneAndNotByAnother(t *testing.T) {
+type scenario struct {
+	Name, Interval string
+	Series         []struct{ Series, Values string } `yaml:"input_series"`
+	Alerts         []expectation                     `yaml:"alert_rule_test"`
+}
+
+type expectation struct {
+	Name string                         `yaml:"alertname"`
+	At   string                         `yaml:"eval_time"`
+	Want []map[string]map[string]string `yaml:"exp_alerts"`
+}
+
+const ruleTestFile = "deploy/prometheus-alerts-test.yaml"
+
+// promtool evaluates every loaded rule at every step, so each scenario gets only the rules that it checks.
+func TestAlertsFire(t *testing.T) {
 	t.Parallel()
-	var file struct {
-		Tests []struct {
-			Alerts []struct {
-				Name string `yaml:"alertname"`
-				Want []any  `yaml:"exp_alerts"`
-			} `yaml:"alert_rule_test"`
-		}
+	file, all := decode[ruleTests](t, read(t, ruleTestFile)), alerts(t)
+	require.Equal(t, []string{"prometheus-alerts.yaml"}, file.RuleFiles)
+	args := []string{"test", "rules"}
+	for _, s := range file.Tests {
+		checked := slices.DeleteFunc(slices.Clone(all), func(a alert) bool {
+			return !slices.ContainsFunc(s.Alerts, func(e expectation) bool { return e.Name == a.Alert })
+		})
+		rules := writeYAML(t, ruleFile{Groups: []ruleGroup{{Name: "checked", Rules: checked}}})
+		args = append(args, writeYAML(t, ruleTests{RuleFiles: []string{rules}, Interval: file.Interval, Tests: []scenario{s}}))
 	}
-	require.NoError(t, yaml.Unmarshal([]byte(read(t, histories)), &file))
+	promtool(t, args...)
+}
+
+// An expectation of silence also passes for an alert that does not exist or can never fire.
+func TestScenariosCoverFiringAndSilence(t *testing.T) {
+	t.Parallel()
+	file, all := decode[ruleTests](t, read(t, ruleTestFile)), alerts(t)
 	raised, silent := make(map[string]bool), make(map[string]bool)
 	for _, test := range file.Tests {
 		for _, a := range test.Alerts {
-			require.True(t, slices.ContainsFunc(alerts(t), func(r alert) bool { return r.Alert == a.Name }), "no rule raises %s", a.Name)
+			require.True(t, slices.ContainsFunc(all, func(r alert) bool { return r.Alert == a.Name }), "no rule raises %s", a.Name)
 			if len(a.Want) > 0 {
 				raised[a.Name] = true
 			} else {
