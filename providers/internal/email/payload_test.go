@@ -16,7 +16,7 @@ func TestHeadersThatAreRefused(t *testing.T) {
 	for headers, want := range map[string]string{
 		`"x"`: "headers must be a JSON object", `[]`: "headers must be a JSON object", `{"X-A":1}`: "headers must be a JSON object", `{"X-A":null}`: "headers must be a JSON object",
 		`{"X A":"b"}`: "headers must have names", `{"":"b"}`: "headers must have names", `{"X-A:":"b"}`: "headers must have names", `{"X-\u00fc":"b"}`: "headers must have names",
-		`{"bcc":"eve@example.test"}`: "headers must not include reserved", `{"SUBJECT":"b"}`: "headers must not hold", `{"Content-Type":"b"}`: "headers must not hold",
+		`{"bcc":"eve@example.test"}`: "headers must not include reserved", `{"SUBJECT":"b"}`: "headers must not include reserved", `{"Content-Type":"b"}`: "headers must not include reserved",
 		`{"X-A":"b\r\nBcc: eve@example.test"}`: "headers must have values", `{"X-A":"\u00fc"}`: "headers must have values", `{"X-A":""}`: "headers must have values",
 		`{"X-A":"` + strings.Repeat("x", 901) + `"}`: "headers must have values",
 		`{"X-A":"b","x-a":"c"}`:                      "headers must not repeat", `{"X-A":"b","X-A":"c"}`: "headers must not repeat",
