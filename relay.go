@@ -14,6 +14,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/internal/base/timing"
+	"github.com/notifyq/notifyq/internal/engine/testmode"
 	"github.com/notifyq/notifyq/internal/postgres/dbpool"
 	"github.com/notifyq/notifyq/internal/postgres/listen"
 	"github.com/notifyq/notifyq/internal/relay"
@@ -69,6 +70,7 @@ type RelayConfig struct {
 
 	// clock replaces the system clock in tests.
 	clock *timing.Clock
+	testOptions
 }
 
 // Relay publishes events from the transactional outbox: job outcomes recorded by workers, and application events from
@@ -212,7 +214,8 @@ const maxRelayPause = 30 * time.Second
 
 func (r *Relay) engineConfig(own *pgxpool.Pool) relay.Config {
 	cfg := relay.Config{
-		Store: r.store, Pool: own, Connections: dbpool.Taken(own, !r.cfg.PollOnly), Logger: r.cfg.Logger, ID: r.cfg.ID,
+		EndpointSync: testmode.Get(&r.cfg).EndpointSync,
+		Store:        r.store, Pool: own, Connections: dbpool.Taken(own, !r.cfg.PollOnly), Logger: r.cfg.Logger, ID: r.cfg.ID,
 		Concurrency: r.cfg.Concurrency, PollInterval: r.cfg.PollInterval, Timeout: r.cfg.Timeout, Lease: r.cfg.Lease,
 		SampleInterval: r.cfg.SampleInterval, ShutdownTimeout: r.cfg.ShutdownTimeout, Retention: r.cfg.EventRetention,
 		ParkedRetention: r.cfg.ParkedRetention,
