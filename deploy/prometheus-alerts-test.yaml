@@ -296,3 +296,19 @@ tests:
             exp_annotations:
               summary: The number of parked events grew by 1 in 30 minutes
               runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqeventsparked
+
+  - name: a stalled standalone relay alerts, and a draining worker's relay does not
+    interval: 30s
+    input_series:
+      - {series: 'notifyq_relay_poll_age_seconds{job="notifyq",instance="relay:1"}', values: 90+0x10}
+      - {series: 'notifyq_relay_poll_age_seconds{job="notifyq",instance="worker:1"}', values: 90+0x10}
+      - {series: 'notifyq_worker_draining{job="notifyq",instance="worker:1"}', values: 1+0x10}
+    alert_rule_test:
+      - {alertname: NotifyqRelayStalled, eval_time: 1m, exp_alerts: []}
+      - alertname: NotifyqRelayStalled
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: notifyq, instance: "relay:1"}
+            exp_annotations:
+              summary: The relay on relay:1 has not polled for 1m 30s
+              runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqrelaystalled

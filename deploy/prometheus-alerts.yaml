@@ -233,7 +233,8 @@ groups:
           runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqoutboxold
       - alert: NotifyqRelayStalled
         # Keep the threshold above WEBHOOK_POLL_INTERVAL_MS.
-        expr: notifyq_relay_poll_age_seconds > 60 and on (job, instance) notifyq_worker_draining == 0
+        # "unless" also covers a standalone relay, which has no draining metric.
+        expr: notifyq_relay_poll_age_seconds > 60 unless on (job, instance) notifyq_worker_draining == 1
         for: 2m
         labels: {severity: ticket}
         annotations:

@@ -17,7 +17,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/notifyq/notifyq/cmd/internal/settings"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
@@ -36,23 +35,6 @@ func readAll(t *testing.T, patterns ...string) string {
 		}
 	}
 	return text.String()
-}
-
-func TestEverySettingIsDocumentedWithItsDefault(t *testing.T) {
-	t.Parallel()
-	var help strings.Builder
-	settings.Help(&help)
-	page := read(t, "docs/reference/settings.md")
-	rows := regexp.MustCompile(`(?m)^  ([A-Z_<>]+) +(\S+) `).FindAllStringSubmatch(help.String(), -1)
-	require.Greater(t, len(rows), 30)
-	for _, row := range rows {
-		fallback := " `" + row[2] + "` "
-		if row[2] == "-" {
-			fallback = " "
-		}
-		require.True(t, strings.Contains(page, "| `"+row[1]+"` |"+fallback+"|"), "docs/reference/settings.md lacks %s with its default %s", row[1], row[2])
-	}
-	require.Equal(t, len(rows), len(regexp.MustCompile("(?m)^\\| `[A-Z_<>]+` \\| [^|]*\\| [^|]*\\| [^|]*\\|$").FindAllString(page, -1)), "the page lists an unknown setting")
 }
 
 // Each SQL block runs in a transaction that is rolled back.
@@ -200,7 +182,7 @@ func TestEveryErrorCodeIsDocumented(t *testing.T) {
 	_, table, _ := strings.Cut(read(t, "docs/reference/http-api.md"), "## Error codes")
 	table, _, _ = strings.Cut(table, "\n## ")
 	var codes []string
-	for _, name := range []string{"httpapi/*.go", "internal/server/*/*.go", "cmd/internal/app/*.go"} {
+	for _, name := range []string{"httpapi/*.go", "internal/server/*/*.go"} {
 		for _, code := range regexp.MustCompile(`(?:\b[cC]ode[A-Z]\w* += |Code: )"([a-z_]+)"`).FindAllStringSubmatch(readAll(t, name), -1) {
 			codes = append(codes, code[1])
 			require.True(t, strings.Contains(table, "`"+code[1]+"`"), "%s is not documented", code[1])

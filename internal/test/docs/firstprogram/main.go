@@ -1,4 +1,4 @@
-// Command firstprogram is the first program of docs/library.md.
+// Command firstprogram is the program from docs/tutorial.md.
 package main
 
 import (
