@@ -33,7 +33,7 @@ func readCode(t *testing.T) (all functions) {
 		}
 		inner, _ := filepath.Rel(root, path)
 		if entry.IsDir() {
-			foreign := []string{".git", ".ci", "examples", "internal/test/bench", "internal/test/dbtest", "internal/test/faults"}
+			foreign := []string{".git", ".ci", "examples", "internal/test"}
 			if slices.Contains(foreign, filepath.ToSlash(inner)) || entry.Name() == "testdata" {
 				return filepath.SkipDir
 			}

@@ -18,6 +18,7 @@ import (
 	"github.com/notifyq/notifyq/cmd/internal/app"
 	"github.com/notifyq/notifyq/cmd/internal/settings"
 	"github.com/notifyq/notifyq/httpapi"
+	"github.com/notifyq/notifyq/internal/server/standalone"
 )
 
 // document is the part of an OpenAPI document that programs depend on.
@@ -59,7 +60,7 @@ type schema struct {
 // as one answer, "problem".
 func routes(t *testing.T) surface {
 	found := make(surface)
-	patterns, err := httpapi.Patterns()
+	patterns, err := standalone.Patterns()
 	require.NoError(t, err)
 	patterns = slices.DeleteFunc(patterns, func(pattern string) bool { return strings.HasPrefix(pattern, "GET /docs/") })
 	for _, pattern := range patterns {
@@ -79,7 +80,9 @@ func routes(t *testing.T) surface {
 
 func documented(t *testing.T) (d document) {
 	absent := http.NotFoundHandler()
-	h, err := httpapi.New(httpapi.Config{Client: new(notifyq.Client), Docs: true, Health: absent, Metrics: absent, Demo: absent})
+	h, err := standalone.New(standalone.Config{
+		Config: httpapi.Config{Client: new(notifyq.Client)}, Docs: true, Health: absent, Metrics: absent, Demo: absent,
+	})
 	require.NoError(t, err)
 	w := httptest.NewRecorder()
 	h.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/openapi.json", nil))

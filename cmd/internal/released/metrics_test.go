@@ -14,11 +14,16 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/server/scrape"
 	"github.com/notifyq/notifyq/metrics"
 )
 
 // stats has something of everything.
 type stats struct{}
+
+func (stats) ChannelStates(context.Context) ([]notifyq.ChannelState, error) {
+	return []notifyq.ChannelState{{Channel: notifyq.ChannelEmail}}, nil
+}
 
 func (stats) Stats(context.Context) (notifyq.Stats, error) {
 	return notifyq.Stats{Outbox: notifyq.OutboxStats{Failing: map[int]int64{1: 1}}}, nil
@@ -62,13 +67,16 @@ func scraped(t *testing.T) string {
 	pool, err := pgxpool.New(t.Context(), "host="+t.TempDir()) // it is never connected
 	require.NoError(t, err)
 	defer pool.Close()
-	m, err := metrics.New(metrics.Config{
-		Source: stats{}, Pool: pool, Routes: []string{"GET /livez"}, Binary: "notifyq-api", Version: "v0",
-		Worker: func() (notifyq.WorkerStats, bool) {
-			return notifyq.WorkerStats{PolledAt: time.Now(), Relay: notifyq.RelayStats{PolledAt: time.Now()}}, true
-		},
-	})
+	m, err := scrape.New(metrics.Config{Client: stats{}, Pool: pool, Binary: "notifyq-api"})
 	require.NoError(t, err)
+	m.InstrumentProvider(notifyq.ChannelEmail, nil)
+	m.AddWorker(func() notifyq.WorkerStats {
+		return notifyq.WorkerStats{
+			PolledAt: time.Now(), Relay: notifyq.RelayStats{PolledAt: time.Now()},
+			Doubted:    map[notifyq.Channel]bool{notifyq.ChannelEmail: false},
+			Deliveries: map[notifyq.Channel]notifyq.DeliveryCounts{notifyq.ChannelEmail: {}},
+		}
+	})
 	ctx, stop := context.WithCancel(t.Context())
 	ended := make(chan struct{})
 	go func() {
@@ -88,6 +96,6 @@ func scraped(t *testing.T) string {
 	for ask(m, "application/json").Code != http.StatusOK { // it waits for a sample
 		require.NoError(t, ctx.Err())
 	}
-	ask(m.Count(m), "")
+	ask(m.InstrumentHandler(m), "")
 	return ask(m, "text/plain").Body.String()
 }

@@ -1,5 +1,5 @@
-// Package released_test compares what today's code offers to programs, scripts and dashboards with what the last release
-// offered: testdata/released/README.md has the promise, and how the lists are made.
+// Package released_test compares commands, settings, routes, log events and metrics with those of the latest release.
+// See testdata/released/README.md.
 package released_test
 
 import (
@@ -18,13 +18,13 @@ const folder = "../../../testdata/released"
 const writeVariable = "NOTIFYQ_WRITE_RELEASED"
 
 const advice = `
-Programs written against the release need what is listed above. Bring it back beside what is new. If the change is meant,
-or corrects a wrong result, add the line as it stands to testdata/released/changes.txt, with " | " and the reason.`
+These changes break programs written against the latest release. Restore the old behaviour or, if a change is intended,
+copy its line to testdata/released/changes.txt and append " | " and the reason.`
 
-func TestWhatWasReleasedIsThere(t *testing.T) {
+func TestCompatibleWithLatestRelease(t *testing.T) {
 	t.Parallel()
 	for name, taken := range map[string]func(*testing.T) surface{
-		"commands": commands, "events": events, "http": routes, "metrics": metricNames, "settings": settingNames,
+		"cli": cliFlags, "commands": commands, "events": events, "http": routes, "metrics": metricNames, "settings": settingNames,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -35,30 +35,30 @@ func TestWhatWasReleasedIsThere(t *testing.T) {
 			}
 			text, err := os.ReadFile(file)
 			require.NoError(t, err)
-			found, meant := parse(string(text)).brokenBy(today), meantChanges(t, name)
+			found, intended := parse(string(text)).brokenBy(today), intendedChanges(t, name)
 			var faults strings.Builder
 			for _, change := range found {
-				if !meant[change] {
+				if !intended[change] {
 					faults.WriteString("\n" + name + " | " + change)
 				}
-				delete(meant, change)
+				delete(intended, change)
 			}
 			if faults.Len() > 0 {
 				t.Error(faults.String() + "\n" + advice)
 			}
-			for change := range meant {
-				t.Errorf("\n%s | %s\n\nchanges.txt names this, and it is not so: remove the line.", name, change)
+			for change := range intended {
+				t.Errorf("\n%s | %s\n\nThis entry of changes.txt matches no change. Remove it.", name, change)
 			}
 		})
 	}
 }
 
-// meantChanges are those of changes.txt that a list is to let pass.
-func meantChanges(t *testing.T, list string) map[string]bool {
+// intendedChanges returns the entries of changes.txt for one list.
+func intendedChanges(t *testing.T, list string) map[string]bool {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(folder, "changes.txt"))
 	require.NoError(t, err)
-	meant := make(map[string]bool)
+	intended := make(map[string]bool)
 	for line := range strings.Lines(string(text)) {
 		line, isOf := strings.CutPrefix(strings.TrimSpace(line), list+" | ")
 		if !isOf {
@@ -66,7 +66,7 @@ func meantChanges(t *testing.T, list string) map[string]bool {
 		}
 		end := strings.LastIndex(line, " | ")
 		require.Positive(t, end, "changes.txt: no reason: %s", line)
-		meant[line[:end]] = true
+		intended[line[:end]] = true
 	}
-	return meant
+	return intended
 }

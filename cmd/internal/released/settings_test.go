@@ -15,7 +15,7 @@ func settingNames(t *testing.T) surface {
 	var help strings.Builder
 	settings.Help(&help)
 	found := make(surface)
-	row := regexp.MustCompile(`(?m)^  ([A-Z_]+) +(\S+) +.* \((.*)\)$`)
+	row := regexp.MustCompile(`(?m)^  ([A-Z_<>]+) +(\S+) +.* \((.*)\)$`)
 	for _, columns := range row.FindAllStringSubmatch(help.String(), -1) {
 		name, fallback, form := columns[1], columns[2], columns[3]
 		found.add(name, formWords(form)...)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -12,6 +11,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
@@ -19,44 +19,75 @@ import (
 	"github.com/notifyq/notifyq/migrate"
 )
 
-// What a released version has stored opens whole in this one, and nothing of it is lost, now or at any later date.
-func TestWhatAReleaseHasStoredIsKeptAndWorkedOff(t *testing.T) {
+// Data written by each release survives migration unchanged and is delivered, however late the upgrade happens.
+func TestReleasedDataIsMigratedAndDelivered(t *testing.T) {
 	t.Parallel()
-	for name, ahead := range map[string]time.Duration{"now": 0, "in ten years": 3650 * day} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			r := openReleased(t, ahead)
-			for what, condition := range kinds {
-				require.Positive(t, r.count(condition), what)
-			}
-			before := r.contents()
-			// Other tests hold transactions in this database, for which the building of an index waits.
-			result, err := migrate.Up(t.Context(), r.Pool, migrate.Options{Schema: r.Schema, LockTimeout: 5 * patience})
-			require.NoError(t, err)
-			require.Equal(t, migrate.Result{From: 1, To: schema.Version}, result)
-			after := r.contents()
-			for _, table := range schema.Tables() {
-				lost := slices.DeleteFunc(slices.Clone(before[table]), func(row string) bool { return slices.Contains(after[table], row) })
-				require.Empty(t, lost, "%s has lost or changed rows", table)
-				require.Len(t, after[table], len(before[table]), table)
-			}
-			r.CheckInvariants(t)
-			asked := r.read()
-			r.replay(asked)
-			r.finish(asked)
-		})
+	for commit, version := range map[string]int{"313f372": 1, "cbe8ce9": 11} {
+		for name, ahead := range map[string]time.Duration{"now": 0, "in ten years": 3650 * day} {
+			t.Run(commit+" "+name, func(t *testing.T) {
+				t.Parallel()
+				r := openReleased(t, commit, version, ahead)
+				r.requireRows(releasedRows)
+				if version >= 11 {
+					r.requireRows(schema11Rows)
+				}
+				r.migrateFrom(version)
+				jobs := r.read()
+				r.replay(jobs)
+				r.finish(jobs)
+			})
+		}
 	}
 }
 
-// kinds are what the data has to have, or the test would show little.
-var kinds = map[string]string{
+func (r *released) requireRows(conditions map[string]string) {
+	r.t.Helper()
+	for what, condition := range conditions {
+		assert.Positive(r.t, r.count(condition), "missing from the fixture: %s", what)
+	}
+}
+
+// migrateFrom migrates to the current version and compares the tables and columns that the release had.
+func (r *released) migrateFrom(version int) {
+	r.t.Helper()
+	before := r.contents()
+	// Concurrent index builds wait for other tests' transactions in this database.
+	result, err := migrate.Up(r.t.Context(), r.Pool, migrate.Options{Schema: r.Schema, LockTimeout: 5 * patience})
+	require.NoError(r.t, err)
+	require.Equal(r.t, migrate.Result{From: version, To: schema.Version}, result)
+	for table, rows := range r.contents() {
+		require.Equal(r.t, before[table], rows, table)
+	}
+	r.CheckInvariants(r.t)
+}
+
+// schema11Rows are the additional cases that a fixture of schema version 11 or later must contain.
+var schema11Rows = map[string]string{
+	"a retrying job":           `@notification_queue where tried_since is not null`,
+	"a job scheduled from SQL": `@notifications where idempotency_key like '%-sql'`,
+	"an open circuit":          `@channel_states where doubted_at is not null`,
+	"a worker":                 `@workers`,
+	"an active API key":        `@api_keys where replaced_at is null and revoked_at is null`,
+	"a rotated API key":        `@api_keys where replaced_at is not null`,
+	"a revoked API key":        `@api_keys where revoked_at is not null`,
+	"a running redrive":        `@redrives where state = 'running'`,
+	"a paused redrive":         `@redrives where state = 'paused'`,
+	"a finished redrive":       `@redrives where state = 'done'`,
+	"a cancelled redrive":      `@redrives where state = 'cancelled'`,
+	"outcome counts":           `@outcome_minutes`,
+	"a cookie secret":          `@console_seals`,
+	"a revealed payload":       `@operations where what = 'reveal'`,
+}
+
+// releasedRows are the cases that every fixture must contain.
+var releasedRows = map[string]string{
 	"due":                          `@notification_queue where status = 0 and next_attempt_at = updated_at`,
 	"far ahead":                    `@notification_queue where next_attempt_at > updated_at + interval '300 days'`,
 	"left by a killed worker":      `@notification_queue where status = 1 and not reconciliation_granted`,
 	"in reconciliation":            `@notification_queue where status = 1 and reconciliation_granted`,
-	"redriven, at a pace":          `@notification_queue where redrive_count > 0 and next_attempt_at > last_redriven_at`,
-	"redriven, due at once":        `@notification_queue where redrive_count > 0 and next_attempt_at = last_redriven_at`,
-	"expired, and not yet told":    `@notification_queue where expires_at < updated_at + interval '1 minute'`,
+	"redriven, rate-limited":       `@notification_queue where redrive_count > 0 and next_attempt_at > last_redriven_at`,
+	"redriven, due immediately":    `@notification_queue where redrive_count > 0 and next_attempt_at = last_redriven_at`,
+	"expired, still pending":       `@notification_queue where expires_at < updated_at + interval '1 minute'`,
 	"expired":                      `@notification_outcomes where reason = 'expired'`,
 	"parked for ambiguity":         `@notification_outcomes where reason = 'ambiguous'`,
 	"sent after a redrive":         `@notification_outcomes where status = 2 and redrive_count > 0`,
@@ -76,20 +107,20 @@ var kinds = map[string]string{
 // released is a schema as a release left it.
 type released struct {
 	*bundle
-	columns map[string]string // by table: those that it had then
+	columns map[string]string // the release's columns, by table
 }
 
-// openReleased loads the data over the first version's schema. It finds the clock that it was told: functions of the schema's own
-// go before PostgreSQL's.
-func openReleased(t *testing.T, ahead time.Duration) *released {
+// openReleased loads a release's fixture into that release's schema. It sets the database clock ahead by shadowing
+// PostgreSQL's time functions through the search path.
+func openReleased(t *testing.T, commit string, version int, ahead time.Duration) *released {
 	t.Helper()
 	r := &released{bundle: newBundle(t), columns: map[string]string{}}
 	newest, err := migrate.SQL(r.Schema)
 	require.NoError(t, err)
-	end := fmt.Sprintf("update %s.%s set version = 1;", schema.Quote(r.Schema), schema.VersionTable)
+	end := fmt.Sprintf("update %s.%s set version = %d;", schema.Quote(r.Schema), schema.VersionTable, version)
 	first, _, found := strings.Cut(newest, end)
 	require.True(t, found)
-	data, err := os.ReadFile("../../../testdata/released/data.sql")
+	data, err := os.ReadFile("../../../testdata/released/" + commit + "/data.sql")
 	require.NoError(t, err)
 
 	r.exec(`drop schema ` + r.Schema + ` cascade`)
@@ -108,7 +139,7 @@ func openReleased(t *testing.T, ahead time.Duration) *released {
 	require.NoError(t, err)
 	for _, table := range schema.Tables() {
 		if !one[bool](r.bundle, `select to_regclass($1) is not null`, table) {
-			continue // it came later
+			continue // added by a later migration
 		}
 		r.columns[table] = one[string](r.bundle, `select string_agg(quote_ident(attname), ', ' order by attnum) from pg_attribute
 			where attrelid = $1::regclass and attnum > 0 and not attisdropped`, table)
@@ -116,7 +147,7 @@ func openReleased(t *testing.T, ahead time.Duration) *released {
 	return r
 }
 
-// contents is every row of every table, in the columns of then.
+// contents returns every row, limited to the release's tables and columns.
 func (r *released) contents() map[string][]string {
 	r.t.Helper()
 	rows := map[string][]string{}
@@ -135,7 +166,7 @@ func column[T any](r *released, query string, args ...any) []T {
 	return values
 }
 
-// read gets everything by the client, in each way that it has, and returns the jobs.
+// read reads all jobs, parked events and endpoints through the client, and returns the jobs.
 func (r *released) read() map[uuid.UUID]notifyq.Job {
 	r.t.Helper()
 	ctx := r.t.Context()
@@ -176,7 +207,7 @@ func (r *released) read() map[uuid.UUID]notifyq.Job {
 	return jobs
 }
 
-// replay asks for everything once more, as it was asked for then.
+// replay repeats each original request, which must match the stored fingerprint.
 func (r *released) replay(jobs map[uuid.UUID]notifyq.Job) {
 	r.t.Helper()
 	for id, job := range jobs {
@@ -210,6 +241,15 @@ func (r *released) finish(before map[uuid.UUID]notifyq.Job) {
 	}
 	cfg.RateLimits = []notifyq.RateLimit{{Max: 1000, Window: time.Hour}}
 	cfg.RecordEvents = true
+	redrives, err := r.client.Redrives(ctx)
+	require.NoError(r.t, err)
+	require.Len(r.t, redrives, r.count(`@redrives`))
+	for _, redrive := range redrives {
+		if redrive.State == notifyq.RedrivePaused {
+			_, err := r.client.ResumeRedrive(ctx, redrive.ID, op)
+			require.NoError(r.t, err)
+		}
+	}
 	worker := r.start(cfg)
 	relay := r.relay(at(publisher, notifyq.Endpoint{Name: "default", Target: "of today"}))
 	r.settle()
@@ -218,7 +258,7 @@ func (r *released) finish(before map[uuid.UUID]notifyq.Job) {
 		require.NoError(r.t, err)
 		require.Zero(r.t, done.Remaining)
 	}
-	_, err := r.client.EnableEndpoint(ctx, notifyq.EnableParams{Name: "default", Operation: op})
+	_, err = r.client.EnableEndpoint(ctx, notifyq.EnableParams{Name: "default", Operation: op})
 	require.NoError(r.t, err)
 	_, err = r.client.RedriveEvents(ctx, notifyq.RedriveEventsParams{Limit: 1000, Operation: op})
 	require.NoError(r.t, err)
@@ -254,6 +294,7 @@ func (r *released) settle() {
 		var left int
 		err := r.Pool.QueryRow(context.WithoutCancel(r.t.Context()), r.sql(`select
 			(select count(*) from @notification_queue where status = 1 or next_attempt_at <= statement_timestamp()) +
+			(select count(*) from @redrives where ended_at is null) +
 			(select count(*) from @outbox_events where published_at is null and parked_at is null)`)).Scan(&left)
 		return err == nil && left == 0
 	}, patience, poll)

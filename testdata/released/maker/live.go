@@ -14,16 +14,22 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// live is what happens in each era. What one leaves behind, the next one finds.
+// live runs one era's workload on top of the rows that earlier eras left.
 func (m *maker) live() {
 	m.api = m.start("notifyq-api")
 	check(m.client.ResumeChannel(context.Background(), notifyq.ChannelPush, notifyq.Operation{Actor: "ops"}))
+	m.signIn()
 	m.deliver()
 	m.limit()
 	m.report()
 	m.publish()
+	if m.era == "last" {
+		m.openCircuit()
+	}
 	m.crash()
 	m.leave()
+	m.scheduleFromSQL()
+	m.startRedrives()
 	m.api.stop()
 }
 
@@ -57,15 +63,15 @@ func (m *maker) deliver() {
 		m.ask(shop, "cleo", `"channel":"PUSH"`, m.in("sendAt", -300*day)), m.ask(shop, "flaky"), m.ask(owner, "slow"),
 		m.ask(shop, "leaver"),
 	}
-	mended := m.ask(shop, "mended", `"maxAttempts":2`)
+	fixed := m.ask(shop, "fixed", `"maxAttempts":2`)
 	dead := []string{m.ask(shop, "down", `"maxAttempts":1`), m.ask(shop, "down", `"maxAttempts":2`), m.ask(owner, "down", `"maxAttempts":1`)}
 	worker := m.worker("good")
 	m.ended("SENT", sent...)
 	m.ended("FAILED", late, m.ask(shop, "unknown"))
-	m.ended("DEAD_LETTERED", append(dead, mended)...)
+	m.ended("DEAD_LETTERED", append(dead, fixed)...)
 
-	m.call(shop, http.MethodPost, "/notifications/"+mended+"/retry", `{"reason":"the provider is back"}`)
-	m.ended("SENT", mended)
+	m.call(shop, http.MethodPost, "/notifications/"+fixed+"/retry", `{"reason":"the provider is back"}`)
+	m.ended("SENT", fixed)
 	m.call(owner, http.MethodPost, "/notifications/retry", `{"recipient":"down@example.test","limit":3,"perSecond":0.001}`)
 	m.until("(select count(*) from notification_queue where redrive_count > 0 and next_attempt_at > statement_timestamp()) >= 2")
 	m.ask(shop, "leaver", m.in("sendAt", 300*day))

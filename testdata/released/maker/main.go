@@ -1,5 +1,5 @@
-// The maker fills a database with the binaries and the library of the release whose sources it is put into, and prints what is
-// in it. ../make runs it.
+// Command maker fills a database using a release's binaries and library, and prints its rows as SQL. ../make compiles it
+// inside that release's source tree, so it uses the release's import paths.
 package main
 
 import (
@@ -42,10 +42,11 @@ func main() {
 	m := &maker{bin: os.Args[1], mocks: newMocks()}
 	m.url = server.URL() + "&search_path=" + schema.Default + ",pg_catalog&timezone=UTC"
 	m.run("notifyq-api", "migrate", "up")
+	m.manageKeys()
 	for _, era := range []struct {
 		name string
 		ago  time.Duration
-	}{{"old", 500 * day}, {"recent", 40 * day}, {"last", 0}} {
+	}{{"old", 500 * day}, {"last", 40 * day}} {
 		m.open(era.name, era.ago)
 		m.live()
 		m.pool.Close()
@@ -93,7 +94,7 @@ func (m *maker) until(condition string, args ...any) {
 			return
 		}
 		if time.Now().After(deadline) {
-			log.Panicf("%s: waited in vain: %s %v", m.era, condition, args)
+			log.Panicf("%s: timed out waiting for %s %v", m.era, condition, args)
 		}
 	}
 }

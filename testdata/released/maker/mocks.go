@@ -41,7 +41,7 @@ func (m *mocks) deliver(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case name == "unknown":
 		w.WriteHeader(http.StatusUnprocessableEntity)
-	case name == "down", name == "flaky" && call == 1, name == "mended" && call < 3:
+	case name == "down", strings.HasPrefix(name, "outage-"), name == "flaky" && call == 1, name == "fixed" && call < 3:
 		w.WriteHeader(http.StatusServiceUnavailable)
 	case name == "stuck", name == "slow" && call == 1, name == "once":
 		hang(w, r)
