@@ -1,3 +1,5 @@
+//go:build system
+
 package e2e_test
 
 import (
@@ -11,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestKeysOpenWhatTheirScopesAndTenantSay(t *testing.T) {
+func TestSystemKeysEnforceScopesAndTenant(t *testing.T) {
 	begin(t)
 	s := assemble(t, 0)
 	c, other, all := s.as(shop), s.as(rival), s.as(owner)
@@ -70,13 +72,13 @@ func TestKeysOpenWhatTheirScopesAndTenantSay(t *testing.T) {
 }
 
 // The command lines that do not serve.
-func TestCommandLines(t *testing.T) {
+func TestSystemCommandLines(t *testing.T) {
 	begin(t)
 	s := assemble(t, 1)
 	run := func(name string, environ []string, args ...string) (string, int) {
 		t.Helper()
 		var out bytes.Buffer
-		cmd := exec.CommandContext(t.Context(), built.path(name), args...)
+		cmd := exec.CommandContext(t.Context(), binary(t, name), args...)
 		cmd.Env, cmd.Stdout, cmd.Stderr = environ, &out, &out
 		if err := cmd.Run(); err != nil {
 			require.NotNil(t, cmd.ProcessState, err)

@@ -1,3 +1,5 @@
+//go:build system
+
 package e2e_test
 
 import (
@@ -11,7 +13,7 @@ import (
 )
 
 // Cancel against claim: a job is cancelled and never delivered, or delivered and the cancel refused.
-func TestCancelAndClaimNeverBothWin(t *testing.T) {
+func TestSystemCancelAndClaimNeverBothWin(t *testing.T) {
 	begin(t)
 	gateway, receiver := newGateway(t), newReceiver(t)
 	settings := append(gateway.settings(), receiver.settings()...)
@@ -60,7 +62,7 @@ func TestCancelAndClaimNeverBothWin(t *testing.T) {
 }
 
 // Both ends of the race, one at a time.
-func TestOnlyWhatWaitsIsCancelled(t *testing.T) {
+func TestSystemOnlyPendingJobsAreCancelled(t *testing.T) {
 	begin(t)
 	gateway := newGateway(t)
 	s := assemble(t, 2, gateway.settings()...)

@@ -1,3 +1,5 @@
+//go:build system
+
 package e2e_test
 
 import (
@@ -36,7 +38,7 @@ func (o *output) String() string {
 
 // With nothing set up, not even a database: what -dev prints can be pasted, the walkthrough passes, and after Ctrl-C
 // nothing is left.
-func TestDevNeedsNothingAndLeavesNothing(t *testing.T) {
+func TestSystemDevModeStartsAndCleansUp(t *testing.T) {
 	begin(t)
 	for _, tool := range []string{"bash", "curl"} {
 		if _, err := exec.LookPath(tool); err != nil {
@@ -49,7 +51,7 @@ func TestDevNeedsNothingAndLeavesNothing(t *testing.T) {
 	t.Cleanup(func() { _ = os.RemoveAll(scratch) })
 	require.NoError(t, os.Chmod(scratch, 0o755))
 	stdout, stderr := &output{}, &output{}
-	cmd := exec.CommandContext(context.WithoutCancel(t.Context()), built.path("notifyq-api"), "-dev")
+	cmd := exec.CommandContext(context.WithoutCancel(t.Context()), binary(t, "notifyq-api"), "-dev")
 	cmd.Env = []string{
 		"PATH=" + os.Getenv("PATH"), "HOME=" + os.Getenv("HOME"), "TMPDIR=" + scratch, "PORT=0",
 		"WORKER_POLL_INTERVAL_MS=50", "WEBHOOK_POLL_INTERVAL_MS=50",

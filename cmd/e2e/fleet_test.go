@@ -1,3 +1,5 @@
+//go:build system
+
 package e2e_test
 
 import (
@@ -9,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/notifyq/notifyq/internal/test/binaries"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
@@ -16,7 +19,7 @@ import (
 const fleet = 20
 
 // Workers that start in the same second, as after a deployment, all get to work, also where the server is slow to let them in.
-func TestFleetStartsAtOnce(t *testing.T) {
+func TestSystemWorkersStartConcurrently(t *testing.T) {
 	begin(t)
 	n := fleet
 	if given := os.Getenv("NOTIFYQ_TEST_FLEET"); given != "" {
@@ -24,17 +27,17 @@ func TestFleetStartsAtOnce(t *testing.T) {
 		n, err = strconv.Atoi(given)
 		require.NoError(t, err)
 	}
-	folder := withoutRace(t) // what counts is the server
-	for name, through := range map[string]func(url string) string{
-		"directly": func(url string) string { return url },
-		"through PgBouncer": func(url string) string {
+	folder := binaries.DirWithoutRace(t) // what counts is the server
+	for name, through := range map[string]func(t *testing.T, url string) string{
+		"directly": func(_ *testing.T, url string) string { return url },
+		"through PgBouncer": func(t *testing.T, url string) string {
 			return dbtest.NewPooler(t, url, 10) + "&default_query_exec_mode=cache_describe"
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			db := dbtest.NewServer(t, "max_connections", "1000").New(t)
 			startFleet(t, n, filepath.Join(folder, "notifyq-worker"), []string{
-				"DATABASE_URL=" + through(db.URL), "DATABASE_SCHEMA=" + db.Schema, "PORT=0", "PROVIDER=http", "PROVIDER_URL=http://127.0.0.1:1",
+				"DATABASE_URL=" + through(t, db.URL), "DATABASE_SCHEMA=" + db.Schema, "PORT=0", "PROVIDER=http", "PROVIDER_URL=http://127.0.0.1:1",
 			})
 		})
 	}
@@ -57,6 +60,6 @@ func startFleet(t *testing.T, n int, path string, environ []string) {
 	until(t, "half of the fleet works", func() bool { return all("worker.started") >= n/2 })
 	half := time.Since(begun)
 	until(t, "the fleet works", func() bool { return all("worker.started") == n })
-	t.Logf("%d workers after %s, half of them after %s; %d tries were in vain", n, time.Since(begun).Round(time.Millisecond),
+	t.Logf("%d workers after %s, half of them after %s; %d connection attempts failed", n, time.Since(begun).Round(time.Millisecond),
 		half.Round(time.Millisecond), all("worker.database_away"))
 }

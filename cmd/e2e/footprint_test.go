@@ -1,3 +1,5 @@
+//go:build system
+
 package e2e_test
 
 import (
@@ -12,6 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/notifyq/notifyq/internal/test/binaries"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
@@ -19,12 +22,12 @@ import (
 const maxResident = 60 << 20
 
 // With the settings that it has if none is set. How long it took to be ready is told and not judged: a machine may be busy.
-func TestProcessesAreSmallAtRest(t *testing.T) {
+func TestSystemIdleMemoryUse(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("the memory of a process is read from /proc")
 	}
 	begin(t)
-	folder := withoutRace(t)
+	folder := binaries.DirWithoutRace(t)
 	db := dbtest.New(t)
 	var processes []*process
 	defer func() { requireEndOf(t, processes) }()
@@ -35,29 +38,15 @@ func TestProcessesAreSmallAtRest(t *testing.T) {
 		})
 		processes = append(processes, p)
 		p.listens()
-		until(t, name+" is ready", func() bool { return asked(t, p.base()+"/readyz") == http.StatusOK })
+		until(t, name+" is ready", func() bool { return statusOf(t, p.base()+"/readyz") == http.StatusOK })
 		ready := time.Since(begun)
 		for range 10 { // and has been scraped
-			require.Equal(t, http.StatusOK, asked(t, p.base()+"/metrics"))
+			require.Equal(t, http.StatusOK, statusOf(t, p.base()+"/metrics"))
 		}
 		held := memoryOf(t, p, "VmRSS")
 		t.Logf("%s: ready after %d ms, %.1f MB resident", name, ready.Milliseconds(), float64(held)/(1<<20))
 		require.Less(t, held, maxResident, name)
 	}
-}
-
-// asked is the status of the answer, or 0.
-func asked(t *testing.T, url string) int {
-	t.Helper()
-	r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, http.NoBody)
-	require.NoError(t, err)
-	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
-	answer, err := client.Do(r)
-	if err != nil {
-		return 0
-	}
-	_ = answer.Body.Close()
-	return answer.StatusCode
 }
 
 // memoryOf is what a process holds of the machine's memory, in bytes: VmRSS now, and VmHWM at most so far.

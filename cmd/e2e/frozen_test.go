@@ -1,3 +1,5 @@
+//go:build system
+
 package e2e_test
 
 import (
@@ -9,7 +11,7 @@ import (
 
 // Frozen in mid-delivery, for longer than its lease, which it would have renewed. Once it goes on, its call ends: another worker
 // delivers.
-func TestWorkerThatWasFrozenEndsWhatOthersDeliver(t *testing.T) {
+func TestSystemFrozenWorkerCancelsLostDeliveries(t *testing.T) {
 	begin(t)
 	gateway := newGateway(t)
 	s := assemble(t, 0, append(gateway.settings(), "JOB_VISIBILITY_TIMEOUT_SECONDS=2", "PROVIDER_TIMEOUT_MS=60000")...)

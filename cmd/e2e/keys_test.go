@@ -1,3 +1,5 @@
+//go:build system
+
 package e2e_test
 
 import (
@@ -14,13 +16,13 @@ import (
 func (s *system) keys(args ...string) string {
 	s.t.Helper()
 	var out, errs bytes.Buffer
-	cmd := exec.CommandContext(s.t.Context(), built.path("notifyq-api"), append([]string{"keys"}, args...)...)
+	cmd := exec.CommandContext(s.t.Context(), binary(s.t, "notifyq-api"), append([]string{"keys"}, args...)...)
 	cmd.Env, cmd.Stdout, cmd.Stderr = s.environ, &out, &errs
 	require.NoError(s.t, cmd.Run(), errs.String())
 	return strings.TrimSuffix(out.String(), "\n")
 }
 
-func TestKeysAreGivenExchangedAndTakenAwayWhileEverythingRuns(t *testing.T) {
+func TestSystemKeysAreCreatedRotatedAndRevokedLive(t *testing.T) {
 	begin(t)
 	s := assemble(t, 0, "API_KEYS=")
 	other := s.start("notifyq-api", "API_KEYS="+apiKeys)

@@ -1,3 +1,5 @@
+//go:build system
+
 package e2e_test
 
 import (
@@ -12,7 +14,7 @@ import (
 )
 
 // One API, three workers: what is asked once is delivered once, and told once.
-func TestNotificationsAreDeliveredOnceAndReported(t *testing.T) {
+func TestSystemNotificationsAreDeliveredOnceAndReported(t *testing.T) {
 	begin(t)
 	gateway, receiver := newGateway(t), newReceiver(t)
 	s := assemble(t, 3, append(gateway.settings(), receiver.settings()...)...)
@@ -58,7 +60,7 @@ func TestNotificationsAreDeliveredOnceAndReported(t *testing.T) {
 }
 
 // What is due later waits, and what was due before does not.
-func TestFutureNotificationsWait(t *testing.T) {
+func TestSystemFutureNotificationsWait(t *testing.T) {
 	begin(t)
 	gateway := newGateway(t)
 	s := assemble(t, 3, gateway.settings()...)
@@ -83,7 +85,7 @@ func TestFutureNotificationsWait(t *testing.T) {
 }
 
 // A batch is stored as far as it is valid, and a list has every job once.
-func TestBatchesAndLists(t *testing.T) {
+func TestSystemBatchesAndLists(t *testing.T) {
 	begin(t)
 	gateway := newGateway(t)
 	s := assemble(t, 3, gateway.settings()...)
@@ -149,7 +151,7 @@ func (c *caller) batch(body string) []result {
 }
 
 // All alike at once make one job; of two that differ one is stored, and the other refused.
-func TestConcurrentRequestsUnderOneKey(t *testing.T) {
+func TestSystemConcurrentRequestsUnderOneKey(t *testing.T) {
 	begin(t)
 	gateway := newGateway(t)
 	s := assemble(t, 2, gateway.settings()...)

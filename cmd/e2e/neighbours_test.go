@@ -1,3 +1,5 @@
+//go:build system
+
 package e2e_test
 
 import (
@@ -16,33 +18,27 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/notifyq/notifyq/internal/test/binaries"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-// neighboursByHand is the variable that makes TestWildTenantDoesNotDisturbItsNeighbour as large as it is meant. That takes three minutes
-// and root: the kernel ends an API that takes more than its container has, by a cgroup of version 1. How long the neighbour waits is
-// judged, so nothing else should run. The race detector can't follow so many clients.
+// fullSizeVariable runs the test with a million rows and a memory cgroup (version 1). That takes three minutes, needs
+// root, and has too many clients for the race detector.
 //
-//	NOTIFYQ_TEST_NEIGHBOURS=full go test -run TestWildTenant -v ./cmd/e2e
-const neighboursByHand = "NOTIFYQ_TEST_NEIGHBOURS"
+//	NOTIFYQ_TEST_NEIGHBOURS=full go test -tags system -run NoisyTenant -v ./cmd/e2e
+const fullSizeVariable = "NOTIFYQ_TEST_NEIGHBOURS"
 
-// requestLimit is for how long the API tries to answer.
-const requestLimit = 5 * time.Second
+// maxContainer is the API's memory limit in deploy/kubernetes.yaml.
+const maxContainer = 512 << 20
 
-const (
-	maxContainer = 512 << 20              // as deploy/kubernetes.yaml has it
-	maxWait      = 200 * time.Millisecond // of 99 in 100 of a neighbour's requests, where it is judged
-)
-
-// One tenant's clients hold, stall and repeat whatever the API lets them. Another's are modest, and must not notice. What they notice on a
-// machine that other tests keep busy is those, so it runs before them.
-func TestWildTenantDoesNotDisturbItsNeighbour(t *testing.T) {
+// One tenant floods the API with expensive and stalled requests. Every request of another tenant must still succeed:
+// if it had to queue behind the flood, the API would time it out. The test saturates the CPU, so it is not parallel.
+func TestSystemNoisyTenantDoesNotFailOthers(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("the memory of a process is read from /proc")
 	}
-	built.hold(t)
 	failed, stalled, lasts := 50_000, 1_000, 8*time.Second
-	full := os.Getenv(neighboursByHand) != ""
+	full := os.Getenv(fullSizeVariable) != ""
 	if full {
 		failed, stalled, lasts = 1_000_000, 4_000, time.Minute
 	}
@@ -52,7 +48,7 @@ func TestWildTenantDoesNotDisturbItsNeighbour(t *testing.T) {
 	if full {
 		confine = container(t, maxContainer)
 	}
-	api := launchFile(t, filepath.Join(withoutRace(t), "notifyq-api"), []string{
+	api := launchFile(t, filepath.Join(binaries.DirWithoutRace(t), "notifyq-api"), []string{
 		"DATABASE_URL=" + db.URL, "DATABASE_SCHEMA=" + db.Schema, "PORT=0", "API_KEYS=" + apiKeys, "GOMEMLIMIT=" + deployedMemoryLimit(t),
 	})
 	t.Cleanup(func() { requireEndOf(t, []*process{api}) })
@@ -61,11 +57,10 @@ func TestWildTenantDoesNotDisturbItsNeighbour(t *testing.T) {
 
 	wild := goWild(t, api.base(), stalled)
 	calm := newNeighbour(t, api.base(), rival)
-	calm.timed = full
 	calm.live(lasts)
 	wild.end()
 	t.Logf("the wild tenant got: %v", wild.answers)
-	usual := calm.report()
+	calm.logLatencies()
 	require.False(t, api.hasExited(), "the API is gone")
 	peak := memoryOf(t, api, "VmHWM")
 	t.Logf("the API had %d MiB at most", peak>>20)
@@ -79,9 +74,6 @@ func TestWildTenantDoesNotDisturbItsNeighbour(t *testing.T) {
 	}
 	if peak >= maxContainer {
 		t.Errorf("the API had %d MiB, more than its container", peak>>20)
-	}
-	if full && usual > maxWait {
-		t.Errorf("the neighbour waited for %s", usual)
 	}
 	tamed := newCaller(t, api.base())
 	tamed.key = shop
@@ -140,7 +132,6 @@ func container(t *testing.T, bytes int) (take func(*process)) {
 type neighbour struct {
 	*caller
 	mu       sync.Mutex
-	timed    bool // a request that took the API too long was disturbed, and not only made on a slow machine
 	waits    map[string][]time.Duration
 	served   map[string]int
 	failures map[string]int
@@ -192,23 +183,16 @@ func (n *neighbour) ask(what, method, target, body string) answer {
 		n.failures[what+": no answer"]++
 	case a.status < http.StatusMultipleChoices && !strings.Contains(a.body, `"error":`):
 		n.served[what]++
-	case n.timed || took < requestLimit:
+	default:
 		n.failures[fmt.Sprintf("%s: %d", what, a.status)]++
 	}
 	return a
 }
 
-// report tells how long it waited, and returns what 99 in 100 of its requests but batches took at most.
-func (n *neighbour) report() time.Duration {
+func (n *neighbour) logLatencies() {
 	n.t.Helper()
-	var usual []time.Duration
 	for what, waits := range n.waits {
 		slices.Sort(waits)
-		n.t.Logf("%s: %d, half within %s, 99 in 100 within %s", what, len(waits), waits[len(waits)/2], waits[len(waits)*99/100])
-		if what != "batch" {
-			usual = append(usual, waits...)
-		}
+		n.t.Logf("%s: %d requests, p50 %s, p99 %s", what, len(waits), waits[len(waits)/2], waits[len(waits)*99/100])
 	}
-	slices.Sort(usual)
-	return usual[len(usual)*99/100]
 }

@@ -1,3 +1,5 @@
+//go:build system
+
 package e2e_test
 
 import (
@@ -26,7 +28,7 @@ func (s *system) terminal(key string) terminal {
 // run returns what notifyq says, and its exit code.
 func (t terminal) run(args ...string) (said string, code int) {
 	t.s.t.Helper()
-	command := exec.CommandContext(t.s.t.Context(), built.path("notifyq"), args...)
+	command := exec.CommandContext(t.s.t.Context(), binary(t.s.t, "notifyq"), args...)
 	command.Env = []string{
 		"NOTIFYQ_URL=" + t.s.api.base(), "NOTIFYQ_KEY_FILE=" + t.keyFile, "TZ=UTC",
 		"GORACE=atexit_sleep_ms=0", // else each takes a second longer with the race detector
@@ -52,15 +54,15 @@ func (t terminal) answers(code int, like string, args ...string) {
 func (t terminal) operates(refused string) {
 	t.s.t.Helper()
 	t.answers(0, `^`+refused+` is PENDING again`, "redrive", refused, "-reason", "it is mended")
-	t.answers(2, `^NOTIFYQ CRITICAL - .*No known worker serves PUSH.* \| .*'EMAIL wait'=`, "check")
-	t.answers(0, `^CRITICAL: No known worker serves `, "status")
-	t.answers(0, `^SMS is open\.$`, "resume", "SMS", "-reason", "it has moved")
+	t.answers(2, `^NOTIFYQ CRITICAL - .*No running worker is registered for PUSH.* \| .*'EMAIL wait'=`, "check")
+	t.answers(0, `^CRITICAL: No running worker is registered for `, "status")
+	t.answers(0, `^SMS is active\.$`, "resume", "SMS", "-reason", "it has moved")
 	t.answers(0, `^NAME +STATE +CHANNELS `, "workers")
-	t.answers(0, `^default is enabled\. \d events? that it missed will be sent again\.$`, "enable", "default", "-reason", "it is well")
-	t.s.terminal(shop).answers(1, `this concerns all tenants, and the key in the file .+ is bound to one`, "status")
+	t.answers(0, `^default is enabled\. \d events? redriven\.$`, "enable", "default", "-reason", "it is well")
+	t.s.terminal(shop).answers(1, `the key in the file .+ is limited to one tenant`, "status")
 
 	said, _ := t.run("show", "Bob@Example.com")
-	require.Contains(t.s.t, said, "\nFound under bob@example.com: there is none under Bob@Example.com.\n")
+	require.Contains(t.s.t, said, "\nNo jobs found for Bob@Example.com. Showing bob@example.com instead.\n")
 	t.answers(3, `NOT FOUND: no job has the recipient or idempotency key nobody@example\.com$`, "explain", "nobody@example.com")
 	require.NotContains(t.s.t, t.s.api.log(), "nobody@")
 }

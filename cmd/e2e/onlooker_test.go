@@ -1,3 +1,5 @@
+//go:build system
+
 package e2e_test
 
 import (
@@ -76,7 +78,7 @@ func (o *onlooker) watch(t *testing.T, processes []*process) (seen func() string
 
 // Nothing of a notification and no secret shows to onlookers while it is scheduled, delivered, tried again, listed, cancelled and
 // published. The control is the simple protocol, which has values in the texts of its statements: there it does show.
-func TestOnlookersLearnNothing(t *testing.T) {
+func TestSystemSensitiveDataDoesNotLeak(t *testing.T) {
 	begin(t)
 	for mode, shows := range map[string]bool{"": false, "simple_protocol": true} {
 		t.Run("mode "+mode, func(t *testing.T) {

@@ -1,3 +1,5 @@
+//go:build system
+
 package e2e_test
 
 import (
@@ -12,7 +14,7 @@ import (
 
 // One worker delivers one job at a time. It claims all that are due and has to begin with the right one, or claims one
 // after the other.
-func TestPausedChannelKeepsItsJobsAndTheHighestPriorityGoesFirst(t *testing.T) {
+func TestSystemPausedChannelKeepsItsJobsAndTheHighestPriorityGoesFirst(t *testing.T) {
 	begin(t)
 	t.Run("of many claimed", func(t *testing.T) { requirePriorityOrder(t, "WORKER_BATCH_SIZE=100") })
 	t.Run("of many due", func(t *testing.T) { requirePriorityOrder(t, "WORKER_BATCH_SIZE=1") })
@@ -48,7 +50,7 @@ func requirePriorityOrder(t *testing.T, setting string) {
 }
 
 // Three workers together keep to the limit. What is over it waits without using attempts, and holds up nobody else.
-func TestRecipientOverTheLimitIsDeferred(t *testing.T) {
+func TestSystemRecipientOverTheLimitIsDeferred(t *testing.T) {
 	begin(t)
 	gateway := newGateway(t)
 	s := assemble(t, 3, append(gateway.settings(), "RATE_LIMIT_MAX=3", "RATE_LIMIT_WINDOW_SECONDS=3600")...)
@@ -80,7 +82,7 @@ func TestRecipientOverTheLimitIsDeferred(t *testing.T) {
 }
 
 // Deferred jobs have their turn, whatever it takes, and never more of them in a window than the limit.
-func TestDeferredJobsAreSentInTheirTurn(t *testing.T) {
+func TestSystemDeferredJobsAreSent(t *testing.T) {
 	begin(t)
 	gateway := newGateway(t)
 	s := assemble(t, 2, append(gateway.settings(), "RATE_LIMIT_MAX=2", "RATE_LIMIT_WINDOW_SECONDS=1", "MAX_RETRIES=0")...)

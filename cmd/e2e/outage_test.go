@@ -1,3 +1,5 @@
+//go:build system
+
 package e2e_test
 
 import (
@@ -11,7 +13,7 @@ import (
 
 // The database crashes and comes back. Nothing is restarted, nothing that was answered is lost, and what was delivered
 // meanwhile is recorded and not delivered again.
-func TestOutageOfTheDatabaseIsSurvived(t *testing.T) {
+func TestSystemOutageOfTheDatabaseIsSurvived(t *testing.T) {
 	begin(t)
 	server := dbtest.NewServer(t)
 	db := server.New(t)

@@ -1,3 +1,5 @@
+//go:build system
+
 package e2e_test
 
 import (
@@ -11,7 +13,7 @@ import (
 )
 
 // An API and two workers share two connections of a PgBouncer in transaction mode, which is killed while they work.
-func TestProcessesWorkThroughPgBouncer(t *testing.T) {
+func TestSystemProcessesWorkThroughPgBouncer(t *testing.T) {
 	begin(t)
 	db := *dbtest.New(t)
 	pooler := dbtest.StartPooler(t, db.URL, 2)

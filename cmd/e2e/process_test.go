@@ -41,7 +41,7 @@ type line struct {
 // launch starts a binary with these settings and nothing else in its environment.
 func launch(t *testing.T, name string, environ []string) *process {
 	t.Helper()
-	return launchFile(t, built.path(name), environ)
+	return launchFile(t, binary(t, name), environ)
 }
 
 func launchFile(t *testing.T, path string, environ []string) *process {
@@ -135,14 +135,6 @@ func (p *process) stopping() {
 	p.t.Helper()
 	p.terminate()
 	until(p.t, p.name+" is stopping", func() bool { return p.logged("process.stopping", "") == 1 })
-}
-
-// kill ends it without its knowledge.
-func (p *process) kill() {
-	p.t.Helper()
-	p.killed = true
-	require.NoError(p.t, p.cmd.Process.Kill())
-	<-p.exited
 }
 
 // code waits for its end.

@@ -1,3 +1,5 @@
+//go:build system
+
 package e2e_test
 
 import (
@@ -20,7 +22,7 @@ import (
 // binaries, which givenBinaries can name, each test fails.
 //
 // They wait most of the time. So all run at once, in the place of one parallel test.
-func TestBadDaysOfProvidersCostNoMessage(t *testing.T) {
+func TestSystemProviderIncidentsLoseNoMessage(t *testing.T) {
 	begin(t)
 	var days sync.WaitGroup
 	for name, day := range map[string]func(*testing.T){
@@ -201,7 +203,7 @@ func receiverIsAway(t *testing.T) {
 }
 
 // The last release took a mock for the provider, and what that delivered to nobody was SENT.
-func TestWorkerWantsAProvider(t *testing.T) {
+func TestSystemWorkerRequiresAProvider(t *testing.T) {
 	begin(t)
 	db := dbtest.New(t)
 	worker := launch(t, "notifyq-worker", []string{"DATABASE_URL=" + db.URL, "DATABASE_SCHEMA=" + db.Schema, "PORT=0"})
@@ -213,5 +215,5 @@ func TestWorkerWantsAProvider(t *testing.T) {
 	until(t, "it starts or gives up", func() bool { return worker.hasExited() || worker.base() != "" })
 	require.Empty(t, worker.base(), "it delivers")
 	require.Equal(t, 2, worker.code())
-	require.Contains(t, worker.log()+worker.stderr.String(), "PROVIDER: is required: smtp or http, or mock")
+	require.Contains(t, worker.log()+worker.stderr.String(), "PROVIDER: is required: use smtp, http")
 }

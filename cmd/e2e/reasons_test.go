@@ -1,3 +1,5 @@
+//go:build system
+
 package e2e_test
 
 import (
@@ -13,7 +15,7 @@ import (
 // A customer says that nothing came. Whatever the reason is, one line tells it, and what to do about it.
 //
 // All happens on one system, in this order. Nobody does housekeeping after the start, so what has run out stays for us to see.
-func TestEachReasonWhyNothingCameIsToldInOneLine(t *testing.T) {
+func TestSystemExplainReportsEachCause(t *testing.T) {
 	begin(t)
 	gateway, receiver := newGateway(t), newReceiver(t)
 	s := assemble(t, 0, append(gateway.settings(), "CHANNELS=EMAIL,SMS,PUSH,NARROW,BRIEF,AWAY", "PROVIDER_TIMEOUT_MS=3600000",
@@ -47,84 +49,84 @@ func TestEachReasonWhyNothingCameIsToldInOneLine(t *testing.T) {
 		{"delivering", func() job {
 			first = held("NARROW")
 			return first
-		}, `PROCESSING: the worker \S+ has it since ` + when + `, and delivers it or is about to\. If it takes too long, look at that worker's log\.`},
+		}, `PROCESSING: worker \S+ claimed the job at ` + when + ` and is processing it\. If this takes too long, check the worker's logs\.`},
 		{"next", func() job {
 			return c.schedule("next", on("NARROW"))
-		}, `PENDING: it is due and the next of its channel\. A worker takes it as soon as one has room\. If it stays so, all that serve .+ start another one\.`},
+		}, `PENDING: the job is due and first in its channel's queue\. The next worker with free capacity will claim it\. If it stays pending, .+ start another worker\.`},
 		{"behind_others", func() job {
 			return c.schedule("behind", on("NARROW"))
-		}, `PENDING: it is due, and 1 other of its channel comes first\. If it takes too long, add workers, or raise their concurrency\.`},
+		}, `PENDING: the job is due and queued behind 1 other in its channel\. If this takes too long, add workers or increase their concurrency\.`},
 		{"event_waiting", func() job {
 			receiver.fail(http.StatusServiceUnavailable)
 			defer until(t, "the event has failed", func() bool { return brief.logged("webhook.failed", "") == 1 })
 			return c.schedule("untold", on("BRIEF"))
-		}, `Also: The event that tells of it could not be published, after 1 failure\. The next try comes at ` + later + `\. Its last error: ".*503.*"\. Look at its receiver\.`},
+		}, `Also: The job's event is still pending after 1 failure\. The next attempt is at ` + later + `\. Last error: ".*503.*"\. Check the webhook endpoint or message broker\.`},
 		{"failed", func() job {
 			receiver.fail(0)
 			second = held("BRIEF")
 			c.shows(unsent.ID, "expired", "failed")
 			s.worker(append(receiver.settings(), "CHANNELS=EMAIL,SMS,AWAY", "WEBHOOK_MAX_ATTEMPTS=1", "RATE_LIMIT_MAX=1")...)
 			return unsent
-		}, `FAILED: it expired at ` + when + ` before it was delivered\. Schedule it anew if it is still of use\.`},
+		}, `FAILED: the job expired at ` + when + ` before it could be sent\. Schedule a new notification if it is still needed\.`},
 		{"worker_gone", func() job {
 			c.shows(second.ID, "delivering")
 			brief.kill()
 			narrow.kill()
 			return first
-		}, `PROCESSING: the worker \S+ took it at ` + when + ` and went without a word\. Another one takes it over when the claim has run out, at ` + later +
-			`\. Start a worker that serves the channel NARROW: none is known\.`},
+		}, `PROCESSING: worker \S+ claimed the job at ` + when + ` and is now offline\. Another worker will recover the job after its lease expires at ` + later +
+			`\. No running worker is registered for the NARROW channel\. Start one\.`},
 		{"no_known_worker", func() job {
 			return c.schedule("phone-17", on("PUSH"))
-		}, `PENDING: no known worker serves the channel PUSH\. Start a worker that has a provider for it, or .+ name\.`},
+		}, `PENDING: no running worker is registered for the PUSH channel\. Check the channel name, or start a worker .+ channel\.`},
 		{"channel_paused", func() job {
-			call.answers(0, `^SMS is paused\. Undo it: notifyq resume SMS$`, "pause", "SMS", "-reason", "the provider moves")
+			call.answers(0, `^SMS is paused\. To resume: notifyq resume SMS$`, "pause", "SMS", "-reason", "the provider moves")
 			late = c.schedule("late", on("SMS"), expiring())
 			return c.schedule("+15550100", on("SMS"))
-		}, `PENDING: the channel SMS is paused since ` + when + ` by ` + ops + `: "the provider moves"\. When that is over: notifyq resume SMS`},
+		}, `PENDING: the SMS channel was paused at ` + when + ` by ` + ops + `: "the provider moves"\. When the pause is no longer needed: notifyq resume SMS`},
 		{"provider_left_alone", func() job {
 			gateway.plan("away", slices.Repeat([]int{http.StatusUnauthorized}, 100)...)
 			return c.schedule("away", on("AWAY"))
-		}, `PENDING: the provider of AWAY fails, and is left alone but for a try now and then\..* Its last error: ".*401.*"\. If that is about a key .+ status\.`},
+		}, `PENDING: the AWAY provider is failing\. Its circuit is open, so only probes are sent\..* Last error: ".*401.*"\. Check your provider credentials .+ status page\.`},
 		{"sent", func() job {
 			return c.schedule("bob@example.com")
-		}, `SENT: the provider accepted it at ` + when + `\. Whether it arrived, the provider knows\. Look it up there: gw-\S+`},
+		}, `SENT: the provider accepted the notification at ` + when + `\. This does not confirm that it reached the recipient\. Search the provider's logs for gw-\S+`},
 		{"rate_limited", func() job {
 			return c.schedule("bob@example.com", `"idempotencyKey":"again"`)
-		}, `PENDING: its recipient has had as many as the rate limit allows\. Its turn comes at ` + later + `\.`},
+		}, `PENDING: the recipient has reached the rate limit\. The job is deferred until ` + later + `\.`},
 		{"retry", func() job {
 			gateway.plan("flaky", http.StatusServiceUnavailable)
 			return c.schedule("flaky", `"maxAttempts":3`)
-		}, `PENDING: 1 of 3 attempts failed\. The next one comes at ` + later + `\. Its last error: ".*503.*"\.`},
+		}, `PENDING: 1 of 3 attempts failed\. The next attempt is at ` + later + `\. Last error: ".*503.*"\.`},
 		{"not_due", func() job {
 			return c.schedule("tonight", `"delaySeconds":3600`)
-		}, `PENDING: it is due at ` + later + `\.`},
+		}, `PENDING: the job is scheduled for ` + later + `\.`},
 		{"dead_lettered", func() job {
 			gateway.plan("dead", http.StatusBadGateway)
 			return c.schedule("dead", `"maxAttempts":1`)
-		}, `DEAD_LETTERED: it was given up at ` + when + ` after 1 attempt\. Its last error: ".*502.*"\. Redrive it .+: notifyq redrive \S+`},
+		}, `DEAD_LETTERED: the job was dead-lettered at ` + when + ` after 1 attempt\. Last error: ".*502.*"\. To retry the job, redrive it: notifyq redrive \S+`},
 		{"cancelled", func() job {
 			j := c.schedule("cancelled", `"delaySeconds":3600`)
 			c.delete("/notifications/" + j.ID + "?reason=sold+out").want(http.StatusOK)
 			return j
-		}, `CANCELLED: it was cancelled at ` + when + ` by ` + ops + `: "sold out"\.`},
+		}, `CANCELLED: the job was cancelled at ` + when + ` by ` + ops + `: "sold out"\.`},
 		{"failed", func() job {
 			gateway.plan("eve@example.com", http.StatusBadRequest)
 			return c.schedule("eve@example.com")
-		}, `FAILED: the provider refused it for good at ` + when + `\. Its last error: ".*400.*"\. If the recipient or the payload is wrong, .+: notifyq redrive \S+`},
+		}, `FAILED: the provider permanently rejected the job at ` + when + `\. Last error: ".*400.*"\. If the recipient or payload is wrong, .+: notifyq redrive \S+`},
 		{"event_parked", func() job {
 			receiver.fail(http.StatusServiceUnavailable)
 			return c.schedule("parked")
-		}, `Also: The event that tells of it was given up at ` + when + ` after 1 failure\. Its last error: ".*503.*"\. When its receiver is well, .+: notifyq enable default`},
+		}, `Also: The job's event was parked at ` + when + ` after 1 failure\. Last error: ".*503.*"\. Once the endpoint has recovered: notifyq enable default`},
 		{"receiver_disabled", func() job {
 			receiver.fail(http.StatusGone)
 			return c.schedule("disabled")
-		}, `Also: The event that tells of it is kept, since its receiver is disabled\. When its receiver is well, .+: notifyq enable default`},
+		}, `Also: The job's event is parked because its webhook endpoint is disabled\. Once the endpoint has recovered: notifyq enable default`},
 		{"expired", func() job {
 			return late
-		}, `PENDING: it expired at ` + when + ` before it was delivered, and ends as FAILED with the next .+\. Schedule it anew if it is still of use\.`},
+		}, `PENDING: the job expired at ` + when + ` before it could be sent\. The next maintenance run .+ as failed\. Schedule a new notification if it is still needed\.`},
 		{"worker_gone", func() job {
 			return second // whose claim ran out before that job expired
-		}, `PROCESSING: the worker \S+ took it at ` + when + ` and never reported\. Its claim has run out, .+\. Start a worker that serves the channel BRIEF: none is known\.`},
+		}, `PROCESSING: worker \S+ claimed the job at ` + when + ` but recorded no result before the lease expired\. The next maintenance.+\. No running worker is registered for the BRIEF channel\. Start one\.`},
 	} {
 		j := r.arrange()
 		c.shows(j.ID, r.code)

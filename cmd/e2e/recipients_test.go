@@ -1,3 +1,5 @@
+//go:build system
+
 package e2e_test
 
 import (
@@ -10,7 +12,7 @@ import (
 )
 
 // An API is told to join the forms of a recipient while there are jobs from before. The worker goes by what is stored, and is told nothing.
-func TestFormsOfARecipientAreJoinedFromNowOn(t *testing.T) {
+func TestSystemRecipientNormalizationAppliesToNewJobs(t *testing.T) {
 	begin(t)
 	gateway := newGateway(t)
 	s := assemble(t, 1, append(gateway.settings(), "CHANNELS=EMAIL,SMS", "RATE_LIMIT_MAX=1", "RATE_LIMIT_WINDOW_SECONDS=3600")...)

@@ -1,10 +1,9 @@
+//go:build system
+
 package e2e_test
 
 import (
-	"errors"
-	"io/fs"
 	"net/http"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -16,28 +15,18 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-// releasedFolder is the variable that names a folder with the released version's binaries.
-const releasedFolder = "NOTIFYQ_TEST_RELEASED"
-
-// releasedBinaries returns the folder, and builds what is to be in it unless it is named. Where that can't be done the test is
-// skipped: only a checkout with its history has the released version.
-func releasedBinaries(t *testing.T) string {
+// releasedBinaries returns the directory of a release's binaries. It skips the test in a checkout without that commit.
+func releasedBinaries(t *testing.T, commit string) string {
 	t.Helper()
-	if folder := os.Getenv(releasedFolder); folder != "" {
-		for _, name := range []string{"notifyq-api", "notifyq-worker"} {
-			require.FileExists(t, filepath.Join(folder, name), releasedFolder)
-		}
-		return folder
+	var stderr strings.Builder
+	cmd := exec.CommandContext(t.Context(), "../../.ci/released-binaries", commit)
+	cmd.Stderr = &stderr
+	dir, err := cmd.Output()
+	if cmd.ProcessState.ExitCode() == 3 {
+		t.Skip(stderr.String())
 	}
-	folder := t.TempDir()
-	said, err := exec.CommandContext(t.Context(), "../../.ci/released-binaries", folder).CombinedOutput()
-	var exit *exec.ExitError
-	if errors.Is(err, fs.ErrNotExist) || errors.As(err, &exit) && exit.ExitCode() == 3 {
-		t.Skipf("the released version is not here (%s): run this in a checkout with its history, or set %s to a folder with "+
-			"the binaries that .ci/released-binaries makes there", strings.TrimSpace(string(said)), releasedFolder)
-	}
-	require.NoError(t, err, string(said))
-	return folder
+	require.NoError(t, err, stderr.String())
+	return strings.TrimSpace(string(dir))
 }
 
 // rolling is a deployment in which two versions work on one schema.
@@ -49,10 +38,10 @@ type rolling struct {
 	jobs     []job  // that were accepted
 }
 
-// newRolling has a schema that the released version made, with its API and its worker at work, and the API of today waiting.
-func newRolling(t *testing.T) *rolling {
+// newRolling creates the release's schema and starts the current API on it.
+func newRolling(t *testing.T, commit string) *rolling {
 	t.Helper()
-	r := &rolling{gateway: newGateway(t), receiver: newReceiver(t), folder: releasedBinaries(t)}
+	r := &rolling{gateway: newGateway(t), receiver: newReceiver(t), folder: releasedBinaries(t, commit)}
 	db := dbtest.New(t)
 	_, err := db.Pool.Exec(t.Context(), "drop schema "+db.Schema+" cascade")
 	require.NoError(t, err)
@@ -108,15 +97,24 @@ func (r *rolling) letGo(pair []job) {
 	}
 }
 
-// During a deployment the released version goes on, on the schema that this one has migrated, and both do each other's work.
-func TestReleasedVersionWorksOnBesideThisOne(t *testing.T) {
+// A release keeps running on the migrated schema, and each version finishes the other's jobs.
+func TestSystemRollingUpgrade(t *testing.T) {
 	begin(t)
-	r := newRolling(t)
+	for _, commit := range []string{"313f372", "cbe8ce9"} {
+		t.Run(commit, func(t *testing.T) {
+			t.Parallel()
+			testRollingUpgrade(t, commit)
+		})
+	}
+}
+
+func testRollingUpgrade(t *testing.T, commit string) {
+	r := newRolling(t, commit)
 	before := newCaller(t, r.released("notifyq-api").base())
 	before.key = shop
 	old := r.released("notifyq-worker")
 	before.ends(r.schedule(before, "first").ID, "SENT")
-	migrateUp(t, built.path("notifyq-api"), r.db)
+	migrateUp(t, binary(t, "notifyq-api"), r.db)
 	today := r.as(shop)
 	until(t, "the new API is ready", func() bool { return r.probe(r.api).get("/readyz").status == http.StatusOK })
 	before.ends(r.schedule(before, "migrated").ID, "SENT")

@@ -1,3 +1,5 @@
+//go:build system
+
 package e2e_test
 
 import (
@@ -8,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestFailuresAreRetriedUnderOneKey(t *testing.T) {
+func TestSystemFailuresAreRetriedUnderOneKey(t *testing.T) {
 	begin(t)
 	gateway, receiver := newGateway(t), newReceiver(t)
 	s := assemble(t, 3, append(gateway.settings(), receiver.settings()...)...)
@@ -36,7 +38,7 @@ func TestFailuresAreRetriedUnderOneKey(t *testing.T) {
 	c.post("/notifications/"+sent.ID+"/retry", "").refused(http.StatusConflict, "not_redrivable")
 }
 
-func TestDeadLettersAreRedriven(t *testing.T) {
+func TestSystemDeadLettersAreRedriven(t *testing.T) {
 	begin(t)
 	gateway, receiver := newGateway(t), newReceiver(t)
 	s := assemble(t, 3, append(append(gateway.settings(), receiver.settings()...), "MAX_RETRIES=1")...)
@@ -96,7 +98,7 @@ func TestDeadLettersAreRedriven(t *testing.T) {
 }
 
 // The mock provider and the demo receiver, whose state is in the database: all workers together deliver each once.
-func TestMockProviderAndDemoReceiver(t *testing.T) {
+func TestSystemMockProviderAndDemoReceiver(t *testing.T) {
 	begin(t)
 	receiver := newReceiver(t) // for its secrets
 	s := assemble(t, 0, "MOCK_FAILURE_RATE=0.4", "MAX_RETRIES=50", "DEMO=true", "WEBHOOK_SECRET="+receiver.secrets[1],

@@ -1,3 +1,5 @@
+//go:build system
+
 package e2e_test
 
 import (
@@ -14,7 +16,7 @@ import (
 )
 
 // SIGTERM in mid-delivery: the delivery is finished, what waits behind it goes to others at once, and nothing twice.
-func TestWorkerThatIsStoppedFinishesWhatItDelivers(t *testing.T) {
+func TestSystemShutdownFinishesDeliveries(t *testing.T) {
 	begin(t)
 	gateway := newGateway(t)
 	s := assemble(t, 0, append(gateway.settings(), "PROVIDER_TIMEOUT_MS=60000")...)
@@ -53,7 +55,7 @@ func TestWorkerThatIsStoppedFinishesWhatItDelivers(t *testing.T) {
 }
 
 // SIGTERM while an event is on its way: its answer is awaited and recorded.
-func TestWorkerThatIsStoppedFinishesWhatItReports(t *testing.T) {
+func TestSystemShutdownFinishesWebhooks(t *testing.T) {
 	begin(t)
 	receiver := newReceiver(t)
 	s := assemble(t, 0, append(receiver.settings(), "WEBHOOK_TIMEOUT_MS=60000")...)
@@ -77,7 +79,7 @@ func TestWorkerThatIsStoppedFinishesWhatItReports(t *testing.T) {
 }
 
 // Killed in mid-delivery: nobody knows whether the gateway has accepted. Others deliver again, under the same key.
-func TestWorkerThatIsKilledIsTakenOverUnderTheSameKey(t *testing.T) {
+func TestSystemKilledWorkersJobKeepsItsDeliveryKey(t *testing.T) {
 	begin(t)
 	gateway, receiver := newGateway(t), newReceiver(t)
 	settings := append(gateway.settings(), receiver.settings()...)
@@ -124,7 +126,7 @@ func TestWorkerThatIsKilledIsTakenOverUnderTheSameKey(t *testing.T) {
 }
 
 // SIGTERM for the API: a request that has come is answered, and every 201 that was given is kept.
-func TestAPIThatIsStoppedAnswersWhatItHasTaken(t *testing.T) {
+func TestSystemAPIShutdownFinishesRequests(t *testing.T) {
 	begin(t)
 	s := assemble(t, 0)
 	c := s.as(shop)

@@ -1,8 +1,12 @@
+//go:build system
+
 package e2e_test
 
 import (
 	"slices"
 	"testing"
+
+	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
@@ -90,3 +94,11 @@ func (s *system) logged(msg, jobID string) (count int) {
 
 // table is the qualified name of one of the database's tables.
 func (s *system) table(name string) string { return s.db.Schema + "." + name }
+
+// kill sends SIGKILL and waits for the process to exit.
+func (p *process) kill() {
+	p.t.Helper()
+	p.killed = true
+	require.NoError(p.t, p.cmd.Process.Kill())
+	<-p.exited
+}

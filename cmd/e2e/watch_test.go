@@ -1,3 +1,5 @@
+//go:build system
+
 package e2e_test
 
 import (
@@ -22,7 +24,7 @@ func value(t *testing.T, text, series string) float64 {
 }
 
 // What operators look at, over all processes.
-func TestProbesAndMetrics(t *testing.T) {
+func TestSystemProbesAndMetrics(t *testing.T) {
 	begin(t)
 	gateway := newGateway(t)
 	s := assemble(t, 3, gateway.settings()...)

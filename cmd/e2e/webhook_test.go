@@ -1,3 +1,5 @@
+//go:build system
+
 package e2e_test
 
 import (
@@ -10,7 +12,7 @@ import (
 
 // The receiver stores an event and then fails to say so: it comes again, the same to the byte, and is known by its id. The
 // job has nothing to do with it.
-func TestEventsAreRepeatedUnderOneID(t *testing.T) {
+func TestSystemEventsAreRepeatedUnderOneID(t *testing.T) {
 	begin(t)
 	receiver := newReceiver(t)
 	s := assemble(t, 3, append(receiver.settings(), "WEBHOOK_MAX_ATTEMPTS=1000")...)
@@ -44,7 +46,7 @@ func (s *system) metrics() (m struct {
 }
 
 // A receiver that is gone is left alone until somebody enables it, and then gets what it missed.
-func TestReceiverThatIsGoneIsDisabledUntilEnabled(t *testing.T) {
+func TestSystemReceiverThatIsGoneIsDisabledUntilEnabled(t *testing.T) {
 	begin(t)
 	receiver := newReceiver(t)
 	s := assemble(t, 1, receiver.settings()...) // of several each would learn it from the table in its own time

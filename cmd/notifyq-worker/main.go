@@ -1,5 +1,5 @@
-// Command notifyq-worker delivers notifications, publishes their events and keeps house. Run it with -help for its
-// settings.
+// Command notifyq-worker delivers notifications, publishes their events and runs maintenance tasks. Run it with -help
+// to list its settings.
 package main
 
 import (

@@ -174,7 +174,7 @@ func (c *callers) askFor(ctx context.Context, random *rand.Rand, path string, in
 			c.note(indices, func(w *wish) { w.refused = true })
 			return
 		case status >= 300:
-			c.problem("POST %s was refused with %d: %.300s", path, status, answer)
+			c.problem("POST %s was rejected with %d: %.300s", path, status, answer)
 			return
 		default:
 			c.learn(indices, answer)
@@ -200,7 +200,7 @@ func (c *callers) askLibrary(ctx context.Context, random *rand.Rand, i int) {
 			c.note([]int{i}, func(w *wish) { w.refused = true })
 			return
 		case errors.As(err, &invalid), errors.Is(err, notifyq.ErrKeyReused):
-			c.problem("a valid notification was refused: %v", err)
+			c.problem("a valid notification was rejected: %v", err)
 			return
 		}
 		c.lost.Add(1)
@@ -222,7 +222,7 @@ func (c *callers) learn(indices []int, answer []byte) {
 		}
 	}
 	if err := json.Unmarshal(answer, &told); err != nil {
-		c.problem("an answer that is no JSON: %v", err)
+		c.problem("response is not JSON: %v", err)
 		return
 	}
 	ids := []uuid.UUID{told.ID}
@@ -230,13 +230,13 @@ func (c *callers) learn(indices []int, answer []byte) {
 		ids = ids[:0]
 		for _, r := range told.Results {
 			if r.Error != nil && !isOver(r.Error) {
-				c.problem("a valid notification was refused: %s", r.Error)
+				c.problem("a valid notification was rejected: %s", r.Error)
 			}
 			ids = append(ids, r.ID)
 		}
 	}
 	if len(ids) != len(indices) {
-		c.problem("%d answers for %d notifications", len(ids), len(indices))
+		c.problem("%d results for %d notifications", len(ids), len(indices))
 		return
 	}
 	c.accept(indices, ids)
@@ -317,7 +317,7 @@ func (c *callers) cancelOne(ctx context.Context) {
 			}
 		})
 	default:
-		c.problem("a cancel was answered %d: %.200s", status, answer)
+		c.problem("cancel returned %d: %.200s", status, answer)
 	}
 }
 
@@ -331,7 +331,7 @@ func (c *callers) readOne(ctx context.Context) {
 	}
 	status, answer, err := c.ask(ctx, http.MethodGet, "/notifications/"+id.String(), "")
 	if err == nil && status != http.StatusOK && status < 500 {
-		c.problem("a read of an accepted job was answered %d: %.200s", status, answer)
+		c.problem("reading an accepted job returned %d: %.200s", status, answer)
 	}
 }
 
@@ -349,9 +349,9 @@ func (c *callers) again(ctx context.Context) bool {
 	case err != nil || status >= 500:
 		return false
 	case status >= 300 && id != uuid.Nil:
-		c.problem("%s was accepted as %s, and its repetition refused with %d: %.200s", key(i), id, status, answer)
+		c.problem("%s was accepted as %s, but its replay was rejected with %d: %.200s", key(i), id, status, answer)
 	case status < 300 && id != uuid.Nil && idIn(answer) != id:
-		c.problem("%s was accepted as %s, and its repetition as %s", key(i), id, idIn(answer))
+		c.problem("%s was accepted as %s, but its replay returned %s", key(i), id, idIn(answer))
 	}
 	return true
 }
@@ -368,7 +368,7 @@ func (c *callers) redrive(ctx context.Context) {
 	}
 	var told struct{ Retried int64 }
 	if code != http.StatusOK || json.Unmarshal(answer, &told) != nil {
-		c.problem("a redrive was answered %d: %.200s", code, answer)
+		c.problem("redrive returned %d: %.200s", code, answer)
 		return
 	}
 	c.redriven.Add(told.Retried)

@@ -15,11 +15,11 @@ func (s *system) accountForCalls(r *report, jobs map[uuid.UUID]entry, attempts a
 	for id, calls := range s.gateway.calls {
 		e, known := jobs[id]
 		if !known {
-			r.violate("calls", "the provider was called for %s, which is no job", id)
+			r.violate("calls", "the provider was called for unknown job %s", id)
 			continue
 		}
 		if i, ok := wishOf(e.Key); ok && s.callers.at(i).content() != s.gateway.subjects[id].content {
-			r.violate("content", "the provider was called for %s with a recipient, a channel or a payload that %s does not have", id, e.Key)
+			r.violate("content", "the provider was called for %s with a recipient, channel or payload that differs from request %s", id, e.Key)
 		}
 		acceptances := 0
 		for i, c := range calls {
@@ -27,10 +27,10 @@ func (s *system) accountForCalls(r *report, jobs map[uuid.UUID]entry, attempts a
 				acceptances++
 			}
 			if int16(c.attempt) > e.Asked+1 {
-				r.violate("attempts", "job %s, of %d attempts, was called for as attempt %d", id, e.Asked, c.attempt)
+				r.violate("attempts", "job %s has %d attempts, but the provider received attempt %d", id, e.Asked, c.attempt)
 			}
 			if c.time().Before(e.Scheduled) {
-				r.violate("early", "job %s was due at %v and called for at %v", id, e.Scheduled, c.time())
+				r.violate("early", "job %s was due at %v but sent to the provider at %v", id, e.Scheduled, c.time())
 			}
 			if i > 0 {
 				checkRefund(r, e, calls[i-1], c)
@@ -39,18 +39,18 @@ func (s *system) accountForCalls(r *report, jobs map[uuid.UUID]entry, attempts a
 				s.explain(r, e, calls[i-1], c, attempts)
 			}
 		}
-		r.count("calls", "in all", len(calls))
+		r.count("calls", "total", len(calls))
 		if acceptances > 1 {
-			r.count("keys", "accepted again where keys are ignored", 1)
+			r.count("keys", "duplicates at a provider without idempotency keys", 1)
 			if !s.gateway.subjects[id].ignored {
-				r.violate("doubled", "a provider that honours keys accepted %s %d times", id, acceptances)
+				r.violate("duplicated", "a provider that honours keys accepted %s %d times", id, acceptances)
 			}
 		}
 		s.checkEnd(r, e, calls, acceptances, attempts)
 	}
 	for id, e := range jobs {
 		if e.Status == statusSent && len(s.gateway.calls[id]) == 0 {
-			r.violate("lost", "job %s is sent, and the provider was never called", id)
+			r.violate("lost", "job %s is marked sent, but the provider was never called", id)
 		}
 	}
 }
@@ -63,7 +63,7 @@ func checkRefund(r *report, e entry, first, again call) {
 	}
 	r.count("calls", "refunded", 1)
 	if first.ending != blamedOnce {
-		r.violate("attempts", "job %s was called for as attempt %d at %v and again at %v, and the provider had not blamed the account",
+		r.violate("attempts", "job %s made attempt %d at %v and again at %v without an account error",
 			e.ID, first.attempt, first.time(), again.time())
 	}
 }
@@ -76,15 +76,15 @@ func (s *system) checkEnd(r *report, e entry, calls []call, acceptances int, att
 	last := calls[len(calls)-1]
 	switch {
 	case e.Status == statusSent && acceptances == 0:
-		r.violate("lost", "job %s is sent, and the provider never accepted it", e.ID)
+		r.violate("lost", "job %s is marked sent, but the provider never accepted it", e.ID)
 	case e.Status == statusSent && !endedBy(calls, e, accepted, recognized):
-		r.violate("fence", "job %s is sent by attempt %d, which the provider has not answered so", e.ID, e.Attempts)
+		r.violate("fence", "job %s is marked sent by attempt %d, which the provider did not accept", e.ID, e.Attempts)
 	case e.Status == statusFailed && e.Reason == "refused" && endedBy(calls, e, blamedOnce):
 		if !s.gateway.isPoisoned(e.ID) {
-			r.violate("lost", "job %s is refused by attempt %d, and only the provider's account was to blame", e.ID, e.Attempts)
+			r.violate("lost", "job %s failed on attempt %d because of a retryable account error", e.ID, e.Attempts)
 		}
 	case e.Status == statusFailed && e.Reason == "refused" && !endedBy(calls, e, refusedOnce):
-		r.violate("lost", "job %s is refused by attempt %d, which the provider has not answered so", e.ID, e.Attempts)
+		r.violate("lost", "job %s failed on attempt %d, which the provider did not reject", e.ID, e.Attempts)
 	case e.Status != statusSent && (last.ending == accepted || last.ending == recognized) && s.unrecorded(e.ID, last, attempts) == "":
 		r.violate("lost", "job %s was accepted from %s at %v and has status %d (%s)", e.ID, s.gateway.callers[last.who], last.time(), e.Status, e.Reason)
 	}
@@ -103,20 +103,20 @@ func endedBy(calls []call, e entry, endings ...ending) bool {
 
 // explain gives a call its reason that came after the key had been accepted.
 func (s *system) explain(r *report, e entry, first, again call, attempts attempts) {
-	reason := "its answer was lost"
+	reason := "the response was lost"
 	if first.ending != unheard {
 		reason = s.unrecorded(e.ID, first, attempts)
 	}
 	if reason == "" {
 		record, _ := attempts.of(e.ID, first)
-		r.violate("repeated", "%s was accepted from %s as attempt %d at %v and called for again from %s as attempt %d at %v: recorded as %q at %v",
+		r.violate("repeated", "%s was accepted from %s as attempt %d at %v and resent by %s as attempt %d at %v: recorded as %q at %v",
 			e.ID, s.gateway.callers[first.who], first.attempt, first.time(), s.gateway.callers[again.who], again.attempt, again.time(),
 			record.Class, record.Ended)
 		return
 	}
-	r.count("calls", "repeated since "+reason, 1)
+	r.count("calls", "repeated because: "+reason, 1)
 	if e.Park && e.Redrives == 0 {
-		r.violate("parked", "job %s was to be parked and was called for again, since %s", e.ID, reason)
+		r.violate("parked", "job %s was resent despite the park policy: %s", e.ID, reason)
 	}
 }
 
@@ -132,7 +132,7 @@ func (s *system) unrecorded(id uuid.UUID, c call, attempts attempts) (reason str
 		return ""
 	default: // or it was frozen on its way to the provider, for longer than its lease
 		if by := s.history.during(c.time().Add(-time.Second), c.time().Add(providerTimeout), who, machine); len(by) > 0 {
-			return "it was heard too late: " + string(by[0])
+			return "the response arrived too late: " + string(by[0])
 		}
 		return ""
 	}

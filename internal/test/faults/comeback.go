@@ -5,7 +5,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"net"
 	"net/http"
 	"slices"
 	"strings"
@@ -13,6 +12,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/notifyq/notifyq/internal/test/faultproxy"
 )
 
 const (
@@ -38,8 +39,8 @@ type part struct {
 
 func (s *system) parts() []part {
 	parts := []part{
-		{"calls", func(ctx context.Context, _ time.Time) bool { return s.callers.again(ctx) }},
-		{"operator's calls", func(ctx context.Context, _ time.Time) bool { return s.operate(ctx) }},
+		{"API requests", func(ctx context.Context, _ time.Time) bool { return s.callers.again(ctx) }},
+		{"operator requests", func(ctx context.Context, _ time.Time) bool { return s.operate(ctx) }},
 	}
 	for _, p := range s.workers {
 		parts = append(parts,
@@ -73,7 +74,7 @@ func (s *system) awaitComeback(ctx context.Context, f fault) {
 		})
 	}
 	all.Wait()
-	s.say("%s; back after: %s", f.Kind, strings.Join(told, ", "))
+	s.say("%s; recovery times: %s", f.Kind, strings.Join(told, ", "))
 }
 
 // operate pauses a channel for a moment.
@@ -104,36 +105,26 @@ const listeningSQL = `
 	 where usename = $1 and (query like 'listen %' or query like '-- ping%' and state_change < now() - interval '1 second')`
 
 // listens tells whether the process behind a link listens on the primary.
-func (s *system) listens(ctx context.Context, l *link) bool {
+func (s *system) listens(ctx context.Context, l *faultproxy.Proxy) bool {
 	rows, err := s.server.admin.Query(ctx, listeningSQL, role)
 	if err != nil {
 		return false
 	}
 	ports, err := pgx.CollectRows(rows, pgx.RowTo[int])
-	return err == nil && slices.ContainsFunc(ports, l.uses)
+	return err == nil && slices.ContainsFunc(ports, l.UsesPort)
 }
 
-// uses tells whether a connection of the link has a port at the server's end.
-func (l *link) uses(port int) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for p := range l.conns {
-		if p.server == nil || p.swallows {
-			continue
-		}
-		if at, ok := p.server.LocalAddr().(*net.TCPAddr); ok && at.Port == port {
-			return true
-		}
-	}
-	return false
-}
-
-// accountForComebacks sees that everything worked in time on each new primary, unless something else was broken meanwhile.
+// accountForComebacks checks that every component reached each new primary, unless another fault interfered. A busy
+// machine excuses a late component, but not one that never reconnected.
 func (s *system) accountForComebacks(r *report) {
 	for _, c := range s.comebacks {
 		r.worst("until "+c.part+" worked on a new primary", c.took)
-		if c.took > takeover+lateness && len(c.disturbed) == 0 {
-			r.violate("recovery", "%s worked %v after the new primary's first answer (%s)", c.part, c.took, c.after)
+		otherFault := slices.ContainsFunc(c.disturbed, func(k kind) bool { return k != machineBusy })
+		switch {
+		case c.took >= comebackPatience && !otherFault:
+			r.violate("recovery", "%s did not reach the new primary (%s)", c.part, c.after)
+		case s.cfg.Takeover > 0 && c.took > s.cfg.Takeover && len(c.disturbed) == 0:
+			r.violate("recovery", "%s took %v to reach the new primary (%s)", c.part, c.took, c.after)
 		}
 	}
 }

@@ -1,4 +1,4 @@
-//go:build linux
+//go:build linux && system
 
 package main
 
@@ -26,19 +26,19 @@ func (s *system) jobs(t *testing.T) (n int) {
 }
 
 // Row "API crashes before the DB commit": no job, no 201, and the retry under the same key makes the one job.
-func TestAPIThatDiesBeforeItsCommitLeavesNoJob(t *testing.T) {
+func TestSystemAPIThatDiesBeforeItsCommitLeavesNoJob(t *testing.T) {
 	begin(t)
 	s := assembled(t, config{Settle: patience})
-	undo := s.api.link.darken() // the statement is on its way and never arrives
+	undo := s.api.link.Stall() // the statement is on its way and never arrives
 	answered := make(chan error, 1)
 	go func() {
 		_, _, err := s.post(t, "once")
 		answered <- err
 	}()
-	until(t, "the statement is on its way", func() bool { return s.api.link.held() > 0 })
+	until(t, "the statement is on its way", func() bool { return s.api.link.Stats().Stalled > 0 })
 	require.NoError(t, s.api.life.Load().cmd.Process.Kill())
 	require.Error(t, <-answered, "no 201")
-	s.api.link.cut()
+	s.api.link.Cut()
 	undo()
 	require.Zero(t, s.jobs(t))
 	require.NoError(t, s.api.start(t.Context()))
@@ -51,15 +51,15 @@ func TestAPIThatDiesBeforeItsCommitLeavesNoJob(t *testing.T) {
 
 // The job is stored and the answer of its commit is lost. Nobody is told that it failed for good, and who asks again is told
 // of the one job.
-func TestLostAnswerOfACommitMakesNoSecondJob(t *testing.T) {
+func TestSystemLostCommitResponseCreatesNoSecondJob(t *testing.T) {
 	begin(t)
 	s := assembled(t, config{Settle: patience})
-	s.api.link.loseAnswerAbout("once")
+	s.api.link.DropCommits(1, "once")
 	until(t, "the answer of a commit is lost", func() bool {
 		status, answer, err := s.post(t, "once")
 		require.NoError(t, err)
 		require.Contains(t, []int{http.StatusCreated, http.StatusOK, http.StatusServiceUnavailable}, status, "%s", answer)
-		return s.api.link.lostCommits.Load() == 1
+		return s.api.link.Stats().DroppedCommits == 1
 	})
 	require.Equal(t, 1, s.jobs(t), "it happened")
 	status, answer, err := s.post(t, "once")
@@ -72,22 +72,22 @@ func TestLostAnswerOfACommitMakesNoSecondJob(t *testing.T) {
 
 // Whatever cut the connections while nobody used them, the first request after it is served. Within a second of its last
 // use a connection is taken for one that lives; who meets a dead one then is told to come back.
-func TestFirstRequestAfterTheConnectionsWereCutIsServed(t *testing.T) {
+func TestSystemFirstRequestAfterTheConnectionsWereCutIsServed(t *testing.T) {
 	begin(t)
 	s := assembled(t, config{Settle: patience})
 	for range 3 {
 		status, answer, err := s.post(t, "once")
 		require.NoError(t, err)
 		require.Less(t, status, 300, "%s", answer)
-		until(t, "the API has connections", func() bool { return s.api.link.count() > 0 })
-		s.api.link.cut() // probes and metrics have new ones soon
+		until(t, "the API has connections", func() bool { return s.api.link.Stats().Conns > 0 })
+		s.api.link.Cut() // probes and metrics have new ones soon
 		pause(t.Context(), 1100*time.Millisecond)
 	}
 }
 
 // A process that stands still for longer than its leases loses its jobs to another one. When it goes on, it writes
 // nothing over what the other one recorded, and works again.
-func TestFrozenWorkerLosesItsJobsAndWorksAgain(t *testing.T) {
+func TestSystemFrozenWorkerLosesItsJobsAndWorksAgain(t *testing.T) {
 	begin(t)
 	s := assembled(t, config{Workers: 2, Settle: patience})
 	onlyWorkers(t, s)
@@ -112,7 +112,7 @@ func TestFrozenWorkerLosesItsJobsAndWorksAgain(t *testing.T) {
 }
 
 // Ten workers die one after another with all that they may hold. Nothing of theirs keeps counting.
-func TestJobsOfManyDeadWorkersAreAllFreed(t *testing.T) {
+func TestSystemJobsOfManyDeadWorkersAreAllFreed(t *testing.T) {
 	begin(t)
 	s := assembled(t, config{Workers: 1, Settle: patience})
 	onlyWorkers(t, s)
@@ -132,7 +132,7 @@ func TestJobsOfManyDeadWorkersAreAllFreed(t *testing.T) {
 
 // A later release adds columns and an index while this one works, as it may, and takes over the version. Who runs goes on, and
 // who starts does so all the same and says what it found.
-func TestProcessesOutliveALaterMigration(t *testing.T) {
+func TestSystemProcessesOutliveALaterMigration(t *testing.T) {
 	begin(t)
 	s := assembled(t, config{Jobs: 3000, For: 6 * time.Second, Settle: 3 * time.Minute})
 	done := make(chan struct{})
@@ -160,7 +160,7 @@ func TestProcessesOutliveALaterMigration(t *testing.T) {
 
 // On a volume that is really full: what was delivered is kept in memory and written when there is room again. Requests
 // are told to come back.
-func TestFullVolumeLosesNothing(t *testing.T) {
+func TestSystemFullVolumeLosesNothing(t *testing.T) {
 	begin(t)
 	s := assembled(t, config{Settle: patience})
 	onlyWorkers(t, s)

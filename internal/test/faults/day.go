@@ -29,13 +29,13 @@ const (
 // days says what the provider does on each.
 func days() []dayMeaning {
 	return []dayMeaning{
-		{restarting, "it answers 503 to all"},
-		{shut, "it takes no connections"},
-		{sluggish, "its answers take long, and every fourth comes too late"},
-		{spent, "its quota is used up: 403 to all"},
-		{throttling, "it answers 429 to all but some calls a second"},
-		{lockedOut, "it refuses every login: 401 to all"},
-		{flapping, "it is up and down every few seconds"},
+		{restarting, "responds with 503"},
+		{shut, "refuses connections"},
+		{sluggish, "responds slowly, and every fourth call times out"},
+		{spent, "responds with 403 (quota exhausted)"},
+		{throttling, "responds with 429 above 50 calls per second"},
+		{lockedOut, "responds with 401 (invalid credentials)"},
+		{flapping, "alternates between up and down every 3 seconds"},
 	}
 }
 
@@ -156,7 +156,7 @@ func parseDays(text string) (chosen []day, err error) {
 	}
 	for name := range strings.SplitSeq(text, ",") {
 		if !slices.Contains(all, day(name)) {
-			return nil, errors.New("must be all, or some of the names that -help lists, with commas between them")
+			return nil, errors.New("must be all or a comma-separated list of the names in -help")
 		}
 		chosen = append(chosen, day(name))
 	}

@@ -10,6 +10,8 @@ import (
 	"os"
 	"strings"
 	"time"
+
+	"github.com/notifyq/notifyq/internal/test/binaries"
 )
 
 // What a run with a bad day takes unless it is told otherwise. The day lasts for 50 s, in which pauses grow as long as they get.
@@ -21,8 +23,8 @@ const (
 // daysHelp is what -help says of -day.
 func daysHelp() string {
 	var text strings.Builder
-	fmt.Fprintf(&text, "break nothing but the provider, for everybody: all, or some `names` with commas between them, a run each. "+
-		"Then -jobs is %d and -for %v unless they are given", dayJobs, dayFor)
+	fmt.Fprintf(&text, "simulate only provider incidents, one per run: all, or comma-separated `names`.\n"+
+		"The defaults become -jobs %d -for %v. During each incident, the provider:", dayJobs, dayFor)
 	for _, d := range days() {
 		fmt.Fprintf(&text, "\n%-9s %s", d.day, d.what)
 	}
@@ -46,9 +48,9 @@ func commandCalm(ctx context.Context, c config, flags *flag.FlagSet, days []day,
 	c.Calm, c.Faults = true, 0
 	switch {
 	case given["faults"], given["failovers"]:
-		return errors.New("-day and -poisoned break nothing but the provider: leave -faults and -failovers out")
+		return errors.New("-day and -poisoned cannot be combined with -faults or -failovers")
 	case len(days) > 0 && poisoned != 0:
-		return errors.New("-day and -poisoned are two runs: leave one of them out")
+		return errors.New("-day and -poisoned cannot be combined")
 	case poisoned < 0 || poisoned > c.Jobs:
 		return errors.New("-poisoned must be between 1 and -jobs")
 	case onlyPlan:
@@ -71,7 +73,7 @@ func (c *config) withBinaries(ctx context.Context, do func() error) (err error) 
 		return err
 	}
 	defer func() { _ = os.RemoveAll(c.Binaries) }()
-	if err := buildBinaries(ctx, c.Binaries); err != nil {
+	if err := binaries.Build(ctx, c.Binaries); err != nil {
 		return errors.Join(ctx.Err(), err)
 	}
 	return do()
@@ -83,10 +85,10 @@ func runDays(ctx context.Context, c config, days []day) error {
 	broken := false
 	for i, d := range days {
 		c.Day, c.Faults, c.Takes = d, 1, usualAnswer
-		fmt.Fprintf(c.Out, "day %d of %d, %s: %s\n", i+1, len(days), d, d.meaning())
+		fmt.Fprintf(c.Out, "incident %d of %d, %s: %s\n", i+1, len(days), d, d.meaning())
 		r, err := run(ctx, c)
 		if err != nil {
-			return fmt.Errorf("seed %d, day %s: %w", c.Seed, d, err)
+			return fmt.Errorf("seed %d, incident %s: %w", c.Seed, d, err)
 		}
 		if len(r.Violations) > 0 {
 			broken = true
@@ -98,6 +100,6 @@ func runDays(ctx context.Context, c config, days []day) error {
 	if broken {
 		return errViolated
 	}
-	fmt.Fprintln(c.Out, "nobody's message was lost, and every promise was kept")
+	fmt.Fprintln(c.Out, "passed: no messages lost and no guarantees violated")
 	return nil
 }

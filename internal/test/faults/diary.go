@@ -38,8 +38,8 @@ type diary struct {
 }
 
 func (d *diary) String() string {
-	return fmt.Sprintf("%-8s %d jobs, %d sent; %d calls in %.0f s; back: first delivery after %.1f s, %d calls in the first second, "+
-		"%d in the one after that delivery, at most %d in any (%d before the day)",
+	return fmt.Sprintf("%-8s %d jobs, %d sent; %d calls in %.0f s; recovery: first delivery after %.1f s, %d calls in the first second, "+
+		"%d in the second after that delivery, peak %d/s (%d/s before the incident)",
 		d.Day, d.Jobs, d.Sent, d.Calls, d.Lasted.Seconds(), d.First.Seconds(), d.AfterEnd, d.AfterFirst, d.Busiest, d.Before)
 }
 
@@ -49,7 +49,7 @@ func (s *system) accountForDay(r *report, jobs map[uuid.UUID]entry) {
 	d := s.gateway.diary(from, to)
 	d.Day, d.Jobs, d.Sent = s.cfg.Day, len(jobs), s.checkSent(r, jobs)
 	if d.First > comeback+lateness {
-		r.violate("recovery", "the provider was back, and nothing was delivered for %v", d.First)
+		r.violate("recovery", "nothing was delivered for %v after the provider recovered", d.First)
 	}
 	r.Diary = d
 }
@@ -62,7 +62,7 @@ func (s *system) checkSent(r *report, jobs map[uuid.UUID]entry) (sent int) {
 		case e.Status == statusSent && !poisoned:
 			sent++
 		case e.Status != statusFailed || !poisoned:
-			r.violate("lost", "job %s has status %d (%s) after %d attempts, and only the provider was ill", id, e.Status, e.Reason, e.Attempts)
+			r.violate("lost", "job %s has status %d (%s) after %d attempts during a temporary provider incident", id, e.Status, e.Reason, e.Attempts)
 		}
 	}
 	return sent

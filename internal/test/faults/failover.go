@@ -22,7 +22,7 @@ func (s *system) inflictOnPair(ctx context.Context, f fault) error {
 	}
 	gone := s.server.mistrust(ctx)
 	for _, l := range s.links {
-		l.lead(s.server.address())
+		l.Redirect(s.server.address())
 	}
 	end()
 	var back sync.WaitGroup
@@ -40,7 +40,7 @@ func (s *system) losePrimary(ctx context.Context, f fault) error {
 		return old.Crash()
 	case primaryVanished: // it goes on for itself, and its commits wait for a standby that has left
 		for _, l := range s.links {
-			l.vanish()
+			l.Vanish()
 		}
 		return nil
 	case primaryDemoted:

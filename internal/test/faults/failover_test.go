@@ -1,4 +1,4 @@
-//go:build linux
+//go:build linux && system
 
 package main
 
@@ -11,7 +11,7 @@ import (
 
 // Commits hang since the standby is away, and callers give up and ask again. What they are told by then has to be true of the standby,
 // which takes over with what it has.
-func TestNothingAcceptedIsMissingAfterAFailover(t *testing.T) {
+func TestSystemNothingAcceptedIsMissingAfterAFailover(t *testing.T) {
 	begin(t)
 	s := assembled(t, config{Jobs: 1500, For: 5 * time.Second, Settle: patience, Failovers: 1})
 	done := make(chan struct{})
@@ -33,12 +33,12 @@ func TestNothingAcceptedIsMissingAfterAFailover(t *testing.T) {
 	require.Empty(t, r.Violations)
 }
 
-// Whoever talks to a host that has vanished hears nothing, not even that it has, and works on the new primary in time all the same.
-func TestEverythingWorksOnANewPrimaryInTime(t *testing.T) {
+// Connections to a vanished host never fail, so a component reaches the new primary only through its own timeouts.
+func TestSystemEveryComponentReconnectsToANewPrimary(t *testing.T) {
 	begin(t)
 	s := assembled(t, config{Settle: patience, Failovers: 1})
 	ids := s.schedule(t, "before", 5)
-	for _, p := range s.parts() { // who starts while the host vanishes waits for 15 s: see connect.AwaitSchema
+	for _, p := range s.parts() { // startup has its own, longer timeout: see dbpool.AwaitSchema
 		until(t, p.name+" works", func() bool { return p.works(t.Context(), time.Time{}) })
 	}
 	require.NoError(t, s.inflict(t.Context(), fault{Kind: primaryVanished}))

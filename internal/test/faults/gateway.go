@@ -212,7 +212,7 @@ func (g *gateway) arrive(who string, o order) (place, treatment) {
 	if first, known := g.subjects[o.DeliveryKey]; !known {
 		g.subjects[o.DeliveryKey] = subject
 	} else if first != subject {
-		g.problems = append(g.problems, fmt.Sprintf("%s came with two contents", o.DeliveryKey))
+		g.problems = append(g.problems, fmt.Sprintf("%s was delivered with two different contents", o.DeliveryKey))
 	}
 	g.calls[o.DeliveryKey] = append(calls, call{at: now, who: g.caller(who), attempt: uint8(o.Attempt)})
 	return place{o.DeliveryKey, len(calls)}, g.treatment(subject.wish, len(calls))

@@ -7,9 +7,11 @@ import (
 	"errors"
 	"syscall"
 	"time"
+
+	"github.com/notifyq/notifyq/internal/test/faultproxy"
 )
 
-var errUnknown = errors.New("nobody knows how to do this")
+var errUnknown = errors.New("unknown fault")
 
 // inflict does a fault, and undoes it when its time is over.
 func (s *system) inflict(ctx context.Context, f fault) error {
@@ -100,25 +102,25 @@ func (s *system) inflictOnDatabase(ctx context.Context, f fault) error {
 	}
 }
 
-func (s *system) inflictOnLink(ctx context.Context, f fault, l *link) {
+func (s *system) inflictOnLink(ctx context.Context, f fault, l *faultproxy.Proxy) {
 	defer s.history.begin(s.ownerOf(l), f.Kind)()
 	switch f.Kind {
 	case linkDelayed:
-		defer l.slow(time.Duration(f.Count) * 10 * time.Millisecond)()
+		defer l.Delay(time.Duration(f.Count) * 10 * time.Millisecond)()
 	case linkDark:
-		defer l.darken()()
+		defer l.Stall()()
 	case linkRefused:
-		defer l.reject()()
+		defer l.Refuse()()
 	case answersCut:
-		l.loseAnswers(f.Count)
+		l.DropCommits(f.Count, "")
 	default:
-		l.cut()
+		l.Cut()
 		return
 	}
 	pause(ctx, f.For)
 }
 
-func (s *system) ownerOf(l *link) string {
+func (s *system) ownerOf(l *faultproxy.Proxy) string {
 	for _, p := range s.processes() {
 		if p.link == l {
 			return p.name

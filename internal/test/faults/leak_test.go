@@ -1,4 +1,4 @@
-//go:build linux
+//go:build linux && system
 
 package main
 
@@ -11,12 +11,14 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/internal/test/faultproxy"
 )
 
 // No process is restarted here, so that a goroutine, a file or a connection too many adds up over some hundred
 // reconnections, and a few bytes too many over 20,000 jobs the failures of their webhooks
 // and 1,000 clients that leave in the middle.
-func TestNeitherWorkNorReconnectingLeaks(t *testing.T) {
+func TestSystemNeitherWorkNorReconnectingLeaks(t *testing.T) {
 	begin(t)
 	const warmUp = 4000
 	s := assembled(t, config{Jobs: warmUp + 20_000, For: 12 * time.Second, Settle: 3 * time.Minute})
@@ -32,7 +34,7 @@ func TestNeitherWorkNorReconnectingLeaks(t *testing.T) {
 	letBe := s.receiver.temper.take(failing)
 	var cutting sync.WaitGroup
 	for _, p := range s.processes() {
-		cutting.Go(func() { p.link.cutAgainAndAgain(t.Context(), 200) })
+		cutting.Go(func() { cutRepeatedly(t.Context(), p.link, 200) })
 	}
 	cutting.Go(func() { s.callers.leave(t.Context(), 1000) })
 	s.callers.work(t.Context())
@@ -48,7 +50,7 @@ func TestNeitherWorkNorReconnectingLeaks(t *testing.T) {
 			return err == nil && now.goroutines <= was.goroutines+few && now.files <= was.files+few && now.heap <= was.heap+some
 		}, patience, 100*time.Millisecond, "%s held %+v and holds %+v", p.name, was, &now)
 		t.Logf("%s held %+v and holds %+v", p.name, was, now)
-		require.LessOrEqual(t, p.link.count(), poolSize+ownConnections)
+		require.LessOrEqual(t, p.link.Stats().Conns, poolSize+ownConnections)
 	}
 }
 
@@ -99,11 +101,11 @@ func (c *callers) leave(ctx context.Context, times int) {
 	}
 }
 
-// cutAgainAndAgain cuts the connections of a process as soon as it has some again.
-func (l *link) cutAgainAndAgain(ctx context.Context, times int) {
+// cutRepeatedly cuts the connections of a process as soon as it has some again.
+func cutRepeatedly(ctx context.Context, l *faultproxy.Proxy, times int) {
 	for ; times > 0 && ctx.Err() == nil; pause(ctx, 10*time.Millisecond) {
-		if l.count() > 0 {
-			l.cut()
+		if l.Stats().Conns > 0 {
+			l.Cut()
 			times--
 		}
 	}

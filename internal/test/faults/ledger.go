@@ -88,15 +88,15 @@ func (s *system) accountForFaults(r *report) {
 		r.count("faults", string(what), n)
 	}
 	for _, l := range s.links {
-		r.count("commits", "whose answer was lost", int(l.lostCommits.Load()))
-		for state, n := range l.errors {
-			r.count("errors of the database", state, n)
+		r.count("commits", "with a dropped response", l.Stats().DroppedCommits)
+		for state, n := range l.Stats().Errors {
+			r.count("database errors", state, n)
 		}
 	}
 	if busy := s.history.during(s.callers.began, time.Now(), machine); len(busy) > 0 {
-		r.count("machine", "times too busy", len(busy))
+		r.count("machine", "scheduling stalls", len(busy))
 	}
-	r.count("requests", "whose answer was lost", int(s.callers.lost.Load()))
+	r.count("requests", "with a dropped response", int(s.callers.lost.Load()))
 	r.count("jobs", "redriven", int(s.callers.redriven.Load()))
 }
 
@@ -116,7 +116,7 @@ func (s *system) accountForJobs(ctx context.Context, r *report) (map[uuid.UUID]e
 		jobs[e.ID] = e
 		i, ok := wishOf(e.Key)
 		if !ok || i >= len(made) || !s.callers.wishes[i].sent {
-			r.violate("jobs", "job %s is nobody's: its key is %q", e.ID, e.Key)
+			r.violate("jobs", "job %s was never requested: its key is %q", e.ID, e.Key)
 			return nil
 		}
 		made[i] = e.ID
@@ -130,17 +130,17 @@ func (s *system) accountForJobs(ctx context.Context, r *report) (map[uuid.UUID]e
 		w := &s.callers.wishes[i]
 		switch {
 		case w.id != uuid.Nil && made[i] == uuid.Nil:
-			r.violate("lost", "%s was accepted as %s and is not there", key(i), w.id)
+			r.violate("lost", "%s was accepted as %s but is missing", key(i), w.id)
 		case w.id != uuid.Nil && made[i] != w.id:
-			r.violate("doubled", "%s was accepted as %s and is %s", key(i), w.id, made[i])
+			r.violate("duplicated", "%s was accepted as %s but stored as %s", key(i), w.id, made[i])
 		case w.refused && made[i] != uuid.Nil:
-			r.violate("doubled", "%s was refused and is %s", key(i), made[i])
+			r.violate("duplicated", "%s was rejected but stored as %s", key(i), made[i])
 		case w.id != uuid.Nil:
 			r.count("jobs", "accepted", 1)
 		case made[i] != uuid.Nil:
-			r.count("jobs", "there without an answer", 1)
+			r.count("jobs", "stored without a response", 1)
 		case w.sent:
-			r.count("requests", "in vain", 1)
+			r.count("requests", "unsuccessful", 1)
 		}
 		if !w.cancelled.IsZero() {
 			s.checkCancel(r, i, w, jobs[w.id])
@@ -153,11 +153,11 @@ func (s *system) checkJob(r *report, e entry) {
 	switch e.Status {
 	case statusPending:
 		if e.Next == nil || time.Until(*e.Next) < time.Hour {
-			r.violate("rest", "job %s is due and waits", e.ID)
+			r.violate("rest", "job %s is due but still pending", e.ID)
 		}
 		r.count("jobs", "still due", 1)
 	case statusProcessing:
-		r.violate("rest", "job %s is claimed after everybody has stopped", e.ID)
+		r.violate("rest", "job %s is still processing after all workers stopped", e.ID)
 	case statusSent:
 		r.count("jobs", "sent", 1)
 	case statusFailed:
@@ -168,7 +168,7 @@ func (s *system) checkJob(r *report, e entry) {
 		r.count("jobs", "cancelled", 1)
 	}
 	if e.Attempts > e.Max || e.Max > e.Asked+1 {
-		r.violate("attempts", "job %s has had %d attempts of %d, and %d were asked for", e.ID, e.Attempts, e.Max, e.Asked)
+		r.violate("attempts", "job %s used %d of %d attempts, but the request allowed %d", e.ID, e.Attempts, e.Max, e.Asked)
 	}
 	// Each redrive was of a generation that ended with an event; the last one has an event if it ended, and was not cancelled.
 	events := int64(e.Redrives)
@@ -176,7 +176,7 @@ func (s *system) checkJob(r *report, e entry) {
 		events++
 	}
 	if e.Events != events || e.Unlike != 0 {
-		r.violate("events", "job %s of status %d, redriven %d times, has %d events, %d of them beside another one",
+		r.violate("events", "job %s (status %d, %d redrives) has %d events, including %d duplicates",
 			e.ID, e.Status, e.Redrives, e.Events, e.Unlike)
 	}
 }
@@ -187,7 +187,7 @@ func (s *system) checkCancel(r *report, i int, w *wish, e entry) {
 	}
 	for _, c := range s.gateway.calls[w.id] {
 		if c.time().After(w.cancelled) && !s.wasHeldUp(c) {
-			r.violate("cancel", "%s was cancelled at %v and called for at %v", key(i), w.cancelled, c.time())
+			r.violate("cancel", "%s was cancelled at %v but sent to the provider at %v", key(i), w.cancelled, c.time())
 		}
 	}
 }
@@ -215,9 +215,9 @@ func (s *system) accountForEvents(ctx context.Context, r *report) error {
 		case !published:
 			r.violate("events", "event %s was not published", id)
 		case got == nil || !got.taken:
-			r.violate("lost", "event %s is published, and was never received", id)
+			r.violate("lost", "event %s is marked published but was never received", id)
 		case [8]byte(body) != got.body:
-			r.violate("content", "event %s was received with another body", id)
+			r.violate("content", "event %s was received with a different body", id)
 		}
 		return nil
 	})
@@ -225,7 +225,7 @@ func (s *system) accountForEvents(ctx context.Context, r *report) error {
 		return err
 	}
 	if extra := len(s.receiver.events) - events; extra > 0 {
-		r.violate("events", "%d events were received that are none", extra)
+		r.violate("events", "%d unknown events were received", extra)
 	}
 	r.count("events", "published", events)
 	r.count("events", "received again", s.receiver.repeats)

@@ -32,7 +32,7 @@ func (s *system) accountForLimits(r *report, jobs map[uuid.UUID]entry) {
 		for i := limitMax; i < len(admitted); i++ {
 			took := admitted[i].Sub(admitted[i-limitMax])
 			if took < limitWindow-arrivalSlack {
-				r.violate("limit", "%s got %d deliveries within %v, from %v on", recipient, limitMax+1, took, admitted[i-limitMax])
+				r.violate("limit", "%s got %d deliveries within %v, starting at %v", recipient, limitMax+1, took, admitted[i-limitMax])
 			}
 			if took < limitWindow+arrivalSlack {
 				waited++
@@ -45,7 +45,7 @@ func (s *system) accountForLimits(r *report, jobs map[uuid.UUID]entry) {
 	}
 	r.count("rate limit", "deferrals", deferred)
 	if deferred == 0 && waited > limitMax {
-		r.violate("limit", "%d deliveries came as soon as the limit lets them, and none was ever deferred", waited)
+		r.violate("limit", "%d deliveries reached the rate limit, but none was deferred", waited)
 	}
 }
 

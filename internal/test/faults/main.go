@@ -20,7 +20,7 @@ func main() {
 	switch {
 	case errors.Is(err, flag.ErrHelp):
 	case errors.Is(err, context.Canceled):
-		fmt.Fprintln(os.Stderr, "faults: stopped; everything has been taken down")
+		fmt.Fprintln(os.Stderr, "faults: interrupted; all processes have stopped")
 		os.Exit(130)
 	case err != nil:
 		fmt.Fprintln(os.Stderr, "faults:", err)
@@ -29,24 +29,24 @@ func main() {
 }
 
 func command(ctx context.Context, args []string) error {
-	cfg := config{Out: os.Stdout}
+	cfg := config{Out: os.Stdout, Takeover: takeover + lateness}
 	flags := flag.NewFlagSet("faults", flag.ContinueOnError)
-	flags.Uint64Var(&cfg.Seed, "seed", uint64(time.Now().UnixNano()), "what the plan and the work follow from")
-	flags.IntVar(&cfg.Faults, "faults", 200, "how many faults")
-	flags.IntVar(&cfg.Failovers, "failovers", 0, "how many faults strike a primary and its synchronous standby, beside the others. "+
-		"Each takes some 10 to 20 s. Without any there is no standby")
-	flags.IntVar(&cfg.Jobs, "jobs", 1_000_000, "how many jobs")
-	flags.DurationVar(&cfg.For, "for", 30*time.Minute, "over what time jobs and faults are spread")
-	flags.DurationVar(&cfg.Settle, "settle", 10*time.Minute, "how long everything may then take to come to rest")
-	flags.IntVar(&cfg.Workers, "workers", 3, "how many processes of notifyq-worker")
-	flags.DurationVar(&cfg.Every, "progress", 10*time.Second, "how often a line tells how far everything is")
-	plan := flags.Bool("plan", false, "print the plan and do nothing")
+	flags.Uint64Var(&cfg.Seed, "seed", uint64(time.Now().UnixNano()), "seed for the fault plan and the workload")
+	flags.IntVar(&cfg.Faults, "faults", 200, "number of faults to inject")
+	flags.IntVar(&cfg.Failovers, "failovers", 0, "number of additional faults that involve a synchronous standby.\n"+
+		"Each takes 10 to 20 s. With 0, no standby is started")
+	flags.IntVar(&cfg.Jobs, "jobs", 1_000_000, "number of jobs to schedule")
+	flags.DurationVar(&cfg.For, "for", 30*time.Minute, "period over which jobs and faults are spread")
+	flags.DurationVar(&cfg.Settle, "settle", 10*time.Minute, "time allowed for the queue to drain afterwards")
+	flags.IntVar(&cfg.Workers, "workers", 3, "number of notifyq-worker processes")
+	flags.DurationVar(&cfg.Every, "progress", 10*time.Second, "interval between progress lines")
+	plan := flags.Bool("plan", false, "print the fault plan and exit")
 	var days []day
 	flags.Func("day", daysHelp(), func(text string) (err error) {
 		days, err = parseDays(text)
 		return err
 	})
-	flags.DurationVar(&cfg.Ages, "age", 0, "with -day: move the dates of what waits, as if the day had lasted for so much longer")
+	flags.DurationVar(&cfg.Ages, "age", 0, "with -day, backdate pending jobs as if the incident had lasted this much longer")
 	poisoned := flags.Int("poisoned", 0, poisonHelp)
 	if err := flags.Parse(args); err != nil {
 		return err
@@ -55,7 +55,7 @@ func command(ctx context.Context, args []string) error {
 		return commandCalm(ctx, cfg, flags, days, *poisoned, *plan)
 	}
 	if flags.NArg() > 0 || cfg.Ages != 0 || cfg.Jobs < 1 || cfg.Faults < 0 || cfg.Failovers < 0 || cfg.For <= 0 || cfg.Workers < 1 || cfg.Every <= 0 {
-		return errors.New("there are no such arguments; -help has those that there are")
+		return errors.New("invalid arguments; see -help")
 	}
 	if *plan {
 		for _, f := range cfg.plan() {
@@ -70,9 +70,9 @@ func command(ctx context.Context, args []string) error {
 	}
 	fmt.Fprint(cfg.Out, r)
 	if len(r.Violations) > 0 {
-		return fmt.Errorf("%w; the same plan again: %s", errViolated, cfg.arguments())
+		return fmt.Errorf("%w; to repeat this plan, use %s", errViolated, cfg.arguments())
 	}
-	fmt.Fprintf(cfg.Out, "every promise was kept, in %v: %s\n", time.Since(began).Round(time.Second), cfg.arguments())
+	fmt.Fprintf(cfg.Out, "passed in %v: %s\n", time.Since(began).Round(time.Second), cfg.arguments())
 	return nil
 }
 

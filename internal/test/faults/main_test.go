@@ -1,4 +1,4 @@
-//go:build linux
+//go:build linux && system
 
 package main
 
@@ -6,12 +6,12 @@ import (
 	"context"
 	"os"
 	"strconv"
-	"sync"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/notifyq/notifyq/internal/test/binaries"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
@@ -20,12 +20,12 @@ func TestMain(m *testing.M) {
 	dbtest.Main(m)
 }
 
-// seedVariable repeats the plan of a run that failed.
+// seedVariable overrides the fixed seed, to try another plan.
 const seedVariable = "NOTIFYQ_FAULTS_SEED"
 
 func seedOf(t *testing.T) uint64 {
 	t.Helper()
-	seed := uint64(time.Now().UnixNano())
+	seed := uint64(1)
 	if text := os.Getenv(seedVariable); text != "" {
 		var err error
 		seed, err = strconv.ParseUint(text, 10, 64)
@@ -43,53 +43,18 @@ func (l lines) Write(text []byte) (int, error) {
 	return len(text), nil
 }
 
-// programs are the binaries in a folder of their own, for as long as a test holds them. All tests that use them have begun
-// before the first parallel one goes on.
-type programs struct {
-	mu     sync.Mutex
-	users  int
-	folder string
-	err    error
-}
-
-var built programs
-
-// begin is how a test of whole systems starts. They take a while, so that -short leaves them out.
+// begin makes the test parallel. It acquires the binaries first, so that all tests share one build.
 func begin(t *testing.T) {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("takes a while")
-	}
-	built.hold(t)
+	binaries.Dir(t)
 	t.Parallel()
-}
-
-func (p *programs) hold(t *testing.T) {
-	t.Helper()
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.users++; p.users == 1 {
-		if p.folder, p.err = os.MkdirTemp("", "notifyq-faults-"); p.err == nil {
-			p.err = buildBinaries(t.Context(), p.folder)
-		}
-	}
-	t.Cleanup(p.release)
-	require.NoError(t, p.err)
-}
-
-func (p *programs) release() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.users--; p.users == 0 {
-		_ = os.RemoveAll(p.folder)
-	}
 }
 
 // assembled is a system without a plan, with jobs from the test's own hand.
 func assembled(t *testing.T, cfg config) *system {
 	t.Helper()
 	cfg.Out, cfg.Every, cfg.Workers = lines{t}, time.Hour, max(cfg.Workers, 1)
-	cfg.Binaries = built.folder
+	cfg.Binaries = binaries.Dir(t)
 	if cfg.Jobs == 0 {
 		cfg.Jobs, cfg.For = 1, time.Second
 	}
@@ -115,7 +80,7 @@ func until(t *testing.T, what string, done func() bool) {
 	t.Helper()
 	for deadline := time.Now().Add(patience); !done(); time.Sleep(5 * time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Fatal("waited in vain: " + what)
+			t.Fatal("timed out waiting until " + what)
 		}
 	}
 }

@@ -14,15 +14,15 @@ type mood string
 const (
 	accepting mood = "accept"
 	failing   mood = "fail transiently"
-	refusing  mood = "refuse for good" // the provider only
-	hanging   mood = "hang, and answer nothing"
-	babbling  mood = "accept with garbage"
-	breaking  mood = "answer no HTTP"
-	slow      mood = "be slow"
-	losing    mood = "accept, and cut before the answer"
-	late      mood = "accept, and answer when nobody listens any more"
+	refusing  mood = "reject permanently" // the provider only
+	hanging   mood = "hang"
+	babbling  mood = "accept with a malformed body"
+	breaking  mood = "send malformed HTTP"
+	slow      mood = "respond slowly"
+	losing    mood = "accept and disconnect"
+	late      mood = "accept and respond after the timeout"
 	// turnedAway is for everybody on a bad day, and for what is poisoned.
-	turnedAway mood = "turn away"
+	turnedAway mood = "reject during an incident"
 )
 
 func providerMoods() []mood {

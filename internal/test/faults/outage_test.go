@@ -1,4 +1,4 @@
-//go:build linux
+//go:build linux && system
 
 package main
 
@@ -15,15 +15,13 @@ import (
 // answered is how often the server answered with an error, over all links.
 func (s *system) answered(state string) (times int) {
 	for _, l := range s.links {
-		l.mu.Lock()
-		times += l.errors[state]
-		l.mu.Unlock()
+		times += l.Stats().Errors[state]
 	}
 	return times
 }
 
 // A fault that nobody feels proves nothing. Each is felt here by processes at work, and nothing is lost.
-func TestFaultsOfTheDatabaseAreFeltAndSurvived(t *testing.T) {
+func TestSystemDatabaseErrorsLoseNothing(t *testing.T) {
 	begin(t)
 	s := assembled(t, config{Jobs: 3000, For: 10 * time.Second, Settle: 3 * time.Minute})
 	done := make(chan struct{})

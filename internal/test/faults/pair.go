@@ -99,7 +99,7 @@ func (s *server) promote(ctx context.Context) error {
 }
 
 // errSplit is the worst that a harness could do: it would find lost what the programs were right to believe in.
-var errSplit = errors.New("the former primary has taken a commit")
+var errSplit = errors.New("the former primary accepted a commit")
 
 // mistrust writes to the former primary, which has no standby any more, until that is gone: this must never be answered.
 func (s *server) mistrust(ctx context.Context) (gone func() error) {

@@ -1,4 +1,4 @@
-//go:build linux
+//go:build linux && system
 
 package main
 
@@ -10,7 +10,7 @@ import (
 )
 
 // A former primary that takes commits would make the ledger find fault with programs that did right. A harness that lets it is found out.
-func TestFormerPrimaryThatGoesOnAloneIsNoticed(t *testing.T) {
+func TestSystemHarnessDetectsSplitBrain(t *testing.T) {
 	t.Parallel()
 	for name, alone := range map[string]bool{"without its standby": true, "as ever": false} {
 		t.Run(name, func(t *testing.T) {

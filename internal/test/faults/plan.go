@@ -30,15 +30,15 @@ const (
 	databaseFailedOver  kind = "database failed over" // to itself
 	databaseFull        kind = "disk full"
 	databaseSlow        kind = "database slow"
-	connectionsExceeded kind = "connections used up"
+	connectionsExceeded kind = "connections exhausted"
 
-	linkDelayed   kind = "link delayed"
-	linkDark      kind = "link dropping everything"
-	linkRefused   kind = "link refusing"
-	linkCut       kind = "link cut"
-	answersCut    kind = "answers of commits cut"
+	linkDelayed   kind = "network delayed"
+	linkDark      kind = "network stalled"
+	linkRefused   kind = "connections refused"
+	linkCut       kind = "connections cut"
+	answersCut    kind = "commit responses dropped"
 	providerMoody kind = "provider"
-	providerIll   kind = "provider's bad day"
+	providerIll   kind = "provider incident"
 	receiverMoody kind = "receiver"
 )
 
@@ -46,9 +46,9 @@ const (
 const (
 	primaryKilled   kind = "primary killed, standby promoted"
 	primaryVanished kind = "primary's host vanished, standby promoted"
-	primaryDemoted  kind = "primary made a standby, standby promoted"
-	standbyAway     kind = "standby away and back"
-	standbyLeft     kind = "standby away, then promoted with what it had"
+	primaryDemoted  kind = "primary demoted, standby promoted"
+	standbyAway     kind = "standby temporarily unavailable"
+	standbyLeft     kind = "standby disconnected, then promoted"
 )
 
 func pairKinds() []kind {

@@ -11,8 +11,8 @@ import (
 	"github.com/google/uuid"
 )
 
-const poisonHelp = "run without and with so many notifications that are answered 403 each time among -jobs others, and compare the " +
-	"rates of the others. Then -jobs is 20000 and -for 20s unless they are given"
+const poisonHelp = "compare throughput with and without this many jobs that the provider always rejects with 403.\n" +
+	"The defaults become -jobs 20000 -for 20s"
 
 const (
 	poisonJobs = 20_000
@@ -53,9 +53,9 @@ func runPoisoned(ctx context.Context, c config, poisoned int) error {
 		rates = append(rates, r.Rate)
 	}
 	with, without := rates[1], (rates[0].PerSecond+rates[2].PerSecond)/2
-	fmt.Fprintf(c.Out, "healthy ones a second: %.0f with %d poisoned ones, %.0f and %.0f without: %.1f %%\n",
+	fmt.Fprintf(c.Out, "healthy jobs per second: %.0f with %d poisoned jobs, %.0f and %.0f without: %.1f %%\n",
 		with.PerSecond, with.Poisoned, rates[0].PerSecond, rates[2].PerSecond, 100*with.PerSecond/without)
-	fmt.Fprintf(c.Out, "the poisoned ones took %d calls, and at most %.0f s each\n", with.Calls, with.Longest.Seconds())
+	fmt.Fprintf(c.Out, "poisoned jobs took %d calls in total and at most %.0f s each\n", with.Calls, with.Longest.Seconds())
 	if broken {
 		return errViolated
 	}
@@ -74,7 +74,7 @@ func (s *system) trickle(ctx context.Context) {
 			pause(ctx, 50*time.Millisecond)
 		}
 		if err := s.server.admin.QueryRow(ctx, left, s.cfg.Jobs, s.cfg.Poison).Scan(&some); err != nil {
-			s.problem("the poisoned ones can't be counted: %v", err)
+			s.problem("count poisoned jobs: %v", err)
 			return
 		}
 	}

@@ -11,35 +11,22 @@ import (
 	"fmt"
 	"io"
 	"os/exec"
-	"path/filepath"
 	"runtime"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
-)
 
-// buildBinaries makes them in a folder. The go command finds their source by the workspace.
-func buildBinaries(ctx context.Context, folder string) error {
-	const module = "github.com/notifyq/notifyq/cmd/"
-	args := []string{"build", "-buildvcs=false", "-o", folder + string(filepath.Separator)}
-	if raceEnabled { // so that a race in them shows, too
-		args = append(args, "-race")
-	}
-	command := exec.CommandContext(ctx, "go", append(args, module+"notifyq-api", module+"notifyq-worker")...)
-	if out, err := command.CombinedOutput(); err != nil {
-		return fmt.Errorf("build the binaries: %w\n%s", err, out)
-	}
-	return nil
-}
+	"github.com/notifyq/notifyq/internal/test/faultproxy"
+)
 
 // process is one of the binaries, through all its lives, with a link of its own to the database.
 type process struct {
 	name    string
 	path    string
 	environ []string
-	link    *link
+	link    *faultproxy.Proxy
 	history *history
 	journal *journal
 
@@ -90,9 +77,9 @@ func (p *process) begin(ctx context.Context) error {
 	for l.base() == "" {
 		select {
 		case <-l.exited:
-			return fmt.Errorf("%s ended while it started: %v: %s", p.name, l.cmd.ProcessState, l.stderr.String())
+			return fmt.Errorf("%s exited during startup: %v: %s", p.name, l.cmd.ProcessState, l.stderr.String())
 		case <-deadline:
-			return errors.New(p.name + " does not start")
+			return errors.New(p.name + " did not start")
 		case <-time.After(5 * time.Millisecond):
 		}
 	}
@@ -159,7 +146,7 @@ func (p *process) present() *life {
 	l := p.life.Load()
 	select {
 	case <-l.exited:
-		p.problems = append(p.problems, fmt.Sprintf("%s had ended by itself, with %v: %s", p.name, l.cmd.ProcessState, l.stderr.String()))
+		p.problems = append(p.problems, fmt.Sprintf("%s exited unexpectedly with %v: %s", p.name, l.cmd.ProcessState, l.stderr.String()))
 	default:
 	}
 	return l
@@ -194,7 +181,7 @@ func (p *process) stop() {
 		return
 	}
 	if code := p.end(); code != 0 {
-		p.problems = append(p.problems, fmt.Sprintf("%s ended with %d, undisturbed", p.name, code))
+		p.problems = append(p.problems, fmt.Sprintf("%s exited with status %d although no fault was injected", p.name, code))
 	}
 }
 
@@ -217,7 +204,7 @@ func (p *process) end() int {
 	case <-l.exited:
 		p.judge(l)
 	case <-time.After(stopPatience):
-		p.problems = append(p.problems, p.name+" did not end when it was asked to")
+		p.problems = append(p.problems, p.name+" did not exit after SIGTERM")
 		_ = l.cmd.Process.Kill()
 		<-l.exited
 	}
@@ -229,7 +216,7 @@ func (p *process) end() int {
 func (p *process) judge(l *life) {
 	code, text := l.cmd.ProcessState.ExitCode(), l.stderr.String()
 	if code > 1 || (code != 1 && text != "") || strings.Contains(text, "DATA RACE") {
-		p.problems = append(p.problems, fmt.Sprintf("%s ended with %v: %s", p.name, l.cmd.ProcessState, text))
+		p.problems = append(p.problems, fmt.Sprintf("%s exited with %v: %s", p.name, l.cmd.ProcessState, text))
 	}
 }
 

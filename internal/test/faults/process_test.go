@@ -37,7 +37,7 @@ func TestEndThatNobodyAskedForIsNoticed(t *testing.T) {
 		<-p.life.Load().exited
 		disturb(p)
 		require.NotEmpty(t, p.problems, name)
-		require.Contains(t, p.problems[0], "by itself", name)
+		require.Contains(t, p.problems[0], "exited unexpectedly", name)
 	}
 }
 

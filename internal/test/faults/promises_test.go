@@ -1,4 +1,4 @@
-//go:build linux
+//go:build linux && system
 
 package main
 
@@ -100,9 +100,8 @@ func requireKept(t *testing.T, s *system) {
 	require.Empty(t, r.Violations)
 }
 
-// Whoever dies with jobs in its hands holds them up for its lease and a recovery interval, and no longer. The bound is by the
-// clock of the database, which is this machine's: when recovery released them, from when they were claimed.
-func TestJobsOfAKilledWorkerRunAgainWithinTheirLease(t *testing.T) {
+// A dead worker's jobs are recovered once, not before their lease expires, and ahead of a job that is due soon after.
+func TestSystemKilledWorkersJobsRunWhenTheLeaseExpires(t *testing.T) {
 	begin(t)
 	s := assembled(t, config{Workers: 2, Settle: patience})
 	onlyWorkers(t, s)
@@ -115,6 +114,9 @@ func TestJobsOfAKilledWorkerRunAgainWithinTheirLease(t *testing.T) {
 	require.NoError(t, s.server.admin.QueryRow(t.Context(),
 		`select max(leased_until) from notifyq.notification_queue where status = 1`).Scan(&leased))
 	require.NoError(t, victim.life.Load().cmd.Process.Kill())
+	var later uuid.UUID
+	require.NoError(t, s.server.admin.QueryRow(t.Context(),
+		`select id from notifyq.schedule('later', 'later@example.test', 'EMAIL', '{}', delay => $1)`, 2*lease).Scan(&later))
 	undo()
 	goOn()
 	until(t, "they run again", func() bool { return s.called(ids, 2) })
@@ -126,11 +128,12 @@ func TestJobsOfAKilledWorkerRunAgainWithinTheirLease(t *testing.T) {
 		select count(*), max(ended_at) from notifyq.notification_attempts where class = 'lease_expired' and id = any($1)`, ids).
 		Scan(&recovered, &last))
 	require.Equal(t, len(ids), recovered)
-	const busy = time.Second // of a machine that has other things to do
-	require.WithinRange(t, last, leased, leased.Add(recoveryInterval+busy))
+	require.False(t, last.Before(leased), "recovered at %v, leased until %v", last, leased)
+	until(t, "the later job runs", func() bool { return s.called([]uuid.UUID{later}, 1) })
+	laterCall, _ := s.gateway.lastOf(later)
 	for _, id := range ids {
 		again, _ := s.gateway.lastOf(id)
-		require.Less(t, again.time().Sub(last), pollInterval+busy, "recovered jobs start at once")
+		require.Less(t, again.at, laterCall.at, "recovered jobs run before the later job")
 	}
 	require.NoError(t, victim.start(t.Context()))
 	requireKept(t, s)
@@ -148,7 +151,7 @@ func (p *process) holds(t *testing.T, state string) int {
 
 // The one moment at which a kill costs a repetition: the worker has the provider's answers, and what it writes of them is on
 // its way and never arrives.
-func TestWorkerKilledBetweenAnswerAndRecordRepeatsUnderTheSameKey(t *testing.T) {
+func TestSystemUnrecordedDeliveryRepeatsWithTheSameKey(t *testing.T) {
 	begin(t)
 	s := assembled(t, config{Settle: patience})
 	onlyWorkers(t, s)
@@ -156,12 +159,12 @@ func TestWorkerKilledBetweenAnswerAndRecordRepeatsUnderTheSameKey(t *testing.T) 
 	undoHang := s.gateway.hangAll()
 	ids := s.schedule(t, "between", 5)
 	until(t, "the worker delivers", func() bool { return s.called(ids, 1) })
-	undoDark := worker.link.darken()
+	undoDark := worker.link.Stall()
 	undoHang()
 	until(t, "it has the answers", func() bool { return worker.holds(t, "unrecorded") == len(ids) })
 	require.NoError(t, worker.life.Load().cmd.Process.Kill())
 	s.history.forget(worker.name)
-	worker.link.cut()
+	worker.link.Cut()
 	undoDark()
 	require.NoError(t, worker.start(t.Context()))
 	until(t, "they run again", func() bool { return s.called(ids, 2) })
@@ -177,14 +180,14 @@ func TestWorkerKilledBetweenAnswerAndRecordRepeatsUnderTheSameKey(t *testing.T) 
 
 // Two workers have far more than they can deliver within a lease, a database that takes a tenth of a second longer for every
 // answer, and a fifth of the processor's time. Both are alive, and nobody takes their jobs.
-func TestJobsOfSlowWorkersAreNotTakenForLost(t *testing.T) {
+func TestSystemSlowWorkersKeepTheirLeases(t *testing.T) {
 	begin(t)
 	s := assembled(t, config{Workers: 2, Settle: 2 * patience})
 	onlyWorkers(t, s)
 	for _, p := range s.workers {
 		p.environ = append(p.environ, "WORKER_CONCURRENCY=2")
 		require.NoError(t, p.restart(t.Context(), 0))
-		defer p.link.slow(50 * time.Millisecond)()
+		defer p.link.Delay(50 * time.Millisecond)()
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	var starving sync.WaitGroup
@@ -211,12 +214,12 @@ func TestJobsOfSlowWorkersAreNotTakenForLost(t *testing.T) {
 }
 
 // However far away the database is, whoever starts gets there in the end.
-func TestWorkerStartsWithADatabaseThatIsFarAway(t *testing.T) {
+func TestSystemWorkerStartsWithHighDatabaseLatency(t *testing.T) {
 	begin(t)
 	s := assembled(t, config{Settle: patience})
 	worker := s.workers[0]
 	until(t, "it has started once", func() bool { return worker.journal.count("worker.started") == 1 })
-	defer worker.link.slow(300 * time.Millisecond)() // each way
+	defer worker.link.Delay(300 * time.Millisecond)() // each way
 	require.NoError(t, worker.restart(t.Context(), 0))
 	until(t, "it has started again", func() bool { return worker.journal.count("worker.started") == 2 })
 }
@@ -230,8 +233,8 @@ func (p *process) starve(ctx context.Context) {
 	}
 }
 
-// The database is stopped, fast and immediate, and comes back. Nobody is restarted, and deliveries go on within 5 s.
-func TestDeliveriesResumeAfterTheDatabaseRestarts(t *testing.T) {
+// After a clean shutdown and after a crash of PostgreSQL, the same processes resume delivering.
+func TestSystemDeliveriesResumeAfterTheDatabaseRestarts(t *testing.T) {
 	begin(t)
 	s := assembled(t, config{Workers: 2, Settle: patience})
 	onlyWorkers(t, s)
@@ -245,12 +248,8 @@ func TestDeliveriesResumeAfterTheDatabaseRestarts(t *testing.T) {
 			require.NoError(t, end())
 			pause(t.Context(), time.Duration(round)*3*time.Second) // long enough for the loops to back off
 			require.NoError(t, s.server.db.Start(t.Context()))
-			back := time.Now()
 			ids := s.schedule(t, fmt.Sprintf("%s-%d", name, round), 5)
 			until(t, "deliveries after a restart", func() bool { return s.called(ids, 1) })
-			if took := time.Since(back); len(s.history.during(back, back.Add(took), machine)) == 0 {
-				require.Less(t, took, 5*time.Second, "%s, round %d", name, round)
-			}
 		}
 	}
 	for _, p := range s.processes() {

@@ -58,7 +58,7 @@ func (r *receiver) ServeHTTP(w http.ResponseWriter, request *http.Request) {
 	text, err := notifyq.VerifyWebhook(request.Header, body, []string{r.secret}, time.Hour)
 	id, parsed := uuid.Parse(text)
 	if err != nil || parsed != nil {
-		r.problem(fmt.Sprintf("an event that does not verify: %v", err))
+		r.problem(fmt.Sprintf("webhook verification failed: %v", err))
 		return
 	}
 	switch m := r.arrive(id, body); m {
@@ -103,7 +103,7 @@ func (r *receiver) arrive(id uuid.UUID, body []byte) mood {
 		e = &received{body: sum}
 		r.events[id] = e
 	case e.body != sum:
-		r.problems = append(r.problems, "event "+id.String()+" came with two bodies")
+		r.problems = append(r.problems, "event "+id.String()+" was received with two different bodies")
 	case e.taken:
 		r.repeats++
 	}

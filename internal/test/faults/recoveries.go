@@ -51,9 +51,9 @@ func (s *system) checkRelease(r *report, id uuid.UUID, c call, a attempt) {
 		return
 	}
 	took := a.Ended.Sub(died)
-	r.worst("until the jobs of a dead worker were free", took)
+	r.worst("until a dead worker's jobs were recovered", took)
 	if took > lease+recoveryInterval+lateness {
-		r.violate("recovery", "job %s was free %v after its worker had died", id, took)
+		r.violate("recovery", "job %s was recovered %v after its worker died", id, took)
 	}
 }
 
@@ -86,8 +86,8 @@ func (s *system) checkResumption(r *report, starts []start, back time.Time, with
 	if len(s.history.during(back.Add(time.Millisecond), went)) > 0 || len(s.history.during(back.Add(-comeback), went, provider)) > 0 {
 		return
 	}
-	r.worst("until deliveries went on with the database", went.Sub(back))
+	r.worst("until deliveries resumed after a database outage", went.Sub(back))
 	if went.Equal(latest) {
-		r.violate("recovery", "the database was back at %v, and nothing that was scheduled since was delivered for %v", back, went.Sub(back))
+		r.violate("recovery", "the database recovered at %v, but no new job was delivered for %v", back, went.Sub(back))
 	}
 }

@@ -64,7 +64,7 @@ func (r *report) String() string {
 	}
 	for _, kind := range slices.Sorted(maps.Keys(r.Violations)) {
 		all := r.Violations[kind]
-		fmt.Fprintf(&text, "BROKEN, %s: %d\n", kind, len(all))
+		fmt.Fprintf(&text, "VIOLATED, %s: %d\n", kind, len(all))
 		for _, violation := range all[:min(shown, len(all))] {
 			text.WriteString("  " + violation + "\n")
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/faultproxy"
 )
 
 const rogueName = "rogue"
@@ -23,7 +24,7 @@ const rogueName = "rogue"
 // rogue is a worker of the library in this process, whose provider does what no provider over HTTP can.
 type rogue struct {
 	gateway *gateway
-	link    *link
+	link    *faultproxy.Proxy
 	history *history
 	journal *journal
 	log     *slog.Logger
@@ -44,7 +45,7 @@ func (r *rogue) start(ctx context.Context) error {
 }
 
 func (r *rogue) begin(ctx context.Context) error {
-	pool, err := pgxpool.New(context.WithoutCancel(ctx), urlAt(r.link.address()))
+	pool, err := pgxpool.New(context.WithoutCancel(ctx), urlAt(r.link.Addr()))
 	if err != nil {
 		return err
 	}
@@ -71,7 +72,7 @@ func (r *rogue) begin(ctx context.Context) error {
 	running, stop := context.WithCancel(context.WithoutCancel(ctx))
 	ended := make(chan error, 1)
 	r.stop, r.ended, r.client = stop, ended, client
-	go pprof.Do(running, pprof.Labels(goroutineLabel, r.link.address()), func(running context.Context) {
+	go pprof.Do(running, pprof.Labels(goroutineLabel, r.link.Addr()), func(running context.Context) {
 		err := worker.Run(running)
 		pool.Close()
 		ended <- err
@@ -109,7 +110,7 @@ func (r *rogue) quit() {
 	r.end()
 	r.deaf.Wait()
 	if left := r.goroutines(); left != "" {
-		r.problems = append(r.problems, "goroutines of the library worker are left:\n"+left)
+		r.problems = append(r.problems, "the library worker leaked goroutines:\n"+left)
 	}
 }
 
@@ -123,7 +124,7 @@ func (r *rogue) goroutines() (left string) {
 		_ = pprof.Lookup("goroutine").WriteTo(&profile, 1)
 		left = ""
 		for group := range strings.SplitSeq(profile.String(), "\n\n") {
-			if strings.Contains(group, fmt.Sprintf("%q:%q", goroutineLabel, r.link.address())) {
+			if strings.Contains(group, fmt.Sprintf("%q:%q", goroutineLabel, r.link.Addr())) {
 				left += group + "\n"
 			}
 		}
@@ -142,10 +143,10 @@ func (r *rogue) end() {
 		case errors.Is(err, notifyq.ErrDrainTimeout):
 			r.history.forget(rogueName)
 		case err != nil:
-			r.problems = append(r.problems, fmt.Sprintf("the library worker ended with %v", err))
+			r.problems = append(r.problems, fmt.Sprintf("the library worker returned %v", err))
 		}
 	case <-time.After(stopPatience):
-		r.problems = append(r.problems, "the library worker does not end")
+		r.problems = append(r.problems, "the library worker did not stop")
 	}
 	r.stop = nil
 }
@@ -177,7 +178,7 @@ func (r *rogue) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receip
 		return notifyq.Receipt{}, ctx.Err()
 	case losing, late:
 		r.gateway.end(at, unheard)
-		return notifyq.Receipt{}, notifyq.Ambiguous(errors.New("no answer"))
+		return notifyq.Receipt{}, notifyq.Ambiguous(errors.New("no response"))
 	default:
 		r.gateway.end(at, accepted)
 		return notifyq.Receipt{ProviderID: "g-" + d.Key.String()}, nil

@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/binaries"
+	"github.com/notifyq/notifyq/internal/test/faultproxy"
 )
 
 // What the processes are set to: everything quick, so that many faults fit into a short run.
@@ -44,6 +46,8 @@ type config struct {
 	Workers int
 	// Failovers is how many faults strike a primary and its synchronous standby, beside the others. Without any there is no standby.
 	Failovers int
+	// Takeover is the time allowed for each component to reach a new primary. Zero only requires that it does.
+	Takeover time.Duration
 	// Calm runs have nothing but what the provider does to everybody, on a bad Day, or to poisoned notifications: one in so many.
 	Calm   bool
 	Day    day
@@ -66,7 +70,7 @@ type system struct {
 	api      *process
 	workers  []*process
 	rogue    *rogue
-	links    []*link
+	links    []*faultproxy.Proxy
 	callers  *callers
 	history  history
 	unwatch  context.CancelFunc // ends its pulse
@@ -100,7 +104,7 @@ func run(ctx context.Context, cfg config) (_ *report, err error) {
 		return nil, ctx.Err()
 	}
 	if !settled {
-		r.violate("rest", "everything did not come to rest within %v: %s", cfg.Settle, s.standing(ctx))
+		r.violate("drain", "the queue did not drain within %v: %s", cfg.Settle, s.standing(ctx))
 	}
 	s.checkUsage(ctx, r)
 	s.stopAll()
@@ -115,7 +119,7 @@ func (s *system) leave(wanted bool) {
 		return
 	}
 	if wanted && s.api != nil {
-		s.say("the logs of the processes are kept in %s", s.logs())
+		s.say("process logs are saved in %s", s.logs())
 		_ = os.RemoveAll(s.binaries())
 		return
 	}
@@ -136,7 +140,7 @@ func (s *system) assemble(ctx context.Context) (err error) {
 	}
 	if s.cfg.Binaries == "" {
 		s.cfg.Binaries = s.binaries()
-		if err = buildBinaries(ctx, s.cfg.Binaries); err != nil {
+		if err = binaries.Build(ctx, s.cfg.Binaries); err != nil {
 			return err
 		}
 	}
@@ -219,8 +223,8 @@ func (s *system) migrate(ctx context.Context) error {
 	return nil
 }
 
-func (s *system) newLink(ctx context.Context) (*link, error) {
-	l, err := newLink(ctx, s.server.address())
+func (s *system) newLink(ctx context.Context) (*faultproxy.Proxy, error) {
+	l, err := faultproxy.Start(ctx, s.server.address())
 	if err == nil {
 		s.links = append(s.links, l)
 	}
@@ -241,7 +245,7 @@ func (s *system) newProcess(ctx context.Context, name, binary string) (*process,
 	return &process{
 		name: name, path: filepath.Join(s.cfg.Binaries, binary), link: l, history: &s.history, journal: log,
 		environ: []string{
-			"DATABASE_URL=" + urlAt(l.address()), fmt.Sprintf("DATABASE_POOL_MAX=%d", poolSize), "PORT=0", "LOG_LEVEL=info",
+			"DATABASE_URL=" + urlAt(l.Addr()), fmt.Sprintf("DATABASE_POOL_MAX=%d", poolSize), "PORT=0", "LOG_LEVEL=info",
 			"PROVIDER=http", "PROVIDER_URL=" + s.gateway.url + "/" + name,
 			fmt.Sprintf("PROVIDER_TIMEOUT_MS=%d", milliseconds(providerTimeout)),
 			fmt.Sprintf("JOB_VISIBILITY_TIMEOUT_SECONDS=%d", int(lease.Seconds())),
@@ -296,7 +300,7 @@ func (s *system) work(ctx context.Context) {
 	all.Go(func() { s.callers.work(ctx) })
 	all.Wait()
 	for _, l := range s.links {
-		l.loseAnswers(0)
+		l.DropCommits(0, "")
 	}
 }
 
@@ -338,13 +342,13 @@ func (s *system) standing(ctx context.Context) string {
 		inflicted += n
 	}
 	s.mu.Unlock()
-	text := fmt.Sprintf("%d of %d jobs accepted, %d of %d faults, %d calls at the provider",
+	text := fmt.Sprintf("%d of %d jobs accepted, %d of %d faults, %d provider calls",
 		s.callers.accepted.Load(), s.cfg.Jobs, inflicted, s.cfg.Faults+s.cfg.Failovers, s.gateway.count())
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	left, err := s.backlog(ctx)
 	if err != nil {
-		return text + "; the database does not answer"
+		return text + "; the database is unavailable"
 	}
 	return fmt.Sprintf("%s; %d pending, %d processing, %d events to publish", text, left.Pending, left.Processing, left.Events)
 }
@@ -390,7 +394,7 @@ func (s *system) takeDown() {
 		s.rogue.quit()
 	}
 	for _, l := range s.links {
-		l.close()
+		l.Close()
 	}
 	if s.gateway != nil {
 		s.gateway.door.close()
@@ -403,4 +407,4 @@ func (s *system) takeDown() {
 	}
 }
 
-var errViolated = errors.New("promises were broken")
+var errViolated = errors.New("guarantees were violated")

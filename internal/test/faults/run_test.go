@@ -1,4 +1,4 @@
-//go:build linux
+//go:build linux && system
 
 package main
 
@@ -7,16 +7,18 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/internal/test/binaries"
 )
 
-// Everything is broken in an order that the seed chooses, and every promise is kept.
-func TestEveryPromiseIsKeptUnderFaults(t *testing.T) {
+// The seed chooses the faults and their order.
+func TestSystemGuaranteesHoldUnderFaults(t *testing.T) {
 	cfg := config{
 		Seed: seedOf(t), Faults: 40, Jobs: 6000, For: 20 * time.Second, Settle: 3 * time.Minute, Workers: 2,
 		Out: lines{t}, Every: 10 * time.Second,
 	}
 	begin(t)
-	cfg.Binaries = built.folder
+	cfg.Binaries = binaries.Dir(t)
 	r, err := run(t.Context(), cfg)
 	require.NoError(t, err)
 	t.Logf("\n%s", r)
@@ -24,10 +26,11 @@ func TestEveryPromiseIsKeptUnderFaults(t *testing.T) {
 }
 
 // The harness itself, in a few seconds.
-func TestEveryPromiseIsKeptWithoutFaults(t *testing.T) {
-	t.Parallel()
+func TestSystemGuaranteesHoldWithoutFaults(t *testing.T) {
+	begin(t)
 	r, err := run(t.Context(), config{
 		Seed: seedOf(t), Jobs: 600, For: time.Second, Settle: patience, Workers: 1, Out: lines{t}, Every: 10 * time.Second,
+		Binaries: binaries.Dir(t),
 	})
 	require.NoError(t, err)
 	require.Empty(t, r.Violations)

@@ -108,13 +108,13 @@ func (s *system) highUsage(ctx context.Context) string {
 		}
 		was := s.baseline[p]
 		if u.files > was.files+slack || u.goroutines > was.goroutines+2*slack {
-			return fmt.Sprintf("%s had %+v at its start and has %+v at rest", p.name, was, u)
+			return fmt.Sprintf("%s used %+v at startup and uses %+v when idle", p.name, was, u)
 		}
 	}
 	connections := s.connections(ctx)
 	// The API has a pool; workers, the library's among them, have their own connections too.
 	if allowed := poolSize + (len(s.workers)+1)*(poolSize+ownConnections); connections > allowed {
-		return fmt.Sprintf("%d connections, of %d that are promised", connections, allowed)
+		return fmt.Sprintf("%d connections exceed the documented limit of %d", connections, allowed)
 	}
 	return ""
 }
@@ -135,6 +135,6 @@ func (s *system) checkGone(ctx context.Context, r *report) {
 		pause(ctx, 50*time.Millisecond)
 	}
 	if n != 0 {
-		r.violate("baseline", "%d connections are left after the processes have ended", n)
+		r.violate("baseline", "%d connections remain after the processes exited", n)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"os"
 	"os/exec"
 	"strings"
 	"testing"
@@ -13,14 +14,14 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// mailpit is a mail server that others wrote. It compiles for minutes, so the test takes the program that is installed:
-// go install github.com/axllent/mailpit@v1.33.1.
+// Mailpit is an independent SMTP server and MIME parser. .ci/setup installs it, and CI fails without it.
 func TestMailpit(t *testing.T) {
 	t.Parallel()
 	program, err := exec.LookPath("mailpit")
-	if err != nil {
+	if err != nil && os.Getenv("CI") == "" {
 		t.Skip("mailpit is not installed")
 	}
+	require.NoError(t, err)
 	web, smtp := freeAddress(t), freeAddress(t)
 	server := exec.CommandContext(t.Context(), program, "--listen", web.String(), "--smtp", smtp.String(), "--smtp-disable-rdns", "--disable-version-check")
 	require.NoError(t, server.Start())

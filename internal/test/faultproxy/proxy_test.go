@@ -1,10 +1,7 @@
-//go:build linux
-
-package main
+package faultproxy_test
 
 import (
 	"context"
-	"net/url"
 	"testing"
 	"time"
 
@@ -14,17 +11,19 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-// linked is a link to the server of the tests, and a way to connect through it.
-func linked(t *testing.T, db *dbtest.DB) (*link, func() (*pgx.Conn, error)) {
+func TestMain(m *testing.M) { dbtest.Main(m) }
+
+func until(t *testing.T, what string, done func() bool) {
 	t.Helper()
-	u, err := url.Parse(db.URL)
-	require.NoError(t, err)
-	l, err := newLink(t.Context(), u.Host)
-	require.NoError(t, err)
-	t.Cleanup(l.close)
-	u.Host = l.address()
-	return l, func() (*pgx.Conn, error) {
-		conn, err := pgx.Connect(t.Context(), u.String())
+	require.Eventually(t, done, time.Minute, 5*time.Millisecond, what)
+}
+
+// proxied returns a proxy for db and a function that connects through it.
+func proxied(t *testing.T, db *dbtest.DB) (*dbtest.Proxy, func() (*pgx.Conn, error)) {
+	t.Helper()
+	p := dbtest.NewProxy(t, db.URL)
+	return p, func() (*pgx.Conn, error) {
+		conn, err := pgx.Connect(t.Context(), p.URL())
 		if err == nil {
 			t.Cleanup(func() { _ = conn.Close(context.WithoutCancel(t.Context())) })
 		}
@@ -32,24 +31,17 @@ func linked(t *testing.T, db *dbtest.DB) (*link, func() (*pgx.Conn, error)) {
 	}
 }
 
-func (l *link) count() int {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return len(l.conns)
-}
-
-// What is committed stays, and whoever committed it does not hear of it: in a transaction, by a statement of its own, and
-// in a pipeline. Reads and what is rolled back are answered.
-func TestLinkLosesTheAnswersOfCommitsThatHappen(t *testing.T) {
+// The commit succeeds and the client sees an error. Reads and rollbacks are not affected.
+func TestDropCommits(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
-	l, connect := linked(t, db)
+	p, connect := proxied(t, db)
 	insert := `insert into ` + db.Schema + `.channel_states (channel) values ($1)`
 	for name, write := range map[string]func(*pgx.Conn) error{
 		"transaction": func(conn *pgx.Conn) error {
 			return pgx.BeginFunc(t.Context(), conn, func(tx pgx.Tx) error {
 				_, err := tx.Exec(t.Context(), insert, "transaction")
-				require.NoError(t, err, "the statement is answered")
+				require.NoError(t, err, "the statement succeeds")
 				return nil
 			})
 		},
@@ -67,7 +59,7 @@ func TestLinkLosesTheAnswersOfCommitsThatHappen(t *testing.T) {
 	} {
 		conn, err := connect()
 		require.NoError(t, err)
-		l.loseAnswers(1)
+		p.DropCommits(1, "")
 		var one int
 		require.NoError(t, conn.QueryRow(t.Context(), "select 1").Scan(&one))
 		tx, err := conn.Begin(t.Context())
@@ -80,16 +72,16 @@ func TestLinkLosesTheAnswersOfCommitsThatHappen(t *testing.T) {
 		require.NoError(t, err)
 		require.True(t, there, "%s is committed", name)
 	}
-	require.EqualValues(t, 3, l.lostCommits.Load())
+	require.EqualValues(t, 3, p.Stats().DroppedCommits)
 	conn, err := connect()
 	require.NoError(t, err)
 	_, err = conn.Exec(t.Context(), insert, "after")
 	require.NoError(t, err)
 }
 
-func TestLinkCutsRefusesAndDarkens(t *testing.T) {
+func TestCutRefuseStallAndDelay(t *testing.T) {
 	t.Parallel()
-	l, connect := linked(t, dbtest.New(t))
+	p, connect := proxied(t, dbtest.New(t))
 	ask := func(conn *pgx.Conn) error {
 		_, err := conn.Exec(t.Context(), "select 1")
 		return err
@@ -98,67 +90,63 @@ func TestLinkCutsRefusesAndDarkens(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, ask(conn))
 
-	l.cut()
+	p.Cut()
 	require.Error(t, ask(conn))
 
-	undo := l.reject()
+	undo := p.Refuse()
 	_, err = connect()
 	require.Error(t, err)
 	undo()
 	conn, err = connect()
 	require.NoError(t, err)
 
-	undo = l.darken()
-	answered := make(chan error, 1)
-	go func() { answered <- ask(conn) }()
-	select {
-	case err := <-answered:
-		require.FailNow(t, "an answer through the dark", err)
-	case <-time.After(100 * time.Millisecond):
-	}
+	undo = p.Stall()
+	results := make(chan error, 1)
+	go func() { results <- ask(conn) }()
+	until(t, "the query is stalled", func() bool { return p.Stats().Stalled > 0 })
+	require.Empty(t, results)
 	undo()
-	require.NoError(t, <-answered)
+	require.NoError(t, <-results)
 
-	undo = l.slow(50 * time.Millisecond)
+	undo = p.Delay(50 * time.Millisecond)
 	began := time.Now()
 	require.NoError(t, ask(conn))
 	require.GreaterOrEqual(t, time.Since(began), 100*time.Millisecond, "there and back")
 	undo()
 	require.NoError(t, conn.Close(t.Context()))
-	until(t, "nothing is left of the connections", func() bool { return l.count() == 0 })
+	until(t, "nothing is left of the connections", func() bool { return p.Stats().Conns == 0 })
 }
 
-// A host that has vanished ends no connection and answers none. The address leads elsewhere one day, and whoever was connected, or tried
-// to be, learns nothing of that.
-func TestLinkToAVanishedHostSwallowsEverything(t *testing.T) {
+// Connections to a vanished host stay open and silent, even after the address is redirected.
+func TestVanish(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
-	l, connect := linked(t, db)
+	p, connect := proxied(t, db)
 	before, err := connect()
 	require.NoError(t, err)
-	l.vanish()
-	answered := make(chan error, 2)
+	p.Vanish()
+	results := make(chan error, 2)
 	go func() {
 		_, err := before.Exec(t.Context(), "select 1")
-		answered <- err
+		results <- err
 	}()
 	go func() {
 		_, err := connect()
-		answered <- err
+		results <- err
 	}()
-	until(t, "both are connected", func() bool { return l.count() == 2 })
+	until(t, "both are connected", func() bool { return p.Stats().Conns == 2 })
 	var ended bool // which the client must not notice
 	err = db.Pool.QueryRow(t.Context(), `select pg_terminate_backend($1, 60000)`, before.PgConn().PID()).Scan(&ended)
 	require.NoError(t, err)
 	require.True(t, ended)
 
-	l.lead(l.target)
+	p.Lead(t, db.URL)
 	after, err := connect()
 	require.NoError(t, err)
 	_, err = after.Exec(t.Context(), "select 1")
 	require.NoError(t, err)
-	require.Empty(t, answered)
-	l.cut()
-	require.Error(t, <-answered)
-	require.Error(t, <-answered)
+	require.Empty(t, results)
+	p.Cut()
+	require.Error(t, <-results)
+	require.Error(t, <-results)
 }
