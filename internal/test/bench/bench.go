@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/url"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -15,6 +14,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/notifyq/notifyq/internal/dev/devdb"
+	"github.com/notifyq/notifyq/internal/test/binaries"
 )
 
 // bench is a run.
@@ -85,7 +85,7 @@ func (o options) selected() ([]measurement, error) {
 	for name := range strings.SplitSeq(o.only, ",") {
 		i := slices.IndexFunc(all, func(m measurement) bool { return m.name == strings.TrimSpace(name) })
 		if i < 0 {
-			return nil, fmt.Errorf("-only: no measurement %q; there are %s", name, strings.Join(names(all), ", "))
+			return nil, fmt.Errorf("-only: unknown measurement %q; choose from %s", name, strings.Join(names(all), ", "))
 		}
 		out = append(out, all[i])
 	}
@@ -101,29 +101,16 @@ func (b *bench) prepare(ctx context.Context, folder string, selected []measureme
 	}
 	if needs("notifyq http") {
 		b.api = filepath.Join(folder, "notifyq-api")
-		if err := buildAPI(ctx, b.api); err != nil {
-			return fmt.Errorf("build notifyq-api: %w", err)
+		if err := binaries.Build(ctx, folder); err != nil {
+			return err
 		}
 	}
 	if needs("graphile drain") && b.options.graphile && !b.quick {
 		if err := installGraphile(ctx, folder); err != nil {
-			fmt.Fprintln(os.Stderr, "graphile-worker is left out:", err)
+			fmt.Fprintln(os.Stderr, "skipping graphile-worker:", err)
 			return nil
 		}
 		b.graphile = folder
-	}
-	return nil
-}
-
-// buildAPI builds in notifyq's module, since this one lacks what only the binaries need.
-func buildAPI(ctx context.Context, to string) error {
-	root, err := exec.CommandContext(ctx, "go", "list", "-m", "-f", "{{.Dir}}", "github.com/notifyq/notifyq").Output()
-	if err != nil {
-		return fmt.Errorf("find its module: %w", err)
-	}
-	cmd := exec.CommandContext(ctx, "go", "build", "-C", strings.TrimSpace(string(root)), "-o", to, "./cmd/notifyq-api")
-	if said, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("%w\n%s", err, said)
 	}
 	return nil
 }

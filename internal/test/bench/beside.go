@@ -80,7 +80,7 @@ func (o options) comparisons() ([]*comparison, error) {
 			}
 		}
 		if len(all) == found && o.only != "" {
-			return nil, fmt.Errorf("-beside can't measure %s", m.name)
+			return nil, fmt.Errorf("-beside does not support %s", m.name)
 		}
 	}
 	return all, nil
@@ -140,7 +140,7 @@ func (c *comparison) measure(ctx context.Context, otherFirst bool, run runner) (
 			return p, fmt.Errorf("%s, %s: %w", c.name, build, err)
 		}
 		if _, ok := f[c.figure]; !ok {
-			return p, fmt.Errorf("%s, %s: no %q among its figures, which are %q", c.name, build, c.figure, slices.Sorted(maps.Keys(f)))
+			return p, fmt.Errorf("%s, %s: no %q in the results %q", c.name, build, c.figure, slices.Sorted(maps.Keys(f)))
 		}
 		*into = f
 	}

@@ -55,7 +55,7 @@ func TestFigureThatTheOtherBuildDoesNotHaveIsAnError(t *testing.T) {
 	err = takeTurns(t.Context(), 1, all, func(context.Context, bool, measurement, contender) (figures, error) {
 		return figures{"p98 ms": 1}, nil
 	})
-	if err == nil || !strings.Contains(err.Error(), `latency, the other build: no "p99 ms" among its figures, which are ["p98 ms"]`) {
+	if err == nil || !strings.Contains(err.Error(), `latency, the other build: no "p99 ms" in the results ["p98 ms"]`) {
 		t.Error(err)
 	}
 }
@@ -70,9 +70,9 @@ func TestOnlyNotifyqIsCompared(t *testing.T) {
 			t.Errorf("%s: %s", c.name, c.contender.name)
 		}
 	}
-	all, err = options{only: "drain,limited,bulk,held,idle,schedule16,latency"}.comparisons()
-	if err != nil || len(all) != 7 {
-		t.Errorf("%d of 7 measurements, %v", len(all), err)
+	all, err = options{only: "drain,tenants,limited,bulk,held,idle,schedule16,latency"}.comparisons()
+	if err != nil || len(all) != 8 {
+		t.Errorf("%d of 8 measurements, %v", len(all), err)
 	}
 	if _, err := (options{only: "drain,http"}).comparisons(); err == nil {
 		t.Error("http can't be compared, and nobody says so")

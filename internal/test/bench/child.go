@@ -20,7 +20,8 @@ type task struct {
 
 	Jobs         int           `json:",omitempty"`
 	PayloadBytes int           `json:",omitempty"` // 0: a short payload
-	Tenant       string        `json:",omitempty"` // whose the jobs are
+	Tenant       string        `json:",omitempty"` // the owner of all jobs
+	Tenants      int           `json:",omitempty"` // if set, jobs are spread evenly over this many tenants
 	Limited      bool          `json:",omitempty"` // a limit per recipient; every recipient is another one
 	Held         bool          `json:",omitempty"` // another transaction's snapshot is open meanwhile
 	Workers      int           `json:",omitempty"` // processes that share the work
@@ -113,7 +114,7 @@ func (c *child) wait(ctx context.Context) (figures, error) {
 func readFigures(output []byte) (figures, error) {
 	var f figures
 	if err := json.Unmarshal(output, &f); err != nil {
-		return nil, fmt.Errorf("no figures: %w, but %q", err, tail(output))
+		return nil, fmt.Errorf("no figures: %w; output: %q", err, tail(output))
 	}
 	return f, nil
 }
@@ -135,7 +136,9 @@ func runChild(ctx context.Context, t task) (figures, error) {
 // beChild is the other end.
 func beChild(ctx context.Context) error {
 	var t task
-	if err := json.NewDecoder(os.Stdin).Decode(&t); err != nil {
+	decoder := json.NewDecoder(os.Stdin)
+	decoder.DisallowUnknownFields() // an older build must not silently run a different workload
+	if err := decoder.Decode(&t); err != nil {
 		return err
 	}
 	do, ok := children()[t.Do]

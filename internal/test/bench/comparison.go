@@ -71,11 +71,11 @@ func (c *comparison) figures() []string {
 }
 
 // legend explains what print writes.
-const legend = `this / other is the median of the ratios of each round. Of rates more is better, so above 1 speaks for this build;
-of latencies, CPU, memory and what else a job costs less is better, so below 1 does.`
+const legend = `this / other is the median of the per-round ratios. For throughput, a ratio above 1 means that this build is better.
+For latency, CPU, memory and other costs, a ratio below 1 is better.`
 
 func (c *comparison) print(w io.Writer) {
-	fmt.Fprintf(w, "\n%s: %s; %s, %d of each\n", c.name, c.what, c.contender.name, len(c.rounds))
+	fmt.Fprintf(w, "\n%s: %s; %s, rounds: %d\n", c.name, c.what, c.contender.name, len(c.rounds))
 	fmt.Fprintf(w, "  %-20s %10s %10s   %-12s   %-9s   %-17s   %s\n", "", "this", "other", "this / other", "better if", "lowest to highest", "quartiles")
 	for _, figure := range c.figures() {
 		f := c.compare(figure)

@@ -52,7 +52,7 @@ func (at conditions) String() string {
 	for name, value := range at.Settings {
 		settings = append(settings, name+" "+value)
 	}
-	text := fmt.Sprintf("%s: %d cores (%s), load %s, %s, PostgreSQL %s with its defaults but %s",
+	text := fmt.Sprintf("%s: %d cores (%s), load %s, %s, PostgreSQL %s with default settings except %s",
 		at.Date, at.Cores, at.CPU, at.Load, at.Go, at.PostgreSQL, strings.Join(settings, ", "))
 	if at.Rounds > 0 {
 		text += fmt.Sprintf("; medians of %d rounds", at.Rounds)

@@ -107,7 +107,7 @@ func (c *costs) operations() []operation {
 			_, err := c.small.Schedule(ctx, notification(task{}, i))
 			return err
 		}},
-		{"schedule 1,000 at once", func(ctx context.Context, i int) error {
+		{"schedule a batch of 1,000", func(ctx context.Context, i int) error {
 			ns := make([]notifyq.Notification, 1000)
 			for j := range ns {
 				ns[j] = notification(task{}, 1_000_000*(1+i)+j)
@@ -117,26 +117,26 @@ func (c *costs) operations() []operation {
 		}},
 		{"read one by id", func(ctx context.Context, i int) error { _, err := c.small.Get(ctx, c.ended[i]); return err }},
 		{"read one by idempotency key", func(ctx context.Context, i int) error { _, err := c.small.GetByKey(ctx, c.keys[i]); return err }},
-		{"attempts of one", func(ctx context.Context, i int) error { _, err := c.small.Attempts(ctx, c.ended[i]); return err }},
+		{"list one job's attempts", func(ctx context.Context, i int) error { _, err := c.small.Attempts(ctx, c.ended[i]); return err }},
 		{"explain one", func(ctx context.Context, i int) error { _, err := c.all.Explain(ctx, c.waiting[i]); return err }},
 		{"list 50", list(notifyq.ListParams{})},
 		{"list 1,000", list(notifyq.ListParams{Limit: 1000})},
-		{"list 50 that wait", list(notifyq.ListParams{Status: notifyq.StatusPending})},
-		{"list 50 that failed", list(notifyq.ListParams{Status: notifyq.StatusFailed})},
-		{"list those of a recipient", list(notifyq.ListParams{Recipient: "@"})},
+		{"list 50 pending", list(notifyq.ListParams{Status: notifyq.StatusPending})},
+		{"list 50 failed", list(notifyq.ListParams{Status: notifyq.StatusFailed})},
+		{"list by recipient", list(notifyq.ListParams{Recipient: "@"})},
 		{"cancel one", func(ctx context.Context, i int) error {
 			_, err := c.small.Cancel(ctx, c.waiting[i], notifyq.Operation{})
 			return err
 		}},
-		{"retry one", func(ctx context.Context, i int) error {
+		{"redrive one", func(ctx context.Context, i int) error {
 			_, err := c.small.Redrive(ctx, c.ended[i], notifyq.Operation{})
 			return err
 		}},
-		{"retry those of a recipient", func(ctx context.Context, i int) error {
+		{"redrive by recipient", func(ctx context.Context, i int) error {
 			_, err := c.small.RedriveMany(ctx, notifyq.RedriveParams{Status: notifyq.StatusFailed, Recipient: c.toRevive[i]})
 			return err
 		}},
-		{"retry 10 of a tenant", func(ctx context.Context, _ int) error {
+		{"redrive 10 by tenant", func(ctx context.Context, _ int) error {
 			_, err := c.small.RedriveMany(ctx, notifyq.RedriveParams{Status: notifyq.StatusFailed, Limit: 10})
 			return err
 		}},
@@ -147,7 +147,7 @@ func (c *costs) operations() []operation {
 			_, err := c.small.EraseRecipient(ctx, c.toErase[i])
 			return err
 		}},
-		{"count a tenant's", func(ctx context.Context, _ int) error { _, err := c.small.Stats(ctx); return err }},
+		{"count by tenant", func(ctx context.Context, _ int) error { _, err := c.small.Stats(ctx); return err }},
 		{"count all", func(ctx context.Context, _ int) error { _, err := c.all.Stats(ctx); return err }},
 	}
 }

@@ -1,14 +1,15 @@
-// Command bench measures notifyq beside its peers and beside the database alone, in one run on one machine, and prints the
-// medians and their ratios. Figures of different runs, or machines, don't compare; ratios of one run do.
+// Command bench compares notifyq with other job queues and with plain SQL, and prints medians and their ratios. Compare
+// figures only within one run: they vary between runs and machines.
 //
-//	cd internal/test/bench                  # a module of its own
-//	go run .                           # everything, about half an hour
-//	go run . -quick                    # a smoke test of less than a minute; its figures mean nothing
-//	go run . -only drain,limited -rounds 5
-//	go run . -beside /tmp/other-bench  # notifyq of this build and of another one, in turn
-//	go run . -history 50000000         # whether pruning and vacuum keep up: an hour or two, and 70 GB of disk
+//	cd internal/test/bench      # a separate module
+//	go run .                    # all measurements, about half an hour
+//	go run . -quick             # a smoke test; ignore its figures
+//	go run . -only drain,tenants -rounds 5
+//	go run . -history 50000000  # retention and vacuum under load: one to two hours and 70 GB of disk
 //
-// It starts a PostgreSQL of its own with the server's defaults: synchronous_commit and fsync are on. Every contender gets a
-// fresh database and a process of its own, and does the same work: notification-sized jobs whose handler does nothing,
-// finished rows kept where the contender keeps any.
+// To compare two commits of notifyq, use .ci/bench-compare.
+//
+// The command starts its own PostgreSQL server with synchronous_commit and fsync on. Each contender gets a new database
+// and its own process, and runs notification-sized jobs with a no-op handler. Finished rows are kept if the contender
+// supports that.
 package main

@@ -37,7 +37,7 @@ func loadHTTP(ctx context.Context, t task) (figures, error) {
 	if err != nil {
 		return nil, err
 	}
-	out := figures{"MB at rest": api.resident()}
+	out := figures{"MB idle": api.resident()}
 	l := &load{api: api, t: t, client: &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: t.Clients}}}
 	steps := []struct {
 		name string
@@ -171,7 +171,7 @@ func (l *load) batch(ctx context.Context, i int) error {
 	err := l.request(ctx, http.MethodPost, "/notifications/batch", map[string]any{"notifications": many}, http.StatusOK, &answer)
 	for _, r := range answer.Results {
 		if r.Error != nil {
-			return fmt.Errorf("an item was refused: %v", r.Error)
+			return fmt.Errorf("a batch item was rejected: %v", r.Error)
 		}
 	}
 	return err

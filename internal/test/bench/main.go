@@ -32,14 +32,14 @@ func run(ctx context.Context, args []string) error {
 	}
 	var o options
 	flags := flag.NewFlagSet("bench", flag.ContinueOnError)
-	flags.BoolVar(&o.quick, "quick", false, "small numbers and one round, to see that everything runs")
-	flags.IntVar(&o.rounds, "rounds", 3, "how often each contender is measured, in turn with the others")
-	flags.StringVar(&o.only, "only", "", "measure only these, separated by commas: "+strings.Join(names(measurements(options{})), ", "))
-	flags.StringVar(&o.json, "json", "", "write the figures of all rounds to this `file`, too")
-	flags.BoolVar(&o.graphile, "graphile", true, "measure graphile-worker, too, where there is npm")
-	flags.StringVar(&o.beside, "beside", "", "compare with another build of this command, the `program` at this path: each measures notifyq once a round, in turn;\n"+
-		"without peers, SQL floor and http")
-	flags.IntVar(&o.history, "history", 0, "measure only how pruning and vacuum keep up where so many finished `jobs` are kept while others end")
+	flags.BoolVar(&o.quick, "quick", false, "run one small round as a smoke test")
+	flags.IntVar(&o.rounds, "rounds", 3, "number of rounds; each round measures every contender once")
+	flags.StringVar(&o.only, "only", "", "comma-separated measurements to run: "+strings.Join(names(measurements(options{})), ", "))
+	flags.StringVar(&o.json, "json", "", "also write the results of every round to this `file`")
+	flags.BoolVar(&o.graphile, "graphile", true, "include graphile-worker if npm is installed")
+	flags.StringVar(&o.beside, "beside", "", "compare with `program`, another build of this command (see .ci/bench-compare);\n"+
+		"skips other queues, the SQL floor and the http measurement")
+	flags.IntVar(&o.history, "history", 0, "only measure whether retention and vacuum keep up under load with this many finished `jobs`")
 	if err := flags.Parse(args); err != nil {
 		return err
 	}

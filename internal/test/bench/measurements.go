@@ -109,14 +109,14 @@ func drains(o options) []measurement {
 			},
 		},
 		{
-			name: "defaults", what: "the same at default settings, and at 200 at once", figure: "jobs/s", atMost: 1,
+			name: "defaults", what: "drain at lower concurrency and batch settings", figure: "jobs/s", atMost: 1,
 			contenders: []contender{
-				drain("notifyq, 10 at once, 100 held", "notifyq drain", func(t *task) { t.Concurrency, t.BatchSize = 10, 100 }),
-				drain("notifyq, 200 at once, 1,000 held", "notifyq drain", func(t *task) { t.Concurrency, t.BatchSize = 200, 1000 }),
+				drain("concurrency 10, batch 100", "notifyq drain", func(t *task) { t.Concurrency, t.BatchSize = 10, 100 }),
+				drain("concurrency 200, batch 1,000", "notifyq drain", func(t *task) { t.Concurrency, t.BatchSize = 200, 1000 }),
 			},
 		},
 		{
-			name: "limited", what: "drain with a limit per recipient, distinct recipients", figure: "jobs/s",
+			name: "limited", what: "drain with a per-recipient rate limit, distinct recipients", figure: "jobs/s",
 			contenders: []contender{
 				drain("notifyq", "notifyq drain", func(t *task) { t.Limited = true }),
 				drain("river, without a limit", "river drain", nil),
@@ -124,10 +124,19 @@ func drains(o options) []measurement {
 			targets: []target{{to: "river, without a limit", atLeast: 2.2}},
 		},
 		{
-			name: "tenant", what: "drain of a tenant's jobs, for which there are three indexes more", figure: "jobs/s",
+			name: "tenant", what: "drain of one tenant's jobs, which use three more indexes", figure: "jobs/s",
 			contenders: []contender{drain("with a tenant", "notifyq drain", func(t *task) { t.Tenant = "acme" }), drain("without", "notifyq drain", nil)},
 			yardstick:  "without",
 			targets:    []target{{to: "without", atLeast: 0.8}},
+		},
+		{
+			name: "tenants", what: "drain of jobs spread evenly over 100 tenants", figure: "jobs/s",
+			contenders: []contender{
+				drain("100 tenants", "notifyq drain", func(t *task) { t.Tenants = 100 }),
+				drain("1 tenant", "notifyq drain", func(t *task) { t.Tenants = 1 }),
+			},
+			yardstick: "1 tenant",
+			targets:   []target{{to: "1 tenant", atLeast: 0.8}},
 		},
 		{
 			name: "payload", what: "drain with 2 KB payloads", figure: "jobs/s",
@@ -155,16 +164,16 @@ func bigDrains(o options) []measurement {
 			targets:   []target{{to: "notifyq", atLeast: 0.9}, {of: "notifyq", figure: "client peak MB", atMost: 80}},
 		},
 		{
-			name: "history", what: "drain with a long history, and with a long future", figure: "jobs/s",
+			name: "history", what: "drain with many finished jobs, and with many scheduled jobs", figure: "jobs/s",
 			contenders: []contender{
-				drain("notifyq, much finished", "notifyq drain", func(t *task) { t.Finished = history }),
-				drain("notifyq, much due tomorrow", "notifyq drain", func(t *task) { t.Tomorrow = history }),
+				drain("notifyq, many finished", "notifyq drain", func(t *task) { t.Finished = history }),
+				drain("notifyq, many due tomorrow", "notifyq drain", func(t *task) { t.Tomorrow = history }),
 				drain("notifyq, empty tables", "notifyq drain", nil),
 			},
 			yardstick: "notifyq, empty tables",
 			targets: []target{
 				{to: "notifyq, empty tables", atLeast: 0.9},
-				{of: "notifyq, much due tomorrow", to: "notifyq, empty tables", atLeast: 0.9},
+				{of: "notifyq, many due tomorrow", to: "notifyq, empty tables", atLeast: 0.9},
 			},
 		},
 		{
@@ -194,7 +203,7 @@ func schedules(o options) []measurement {
 			return contender{name, task{Do: do, Jobs: o.n(20_000, 500), Clients: clients}}
 		}
 		all = append(all, measurement{
-			name: "schedule" + strconv.Itoa(clients), what: "one Schedule a call, from as many goroutines", figure: "scheduled/s",
+			name: "schedule" + strconv.Itoa(clients), what: "single Schedule calls from " + strconv.Itoa(clients) + " goroutines", figure: "scheduled/s",
 			contenders: []contender{one("notifyq", "notifyq schedule"), one("river", "river schedule")},
 			targets:    []target{{to: "river", atLeast: 3}},
 		})
@@ -202,7 +211,7 @@ func schedules(o options) []measurement {
 	drain := drainer(o.n(200_000, 2_000))
 	return append(all, []measurement{
 		{
-			name: "bulk", what: "ScheduleMany beside River's COPY insert", figure: "scheduled/s",
+			name: "bulk", what: "ScheduleMany compared with River's COPY insert", figure: "scheduled/s",
 			contenders: []contender{
 				drain("notifyq", "notifyq schedule", nil),
 				drain("river", "river schedule", nil),
@@ -216,7 +225,7 @@ func schedules(o options) []measurement {
 func lives(o options) []measurement {
 	return []measurement{
 		{
-			name: "latency", what: "from the call of Schedule to the provider, 100 a second", figure: "p99 ms", least: true,
+			name: "latency", what: "time from Schedule to the provider call, at 100 jobs/s", figure: "p99 ms", least: true,
 			contenders: []contender{
 				{"notifyq", task{Do: "notifyq latency", Jobs: o.n(1500, 50), PerSecond: 100}},
 				{"river", task{Do: "river latency", Jobs: o.n(1500, 50), PerSecond: 100}},
@@ -224,32 +233,32 @@ func lives(o options) []measurement {
 			targets: []target{{to: "river", atLeast: 2}, {to: "river", figure: "p50 ms", atLeast: 1}},
 		},
 		{
-			name: "sustained", what: "scheduled and delivered at once at 70 % of the drain rate", figure: "p99 ms", least: true,
+			name: "sustained", what: "concurrent scheduling and delivery at 70% of the drain rate", figure: "p99 ms", least: true,
 			relative: "drain", share: 0.7, atMost: 1,
 			contenders: []contender{{"notifyq", task{Do: "notifyq sustained", PerSecond: 5000, Lasting: o.lasting(5*time.Minute, 3*time.Second)}}},
-			targets:    []target{{figure: "p99 ms", atMost: 250}, {figure: "left", atMost: 5000}, {figure: "% short of the pace", atMost: 1}},
+			targets:    []target{{figure: "p99 ms", atMost: 250}, {figure: "left", atMost: 5000}, {figure: "% below target rate", atMost: 1}},
 		},
 		{
 			// Scheduling takes as much of two cores as delivering, so that the pace above is beyond them.
-			name: "steady", what: "the same at 40 %, a minute", figure: "p99 ms", least: true,
+			name: "steady", what: "concurrent scheduling and delivery at 40% of the drain rate", figure: "p99 ms", least: true,
 			relative: "drain", share: 0.4, atMost: 1,
 			contenders: []contender{{"notifyq", task{Do: "notifyq sustained", PerSecond: 5000, Lasting: o.lasting(time.Minute, time.Second)}}},
-			targets:    []target{{figure: "p99 ms", atMost: 250}, {figure: "left", atMost: 5000}, {figure: "% short of the pace", atMost: 1}},
+			targets:    []target{{figure: "p99 ms", atMost: 250}, {figure: "left", atMost: 5000}, {figure: "% below target rate", atMost: 1}},
 		},
 		{
-			name: "idle", what: "an idle worker, a minute", figure: "CPU %", least: true, atMost: 1,
+			name: "idle", what: "resources used by an idle worker in one minute", figure: "CPU %", least: true, atMost: 1,
 			contenders: []contender{{"notifyq", task{Do: "notifyq idle", Lasting: o.lasting(time.Minute, 3*time.Second)}}},
 			targets:    []target{{figure: "CPU %", atMost: 1}, {figure: "WAL bytes", atMost: 0}, {figure: "transaction ids", atMost: 0}},
 		},
 		{
-			name: "costs", what: "milliseconds of a call, on so many jobs, of which 10,000 are the asking tenant's", figure: "read one by id", least: true, table: true,
+			name: "costs", what: "milliseconds per call by table size; the calling tenant owns 10,000 jobs", figure: "read one by id", least: true, table: true,
 			atMost: 1,
 			contenders: []contender{
 				{"100,000", task{Do: "notifyq costs", Jobs: o.n(100_000, 20_000)}}, {"1,000,000", task{Do: "notifyq costs", Jobs: o.n(1_000_000, 20_000)}},
 			},
 		},
 		{
-			name: "http", what: "the API over HTTP, 64 connections; this program and the database on the same cores", figure: "POST/s", atMost: 1,
+			name: "http", what: "HTTP API with 64 connections, sharing the CPU with the load generator and the database", figure: "POST/s", atMost: 1,
 			contenders: []contender{{"notifyq-api", task{Do: "notifyq http", Clients: 64, Jobs: o.n(1_000_000, 3000), Lasting: o.lasting(10*time.Second, time.Second)}}},
 			targets:    []target{{figure: "POST p99 ms", atMost: 50}},
 		},

@@ -53,8 +53,11 @@ func openPool(ctx context.Context, dsn string) (*pgxpool.Pool, error) {
 	return pgxpool.NewWithConfig(ctx, cfg)
 }
 
-// notification is the i-th: every one to another recipient, as River's jobs are.
+// notification returns the i-th job of a task. Each job has its own recipient.
 func notification(t task, i int) notifyq.Notification {
+	if t.Tenants > 0 {
+		t.Tenant = fmt.Sprintf("tenant-%d", i%t.Tenants)
+	}
 	return notifyq.Notification{
 		Tenant: t.Tenant, IdempotencyKey: fmt.Sprintf("key-%d", i), Recipient: fmt.Sprintf("user%d@example.test", i),
 		Channel: notifyq.ChannelEmail, Payload: []byte(fmt.Sprintf(`{"subject":"hi","body":%q}`, bodyText(t))),
@@ -293,7 +296,7 @@ func (q *queue) check(ctx context.Context, t task) error {
 		(select count(*) from notifyq.outbox_events),
 		case when $1 then 0 else (select count(*) from notifyq.check_invariants()) end`, t.Finished+t.Tomorrow > 0).Scan(&outcomes, &events, &broken)
 	if want := t.Jobs + t.Finished; err == nil && (outcomes != want || events != want || broken != 0) {
-		err = fmt.Errorf("%d outcomes and %d events of %d jobs, %d invariants broken", outcomes, events, want, broken)
+		err = fmt.Errorf("%d outcomes and %d events for %d jobs, %d invariant violations", outcomes, events, want, broken)
 	}
 	return err
 }

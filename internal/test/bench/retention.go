@@ -37,7 +37,7 @@ func (o options) runHistory(ctx context.Context) (err error) {
 	fmt.Println(at)
 	h := history{queue: q, jobs: o.history, perSecond: min(mostPerSecond, max(1, o.history/100))}
 	h.keep = h.lasting(h.jobs)
-	fmt.Printf("%d finished jobs, and %d more a second\n", h.jobs, h.perSecond)
+	fmt.Printf("%d finished jobs, plus %d per second\n", h.jobs, h.perSecond)
 	if err := h.fill(ctx); err != nil {
 		return err
 	}
@@ -66,7 +66,7 @@ func (h *history) fill(ctx context.Context) error {
 		return err
 	}
 	_, err := h.pool.Exec(ctx, "vacuum analyze")
-	fmt.Printf("made in %v\n", time.Since(began).Round(time.Second))
+	fmt.Printf("created in %v\n", time.Since(began).Round(time.Second))
 	return err
 }
 
@@ -105,7 +105,7 @@ func (h *history) replace(ctx context.Context) error {
 		return err
 	}
 	fmt.Printf("%8s %8s %9s %9s %14s %9s %8s %10s %8s\n",
-		"s", "ended/s", "pruned/s", "behind s", "notifications", "outcomes", "events", "dead rows", "vacuums")
+		"s", "ended/s", "pruned/s", "lag s", "notifications", "outcomes", "events", "dead rows", "vacuums")
 	last.print(last, h.keep)
 	stop := running(ctx, w)
 	for began, all := last.at, h.lasting(2*h.jobs/5); time.Since(began) < all; {

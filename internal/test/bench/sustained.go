@@ -36,7 +36,7 @@ func sustainedNotifyq(ctx context.Context, t task) (figures, error) {
 	out := watch.figures()
 	out["left"], out["jobs/s"], out["client peak MB"] = float64(left), float64(scheduled.Load())/took, peakMemory()
 	out["delivered/s"] = out["jobs"] / took
-	out["% short of the pace"] = max(0, 100*(1-out["jobs/s"]/t.PerSecond))
+	out["% below target rate"] = max(0, 100*(1-out["jobs/s"]/t.PerSecond))
 	return out, done()
 }
 

@@ -72,7 +72,7 @@ func (r *result) judge(t target) string {
 	}
 	if t.to == "" {
 		got := r.median(of, t.figure)
-		return fmt.Sprintf("%s: %s %s, at most %s%s", of, number(got), t.figure, number(t.atMost), missed(got > t.atMost))
+		return fmt.Sprintf("%s: %s %s, target at most %s%s", of, number(got), t.figure, number(t.atMost), missed(got > t.atMost))
 	}
 	figure := cmp.Or(t.figure, r.figure)
 	mine, other := r.median(of, figure), r.median(t.to, figure)
@@ -87,7 +87,7 @@ func (r *result) judge(t target) string {
 	if t.figure != "" {
 		name += ", " + t.figure
 	}
-	return fmt.Sprintf("%s: %.2f, at least %.2f%s", name, ratio, t.atLeast, missed(ratio < t.atLeast))
+	return fmt.Sprintf("%s: %.2f, target at least %.2f%s", name, ratio, t.atLeast, missed(ratio < t.atLeast))
 }
 
 func missed(yes bool) string {

@@ -7,7 +7,7 @@ import (
 
 // untuned compares a worker that was told its Concurrency alone with one whose BatchSize somebody found out for it.
 func untuned(o options) measurement {
-	m := measurement{name: "untuned", what: "drain without a BatchSize, beside the best one", figure: "jobs/s", atMost: 3}
+	m := measurement{name: "untuned", what: "drain with the adaptive batch size, compared with the best fixed size", figure: "jobs/s", atMost: 3}
 	concurrencies, durations := []int{10, 64, 500, 2000}, []time.Duration{0, time.Millisecond, 50 * time.Millisecond, 500 * time.Millisecond}
 	if o.quick {
 		concurrencies, durations = concurrencies[1:2], durations[1:2]
@@ -21,9 +21,9 @@ func untuned(o options) measurement {
 			t := task{Do: "notifyq drain", Jobs: o.n(jobs, min(jobs, 500)), Concurrency: atOnce, Delivering: takes}
 			set := t
 			t.Untuned, set.BatchSize = true, fastBatchSize
-			name := fmt.Sprintf("%d at once, %s each", atOnce, takes)
-			m.contenders = append(m.contenders, contender{name, t}, contender{name + ", set", set})
-			m.targets = append(m.targets, target{of: name, to: name + ", set", atLeast: 0.9})
+			name := fmt.Sprintf("concurrency %d, %s each", atOnce, takes)
+			m.contenders = append(m.contenders, contender{name, t}, contender{name + ", fixed", set})
+			m.targets = append(m.targets, target{of: name, to: name + ", fixed", atLeast: 0.9})
 		}
 	}
 	return m
@@ -38,8 +38,8 @@ func abreast(o options) measurement {
 	t := set
 	t.Untuned = true
 	return measurement{
-		name: "abreast", what: "scheduled and delivered at once, 64 at once and 1 ms each, without a BatchSize, beside the best one", figure: "delivered/s",
-		contenders: []contender{{"notifyq", t}, {"notifyq, set", set}},
-		targets:    []target{{to: "notifyq, set", atLeast: 0.9}},
+		name: "abreast", what: "concurrent scheduling and delivery (concurrency 64, 1 ms each), adaptive and fixed batch size", figure: "delivered/s",
+		contenders: []contender{{"notifyq", t}, {"notifyq, fixed", set}},
+		targets:    []target{{to: "notifyq, fixed", atLeast: 0.9}},
 	}
 }
