@@ -15,7 +15,89 @@ linters:
   settings:
     depguard:
       rules:
-        # Whoever imports notifyq takes none of what its tests need.
+        # Imports point down this list (tests are exempt):
+        #
+        #   cmd, examples, internal/test
+        #   internal/dev
+        #   internal/server and the other public packages
+        #   the root package
+        #   internal/engine and internal/relay, which do not import each other
+        #   internal/intake, policy, maintenance, lease, postgres, store, wire, base
+        #
+        # Each layer below the root package is denied the whole module, except for itself and the layers under it.
+        base:
+          list-mode: lax
+          files: ["**/internal/base/**", "!$test"]
+          deny: &module
+            - pkg: github.com/notifyq/notifyq
+              desc: a layer may import only the layers below it
+          allow: [&base github.com/notifyq/notifyq/internal/base]
+        wire:
+          list-mode: lax
+          files: ["**/internal/wire/**", "!$test"]
+          deny: *module
+          allow: [*base, &wire github.com/notifyq/notifyq/internal/wire]
+        store:
+          list-mode: lax
+          files: ["**/internal/store/**", "!$test"]
+          deny: *module
+          allow: [*base, *wire, &store github.com/notifyq/notifyq/internal/store]
+        postgres:
+          list-mode: lax
+          files: ["**/internal/postgres/**", "!$test"]
+          deny: *module
+          allow: [*base, *wire, *store, &postgres github.com/notifyq/notifyq/internal/postgres]
+        lease:
+          list-mode: lax
+          files: ["**/internal/lease/**", "!$test"]
+          deny: *module
+          allow: [*base, *wire, *store, *postgres, &lease github.com/notifyq/notifyq/internal/lease]
+        maintenance:
+          list-mode: lax
+          files: ["**/internal/maintenance/**", "!$test"]
+          deny: *module
+          allow: [*base, *wire, *store, *postgres, *lease, &maintenance github.com/notifyq/notifyq/internal/maintenance]
+        policy:
+          list-mode: lax
+          files: ["**/internal/policy/**", "!$test"]
+          deny: *module
+          allow: [*base, *wire, *store, *postgres, *lease, *maintenance, &policy github.com/notifyq/notifyq/internal/policy]
+        intake:
+          list-mode: lax
+          files: ["**/internal/intake/**", "!$test"]
+          deny: *module
+          allow: [*base, *wire, *store, *postgres, *lease, *maintenance, *policy, &intake github.com/notifyq/notifyq/internal/intake]
+        engine:
+          list-mode: lax
+          files: ["**/internal/engine/**", "!$test"]
+          deny: *module
+          allow: [*base, *wire, *store, *postgres, *lease, *maintenance, *policy, *intake, github.com/notifyq/notifyq/internal/engine]
+        relay:
+          list-mode: lax
+          files: ["**/internal/relay/**", "!$test"]
+          deny: *module
+          allow: [*base, *wire, *store, *postgres, *lease, *maintenance, *policy, *intake, github.com/notifyq/notifyq/internal/relay]
+        root:
+          list-mode: strict
+          files: ["${config-path}/*.go", "!$test"]
+          allow: [
+            *base, *wire, *store, *postgres, *lease, *maintenance, *policy, *intake,
+            github.com/notifyq/notifyq/internal/engine, github.com/notifyq/notifyq/internal/relay,
+            $gostd, github.com/google/uuid, github.com/jackc/pgx/v5,
+          ]
+        dev:
+          list-mode: lax
+          files: [$all, "!$test", "!**/cmd/**", "!**/examples/**", "!**/internal/test/**", "!**/internal/dev/**"]
+          deny:
+            - pkg: github.com/notifyq/notifyq/internal/dev
+              desc: only in binaries, examples and tests
+        test:
+          list-mode: lax
+          files: [$all, "!$test", "!**/internal/test/**"]
+          deny:
+            - pkg: github.com/notifyq/notifyq/internal/test
+              desc: only in tests
+        # Importing notifyq must not pull in test dependencies.
         production:
           list-mode: lax
           files:
@@ -33,7 +115,7 @@ linters:
               desc: only in tests
             - pkg: github.com/notifyq/notifyq/internal/test/dbtest
               desc: only in tests
-        # internal/test/dbtest is imported by tests only, and brings the database and the leak check with it.
+        # internal/test/dbtest is imported only by tests, so it may use testcontainers and goleak.
         dbtest:
           list-mode: lax
           files:
@@ -46,7 +128,7 @@ linters:
               desc: only in tests
     errcheck:
       exclude-functions:
-        # Deferred beside a Commit: after it an error by design, and otherwise the first error is the one to tell.
+        # A deferred Rollback always fails after Commit. Otherwise the earlier error is the one to return.
         - (github.com/jackc/pgx/v5.Tx).Rollback
         - (*database/sql.Tx).Rollback
         - (database/sql/driver.Tx).Rollback
@@ -59,20 +141,20 @@ linters:
       no-global: all
       key-naming-case: camel
     staticcheck:
-      # The default set without QF*, which are offers to rewrite and not faults.
+      # The default set without QF*, which are refactoring suggestions.
       checks: [all, -QF*, -ST1000, -ST1003, -ST1016, -ST1020, -ST1021, -ST1022]
   exclusions:
     presets:
-      # Close and print to a stream: their errors have nobody to go to.
+      # Errors from Close and from printing cannot be handled usefully.
       - std-error-handling
     rules:
-      # Tests choose their contexts; what contextcheck finds there are helpers that wait for an end.
+      # Test helpers deliberately outlive their context during cleanup.
       - path: _test\.go
         linters: [contextcheck, noctx]
-      # The README leaves out what a reader knows to write.
+      # Documentation snippets omit routine error handling.
       - path: internal/test/docs/
         linters: [ineffassign, staticcheck]
-      # It knows rows.Err only where it is called by hand; pgx.ForEachRow and pgx.CollectRows call it.
+      # The linter does not know that pgx.ForEachRow and pgx.CollectRows call rows.Err.
       - linters: [rowserrcheck]
         source: "Query\\("
 

@@ -2,7 +2,7 @@ module github.com/notifyq/notifyq
 
 go 1.26.0
 
-// The library itself. A service that imports only it gets these and what they need.
+// The library itself. The root package imports only these.
 require (
 	github.com/google/uuid v1.6.0
 	github.com/jackc/pgx/v5 v5.13.0
@@ -12,7 +12,7 @@ require (
 // migrate.
 require github.com/jackc/tern/v2 v2.4.2
 
-// providers and publishers, each in the package that is named after it.
+// providers and publishers, each imported only by the package that needs it.
 require (
 	github.com/nats-io/nats.go v1.55.0
 	github.com/wneessen/go-mail v0.8.1
@@ -27,7 +27,7 @@ require (
 	golang.org/x/text v0.43.0
 )
 
-// notifyq: the terminal that it runs in.
+// notifyq: terminal detection.
 require golang.org/x/term v0.47.0
 
 // notifyq-api and notifyq-worker: HTTP, its documentation, metrics, and the PostgreSQL that -dev downloads.
