@@ -16,6 +16,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/timing"
+	"github.com/notifyq/notifyq/internal/engine/testmode"
 	"github.com/notifyq/notifyq/notifyqtest"
 )
 
@@ -130,7 +131,8 @@ func TestLongDeliveryWhoseJobWasLostInASleepEndsAtOnce(t *testing.T) {
 	})
 	cfg := b.config(provider)
 	cfg.RecoveryInterval, cfg.Concurrency, cfg.BatchSize = time.Hour, 1, 1
-	cfg.Providers["EMAIL"] = notifyq.ProviderConfig{Provider: provider, Timeout: 10 * time.Minute}
+	cfg.Lease = 50 * time.Minute // no regular renewal falls within the test
+	cfg.Providers["EMAIL"] = notifyq.ProviderConfig{Provider: provider, Timeout: time.Hour}
 	id := b.schedule(1)[0]
 	b.start(cfg.WithClock(clock))
 	first.next(t)
@@ -146,8 +148,8 @@ func TestLongDeliveryWhoseJobWasLostInASleepEndsAtOnce(t *testing.T) {
 	select {
 	case cause := <-ended:
 		require.ErrorIs(t, cause, notifyq.ErrLeaseLost)
-	case <-time.After(20 * time.Second): // the lease is a minute by the monotonic clock
-		require.FailNow(t, "it goes on beside the other")
+	case <-time.After(patience):
+		require.FailNow(t, "the delivery continues although another worker has the job")
 	}
 	second.answer(t, 1, nil)
 	require.Equal(t, 2, b.await(id, notifyq.StatusSent).AttemptCount)
@@ -172,6 +174,7 @@ func (b *bundle) relay(cfg notifyq.RelayConfig) {
 	cfg.Schema, cfg.Client, cfg.Logger = b.Schema, b.client, b.logger()
 	cfg.PollInterval, cfg.ShutdownTimeout, cfg.SampleInterval = 20*time.Millisecond, patience, 100*time.Millisecond
 	cfg.Retry = notifyq.RetryPolicy{BaseDelay: time.Millisecond, MaxDelay: 2 * time.Millisecond}
+	testmode.Set(&cfg, testmode.Options{EndpointSync: time.Second})
 	relay, err := notifyq.NewRelay(b.Pool, cfg)
 	require.NoError(b.t, err)
 	b.run(relay.Run)
@@ -347,7 +350,7 @@ func TestMisconfiguredChannelDoesNotPauseAnother(t *testing.T) {
 	require.Zero(t, b.await(text, notifyq.StatusPending).AttemptCount)
 }
 
-// A probe that comes to anything else, if only an ordinary failure, ends the doubt: the channel runs as before.
+// Any other result of a probe, even an ordinary failure, closes the circuit of a misconfigured provider.
 func TestChannelRunsAsBeforeOnceAProbeGetsThrough(t *testing.T) {
 	t.Parallel()
 	for name, answer := range map[string]error{"accepted": nil, "failed": errNo} {
@@ -356,7 +359,8 @@ func TestChannelRunsAsBeforeOnceAProbeGetsThrough(t *testing.T) {
 			b := newBundle(t)
 			c := newCourier()
 			cfg := b.config(c).WithFirstPause(20 * time.Millisecond)
-			cfg.Concurrency = 3
+			cfg.Concurrency = 2
+			cfg.Providers["EMAIL"] = notifyq.ProviderConfig{Provider: c, Timeout: time.Hour} // no timeout frees a slot
 			ids := b.schedule(1)
 			b.start(cfg)
 			require.Equal(t, ids[0], c.next(t))
@@ -365,7 +369,11 @@ func TestChannelRunsAsBeforeOnceAProbeGetsThrough(t *testing.T) {
 			ids = append(ids, b.schedule(10)...)
 			c.next(t)
 			c.answer(t, 1, answer)
-			for range 3 { // at once
+			if answer == nil { // concurrency ramps up by one with each success
+				c.next(t)
+				c.answer(t, 1, nil)
+			}
+			for range cfg.Concurrency {
 				c.next(t)
 			}
 			close(c.answers)

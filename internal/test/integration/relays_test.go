@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/engine/testmode"
 )
 
 // post is a publisher that remembers its calls and answers as it was told.
@@ -110,12 +111,14 @@ func at(p *post, ep notifyq.Endpoint) hub {
 
 // relayConfig is a relay whose lease, twice the Timeout, never runs out in a test, unless the test says so.
 func (b *bundle) relayConfig(p notifyq.Publisher) notifyq.RelayConfig {
-	return notifyq.RelayConfig{
+	cfg := notifyq.RelayConfig{
 		Publisher: p, Schema: b.Schema, Client: b.client, Logger: b.logs.logger(),
 		Concurrency: 10, PollInterval: 50 * time.Millisecond, Timeout: patience,
 		ShutdownTimeout: patience, SampleInterval: 500 * time.Millisecond,
 		Retry: notifyq.RetryPolicy{BaseDelay: time.Millisecond, MaxDelay: 2 * time.Millisecond},
 	}
+	testmode.Set(&cfg, testmode.Options{EndpointSync: 500 * time.Millisecond})
+	return cfg
 }
 
 // relay runs a relay until the test is over, which then fails if it did not drain cleanly.
