@@ -16,7 +16,8 @@ import (
 // it is wrapped by [Permanent], [RetryAfter], [SlowDown], [Ambiguous], [Misconfigured] or [Unavailable]. A panic is
 // treated as ambiguous.
 //
-// When calls keep failing, a circuit breaker holds jobs back and sends only probes until one succeeds.
+// When calls keep failing, a circuit breaker holds back the narrowest [Scope] that explains the failures, and sends only
+// probes there until one succeeds.
 //
 // Every attempt has the same Delivery.Key, even after a crash or a redrive. A service that honours idempotency keys
 // therefore delivers once. Any other may deliver twice if a worker crashes before it records the outcome.
@@ -55,10 +56,11 @@ type Receipt struct {
 
 // deliveryError attaches a class to a provider's error.
 type deliveryError struct {
-	class       deliveryClass
-	after       time.Duration
-	asksForLess bool
-	err         error
+	class     deliveryClass
+	after     time.Duration
+	throttled bool
+	responded bool
+	err       error
 }
 
 type deliveryClass string
@@ -94,16 +96,25 @@ func SlowDown(err error, d time.Duration) error {
 	if err == nil {
 		return nil
 	}
-	return &deliveryError{class: classTransient, after: d, asksForLess: true, err: err}
+	return &deliveryError{class: classTransient, after: d, throttled: true, err: err}
 }
 
 // Ambiguous marks an error after which the outcome is unknown, such as a request that was sent but got no response. The
 // notification's OnAmbiguous decides whether it is retried. It returns nil if err is nil.
 func Ambiguous(err error) error { return classify(classAmbiguous, err) }
 
+// AmbiguousResponse is like [Ambiguous] for a response that leaves the outcome open, such as HTTP 500. Such a call has
+// rarely delivered anything, so it does not count towards WorkerConfig.MaxUnansweredCalls. It returns nil if err is nil.
+func AmbiguousResponse(err error) error {
+	if err == nil {
+		return nil
+	}
+	return &deliveryError{class: classAmbiguous, responded: true, err: err}
+}
+
 // Misconfigured marks an account or configuration error, such as wrong credentials, an unverified sender or exhausted
-// credit. The job returns to the queue without using an attempt, with err as its LastError. If the provider accepts
-// other notifications meanwhile, the job is considered at fault and becomes FAILED after six such attempts. It returns
+// credit. The job returns to the queue without using an attempt, with err as its LastError. If another job of the same
+// tenant then succeeds, the job is considered at fault and becomes FAILED after six such attempts. It returns
 // nil if err is nil.
 func Misconfigured(err error) error { return classify(classMisconfigured, err) }
 

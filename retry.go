@@ -2,9 +2,11 @@ package notifyq
 
 import (
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/notifyq/notifyq/internal/engine"
+	"github.com/notifyq/notifyq/internal/policy/breaker"
 )
 
 // Defaults of RetryPolicy.
@@ -69,46 +71,80 @@ func (p RetryPolicy) validate() error {
 	return nil
 }
 
-// maxRetryAfter bounds what a provider may ask for.
-const maxRetryAfter = 24 * time.Hour
+const (
+	// maxRetryAfter bounds the delay that a provider may ask for.
+	maxRetryAfter = 24 * time.Hour
+	// blamedAttempts is how many account errors that are a job's own fault end it, in about half a minute.
+	blamedAttempts = 6
+)
 
-// maxDelayInDoubt is how long a job waits at most while its provider is left alone: that costs no calls, and it should be there
-// when the provider comes back.
-const maxDelayInDoubt = 2 * time.Minute
-
-// blamedAttempts is how often a notification is tried that the provider calls a matter of its settings while it takes others:
-// within about half a minute. Those attempts count alone: others may have failed before, for other reasons.
-const blamedAttempts = 6
-
-// decide is the rule "retry or stop" for an attempt that the provider did not accept, of a job that has been tried for that
-// long. Where nobody knows whether it was delivered, a job that must not be repeated ends. A refusal for good ends any job,
-// whatever is left of its budget; if nobody knows of an earlier attempt, it says nothing of that. All else is tried again while
-// attempts are left, or until it is time to give up.
+// decide chooses between retrying and ending a job that has been failing for tried.
 //
-// A worker that died decides nothing. Whoever recovers its jobs does so in one SQL statement, which follows this rule with
-// two exceptions. A job that died in its last attempt gets one more, once, since that attempt may never have been made. And the
-// time to give up is left to the next attempt. TestRecoveryFollowsTheRuleOfRetries compares the two.
+// Recovery follows the same rule in SQL, with two exceptions: a job whose worker died in its last attempt gets one more,
+// because that attempt may never have started, and GiveUpAfter is checked only by the next attempt.
+// TestRecoveryFollowsTheRuleOfRetries compares the two.
 func (p RetryPolicy) decide(j *engine.Job, r engine.Result, tried time.Duration, random float64) engine.Decision {
-	timed := limitedByTime(j)
 	unknown := r.Class == engine.ClassAmbiguous || r.Class == engine.ClassTimeout || r.Class == engine.ClassPanic
-	refused := r.Class == engine.ClassPermanent || (r.Class == engine.ClassMisconfigured && !r.InDoubt && j.Blamed+1 >= blamedAttempts)
+	refused := r.Class == engine.ClassPermanent || (r.Class == engine.ClassMisconfigured && j.Blamed+1 >= blamedAttempts)
 	switch {
+	case r.Refunded:
+		tried = 0
 	case unknown && j.Park, refused && j.MayBeDelivered:
 		return stop(StatusDeadLettered, ReasonAmbiguous)
 	case refused:
 		return stop(StatusFailed, ReasonRefused)
-	case j.AttemptCount >= j.MaxAttempts, timed && tried >= p.GiveUpAfter:
+	case j.AttemptCount >= j.MaxAttempts, limitedByTime(j) && tried >= p.GiveUpAfter:
 		return stop(StatusDeadLettered, ReasonExhausted)
 	}
 	delay := p.Delay(int(j.AttemptCount), random)
-	if r.InDoubt {
-		delay = min(delay, max(maxDelayInDoubt, p.GiveUpAfter/500)) // so that the attempts last until it is given up
+	switch {
+	case r.CircuitOpen && !r.Unanswered:
+		// The circuit limits the calls, and the job should be due when it closes. The attempts must still last.
+		delay = min(delay, max(breaker.MaxHeldBackoff, p.GiveUpAfter/500))
+	case r.Refunded: // the attempt count does not grow, so back off by time
+		delay = max(delay, min(j.RefusedFor/2, p.MaxDelay, breaker.MaxHeldBackoff))
 	}
-	if timed {
-		delay = min(delay, p.GiveUpAfter-tried) // the last attempt comes when time is up, and not long before
+	if limitedByTime(j) {
+		delay = min(delay, p.GiveUpAfter-tried) // the last attempt comes when the time is up
 	}
-	delay = max(delay, min(r.RetryAfter, maxRetryAfter))
-	return engine.Decision{Retry: true, Delay: delay}
+	if j.ExpiresIn != 0 {
+		delay = min(delay, max((j.ExpiresIn-r.SinceClaim)/2, time.Second))
+	}
+	return engine.Decision{Retry: true, Delay: max(delay, min(r.RetryAfter, maxRetryAfter))}
+}
+
+// decide adds the bound on unanswered calls to the retry policy.
+func (cfg *WorkerConfig) decide(j *engine.Job, r engine.Result, tried time.Duration, random float64) engine.Decision {
+	d := cfg.Retry.decide(j, r, tried, random)
+	if !r.Unanswered || !limitedByTime(j) || cfg.Providers[Channel(j.Channel)].Deduplicates {
+		return d
+	}
+	left := cfg.MaxUnansweredCalls - j.Unanswered - 1
+	switch {
+	case left <= 0, !d.Retry:
+		return stop(StatusDeadLettered, ReasonAmbiguous)
+	case j.Unanswered == 0 && left > 1: // a single timeout is common
+		return d
+	}
+	end := cfg.Retry.GiveUpAfter
+	if j.ExpiresIn != 0 {
+		life := tried + min(j.ExpiresIn-r.SinceClaim, 2*end)
+		end = min(end, life-max(life/10, 2*time.Second))
+	}
+	if delay := spread(tried, end, left); delay > d.Delay {
+		d.Delay, d.Resumable, d.LastCall = delay, true, left == 1
+	}
+	return d
+}
+
+// spread returns the wait before the next of a number of calls whose times grow geometrically from tried to end. Whenever
+// an outage ends, the delay that remains is then at most a fixed multiple of its length.
+func spread(tried, end time.Duration, calls int) time.Duration {
+	if calls == 1 || end <= tried {
+		return end - tried
+	}
+	from := float64(max(tried, time.Millisecond))
+	return time.Duration(from*math.Pow(float64(end)/from, 1/float64(calls))) - tried
 }
 
 // limitedByTime reports whether GiveUpAfter ends j's retries. Stored jobs cannot distinguish an unset MaxAttempts from

@@ -37,6 +37,7 @@ type Worker struct {
 	pool     *pgxpool.Pool
 	store    *store.Store
 	log      *slog.Logger
+	retry    engine.RetryPolicy
 	relay    *Relay                          // nil without a Publisher
 	engine   atomic.Pointer[engine.Engine]   // nil before Run
 	listener atomic.Pointer[listen.Listener] // nil before Run, and with PollOnly
@@ -59,7 +60,10 @@ func NewWorker(pool *pgxpool.Pool, cfg WorkerConfig) (*Worker, error) {
 	if err != nil {
 		return nil, err
 	}
-	w := &Worker{cfg: cfg, pool: pool, store: newStore(cfg.Schema), log: cfg.Logger.With("workerId", cfg.ID)}
+	w := &Worker{cfg: cfg, pool: pool, store: newStore(cfg.Schema), log: cfg.Logger.With("workerId", cfg.ID), retry: cfg.decide}
+	if wrap := testmode.Get(&cfg).Retry; wrap != nil {
+		w.retry = wrap(w.retry)
+	}
 	if cfg.Publisher != nil {
 		if w.relay, err = cfg.newRelay(pool); err != nil {
 			return nil, err
@@ -135,7 +139,7 @@ func (w *Worker) work(ctx context.Context, own *pgxpool.Pool) error {
 	events := listen.NewNotifier(store.KindEvents, w.log, notify)
 	cfg := w.engineConfig(own, events)
 	entry := w.newEntry(own, cfg.Lanes)
-	cfg.Doubted = entry.Changed
+	cfg.CircuitChanged = entry.Changed
 	e := engine.New(cfg)
 	w.engine.Store(e)
 	defer context.AfterFunc(ctx, func() { w.stopped.Store(true) })()
@@ -177,7 +181,7 @@ func (w *Worker) newEntry(own *pgxpool.Pool, lanes []engine.LaneConfig) *heartbe
 	}
 	return heartbeat.New(heartbeat.Config{
 		Store: w.store, Pool: own, Logger: w.log, Call: w.backgroundCall, Name: w.cfg.ID, Version: buildinfo.Version(), Channels: channels,
-		LeftAlone: func() []store.LeftAlone { return w.engine.Load().LeftAlone() },
+		LeftAlone: func() []store.LeftAlone { return w.engine.Load().Outages() },
 	})
 }
 
@@ -225,13 +229,11 @@ func (w *Worker) engineConfig(own *pgxpool.Pool, events *listen.Throttle) engine
 		PollInterval: w.cfg.PollInterval, Lease: w.cfg.Lease, RecoveryInterval: w.cfg.RecoveryInterval,
 		ShutdownTimeout: w.cfg.ShutdownTimeout, Retention: w.cfg.Retention, EventRetention: w.cfg.EventRetention,
 		ParkedRetention: w.cfg.ParkedRetention,
-		Events:          w.cfg.RecordEvents, Deliver: w.deliver, Decide: w.cfg.Retry.decide, Limits: newLimits(w.cfg.RateLimits),
+		Events:          w.cfg.RecordEvents, Deliver: w.deliver, Decide: w.retry, Limits: newLimits(w.cfg.RateLimits),
+		UrgentSlot: !w.cfg.DisableHighPrioritySlot, MaxWait: test.MaxWait,
 		GivenUp: ErrLeaseLost, Clean: cleanError, Random: rand.Float64,
 		Pauses: breaker.Pauses{First: cooldown, Max: max(breaker.Usual.Max, cooldown)},
 		Clock:  w.cfg.clock, DisableBreaker: test.DisableBreaker, RecoveryGrace: test.RecoveryGrace,
-	}
-	if test.Retry != nil {
-		cfg.Decide = test.Retry(cfg.Decide)
 	}
 	if w.cfg.Archive != nil {
 		cfg.Archive = w.cfg.Archive.take
@@ -260,15 +262,15 @@ func (w *Worker) deliver(ctx context.Context, j *engine.Job) engine.Result {
 	if err == nil {
 		return engine.Result{Class: engine.ClassSent, ProviderID: cut(cleanError(receipt.ProviderID), 255)}
 	}
-	r := engine.Result{Class: engine.Class(classOf(err)), Error: cleanError(err.Error())}
+	r := engine.Result{Class: engine.Class(classOf(err)), Error: cleanError(err.Error()), Scope: ScopeOf(err).kind()}
 	var marked *deliveryError
 	switch {
 	case errors.As(err, &marked):
-		r.AsksForLess = marked.asksForLess
+		r.Throttled, r.Unanswered = marked.throttled, marked.class == classAmbiguous && !marked.responded
 	case IsUnavailable(err):
 		r.Class = engine.ClassUnavailable
 	case ctx.Err() != nil && !IsNotSent(err) && !IsRejected(err):
-		r.Class = engine.ClassTimeout // the request may have been sent
+		r.Class, r.Unanswered = engine.ClassTimeout, true // the request may have been sent
 	}
 	r.RetryAfter, _ = RetryDelay(err)
 	return r

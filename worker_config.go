@@ -31,6 +31,9 @@ type ProviderConfig struct {
 	// RateShared applies RatePerSecond to the total of all workers on the schema that set it. It adds one statement to
 	// each claim.
 	RateShared bool
+	// Deduplicates declares that the service delivers each Delivery.Key only once, so that MaxUnansweredCalls does not
+	// apply. A Provider can also declare this with a method "Deduplicates() bool".
+	Deduplicates bool
 }
 
 // WorkerConfig configures a [Worker]. Only Providers is required.
@@ -62,9 +65,14 @@ type WorkerConfig struct {
 	// unless there are more channels than slots. The default is 10, or BatchSize if that is smaller; the maximum is
 	// 10,000.
 	Concurrency int
+	// DisableHighPrioritySlot lets any job use every slot. By default, a worker with a Concurrency of 5 or more keeps one
+	// slot for HIGH jobs whose tenant and destination have no HIGH call running, if its channels had a HIGH job in the
+	// last week.
+	DisableHighPrioritySlot bool
 	// BatchSize limits how many jobs the worker holds, whether waiting, running or not yet recorded. Half of it is
 	// reserved for the channels in equal parts. It must be between Concurrency and 10,000. By default it adapts to
-	// throughput: the larger of 100 and Concurrency, plus 200 ms of deliveries.
+	// throughput: the larger of 100 and Concurrency, plus 200 ms of deliveries. Whatever the limit, the worker claims only
+	// what it expects to start within half a second, and releases a job that has waited for a second.
 	BatchSize int
 	// PollInterval is how often an idle worker looks for due jobs. The default is 1 s and the minimum 10 ms.
 	PollInterval time.Duration
@@ -79,6 +87,11 @@ type WorkerConfig struct {
 	ShutdownTimeout time.Duration
 	// Retry sets the exponential backoff. By default the delay doubles from 1 s up to 1 h, and retries end after 24 h.
 	Retry RetryPolicy
+	// MaxUnansweredCalls bounds duplicates. After this many calls that timed out or returned [Ambiguous], a job without
+	// its own MaxAttempts is dead-lettered with [ReasonAmbiguous]. The calls are spread over Retry.GiveUpAfter, or until
+	// the job expires, and a success that shows the fault is over brings one forward. The default is 5; the range is 1 to
+	// 1,000.
+	MaxUnansweredCalls int
 	// RateLimits limit deliveries per recipient across all workers. There are none by default.
 	RateLimits []RateLimit
 	// LowPriorityShare is the fraction of deliveries, from 0 to 0.9, that lower priorities may take ahead of higher
@@ -165,6 +178,7 @@ func (cfg WorkerConfig) withDefaults() (WorkerConfig, error) {
 	cfg.RecoveryInterval = cmp.Or(cfg.RecoveryInterval, 30*time.Second)
 	cfg.ShutdownTimeout = cmp.Or(cfg.ShutdownTimeout, 10*time.Second)
 	cfg.Retry = cfg.Retry.withDefaults()
+	cfg.MaxUnansweredCalls = cmp.Or(cfg.MaxUnansweredCalls, 5)
 	cfg.DatabaseHints = cmp.Or(cfg.DatabaseHints, HintsAuto)
 	if cfg.Logger == nil {
 		cfg.Logger = slog.Default()
@@ -176,6 +190,9 @@ func (cfg WorkerConfig) withDefaults() (WorkerConfig, error) {
 	for channel, p := range cfg.Providers {
 		p.Timeout = cmp.Or(p.Timeout, 10*time.Second)
 		p.Concurrency = cmp.Or(p.Concurrency, cfg.Concurrency)
+		if d, ok := p.Provider.(interface{ Deduplicates() bool }); ok && d.Deduplicates() {
+			p.Deduplicates = true
+		}
 		providers[channel] = p
 	}
 	cfg.Providers = providers
@@ -205,6 +222,8 @@ func (cfg *WorkerConfig) validate() error {
 		return invalid("BatchSize", fmt.Sprintf("must be between the Concurrency (%d) and 10,000", cfg.Concurrency))
 	case !(cfg.LowPriorityShare >= 0 && cfg.LowPriorityShare <= 0.9):
 		return invalid("LowPriorityShare", "must be between 0 and 0.9")
+	case cfg.MaxUnansweredCalls < 1 || cfg.MaxUnansweredCalls > MaxAttemptsLimit:
+		return invalid("MaxUnansweredCalls", "must be between 1 and 1,000")
 	case cfg.Retention != 0 && cfg.Retention < time.Minute:
 		return invalid("Retention", "must be 0 or at least 1m")
 	case cfg.Archive != nil && cfg.Retention == 0:

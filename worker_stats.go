@@ -19,7 +19,7 @@ type WorkerStats struct {
 	Draining bool
 	// Listening reports whether the worker's LISTEN connection is up. Without it, the worker polls.
 	Listening bool
-	// Doubted reports for each channel whether its provider's circuit is open, so that only probes are sent.
+	// Doubted reports for each channel whether a circuit is open while no other call succeeds.
 	Doubted map[Channel]bool
 	// Deliveries counts the outcomes of provider calls by channel.
 	Deliveries map[Channel]DeliveryCounts

@@ -206,6 +206,6 @@ func (s *starter) takeOffWaiting(j *Job, err error) {
 	case err == nil:
 		s.e.board.drop(j)
 	default:
-		s.e.recorder.Add(outcome{job: j, kind: released, why: "error before the provider call"})
+		s.e.record(outcome{job: j, kind: released, why: "error before the provider call"})
 	}
 }

@@ -17,14 +17,20 @@ func (b *board) startingSoon(n int, now time.Time) (jobs []*Job) {
 	defer b.mu.Unlock()
 	for _, l := range b.lanes {
 		starts := int(int64(l.deliveries.perWindow(now)) * int64(l.slack/2) / int64(rateWindow))
-		if starts < l.active {
+		if starts < len(l.slots) {
 			continue // each delivery takes longer than that
 		}
-		for p := len(l.ready) - 1; p >= 0; p-- {
-			for _, j := range l.ready[p].first(min(starts, n-len(jobs))) {
-				starts--
-				if j.admittedAt.IsZero() && j.AttemptCount == 1 && j.RedriveCount == 0 && !j.Park && !j.uncertain(now) {
-					jobs = append(jobs, j)
+		for p := high; p >= low; p-- {
+			groups := l.levels[p].groups
+			for i, g := range groups {
+				if l.gate(g.front(), now).Restricted {
+					continue
+				}
+				for _, j := range g.first(min(ceilDiv(starts, len(groups)-i), n-len(jobs))) {
+					starts--
+					if j.admittedAt.IsZero() && j.AttemptCount == 1 && j.RedriveCount == 0 && !j.Park && !j.uncertain(now) {
+						jobs = append(jobs, j)
+					}
 				}
 			}
 		}

@@ -23,7 +23,7 @@ func limitedBoard(now time.Time, startsAMoment int, channels ...string) (b *boar
 			waiting = append(waiting, j)
 		}
 	}
-	b.add(waiting, now)
+	b.put(waiting, now)
 	return b, waiting
 }
 
@@ -49,7 +49,7 @@ func TestNobodyAsksAheadWhoWouldStartTooLate(t *testing.T) {
 	require.Empty(t, b.startingSoon(9, now), "20 ms are less than one delivery takes")
 	b, _ = limitedBoard(now, 5, "A")
 	require.Len(t, b.startingSoon(9, now), 1)
-	b.lanes[0].active = 2
+	b.lanes[0].slots = make([]*Job, 2)
 	require.Empty(t, b.startingSoon(9, now), "and so they are with two that run")
 }
 

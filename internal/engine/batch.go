@@ -40,14 +40,6 @@ func (b *board) fitBatch(now time.Time) {
 		b.batch = min(b.batch+l.held.jobs, b.bounds.most)
 	}
 	for _, l := range b.lanes {
-		l.share.claimMost = l.atMostASecond(min(b.bounds.least+l.held.jobs, b.batch))
+		l.share.claimMost = min(b.bounds.least+l.held.jobs, b.batch)
 	}
-}
-
-// atMostASecond bounds jobs by what may start within a second.
-func (l *LaneConfig) atMostASecond(jobs int) int {
-	if l.RatePerSecond > 0 {
-		return min(jobs, max(1, int(l.RatePerSecond)))
-	}
-	return jobs
 }

@@ -18,7 +18,7 @@ func TestBatchFollowsThePace(t *testing.T) {
 		for range jobs {
 			b.byChannel["A"].deliveries.add(now)
 		}
-		b.room(now)
+		b.plan(now, true)
 	}
 	delivered(50)
 	require.Equal(t, 200, b.batch)
@@ -47,6 +47,6 @@ func TestBatchThatWasSetStaysAsItIs(t *testing.T) {
 	for range 1000 {
 		b.lanes[0].deliveries.add(now)
 	}
-	b.room(now)
+	b.plan(now, true)
 	require.Equal(t, 100, b.batch)
 }

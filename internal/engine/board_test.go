@@ -18,8 +18,16 @@ func boardOf(concurrency, batch int, lanes ...LaneConfig) *board {
 	}
 	return newBoard(Config{
 		Lanes: lanes, Concurrency: concurrency, BatchSize: batch, Lease: time.Minute,
-		Pauses: breaker.Pauses{First: time.Second, Max: 4 * time.Second},
+		Pauses: breaker.Pauses{First: time.Second, Max: 4 * time.Second}, Random: func() float64 { return 0 },
 	})
+}
+
+// put adds jobs as a claim would, and returns those that are to be released.
+func (b *board) put(jobs []*Job, now time.Time) (surplus []*Job) {
+	for _, l := range b.lanes {
+		surplus = append(surplus, b.add(l, ofChannel(jobs, l.Channel), now)...)
+	}
+	return surplus
 }
 
 func jobOf(channel string, priority int16) *Job {
@@ -32,8 +40,8 @@ func TestHighPriorityOvertakesWhatWaitsInMemory(t *testing.T) {
 	t.Parallel()
 	b := boardOf(1, 10, LaneConfig{Channel: "A"}, LaneConfig{Channel: "B"})
 	low, normal, high := jobOf("A", 1), jobOf("B", 2), jobOf("A", 3)
-	b.add([]*Job{low, normal}, time.Now())
-	b.add([]*Job{high}, time.Now())
+	b.put([]*Job{low, normal}, time.Now())
+	b.put([]*Job{high}, time.Now())
 	var got []*Job
 	for j, _ := b.next(time.Now()); j != nil; j, _ = b.finish(j, time.Now()) {
 		got = append(got, j)
@@ -45,10 +53,10 @@ func TestChannelsOfOnePriorityTakeTurns(t *testing.T) {
 	t.Parallel()
 	b := boardOf(1, 20, LaneConfig{Channel: "A"}, LaneConfig{Channel: "B"})
 	for range 3 {
-		b.add([]*Job{jobOf("A", 2)}, time.Now())
+		b.put([]*Job{jobOf("A", 2)}, time.Now())
 	}
 	for range 3 {
-		b.add([]*Job{jobOf("B", 2)}, time.Now())
+		b.put([]*Job{jobOf("B", 2)}, time.Now())
 	}
 	var got string
 	for j, _ := b.next(time.Now()); j != nil; j, _ = b.finish(j, time.Now()) {
@@ -78,25 +86,27 @@ func TestChannelLeavesRoomForTheOthers(t *testing.T) {
 	}
 }
 
-func TestJobsOfAShutChannelAreRefused(t *testing.T) {
+func TestOnlyProbesPassAnOpenCircuit(t *testing.T) {
 	t.Parallel()
 	b := boardOf(1, 10, LaneConfig{Channel: "A"}, LaneConfig{Channel: "B"})
 	now := time.Now()
 	first := jobOf("A", 2)
-	b.add([]*Job{first}, now)
+	b.put([]*Job{first}, now)
 	b.next(now)
-	v := b.judge(first, Result{Class: ClassMisconfigured}, now, 0)
-	require.Equal(t, verdict{doubted: true, pause: time.Second, first: true}, v)
+	v := b.judge(first, &Result{Class: ClassMisconfigured}, now)
+	require.True(t, v.Held)
 	b.finish(first, now)
 	b.recorded([]outcome{{job: first}})
 	a, other := jobOf("A", 2), jobOf("B", 2)
-	require.Equal(t, []*Job{a}, b.add([]*Job{a, other}, now))
+	require.Equal(t, []*Job{a}, b.put([]*Job{a, other}, now))
 	j, _ := b.next(now)
 	require.Equal(t, other, j)
 	require.Len(t, b.jobs, 2, "its release is still to be written")
 	b.recorded([]outcome{{job: a}})
 	require.Zero(t, b.byChannel["A"].claimed)
-	require.Empty(t, b.add([]*Job{jobOf("A", 2)}, now.Add(v.pause)), "the pause is over")
+	probe := jobOf("A", 2)
+	probe.probe = true
+	require.Empty(t, b.put([]*Job{probe}, now))
 }
 
 // The monotonic clock may stand still while the machine sleeps, the wall clock may be set back.
@@ -160,7 +170,7 @@ func TestFifoGivesBackWhatItGot(t *testing.T) {
 
 func TestPacerSpacesStartsAndSavesNextToNothingUp(t *testing.T) {
 	t.Parallel()
-	p := pacer{most: 10}
+	p := pacer{rate: 10}
 	now := time.Now()
 	require.True(t, p.ready(now))
 	p.take(now)
@@ -171,6 +181,6 @@ func TestPacerSpacesStartsAndSavesNextToNothingUp(t *testing.T) {
 	now = now.Add(time.Hour)
 	p.take(now)
 	require.False(t, p.ready(now.Add(99*time.Millisecond)), "an idle hour does not allow a burst")
-	p.giveBack()
+	p.refund()
 	require.True(t, p.ready(now), "what did not start does not count")
 }

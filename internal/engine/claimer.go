@@ -6,53 +6,64 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/lease/orphan"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// claimer takes due jobs from the queue onto the board.
+// claimer moves due jobs from the queue to the board.
 //
-// It remembers how far it has come in each channel and priority and goes on from there: behind the mark lie the entries
-// of what was claimed before, which nobody can clean up while any snapshot in the database is older than them. What
-// commits late lands behind the mark, so it also looks from the beginning, when a claim came back short and at least
-// every second, but for at most a tenth of its time.
+// Each claim continues from a mark, because before it lie the dead index entries of earlier claims, which cannot be removed
+// while any snapshot is older than them. A job that commits late lands before the mark, so a claim also starts from the
+// beginning after one that came back short and at least every second, but for at most a tenth of the time.
 type claimer struct {
 	e        *Engine
-	alarm    timing.Alarm   // when jobs fall due or a pause ends
-	pace     timing.Alarm   // when a waiting job may start
-	bookings chan time.Time // when deferred jobs fall due; dropped when full, since polling finds them too
+	queue    queue
+	lanes    []*lane
+	alarm    timing.Alarm   // when jobs become due
+	bookings chan time.Time // when deferred jobs become due; dropped when full, since polling finds them too
 
 	short      bool
 	look       timing.FullLook
+	nextTick   time.Time
 	failures   int
 	retryAfter time.Time
-	turnsFrom  time.Time // until then it claims beside others and not after them
-	turn       time.Time // the last one, by the database's clock, and by ours
+	turnsFrom  time.Time // until then it claims without the channel's lock
+	turn       time.Time // of the last claim, by the database's clock and by ours
 	turnHere   time.Time
 }
 
-// turnlessFor is how long a claimer waits for no turns after one that did not come: whoever is frozen in the middle of a
-// claim stays so for a while.
+// queue is the part of the store that scheduling depends on. The simulator implements it in memory.
+type queue interface {
+	ClaimInTurn(ctx context.Context, pool *pgxpool.Pool, by store.Claimant, lanes ...store.Lane) ([]store.Claimed, store.Turn, error)
+	Record(ctx context.Context, pool *pgxpool.Pool, batch *store.Batch) ([]uuid.UUID, error)
+	Survey(ctx context.Context, pool *pgxpool.Pool, channel string, priority int16, from *store.Flow) (store.Survey, error)
+	Candidates(ctx context.Context, pool *pgxpool.Pool, channel string, ranges []store.Range) ([]store.Candidate, error)
+	SyncHolds(ctx context.Context, pool *pgxpool.Pool, channel string, c store.HoldChanges) ([]store.Hold, []store.ProbeGrant, error)
+	ResumeJobs(ctx context.Context, pool *pgxpool.Pool, channel string, successes []store.Success) (int, error)
+	MarkUrgent(ctx context.Context, pool *pgxpool.Pool, channel string) error
+	ReserveStarts(ctx context.Context, pool *pgxpool.Pool, channel string, n int, gap, within time.Duration) (time.Duration, bool, error)
+}
+
+// turnlessFor is how long claims skip the channel's lock after waiting for it in vain. A worker that is frozen in the
+// middle of a claim tends to stay frozen.
 const turnlessFor = 30 * time.Second
 
-// claimSize bounds a claim: each has its turn among those of other processes, and a worker delivers and records the last
-// one meanwhile.
-const claimSize = 2000
-
 func newClaimer(e *Engine) *claimer {
-	return &claimer{e: e, short: true, bookings: make(chan time.Time, 64)}
+	return &claimer{e: e, queue: e.cfg.Store, lanes: slices.Clone(e.board.lanes), short: true, bookings: make(chan time.Time, 64)}
 }
 
 func (c *claimer) loop(ctx context.Context) {
-	poll := time.NewTimer(0)
+	poll, wake := time.NewTimer(0), time.NewTimer(time.Hour)
 	defer poll.Stop()
+	defer wake.Stop()
 	for {
 		select {
 		case <-ctx.Done():
-			return
 		case <-c.e.board.kick:
+		case <-wake.C:
 		case t := <-c.bookings:
 			c.alarm.Set(t)
 			continue
@@ -62,58 +73,99 @@ func (c *claimer) loop(ctx context.Context) {
 		case <-c.alarm.Ring():
 			c.alarm.Rang(time.Now())
 			c.e.board.wantMore()
-		case <-c.pace.Ring():
-			c.pace.Rang(time.Now())
 		}
-		c.e.startRunners()
-		for ctx.Err() == nil && c.step(ctx) {
+		if ctx.Err() != nil {
+			return
 		}
-		c.reserveStarts(ctx)
-		if c.failures == 0 {
-			now := time.Now()
-			c.e.counts.polledAt.Store(&now)
+		if at := c.round(ctx); at.IsZero() {
+			wake.Stop()
+		} else {
+			wake.Reset(time.Until(at))
 		}
-		c.alarm.Set(c.e.board.nextPause(time.Now()))
-		c.pace.Set(c.e.board.nextPace(time.Now()))
 	}
 }
 
-// step makes one claim if there is room and reason for one, starts what it can, and tells whether to go on.
-func (c *claimer) step(ctx context.Context) bool {
+// round does the work that is due, with at most one claim. It returns when it has more to do, or zero if only a wake-up
+// can bring new work.
+func (c *claimer) round(ctx context.Context) time.Time {
 	now := time.Now()
+	tick := !now.Before(c.nextTick)
+	if tick {
+		c.nextTick = now.Add(timing.Jitter(tickEvery, c.e.cfg.Random()))
+		c.e.releaseSurplus(c.e.board.tick(now))
+	}
+	c.e.startRunners()
 	if now.Before(c.retryAfter) {
 		c.alarm.Set(c.retryAfter)
-		return false
-	}
-	caps := c.e.board.room(now)
-	if len(caps) == 0 {
-		return false
-	}
-	t := taking{full: c.look.Due(now, c.short), caps: caps, reserved: make(map[*lane]int, len(caps)), tries: c.tries(ctx, caps)}
-	jobs, turn, err := c.claim(ctx, c.lanes(t), t.full)
-	if err != nil {
-		c.e.board.claimFailed(caps)
-		c.e.board.claimEnded(caps)
+	} else if err := c.step(ctx, tick); err != nil {
 		c.failed(err)
-		return false
 	}
+	now = time.Now()
+	c.e.startRunners()
+	if c.failures == 0 {
+		c.e.counts.polledAt.Store(&now)
+	}
+	at, ticking := c.e.board.nextWake(now)
+	if ticking && (at.IsZero() || c.nextTick.Before(at)) {
+		return c.nextTick
+	}
+	return at
+}
+
+func (c *claimer) step(ctx context.Context, tick bool) error {
+	for _, s := range c.e.board.surveysDue(time.Now()) {
+		if err := c.survey(ctx, s); err != nil {
+			return err
+		}
+	}
+	for _, l := range c.lanes {
+		if tick && ctx.Err() == nil {
+			c.sync(ctx, l)
+		}
+		if err := c.reserveStarts(ctx, l); err != nil {
+			return err
+		}
+	}
+	now := time.Now()
+	full := c.look.Due(now, c.short)
+	plans := c.e.board.plan(now, full)
+	if len(plans) == 0 {
+		return nil
+	}
+	jobs, turn, err := c.claim(ctx, plans, full)
+	if err != nil {
+		c.e.board.claimFailed(plans)
+		return err
+	}
+	c.succeeded()
+	surplus, filled := c.e.board.claimed(plans, jobs, turn, time.Now())
+	if c.short = !filled; c.short && !full {
+		c.alarm.Set(c.look.Next())
+	}
+	c.e.releaseSurplus(surplus)
+	c.e.board.nudge()
+	return nil
+}
+
+func (c *claimer) survey(ctx context.Context, s survey) error {
+	ctx, cancel := c.e.call(ctx)
+	defer cancel()
+	sent := time.Now()
+	found, err := c.queue.Survey(ctx, c.e.cfg.Pool, s.lane.Channel, int16(s.priority), s.from)
+	if err != nil {
+		found = store.Survey{} // claim in order of due time, rather than let a survey that always times out stop all claims
+	} else if len(found.Flows) > 0 && c.e.board.restricted(s.lane) {
+		c.succeeded() // there may be nothing to claim for a long time
+	}
+	c.e.board.surveyed(s, found, sent, time.Now())
+	return err
+}
+
+func (c *claimer) succeeded() {
 	if c.failures > 0 {
 		c.failures = 0
 		c.e.log.Info("worker.poll_recovered")
 	}
-	t.turn = turn.At
-	if len(turn.Doubted) > 0 && c.e.board.doubted(turn.Doubted) {
-		c.e.doubter.wake()
-	}
-	again := c.took(jobs, t)
-	if !t.full && !again {
-		c.alarm.Set(c.look.Next()) // for what has come to stand behind the marks
-	}
-	shutOut := c.e.board.add(jobs, time.Now())
-	c.e.board.claimEnded(caps)
-	c.e.handBack(shutOut, "channel shut")
-	c.e.startRunners()
-	return again
 }
 
 func (c *claimer) failed(err error) {
@@ -125,95 +177,11 @@ func (c *claimer) failed(err error) {
 	c.e.log.Warn("worker.poll_failed", "error", store.Describe(err), "retryInMs", wait.Milliseconds())
 }
 
-// taking is how a claim is made.
-type taking struct {
-	full     bool          // from the beginning
-	turn     time.Time     // when it came
-	caps     map[*lane]int // how many for each lane
-	reserved map[*lane]int // how many of them low priorities may take first
-	tries    map[*lane]store.Probe
-}
-
-// tries chooses a job for each provider in doubt, from all over the queue: those that come first may be the ones that it refuses.
-func (c *claimer) tries(ctx context.Context, caps map[*lane]int) map[*lane]store.Probe {
-	var chosen map[*lane]store.Probe
-	for _, l := range c.e.board.lanesInDoubt(caps) {
-		ctx, cancel := c.e.call(ctx)
-		p, ok, err := c.e.cfg.Store.AnyDue(ctx, c.e.cfg.Pool, l.Channel)
-		cancel()
-		if err != nil || !ok {
-			continue // whichever comes first will do
-		}
-		if chosen == nil {
-			chosen = make(map[*lane]store.Probe)
-		}
-		chosen[l] = p
+func (c *claimer) claim(ctx context.Context, plans []lanePlan, full bool) ([]*Job, store.Turn, error) {
+	lanes := make([]store.Lane, len(plans))
+	for i := range plans {
+		lanes[i] = plans[i].Lane
 	}
-	return chosen
-}
-
-func (b *board) lanesInDoubt(caps map[*lane]int) (lanes []*lane) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	for l := range caps {
-		if l.doubts.inDoubt() {
-			lanes = append(lanes, l)
-		}
-	}
-	return lanes
-}
-
-// lanes asks for the highest priority first. Reserved rows come before everything else, and their priorities are then not
-// asked again: a statement does not skip its own locks.
-func (c *claimer) lanes(t taking) []store.Lane {
-	var lanes []store.Lane
-	for l, limit := range t.caps {
-		if p, ok := t.tries[l]; ok {
-			lanes = append(lanes, store.Lane{Channel: l.Channel, Limit: 1, Probes: []store.Probe{p}})
-			continue
-		}
-		order, limits := []int{3, 2, 1}, [4]int{1: limit, 2: limit, 3: limit}
-		if n := l.reserve(limit); n > 0 {
-			t.reserved[l] = n
-			order = []int{1, 2, 3}
-			limits[1], limits[2] = l.split(n)
-		}
-		asked := store.Lane{Channel: l.Channel, Limit: limit}
-		for _, priority := range order {
-			p := store.Probe{Priority: int16(priority), Limit: limits[priority]}
-			if !t.full {
-				p.Low, p.LowSince = l.marks[priority], l.markedAt[priority]
-			}
-			if p.Limit > 0 {
-				asked.Probes = append(asked.Probes, p)
-			}
-		}
-		lanes = append(lanes, asked)
-	}
-	return lanes
-}
-
-// reserve spends the credit that low priorities have earned.
-func (l *lane) reserve(limit int) int {
-	n := min(int(l.credit), limit)
-	l.credit -= float64(n)
-	return n
-}
-
-// split shares reserved rows between LOW and NORMAL; an odd one goes to each in turn.
-func (l *lane) split(n int) (low, normal int) {
-	low, normal = n/2, n/2
-	if n%2 == 1 {
-		if l.lowTurn = !l.lowTurn; l.lowTurn {
-			low++
-		} else {
-			normal++
-		}
-	}
-	return low, normal
-}
-
-func (c *claimer) claim(ctx context.Context, lanes []store.Lane, full bool) ([]*Job, store.Turn, error) {
 	ctx, cancel := c.e.call(ctx)
 	defer cancel()
 	by := store.Claimant{Worker: c.e.cfg.ID, Token: uuid.New(), Lease: c.e.cfg.Lease}
@@ -238,11 +206,11 @@ func (c *claimer) claim(ctx context.Context, lanes []store.Lane, full bool) ([]*
 	return jobs, turn, nil
 }
 
-// inTurn claims after the others, or beside them if their turns take too long.
+// inTurn claims under the channels' locks, or without them if they stay taken.
 func (c *claimer) inTurn(ctx context.Context, by store.Claimant, lanes []store.Lane) ([]store.Claimed, store.Turn, error) {
 	asked := time.Now()
 	if !asked.Before(c.turnsFrom) {
-		rows, turn, err := c.e.cfg.Store.ClaimInTurn(ctx, c.e.cfg.Pool, by, lanes...)
+		rows, turn, err := c.queue.ClaimInTurn(ctx, c.e.cfg.Pool, by, lanes...)
 		if !store.IsBusy(err) {
 			return rows, turn, err
 		}
@@ -254,80 +222,7 @@ func (c *claimer) inTurn(ctx context.Context, by store.Claimant, lanes []store.L
 	return rows, turn, err
 }
 
-// took moves the marks, notes which channels may have more, and tells whether any has.
-func (c *claimer) took(jobs []*Job, t taking) (again bool) {
-	last := make(map[*lane]*[4]store.Mark, len(t.caps))
-	counts := make(map[*lane]int, len(t.caps))
-	for _, j := range jobs {
-		l := c.e.board.byChannel[j.Channel]
-		counts[l]++
-		if last[l] == nil {
-			last[l] = &[4]store.Mark{}
-		}
-		if m := (store.Mark{At: j.NextAttemptAt, ID: j.ID}); m.After(last[l][j.Priority]) {
-			last[l][j.Priority] = m
-		}
-	}
-	now := time.Now()
-	c.e.board.mu.Lock()
-	defer c.e.board.mu.Unlock()
-	c.short = true
-	for l, limit := range t.caps {
-		l.filled = counts[l] >= limit
-		if _, ok := t.tries[l]; ok {
-			continue // it was somewhere in the queue: that is no mark
-		}
-		cutShort := l.filled || t.reserved[l] > 0
-		l.more = l.more || cutShort
-		again = again || cutShort
-		c.short = c.short && !cutShort
-		l.credit += float64(counts[l]) * c.e.cfg.LowShare
-		if !cutShort {
-			l.credit = 0 // everything due was taken: nobody is held back
-		}
-		if last[l] == nil {
-			continue
-		}
-		for p, m := range last[l] {
-			// A full look that was cut short may leave more behind the old mark; any other leaves nothing there.
-			if !m.At.IsZero() && ((cutShort && t.full) || m.After(l.marks[p])) {
-				l.marks[p], l.markedAt[p] = m, t.turn
-			}
-		}
-	}
-	for _, l := range c.e.board.lanes {
-		_, asked := t.caps[l]
-		again = again || (!asked && l.wants(now)) // there was no room to ask for it
-	}
-	return again
-}
-
-// claimFailed notes that a claim for these lanes told nothing.
-func (b *board) claimFailed(caps map[*lane]int) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	for l := range caps {
-		l.more = true
-	}
-}
-
-// claimEnded notes that the claim for these lanes has ended, and what it took is on the board.
-func (b *board) claimEnded(caps map[*lane]int) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	for l := range caps {
-		b.reserveClaim(l, 0)
-	}
-}
-
-// reserveClaim keeps room for what a claim may take. The board's lock is held.
-func (b *board) reserveClaim(l *lane, jobs int) {
-	l.claimed += jobs - l.claiming
-	b.promised += jobs - l.claiming
-	l.claiming = jobs
-}
-
-// startRunners starts a runner for each job that gets a permit.
+// startRunners starts a runner for each job that gets a slot.
 func (e *Engine) startRunners() {
 	for {
 		j, direct := e.board.next(time.Now())
@@ -335,7 +230,7 @@ func (e *Engine) startRunners() {
 		case j == nil:
 			return
 		case direct:
-			go e.runFrom(j)
+			e.launch(j)
 		default:
 			e.starter.add(j)
 		}

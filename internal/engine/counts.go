@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -34,10 +35,12 @@ func (e *Engine) Counts() Counts {
 		counts.PolledAt = *at
 	}
 	counts.Waiting, counts.Running, counts.Unrecorded = e.board.census()
-	counts.Doubted = e.board.inDoubt()
+	outages := e.Outages()
+	counts.Doubted = make(map[string]bool, len(e.cfg.Lanes))
 	counts.Deliveries = make(map[string]Deliveries, len(e.cfg.Lanes))
 	for channel, l := range e.board.byChannel {
 		counts.Deliveries[channel] = l.tallies.total()
+		counts.Doubted[channel] = slices.ContainsFunc(outages, func(o store.LeftAlone) bool { return o.Channel == channel })
 	}
 	return counts
 }
@@ -60,29 +63,16 @@ func (b *board) census() (waits, runs, unrecorded int) {
 	return waits, runs, unrecorded
 }
 
-// inDoubt tells of each channel whether its provider is in doubt.
-func (b *board) inDoubt() map[string]bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	doubted := make(map[string]bool, len(b.lanes))
-	for _, l := range b.lanes {
-		doubted[l.Channel] = l.doubts.inDoubt()
-	}
-	return doubted
-}
-
-// LeftAlone lists the channels whose providers this worker leaves alone.
-func (e *Engine) LeftAlone() []store.LeftAlone { return e.board.leftAlone() }
-
-func (b *board) leftAlone() (left []store.LeftAlone) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	for _, l := range b.lanes {
-		if l.doubts.inDoubt() {
-			left = append(left, store.LeftAlone{Channel: l.Channel, Until: l.doubts.until, Job: l.doubts.shown})
+// Outages lists the channels that fail as a whole for this worker.
+func (e *Engine) Outages() (outages []store.LeftAlone) {
+	e.board.mu.Lock()
+	defer e.board.mu.Unlock()
+	for _, l := range e.claimer.lanes {
+		if probeAt, job, ok := l.breaker.Outage(); ok {
+			outages = append(outages, store.LeftAlone{Channel: l.Channel, Until: probeAt, Job: job})
 		}
 	}
-	return left
+	return outages
 }
 
 // count notes how a claim ended.

@@ -23,7 +23,7 @@ func (e *Engine) runFrom(j *Job) {
 }
 
 // conclude hands a result on. If somebody else has settled the job meanwhile, the result is late and worth nothing, and
-// so is the goroutine: its permit has gone to another.
+// so is the goroutine: its slot has gone to another.
 func (e *Engine) conclude(j *Job, r Result) *Job {
 	if !j.settle() {
 		e.board.callReturned(j)
@@ -34,7 +34,7 @@ func (e *Engine) conclude(j *Job, r Result) *Job {
 	return e.next(j)
 }
 
-// next gives back j's permit and takes the next job that may start without the starter.
+// next gives back j's slot and takes the next job that may start without the starter.
 func (e *Engine) next(j *Job) *Job {
 	next, direct := e.board.finish(j, time.Now())
 	for next != nil && !direct {
@@ -72,63 +72,6 @@ func (e *Engine) attempt(j *Job) (r Result) {
 	return r
 }
 
-// decide turns a result into an outcome.
-func (e *Engine) decide(j *Job, r Result) {
-	now := time.Now()
-	v := e.board.judge(j, r, now, e.cfg.Random())
-	r.InDoubt = v.doubted
-	o := outcome{job: j, result: r, ended: now}
-	switch {
-	case r.Class == ClassSent:
-		o.kind = sent
-	case v.doubted && r.refunded():
-		o.kind, o.why = released, "provider "+string(r.Class)
-		o.decision = Decision{Delay: e.cfg.Decide(j, r, j.Tried(now), e.cfg.Random()).Delay} // so that the provider is tried with others first
-	default:
-		o.decision = e.cfg.Decide(j, r, j.Tried(now), e.cfg.Random())
-		o.kind = finished
-		if o.decision.Retry {
-			o.kind = retried
-		}
-		o.result.Class = r.recorded()
-	}
-	if v.doubted || v.recovered {
-		e.tell(j, r, v)
-	}
-	e.recorder.Add(o)
-}
-
-// tell logs what has become of a provider, and hands back what waits for one in doubt. The error is kept with j alone: it may name
-// j's recipient.
-func (e *Engine) tell(j *Job, r Result, v verdict) {
-	log := e.log.With("jobId", j.ID, "channel", j.Channel)
-	switch {
-	case v.recovered:
-		log.Info("provider.recovered")
-	case v.pause > 0 && r.Class == ClassMisconfigured:
-		log.Error("provider.misconfigured", "pauseMs", v.pause.Milliseconds())
-	case v.pause > 0 && v.first:
-		log.Warn("provider.doubted", "class", r.Class, "pauseMs", v.pause.Milliseconds())
-	}
-	why := "provider in doubt"
-	if r.refunded() {
-		why = "provider " + string(r.Class)
-	}
-	e.handBack(v.waiting, why)
-	if v.pause > 0 || v.recovered {
-		e.doubter.wake()
-		e.board.nudge()
-		e.cfg.Doubted()
-	}
-}
-
-// handBack releases jobs that waited and hold no permit.
-func (e *Engine) handBack(jobs []*Job, why string) {
-	for _, j := range jobs {
-		e.recorder.Add(outcome{job: j, kind: released, why: why})
-	}
-}
-
 // watchEvery is how often the watchdog looks.
 const watchEvery = 50 * time.Millisecond
 
@@ -157,8 +100,8 @@ func (e *Engine) giveUpOverdue() {
 		}
 		e.log.Error("provider.stuck", "jobId", j.ID, "channel", j.Channel, "attempt", j.AttemptCount,
 			"durationMs", now.Sub(j.startedAt).Milliseconds())
-		e.decide(j, Result{Class: ClassTimeout, Error: "the provider did not return in time"})
-		e.handBack(e.board.abandon(j), "provider stuck")
+		e.decide(j, Result{Class: ClassTimeout, Unanswered: true, Error: "the provider did not return in time"})
+		e.release(e.board.abandon(j), "provider stuck")
 		e.startRunners()
 	}
 }

@@ -51,8 +51,10 @@ type Config struct {
 	Concurrency int
 	Connections int // that it takes at most, for the log
 	BatchSize   int
-	BatchMost   int // that the batch grows to by itself; 0: it has one size
-	LowShare    float64
+	BatchMost   int           // that the batch grows to by itself; 0: it has one size
+	LowShare    float64       // of the starts, for priorities below a backlog
+	UrgentSlot  bool          // keep a slot for HIGH jobs
+	MaxWait     time.Duration // 0 except in tests; see maxWait
 
 	PollInterval     time.Duration
 	Lease            time.Duration
@@ -68,11 +70,9 @@ type Config struct {
 	Archive func(ctx context.Context, tx pgx.Tx, jobs []store.Archived) error
 	// Deliver makes one attempt. It may panic, exit its goroutine or ignore ctx.
 	Deliver func(ctx context.Context, job *Job) Result
-	// Decide is the policy: what an attempt that was not accepted leads to. ClassMisconfigured and ClassUnavailable come here only
-	// if others are delivered, so that the notification is to blame.
-	Decide RetryPolicy
-	// Doubted is called after LeftAlone may have changed.
-	Doubted func()
+	Decide  RetryPolicy
+	// CircuitChanged is called after Outages may have changed.
+	CircuitChanged func()
 	// Recorded, if set, is called after events were written: there is something to publish.
 	Recorded func()
 	// Limits is nil where nothing is limited.
@@ -85,7 +85,7 @@ type Config struct {
 	Random func() float64
 	// Clock is nil but in tests.
 	Clock *timing.Clock
-	// Pauses are how long a provider in doubt is left alone.
+	// Pauses are the cooldowns of an open circuit.
 	Pauses breaker.Pauses
 	// DisableBreaker turns off the circuit breaker.
 	DisableBreaker bool
@@ -101,61 +101,6 @@ type LaneConfig struct {
 	RateShared    bool    // with all other workers
 }
 
-// Result is what an attempt came to.
-type Result struct {
-	Class      Class
-	ProviderID string
-	Error      string // clean: valid UTF-8, no NUL, bounded
-	RetryAfter time.Duration
-	// AsksForLess tells that it was refused as one of too many.
-	AsksForLess bool
-	// InDoubt tells that the provider is to blame, and is being left alone.
-	InDoubt bool
-}
-
-// refunded tells whether the attempt does not count if the provider is to blame.
-func (r *Result) refunded() bool { return r.Class == ClassMisconfigured || r.Class == ClassUnavailable }
-
-// recorded is the class of an attempt that counts.
-func (r *Result) recorded() Class {
-	switch r.Class {
-	case ClassMisconfigured:
-		return ClassPermanent // Claimed.Blamed counts these
-	case ClassUnavailable:
-		return ClassTransient
-	default:
-		return r.Class
-	}
-}
-
-// Class sorts results. The words are those of notification_attempts.class, but for ClassSent, ClassMisconfigured and
-// ClassUnavailable.
-type Class string
-
-// The classes.
-const (
-	ClassSent          Class = "sent"
-	ClassTransient     Class = "transient"
-	ClassPermanent     Class = "permanent"
-	ClassAmbiguous     Class = "ambiguous"
-	ClassMisconfigured Class = "misconfigured"
-	ClassUnavailable   Class = "unavailable"
-	ClassTimeout       Class = "timeout"
-	ClassPanic         Class = "panic"
-)
-
-// RetryPolicy decides what follows a failed attempt of a job that has been failing for tried. random is in [0, 1).
-type RetryPolicy func(job *Job, r Result, tried time.Duration, random float64) Decision
-
-// Decision is what follows an attempt that was not accepted: back to wait for Delay, or the end in Status.
-type Decision struct {
-	Retry    bool
-	Delay    time.Duration
-	Status   int16
-	Reason   string
-	LogEvent string
-}
-
 // Engine runs one worker.
 type Engine struct {
 	cfg        Config
@@ -165,10 +110,12 @@ type Engine struct {
 	starter    *starter
 	recorder   *recorder
 	keeper     *keeper
-	doubter    *doubter
 	newRedrive chan struct{}
 	lost       *orphan.Queue
 	counts     counters
+	// launch starts a call and record queues an outcome. The simulator replaces both.
+	launch func(*Job)
+	record func(outcome)
 	// deliveries is what provider calls run under: it outlives the stop and ends with the drain.
 	deliveries context.Context
 	// calls is what ends database calls when the time of the drain is over.
@@ -196,7 +143,7 @@ func New(cfg Config) *Engine {
 	e.starter = newStarter(e)
 	e.recorder = newRecorder(e)
 	e.keeper = newKeeper(e)
-	e.doubter = newDoubter(e)
+	e.launch, e.record = func(j *Job) { go e.runFrom(j) }, e.recorder.Add
 	e.newRedrive = make(chan struct{}, 1)
 	e.lost = orphan.New(orphan.Config{Disclaim: e.disclaim, Random: cfg.Random})
 	return e
@@ -237,7 +184,6 @@ func (e *Engine) Run(ctx context.Context) (stuck []uuid.UUID, unrecorded int) {
 	run(&behind, back, e.lost.Loop)
 	run(&front, ctx, e.claimer.loop)
 	run(&front, ctx, e.starter.loop)
-	run(&front, ctx, e.doubter.loop)
 	run(&tasks, ctx, e.maintain)
 
 	e.log.Info("worker.started", "channels", len(e.cfg.Lanes), "concurrency", e.cfg.Concurrency, "batchSize", e.cfg.BatchSize,
@@ -251,7 +197,7 @@ func (e *Engine) Run(ctx context.Context) (stuck []uuid.UUID, unrecorded int) {
 	e.log.Info("worker.draining", "waiting", waiting, "running", active)
 	_ = front.Wait() // no claim or admission is in progress any more
 	e.awaitHandoffs(deadline)
-	e.releaseWaiting()
+	e.release(e.board.takeWaiting(), "shutdown")
 	stuck = e.awaitRunning(deadline)
 	endDeliveries(e.cfg.GivenUp)
 	unrecorded = e.recorder.Drain(deadline.Add(recordGrace))
@@ -270,13 +216,6 @@ func (e *Engine) awaitHandoffs(deadline time.Time) {
 	select {
 	case <-e.board.settled:
 	case <-timer.C:
-	}
-}
-
-// releaseWaiting hands back what was claimed and not started.
-func (e *Engine) releaseWaiting() {
-	for _, j := range e.board.takeWaiting() {
-		e.recorder.Add(outcome{job: j, kind: released, why: "shutdown"})
 	}
 }
 

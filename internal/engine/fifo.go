@@ -12,12 +12,14 @@ func (f *fifo) len() int { return len(f.jobs) - f.head }
 
 func (f *fifo) push(j *Job) { f.jobs = append(f.jobs, j) }
 
+func (f *fifo) front() *Job { return f.jobs[f.head] }
+
 func (f *fifo) pop() *Job {
 	j := f.jobs[f.head]
 	f.jobs[f.head] = nil
 	f.head++
-	if f.head == len(f.jobs) {
-		f.jobs, f.head = f.jobs[:0], 0
+	if f.head > f.len() { // or a queue that never runs empty would grow forever
+		f.jobs, f.head = slices.Delete(f.jobs, 0, f.head), 0
 	}
 	return j
 }
@@ -32,6 +34,10 @@ func (f *fifo) remove(j *Job) bool {
 	if i < 0 {
 		return false
 	}
-	f.jobs = slices.Delete(f.jobs, f.head+i, f.head+i+1)
+	if i == 0 {
+		f.pop()
+	} else {
+		f.jobs = slices.Delete(f.jobs, f.head+i, f.head+i+1)
+	}
 	return true
 }

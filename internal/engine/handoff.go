@@ -95,7 +95,7 @@ func (h *Handoff) Finish(jobs []store.NewJob, indexes []int, inserted []store.In
 	started := newJobs(rows, h.To.Claimant, h.sent)
 	slices.SortFunc(started, h.e.board.order)
 	h.e.counts.claimed.Add(int64(len(started)))
-	h.e.handBack(h.e.board.endHandoff(started, h.reserved, time.Now()), "channel shut")
+	h.e.releaseSurplus(h.e.board.endHandoff(started, h.reserved, time.Now()))
 	h.e.startRunners()
 }
 
@@ -123,7 +123,7 @@ func (b *board) reserve(wanted map[string]int, now time.Time) map[string]int {
 	reserved := make(map[string]int, len(wanted))
 	for channel, n := range wanted {
 		l := b.byChannel[channel]
-		if l == nil || l.filled || l.shut(now) || l.tried() || l.pace.limited() || !b.atOnce(l, n, now) {
+		if l == nil || l.backlog > 0 || l.stuck() || l.breaker.Restricted() || l.pace.limited() || !b.atOnce(l, n, now) {
 			continue
 		}
 		// Half is left to claims: an insert may have to wait, for a connection say.
@@ -131,9 +131,8 @@ func (b *board) reserve(wanted map[string]int, now time.Time) map[string]int {
 			continue
 		}
 		l.handedOff += n
-		l.claimed += n
-		b.promised += n
-		reserved[channel], l.refilled = n, true
+		b.promise(l, n)
+		reserved[channel] = n
 	}
 	if len(reserved) > 0 {
 		b.handoffs++
@@ -141,11 +140,11 @@ func (b *board) reserve(wanted map[string]int, now time.Time) map[string]int {
 	return reserved
 }
 
-// atOnce tells whether l would start n more jobs at once: there is a permit, and nothing comes before them; or, at its present pace,
+// atOnce tells whether l would start n more jobs at once: there is a slot, and nothing comes before them; or, at its present pace,
 // it gets through them and all before them within 100 ms. If they waited for longer here, another process might be idle
 // meanwhile.
 func (b *board) atOnce(l *lane, n int, now time.Time) bool {
-	if !l.more && l.waiting == 0 && b.permitFor(l) {
+	if !l.mayHaveDue() && l.waiting == 0 && b.freeFor(l, low, now).general > 0 {
 		return true
 	}
 	return l.waiting+l.handedOff+n <= l.deliveries.perWindow(now)
@@ -163,21 +162,20 @@ func (b *board) roomFor(l *lane) int {
 }
 
 // endHandoff takes in the jobs that were stored for this worker, and frees what else was reserved for them. See add.
-func (b *board) endHandoff(jobs []*Job, reserved map[string]int, now time.Time) (shutOut []*Job) {
+func (b *board) endHandoff(jobs []*Job, reserved map[string]int, now time.Time) (surplus []*Job) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for channel, n := range reserved {
 		l := b.byChannel[channel]
-		l.claimed -= n
 		l.handedOff -= n
-		b.promised -= n
+		b.promise(l, -n)
+		surplus = append(surplus, b.add(l, ofChannel(jobs, channel), now)...)
 	}
-	shutOut = b.addLocked(jobs, now)
-	if len(jobs) == 0 {
-		b.nudge() // a claim may have found no room
+	if len(jobs) == 0 || !b.ticking {
+		b.nudge() // a claim may have found no room, and new jobs need ticks
 	}
 	if b.handoffs--; b.draining && b.handoffs == 0 {
 		close(b.settled)
 	}
-	return shutOut
+	return surplus
 }

@@ -5,32 +5,34 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/internal/policy/breaker"
+	"github.com/notifyq/notifyq/internal/store"
 )
 
 // quietBoard has two permits and room for ten jobs for channels A and B, and has found nothing due.
 func quietBoard() *board {
 	b := boardOf(2, 10, LaneConfig{Channel: "A"}, LaneConfig{Channel: "B"})
-	for _, l := range b.lanes {
-		l.more = false
-	}
+	b.claimed(b.plan(time.Now(), true), nil, store.Turn{}, time.Now())
 	return b
 }
 
 func TestAStartIsPromisedWhereNothingComesBefore(t *testing.T) {
 	t.Parallel()
 	for name, change := range map[string]func(b *board, l *lane){
-		"there may be due jobs": func(_ *board, l *lane) { l.more = true },
+		"there may be due jobs": func(_ *board, l *lane) { l.wake() },
 		"a claim may fill the room": func(b *board, l *lane) {
-			l.more = true
-			require.Equal(t, 10-b.byChannel["B"].share.claimLeast, b.room(time.Now())[l])
+			l.wake()
+			require.Equal(t, 10-b.byChannel["B"].share.claimLeast, b.plan(time.Now(), true)[0].Limit)
 		},
-		"the last claim was cut short":  func(_ *board, l *lane) { l.filled = true },
-		"a job waits":                   func(b *board, _ *lane) { b.add([]*Job{jobOf("A", 1)}, time.Now()) },
-		"the channel is left alone":     func(_ *board, l *lane) { l.doubts.until = time.Now().Add(time.Minute) },
-		"the channel is tried with one": func(_ *board, l *lane) { l.doubts.since = time.Now() },
-		"the starts are paced":          func(_ *board, l *lane) { l.pace.most = 5 },
+		"the last claim was cut short": func(_ *board, l *lane) { l.backlog = normal },
+		"a job waits":                  func(b *board, _ *lane) { b.put([]*Job{jobOf("A", 1)}, time.Now()) },
+		"a circuit is open": func(_ *board, l *lane) {
+			l.breaker.Failed(&breaker.Call{}, breaker.Failure{Cause: breaker.Misconfigured})
+		},
+		"the starts are paced": func(_ *board, l *lane) { l.pace.rate = 5 },
 		"every permit is taken": func(b *board, _ *lane) {
-			b.add([]*Job{jobOf("A", 1)}, time.Now())
+			b.put([]*Job{jobOf("A", 1)}, time.Now())
 			b.next(time.Now())
 			b.concurrency = 1
 		},
@@ -49,12 +51,12 @@ func TestAStartIsPromisedBehindAMomentsWork(t *testing.T) {
 	b := quietBoard()
 	a, began := b.byChannel["A"], time.Now()
 	for range 3 {
-		b.add([]*Job{jobOf("A", 1)}, began)
+		b.put([]*Job{jobOf("A", 1)}, began)
 		j, _ := b.next(began)
 		b.finish(j, began)
 	}
-	b.add([]*Job{jobOf("A", 1)}, began)
-	a.more = true
+	b.put([]*Job{jobOf("A", 1)}, began)
+	a.wake()
 	require.Empty(t, b.reserve(map[string]int{"A": 3}, began), "three pass in a moment, and one is before them")
 	require.NotEmpty(t, b.reserve(map[string]int{"A": 2}, began))
 	require.Empty(t, b.reserve(map[string]int{"A": 1}, began), "those that are promised come before it, too")
@@ -68,22 +70,17 @@ func TestAStartIsPromisedBehindAMomentsWork(t *testing.T) {
 func TestAClaimIsMadeEachMomentHoweverFullTheBoardIs(t *testing.T) {
 	t.Parallel()
 	b := boardOf(1, 10, LaneConfig{Channel: "A"})
-	a, now := b.byChannel["A"], time.Now()
-	require.NotEmpty(t, b.room(now))
-	b.claimEnded(map[*lane]int{a: 0})
-	a.more = false
+	now := time.Now()
+	b.claimed(b.plan(now, true), nil, store.Turn{}, now)
 	b.poll = time.Hour
 	require.NotEmpty(t, b.reserve(map[string]int{"A": 5}, now))
 	b.endHandoff([]*Job{jobOf("A", 1), jobOf("A", 1), jobOf("A", 1), jobOf("A", 1), jobOf("A", 1)}, map[string]int{"A": 5}, now)
 	for range 3 {
-		b.add([]*Job{jobOf("A", 1)}, now)
+		b.put([]*Job{jobOf("A", 1)}, now)
 	}
 	b.wantMore()
-	require.Empty(t, b.room(now.Add(rateWindow/2)))
-	require.NotEmpty(t, b.room(now.Add(rateWindow)))
-	b.claimEnded(map[*lane]int{a: 0})
-	b.wantMore()
-	require.Empty(t, b.room(now.Add(3*rateWindow)), "not one by one where nothing was handed over since")
+	require.Empty(t, b.plan(now.Add(rateWindow/2), true))
+	require.NotEmpty(t, b.plan(now.Add(rateWindow), true))
 }
 
 func TestPromisedPlacesAreTaken(t *testing.T) {
@@ -93,10 +90,10 @@ func TestPromisedPlacesAreTaken(t *testing.T) {
 	require.Empty(t, b.reserve(map[string]int{"A": 6}, now), "half is left to claims")
 	require.NotEmpty(t, b.reserve(map[string]int{"A": 5}, now))
 	require.Empty(t, b.reserve(map[string]int{"A": 1}, now))
-	a.more = true
-	caps := b.room(now)
-	require.Equal(t, 5-b.byChannel["B"].share.claimLeast, caps[a], "and B's own part to it")
-	b.claimEnded(caps)
+	a.wake()
+	plans := b.plan(now, true)
+	require.Equal(t, 5-b.byChannel["B"].share.claimLeast, plans[0].Limit, "and B's own part to it")
+	b.claimed(plans, nil, store.Turn{}, now)
 
 	jobs := []*Job{jobOf("A", 2), jobOf("A", 2)}
 	require.Empty(t, b.endHandoff(jobs, map[string]int{"A": 5}, now))

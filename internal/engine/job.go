@@ -1,11 +1,13 @@
 package engine
 
 import (
+	"cmp"
 	"sync/atomic"
 	"time"
 
 	"github.com/google/uuid"
 
+	"github.com/notifyq/notifyq/internal/policy/breaker"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -15,6 +17,8 @@ type Job struct {
 	Token uuid.UUID
 
 	lane         *lane
+	load         *tenantLoad
+	traits       breaker.Traits
 	claimedAt    time.Time     // when the claim's answer came
 	dueFor       time.Duration // by then
 	leaseFrom    time.Time     // before the claim or the last renewal was sent
@@ -22,6 +26,12 @@ type Job struct {
 	expiresAfter time.Duration // from leaseFrom on; see store.Renewed
 
 	state      jobState
+	group      *group // while it waits
+	slot       int    // index in lane.slots
+	slotAt     time.Time
+	slow       bool      // its call is slow, or expected to be
+	probe      bool      // it may pass open circuits
+	moveTo     string    // its new subqueue, if it is released
 	marked     bool      // started_at is written
 	admittedAt time.Time // its slot; zero: not admitted, or it keeps the slot of an earlier attempt
 	late       bool      // it was admitted too long before it could start
@@ -41,7 +51,7 @@ func newJobs(rows []store.Claimed, by store.Claimant, sent time.Time) []*Job {
 	jobs := make([]*Job, len(rows))
 	for i := range rows {
 		j := &all[i]
-		j.Claimed, j.Token = rows[i], by.Token
+		j.Claimed, j.Token, j.traits = rows[i], by.Token, breaker.TraitsOf(rows[i].Tenant, rows[i].Recipient)
 		j.claimedAt, j.leaseFrom, j.leaseFor, j.expiresAfter = answered, sent, by.Lease, j.ExpiresIn
 		jobs[i] = j
 	}
@@ -56,6 +66,19 @@ func (j *Job) Tried(now time.Time) time.Duration {
 	return j.TriedFor + now.Sub(j.claimedAt)
 }
 
+// storedFlow is the flow that j was claimed from, and flow the one that it belongs in.
+func (j *Job) storedFlow() store.Flow { return store.Flow{Tenant: j.Tenant, Subqueue: j.Subqueue} }
+
+func (j *Job) flow() store.Flow {
+	return store.Flow{Tenant: j.Tenant, Subqueue: cmp.Or(j.moveTo, j.Subqueue)}
+}
+
+func (j *Job) mark() store.Mark { return store.Mark{At: j.NextAttemptAt, ID: j.ID} }
+
+func (j *Job) call(now time.Time) breaker.Call {
+	return breaker.Call{Traits: j.traits, Job: j.ID, Urgent: j.Priority == high, Started: j.startedAt, Ended: now}
+}
+
 // location is where its row stands, if that is still where the claim left it.
 func (j *Job) location() (l store.RowLocation) {
 	if !j.moved.Load() {
@@ -68,7 +91,7 @@ type jobState uint8
 
 const (
 	waiting  jobState = iota // in its lane
-	starting                 // has a permit, is with the starter
+	starting                 // has a slot, is with the starter
 	running
 	ended // the recorder has its outcome, or somebody its release
 )
@@ -77,12 +100,12 @@ const (
 // drain that gives up on it.
 func (j *Job) settle() bool { return j.settled.CompareAndSwap(false, true) }
 
-// needsStarter tells whether j may start only after a word with the database.
+// needsStarter reports whether j may start only after a word with the database.
 func (j *Job) needsStarter(now time.Time) bool {
 	return (j.lane.slack > 0 && !j.admitted(now)) || (j.Park && !j.marked) || j.uncertain(now)
 }
 
-// admitted tells whether the rate limit has admitted j, and not for too long ago.
+// admitted reports whether the rate limit has admitted j, and not for too long ago.
 func (j *Job) admitted(now time.Time) bool {
 	return !j.admittedAt.IsZero() && j.lane.clock.Elapsed(j.admittedAt, now) <= j.lane.slack
 }
@@ -99,7 +122,7 @@ func (j *Job) leaseLeft(now time.Time) time.Duration {
 	return j.leaseFor - j.lane.clock.Elapsed(j.leaseFrom, now)
 }
 
-// needsRenewal tells whether the lease is to be renewed now. That of a running delivery is if the delivery may outlast it: where
+// needsRenewal reports whether the lease is to be renewed now. That of a running delivery is if the delivery may outlast it: where
 // that is so from the start, once a quarter of it is over, since a call can't be cut off without doubt what came of it; else only
 // after the machine has slept, or if its wall clock says so.
 func (j *Job) needsRenewal(now time.Time) bool {

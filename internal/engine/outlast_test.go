@@ -20,7 +20,7 @@ func longDelivery(clock *timing.Clock) (b *board, j *Job, now time.Time) {
 	now = time.Now()
 	j = jobOf("A", 2)
 	j.leaseFrom, j.leaseFor = now.Add(-time.Second), 20*time.Second
-	b.add([]*Job{j}, now)
+	b.put([]*Job{j}, now)
 	if started, direct := b.next(now); started != j || !direct {
 		panic("it does not start")
 	}

@@ -2,40 +2,36 @@ package engine
 
 import "time"
 
-// pacer spaces the starts of one channel in one worker, by the rate that it was told and the one that the provider takes. A start
-// that is late by up to paceSlack does not move those behind it, or timers would keep the channel below its rate; after more than
-// that it starts over, without anything to make up for.
+// pacer spaces the starts of one channel at its configured rate.
 type pacer struct {
-	most   float64 // starts a second; 0: no limit
-	shared bool    // by all workers: only reserved starts count
+	rate   float64 // starts per second; 0: no limit
+	shared bool    // by all workers: only starts reserved in the database count
 	next   time.Time
 	starts []starts
-	learner
+	// reserveFirst is set while a shared rate has a backlog. The worker then claims only for starts that it has reserved,
+	// so that an urgent job goes to the worker whose start comes next.
+	reserveFirst bool
+	askAt        time.Time // after a refused reservation
 }
 
-// starts are some that the database has reserved for this worker.
+// starts are consecutive starts reserved for this worker.
 type starts struct {
 	first time.Time
 	n     int
 }
 
-const paceSlack = 20 * time.Millisecond
+const (
+	// paceSlack is how late a start may be without delaying the following ones, so that timers do not lower the rate.
+	paceSlack = 20 * time.Millisecond
+	// startSlack is how late a reserved start may be used.
+	startSlack = 100 * time.Millisecond
+)
 
-// startSlack is how much later than it was reserved for a start may be.
-const startSlack = 100 * time.Millisecond
+func (p *pacer) limited() bool { return p.rate > 0 }
 
-// limited tells whether starts are spaced at all.
-func (p *pacer) limited() bool { return p.most > 0 || p.learned > 0 }
+func (p *pacer) gap() time.Duration { return time.Duration(float64(time.Second) / p.rate) }
 
-func (p *pacer) gap() time.Duration {
-	rate := p.most
-	if p.learned > 0 && (rate == 0 || p.learned < rate) {
-		rate = p.learned
-	}
-	return time.Duration(float64(time.Second) / rate)
-}
-
-// ready tells whether a job may start.
+// ready reports whether a job may start.
 func (p *pacer) ready(now time.Time) bool {
 	p.forgo(now)
 	if p.shared && len(p.starts) == 0 {
@@ -44,7 +40,30 @@ func (p *pacer) ready(now time.Time) bool {
 	return !p.limited() || !now.Before(p.nextStart())
 }
 
-// forgo gives up reserved starts that were not used in time: made up for, they would come beside those of other workers.
+// within returns how many starts to expect in the next d.
+func (p *pacer) within(d time.Duration, now time.Time) int {
+	p.forgo(now)
+	left := d - max(p.nextStart().Sub(now), 0)
+	switch {
+	case !p.limited():
+		return unlimited
+	case p.reserveFirst:
+		return p.reserved()
+	case left < 0:
+		return 0
+	}
+	return 1 + int(left.Seconds()*p.rate)
+}
+
+// slotsNeeded returns the concurrency at which calls of the given duration reach the rate.
+func (p *pacer) slotsNeeded(call time.Duration) int {
+	if !p.limited() {
+		return unlimited
+	}
+	return 1 + int(min(p.rate*call.Seconds(), unlimited))
+}
+
+// forgo drops reserved starts that were not used in time. Used late, they would coincide with those of other workers.
 func (p *pacer) forgo(now time.Time) {
 	for len(p.starts) > 0 && now.Sub(p.starts[0].first) > startSlack {
 		p.use()
@@ -54,13 +73,12 @@ func (p *pacer) forgo(now time.Time) {
 // use takes the first reserved start.
 func (p *pacer) use() {
 	s := &p.starts[0]
-	s.first = s.first.Add(time.Duration(float64(time.Second) / p.most))
+	s.first = s.first.Add(p.gap())
 	if s.n--; s.n == 0 {
 		p.starts = p.starts[1:]
 	}
 }
 
-// reserved is how many starts there are left.
 func (p *pacer) reserved() (n int) {
 	for _, s := range p.starts {
 		n += s.n
@@ -68,18 +86,12 @@ func (p *pacer) reserved() (n int) {
 	return n
 }
 
-// nextStart is when the next job may start; zero if there is no telling.
+// nextStart returns when the next job may start, or zero if that is unknown.
 func (p *pacer) nextStart() time.Time {
-	switch {
-	case !p.shared:
-		return p.next
-	case len(p.starts) == 0:
-		return time.Time{}
-	case p.next.After(p.starts[0].first): // it has learned to go slower
-		return p.next
-	default:
+	if len(p.starts) > 0 && p.starts[0].first.After(p.next) {
 		return p.starts[0].first
 	}
+	return p.next
 }
 
 func (p *pacer) take(now time.Time) {
@@ -95,8 +107,8 @@ func (p *pacer) take(now time.Time) {
 	p.next = p.next.Add(p.gap())
 }
 
-// giveBack takes back the start of a job that did not start after all.
-func (p *pacer) giveBack() {
+// refund takes back the start of a job that did not start after all.
+func (p *pacer) refund() {
 	if p.limited() {
 		p.next = p.next.Add(-p.gap())
 	}

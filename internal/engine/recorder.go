@@ -24,6 +24,7 @@ type outcome struct {
 	result   Result
 	decision Decision
 	ended    time.Time
+	resumeOn string // see store.Retried
 	why      string // of a release
 }
 
@@ -79,7 +80,7 @@ func (r *recorder) write(ctx context.Context, batch []outcome) (writeback.Writte
 	b := store.Batch{Worker: r.e.cfg.ID, Events: r.e.cfg.Events}
 	for i := range batch {
 		o := &batch[i]
-		id, token := o.job.ID, o.job.Token
+		id, token, refused := o.job.ID, o.job.Token, o.result.Class == ClassMisconfigured
 		ago, lasted := now.Sub(o.job.startedAt), o.ended.Sub(o.job.startedAt)
 		switch o.kind {
 		case sent:
@@ -88,23 +89,25 @@ func (r *recorder) write(ctx context.Context, batch []outcome) (writeback.Writte
 			})
 		case retried:
 			b.Retried = append(b.Retried, store.Retried{
-				ID: id, Token: token, Delay: o.decision.Delay,
-				Error: o.result.Error, Class: string(o.result.Class), StartedAgo: ago, Lasted: lasted,
+				ID: id, Token: token, Delay: o.decision.Delay, Refused: refused, Unanswered: o.result.Unanswered, ResumeOn: o.resumeOn,
+				Error: o.result.Error, Class: string(o.result.recorded()), StartedAgo: ago, Lasted: lasted,
 			})
 		case finished:
 			b.Ended = append(b.Ended, store.Ended{
 				ID: id, Token: token, Status: o.decision.Status, Reason: o.decision.Reason,
-				Error: o.result.Error, Class: string(o.result.Class), StartedAgo: ago, Lasted: lasted,
+				Error: o.result.Error, Class: string(o.result.recorded()), StartedAgo: ago, Lasted: lasted,
 			})
 		case expiredUnsent:
 			b.Ended = append(b.Ended, store.Ended{ID: id, Token: token, Status: statusFailed, Reason: "expired"})
 		case released:
-			b.Released = append(b.Released, store.Released{ID: id, Token: token, Error: o.result.Error, Delay: o.decision.Delay})
+			b.Released = append(b.Released, store.Released{
+				ID: id, Token: token, Error: o.result.Error, Refused: refused, Delay: o.decision.Delay, Subqueue: o.job.moveTo,
+			})
 		}
 	}
 	ctx, cancel := r.e.call(ctx)
 	defer cancel()
-	done, err := r.e.cfg.Store.Record(ctx, r.e.cfg.Pool, &b)
+	done, err := r.e.claimer.queue.Record(ctx, r.e.cfg.Pool, &b)
 	if err != nil {
 		return nil, err
 	}
@@ -137,7 +140,7 @@ func (r *recorder) done(batch []outcome, written writeback.Written, uncertain bo
 		}
 		r.e.counts.count(o)
 		o.job.lane.tallies.count(o)
-		if o.kind != sent || debug {
+		if debug || (o.kind != sent && o.why != whySurplus) {
 			r.log(o)
 		}
 	}
@@ -158,12 +161,16 @@ func (r *recorder) log(o *outcome) {
 	case sent:
 		log.Debug("job.sent", "durationMs", lasted)
 	case retried:
-		log.Info("job.retry", "durationMs", lasted, "class", o.result.Class, "delayMs", o.decision.Delay.Milliseconds())
+		log.Info("job.retry", "durationMs", lasted, "class", o.result.recorded(), "delayMs", o.decision.Delay.Milliseconds())
 	case finished:
-		log.Warn(o.decision.LogEvent, "durationMs", lasted, "class", o.result.Class, "reason", o.decision.Reason)
+		log.Warn(o.decision.LogEvent, "durationMs", lasted, "class", o.result.recorded(), "reason", o.decision.Reason)
 	case expiredUnsent:
 		log.Warn("job.fail", "reason", "expired")
 	case released:
-		log.Info("job.released", "why", o.why)
+		if o.why == whySurplus {
+			log.Debug("job.released", "why", o.why)
+		} else {
+			log.Info("job.released", "why", o.why)
+		}
 	}
 }

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/internal/store"
 )
 
 // With less room than channels nothing can be set aside, but each has its turn.
@@ -19,23 +21,19 @@ func TestChannelsTakeTurnsWhereThereIsNoPlaceForAll(t *testing.T) {
 				lanes = append(lanes, LaneConfig{Channel: fmt.Sprintf("C%d", i), Concurrency: c.batch})
 			}
 			b := boardOf(c.batch, c.batch, lanes...)
-			e := &Engine{board: b}
-			claimer := &claimer{e: e}
 			claimed := make(map[string]int)
 			now := time.Now()
 			for range 200 {
 				now = now.Add(time.Minute)
-				caps := b.room(now)
+				plans := b.plan(now, true)
 				var jobs []*Job
-				for l, n := range caps {
-					claimed[l.Channel] += n
-					for range n {
-						jobs = append(jobs, jobOf(l.Channel, 2))
+				for _, p := range plans {
+					claimed[p.Channel] += p.Limit
+					for range p.Limit {
+						jobs = append(jobs, jobOf(p.Channel, 2))
 					}
 				}
-				claimer.took(jobs, taking{caps: caps, reserved: map[*lane]int{}})
-				b.add(jobs, now)
-				b.claimEnded(caps)
+				b.claimed(plans, jobs, store.Turn{}, now)
 				for j, _ := b.next(now); j != nil; {
 					next, _ := b.finish(j, now)
 					b.recorded([]outcome{{job: j}})

@@ -176,7 +176,7 @@ func (s *starter) withLease(ctx context.Context, jobs []*Job) ([]*Job, error) {
 	expired := s.e.board.expired(jobs)
 	for _, j := range expired {
 		s.e.board.finishStarting(j)
-		s.e.recorder.Add(outcome{job: j, kind: expiredUnsent})
+		s.e.record(outcome{job: j, kind: expiredUnsent})
 	}
 	return slices.DeleteFunc(jobs, func(j *Job) bool { return slices.Contains(expired, j) }), nil
 }
@@ -228,7 +228,7 @@ func (s *starter) start(jobs []*Job) {
 			continue
 		}
 		s.e.board.begin(j, now)
-		go s.e.runFrom(j)
+		s.e.launch(j)
 	}
 }
 
@@ -250,7 +250,7 @@ func (s *starter) startsIn() time.Duration { return max(minStartsIn, s.took+s.to
 func (s *starter) abort(jobs []*Job, why string) {
 	for _, j := range jobs {
 		s.e.board.finishStarting(j)
-		s.e.recorder.Add(outcome{job: j, kind: released, why: why})
+		s.e.record(outcome{job: j, kind: released, why: why})
 	}
 }
 

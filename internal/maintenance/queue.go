@@ -48,6 +48,7 @@ func (q Queue) Tasks() []Task {
 		{Name: "expiry", Every: q.Every, Step: q.expire},
 		{Name: "redrives", Every: q.Every, Step: q.redrive, Wake: q.NewRedrive},
 		{Name: "claim marks", Every: q.Every, Step: q.prune("worker.unmark_failed", q.Store.PruneMarks)},
+		{Name: "holds", Every: 10 * q.Every, Step: q.prune("worker.forget_failed", q.Store.PruneHolds)},
 		{Name: "rollups", Every: 10 * q.Every, Step: q.prune("worker.forget_failed", q.Store.PruneOutcomes)},
 		{Name: "offline workers", Every: 10 * q.Every, Step: q.sweepWorkers},
 	}

@@ -191,12 +191,11 @@ func (s *Store) BusyKeys(ctx context.Context, pool *pgxpool.Pool, locks []int64)
 // Postpone sends claimed jobs back for a while with their attempts refunded, without asking the limit. It returns the ids
 // that it sent back; those that are missing had lost their claims.
 func (s *Store) Postpone(ctx context.Context, pool *pgxpool.Pool, claims Claims, d time.Duration) ([]uuid.UUID, error) {
-	var deferred []uuid.UUID
-	err := pinned(ctx, pool, func(b *pgx.Batch) {
-		noErrors := column(claims.IDs, func(*uuid.UUID) pgtype.Text { return pgtype.Text{} })
-		b.Queue(s.sql(releaseSQL), append(claims.args(), micros(d), noErrors, []int64{})...).Query(collectIDs(&deferred))
-	})
-	return deferred, err
+	var batch Batch
+	for i, id := range claims.IDs {
+		batch.Released = append(batch.Released, Released{ID: id, Token: claims.Tokens[i], Delay: d})
+	}
+	return s.Record(ctx, pool, &batch)
 }
 
 func readingArgs(all []Reading) []any {

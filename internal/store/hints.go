@@ -49,14 +49,18 @@ func (s *Store) Engine(ctx context.Context, pool *pgxpool.Pool) (name string, er
 }
 
 // claimText returns the claim statement that suits the server.
-func (s *Store) claimText(ctx context.Context, pool *pgxpool.Pool) (string, error) {
+func (s *Store) claimText(ctx context.Context, pool *pgxpool.Pool, flows bool) (string, error) {
 	if Hints(s.hints.Load()) == HintsAuto {
 		if _, err := s.Engine(ctx, pool); err != nil {
 			return "", err
 		}
 	}
-	if Hints(s.hints.Load()) == HintsOff {
-		return s.sql(claimByIDSQL), nil
+	byLocation, byID := claimSQL, claimByIDSQL
+	if flows {
+		byLocation, byID = claimFlowsSQL, claimFlowsByIDSQL
 	}
-	return s.sql(claimSQL), nil
+	if Hints(s.hints.Load()) == HintsOff {
+		return s.sql(byID), nil
+	}
+	return s.sql(byLocation), nil
 }

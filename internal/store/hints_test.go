@@ -62,7 +62,7 @@ func claimOne(t *testing.T, s *Store, pool *pgxpool.Pool) Claimed {
 	_, err := s.InsertCommitted(t.Context(), pool, []NewJob{asked}, []int{0}, Handoff{}, 0)
 	require.NoError(t, err)
 	by := Claimant{Worker: "w", Token: uuid.New(), Lease: time.Minute}
-	jobs, err := s.Claim(t.Context(), pool, by, Lane{Channel: "EMAIL", Limit: 1, Probes: []Probe{{Priority: 2, Limit: 1}}})
+	jobs, err := s.Claim(t.Context(), pool, by, Lane{Channel: "EMAIL", Limit: 1, Ranges: []Range{{Priority: 2, Limit: 1}}})
 	require.NoError(t, err)
 	require.Len(t, jobs, 1)
 	done, err := s.Record(t.Context(), pool, &Batch{Sent: []Sent{{ID: jobs[0].ID, Token: by.Token, Location: jobs[0].Location}}})

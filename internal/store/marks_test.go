@@ -58,7 +58,7 @@ func (m *marking) claimFrom(from int, age time.Duration, limit int) (seconds []i
 }
 
 func (m *marking) claimThrough(p Probe) ([]Claimed, Turn, error) {
-	return m.store.ClaimInTurn(m.t.Context(), m.Pool, Claimant{"w", uuid.New(), time.Minute}, Lane{"EMAIL", p.Limit, []Probe{p}})
+	return m.store.ClaimInTurn(m.t.Context(), m.Pool, Claimant{"w", uuid.New(), time.Minute}, Lane{"EMAIL", p.Limit, []Range{p}})
 }
 
 func (m *marking) seconds(jobs []Claimed) (seconds []int) {

@@ -1,7 +1,6 @@
 package store
 
 import (
-	"fmt"
 	"strconv"
 	"strings"
 
@@ -58,7 +57,6 @@ func newExpander(name string, guards Guards) *strings.Replacer {
 		"{redrivable}", literals(guards.Redrive),
 		"{lease_expired}", leaseExpired,
 		"{operation_id}", operationID,
-		"{objection}", fmt.Sprintf("interval '%d ms'", Objection.Milliseconds()),
 	}
 	for _, n := range named {
 		pairs = append(pairs, "{"+n.name+"}", literals([]int16{n.number}))

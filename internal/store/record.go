@@ -36,14 +36,18 @@ type Retried struct {
 	Delay              time.Duration
 	Error, Class       string
 	StartedAgo, Lasted time.Duration
+	Refused            bool   // Error is an account error
+	Unanswered         bool   // the call got no response
+	ResumeOn           string // the scope in which a success ends Delay early; see ResumeJobs
 }
 
-// Released is a claim that is handed back with the attempt refunded, due now. Error is what its provider said, if that is
-// why; without, the last error stays.
+// Released is a claim that ends without using an attempt.
 type Released struct {
 	ID, Token uuid.UUID
-	Error     string
-	Delay     time.Duration
+	Error     string        // the provider's, if it was called; otherwise the last error stays
+	Refused   bool          // Error is an account error
+	Delay     time.Duration // 0 keeps the job's place in the queue
+	Subqueue  string        // moves the job, unless it is empty
 }
 
 // Batch is what one transaction records. Each id stands in it once.
@@ -132,10 +136,13 @@ var retrySQL = register(`
 with back as (
     update @notification_queue q
        set status = {pending}, next_attempt_at = r.due, last_error = r.error,
-           tried_since = coalesce(q.tried_since, q.locked_at),
+           tried_since = coalesce(q.tried_since, q.locked_at), refused_at = case when r.refused then coalesce(q.refused_at, r.now) end,
+           unanswered = case when r.unanswered then coalesce(q.unanswered, 0) + 1 else q.unanswered end,
+           resume_on = case when q.resume_on = '' then '' else r.resume_on end,
            claim_token = null, locked_by = null, locked_at = null, leased_until = null, started_at = null,
            updated_at = statement_timestamp()
-      from (select r.*, statement_timestamp() + r.delay * interval '1 microsecond' as due from unnest({arrays}) as r({columns}) offset 0) r
+      from (select r.*, statement_timestamp() as now, statement_timestamp() + r.delay * interval '1 microsecond' as due
+              from unnest({arrays}) as r({columns}) offset 0) r
      where q.id = any(array[r.id]) and q.claim_token = r.token
     returning q.id, q.redrive_count, q.attempt_count, r.class, r.error, r.started_ago, r.lasted
 ), attempt as (
@@ -152,15 +159,18 @@ select id from back`, retriedColumns.parts(2)...)
 var releaseSQL = register(`
 update @notification_queue q
    set status = {pending}, attempt_count = q.attempt_count - 1,
-       next_attempt_at = statement_timestamp() + ($3::bigint + coalesce(r.delay, 0)) * interval '1 microsecond',
+       next_attempt_at = coalesce(r.due, q.next_attempt_at), subqueue = coalesce(r.subqueue, q.subqueue),
+       refused_at = case when r.refused then coalesce(q.refused_at, r.now) when r.error is null then q.refused_at end,
        last_error = coalesce(r.error, q.last_error),
-       first_attempt_at = case when q.attempt_count = 1 and q.redrive_count = 0 and r.error is null then null else q.first_attempt_at end,
+       first_attempt_at = case when q.attempt_count = 1 and q.redrive_count = 0 and coalesce(r.error, q.last_error) is null
+                               then null else q.first_attempt_at end,
        tried_since = case when r.error is null then q.tried_since end,
        claim_token = null, locked_by = null, locked_at = null, leased_until = null, started_at = null,
        updated_at = statement_timestamp()
-  from unnest($1::uuid[], $2::uuid[], $4::text[], $5::bigint[]) as r(id, token, error, delay)
+  from (select r.*, statement_timestamp() as now, statement_timestamp() + nullif(r.delay, 0) * interval '1 microsecond' as due
+          from unnest({arrays}) as r({columns}) offset 0) r
  where q.id = any(array[r.id]) and q.claim_token = r.token
-returning q.id`)
+returning q.id`, releasedColumns.parts(1)...)
 
 // Record writes a batch in one transaction and returns the ids whose claims were still held. The others lost theirs:
 // nothing of them was written. Rows that are not where their claims left them take a second transaction; see InPart.
@@ -284,16 +294,20 @@ var retriedColumns = columns[Retried]{
 	{"class", "text", of(func(r *Retried) pgtype.Text { return text(r.Class) })},
 	{"started_ago", "bigint", of(func(r *Retried) pgtype.Int8 { return int8(micros(r.StartedAgo)) })},
 	{"lasted", "bigint", of(func(r *Retried) pgtype.Int8 { return int8(micros(r.Lasted)) })},
+	{"refused", "boolean", of(func(r *Retried) pgtype.Bool { return boolean(r.Refused) })},
+	{"unanswered", "boolean", of(func(r *Retried) pgtype.Bool { return boolean(r.Unanswered) })},
+	{"resume_on", "text", of(func(r *Retried) pgtype.Text { return optional(r.ResumeOn) })},
 }
 
 func retryArgs(batch *Batch) []any { return retriedColumns.args(batch.Retried, batch.Worker) }
 
-func releaseArgs(all []Released) []any {
-	return []any{
-		column(all, func(r *Released) pgtype.UUID { return pgUUID(r.ID) }),
-		column(all, func(r *Released) pgtype.UUID { return pgUUID(r.Token) }),
-		micros(0),
-		column(all, func(r *Released) pgtype.Text { return optional(r.Error) }),
-		column(all, func(r *Released) int64 { return micros(r.Delay) }),
-	}
+var releasedColumns = columns[Released]{
+	{"id", "uuid", of(func(r *Released) pgtype.UUID { return pgUUID(r.ID) })},
+	{"token", "uuid", of(func(r *Released) pgtype.UUID { return pgUUID(r.Token) })},
+	{"error", "text", of(func(r *Released) pgtype.Text { return optional(r.Error) })},
+	{"refused", "boolean", of(func(r *Released) pgtype.Bool { return boolean(r.Refused) })},
+	{"delay", "bigint", of(func(r *Released) pgtype.Int8 { return int8(micros(r.Delay)) })},
+	{"subqueue", "text", of(func(r *Released) pgtype.Text { return optional(r.Subqueue) })},
 }
+
+func releaseArgs(all []Released) []any { return releasedColumns.args(all) }

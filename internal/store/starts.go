@@ -17,16 +17,24 @@ with reserved as (
        set next_start = case when c.next_start - excluded.next_start > interval '10 minutes' then excluded.next_start
                              else greatest(excluded.next_start,
                                            (c.next_start at time zone 'UTC' + $2::bigint * interval '1 microsecond') at time zone 'UTC') end
+     where c.next_start is null or c.next_start - excluded.next_start
+           not between ($3::bigint - $2::bigint) * interval '1 microsecond' and interval '10 minutes'
     returning c.next_start
 )
 select (extract(epoch from r.next_start - statement_timestamp()) * 1000000)::bigint - $2 from reserved r`)
 
-// ReserveStarts gives a worker the next n starts of a channel whose rate all workers share, one every gap, and tells in how long the
-// first one is.
-func (s *Store) ReserveStarts(ctx context.Context, pool *pgxpool.Pool, channel string, n int, gap time.Duration) (time.Duration, error) {
-	var first int64
-	err := pinned(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(reserveStartsSQL), channel, micros(time.Duration(n)*gap)).QueryRow(func(row pgx.Row) error { return row.Scan(&first) })
+// ReserveStarts reserves the next n starts of a channel whose rate all workers share, gap apart, and returns the time until
+// the first. It reserves nothing if that would be longer than within.
+func (s *Store) ReserveStarts(
+	ctx context.Context, pool *pgxpool.Pool, channel string, n int, gap, within time.Duration,
+) (first time.Duration, ok bool, err error) {
+	err = pinned(ctx, pool, func(b *pgx.Batch) {
+		each(b, s.sql(reserveStartsSQL), []any{channel, micros(time.Duration(n) * gap), micros(within)}, func(row pgx.CollectableRow) error {
+			var in int64
+			err := row.Scan(&in)
+			first, ok = max(0, span(in)), true
+			return err
+		})
 	})
-	return max(0, time.Duration(first)*time.Microsecond), err
+	return first, ok, err
 }

@@ -10,6 +10,7 @@
 package store
 
 import (
+	"slices"
 	"strings"
 	"sync/atomic"
 )
@@ -45,10 +46,13 @@ type statement int
 // during package initialization.
 var registry []string
 
-// register declares a statement. parts are pairs of a placeholder and its replacement; newExpander has the placeholders
-// that every statement may use.
+// register declares a statement. parts are pairs of a placeholder and its replacement, applied in order; newExpander has
+// the placeholders that every statement may use.
 func register(text string, parts ...string) statement {
-	registry = append(registry, strings.NewReplacer(parts...).Replace(text))
+	for pair := range slices.Chunk(parts, 2) {
+		text = strings.ReplaceAll(text, pair[0], pair[1])
+	}
+	registry = append(registry, text)
 	return statement(len(registry) - 1)
 }
 

@@ -19,12 +19,10 @@ import (
 // It ends with the transaction, so PgBouncer is fine, and whoever waits for longer than turnPatience is told so (see
 // IsBusy): a process that is frozen may leave its turn unfinished, and SKIP LOCKED alone keeps claims right without any.
 //
-// The clock is read when all locks are there, as it stands beside an aggregate. The answer also names the channels whose providers
-// are in doubt, for those workers that have not found out by themselves.
+// The clock is read when all locks are there, as it stands beside an aggregate.
 var turnsSQL = register(`
 select clock_timestamp(), (extract(epoch from clock_timestamp() - statement_timestamp()) * 1000000)::bigint,
-       count(pg_advisory_xact_lock(k)), array(select c.channel from @channel_states c where c.doubted_at is not null),
-       ` + noHurrySQL + `
+       count(pg_advisory_xact_lock(k)), ` + noHurrySQL + `
   from unnest($1::bigint[]) k`)
 
 // turnPatience is how long a claim waits for its turn: never so long that no time is left to claim without one.
@@ -46,7 +44,7 @@ func (s *Store) queueTurns(ctx context.Context, b *pgx.Batch, lanes []Lane, turn
 	b.Queue(hurrySQL, strconv.FormatInt(turnPatience(ctx).Milliseconds(), 10))
 	b.Queue(s.sql(turnsSQL), keys).QueryRow(func(row pgx.Row) error {
 		var micros, locks int64
-		err := row.Scan(&turn.At, &micros, &locks, &turn.Doubted, nil)
+		err := row.Scan(&turn.At, &micros, &locks, nil)
 		turn.Waited = time.Duration(micros) * time.Microsecond
 		return err
 	})

@@ -103,5 +103,5 @@ func takeTurn(t *testing.T, s *Store, pool *pgxpool.Pool, channel string) pgx.Tx
 func claimant() Claimant { return Claimant{Worker: "w", Token: uuid.New(), Lease: time.Minute} }
 
 func turnLane(channel string) Lane {
-	return Lane{Channel: channel, Limit: 1, Probes: []Probe{{Priority: 2, Limit: 1}}}
+	return Lane{Channel: channel, Limit: 1, Ranges: []Range{{Priority: 2, Limit: 1}}}
 }

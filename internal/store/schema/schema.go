@@ -14,7 +14,7 @@ import (
 const (
 	// Version is the number of the last migration. The code runs with any schema of at least this version: migrations
 	// only add, so that the workers of the previous release go on while a new one migrates.
-	Version = 11
+	Version = 12
 	// Default is the name of the schema where none is given.
 	Default = "notifyq"
 	// VersionTable is the table, in the schema, whose only row is the version.
@@ -33,7 +33,7 @@ const (
 func Tables() []string {
 	return []string{
 		"notifications", "notification_queue", "claim_marks", "notification_outcomes", "notification_attempts", "operations",
-		"rate_limit_reservations", "outbox_events", "channel_states", "webhook_endpoints", "workers", redrives, "outcome_minutes", consoleSeals, apiKeys,
+		"rate_limit_reservations", "outbox_events", "channel_states", "webhook_endpoints", "workers", redrives, "outcome_minutes", "holds", consoleSeals, apiKeys,
 	}
 }
 

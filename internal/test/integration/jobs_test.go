@@ -188,12 +188,12 @@ type crashedClaim struct {
 func (b *bundle) crash(n int) []crashedClaim {
 	b.t.Helper()
 	token := uuid.New()
-	var probes []store.Probe
+	var probes []store.Range
 	for p := int16(3); p >= 1; p-- {
-		probes = append(probes, store.Probe{Priority: p, Limit: n})
+		probes = append(probes, store.Range{Priority: p, Limit: n})
 	}
 	lease := store.Claimant{Worker: "crashed", Token: token, Lease: time.Minute}
-	jobs, err := b.store.Claim(b.t.Context(), b.Pool, lease, store.Lane{Channel: "EMAIL", Limit: n, Probes: probes})
+	jobs, err := b.store.Claim(b.t.Context(), b.Pool, lease, store.Lane{Channel: "EMAIL", Limit: n, Ranges: probes})
 	require.NoError(b.t, err)
 	claims := make([]crashedClaim, len(jobs))
 	for i := range jobs {

@@ -15,9 +15,9 @@ func (b *bundle) claimAll(n int) ([]store.Claimed, uuid.UUID) {
 	b.t.Helper()
 	b.store.SetHints(store.HintsOn) // or rows have no place, with NOTIFYQ_TEST_HINTS=off
 	token := uuid.New()
-	probes := []store.Probe{{Priority: 3, Limit: n}, {Priority: 2, Limit: n}, {Priority: 1, Limit: n}}
+	probes := []store.Range{{Priority: 3, Limit: n}, {Priority: 2, Limit: n}, {Priority: 1, Limit: n}}
 	jobs, err := b.store.Claim(b.t.Context(), b.Pool, store.Claimant{Worker: "w", Token: token, Lease: time.Minute},
-		store.Lane{Channel: "EMAIL", Limit: n, Probes: probes})
+		store.Lane{Channel: "EMAIL", Limit: n, Ranges: probes})
 	require.NoError(b.t, err)
 	require.Len(b.t, jobs, n)
 	return jobs, token

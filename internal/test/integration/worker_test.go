@@ -422,7 +422,7 @@ func TestClaimHandsEachJobToOneWorker(t *testing.T) {
 			ready.Wait()
 			for {
 				got, err := b.store.Claim(t.Context(), b.Pool, store.Claimant{Worker: "w", Token: uuid.New(), Lease: time.Minute},
-					store.Lane{Channel: "EMAIL", Limit: 5, Probes: []store.Probe{{Priority: 2, Limit: 5}}})
+					store.Lane{Channel: "EMAIL", Limit: 5, Ranges: []store.Range{{Priority: 2, Limit: 5}}})
 				if err != nil {
 					t.Errorf("claim: %v", err)
 					return
@@ -459,7 +459,7 @@ func TestClaimPassesOverLockedJobs(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	got, err := b.store.Claim(ctx, b.Pool, store.Claimant{Worker: "w", Token: uuid.New(), Lease: time.Minute},
-		store.Lane{Channel: "EMAIL", Limit: 10, Probes: []store.Probe{{Priority: 2, Limit: 10}}})
+		store.Lane{Channel: "EMAIL", Limit: 10, Ranges: []store.Range{{Priority: 2, Limit: 10}}})
 	require.NoError(t, err)
 	var claimed []uuid.UUID
 	for _, j := range got {
@@ -475,7 +475,7 @@ func TestWorkerDoesNotKeepAliveWhatItsNamesakeHeld(t *testing.T) {
 	id := b.schedule()
 	token := uuid.New()
 	_, err := b.store.Claim(t.Context(), b.Pool, store.Claimant{Worker: "W1", Token: token, Lease: time.Minute},
-		store.Lane{Channel: "EMAIL", Limit: 1, Probes: []store.Probe{{Priority: 2, Limit: 1}}})
+		store.Lane{Channel: "EMAIL", Limit: 1, Ranges: []store.Range{{Priority: 2, Limit: 1}}})
 	require.NoError(t, err)
 	c := accepting()
 	cfg := b.config(c)

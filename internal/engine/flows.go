@@ -1,0 +1,200 @@
+package engine
+
+import (
+	"container/list"
+	"slices"
+	"time"
+
+	"github.com/notifyq/notifyq/internal/policy/breaker"
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+const (
+	// surveyEvery is how often a backlog is searched for new flows when nothing wakes the worker.
+	surveyEvery = 500 * time.Millisecond
+	// Within these gaps, surveys take one part in surveyShare of the time.
+	minSurveyGap = 20 * time.Millisecond
+	maxSurveyGap = 10 * time.Second
+	surveyShare  = 10
+	// maxFlows bounds the memory of one level. Further flows are added as others drain.
+	maxFlows = 100_000
+	// skimCost is the pause per job moved to a subqueue, while that turns up nothing else. It keeps a backlog that is all for
+	// one failing destination from loading the database.
+	skimCost = time.Millisecond
+)
+
+// flows is the flows of one level that are known to have due jobs. They are tracked only while the level has a backlog or
+// its lane a restriction.
+type flows struct {
+	round    list.List // of *tenantFlows, next to be served first
+	byTenant map[string]*tenantFlows
+	byName   map[store.Flow]*flow
+
+	stale       bool        // new jobs may have become due since the last survey
+	cursor      *store.Flow // of an unfinished survey
+	surveys     int
+	surveyedAt  time.Time
+	surveyAfter time.Time
+}
+
+type tenantFlows struct {
+	name    string
+	flows   []*flow
+	element *list.Element
+}
+
+type flow struct {
+	store.DueFlow
+	traits breaker.Traits
+	tenant *tenantFlows
+	mark   store.Mark
+	seen   int // the survey that last found it
+	// skimmed is how many jobs of the last claim moved to subqueues, if most did. The next claim asks for twice as many
+	// extra, to reach the jobs behind them.
+	skimmed   int
+	restUntil time.Time
+}
+
+func (fs *flows) len() int { return len(fs.byName) }
+
+// tenants yields the tenants in round-robin order.
+func (fs *flows) tenants(yield func(*tenantFlows) bool) {
+	for e := fs.round.Front(); e != nil && yield(e.Value.(*tenantFlows)); e = e.Next() {
+	}
+}
+
+// add returns the named flow. A new tenant joins the end of the round.
+func (fs *flows) add(name store.Flow) *flow {
+	f := fs.byName[name]
+	if f == nil {
+		if fs.byName == nil {
+			fs.byName, fs.byTenant = make(map[store.Flow]*flow), make(map[string]*tenantFlows)
+		}
+		t := fs.byTenant[name.Tenant]
+		if t == nil {
+			t = &tenantFlows{name: name.Tenant}
+			t.element, fs.byTenant[t.name] = fs.round.PushBack(t), t
+		}
+		f = &flow{DueFlow: store.DueFlow{Flow: name}, traits: breaker.TraitsOfFlow(name), tenant: t}
+		fs.byName[name], t.flows = f, append(t.flows, f)
+	}
+	f.seen = fs.surveys
+	return f
+}
+
+func (fs *flows) remove(f *flow) {
+	t := f.tenant
+	delete(fs.byName, f.Flow)
+	if t.flows = slices.DeleteFunc(t.flows, func(o *flow) bool { return o == f }); len(t.flows) == 0 {
+		fs.round.Remove(t.element)
+		delete(fs.byTenant, t.name)
+	}
+}
+
+// served moves a flow and its tenant to the end of their rounds.
+func (fs *flows) served(f *flow) {
+	moveToEnd(f.tenant.flows, f)
+	fs.round.MoveToBack(f.tenant.element)
+}
+
+// sweep removes the flows that were last seen before the given survey.
+func (fs *flows) sweep(survey int) {
+	for _, f := range fs.byName {
+		if f.seen < survey {
+			fs.remove(f)
+		}
+	}
+}
+
+// byFlow reports whether a priority is claimed flow by flow. Otherwise it is claimed in order of due time, which is cheaper.
+func (l *lane) byFlow(priority int) bool {
+	n := l.levels[priority].flows.len()
+	return n > 1 || (n == 1 && l.breaker.Restricted())
+}
+
+func (l *lane) needsSurvey(priority int, now time.Time) bool {
+	lv := &l.levels[priority]
+	if lv.filled || lv.flows.len() > 0 {
+		return lv.flows.stale || lv.flows.cursor != nil || now.Sub(lv.flows.surveyedAt) >= surveyEvery
+	}
+	return lv.flows.stale && l.breaker.Restricted()
+}
+
+// survey is a search for the flows of one level.
+type survey struct {
+	lane     *lane
+	priority int
+	from     *store.Flow
+}
+
+func (b *board) surveysDue(now time.Time) (due []survey) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, l := range b.lanes {
+		for p := high; p >= low && !b.stalled; p-- {
+			if fs := &l.levels[p].flows; l.needsSurvey(p, now) && !now.Before(fs.surveyAfter) {
+				if fs.stale = false; fs.cursor == nil {
+					fs.surveys++
+				}
+				due = append(due, survey{l, p, fs.cursor})
+			}
+		}
+	}
+	return due
+}
+
+func (b *board) surveyed(s survey, found store.Survey, sent, now time.Time) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	lv := &s.lane.levels[s.priority]
+	fs := &lv.flows
+	first := int(b.random() * float64(len(found.Flows))) // so that workers do not follow each other round
+	for i := range found.Flows {
+		if due := found.Flows[(first+i)%len(found.Flows)]; fs.len() < maxFlows || fs.byName[due.Flow] != nil {
+			fs.add(due.Flow).Newest = due.Newest
+		}
+	}
+	if fs.cursor = found.Next; fs.cursor == nil {
+		fs.sweep(fs.surveys)
+	}
+	if fs.len() == 0 && fs.cursor == nil {
+		lv.filled, lv.credit = false, 0
+	}
+	fs.surveyedAt, fs.surveyAfter = now, now.Add(min(max(minSurveyGap, (surveyShare-1)*now.Sub(sent)), maxSurveyGap))
+}
+
+// noteSkimmed finds the flows whose front consists mostly of jobs that belong in a subqueue.
+func (l *lane) noteSkimmed(jobs, surplus []*Job, now time.Time) {
+	if len(surplus) == 0 {
+		return
+	}
+	type count struct{ all, moved int }
+	counts := make(map[*flow]count)
+	for _, j := range jobs {
+		f := l.levels[j.Priority].flows.add(j.storedFlow())
+		c := counts[f]
+		if c.all++; j.state == ended && j.moveTo != "" {
+			c.moved++
+		}
+		counts[f] = c
+	}
+	for f, c := range counts {
+		if 2*c.moved > c.all {
+			f.skimmed = c.moved
+		}
+		if c.moved == c.all && f.Subqueue == "" && now.Sub(l.sync.healthyAt) > peakFor && jobs[0].Priority < high {
+			f.restUntil = now.Add(time.Duration(c.moved) * skimCost)
+		}
+	}
+}
+
+// rewind makes the next claim find a job that was released to its old place.
+func (l *lane) rewind(j *Job) {
+	lv, mark := &l.levels[j.Priority], j.mark().Before()
+	if f := lv.flows.add(j.flow()); f.mark.After(mark) {
+		f.mark = mark
+	}
+	if lv.more = true; lv.mark.After(mark) {
+		lv.mark = mark
+	}
+}

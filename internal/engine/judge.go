@@ -1,0 +1,132 @@
+package engine
+
+import (
+	"time"
+
+	"github.com/notifyq/notifyq/internal/policy/breaker"
+)
+
+// verdict is what the end of a call changed on the board.
+type verdict struct {
+	breaker.Verdict
+	events  []breaker.Event
+	surplus []*Job
+}
+
+// judge reports a call to the breaker.
+func (b *board) judge(j *Job, r *Result, now time.Time) (v verdict) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	l, call := j.lane, j.call(now)
+	if !j.slow {
+		l.speed.add(now.Sub(j.startedAt), now)
+	}
+	l.breaker.Timed(&call, r.Class == ClassSent)
+	switch r.Class {
+	case ClassSent:
+		if j.moveTo == "" && j.Subqueue == "" {
+			l.sync.healthyAt = now
+		}
+		l.breaker.Succeeded(&call)
+	case ClassPermanent:
+	default:
+		f := breaker.Failure{Cause: r.cause(), Scope: r.Scope, Wait: r.RetryAfter}
+		if j.RefusedFor != 0 {
+			f.RefusedAt = j.claimedAt.Add(-j.RefusedFor)
+		}
+		v.Verdict = l.breaker.Failed(&call, f)
+	}
+	v.events, v.surplus = l.breaker.Events(), b.recheck(l, now)
+	return v
+}
+
+func (r *Result) cause() breaker.Cause {
+	switch {
+	case r.Throttled:
+		return breaker.Throttled
+	case r.Unanswered:
+		return breaker.Unanswered
+	case r.Class == ClassMisconfigured:
+		return breaker.Misconfigured
+	case r.Class == ClassUnavailable:
+		return breaker.Unavailable
+	}
+	return breaker.Failing
+}
+
+// decide turns the result of a call into an outcome.
+func (e *Engine) decide(j *Job, r Result) {
+	now := time.Now()
+	v := e.board.judge(j, &r, now)
+	r.CircuitOpen, r.SinceClaim = v.Held, now.Sub(j.claimedAt)
+	r.Refunded = (r.Class == ClassMisconfigured && !v.Blamed) || (r.Class == ClassUnavailable && v.Held)
+	o := outcome{job: j, kind: sent, result: r, ended: now}
+	if r.Class != ClassSent {
+		o.decision = e.cfg.Decide(j, r, j.Tried(now), e.cfg.Random())
+		switch {
+		case r.Refunded:
+			o.kind, o.why = released, "provider "+string(r.Class)
+		case o.decision.Retry:
+			o.kind = retried
+		default:
+			o.kind = finished
+		}
+	}
+	if o.decision.Resumable && !j.Resumed {
+		e.board.mu.Lock()
+		o.resumeOn = j.lane.breaker.ResumeOn(j.traits, j.startedAt.Add(-j.TriedFor), o.decision.LastCall)
+		e.board.mu.Unlock()
+	}
+	e.report(j.lane, v.events)
+	e.releaseSurplus(v.surplus)
+	e.record(o)
+}
+
+// report logs changes of circuits. It names no tenant, destination or error text, which may be personal; the job does.
+func (e *Engine) report(l *lane, events []breaker.Event) {
+	for _, ev := range events {
+		log := e.log.With("jobId", ev.Job, "channel", l.Channel, "scope", breaker.KindName(ev.Kind))
+		switch {
+		case ev.Change == breaker.Closed && ev.Wide:
+			log.Info("provider.recovered")
+		case ev.Change == breaker.Closed:
+			log.Info("circuit.closed")
+		case ev.Change == breaker.Confirmed:
+			log.Warn("provider.stopped")
+		case ev.Cause == breaker.Misconfigured:
+			log.Error("provider.misconfigured", "pauseMs", ev.Cooldown.Milliseconds())
+		case ev.Change == breaker.Opened && ev.Wide:
+			log.Warn("provider.doubted", "class", classOf(ev.Cause), "pauseMs", ev.Cooldown.Milliseconds())
+		case ev.Change == breaker.Opened:
+			log.Warn("circuit.opened", "cause", ev.Cause)
+		}
+	}
+	if len(events) > 0 {
+		e.board.nudge()
+		e.cfg.CircuitChanged()
+	}
+}
+
+func classOf(cause breaker.Cause) Class {
+	switch cause {
+	case breaker.Unanswered:
+		return ClassTimeout
+	case breaker.Unavailable:
+		return ClassUnavailable
+	default:
+		return ClassTransient
+	}
+}
+
+// whySurplus is the reason of routine releases, which are logged only at debug level.
+const whySurplus = "not starting soon"
+
+// releaseSurplus releases jobs that will not start soon.
+func (e *Engine) releaseSurplus(jobs []*Job) { e.release(jobs, whySurplus) }
+
+// release returns jobs that hold no slot to their places in the queue.
+func (e *Engine) release(jobs []*Job, why string) {
+	for _, j := range jobs {
+		e.record(outcome{job: j, kind: released, why: why})
+	}
+}

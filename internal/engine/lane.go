@@ -1,0 +1,208 @@
+package engine
+
+import (
+	"slices"
+	"time"
+
+	"github.com/notifyq/notifyq/internal/base/timing"
+	"github.com/notifyq/notifyq/internal/policy/breaker"
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// Priorities, as they are stored.
+const (
+	low = iota + 1
+	normal
+	high
+)
+
+// lane is one channel's part of the board.
+type lane struct {
+	LaneConfig
+	share     share
+	slack     time.Duration // how long an admission stays valid; 0: no recipient limit applies
+	needLease time.Duration // see leaseToStart
+	margin    time.Duration // see startMargin
+	clock     *timing.Clock
+
+	levels    [high + 1]level // by priority
+	tenants   map[string]*tenantLoad
+	slots     []*Job // starting and running
+	slow      int    // slots taken by slow calls
+	waiting   int
+	claimed   int // on the board, or promised
+	handedOff int // room promised to handoffs
+	abandoned int // calls that ignored their context and have not returned
+
+	backlog   int // priority at which the last claim left startable jobs behind; 0: none
+	lastClaim time.Time
+	lowTurn   bool      // LOW comes before NORMAL in the next use of LowShare
+	urgentAt  time.Time // when HIGH jobs were last known to be in use
+
+	held       held
+	deliveries rateCounter
+	speed      speed
+	pace       pacer
+	breaker    *breaker.Breaker
+	version    int // of the breaker, when the waiting jobs were last checked
+	sync       laneSync
+	tallies    tallies // not guarded by the board's lock
+}
+
+// level is one priority of a lane.
+type level struct {
+	groups  []*group // in round-robin order
+	byFlow  map[store.Flow]*group
+	waiting int
+	credit  float64 // starts owed to lower priorities; see Config.LowShare
+	demand  peak    // slots wanted by jobs that are not slow
+
+	more     bool // the queue may have due jobs
+	filled   bool // the last claim got all it asked for
+	mark     store.Mark
+	markedAt time.Time // by the database's clock
+	flows    flows
+}
+
+// group is the waiting jobs of one flow.
+type group struct {
+	fifo
+	flow store.Flow
+}
+
+// probeSubqueue keeps probes from waiting behind other jobs. No stored subqueue has this name.
+const probeSubqueue = "#"
+
+// tenantLoad counts one tenant's jobs in a lane.
+type tenantLoad struct {
+	jobs, running int
+	waiting       [high + 1]int
+}
+
+func newLane(cfg Config, lc LaneConfig) *lane {
+	l := &lane{
+		LaneConfig: lc,
+		share:      newShare(cfg, lc),
+		slack:      slackOf(cfg.Limits, lc.Channel),
+		needLease:  leaseToStart(cfg.Lease, lc),
+		margin:     startMargin(cfg.Lease, lc),
+		clock:      cfg.Clock,
+		tenants:    make(map[string]*tenantLoad),
+		pace:       pacer{rate: lc.RatePerSecond, shared: lc.RateShared},
+	}
+	l.breaker = breaker.New(breaker.Config{Cooldown: cfg.Pauses, Concurrency: l.share.runMost, Random: cfg.Random, Disabled: cfg.DisableBreaker})
+	for p := low; p <= high; p++ {
+		l.levels[p] = level{byFlow: make(map[store.Flow]*group), more: true}
+	}
+	return l
+}
+
+// stuck reports whether the provider has ignored the context of so many calls that no more are made. Each one holds a
+// goroutine and whatever the provider holds.
+func (l *lane) stuck() bool { return l.abandoned >= 4*l.share.runMost }
+
+// wake notes that any priority may have new due jobs.
+func (l *lane) wake() {
+	for p := low; p <= high; p++ {
+		l.levels[p].more, l.levels[p].flows.stale = true, true
+	}
+}
+
+// mayHaveDue reports whether the queue may have due jobs for l.
+func (l *lane) mayHaveDue() bool {
+	return l.levels[low].mayHaveDue() || l.levels[normal].mayHaveDue() || l.levels[high].mayHaveDue()
+}
+
+func (lv *level) mayHaveDue() bool { return lv.more || lv.flows.len() > 0 }
+
+func (l *lane) attach(j *Job) {
+	load := l.tenants[j.Tenant]
+	if load == nil {
+		load = new(tenantLoad)
+		l.tenants[j.Tenant] = load
+	}
+	j.lane, j.load = l, load
+	load.jobs++
+	l.claimed++
+}
+
+func (l *lane) detach(j *Job) {
+	l.claimed--
+	if j.load.jobs--; j.load.jobs == 0 {
+		delete(l.tenants, j.Tenant)
+	}
+}
+
+// push puts j behind the waiting jobs of its flow.
+func (l *lane) push(j *Job) {
+	lv, flow := &l.levels[j.Priority], j.flow()
+	if j.probe {
+		flow.Subqueue = probeSubqueue
+	}
+	g := lv.byFlow[flow]
+	if g == nil {
+		g = &group{flow: flow}
+		lv.byFlow[flow], lv.groups = g, append(lv.groups, g)
+	}
+	g.push(j)
+	j.state, j.group = waiting, g
+	l.countWaiting(j, 1)
+}
+
+// take removes a waiting job, and moves its flow to the end of the round.
+func (l *lane) take(j *Job) {
+	lv, g := &l.levels[j.Priority], j.group
+	g.remove(j)
+	j.state, j.group = ended, nil
+	l.countWaiting(j, -1)
+	if moveToEnd(lv.groups, g); g.len() == 0 {
+		lv.groups = slices.Delete(lv.groups, len(lv.groups)-1, len(lv.groups))
+		delete(lv.byFlow, g.flow)
+	}
+}
+
+func (l *lane) countWaiting(j *Job, n int) {
+	l.waiting += n
+	l.levels[j.Priority].waiting += n
+	j.load.waiting[j.Priority] += n
+}
+
+// takeWhile removes jobs from the front of each flow while they match, highest priority first.
+func (l *lane) takeWhile(match func(*Job) bool) (jobs []*Job) {
+	for p := high; p >= low; p-- {
+		for _, g := range slices.Clone(l.levels[p].groups) {
+			for g.len() > 0 && match(g.front()) {
+				jobs = append(jobs, g.front())
+				l.take(g.front())
+			}
+		}
+	}
+	return jobs
+}
+
+func (l *lane) takeAll() []*Job { return l.takeWhile(func(*Job) bool { return true }) }
+
+// top returns the highest priority that waits, or 0.
+func (l *lane) top() int {
+	p := high
+	for p > 0 && l.levels[p].waiting == 0 {
+		p--
+	}
+	return p
+}
+
+// gate checks a job against the breaker.
+func (l *lane) gate(j *Job, now time.Time) breaker.Gate {
+	gate := l.breaker.Gate(j.traits, j.Priority == high, now)
+	if j.probe {
+		return breaker.Gate{Slow: gate.Slow}
+	}
+	return gate
+}
+
+func moveToEnd[T comparable](s []T, v T) {
+	if i := slices.Index(s, v); i >= 0 {
+		copy(s[i:], s[i+1:])
+		s[len(s)-1] = v
+	}
+}

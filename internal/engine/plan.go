@@ -1,0 +1,212 @@
+package engine
+
+import (
+	"slices"
+	"time"
+
+	"github.com/notifyq/notifyq/internal/policy/breaker"
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+const (
+	// claimSize bounds a claim, because other workers wait for its lock.
+	claimSize = 2000
+	// maxTenantsPerClaim bounds the index descents of a claim.
+	maxTenantsPerClaim = 200
+	// urgentExtra is how many HIGH jobs a full lane may claim in search of one that qualifies for the HIGH slot.
+	urgentExtra = 4
+)
+
+// lanePlan is one lane's part of a claim.
+type lanePlan struct {
+	store.Lane
+	lane    *lane
+	full    bool // ignore the marks, to find jobs that committed late
+	probing bool
+}
+
+// plan decides what to claim and reserves room for it. Every plan must be passed to claimed or claimFailed.
+func (b *board) plan(now time.Time, full bool) (plans []lanePlan) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.draining || b.stalled {
+		return nil
+	}
+	b.fitBatch(now)
+	b.divide(func(l *lane, limit int) int {
+		p := lanePlan{Lane: store.Lane{Channel: l.Channel}, lane: l, full: full}
+		if b.planLane(&p, min(limit, claimSize), now); p.Limit == 0 {
+			return 0
+		}
+		if p.Signals = now.Sub(l.sync.signalsAt) >= signalsEvery; p.Signals {
+			l.sync.signalsAt = now
+		}
+		l.lastClaim = now
+		b.promise(l, p.Limit)
+		plans = append(plans, p)
+		return p.Limit
+	})
+	return plans
+}
+
+func (b *board) promise(l *lane, jobs int) {
+	l.claimed += jobs
+	b.promised += jobs
+}
+
+func (b *board) planLane(p *lanePlan, limit int, now time.Time) {
+	l := p.lane
+	if len(l.sync.probes) > 0 {
+		p.probing, p.Ranges, p.Limit = true, l.sync.probes[:1], 1
+		l.sync.probes = l.sync.probes[1:]
+		return
+	}
+	// Claim in batches, not job by job as room comes free, but often enough to find an urgent job.
+	if a := b.allowance(l, max(l.top(), low), now); a.room < a.want && now.Sub(l.lastClaim) < min(b.poll, rateWindow) &&
+		min(limit, a.room) < min(claimSize, (min(l.share.claimMost, a.want)+1)/2) {
+		return
+	}
+	if b.lowShare > 0 && b.planLowShare(p, limit, now) {
+		return
+	}
+	b.planLevels(p, []int{high, normal, low}, limit, func(priority int) *allowance { return b.allowance(l, priority, now) })
+}
+
+// planLevels adds ranges for priorities in the given order. It stops at the first that is claimed by flow: if those flows
+// run short, the room belongs to that priority's other flows.
+func (b *board) planLevels(p *lanePlan, priorities []int, limit int, allow func(priority int) *allowance) {
+	l, worthwhile := p.lane, false
+	for _, priority := range priorities {
+		a, lv := allow(priority), &l.levels[priority]
+		forUrgentSlot := a.room <= 0 && priority == high && b.urgentSlotIsFree(a)
+		if forUrgentSlot {
+			a.room, a.slow = 1, 0
+		}
+		a.room = min(max(a.room, 0), limit)
+		if l.byFlow(priority) {
+			if p.addFlows(a, limit, forUrgentSlot) {
+				worthwhile = true
+				break
+			}
+			if a.room > 0 && l.backlog == priority {
+				l.backlog = 0
+			}
+		} else if a.room > 0 && (!forUrgentSlot || lv.waiting == 0) {
+			// From here on, a wake-up is newer than what the claim sees.
+			worthwhile, lv.more = worthwhile || lv.mayHaveDue(), false
+			p.add(store.Range{Priority: int16(priority), Low: lv.mark, LowSince: lv.markedAt, Limit: a.room})
+			p.Limit = max(p.Limit, a.room)
+		}
+	}
+	if !worthwhile {
+		p.Ranges, p.Limit = nil, 0
+	}
+}
+
+func (b *board) urgentSlotIsFree(a *allowance) bool {
+	l := a.lane
+	free := b.freeFor(l, high, a.now)
+	return free.urgent > free.general && l.levels[high].waiting < min(a.want+urgentExtra, l.pace.within(horizon, a.now))
+}
+
+// planLowShare claims for the priorities below a backlog when they will soon be owed a start.
+func (b *board) planLowShare(p *lanePlan, limit int, now time.Time) bool {
+	l := p.lane
+	for top := high; top > low; top-- {
+		lv := &l.levels[top]
+		owed := int(lv.credit + b.lowShare/(1-b.lowShare)*float64(lv.waiting))
+		lower := l.lower(top)
+		if !lv.filled || owed < 1 || slices.ContainsFunc(lower, func(p int) bool { return l.levels[p].waiting > 0 }) {
+			continue
+		}
+		b.planLevels(p, lower, limit, func(priority int) *allowance {
+			a := b.allowance(l, priority, now)
+			a.room = min(owed, a.want)
+			return a
+		})
+		if p.Limit > 0 {
+			l.lowTurn = !l.lowTurn
+			return true
+		}
+	}
+	return false
+}
+
+func (p *lanePlan) add(r store.Range) {
+	if p.full {
+		r.Low, r.LowSince = store.Mark{}, time.Time{}
+	}
+	p.Ranges = append(p.Ranges, r)
+}
+
+// turn is a tenant that may be claimed for.
+type turn struct {
+	flows []*flow
+	load  tenantLoad
+}
+
+// addFlows shares the room among the next tenants of the round, so that all have equally many jobs waiting. It lists more
+// tenants than fit, because other workers may have drained some; the statement stops when it has enough.
+func (p *lanePlan) addFlows(a *allowance, limit int, newFlowsOnly bool) (added bool) {
+	turns, total, extra := a.nextTenants(newFlowsOnly), a.room, 0
+	for _, t := range turns {
+		total += t.load.waiting[a.priority]
+	}
+	for _, t := range turns {
+		quota := min(a.room, max(ceilDiv(total, len(turns))-t.load.waiting[a.priority], 0))
+		for i, f := range t.flows {
+			n := a.take(f.traits, a.gate(f), ceilDiv(quota, len(t.flows)-i))
+			if quota -= n; n+f.skimmed > 0 {
+				p.add(store.Range{Priority: int16(a.priority), Flow: &f.Flow, Low: f.mark, Limit: n + 2*f.skimmed})
+				added, extra = true, extra+2*f.skimmed
+			}
+		}
+	}
+	if added {
+		p.Limit = min(max(p.Limit, a.room+extra), limit)
+	}
+	return added
+}
+
+// nextTenants returns the next tenants of the round whose flows may start a job, the least busy first.
+func (a *allowance) nextTenants(newFlowsOnly bool) (turns []turn) {
+	l, lv := a.lane, &a.lane.levels[a.priority]
+	if a.room == 0 && !l.breaker.Restricted() {
+		return nil
+	}
+	for t := range lv.flows.tenants {
+		var next turn
+		for _, f := range t.flows {
+			if (f.skimmed > 0 || (a.room > 0 && (!newFlowsOnly || lv.byFlow[f.Flow] == nil))) && a.allows(f) {
+				next.flows = append(next.flows, f)
+			}
+		}
+		if len(next.flows) == 0 {
+			continue
+		}
+		if load := l.tenants[t.name]; load != nil {
+			next.load = *load
+		}
+		if turns = append(turns, next); len(turns) >= min(2*a.room+maxCompared, maxTenantsPerClaim) {
+			break
+		}
+	}
+	slices.SortStableFunc(turns, func(x, y turn) int {
+		return x.load.running + x.load.waiting[a.priority] - y.load.running - y.load.waiting[a.priority]
+	})
+	return turns
+}
+
+func (a *allowance) gate(f *flow) breaker.Gate {
+	return a.lane.breaker.Gate(f.traits, a.priority == high, a.now)
+}
+
+func (a *allowance) allows(f *flow) bool {
+	gate := a.gate(f)
+	if a.now.Before(f.restUntil) || (gate.Slow && a.slow <= 0) {
+		return false
+	}
+	return !gate.Restricted || a.budget.Left(f.traits, a.priority == high) > 0
+}
+
+func ceilDiv(a, b int) int { return (a + b - 1) / b }

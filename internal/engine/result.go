@@ -1,0 +1,65 @@
+package engine
+
+import (
+	"time"
+
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// Result is what an attempt came to.
+type Result struct {
+	Class      Class
+	ProviderID string
+	Error      string // clean: valid UTF-8, no NUL, bounded
+	RetryAfter time.Duration
+	Scope      store.ScopeKind // as the provider stated it, or breaker.ScopeMessage; 0: unknown
+	Throttled  bool            // the provider rate-limited the call
+	Unanswered bool            // the request may have been sent, and no response came
+
+	// The engine sets the rest.
+	CircuitOpen bool
+	Refunded    bool // the failure is not the job's fault, and uses no attempt
+	SinceClaim  time.Duration
+}
+
+// recorded is the class of an attempt that counts.
+func (r *Result) recorded() Class {
+	switch r.Class {
+	case ClassMisconfigured:
+		return ClassPermanent // Claimed.Blamed counts these
+	case ClassUnavailable:
+		return ClassTransient
+	default:
+		return r.Class
+	}
+}
+
+// Class sorts results. The words are those of notification_attempts.class, but for ClassSent, ClassMisconfigured and
+// ClassUnavailable.
+type Class string
+
+// The classes.
+const (
+	ClassSent          Class = "sent"
+	ClassTransient     Class = "transient"
+	ClassPermanent     Class = "permanent"
+	ClassAmbiguous     Class = "ambiguous"
+	ClassMisconfigured Class = "misconfigured"
+	ClassUnavailable   Class = "unavailable"
+	ClassTimeout       Class = "timeout"
+	ClassPanic         Class = "panic"
+)
+
+// RetryPolicy decides what follows a failed attempt of a job that has been failing for tried. random is in [0, 1).
+type RetryPolicy func(job *Job, r Result, tried time.Duration, random float64) Decision
+
+// Decision is what follows an attempt that was not accepted: back to wait for Delay, or the end in Status.
+type Decision struct {
+	Retry     bool
+	Delay     time.Duration
+	Status    int16
+	Reason    string
+	LogEvent  string
+	Resumable bool // Delay spaces out unanswered calls, and a success may end it
+	LastCall  bool // one more unanswered call ends the job
+}

@@ -1,0 +1,277 @@
+package engine
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"flag"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/notifyq/notifyq/internal/base/timing"
+	"github.com/notifyq/notifyq/internal/policy/breaker"
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// The simulator runs real engines (claimer, board, breaker, rates and retry policy) from one goroutine on synctest's clock,
+// so a seed always gives the same run. It replaces the database, the provider and the goroutines. It has no recipient
+// limits, leases or crashes.
+
+// DefaultRetryPolicy is set by the external test package, which may import the root package.
+var DefaultRetryPolicy RetryPolicy
+
+const (
+	simTimeout   = 10 * time.Second
+	simRoundTrip = 3 * time.Millisecond
+	simSample    = 100 * time.Millisecond
+)
+
+// simConfig describes a fleet.
+type simConfig struct {
+	workers, concurrency int
+	channels             []string
+	rate                 float64 // of the first channel, for the fleet
+	sharedRate           bool
+	lowShare             float64
+}
+
+// simProvider returns the result and duration of a call.
+type simProvider func(worker int, j *simJob) (Result, time.Duration)
+
+type simCall struct {
+	job *simJob
+	at  time.Duration
+}
+
+type simFleet struct {
+	simConfig
+	simQueue
+	t        *testing.T
+	random   *rand.Rand
+	start    time.Time
+	events   simEvents
+	provider simProvider
+	fleet    []*simWorker
+	all      []*simJob
+	watched  []*simJob // due and not yet called
+	calls    []simCall
+}
+
+type simWorker struct {
+	*Engine
+	roundAt  time.Time
+	outcomes []outcome
+	running  []*Job
+	freedAt  map[string]time.Time // by channel
+}
+
+type simEvent struct {
+	at time.Duration
+	do func()
+}
+
+// simEvents is sorted latest first.
+type simEvents []simEvent
+
+func (s *simFleet) now() time.Duration { return time.Since(s.start) }
+
+func (s *simFleet) after(d time.Duration, do func()) {
+	at := s.now() + d
+	i, _ := slices.BinarySearchFunc(s.events, at, func(e simEvent, at time.Duration) int { return cmp.Compare(at, e.at) })
+	s.events = slices.Insert(s.events, i, simEvent{at, do})
+}
+
+// run stops at the given time, or earlier when every job has ended.
+func (s *simFleet) run(until time.Duration) {
+	for s.live > 0 && s.now() < until {
+		e := s.events[len(s.events)-1]
+		s.events = s.events[:len(s.events)-1]
+		time.Sleep(e.at - s.now())
+		e.do()
+	}
+}
+
+// newSimFleet must be called inside a synctest bubble.
+func newSimFleet(t *testing.T, seed uint64, cfg simConfig, provider simProvider) *simFleet {
+	s := &simFleet{simConfig: cfg, t: t, random: rand.New(rand.NewPCG(seed, 1)), start: time.Now(), provider: provider}
+	s.simQueue = simQueue{channels: make(map[string]*simChannel), jobs: make(map[uuid.UUID]*simJob)}
+	var lanes []LaneConfig
+	for _, name := range cfg.channels {
+		s.simQueue.channels[name] = &simChannel{}
+		lanes = append(lanes, LaneConfig{Channel: name, Timeout: simTimeout, Concurrency: cfg.concurrency})
+	}
+	if lanes[0].RatePerSecond, lanes[0].RateShared = cfg.rate, cfg.sharedRate; !cfg.sharedRate {
+		lanes[0].RatePerSecond /= float64(cfg.workers)
+	}
+	for i := range cfg.workers {
+		w := &simWorker{freedAt: make(map[string]time.Time), Engine: New(Config{
+			Logger: s.logger(), ID: strconv.Itoa(i), Lanes: lanes, Concurrency: cfg.concurrency, BatchSize: max(100, cfg.concurrency), BatchMost: 10_000,
+			LowShare: cfg.lowShare, UrgentSlot: true, PollInterval: time.Second, Lease: 5 * time.Minute,
+			Decide: DefaultRetryPolicy, CircuitChanged: func() {}, Random: s.random.Float64, Pauses: breaker.Usual,
+		})}
+		w.calls, w.claimer.queue = context.Background(), &s.simQueue
+		w.launch, w.record = func(j *Job) { s.call(i, j) }, func(o outcome) { s.record(w, o) }
+		s.fleet = append(s.fleet, w)
+		s.poll(w)
+	}
+	return s
+}
+
+var simTrace = flag.Bool("sim.trace", false, "print the simulator's calls and the workers' logs")
+
+func (s *simFleet) logger() *slog.Logger {
+	if *simTrace {
+		return slog.New(slog.NewTextHandler(s.t.Output(), nil))
+	}
+	return slog.New(slog.DiscardHandler)
+}
+
+func (s *simFleet) poll(w *simWorker) {
+	w.board.wantMore()
+	s.settle(w)
+	s.after(timing.Jitter(time.Second, s.random.Float64()), func() { s.poll(w) })
+}
+
+// settle schedules the claimer's next round if the board has asked for one.
+func (s *simFleet) settle(w *simWorker) {
+	select {
+	case <-w.board.kick:
+		s.round(w, time.Now().Add(timing.Jitter(simRoundTrip, s.random.Float64())))
+	default:
+	}
+}
+
+func (s *simFleet) round(w *simWorker, at time.Time) {
+	if at.IsZero() || (!w.roundAt.IsZero() && !at.Before(w.roundAt)) {
+		return
+	}
+	w.roundAt = at
+	s.after(time.Until(at), func() {
+		if w.roundAt.Equal(at) {
+			w.roundAt = time.Time{}
+			next := w.claimer.round(context.Background())
+			s.settle(w)
+			s.round(w, next)
+		}
+	})
+}
+
+func (s *simFleet) record(w *simWorker, o outcome) {
+	if w.outcomes = append(w.outcomes, o); len(w.outcomes) > 1 {
+		return
+	}
+	s.after(simRoundTrip, func() {
+		_, _ = w.recorder.write(context.Background(), w.outcomes)
+		w.board.recorded(w.outcomes)
+		w.outcomes = w.outcomes[:0]
+		s.settle(w)
+	})
+}
+
+func (s *simFleet) call(worker int, j *Job) {
+	w, row := s.fleet[worker], s.jobs[j.ID]
+	if w.running = append(w.running, j); len(w.running) > s.concurrency {
+		s.t.Fatalf("%d calls run at Concurrency %d", len(w.running), s.concurrency)
+	}
+	row.firstCall, row.calls = cmp.Or(row.firstCall, time.Now()), row.calls+1
+	s.calls = append(s.calls, simCall{row, s.now()})
+	result, took := s.provider(worker, row)
+	if result.Unanswered {
+		row.copies++
+	}
+	if *simTrace {
+		w.log.Info("call", "to", fmt.Sprint(j.Channel, "/", j.Tenant, "/", j.Recipient), "priority", j.Priority, "probe", j.probe,
+			"waited", time.Since(row.due), "result", result.Class, "took", took, "running", len(w.running))
+	}
+	s.after(took, func() {
+		w.running, w.freedAt[j.Channel] = slices.DeleteFunc(w.running, func(o *Job) bool { return o == j }), time.Now()
+		if next := w.conclude(j, result); next != nil {
+			s.call(worker, next)
+		}
+		s.settle(w)
+	})
+}
+
+// newJob returns a job for schedule.
+func (s *simFleet) newJob(channel, tenant, recipient string, priority int16) *simJob {
+	j := &simJob{Claimed: store.Claimed{Channel: channel, Tenant: tenant, Recipient: recipient, Priority: priority, MaxAttempts: 1000}}
+	s.all = append(s.all, j)
+	binary.BigEndian.PutUint64(j.ID[8:], uint64(len(s.all)))
+	s.jobs[j.ID] = j
+	s.live++
+	return j
+}
+
+// schedule inserts jobs at a time and notifies the workers.
+func (s *simFleet) schedule(at time.Duration, jobs ...*simJob) {
+	s.after(at-s.now(), func() {
+		for _, j := range jobs {
+			if j.due, j.NextAttemptAt = time.Now(), time.Now(); j.code {
+				j.expires = j.due.Add(5 * time.Minute)
+			}
+			s.put(j)
+		}
+		if len(jobs) == 1 {
+			if s.watched = append(s.watched, jobs[0]); len(s.watched) == 1 {
+				s.after(simSample, s.sample)
+			}
+		}
+		for _, w := range s.fleet {
+			w.board.wantMore()
+			s.settle(w)
+		}
+	})
+}
+
+// sample measures how long single jobs wait for running calls, which the targets exclude.
+func (s *simFleet) sample() {
+	s.watched = slices.DeleteFunc(s.watched, func(j *simJob) bool { return j.calls > 0 })
+	for _, j := range s.watched {
+		if !slices.ContainsFunc(s.fleet, func(w *simWorker) bool { return s.hadSlot(w, j) }) {
+			j.blocked += simSample
+		}
+	}
+	if len(s.watched) > 0 {
+		s.after(simSample, s.sample)
+	}
+}
+
+// hadSlot applies the documented slot rules independently of the board.
+func (s *simFleet) hadSlot(w *simWorker, j *simJob) bool {
+	free, traits := s.concurrency-len(w.running), breaker.TraitsOf(j.Tenant, j.Recipient)
+	for _, channel := range s.simConfig.channels {
+		idle := !slices.ContainsFunc(w.running, func(o *Job) bool { return o.Channel == channel })
+		if idle && channel != j.Channel && s.concurrency >= len(s.simConfig.channels) {
+			free--
+		}
+	}
+	rival := slices.ContainsFunc(w.running, func(o *Job) bool {
+		return o.Priority == high && o.Tenant == j.Tenant && o.traits.Destination == traits.Destination
+	})
+	if s.concurrency >= 5 && (j.Priority < high || rival) {
+		free--
+	}
+	return free > 0 || (free == 0 && time.Since(w.freedAt[j.Channel]) <= simSample)
+}
+
+// waited returns how long a job waited for its first call, apart from waiting for running calls.
+func (j *simJob) waited() time.Duration {
+	return max(cmp.Or(j.firstCall, time.Now()).Sub(j.due)-j.blocked, 0)
+}
+
+// count returns the number of matching calls that started in a period.
+func (s *simFleet) count(from, to time.Duration, match func(*simJob) bool) (n int) {
+	for _, c := range s.calls {
+		if c.at >= from && c.at < to && match(c.job) {
+			n++
+		}
+	}
+	return n
+}

@@ -1,0 +1,261 @@
+package engine
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sort"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// simJob is a job's row, and what the simulator observed of it.
+type simJob struct {
+	store.Claimed
+	due, expires, triedSince, refusedAt, updatedAt time.Time
+	tried, pending                                 bool
+	resumeOn                                       string
+
+	code, broken    bool // a login code; a message that a fault of scope "message" affects
+	firstCall, sent time.Time
+	blocked         time.Duration // of the wait for firstCall, spent with every usable slot taken
+	calls, copies   int
+	ended           string // the reason, if it ended unsent
+}
+
+func (j *simJob) mark() store.Mark { return store.Mark{At: j.NextAttemptAt, ID: j.ID} }
+func (j *simJob) flow() store.Flow { return store.Flow{Tenant: j.Tenant, Subqueue: j.Subqueue} }
+
+func (j *simJob) expired() bool { return !j.expires.IsZero() && !j.expires.After(time.Now()) }
+
+// simIndex is pending jobs in order of due time.
+type simIndex []*simJob
+
+func (x simIndex) after(m store.Mark) int {
+	return sort.Search(len(x), func(i int) bool { return x[i].mark().After(m) })
+}
+
+func (x simIndex) due() simIndex { return x[:x.after(store.Mark{At: time.Now(), ID: uuid.Max})] }
+
+func (x simIndex) with(j *simJob) simIndex { return slices.Insert(x, x.after(j.mark()), j) }
+
+func (x simIndex) without(j *simJob) simIndex {
+	i := x.after(j.mark()) - 1
+	copy(x[1:], x[:i])
+	return x[1:]
+}
+
+type simLevel struct {
+	all    simIndex
+	flows  []store.Flow
+	byFlow map[store.Flow]simIndex
+}
+
+type simHold struct {
+	store.Hold
+	probes                             int
+	since, probeAt, retryAt, expiresAt time.Time
+}
+
+type simChannel struct {
+	levels    [high + 1]simLevel
+	holds     []*simHold
+	resumable []*simJob
+	urgent    bool
+	nextStart time.Time
+}
+
+// simQueue implements the store's statements in memory. It has no shared claim marks, locks or failures.
+type simQueue struct {
+	channels map[string]*simChannel
+	jobs     map[uuid.UUID]*simJob
+	live     int
+	released int // without a call
+}
+
+func (q *simQueue) put(j *simJob) {
+	lv := &q.channels[j.Channel].levels[j.Priority]
+	if lv.byFlow == nil {
+		lv.byFlow = make(map[store.Flow]simIndex)
+	}
+	if _, ok := lv.byFlow[j.flow()]; !ok {
+		lv.flows = append(lv.flows, j.flow())
+	}
+	lv.all, lv.byFlow[j.flow()] = lv.all.with(j), lv.byFlow[j.flow()].with(j)
+	j.pending, j.updatedAt = true, time.Now()
+}
+
+func (q *simQueue) take(j *simJob) {
+	lv := &q.channels[j.Channel].levels[j.Priority]
+	lv.all, lv.byFlow[j.flow()], j.pending = lv.all.without(j), lv.byFlow[j.flow()].without(j), false
+}
+
+func since(t time.Time) time.Duration {
+	if t.IsZero() {
+		return 0
+	}
+	return time.Since(t)
+}
+
+func (q *simQueue) ClaimInTurn(_ context.Context, _ *pgxpool.Pool, _ store.Claimant, lanes ...store.Lane) (rows []store.Claimed, turn store.Turn, _ error) {
+	turn.At = time.Now()
+	for _, l := range lanes {
+		c, left := q.channels[l.Channel], l.Limit
+		if l.Signals {
+			turn.Signals = append(turn.Signals, store.Signals{Channel: l.Channel, Held: len(c.holds) > 0, Resumable: len(c.resumable) > 0, Urgent: c.urgent})
+		}
+		for _, r := range l.Ranges {
+			index := c.levels[r.Priority].all
+			if r.Flow != nil {
+				index = c.levels[r.Priority].byFlow[*r.Flow]
+			}
+			index = index[index.after(r.Low):].due()
+			for _, j := range slices.Clone(index[:min(len(index), r.Limit, left)]) {
+				if q.take(j); j.expired() {
+					j.ended = "expired"
+					q.live--
+					continue
+				}
+				j.AttemptCount++
+				j.TriedFor, j.RefusedFor, j.ExpiresIn = since(j.triedSince), since(j.refusedAt), -since(j.expires)
+				rows, left = append(rows, j.Claimed), left-1
+			}
+		}
+	}
+	return rows, turn, nil
+}
+
+func (q *simQueue) Record(_ context.Context, _ *pgxpool.Pool, b *store.Batch) ([]uuid.UUID, error) {
+	now := time.Now()
+	failed := func(j *simJob, refused bool, delay time.Duration) {
+		if j.tried, j.NextAttemptAt, j.refusedAt = true, now.Add(delay), cmp.Or(j.refusedAt, now); !refused {
+			j.refusedAt = time.Time{}
+		}
+	}
+	q.live -= len(b.Sent) + len(b.Ended)
+	for _, r := range b.Sent {
+		q.jobs[r.ID].sent = now
+	}
+	for _, r := range b.Ended {
+		q.jobs[r.ID].ended = r.Reason
+	}
+	for _, r := range b.Retried {
+		j := q.jobs[r.ID]
+		failed(j, r.Refused, r.Delay)
+		j.triedSince = cmp.Or(j.triedSince, now.Add(-r.StartedAgo))
+		if r.Refused {
+			j.Blamed++
+		}
+		if r.Unanswered {
+			j.Unanswered++
+		}
+		if j.resumeOn = r.ResumeOn; j.resumeOn != "" {
+			q.channels[j.Channel].resumable = append(q.channels[j.Channel].resumable, j)
+		}
+		q.put(j)
+	}
+	for _, r := range b.Released {
+		j := q.jobs[r.ID]
+		if j.AttemptCount--; r.Error != "" {
+			failed(j, r.Refused, r.Delay)
+			j.triedSince = time.Time{}
+		} else {
+			q.released++
+		}
+		j.Subqueue = cmp.Or(r.Subqueue, j.Subqueue)
+		q.put(j)
+	}
+	return nil, nil
+}
+
+func (q *simQueue) Survey(_ context.Context, _ *pgxpool.Pool, channel string, priority int16, _ *store.Flow) (found store.Survey, _ error) {
+	lv := &q.channels[channel].levels[priority]
+	if len(lv.all.due()) == 0 {
+		return found, nil
+	}
+	for _, f := range lv.flows {
+		if due := lv.byFlow[f].due(); len(due) > 0 {
+			found.Flows = append(found.Flows, store.DueFlow{Flow: f, Newest: due[len(due)-1].NextAttemptAt})
+		}
+	}
+	return found, nil
+}
+
+func (q *simQueue) Candidates(_ context.Context, _ *pgxpool.Pool, channel string, ranges []store.Range) (found []store.Candidate, _ error) {
+	for _, r := range ranges {
+		due := q.channels[channel].levels[r.Priority].byFlow[*r.Flow].due()
+		if len(due) > 2*r.Limit {
+			due = slices.Concat(due[:r.Limit], due[len(due)-r.Limit:])
+		}
+		for _, j := range due {
+			found = append(found, store.Candidate{Flow: *r.Flow, Mark: j.mark(), Priority: j.Priority, Recipient: j.Recipient, Tried: j.tried})
+		}
+	}
+	return found, nil
+}
+
+func (q *simQueue) SyncHolds(_ context.Context, _ *pgxpool.Pool, channel string, changes store.HoldChanges) (open []store.Hold, grants []store.ProbeGrant, _ error) {
+	c, now := q.channels[channel], time.Now()
+	find := func(list []store.Hold, h *simHold) int {
+		return slices.IndexFunc(list, func(o store.Hold) bool { return o.Open && o.Scope == h.Scope })
+	}
+	c.holds = slices.DeleteFunc(c.holds, func(h *simHold) bool { return !h.expiresAt.After(now) || find(changes.Closed, h) >= 0 })
+	for _, h := range changes.Opened {
+		if h.Open && !slices.ContainsFunc(c.holds, func(o *simHold) bool { return o.Scope == h.Scope }) {
+			c.holds = append(c.holds, &simHold{Hold: h, since: now, probeAt: now, expiresAt: now, retryAt: now.Add(h.RetryIn)})
+		}
+	}
+	written := slices.Concat(changes.Opened, changes.Renewed)
+	for _, h := range c.holds {
+		if i := find(written, h); i >= 0 {
+			h.probeAt = now.Add(max(written[i].ProbeIn, h.probeAt.Sub(now)))
+			h.expiresAt = now.Add(max(written[i].ExpiresIn, h.expiresAt.Sub(now)))
+		}
+		h.Wide = h.Wide && (changes.SucceededAgo == 0 || now.Sub(h.since) <= changes.SucceededAgo)
+		if i := find(changes.Probing, h); i >= 0 && !h.probeAt.After(now) {
+			g := store.ProbeGrant{Scope: h.Scope, Retry: !h.retryAt.After(now), Round: h.probes, At: now}
+			if h.probeAt, h.probes = now.Add(changes.Probing[i].ProbeIn), h.probes+1; g.Retry {
+				h.retryAt, h.Cooldowns = now.Add(changes.Probing[i].RetryIn), h.Cooldowns+1
+			}
+			grants = append(grants, g)
+		}
+		h.ProbeIn = h.probeAt.Sub(now)
+		open = append(open, h.Hold)
+	}
+	return open, grants, nil
+}
+
+func (q *simQueue) ResumeJobs(_ context.Context, _ *pgxpool.Pool, channel string, successes []store.Success) (n int, _ error) {
+	c := q.channels[channel]
+	c.resumable = slices.DeleteFunc(c.resumable, func(j *simJob) bool {
+		proves := func(s store.Success) bool { return s.Scope == j.resumeOn && time.Since(j.updatedAt) > s.StartedAgo }
+		if j.pending && slices.ContainsFunc(successes, proves) {
+			q.take(j)
+			j.NextAttemptAt = time.Now().Add(min(0, time.Until(j.NextAttemptAt)))
+			j.Resumed, j.resumeOn = j.resumeOn != store.AnySuccess, ""
+			q.put(j)
+			n++
+		}
+		return j.resumeOn == "" || !j.sent.IsZero()
+	})
+	return n, nil
+}
+
+func (q *simQueue) MarkUrgent(_ context.Context, _ *pgxpool.Pool, channel string) error {
+	q.channels[channel].urgent = true
+	return nil
+}
+
+func (q *simQueue) ReserveStarts(_ context.Context, _ *pgxpool.Pool, channel string, n int, gap, within time.Duration) (time.Duration, bool, error) {
+	c := q.channels[channel]
+	first := max(0, time.Until(c.nextStart))
+	if first >= within {
+		return 0, false, nil
+	}
+	c.nextStart = time.Now().Add(first + time.Duration(n)*gap)
+	return first, true, nil
+}

@@ -1,0 +1,134 @@
+package engine
+
+import (
+	"cmp"
+	"flag"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+var (
+	simDays = flag.Int("sim.days", 30, "how many days TestGeneratedDays simulates")
+	simSeed = flag.Uint64("sim.seed", 1, "the seed of the first day")
+)
+
+// For 10,000 days: go test ./internal/engine -run TestGeneratedDays -v -timeout 0 -sim.days 10000
+func TestGeneratedDays(t *testing.T) {
+	t.Parallel()
+	simulateDays(t, *simSeed, *simDays)
+}
+
+// measure collects one figure over all days.
+type measure []observation
+
+type observation struct {
+	value float64
+	seed  uint64
+}
+
+func (m *measure) add(d *simDay, value float64) { *m = append(*m, observation{value, d.seed}) }
+
+func (m measure) quantile(q float64) float64 { return m[int(q*float64(len(m)-1))].value }
+
+// simReport holds the figures that the targets are about.
+type simReport struct{ codes, delays, refusedLoss, slowLoss, probes, releases measure }
+
+func simulateDays(t *testing.T, first uint64, days int) {
+	var r simReport
+	for seed := first; seed < first+uint64(days); seed++ {
+		d := newSimDay(seed)
+		var healthy *simFleet
+		synctest.Test(t, func(t *testing.T) { healthy = d.play(t, false) })
+		synctest.Test(t, func(t *testing.T) { r.add(t, &d, d.play(t, true), healthy) })
+	}
+	for _, target := range []struct {
+		name       string
+		values     measure
+		p99, worst float64
+	}{
+		{"seconds until a code starts", r.codes, 2, 10},
+		{"seconds by which the fault delays a healthy job", r.delays, 10, 10},
+		{"throughput lost next to refusals or throttling", r.refusedLoss, 0.2, 0.2},
+		{"throughput lost next to slow or hanging calls", r.slowLoss, 0.6, 0.6},
+		{"calls per second into a failing scope", r.probes, 3, 5},
+		{"releases per job", r.releases, 3, 10},
+	} {
+		m := target.values
+		if len(m) == 0 {
+			continue
+		}
+		slices.SortStableFunc(m, func(a, b observation) int { return cmp.Compare(a.value, b.value) })
+		worst := m[len(m)-1]
+		t.Logf("%s: n=%d p50=%.2f p90=%.2f p99=%.2f p99.9=%.2f max=%.2f (seed %d)",
+			target.name, len(m), m.quantile(0.5), m.quantile(0.9), m.quantile(0.99), m.quantile(0.999), worst.value, worst.seed)
+		if m.quantile(0.99) > target.p99 || worst.value > target.worst {
+			t.Errorf("want p99 <= %v and max <= %v; the worst days:%s", target.p99, target.worst, m.worstDays(8))
+		}
+	}
+}
+
+func (m measure) worstDays(n int) string {
+	var text strings.Builder
+	seen := make(map[uint64]bool)
+	for _, o := range slices.Backward(m) {
+		if !seen[o.seed] && len(seen) < n {
+			seen[o.seed] = true
+			fmt.Fprintf(&text, "\n%.2f %v", o.value, newSimDay(o.seed))
+		}
+	}
+	return text.String()
+}
+
+func (r *simReport) add(t *testing.T, d *simDay, s, healthy *simFleet) {
+	for i, j := range s.all {
+		// An account error is final for a job whose tenant succeeds meanwhile.
+		blamed := j.ended == "refused" && d.fault == "misconfigured" && slices.Contains([]string{"message", "recipient", "destination"}, d.scope)
+		if (j.sent.IsZero() && !blamed) || j.copies > 5 {
+			t.Errorf("job %d is unsent (%s) after %d calls: %v", i, j.ended, j.calls, d)
+			break
+		}
+		r.addWait(d, s, j, healthy.all[i])
+	}
+	r.releases.add(d, float64(s.released)/float64(len(s.all)+100*d.workers))
+	if (d.fault == "error" || d.fault == "misconfigured") && d.load == "saturated" && d.scope != "message" && d.scope != "worker" {
+		r.probes.add(d, float64(s.count(settled, faultEnd, d.affects))/(faultEnd-settled).Seconds())
+	}
+	if d.load == "saturated" && (d.scope == "tenant" || d.scope == "destination") {
+		r.addThroughput(d, s, healthy)
+	}
+}
+
+func (r *simReport) addWait(d *simDay, s *simFleet, j, unfaulted *simJob) {
+	due := j.due.Sub(s.start)
+	refusedLogin := d.stated && d.fault == "misconfigured" && d.scope == "provider" // probed only after each cooldown
+	switch {
+	case d.affects(j) && d.scope != "worker" && (due < faultEnd || refusedLogin):
+	case d.campaign == high && (j.Tenant == "t0" || !j.code): // it waits among healthy HIGH jobs
+	case j.code:
+		r.codes.add(d, j.waited().Seconds())
+	case d.scope == "message" && j.Priority <= d.campaign && (!d.sorted || d.load == "saturated" || d.slows()):
+		// Failures with no common attribute may cost a call each.
+	case due != faultStart && !d.affects(j) && unfaulted.calls > 0 && unfaulted.waited() < 5*time.Second: // throughput covers the backlog
+		r.delays.add(d, (j.waited() - unfaulted.waited()).Seconds())
+	}
+}
+
+// addThroughput compares the rate of unaffected calls, while they have a backlog, with that of all calls on the healthy day.
+func (r *simReport) addThroughput(d *simDay, s, healthy *simFleet) {
+	const until = settled + 8*time.Second
+	unaffected := func(j *simJob) bool { return !d.affects(j) }
+	if s.count(until, time.Hour, func(j *simJob) bool { return unaffected(j) && j.due.Sub(s.start) == faultStart }) < int(d.capacity()) {
+		return
+	}
+	loss := 1 - float64(s.count(settled, until, unaffected))/float64(healthy.count(settled, until, func(*simJob) bool { return true }))
+	switch {
+	case !d.slows():
+		r.refusedLoss.add(d, loss)
+	case d.concurrency > len(d.channels): // a single slot cannot be shared
+		r.slowLoss.add(d, loss)
+	}
+}

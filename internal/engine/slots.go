@@ -1,0 +1,256 @@
+package engine
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/notifyq/notifyq/internal/policy/breaker"
+)
+
+// A free slot goes to the highest priority, then to the channel and the tenant with the fewest running calls, then in turn.
+// Three kinds of slot are kept free, because a call that has taken one cannot be interrupted:
+//
+//   - one for each channel;
+//   - one for a HIGH job whose tenant and destination have no HIGH call running;
+//   - up to an equal share for fast jobs, while slow ones compete with them.
+
+const (
+	// minUrgentConcurrency is the concurrency from which a slot for HIGH jobs is affordable.
+	minUrgentConcurrency = 5
+	// maxCompared bounds the search for the least busy tenant.
+	maxCompared = 16
+)
+
+// freeSlots counts the slots that a lane may take: any of its jobs, and a job that qualifies for the HIGH slot.
+type freeSlots struct{ general, urgent int }
+
+func (b *board) freeFor(l *lane, priority int, now time.Time) freeSlots {
+	worker, own := b.concurrency-b.active, l.share.runMost-len(l.slots)
+	guaranteed, inUse := min(worker, l.share.runLeast-len(l.slots)), false
+	for _, o := range b.lanes {
+		if inUse = inUse || o.urgentInUse(now); o != l {
+			worker -= max(0, o.share.runLeast-len(o.slots))
+		}
+	}
+	urgent := min(worker, own)
+	if b.urgentSlot && inUse && b.concurrency >= minUrgentConcurrency {
+		worker--
+	}
+	if b.urgentSlot && l.share.runMost >= minUrgentConcurrency && l.urgentInUse(now) {
+		own--
+	}
+	general := min(worker, own, b.fairShare(l, priority, now)-len(l.slots))
+	return freeSlots{general: max(general, guaranteed, 0), urgent: max(urgent, guaranteed, 0)}
+}
+
+func (l *lane) urgentInUse(now time.Time) bool {
+	return !l.urgentAt.IsZero() && now.Sub(l.urgentAt) < urgentMemory
+}
+
+// fairShare returns how many slots l may hold while faster channels have a backlog. Without this limit, it would keep
+// every slot that they leave free for a moment between two claims.
+func (b *board) fairShare(l *lane, priority int, now time.Time) int {
+	rivals, need := 0, 0
+	for _, o := range b.lanes {
+		if o == l || o.backlog < priority || o.stuck() {
+			continue
+		}
+		theirs := o.callTime(now)
+		if (l.slow > 0 && o.slow == 0) || l.callTime(now) > 4*max(theirs, 10*time.Millisecond) {
+			rivals++
+			need += min(o.share.runMost, o.pace.slotsNeeded(theirs))
+		}
+	}
+	return b.concurrency - min(need, b.concurrency*rivals/(rivals+1))
+}
+
+// slowRoom returns how many more slow calls l may have if it gets free more slots.
+func (l *lane) slowRoom(priority, free int, now time.Time) int {
+	capacity, fast := len(l.slots)+free, 0
+	for p := priority; p <= high; p++ {
+		fast += l.levels[p].demand.value(now)
+	}
+	kept := min(fast, (capacity+1)/2, capacity-1)
+	return capacity - max(kept, 0) - l.slow
+}
+
+// next takes the job to start now, if there is one and a slot for it. direct is true if it can skip the starter.
+func (b *board) next(now time.Time) (j *Job, direct bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.pop(now)
+}
+
+func (b *board) pop(now time.Time) (best *Job, direct bool) {
+	if b.draining || b.active >= b.concurrency {
+		return nil, false
+	}
+	for _, l := range b.lanes {
+		if l.waiting == 0 || l.stuck() || !l.pace.ready(now) {
+			continue
+		}
+		var j *Job
+		for p := l.top(); p >= low && j == nil; p-- {
+			j = b.choose(l, p, now)
+		}
+		if j != nil && (best == nil || cmp.Or(cmp.Compare(best.Priority, j.Priority), len(l.slots)-len(best.lane.slots)) < 0) {
+			best = j
+		}
+	}
+	if best == nil {
+		return nil, false
+	}
+	if b.lowShare > 0 {
+		best = b.shareWithLower(best, now)
+	}
+	b.takeSlot(best, now)
+	if direct = !best.needsStarter(now); direct {
+		best.begin(now)
+	}
+	return best, direct
+}
+
+// choose returns the job of one lane and priority that should start next, or nil if none may.
+func (b *board) choose(l *lane, priority int, now time.Time) (best *Job) {
+	if l.levels[priority].waiting == 0 {
+		return nil
+	}
+	free, compared := b.freeFor(l, priority, now), 0
+	if free.urgent == 0 || (free.general == 0 && priority < high) {
+		return nil
+	}
+	for _, g := range l.levels[priority].groups {
+		j := g.front()
+		gate := l.gate(j, now)
+		needsUrgentSlot := free.general == 0 || (gate.Slow && l.slowRoom(priority, free.general, now) <= 0)
+		if gate.Open || gate.Wait || (needsUrgentSlot && !l.qualifies(j, gate)) {
+			continue
+		}
+		if j.slow = gate.Slow; best == nil || j.load.running < best.load.running {
+			best = j
+		}
+		if compared++; best.load.running == 0 || compared == maxCompared {
+			break
+		}
+	}
+	return best
+}
+
+// qualifies reports whether j may take the HIGH slot. A HIGH campaign does not qualify by going to many destinations or
+// coming from many tenants.
+func (l *lane) qualifies(j *Job, gate breaker.Gate) bool {
+	if j.Priority != high {
+		return false
+	}
+	var related *breaker.Traits
+	for _, o := range l.slots {
+		tenant := o.traits.Tenant == j.traits.Tenant
+		destination := o.traits.Destination == j.traits.Destination
+		switch {
+		case o.Priority != high || (!tenant && (!destination || j.traits.Destination == "")):
+		case tenant && destination, gate.Slow, j.probe:
+			return false
+		case o.slow: // its scope is known, and j is not in it
+		case related == nil:
+			related = &o.traits
+		case related.Tenant != o.traits.Tenant || related.Destination != o.traits.Destination:
+			return false
+		}
+	}
+	return true
+}
+
+// shareWithLower returns j, or a job of a lower priority if j's priority owes it a start. Only a priority's own backlog
+// runs up such a debt, so a single HIGH job never waits for it.
+func (b *board) shareWithLower(j *Job, now time.Time) *Job {
+	l := j.lane
+	if l.levels[j.Priority].credit >= 1 {
+		for _, p := range l.lower(int(j.Priority)) {
+			if lower := b.choose(l, p, now); lower != nil {
+				j = lower
+				break
+			}
+		}
+	}
+	for p := int(j.Priority) + 1; p <= high; p++ {
+		l.levels[p].credit = max(l.levels[p].credit-1, -1)
+	}
+	lv, earned := &l.levels[j.Priority], b.lowShare/(1-b.lowShare)
+	if lv.waiting > 1 || lv.filled {
+		lv.credit = min(lv.credit+earned, 1+earned+b.lowShare*float64(lv.waiting))
+	} else {
+		lv.credit = 0
+	}
+	return j
+}
+
+// lower lists the priorities below one, in the order in which they get the next share.
+func (l *lane) lower(priority int) []int {
+	switch {
+	case priority < high:
+		return []int{low}[:priority-low]
+	case l.lowTurn:
+		return []int{low, normal}
+	}
+	return []int{normal, low}
+}
+
+func (b *board) takeSlot(j *Job, now time.Time) {
+	l := j.lane
+	l.take(j)
+	if len(l.slots) == l.slow {
+		l.speed.progress = now
+	}
+	j.state, j.slot, j.slotAt, l.slots = starting, len(l.slots), now, append(l.slots, j)
+	j.load.running++
+	if j.slow {
+		l.slow++
+	}
+	if b.active++; b.active == 1 {
+		signal(b.busy)
+	}
+	l.pace.take(now)
+	l.breaker.Acquire(j.traits, now)
+	moveToEnd(b.lanes, l)
+}
+
+func (b *board) returnSlot(j *Job) {
+	l, called := j.lane, j.state == running
+	last := l.slots[len(l.slots)-1]
+	l.slots[j.slot], last.slot = last, j.slot
+	l.slots = slices.Delete(l.slots, len(l.slots)-1, len(l.slots))
+	j.state = ended
+	j.load.running--
+	if j.slow {
+		l.slow--
+	}
+	if !called {
+		l.pace.refund()
+	}
+	l.breaker.Release(j.traits, j.slotAt, called)
+	if b.active--; b.draining && b.active == 0 {
+		close(b.idle)
+	}
+}
+
+// peak is the largest value of the last peakFor.
+type peak struct {
+	n  int
+	at time.Time
+}
+
+const peakFor = 3 * time.Second
+
+func (p *peak) value(now time.Time) int {
+	if now.Sub(p.at) > peakFor {
+		return 0
+	}
+	return p.n
+}
+
+func (p *peak) note(n int, now time.Time) {
+	if n >= p.n || now.Sub(p.at) > peakFor/2 {
+		p.n, p.at = n, now
+	}
+}

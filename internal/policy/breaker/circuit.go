@@ -1,0 +1,250 @@
+package breaker
+
+import (
+	"slices"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// Cause is why a call failed, and why a scope is held back. The values are stored and reported.
+type Cause string
+
+// The causes.
+const (
+	Failing       Cause = "failing"
+	Unanswered    Cause = "unanswered"
+	Misconfigured Cause = "misconfigured"
+	Unavailable   Cause = "unavailable"
+	Throttled     Cause = "throttled"
+)
+
+// ScopeMessage is the stated scope of a failure that concerns only one job.
+const ScopeMessage store.ScopeKind = -1
+
+// Failure describes a failed call.
+type Failure struct {
+	Cause     Cause
+	Scope     store.ScopeKind // as the provider stated it; 0: unknown
+	Wait      time.Duration   // as the provider asked
+	RefusedAt time.Time       // when the job's run of account errors began; zero if this is not part of one
+}
+
+// account reports whether the failure by its nature concerns more than one destination.
+func (f *Failure) account() bool { return f.Cause == Misconfigured || f.Cause == Unavailable }
+
+// Verdict is what a failure means for its job.
+type Verdict struct {
+	Held   bool // the job is in an open circuit
+	Blamed bool // an account error is the job's own fault
+}
+
+const (
+	// openAfter is how many consecutive failures open a circuit. With three, a list with 30 % bad recipients would open
+	// it every 50 calls.
+	openAfter = 10
+	// Calls that fail at the same moment may share one broken connection, so a run must also last.
+	minFailing   = time.Second
+	minThrottled = 10 * time.Second
+	// maxFalseAlarms bounds how often openAfter is doubled.
+	maxFalseAlarms = 7
+	// A provider's wait applies to the whole scope up to these limits. They are short where the scope is a guess.
+	maxStatedWait   = time.Hour
+	maxInferredWait = time.Minute
+	// MaxHeldBackoff caps the backoff of a job in an open circuit, so that it is due soon after the circuit closes.
+	MaxHeldBackoff = 2 * time.Minute
+	// idleAfter is how long a circuit stays open when it has no jobs left to hold back.
+	idleAfter = 10 * time.Second
+)
+
+type circuit struct {
+	failures  evidence
+	succeeded time.Time // start of the latest successful call
+	// falseAlarms counts openings that ended within the first cooldown. Such failures have no scope in common, and holding
+	// back only delays the good jobs among them.
+	falseAlarms int
+	ramp        ramp
+
+	open     bool
+	wide     bool // see store.Hold
+	strict   bool // HIGH jobs are held too, although none has failed
+	cause    Cause
+	job      uuid.UUID
+	openedAt time.Time
+	waitEnd  time.Time // no probe before
+	idleAt   time.Time
+	sharing
+}
+
+// holds lets HIGH jobs pass until one has failed: a campaign's failures say little about login codes.
+func (c *circuit) holds(urgent bool) bool {
+	return c.open && (!urgent || c.strict || c.failures.urgent)
+}
+
+// Succeeded records a successful call.
+func (b *Breaker) Succeeded(c *Call) {
+	b.successes.add(c)
+	b.fleet.succeeded(c)
+	for s := range b.known(c.Traits) {
+		s.throttle.succeeded(c.Ended)
+		k := &s.circuit
+		stale := c.Started.Before(k.failures.since.Add(-minFailing)) || c.Ended.Before(k.waitEnd)
+		if k.open && !c.Started.After(k.openedAt) && stale {
+			continue
+		}
+		if k.open {
+			b.close(s, c)
+		}
+		k.failures, k.aloneUntil, k.succeeded = evidence{}, time.Time{}, latest(k.succeeded, c.Started)
+	}
+}
+
+func (b *Breaker) close(s *state, c *Call) {
+	k := &s.circuit
+	k.open, k.job = false, c.Job
+	if c.Ended.Sub(k.openedAt) < b.cfg.Cooldown.First {
+		k.falseAlarms = min(k.falseAlarms+1, maxFalseAlarms)
+	} else {
+		k.falseAlarms, k.ramp = 0, ramp{since: c.Ended}
+	}
+	b.fleet.close(s.Scope)
+	b.emit(Closed, s, 0)
+}
+
+// Failed records a failed call. Permanent errors are not reported: they say nothing about other jobs.
+func (b *Breaker) Failed(c *Call, f Failure) (v Verdict) {
+	held := b.holder(c.Traits, false)
+	if f.Cause == Misconfigured {
+		v.Blamed = b.successes.blame(c, &f) && (held == nil || held.Kind < store.ScopeTenant)
+	}
+	suspects := b.suspects(c, f.Scope)
+	if f.Cause == Throttled {
+		b.throttled(suspects, c, &f)
+	}
+	var widest *state
+	for _, s := range suspects {
+		k := &s.circuit
+		switch {
+		case held != nil && s.Kind > held.Kind && f.Scope == 0: // already explained
+		case c.Started.Before(k.succeeded) && c.Ended.Sub(c.Started) > minFailing: // it hung from before the recovery
+		case v.Blamed && slices.Contains(k.failures.jobs, c.key()):
+		case k.open:
+			b.failedAgain(s, c, &f)
+		default:
+			k.failures.add(c)
+			if (held == nil || s.Kind > held.Kind) && b.shouldOpen(s, c, &f) {
+				widest = s
+			}
+		}
+	}
+	v.Held = held != nil
+	if widest != nil && b.restrict(widest) {
+		b.open(widest, c, &f)
+		v.Held = true
+	}
+	return v
+}
+
+// holder returns the widest open circuit that holds t, or nil.
+func (b *Breaker) holder(t Traits, urgent bool) (widest *state) {
+	for s := range b.known(t) {
+		if s.circuit.holds(urgent) {
+			widest = s
+		}
+	}
+	return widest
+}
+
+func (b *Breaker) shouldOpen(s *state, c *Call, f *Failure) bool {
+	e, floor := &s.circuit.failures, f.Scope
+	if floor == 0 && f.account() {
+		floor = store.ScopeTenant
+	}
+	calls, lasted := openAfter<<s.circuit.falseAlarms, c.Ended.Sub(e.since)
+	switch {
+	case b.fleet.isOpen(s.Scope):
+		return true
+	case !e.spans(s.Kind, floor, spread, spread):
+		return false
+	case f.statedWait():
+		return true
+	case f.account() && floor >= store.ScopeTenant && b.successes.latest.IsZero():
+		return true // nothing has ever worked
+	case f.Cause == Misconfigured && f.Scope == store.ScopeProvider:
+		return e.calls >= spread // repeated logins can lock the account
+	case f.Cause == Misconfigured && floor >= store.ScopeRoute:
+		return e.calls >= calls
+	case f.Cause == Throttled:
+		return e.calls >= calls && lasted >= minThrottled && len(e.jobs) >= spread
+	case f.Wait > 0 && f.Scope == 0:
+		calls *= 10 // RetryAfter is usually about one job
+	}
+	return e.calls >= calls && lasted >= minFailing && (len(e.jobs) >= spread || f.account())
+}
+
+// statedWait reports whether the provider asked a whole scope to pause. A second or less only lowers the rate.
+func (f *Failure) statedWait() bool {
+	return f.Wait > time.Second && (f.Scope > store.ScopeRecipient || (f.Scope == store.ScopeRecipient && f.Cause == Throttled))
+}
+
+func (b *Breaker) open(s *state, c *Call, f *Failure) {
+	k := &s.circuit
+	k.open, k.openedAt, k.waitEnd, k.ramp = true, c.Ended, time.Time{}, ramp{}
+	k.wide = s.Kind == store.ScopeProvider || (f.Scope == 0 || f.Scope == store.ScopeProvider) && !b.successes.latest.After(k.failures.since)
+	k.sharing = sharing{aloneUntil: k.aloneUntil, probeAt: c.Ended.Add(b.probeEvery())}
+	if k.alone(c.Ended) {
+		k.probeAt = c.Ended.Add(b.cooldown(k))
+	}
+	b.extend(k, c, f)
+	b.emit(Opened, s, b.cooldown(k))
+}
+
+func (b *Breaker) failedAgain(s *state, c *Call, f *Failure) {
+	k := &s.circuit
+	heldUrgent := k.holds(true)
+	k.failures.add(c)
+	b.extend(k, c, f)
+	if k.holds(true) != heldUrgent {
+		b.version++
+	}
+	if k.cooldowns > k.reported {
+		k.reported = k.cooldowns
+		b.emit(StillOpen, s, b.cooldown(k))
+	}
+}
+
+// extend applies a failure to an open circuit.
+func (b *Breaker) extend(k *circuit, c *Call, f *Failure) {
+	var wait time.Duration
+	refusedLogin := f.Cause == Misconfigured && f.Scope == store.ScopeProvider
+	switch {
+	case f.statedWait():
+		wait = min(f.Wait, maxStatedWait)
+	case refusedLogin:
+		wait = b.cooldown(k)
+	case f.Cause == Throttled:
+		wait = min(f.Wait, maxInferredWait)
+	default:
+		wait = min(f.Wait, b.cfg.Cooldown.First)
+	}
+	k.cause, k.job, k.strict, k.dirty = f.Cause, c.Job, refusedLogin || f.statedWait(), true
+	k.waitEnd = latest(k.waitEnd, c.Ended.Add(wait))
+	// With exponential backoff, the failed jobs are due again within about as long as they have been failing.
+	k.idleAt = latest(k.waitEnd, c.Ended.Add(min(c.Ended.Sub(k.failures.since), MaxHeldBackoff))).Add(idleAfter)
+}
+
+func (b *Breaker) cooldown(k *circuit) time.Duration {
+	return b.cfg.Cooldown.After(k.cooldowns, b.cfg.Random())
+}
+
+// probeEvery is a little under a second, because workers ask for a probe only a few times a second.
+func (b *Breaker) probeEvery() time.Duration { return b.cfg.Cooldown.First * 17 / 100 }
+
+func latest(a, b time.Time) time.Time {
+	if a.After(b) {
+		return a
+	}
+	return b
+}

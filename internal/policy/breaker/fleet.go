@@ -1,0 +1,198 @@
+package breaker
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// Workers share open circuits through the holds table:
+//
+//   - A worker inserts a row when it opens a circuit. Others open theirs after a single failure in that scope.
+//   - The row grants each probe to one worker.
+//   - Any success in the scope deletes the row, and the other workers then try again.
+//   - A worker that fails again is failing alone. It probes only after each cooldown, to leave the jobs to the others.
+
+const (
+	// aloneFor is how long a worker assumes that others succeed before it inserts the row again.
+	aloneFor = 30 * time.Second
+	// confirmAfter is how long the other workers need to notice a row and contradict it.
+	confirmAfter = 2 * time.Second
+	// A lowered rate is reported, but not shared.
+	reportRateEvery = 5 * time.Second
+	reportRateFor   = 20 * time.Second
+)
+
+// sharing is the state of one circuit in that protocol.
+type sharing struct {
+	published, dirty, confirmed bool
+	aloneUntil                  time.Time
+	probeAt                     time.Time
+	cooldowns, reported         int
+	probedAt                    time.Time
+}
+
+func (s *sharing) alone(now time.Time) bool { return now.Before(s.aloneUntil) }
+
+// fleet is what the table held at the last sync.
+type fleet struct {
+	open    map[store.Scope]sharedCircuit
+	closing []store.Hold
+	wide    bool
+}
+
+type sharedCircuit struct {
+	store.Hold
+	seenAt time.Time
+}
+
+func (f *fleet) isOpen(s store.Scope) bool {
+	_, ok := f.open[s]
+	return ok
+}
+
+func (f *fleet) succeeded(c *Call) {
+	if len(f.open) == 0 {
+		return
+	}
+	for scope := range c.Scopes {
+		if row, ok := f.open[scope]; ok && !c.Started.Before(row.seenAt) {
+			f.close(scope)
+		}
+	}
+}
+
+func (f *fleet) close(s store.Scope) {
+	delete(f.open, s)
+	if h := (store.Hold{Scope: s, Open: true}); !slices.Contains(f.closing, h) {
+		f.closing = append(f.closing, h)
+	}
+}
+
+// Shared reports whether any worker has an open circuit, as far as this one knows.
+func (b *Breaker) Shared() bool { return len(b.fleet.open)+len(b.fleet.closing) > 0 }
+
+// Demand is what waits in an open circuit.
+type Demand struct {
+	Urgent   bool // a HIGH job is due
+	CanProbe bool // the worker has room for a probe
+}
+
+// Changes returns what to write to the holds table, and whether a sync is needed. demand lists the circuits with due
+// jobs. The result must be passed to Synced if the sync succeeds.
+func (b *Breaker) Changes(demand map[store.Scope]Demand, now time.Time) (c store.HoldChanges, needed bool) {
+	c.Closed = slices.Clone(b.fleet.closing)
+	if b.fleet.wide && !b.successes.latest.IsZero() {
+		c.SucceededAgo = now.Sub(b.successes.latest)
+	}
+	var probing []*state
+	for _, s := range b.restricted {
+		if t := &s.throttle; t.active() && t.refusedAt.After(t.publishedAt) && now.Sub(t.publishedAt) >= reportRateEvery {
+			t.publishedAt = now
+			c.Opened = append(c.Opened, store.Hold{Scope: s.Scope, Cause: string(Throttled), Job: t.job, ExpiresIn: reportRateFor})
+		}
+		k := &s.circuit
+		if !k.open {
+			continue
+		}
+		needed = true
+		d, waiting := demand[s.Scope]
+		if waiting && k.idleAt.Sub(now) < idleAfter/2 {
+			k.idleAt, k.dirty = now.Add(idleAfter), true
+		}
+		h := store.Hold{Scope: s.Scope, Open: true, Wide: k.wide, Cause: string(k.cause), Job: k.job, ProbeIn: k.waitEnd.Sub(now), ExpiresIn: k.idleAt.Sub(now)}
+		switch {
+		case !k.published && !k.alone(now):
+			if h.RetryIn = b.cooldown(k); !b.fleet.isOpen(s.Scope) {
+				h.ProbeIn = max(h.ProbeIn, k.openedAt.Add(b.probeEvery()).Sub(now))
+			}
+			c.Opened, k.dirty = append(c.Opened, h), false
+		case k.published && k.dirty:
+			c.Renewed, k.dirty = append(c.Renewed, h), false
+		}
+		if d.CanProbe && !now.Before(latest(k.probeAt, k.waitEnd)) {
+			probing = append(probing, s)
+		}
+	}
+	c.Probing = b.askToProbe(probing, demand)
+	return c, needed || b.Shared() || len(c.Opened) > 0
+}
+
+// askToProbe picks a few of the circuits, so that hundreds of dead domains cannot fill the slots with probes. Tenants
+// come before destinations, because their circuits may hold healthy jobs.
+func (b *Breaker) askToProbe(due []*state, demand map[store.Scope]Demand) (holds []store.Hold) {
+	order := func(s *state) time.Time {
+		if s.Kind >= store.ScopeTenant || demand[s.Scope].Urgent {
+			return s.circuit.probedAt.Add(-b.cfg.Cooldown.Max)
+		}
+		return s.circuit.probedAt
+	}
+	slices.SortStableFunc(due, func(x, y *state) int { return order(x).Compare(order(y)) })
+	for _, s := range due[:min(len(due), 1+b.cfg.Concurrency/20, 8)] {
+		next := b.cfg.Cooldown.After(s.circuit.cooldowns+1, b.cfg.Random())
+		holds = append(holds, store.Hold{Scope: s.Scope, Open: true, ProbeIn: b.probeEvery(), RetryIn: next})
+	}
+	return holds
+}
+
+// Synced takes in the open circuits of all workers after c, from Changes at the time sent, was written. It returns the
+// probes that this worker may send without a grant from the table.
+func (b *Breaker) Synced(c store.HoldChanges, rows []store.Hold, sent, now time.Time) (own []store.ProbeGrant) {
+	b.fleet.update(rows, len(c.Closed), now)
+	for _, s := range b.restricted {
+		k := &s.circuit
+		if !k.open || k.openedAt.After(sent) {
+			continue
+		}
+		row, shared := b.fleet.open[s.Scope]
+		switch {
+		case shared:
+			b.follow(s, &row, now)
+		case k.published || !now.Before(k.idleAt):
+			b.lapse(s, now)
+		case slices.ContainsFunc(c.Probing, func(h store.Hold) bool { return h.Scope == s.Scope }):
+			k.cooldowns++
+			k.probeAt = now.Add(b.cooldown(k))
+			own = append(own, store.ProbeGrant{Scope: s.Scope, Retry: true, Round: k.cooldowns})
+		}
+	}
+	return own
+}
+
+func (f *fleet) update(rows []store.Hold, closed int, now time.Time) {
+	before := f.open
+	f.open, f.closing, f.wide = make(map[store.Scope]sharedCircuit, len(rows)), f.closing[closed:], false
+	for _, h := range rows {
+		f.open[h.Scope] = sharedCircuit{Hold: h, seenAt: cmp.Or(before[h.Scope].seenAt, now)}
+		f.wide = f.wide || h.Wide
+	}
+	for _, h := range f.closing { // succeeded during the sync
+		delete(f.open, h.Scope)
+	}
+}
+
+func (b *Breaker) follow(s *state, row *sharedCircuit, now time.Time) {
+	k := &s.circuit
+	k.published, k.aloneUntil, k.probeAt, k.cooldowns = true, time.Time{}, now.Add(row.ProbeIn), row.Cooldowns
+	if k.wide && !row.Wide { // the provider works after all, and only this scope fails
+		b.emit(Closed, s, 0)
+		k.wide = false
+		b.emit(Opened, s, b.cooldown(k))
+	}
+	if k.wide && !k.confirmed && now.Sub(row.seenAt) >= confirmAfter {
+		k.confirmed = true
+		b.emit(Confirmed, s, 0)
+	}
+}
+
+// lapse closes a circuit without a success of this worker. The evidence stays, so the next failure opens it again.
+func (b *Breaker) lapse(s *state, now time.Time) {
+	k := &s.circuit
+	if now.Before(k.idleAt) {
+		k.aloneUntil = now.Add(aloneFor)
+	}
+	k.open, k.ramp = false, ramp{since: now}
+	b.emit(Closed, s, 0)
+}

@@ -1,0 +1,139 @@
+package breaker
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// Gate is how the restrictions apply to a job or a flow. The zero value lets it pass.
+type Gate struct {
+	Restricted bool
+	Open       bool // a circuit is open
+	Wait       bool // a lowered rate or a ramp-up allows no start now
+	Slow       bool
+	narrowest  store.ScopeKind
+}
+
+// Subqueue returns the subqueue in which a job with this gate blocks no other job of its tenant.
+func (g Gate) Subqueue(t Traits) string { return t.subqueue(g.narrowest) }
+
+// Gate checks a job or a flow.
+func (b *Breaker) Gate(t Traits, urgent bool, now time.Time) (g Gate) {
+	if !b.Restricted() {
+		return g
+	}
+	var slowest store.ScopeKind
+	for s := range b.known(t) {
+		if !s.listed {
+			continue
+		}
+		if s.slowness.applies(urgent) {
+			g.Slow, slowest = true, s.Kind
+		}
+		open, ramp := s.circuit.holds(urgent), s.circuit.ramp.limit(now)
+		if open || s.throttle.active() || ramp < b.cfg.Concurrency {
+			g.narrowest = cmp.Or(g.narrowest, s.Kind)
+		}
+		g.Open = g.Open || open
+		g.Wait = g.Wait || !s.throttle.ready(urgent, now) || !s.circuit.ramp.ready(urgent, now)
+	}
+	if g.narrowest == 0 || (g.Slow && slowest < g.narrowest) {
+		g.narrowest = slowest
+	}
+	g.Restricted = g.narrowest != 0
+	return g
+}
+
+// Acquire counts a start against the rates and ramp-ups of t's scopes.
+func (b *Breaker) Acquire(t Traits, now time.Time) {
+	if !b.Restricted() {
+		return
+	}
+	for s := range b.known(t) {
+		s.throttle.take(now)
+		s.circuit.ramp.running++
+	}
+}
+
+// Release ends what Acquire began at the given time. called is false if the provider was not called after all.
+func (b *Breaker) Release(t Traits, acquired time.Time, called bool) {
+	if !b.Restricted() {
+		return
+	}
+	for s := range b.known(t) {
+		if !acquired.Before(s.circuit.ramp.since) {
+			s.circuit.ramp.running--
+		}
+		if !called {
+			s.throttle.refund()
+		}
+	}
+}
+
+// NextStart returns the next time at which a lowered rate allows a start, or zero.
+func (b *Breaker) NextStart(now time.Time) (at time.Time) {
+	for _, s := range b.restricted {
+		if next := s.throttle.next; next.After(now) && (at.IsZero() || next.Before(at)) {
+			at = next
+		}
+	}
+	return at
+}
+
+// Budget hands out the starts that restricted scopes allow in the near future.
+type Budget struct {
+	b       *Breaker
+	now     time.Time
+	horizon time.Duration
+	used    map[*state]int
+}
+
+// Budget returns the budget for the time from now to now+horizon.
+func (b *Breaker) Budget(now time.Time, horizon time.Duration) Budget {
+	return Budget{b: b, now: now, horizon: horizon, used: make(map[*state]int)}
+}
+
+// Left returns how many starts remain for t.
+func (u Budget) Left(t Traits, urgent bool) int {
+	n := unlimited
+	for s := range u.b.known(t) {
+		if s.circuit.holds(urgent) {
+			return 0
+		}
+		n = min(n, min(s.throttle.within(u.horizon, urgent, u.now), 2*s.circuit.ramp.limit(u.now))-u.used[s])
+	}
+	return max(n, 0)
+}
+
+// Take grants up to n starts.
+func (u Budget) Take(t Traits, urgent bool, n int) int {
+	n = min(n, u.Left(t, urgent))
+	for s := range u.b.known(t) {
+		u.used[s] += n
+	}
+	return n
+}
+
+// unlimited is larger than any batch.
+const unlimited = 1 << 20
+
+// ramp limits concurrent calls after a circuit closes, so that a recovering provider is not flooded.
+type ramp struct {
+	since   time.Time
+	running int // calls started since then
+}
+
+// limit starts at 2 and doubles every second.
+func (r *ramp) limit(now time.Time) int {
+	if r.since.IsZero() {
+		return unlimited
+	}
+	return min(unlimited, 2<<min(max(now.Sub(r.since)/time.Second, 0), 20))
+}
+
+func (r *ramp) ready(urgent bool, now time.Time) bool {
+	limit := r.limit(now)
+	return limit == unlimited || r.running < limit || (urgent && r.running == limit)
+}

@@ -1,0 +1,91 @@
+package breaker
+
+import (
+	"slices"
+	"time"
+)
+
+const (
+	// A call is slow if it takes slowFactor times the channel's usual latency, which is kept within these bounds.
+	slowFactor      = 4
+	minUsualLatency = 25 * time.Millisecond
+	maxUsualLatency = time.Second
+	assumedLatency  = 100 * time.Millisecond
+	// slowSpread is below spread because each piece of evidence can block a slot for a whole timeout.
+	slowSpread = 2
+	// confirmSlowAfter filters out pauses of the process, which make all running calls look slow.
+	confirmSlowAfter = 200 * time.Millisecond
+	forgetSlowAfter  = time.Minute
+)
+
+type latency struct {
+	usual    time.Duration
+	raisedAt time.Time
+	suspects []*state // awaiting confirmation
+}
+
+type slowness struct {
+	calls       evidence
+	fast        time.Time // start of the latest call that was not slow
+	suspectedAt time.Time
+	slow        bool
+}
+
+func (s *slowness) applies(urgent bool) bool { return s.slow && (!urgent || s.calls.urgent) }
+
+func (s *slowness) expire(now time.Time) {
+	if s.slow && now.Sub(s.calls.last) > forgetSlowAfter {
+		*s = slowness{}
+	}
+}
+
+// SlowAfter returns the duration from which a call is slow.
+func (b *Breaker) SlowAfter() time.Duration {
+	return slowFactor * min(max(b.latency.usual, minUsualLatency), maxUsualLatency)
+}
+
+// Timed records the duration of a call that has ended, or that is still running after SlowAfter.
+func (b *Breaker) Timed(c *Call, succeeded bool) {
+	l, took := &b.latency, c.Ended.Sub(c.Started)
+	if took < b.SlowAfter() {
+		if succeeded {
+			l.usual += (took - l.usual) / 16
+		}
+		for s := range b.known(c.Traits) {
+			if s.slowness.slow {
+				b.version++
+			}
+			s.slowness = slowness{fast: latest(s.slowness.fast, c.Started)}
+		}
+		return
+	}
+	if succeeded && c.Ended.Sub(l.raisedAt) >= time.Second { // if all calls stay slow, that gradually becomes usual
+		l.usual, l.raisedAt = b.SlowAfter()/slowFactor*21/20, c.Ended
+	}
+	for _, s := range b.suspects(c, 0) {
+		k := &s.slowness
+		if c.Started.Before(k.fast) {
+			continue
+		}
+		if k.slow && c.Urgent && !k.calls.urgent {
+			b.version++
+		}
+		if k.calls.add(c); k.suspectedAt.IsZero() && k.calls.spans(s.Kind, 0, slowSpread, spread) {
+			k.suspectedAt, l.suspects = c.Ended, append(l.suspects, s)
+		}
+	}
+}
+
+func (b *Breaker) confirmSlow(now time.Time) {
+	b.latency.suspects = slices.DeleteFunc(b.latency.suspects, func(s *state) bool {
+		k := &s.slowness
+		if k.suspectedAt.IsZero() || b.scopes[s.Scope] != s {
+			return true
+		}
+		if now.Sub(k.suspectedAt) < confirmSlowAfter {
+			return false
+		}
+		k.slow = b.restrict(s)
+		return true
+	})
+}

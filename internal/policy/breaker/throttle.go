@@ -1,0 +1,114 @@
+package breaker
+
+import (
+	"slices"
+	"time"
+
+	"github.com/google/uuid"
+)
+
+const (
+	// throttledPlaces is how many destinations must be throttled before their tenant is. Fewer get a rate each.
+	throttledPlaces = 8
+	// refusalWindow is how long refusals count as evidence.
+	refusalWindow = 10 * time.Second
+	// lateStart is how late a start may be without delaying the following ones, so that timers do not lower the rate.
+	lateStart = 20 * time.Millisecond
+	// urgentPatience is how long a HIGH job waits for a learned rate. Beyond that, one each second starts early.
+	urgentPatience = 300 * time.Millisecond
+)
+
+// throttle spaces the starts of a scope at the rate that the provider accepts.
+type throttle struct {
+	learner
+	refusals    evidence
+	consecutive int
+	next        time.Time
+	skippedAt   time.Time
+	job         uuid.UUID // the last one refused
+	refusedAt   time.Time
+	publishedAt time.Time
+}
+
+func (t *throttle) active() bool { return t.learned > 0 }
+
+func (t *throttle) gap() time.Duration { return time.Duration(float64(time.Second) / t.learned) }
+
+func (t *throttle) ready(urgent bool, now time.Time) bool {
+	return !t.active() || !now.Before(t.next) || (urgent && t.next.Sub(now) > urgentPatience && now.Sub(t.skippedAt) >= time.Second)
+}
+
+// within returns how many starts are allowed before now+horizon.
+func (t *throttle) within(horizon time.Duration, urgent bool, now time.Time) int {
+	left := horizon - max(t.next.Sub(now), 0)
+	switch {
+	case !t.active():
+		return unlimited
+	case left >= 0:
+		return 1 + int(min(left.Seconds()*t.learned, unlimited))
+	case t.ready(urgent, now):
+		return 1
+	}
+	return 0
+}
+
+func (t *throttle) take(now time.Time) {
+	switch {
+	case !t.active():
+	case now.Before(t.next):
+		t.skippedAt = now
+	case now.Sub(t.next) > lateStart:
+		t.next = now.Add(t.gap())
+	default:
+		t.next = t.next.Add(t.gap())
+	}
+}
+
+func (t *throttle) refund() {
+	if t.active() {
+		t.next = t.next.Add(-t.gap())
+	}
+}
+
+func (t *throttle) succeeded(now time.Time) {
+	if t.consecutive = 0; t.active() {
+		t.accepted(now)
+	}
+}
+
+func (t *throttle) expire(now time.Time) {
+	if t.active() && now.Sub(t.refusedAt) > 2*forgetAfter {
+		*t = throttle{}
+	}
+}
+
+// throttled charges a refusal to the narrowest scope that has a rate, or else gives one to the widest scope that needs it.
+func (b *Breaker) throttled(suspects []*state, c *Call, f *Failure) {
+	var charged *state
+	limited := slices.IndexFunc(suspects, func(s *state) bool { return s.throttle.active() })
+	if limited >= 0 {
+		charged, suspects = suspects[limited], suspects[:limited]
+	}
+	for _, s := range suspects {
+		t := &s.throttle
+		if c.Ended.Sub(t.refusals.since) > refusalWindow {
+			t.refusals = evidence{}
+		}
+		t.refusals.add(c)
+		t.consecutive++
+		// Under a wider rate, every scope sees an occasional refusal.
+		if t.refusals.spans(s.Kind, f.Scope, spread, throttledPlaces) && (limited < 0 || t.consecutive >= spread) {
+			charged = s
+		}
+	}
+	if charged == nil {
+		return
+	}
+	t := &charged.throttle
+	t.job, t.refusedAt = c.Job, c.Ended
+	if t.active() {
+		t.refused(c.Ended)
+	} else if t.begin(b.successes.perSecond(charged.Scope, c.Ended), c.Ended) && !b.restrict(charged) {
+		t.learner = learner{}
+	}
+}

@@ -1,0 +1,168 @@
+package store
+
+import (
+	"context"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgtype"
+	"github.com/jackc/pgx/v5/pgxpool"
+)
+
+// Flow is a part of one channel and priority that a claim can reach directly, however many jobs are ahead of it: a
+// tenant's jobs, or those of them that workers have moved to a subqueue.
+type Flow struct{ Tenant, Subqueue string }
+
+// DueFlow is a flow with due jobs.
+type DueFlow struct {
+	Flow
+	Newest time.Time // due time of its newest due job
+}
+
+// Survey lists flows with due jobs.
+type Survey struct {
+	Flows []DueFlow
+	Next  *Flow // where to continue; nil if the list is complete
+}
+
+const (
+	// surveyJobs is how many due jobs are read directly. That finds every flow of a short queue without visiting the
+	// tenants that only have jobs for later.
+	surveyJobs = 50
+	// surveyFlows bounds one statement. Each flow costs one or two index descents.
+	surveyFlows = 20_000
+)
+
+// A loose index scan. It runs backwards because the front of a flow holds the dead entries of everything claimed so far.
+var surveySQL = register(`
+with recursive newest as materialized (
+    select q.tenant, q.subqueue, q.next_attempt_at
+      from @notification_queue q
+     where q.status = {pending} and q.channel = $1 and q.priority = $2 and q.next_attempt_at <= statement_timestamp()
+       and not exists (select from @channel_states c where c.channel = $1 and c.paused_at is not null)
+     order by q.next_attempt_at desc
+     limit $3::int
+), walk(tenant, subqueue, last_at, step) as (
+    select $4::text collate "C", $5::text collate "C", null::timestamptz, 0 where (select count(*) from newest) = $3::int
+    union all
+    select f.tenant, f.subqueue, f.next_attempt_at, w.step + 1
+      from walk w
+     cross join lateral (
+         select q.tenant, q.subqueue, q.next_attempt_at
+           from @notification_queue q
+          where q.locked_at is null and q.channel = $1 and q.priority = $2 and (q.tenant, q.subqueue) < (w.tenant, w.subqueue)
+          order by q.tenant desc, q.subqueue desc, q.next_attempt_at desc
+          limit 1) f
+     where w.step < $6::int
+)
+select n.tenant, n.subqueue, max(n.next_attempt_at), false from newest n group by n.tenant, n.subqueue
+union all
+select f.tenant, f.subqueue, f.newest, f.step = $6::int
+  from (select w.tenant, w.subqueue, w.step,
+               case when w.last_at <= statement_timestamp() then w.last_at
+                    else (select q.next_attempt_at from @notification_queue q
+                           where q.locked_at is null and q.channel = $1 and q.priority = $2 and q.tenant = w.tenant
+                             and q.subqueue = w.subqueue and q.next_attempt_at <= statement_timestamp()
+                           order by q.next_attempt_at desc limit 1) end as newest
+          from walk w where w.step > 0 offset 0) f
+ where f.newest is not null or f.step = $6::int`)
+
+// afterAllFlows sorts after every valid tenant.
+var afterAllFlows = Flow{Tenant: strings.Repeat(string(utf8.MaxRune), 17)}
+
+// Survey finds the flows of a channel and priority that have due jobs. from is nil or an earlier Survey.Next. A flow may
+// be listed twice, and a paused channel has none.
+func (s *Store) Survey(ctx context.Context, pool *pgxpool.Pool, channel string, priority int16, from *Flow) (found Survey, err error) {
+	if from == nil {
+		from = &afterAllFlows
+	}
+	err = patientRead(ctx, pool, func(b *pgx.Batch) {
+		each(b, s.sql(surveySQL), []any{channel, priority, surveyJobs, from.Tenant, from.Subqueue, surveyFlows}, func(row pgx.CollectableRow) error {
+			var f DueFlow
+			var last bool
+			err := row.Scan(&f.Tenant, &f.Subqueue, moment{&f.Newest}, &last)
+			if last {
+				found.Next = &f.Flow
+			}
+			if !f.Newest.IsZero() {
+				found.Flows = append(found.Flows, f)
+			}
+			return err
+		})
+	})
+	return found, err
+}
+
+// Candidate is a due job that could probe an open circuit.
+type Candidate struct {
+	Flow
+	Mark
+	Priority  int16
+	Recipient string
+	Tried     bool
+}
+
+// Range returns the range that claims c.
+func (c Candidate) Range() Range {
+	return Range{Priority: c.Priority, Flow: &c.Flow, Low: c.Before(), Limit: 1}
+}
+
+var candidatesSQL = register(`
+select f.tenant, f.subqueue, f.priority, q.next_attempt_at, q.id, q.last_error is not null,
+       (select n.recipient from @notifications n where n.id = q.id)
+  from unnest($2::smallint[], $3::text[], $4::text[], $5::int[]) as f(priority, tenant, subqueue, cap)
+ cross join lateral (
+     ({due} order by q.next_attempt_at desc, q.id desc limit f.cap)
+     union all
+     ({due} order by q.next_attempt_at, q.id limit f.cap)) q`, "{due}", `
+      select q.next_attempt_at, q.id, q.last_error from @notification_queue q
+       where q.locked_at is null and q.channel = $1 and q.priority = f.priority and q.tenant = f.tenant
+         and q.subqueue = f.subqueue and q.next_attempt_at <= statement_timestamp()
+         and (q.expires_at is null or q.expires_at > statement_timestamp())`)
+
+// Candidates reads up to Limit due jobs from each end of each range's flow.
+func (s *Store) Candidates(ctx context.Context, pool *pgxpool.Pool, channel string, ranges []Range) (found []Candidate, err error) {
+	args := []any{
+		channel, column(ranges, (*Range).priority), column(ranges, (*Range).tenant), column(ranges, (*Range).subqueue),
+		column(ranges, (*Range).limit),
+	}
+	err = patientRead(ctx, pool, func(b *pgx.Batch) {
+		each(b, s.sql(candidatesSQL), args, func(row pgx.CollectableRow) error {
+			var c Candidate
+			err := row.Scan(&c.Tenant, &c.Subqueue, &c.Priority, moment{&c.At}, (*[16]byte)(&c.ID), &c.Tried, &c.Recipient)
+			found = append(found, c)
+			return err
+		})
+	})
+	return found, err
+}
+
+// Before returns the position just before m, from which a claim finds m's job.
+func (m Mark) Before() Mark {
+	for i := len(uuid.Nil) - 1; i >= 0; i-- {
+		if m.ID[i]--; m.ID[i] != 0xff {
+			break
+		}
+	}
+	return m
+}
+
+func (r *Range) priority() pgtype.Int2 { return int2(r.Priority) }
+func (r *Range) limit() pgtype.Int4    { return int4(r.Limit) }
+
+func (r *Range) tenant() pgtype.Text {
+	if r.Flow == nil {
+		return pgtype.Text{}
+	}
+	return text(r.Flow.Tenant)
+}
+
+func (r *Range) subqueue() pgtype.Text {
+	if r.Flow == nil {
+		return pgtype.Text{}
+	}
+	return text(r.Flow.Subqueue)
+}

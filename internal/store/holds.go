@@ -1,0 +1,187 @@
+package store
+
+import (
+	"context"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgtype"
+	"github.com/jackc/pgx/v5/pgxpool"
+)
+
+// ScopeKind is how wide a scope is. The numbers are stored.
+type ScopeKind int16
+
+// The kinds of scope, narrowest first.
+const (
+	ScopeRecipient   ScopeKind = iota + 1 // one tenant's jobs for one recipient
+	ScopeRoute                            // one tenant's jobs for one destination
+	ScopeDestination                      // a mail domain or a push host
+	ScopeTenant
+	ScopeProvider
+)
+
+// Scope is a set of a channel's jobs that can fail together. Fields that its kind does not use are zero.
+type Scope struct {
+	Kind                ScopeKind
+	Tenant, Destination string
+	Recipient           int64 // a hash
+}
+
+// Hold is a scope that workers hold back. Times are relative to the statement, so that no worker's clock matters.
+type Hold struct {
+	Scope
+	Open      bool // the circuit is open; otherwise only the rate is lowered
+	Wide      bool // nothing else on the channel has succeeded since
+	Cause     string
+	Job       uuid.UUID // its last error explains the hold
+	Cooldowns int
+	// An untried or HIGH job may probe after ProbeIn, and any other job after RetryIn.
+	ProbeIn, RetryIn, ExpiresIn time.Duration
+}
+
+// HoldChanges is what a worker has learned about a channel since its last sync.
+type HoldChanges struct {
+	Opened  []Hold // inserted or extended
+	Renewed []Hold // extended, unless another worker has closed them
+	Closed  []Hold
+	// Probing asks for the next probe of each, and moves its times on for the other workers.
+	Probing []Hold
+	// SucceededAgo, if not zero, is the age of a success, which shows that older holds are not wide.
+	SucceededAgo time.Duration
+}
+
+// ProbeGrant lets one worker probe a scope.
+type ProbeGrant struct {
+	Scope
+	Retry bool      // the cooldown is over, so any job may probe
+	Round int       // earlier probes
+	At    time.Time // by the database's clock
+}
+
+var holdColumns = columns[Hold]{
+	{"open", "boolean", of(func(h *Hold) pgtype.Bool { return boolean(h.Open) })},
+	{"kind", "smallint", of(func(h *Hold) pgtype.Int2 { return int2(int16(h.Kind)) })},
+	{"tenant", "text", of(func(h *Hold) pgtype.Text { return text(h.Tenant) })},
+	{"destination", "text", of(func(h *Hold) pgtype.Text { return text(h.Destination) })},
+	{"recipient", "bigint", of(func(h *Hold) pgtype.Int8 { return int8(h.Recipient) })},
+	{"cause", "text", of(func(h *Hold) pgtype.Text { return text(h.Cause) })},
+	{"wide", "boolean", of(func(h *Hold) pgtype.Bool { return boolean(h.Wide) })},
+	{"job_id", "uuid", of(func(h *Hold) pgtype.UUID { return pgUUID(h.Job) })},
+	{"probe_in", "bigint", of(func(h *Hold) pgtype.Int8 { return int8(micros(h.ProbeIn)) })},
+	{"retry_in", "bigint", of(func(h *Hold) pgtype.Int8 { return int8(micros(h.RetryIn)) })},
+	{"expires_in", "bigint", of(func(h *Hold) pgtype.Int8 { return int8(micros(h.ExpiresIn)) })},
+}
+
+// Times are computed in a subquery because Citus refuses the clock in expressions over a row that is being updated.
+const (
+	givenHolds = `(
+    select g.*, statement_timestamp() as now, statement_timestamp() + g.probe_in * interval '1 microsecond' as probe_at,
+           statement_timestamp() + g.retry_in * interval '1 microsecond' as retry_at,
+           statement_timestamp() + g.expires_in * interval '1 microsecond' as expires_at
+      from unnest({arrays}) as g({columns}) offset 0) g`
+	isGivenHold = `h.channel = $1 and h.open = g.open and h.kind = g.kind and h.tenant = any(array[g.tenant])
+   and h.destination = g.destination and h.recipient = g.recipient`
+	// A hold that began in the future was written before the clock was set back.
+	holdIsLive = `(h.expires_at > statement_timestamp() and h.since < statement_timestamp() + interval '5 seconds')`
+)
+
+var (
+	expireHoldsSQL = register(`delete from @holds h where h.channel = $1 and not ` + holdIsLive)
+	closeHoldsSQL  = register(`delete from @holds h using `+givenHolds+` where `+isGivenHold, holdColumns.parts(2)...)
+	openHoldsSQL   = register(`
+insert into @holds as h (channel, open, kind, tenant, destination, recipient, cause, wide, job_id, since, probe_at, retry_at, expires_at)
+select $1, g.open, g.kind, g.tenant, g.destination, g.recipient, g.cause, g.wide, g.job_id, g.now, g.probe_at, g.retry_at, g.expires_at
+  from `+givenHolds+`
+on conflict (channel, open, kind, tenant, destination, recipient) do update
+   set probe_at = greatest(h.probe_at, excluded.probe_at), expires_at = greatest(h.expires_at, excluded.expires_at)`, holdColumns.parts(2)...)
+	renewHoldsSQL = register(`
+update @holds h
+   set cause = g.cause, job_id = g.job_id, probe_at = greatest(h.probe_at, g.probe_at), expires_at = greatest(h.expires_at, g.expires_at)
+  from `+givenHolds+` where `+isGivenHold, holdColumns.parts(2)...)
+	narrowHoldsSQL = register(`
+update @holds h set wide = false
+ where h.channel = $1 and h.wide and h.since < statement_timestamp() - $2::bigint * interval '1 microsecond'`)
+	// The worker that moves probe_at has the probe. If it crashes, another one gets the next.
+	takeProbesSQL = register(`
+update @holds h
+   set probe_at = g.probe_at, probes = h.probes + 1, cooldowns = h.cooldowns + (h.retry_at <= g.now)::int,
+       retry_at = case when h.retry_at <= g.now then g.retry_at else h.retry_at end
+  from `+givenHolds+` where `+isGivenHold+` and h.probe_at <= g.now
+returning h.kind, h.tenant, h.destination, h.recipient, h.retry_at = g.retry_at, h.probes - 1, g.now`, holdColumns.parts(2)...)
+	// channel_states shows whether the channel as a whole is failing, for reports and for older workers.
+	summarizeHoldsSQL = register(`
+insert into @channel_states as c (channel, doubted_at, probe_at)
+select $1, w.since, w.probe_at
+  from (select min(h.since) as since, min(greatest(h.probe_at, h.retry_at)) as probe_at from @holds h where h.channel = $1::text and h.wide) w
+  left join @channel_states o on o.channel = $1::text
+ where (o.doubted_at, case when o.doubted_at is not null then o.probe_at end) is distinct from (w.since, w.probe_at)
+on conflict (channel) do update set doubted_at = excluded.doubted_at, probe_at = excluded.probe_at`)
+	openCircuitsSQL = register(`
+select h.kind, h.tenant, h.destination, h.recipient, h.wide, h.cooldowns,
+       case when isfinite(h.probe_at) then (extract(epoch from h.probe_at - statement_timestamp()) * 1000000)::bigint else 0 end
+  from @holds h
+ where h.channel = $1 and h.open
+ order by h.kind desc
+ limit 2000`)
+	pruneHoldsSQL = register(`
+with old as materialized (
+    select h.channel, h.open, h.kind, h.tenant, h.destination, h.recipient
+      from @holds h where not ` + holdIsLive + ` limit $1 for update skip locked
+)
+delete from @holds h using old g
+ where h.channel = g.channel and h.open = g.open and h.kind = g.kind and h.tenant = any(array[g.tenant])
+   and h.destination = g.destination and h.recipient = g.recipient`)
+)
+
+// SyncHolds writes a worker's changes and returns the channel's open circuits and the probes that the worker was granted.
+// Syncs of a channel are serialized, so that they cannot deadlock. The commit is asynchronous: workers learn again
+// whatever a crash loses.
+func (s *Store) SyncHolds(ctx context.Context, pool *pgxpool.Pool, channel string, c HoldChanges) (open []Hold, grants []ProbeGrant, err error) {
+	err = discarding(ctx, pool, func(b *pgx.Batch) {
+		write := func(st statement, holds []Hold) {
+			if len(holds) > 0 {
+				b.Queue(s.sql(st), holdColumns.args(holds, channel)...)
+			}
+		}
+		b.Queue(lockTimeoutSQL, "500")
+		b.Queue(s.sql(lockKeysSQL), []int64{s.turnKey(channel + "\x00holds")})
+		b.Queue(s.sql(expireHoldsSQL), channel)
+		write(closeHoldsSQL, c.Closed)
+		write(openHoldsSQL, c.Opened)
+		write(renewHoldsSQL, c.Renewed)
+		if c.SucceededAgo > 0 {
+			b.Queue(s.sql(narrowHoldsSQL), channel, micros(c.SucceededAgo))
+		}
+		if len(c.Probing) > 0 {
+			each(b, s.sql(takeProbesSQL), holdColumns.args(c.Probing, channel), func(row pgx.CollectableRow) error {
+				var g ProbeGrant
+				err := row.Scan(&g.Kind, &g.Tenant, &g.Destination, &g.Recipient, &g.Retry, &g.Round, &g.At)
+				grants = append(grants, g)
+				return err
+			})
+		}
+		b.Queue(s.sql(summarizeHoldsSQL), channel)
+		each(b, s.sql(openCircuitsSQL), []any{channel}, func(row pgx.CollectableRow) error {
+			h, probeIn := Hold{Open: true}, int64(0)
+			err := row.Scan(&h.Kind, &h.Tenant, &h.Destination, &h.Recipient, &h.Wide, &h.Cooldowns, &probeIn)
+			h.ProbeIn = span(probeIn)
+			open = append(open, h)
+			return err
+		})
+	})
+	return open, grants, err
+}
+
+// PruneHolds deletes up to limit expired holds.
+func (s *Store) PruneHolds(ctx context.Context, pool *pgxpool.Pool, limit int) (deleted int, err error) {
+	err = discarding(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(pruneHoldsSQL), limit).Exec(func(tag pgconn.CommandTag) error {
+			deleted = int(tag.RowsAffected())
+			return nil
+		})
+	})
+	return deleted, err
+}
