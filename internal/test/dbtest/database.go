@@ -31,3 +31,22 @@ func NewDatabase(t testing.TB, options ...string) string {
 	u.Path = "/" + name
 	return u.String()
 }
+
+// NewIsolated is like New, but the schema is in a database of its own. Use it for tests that run thousands of
+// statements: in the shared database, every test that ends invalidates the cached plans of all sessions.
+func NewIsolated(t testing.TB) *DB {
+	t.Helper()
+	address := NewDatabase(t)
+	admin, err := connect(t.Context(), address, withoutJIT)
+	if err != nil {
+		t.Fatalf("dbtest: %v", err)
+	}
+	t.Cleanup(admin.Close)
+	schema, err := createSchema(t.Context(), admin)
+	if err != nil {
+		t.Fatalf("dbtest: %v", err)
+	}
+	db := newDB(t, address, schema, admin)
+	t.Cleanup(func() { db.CheckInvariants(t) })
+	return db
+}

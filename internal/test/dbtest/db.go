@@ -15,7 +15,7 @@ import (
 // cleanupTimeout bounds what happens after a test, so that one that left a lock behind fails instead of hanging.
 const cleanupTimeout = 20 * time.Second
 
-// DB is a migrated schema of one test's own.
+// DB is a migrated schema that belongs to one test.
 type DB struct {
 	Pool   *pgxpool.Pool
 	Schema string

@@ -1,5 +1,5 @@
-// Package dbtest gives tests a real PostgreSQL: one server a test binary, started when the first test asks for it, and
-// a schema of its own for every test. Each package that uses it has
+// Package dbtest gives tests a real PostgreSQL: one server per test binary, started on first use, and one schema per
+// test. Each package that uses it has
 //
 //	func TestMain(m *testing.M) { dbtest.Main(m) }
 //
@@ -8,11 +8,11 @@
 //	t.Parallel()
 //	db := dbtest.New(t)
 //
-// The server is the one at NOTIFYQ_TEST_DATABASE_URL (a superuser's URL), else one from local binaries, else a
-// container. Where there is none of them the tests fail: a suite that skips everything looks like one that passes. The
-// binaries that are first on PATH are taken first, for the servers of single tests, too. NOTIFYQ_TEST_POSTGRES_MAJOR says
-// which version it has to be, so that a run against one can't silently be one against another. With NOTIFYQ_TEST_HINTS=off, servers from
-// binaries or containers look like Citus, so that notifyq does without hints.
+// It uses the server at NOTIFYQ_TEST_DATABASE_URL (a superuser's URL), or else local binaries (PATH first), or else a
+// container. If none is available the tests fail, because a suite that skips everything looks like one that passes.
+//
+// NOTIFYQ_TEST_POSTGRES_MAJOR fails the tests unless the server has that major version. NOTIFYQ_TEST_HINTS=off makes
+// the servers that dbtest starts look like Citus, which disables the ctid fast path.
 package dbtest
 
 import (

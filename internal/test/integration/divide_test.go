@@ -13,7 +13,7 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// The file is what docs/scaling.md has people run when tenants that share a schema part.
+// Runs the script that docs/guides/scale.md uses to split a schema.
 func TestATenantIsTakenOutOfASchema(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)

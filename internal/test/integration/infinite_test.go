@@ -13,6 +13,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/store/schema"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
 // infinite are the times that PostgreSQL has and Go has not. Nothing of ours writes them, but people do.
@@ -48,7 +49,7 @@ func TestInfiniteTimestampBreaksNoRead(t *testing.T) {
 
 // readWithTime stores value in each timestamp column in turn, and makes every read each time.
 func readWithTime(t *testing.T, value string) {
-	b := newBundle(t)
+	b := bundleOn(t, dbtest.NewIsolated(t))
 	ids := b.scheduleMany(7, expiring)
 	b.hold(ids[1])
 	b.exec(`update @notification_queue set started_at = now(), tried_since = now() where id = $1`, ids[1])

@@ -13,6 +13,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
 // The model is what the state machine and the fence say of each job; the store is what it is compared with, as a whole,
@@ -84,7 +85,7 @@ func TestStoreFollowsTheModelOfStatesAndFences(t *testing.T) {
 // followModel compares the store with the model after each random step. check_invariants() costs more than a step, so
 // it runs only at the end of each sequence unless everyStep is set.
 func followModel(t *testing.T, everyStep bool) {
-	b := newBundle(t)
+	b := bundleOn(t, dbtest.NewIsolated(t))
 	rapid.Check(t, func(r *rapid.T) {
 		m := newModel(b, r)
 		defer m.clear()

@@ -48,7 +48,7 @@ func TestReceiverWithFewPlacesIsKeptBusy(t *testing.T) {
 	b.awaitPublished(ids...)
 }
 
-// M1 of a review: somebody's lock on one row is nobody else's.
+// A lock on one event's row does not block other events.
 func TestLockedEventHoldsUpNoOther(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)

@@ -15,7 +15,7 @@ import (
 	"github.com/notifyq/notifyq/migrate"
 )
 
-// The steps are those of docs/databases.md.
+// Follows the steps in docs/guides/move-database.md.
 func TestSystemLogicalSwitchoverLosesNothing(t *testing.T) {
 	t.Parallel()
 	from := dbtest.NewServer(t, "wal_level", "logical")

@@ -184,7 +184,7 @@ func TestScheduleInSQLFindsAnErasedJob(t *testing.T) {
 func TestTheSQLThatIsShownRuns(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
-	page, err := os.ReadFile("../../../docs/transactions.md")
+	page, err := os.ReadFile("../../../docs/guides/schedule-from-sql.md")
 	require.NoError(t, err)
 	blocks := strings.Split(string(page), "```sql\n")[1:]
 	require.Len(t, blocks, 2)
