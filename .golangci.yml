@@ -85,6 +85,14 @@ linters:
             github.com/notifyq/notifyq/internal/engine, github.com/notifyq/notifyq/internal/relay,
             $gostd, github.com/google/uuid, github.com/jackc/pgx/v5,
           ]
+        # An embedding service must not pay for the parts that only notifyq-api serves.
+        embeddable:
+          list-mode: lax
+          files: ["**/httpapi/*.go", "**/metrics/*.go", "!$test"]
+          deny:
+            - pkg: github.com/swaggest/swgui
+            - pkg: github.com/notifyq/notifyq/console
+            - pkg: github.com/notifyq/notifyq/internal/server/signin
         dev:
           list-mode: lax
           files: [$all, "!$test", "!**/cmd/**", "!**/examples/**", "!**/internal/test/**", "!**/internal/dev/**"]

@@ -18,10 +18,8 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-// What happens to every provider now and then. On each of these days the last release lost messages or sent them twice: with its
-// binaries, which givenBinaries can name, each test fails.
-//
-// They wait most of the time. So all run at once, in the place of one parallel test.
+// Common provider incidents must not lose or duplicate a message. The cases mostly wait, so they all run concurrently
+// and count as one parallel test.
 func TestSystemProviderIncidentsLoseNoMessage(t *testing.T) {
 	begin(t)
 	var days sync.WaitGroup

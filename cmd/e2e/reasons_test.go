@@ -12,9 +12,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A customer says that nothing came. Whatever the reason is, one line tells it, and what to do about it.
+// For each reason why a notification has not arrived, explain prints one line with the cause and the remedy.
 //
-// All happens on one system, in this order. Nobody does housekeeping after the start, so what has run out stays for us to see.
+// The cases share one system and run in order. Workers run maintenance only at startup, so expired jobs stay visible.
 func TestSystemExplainReportsEachCause(t *testing.T) {
 	begin(t)
 	gateway, receiver := newGateway(t), newReceiver(t)
@@ -23,7 +23,6 @@ func TestSystemExplainReportsEachCause(t *testing.T) {
 	c, call := s.as(owner), s.terminal(owner)
 	on := func(channel string) string { return `"channel":"` + channel + `"` }
 	expiring := func() string { return `"expiresAt":"` + time.Now().Add(2*time.Second).Format(time.RFC3339Nano) + `"` }
-	unsent := c.schedule("unsent", expiring())
 	narrow := s.launch("notifyq-worker", "CHANNELS=NARROW", "WORKER_CONCURRENCY=1", "WORKER_BATCH_SIZE=1")
 	brief := s.launch("notifyq-worker", append(receiver.settings(), "CHANNELS=BRIEF", "JOB_VISIBILITY_TIMEOUT_SECONDS=1")...)
 	narrow.listens()
@@ -64,7 +63,9 @@ func TestSystemExplainReportsEachCause(t *testing.T) {
 		{"failed", func() job {
 			receiver.fail(0)
 			second = held("BRIEF")
-			c.shows(unsent.ID, "expired", "failed")
+			// Scheduled after the other workers' only maintenance run, so that its failure marks the new worker's run.
+			unsent := c.schedule("unsent", expiring())
+			c.shows(unsent.ID, "expired")
 			s.worker(append(receiver.settings(), "CHANNELS=EMAIL,SMS,AWAY", "WEBHOOK_MAX_ATTEMPTS=1", "RATE_LIMIT_MAX=1")...)
 			return unsent
 		}, `FAILED: the job expired at ` + when + ` before it could be sent\. Schedule a new notification if it is still needed\.`},

@@ -3,6 +3,7 @@
 package e2e_test
 
 import (
+	"net/http"
 	"slices"
 	"testing"
 
@@ -39,7 +40,9 @@ type system struct {
 // When the test is over all processes are stopped, before the database's invariants are checked.
 func assemble(t *testing.T, workers int, settings ...string) *system {
 	t.Helper()
-	return assembleOn(t, dbtest.New(t), workers, settings...)
+	s := assembleOn(t, dbtest.New(t), workers, settings...)
+	until(t, "the API is ready", func() bool { return statusOf(t, s.api.base()+"/readyz") == http.StatusOK })
+	return s
 }
 
 func assembleOn(t *testing.T, db *dbtest.DB, workers int, settings ...string) *system {

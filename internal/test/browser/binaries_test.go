@@ -18,6 +18,7 @@ import (
 	"github.com/chromedp/chromedp"
 	"github.com/stretchr/testify/require"
 
+	"github.com/notifyq/notifyq/internal/test/binaries"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
@@ -51,11 +52,7 @@ func launch(t *testing.T, path string, environ ...string) (address string) {
 // Covers the support workflow: sign in, search by recipient, read the cause and redrive the job.
 func TestSignInFindAndRedrive(t *testing.T) {
 	tab := openTab(t)
-	folder := t.TempDir()
-	build := exec.CommandContext(t.Context(), "go", "build", "-buildvcs=false", "-o", folder+"/", "./cmd/notifyq-api", "./cmd/notifyq-worker")
-	build.Dir = "../../.."
-	out, err := build.CombinedOutput()
-	require.NoError(t, err, string(out))
+	folder := binaries.Dir(t)
 
 	var fixed atomic.Bool
 	gateway := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
