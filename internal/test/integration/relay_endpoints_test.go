@@ -83,6 +83,7 @@ func TestReceiverWithANewAddressStartsOver(t *testing.T) {
 		b.awaitEvent(id, func(e eventRow) bool { return e.Parked })
 	}
 	require.NoError(t, r.stop())
+	b.exec(`update @outbox_events set parked_at = parked_at - interval '1 minute'`) // relays skip events parked in the last 10 s
 	p := acknowledging()
 	b.relay(at(p, notifyq.Endpoint{Name: "shop", Target: "two"}))
 	b.awaitPublished(ids...)
