@@ -75,7 +75,7 @@ func TestTimeEndsTheAttemptsAndNotTheirNumber(t *testing.T) {
 		var tried time.Duration
 		for {
 			job.AttemptCount++
-			d := policy.decide(job, engine.Result{Class: engine.ClassTransient, InDoubt: true}, tried, rand.Float64())
+			d := policy.decide(job, engine.Result{Class: engine.ClassTransient, CircuitOpen: true}, tried, rand.Float64())
 			if !d.Retry {
 				break
 			}

@@ -32,6 +32,7 @@ func TestMigrationsAreNeverEdited(t *testing.T) {
 		"009_redrives.sql":           "fa4c2eb1115d88b02cd1fa9dcfe780792216c7ed8dbcd4c26580be064c8825b5",
 		"010_console.sql":            "9bcd59f035d783134d77fd6de3f3bfac3fc3e8afb98583b93e1c1493a69540f7",
 		"011_vacuum.sql":             "cdc7adde4a5fe067bb85c6daa2d1f4ddfc5890b779f99bbac85449a37cf528dd",
+		"012_isolation.sql":          "82a45a05f0052bfacffc00618fb1b3f9c1b965c5c478590842ba7991a844be5b",
 	}
 	folder := os.DirFS("sql")
 	names, err := fs.Glob(folder, "*")

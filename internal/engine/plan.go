@@ -119,9 +119,14 @@ func (b *board) planLowShare(p *lanePlan, limit int, now time.Time) bool {
 		if !lv.filled || owed < 1 || slices.ContainsFunc(lower, func(p int) bool { return l.levels[p].waiting > 0 }) {
 			continue
 		}
+		if top < high {
+			lower = slices.Insert(lower, 0, high)
+		}
 		b.planLevels(p, lower, limit, func(priority int) *allowance {
 			a := b.allowance(l, priority, now)
-			a.room = min(owed, a.want)
+			if priority < top {
+				a.room = min(owed, a.want)
+			}
 			return a
 		})
 		if p.Limit > 0 {

@@ -52,13 +52,13 @@ func (m *marking) claimFrom(from int, age time.Duration, limit int) (seconds []i
 	if from > 0 {
 		low = Mark{At: m.at(from)}
 	}
-	jobs, _, err := m.claimThrough(Probe{2, low, time.Now().Add(-age), limit})
+	jobs, _, err := m.claimThrough(Range{Priority: 2, Low: low, LowSince: time.Now().Add(-age), Limit: limit})
 	require.NoError(m.t, err)
 	return m.seconds(jobs)
 }
 
-func (m *marking) claimThrough(p Probe) ([]Claimed, Turn, error) {
-	return m.store.ClaimInTurn(m.t.Context(), m.Pool, Claimant{"w", uuid.New(), time.Minute}, Lane{"EMAIL", p.Limit, []Range{p}})
+func (m *marking) claimThrough(p Range) ([]Claimed, Turn, error) {
+	return m.store.ClaimInTurn(m.t.Context(), m.Pool, Claimant{"w", uuid.New(), time.Minute}, Lane{Channel: "EMAIL", Limit: p.Limit, Ranges: []Range{p}})
 }
 
 func (m *marking) seconds(jobs []Claimed) (seconds []int) {
@@ -99,12 +99,12 @@ func TestOnlyMarksSinceTheLastTurnAreFollowed(t *testing.T) {
 	for second := 10; second <= 14; second++ {
 		m.due(second)
 	}
-	probe := Probe{Priority: 2, Limit: 1}
+	probe := Range{Priority: 2, Limit: 1}
 	jobs, before, err := m.claimThrough(probe)
 	require.NoError(t, err)
 	require.Equal(t, []int{10}, m.seconds(jobs))
 	require.Equal(t, []int{11, 12}, m.claim(0, 2))
-	_, after, err := m.claimThrough(Probe{Priority: 1, Limit: 1})
+	_, after, err := m.claimThrough(Range{Priority: 1, Limit: 1})
 	require.NoError(t, err)
 	m.due(5)
 	probe.Low, probe.LowSince = Mark{At: m.at(1)}, before.At

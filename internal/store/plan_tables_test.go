@@ -245,7 +245,7 @@ func (p *planTables) makeUpClaims() {
 func (p *planTables) lane() Lane {
 	lane := Lane{Channel: "EMAIL", Limit: planBatch}
 	for priority := int16(3); priority > 0; priority-- {
-		lane.Probes = append(lane.Probes, Probe{priority, p.low, time.Now().Add(-time.Minute), planBatch})
+		lane.Ranges = append(lane.Ranges, Range{Priority: priority, Low: p.low, LowSince: time.Now().Add(-time.Minute), Limit: planBatch})
 	}
 	return lane
 }

@@ -136,7 +136,7 @@ func (p *planTables) explain(t *testing.T, s planned, mode string) dbtest.Plan {
 // all are the statements that run again and again, whatever the tables hold.
 func (p *planTables) all() map[string]map[string]planned {
 	return map[string]map[string]planned{
-		"claims": p.claimPlans(), "recording": p.recordPlans(), "limits": p.limitPlans(), "schedule": p.schedulePlans(),
+		"claims": p.claimPlans(), "flows": p.flowPlans(), "recording": p.recordPlans(), "limits": p.limitPlans(), "schedule": p.schedulePlans(),
 		"reads": p.readPlans(), "list": p.listPlans(), "operators": p.operatorPlans(), "one recipient": p.recipientPlans(), "housekeeping": p.housekeepingPlans(),
 		"events": p.eventPlans(), "explain": p.explainPlans(), "endpoint": p.endpointPlans("few"), "samples": p.samplePlans(),
 	}

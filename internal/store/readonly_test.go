@@ -28,7 +28,7 @@ func TestEveryWriteToAStandbyIsReadOnly(t *testing.T) {
 			return err
 		},
 		"Claim": func(ctx context.Context) error {
-			_, err := s.Claim(ctx, db.Pool, Claimant{"w", uuid.New(), time.Minute}, Lane{"EMAIL", 1, []Range{{Priority: 2, Limit: 1}}})
+			_, err := s.Claim(ctx, db.Pool, Claimant{"w", uuid.New(), time.Minute}, Lane{Channel: "EMAIL", Limit: 1, Ranges: []Range{{Priority: 2, Limit: 1}}})
 			return err
 		},
 		"InTx": func(ctx context.Context) error {

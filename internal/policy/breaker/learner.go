@@ -22,6 +22,8 @@ const (
 	minRate  = 0.1
 	// fewRefused ignores refusals below one in so many. Greylisting causes those at any rate.
 	fewRefused = 8
+	// accelerateAfter is about two cycles without a refusal, which suggests that capacity has become free.
+	accelerateAfter = 10 * time.Second
 	// forgetAfter is how long after the last decrease the rate starts to double. After twice as long, the limit is lifted.
 	forgetAfter = 30 * time.Second
 )
@@ -50,6 +52,8 @@ func (l *learner) accepted(now time.Time) {
 		return
 	case calm > forgetAfter, l.slowStart:
 		l.step = l.learned
+	case calm > accelerateAfter:
+		l.step = l.learned * 4 * increase
 	}
 	l.learned += l.step * passed.Seconds()
 }
