@@ -25,7 +25,7 @@ func (e *Engine) maintain(ctx context.Context) {
 	db := maintenance.Database{Store: e.cfg.Store, Pool: e.cfg.Pool, Logger: e.log, Call: e.taskCall}
 	queue := maintenance.Queue{
 		Database: db, Every: e.cfg.RecoveryInterval, Events: e.cfg.Events,
-		RecoveryDelay: e.recoveryDelay, Changed: e.maintained, NewRedrive: e.newRedrive,
+		OutageDelay: e.outageDelay, Changed: e.maintained, NewRedrive: e.newRedrive,
 	}
 	keep := retention.Policy{
 		Jobs: e.cfg.Retention, Events: e.cfg.EventRetention, ParkedEvents: e.cfg.ParkedRetention,
@@ -59,7 +59,7 @@ func (e *Engine) databaseFailed() {
 	e.failedAt.Store(&now)
 }
 
-func (e *Engine) recoveryDelay() time.Duration {
+func (e *Engine) outageDelay() time.Duration {
 	at := e.failedAt.Load()
 	if at == nil {
 		return 0

@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -29,9 +30,9 @@ type Queue struct {
 	Database
 	Every  time.Duration
 	Events bool // write an outbox event for each job that a task ends
-	// RecoveryDelay returns how long recovery must wait. After a database outage, workers first write the outcomes that
+	// OutageDelay returns how long the tasks must wait. After a database outage, workers first write the outcomes that
 	// they still hold; recovering those claims would deliver the jobs again.
-	RecoveryDelay func() time.Duration
+	OutageDelay func() time.Duration
 	// Changed reports what a step did to jobs.
 	Changed func(Changes)
 	// NewRedrive signals that an operator has started a redrive.
@@ -56,14 +57,8 @@ func (q Queue) Tasks() []Task {
 
 // recover ends expired claims.
 func (q Queue) recover(ctx context.Context) time.Duration {
-	if wait := q.RecoveryDelay(); wait > 0 {
-		return wait
-	}
 	var done Changes
 	q.repeat(ctx, "worker.recovery_failed", func(ctx context.Context) (int, error) {
-		if q.RecoveryDelay() > 0 { // an outage began while this call waited for a connection
-			return 0, nil
-		}
 		r, err := q.Store.Recover(ctx, q.Pool, batch, q.Events)
 		done.Requeued += len(r.Requeued)
 		done.DeadLettered += len(r.DeadLettered)
@@ -106,16 +101,17 @@ func (q Queue) prune(failure string, remove func(context.Context, *pgxpool.Pool,
 }
 
 // repeat runs a statement until it changes less than a full batch or fails.
-func (d Database) repeat(ctx context.Context, failure string, statement func(ctx context.Context) (rows int, err error)) {
+func (q Queue) repeat(ctx context.Context, failure string, statement func(ctx context.Context) (rows int, err error)) {
 	for rows := batch; rows == batch && ctx.Err() == nil; {
-		err := d.Call(ctx, func(call context.Context) (err error) {
-			if ctx.Err() == nil { // shutdown does not wait for tasks that are still queued
+		timing.Sleep(ctx, q.OutageDelay())
+		err := q.Call(ctx, func(call context.Context) (err error) {
+			if ctx.Err() == nil && q.OutageDelay() <= 0 { // either may have changed while the call was queued
 				rows, err = statement(call)
 			}
 			return err
 		})
 		if err != nil {
-			d.Logger.Warn(failure, "error", store.Describe(err))
+			q.Logger.Warn(failure, "error", store.Describe(err))
 			return
 		}
 	}

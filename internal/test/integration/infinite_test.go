@@ -157,9 +157,8 @@ func (b *bundle) readEverything(what string, ids []uuid.UUID) {
 	}
 	outbox, err := b.store.Outbox(ctx, b.Pool, []int32{1})
 	check(outbox, err)
-	doubt, err := b.store.Doubt(ctx, b.Pool, "PUSH")
-	check(doubt, err)
-	require.True(t, doubt.Raised, what)
+	survey, err := b.store.Survey(ctx, b.Pool, "EMAIL", 2, nil)
+	check(survey, err)
 }
 
 // Whoever wrote the time meant one row, and the others have to go on.
