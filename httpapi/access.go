@@ -59,13 +59,13 @@ func authenticationProblem(ctx context.Context, err error) error {
 	}
 }
 
-func unauthorized(detail string) *refusal {
-	return &refusal{
+func unauthorized(detail string) *problem {
+	return &problem{
 		status: http.StatusUnauthorized, code: codeUnauthorized, detail: detail,
 		header: [][2]string{{"WWW-Authenticate", auth.Challenge}},
 	}
 }
 
-func forbidden(code, detail string) *refusal {
-	return &refusal{status: http.StatusForbidden, code: code, detail: detail}
+func forbidden(code, detail string) *problem {
+	return &problem{status: http.StatusForbidden, code: code, detail: detail}
 }

@@ -82,7 +82,7 @@ func TestEmptyTenantIsATenant(t *testing.T) {
 	require.Equal(t, job["id"], s.pageAs(t, "/notifications?idempotencyKey=k", allSystem).Items[0].ID)
 }
 
-func TestWhoAskedAndWhyIsKept(t *testing.T) {
+func TestAuditLogRecordsActorAndReason(t *testing.T) {
 	t.Parallel()
 	s := serve(t, manyKeys(t))
 	id := s.schedule(t, body(), bearer(acmeAll)...)["id"].(string)

@@ -20,27 +20,26 @@ import (
 const (
 	maxBodyBytes  = 128 << 10
 	maxBatchBytes = 8 << 20
-	// maxBodyDepth is far above a payload's 64 levels, so that it is the library that speaks of payloads, and far below
-	// what would be a strain.
+	// maxBodyDepth is well above a payload's 64 levels, so that the library reports overly deep payloads itself.
 	maxBodyDepth = 1000
 )
 
-// bodyType is what an endpoint takes.
+// bodyType describes an endpoint's request body.
 type bodyType struct {
 	model    any               // a value of the type that documents it
-	words    map[string]string // on its members, beside those in tags
+	doc      map[string]string // field descriptions too long for struct tags
 	example  string
 	maxBytes int64
-	optional bool // there may be none
+	optional bool
 }
 
 // readBody reads a body that is strict JSON, or nothing where that is allowed. A nil type takes none.
-func readBody(w http.ResponseWriter, r *http.Request, t *bodyType, v *visit) ([]byte, error) {
+func readBody(w http.ResponseWriter, r *http.Request, t *bodyType, q *requestQuota) ([]byte, error) {
 	if t == nil {
-		return nil, refuseBody(w, r, v)
+		return nil, refuseBody(w, r, q)
 	}
-	body, err := readAll(w, r, t.maxBytes, v)
-	body = bytes.TrimPrefix(body, []byte("\ufeff")) // by Windows' editors, and no part of the JSON
+	body, err := readAll(w, r, t.maxBytes, q)
+	body = bytes.TrimPrefix(body, []byte("\ufeff")) // Windows editors add a byte order mark
 	switch {
 	case err != nil:
 		return nil, err
@@ -53,48 +52,48 @@ func readBody(w http.ResponseWriter, r *http.Request, t *bodyType, v *visit) ([]
 	err = strictjson.Check(body, strictjson.Limits{MaxDepth: maxBodyDepth})
 	var broken *strictjson.Error
 	if errors.As(err, &broken) {
-		return nil, &refusal{
+		return nil, &problem{
 			status: http.StatusBadRequest, code: codeInvalidJSON,
-			detail: "The body is not JSON as it has to be: see " + place(body, broken.Offset) + ".",
+			detail: "The request body is not valid JSON: see " + place(body, broken.Offset) + ".",
 			errors: []httpserver.FieldError{{Field: "body", Rule: broken.Rule}},
 		}
 	}
 	return bytes.Trim(body, " \t\r\n"), err
 }
 
-// place is where editors show a byte, counted from 1.
+// place returns the 1-based line and column of a byte offset.
 func place(body []byte, offset int) string {
 	before := body[:offset]
 	line := bytes.LastIndexByte(before, '\n') + 1
 	return fmt.Sprintf("line %d, column %d", bytes.Count(before, []byte("\n"))+1, utf8.RuneCount(before[line:])+1)
 }
 
-// refuseBody is for endpoints without a body: one that is passed over in silence was meant to do something.
-func refuseBody(w http.ResponseWriter, r *http.Request, v *visit) error {
+// refuseBody rejects a body on an endpoint that takes none. Ignoring it would hide the caller's mistake.
+func refuseBody(w http.ResponseWriter, r *http.Request, q *requestQuota) error {
 	if r.ContentLength == 0 {
 		return nil
 	}
-	if _, err := readAll(w, r, 0, v); err == nil {
-		return nil // chunks, but none
+	if _, err := readAll(w, r, 0, q); err == nil {
+		return nil // an empty chunked body
 	}
-	refused := invalidRequest("body", "must not be given")
+	refused := invalidRequest("body", "must be omitted")
 	refused.header = closing()
 	return refused
 }
 
-// typed tells whether a request says what its body is, though it may have none.
+// typed reports whether the request declares a content type or encoding.
 func typed(r *http.Request) bool {
 	return len(r.Header.Values("Content-Type"))+len(r.Header.Values("Content-Encoding")) > 0
 }
 
-// checkType takes application/json in UTF-8 and nothing that would have to be unpacked.
+// checkType accepts only uncompressed application/json in UTF-8.
 func checkType(r *http.Request) error {
 	for _, encoding := range r.Header.Values("Content-Encoding") {
 		if !strings.EqualFold(encoding, "identity") {
-			return unsupported("The body must not be compressed: leave out Content-Encoding.", "Accept-Encoding", "identity")
+			return unsupported("Compressed request bodies are not supported. Remove the Content-Encoding header.", "Accept-Encoding", "identity")
 		}
 	}
-	refused := unsupported("The body must be JSON in UTF-8 and say so: Content-Type: application/json.", "Accept", "application/json")
+	refused := unsupported("The request body must be UTF-8 JSON, sent with Content-Type: application/json.", "Accept", "application/json")
 	given := r.Header.Values("Content-Type")
 	if len(given) != 1 {
 		return refused
@@ -111,19 +110,19 @@ func checkType(r *http.Request) error {
 	return nil
 }
 
-// unsupported says in a header, too, what would be taken.
+// unsupported returns a 415 with a header that names the accepted value.
 func unsupported(detail, header, taken string) error {
-	return &refusal{
+	return &problem{
 		status: http.StatusUnsupportedMediaType, code: codeUnsupportedMediaType, detail: detail, header: [][2]string{{header, taken}},
 	}
 }
 
 // readAll reads at most maxBytes, whatever length was announced. Memory is taken as bytes arrive.
-func readAll(w http.ResponseWriter, r *http.Request, maxBytes int64, v *visit) ([]byte, error) {
+func readAll(w http.ResponseWriter, r *http.Request, maxBytes int64, q *requestQuota) ([]byte, error) {
 	if r.ContentLength > maxBytes {
 		return nil, tooLarge(maxBytes)
 	}
-	body, err := v.read(http.MaxBytesReader(w, r.Body, maxBytes), r.ContentLength)
+	body, err := q.read(http.MaxBytesReader(w, r.Body, maxBytes), r.ContentLength)
 	var larger *http.MaxBytesError
 	var network net.Error
 	switch {
@@ -132,24 +131,24 @@ func readAll(w http.ResponseWriter, r *http.Request, maxBytes int64, v *visit) (
 	case errors.As(err, &larger):
 		return nil, tooLarge(maxBytes)
 	case errors.Is(err, quota.ErrShare), errors.Is(err, quota.ErrFull):
-		return nil, refuseShare(err, closing()...)
+		return nil, quotaProblem(err, closing()...)
 	case errors.As(err, &network) && network.Timeout():
-		return nil, &refusal{
-			status: http.StatusRequestTimeout, code: codeRequestTimeout, detail: "The body took too long.", header: closing(),
+		return nil, &problem{
+			status: http.StatusRequestTimeout, code: codeRequestTimeout, detail: "Timed out reading the request body.", header: closing(),
 		}
-	default: // the client left, or its chunks are none
-		return nil, &refusal{
-			status: http.StatusBadRequest, code: codeIncompleteBody, detail: "The body did not arrive whole.", header: closing(),
+	default: // the client disconnected or sent malformed chunks
+		return nil, &problem{
+			status: http.StatusBadRequest, code: codeIncompleteBody, detail: "The request body is incomplete.", header: closing(),
 		}
 	}
 }
 
 func tooLarge(maxBytes int64) error {
-	return &refusal{
+	return &problem{
 		status: http.StatusRequestEntityTooLarge, code: codeBodyTooLarge,
-		detail: "The body must be at most " + strconv.FormatInt(maxBytes, 10) + " bytes.", header: closing(),
+		detail: "The request body must be at most " + strconv.FormatInt(maxBytes, 10) + " bytes.", header: closing(),
 	}
 }
 
-// closing lets the answer go before the rest of the body has come, and ends the connection after it.
+// closing returns the header that sends the response without waiting for the rest of the body.
 func closing() [][2]string { return [][2]string{{"Connection", "close"}} }

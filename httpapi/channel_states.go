@@ -8,23 +8,22 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 )
 
-// channelStateBody is how a channel stands.
 type channelStateBody struct {
 	_           struct{}  `additionalProperties:"true"`
 	Channel     string    `json:"channel" example:"EMAIL"`
 	Paused      bool      `json:"paused"`
 	PausedAt    timestamp `json:"pausedAt" nullable:"true"`
 	PausedBy    *string   `json:"pausedBy"`
-	Reason      *string   `json:"reason" doc:"Why it is paused"`
-	DoubtedAt   timestamp `json:"doubtedAt" nullable:"true" doc:"Since when all workers leave its provider alone, since it fails"`
-	NextTryAt   timestamp `json:"nextTryAt" nullable:"true" doc:"When one of them tries it"`
-	Workers     int       `json:"workers" minimum:"0" doc:"Known ones that live and serve it"`
-	Due         int       `json:"due" minimum:"0" doc:"Jobs that wait to be claimed, counted up to 10,001"`
-	WaitSeconds float64   `json:"waitSeconds" minimum:"0" doc:"How long the oldest of them has waited"`
-	RateLimited int       `json:"rateLimited" minimum:"0" doc:"Jobs that wait for their recipient's rate limit, among the 300 of each priority that are due next"`
+	Reason      *string   `json:"reason" doc:"The reason given for pausing the channel"`
+	DoubtedAt   timestamp `json:"doubtedAt" nullable:"true" doc:"When the provider's circuit opened for all workers; null while it is closed"`
+	NextTryAt   timestamp `json:"nextTryAt" nullable:"true" doc:"When a worker will next probe the provider"`
+	Workers     int       `json:"workers" minimum:"0" doc:"Number of running workers that serve the channel"`
+	Due         int       `json:"due" minimum:"0" doc:"Number of due jobs waiting to be claimed, capped at 10,001"`
+	WaitSeconds float64   `json:"waitSeconds" minimum:"0" doc:"How long the oldest due job has been waiting"`
+	RateLimited int       `json:"rateLimited" minimum:"0" doc:"Number of jobs deferred by a recipient rate limit, among the next 300 due jobs of each priority"`
 }
 
-// channelStatesBody is the answer to a list of channels.
+// channelStatesBody is the response to a list of channels.
 type channelStatesBody struct {
 	_     struct{}           `additionalProperties:"true"`
 	Items []channelStateBody `json:"items" nullable:"false"`
@@ -33,13 +32,13 @@ type channelStatesBody struct {
 func (a *api) channelStatesEndpoint() endpoint {
 	return endpoint{
 		op: huma.Operation{
-			OperationID: "list-channels", Method: http.MethodGet, Path: "/channels", Summary: "List the channels",
-			Description: "Those that somebody has paused, serves or has waiting jobs for.",
+			OperationID: "list-channels", Method: http.MethodGet, Path: "/channels", Summary: "List channels",
+			Description: "Returns the channels that are paused, are served by a worker or have pending jobs.",
 			Tags:        []string{tagChannels},
 		},
 		scope:      ScopeRead,
 		allTenants: true,
-		successes:  []success{{status: http.StatusOK, words: "The channels", body: channelStatesBody{}}},
+		successes:  []success{{status: http.StatusOK, doc: "The channels", body: channelStatesBody{}}},
 		serve: func(ctx context.Context, c *call) (reply, error) {
 			states, err := c.client.ChannelStates(ctx)
 			items := make([]channelStateBody, len(states))

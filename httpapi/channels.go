@@ -9,7 +9,7 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// channelBody is a channel as it was left.
+// channelBody is the response to a pause or resume.
 type channelBody struct {
 	_       struct{} `additionalProperties:"true"`
 	Channel string   `json:"channel" example:"EMAIL"`
@@ -19,14 +19,15 @@ type channelBody struct {
 func (a *api) pauseEndpoint() endpoint {
 	e := a.channelEndpoint(true)
 	e.op.OperationID, e.op.Path, e.op.Summary = "pause-channel", "/channels/{channel}/pause", "Pause a channel"
-	e.op.Description = "Keeps workers from claiming its jobs, of all tenants. What is claimed already goes on."
+	e.op.Description = "Stops workers from claiming the channel's jobs, for all tenants. Jobs that are already claimed are " +
+		"still processed."
 	return e
 }
 
 func (a *api) resumeEndpoint() endpoint {
 	e := a.channelEndpoint(false)
 	e.op.OperationID, e.op.Path, e.op.Summary = "resume-channel", "/channels/{channel}/resume", "Resume a channel"
-	e.op.Description = "Undoes a pause. Resuming a channel that is not paused changes nothing."
+	e.op.Description = "Lets workers claim the channel's jobs again. Resuming a channel that is not paused has no effect."
 	return e
 }
 
@@ -36,7 +37,7 @@ func (a *api) channelEndpoint(paused bool) endpoint {
 		scope:      ScopeOperate,
 		allTenants: true,
 		body:       reasonOnly(),
-		successes:  []success{{status: http.StatusOK, words: "The channel", body: channelBody{}}},
+		successes:  []success{{status: http.StatusOK, doc: "The channel", body: channelBody{}}},
 		problems:   []int{http.StatusNotFound},
 		serve: func(ctx context.Context, c *call) (reply, error) {
 			channel := a.channel(c.request.PathValue("channel"))

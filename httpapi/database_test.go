@@ -30,7 +30,7 @@ func TestDeepestPayloadNeedsLittleOfTheServersStack(t *testing.T) {
 }
 
 // A server that has no connection left (53300) is one that is away: come back later.
-func TestServerWithoutAConnectionToSpareIsAway(t *testing.T) {
+func TestConnectionLimitReturns503(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
 	role := "few_" + db.Schema

@@ -8,10 +8,10 @@ import (
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 )
 
-// decoder turns members into Go values, and gathers what is wrong with them by their names. What is wrong gives the zero
-// value, which nobody uses: err is asked for first.
+// decoder converts JSON members to Go values and collects field errors. An invalid member yields the zero value, so
+// callers must check err.
 type decoder struct {
-	whole    string   // what the members are of: body, or notification in a batch
+	whole    string   // the object's name in errors: body or notification
 	required []string // members that can't be left out
 	model    any      // a nil pointer to the type that documents them
 	broken   []httpserver.FieldError
@@ -25,17 +25,17 @@ func (d *decoder) err() error {
 	if d.broken == nil {
 		return nil
 	}
-	return breaks(d.broken)
+	return invalidFields(d.broken)
 }
 
-// unknown is a member that nobody knows. Its name is the client's, and may be anything.
+// unknown reports an unknown member without echoing its name, which could contain personal data.
 func (d *decoder) unknown(name []byte) {
 	for _, b := range d.broken {
 		if b.Field == d.whole {
 			return
 		}
 	}
-	d.fault(d.whole, "must not have other members than documented"+didYouMean(string(name), memberNames(d.model)))
+	d.fault(d.whole, "must not contain unknown fields"+didYouMean(string(name), memberNames(d.model)))
 }
 
 // is reports whether a value is of the kind that rule asks for.
@@ -46,7 +46,7 @@ func (d *decoder) is(kind bool, field string, value []byte, rule string) bool {
 	case value[0] == 'n' && slices.Contains(d.required, field):
 		d.fault(field, "must not be null")
 	case value[0] == 'n':
-		d.fault(field, "must not be null; leave it out")
+		d.fault(field, "must not be null; omit it instead")
 	default:
 		d.fault(field, rule)
 	}
@@ -61,11 +61,11 @@ func (d *decoder) object(value []byte) bool {
 	return value[0] == '{'
 }
 
-// complete faults required members that are not among the given ones.
+// complete reports required members that are missing.
 func (d *decoder) complete(given ...string) {
 	for _, name := range d.required {
 		if !slices.Contains(given, name) {
-			d.fault(name, "must be given")
+			d.fault(name, "is required")
 		}
 	}
 }
@@ -77,7 +77,7 @@ func (d *decoder) text(field string, value []byte) string {
 	return string(unescaped(value))
 }
 
-// filter is a text that narrows something down. Empty, it would not.
+// filter decodes a string that must not be empty, because an empty filter would match everything.
 func (d *decoder) filter(field string, value []byte) string {
 	text := d.text(field, value)
 	if string(value) == `""` {
@@ -99,12 +99,12 @@ func numberRule(value []byte, rule string) string {
 	return rule
 }
 
-// word is a text that is one of a few.
+// word decodes an enumerated value.
 func word[T ~string](d *decoder, field string, value []byte, known ...T) T {
-	return meant(d.filter(field, value), known)
+	return normalize(d.filter(field, value), known)
 }
 
-// count is an integer where the library takes 0 for its default. Who writes 0 does not mean that.
+// count decodes a positive integer. It maps 0 to an invalid value, because the library would apply its default.
 func (d *decoder) count(field string, value []byte, most int) int {
 	number := d.integer(field, value)
 	if number < 1 {

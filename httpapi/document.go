@@ -25,13 +25,13 @@ const (
 
 const securityScheme = "apiKey"
 
-const about = "Schedules notifications, and reads and operates on the jobs that they become.\n\n" +
-	"Errors are problems (RFC 9457) with a `code`, the `errors` of fields, and the `requestId`. They never repeat what was " +
-	"submitted.\n\n" +
-	"Input is strict: names are exact, members and parameters that are not documented are refused, and so are duplicates, " +
-	"null, and anything after the JSON value. Values may be written otherwise than documented where they can mean only one " +
-	"thing: `email` for `EMAIL`, `high` for `HIGH`, `60.0` for `60`, `2030-01-31 09:30:00+0100` for `2030-01-31T09:30:00+01:00`. " +
-	"They count as the same request, and are answered in the documented form. Times need an offset."
+const about = "Schedule notifications, and inspect and manage the resulting jobs.\n\nErrors use RFC 9457 problem " +
+	"details with a machine-readable `code`, per-field `errors` and a `requestId`. They never include " +
+	"submitted values.\n\nValidation is strict. Names are case-sensitive. Unknown or duplicate fields and" +
+	" parameters, null values and data after the JSON value are rejected. Unambiguous variants of a value" +
+	" are accepted: `email` for `EMAIL`, `high` for `HIGH`, `60.0` for `60`, and `2030-01-31 " +
+	"09:30:00+0100` for `2030-01-31T09:30:00+01:00`. A variant counts as the same request for " +
+	"idempotency, and responses use the canonical form. Timestamps must include a UTC offset."
 
 func newDocument() *huma.OpenAPI {
 	namer := func(t reflect.Type, hint string) string {
@@ -46,22 +46,23 @@ func newDocument() *huma.OpenAPI {
 		Components: &huma.Components{
 			Schemas: huma.NewMapRegistry("#/components/schemas/", namer),
 			SecuritySchemes: map[string]*huma.SecurityScheme{securityScheme: {
-				Type: "http", Scheme: "bearer", Description: "An API key. Where the server has none set, none is needed, " +
-					"but requests must call it by an address of the loopback or by a name without a dot, and not come from pages of other sites.",
+				Type: "http", Scheme: "bearer", Description: "An API key. A server with no keys configured accepts requests without one, provided that the Host " +
+					"header is a loopback address or a name without a dot and the request is not a cross-origin browser " +
+					"request.",
 			}},
 		},
 	}
 }
 
-// document is the operation of an endpoint with all that can be told from it.
+// document builds an endpoint's OpenAPI operation.
 func (a *api) document(e endpoint) *huma.Operation {
 	op := e.op
-	op.Description = strings.TrimSpace(op.Description + " Needs the scope " + string(e.scope) + ".")
+	op.Description = strings.TrimSpace(op.Description + " Required scope: " + string(e.scope) + ".")
 	if e.allTenants {
-		op.Description += " Not for keys that are bound to a tenant."
+		op.Description += " Requires a key with access to all tenants."
 	}
-	if e.asksWhy {
-		op.Description += " Needs a reason here."
+	if e.requiresReason {
+		op.Description += " This server requires a reason."
 	}
 	op.Security = []map[string][]string{{securityScheme: {}}}
 	op.Parameters = append(a.pathParameters(op.Path), queryParameters(e.query)...)
@@ -81,8 +82,8 @@ func (a *api) document(e endpoint) *huma.Operation {
 func (a *api) documentBody(t *bodyType) *huma.RequestBody {
 	reference := a.schemaOf(t.model)
 	schema := a.huma.OpenAPI().Components.Schemas.SchemaFromRef(reference.Ref)
-	for name, words := range t.words {
-		schema.Properties[name].Description = words
+	for name, doc := range t.doc {
+		schema.Properties[name].Description = doc
 	}
 	return &huma.RequestBody{
 		Required: !t.optional,
@@ -92,7 +93,7 @@ func (a *api) documentBody(t *bodyType) *huma.RequestBody {
 	}
 }
 
-// allProblems are those that an endpoint can answer with.
+// allProblems returns every error status of the endpoint.
 func (e *endpoint) allProblems() []int {
 	statuses := []int{
 		http.StatusBadRequest, http.StatusUnauthorized, http.StatusForbidden, http.StatusTooManyRequests,
@@ -109,16 +110,17 @@ func (e *endpoint) allProblems() []int {
 
 func (a *api) documentSuccess(s success) *huma.Response {
 	response := &huma.Response{
-		Description: s.words,
+		Description: s.doc,
 		Content:     map[string]*huma.MediaType{"application/json": {Schema: a.schemaOf(s.body)}},
 		Headers:     requestIDHeader(),
 	}
-	for name, words := range s.headers {
-		response.Headers[name] = stringHeader(words)
+	for name, doc := range s.headers {
+		response.Headers[name] = stringHeader(doc)
 	}
 	return response
 }
 
+// ProblemResponse documents an error response.
 func (a *api) ProblemResponse(status int) *huma.Response {
 	response := &huma.Response{
 		Description: http.StatusText(status),
@@ -131,22 +133,22 @@ func (a *api) ProblemResponse(status int) *huma.Response {
 	case http.StatusUnauthorized:
 		response.Headers["WWW-Authenticate"] = stringHeader("Bearer")
 	case http.StatusUnsupportedMediaType:
-		response.Headers["Accept"] = stringHeader("The type that is taken, if the body had another")
-		response.Headers["Accept-Encoding"] = stringHeader("identity, if the body was compressed")
+		response.Headers["Accept"] = stringHeader("The supported media type, if the request used a different one")
+		response.Headers["Accept-Encoding"] = stringHeader("Set to identity if the request body was compressed")
 	case http.StatusTooManyRequests, http.StatusServiceUnavailable:
-		response.Headers["Retry-After"] = stringHeader("Seconds to wait")
+		response.Headers["Retry-After"] = stringHeader("Number of seconds to wait before retrying")
 	}
 	return response
 }
 
 func requestIDHeader() map[string]*huma.Header {
 	return map[string]*huma.Header{
-		httpserver.HeaderRequestID: stringHeader("The request's id: the caller's own, if it is log-safe"),
+		httpserver.HeaderRequestID: stringHeader("The request ID. An ID sent by the caller is reused if it is safe to log"),
 	}
 }
 
-func stringHeader(words string) *huma.Header {
-	return &huma.Header{Description: words, Schema: &huma.Schema{Type: huma.TypeString}}
+func stringHeader(doc string) *huma.Header {
+	return &huma.Header{Description: doc, Schema: &huma.Schema{Type: huma.TypeString}}
 }
 
 func (a *api) schemaOf(value any) *huma.Schema {
@@ -154,7 +156,7 @@ func (a *api) schemaOf(value any) *huma.Schema {
 	return a.huma.OpenAPI().Components.Schemas.Schema(t, true, t.Name())
 }
 
-// pathParameters documents what stands in braces.
+// pathParameters documents the wildcards in path.
 func (a *api) pathParameters(path string) []*huma.Param {
 	var params []*huma.Param
 	for segment := range strings.SplitSeq(path, "/") {
@@ -174,7 +176,7 @@ func (a *api) pathParameters(path string) []*huma.Param {
 func queryParameters(known []parameter) []*huma.Param {
 	params := make([]*huma.Param, len(known))
 	for i, p := range known {
-		params[i] = &huma.Param{Name: p.name, In: "query", Description: p.words, Schema: p.schema}
+		params[i] = &huma.Param{Name: p.name, In: "query", Description: p.doc, Schema: p.schema}
 	}
 	return params
 }

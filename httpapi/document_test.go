@@ -81,7 +81,7 @@ func TestDocumentAndRoutesAgree(t *testing.T) {
 			a := s.do(t, method, target, "")
 			require.NotEqual(t, http.StatusMethodNotAllowed, a.status, method+path)
 			if a.status == http.StatusNotFound {
-				require.Contains(t, a.body, "of this name", "the route is there, and the job is not")
+				require.Contains(t, a.body, "resource does not exist", "the route is there, and the job is not")
 			}
 			require.Contains(t, slices.Collect(maps.Keys(op.Responses)), strconv.Itoa(a.status), method+path)
 		}
@@ -141,7 +141,7 @@ func TestJobHasTheDocumentedMembers(t *testing.T) {
 	require.Equal(t, job, item)
 }
 
-func TestAnswersFitTheirSchemas(t *testing.T) {
+func TestResponsesMatchSchemas(t *testing.T) {
 	t.Parallel()
 	s := serve(t, nil)
 	s.made(t, "1", "ok@example.test")

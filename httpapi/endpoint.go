@@ -16,31 +16,34 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// endpoint is one route.
+// endpoint describes one route: its access rules, input, responses and implementation. Both the mux and the OpenAPI
+// document are built from these values. huma generates the document but does not parse requests, because it accepts
+// duplicate members, case-insensitive names and invalid UTF-8, and echoes submitted values in its errors. Requests are
+// checked in this order: identity and scope, quota, query, content type and size, JSON syntax, reason, fields.
 type endpoint struct {
-	op    huma.Operation // method, path, id, and words
+	op    huma.Operation // method, path, ID and description
 	scope Scope
-	// allTenants marks what is not a tenant's: a key that is bound to one is refused.
+	// allTenants rejects callers that are restricted to a tenant.
 	allTenants bool
-	// grouped marks what goes to the database together with others of its kind, and so needs no turn there.
-	grouped   bool
-	asksWhy   bool // there has to be a reason
-	query     []parameter
-	body      *bodyType // nil: it takes none
-	successes []success
-	problems  []int // besides those that every endpoint has
-	serve     func(ctx context.Context, c *call) (reply, error)
+	// grouped marks calls that the client batches, so they need no connection slot.
+	grouped        bool
+	requiresReason bool
+	query          []parameter
+	body           *bodyType // nil if the route takes no body
+	successes      []success
+	problems       []int // in addition to the statuses common to all endpoints
+	serve          func(ctx context.Context, c *call) (reply, error)
 }
 
 // success documents one way in which an endpoint succeeds.
 type success struct {
 	status  int
-	words   string
+	doc     string
 	body    any // of the type that is sent
 	headers map[string]string
 }
 
-// call is a request that has passed the gates.
+// call is a request that has passed the common checks.
 type call struct {
 	client  *notifyq.Client
 	actor   string
@@ -49,7 +52,7 @@ type call struct {
 	request *http.Request
 }
 
-// reply is what is sent of a success.
+// reply is a successful response.
 type reply struct {
 	status  int // 0 is 200
 	body    any
@@ -57,8 +60,8 @@ type reply struct {
 	encoded bytes.Buffer // the body, once it is ready to be sent
 }
 
-// jobID is the {id} of the path: of a job, or of a redrive.
-func (c *call) jobID() (uuid.UUID, error) {
+// pathID parses the {id} of a job or a redrive.
+func (c *call) pathID() (uuid.UUID, error) {
 	text := c.request.PathValue("id")
 	id, err := uuid.Parse(text)
 	if err != nil || len(text) != len(uuid.UUID{}.String()) { // it would also take braces, urn:uuid: and bare digits
@@ -67,14 +70,14 @@ func (c *call) jobID() (uuid.UUID, error) {
 	return id, nil
 }
 
-// operation is who asked, and why.
+// operation returns the audit record for the call.
 func (c *call) operation(reason string) notifyq.Operation {
 	return notifyq.Operation{Actor: c.actor, Reason: reason}
 }
 
 // add makes an endpoint reachable and documents it.
 func (a *api) add(e endpoint) {
-	e.asksWhy = a.cfg.RequireReason && e.changes() && e.takesReason()
+	e.requiresReason = a.cfg.RequireReason && e.changes() && e.takesReason()
 	op := a.document(e)
 	a.Handle(op, func(w http.ResponseWriter, r *http.Request) {
 		c := &call{request: r}
@@ -82,9 +85,9 @@ func (a *api) add(e endpoint) {
 			a.fail(w, r, err)
 			return
 		}
-		v := a.quotas.visit(c.actor)
-		defer v.end()
-		done, err := a.answer(w, r, &e, c, v)
+		q := a.quotas.forRequest(c.actor)
+		defer q.end()
+		done, err := a.respond(w, r, &e, c, q)
 		if err != nil {
 			a.fail(w, r, err)
 			return
@@ -93,21 +96,21 @@ func (a *api) add(e endpoint) {
 	})
 }
 
-// answer takes a request that may be made through the other gates, and serves it.
-func (a *api) answer(w http.ResponseWriter, r *http.Request, e *endpoint, c *call, v *visit) (*reply, error) {
-	if err := a.admit(w, r, e, c, v); err != nil {
+// respond validates and serves an authorized request.
+func (a *api) respond(w http.ResponseWriter, r *http.Request, e *endpoint, c *call, q *requestQuota) (*reply, error) {
+	if err := a.admit(w, r, e, c, q); err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), a.cfg.Timeout)
 	defer cancel()
 	served := a.served.Load()
-	if err := v.turn(ctx, e, len(c.body)); err != nil {
-		return nil, a.blame(ctx, served, err)
+	if err := q.acquireSlot(ctx, e, len(c.body)); err != nil {
+		return nil, a.waitError(ctx, served, err)
 	}
-	defer v.endTurn()
+	defer q.releaseSlot()
 	ctx, age := notifyq.WithReadAge(ctx)
 	done, err := e.serve(ctx, c)
-	if err == nil || refusalOf(err).code != codeUnavailable {
+	if err == nil || problemFor(err).code != codeUnavailable {
 		a.served.Add(1)
 	}
 	if err != nil {
@@ -117,43 +120,44 @@ func (a *api) answer(w http.ResponseWriter, r *http.Request, e *endpoint, c *cal
 		done.header = append(done.header, [2]string{headerReplicaAge, replicaAge(age)})
 	}
 	done.encode()
-	return &done, v.keep(r.Method, done.encoded.Cap())
+	return &done, q.keep(r.Method, done.encoded.Cap())
 }
 
-// blame is why a request got no turn. If the database has answered nobody since it came, it is not the others of the key who are slow.
-func (a *api) blame(ctx context.Context, served int64, err error) error {
+// waitError explains why a request got no connection slot. If the database has served no request in the meantime, it
+// is unavailable and the actor's quota is not the cause.
+func (a *api) waitError(ctx context.Context, served int64, err error) error {
 	if a.served.Load() == served {
 		return cmp.Or(ctx.Err(), err)
 	}
 	return err
 }
 
-// headerReplicaAge is on every answer that came from a replica.
+// headerReplicaAge is on every response that came from a replica.
 const headerReplicaAge = "Replica-Age"
 
-const replicaAgeWords = "On what a replica answered: how many seconds old it is at most, or unknown"
+const replicaAgeDoc = "Present if a read replica served the response: the maximum age of the data in seconds, or unknown"
 
 func replicaAge(age *notifyq.ReadAge) string {
 	most, known := age.Max()
 	if !known {
 		return "unknown"
 	}
-	up := most.Truncate(time.Millisecond) + time.Millisecond // to be no younger
+	up := most.Truncate(time.Millisecond) + time.Millisecond // round up
 	return strconv.FormatFloat(up.Seconds(), 'f', 3, 64)
 }
 
-// admit takes a request through the gates after that of its key.
-func (a *api) admit(w http.ResponseWriter, r *http.Request, e *endpoint, c *call, v *visit) (err error) {
-	if err := v.request.Take(1); err != nil {
+// admit takes a request slot, then reads the query and the body.
+func (a *api) admit(w http.ResponseWriter, r *http.Request, e *endpoint, c *call, q *requestQuota) (err error) {
+	if err := q.request.Take(1); err != nil {
 		if r.ContentLength != 0 {
-			return refuseShare(err, closing()...)
+			return quotaProblem(err, closing()...)
 		}
-		return refuseShare(err)
+		return quotaProblem(err)
 	}
 	if c.query, err = readQuery(r.URL.RawQuery, e.query); err != nil {
 		return err
 	}
-	if c.body, err = readBody(w, r, e.body, v); err == nil && e.asksWhy {
+	if c.body, err = readBody(w, r, e.body, q); err == nil && e.requiresReason {
 		err = requireReason(c)
 	}
 	return err
@@ -179,5 +183,5 @@ func (done *reply) send(w http.ResponseWriter) {
 	if done.status != 0 {
 		w.WriteHeader(done.status)
 	}
-	_, _ = w.Write(done.encoded.Bytes()) // who no longer listens can't be told
+	_, _ = w.Write(done.encoded.Bytes()) // a failed write means that the client is gone
 }

@@ -10,38 +10,37 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// explanationBody is why a job is where it is.
 type explanationBody struct {
 	_      struct{}    `additionalProperties:"true"`
 	Job    jobBody     `json:"job"`
-	Causes []causeBody `json:"causes" nullable:"false" minItems:"1" doc:"All that hold, the most important first"`
+	Causes []causeBody `json:"causes" nullable:"false" minItems:"1" doc:"All causes that apply, most important first"`
 }
 
-// causeBody is one thing that holds a job back, or that ended it.
+// causeBody is one reason that a job is delayed or has ended.
 type causeBody struct {
 	_      struct{}  `additionalProperties:"true"`
-	Code   string    `json:"code" example:"channel_paused" doc:"There may be new ones"`
-	Text   string    `json:"text" doc:"A sentence for people"`
-	Do     *string   `json:"do" doc:"What they can do"`
-	Until  timestamp `json:"until" nullable:"true" doc:"When it ends by itself, if anybody knows"`
-	By     *string   `json:"by" doc:"Who did it: an operator, a worker or a receiver. Not told to the key of a tenant"`
-	Reason *string   `json:"reason" doc:"What they gave"`
-	JobID  *string   `json:"jobId" format:"uuid" doc:"Another job, whose lastError tells why"`
+	Code   string    `json:"code" example:"channel_paused" doc:"Machine-readable cause. Future versions may add codes"`
+	Text   string    `json:"text" doc:"Human-readable description"`
+	Do     *string   `json:"do" doc:"Suggested action"`
+	Until  timestamp `json:"until" nullable:"true" doc:"When the cause is expected to clear, if known"`
+	By     *string   `json:"by" doc:"The operator, worker or webhook endpoint responsible. Hidden from keys restricted to a tenant"`
+	Reason *string   `json:"reason" doc:"The reason recorded with the action"`
+	JobID  *string   `json:"jobId" format:"uuid" doc:"A related job whose lastError shows the underlying error"`
 }
 
 func (a *api) explainEndpoint() endpoint {
 	return endpoint{
 		op: huma.Operation{
 			OperationID: "explain-notification", Method: http.MethodGet, Path: "/notifications/{id}/explain",
-			Summary:     "Explain why a job waits, or what ended it",
-			Description: "As it is now: the primary is asked.",
+			Summary:     "Explain a job's status",
+			Description: "Returns why the job is still pending or why it ended. Always reads from the primary database.",
 			Tags:        []string{tagNotifications},
 		},
 		scope:     ScopeRead,
-		successes: []success{{status: http.StatusOK, words: "Why", body: explanationBody{}}},
+		successes: []success{{status: http.StatusOK, doc: "The job and the causes of its status", body: explanationBody{}}},
 		problems:  []int{http.StatusNotFound},
 		serve: func(ctx context.Context, c *call) (reply, error) {
-			id, err := c.jobID()
+			id, err := c.pathID()
 			if err != nil {
 				return reply{}, err
 			}

@@ -26,40 +26,41 @@ const (
 // ServePage serves a console page within the same quota as the actor's API requests. An empty actor has not signed in
 // yet and takes only a request slot.
 func (a *api) ServePage(w http.ResponseWriter, r *http.Request, actor string, next http.Handler) error {
-	v := a.quotas.visit(actor)
-	defer v.end()
-	if err := v.request.Take(1); err != nil {
+	q := a.quotas.forRequest(actor)
+	defer q.end()
+	if err := q.request.Take(1); err != nil {
 		return err
 	}
 	if actor != "" {
-		if err := v.memory.Take(pageMemory); err != nil {
+		if err := q.memory.Take(pageMemory); err != nil {
 			return err
 		}
 		ctx, cancel := context.WithTimeout(r.Context(), a.cfg.Timeout)
 		defer cancel()
 		served := a.served.Load()
-		if err := v.database.Wait(ctx, int64(min(pageConnections, max(1, a.cfg.PoolSize/2)))); err != nil {
-			return a.blame(ctx, served, err)
+		if err := q.database.Wait(ctx, int64(min(pageConnections, max(1, a.cfg.PoolSize/2)))); err != nil {
+			return a.waitError(ctx, served, err)
 		}
 	}
-	next.ServeHTTP(&ready{ResponseWriter: w, api: a, visit: v}, r)
+	next.ServeHTTP(&pageWriter{ResponseWriter: w, api: a, held: q}, r)
 	return nil
 }
 
-// ready gives the connections back when the answer begins: a page has asked for everything by then, and its reader may be slow.
-type ready struct {
+// pageWriter releases the connection slots when the response starts: the queries are done, and the client may read
+// slowly.
+type pageWriter struct {
 	http.ResponseWriter
-	api   *api
-	visit *visit
+	api  *api
+	held *requestQuota
 }
 
-func (a *ready) WriteHeader(status int) {
+func (a *pageWriter) WriteHeader(status int) {
 	if status < http.StatusInternalServerError {
 		a.api.served.Add(1)
 	}
-	a.visit.endTurn()
+	a.held.releaseSlot()
 	a.ResponseWriter.WriteHeader(status)
 }
 
 // Unwrap is for http.ResponseController.
-func (a *ready) Unwrap() http.ResponseWriter { return a.ResponseWriter }
+func (a *pageWriter) Unwrap() http.ResponseWriter { return a.ResponseWriter }

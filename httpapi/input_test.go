@@ -157,15 +157,15 @@ func TestNullIsToBeLeftOutOnlyWhereThatIsAllowed(t *testing.T) {
 		{"/notifications", body("idempotencyKey", "null"), "must not be null"},
 		{"/notifications", body("recipient", "null"), "must not be null"},
 		{"/notifications", body("channel", "null"), "must not be null"},
-		{"/notifications", body("priority", "null"), "must not be null; leave it out"},
-		{"/notifications", body("delaySeconds", "null"), "must not be null; leave it out"},
-		{"/notifications", body("expiresAt", "null"), "must not be null; leave it out"},
+		{"/notifications", body("priority", "null"), "must not be null; omit it instead"},
+		{"/notifications", body("delaySeconds", "null"), "must not be null; omit it instead"},
+		{"/notifications", body("expiresAt", "null"), "must not be null; omit it instead"},
 		{"/notifications", "null", "must be an object"},
 		{"/notifications/batch", "null", "must be an object"},
 		{"/notifications/batch", `{"notifications":null}`, "must not be null"},
 		{"/notifications/retry", "null", "must be an object"},
-		{"/notifications/retry", `{"recipient":null}`, "must not be null; leave it out"},
-		{"/channels/EMAIL/pause", `{"reason":null}`, "must not be null; leave it out"},
+		{"/notifications/retry", `{"recipient":null}`, "must not be null; omit it instead"},
+		{"/channels/EMAIL/pause", `{"reason":null}`, "must not be null; omit it instead"},
 	} {
 		p := s.post(t, c.path, c.body).requireProblem(t, http.StatusBadRequest, "invalid_request")
 		require.Len(t, p.Errors, 1, c.body)

@@ -14,13 +14,13 @@ import (
 )
 
 // The types that document bodies are not those that read them. Every member must be known, and nothing else.
-func TestDocumentedMembersAreThoseThatAreRead(t *testing.T) {
+func TestDecodersMatchDocumentedFields(t *testing.T) {
 	t.Parallel()
 	a := newAPI(Config{Client: new(notifyq.Client)})
 	read := map[string]func(string) error{
 		"notificationBody": func(s string) error {
 			_, broken := a.decodeNotification("body", []byte(s))
-			return orNil(broken != nil, breaks(broken))
+			return orNil(broken != nil, invalidFields(broken))
 		},
 		"bulkRetryBody":    func(s string) error { _, err := decodeBulkRetry([]byte(s)); return err },
 		"startRedriveBody": func(s string) error { _, err := a.decodeStartRedrive([]byte(s)); return err },
@@ -58,7 +58,7 @@ func faults(err error) (fields []string) {
 	if err == nil {
 		return nil
 	}
-	for _, f := range refusalOf(err).errors {
+	for _, f := range problemFor(err).errors {
 		fields = append(fields, f.Field)
 	}
 	return fields
@@ -80,19 +80,19 @@ func TestWholeNumbers(t *testing.T) {
 	}
 }
 
-func TestWhatTheServerSaysTellsWhetherToTryAgain(t *testing.T) {
+func TestSQLStateDeterminesStatus(t *testing.T) {
 	t.Parallel()
 	for code, status := range map[string]int{
 		"25006": 503, "0A000": 503, // it refuses to write; a statement was prepared before a migration
 		"57P01": 503, "53300": 503, "08006": 503, "28P01": 503, "3D000": 503, "40001": 503, "55P03": 503,
 		"22P02": 500, "23514": 500, "42601": 500, "XX000": 500,
 	} {
-		require.Equal(t, status, refusalOf(fmt.Errorf("x: %w", &pgconn.PgError{Code: code})).status, code)
+		require.Equal(t, status, problemFor(fmt.Errorf("x: %w", &pgconn.PgError{Code: code})).status, code)
 	}
 }
 
 // Who looks has the share of their key, and what others have is left to them.
-func TestConsoleTakesNoMoreThanAKeysShare(t *testing.T) {
+func TestConsoleSharesTheActorsQuota(t *testing.T) {
 	t.Parallel()
 	a := newAPI(Config{Client: new(notifyq.Client), MaxRequests: 4})
 	const key = "ann"
@@ -103,7 +103,7 @@ func TestConsoleTakesNoMoreThanAKeysShare(t *testing.T) {
 	held := make(chan error, 1)
 	go func() { held <- a.ServePage(nil, r, key, hold) }()
 	<-serving
-	other := a.quotas.visit(key)
+	other := a.quotas.forRequest(key)
 	require.NoError(t, other.request.Take(1))
 	require.Error(t, a.ServePage(nil, r, key, hold), "half of four")
 	other.end()

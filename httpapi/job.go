@@ -4,29 +4,29 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// jobBody is a job as it is sent. The payload is not part of it.
+// jobBody is the JSON form of a job. It omits the payload.
 type jobBody struct {
 	_              struct{}  `additionalProperties:"true"`
-	ID             string    `json:"id" format:"uuid" doc:"Also the delivery key of every attempt"`
+	ID             string    `json:"id" format:"uuid" doc:"The job ID, which is also the delivery key of every attempt"`
 	Status         string    `json:"status" enum:"PENDING,PROCESSING,SENT,FAILED,DEAD_LETTERED,CANCELLED"`
-	Tenant         string    `json:"tenant" doc:"Empty for a job of no tenant"`
+	Tenant         string    `json:"tenant" doc:"Empty for the default tenant"`
 	IdempotencyKey string    `json:"idempotencyKey"`
-	Recipient      string    `json:"recipient" doc:"Empty once it was erased"`
+	Recipient      string    `json:"recipient" doc:"Empty after the job's personal data has been erased"`
 	Channel        string    `json:"channel" example:"EMAIL"`
 	Priority       string    `json:"priority" enum:"LOW,NORMAL,HIGH"`
-	ScheduledAt    timestamp `json:"scheduledAt" doc:"The earliest time of delivery"`
-	NextAttemptAt  timestamp `json:"nextAttemptAt" nullable:"true" doc:"Of a live job"`
+	ScheduledAt    timestamp `json:"scheduledAt" doc:"The earliest delivery time"`
+	NextAttemptAt  timestamp `json:"nextAttemptAt" nullable:"true" doc:"When the next attempt is due; null once the job has ended"`
 	ExpiresAt      timestamp `json:"expiresAt" nullable:"true"`
-	AttemptCount   int       `json:"attemptCount" minimum:"0" doc:"Attempts since the last retry by hand"`
+	AttemptCount   int       `json:"attemptCount" minimum:"0" doc:"Number of attempts since the job was created or last redriven"`
 	MaxAttempts    int       `json:"maxAttempts" minimum:"1"`
-	LastError      *string   `json:"lastError" doc:"Of the last attempt that failed, or was refunded for a misconfigured provider"`
-	Reason         *string   `json:"reason" doc:"Why it ended as it did, or what an operator gave"`
-	ProviderID     *string   `json:"providerId" doc:"What the provider calls it"`
+	LastError      *string   `json:"lastError" doc:"The error from the last failed attempt, including an attempt not counted because the provider was misconfigured"`
+	Reason         *string   `json:"reason" doc:"Why the job ended, or the reason given by an operator"`
+	ProviderID     *string   `json:"providerId" doc:"The message ID assigned by the provider"`
 	SentAt         timestamp `json:"sentAt" nullable:"true"`
 	FailedAt       timestamp `json:"failedAt" nullable:"true"`
 	DeadLetteredAt timestamp `json:"deadLetteredAt" nullable:"true"`
 	CancelledAt    timestamp `json:"cancelledAt" nullable:"true"`
-	RedriveCount   int       `json:"redriveCount" minimum:"0" doc:"How often it was retried by hand"`
+	RedriveCount   int       `json:"redriveCount" minimum:"0" doc:"Number of times the job has been redriven"`
 	LastRedrivenAt timestamp `json:"lastRedrivenAt" nullable:"true"`
 	CreatedAt      timestamp `json:"createdAt"`
 	UpdatedAt      timestamp `json:"updatedAt"`
@@ -51,12 +51,11 @@ func orNull(text string) *string {
 	return &text
 }
 
-// attemptBody is an attempt as it is sent.
 type attemptBody struct {
 	_            struct{}  `additionalProperties:"true"`
-	RedriveCount int       `json:"redriveCount" minimum:"0" doc:"0 before the first retry by hand"`
-	Number       int       `json:"number" minimum:"1" doc:"1 is the first since the last retry by hand"`
-	StartedAt    timestamp `json:"startedAt" nullable:"true" doc:"Not recorded of the attempt that was sent"`
+	RedriveCount int       `json:"redriveCount" minimum:"0" doc:"Number of redrives before this attempt"`
+	Number       int       `json:"number" minimum:"1" doc:"The attempt number, which restarts at 1 after each redrive"`
+	StartedAt    timestamp `json:"startedAt" nullable:"true" doc:"Null for the successful attempt"`
 	EndedAt      timestamp `json:"endedAt" nullable:"true"`
 	Class        string    `json:"class" enum:"sent,transient,permanent,ambiguous,timeout,panic,lease_expired"`
 	Error        *string   `json:"error"`
@@ -70,14 +69,14 @@ func newAttemptBody(at *notifyq.Attempt) attemptBody {
 	}
 }
 
-// receiverBody is a receiver of events as it is sent.
+// receiverBody is the JSON form of a webhook endpoint.
 type receiverBody struct {
 	_            struct{}  `additionalProperties:"true"`
 	Name         string    `json:"name" example:"default"`
-	Failures     int64     `json:"failures" minimum:"0" doc:"Since its last success"`
+	Failures     int64     `json:"failures" minimum:"0" doc:"Number of failures since the last successful delivery"`
 	FailingSince timestamp `json:"failingSince" nullable:"true"`
 	DisabledAt   timestamp `json:"disabledAt" nullable:"true"`
-	Reason       *string   `json:"reason" doc:"Why it is disabled: gone or failing"`
+	Reason       *string   `json:"reason" doc:"Why the endpoint is disabled: gone or failing"`
 }
 
 func newReceiverBody(s *notifyq.EndpointStatus) receiverBody {

@@ -10,12 +10,12 @@ import (
 	"github.com/notifyq/notifyq/internal/base/suggest"
 )
 
-// meant.go is about what people and programs write in place of the documented form. What can mean only one thing is taken for
-// that thing, before anybody else sees it: answers show it in its own form, and repetitions under one key are the same request.
+// Unambiguous variants of a value are normalized before the library sees them, so that they have the same idempotency
+// fingerprint as the canonical form.
 
-// meant is the word of known that a text stands for: itself, or the only one that differs in nothing but case and blanks around
-// it. Any other text stays as it is, and is judged as such.
-func meant[T ~string](text string, known []T) T {
+// normalize returns the known value that matches text exactly, or the only one that matches when case and surrounding
+// whitespace are ignored. Otherwise it returns text unchanged.
+func normalize[T ~string](text string, known []T) T {
 	bare := strings.TrimSpace(text)
 	if slices.Contains(known, T(bare)) {
 		return T(bare)
@@ -32,7 +32,7 @@ func meant[T ~string](text string, known []T) T {
 
 var numberForm = regexp.MustCompile(`^-?[0-9]+(\.[0-9]+)?([eE][+-]?[0-9]+)?$`)
 
-// wholeNumber reads 60, 60.0 and 6e1. What is further out than an int64 gives the nearest: no rule lets either pass.
+// wholeNumber parses 60, 60.0 and 6e1. Values beyond int64 are clamped and fail validation later.
 func wholeNumber(text string) (int64, bool) {
 	if number, err := strconv.ParseInt(text, 10, 64); err == nil && text[0] != '+' {
 		return number, true
@@ -51,8 +51,7 @@ func wholeNumber(text string) (int64, bool) {
 	}
 }
 
-// didYouMean ends the rule about a name that is not known with the one that is nearest. It does not repeat the unknown one, which
-// may be anything.
+// didYouMean suggests a similar known name. It never echoes the unknown one.
 func didYouMean(name string, known []string) string {
 	const most = 2
 	plain := strings.NewReplacer("_", "", "-", "", " ", "")
@@ -65,7 +64,7 @@ func didYouMean(name string, known []string) string {
 	return ""
 }
 
-// memberNames are those of the type that documents a body.
+// memberNames returns the JSON names of a body type's fields.
 func memberNames(model any) (names []string) {
 	t := reflect.TypeOf(model).Elem()
 	for i := range t.NumField() {

@@ -91,15 +91,15 @@ func TestOtherSpellingsInQueriesAndOperations(t *testing.T) {
 	}
 }
 
-func TestMistakesAreToldWithWhatIsMeant(t *testing.T) {
+func TestErrorsSuggestCorrections(t *testing.T) {
 	t.Parallel()
 	s := serve(t, nil)
 	for _, c := range []struct{ body, rule string }{
 		{body("delaySeconds", `"60"`), "must be a whole number, without quotes"},
 		{body("delaySeconds", "60.5"), "must be a whole number"},
-		{body("send_at", "1"), "must not have other members than documented; did you mean sendAt?"},
-		{body("Priority", "1"), "must not have other members than documented; did you mean priority?"},
-		{body("subject", "1"), "must not have other members than documented"},
+		{body("send_at", "1"), "must not contain unknown fields; did you mean sendAt?"},
+		{body("Priority", "1"), "must not contain unknown fields; did you mean priority?"},
+		{body("subject", "1"), "must not contain unknown fields"},
 		{body("sendAt", `"tomorrow"`), httpapi.TimeRule},
 		{body("sendAt", `"01/02/2026"`), httpapi.TimeRule},
 		{body("sendAt", `"2026-01-02T03:04:05"`), httpapi.TimeRule},
@@ -109,7 +109,7 @@ func TestMistakesAreToldWithWhatIsMeant(t *testing.T) {
 		require.Equal(t, c.rule, p.Errors[0].Rule, c.body)
 	}
 	p := s.post(t, "/notifications", "\ufeff{\r\n \"recipient\": \"Jörg\",}").requireProblem(t, http.StatusBadRequest, "invalid_json")
-	require.Equal(t, "The body is not JSON as it has to be: see line 2, column 22.", p.Detail)
+	require.Equal(t, "The request body is not valid JSON: see line 2, column 22.", p.Detail)
 	require.Contains(t, s.get(t, "/notifications?idempotency_key=x").body, "did you mean idempotencyKey?")
 	require.Contains(t, s.post(t, "/notifications/retry", `{"per_second":1}`).body, "did you mean perSecond?")
 	require.Zero(t, s.stored(t))

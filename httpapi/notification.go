@@ -13,8 +13,7 @@ import (
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 )
 
-// notificationBody documents what is asked for, with notificationWords. It is read by decodeNotification, which a test
-// holds to it.
+// notificationBody documents the request. A test keeps it consistent with decodeNotification.
 type notificationBody struct {
 	IdempotencyKey string          `json:"idempotencyKey" minLength:"1" maxLength:"255" example:"order-1234-confirmation"`
 	Recipient      string          `json:"recipient" minLength:"1" maxLength:"320" example:"ann@example.com"`
@@ -28,21 +27,22 @@ type notificationBody struct {
 	OnAmbiguous    string          `json:"onAmbiguous,omitempty" enum:"retry,park"`
 }
 
-func notificationWords() map[string]string {
+func notificationDocs() map[string]string {
 	return map[string]string{
-		"idempotencyKey": "Names the request within the tenant: 1 to 255 bytes, not blank, without control characters, " +
-			"compared byte by byte",
-		"recipient": "1 to 320 bytes, not blank, without control characters. Blanks and invisible characters around it are removed, " +
-			"and so are those within an email address and what stands between the digits of an SMS number, or it is refused",
-		"channel": "One of those that this API serves. In another case only where no other one differs in nothing else",
-		"payload": "Any JSON value of at most 64 KiB as sent and 64 levels, handed to the provider as it is, digits of " +
-			"numbers included. Never returned",
-		"sendAt": "The earliest time of delivery; one in the past means now. At most 365 days ahead. Not together with " +
-			"delaySeconds",
-		"delaySeconds": "The same from now on, by the database's clock",
-		"expiresAt":    "When delivering no longer makes sense. After the earliest time of delivery",
-		"maxAttempts":  "How many attempts may be made. Default: the server's",
-		"onAmbiguous":  "What to do when nobody knows whether an attempt delivered. Default: the server's",
+		"idempotencyKey": "Identifies the request within the tenant, so that it can be retried safely. Must be 1 to 255 bytes, " +
+			"not blank and free of control characters. Keys are compared byte by byte",
+		"recipient": "The recipient's address. Must be 1 to 320 bytes, not blank and free of control characters. " +
+			"Surrounding whitespace and invisible characters are removed, as are invisible characters in an email" +
+			" address and separators in an SMS number. An address that is still invalid is rejected",
+		"channel": "One of the server's channels. Case-insensitive, unless two channels differ only in case",
+		"payload": "Any JSON value of up to 64 KiB and 64 levels of nesting. It is passed to the provider unchanged, " +
+			"without loss of numeric precision, and is never returned by the API",
+		"sendAt": "The earliest delivery time, at most 365 days ahead. A time in the past means now. Cannot be combined" +
+			" with delaySeconds",
+		"delaySeconds": "Number of seconds to wait before delivery, measured by the database clock",
+		"expiresAt":    "The time after which the notification is no longer delivered. Must be later than the earliest delivery time",
+		"maxAttempts":  "The maximum number of delivery attempts. Defaults to the server's setting",
+		"onAmbiguous":  "How to handle an attempt whose outcome is unknown. Defaults to the server's setting",
 	}
 }
 
@@ -55,14 +55,14 @@ var (
 	priorityWords = slices.Collect(maps.Keys(priorities))
 )
 
-// notificationDecoder notes what the library can't tell from a Notification: what was given at all.
+// notificationDecoder also records which members were present.
 type notificationDecoder struct {
 	decoder
 	n     notifyq.Notification
 	given []string
 }
 
-// decodeNotification reads one notification, which errors call whole. Its payload is a piece of value.
+// decodeNotification decodes one notification, named whole in errors. The payload aliases value.
 func (a *api) decodeNotification(whole string, value []byte) (notifyq.Notification, []httpserver.FieldError) {
 	d := notificationDecoder{decoder: decoder{
 		whole: whole, required: []string{"idempotencyKey", "recipient", "channel", "payload"}, model: (*notificationBody)(nil),
@@ -76,7 +76,7 @@ func (a *api) decodeNotification(whole string, value []byte) (notifyq.Notificati
 	d.complete(d.given...)
 	d.n.Channel = a.channel(string(d.n.Channel))
 	if slices.Contains(d.given, "sendAt") && slices.Contains(d.given, "delaySeconds") {
-		d.fault("delaySeconds", "must not be given together with sendAt")
+		d.fault("delaySeconds", "must not be combined with sendAt")
 	}
 	if d.broken == nil && !a.serves(d.n.Channel) {
 		d.fault("channel", "must be one of "+a.channelNames())
@@ -116,22 +116,22 @@ func (d *notificationDecoder) member(name string, value []byte) {
 }
 
 func (d *decoder) priority(name, word string) notifyq.Priority {
-	priority, ok := priorities[meant(word, priorityWords)]
+	priority, ok := priorities[normalize(word, priorityWords)]
 	if !ok {
 		d.fault(name, "must be LOW, NORMAL or HIGH")
 	}
 	return priority
 }
 
-// delay is a number of seconds, cut to what a Duration can hold: the library refuses much less.
+// delay decodes seconds, clamped to the range of a Duration. The library enforces a much lower limit.
 func (d *decoder) delay(name string, value []byte) time.Duration {
 	const most = int64(math.MaxInt64 / time.Second)
 	seconds := d.integer(name, value)
 	return time.Duration(max(-most, min(seconds, most))) * time.Second
 }
 
-// channel is the one that a name stands for. Two that differ only in case are two, and then each has to be written as it is.
-func (a *api) channel(name string) notifyq.Channel { return meant(name, a.cfg.Channels) }
+// channel returns the configured channel that name refers to.
+func (a *api) channel(name string) notifyq.Channel { return normalize(name, a.cfg.Channels) }
 
 // serves reports whether notifications may name a channel.
 func (a *api) serves(channel notifyq.Channel) bool {
@@ -146,7 +146,6 @@ func (a *api) channelNames() string {
 	return strings.Join(names, ", ")
 }
 
-// batchBody documents many at once.
 type batchBody struct {
 	Notifications []notificationBody `json:"notifications" nullable:"false" maxItems:"1000"`
 }
@@ -187,15 +186,15 @@ func splitBatch(d *decoder, array []byte) (items [][]byte) {
 	return items
 }
 
-// resultBody is the answer to one notification of a batch: id and replayed, or error.
+// resultBody is the response to one notification of a batch: id and replayed, or error.
 type resultBody struct {
 	_        struct{}         `additionalProperties:"true"`
 	ID       string           `json:"id,omitempty" format:"uuid"`
-	Replayed *bool            `json:"replayed,omitempty" doc:"The same request had been made before"`
-	Error    *resultErrorBody `json:"error,omitempty" doc:"It was not stored"`
+	Replayed *bool            `json:"replayed,omitempty" doc:"True if an identical earlier request already created the job"`
+	Error    *resultErrorBody `json:"error,omitempty" doc:"Present if the notification was rejected"`
 }
 
-// resultErrorBody says why one was not stored, in the words of a problem.
+// resultErrorBody explains why a notification was rejected.
 type resultErrorBody struct {
 	_      struct{}                `additionalProperties:"true"`
 	Code   string                  `json:"code" example:"invalid_request"`
@@ -203,6 +202,6 @@ type resultErrorBody struct {
 }
 
 func refusedResult(err error) resultBody {
-	f := refusalOf(err)
+	f := problemFor(err)
 	return resultBody{Error: &resultErrorBody{Code: f.code, Errors: append([]httpserver.FieldError{}, f.errors...)}}
 }

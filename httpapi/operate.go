@@ -11,9 +11,8 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// reasonBody documents a change that may say why.
 type reasonBody struct {
-	Reason string `json:"reason,omitempty" maxLength:"255" doc:"Why; kept with who asked" example:"the provider is back"`
+	Reason string `json:"reason,omitempty" maxLength:"255" doc:"The reason, recorded in the audit log with the caller's name" example:"the provider is back"`
 }
 
 const reasonExample = `{"reason": "the provider is back"}`
@@ -46,15 +45,15 @@ func (a *api) cancelEndpoint() endpoint {
 	return endpoint{
 		op: huma.Operation{
 			OperationID: "cancel-notification", Method: http.MethodDelete, Path: "/notifications/{id}", Summary: "Cancel a job",
-			Description: "Ends a pending job: it is never delivered. Cancelling it again changes nothing.",
+			Description: "Cancels a pending job so that it is not delivered. Cancelling it again has no effect.",
 			Tags:        []string{tagNotifications},
 		},
 		scope:     ScopeOperate,
-		query:     []parameter{{"reason", "Why; kept with who asked. At most 255 bytes", &huma.Schema{Type: huma.TypeString}}},
-		successes: []success{{status: http.StatusOK, words: "The job, cancelled", body: jobBody{}}},
+		query:     []parameter{{"reason", "The reason, recorded in the audit log with the caller's name. At most 255 bytes", &huma.Schema{Type: huma.TypeString}}},
+		successes: []success{{status: http.StatusOK, doc: "The cancelled job", body: jobBody{}}},
 		problems:  []int{http.StatusNotFound, http.StatusConflict},
 		serve: func(ctx context.Context, c *call) (reply, error) {
-			id, err := c.jobID()
+			id, err := c.pathID()
 			if err != nil {
 				return reply{}, err
 			}
@@ -67,17 +66,17 @@ func (a *api) cancelEndpoint() endpoint {
 func (a *api) retryEndpoint() endpoint {
 	return endpoint{
 		op: huma.Operation{
-			OperationID: "retry-notification", Method: http.MethodPost, Path: "/notifications/{id}/retry", Summary: "Retry a job",
-			Description: "Sends a failed or dead-lettered job back to the queue, due now, with a fresh budget of attempts and the " +
-				"same delivery key.",
+			OperationID: "retry-notification", Method: http.MethodPost, Path: "/notifications/{id}/retry", Summary: "Redrive a job",
+			Description: "Returns a failed or dead-lettered job to the queue. The job is due immediately, its attempt count is" +
+				" reset, and it keeps its delivery key.",
 			Tags: []string{tagNotifications},
 		},
 		scope:     ScopeOperate,
 		body:      reasonOnly(),
-		successes: []success{{status: http.StatusOK, words: "The job, pending", body: jobBody{}}},
+		successes: []success{{status: http.StatusOK, doc: "The job, now pending", body: jobBody{}}},
 		problems:  []int{http.StatusNotFound, http.StatusConflict},
 		serve: func(ctx context.Context, c *call) (reply, error) {
-			id, err := c.jobID()
+			id, err := c.pathID()
 			if err != nil {
 				return reply{}, err
 			}
@@ -91,10 +90,10 @@ func (a *api) retryEndpoint() endpoint {
 	}
 }
 
-// changed answers with a job, or with its status where that is why it could not be changed.
+// changed responds with the job, or with a conflict that includes its current status.
 func changed(job notifyq.Job, err error) (reply, error) {
 	if errors.Is(err, notifyq.ErrNotCancellable) || errors.Is(err, notifyq.ErrNotRedrivable) {
-		conflict := refusalOf(err)
+		conflict := problemFor(err)
 		conflict.current = job.Status
 		return reply{}, conflict
 	}
@@ -104,33 +103,33 @@ func changed(job notifyq.Job, err error) (reply, error) {
 // bulkRetryBody documents which jobs to retry.
 type bulkRetryBody struct {
 	Status    string    `json:"status,omitempty" enum:"DEAD_LETTERED,FAILED" default:"DEAD_LETTERED"`
-	Recipient string    `json:"recipient,omitempty" minLength:"1" maxLength:"320" doc:"Only jobs to this recipient"`
-	Since     time.Time `json:"since,omitempty" doc:"Only jobs that ended at this time or later"`
-	Limit     int       `json:"limit,omitempty" minimum:"1" maximum:"1000" default:"100" doc:"How many at most"`
-	PerSecond float64   `json:"perSecond,omitempty" minimum:"0" maximum:"1000000" doc:"Spaces due times; 0 is all now"`
-	Reason    string    `json:"reason,omitempty" maxLength:"255" doc:"Why; kept with who asked"`
+	Recipient string    `json:"recipient,omitempty" minLength:"1" maxLength:"320" doc:"Filter by recipient"`
+	Since     time.Time `json:"since,omitempty" doc:"Include only jobs that ended at or after this time"`
+	Limit     int       `json:"limit,omitempty" minimum:"1" maximum:"1000" default:"100" doc:"The maximum number of jobs to redrive"`
+	PerSecond float64   `json:"perSecond,omitempty" minimum:"0" maximum:"1000000" doc:"Number of jobs that become due per second; 0 makes all of them due immediately"`
+	Reason    string    `json:"reason,omitempty" maxLength:"255" doc:"The reason, recorded in the audit log with the caller's name"`
 }
 
-// bulkRetriedBody is what a bulk retry did.
 type bulkRetriedBody struct {
 	_         struct{} `additionalProperties:"true"`
 	Retried   int      `json:"retried" minimum:"0"`
-	Remaining int      `json:"remaining" minimum:"0" doc:"How many the same request would still find, counted up to 100,000"`
+	Remaining int      `json:"remaining" minimum:"0" doc:"Number of matching jobs that remain, capped at 100,000"`
 }
 
 func (a *api) bulkRetryEndpoint() endpoint {
 	return endpoint{
 		op: huma.Operation{
-			OperationID: "retry-notifications", Method: http.MethodPost, Path: "/notifications/retry", Summary: "Retry many jobs",
-			Description: "Oldest first. Repeat it until nothing remains. Calls at the same time share the jobs.",
-			Tags:        []string{tagNotifications},
+			OperationID: "retry-notifications", Method: http.MethodPost, Path: "/notifications/retry", Summary: "Redrive up to 1,000 jobs",
+			Description: "Redrives matching jobs, oldest first. Repeat the request until remaining is 0. Concurrent requests " +
+				"never redrive the same job twice.",
+			Tags: []string{tagNotifications},
 		},
 		scope: ScopeOperate,
 		body: &bodyType{
 			model: bulkRetryBody{}, example: `{"limit": 500, "perSecond": 20, "reason": "the provider is back"}`,
 			maxBytes: maxBodyBytes, optional: true,
 		},
-		successes: []success{{status: http.StatusOK, words: "What was done", body: bulkRetriedBody{}}},
+		successes: []success{{status: http.StatusOK, doc: "The result of the operation", body: bulkRetriedBody{}}},
 		serve: func(ctx context.Context, c *call) (reply, error) {
 			params, err := decodeBulkRetry(c.body)
 			if err != nil {

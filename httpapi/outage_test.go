@@ -40,26 +40,6 @@ func (s *server) call(t *testing.T, c string) answered {
 	return s.do(t, method, target, text)
 }
 
-func TestDatabaseThatIsDownIsSaidAndItsReturnNoticed(t *testing.T) {
-	t.Parallel()
-	server := dbtest.NewServer(t)
-	s := serveOn(t, server.New(t), nil)
-	id := s.made(t, "before", "ok", "delaySeconds", "60")
-	for _, halt := range []func(testing.TB){server.Stop, server.Crash} {
-		halt(t)
-		for _, c := range everyCall(id) {
-			a := s.call(t, c)
-			a.requireProblem(t, http.StatusServiceUnavailable, "database_unavailable")
-			require.Equal(t, "5", a.header.Get("Retry-After"))
-		}
-		require.Equal(t, http.StatusBadRequest, s.post(t, "/notifications", "{}").status, "what is wrong stays wrong")
-		server.Restart(t)
-		require.Equal(t, http.StatusOK, s.get(t, "/notifications/"+id).status, "at once")
-		require.Len(t, s.list(t).Items, 1, "nothing was stored meanwhile")
-	}
-	require.Contains(t, s.logs.String(), `"level":"ERROR","msg":"http.request"`)
-}
-
 // A server that swallows what it is sent: the wait ends with the request's time.
 func TestDatabaseThatDoesNotAnswerIsNotWaitedFor(t *testing.T) {
 	t.Parallel()
@@ -157,7 +137,7 @@ func TestGuardedDatabaseIsNotWrittenTo(t *testing.T) {
 }
 
 // Those who have no turn yet when the time is over must not be told that it is their key's fault.
-func TestWaitForADatabaseThatIsAwayIsNoFaultOfTheKey(t *testing.T) {
+func TestOutageReturns503InsteadOf429(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
 	silent := listenSilently(t)

@@ -11,7 +11,7 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// Codes of problems, beside those of httpserver. They are part of the contract.
+// Problem codes, in addition to those in httpserver. Clients depend on them.
 const (
 	codeInvalidJSON          = "invalid_json"
 	codeInvalidRequest       = "invalid_request"
@@ -33,39 +33,39 @@ const (
 	codeTooManyRequests      = "too_many_requests"
 )
 
-// retryAfter is when to come back while the database is away, in seconds.
+// retryAfter is the Retry-After value during an outage, in seconds.
 const retryAfter = "5"
 
-// refusal is an error that knows its problem.
-type refusal struct {
+// problem is an error with its HTTP response.
+type problem struct {
 	status int
 	code   string
 	detail string
 	errors []httpserver.FieldError
 	header [][2]string
-	// current is the status of the job that is the reason.
+	// current is the job status that caused a conflict.
 	current notifyq.Status
 }
 
-func (f *refusal) Error() string { return f.code }
+func (f *problem) Error() string { return f.code }
 
-func invalidRequest(field, rule string) *refusal {
-	return breaks([]httpserver.FieldError{{Field: field, Rule: rule}})
+func invalidRequest(field, rule string) *problem {
+	return invalidFields([]httpserver.FieldError{{Field: field, Rule: rule}})
 }
 
-func breaks(rules []httpserver.FieldError) *refusal {
-	return &refusal{
-		status: http.StatusBadRequest, code: codeInvalidRequest, detail: "The request breaks a rule.", errors: rules,
+func invalidFields(rules []httpserver.FieldError) *problem {
+	return &problem{
+		status: http.StatusBadRequest, code: codeInvalidRequest, detail: "The request is invalid.", errors: rules,
 	}
 }
 
-// fail answers with the problem that err is.
+// fail writes the response for err.
 func (a *api) fail(w http.ResponseWriter, r *http.Request, err error) {
 	if r.Context().Err() != nil && errors.Is(err, context.Canceled) {
 		w.WriteHeader(httpserver.StatusClientGone)
 		return
 	}
-	f := refusalOf(err)
+	f := problemFor(err)
 	if f.status >= http.StatusInternalServerError && !errors.Is(err, f) {
 		httpserver.Explain(r.Context(), store.Describe(err))
 	}
@@ -77,54 +77,54 @@ func (a *api) fail(w http.ResponseWriter, r *http.Request, err error) {
 	})
 }
 
-// refusalOf is the one place that says what the library's errors are in HTTP.
-func refusalOf(err error) *refusal {
-	var known *refusal
+// problemFor maps library errors to HTTP responses.
+func problemFor(err error) *problem {
+	var known *problem
 	var invalid *notifyq.InvalidError
 	switch {
 	case errors.As(err, &known):
 		return known
 	case errors.As(err, &invalid):
-		return breaks([]httpserver.FieldError{fieldError(invalid)})
+		return invalidFields([]httpserver.FieldError{fieldError(invalid)})
 	case errors.Is(err, notifyq.ErrKeyReused):
-		return &refusal{
-			status: http.StatusConflict, code: codeKeyReused, detail: "The idempotency key was used for another request.",
+		return &problem{
+			status: http.StatusConflict, code: codeKeyReused, detail: "The idempotency key was already used for a different request.",
 		}
 	case errors.Is(err, notifyq.ErrNotFound):
-		return &refusal{status: http.StatusNotFound, code: httpserver.CodeNotFound, detail: "There is nothing of this name."}
+		return &problem{status: http.StatusNotFound, code: httpserver.CodeNotFound, detail: "The requested resource does not exist."}
 	case errors.Is(err, notifyq.ErrNotCancellable):
-		return &refusal{
+		return &problem{
 			status: http.StatusConflict, code: codeNotCancellable, detail: "Only a pending notification can be cancelled.",
 		}
 	case errors.Is(err, notifyq.ErrNotRedrivable):
-		return &refusal{
+		return &problem{
 			status: http.StatusConflict, code: codeNotRedrivable,
-			detail: "Only a failed or dead-lettered notification that has neither expired nor been erased can be retried.",
+			detail: "Only a failed or dead-lettered notification can be redriven, and only if it has not expired or been erased.",
 		}
 	case errors.Is(err, notifyq.ErrRedriveOver):
-		return &refusal{status: http.StatusConflict, code: codeRedriveOver, detail: "The redrive has ended."}
+		return &problem{status: http.StatusConflict, code: codeRedriveOver, detail: "The redrive has already ended."}
 	case errors.Is(err, notifyq.ErrSchema):
 		return unavailable(codeUnavailable, "The database schema is missing or incompatible, or the server lacks a privilege on it.")
 	case store.IsGuarded(err):
 		return unavailable(codeUnavailable, "The database is currently read-only. Nothing was changed. Try again later.")
-	case databaseAway(err):
+	case databaseUnavailable(err):
 		return unavailable(codeUnavailable, "The database is unavailable. Try again.")
 	default:
 		return internalError()
 	}
 }
 
-func unavailable(code, detail string) *refusal {
-	return &refusal{
+func unavailable(code, detail string) *problem {
+	return &problem{
 		status: http.StatusServiceUnavailable, code: code, detail: detail, header: [][2]string{{"Retry-After", retryAfter}},
 	}
 }
 
-func internalError() *refusal {
-	return &refusal{status: http.StatusInternalServerError, code: httpserver.CodeInternal, detail: "An internal error occurred."}
+func internalError() *problem {
+	return &problem{status: http.StatusInternalServerError, code: httpserver.CodeInternal, detail: "An internal error occurred."}
 }
 
-// fieldError gives a field of the library the name that it has in JSON, and leaves nothing of Go in its rule.
+// fieldError translates a library field name to its JSON name.
 func fieldError(e *notifyq.InvalidError) httpserver.FieldError {
 	switch e.Field {
 	case "Delay":
@@ -132,28 +132,28 @@ func fieldError(e *notifyq.InvalidError) httpserver.FieldError {
 	case "RecipientKey":
 		return httpserver.FieldError{Field: "recipient", Rule: e.Rule}
 	case "Cursor":
-		return httpserver.FieldError{Field: "cursor", Rule: "must be the nextCursor of a page of the same list"}
+		return httpserver.FieldError{Field: "cursor", Rule: "must be the nextCursor of a previous page with the same filters"}
 	default:
 		return httpserver.FieldError{Field: strings.ToLower(e.Field[:1]) + e.Field[1:], Rule: e.Rule}
 	}
 }
 
-// databaseAway tells an error that goes away when the database is back, or less busy. What the server did not say, and
-// no mistake of ours explains, is a connection that broke or was never made; pgx has no type for some of these.
-func databaseAway(err error) bool {
+// databaseUnavailable reports whether a retry may succeed. An error that has no SQLSTATE and is not a programming
+// error counts as a connection failure, because pgx has no type for some of those.
+func databaseUnavailable(err error) bool {
 	if code := store.Code(err); code != "" {
-		return store.IsReadOnly(err) || awayState(code)
+		return store.IsReadOnly(err) || transientState(code)
 	}
 	return !store.IsMisfit(err)
 }
 
-func awayState(code string) bool {
+func transientState(code string) bool {
 	switch code {
-	case "0A000", "25P03", "25P04", "28000", "28P01", "3D000", "40001", "40P01", "55P03": // prepared before a migration, cut off by a timeout, refused, conflicts that last, locked
+	case "0A000", "25P03", "25P04", "28000", "28P01", "3D000", "40001", "40P01", "55P03": // stale plan, timeout, login rejected, conflict, lock
 		return true
 	}
 	switch code[:min(2, len(code))] {
-	case "08", "53", "57", "58": // connection, resources, the operator's doing, the system
+	case "08", "53", "57", "58": // connection, resources, operator intervention, system
 		return true
 	default:
 		return false

@@ -31,7 +31,7 @@ func TestRowThatCannotBeReadIsNoUnavailableDatabase(t *testing.T) {
 	require.NotContains(t, s.logs.String(), "database connection failed")
 }
 
-func TestDatabaseWithoutTheSchemaIsSaid(t *testing.T) {
+func TestMissingSchemaReturns503(t *testing.T) {
 	t.Parallel()
 	missing := *dbtest.New(t)
 	missing.Schema = "no_such_schema"

@@ -9,15 +9,14 @@ import (
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 )
 
-// parameter is one that an endpoint takes in its query.
+// parameter describes a query parameter.
 type parameter struct {
 	name   string
-	words  string
+	doc    string
 	schema *huma.Schema
 }
 
-// readQuery reads a query that has nothing but what is known, each at most once and not empty: an empty filter would be
-// no filter, which is more than was asked for.
+// readQuery rejects unknown, repeated and empty parameters. An empty filter would match more than the caller intended.
 func readQuery(raw string, known []parameter) (url.Values, error) {
 	query, err := url.ParseQuery(raw)
 	if err != nil {
@@ -27,7 +26,7 @@ func readQuery(raw string, known []parameter) (url.Values, error) {
 	for _, p := range known {
 		switch given := query[p.name]; {
 		case len(given) > 1:
-			broken = append(broken, httpserver.FieldError{Field: p.name, Rule: "must be given once"})
+			broken = append(broken, httpserver.FieldError{Field: p.name, Rule: "must not be repeated"})
 		case len(given) == 1 && given[0] == "":
 			broken = append(broken, httpserver.FieldError{Field: p.name, Rule: "must not be empty"})
 		}
@@ -35,13 +34,13 @@ func readQuery(raw string, known []parameter) (url.Values, error) {
 	for name := range query {
 		if !slices.ContainsFunc(known, func(p parameter) bool { return p.name == name }) {
 			broken = append(broken, httpserver.FieldError{
-				Field: "query", Rule: "must not have other parameters than documented" + didYouMean(name, names(known)),
+				Field: "query", Rule: "must not contain unknown parameters" + didYouMean(name, names(known)),
 			})
 			break
 		}
 	}
 	if broken != nil {
-		return nil, breaks(broken)
+		return nil, invalidFields(broken)
 	}
 	return query, nil
 }
@@ -54,11 +53,11 @@ func names(known []parameter) []string {
 	return names
 }
 
-// maxLimit is how many items the library gives, or changes, at most.
+// maxLimit is the most items that one library call returns or changes.
 const maxLimit = 1000
 
-// readLimit reads a number of items; 0 is none given, for which the library has a default. The rule is here because the
-// library would take a 0 for that, too, and because a list by idempotency key has no limit there.
+// readLimit returns the limit parameter, or 0 if it is absent. It is validated here because the library treats 0 as
+// its default, and ListByKey takes no limit.
 func readLimit(query url.Values) (int, error) {
 	if !query.Has("limit") {
 		return 0, nil

@@ -10,21 +10,21 @@ import (
 )
 
 const (
-	// A batch takes about seven times its size while it is checked and stored: what it has, and six times as much.
+	// Validating and storing a batch takes about six times its size, plus the body itself.
 	storingFactor = 6
 	// storingMemory is enough for one batch of the largest size.
 	storingMemory = storingFactor * maxBatchBytes
-	// smallBatchBytes is up to which size batches don't wait for that memory: the turns at the database bound them.
+	// Batches up to smallBatchBytes do not wait for that memory; the connection slots already bound them.
 	smallBatchBytes = 1 << 20
-	// spareConnections are for single notifications and reads by id, which need two most of the time, and for a key that comes next.
+	// spareConnections stay free for grouped calls, which usually need two, and for a newly arriving actor.
 	spareConnections = 3
 )
 
-// quotas are what the API keys divide among themselves, so that none can take it from the others.
+// quotas are the resources divided among actors, so that one cannot starve the others.
 type quotas struct {
-	requests *quota.Total // at once
-	memory   *quota.Total // for bodies and answers
-	storing  *quota.Total // memory too, of batches on their way into the database
+	requests *quota.Total // concurrent requests
+	memory   *quota.Total // for bodies and responses
+	storing  *quota.Total // memory for batches being stored
 	database *quota.Total // connections, for calls that have one each
 }
 
@@ -37,47 +37,47 @@ func newQuotas(cfg *Config) quotas {
 	}
 }
 
-// visit is what one request holds of the quotas, from the end of its head to the last byte of its answer.
-type visit struct {
+// requestQuota is what one request holds, from authentication until its response is written.
+type requestQuota struct {
 	request, memory, storing, database *quota.Part
 }
 
-func (s *quotas) visit(key string) *visit {
-	return &visit{s.requests.Part(key), s.memory.Part(key), s.storing.Part(key), s.database.Part(key)}
+func (s *quotas) forRequest(key string) *requestQuota {
+	return &requestQuota{s.requests.Part(key), s.memory.Part(key), s.storing.Part(key), s.database.Part(key)}
 }
 
-func (v *visit) end() {
-	v.endTurn()
-	v.memory.Release()
-	v.request.Release()
+func (q *requestQuota) end() {
+	q.releaseSlot()
+	q.memory.Release()
+	q.request.Release()
 }
 
-// turn waits until a body may be stored, and the database asked. Nobody who has a connection waits for memory.
-func (v *visit) turn(ctx context.Context, e *endpoint, body int) error {
+// acquireSlot waits for storing memory and then for a connection, so that no request holds a connection while it waits
+// for memory.
+func (q *requestQuota) acquireSlot(ctx context.Context, e *endpoint, body int) error {
 	if e.grouped {
 		return nil
 	}
 	if body > smallBatchBytes {
-		if err := v.storing.Wait(ctx, int64(body)*storingFactor); err != nil {
-			return refuseShare(err)
+		if err := q.storing.Wait(ctx, int64(body)*storingFactor); err != nil {
+			return quotaProblem(err)
 		}
 	}
-	return refuseShare(v.database.Wait(ctx, 1))
+	return quotaProblem(q.database.Wait(ctx, 1))
 }
 
-func (v *visit) endTurn() {
-	v.database.Release()
-	v.storing.Release()
+func (q *requestQuota) releaseSlot() {
+	q.database.Release()
+	q.storing.Release()
 }
 
-// read reads to the end, and counts memory as bytes arrive and not as they are announced: who announces much and sends
-// nothing takes nothing.
-func (v *visit) read(from io.Reader, announced int64) ([]byte, error) {
+// read charges memory as bytes arrive, so that a large Content-Length alone reserves nothing.
+func (q *requestQuota) read(from io.Reader, announced int64) ([]byte, error) {
 	var body []byte
 	for {
 		if len(body) == cap(body) {
 			size := grown(cap(body), announced)
-			if err := v.memory.Take(int64(size - cap(body))); err != nil {
+			if err := q.memory.Take(int64(size - cap(body))); err != nil {
 				return nil, err
 			}
 			body = append(make([]byte, 0, size), body...)
@@ -93,7 +93,7 @@ func (v *visit) read(from io.Reader, announced int64) ([]byte, error) {
 	}
 }
 
-// grown is the next size of a buffer: twice as much, but no more than what was announced, and a byte to see the end.
+// grown doubles a buffer size, up to the Content-Length plus one byte to detect EOF.
 func grown(size int, announced int64) int {
 	const least = 4 << 10
 	size = max(2*size, least)
@@ -103,28 +103,29 @@ func grown(size int, announced int64) int {
 	return size
 }
 
-// keep counts an answer until it is sent. That of a change is not refused: the change was made.
-func (v *visit) keep(method string, size int) error {
+// keep charges a response until it is sent. The response to a change is never rejected, because the change has been
+// made.
+func (q *requestQuota) keep(method string, size int) error {
 	if method != http.MethodGet && method != http.MethodHead {
-		v.memory.Add(int64(size))
+		q.memory.Add(int64(size))
 		return nil
 	}
-	return refuseShare(v.memory.Take(int64(size)))
+	return quotaProblem(q.memory.Take(int64(size)))
 }
 
-// refuseShare says in HTTP that there is no share left. Who holds one needs a second or two.
-func refuseShare(err error, header ...[2]string) error {
+// quotaProblem maps a quota error to a 429 or 503. Quota is usually released within two seconds.
+func quotaProblem(err error, header ...[2]string) error {
 	header = append(header, [2]string{"Retry-After", "2"})
 	switch {
 	case errors.Is(err, quota.ErrShare):
-		return &refusal{
+		return &problem{
 			status: http.StatusTooManyRequests, code: codeTooManyRequests, header: header,
-			detail: "Too much is under way for this API key at once. Try again.",
+			detail: "You have too many requests in progress. Try again shortly.",
 		}
 	case errors.Is(err, quota.ErrFull):
-		return &refusal{
+		return &problem{
 			status: http.StatusServiceUnavailable, code: codeOverloaded, header: header,
-			detail: "Too much is under way at once. Try again.",
+			detail: "The server is overloaded. Try again shortly.",
 		}
 	default:
 		return err

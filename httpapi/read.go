@@ -10,20 +10,20 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-func fromReplica() map[string]string { return map[string]string{headerReplicaAge: replicaAgeWords} }
+func fromReplica() map[string]string { return map[string]string{headerReplicaAge: replicaAgeDoc} }
 
 func (a *api) getEndpoint() endpoint {
 	return endpoint{
 		op: huma.Operation{
-			OperationID: "get-notification", Method: http.MethodGet, Path: "/notifications/{id}", Summary: "Read a job",
+			OperationID: "get-notification", Method: http.MethodGet, Path: "/notifications/{id}", Summary: "Retrieve a job",
 			Tags: []string{tagNotifications},
 		},
 		scope:     ScopeRead,
 		grouped:   true,
-		successes: []success{{status: http.StatusOK, words: "The job", body: jobBody{}, headers: fromReplica()}},
+		successes: []success{{status: http.StatusOK, doc: "The job", body: jobBody{}, headers: fromReplica()}},
 		problems:  []int{http.StatusNotFound},
 		serve: func(ctx context.Context, c *call) (reply, error) {
-			id, err := c.jobID()
+			id, err := c.pathID()
 			if err != nil {
 				return reply{}, err
 			}
@@ -33,7 +33,7 @@ func (a *api) getEndpoint() endpoint {
 	}
 }
 
-// attemptsBody is the answer to a list of attempts.
+// attemptsBody is the response to a list of attempts.
 type attemptsBody struct {
 	_     struct{}      `additionalProperties:"true"`
 	Items []attemptBody `json:"items" nullable:"false"`
@@ -44,14 +44,14 @@ func (a *api) attemptsEndpoint() endpoint {
 		op: huma.Operation{
 			OperationID: "list-attempts", Method: http.MethodGet, Path: "/notifications/{id}/attempts",
 			Summary:     "List a job's attempts",
-			Description: "Over all retries by hand, oldest first.",
+			Description: "Returns the job's attempts, including those before a redrive, oldest first.",
 			Tags:        []string{tagNotifications},
 		},
 		scope:     ScopeRead,
-		successes: []success{{status: http.StatusOK, words: "The attempts", body: attemptsBody{}, headers: fromReplica()}},
+		successes: []success{{status: http.StatusOK, doc: "The attempts", body: attemptsBody{}, headers: fromReplica()}},
 		problems:  []int{http.StatusNotFound},
 		serve: func(ctx context.Context, c *call) (reply, error) {
-			id, err := c.jobID()
+			id, err := c.pathID()
 			if err != nil {
 				return reply{}, err
 			}
@@ -69,23 +69,23 @@ func (a *api) attemptsEndpoint() endpoint {
 type pageBody struct {
 	_          struct{}  `additionalProperties:"true"`
 	Items      []jobBody `json:"items" nullable:"false"`
-	NextCursor *string   `json:"nextCursor" doc:"The cursor of the next page; null at the end. A page may be short before that"`
+	NextCursor *string   `json:"nextCursor" doc:"The cursor for the next page, or null on the last page. Any page may have fewer items than the limit"`
 }
 
 func (a *api) listEndpoint() endpoint {
 	return endpoint{
 		op: huma.Operation{
 			OperationID: "list-notifications", Method: http.MethodGet, Path: "/notifications", Summary: "List jobs",
-			Description: "Newest first. All filters hold together, but idempotencyKey, which stands alone and finds at most one of each tenant. " +
-				"In a query a plus sign means a blank: write that of a phone number as %2B.",
+			Description: "Returns the jobs that match all filters, newest first. idempotencyKey must be used alone and matches" +
+				" at most one job per tenant. Encode the plus sign of a phone number as %2B.",
 			Tags: []string{tagNotifications},
 		},
 		scope: ScopeRead,
 		query: listParameters(),
 		successes: []success{{
-			status: http.StatusOK, words: "A page", body: pageBody{},
+			status: http.StatusOK, doc: "A page of jobs", body: pageBody{},
 			headers: map[string]string{
-				"Link": `The next page, with rel="next"; absent at the end`, headerReplicaAge: replicaAgeWords,
+				"Link": `The URL of the next page, with rel="next". Absent on the last page`, headerReplicaAge: replicaAgeDoc,
 			},
 		}},
 		serve: a.list,
@@ -99,20 +99,20 @@ var statuses = []notifyq.Status{
 
 func listParameters() []parameter {
 	const least, most = 1.0, float64(maxLimit)
-	words := make([]any, len(statuses))
+	values := make([]any, len(statuses))
 	for i, status := range statuses {
-		words[i] = string(status)
+		values[i] = string(status)
 	}
 	text := &huma.Schema{Type: huma.TypeString}
 	return []parameter{
-		{"status", "Only jobs of this status", &huma.Schema{Type: huma.TypeString, Enum: words}},
-		{"recipient", "Only jobs to this recipient", text},
-		{"channel", "Only jobs of this channel", text},
-		{"idempotencyKey", "Only jobs of this idempotency key; no other filter with it", text},
-		{"limit", "How many at most; 50 unless given", &huma.Schema{
+		{"status", "Filter by status", &huma.Schema{Type: huma.TypeString, Enum: values}},
+		{"recipient", "Filter by recipient", text},
+		{"channel", "Filter by channel", text},
+		{"idempotencyKey", "Filter by idempotency key. Cannot be combined with other filters", text},
+		{"limit", "The maximum number of jobs to return", &huma.Schema{
 			Type: huma.TypeInteger, Minimum: new(least), Maximum: new(most), Default: 50,
 		}},
-		{"cursor", "The nextCursor of the page before, with the same filters", text},
+		{"cursor", "The nextCursor of the previous page. The filters must be the same", text},
 	}
 }
 
@@ -125,7 +125,7 @@ func (a *api) list(ctx context.Context, c *call) (reply, error) {
 		return a.find(ctx, c)
 	}
 	page, err := listPage(ctx, c, notifyq.ListParams{
-		Status: meant(c.query.Get("status"), statuses), Recipient: c.query.Get("recipient"),
+		Status: normalize(c.query.Get("status"), statuses), Recipient: c.query.Get("recipient"),
 		Channel: a.channel(c.query.Get("channel")), Limit: limit, Cursor: c.query.Get("cursor"),
 	})
 	done := reply{body: page}
@@ -151,7 +151,7 @@ func newPage(jobs []notifyq.Job, next string) pageBody {
 // onlyFilter is the rule of idempotencyKey.
 const onlyFilter = "must be the only filter"
 
-// find is a list of the jobs that hold an idempotency key: one of a tenant, or one of each for who may see all.
+// find lists the jobs with an idempotency key, at most one per tenant.
 func (a *api) find(ctx context.Context, c *call) (reply, error) {
 	for _, other := range []string{"status", "recipient", "channel", "cursor"} {
 		if c.query.Has(other) {

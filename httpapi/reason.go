@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// changes tells an endpoint by which operators change something. They can say why.
+// changes reports whether the endpoint is an operator action.
 func (e *endpoint) changes() bool {
 	return e.scope == ScopeOperate && e.op.Method != http.MethodGet
 }
@@ -19,7 +19,7 @@ func (e *endpoint) takesReason() bool {
 	return e.body != nil && slices.Contains(memberNames(reflect.New(reflect.TypeOf(e.body.model)).Interface()), "reason")
 }
 
-// requireReason refuses a change that does not say why. What is none at all, such as a number, is refused with the other members.
+// requireReason rejects an action without a reason. A reason of the wrong type is left to the endpoint's decoder.
 func requireReason(c *call) error {
 	reason := c.query.Get("reason")
 	if len(c.body) > 0 {
@@ -41,7 +41,7 @@ func requireReason(c *call) error {
 		}
 	}
 	if strings.TrimSpace(reason) == "" {
-		return invalidRequest("reason", "must be given: this server asks why before anything is changed")
+		return invalidRequest("reason", "is required for operator actions on this server")
 	}
 	return nil
 }

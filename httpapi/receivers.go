@@ -9,7 +9,7 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// receiversBody is the answer to a list of receivers.
+// receiversBody is the response to a list of receivers.
 type receiversBody struct {
 	_     struct{}       `additionalProperties:"true"`
 	Items []receiverBody `json:"items" nullable:"false"`
@@ -19,13 +19,13 @@ func (a *api) receiversEndpoint() endpoint {
 	return endpoint{
 		op: huma.Operation{
 			OperationID: "list-webhook-endpoints", Method: http.MethodGet, Path: "/webhook-endpoints",
-			Summary:     "List the receivers of events",
-			Description: "Those that were sent to, by name, at most 1,000.",
+			Summary:     "List webhook endpoints",
+			Description: "Returns up to 1,000 endpoints that events have been sent to, ordered by name.",
 			Tags:        []string{tagWebhooks},
 		},
 		scope:      ScopeOperate,
 		allTenants: true,
-		successes:  []success{{status: http.StatusOK, words: "The receivers", body: receiversBody{}}},
+		successes:  []success{{status: http.StatusOK, doc: "The webhook endpoints", body: receiversBody{}}},
 		serve: func(ctx context.Context, c *call) (reply, error) {
 			statuses, err := c.client.Endpoints(ctx)
 			items := make([]receiverBody, len(statuses))
@@ -39,29 +39,28 @@ func (a *api) receiversEndpoint() endpoint {
 
 // enableBody documents how to enable a receiver.
 type enableBody struct {
-	PerSecond float64 `json:"perSecond,omitempty" minimum:"0" maximum:"1000000" doc:"Spaces what it missed; 0 is all now"`
-	Reason    string  `json:"reason,omitempty" maxLength:"255" doc:"Why; kept with who asked"`
+	PerSecond float64 `json:"perSecond,omitempty" minimum:"0" maximum:"1000000" doc:"Number of missed events that become due per second; 0 makes all of them due immediately"`
+	Reason    string  `json:"reason,omitempty" maxLength:"255" doc:"The reason, recorded in the audit log with the caller's name"`
 }
 
-// enabledBody is what enabling did.
 type enabledBody struct {
 	_       struct{} `additionalProperties:"true"`
 	Name    string   `json:"name" example:"default"`
-	Retried int      `json:"retried" minimum:"0" doc:"How many events that it missed are to be sent again"`
-	More    bool     `json:"more" doc:"There may be more that it missed: ask again"`
+	Retried int      `json:"retried" minimum:"0" doc:"Number of missed events queued for redelivery"`
+	More    bool     `json:"more" doc:"True if more missed events may remain; repeat the request"`
 }
 
-// maxEnabled is how many events a request brings back at most. That took 1 s where it was measured, of the 5 s that a
-// request has.
+// maxEnabled limits the events redriven per request. That many take about 1 s of the 5 s timeout.
 const maxEnabled = 10_000
 
 func (a *api) enableEndpoint() endpoint {
 	return endpoint{
 		op: huma.Operation{
 			OperationID: "enable-webhook-endpoint", Method: http.MethodPost, Path: "/webhook-endpoints/{name}/enable",
-			Summary:     "Enable a receiver of events",
-			Description: "Lets events go to it again, and brings back those that it missed, up to 10,000. Repeat it while there are more.",
-			Tags:        []string{tagWebhooks},
+			Summary: "Enable a webhook endpoint",
+			Description: "Resumes delivery to the endpoint and redrives up to 10,000 events that it missed. Repeat the request" +
+				" while more is true.",
+			Tags: []string{tagWebhooks},
 		},
 		scope:      ScopeOperate,
 		allTenants: true,
@@ -69,7 +68,7 @@ func (a *api) enableEndpoint() endpoint {
 			model: enableBody{}, example: `{"perSecond": 20, "reason": "the receiver is back"}`,
 			maxBytes: maxBodyBytes, optional: true,
 		},
-		successes: []success{{status: http.StatusOK, words: "What was done", body: enabledBody{}}},
+		successes: []success{{status: http.StatusOK, doc: "The result of the operation", body: enabledBody{}}},
 		problems:  []int{http.StatusNotFound},
 		serve: func(ctx context.Context, c *call) (reply, error) {
 			params, err := decodeEnable(c.body)

@@ -14,29 +14,29 @@ import (
 // startRedriveBody documents which jobs a redrive takes.
 type startRedriveBody struct {
 	Status    string    `json:"status,omitempty" enum:"DEAD_LETTERED,FAILED" default:"DEAD_LETTERED"`
-	Channel   string    `json:"channel,omitempty" minLength:"1" doc:"Only jobs of this channel"`
-	Recipient string    `json:"recipient,omitempty" minLength:"1" maxLength:"320" doc:"Only jobs to this recipient"`
-	Since     time.Time `json:"since,omitempty" doc:"Only jobs that ended at this time or later"`
-	Until     time.Time `json:"until,omitempty" doc:"Only jobs that ended before this time"`
-	Error     string    `json:"error,omitempty" minLength:"1" doc:"Only jobs with such an error: a lastError, or an error of GET /failures"`
-	PerSecond float64   `json:"perSecond,omitempty" minimum:"0" maximum:"1000000" doc:"Spaces due times; 0 is all now"`
-	Reason    string    `json:"reason,omitempty" maxLength:"255" doc:"Why; kept with who asked"`
-	DryRun    bool      `json:"dryRun,omitempty" doc:"Only count the jobs"`
+	Channel   string    `json:"channel,omitempty" minLength:"1" doc:"Filter by channel"`
+	Recipient string    `json:"recipient,omitempty" minLength:"1" maxLength:"320" doc:"Filter by recipient"`
+	Since     time.Time `json:"since,omitempty" doc:"Include only jobs that ended at or after this time"`
+	Until     time.Time `json:"until,omitempty" doc:"Include only jobs that ended before this time"`
+	Error     string    `json:"error,omitempty" minLength:"1" doc:"Filter by error pattern. Accepts a job's lastError or an error from GET /failures"`
+	PerSecond float64   `json:"perSecond,omitempty" minimum:"0" maximum:"1000000" doc:"Number of jobs that become due per second; 0 makes all of them due immediately"`
+	Reason    string    `json:"reason,omitempty" maxLength:"255" doc:"The reason, recorded in the audit log with the caller's name"`
+	DryRun    bool      `json:"dryRun,omitempty" doc:"Count the matching jobs without redriving them"`
 }
 
 // redriveBody is a redrive as it is sent.
 type redriveBody struct {
 	_         struct{}  `additionalProperties:"true"`
-	ID        *string   `json:"id" format:"uuid" doc:"null after a dry run"`
+	ID        *string   `json:"id" format:"uuid" doc:"Null for a dry run"`
 	State     string    `json:"state" enum:"counted,running,paused,failed,done,cancelled"`
-	Failure   *string   `json:"failure" doc:"Why it has failed; if it is resumed, it goes on behind the job that is named"`
-	Total     int       `json:"total" minimum:"0" doc:"How many jobs were chosen at the start"`
-	More      bool      `json:"more" doc:"There were more than that: counting ends after two seconds"`
-	Done      int       `json:"done" minimum:"0" doc:"How many went back to the queue"`
+	Failure   *string   `json:"failure" doc:"Why the redrive failed. Resuming it continues after the job named here"`
+	Total     int       `json:"total" minimum:"0" doc:"Number of jobs that matched when the redrive started"`
+	More      bool      `json:"more" doc:"True if total is a lower bound because counting stopped after two seconds"`
+	Done      int       `json:"done" minimum:"0" doc:"Number of jobs returned to the queue so far"`
 	Status    string    `json:"status" enum:"DEAD_LETTERED,FAILED"`
-	Tenant    *string   `json:"tenant" doc:"Whose jobs it is limited to"`
+	Tenant    *string   `json:"tenant" doc:"The tenant that the redrive is restricted to"`
 	Channel   *string   `json:"channel"`
-	Error     *string   `json:"error" doc:"The kind of error, as GET /failures has it"`
+	Error     *string   `json:"error" doc:"The error pattern, as returned by GET /failures"`
 	Since     timestamp `json:"since" nullable:"true"`
 	Until     timestamp `json:"until" nullable:"true"`
 	PerSecond float64   `json:"perSecond" minimum:"0"`
@@ -44,8 +44,8 @@ type redriveBody struct {
 	EndedAt   timestamp `json:"endedAt" nullable:"true"`
 	StartedBy *string   `json:"startedBy"`
 	Reason    *string   `json:"reason"`
-	ChangedBy *string   `json:"changedBy" doc:"Who paused, resumed or cancelled it last"`
-	ChangeFor *string   `json:"changeReason" doc:"And why"`
+	ChangedBy *string   `json:"changedBy" doc:"The actor that last paused, resumed or cancelled the redrive"`
+	ChangeFor *string   `json:"changeReason" doc:"The reason given for the last pause, resume or cancellation"`
 }
 
 func newRedriveBody(r *notifyq.Redrive) redriveBody {
@@ -57,7 +57,7 @@ func newRedriveBody(r *notifyq.Redrive) redriveBody {
 	}
 }
 
-// redrivesBody is the answer to a list of redrives.
+// redrivesBody is the response to a list of redrives.
 type redrivesBody struct {
 	_     struct{}      `additionalProperties:"true"`
 	Items []redriveBody `json:"items" nullable:"false"`
@@ -66,16 +66,17 @@ type redrivesBody struct {
 func (a *api) startRedriveEndpoint() endpoint {
 	return endpoint{
 		op: huma.Operation{
-			OperationID: "start-redrive", Method: http.MethodPost, Path: "/redrives", Summary: "Retry any number of jobs",
-			Description: "Workers do it, at a pace if one is given. Jobs that fail again are not retried twice.",
-			Tags:        []string{tagRedrives},
+			OperationID: "start-redrive", Method: http.MethodPost, Path: "/redrives", Summary: "Start a redrive",
+			Description: "Redrives any number of matching jobs in the background, optionally at a limited rate. Workers " +
+				"perform the redrive. A job that fails again is not redriven a second time.",
+			Tags: []string{tagRedrives},
 		},
 		scope: ScopeOperate,
 		body: &bodyType{
 			model: startRedriveBody{}, example: `{"channel": "EMAIL", "perSecond": 20, "reason": "the provider is back"}`,
 			maxBytes: maxBodyBytes, optional: true,
 		},
-		successes: []success{{status: http.StatusOK, words: "The redrive", body: redriveBody{}}},
+		successes: []success{{status: http.StatusOK, doc: "The redrive", body: redriveBody{}}},
 		serve: func(ctx context.Context, c *call) (reply, error) {
 			params, err := a.decodeStartRedrive(c.body)
 			if err != nil {
@@ -126,12 +127,12 @@ func (a *api) decodeStartRedrive(body []byte) (p notifyq.StartRedriveParams, err
 func (a *api) redrivesEndpoint() endpoint {
 	return endpoint{
 		op: huma.Operation{
-			OperationID: "list-redrives", Method: http.MethodGet, Path: "/redrives", Summary: "List the redrives",
-			Description: "Up to 1,000, the latest first.",
+			OperationID: "list-redrives", Method: http.MethodGet, Path: "/redrives", Summary: "List redrives",
+			Description: "Returns up to 1,000 redrives, newest first.",
 			Tags:        []string{tagRedrives},
 		},
 		scope:     ScopeRead,
-		successes: []success{{status: http.StatusOK, words: "The redrives", body: redrivesBody{}}},
+		successes: []success{{status: http.StatusOK, doc: "The redrives", body: redrivesBody{}}},
 		serve: func(ctx context.Context, c *call) (reply, error) {
 			all, err := c.client.Redrives(ctx)
 			items := make([]redriveBody, len(all))
@@ -146,14 +147,14 @@ func (a *api) redrivesEndpoint() endpoint {
 func (a *api) redriveEndpoint() endpoint {
 	return endpoint{
 		op: huma.Operation{
-			OperationID: "get-redrive", Method: http.MethodGet, Path: "/redrives/{id}", Summary: "Read a redrive",
+			OperationID: "get-redrive", Method: http.MethodGet, Path: "/redrives/{id}", Summary: "Retrieve a redrive",
 			Tags: []string{tagRedrives},
 		},
 		scope:     ScopeRead,
-		successes: []success{{status: http.StatusOK, words: "The redrive", body: redriveBody{}}},
+		successes: []success{{status: http.StatusOK, doc: "The redrive", body: redriveBody{}}},
 		problems:  []int{http.StatusNotFound},
 		serve: func(ctx context.Context, c *call) (reply, error) {
-			id, err := c.jobID()
+			id, err := c.pathID()
 			if err != nil {
 				return reply{}, err
 			}
@@ -174,10 +175,10 @@ func (a *api) changeRedriveEndpoints() []endpoint {
 			},
 			scope:     ScopeOperate,
 			body:      reasonOnly(),
-			successes: []success{{status: http.StatusOK, words: "The redrive", body: redriveBody{}}},
+			successes: []success{{status: http.StatusOK, doc: "The redrive", body: redriveBody{}}},
 			problems:  []int{http.StatusNotFound, http.StatusConflict},
 			serve: func(ctx context.Context, c *call) (reply, error) {
-				id, err := c.jobID()
+				id, err := c.pathID()
 				if err != nil {
 					return reply{}, err
 				}
@@ -191,8 +192,8 @@ func (a *api) changeRedriveEndpoints() []endpoint {
 		}
 	}
 	return []endpoint{
-		one("pause", "Pause a redrive", "What went back to the queue is delivered.", (*notifyq.Client).PauseRedrive),
-		one("resume", "Resume a redrive", "It may be paused, or have failed.", (*notifyq.Client).ResumeRedrive),
-		one("cancel", "Cancel a redrive", "What went back to the queue stays there.", (*notifyq.Client).CancelRedrive),
+		one("pause", "Pause a redrive", "Suspends the redrive. Jobs already returned to the queue are still delivered.", (*notifyq.Client).PauseRedrive),
+		one("resume", "Resume a redrive", "Continues a paused or failed redrive.", (*notifyq.Client).ResumeRedrive),
+		one("cancel", "Cancel a redrive", "Stops the redrive permanently. Jobs already returned to the queue are still delivered.", (*notifyq.Client).CancelRedrive),
 	}
 }

@@ -97,13 +97,13 @@ func skipNested(b []byte, pos int) int {
 	}
 }
 
-// unescaped is what a string with its quotes stands for.
+// unescaped decodes a quoted JSON string.
 func unescaped(quoted []byte) []byte {
 	inner := quoted[1 : len(quoted)-1]
 	for _, b := range inner {
 		if b == '\\' {
 			var text string
-			if json.Unmarshal(quoted, &text) != nil { // can't be: it was checked
+			if json.Unmarshal(quoted, &text) != nil { // unreachable after strictjson.Check
 				return nil
 			}
 			return []byte(text)

@@ -21,19 +21,19 @@ func (a *api) scheduleEndpoint() endpoint {
 	return endpoint{
 		op: huma.Operation{
 			OperationID: "schedule-notification", Method: http.MethodPost, Path: "/notifications", Summary: "Schedule a notification",
-			Description: "Stores a notification and answers once it is committed. The same request under the same idempotency " +
-				"key gives the same job; it is safe to repeat after any failure.",
+			Description: "Enqueues a notification and responds after it is committed. Repeating the request with the same " +
+				"idempotency key returns the same job, so it is safe to retry after any failure.",
 			Tags: []string{tagNotifications},
 		},
 		scope:   ScopeSchedule,
 		grouped: true,
 		body: &bodyType{
-			model: notificationBody{}, words: notificationWords(), example: notificationExample, maxBytes: maxBodyBytes,
+			model: notificationBody{}, doc: notificationDocs(), example: notificationExample, maxBytes: maxBodyBytes,
 		},
 		successes: []success{
-			{status: http.StatusCreated, words: "Stored", body: jobBody{}, headers: location},
+			{status: http.StatusCreated, doc: "The new job", body: jobBody{}, headers: location},
 			{
-				status: http.StatusOK, words: "The same request was stored before; the job as it is now", body: jobBody{},
+				status: http.StatusOK, doc: "The current state of the job that an identical earlier request created", body: jobBody{},
 				headers: map[string]string{"Location": location["Location"], headerReplayed: "true"},
 			},
 		},
@@ -47,7 +47,7 @@ const headerReplayed = "Idempotent-Replayed"
 func (a *api) schedule(ctx context.Context, c *call) (reply, error) {
 	n, broken := a.decodeNotification("body", c.body)
 	if broken != nil {
-		return reply{}, breaks(broken)
+		return reply{}, invalidFields(broken)
 	}
 	scheduled, err := c.client.Schedule(ctx, n)
 	if err != nil {
@@ -66,20 +66,20 @@ func (a *api) batchEndpoint() endpoint {
 		op: huma.Operation{
 			OperationID: "schedule-notifications", Method: http.MethodPost, Path: "/notifications/batch",
 			Summary: "Schedule up to 1,000 notifications",
-			Description: "Stores all that are valid in one transaction, and answers each at its index. The answer is a 200 " +
-				"also if none is.",
+			Description: "Enqueues all valid notifications in one transaction and returns one result for each, in request " +
+				"order. The status is 200 even if every notification is rejected.",
 			Tags: []string{tagNotifications},
 		},
 		scope: ScopeSchedule,
 		body: &bodyType{
 			model: batchBody{}, example: `{"notifications": [` + notificationExample + `]}`, maxBytes: maxBatchBytes,
 		},
-		successes: []success{{status: http.StatusOK, words: "One result for each notification, in order", body: resultsBody{}}},
+		successes: []success{{status: http.StatusOK, doc: "One result for each notification, in order", body: resultsBody{}}},
 		serve:     a.scheduleBatch,
 	}
 }
 
-// resultsBody is the answer to a batch.
+// resultsBody is the response to a batch.
 type resultsBody struct {
 	_       struct{}     `additionalProperties:"true"`
 	Results []resultBody `json:"results" nullable:"false"`
@@ -95,7 +95,7 @@ func (a *api) scheduleBatch(ctx context.Context, c *call) (reply, error) {
 	for i, item := range items {
 		n, broken := a.decodeNotification("notification", item)
 		if broken != nil {
-			results[i] = refusedResult(breaks(broken))
+			results[i] = refusedResult(invalidFields(broken))
 			continue
 		}
 		notifications, indexes = append(notifications, n), append(indexes, i)

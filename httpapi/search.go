@@ -14,22 +14,22 @@ type searchBody struct {
 	Recipient      string `json:"recipient,omitempty" minLength:"1" maxLength:"320"`
 	Status         string `json:"status,omitempty" enum:"PENDING,PROCESSING,SENT,FAILED,DEAD_LETTERED,CANCELLED"`
 	Channel        string `json:"channel,omitempty" minLength:"1"`
-	IdempotencyKey string `json:"idempotencyKey,omitempty" minLength:"1" maxLength:"255" doc:"No other filter with it"`
+	IdempotencyKey string `json:"idempotencyKey,omitempty" minLength:"1" maxLength:"255" doc:"Cannot be combined with other filters"`
 	Limit          int    `json:"limit,omitempty" minimum:"1" maximum:"1000" default:"50"`
-	Cursor         string `json:"cursor,omitempty" doc:"The nextCursor of the page before, with the same filters"`
+	Cursor         string `json:"cursor,omitempty" doc:"The nextCursor of the previous page. The filters must be the same"`
 }
 
 func (a *api) searchEndpoint() endpoint {
 	return endpoint{
 		op: huma.Operation{
-			OperationID: "search-notifications", Method: http.MethodPost, Path: "/notifications/search", Summary: "Look for jobs",
-			Description: "As GET /notifications does, newest first. Here a recipient stands in the body, and in no log of a proxy.",
+			OperationID: "search-notifications", Method: http.MethodPost, Path: "/notifications/search", Summary: "Search jobs",
+			Description: "Works like GET /notifications, but takes the filters in the body, which keeps recipients out of proxy logs.",
 			Tags:        []string{tagNotifications},
 		},
 		scope: ScopeRead,
 		body:  &bodyType{model: searchBody{}, example: `{"recipient": "ann@example.com"}`, maxBytes: maxBodyBytes},
 		successes: []success{{
-			status: http.StatusOK, words: "A page", body: pageBody{}, headers: fromReplica(),
+			status: http.StatusOK, doc: "A page of jobs", body: pageBody{}, headers: fromReplica(),
 		}},
 		serve: func(ctx context.Context, c *call) (reply, error) {
 			params, key, err := a.decodeSearch(c.body)

@@ -9,15 +9,15 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 )
 
-const timeRule = "must be a time as in RFC 3339, with an offset, such as 2030-01-31T09:30:00Z"
+const timeRule = "must be an RFC 3339 timestamp with an offset, such as 2030-01-31T09:30:00Z"
 
-// timeForm is RFC 3339, and what else of ISO 8601 programs print that can mean only one moment: a blank for the T, lower case, a
-// comma, no seconds, an offset without colon or minutes, UTC. It also refuses what time.Parse would take: hours of one digit,
-// offsets of 99:80. Nine digits are what a time.Time can hold.
+// timeForm matches RFC 3339 and unambiguous ISO 8601 variants: a space for the T, lowercase, a decimal comma, no
+// seconds, an offset without colon or minutes, and UTC. Unlike time.Parse, it rejects one-digit hours and offsets like
+// 99:80.
 var timeForm = regexp.MustCompile(`^(\d{4}-\d\d-\d\d)[Tt ](\d\d:\d\d)(:\d\d(?:[.,]\d{1,9})?)? ?` +
 	`(?:Z|z|UTC|([+-](?:[01]\d|2[0-3])):?([0-5]\d)?)$`)
 
-// parseTime reads a time. The zero time is refused, since it stands for none.
+// parseTime rejects the zero time, which means "not set".
 func parseTime(text string) (time.Time, bool) {
 	parts := timeForm.FindStringSubmatch(strings.TrimSpace(text))
 	if parts == nil {

@@ -12,25 +12,25 @@ import (
 // workerBody is a worker as it is sent.
 type workerBody struct {
 	_         struct{}        `additionalProperties:"true"`
-	Name      string          `json:"name" doc:"As in lockedBy and in its logs"`
-	Version   string          `json:"version" doc:"Of notifyq"`
+	Name      string          `json:"name" doc:"The worker's ID, as shown in attempts and logs"`
+	Version   string          `json:"version" doc:"The notifyq version that the worker runs"`
 	Channels  []string        `json:"channels" nullable:"false"`
 	StartedAt timestamp       `json:"startedAt"`
 	Alive     bool            `json:"alive"`
-	GoneAt    timestamp       `json:"goneAt" nullable:"true" doc:"When others noticed that it is gone; it is shown for a day"`
-	Draining  bool            `json:"draining" doc:"It was told to stop"`
-	LeftAlone []leftAloneBody `json:"leftAlone" nullable:"false" doc:"Channels whose providers it does not call for a while, since they fail"`
+	GoneAt    timestamp       `json:"goneAt" nullable:"true" doc:"When the worker was detected as offline. Offline workers are listed for one day"`
+	Draining  bool            `json:"draining" doc:"True during graceful shutdown"`
+	LeftAlone []leftAloneBody `json:"leftAlone" nullable:"false" doc:"Channels whose circuit is open on this worker"`
 }
 
-// leftAloneBody is a provider that a worker does not call for a while.
+// leftAloneBody is an open circuit. The type's name is the schema name in the OpenAPI document.
 type leftAloneBody struct {
 	_       struct{}  `additionalProperties:"true"`
 	Channel string    `json:"channel" example:"EMAIL"`
 	Until   timestamp `json:"until" nullable:"true"`
-	JobID   *string   `json:"jobId" format:"uuid" doc:"Whose lastError tells why"`
+	JobID   *string   `json:"jobId" format:"uuid" doc:"A job whose lastError shows why the circuit opened"`
 }
 
-// workersBody is the answer to a list of workers.
+// workersBody is the response to a list of workers.
 type workersBody struct {
 	_     struct{}     `additionalProperties:"true"`
 	Items []workerBody `json:"items" nullable:"false"`
@@ -39,13 +39,13 @@ type workersBody struct {
 func (a *api) workersEndpoint() endpoint {
 	return endpoint{
 		op: huma.Operation{
-			OperationID: "list-workers", Method: http.MethodGet, Path: "/workers", Summary: "List the workers",
-			Description: "Up to 1,000, those first that live. Workers of the first release are not known.",
+			OperationID: "list-workers", Method: http.MethodGet, Path: "/workers", Summary: "List workers",
+			Description: "Returns up to 1,000 workers, running workers first. Workers too old to register themselves are not listed.",
 			Tags:        []string{tagWorkers},
 		},
 		scope:      ScopeRead,
 		allTenants: true,
-		successes:  []success{{status: http.StatusOK, words: "The workers", body: workersBody{}}},
+		successes:  []success{{status: http.StatusOK, doc: "The workers", body: workersBody{}}},
 		serve: func(ctx context.Context, c *call) (reply, error) {
 			known, err := c.client.Workers(ctx)
 			items := make([]workerBody, len(known))

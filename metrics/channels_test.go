@@ -34,7 +34,7 @@ func TestChannelsAreShown(t *testing.T) {
 }
 
 // A replica answers for the queue while the primary, which alone knows the channels, is away.
-func TestChannelsThatNobodyTellsOfAreLeftOut(t *testing.T) {
+func TestChannelMetricsAreOmittedWhenUnavailable(t *testing.T) {
 	t.Parallel()
 	m := newMetrics(t, Config{
 		Client: &source{stats: sampleStats(), channels: func(context.Context) ([]notifyq.ChannelState, error) {

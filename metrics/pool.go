@@ -5,7 +5,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// poolCollector shows the process' connections. A worker's own are not among them.
+// poolCollector exports pool statistics. They exclude a worker's dedicated connections.
 type poolCollector struct {
 	pool *pgxpool.Pool
 
@@ -15,12 +15,12 @@ type poolCollector struct {
 func newPoolCollector(pool *pgxpool.Pool) *poolCollector {
 	return &poolCollector{
 		pool:        pool,
-		connections: desc("db_pool_connections", "Connections of the pool.", "state"),
-		most:        desc("db_pool_max_connections", "What DATABASE_POOL_MAX allows."),
-		acquired:    desc("db_pool_acquires_total", "Connections that were taken from the pool."),
-		waited:      desc("db_pool_waits_total", "Those that had to be waited for, since none was idle."),
-		wait:        desc("db_pool_wait_seconds_total", "How long they were waited for."),
-		cancelled:   desc("db_pool_cancelled_acquires_total", "Those that were given up before there was one."),
+		connections: desc("db_pool_connections", "Connections in the pool, by state.", "state"),
+		most:        desc("db_pool_max_connections", "Maximum size of the connection pool."),
+		acquired:    desc("db_pool_acquires_total", "Connections acquired from the pool."),
+		waited:      desc("db_pool_waits_total", "Acquires that had to wait because no connection was idle."),
+		wait:        desc("db_pool_wait_seconds_total", "Total time spent waiting for a connection."),
+		cancelled:   desc("db_pool_cancelled_acquires_total", "Acquires cancelled before a connection became available."),
 	}
 }
 

@@ -31,14 +31,14 @@ func counter(d *prometheus.Desc, v float64, labels ...string) prometheus.Metric 
 
 func buildInfo(binary, version string) prometheus.Collector {
 	g := prometheus.NewGauge(prometheus.GaugeOpts{
-		Name: "notifyq_build_info", Help: "What runs here. Always 1.",
+		Name: "notifyq_build_info", Help: "Always 1. The labels identify the binary and its notifyq and Go versions.",
 		ConstLabels: prometheus.Labels{"binary": binary, "version": version, "goversion": runtime.Version()},
 	})
 	g.Set(1)
 	return g
 }
 
-// queueCollector shows the last sample.
+// queueCollector exports the last sample.
 type queueCollector struct {
 	sampler *sampler.Sampler
 
@@ -50,22 +50,22 @@ type queueCollector struct {
 func newQueueCollector(s *sampler.Sampler) *queueCollector {
 	return &queueCollector{
 		sampler: s,
-		jobs:    desc("jobs", "Jobs by status, over all workers.", "status"),
+		jobs:    desc("jobs", "Jobs in the database, by status.", "status"),
 		lag:     desc("queue_lag_seconds", "How long the oldest due job has waited to be claimed."),
 		estimated: desc("stats_estimated",
-			"1 if a count of the sample is an estimate or a lower bound, as those of long histories are."),
-		deadRows: desc("queue_dead_rows", "Old versions of the queue's rows that vacuum has yet to remove, by the server's estimate."),
+			"1 if any count in the last sample is an estimate or a lower bound, which happens with large tables."),
+		deadRows: desc("queue_dead_rows", "PostgreSQL's estimate of the dead rows in the queue table that await vacuum."),
 		snapshotAge: desc("db_oldest_snapshot_transactions",
-			"How many transactions ago the oldest snapshot was taken for which vacuum may have to keep dead rows."),
+			"Age, in transactions, of the oldest snapshot that can prevent vacuum from removing dead rows."),
 		events: desc("outbox_events",
-			"Events by state: parked ones were given up, held ones wait for a disabled endpoint.", "state"),
+			"Outbox events by state. Parked events are no longer retried; held events belong to a disabled endpoint.", "state"),
 		oldestPending:     desc("outbox_oldest_pending_seconds", "Age of the oldest pending event."),
 		oldestDue:         desc("outbox_oldest_due_seconds", "How long the oldest due event has waited to be claimed."),
-		failing:           desc("outbox_failing_events", "Pending events that failed at least so often.", "at_least"),
-		disabledEndpoints: desc("outbox_disabled_endpoints", "Receivers that get nothing until somebody enables them."),
-		age:               desc("sample_age_seconds", "Age of the values of jobs, queue and outbox."),
-		duration:          desc("sample_duration_seconds", "How long their sample took."),
-		failedCount:       desc("sample_failures_total", "Samples that failed."),
+		failing:           desc("outbox_failing_events", "Pending events that have failed at least the given number of times.", "at_least"),
+		disabledEndpoints: desc("outbox_disabled_endpoints", "Disabled webhook endpoints."),
+		age:               desc("sample_age_seconds", "Age of the database sample behind the job, queue, channel and outbox metrics."),
+		duration:          desc("sample_duration_seconds", "Duration of the last successful database sample."),
+		failedCount:       desc("sample_failures_total", "Failed attempts to sample the database."),
 	}
 }
 
@@ -82,7 +82,7 @@ func (c *queueCollector) Collect(to chan<- prometheus.Metric) {
 	last, failures := c.sampler.Current()
 	to <- counter(c.failedCount, float64(failures))
 	if last == nil {
-		return // zeros would be a lie
+		return // zeros would look like an empty queue
 	}
 	to <- gauge(c.age, last.Age().Seconds())
 	to <- gauge(c.duration, last.Took.Seconds())
@@ -90,7 +90,7 @@ func (c *queueCollector) Collect(to chan<- prometheus.Metric) {
 		to <- gauge(c.jobs, float64(last.Stats.Jobs[status]), label)
 	}
 	to <- gauge(c.lag, last.Stats.QueueLag.Seconds())
-	if last.Stats.DeadRows >= 0 { // else a replica answered, which does not know
+	if last.Stats.DeadRows >= 0 { // unknown on a replica
 		to <- gauge(c.deadRows, float64(last.Stats.DeadRows))
 		to <- gauge(c.snapshotAge, float64(last.Stats.SnapshotAge))
 	}

@@ -11,10 +11,9 @@ import (
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 )
 
-// other is the label of the method and the route of a request that nothing serves.
+// other is the method and route label of requests that match no route.
 const other = "other"
 
-// requests counts what was asked of a server.
 type requests struct {
 	total    *prometheus.CounterVec
 	duration *prometheus.HistogramVec
@@ -23,10 +22,10 @@ type requests struct {
 func newRequests() *requests {
 	return &requests{
 		total: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "notifyq_http_requests_total", Help: "Requests that were answered.",
+			Name: "notifyq_http_requests_total", Help: "HTTP requests by method, route and status code.",
 		}, []string{"method", "route", "code"}),
 		duration: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name: "notifyq_http_request_duration_seconds", Help: "How long those took that were not refused.",
+			Name: "notifyq_http_request_duration_seconds", Help: "Duration of HTTP requests, excluding redirects and client errors.",
 			Buckets: []float64{.001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10},
 		}, []string{"method", "route"}),
 	}
@@ -52,8 +51,8 @@ func (c *Collector) InstrumentHandler(next http.Handler) http.Handler {
 	})
 }
 
-// count has the method of the route, so that a HEAD is a GET. Without a key anybody can be refused by every route, and what
-// would be the most series is a histogram for each of them; what is refused is not what a server's speed is about.
+// count uses the route's method, so HEAD counts as GET. Rejected requests are not timed: unauthenticated callers could
+// otherwise create a histogram for every route.
 func (q *requests) count(pattern string, code int, took time.Duration) {
 	method, route, found := strings.Cut(pattern, " ")
 	if !found {
@@ -68,8 +67,7 @@ func (q *requests) count(pattern string, code int, took time.Duration) {
 	}
 }
 
-// refused is also who was led elsewhere, as to where people sign in. It leaves out who did not wait for an answer: that is what slowness looks
-// like.
+// refused reports redirects and client errors. It excludes client disconnects, which are a symptom of slowness.
 func refused(code int) bool {
 	return code >= http.StatusMultipleChoices && code < http.StatusInternalServerError && code != httpserver.StatusClientGone
 }

@@ -8,42 +8,42 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// workerCollector shows what this process' worker has done, and what its relay has.
+// workerCollector exports the totals of this process's workers and relays.
 type workerCollector struct {
 	running *running
 
-	claimed, outcomes, recovered, jobs, polled, draining, doubted *prometheus.Desc
-	deliveries, late                                              *prometheus.Desc
-	relayClaimed, relayEvents, relaySending, relayPolled          *prometheus.Desc
+	claimed, outcomes, recovered, jobs, polled, draining, circuitOpen *prometheus.Desc
+	deliveries, late                                                  *prometheus.Desc
+	relayClaimed, relayEvents, relaySending, relayPolled              *prometheus.Desc
 }
 
 func newWorkerCollector(running *running) *workerCollector {
 	return &workerCollector{
 		running: running,
-		claimed: desc("worker_claimed_total", "Jobs that this worker claimed."),
+		claimed: desc("worker_claimed_total", "Jobs claimed by this process."),
 		outcomes: desc("worker_outcomes_total",
-			"What became of jobs that this worker claimed; lease_lost ones were told too late.", "outcome"),
-		recovered: desc("worker_recovered_total", "Expired claims of other workers that this worker gave back."),
+			"Outcomes of the jobs claimed by this process. lease_lost counts results discarded because the lease was lost.", "outcome"),
+		recovered: desc("worker_recovered_total", "Jobs that this process recovered after another worker's lease expired."),
 		jobs: desc("worker_jobs",
-			"Jobs that this worker holds: unrecorded ones have an outcome that is not written yet.", "state"),
-		polled:   desc("worker_poll_age_seconds", "How long ago this worker last looked for due jobs."),
-		draining: desc("worker_draining", "1 if this worker has been told to stop."),
-		doubted:  desc("worker_provider_doubted", "1 if the channel's provider fails, and is only tried now and then.", "channel"),
+			"Jobs held by this process, by state. Unrecorded jobs have a result that is not yet written to the database.", "state"),
+		polled:      desc("worker_poll_age_seconds", "Time since the worker last polled for due jobs."),
+		draining:    desc("worker_draining", "1 if the worker is draining for a graceful shutdown."),
+		circuitOpen: desc("worker_provider_doubted", "1 if the channel's circuit is open in this process.", "channel"),
 		deliveries: desc("worker_deliveries_total",
-			"What this worker's deliveries left their jobs in: retried ones wait for another attempt.", "channel", "outcome"),
+			"Delivery attempts made by this process, by channel and outcome.", "channel", "outcome"),
 		late: desc("worker_late_seconds_total",
-			"How long after their due times this worker's deliveries started, all together.", "channel"),
-		relayClaimed: desc("relay_claimed_total", "Events that this worker's relay claimed."),
+			"Total delay between jobs becoming due and their delivery attempts starting.", "channel"),
+		relayClaimed: desc("relay_claimed_total", "Outbox events claimed by this process."),
 		relayEvents: desc("relay_outcomes_total",
-			"What became of events that this worker's relay claimed; parked ones are among the failed.", "outcome"),
-		relaySending: desc("relay_sending", "Events on their way."),
-		relayPolled:  desc("relay_poll_age_seconds", "How long ago this worker's relay last looked for due events."),
+			"Outcomes of the events claimed by this process. Parked events are also counted as failed.", "outcome"),
+		relaySending: desc("relay_sending", "Events currently being published."),
+		relayPolled:  desc("relay_poll_age_seconds", "Time since the relay last polled for due events."),
 	}
 }
 
 func (c *workerCollector) Describe(to chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
-		c.claimed, c.outcomes, c.recovered, c.jobs, c.polled, c.draining, c.doubted, c.deliveries, c.late, c.relayClaimed,
+		c.claimed, c.outcomes, c.recovered, c.jobs, c.polled, c.draining, c.circuitOpen, c.deliveries, c.late, c.relayClaimed,
 		c.relayEvents, c.relaySending, c.relayPolled,
 	} {
 		to <- d
@@ -73,8 +73,8 @@ func (c *workerCollector) collectWorker(to chan<- prometheus.Metric, s *notifyq.
 	to <- gauge(c.jobs, float64(s.Running), "running")
 	to <- gauge(c.jobs, float64(s.Unrecorded), "unrecorded")
 	to <- gauge(c.draining, truth(s.Draining))
-	for channel, doubted := range s.Doubted {
-		to <- gauge(c.doubted, truth(doubted), string(channel))
+	for channel, circuitOpen := range s.Doubted {
+		to <- gauge(c.circuitOpen, truth(circuitOpen), string(channel))
 	}
 	for channel, d := range s.Deliveries {
 		for outcome, n := range map[string]int64{"sent": d.Sent, "retried": d.Retried, "failed": d.Failed, "dead_lettered": d.DeadLettered} {

@@ -1,5 +1,5 @@
-// Command notifyq-api serves the HTTP API, or, with -dev, is a whole system with nothing set up. Run it with -help for its
-// settings.
+// Command notifyq-api serves the HTTP API. With -dev, it runs a complete system for local development. Run it with
+// -help to list its settings.
 package main
 
 import (

@@ -60,5 +60,5 @@ func (n *Node) requireKeys(ctx context.Context) error {
 	if _, err := n.keys.Find(ctx, ""); !errors.Is(err, auth.ErrNoKeys) {
 		return nil
 	}
-	return fmt.Errorf("%w or a key is stored, which notifyq-api keys create makes", refused)
+	return fmt.Errorf("%w or a key has been created with notifyq-api keys create", refused)
 }

@@ -33,7 +33,7 @@ func openPool(ctx context.Context, s settings.Settings, name string) (*pgxpool.P
 	}
 	pool, err := pgxpool.NewWithConfig(context.WithoutCancel(ctx), cfg)
 	if err != nil {
-		return nil, errors.New("DATABASE_URL: can't be used for a pool")
+		return nil, errors.New("DATABASE_URL: cannot create a connection pool")
 	}
 	return pool, nil
 }

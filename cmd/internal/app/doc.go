@@ -1,7 +1,5 @@
-// Package app is what the two binaries are made of. A Node is what runs: the API, a worker, or both over one pool, with
-// health and metrics. Main is what a command line makes of it.
-//
-// Nothing that time or an operator can mend ends a process. While the database is away, or its schema is missing or too
-// old, it answers probes, says so in /readyz and in its log, and goes on by itself when that is over. It ends at once
-// with wrong settings, and a worker does if the database refuses its credentials.
+// Package app implements notifyq-api and notifyq-worker. A Node runs the API, a worker or both on one pool, with
+// health checks and metrics. Main handles the command line. A process survives database outages and a missing or
+// outdated schema, reporting them in /readyz and the log. It exits on invalid settings, and a worker also exits if the
+// database rejects its credentials.
 package app

@@ -23,7 +23,7 @@ func (p Process) healthcheck(ctx context.Context, path string) int {
 		path = "/livez"
 	}
 	if !slices.Contains([]string{"/livez", "/readyz", "/health"}, path) {
-		return p.misused("healthcheck asks for /livez, /readyz or /health")
+		return p.misused("the healthcheck path must be /livez, /readyz or /health")
 	}
 	s, ok := p.load(settings.Options{Only: settings.PartHTTP})
 	if !ok {
@@ -55,7 +55,7 @@ func get(ctx context.Context, url string) error {
 	transport := &http.Transport{DisableKeepAlives: true} // and no proxy
 	answer, err := transport.RoundTrip(req)
 	if err != nil {
-		return errors.New("no answer")
+		return errors.New("no response")
 	}
 	defer func() { _ = answer.Body.Close() }()
 	if answer.StatusCode != http.StatusOK {

@@ -70,7 +70,7 @@ func lasting(into *time.Duration, least, most string) func(text string) error {
 		shortest, _ := parseLasting(least)
 		longest, _ := parseLasting(most)
 		if err != nil || d < shortest || d > longest {
-			return fmt.Errorf("must be %s to %s, such as 90d, 12h or 30m", least, most)
+			return fmt.Errorf("must be a duration from %s to %s, such as 90d, 12h or 30m", least, most)
 		}
 		*into = d
 		return nil
@@ -98,7 +98,7 @@ func (p Process) keys(ctx context.Context, args []string) int {
 		_, _ = io.WriteString(p.Stdout, keysHelp)
 		return exitOK
 	default:
-		return p.misusedKeys("", errors.New("there are keys create, list, rotate and revoke"))
+		return p.misusedKeys("", errors.New("expected keys create, list, rotate or revoke"))
 	}
 	a := &keyArgs{}
 	switch err := command.parse(a, args[1:]); {
@@ -135,11 +135,11 @@ func (c *keyCommand) parse(a *keyArgs, args []string) error {
 	flags.Visit(func(f *flag.Flag) { given[f.Name] = true })
 	switch {
 	case c.unnamed && len(names) > 0:
-		return errors.New("takes no name")
+		return errors.New("this command takes no name")
 	case c.unnamed:
 		return nil
 	case len(names) != 1:
-		return errors.New("NAME: must be given, once")
+		return errors.New("NAME: exactly one is required")
 	}
 	a.name = names[0]
 	if err := auth.CheckName(a.name); err != nil {
@@ -147,14 +147,14 @@ func (c *keyCommand) parse(a *keyArgs, args []string) error {
 	}
 	for _, name := range c.required {
 		if !given[name] {
-			return fmt.Errorf("-%s: must be given", name)
+			return fmt.Errorf("-%s: is required", name)
 		}
 	}
 	return nil
 }
 
 // errNoSuchKey is what exitNotFound tells.
-var errNoSuchKey = errors.New("there is no key of this name")
+var errNoSuchKey = errors.New("no API key has this name")
 
 // changeKeys connects to the database and does what the command says.
 func (p Process) changeKeys(ctx context.Context, what string, command keyCommand, a *keyArgs) int {

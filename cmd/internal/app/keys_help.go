@@ -1,7 +1,8 @@
 package app
 
-// What notifyq-api keys and each of its commands print for -help.
-const keysHelp = `notifyq-api keys makes, lists, rotates and revokes API keys. They hold beside those of API_KEYS, and need no restart.
+// Help texts of the keys subcommands.
+const keysHelp = `notifyq-api keys creates, lists, rotates and revokes API keys. Stored keys work alongside those in API_KEYS,
+and changes take effect without a restart.
 
 Usage:
   notifyq-api keys create NAME -tenant TENANT -scopes SCOPES [-expires TIME]
@@ -9,46 +10,47 @@ Usage:
   notifyq-api keys rotate NAME [-grace TIME]
   notifyq-api keys revoke NAME
 
-DATABASE_URL and DATABASE_SCHEMA say where, as for notifyq-api migrate. The role has to be the one that migrates; a list needs less.
-Each has a -help of its own.
+DATABASE_URL and DATABASE_SCHEMA select the database. All commands except list require the role that runs migrations.
+Run a command with -help for details.
 
 Exit codes:
-  0  done
-  1  failed: the database refuses or does not answer, or the name is taken
-  2  wrong settings or arguments
-  3  there is no key of that name
+  0  success
+  1  failure: the database is unavailable or rejected the request, or the name is already in use
+  2  invalid settings or arguments
+  3  API key not found
 `
 
-const createHelp = `notifyq-api keys create makes a key and prints it, this once, on standard output.
+const createHelp = `notifyq-api keys create generates a key and prints it to standard output. The key is shown only once.
 
   notifyq-api keys create ann -tenant shop -scopes read+operate -expires 90d
   notifyq-api keys create billing -tenant billing -scopes schedule > billing.key
 
-NAME is what logs and the record of operations show: lower-case letters, digits and ._- (at most 64).
+NAME identifies the key in logs and in the audit log. Use up to 64 lowercase letters, digits and ._- characters.
 
-  -tenant TENANT  whose jobs the key makes and sees; '*' for operators, who see all, and '' for jobs that have no tenant
-  -scopes SCOPES  of schedule, read and operate, joined by +
-  -expires TIME   after how long it ends, such as 90d or 12h; without it the key holds until it is revoked
+  -tenant TENANT  the tenant whose jobs the key can access; '*' for all tenants, or '' for the default tenant
+  -scopes SCOPES  one or more of schedule, read and operate, joined by +
+  -expires TIME   the key's lifetime, such as 90d or 12h (default: valid until revoked)
 `
 
-const listHelp = `notifyq-api keys list shows the keys that hold, have expired or are revoked, and never what they are.
+const listHelp = `notifyq-api keys list shows active, expired and revoked keys. It never shows their secret values.
 
   notifyq-api keys list
   notifyq-api keys list -o json
 
-  -o json         print an object a line, with all times as in RFC 3339
+  -o json         print one JSON object per line, with RFC 3339 timestamps
 `
 
-const rotateHelp = `notifyq-api keys rotate makes a new key in place of a key, and prints it, this once, on standard output. The new one has the same
-name, tenant and scopes, and holds for as long as the old one was made for.
+const rotateHelp = `notifyq-api keys rotate replaces a key and prints the new one to standard output. The new key is shown only once.
+It has the same name, tenant, scopes and lifetime as the old key.
 
   notifyq-api keys rotate ann
   notifyq-api keys rotate ann -grace 1h > ann-next.key
 
-  -grace TIME     for how long the old key holds beside the new one, such as 7d, 1h, or 0 if it has leaked; 24h without it
+  -grace TIME     how long the old key stays valid, such as 7d or 1h; use 0 if it has leaked (default: 24h)
 `
 
-const revokeHelp = `notifyq-api keys revoke ends a key, with those that it replaced. Every API refuses it within five seconds.
+const revokeHelp = `notifyq-api keys revoke invalidates a key and any older keys that it replaced. All API servers reject them
+within five seconds.
 
   notifyq-api keys revoke ann
 `

@@ -34,7 +34,7 @@ func explainKeys(err error) string {
 	case errors.As(err, &refused), errors.Is(err, errNoSuchKey):
 		return err.Error()
 	case store.Code(err) == "42501":
-		return "the role may not change keys; use the one that migrates (42501)"
+		return "the role is not allowed to change keys; use the role that runs migrations (42501)"
 	default:
 		return explain(err)
 	}
@@ -48,7 +48,7 @@ func (k *keyTool) create(ctx context.Context, a *keyArgs) error {
 	case err != nil:
 		return err
 	case taken:
-		return keyRefusal("there is a key " + a.name + " already: rotate it, or revoke it first")
+		return keyRefusal("a key named " + a.name + " already exists: rotate it, or revoke it first")
 	}
 	key.ExpiresAt = expires
 	return k.hand(secret, &key)
@@ -66,7 +66,7 @@ func (k *keyTool) rotate(ctx context.Context, a *keyArgs) error {
 	if err := k.hand(secret, &key); err != nil {
 		return err
 	}
-	k.say("The old key ends at %s.", oldUntil.UTC().Format(time.RFC3339))
+	k.say("The old key expires at %s.", oldUntil.UTC().Format(time.RFC3339))
 	return nil
 }
 
@@ -87,13 +87,13 @@ func (k *keyTool) absent(ctx context.Context, name string) error {
 // hand gives a new key to who asked, alone on standard output.
 func (k *keyTool) hand(secret string, key *store.APIKey) error {
 	if _, err := fmt.Fprintln(k.p.Stdout, secret); err != nil {
-		return keyRefusal("the key of " + key.Name + " was made but could not be printed: rotate it")
+		return keyRefusal("key " + key.Name + " was created but could not be printed: rotate it")
 	}
 	until := "until it is revoked"
 	if !key.ExpiresAt.IsZero() {
 		until = "until " + key.ExpiresAt.UTC().Format(time.RFC3339)
 	}
-	k.say("This is the key of %s: tenant %s, %s, %s. It is not shown again.", key.Name, tenantWord(key.Tenant), strings.Join(key.Scopes, "+"), until)
+	k.say("Created key %s: tenant %s, scopes %s, valid %s. Save it now; it will not be shown again.", key.Name, tenantWord(key.Tenant), strings.Join(key.Scopes, "+"), until)
 	return nil
 }
 
@@ -109,9 +109,9 @@ func (k *keyTool) revoke(ctx context.Context, a *keyArgs) error {
 	case !known:
 		return errNoSuchKey
 	case ended == 0:
-		k.say("%s was revoked already.", a.name)
+		k.say("%s was already revoked.", a.name)
 	default:
-		k.say("%s is revoked. Every API refuses it within 5 seconds.", a.name)
+		k.say("%s is revoked. All API servers will reject it within 5 seconds.", a.name)
 	}
 	return nil
 }

@@ -43,11 +43,11 @@ func TestKeysAreMadeRotatedRevokedAndListed(t *testing.T) {
 	require.NotContains(t, said, strings.TrimSpace(secret))
 	run(exitOK, "create", "-scopes=schedule", "-tenant=", "billing")
 	_, said = run(exitFailed, "create", "ann", "-tenant", "shop", "-scopes", "read")
-	require.Contains(t, said, "there is a key ann already")
+	require.Contains(t, said, "a key named ann already")
 
 	next, said := run(exitOK, "rotate", "ann", "-grace", "1h")
 	require.NotEqual(t, secret, next)
-	require.Contains(t, said, "The old key ends at ")
+	require.Contains(t, said, "The old key expires at ")
 	out, _ := run(exitOK, "list")
 	require.Len(t, strings.Split(strings.TrimSpace(out), "\n"), 4, out)
 	require.Contains(t, out, "billing  ''      schedule")
@@ -59,7 +59,7 @@ func TestKeysAreMadeRotatedRevokedAndListed(t *testing.T) {
 	require.Contains(t, said, "create it again")
 	for _, what := range []string{"rotate", "revoke"} {
 		_, said = run(exitNotFound, what, "bob")
-		require.Contains(t, said, "there is no key of this name")
+		require.Contains(t, said, "no API key has this name")
 	}
 	run(exitOK, "create", "ann", "-tenant", "*", "-scopes", "read")
 	out, _ = run(exitOK, "list", "-o", "json")
@@ -79,13 +79,13 @@ func TestKeysAreMadeRotatedRevokedAndListed(t *testing.T) {
 func TestBadArgumentsOfKeysAreNamed(t *testing.T) {
 	t.Parallel()
 	for line, want := range map[string]string{
-		"": "there are keys create, list, rotate and revoke", "drop": "there are keys", "-x": "there are keys",
-		"create": "NAME: must be given, once", "create a b -tenant t -scopes read": "NAME: must be given, once",
-		"create Ann -tenant t -scopes read": "NAME: must be of lower-case letters", "create ann -scopes read": "-tenant: must be given",
-		"create ann -tenant t": "-scopes: must be given", "create ann -tenant t -scopes write": "-scopes: must have scopes of schedule",
-		"create ann -tenant t -scopes read -expires 5s": "-expires: must be 1m to 3650d", "create ann -expires 9999999d": "-expires: must be",
-		"rotate ann -grace -1h": "-grace: must be 0 to 90d", "rotate ann -grace x": "-grace: must be", "rotate": "NAME: must be given",
-		"revoke ann -now": "flag provided but not defined", "list ann": "takes no name", "list -o yaml": "-o: must be json",
+		"": "expected keys create, list, rotate or revoke", "drop": "expected keys", "-x": "expected keys",
+		"create": "NAME: exactly one is required", "create a b -tenant t -scopes read": "NAME: exactly one is required",
+		"create Ann -tenant t -scopes read": "NAME: must contain only lowercase letters", "create ann -scopes read": "-tenant: is required",
+		"create ann -tenant t": "-scopes: is required", "create ann -tenant t -scopes write": "-scopes: must list one or more of the scopes",
+		"create ann -tenant t -scopes read -expires 5s": "-expires: must be a duration from 1m to 3650d", "create ann -expires 9999999d": "-expires: must be",
+		"rotate ann -grace -1h": "-grace: must be a duration from 0 to 90d", "rotate ann -grace x": "-grace: must be", "rotate": "NAME: exactly one is required",
+		"revoke ann -now": "flag provided but not defined", "list ann": "this command takes no name", "list -o yaml": "-o: must be json",
 		"revoke ann": "DATABASE_URL: is required",
 	} {
 		out, said, code := keysCommand(t, nil, strings.Fields(line)...)
@@ -134,7 +134,7 @@ func TestKeysAreMadeByWhoMigrates(t *testing.T) {
 	environ = []string{"DATABASE_URL=" + url + joint + "role=" + role}
 	_, said, code = keysCommand(t, environ, "create", "ann", "-tenant", "*", "-scopes", "operate")
 	require.Equal(t, exitFailed, code)
-	require.Contains(t, said, "use the one that migrates")
+	require.Contains(t, said, "use the role that runs migrations")
 	_, said, code = keysCommand(t, environ, "list")
 	require.Zero(t, code, said)
 }

@@ -74,9 +74,9 @@ func TestCommandLines(t *testing.T) {
 		"-help": {0, "DATABASE_URL"}, "-h": {0, "Exit codes"}, "--help": {0, "healthcheck"}, "help": {0, "migrate up"},
 		"-version": {0, "notifyq-worker "}, "--version": {0, "notifyq-worker "},
 		"-dev": {2, "flag provided but not defined"}, "start": {2, "unknown command"}, "migrate": {2, "unknown command"},
-		"migrate down": {2, "there are up, status and sql"}, "migrate up now": {2, "unknown command"},
+		"migrate down": {2, "expected up, status or sql"}, "migrate up now": {2, "unknown command"},
 		"migrate up": {2, "DATABASE_URL: is required"}, "": {2, "DATABASE_URL: is required"},
-		"healthcheck /": {2, "/readyz"}, "healthcheck": {1, "no answer"},
+		"healthcheck /": {2, "/readyz"}, "healthcheck": {1, "no response"},
 	} {
 		out, code := command(t, []string{"PORT=1"}, strings.Fields(line)...)
 		require.Equal(t, want.code, code, line+": "+out)
@@ -89,10 +89,10 @@ func TestHelpSaysWhatDevDoesWithADatabase(t *testing.T) {
 	t.Parallel()
 	var out strings.Builder
 	Process{Role: settings.RoleAPI, Dev: func(context.Context, Development) error { return nil }}.usage(&out)
-	require.Contains(t, out.String(), "With DATABASE_URL set, -dev works in that database")
+	require.Contains(t, out.String(), "If DATABASE_URL is set, -dev uses that database")
 	out.Reset()
 	Process{Role: settings.RoleWorker}.usage(&out)
-	require.NotContains(t, out.String(), "-dev works")
+	require.NotContains(t, out.String(), "-dev uses")
 }
 
 func TestEverySettingIsInTheHelpOnceAndWithItsDefault(t *testing.T) {

@@ -29,7 +29,7 @@ func (p Process) migrate(ctx context.Context, what string) int {
 	case "sql":
 		part = settings.PartSchema
 	default:
-		return p.misused("unknown command: migrate " + what + "; there are up, status and sql")
+		return p.misused("unknown command: migrate " + what + "; expected up, status or sql")
 	}
 	s, ok := p.load(settings.Options{Only: part})
 	if !ok {
@@ -78,7 +78,7 @@ func migrateUp(ctx context.Context, pool *pgxpool.Pool, opts migrate.Options, ou
 		return err
 	}
 	if done.From == done.To && opts.GrantTo != "" {
-		_, _ = fmt.Fprintf(out, "schema %s is at version %d; the grants to %s are made\n", opts.Schema, done.To, opts.GrantTo)
+		_, _ = fmt.Fprintf(out, "schema %s is at version %d; granted privileges to %s\n", opts.Schema, done.To, opts.GrantTo)
 		return nil
 	}
 	if done.From == done.To {

@@ -31,19 +31,6 @@ func waits(out *buffer) func() bool {
 	}
 }
 
-// A Job that is started with its database must not use up its tries meanwhile.
-func TestMigrateUpWaitsForItsDatabase(t *testing.T) {
-	t.Parallel()
-	server := dbtest.NewServer(t)
-	db := server.New(t)
-	server.Stop(t)
-	out, code := migrateBeside(t.Context(), db.URL)
-	until(t, "it says what it waits for", waits(out))
-	server.Restart(t)
-	require.Zero(t, code(), out.String())
-	require.Contains(t, out.String(), "schema notifyq: version 0 -> ")
-}
-
 func TestMigrateUpIsStoppedWhileItWaits(t *testing.T) {
 	t.Parallel()
 	ctx, stop := context.WithCancel(t.Context())

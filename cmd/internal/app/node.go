@@ -27,13 +27,13 @@ import (
 	"github.com/notifyq/notifyq/recipients"
 )
 
-// probeGrace is what requests that run get when a worker has drained: they are probes and scrapes. With 2 s to write outcomes, 1 s to
-// close the worker's own connections and 1 s for the pool's it makes the 5 s that a process needs beside its timeout.
+// probeGrace is how long probes and scrapes may finish after a worker has drained. With 2 s to record outcomes and 1 s
+// each to close the worker's connections and the pool, a process needs 5 s beyond its shutdown timeout.
 const probeGrace = time.Second
 
-// NodeConfig is what a process does.
+// NodeConfig selects what a process runs.
 type NodeConfig struct {
-	// Name is the binary's, as in the command to migrate by.
+	// Name is the name of the binary.
 	Name     string
 	Settings settings.Settings
 	Logger   *slog.Logger
@@ -43,7 +43,7 @@ type NodeConfig struct {
 	Worker bool
 }
 
-// Node is a process at work. It owns its pool.
+// Node is a running API, worker or both. It owns its pools.
 type Node struct {
 	cfg     NodeConfig
 	log     *slog.Logger
@@ -57,7 +57,7 @@ type Node struct {
 	handler http.Handler
 }
 
-// NewNode connects to nothing yet. Close ends a Node that was not run.
+// NewNode does not connect to the database. Call Close if Run is never called.
 func NewNode(ctx context.Context, cfg NodeConfig) (*Node, error) {
 	pool, err := openPool(ctx, cfg.Settings, cfg.Name)
 	if err != nil {
@@ -120,7 +120,7 @@ func (n *Node) assemble(ctx context.Context) (err error) {
 	return nil
 }
 
-// recipientKey is nil for the library's own. Workers go by the keys that are stored, and call none.
+// recipientKey returns nil to select the library's default. Workers use the stored keys.
 func recipientKey(s settings.Settings) func(notifyq.Channel, string) string {
 	aliases := s.RecipientForms == settings.FormsAliases
 	if !aliases && s.RecipientForms != settings.FormsTogether {
@@ -129,7 +129,7 @@ func recipientKey(s settings.Settings) func(notifyq.Channel, string) string {
 	return recipients.Keys(recipients.Config{Country: s.RecipientCountry, Aliases: aliases})
 }
 
-// openReplica is nil for a process that delivers: what that reads is not worth a replica, and -dev has a database of its own.
+// openReplica returns nil for a worker, which reads too little to need a replica.
 func (n *Node) openReplica(ctx context.Context) (*pgxpool.Pool, error) {
 	s := n.cfg.Settings
 	if s.DatabaseReadURL == "" || n.cfg.Worker {
@@ -138,13 +138,13 @@ func (n *Node) openReplica(ctx context.Context) (*pgxpool.Pool, error) {
 	s.DatabaseURL = s.DatabaseReadURL
 	pool, err := openPool(ctx, s, n.cfg.Name)
 	if err != nil {
-		return nil, errors.New("DATABASE_READ_URL: can't be used for a pool")
+		return nil, errors.New("DATABASE_READ_URL: cannot create a connection pool")
 	}
 	n.pools = append(n.pools, pool)
 	return pool, nil
 }
 
-// probed is how health asks the server of a pool: on one connection of its own.
+// probed gives the health check a dedicated connection to the pool's server.
 func (n *Node) probed(ctx context.Context, pool *pgxpool.Pool) (health.Server, error) {
 	own, err := dbpool.OwnPool(ctx, pool, 1)
 	if err != nil {
@@ -154,7 +154,7 @@ func (n *Node) probed(ctx context.Context, pool *pgxpool.Pool) (health.Server, e
 	return health.Server{Pool: health.Pool{Pool: pool}, Own: health.Pool{Pool: own}}, nil
 }
 
-// routes are those of the API, or of probes and scrapers alone: the mux answers everything else with a 404.
+// routes returns the API's handler, or only health checks and metrics for a worker.
 func (n *Node) routes() (http.Handler, error) {
 	if !n.cfg.API {
 		mux := http.NewServeMux()
@@ -190,10 +190,9 @@ func (n *Node) Listen(ctx context.Context) (net.Listener, error) {
 	return httpserver.Listen(ctx, net.JoinHostPort(s.Host, strconv.Itoa(s.Port)))
 }
 
-// Run works until ctx ends, and then ends in good order. A worker drains while probes are still answered, /readyz with a 503;
-// then, and without a worker at once, the port is closed and requests that run are answered. It returns nil after that,
-// notifyq.ErrDrainTimeout or, of an API, httpserver.ErrGrace if something had to be cut off, and otherwise why it could not go
-// on. It closes ln and the pool.
+// Run serves until ctx is cancelled and then shuts down gracefully. A worker drains first, while /readyz returns 503;
+// then the listener closes and requests in progress finish. A timeout returns notifyq.ErrDrainTimeout or
+// httpserver.ErrGrace. Run closes ln and the pools.
 func (n *Node) Run(ctx context.Context, ln net.Listener) error {
 	defer n.Close()
 	n.log.InfoContext(ctx, "process.started", "name", n.cfg.Name, "version", Version(), "address", ln.Addr().String(),
@@ -208,17 +207,17 @@ func (n *Node) Run(ctx context.Context, ln net.Listener) error {
 	defer stopWork()
 	serve, stopServing := context.WithCancel(context.WithoutCancel(ctx))
 	defer stopServing()
-	var beside sync.WaitGroup
-	beside.Go(func() { n.metrics.Run(serve) })
-	beside.Go(func() { n.health.Watch(serve) })
+	var background sync.WaitGroup
+	background.Go(func() { n.metrics.Run(serve) })
+	background.Go(func() { n.health.Watch(serve) })
 	var served error
-	beside.Go(func() {
+	background.Go(func() {
 		served = n.serve(serve, ln)
 		stopWork()
 	})
 	worked := n.work(work)
 	stopServing()
-	beside.Wait()
+	background.Wait()
 	return errors.Join(worked, served)
 }
 
@@ -234,7 +233,7 @@ func (n *Node) work(ctx context.Context) error {
 	return nil
 }
 
-// serve answers until ctx ends.
+// serve handles HTTP requests until ctx is cancelled.
 func (n *Node) serve(ctx context.Context, ln net.Listener) error {
 	cfg := httpserver.Config{
 		Listener: ln, Logger: n.log, Grace: httpserver.DefaultGrace, MaxConnections: n.cfg.Settings.APIMaxConnections,
@@ -244,15 +243,15 @@ func (n *Node) serve(ctx context.Context, ln net.Listener) error {
 	}
 	err := httpserver.Run(ctx, n.handler, cfg)
 	if errors.Is(err, httpserver.ErrGrace) && !n.cfg.API {
-		// A scrape that was cut off, or a connection that never said anything, which the server takes for a request for
-		// its first five seconds. The work was done, and the exit code tells of that.
+		// An interrupted scrape or an unused connection, which net/http treats as active for five seconds, must not turn a
+		// clean drain into a failure.
 		n.log.InfoContext(ctx, "process.probes_cut_off", "name", n.cfg.Name)
 		return nil
 	}
 	return err
 }
 
-// Close gives the connections back. Run does it by itself.
+// Close closes the providers and pools. Run calls it.
 func (n *Node) Close() {
 	if n.worker != nil {
 		n.worker.providers.Close()

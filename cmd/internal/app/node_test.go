@@ -150,8 +150,8 @@ func TestLogHoldsNothingOfTheDatabaseOrANotification(t *testing.T) {
 func TestErrorsOfTheDatabaseAreExplained(t *testing.T) {
 	t.Parallel()
 	for code, want := range map[string]string{
-		"28P01": "DATABASE_URL: the server refuses the user or the password (28P01)",
-		"3D000": "DATABASE_URL: the database does not exist (3D000)", "42501": "the role lacks a right",
+		"28P01": "DATABASE_URL: the server rejected the user name or password (28P01)",
+		"3D000": "DATABASE_URL: the database does not exist (3D000)", "42501": "the role lacks the privilege",
 		"53300": "database error 53300",
 	} {
 		err := fmt.Errorf("canary: %w", &pgconn.PgError{Code: code, Message: "canary"})
@@ -159,5 +159,5 @@ func TestErrorsOfTheDatabaseAreExplained(t *testing.T) {
 		require.NotContains(t, safe(err), "canary")
 	}
 	require.Equal(t, "database call timed out", explain(context.DeadlineExceeded))
-	require.Contains(t, explain(&net.DNSError{Name: "canary"}), "can't be looked up")
+	require.Contains(t, explain(&net.DNSError{Name: "canary"}), "cannot resolve")
 }

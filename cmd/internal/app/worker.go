@@ -22,13 +22,13 @@ const (
 	day = 24 * time.Hour
 	// schemaPause is how often a worker looks for a schema that fits.
 	schemaPause = 2 * time.Second
-	// relayMargin is what the relay waits longer than the webhook, so that the webhook tells what happened.
+	// relayMargin lets the webhook's own timeout fire first, because its error is more specific.
 	relayMargin = time.Second
-	// beatMargin is how much later than a poll interval a loop may beat: a claim on a busy database takes its time.
+	// beatMargin is how late a poll may be, to allow for slow claims on a busy database.
 	beatMargin = 30 * time.Second
 )
 
-// worker is a notifyq.Worker, or, where the schema has to be waited for, one after the other.
+// worker wraps a notifyq.Worker and replaces it until the schema is compatible.
 type worker struct {
 	cfg       notifyq.WorkerConfig
 	pool      *pgxpool.Pool
@@ -98,7 +98,7 @@ func newPublisher(s settings.Settings) (*webhook.Publisher, error) {
 	return publisher, nil
 }
 
-// renew makes the worker that runs next: one runs only once.
+// renew creates the next worker, because a worker can run only once.
 func (w *worker) renew() error {
 	made, err := notifyq.NewWorker(w.pool, w.cfg)
 	if err != nil {

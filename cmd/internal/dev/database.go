@@ -61,8 +61,8 @@ func prepare(ctx context.Context, s settings.Settings, own bool, show screen) er
 func refuseForeign(ctx context.Context, pool *pgxpool.Pool, s settings.Settings) error {
 	foreign, err := demo.Foreign(ctx, pool, s.DatabaseSchema)
 	if foreign {
-		err = errors.New("DATABASE_URL: the schema " + s.DatabaseSchema + " has unfinished notifications or events that are no " +
-			"demo's, and -dev would deliver them; unset DATABASE_URL, or set another DATABASE_SCHEMA")
+		err = errors.New("DATABASE_URL: the schema " + s.DatabaseSchema + " has unfinished notifications or events that -dev did not create but would deliver; unset " +
+			"DATABASE_URL or choose a different DATABASE_SCHEMA")
 	}
 	return err
 }

@@ -1,6 +1,5 @@
-// Package dev runs the whole system in one process, with nothing set up: a PostgreSQL of its own, the schema, the API, a
-// worker with the mock provider, and the receiver of its webhook. What is set is taken instead: a database, a provider, a
-// webhook.
+// Package dev implements -dev: a temporary PostgreSQL server, the API, a worker with the mock provider and a demo
+// webhook endpoint. A configured database, provider or webhook replaces the built-in one.
 package dev
 
 import (

@@ -122,21 +122,21 @@ func TestWorkOfAnotherSystemIsNotTouched(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, notifyq.StatusPending, job.Status)
 	require.Zero(t, job.AttemptCount)
-	require.NotContains(t, r.screen.String(), "nothing is left")
+	require.NotContains(t, r.screen.String(), "was deleted")
 }
 
 func TestDatabaseThatIsGivenIsNamedAndKept(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
 	r := run(t, db)
-	r.shows(t, "notifyq is running, with a mock provider and a receiver of its webhook.")
+	r.shows(t, "notifyq is running, with a mock provider and a demo webhook endpoint.")
 	at := db.Pool.Config().ConnConfig
 	require.Contains(t, r.screen.String(), "database "+at.Database+" at ")
 	require.Contains(t, r.screen.String(), "schema "+db.Schema)
 	require.NotContains(t, r.screen.String(), at.Password)
 	require.NoError(t, r.end(t))
-	require.Contains(t, r.screen.String(), "still there")
-	require.NotContains(t, r.screen.String(), "nothing is left")
+	require.Contains(t, r.screen.String(), "data remains")
+	require.NotContains(t, r.screen.String(), "was deleted")
 
 	job := schedule(t, db) // what a run left unfinished, the next one finishes
 	again := run(t, db)
@@ -192,22 +192,22 @@ func TestScreenSaysWhatIsTrue(t *testing.T) {
 	t.Parallel()
 	const base = "http://127.0.0.1:3000"
 	var w bytes.Buffer
-	require.Equal(t, "the providers ses, twilio, which really send,", deliverer(settings.Settings{
+	require.Equal(t, "the providers ses, twilio, which send real notifications,", deliverer(settings.Settings{
 		Provider: settings.ProviderMock, Own: map[notifyq.Channel]settings.Own{"EMAIL": {Provider: "ses"}, "SMS": {Provider: "twilio"}},
 	}))
 	screen{&w}.welcome(settings.Settings{Provider: settings.ProviderSMTP, WebhookURL: "https://shop.example/hook"}, base)
-	require.Contains(t, w.String(), "with the smtp provider, which really sends, and the webhook of WEBHOOK_URL.")
+	require.Contains(t, w.String(), "with the smtp provider, which sends real notifications, and the webhook endpoint at WEBHOOK_URL.")
 	require.NotContains(t, w.String(), "mock")
 	require.NotContains(t, w.String(), "/docs")
 	require.NotContains(t, w.String(), "shop.example")
 	require.NotContains(t, w.String(), "/console")
 	screen{&w}.welcome(settings.Settings{Console: true}, base)
-	require.Contains(t, w.String(), "See it in a browser: "+base+"/console/\n")
+	require.Contains(t, w.String(), "Web console: "+base+"/console/\n")
 
 	for text, how := range map[string]struct {
 		own bool
 		err error
-	}{"nothing is left behind": {own: true}, "still there": {}, "": {own: true, err: errors.New("stuck")}} {
+	}{"was deleted": {own: true}, "data remains": {}, "": {own: true, err: errors.New("stuck")}} {
 		w.Reset()
 		screen{&w}.farewell(how.own, how.err)
 		require.Contains(t, w.String(), text)

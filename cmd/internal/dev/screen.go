@@ -21,7 +21,7 @@ func (s screen) say(format string, args ...any) { _, _ = fmt.Fprintf(s.w, format
 // database tells which one is used, once it has let us in: parts of a URL with a slip in it can be anything. Of one that
 // holds, only what names the database is shown.
 func (s screen) database(at *pgx.ConnConfig, schema string) {
-	s.say("DATABASE_URL is set: using database %s at %s, schema %s. What is made there stays there.", at.Database,
+	s.say("DATABASE_URL is set: using database %s at %s, schema %s. The data is kept after exit.", at.Database,
 		net.JoinHostPort(at.Host, strconv.Itoa(int(at.Port))), schema)
 }
 
@@ -36,15 +36,15 @@ func (s screen) welcome(set settings.Settings, base string) {
   curl -sS BASE/readyz
 `, "BASE", base))
 	if set.Console {
-		s.say("\nSee it in a browser: %s/console/", base)
+		s.say("\nWeb console: %s/console/", base)
 	}
 	if set.Docs {
-		s.say("\nThe API is described at %s/docs and %s/openapi.json. Ctrl-C stops it.\n", base, base)
+		s.say("\nAPI documentation: %s/docs and %s/openapi.json. Press Ctrl-C to stop.\n", base, base)
 	} else {
-		s.say("\nCtrl-C stops it.\n")
+		s.say("\nPress Ctrl-C to stop.\n")
 	}
 	if len(set.APIKeys) > 0 {
-		s.say("API_KEYS is set: add -H 'Authorization: Bearer ...' with one of them to each line.\n")
+		s.say("API_KEYS is set: add -H 'Authorization: Bearer ...' with one of the keys to each command.\n")
 	}
 }
 
@@ -59,17 +59,17 @@ func deliverer(set settings.Settings) string {
 	case 0:
 		return "a mock provider"
 	case 1:
-		return "the " + names[0] + " provider, which really sends,"
+		return "the " + names[0] + " provider, which sends real notifications,"
 	default:
-		return "the providers " + strings.Join(names, ", ") + ", which really send,"
+		return "the providers " + strings.Join(names, ", ") + ", which send real notifications,"
 	}
 }
 
 func receiver(set settings.Settings, base string) string {
 	if set.WebhookURL == base+ownWebhook {
-		return "a receiver of its webhook"
+		return "a demo webhook endpoint"
 	}
-	return "the webhook of WEBHOOK_URL"
+	return "the webhook endpoint at WEBHOOK_URL"
 }
 
 // farewell promises only what is true: another's database keeps what was made, and a server that did not stop is left.
@@ -77,8 +77,8 @@ func (s screen) farewell(own bool, err error) {
 	switch {
 	case err != nil:
 	case own:
-		s.say("Stopped; nothing is left behind.")
+		s.say("Stopped. The temporary database was deleted.")
 	default:
-		s.say("Stopped. What was made in the database of DATABASE_URL is still there.")
+		s.say("Stopped. The data remains in the database at DATABASE_URL.")
 	}
 }

@@ -1,4 +1,4 @@
-// Package auth knows who may call the API: keys from the settings and from the database, each bound to a tenant and to scopes.
+// Package auth checks API keys from the settings and the database. Each key has a tenant and scopes.
 package auth
 
 import (
@@ -126,7 +126,7 @@ func parseScopes(text string) (map[Scope]bool, error) {
 			}
 			scopes[scope] = true
 		default:
-			return nil, errors.New("must have scopes of schedule, read and operate, joined by +")
+			return nil, errors.New("must list one or more of the scopes schedule, read and operate, joined by +")
 		}
 	}
 	return scopes, nil

@@ -10,8 +10,8 @@ import (
 
 // Why RequireLoopback refuses a request.
 var (
-	ErrCrossOrigin = errors.New("the request was made by a page of another site")
-	ErrUnknownHost = errors.New("the request names a host that is not of this machine")
+	ErrCrossOrigin = errors.New("cross-origin browser request")
+	ErrUnknownHost = errors.New("the Host header does not name this machine")
 )
 
 // RequireLoopback is for a server without keys. Only the own machine can connect to it, but a browser there does so for

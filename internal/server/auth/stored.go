@@ -42,11 +42,11 @@ func CheckName(name string) error {
 	case name == "" || len(name) > maxNameBytes:
 		return fmt.Errorf("must have 1 to %d characters", maxNameBytes)
 	case strings.ContainsFunc(name, func(r rune) bool { return !lowerOrDigit(r) && !strings.ContainsRune("._-", r) }):
-		return errors.New("must be of lower-case letters, digits and ._-")
+		return errors.New("must contain only lowercase letters, digits and ._-")
 	case !lowerOrDigit(rune(name[0])):
 		return errors.New("must begin with a letter or a digit")
 	case name == Anonymous:
-		return errors.New("must not be " + Anonymous + ", which stands for who has no key")
+		return errors.New("must not be " + Anonymous + ", which is reserved for callers without a key")
 	}
 	return nil
 }
@@ -56,7 +56,7 @@ func lowerOrDigit(r rune) bool { return r >= 'a' && r <= 'z' || r >= '0' && r <=
 // CheckTenant says what is wrong with a key's tenant.
 func CheckTenant(tenant string) error {
 	if wrong := wrongTenant(tenant); wrong != "" {
-		return errors.New("must be " + wrong)
+		return errors.New("must be a name " + wrong)
 	}
 	return nil
 }

@@ -125,10 +125,10 @@ func (c *Checker) state(ctx context.Context) (s state) {
 		s.impair(CheckReplica, "replica: "+replica.reason)
 	}
 	if c.cfg.Beating != nil && !c.cfg.Beating() {
-		s.fail(CheckLoops, "the worker has not looked for work for a while")
+		s.fail(CheckLoops, "the worker has not polled for jobs recently")
 	}
 	if c.draining.Load() {
-		s.fail(CheckDraining, "the process is on its way out")
+		s.fail(CheckDraining, "the process is shutting down")
 	}
 	if answered {
 		c.tell(s)

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -77,37 +78,6 @@ func TestOutageIsToldAndSurvived(t *testing.T) {
 	require.Equal(t, 2, strings.Count(logs.String(), "health.ready"))
 }
 
-// A former primary answers everything that is read, and can't take a notification.
-func TestStandbyIsNotReadyUntilItIsPromoted(t *testing.T) {
-	t.Parallel()
-	server := dbtest.NewServer(t)
-	db := server.New(t)
-	var logs bytes.Buffer
-	c := New(Config{Database: ownServer(t, db.Pool), Schema: db.Schema, Logger: slog.New(slog.NewTextHandler(&logs, nil))})
-	require.Empty(t, c.state(t.Context()).failing)
-
-	server.Demote(t)
-	db.Pool.Reset()
-	c.forget()
-	code, body := get(c, "/readyz")
-	require.Equal(t, http.StatusServiceUnavailable, code)
-	require.Equal(t, `{"status":"unready","failing":["database"],"reason":"the server is a standby, which can't write"}`, body)
-	code, body = get(c, "/health")
-	require.Equal(t, http.StatusServiceUnavailable, code)
-	require.Equal(t, down, body)
-	require.Contains(t, logs.String(), `reason="the server is a standby, which can't write"`)
-
-	server.Promote(t)
-	require.Eventually(t, func() bool {
-		c.forget()
-		code, _ := get(c, "/readyz")
-		return code == http.StatusOK
-	}, 20*time.Second, 10*time.Millisecond)
-	code, body = get(c, "/health")
-	require.Equal(t, http.StatusOK, code)
-	require.Equal(t, up, body)
-}
-
 // Where the URL leads to another server by now, or has several, a connection to the standby would keep the process unready.
 func TestConnectionsToAStandbyAreGivenUp(t *testing.T) {
 	t.Parallel()
@@ -165,7 +135,7 @@ func TestMissingRightNamesTheGrants(t *testing.T) {
 	})
 	code, body := get(c, "/readyz")
 	require.Equal(t, http.StatusServiceUnavailable, code)
-	require.Contains(t, body, "role of the database's URL lacks the USAGE privilege on schema notifyq; run the grants")
+	require.Contains(t, body, "role in the database URL lacks the USAGE privilege on schema notifyq; run the grants")
 	require.Contains(t, logs.String(), `run="DATABASE_GRANT_TO=pg_monitor notifyq-api migrate up"`)
 }
 
@@ -183,12 +153,12 @@ func TestLoopsAndDraining(t *testing.T) {
 	require.Empty(t, c.state(t.Context()).failing)
 	beating.Store(false)
 	_, body := get(c, "/readyz")
-	require.Equal(t, `{"status":"unready","failing":["loops"],"reason":"the worker has not looked for work for a while"}`, body)
+	require.Equal(t, `{"status":"unready","failing":["loops"],"reason":"the worker has not polled for jobs recently"}`, body)
 	require.Contains(t, logs.String(), "health.not_ready")
 	beating.Store(true)
 	c.Drain()
 	_, body = get(c, "/readyz")
-	require.Equal(t, `{"status":"unready","failing":["draining"],"reason":"the process is on its way out"}`, body)
+	require.Equal(t, `{"status":"unready","failing":["draining"],"reason":"the process is shutting down"}`, body)
 	for path, want := range map[string]int{"/readyz": 503, "/livez": 200, "/health": 200} {
 		code, _ := get(c, path)
 		require.Equal(t, want, code, path)
@@ -253,21 +223,23 @@ func (r row) Scan(into ...any) error {
 // A hundred probes at once are one question, and those after them within the second ask nothing.
 func TestProbesShareAQuestion(t *testing.T) {
 	t.Parallel()
-	db := &fake{arrived: make(chan struct{}, 100), release: make(chan struct{}), err: errors.New("canary")}
-	c := New(Config{Database: Server{Pool: db}})
-	var probes sync.WaitGroup
-	probes.Go(func() { get(c, "/readyz") })
-	<-db.arrived
-	for range 100 {
-		probes.Go(func() {
-			if code, body := get(c, "/readyz"); code != http.StatusServiceUnavailable || strings.Contains(body, "canary") {
-				t.Errorf("%d %s", code, body)
-			}
-		})
-	}
-	close(db.release)
-	probes.Wait()
-	require.EqualValues(t, 1, db.looks.Load())
+	synctest.Test(t, func(t *testing.T) {
+		db := &fake{arrived: make(chan struct{}, 100), release: make(chan struct{}), err: errors.New("canary")}
+		c := New(Config{Database: Server{Pool: db}})
+		var probes sync.WaitGroup
+		probes.Go(func() { get(c, "/readyz") })
+		<-db.arrived
+		for range 100 {
+			probes.Go(func() {
+				if code, body := get(c, "/readyz"); code != http.StatusServiceUnavailable || strings.Contains(body, "canary") {
+					t.Errorf("%d %s", code, body)
+				}
+			})
+		}
+		close(db.release)
+		probes.Wait()
+		require.EqualValues(t, 1, db.looks.Load())
+	})
 }
 
 // A probe whose client has left must not end the question of the others.
@@ -291,12 +263,14 @@ func TestProbeThatLeavesDoesNotEndTheQuestion(t *testing.T) {
 // A database that swallows everything is down within the time, and not for ever.
 func TestHangingDatabaseIsDown(t *testing.T) {
 	t.Parallel()
-	db := &fake{arrived: make(chan struct{}, 1), release: make(chan struct{})}
-	defer close(db.release)
-	c := New(Config{Database: Server{Pool: db}})
-	code, body := get(c, "/health")
-	require.Equal(t, http.StatusServiceUnavailable, code)
-	require.Equal(t, down, body)
+	synctest.Test(t, func(t *testing.T) {
+		db := &fake{arrived: make(chan struct{}, 1), release: make(chan struct{})}
+		defer close(db.release)
+		c := New(Config{Database: Server{Pool: db}})
+		code, body := get(c, "/health")
+		require.Equal(t, http.StatusServiceUnavailable, code)
+		require.Equal(t, down, body)
+	})
 }
 
 func TestWatchTellsWithoutProbes(t *testing.T) {

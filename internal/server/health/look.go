@@ -17,7 +17,7 @@ type look struct {
 }
 
 func newLook(ask func() found) look {
-	return look{ask: ask, last: found{reason: "the database has not answered yet"}}
+	return look{ask: ask, last: found{reason: "the database has not responded yet"}}
 }
 
 // at is what is known. While a question waits for its answer the one before stands: a server that is busy answers late, and is not

@@ -82,11 +82,11 @@ func (s *server) ask() found {
 	case standby:
 		// The URL may lead to a primary by now. While the process is unready nobody asks it for anything that would find out.
 		s.giveUp(s.Own, s.Pool)
-		return found{reason: "the server is a standby, which can't write"}
+		return found{reason: "the server is a standby and cannot accept writes"}
 	case guarded:
 		s.guarded = true
 		s.giveUp(s.Own) // a guard of the role or the database holds for a session until its end
-		return found{reason: "the database is guarded against writes: default_transaction_read_only is on"}
+		return found{reason: "the database is read-only: default_transaction_read_only is on"}
 	case s.guarded:
 		s.guarded = false
 		s.giveUp(s.Pool)
@@ -129,7 +129,7 @@ func (s *server) checkSchema(db Database) found {
 		return found{up: true, fit: true}
 	case errors.As(err, &unfit):
 		told := *unfit
-		told.Role = "of the database's URL" // probes are answered to everybody
+		told.Role = "in the database URL" // probes are answered to everybody
 		return found{up: true, reason: told.Error(), unfit: unfit}
 	default: // it answered, and then no more
 		return found{reason: store.Describe(err)}

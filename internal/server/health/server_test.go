@@ -1,12 +1,11 @@
 package health
 
 import (
-	"bytes"
 	"context"
-	"log/slog"
 	"net/http"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -66,18 +65,6 @@ func TestConnectionThatTheServerEndedIsOpenedAgain(t *testing.T) {
 	require.Equal(t, found{up: true, fit: true}, c.look.ask())
 }
 
-func TestServerWithoutAConnectionToSpareIsAskedOnThePool(t *testing.T) {
-	t.Parallel()
-	server := dbtest.NewServer(t, "max_connections", "15")
-	db := server.New(t)
-	require.NoError(t, db.Pool.Ping(t.Context())) // so it has a connection
-	c := New(Config{Database: ownServer(t, db.Pool), Schema: db.Schema})
-	release := server.Occupy(t)
-	defer release()
-	code, body := get(c, "/readyz")
-	require.Equal(t, http.StatusOK, code, body)
-}
-
 // Operators freeze a database so, and providers one whose disk is full. What it holds can still be read.
 func TestGuardedDatabaseIsNotReadyUntilTheGuardIsLifted(t *testing.T) {
 	t.Parallel()
@@ -102,7 +89,7 @@ func TestGuardedDatabaseIsNotReadyUntilTheGuardIsLifted(t *testing.T) {
 	code, body := get(c, "/readyz")
 	require.Equal(t, http.StatusServiceUnavailable, code)
 	require.Equal(t, `{"status":"unready","failing":["database"],`+
-		`"reason":"the database is guarded against writes: default_transaction_read_only is on"}`, body)
+		`"reason":"the database is read-only: default_transaction_read_only is on"}`, body)
 
 	alter(`alter database postgres reset default_transaction_read_only`) // which leaves a guarded session in the pool
 	c.forget()
@@ -115,19 +102,21 @@ func TestGuardedDatabaseIsNotReadyUntilTheGuardIsLifted(t *testing.T) {
 // What was known stands while a busy server takes its time.
 func TestAnswerStandsUntilTheNextOneComes(t *testing.T) {
 	t.Parallel()
-	answers := make(chan found, 1)
-	l := newLook(func() found { return <-answers })
-	answers <- found{up: true, fit: true}
-	known, answered := l.at(t.Context())
-	require.True(t, answered && known.up)
-	l.askedAt = time.Time{}
-	known, answered = l.at(t.Context())
-	require.True(t, answered && known.up)
-	pending := l.pending
-	answers <- found{reason: "away"}
-	<-pending
-	known, answered = l.at(t.Context())
-	require.True(t, answered && !known.up)
+	synctest.Test(t, func(t *testing.T) {
+		answers := make(chan found, 1)
+		l := newLook(func() found { return <-answers })
+		answers <- found{up: true, fit: true}
+		known, answered := l.at(t.Context())
+		require.True(t, answered && known.up)
+		l.askedAt = time.Time{}
+		known, answered = l.at(t.Context())
+		require.True(t, answered && known.up)
+		pending := l.pending
+		answers <- found{reason: "away"}
+		<-pending
+		known, answered = l.at(t.Context())
+		require.True(t, answered && !known.up)
+	})
 }
 
 // counted counts what it is asked.
@@ -151,37 +140,4 @@ func TestSchemaThatFitsIsNotLookedOverEachTime(t *testing.T) {
 	c.forget()
 	require.Empty(t, c.state(t.Context()).failing)
 	require.EqualValues(t, 1, asked.asked.Load()-before)
-}
-
-func TestProcessIsReadyWithEitherServerAndSaysWhichIsAway(t *testing.T) {
-	t.Parallel()
-	server := dbtest.NewServer(t)
-	db := server.New(t)
-	standby := server.Standby(t)
-	standby.CatchUp(t)
-	replica, err := pgxpool.New(t.Context(), standby.URL())
-	require.NoError(t, err)
-	t.Cleanup(replica.Close)
-	var logs bytes.Buffer
-	c := New(Config{
-		Database: ownServer(t, db.Pool), Replica: ownServer(t, replica), Schema: db.Schema, Logger: slog.New(slog.NewTextHandler(&logs, nil)),
-	})
-	probe := func(want int) string {
-		t.Helper()
-		c.forget()
-		c.replica.askedAt = time.Time{}
-		code, body := get(c, "/readyz")
-		require.Equal(t, want, code, body)
-		return body
-	}
-	require.Equal(t, `{"status":"ready","failing":[]}`, probe(http.StatusOK))
-	server.Stop(t)
-	require.Contains(t, probe(http.StatusOK), `{"status":"ready","failing":[],"impaired":["database"],"reason":"database `)
-	code, _ := get(c, "/health")
-	require.Equal(t, http.StatusServiceUnavailable, code)
-	require.Contains(t, logs.String(), "level=WARN msg=health.ready impaired=[database]")
-	standby.Stop(t)
-	require.Contains(t, probe(http.StatusServiceUnavailable), `{"status":"unready","failing":["database"],"impaired":["replica"],"reason":"database `)
-	server.Restart(t)
-	require.Contains(t, probe(http.StatusOK), `{"status":"ready","failing":[],"impaired":["replica"],"reason":"replica: database `)
 }

@@ -82,6 +82,6 @@ func answerPanic(logger *slog.Logger, w *Recorder, r *http.Request) {
 	}
 	w.Header().Del("Content-Encoding")
 	WriteProblem(w, r, Problem{
-		Status: http.StatusInternalServerError, Code: CodeInternal, Detail: "Something went wrong here.",
+		Status: http.StatusInternalServerError, Code: CodeInternal, Detail: "An internal error occurred.",
 	})
 }

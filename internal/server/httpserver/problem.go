@@ -20,22 +20,22 @@ const (
 // Problem is the one form of an error. It names fields and rules, and never holds a value that was submitted.
 type Problem struct {
 	_         struct{}     `additionalProperties:"true"`
-	Type      string       `json:"type" doc:"Always about:blank; code tells problems apart" example:"about:blank"`
-	Title     string       `json:"title" doc:"The HTTP status in words" example:"Bad Request"`
-	Status    int          `json:"status" doc:"The HTTP status" example:"400"`
-	Detail    string       `json:"detail" doc:"What is wrong, for people" example:"The request breaks a rule."`
-	Code      string       `json:"code" doc:"What is wrong, for programs" example:"invalid_request"`
-	Errors    []FieldError `json:"errors" nullable:"false" doc:"The fields that broke a rule; may be empty"`
-	RequestID string       `json:"requestId" doc:"As in X-Request-ID" example:"r-17"`
+	Type      string       `json:"type" doc:"Always about:blank. Use code to distinguish problems" example:"about:blank"`
+	Title     string       `json:"title" doc:"The HTTP status text" example:"Bad Request"`
+	Status    int          `json:"status" doc:"The HTTP status code" example:"400"`
+	Detail    string       `json:"detail" doc:"Human-readable description of the error" example:"The request is invalid."`
+	Code      string       `json:"code" doc:"Machine-readable error code" example:"invalid_request"`
+	Errors    []FieldError `json:"errors" nullable:"false" doc:"The fields that failed validation; may be empty"`
+	RequestID string       `json:"requestId" doc:"The value of the X-Request-ID response header" example:"r-17"`
 	// CurrentStatus is that of the job that a conflict is about.
-	CurrentStatus string `json:"currentStatus,omitempty" doc:"Of the job that a conflict is about" example:"SENT"`
+	CurrentStatus string `json:"currentStatus,omitempty" doc:"The job's current status, if that caused a conflict" example:"SENT"`
 }
 
 // FieldError is one broken rule.
 type FieldError struct {
 	_     struct{} `additionalProperties:"true"`
-	Field string   `json:"field" doc:"A member, a parameter, or body or query for the whole" example:"recipient"`
-	Rule  string   `json:"rule" doc:"What must hold" example:"must be at most 320 bytes"`
+	Field string   `json:"field" doc:"The name of the field or parameter, or body or query if the error applies to the whole" example:"recipient"`
+	Rule  string   `json:"rule" doc:"The validation rule that failed" example:"must be at most 320 bytes"`
 }
 
 // WriteProblem answers with p, and fills in its type, title and request id.
@@ -56,12 +56,12 @@ func WriteProblem(w http.ResponseWriter, r *http.Request, p Problem) {
 	h.Set("Content-Type", ContentTypeProblem)
 	h.Set("Content-Length", strconv.Itoa(len(body)))
 	w.WriteHeader(p.Status)
-	_, _ = w.Write(body) // who no longer listens can't be told
+	_, _ = w.Write(body) // a failed write means that the client is gone
 }
 
 // NotFound answers every request with a 404.
 func NotFound(w http.ResponseWriter, r *http.Request) {
 	WriteProblem(w, r, Problem{
-		Status: http.StatusNotFound, Code: CodeNotFound, Detail: "There is nothing here.",
+		Status: http.StatusNotFound, Code: CodeNotFound, Detail: "No route matches this path.",
 	})
 }

@@ -28,7 +28,7 @@ const (
 )
 
 // ErrGrace is returned by Run if requests were cut off because the grace was over.
-var ErrGrace = errors.New("requests were still running when the grace was over")
+var ErrGrace = errors.New("graceful shutdown timed out with requests still in progress")
 
 // Config has working defaults in its zero value, but for where to listen.
 type Config struct {
@@ -70,7 +70,7 @@ func Listen(ctx context.Context, addr string) (net.Listener, error) {
 	case errors.As(err, &addrError) && strings.Contains(addrError.Err, "port"):
 		setting = "PORT"
 	}
-	return nil, fmt.Errorf("%s: can't listen: %w", setting, err)
+	return nil, fmt.Errorf("%s: cannot listen: %w", setting, err)
 }
 
 // Run serves h until ctx ends. Then nothing new is taken, kept connections are closed, and what runs may end within the

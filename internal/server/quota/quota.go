@@ -1,5 +1,5 @@
-// Package quota divides what a server has among keys, so that none can take it from the others. Nobody sets how much a
-// key may have: it is as much as it leaves free. One key alone gets half, and who comes next finds room.
+// Package quota divides a resource among keys so that one cannot starve the others. A key may hold as much as it
+// leaves free, so a single key gets half and the next one still finds room.
 package quota
 
 import (
@@ -12,9 +12,9 @@ import (
 // Why somebody gets nothing.
 var (
 	// ErrShare means that the key has its share already.
-	ErrShare = errors.New("share: the key has its share")
+	ErrShare = errors.New("quota: the caller's share is exhausted")
 	// ErrFull means that others have everything: it was taken when they were fewer.
-	ErrFull = errors.New("share: nothing is left")
+	ErrFull = errors.New("quota: no capacity left")
 )
 
 // Total is what is divided.

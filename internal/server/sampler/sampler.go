@@ -20,14 +20,14 @@ const (
 	sampleTimeout = 10 * time.Second
 	minPause      = time.Second
 	maxPause      = 30 * time.Second
-	// pauseFactor keeps sampling below a twentieth of the time, up to samples for which maxPause is shorter.
+	// pauseFactor keeps sampling below 5% of the time, until maxPause applies.
 	pauseFactor = 20
-	// minRest and restFactor are what is left of the pause where somebody waits: anybody may ask, as often as they like.
+	// minRest and restFactor set the shortest pause, because unauthenticated callers can trigger Fresh.
 	minRest    = 50 * time.Millisecond
 	restFactor = 4
-	// patience is how long somebody who reads the JSON waits for a new sample.
+	// patience is how long Fresh waits for a new sample.
 	patience = 500 * time.Millisecond
-	// cheap is what a sample may have taken for that to be worth it: rest and sample are over within the patience.
+	// cheap is the longest sample for which the rest and a new sample fit within patience.
 	cheap = patience / (restFactor + 1)
 )
 
@@ -80,8 +80,8 @@ func (s *Sampler) Run(ctx context.Context) {
 	}
 }
 
-// pause waits after a try that took so long. Whoever reads the JSON shortens it, and not below the rest: otherwise a client
-// in a loop would keep a connection busy for all of the time.
+// pause waits after a sample. Fresh shortens the wait, but not below the rest, or a polling client would keep a
+// connection busy.
 func (s *Sampler) pause(ctx context.Context, took time.Duration) {
 	rest := time.NewTimer(restAfter(took))
 	defer rest.Stop()
@@ -105,11 +105,11 @@ func pauseAfter(took time.Duration) time.Duration {
 
 func restAfter(took time.Duration) time.Duration { return min(max(restFactor*took, minRest), maxPause) }
 
-// Take makes one try and returns how long it took.
+// Take attempts one sample and returns its duration.
 func (s *Sampler) Take(ctx context.Context) time.Duration {
 	s.mu.Lock()
 	done := s.next
-	s.next = make(chan struct{}) // who comes from now on waits for the next try: this one may see less than they did
+	s.next = make(chan struct{}) // later callers wait for the next sample; this one may miss their writes
 	s.mu.Unlock()
 	defer close(done)
 
@@ -118,7 +118,7 @@ func (s *Sampler) Take(ctx context.Context) time.Duration {
 	call, age := notifyq.WithReadAge(call)
 	stats, err := s.Stats(call)
 	var channels []notifyq.ChannelState
-	var channelsErr error // of the channels, while a replica tells the rest
+	var channelsErr error // only the primary has channel states
 	if err == nil {
 		channels, channelsErr = s.ChannelStates(call)
 	}
@@ -139,7 +139,7 @@ func (s *Sampler) Take(ctx context.Context) time.Duration {
 		s.partial = channelsErr != nil
 	default:
 		s.failures++
-		if !s.failing { // once for each time that it begins to fail
+		if !s.failing { // log once per outage
 			s.logger.WarnContext(ctx, "metrics.sample_failed", "error", err)
 		}
 	}
@@ -147,14 +147,14 @@ func (s *Sampler) Take(ctx context.Context) time.Duration {
 	return took
 }
 
-// Current is the last sample, or nil before the first.
+// Current returns the last sample, or nil if there is none, and the number of failed attempts.
 func (s *Sampler) Current() (last *Sample, failures int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.last, s.failures
 }
 
-// Fresh is a sample that was begun after now, if that is cheap to have, and else the last one.
+// Fresh returns a sample started after the call if sampling is cheap, and the last sample otherwise.
 func (s *Sampler) Fresh(ctx context.Context) *Sample {
 	s.mu.Lock()
 	last, failing, next := s.last, s.failing, s.next
@@ -164,7 +164,7 @@ func (s *Sampler) Fresh(ctx context.Context) *Sample {
 	}
 	select {
 	case s.kick <- struct{}{}:
-	default: // somebody else has
+	default: // already signalled
 	}
 	timer := time.NewTimer(patience)
 	defer timer.Stop()

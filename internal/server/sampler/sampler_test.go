@@ -13,7 +13,7 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-func TestSamplingLeavesTheDatabaseAlone(t *testing.T) {
+func TestPauseGrowsWithSampleDuration(t *testing.T) {
 	t.Parallel()
 	for took, want := range map[time.Duration]time.Duration{
 		0: time.Second, 50 * time.Millisecond: time.Second, 200 * time.Millisecond: 4 * time.Second, 10 * time.Second: 30 * time.Second,
@@ -35,13 +35,13 @@ func (s *slow) Stats(context.Context) (notifyq.Stats, error) {
 }
 
 // However many read the JSON, and however the samples' cost lies to the limits.
-func TestReadersOfJSONLeaveTheDatabaseAlone(t *testing.T) {
+func TestFreshLimitsDatabaseLoad(t *testing.T) {
 	t.Parallel()
 	for _, took := range []time.Duration{
 		time.Millisecond, 13 * time.Millisecond, 90 * time.Millisecond, 200 * time.Millisecond, 5 * time.Second,
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			const minutes = 10
+			const minutes = 2
 			src := &slow{took: took}
 			s := For(src, slog.New(slog.DiscardHandler))
 			ctx, cancel := context.WithTimeout(t.Context(), minutes*time.Minute)

@@ -30,24 +30,22 @@ type jobCounts struct {
 type webhookCounts struct {
 	Pending   int64 `json:"pending"`
 	Delivered int64 `json:"delivered"`
-	GivenUp   int64 `json:"givenUp"` // or held back, since their endpoint is disabled
+	GivenUp   int64 `json:"givenUp"` // includes events held for a disabled endpoint
 }
 
-// maxAge is how old the values may be. While the database answers none is older than a pause, the sample before it and the
-// one that runs: 50 s.
+// maxAge limits the age of the values. With a healthy database, a pause and two samples take at most 50 s.
 const maxAge = time.Minute
 
-// serveJSON answers a person or a script, who often has just done something and wants to see it: where a sample is cheap it
-// waits for a new one. Age tells how old the values are. Few look at it, so that what an outage has left behind is not given
-// out for long.
+// serveJSON waits for a new sample when that is cheap, because callers often check a change they just made. Few of
+// them read the Age header, so stale values produce a 503.
 func (h *Handler) serveJSON(w http.ResponseWriter, r *http.Request) {
 	last := h.sampler.Fresh(r.Context())
 	switch {
 	case last == nil:
-		unavailable(w, r, "The database has not answered yet.")
+		unavailable(w, r, "No metrics have been read from the database yet.")
 		return
 	case time.Since(last.At) > maxAge:
-		unavailable(w, r, "The database has not answered for a while.")
+		unavailable(w, r, "The metrics are stale because the database has been unavailable for over a minute.")
 		return
 	}
 	jobs := last.Stats.Jobs
@@ -69,8 +67,7 @@ func (h *Handler) serveJSON(w http.ResponseWriter, r *http.Request) {
 	_, _ = w.Write(append(text, '\n'))
 }
 
-// prefersJSON reports whether JSON is asked for by name, and nothing that Prometheus asks for is wanted more. Who takes
-// anything gets the text.
+// prefersJSON reports whether Accept names JSON and ranks no Prometheus format higher. */* selects text.
 func prefersJSON(accept []string) bool {
 	var asked, text float64
 	for part := range strings.SplitSeq(strings.Join(accept, ","), ",") {

@@ -44,7 +44,7 @@ func TestJSONReflectsEarlierWrites(t *testing.T) {
 	})
 }
 
-func TestDatabaseAwayLeavesTheLastValuesForAMinute(t *testing.T) {
+func TestJSONServesLastSampleForAMinute(t *testing.T) {
 	t.Parallel()
 	src := &source{err: errors.New("database connection failed")}
 	var logs bytes.Buffer

@@ -10,21 +10,20 @@ import (
 	"github.com/swaggest/swgui/v5emb"
 )
 
-// pageFiles are the frame of the docs page. They have nothing inline, so that the page's CSP need not allow that.
+// pageFiles hold the documentation page. It has no inline scripts or styles, so its CSP can forbid them.
 //
 //go:embed page
 var pageFiles embed.FS
 
-// pageCSP allows the page what it is made of, from here. Pictures are also drawn into its styles.
+// pageCSP allows only same-origin resources and the data: images in Swagger UI's stylesheet.
 const pageCSP = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; " +
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
 
-// addDocs serves the document, and a page that shows it and loads nothing from elsewhere. Everything else must have been
-// added before.
+// addDocs serves the OpenAPI document and Swagger UI. Call it after all other routes are added.
 func (h *Handler) addDocs() error {
 	document, err := json.Marshal(h.OpenAPI())
 	if err != nil {
-		return fmt.Errorf("the OpenAPI document: %w", err)
+		return fmt.Errorf("encode the OpenAPI document: %w", err)
 	}
 	h.Handle(hidden("/openapi.json"), func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
@@ -52,7 +51,7 @@ func pageHeaders(w http.ResponseWriter) {
 	w.Header().Set("Cache-Control", "no-cache")
 }
 
-// hidden is a route that is not part of the API.
+// hidden returns a GET route that is omitted from the OpenAPI document.
 func hidden(path string) *huma.Operation {
 	return &huma.Operation{Method: http.MethodGet, Path: path, Hidden: true}
 }

@@ -7,34 +7,33 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 )
 
-// mounted is a route that something else serves. Probes and scrapers carry no API key, and what they get names no job.
+// mounted is a route with its own handler. It needs no API key and exposes no job data.
 type mounted struct {
-	handler  http.Handler
-	op       huma.Operation
-	answers  map[int]string
-	problems []int
+	handler   http.Handler
+	op        huma.Operation
+	responses map[int]string
+	problems  []int
 }
 
-// mount puts in what is served by others.
 func (h *Handler) mount() {
-	healthy := map[int]string{http.StatusOK: "Healthy", http.StatusServiceUnavailable: "Not healthy"}
+	healthy := map[int]string{http.StatusOK: "Healthy", http.StatusServiceUnavailable: "Unhealthy"}
 	for _, m := range []mounted{
 		{h.cfg.Health, huma.Operation{
-			OperationID: "get-health", Method: http.MethodGet, Path: "/health", Summary: "Process and database",
+			OperationID: "get-health", Method: http.MethodGet, Path: "/health", Summary: "Check database connectivity",
 		}, healthy, nil},
 		{h.cfg.Health, huma.Operation{
-			OperationID: "get-livez", Method: http.MethodGet, Path: "/livez", Summary: "Process",
+			OperationID: "get-livez", Method: http.MethodGet, Path: "/livez", Summary: "Check liveness",
 		}, map[int]string{http.StatusOK: "Alive"}, nil},
 		{h.cfg.Health, huma.Operation{
-			OperationID: "get-readyz", Method: http.MethodGet, Path: "/readyz", Summary: "Ready for requests",
+			OperationID: "get-readyz", Method: http.MethodGet, Path: "/readyz", Summary: "Check readiness",
 		}, healthy, nil},
 		{h.cfg.Metrics, huma.Operation{
-			OperationID: "get-metrics", Method: http.MethodGet, Path: "/metrics", Summary: "Metrics",
-			Description: "Prometheus text, or JSON if the request accepts application/json.",
+			OperationID: "get-metrics", Method: http.MethodGet, Path: "/metrics", Summary: "Retrieve metrics",
+			Description: "Returns the Prometheus text format, or a JSON summary if the Accept header prefers application/json.",
 		}, map[int]string{http.StatusOK: "The metrics"}, []int{http.StatusServiceUnavailable}},
 		{h.cfg.Demo, huma.Operation{
 			OperationID: "receive-demo-webhook", Method: http.MethodPost, Path: "/webhooks/mock", Summary: "Receive an event (demo)",
-			Description: "A receiver to try webhooks with. It checks the signature, keeps the ids of events and counts repetitions.",
+			Description: "A webhook endpoint for testing. It verifies the signature, stores event IDs and counts duplicate deliveries.",
 			Tags:        []string{"webhooks"},
 		}, map[int]string{http.StatusOK: "Received"}, []int{
 			http.StatusBadRequest, http.StatusUnauthorized, http.StatusRequestEntityTooLarge, http.StatusUnsupportedMediaType,
@@ -54,8 +53,8 @@ func (h *Handler) mountedOperation(m mounted) *huma.Operation {
 	}
 	op.Security = []map[string][]string{}
 	op.Responses = map[string]*huma.Response{}
-	for status, words := range m.answers {
-		op.Responses[strconv.Itoa(status)] = &huma.Response{Description: words}
+	for status, doc := range m.responses {
+		op.Responses[strconv.Itoa(status)] = &huma.Response{Description: doc}
 	}
 	for _, status := range append(m.problems, http.StatusInternalServerError) {
 		op.Responses[strconv.Itoa(status)] = h.ProblemResponse(status)
