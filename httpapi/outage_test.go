@@ -87,14 +87,15 @@ func listenSilently(t *testing.T) string {
 func TestPoolThatIsExhaustedIsNotWaitedForLong(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
-	s := serveOn(t, db, func(c *standalone.Config) { c.Timeout = time.Second })
+	s := serveOn(t, db, nil)
+	hasty := serveOn(t, db, func(c *standalone.Config) { c.Client, c.Timeout = s.client, time.Second })
 	var held []func()
 	for range db.Pool.Config().MaxConns {
 		conn, err := db.Pool.Acquire(t.Context())
 		require.NoError(t, err)
 		held = append(held, conn.Release)
 	}
-	s.post(t, "/notifications", body()).requireProblem(t, http.StatusServiceUnavailable, "database_unavailable")
+	hasty.post(t, "/notifications", body()).requireProblem(t, http.StatusServiceUnavailable, "database_unavailable")
 	for _, release := range held {
 		release()
 	}
@@ -104,11 +105,12 @@ func TestPoolThatIsExhaustedIsNotWaitedForLong(t *testing.T) {
 func TestLockedTableIsNotWaitedForLong(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
-	s := serveOn(t, db, func(c *standalone.Config) { c.Timeout = time.Second })
+	s := serveOn(t, db, nil)
+	hasty := serveOn(t, db, func(c *standalone.Config) { c.Client, c.Timeout = s.client, time.Second })
 	require.NoError(t, pgx.BeginFunc(t.Context(), db.Pool, func(tx pgx.Tx) error {
 		_, err := tx.Exec(t.Context(), "lock table "+db.Schema+".notifications in exclusive mode")
 		require.NoError(t, err)
-		s.post(t, "/notifications", body()).requireProblem(t, http.StatusServiceUnavailable, "database_unavailable")
+		hasty.post(t, "/notifications", body()).requireProblem(t, http.StatusServiceUnavailable, "database_unavailable")
 		return nil
 	}))
 	s.schedule(t, body())

@@ -39,7 +39,7 @@ func TestKeysAreMadeRotatedRevokedAndListed(t *testing.T) {
 	}
 	secret, said := run(exitOK, "create", "ann", "-tenant", "shop", "-scopes", "read+operate", "-expires", "90d")
 	require.Regexp(t, `\Anotifyq_\w+\n\z`, secret)
-	require.Contains(t, said, "key of ann: tenant shop, read+operate, until 20")
+	require.Contains(t, said, "key ann: tenant shop, scopes read+operate, valid until 20")
 	require.NotContains(t, said, strings.TrimSpace(secret))
 	run(exitOK, "create", "-scopes=schedule", "-tenant=", "billing")
 	_, said = run(exitFailed, "create", "ann", "-tenant", "shop", "-scopes", "read")

@@ -27,7 +27,7 @@ func migrateBeside(ctx context.Context, database string) (out *buffer, code func
 
 func waits(out *buffer) func() bool {
 	return func() bool {
-		return strings.Contains(out.String(), `msg="waiting for the database" reason="DATABASE_URL: no connection to the server`)
+		return strings.Contains(out.String(), `msg="waiting for the database" reason="DATABASE_URL: cannot connect to the server`)
 	}
 }
 

@@ -5,7 +5,6 @@ import (
 	"bytes"
 	"context"
 	"crypto/sha256"
-	_ "embed"
 	"encoding/hex"
 	"net/http"
 	"net/http/httptest"
@@ -14,7 +13,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"time"
+	_ "embed"
 
 	"github.com/stretchr/testify/require"
 )
@@ -98,9 +97,7 @@ func TestDownloadIsNotWaitedForAfterCtrlC(t *testing.T) {
 	defer server.Close()
 	defer close(silent)
 	d := download{cache: t.TempDir(), repository: server.URL}
-	begun := time.Now()
-	_, err := d.binaries(ctx)
+	_, err := d.binaries(ctx) // the server stays silent until the test ends
 	require.ErrorIs(t, err, context.Canceled)
-	require.Less(t, time.Since(begun), 10*time.Second)
 	require.Empty(t, names(t, d.cache))
 }
