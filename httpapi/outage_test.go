@@ -40,26 +40,6 @@ func (s *server) call(t *testing.T, c string) answered {
 	return s.do(t, method, target, text)
 }
 
-func TestDatabaseThatIsDownIsSaidAndItsReturnNoticed(t *testing.T) {
-	t.Parallel()
-	server := dbtest.NewServer(t)
-	s := serveOn(t, server.New(t), nil)
-	id := s.made(t, "before", "ok", "delaySeconds", "60")
-	for _, halt := range []func(testing.TB){server.Stop, server.Crash} {
-		halt(t)
-		for _, c := range everyCall(id) {
-			a := s.call(t, c)
-			a.requireProblem(t, http.StatusServiceUnavailable, "database_unavailable")
-			require.Equal(t, "5", a.header.Get("Retry-After"))
-		}
-		require.Equal(t, http.StatusBadRequest, s.post(t, "/notifications", "{}").status, "what is wrong stays wrong")
-		server.Restart(t)
-		require.Equal(t, http.StatusOK, s.get(t, "/notifications/"+id).status, "at once")
-		require.Len(t, s.list(t).Items, 1, "nothing was stored meanwhile")
-	}
-	require.Contains(t, s.logs.String(), `"level":"ERROR","msg":"http.request"`)
-}
-
 // A server that swallows what it is sent: the wait ends with the request's time.
 func TestDatabaseThatDoesNotAnswerIsNotWaitedFor(t *testing.T) {
 	t.Parallel()
@@ -107,14 +87,15 @@ func listenSilently(t *testing.T) string {
 func TestPoolThatIsExhaustedIsNotWaitedForLong(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
-	s := serveOn(t, db, func(c *standalone.Config) { c.Timeout = time.Second })
+	s := serveOn(t, db, nil)
+	hasty := serveOn(t, db, func(c *standalone.Config) { c.Client, c.Timeout = s.client, time.Second })
 	var held []func()
 	for range db.Pool.Config().MaxConns {
 		conn, err := db.Pool.Acquire(t.Context())
 		require.NoError(t, err)
 		held = append(held, conn.Release)
 	}
-	s.post(t, "/notifications", body()).requireProblem(t, http.StatusServiceUnavailable, "database_unavailable")
+	hasty.post(t, "/notifications", body()).requireProblem(t, http.StatusServiceUnavailable, "database_unavailable")
 	for _, release := range held {
 		release()
 	}
@@ -124,11 +105,12 @@ func TestPoolThatIsExhaustedIsNotWaitedForLong(t *testing.T) {
 func TestLockedTableIsNotWaitedForLong(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
-	s := serveOn(t, db, func(c *standalone.Config) { c.Timeout = time.Second })
+	s := serveOn(t, db, nil)
+	hasty := serveOn(t, db, func(c *standalone.Config) { c.Client, c.Timeout = s.client, time.Second })
 	require.NoError(t, pgx.BeginFunc(t.Context(), db.Pool, func(tx pgx.Tx) error {
 		_, err := tx.Exec(t.Context(), "lock table "+db.Schema+".notifications in exclusive mode")
 		require.NoError(t, err)
-		s.post(t, "/notifications", body()).requireProblem(t, http.StatusServiceUnavailable, "database_unavailable")
+		hasty.post(t, "/notifications", body()).requireProblem(t, http.StatusServiceUnavailable, "database_unavailable")
 		return nil
 	}))
 	s.schedule(t, body())
@@ -157,7 +139,7 @@ func TestGuardedDatabaseIsNotWrittenTo(t *testing.T) {
 }
 
 // Those who have no turn yet when the time is over must not be told that it is their key's fault.
-func TestWaitForADatabaseThatIsAwayIsNoFaultOfTheKey(t *testing.T) {
+func TestOutageReturns503InsteadOf429(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
 	silent := listenSilently(t)

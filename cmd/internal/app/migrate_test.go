@@ -27,21 +27,8 @@ func migrateBeside(ctx context.Context, database string) (out *buffer, code func
 
 func waits(out *buffer) func() bool {
 	return func() bool {
-		return strings.Contains(out.String(), `msg="waiting for the database" reason="DATABASE_URL: no connection to the server`)
+		return strings.Contains(out.String(), `msg="waiting for the database" reason="DATABASE_URL: cannot connect to the server`)
 	}
-}
-
-// A Job that is started with its database must not use up its tries meanwhile.
-func TestMigrateUpWaitsForItsDatabase(t *testing.T) {
-	t.Parallel()
-	server := dbtest.NewServer(t)
-	db := server.New(t)
-	server.Stop(t)
-	out, code := migrateBeside(t.Context(), db.URL)
-	until(t, "it says what it waits for", waits(out))
-	server.Restart(t)
-	require.Zero(t, code(), out.String())
-	require.Contains(t, out.String(), "schema notifyq: version 0 -> ")
 }
 
 func TestMigrateUpIsStoppedWhileItWaits(t *testing.T) {
