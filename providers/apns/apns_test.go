@@ -80,18 +80,32 @@ func TestResponses(t *testing.T) {
 		{Status: 200, Header: http.Header{"Apns-Id": {"eabeae54-14a8-11e5-b60b-1697f925ec7b"}}, Outcome: vendorapi.Accepted, Want: "eabeae54-14a8-11e5-b60b-1697f925ec7b"},
 		{Status: 410, Body: `{"reason":"Unregistered","timestamp":1454948015990}`, Outcome: vendorapi.Permanent, Want: "410 Gone: Unregistered"},
 		{Status: 410, Body: failed("ExpiredToken"), Outcome: vendorapi.Permanent, Want: "410 Gone: ExpiredToken"},
-		{Status: 400, Body: failed("BadDeviceToken"), Outcome: vendorapi.Misconfigured, Want: "400 Bad Request: BadDeviceToken"},
+		{
+			Status: 400, Body: failed("BadDeviceToken"),
+			Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeRecipient, Want: "400 Bad Request: BadDeviceToken",
+		},
 		{Status: 400, Body: failed("IdleTimeout"), Outcome: vendorapi.Retried, Want: "400 Bad Request: IdleTimeout"},
 		{Status: 400, Body: failed("PayloadEmpty"), Outcome: vendorapi.Permanent, Want: "400 Bad Request: PayloadEmpty"},
-		{Status: 403, Body: failed("ExpiredProviderToken"), Outcome: vendorapi.Misconfigured, Want: "403 Forbidden: ExpiredProviderToken"},
+		{
+			Status: 403, Body: failed("ExpiredProviderToken"),
+			Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Want: "403 Forbidden: ExpiredProviderToken",
+		},
 		{Status: 404, Body: failed("BadPath"), Outcome: vendorapi.Misconfigured, Want: "404 Not Found: BadPath"},
 		{Status: 408, Outcome: vendorapi.Retried, Want: "408 Request Timeout"},
 		{Status: 413, Body: failed("PayloadTooLarge"), Outcome: vendorapi.Permanent, Want: "413 Request Entity Too Large: PayloadTooLarge"},
-		{Status: 429, Body: failed("TooManyRequests"), Outcome: vendorapi.Retried, Want: "429 Too Many Requests: TooManyRequests"},
-		{Status: 429, Body: failed("TooManyProviderTokenUpdates"), Outcome: vendorapi.Throttled, Want: "429 Too Many Requests: TooManyProviderTokenUpdates"},
+		{
+			Status: 429, Body: failed("TooManyRequests"),
+			Outcome: vendorapi.Retried, Scope: notifyq.ScopeRecipient, Want: "429 Too Many Requests: TooManyRequests",
+		},
+		{
+			Status: 429, Body: failed("TooManyProviderTokenUpdates"),
+			Outcome: vendorapi.Throttled, Scope: notifyq.ScopeProvider, Want: "429 Too Many Requests: TooManyProviderTokenUpdates",
+		},
 		{Status: 500, Body: failed("InternalServerError"), Outcome: vendorapi.Ambiguous, Want: "500 Internal Server Error: InternalServerError"},
-		{Status: 503, Body: failed("Shutdown"), Outcome: vendorapi.ServerError, Want: "503 Service Unavailable: Shutdown"},
+		{Status: 503, Body: failed("Shutdown"), Outcome: vendorapi.ServerError, Scope: notifyq.ScopeProvider, Want: "503 Service Unavailable: Shutdown"},
 		{Status: 600, Outcome: vendorapi.Ambiguous, Want: "600"},
+		{Status: 400, Body: failed("BadTopic"), Outcome: vendorapi.Misconfigured, Want: "400 Bad Request: BadTopic"},
+		{Status: 429, Outcome: vendorapi.Throttled, Want: "429 Too Many Requests"},
 	})
 	vendortest.Documented(t, "apns.md", "Apple", responses)
 }

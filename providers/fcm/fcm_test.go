@@ -110,7 +110,10 @@ func TestResponses(t *testing.T) {
 		{Status: 404, Body: failed("NOT_FOUND", "UNREGISTERED"), Outcome: vendorapi.Permanent, Want: "404 Not Found: UNREGISTERED"},
 		{Status: 404, Body: `{"error":{"status":"NOT_FOUND"}}`, Outcome: vendorapi.Misconfigured, Want: "404 Not Found: NOT_FOUND"},
 		{Status: 401, Body: failed("UNAUTHENTICATED", "THIRD_PARTY_AUTH_ERROR"), Outcome: vendorapi.Misconfigured, Want: "401 Unauthorized: THIRD_PARTY_AUTH_ERROR"},
-		{Status: 403, Body: failed("PERMISSION_DENIED", "SENDER_ID_MISMATCH"), Outcome: vendorapi.Misconfigured, Want: "403 Forbidden: SENDER_ID_MISMATCH"},
+		{
+			Status: 403, Body: failed("PERMISSION_DENIED", "SENDER_ID_MISMATCH"),
+			Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeRecipient, Want: "403 Forbidden: SENDER_ID_MISMATCH",
+		},
 		{Status: 408, Outcome: vendorapi.Retried, Want: "408 Request Timeout"},
 		{
 			Status: 429, Body: failed("RESOURCE_EXHAUSTED", "QUOTA_EXCEEDED"), Header: http.Header{"Retry-After": {"60"}}, Wait: time.Minute,
@@ -120,6 +123,10 @@ func TestResponses(t *testing.T) {
 		{Status: 500, Body: failed("INTERNAL", "INTERNAL"), Outcome: vendorapi.Ambiguous, Want: "500 Internal Server Error: INTERNAL"},
 		{Status: 503, Body: failed("UNAVAILABLE", "UNAVAILABLE"), Outcome: vendorapi.ServerError, Want: "503 Service Unavailable: UNAVAILABLE"},
 		{Status: 600, Outcome: vendorapi.Ambiguous, Want: "600"},
+		{
+			Status: 401, Body: failed("UNAUTHENTICATED", ""),
+			Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Want: "401 Unauthorized: UNAUTHENTICATED",
+		},
 	})
 	vendortest.Documented(t, "fcm.md", "FCM", responses)
 }

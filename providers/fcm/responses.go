@@ -1,6 +1,9 @@
 package fcm
 
-import "github.com/notifyq/notifyq/providers/internal/vendorapi"
+import (
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/providers/internal/vendorapi"
+)
 
 const (
 	errorCodes = "[error codes](https://firebase.google.com/docs/reference/fcm/rest/v1/ErrorCode)"
@@ -11,7 +14,18 @@ const (
 var responses = vendorapi.Responses{
 	{Status: "2xx", Outcome: vendorapi.Accepted, Why: "`name` becomes the `ProviderID`", Source: "[send](https://firebase.google.com/docs/reference/fcm/rest/v1/projects.messages/send)"},
 	{Status: "404", Codes: "UNREGISTERED", Outcome: vendorapi.Permanent, Why: "the app was uninstalled; delete the token", Source: errorCodes},
-	{Status: "401, 403", Outcome: vendorapi.Misconfigured, Why: "invalid service account; `THIRD_PARTY_AUTH_ERROR`: invalid APNs credentials in Firebase; `SENDER_ID_MISMATCH`: the token belongs to another project", Source: errorCodes},
+	{
+		Status: "403", Codes: "SENDER_ID_MISMATCH", Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeRecipient,
+		Why: "the token belongs to another project", Source: errorCodes,
+	},
+	{
+		Status: "401", Codes: "UNAUTHENTICATED", Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider,
+		Why: "invalid service account", Source: errorCodes,
+	},
+	{
+		Status: "401, 403", Outcome: vendorapi.Misconfigured,
+		Why: "missing permissions; `THIRD_PARTY_AUTH_ERROR`: invalid APNs or Web Push credentials in Firebase", Source: errorCodes,
+	},
 	vendorapi.WrongURL,
 	vendorapi.NotProcessed,
 	{Status: "429", Outcome: vendorapi.Throttled, Why: "project or device quota exceeded", Source: errorCodes + "; " + quotas},

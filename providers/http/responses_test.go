@@ -16,6 +16,10 @@ import (
 func TestEachResponseHasItsOutcome(t *testing.T) {
 	t.Parallel()
 	covered := map[int]bool{}
+	scopes := map[int][2]notifyq.Scope{
+		401: {notifyq.ScopeProvider, notifyq.ScopeProvider}, 407: {notifyq.ScopeProvider, notifyq.ScopeProvider},
+		409: {"", notifyq.ScopeMessage},
+	}
 	for status, want := range map[int][2]string{
 		200: {"accepted", "accepted"}, 202: {"accepted", "accepted"}, 204: {"accepted", "accepted"},
 		401: {"misconfigured", "misconfigured"}, 402: {"misconfigured", "misconfigured"},
@@ -36,6 +40,7 @@ func TestEachResponseHasItsOutcome(t *testing.T) {
 			d.Attempt = i + 1
 			_, err := p.Deliver(t.Context(), d)
 			require.Equal(t, class, classOrSlowed(err), "%d to attempt %d", status, d.Attempt)
+			require.Equal(t, scopes[status][i], notifyq.ScopeOf(err), "%d to attempt %d", status, d.Attempt)
 			covered[responses.Row(status, "", d, time.Now())] = true
 		}
 	}

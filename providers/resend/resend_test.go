@@ -57,20 +57,32 @@ func TestResponses(t *testing.T) {
 	}
 	vendortest.Responses(t, api, open, notification("Hi"), []vendortest.Recorded{
 		{Status: 200, Body: `{"id":"49a3999c-0ce1-4ea6-ab68-afcd6dc2e794"}`, Outcome: vendorapi.Accepted, Want: "49a3999c-0ce1-4ea6-ab68-afcd6dc2e794"},
-		{Status: 400, Body: failed("validation_error", "API key is invalid"), Outcome: vendorapi.Misconfigured, Want: "400 Bad Request: invalid_api_key"},
+		{
+			Status: 400, Body: failed("validation_error", "API key is invalid"),
+			Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Want: "400 Bad Request: invalid_api_key",
+		},
 		{Status: 400, Body: failed("validation_error", ""), Outcome: vendorapi.Permanent, Want: "400 Bad Request: validation_error"},
-		{Status: 401, Body: failed("restricted_api_key", ""), Outcome: vendorapi.Misconfigured, Want: "401 Unauthorized: restricted_api_key"},
+		{
+			Status: 401, Body: failed("restricted_api_key", ""),
+			Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Want: "401 Unauthorized: restricted_api_key",
+		},
 		{Status: 403, Body: failed("validation_error", "The domain is not verified"), Outcome: vendorapi.Misconfigured, Want: "403 Forbidden: validation_error"},
 		{Status: 404, Body: failed("not_found", ""), Outcome: vendorapi.Misconfigured, Want: "404 Not Found: not_found"},
 		{Status: 408, Outcome: vendorapi.Retried, Want: "408 Request Timeout"},
-		{Status: 409, Body: failed("concurrent_idempotent_requests", ""), Outcome: vendorapi.Retried, Want: "409 Conflict: concurrent_idempotent_requests"},
+		{
+			Status: 409, Body: failed("concurrent_idempotent_requests", ""),
+			Outcome: vendorapi.Retried, Scope: notifyq.ScopeMessage, Want: "409 Conflict: concurrent_idempotent_requests",
+		},
 		{Status: 409, Body: failed("invalid_idempotent_request", ""), Outcome: vendorapi.Permanent, Want: "409 Conflict: invalid_idempotent_request"},
 		{Status: 422, Body: failed("invalid_from_address", ""), Outcome: vendorapi.Misconfigured, Want: "422 Unprocessable Entity: invalid_from_address"},
 		{Status: 422, Body: failed("missing_required_field", ""), Outcome: vendorapi.Permanent, Want: "422 Unprocessable Entity: missing_required_field"},
-		{Status: 429, Body: failed("daily_quota_exceeded", ""), Outcome: vendorapi.Misconfigured, Want: "429 Too Many Requests: daily_quota_exceeded"},
+		{
+			Status: 429, Body: failed("daily_quota_exceeded", ""),
+			Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Want: "429 Too Many Requests: daily_quota_exceeded",
+		},
 		{
 			Status: 429, Body: failed("rate_limit_exceeded", ""), Header: http.Header{"Retry-After": {"1"}}, Wait: time.Second,
-			Outcome: vendorapi.Throttled, Want: "429 Too Many Requests: rate_limit_exceeded",
+			Outcome: vendorapi.Throttled, Scope: notifyq.ScopeProvider, Want: "429 Too Many Requests: rate_limit_exceeded",
 		},
 		{Status: 500, Body: failed("application_error", ""), Outcome: vendorapi.ServerError, Want: "500 Internal Server Error: application_error"},
 		{Status: 500, Age: 24 * time.Hour, Attempt: 30, Outcome: vendorapi.Ambiguous, Want: "500 Internal Server Error"},

@@ -57,15 +57,18 @@ func TestResponses(t *testing.T) {
 	t.Parallel()
 	vendortest.Responses(t, vendorapi.New("sendgrid", responses, read), open, notification("Hi"), []vendortest.Recorded{
 		{Status: 202, Header: http.Header{"X-Message-Id": {"14c5d75ce93"}}, Outcome: vendorapi.Accepted, Want: "14c5d75ce93"},
-		{Status: 401, Body: failed, Outcome: vendorapi.Misconfigured, Want: "401 Unauthorized"},
+		{Status: 401, Body: failed, Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Want: "401 Unauthorized"},
 		{Status: 403, Body: failed, Outcome: vendorapi.Misconfigured, Want: "403 Forbidden"},
-		{Status: 451, Outcome: vendorapi.Misconfigured, Want: "451 Unavailable For Legal Reasons"},
+		{Status: 451, Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Want: "451 Unavailable For Legal Reasons"},
 		{Status: 404, Outcome: vendorapi.Misconfigured, Want: "404 Not Found"},
 		{Status: 408, Outcome: vendorapi.Retried, Want: "408 Request Timeout"},
-		{Status: 429, Header: http.Header{"Retry-After": {"3"}}, Wait: 3 * time.Second, Outcome: vendorapi.Throttled, Want: "429 Too Many Requests"},
+		{
+			Status: 429, Header: http.Header{"Retry-After": {"3"}}, Wait: 3 * time.Second,
+			Outcome: vendorapi.Throttled, Scope: notifyq.ScopeProvider, Want: "429 Too Many Requests",
+		},
 		{Status: 400, Body: failed, Outcome: vendorapi.Permanent, Want: "400 Bad Request"},
 		{Status: 413, Outcome: vendorapi.Permanent, Want: "413 Request Entity Too Large"},
-		{Status: 503, Outcome: vendorapi.ServerError, Want: "503 Service Unavailable"},
+		{Status: 503, Outcome: vendorapi.ServerError, Scope: notifyq.ScopeProvider, Want: "503 Service Unavailable"},
 		{Status: 500, Outcome: vendorapi.Ambiguous, Want: "500 Internal Server Error"},
 		{Status: 600, Outcome: vendorapi.Ambiguous, Want: "600"},
 	})

@@ -220,5 +220,8 @@ func read(header http.Header, body []byte) (id, code string) {
 	if code == "MessageRejected" && strings.Contains(found.Message, "address is not verified") {
 		code = unverified
 	}
+	if code == "NotFoundException" && strings.Contains(strings.ToLower(found.Message), "configuration set") {
+		code = noConfigurationSet
+	}
 	return found.MessageID, code
 }

@@ -75,7 +75,10 @@ func TestResponses(t *testing.T) {
 	t.Parallel()
 	vendortest.Responses(t, vendorapi.New("ses", responses, read), open, notification("Hi"), []vendortest.Recorded{
 		{Status: 200, Body: `{"MessageId":"010701852f"}`, Outcome: vendorapi.Accepted, Want: "010701852f"},
-		{Status: 400, Header: refused("SendingPausedException"), Body: failed, Outcome: vendorapi.Misconfigured, Want: "400 Bad Request: SendingPausedException"},
+		{
+			Status: 400, Header: refused("SendingPausedException"), Body: failed,
+			Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Want: "400 Bad Request: SendingPausedException",
+		},
 		{
 			Status: 400, Header: refused("MessageRejected"), Outcome: vendorapi.Misconfigured, Want: "400 Bad Request: MessageRejected.NotVerified",
 			Body: `{"message":"Email address is not verified. The following identities failed the check in region EU-CENTRAL-1: ` + notifyqtest.Canary + `"}`,
@@ -86,26 +89,44 @@ func TestResponses(t *testing.T) {
 		},
 		{
 			Status: 400, Body: `{"__type":"com.amazonaws.sesv2#SendingPausedException","message":"` + notifyqtest.Canary + `"}`,
-			Outcome: vendorapi.Misconfigured, Want: "400 Bad Request: SendingPausedException",
+			Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Want: "400 Bad Request: SendingPausedException",
 		},
 		{
 			Status: 400, Body: `{"code":"AccessDeniedException","message":"` + notifyqtest.Canary + `"}`,
 			Outcome: vendorapi.Misconfigured, Want: "400 Bad Request: AccessDeniedException",
 		},
-		{Status: 403, Header: refused("InvalidSignatureException"), Body: failed, Outcome: vendorapi.Misconfigured, Want: "403 Forbidden: InvalidSignatureException"},
-		{Status: 404, Header: refused("NotFoundException"), Body: failed, Outcome: vendorapi.Misconfigured, Want: "404 Not Found: NotFoundException"},
+		{
+			Status: 403, Header: refused("InvalidSignatureException"), Body: failed,
+			Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Want: "403 Forbidden: InvalidSignatureException",
+		},
+		{
+			Status: 404, Header: refused("NotFoundException"), Body: failed,
+			Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeMessage, Want: "404 Not Found: NotFoundException",
+		},
 		{Status: 404, Outcome: vendorapi.Misconfigured, Want: "404 Not Found"},
 		{Status: 408, Outcome: vendorapi.Retried, Want: "408 Request Timeout"},
-		{Status: 400, Header: refused("ThrottlingException"), Body: failed, Outcome: vendorapi.Throttled, Want: "400 Bad Request: ThrottlingException"},
-		{Status: 400, Header: refused("LimitExceededException"), Body: failed, Outcome: vendorapi.Throttled, Want: "400 Bad Request: LimitExceededException"},
+		{
+			Status: 400, Header: refused("ThrottlingException"), Body: failed,
+			Outcome: vendorapi.Throttled, Scope: notifyq.ScopeProvider, Want: "400 Bad Request: ThrottlingException",
+		},
+		{
+			Status: 400, Header: refused("LimitExceededException"), Body: failed,
+			Outcome: vendorapi.Throttled, Scope: notifyq.ScopeProvider, Want: "400 Bad Request: LimitExceededException",
+		},
 		{
 			Status: 429, Header: refused("TooManyRequestsException"), Body: `{"message":"Maximum sending rate exceeded."}`,
-			Outcome: vendorapi.Throttled, Want: "429 Too Many Requests: TooManyRequestsException",
+			Outcome: vendorapi.Throttled, Scope: notifyq.ScopeProvider, Want: "429 Too Many Requests: TooManyRequestsException",
 		},
 		{Status: 400, Header: refused("MessageRejected"), Body: failed, Outcome: vendorapi.Permanent, Want: "400 Bad Request: MessageRejected"},
 		{Status: 400, Header: refused("BadRequestException"), Body: failed, Outcome: vendorapi.Permanent, Want: "400 Bad Request: BadRequestException"},
 		{Status: 500, Header: refused("InternalFailure"), Body: failed, Outcome: vendorapi.Ambiguous, Want: "500 Internal Server Error: InternalFailure"},
 		{Status: 600, Outcome: vendorapi.Ambiguous, Want: "600"},
+		{Status: 400, Body: `{"code":"MailFromDomainNotVerifiedException"}`, Outcome: vendorapi.Misconfigured, Want: "400 Bad Request: MailFromDomainNotVerifiedException"},
+		{Status: 403, Body: `{"code":"AccessDeniedException"}`, Outcome: vendorapi.Misconfigured, Want: "403 Forbidden: AccessDeniedException"},
+		{
+			Status: 404, Body: `{"code":"NotFoundException","message":"Configuration set <shop> does not exist."}`,
+			Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Want: "404 Not Found: NotFoundException.ConfigurationSet",
+		},
 	})
 	vendortest.Documented(t, "ses.md", "Amazon SES", responses)
 }

@@ -1,6 +1,11 @@
 package slack
 
-import "github.com/notifyq/notifyq/providers/internal/vendorapi"
+import (
+	"slices"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/providers/internal/vendorapi"
+)
 
 const (
 	method   = "[chat.postMessage](https://docs.slack.dev/reference/methods/chat.postMessage)"
@@ -17,20 +22,36 @@ const (
 // responses is matched in order; the first matching row applies. docs/providers/slack.md shows the same table.
 var responses = vendorapi.Responses{
 	{Status: "2xx", Codes: accepted, Outcome: vendorapi.Accepted, Why: "`ts` becomes the `ProviderID`; a webhook has none", Source: method},
-	{Status: "2xx", Codes: "ratelimited, rate_limited", Outcome: vendorapi.Throttled, Why: "too many messages", Source: method},
+	{Status: "2xx", Codes: "ratelimited, rate_limited", Outcome: vendorapi.Throttled, Scope: notifyq.ScopeRecipient, Why: "too many messages", Source: method},
 	{
-		Status: "2xx", Codes: "not_authed, invalid_auth, account_inactive, token_revoked, token_expired, no_permission, missing_scope, not_allowed_token_type, " +
-			"access_denied, ekm_access_denied, team_access_not_granted", Outcome: vendorapi.Misconfigured, Why: "invalid token or missing permissions", Source: method,
+		Status: "2xx", Codes: "not_authed, invalid_auth, account_inactive, token_revoked, token_expired, not_allowed_token_type", Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider,
+		Why: "invalid token", Source: method,
 	},
-	{Status: "2xx", Codes: "service_unavailable, team_added_to_org, org_login_required", Outcome: vendorapi.ServerError, Why: "Slack is unavailable, or the workspace is being migrated", Source: method},
+	{
+		Status: "2xx", Codes: "no_permission, missing_scope, access_denied, ekm_access_denied, team_access_not_granted", Outcome: vendorapi.Misconfigured,
+		Why: "missing permissions, possibly for some chats only", Source: method,
+	},
+	{Status: "2xx", Codes: "service_unavailable, team_added_to_org, org_login_required", Outcome: vendorapi.ServerError, Scope: notifyq.ScopeProvider, Why: "Slack is unavailable, or the workspace is being migrated", Source: method},
 	{Status: "2xx", Codes: "request_timeout", Outcome: vendorapi.Retried, Why: "the request was truncated", Source: method},
-	{Status: "2xx", Codes: "internal_error, fatal_error, unreadable", Outcome: vendorapi.Ambiguous, Why: "the request may have partly succeeded", Source: method},
+	{Status: "2xx", Codes: "internal_error, fatal_error", Outcome: vendorapi.Ambiguous, Why: "the request may have partly succeeded", Source: method},
+	{Status: "2xx", Codes: unreadable, Outcome: vendorapi.Unreadable, Why: "the message may have been posted", Source: method},
 	{Status: "2xx", Outcome: vendorapi.Permanent, Why: "invalid notification or Slack channel: `channel_not_found`, `not_in_channel`, `is_archived`", Source: method},
 	{Status: "401, 403, 410", Outcome: vendorapi.Misconfigured, Why: "the webhook is not allowed to post, or its channel is archived", Source: webhooks},
 	vendorapi.WrongURL,
 	vendorapi.NotProcessed,
-	{Status: "429", Outcome: vendorapi.Throttled, Why: "too many messages", Source: limits},
+	{Status: "429", Outcome: vendorapi.Throttled, Scope: notifyq.ScopeRecipient, Why: "too many messages", Source: limits},
 	{Status: "4xx", Outcome: vendorapi.Permanent, Why: "invalid notification", Source: webhooks},
 	{Status: "5xx", Outcome: vendorapi.Ambiguous, Why: "a retry may send a duplicate", Source: webhooks},
 	vendorapi.NoHTTP,
+}
+
+// webhookResponses returns the table for an incoming webhook, which posts to one chat whatever the recipient is.
+func webhookResponses() vendorapi.Responses {
+	table := slices.Clone(responses)
+	for i := range table {
+		if table[i].Scope == notifyq.ScopeRecipient {
+			table[i].Scope = notifyq.ScopeProvider
+		}
+	}
+	return table
 }

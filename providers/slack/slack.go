@@ -72,6 +72,7 @@ func New(cfg Config) (*Provider, error) {
 		if cfg.Token != "" {
 			return nil, api.Invalid("Token", "must be empty when WebhookURL is set")
 		}
+		api.Responses = webhookResponses()
 	} else if err := api.Secret("Token", cfg.Token); err != nil {
 		return nil, err
 	}

@@ -68,14 +68,17 @@ func TestResponses(t *testing.T) {
 			Status: 200, Body: `{"ok":true,"channel":"C0","ts":"1503435956.000247","message":{"text":"` + strings.Repeat(`\u0436`, vendorapi.MaxResponseBytes/6) + `"}}`,
 			Outcome: vendorapi.Accepted, Want: "1503435956.000247",
 		},
-		{Status: 200, Body: failed("rate_limited"), Outcome: vendorapi.Throttled, Want: "200 OK: rate_limited"},
-		{Status: 200, Body: failed("token_revoked"), Outcome: vendorapi.Misconfigured, Want: "200 OK: token_revoked"},
-		{Status: 200, Body: failed("service_unavailable"), Outcome: vendorapi.ServerError, Want: "200 OK: service_unavailable"},
+		{Status: 200, Body: failed("rate_limited"), Outcome: vendorapi.Throttled, Scope: notifyq.ScopeRecipient, Want: "200 OK: rate_limited"},
+		{Status: 200, Body: failed("token_revoked"), Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Want: "200 OK: token_revoked"},
+		{
+			Status: 200, Body: failed("service_unavailable"),
+			Outcome: vendorapi.ServerError, Scope: notifyq.ScopeProvider, Want: "200 OK: service_unavailable",
+		},
 		{Status: 200, Body: failed("request_timeout"), Outcome: vendorapi.Retried, Want: "200 OK: request_timeout"},
 		{Status: 200, Body: failed("fatal_error"), Outcome: vendorapi.Ambiguous, Want: "200 OK: fatal_error"},
-		{Status: 200, Body: "<html>" + notifyqtest.Canary, Outcome: vendorapi.Ambiguous, Want: "200 OK: unreadable"},
-		{Status: 200, Body: `{}`, Outcome: vendorapi.Ambiguous, Want: "200 OK: unreadable"},
-		{Status: 200, Body: ``, Outcome: vendorapi.Ambiguous, Want: "200 OK: unreadable"},
+		{Status: 200, Body: "<html>" + notifyqtest.Canary, Outcome: vendorapi.Unreadable, Want: "200 OK: unreadable"},
+		{Status: 200, Body: `{}`, Outcome: vendorapi.Unreadable, Want: "200 OK: unreadable"},
+		{Status: 200, Body: ``, Outcome: vendorapi.Unreadable, Want: "200 OK: unreadable"},
 		{Status: 200, Body: failed("is_archived"), Outcome: vendorapi.Permanent, Want: "200 OK: is_archived"},
 		{Status: 403, Body: "action_prohibited", Outcome: vendorapi.Misconfigured, Want: "403 Forbidden: action_prohibited"},
 		{Status: 410, Body: "channel_is_archived", Outcome: vendorapi.Misconfigured, Want: "410 Gone: channel_is_archived"},
@@ -83,11 +86,12 @@ func TestResponses(t *testing.T) {
 		{Status: 408, Outcome: vendorapi.Retried, Want: "408 Request Timeout: unreadable"},
 		{
 			Status: 429, Body: failed("ratelimited"), Header: http.Header{"Retry-After": {"30"}}, Wait: 30 * time.Second,
-			Outcome: vendorapi.Throttled, Want: "429 Too Many Requests: ratelimited",
+			Outcome: vendorapi.Throttled, Scope: notifyq.ScopeRecipient, Want: "429 Too Many Requests: ratelimited",
 		},
 		{Status: 400, Body: "invalid_payload", Outcome: vendorapi.Permanent, Want: "400 Bad Request: invalid_payload"},
 		{Status: 500, Body: "rollup_error", Outcome: vendorapi.Ambiguous, Want: "500 Internal Server Error: rollup_error"},
 		{Status: 600, Outcome: vendorapi.Ambiguous, Want: "600: unreadable"},
+		{Status: 200, Body: failed("missing_scope"), Outcome: vendorapi.Misconfigured, Want: "200 OK: missing_scope"},
 	})
 	vendortest.Documented(t, "slack.md", "Slack", responses)
 }
@@ -140,4 +144,17 @@ func TestSettings(t *testing.T) {
 		require.NotContains(t, err.Error(), "canary")
 		require.NotContains(t, fmt.Sprintf("%v %+v %#v", cfg, &cfg, cfg), "canary")
 	}
+}
+
+func TestWebhookRateLimitCoversAllRecipients(t *testing.T) {
+	t.Parallel()
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.WriteHeader(http.StatusTooManyRequests)
+	}))
+	defer server.Close()
+	p, err := New(Config{WebhookURL: server.URL, URL: server.URL})
+	require.NoError(t, err)
+	_, err = p.Deliver(t.Context(), notification("Hi"))
+	require.ErrorContains(t, err, "429")
+	require.Equal(t, notifyq.ScopeProvider, notifyq.ScopeOf(err))
 }

@@ -39,7 +39,7 @@ func FuzzReply(f *testing.F) {
 		require.NotContains(t, reply.Error(), "\n")
 		require.NotContains(t, strings.ToLower(reply.Text), recipient)
 		require.NotContains(t, reply.Text, password)
-		marked := outcomeOf(reply, at.moment(false)).mark(reply, 0)
+		marked := classify(reply, at.moment(false), 0)
 		classes := 0
 		for _, is := range []func(error) bool{notifyq.IsPermanent, notifyq.IsAmbiguous, notifyq.IsMisconfigured, notifyq.IsTransient} {
 			if is(marked) {

@@ -42,6 +42,7 @@ type response struct {
 	enhanced string   // x.7.28, or x.2.z for all that begin so
 	texts    []string // parts of the text, in lower case
 	outcome
+	scope  notifyq.Scope // only if every matching reply proves it
 	source string
 }
 
@@ -63,30 +64,36 @@ const (
 var responses = []response{
 	// The account: its quota, its credit, its sender, or that it is blocked.
 	{texts: []string{
-		"daily message quota exceeded", "email address is not verified", "is not authorized to perform",
-		"sending paused for this account", "sending suspended for this account",
-	}, outcome: misconfigured, source: amazonSES},
-	{code: "5yz", enhanced: "x.4.5", texts: []string{
+		"daily message quota exceeded", "sending paused for this account", "sending suspended for this account",
+	}, outcome: misconfigured, scope: notifyq.ScopeProvider, source: amazonSES},
+	{texts: []string{"email address is not verified", "is not authorized to perform"}, outcome: misconfigured, source: amazonSES},
+	{code: "5yz", texts: []string{
 		"daily user sending", "daily smtp relay", "invalid credentials for relay",
-	}, outcome: misconfigured, source: gmail},
+	}, outcome: misconfigured, scope: notifyq.ScopeProvider, source: gmail},
+	{code: "5yz", enhanced: "x.4.5", outcome: misconfigured, source: gmail},
 	{
-		code: "5yz", enhanced: "x.1.90, x.7.57, x.7.60, x.7.501, x.7.502, x.7.503, x.7.509, x.7.705, x.7.708, x.7.750",
-		texts: []string{"daily limit for", "submission quota"}, outcome: misconfigured, source: microsoft,
+		code: "5yz", enhanced: "x.1.90, x.7.57, x.7.705", texts: []string{"submission quota"},
+		outcome: misconfigured, scope: notifyq.ScopeProvider, source: microsoft,
 	},
-	{texts: []string{
-		"exception:submissionquotaexceeded", "exception:quotaexceeded", "exception:sendasdenied",
-	}, outcome: misconfigured, source: submission},
+	{
+		code: "5yz", enhanced: "x.7.60, x.7.501, x.7.502, x.7.503, x.7.509, x.7.708, x.7.750",
+		texts: []string{"daily limit for"}, outcome: misconfigured, source: microsoft,
+	},
+	{texts: []string{"exception:submissionquotaexceeded"}, outcome: misconfigured, scope: notifyq.ScopeProvider, source: submission},
+	{texts: []string{"exception:quotaexceeded", "exception:sendasdenied"}, outcome: misconfigured, source: submission},
 	{code: "5yz", enhanced: "x.7.515", outcome: misconfigured, source: outlook},
 	{code: "5yz", enhanced: "x.2.252, x.7.64", texts: []string{
 		"relay access denied", "relay not permitted", "relaying denied", "sender address rejected", "sendasdenied",
 	}, outcome: misconfigured, source: postfix + "; " + microsoft},
 	{texts: []string{
-		"maximum credits exceeded", "not authorized to send from that email address",
-		"does not match a verified sender identity", "unauthenticated senders not allowed",
+		"maximum credits exceeded", "unauthenticated senders not allowed",
+	}, outcome: misconfigured, scope: notifyq.ScopeProvider, source: sendGrid},
+	{texts: []string{
+		"not authorized to send from that email address", "does not match a verified sender identity",
 	}, outcome: misconfigured, source: sendGrid},
 	{texts: []string{"sender signature", "account is pending approval"}, outcome: misconfigured, source: postmark},
 	{code: "523, 524, 525, 530, 534, 535, 538", outcome: misconfigured, source: "RFC 4954, 6; " + registry},
-	{code: "432", enhanced: "x.7.12", outcome: misconfigured, source: "RFC 4954, 6"},
+	{code: "432", enhanced: "x.7.12", outcome: misconfigured, scope: notifyq.ScopeProvider, source: "RFC 4954, 6"},
 	{
 		code: "5yz", enhanced: "x.1.7, x.1.8, x.7.8, x.7.9, x.7.10, x.7.11, x.7.14", outcome: misconfigured,
 		source: "RFC 3463, 3.2; " + registry,
@@ -96,12 +103,17 @@ var responses = []response{
 		source: "RFC 7372, 3; RFC 7505, 4.2",
 	},
 
-	// Rate limits. A per-recipient limit does not throttle the channel.
-	{code: "4yz", enhanced: "x.7.28", texts: []string{"unusual rate", "peak smtp relay limit"}, outcome: throttled, source: gmail},
+	// Rate limits and deferrals. A relay may pass on one domain's reply, so only known account limits have the provider scope.
+	{code: "4yz", texts: []string{
+		"maximum sending rate exceeded", "peak smtp relay limit", "sender thread limit exceeded",
+	}, outcome: throttled, scope: notifyq.ScopeProvider, source: amazonSES + "; " + gmail + "; " + submission},
+	{code: "4yz", enhanced: "x.7.28", texts: []string{"unusual rate"}, outcome: throttled, source: gmail},
 	{code: "432", outcome: throttled, source: submission},
+	{code: "4yz", enhanced: "x.1.0, x.1.7, x.1.8", outcome: retried, source: "RFC 3463, 3.2"}, // may concern the sender
+	{code: "4yz", enhanced: "x.1.2", outcome: retried, scope: notifyq.ScopeDestination, source: "RFC 3463, 3.2"},
 	{
 		code: "4yz", enhanced: "x.1.z, x.2.z", texts: []string{"greylist", "graylist", "receiving mail", "receiving email"},
-		outcome: retried, source: "RFC 3463, 3.2, 3.3; RFC 6647; " + gmail,
+		outcome: retried, scope: notifyq.ScopeRecipient, source: "RFC 3463, 3.2, 3.3; RFC 6647; " + gmail,
 	},
 	{code: "4yz", enhanced: "x.4.5", outcome: throttled, source: "RFC 3463, 3.5"},
 	{code: "4yz", texts: []string{
@@ -110,8 +122,8 @@ var responses = []response{
 	}, outcome: throttled, source: amazonSES + "; " + microsoft + "; " + fieldManual},
 
 	// All else.
-	{code: "4yz", moment: beforeMail, outcome: unavailable, source: "RFC 5321, 3.1, 4.2.1"},
-	{code: "5yz", moment: beforeMail, outcome: misconfigured, source: "RFC 5321, 3.1, 4.2.1"},
+	{code: "4yz", moment: beforeMail, outcome: unavailable, scope: notifyq.ScopeProvider, source: "RFC 5321, 3.1, 4.2.1"},
+	{code: "5yz", moment: beforeMail, outcome: misconfigured, scope: notifyq.ScopeProvider, source: "RFC 5321, 3.1, 4.2.1"},
 	{code: "5yz", moment: toMail, outcome: misconfigured, source: "RFC 5321, 3.3"},
 	{code: "4yz", outcome: retried, source: "RFC 5321, 4.2.1"},
 	{code: "5yz", outcome: permanent, source: "RFC 5321, 4.2.1"},
@@ -122,9 +134,25 @@ var responses = []response{
 
 const others = "any other"
 
-// outcomeOf looks a reply up.
-func outcomeOf(reply *ReplyError, when moment) outcome {
-	return responses[slices.IndexFunc(responses, func(a response) bool { return a.fits(reply, when) })].outcome
+// rowOf returns the first matching row.
+func rowOf(reply *ReplyError, when moment) response {
+	return responses[slices.IndexFunc(responses, func(a response) bool { return a.fits(reply, when) })]
+}
+
+// classify attaches the outcome and the scope to a reply. wait is the configured minimum retry delay.
+func classify(reply *ReplyError, when moment, wait time.Duration) error {
+	row := rowOf(reply, when)
+	err := row.mark(reply, wait)
+	_, delayed := notifyq.RetryDelay(err)
+	switch {
+	case when == beforeMail: // the server knows nothing about the message yet
+		return notifyq.WithScope(err, notifyq.ScopeProvider)
+	case row.scope == "",
+		when == toMail && row.scope != notifyq.ScopeProvider, // the server has not seen the recipient
+		delayed && row.scope != notifyq.ScopeRecipient:       // the delay is meant for one job, but would pause the scope
+		return err
+	}
+	return notifyq.WithScope(err, row.scope)
 }
 
 func (a response) fits(reply *ReplyError, when moment) bool {
@@ -168,7 +196,7 @@ func (o outcome) mark(err error, wait time.Duration) error {
 	case permanent:
 		return notifyq.Permanent(err)
 	case ambiguous:
-		return notifyq.Ambiguous(err)
+		return notifyq.AmbiguousResponse(err)
 	case unavailable:
 		return notifyq.Unavailable(err)
 	case throttled:

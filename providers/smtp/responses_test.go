@@ -2,99 +2,108 @@ package smtp
 
 import (
 	"bufio"
+	"cmp"
 	"fmt"
+	"io"
 	"net/textproto"
 	"os"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/providers/internal/vendorapi/vendortest"
 )
 
 // examples are replies as the sources of the table quote them, or as servers gave them, and what they mean.
 var examples = []struct {
 	step, reply string
 	outcome
+	scope notifyq.Scope
 }{
 	// Amazon SES
-	{".", "454 Throttling failure: Daily message quota exceeded.", misconfigured},
-	{".", "454 Throttling failure: Maximum sending rate exceeded.", throttled},
-	{".", "554 Message rejected: Email address is not verified. The following identities failed the check in region X", misconfigured},
-	{".", "554 Access denied: User X is not authorized to perform ses:SendRawEmail on resource Y", misconfigured},
-	{".", "554 Message rejected: Sending suspended for this account.", misconfigured},
-	{".", "554 Message rejected: Sending paused for this account.", misconfigured},
-	{"connect", "421 Too many concurrent SMTP connections", throttled},
-	{".", "451 Temporary service failure", retried},
-	{"EHLO", "454 Temporary service failure", unavailable},
-	{"RCPT", "530 Authentication required", misconfigured},
-	{".", "552 Message is too long.", permanent},
+	{".", "454 Throttling failure: Daily message quota exceeded.", misconfigured, notifyq.ScopeProvider},
+	{".", "454 Throttling failure: Maximum sending rate exceeded.", throttled, notifyq.ScopeProvider},
+	{".", "554 Message rejected: Email address is not verified. The following identities failed the check in region X", misconfigured, ""},
+	{".", "554 Access denied: User X is not authorized to perform ses:SendRawEmail on resource Y", misconfigured, ""},
+	{".", "554 Message rejected: Sending suspended for this account.", misconfigured, notifyq.ScopeProvider},
+	{".", "554 Message rejected: Sending paused for this account.", misconfigured, notifyq.ScopeProvider},
+	{"connect", "421 Too many concurrent SMTP connections", throttled, notifyq.ScopeProvider},
+	{".", "451 Temporary service failure", retried, ""},
+	{"EHLO", "454 Temporary service failure", unavailable, notifyq.ScopeProvider},
+	{"RCPT", "530 Authentication required", misconfigured, ""},
+	{".", "552 Message is too long.", permanent, ""},
 
 	// Gmail
-	{"RCPT", "550-5.4.5 Daily user sending limit exceeded. For more information on Gmail\r\n550 5.4.5 sending limits go to …", misconfigured},
-	{"RCPT", "550 Daily user sending limit exceeded", misconfigured},
-	{"RCPT", "550 5.7.1 Daily SMTP relay sending limit exceeded for this customer.", misconfigured},
-	{"RCPT", "550-5.7.1 Invalid credentials\r\n550 5.7.1 for relay", misconfigured},
-	{"RCPT", "450 4.2.1 Peak SMTP relay limit exceeded for customer. This is a temporary error.", throttled},
-	{".", "421-4.7.28 Our system has detected an unusual rate\r\n421 4.7.28 of unsolicited mail", throttled},
-	{".", "421-4.7.0 Our system has detected an unusual\r\n421 4.7.0 rate of unsolicited mail", throttled},
-	{"RCPT", "421 4.4.5 Server busy, try again later.", throttled},
-	{"RCPT", "450 4.2.1 The user you are trying to contact is receiving mail too quickly.", retried},
-	{"RCPT", "450 User is receiving mail too quickly", retried},
-	{"RCPT", "452 4.2.2 The recipient's inbox is out of storage space", retried},
-	{"RCPT", "550 5.1.1 The email account that you tried to reach does not exist.", permanent},
-	{".", "550 5.7.26 This mail has been blocked because the sender is unauthenticated.", misconfigured},
+	{"RCPT", "550-5.4.5 Daily user sending limit exceeded. For more information on Gmail\r\n550 5.4.5 sending limits go to …", misconfigured, notifyq.ScopeProvider},
+	{"RCPT", "550 Daily user sending limit exceeded", misconfigured, notifyq.ScopeProvider},
+	{"RCPT", "550 5.7.1 Daily SMTP relay sending limit exceeded for this customer.", misconfigured, notifyq.ScopeProvider},
+	{"RCPT", "550-5.7.1 Invalid credentials\r\n550 5.7.1 for relay", misconfigured, notifyq.ScopeProvider},
+	{"RCPT", "450 4.2.1 Peak SMTP relay limit exceeded for customer. This is a temporary error.", throttled, notifyq.ScopeProvider},
+	{".", "421-4.7.28 Our system has detected an unusual rate\r\n421 4.7.28 of unsolicited mail", throttled, ""},
+	{".", "421-4.7.0 Our system has detected an unusual\r\n421 4.7.0 rate of unsolicited mail", throttled, ""},
+	{"RCPT", "421 4.4.5 Server busy, try again later.", throttled, ""},
+	{"RCPT", "450 4.2.1 The user you are trying to contact is receiving mail too quickly.", retried, notifyq.ScopeRecipient},
+	{"RCPT", "450 User is receiving mail too quickly", retried, notifyq.ScopeRecipient},
+	{"RCPT", "452 4.2.2 The recipient's inbox is out of storage space", retried, notifyq.ScopeRecipient},
+	{"RCPT", "550 5.1.1 The email account that you tried to reach does not exist.", permanent, ""},
+	{".", "550 5.7.26 This mail has been blocked because the sender is unauthenticated.", misconfigured, ""},
 
 	// Microsoft 365
-	{"MAIL", "432 4.3.2 Concurrent connections limit exceeded.", throttled},
-	{".", "432 4.3.2 STOREDRV.ClientSubmit; sender thread limit exceeded", throttled},
-	{".", "451 4.7.500 Server busy. Please try again later", throttled},
-	{".", "451 4.7.650 The mail server [x] has been temporarily rate limited due to IP reputation.", throttled},
-	{".", "554 5.2.0 STOREDRV.Submission.Exception:SubmissionQuotaExceededException", misconfigured},
-	{".", "554 5.2.2 mailbox full; STOREDRV.Submission.Exception:QuotaExceededException.MapiExceptionShutoffQuotaExceeded", misconfigured},
-	{".", "554 5.2.0 STOREDRV.Submission.Exception:SendAsDeniedException.MapiExceptionSendAsDenied", misconfigured},
-	{".", "550 5.1.90 Your message can't be sent because you've reached your daily limit for message recipients", misconfigured},
-	{".", "550 The message can't be submitted because the sender's submission quota was exceeded", misconfigured},
-	{"DATA", "530 5.7.57 Client was not authenticated to send anonymous mail during MAIL FROM", misconfigured},
-	{".", "550 5.7.60 Client does not have permissions to send as this sender", misconfigured},
-	{".", "550 5.7.501 Access denied, spam abuse detected", misconfigured},
-	{".", "550 5.7.705 Access denied, tenant has exceeded threshold", misconfigured},
-	{".", "550 5.7.12 Sender was not authenticated by organization", permanent}, // the recipient takes mail of colleagues only
-	{".", "550 5.7.515 Access denied, sending domain does not meet the required authentication level", misconfigured},
+	{"MAIL", "432 4.3.2 Concurrent connections limit exceeded.", throttled, ""},
+	{".", "432 4.3.2 STOREDRV.ClientSubmit; sender thread limit exceeded", throttled, notifyq.ScopeProvider},
+	{".", "451 4.7.500 Server busy. Please try again later", throttled, ""},
+	{".", "451 4.7.650 The mail server [x] has been temporarily rate limited due to IP reputation.", throttled, ""},
+	{".", "554 5.2.0 STOREDRV.Submission.Exception:SubmissionQuotaExceededException", misconfigured, notifyq.ScopeProvider},
+	{".", "554 5.2.2 mailbox full; STOREDRV.Submission.Exception:QuotaExceededException.MapiExceptionShutoffQuotaExceeded", misconfigured, ""},
+	{".", "554 5.2.0 STOREDRV.Submission.Exception:SendAsDeniedException.MapiExceptionSendAsDenied", misconfigured, ""},
+	{".", "550 5.1.90 Your message can't be sent because you've reached your daily limit for message recipients", misconfigured, notifyq.ScopeProvider},
+	{".", "550 The message can't be submitted because the sender's submission quota was exceeded", misconfigured, notifyq.ScopeProvider},
+	{"DATA", "530 5.7.57 Client was not authenticated to send anonymous mail during MAIL FROM", misconfigured, notifyq.ScopeProvider},
+	{".", "550 5.7.60 Client does not have permissions to send as this sender", misconfigured, ""},
+	{".", "550 5.7.501 Access denied, spam abuse detected", misconfigured, ""},
+	{".", "550 5.7.705 Access denied, tenant has exceeded threshold", misconfigured, notifyq.ScopeProvider},
+	{".", "550 5.7.12 Sender was not authenticated by organization", permanent, ""}, // the recipient takes mail of colleagues only
+	{".", "550 5.7.515 Access denied, sending domain does not meet the required authentication level", misconfigured, ""},
 
 	// SendGrid and Postmark
-	{"MAIL", "403 You are not authorized to send from that email address", misconfigured},
-	{".", "550 The from address does not match a verified Sender Identity. Mail cannot be sent until this error is resolved.", misconfigured},
-	{"MAIL", "451 Authentication failed: Maximum credits exceeded", misconfigured},
-	{"MAIL", "550 Unauthenticated senders not allowed", misconfigured},
-	{".", "550 The 'From' address you supplied is not a Sender Signature on your account.", misconfigured},
-	{".", "550 While your account is pending approval, all recipient addresses must share the domain of the 'From' address", misconfigured},
-	{".", "550 You tried to send to recipient(s) that have been marked as inactive.", permanent},
+	{"MAIL", "403 You are not authorized to send from that email address", misconfigured, ""},
+	{".", "550 The from address does not match a verified Sender Identity. Mail cannot be sent until this error is resolved.", misconfigured, ""},
+	{"MAIL", "451 Authentication failed: Maximum credits exceeded", misconfigured, notifyq.ScopeProvider},
+	{"MAIL", "550 Unauthenticated senders not allowed", misconfigured, notifyq.ScopeProvider},
+	{".", "550 The 'From' address you supplied is not a Sender Signature on your account.", misconfigured, ""},
+	{".", "550 While your account is pending approval, all recipient addresses must share the domain of the 'From' address", misconfigured, ""},
+	{".", "550 You tried to send to recipient(s) that have been marked as inactive.", permanent, ""},
 
 	// Others
-	{"RCPT", "450 4.2.0 <u@example.test>: Recipient address rejected: Greylisted, see http://postgrey.example", retried},
-	{"RCPT", "451 4.7.1 Greylisting in action, please come back later", retried},
-	{"RCPT", "451 You are greylisted, please try again in 300 s.", retried},
-	{"RCPT", "450 4.7.1 Error: too much mail from 192.0.2.1", throttled},
-	{"connect", "421 4.7.0 mail.example.test Error: too many connections from 192.0.2.1", throttled},
-	{"RCPT", "450 too frequent connects from 192.0.2.1, please try again later.", throttled},
-	{"RCPT", "452 4.1.1 <u@example.test> too many recent messages; Try again later", retried},
-	{"MAIL", "432 4.7.12 A password transition is needed", misconfigured},
-	{"MAIL", "550 5.1.8 Sender address rejected: Domain not found", misconfigured},
-	{"MAIL", "450 4.1.8 Sender address rejected: Domain not found", retried},
-	{"RCPT", "550 5.1.8 Sender domain not found", misconfigured},
-	{"RCPT", "553 5.7.1 <shop@example.test>: Sender address rejected: not owned by user u", misconfigured},
-	{"RCPT", "554 5.7.1 <u@example.test>: Relay access denied", misconfigured},
-	{"RCPT", "550 5.7.64 TenantAttribution; Relay Access Denied", misconfigured},
-	{".", "554 5.2.252 SendAsDenied; shop@example.test not allowed to send as b@example.test", misconfigured},
-	{"connect", "421 4.3.2 Service shutting down", unavailable},
-	{"connect", "554 5.7.1 Your host is blocked", misconfigured},
-	{"MAIL", "550 Sender rejected", misconfigured},
-	{"RCPT", "354 what?", retried},
-	{".", "251 will forward", accepted},
-	{".", "354 what?", ambiguous},
+	{"RCPT", "451 Try again later", retried, ""},
+	{"RCPT", "450 4.1.2 Recipient address rejected: Domain not found", retried, notifyq.ScopeDestination},
+	{"MAIL", "451 4.2.0 Try again later", retried, ""},
+	{"RCPT", "550 5.4.5 Mail system congestion", misconfigured, ""},
+	{"RCPT", "450 4.2.0 <u@example.test>: Recipient address rejected: Greylisted, see http://postgrey.example", retried, notifyq.ScopeRecipient},
+	{"RCPT", "451 4.7.1 Greylisting in action, please come back later", retried, notifyq.ScopeRecipient},
+	{"RCPT", "451 You are greylisted, please try again in 300 s.", retried, notifyq.ScopeRecipient},
+	{"RCPT", "450 4.7.1 Error: too much mail from 192.0.2.1", throttled, ""},
+	{"connect", "421 4.7.0 mail.example.test Error: too many connections from 192.0.2.1", throttled, notifyq.ScopeProvider},
+	{"RCPT", "450 too frequent connects from 192.0.2.1, please try again later.", throttled, ""},
+	{"RCPT", "452 4.1.1 <u@example.test> too many recent messages; Try again later", retried, notifyq.ScopeRecipient},
+	{"MAIL", "432 4.7.12 A password transition is needed", misconfigured, notifyq.ScopeProvider},
+	{"MAIL", "550 5.1.8 Sender address rejected: Domain not found", misconfigured, ""},
+	{"MAIL", "450 4.1.8 Sender address rejected: Domain not found", retried, ""},
+	{"RCPT", "550 5.1.8 Sender domain not found", misconfigured, ""},
+	{"RCPT", "553 5.7.1 <shop@example.test>: Sender address rejected: not owned by user u", misconfigured, ""},
+	{"RCPT", "554 5.7.1 <u@example.test>: Relay access denied", misconfigured, ""},
+	{"RCPT", "550 5.7.64 TenantAttribution; Relay Access Denied", misconfigured, ""},
+	{".", "554 5.2.252 SendAsDenied; shop@example.test not allowed to send as b@example.test", misconfigured, ""},
+	{"connect", "421 4.3.2 Service shutting down", unavailable, notifyq.ScopeProvider},
+	{"connect", "554 5.7.1 Your host is blocked", misconfigured, notifyq.ScopeProvider},
+	{"MAIL", "550 Sender rejected", misconfigured, ""},
+	{"RCPT", "354 what?", retried, ""},
+	{".", "251 will forward", accepted, ""},
+	{".", "354 what?", ambiguous, ""},
 }
 
 func TestReplyMeansWhatItsSenderSays(t *testing.T) {
@@ -109,7 +118,38 @@ func TestReplyMeansWhatItsSenderSays(t *testing.T) {
 			s := (&script{replies: replies}).start(t)
 			_, err := newProvider(t, s.config()).Deliver(t.Context(), delivery(t))
 			require.Equal(t, c.outcome, told(err), "%v", err)
+			require.Equal(t, c.scope, notifyq.ScopeOf(err))
 		})
+	}
+}
+
+func TestRetryDelayDoesNotPauseTheProvider(t *testing.T) {
+	t.Parallel()
+	err := classify(&ReplyError{Code: 454, Text: "Maximum sending rate exceeded"}, afterDot, time.Minute)
+	require.Equal(t, throttled, told(err))
+	require.Empty(t, notifyq.ScopeOf(err))
+	err = classify(&ReplyError{Code: 452, EnhancedCode: "4.2.2"}, afterDot, time.Minute)
+	require.Equal(t, notifyq.ScopeRecipient, notifyq.ScopeOf(err))
+}
+
+func TestScopeOfSessionErrors(t *testing.T) {
+	t.Parallel()
+	p := newProvider(t, (&script{}).start(t).config())
+	msg, err := p.compose(delivery(t))
+	require.NoError(t, err)
+	for _, c := range []struct {
+		at   stage
+		err  error
+		want notifyq.Scope
+	}{
+		{stageConnect, io.EOF, notifyq.ScopeProvider},
+		{stageSTARTTLS, notifyq.Misconfigured(errNoStartTLS), notifyq.ScopeProvider},
+		{stageAUTH, &textproto.Error{Code: 535, Msg: "5.7.8 Bad credentials"}, notifyq.ScopeProvider},
+		{stageRCPT, io.EOF, ""},
+		{stageDot, io.EOF, ""},
+	} {
+		s := &session{p: p, msg: msg, at: c.at, asked: c.at == stageDot}
+		require.Equal(t, c.want, notifyq.ScopeOf(s.failure(t.Context(), c.err)), c.at)
 	}
 }
 
@@ -122,7 +162,7 @@ func told(err error) outcome {
 		return misconfigured
 	case notifyq.IsPermanent(err):
 		return permanent
-	case notifyq.IsAmbiguous(err):
+	case vendortest.Marked(err, notifyq.AmbiguousResponse):
 		return ambiguous
 	case notifyq.IsUnavailable(err):
 		return unavailable
@@ -154,9 +194,13 @@ func TestEachResponseHasAnExample(t *testing.T) {
 func TestDocumentationHasTheTableOfResponses(t *testing.T) {
 	t.Parallel()
 	var table strings.Builder
-	table.WriteString("| Reply | Outcome | Source |\n|---|---|---|\n")
+	table.WriteString("| Reply | Outcome | Scope | Source |\n|---|---|---|---|\n")
 	for _, a := range responses {
-		fmt.Fprintf(&table, "| %s | %s | %s |\n", a.inWords(), a.outcome, a.source)
+		scope := cmp.Or(a.scope, "inferred")
+		if a.outcome == accepted || a.outcome == permanent {
+			scope = "–"
+		}
+		fmt.Fprintf(&table, "| %s | %s | %s | %s |\n", a.inWords(), a.outcome, scope, a.source)
 	}
 	page, err := os.ReadFile("../../docs/providers/smtp.md")
 	require.NoError(t, err)

@@ -192,7 +192,7 @@ func (s *session) finish(writer io.WriteCloser) error {
 		s.queued = queueID(closer.ServerResponse())
 	}
 	// go-mail expects 250, and other codes accept too.
-	if reply := replyError(s.at, err, s.clean); reply != nil && outcomeOf(reply, afterDot) == accepted {
+	if reply := replyError(s.at, err, s.clean); reply != nil && rowOf(reply, afterDot).outcome == accepted {
 		return nil
 	}
 	return err
@@ -225,12 +225,12 @@ func (s *session) failure(ctx context.Context, err error) error {
 		if s.at.inMessage() {
 			wait = s.p.cfg.RetryDelay
 		}
-		return outcomeOf(reply, s.at.moment(s.msg.utf8)).mark(reply, wait)
+		return classify(reply, s.at.moment(s.msg.utf8), wait)
 	}
 	var certificate *tls.CertificateVerificationError
 	switch {
 	case notifyq.IsMisconfigured(err) || errors.As(err, &certificate):
-		return notifyq.Misconfigured(s.described(err))
+		return notifyq.WithScope(notifyq.Misconfigured(s.described(err)), notifyq.ScopeProvider)
 	case notifyq.IsPermanent(err):
 		return notifyq.Permanent(s.described(err))
 	}
@@ -243,7 +243,7 @@ func (s *session) failure(ctx context.Context, err error) error {
 	case s.at.inMessage():
 		return notifyq.NotSent(err)
 	default:
-		return notifyq.Unavailable(err) // nothing has reached the server that is about this mail
+		return notifyq.WithScope(notifyq.Unavailable(err), notifyq.ScopeProvider) // the server knows nothing about the message yet
 	}
 }
 

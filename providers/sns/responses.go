@@ -1,6 +1,7 @@
 package sns
 
 import (
+	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/providers/internal/awsapi"
 	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
@@ -10,13 +11,14 @@ const publish = "[Publish](https://docs.aws.amazon.com/sns/latest/api/API_Publis
 // responses is matched in order; the first matching row applies. docs/providers/sns.md shows the same table.
 var responses = vendorapi.Responses{
 	{Status: "2xx", Outcome: vendorapi.Accepted, Why: "`MessageId` becomes the `ProviderID`", Source: publish},
+	awsapi.BadCredentials,
 	awsapi.Denied,
 	awsapi.Forbidden,
 	vendorapi.WrongURL,
 	vendorapi.NotProcessed,
 	awsapi.Throttled,
 	{
-		Status: "429", Outcome: vendorapi.Throttled, Why: "too many requests",
+		Status: "429", Outcome: vendorapi.Throttled, Scope: notifyq.ScopeProvider, Why: "too many requests",
 		Source: "[Throttled](https://docs.aws.amazon.com/sns/latest/api/API_CheckIfPhoneNumberIsOptedOut.html)",
 	},
 	{Status: "4xx", Outcome: vendorapi.Permanent, Why: "invalid notification; `InvalidParameter`: invalid phone number", Source: publish},

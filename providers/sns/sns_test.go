@@ -65,16 +65,24 @@ func TestResponses(t *testing.T) {
 	t.Parallel()
 	vendortest.Responses(t, vendorapi.New("sns", responses, read), open, notification("Hi"), []vendortest.Recorded{
 		{Status: 200, Body: accepted, Outcome: vendorapi.Accepted, Want: "567910cd-659e-55d4-8ccb-5aaf14679dc0"},
-		{Status: 400, Body: refused("RequestExpired"), Outcome: vendorapi.Misconfigured, Want: "400 Bad Request: RequestExpired"},
-		{Status: 403, Body: refused("SignatureDoesNotMatch"), Outcome: vendorapi.Misconfigured, Want: "403 Forbidden: SignatureDoesNotMatch"},
+		{
+			Status: 400, Body: refused("RequestExpired"),
+			Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Want: "400 Bad Request: RequestExpired",
+		},
+		{
+			Status: 403, Body: refused("SignatureDoesNotMatch"),
+			Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Want: "403 Forbidden: SignatureDoesNotMatch",
+		},
 		{Status: 404, Body: refused("NotFound"), Outcome: vendorapi.Misconfigured, Want: "404 Not Found: NotFound"},
 		{Status: 408, Outcome: vendorapi.Retried, Want: "408 Request Timeout"},
-		{Status: 400, Body: refused("Throttling"), Outcome: vendorapi.Throttled, Want: "400 Bad Request: Throttling"},
-		{Status: 429, Body: refused("Throttled"), Outcome: vendorapi.Throttled, Want: "429 Too Many Requests: Throttled"},
+		{Status: 400, Body: refused("Throttling"), Outcome: vendorapi.Throttled, Scope: notifyq.ScopeProvider, Want: "400 Bad Request: Throttling"},
+		{Status: 429, Body: refused("Throttled"), Outcome: vendorapi.Throttled, Scope: notifyq.ScopeProvider, Want: "429 Too Many Requests: Throttled"},
 		{Status: 400, Body: refused("InvalidParameter"), Outcome: vendorapi.Permanent, Want: "400 Bad Request: InvalidParameter"},
 		{Status: 500, Body: refused("InternalError"), Outcome: vendorapi.Ambiguous, Want: "500 Internal Server Error: InternalError"},
 		{Status: 503, Body: "<html>", Outcome: vendorapi.Ambiguous, Want: "503 Service Unavailable"},
 		{Status: 600, Outcome: vendorapi.Ambiguous, Want: "600"},
+		{Status: 400, Body: refused("NotAuthorized"), Outcome: vendorapi.Misconfigured, Want: "400 Bad Request: NotAuthorized"},
+		{Status: 403, Body: refused("AuthorizationError"), Outcome: vendorapi.Misconfigured, Want: "403 Forbidden: AuthorizationError"},
 	})
 	vendortest.Documented(t, "sns.md", "Amazon SNS", responses)
 }

@@ -1,6 +1,9 @@
 package telegram
 
-import "github.com/notifyq/notifyq/providers/internal/vendorapi"
+import (
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/providers/internal/vendorapi"
+)
 
 const (
 	requests = "[requests](https://core.telegram.org/bots/api#making-requests)"
@@ -11,11 +14,11 @@ const (
 // responses is matched in order; the first matching row applies. docs/providers/telegram.md shows the same table.
 var responses = vendorapi.Responses{
 	{Status: "2xx", Outcome: vendorapi.Accepted, Why: "`message_id` becomes the `ProviderID`", Source: "[sendMessage](https://core.telegram.org/bots/api#sendmessage)"},
-	{Status: "401", Outcome: vendorapi.Misconfigured, Why: "invalid token; a malformed token returns 404", Source: errorsOf},
+	{Status: "401", Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Why: "invalid token; a malformed token returns 404", Source: errorsOf},
 	{Status: "403", Outcome: vendorapi.Permanent, Why: "the bot cannot write to the chat: `blocked`, `kicked`, `not_started`, `deactivated`", Source: errorsOf},
 	vendorapi.WrongURL,
 	vendorapi.NotProcessed,
-	{Status: "429", Outcome: vendorapi.Throttled, Why: "rate-limited for `retry_after` seconds", Source: "[parameters](https://core.telegram.org/bots/api#responseparameters); " + limits},
+	{Status: "429", Outcome: vendorapi.Throttled, Scope: notifyq.ScopeRecipient, Why: "rate-limited for `retry_after` seconds", Source: "[parameters](https://core.telegram.org/bots/api#responseparameters); " + limits},
 	{Status: "4xx", Outcome: vendorapi.Permanent, Why: "invalid notification or chat: `chat_not_found`, `migrated`", Source: requests + "; " + errorsOf},
 	{Status: "5xx", Outcome: vendorapi.Ambiguous, Why: "a retry may send a duplicate", Source: "RFC 9110, 15.6"},
 	vendorapi.NoHTTP,

@@ -60,14 +60,14 @@ func TestResponses(t *testing.T) {
 	t.Parallel()
 	vendortest.Responses(t, vendorapi.New("telegram", responses, read), open, notification("Hi"), []vendortest.Recorded{
 		{Status: 200, Body: `{"ok":true,"result":{"message_id":4711,"chat":{"id":-100}}}`, Outcome: vendorapi.Accepted, Want: "4711"},
-		{Status: 401, Body: failed(401, "Unauthorized", ""), Outcome: vendorapi.Misconfigured, Want: "401 Unauthorized"},
+		{Status: 401, Body: failed(401, "Unauthorized", ""), Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Want: "401 Unauthorized"},
 		{Status: 403, Body: failed(403, "Forbidden: bot was blocked by the user", ""), Outcome: vendorapi.Permanent, Want: "403 Forbidden: blocked"},
 		{Status: 403, Body: failed(403, "Forbidden: bot can't initiate conversation with a user", ""), Outcome: vendorapi.Permanent, Want: "403 Forbidden: not_started"},
 		{Status: 404, Body: failed(404, "Not Found", ""), Outcome: vendorapi.Misconfigured, Want: "404 Not Found"},
 		{Status: 408, Outcome: vendorapi.Retried, Want: "408 Request Timeout"},
 		{
 			Status: 429, Body: failed(429, "Too Many Requests: retry after 34", `"retry_after":34`), Wait: 34 * time.Second,
-			Outcome: vendorapi.Throttled, Want: "429 Too Many Requests",
+			Outcome: vendorapi.Throttled, Scope: notifyq.ScopeRecipient, Want: "429 Too Many Requests",
 		},
 		{Status: 400, Body: failed(400, "Bad Request: chat not found", ""), Outcome: vendorapi.Permanent, Want: "400 Bad Request: chat_not_found"},
 		{

@@ -70,6 +70,12 @@ func (t *traced) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Recei
 	return receipt, err
 }
 
+// Deduplicates forwards the wrapped provider's declaration.
+func (t *traced) Deduplicates() bool {
+	d, ok := t.provider.(interface{ Deduplicates() bool })
+	return ok && d.Deduplicates()
+}
+
 func (t *traced) start(ctx context.Context, d notifyq.Delivery) (context.Context, trace.Span) {
 	options := []trace.SpanStartOption{
 		trace.WithSpanKind(trace.SpanKindConsumer),

@@ -97,3 +97,21 @@ func TestSpanRecordsErrorClassButNotText(t *testing.T) {
 	}
 	require.Empty(t, tracing.TraceContext(t.Context()))
 }
+
+type declaring struct {
+	notifyq.Provider
+	deduplicates bool
+}
+
+func (d declaring) Deduplicates() bool { return d.deduplicates }
+
+func TestDeduplicatesIsForwarded(t *testing.T) {
+	t.Parallel()
+	deduplicates := func(p notifyq.Provider) bool {
+		d, ok := tracing.Provider(p, tracing.Config{}).(interface{ Deduplicates() bool })
+		return ok && d.Deduplicates()
+	}
+	require.True(t, deduplicates(declaring{deduplicates: true}))
+	require.False(t, deduplicates(declaring{}))
+	require.False(t, deduplicates(notifyq.ProviderFunc(nil)))
+}

@@ -60,23 +60,24 @@ func TestResponses(t *testing.T) {
 	failed := func(code int) string { return fmt.Sprintf(`{"code":%d,"message":%q}`, code, notifyqtest.Canary) }
 	vendortest.Responses(t, vendorapi.New("twilio", responses, read), open, notification("Hi"), []vendortest.Recorded{
 		{Status: 201, Body: `{"sid":"SM0a1b","status":"queued","error_code":null}`, Outcome: vendorapi.Accepted, Want: "SM0a1b"},
-		{Status: 401, Body: failed(20003), Outcome: vendorapi.Misconfigured, Want: "401 Unauthorized: 20003"},
+		{Status: 401, Body: failed(20003), Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Want: "401 Unauthorized: 20003"},
 		{Status: 400, Body: failed(21606), Outcome: vendorapi.Misconfigured, Want: "400 Bad Request: 21606"},
 		{Status: 400, Body: failed(21607), Outcome: vendorapi.Misconfigured, Want: "400 Bad Request: 21607"},
 		{Status: 400, Body: failed(21661), Outcome: vendorapi.Misconfigured, Want: "400 Bad Request: 21661"},
 		{Status: 400, Body: failed(21611), Outcome: vendorapi.Throttled, Want: "400 Bad Request: 21611"},
-		{Status: 400, Body: failed(21608), Outcome: vendorapi.Misconfigured, Want: "400 Bad Request: 21608"},
-		{Status: 400, Body: failed(21730), Outcome: vendorapi.ServerError, Want: "400 Bad Request: 21730"},
+		{Status: 400, Body: failed(21608), Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeRecipient, Want: "400 Bad Request: 21608"},
+		{Status: 400, Body: failed(21730), Outcome: vendorapi.ServerError, Scope: notifyq.ScopeProvider, Want: "400 Bad Request: 21730"},
 		{Status: 404, Body: failed(20404), Outcome: vendorapi.Misconfigured, Want: "404 Not Found: 20404"},
 		{Status: 408, Outcome: vendorapi.Retried, Want: "408 Request Timeout"},
 		{
 			Status: 429, Body: failed(20429), Header: http.Header{"Retry-After": {"3"}}, Wait: 3 * time.Second,
-			Outcome: vendorapi.Throttled, Want: "429 Too Many Requests: 20429",
+			Outcome: vendorapi.Throttled, Scope: notifyq.ScopeProvider, Want: "429 Too Many Requests: 20429",
 		},
 		{Status: 400, Body: failed(21211), Outcome: vendorapi.Permanent, Want: "400 Bad Request: 21211"},
 		{Status: 400, Body: failed(21610), Outcome: vendorapi.Permanent, Want: "400 Bad Request: 21610"},
 		{Status: 500, Body: failed(20500), Outcome: vendorapi.Ambiguous, Want: "500 Internal Server Error: 20500"},
 		{Status: 600, Outcome: vendorapi.Ambiguous, Want: "600"},
+		{Status: 403, Outcome: vendorapi.Misconfigured, Want: "403 Forbidden"},
 	})
 	vendortest.Documented(t, "twilio.md", "Twilio", responses)
 }

@@ -115,7 +115,7 @@ func New(cfg Config) (*Provider, error) {
 	}
 	s := sender{key: key, public: base64.RawURLEncoding.EncodeToString(public), subject: cfg.Subject, guard: httpclient.Guard{Allow: cfg.AllowCIDRs}}
 	api.Transport.DialContext = (&net.Dialer{Timeout: connectTimeout, ControlContext: s.guard.Control}).DialContext
-	api.Build = s.request
+	api.Build, api.HostScope = s.request, notifyq.ScopeDestination
 	return &Provider{api, s.public}, nil
 }
 
@@ -131,7 +131,17 @@ func Check(payload json.RawMessage) error {
 
 // Deliver sends one message to one browser. See docs/providers/webpush.md for how responses are classified.
 func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
-	return p.api.Deliver(ctx, d)
+	receipt, err := p.api.Deliver(ctx, d)
+	if notifyq.ScopeOf(err) == notifyq.ScopeDestination && !recipientIsEndpoint(d) {
+		// The worker derives the destination from the recipient, and would hold back an unrelated mail domain or host.
+		err = notifyq.WithScope(err, notifyq.ScopeRecipient)
+	}
+	return receipt, err
+}
+
+func recipientIsEndpoint(d notifyq.Delivery) bool {
+	m, err := parse(d)
+	return err == nil && (m.endpoint == "" || m.endpoint == d.Recipient)
 }
 
 // CloseIdleConnections closes idle connections, which otherwise time out after 90 s.
@@ -226,5 +236,11 @@ func topic(collapseID string, d notifyq.Delivery) string {
 	return base64.RawURLEncoding.EncodeToString(sum[:24])
 }
 
-// read ignores the response, so that an untrusted endpoint cannot write text into the job.
-func read(http.Header, []byte) (id, code string) { return "", "" }
+// read recognizes only one fixed code, so that an untrusted endpoint cannot write text into the job.
+func read(_ http.Header, body []byte) (id, code string) {
+	var found struct{ Reason string }
+	if json.Unmarshal(body, &found) == nil && found.Reason == subscriptionLimit {
+		return "", subscriptionLimit
+	}
+	return "", ""
+}

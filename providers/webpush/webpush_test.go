@@ -147,16 +147,23 @@ func TestResponses(t *testing.T) {
 		{Status: 201, Header: http.Header{"Location": {"https://push.example/m/1"}}, Outcome: vendorapi.Accepted},
 		{Status: 410, Body: `{"code":410,"errno":106,"error":"Gone","message":"` + notifyqtest.Canary + `"}`, Outcome: vendorapi.Permanent, Want: "410 Gone"},
 		{Status: 404, Body: `{"code":404,"errno":102}`, Outcome: vendorapi.Permanent, Want: "404 Not Found"},
-		{Status: 401, Body: `{"code":401,"errno":109}`, Outcome: vendorapi.Misconfigured, Want: "401 Unauthorized"},
-		{Status: 403, Body: `{"reason":"BadJwtToken"}`, Outcome: vendorapi.Misconfigured, Want: "403 Forbidden"},
-		{Status: 301, Outcome: vendorapi.Misconfigured, Want: "301 Moved Permanently: redirect not followed"},
-		{Status: 408, Outcome: vendorapi.Retried, Want: "408 Request Timeout"},
-		{Status: 406, Outcome: vendorapi.Retried, Want: "406 Not Acceptable"},
-		{Status: 429, Header: http.Header{"Retry-After": {"30"}}, Wait: 30 * time.Second, Outcome: vendorapi.Retried, Want: "429 Too Many Requests"},
+		{Status: 401, Body: `{"code":401,"errno":109}`, Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeDestination, Want: "401 Unauthorized"},
+		{Status: 403, Body: `{"reason":"BadJwtToken"}`, Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeDestination, Want: "403 Forbidden"},
+		{Status: 301, Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeDestination, Want: "301 Moved Permanently: redirect not followed"},
+		{Status: 408, Outcome: vendorapi.Retried, Scope: notifyq.ScopeDestination, Want: "408 Request Timeout"},
+		{Status: 406, Outcome: vendorapi.Retried, Scope: notifyq.ScopeDestination, Want: "406 Not Acceptable"},
+		{
+			Status: 429, Header: http.Header{"Retry-After": {"30"}}, Wait: 30 * time.Second,
+			Outcome: vendorapi.Retried, Scope: notifyq.ScopeDestination, Want: "429 Too Many Requests",
+		},
 		{Status: 413, Outcome: vendorapi.Permanent, Want: "413 Request Entity Too Large"},
-		{Status: 503, Outcome: vendorapi.Retried, Want: "503 Service Unavailable"},
-		{Status: 500, Outcome: vendorapi.Ambiguous, Want: "500 Internal Server Error"},
-		{Status: 600, Outcome: vendorapi.Ambiguous, Want: "600"},
+		{Status: 503, Outcome: vendorapi.Retried, Scope: notifyq.ScopeDestination, Want: "503 Service Unavailable"},
+		{Status: 500, Outcome: vendorapi.Ambiguous, Scope: notifyq.ScopeDestination, Want: "500 Internal Server Error"},
+		{Status: 600, Outcome: vendorapi.Ambiguous, Scope: notifyq.ScopeDestination, Want: "600"},
+		{
+			Status: 429, Body: `{"reason":"TooManyRequests"}`,
+			Outcome: vendorapi.Retried, Scope: notifyq.ScopeRecipient, Want: "429 Too Many Requests: TooManyRequests",
+		},
 	})
 	vendortest.Documented(t, "webpush.md", "Push service", responses)
 }
@@ -269,5 +276,23 @@ func TestPayloads(t *testing.T) {
 		strings.Replace(subscription(browserPublic, browserAuth), "https:", "http:", 1): "payload: subscription.endpoint must begin with https://",
 	} {
 		require.EqualError(t, Check([]byte(payload)), want)
+	}
+}
+
+func TestTransportErrorIsScopedToThePushHost(t *testing.T) {
+	t.Parallel()
+	server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }))
+	defer server.Close()
+	p, err := New(config())
+	require.NoError(t, err)
+	for recipient, want := range map[string]notifyq.Scope{
+		server.URL:         notifyq.ScopeDestination,
+		"ann@example.test": notifyq.ScopeRecipient, // the mail domain is not at fault
+	} {
+		payload := fmt.Appendf(nil, `{"title":"Hi","body":"Hi","subscription":{"endpoint":%q,"keys":{"p256dh":%q,"auth":%q}}}`,
+			server.URL, browserPublic, browserAuth)
+		_, err := p.Deliver(t.Context(), notifyq.Delivery{Recipient: recipient, Payload: payload})
+		require.True(t, vendortest.Marked(err, notifyq.Ambiguous), "%v", err)
+		require.Equal(t, want, notifyq.ScopeOf(err))
 	}
 }

@@ -119,6 +119,9 @@ func (p *Provider) Stats(ctx context.Context) (stats ProviderStats, err error) {
 	return stats, nil
 }
 
+// Deduplicates returns true, because accepted delivery keys are stored.
+func (*Provider) Deduplicates() bool { return true }
+
 // Deliver accepts, refuses a recipient that begins with "invalid" for good, or fails transiently: at the failure rate, and
 // while the database is away. A role that may not create the missing table is a misconfiguration.
 func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {

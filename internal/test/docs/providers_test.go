@@ -38,7 +38,7 @@ func (p *Twilio) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Recei
 	case isBadNumber(err):
 		return notifyq.Receipt{}, notifyq.Permanent(err) // the job fails without a retry
 	case isWrongPassword(err):
-		return notifyq.Receipt{}, notifyq.Misconfigured(err) // an account problem; may open the circuit
+		return notifyq.Receipt{}, notifyq.WithScope(notifyq.Misconfigured(err), notifyq.ScopeProvider) // affects every job
 	case isTimeoutAfterWrite(err):
 		return notifyq.Receipt{}, notifyq.Ambiguous(err) // the job's OnAmbiguous policy applies
 	}

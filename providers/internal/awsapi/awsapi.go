@@ -70,12 +70,18 @@ const commonErrors = "[common errors](https://docs.aws.amazon.com/ses/latest/API
 
 // Rows that the tables of all services have.
 var (
+	BadCredentials = vendorapi.Response{
+		Status: "400, 403", Codes: "IncompleteSignature, InvalidSignatureException, SignatureDoesNotMatch, InvalidClientTokenId, " +
+			"UnrecognizedClientException, ExpiredToken, ExpiredTokenException, RequestExpired",
+		Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Why: "invalid credentials or clock skew", Source: commonErrors,
+	}
 	Denied = vendorapi.Response{
-		Status: "400", Codes: "AccessDeniedException, IncompleteSignature, NotAuthorized, RequestExpired", Outcome: vendorapi.Misconfigured,
-		Why: "invalid credentials, missing permissions or clock skew", Source: commonErrors,
+		Status: "400", Codes: "AccessDeniedException, NotAuthorized", Outcome: vendorapi.Misconfigured,
+		Why: "missing permissions, possibly for some recipients only", Source: commonErrors,
 	}
 	Forbidden = vendorapi.Response{Status: "401, 403", Outcome: vendorapi.Misconfigured, Why: "invalid credentials or missing permissions", Source: commonErrors}
 	Throttled = vendorapi.Response{
-		Status: "400", Codes: "Throttling, ThrottlingException", Outcome: vendorapi.Throttled, Why: "too many requests", Source: commonErrors,
+		Status: "400", Codes: "Throttling, ThrottlingException", Outcome: vendorapi.Throttled, Scope: notifyq.ScopeProvider,
+		Why: "too many requests", Source: commonErrors,
 	}
 )

@@ -1,6 +1,7 @@
 package vendorapi
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -16,15 +17,18 @@ type Outcome string
 // The outcomes.
 const (
 	Accepted Outcome = "accepted"
-	// Retried affects only this job.
+	// Retried means that nothing was accepted.
 	Retried Outcome = "retried"
-	// Throttled also lowers the channel's request rate.
+	// Throttled also lowers the request rate of the affected scope.
 	Throttled Outcome = "throttled"
 	// ServerError is safe to retry, because nothing was accepted or an idempotency key prevents a duplicate.
 	ServerError   Outcome = "retried; throttled if `Retry-After` is set"
 	Misconfigured Outcome = "misconfigured"
 	Permanent     Outcome = "permanent"
-	Ambiguous     Outcome = "ambiguous"
+	// Ambiguous is an error response that leaves the outcome open.
+	Ambiguous Outcome = "ambiguous"
+	// Unreadable is a success status with an unusable body. The notification was probably delivered.
+	Unreadable Outcome = "ambiguous; counts as unanswered"
 )
 
 // Others matches any status.
@@ -42,6 +46,8 @@ type Response struct {
 	// expired.
 	After time.Duration
 	Outcome
+	// Scope is set only if every matching response proves it. Permanent errors need none: they hold nothing back.
+	Scope  notifyq.Scope
 	Why    string
 	Source string
 }
@@ -61,10 +67,6 @@ var (
 
 // Responses is matched in order. The last row must match every response.
 type Responses []Response
-
-func (t Responses) of(status int, code string, d notifyq.Delivery, now time.Time) Outcome {
-	return t[t.Row(status, code, d, now)].Outcome
-}
 
 // Row returns the index of the first matching row.
 func (t Responses) Row(status int, code string, d notifyq.Delivery, now time.Time) int {
@@ -92,7 +94,7 @@ func (t Responses) list(code string) bool {
 // Markdown is the table as the documentation shows it.
 func (t Responses) Markdown(who string) string {
 	var table strings.Builder
-	fmt.Fprintf(&table, "| %s response | Outcome | Meaning | Source |\n|---|---|---|---|\n", who)
+	fmt.Fprintf(&table, "| %s response | Outcome | Scope | Meaning | Source |\n|---|---|---|---|---|\n", who)
 	for _, a := range t {
 		when := a.Status
 		if a.Codes != "" {
@@ -104,7 +106,11 @@ func (t Responses) Markdown(who string) string {
 		if a.After > 0 {
 			when += fmt.Sprintf(", %d h or more after the first attempt", int(a.After.Hours()))
 		}
-		fmt.Fprintf(&table, "| %s | %s | %s | %s |\n", when, a.Outcome, a.Why, a.Source)
+		scope := cmp.Or(a.Scope, "inferred")
+		if a.Outcome == Accepted || a.Outcome == Permanent {
+			scope = "–"
+		}
+		fmt.Fprintf(&table, "| %s | %s | %s | %s | %s |\n", when, a.Outcome, scope, a.Why, a.Source)
 	}
 	return table.String()
 }
@@ -119,10 +125,20 @@ func (o Outcome) mark(err error, wait time.Duration) error {
 	case o == Throttled, o == ServerError && wait > 0:
 		return notifyq.SlowDown(err, wait)
 	case o == Retried && wait > 0:
-		return notifyq.RetryAfter(notifyq.Rejected(err), wait) // delays only this job
+		return notifyq.RetryAfter(notifyq.Rejected(err), wait)
 	case o == Retried, o == ServerError:
 		return notifyq.Rejected(err)
-	default:
+	case o == Unreadable:
 		return notifyq.Ambiguous(err)
+	default:
+		return notifyq.AmbiguousResponse(err)
 	}
+}
+
+// scoped attaches scope to err, unless scope is empty or err already has one.
+func scoped(err error, scope notifyq.Scope) error {
+	if scope == "" || notifyq.ScopeOf(err) != "" {
+		return err
+	}
+	return notifyq.WithScope(err, scope)
 }

@@ -7,6 +7,7 @@
 package vendorapi
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -51,6 +52,9 @@ type API struct {
 	WaitInBody func(body []byte) time.Duration
 	// Refused builds the error for an unsuccessful response. Nil builds a *Refusal.
 	Refused func(status int, code string, body []byte, d notifyq.Delivery) error
+	// HostScope is the scope of every transport error, for an API whose host depends on the notification. If it is empty,
+	// a failed connection has the provider scope, and a request without a response has none.
+	HostScope notifyq.Scope
 
 	Transport *http.Transport
 }
@@ -84,9 +88,9 @@ func (a *API) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt,
 	if err != nil {
 		err = fmt.Errorf("%s: %w", a.Name, err)
 		if !notifyq.IsMisconfigured(err) && !notifyq.IsNotSent(err) {
-			err = notifyq.Permanent(err)
+			return notifyq.Receipt{}, notifyq.Permanent(err)
 		}
-		return notifyq.Receipt{}, err
+		return notifyq.Receipt{}, scoped(err, notifyq.ScopeProvider) // no credentials
 	}
 	response, err := a.Transport.RoundTrip(req.WithContext(w.Watch(ctx))) // and not what Build has asked for, a token say
 	if err != nil {
@@ -108,14 +112,15 @@ func (a *API) Classify(response *http.Response, d notifyq.Delivery, now time.Tim
 		}
 	}
 	id, code := a.Read(response.Header, body)
-	outcome := a.Responses.of(response.StatusCode, code, d, now)
-	if outcome == Accepted {
+	row := a.Responses[a.Responses.Row(response.StatusCode, code, d, now)]
+	if row.Outcome == Accepted {
 		return notifyq.Receipt{ProviderID: id}, nil
 	}
 	if !a.Responses.list(code) {
 		code = withoutPersonal(code, d)
 	}
-	return notifyq.Receipt{}, outcome.mark(a.refused(response.StatusCode, code, body, d), a.wait(response.Header, body, now))
+	err := scoped(a.refused(response.StatusCode, code, body, d), row.Scope)
+	return notifyq.Receipt{}, row.mark(err, a.wait(response.Header, body, now))
 }
 
 // wait returns the retry delay that a response requests.
@@ -142,18 +147,18 @@ func (a *API) refused(status int, code string, body []byte, d notifyq.Delivery) 
 // from the server.
 func (a *API) failure(ctx context.Context, begun bool, err error) error {
 	var certificate *tls.CertificateVerificationError
-	cause := httpclient.Reason(ctx, err)
+	cause, host := httpclient.Reason(ctx, err), cmp.Or(a.HostScope, notifyq.ScopeProvider)
 	switch {
 	case errors.Is(err, httpclient.ErrAddress): // the recipient's, as only those are guarded
 		return notifyq.Permanent(fmt.Errorf("%s: no connection: %w", a.Name, httpclient.ErrAddress))
 	case errors.As(err, &certificate):
-		return notifyq.Misconfigured(fmt.Errorf("%s: %w", a.Name, cause))
+		return scoped(notifyq.Misconfigured(fmt.Errorf("%s: %w", a.Name, cause)), host)
 	case !begun:
-		return a.notSent(cause)
+		return scoped(a.notSent(cause), host)
 	case cause == nil:
-		return notifyq.Ambiguous(errors.New(a.Name + ": malformed HTTP response"))
+		return scoped(notifyq.Ambiguous(errors.New(a.Name+": malformed HTTP response")), a.HostScope)
 	default:
-		return notifyq.Ambiguous(fmt.Errorf("%s: no response: %w", a.Name, cause))
+		return scoped(notifyq.Ambiguous(fmt.Errorf("%s: no response: %w", a.Name, cause)), a.HostScope)
 	}
 }
 

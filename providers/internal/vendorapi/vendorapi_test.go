@@ -2,6 +2,7 @@ package vendorapi
 
 import (
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"io"
@@ -66,6 +67,7 @@ func TestOutcomeOfWhatCanNotBeBuilt(t *testing.T) {
 		_, err := api.Deliver(t.Context(), notifyq.Delivery{})
 		require.True(t, c.is(err), "%v", err)
 		require.EqualError(t, err, "vendor: "+c.err.Error())
+		require.Equal(t, !notifyq.IsPermanent(err), notifyq.ScopeOf(err) == notifyq.ScopeProvider)
 	}
 }
 
@@ -151,4 +153,22 @@ func TestGuardedAddressIsTheRecipientsFault(t *testing.T) {
 	_, err := api.Deliver(t.Context(), notifyq.Delivery{})
 	require.True(t, notifyq.IsPermanent(err))
 	require.EqualError(t, err, "vendor: no connection: the address is not allowed")
+}
+
+func TestScopeOfTransportErrors(t *testing.T) {
+	t.Parallel()
+	fixed, variable := &API{}, &API{HostScope: notifyq.ScopeDestination}
+	for name, c := range map[string]struct {
+		begun bool
+		err   error
+		want  notifyq.Scope
+	}{
+		"no connection":      {false, &net.DNSError{}, notifyq.ScopeProvider},
+		"bad certificate":    {false, &tls.CertificateVerificationError{}, notifyq.ScopeProvider},
+		"no response":        {true, io.EOF, ""},
+		"malformed response": {true, errors.New("malformed"), ""},
+	} {
+		require.Equal(t, c.want, notifyq.ScopeOf(fixed.failure(t.Context(), c.begun, c.err)), name)
+		require.Equal(t, notifyq.ScopeDestination, notifyq.ScopeOf(variable.failure(t.Context(), c.begun, c.err)), name)
+	}
 }

@@ -3,10 +3,12 @@
 package vendortest
 
 import (
+	"errors"
 	"io"
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -29,6 +31,8 @@ type Recorded struct {
 	Age time.Duration
 	// Outcome is what has to follow.
 	Outcome vendorapi.Outcome
+	// Scope is the expected stated scope, if any.
+	Scope notifyq.Scope
 	// Want is the expected ProviderID, or the error text without the vendor's name.
 	Want string
 	// Wait is the expected retry delay.
@@ -85,6 +89,9 @@ func (r Recorded) compare(t *testing.T, name string, receipt notifyq.Receipt, er
 	if wait, _ := notifyq.RetryDelay(err); wait != r.Wait {
 		t.Errorf("%d %s: retry delay is %v, want %v", r.Status, r.Body, wait, r.Wait)
 	}
+	if scope := notifyq.ScopeOf(err); scope != r.Scope {
+		t.Errorf("%d %s: scope is %q, want %q", r.Status, r.Body, scope, r.Scope)
+	}
 	if !fits(r.Outcome, err) {
 		t.Errorf("%d %s: the error is not %s: %v", r.Status, r.Body, r.Outcome, err)
 	}
@@ -99,10 +106,23 @@ func fits(o vendorapi.Outcome, err error) bool {
 	case vendorapi.Permanent:
 		return notifyq.IsPermanent(err)
 	case vendorapi.Ambiguous:
-		return notifyq.IsAmbiguous(err)
+		return Marked(err, notifyq.AmbiguousResponse)
+	case vendorapi.Unreadable:
+		return Marked(err, notifyq.Ambiguous)
 	default:
 		return err != nil && notifyq.IsTransient(err)
 	}
+}
+
+// Marked reports whether mark produced an error in err's chain. Unlike notifyq.IsAmbiguous, it distinguishes Ambiguous
+// from AmbiguousResponse.
+func Marked(err error, mark func(error) error) bool {
+	for ; err != nil; err = errors.Unwrap(err) {
+		if reflect.DeepEqual(err, mark(errors.Unwrap(err))) {
+			return true
+		}
+	}
+	return false
 }
 
 // Documented checks that the page contains the table and that docs/providers.md links to the page.
