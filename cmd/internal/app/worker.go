@@ -76,6 +76,7 @@ func workerConfig(s settings.Settings) notifyq.WorkerConfig {
 		Schema: s.DatabaseSchema, DatabaseHints: s.DatabaseHints, Concurrency: s.WorkerConcurrency, BatchSize: s.WorkerBatchSize,
 		PollInterval: s.WorkerPollInterval, Lease: s.VisibilityTimeout, RecoveryInterval: s.RecoveryInterval,
 		ShutdownTimeout: s.WorkerShutdownTimeout, LowPriorityShare: s.LowPriorityShare,
+		MaxUnansweredCalls: s.MaxUnansweredCalls, DisableHighPrioritySlot: s.DisableHighPrioritySlot,
 		Retry:           notifyq.RetryPolicy{BaseDelay: s.BaseRetryDelay, MaxDelay: s.MaxRetryDelay, GiveUpAfter: s.GiveUpAfter},
 		Retention:       time.Duration(s.RetentionDays) * day,
 		EventRetention:  time.Duration(s.EventRetentionDays) * day,

@@ -56,6 +56,7 @@ func New(s settings.Settings, pool *pgxpool.Pool, logger *slog.Logger) (Set, err
 		set.Channels[channel] = notifyq.ProviderConfig{
 			Provider: made[name], Timeout: s.TimeoutOf(channel), Concurrency: own.Concurrency,
 			RatePerSecond: own.RatePerSecond, RateShared: own.RateShared,
+			Deduplicates: name == settings.ProviderHTTP && s.ProviderURLDeduplicates,
 		}
 	}
 	if len(set.Channels) == 0 {

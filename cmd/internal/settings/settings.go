@@ -56,6 +56,9 @@ type Settings struct {
 	RateLimitMax          int // 0 is off
 	RateLimitWindow       time.Duration
 
+	MaxUnansweredCalls      int
+	DisableHighPrioritySlot bool
+
 	Provider        string // one of the Provider constants, or a vendor's name; empty if each channel has its own
 	ProviderTimeout time.Duration
 	MockFailureRate float64
@@ -64,6 +67,8 @@ type Settings struct {
 	ProviderURL     string
 	Own             map[notifyq.Channel]Own // without channels that have nothing of their own
 	Vendors         vendors.Values          // of the vendors that are used
+
+	ProviderURLDeduplicates bool
 
 	SMTPTokenURL     string // empty without OAuth 2
 	SMTPClientID     string

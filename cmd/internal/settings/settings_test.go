@@ -33,7 +33,8 @@ func TestDefaultsAreTheContract(t *testing.T) {
 			WorkerConcurrency: 10, WorkerPollInterval: time.Second, WorkerShutdownTimeout: 10 * time.Second,
 			VisibilityTimeout: 5 * time.Minute, RecoveryInterval: 30 * time.Second,
 			BaseRetryDelay: time.Second, MaxRetryDelay: time.Hour, GiveUpAfter: 24 * time.Hour, RateLimitWindow: time.Hour,
-			Provider: ProviderMock, ProviderTimeout: 10 * time.Second,
+			MaxUnansweredCalls: 5,
+			Provider:           ProviderMock, ProviderTimeout: 10 * time.Second,
 			WebhookPollInterval: time.Second, WebhookTimeout: 15 * time.Second, WebhookMaxAttempts: 10,
 		}, s)
 	}
@@ -49,6 +50,7 @@ func TestEverySettingReachesItsField(t *testing.T) {
 		"JOB_VISIBILITY_TIMEOUT_SECONDS=7", "RECOVERY_INTERVAL_MS=800", "BASE_RETRY_DELAY_MS=9", "MAX_RETRY_DELAY_MS=10", "GIVE_UP_AFTER_HOURS=19",
 		"LOW_PRIORITY_SHARE=0.25", "RATE_LIMIT_MAX=11", "RATE_LIMIT_WINDOW_SECONDS=12", "PROVIDER=http", "PROVIDER_TIMEOUT_MS=13",
 		"MOCK_FAILURE_RATE=1", "SMTP_URL=smtp://localhost", "SMTP_FROM=a@b.example", "PROVIDER_URL=http://h/p",
+		"MAX_UNANSWERED_CALLS=3", "DISABLE_HIGH_PRIORITY_SLOT=true", "PROVIDER_URL_DEDUPLICATES=true",
 		"SMTP_TOKEN_URL=https://h/token", "SMTP_CLIENT_ID=a-b.c", "SMTP_CLIENT_SECRET=0123456789abcde~", "SMTP_TOKEN_SCOPE=https://h/.default x",
 		"SMTP_REFRESH_TOKEN=1//0123456789abc",
 		"WEBHOOK_URL=http://10.1.2.3/w", "WEBHOOK_SECRET=" + secret + "," + other, "WEBHOOK_POLL_INTERVAL_MS=14",
@@ -66,6 +68,7 @@ func TestEverySettingReachesItsField(t *testing.T) {
 		WorkerConcurrency: 3, WorkerBatchSize: 4, WorkerPollInterval: 50 * time.Millisecond,
 		WorkerShutdownTimeout: 60 * time.Millisecond, VisibilityTimeout: 7 * time.Second, RecoveryInterval: 800 * time.Millisecond,
 		BaseRetryDelay: 9 * time.Millisecond, MaxRetryDelay: 10 * time.Millisecond, GiveUpAfter: 19 * time.Hour, LowPriorityShare: 0.25,
+		MaxUnansweredCalls: 3, DisableHighPrioritySlot: true, ProviderURLDeduplicates: true,
 		RateLimitMax: 11, RateLimitWindow: 12 * time.Second, Provider: ProviderHTTP, ProviderTimeout: 13 * time.Millisecond,
 		MockFailureRate: 1, SMTPURL: "smtp://localhost", SMTPFrom: "a@b.example", ProviderURL: "http://h/p",
 		SMTPTokenURL: "https://h/token", SMTPClientID: "a-b.c", SMTPClientSecret: "0123456789abcde~", SMTPTokenScope: "https://h/.default x",
@@ -113,6 +116,9 @@ func TestBadValueIsNamedAndNotShown(t *testing.T) {
 		"BASE_RETRY_DELAY_MS":            {"0", "86400001"},
 		"MAX_RETRY_DELAY_MS":             {"0", "86400001"},
 		"GIVE_UP_AFTER_HOURS":            {"0", "8761"},
+		"MAX_UNANSWERED_CALLS":           {"0", "1001"},
+		"DISABLE_HIGH_PRIORITY_SLOT":     {"canary"},
+		"PROVIDER_URL_DEDUPLICATES":      {"canary"},
 		"LOW_PRIORITY_SHARE":             {"0.91", "-0", "NaN", "Inf", "1e-1", "0x1p-2", ".5", "0.", "0,5", " 0"},
 		"RATE_LIMIT_MAX":                 {"-1", "10001"},
 		"RATE_LIMIT_WINDOW_SECONDS":      {"0", "2678401"},
@@ -154,7 +160,7 @@ func TestBadValueIsNamedAndNotShown(t *testing.T) {
 		require.False(t, names[row.name], row.name)
 		names[row.name] = true
 	}
-	require.Len(t, names, 53)
+	require.Len(t, names, 56)
 }
 
 // What is not used today is tomorrow, and is printed at the start.

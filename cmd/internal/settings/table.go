@@ -117,6 +117,10 @@ func workerRows(s *Settings) []setting {
 			"maximum backoff delay; at least BASE_RETRY_DELAY_MS"),
 		row("GIVE_UP_AFTER_HOURS", "24", hours(&s.GiveUpAfter, 1, 365*24),
 			"how long a job without an attempt limit is retried before it is dead-lettered"),
+		row("MAX_UNANSWERED_CALLS", "5", whole(&s.MaxUnansweredCalls, 1, notifyq.MaxAttemptsLimit),
+			"number of calls without a response after which a job without an attempt limit is dead-lettered; bounds duplicates"),
+		row("DISABLE_HIGH_PRIORITY_SLOT", "false", boolean(&s.DisableHighPrioritySlot),
+			"let any job use every slot; by default one is reserved for HIGH jobs if they are in use and WORKER_CONCURRENCY is 5 or more"),
 		row("LOW_PRIORITY_SHARE", "0", fraction(&s.LowPriorityShare, 0.9),
 			"fraction of each claim offered to lower priorities first, to prevent starvation; 0 means strict priority"),
 		row("RATE_LIMIT_MAX", "0", whole(&s.RateLimitMax, 0, 10_000),
@@ -152,6 +156,8 @@ func providerRows(s *Settings) []setting {
 	return append(rows, group(
 		groupOf(ProviderHTTP),
 		row("PROVIDER_URL", "", providerURL(&s.ProviderURL), "URL that deliveries are posted to").keptSecret(),
+		row("PROVIDER_URL_DEDUPLICATES", "false", boolean(&s.ProviderURLDeduplicates),
+			"declare that the gateway delivers each idempotency key only once, so that MAX_UNANSWERED_CALLS does not apply"),
 	)...)
 }
 

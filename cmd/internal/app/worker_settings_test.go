@@ -1,0 +1,43 @@
+package app
+
+import (
+	"log/slog"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/cmd/internal/settings"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/metrics"
+)
+
+func TestIsolationSettingsReachTheWorker(t *testing.T) {
+	t.Parallel()
+	db := dbtest.New(t)
+	client, err := notifyq.NewClient(db.Pool, notifyq.ClientConfig{Schema: db.Schema})
+	require.NoError(t, err)
+	configOf := func(environ ...string) notifyq.WorkerConfig {
+		environ = append(environ, "DATABASE_URL=postgres://localhost/unused", "DATABASE_SCHEMA="+db.Schema,
+			"PROVIDER=http", "PROVIDER_URL=http://localhost/unused",
+			"PROVIDER_EMAIL=smtp", "SMTP_URL=smtp://localhost", "SMTP_FROM=shop@example.test")
+		s, err := settings.Load(environ, settings.Options{Role: settings.RoleWorker})
+		require.NoError(t, err)
+		collector, err := metrics.New(metrics.Config{Client: client})
+		require.NoError(t, err)
+		w, err := newWorker(s, db.Pool, client, collector, slog.New(slog.DiscardHandler))
+		require.NoError(t, err)
+		return w.cfg
+	}
+
+	cfg := configOf()
+	require.Equal(t, 5, cfg.MaxUnansweredCalls)
+	require.False(t, cfg.DisableHighPrioritySlot)
+	require.False(t, cfg.Providers[notifyq.ChannelSMS].Deduplicates)
+
+	cfg = configOf("MAX_UNANSWERED_CALLS=2", "DISABLE_HIGH_PRIORITY_SLOT=true", "PROVIDER_URL_DEDUPLICATES=true")
+	require.Equal(t, 2, cfg.MaxUnansweredCalls)
+	require.True(t, cfg.DisableHighPrioritySlot)
+	require.True(t, cfg.Providers[notifyq.ChannelSMS].Deduplicates)
+	require.False(t, cfg.Providers[notifyq.ChannelEmail].Deduplicates, "the setting covers only the gateway")
+}
