@@ -12,7 +12,8 @@ import (
 //
 // The limit counts started deliveries, not successful ones. A retry within the window reuses the job's slot. After a
 // worker crash, the slot counts from the job's next attempt. A job over the limit books the next free slot and waits for
-// it without using an attempt.
+// it without using an attempt. A PriorityHigh job takes the next slot that no other PriorityHigh job has booked, and the
+// jobs that it displaces move back. Cancelling a job frees its slot for the next job that needs one.
 //
 // Configure the same limits on all workers of a schema. A lowered limit applies from the next delivery. After a limit is
 // raised, waiting jobs keep their booked slots and new jobs use the additional ones.

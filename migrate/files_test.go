@@ -33,6 +33,7 @@ func TestMigrationsAreNeverEdited(t *testing.T) {
 		"010_console.sql":            "9bcd59f035d783134d77fd6de3f3bfac3fc3e8afb98583b93e1c1493a69540f7",
 		"011_vacuum.sql":             "cdc7adde4a5fe067bb85c6daa2d1f4ddfc5890b779f99bbac85449a37cf528dd",
 		"012_isolation.sql":          "82a45a05f0052bfacffc00618fb1b3f9c1b965c5c478590842ba7991a844be5b",
+		"013_deferrals.sql":          "b48d7e6a1e9bcef11204c4652b787dc378c787ce57f4f387f2aa3150e2b1ed63",
 	}
 	folder := os.DirFS("sql")
 	names, err := fs.Glob(folder, "*")

@@ -95,6 +95,7 @@ func (s *starter) questions(jobs []*Job, canStart int) (asks []ratelimit.Ask, lo
 			// In its first attempt, an earlier claim can only have been handed back before the call.
 			Unstarted: j.AttemptCount == 1 && j.RedriveCount == 0,
 			Recount:   j.late || j.Recovered,
+			Urgent:    j.Priority == high,
 			StartsIn:  s.startsIn(),
 		}
 		if j.ExpiresIn > 0 {

@@ -17,11 +17,13 @@ type Reservation struct {
 	Channel string
 	At      time.Time
 	Booked  bool
+	Urgent  bool // booked by a HIGH job
 }
 
-// Reading asks for the reservations that one rule needs of one key, of Channel or, if that is empty, of all: the latest
-// Past admissions that are not older than Window, nor further than Ahead; as many of the bookings that should have been
-// used within Window; and what is to come, the first Near and the last Last.
+// Reading selects the reservations of one key that one rule needs, in Channel or, if that is empty, in all channels:
+//   - the latest Past admissions between Window ago and Ahead from now;
+//   - the latest Past bookings that fell due within Window;
+//   - the first Near and the last Last future reservations, and as many urgent ones.
 type Reading struct {
 	Key              uuid.UUID
 	Channel          string
@@ -60,15 +62,15 @@ var lockKeysSQL = register(`select count(pg_advisory_xact_lock(k)), ` + noHurryS
 // A second statement, whose snapshot is newer than the locks: read in the same statement, the snapshot would precede the
 // lock, and two admissions would both see the last slot free. The first row is the clock. Each part walks
 // rate_limit_reservations_key from an end of its range and stops at its limit, whatever the recipient has booked.
-// Admissions are read apart from bookings, so that no number of these can hide one.
+// Admissions and urgent bookings are read separately, so that other bookings cannot hide them.
 var reservationsSQL = register(`
-select null::uuid, null::uuid, '', statement_timestamp(), false
+select null::uuid, null::uuid, '', statement_timestamp(), false, false
 union all
-select r.job_id, r.limit_key, r.channel, r.reserved_at, r.booked
+select r.job_id, r.limit_key, r.channel, r.reserved_at, r.booked, r.urgent
   from unnest($1::uuid[], $2::text[], $3::bigint[], $4::bigint[], $5::int[], $6::int[], $7::int[])
        as k(limit_key, channel, window_us, ahead_us, past, near, last)
  cross join lateral (
-     (select r.job_id, r.limit_key, r.channel, r.reserved_at, r.booked
+     (select r.job_id, r.limit_key, r.channel, r.reserved_at, r.booked, r.urgent
         from @rate_limit_reservations r
        where r.limit_key = k.limit_key and r.reserved_at > statement_timestamp() - k.window_us * interval '1 microsecond'
          and r.reserved_at <= statement_timestamp() + k.ahead_us * interval '1 microsecond'
@@ -76,26 +78,38 @@ select r.job_id, r.limit_key, r.channel, r.reserved_at, r.booked
        order by r.limit_key desc, r.reserved_at desc
        limit k.past)
      union all
-     (select r.job_id, r.limit_key, r.channel, r.reserved_at, r.booked
+     (select r.job_id, r.limit_key, r.channel, r.reserved_at, r.booked, r.urgent
         from @rate_limit_reservations r
        where r.limit_key = k.limit_key and r.reserved_at > statement_timestamp() - k.window_us * interval '1 microsecond'
          and r.reserved_at <= statement_timestamp() and (k.channel = '' or r.channel = k.channel) and r.booked
        order by r.limit_key desc, r.reserved_at desc
        limit k.past)
      union all
-     (select r.job_id, r.limit_key, r.channel, r.reserved_at, r.booked
+     (select r.job_id, r.limit_key, r.channel, r.reserved_at, r.booked, r.urgent
         from @rate_limit_reservations r
        where r.limit_key = k.limit_key and r.reserved_at > statement_timestamp() and (k.channel = '' or r.channel = k.channel)
        order by r.limit_key, r.reserved_at
        limit k.near)
      union all
-     (select r.job_id, r.limit_key, r.channel, r.reserved_at, r.booked
+     (select r.job_id, r.limit_key, r.channel, r.reserved_at, r.booked, r.urgent
         from @rate_limit_reservations r
        where r.limit_key = k.limit_key and r.reserved_at > statement_timestamp() and (k.channel = '' or r.channel = k.channel)
        order by r.limit_key desc, r.reserved_at desc
+       limit k.last)
+     union all
+     (select r.job_id, r.limit_key, r.channel, r.reserved_at, r.booked, r.urgent
+        from @rate_limit_reservations r
+       where r.limit_key = k.limit_key and r.reserved_at > statement_timestamp() and (k.channel = '' or r.channel = k.channel) and r.urgent
+       order by r.limit_key, r.reserved_at
+       limit k.near)
+     union all
+     (select r.job_id, r.limit_key, r.channel, r.reserved_at, r.booked, r.urgent
+        from @rate_limit_reservations r
+       where r.limit_key = k.limit_key and r.reserved_at > statement_timestamp() and (k.channel = '' or r.channel = k.channel) and r.urgent
+       order by r.limit_key desc, r.reserved_at desc
        limit k.last)) r
 union all
-select r.job_id, r.limit_key, r.channel, r.reserved_at, r.booked
+select r.job_id, r.limit_key, r.channel, r.reserved_at, r.booked, r.urgent
   from @rate_limit_reservations r where r.job_id = any($8::uuid[])`)
 
 var reserveSQL = register(`
@@ -105,26 +119,33 @@ on conflict (job_id) do update
    set limit_key = excluded.limit_key, reserved_at = excluded.reserved_at, booked = excluded.booked`)
 
 // The slot is booked in the statement that gives the job back, and only if its claim is not lost. A job that books nothing
-// gives up what it had booked; an admission stays.
+// gives up what it had booked; an admission stays. See DeferredPastExpiry for the due time of a job that expires first.
 var deferSQL = register(`
 with back as (
     update @notification_queue q
-       set status = 0, next_attempt_at = d.due, attempt_count = q.attempt_count - 1,
+       set status = 0, attempt_count = q.attempt_count - 1,
+           next_attempt_at = case when d.limit_key is null and d.due >= q.expires_at then q.expires_at + interval '1 second' else d.due end,
            first_attempt_at = case when q.attempt_count = 1 and q.redrive_count = 0 then null else q.first_attempt_at end,
            claim_token = null, locked_by = null, locked_at = null, leased_until = null, started_at = null,
            updated_at = statement_timestamp()
       from unnest($1::uuid[], $2::uuid[], $3::timestamptz[], $4::uuid[], $5::text[]) as d(id, token, due, limit_key, channel)
      where q.id = any(array[d.id]) and q.claim_token = d.token
-    returning q.id, d.due, d.limit_key, d.channel
+    returning q.id, q.priority, d.due, d.limit_key, d.channel
 ), booking as (
-    insert into @rate_limit_reservations as r (job_id, limit_key, channel, reserved_at, booked)
-    select id, limit_key, channel, due, true from back where limit_key is not null
+    insert into @rate_limit_reservations as r (job_id, limit_key, channel, reserved_at, booked, urgent)
+    select id, limit_key, channel, due, true, priority = {high} from back where limit_key is not null
     on conflict (job_id) do update
-       set limit_key = excluded.limit_key, reserved_at = excluded.reserved_at, booked = true
+       set limit_key = excluded.limit_key, reserved_at = excluded.reserved_at, booked = true, urgent = excluded.urgent
 ), given as (
     delete from @rate_limit_reservations r using back where r.job_id = any(array[back.id]) and back.limit_key is null and r.booked
 )
 select id from back`)
+
+// DeferredPastExpiry reports whether a rate limit found no slot for a pending job before its expiry. Such a job has no
+// booking, so deferSQL marks it by making it due exactly one second after it expires.
+func DeferredPastExpiry(nextAttemptAt, expiresAt time.Time) bool {
+	return !expiresAt.IsZero() && nextAttemptAt.Equal(expiresAt.Add(time.Second))
+}
 
 // Decide tells, from what is reserved, what to reserve and which jobs to defer. now is the database's, and sent the local
 // time before it was asked for.
@@ -215,7 +236,7 @@ func collectReservations(rows pgx.Rows) (now time.Time, out []Reservation, err e
 	for rows.Next() {
 		var job, key pgtype.UUID
 		var r Reservation
-		if err := rows.Scan(&job, &key, &r.Channel, moment{&r.At}, &r.Booked); err != nil {
+		if err := rows.Scan(&job, &key, &r.Channel, moment{&r.At}, &r.Booked, &r.Urgent); err != nil {
 			return now, nil, err
 		}
 		if !job.Valid {

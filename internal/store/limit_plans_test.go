@@ -21,11 +21,12 @@ func (p *planTables) limitPlans() map[string]planned {
 	const key = "rate_limit_reservations_key"
 	window := map[string]string{key: "(limit_key = k.limit_key) AND (reserved_at > (statement_timestamp() - "}
 	read := []string{key, "rate_limit_reservations_pkey"}
+	all := []string{key, "rate_limit_reservations_pkey", "rate_limit_reservations_urgent"}
 	jobs, one := uuids(p.ids()), aReading(hotKey)
 	return map[string]planned{
-		"read": {sql: p.store.sql(reservationsSQL), args: append(readingArgs(readings), jobs), reads: read, bounds: window},
+		"read": {sql: p.store.sql(reservationsSQL), args: append(readingArgs(readings), jobs), reads: all, bounds: window},
 		"read a hot one": {
-			sql: p.store.sql(reservationsSQL), args: append(readingArgs([]Reading{one}), jobs[:1]), reads: read, bounds: window,
+			sql: p.store.sql(reservationsSQL), args: append(readingArgs([]Reading{one}), jobs[:1]), reads: all, bounds: window,
 		},
 		"reserve": {sql: p.store.sql(reserveSQL), args: reserveArgs(reserve)},
 		"admit first ones": {

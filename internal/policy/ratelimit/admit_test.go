@@ -191,12 +191,14 @@ func TestRateLimitSimulationReadsLikeTheStore(t *testing.T) {
 	a.fill(t, 300, "interval '-1 s' * (i % 150)", true)
 	a.fill(t, 600, "interval '0.7 s' * i", true)
 	a.fill(t, 3, "interval '0.2 s' * i", false)
+	_, err := a.db.Pool.Exec(t.Context(), "update "+a.db.Schema+".rate_limit_reservations set urgent = true where reserved_at > now() + interval '390 s'")
+	require.NoError(t, err)
 	sim := newSimulation(a.limits)
-	rows, err := a.db.Pool.Query(t.Context(), "select job_id, limit_key, channel, reserved_at, booked from "+a.db.Schema+".rate_limit_reservations")
+	rows, err := a.db.Pool.Query(t.Context(), "select job_id, limit_key, channel, reserved_at, booked, urgent from "+a.db.Schema+".rate_limit_reservations")
 	require.NoError(t, err)
 	for rows.Next() {
 		var r store.Reservation
-		require.NoError(t, rows.Scan(&r.JobID, &r.Key, &r.Channel, &r.At, &r.Booked))
+		require.NoError(t, rows.Scan(&r.JobID, &r.Key, &r.Channel, &r.At, &r.Booked, &r.Urgent))
 		sim.table[r.JobID] = r
 	}
 	require.NoError(t, rows.Err())

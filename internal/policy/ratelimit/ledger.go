@@ -2,6 +2,7 @@ package ratelimit
 
 import (
 	"bytes"
+	"slices"
 	"time"
 
 	"github.com/google/uuid"
@@ -15,6 +16,9 @@ type ledger struct {
 	lines []line
 	// searched is up to where there is no free slot, by channel: the next search begins there.
 	searched map[string]int64
+	// firm is the same ledger without the bookings that an urgent job displaces. It is nil unless the recipient has an urgent
+	// job or booking.
+	firm *ledger
 }
 
 func newLedger(rules []rule, now int64) *ledger {
@@ -27,7 +31,7 @@ func newLedger(rules []rule, now int64) *ledger {
 
 // add takes in what the database holds, in any order. sort has to follow.
 func (g *ledger) add(r *store.Reservation) {
-	e := entry{r.At.UnixMicro(), r.JobID, r.Booked}
+	e := entry{r.At.UnixMicro(), r.JobID, r.Booked, r.Urgent}
 	if e.slot > g.now+maxLead.Microseconds() {
 		e.booked = true // if it was an admission, the database's clock has been set back since
 	}
@@ -42,6 +46,24 @@ func (g *ledger) sort() {
 	for i := range g.lines {
 		g.lines[i].sort(g.now)
 	}
+	for i := range g.lines {
+		if slices.ContainsFunc(g.lines[i].entries, func(e entry) bool { return e.booked && e.urgent }) {
+			g.buildFirm()
+		}
+	}
+}
+
+// buildFirm sets g.firm if it is nil. From then on, insert and remove keep it up to date.
+func (g *ledger) buildFirm() {
+	if g.firm != nil {
+		return
+	}
+	g.firm = &ledger{now: g.now, lines: slices.Clone(g.lines), searched: make(map[string]int64)}
+	for i := range g.firm.lines {
+		l := &g.firm.lines[i]
+		l.entries = slices.DeleteFunc(slices.Clone(l.entries), func(e entry) bool { return !e.firm() })
+		l.sort(g.now)
+	}
 }
 
 // decide answers one ask. own is the job's reservation, or nil.
@@ -54,7 +76,12 @@ func (g *ledger) decide(a *Ask, own *store.Reservation) Answer {
 	if own != nil {
 		g.remove(own.Channel, own.JobID)
 	}
-	slot := g.slotFor(a, own)
+	plan := g
+	if a.Urgent {
+		g.buildFirm()
+		plan = g.firm
+	}
+	slot := plan.slotFor(a, own)
 	switch {
 	case slot > g.now:
 		return g.deferTo(slot, a, own, counts)
@@ -117,7 +144,7 @@ func (g *ledger) opensAt(channel string) int64 {
 // booked, if that is just due. It tells false if it is not known.
 func (g *ledger) slotInLine(a *Ask, own *store.Reservation, opens int64) (slot int64, known bool) {
 	goesFirst := func(e entry) bool { // ids are given out in order
-		return !e.booked || (own.Booked && bytes.Compare(e.job[:], a.JobID[:]) < 0)
+		return !e.booked || (e.urgent && !a.Urgent) || (own.Booked && bytes.Compare(e.job[:], a.JobID[:]) < 0)
 	}
 	booked := own.At.UnixMicro()
 	late := time.Duration(g.now-booked) * time.Microsecond
@@ -129,12 +156,15 @@ func (g *ledger) slotInLine(a *Ask, own *store.Reservation, opens int64) (slot i
 	return g.slotBehind(a.Channel, opens, goesFirst)
 }
 
-// slotBehind is the first slot from the given one on in whose windows stand fewer than max of those that go first. It tells
-// false if it is not known.
+// slotBehind is the first slot from the given one on in whose windows stand fewer than max of those that go first, and
+// that delays no urgent booking. It returns false if too little of the line was read.
 func (g *ledger) slotBehind(channel string, slot int64, goesFirst func(entry) bool) (_ int64, known bool) {
 	lines := g.linesOf(channel)
 	for settled := false; !settled; {
 		settled = true
+		if g.firm != nil {
+			slot = g.firm.freeSlot(channel, slot)
+		}
 		for _, l := range lines {
 			if next := l.slotBehind(slot, goesFirst); next > slot {
 				slot, settled = next, false
@@ -187,19 +217,22 @@ func (g *ledger) deferTo(slot int64, a *Ask, own *store.Reservation, counts bool
 }
 
 func (g *ledger) reserve(a *Ask, slot int64, booked bool) Answer {
-	g.insert(a.Channel, entry{slot, a.JobID, booked})
-	r := &store.Reservation{JobID: a.JobID, Key: a.Key, Channel: a.Channel, At: time.UnixMicro(slot), Booked: booked}
+	g.insert(a.Channel, entry{slot, a.JobID, booked, a.Urgent})
+	r := &store.Reservation{JobID: a.JobID, Key: a.Key, Channel: a.Channel, At: time.UnixMicro(slot), Booked: booked, Urgent: booked && a.Urgent}
 	return Answer{Admitted: !booked, At: r.At, Reserve: r}
 }
 
 // restore puts back what a job had reserved.
 func (g *ledger) restore(own *store.Reservation) {
 	if own != nil {
-		g.insert(own.Channel, entry{own.At.UnixMicro(), own.JobID, own.Booked})
+		g.insert(own.Channel, entry{own.At.UnixMicro(), own.JobID, own.Booked, own.Urgent})
 	}
 }
 
 func (g *ledger) insert(channel string, e entry) {
+	if g.firm != nil && e.firm() {
+		g.firm.insert(channel, e)
+	}
 	for i := range g.lines {
 		if l := &g.lines[i]; l.counts(channel) {
 			l.insert(e)
@@ -208,6 +241,9 @@ func (g *ledger) insert(channel string, e entry) {
 }
 
 func (g *ledger) remove(channel string, job uuid.UUID) {
+	if g.firm != nil {
+		g.firm.remove(channel, job)
+	}
 	clear(g.searched)
 	for i := range g.lines {
 		if l := &g.lines[i]; l.counts(channel) {

@@ -19,7 +19,11 @@ type entry struct {
 	slot   int64
 	job    uuid.UUID
 	booked bool // not admitted yet
+	urgent bool
 }
+
+// firm reports whether the entry cannot be displaced.
+func (e entry) firm() bool { return !e.booked || e.urgent }
 
 // sort makes the line ready after everything that was read is in.
 func (l *line) sort(now int64) {
@@ -97,6 +101,8 @@ func (l *line) pastFull(slot int64) int64 {
 		case last-first >= l.window:
 		case i+l.max == index:
 			return first + l.window // the new one is the last of them: it has to wait for the first to leave
+		case last-first >= l.window-l.shift && !slices.ContainsFunc(l.entries[index:i+l.max], entry.firm):
+			// It fits if the bookings behind it start slightly later.
 		default:
 			return last // it stands among bookings that are full: past them
 		}

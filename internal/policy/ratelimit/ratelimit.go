@@ -12,6 +12,12 @@
 // All the rest: which slot a job books that can't start now, so that a backlog is delivered in order, leaves no window
 // unused, and is claimed about twice a job however long it is. A flaw there costs time or order, and never the limit.
 //
+// # Priority
+//
+// An urgent (HIGH) job is planned against admissions and urgent bookings only, so it may book a slot that another job has
+// booked. Other jobs never take a slot that would delay an urgent booking. Displacement writes nothing: a displaced job
+// finds its slot taken when it falls due and books again, in its original order.
+//
 // # What the words mean
 //
 //	slot         a moment at which the limit lets one delivery start
@@ -44,6 +50,9 @@ const (
 	windowSlack = Slack + providerSlack
 	// maxLead bounds how far ahead a worker whose database is slow may put the slot of a job that it starts.
 	maxLead = time.Second
+	// maxShift bounds how far a job that fills a gap may delay the bookings behind it. After a late delivery, the gap left by
+	// a cancelled job is slightly shorter than a window and would otherwise stay unused.
+	maxShift = time.Second
 	// nearRead is how many of a recipient's next bookings are looked at, besides those that fill one window. If there
 	// are more, nothing is booked between those and the last ones.
 	nearRead = 512
@@ -67,6 +76,7 @@ type rule struct {
 	max     int
 	window  int64
 	channel string
+	shift   int64 // see maxShift
 }
 
 // New is nil if there are no limits.
@@ -76,7 +86,9 @@ func New(limits []Limit) *Limits {
 	}
 	l := &Limits{}
 	for _, c := range limits {
-		l.rules = append(l.rules, rule{c.Max, (c.Window + windowSlack).Microseconds(), c.Channel})
+		l.rules = append(l.rules, rule{
+			max: c.Max, window: (c.Window + windowSlack).Microseconds(), channel: c.Channel, shift: min(c.Window/4, maxShift).Microseconds(),
+		})
 	}
 	return l
 }
@@ -85,6 +97,7 @@ func New(limits []Limit) *Limits {
 type Ask struct {
 	JobID, Key uuid.UUID
 	Channel    string
+	Urgent     bool          // the job displaces bookings that are not urgent
 	CanStart   bool          // at once; a job that can't only asks whether to go on waiting in memory, and takes no slot
 	Unstarted  bool          // if it was admitted before, no delivery came of that
 	Recount    bool          // if it was admitted before, its delivery may start long after that slot: it needs another one
@@ -102,7 +115,7 @@ type Answer struct {
 	Reserve *store.Reservation
 }
 
-// Decide answers the asks in order, each in the light of those before it. now and reserved are the database's; reserved is
+// Decide answers the urgent asks and then the others, each in order. now and reserved are the database's; reserved is
 // what Readings asked for and the jobs' own reservations, in any order.
 func (l *Limits) Decide(now time.Time, reserved []store.Reservation, asks []Ask) []Answer {
 	ledgers := make(map[uuid.UUID]*ledger)                   // by recipient
@@ -115,13 +128,18 @@ func (l *Limits) Decide(now time.Time, reserved []store.Reservation, asks []Ask)
 	}
 	enter(reserved, ledgers, own)
 	answers := make([]Answer, len(asks))
-	for i := range asks {
-		a := &asks[i]
-		r := own[a.JobID]
-		if r != nil && r.Key != a.Key {
-			r = nil // the recipient's key has changed
+	for _, urgent := range []bool{true, false} {
+		for i := range asks {
+			a := &asks[i]
+			if a.Urgent != urgent {
+				continue
+			}
+			r := own[a.JobID]
+			if r != nil && r.Key != a.Key {
+				r = nil // the recipient's key has changed
+			}
+			answers[i] = ledgers[a.Key].decide(a, r)
 		}
-		answers[i] = ledgers[a.Key].decide(a, r)
 	}
 	return answers
 }

@@ -39,6 +39,7 @@ type simJob struct {
 	attempts int16
 	claims   int
 	late     bool
+	urgent   bool
 	started  int64
 	slot     time.Time
 	startAt  int64 // if it is claimed
@@ -88,6 +89,8 @@ func (s *simulation) existing(now time.Time, asks []Ask) (out []store.Reservatio
 			read(latest, k.Past, func(r store.Reservation) bool { return !r.Booked && r.At.After(first) && !r.At.After(last) })
 			read(latest, k.Past, func(r store.Reservation) bool { return r.Booked && r.At.After(first) && !r.At.After(now) })
 			read(all, k.Near, func(r store.Reservation) bool { return r.At.After(now) })
+			read(all, k.Near, func(r store.Reservation) bool { return r.Urgent && r.At.After(now) })
+			read(latest, k.Last, func(r store.Reservation) bool { return r.Urgent && r.At.After(now) })
 			read(latest, k.Last, func(r store.Reservation) bool { return r.At.After(now) })
 		}
 	}
@@ -99,6 +102,7 @@ func (s *simulation) ask(jobs []*simJob) {
 	for i, j := range jobs {
 		asks[i] = Ask{
 			JobID: j.id, Key: j.key, Channel: j.channel, CanStart: true, Unstarted: j.attempts == 1, Recount: j.late, StartsIn: s.takes,
+			Urgent: j.urgent,
 		}
 	}
 	s.asks++
@@ -219,7 +223,7 @@ func (s *simulation) shortest(r rule) time.Duration {
 }
 
 // Deliveries as the provider sees them keep every window, with claims and starts that are late, retries, claims that
-// are handed back, admissions that take longer than the slack, several windows, channels, and recipients.
+// are handed back, admissions that take longer than the slack, several windows, channels, recipients and priorities.
 func TestRateLimitStartsKeepEveryWindow(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
@@ -248,6 +252,11 @@ func TestRateLimitStartsKeepEveryWindow(t *testing.T) {
 		}
 		for i := range rapid.IntRange(1, 2).Draw(t, "recipients") {
 			s.add(rapid.IntRange(1, 20).Draw(t, "jobs"), jobID(1000+i), rapid.SampledFrom([]string{"A", "B"}).Draw(t, "channel"))
+		}
+		for _, j := range s.jobs {
+			if j.urgent = rapid.IntRange(0, 3).Draw(t, "priority") == 3; j.urgent {
+				j.due += 1000 * rapid.Int64Range(0, 20_000).Draw(t, "due")
+			}
 		}
 		if !s.run(5_000) {
 			t.Fatalf("it does not come to an end")

@@ -397,10 +397,8 @@ func TestRateLimitBookedMomentsComeFreeAgain(t *testing.T) {
 	_, atThird := next(email("third"))
 	require.Equal(t, atSecond.Add(w), atThird)
 
-	high := email("high")
-	high.Priority = notifyq.PriorityHigh
-	_, atHigh := next(high)
-	require.Equal(t, atThird.Add(w), atHigh, "a later one takes the next moment that nobody has booked")
+	_, atFourth := next(email("fourth"))
+	require.Equal(t, atThird.Add(w), atFourth, "a later job takes the next free slot")
 
 	_, err := r.client.Cancel(t.Context(), second, notifyq.Operation{})
 	require.NoError(t, err)
@@ -410,7 +408,8 @@ func TestRateLimitBookedMomentsComeFreeAgain(t *testing.T) {
 	// One whose turn would come too late takes none, and ends.
 	late := email("late")
 	late.ExpiresAt = time.Now().Add(30 * time.Minute)
-	expiring, _ := next(late)
+	expiring, due := next(late)
+	require.True(t, store.DeferredPastExpiry(due, one[time.Time](r.bundle, "select expires_at from @notification_queue where id = $1", expiring)))
 	require.Zero(t, r.count("@rate_limit_reservations where job_id = $1", expiring))
 	r.exec("update @notification_queue set expires_at = now() where id = $1", expiring)
 	r.awaitCount(1, "@notification_outcomes where id = $1 and reason = 'expired'", expiring)
@@ -419,7 +418,7 @@ func TestRateLimitBookedMomentsComeFreeAgain(t *testing.T) {
 	ends := email("ends")
 	ends.ExpiresAt = time.Now().Add(24 * time.Hour)
 	ending, at := next(ends)
-	require.Equal(t, atHigh.Add(w), at)
+	require.Equal(t, atFourth.Add(w), at)
 	r.exec("update @rate_limit_reservations set reserved_at = now() - interval '1 s' where job_id = $1", ending)
 	r.exec("update @notifications set expires_at = now() + interval '10 min', scheduled_at = now() where id = $1", ending)
 	r.exec(`update @notification_queue q set expires_at = n.expires_at, next_attempt_at = now() from @notifications n
