@@ -70,7 +70,7 @@ func (c *claimer) step(ctx context.Context) bool {
 	if now.Before(c.retryAt) {
 		return false
 	}
-	most, again := c.r.endpoints.room(now)
+	most, probe, again := c.r.endpoints.room(now)
 	limit, bytes := 0, 0
 	if most > 0 {
 		limit, bytes, again = c.r.inFlight.room(now, most)
@@ -79,8 +79,8 @@ func (c *claimer) step(ctx context.Context) bool {
 		c.roomAlarm.Set(again)
 		return false
 	}
-	full := c.look.Due(now, c.short)
-	events, err := c.claim(ctx, limit, bytes, full)
+	full := !probe && c.look.Due(now, c.short)
+	events, err := c.claim(ctx, limit, bytes, full, probe)
 	if err != nil {
 		c.failed(err)
 		return false
@@ -94,8 +94,10 @@ func (c *claimer) step(ctx context.Context) bool {
 		size += e.size
 	}
 	more := len(events) == limit || size >= bytes
-	c.moveMark(events, full, more)
-	if !full && !more {
+	if !probe { // a probe is claimed out of order
+		c.moveMark(events, full, more)
+	}
+	if !probe && !full && !more {
 		c.dueAlarm.Set(c.look.Next()) // for events that were committed behind the mark
 	}
 	c.r.inFlight.add(events, more)
@@ -115,7 +117,7 @@ func (c *claimer) failed(err error) {
 	c.r.log.Warn("relay.poll_failed", "error", store.Describe(err), "retryInMs", wait.Milliseconds())
 }
 
-func (c *claimer) claim(ctx context.Context, limit, bytes int, full bool) ([]*Event, error) {
+func (c *claimer) claim(ctx context.Context, limit, bytes int, full, probe bool) ([]*Event, error) {
 	ctx, cancel := c.r.call(ctx)
 	defer cancel()
 	by := store.Claimant{Worker: c.r.cfg.ID, Token: uuid.New(), Lease: c.r.cfg.Lease}
@@ -124,7 +126,13 @@ func (c *claimer) claim(ctx context.Context, limit, bytes int, full bool) ([]*Ev
 		low = store.Mark{}
 	}
 	sent := time.Now()
-	rows, err := c.r.cfg.Store.ClaimEvents(ctx, c.r.cfg.Pool, by, low, limit, bytes)
+	var rows []store.ClaimedEvent
+	var err error
+	if probe {
+		rows, err = c.r.cfg.Store.ClaimNewestEvent(ctx, c.r.cfg.Pool, by)
+	} else {
+		rows, err = c.r.cfg.Store.ClaimEvents(ctx, c.r.cfg.Pool, by, low, limit, bytes)
+	}
 	if full {
 		c.look.Took(sent) // if it failed too: one that takes too long must not be tried again at once
 	}

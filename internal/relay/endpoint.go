@@ -4,8 +4,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/google/uuid"
-
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -32,28 +30,26 @@ type endpoint struct {
 	sendTime  time.Duration // a moving average
 	movedAt   time.Time     // when a send ended, or the first of the active ones began
 	turnAfter time.Time     // when the events that were released for want of a permit will have had their turn
-	waitUntil time.Time     // the receiver asked for that
-	caution   caution
-	nextWaits bool // an event will be there at the end of this pause
+	circuit   circuit
 
 	// since the last report
 	succeeded    bool
 	failures     int64
 	failingSince time.Time
+	atFault      bool // the failures are not explained by a few bad events
 	gone         bool // it wants no more events
 }
 
-// longestWait bounds for how long events are released that get no permit. Those of a longer backlog are claimed again that
-// often, and a receiver that becomes quick waits no longer for the events that were released while it was slow. Claims by
-// endpoint would end that, as jobs have them by channel; they need the endpoint in the row before the first claim.
-const longestWait = 5 * time.Minute
-
-// The events that wait for a permit come back one after another, so far apart. In doubt, they come as seldom as a short backlog
-// allows that is to be there soon after the doubt.
 const (
+	// longestWait is the longest that an event is released to wait for its turn. Events further back are deferred.
+	longestWait = 10 * time.Second
+	// resumeAhead is how much work is resumed in advance.
+	resumeAhead = 2 * time.Second
+	// Released events fall due one after another, between shortestGap and longestGap apart.
 	shortestGap = time.Millisecond
-	doubtGap    = 10 * time.Millisecond
 	longestGap  = time.Second
+	// fewEvents is how many events can be rejected in a row without being evidence against their endpoint.
+	fewEvents = 3
 )
 
 // usualSendTime is assumed of a receiver until its sends tell.
@@ -62,27 +58,47 @@ const usualSendTime = 100 * time.Millisecond
 // slow is what takes so long that a backlog of it would hold up everybody behind it.
 const slow = time.Second
 
-// takePermit lets a send begin if the receiver may have one more. Otherwise it tells how long to wait: until the sends in
-// progress and the events that were released before this one will have had their turn. For a disabled receiver wait is 0.
-// crowded tells that events of others may wait behind this one.
-func (e *endpoint) takePermit(now time.Time, crowded bool) (wait time.Duration, ok bool) {
+// permit is the result of asking to send an event.
+type permit uint8
+
+const (
+	permitGranted  permit = iota
+	permitLater           // ask again after a wait
+	permitDeferred        // wait to be resumed
+	permitDisabled
+)
+
+// takePermit starts a send if the endpoint has room. With permitLater it returns the time until the event's turn.
+func (e *endpoint) takePermit(event *Event, now time.Time) (permit, time.Duration) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if !e.known.DisabledAt.IsZero() {
-		return 0, false
+		return permitDisabled, 0
 	}
-	if now.Before(e.waitUntil) || e.active >= e.most() || !e.caution.allows(e.active, now) ||
-		!e.sends.leaveEnough(e.active, e.isSilent(now), crowded && e.sendTime > slow) {
-		return e.waitForTurn(now), false
+	if !e.hasRoom(event.untried(), event.crowded, now) {
+		turn := later(e.turnAfter, now).Add(e.gap(now))
+		if e.circuit.open || turn.Sub(now) > longestWait {
+			return permitDeferred, 0
+		}
+		e.turnAfter = turn
+		return permitLater, turn.Sub(now)
 	}
 	if e.active == 0 {
 		e.movedAt = now
 	}
 	e.active++
 	e.sends.taken.Add(1)
-	e.caution.began(now, e.sends.random)
-	e.nextWaits = false
-	return 0, true
+	e.circuit.start(now, e.sends.random)
+	return permitGranted, 0
+}
+
+// hasRoom reports whether another send may start. crowded means that events for other endpoints may be waiting.
+func (e *endpoint) hasRoom(untried, crowded bool, now time.Time) bool {
+	if e.active == 0 {
+		e.circuit.expire(now)
+	}
+	return e.circuit.allows(untried, now) && e.active < e.circuit.limit(e.most(), now) &&
+		e.sends.leaveEnough(e.active, e.isSilent(now), crowded && e.sendTime > slow)
 }
 
 // most is how many events may be on their way to it at best.
@@ -95,7 +111,7 @@ func (e *endpoint) most() int {
 
 // isSilent tells that the receiver has not shown that it answers, or does not seem to any more.
 func (e *endpoint) isSilent(now time.Time) bool {
-	return e.caution.unproven() || e.silentFor(now) > max(slow, 2*e.sendTime)
+	return !e.circuit.healthy || e.silentFor(now) > max(slow, 2*e.sendTime)
 }
 
 // silentFor is how long no send has ended while there were some.
@@ -106,52 +122,43 @@ func (e *endpoint) silentFor(now time.Time) time.Duration {
 	return now.Sub(e.movedAt)
 }
 
-// waitForTurn puts an event at the end of the line. One will be there when a pause ends. If the line is too long, events come back at
-// any time, so that they don't come all at once.
-func (e *endpoint) waitForTurn(now time.Time) time.Duration {
-	from, gap := now, max(e.sendTime, e.silentFor(now))*9/8/time.Duration(e.most()) // a little more than the sends need, or they queue
-	if e.waitUntil.After(from) {
-		from = e.waitUntil
-	}
-	if e.caution.inDoubt() {
-		if gap = doubtGap; e.caution.until.After(from) {
-			from = e.caution.until
-		}
-		if !e.nextWaits {
-			e.nextWaits = true
-			return from.Sub(now) + shortestGap
-		}
-	}
-	if e.turnAfter.Before(from) {
-		e.turnAfter = from
-	}
-	e.turnAfter = e.turnAfter.Add(min(max(gap, shortestGap), longestGap))
-	if latest := now.Add(longestWait); e.turnAfter.After(latest) {
-		e.turnAfter = latest
-		return latest.Sub(now) - time.Duration(e.sends.random()*float64(latest.Sub(from)))
-	}
-	return e.turnAfter.Sub(now)
+// gap estimates the time between two sends. It errs on the long side, so that a released event finds room when it returns.
+func (e *endpoint) gap(now time.Time) time.Duration {
+	gap := max(e.sendTime, e.silentFor(now)) * 9 / 8 / time.Duration(e.circuit.limit(e.most(), now))
+	return min(max(gap, shortestGap), longestGap)
 }
 
-// room is how many more events may go to this receiver, and when to ask again, if that is known. Those for a disabled one are
-// claimed to be held.
-func (e *endpoint) room(now time.Time) (events int, again time.Time) {
+// resumable returns how many deferred events to make due, and whether they are for a probe. untried means that at least
+// one of them has never failed.
+func (e *endpoint) resumable(untried bool, now time.Time) (events int, probe bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	c := &e.caution
 	switch {
 	case !e.known.DisabledAt.IsZero():
-		return e.sends.most, time.Time{}
-	case now.Before(e.waitUntil):
-		return 0, e.waitUntil
-	case c.inDoubt() && now.Before(c.until):
-		return 0, c.until
-	case c.inDoubt():
-		return 1, time.Time{}
-	case c.opening.AtOnce() > 0:
-		return max(c.opening.AtOnce()-e.active, 0), time.Time{}
+		return resumeBatch, false // to be parked
+	case !e.circuit.open:
+		free := max(resumeAhead-later(e.turnAfter, now).Sub(now), 0)
+		return min(int(free/e.gap(now)), resumeBatch), false
+	case e.hasRoom(untried, false, now):
+		return 1, true
 	}
-	return e.sends.most, time.Time{}
+	return 0, false
+}
+
+// room implements endpoints.room for a publisher's only endpoint.
+func (e *endpoint) room(now time.Time) (events int, probe bool, again time.Time) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	switch limit := e.circuit.limit(e.most(), now); {
+	case !e.known.DisabledAt.IsZero(): // events are claimed to be parked
+	case e.circuit.open && e.hasRoom(true, false, now):
+		return 1, true, time.Time{}
+	case e.circuit.open && now.Before(e.circuit.probeAt):
+		return 0, false, e.circuit.probeAt
+	case e.circuit.open || limit < e.most():
+		return max(limit-e.active, 0), false, time.Time{}
+	}
+	return e.sends.most, false, time.Time{}
 }
 
 func (e *endpoint) returnPermit(started, now time.Time) {
@@ -163,25 +170,22 @@ func (e *endpoint) returnPermit(started, now time.Time) {
 	e.sendTime += (now.Sub(started) - e.sendTime) / 8
 }
 
-// observe notes the result of a send, unless the event or the publisher is to blame for it. A receiver that asks to wait
-// means all its events.
-func (e *endpoint) observe(id uuid.UUID, result Result, now time.Time) {
+// observe records the result of a send, unless the event or the publisher is known to be at fault.
+func (e *endpoint) observe(event *Event, result Result, now time.Time) {
 	if result.Class == Permanent || result.Class == Panicked {
 		return
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if result.Class == Accepted {
-		e.succeeded, e.failures, e.failingSince = true, 0, time.Time{}
-		if e.caution.succeeded(now, e.active, e.most()) {
-			e.turnAfter, e.sendTime = now, usualSendTime // what comes now waits neither as long nor behind what was sent away
+		e.succeeded, e.failures, e.failingSince, e.atFault = true, 0, time.Time{}, false
+		if e.circuit.succeed(now, e.active) {
+			e.turnAfter, e.sendTime = now, usualSendTime // estimates from the outage no longer apply
 		}
 		return
 	}
-	e.caution.failed(id, now, result.RetryAfter > 0, e.sends.random)
-	if asked := now.Add(min(result.RetryAfter, longestWait)); result.RetryAfter > 0 && asked.After(e.waitUntil) {
-		e.waitUntil = asked
-	}
+	e.circuit.fail(event, result.RetryAfter, now, e.sends.random)
+	e.atFault = e.atFault || result.Class == NotSent || (event.untried() && len(e.circuit.failed) > fewEvents)
 	if e.failures == 0 {
 		e.failingSince = now
 	}
@@ -193,8 +197,9 @@ func (e *endpoint) observe(id uuid.UUID, result Result, now time.Time) {
 func (e *endpoint) takeReport(now time.Time) (store.EndpointReport, bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	seen := store.EndpointReport{
-		EndpointKey: e.info.key(), Succeeded: e.succeeded, Failures: e.failures, Gone: e.gone, DisableAfter: e.info.DisableAfter,
+	seen := store.EndpointReport{EndpointKey: e.info.key(), Succeeded: e.succeeded, Failures: e.failures, Gone: e.gone}
+	if e.atFault {
+		seen.DisableAfter = e.info.DisableAfter
 	}
 	if e.failures > 0 {
 		seen.FailingFor = now.Sub(e.failingSince)
@@ -204,7 +209,7 @@ func (e *endpoint) takeReport(now time.Time) (store.EndpointReport, bool) {
 		e.succeeded = false
 		return seen, false
 	}
-	e.succeeded, e.failures, e.failingSince, e.gone = false, 0, time.Time{}, false
+	e.succeeded, e.failures, e.failingSince, e.atFault, e.gone = false, 0, time.Time{}, false, false
 	return seen, true
 }
 
@@ -217,6 +222,7 @@ func (e *endpoint) restoreReport(seen store.EndpointReport) {
 		return
 	}
 	e.succeeded = seen.Succeeded
+	e.atFault = e.atFault || seen.DisableAfter > 0
 	e.failures += seen.Failures
 	if seen.Failures > 0 {
 		e.failingSince = time.Now().Add(-seen.FailingFor)
@@ -231,7 +237,7 @@ func (e *endpoint) update(now store.Endpoint) (before store.Endpoint) {
 	e.known = now
 	if !now.EnabledAt.Equal(before.EnabledAt) {
 		e.enabledAt = time.Now() // not now.EnabledAt, which is by the database's clock
-		e.caution = caution{}
+		e.circuit = circuit{}
 	}
 	return before
 }

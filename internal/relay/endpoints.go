@@ -18,13 +18,15 @@ type endpoints struct {
 	adding sync.Mutex // locked while one is added, or there would be two of a name
 	mu     sync.Mutex
 	byName map[string]*endpoint
+
+	deferred chan struct{} // signals that this relay has deferred an event
 }
 
 const defaultEndpointSync = 5 * time.Second
 
 func newEndpoints(r *Relay) *endpoints {
 	shared := &sends{most: r.cfg.Concurrency, only: r.cfg.Only.Name != "", random: r.cfg.Random}
-	return &endpoints{r: r, sends: shared, byName: make(map[string]*endpoint)}
+	return &endpoints{r: r, sends: shared, byName: make(map[string]*endpoint), deferred: make(chan struct{}, 1)}
 }
 
 // find returns the receiver, and adds it if it is new.
@@ -52,30 +54,34 @@ func (p *endpoints) find(ctx context.Context, info Endpoint) (*endpoint, error) 
 	return ep, nil
 }
 
-// room is how many events are worth claiming, and when there may be room for more, if that is known. Only where all go to one
-// receiver does the relay know beforehand what it may send: events for others may lie behind any that it claims in vain.
-func (p *endpoints) room(now time.Time) (events int, again time.Time) {
+// room returns how many events to claim, whether the claim is for a probe, and when to ask again, if known. It restricts
+// claims only if the publisher has a single endpoint: otherwise the next event may be for any endpoint.
+func (p *endpoints) room(now time.Time) (events int, probe bool, again time.Time) {
 	if !p.sends.only {
-		return p.sends.most, time.Time{}
+		return p.sends.most, false, time.Time{}
 	}
 	ep := p.lookUp(p.r.cfg.Only)
 	if ep == nil {
-		return p.sends.most, time.Time{}
+		return p.sends.most, false, time.Time{}
 	}
-	if events, again = ep.room(now); events < p.sends.most {
+	if events, probe, again = ep.room(now); events < p.sends.most {
 		events -= p.r.inFlight.running() - int(p.sends.taken.Load()) // those that have been claimed and are about to start
 	}
-	return max(events, 0), again
+	return max(events, 0), probe, again
 }
 
 // lookUp is nil for a receiver that is new, or whose settings have changed.
 func (p *endpoints) lookUp(info Endpoint) *endpoint {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if ep := p.byName[info.Name]; ep != nil && ep.info == info {
+	if ep := p.named(info.Name); ep != nil && ep.info == info {
 		return ep
 	}
 	return nil
+}
+
+func (p *endpoints) named(name string) *endpoint {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.byName[name]
 }
 
 func (p *endpoints) list() []*endpoint {

@@ -36,6 +36,9 @@ type Event struct {
 // AttemptedAt is when its send began, by the database's clock.
 func (e *Event) AttemptedAt() time.Time { return e.ClaimedAt.Add(e.startedAt.Sub(e.arrivedAt)) }
 
+// untried reports whether no attempt has failed yet.
+func (e *Event) untried() bool { return e.Failures == 0 }
+
 // settle is true for the first caller only, which decides the outcome: the sender, the watchdog that abandons the send, or
 // the drain.
 func (e *Event) settle() bool { return e.settled.CompareAndSwap(false, true) }

@@ -27,6 +27,8 @@ type outcome struct {
 	unsent   bool              // the failure was counted already
 	disabled store.EndpointKey // of a held event: the endpoint that it waits for
 	why      string            // of a release
+
+	deferredFor string // the endpoint that a deferred event waits for
 }
 
 type kind uint8
@@ -88,7 +90,7 @@ func (rec *recorder) write(ctx context.Context, batch []outcome) (writeback.Writ
 			}
 			b.Failed = append(b.Failed, f)
 		case released:
-			b.Released = append(b.Released, store.EventReleased{ID: id, Token: token, Delay: o.delay, Disabled: o.disabled})
+			b.Released = append(b.Released, store.EventReleased{ID: id, Token: token, Delay: o.delay, Disabled: o.disabled, DeferredFor: o.deferredFor})
 		}
 	}
 	ctx, cancel := rec.r.call(ctx)
@@ -120,7 +122,9 @@ func (rec *recorder) done(batch []outcome, written writeback.Written, uncertain 
 			continue
 		}
 		rec.count(o)
-		if o.delay > 0 && o.parked == "" {
+		if o.deferredFor != "" {
+			signal(rec.r.endpoints.deferred)
+		} else if o.delay > 0 && o.parked == "" {
 			rec.r.claimer.lookIn(o.delay)
 		}
 		if o.kind != published || debug {

@@ -10,6 +10,12 @@
 // The relay claims an event only when it can send it at once. It is in flight until its outcome is written, so what is in
 // memory is bounded by Concurrency and, since bodies can be large, by bytes.
 //
+// # Endpoints
+//
+// An event's endpoint is known only after the claim. If the endpoint has no room, the event is released until its estimated
+// turn. If that is far off or the circuit is open, the event is deferred: its row names the endpoint, and claims skip it
+// until a relay resumes it. A relay with a single endpoint claims only probes while the circuit is open.
+//
 // # Leases and tokens
 //
 // A claim is good for its lease. The relay measures that from before it sent the claim, on a clock that can't run slower
@@ -170,6 +176,7 @@ func (r *Relay) Run(ctx context.Context) (stuck, unrecorded int) {
 	run(&front, ctx, r.claimer.loop)
 	run(&chores, ctx, r.sampleLoop)
 	run(&chores, ctx, r.endpoints.loop)
+	run(&chores, ctx, r.endpoints.resumeLoop)
 	run(&chores, ctx, r.prune)
 
 	r.log.Info("relay.started", "concurrency", r.cfg.Concurrency, "connections", r.cfg.Connections)

@@ -76,14 +76,15 @@ func (r *Relay) takeEndpointPermit(e *Event) (ep *endpoint, ok bool) {
 		r.endUnsent(e, release(e, time.Second, "endpoint unknown"))
 		return nil, false
 	}
-	wait, free := ep.takePermit(time.Now(), e.crowded)
-	switch {
-	case free:
+	switch verdict, wait := ep.takePermit(e, time.Now()); verdict {
+	case permitGranted:
 		r.inFlight.setEndpoint(e, ep)
 		return ep, true
-	case wait == 0:
+	case permitDisabled:
 		r.endUnsent(e, holdFor(e, ep))
-	default:
+	case permitDeferred:
+		r.endUnsent(e, r.deferFor(e, ep))
+	case permitLater:
 		r.endUnsent(e, release(e, wait, "endpoint busy"))
 	}
 	return nil, false
@@ -153,7 +154,7 @@ func (r *Relay) decide(e *Event, result Result) {
 		r.log.Info("relay.publisher_available")
 	}
 	if ep != nil {
-		ep.observe(e.ID, result, time.Now())
+		ep.observe(e, result, time.Now())
 	}
 	switch {
 	case result.Class == Accepted:

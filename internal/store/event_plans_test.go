@@ -10,6 +10,7 @@ import (
 func (p *planTables) eventPlans() map[string]planned {
 	claims := claimsOf(p.token, p.events...)
 	key := []string{"outbox_events_pkey"}
+	deferred := []string{"outbox_events_deferred", "outbox_events_pkey"}
 	all := parkedArgs("")
 	parked := []string{"outbox_events_parked"}
 	return map[string]planned{
@@ -19,6 +20,13 @@ func (p *planTables) eventPlans() map[string]planned {
 			reads:  []string{"outbox_events_due", "outbox_events_pkey"},
 			bounds: map[string]string{"outbox_events_due": "ROW(next_attempt_at, id) > ROW("},
 		},
+		"claim newest": {
+			sql: p.store.sql(claimNewestEventSQL), args: []any{lowAt(Mark{}), pgUUID(uuid.Nil), 1, 1, pgUUID(uuid.New()), "w", micros(time.Minute)},
+			reads: []string{"outbox_events_due", "outbox_events_pkey"}, walks: true,
+		},
+		"backlogs":     {sql: p.store.sql(eventBacklogsSQL), reads: deferred[:1]},
+		"resume":       {sql: p.store.sql(resumeEventsSQL), args: []any{"many", planBatch}, reads: deferred},
+		"resume probe": {sql: p.store.sql(resumeProbeEventSQL), args: []any{"many", 1}, reads: deferred},
 		"disclaim": {
 			sql: p.store.sql(disclaimEventsSQL), args: []any{uuids([]uuid.UUID{p.token}), micros(time.Hour), micros(time.Hour)},
 			reads: []string{"outbox_events_due", "outbox_events_pkey"}, bounds: map[string]string{"outbox_events_due": "next_attempt_at >= "},

@@ -50,35 +50,50 @@ type ClaimedEvent struct {
 //
 // Bodies of a service's own events are up to 1 MiB, so a claim also ends where they add up to too much; what was locked for nothing is free again
 // at the commit.
-var claimEventsSQL = register(`
+const claimEventsTemplate = `
 with due as materialized (
     select e.id, e.next_attempt_at, coalesce(octet_length(e.body), 0) as size
       from @outbox_events e
      where e.published_at is null and e.parked_at is null
        and (e.next_attempt_at, e.id) > ($1::timestamptz, $2::uuid) and e.next_attempt_at <= statement_timestamp()
-     order by e.next_attempt_at, e.id
+     order by e.next_attempt_at {direction}, e.id {direction}
      limit $3
        for update skip locked
 ), fitting as materialized (
     select s.id, s.next_attempt_at, statement_timestamp() as now
-      from (select d.id, d.next_attempt_at, sum(d.size) over (order by d.next_attempt_at, d.id) - d.size as before from due d) s
+      from (select d.id, d.next_attempt_at, sum(d.size) over (order by d.next_attempt_at {direction}, d.id {direction}) - d.size as before
+              from due d) s
      where s.before < $4
 )
 update @outbox_events e
    set claim_token = $5, locked_by = $6, next_attempt_at = statement_timestamp() + $7::bigint * interval '1 microsecond',
-       failure_count = e.failure_count + (e.claim_token is not null)::int,
+       deferred_for = null, failure_count = e.failure_count + (e.claim_token is not null)::int,
        last_error = case when e.claim_token is null then e.last_error else 'the relay that held it did not report back in time' end
   from fitting f
  where e.id = any(array[f.id])
 returning e.id, e.job_id, e.status, e.attempt_count, e.topic, e.key, e.body, e.created_at, f.now, e.failure_count,
-          f.next_attempt_at`)
+          f.next_attempt_at`
+
+var (
+	claimEventsSQL      = register(claimEventsTemplate, "{direction}", "asc")
+	claimNewestEventSQL = register(claimEventsTemplate, "{direction}", "desc")
+)
 
 // ClaimEvents takes up to limit due events behind a mark, and no more once their bodies have reached maxBytes. They come in
 // no order.
 func (s *Store) ClaimEvents(ctx context.Context, pool *pgxpool.Pool, by Claimant, low Mark, limit, maxBytes int) ([]ClaimedEvent, error) {
+	return claimEvents(ctx, pool, s.sql(claimEventsSQL), by, low, limit, maxBytes)
+}
+
+// ClaimNewestEvent claims the event that fell due last, if there is one.
+func (s *Store) ClaimNewestEvent(ctx context.Context, pool *pgxpool.Pool, by Claimant) ([]ClaimedEvent, error) {
+	return claimEvents(ctx, pool, s.sql(claimNewestEventSQL), by, Mark{}, 1, 1)
+}
+
+func claimEvents(ctx context.Context, pool *pgxpool.Pool, sql string, by Claimant, low Mark, limit, maxBytes int) ([]ClaimedEvent, error) {
 	var events []ClaimedEvent
 	err := pinned(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(claimEventsSQL), lowAt(low), pgUUID(low.ID), limit, maxBytes, pgUUID(by.Token), by.Worker, micros(by.Lease)).
+		b.Queue(sql, lowAt(low), pgUUID(low.ID), limit, maxBytes, pgUUID(by.Token), by.Worker, micros(by.Lease)).
 			Query(func(rows pgx.Rows) (err error) {
 				events, err = pgx.CollectRows(rows, scanEvent)
 				return err
@@ -142,6 +157,8 @@ type EventReleased struct {
 	ID, Token uuid.UUID
 	Delay     time.Duration
 	Disabled  EndpointKey // zero: none
+	// DeferredFor, if set, names the endpoint for which ResumeEvents can end the delay early.
+	DeferredFor string
 }
 
 // EventBatch is what one transaction records. Each id stands in it once.
@@ -182,10 +199,11 @@ with disabled as materialized (
 )
 update @outbox_events e
    set claim_token = null, locked_by = null, next_attempt_at = r.due, parked_at = case when r.off is not null then r.now end,
-       parked_reason = case when r.off is not null then 'disabled' end, endpoint = r.off
-  from (select r.id, r.token, statement_timestamp() as now, statement_timestamp() + r.delay * interval '1 microsecond' as due,
+       parked_reason = case when r.off is not null then 'disabled' end, endpoint = r.off, deferred_for = r.deferred_for
+  from (select r.id, r.token, r.deferred_for, statement_timestamp() as now, statement_timestamp() + r.delay * interval '1 microsecond' as due,
                (select d.name from disabled d where d.name = r.endpoint and d.target = r.target) as off
-          from unnest($1::uuid[], $2::uuid[], $3::bigint[], $4::text[], $5::text[]) as r(id, token, delay, endpoint, target) offset 0) r
+          from unnest($1::uuid[], $2::uuid[], $3::bigint[], $4::text[], $5::text[], $6::text[])
+               as r(id, token, delay, endpoint, target, deferred_for) offset 0) r
  where e.id = any(array[r.id]) and e.claim_token = r.token
 returning e.id`)
 
@@ -230,5 +248,6 @@ func releasedArgs(all []EventReleased) []any {
 		column(all, func(r *EventReleased) pgtype.Int8 { return int8(micros(r.Delay)) }),
 		column(all, func(r *EventReleased) pgtype.Text { return optional(r.Disabled.Name) }),
 		column(all, func(r *EventReleased) pgtype.Text { return text(r.Disabled.Target) }),
+		column(all, func(r *EventReleased) pgtype.Text { return optional(r.DeferredFor) }),
 	}
 }

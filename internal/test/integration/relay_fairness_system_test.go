@@ -12,7 +12,7 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// In doubt, one event at a time tries whether the receiver is back. The others wait, and that costs them no attempt.
+// An open circuit is probed by one event at a time. The others wait without using an attempt.
 func TestSystemOpenEndpointCircuitSendsOneProbeAtATime(t *testing.T) {
 	t.Parallel()
 	for name, publisher := range map[string]func(*post) notifyq.Publisher{
@@ -33,7 +33,7 @@ func TestSystemOpenEndpointCircuitSendsOneProbeAtATime(t *testing.T) {
 			b.awaitEvent(e.ID, func(row eventRow) bool { return row.Failures == e.Attempt })
 			back.Store(true)
 			waiting := b.publish(200)
-			require.Greater(t, b.next(p).AttemptedAt.Sub(e.AttemptedAt), 3*time.Second, "they wait for the next pause to end")
+			require.Greater(t, b.next(p).AttemptedAt.Sub(e.AttemptedAt), 500*time.Millisecond, "untried events probe once a second")
 			b.awaitPublished(append(ids, waiting...)...)
 			require.Zero(t, one[int](b, `select sum(failure_count)::int from @outbox_events where id = any($1)`, waiting))
 		})

@@ -1,0 +1,103 @@
+package relay
+
+import (
+	"slices"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/notifyq/notifyq/internal/policy/breaker"
+)
+
+const (
+	// A circuit opens when openAfter different events have failed since the last success, over at least minOutage or with
+	// a Retry-After. Fewer events are limited well enough by their own backoff.
+	openAfter = 10
+	minOutage = time.Second
+	// probeInterval separates probes by untried events.
+	probeInterval = time.Second
+	// A Retry-After may concern only its event, so its effect on probes by other events is capped.
+	maxUntriedWait = 5 * time.Second
+	maxRetryWait   = 5 * time.Minute
+	// idleTimeout is how long an open circuit waits for an event to probe with before it closes.
+	idleTimeout = time.Minute
+)
+
+// circuit is one relay's circuit breaker for one endpoint. The zero value is closed.
+type circuit struct {
+	healthy bool        // the last send succeeded
+	failed  []uuid.UUID // up to openAfter events that have failed since the last success
+	since   time.Time   // of the first of these failures
+
+	open    bool
+	probes  int
+	probeAt time.Time // when an untried event may probe
+	retryAt time.Time // when any event may probe
+
+	closedAt time.Time // when a success last closed the circuit
+	rampFrom int       // the concurrency at closedAt
+}
+
+// allows reports whether an event may be sent now.
+func (c *circuit) allows(untried bool, now time.Time) bool {
+	return !c.open || !now.Before(c.retryAt) || (untried && !now.Before(c.probeAt))
+}
+
+// limit returns the allowed concurrency. After the circuit closes, it doubles each second until it reaches most.
+func (c *circuit) limit(most int, now time.Time) int {
+	if c.open || c.closedAt.IsZero() {
+		return most
+	}
+	return min(most, c.rampFrom<<min(max(now.Sub(c.closedAt)/time.Second, 0), 16))
+}
+
+// expire closes a circuit that has had nothing to probe with, because its evidence is out of date.
+func (c *circuit) expire(now time.Time) {
+	if c.open && now.Sub(c.retryAt) > idleTimeout {
+		*c = circuit{}
+	}
+}
+
+// start records the start of a send. The next probe is timed from here, so that a hanging probe does not delay it.
+func (c *circuit) start(now time.Time, random func() float64) {
+	if c.open {
+		c.probeAt, c.retryAt = now.Add(probeInterval), now.Add(breaker.Usual.After(c.probes, random()))
+		c.probes++
+	}
+}
+
+// succeed records a success and reports whether it closed the circuit. active sends are still running.
+func (c *circuit) succeed(now time.Time, active int) (closed bool) {
+	if closed = c.open; closed {
+		*c = circuit{closedAt: now, rampFrom: active + 1}
+	}
+	c.healthy, c.failed = true, c.failed[:0]
+	return closed
+}
+
+// fail records a failed send.
+func (c *circuit) fail(e *Event, retryAfter time.Duration, now time.Time, random func() float64) {
+	if e.startedAt.Before(c.closedAt) {
+		return // part of an outage that is over
+	}
+	if len(c.failed) == 0 {
+		c.healthy, c.since = false, now
+	}
+	if len(c.failed) < openAfter && !slices.Contains(c.failed, e.ID) {
+		c.failed = append(c.failed, e.ID)
+	}
+	if !c.open && len(c.failed) == openAfter && (retryAfter > 0 || now.Sub(c.since) >= minOutage) {
+		c.open, c.probeAt, c.retryAt = true, now, now.Add(breaker.Usual.After(0, random()))
+	}
+	if c.open && retryAfter > 0 {
+		c.probeAt = later(c.probeAt, now.Add(min(retryAfter, maxUntriedWait)))
+		c.retryAt = later(c.retryAt, now.Add(min(retryAfter, maxRetryWait)))
+	}
+}
+
+func later(a, b time.Time) time.Time {
+	if a.After(b) {
+		return a
+	}
+	return b
+}

@@ -1,0 +1,284 @@
+package relay
+
+import (
+	"cmp"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/stretchr/testify/require"
+)
+
+// simulation runs one endpoint and its events in virtual time.
+type simulation struct {
+	ep       *endpoint
+	now      time.Time
+	steps    []step // by time
+	deferred []*Event
+	send     func(e *Event) (takes time.Duration, class Class)
+
+	published int
+	failures  map[uuid.UUID]int
+	releases  int
+	began     time.Time
+}
+
+type step struct {
+	at time.Time
+	do func()
+}
+
+func newSimulation(most int) *simulation {
+	began := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
+	random := func() float64 { return 0.5 }
+	sim := &simulation{
+		ep: &endpoint{sends: &sends{most: most, random: random}, sendTime: usualSendTime}, now: began, began: began,
+		failures: make(map[uuid.UUID]int),
+	}
+	sim.resume()
+	return sim
+}
+
+// event returns a new event that starts now.
+func (sim *simulation) event() *Event {
+	e := &Event{startedAt: sim.now}
+	e.ID, e.CreatedAt = uuid.New(), sim.now
+	return e
+}
+
+// probeOrder is the order of the index of deferred events.
+func probeOrder(a, b *Event) int {
+	return cmp.Or(cmp.Compare(a.Failures, b.Failures), b.CreatedAt.Compare(a.CreatedAt))
+}
+
+// resume models resumeLoop.
+func (sim *simulation) resume() {
+	sim.in(resumeInterval, sim.resume)
+	if len(sim.deferred) == 0 {
+		return
+	}
+	n, probe := sim.ep.resumable(sim.deferred[0].untried(), sim.now)
+	for range min(n, len(sim.deferred)) {
+		i := len(sim.deferred) - 1
+		if probe {
+			i = 0
+		}
+		e := sim.deferred[i]
+		sim.deferred = slices.Delete(sim.deferred, i, i+1)
+		sim.in(0, func() { sim.due(e) })
+	}
+}
+
+func (sim *simulation) in(wait time.Duration, do func()) {
+	at := sim.now.Add(wait)
+	i, _ := slices.BinarySearchFunc(sim.steps, at, func(s step, at time.Time) int {
+		if s.at.After(at) {
+			return 1
+		}
+		return -1
+	})
+	sim.steps = slices.Insert(sim.steps, i, step{at, do})
+}
+
+func (sim *simulation) runFor(d time.Duration) {
+	end := sim.now.Add(d)
+	for len(sim.steps) > 0 && !sim.steps[0].at.After(end) {
+		next := sim.steps[0]
+		sim.steps = sim.steps[1:]
+		sim.now = next.at
+		next.do()
+	}
+	sim.now = end
+}
+
+// due is what happens to an event that has been claimed.
+func (sim *simulation) due(e *Event) {
+	verdict, wait := sim.ep.takePermit(e, sim.now)
+	if verdict != permitGranted {
+		sim.releases++
+		if verdict == permitLater {
+			sim.in(wait, func() { sim.due(e) })
+			return
+		}
+		i, _ := slices.BinarySearchFunc(sim.deferred, e, probeOrder)
+		sim.deferred = slices.Insert(sim.deferred, i, e)
+		return
+	}
+	e.startedAt = sim.now
+	takes, class := sim.send(e)
+	sim.in(takes, func() {
+		sim.ep.returnPermit(e.startedAt, sim.now)
+		sim.ep.observe(e, Result{Class: class}, sim.now)
+		if class == Accepted {
+			sim.published++
+			return
+		}
+		e.Failures++
+		sim.failures[e.ID]++
+		schedule := []time.Duration{5 * time.Second, 5 * time.Minute, 30 * time.Minute, 2 * time.Hour}
+		sim.in(schedule[min(sim.failures[e.ID], len(schedule))-1], func() { sim.due(e) })
+	})
+}
+
+// The backlog of a seven-minute outage is published within 30 s of its end, and no event uses up its ten attempts.
+func TestEndpointRecoversFromAnOutage(t *testing.T) {
+	t.Parallel()
+	const away = 7 * time.Minute
+	for name, test := range map[string]struct {
+		takes   time.Duration
+		backlog int
+	}{
+		"refuses": {time.Millisecond, 0}, "hangs": {30 * time.Second, 0},
+		"refuses a backlog": {time.Millisecond, 10_000}, "hangs with a backlog": {30 * time.Second, 10_000},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			sim := newSimulation(500)
+			sim.send = func(*Event) (time.Duration, Class) {
+				if sim.now.Sub(sim.began) < away {
+					return test.takes, Unknown
+				}
+				return 10 * time.Millisecond, Accepted
+			}
+			for range test.backlog {
+				sim.in(0, func() { sim.due(sim.event()) })
+			}
+			for i := range int(away / time.Second) {
+				sim.in(time.Duration(i)*time.Second, func() { sim.due(sim.event()) })
+			}
+			events := test.backlog + int(away/time.Second)
+			sim.runFor(away)
+			require.Zero(t, sim.published)
+			require.Less(t, sim.releases, 4*events)
+			sim.runFor(30 * time.Second)
+			require.NotZero(t, sim.published)
+			require.Greater(t, sim.published, events-2*500, "but for those that wait after a failure")
+			sim.runFor(time.Hour)
+			require.Equal(t, events, sim.published)
+			for _, n := range sim.failures {
+				require.Less(t, n, 10)
+			}
+		})
+	}
+}
+
+// openCircuit fails just enough events to open the circuit.
+func (sim *simulation) openCircuit(t *testing.T, result Result) {
+	t.Helper()
+	for range openAfter {
+		require.False(t, sim.ep.circuit.open)
+		sim.runFor(time.Second)
+		sim.ep.observe(sim.event(), result, sim.now)
+	}
+	require.True(t, sim.ep.circuit.open)
+}
+
+func TestConcurrencyDoublesAfterTheCircuitCloses(t *testing.T) {
+	t.Parallel()
+	sim := newSimulation(500)
+	sim.openCircuit(t, Result{Class: NotSent})
+	require.Equal(t, 1, sim.permits(sim.now), "one probe")
+	for _, want := range []int{1, 2, 4, 8, 16, 32, 64, 128, 256} {
+		sim.runFor(time.Second)
+		for sim.ep.active > 0 {
+			sim.ep.returnPermit(sim.now, sim.now)
+			sim.ep.observe(sim.event(), Result{Class: Accepted}, sim.now)
+		}
+		require.Equal(t, want, sim.permits(sim.now))
+	}
+}
+
+func TestPoisonEventsDoNotDelayANewEvent(t *testing.T) {
+	t.Parallel()
+	for poison, within := range map[int]time.Duration{3: time.Millisecond, 20: 2 * time.Second, 5000: 2 * time.Second} {
+		sim := newSimulation(10)
+		sim.send = func(e *Event) (time.Duration, Class) {
+			if e.CreatedAt.Equal(sim.began) {
+				return 100 * time.Millisecond, Rejected
+			}
+			return 0, Accepted
+		}
+		for range poison {
+			sim.due(sim.event())
+		}
+		for i := range 10 {
+			sim.runFor(16 * time.Second)
+			sim.due(sim.event())
+			sim.runFor(within)
+			require.Equal(t, i+1, sim.published, "%d poison events", poison)
+		}
+	}
+}
+
+func TestRetryAfterOfManyEventsDelaysProbes(t *testing.T) {
+	t.Parallel()
+	sim := newSimulation(10)
+	sim.openCircuit(t, Result{Class: Rejected, RetryAfter: time.Minute})
+	for untried, wait := range map[bool]time.Duration{true: maxUntriedWait, false: time.Minute} {
+		require.False(t, sim.ep.circuit.allows(untried, sim.now.Add(wait-1)))
+		require.True(t, sim.ep.circuit.allows(untried, sim.now.Add(wait)))
+	}
+}
+
+func TestIdleCircuitCloses(t *testing.T) {
+	t.Parallel()
+	sim := newSimulation(500)
+	sim.openCircuit(t, Result{Class: Rejected})
+	require.Greater(t, sim.permits(sim.now.Add(2*idleTimeout)), 100)
+}
+
+func TestLateTimeoutsDoNotReopenTheCircuit(t *testing.T) {
+	t.Parallel()
+	sim := newSimulation(500)
+	sim.openCircuit(t, Result{Class: Unknown})
+	sim.ep.observe(sim.event(), Result{Class: Accepted}, sim.now)
+	for range 2 * openAfter {
+		sim.runFor(time.Second)
+		e := sim.event()
+		e.startedAt = sim.began
+		sim.ep.observe(e, Result{Class: Unknown}, sim.now)
+	}
+	require.False(t, sim.ep.circuit.open)
+}
+
+// permits takes all that there are.
+func (sim *simulation) permits(now time.Time) (n int) {
+	for {
+		if verdict, _ := sim.ep.takePermit(&Event{}, now); verdict != permitGranted {
+			return n
+		}
+		n++
+	}
+}
+
+func TestSendsAreSharedByWhatIsFree(t *testing.T) {
+	t.Parallel()
+	const most = 500
+	now := time.Now()
+	shared := &sends{most: most, random: func() float64 { return 0 }}
+	meet := func() *simulation {
+		shared.receivers.Add(1)
+		return &simulation{ep: &endpoint{sends: shared, sendTime: usualSendTime}}
+	}
+	hangs := meet()
+	require.Equal(t, most/3+1, hangs.permits(now), "nobody knows yet whether it answers")
+	for range 20 {
+		require.NotZero(t, meet().permits(now), "one that comes finds room, however many hang")
+	}
+
+	shared.taken.Store(0)
+	shared.receivers.Store(0)
+	quick := meet()
+	quick.ep.observe(&Event{}, Result{Class: Accepted}, now)
+	require.Equal(t, most, quick.permits(now), "nobody else wants any")
+	quick.ep.returnPermit(now.Add(-time.Hour), now)
+	verdict, _ := quick.ep.takePermit(&Event{}, now)
+	require.Equal(t, permitGranted, verdict, "a slow one gets them too")
+	quick.ep.returnPermit(now.Add(-time.Hour), now)
+	verdict, _ = quick.ep.takePermit(&Event{crowded: true}, now)
+	require.Equal(t, permitLater, verdict, "unless others may wait behind its events")
+	meet()
+	verdict, _ = quick.ep.takePermit(&Event{}, now)
+	require.Equal(t, permitLater, verdict, "or there are others")
+}
