@@ -87,6 +87,7 @@ type Endpoint struct {
 	// MaxAttempts is the number of failures after which an event is parked. Zero means RelayConfig.MaxAttempts.
 	MaxAttempts int
 	// DisableAfter is how long the endpoint can fail continuously before it is disabled. Zero means never.
+	// After that time, it is disabled by a NotSent error, or when a new event fails after at least three others.
 	DisableAfter time.Duration
 	// Schedule sets the retry delays, unless RelayConfig.Retry is set. Empty means the relay's default backoff.
 	Schedule RetrySchedule
