@@ -15,8 +15,8 @@ import (
 	"github.com/notifyq/notifyq/internal/server/standalone"
 )
 
-// The first request is one that the first release stored, with what it stored of it (testdata/released/data.sql). Whoever repeats
-// it may meanwhile write it in another way.
+// The first request and its stored form come from testdata/released/313f372/data.sql. A caller that repeats it may now
+// encode it differently.
 func TestOtherSpellingsAreTheSameRequest(t *testing.T) {
 	t.Parallel()
 	s := serve(t, nil)

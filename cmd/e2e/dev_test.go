@@ -101,7 +101,7 @@ func TestSystemDevModeStartsAndCleansUp(t *testing.T) {
 		t.Fatal("it does not end")
 	}
 	require.Zero(t, cmd.ProcessState.ExitCode(), stdout.String()+stderr.String())
-	require.Contains(t, stdout.String(), "nothing is left behind")
+	require.Contains(t, stdout.String(), "temporary database was deleted")
 	left, err := os.ReadDir(scratch)
 	require.NoError(t, err)
 	require.Empty(t, left)

@@ -270,14 +270,3 @@ func (g *gateway) count() int {
 	defer g.mu.Unlock()
 	return g.total
 }
-
-// lastOf is the last call for a key.
-func (g *gateway) lastOf(key uuid.UUID) (last call, ok bool) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	calls := g.calls[key]
-	if len(calls) == 0 {
-		return call{}, false
-	}
-	return calls[len(calls)-1], true
-}

@@ -263,3 +263,14 @@ func TestSystemDeliveriesResumeAfterTheDatabaseRestarts(t *testing.T) {
 	require.NoError(t, s.server.up(t.Context()))
 	requireKept(t, s)
 }
+
+// lastOf returns the last call for a key.
+func (g *gateway) lastOf(key uuid.UUID) (last call, ok bool) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	calls := g.calls[key]
+	if len(calls) == 0 {
+		return call{}, false
+	}
+	return calls[len(calls)-1], true
+}
