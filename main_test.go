@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/engine/testmode"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
@@ -83,12 +84,14 @@ func (b *bundle) awaitLogged(event string, n int) {
 
 // config is a worker whose lease never runs out in a test, unless the test says so.
 func (b *bundle) config(p notifyq.Provider) notifyq.WorkerConfig {
-	return notifyq.WorkerConfig{
+	cfg := notifyq.WorkerConfig{
 		Schema: b.Schema, Client: b.client, Logger: b.logger(),
 		Providers:    map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelEmail: {Provider: p}},
 		PollInterval: 20 * time.Millisecond, Lease: time.Minute, ShutdownTimeout: patience,
 		Retry: notifyq.RetryPolicy{BaseDelay: time.Millisecond, MaxDelay: 2 * time.Millisecond},
 	}
+	testmode.Set(&cfg, testmode.Options{KeepPrefetched: true}) // these tests block their providers
+	return cfg
 }
 
 func (b *bundle) start(cfg notifyq.WorkerConfig) {

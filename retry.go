@@ -7,6 +7,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/engine"
 	"github.com/notifyq/notifyq/internal/policy/breaker"
+	"github.com/notifyq/notifyq/internal/store"
 )
 
 // Defaults of RetryPolicy.
@@ -101,6 +102,8 @@ func (p RetryPolicy) decide(j *engine.Job, r engine.Result, tried time.Duration,
 	case r.CircuitOpen && !r.Unanswered:
 		// The circuit limits the calls, and the job should be due when it closes. The attempts must still last.
 		delay = min(delay, max(breaker.MaxHeldBackoff, p.GiveUpAfter/500))
+	case r.Refunded && (r.Scope == breaker.ScopeMessage || r.Scope == store.ScopeRecipient): // no circuit will limit these calls
+		delay = max(delay, min(j.RefusedFor/2, p.MaxDelay))
 	case r.Refunded: // the attempt count does not grow, so back off by time
 		delay = max(delay, min(j.RefusedFor/2, p.MaxDelay, breaker.MaxHeldBackoff))
 	}

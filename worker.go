@@ -230,7 +230,7 @@ func (w *Worker) engineConfig(own *pgxpool.Pool, events *listen.Throttle) engine
 		ShutdownTimeout: w.cfg.ShutdownTimeout, Retention: w.cfg.Retention, EventRetention: w.cfg.EventRetention,
 		ParkedRetention: w.cfg.ParkedRetention,
 		Events:          w.cfg.RecordEvents, Deliver: w.deliver, Decide: w.retry, Limits: newLimits(w.cfg.RateLimits),
-		UrgentSlot: !w.cfg.DisableHighPrioritySlot, MaxWait: test.MaxWait,
+		UrgentSlot: !w.cfg.DisableHighPrioritySlot, KeepPrefetched: test.KeepPrefetched,
 		GivenUp: ErrLeaseLost, Clean: cleanError, Random: rand.Float64,
 		Pauses: breaker.Pauses{First: cooldown, Max: max(breaker.Usual.Max, cooldown)},
 		Clock:  w.cfg.clock, DisableBreaker: test.DisableBreaker, RecoveryGrace: test.RecoveryGrace,

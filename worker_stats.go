@@ -6,7 +6,7 @@ import "time"
 type WorkerStats struct {
 	Claimed, Sent, Retried int64
 	Failed, DeadLettered   int64
-	Released               int64 // returned to the queue without using an attempt, for example at shutdown
+	Released               int64 // returned to the queue without using an attempt, after an error or at shutdown
 	Deferred               int64 // postponed by a rate limit
 	LeaseLost              int64 // results discarded because the lease was lost
 	Recovered              int64 // expired claims that this worker recovered

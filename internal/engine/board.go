@@ -12,21 +12,21 @@ import (
 
 // board holds every claimed job and decides which may be claimed and started next. See plan.go and slots.go.
 type board struct {
-	mu          sync.Mutex
-	lanes       []*lane
-	byChannel   map[string]*lane
-	concurrency int
-	batch       int
-	bounds      bounds // of the batch
-	poll        time.Duration
-	maxWait     time.Duration
-	lowShare    float64
-	urgentSlot  bool
-	ticking     bool // the claimer will wake up by itself
-	draining    bool
-	stalled     bool // outcomes can't be written: nothing more is claimed
-	outlasting  bool // a lane's deliveries may outlast their leases
-	random      func() float64
+	mu             sync.Mutex
+	lanes          []*lane
+	byChannel      map[string]*lane
+	concurrency    int
+	batch          int
+	bounds         bounds // of the batch
+	poll           time.Duration
+	keepPrefetched bool
+	lowShare       float64
+	urgentSlot     bool
+	ticking        bool // the claimer will wake up by itself
+	draining       bool
+	stalled        bool // outcomes can't be written: nothing more is claimed
+	outlasting     bool // a lane's deliveries may outlast their leases
+	random         func() float64
 
 	active int // starting and running
 	jobs   map[*Job]struct{}
@@ -41,20 +41,20 @@ type board struct {
 
 func newBoard(cfg Config) *board {
 	b := &board{
-		byChannel:   make(map[string]*lane),
-		concurrency: cfg.Concurrency,
-		batch:       cfg.BatchSize,
-		bounds:      bounds{least: cfg.BatchSize, most: cfg.BatchMost},
-		poll:        cfg.PollInterval,
-		maxWait:     cmp.Or(cfg.MaxWait, maxWait),
-		lowShare:    cfg.LowShare,
-		urgentSlot:  cfg.UrgentSlot,
-		random:      cfg.Random,
-		jobs:        make(map[*Job]struct{}),
-		kick:        make(chan struct{}, 1),
-		busy:        make(chan struct{}, 1),
-		idle:        make(chan struct{}),
-		settled:     make(chan struct{}),
+		byChannel:      make(map[string]*lane),
+		concurrency:    cfg.Concurrency,
+		batch:          cfg.BatchSize,
+		bounds:         bounds{least: cfg.BatchSize, most: cfg.BatchMost},
+		poll:           cfg.PollInterval,
+		keepPrefetched: cfg.KeepPrefetched,
+		lowShare:       cfg.LowShare,
+		urgentSlot:     cfg.UrgentSlot,
+		random:         cfg.Random,
+		jobs:           make(map[*Job]struct{}),
+		kick:           make(chan struct{}, 1),
+		busy:           make(chan struct{}, 1),
+		idle:           make(chan struct{}),
+		settled:        make(chan struct{}),
 	}
 	for _, lc := range cfg.Lanes {
 		l := newLane(cfg, lc)

@@ -91,6 +91,8 @@ func (c *counters) count(o *outcome) {
 	case expiredUnsent:
 		c.failed.Add(1)
 	case released:
-		c.released.Add(1)
+		if o.why != whySurplus { // routine, whereas an alert watches this counter
+			c.released.Add(1)
+		}
 	}
 }

@@ -47,14 +47,14 @@ type Config struct {
 	Logger *slog.Logger
 	ID     string
 
-	Lanes       []LaneConfig
-	Concurrency int
-	Connections int // that it takes at most, for the log
-	BatchSize   int
-	BatchMost   int           // that the batch grows to by itself; 0: it has one size
-	LowShare    float64       // of the starts, for priorities below a backlog
-	UrgentSlot  bool          // keep a slot for HIGH jobs
-	MaxWait     time.Duration // 0 except in tests; see maxWait
+	Lanes          []LaneConfig
+	Concurrency    int
+	Connections    int // that it takes at most, for the log
+	BatchSize      int
+	BatchMost      int     // that the batch grows to by itself; 0: it has one size
+	LowShare       float64 // of the starts, for priorities below a backlog
+	UrgentSlot     bool    // keep a slot for HIGH jobs
+	KeepPrefetched bool    // only in tests
 
 	PollInterval     time.Duration
 	Lease            time.Duration

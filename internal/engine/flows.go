@@ -53,6 +53,7 @@ type flow struct {
 	// extra, to reach the jobs behind them.
 	skimmed   int
 	restUntil time.Time
+	peeked    time.Time // Newest, when its end was last searched in vain
 }
 
 func (fs *flows) len() int { return len(fs.byName) }
@@ -163,26 +164,40 @@ func (b *board) surveyed(s survey, found store.Survey, sent, now time.Time) {
 	fs.surveyedAt, fs.surveyAfter = now, now.Add(min(max(minSurveyGap, (surveyShare-1)*now.Sub(sent)), maxSurveyGap))
 }
 
-// noteSkimmed finds the flows whose front consists mostly of jobs that belong in a subqueue.
-func (l *lane) noteSkimmed(jobs, surplus []*Job, now time.Time) {
-	if len(surplus) == 0 {
-		return
+// noteRestricted starts to track the flows of jobs that were released or belong in a subqueue, and notes those whose front
+// consists mostly of the latter.
+func (l *lane) noteRestricted(jobs []*Job, now time.Time) {
+	type source struct {
+		store.Flow
+		priority int16
 	}
-	type count struct{ all, moved int }
-	counts := make(map[*flow]count)
+	type count struct{ all, moved, released int }
+	var sources []source
+	counts := make(map[source]count)
 	for _, j := range jobs {
-		f := l.levels[j.Priority].flows.add(j.storedFlow())
-		c := counts[f]
-		if c.all++; j.state == ended && j.moveTo != "" {
+		from := source{j.storedFlow(), j.Priority}
+		c := counts[from]
+		if c.all++; c.all == 1 {
+			sources = append(sources, from)
+		}
+		if j.moveTo != "" {
 			c.moved++
 		}
-		counts[f] = c
+		if j.state == ended {
+			c.released++
+		}
+		counts[from] = c
 	}
-	for f, c := range counts {
+	for _, from := range sources {
+		c := counts[from]
+		if c.moved+c.released == 0 {
+			continue
+		}
+		f := l.levels[from.priority].flows.add(from.Flow)
 		if 2*c.moved > c.all {
 			f.skimmed = c.moved
 		}
-		if c.moved == c.all && f.Subqueue == "" && now.Sub(l.sync.healthyAt) > peakFor && jobs[0].Priority < high {
+		if min(c.moved, c.released) == c.all && now.Sub(l.sync.healthyAt) > peakFor && from.priority < high {
 			f.restUntil = now.Add(time.Duration(c.moved) * skimCost)
 		}
 	}

@@ -90,7 +90,9 @@ func newLane(cfg Config, lc LaneConfig) *lane {
 		tenants:    make(map[string]*tenantLoad),
 		pace:       pacer{rate: lc.RatePerSecond, shared: lc.RateShared},
 	}
-	l.breaker = breaker.New(breaker.Config{Cooldown: cfg.Pauses, Concurrency: l.share.runMost, Random: cfg.Random, Disabled: cfg.DisableBreaker})
+	l.breaker = breaker.New(breaker.Config{
+		Cooldown: cfg.Pauses, Concurrency: l.share.runMost, Random: cfg.Random, Disabled: cfg.DisableBreaker, IgnoreLatency: cfg.KeepPrefetched,
+	})
 	for p := low; p <= high; p++ {
 		l.levels[p] = level{byFlow: make(map[store.Flow]*group), more: true}
 	}

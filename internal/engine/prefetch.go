@@ -134,7 +134,9 @@ func (b *board) enqueue(l *lane, jobs []*Job, now time.Time) (surplus []*Job) {
 			l.levels[j.Priority].demand.note(fast, now)
 		}
 	}
-	l.noteSkimmed(jobs, surplus, now)
+	if l.breaker.Restricted() {
+		l.noteRestricted(jobs, now)
+	}
 	return surplus
 }
 
@@ -167,7 +169,7 @@ func (b *board) tick(now time.Time) (surplus []*Job) {
 		}
 		l.breaker.Tick(now)
 		surplus = append(surplus, b.recheck(l, now)...)
-		surplus = append(surplus, l.takeWhile(func(j *Job) bool { return now.Sub(j.claimedAt) >= b.maxWait })...)
+		surplus = append(surplus, l.takeWhile(func(j *Job) bool { return now.Sub(j.claimedAt) >= maxWait && !b.keepPrefetched })...)
 	}
 	return surplus
 }

@@ -267,3 +267,27 @@ func TestLowPriorityShareIsKeptAndDelaysNoCode(t *testing.T) {
 		}
 	}
 }
+
+// Each failing job has its own recipient, so only the age of the healthy job sets it apart.
+func TestNewestJobIsTriedBehindFailuresWithNothingInCommon(t *testing.T) {
+	t.Parallel()
+	throttled := Result{Class: ClassTransient, Error: "429", Throttled: true}
+	later := Result{Class: ClassTransient, Error: "later", RetryAfter: time.Hour}
+	for _, fault := range []Result{simError, simAccount, throttled, later} {
+		for _, domains := range []int{1, 3000} {
+			t.Run(fmt.Sprint(fault.Error, "/", domains), func(t *testing.T) {
+				respond := func(_ *simFleet, j *simJob) Result { return map[bool]Result{true: fault, false: simSent}[j.broken] }
+				simulate(t, 2, respond, func(t *testing.T, s *simFleet) {
+					for _, j := range s.mails(0, 3000, domains) {
+						j.broken = true
+					}
+					for _, at := range []time.Duration{2 * time.Second, 14 * time.Second, 26 * time.Second} {
+						newest := s.mails(at, 1, 1)[0]
+						s.run(at + 10*time.Second)
+						require.False(t, newest.sent.IsZero(), "due at %v", at)
+					}
+				})
+			})
+		}
+	}
+}

@@ -84,6 +84,12 @@ func (m measure) worstDays(n int) string {
 }
 
 func (r *simReport) add(t *testing.T, d *simDay, s, healthy *simFleet) {
+	backlogEnds := make(map[string]time.Time)
+	for _, j := range s.all {
+		if j.due.Sub(s.start) == faultStart && !d.affects(j) && j.firstCall.After(backlogEnds[j.Tenant]) {
+			backlogEnds[j.Tenant] = j.firstCall
+		}
+	}
 	for i, j := range s.all {
 		// An account error is final for a job whose tenant succeeds meanwhile.
 		blamed := j.ended == "refused" && d.fault == "misconfigured" && slices.Contains([]string{"message", "recipient", "destination"}, d.scope)
@@ -91,7 +97,7 @@ func (r *simReport) add(t *testing.T, d *simDay, s, healthy *simFleet) {
 			t.Errorf("job %d is unsent (%s) after %d calls: %v", i, j.ended, j.calls, d)
 			break
 		}
-		r.addWait(d, s, j, healthy.all[i])
+		r.addWait(d, s, j, healthy.all[i], backlogEnds[j.Tenant])
 	}
 	r.releases.add(d, float64(s.released)/float64(len(s.all)+100*d.workers))
 	if (d.fault == "error" || d.fault == "misconfigured") && d.load == "saturated" && d.scope != "message" && d.scope != "worker" {
@@ -102,7 +108,7 @@ func (r *simReport) add(t *testing.T, d *simDay, s, healthy *simFleet) {
 	}
 }
 
-func (r *simReport) addWait(d *simDay, s *simFleet, j, unfaulted *simJob) {
+func (r *simReport) addWait(d *simDay, s *simFleet, j, unfaulted *simJob, backlogEnd time.Time) {
 	due := j.due.Sub(s.start)
 	refusedLogin := d.stated && d.fault == "misconfigured" && d.scope == "provider" // probed only after each cooldown
 	switch {
@@ -112,7 +118,9 @@ func (r *simReport) addWait(d *simDay, s *simFleet, j, unfaulted *simJob) {
 		r.codes.add(d, j.waited().Seconds())
 	case d.scope == "message" && j.Priority <= d.campaign && (!d.sorted || d.load == "saturated" || d.slows()):
 		// Failures with no common attribute may cost a call each.
-	case due != faultStart && !d.affects(j) && unfaulted.calls > 0 && unfaulted.waited() < 5*time.Second: // throughput covers the backlog
+	case due == faultStart, due >= faultEnd, d.affects(j), unfaulted.calls == 0, j.Priority <= d.campaign && j.due.Before(backlogEnd):
+		// The throughput figures cover the campaign, and the jobs behind its healthy part.
+	default:
 		r.delays.add(d, (j.waited() - unfaulted.waited()).Seconds())
 	}
 }
@@ -128,7 +136,9 @@ func (r *simReport) addThroughput(d *simDay, s, healthy *simFleet) {
 	switch {
 	case !d.slows():
 		r.refusedLoss.add(d, loss)
-	case d.concurrency > len(d.channels): // a single slot cannot be shared
+	case d.concurrency <= len(d.channels): // a single slot cannot be shared
+	case s.count(settled-simTimeout, until, func(j *simJob) bool { return d.affects(j) && j.Priority > d.campaign }) <= d.workers*d.concurrency/5:
+		// More slow calls of a higher priority than that would rightly take more than half.
 		r.slowLoss.add(d, loss)
 	}
 }

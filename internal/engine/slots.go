@@ -149,7 +149,7 @@ func (l *lane) qualifies(j *Job, gate breaker.Gate) bool {
 		destination := o.traits.Destination == j.traits.Destination
 		switch {
 		case o.Priority != high || (!tenant && (!destination || j.traits.Destination == "")):
-		case tenant && destination, gate.Slow, j.probe:
+		case tenant && destination, gate.Slow:
 			return false
 		case o.slow: // its scope is known, and j is not in it
 		case related == nil:

@@ -19,8 +19,8 @@ type Options struct {
 	DisableHeartbeat bool
 	// Cooldown is the first wait before an open circuit is probed.
 	Cooldown time.Duration
-	// MaxWait is how long a claimed job may wait for a slot before it is released.
-	MaxWait time.Duration
+	// KeepPrefetched never releases a job because calls are slow, for tests that block their provider.
+	KeepPrefetched bool
 	// RecoveryGrace is how long recovery waits after a database outage.
 	RecoveryGrace time.Duration
 	// Listener overrides the timeouts of a worker's LISTEN connection.

@@ -36,10 +36,11 @@ const (
 
 // Config configures a Breaker.
 type Config struct {
-	Cooldown    Pauses
-	Concurrency int // the channel's
-	Random      func() float64
-	Disabled    bool // restrict nothing
+	Cooldown      Pauses
+	Concurrency   int // the channel's
+	Random        func() float64
+	Disabled      bool // restrict nothing
+	IgnoreLatency bool // no call is slow
 }
 
 // Breaker holds one worker's knowledge of one channel. It is not safe for concurrent use.

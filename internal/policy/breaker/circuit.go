@@ -53,6 +53,7 @@ const (
 	// A provider's wait applies to the whole scope up to these limits. They are short where the scope is a guess.
 	maxStatedWait   = time.Hour
 	maxInferredWait = time.Minute
+	maxJobWait      = 2 * time.Second // probably meant for one job
 	// MaxHeldBackoff caps the backoff of a job in an open circuit, so that it is due soon after the circuit closes.
 	MaxHeldBackoff = 2 * time.Minute
 	// idleAfter is how long a circuit stays open when it has no jobs left to hold back.
@@ -134,7 +135,8 @@ func (b *Breaker) Failed(c *Call, f Failure) (v Verdict) {
 			b.failedAgain(s, c, &f)
 		default:
 			k.failures.add(c)
-			if (held == nil || s.Kind > held.Kind) && b.shouldOpen(s, c, &f) {
+			explained := widest != nil && b.fleet.isOpen(widest.Scope) && !b.fleet.isOpen(s.Scope)
+			if (held == nil || s.Kind > held.Kind) && !explained && b.shouldOpen(s, c, &f) {
 				widest = s
 			}
 		}
@@ -159,7 +161,7 @@ func (b *Breaker) holder(t Traits, urgent bool) (widest *state) {
 
 func (b *Breaker) shouldOpen(s *state, c *Call, f *Failure) bool {
 	e, floor := &s.circuit.failures, f.Scope
-	if floor == 0 && f.account() {
+	if floor == 0 && f.account() && (len(e.places) > 1 || !b.successes.elsewhere(c.Destination)) {
 		floor = store.ScopeTenant
 	}
 	calls, lasted := openAfter<<s.circuit.falseAlarms, c.Ended.Sub(e.since)
@@ -194,10 +196,7 @@ func (b *Breaker) open(s *state, c *Call, f *Failure) {
 	k.open, k.openedAt, k.waitEnd, k.ramp = true, c.Ended, time.Time{}, ramp{}
 	k.wide = s.Kind == store.ScopeProvider || (f.Scope == 0 || f.Scope == store.ScopeProvider) && !b.successes.latest.After(k.failures.since)
 	k.sharing = sharing{aloneUntil: k.aloneUntil, probeAt: c.Ended.Add(b.probeEvery())}
-	if k.alone(c.Ended) {
-		k.probeAt = c.Ended.Add(b.cooldown(k))
-	}
-	b.extend(k, c, f)
+	b.extend(s, c, f)
 	b.emit(Opened, s, b.cooldown(k))
 }
 
@@ -205,7 +204,7 @@ func (b *Breaker) failedAgain(s *state, c *Call, f *Failure) {
 	k := &s.circuit
 	heldUrgent := k.holds(true)
 	k.failures.add(c)
-	b.extend(k, c, f)
+	b.extend(s, c, f)
 	if k.holds(true) != heldUrgent {
 		b.version++
 	}
@@ -216,7 +215,8 @@ func (b *Breaker) failedAgain(s *state, c *Call, f *Failure) {
 }
 
 // extend applies a failure to an open circuit.
-func (b *Breaker) extend(k *circuit, c *Call, f *Failure) {
+func (b *Breaker) extend(s *state, c *Call, f *Failure) {
+	k := &s.circuit
 	var wait time.Duration
 	refusedLogin := f.Cause == Misconfigured && f.Scope == store.ScopeProvider
 	switch {
@@ -224,10 +224,10 @@ func (b *Breaker) extend(k *circuit, c *Call, f *Failure) {
 		wait = min(f.Wait, maxStatedWait)
 	case refusedLogin:
 		wait = b.cooldown(k)
-	case f.Cause == Throttled:
+	case f.Cause == Throttled && s.throttle.active():
 		wait = min(f.Wait, maxInferredWait)
 	default:
-		wait = min(f.Wait, b.cfg.Cooldown.First)
+		wait = min(f.Wait, maxJobWait)
 	}
 	k.cause, k.job, k.strict, k.dirty = f.Cause, c.Job, refusedLogin || f.statedWait(), true
 	k.waitEnd = latest(k.waitEnd, c.Ended.Add(wait))

@@ -53,7 +53,7 @@ func (e *evidence) spans(kind, floor store.ScopeKind, n, places int) bool {
 type distinct []int64
 
 func (d *distinct) add(v int64) {
-	if len(*d) < openAfter && !slices.Contains(*d, v) {
+	if len(*d) < throttledPlaces && !slices.Contains(*d, v) {
 		*d = append(*d, v)
 	}
 }

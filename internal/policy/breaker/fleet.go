@@ -13,7 +13,7 @@ import (
 //   - A worker inserts a row when it opens a circuit. Others open theirs after a single failure in that scope.
 //   - The row grants each probe to one worker.
 //   - Any success in the scope deletes the row, and the other workers then try again.
-//   - A worker that fails again is failing alone. It probes only after each cooldown, to leave the jobs to the others.
+//   - A worker that fails again is failing alone. It doubles the time between its probes, to leave the jobs to the others.
 
 const (
 	// aloneFor is how long a worker assumes that others succeed before it inserts the row again.
@@ -154,8 +154,8 @@ func (b *Breaker) Synced(c store.HoldChanges, rows []store.Hold, sent, now time.
 			b.lapse(s, now)
 		case slices.ContainsFunc(c.Probing, func(h store.Hold) bool { return h.Scope == s.Scope }):
 			k.cooldowns++
-			k.probeAt = now.Add(b.cooldown(k))
-			own = append(own, store.ProbeGrant{Scope: s.Scope, Retry: true, Round: k.cooldowns})
+			k.probeAt = now.Add(Pauses{First: b.probeEvery(), Max: b.cfg.Cooldown.Max}.After(k.cooldowns, b.cfg.Random()))
+			own = append(own, store.ProbeGrant{Scope: s.Scope, Retry: true, Round: k.cooldowns / 2})
 		}
 	}
 	return own

@@ -13,6 +13,7 @@ type Gate struct {
 	Open       bool // a circuit is open
 	Wait       bool // a lowered rate or a ramp-up allows no start now
 	Slow       bool
+	Futile     bool // most calls are refused despite an inferred rate, so it may be holding back healthy jobs
 	narrowest  store.ScopeKind
 }
 
@@ -37,6 +38,7 @@ func (b *Breaker) Gate(t Traits, urgent bool, now time.Time) (g Gate) {
 			g.narrowest = cmp.Or(g.narrowest, s.Kind)
 		}
 		g.Open = g.Open || open
+		g.Futile = g.Futile || (s.Kind > store.ScopeRecipient && s.throttle.futile())
 		g.Wait = g.Wait || !s.throttle.ready(urgent, now) || !s.circuit.ramp.ready(urgent, now)
 	}
 	if g.narrowest == 0 || (g.Slow && slowest < g.narrowest) {

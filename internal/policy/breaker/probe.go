@@ -62,7 +62,7 @@ func (b *Breaker) rank(c store.Candidate, g store.ProbeGrant, now time.Time) (r 
 	if c.Recipient != "" {
 		t = TraitsOf(c.Tenant, c.Recipient)
 	}
-	r = ranked{Candidate: c, newCode: c.Priority == high && !c.Tried && g.At.Sub(c.At) < newFor}
+	r = ranked{Candidate: c, newCode: c.Priority == high && !c.Tried && g.At.Sub(c.At).Abs() < newFor}
 	for s := range b.known(t) {
 		k := &s.circuit
 		if k.open && now.Before(k.waitEnd) {

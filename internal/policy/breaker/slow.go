@@ -1,6 +1,7 @@
 package breaker
 
 import (
+	"math"
 	"slices"
 	"time"
 )
@@ -41,6 +42,9 @@ func (s *slowness) expire(now time.Time) {
 
 // SlowAfter returns the duration from which a call is slow.
 func (b *Breaker) SlowAfter() time.Duration {
+	if b.cfg.IgnoreLatency {
+		return math.MaxInt64
+	}
 	return slowFactor * min(max(b.latency.usual, minUsualLatency), maxUsualLatency)
 }
 

@@ -1,6 +1,7 @@
 package breaker
 
 import (
+	"slices"
 	"strconv"
 	"time"
 
@@ -22,8 +23,16 @@ type success struct {
 
 type tenantHealth struct {
 	succeeded    time.Time
-	newlyRefused bool // since then, a job has had its first account error
+	newlyRefused int // jobs that have had their first account error since then
+	// blames is how many more attempts may be blamed on their jobs, so that one stray success cannot fail a whole backlog.
+	blames int
 }
+
+// A success allows the blamed attempts of two more jobs, and of ten at least.
+const (
+	blamesPerSuccess = 12
+	minBlames        = 60
+)
 
 func (s *successes) add(c *Call) {
 	s.latest = latest(s.latest, c.Started)
@@ -37,7 +46,7 @@ func (s *successes) add(c *Call) {
 		t = new(tenantHealth)
 		s.tenants[c.Tenant] = t
 	}
-	*t = tenantHealth{succeeded: latest(t.succeeded, c.Started)}
+	*t = tenantHealth{succeeded: latest(t.succeeded, c.Started), blames: min(max(t.blames+blamesPerSuccess, minBlames), unlimited)}
 }
 
 // blame reports whether an account error is the job's fault: its tenant has succeeded since the job was first refused,
@@ -47,8 +56,23 @@ func (s *successes) blame(c *Call, f *Failure) bool {
 	if t == nil {
 		return false
 	}
-	t.newlyRefused = t.newlyRefused || f.RefusedAt.IsZero()
-	return f.Scope != store.ScopeProvider && !t.newlyRefused && t.succeeded.After(f.RefusedAt)
+	if f.RefusedAt.IsZero() {
+		if t.newlyRefused++; t.newlyRefused >= 2*openAfter {
+			t.blames = 0
+		}
+	}
+	// One recipient's first refusal says nothing about the account.
+	brokenAgain := t.newlyRefused > 0 && f.Scope != ScopeMessage && f.Scope != store.ScopeRecipient
+	if f.RefusedAt.IsZero() || f.Scope == store.ScopeProvider || brokenAgain || t.blames == 0 || !t.succeeded.After(f.RefusedAt) {
+		return false
+	}
+	t.blames--
+	return true
+}
+
+// elsewhere reports whether a recent success went to another destination.
+func (s *successes) elsewhere(destination string) bool {
+	return slices.ContainsFunc(s.recent[:min(s.count, len(s.recent))], func(r success) bool { return r.Destination != destination })
 }
 
 // perSecond estimates how many calls in scope succeeded during the last second.

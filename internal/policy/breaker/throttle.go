@@ -9,7 +9,7 @@ import (
 
 const (
 	// throttledPlaces is how many destinations must be throttled before their tenant is. Fewer get a rate each.
-	throttledPlaces = 8
+	throttledPlaces = 32
 	// refusalWindow is how long refusals count as evidence.
 	refusalWindow = 10 * time.Second
 	// lateStart is how late a start may be without delaying the following ones, so that timers do not lower the rate.
@@ -23,6 +23,8 @@ type throttle struct {
 	learner
 	refusals    evidence
 	consecutive int
+	// balance is recent refusals less successes. If it stays high, an inferred rate does not explain the refusals.
+	balance     int
 	next        time.Time
 	skippedAt   time.Time
 	job         uuid.UUID // the last one refused
@@ -31,6 +33,8 @@ type throttle struct {
 }
 
 func (t *throttle) active() bool { return t.learned > 0 }
+
+func (t *throttle) futile() bool { return t.active() && t.balance >= spread }
 
 func (t *throttle) gap() time.Duration { return time.Duration(float64(time.Second) / t.learned) }
 
@@ -72,6 +76,7 @@ func (t *throttle) refund() {
 
 func (t *throttle) succeeded(now time.Time) {
 	if t.consecutive = 0; t.active() {
+		t.balance = max(t.balance-1, 0)
 		t.accepted(now)
 	}
 }
@@ -106,6 +111,9 @@ func (b *Breaker) throttled(suspects []*state, c *Call, f *Failure) {
 	}
 	t := &charged.throttle
 	t.job, t.refusedAt = c.Job, c.Ended
+	if f.Scope == 0 {
+		t.balance = min(t.balance+1, openAfter)
+	}
 	if t.active() {
 		t.refused(c.Ended)
 	} else if t.begin(b.successes.perSecond(charged.Scope, c.Ended), c.Ended) && !b.restrict(charged) {

@@ -43,7 +43,7 @@ func TestRecoveredHighPriorityGoesBeforeFreshLow(t *testing.T) {
 	require.NoError(t, err)
 	c, answers := held()
 	cfg := b.config(c)
-	cfg.Concurrency, cfg.BatchSize = 5, 5
+	cfg.Concurrency, cfg.BatchSize, cfg.DisableHighPrioritySlot = 5, 5, true
 	b.start(cfg)
 	var first []uuid.UUID
 	for range 5 {

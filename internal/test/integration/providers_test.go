@@ -25,6 +25,7 @@ func provider(deliver func(d notifyq.Delivery) error) notifyq.ProviderFunc {
 type courier struct {
 	answer  func(ctx context.Context, d notifyq.Delivery) error
 	started chan notifyq.Delivery
+	blocks  bool // until the test responds
 
 	mu    sync.Mutex
 	calls []notifyq.Delivery
@@ -47,20 +48,24 @@ func failing(err error) *courier {
 // held answers with what is sent into the channel, or with the end of its context.
 func held() (c *courier, answers chan error) {
 	answers = make(chan error)
-	return newCourier(func(ctx context.Context, _ notifyq.Delivery) error {
+	c = newCourier(func(ctx context.Context, _ notifyq.Delivery) error {
 		select {
 		case err := <-answers:
 			return err
 		case <-ctx.Done():
 			return ctx.Err()
 		}
-	}), answers
+	})
+	c.blocks = true
+	return c, answers
 }
 
 // deaf ignores its context and returns only when it gets an answer. The test must give as many as there were calls.
 func deaf() (c *courier, answers chan error) {
 	answers = make(chan error)
-	return newCourier(func(context.Context, notifyq.Delivery) error { return <-answers }), answers
+	c = newCourier(func(context.Context, notifyq.Delivery) error { return <-answers })
+	c.blocks = true
+	return c, answers
 }
 
 // Deliver implements Provider.

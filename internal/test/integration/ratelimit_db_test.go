@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/engine/testmode"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -455,7 +456,9 @@ func hotRecipient(t *testing.T, hot, others int, limit notifyq.RateLimit, more i
 		rest[i].Recipient = fmt.Sprintf("u%d@example.test", i)
 	}
 	r.scheduleAll(rest)
-	stop := r.work(2, notifyq.WorkerConfig{}, limit)
+	var cfg notifyq.WorkerConfig
+	testmode.Set(&cfg, testmode.Options{KeepPrefetched: true}) // count only the claims that the limit causes
+	stop := r.work(2, cfg, limit)
 	of := func(starts []limitStart, hot bool) []limitStart {
 		return slices.DeleteFunc(starts, func(s limitStart) bool { return (s.recipient == "hot@example.test") != hot })
 	}

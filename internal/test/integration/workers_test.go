@@ -8,11 +8,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/engine/testmode"
 )
 
 // config is a worker of channel EMAIL whose lease never runs out in a test, unless the test says so.
 func (b *bundle) config(p notifyq.Provider) notifyq.WorkerConfig {
-	return notifyq.WorkerConfig{
+	cfg := notifyq.WorkerConfig{
 		Schema: b.Schema, Client: b.client, Logger: b.logs.logger(),
 		Providers:        map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelEmail: {Provider: p}},
 		PollInterval:     50 * time.Millisecond, // with a dozen of them at once it is most of what the tests cost
@@ -21,6 +22,10 @@ func (b *bundle) config(p notifyq.Provider) notifyq.WorkerConfig {
 		ShutdownTimeout:  patience,
 		Retry:            notifyq.RetryPolicy{BaseDelay: time.Millisecond, MaxDelay: 2 * time.Millisecond},
 	}
+	if c, ok := p.(*courier); ok && c.blocks { // or what the worker holds would depend on how fast the test runs
+		testmode.Set(&cfg, testmode.Options{KeepPrefetched: true})
+	}
+	return cfg
 }
 
 // runningWorker is a Run in progress.
