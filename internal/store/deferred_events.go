@@ -13,10 +13,8 @@ type EventBacklog struct {
 	Untried  bool // at least one has never failed
 }
 
-// eventWaits is spelled as in the predicate of outbox_events_deferred, and matches no other index.
-const eventWaits = `num_nonnulls(e.claim_token, e.published_at, e.parked_at) = 0`
-
-// A skip scan, which reads one index entry per endpoint.
+// A skip scan, which reads one index entry per endpoint. The num_nonnulls condition matches the predicate of
+// outbox_events_deferred and of no other index.
 var eventBacklogsSQL = register(`
 with recursive backlog(endpoint, untried) as (
     select ''::text collate "C", false
@@ -25,7 +23,7 @@ with recursive backlog(endpoint, untried) as (
       from backlog b
      cross join lateral (
          select e.deferred_for, e.failure_count from @outbox_events e
-          where e.deferred_for > b.endpoint and ` + eventWaits + `
+          where e.deferred_for > b.endpoint and num_nonnulls(e.claim_token, e.published_at, e.parked_at) = 0
           order by e.deferred_for, e.failure_count limit 1) e
 )
 select endpoint, untried from backlog where endpoint <> ''`)
@@ -44,7 +42,7 @@ func (s *Store) EventBacklogs(ctx context.Context, pool *pgxpool.Pool) (backlogs
 const resumeEventsTemplate = `
 with chosen as materialized (
     select e.id from @outbox_events e
-     where e.deferred_for = $1 and ` + eventWaits + `
+     where e.deferred_for = $1 and num_nonnulls(e.claim_token, e.published_at, e.parked_at) = 0
      order by {order} limit $2
        for update skip locked
 )
