@@ -7,8 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/google/uuid"
-
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -81,6 +79,9 @@ func outcome(job *Job, at *store.Situation) Cause {
 	switch job.Reason {
 	case ReasonAmbiguous:
 		c.Text = "The job was dead-lettered" + when + " to avoid a duplicate, because the provider may already have accepted it."
+		if at.LastUnknown {
+			c.Text = "The job was dead-lettered" + when + " because its calls got no response until it reached MaxUnansweredCalls or its retries ended. Each of those calls may have delivered it."
+		}
 		c.Do = "Search the provider's logs for the job ID. If the job was not accepted, redrive it."
 	case ReasonLeaseExpired:
 		c.Text = "The job was dead-lettered" + when + " because its lease expired before a worker recorded a result."
@@ -165,12 +166,12 @@ func pendingCauses(job *Job, at *store.Situation) (causes []Cause) {
 		Code: CauseChannelPaused, Text: fmt.Sprintf("The %s channel was paused at %s.", job.Channel, clock(at.PausedAt)),
 		Do: "Resume the channel when the pause is no longer needed.", By: at.PausedBy.Actor, Reason: at.PausedBy.Reason,
 	})
-	serving, open := channelWorkers(job.Channel, at.Workers)
+	serving, _ := channelWorkers(job.Channel, at.Workers)
 	add(serving == 0, Cause{
 		Code: CauseNoWorker, Text: fmt.Sprintf("No running worker is registered for the %s channel.", job.Channel),
 		Do: "Check the channel name, or start a worker with a provider for this channel.",
 	})
-	add(!at.DoubtedAt.IsZero() || (serving > 0 && len(open) == serving), circuitCause(job, at, open))
+	causes = append(causes, holdCauses(job, at)...)
 	if expired {
 		return causes // its position in the queue no longer matters
 	}
@@ -182,7 +183,7 @@ func pendingCauses(job *Job, at *store.Situation) (causes []Cause) {
 		others.Do = "" // more workers would not help
 	}
 	add(at.Ahead > 0, others)
-	add(len(causes) == 0, Cause{Code: CauseNext, Text: "The job is due and first in its channel's queue. The next worker with free capacity will claim it.", Do: "If it stays pending, the channel's workers are busy or stuck. Check their logs or start another worker."})
+	add(len(causes) == 0, Cause{Code: CauseNext, Text: "The job is due and first among its tenant's jobs. A worker with free capacity will claim it on the tenant's next turn.", Do: "If it stays pending, the channel's workers are busy or stuck. Check their logs or start another worker."})
 	return causes
 }
 
@@ -203,32 +204,6 @@ func channelWorkers(channel Channel, workers []store.KnownWorker) (serving int, 
 	return serving, open
 }
 
-func circuitCause(job *Job, at *store.Situation, open []store.LeftAlone) Cause {
-	c := Cause{
-		Code: CauseProviderLeftAlone, Until: utc(at.ProbeAt), Text: fmt.Sprintf("The %s provider is failing. Its circuit is open, so only probes are sent.", job.Channel),
-	}
-	for _, l := range open {
-		if c.JobID == uuid.Nil {
-			c.JobID = l.Job
-		}
-		if at.ProbeAt.IsZero() && (c.Until.IsZero() || l.Until.Before(c.Until)) {
-			c.Until = utc(l.Until)
-		}
-	}
-	if c.Until.After(at.Now) {
-		c.Text += " The next probe is at " + clock(c.Until) + "."
-	}
-	switch c.JobID {
-	case uuid.Nil:
-		c.Do = "Check the provider's status page."
-	case job.ID:
-		c.Do = "Check the job's last error and the provider's status page."
-	default:
-		c.Do = "Check the referenced job's last error and the provider's status page."
-	}
-	return c
-}
-
 // beforeExpiry amends c if the job expires before c.Until.
 func beforeExpiry(job *Job, c Cause) Cause {
 	if job.ExpiresAt.IsZero() || job.ExpiresAt.After(c.Until) {
@@ -245,6 +220,8 @@ func notDueCause(job *Job, at *store.Situation) Cause {
 	switch {
 	case !at.TurnAt.IsZero():
 		return Cause{Code: CauseRateLimited, Until: utc(next), Text: "The recipient has reached the rate limit. The job is deferred until " + clock(next) + "."}
+	case at.Unanswered > 0 && at.LastUnknown:
+		return unansweredCause(job, at)
 	case job.AttemptCount > 0:
 		tried := count(job.AttemptCount, "attempt")
 		if job.MaxAttempts < MaxAttemptsLimit {
@@ -260,13 +237,22 @@ func notDueCause(job *Job, at *store.Situation) Cause {
 	}
 }
 
+// unansweredCause explains the long wait that bounds duplicates.
+func unansweredCause(job *Job, at *store.Situation) Cause {
+	text := count(at.Unanswered, "call") + " got no response and may have delivered the job, so its remaining attempts are spread out to limit duplicates. The next attempt is at " + clock(job.NextAttemptAt)
+	if at.Resumable {
+		text += ", or sooner if another job's success shows that the fault is over"
+	}
+	return Cause{Code: CauseRetry, Until: job.NextAttemptAt, Text: text + ".", Do: "See its last error."}
+}
+
 func behind(n int) Cause {
 	number := count(n, "other")
 	if n > store.AheadCap {
 		number = fmt.Sprintf("more than %d others", store.AheadCap)
 	}
 	return Cause{
-		Code: CauseBehind, Text: "The job is due and queued behind " + number + " in its channel.",
+		Code: CauseBehind, Text: "The job is due and queued behind " + number + " in its channel, counting higher priorities and its tenant's earlier jobs. Tenants take turns, and held jobs are skipped.",
 		Do: "If this takes too long, add workers or increase their concurrency.",
 	}
 }

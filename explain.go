@@ -2,10 +2,12 @@ package notifyq
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/google/uuid"
 
+	"github.com/notifyq/notifyq/internal/policy/breaker"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -27,8 +29,8 @@ type Cause struct {
 	// By names the operator, worker or webhook endpoint involved. Reason is the operator's reason or the event's last
 	// error. Both are empty for a client returned by [Client.ForTenant].
 	By, Reason string
-	// JobID identifies a job, possibly a different one, whose LastError shows why the circuit is open. It is uuid.Nil if
-	// there is none.
+	// JobID identifies a job, possibly a different one, whose error led to the open circuit or lowered rate. It is
+	// uuid.Nil if there is none.
 	JobID uuid.UUID
 }
 
@@ -42,12 +44,14 @@ const (
 	CauseExpired           CauseCode = "expired"             // the job expired before it was sent
 	CauseChannelPaused     CauseCode = "channel_paused"      // an operator paused the channel
 	CauseNoWorker          CauseCode = "no_known_worker"     // no running worker is registered for the channel
-	CauseProviderLeftAlone CauseCode = "provider_left_alone" // the channel's circuit is open
+	CauseProviderLeftAlone CauseCode = "provider_left_alone" // the job's circuit is open, and the channel as a whole is failing
+	CauseCircuitOpen       CauseCode = "circuit_open"        // the circuit of the job's recipient, destination or tenant is open
+	CauseThrottled         CauseCode = "throttled"           // the rate is lowered because the provider is throttling
 	CauseRateLimited       CauseCode = "rate_limited"        // the recipient has reached the rate limit
 	CauseRetry             CauseCode = "retry"               // an attempt failed and the retry is not due yet
 	CauseNotDue            CauseCode = "not_due"             // the job is scheduled for later
 	CauseBehind            CauseCode = "behind_others"       // other due jobs will be claimed first
-	CauseNext              CauseCode = "next"                // the job is first in its channel's queue
+	CauseNext              CauseCode = "next"                // the job is first among its tenant's jobs
 )
 
 // Causes for finished jobs and their unpublished events.
@@ -77,6 +81,12 @@ func (c *Client) Explain(ctx context.Context, id uuid.UUID) (Explanation, error)
 		return Explanation{}, ErrNotFound
 	}
 	job := jobFromRow(&at.Job)
+	if job.Status == StatusPending {
+		scopes := slices.Collect(breaker.TraitsOf(job.Tenant, job.Recipient).Scopes)
+		if at.Holds, err = c.store.HoldsOn(ctx, c.pool, string(job.Channel), scopes); err != nil {
+			return Explanation{}, databaseError("explain", err)
+		}
+	}
 	causes := explain(&job, &at)
 	if c.tenant != nil {
 		job.LockedBy = ""
@@ -109,7 +119,7 @@ type KnownWorker struct {
 	Alive    bool
 	GoneAt   time.Time // when the worker was marked offline; zero if it is alive or not yet marked
 	Draining bool
-	// LeftAlone lists the worker's open circuits.
+	// LeftAlone lists the channels on which the worker has an open circuit and no other call succeeds.
 	LeftAlone []LeftAlone
 }
 
@@ -159,8 +169,8 @@ type ChannelState struct {
 	PausedAt  time.Time
 	PausedBy  string
 	PausedFor string
-	// DoubtedAt is when the circuit that all workers share was opened, and ProbeAt is the time of the next probe. Both are
-	// zero while the circuit is closed.
+	// DoubtedAt is when a circuit opened, if no call on the channel has succeeded since, and ProbeAt is the time of the
+	// next probe. Otherwise both are zero. [Client.Holds] lists all open circuits.
 	DoubtedAt, ProbeAt time.Time
 	// Workers is the number of running workers registered for the channel, excluding draining workers.
 	Workers int

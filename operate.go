@@ -9,6 +9,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
+	"github.com/notifyq/notifyq/internal/policy/breaker"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -258,7 +259,8 @@ const eraseBatch = 500
 
 // EraseRecipient removes a recipient's personal data (PII), for example to fulfil a GDPR erasure request. It cancels
 // pending jobs and clears the recipient, payload, error texts and provider ID of finished jobs. Erased jobs cannot be
-// redriven. Statuses, idempotency keys and events are kept; events do not contain the recipient.
+// redriven. Statuses, idempotency keys and events are kept; events do not contain the recipient. Any [Hold] on the
+// recipient is removed.
 //
 // Jobs on all channels are matched by RecipientKey. The work runs in small transactions, and the call is safe to repeat
 // after an error. A zero result means that no jobs matched.
@@ -277,6 +279,9 @@ func (c *Client) EraseRecipient(ctx context.Context, recipient string) (Erased, 
 	}
 	if err == nil {
 		err = c.inTx(ctx, func(q store.Querier) (err error) {
+			if err = c.store.EraseHolds(ctx, q, breaker.TraitsOf("", recipient).Recipient, c.tenant); err != nil {
+				return err
+			}
 			total.InFlight, err = c.store.EraseEnd(ctx, q, all, c.tenant, total.Erased)
 			return err
 		})

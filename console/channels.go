@@ -7,18 +7,33 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
+// maxHolds limits the holds that the page lists.
+const maxHolds = 50
+
 type channelsPage struct {
 	*overview
 	OpenCircuits map[notifyq.Channel]bool
+	ShownHolds   []shownHold
+	MoreHolds    int
 }
 
-// channels serves the list of channels and workers.
+type shownHold struct {
+	*notifyq.Hold
+	Text string
+}
+
+// channels serves the list of channels, holds and workers.
 func (s *site) channels(req *request) error {
 	o, err := s.overviews.latest(req.ctx())
 	if err != nil {
 		return err
 	}
-	req.render(http.StatusOK, "channels", "Channels and workers", channelsPage{o, o.openCircuits()})
+	page := channelsPage{overview: o, OpenCircuits: o.openCircuits(), MoreHolds: max(len(o.Holds.Value)-maxHolds, 0)}
+	for i := range min(len(o.Holds.Value), maxHolds) {
+		h := &o.Holds.Value[i]
+		page.ShownHolds = append(page.ShownHolds, shownHold{h, holdText(h, 0)})
+	}
+	req.render(http.StatusOK, "channels", "Channels and workers", page)
 	return nil
 }
 

@@ -53,3 +53,23 @@ func TestOverviewStaysShortWithManyChannels(t *testing.T) {
 	require.Contains(t, page, "977 channels with fewer deliveries not shown.")
 	require.Contains(t, page, "more problems not shown.")
 }
+
+func TestHoldsAreShownOnlyToOperators(t *testing.T) {
+	t.Parallel()
+	const text = "The circuit is open for EMAIL jobs of tenant &#34;&lt;acme&gt;&#34; because of an account or configuration error."
+	b := open(t, console.Options{})
+	job := b.scheduleEmail("k", "ann@example.com")
+	b.db.HoldTenant(t, "<acme>", job.ID)
+	require.Contains(t, b.get(""), text)
+	require.Contains(t, b.get("channels"), text)
+	require.Contains(t, b.get("channels"), "jobs/"+job.ID.String())
+
+	tenant := "shop"
+	b = open(t, console.Options{Viewer: func(*http.Request) (console.Viewer, error) {
+		return console.Viewer{Name: "bob", Tenant: &tenant}, nil
+	}})
+	b.db.HoldTenant(t, "acme", job.ID)
+	require.NotContains(t, b.get(""), "acme")
+	_, page := b.send(http.MethodGet, "channels", nil)
+	require.NotContains(t, page, "acme")
+}

@@ -126,7 +126,7 @@ func (req *request) linked(c *notifyq.Cause, id uuid.UUID) shownCause {
 		shown.Link, shown.To = "channels", "Channels and workers"
 	case notifyq.CauseEventParked, notifyq.CauseReceiverDisabled:
 		shown.Link, shown.To = "receivers", "Webhook endpoints"
-	case notifyq.CauseProviderLeftAlone:
+	case notifyq.CauseProviderLeftAlone, notifyq.CauseCircuitOpen, notifyq.CauseThrottled:
 		if c.JobID != uuid.Nil && c.JobID != id {
 			shown.Link, shown.To = "jobs/"+c.JobID.String(), "View the error"
 		}

@@ -16,6 +16,7 @@ const overviewAge = 5 * time.Second
 type overview struct {
 	At        time.Time
 	Channels  part[[]notifyq.ChannelState]
+	Holds     part[[]notifyq.Hold]
 	Workers   part[[]notifyq.KnownWorker]
 	Failures  part[notifyq.Failures]
 	Endpoints part[[]notifyq.EndpointStatus]
@@ -58,6 +59,7 @@ func (o *overviews) latest(ctx context.Context) (*overview, error) {
 func loadOverview(ctx context.Context, client *notifyq.Client, log *slog.Logger) (*overview, error) {
 	made, g := &overview{At: time.Now()}, newLoader(log)
 	load(ctx, g, &made.Channels, client.ChannelStates)
+	load(ctx, g, &made.Holds, client.Holds)
 	load(ctx, g, &made.Workers, client.Workers)
 	load(ctx, g, &made.Endpoints, client.Endpoints)
 	load(ctx, g, &made.Outcomes, func(ctx context.Context) ([]notifyq.Outcomes, error) {

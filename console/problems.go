@@ -29,6 +29,9 @@ func (o *overview) snapshot(now time.Time) *diagnosis.Snapshot {
 			Workers: c.Workers, Due: c.Due, Lag: c.Lag,
 		})
 	}
+	for i := range o.Holds.Value {
+		s.Holds = append(s.Holds, holdSnapshot(&o.Holds.Value[i]))
+	}
 	for i := range o.Workers.Value {
 		s.Workers = append(s.Workers, workerSnapshot(&o.Workers.Value[i]))
 	}
@@ -39,6 +42,13 @@ func (o *overview) snapshot(now time.Time) *diagnosis.Snapshot {
 		s.Endpoints = append(s.Endpoints, diagnosis.Endpoint{Disabled: !e.DisabledAt.IsZero(), Failures: int(e.Failures)})
 	}
 	return s
+}
+
+func holdSnapshot(h *notifyq.Hold) diagnosis.Hold {
+	return diagnosis.Hold{
+		Channel: string(h.Channel), Scope: string(h.Scope), Tenant: h.Tenant, AllTenants: h.AllTenants, Destination: h.Destination,
+		CircuitOpen: h.CircuitOpen, Cause: h.Cause,
+	}
 }
 
 func workerSnapshot(known *notifyq.KnownWorker) diagnosis.Worker {
@@ -102,6 +112,8 @@ func (o *overview) describe(found diagnosis.Problem, now time.Time) problem {
 	case diagnosis.ChannelLagging:
 		c := &o.Channels.Value[found.Index]
 		p.Text, p.Do = string(c.Channel)+" is lagging."+backlog(c), "Check for busy workers or a slow provider."
+	case diagnosis.ScopeHeld:
+		p.Text, p.Link, p.To = holdText(&o.Holds.Value[found.Index], found.Others), "channels#holds", "View holds"
 	case diagnosis.RecentFailures:
 		p.Text, p.Link, p.To = failuresText(&o.Failures.Value.Kinds[found.Index], now), "failures", "View failures"
 	case diagnosis.EndpointDisabled:
@@ -124,6 +136,14 @@ func circuitText(c *notifyq.ChannelState, now time.Time) string {
 		failing = "has been failing for " + span(now.Sub(c.DoubtedAt))
 	}
 	return "The " + string(c.Channel) + " provider " + failing + ". Its circuit is open, so only probes are sent." + backlog(c)
+}
+
+func holdText(h *notifyq.Hold, others int) string {
+	text := holdSnapshot(h).Summary() + "."
+	if others > 0 {
+		text += " The same applies to " + count(others, "other "+string(h.Scope)) + "."
+	}
+	return text
 }
 
 func failuresText(kind *notifyq.FailureKind, now time.Time) string {

@@ -72,6 +72,13 @@ with mine as materialized (
 )
 select count(*) from erased`)
 
+// A hold has the hash of one spelling of the recipient, so it is found through its job. The hash finds a hold whose job is
+// in flight or was already deleted.
+var (
+	eraseHoldsOfJobsSQL = register(`delete from @holds h where h.kind = $1 and h.job_id = any($2::uuid[])`)
+	eraseHoldsSQL       = register(`delete from @holds h where h.recipient = $1 and ($2::text is null or h.tenant = $2)`)
+)
+
 // Jobs that ended after the last batch count too: they are not erased. The order is there to name the index.
 const eraseHeldSQL = `
 select count(*)
@@ -119,8 +126,17 @@ func (s *Store) EraseFinished(ctx context.Context, q Querier, e *Erasure, after 
 	if err != nil || len(ids) == 0 {
 		return 0, last, err
 	}
+	if _, err = q.Exec(ctx, s.sql(eraseHoldsOfJobsSQL), int16(ScopeRecipient), ids); err != nil {
+		return 0, last, err
+	}
 	err = q.QueryRow(ctx, s.sql(eraseFinishedSQL), ids).Scan(&n)
 	return n, ids[len(ids)-1].Bytes, err
+}
+
+// EraseHolds deletes the holds on the recipient with the given hash.
+func (s *Store) EraseHolds(ctx context.Context, q Querier, recipient int64, tenant *string) error {
+	_, err := q.Exec(ctx, s.sql(eraseHoldsSQL), recipient, tenant)
+	return err
 }
 
 // EraseEnd counts the recipient's jobs that are not erased, which are those in a worker's hands, cancels the redrives that name the

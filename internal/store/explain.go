@@ -9,18 +9,26 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 )
 
-// Situation is a job and what surrounds it. What does not apply is zero.
+// Situation is a job and the state that explains it. Fields that do not apply are zero.
 type Situation struct {
-	Job     Job
-	Now     time.Time // by the database's clock
-	Workers []KnownWorker
+	Job       Job
+	Now       time.Time // by the database's clock
+	Workers   []KnownWorker
+	ForTenant bool // the reader may not learn about other tenants
 
 	LockedAt           time.Time // when it was claimed
 	PausedAt           time.Time // the channel
 	PausedBy           By
-	DoubtedAt, ProbeAt time.Time // since when all workers leave the provider alone, and when one tries it
+	DoubtedAt, ProbeAt time.Time // when a wide circuit opened, and its next probe
 	TurnAt             time.Time // that the recipient's limits have booked
-	Ahead              int       // due jobs that are claimed first, up to AheadCap+1
+	Ahead              int       // due jobs of a higher priority or earlier in the same flow, up to AheadCap+1
+
+	ScopedCircuits bool      // the holds table has a circuit for the channel, possibly an expired one
+	Holds          []HoldRow // on the job's scopes; the caller reads them with HoldsOn
+
+	Unanswered  int  // calls without a response; 0 unless they have caused a long wait
+	Resumable   bool // a success can end the current wait
+	LastUnknown bool // the last attempt timed out or was ambiguous, and OnAmbiguous allows retries
 
 	Asked   By // what somebody asked for last
 	AskedAt time.Time
@@ -36,28 +44,39 @@ type JobEvent struct {
 	Reason, Endpoint, LastError          string // why it is parked, and for whom
 }
 
-// AheadCap is how many jobs are counted that stand before another one.
+// AheadCap bounds the count of jobs ahead.
 const AheadCap = 10_000
 
-// {seen} is which of them the asker may know of. Others are read as well, so that the count ends.
+// Flows take turns within a priority, so only the job's own flow is ahead of it there. {higher} selects the jobs of higher
+// priorities that the reader may know about.
 const situationTemplate = `
 with job as materialized (
-    select q.id, q.tenant, q.channel, q.priority, q.status, q.next_attempt_at, q.locked_at from @notification_queue q where q.id = $1
+    select q.id, q.tenant, q.channel, q.priority, q.status, q.next_attempt_at, q.locked_at, q.subqueue, q.unanswered, q.resume_on
+      from @notification_queue q where q.id = $1
 )
 select statement_timestamp(), j.locked_at, c.paused_at, coalesce(p.actor, ''), coalesce(p.reason, ''), c.doubted_at, c.probe_at,
        r.reserved_at,
-       (select count(*) {seen}
-          from (select x.tenant
-                  from (values ({high}::smallint), ({normal}::smallint), ({low}::smallint)) as first(priority)
+       (select count(*)
+          from ((select 1 from @notification_queue x
+                  where x.locked_at is null and x.channel = j.channel and x.priority = j.priority and x.tenant = j.tenant
+                    and x.subqueue = j.subqueue and (x.next_attempt_at, x.id) < (j.next_attempt_at, j.id)
+                    and x.next_attempt_at <= j.next_attempt_at
+                  order by x.next_attempt_at, x.id
+                  limit $2)
+                union all
+                select 1
+                  from (values ({high}::smallint), ({normal}::smallint)) as higher(priority)
                  cross join lateral (
-                     select x.tenant from @notification_queue x
-                      where x.status = {pending} and x.channel = j.channel and x.priority = first.priority
-                        and (x.next_attempt_at, x.id) < (case when first.priority > j.priority then statement_timestamp() else j.next_attempt_at end,
-                                                         case when first.priority > j.priority then 'ffffffff-ffff-ffff-ffff-ffffffffffff' else j.id end)
+                     select from @notification_queue x
+                      where {higher} and x.channel = j.channel and x.priority = higher.priority
+                        and x.next_attempt_at <= statement_timestamp()
                       order by x.next_attempt_at, x.id
                       limit $2) x
-                 where first.priority >= j.priority and j.status = {pending} and j.next_attempt_at <= statement_timestamp()
-                 limit $2) x)
+                 where higher.priority > j.priority
+                 limit $2) x
+         where j.status = {pending} and j.next_attempt_at <= statement_timestamp()),
+       exists (select from @holds h where h.channel = j.channel and h.open offset 0),
+       coalesce(case when j.resume_on is not null then j.unanswered end, 0), coalesce(j.resume_on <> '', false)
   from (select) one
   left join job j on true
   left join @channel_states c on c.channel = any(array[j.channel])
@@ -66,9 +85,13 @@ select statement_timestamp(), j.locked_at, c.paused_at, coalesce(p.actor, ''), c
                       where o.channel = j.channel and o.what = 'pause' order by o.at desc limit 1) p on c.paused_at is not null`
 
 var (
-	situationSQL          = register(situationTemplate, "{seen}", "")
-	situationForTenantSQL = register(situationTemplate, "{seen}", "filter (where x.tenant = $3)")
+	situationSQL          = register(situationTemplate, "{higher}", "x.status = {pending}")
+	situationForTenantSQL = register(situationTemplate, "{higher}", "x.locked_at is null and x.tenant = j.tenant and x.subqueue = ''")
 )
+
+var lastUnknownSQL = register(`
+select a.class in ('timeout', 'ambiguous') and exists (select from @notifications n where n.id = $1 and n.on_ambiguous <> {park})
+  from @notification_attempts a where a.id = $1 order by a.redrive_count desc, a.number desc limit 1`)
 
 var lastAskedSQL = register(`
 select o.what, o.at, o.actor, o.reason from @operations o where o.job_id = $1 and o.what <> 'reveal' order by o.at desc, o.id desc limit 1`)
@@ -80,12 +103,12 @@ select e.published_at, e.parked_at, e.next_attempt_at, e.failure_count, coalesce
   join @outbox_events e on e.id = any(array[@event_id(o.id, o.status, o.redrive_count)])
  where o.id = $1 and o.status <> {cancelled}`)
 
-// Situation reads all that may hold a job back or have ended it; ok is false if there is no such job. What is told of others is told of the
-// tenant's only, if there is one.
+// Situation reads a job and the state that explains it. ok is false if the job does not exist or belongs to another
+// tenant. If tenant is set, only that tenant's jobs count as ahead.
 func (s *Store) Situation(ctx context.Context, pool *pgxpool.Pool, id uuid.UUID, tenant *string) (at Situation, ok bool, err error) {
 	sql, args := s.sql(situationSQL), []any{pgUUID(id), AheadCap + 1}
 	if tenant != nil {
-		sql, args = s.sql(situationForTenantSQL), append(args, *tenant)
+		sql, at.ForTenant = s.sql(situationForTenantSQL), true
 	}
 	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(jobsSQL), []any{uuids([]uuid.UUID{id}), tenant}, func(row pgx.CollectableRow) error {
@@ -94,8 +117,10 @@ func (s *Store) Situation(ctx context.Context, pool *pgxpool.Pool, id uuid.UUID,
 		})
 		each(b, sql, args, func(row pgx.CollectableRow) error {
 			return row.Scan(&at.Now, moment{&at.LockedAt}, moment{&at.PausedAt}, &at.PausedBy.Actor, &at.PausedBy.Reason,
-				moment{&at.DoubtedAt}, moment{&at.ProbeAt}, moment{&at.TurnAt}, &at.Ahead)
+				moment{&at.DoubtedAt}, moment{&at.ProbeAt}, moment{&at.TurnAt}, &at.Ahead,
+				&at.ScopedCircuits, &at.Unanswered, &at.Resumable)
 		})
+		each(b, s.sql(lastUnknownSQL), []any{pgUUID(id)}, func(row pgx.CollectableRow) error { return row.Scan(&at.LastUnknown) })
 		each(b, s.sql(lastAskedSQL), []any{pgUUID(id)}, func(row pgx.CollectableRow) error {
 			return row.Scan(&at.What, &at.AskedAt, &at.Asked.Actor, &at.Asked.Reason)
 		})

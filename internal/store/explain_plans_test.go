@@ -6,14 +6,25 @@ import "time"
 func (p *planTables) explainPlans() map[string]planned {
 	id := pgUUID(p.ids()[0])
 	reads := []string{
-		"channel_states_pkey", "notification_queue_due", "notification_queue_pkey", "operations_channel", "rate_limit_reservations_pkey",
+		"channel_states_pkey", "holds_pkey", "notification_queue_flow", "notification_queue_pkey", "operations_channel", "rate_limit_reservations_pkey",
 	}
 	const most = 2 * (AheadCap + 1)
 	return map[string]planned{
-		"situation":            {sql: p.store.sql(situationSQL), args: []any{id, AheadCap + 1}, reads: reads, most: most, walks: true},
-		"a tenant's situation": {sql: p.store.sql(situationForTenantSQL), args: []any{id, AheadCap + 1, "many"}, reads: reads, most: most, walks: true},
-		"the event of an end":  {sql: p.store.sql(jobEventSQL), args: []any{id}, reads: []string{"notification_outcomes_pkey", "outbox_events_pkey"}},
-		"operations of a job":  {sql: p.store.sql(jobOperationsSQL), args: []any{id, storyCap}, reads: []string{"operations_job"}},
+		"situation": {
+			sql: p.store.sql(situationSQL), args: []any{id, AheadCap + 1}, reads: append([]string{"notification_queue_due"}, reads...),
+			bounds: map[string]string{"notification_queue_flow": "subqueue = "}, most: most, walks: true,
+		},
+		"a tenant's situation": {sql: p.store.sql(situationForTenantSQL), args: []any{id, AheadCap + 1}, reads: reads, most: most, walks: true},
+		"last attempt":         {sql: p.store.sql(lastUnknownSQL), args: []any{id}, reads: []string{"notification_attempts_pkey", "notifications_pkey"}},
+		"holds":                {sql: p.store.sql(holdsSQL), args: []any{maxHolds}, reads: []string{"holds_pkey"}, sorts: 1},
+		"holds on a job": {
+			sql: p.store.sql(holdsOnSQL), args: []any{"EMAIL", []int16{4}, []string{"many"}, []string{""}, []int64{0}},
+			reads: []string{"holds_pkey"}, bounds: map[string]string{"holds_pkey": "recipient = "},
+		},
+		"erase holds":         {sql: p.store.sql(eraseHoldsSQL), args: []any{int64(1), "many"}, reads: []string{"holds_pkey"}},
+		"erase holds of jobs": {sql: p.store.sql(eraseHoldsOfJobsSQL), args: []any{int16(ScopeRecipient), uuids(p.ids())}, reads: []string{"holds_pkey"}},
+		"the event of an end": {sql: p.store.sql(jobEventSQL), args: []any{id}, reads: []string{"notification_outcomes_pkey", "outbox_events_pkey"}},
+		"operations of a job": {sql: p.store.sql(jobOperationsSQL), args: []any{id, storyCap}, reads: []string{"operations_job"}},
 		"who redrove many": {
 			sql: p.store.sql(redrivenTogetherSQL), args: []any{int64(1), time.Unix(0, 0)}, reads: []string{"operations_pkey"},
 			bounds: map[string]string{"operations_pkey": "id < "},

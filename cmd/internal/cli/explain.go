@@ -83,9 +83,9 @@ func (s *session) sentence(ctx context.Context, j *job, c *cause) string {
 		if strings.Contains(strings.ToLower(do), "redrive it") {
 			do = strings.TrimSuffix(do, ".") + ": notifyq redrive " + j.ID
 		}
-	case "provider_left_alone":
+	case "provider_left_alone", "circuit_open", "throttled":
 		if c.JobID == j.ID && j.LastError != "" {
-			text, do = text+lastError(j.LastError), providerAdvice
+			text, do = text+lastError(j.LastError), c.adviceAfterError()
 		}
 	case "event_waiting", "event_parked", "receiver_disabled":
 		text += lastError(c.Reason)
@@ -101,7 +101,7 @@ func (s *session) sentence(ctx context.Context, j *job, c *cause) string {
 	if c.JobID != "" && c.JobID != j.ID {
 		var other job
 		if _, err := s.get(ctx, "/notifications/"+c.JobID, &other); err == nil && other.LastError != "" {
-			text, do = text+lastError(other.LastError), providerAdvice+" See also: notifyq explain "+c.JobID
+			text, do = text+lastError(other.LastError), c.adviceAfterError()+" See also: notifyq explain "+c.JobID
 		}
 	}
 	if !c.Until.IsZero() && !timeOfAPI.MatchString(c.Text) {
@@ -110,8 +110,18 @@ func (s *session) sentence(ctx context.Context, j *job, c *cause) string {
 	return strings.TrimSpace(text + ". " + do)
 }
 
-// providerAdvice follows the error that opened a circuit.
 const providerAdvice = "Check your provider credentials and account, then the provider's status page."
+
+// adviceAfterError returns the advice that follows the error behind a hold.
+func (c *cause) adviceAfterError() string {
+	switch c.Code {
+	case "provider_left_alone":
+		return providerAdvice
+	case "circuit_open":
+		return "Delivery resumes when a probe succeeds."
+	}
+	return c.Do
+}
 
 func lastError(text string) string {
 	if text == "" {

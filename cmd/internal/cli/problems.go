@@ -15,6 +15,7 @@ const maxListed = 3
 // health holds the API responses that problems are derived from.
 type health struct {
 	channels     []channelState
+	holds        []hold
 	workers      []knownWorker
 	workersKnown bool
 	failures     []failureKind
@@ -30,6 +31,9 @@ func (h *health) snapshot(now time.Time) *diagnosis.Snapshot {
 			Name: c.Channel, Paused: c.Paused, SharedCircuitOpen: !c.DoubtedAt.IsZero(),
 			Workers: c.Workers, Due: c.Due, Lag: seconds(c.WaitSeconds),
 		})
+	}
+	for i := range h.holds {
+		s.Holds = append(s.Holds, h.holds[i].Hold)
 	}
 	for _, w := range h.workers {
 		open := map[string]string{}
@@ -82,6 +86,8 @@ func (s *screen) describe(h *health, p diagnosis.Problem) (text, advice string) 
 	case diagnosis.ChannelLagging:
 		c := &h.channels[p.Index]
 		text, advice = c.Channel+" is lagging"+c.backlog(), "Check for busy workers or a slow provider"
+	case diagnosis.ScopeHeld:
+		text, advice = describeHold(&h.holds[p.Index], p.Others)
 	case diagnosis.RecentFailures:
 		text, advice = s.describeFailures(&h.failures[p.Index], h.redrives)
 	case diagnosis.EndpointDisabled:

@@ -29,6 +29,7 @@ type overview struct {
 	Failures  json.RawMessage `json:"failures"`
 	Endpoints json.RawMessage `json:"webhookEndpoints"`
 	Redrives  json.RawMessage `json:"redrives"`
+	Holds     json.RawMessage `json:"holds,omitempty"`
 }
 
 func (s *session) status(ctx context.Context, args []string) (err error) {
@@ -41,12 +42,17 @@ func (s *session) status(ctx context.Context, args []string) (err error) {
 	var endpoints items[endpoint]
 	var failures items[failureKind]
 	var redrives items[redrive]
-	var counts metrics
+	var holds items[hold]
+	var counts *metrics
 	if raw.Channels, err = s.get(ctx, "/channels", &channels); err != nil {
 		return explainMissingRoute(err)
 	}
 	if raw.Workers, err = s.get(ctx, "/workers", &workers); err != nil {
 		return explainMissingRoute(err)
+	}
+	raw.Holds, err = s.get(ctx, "/holds", &holds)
+	if err != nil && !isOlder(err) {
+		return err
 	}
 	raw.Failures, err = s.get(ctx, "/failures", &failures)
 	if err != nil && !isOlder(err) {
@@ -62,7 +68,7 @@ func (s *session) status(ctx context.Context, args []string) (err error) {
 	}
 	raw.Metrics, err = s.get(ctx, "/metrics", &counts)
 	if err != nil { // some deployments block /metrics
-		raw.Metrics = nil
+		raw.Metrics, counts = nil, nil
 	}
 	if s.json {
 		line, err := json.Marshal(raw)
@@ -73,23 +79,32 @@ func (s *session) status(ctx context.Context, args []string) (err error) {
 	}
 	state := health{
 		channels: channels.Items, workers: workers.Items, workersKnown: true, failures: failures.Items,
-		endpoints: endpoints.Items, redrives: s.recentRedrives(redrives.Items),
+		endpoints: endpoints.Items, redrives: s.recentRedrives(redrives.Items), holds: holds.Items,
 	}
-	s.printProblems(&state)
+	s.printStatus(&state, counts)
+	return nil
+}
+
+// printStatus prints the text form of status. counts is nil if /metrics is unavailable.
+func (s *session) printStatus(state *health, counts *metrics) {
+	s.printProblems(state)
 	s.printRedrives(state.redrives)
-	if raw.Metrics != nil {
+	if counts != nil {
 		s.println("")
 		s.println(counts.line())
 		if w := &counts.Webhooks; w.Pending+w.GivenUp > 0 {
 			s.println("Events: " + number(w.Pending) + " pending, " + number(w.GivenUp) + " parked")
 		}
 	}
-	s.printDraining(workers.Items)
-	if len(channels.Items) > 0 {
+	s.printDraining(state.workers)
+	if len(state.channels) > 0 {
 		s.println("")
 		s.channelTable(state.snapshot(s.now()))
 	}
-	return nil
+	if len(state.holds) > 0 {
+		s.println("")
+		s.holdTable(state.holds)
+	}
 }
 
 // printDraining lists the workers that are shutting down gracefully.

@@ -1,5 +1,5 @@
 // Package diagnosis holds the health rules: it turns a snapshot of the queue into a list of problems. It does no I/O
-// and leaves the wording to its callers, the CLI and the console.
+// and leaves the wording to its callers, the CLI and the console, except for the description of a hold.
 package diagnosis
 
 import (
@@ -28,6 +28,7 @@ const (
 	ChannelUnserved              // Channels
 	CircuitOpen                  // Channels
 	ChannelLagging               // Channels
+	ScopeHeld                    // Holds
 	RecentFailures               // Failures
 	EndpointDisabled             // Endpoints
 	EndpointFailing              // Endpoints
@@ -36,10 +37,11 @@ const (
 
 // Problem is a condition that needs an operator's attention.
 type Problem struct {
-	Kind  Kind
-	Level Level
-	Index int    // position of the affected item in the snapshot
-	JobID string // for CircuitOpen, a job whose last error shows the failure; may be empty
+	Kind   Kind
+	Level  Level
+	Index  int    // position of the affected item in the snapshot
+	JobID  string // for CircuitOpen, a job whose last error shows the failure; may be empty
+	Others int    // for ScopeHeld, the number of similar holds
 }
 
 // Rules holds the configurable thresholds and levels. A level of OK suppresses the problem.
@@ -65,6 +67,7 @@ func (r Rules) Problems(s *Snapshot) []Problem {
 		all = append(all, Problem{Kind: NoWorkers, Level: Critical})
 	}
 	all = append(all, r.ChannelProblems(s)...)
+	all = append(all, r.holdProblems(s, all)...)
 	for i, f := range s.Failures {
 		if s.Now.Sub(f.LatestAt) < failureWindow {
 			all = append(all, Problem{Kind: RecentFailures, Level: Warning, Index: i})

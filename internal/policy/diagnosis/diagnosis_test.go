@@ -65,3 +65,15 @@ func TestCircuitIsOpenWhenEveryRunningWorkerReportsIt(t *testing.T) {
 	s.Workers = append(s.Workers, Worker{Alive: true, Channels: sms})
 	require.Empty(t, DefaultRules().ChannelProblems(&s))
 }
+
+func TestHoldDoesNotRepeatItsChannelsProblem(t *testing.T) {
+	t.Parallel()
+	s := Snapshot{
+		Channels: []Channel{{Name: "SMS", Workers: 1, SharedCircuitOpen: true}},
+		Holds: []Hold{
+			{Channel: "SMS", Scope: "provider", AllTenants: true, CircuitOpen: true},
+			{Channel: "SMS", Scope: "tenant", Tenant: "acme", CircuitOpen: true},
+		},
+	}
+	require.Equal(t, []Problem{{Kind: CircuitOpen, Level: Warning}, {Kind: ScopeHeld, Level: Warning, Index: 1}}, DefaultRules().Problems(&s))
+}

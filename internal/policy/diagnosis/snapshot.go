@@ -10,6 +10,7 @@ import (
 type Snapshot struct {
 	Now          time.Time
 	Channels     []Channel
+	Holds        []Hold
 	Workers      []Worker
 	WorkersKnown bool // distinguishes "no workers" from "not loaded"
 	Failures     []FailureGroup

@@ -157,7 +157,8 @@ func TestExplainTellsATenantOnlyOfItself(t *testing.T) {
 	of := func(tenant string) func(n *notifyq.Notification) {
 		return func(n *notifyq.Notification) { n.Tenant = tenant }
 	}
-	b.scheduleMany(5, of("others"))
+	b.scheduleMany(20, of("others")) // not ahead, because tenants take turns
+	b.scheduleMany(5, func(n *notifyq.Notification) { n.Tenant, n.Priority = "others", notifyq.PriorityHigh })
 	b.schedule(of("shop"))
 	id := b.schedule(of("shop"))
 	require.NoError(t, b.client.PauseChannel(t.Context(), notifyq.ChannelEmail, operator))
