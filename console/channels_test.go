@@ -66,7 +66,7 @@ func TestHoldsAreShownOnlyToOperators(t *testing.T) {
 
 	tenant := "shop"
 	b = open(t, console.Options{Viewer: func(*http.Request) (console.Viewer, error) {
-		return console.Viewer{Name: "bob", Tenant: &tenant}, nil
+		return console.Viewer{Actor: "bob", Tenant: &tenant}, nil
 	}})
 	b.db.HoldTenant(t, "acme", job.ID)
 	require.NotContains(t, b.get(""), "acme")

@@ -222,6 +222,24 @@ tests:
               summary: The SMS provider is failing, and its circuit is open
               runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqprovideraway
 
+  - name: a held tenant alerts, but throttling, recipients and full outages do not
+    interval: 30s
+    input_series:
+      - {series: 'notifyq_channel_holds{namespace="a",channel="EMAIL",scope="tenant",cause="misconfigured"}', values: 1x60}
+      - {series: 'notifyq_channel_holds{namespace="a",channel="EMAIL",scope="destination",cause="throttled"}', values: 1x60}
+      - {series: 'notifyq_channel_holds{namespace="a",channel="EMAIL",scope="recipient",cause="failing"}', values: 3x60}
+      - {series: 'notifyq_channel_holds{namespace="a",channel="SMS",scope="provider",cause="failing"}', values: 1x60}
+      - {series: 'notifyq_worker_provider_doubted{namespace="a",channel="SMS"}', values: 1x60}
+    alert_rule_test:
+      - {alertname: NotifyqScopeHeld, eval_time: 5m, exp_alerts: []}
+      - alertname: NotifyqScopeHeld
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: ticket, namespace: a, channel: EMAIL, scope: tenant}
+            exp_annotations:
+              summary: EMAIL jobs are held back because the circuit of a tenant is open
+              runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqscopeheld
+
   - name: one job in eleven is rejected
     interval: 30s
     input_series:

@@ -148,6 +148,16 @@ groups:
         annotations:
           summary: "The {{ $labels.channel }} provider is failing, and its circuit is open"
           runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqprovideraway
+      - alert: NotifyqScopeHeld
+        # Throttling and failing recipients are routine. NotifyqProviderAway covers a channel on which nothing succeeds.
+        expr: |
+          max by (namespace, channel, scope) (notifyq_channel_holds{scope!="recipient",cause!="throttled"}) > 0
+          unless on (namespace, channel) notifyq_worker_provider_doubted == 1
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.channel }} jobs are held back because the circuit of a {{ $labels.scope }} is open"
+          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqscopeheld
       - alert: NotifyqRetrying
         expr: |
           sum by (namespace) (rate(notifyq_worker_outcomes_total{outcome="retried"}[5m]))

@@ -15,7 +15,7 @@ type channelStateBody struct {
 	PausedAt    timestamp `json:"pausedAt" nullable:"true"`
 	PausedBy    *string   `json:"pausedBy"`
 	Reason      *string   `json:"reason" doc:"The reason given for pausing the channel"`
-	DoubtedAt   timestamp `json:"doubtedAt" nullable:"true" doc:"When the provider's circuit opened for all workers; null while it is closed"`
+	DoubtedAt   timestamp `json:"doubtedAt" nullable:"true" doc:"When a circuit opened, if no call on the channel has succeeded since. GET /holds lists all open circuits"`
 	NextTryAt   timestamp `json:"nextTryAt" nullable:"true" doc:"When a worker will next probe the provider"`
 	Workers     int       `json:"workers" minimum:"0" doc:"Number of running workers that serve the channel"`
 	Due         int       `json:"due" minimum:"0" doc:"Number of due jobs waiting to be claimed, capped at 10,001"`

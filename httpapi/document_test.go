@@ -93,7 +93,7 @@ func TestDocumentAndRoutesAgree(t *testing.T) {
 		"DELETE /notifications/{id}", "POST /notifications/{id}/retry", "POST /notifications/retry", "POST /channels/{channel}/pause",
 		"POST /channels/{channel}/resume", "GET /webhook-endpoints", "POST /webhook-endpoints/{name}/enable", "GET /health", "GET /livez",
 		"GET /readyz", "GET /metrics", "POST /webhooks/mock",
-		"GET /notifications/{id}/explain", "POST /notifications/search", "GET /channels", "GET /workers",
+		"GET /notifications/{id}/explain", "POST /notifications/search", "GET /channels", "GET /workers", "GET /holds",
 		"GET /failures", "POST /redrives", "GET /redrives", "GET /redrives/{id}",
 		"POST /redrives/{id}/pause", "POST /redrives/{id}/resume", "POST /redrives/{id}/cancel",
 	}
@@ -165,6 +165,7 @@ func TestResponsesMatchSchemas(t *testing.T) {
 	fits("Redrive", s.post(t, "/redrives", "").body)
 	fits("Redrive", s.post(t, "/redrives", `{"dryRun":true}`).body)
 	fits("Redrives", s.get(t, "/redrives").body)
+	fits("Holds", s.get(t, "/holds").body)
 	fits("Workers", s.get(t, "/workers").body)
 	fits("ChannelStates", s.get(t, "/channels").body)
 	fits("Attempts", s.get(t, "/notifications/"+failed+"/attempts").body)

@@ -109,7 +109,7 @@ func (a *api) endpoints() []endpoint {
 		a.scheduleEndpoint(), a.batchEndpoint(),
 		a.listEndpoint(), a.getEndpoint(), a.attemptsEndpoint(), a.explainEndpoint(), a.searchEndpoint(),
 		a.cancelEndpoint(), a.retryEndpoint(), a.bulkRetryEndpoint(),
-		a.channelStatesEndpoint(), a.pauseEndpoint(), a.resumeEndpoint(), a.workersEndpoint(),
+		a.channelStatesEndpoint(), a.holdsEndpoint(), a.pauseEndpoint(), a.resumeEndpoint(), a.workersEndpoint(),
 		a.receiversEndpoint(), a.enableEndpoint(),
 		a.failuresEndpoint(), a.startRedriveEndpoint(), a.redrivesEndpoint(), a.redriveEndpoint(),
 	}, a.changeRedriveEndpoints()...)

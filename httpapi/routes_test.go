@@ -66,6 +66,7 @@ POST   /redrives/{id}/cancel                   theirs  401    401     403      4
 POST   /redrives/{id}/cancel                   none    401    401     403      403  404     404  404   404   404
 GET    /channels                               -       401    401     403      403* 403     403* 403*  403*  200
 GET    /workers                                -       401    401     403      403* 403     403* 403*  403*  200
+GET    /holds                                  -       401    401     403      403* 403     403* 403*  403*  200
 POST   /channels/{channel}/pause               -       401    401     403      403  403*    403* 403*  403*  200
 POST   /channels/{channel}/resume              -       401    401     403      403  403*    403* 403*  403*  200
 GET    /webhook-endpoints                      -       401    401     403      403  403*    403* 403*  403*  200

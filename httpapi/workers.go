@@ -19,7 +19,7 @@ type workerBody struct {
 	Alive     bool            `json:"alive"`
 	GoneAt    timestamp       `json:"goneAt" nullable:"true" doc:"When the worker was detected as offline. Offline workers are listed for one day"`
 	Draining  bool            `json:"draining" doc:"True during graceful shutdown"`
-	LeftAlone []leftAloneBody `json:"leftAlone" nullable:"false" doc:"Channels whose circuit is open on this worker"`
+	LeftAlone []leftAloneBody `json:"leftAlone" nullable:"false" doc:"Channels on which this worker has an open circuit and no other call succeeds"`
 }
 
 // leftAloneBody is an open circuit. The type's name is the schema name in the OpenAPI document.

@@ -38,3 +38,9 @@ func (t timed) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt
 	t.took.Observe(time.Since(begun).Seconds())
 	return receipt, err
 }
+
+// Deduplicates forwards the wrapped provider's declaration.
+func (t timed) Deduplicates() bool {
+	d, ok := t.Provider.(interface{ Deduplicates() bool })
+	return ok && d.Deduplicates()
+}

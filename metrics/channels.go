@@ -10,7 +10,7 @@ import (
 type channelCollector struct {
 	sampler *sampler.Sampler
 
-	paused, circuitOpen, due, oldestDue, limited, workers *prometheus.Desc
+	paused, circuitOpen, due, oldestDue, limited, workers, holds *prometheus.Desc
 }
 
 func newChannelCollector(s *sampler.Sampler) *channelCollector {
@@ -18,17 +18,18 @@ func newChannelCollector(s *sampler.Sampler) *channelCollector {
 		sampler: s,
 		paused:  desc("channel_paused", "1 if an operator has paused the channel.", "channel"),
 		circuitOpen: desc("channel_provider_left_alone",
-			"1 if the channel's circuit is open for all workers, so that only probes are sent.", "channel"),
+			"1 if a circuit is open and nothing else on the channel succeeds.", "channel"),
 		due:       desc("channel_due_jobs", "Due jobs waiting to be claimed, capped at 10,001 per channel.", "channel"),
 		oldestDue: desc("channel_oldest_due_seconds", "How long the channel's oldest due job has been waiting, even if the channel is paused.", "channel"),
 		limited: desc("channel_rate_limited_jobs",
 			"Jobs deferred by a recipient rate limit, among the channel's next 300 due jobs of each priority.", "channel"),
 		workers: desc("channel_workers", "Running workers that serve the channel.", "channel"),
+		holds:   desc("channel_holds", "Open circuits and lowered rates, counted up to 1,000 in total.", "channel", "scope", "cause"),
 	}
 }
 
 func (c *channelCollector) Describe(to chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{c.paused, c.circuitOpen, c.due, c.oldestDue, c.limited, c.workers} {
+	for _, d := range []*prometheus.Desc{c.paused, c.circuitOpen, c.due, c.oldestDue, c.limited, c.workers, c.holds} {
 		to <- d
 	}
 }
@@ -47,5 +48,14 @@ func (c *channelCollector) Collect(to chan<- prometheus.Metric) {
 		to <- gauge(c.oldestDue, s.Lag.Seconds(), name)
 		to <- gauge(c.limited, float64(s.Limited), name)
 		to <- gauge(c.workers, float64(s.Workers), name)
+	}
+	// Tenants and destinations are not labels: they are unbounded and may be personal data.
+	holds := map[[3]string]float64{}
+	for i := range last.Holds {
+		h := &last.Holds[i]
+		holds[[3]string{string(h.Channel), string(h.Scope), h.Cause}]++
+	}
+	for labels, n := range holds {
+		to <- gauge(c.holds, n, labels[:]...)
 	}
 }

@@ -47,3 +47,18 @@ func TestChannelMetricsAreOmittedWhenUnavailable(t *testing.T) {
 	require.Contains(t, text, "notifyq_sample_failures_total 0\n")
 	require.NotContains(t, text, "notifyq_channel_")
 }
+
+func TestHoldsAreCountedWithoutNames(t *testing.T) {
+	t.Parallel()
+	from := &source{holds: []notifyq.Hold{
+		{Channel: "EMAIL", Scope: notifyq.ScopeDestination, Tenant: "acme", Destination: "a.example", Cause: "failing"},
+		{Channel: "EMAIL", Scope: notifyq.ScopeDestination, Destination: "b.example", Cause: "failing"},
+	}}
+	m := newMetrics(t, Config{Client: from})
+	m.sampler.Take(t.Context())
+	require.Contains(t, gather(t, m), `notifyq_channel_holds{cause="failing",channel="EMAIL",scope="destination"} 2`+"\n")
+
+	from.holds = nil
+	m.sampler.Take(t.Context())
+	require.NotContains(t, gather(t, m), "notifyq_channel_holds")
+}

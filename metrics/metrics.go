@@ -26,6 +26,7 @@ import (
 type Source interface {
 	Stats(ctx context.Context) (notifyq.Stats, error)
 	ChannelStates(ctx context.Context) ([]notifyq.ChannelState, error)
+	Holds(ctx context.Context) ([]notifyq.Hold, error)
 }
 
 // Config configures a [Collector].

@@ -23,6 +23,7 @@ import (
 type source struct {
 	stats    notifyq.Stats
 	channels func(context.Context) ([]notifyq.ChannelState, error)
+	holds    []notifyq.Hold
 	queries  int
 }
 
@@ -37,6 +38,8 @@ func (s *source) ChannelStates(ctx context.Context) ([]notifyq.ChannelState, err
 	}
 	return s.channels(ctx)
 }
+
+func (s *source) Holds(context.Context) ([]notifyq.Hold, error) { return s.holds, nil }
 
 // gather returns the text that a scrape of c produces.
 func gather(t *testing.T, c *Collector) string {

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
@@ -56,6 +57,11 @@ func scraped(t *testing.T) registry {
 	created := httptest.NewRecorder()
 	mux.ServeHTTP(created, post)
 	require.Equal(t, http.StatusCreated, created.Code, created.Body.String())
+
+	// Holds are exported only while they exist. The alert excludes throttled recipients by these label values.
+	db.HoldTenant(t, "acme", uuid.New())
+	_, err = db.Pool.Exec(t.Context(), "update "+db.Schema+".holds set kind = 1, recipient = 1, cause = 'throttled'")
+	require.NoError(t, err)
 
 	var running sync.WaitGroup
 	t.Cleanup(running.Wait)

@@ -35,12 +35,14 @@ const (
 type Source interface {
 	Stats(ctx context.Context) (notifyq.Stats, error)
 	ChannelStates(ctx context.Context) ([]notifyq.ChannelState, error)
+	Holds(ctx context.Context) ([]notifyq.Hold, error)
 }
 
 // Sample is an immutable snapshot of the queue.
 type Sample struct {
 	Stats      notifyq.Stats
 	Channels   []notifyq.ChannelState // empty if only a replica is available
+	Holds      []notifyq.Hold         // likewise
 	At         time.Time
 	Took       time.Duration
 	replicaLag time.Duration
@@ -58,7 +60,7 @@ type Sampler struct {
 	mu       sync.Mutex
 	last     *Sample // nil before the first sample
 	failing  bool    // the last attempt failed
-	partial  bool    // the last sample has no channels
+	partial  bool    // the last sample lacks channels or holds
 	failures int64
 	next     chan struct{} // closed when the next attempt to start has finished
 }
@@ -118,9 +120,13 @@ func (s *Sampler) Take(ctx context.Context) time.Duration {
 	call, age := notifyq.WithReadAge(call)
 	stats, err := s.Stats(call)
 	var channels []notifyq.ChannelState
+	var holds []notifyq.Hold
 	var channelsErr error // only the primary has channel states
 	if err == nil {
 		channels, channelsErr = s.ChannelStates(call)
+	}
+	if err == nil && channelsErr == nil {
+		holds, channelsErr = s.Holds(call)
 	}
 	cancel()
 	took := time.Since(begun)
@@ -132,7 +138,7 @@ func (s *Sampler) Take(ctx context.Context) time.Duration {
 	defer s.mu.Unlock()
 	switch {
 	case err == nil:
-		s.last = &Sample{stats, channels, begun, took, late}
+		s.last = &Sample{stats, channels, holds, begun, took, late}
 		if channelsErr != nil && !s.partial {
 			s.logger.WarnContext(ctx, "metrics.sample_failed", "of", "channels", "error", channelsErr)
 		}

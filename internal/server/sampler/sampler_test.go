@@ -80,6 +80,8 @@ func TestReaderOfJSONGetsANewSampleWithinItsPatience(t *testing.T) {
 	})
 }
 
+func (*slow) Holds(context.Context) ([]notifyq.Hold, error) { return nil, nil }
+
 func (*slow) ChannelStates(context.Context) ([]notifyq.ChannelState, error) { return nil, nil }
 
 // A sample that is already running may miss the caller's latest write.

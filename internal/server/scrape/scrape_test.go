@@ -33,6 +33,8 @@ func (s *source) Stats(context.Context) (notifyq.Stats, error) {
 	return s.stats, s.err
 }
 
+func (*source) Holds(context.Context) ([]notifyq.Hold, error) { return nil, nil }
+
 func (*source) ChannelStates(context.Context) ([]notifyq.ChannelState, error) { return nil, nil }
 
 func (s *source) set(stats notifyq.Stats, err error) {

@@ -54,11 +54,16 @@ func TestHoldsAndExplainNameAHeldDestination(t *testing.T) {
 	failed := b.schedule(addressed("acme", "ann@busy.example"))
 	hold := b.awaitCircuits(1)[0]
 	require.Equal(t, notifyq.Hold{
-		Channel: notifyq.ChannelEmail, Scope: notifyq.ScopeDestination, AllTenants: true, Destination: "busy.example",
+		Channel: notifyq.ChannelEmail, Scope: notifyq.ScopeDestination, Tenant: "acme", Destination: "busy.example",
 		CircuitOpen: true, Cause: "failing", JobID: failed, Since: hold.Since, ProbeAt: hold.ProbeAt,
 	}, hold)
 	require.WithinDuration(t, hold.Since.Add(time.Hour), hold.ProbeAt, time.Minute)
 
+	for _, tenant := range []string{"acme-2", "acme-3"} { // the third tenant widens the hold to all tenants
+		failed = b.schedule(addressed(tenant, tenant+"@busy.example"))
+		b.causes(failed, notifyq.CauseCircuitOpen)
+	}
+	require.True(t, b.awaitCircuits(3)[0].AllTenants)
 	inside := b.schedule(addressed("shop", "bob@busy.example"))
 	_, cause := b.causes(inside, notifyq.CauseCircuitOpen)
 	require.Contains(t, cause.Text, "The circuit is open for EMAIL jobs to busy.example because calls keep failing.")
@@ -78,7 +83,7 @@ func TestHoldsAndExplainNameAHeldDestination(t *testing.T) {
 	requireInvalid(t, err, "Tenant")
 
 	require.NoError(t, b.client.PauseChannel(t.Context(), notifyq.ChannelEmail, operator))
-	codes, _ := b.causes(b.schedule(addressed("other", "cy@fine.example"), func(n *notifyq.Notification) { n.Delay = time.Microsecond }), notifyq.CauseChannelPaused)
+	codes, _ := b.causes(b.schedule(addressed("other", "cy@fine.example")), notifyq.CauseChannelPaused)
 	require.Len(t, codes, 1)
 }
 
@@ -102,6 +107,7 @@ func TestExplainAppliesAWideHoldOnlyToItsScope(t *testing.T) {
 func TestEraseRecipientRemovesItsHolds(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
+	b.client = b.newClient(b.Pool, notifyq.ClientConfig{RecipientKey: func(_ notifyq.Channel, r string) string { return strings.ToLower(r) }})
 	b.run(failing(notifyq.WithScope(notifyq.SlowDown(errors.New("429"), time.Hour), notifyq.ScopeRecipient)))
 	for _, to := range [][2]string{{"acme", "ann@EXAMPLE.com"}, {"shop", "ann@example.com"}, {"acme", "bob@example.com"}} {
 		b.causes(b.schedule(addressed(to[0], to[1])), notifyq.CauseCircuitOpen)
