@@ -108,6 +108,10 @@ func eventCause(e *store.JobEvent, now time.Time) (c Cause, ok bool) {
 	case !e.ParkedAt.IsZero():
 		c.Text = "The job's event was parked at " + clock(e.ParkedAt) + " after " + failures + "."
 		c.Do = "Redrive the event once its destination has recovered."
+	case e.DeferredFor != "" && e.NextAttemptAt.After(now): // relays resume it long before NextAttemptAt
+		c.Code, c.By = CauseEventWaiting, e.DeferredFor
+		c.Text = "The job's event is pending because its webhook endpoint is failing or has a backlog. It will be published when the endpoint has capacity."
+		c.Do = "Check the webhook endpoint."
 	case e.Failures > 0 && e.NextAttemptAt.After(now):
 		c.Code, c.Until = CauseEventWaiting, utc(e.NextAttemptAt)
 		c.Text = "The job's event is still pending after " + failures + ". The next attempt is at " + clock(e.NextAttemptAt) + "."
@@ -220,6 +224,8 @@ func notDueCause(job *Job, at *store.Situation) Cause {
 	switch {
 	case !at.TurnAt.IsZero():
 		return Cause{Code: CauseRateLimited, Until: utc(next), Text: "The recipient has reached the rate limit. The job is deferred until " + clock(next) + "."}
+	case store.DeferredPastExpiry(job.NextAttemptAt, job.ExpiresAt): // beforeExpiry completes the sentence
+		return Cause{Code: CauseRateLimited, Until: job.NextAttemptAt, Text: "The recipient has reached the rate limit. The job is deferred until the next free slot."}
 	case at.Unanswered > 0 && at.LastUnknown:
 		return unansweredCause(job, at)
 	case job.AttemptCount > 0:

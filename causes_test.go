@@ -93,3 +93,13 @@ func TestCauseReportsFailureAfterRedrive(t *testing.T) {
 	job.Reason, job.ExpiresAt = ReasonExpired, now
 	require.NotContains(t, explain(&job, &store.Situation{Now: now})[0].Text, "redrive", "nothing was tried")
 }
+
+func TestCauseOfDeferredEventPromisesNoTime(t *testing.T) {
+	t.Parallel()
+	now := time.Date(2026, 12, 20, 3, 14, 0, 0, time.UTC)
+	c, ok := eventCause(&store.JobEvent{DeferredFor: "shop", Failures: 1, NextAttemptAt: now.Add(time.Hour)}, now)
+	require.True(t, ok)
+	require.Equal(t, CauseEventWaiting, c.Code)
+	require.Equal(t, "shop", c.By)
+	require.Zero(t, c.Until)
+}

@@ -28,7 +28,7 @@ func newWorkerCollector(running *running) *workerCollector {
 			"Jobs held by this process, by state. Unrecorded jobs have a result that is not yet written to the database.", "state"),
 		polled:      desc("worker_poll_age_seconds", "Time since the worker last polled for due jobs."),
 		draining:    desc("worker_draining", "1 if the worker is draining for a graceful shutdown."),
-		circuitOpen: desc("worker_provider_doubted", "1 if the channel's circuit is open in this process.", "channel"),
+		circuitOpen: desc("worker_provider_doubted", "1 if this process has an open circuit and nothing else on the channel succeeds.", "channel"),
 		deliveries: desc("worker_deliveries_total",
 			"Delivery attempts made by this process, by channel and outcome.", "channel", "outcome"),
 		late: desc("worker_late_seconds_total",

@@ -42,6 +42,7 @@ type JobEvent struct {
 	PublishedAt, ParkedAt, NextAttemptAt time.Time
 	Failures                             int32
 	Reason, Endpoint, LastError          string // why it is parked, and for whom
+	DeferredFor                          string // the endpoint that it waits for
 }
 
 // AheadCap bounds the count of jobs ahead.
@@ -98,7 +99,7 @@ select o.what, o.at, o.actor, o.reason from @operations o where o.job_id = $1 an
 
 var jobEventSQL = register(`
 select e.published_at, e.parked_at, e.next_attempt_at, e.failure_count, coalesce(e.parked_reason, ''), coalesce(e.endpoint, ''),
-       coalesce(e.last_error, '')
+       coalesce(e.last_error, ''), coalesce(e.deferred_for, '')
   from @notification_outcomes o
   join @outbox_events e on e.id = any(array[@event_id(o.id, o.status, o.redrive_count)])
  where o.id = $1 and o.status <> {cancelled}`)
@@ -127,7 +128,7 @@ func (s *Store) Situation(ctx context.Context, pool *pgxpool.Pool, id uuid.UUID,
 		each(b, s.sql(jobEventSQL), []any{pgUUID(id)}, func(row pgx.CollectableRow) error {
 			at.Event = &JobEvent{}
 			return row.Scan(moment{&at.Event.PublishedAt}, moment{&at.Event.ParkedAt}, moment{&at.Event.NextAttemptAt}, &at.Event.Failures,
-				&at.Event.Reason, &at.Event.Endpoint, &at.Event.LastError)
+				&at.Event.Reason, &at.Event.Endpoint, &at.Event.LastError, &at.Event.DeferredFor)
 		})
 		each(b, s.sql(workersSQL), []any{MaxWorkers}, func(row pgx.CollectableRow) error {
 			w, err := scanWorker(row)

@@ -25,6 +25,10 @@ func (stats) ChannelStates(context.Context) ([]notifyq.ChannelState, error) {
 	return []notifyq.ChannelState{{Channel: notifyq.ChannelEmail}}, nil
 }
 
+func (stats) Holds(context.Context) ([]notifyq.Hold, error) {
+	return []notifyq.Hold{{Channel: notifyq.ChannelEmail, Scope: notifyq.ScopeTenant, Cause: "failing"}}, nil
+}
+
 func (stats) Stats(context.Context) (notifyq.Stats, error) {
 	return notifyq.Stats{Outbox: notifyq.OutboxStats{Failing: map[int]int64{1: 1}}}, nil
 }

@@ -182,3 +182,16 @@ func TestExplainTellsATenantOnlyOfItself(t *testing.T) {
 	_, err = b.client.ForTenant("shop").Workers(t.Context())
 	requireInvalid(t, err, "Tenant")
 }
+
+func TestExplainReportsARateLimitThatOutlastsTheJob(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	cfg := b.config(accepting())
+	cfg.RateLimits = []notifyq.RateLimit{{Max: 1, Window: time.Hour}}
+	b.start(cfg)
+	b.await(b.schedule(), notifyq.StatusSent)
+	id := b.schedule(func(n *notifyq.Notification) { n.ExpiresAt = time.Now().Add(10 * time.Minute) })
+	_, limited := b.causes(id, notifyq.CauseRateLimited)
+	require.Contains(t, limited.Text, "but the job expires before that")
+	require.Equal(t, b.job(id).ExpiresAt, limited.Until)
+}
