@@ -157,7 +157,8 @@ func TestExplainTellsATenantOnlyOfItself(t *testing.T) {
 	of := func(tenant string) func(n *notifyq.Notification) {
 		return func(n *notifyq.Notification) { n.Tenant = tenant }
 	}
-	b.scheduleMany(5, of("others"))
+	b.scheduleMany(20, of("others")) // not ahead, because tenants take turns
+	b.scheduleMany(5, func(n *notifyq.Notification) { n.Tenant, n.Priority = "others", notifyq.PriorityHigh })
 	b.schedule(of("shop"))
 	id := b.schedule(of("shop"))
 	require.NoError(t, b.client.PauseChannel(t.Context(), notifyq.ChannelEmail, operator))
@@ -180,4 +181,17 @@ func TestExplainTellsATenantOnlyOfItself(t *testing.T) {
 	require.ErrorIs(t, err, notifyq.ErrNotFound)
 	_, err = b.client.ForTenant("shop").Workers(t.Context())
 	requireInvalid(t, err, "Tenant")
+}
+
+func TestExplainReportsARateLimitThatOutlastsTheJob(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	cfg := b.config(accepting())
+	cfg.RateLimits = []notifyq.RateLimit{{Max: 1, Window: time.Hour}}
+	b.start(cfg)
+	b.await(b.schedule(), notifyq.StatusSent)
+	id := b.schedule(func(n *notifyq.Notification) { n.ExpiresAt = time.Now().Add(10 * time.Minute) })
+	_, limited := b.causes(id, notifyq.CauseRateLimited)
+	require.Contains(t, limited.Text, "but the job expires before that")
+	require.Equal(t, b.job(id).ExpiresAt, limited.Until)
 }
