@@ -118,6 +118,7 @@ func (r *simReport) addWait(d *simDay, s *simFleet, j, unfaulted *simJob, backlo
 		r.codes.add(d, j.waited().Seconds())
 	case d.scope == "message" && j.Priority <= d.campaign && (!d.sorted || d.load == "saturated" || d.slows()):
 		// Failures with no common attribute may cost a call each.
+	case d.slows() && d.concurrency <= len(d.channels): // each turn of the slow tenant takes the only slot
 	case due == faultStart, due >= faultEnd, d.affects(j), unfaulted.calls == 0, j.Priority <= d.campaign && j.due.Before(backlogEnd):
 		// The throughput figures cover the campaign, and the jobs behind its healthy part.
 	default:

@@ -148,24 +148,24 @@ returning q.id, n.tenant, n.channel, n.recipient, n.recipient_key, n.payload, n.
                    case when isfinite(q.refused_at) then (extract(epoch from q.locked_at - q.refused_at) * 1000000)::bigint else 0 end]::bigint[] end`
 
 const (
-	claimScanFrom = `
+	claimScanFromSQL = `
               select q.next_attempt_at, q.id, {place} as location from @notification_queue q where `
-	claimScanDue = ` and q.channel = l.channel and q.priority = p.priority
+	claimScanDueSQL = ` and q.channel = l.channel and q.priority = p.priority
                  and (q.next_attempt_at, q.id) > (p.from_at, p.from_id) and q.next_attempt_at <= statement_timestamp()
                  and q.attempt_count < q.max_attempts
                  and (q.expires_at is null or q.expires_at > statement_timestamp())
                order by q.next_attempt_at, q.id
                limit p.cap
                  for update skip locked`
-	claimScanWhole = claimScanFrom + `{whole} and q.status = {pending}` + claimScanDue
-	claimScanFlow  = claimScanFrom + `q.locked_at is null and q.tenant = p.tenant and q.subqueue = p.subqueue` + claimScanDue
+	claimScanWholeSQL = claimScanFromSQL + `{whole} and q.status = {pending}` + claimScanDueSQL
+	claimScanFlowSQL  = claimScanFromSQL + `q.locked_at is null and q.tenant = p.tenant and q.subqueue = p.subqueue` + claimScanDueSQL
 )
 
 // A claim that names no flow has its own text, so that it does not pay for them.
 var (
-	withoutFlows = []string{"{scan}", claimScanWhole, "{whole}", `true`, "{flow_arrays}", ``, "{flow_columns}", ``}
+	withoutFlows = []string{"{scan}", claimScanWholeSQL, "{whole}", `true`, "{flow_arrays}", ``, "{flow_columns}", ``}
 	withFlows    = []string{
-		"{scan}", `select * from (` + claimScanWhole + `) w union all select * from (` + claimScanFlow + `) f`,
+		"{scan}", `select * from (` + claimScanWholeSQL + `) w union all select * from (` + claimScanFlowSQL + `) f`,
 		"{whole}", `p.tenant is null`, "{flow_arrays}", `, $12::text[], $13::text[]`, "{flow_columns}", `, tenant, subqueue`,
 	}
 

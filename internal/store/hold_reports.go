@@ -30,7 +30,7 @@ var (
 	holdsSQL = register(`
 select ` + holdRowColumns + `
   from @holds h
- where h.channel >= '' and ` + holdIsLive + `
+ where h.channel >= '' and ` + holdIsLiveSQL + `
  order by h.kind desc, h.open desc, h.since, h.channel, h.tenant, h.destination
  limit $1`)
 	holdsOnSQL = register(`
@@ -40,7 +40,7 @@ select h.*
  cross join lateral (
      select ` + holdRowColumns + ` from @holds h
       where h.channel = $1 and h.open = o.open and h.kind = s.kind and h.tenant = s.tenant and h.destination = s.destination
-        and h.recipient = s.recipient and ` + holdIsLive + ` offset 0) h`)
+        and h.recipient = s.recipient and ` + holdIsLiveSQL + ` offset 0) h`)
 )
 
 // Holds returns up to 1,000 live holds, widest first.

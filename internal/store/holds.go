@@ -77,30 +77,30 @@ var holdColumns = columns[Hold]{
 
 // Times are computed in a subquery because Citus refuses the clock in expressions over a row that is being updated.
 const (
-	givenHolds = `(
+	givenHoldsSQL = `(
     select g.*, statement_timestamp() as now, statement_timestamp() + g.probe_in * interval '1 microsecond' as probe_at,
            statement_timestamp() + g.retry_in * interval '1 microsecond' as retry_at,
            statement_timestamp() + g.expires_in * interval '1 microsecond' as expires_at
       from unnest({arrays}) as g({columns}) offset 0) g`
-	isGivenHold = `h.channel = $1 and h.open = g.open and h.kind = g.kind and h.tenant = any(array[g.tenant])
+	isGivenHoldSQL = `h.channel = $1 and h.open = g.open and h.kind = g.kind and h.tenant = any(array[g.tenant])
    and h.destination = g.destination and h.recipient = g.recipient`
 	// A hold that began in the future was written before the clock was set back.
-	holdIsLive = `(h.expires_at > statement_timestamp() and h.since < statement_timestamp() + interval '5 seconds')`
+	holdIsLiveSQL = `(h.expires_at > statement_timestamp() and h.since < statement_timestamp() + interval '5 seconds')`
 )
 
 var (
-	expireHoldsSQL = register(`delete from @holds h where h.channel = $1 and not ` + holdIsLive)
-	closeHoldsSQL  = register(`delete from @holds h using `+givenHolds+` where `+isGivenHold, holdColumns.parts(2)...)
+	expireHoldsSQL = register(`delete from @holds h where h.channel = $1 and not ` + holdIsLiveSQL)
+	closeHoldsSQL  = register(`delete from @holds h using `+givenHoldsSQL+` where `+isGivenHoldSQL, holdColumns.parts(2)...)
 	openHoldsSQL   = register(`
 insert into @holds as h (channel, open, kind, tenant, destination, recipient, cause, wide, job_id, since, probe_at, retry_at, expires_at)
 select $1, g.open, g.kind, g.tenant, g.destination, g.recipient, g.cause, g.wide, g.job_id, g.now, g.probe_at, g.retry_at, g.expires_at
-  from `+givenHolds+`
+  from `+givenHoldsSQL+`
 on conflict (channel, open, kind, tenant, destination, recipient) do update
    set probe_at = greatest(h.probe_at, excluded.probe_at), expires_at = greatest(h.expires_at, excluded.expires_at)`, holdColumns.parts(2)...)
 	renewHoldsSQL = register(`
 update @holds h
    set cause = g.cause, job_id = g.job_id, probe_at = greatest(h.probe_at, g.probe_at), expires_at = greatest(h.expires_at, g.expires_at)
-  from `+givenHolds+` where `+isGivenHold, holdColumns.parts(2)...)
+  from `+givenHoldsSQL+` where `+isGivenHoldSQL, holdColumns.parts(2)...)
 	narrowHoldsSQL = register(`
 update @holds h set wide = false
  where h.channel = $1 and h.wide and h.since < statement_timestamp() - $2::bigint * interval '1 microsecond'`)
@@ -109,7 +109,7 @@ update @holds h set wide = false
 update @holds h
    set probe_at = g.probe_at, probes = h.probes + 1, cooldowns = h.cooldowns + (h.retry_at <= g.now)::int,
        retry_at = case when h.retry_at <= g.now then g.retry_at else h.retry_at end
-  from `+givenHolds+` where `+isGivenHold+` and h.probe_at <= g.now
+  from `+givenHoldsSQL+` where `+isGivenHoldSQL+` and h.probe_at <= g.now
 returning h.kind, h.tenant, h.destination, h.recipient, h.retry_at = g.retry_at, h.probes - 1, g.now`, holdColumns.parts(2)...)
 	// channel_states shows whether the channel as a whole is failing, for reports and for older workers.
 	summarizeHoldsSQL = register(`
@@ -129,7 +129,7 @@ select h.kind, h.tenant, h.destination, h.recipient, h.wide, h.cooldowns,
 	pruneHoldsSQL = register(`
 with old as materialized (
     select h.channel, h.open, h.kind, h.tenant, h.destination, h.recipient
-      from @holds h where not ` + holdIsLive + ` limit $1 for update skip locked
+      from @holds h where not ` + holdIsLiveSQL + ` limit $1 for update skip locked
 )
 delete from @holds h using old g
  where h.channel = g.channel and h.open = g.open and h.kind = g.kind and h.tenant = any(array[g.tenant])

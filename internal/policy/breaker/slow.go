@@ -4,6 +4,8 @@ import (
 	"math"
 	"slices"
 	"time"
+
+	"github.com/notifyq/notifyq/internal/store"
 )
 
 const (
@@ -11,7 +13,7 @@ const (
 	slowFactor      = 4
 	minUsualLatency = 25 * time.Millisecond
 	maxUsualLatency = time.Second
-	assumedLatency  = 100 * time.Millisecond
+	assumedLatency  = 200 * time.Millisecond
 	// slowSpread is below spread because each piece of evidence can block a slot for a whole timeout.
 	slowSpread = 2
 	// confirmSlowAfter filters out pauses of the process, which make all running calls look slow.
@@ -63,8 +65,8 @@ func (b *Breaker) Timed(c *Call, succeeded bool) {
 		}
 		return
 	}
-	if succeeded && c.Ended.Sub(l.raisedAt) >= time.Second { // if all calls stay slow, that gradually becomes usual
-		l.usual, l.raisedAt = b.SlowAfter()/slowFactor*21/20, c.Ended
+	if succeeded {
+		b.raiseUsual(c.Ended)
 	}
 	for _, s := range b.suspects(c, 0) {
 		k := &s.slowness
@@ -77,6 +79,15 @@ func (b *Breaker) Timed(c *Call, succeeded bool) {
 		if k.calls.add(c); k.suspectedAt.IsZero() && k.calls.spans(s.Kind, 0, slowSpread, spread) {
 			k.suspectedAt, l.suspects = c.Ended, append(l.suspects, s)
 		}
+	}
+}
+
+// raiseUsual adapts to a provider that is simply slow. While all slow calls go to one or two destinations, it adapts
+// gradually, which leaves time to find faster jobs behind them.
+func (b *Breaker) raiseUsual(now time.Time) {
+	l, all := &b.latency, b.scopes[store.Scope{Kind: store.ScopeProvider}]
+	if now.Sub(l.raisedAt) >= time.Second || (all != nil && len(all.slowness.calls.places) >= spread) {
+		l.usual, l.raisedAt = b.SlowAfter()/slowFactor*21/20, now
 	}
 }
 
