@@ -85,6 +85,7 @@ func (b *board) add(l *lane, jobs []*Job, now time.Time) (surplus []*Job) {
 			l.urgentAt, l.sync.sawUrgent = now, true
 		}
 	}
+	l.sync.hadJobs = l.sync.hadJobs || len(jobs) > 0
 	return b.enqueue(l, jobs, now)
 }
 

@@ -38,10 +38,7 @@ func (b *board) plan(now time.Time, full bool) (plans []lanePlan) {
 		if b.planLane(&p, min(limit, claimSize), now); p.Limit == 0 {
 			return 0
 		}
-		if p.Signals = now.Sub(l.sync.signalsAt) >= signalsEvery; p.Signals {
-			l.sync.signalsAt = now
-		}
-		l.lastClaim = now
+		p.Signals, l.lastClaim = l.sync.readSignals(now), now
 		b.promise(l, p.Limit)
 		plans = append(plans, p)
 		return p.Limit

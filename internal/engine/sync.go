@@ -9,13 +9,15 @@ import (
 
 const (
 	// signalsEvery is how often a claim also reads store.Signals.
-	signalsEvery = 500 * time.Millisecond
+	signalsEvery     = 500 * time.Millisecond
+	idleSignalsEvery = 5 * time.Second
 	// urgentMemory is how long a worker keeps the HIGH slot without a new sign of HIGH jobs, and how often it reports them.
 	urgentMemory = time.Hour
 )
 
 // laneSync is what a lane has to exchange with the other workers.
 type laneSync struct {
+	hadJobs    bool // since signalsAt
 	signalsAt  time.Time
 	held       bool // some worker has an open circuit
 	resumable  bool
@@ -34,6 +36,15 @@ func (s *laneSync) pending(now time.Time) bool {
 
 func (s *laneSync) reportsUrgent(now time.Time) bool {
 	return s.sawUrgent && now.Sub(s.reportedAt) >= urgentMemory
+}
+
+// readSignals reports whether the claim that is being planned should read them.
+func (s *laneSync) readSignals(now time.Time) bool {
+	if age := now.Sub(s.signalsAt); age < signalsEvery || (age < idleSignalsEvery && !s.hadJobs) {
+		return false
+	}
+	s.signalsAt, s.hadJobs = now, false
+	return true
 }
 
 func (l *lane) signalled(s store.Signals, now time.Time) {
