@@ -1,0 +1,282 @@
+//go:build system
+
+package integration
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/providers/apns"
+)
+
+// withAndWithoutScope runs test with one of our providers, and with a provider that returns unscoped instead.
+func withAndWithoutScope(
+	t *testing.T, vendor func(*testing.T) notifyq.Provider, unscoped error, test func(*testing.T, *scenario, notifyq.Provider),
+) {
+	t.Helper()
+	t.Run("vendor", func(t *testing.T) {
+		t.Parallel()
+		onFleets(t, func(t *testing.T, s *scenario) { test(t, s, vendor(t)) })
+	})
+	t.Run("unscoped", func(t *testing.T) {
+		t.Parallel()
+		onFleets(t, func(t *testing.T, s *scenario) { test(t, s, failFaulty(unscoped)) })
+	})
+}
+
+// settleFailures waits until the workers have had time to react to a fault.
+func (s *scenario) settleFailures() {
+	s.t.Helper()
+	s.awaitCalls(3, failedCall)
+	s.observe(2 * time.Second)
+}
+
+func TestSystemIsolationOfMisconfiguredTenant(t *testing.T) {
+	t.Parallel()
+	vendor := mockSES(http.StatusBadRequest, `{"__type":"MessageRejected","message":"Email address is not verified."}`)
+	withAndWithoutScope(t, vendor, notifyq.Misconfigured(errNo), func(t *testing.T, s *scenario, p notifyq.Provider) {
+		s.add(1000, fromTenant("a"), faultyRecipient)
+		s.serve(p)
+		s.settleFailures()
+		s.send("the code", fromTenant("b"), loginCode)
+		s.send("a NORMAL mail", fromTenant("c"))
+		require.Less(t, s.countCalls(failedCall), 500, "the failing tenant is held back")
+		require.Equal(t, 1000, s.unfinished())
+	})
+}
+
+func TestSystemIsolationOfTenantWithFailingSMSCodes(t *testing.T) {
+	t.Parallel()
+	onFleets(t, func(t *testing.T, s *scenario) {
+		s.address = func(n int64) string { return fmt.Sprintf("+1555%07d", n) }
+		s.add(1000, fromTenant(faulty), loginCode)
+		s.serve(failFaulty(errNo))
+		s.settleFailures()
+		s.send("a LOW message", withPriority(notifyq.PriorityLow))
+		s.send("the code", fromTenant("b"), loginCode)
+		require.Less(t, s.countCalls(failedCall), 500, "the failing tenant is held back")
+		require.Equal(t, 1000, s.unfinished())
+	}, "three workers", "one slot", "shared rate")
+}
+
+func TestSystemIsolationOfMissingTemplate(t *testing.T) {
+	t.Parallel()
+	vendor := mockSES(http.StatusNotFound, `{"__type":"NotFoundException","message":"Template welcome does not exist."}`)
+	withAndWithoutScope(t, vendor, notifyq.Misconfigured(errNo), func(t *testing.T, s *scenario, p notifyq.Provider) {
+		s.add(120, func(n *notifyq.Notification) { n.Payload = []byte(`{"template":{"id":"` + faulty + `"}}`) })
+		s.serve(p)
+		s.settleFailures()
+		s.send("a good mail")
+		require.Equal(t, 120, s.unfinished(), "the good mail does not wait until the others have failed")
+		s.observe(time.Second)
+		s.send("the code", loginCode)
+	})
+}
+
+func TestSystemIsolationOfDeferringDomain(t *testing.T) {
+	t.Parallel()
+	withAndWithoutScope(t, mockSMTP("451 4.7.1 Try again later"), notifyq.SlowDown(errNo, 0), func(t *testing.T, s *scenario, p notifyq.Provider) {
+		s.add(1000, someOf(1, 3, faultyDomain))
+		s.serve(p)
+		s.awaitCalls(3, failedCall)
+		s.send("the code", loginCode)
+		s.awaitAccepted(666 + 1)
+		require.Less(t, s.countCalls(failedCall), 334, "the others finish before each deferred mail has had a call")
+		s.awaitCount(notifyq.StatusSent, 666+1)
+		require.Equal(t, 334, s.unfinished())
+	})
+}
+
+func TestSystemIsolationOfFullMailboxes(t *testing.T) {
+	t.Parallel()
+	withAndWithoutScope(t, mockSMTP("452 4.2.2 Mailbox full"), errNo, func(t *testing.T, s *scenario, p notifyq.Provider) {
+		s.add(3, faultyRecipient)
+		s.serve(p)
+		s.awaitCalls(6, failedCall)
+		s.observe(time.Second)
+		// Without a scope, ten failures in a row look like an outage.
+		stoppedEarly := s.stopped && s.countCalls(failedCall) < 10
+		s.send("the code", loginCode)
+		require.False(t, stoppedEarly, "the channel was stopped")
+		require.Equal(t, 3, s.unfinished())
+	})
+}
+
+func TestSystemIsolationOfManyFullMailboxes(t *testing.T) {
+	t.Parallel()
+	s := newScenario(t)
+	s.add(50, faultyRecipient)
+	s.serve(mockSMTP("452 4.2.2 Mailbox full")(t))
+	s.awaitCalls(100, failedCall)
+	s.send("the code", loginCode)
+	require.False(t, s.stopped, "the channel was stopped")
+}
+
+func TestSystemIsolationOfRetryAfter(t *testing.T) {
+	t.Parallel()
+	onFleets(t, func(t *testing.T, s *scenario) {
+		s.add(20, faultyRecipient)
+		s.serve(failFaulty(notifyq.RetryAfter(errNo, 3*time.Hour)))
+		s.settleFailures()
+		s.send("the code", loginCode)
+		require.False(t, s.stopped, "the channel was stopped")
+		s.until("all 20 wait for hours", func() bool {
+			return s.count(`@notification_queue where next_attempt_at > now() + interval '2 hours'`) == 20
+		})
+		require.Equal(t, 20, s.countCalls(failedCall))
+	})
+}
+
+func TestSystemIsolationOfThrottledChat(t *testing.T) {
+	t.Parallel()
+	withAndWithoutScope(t, mockSlack, notifyq.SlowDown(errNo, time.Second), func(t *testing.T, s *scenario, p notifyq.Provider) {
+		s.address, s.payload = func(n int64) string { return fmt.Sprintf("C%08d", n) }, `{"text":"Hello"}`
+		s.add(100, func(n *notifyq.Notification) { n.Recipient = faulty })
+		s.add(100)
+		s.serve(p)
+		s.awaitAccepted(100)
+		require.Less(t, s.countCalls(failedCall), 100, "the other chats finish before the whole burst has been tried")
+		s.send("the code", loginCode)
+	})
+}
+
+func TestSystemIsolationOfBadDeviceTokens(t *testing.T) {
+	t.Parallel()
+	withAndWithoutScope(t, mockAPNs, notifyq.Misconfigured(errNo), func(t *testing.T, s *scenario, p notifyq.Provider) {
+		s.address, s.payload = func(n int64) string { return fmt.Sprintf("%064x", n) }, `{"title":"Hello"}`
+		s.add(1000, someOf(3, 10, faultyRecipient))
+		s.serve(p)
+		s.awaitAccepted(700)
+		s.observe(2 * time.Second) // only bad tokens are left
+		s.send("the code", loginCode)
+		if _, scoped := p.(*apns.Provider); scoped {
+			require.False(t, s.stopped, "the channel was stopped")
+		}
+	})
+}
+
+// slowDown drains a backlog at 1 ms a call, so that the workers prefetch, and then makes each call take latency. It
+// returns once such a call has started. Calls are fast again after restore.
+func (s *scenario) slowDown(latency time.Duration) (ids []uuid.UUID, restore func()) {
+	s.t.Helper()
+	const fast = 1500
+	var calls atomic.Int64
+	restored := make(chan struct{})
+	ids = s.add(2 * fast)
+	s.serve(notifyq.ProviderFunc(func(ctx context.Context, _ notifyq.Delivery) (notifyq.Receipt, error) {
+		wait := time.Millisecond
+		if calls.Add(1) > fast {
+			wait = latency
+		}
+		select {
+		case <-time.After(wait):
+		case <-restored:
+		case <-ctx.Done():
+		}
+		return notifyq.Receipt{}, ctx.Err()
+	}), noTimeout)
+	s.until("calls are slow", func() bool { return calls.Load() > fast })
+	s.t.Logf("%d jobs prefetched", s.workers[0].Stats().Waiting)
+	return ids, func() { close(restored) }
+}
+
+func TestSystemIsolationOfPrefetchedJobs(t *testing.T) {
+	t.Parallel()
+	onFleets(t, func(t *testing.T, s *scenario) {
+		s.slowDown(2 * time.Second)
+		s.observe(time.Second)
+		require.LessOrEqual(t, s.send("the code", loginCode), 2*s.slots())
+	})
+}
+
+func TestSystemIsolationOfHangingCalls(t *testing.T) {
+	t.Parallel()
+	for name, edits := range map[string][]jobEdit{
+		"LOW":            {faultyRecipient, withPriority(notifyq.PriorityLow)},
+		"HIGH to domain": {faultyDomain, loginCode},
+		"HIGH of tenant": {fromTenant(faulty), loginCode},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			onFleets(t, func(t *testing.T, s *scenario) {
+				if s.fleet.concurrency == 1 {
+					s.fleet.concurrency = 5 // the smallest worker with a HIGH slot
+				}
+				s.serve(hangFaulty(), noTimeout)
+				s.send("an earlier code", loginCode)
+				s.add(10*s.slots(), edits...)
+				s.awaitCalls(s.slots()/2, runningCall)
+				s.observe(time.Second)
+				s.send("the code", loginCode)
+				require.Zero(t, s.countCalls(failedCall), "no call is cancelled to make room")
+			})
+		})
+	}
+}
+
+func TestSystemIsolationOfHighBacklog(t *testing.T) {
+	t.Parallel()
+	onFleets(t, func(t *testing.T, s *scenario) {
+		const rate = 14
+		s.add(20_000, fromTenant("a"), withPriority(notifyq.PriorityHigh))
+		s.serve(acceptAfter(mockLatency), func(_ *notifyq.WorkerConfig, p *notifyq.ProviderConfig) { p.RatePerSecond = rate })
+		s.awaitCalls(rate, acceptedCall)
+		require.Less(t, s.send("the code", fromTenant("b"), loginCode), 5*rate*len(s.workers))
+	})
+}
+
+func TestSystemIsolationOfExhaustedCredit(t *testing.T) {
+	t.Parallel()
+	onFleets(t, func(t *testing.T, s *scenario) {
+		var exhausted atomic.Bool
+		s.serve(respondAfter(func(notifyq.Delivery) (time.Duration, error) {
+			if exhausted.Load() {
+				return 0, notifyq.Misconfigured(errNo)
+			}
+			return 0, nil
+		}), func(cfg *notifyq.WorkerConfig, _ *notifyq.ProviderConfig) {
+			cfg.Retry = notifyq.RetryPolicy{BaseDelay: 50 * time.Millisecond, MaxDelay: 100 * time.Millisecond}
+			cfg.PollInterval = 100 * time.Millisecond
+		})
+		s.send("an earlier mail")
+		exhausted.Store(true)
+		s.add(2)
+		// A job that is blamed fails on its sixth call.
+		s.until("a mail outlasts six calls", func() bool { return s.countCalls(failedCall) > 2*6 || s.unfinished() < 2 })
+		require.Equal(t, 2, s.unfinished())
+		exhausted.Store(false)
+		s.send("the code", loginCode)
+		s.awaitCount(notifyq.StatusSent, 4)
+	})
+}
+
+func TestSystemIsolationEndsWhenJobsAreCancelled(t *testing.T) {
+	t.Parallel()
+	s := newScenario(t)
+	ids := s.add(40, faultyRecipient)
+	s.serve(failFaulty(errNo))
+	s.until("the circuit opens", func() bool { return s.stopped })
+	for _, id := range ids {
+		s.cancelWhenPending(id)
+	}
+	cancelled := time.Now()
+	s.until("the circuit closes", func() bool { return !s.workers[0].Stats().Doubted[notifyq.ChannelEmail] })
+	t.Logf("closed after %.1f s", time.Since(cancelled).Seconds())
+	require.Zero(t, s.send("a new mail"))
+}
+
+func (s *scenario) cancelWhenPending(id uuid.UUID) {
+	s.t.Helper()
+	s.until("the job is cancelled", func() bool {
+		job, err := s.client.Cancel(s.t.Context(), id, notifyq.Operation{})
+		return err == nil && job.Status == notifyq.StatusCancelled
+	})
+}
