@@ -17,7 +17,7 @@ func (s *system) ageFor(ctx context.Context, f fault) error {
 		if _, err := s.server.admin.Exec(ctx, `
 			update notifyq.notification_queue
 			   set next_attempt_at = next_attempt_at - $1::interval, first_attempt_at = first_attempt_at - $1::interval,
-			       tried_since = tried_since - $1::interval
+			       tried_since = tried_since - $1::interval, refused_at = refused_at - $1::interval
 			 where status = 0`, f.Ages/ageSteps); err != nil {
 			return err
 		}

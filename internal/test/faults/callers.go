@@ -81,8 +81,12 @@ func (c *callers) hurry() { c.patience, c.http.Timeout = hastyTimeout, hastyTime
 func (c *callers) work(ctx context.Context) {
 	c.began = time.Now()
 	var schedulers, others sync.WaitGroup
-	for range callerCount {
-		schedulers.Go(func() { c.schedule(ctx) })
+	if c.campaign > 0 {
+		schedulers.Go(func() { c.scheduleMixed(ctx) })
+	} else {
+		for range callerCount {
+			schedulers.Go(func() { c.schedule(ctx) })
+		}
 	}
 	disturbing, done := context.WithCancel(ctx)
 	defer done()
@@ -123,7 +127,7 @@ func (c *callers) giveUp(wishes int) {
 func (c *callers) oneMore(ctx context.Context) {
 	c.giveUp(1)
 	if first, end := c.take(); first < end {
-		c.askFor(ctx, rand.New(rand.NewPCG(c.seed, uint64(first))), "/notifications", []int{first}, c.at(first).body())
+		c.scheduleRange(ctx, first, first+1)
 	}
 }
 

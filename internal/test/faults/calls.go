@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+
+	"github.com/notifyq/notifyq"
 )
 
 // accountForCalls compares each call at the provider with its job, and explains those after the key had been accepted.
@@ -46,12 +48,36 @@ func (s *system) accountForCalls(r *report, jobs map[uuid.UUID]entry, attempts a
 				r.violate("duplicated", "a provider that honours keys accepted %s %d times", id, acceptances)
 			}
 		}
+		checkUnanswered(r, e, calls, attempts)
 		s.checkEnd(r, e, calls, acceptances, attempts)
 	}
 	for id, e := range jobs {
 		if e.Status == statusSent && len(s.gateway.calls[id]) == 0 {
 			r.violate("lost", "job %s is marked sent, but the provider was never called", id)
 		}
+	}
+}
+
+// maxUnanswered is the default of WorkerConfig.MaxUnansweredCalls.
+const maxUnanswered = 5
+
+// checkUnanswered checks the bound on duplicates, and that it ended no job early. A redrive restarts the count.
+func checkUnanswered(r *report, e entry, calls []call, attempts attempts) {
+	if e.Asked < notifyq.DefaultMaxAttempts {
+		return
+	}
+	lost := 0
+	for _, c := range calls {
+		if a, _ := attempts.of(e.ID, c); (c.ending == unheard || c.ending == unanswered) && (a.Class == "timeout" || a.Class == "ambiguous") {
+			lost++
+		}
+	}
+	if lost > maxUnanswered*int(e.Redrives+1) {
+		r.violate("duplicated", "job %s had %d unanswered calls and %d redrives", e.ID, lost, e.Redrives)
+	}
+	refused := slices.ContainsFunc(calls, func(c call) bool { return c.ending == refusedOnce })
+	if e.Reason == notifyq.ReasonAmbiguous && !e.Park && !e.Expires && !refused && e.Attempts < maxUnanswered {
+		r.violate("lost", "job %s was dead-lettered as ambiguous after only %d attempts", e.ID, e.Attempts)
 	}
 }
 

@@ -13,7 +13,7 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// day is a bad one of the whole provider, for every job.
+// day is a provider incident.
 type day string
 
 const (
@@ -24,10 +24,16 @@ const (
 	throttling day = "throttle"
 	lockedOut  day = "login"
 	flapping   day = "flap"
+	mixed      day = "mixed"
 )
 
-// days says what the provider does on each.
+// days lists all incidents.
 func days() []dayMeaning {
+	return append(outages(), dayMeaning{mixed, "refuses a tenant, defers a domain and hangs for another, during a campaign"})
+}
+
+// outages lists the incidents that affect every job, whatever the workload.
+func outages() []dayMeaning {
 	return []dayMeaning{
 		{restarting, "responds with 503"},
 		{shut, "refuses connections"},
@@ -94,13 +100,15 @@ type treatment struct {
 }
 
 // treat tells what a call gets because of the day; nothing on a good one.
-func (c *calendar) treat(now time.Time, draw uint64) treatment {
+func (c *calendar) treat(now time.Time, wish, draw uint64) treatment {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, t := range c.current {
 		switch {
 		case t.day == restarting, t.day == flapping && now.Sub(t.since)/flapEvery%2 == 0:
 			return treatment{turnedAway, http.StatusServiceUnavailable}
+		case t.day == mixed:
+			return trafficOf(int(wish)).treatment()
 		case t.day == spent:
 			return treatment{turnedAway, http.StatusForbidden}
 		case t.day == lockedOut:

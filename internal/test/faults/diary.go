@@ -35,12 +35,13 @@ type diary struct {
 	AfterFirst int           // and in the one after that delivery
 	Before     int           // in the busiest second before
 	Busiest    int           // in the busiest second since its end
+	Waits      string        // of healthy jobs on the mixed day
 }
 
 func (d *diary) String() string {
 	return fmt.Sprintf("%-8s %d jobs, %d sent; %d calls in %.0f s; recovery: first delivery after %.1f s, %d calls in the first second, "+
 		"%d in the second after that delivery, peak %d/s (%d/s before the incident)",
-		d.Day, d.Jobs, d.Sent, d.Calls, d.Lasted.Seconds(), d.First.Seconds(), d.AfterEnd, d.AfterFirst, d.Busiest, d.Before)
+		d.Day, d.Jobs, d.Sent, d.Calls, d.Lasted.Seconds(), d.First.Seconds(), d.AfterEnd, d.AfterFirst, d.Busiest, d.Before) + d.Waits
 }
 
 // accountForDay sees that the day cost nobody a message, and that the provider was found again in time.
@@ -50,6 +51,9 @@ func (s *system) accountForDay(r *report, jobs map[uuid.UUID]entry) {
 	d.Day, d.Jobs, d.Sent = s.cfg.Day, len(jobs), s.checkSent(r, jobs)
 	if d.First > comeback+lateness {
 		r.violate("recovery", "nothing was delivered for %v after the provider recovered", d.First)
+	}
+	if d.Day == mixed {
+		d.Waits = s.accountForWaits(r, jobs)
 	}
 	r.Diary = d
 }

@@ -16,6 +16,7 @@
 //	rogue.go                             the embedded worker, whose provider panics, exits or ignores its context
 //	gateway.go, receiver.go, mood.go     the mock provider, the webhook endpoint and their behaviours
 //	day.go, days.go, diary.go, poison.go provider incidents (-day) and always-failing jobs (-poisoned)
+//	mixed.go                             the workload and checks of -day mixed
 //	callers.go                           the API clients
 //	ledger.go, calls.go, limits.go       checks of jobs, events, provider calls and rate limits
 //	recoveries.go, comeback.go           checks of recovery times

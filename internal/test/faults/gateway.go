@@ -222,7 +222,7 @@ func (g *gateway) treatment(wish uint64, times int) treatment {
 	if g.poisoned != nil && g.poisoned(wish) {
 		return treatment{turnedAway, http.StatusForbidden}
 	}
-	if t := g.calendar.treat(time.Now(), g.temper.draw(wish, times)); t.mood != "" {
+	if t := g.calendar.treat(time.Now(), wish, g.temper.draw(wish, times)); t.mood != "" {
 		return t
 	}
 	return treatment{mood: g.temper.towards(wish, times)}

@@ -18,7 +18,7 @@ type entry struct {
 	Attempts, Max  int16
 	Asked          int16 // the budget that was asked for
 	Redrives       int32
-	Park           bool
+	Park, Expires  bool
 	Reason         string
 	Scheduled      time.Time
 	Next, Finished *time.Time
@@ -38,7 +38,7 @@ const (
 const entriesSQL = `
 	select n.id, n.idempotency_key, coalesce(o.status, q.status), coalesce(o.attempt_count, q.attempt_count),
 	       coalesce(o.max_attempts, q.max_attempts), n.max_attempts, coalesce(o.redrive_count, q.redrive_count),
-	       n.on_ambiguous = 1, coalesce(o.reason, ''), n.scheduled_at, q.next_attempt_at, o.finished_at,
+	       n.on_ambiguous = 1, n.expires_at is not null, coalesce(o.reason, ''), n.scheduled_at, q.next_attempt_at, o.finished_at,
 	       coalesce(e.events, 0), coalesce(e.events - e.generations, 0)
 	  from notifyq.notifications n
 	  left join notifyq.notification_queue q on q.id = n.id
@@ -110,8 +110,8 @@ func (s *system) accountForJobs(ctx context.Context, r *report) (map[uuid.UUID]e
 	made := make([]uuid.UUID, len(s.callers.wishes)) // by wish
 	var e entry
 	_, err = pgx.ForEachRow(rows, []any{
-		&e.ID, &e.Key, &e.Status, &e.Attempts, &e.Max, &e.Asked, &e.Redrives, &e.Park, &e.Reason, &e.Scheduled, &e.Next, &e.Finished,
-		&e.Events, &e.Unlike,
+		&e.ID, &e.Key, &e.Status, &e.Attempts, &e.Max, &e.Asked, &e.Redrives, &e.Park, &e.Expires, &e.Reason, &e.Scheduled,
+		&e.Next, &e.Finished, &e.Events, &e.Unlike,
 	}, func() error {
 		jobs[e.ID] = e
 		i, ok := wishOf(e.Key)
@@ -154,6 +154,9 @@ func (s *system) checkJob(r *report, e entry) {
 	case statusPending:
 		if e.Next == nil || time.Until(*e.Next) < time.Hour {
 			r.violate("rest", "job %s is due but still pending", e.ID)
+		}
+		if e.Attempts > 0 {
+			r.violate("rest", "job %s is still retrying after %d attempts", e.ID, e.Attempts)
 		}
 		r.count("jobs", "still due", 1)
 	case statusProcessing:

@@ -133,7 +133,7 @@ func makePlan(seed uint64, n int, over time.Duration) []fault {
 		case providerMoody:
 			plan[i].Mood = providerMoods()[random.IntN(len(providerMoods()))]
 		case providerIll:
-			plan[i].Day = days()[random.IntN(len(days()))].day
+			plan[i].Day = outages()[random.IntN(len(outages()))].day
 		case receiverMoody:
 			plan[i].Mood = receiverMoods()[random.IntN(len(receiverMoods()))]
 		default:

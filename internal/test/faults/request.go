@@ -28,14 +28,16 @@ type request struct {
 	MaxAttempts    int                     `json:"maxAttempts,omitempty"`
 	OnAmbiguous    notifyq.AmbiguousPolicy `json:"onAmbiguous,omitempty"`
 
+	tenant string
 	cancel bool // it is cancelled once it was accepted, if there is still time
 }
 
 // requests are those of a run. Each follows from seed and index, but for the times that are given as such.
 type requests struct {
-	seed  uint64
-	rate  float64 // wishes a second
-	plain bool    // all are due at once, may be tried for as long as it takes, and are to be sent in the end
+	seed     uint64
+	rate     float64 // wishes a second
+	plain    bool    // all are due at once, may be tried for as long as it takes, and are to be sent in the end
+	campaign int     // jobs in the mixed day's campaign; 0 in other runs
 }
 
 // key is the idempotency key of a wish.
@@ -59,6 +61,9 @@ func (q requests) at(i int) request {
 	}
 	if r.Recipient == "" || q.plain {
 		r.Recipient = fmt.Sprintf("r%d@example.test", i)
+	}
+	if q.campaign > 0 {
+		return q.mix(i, r)
 	}
 	if q.plain {
 		return r
@@ -94,7 +99,7 @@ func (r request) body() string {
 // notification is what the library is given for the same.
 func (r request) notification() notifyq.Notification {
 	return notifyq.Notification{
-		IdempotencyKey: r.IdempotencyKey, Recipient: r.Recipient, Channel: r.Channel, Payload: r.Payload,
+		IdempotencyKey: r.IdempotencyKey, Recipient: r.Recipient, Channel: r.Channel, Payload: r.Payload, Tenant: r.tenant,
 		Priority: map[string]notifyq.Priority{
 			"LOW": notifyq.PriorityLow, "NORMAL": notifyq.PriorityNormal, "HIGH": notifyq.PriorityHigh,
 		}[r.Priority],

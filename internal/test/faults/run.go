@@ -198,6 +198,9 @@ func (s *system) assemble(ctx context.Context) (err error) {
 func (s *system) soften() {
 	s.callers.plain = true
 	s.gateway.takes = s.cfg.Takes
+	if s.cfg.Day == mixed {
+		s.callers.campaign, s.gateway.takes = (s.cfg.Jobs+1)/2, mixedLatency
+	}
 	if n := uint64(s.cfg.Poison); n > 0 {
 		s.gateway.poisoned = func(wish uint64) bool { return wish < uint64(s.cfg.Jobs) && wish%n == n-1 }
 	}
@@ -311,23 +314,29 @@ func (s *system) problem(format string, args ...any) {
 }
 
 // backlog is what there is to do: jobs that are due within the hour, jobs that are claimed, and events to publish.
-type backlog struct{ Pending, Processing, Events int }
+// Unanswered jobs wait, possibly for longer, until another job succeeds.
+type backlog struct{ Pending, Unanswered, Processing, Events int }
 
 func (s *system) backlog(ctx context.Context) (b backlog, err error) {
 	err = s.server.admin.QueryRow(ctx, `
 		select (select count(*) from notifyq.notification_queue where status = 0 and next_attempt_at < now() + interval '1 hour'),
+		       (select count(*) from notifyq.notification_queue where status = 0 and resume_on <> '' and next_attempt_at > now()),
 		       (select count(*) from notifyq.notification_queue where status = 1),
 		       (select count(*) from notifyq.outbox_events where published_at is null and parked_at is null)`).
-		Scan(&b.Pending, &b.Processing, &b.Events)
+		Scan(&b.Pending, &b.Unanswered, &b.Processing, &b.Events)
 	return b, err
 }
 
-// settle waits until there is nothing to do.
+// settle waits until there is nothing to do. It supplies the successes that bring unanswered jobs forward.
 func (s *system) settle(ctx context.Context) bool {
 	deadline := time.Now().Add(s.cfg.Settle)
 	for ctx.Err() == nil && time.Now().Before(deadline) {
-		if left, err := s.backlog(ctx); err == nil && left == (backlog{}) {
+		switch left, err := s.backlog(ctx); {
+		case err != nil:
+		case left == backlog{}:
 			return true
+		case left.Unanswered > 0 && left.Processing == 0:
+			s.callers.oneMore(ctx)
 		}
 		pause(ctx, 250*time.Millisecond)
 	}

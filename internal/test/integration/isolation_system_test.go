@@ -39,6 +39,16 @@ func (s *scenario) settleFailures() {
 	s.observe(2 * time.Second)
 }
 
+// awaitHeld waits for a second in which only probes fail although many jobs are due.
+func (s *scenario) awaitHeld() {
+	s.t.Helper()
+	s.until("the failing jobs are held back", func() bool {
+		before := s.countCalls(failedCall)
+		s.observe(time.Second)
+		return s.countCalls(failedCall)-before <= 5 && s.count(`@notification_queue where status = 0 and next_attempt_at < now()`) > 500
+	})
+}
+
 func TestSystemIsolationOfMisconfiguredTenant(t *testing.T) {
 	t.Parallel()
 	vendor := mockSES(http.StatusBadRequest, `{"__type":"MessageRejected","message":"Email address is not verified."}`)
@@ -48,7 +58,7 @@ func TestSystemIsolationOfMisconfiguredTenant(t *testing.T) {
 		s.settleFailures()
 		s.send("the code", fromTenant("b"), loginCode)
 		s.send("a NORMAL mail", fromTenant("c"))
-		require.Less(t, s.countCalls(failedCall), 500, "the failing tenant is held back")
+		s.awaitHeld()
 		require.Equal(t, 1000, s.unfinished())
 	})
 }
@@ -62,7 +72,7 @@ func TestSystemIsolationOfTenantWithFailingSMSCodes(t *testing.T) {
 		s.settleFailures()
 		s.send("a LOW message", withPriority(notifyq.PriorityLow))
 		s.send("the code", fromTenant("b"), loginCode)
-		require.Less(t, s.countCalls(failedCall), 500, "the failing tenant is held back")
+		s.awaitHeld()
 		require.Equal(t, 1000, s.unfinished())
 	}, "three workers", "one slot", "shared rate")
 }
@@ -250,7 +260,9 @@ func TestSystemIsolationOfExhaustedCredit(t *testing.T) {
 		exhausted.Store(true)
 		s.add(2)
 		// A job that is blamed fails on its sixth call.
-		s.until("a mail outlasts six calls", func() bool { return s.countCalls(failedCall) > 2*6 || s.unfinished() < 2 })
+		s.until("a sixth call is recorded", func() bool {
+			return s.unfinished() < 2 || (s.countCalls(failedCall) > 2*5 && s.count(`@notification_queue where status = 1`) == 0)
+		})
 		require.Equal(t, 2, s.unfinished())
 		exhausted.Store(false)
 		s.send("the code", loginCode)
