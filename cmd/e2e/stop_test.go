@@ -15,7 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// SIGTERM in mid-delivery: the delivery is finished, what waits behind it goes to others at once, and nothing twice.
+// SIGTERM in mid-delivery: the delivery finishes, other workers send the jobs behind it, and nothing is sent twice.
 func TestSystemShutdownFinishesDeliveries(t *testing.T) {
 	begin(t)
 	gateway := newGateway(t)
@@ -30,16 +30,16 @@ func TestSystemShutdownFinishesDeliveries(t *testing.T) {
 		waiting = append(waiting, c.schedule(fmt.Sprintf("waiting-%d", i)))
 	}
 	for _, j := range waiting {
-		c.ends(j.ID, "PROCESSING") // claimed, and not started
+		c.ends(j.ID, "PENDING") // a blocked worker keeps no prefetched jobs
 	}
-	s.worker()
-	s.worker()
 
 	first.stopping()
+	s.worker()
+	s.worker()
 	s.probe(first).get("/livez").want(http.StatusOK)
 	require.Contains(t, s.probe(first).get("/readyz").want(http.StatusServiceUnavailable).body, "draining")
 	for _, j := range waiting {
-		require.Equal(t, 1, c.ends(j.ID, "SENT").AttemptCount, "the first claim is not counted")
+		require.Equal(t, 1, c.ends(j.ID, "SENT").AttemptCount, "a released claim is not an attempt")
 		require.Len(t, gateway.seen(j.Recipient), 1)
 	}
 	require.Equal(t, "PROCESSING", c.job(held.ID).Status)
@@ -51,7 +51,7 @@ func TestSystemShutdownFinishesDeliveries(t *testing.T) {
 	require.Equal(t, 1, sent.AttemptCount)
 	require.Len(t, gateway.seen("held"), 1)
 	require.Equal(t, 1, first.logged("process.stopped", ""))
-	require.Equal(t, 5, first.logged("job.released", ""))
+	require.Equal(t, 1, first.logged("job.sent", ""))
 }
 
 // SIGTERM while an event is on its way: its answer is awaited and recorded.

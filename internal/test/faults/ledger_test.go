@@ -3,6 +3,7 @@
 package main
 
 import (
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -39,6 +40,22 @@ func ledgerOf(t *testing.T, calls ...[]call) (*system, map[uuid.UUID]entry) {
 // at is a call, so many milliseconds after the first.
 func at(milliseconds int64, who uint8) call {
 	return call{at: time.Unix(1e9, 0).UnixMicro() + milliseconds*1000, who: who, attempt: 1, ending: accepted}
+}
+
+func TestLedgerChecksTheBoundOnUnansweredCalls(t *testing.T) {
+	t.Parallel()
+	for n, want := range map[int16][]string{4: {"lost"}, 5: nil, 6: {"duplicated"}} {
+		e := entry{Status: statusDead, Reason: "ambiguous", Attempts: n, Asked: 1000}
+		var calls []call
+		recorded, r := attempts{}, &report{}
+		for i := range n {
+			c := call{attempt: uint8(i + 1), ending: unheard}
+			calls = append(calls, c)
+			recorded[e.ID] = append(recorded[e.ID], attempt{Number: i + 1, Ended: c.time(), Class: "timeout"})
+		}
+		checkUnanswered(r, e, calls, recorded)
+		require.Equal(t, want, slices.Collect(maps.Keys(r.Violations)), "%d calls", n)
+	}
 }
 
 func TestLedgerFindsFullWindows(t *testing.T) {

@@ -93,7 +93,8 @@ func TestSystemIsolationOfMissingTemplate(t *testing.T) {
 
 func TestSystemIsolationOfDeferringDomain(t *testing.T) {
 	t.Parallel()
-	withAndWithoutScope(t, mockSMTP("451 4.7.1 Try again later"), notifyq.SlowDown(errNo, 0), func(t *testing.T, s *scenario, p notifyq.Provider) {
+	vendor := mockSMTP("451 4.7.1 Too many messages, try again later")
+	withAndWithoutScope(t, vendor, notifyq.SlowDown(errNo, 0), func(t *testing.T, s *scenario, p notifyq.Provider) {
 		s.add(1000, someOf(1, 3, faultyDomain))
 		s.serve(p)
 		s.awaitCalls(3, failedCall)
@@ -133,9 +134,11 @@ func TestSystemIsolationOfManyFullMailboxes(t *testing.T) {
 func TestSystemIsolationOfRetryAfter(t *testing.T) {
 	t.Parallel()
 	onFleets(t, func(t *testing.T, s *scenario) {
-		s.add(20, faultyRecipient)
 		s.serve(failFaulty(notifyq.RetryAfter(errNo, 3*time.Hour)))
-		s.settleFailures()
+		for range 20 { // spread out, because a single burst of failures never opens a circuit
+			s.add(1, faultyRecipient)
+			s.observe(150 * time.Millisecond)
+		}
 		s.send("the code", loginCode)
 		require.False(t, s.stopped, "the channel was stopped")
 		s.until("all 20 wait for hours", func() bool {
