@@ -15,9 +15,10 @@ import (
 // holdCauses explains the holds on a pending job. It reports the widest hold for each code, and a lowered rate only if no
 // circuit is open.
 func holdCauses(job *Job, at *store.Situation) (causes []Cause) {
-	// Older workers write no holds, and their circuits cover the whole channel.
-	serving, open := channelWorkers(job.Channel, at.Workers)
-	if !at.ScopedCircuits && (!at.DoubtedAt.IsZero() || (serving > 0 && len(open) == serving)) {
+	// Older workers write no holds, and their shared circuit covers the whole channel. A worker's own report is not enough,
+	// because it has no scope and can precede the hold.
+	if !at.ScopedCircuits && !at.DoubtedAt.IsZero() {
+		_, open := channelWorkers(job.Channel, at.Workers)
 		return []Cause{channelCircuitCause(job, at, open)}
 	}
 	holds := slices.SortedFunc(slices.Values(at.Holds), func(a, b store.HoldRow) int { return cmp.Compare(b.Kind, a.Kind) })

@@ -41,3 +41,10 @@ func TestHoldCauses(t *testing.T) {
 	scheduled := Job{NextAttemptAt: now.Add(time.Hour)}
 	require.Empty(t, holdCauses(&scheduled, &store.Situation{Now: now, ScopedCircuits: true, Holds: []store.HoldRow{rate, circuit}}))
 }
+
+func TestWorkerReportWithoutAHoldIsNoCause(t *testing.T) {
+	t.Parallel()
+	w := store.KnownWorker{Alive: true}
+	w.Channels, w.LeftAlone = []string{"SMS"}, []store.LeftAlone{{Channel: "SMS"}}
+	require.Empty(t, holdCauses(&Job{Channel: ChannelSMS}, &store.Situation{Workers: []store.KnownWorker{w}}))
+}
