@@ -22,13 +22,13 @@ type HoldRow struct {
 // maxHolds bounds the list of holds.
 const maxHolds = 1000
 
-const holdRowColumns = `h.channel, h.open, h.kind, h.tenant, h.destination, h.recipient, h.cause, h.wide, h.job_id,
+const holdRowSQL = `h.channel, h.open, h.kind, h.tenant, h.destination, h.recipient, h.cause, h.wide, h.job_id,
        h.since, h.probe_at, greatest(h.probe_at, h.retry_at)`
 
 var (
 	// The table is small, because each worker restricts a bounded number of scopes.
 	holdsSQL = register(`
-select ` + holdRowColumns + `
+select ` + holdRowSQL + `
   from @holds h
  where h.channel >= '' and ` + holdIsLiveSQL + `
  order by h.kind desc, h.open desc, h.since, h.channel, h.tenant, h.destination
@@ -38,7 +38,7 @@ select h.*
   from unnest($2::smallint[], $3::text[], $4::text[], $5::bigint[]) as s(kind, tenant, destination, recipient)
  cross join (values (true), (false)) as o(open)
  cross join lateral (
-     select ` + holdRowColumns + ` from @holds h
+     select ` + holdRowSQL + ` from @holds h
       where h.channel = $1 and h.open = o.open and h.kind = s.kind and h.tenant = s.tenant and h.destination = s.destination
         and h.recipient = s.recipient and ` + holdIsLiveSQL + ` offset 0) h`)
 )
