@@ -181,7 +181,15 @@ func (n *Node) routes() (http.Handler, error) {
 		}
 		cfg.Demo = receiver
 	}
-	return standalone.New(cfg)
+	api, err := standalone.New(cfg)
+	if err != nil {
+		return nil, err
+	}
+	patterns, err := standalone.Patterns()
+	if err != nil {
+		return nil, err
+	}
+	return httpserver.LabelDisabled(patterns, api), nil
 }
 
 // Listen opens the port of the settings.

@@ -14,7 +14,26 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-// Every series is stored for weeks by who scrapes, so that somebody without a key must not be able to make many.
+func TestDisabledRouteKeepsItsMetricLabel(t *testing.T) {
+	t.Parallel()
+	s, err := settings.Load(append(fast(dbtest.New(t)), "DEMO=false"), settings.Options{Role: settings.RoleAPI})
+	require.NoError(t, err)
+	node, err := NewNode(t.Context(), NodeConfig{
+		Name: "notifyq-api", Settings: s, Logger: slog.New(slog.DiscardHandler), API: true,
+	})
+	require.NoError(t, err)
+	defer node.Close()
+	for _, path := range []string{"/webhooks/mock", "/unknown"} {
+		node.handler.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest(http.MethodPost, path, nil))
+	}
+	w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/metrics", nil)
+	r.Header.Set("Accept", "text/plain")
+	node.handler.ServeHTTP(w, r)
+	require.Contains(t, w.Body.String(), `notifyq_http_requests_total{code="404",method="POST",route="/webhooks/mock"} 1`)
+	require.Contains(t, w.Body.String(), `notifyq_http_requests_total{code="404",method="other",route="other"} 1`)
+}
+
+// Prometheus stores each series for weeks, so unauthenticated callers must not be able to create many.
 func TestStrangersCannotMakeManySeries(t *testing.T) {
 	t.Parallel()
 	s, err := settings.Load(append(fast(dbtest.New(t)), "DEMO=true", "API_KEYS=stranger-01234567:*:read"),

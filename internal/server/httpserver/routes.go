@@ -60,7 +60,22 @@ func WithRoute(ctx context.Context) (context.Context, func() string) {
 	}
 }
 
-// statusOnly takes down how a mux refuses a request.
+// LabelDisabled makes WithRoute report a matching pattern even if next does not serve it, so that requests to a
+// disabled route are counted under that route.
+func LabelDisabled(patterns []string, next http.Handler) http.Handler {
+	all := http.NewServeMux()
+	for _, pattern := range patterns {
+		all.Handle(pattern, http.NotFoundHandler())
+	}
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		next.ServeHTTP(w, r)
+		if route, ok := r.Context().Value(routeKey{}).(*atomic.Value); ok && route.Load() == nil {
+			route.Store(match(all, r))
+		}
+	})
+}
+
+// statusOnly records the status and headers of a response and discards its body.
 type statusOnly struct {
 	header http.Header
 	status int
