@@ -6,14 +6,14 @@ import (
 	"time"
 )
 
-// deliveryContext is context.WithDeadline for calls that mostly end without having looked at it: the timer and the entry
-// in the parent are made when somebody asks for Done, which saves a tenth of what a job costs in Go.
+// deliveryContext is a lazy context.WithDeadline. Most calls never use Done, so the timer and the registration with the
+// parent are created on first use. This saves a tenth of a job's CPU time in Go.
 type deliveryContext struct {
 	parent   context.Context
 	deadline time.Time
 
 	mu     sync.Mutex
-	inner  context.Context // nil until somebody asked for Done
+	inner  context.Context // nil until Done is called
 	cancel context.CancelFunc
 	ended  bool
 }
@@ -28,8 +28,7 @@ func (c *deliveryContext) Done() <-chan struct{} { return c.real().Done() }
 
 func (c *deliveryContext) Err() error { return c.real().Err() }
 
-// Value goes through the real context, once there is one, so that the context package knows its own and needs no goroutine
-// for a child.
+// Value delegates to the inner context once it exists, so that package context can attach children without a goroutine.
 func (c *deliveryContext) Value(key any) any {
 	c.mu.Lock()
 	inner := c.inner
@@ -52,7 +51,7 @@ func (c *deliveryContext) real() context.Context {
 	return c.inner
 }
 
-// end cancels it.
+// end cancels the context.
 func (c *deliveryContext) end() {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -8,7 +8,7 @@ import (
 	"github.com/notifyq/notifyq/internal/lease/orphan"
 )
 
-// disclaim gives back what was claimed for this worker without its knowledge.
+// disclaim releases this worker's orphaned claims.
 func (e *Engine) disclaim(ctx context.Context, lost []orphan.Claim) error {
 	tokens := make([]uuid.UUID, len(lost))
 	for i := range lost {

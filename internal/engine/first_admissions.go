@@ -10,18 +10,19 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// firstAdmissions is the fast path for jobs of recipients that have nothing in their windows. It admits them in one round trip,
-// without reading what is reserved: where most recipients get little, that is nearly every job, at half the price. Where it
-// is not, the try is a waste, so after a poor one, or one that met a lock which somebody keeps, it is left alone for a while.
+// firstAdmissions is the fast path for recipients with empty rate limit windows. It admits their jobs in one round trip
+// without reading reservations, at half the cost. With mostly low-volume recipients, that covers nearly every job.
+// Otherwise the attempt is wasted, so the fast path is skipped for a while after a low hit rate or a lock timeout.
 type firstAdmissions struct {
 	s    *starter
-	skip int // admissions to go without a try
+	skip int // remaining admission rounds that skip the fast path
 }
 
-// poorSkip is for how many admissions a try is left out after one that admitted less than a quarter, or found a lock taken.
+// poorSkip is the number of rounds to skip after the fast path admits less than a quarter of its jobs or finds a lock
+// held.
 const poorSkip = 8
 
-// admit returns the jobs that were admitted, and the rest, about which the limit has to be asked.
+// admit returns the admitted jobs and the jobs that need a full rate limit check.
 func (f *firstAdmissions) admit(ctx context.Context, jobs []*Job) (admitted, rest []*Job, err error) {
 	switch {
 	case len(jobs) == 0:
@@ -41,7 +42,7 @@ func (f *firstAdmissions) admit(ctx context.Context, jobs []*Job) (admitted, res
 	switch {
 	case store.IsBusy(err):
 		f.skip = poorSkip     // whoever keeps a lock would be waited for twice each time
-		return nil, jobs, nil // starter.admit finds out whose lock it is
+		return nil, jobs, nil // starter.admit isolates the locked recipient
 	case err != nil:
 		return nil, jobs, err
 	}
@@ -66,7 +67,7 @@ func (f *firstAdmissions) admit(ctx context.Context, jobs []*Job) (admitted, res
 	return admitted, rest, nil
 }
 
-// oneEach is the first job of each recipient: whether the others may start depends on that one.
+// oneEach returns the first job of each recipient, because the decision for later jobs depends on it.
 func (f *firstAdmissions) oneEach(jobs []*Job) []store.FirstAdmission {
 	seen := make(map[uuid.UUID]struct{}, len(jobs))
 	asked := make([]store.FirstAdmission, 0, len(jobs))

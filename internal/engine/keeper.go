@@ -9,17 +9,17 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// keeper renews the leases of jobs that wait for a permit or for their outcome to be recorded, and of deliveries that may outlast
-// them; see outlast.go. Any other delivery started with a lease that outlasts it, and needs a renewal only if the machine has slept
-// since, or its wall clock says so. What was lost in a sleep runs on to its deadline, and its outcome is not recorded.
+// keeper renews the leases of jobs that are waiting to start or to be recorded, and of deliveries that may outlast
+// their leases (see outlast.go). Other deliveries need a renewal only if the machine was suspended or its wall clock
+// jumped. A delivery that lost its lease during a suspend runs until its deadline, and its outcome is discarded.
 type keeper struct {
 	e    *Engine
-	kick chan struct{} // holds one signal: outcomes can't be written, or leases may be over
+	kick chan struct{} // capacity 1; signals that recording is failing or leases may have expired
 }
 
 func newKeeper(e *Engine) *keeper { return &keeper{e: e, kick: make(chan struct{}, 1)} }
 
-// hurry has leases renewed now, those of all unrecorded jobs too: some of them had little left when their calls returned.
+// hurry triggers an immediate renewal. It includes all unrecorded jobs, whose leases may be nearly expired.
 func (k *keeper) hurry() {
 	select {
 	case k.kick <- struct{}{}:
@@ -61,7 +61,7 @@ func (k *keeper) loop(ctx context.Context) {
 
 type renewal func(ctx context.Context, pool *pgxpool.Pool, claims store.Claims, d time.Duration) (store.Renewed, error)
 
-// renew prolongs the leases of jobs through one of the store's statements and tells for which that worked.
+// renew extends leases with the given statement and returns the jobs that were renewed.
 func (k *keeper) renew(ctx context.Context, jobs []*Job, statement renewal) (map[*Job]bool, error) {
 	byClaim := make(map[store.Claim]*Job, len(jobs))
 	var claims store.Claims

@@ -5,8 +5,7 @@ import (
 	"time"
 )
 
-// startMargin is what must be left of a lease when a delivery has to end: room for a call to be cut off and for clocks to
-// differ in speed.
+// startMargin is the lease time that must remain at a delivery's deadline, to allow for cancellation and clock drift.
 func startMargin(lease time.Duration, lc LaneConfig) time.Duration {
 	if lc.Outlasts {
 		return min(time.Second, lease/4)
@@ -14,8 +13,8 @@ func startMargin(lease time.Duration, lc LaneConfig) time.Duration {
 	return min(time.Second, (lease-lc.Timeout)/4)
 }
 
-// leaseToStart is what must be left of a lease for a delivery to start without a renewal: enough for all of it or, where that
-// can't be, for several tries to renew it in time.
+// leaseToStart returns the lease time needed to start without a renewal: enough for the whole delivery or, if that is
+// impossible, for several renewal attempts.
 func leaseToStart(lease time.Duration, lc LaneConfig) time.Duration {
 	if lc.Outlasts {
 		return lease / 2
@@ -23,15 +22,15 @@ func leaseToStart(lease time.Duration, lc LaneConfig) time.Duration {
 	return lc.Timeout + startMargin(lease, lc)
 }
 
-// extension is what a running delivery has that may outlast its lease: the keeper renews that, and the watchdog ends the
-// delivery's context if it can't. The board's lock guards it.
+// extension is the state of a delivery that may outlast its lease. The keeper renews the lease, and the watchdog
+// cancels the delivery if renewal fails. It is guarded by the board's lock.
 type extension struct {
 	end      context.CancelCauseFunc
-	endedAt  time.Time // zero: there was no need
-	answerBy time.Time // how long the database may take to answer for a lease that is over by the wall clock alone
+	endedAt  time.Time // zero unless the watchdog cancelled the delivery
+	answerBy time.Time // deadline to confirm a lease that only the wall clock shows as expired
 }
 
-// lifetime is the parent of the context of j's delivery.
+// lifetime returns the parent context for j's delivery.
 func (e *Engine) lifetime(j *Job) context.Context {
 	if !j.lane.Outlasts {
 		return e.deliveries
@@ -54,7 +53,7 @@ func (b *board) extend(j *Job, end context.CancelCauseFunc) {
 	b.mu.Unlock()
 }
 
-// cutOff ends the contexts of deliveries whose leases could not be renewed, before anybody else can claim their jobs.
+// cutOff cancels deliveries whose leases could not be renewed, before another worker can claim their jobs.
 func (e *Engine) cutOff() {
 	now := time.Now()
 	jobs, ask := e.board.runningOut(now)
@@ -68,7 +67,8 @@ func (e *Engine) cutOff() {
 	}
 }
 
-// runningOut lists the deliveries that have to end now for their leases. ask tells that others may have to.
+// runningOut returns the deliveries to cancel because their leases are expiring. ask reports whether other leases need
+// to be confirmed.
 func (b *board) runningOut(now time.Time) (jobs []*Job, ask bool) {
 	if !b.outlasting {
 		return nil, false
@@ -87,8 +87,9 @@ func (b *board) runningOut(now time.Time) (jobs []*Job, ask bool) {
 	return jobs, ask
 }
 
-// runsOut tells that j's lease is about to end. If the wall clock alone says so, it may have been set, or the machine has slept and
-// somebody else has the job: that is uncertain, and the database has the margin's time to tell.
+// runsOut reports whether j's lease is about to expire. If only the wall clock indicates this, the result is uncertain:
+// either the clock was changed, or the machine was suspended and lost the job. The database must then confirm the lease
+// within the margin.
 func (j *Job) runsOut(now time.Time) (over, uncertain bool) {
 	x, margin := j.extension, j.lane.margin
 	switch {
@@ -104,7 +105,7 @@ func (j *Job) runsOut(now time.Time) (over, uncertain bool) {
 	return !now.Before(x.answerBy), false
 }
 
-// answered notes which leases were renewed of those that were to be. Of what is in doubt, the others are lost.
+// answered records the result of a renewal. An uncertain lease that was not renewed is lost.
 func (b *board) answered(jobs []*Job, renewed map[*Job]bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -115,7 +116,7 @@ func (b *board) answered(jobs []*Job, renewed map[*Job]bool) {
 	}
 }
 
-// overran is how long ago the context of j's delivery ended; negative if it has not.
+// overran returns the time since j's delivery context ended, or a negative value if it is still active.
 func (j *Job) overran(now time.Time) time.Duration {
 	over := now.Sub(j.deadline)
 	if x := j.extension; x != nil && !x.endedAt.IsZero() {

@@ -2,12 +2,12 @@ package engine
 
 import "time"
 
-// rateWindow is short enough for a job to wait for it: for those before it, or for the next claim.
+// rateWindow is short enough to be an acceptable wait behind earlier jobs or for the next claim.
 const rateWindow = 100 * time.Millisecond
 
-// rateCounter tells how much gets done in a window at the present pace.
+// rateCounter estimates the current throughput per window.
 type rateCounter struct {
-	since          time.Time // when the present window began
+	since          time.Time // start of the current window
 	current, total int       // so far in this window; in the whole one before
 }
 
@@ -16,7 +16,7 @@ func (c *rateCounter) add(now time.Time) {
 	c.current++
 }
 
-// perWindow is the larger of the two: a window that has just begun tells nothing yet.
+// perWindow returns the larger of the current and previous counts, because the current window is incomplete.
 func (c *rateCounter) perWindow(now time.Time) int {
 	c.advance(now)
 	return max(c.current, c.total)

@@ -7,17 +7,17 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// tallies tell how a channel's deliveries left their jobs, by status, and how late they started. The recorder adds to them for each job, so it
-// takes no lock for that.
+// tallies holds a channel's delivery counts and start delays by resulting status. It is lock-free because the recorder
+// updates it for every job.
 type tallies [store.StatusDeadLettered + 1]tally
 
 type tally struct {
-	count, late, most atomic.Int64 // late and most in microseconds; most is the most since the last tell
+	count, late, most atomic.Int64 // late and most are in microseconds; tell resets the maximum
 
-	toldCount, toldLate int64 // by tell
+	toldCount, toldLate int64 // totals at the previous call to tell
 }
 
-// count notes how a delivery ended. What a claim ended in without one does not count.
+// count records a delivery's outcome. It ignores claims that ended without a delivery.
 func (t *tallies) count(o *outcome) {
 	status := int16(store.StatusPending)
 	switch o.kind {
@@ -36,10 +36,10 @@ func (t *tally) add(late int64) {
 	t.late.Add(late)
 	for most := t.most.Load(); late > most && !t.most.CompareAndSwap(most, late); most = t.most.Load() {
 	}
-	t.count.Add(1) // the last: see tell
+	t.count.Add(1) // must come last; see tell
 }
 
-// tell returns what was counted since the last time, if there is something. late may have one more in it, which is missing from the next.
+// tell returns any counts since the previous call. The delay may include one delivery that only the next call counts.
 func (t *tally) tell() (news store.Tally, ok bool) {
 	count := t.count.Load()
 	if count == t.toldCount {
@@ -51,10 +51,10 @@ func (t *tally) tell() (news store.Tally, ok bool) {
 	return news, true
 }
 
-// Deliveries are what a channel's came to since the worker started.
+// Deliveries holds a channel's totals since the worker started.
 type Deliveries struct {
 	Sent, Retried, Failed, DeadLettered int64
-	Late                                float64 // seconds after their due times at which they started, all together
+	Late                                float64 // total start delay in seconds
 }
 
 func (t *tallies) total() Deliveries {
@@ -68,13 +68,13 @@ func (t *tallies) total() Deliveries {
 	}
 }
 
-// lateness adds up how late something was and became since. What is due since ever, which a time of the database may say, is a year late.
+// lateness adds two delays. A job due at -infinity counts as one year late.
 func lateness(was, since time.Duration) time.Duration {
 	const most = 365 * 24 * time.Hour
 	return min(max(0, min(was, most)+since), most)
 }
 
-// Tallies are what was counted since the last call. One goroutine may call it.
+// Tallies returns the counts since the previous call. It is not safe for concurrent use.
 func (e *Engine) Tallies() (news []store.Tally) {
 	for _, l := range e.cfg.Lanes {
 		all := &e.board.byChannel[l.Channel].tallies

@@ -1,14 +1,14 @@
-// Package relay publishes the outbox: it claims due events, has them sent, records the outcomes, and watches the receivers.
-// It knows no broker and no policy, which come in as functions, and no SQL, which is the store's.
+// Package relay publishes the outbox: it claims due events, sends them, records the outcomes and monitors endpoints.
+// Publishers and policies are injected as functions, and the SQL is in package store.
 //
-// # An event's way
+// # Life of an event
 //
-//	claimer ──▶ inFlight ──▶ sender (a goroutine each) ──▶ recorder ──▶ gone from memory
+//	claimer ──▶ inFlight ──▶ sender (a goroutine each) ──▶ recorder
 //	                             │                            │
-//	                             └── watchdog                 └── renewLeases, for what can't be recorded
+//	                             └── watchdog                 └── renewLeases, while recording fails
 //
-// The relay claims an event only when it can send it at once. It is in flight until its outcome is written, so what is in
-// memory is bounded by Concurrency and, since bodies can be large, by bytes.
+// The relay claims an event only when it can send it immediately. The event is in flight until its outcome is written,
+// so memory is bounded by Concurrency and, because bodies can be large, by a byte limit.
 //
 // # Endpoints
 //
@@ -18,13 +18,13 @@
 //
 // # Leases and tokens
 //
-// A claim is good for its lease. The relay measures that from before it sent the claim, on a clock that can't run slower
-// than the database's. A send gets its Timeout, or what is left of the lease if that is less, so nobody else sends the event
-// meanwhile; if too little is left, the relay releases the event unsent. Every statement that ends a claim is fenced by its
-// token all the same, and no transaction is open during a send.
+// The relay measures a lease from before it sent the claim, on a clock that cannot run slower than the database's. A
+// send is limited to Timeout or the remaining lease, whichever is shorter, so no other relay sends the event
+// concurrently. If too little time remains, the event is released unsent. Every statement that ends a claim is also
+// fenced by its token, and no transaction is open during a send.
 //
-// What is not acknowledged stays in the outbox. If a relay dies or loses its lease between the acknowledgement and the
-// record, the event is sent again under the same id.
+// Unacknowledged events stay in the outbox. If a relay crashes or loses its lease before it records an acknowledgement,
+// the event is sent again with the same ID.
 package relay
 
 import (

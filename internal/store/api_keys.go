@@ -9,11 +9,11 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 )
 
-// APIKeys renders the statements about the API's keys for one schema. They are no Store's: who works with the queue has no right to make a
-// key, and workers need none to read them.
+// APIKeys holds the API key statements for one schema. They are separate from Store, because queue roles may not create
+// keys and workers need not read them.
 type APIKeys struct{ hold, any, list, create, lock, replace, revoke string }
 
-// NewAPIKeys prepares the statements. The schema's name must be a valid one: see schema.ValidName.
+// NewAPIKeys renders the statements. The schema name must satisfy schema.ValidName.
 func NewAPIKeys(name string) *APIKeys {
 	q := newExpander(name, Guards{}).Replace
 	return &APIKeys{
@@ -29,11 +29,11 @@ type APIKey struct {
 	Tenant    string
 	Scopes    []string
 	CreatedAt time.Time
-	// Zero: it does not expire, is the current one of its name, was not revoked.
+	// Each is zero if it does not apply.
 	ExpiresAt, ReplacedAt, RevokedAt time.Time
 }
 
-// HoldingKey is a key that holds, and for how much longer: what lasts for more than a day counts as a day.
+// HoldingKey is a valid key with its remaining lifetime, capped at one day.
 type HoldingKey struct {
 	Hash   []byte
 	Name   string
@@ -51,7 +51,7 @@ select k.hash, k.name, k.tenant, k.scopes,
 
 const anyKeySQL = `select exists(select from @api_keys)`
 
-// Holding reads the keys that hold, and whether any was ever stored.
+// Holding returns the valid keys and reports whether any key was ever stored.
 func (s *APIKeys) Holding(ctx context.Context, pool *pgxpool.Pool) (keys []HoldingKey, ever bool, err error) {
 	err = pipeline(ctx, pool, beginReadSQL, prelude{}, func(b *pgx.Batch) {
 		b.Queue(s.hold).Query(func(rows pgx.Rows) (err error) {
@@ -68,14 +68,14 @@ func (s *APIKeys) Holding(ctx context.Context, pool *pgxpool.Pool) (keys []Holdi
 	return keys, ever, err
 }
 
-// A key that was replaced is history when it no longer holds. Its name has another one.
+// A replaced key is omitted once it expires, because its successor has the same name.
 const listKeysSQL = `
 select k.name, k.tenant, k.scopes, k.created_at, k.expires_at, k.replaced_at, k.revoked_at
   from @api_keys k
  where k.replaced_at is null or k.revoked_at is not null or k.expires_at > statement_timestamp()
  order by k.name, k.created_at, k.hash`
 
-// List reads the keys that hold, that are revoked, and that have expired without another one in their place.
+// List returns valid keys, revoked keys, and expired keys that were not replaced.
 func (s *APIKeys) List(ctx context.Context, pool *pgxpool.Pool) (keys []APIKey, err error) {
 	err = pipeline(ctx, pool, beginReadSQL, prelude{}, func(b *pgx.Batch) {
 		b.Queue(s.list).Query(func(rows pgx.Rows) (err error) {
@@ -96,8 +96,8 @@ values ($1, $2, $3, $4, statement_timestamp() + $5::bigint * interval '1 microse
 on conflict (name) where replaced_at is null and revoked_at is null do nothing
 returning expires_at`
 
-// Create stores a key that holds for lasting, or for good at 0. The name is taken if a key has it that is not revoked, also if that has
-// expired.
+// Create stores a key that expires after lasting, or never if lasting is 0. A name stays taken until its key is
+// revoked, even if the key has expired.
 func (s *APIKeys) Create(ctx context.Context, pool *pgxpool.Pool, k APIKey, lasting time.Duration) (expires time.Time, taken bool, err error) {
 	lasts := pgtype.Int8{Int64: micros(lasting), Valid: lasting > 0}
 	scopes := column(k.Scopes, func(scope *string) pgtype.Text { return text(*scope) })
@@ -113,7 +113,7 @@ func (s *APIKeys) Create(ctx context.Context, pool *pgxpool.Pool, k APIKey, last
 	return expires, taken, err
 }
 
-// Who replaces the same key at the same time comes after, and replaces the new one. Nobody who reads waits.
+// Serializes concurrent rotations, so the second replaces the first one's key. Readers are not blocked.
 const lockKeysTableSQL = `lock table @api_keys in share row exclusive mode`
 
 const replaceKeySQL = `
@@ -132,8 +132,8 @@ with replaced as (
 )
 select m.tenant, m.scopes, m.expires_at, r.until from made m, replaced r where r.current`
 
-// Replace stores a new key in place of the current one of a name, for as long as that was made for. That, and those
-// which it replaced, hold for grace more at most. It reports false if no key of the name can be replaced: there is none, or it is revoked.
+// Replace rotates the named key, giving the new key the same lifetime. Earlier keys stay valid for at most grace. It
+// returns false if the key does not exist or is revoked.
 func (s *APIKeys) Replace(ctx context.Context, pool *pgxpool.Pool, name string, hash []byte, grace time.Duration) (made APIKey, oldUntil time.Time, found bool, err error) {
 	made = APIKey{Hash: hash, Name: name}
 	err = pipeline(ctx, pool, beginSQL, unpinned, func(b *pgx.Batch) {
@@ -148,7 +148,7 @@ func (s *APIKeys) Replace(ctx context.Context, pool *pgxpool.Pool, name string, 
 	return made, oldUntil, found, err
 }
 
-// A key that was replaced and has ended is left as it was.
+// Replaced keys that have already expired are not modified.
 const revokeKeySQL = `
 with revoked as (
     update @api_keys k set revoked_at = statement_timestamp()
@@ -157,7 +157,8 @@ with revoked as (
 )
 select (select count(*) from revoked), exists(select from @api_keys k where k.name = $1)`
 
-// Revoke ends the keys of a name, with those that hold beside the current one. It returns how many, and whether the name was ever known.
+// Revoke revokes the named key and its still-valid predecessors. It returns their number and whether the name ever
+// existed.
 func (s *APIKeys) Revoke(ctx context.Context, pool *pgxpool.Pool, name string) (ended int, known bool, err error) {
 	err = pipeline(ctx, pool, beginSQL, unpinned, func(b *pgx.Batch) {
 		b.Queue(s.revoke, text(name)).QueryRow(func(row pgx.Row) error { return row.Scan(&ended, &known) })

@@ -13,22 +13,22 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 )
 
-// Archived is a job that is to be deleted, with all that goes with it.
+// Archived is a job about to be deleted, with its related data.
 type Archived struct {
 	Job      Job
 	Payload  []byte
 	Attempts []Attempt
 }
 
-// UntakenError tells that an archive did not take jobs, and why.
+// UntakenError wraps an error from the archive callback.
 type UntakenError struct{ Err error }
 
 func (e *UntakenError) Error() string { return "not archived: " + e.Err.Error() }
 
 func (e *UntakenError) Unwrap() error { return e.Err }
 
-// What is read comes after the lock, in a statement of its own: the snapshot of a single one could precede it, and show what was erased
-// meanwhile. An erasure locks the same rows.
+// Jobs are read by a separate statement after locking. A single statement's snapshot could predate the lock and expose
+// data that was erased in between. Erasure locks the same rows.
 var takeOldSQL = register(oldJobsSQL + `
 select (select count(*) from walk), (select max(id::text)::uuid from walk), array(select mine.id from mine order by mine.id)`)
 
@@ -39,7 +39,7 @@ select` + jobColumns + `, n.payload
   left join @notification_queue q on q.id = any(array[x.id])
   left join @notification_outcomes o on o.id = any(array[x.id])`)
 
-// The attempt that ended in SENT is told by the outcome. Asked for an order, the planner reads the index from its beginning.
+// The successful attempt is derived from the outcome. An ORDER BY would make the planner scan the index from the start.
 var archivedAttemptsSQL = register(`
 select a.id, a.redrive_count, a.number, a.started_at, a.ended_at, a.class, coalesce(a.error, ''), a.worker
   from unnest($1::uuid[]) x (id)
@@ -57,7 +57,8 @@ with mine as materialized (
 )
 select count(*) from outcome`)
 
-// ArchiveJobs is PruneJobs for jobs that take gets before they are deleted, in the same transaction: none is deleted that it did not take.
+// ArchiveJobs is like PruneJobs, but first passes the jobs to take in the same transaction. Nothing is deleted if take
+// fails.
 func (s *Store) ArchiveJobs(ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, keep time.Duration, limit int,
 	take func(tx pgx.Tx, jobs []Archived) error,
 ) (done Pruned, err error) {

@@ -8,22 +8,23 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 )
 
-// ChannelRow is how a channel stands.
+// ChannelRow is the state of a channel.
 type ChannelRow struct {
 	Name               string
-	PausedAt           time.Time // zero: it is not
+	PausedAt           time.Time // zero if not paused
 	PausedBy           By
-	DoubtedAt, ProbeAt time.Time // since when all workers leave its provider alone, and when one tries it
+	DoubtedAt, ProbeAt time.Time // when the circuit opened, and the time of the next probe
 	Due                int       // jobs, up to AheadCap+1
 	Lag                time.Duration
-	Limited            int // jobs whose recipients' limits have booked a later turn, among the next limitedCap of each priority
+	Limited            int // rate-limited jobs among the next limitedCap of each priority
 }
 
-// limitedCap bounds how many reservations are looked up. There is no index of the jobs that a limit holds back: each admission would pay for it.
-// 3,000 for each of three channels took 100 ms, among a million that are scheduled.
+// limitedCap limits reservation lookups. Rate-limited jobs have no index, because it would slow every admission. With a
+// million scheduled jobs, 3,000 lookups for each of three channels took 100 ms.
 const limitedCap = 300
 
-// The names are those that somebody has paused, serves or has live jobs for; the latter are found by one step through the index each.
+// Lists channels that were paused, have workers or have unfinished jobs. The last group costs one index lookup per
+// channel.
 var channelStatesSQL = register(`
 with recursive live(channel) as (
     (select q.channel from @notification_queue q where q.status = {pending} order by q.channel limit 1)
@@ -60,7 +61,7 @@ select n.channel, c.paused_at, coalesce(p.actor, ''), coalesce(p.reason, ''), c.
  order by n.channel
  limit 1000`)
 
-// ChannelStates reads every channel that is known.
+// ChannelStates returns all known channels.
 func (s *Store) ChannelStates(ctx context.Context, pool *pgxpool.Pool) (known []ChannelRow, err error) {
 	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(channelStatesSQL), []any{AheadCap + 1, limitedCap}, func(row pgx.CollectableRow) error {

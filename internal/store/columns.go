@@ -9,9 +9,9 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 )
 
-// column is the parameter that has one value of each item, as an array. Its elements are pointers, since pgx copies all
-// others to the heap one by one, and values are of pgtype's own types, which every query mode knows. Statements for many rows
-// unnest their columns side by side in the select list, since FROM unnest(…) would first store each of them apart.
+// column builds an array parameter with one value per item. It uses pointers, because pgx copies other elements to the
+// heap individually, and pgtype types, which work in every query mode. Batch statements unnest columns in the select
+// list, because FROM unnest(…) would materialize each one first.
 func column[Item, Value any](items []Item, value func(*Item) Value) pgtype.FlatArray[*Value] {
 	values, pointers := make([]Value, len(items)), make(pgtype.FlatArray[*Value], len(items))
 	for i := range items {
@@ -21,20 +21,20 @@ func column[Item, Value any](items []Item, value func(*Item) Value) pgtype.FlatA
 	return pointers
 }
 
-// columns are what a statement is told of each of many items. The statement's text and its parameters are made of them, so that one
-// more is a line in the table, and no other parameter gets another number.
+// columns describes the array parameters of a batch statement. Both the SQL and the arguments are generated from it, so
+// adding a column takes one entry and no manual renumbering.
 type columns[Item any] []struct {
 	name, sqlType string
 	values        func(items []Item) any // the parameter
 }
 
-// of is column for a line of a table.
+// of adapts column for use in a columns entry.
 func of[Item, Value any](value func(*Item) Value) func([]Item) any {
 	return func(items []Item) any { return column(items, value) }
 }
 
-// parts are what the columns are called by in a statement's text: {columns} for "id, token" and, if the first parameter is the third,
-// {arrays} for "$3::uuid[], $4::uuid[]" and {unnested} for "unnest($3::uuid[]) as id, unnest($4::uuid[]) as token".
+// parts returns the placeholder replacements. With first = 3, {columns} becomes "id, token", {arrays} becomes
+// "$3::uuid[], $4::uuid[]" and {unnested} becomes "unnest($3::uuid[]) as id, unnest($4::uuid[]) as token".
 func (c columns[Item]) parts(first int) []string {
 	name := func(i int) string { return c[i].name }
 	array := func(i int) string { return "$" + strconv.Itoa(first+i) + "::" + c[i].sqlType + "[]" }
@@ -50,7 +50,7 @@ func (c columns[Item]) list(each func(i int) string) string {
 	return strings.Join(all, ", ")
 }
 
-// args are the parameters of a statement: those that come before, and one for each column.
+// args returns before, followed by one array per column.
 func (c columns[Item]) args(items []Item, before ...any) []any {
 	args := append(make([]any, 0, len(before)+len(c)), before...)
 	for i := range c {
@@ -82,5 +82,5 @@ func int8(n int64) pgtype.Int8 { return pgtype.Int8{Int64: n, Valid: true} }
 
 func boolean(b bool) pgtype.Bool { return pgtype.Bool{Bool: b, Valid: true} }
 
-// micros is how durations are passed.
+// micros converts a duration to a statement parameter.
 func micros(d time.Duration) int64 { return d.Microseconds() }

@@ -12,24 +12,24 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 )
 
-// conn.go takes connections from a pool, and decides what becomes of them.
+// This file acquires, checks and releases pooled connections.
 
-// A host can vanish without a word: what is sent to it waits for an answer until a clock ends that.
+// A host can fail silently, which only a timeout detects.
 const (
-	// restedFor is how long a connection may have been idle before it has to show that it is there.
+	// restedFor is the idle time after which a connection is pinged before use.
 	restedFor = time.Second
-	// answerWithin is for how long it may say nothing.
+	// answerWithin is the ping timeout.
 	answerWithin = 3 * time.Second
 )
 
-// tended is what is known of the connections of a pool that this package looks after.
+// tended is the state of a pool configured by Tend.
 type tended struct {
-	most      int32 // connections of the pool
+	most      int32 // pool size
 	forgotten atomic.Int32
 	closes    func(*pgx.Conn) // the pool's hook, or nil
 }
 
-// life is what a connection of such a pool keeps with it.
+// life is the per-connection state in a pool configured by Tend.
 type life struct {
 	of   *tended
 	used time.Time
@@ -37,19 +37,19 @@ type life struct {
 
 const lifeKey = "notifyq: life"
 
-// Tend leaves it to this package to look after a pool's connections. pgx does so, too, but keeps the place of each that does not answer for
-// 15 s more, and a worker's pool has two or three. What PostgreSQL notes about a commit is heard as well.
+// Tend makes this package check the health of a pool's connections. pgx would hold an unresponsive connection's slot
+// for another 15 s, and a worker's pool has only two or three. Tend also captures the server's warnings about commits.
 func Tend(cfg *pgxpool.Config) {
 	pool := &tended{most: cfg.MaxConns, closes: cfg.BeforeClose}
 	connected, noted := cfg.AfterConnect, cfg.ConnConfig.OnNotice
 	if cfg.ShouldPing == nil {
 		cfg.ShouldPing = func(ctx context.Context, p pgxpool.ShouldPingParams) bool {
-			return ctx.Value(checks{}) == nil && p.IdleDuration > restedFor // as pgx does for whoever asks the pool itself
+			return ctx.Value(checks{}) == nil && p.IdleDuration > restedFor // pgx's default, for direct users of the pool
 		}
 		cfg.PingTimeout = cmp.Or(cfg.PingTimeout, answerWithin)
 	}
 	cfg.AfterConnect = func(ctx context.Context, conn *pgx.Conn) error {
-		if connected != nil { // which may be this of the pool that the configuration was copied from
+		if connected != nil { // may be this same hook, if the configuration was copied
 			if err := connected(ctx, conn); err != nil {
 				return err
 			}
@@ -67,7 +67,7 @@ func Tend(cfg *pgxpool.Config) {
 	}
 }
 
-// checks is in the context of who checks a connection after acquiring it.
+// checks is a context key that marks callers that check the connection themselves.
 type checks struct{}
 
 func lifeOf(conn *pgx.Conn) *life {
@@ -75,7 +75,7 @@ func lifeOf(conn *pgx.Conn) *life {
 	return l
 }
 
-// onConn lends do a connection of the pool.
+// onConn runs do on a pooled connection.
 func onConn(ctx context.Context, pool *pgxpool.Pool, do func(conn *pgx.Conn) error) error {
 	conn, err := acquire(ctx, pool)
 	if err != nil {
@@ -83,23 +83,23 @@ func onConn(ctx context.Context, pool *pgxpool.Pool, do func(conn *pgx.Conn) err
 	}
 	defer giveBack(ctx, conn)
 	began := time.Now()
-	delete(conn.Conn().PgConn().CustomData(), unconfirmedKey) // which may be of somebody else's commit
+	delete(conn.Conn().PgConn().CustomData(), unconfirmedKey) // may be left over from another caller's commit
 	err = do(conn.Conn())
 	switch {
 	case NewConnectionMayWrite(err):
-		pool.Reset() // the others lead to the same server, and each would refuse a call
+		pool.Reset() // the other connections use the same server and would fail too
 	case conn.Conn().IsClosed() && time.Since(began) > answerWithin:
 		forgetIdle(ctx, pool, began)
 	}
 	return err
 }
 
-// Ask runs do, which changes nothing, on a connection of the pool.
+// Ask runs the read-only function do on a pooled connection.
 func Ask(ctx context.Context, pool *pgxpool.Pool, do func(conn *pgx.Conn) error) error {
 	return onConn(ctx, pool, do)
 }
 
-// acquire returns a connection that was there a moment ago.
+// acquire returns a connection that has responded recently.
 func acquire(ctx context.Context, pool *pgxpool.Pool) (*pgxpool.Conn, error) {
 	for {
 		conn, err := pool.Acquire(context.WithValue(ctx, checks{}, true))
@@ -108,7 +108,7 @@ func acquire(ctx context.Context, pool *pgxpool.Pool) (*pgxpool.Conn, error) {
 			return conn, err
 		}
 		giveBack(ctx, conn)
-		if time.Since(began) > restedFor { // it was silent, and not cut, nor did its caller leave
+		if time.Since(began) > restedFor { // a timeout, rather than a reset or a cancellation
 			forgetIdle(ctx, pool, began.Add(-restedFor))
 		}
 	}
@@ -124,8 +124,8 @@ func isThere(ctx context.Context, conn *pgx.Conn) bool {
 	return conn.Ping(ctx) == nil
 }
 
-// forgetIdle gives up connections that nobody has used since: one of them has said nothing, and where the host has vanished each would cost
-// somebody the same wait.
+// forgetIdle discards connections that have been idle since the given time. One has timed out, and if the host is down,
+// each of the others would cost another timeout.
 func forgetIdle(ctx context.Context, pool *pgxpool.Pool, since time.Time) {
 	for _, conn := range pool.AcquireAllIdle(ctx) {
 		if l := lifeOf(conn.Conn()); l == nil || l.used.After(since) || !forget(ctx, conn) {
@@ -134,7 +134,7 @@ func forgetIdle(ctx context.Context, pool *pgxpool.Pool, since time.Time) {
 	}
 }
 
-// giveBack lets a pool that is tended forget a broken connection at once.
+// giveBack releases a connection. A pool configured by Tend drops a broken one immediately.
 func giveBack(ctx context.Context, conn *pgxpool.Conn) {
 	l := lifeOf(conn.Conn())
 	switch {
@@ -147,8 +147,8 @@ func giveBack(ctx context.Context, conn *pgxpool.Conn) {
 	conn.Release()
 }
 
-// forget takes a connection out of its pool, if there are not too many already that the server may still work for: a slow server would get
-// ever more of them.
+// forget removes a connection from its pool, unless too many removed connections may still be active on the server.
+// Without that limit, they would accumulate on a slow server.
 func forget(ctx context.Context, conn *pgxpool.Conn) bool {
 	pool := lifeOf(conn.Conn()).of
 	if pool.forgotten.Add(1) > pool.most {
@@ -169,8 +169,8 @@ func forget(ctx context.Context, conn *pgxpool.Conn) bool {
 	return true
 }
 
-// leave brings a connection out of a failed transaction, and closes it if another one may do better. It returns the error, with what is
-// known of a server that takes no writes.
+// leave rolls back a failed transaction, and closes the connection if a new one might succeed. It returns cause, with
+// details added if the server is read-only.
 func leave(ctx context.Context, conn *pgx.Conn, cause error) error {
 	if conn.IsClosed() {
 		return cause
@@ -184,7 +184,7 @@ func leave(ctx context.Context, conn *pgx.Conn, cause error) error {
 	switch Code(cause) {
 	case readOnlyCode:
 		return explainReadOnly(ctx, conn, cause)
-	case featureCode: // a statement whose result a migration has changed is prepared anew
+	case featureCode: // a migration changed the result type, so prepare the statement again
 		if conn.DeallocateAll(ctx) != nil {
 			_ = conn.Close(ctx)
 		}
@@ -192,13 +192,13 @@ func leave(ctx context.Context, conn *pgx.Conn, cause error) error {
 	return cause
 }
 
-// unconfirmedKey is where a connection keeps that a commit no longer waited for a standby.
+// unconfirmedKey marks a connection whose commit stopped waiting for a synchronous standby.
 const unconfirmedKey = "notifyq: unconfirmed"
 
 var errUnconfirmed = errors.New("the commit was cancelled while it waited for a standby")
 
-// committed tells what a commit's success is worth. PostgreSQL also answers so when the wait for a standby was cancelled: by us, since ctx
-// has ended, or by somebody else.
+// committed checks that a successful commit was confirmed. PostgreSQL also reports success when the wait for a standby
+// is cancelled, whether through ctx or by another session.
 func committed(ctx context.Context, conn *pgx.Conn) error {
 	data := conn.PgConn().CustomData()
 	if data[unconfirmedKey] != nil {

@@ -7,22 +7,22 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 )
 
-// ConsoleSeals renders the statements about what the console's cookies are sealed by, for one schema.
+// ConsoleSeals holds the statements for one schema's console cookie secret.
 type ConsoleSeals struct{ read, make string }
 
-// NewConsoleSeals prepares the statements. The schema's name must be a valid one: see schema.ValidName.
+// NewConsoleSeals renders the statements. The schema name must satisfy schema.ValidName.
 func NewConsoleSeals(name string) *ConsoleSeals {
 	q := newExpander(name, Guards{}).Replace
 	return &ConsoleSeals{read: q(readSealSQL), make: q(makeSealSQL)}
 }
 
-// The id is always the same, so that of two processes which make the first secret at once, one waits for the other's.
+// The ID is constant, so processes that create the first secret concurrently conflict and only one wins.
 const (
 	readSealSQL = `select s.secret from @console_seals s where s.id = '00000000-0000-0000-0000-000000000000'`
 	makeSealSQL = `insert into @console_seals (id, secret) values ('00000000-0000-0000-0000-000000000000', $1) on conflict (id) do nothing`
 )
 
-// Secret is the one that all processes have. If there is none yet, it is the one that is offered.
+// Secret returns the secret shared by all processes, storing offered if none exists.
 func (s *ConsoleSeals) Secret(ctx context.Context, pool *pgxpool.Pool, offered []byte) (secret []byte, err error) {
 	read := func(b *pgx.Batch) {
 		b.Queue(s.read).Query(func(rows pgx.Rows) error {

@@ -9,8 +9,8 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 )
 
-// Claims whose answer was lost: nobody knows of them, so nothing of them has been started. Only claims in progress are read,
-// and whoever holds a row is ending its claim.
+// The worker never received these claims, so none of the jobs has started. Only active claims are scanned. A locked row
+// is skipped, because the lock holder is ending its claim.
 var disclaimSQL = register(`
 with mine as materialized (
     select q.id
@@ -27,13 +27,13 @@ update @notification_queue q
   from mine where q.id = any(array[mine.id])
 returning q.id`)
 
-// Disclaim gives back whatever jobs were claimed with these tokens, with the attempts refunded.
+// Disclaim releases the jobs claimed with these tokens and refunds their attempts.
 func (s *Store) Disclaim(ctx context.Context, pool *pgxpool.Pool, tokens []uuid.UUID) ([]uuid.UUID, error) {
 	return s.disclaim(ctx, pool, s.sql(disclaimSQL), uuids(tokens))
 }
 
-// There is no index of claimed events. But a claim writes the end of its lease to where they are due, so that those of the
-// last while stand together.
+// Claimed events have no index, but a claim sets the due time to the lease expiry, so recent claims form an index
+// range.
 var disclaimEventsSQL = register(`
 with mine as materialized (
     select e.id
@@ -49,8 +49,8 @@ update @outbox_events e
   from mine where e.id = any(array[mine.id])
 returning e.id`)
 
-// DisclaimEvents gives back whatever events were claimed with these tokens for lease, the first of them so long ago, without
-// a failure.
+// DisclaimEvents releases the events claimed with these tokens, without counting a failure. ago is the age of the
+// oldest claim.
 func (s *Store) DisclaimEvents(ctx context.Context, pool *pgxpool.Pool, tokens []uuid.UUID, lease, ago time.Duration) ([]uuid.UUID, error) {
 	return s.disclaim(ctx, pool, s.sql(disclaimEventsSQL), uuids(tokens), micros(lease), micros(ago))
 }

@@ -9,14 +9,14 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 )
 
-// EndpointKey is a receiver of events at an address.
+// EndpointKey identifies a webhook endpoint by name and address.
 type EndpointKey struct{ Name, Target string }
 
-// Endpoint is what is known of one.
+// Endpoint is the stored state of a webhook endpoint.
 type Endpoint struct {
 	EndpointKey
 	Failures                            int64
-	FailingSince, DisabledAt, EnabledAt time.Time // zero: it does not, it is not, it never was
+	FailingSince, DisabledAt, EnabledAt time.Time // zero if not applicable
 	Reason                              string
 }
 
@@ -30,14 +30,14 @@ func scanEndpoint(row pgx.CollectableRow) (Endpoint, error) {
 	return e, err
 }
 
-// A receiver is shown at the address that a relay met last.
+// Each endpoint is listed with its most recently registered address.
 var listEndpointsSQL = register(`
 select distinct on (w.name)` + endpointColumns + `
   from @webhook_endpoints w
  order by w.name, w.met_at desc
  limit $1`)
 
-// ListEndpoints reads the first receivers, by name.
+// ListEndpoints returns up to limit endpoints, ordered by name.
 func (s *Store) ListEndpoints(ctx context.Context, q Querier, limit int) ([]Endpoint, error) {
 	return collect(ctx, q, s.sql(listEndpointsSQL), []any{limit}, scanEndpoint)
 }
@@ -47,12 +47,12 @@ select` + endpointColumns + `
   from unnest($1::text[], $2::text[]) as k(name, target)
   join @webhook_endpoints w on w.name = k.name and w.target = k.target`)
 
-// Endpoints reads the receivers that are named.
+// Endpoints returns the endpoints with the given keys.
 func (s *Store) Endpoints(ctx context.Context, pool *pgxpool.Pool, keys []EndpointKey) ([]Endpoint, error) {
 	return s.endpoints(ctx, pool, s.sql(endpointsSQL), keys)
 }
 
-// Rows are locked in the order of their keys, which is that of bytes.
+// Rows are locked in bytewise key order.
 var meetEndpointsSQL = register(`
 insert into @webhook_endpoints as w (name, target)
 select k.name, k.target from unnest($1::text[], $2::text[]) as k(name, target) group by k.name, k.target
@@ -60,7 +60,7 @@ select k.name, k.target from unnest($1::text[], $2::text[]) as k(name, target) g
 on conflict (name, target) do update set met_at = excluded.met_at
 returning` + endpointColumns)
 
-// MeetEndpoints writes that there are these receivers, and returns what is known of them.
+// MeetEndpoints registers endpoints and returns their state.
 func (s *Store) MeetEndpoints(ctx context.Context, pool *pgxpool.Pool, keys []EndpointKey) ([]Endpoint, error) {
 	return s.endpoints(ctx, pool, s.sql(meetEndpointsSQL), keys)
 }
@@ -77,18 +77,18 @@ func (s *Store) endpoints(ctx context.Context, pool *pgxpool.Pool, sql string, k
 	return found, err
 }
 
-// EndpointReport is what a relay saw of a receiver since its last report.
+// EndpointReport holds a relay's results for an endpoint since its previous report.
 type EndpointReport struct {
 	EndpointKey
 	Succeeded    bool          // at least once
 	Failures     int64         // after the last success
-	FailingFor   time.Duration // since the first of them
+	FailingFor   time.Duration // time since the first failure
 	Gone         bool          // it asked for no more
-	DisableAfter time.Duration // of failing; 0: never
+	DisableAfter time.Duration // duration of continuous failure; 0 means never
 }
 
-// One row, by its key. Disabling is decided here, on the database's clock, by the row that several relays write; a disabled
-// receiver stays as it is until somebody enables it.
+// Several relays update this row, so the statement decides whether to disable the endpoint, using the database's clock.
+// A disabled endpoint is not modified until an operator enables it.
 var reportEndpointSQL = register(`
 update @webhook_endpoints w
    set failures = $4::bigint + case when $3::boolean then 0 else w.failures end,
@@ -105,11 +105,11 @@ update @webhook_endpoints w
  where w.name = $1 and w.target = $2
 returning`+endpointColumns, "{failing}", failingTooLong)
 
-// failingTooLong stands for {failing}: it fails now, did so all the time, and has for long enough.
+// failingTooLong replaces {failing}: the endpoint has failed continuously for at least DisableAfter.
 const failingTooLong = `(not $3::boolean and $4::bigint > 0 and $7::bigint > 0
                                 and w.failing_since < t.too_long_ago)`
 
-// ReportEndpoint writes what was seen and returns what is known now. found is false if there is no such receiver.
+// ReportEndpoint stores a report and returns the new state. found is false if the endpoint does not exist.
 func (s *Store) ReportEndpoint(ctx context.Context, pool *pgxpool.Pool, r EndpointReport) (e Endpoint, found bool, err error) {
 	var rows []Endpoint
 	err = pipeline(ctx, pool, beginSQL, unpinned, func(b *pgx.Batch) {
@@ -125,7 +125,7 @@ func (s *Store) ReportEndpoint(ctx context.Context, pool *pgxpool.Pool, r Endpoi
 	return rows[0], true, nil
 }
 
-// What was missed is remembered until it is back, so that enabling can be repeated after an error.
+// The start of the missed period is kept until its events are redriven, so that enabling can be retried after an error.
 var enableEndpointSQL = register(`
 with enabled as (
     update @webhook_endpoints w
@@ -140,8 +140,8 @@ with enabled as (
 )
 select count(*), min(missed_since) from enabled`)
 
-// EnableEndpoint lets events go to a receiver again. found is false if there is none of that name; since is from when on it
-// has missed events, or zero.
+// EnableEndpoint enables an endpoint. found is false if it does not exist. since is when it started to miss events, or
+// zero.
 func (s *Store) EnableEndpoint(ctx context.Context, q Querier, name string, by By) (since time.Time, found bool, err error) {
 	var n int
 	err = q.QueryRow(ctx, s.sql(enableEndpointSQL), name, by.Actor, by.Reason).Scan(&n, moment{&since})
@@ -150,13 +150,13 @@ func (s *Store) EnableEndpoint(ctx context.Context, q Querier, name string, by B
 
 var nothingMissedSQL = register(`update @webhook_endpoints set missed_since = null where name = $1 and missed_since = $2`)
 
-// NothingMissed notes that what a receiver had missed since then is back.
+// NothingMissed records that the events an endpoint missed since the given time have been redriven.
 func (s *Store) NothingMissed(ctx context.Context, q Querier, name string, since time.Time) error {
 	_, err := q.Exec(ctx, s.sql(nothingMissedSQL), name, stored(since))
 	return err
 }
 
-// Events that were held for an address that is no more, or just after their endpoint was enabled.
+// Finds events that were parked for an obsolete address, or just after their endpoint was enabled.
 var heldSQL = register(`
 select n.name
   from unnest($1::text[]) as n(name)
@@ -166,7 +166,7 @@ select n.name
         and e.parked_at < statement_timestamp() - interval '10 seconds'
       order by e.endpoint limit 1) e`)
 
-// Held tells for which receivers events have been held for a while.
+// Held returns the named endpoints whose events have been parked as disabled for some time.
 func (s *Store) Held(ctx context.Context, pool *pgxpool.Pool, names []string) (found []string, err error) {
 	err = pinned(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(heldSQL), names).Query(func(rows pgx.Rows) (err error) {

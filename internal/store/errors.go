@@ -12,7 +12,7 @@ import (
 	"github.com/notifyq/notifyq/internal/store/schema"
 )
 
-// Code is the SQLSTATE of a server's error, or empty.
+// Code returns the SQLSTATE of a server error, or "".
 func Code(err error) string {
 	var pg *pgconn.PgError
 	if errors.As(err, &pg) {
@@ -21,15 +21,15 @@ func Code(err error) string {
 	return ""
 }
 
-// unsentError tells pgconn.SafeToRetry that there was no connection to send anything on.
+// unsentError means that no connection was acquired. It satisfies pgconn.SafeToRetry.
 type unsentError struct{ error }
 
 func (e *unsentError) Unwrap() error     { return e.error }
 func (e *unsentError) SafeToRetry() bool { return true }
 
-// undecided tells an error that leaves open whether its transaction was committed. An ERROR is the answer to a statement, and
-// the transaction is rolled back. What ends the session can come after the commit, in place of its answer: 57P01, when the
-// server is told to stop, and 08P01, which is PgBouncer's word for a server that it has lost.
+// undecided reports whether the transaction may have committed despite err. Severity ERROR implies a rollback. An error
+// that ends the session can replace the response to a successful commit: 57P01 at server shutdown, or 08P01 when
+// PgBouncer loses its server connection.
 func undecided(err error) bool {
 	if pgconn.SafeToRetry(err) {
 		return false
@@ -47,44 +47,43 @@ const (
 	featureCode  = "0A000"
 )
 
-// readOnlyError is a refusal to write, with who refuses.
+// readOnlyError is a rejected write with its cause.
 type readOnlyError struct {
 	error
-	standby bool // or else a guard
-	stale   bool // the connection: there may be another primary by now, or no guard any more
+	standby bool // otherwise default_transaction_read_only is on
+	stale   bool // a new connection may reach a new primary or see the setting turned off
 }
 
 func (e *readOnlyError) Unwrap() error { return e.error }
 
-// IsReadOnly tells an error of a server that can't write, such as a standby, or may not.
+// IsReadOnly reports whether a write failed because the server or the session is read-only.
 func IsReadOnly(err error) bool { return Code(err) == readOnlyCode }
 
-// IsGuarded tells that the owner of the database lets nobody write: default_transaction_read_only.
+// IsGuarded reports whether a write failed because of default_transaction_read_only.
 func IsGuarded(err error) bool {
 	var refused *readOnlyError
 	return errors.As(err, &refused) && !refused.standby
 }
 
-// NewConnectionMayWrite tells a refusal to write that may be the old connection's alone.
+// NewConnectionMayWrite reports whether a rejected write might succeed on a new connection.
 func NewConnectionMayWrite(err error) bool {
 	var refused *readOnlyError
 	return errors.As(err, &refused) && refused.stale
 }
 
-// IsPooled tells an error of prepared statements that are another connection's: unknown here, or there already.
+// IsPooled reports whether a prepared statement was missing or already existed, which indicates a pooler.
 func IsPooled(err error) bool {
 	code := Code(err)
 	return code == "26000" || code == "42P05"
 }
 
-// IsDataError tells an error that the values of one row caused (class 22 or 23): repeating the statement as it is can't
-// help, leaving out the row can.
+// IsDataError reports whether a row's values caused err (class 22 or 23). A retry can succeed only without that row.
 func IsDataError(err error) bool {
 	code := Code(err)
 	return len(code) == 5 && (code[:2] == "22" || code[:2] == "23")
 }
 
-// IsRowError tells an error that one row may have caused: its values, somebody's lock on it, or a trigger of somebody's.
+// IsRowError reports whether a single row may have caused err, through its values, a lock or a user's trigger.
 func IsRowError(err error) bool {
 	switch Code(err) {
 	case "55P03", "P0001":
@@ -94,11 +93,12 @@ func IsRowError(err error) bool {
 	}
 }
 
-// TookTooLong tells a statement that the server ended, mostly for the role's statement_timeout. Less of the same may fit into that.
+// TookTooLong reports whether the server cancelled the statement, usually because of statement_timeout. A smaller batch
+// may succeed.
 func TookTooLong(err error) bool { return Code(err) == "57014" }
 
-// MayRepeat tells an error after which the same transaction may simply be run again: a conflict with another one, or a statement that was
-// prepared before a migration.
+// MayRepeat reports whether the transaction can be retried unchanged, after a conflict or after a migration invalidated
+// a prepared statement.
 func MayRepeat(err error) bool {
 	switch Code(err) {
 	case "40001", "40P01", featureCode:
@@ -108,8 +108,8 @@ func MayRepeat(err error) bool {
 	}
 }
 
-// Describe is what may be logged of a database error: class, SQLSTATE and constraint. The message, the detail and the
-// parameters can quote rows.
+// Describe returns the parts of a database error that are safe to log: class, SQLSTATE and constraint. The message,
+// detail and parameters can contain row data.
 func Describe(err error) string {
 	var pg *pgconn.PgError
 	var unfit *schema.Error

@@ -12,7 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 )
 
-// FailureRow is a job that failed, and why: its last error, or the reason if it has none.
+// FailureRow is a failed job with its last error, or its reason if it has no error.
 type FailureRow struct {
 	ID      uuid.UUID
 	Status  int16
@@ -26,8 +26,8 @@ select x.id, x.status, n.channel, left(coalesce(case when x.reason <> 'expired' 
   from (select x.* from {latest} limit $3) x
   join @notifications n on n.id = any(array[x.id]) and ($1::text is null or n.tenant is not distinct from $1)`
 
-// LatestFailures returns up to limit jobs of a tenant, or of all, that ended in one of the statuses, those with the latest ids. They are fewer
-// where the role's statement_timeout leaves no time for all.
+// LatestFailures returns up to limit jobs with the highest IDs in the given statuses. A nil tenant means all tenants.
+// It returns fewer if statement_timeout is too short.
 func (s *Store) LatestFailures(ctx context.Context, pool *pgxpool.Pool, tenant *string, statuses []int16, limit int) (all []FailureRow, err error) {
 	for {
 		all = all[:0]

@@ -10,17 +10,17 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 )
 
-// FirstAdmission asks for the one job of a recipient that needs no rule, because nothing is in the recipient's windows.
+// FirstAdmission requests admission for one job of a recipient whose windows are empty.
 type FirstAdmission struct {
 	JobID, Key uuid.UUID
-	Lock       int64 // of the recipient
+	Lock       int64 // the recipient's lock key
 	Channel    string
 }
 
-// Where there is neither an admission nor a booking in the longest window, nor one to come, a job may start, whatever the rules
-// are. Jobs that have a reservation of their own, however old, are left out: a plain insert costs a third less than one that minds conflicts.
-// The locks are taken by the statement before, so the snapshot of this one shows what was written under them. OFFSET 0 keeps
-// the questions one for each recipient: as a join they read the whole index once where the planner thought that it was small.
+// Every rule admits a job whose recipient has no reservation in the longest window or in the future. Jobs with a
+// reservation of any age are excluded, because a plain insert costs a third less than ON CONFLICT. The preceding
+// statement takes the locks, so this snapshot sees all writes made under them. OFFSET 0 forces one lookup per
+// recipient; a join scanned the whole index when the planner underestimated its size.
 var admitFirstSQL = register(`
 with free as materialized (
 select c.job_id, c.limit_key, c.channel
@@ -35,9 +35,9 @@ insert into @rate_limit_reservations as r (job_id, limit_key, channel, reserved_
 select job_id, limit_key, channel, statement_timestamp() + $5::bigint * interval '1 microsecond', false from free
 returning r.job_id`)
 
-// AdmitFirst admits those jobs whose recipients have nothing within window, and returns them. The slot of each is lead after waited,
-// which is how long the locks took. No two may have one key. It is an Admit of one round trip for what is usual where most
-// recipients get little.
+// AdmitFirst admits and returns the jobs whose recipients have no reservation within window. Each slot is offset by
+// lead plus waited, the time spent acquiring locks. Keys must be distinct. It is the single-round-trip fast path of
+// Admit for low-volume recipients.
 func (s *Store) AdmitFirst(
 	ctx context.Context, pool *pgxpool.Pool, jobs []FirstAdmission, window, lead time.Duration,
 ) (admitted []uuid.UUID, waited time.Duration, err error) {

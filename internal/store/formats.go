@@ -9,13 +9,12 @@ import (
 	"github.com/notifyq/notifyq/internal/store/schema"
 )
 
-// In two of pgx's query modes values travel as text, which the session's settings shape. pgx reads no times but those of
-// ISO and no bytes but in hex, and writes arrays whose NULL means NULL. formatsSQL is asked for in a transaction, and ends with
-// it, so PgBouncer is fine.
+// Two of pgx's query modes use the text format, which depends on session settings. pgx requires ISO dates, hex bytea
+// and array_nulls. formatsSQL sets these for one transaction, so it is safe with PgBouncer.
 const formatsSQL = `select set_config('datestyle', 'ISO', true), set_config('bytea_output', 'hex', true), set_config('array_nulls', 'on', true)`
 
-// A caller's transaction gets back what it had, which is kept in settings of our own meanwhile. An error that comes between
-// takes all of it back.
+// In a caller's transaction, the original values are saved in custom settings and restored afterwards. After an error,
+// the rollback restores them.
 const (
 	keepFormatsSQL = `
 select set_config('notifyq.datestyle', current_setting('datestyle'), true),
@@ -27,8 +26,8 @@ select set_config('datestyle', current_setting('notifyq.datestyle'), true),
        set_config('array_nulls', current_setting('notifyq.array_nulls'), true)`
 )
 
-// checkEncoding refuses a database that can't hold every text, and a connection on which the server would take our UTF-8 for
-// something else, and store it so. The server tells both by itself, so that it costs no round trip.
+// checkEncoding requires UTF-8 for the database, so that it can store any text, and for the connection, so that text is
+// not corrupted. The server reports both settings unprompted, so no round trip is needed.
 func checkEncoding(conn *pgx.Conn) error {
 	reported := conn.PgConn().ParameterStatus
 	return fitEncodings(reported("server_encoding"), reported("client_encoding"))
@@ -60,8 +59,8 @@ func open(b *pgx.Batch, conn *pgx.Conn, begin string, first prelude) {
 	}
 }
 
-// query runs one statement and hands its rows to collect: in a caller's transaction, which keeps the formats it has, or on a
-// pool, where it must be one that only reads.
+// query runs one statement and passes its rows to collect. It preserves the format settings of a caller's transaction.
+// On a pool, the statement must be read-only.
 func query(ctx context.Context, q Querier, sql string, args []any, collect func(rows pgx.Rows) error) error {
 	switch q := q.(type) {
 	case *pgxpool.Pool:
@@ -73,7 +72,7 @@ func query(ctx context.Context, q Querier, sql string, args []any, collect func(
 		})
 	case pgx.Tx:
 		conn := q.Conn()
-		if conn == nil { // somebody's own implementation
+		if conn == nil { // a custom implementation
 			break
 		}
 		if err := checkEncoding(conn); err != nil {
@@ -86,7 +85,7 @@ func query(ctx context.Context, q Querier, sql string, args []any, collect func(
 	return queryDirectly(ctx, q, sql, args, collect)
 }
 
-// collect is query for rows that become values one by one.
+// collect runs a query and scans each row into a T.
 func collect[T any](ctx context.Context, q Querier, sql string, args []any, scan pgx.RowToFunc[T]) (out []T, err error) {
 	err = query(ctx, q, sql, args, func(rows pgx.Rows) (err error) {
 		out, err = pgx.CollectRows(rows, scan)

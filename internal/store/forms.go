@@ -11,16 +11,15 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 )
 
-// RecipientKey is a key under which a recipient has jobs: in one channel, or in any if that is empty.
+// RecipientKey is a recipient's key in one channel, or in all channels if Channel is empty.
 type RecipientKey struct{ Key, Channel string }
 
-// Recipient keys of the first release may have characters in them that the normal form has not. An index of their own would have to
-// be paid for by every insert. Instead, this spells the letters of a key one after another, with any of the dropped characters
-// between them, and goes on wherever a key of the table begins so. Each step is a look into notifications_recipient_key, 40 a
-// letter, and all of them take a millisecond. Somebody may have stored thousands of keys of nothing but dropped characters, all of
-// which begin so: a limit ends the search there.
+// Keys written by the first release may contain characters that normalization removes. An extra index would slow every
+// insert, so this query extends a prefix letter by letter, allowing dropped characters in between, and follows the
+// prefixes that exist. It takes 40 lookups in notifications_recipient_key per letter, and a millisecond in total. A
+// step limit guards against thousands of keys made only of dropped characters, all of which match.
 //
-// A service's own keys may join upper and lower case, which its jobs from before had apart. Then each letter is looked for in both.
+// A custom key function may fold case, which older keys did not. Each letter is then tried in both cases.
 const formsSQL = `
 with recursive spelled (part, rest, other) as (
     select '', t.letters, t.other from unnest($1::text[], $4::text[]) t(letters, other)
@@ -49,11 +48,12 @@ select s.part, found.recipient
       limit 1) found
  where s.rest = ''`
 
-// Form is a recipient key in the database, and one of the recipients that it was made of.
+// Form is a stored recipient key with one of its recipients.
 type Form struct{ Key, Recipient string }
 
-// Forms returns the keys in the database, of a tenant or of all, that have the letters of one of the given, which has none of the dropped
-// characters, or have them in another case if anyCase is set. It looks at steps beginnings of keys at most, or at all if that is 0.
+// Forms returns the stored keys that equal one of the given keys once dropped characters are removed, ignoring case if
+// anyCase is set. The given keys must contain no dropped characters. A nil tenant means all tenants. It examines at
+// most steps prefixes, or all if steps is 0.
 func (s *Store) Forms(
 	ctx context.Context, pool *pgxpool.Pool, tenant *string, letters, dropped []string, anyCase bool, steps int,
 ) (forms []Form, err error) {
@@ -90,7 +90,7 @@ func otherCase(r rune) rune {
 	return unicode.ToUpper(r)
 }
 
-// The latest jobs have the channels that are in use: no index has those of all.
+// No index covers the channels of all jobs, so this samples the latest jobs.
 const channelsSQL = `
 (select x.channel from {latest} limit $1)
 union all
@@ -98,8 +98,8 @@ union all
 union all
 select c.channel from @channel_states c`
 
-// Channels returns the channels of the latest jobs, of a tenant and of all, and those that were ever paused or in doubt. A tenant may have
-// used one long ago that only others use now.
+// Channels returns the channels of the latest jobs, both the tenant's and overall, and channels that were ever paused
+// or had an open circuit. The tenant may have old jobs in a channel that only other tenants use now.
 func (s *Store) Channels(ctx context.Context, pool *pgxpool.Pool, tenant *string) (channels []string, err error) {
 	sql, args := s.channels(tenant)
 	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {

@@ -7,8 +7,8 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// A guard that stands in the settings of the role or the database holds for a session from its start. lifted tells that a new one would be
-// without it: of several settings that one counts which is for fewer.
+// A role's or database's default_transaction_read_only is read at session start. lifted reports whether a new session
+// would be writable. The most specific setting wins.
 const guardSQL = `
 select pg_is_in_recovery(),
        s.source in ('database', 'user', 'database user', 'global') and (
@@ -21,14 +21,15 @@ select pg_is_in_recovery(),
             limit 1) is distinct from true
   from pg_settings s where s.name = 'default_transaction_read_only'`
 
-// A connection has to be this old for a new one to promise more. Behind a pooler a new one may lead to the same session as before.
+// Minimum ages before a read-only connection is replaced. Behind a pooler, a new connection may reach the same session.
 const (
 	staleStandby = time.Second
 	staleGuard   = 5 * time.Second
 )
 
-// explainReadOnly finds out who refuses to write. Connections to a standby are given up: a primary that became one keeps them open, and a
-// pool would hand them out for ever. Those to a guarded database stay until the guard is lifted.
+// explainReadOnly determines why a write was rejected. Connections to a standby are discarded, because a demoted
+// primary keeps them open and the pool would reuse them forever. Connections to a read-only database are kept until the
+// setting is turned off.
 func explainReadOnly(ctx context.Context, conn *pgx.Conn, cause error) error {
 	refused := &readOnlyError{error: cause}
 	var lifted bool

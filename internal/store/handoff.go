@@ -1,7 +1,7 @@
 package store
 
-// Handoff says which worker of this process gets the jobs that are handed off: due jobs of some channels, which the statement that
-// stores them stores as claimed under the worker's lease. The zero value hands off none.
+// Handoff identifies an in-process worker that receives jobs directly. Due jobs on its channels are inserted already
+// claimed under its lease. The zero value disables handoff.
 type Handoff struct {
 	Claimant
 	Channels []string

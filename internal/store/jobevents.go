@@ -7,8 +7,8 @@ import (
 	"github.com/google/uuid"
 )
 
-// Nothing of a job's event is stored twice: its id follows from the job, and its body from the row. Both are made here, where a
-// job costs a tenth of what it would in SQL.
+// A job event stores no redundant data: its ID derives from the job and its body from the row. Computing both in Go
+// costs a tenth as much as in SQL.
 
 // eventID is event_id() of the schema: the job's UUIDv7 with version 8 and, in place of its 12 sub-millisecond bits, the status
 // (2 bits) and the redrive count (10 bits).
@@ -18,7 +18,7 @@ func eventID(job uuid.UUID, status int16, redrives int32) uuid.UUID {
 	return job
 }
 
-// eventBody is the webhook body of the specification: the same bytes at every attempt, since no column of it changes.
+// eventBody builds the webhook body. It uses only immutable columns, so every attempt sends the same bytes.
 func eventBody(id, job uuid.UUID, status, attempts int16, at time.Time) []byte {
 	word := [...]string{StatusSent: "SENT", StatusFailed: "FAILED", StatusDeadLettered: "DEAD_LETTERED"}[status]
 	return fmt.Appendf(make([]byte, 0, 192), `{"eventId":"%s","jobId":"%s","status":"%s","attemptCount":%d,"timestamp":"%s"}`,

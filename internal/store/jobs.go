@@ -8,7 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// Job is one job as it stands, without its payload.
+// Job is a job's current state, without its payload.
 type Job struct {
 	ID                                                     uuid.UUID
 	Status                                                 int16
@@ -21,8 +21,8 @@ type Job struct {
 	FinishedAt, LastRedrivenAt, ErasedAt, Created, Updated time.Time
 }
 
-// jobColumns reads a job from its three tables. A job that is being moved between two of them is seen in one, since a
-// transition is one statement.
+// jobColumns reads a job from its three tables. Each transition is one statement, so a job is never seen halfway
+// between tables.
 const jobColumns = `
        n.id, coalesce(o.status, q.status, {pending}), n.tenant, n.idempotency_key, n.recipient, n.channel, n.priority,
        coalesce(o.attempt_count, q.attempt_count, 0), coalesce(o.max_attempts, q.max_attempts, n.max_attempts),
@@ -31,9 +31,9 @@ const jobColumns = `
        n.scheduled_at, q.next_attempt_at, n.expires_at, q.leased_until, o.finished_at,
        coalesce(o.last_redriven_at, q.last_redriven_at), n.erased_at, n.created_at, coalesce(o.finished_at, q.updated_at, n.created_at)`
 
-// No index serves IS NOT DISTINCT FROM: that of tenants would be walked for all jobs of one. The plan is not pinned, here as in
-// readBackSQL: where the planner takes an index for empty, a lookup costs all of it, and it may read a table from end to end until the
-// next ANALYZE.
+// IS NOT DISTINCT FROM cannot use an index, which stops the planner from scanning all of a tenant's jobs. As in
+// readBackSQL, the plan is not pinned: if the planner believes that an index is empty, a lookup scans all of it, and it
+// may scan a whole table until the next ANALYZE.
 var jobsSQL = register(`
 select` + jobColumns + `
   from @notifications n
@@ -57,7 +57,7 @@ select` + jobColumns + `
  order by n.id desc
  limit 1000`)
 
-// Keys compare by bytes, so those that begin alike stand together. The inner limit bounds how many are looked at for a tenant.
+// Keys sort bytewise, so a prefix is an index range. The inner limit bounds the scan when filtering by tenant.
 var jobsByPrefixSQL = register(`
 with found as materialized (
     select k.id
@@ -73,22 +73,22 @@ select` + jobColumns + `
   left join @notification_outcomes o on o.id = n.id
  order by n.idempotency_key, n.tenant`)
 
-// Jobs reads jobs by id, in no order; a nil tenant means every tenant's.
+// Jobs returns jobs by ID, in any order. A nil tenant means all tenants.
 func (s *Store) Jobs(ctx context.Context, q Querier, tenant *string, ids ...uuid.UUID) ([]Job, error) {
 	return collectJobs(ctx, q, s.sql(jobsSQL), uuids(ids), tenant)
 }
 
-// JobByKey reads the job that holds a key; no rows if none does.
+// JobByKey returns the job with an idempotency key, if any.
 func (s *Store) JobByKey(ctx context.Context, q Querier, tenant, key string) ([]Job, error) {
 	return collectJobs(ctx, q, s.sql(jobByKeySQL), tenant, key)
 }
 
-// JobsByKey reads the jobs of all tenants that hold a key, newest first.
+// JobsByKey returns all tenants' jobs with an idempotency key, newest first.
 func (s *Store) JobsByKey(ctx context.Context, q Querier, key string) ([]Job, error) {
 	return collectJobs(ctx, q, s.sql(jobsByKeySQL), key)
 }
 
-// JobsByPrefix reads the first 50 jobs whose keys begin so, by key; a nil tenant means every tenant's.
+// JobsByPrefix returns the first 50 jobs whose keys start with prefix, in key order. A nil tenant means all tenants.
 func (s *Store) JobsByPrefix(ctx context.Context, q Querier, prefix string, tenant *string) ([]Job, error) {
 	return collectJobs(ctx, q, s.sql(jobsByPrefixSQL), prefix, prefix+"\U0010ffff", tenant)
 }
@@ -101,7 +101,7 @@ func collectJobs(ctx context.Context, q Querier, sql string, args ...any) ([]Job
 	})
 }
 
-// targets take the values of jobColumns.
+// targets returns the scan destinations for jobColumns.
 func (j *Job) targets() []any {
 	return []any{
 		&j.ID, &j.Status, &j.Tenant, &j.Key, &j.Recipient, &j.Channel, &j.Priority,
@@ -119,7 +119,7 @@ func (j *Job) targets() []any {
 	}
 }
 
-// Attempt is one recorded attempt; the last attempt of a SENT job is made up from its outcome.
+// Attempt is one recorded attempt. The last attempt of a sent job is derived from its outcome.
 type Attempt struct {
 	RedriveCount         int32
 	Number               int16

@@ -10,15 +10,15 @@ import (
 )
 
 const (
-	// leftCap is how far what is left is counted: an operator who repeats a call wants to know whether, not to pay for the whole dead-letter
-	// queue each time.
+	// leftCap caps the count of remaining rows. An operator needs to know whether to repeat a call, which does not
+	// justify scanning the whole dead-letter queue each time.
 	leftCap = 100_000
-	// leftPiece is how much of it is counted at once, so that the role's statement_timeout, which is the owner's, leaves time for it.
+	// leftPiece is the number of rows counted per statement, small enough to fit the role's statement_timeout.
 	leftPiece = 5000
 )
 
-// countLeft counts in pieces by statements that return a number and the last id. What it can't count is one: there may be more, and the
-// call that it is about has worked.
+// countLeft counts in batches, each of which returns a count and its last ID. A failed batch counts as one row instead
+// of returning an error, because rows may remain and the operation itself succeeded.
 func countLeft(ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, piece func(after uuid.UUID, limit int) (sql string, args []any)) (total int) {
 	limit := leftPiece
 	for total < leftCap {

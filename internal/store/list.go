@@ -12,36 +12,36 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 )
 
-// Filter chooses jobs; a nil field does not filter.
+// Filter selects jobs. A nil field matches all jobs.
 type Filter struct {
 	Tenant        *string
 	RecipientKey  *string
-	RecipientKeys []RecipientKey // instead, if there are any
+	RecipientKeys []RecipientKey // takes precedence if not empty
 	Channel       *string
 	Status        *int16
 }
 
-// Page is one step through a list, newest first. Last is where the next step starts; More tells whether there is one.
+// Page is one page of jobs, newest first. If More is true, the next page starts at Last.
 type Page struct {
 	Jobs []Job
 	Last uuid.UUID
 	More bool
 }
 
-// How many index entries one page reads at most when a filter is left over that its index does not answer: such a page may be short, or
-// empty, and still not be the last. Where others' jobs are among them, an empty page tells that there are some, so it takes many.
+// Limits on the index entries scanned per page when the index does not cover every filter. Such a page can be short or
+// empty without being the last. The limit is high for indexes shared between tenants, because an empty page reveals
+// that other tenants have jobs.
 const (
 	readCap       = 5000
 	readCapShared = 20_000
 )
 
-// The page walks one index in its order, looks at the rows of each id, and stops when it is full. OFFSET 0 keeps the
-// lookup a lookup: joined freely, 5,000 entries of tables that were never analyzed took seconds. Nor does an index serve
-// IS NOT DISTINCT FROM: a tenant's jobs were read for each id. Plans are pinned, and see walk for how it comes to be that index.
+// Scans one index in order, looks up each ID's rows and stops when the page is full. OFFSET 0 forces individual
+// lookups; as a join, 5,000 entries took seconds on unanalyzed tables. IS NOT DISTINCT FROM avoids the tenant index,
+// which was scanned for each ID. Plans are pinned; see walk for how the index is forced.
 //
-// If the page is not full, the last entry that it may read comes with every row, and in a row of its own if nothing matched. A second
-// statement could not tell it: what left the index in between would make it go further, over entries that the first
-// never looked at.
+// If the page is not full, every row includes the last entry scanned, and a placeholder row carries it if nothing
+// matched. A second statement could skip unread entries if others had left the index in between.
 const listSQL = `
 with job as materialized (
     select found.*
@@ -63,7 +63,7 @@ select case when (select count(*) from job) < $3 then (select x.id from {walk} o
   left join job on true
  order by job.id desc`
 
-// walk picks the index that leaves the least to filter. exact tells that it leaves nothing.
+// walk picks the most selective index. exact reports whether it covers the whole filter.
 func (f Filter) walk() (w walk, exact bool) {
 	const tenant, recipient, status = "$4", "$5", "$6"
 	switch {
@@ -88,7 +88,7 @@ func (f Filter) walk() (w walk, exact bool) {
 	return w, exact && !w.shared && f.Channel == nil
 }
 
-// List reads at most limit jobs older than before; uuid.Max is the beginning.
+// List returns up to limit jobs older than before. Pass uuid.Max for the first page.
 func (s *Store) List(ctx context.Context, pool *pgxpool.Pool, f Filter, before uuid.UUID, limit int) (Page, error) {
 	if len(f.RecipientKeys) == 0 {
 		return s.listOne(ctx, pool, f, before, limit)
@@ -109,7 +109,7 @@ func (s *Store) List(ctx context.Context, pool *pgxpool.Pool, f Filter, before u
 	return all, nil
 }
 
-// merge makes one page of two of different jobs. What is older than the end of either waits for the next step.
+// merge combines two disjoint pages. Jobs older than the end of either are left for the next page.
 func (p Page) merge(other Page, limit int) Page {
 	newestFirst := func(a, b uuid.UUID) int { return bytes.Compare(b[:], a[:]) }
 	all := Page{Jobs: slices.Concat(p.Jobs, other.Jobs), Last: p.Last, More: p.More || other.More}
@@ -123,7 +123,7 @@ func (p Page) merge(other Page, limit int) Page {
 	return all.cut(limit)
 }
 
-// cut leaves limit jobs at most.
+// cut truncates the page to limit jobs.
 func (p Page) cut(limit int) Page {
 	if len(p.Jobs) <= limit {
 		return p
@@ -131,7 +131,7 @@ func (p Page) cut(limit int) Page {
 	return Page{Jobs: p.Jobs[:limit], Last: p.Jobs[limit-1].ID, More: true}
 }
 
-// listOne is List for the jobs of one key. It reads fewer entries where the role's statement_timeout leaves no time for all.
+// listOne is List for one recipient key. It scans fewer entries if statement_timeout is too short.
 func (s *Store) listOne(ctx context.Context, pool *pgxpool.Pool, f Filter, before uuid.UUID, limit int) (page Page, err error) {
 	w, exact := f.walk()
 	read := limit + 1
@@ -163,13 +163,13 @@ func (s *Store) listOne(ctx context.Context, pool *pgxpool.Pool, f Filter, befor
 	return page.cut(limit), nil
 }
 
-// unnamed is a moment at which the next step may start in place of Last, which may be the id of another tenant's job, and so tells when
-// that was made. It is as rough as it can be without losing or repeating a job.
+// unnamed returns a cursor to replace Last, which may be the ID of another tenant's job and reveal its creation time.
+// The cursor is as coarse as possible without skipping or repeating a job.
 func (p Page) unnamed(before uuid.UUID) uuid.UUID {
 	if len(p.Jobs) > 0 {
 		before = p.Jobs[len(p.Jobs)-1].ID
 	}
-	for _, kept := range []int{4, 5, 6, 10} { // of a minute, a quarter of a second, a millisecond, a place in a batch
+	for _, kept := range []int{4, 5, 6, 10} { // precision: a minute, a quarter second, a millisecond, a batch position
 		moment := p.Last
 		for i := kept; i < len(moment); i++ {
 			moment[i] = 0xff
@@ -181,7 +181,7 @@ func (p Page) unnamed(before uuid.UUID) uuid.UUID {
 	return p.Last
 }
 
-// list is the statement of a page that looks at so many entries, and its parameters.
+// list returns the SQL and arguments for a page that scans up to read entries.
 func (s *Store) list(f Filter, w walk, before uuid.UUID, read, limit int) (sql string, args []any) {
 	return s.listText(w), []any{pgUUID(before), read, limit + 1, f.Tenant, f.RecipientKey, f.Status, f.Channel}
 }
@@ -195,7 +195,7 @@ func collectPage(rows pgx.Rows) (page Page, err error) {
 		job := j.targets()
 		nothing := rows.RawValues()[1] == nil // the job's id
 		if nothing {
-			clear(job) // the driver leaves out what has no place
+			clear(job) // pgx skips nil destinations
 		}
 		if err := rows.Scan(append([]any{&last}, job...)...); err != nil {
 			return Page{}, err

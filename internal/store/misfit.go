@@ -7,9 +7,10 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// IsMisfit tells an error that a statement and the code around it caused: an argument that can't be sent (none
-// can, by the simple protocol, in a session with old strings), a row that can't be read, one too few or too many. It stays until somebody mends the one or the other, while what else is not the
-// server's own error is a connection that broke or was never made. pgx has no types for arguments.
+// IsMisfit reports whether err is a mismatch between a statement and the calling code: an argument that cannot be
+// encoded, a row that cannot be scanned, or a wrong count. The simple protocol also rejects all arguments if
+// standard_conforming_strings is off. Such errors persist until fixed, whereas other client-side errors are connection
+// failures. pgx has no error types for arguments, so this matches their text.
 func IsMisfit(err error) bool {
 	var unread pgx.ScanArgError
 	if errors.As(err, &unread) || errors.Is(err, pgx.ErrNoRows) || errors.Is(err, pgx.ErrTooManyRows) {

@@ -7,16 +7,16 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// By says who asked and why.
+// By is the actor and reason for the audit log.
 type By struct{ Actor, Reason string }
 
-// operationID is the time in microseconds, and what tells transactions of one microsecond apart. Logical replication copies no
-// sequence: after a switch-over that of the column, which the first release takes ids from, begins anew, at ids that are there.
+// operationID combines the time in microseconds with part of the transaction ID. The first release uses the column's
+// sequence, but logical replication does not copy sequences, so after a switchover it would repeat existing IDs.
 const operationID = `((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047)`
 
-// One conditional statement. If a claim holds the row, this waits for it, checks the condition again, finds PROCESSING
-// and changes nothing: a job is either cancelled and never claimed, or claimed and not cancelled. 'q.status + 0' proves no
-// partial index: one of them was walked from end to end for the id that stands last in it.
+// If a claim has locked the row, this statement waits, rechecks its condition, finds PROCESSING and changes nothing. A
+// job is therefore either cancelled or claimed, never both. 'q.status + 0' rules out the partial indexes, one of which
+// was scanned in full because id is its last column.
 var cancelSQL = register(`
 with gone as (
     delete from @notification_queue q
@@ -36,17 +36,17 @@ with gone as (
 )
 select count(*) from gone`)
 
-// Cancel ends a pending job and tells whether it did.
+// Cancel cancels a pending job and reports whether it did.
 func (s *Store) Cancel(ctx context.Context, q Querier, id uuid.UUID, tenant *string, by By) (bool, error) {
 	return s.changed(ctx, q, s.sql(cancelSQL), pgUUID(id), tenant, by.Actor, by.Reason)
 }
 
-// Redriving and erasing a finished job exclude each other: both lock its outcome and then its notification, in this
-// order, and look at the latest version of both.
+// Redrive and erasure of a finished job are mutually exclusive: both lock the outcome and then the notification, and
+// read their latest versions.
 //
-// A redriven job starts over: due now, with the budget it was asked for and a fresh grant. Its last error stays as
-// context. One that has expired would end at once and one that was erased has nothing left to send. redrive_count ends
-// at 1,000, which is what an event's id has room for.
+// A redriven job is due immediately, with its original attempt budget and its extra attempt restored. It keeps its last
+// error. Expired jobs are excluded because they would fail immediately, and erased jobs because they have no payload.
+// redrive_count is limited to 1,000 to fit in an event ID.
 var redriveSQL = register(`
 with mine as materialized (
     select o.id, n.tenant, n.channel, n.priority, n.expires_at, n.max_attempts, n.on_ambiguous, o.redrive_count,
@@ -71,7 +71,7 @@ with mine as materialized (
 )
 select count(*) from gone`)
 
-// Redrive sends one ended job back to the queue and tells whether it did.
+// Redrive requeues a finished job and reports whether it did.
 func (s *Store) Redrive(ctx context.Context, q Querier, id uuid.UUID, tenant *string, by By) (bool, error) {
 	return s.changed(ctx, q, s.sql(redriveSQL), pgUUID(id), tenant, by.Actor, by.Reason)
 }
@@ -93,7 +93,7 @@ on conflict (channel) do update set paused_at = excluded.paused_at where c.pause
 var resumeSQL = register(`
 update @channel_states set paused_at = null where channel = $1 and paused_at is not null`)
 
-// SetPaused pauses or resumes a channel. Doing either twice changes nothing, but is recorded.
+// SetPaused pauses or resumes a channel. It is idempotent, but every call is audited.
 func (s *Store) SetPaused(ctx context.Context, q Querier, channel string, paused bool, by By) error {
 	sql, what := s.sql(resumeSQL), "resume"
 	if paused {

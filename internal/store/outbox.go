@@ -9,23 +9,23 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 )
 
-// EventCap is how far the events of one kind are counted.
+// EventCap caps each event count.
 const EventCap = 100_000
 
-// Outbox is the state of the outbox, from its rows.
+// Outbox holds outbox statistics.
 type Outbox struct {
 	Pending, Parked, Disabled int64 // Disabled: parked until their endpoint is enabled
 	Capped                    bool  // a count stopped at EventCap
 	Published                 int64
 	Estimated                 bool // Published is an estimate
 	OldestPending, OldestDue  time.Duration
-	Failing                   []int64 // by the thresholds asked for
+	Failing                   []int64 // one count per requested threshold
 	DisabledEndpoints         int64
 }
 
-// What is pending is never sorted or read to its end: counts stop at $1, and ages are the first entries of indexes. The
-// first due event is the oldest of those that are as they were written, or older than they; the others are in an index of
-// their own, by age. What is published has no index, and is counted only where the whole table is small.
+// Pending events are never sorted or fully scanned: counts stop at $1, and ages come from the first index entries. The
+// first due event is at least as old as every unmodified event; the others have a separate index by age. Published
+// events have no index and are counted only if the table is small.
 var outboxSQL = register(`
 with pending as (
     select count(*) as n from (select from @outbox_events e where e.published_at is null and e.parked_at is null limit $1) t
@@ -63,8 +63,8 @@ select pending.n, parked.n, parked.disabled, pending.n >= $1 or parked.n >= $1, 
          where w.disabled_at is not null)
   from pending, parked, first, published`)
 
-// Outbox measures the outbox, with pinned plans: what was drained a moment ago is not what the planner knows. thresholds are
-// counts of failures, at least 1.
+// Outbox returns outbox statistics. Plans are pinned because planner statistics are stale after a drain. thresholds are
+// failure counts of at least 1.
 func (s *Store) Outbox(ctx context.Context, pool *pgxpool.Pool, thresholds []int32) (o Outbox, err error) {
 	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(outboxSQL), EventCap, thresholds).QueryRow(func(row pgx.Row) error {
@@ -83,7 +83,7 @@ select count(*)
  where e.published_at is null and e.parked_at is null
    and (e.claim_token is not null or e.next_attempt_at <= statement_timestamp() + $1::bigint * interval '1 microsecond')`)
 
-// EventsDueSoon counts the events that are claimed, or due within d. It reads all that are pending: it is for tests.
+// EventsDueSoon counts events that are claimed or due within d. It scans all pending events, so use it only in tests.
 func (s *Store) EventsDueSoon(ctx context.Context, q Querier, d time.Duration) (int, error) {
 	var n int
 	err := q.QueryRow(ctx, s.sql(eventsDueSoonSQL), micros(d)).Scan(&n)

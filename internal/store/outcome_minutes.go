@@ -11,16 +11,16 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 )
 
-// Tally counts deliveries of one channel that left their jobs in one status.
+// Tally counts a channel's deliveries with one resulting status.
 type Tally struct {
 	Channel  string
 	Status   int16
 	Count    int64
-	Late     int64 // microseconds after their due times at which they started, all together
-	MostLate int64 // and the most of one
+	Late     int64 // total start delay in microseconds
+	MostLate int64 // maximum start delay in microseconds
 }
 
-// Merge adds what was counted of the same deliveries elsewhere, or later.
+// Merge adds another tally for the same channel and status.
 func (t *Tally) Merge(o *Tally) {
 	t.Count, t.Late, t.MostLate = t.Count+o.Count, t.Late+o.Late, max(t.MostLate, o.MostLate)
 }
@@ -33,7 +33,7 @@ on conflict (minute, channel, outcome, worker) do update
    set count = m.count + excluded.count, late_total = m.late_total + excluded.late_total,
        late_most = greatest(m.late_most, excluded.late_most)`)
 
-// AddOutcomes counts a worker's deliveries for this minute. After an error it may have done so all the same.
+// AddOutcomes adds a worker's counts to the current minute. The write may have committed despite an error.
 func (s *Store) AddOutcomes(ctx context.Context, pool *pgxpool.Pool, worker uuid.UUID, all []Tally) error {
 	return pipeline(ctx, pool, beginSQL, forgetful, func(b *pgx.Batch) {
 		b.Queue(s.sql(addOutcomesSQL), pgUUID(worker),
@@ -45,8 +45,7 @@ func (s *Store) AddOutcomes(ctx context.Context, pool *pgxpool.Pool, worker uuid
 	})
 }
 
-// The rows that are read last are the oldest, so they are missing if there are too many. Steps are counted from a fixed time, so that those of
-// the next question are the same.
+// Rows are read newest first, so the cap drops the oldest. Buckets have a fixed origin, so they align across queries.
 var outcomesSQL = register(`
 select date_bin($3::bigint * interval '1 microsecond', m.minute, {zero}), m.channel,
        coalesce(sum(m.count) filter (where m.outcome = {sent}), 0), coalesce(sum(m.count) filter (where m.outcome = {pending}), 0),
@@ -62,16 +61,16 @@ select date_bin($3::bigint * interval '1 microsecond', m.minute, {zero}), m.chan
  group by 1, 2
  order by 1, 2`, "{zero}", stepsFrom, "{ages}", ages)
 
-// What {zero} and {ages} stand for: where steps begin, and more than anything is late, which 'infinity' is not.
+// Replacements for {zero}, the bucket origin, and {ages}, a finite upper bound on delays.
 const (
 	stepsFrom = `timestamptz '2000-01-01 00:00:00+00'`
 	ages      = `interval '1000 years'`
 )
 
-// outcomesCap is how many rows are read at most: those of 100 workers, two channels and two outcomes for three days.
+// outcomesCap limits the rows read. It covers 100 workers, two channels and two outcomes for three days.
 const outcomesCap = 2_000_000
 
-// OutcomesStep is what became of a channel's deliveries in one step.
+// OutcomesStep holds a channel's delivery outcomes in one time bucket.
 type OutcomesStep struct {
 	At                                  time.Time
 	Channel                             string
@@ -79,8 +78,8 @@ type OutcomesStep struct {
 	MeanLate, MostLate                  time.Duration
 }
 
-// Outcomes reads the steps in which something happened. Without an end they go up to now, and without a beginning over three hours; an empty
-// channel stands for all.
+// Outcomes returns the non-empty buckets. until defaults to now, and since to three hours earlier. An empty channel
+// means all channels.
 func (s *Store) Outcomes(ctx context.Context, pool *pgxpool.Pool, since, until time.Time, step time.Duration, channel string) (steps []OutcomesStep, err error) {
 	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
 		args := []any{optionalTime(since), optionalTime(until), micros(step), optional(channel), outcomesCap}
@@ -106,7 +105,7 @@ delete from @outcome_minutes m using old o
  where m.minute = any(array[o.minute]) and m.channel = any(array[o.channel]) and m.outcome = any(array[o.outcome])
    and m.worker = any(array[o.worker])`)
 
-// PruneOutcomes deletes up to limit rows that nobody looks at any more.
+// PruneOutcomes deletes up to limit expired rows.
 func (s *Store) PruneOutcomes(ctx context.Context, pool *pgxpool.Pool, limit int) (deleted int, err error) {
 	return deleteUpTo(ctx, pool, s.sql(pruneOutcomesSQL), limit)
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 )
 
-// ParkedEvent is one event that was given up or waits for its endpoint.
+// ParkedEvent is an event that failed permanently or whose endpoint is disabled.
 type ParkedEvent struct {
 	ID, JobID                   uuid.UUID
 	Status                      int16
@@ -20,17 +20,17 @@ type ParkedEvent struct {
 	CreatedAt, ParkedAt         time.Time
 }
 
-// ParkedFilter chooses parked events; an empty field does not filter.
+// ParkedFilter selects parked events. An empty field matches all events.
 type ParkedFilter struct {
 	Endpoint, Reason string
 	Since            time.Time // parked at or after
 	OrHeld           bool      // or held for their endpoint, whenever
-	After            uuid.UUID // behind this id
+	After            uuid.UUID // exclusive lower bound on the ID
 }
 
-// Two texts, one for each index, since a plan that fits both is a walk over the larger one: outbox_events_parked and
-// outbox_events_parked_endpoint hold parked events only, in the order of the list. One endpoint is asked for as a range in the
-// order of endpoints: only the second can do that.
+// There is one statement per index, because a shared plan would scan the larger one. outbox_events_parked and
+// outbox_events_parked_endpoint contain only parked events, in list order. The endpoint filter is written as an ordered
+// range, which only the second index can serve.
 const parkedColumns = `
 select e.id, e.job_id, e.status, e.topic, e.key, e.endpoint, e.parked_reason, e.last_error, e.failure_count, e.created_at,
        e.parked_at
@@ -41,7 +41,7 @@ var (
 	parkedAtSQL = register(parkedColumns + ` where e.parked_at is not null and e.endpoint <= $3 and (e.endpoint, e.id) > ($3, $1) order by e.endpoint, e.id limit $2`)
 )
 
-// Parked reads up to limit parked events behind after, in the order of their ids: all, or those of one endpoint.
+// Parked returns up to limit parked events after the given ID, in ID order. An empty endpoint means all endpoints.
 func (s *Store) Parked(ctx context.Context, pool *pgxpool.Pool, endpoint string, after uuid.UUID, limit int) (events []ParkedEvent, err error) {
 	sql, args := s.sql(parkedSQL), []any{pgUUID(after), limit}
 	if endpoint != "" {
@@ -66,7 +66,7 @@ func scanParked(row pgx.CollectableRow) (e ParkedEvent, err error) {
 	return e, err
 }
 
-// An event that comes back starts over: due now, with a fresh budget. Its last error stays as context.
+// A redriven event is due immediately, with a new retry budget. It keeps its last error.
 var redriveEventSQL = register(`
 with back as (
     update @outbox_events e
@@ -79,14 +79,14 @@ with back as (
 )
 select (select count(*) from back), (select count(*) from @outbox_events where id = $1)`)
 
-// RedriveEvent brings one parked event back and tells whether it did, and whether there is such an event.
+// RedriveEvent redrives one parked event. It reports whether it did and whether the event exists.
 func (s *Store) RedriveEvent(ctx context.Context, q Querier, id uuid.UUID, by By) (done, found bool, err error) {
 	var back, there int
 	err = q.QueryRow(ctx, s.sql(redriveEventSQL), pgUUID(id), by.Actor, by.Reason).Scan(&back, &there)
 	return back > 0, there > 0, err
 }
 
-// The same of every text that reads parked events: the filter, and where to go on.
+// The filter and cursor conditions shared by the parked event statements.
 const (
 	parkedScope = ` e.parked_at is not null
        and (($5::boolean and e.parked_reason = 'disabled')
@@ -95,8 +95,8 @@ const (
 	ofOneEndpoint = ` e.endpoint = $1::text and (e.endpoint, e.id) > ($1::text, $4) and`
 )
 
-// By id with SKIP LOCKED, so that two calls at once share the events, paced as redriveManySQL is. {endpoint} is one of two
-// texts, since each has its own index.
+// Locks in ID order with SKIP LOCKED, so that concurrent calls share the events. The rate is limited as in
+// redriveManySQL. {endpoint} has two variants, one per index.
 const redriveEventsTemplate = `
 with chosen as materialized (
     select e.id
@@ -137,7 +137,7 @@ var (
 	parkedCountAtSQL = register(parkedCountTemplate, "{endpoint}", ofOneEndpoint)
 )
 
-// RedriveEvents brings up to limit parked events back, and tells how many, and the last one.
+// RedriveEvents redrives up to limit parked events, and returns their number and the last ID.
 func (s *Store) RedriveEvents(
 	ctx context.Context, q Querier, f ParkedFilter, limit int, every time.Duration, by By,
 ) (back int, last uuid.UUID, err error) {
@@ -155,7 +155,7 @@ func (s *Store) RedriveEvents(
 	return back, id.Bytes, err
 }
 
-// EventsLeft counts the parked events that a redrive would choose.
+// EventsLeft counts the parked events that match f.
 func (s *Store) EventsLeft(ctx context.Context, pool *pgxpool.Pool, f ParkedFilter) int {
 	count := s.sql(parkedCountSQL)
 	if f.Endpoint != "" {

@@ -11,15 +11,15 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 )
 
-// Pruned is what one bounded step did.
+// Pruned is the result of one retention batch.
 type Pruned struct {
 	Read, Deleted int
-	Last          uuid.UUID // where to go on
+	Last          uuid.UUID // cursor for the next batch
 }
 
-// Ids are times: a job that finished before the cutoff was created before it, so walking the primary key up to the
-// cutoff's id finds them all without an index on finished_at, which every job would pay for. What is kept on the way
-// are jobs that were scheduled long ahead. The id bound is made of the cutoff's milliseconds.
+// IDs are time-ordered, and a job that finished before the cutoff was also created before it. Scanning the primary key
+// up to the cutoff therefore finds all such jobs without an index on finished_at, which would slow every job. The scan
+// skips jobs that were scheduled far ahead. The ID bound is built from the cutoff's milliseconds.
 const oldJobsSQL = `
 with walk as materialized (
     select o.id, o.finished_at < statement_timestamp() - $2::bigint * interval '1 microsecond' as old
@@ -43,7 +43,7 @@ var pruneJobsSQL = register(oldJobsSQL + `, outcome as (
 )
 select (select count(*) from walk), (select count(*) from outcome), (select max(id::text)::uuid from walk)`)
 
-// PruneJobs deletes jobs that finished longer than keep ago, among at most limit that stand behind after.
+// PruneJobs scans up to limit jobs after the given ID and deletes each one that finished more than keep ago.
 func (s *Store) PruneJobs(ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, keep time.Duration, limit int) (Pruned, error) {
 	return s.prune(ctx, pool, s.sql(pruneJobsSQL), after, keep, limit)
 }
@@ -64,7 +64,7 @@ with walk as materialized (
 )
 select (select count(*) from walk), (select count(*) from gone), (select max(id::text)::uuid from walk)`)
 
-// One that failed or is paused has not ended: somebody may go on with it.
+// Failed and paused redrives are kept, because an operator can resume them.
 var pruneRedrivesSQL = register(`
 with walk as materialized (
     select r.id, r.ended_at < statement_timestamp() - $2::bigint * interval '1 microsecond' as old
@@ -83,13 +83,13 @@ func (s *Store) PruneRedrives(ctx context.Context, pool *pgxpool.Pool, after uui
 	return s.prune(ctx, pool, s.sql(pruneRedrivesSQL), after, keep, limit)
 }
 
-// PruneEvents deletes events that were published longer than keep ago; one that was not stays, whatever its age.
+// PruneEvents deletes events published more than keep ago. It never deletes unpublished events.
 func (s *Store) PruneEvents(ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, keep time.Duration, limit int) (Pruned, error) {
 	return s.prune(ctx, pool, s.sql(pruneEventsSQL), after, keep, limit)
 }
 
-// Parked events are few, so all are walked: their ids don't tell when they were parked. One that is redriven meanwhile stays: the
-// second look at parked_at is in a form that no index serves.
+// IDs do not show when events were parked, so this scans all parked events, which are few. Rechecking parked_at
+// protects concurrently redriven events; the recheck is written so that it cannot use an index.
 var pruneParkedSQL = register(`
 with walk as materialized (
     select e.id, e.parked_at < statement_timestamp() - $2::bigint * interval '1 microsecond' as old
@@ -112,7 +112,7 @@ func (s *Store) PruneParked(ctx context.Context, pool *pgxpool.Pool, after uuid.
 	return s.prune(ctx, pool, s.sql(pruneParkedSQL), after, keep, limit)
 }
 
-// A service may give its own events any ids, so they are found by when they were published, from where the last step was.
+// A service's own events can have arbitrary IDs, so this scans by publication time from the previous cursor.
 var pruneOwnEventsSQL = register(`
 with mine as materialized (
     select e.id, e.published_at from @outbox_events e
@@ -124,7 +124,7 @@ with mine as materialized (
 )
 select (select count(*) from gone), (select max(published_at) from mine)`)
 
-// PruneOwnEvents is PruneEvents for the events of a service's own. from is where to start, and last where to go on.
+// PruneOwnEvents is PruneEvents for a service's own events. It starts at from and returns the next cursor as last.
 func (s *Store) PruneOwnEvents(ctx context.Context, pool *pgxpool.Pool, from time.Time, keep time.Duration, limit int) (deleted int, last time.Time, err error) {
 	err = discarding(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(pruneOwnEventsSQL), lowAt(Mark{At: from}), micros(keep), limit).QueryRow(func(row pgx.Row) error {
@@ -134,8 +134,8 @@ func (s *Store) PruneOwnEvents(ctx context.Context, pool *pgxpool.Pool, from tim
 	return deleted, last, err
 }
 
-// The second look at reserved_at is not in a form that an index serves: PostgreSQL 18, which skips through
-// rate_limit_reservations_key, read all of that for it.
+// The recheck of reserved_at is written so that it cannot use an index. PostgreSQL 18 would otherwise skip-scan all of
+// rate_limit_reservations_key.
 var pruneReservationsSQL = register(`
 with walk as materialized (
     select r.job_id as id, r.reserved_at < statement_timestamp() - $2::bigint * interval '1 microsecond' as old
@@ -159,8 +159,8 @@ func (s *Store) PruneReservations(ctx context.Context, pool *pgxpool.Pool, after
 	return s.prune(ctx, pool, s.sql(pruneReservationsSQL), after, keep, limit)
 }
 
-// They serve for a second; see claimSQL. A row is found by its whole key at once: PostgreSQL 14 looked for the channel alone where it knew
-// nothing of the table.
+// Marks are useful for one second; see claimSQL. Rows are matched on the whole key, because without statistics
+// PostgreSQL 14 searched by channel alone.
 var pruneMarksSQL = register(`
 with old as materialized (
     select o.channel, o.priority, o.marked_at, o.id from @claim_marks o
@@ -170,7 +170,7 @@ delete from @claim_marks m using old o
  where (m.channel, m.priority, m.marked_at, m.id) >= (o.channel, o.priority, o.marked_at, o.id)
    and (m.channel, m.priority, m.marked_at, m.id) <= (o.channel, o.priority, o.marked_at, o.id)`)
 
-// PruneMarks deletes up to limit marks of claims that are no longer of use.
+// PruneMarks deletes up to limit obsolete claim marks.
 func (s *Store) PruneMarks(ctx context.Context, pool *pgxpool.Pool, limit int) (deleted int, err error) {
 	return deleteUpTo(ctx, pool, s.sql(pruneMarksSQL), limit)
 }

@@ -8,16 +8,19 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 )
 
-// leaseExpired is the last error of a job whose claim ran out, by which the next one knows that it may have been delivered or not.
+// leaseExpired is stored as the last error when a lease expires. The next claim compares it to detect an unknown
+// outcome.
 const leaseExpired = `'the claim expired before an outcome was recorded'`
 
-// One guarded statement on the database's clock, which any worker may run for any channel: all it needs is in the row.
-// An expired claim was counted and may have reached the provider. So: a job that must not be repeated and whose call
-// had begun is parked; one with attempts left waits again, due now; one without gets a single attempt more, since
-// resending under the same key either finds it delivered or delivers it; and one that had that too is dead-lettered.
-// A history that has the attempt or the event already, whoever wrote it, must not keep the other claims from recovering.
-// SKIP LOCKED, so that workers recovering at the same time share the work, and one that is just being recorded or
-// renewed is left to that.
+// Any worker can recover any channel, because the statement needs only the row and the database's clock. An expired
+// claim counts as an attempt and may have reached the provider.
+//
+// An at-most-once job whose call had started is dead-lettered. A job with attempts left becomes due immediately. A job
+// with none left gets one extra attempt, because resending with the same key either confirms or completes the delivery;
+// after that it is dead-lettered.
+//
+// An existing attempt or event row must not block the recovery of other claims. SKIP LOCKED lets workers share the
+// work, and skips claims that are being recorded or renewed.
 var recoverSQL = register(`
 with stale as materialized (
     select q.id, q.redrive_count, q.attempt_count, q.locked_by, q.locked_at,
@@ -65,20 +68,20 @@ select id, 0::smallint, '' from back
 union all
 select id, attempt_count, reason from gone`)
 
-// Recovered are the claims that had expired.
+// Recovered describes the expired claims that Recover ended.
 type Recovered struct {
 	Requeued     []uuid.UUID
 	DeadLettered []DeadLetter
 }
 
-// DeadLetter is a job that recovery ended.
+// DeadLetter is a job that recovery dead-lettered.
 type DeadLetter struct {
 	ID      uuid.UUID
 	Attempt int16
 	Reason  string
 }
 
-// Recover ends up to limit expired claims, whoever held them.
+// Recover ends up to limit expired claims of any worker.
 func (s *Store) Recover(ctx context.Context, pool *pgxpool.Pool, limit int, events bool) (Recovered, error) {
 	var r Recovered
 	err := pinned(ctx, pool, func(b *pgx.Batch) {
@@ -104,7 +107,7 @@ func (s *Store) Recover(ctx context.Context, pool *pgxpool.Pool, limit int, even
 	return r, nil
 }
 
-// A job that has expired ends where it waits, whatever its channel. The index holds only jobs that can expire.
+// Expires pending jobs on all channels without claiming them. The index contains only jobs with an expiry.
 var expireSQL = register(`
 with over as materialized (
     select q.id

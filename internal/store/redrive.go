@@ -12,7 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 )
 
-// Bulk chooses ended jobs.
+// Bulk selects finished jobs.
 type Bulk struct {
 	Status        int16
 	Tenant        *string
@@ -21,7 +21,7 @@ type Bulk struct {
 	Every         time.Duration  // between two due times; 0: all due now
 }
 
-// redrivableSQL is what o and n have to be for a redrive.
+// redrivableSQL is the condition that outcome o and notification n must meet for a redrive.
 const redrivableSQL = `
        o.status + 0 = $1 and o.status + 0 in ({redrivable}) and ($2::text is null or o.tenant is not distinct from $2)
        and ($3::text[] is null or exists (select from unnest($3::text[], $4::text[]) k(key, channel)
@@ -34,7 +34,7 @@ const redrivableSQL = `
 const bulkSQL = `
 with given as (select $1::smallint, $2::text, $3::text[], $4::text[], $5::timestamptz, $6::uuid, $7::bigint, $8::text)`
 
-// For search: some entries of an index, and which of them a redrive chooses. See listSQL for OFFSET 0.
+// One batch of search: scans index entries and returns the redrivable jobs. See listSQL for OFFSET 0.
 const findRedrivableSQL = bulkSQL + `, page as materialized (
     select x.id from {walk} limit $7
 )
@@ -48,10 +48,10 @@ select (select count(*) from page), (select max(id::text)::uuid from page),
 const lengthSQL = bulkSQL + `
 select count(*) from (select from {walk} limit $7) t`
 
-// askedSQL is what a queue row has of its notification.
+// askedSQL lists the notification columns that are copied to a queue row.
 const askedSQL = `n.channel, n.priority, n.expires_at, n.max_attempts, n.on_ambiguous`
 
-// sentBackSQL takes the outcomes of the jobs in paced, and puts the jobs into the queue.
+// sentBackSQL deletes the outcomes of the jobs in paced and requeues the jobs.
 const sentBackSQL = `), gone as (
     delete from @notification_outcomes o using paced where o.id = any(array[paced.id]) returning o.id
 ), back as (
@@ -63,9 +63,8 @@ const sentBackSQL = `), gone as (
       join gone on gone.id = p.id
 )`
 
-// With SKIP LOCKED, so that of two calls at once that found the same jobs none redrives one twice, and the condition is checked
-// again on the locked row. A paced call begins where the last paced one of the same scope ends, so that calling again and
-// again keeps the pace.
+// SKIP LOCKED and a recheck of the locked row stop concurrent calls from redriving a job twice. A rate-limited call
+// continues the schedule of the previous one in the same scope, so repeated calls keep the rate.
 var redriveManySQL = register(`
 with chosen as materialized (
     select o.id, o.tenant, o.redrive_count, o.first_attempt_at, o.last_error, ` + askedSQL + `
@@ -87,10 +86,10 @@ with chosen as materialized (
 )
 select count(*) from gone`)
 
-// Paced calls of one scope take turns, or two at once would begin at the same moment and double the pace.
+// Serializes rate-limited calls in one scope. Two concurrent calls would otherwise double the rate.
 var paceLockSQL = register(`select pg_advisory_xact_lock(hashtextextended('@ pace ' || coalesce($1::text, '*'), 0))`)
 
-// RedriveMany sends those of the jobs back to the queue that may still be redriven, and tells how many.
+// RedriveMany requeues the given jobs that are still redrivable and returns their number.
 func (s *Store) RedriveMany(ctx context.Context, q Querier, bulk *Bulk, jobs []uuid.UUID, by By) (retried int, err error) {
 	if bulk.Every > 0 {
 		if _, err = q.Exec(ctx, s.sql(paceLockSQL), bulk.Tenant); err != nil {
@@ -103,21 +102,20 @@ func (s *Store) RedriveMany(ctx context.Context, q Querier, bulk *Bulk, jobs []u
 }
 
 func (b *Bulk) scope() []any {
-	var keys, channels pgtype.FlatArray[string] // NULL without any
+	var keys, channels pgtype.FlatArray[string] // NULL if empty
 	for _, k := range b.RecipientKeys {
 		keys, channels = append(keys, k.Key), append(channels, k.Channel)
 	}
 	return []any{b.Status, b.Tenant, keys, channels, optionalTime(b.Since)}
 }
 
-// way is a walk to the jobs that a redrive may choose: through what ended in the status, or through a recipient's jobs under one key.
+// way is an index scan for redrive candidates, either by status or by one recipient key.
 type way struct {
 	walk
 	key string
 }
 
-// ways are the shorter of both: a recipient may have got more mail than ever failed, and there may be many failures of which none is the
-// recipient's.
+// ways picks the shorter scan, because either the recipient's jobs or the failed jobs can be far more numerous.
 func (s *Store) ways(ctx context.Context, pool *pgxpool.Pool, bulk *Bulk) ([]way, error) {
 	ended := []way{{walk: endedAs(bulk.Tenant, "$2", "$1")}}
 	if bulk.RecipientKeys == nil {
@@ -146,7 +144,7 @@ func (s *Store) length(ctx context.Context, pool *pgxpool.Pool, bulk *Bulk, ways
 		err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
 			b.Queue(sql, args...).QueryRow(func(row pgx.Row) error { return row.Scan(&n) })
 		})
-		if TookTooLong(err) { // so it is long
+		if TookTooLong(err) { // treat a timeout as a long scan
 			return most, nil
 		}
 		if total += n; err != nil || total >= most {
@@ -156,13 +154,13 @@ func (s *Store) length(ctx context.Context, pool *pgxpool.Pool, bulk *Bulk, ways
 	return total, nil
 }
 
-// bulk is a statement that looks at up to limit entries of a way after an id, and its parameters.
+// bulk returns the SQL and arguments to scan up to limit entries of w after an ID.
 func (s *Store) bulk(sql string, b *Bulk, w way, after uuid.UUID, limit int) (text string, args []any) {
 	walk := w.table + " x where " + w.newer("x", "$6") + " order by " + w.order("x")
 	return s.expand(sql, "{walk}", walk), append(b.scope(), pgUUID(after), limit, w.key)
 }
 
-// Redrivable returns up to limit jobs after an id that a redrive would choose, oldest first. There are no more if it returns fewer.
+// Redrivable returns up to limit matching jobs after an ID, oldest first. A short result means that there are no more.
 func (s *Store) Redrivable(ctx context.Context, pool *pgxpool.Pool, bulk *Bulk, after uuid.UUID, limit int) (found []uuid.UUID, err error) {
 	ways, err := s.ways(ctx, pool, bulk)
 	if err != nil {
@@ -181,8 +179,8 @@ func (s *Store) Redrivable(ctx context.Context, pool *pgxpool.Pool, bulk *Bulk, 
 	return found[:min(limit, len(found))], nil
 }
 
-// RedrivableLeft counts the jobs that a redrive would choose, up to 100,000: also those that another call holds, which may not keep them.
-// What it can't count is one: there may be more.
+// RedrivableLeft counts up to 100,000 matching jobs, including jobs locked by another call, which may roll back. A
+// failed batch counts as one, because jobs may remain.
 func (s *Store) RedrivableLeft(ctx context.Context, pool *pgxpool.Pool, bulk *Bulk) int {
 	left, err := s.Redrivable(ctx, pool, bulk, uuid.Nil, leftCap)
 	if err != nil {

@@ -11,57 +11,57 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 )
 
-// Choice is what a redrive of any number takes.
+// Choice selects the jobs of a background redrive.
 type Choice struct {
 	Bulk
 	Channel string    // empty: any
 	Before  time.Time // ended before; zero: any
 	Kind    string    // of error; empty: any
-	// KindOf makes the kind of a job's last error.
+	// KindOf maps a job's last error to its error kind.
 	KindOf func(lastError string) string
 }
 
-// Redrive is a row of redrives. Its choice has no recipient once it has ended.
+// Redrive is a row of the redrives table. Its recipient is cleared when it finishes.
 type Redrive struct {
 	Choice
 	ID        uuid.UUID
 	Owner     *string // the tenant whose client started it; nil: none
-	PerSecond float64 // 0: all due at once
+	PerSecond float64 // 0 means unlimited
 	State     string
 	Failure   string
 	Total     int
-	More      bool // there were more than Total
+	More      bool // Total is a lower bound
 	Done      int
 	StartedAt time.Time
 	EndedAt   time.Time
 	By        By
 	ChangedBy By
 
-	passed uuid.UUID // the last job that was looked at
+	passed uuid.UUID // the last job scanned
 	missed bool      // somebody held one of those up to passed
-	next   time.Time // when the next job is due, if there is a pace; zero: now
+	next   time.Time // due time of the next job if rate-limited; zero means now
 	room   int       // for how many jobs the pace leaves room now
 }
 
-// ErrorLength is how many characters of a job's last error a kind is made of: one more than it needs to see that there are more.
+// ErrorLength is the number of characters read to compute an error kind, including one extra to detect truncation.
 const ErrorLength = 301
 
-// A paced redrive sends back what is due within aheadSQL, and goes on when half of that is over, so that the queue never holds more of it.
-// What somebody held is looked at again after missedSQL.
+// A rate-limited redrive requeues only jobs due within aheadSQL, and continues when half of that time has passed.
+// Locked jobs are retried after missedSQL.
 const (
 	aheadSQL  = `interval '10 seconds'`
 	againSQL  = `interval '5 seconds'`
 	missedSQL = `interval '1 second'`
 )
 
-// looksAStep is how often a step looks at as many entries as it may redrive, if it finds nothing.
+// looksAStep is the maximum number of batches that a step scans without finding a match.
 const looksAStep = 10
 
 const redriveColumns = `r.id, r.owner, r.status, r.tenant, coalesce(r.channel, ''), r.recipient_keys, r.recipient_channels, r.ended_since, r.ended_before,
        coalesce(r.error, ''), r.per_second, r.state, coalesce(r.failure, ''), r.total, r.more, r.done, r.started_at, r.ended_at, r.actor, r.reason,
        r.changed_by, r.changed_for, r.passed, r.missed, case when r.per_second > 0 then r.not_before end`
 
-// As with jobs, the id is a time.
+// Like job IDs, redrive IDs are time-ordered.
 var startRedriveSQL = register(`
 with new as (
     insert into @redrives (id, owner, status, tenant, channel, recipient_keys, recipient_channels, ended_since, ended_before, error, per_second,
@@ -71,7 +71,7 @@ with new as (
 )
 select ` + redriveColumns + ` from new r`)
 
-// StartRedrive stores a redrive, which workers do.
+// StartRedrive stores a redrive for workers to run.
 func (s *Store) StartRedrive(ctx context.Context, q Querier, r *Redrive) (Redrive, error) {
 	scope := r.scope() // status, tenant, keys, channels, since
 	return readRedrive(q.QueryRow(ctx, s.sql(startRedriveSQL), uuid.NewString(), r.Owner, scope[0], scope[1], optional(r.Channel), scope[2], scope[3], scope[4],
@@ -105,7 +105,7 @@ var redrivesSQL = register(`
 select ` + redriveColumns + `
   from @redrives r where $1::text is null or r.owner = $1 order by r.id desc limit 1000`)
 
-// RedriveByID reads a redrive that a client of owner started, or any if that is nil. ok is false if there is none.
+// RedriveByID returns a redrive started by owner, or by any tenant if owner is nil. ok is false if it does not exist.
 func (s *Store) RedriveByID(ctx context.Context, q Querier, id uuid.UUID, owner *string) (r Redrive, ok bool, err error) {
 	found, err := collect(ctx, q, s.sql(redriveByIDSQL), []any{pgUUID(id), owner}, func(row pgx.CollectableRow) (Redrive, error) { return readRedrive(row) })
 	if err != nil || len(found) == 0 {
@@ -114,7 +114,7 @@ func (s *Store) RedriveByID(ctx context.Context, q Querier, id uuid.UUID, owner 
 	return found[0], true, nil
 }
 
-// Redrives lists up to 1,000, the latest first.
+// Redrives returns up to 1,000 redrives, newest first.
 func (s *Store) Redrives(ctx context.Context, pool *pgxpool.Pool, owner *string) (all []Redrive, err error) {
 	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(redrivesSQL), []any{owner}, func(row pgx.CollectableRow) error {
@@ -133,20 +133,20 @@ update @redrives r
        recipient_keys = case when $3 <> 'cancelled' then recipient_keys end, recipient_channels = case when $3 <> 'cancelled' then recipient_channels end
  where r.id = $1 and ($2::text is null or r.owner = $2) and r.state = any($4::text[])`)
 
-// ChangeRedrive brings a redrive that is in one of the states from into another, and tells whether it did.
+// ChangeRedrive changes a redrive's state if the current state is in from, and reports whether it did.
 func (s *Store) ChangeRedrive(ctx context.Context, q Querier, id uuid.UUID, owner *string, from []string, to string, by By) (bool, error) {
 	tag, err := q.Exec(ctx, s.sql(changeRedriveSQL), pgUUID(id), owner, to, from, by.Actor, by.Reason)
 	return tag.RowsAffected() > 0, err
 }
 
-// An erased recipient has nothing left to redrive, and must not be named any more.
+// An erased recipient has no redrivable jobs and must be removed from stored filters.
 var forgetRedrivesSQL = register(`
 update @redrives r
    set state = 'cancelled', changed_at = statement_timestamp(), changed_by = '', changed_for = 'erased', failure = null, ended_at = statement_timestamp(),
        recipient_keys = null, recipient_channels = null
  where r.ended_at is null and r.recipient_keys && $1::text[] and ($2::text is null or r.tenant = $2)`)
 
-// Some entries of the index of failures after an id, and which of them a redrive chooses. See listSQL for OFFSET 0.
+// Scans the failure index after an ID and returns the matching jobs. See listSQL for OFFSET 0.
 const findChosenSQL = bulkSQL + `, page as materialized (
     select x.id from {walk} limit $7
 ), found as materialized (
@@ -160,14 +160,15 @@ const findChosenSQL = bulkSQL + `, page as materialized (
 select (select count(*) from page), (select max(id::text)::uuid from page), coalesce(array_agg(f.id), '{}'), coalesce(array_agg(coalesce(f.error, '')), '{}')
   from found f`
 
-// seen is what one look at an index has found: n entries up to last, and which of them were chosen, oldest first.
+// seen is the result of one scan: n entries up to last, and the matching jobs, oldest first.
 type seen struct {
 	n      int
 	last   uuid.UUID
 	chosen []uuid.UUID
 }
 
-// chosen is the statement of a look at up to limit entries after an id, among what had ended by then, and its parameters.
+// chosen returns the SQL and arguments to scan up to limit entries after an ID for jobs that finished by the given
+// time.
 func (s *Store) chosen(c *Choice, by time.Time, after uuid.UUID, limit int) (sql string, args []any) {
 	w := endedAs(c.Tenant, "$2", "$1")
 	walk := w.table + " x where " + w.newer("x", "$6") + " order by " + w.order("x")
@@ -175,7 +176,7 @@ func (s *Store) chosen(c *Choice, by time.Time, after uuid.UUID, limit int) (sql
 		append(c.scope(), pgUUID(after), limit, optional(c.Channel), optionalTime(c.Before), optionalTime(by), c.Kind != "", ErrorLength)
 }
 
-// look reads what chosen has found.
+// look scans the result of the statement from chosen.
 func (c *Choice) look(row pgx.Row) (found seen, err error) {
 	var last pgtype.UUID
 	var ids []pgtype.UUID
@@ -192,7 +193,7 @@ func (c *Choice) look(row pgx.Row) (found seen, err error) {
 	return found, nil
 }
 
-// CountChosen counts what a redrive would choose, for so long at most; more tells that it did not come to the end.
+// CountChosen counts matching jobs within a time limit. more reports whether the count is incomplete.
 func (s *Store) CountChosen(ctx context.Context, pool *pgxpool.Pool, c *Choice, within time.Duration) (total int, more bool, err error) {
 	began, after := time.Now(), uuid.Nil
 	for entries := searchPiece; time.Since(began) < within; {
@@ -219,18 +220,18 @@ func (s *Store) CountChosen(ctx context.Context, pool *pgxpool.Pool, c *Choice, 
 	return total, true, nil
 }
 
-// Nothing is written, and no transaction id taken. The index is empty while there is no redrive.
+// Read-only, so it uses no transaction ID. The index is empty while no redrive is running.
 var runningRedrivesSQL = register(`
 select r.id, coalesce((extract(epoch from r.not_before - ` + againSQL + ` - statement_timestamp()) * 1000000)::bigint, 0)
   from @redrives r where r.ended_at is null and r.state = 'running' order by r.started_at limit 100`)
 
-// RunningRedrive is one that workers have to do, and how long its pace lets them wait.
+// RunningRedrive is a running redrive with the wait until its next step.
 type RunningRedrive struct {
 	ID   uuid.UUID
 	Wait time.Duration
 }
 
-// RunningRedrives lists them, the oldest first.
+// RunningRedrives returns the running redrives, oldest first.
 func (s *Store) RunningRedrives(ctx context.Context, pool *pgxpool.Pool) (running []RunningRedrive, err error) {
 	err = patientRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(runningRedrivesSQL), nil, func(row pgx.CollectableRow) error {
@@ -254,7 +255,7 @@ select ` + redriveColumns + `,
  where r.id = $1 and r.state = 'running' and (r.not_before is null or r.not_before <= statement_timestamp() + ` + againSQL + `)
    for update skip locked`)
 
-// What had not ended by $8, which is the start, has failed again.
+// A job that finished after $8, the start of the redrive, has failed again.
 var stepRedriveSQL = register(`
 with chosen as materialized (
     select o.id, o.tenant, o.redrive_count, o.first_attempt_at, o.last_error, ` + askedSQL + `
@@ -281,13 +282,13 @@ update @redrives r
        recipient_keys = case when not $7 then r.recipient_keys end, recipient_channels = case when not $7 then r.recipient_channels end
  where r.id = $1`)
 
-// RedriveStep is what a step has done.
+// RedriveStep is the result of StepRedrive.
 type RedriveStep struct {
-	Redrive   Redrive // as it was before
+	Redrive   Redrive // state before the step
 	Taken     bool    // or else another worker has it, its pace has no room, or it runs no more
 	Redriven  int
 	Ended     bool
-	LastTried uuid.UUID // of the jobs, also if the step failed
+	LastTried uuid.UUID // the last job attempted; set even if the step failed
 }
 
 // StepRedrive sends up to limit jobs of a redrive back to the queue.
@@ -343,7 +344,7 @@ func (s *Store) stepRedrive(ctx context.Context, q Querier, step *RedriveStep, l
 	return err
 }
 
-// nextChosen looks at the next entries until it finds something, but not for long: the row of the redrive is locked.
+// nextChosen scans until it finds a match. The scan is bounded, because the redrive's row is locked.
 func (s *Store) nextChosen(ctx context.Context, q Querier, r *Redrive, limit int) (found seen, err error) {
 	found.last = r.passed
 	for range looksAStep {
@@ -365,7 +366,7 @@ func (s *Store) nextChosen(ctx context.Context, q Querier, r *Redrive, limit int
 var failRedriveSQL = register(`
 update @redrives r set state = 'failed', failure = $3, passed = $2 where r.id = $1 and r.state = 'running'`)
 
-// FailRedrive stops a redrive at a job that can't be redriven. If it is resumed, it goes on behind that.
+// FailRedrive stops a redrive at a job that cannot be redriven. Resuming continues after that job.
 func (s *Store) FailRedrive(ctx context.Context, pool *pgxpool.Pool, id, job uuid.UUID, failure string) error {
 	return InTx(ctx, pool, func(q Querier) error {
 		_, err := q.Exec(ctx, s.sql(failRedriveSQL), pgUUID(id), pgUUID(job), failure)

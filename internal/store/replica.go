@@ -7,7 +7,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 )
 
-// A standby has no log position to write at, and asking it for one is an error.
+// Querying the WAL write position is an error on a standby.
 const writtenSQL = `
 select case when not pg_catalog.pg_is_in_recovery() then (pg_catalog.pg_current_wal_lsn() - '0/0'::pg_catalog.pg_lsn)::bigint end`
 
@@ -16,26 +16,26 @@ select case when pg_catalog.pg_is_in_recovery() then (pg_catalog.pg_last_wal_rep
        pg_catalog.pg_is_in_recovery(),
        (extract(epoch from pg_catalog.clock_timestamp() - pg_catalog.pg_last_xact_replay_timestamp()) * 1000000)::bigint`
 
-// replayedElsewhereSQL is for servers that call themselves standbys and replay no log, as Aurora's do.
+// replayedElsewhereSQL supports standbys that do not replay WAL, such as Aurora replicas.
 const replayedElsewhereSQL = `
 select null::bigint, pg_catalog.pg_is_in_recovery(),
        (extract(epoch from pg_catalog.clock_timestamp() - pg_catalog.pg_last_xact_replay_timestamp()) * 1000000)::bigint`
 
-// Written is how far the server has written its log, or invalid for a standby.
+// Written returns the server's WAL write position, which is invalid on a standby.
 func Written(ctx context.Context, q Querier) (lsn pgtype.Int8, err error) {
 	err = q.QueryRow(ctx, writtenSQL).Scan(&lsn)
 	return lsn, err
 }
 
-// Replayed is how far a standby shows what its primary has written. LSN is invalid if it does not say.
+// Replayed is a standby's replay progress. LSN is invalid if the server does not report it.
 type Replayed struct {
 	Standby bool
 	LSN     pgtype.Int8
-	// Since is how long ago the last transaction was committed that it shows, by the clocks of both servers; 0 if it does not say.
+	// Since is the age of the last replayed commit, or 0 if unknown. It depends on both servers' clocks.
 	Since time.Duration
 }
 
-// ReplayedBy asks a server how far it has got.
+// ReplayedBy returns a server's replay progress.
 func ReplayedBy(ctx context.Context, q Querier) (r Replayed, err error) {
 	var since pgtype.Int8
 	for _, sql := range []string{replayedSQL, replayedElsewhereSQL} {

@@ -9,12 +9,11 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 )
 
-// searchPiece is how many entries of an index one statement looks at.
+// searchPiece is the number of index entries scanned per statement.
 const searchPiece = 5000
 
-// search walks an index after an id and returns the first jobs that a statement finds there, up to limit. Each piece is a statement of
-// its own, which returns how many entries there were, the last one, and what it found: most may be passed by, and the role's
-// statement_timeout has to leave time for that.
+// search scans an index after an ID and returns up to limit matching jobs. Most entries may not match, so it scans in
+// batches that fit the role's statement_timeout. Each batch returns its entry count, its last entry and its matches.
 func search(
 	ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, limit int, piece func(after uuid.UUID, entries int) (sql string, args []any),
 ) (found []uuid.UUID, err error) {

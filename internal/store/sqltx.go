@@ -12,16 +12,16 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 )
 
-// SQLTx is a caller's transaction of database/sql, whatever its driver.
+// SQLTx is a caller's database/sql transaction, with any driver.
 type SQLTx interface {
 	QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error)
 }
 
-// ErrNoTransaction says that the statements of an SQLTx don't share a transaction. Nothing was written.
+// ErrNoTransaction means that an SQLTx does not run its statements in one transaction. Nothing was written.
 var ErrNoTransaction = errors.New("not an open transaction")
 
-// InSQLTx runs do in a caller's transaction. The statements are those of pgx, and so is what reads their rows: values travel as text, as
-// in pgx's simple protocol, since that is what all drivers hand through.
+// InSQLTx runs do in a caller's transaction, reusing the pgx statements and row scanners. Values are passed as text, as
+// in pgx's simple protocol, because every driver supports that.
 func InSQLTx(ctx context.Context, tx SQLTx, do func(q Querier) error) error {
 	q := &sqlQuerier{tx: tx, types: pgtype.NewMap()}
 	err := do(q)
@@ -37,10 +37,10 @@ type sqlQuerier struct {
 	tx           SQLTx
 	types        *pgtype.Map
 	begun        bool
-	keepsFormats bool // to give back
+	keepsFormats bool // format settings need to be restored
 }
 
-// sessionSQL asks for what pgx knows of its connections, and leaves a mark that ends with the transaction.
+// sessionSQL reads the session settings that pgx would track, and sets a transaction-local marker.
 const sessionSQL = `
 select current_setting('server_encoding'), current_setting('client_encoding'),
        current_setting('datestyle') like 'ISO%' and current_setting('bytea_output') = 'hex' and current_setting('array_nulls') = 'on',
@@ -48,7 +48,7 @@ select current_setting('server_encoding'), current_setting('client_encoding'),
 
 const markedSQL = `select coalesce(current_setting('notifyq.transaction', true), '') = 'open'`
 
-// begin looks at the session before the first statement.
+// begin checks the session before the first statement.
 func (q *sqlQuerier) begin(ctx context.Context) error {
 	if q.begun {
 		return nil
@@ -61,7 +61,7 @@ func (q *sqlQuerier) begin(ctx context.Context) error {
 	if err := fitEncodings(server, client); err != nil {
 		return err
 	}
-	if _, sure := q.tx.(interface{ Rollback() error }); !sure { // a pool, or a connection on which the caller may have begun one
+	if _, sure := q.tx.(interface{ Rollback() error }); !sure { // a pool, or a connection that may be in a transaction
 		var marked bool
 		if err := q.read(ctx, markedSQL, &marked); err != nil {
 			return err
@@ -112,7 +112,7 @@ func (q *sqlQuerier) read(ctx context.Context, text string, targets ...any) erro
 	return firstRow{answer, err}.Scan(targets...)
 }
 
-// run sends a statement and reads all of its rows: a driver may have no two statements under way at once.
+// run executes a statement and buffers its rows, because some drivers allow only one active statement.
 func (q *sqlQuerier) run(ctx context.Context, text string, args ...any) (*table, error) {
 	texts := make([]any, len(args))
 	for i := range args {
@@ -142,9 +142,9 @@ func (q *sqlQuerier) run(ctx context.Context, text string, args ...any) (*table,
 	return all, withCode(err)
 }
 
-// text is an argument as PostgreSQL reads it.
+// text encodes an argument in PostgreSQL's text format.
 func (q *sqlQuerier) text(arg any) (any, error) {
-	if raw, ok := arg.([]byte); ok { // lib/pq would take the text of it for its bytes
+	if raw, ok := arg.([]byte); ok { // lib/pq would treat the encoded text as raw bytes
 		return raw, nil
 	}
 	text, err := q.types.Encode(0, pgtype.TextFormatCode, arg, []byte{})
@@ -154,8 +154,8 @@ func (q *sqlQuerier) text(arg any) (any, error) {
 	return string(text), nil
 }
 
-// preparer is what a library has put around a transaction. That of bun writes arguments into statements by rules of its own, and drops
-// ours, but what it prepares is the driver's.
+// preparer is a library's transaction wrapper. bun interpolates its own placeholders and drops our arguments, but
+// passes prepared statements to the driver unchanged.
 type preparer interface {
 	PrepareContext(ctx context.Context, query string) (*sql.Stmt, error)
 }
@@ -169,7 +169,7 @@ func (q *sqlQuerier) plain() bool {
 	}
 }
 
-// withCode lets an error of another driver be asked for its SQLSTATE as those of pgx are. It stays what it was, too.
+// withCode wraps another driver's error to expose its SQLSTATE like a pgx error. The original stays in the chain.
 func withCode(err error) error {
 	var known *pgconn.PgError
 	var foreign interface{ SQLState() string }
@@ -179,7 +179,7 @@ func withCode(err error) error {
 	return errors.Join(&pgconn.PgError{Severity: "ERROR", Code: foreign.SQLState()}, err)
 }
 
-// table is what a statement answered, with values as PostgreSQL writes them.
+// table is a buffered result in PostgreSQL's text format.
 type table struct {
 	types   *pgtype.Map
 	columns []pgconn.FieldDescription
@@ -215,7 +215,7 @@ func (q *sqlQuerier) readAll(rows *sql.Rows) (*table, error) {
 	return all, nil
 }
 
-// written undoes what a driver has made of a value.
+// written converts a driver's value back to the text format.
 func (q *sqlQuerier) written(value any, oid uint32) ([]byte, error) {
 	switch value := value.(type) {
 	case nil:
@@ -234,7 +234,7 @@ func (q *sqlQuerier) written(value any, oid uint32) ([]byte, error) {
 
 // tableRows lets pgx collect the rows of a table.
 type tableRows struct {
-	pgx.Rows // nil: for what nobody asks here
+	pgx.Rows // nil; supplies the unused methods
 	of       *table
 	next     int
 }
@@ -255,7 +255,7 @@ func (t *table) scan(row int, targets []any) error {
 	return pgx.ScanRow(t.types, t.columns, t.rows[row], targets...)
 }
 
-// firstRow is the answer to a QueryRow.
+// firstRow is the result of QueryRow.
 type firstRow struct {
 	of  *table
 	err error

@@ -7,7 +7,7 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// CountCap is how far a count goes before it becomes an estimate or a lower bound.
+// CountCap is the limit above which a count is an estimate or a lower bound.
 const CountCap = 1_000_000
 
 // Stats are counts by status and the wait of the oldest due job.
@@ -15,13 +15,13 @@ type Stats struct {
 	ByStatus  map[int16]int64
 	Estimated bool
 	Lag       time.Duration
-	// DeadRows are the queue's that vacuum has yet to remove, and SnapshotAge tells how many transactions ago the oldest snapshot was
-	// taken for which it may have to spare them. They are zero where a tenant asks.
+	// DeadRows counts queue rows awaiting vacuum. SnapshotAge is the age, in transactions, of the oldest snapshot that
+	// may block their removal. Both are zero in a tenant's statistics.
 	DeadRows, SnapshotAge int64
 }
 
-// No count reads more than $1 entries. What is live and what failed is counted where there is nothing else. SENT is nearly all of history:
-// it is counted while it is small and estimated by the planner's figure after that.
+// No count scans more than $1 entries. Unfinished and failed jobs are counted without reading other rows. Sent jobs
+// dominate the history, so above the cap their count is the planner's estimate.
 var statsSQL = register(`
 with live as (
     select count(*) filter (where status = {pending}) as pending, count(*) filter (where status = {processing}) as processing, count(*) >= $1 as at_all
@@ -45,8 +45,8 @@ select {sent}::smallint,
      select count(*) as counted
        from (select from @notification_outcomes o where h.rows < $1 and o.status = {sent} limit $1) t) c`)
 
-// One index descent for each channel that has waiting jobs (found by skipping from one to the next) and priority. It reads what a held
-// snapshot keeps in front of the first live entry: 57,000 pages at 300,000 dead ones.
+// One index descent per priority for each channel with pending jobs, found by a skip scan. An old snapshot makes it
+// read dead entries first: 57,000 pages for 300,000 entries.
 var lagSQL = register(`
 with recursive channel as (
     (select q.channel from @notification_queue q where q.status = {pending} order by q.channel limit 1)
@@ -66,8 +66,8 @@ select coalesce((extract(epoch from max(statement_timestamp() - d.next_attempt_a
  where c.channel is not null
    and not exists (select from @channel_states s where s.channel = c.channel and s.paused_at is not null)`)
 
-// A transaction, a standby, a replication slot and a prepared transaction all hold snapshots. Everybody may see how old they are in
-// transactions; for the time one has to be allowed to monitor.
+// Transactions, standbys, replication slots and prepared transactions all hold snapshots. Any role can read their age
+// in transactions, but timestamps require monitoring privileges.
 var deadSQL = register(`
 select pg_catalog.pg_stat_get_dead_tuples('@notification_queue'::regclass),
        (select coalesce(max(pg_catalog.age(held.xmin)), 0)
@@ -94,7 +94,7 @@ func (s *Store) Stats(ctx context.Context, q Querier) (Stats, error) {
 	return out, err
 }
 
-// collectCounts reads rows of a status, how many there are, whether there may be more, and the lag, where there is one.
+// collectCounts scans rows of status, count, whether the count was capped, and optional lag.
 func collectCounts(rows pgx.Rows) (Stats, error) {
 	out := Stats{ByStatus: make(map[int16]int64, 6)}
 	var status int16
@@ -109,7 +109,7 @@ func collectCounts(rows pgx.Rows) (Stats, error) {
 	return out, err
 }
 
-// Dead returns DeadRows and SnapshotAge, which are a server's own: those of a standby are of no interest.
+// Dead returns DeadRows and SnapshotAge. They are per server and meaningful only on the primary.
 func (s *Store) Dead(ctx context.Context, q Querier) (rows, snapshotAge int64, err error) {
 	err = q.QueryRow(ctx, s.sql(deadSQL)).Scan(&rows, &snapshotAge)
 	return rows, snapshotAge, err
@@ -121,7 +121,8 @@ select count(*)
  where q.channel = any($1) and (q.status = {processing} or q.next_attempt_at <= statement_timestamp() + $2::bigint * interval '1 microsecond')
    and not exists (select from @channel_states c where c.channel = q.channel and c.paused_at is not null)`)
 
-// DueSoon counts the jobs of some channels that are claimed, or due within d. It reads the whole queue: it is for tests.
+// DueSoon counts the channels' jobs that are claimed or due within d. It scans the whole queue, so use it only in
+// tests.
 func (s *Store) DueSoon(ctx context.Context, q Querier, channels []string, d time.Duration) (int, error) {
 	var n int
 	err := q.QueryRow(ctx, s.sql(dueSoonSQL), channels, micros(d)).Scan(&n)

@@ -10,10 +10,10 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 )
 
-// storyCap is how many operations, and how many events, are told of one job: the latest.
+// storyCap limits a job's history to the latest operations and events.
 const storyCap = 100
 
-// Operation is one thing that an operator did to a job.
+// Operation is an operator's action on a job.
 type Operation struct {
 	At   time.Time
 	What string
@@ -23,13 +23,13 @@ type Operation struct {
 var jobOperationsSQL = register(`
 select o.at, o.what, o.actor, o.reason from @operations o where o.job_id = $1 order by o.id desc limit $2`)
 
-// An operation's id begins with its time, and that of a redrive is also the jobs': see operationID.
+// An operation's ID starts with its time, which a redrive also stores in its jobs; see operationID.
 var redrivenTogetherSQL = register(`
 select o.actor, o.reason from @operations o
  where o.id >= $1::bigint and o.id < $1::bigint + 2048 and o.at = $2 and o.what = 'redrive_many' limit 2`)
 
-// Operations reads what operators did to a job, oldest first; ok is false if there is no such job. A redrive of many leaves no row with
-// the job, but the job has the time of the last one.
+// Operations returns the operator actions on a job, oldest first. ok is false if the job does not exist. Bulk redrives
+// have no per-job row, so only the latest is found, by its timestamp.
 func (s *Store) Operations(ctx context.Context, pool *pgxpool.Pool, id uuid.UUID, tenant *string) (done []Operation, ok bool, err error) {
 	var job Job
 	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
@@ -60,7 +60,7 @@ func (s *Store) Operations(ctx context.Context, pool *pgxpool.Pool, id uuid.UUID
 	return done[max(0, len(done)-storyCap):], true, nil
 }
 
-// redrivenTogether is who redrove many jobs at a time, if that is certain.
+// redrivenTogether returns the actor and reason of the bulk redrive at the given time, if it is unambiguous.
 func (s *Store) redrivenTogether(ctx context.Context, pool *pgxpool.Pool, at time.Time) (by By, err error) {
 	var found []By
 	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
@@ -77,7 +77,7 @@ func (s *Store) redrivenTogether(ctx context.Context, pool *pgxpool.Pool, at tim
 	return by, err
 }
 
-// PastEvent is an event of a job, of whichever of its ends.
+// PastEvent is an event for one of a job's outcomes, including outcomes before a redrive.
 type PastEvent struct {
 	JobEvent
 	ID           uuid.UUID
@@ -87,7 +87,8 @@ type PastEvent struct {
 	LastError    string
 }
 
-// No index has the jobs of events. But a job ends once after each redrive, in one of three ways, and the event's id follows from that.
+// Events are not indexed by job. Their IDs can be computed, because a job finishes once per redrive, in one of three
+// statuses.
 var jobEventsSQL = register(`
 with job as materialized (
     select q.redrive_count as redrives from @notification_queue q where q.id = $1
@@ -143,8 +144,7 @@ type Revealed struct {
 	Payload []byte
 }
 
-// Reveal notes who looks at a job, and then reads it; no rows if there is no such job. What it returns must not be shown before q has
-// committed.
+// Reveal writes an audit record and returns the job, if it exists. Do not display the result until q has committed.
 func (s *Store) Reveal(ctx context.Context, q Querier, id uuid.UUID, tenant *string, by By) ([]Revealed, error) {
 	tag, err := q.Exec(ctx, s.sql(noteRevealSQL), pgUUID(id), tenant, by.Actor, by.Reason)
 	if err != nil || tag.RowsAffected() == 0 {

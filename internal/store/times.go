@@ -7,15 +7,15 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 )
 
-// PostgreSQL has times that Go, or its JSON, has not: 'infinity', '-infinity' and years of five digits. None is written here, but
-// somebody may write one by hand, and a row that can't be read would take the rest of its list with it. So these stand for them.
+// Substitutes for times that Go or its JSON encoding cannot represent: 'infinity', '-infinity' and five-digit years. An
+// operator may write these by hand, and one unreadable row would fail a whole list.
 var (
-	farPast   = time.Date(1, 1, 2, 0, 0, 0, 0, time.UTC) // the day before has the zero time, which means none
+	farPast   = time.Date(1, 1, 2, 0, 0, 0, 0, time.UTC) // one day after the zero time, which means unset
 	farFuture = time.Date(9999, 12, 31, 0, 0, 0, 0, time.UTC)
 	lastTime  = farFuture.AddDate(0, 0, 1).Add(-1)
 )
 
-// moment reads any time of a table, and NULL as the zero time.
+// moment scans any timestamp, mapping NULL to the zero time.
 type moment struct{ t *time.Time }
 
 // ScanTimestamptz implements pgtype.TimestamptzScanner.
@@ -33,7 +33,7 @@ func (m moment) ScanTimestamptz(v pgtype.Timestamptz) error {
 	return nil
 }
 
-// stored is a time that a moment has read, as the table has it.
+// stored converts a time scanned by moment back to its database value.
 func stored(t time.Time) pgtype.Timestamptz {
 	switch {
 	case t.Equal(farFuture):
@@ -45,7 +45,8 @@ func stored(t time.Time) pgtype.Timestamptz {
 	}
 }
 
-// span is a duration as statements return it. Between two times of a table there may be more than the 292 years that Go can tell.
+// span converts microseconds to a duration. It saturates, because database intervals can exceed Go's limit of 292
+// years.
 func span(micros int64) time.Duration {
 	const most = math.MaxInt64 / int64(time.Microsecond)
 	return time.Duration(min(max(micros, -most), most)) * time.Microsecond

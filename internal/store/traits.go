@@ -8,10 +8,10 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// traits are what is decided once a connection: its configuration can't be read without being copied.
+// traits caches properties of a connection, because reading its configuration makes a copy.
 type traits struct {
-	textual bool // values travel as text
-	since17 bool // of PostgreSQL
+	textual bool // uses the text format
+	since17 bool // PostgreSQL 17 or later
 	since   time.Time
 }
 

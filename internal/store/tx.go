@@ -15,59 +15,63 @@ type Querier interface {
 	QueryRow(ctx context.Context, sql string, args ...any) pgx.Row
 }
 
-// The isolation level is asked for each time, since a role may set another default, under which SKIP LOCKED and ON
-// CONFLICT DO NOTHING end in 40001. It is a statement of the same pipeline, so it costs no round trip. Whether anything may be
-// written is left to the database: default_transaction_read_only guards a full disk, or one that is being moved.
+// The isolation level is always explicit, because under a stricter role default SKIP LOCKED and ON CONFLICT DO NOTHING
+// fail with 40001. BEGIN is pipelined, so it costs no round trip. The access mode is not overridden, because
+// default_transaction_read_only protects a database that is full or being moved.
 const (
 	beginSQL     = `begin isolation level read committed`
 	beginReadSQL = `begin isolation level read committed, read only`
 )
 
-// A commit that is answered must outlast a crash. Where the role's commits need not, which is synchronous_commit = off, ours wait for
-// the disk; every other value says more, and stays. A commit reads it at its end, so it may be set at any time before.
+// An acknowledged commit must survive a crash, so synchronous_commit = off is overridden to wait for the disk. Other
+// values are at least as strong and are kept. The setting is read at commit, so it can be set at any earlier point.
 const durableSQL = `set_config('synchronous_commit', case current_setting('synchronous_commit') when 'off' then 'local'
                           else current_setting('synchronous_commit') end, true)`
 
-// A statement_timeout that ends while a commit waits for a standby lets it succeed without one. So none holds for a commit, and what else
-// ends that wait is to be heard: see committed.
+// If statement_timeout fires while a commit waits for a standby, the commit succeeds unreplicated. This disables the
+// timeout and enables the warning that reveals other cancellations; see committed.
 const committingSQL = `set_config('statement_timeout', '0', true), set_config('client_min_messages', 'warning', true), ` + durableSQL
 
-// That something can be read proves nothing about the standbys that its commit waits for: that may still wait, or have been given up. What
-// proves it is a commit that writes something, after it was read. witnessSQL is such a write that changes nothing and locks nothing.
+// A visible row may not have reached the synchronous standbys: its commit may still be waiting, or the wait may have
+// been cancelled. A later commit that writes WAL proves that it has. witnessSQL writes WAL without changing or locking
+// anything.
 const witnessSQL = `pg_logical_emit_message(true, 'notifyq', '')`
 
-// The planner estimates an array parameter at ten rows and a queue table at what it held when it was last analyzed, which
-// after a drain is nothing. With the join left to it, a batch of 2,000 turned an index lookup into a hash over the whole
-// table, and a burst after a vacuum into a walk over the queue for each row (39 s for a claim of 1,000). So joins are
-// nested loops over indexes here, in the order of the index where one is asked for, and rows are looked up by
-// '= any(array[id])', which can't be turned round: as a join clause that no index of the other side can serve, it leaves
-// only the lookup by primary key. There must be no second index on the queue that has id in it and that such a lookup
-// could use: that of tenants leaves out the empty one, and no lookup says that its job has one. Nothing is left to be found out from the parameters, so every plan is generic and made once: planning the claim
-// and the record anew took a tenth of the server's time at 100 jobs a second. SET LOCAL ends with the transaction, so
-// PgBouncer is fine. Nothing is pinned in a caller's transaction: its plans are the caller's.
+// pinSQL fixes the query plans. The planner assumes ten rows for an array parameter, and an empty queue if it was last
+// analyzed after a drain. Unpinned, a batch of 2,000 hashed the whole table, and a burst after a vacuum scanned the
+// queue once per row (39 s for a claim of 1,000).
+//
+// Joins are therefore nested loops over indexes, in index order where ordering is needed. Rows are looked up with '=
+// any(array[id])', which the planner cannot reverse, so only the primary key lookup remains. The queue must have no
+// other index on id that such a lookup could use. The tenant index is safe, because it excludes the empty tenant and no
+// lookup implies that condition.
+//
+// Plans do not depend on parameters, so they are generic and cached. Replanning the claim and record statements took a
+// tenth of the server's time at 100 jobs per second. The settings are transaction-local, so they are safe with
+// PgBouncer. They are never applied to a caller's transaction.
 const pinSQL = `select set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
        set_config('enable_hashjoin', 'off', true), set_config('enable_mergejoin', 'off', true), set_config('jit', 'off', true),
        set_config('enable_sort', 'off', true), set_config('enable_incremental_sort', 'off', true), set_config('plan_cache_mode', ` + planModeSQL + `, true)`
 
-// planModeSQL: Citus finds the node of a statement while it plans, and needs the parameters for that.
+// planModeSQL selects custom plans on Citus, which needs the parameters to route a statement.
 const planModeSQL = `case when ` + isCitusSQL + ` then 'force_custom_plan' else 'force_generic_plan' end`
 
-// endlessSQL lifts the limit that PostgreSQL 17 can set on a transaction: it would end the whole session of whoever waits in one.
+// endlessSQL disables PostgreSQL 17's transaction_timeout, which would terminate a waiting session.
 const endlessSQL = `, set_config('transaction_timeout', '0', true)`
 
-// prelude is what a transaction of our own sets first, before PostgreSQL 17 and since then.
+// prelude holds the settings that start our own transactions, for servers before and since PostgreSQL 17.
 type prelude struct{ before17, since17 string }
 
-// Workers and relays give each call a deadline of its own. A role's timeouts are meant for people's statements, and would end a large
-// claim every time that it is tried.
+// Workers and relays set their own deadlines. A role's timeouts are meant for interactive use and could cancel a large
+// claim on every attempt.
 const (
 	unpinnedSQL = `select ` + committingSQL
 	patientSQL  = pinSQL + `, ` + committingSQL
-	// A commit that need not last is set to be so whatever the role says.
+	// Commits that need no durability are asynchronous, regardless of the role's setting.
 	forgetfulSQL  = `select ` + noHurrySQL + `, set_config('synchronous_commit', 'off', true)`
 	discardingSQL = pinSQL + `, ` + noHurrySQL + `, set_config('synchronous_commit', 'off', true)`
-	// recordingSQL is patientSQL with an end to waiting for a lock: who holds a row of a claim for longer than a moment is nobody of ours, and
-	// must not hold up the rest of a batch (55P03, which the caller narrows down).
+	// recordingSQL adds a lock timeout to patientSQL. notifyq locks claimed rows only briefly, and another session's
+	// lock must not block the rest of a batch. On 55P03, the caller bisects the batch.
 	recordingSQL = patientSQL + `, set_config('lock_timeout', '200', true)`
 )
 
@@ -76,47 +80,47 @@ var (
 	patient  = prelude{patientSQL, patientSQL + endlessSQL}
 	recorder = prelude{recordingSQL, recordingSQL + endlessSQL}
 	reader   = prelude{pinSQL, pinSQL}
-	// forgetful is for what a crash of the server may take, and what is not worth the wait for a standby.
+	// forgetful is for writes that may be lost in a crash and need not wait for a standby.
 	forgetful = prelude{forgetfulSQL, forgetfulSQL + endlessSQL}
-	// discarder removes what is past its retention. If a crash of the server brings that back, it is removed again; and a commit that lasts takes
-	// along those before it, so no key is free again for a job and taken after the crash.
+	// discarder is for retention. Rows restored by a crash are deleted again. A durable commit flushes all earlier
+	// commits, so a crash cannot restore an idempotency key that a new job has reused.
 	discarder = prelude{discardingSQL, discardingSQL + endlessSQL}
-	// lookout reads for workers.
+	// lookout is for workers' reads.
 	lookout = prelude{pinSQL + `, ` + noHurrySQL, pinSQL + `, ` + noHurrySQL + endlessSQL}
 )
 
 // lockTimeoutSQL bounds the waits for locks in a transaction, in milliseconds (55P03).
 const lockTimeoutSQL = `select set_config('lock_timeout', $1, true)`
 
-// lock_timeout holds for each lock that a statement waits for. hurrySQL bounds the wait for all of them together (57014), and noHurrySQL,
-// in the statement that takes the last one, ends that for those that come after it.
+// lock_timeout applies to each lock separately. hurrySQL limits the total wait (57014). noHurrySQL, in the statement
+// that takes the last lock, removes the limit for later statements.
 const (
 	hurrySQL   = `select set_config('statement_timeout', $1, true)`
 	noHurrySQL = `set_config('statement_timeout', '0', true)`
 )
 
-// hashedSQL lets the rest of a transaction join by hash, and find rows by their locations: where the planner takes the queue for empty,
-// all of an index costs it less.
+// hashedSQL enables hash joins and ctid lookups for the rest of a transaction. If the planner believes that the queue
+// is empty, it would otherwise prefer a full index scan.
 const hashedSQL = `select set_config('enable_nestloop', 'off', true), set_config('enable_hashjoin', 'on', true),
        set_config('enable_indexscan', 'off', true)`
 
-// pinned queues fill's statements into one pipelined READ COMMITTED transaction with pinned plans. Nothing that the
-// callbacks saw counts unless it returns nil; the transaction may have committed all the same: see InPart.
+// pinned runs fill's statements in one pipelined READ COMMITTED transaction with pinned plans. Callback results are
+// valid only if it returns nil. The transaction may have committed despite an error; see InPart.
 func pinned(ctx context.Context, pool *pgxpool.Pool, fill func(b *pgx.Batch)) error {
 	return pipeline(ctx, pool, beginSQL, patient, fill)
 }
 
-// recording is pinned for statements that end claims.
+// recording is like pinned, for statements that end claims.
 func recording(ctx context.Context, pool *pgxpool.Pool, fill func(b *pgx.Batch)) error {
 	return pipeline(ctx, pool, beginSQL, recorder, fill)
 }
 
-// discarding is pinned for what a crash of the server may bring back.
+// discarding is like pinned, for deletions that a server crash may undo.
 func discarding(ctx context.Context, pool *pgxpool.Pool, fill func(b *pgx.Batch)) error {
 	return pipeline(ctx, pool, beginSQL, discarder, fill)
 }
 
-// pinnedRead is pinned for statements that write nothing, which a standby answers, too.
+// pinnedRead is like pinned, for read-only statements. It also works on a standby.
 func pinnedRead(ctx context.Context, pool *pgxpool.Pool, fill func(b *pgx.Batch)) error {
 	return pipeline(ctx, pool, beginReadSQL, reader, fill)
 }
@@ -144,8 +148,8 @@ func runPipeline(ctx context.Context, conn *pgx.Conn, begin string, first prelud
 	return committed(ctx, conn)
 }
 
-// InTx runs do in a READ COMMITTED transaction of its own, with pinned plans. What do has found to be done already has outlasted what every
-// commit has to when InTx returns.
+// InTx runs do in a new READ COMMITTED transaction with pinned plans. When it returns, earlier writes that do observed
+// are as durable as a confirmed commit.
 func InTx(ctx context.Context, pool *pgxpool.Pool, do func(q Querier) error) error {
 	return onConn(ctx, pool, func(conn *pgx.Conn) error {
 		if err := checkEncoding(conn); err != nil {

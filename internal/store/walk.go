@@ -2,25 +2,25 @@ package store
 
 import "strings"
 
-// walk is a way through the entries of one index: those of table whose columns, which begin the index, have the values, and of which
-// only holds, as it does for all of the index. An id follows the columns.
+// walk describes an index scan on table. columns are the leading index columns, which must equal values and are
+// followed by id. only is the partial index predicate.
 type walk struct {
 	table           string
 	columns, values []string
 	only            []string
-	// shared tells that other tenants' entries are among them.
+	// shared reports whether the scan includes other tenants' entries.
 	shared bool
 }
 
-// The last of the columns is bounded from both sides instead of being compared for equality, and all stand in the order: an equal column is
-// none to order by for the planner, which then takes the primary key, that has the order too, and reads everybody's jobs to find those of a
-// small tenant. For the columns before it '= any' does the same; a comparison of rows that began with one would not end the walk where the
-// last one changes.
+// The last column uses a range instead of equality, and ORDER BY lists all columns. With equality, the planner would
+// drop the column from the ordering, choose the primary key and scan all jobs to find a small tenant's. Earlier columns
+// use '= any' for the same reason; a row comparison that started with them would not stop the scan when the last column
+// changes.
 
-// older are the conditions of entries before an id, in a table that is called x.
+// older returns the conditions for entries before id, using the table alias x.
 func (w walk) older(x, id string) string { return w.bounds(x, "<", id, ">=") }
 
-// newer are those of entries after it.
+// newer returns the conditions for entries after id.
 func (w walk) newer(x, id string) string { return w.bounds(x, ">", id, "<=") }
 
 func (w walk) bounds(x, beyond, id, within string) string {
@@ -42,10 +42,10 @@ func (w walk) bounds(x, beyond, id, within string) string {
 	return strings.Join(all, " and ")
 }
 
-// entry are the columns that a step reads.
+// entry returns the index columns.
 func (w walk) entry(x string) []string { return append(prefixed(x, w.columns), x+".id") }
 
-// order is that of the index, and newestFirst the same backwards.
+// order returns the index order, and newestFirst its reverse.
 func (w walk) order(x string) string       { return strings.Join(w.entry(x), ", ") }
 func (w walk) newestFirst(x string) string { return strings.Join(w.entry(x), " desc, ") + " desc" }
 
@@ -55,7 +55,7 @@ const (
 	lastID  = "'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid"
 )
 
-// latest reads a table that is called x from the latest entry back.
+// latest returns the SQL to scan from newest to oldest, using the table alias x.
 func (w walk) latest(x string) string {
 	return w.table + " " + x + " where " + w.older(x, lastID) + " order by " + w.newestFirst(x)
 }
@@ -68,10 +68,11 @@ func prefixed(by string, columns []string) []string {
 	return out
 }
 
-// hasName tells whether a tenant has indexes of its own: the empty one has not, since they would hold all jobs of whoever names none.
+// hasName reports whether the tenant indexes cover tenant. They exclude the empty tenant, or they would contain every
+// job of a single-tenant installation.
 func hasName(tenant *string) bool { return tenant != nil && *tenant != "" }
 
-// jobsOf walks the jobs of a tenant, or all if it is nil. The parameters are where the statement has them.
+// jobsOf scans a tenant's jobs, or all jobs if tenant is nil. tenantParameter is its placeholder in the statement.
 func jobsOf(tenant *string, tenantParameter string) walk {
 	if hasName(tenant) {
 		return walk{table: "@notifications", columns: []string{"tenant"}, values: []string{tenantParameter}, only: []string{"tenant <> ''"}}
@@ -79,7 +80,7 @@ func jobsOf(tenant *string, tenantParameter string) walk {
 	return walk{table: "@notifications", shared: tenant != nil}
 }
 
-// jobsTo walks the jobs of a tenant, or of all, to a recipient.
+// jobsTo is like jobsOf, for one recipient.
 func jobsTo(tenant *string, tenantParameter, keyParameter string) walk {
 	w := walk{
 		table: "@notifications", columns: []string{"recipient_key"}, values: []string{keyParameter}, only: []string{"recipient_key <> ''"},
@@ -92,7 +93,7 @@ func jobsTo(tenant *string, tenantParameter, keyParameter string) walk {
 	return w
 }
 
-// endedAs walks the jobs of a tenant, or of all, that ended in a status other than SENT.
+// endedAs is like jobsOf, for one final status other than SENT.
 func endedAs(tenant *string, tenantParameter, statusParameter string) walk {
 	w := walk{table: "@notification_outcomes", columns: []string{"status"}, values: []string{statusParameter}, only: []string{"status <> {sent}"}}
 	if tenant != nil {

@@ -11,9 +11,9 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 )
 
-// WorkerRow is what a worker tells of itself.
+// WorkerRow is a worker's self-reported state.
 type WorkerRow struct {
-	ID            uuid.UUID // of one run
+	ID            uuid.UUID // unique to each run
 	LockKey       int64     // see HoldLock
 	Beats         bool      // it holds no lock, and writes its row every BeatEvery instead
 	Draining      bool
@@ -22,20 +22,21 @@ type WorkerRow struct {
 	LeftAlone     []LeftAlone
 }
 
-// LeftAlone is a channel whose provider a worker does not call for a while.
+// LeftAlone is a channel whose circuit is open on a worker.
 type LeftAlone struct {
 	Channel string
-	Until   time.Time // by the clock of who says so; zero: nobody knows
-	Job     uuid.UUID // whose last error says why; Nil: nobody knows of one
+	Until   time.Time // on the reporter's clock; zero if unknown
+	Job     uuid.UUID // a job whose last error shows the cause; Nil if unknown
 }
 
-// BeatEvery is how often a worker writes its row that holds no lock, and beatsFor how long after that it is taken to be alive.
+// BeatEvery is the heartbeat interval of a worker without a liveness lock. beatsFor is how long a heartbeat stays
+// valid.
 const (
 	BeatEvery = 30 * time.Second
 	beatsFor  = `interval '75 seconds'`
 )
 
-// goneFor is how long a worker is shown that went without a word.
+// goneFor is how long an offline worker stays listed.
 const goneFor = `interval '1 day'`
 
 var writeWorkerSQL = register(`
@@ -48,7 +49,7 @@ on conflict (id) do update
 
 var removeWorkerSQL = register(`delete from @workers where id = $1`)
 
-// WriteWorker tells of a worker.
+// WriteWorker inserts or updates a worker's row.
 func (s *Store) WriteWorker(ctx context.Context, pool *pgxpool.Pool, w *WorkerRow) error {
 	named := func(l *LeftAlone) pgtype.Text { return text(l.Channel) }
 	pause := func(l *LeftAlone) pgtype.Int8 {
@@ -62,22 +63,22 @@ func (s *Store) WriteWorker(ctx context.Context, pool *pgxpool.Pool, w *WorkerRo
 	})
 }
 
-// RemoveWorker tells that a worker has stopped.
+// RemoveWorker deletes the row of a worker that has stopped.
 func (s *Store) RemoveWorker(ctx context.Context, pool *pgxpool.Pool, id uuid.UUID) error {
 	return pipeline(ctx, pool, beginSQL, unpinned, func(b *pgx.Batch) { b.Queue(s.sql(removeWorkerSQL), pgUUID(id)) })
 }
 
-// A session that nobody is behind any more is ended by the server's own clocks, so that the lock goes with a host that vanished.
+// Server-side keepalives end the session, and so release the lock, if the worker's host fails.
 var keepAliveSQL = []string{
 	`set tcp_keepalives_idle = 10; set tcp_keepalives_interval = 5; set tcp_keepalives_count = 4`,
-	`set tcp_user_timeout = 30000`, // which not every system has
+	`set tcp_user_timeout = 30000`, // not supported on every system
 }
 
-// errLocksApart is for Citus: whoever asks for the workers looks at the locks of the node that has the schema.
+// errLocksApart occurs on Citus, where readers see only the locks on the node that stores the schema.
 var errLocksApart = errors.New("sessions and tables are on different servers")
 
-// HoldLock shows by a session that a worker lives, for as long as it lasts. The lock is shared: a session that has not ended yet keeps no
-// other one waiting.
+// HoldLock takes the session-level lock that proves a worker is running. The lock is shared, so a stale session does
+// not block a new one.
 func HoldLock(ctx context.Context, conn *pgx.Conn, key int64) error {
 	for _, sql := range keepAliveSQL {
 		_, _ = conn.Exec(ctx, sql, pgx.QueryExecModeSimpleProtocol)
@@ -89,7 +90,7 @@ func HoldLock(ctx context.Context, conn *pgx.Conn, key int64) error {
 	return err
 }
 
-// workerLivesSQL tells of a worker w whether it lives, with workerLocksSQL before it.
+// workerLivesSQL tests whether worker w is running. It must follow workerLocksSQL.
 const (
 	workerLocksSQL = `
 locks as materialized (
@@ -101,19 +102,19 @@ locks as materialized (
 	workerLivesSQL = `(w.lock_key in (select key from locks) or (w.beats and w.seen_at > statement_timestamp() - ` + beatsFor + `))`
 )
 
-// Nothing is written, and no transaction id taken, while nobody is gone.
+// Writes nothing and uses no transaction ID unless a worker is offline.
 var sweepWorkersSQL = register(`
 with` + workerLocksSQL + `, missed as (
     update @workers w set gone_at = statement_timestamp() where w.gone_at is null and not ` + workerLivesSQL + `
 )
 delete from @workers w where w.gone_at < statement_timestamp() - ` + goneFor)
 
-// SweepWorkers notes which workers live no more, and removes those that have not for long.
+// SweepWorkers marks workers as offline, and deletes them after goneFor.
 func (s *Store) SweepWorkers(ctx context.Context, pool *pgxpool.Pool) error {
 	return pipeline(ctx, pool, beginSQL, unpinned, func(b *pgx.Batch) { b.Queue(s.sql(sweepWorkersSQL)) })
 }
 
-// KnownWorker is a worker as others see it.
+// KnownWorker is a worker's row with its observed state.
 type KnownWorker struct {
 	WorkerRow
 	Alive             bool
@@ -128,10 +129,10 @@ select w.id, w.name, w.version, w.draining, w.channels, w.started_at, ` + worker
  order by alive desc, w.started_at desc, w.id
  limit $1`)
 
-// MaxWorkers is how many are read.
+// MaxWorkers limits the result of Workers.
 const MaxWorkers = 1000
 
-// Workers reads the workers, those that live first.
+// Workers returns the workers, with offline workers last.
 func (s *Store) Workers(ctx context.Context, pool *pgxpool.Pool) (known []KnownWorker, err error) {
 	err = pipeline(ctx, pool, beginReadSQL, prelude{}, func(b *pgx.Batch) {
 		b.Queue(s.sql(workersSQL), MaxWorkers).Query(func(rows pgx.Rows) (err error) {

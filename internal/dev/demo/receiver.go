@@ -1,4 +1,4 @@
-// Package demo holds what shows notifyq at work and has no place in a service.
+// Package demo provides the mock provider and webhook endpoint for demos. It is not for production use.
 package demo
 
 import (

@@ -1,13 +1,11 @@
-// Package devdb gives demos, -dev and tests a PostgreSQL without any set-up.
+// Package devdb provides a PostgreSQL server for demos, -dev and tests.
 //
-// Start takes the first of these that works:
+// Start uses the first available option: the existing server at Config.URL; a private loopback cluster, started from
+// local binaries in a temporary directory; or each of Config.Fallbacks, such as a container or downloaded binaries.
 //
-//  1. the server at Config.URL, and nothing is started;
-//  2. server binaries on this machine, as a private cluster in a temporary folder on loopback;
-//  3. Config.Fallbacks in their order, such as a container, or binaries that are downloaded.
-//
-// The data is thrown away. Stop ends the server and removes its folder. On Linux the server also ends when this process
-// is killed, and its folder is removed by the next Start of any process; elsewhere it ends within a minute of that.
+// Stop shuts down the server that Start created and deletes its data. If this process is killed, the next Start in any
+// process removes the directory. On Linux the server exits with this process; elsewhere it exits within a minute of
+// that removal.
 package devdb
 
 import (

@@ -1,7 +1,7 @@
-// Package address says what a recipient is when all that came along with it is gone: a mail client, a spreadsheet or a web page
-// leaves blanks and characters that nobody sees around and in an address, and the provider would refuse it for them.
+// Package address normalizes recipients. Addresses copied from mail clients, spreadsheets and web pages often contain
+// whitespace and invisible characters that providers reject.
 //
-// Clean only takes characters away, and none that could tell two recipients apart. What it takes is in Dropped.
+// Clean only removes characters, and never one that could distinguish two recipients. Dropped lists them.
 package address
 
 import (
@@ -10,13 +10,13 @@ import (
 	"unicode/utf8"
 )
 
-// The channels that have rules of their own, as notifyq names them. What the others carry is known to their providers only.
+// Channels with their own recipient rules. Recipients on other channels are opaque.
 const (
 	email = "EMAIL"
 	sms   = "SMS"
 )
 
-// The rules. Their texts never hold the recipient.
+// Validation messages. They never include the recipient.
 const (
 	ruleBlank  = "must not contain whitespace or invisible characters"
 	ruleParts  = "must have a name before the @ and a domain after it"
@@ -26,21 +26,21 @@ const (
 const (
 	// blanks are the characters of the class Zs.
 	blanks = " \u00a0\u1680\u2000\u2001\u2002\u2003\u2004\u2005\u2006\u2007\u2008\u2009\u200a\u202f\u205f\u3000"
-	// unseen have no width: soft hyphen, vowel separator, zero-width space and joiners, invisible operators, byte order mark.
+	// unseen lists zero-width characters: soft hyphen, vowel separator, zero-width space and joiners, invisible
+	// operators and byte order mark.
 	unseen = "\u00ad\u180e\u200b\u200c\u200d\u2060\u2061\u2062\u2063\u2064\ufeff"
-	// marks say which way a text runs, and come with numbers that are copied from address books. U+202E is none of them: what
-	// it stands before reads backwards, so that it is not what the person saw.
+	// marks lists directional marks, which appear in numbers copied from address books. U+202E is excluded: it reverses
+	// the following text, so removing it would not give the value that the user saw.
 	marks = "\u061c\u200e\u200f\u202a\u202b\u202c\u202d\u2066\u2067\u2068\u2069"
-	// between are what people write between the digits of a phone number. A slash is not: it may part two numbers.
+	// between lists digit separators in phone numbers. A slash is excluded because it may separate two numbers.
 	between = "-.\u2010\u2011\u2012\u2013\u2014\u2015\u2212"
 )
 
-// maxDigits is E.164's. What stands for its plus sign in some countries begins with 0 and has up to three more.
+// maxDigits is the E.164 limit. An international prefix that replaces the plus sign is 0 and up to three more digits.
 const maxDigits = 15
 
-// Clean is the normal form of a recipient: what a channel's provider gets, and what limits, lists and erasure go by. A recipient
-// that breaks the channel's rule comes back with it, and with nothing taken away but what surrounds it. Whether a text is UTF-8,
-// and which control characters it has, is left to the caller.
+// Clean returns the normalized recipient used for delivery, rate limits, lists and erasure. An invalid recipient is
+// only trimmed, and is returned with the violated rule. The caller must check for invalid UTF-8 and control characters.
 func Clean(channel, recipient string) (clean, rule string) {
 	if isClean(channel, recipient) {
 		return recipient, ""
@@ -59,11 +59,10 @@ func Clean(channel, recipient string) (clean, rule string) {
 	}
 }
 
-// Dropped are the characters that may be in a recipient and not in its normal form, each a text. Those that notifyq refused at all
-// times are left out.
+// Dropped returns the characters that normalization may remove, except characters that notifyq has always rejected.
 func Dropped() []string { return strings.Split(blanks+unseen+between+"()", "") }
 
-// Letters is a text without the characters in Dropped, which all forms of a recipient have in common.
+// Letters removes the characters in Dropped from text. All forms of a recipient give the same result.
 func Letters(text string) string {
 	return strings.Map(func(r rune) rune {
 		if strings.ContainsRune(blanks+unseen+between+"()", r) {
@@ -73,7 +72,7 @@ func Letters(text string) string {
 	}, text)
 }
 
-// isClean tells in one pass what nearly all recipients are: without anything to take away or to refuse.
+// isClean is the single-pass fast path for a recipient that is already valid and normalized.
 func isClean(channel, recipient string) bool {
 	for i := range len(recipient) {
 		c := recipient[i]
@@ -84,8 +83,8 @@ func isClean(channel, recipient string) bool {
 	return channel != email || recipient == "" || recipient[0] != '@' && recipient[len(recipient)-1] != '@'
 }
 
-// cleanEmail takes an address, or one with a name before it: Ann Lee <ann@example.com>. A text without an @ is an id that the
-// provider knows, and one with quotes, comments or a list is more than an address: providers differ in what they make of it.
+// cleanEmail normalizes an address with an optional display name: Ann Lee <ann@example.com>. Text without an @ is a
+// provider-specific ID. Quotes, comments and lists are left to providers, which interpret them differently.
 func cleanEmail(recipient string) (clean, rule string) {
 	open := strings.LastIndexByte(recipient, '<')
 	if open < 0 || !strings.HasSuffix(recipient, ">") {
@@ -100,7 +99,7 @@ func cleanAddress(text string) (clean, rule string) {
 		return text, ""
 	}
 	var b strings.Builder
-	last, gap := '@', false // blanks beside the @ part no words
+	last, gap := '@', false // spaces next to the @ do not separate words
 	for i, r := range text {
 		switch {
 		case isJoiner(r) && last > unicode.MaxASCII && !startsASCII(text[i+utf8.RuneLen(r):]):
@@ -122,13 +121,13 @@ func cleanAddress(text string) (clean, rule string) {
 	return clean, ""
 }
 
-// isJoiner tells what is part of some words: without it, a domain in Persian or Sinhala is another one.
+// isJoiner reports whether r is a zero-width joiner or non-joiner. Removing one changes a Persian or Sinhala domain.
 func isJoiner(r rune) bool { return r == '\u200c' || r == '\u200d' }
 
 func startsASCII(text string) bool { return text == "" || text[0] <= unicode.MaxASCII }
 
-// cleanNumber takes away what stands between the digits of a phone number. The digits stay as they are, and so does a (0), which is
-// dialled in some countries and not in others. A text with anything else in it is an id that the provider knows.
+// cleanNumber removes separators from a phone number. It keeps the digits and any (0), which is dialled only in some
+// countries. Text with other characters is a provider-specific ID.
 func cleanNumber(recipient string) (clean, rule string) {
 	var b strings.Builder
 	digits, numbers, most := 0, 1, maxDigits
@@ -152,17 +151,17 @@ func cleanNumber(recipient string) (clean, rule string) {
 	case digits == 0:
 		return recipient, ""
 	case numbers == 1 && digits <= most:
-	case b.Len() == len(recipient): // nothing parts the digits: an id of its own kind
+	case b.Len() == len(recipient): // no separators, so treat it as an ID
 		return recipient, ""
 	default:
 		return recipient, ruleNumber
 	}
-	// The first pair keeps (0) from the others.
+	// The first pair protects (0) from the other replacements.
 	return strings.NewReplacer("(0)", "(0)", "(", "", ")", "").Replace(b.String()), ""
 }
 
-// Dialled guesses what people may have written for a number of E.164: with what stands for its plus sign, without it, and as it is dialled
-// within its country. A country's code has one to three digits. It returns nothing for any other text.
+// Dialled returns likely spellings of an E.164 number: with an international prefix, without one, and in national
+// format, trying country codes of one to three digits. It returns nil for other text.
 func Dialled(number string) (guesses []string) {
 	digits, ok := strings.CutPrefix(number, "+")
 	if !ok || len(digits) < 7 || len(digits) > maxDigits || strings.Trim(digits, "0123456789") != "" {

@@ -6,7 +6,7 @@ import (
 	"unicode"
 )
 
-// Spellings are other ways in which a service may have written a recipient, the likeliest first.
+// Spellings returns alternative spellings of a recipient, most likely first.
 func Spellings(given string) (others []string) {
 	add := func(other string) {
 		if other != given && !slices.Contains(others, other) {
@@ -20,7 +20,7 @@ func Spellings(given string) (others []string) {
 		add(capitals(strings.ToLower(user)) + domain)
 		return others
 	}
-	const fewest, most = 7, 15 // digits of a number with its country
+	const fewest, most = 7, 15 // digits, including the country code
 	digits := strings.NewReplacer(" ", "", "-", "", ".", "", "/", "", "(", "", ")", "").Replace(given)
 	digits = strings.TrimPrefix(strings.TrimPrefix(digits, "+"), "00")
 	if len(digits) < fewest || len(digits) > most || strings.Trim(digits, "0123456789") != "" {
@@ -31,7 +31,7 @@ func Spellings(given string) (others []string) {
 	return others
 }
 
-// capitals begins each name with one: Ann.Lee.
+// capitals capitalizes each name: Ann.Lee.
 func capitals(user string) string {
 	last := '.'
 	return strings.Map(func(r rune) rune {

@@ -1,5 +1,6 @@
-// Package fingerprint tells whether two requests under one idempotency key are the same. It is stored with each job, so what is
-// hashed must never change for a request that old clients can send: a new field goes in only if it is set.
+// Package fingerprint detects whether two requests with the same idempotency key are equal. Each job stores its
+// fingerprint, so the hash of a request that old clients can send must never change: hash a new field only if it is
+// set.
 package fingerprint
 
 import (
@@ -14,10 +15,10 @@ import (
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
 
-// version is the first byte of what is hashed, so that another form can be told from this one.
+// version is the first hashed byte. It distinguishes this format from future ones.
 const version = 1
 
-// Add computes those of many jobs. It is the costly part of a large batch, and has nothing to wait for, so all processors share in it.
+// Add sets the fingerprint of each job. Hashing dominates the CPU cost of a large batch, so it runs in parallel.
 func Add(jobs []store.NewJob) {
 	const share = 500
 	var all sync.WaitGroup
@@ -31,9 +32,9 @@ func Add(jobs []store.NewJob) {
 	all.Wait()
 }
 
-// Of is the fingerprint of a request: SHA-256 over a version byte and the request in canonical form. Its
-// members are sorted, defaults are filled in, times are UTC microseconds, a delay is the delay, and the payload keeps
-// its number literals while order of members, white space and escapes don't count. n has been checked.
+// Of returns the SHA-256 of a version byte and the canonical request: sorted members, defaults applied, times in UTC
+// microseconds and delays kept relative. Number literals in the payload are significant; member order, whitespace and
+// escapes are not. n must be valid.
 func Of(n *store.NewJob) []byte {
 	policy := "retry"
 	if n.Park {
@@ -64,10 +65,9 @@ func Of(n *store.NewJob) []byte {
 	return sum[:]
 }
 
-// Same tells whether the existing job under job's key was made by the same request. What a request leaves out is filled in from
-// the settings of the client that it meets, and while a deployment rolls two clients have different ones. So what job left out
-// counts as what the existing one got, whether or not that request had named it: job does not ask for anything else. Nor does it
-// where the first release stored the recipient as it was given, and job's is the normal form of that.
+// Same reports whether job repeats the request that created existing. Clients can have different defaults during a
+// rolling deployment, so a field that job omits matches any stored value. A recipient that the first release stored
+// verbatim matches its normalized form.
 func Same(existing *store.ExistingJob, job *store.NewJob) bool {
 	if existing.Same(job.Fingerprint) {
 		return true
@@ -88,7 +88,7 @@ func Same(existing *store.ExistingJob, job *store.NewJob) bool {
 	return existing.Same(Of(&as))
 }
 
-// appendQuoted is strconv.AppendQuote, for less where there is nothing to escape.
+// appendQuoted is strconv.AppendQuote with a fast path for text that needs no escaping.
 func appendQuoted(b []byte, text string) []byte {
 	for i := range len(text) {
 		if c := text[i]; c < ' ' || c > '~' || c == '"' || c == '\\' {

@@ -1,6 +1,6 @@
-// Package groupcommit lets calls that come at the same time go to the database together, where most of what a call costs is
-// its round trip or its commit. No call waits for others to come: a call on its own goes at once, and those that come while it
-// runs go together after it, so a group only holds calls that began before it was sent.
+// Package groupcommit batches concurrent database calls to share the cost of the round trip and the commit. A lone call
+// runs immediately. Calls that arrive while it runs form the next batch, so a batch contains only calls that started
+// before it was sent.
 package groupcommit
 
 import (
@@ -12,20 +12,20 @@ import (
 )
 
 const (
-	// maxRunning is how many groups are under way at once: one is prepared while another one waits for the database.
+	// maxRunning limits concurrent batches: one is prepared while the other waits for the database.
 	maxRunning = 2
-	// worthwhile is how many calls are worth a group of their own while another one is under way. Fewer wait for it, or for
-	// maxWait, since a statement and a commit have their price, whatever is in them.
+	// worthwhile is the number of calls that justifies the fixed cost of a second concurrent batch. Fewer calls wait
+	// for the running batch, up to maxWait.
 	worthwhile = 24
 	maxWait    = 50 * time.Millisecond
-	// maxCalls and maxSize bound a group.
+	// maxCalls and maxSize limit a batch.
 	maxCalls = 500
 	maxSize  = 8 << 20
-	// timeout bounds a group whose callers would wait for ever.
+	// timeout limits a batch whose callers have no deadline.
 	timeout = time.Minute
 )
 
-// Call is one call: what is asked, and the answer.
+// Call holds one request and its result.
 type Call[Q, A any] struct {
 	Ask    Q
 	Answer A
@@ -33,26 +33,27 @@ type Call[Q, A any] struct {
 
 	done  chan struct{}
 	gone  bool   // its caller has not waited; under the lock
-	leave func() // tells the group that it is in; nil before; under the lock
+	leave func() // detaches the caller from its batch; nil until batched; guarded by the lock
 }
 
-// Group is where the calls of one kind meet.
+// Group batches calls of one kind.
 type Group[Q, A any] struct {
-	// Run answers the calls, and returns those that can't go together, or would hold up those that come after them. Alone
-	// answers each of these, so that only those fail, or wait, that have to.
+	// Run executes a batch and returns the calls that cannot be batched or would block later calls. Alone executes each
+	// of these separately, so that its failure or delay affects no other call.
 	Run   func(ctx context.Context, calls []*Call[Q, A]) (separate []*Call[Q, A])
 	Alone func(ctx context.Context, call *Call[Q, A])
-	// Size is what a call adds to its group, in bytes; nil: nothing that counts.
+	// Size returns a request's size in bytes. If it is nil, sizes are ignored.
 	Size func(ask Q) int
 
 	mu       sync.Mutex
 	waiting  []*Call[Q, A]
-	running  int // groups
-	underWay int // the calls in them
+	running  int // batches
+	underWay int // calls in the running batches
 	began    time.Time
 }
 
-// Do returns the answer, or the context's error as soon as it ends; a group all of whose callers have left is cancelled.
+// Do returns the result, or the context's error as soon as ctx ends. A batch is cancelled when all its callers have
+// returned.
 func (g *Group[Q, A]) Do(ctx context.Context, ask Q) (answer A, err error) {
 	if err := ctx.Err(); err != nil {
 		return answer, err
@@ -79,7 +80,7 @@ func (g *Group[Q, A]) Do(ctx context.Context, ask Q) (answer A, err error) {
 	return answer, ctx.Err()
 }
 
-// runAll runs a group, and then what came meanwhile, until that is left to others.
+// runAll runs a batch and then further batches, until take returns none.
 func (g *Group[Q, A]) runAll(ctx context.Context, calls []*Call[Q, A]) {
 	for len(calls) > 0 {
 		late := time.AfterFunc(maxWait, func() { g.more(ctx) })
@@ -96,11 +97,11 @@ func (g *Group[Q, A]) runAll(ctx context.Context, calls []*Call[Q, A]) {
 	}
 }
 
-// gather waits a moment for those who were answered: who has more to ask goes with the next group then, and not after it.
+// gather yields briefly so that the previous batch's callers can join the next batch.
 func (g *Group[Q, A]) gather() {
 	const (
 		looks = 100                    // in vain, before nobody is expected any more: some 20 µs
-		most  = 100 * time.Microsecond // where all processors are busy, each look waits for everybody's turn
+		most  = 100 * time.Microsecond // on busy processors, each yield waits for every runnable goroutine
 	)
 	came := 0
 	for vain, began := 0, time.Now(); vain < looks && time.Since(began) < most; vain++ {
@@ -114,7 +115,7 @@ func (g *Group[Q, A]) gather() {
 	}
 }
 
-// more lets those go that have waited for a group which takes long.
+// more starts the calls that are waiting behind a slow batch.
 func (g *Group[Q, A]) more(ctx context.Context) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -123,9 +124,9 @@ func (g *Group[Q, A]) more(ctx context.Context) {
 	}
 }
 
-// take is what goes together now, if anything does.
+// take returns the next batch, if one should start now.
 func (g *Group[Q, A]) take() (calls []*Call[Q, A]) {
-	busy := g.underWay > g.running && time.Since(g.began) < maxWait // with more than calls on their own
+	busy := g.underWay > g.running && time.Since(g.began) < maxWait // a running batch has several calls
 	if g.running == maxRunning || (busy && len(g.waiting) < worthwhile) {
 		return nil
 	}
@@ -166,7 +167,7 @@ func (g *Group[Q, A]) run(ctx context.Context, calls []*Call[Q, A]) {
 	}
 }
 
-// runAlone answers a call beside all groups.
+// runAlone executes a call outside any batch.
 func (g *Group[Q, A]) runAlone(ctx context.Context, call *Call[Q, A]) {
 	ctx, cancel := g.contextOf(ctx, []*Call[Q, A]{call})
 	defer cancel()
@@ -174,7 +175,7 @@ func (g *Group[Q, A]) runAlone(ctx context.Context, call *Call[Q, A]) {
 	close(call.done)
 }
 
-// contextOf ends when all callers have gone, or when it has taken too long.
+// contextOf returns a context that ends on timeout or when all callers have returned.
 func (g *Group[Q, A]) contextOf(ctx context.Context, calls []*Call[Q, A]) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)
 	var mu sync.Mutex

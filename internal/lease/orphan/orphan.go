@@ -1,5 +1,5 @@
-// Package orphan looks for claims that nobody knows of. Where the answer to a claim was lost, it may have been committed: what
-// it took would wait for the end of the lease, and lose an attempt that was never made.
+// Package orphan releases orphaned claims. A claim whose response was lost may still have committed. Unless released,
+// its rows would wait for the lease to expire and be charged for an attempt that was never made.
 package orphan
 
 import (
@@ -13,21 +13,21 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// Claim is a claim whose answer was lost.
+// Claim is a claim whose response was lost.
 type Claim struct {
 	Token uuid.UUID
-	Sent  time.Time // before it was
+	Sent  time.Time // measured before sending
 }
 
-// Config is what a Queue does.
+// Config configures a Queue.
 type Config struct {
-	// Disclaim gives back what these claims took.
+	// Disclaim releases the rows held by these claims.
 	Disclaim func(ctx context.Context, lost []Claim) error
 	// Random is uniform in [0, 1).
 	Random func() float64
 }
 
-// Queue holds lost claims until they have been looked for. Loop does that, for all of them at once.
+// Queue holds possibly orphaned claims, which Loop releases in batches.
 type Queue struct {
 	cfg    Config
 	mu     sync.Mutex
@@ -38,22 +38,23 @@ type Queue struct {
 type search struct {
 	Claim
 	looks int
-	due   time.Time // the next look
+	due   time.Time // time of the next check
 }
 
-// maxLost bounds the queue. What is beyond it is left to its lease.
+// maxLost limits the queue. Further claims are recovered when their leases expire.
 const maxLost = 1000
 
-// pauses are between the looks for one claim. It may be committed after the first: it waited for a lock when its connection
-// broke, or is in packets that TCP repeats for up to two minutes after the client has hung up.
+// pauses returns the intervals between checks for a claim. A claim can commit after the first check: it may have been
+// waiting for a lock when the connection broke, or TCP may retransmit it for up to two minutes after the client
+// disconnects.
 func pauses() []time.Duration { return []time.Duration{time.Second, 10 * time.Second, 2 * time.Minute} }
 
-// New makes a Queue.
+// New returns an empty Queue.
 func New(cfg Config) *Queue {
 	return &Queue{cfg: cfg, lost: make(map[uuid.UUID]*search), signal: make(chan struct{}, 1)}
 }
 
-// Failed takes in a claim that ended in err, if it may have been committed all the same.
+// Failed queues a claim if it may have committed despite err.
 func (q *Queue) Failed(c Claim, err error) {
 	if !store.InPart(err) {
 		return
@@ -69,7 +70,7 @@ func (q *Queue) Failed(c Claim, err error) {
 	}
 }
 
-// Loop looks for lost claims until ctx ends, and then once more for those that it is not done with.
+// Loop releases orphaned claims until ctx ends, and then checks the remaining ones once more.
 func (q *Queue) Loop(ctx context.Context) {
 	for failures := 0; ctx.Err() == nil; {
 		due, wait := q.due(time.Now())
@@ -86,11 +87,11 @@ func (q *Queue) Loop(ctx context.Context) {
 		q.looked(due, time.Now())
 	}
 	if left, _ := q.due(time.Now().Add(time.Hour)); len(left) > 0 {
-		_ = q.cfg.Disclaim(context.WithoutCancel(ctx), left) // or they are left to their leases
+		_ = q.cfg.Disclaim(context.WithoutCancel(ctx), left) // on failure, the leases expire
 	}
 }
 
-// due lists the claims that are to be looked for by then. Without any, it tells how long there will be none.
+// due returns the claims to check by the given time or, if there are none, the wait until the next check.
 func (q *Queue) due(then time.Time) (claims []Claim, wait time.Duration) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -105,7 +106,7 @@ func (q *Queue) due(then time.Time) (claims []Claim, wait time.Duration) {
 	return claims, wait
 }
 
-// looked notes that the database has answered.
+// looked records a successful check.
 func (q *Queue) looked(claims []Claim, now time.Time) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

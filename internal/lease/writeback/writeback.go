@@ -1,9 +1,8 @@
-// Package writeback writes what became known in memory back to the database. Batches form by themselves: what has
-// arrived is written as soon as the write before has returned, never after a timer, so one outcome a second is written at
-// once and 40,000 a second share their commits.
+// Package writeback writes outcomes to the database in batches. Each write starts as soon as the previous one returns,
+// without a timer, so one outcome per second is written immediately and 40,000 per second share commits.
 //
-// What can't be written is kept and tried again until the database is back. A batch that fails for one row, its values or
-// somebody's lock on it, is halved down to that row, which is then tried again later: it holds up no other.
+// Failed writes are retried until the database recovers. If one row's values or a lock on it fail a batch, the batch is
+// bisected and that row is retried later, so it does not block the others.
 package writeback
 
 import (
@@ -18,46 +17,46 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// Written are the ids of those rows of a batch whose claims still held when it was written.
+// Written holds the IDs of the rows whose claims were still valid when the batch was written.
 type Written map[uuid.UUID]struct{}
 
-// Config is what a Writer of T does.
+// Config configures a Writer.
 type Config[T any] struct {
 	// Write writes a batch in one transaction.
 	Write func(ctx context.Context, batch []T) (Written, error)
-	// Done takes a batch off the caller's hands. uncertain tells that an earlier try may have committed, so that a claim
-	// that is gone is no news.
+	// Done is called after a batch is written. If uncertain is true, an earlier attempt may have committed, so a
+	// missing claim does not imply a lost lease.
 	Done func(batch []T, written Written, uncertain bool)
-	// Strip removes what came from outside, for the row that the database can't store. It tells whether there was any.
+	// Strip removes externally supplied text from a row that the database rejects, and reports whether there was any.
 	Strip func(item *T) bool
-	// Unstorable takes a row off the caller's hands that can't be stored even so: it is given up.
+	// Unstorable is called when a row is dropped because the database rejects it even after Strip.
 	Unstorable func(item *T, cause error)
-	// Failed tells of a write that will be tried again after a wait; Answered that the database has answered, and how often
-	// the write had failed before.
+	// Failed is called when a write will be retried after wait. Answered is called when the database responds, with the
+	// number of preceding failures.
 	Failed   func(items int, cause error, wait time.Duration)
 	Answered func(items, failures int)
 	// Random is uniform in [0, 1).
 	Random func() float64
 }
 
-// retryAfter is when a row is tried again that held up its batch.
+// retryAfter is the delay before retrying a row that blocked its batch.
 const retryAfter = time.Second
 
-// batchSize bounds one write. What a transaction costs beside its rows is about a millisecond, mostly its flush.
+// batchSize limits one write. A transaction has a fixed cost of about a millisecond, mostly for the flush.
 const batchSize = 2000
 
-// Writer is the queue in front of the database. Loop empties it.
+// Writer queues items for Loop to write.
 type Writer[T any] struct {
 	cfg     Config[T]
 	mu      sync.Mutex
 	queue   []T
-	retries []T // to be written again now, one by one
+	retries []T // due for retry, one at a time
 	pending int // queued, waiting for their retry and being written
 	empty   chan struct{}
 	signal  chan struct{}
 }
 
-// New makes a Writer.
+// New returns an empty Writer.
 func New[T any](cfg Config[T]) *Writer[T] {
 	return &Writer[T]{cfg: cfg, signal: make(chan struct{}, 1)}
 }
@@ -124,7 +123,7 @@ func (w *Writer[T]) Loop(ctx context.Context) {
 	}
 }
 
-// Drain waits until everything is written, at most until deadline, and tells how many items are left.
+// Drain waits until all items are written or the deadline passes, and returns the number left.
 func (w *Writer[T]) Drain(deadline time.Time) int {
 	w.mu.Lock()
 	if w.pending == 0 {
@@ -145,7 +144,7 @@ func (w *Writer[T]) Drain(deadline time.Time) int {
 	return w.pending
 }
 
-// finished notes that so many items are off its hands.
+// finished subtracts items from the pending count.
 func (w *Writer[T]) finished(items int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -156,7 +155,7 @@ func (w *Writer[T]) finished(items int) {
 	}
 }
 
-// write writes a batch, again and again while the database is away.
+// write writes a batch, retrying while the database is unavailable.
 func (w *Writer[T]) write(ctx context.Context, batch []T, uncertain bool) {
 	for failures := 0; ; {
 		written, err := w.cfg.Write(ctx, batch)
@@ -188,13 +187,13 @@ func (w *Writer[T]) write(ctx context.Context, batch []T, uncertain bool) {
 	}
 }
 
-// timedOut tells that a write took too long, for which its size may be to blame.
+// timedOut reports whether a write timed out, possibly because the batch was too large.
 func timedOut(err error) bool {
 	return errors.Is(err, context.DeadlineExceeded) || store.Code(err) == "57014"
 }
 
-// split goes on with the halves of a batch, down to the row that is to blame. One that the database can't store goes
-// without its texts: they are the only part of it that came from outside.
+// split bisects a batch to isolate the failing row. A row that the database rejects is retried without its text fields,
+// which are its only external input.
 func (w *Writer[T]) split(ctx context.Context, batch []T, uncertain bool, cause error) {
 	switch {
 	case len(batch) > 1:

@@ -1,6 +1,6 @@
-// Package heartbeat keeps a worker's row in the table of workers, so that people can ask who serves a channel. The row is written when
-// something in it changes. Between that, a lock on the listening connection shows that the worker lives, and costs nothing. A worker without
-// that connection writes its row every half minute.
+// Package heartbeat maintains a worker's row in the workers table, which shows operators the workers of each channel.
+// The row is written when it changes. In between, a lock on the LISTEN connection proves liveness without any writes. A
+// worker without that connection writes its row every 30 seconds.
 package heartbeat
 
 import (
@@ -19,17 +19,17 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// Config is what an Entry needs.
+// Config configures an Entry.
 type Config struct {
 	Store  *store.Store
 	Pool   *pgxpool.Pool
 	Logger *slog.Logger
-	// Call makes a call that nothing waits for.
+	// Call runs a background database call.
 	Call func(ctx context.Context, call func(ctx context.Context) error) error
 
 	Name, Version string
 	Channels      []string
-	// LeftAlone lists the channels whose providers the worker leaves alone.
+	// LeftAlone returns the channels whose circuits are open on this worker.
 	LeftAlone func() []store.LeftAlone
 }
 
@@ -38,27 +38,27 @@ type Entry struct {
 	cfg      Config
 	id       uuid.UUID
 	lockKey  int64
-	held     atomic.Int32 // connections that show that the worker lives
+	held     atomic.Int32 // connections that hold the liveness lock
 	draining atomic.Bool
 	changed  chan struct{}
 	written  bool // at least once
 }
 
-// callTimeout bounds one write, and farewell the last one.
+// callTimeout limits each write, and farewell limits the write at shutdown.
 const (
 	callTimeout = 5 * time.Second
 	farewell    = time.Second
 )
 
-// New makes an Entry; Run writes it.
+// New returns an Entry. Call Run to write it.
 func New(cfg Config) *Entry {
 	return &Entry{cfg: cfg, id: uuid.New(), lockKey: rand.Int64(), changed: make(chan struct{}, 1)}
 }
 
-// ID is that of the row.
+// ID returns the row's ID.
 func (e *Entry) ID() uuid.UUID { return e.id }
 
-// Changed has the row written if it has.
+// Changed triggers a write if the row has changed.
 func (e *Entry) Changed() {
 	select {
 	case e.changed <- struct{}{}:
@@ -66,14 +66,14 @@ func (e *Entry) Changed() {
 	}
 }
 
-// Drain tells that the worker stops.
+// Drain marks the worker as draining.
 func (e *Entry) Drain() {
 	e.draining.Store(true)
 	e.Changed()
 }
 
-// Hold shows by a connection that the worker lives, until it is told that the connection is gone. Where there are no such locks, the row has
-// to be written again and again.
+// Hold takes the liveness lock on conn. Call over when the connection closes. If the lock is unavailable, the row is
+// written periodically instead.
 func (e *Entry) Hold(ctx context.Context, conn *pgx.Conn) (over func()) {
 	if err := store.HoldLock(ctx, conn, e.lockKey); err != nil {
 		return func() {}
@@ -109,7 +109,7 @@ func (e *Entry) Run(ctx context.Context) {
 	}
 }
 
-// await waits for a change, for d at most if it is not 0.
+// await waits for a change, or for d unless d is 0.
 func (e *Entry) await(ctx context.Context, d time.Duration) {
 	var again <-chan time.Time
 	if d > 0 {
@@ -137,12 +137,12 @@ func (e *Entry) row() store.WorkerRow {
 	}
 }
 
-// same compares what changes.
+// same compares the mutable fields.
 func same(a, b *store.WorkerRow) bool {
 	return a.Beats == b.Beats && a.Draining == b.Draining && slices.Equal(a.LeftAlone, b.LeftAlone)
 }
 
-// write is not cancelled by the end: the server might still do it, after the row was removed.
+// write ignores shutdown, because a cancelled write could still execute after the row is removed.
 func (e *Entry) write(ctx context.Context, row *store.WorkerRow) error {
 	return e.cfg.Call(context.WithoutCancel(ctx), func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, callTimeout)
@@ -151,7 +151,7 @@ func (e *Entry) write(ctx context.Context, row *store.WorkerRow) error {
 	})
 }
 
-// remove tells that the worker has stopped. If it can't, others notice.
+// remove deletes the row. If that fails, other workers detect that this one is offline.
 func (e *Entry) remove(ctx context.Context) {
 	if !e.written {
 		return

@@ -1,4 +1,4 @@
-// Package rollup writes how a worker's deliveries ended, once in each minute in which there were any, so that people see curves.
+// Package rollup writes a worker's delivery counts for the time series, once in each minute that had deliveries.
 package rollup
 
 import (
@@ -14,39 +14,39 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// Config is what a Writer needs.
+// Config configures a Writer.
 type Config struct {
 	Store  *store.Store
 	Pool   *pgxpool.Pool
 	Logger *slog.Logger
-	// Call makes a call that nothing waits for.
+	// Call runs a background database call.
 	Call func(ctx context.Context, call func(ctx context.Context) error) error
-	// Worker is the id of one run.
+	// Worker identifies one run of a worker.
 	Worker uuid.UUID
-	// Tallies are what was counted since the last call.
+	// Tallies returns the counts since the previous call.
 	Tallies func() []store.Tally
 }
 
-// Writer writes them.
+// Writer stores delivery counts once per minute.
 type Writer struct {
 	cfg     Config
-	second  time.Duration // of a minute, at which it writes
+	second  time.Duration // offset of the write within each minute
 	kept    []store.Tally // not written yet
 	failing bool
 }
 
-// callTimeout bounds one write, and farewell the last one.
+// callTimeout limits each write, and farewell limits the write at shutdown.
 const (
 	callTimeout = 5 * time.Second
 	farewell    = time.Second
 )
 
-// New makes a Writer. It writes shortly before a minute is over, since rows have the time of their writing.
+// New returns a Writer. It writes near the end of each minute, because rows are timestamped when written.
 func New(cfg Config) *Writer {
 	return &Writer{cfg: cfg, second: 55*time.Second + rand.N(4*time.Second)}
 }
 
-// Run writes until ctx ends, and then the rest.
+// Run writes until ctx ends, and then flushes the remaining counts.
 func (w *Writer) Run(ctx context.Context) {
 	for {
 		if timing.Sleep(ctx, w.wait(time.Now())); ctx.Err() != nil {
@@ -55,11 +55,11 @@ func (w *Writer) Run(ctx context.Context) {
 		w.complain(w.write(ctx))
 	}
 	if w.take() {
-		_ = w.send(ctx, farewell) // what it can't write is missing
+		_ = w.send(ctx, farewell) // on failure, these counts are lost
 	}
 }
 
-// wait is how long it is until the next write.
+// wait returns the time until the next write.
 func (w *Writer) wait(now time.Time) time.Duration {
 	at := now.Truncate(time.Minute).Add(w.second)
 	if !at.After(now) {
@@ -68,7 +68,7 @@ func (w *Writer) wait(now time.Time) time.Duration {
 	return at.Sub(now)
 }
 
-// write asks nobody if there is nothing to write. What it could not write, it keeps: if only the answer was lost, that counts twice.
+// write stores any pending counts. It keeps them after an error, so a lost response counts them twice.
 func (w *Writer) write(ctx context.Context) error {
 	if !w.take() {
 		return nil
@@ -76,7 +76,7 @@ func (w *Writer) write(ctx context.Context) error {
 	return w.cfg.Call(context.WithoutCancel(ctx), func(ctx context.Context) error { return w.send(ctx, callTimeout) })
 }
 
-// take adds the news to what is kept, and tells whether that is anything.
+// take merges new counts into the pending ones and reports whether there are any.
 func (w *Writer) take() bool {
 	for _, t := range w.cfg.Tallies() {
 		w.keep(&t)
@@ -94,7 +94,7 @@ func (w *Writer) keep(t *store.Tally) {
 	w.kept = append(w.kept, *t)
 }
 
-// send is not cancelled by the end: the server might still do it.
+// send ignores shutdown, because a cancelled write could still execute.
 func (w *Writer) send(ctx context.Context, limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), limit)
 	defer cancel()
@@ -105,7 +105,7 @@ func (w *Writer) send(ctx context.Context, limit time.Duration) error {
 	return err
 }
 
-// complain logs the first of some failures in a row.
+// complain logs only the first of consecutive failures.
 func (w *Writer) complain(err error) {
 	if err != nil && !w.failing {
 		w.cfg.Logger.Warn("worker.uncounted", "error", store.Describe(err))

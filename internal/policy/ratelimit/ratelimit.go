@@ -1,16 +1,17 @@
-// Package ratelimit decides which deliveries the rolling limits of a recipient let start, and when. It does no I/O: whoever
-// asks reads what is reserved, calls Limits.Decide and writes what the answers say, all under the recipient's lock.
+// Package ratelimit decides when deliveries may start under a recipient's sliding-window limits. It does no I/O: the
+// caller reads the reservations, calls Limits.Decide and writes the results, all under the recipient's lock.
 //
-// # What must hold
+// # Invariant
 //
-// One rule: a job is admitted only while fewer than Max admissions stand in every window that counts it. That is
-// line.opensAt, and nothing else keeps the limit. The delivery starts after that, and later than its slot by windowSlack at
-// the most; windows are longer by as much. So Max+1 deliveries always take longer than the window that was asked for.
+// A job is admitted only while every window that counts it has fewer than Max admissions. Only line.opensAt enforces
+// this. A delivery starts after its admission and at most windowSlack after its slot, and windows are extended by the
+// same amount. Max+1 deliveries therefore always span more than the configured window.
 //
-// # What is planning
+// # Planning
 //
-// All the rest: which slot a job books that can't start now, so that a backlog is delivered in order, leaves no window
-// unused, and is claimed about twice a job however long it is. A flaw there costs time or order, and never the limit.
+// The remaining code chooses a slot for a job that cannot start now, so that a backlog of any length is delivered in
+// order, fills every window and needs about two claims per job. A planning bug can delay or reorder jobs, but cannot
+// exceed the limit.
 //
 // # Priority
 //
@@ -18,14 +19,14 @@
 // booked. Other jobs never take a slot that would delay an urgent booking. Displacement writes nothing: a displaced job
 // finds its slot taken when it falls due and books again, in its original order.
 //
-// # What the words mean
+// # Terms
 //
-//	slot         a moment at which the limit lets one delivery start
-//	admit        to let a job start now
-//	book         to reserve a later slot, for which the job goes back to wait
-//	reservation  what is stored of either, one a job: an admission or a booking
-//	window       the span behind a slot in which a rule counts admissions
-//	line         the reservations that one rule counts, by slot
+//	slot         a time at which the limit allows one delivery to start
+//	admit        allow a job to start now
+//	book         reserve a later slot and return the job to the queue
+//	reservation  a stored admission or booking; at most one per job
+//	window       the period before a slot in which a rule counts admissions
+//	line         the reservations that one rule counts, ordered by slot
 //	ledger       all lines of one recipient
 package ratelimit
 

@@ -15,12 +15,12 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// askListener is how often a connection that hears nothing is asked whether it is there. Its host may have vanished without a word, and a
-// failover is to be over within 10 s: an answer is waited for, too, and a farewell.
+// askListener is the ping interval of an idle LISTEN connection. A host can fail silently, and failover must finish
+// within 10 s, including the ping timeout and closing the connection.
 const askListener = 3 * time.Second
 
-// Listen runs a listener on a connection like those of the pool until ctx ends, and fills in what cfg needs for that. wait
-// returns when the listener has ended, or after a second if a hook of the pool's keeps it.
+// Listen completes cfg and runs a listener with the pool's connection settings until ctx ends. wait returns when the
+// listener stops, or after one second if a pool hook blocks it.
 func Listen(ctx context.Context, own *pgxpool.Pool, cfg listen.Config) (l *listen.Listener, wait func()) {
 	cfg.Connect, cfg.Needed, cfg.Random = connectLike(own), without(own), rand.Float64
 	cfg.Times.Check = cmp.Or(cfg.Times.Check, askListener)
@@ -33,11 +33,11 @@ func Listen(ctx context.Context, own *pgxpool.Pool, cfg listen.Config) (l *liste
 	return l, func() { Within(time.Second, func() { <-done }) }
 }
 
-// notifyTimeout bounds a NOTIFY on one of the connections that leases and outcomes need.
+// notifyTimeout limits a NOTIFY, which shares connections with lease renewal and outcome recording.
 const notifyTimeout = time.Second
 
-// Notifier returns what tells other processes of a kind of work. background makes background calls, one at a time, so that a
-// connection is always left to leases and outcomes.
+// Notifier returns a notifier for one kind of work. background serializes calls, so that one connection stays free for
+// leases and outcomes.
 func Notifier(
 	background func(ctx context.Context, call func(ctx context.Context) error) error, queue *store.Store, own *pgxpool.Pool,
 ) func(ctx context.Context, kind string) error {
@@ -50,8 +50,8 @@ func Notifier(
 	}
 }
 
-// without tells whether a pool has tried to connect since it was asked last, in vain, and has no connection. One that it got and lost again
-// says that there are some to be had.
+// without returns a function that reports whether the pool is empty and has failed to connect since the previous call.
+// A connection that was opened and then lost shows that the server has capacity.
 func without(pool *pgxpool.Pool) func() bool {
 	var tried, lent int64
 	return func() bool {
@@ -62,8 +62,8 @@ func without(pool *pgxpool.Pool) func() bool {
 	}
 }
 
-// connectLike opens connections as the pool does, but beside it: a pool pings, counts and recycles its own. Its AfterConnect belongs to that: without it one could be somebody else,
-// or nobody.
+// connectLike opens connections with the pool's settings but outside the pool, which would ping, count and recycle
+// them. It runs AfterConnect too, because that hook may set the role.
 func connectLike(pool *pgxpool.Pool) func(ctx context.Context) (*pgx.Conn, error) {
 	cfg := pool.Config()
 	return func(ctx context.Context) (*pgx.Conn, error) {
@@ -73,8 +73,8 @@ func connectLike(pool *pgxpool.Pool) func(ctx context.Context) (*pgx.Conn, error
 				return nil, err
 			}
 		}
-		c.OnNotification = nil // or pgx would hand them there, and not to who waits
-		// Waits end all the time. The pool's way of ending one may be to ask the server for it, on one more connection.
+		c.OnNotification = nil // otherwise pgx would bypass WaitForNotification
+		// Waits are cancelled frequently, and the pool's handler might open a connection for each cancel request.
 		c.BuildContextWatcherHandler = func(conn *pgconn.PgConn) ctxwatch.Handler {
 			return &pgconn.DeadlineContextWatcherHandler{Conn: conn.Conn()}
 		}

@@ -9,16 +9,16 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// A host that does not answer has to be told from a server that is busy: both take long to let somebody in, and who gives up the second
-// too early makes it do the same work again. When a fleet starts, that is most of what the server does.
+// These timeouts distinguish an unreachable host from a busy server. Both are slow to accept a connection, but timing
+// out too early on a busy server makes it repeat work, which dominates its load when a fleet starts.
 const (
 	dialTimeout = 5 * time.Second  // until the host accepts a connection
 	firstWord   = 4 * time.Second  // until the server on it says its first word; twice as long after each time that it said none
-	lastWord    = 16 * time.Second // is as long as that gets
-	letIn       = 30 * time.Second // until it has let us in
+	lastWord    = 16 * time.Second // upper limit of the first-response timeout
+	letIn       = 30 * time.Second // until login completes
 )
 
-// Patient gives a connection's start limits where the service has set none.
+// Patient sets connection timeouts unless the service has configured its own.
 func Patient(cfg *pgx.ConnConfig) {
 	if cfg.ConnectTimeout != 0 {
 		return
@@ -40,10 +40,10 @@ func Patient(cfg *pgx.ConnConfig) {
 	}
 }
 
-// greeted is a connection that ends if nothing is ever said on it.
+// greeted is a connection that closes if the server never responds.
 type greeted struct {
 	net.Conn
-	silent *atomic.Int32 // how many of them there were since one was not
+	silent *atomic.Int32 // consecutive connections without a response
 	hangUp *time.Timer   // nil once something was said; reads come one after the other
 }
 

@@ -1,5 +1,5 @@
-// Package dbpool is how a worker and a relay come to a database that fits, on connections of their own, and hear of what
-// other processes commit there.
+// Package dbpool opens the dedicated connections of workers and relays, checks the schema at startup and sets up LISTEN
+// and NOTIFY.
 package dbpool
 
 import (
@@ -16,7 +16,7 @@ import (
 	"github.com/notifyq/notifyq/internal/store/schema"
 )
 
-// OwnPool opens a small pool to the same database: what keeps leases must not queue behind the service's own queries.
+// OwnPool opens a small pool to the same database, so that lease renewals do not queue behind the service's queries.
 func OwnPool(ctx context.Context, pool *pgxpool.Pool, conns int32) (*pgxpool.Pool, error) {
 	cfg := pool.Config().Copy()
 	cfg.MaxConns, cfg.MinConns, cfg.MinIdleConns = conns, 0, 0
@@ -25,7 +25,7 @@ func OwnPool(ctx context.Context, pool *pgxpool.Pool, conns int32) (*pgxpool.Poo
 	return pgxpool.NewWithConfig(context.WithoutCancel(ctx), cfg)
 }
 
-// Taken is how many connections somebody takes at most who has a pool of his own, and may listen beside it.
+// Taken returns the maximum number of connections used by a dedicated pool and its optional listener.
 func Taken(own *pgxpool.Pool, listens bool) int {
 	most := int(own.Config().MaxConns)
 	if listens {
@@ -34,11 +34,11 @@ func Taken(own *pgxpool.Pool, listens bool) int {
 	return most
 }
 
-// ClosePool closes a pool, and leaves it to itself if the server does not answer within d: pgx waits up to 15 s for the farewell
-// of each connection, which a process that is to stop may not have.
+// ClosePool closes a pool, waiting at most d. pgx waits up to 15 s for each unresponsive connection, which could exceed
+// the shutdown deadline.
 func ClosePool(pool *pgxpool.Pool, d time.Duration) { Within(d, pool.Close) }
 
-// Within waits for do to return, for d at most.
+// Within runs do and waits at most d for it to return.
 func Within(d time.Duration, do func()) {
 	done := make(chan struct{})
 	go func() {
@@ -53,9 +53,9 @@ func Within(d time.Duration, do func()) {
 	}
 }
 
-// AwaitSchema waits until the database answers and has a schema that fits. It returns an error that waiting can't mend: a
-// *schema.Error, a misfit (see store.IsMisfit), a pooler where none may be, or a refused login. away is the event that is
-// logged while the database does not answer.
+// AwaitSchema waits until the database responds, and checks the schema. It returns errors that retrying cannot fix: a
+// *schema.Error, a statement mismatch (see store.IsMisfit), an unsupported pooler or a rejected login. away names the
+// event to log while the database is unavailable.
 func AwaitSchema(ctx context.Context, pool *pgxpool.Pool, name string, log *slog.Logger, away string) error {
 	limit := 15 * time.Second
 	for tries := 1; ; tries++ {
@@ -76,7 +76,7 @@ func AwaitSchema(ctx context.Context, pool *pgxpool.Pool, name string, log *slog
 	}
 }
 
-// tell logs what is unusual about a schema that fits.
+// tell logs unusual properties of a compatible schema.
 func tell(ctx context.Context, pool *pgxpool.Pool, name string, log *slog.Logger, version int) {
 	if version > schema.Version {
 		log.Warn("schema.ahead", "found", version, "known", schema.Version)
@@ -86,14 +86,14 @@ func tell(ctx context.Context, pool *pgxpool.Pool, name string, log *slog.Logger
 	}
 }
 
-// checkSchema asks once. One that is only slow needs more time with each try, or nothing could start while it is.
+// checkSchema runs one check. The limit must grow with each retry, or a slow database would prevent startup.
 func checkSchema(ctx context.Context, pool *pgxpool.Pool, name string, limit time.Duration) (version int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	return schema.Check(ctx, pool, name)
 }
 
-// isFinal tells a refusal that waiting does not change: a schema that does not fit, a pooler, wrong credentials, an unknown
+// isFinal reports whether retrying cannot fix err: an incompatible schema or pooler, invalid credentials, or an unknown
 // database, role or parameter.
 func isFinal(err error) bool {
 	var unfit *schema.Error

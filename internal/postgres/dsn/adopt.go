@@ -12,19 +12,19 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// adopter turns parameters that are the client's business into what pgx has for them.
+// adopter maps client-side parameters to pgx settings.
 type adopter struct {
 	*pgx.ConnConfig
-	dialer *net.Dialer // nil while pgx's own will do
+	dialer *net.Dialer // nil to use pgx's default
 }
 
-// adopt takes the client's parameters out of those for the server.
+// adopt applies client-side parameters and removes them from the server's runtime parameters.
 func adopt(c *pgx.ConnConfig) error {
 	a := &adopter{ConnConfig: c}
 	for _, p := range clientParameters {
 		value, given := c.RuntimeParams[p.name]
 		delete(c.RuntimeParams, p.name)
-		if !given || value == "" { // which is the default, as for psql
+		if !given || value == "" { // empty selects the default, as in psql
 			continue
 		}
 		if err := p.take(a, value); err != nil {
@@ -42,13 +42,13 @@ func adopt(c *pgx.ConnConfig) error {
 	return nil
 }
 
-// clientParameters are what libpq of PostgreSQL 14 to 18 knows and pgx does not. Of several that are wrong the first
-// is named.
+// clientParameters lists the parameters that libpq 14 to 18 supports and pgx does not. The first invalid one is
+// reported.
 var clientParameters = []struct {
 	name string
 	take func(a *adopter, value string) error
 }{
-	// What protects a connection is kept or refused.
+	// Security parameters are enforced or rejected.
 	{"ssl_min_protocol_version", (*adopter).leastTLS},
 	{"ssl_max_protocol_version", (*adopter).mostTLS},
 	{"gssencmode", only("must be disable or prefer: GSSAPI encryption is not supported", "disable", "prefer")},
@@ -63,7 +63,7 @@ var clientParameters = []struct {
 	{"oauth_client_id", refuse("is not supported: OAuth authentication is unavailable")},
 	{"oauth_client_secret", refuse("is not supported: OAuth authentication is unavailable")},
 	{"oauth_scope", refuse("is not supported: OAuth authentication is unavailable")},
-	// What else changes something.
+	// Other parameters that affect the connection.
 	{"hostaddr", (*adopter).address},
 	{"load_balance_hosts", only("must be disable: hosts are always tried in order", "disable")},
 	{"replication", only("must be false", "false", "off", "no", "0")},
@@ -74,7 +74,7 @@ var clientParameters = []struct {
 	{"tcp_user_timeout", (*adopter).userTimeout},
 	{"fallback_application_name", (*adopter).fallbackName},
 	{"client_encoding", (*adopter).encoding},
-	// And what changes nothing: there is neither compression nor GSSAPI.
+	// These have no effect, because neither compression nor GSSAPI is used.
 	{"sslcompression", ignore},
 	{"gsslib", ignore},
 	{"gssdelegation", ignore},
@@ -86,7 +86,7 @@ func refuse(rule string) func(*adopter, string) error {
 	return func(*adopter, string) error { return errors.New(rule) }
 }
 
-// only takes values that ask for what is the case anyway.
+// only accepts just the values that match the existing behaviour.
 func only(rule string, values ...string) func(*adopter, string) error {
 	return func(_ *adopter, value string) error {
 		if !slices.Contains(values, value) {
@@ -103,7 +103,7 @@ func (a *adopter) fallbackName(value string) error {
 	return nil
 }
 
-// encoding takes UTF-8 by all of its names; auto is that of the terminal. Another one is named by the check of the schema.
+// encoding accepts every alias of UTF-8, and auto (the terminal's encoding). The schema check reports other encodings.
 func (a *adopter) encoding(value string) error {
 	switch strings.ToLower(strings.ReplaceAll(value, "-", "")) {
 	case "utf8", "unicode", "auto":
@@ -117,7 +117,7 @@ var versionsOfTLS = map[string]uint16{
 	"tlsv1": tls.VersionTLS10, "tlsv1.1": tls.VersionTLS11, "tlsv1.2": tls.VersionTLS12, "tlsv1.3": tls.VersionTLS13,
 }
 
-// leastTLS never goes below Go's own least.
+// leastTLS sets the minimum TLS version, but never below Go's default.
 func (a *adopter) leastTLS(value string) error {
 	version, known := versionsOfTLS[strings.ToLower(value)]
 	if !known {
@@ -143,7 +143,7 @@ func (a *adopter) mostTLS(value string) error {
 	return nil
 }
 
-// eachTLS changes them in place: pgx knows the files of certificates by these pointers.
+// eachTLS modifies the TLS configurations in place, because pgx tracks certificate files by these pointers.
 func (a *adopter) eachTLS(change func(*tls.Config)) {
 	if a.TLSConfig != nil {
 		change(a.TLSConfig)

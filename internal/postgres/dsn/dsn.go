@@ -37,7 +37,7 @@ func explain(err error) error {
 		return errors.New(form)
 	}
 	bare := *refused
-	bare.ConnString = "" // what is left of the message is pgx's, and the value
+	bare.ConnString = "" // leaves only pgx's text and the value
 	message := bare.Error()
 	if strings.Contains(message, "failed to parse as") {
 		return errors.New(form)

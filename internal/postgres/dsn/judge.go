@@ -7,7 +7,7 @@ import (
 	"github.com/notifyq/notifyq/internal/base/suggest"
 )
 
-// foreign are parameters of other programs' URLs, with what to write here.
+// foreign maps other drivers' URL parameters to suggested replacements.
 var foreign = map[string]string{
 	"ssl":              "is not a PostgreSQL parameter: use sslmode",
 	"sslaccept":        "is specific to Prisma: use sslmode",
@@ -25,8 +25,8 @@ var foreign = map[string]string{
 	"preparethreshold": "is specific to JDBC: use default_query_exec_mode=cache_describe",
 }
 
-// judge refuses what no server knows. A name that looks like none is not repeated anywhere: after a question mark in a password
-// that is not encoded, it is a part of the password.
+// judge rejects parameters that no server supports. It never echoes a malformed name, which could be part of a password
+// that contains an unescaped question mark.
 func judge(given string) error {
 	name := strings.ToLower(given) // as the server does
 	if strings.Contains(name, ".") || slices.Contains(serverSettings, name) || given == "options" || name == "client_encoding" {
@@ -41,7 +41,7 @@ func judge(given string) error {
 	return nil
 }
 
-// nearest is a known name with at most two letters wrong, or one in a very short one.
+// nearest returns a known name within two edits, or one edit for very short names.
 func nearest(name string) (found string) {
 	const most = 2
 	least := min(most, len(name)/2) + 1

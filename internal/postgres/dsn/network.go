@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// dial is the dialer to change. What is not set in it is Go's, as without any of these parameters.
+// dial returns the dialer to modify. Unset fields keep Go's defaults.
 func (a *adopter) dial() *net.Dialer {
 	if a.dialer == nil {
 		a.dialer = &net.Dialer{Timeout: a.ConnectTimeout, KeepAliveConfig: net.KeepAliveConfig{Enable: true}}
@@ -36,7 +36,7 @@ func (a *adopter) keepalives(value string) error {
 	return err
 }
 
-// seconds sets a time of the keepalives. 0 is the system's, for which Go has a negative one.
+// seconds sets a keepalive duration. 0 selects the system default, which Go represents as a negative value.
 func seconds(of func(*net.KeepAliveConfig) *time.Duration) func(*adopter, string) error {
 	return func(a *adopter, value string) error {
 		n, err := whole(value)
@@ -55,7 +55,7 @@ func (a *adopter) keepaliveCount(value string) error {
 	return err
 }
 
-// userTimeout is how long, in milliseconds, data may stay unacknowledged. 0 is the system's.
+// userTimeout sets how many milliseconds data may remain unacknowledged. 0 selects the system default.
 func (a *adopter) userTimeout(value string) error {
 	n, err := whole(value)
 	if err == nil && n > 0 {
@@ -73,7 +73,7 @@ func (a *adopter) userTimeout(value string) error {
 	return err
 }
 
-// address saves looking the host up. Its name still counts for certificates.
+// address bypasses the DNS lookup. Certificates are still verified against the host name.
 func (a *adopter) address(value string) error {
 	if _, err := netip.ParseAddr(value); err != nil {
 		return errors.New("must be one IP address")
@@ -83,7 +83,7 @@ func (a *adopter) address(value string) error {
 			return errors.New("cannot be used with multiple hosts")
 		}
 	}
-	if strings.HasPrefix(a.Host, "/") { // which is also the host of who gives none
+	if strings.HasPrefix(a.Host, "/") { // a Unix socket, which is also the default host
 		return errors.New("must be set together with host")
 	}
 	a.LookupFunc = func(context.Context, string) ([]string, error) { return []string{value}, nil }

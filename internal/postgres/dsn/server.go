@@ -2,9 +2,9 @@ package dsn
 
 import "strings"
 
-// serverSettings are what a session of PostgreSQL 14 to 18 can set, but for names with a dot: pg_settings with the contexts user,
-// superuser, backend and superuser-backend, in lower case. One that is missing here passes all the same, unless it looks like a
-// mistyped one.
+// serverSettings lists the session settings of PostgreSQL 14 to 18 in lower case: pg_settings with the contexts user,
+// superuser, backend and superuser-backend, excluding names with a dot. An unlisted name is accepted unless it looks
+// like a typo.
 var serverSettings = strings.Fields(`
 	allow_in_place_tablespaces allow_system_table_mods application_name array_nulls backend_flush_after backslash_quote
 	backtrace_functions bytea_output check_function_bodies client_connection_check_interval client_min_messages

@@ -2,5 +2,5 @@
 
 package dsn
 
-// setUserTimeout does nothing where the system has no such thing, as in libpq.
+// setUserTimeout is a no-op on systems without TCP_USER_TIMEOUT, as in libpq.
 func setUserTimeout(uintptr, int) error { return nil }

@@ -8,13 +8,13 @@ import (
 )
 
 var (
-	// before is what people copy along: a variable's name from an env file, or the command from a provider's page.
+	// before matches a prefix pasted by accident: a variable assignment or a psql command.
 	before = regexp.MustCompile(`^(?:psql\s+|(?:export\s+)?[A-Za-z_][A-Za-z0-9_]*\s*=\s*)(["']?postgres(?:ql)?://)` +
 		`|^(?:export\s+)?[A-Z_]+_URL\s*=\s*`)
 	scheme = regexp.MustCompile(`^(?i:(jdbc:)?([a-z][a-z0-9.-]*)(\+[a-z0-9_.-]+)?://)`)
 )
 
-// unwrap takes off what can't be meant: white space and a byte order mark from a file, quotes and a name from an env file.
+// unwrap strips whitespace, a byte order mark, quotes and a variable name copied from a file.
 func unwrap(text string) (string, error) {
 	text = strings.TrimLeftFunc(text, invisible)
 	text = before.ReplaceAllString(text, "$1")
@@ -29,7 +29,7 @@ func unwrap(text string) (string, error) {
 	}
 	url := scheme.FindStringSubmatch(text)
 	if url == nil {
-		return text, nil // in words a blank at the end may belong to the last value
+		return text, nil // in key=value form, a trailing space may belong to the last value
 	}
 	name := strings.ToLower(url[2])
 	switch {

@@ -1,23 +1,21 @@
-// Package listen shortens the wait for the next poll: processes tell each other over LISTEN and NOTIFY that there is work,
-// and look for it at once. Polling stays the truth. What is told is a hint without content, so that one which is lost
-// costs a poll interval, and one too many costs a claim that finds nothing.
+// Package listen uses LISTEN and NOTIFY to wake other processes before their next poll. Correctness depends only on
+// polling: a lost notification costs one poll interval, and a spurious one costs an empty claim.
 //
-// # Telling
+// # Notifying
 //
-// A NOTIFY takes a lock at its commit that all notifying transactions of the server share. So it is never sent for each
-// job, but after commits, in a statement of its own, for all that was committed since the one before: see Throttle.
+// At commit, NOTIFY takes a server-wide lock. It is therefore sent as a separate statement that covers all commits
+// since the previous one, rather than once per job. See Throttle.
 //
 // # Listening
 //
-//	connect ──▶ LISTEN ──▶ wake once ──▶ self-test ──▶ wake for what is told ──┐
+//	connect ──▶ LISTEN ──▶ wake once ──▶ self-test ──▶ wake on notifications ──┐
 //	   ▲                                     │                                 │
-//	   │                                     └─▶ deaf: hang up, 10 min         │
-//	   └────────────────────── backoff ◀── lost: told by the server, or by a check that is not answered
+//	   │                                     └─▶ failed: disconnect for 10 min │
+//	   └────────────────────── backoff ◀── connection error or ping timeout ◀──┘
 //
-// Between the loss and the next LISTEN anything may have been told, hence the wake after it. Behind a pooler in
-// transaction mode LISTEN succeeds, on some connection of the pooler's, and nothing ever arrives; nothing but a message
-// from another connection can show that.
+// The first wake covers notifications missed while disconnected. The self-test detects poolers in transaction mode,
+// where LISTEN succeeds but receives nothing; only a message from another connection can reveal that.
 //
-// Everybody who may connect to the database can send whatever on the channel. What is not exactly of the own schema and
-// of a known kind is passed over, and however much arrives, loops are woken once in 10 ms at most.
+// Any database user can send any payload. Payloads for another schema or of an unknown kind are ignored, and loops are
+// woken at most once every 10 ms.
 package listen

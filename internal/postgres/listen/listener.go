@@ -14,34 +14,36 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// Config is what a Listener needs.
+// Config configures a Listener.
 type Config struct {
 	Store  *store.Store
 	Logger *slog.Logger
 	// Connect opens the connection to listen on.
 	Connect func(ctx context.Context) (*pgx.Conn, error)
-	// Send tells of a kind from another connection, for the self-test.
+	// Send sends a notification from another connection, for the self-test.
 	Send func(ctx context.Context, kind string) error
-	// Needed tells whether those loops have found no connection since it was asked last, so that they get this one.
+	// Needed reports whether the loops have been unable to connect since the previous call. If so, the listener
+	// releases its connection.
 	Needed func() bool
-	// Settled, if set, is called with a connection that listens, and what it returns when that is over.
+	// Settled, if set, is called once a connection is listening. The function it returns is called when the session
+	// ends.
 	Settled func(ctx context.Context, conn *pgx.Conn) (over func())
-	// Wake are the loops, by the kind of work that they look for.
+	// Wake maps each kind of work to the function that wakes its loop.
 	Wake map[string]func()
 	// Random is uniform in [0, 1).
 	Random func() float64
-	// Times is zero but in tests.
+	// Times is set only in tests.
 	Times Times
 }
 
-// Times are how long a Listener waits for what. The zero value works.
+// Times holds a Listener's timeouts and intervals. Zero selects the default.
 type Times struct {
-	Connect  time.Duration // until a connection listens. Default 10 s
-	Patience time.Duration // until what was sent to it, or an answer, must have arrived. Default 5 s
-	Needed   time.Duration // between two questions whether others need the connection. Default 5 s
-	Check    time.Duration // after which an idle connection is asked whether it is alive. Default 30 s
-	Retry    time.Duration // the longest backoff after a loss. Default 30 s
-	Deaf     time.Duration // until listening is tried again where nothing arrives. Default 10 min
+	Connect  time.Duration // timeout for connecting and LISTEN. Default 10 s
+	Patience time.Duration // timeout for the self-test and pings. Default 5 s
+	Needed   time.Duration // interval between calls to Config.Needed. Default 5 s
+	Check    time.Duration // idle time before a ping. Default 30 s
+	Retry    time.Duration // maximum reconnect backoff. Default 30 s
+	Deaf     time.Duration // wait after a failed self-test. Default 10 min
 }
 
 func (t Times) withDefaults() Times {
@@ -54,12 +56,12 @@ func (t Times) withDefaults() Times {
 	return t
 }
 
-// Listener wakes loops for what other processes tell.
+// Listener wakes loops when other processes send notifications.
 type Listener struct {
 	cfg       Config
 	wake      map[string]*Throttle
 	listening atomic.Bool
-	trouble   trouble // what was logged last
+	trouble   trouble // the last problem logged
 }
 
 type trouble uint8
@@ -70,13 +72,13 @@ const (
 	deaf
 )
 
-// errDeaf tells that a connection listens and nothing arrives on it.
+// errDeaf means that the self-test failed.
 var errDeaf = errors.New("the LISTEN connection receives no notifications")
 
-// errNeeded tells that others need the connection more: listening only shortens their waits.
+// errNeeded means that the loops need the connection. They take precedence, because listening only reduces latency.
 var errNeeded = errors.New("the server has no free connections, so the listener released its own")
 
-// New makes a Listener; Run starts it.
+// New returns a Listener. Call Run to start it.
 func New(cfg Config) *Listener {
 	cfg.Times = cfg.Times.withDefaults()
 	l := &Listener{cfg: cfg, wake: make(map[string]*Throttle, len(cfg.Wake))}
@@ -86,10 +88,10 @@ func New(cfg Config) *Listener {
 	return l
 }
 
-// Listening tells whether what other processes tell arrives, as far as is known.
+// Listening reports whether notifications were arriving at the last check.
 func (l *Listener) Listening() bool { return l.listening.Load() }
 
-// Run listens until ctx ends, and wakes nobody any more when it has returned.
+// Run listens until ctx ends. No loop is woken after it returns.
 func (l *Listener) Run(ctx context.Context) {
 	defer func() {
 		for _, p := range l.wake {
@@ -104,7 +106,7 @@ func (l *Listener) Run(ctx context.Context) {
 			return
 		}
 		if time.Since(began) > l.cfg.Times.Check {
-			failures = 0 // it held for a while: one that is lost again and again is not made anew again and again
+			failures = 0 // reset only after a stable session, so that a flapping connection backs off
 		}
 		failures++
 		wait := timing.BackoffTo(l.cfg.Times.Retry, failures, l.cfg.Random())
@@ -112,14 +114,14 @@ func (l *Listener) Run(ctx context.Context) {
 		case errors.Is(err, errDeaf):
 			wait = timing.Jitter(l.cfg.Times.Deaf, l.cfg.Random())
 		case errors.Is(err, errNeeded):
-			wait = timing.Jitter(l.cfg.Times.Retry, l.cfg.Random()) // or it might be the first again
+			wait = timing.Jitter(l.cfg.Times.Retry, l.cfg.Random()) // let the loops connect first
 		}
 		l.tell(err, wait)
 		timing.Sleep(ctx, wait)
 	}
 }
 
-// tell logs what keeps it from listening, once.
+// tell logs why listening failed, once per problem.
 func (l *Listener) tell(err error, wait time.Duration) {
 	switch {
 	case !errors.Is(err, errDeaf):
@@ -137,7 +139,7 @@ func (l *Listener) tell(err error, wait time.Duration) {
 	}
 }
 
-// heard notes that what is told arrives.
+// heard records that notifications are arriving.
 func (l *Listener) heard() {
 	l.listening.Store(true)
 	if l.trouble != none {

@@ -14,10 +14,10 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// farewell bounds what a connection gets to be closed in good order.
+// farewell limits the time to close a connection cleanly.
 const farewell = time.Second
 
-// session is the life of one connection.
+// session listens on one connection until it fails or ctx ends.
 func (l *Listener) session(ctx context.Context) error {
 	conn, err := l.connect(ctx)
 	if err != nil {
@@ -25,12 +25,12 @@ func (l *Listener) session(ctx context.Context) error {
 	}
 	defer hangUp(ctx, conn)
 	for _, wake := range l.wake {
-		wake.Trigger() // what was told before is past hearing
+		wake.Trigger() // earlier notifications were missed
 	}
 	if err := l.selfTest(ctx, conn); err != nil {
 		return err
 	}
-	l.heard() // so it is a session of our own, and no pooler's
+	l.heard() // a direct session, not a pooled one
 	if l.cfg.Settled != nil {
 		defer l.cfg.Settled(ctx, conn)()
 	}
@@ -47,7 +47,7 @@ func (l *Listener) session(ctx context.Context) error {
 	}
 }
 
-// yield ends a session whose connection others need.
+// yield ends the session when the loops need its connection.
 func (l *Listener) yield(ctx context.Context, end context.CancelCauseFunc) {
 	for {
 		timing.Sleep(ctx, l.cfg.Times.Needed)
@@ -76,8 +76,8 @@ func (l *Listener) connect(ctx context.Context) (*pgx.Conn, error) {
 	return conn, nil
 }
 
-// hangUp closes a connection. Through a pooler it takes the LISTEN back from the connection behind, if it reaches the
-// same one again: there it would go on for whoever has that next.
+// hangUp closes a connection. It first tries UNLISTEN, because a pooler's server connection would otherwise keep
+// listening for its next client. That works only if the pooler picks the same connection.
 func hangUp(ctx context.Context, conn *pgx.Conn) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), farewell)
 	defer cancel()
@@ -91,8 +91,8 @@ func hangUp(ctx context.Context, conn *pgx.Conn) {
 	}
 }
 
-// selfTest waits for something that another connection sends, on a connection that is idle, since one behind a pooler
-// may hear while it asks. What it sends takes the only transaction id that an idle worker ever uses.
+// selfTest waits for a notification from another connection. conn must be idle, because a pooled connection can receive
+// notifications during a query. This NOTIFY uses the only transaction ID that an idle worker consumes.
 func (l *Listener) selfTest(ctx context.Context, conn *pgx.Conn) error {
 	test := "test " + rand.Text()
 	ctx, end := context.WithCancelCause(ctx)
@@ -120,7 +120,7 @@ func (l *Listener) selfTest(ctx context.Context, conn *pgx.Conn) error {
 	}
 }
 
-// next waits for what is told, or, if that is nothing for a while, for an answer: a connection can die without a sign.
+// next waits for a notification, and pings when idle because a connection can fail silently.
 func (l *Listener) next(ctx context.Context, conn *pgx.Conn) error {
 	idle, cancel := context.WithTimeout(ctx, l.cfg.Times.Check)
 	defer cancel()
@@ -133,7 +133,7 @@ func (l *Listener) next(ctx context.Context, conn *pgx.Conn) error {
 	return conn.Ping(ask)
 }
 
-// hear waits for one message, and wakes the loop that it is for.
+// hear waits for one notification and wakes the matching loop.
 func (l *Listener) hear(ctx context.Context, conn *pgx.Conn) (kind string, err error) {
 	told, err := conn.WaitForNotification(ctx)
 	if err != nil {

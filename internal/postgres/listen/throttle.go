@@ -9,15 +9,15 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// triggerInterval is the least time from the end of one run to the next: short beside a poll interval, and at most 100 locks a
-// second that a process takes, or claims that it makes for nothing.
+// triggerInterval is the minimum gap between runs. It is much shorter than a poll interval, and limits a process to 100
+// NOTIFY locks or empty claims per second.
 const triggerInterval = 10 * time.Millisecond
 
 // sendTimeout bounds a NOTIFY, which may wait for a connection or for the lock.
 const sendTimeout = 5 * time.Second
 
-// Throttle runs a function at once when it is triggered, and then at most once in 10 ms, however often that happens. If it is
-// triggered during a run, it runs once more. It has a goroutine only while there is something to do.
+// Throttle runs a function immediately when triggered, and then at most once every 10 ms. A trigger during a run causes
+// one more run. An idle Throttle has no goroutine.
 type Throttle struct {
 	do func()
 
@@ -27,22 +27,22 @@ type Throttle struct {
 	ended   sync.WaitGroup
 }
 
-// NewThrottle makes a Throttle of do.
+// NewThrottle returns a Throttle that runs do.
 func NewThrottle(do func()) *Throttle { return &Throttle{do: do} }
 
-// notifier tells other processes of one kind of work.
+// notifier sends notifications for one kind of work.
 type notifier struct {
 	kind string
 	log  *slog.Logger
 	send func(ctx context.Context, kind string) error
 }
 
-// NewNotifier is the Throttle that tells other processes of one kind of work.
+// NewNotifier returns a Throttle that notifies other processes of one kind of work.
 func NewNotifier(kind string, log *slog.Logger, send func(ctx context.Context, kind string) error) *Throttle {
 	return NewThrottle((&notifier{kind: kind, log: log, send: send}).tell)
 }
 
-// tell is for many callers at once, so it ends with none of their contexts.
+// tell sends one notification on behalf of many callers, so it uses none of their contexts.
 func (n *notifier) tell() {
 	ctx, cancel := context.WithTimeout(context.Background(), sendTimeout)
 	defer cancel()
@@ -51,7 +51,7 @@ func (n *notifier) tell() {
 	}
 }
 
-// Trigger asks for a run.
+// Trigger requests a run.
 func (t *Throttle) Trigger() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -80,5 +80,5 @@ func (t *Throttle) startsAgain() bool {
 	return t.running
 }
 
-// Wait returns when every run has ended that was asked for. Nobody may trigger it meanwhile.
+// Wait blocks until all requested runs have finished. Trigger must not be called concurrently.
 func (t *Throttle) Wait() { t.ended.Wait() }

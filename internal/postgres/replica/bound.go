@@ -2,25 +2,25 @@ package replica
 
 import "time"
 
-// maxMarks bounds what is remembered of a primary while its standby lags.
+// maxMarks limits the primary's WAL positions kept while the standby lags.
 const maxMarks = 128
 
-// bound knows how old a standby is at most: no older than the latest moment before which everything was written that it has
-// replayed by now. Times are compared on the monotonic clock.
+// bound tracks a standby's maximum staleness: the latest time for which it has replayed all earlier writes. It uses the
+// monotonic clock.
 type bound struct {
 	marks  []mark        // the oldest first
-	spaces time.Duration // between them, but for the last, which is the newest there is
+	spaces time.Duration // interval between marks, except the last, which is always the newest sample
 	asOf   time.Time
 }
 
-// mark says that at this moment the log had not got beyond lsn.
+// mark records that the WAL had not passed lsn at a given time.
 type mark struct {
 	at  time.Time
 	lsn int64
 }
 
 func (b *bound) written(at time.Time, lsn int64) {
-	if len(b.marks) == maxMarks { // the standby is far behind: every other mark will do
+	if len(b.marks) == maxMarks { // the standby is far behind; keep every second mark
 		for i := range maxMarks / 2 {
 			b.marks[i] = b.marks[2*i]
 		}
@@ -33,7 +33,7 @@ func (b *bound) written(at time.Time, lsn int64) {
 	b.marks = append(b.marks, mark{at, lsn})
 }
 
-// replayed returns whether the standby has all that is known to be written.
+// replayed reports whether the standby has replayed all known writes.
 func (b *bound) replayed(lsn int64) bool {
 	for len(b.marks) > 0 && b.marks[0].lsn <= lsn {
 		b.asOf, b.marks = b.marks[0].at, b.marks[1:]
@@ -45,7 +45,7 @@ func (b *bound) replayed(lsn int64) bool {
 	return true
 }
 
-// behind is for how long something has been written that the standby has not replayed, as far as that was watched.
+// behind returns the observed age of the oldest write that the standby has not replayed.
 func (b *bound) behind() time.Duration {
 	if len(b.marks) == 0 {
 		return 0

@@ -1,5 +1,4 @@
-// Package replica sends reads to a hot standby, and to the primary where the standby can't answer. It knows how old an answer
-// of the standby may be.
+// Package replica routes reads to a hot standby, falls back to the primary, and tracks how stale the standby may be.
 package replica
 
 import (
@@ -16,31 +15,32 @@ import (
 )
 
 const (
-	// interval is how often both servers are asked how far they are, while there are reads.
+	// interval is how often the servers' WAL positions are checked while there are reads.
 	interval = time.Second
-	// lookTimeout bounds that. A standby that is silent for so long, and answers no read either, is away.
+	// lookTimeout limits a check. A standby that also serves no read in that time is unavailable.
 	lookTimeout = 3 * time.Second
-	// writtenTimeout is the primary's part of it.
+	// writtenTimeout is the primary's share of lookTimeout.
 	writtenTimeout = time.Second
-	// idle is how long after the last look the next read waits for a new one: what the last one told is then of no use.
+	// idle is the age at which a check is stale, so that the next read waits for a new one.
 	idle = 2 * interval
 	// idleWait bounds this wait.
 	idleWait = 100 * time.Millisecond
-	// firstPause and lastPause are between questions to a standby that is a little behind.
+	// firstPause and lastPause bound the polling interval for a slightly lagging standby.
 	firstPause, lastPause = 5 * time.Millisecond, 20 * time.Millisecond
-	// maxBehind is how far a standby may be behind a primary that answers. One whose replication broke would answer for ever.
+	// maxBehind is the maximum lag while the primary is available. Without it, a standby with broken replication would
+	// serve stale data forever.
 	maxBehind = time.Minute
 )
 
-// Server is who answers a read.
+// Server is the server chosen for a read.
 type Server struct {
 	Pool    *pgxpool.Pool
 	Standby bool
-	// AsOf is a moment before which everything was committed that a standby shows; zero if nobody can tell.
+	// AsOf is the time up to which the standby is known to be current, or zero if unknown.
 	AsOf time.Time
 }
 
-// Reads knows a primary and its standby. It holds no connection.
+// Reads routes reads between a primary and its standby. It holds no connection.
 type Reads struct {
 	primary, standby *pgxpool.Pool
 	log              *slog.Logger
@@ -49,19 +49,20 @@ type Reads struct {
 	mu       sync.Mutex
 	bound    bound
 	lookedAt time.Time
-	looking  chan struct{} // closed when the look ends that runs
+	looking  chan struct{} // closed when the running check ends
 	away     bool          // the standby: reads go to the primary until a look finds it again
 	answered int           // reads, by the standby
 	told     bool          // that it is away
 }
 
-// New asks nothing yet. Without a standby, everything is the primary's.
+// New returns a Reads without querying either server. If standby is nil, all reads use the primary.
 func New(primary, standby *pgxpool.Pool, log *slog.Logger) *Reads {
 	return &Reads{primary: primary, standby: standby, log: log, maxBehind: maxBehind}
 }
 
-// Do asks the standby, for limit at most, and then the primary if the standby fails, or if ask returns false: that it may not
-// have everything yet. ask may be called up to three times. If only the standby can be reached it is asked whatever was known of it.
+// Do runs ask on the standby for at most limit. It falls back to the primary if the standby fails, or if ask returns
+// false because the result may be incomplete. If the primary is unreachable, the standby is used regardless of its last
+// known state. ask may be called up to three times.
 func (r *Reads) Do(ctx context.Context, limit time.Duration, ask func(ctx context.Context, s Server) (complete bool, err error)) error {
 	primary := Server{Pool: r.primary}
 	if r.standby == nil {
@@ -88,7 +89,7 @@ func (r *Reads) Do(ctx context.Context, limit time.Duration, ask func(ctx contex
 	return err
 }
 
-// try asks the standby, and once more if what it replays was in the way.
+// try queries the standby, retrying once after a recovery conflict.
 func (r *Reads) try(
 	ctx context.Context, limit time.Duration, standby Server, ask func(ctx context.Context, s Server) (bool, error),
 ) (complete bool, err error) {
@@ -103,8 +104,8 @@ func (r *Reads) try(
 	return complete, err
 }
 
-// innocent tells an error that says nothing of the standby: a conflict, what was asked, or a read that took long, after which the
-// next look knows more.
+// innocent reports whether err does not indicate an unhealthy standby: a conflict, a query error, or a slow read, which
+// is left to the next check.
 func innocent(err error) bool {
 	return store.MayRepeat(err) || store.IsDataError(err) || store.TookTooLong(err) || errors.Is(err, context.DeadlineExceeded)
 }
@@ -115,7 +116,7 @@ func (r *Reads) server() (standby Server, away bool) {
 	return Server{Pool: r.standby, Standby: true, AsOf: r.bound.asOf}, r.away
 }
 
-// heard takes in how a read ended.
+// heard records the result of a read.
 func (r *Reads) heard(err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -130,7 +131,7 @@ func (r *Reads) heard(err error) {
 	}
 }
 
-// leave lets reads go to the primary. The lock is held.
+// leave redirects reads to the primary. The caller must hold the lock.
 func (r *Reads) leave(reason string) {
 	r.away = true
 	if !r.told {
@@ -139,7 +140,7 @@ func (r *Reads) leave(reason string) {
 	}
 }
 
-// look begins a look if one is due. A read that comes after a pause waits for it, but not for long.
+// look starts a check if one is due. The first read after an idle period waits briefly for it.
 func (r *Reads) look(ctx context.Context) {
 	r.mu.Lock()
 	since := time.Since(r.lookedAt)
@@ -175,18 +176,18 @@ func (r *Reads) run(ctx context.Context, done chan struct{}) {
 	switch {
 	case err == nil:
 		r.away = false
-	case unfit(err) || r.answered == answered: // else it is there, and busy
+	case unfit(err) || r.answered == answered: // otherwise the standby is only busy
 		r.leave(reasonOf(err))
 	}
 }
 
-// Why a server that answers is left alone while its primary does, too.
+// Reasons to avoid a reachable standby while the primary is available.
 var (
 	errNoStandby = errors.New("the server is not a standby") // it was promoted, so its data has diverged
 	errBehind    = errors.New("the standby is more than a minute behind")
 )
 
-// compare asks both servers how far they are. Its error is the standby's.
+// compare checks both servers' WAL positions. It returns only the standby's errors.
 func (r *Reads) compare(ctx context.Context) error {
 	begun := time.Now()
 	written := r.written(ctx)
@@ -219,11 +220,12 @@ func (r *Reads) compare(ctx context.Context) error {
 		case pause > lastPause:
 			return nil
 		}
-		time.Sleep(pause) // what was written a moment ago is mostly on its way
+		time.Sleep(pause) // recent writes usually arrive shortly
 	}
 }
 
-// written asks the primary, and leaves time for the standby. It is invalid if there is no primary.
+// written returns the primary's WAL position, leaving time to query the standby. The result is invalid if there is no
+// primary.
 func (r *Reads) written(ctx context.Context) pgtype.Int8 {
 	ctx, cancel := context.WithTimeout(ctx, writtenTimeout)
 	defer cancel()

@@ -1,14 +1,14 @@
-// Package health answers the probes of both binaries.
+// Package health serves the health checks of both binaries.
 //
-//	/livez    200 for as long as the process answers: restart it if it does not
-//	/readyz   200 if the database answers and takes writes, its schema fits, the loops beat and the process is not on its
-//	          way out; else 503, and the body names the checks that fail, and why: send it no work. With a replica it is
-//	          ready for as long as either answers, and the body names what is impaired
-//	/health   the database alone, in the form that terminus gave it
+//	/livez    200 while the process responds; restart it otherwise
+//	/readyz   200 if the database is writable, the schema is compatible, the loops are running and the process is not
+//	          shutting down; otherwise 503 with the failed checks. With a replica, 200 while either server responds,
+//	          with the degraded checks in the body
+//	/health   the database check only, in the Terminus format
 //
-// Whatever failed comes back by itself. The database is asked at most once a second, by one probe for all that wait, so
-// that any number of probes costs it the same. A probe waits for 1.5 s at most, and then tells what was known before: a
-// database that is busy is not away before it has been silent for 5 s.
+// Failed checks recover automatically. Concurrent requests share one database query, at most once per second. A request
+// waits up to 1.5 s and then returns the previous result. A busy database counts as unavailable only after 5 s without
+// a response.
 package health
 
 import (

@@ -1,5 +1,5 @@
-// Package schema says which database schema this version of the code needs, and checks that it is there and usable. It
-// stays small: services import it with the library, while what creates the schema is package migrate.
+// Package schema defines the required schema version and checks that the database is usable. The library imports it, so
+// it stays small; package migrate creates the schema.
 package schema
 
 import (

@@ -1,3 +1,3 @@
-// Package integration has the tests of notifyq that need no more of it than its users have: client, worker and relay against a
-// real PostgreSQL. Those that look inside are beside what they test.
+// Package integration tests the client, worker and relay through the public API against a real PostgreSQL server. Tests
+// of internals are in the packages they cover.
 package integration

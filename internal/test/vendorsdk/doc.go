@@ -1,8 +1,8 @@
-// Package vendorsdk holds the providers against programs that others wrote.
+// Package vendorsdk compares the providers with third-party clients.
 //
-// The providers' own tests talk to servers of ours, which would share a misunderstanding of a vendor's API. Here the vendor's client, or
-// the one that most use, sends the same notification as our provider, both to a recorder on this machine, and the two requests are
-// compared. Both then read the same answers. Mail that goes out by SMTP is parsed by a library that isn't ours.
+// The providers' own tests use our mock servers, which would share any misreading of a vendor's API. Here, our provider
+// and the official or most popular client send the same notification to a local recorder. The tests compare the
+// requests and give both the same responses. A third-party library parses the SMTP messages.
 //
-// The module is one of its own, so that nobody who installs notifyq downloads the clients.
+// It is a separate module so that users of notifyq do not download these clients.
 package vendorsdk

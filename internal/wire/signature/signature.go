@@ -1,5 +1,5 @@
-// Package signature signs webhook requests and checks their signatures, by the symmetric scheme of Standard Webhooks
-// 1.0.0: HMAC-SHA256 over "id.timestamp.body", in base64 behind "v1,".
+// Package signature signs and verifies webhook requests with the symmetric scheme of Standard Webhooks 1.0.0: "v1,"
+// followed by the base64 HMAC-SHA256 of "id.timestamp.body".
 package signature
 
 import (

@@ -1,9 +1,8 @@
-// Package strictjson decides what counts as JSON. It refuses what parsers disagree about (duplicate member names,
-// lone surrogates, broken UTF-8, bytes after the value) and what the store can't hold (U+0000), so that what is
-// checked, stored, signed and sent is the same value to everybody. It also writes the canonical form that request
-// fingerprints are made of.
+// Package strictjson validates JSON. It rejects input that parsers interpret differently (duplicate member names, lone
+// surrogates, invalid UTF-8, trailing data) or that the database cannot store (U+0000), so every reader sees the same
+// value. It also produces the canonical form for request fingerprints.
 //
-// It reads and never rewrites: what Check accepts is kept as given, digits of numbers included.
+// Check never modifies its input, so number literals are preserved.
 package strictjson
 
 import (

@@ -1,5 +1,4 @@
-// Package email is the payload of a notification that becomes an email, the same for every provider of them, and the
-// addresses in it.
+// Package email parses the payload and addresses shared by all email providers.
 package email
 
 import (

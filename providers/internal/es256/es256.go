@@ -1,4 +1,4 @@
-// Package es256 makes the signed tokens by which a push service knows its customer (RFC 7515, RFC 7518, 3.4).
+// Package es256 signs the tokens that authenticate requests to push services (RFC 7515; RFC 7518, section 3.4).
 package es256
 
 import (

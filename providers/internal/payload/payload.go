@@ -1,4 +1,4 @@
-// Package payload reads payloads whose members are known, and names the rule that one breaks.
+// Package payload decodes payloads with a fixed set of members and reports validation errors.
 package payload
 
 import (

@@ -1,4 +1,4 @@
-// Package push is the payload of a notification that a device shows, the same for every provider of them.
+// Package push parses the payload shared by all push providers.
 package push
 
 import (

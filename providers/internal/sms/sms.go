@@ -1,5 +1,4 @@
-// Package sms is the payload of a notification that becomes a text message, the same for every provider of them, and the numbers that it
-// goes to.
+// Package sms parses the payload and phone numbers shared by all SMS providers.
 package sms
 
 import (

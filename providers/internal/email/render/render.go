@@ -1,4 +1,4 @@
-// Package render makes the MIME message of a notification's email, for providers that hand over a finished one.
+// Package render builds MIME messages for providers that send raw email.
 package render
 
 import (
