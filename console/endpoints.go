@@ -23,7 +23,7 @@ func (s *site) endpoints(req *request) error {
 		all[i] = endpoint{status}
 	}
 	slices.SortStableFunc(all, func(a, b endpoint) int { return cmp.Compare(a.urgency(), b.urgency()) })
-	req.render(http.StatusOK, "endpoints", "Webhook endpoints", struct {
+	req.render(http.StatusOK, "receivers", "Webhook endpoints", struct {
 		Unavailable bool
 		Endpoints   []endpoint
 		Stats       part[notifyq.Stats]

@@ -60,7 +60,7 @@ func (s *site) fail(req *request, err error) {
 		s.options.Logger.Error("console.failed", "path", req.r.Pattern, "error", err)
 		known = errDatabase
 	}
-	req.render(known.status, "error", known.title, struct {
+	req.render(known.status, "failure", known.title, struct {
 		*pageError
 		Reason string // as submitted
 	}{known, req.r.PostForm.Get("reason")})

@@ -59,7 +59,7 @@ func (s *site) showParkedEvents(req *request, f formData) error {
 	if len(f.Errors) > 0 {
 		status = http.StatusBadRequest
 	}
-	req.render(status, "parkedevents", title, struct {
+	req.render(status, "heldevents", title, struct {
 		formData
 		Name, From, Next string
 		Address          url.Values // the query that selects the endpoint

@@ -51,7 +51,7 @@ type view struct {
 	Data        any // specific to the page
 }
 
-// render writes a page.
+// render writes a page. Page names appear in the console.page_broken log event, so they must not change.
 func (req *request) render(status int, page, title string, data any) {
 	section, _, _ := strings.Cut(strings.TrimPrefix(req.r.URL.Path, "/"), "/")
 	shown := view{
