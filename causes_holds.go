@@ -68,7 +68,8 @@ func holdCause(job *Job, at *store.Situation, row *store.HoldRow) Cause {
 	c.Until, c.Do = h.ProbeAt, circuitAdvice(job, &c)
 	switch {
 	case job.Priority == PriorityHigh: // only each worker knows whether its circuit holds HIGH jobs
-		c.Text += " HIGH jobs such as this one still pass, unless one has failed too or the provider has rejected the login or asked for a pause."
+		c.Text += " This job has HIGH priority, so it bypasses the circuit unless a HIGH job has also failed, " +
+			"or the provider has rejected the credentials or requested a delay."
 	case job.LastError != "":
 		c.Until = utc(row.RetryAt)
 	}

@@ -28,7 +28,7 @@ func TestHoldCauses(t *testing.T) {
 	}{
 		"untried":  {Job{}, []store.HoldRow{rate, circuit}, CauseCircuitOpen, `SMS jobs of tenant "acme" because`, circuit.ProbeAt},
 		"retrying": {Job{LastError: "503"}, []store.HoldRow{circuit}, CauseCircuitOpen, "03:14:20", circuit.RetryAt},
-		"high":     {Job{Priority: PriorityHigh}, []store.HoldRow{circuit}, CauseCircuitOpen, "still pass, unless", circuit.ProbeAt},
+		"high":     {Job{Priority: PriorityHigh}, []store.HoldRow{circuit}, CauseCircuitOpen, "bypasses the circuit unless", circuit.ProbeAt},
 		"rate":     {Job{}, []store.HoldRow{rate}, CauseThrottled, "The rate is lowered for all SMS jobs", time.Time{}},
 		"provider": {Job{}, []store.HoldRow{outage}, CauseProviderLeftAlone, "The SMS provider is failing.", time.Time{}},
 	} {

@@ -48,7 +48,7 @@ type Event struct {
 //	Permanent     retrying cannot succeed; the event is parked immediately
 //	RetryAfter    the receiver requested a delay
 //	Unavailable   the broker is unavailable; the relay backs off
-//	Gone          the receiver wants no more events; its endpoint is disabled
+//	Gone          the receiver has permanently stopped accepting events; its endpoint is disabled
 //
 // Wrappers can be combined, as in RetryAfter(Rejected(err), d). An unclassified error or a panic means that the outcome
 // is unknown. An unacknowledged event always stays in the outbox, and retries use the same ID.

@@ -17,7 +17,7 @@ type Scope string
 // The scopes that an [Identity] can have.
 const (
 	ScopeSchedule Scope = "schedule" // schedule notifications
-	ScopeRead     Scope = "read"     // read jobs, attempts, failures, redrives, channels and workers
+	ScopeRead     Scope = "read"     // read jobs, attempts, failures, redrives, channels, holds and workers
 	ScopeOperate  Scope = "operate"  // cancel and redrive jobs, pause and resume channels, manage webhook endpoints
 )
 
@@ -32,8 +32,8 @@ type Identity struct {
 	// default tenant, which owns the jobs scheduled without a tenant. No value is a wildcard.
 	Tenant string
 
-	// AllTenants grants access to every tenant's jobs and to the routes for channels, workers and webhook endpoints,
-	// subject to Scopes. Tenant must be empty, and new jobs belong to the default tenant.
+	// AllTenants grants access to every tenant's jobs and to the routes for channels, holds, workers and webhook
+	// endpoints, subject to Scopes. Tenant must be empty, and new jobs belong to the default tenant.
 	AllTenants bool
 
 	// Scopes lists what the caller may do. A request without the route's scope receives 403.

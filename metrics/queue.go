@@ -58,7 +58,7 @@ func newQueueCollector(s *sampler.Sampler) *queueCollector {
 		snapshotAge: desc("db_oldest_snapshot_transactions",
 			"Age, in transactions, of the oldest snapshot that can prevent vacuum from removing dead rows."),
 		events: desc("outbox_events",
-			"Outbox events by state. Parked events are no longer retried; held events belong to a disabled endpoint.", "state"),
+			"Outbox events by state. Parked events are no longer retried; held counts events that are parked because their endpoint is disabled.", "state"),
 		oldestPending:     desc("outbox_oldest_pending_seconds", "Age of the oldest pending event."),
 		oldestDue:         desc("outbox_oldest_due_seconds", "How long the oldest due event has waited to be claimed."),
 		failing:           desc("outbox_failing_events", "Pending events that have failed at least the given number of times.", "at_least"),

@@ -35,8 +35,11 @@ Exit codes:
   1  failure: the port is in use, the database rejected the connection, a migration or health check failed, or graceful
      shutdown timed out (other workers recover the unfinished jobs)
   2  invalid settings or arguments; each problem is printed on its own line with the setting's name
-  3  API key not found
-
+`)
+	if p.Role == settings.RoleAPI {
+		_, _ = fmt.Fprintln(w, "  3  API key not found")
+	}
+	_, _ = fmt.Fprint(w, `
 If the database is unavailable or has not been migrated, the process keeps running, /readyz returns 503, and work resumes
 automatically. If the server rejects the credentials or the database does not exist, a worker exits, while the API keeps
 running and returns 503.

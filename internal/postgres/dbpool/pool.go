@@ -82,7 +82,7 @@ func tell(ctx context.Context, pool *pgxpool.Pool, name string, log *slog.Logger
 		log.Warn("schema.ahead", "found", version, "known", schema.Version)
 	}
 	if tables, err := schema.Unlogged(ctx, pool, name); err == nil && len(tables) > 0 {
-		log.Warn("schema.unlogged", "tables", tables, "risk", "a crash of the server empties them")
+		log.Warn("schema.unlogged", "tables", tables, "risk", "unlogged tables lose their data if the server crashes")
 	}
 }
 
