@@ -51,10 +51,10 @@ func TestSystemExplainReportsEachCause(t *testing.T) {
 		}, `PROCESSING: worker \S+ claimed the job at ` + when + ` and is processing it\. If this takes too long, check the worker's logs\.`},
 		{"next", func() job {
 			return c.schedule("next", on("NARROW"))
-		}, `PENDING: the job is due and first in its channel's queue\. The next worker with free capacity will claim it\. If it stays pending, .+ start another worker\.`},
+		}, `PENDING: the job is due and first among its tenant's jobs\. A worker with free capacity will claim it on the tenant's next turn\. If it stays pending, .+ start another worker\.`},
 		{"behind_others", func() job {
 			return c.schedule("behind", on("NARROW"))
-		}, `PENDING: the job is due and queued behind 1 other in its channel\. If this takes too long, add workers or increase their concurrency\.`},
+		}, `PENDING: the job is due and queued behind 1 other in its channel, counting .+ skipped\. If this takes too long, add workers or increase their concurrency\.`},
 		{"event_waiting", func() job {
 			receiver.fail(http.StatusServiceUnavailable)
 			defer until(t, "the event has failed", func() bool { return brief.logged("webhook.failed", "") == 1 })
@@ -87,7 +87,7 @@ func TestSystemExplainReportsEachCause(t *testing.T) {
 		{"provider_left_alone", func() job {
 			gateway.plan("away", slices.Repeat([]int{http.StatusUnauthorized}, 100)...)
 			return c.schedule("away", on("AWAY"))
-		}, `PENDING: the AWAY provider is failing\. Its circuit is open, so only probes are sent\..* Last error: ".*401.*"\. Check your provider credentials .+ status page\.`},
+		}, `PENDING: the AWAY provider is failing\. The circuit is open for .*AWAY jobs.* because of an account or configuration error\..* Last error: ".*401.*"\. Check your provider credentials .+ status page\.`},
 		{"sent", func() job {
 			return c.schedule("bob@example.com")
 		}, `SENT: the provider accepted the notification at ` + when + `\. This does not confirm that it reached the recipient\. Search the provider's logs for gw-\S+`},
