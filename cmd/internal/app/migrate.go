@@ -36,7 +36,7 @@ func (p Process) migrate(ctx context.Context, what string) int {
 		return exitSettings
 	}
 	if what == "sql" {
-		return p.migrateSQL(s) //nolint:contextcheck // it asks nobody
+		return p.migrateSQL(s) //nolint:contextcheck // it only renders embedded files
 	}
 	s.DatabasePoolMax = 1
 	pool, err := openPool(ctx, s, p.name())

@@ -154,7 +154,7 @@ func (p *schemaPool) close(ctx context.Context) (err error) {
 // createSchema runs the same statements as migrate.Up, without the locks that would serialize parallel tests.
 func createSchema(ctx context.Context, admin *pgxpool.Pool) (name string, err error) {
 	name = uniqueName("t")
-	sql, err := migrate.SQL(name)
+	sql, err := migrate.SQL(name) //nolint:contextcheck // it only renders embedded files
 	if err != nil {
 		return "", err
 	}
