@@ -87,7 +87,10 @@ const (
 func (p RetryPolicy) decide(j *engine.Job, r engine.Result, tried time.Duration, random float64) engine.Decision {
 	unknown := r.Class == engine.ClassAmbiguous || r.Class == engine.ClassTimeout || r.Class == engine.ClassPanic
 	refused := r.Class == engine.ClassPermanent || (r.Class == engine.ClassMisconfigured && j.Blamed+1 >= blamedAttempts)
+	ownError := r.Scope == breaker.ScopeMessage || r.Scope == store.ScopeRecipient
 	switch {
+	case r.Refunded && ownError && j.RefusedFor >= p.GiveUpAfter:
+		return stop(StatusDeadLettered, ReasonExhausted)
 	case r.Refunded:
 		tried = 0
 	case unknown && j.Park, refused && j.MayBeDelivered:
@@ -99,11 +102,11 @@ func (p RetryPolicy) decide(j *engine.Job, r engine.Result, tried time.Duration,
 	}
 	delay := p.Delay(int(j.AttemptCount), random)
 	switch {
+	case r.Refunded && ownError: // no circuit limits these calls
+		delay = max(delay, min(3*min(j.RefusedFor, p.MaxDelay), p.MaxDelay))
 	case r.CircuitOpen && !r.Unanswered:
 		// The circuit limits the calls, and the job should be due when it closes. The attempts must still last.
 		delay = min(delay, max(breaker.MaxHeldBackoff, p.GiveUpAfter/500))
-	case r.Refunded && (r.Scope == breaker.ScopeMessage || r.Scope == store.ScopeRecipient): // no circuit will limit these calls
-		delay = max(delay, min(j.RefusedFor/2, p.MaxDelay))
 	case r.Refunded: // the attempt count does not grow, so back off by time
 		delay = max(delay, min(j.RefusedFor/2, p.MaxDelay, breaker.MaxHeldBackoff))
 	}

@@ -32,6 +32,7 @@ type board struct {
 	jobs   map[*Job]struct{}
 	kick   chan struct{} // holds one signal: the claimer should look
 	busy   chan struct{} // holds one signal: something runs
+	paced  chan struct{} // holds one signal: a job waits for a rate
 	idle   chan struct{} // closed when the board drains and nothing runs any more
 
 	promised int           // room kept for handoffs and for the claim under way
@@ -53,6 +54,7 @@ func newBoard(cfg Config) *board {
 		jobs:           make(map[*Job]struct{}),
 		kick:           make(chan struct{}, 1),
 		busy:           make(chan struct{}, 1),
+		paced:          make(chan struct{}, 1),
 		idle:           make(chan struct{}),
 		settled:        make(chan struct{}),
 	}

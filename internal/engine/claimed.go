@@ -20,9 +20,9 @@ func (b *board) claimed(plans []lanePlan, jobs []*Job, turn store.Turn, now time
 		p := &plans[i]
 		own := ofChannel(jobs, p.Channel)
 		b.promise(p.lane, -p.Limit)
-		if p.probing {
+		if p.probing || p.newest {
 			for _, j := range own {
-				j.probe = true
+				j.probe, j.newest = p.probing, p.newest
 			}
 		} else {
 			filled = p.advance(own, turn.At, now) || filled
@@ -109,6 +109,7 @@ func (lv *level) advanceWhole(y yield, filled, full bool, turn time.Time) {
 	lv.flows.stale = lv.flows.stale || (filled && !lv.filled)
 	if lv.filled, lv.more = filled, lv.more || filled; !filled {
 		lv.flows.sweep(math.MaxInt)
+		lv.newest = nil
 		if lv.waiting == 0 {
 			lv.credit = 0
 		}
@@ -124,7 +125,7 @@ func (lv *level) advanceFlow(f *flow, y yield, filled bool) {
 		f.mark, f.skimmed = y.last, 0
 		lv.flows.served(f)
 	} else {
-		lv.flows.remove(f)
+		lv.flows.drain(f)
 	}
 	lv.filled, lv.more = lv.flows.len() > 0, true
 }

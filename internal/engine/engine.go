@@ -1,23 +1,22 @@
-// Package engine is the machinery of a worker: it claims jobs, admits them under the rate limits, has them delivered,
-// records what came of it, and keeps leases and tables in order. It knows no provider and no policy, which come in as
-// functions, and no SQL, which is the store's.
+// Package engine implements the worker: it claims jobs, applies rate limits, calls providers, records outcomes, renews
+// leases and runs maintenance. Providers and retry policies are injected as functions, and the SQL is in package store.
 //
-// # A job's way
+// # Life of a job
 //
-//	claimer ──▶ board (waiting) ──▶ starter ──▶ runner ──▶ recorder ──▶ gone from memory
-//	                 ▲                 │                      │
-//	                 └── keeper renews the leases of what waits, of what is not recorded yet, and of long deliveries
+//	claimer ──▶ board (waiting) ──▶ starter ──▶ runner ──▶ recorder
+//	                 ▲
+//	                 └── keeper renews the leases of waiting, long-running and unrecorded jobs
 //
-// The board holds every claimed job until it is recorded, and is the only state that goroutines share; its mutex is
-// held for memory work only. The starter is passed by unless a start needs the database: a rate limit to ask, a lease
-// to renew, a started_at to write.
+// The board holds every claimed job until it is recorded. It is the only state that goroutines share, and its mutex is
+// never held during I/O. A job bypasses the starter unless it needs the database to check a rate limit, renew its lease
+// or write started_at.
 //
-// # Who may do what when
+// # Leases
 //
-// A claim is worth its lease, measured from before the claim was sent on a clock that can't run slower than the
-// database's: what was claimed and is younger than that can have no other owner, so starting needs no round trip. What may be
-// older, or may have expired, is renewed first: no clock of this machine decides. Every statement that ends a claim is fenced
-// by its token all the same.
+// A lease is measured from before the claim was sent, on a clock that cannot run slower than the database's. Within
+// that time the job can have no other owner, so starting it needs no round trip. If the lease or the job may have
+// expired, the lease is renewed first, so that the database's clock decides. Every statement that ends a claim is also
+// fenced by its token.
 package engine
 
 import (
@@ -184,6 +183,7 @@ func (e *Engine) Run(ctx context.Context) (stuck []uuid.UUID, unrecorded int) {
 	run(&behind, back, e.lost.Loop)
 	run(&front, ctx, e.claimer.loop)
 	run(&front, ctx, e.starter.loop)
+	run(&front, ctx, e.paceLoop)
 	run(&tasks, ctx, e.maintain)
 
 	e.log.Info("worker.started", "channels", len(e.cfg.Lanes), "concurrency", e.cfg.Concurrency, "batchSize", e.cfg.BatchSize,

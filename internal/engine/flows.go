@@ -14,7 +14,7 @@ const (
 	surveyEvery = 500 * time.Millisecond
 	// Within these gaps, surveys take one part in surveyShare of the time.
 	minSurveyGap = 20 * time.Millisecond
-	maxSurveyGap = 10 * time.Second
+	maxSurveyGap = time.Second
 	surveyShare  = 10
 	// maxFlows bounds the memory of one level. Further flows are added as others drain.
 	maxFlows = 100_000
@@ -29,10 +29,14 @@ type flows struct {
 	round    list.List // of *tenantFlows, next to be served first
 	byTenant map[string]*tenantFlows
 	byName   map[store.Flow]*flow
+	// Turns are numbered. A tenant whose last turn came after reached has had its turn in the current round.
+	turns, reached int
+	drained        map[string]int // the last turns of tenants that have left
 
 	stale       bool        // new jobs may have become due since the last survey
 	cursor      *store.Flow // of an unfinished survey
 	surveys     int
+	took        time.Duration
 	surveyedAt  time.Time
 	surveyAfter time.Time
 }
@@ -40,6 +44,7 @@ type flows struct {
 type tenantFlows struct {
 	name    string
 	flows   []*flow
+	turn    int // when it last moved to the end
 	element *list.Element
 }
 
@@ -51,9 +56,9 @@ type flow struct {
 	seen   int // the survey that last found it
 	// skimmed is how many jobs of the last claim moved to subqueues, if most did. The next claim asks for twice as many
 	// extra, to reach the jobs behind them.
-	skimmed   int
-	restUntil time.Time
-	peeked    time.Time // Newest, when its end was last searched in vain
+	skimmed          int
+	restUntil        time.Time
+	searched, probed time.Time // Newest at the last search of its end, and at the last probe
 }
 
 func (fs *flows) len() int { return len(fs.byName) }
@@ -64,7 +69,7 @@ func (fs *flows) tenants(yield func(*tenantFlows) bool) {
 	}
 }
 
-// add returns the named flow. A new tenant joins the end of the round.
+// add returns the named flow. A new tenant is next, unless it has already had its turn in this round.
 func (fs *flows) add(name store.Flow) *flow {
 	f := fs.byName[name]
 	if f == nil {
@@ -74,7 +79,10 @@ func (fs *flows) add(name store.Flow) *flow {
 		t := fs.byTenant[name.Tenant]
 		if t == nil {
 			t = &tenantFlows{name: name.Tenant}
-			t.element, fs.byTenant[t.name] = fs.round.PushBack(t), t
+			t.element, fs.byTenant[t.name] = fs.round.PushFront(t), t
+			if fs.drained[t.name] > fs.reached {
+				fs.toEnd(t)
+			}
 		}
 		f = &flow{DueFlow: store.DueFlow{Flow: name}, traits: breaker.TraitsOfFlow(name), tenant: t}
 		fs.byName[name], t.flows = f, append(t.flows, f)
@@ -95,7 +103,22 @@ func (fs *flows) remove(f *flow) {
 // served moves a flow and its tenant to the end of their rounds.
 func (fs *flows) served(f *flow) {
 	moveToEnd(f.tenant.flows, f)
-	fs.round.MoveToBack(f.tenant.element)
+	fs.toEnd(f.tenant)
+}
+
+func (fs *flows) toEnd(t *tenantFlows) {
+	fs.turns++
+	fs.reached, t.turn = max(fs.reached, t.turn), fs.turns
+	fs.round.MoveToBack(t.element)
+}
+
+// drain removes a flow that has run out.
+func (fs *flows) drain(f *flow) {
+	fs.toEnd(f.tenant)
+	if fs.remove(f); fs.drained == nil || len(fs.drained) >= maxFlows {
+		fs.drained = make(map[string]int)
+	}
+	fs.drained[f.Tenant] = f.tenant.turn
 }
 
 // sweep removes the flows that were last seen before the given survey.
@@ -161,7 +184,9 @@ func (b *board) surveyed(s survey, found store.Survey, sent, now time.Time) {
 	if fs.len() == 0 && fs.cursor == nil {
 		lv.filled, lv.credit = false, 0
 	}
-	fs.surveyedAt, fs.surveyAfter = now, now.Add(min(max(minSurveyGap, (surveyShare-1)*now.Sub(sent)), maxSurveyGap))
+	took := min(fs.took, now.Sub(sent)) // one slow survey must not delay the next
+	fs.took, fs.surveyedAt = now.Sub(sent), now
+	fs.surveyAfter = now.Add(max(min((surveyShare-1)*took, maxSurveyGap), minSurveyGap, took))
 }
 
 // noteRestricted starts to track the flows of jobs that were released or belong in a subqueue, and notes those whose front
@@ -206,8 +231,12 @@ func (l *lane) noteRestricted(jobs []*Job, now time.Time) {
 // rewind makes the next claim find a job that was released to its old place.
 func (l *lane) rewind(j *Job) {
 	lv, mark := &l.levels[j.Priority], j.mark().Before()
-	if f := lv.flows.add(j.flow()); f.mark.After(mark) {
+	f := lv.flows.add(j.flow())
+	if f.mark.After(mark) {
 		f.mark = mark
+	}
+	if j.newest && !f.searched.Before(mark.At) {
+		f.searched = mark.At.Add(-1)
 	}
 	if lv.more = true; lv.mark.After(mark) {
 		lv.mark = mark

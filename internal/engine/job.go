@@ -31,6 +31,7 @@ type Job struct {
 	slotAt     time.Time
 	slow       bool      // its call is slow, or expected to be
 	probe      bool      // it may pass open circuits
+	newest     bool      // it was claimed from the end of its flow
 	moveTo     string    // its new subqueue, if it is released
 	marked     bool      // started_at is written
 	admittedAt time.Time // its slot; zero: not admitted, or it keeps the slot of an earlier attempt

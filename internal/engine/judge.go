@@ -59,12 +59,12 @@ func (e *Engine) decide(j *Job, r Result) {
 	now := time.Now()
 	v := e.board.judge(j, &r, now)
 	r.CircuitOpen, r.SinceClaim = v.Held, now.Sub(j.claimedAt)
-	r.Refunded = (r.Class == ClassMisconfigured && !v.Blamed) || (r.Class == ClassUnavailable && v.Held)
+	r.Refunded = (r.Class == ClassMisconfigured && !v.Blamed) || (r.Class == ClassUnavailable && v.Outage)
 	o := outcome{job: j, kind: sent, result: r, ended: now}
 	if r.Class != ClassSent {
 		o.decision = e.cfg.Decide(j, r, j.Tried(now), e.cfg.Random())
 		switch {
-		case r.Refunded:
+		case r.Refunded && o.decision.Retry:
 			o.kind, o.why = released, "provider "+string(r.Class)
 		case o.decision.Retry:
 			o.kind = retried
@@ -72,9 +72,9 @@ func (e *Engine) decide(j *Job, r Result) {
 			o.kind = finished
 		}
 	}
-	if o.decision.Resumable && !j.Resumed {
+	if o.decision.Resumable {
 		e.board.mu.Lock()
-		o.resumeOn = j.lane.breaker.ResumeOn(j.traits, j.startedAt.Add(-j.TriedFor), o.decision.LastCall)
+		o.resumeOn = j.lane.breaker.ResumeOn(j.traits, j.startedAt.Add(-j.TriedFor), j.Resumed, o.decision.LastCall)
 		e.board.mu.Unlock()
 	}
 	e.report(j.lane, v.events)

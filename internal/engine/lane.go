@@ -62,6 +62,9 @@ type level struct {
 	mark     store.Mark
 	markedAt time.Time // by the database's clock
 	flows    flows
+
+	newest     []store.Range // see newest.go
+	tookNewest bool
 }
 
 // group is the waiting jobs of one flow.
@@ -138,7 +141,7 @@ func (l *lane) detach(j *Job) {
 // push puts j behind the waiting jobs of its flow.
 func (l *lane) push(j *Job) {
 	lv, flow := &l.levels[j.Priority], j.flow()
-	if j.probe {
+	if j.probe || j.newest {
 		flow.Subqueue = probeSubqueue
 	}
 	g := lv.byFlow[flow]
@@ -198,6 +201,9 @@ func (l *lane) gate(j *Job, now time.Time) breaker.Gate {
 	gate := l.breaker.Gate(j.traits, j.Priority == high, now)
 	if j.probe {
 		return breaker.Gate{Slow: gate.Slow}
+	}
+	if j.newest {
+		gate.Restricted, gate.Wait = false, gate.Wait && !gate.Futile
 	}
 	return gate
 }

@@ -1,6 +1,9 @@
 package engine
 
-import "time"
+import (
+	"context"
+	"time"
+)
 
 // pacer spaces the starts of one channel at its configured rate.
 type pacer struct {
@@ -112,4 +115,44 @@ func (p *pacer) refund() {
 	if p.limited() {
 		p.next = p.next.Add(-p.gap())
 	}
+}
+
+// paceLoop starts jobs when their rates allow it. The claimer does too, but is late while it waits for the database.
+func (e *Engine) paceLoop(ctx context.Context) {
+	var due <-chan time.Time
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-e.board.paced:
+		case <-due:
+		}
+		now := time.Now()
+		e.startRunners()
+		if at := e.board.nextStart(now); !at.IsZero() {
+			due = time.After(time.Until(at))
+		}
+	}
+}
+
+// nextStart returns when a rate next allows a waiting job to start, or zero.
+func (b *board) nextStart(now time.Time) (at time.Time) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, l := range b.lanes {
+		if l.waiting > 0 {
+			at = soonest(now, at, l.pace.nextStart(), l.breaker.NextStart(now))
+		}
+	}
+	return at
+}
+
+// soonest returns the first of the times after now, or zero.
+func soonest(now time.Time, times ...time.Time) (at time.Time) {
+	for _, t := range times {
+		if t.After(now) && (at.IsZero() || t.Before(at)) {
+			at = t
+		}
+	}
+	return at
 }

@@ -23,6 +23,7 @@ type lanePlan struct {
 	lane    *lane
 	full    bool // ignore the marks, to find jobs that committed late
 	probing bool
+	newest  bool // see newest.go
 }
 
 // plan decides what to claim and reserves room for it. Every plan must be passed to claimed or claimFailed.
@@ -80,6 +81,9 @@ func (b *board) planLevels(p *lanePlan, priorities []int, limit int, allow func(
 			a.room, a.slow = 1, 0
 		}
 		a.room = min(max(a.room, 0), limit)
+		if a.room > 0 && !worthwhile && p.addNewest(lv) {
+			return
+		}
 		if l.byFlow(priority) {
 			if p.addFlows(a, limit, forUrgentSlot) {
 				worthwhile = true

@@ -176,23 +176,17 @@ func (b *board) tick(now time.Time) (surplus []*Job) {
 
 // nextWake returns when a rate next allows a start or a survey is due, and whether the board needs ticks.
 func (b *board) nextWake(now time.Time) (at time.Time, ticking bool) {
+	if at = b.nextStart(now); !at.IsZero() {
+		signal(b.paced)
+	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	consider := func(t time.Time) {
-		if t.After(now) && (at.IsZero() || t.Before(at)) {
-			at = t
-		}
-	}
 	b.ticking = len(b.jobs) > 0
 	for _, l := range b.lanes {
 		b.ticking = b.ticking || l.mayHaveDue() || l.breaker.Restricted() || l.breaker.Shared() || l.sync.pending(now)
-		if l.waiting > 0 {
-			consider(l.pace.nextStart())
-			consider(l.breaker.NextStart(now))
-		}
 		for p := low; p <= high; p++ {
 			if l.needsSurvey(p, now) {
-				consider(l.levels[p].flows.surveyAfter)
+				at = soonest(now, at, l.levels[p].flows.surveyAfter)
 			}
 		}
 	}

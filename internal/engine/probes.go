@@ -1,8 +1,6 @@
 package engine
 
 import (
-	"bytes"
-	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -16,6 +14,9 @@ const (
 	probeBestFlows   = 6
 	probeRandomFlows = 2
 	probeCandidates  = 50
+	// Next to a healthy backlog, a probe needs so many other starts, or so much time, since the last.
+	startsPerProbe = 8
+	maxProbeGap    = 8 * time.Second
 )
 
 // heldFlows lists the flows with due jobs by the circuit that holds them, highest priority first.
@@ -46,9 +47,12 @@ func (l *lane) heldFlows() map[store.Scope][]store.Candidate {
 	return held
 }
 
-// demand reports for each circuit whether l can probe it. Probes that hang may take less than half of the slots.
+// demand reports for each circuit whether l can probe it. Unless a HIGH job is new, probes may take less than half of the
+// slots, and a small part of the starts that healthy jobs are waiting for.
 func (b *board) demand(l *lane, held map[store.Scope][]store.Candidate, now time.Time) map[store.Scope]breaker.Demand {
 	demand := make(map[store.Scope]breaker.Demand, len(held))
+	able := len(l.sync.probes) == 0 && !l.stuck() && !b.stalled && (l.RateShared || l.pace.within(horizon, now) > 0)
+	affordable := l.backlog == 0 || l.sync.startsSinceProbe >= startsPerProbe || now.Sub(l.sync.probedAt) >= maxProbeGap
 	for scope, flows := range held {
 		priority, probes := int(flows[0].Priority), 0
 		for _, j := range l.slots {
@@ -56,17 +60,23 @@ func (b *board) demand(l *lane, held map[store.Scope][]store.Candidate, now time
 				probes++
 			}
 		}
-		free := b.prospects(l, priority, now)
-		hasSlot := free+l.turnover(0, now) > 0 && (l.slow == 0 || l.slowRoom(priority, free, now) > 0 ||
-			!l.breaker.Gate(breaker.TraitsOfFlow(flows[0].Flow), priority == high, now).Slow)
-		hasSlot = hasSlot || (priority == high && b.freeFor(l, high, now).urgent > 0)
-		demand[scope] = breaker.Demand{
-			Urgent: priority == high,
-			CanProbe: hasSlot && probes < max(2, (l.share.runMost-1)/2) && len(l.sync.probes) == 0 && !l.stuck() && !b.stalled &&
-				(l.RateShared || l.pace.within(horizon, now) > 0),
-		}
+		urgent := slices.ContainsFunc(flows, func(f store.Candidate) bool {
+			return f.Priority == high && f.At.After(l.levels[high].flows.byName[f.Flow].probed)
+		})
+		wanted := urgent || (affordable && probes < max(2, (l.share.runMost-1)/2))
+		demand[scope] = breaker.Demand{Urgent: urgent, CanProbe: able && wanted && b.hasSlotFor(l, flows[0], now)}
 	}
 	return demand
+}
+
+func (b *board) hasSlotFor(l *lane, flow store.Candidate, now time.Time) bool {
+	priority := int(flow.Priority)
+	if priority == high && b.freeFor(l, high, now).urgent > 0 {
+		return true
+	}
+	free := b.prospects(l, priority, now)
+	slow := l.slow > 0 && l.breaker.Gate(breaker.TraitsOfFlow(flow.Flow), priority == high, now).Slow
+	return free+l.turnover(0, now) > 0 && (!slow || l.slowRoom(priority, free, now) > 0)
 }
 
 // chooseProbe picks the job with which the next claim probes a circuit.
@@ -74,6 +84,9 @@ func (c *claimer) chooseProbe(ctx context.Context, l *lane, g store.ProbeGrant, 
 	b := c.e.board
 	b.mu.Lock()
 	l.breaker.Probed(g.Scope, time.Now())
+	for _, held := range flows {
+		l.levels[held.Priority].flows.add(held.Flow).probed = held.At
+	}
 	flows = l.breaker.Rank(g, flows, time.Now())
 	b.mu.Unlock()
 	ranges := make([]store.Range, min(len(flows), probeBestFlows+probeRandomFlows))
@@ -89,65 +102,7 @@ func (c *claimer) chooseProbe(ctx context.Context, l *lane, g store.ProbeGrant, 
 	defer b.mu.Unlock()
 	if best := l.breaker.Rank(g, candidates, time.Now()); err == nil && len(best) > 0 {
 		l.sync.probes = append(l.sync.probes, best[0].Range())
+		l.sync.startsSinceProbe, l.sync.probedAt = 0, time.Now()
 	}
 	return err
-}
-
-// peek claims the newest untried job of a flow whose front is blocked by jobs that are being skimmed, or by a rate that
-// does not help. That job is often the one that a person is waiting for.
-func (c *claimer) peek(ctx context.Context, l *lane) error {
-	b := c.e.board
-	f, priority := b.flowToPeek(l, time.Now())
-	if f == nil {
-		return nil
-	}
-	candidates, err := c.queue.Candidates(ctx, c.e.cfg.Pool, l.Channel, []store.Range{{Priority: int16(priority), Flow: &f.Flow, Limit: probeCandidates}})
-	if err != nil {
-		return err
-	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	slices.SortFunc(candidates, func(x, y store.Candidate) int { return cmp.Or(y.At.Compare(x.At), bytes.Compare(y.ID[:], x.ID[:])) })
-	now, searched := time.Now(), f.peeked
-	f.peeked = f.Newest
-	for _, job := range candidates {
-		gate := l.breaker.Gate(breaker.TraitsOf(job.Tenant, job.Recipient), priority == high, now)
-		switch {
-		case job.Tried, gate.Open, !job.At.After(searched):
-			continue
-		case !gate.Restricted:
-			f.peeked = searched // there may be more
-		case gate.Futile && !now.Before(l.sync.peekAt):
-			l.sync.peekAt = now.Add(peekEvery)
-		default:
-			continue
-		}
-		l.sync.probes = append(l.sync.probes, job.Range())
-		break
-	}
-	return nil
-}
-
-// peekEvery is how often a job may bypass a futile rate.
-const peekEvery = 2 * time.Second
-
-func (b *board) flowToPeek(l *lane, now time.Time) (newest *flow, priority int) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	for p := high; p >= low && newest == nil && l.breaker.Restricted() && len(l.sync.probes) == 0; p-- {
-		if l.levels[p].flows.len() == 0 || b.allowance(l, p, now).want == 0 && (p < high || b.freeFor(l, p, now).urgent == 0) {
-			continue
-		}
-		for t := range l.levels[p].flows.tenants {
-			for _, f := range t.flows {
-				if !f.Newest.After(f.peeked) || (newest != nil && !f.Newest.After(newest.Newest)) {
-					continue
-				}
-				if f.skimmed > 0 || (!now.Before(l.sync.peekAt) && l.breaker.Gate(f.traits, p == high, now).Futile) {
-					newest, priority = f, p
-				}
-			}
-		}
-	}
-	return newest, priority
 }

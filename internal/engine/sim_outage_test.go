@@ -23,10 +23,15 @@ func anyJob(*simJob) bool { return true }
 
 // simulate runs a test on a fleet whose calls take 100 ms, unless they time out.
 func simulate(t *testing.T, workers int, respond func(s *simFleet, j *simJob) Result, test func(t *testing.T, s *simFleet)) {
+	simulateAt(t, 0, workers, respond, test)
+}
+
+// simulateAt is simulate with a configured rate.
+func simulateAt(t *testing.T, rate float64, workers int, respond func(s *simFleet, j *simJob) Result, test func(t *testing.T, s *simFleet)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var s *simFleet
-		s = newSimFleet(t, 1, simConfig{workers: workers, concurrency: 10, channels: []string{"EMAIL"}}, func(_ int, j *simJob) (Result, time.Duration) {
+		s = newSimFleet(t, 1, simConfig{workers: workers, rate: rate, concurrency: 10, channels: []string{"EMAIL"}}, func(_ int, j *simJob) (Result, time.Duration) {
 			r := respond(s, j)
 			if r.Unanswered {
 				return r, simTimeout

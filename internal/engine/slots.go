@@ -210,6 +210,7 @@ func (b *board) takeSlot(j *Job, now time.Time) {
 	if b.active++; b.active == 1 {
 		signal(b.busy)
 	}
+	l.sync.startsSinceProbe++
 	l.pace.take(now)
 	l.breaker.Acquire(j.traits, now)
 	moveToEnd(b.lanes, l)

@@ -17,17 +17,19 @@ const (
 
 // laneSync is what a lane has to exchange with the other workers.
 type laneSync struct {
-	hadJobs    bool // since signalsAt
-	signalsAt  time.Time
-	held       bool // some worker has an open circuit
-	resumable  bool
-	successes  int       // already offered to ResumeJobs
-	healthyAt  time.Time // of the last success outside any restriction
-	sawUrgent  bool
-	reportedAt time.Time // HIGH jobs
-	retryAt    time.Time // after an error
-	peekAt     time.Time
-	probes     []store.Range
+	hadJobs          bool // since signalsAt
+	signalsAt        time.Time
+	held             bool // some worker has an open circuit
+	resumable        bool
+	successes        int       // already offered to ResumeJobs
+	healthyAt        time.Time // of the last success outside any restriction
+	sawUrgent        bool
+	reportedAt       time.Time // HIGH jobs
+	retryAt          time.Time // after an error
+	probedAt         time.Time
+	startsSinceProbe int
+	bypassAt         time.Time
+	probes           []store.Range
 }
 
 func (s *laneSync) pending(now time.Time) bool {
@@ -60,7 +62,7 @@ func (c *claimer) sync(ctx context.Context, l *lane) {
 	}
 	ctx, cancel := c.e.call(ctx)
 	defer cancel()
-	for _, step := range []func(context.Context, *lane) error{c.syncHolds, c.peek, c.resumeJobs, c.reportUrgent} {
+	for _, step := range []func(context.Context, *lane) error{c.syncHolds, c.findNewest, c.resumeJobs, c.reportUrgent} {
 		if err := step(ctx, l); err != nil {
 			l.sync.retryAt = time.Now().Add(time.Second)
 			c.e.log.Warn("provider.doubt_failed", "channel", l.Channel, "error", store.Describe(err))

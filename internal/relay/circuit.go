@@ -10,9 +10,10 @@ import (
 )
 
 const (
-	// A circuit opens when openAfter different events have failed since the last success, over at least minOutage or with
-	// a Retry-After. Fewer events are limited well enough by their own backoff.
+	// A circuit opens after openAfter consecutive failures of at least minEvents events, over at least minOutage or with a
+	// Retry-After. Fewer events are limited well enough by their own backoff.
 	openAfter = 10
+	minEvents = 3
 	minOutage = time.Second
 	// probeInterval separates probes by untried events.
 	probeInterval = time.Second
@@ -25,9 +26,10 @@ const (
 
 // circuit is one relay's circuit breaker for one endpoint. The zero value is closed.
 type circuit struct {
-	healthy bool        // the last send succeeded
-	failed  []uuid.UUID // up to openAfter events that have failed since the last success
-	since   time.Time   // of the first of these failures
+	healthy  bool        // the last send succeeded
+	failed   []uuid.UUID // up to minEvents events that have failed since the last success
+	failures int
+	since    time.Time // of the first of these failures
 
 	open    bool
 	probes  int
@@ -81,12 +83,12 @@ func (c *circuit) fail(e *Event, retryAfter time.Duration, now time.Time, random
 		return // part of an outage that is over
 	}
 	if len(c.failed) == 0 {
-		c.healthy, c.since = false, now
+		c.healthy, c.since, c.failures = false, now, 0
 	}
-	if len(c.failed) < openAfter && !slices.Contains(c.failed, e.ID) {
+	if c.failures++; len(c.failed) < minEvents && !slices.Contains(c.failed, e.ID) {
 		c.failed = append(c.failed, e.ID)
 	}
-	if !c.open && len(c.failed) == openAfter && (retryAfter > 0 || now.Sub(c.since) >= minOutage) {
+	if !c.open && c.failures >= openAfter && len(c.failed) == minEvents && (retryAfter > 0 || now.Sub(c.since) >= minOutage) {
 		c.open, c.probeAt, c.retryAt = true, now, now.Add(breaker.Usual.After(0, random()))
 	}
 	if c.open && retryAfter > 0 {

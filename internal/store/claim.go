@@ -144,7 +144,7 @@ returning q.id, n.tenant, n.channel, n.recipient, n.recipient_key, n.payload, n.
                         limit 1) unclear) else 0 end,
                    case when q.attempt_count > 5 then (select count(*) from @notification_attempts a
                         where a.id = q.id and a.redrive_count = q.redrive_count and a.class = 'permanent') else 0 end,
-                   coalesce(q.unanswered, 0), coalesce(q.resume_on = '', false)::integer,
+                   coalesce(q.unanswered, 0), coalesce({resumed}, false)::integer,
                    case when isfinite(q.refused_at) then (extract(epoch from q.locked_at - q.refused_at) * 1000000)::bigint else 0 end]::bigint[] end`
 
 const (

@@ -61,14 +61,14 @@ func TestReleasedJobKeepsItsPlaceAndMovesToItsSubqueue(t *testing.T) {
 	require.EqualValues(t, 1, again[0].AttemptCount)
 }
 
-func TestOnlyALaterSuccessInItsScopeResumesAJobAndOnlyOnce(t *testing.T) {
+func TestOnlyALaterSuccessInItsScopeResumesAJob(t *testing.T) {
 	t.Parallel()
 	b := newOutboxBundle(t)
 	b.enqueue(1, `''`, `now()`)
-	timeOut := func() Claimed {
+	timeOut := func(resumeOn string) Claimed {
 		jobs, token := b.claimRanges(1, Range{Priority: 2, Limit: 1})
 		_, err := b.store.Record(t.Context(), b.Pool, &Batch{Retried: []Retried{
-			{ID: jobs[0].ID, Token: token, Class: "timeout", Delay: time.Hour, Unanswered: true, ResumeOn: "x"},
+			{ID: jobs[0].ID, Token: token, Class: "timeout", Delay: time.Hour, Unanswered: true, ResumeOn: resumeOn},
 		}})
 		require.NoError(t, err)
 		return jobs[0]
@@ -78,11 +78,11 @@ func TestOnlyALaterSuccessInItsScopeResumesAJobAndOnlyOnce(t *testing.T) {
 		require.NoError(t, err)
 		return n
 	}
-	timeOut()
+	timeOut("x")
 	require.Zero(t, resume(Success{Scope: "y"}))
 	require.Zero(t, resume(Success{Scope: "x", StartedAgo: time.Hour}))
 	require.Equal(t, 1, resume(Success{Scope: "x"}))
-	again := timeOut()
+	again := timeOut(Settled + "x")
 	require.True(t, again.Resumed)
 	require.Equal(t, 1, again.Unanswered)
 	require.Zero(t, resume(Success{Scope: "x"}))

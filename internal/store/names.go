@@ -56,6 +56,7 @@ func newExpander(name string, guards Guards) *strings.Replacer {
 		"{cancellable}", literals(guards.Cancel),
 		"{redrivable}", literals(guards.Redrive),
 		"{lease_expired}", leaseExpired,
+		"{resumed}", `left(q.resume_on, 1) in ('', '` + Settled + `')`,
 		"{operation_id}", operationID,
 	}
 	for _, n := range named {

@@ -138,7 +138,7 @@ with back as (
        set status = {pending}, next_attempt_at = r.due, last_error = r.error,
            tried_since = coalesce(q.tried_since, q.locked_at), refused_at = case when r.refused then coalesce(q.refused_at, r.now) end,
            unanswered = case when r.unanswered then coalesce(q.unanswered, 0) + 1 else q.unanswered end,
-           resume_on = case when q.resume_on = '' then '' else r.resume_on end,
+           resume_on = coalesce(r.resume_on, case when {resumed} then '' end),
            claim_token = null, locked_by = null, locked_at = null, leased_until = null, started_at = null,
            updated_at = statement_timestamp()
       from (select r.*, statement_timestamp() as now, statement_timestamp() + r.delay * interval '1 microsecond' as due

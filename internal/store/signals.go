@@ -66,9 +66,12 @@ type Success struct {
 	StartedAgo time.Duration
 }
 
-// AnySuccess is the ResumeOn of a job that any success on its channel resumes. That is weak evidence, so it does not use
-// up the job's one resumption.
+// AnySuccess is the ResumeOn of a job that any success on its channel resumes. That is weak evidence, so it does not count
+// for Claimed.Resumed.
 const AnySuccess = "*"
+
+// Settled prefixes the ResumeOn of a job that was resumed before. It needs a scope whose timeouts have stopped.
+const Settled = "!"
 
 // ResumeBatch is the most jobs that one call of ResumeJobs changes.
 const ResumeBatch = 1000

@@ -52,6 +52,9 @@ type Breaker struct {
 	sweptAt    time.Time
 	events     []Event
 
+	troubles   int // failures since the last success
+	troubledAt time.Time
+
 	successes successes
 	latency   latency
 	fleet     fleet
@@ -60,11 +63,13 @@ type Breaker struct {
 // state is what is known about one scope.
 type state struct {
 	store.Scope
-	circuit  circuit
-	throttle throttle
-	slowness slowness
-	listed   bool      // in Breaker.restricted
-	touched  time.Time // by a bad call
+	circuit    circuit
+	throttle   throttle
+	slowness   slowness
+	timeouts   timeouts
+	troubledAt time.Time // see Troubled
+	listed     bool      // in Breaker.restricted
+	touched    time.Time // by a bad call
 }
 
 // Call is a provider call.

@@ -38,6 +38,7 @@ func (f *Failure) account() bool { return f.Cause == Misconfigured || f.Cause ==
 // Verdict is what a failure means for its job.
 type Verdict struct {
 	Held   bool // the job is in an open circuit
+	Outage bool // and it covers the tenant, or nothing has succeeded since it opened
 	Blamed bool // an account error is the job's own fault
 }
 
@@ -87,9 +88,10 @@ func (c *circuit) holds(urgent bool) bool {
 // Succeeded records a successful call.
 func (b *Breaker) Succeeded(c *Call) {
 	b.successes.add(c)
+	b.troubles = 0
 	b.fleet.succeeded(c)
 	for s := range b.known(c.Traits) {
-		s.throttle.succeeded(c.Ended)
+		s.throttle.succeeded(c)
 		k := &s.circuit
 		stale := c.Started.Before(k.failures.since.Add(-minFailing)) || c.Ended.Before(k.waitEnd)
 		if k.open && !c.Started.After(k.openedAt) && stale {
@@ -120,6 +122,7 @@ func (b *Breaker) Failed(c *Call, f Failure) (v Verdict) {
 	if f.Cause == Misconfigured {
 		v.Blamed = b.successes.blame(c, &f) && (held == nil || held.Kind < store.ScopeTenant)
 	}
+	b.noteTrouble(c)
 	suspects := b.suspects(c, f.Scope)
 	if f.Cause == Throttled {
 		b.throttled(suspects, c, &f)
@@ -127,6 +130,9 @@ func (b *Breaker) Failed(c *Call, f Failure) (v Verdict) {
 	var widest *state
 	for _, s := range suspects {
 		k := &s.circuit
+		if f.Cause == Unanswered {
+			s.timeouts.add(c)
+		}
 		switch {
 		case held != nil && s.Kind > held.Kind && f.Scope == 0: // already explained
 		case c.Started.Before(k.succeeded) && c.Ended.Sub(c.Started) > minFailing: // it hung from before the recovery
@@ -141,11 +147,12 @@ func (b *Breaker) Failed(c *Call, f Failure) (v Verdict) {
 			}
 		}
 	}
-	v.Held = held != nil
 	if widest != nil && b.restrict(widest) {
 		b.open(widest, c, &f)
-		v.Held = true
+		held = widest
 	}
+	v.Held = held != nil
+	v.Outage = v.Held && (held.Kind >= store.ScopeTenant || !b.successes.latest.After(held.circuit.failures.since))
 	return v
 }
 
@@ -183,7 +190,7 @@ func (b *Breaker) shouldOpen(s *state, c *Call, f *Failure) bool {
 	case f.Wait > 0 && f.Scope == 0:
 		calls *= 10 // RetryAfter is usually about one job
 	}
-	return e.calls >= calls && lasted >= minFailing && (len(e.jobs) >= spread || f.account())
+	return e.calls >= calls && lasted >= minFailing && (len(e.jobs) >= spread || (f.account() && s.Kind > store.ScopeRecipient))
 }
 
 // statedWait reports whether the provider asked a whole scope to pause. A second or less only lowers the rate.
@@ -195,7 +202,7 @@ func (b *Breaker) open(s *state, c *Call, f *Failure) {
 	k := &s.circuit
 	k.open, k.openedAt, k.waitEnd, k.ramp = true, c.Ended, time.Time{}, ramp{}
 	k.wide = s.Kind == store.ScopeProvider || (f.Scope == 0 || f.Scope == store.ScopeProvider) && !b.successes.latest.After(k.failures.since)
-	k.sharing = sharing{aloneUntil: k.aloneUntil, probeAt: c.Ended.Add(b.probeEvery())}
+	k.sharing = sharing{aloneUntil: k.aloneUntil, probedAt: c.Ended, probeAt: c.Ended.Add(b.probeEvery())}
 	b.extend(s, c, f)
 	b.emit(Opened, s, b.cooldown(k))
 }

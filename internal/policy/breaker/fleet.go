@@ -76,7 +76,7 @@ func (b *Breaker) Shared() bool { return len(b.fleet.open)+len(b.fleet.closing) 
 
 // Demand is what waits in an open circuit.
 type Demand struct {
-	Urgent   bool // a HIGH job is due
+	Urgent   bool // a HIGH job has become due since the last probe
 	CanProbe bool // the worker has room for a probe
 }
 
@@ -120,11 +120,14 @@ func (b *Breaker) Changes(demand map[store.Scope]Demand, now time.Time) (c store
 	return c, needed || b.Shared() || len(c.Opened) > 0
 }
 
-// askToProbe picks a few of the circuits, so that hundreds of dead domains cannot fill the slots with probes. Tenants
-// come before destinations, because their circuits may hold healthy jobs.
+// askToProbe picks a few of the circuits, so that hundreds of dead domains cannot fill the slots with probes. New HIGH
+// jobs come first, then tenants, whose circuits are the most likely to hold healthy jobs.
 func (b *Breaker) askToProbe(due []*state, demand map[store.Scope]Demand) (holds []store.Hold) {
 	order := func(s *state) time.Time {
-		if s.Kind >= store.ScopeTenant || demand[s.Scope].Urgent {
+		if demand[s.Scope].Urgent {
+			return s.circuit.probedAt.Add(-time.Hour)
+		}
+		if s.Kind >= store.ScopeTenant {
 			return s.circuit.probedAt.Add(-b.cfg.Cooldown.Max)
 		}
 		return s.circuit.probedAt
@@ -193,6 +196,6 @@ func (b *Breaker) lapse(s *state, now time.Time) {
 	if now.Before(k.idleAt) {
 		k.aloneUntil = now.Add(aloneFor)
 	}
-	k.open, k.ramp = false, ramp{since: now}
+	k.open, k.ramp, s.throttle.next = false, ramp{since: now}, now
 	b.emit(Closed, s, 0)
 }

@@ -111,3 +111,23 @@ func (b *Breaker) Probed(scope store.Scope, now time.Time) {
 		s.circuit.probedAt = now
 	}
 }
+
+// troubledFor outlasts the successes of a few healthy jobs.
+const troubledFor = 30 * time.Second
+
+// noteTrouble records a failed call, whatever its scope.
+func (b *Breaker) noteTrouble(c *Call) {
+	if b.troubles++; b.troubles >= spread && !b.cfg.Disabled {
+		b.troubledAt, b.suspects(c, store.ScopeTenant)[0].troubledAt = c.Ended, c.Ended
+	}
+}
+
+// AnyTroubled reports whether Troubled is true of any tenant.
+func (b *Breaker) AnyTroubled(now time.Time) bool { return now.Sub(b.troubledAt) < troubledFor }
+
+// Troubled reports whether a tenant recently had part in a run of failed calls. The front of its queue may then be
+// a broken campaign, even if no circuit is open.
+func (b *Breaker) Troubled(tenant string, now time.Time) bool {
+	s := b.scopes[store.Scope{Kind: store.ScopeTenant, Tenant: tenant}]
+	return s != nil && now.Sub(s.troubledAt) < troubledFor
+}

@@ -18,6 +18,7 @@ const (
 	slowSpread = 2
 	// confirmSlowAfter filters out pauses of the process, which make all running calls look slow.
 	confirmSlowAfter = 200 * time.Millisecond
+	maxSlowDebt      = 20 * time.Second
 	forgetSlowAfter  = time.Minute
 )
 
@@ -28,8 +29,11 @@ type latency struct {
 }
 
 type slowness struct {
-	calls       evidence
-	fast        time.Time // start of the latest call that was not slow
+	calls evidence
+	fast  time.Time // start of the latest call that was not slow
+	// debt is the excess time of a destination's slow calls, which fast ones pay off. It catches a destination that hangs
+	// on only some calls.
+	debt        time.Duration
 	suspectedAt time.Time
 	slow        bool
 }
@@ -58,6 +62,9 @@ func (b *Breaker) Timed(c *Call, succeeded bool) {
 			l.usual += (took - l.usual) / 16
 		}
 		for s := range b.known(c.Traits) {
+			if s.slowness.debt -= b.SlowAfter(); s.slowness.debt > 0 {
+				continue
+			}
 			if s.slowness.slow {
 				b.version++
 			}
@@ -70,7 +77,10 @@ func (b *Breaker) Timed(c *Call, succeeded bool) {
 	}
 	for _, s := range b.suspects(c, 0) {
 		k := &s.slowness
-		if c.Started.Before(k.fast) {
+		if s.Kind == store.ScopeRoute || s.Kind == store.ScopeDestination {
+			k.debt = min(k.debt+took-b.SlowAfter(), maxSlowDebt)
+		}
+		if k.debt == 0 && c.Started.Before(k.fast) {
 			continue
 		}
 		if k.slow && c.Urgent && !k.calls.urgent {

@@ -12,6 +12,7 @@ const (
 	throttledPlaces = 32
 	// refusalWindow is how long refusals count as evidence.
 	refusalWindow = 10 * time.Second
+	restartRate   = 2
 	// lateStart is how late a start may be without delaying the following ones, so that timers do not lower the rate.
 	lateStart = 20 * time.Millisecond
 	// urgentPatience is how long a HIGH job waits for a learned rate. Beyond that, one each second starts early.
@@ -28,6 +29,7 @@ type throttle struct {
 	next        time.Time
 	skippedAt   time.Time
 	job         uuid.UUID // the last one refused
+	acceptedAt  time.Time
 	refusedAt   time.Time
 	publishedAt time.Time
 }
@@ -74,11 +76,20 @@ func (t *throttle) refund() {
 	}
 }
 
-func (t *throttle) succeeded(now time.Time) {
-	if t.consecutive = 0; t.active() {
-		t.balance = max(t.balance-1, 0)
-		t.accepted(now)
+func (t *throttle) succeeded(c *Call) {
+	blackout := t.consecutive >= spread && c.Ended.Sub(t.acceptedAt) >= minThrottled
+	if t.consecutive, t.acceptedAt = 0, c.Ended; !t.active() {
+		return
 	}
+	if blackout { // while every call was refused, the rate sank for no reason
+		t.slowStart, t.next = true, c.Ended
+		t.set(max(t.learned, restartRate), c.Ended)
+	}
+	if c.Urgent && c.Started.Sub(t.skippedAt) < urgentPatience {
+		t.skippedAt = time.Time{} // the early start did no harm
+	}
+	t.balance = max(t.balance-1, 0)
+	t.accepted(c.Ended)
 }
 
 func (t *throttle) expire(now time.Time) {
@@ -115,6 +126,7 @@ func (b *Breaker) throttled(suspects []*state, c *Call, f *Failure) {
 		t.balance = min(t.balance+1, openAfter)
 	}
 	if t.active() {
+		t.consecutive++
 		t.refused(c.Ended)
 	} else if t.begin(b.successes.perSecond(charged.Scope, c.Ended), c.Ended) && !b.restrict(charged) {
 		t.learner = learner{}
