@@ -136,7 +136,8 @@ func TestSystemIsolationTenantWaitsOneRound(t *testing.T) {
 		n.Tenant = fmt.Sprintf("tenant-%05d", i%tenants)
 		i++
 	})
-	s.serve(acceptAfter(2 * time.Millisecond))
+	// With larger claims, a turn is several jobs, and the length of a round depends on the machine.
+	s.serve(acceptAfter(2*time.Millisecond), func(cfg *notifyq.WorkerConfig, _ *notifyq.ProviderConfig) { cfg.BatchSize = 100 })
 	s.awaitCalls(100, acceptedCall)
 	// A round is one call for each tenant. The margin covers the jobs that start before the next survey.
 	for _, tenant := range []string{"", "tenant-05000a"} {
