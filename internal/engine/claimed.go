@@ -121,11 +121,9 @@ func (lv *level) advanceWhole(y yield, filled, full bool, turn time.Time) {
 }
 
 func (lv *level) advanceFlow(f *flow, y yield, filled bool) {
-	if filled {
-		f.mark, f.skimmed = y.last, 0
-		lv.flows.served(f)
-	} else {
-		lv.flows.drain(f)
+	f.mark, f.skimmed = y.last, 0
+	if lv.flows.served(f); !filled {
+		lv.flows.remove(f)
 	}
 	lv.filled, lv.more = lv.flows.len() > 0, true
 }

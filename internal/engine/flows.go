@@ -97,6 +97,10 @@ func (fs *flows) remove(f *flow) {
 	if t.flows = slices.DeleteFunc(t.flows, func(o *flow) bool { return o == f }); len(t.flows) == 0 {
 		fs.round.Remove(t.element)
 		delete(fs.byTenant, t.name)
+		if fs.drained == nil || len(fs.drained) >= maxFlows {
+			fs.drained = make(map[string]int)
+		}
+		fs.drained[t.name] = t.turn
 	}
 }
 
@@ -110,15 +114,6 @@ func (fs *flows) toEnd(t *tenantFlows) {
 	fs.turns++
 	fs.reached, t.turn = max(fs.reached, t.turn), fs.turns
 	fs.round.MoveToBack(t.element)
-}
-
-// drain removes a flow that has run out.
-func (fs *flows) drain(f *flow) {
-	fs.toEnd(f.tenant)
-	if fs.remove(f); fs.drained == nil || len(fs.drained) >= maxFlows {
-		fs.drained = make(map[string]int)
-	}
-	fs.drained[f.Tenant] = f.tenant.turn
 }
 
 // sweep removes the flows that were last seen before the given survey.

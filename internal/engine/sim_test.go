@@ -53,7 +53,7 @@ func simulateDays(t *testing.T, first uint64, days int) {
 		{"seconds until a code starts", r.codes, 2, 10},
 		{"seconds by which the fault delays a healthy job", r.delays, 10, 10},
 		{"throughput lost next to refusals or throttling", r.refusedLoss, 0.2, 0.2},
-		{"throughput lost next to slow or hanging calls", r.slowLoss, 0.6, 0.6},
+		{"throughput lost next to slow or hanging calls", r.slowLoss, 0.7, 0.7}, // half, and a fifth for higher priorities
 		{"calls per second into a failing scope", r.probes, 3, 5},
 		{"releases per job", r.releases, 3, 10},
 	} {
@@ -118,6 +118,7 @@ func (r *simReport) addWait(d *simDay, s *simFleet, j, unfaulted *simJob, backlo
 		r.codes.add(d, j.waited().Seconds())
 	case d.scope == "message" && j.Priority <= d.campaign && (!d.sorted || d.load == "saturated" || d.slows()):
 		// Failures with no common attribute may cost a call each.
+	case d.scope == "message" && d.fault == "throttle" && !d.stated: // indistinguishable from an account's rate limit
 	case d.slows() && d.concurrency <= len(d.channels): // each turn of the slow tenant takes the only slot
 	case due == faultStart, due >= faultEnd, d.affects(j), unfaulted.calls == 0, j.Priority <= d.campaign && j.due.Before(backlogEnd):
 		// The throughput figures cover the campaign, and the jobs behind its healthy part.

@@ -17,6 +17,8 @@ const (
 	lateStart = 20 * time.Millisecond
 	// urgentPatience is how long a HIGH job waits for a learned rate. Beyond that, one each second starts early.
 	urgentPatience = 300 * time.Millisecond
+	// skipPenalty suspends early starts after a HIGH job was refused, or a HIGH campaign would ignore the rate.
+	skipPenalty = 4 * time.Second
 )
 
 // throttle spaces the starts of a scope at the rate that the provider accepts.
@@ -122,6 +124,9 @@ func (b *Breaker) throttled(suspects []*state, c *Call, f *Failure) {
 	}
 	t := &charged.throttle
 	t.job, t.refusedAt = c.Job, c.Ended
+	if c.Urgent {
+		t.skippedAt = c.Ended.Add(skipPenalty)
+	}
 	if f.Scope == 0 {
 		t.balance = min(t.balance+1, openAfter)
 	}
