@@ -27,7 +27,7 @@ const (
 // circuit is one relay's circuit breaker for one endpoint. The zero value is closed.
 type circuit struct {
 	healthy  bool        // the last send succeeded
-	failed   []uuid.UUID // up to minEvents events that have failed since the last success
+	failed   []uuid.UUID // up to openAfter events that have failed since the last success
 	failures int
 	since    time.Time // of the first of these failures
 
@@ -85,10 +85,10 @@ func (c *circuit) fail(e *Event, retryAfter time.Duration, now time.Time, random
 	if len(c.failed) == 0 {
 		c.healthy, c.since, c.failures = false, now, 0
 	}
-	if c.failures++; len(c.failed) < minEvents && !slices.Contains(c.failed, e.ID) {
+	if c.failures++; len(c.failed) < openAfter && !slices.Contains(c.failed, e.ID) {
 		c.failed = append(c.failed, e.ID)
 	}
-	if !c.open && c.failures >= openAfter && len(c.failed) == minEvents && (retryAfter > 0 || now.Sub(c.since) >= minOutage) {
+	if !c.open && c.failures >= openAfter && len(c.failed) >= minEvents && (retryAfter > 0 || now.Sub(c.since) >= minOutage) {
 		c.open, c.probeAt, c.retryAt = true, now, now.Add(breaker.Usual.After(0, random()))
 	}
 	if c.open && retryAfter > 0 {

@@ -8,10 +8,10 @@ import (
 
 func TestSystemOutOfRangeTimestampBreaksNoRead(t *testing.T) {
 	t.Parallel()
-	for _, value := range infinite[1:] {
+	for _, value := range infinite {
 		t.Run(value, func(t *testing.T) {
 			t.Parallel()
-			readWithTime(t, value)
+			readWithTime(t, value, true)
 		})
 	}
 }

@@ -44,11 +44,11 @@ func (b *bundle) allowed(statement string, args ...any) bool {
 
 func TestInfiniteTimestampBreaksNoRead(t *testing.T) {
 	t.Parallel()
-	readWithTime(t, infinite[0]) // the system tier covers the other values
+	readWithTime(t, infinite[0], false) // the system tier covers each value in each column
 }
 
-// readWithTime stores value in each timestamp column in turn, and makes every read each time.
-func readWithTime(t *testing.T, value string) {
+// readWithTime stores value in the timestamp columns, one at a time or all together, and makes every read.
+func readWithTime(t *testing.T, value string, separately bool) {
 	b := bundleOn(t, dbtest.NewIsolated(t))
 	ids := b.scheduleMany(7, expiring)
 	b.hold(ids[1])
@@ -95,11 +95,14 @@ func readWithTime(t *testing.T, value string) {
 		if !b.allowed(fmt.Sprintf(`update @%s set %s = $1::text::timestamptz where %[2]s is not null`, table, column), value) {
 			continue
 		}
-		changed++
+		if changed++; !separately {
+			continue
+		}
 		b.readEverything(fmt.Sprintf("%s of %s is %s", column, table, value), ids)
 		b.exec(fmt.Sprintf(`delete from @%s`, table)) // TRUNCATE would invalidate the cached plans
 		b.exec(fmt.Sprintf(`insert into @%s overriding system value table @kept_%[1]s`, table))
 	}
+	b.readEverything(value, ids)
 	require.Greater(t, changed, 30, "constraints rejected the value in too many columns")
 }
 
