@@ -1,3 +1,5 @@
+//go:build !race
+
 package engine
 
 import (
@@ -22,7 +24,7 @@ import (
 
 // The simulator runs real engines (claimer, board, breaker, rates and retry policy) from one goroutine on synctest's clock,
 // so a seed always gives the same run. It replaces the database, the provider and the goroutines. It has no recipient
-// limits, leases or crashes.
+// limits, leases or crashes, and nothing for the race detector to find.
 
 // DefaultRetryPolicy is set by the external test package, which may import the root package.
 var DefaultRetryPolicy RetryPolicy

@@ -1,3 +1,5 @@
+//go:build !race
+
 package engine
 
 import (
@@ -78,7 +80,7 @@ func checkOutages(t *testing.T, length time.Duration, sizes ...int) {
 				simulate(t, 2, failsUntil(length, fault), func(t *testing.T, s *simFleet) {
 					s.mails(0, 20, 5)
 					s.mails(2*time.Second, n, 5)
-					s.mails(length+time.Minute, 1, 1)
+					s.mails(length+time.Minute, 5, 5) // only a success at its own destination brings a last call forward
 					s.run(25 * time.Hour)
 					s.requireAllSent()
 					calls := s.count(time.Second, length, anyJob)

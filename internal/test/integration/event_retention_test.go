@@ -62,11 +62,13 @@ func (b *bundle) awaitOnlyOldEventsGone(h eventHistory) {
 	}, patience, poll)
 	require.ElementsMatch(b.t, h.kept, one[[]uuid.UUID](b, `select array_agg(id) from @outbox_events`))
 	var tables []string
-	for _, entry := range b.logs.matching("housekeeping.pruned", nil) {
-		tables = append(tables, entry.attrs["table"].(string))
-	}
+	require.Eventually(b.t, func() bool { // the log event follows the commit
+		for _, entry := range b.logs.matching("housekeeping.pruned", nil) {
+			tables = append(tables, entry.attrs["table"].(string))
+		}
+		return slices.Contains(tables, "events")
+	}, patience, poll)
 	require.Subset(b.t, []string{"events", "own events"}, tables)
-	require.True(b.t, slices.Contains(tables, "events"))
 }
 
 // What was published goes after its time, what was not never does, whatever its id seems to say.
