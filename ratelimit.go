@@ -40,7 +40,7 @@ func (r RateLimit) validate(i int) error {
 	return nil
 }
 
-// newLimits is nil if nothing is limited.
+// newLimits returns nil if no limits are configured.
 func newLimits(configured []RateLimit) *ratelimit.Limits {
 	limits := make([]ratelimit.Limit, len(configured))
 	for i, c := range configured {

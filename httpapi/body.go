@@ -33,7 +33,7 @@ type bodyType struct {
 	optional bool
 }
 
-// readBody reads a body that is strict JSON, or nothing where that is allowed. A nil type takes none.
+// readBody reads a strict JSON body, which may be empty if t allows it. A nil t means that no body is accepted.
 func readBody(w http.ResponseWriter, r *http.Request, t *bodyType, q *requestQuota) ([]byte, error) {
 	if t == nil {
 		return nil, refuseBody(w, r, q)

@@ -153,7 +153,7 @@ type batchBody struct {
 // maxBatch is how many notifications one request may have.
 const maxBatch = 1000
 
-// decodeBatch splits a batch into its notifications, which are still to be read.
+// decodeBatch splits a batch into undecoded notifications.
 func decodeBatch(body []byte) ([][]byte, error) {
 	d := decoder{whole: "body", required: []string{"notifications"}, model: (*batchBody)(nil)}
 	if !d.object(body) {

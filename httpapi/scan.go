@@ -8,7 +8,7 @@ import (
 // scan.go walks JSON that strictjson.Check has accepted, without surrounding white space. It gives values as they were
 // sent, digits and escapes included, because that is what is stored.
 
-// members are the names and values of an object. A name is only good until the next one.
+// members yields an object's names and values. Each name is valid only until the next iteration.
 func members(object []byte) iter.Seq2[[]byte, []byte] {
 	return func(yield func(name, value []byte) bool) {
 		pos := skipSpace(object, 1)
@@ -45,7 +45,7 @@ func skipSpace(b []byte, pos int) int {
 	return pos
 }
 
-// skipComma is where the next element begins, or the end of what holds it.
+// skipComma returns the position of the next element, or of the end of its container.
 func skipComma(b []byte, pos int) int {
 	if pos = skipSpace(b, pos); b[pos] == ',' {
 		pos = skipSpace(b, pos+1)

@@ -14,7 +14,7 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// slackOf is how long after its slot a job of the channel may start; 0 where no limit counts the channel.
+// slackOf returns how long after its rate limit slot a job may start, or 0 if no limit applies to the channel.
 func slackOf(limits *ratelimit.Limits, channel string) time.Duration {
 	if limits == nil || !limits.Applies(channel) {
 		return 0
@@ -22,10 +22,10 @@ func slackOf(limits *ratelimit.Limits, channel string) time.Duration {
 	return ratelimit.Slack
 }
 
-// admit asks the rate limit about jobs that can start, and about waiting ones that it has not been asked about: those that
-// have to be deferred go back at once instead of taking up the board. It returns the jobs that were admitted and can start.
+// admit checks jobs that are ready to start against the rate limit and returns the admitted ones. It also screens
+// waiting jobs, so that jobs over the limit are deferred immediately instead of occupying the board.
 func (s *starter) admit(ctx context.Context, asked []*Job) (admitted []*Job, err error) {
-	canStart := len(asked) // so many of asked, from the first on
+	canStart := len(asked) // asked[:canStart] are ready to start
 	for _, j := range s.e.board.unscreened(ratelimit.MaxAsks - canStart) {
 		if j.screened = true; s.e.cfg.Limits.Applies(j.Channel) {
 			asked = append(asked, j)
@@ -41,7 +41,7 @@ func (s *starter) admit(ctx context.Context, asked []*Job) (admitted []*Job, err
 		}
 	}
 	if err != nil {
-		// The database may have taken the waiting ones back, too: the answer can have been lost after the commit.
+		// The waiting jobs may have been deferred, if the response was lost after the commit.
 		for _, j := range asked[canStart:] {
 			s.takeOffWaiting(j, err)
 		}
@@ -58,8 +58,8 @@ func (s *starter) admit(ctx context.Context, asked []*Job) (admitted []*Job, err
 	return admitted, nil
 }
 
-// ask runs one admission, and notes the slots of those that may start. The first canStart of jobs can. deferred are the jobs
-// that went back; those that should have and are missing had lost their claims.
+// ask runs one admission and sets the rate limit slots of admitted jobs. jobs[:canStart] are ready to start. A job that
+// is neither admitted nor in deferred has lost its claim.
 func (s *starter) ask(ctx context.Context, jobs []*Job, canStart int) (answers []ratelimit.Answer, deferred []uuid.UUID, err error) {
 	asks, locks, readings := s.questions(jobs, canStart)
 	ctx, cancel := s.e.call(ctx)
@@ -85,21 +85,21 @@ func (s *starter) ask(ctx context.Context, jobs []*Job, canStart int) (answers [
 	return answers, deferred, err
 }
 
-// questions are what the limit is asked, the locks of the recipients, and what has to be read of them.
+// questions builds the rate limit requests for jobs, with their recipients' lock keys and reservation queries.
 func (s *starter) questions(jobs []*Job, canStart int) (asks []ratelimit.Ask, locks []int64, readings []store.Reading) {
 	now := time.Now()
 	seen := make(map[uuid.UUID]struct{}, len(jobs))
 	for i, j := range jobs {
 		a := ratelimit.Ask{
 			JobID: j.ID, Key: s.e.cfg.Limits.Key(j.Tenant, j.RecipientKey), Channel: j.Channel, CanStart: i < canStart,
-			// In its first attempt, an earlier claim can only have been handed back before the call.
+			// On the first attempt, any earlier claim must have been released before the call.
 			Unstarted: j.AttemptCount == 1 && j.RedriveCount == 0,
 			Recount:   j.late || j.Recovered,
 			Urgent:    j.Priority == high,
 			StartsIn:  s.startsIn(),
 		}
 		if j.ExpiresIn > 0 {
-			// Rather too much than too little: a slot that is booked for nothing goes when the job does.
+			// Overestimating is safe: an unused booking is deleted with its job.
 			a.ExpiresIn = max(j.ExpiresIn-now.Sub(j.claimedAt), time.Microsecond)
 		}
 		asks = append(asks, a)
@@ -116,8 +116,8 @@ func (s *starter) questions(jobs []*Job, canStart int) (asks []ratelimit.Ask, lo
 // lockOf is the advisory lock of a recipient.
 func lockOf(key uuid.UUID) int64 { return int64(binary.BigEndian.Uint64(key[:8])) }
 
-// wakeClaimer has the claimer look when a job falls due that is deferred now, and when the next ones do of the recipients at
-// hand: those that booked long ago, or with a worker that is gone, would otherwise be found by polling, and their line be late.
+// wakeClaimer schedules claims for the newly deferred jobs and for each recipient's next booking. Old bookings, and
+// bookings by offline workers, would otherwise wait for a poll and delay the jobs behind them.
 func (s *starter) wakeClaimer(now time.Time, reserved []store.Reservation, deferrals []store.Deferral) {
 	next := make(map[uuid.UUID]time.Time)
 	for _, r := range reserved {
@@ -134,16 +134,16 @@ func (s *starter) wakeClaimer(now time.Time, reserved []store.Reservation, defer
 		select {
 		case s.e.claimer.bookings <- time.Now().Add(t.Sub(now) + time.Millisecond):
 		default:
-			return // the nearest are in
+			return // the earliest times are already queued
 		}
 	}
 }
 
-// busyWait is how long a job goes back for whose recipient's lock somebody else keeps: a process that is frozen in the
-// middle of an admission, say. The others need not wait for that.
+// busyWait is how long a job is postponed when another session holds its recipient's lock, such as a process that froze
+// during an admission. Postponing it lets other recipients proceed.
 const busyWait = 2 * time.Second
 
-// postponeBusy sends those jobs back whose recipients can't be asked about, and returns the rest.
+// postponeBusy postpones the jobs whose recipients are locked, and returns the rest.
 func (s *starter) postponeBusy(ctx context.Context, asked []*Job, canStart int) ([]*Job, int, error) {
 	_, locks, _ := s.questions(asked, canStart)
 	ctx, cancel := s.e.call(ctx)
@@ -167,7 +167,7 @@ func (s *starter) postponeBusy(ctx context.Context, asked []*Job, canStart int) 
 		}
 	}
 	if len(postponed) == 0 {
-		return rest, restCanStart, nil // free by now
+		return rest, restCanStart, nil // the locks have been released
 	}
 	deferred, err := s.e.cfg.Store.Postpone(ctx, s.e.cfg.Pool, claims, timing.Jitter(busyWait, s.e.cfg.Random()))
 	if err != nil {
@@ -180,7 +180,7 @@ func (s *starter) postponeBusy(ctx context.Context, asked []*Job, canStart int) 
 	return rest, restCanStart, nil
 }
 
-// takeOffDeferred takes a job off the board that went back until due, or, if it is not among deferred, had lost its claim.
+// takeOffDeferred removes a deferred job from the board. A job that is missing from deferred has lost its claim.
 func (s *starter) takeOffDeferred(j *Job, canStart bool, due time.Time, deferred []uuid.UUID) {
 	if slices.Contains(deferred, j.ID) {
 		s.e.counts.deferred.Add(1)
@@ -196,11 +196,11 @@ func (s *starter) takeOffDeferred(j *Job, canStart bool, due time.Time, deferred
 	s.takeOffWaiting(j, nil)
 }
 
-// takeOffWaiting takes a waiting job off the board: the database has taken it back, or, with an error, may have.
+// takeOffWaiting removes a waiting job that was deferred or, if err is not nil, may have been.
 func (s *starter) takeOffWaiting(j *Job, err error) {
 	switch {
 	case !s.e.board.withdraw(j):
-		// It is in the queue of starts, or was emptied out of its lane and is being recorded.
+		// The job is queued in the starter, or was removed from its lane and is being recorded.
 		if popped := s.e.board.pick(func(o *Job) bool { return o == j && o.state == starting }); len(popped) > 0 {
 			s.gone[j] = err
 		}

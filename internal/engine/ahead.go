@@ -5,20 +5,19 @@ import (
 	"time"
 )
 
-// startingSoon lists up to n waiting jobs that will start so soon that the rate limit can be asked about them now, together with
-// those that can start already. Where deliveries take a few milliseconds, an admission for each Concurrency of them would take
-// longer than they do. An admission is good for the lane's slack, so only those are listed that start within half of it at the
-// present pace.
+// startingSoon returns up to n waiting jobs that can be admitted in advance. When deliveries take a few milliseconds,
+// one admission per Concurrency jobs would be the bottleneck. An admission is valid for the lane's slack, so the jobs
+// must start within half of it at the current throughput.
 //
-// Left out are jobs that were tried before, which may have a slot already, and those that need the database anyway: they ask when
-// they can start.
+// It skips retries, which may already have a rate limit slot, and jobs that need the database anyway. Both are checked
+// when they are ready to start.
 func (b *board) startingSoon(n int, now time.Time) (jobs []*Job) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, l := range b.lanes {
 		starts := int(int64(l.deliveries.perWindow(now)) * int64(l.slack/2) / int64(rateWindow))
 		if starts < len(l.slots) {
-			continue // each delivery takes longer than that
+			continue // a single delivery takes longer than half the slack
 		}
 		for p := high; p >= low; p-- {
 			groups := l.levels[p].groups
@@ -35,11 +34,11 @@ func (b *board) startingSoon(n int, now time.Time) (jobs []*Job) {
 			}
 		}
 	}
-	slices.SortFunc(jobs, b.order) // of one recipient's jobs, whatever the channel, the first is asked about
+	slices.SortFunc(jobs, b.order) // only a recipient's first job across all channels is checked
 	return jobs
 }
 
-// admitted notes the slot of jobs that the rate limit has admitted: they wait, or are starting meanwhile.
+// admitted sets the rate limit slot of jobs, which may be waiting or already starting.
 func (b *board) admitted(jobs []*Job, slot time.Time) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -2,21 +2,21 @@ package engine
 
 import "time"
 
-// bounds are how small and how large the batch may be.
+// bounds holds the minimum and maximum batch size.
 type bounds struct{ least, most int }
 
 const (
-	// heldWindows is how much a channel may hold beside the least: what it delivers in so many windows. While that is worked off, the next claim
-	// comes and outcomes are written; and an urgent job waits no longer than that for room.
+	// heldWindows is how many rate windows of work a channel may hold on top of the minimum batch. That covers the next
+	// claim and the recording of outcomes, and bounds how long an urgent job waits for room.
 	heldWindows = 2
-	// shrinkAfter keeps it so while deliveries end in bursts.
+	// shrinkAfter delays shrinking, so that the batch is stable when deliveries finish in bursts.
 	shrinkAfter = time.Second
 )
 
-// held is how many jobs a channel may hold beside the least.
+// held is how many jobs a channel may hold on top of the minimum batch.
 type held struct {
 	jobs   int
-	needed time.Time // when it last held so many for a reason
+	needed time.Time // when throughput last justified this size
 }
 
 func (h *held) follow(jobs int, now time.Time) {
@@ -28,8 +28,8 @@ func (h *held) follow(jobs int, now time.Time) {
 	}
 }
 
-// fitBatch lets the batch follow the pace, so that nobody has to know how long deliveries take. Each channel follows its own: a slow one
-// would keep from other workers what a fast one has room for. The board's lock is held.
+// fitBatch adapts the batch size to throughput, so that it needs no tuning. Channels are sized separately, or a slow
+// one would use a fast one's room to hoard jobs that other workers could run. The caller holds the board's lock.
 func (b *board) fitBatch(now time.Time) {
 	if b.bounds.most <= b.bounds.least {
 		return

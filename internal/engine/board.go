@@ -30,13 +30,13 @@ type board struct {
 
 	active int // starting and running
 	jobs   map[*Job]struct{}
-	kick   chan struct{} // holds one signal: the claimer should look
-	busy   chan struct{} // holds one signal: something runs
-	paced  chan struct{} // holds one signal: a job waits for a rate
-	idle   chan struct{} // closed when the board drains and nothing runs any more
+	kick   chan struct{} // capacity 1; wakes the claimer
+	busy   chan struct{} // capacity 1; signals that a job is running
+	paced  chan struct{} // capacity 1; signals that a job is waiting for a send rate
+	idle   chan struct{} // closed when the board is draining and no job is active
 
-	promised int           // room kept for handoffs and for the claim under way
-	handoffs int           // that have not ended
+	promised int           // room reserved for handoffs and the current claim
+	handoffs int           // in progress
 	settled  chan struct{} // closed when the board drains and no handoff is under way
 }
 
@@ -79,7 +79,7 @@ func (b *board) wantMore() {
 
 func (b *board) nudge() { signal(b.kick) }
 
-// add takes over a lane's claimed jobs, in the order in which they are to run, and returns those to release. The lock is held.
+// add queues a lane's claimed jobs, given in start order, and returns the jobs to release. The caller holds the lock.
 func (b *board) add(l *lane, jobs []*Job, now time.Time) (surplus []*Job) {
 	for _, j := range jobs {
 		b.jobs[j] = struct{}{}
@@ -91,7 +91,7 @@ func (b *board) add(l *lane, jobs []*Job, now time.Time) (surplus []*Job) {
 	return b.enqueue(l, jobs, now)
 }
 
-// begin lets a job run that the starter has cleared.
+// begin marks a job as running after the starter has prepared it.
 func (b *board) begin(j *Job, now time.Time) {
 	b.mu.Lock()
 	j.begin(now)
@@ -121,7 +121,7 @@ func (b *board) overdue(now time.Time, grace func(*lane) time.Duration) []*Job {
 	})
 }
 
-// drop takes a job off the board that never ran.
+// drop removes a job that never ran.
 func (b *board) drop(j *Job) {
 	b.mu.Lock()
 	if j.state == starting {
@@ -131,8 +131,8 @@ func (b *board) drop(j *Job) {
 	b.mu.Unlock()
 }
 
-// abandon returns the slot of a call that does not return; callReturned reports that it did after all. Once too many are lost, the lane is
-// emptied: what waits there would wait for as long as they do, with its lease renewed.
+// abandon frees the slot of a hung call; callReturned must follow if the call ever returns. After too many hung calls,
+// it removes and returns the lane's waiting jobs, whose leases would otherwise be renewed indefinitely.
 func (b *board) abandon(j *Job) (waiting []*Job) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -189,7 +189,7 @@ func (b *board) stall(on bool) {
 	}
 }
 
-// drain stops every start and counts what is on the board.
+// drain prevents further starts and returns the numbers of waiting and active jobs.
 func (b *board) drain() (waiting, active int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -224,12 +224,12 @@ func (b *board) anyActive() bool {
 	return b.active > 0
 }
 
-// runningJobs is a copy.
+// runningJobs returns a snapshot of the running jobs.
 func (b *board) runningJobs() []*Job {
 	return b.pick(func(j *Job) bool { return j.state == running })
 }
 
-// pick copies the jobs that choose wants, by age of their claim.
+// pick returns the jobs that match choose, ordered by claim time.
 func (b *board) pick(choose func(*Job) bool) []*Job {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -248,7 +248,7 @@ func (b *board) order(x, y *Job) int {
 	return cmp.Or(cmp.Compare(y.Priority, x.Priority), x.NextAttemptAt.Compare(y.NextAttemptAt), bytes.Compare(x.ID[:], y.ID[:]))
 }
 
-// unscreened takes nothing off the board: it lists up to n waiting jobs that the rate limit has not been asked about.
+// unscreened returns up to n waiting jobs that have not been checked against the rate limit. They stay on the board.
 func (b *board) unscreened(n int) []*Job {
 	if n <= 0 {
 		return nil
@@ -269,7 +269,7 @@ func (b *board) withdraw(j *Job) bool {
 	return true
 }
 
-// renewed notes the new leases of jobs, and after how long each one expires.
+// renewed records the jobs' new leases and the time until each job expires.
 func (b *board) renewed(jobs []*Job, expireAfter []time.Duration, from time.Time, d time.Duration) {
 	b.mu.Lock()
 	for i, j := range jobs {
@@ -278,12 +278,12 @@ func (b *board) renewed(jobs []*Job, expireAfter []time.Duration, from time.Time
 	b.mu.Unlock()
 }
 
-// uncertain lists those of jobs about which the database has to be asked before they start.
+// uncertain returns the jobs whose lease or expiry the database must check before they start.
 func (b *board) uncertain(jobs []*Job, now time.Time) []*Job {
 	return b.filter(jobs, func(j *Job) bool { return j.uncertain(now) })
 }
 
-// expired lists those of jobs that have expired, according to the database.
+// expired returns the jobs that have expired according to the database.
 func (b *board) expired(jobs []*Job) []*Job {
 	return b.filter(jobs, func(j *Job) bool { return j.expiresAfter < 0 })
 }

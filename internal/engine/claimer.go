@@ -188,7 +188,7 @@ func (c *claimer) claim(ctx context.Context, plans []lanePlan, full bool) ([]*Jo
 	sent := time.Now()
 	rows, turn, err := c.inTurn(ctx, by, lanes)
 	if full {
-		c.look.Took(sent.Add(turn.Waited)) // if it failed too: one that takes too long must not be tried again at once
+		c.look.Took(sent.Add(turn.Waited)) // also after an error, so that a slow scan is not retried immediately
 	}
 	if err != nil {
 		c.e.lost.Failed(orphan.Claim{Token: by.Token, Sent: sent}, err)

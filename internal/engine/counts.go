@@ -8,13 +8,13 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// counters are what a worker has done since it started.
+// counters holds a worker's totals since it started.
 type counters struct {
 	claimed, sent, retried, failed, deadLettered, released, deferred, leaseLost, recovered atomic.Int64
 	polledAt                                                                               atomic.Pointer[time.Time] // nil: never
 }
 
-// Counts is a copy of the counters, and of what the board holds.
+// Counts is a snapshot of the counters and the board.
 type Counts struct {
 	Claimed, Sent, Retried, Failed, DeadLettered, Released, Deferred, LeaseLost, Recovered int64
 	Waiting, Running, Unrecorded                                                           int
@@ -45,8 +45,7 @@ func (e *Engine) Counts() Counts {
 	return counts
 }
 
-// census counts the jobs on the board: those that wait or are about to start, those that run, and those whose outcome is
-// not written yet.
+// census counts the waiting, running and unrecorded jobs. Starting jobs count as waiting.
 func (b *board) census() (waits, runs, unrecorded int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

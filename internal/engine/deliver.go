@@ -9,21 +9,21 @@ import (
 	"github.com/notifyq/notifyq/internal/base/timing"
 )
 
-// abandonGrace is how long a call may run on after its context has ended before it is given up. It is well inside the
-// margin that every start keeps of its lease.
+// abandonGrace returns how long a call may outlive its context before it is abandoned. It is well within the lease
+// margin that every start requires.
 func (e *Engine) abandonGrace(l *lane) time.Duration {
 	return l.margin / 2
 }
 
-// runFrom delivers j and then whatever comes next, until there is nothing to start.
+// runFrom delivers j and then further jobs until none can start.
 func (e *Engine) runFrom(j *Job) {
 	for j != nil {
 		j = e.conclude(j, e.attempt(j))
 	}
 }
 
-// conclude hands a result on. If somebody else has settled the job meanwhile, the result is late and worth nothing, and
-// so is the goroutine: its slot has gone to another.
+// conclude processes a result and returns the next job. If the watchdog or the drain has already settled j, it discards
+// the result and returns nil, because the runner no longer has a slot.
 func (e *Engine) conclude(j *Job, r Result) *Job {
 	if !j.settle() {
 		e.board.callReturned(j)
@@ -44,8 +44,8 @@ func (e *Engine) next(j *Job) *Job {
 	return next
 }
 
-// attempt calls the provider. A panic becomes a result; a provider that exits the goroutine takes the runner with it, so
-// the result is concluded from the deferred call and another runner goes on.
+// attempt calls the provider and converts a panic to a result. If the provider exits the goroutine, a deferred call
+// concludes the job and starts a new runner.
 //
 //nolint:contextcheck // a delivery outlives whoever starts it: it runs under e.deliveries
 func (e *Engine) attempt(j *Job) (r Result) {
@@ -72,11 +72,11 @@ func (e *Engine) attempt(j *Job) (r Result) {
 	return r
 }
 
-// watchEvery is how often the watchdog looks.
+// watchEvery is the watchdog's polling interval.
 const watchEvery = 50 * time.Millisecond
 
-// watch gives up calls that run on after their context has ended. Their goroutines can't be stopped, only counted. While
-// nothing runs it sleeps.
+// watch abandons calls that outlive their context. Their goroutines cannot be stopped, only counted. It sleeps while no
+// job is running.
 func (e *Engine) watch(ctx context.Context) {
 	for {
 		select {

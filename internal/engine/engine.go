@@ -39,18 +39,18 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// Config is what a worker needs. Every field is set and checked by the caller.
+// Config configures an Engine. The caller sets and validates every field.
 type Config struct {
 	Store  *store.Store
-	Pool   *pgxpool.Pool // the engine's own connections: two, and one more with Limits or an Archive, each
+	Pool   *pgxpool.Pool // dedicated connections: two, plus one each for Limits and Archive
 	Logger *slog.Logger
 	ID     string
 
 	Lanes          []LaneConfig
 	Concurrency    int
-	Connections    int // that it takes at most, for the log
+	Connections    int // maximum, for logging
 	BatchSize      int
-	BatchMost      int     // that the batch grows to by itself; 0: it has one size
+	BatchMost      int     // upper bound of the adaptive batch; 0 means a fixed size
 	LowShare       float64 // of the starts, for priorities below a backlog
 	UrgentSlot     bool    // keep a slot for HIGH jobs
 	KeepPrefetched bool    // only in tests
@@ -65,24 +65,24 @@ type Config struct {
 	ParkedRetention  time.Duration // 0 keeps parked events
 	Events           bool          // written into the outbox
 
-	// Archive, if set, gets finished jobs in the transaction that deletes them. It must not panic. It takes a connection more.
+	// Archive, if set, receives finished jobs in the transaction that deletes them. It must not panic.
 	Archive func(ctx context.Context, tx pgx.Tx, jobs []store.Archived) error
 	// Deliver makes one attempt. It may panic, exit its goroutine or ignore ctx.
 	Deliver func(ctx context.Context, job *Job) Result
 	Decide  RetryPolicy
 	// CircuitChanged is called after Outages may have changed.
 	CircuitChanged func()
-	// Recorded, if set, is called after events were written: there is something to publish.
+	// Recorded, if set, is called after events are written to the outbox.
 	Recorded func()
-	// Limits is nil where nothing is limited.
+	// Limits is nil if there are no recipient rate limits.
 	Limits *ratelimit.Limits
-	// GivenUp is the cause of the context's end in a call that the drain does not wait for any longer.
+	// GivenUp is the context cause for calls that are still running when the drain times out.
 	GivenUp error
-	// Clean makes a provider's text storable.
+	// Clean sanitizes a provider's text for storage.
 	Clean func(text string) string
 	// Random is uniform in [0, 1).
 	Random func() float64
-	// Clock is nil but in tests.
+	// Clock is nil except in tests.
 	Clock *timing.Clock
 	// Pauses are the cooldowns of an open circuit.
 	Pauses breaker.Pauses
@@ -115,17 +115,17 @@ type Engine struct {
 	// launch starts a call and record queues an outcome. The simulator replaces both.
 	launch func(*Job)
 	record func(outcome)
-	// deliveries is what provider calls run under: it outlives the stop and ends with the drain.
+	// deliveries is the parent context of provider calls. It stays active until the drain ends.
 	deliveries context.Context
-	// calls is what ends database calls when the time of the drain is over.
+	// calls cancels database calls when the drain times out.
 	calls context.Context
-	// callTimeout bounds every database call but those of housekeeping.
+	// callTimeout bounds every database call except maintenance.
 	callTimeout time.Duration
 	// background lets one background call run at a time, so that a connection is always left to claims and outcomes.
 	background *semaphore.Weighted
 	// runningTask cancels the running maintenance statement; nil if there is none.
 	runningTask atomic.Pointer[context.CancelFunc]
-	// failedAt is when the database last failed us; nil: never.
+	// failedAt is the time of the last database failure, or nil.
 	failedAt atomic.Pointer[time.Time]
 }
 
@@ -151,7 +151,7 @@ func New(cfg Config) *Engine {
 // Wake looks for due jobs now instead of at the next poll.
 func (e *Engine) Wake() { e.board.wantMore() }
 
-// BackgroundCall makes a call that nothing waits for; one runs at a time.
+// BackgroundCall runs a low-priority database call. Only one runs at a time.
 func (e *Engine) BackgroundCall(ctx context.Context, call func(ctx context.Context) error) error {
 	if err := e.background.Acquire(ctx, 1); err != nil {
 		return err
@@ -160,9 +160,9 @@ func (e *Engine) BackgroundCall(ctx context.Context, call func(ctx context.Conte
 	return call(ctx)
 }
 
-// Run works until ctx ends and then drains: unstarted jobs go back at once, running ones get ShutdownTimeout, and what
-// runs longer is left to its lease and returned. The recorder is the last to stop, so that no outcome is lost that was
-// known in time; unrecorded tells how many could not be written all the same, with the database away.
+// Run delivers jobs until ctx is done and then drains. Unstarted jobs are released immediately. Jobs still running
+// after ShutdownTimeout are left to lease expiry and returned as stuck. The recorder stops last, so that it receives
+// every timely outcome; unrecorded counts the outcomes it could not write because the database was unavailable.
 func (e *Engine) Run(ctx context.Context) (stuck []uuid.UUID, unrecorded int) {
 	deliveries, endDeliveries := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer endDeliveries(nil)
@@ -171,7 +171,7 @@ func (e *Engine) Run(ctx context.Context) (stuck []uuid.UUID, unrecorded int) {
 	defer endCalls()
 	e.calls = calls
 
-	back, stopBack := context.WithCancel(context.WithoutCancel(ctx)) // what must outlive the deliveries
+	back, stopBack := context.WithCancel(context.WithoutCancel(ctx)) // for loops that must outlive the deliveries
 	defer stopBack()
 	var behind, front, tasks errgroup.Group
 	run := func(g *errgroup.Group, ctx context.Context, loop func(context.Context)) {
@@ -191,7 +191,7 @@ func (e *Engine) Run(ctx context.Context) (stuck []uuid.UUID, unrecorded int) {
 	<-ctx.Done()
 	began := time.Now()
 	deadline := began.Add(e.cfg.ShutdownTimeout)
-	// A database that does not answer must not hold the process: a claim and two records could take 45 s.
+	// An unresponsive database must not block shutdown: a claim and two writes could take 45 s.
 	defer time.AfterFunc(e.cfg.ShutdownTimeout+recordGrace, endCalls).Stop()
 	waiting, active := e.board.drain()
 	e.log.Info("worker.draining", "waiting", waiting, "running", active)
@@ -201,15 +201,14 @@ func (e *Engine) Run(ctx context.Context) (stuck []uuid.UUID, unrecorded int) {
 	stuck = e.awaitRunning(deadline)
 	endDeliveries(e.cfg.GivenUp)
 	unrecorded = e.recorder.Drain(deadline.Add(recordGrace))
-	_ = tasks.Wait() // a recovery in progress is waited for, but nothing has waited for it
+	_ = tasks.Wait() // awaited last, so that a running recovery does not delay the drain
 	stopBack()
 	_ = behind.Wait()
 	e.log.Info("worker.drained", "stuck", len(stuck), "unrecorded", unrecorded, "durationMs", time.Since(began).Milliseconds())
 	return stuck, unrecorded
 }
 
-// awaitHandoffs waits until what was being stored for this worker has come, at most until deadline: what comes later is left
-// to its lease.
+// awaitHandoffs waits until deadline for handoffs in progress. Jobs that arrive later are left to lease expiry.
 func (e *Engine) awaitHandoffs(deadline time.Time) {
 	timer := time.NewTimer(time.Until(deadline))
 	defer timer.Stop()
@@ -219,8 +218,7 @@ func (e *Engine) awaitHandoffs(deadline time.Time) {
 	}
 }
 
-// awaitRunning waits for the deliveries in progress, at most until deadline. Those still running are given up: what they
-// return is ignored.
+// awaitRunning waits until deadline for running deliveries. It abandons the rest and ignores their results.
 func (e *Engine) awaitRunning(deadline time.Time) []uuid.UUID {
 	timer := time.NewTimer(time.Until(deadline))
 	defer timer.Stop()
@@ -240,11 +238,11 @@ func (e *Engine) awaitRunning(deadline time.Time) []uuid.UUID {
 	return stuck
 }
 
-// recordGrace is how much longer than ShutdownTimeout a drain may take to write what is known.
+// recordGrace is the extra time after ShutdownTimeout for recording outcomes.
 const recordGrace = 2 * time.Second
 
-// call is a context for one database call. It isn't ended by the stop, only by the end of the drain: what a claim
-// took whose answer is not awaited would have to be looked for, and an outcome would be lost.
+// call returns a context for one database call. It survives shutdown until the drain ends, because cancelling a call
+// could orphan claims or lose outcomes.
 func (e *Engine) call(ctx context.Context) (context.Context, context.CancelFunc) {
 	call, cancel := e.callWithin(ctx, e.callTimeout)
 	stop := context.AfterFunc(call, func() {

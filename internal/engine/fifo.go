@@ -2,7 +2,7 @@ package engine
 
 import "slices"
 
-// fifo is a queue that gives its memory back.
+// fifo is a queue that frees the memory of removed entries.
 type fifo struct {
 	jobs []*Job
 	head int
@@ -24,7 +24,7 @@ func (f *fifo) pop() *Job {
 	return j
 }
 
-// first is a look at up to n of those that come next.
+// first returns up to n jobs from the front without removing them.
 func (f *fifo) first(n int) []*Job {
 	return f.jobs[f.head:][:max(0, min(n, f.len()))]
 }

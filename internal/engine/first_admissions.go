@@ -41,7 +41,7 @@ func (f *firstAdmissions) admit(ctx context.Context, jobs []*Job) (admitted, res
 	ids, waited, err := e.cfg.Store.AdmitFirst(ctx, e.cfg.Pool, asked, window, lead)
 	switch {
 	case store.IsBusy(err):
-		f.skip = poorSkip     // whoever keeps a lock would be waited for twice each time
+		f.skip = poorSkip     // otherwise every round would wait twice for the same lock
 		return nil, jobs, nil // starter.admit isolates the locked recipient
 	case err != nil:
 		return nil, jobs, err

@@ -12,16 +12,16 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// LocalWorkers are the engines of this process to which a client can hand off what it schedules.
+// LocalWorkers holds the in-process engines to which a client can hand off new jobs.
 type LocalWorkers struct {
 	mu      sync.Mutex
 	engines map[*Engine]struct{}
 }
 
-// NewLocalWorkers begins without any.
+// NewLocalWorkers returns an empty set.
 func NewLocalWorkers() *LocalWorkers { return &LocalWorkers{engines: make(map[*Engine]struct{})} }
 
-// Add lets e have jobs until remove is called.
+// Add registers e for handoffs until remove is called.
 func (w *LocalWorkers) Add(e *Engine) (remove func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -33,8 +33,8 @@ func (w *LocalWorkers) Add(e *Engine) (remove func()) {
 	}
 }
 
-// Reserve finds a worker that would start those of the jobs at once that are due when they are stored, all or none of a
-// channel. It is nil if there is none.
+// Reserve reserves room on a worker that can start the due jobs immediately, or returns nil if there is none. The
+// worker takes either all or none of a channel's due jobs.
 func (w *LocalWorkers) Reserve(jobs []store.NewJob) *Handoff {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -43,7 +43,7 @@ func (w *LocalWorkers) Reserve(jobs []store.NewJob) *Handoff {
 	}
 	wanted := make(map[string]int)
 	for i := range jobs {
-		if jobs[i].Delay == 0 && jobs[i].SendAt.IsZero() { // no clock of ours says what else is due
+		if jobs[i].Delay == 0 && jobs[i].SendAt.IsZero() { // only the database's clock can decide for other jobs
 			wanted[jobs[i].Channel]++
 		}
 	}
@@ -55,8 +55,8 @@ func (w *LocalWorkers) Reserve(jobs []store.NewJob) *Handoff {
 	return nil
 }
 
-// Handoff gives due jobs to a worker in the statement that stores them, as if it had claimed them. That saves the claim: its
-// transaction, and half of the time until the provider is called. Finish ends it.
+// Handoff inserts due jobs as already claimed by a worker. This saves the claim's transaction and halves the time until
+// the provider is called. The caller must call Finish.
 type Handoff struct {
 	To       store.Handoff
 	e        *Engine
@@ -78,8 +78,8 @@ func (e *Engine) reserve(wanted map[string]int) *Handoff {
 	return h
 }
 
-// Finish starts what was stored for the worker. indexes says where in inserted the answer to each job is. After an error
-// nobody may know whether anything was stored, so the worker looks for its claims and gives them back.
+// Finish starts the jobs that were handed off. The result for jobs[i] is inserted[indexes[i]]. The insert may have
+// committed despite an error, so the worker then releases any orphaned claims.
 func (h *Handoff) Finish(jobs []store.NewJob, indexes []int, inserted []store.Inserted, err error) {
 	if err != nil {
 		h.e.board.endHandoff(nil, h.reserved, time.Now())
@@ -99,7 +99,7 @@ func (h *Handoff) Finish(jobs []store.NewJob, indexes []int, inserted []store.In
 	h.e.startRunners()
 }
 
-// claimed is a job as its claim would have returned it.
+// claimed builds the row that a claim would have returned for a new job.
 func claimed(n *store.NewJob, in store.Inserted) store.Claimed {
 	c := store.Claimed{
 		ID: in.ID, Tenant: n.Tenant, Channel: n.Channel, Recipient: n.Recipient, RecipientKey: n.RecipientKey,
@@ -112,7 +112,7 @@ func claimed(n *store.NewJob, in store.Inserted) store.Claimed {
 	return c
 }
 
-// reserve keeps room for wanted jobs of the channels that would get to them at once.
+// reserve reserves room for the wanted jobs on each channel that can start them immediately.
 func (b *board) reserve(wanted map[string]int, now time.Time) map[string]int {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -126,7 +126,7 @@ func (b *board) reserve(wanted map[string]int, now time.Time) map[string]int {
 		if l == nil || l.backlog > 0 || l.stuck() || l.breaker.Restricted() || l.pace.limited() || !b.atOnce(l, n, now) {
 			continue
 		}
-		// Half is left to claims: an insert may have to wait, for a connection say.
+		// Leave half for claims, because an insert can block, for example on a connection.
 		if n > b.roomFor(l) || l.handedOff+n > (l.share.claimMost+1)/2 {
 			continue
 		}
@@ -140,9 +140,8 @@ func (b *board) reserve(wanted map[string]int, now time.Time) map[string]int {
 	return reserved
 }
 
-// atOnce tells whether l would start n more jobs at once: there is a slot, and nothing comes before them; or, at its present pace,
-// it gets through them and all before them within 100 ms. If they waited for longer here, another process might be idle
-// meanwhile.
+// atOnce reports whether l can start n more jobs promptly: either a slot is free and no job is ahead of them, or it
+// will finish them within 100 ms at its current throughput. A longer wait could leave another worker idle.
 func (b *board) atOnce(l *lane, n int, now time.Time) bool {
 	if !l.mayHaveDue() && l.waiting == 0 && b.freeFor(l, low, now).general > 0 {
 		return true
@@ -150,7 +149,7 @@ func (b *board) atOnce(l *lane, n int, now time.Time) bool {
 	return l.waiting+l.handedOff+n <= l.deliveries.perWindow(now)
 }
 
-// roomFor is how many more jobs l may hold and leave every other lane its own part of the batch.
+// roomFor returns how many more jobs l can hold without using other lanes' reserved shares.
 func (b *board) roomFor(l *lane) int {
 	room := b.batch - len(b.jobs) - b.promised
 	for _, other := range b.lanes {
@@ -161,7 +160,7 @@ func (b *board) roomFor(l *lane) int {
 	return min(room, l.share.claimMost-l.claimed)
 }
 
-// endHandoff takes in the jobs that were stored for this worker, and frees what else was reserved for them. See add.
+// endHandoff adds the handed-off jobs and frees the reserved room. It returns the jobs to release.
 func (b *board) endHandoff(jobs []*Job, reserved map[string]int, now time.Time) (surplus []*Job) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -19,8 +19,8 @@ type Job struct {
 	lane         *lane
 	load         *tenantLoad
 	traits       breaker.Traits
-	claimedAt    time.Time     // when the claim's answer came
-	dueFor       time.Duration // by then
+	claimedAt    time.Time     // when the claim's response arrived
+	dueFor       time.Duration // how long it had been due at claimedAt
 	leaseFrom    time.Time     // before the claim or the last renewal was sent
 	leaseFor     time.Duration
 	expiresAfter time.Duration // from leaseFrom on; see store.Renewed
@@ -34,9 +34,9 @@ type Job struct {
 	newest     bool      // it was claimed from the end of its flow
 	moveTo     string    // its new subqueue, if it is released
 	marked     bool      // started_at is written
-	admittedAt time.Time // its slot; zero: not admitted, or it keeps the slot of an earlier attempt
-	late       bool      // it was admitted too long before it could start
-	screened   bool      // the rate limit was asked about it while it waited
+	admittedAt time.Time // rate limit slot; zero if not admitted or reusing an earlier attempt's
+	late       bool      // its admission expired before it could start
+	screened   bool      // checked against the rate limit while waiting
 
 	startedAt time.Time
 	deadline  time.Time
@@ -45,7 +45,7 @@ type Job struct {
 	moved     atomic.Bool // its row was written since the claim
 }
 
-// newJobs are rows that were claimed by a statement that was sent then.
+// newJobs builds jobs from claimed rows. sent is when the claim was sent.
 func newJobs(rows []store.Claimed, by store.Claimant, sent time.Time) []*Job {
 	answered := time.Now()
 	all := make([]Job, len(rows))
@@ -59,7 +59,7 @@ func newJobs(rows []store.Claimed, by store.Claimant, sent time.Time) []*Job {
 	return jobs
 }
 
-// Tried is for how long the job has been tried without success.
+// Tried returns how long the job has been failing.
 func (j *Job) Tried(now time.Time) time.Duration {
 	if j.TriedFor == 0 {
 		return 0
@@ -80,7 +80,7 @@ func (j *Job) call(now time.Time) breaker.Call {
 	return breaker.Call{Traits: j.traits, Job: j.ID, Urgent: j.Priority == high, Started: j.startedAt, Ended: now}
 }
 
-// location is where its row stands, if that is still where the claim left it.
+// location returns the row's ctid, unless the row has been updated since the claim.
 func (j *Job) location() (l store.RowLocation) {
 	if !j.moved.Load() {
 		l = j.Location
@@ -94,38 +94,37 @@ const (
 	waiting  jobState = iota // in its lane
 	starting                 // has a slot, is with the starter
 	running
-	ended // the recorder has its outcome, or somebody its release
+	ended // its outcome or release is waiting to be recorded
 )
 
-// settle tells the one caller that may say how the delivery ended: the runner, the watchdog that abandons it, or the
-// drain that gives up on it.
+// settle returns true only for the first caller, which decides the outcome: the runner, the watchdog or the drain.
 func (j *Job) settle() bool { return j.settled.CompareAndSwap(false, true) }
 
-// needsStarter reports whether j may start only after a word with the database.
+// needsStarter reports whether j needs a database call before it can start.
 func (j *Job) needsStarter(now time.Time) bool {
 	return (j.lane.slack > 0 && !j.admitted(now)) || (j.Park && !j.marked) || j.uncertain(now)
 }
 
-// admitted reports whether the rate limit has admitted j, and not for too long ago.
+// admitted reports whether j has a rate limit admission that is still valid.
 func (j *Job) admitted(now time.Time) bool {
 	return !j.admittedAt.IsZero() && j.lane.clock.Elapsed(j.admittedAt, now) <= j.lane.slack
 }
 
-// begin notes that the delivery starts. The board's lock is held: the watchdog reads what is set here.
+// begin marks j as running. The caller holds the board's lock, because the watchdog reads these fields.
 func (j *Job) begin(now time.Time) {
 	j.state = running
 	j.startedAt = now
 	j.deadline = now.Add(j.lane.Timeout)
 }
 
-// leaseLeft is how long nobody else can own the job, seen from now.
+// leaseLeft returns the remaining time in which no other worker can own the job.
 func (j *Job) leaseLeft(now time.Time) time.Duration {
 	return j.leaseFor - j.lane.clock.Elapsed(j.leaseFrom, now)
 }
 
-// needsRenewal reports whether the lease is to be renewed now. That of a running delivery is if the delivery may outlast it: where
-// that is so from the start, once a quarter of it is over, since a call can't be cut off without doubt what came of it; else only
-// after the machine has slept, or if its wall clock says so.
+// needsRenewal reports whether to renew the lease now. A running delivery needs renewal only if it may outlast the
+// lease. With Outlasts, renewal begins after a quarter of the lease, because cancelling a call leaves its outcome
+// unknown. Other deliveries need it only after a suspend or a wall clock jump.
 func (j *Job) needsRenewal(now time.Time) bool {
 	left := j.leaseLeft(now)
 	switch {
@@ -137,8 +136,8 @@ func (j *Job) needsRenewal(now time.Time) bool {
 	return (j.state == waiting || j.state == ended) && left < j.leaseFor/2
 }
 
-// uncertain tells that the database has to be asked before a start: the lease may not cover a delivery, or the notification
-// may have expired.
+// uncertain reports whether the database must check j before it starts, because the lease may not cover a delivery or
+// the job may have expired.
 func (j *Job) uncertain(now time.Time) bool {
 	passed := j.lane.clock.Elapsed(j.leaseFrom, now)
 	return j.leaseFor-passed < j.lane.needLease || (j.expiresAfter != 0 && passed >= j.expiresAfter)

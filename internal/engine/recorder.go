@@ -10,14 +10,14 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// recorder writes outcomes; see package writeback. While it can't, the leases of what it keeps are renewed, and claiming
-// stops.
+// recorder writes outcomes; see package writeback. While writes fail, claiming stops and the leases of unrecorded jobs
+// are renewed.
 type recorder struct {
 	*writeback.Writer[outcome]
 	e *Engine
 }
 
-// outcome is how one claim is to end.
+// outcome describes how a claim ends.
 type outcome struct {
 	job      *Job
 	kind     kind
@@ -60,7 +60,7 @@ func (r *recorder) unstorable(o *outcome, cause error) {
 	r.e.board.recorded([]outcome{*o})
 }
 
-// writeFailed stops claiming and has the leases of what can't be recorded renewed.
+// writeFailed stops claiming and triggers a lease renewal for unrecorded jobs.
 func (r *recorder) writeFailed(jobs int, err error, wait time.Duration) {
 	r.e.board.stall(true)
 	r.e.keeper.hurry()
@@ -118,11 +118,11 @@ func (r *recorder) write(ctx context.Context, batch []outcome) (writeback.Writte
 	return written, nil
 }
 
-// statusFailed is the number of FAILED.
+// statusFailed is the stored value of FAILED.
 const statusFailed = 3
 
-// done takes a written batch off the board and tells of it. Where an earlier try may have committed, a claim that is
-// gone is no news.
+// done removes a written batch from the board, and counts and logs its outcomes. A missing claim is expected if an
+// earlier try may have committed.
 func (r *recorder) done(batch []outcome, written writeback.Written, uncertain bool) {
 	r.e.board.recorded(batch)
 	if r.e.cfg.Recorded != nil && r.wroteEvents(batch, written, uncertain) {
@@ -146,7 +146,7 @@ func (r *recorder) done(batch []outcome, written writeback.Written, uncertain bo
 	}
 }
 
-// wroteEvents tells whether a batch has ended jobs, each with an event. An earlier try may have done so.
+// wroteEvents reports whether the batch may have written events, in this try or an earlier one.
 func (r *recorder) wroteEvents(batch []outcome, written writeback.Written, uncertain bool) bool {
 	return r.e.cfg.Events && slices.ContainsFunc(batch, func(o outcome) bool {
 		_, ok := written[o.job.ID]

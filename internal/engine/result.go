@@ -6,7 +6,7 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// Result is what an attempt came to.
+// Result is the result of one attempt.
 type Result struct {
 	Class      Class
 	ProviderID string
@@ -34,7 +34,7 @@ func (r *Result) recorded() Class {
 	}
 }
 
-// Class sorts results. The words are those of notification_attempts.class, but for ClassSent, ClassMisconfigured and
+// Class classifies results. The values match notification_attempts.class, except for ClassSent, ClassMisconfigured and
 // ClassUnavailable.
 type Class string
 
@@ -53,7 +53,7 @@ const (
 // RetryPolicy decides what follows a failed attempt of a job that has been failing for tried. random is in [0, 1).
 type RetryPolicy func(job *Job, r Result, tried time.Duration, random float64) Decision
 
-// Decision is what follows an attempt that was not accepted: back to wait for Delay, or the end in Status.
+// Decision is the next step after a failed attempt: retry after Delay, or finish with Status.
 type Decision struct {
 	Retry     bool
 	Delay     time.Duration

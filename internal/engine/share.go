@@ -2,11 +2,11 @@ package engine
 
 import "slices"
 
-// share is the least and the most that a channel has of the worker. No other channel can take the least, so a provider
-// that hangs blocks only its own channel. With less room than channels, nothing is reserved and they take turns.
+// share holds a channel's minimum and maximum share of the worker. The minimum is reserved, so a provider that hangs
+// blocks only its own channel. With less room than channels, nothing is reserved and they take turns.
 type share struct {
 	claimLeast, claimMost int // claimed jobs
-	runLeast, runMost     int // deliveries at once
+	runLeast, runMost     int // concurrent deliveries
 }
 
 func newShare(cfg Config, lc LaneConfig) share {

@@ -11,21 +11,22 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// starter brings jobs to their start that need the database before: for the rate limit (admissions.go), for a lease that may be
-// over, or for started_at. The board has counted each job that it is given as active, so it can start at once.
+// starter prepares jobs that need a database call before they start: a rate limit check (admissions.go), a lease
+// renewal or a write of started_at. Each job already holds a slot, so it can start as soon as it is prepared.
 type starter struct {
 	e      *Engine
 	mu     sync.Mutex
 	queue  []*Job
 	closed bool
 	signal chan struct{}
-	gone   map[*Job]error // deferred while they waited, and handed over before that was known; not nil: the error of it
+	gone   map[*Job]error // queued here while being deferred, with the deferral's error, if any
 	asked  time.Time      // when the last admission was sent
-	took   time.Duration  // from there to the start, of late
+	took   time.Duration  // recent peak time from asked to the start
 	first  firstAdmissions
 }
 
-// startBatch is how many jobs are prepared together. The first admissions take them all at once, the others ratelimit.MaxAsks.
+// startBatch is how many jobs are prepared together. The fast path admits them in one call, and the full check in
+// groups of ratelimit.MaxAsks.
 const startBatch = 1000
 
 func newStarter(e *Engine) *starter {
@@ -34,7 +35,7 @@ func newStarter(e *Engine) *starter {
 	return s
 }
 
-// add hands over a job. Once the loop has ended, the job goes straight back.
+// add queues a job, or releases it if the starter is closed.
 func (s *starter) add(j *Job) {
 	s.mu.Lock()
 	closed := s.closed
@@ -85,7 +86,7 @@ func (s *starter) take(n int) []*Job {
 	return jobs
 }
 
-// close hands back what is queued and whatever is still added.
+// close releases the queued jobs and makes add release later ones.
 func (s *starter) close() {
 	s.mu.Lock()
 	s.closed = true
@@ -95,7 +96,7 @@ func (s *starter) close() {
 	s.abort(s.withoutGone(jobs), "shutdown")
 }
 
-// withoutGone leaves out what the rate limit has sent back meanwhile.
+// withoutGone removes jobs that the rate limit deferred while they were being queued.
 func (s *starter) withoutGone(jobs []*Job) []*Job {
 	return slices.DeleteFunc(jobs, func(j *Job) bool {
 		err, gone := s.gone[j]
@@ -111,10 +112,10 @@ func (s *starter) withoutGone(jobs []*Job) []*Job {
 	})
 }
 
-// prepare brings jobs to their start, or back to the queue with their attempts refunded: nothing has reached a provider
-// yet. It tells whether the database answered.
+// prepare starts jobs or returns them to the queue. Their attempts are refunded, because no provider was called. It
+// returns false after a database error.
 func (s *starter) prepare(ctx context.Context, jobs []*Job) bool {
-	defer s.e.board.nudge() // what goes back leaves room
+	defer s.e.board.nudge() // returned jobs free up room
 	defer s.e.startRunners()
 	jobs, err := s.withLease(ctx, jobs)
 	if err != nil {
@@ -136,7 +137,7 @@ func (s *starter) prepare(ctx context.Context, jobs []*Job) bool {
 	return s.startLimited(ctx, limited)
 }
 
-// startLimited starts those of the jobs that the rate limit admits.
+// startLimited starts the jobs that the rate limit admits.
 func (s *starter) startLimited(ctx context.Context, limited []*Job) (answered bool) {
 	for len(limited) > 0 {
 		if ctx.Err() != nil {
@@ -162,7 +163,8 @@ func (s *starter) failed(jobs []*Job, err error) (answered bool) {
 	return false
 }
 
-// withLease renews what is in doubt. What can't be renewed is not started, and what has expired by the database's clock ends.
+// withLease renews uncertain leases and returns the jobs that can start. It releases jobs that were not renewed, and
+// fails jobs that have expired by the database's clock.
 func (s *starter) withLease(ctx context.Context, jobs []*Job) ([]*Job, error) {
 	uncertain := s.e.board.uncertain(jobs, time.Now())
 	if len(uncertain) == 0 {
@@ -181,7 +183,7 @@ func (s *starter) withLease(ctx context.Context, jobs []*Job) ([]*Job, error) {
 	return slices.DeleteFunc(jobs, func(j *Job) bool { return slices.Contains(expired, j) }), nil
 }
 
-// sortOut tells the jobs apart that have to ask a rate limit. One that was admitted too long ago asks again.
+// sortOut separates the jobs that need a rate limit check, including jobs whose admission has expired.
 func (s *starter) sortOut(jobs []*Job) (free, limited []*Job) {
 	now := time.Now()
 	for _, j := range jobs {
@@ -217,7 +219,7 @@ func (s *starter) mark(ctx context.Context, jobs []*Job) ([]*Job, error) {
 	return s.withoutFailed(jobs, unmarked, marked), nil
 }
 
-// start begins the deliveries of those jobs that may still start: the database may have taken long.
+// start launches deliveries. A job whose admission or lease ran short during a slow database call is prepared again.
 func (s *starter) start(jobs []*Job) {
 	now := time.Now()
 	uncertain := s.e.board.uncertain(jobs, now)
@@ -240,13 +242,13 @@ func (s *starter) startAdmitted(jobs []*Job) {
 	s.start(jobs)
 }
 
-// minStartsIn is how long a start is expected to take at the least.
+// minStartsIn is the lower bound of startsIn.
 const minStartsIn = 10 * time.Millisecond
 
-// startsIn is how long after the limit was asked a start is expected.
+// startsIn estimates the time from a rate limit check to the start of delivery.
 func (s *starter) startsIn() time.Duration { return max(minStartsIn, s.took+s.took/2) }
 
-// abort releases jobs that were to start and have not, with their permits.
+// abort releases starting jobs and frees their slots.
 func (s *starter) abort(jobs []*Job, why string) {
 	for _, j := range jobs {
 		s.e.board.finishStarting(j)
@@ -254,8 +256,8 @@ func (s *starter) abort(jobs []*Job, why string) {
 	}
 }
 
-// withoutFailed hands back those of asked that are not in ok, and returns the rest of jobs. Whether the claim was lost or its row
-// was only locked shows when the release is recorded.
+// withoutFailed releases the jobs in asked that are not in ok, and returns the remaining jobs. Recording the release
+// reveals whether the claim was lost or its row was only locked.
 func (s *starter) withoutFailed(jobs, asked []*Job, ok map[*Job]bool) []*Job {
 	var failed []*Job
 	for _, j := range asked {

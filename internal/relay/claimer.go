@@ -11,19 +11,19 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// claimer claims due events. Each claim goes on from where the last one ended, past the entries of earlier claims, which
-// PostgreSQL can't remove while an old snapshot is open. Now and then one looks from the beginning, for events that were
-// committed late: see timing.FullLook.
+// claimer claims due events. Each claim continues from the previous one to skip dead index entries, which PostgreSQL
+// cannot remove while an old snapshot is open. An occasional full scan finds events that committed late; see
+// timing.FullLook.
 type claimer struct {
 	r         *Relay
 	mark      store.Mark // where the last claim ended
-	short     bool       // it brought fewer events than it could have
+	short     bool       // the last claim returned fewer events than requested
 	look      timing.FullLook
 	failures  int
 	retryAt   time.Time      // after a failure, the next claim
 	roomAlarm timing.Alarm   // when there may be room again
 	dueAlarm  timing.Alarm   // when events that this relay released or that failed here fall due
-	dueTimes  chan time.Time // what is to be set there
+	dueTimes  chan time.Time // times to add to dueAlarm
 }
 
 func (c *claimer) loop(ctx context.Context) {
@@ -55,8 +55,8 @@ func (c *claimer) loop(ctx context.Context) {
 	}
 }
 
-// lookIn makes the claimer look after wait, when an event falls due that the recorder has just written. If there are too
-// many such times, it drops some: polling finds the events too.
+// lookIn schedules a claim after wait, when a rescheduled event becomes due. Excess requests are dropped, because
+// polling also finds the events.
 func (c *claimer) lookIn(wait time.Duration) {
 	select {
 	case c.dueTimes <- time.Now().Add(wait + time.Millisecond):
@@ -64,7 +64,7 @@ func (c *claimer) lookIn(wait time.Duration) {
 	}
 }
 
-// step makes one claim if there is room and reason for one, starts the sends, and tells whether to go on.
+// step makes one claim if there is room and events may be due, starts the sends, and reports whether to continue.
 func (c *claimer) step(ctx context.Context) bool {
 	now := time.Now()
 	if now.Before(c.retryAt) {
@@ -113,7 +113,7 @@ func (c *claimer) failed(err error) {
 	wait := timing.Backoff(c.failures, c.r.cfg.Random())
 	c.retryAt = time.Now().Add(wait)
 	c.roomAlarm.Set(c.retryAt)
-	c.r.inFlight.wantMore() // the events that this claim was to find are still there
+	c.r.inFlight.wantMore() // the due events are still unclaimed
 	c.r.log.Warn("relay.poll_failed", "error", store.Describe(err), "retryInMs", wait.Milliseconds())
 }
 
@@ -134,7 +134,7 @@ func (c *claimer) claim(ctx context.Context, limit, bytes int, full, probe bool)
 		rows, err = c.r.cfg.Store.ClaimEvents(ctx, c.r.cfg.Pool, by, low, limit, bytes)
 	}
 	if full {
-		c.look.Took(sent) // if it failed too: one that takes too long must not be tried again at once
+		c.look.Took(sent) // also after an error, so that a slow scan is not retried immediately
 	}
 	if err != nil {
 		c.r.lost.Failed(orphan.Claim{Token: by.Token, Sent: sent}, err)
@@ -150,8 +150,8 @@ func (c *claimer) claim(ctx context.Context, limit, bytes int, full, probe bool)
 	return events, nil
 }
 
-// moveMark notes how far a claim came. One from the beginning that took all it could may have left events before the old
-// mark, so the mark goes back; any other claim only moves it forward.
+// moveMark records where a claim ended. The mark moves back only after a full scan that reached its limit, which may
+// have left events before the old mark.
 func (c *claimer) moveMark(events []*Event, full, more bool) {
 	c.short = !more
 	var last store.Mark

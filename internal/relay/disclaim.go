@@ -9,7 +9,7 @@ import (
 	"github.com/notifyq/notifyq/internal/lease/orphan"
 )
 
-// disclaim releases the events of claims whose answers were lost. Those older than the lease have come back by themselves.
+// disclaim releases orphaned claims, whose responses were lost. Claims older than the lease have already expired.
 func (r *Relay) disclaim(ctx context.Context, lost []orphan.Claim) error {
 	var tokens []uuid.UUID
 	var ago time.Duration

@@ -18,18 +18,18 @@ type Endpoint struct {
 
 func (e Endpoint) key() store.EndpointKey { return store.EndpointKey{Name: e.Name, Target: e.Target} }
 
-// endpoint is what one relay knows of a receiver.
+// endpoint is one relay's state for an Endpoint.
 type endpoint struct {
 	info  Endpoint
 	sends *sends // of the relay
 
 	mu        sync.Mutex
 	known     store.Endpoint
-	enabledAt time.Time     // when this relay saw that somebody had enabled it; zero: nobody has
-	active    int           // sends at once
+	enabledAt time.Time     // when this relay saw it re-enabled; zero if never
+	active    int           // concurrent sends
 	sendTime  time.Duration // a moving average
 	movedAt   time.Time     // when a send ended, or the first of the active ones began
-	turnAfter time.Time     // when the events that were released for want of a permit will have had their turn
+	turnAfter time.Time     // when the last event released without a permit is due
 	circuit   circuit
 
 	// since the last report
@@ -37,7 +37,7 @@ type endpoint struct {
 	failures     int64
 	failingSince time.Time
 	atFault      bool // the failures are not explained by a few bad events
-	gone         bool // it wants no more events
+	gone         bool // it returned Gone
 }
 
 const (
@@ -52,10 +52,10 @@ const (
 	fewEvents = 3
 )
 
-// usualSendTime is assumed of a receiver until its sends tell.
+// usualSendTime is the estimate used until sends have been measured.
 const usualSendTime = 100 * time.Millisecond
 
-// slow is what takes so long that a backlog of it would hold up everybody behind it.
+// slow is the send duration above which an endpoint's backlog would delay other endpoints.
 const slow = time.Second
 
 // permit is the result of asking to send an event.
@@ -101,7 +101,7 @@ func (e *endpoint) hasRoom(untried, crowded bool, now time.Time) bool {
 		e.sends.leaveEnough(e.active, e.isSilent(now), crowded && e.sendTime > slow)
 }
 
-// most is how many events may be on their way to it at best.
+// most returns the endpoint's maximum concurrency.
 func (e *endpoint) most() int {
 	if e.info.Concurrency == 0 {
 		return e.sends.most
@@ -109,12 +109,12 @@ func (e *endpoint) most() int {
 	return e.info.Concurrency
 }
 
-// isSilent tells that the receiver has not shown that it answers, or does not seem to any more.
+// isSilent reports whether the endpoint is not known to be healthy or appears to have stopped responding.
 func (e *endpoint) isSilent(now time.Time) bool {
 	return !e.circuit.healthy || e.silentFor(now) > max(slow, 2*e.sendTime)
 }
 
-// silentFor is how long no send has ended while there were some.
+// silentFor returns how long sends have been active without any finishing.
 func (e *endpoint) silentFor(now time.Time) time.Duration {
 	if e.active == 0 {
 		return 0
@@ -193,7 +193,7 @@ func (e *endpoint) observe(event *Event, result Result, now time.Time) {
 	e.gone = e.gone || result.Class == Gone
 }
 
-// takeReport is what was observed since the last report, and whether that changes anything in the database.
+// takeReport returns the results since the last report, and whether they need to be written.
 func (e *endpoint) takeReport(now time.Time) (store.EndpointReport, bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -213,7 +213,7 @@ func (e *endpoint) takeReport(now time.Time) (store.EndpointReport, bool) {
 	return seen, true
 }
 
-// restoreReport puts a report back that could not be written.
+// restoreReport merges a report back in after a failed write.
 func (e *endpoint) restoreReport(seen store.EndpointReport) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -229,7 +229,7 @@ func (e *endpoint) restoreReport(seen store.EndpointReport) {
 	}
 }
 
-// update notes what the database knows now, and returns what was known before.
+// update caches the endpoint's stored state and returns the previous state.
 func (e *endpoint) update(now store.Endpoint) (before store.Endpoint) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -242,7 +242,7 @@ func (e *endpoint) update(now store.Endpoint) (before store.Endpoint) {
 	return before
 }
 
-// longEnabled tells that the operator who enabled it will have redriven its events by now.
+// longEnabled reports whether the endpoint has been enabled long enough for the operator's redrive to finish.
 func (e *endpoint) longEnabled(now time.Time) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -10,12 +10,12 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// endpoints are the receivers to which this relay has had events. What all relays know of them is in the database. It is
-// written when it changes and read every few seconds, never with each event.
+// endpoints holds the endpoints that this relay has used. Their shared state is in the database. It is written when it
+// changes and read every few seconds, never per event.
 type endpoints struct {
 	r      *Relay
 	sends  *sends
-	adding sync.Mutex // locked while one is added, or there would be two of a name
+	adding sync.Mutex // serializes additions to prevent duplicates
 	mu     sync.Mutex
 	byName map[string]*endpoint
 
@@ -65,12 +65,12 @@ func (p *endpoints) room(now time.Time) (events int, probe bool, again time.Time
 		return p.sends.most, false, time.Time{}
 	}
 	if events, probe, again = ep.room(now); events < p.sends.most {
-		events -= p.r.inFlight.running() - int(p.sends.taken.Load()) // those that have been claimed and are about to start
+		events -= p.r.inFlight.running() - int(p.sends.taken.Load()) // claimed events that are about to start
 	}
 	return max(events, 0), probe, again
 }
 
-// lookUp is nil for a receiver that is new, or whose settings have changed.
+// lookUp returns nil if the endpoint is new or its settings have changed.
 func (p *endpoints) lookUp(info Endpoint) *endpoint {
 	if ep := p.named(info.Name); ep != nil && ep.info == info {
 		return ep
@@ -94,7 +94,7 @@ func (p *endpoints) list() []*endpoint {
 	return list
 }
 
-// loop reports to the database and reads from it. It adds the receiver of a publisher that has only one before there is an event.
+// loop synchronizes endpoint state with the database. It registers a publisher's only endpoint before any event.
 func (p *endpoints) loop(ctx context.Context) {
 	if p.r.cfg.Endpoint == nil {
 		return
@@ -144,7 +144,7 @@ func (p *endpoints) reportOne(ctx context.Context, ep *endpoint) error {
 	})
 }
 
-// refresh reads what other relays and operators wrote, in steps.
+// refresh reads changes by other relays and operators, in batches.
 func (p *endpoints) refresh(ctx context.Context) error {
 	const most = 1000
 	list := p.list()
@@ -171,8 +171,8 @@ func (p *endpoints) refresh(ctx context.Context) error {
 	return nil
 }
 
-// redriveHeld makes events due that are held for receivers which are enabled: a receiver's address changed, or a relay held an
-// event just after somebody had enabled the receiver.
+// redriveHeld redrives events that are parked as disabled although their endpoint is enabled. This happens when its
+// address changes, or when a relay parks an event just after an operator enables it.
 func (p *endpoints) redriveHeld(ctx context.Context) error {
 	var enabled []string
 	for _, ep := range p.list() {
@@ -197,7 +197,7 @@ func (p *endpoints) redriveHeld(ctx context.Context) error {
 }
 
 func (p *endpoints) redriveHeldFor(ctx context.Context, name string) error {
-	const batch = 200 // which a short statement_timeout of the role leaves time for
+	const batch = 200 // small enough for a short statement_timeout
 	scope := store.ParkedFilter{Endpoint: name, Reason: "disabled"}
 	for ctx.Err() == nil {
 		var back int
@@ -216,7 +216,7 @@ func (p *endpoints) redriveHeldFor(ctx context.Context, name string) error {
 	return nil
 }
 
-// update notes what the database knows of a receiver, and logs changes.
+// update caches an endpoint's stored state and logs changes.
 func (p *endpoints) update(ep *endpoint, now store.Endpoint) {
 	before := ep.update(now)
 	log := p.r.log.With("endpoint", ep.info.Name)

@@ -17,19 +17,19 @@ type Event struct {
 
 	token     uuid.UUID
 	size      int
-	arrivedAt time.Time // when the claim's answer came
+	arrivedAt time.Time // when the claim's response arrived
 	lease     time.Duration
 	startedAt time.Time
-	crowded   bool // its claim took all that it could, so that others may wait behind it
+	crowded   bool // its claim reached the limit, so more events may be waiting
 
 	settled                atomic.Bool
 	endpointPermitReturned atomic.Bool
-	abandoned              atomic.Bool // the watchdog gave its send up
+	abandoned              atomic.Bool // the watchdog abandoned its send
 
 	// Under the lock of inFlight:
 	leaseFrom    time.Time // before the claim or the last renewal was sent
-	endpoint     *endpoint // where it goes; nil: nowhere in particular, or not known yet
-	deadline     time.Time // of its send; zero: that has not started
+	endpoint     *endpoint // nil if it has none or is not resolved yet
+	deadline     time.Time // of its send; zero before the send starts
 	outcomeKnown bool      // the recorder has its outcome
 }
 
@@ -43,11 +43,11 @@ func (e *Event) untried() bool { return e.Failures == 0 }
 // the drain.
 func (e *Event) settle() bool { return e.settled.CompareAndSwap(false, true) }
 
-// maxBodyBytes bounds the bodies in memory, but for the last one that a claim takes.
+// maxBodyBytes bounds the total size of bodies in memory. A claim's last event may exceed it.
 const maxBodyBytes = 64 << 20
 
-// inFlight holds every claimed event until its outcome is written, and is the only state that goroutines share. The lock covers
-// memory work only.
+// inFlight holds every claimed event until its outcome is written, and is the only state that goroutines share. Its
+// lock is never held during I/O.
 type inFlight struct {
 	clock    *timing.Clock
 	mu       sync.Mutex
@@ -56,14 +56,14 @@ type inFlight struct {
 	bytes    int
 	active   int           // events whose outcome the recorder does not have yet
 	draining bool          // no send may start any more
-	idled    chan struct{} // closed when none is active; nil unless somebody waits for that
-	kick     chan struct{} // holds one signal: there may be reason to claim
-	busy     chan struct{} // holds one signal: something is being sent
+	idled    chan struct{} // closed when no event is active; nil without a waiter
+	kick     chan struct{} // capacity 1; wakes the claimer
+	busy     chan struct{} // capacity 1; signals that a send is running
 
 	want      bool      // there may be due events that no claim has looked for
-	more      bool      // the last claim took all it could, so that there may be more
+	more      bool      // the last claim reached its limit
 	claimedAt time.Time // when it ended
-	abandoned int       // sends that were given up and have not returned
+	abandoned int       // abandoned sends that have not returned
 
 	pauses       int // in a row, since the publisher was last available
 	firstPauseAt time.Time
@@ -90,15 +90,15 @@ func (f *inFlight) wantMore() {
 	signal(f.kick)
 }
 
-// linger is how long the claimer waits, at most, until there is room for half of what it may hold: sends that hang may keep the rest.
+// linger bounds the claimer's wait for half of its capacity to be free, because hung sends may never free it.
 const linger = 10 * time.Millisecond
 
-// room tells how many events to claim now, most at best, and how many bytes. Without room or a reason to claim it is 0, and again
-// is when to ask next, if that is known.
+// room returns how many events, up to most, and how many bytes to claim now. If no claim is possible or needed, events
+// is 0 and again is when to check next, if known.
 //
-// While there is a backlog, the claimer waits until half of the room is free, so that a claim is worth its round trip.
-// While the publisher is unavailable, it tries one event at a time. Abandoned sends take up room once there are more of
-// them than may be in flight: nothing else bounds their number.
+// With a backlog, it waits until half of the capacity is free, to amortize the round trip. While the publisher is
+// unavailable, it allows one event at a time. Abandoned sends use capacity once they outnumber the in-flight limit,
+// because nothing else bounds them.
 func (f *inFlight) room(now time.Time, most int) (events, bytes int, again time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -123,7 +123,7 @@ func (f *inFlight) room(now time.Time, most int) (events, bytes int, again time.
 	return min(free, most), maxBodyBytes - f.bytes, time.Time{}
 }
 
-// add takes in the events that a claim brought.
+// add registers newly claimed events.
 func (f *inFlight) add(events []*Event, more bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -136,7 +136,7 @@ func (f *inFlight) add(events []*Event, more bool) {
 	}
 }
 
-// drain lets no send start any more.
+// drain prevents further sends from starting.
 func (f *inFlight) drain() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -149,7 +149,7 @@ func (f *inFlight) isDraining() bool {
 	return f.draining
 }
 
-// begin starts the clock of a send, or tells why it may not start.
+// begin sets a send's deadline, or returns the reason why it cannot start.
 func (f *inFlight) begin(e *Event, now time.Time, timeout, grace time.Duration) (why string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -189,7 +189,7 @@ func (f *inFlight) recordsOutcome(e *Event) {
 	}
 }
 
-// remove takes events out whose outcomes are written.
+// remove drops events whose outcomes are written.
 func (f *inFlight) remove(events []*Event) {
 	f.mu.Lock()
 	for _, e := range events {
@@ -241,7 +241,7 @@ func (f *inFlight) withoutOutcome() []*Event {
 	return f.pick(func(e *Event) bool { return !e.outcomeKnown })
 }
 
-// countAbandoned counts a send that was given up, or, with -1, one that has returned after all.
+// countAbandoned adds n to the abandoned sends: 1 when a send is abandoned, and -1 if it later returns.
 func (f *inFlight) countAbandoned(n int) {
 	f.mu.Lock()
 	f.abandoned += n
@@ -251,7 +251,7 @@ func (f *inFlight) countAbandoned(n int) {
 	}
 }
 
-// overdue lists sends that run on after their context has ended.
+// overdue returns the sends that have outlived their context.
 func (f *inFlight) overdue(now time.Time, grace time.Duration) []*Event {
 	return f.pick(func(e *Event) bool {
 		return !e.outcomeKnown && !e.deadline.IsZero() && now.Sub(e.deadline) > grace
@@ -269,7 +269,7 @@ func (f *inFlight) renewed(e *Event, sent time.Time) {
 	e.leaseFrom = sent
 }
 
-// pause stops claiming for a while and tells for how long, or 0 if there is a pause already.
+// pause suspends claiming and returns the duration, or 0 if claiming is already paused.
 func (f *inFlight) pause(now time.Time, longest time.Duration, random float64) time.Duration {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -284,7 +284,7 @@ func (f *inFlight) pause(now time.Time, longest time.Duration, random float64) t
 	return pause
 }
 
-// resume ends the pauses after a send that got an answer, if that started after the first pause. It tells whether it did.
+// resume resets the backoff after a response to a send that started after the first pause. It reports whether it did.
 func (f *inFlight) resume(started time.Time) bool {
 	f.mu.Lock()
 	if f.pauses == 0 || started.Before(f.firstPauseAt) {

@@ -10,8 +10,8 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// recorder writes outcomes; see package writeback. An event stays in flight until its outcome is written, so claiming stops
-// while the database is away.
+// recorder writes outcomes; see package writeback. An event stays in flight until its outcome is written, so claiming
+// stops while the database is unavailable.
 type recorder struct {
 	*writeback.Writer[outcome]
 	r *Relay
@@ -39,7 +39,7 @@ const (
 	released       // without counting a failure
 )
 
-// counters are what a relay has done since it started.
+// counters holds a relay's totals since it started.
 type counters struct {
 	claimed, published, failed, parked, released, leaseLost atomic.Int64
 	polledAt                                                atomic.Pointer[time.Time] // nil: never

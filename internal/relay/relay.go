@@ -44,7 +44,7 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// Config is what a relay needs. Every field is set and checked by the caller.
+// Config configures a Relay. The caller sets and validates every field.
 type Config struct {
 	Store  *store.Store
 	Pool   *pgxpool.Pool // the relay's own connections
@@ -52,7 +52,7 @@ type Config struct {
 	ID     string
 
 	Concurrency     int
-	Connections     int // that it takes at most, for the log
+	Connections     int // maximum, for logging
 	PollInterval    time.Duration
 	Timeout         time.Duration // of one send, shorter than the lease
 	Lease           time.Duration
@@ -64,21 +64,22 @@ type Config struct {
 
 	// Publish makes one attempt and waits for the acknowledgement. It may panic, exit its goroutine or ignore ctx.
 	Publish func(ctx context.Context, e *Event) Result
-	// Endpoint tells where an event goes; nil where there is nothing to tell. It may panic, exit its goroutine or block.
+	// Endpoint returns an event's endpoint, and is nil if the publisher has none. It may panic, exit its goroutine or
+	// block.
 	Endpoint func(e *Event) Endpoint
-	// Only is the endpoint of a publisher that has but one; its Name is empty otherwise.
+	// Only is the endpoint of a single-endpoint publisher. Otherwise its Name is empty.
 	Only Endpoint
-	// Delay is the wait after the nth failure of an event for ep, its random part included. Without an endpoint ep is zero.
+	// Delay returns the backoff, including jitter, after an event's nth failure. ep is zero without an endpoint.
 	Delay func(ep Endpoint, failures int) time.Duration
 	// GivenUp is the cause with which the drain cancels sends that run for too long.
 	GivenUp error
-	// Clean makes a publisher's text storable.
+	// Clean sanitizes a publisher's text for storage.
 	Clean func(text string) string
 	// Random is uniform in [0, 1).
 	Random func() float64
-	// Clock is nil but in tests.
+	// Clock is nil except in tests.
 	Clock *timing.Clock
-	// Thresholds are the failure counts that telemetry tells apart.
+	// Thresholds are the failure counts by which metrics group pending events.
 	Thresholds []int32
 	// MaxPause bounds the pauses of a publisher that is unavailable.
 	MaxPause time.Duration
@@ -86,24 +87,24 @@ type Config struct {
 	EndpointSync time.Duration
 }
 
-// Result is what an attempt came to.
+// Result is the result of one attempt.
 type Result struct {
 	Class      Class
 	Error      string // clean: valid UTF-8, no NUL, bounded
 	RetryAfter time.Duration
 }
 
-// Class sorts results. Its text stands in logs and in the errors that are stored with events.
+// Class classifies results. Its value appears in logs and in stored event errors.
 type Class string
 
-// The classes. Those of errors have the names of the functions that mark them, notifyq.Permanent and so on.
+// Result classes. Error classes are named after the functions that mark them, such as notifyq.Permanent.
 const (
 	Accepted    Class = "accepted"
 	NotSent     Class = "not_sent"
 	Rejected    Class = "rejected"    // by the receiver
-	Permanent   Class = "refused"     // no repetition can help
+	Permanent   Class = "refused"     // a retry cannot succeed
 	Unavailable Class = "unavailable" // not the event's fault; nothing was sent
-	Gone        Class = "gone"        // the receiver wants no more
+	Gone        Class = "gone"        // the receiver no longer accepts events
 	Unknown     Class = "unknown"     // any other error
 	Panicked    Class = "panic"
 )
@@ -122,9 +123,9 @@ type Relay struct {
 	// background lets one background call run at a time, so that one of the two connections is always left to claims and
 	// outcomes.
 	background *semaphore.Weighted
-	// sends is the context of the publisher's calls: it outlives the stop and ends with the drain.
+	// sends is the parent context of publisher calls. It stays active until the drain ends.
 	sends context.Context
-	// calls ends database calls when the time of the drain is over.
+	// calls cancels database calls when the drain times out.
 	calls context.Context
 }
 
@@ -151,19 +152,19 @@ func (r *Relay) BackgroundCall(ctx context.Context, call func(ctx context.Contex
 	return call(ctx)
 }
 
-// recordGrace is how much longer than ShutdownTimeout a drain may take to write what is known.
+// recordGrace is the extra time after ShutdownTimeout for recording outcomes.
 const recordGrace = 2 * time.Second
 
-// Run works until ctx ends and then drains: it releases at once what has not started, also what a claim brings during the
-// drain, and gives sends ShutdownTimeout. stuck counts the events that were still unacknowledged then and were released
-// without counting a failure; unrecorded counts the outcomes that could not be written, with the database away.
+// Run publishes events until ctx is done and then drains. Unstarted events, including any claimed during the drain, are
+// released immediately. stuck counts the events still unacknowledged after ShutdownTimeout, which are released without
+// counting a failure. unrecorded counts the outcomes not written because the database was unavailable.
 func (r *Relay) Run(ctx context.Context) (stuck, unrecorded int) {
 	sends, endSends := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer endSends(nil)
 	calls, endCalls := context.WithCancel(context.WithoutCancel(ctx))
 	defer endCalls()
 	r.sends, r.calls = sends, calls
-	back, stopBack := context.WithCancel(context.WithoutCancel(ctx)) // what must outlive the sends
+	back, stopBack := context.WithCancel(context.WithoutCancel(ctx)) // for loops that must outlive the sends
 	defer stopBack()
 	var behind, front, chores errgroup.Group
 	run := func(g *errgroup.Group, ctx context.Context, loop func(context.Context)) {
@@ -184,7 +185,7 @@ func (r *Relay) Run(ctx context.Context) (stuck, unrecorded int) {
 	r.inFlight.drain()
 	began := time.Now()
 	deadline := began.Add(r.cfg.ShutdownTimeout)
-	// A database that does not answer must not hold the process.
+	// An unresponsive database must not block shutdown.
 	defer time.AfterFunc(r.cfg.ShutdownTimeout+recordGrace, endCalls).Stop()
 	r.log.Info("relay.draining", "sending", r.inFlight.running())
 	_ = front.Wait() // no claim is in progress any more
@@ -192,7 +193,7 @@ func (r *Relay) Run(ctx context.Context) (stuck, unrecorded int) {
 	endSends(r.cfg.GivenUp)
 	unrecorded = r.recorder.Drain(deadline.Add(recordGrace))
 	_ = chores.Wait()
-	// The last sends may have changed what is known of their receivers.
+	// The last sends may have changed their endpoints' state.
 	if err := r.endpoints.report(calls); err != nil {
 		r.log.Warn("relay.endpoints_failed", "error", store.Describe(err))
 	}
@@ -202,8 +203,7 @@ func (r *Relay) Run(ctx context.Context) (stuck, unrecorded int) {
 	return stuck, unrecorded
 }
 
-// awaitSends waits for the outcomes of all claimed events, at most until deadline, and releases the rest. What their sends
-// return after that is ignored.
+// awaitSends waits until deadline for the outcomes of claimed events. It releases the rest and ignores their results.
 func (r *Relay) awaitSends(deadline time.Time) (stuck int) {
 	timer := time.NewTimer(time.Until(deadline))
 	defer timer.Stop()
@@ -223,18 +223,18 @@ func (r *Relay) awaitSends(deadline time.Time) (stuck int) {
 	return stuck
 }
 
-// call is a context for one database call. The end of the drain cancels it, and not the stop: a cancelled claim may have
-// been committed, and its events would have to be looked for; a cancelled record loses outcomes.
+// call returns a context for one database call. It survives shutdown until the drain ends, because cancelling a call
+// could orphan claims or lose outcomes.
 func (r *Relay) call(ctx context.Context) (context.Context, context.CancelFunc) {
 	call, cancel := context.WithTimeout(context.WithoutCancel(ctx), timing.CallTimeout(r.cfg.Lease))
 	stop := context.AfterFunc(r.calls, cancel)
 	return call, func() { stop(); cancel() }
 }
 
-// choreTimeout bounds a call of a chore, which has to get past the dead entries that an old snapshot keeps.
+// choreTimeout bounds a maintenance call, which must scan past the dead entries that an old snapshot keeps.
 const choreTimeout = 10 * time.Second
 
-// chore makes a background call that ends with ctx.
+// chore runs a maintenance call in the background. It is cancelled with ctx.
 func (r *Relay) chore(ctx context.Context, call func(ctx context.Context) error) error {
 	return r.BackgroundCall(ctx, func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, choreTimeout)
@@ -257,7 +257,7 @@ func (r *Relay) renewEvery() time.Duration {
 // renewBatch bounds one renewal.
 const renewBatch = 500
 
-// renewLeases renews leases of which less than half is left: above all those of events whose outcomes can't be recorded.
+// renewLeases renews leases that are more than half over, mainly for events whose outcomes cannot be recorded.
 func (r *Relay) renewLeases(ctx context.Context) {
 	for {
 		if timing.Sleep(ctx, r.renewEvery()); ctx.Err() != nil {

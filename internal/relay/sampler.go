@@ -8,13 +8,13 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// Sample is what the outbox looked like at a time.
+// Sample is a snapshot of the outbox statistics.
 type Sample struct {
 	store.Outbox
 	At time.Time
 }
 
-// Counts is what a relay has done since it started.
+// Counts holds a relay's totals since it started.
 type Counts struct {
 	Claimed, Published, Failed, Parked, Released, LeaseLost int64
 	Sending                                                 int
@@ -34,10 +34,10 @@ func (r *Relay) Counts() Counts {
 	return counts
 }
 
-// Sample is the last look at the outbox, or nil before the first.
+// Sample returns the latest sample, or nil before the first.
 func (r *Relay) Sample() *Sample { return r.sample.Load() }
 
-// sampleLoop looks at the outbox on a timer, so that reading the metrics costs the database nothing.
+// sampleLoop samples the outbox periodically, so that reading metrics needs no query.
 func (r *Relay) sampleLoop(ctx context.Context) {
 	for wait := time.Duration(0); ; wait = timing.Jitter(r.cfg.SampleInterval, r.cfg.Random()) {
 		if timing.Sleep(ctx, wait); ctx.Err() != nil {

@@ -9,7 +9,7 @@ import (
 	"github.com/notifyq/notifyq/internal/base/timing"
 )
 
-// abandonGrace is how long a send may run on after its context has ended before the watchdog gives it up.
+// abandonGrace returns how long a send may outlive its context before the watchdog abandons it.
 func (r *Relay) abandonGrace() time.Duration {
 	return min((r.cfg.Lease-r.cfg.Timeout)/4, time.Second)
 }
@@ -36,7 +36,7 @@ func (r *Relay) send(e *Event) {
 	returned = true
 }
 
-// start tells whether e may be sent now, and otherwise ends its claim. It takes a permit of its endpoint.
+// start acquires an endpoint permit and reports whether e may be sent now. If not, it ends the claim.
 func (r *Relay) start(e *Event) bool {
 	if why := r.inFlight.begin(e, time.Now(), r.cfg.Timeout, r.abandonGrace()); why != "" {
 		r.endUnsent(e, release(e, 0, why))
@@ -46,7 +46,7 @@ func (r *Relay) start(e *Event) bool {
 	if !ok {
 		return false
 	}
-	if r.inFlight.isDraining() { // finding the endpoint took its time
+	if r.inFlight.isDraining() { // the drain may have begun during the endpoint lookup
 		r.returnEndpointPermit(e)
 		r.endUnsent(e, release(e, 0, "shutdown"))
 		return false
@@ -59,8 +59,8 @@ func (r *Relay) start(e *Event) bool {
 	return true
 }
 
-// takeEndpointPermit finds the endpoint of e and takes a permit of it. Without one it ends the claim. ep is nil where
-// events go to no endpoint in particular.
+// takeEndpointPermit acquires a permit for e's endpoint, or ends the claim if it cannot. ep is nil if the event has no
+// endpoint.
 //
 //nolint:contextcheck // a send outlives the stop: it runs under r.sends
 func (r *Relay) takeEndpointPermit(e *Event) (ep *endpoint, ok bool) {
@@ -97,7 +97,7 @@ func (r *Relay) returnEndpointPermit(e *Event) {
 	}
 }
 
-// maxAttempts is after how many failures an event for ep is parked; 0 is never.
+// maxAttempts returns the number of failures after which an event for ep is parked, or 0 for no limit.
 func (r *Relay) maxAttempts(ep *endpoint) int {
 	if ep != nil && ep.info.MaxAttempts > 0 {
 		return ep.info.MaxAttempts
@@ -114,8 +114,8 @@ func (r *Relay) attempt(e *Event) Result {
 	return r.cfg.Publish(ctx, e)
 }
 
-// conclude decides the outcome by the result, unless the watchdog or the drain has settled the event meanwhile. Then the
-// result is ignored, and an event that was acknowledged after all is sent again under the same id.
+// conclude turns a result into an outcome. If the watchdog or the drain has already settled the event, the result is
+// ignored, and even an acknowledged event is sent again with the same ID.
 func (r *Relay) conclude(e *Event, result Result) {
 	r.returnEndpointPermit(e)
 	if e.settle() {
@@ -127,7 +127,7 @@ func (r *Relay) conclude(e *Event, result Result) {
 	}
 }
 
-// abandon gives up a send that ignores its context. Its goroutine can't be stopped, only counted.
+// abandon stops waiting for a send that ignores its context. Its goroutine cannot be stopped, only counted.
 func (r *Relay) abandon(e *Event, now time.Time) {
 	e.abandoned.Store(true)
 	r.inFlight.countAbandoned(1)
@@ -140,7 +140,7 @@ func (r *Relay) abandon(e *Event, now time.Time) {
 	r.decide(e, Result{Class: Unknown, Error: "the publisher did not return in time"})
 }
 
-// maxRetryAfter bounds what a receiver may ask for.
+// maxRetryAfter caps the delay that a receiver can request.
 const maxRetryAfter = 24 * time.Hour
 
 // decide turns the result of a settled event into its outcome.
@@ -200,7 +200,7 @@ func (r *Relay) pause(e *Event) {
 	r.record(release(e, 0, "publisher unavailable"))
 }
 
-// disable has the endpoint disabled, and then holds the event for it.
+// disable disables the endpoint and then parks the event.
 //
 //nolint:contextcheck // a send outlives the stop: it runs under r.sends
 func (r *Relay) disable(e *Event, ep *endpoint) {
@@ -211,7 +211,7 @@ func (r *Relay) disable(e *Event, ep *endpoint) {
 	r.record(holdFor(e, ep))
 }
 
-// holdFor keeps an event back for a disabled endpoint.
+// holdFor parks an event until its endpoint is enabled.
 func holdFor(e *Event, ep *endpoint) outcome {
 	return outcome{event: e, kind: released, disabled: ep.info.key(), delay: time.Second, why: "endpoint disabled"}
 }
@@ -228,11 +228,11 @@ func (r *Relay) endUnsent(e *Event, o outcome) {
 	}
 }
 
-// watchEvery is how often the watchdog looks.
+// watchEvery is the watchdog's polling interval.
 const watchEvery = 50 * time.Millisecond
 
-// watch gives up sends that run on after their context has ended: their goroutines can't be stopped. It sleeps while nothing
-// is being sent.
+// watch abandons sends that outlive their context, because their goroutines cannot be stopped. It sleeps while no send
+// is running.
 func (r *Relay) watch(ctx context.Context) {
 	for {
 		select {

@@ -2,19 +2,19 @@ package relay
 
 import "sync/atomic"
 
-// sends are those that a relay can make at once. Its receivers share them by what is free: each may have more as long as enough is
-// left. So however many of them hang, the next one finds room, and nothing is set aside for receivers that want nothing.
+// sends divides a relay's concurrency among endpoints. An endpoint may take more as long as enough stays free, so hung
+// endpoints leave room for the next one, and idle endpoints reserve nothing.
 type sends struct {
 	most      int
 	only      bool // one receiver gets all events
 	random    func() float64
 	taken     atomic.Int64
-	receivers atomic.Int64 // to which this relay has had events
+	receivers atomic.Int64 // endpoints that this relay has used
 }
 
-// leaveEnough tells whether a receiver that has some may have one more. Alone, one that does not answer gets a third, and two get a quarter
-// each; one that is slow with others behind it gets two thirds. The rest leave a tenth, since they may hang in a moment, unless
-// the relay knows of no other receiver.
+// leaveEnough reports whether an endpoint with has active sends may start another. One unresponsive endpoint gets a
+// third of the capacity, and two get a quarter each. A slow endpoint that delays others gets two thirds. Any other
+// endpoint leaves a tenth free in case it hangs, unless it is the only one known.
 func (s *sends) leaveEnough(has int, silent, inTheWay bool) bool {
 	free := s.most - int(s.taken.Load())
 	switch {

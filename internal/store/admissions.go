@@ -10,7 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 )
 
-// Reservation is a job's slot under the rolling limits of its recipient: it was admitted for At, or, booked, waits for it.
+// Reservation is a job's slot under its recipient's rate limits: an admission or a booking for At.
 type Reservation struct {
 	JobID   uuid.UUID
 	Key     uuid.UUID
@@ -31,32 +31,32 @@ type Reading struct {
 	Past, Near, Last int
 }
 
-// Deferral sends a claimed job back until Due with its attempt refunded. With Book, Due is a slot that it books.
+// Deferral requeues a claimed job until Due and refunds its attempt. If Book is set, it also books that slot.
 type Deferral struct {
 	ID, Token uuid.UUID
 	Due       time.Time
 	Book      *Reservation
 }
 
-// Admissions of one recipient exclude each other: a row lock could not do that, since a recipient's first notification has
-// no row to lock. The keys are hashes, so two recipients may share a lock, which only makes them wait. They are taken in
-// ascending order, so that two admissions can't wait for each other, and of one transaction only, so PgBouncer is fine.
-// The shared lock table holds about 6,400 of them: an admission takes at most 256, and the stripes of these.
+// Advisory locks serialize a recipient's admissions, because a new recipient has no row to lock. Keys are hashes; a
+// collision only causes a wait. Locks are taken in ascending order to prevent deadlocks, and are transaction-scoped, so
+// they are safe with PgBouncer. The shared lock table holds about 6,400; an admission takes at most 256 plus their
+// stripes.
 //
-// The transaction is open between two round trips. A process that is frozen there must not hold others up for long, and
-// whoever waits for it must not wait long: what it waits for is one recipient, or a transaction of first admissions.
+// The transaction stays open between two round trips, so timeouts limit how long a frozen process can block others.
+// Lock waits are short too, because they are for a single recipient or one AdmitFirst transaction.
 const impatientSQL = `select set_config('idle_in_transaction_session_timeout', '5s', true), set_config('lock_timeout', '1s', true),
        set_config('statement_timeout', '2s', true), ` + aliveSQL
 
-// A machine that is gone in the middle of its request leaves the server with the locks, and waiting for the rest: within two hours
-// by default.
+// If the client's host fails in mid-request, the server keeps its locks until TCP keepalive fails, which takes two
+// hours by default.
 const aliveSQL = `set_config('tcp_keepalives_idle', '5', true), set_config('tcp_keepalives_interval', '2', true),
        set_config('tcp_keepalives_count', '3', true)`
 
-// busyKeysSQL tells which keys somebody else has locked. The locks it takes end with it.
+// busyKeysSQL returns the keys that other sessions have locked. Its own locks end with the statement.
 const busyKeysSQL = `select k from unnest($1::bigint[]) k where not pg_try_advisory_xact_lock(k)`
 
-// Counted, so that one row comes back and not one for each.
+// count reduces the result to one row.
 var lockKeysSQL = register(`select count(pg_advisory_xact_lock(k)), ` + noHurrySQL + ` from unnest($1::bigint[]) k`)
 
 // A second statement, whose snapshot is newer than the locks: read in the same statement, the snapshot would precede the
@@ -118,8 +118,9 @@ select * from unnest($1::uuid[], $2::uuid[], $3::text[], $4::timestamptz[], $5::
 on conflict (job_id) do update
    set limit_key = excluded.limit_key, reserved_at = excluded.reserved_at, booked = excluded.booked`)
 
-// The slot is booked in the statement that gives the job back, and only if its claim is not lost. A job that books nothing
-// gives up what it had booked; an admission stays. See DeferredPastExpiry for the due time of a job that expires first.
+// One statement requeues the job and books its slot, provided that the claim is still held. A job that books no slot
+// loses its earlier booking but keeps an admission. See DeferredPastExpiry for the due time of a job that expires
+// first.
 var deferSQL = register(`
 with back as (
     update @notification_queue q
@@ -147,12 +148,12 @@ func DeferredPastExpiry(nextAttemptAt, expiresAt time.Time) bool {
 	return !expiresAt.IsZero() && nextAttemptAt.Equal(expiresAt.Add(time.Second))
 }
 
-// Decide tells, from what is reserved, what to reserve and which jobs to defer. now is the database's, and sent the local
-// time before it was asked for.
+// Decide returns the reservations to write and the jobs to defer. now is the database's time, and sent is the local
+// time before it was queried.
 type Decide func(now, sent time.Time, reserved []Reservation) (reserve []Reservation, deferrals []Deferral)
 
-// Admit runs one admission: it takes the locks, reads, asks decide, and writes what it said. It returns the ids of the jobs
-// that it deferred; those that are missing had lost their claims.
+// Admit locks the recipients, reads their reservations, calls decide and writes the result. It returns the IDs of the
+// deferred jobs, omitting jobs whose claims were lost.
 func (s *Store) Admit(ctx context.Context, pool *pgxpool.Pool, locks []int64, readings []Reading, jobs []uuid.UUID, decide Decide) ([]uuid.UUID, error) {
 	var deferred []uuid.UUID
 	err := onConn(ctx, pool, func(conn *pgx.Conn) (err error) {
@@ -194,10 +195,10 @@ func (s *Store) admit(ctx context.Context, conn *pgx.Conn, locks []int64, readin
 	return deferred, err
 }
 
-// IsBusy tells that Admit waited too long for a recipient's lock, or ClaimInTurn for its turn.
+// IsBusy reports whether Admit or ClaimInTurn timed out waiting for a lock.
 func IsBusy(err error) bool { return Code(err) == "55P03" || TookTooLong(err) }
 
-// BusyKeys tells which of the locks somebody else has.
+// BusyKeys returns the locks that other sessions hold.
 func (s *Store) BusyKeys(ctx context.Context, pool *pgxpool.Pool, locks []int64) ([]int64, error) {
 	var busy []int64
 	err := pipeline(ctx, pool, beginSQL, unpinned, func(b *pgx.Batch) {
@@ -209,8 +210,8 @@ func (s *Store) BusyKeys(ctx context.Context, pool *pgxpool.Pool, locks []int64)
 	return busy, err
 }
 
-// Postpone sends claimed jobs back for a while with their attempts refunded, without asking the limit. It returns the ids
-// that it sent back; those that are missing had lost their claims.
+// Postpone requeues claimed jobs with a delay and refunds their attempts, without a rate limit check. It returns their
+// IDs, omitting jobs whose claims were lost.
 func (s *Store) Postpone(ctx context.Context, pool *pgxpool.Pool, claims Claims, d time.Duration) ([]uuid.UUID, error) {
 	var batch Batch
 	for i, id := range claims.IDs {
@@ -244,7 +245,7 @@ func collectReservations(rows pgx.Rows) (now time.Time, out []Reservation, err e
 			continue
 		}
 		if r.At.Equal(farFuture) || r.At.Equal(farPast) {
-			continue // nothing can be put behind it
+			continue // no slot can follow it
 		}
 		r.JobID, r.Key = job.Bytes, key.Bytes
 		out = append(out, r)

@@ -17,7 +17,7 @@ type Mark struct {
 	ID uuid.UUID
 }
 
-// After tells whether m stands behind o.
+// After reports whether m sorts after o.
 func (m Mark) After(o Mark) bool {
 	if !m.At.Equal(o.At) {
 		return m.At.After(o.At)
@@ -42,8 +42,8 @@ type Range struct {
 	Limit    int
 }
 
-// Claimant is who claims, under which token and for how long. One token is fence enough for all that a statement claims: no row
-// is claimed twice by it.
+// Claimant holds a claim's owner, token and lease duration. One fencing token per statement is enough, because a
+// statement never claims a row twice.
 type Claimant struct {
 	Worker string
 	Token  uuid.UUID
@@ -59,8 +59,8 @@ type Claimed struct {
 	Priority, AttemptCount, MaxAttempts      int16
 	RedriveCount                             int32
 	Park                                     bool
-	Recovered                                bool // nobody knows whether its last attempt began
-	MayBeDelivered                           bool // nobody knows what became of an earlier attempt
+	Recovered                                bool // it is unknown whether the last attempt started
+	MayBeDelivered                           bool // an earlier attempt's outcome is unknown
 	Blamed                                   int  // attempts whose failure was the job's own while others were served; 0 before the sixth
 	NextAttemptAt, FirstAttemptAt            time.Time
 	ExpiresIn                                time.Duration // 0: never
@@ -72,28 +72,26 @@ type Claimed struct {
 	Location                                 RowLocation
 }
 
-// RowLocation is where the queue's row stands (its ctid), until it is changed or the table rewritten: a hint that saves a descent of
-// the index where it is still right. It is not Valid where the server has none: see Hints.
+// RowLocation is a queue row's ctid. It saves an index descent until the row is updated or the table is rewritten. It
+// is not Valid without the ctid fast path; see Hints.
 type RowLocation = pgtype.TID
 
-// Each range walks notification_queue_due, or its flow, from its mark up to its limit; a lane stops when it has enough,
-// so an idle channel costs three index descents. The row comparison with (next_attempt_at, id) is part of the index
-// condition: without the mark a snapshot held by anybody makes each claim walk every entry that was consumed since (324 ms
-// a claim at 519,000 of them). The literal status proves the partial index; the condition on the locked row is
-// checked again on its newest version, so a job that was taken meanwhile is not taken twice.
+// Each range scans notification_queue_due, or its flow, from its mark up to its limit. A lane stops when it has enough,
+// and an idle channel costs three index descents. The row comparison with (next_attempt_at, id) is part of the index
+// condition: without the mark, any old snapshot makes each claim scan every entry consumed since (324 ms per claim at
+// 519,000 entries). The literal status matches the partial index. The condition is rechecked on the locked row's latest
+// version, so a job is never claimed twice.
 //
-// MATERIALIZED keeps the planner from running the LIMIT more than once, and OFFSET 0 from asking for each row whether its
-// channel is paused. The rows are found again where they were locked
-// (ctid), all by one scan, which saves a descent of the index each; one that was changed between the snapshot and the lock
-// is not found so, and left for the next claim from the beginning.
+// MATERIALIZED stops the planner from running the LIMIT more than once, and OFFSET 0 from checking for a paused channel
+// per row. Locked rows are updated in one ctid scan, which saves an index descent each. That scan misses a row that
+// changed between the snapshot and the lock; the next claim from the beginning finds it.
 //
-// A claim that took all it asked for, and so may have left some, marks where it ended. For a second the next ones go on from
-// there, unless their own marks are newer: behind an older one lies all that other processes have claimed since.
+// A claim that reaches its limit stores its end position. For one second, other claims continue from there unless their
+// own marks are newer, which skips the entries that other processes have consumed.
 //
 // The commit must be durable: if a server crash lost the claim, its jobs would be delivered again.
 //
-// '= any(array[…])' is a lookup that no other join order can serve: see pinSQL. Rows come back in no order: the caller
-// sorts.
+// '= any(array[…])' forces the join order; see pinSQL. Rows are unordered, so the caller sorts them.
 const claimTemplate = `
 with due as materialized (
     select l.channel, d.priority, d.next_attempt_at, d.id, d.location, d.whole
@@ -175,8 +173,8 @@ var (
 	claimFlowsByIDSQL = register(claimTemplate, slices.Concat(withFlows, withoutHints)...)
 )
 
-// What differs in claimSQL by whether the server takes hints. Citus refuses to choose between a column and the time
-// in COALESCE; LEAST does the same unless the server's clock was set back.
+// The parts of claimSQL that depend on the ctid fast path. Citus rejects COALESCE of a column and the current time;
+// LEAST is equivalent unless the server's clock was set back.
 var (
 	withHints = []string{
 		"{place}", `q.ctid`, "{location}", `q.ctid`, "{found}", `q.ctid = any(array(select location from due))`,
@@ -188,7 +186,8 @@ var (
 	}
 )
 
-// seldom is the last column: what few jobs have. Each column costs every job some tenths of a microsecond, and a null next to nothing.
+// seldom decodes the last column, which packs rarely set fields. A column costs a few tenths of a microsecond per job,
+// whereas a NULL is almost free.
 func (j *Claimed) seldom(facts []int64) {
 	if len(facts) == 0 {
 		return
@@ -204,15 +203,15 @@ func (s *Store) Claim(ctx context.Context, pool *pgxpool.Pool, by Claimant, lane
 	return s.claim(ctx, pool, by, lanes, func(*pgx.Batch) {})
 }
 
-// Turn is when a claim's turn came by the database's clock, and how long the claim had waited for it.
+// Turn records when a claim acquired its channel locks, by the database's clock, and how long it waited.
 type Turn struct {
 	At      time.Time
 	Waited  time.Duration
 	Signals []Signals
 }
 
-// ClaimInTurn is Claim after the others that are being made of the same channels, and not beside them. With IsBusy, they
-// took too long.
+// ClaimInTurn is like Claim, but is serialized with other claims on the same channels. If the wait times out, the error
+// satisfies IsBusy.
 func (s *Store) ClaimInTurn(
 	ctx context.Context, pool *pgxpool.Pool, by Claimant, lanes ...Lane,
 ) (jobs []Claimed, turn Turn, err error) {

@@ -9,12 +9,12 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 )
 
-// Erasing walks a recipient's jobs in bounded batches: the waiting ones are cancelled, and everything finished loses what is
-// personal. The request's fingerprint goes too: a hash of a short recipient can
-// be guessed, and so can that in a reservation. Finished jobs are locked in a statement before the one that erases: the snapshot of a single one could
-// precede the lock, and miss that a redrive brought the job back.
+// Erasure processes a recipient's jobs in bounded batches. It cancels pending jobs and clears personal data from
+// finished jobs. That includes request fingerprints and reservation keys, because a short recipient can be guessed from
+// its hash. Finished jobs are locked in a separate statement first: a single statement's snapshot could predate the
+// lock and miss a redrive.
 
-// For search: some of a recipient's jobs, and which of them wait.
+// One batch of search: scans a recipient's jobs and returns the pending ones.
 const findWaitingSQL = `
 with page as materialized (
     select x.id from @notifications x
@@ -79,20 +79,20 @@ var (
 	eraseHoldsSQL       = register(`delete from @holds h where h.recipient = $1 and ($2::text is null or h.tenant = $2)`)
 )
 
-// Jobs that ended after the last batch count too: they are not erased. The order is there to name the index.
+// Jobs that finished after the last batch also count, because they are not erased. ORDER BY selects the index.
 const eraseHeldSQL = `
 select count(*)
   from (select from @notifications x
          where {entries} and ($2::text is null or x.tenant is not distinct from $2) and ($3::text is null or x.channel = $3)
          order by {order}) t`
 
-// Erasure is a recipient's jobs under one key, of a tenant or of all.
+// Erasure selects the jobs with one recipient key, in one tenant or all.
 type Erasure struct {
 	Of     RecipientKey
 	Tenant *string
 }
 
-// text makes a statement that walks the jobs from an id on.
+// text renders a statement that scans the jobs after an ID.
 func (e *Erasure) text(s *Store, sql, after string) string {
 	w := jobsTo(e.Tenant, "$2", "$1")
 	return s.expand(sql, "{entries}", w.newer("x", after), "{order}", w.order("x"))
@@ -110,13 +110,13 @@ func (s *Store) Waiting(ctx context.Context, pool *pgxpool.Pool, e *Erasure, aft
 	})
 }
 
-// CancelForErasure cancels those of the jobs that still wait, and returns how many it was.
+// CancelForErasure cancels the given jobs that are still pending and returns their number.
 func (s *Store) CancelForErasure(ctx context.Context, q Querier, jobs []uuid.UUID) (n int, err error) {
 	err = q.QueryRow(ctx, s.sql(cancelForErasureSQL), uuids(jobs)).Scan(&n)
 	return n, err
 }
 
-// EraseFinished erases up to limit finished jobs after an id, and returns how many it was and the last one.
+// EraseFinished erases up to limit finished jobs after an ID, and returns their number and the last ID.
 func (s *Store) EraseFinished(ctx context.Context, q Querier, e *Erasure, after uuid.UUID, limit int) (n int, last uuid.UUID, err error) {
 	rows, err := q.Query(ctx, e.text(s, lockFinishedSQL, "$4"), e.args(pgUUID(after), limit)...)
 	if err != nil {
@@ -139,8 +139,8 @@ func (s *Store) EraseHolds(ctx context.Context, q Querier, recipient int64, tena
 	return err
 }
 
-// EraseEnd counts the recipient's jobs that are not erased, which are those in a worker's hands, cancels the redrives that name the
-// recipient, and records the operation.
+// EraseEnd counts the jobs that were not erased because a worker held them, cancels redrives that filter by the
+// recipient, and writes the audit record.
 func (s *Store) EraseEnd(ctx context.Context, q Querier, of []Erasure, tenant *string, erased int) (held int, err error) {
 	for _, e := range of {
 		var more int

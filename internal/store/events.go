@@ -18,7 +18,7 @@ select coalesce($1::uuid, (lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + 
   from (select (extract(epoch from statement_timestamp()) * 1000000)::bigint as us) t
 returning id`)
 
-// Publish writes an event of the service's own. A nil id is made up.
+// Publish writes an application event. If id is uuid.Nil, one is generated.
 func (s *Store) Publish(ctx context.Context, q Querier, id uuid.UUID, topic, key string, body []byte) (uuid.UUID, error) {
 	given := pgUUID(id)
 	given.Valid = id != uuid.Nil
@@ -31,8 +31,8 @@ func (s *Store) Publish(ctx context.Context, q Querier, id uuid.UUID, topic, key
 	return id, err
 }
 
-// ClaimedEvent is one event that now belongs to the claiming relay. Topic and Key are empty for a job's event, Status is 0
-// for a service's own.
+// ClaimedEvent is an event claimed by a relay. Topic and Key are empty for a job event, and Status is 0 for an
+// application event.
 type ClaimedEvent struct {
 	ID, JobID  uuid.UUID
 	Status     int16
@@ -44,12 +44,10 @@ type ClaimedEvent struct {
 	Failures   int32
 }
 
-// The claim walks outbox_events_due from a mark; see claimSQL for the mark and the shape. The end of the lease becomes
-// next_attempt_at, which takes the row out of the way of other claims and brings it back by itself. A claim that ran out
-// counts as a failure, so that an event which kills its relay shows.
+// Scans outbox_events_due from a mark, like claimSQL. next_attempt_at is set to the lease expiry, which hides the row
+// from other claims until then. An expired claim counts as a failure, to expose events that crash their relay.
 //
-// Bodies of a service's own events are up to 1 MiB, so a claim also ends where they add up to too much; what was locked for nothing is free again
-// at the commit.
+// Application event bodies can be 1 MiB, so the claim also stops at a byte limit. The commit unlocks any surplus rows.
 const claimEventsTemplate = `
 with due as materialized (
     select e.id, e.next_attempt_at, coalesce(octet_length(e.body), 0) as size
@@ -79,8 +77,8 @@ var (
 	claimNewestEventSQL = register(claimEventsTemplate, "{direction}", "desc")
 )
 
-// ClaimEvents takes up to limit due events behind a mark, and no more once their bodies have reached maxBytes. They come in
-// no order.
+// ClaimEvents claims up to limit due events after a mark, stopping once their bodies total maxBytes. The result is
+// unordered.
 func (s *Store) ClaimEvents(ctx context.Context, pool *pgxpool.Pool, by Claimant, low Mark, limit, maxBytes int) ([]ClaimedEvent, error) {
 	return claimEvents(ctx, pool, s.sql(claimEventsSQL), by, low, limit, maxBytes)
 }
@@ -136,7 +134,7 @@ update @outbox_events e
   from mine where e.id = any(array[mine.id])
 returning e.id, e.claim_token, 0::bigint`)
 
-// RenewEvents prolongs claims by d from now and returns those for which that worked.
+// RenewEvents extends leases to d from now and returns the renewed claims.
 func (s *Store) RenewEvents(ctx context.Context, pool *pgxpool.Pool, claims Claims, d time.Duration) (Claims, error) {
 	renewed, err := s.fenced(ctx, pool, s.sql(renewEventsSQL), claims, micros(d))
 	return renewed.Claims, err
@@ -161,15 +159,14 @@ type EventReleased struct {
 	DeferredFor string
 }
 
-// EventBatch is what one transaction records. Each id stands in it once.
+// EventBatch holds the outcomes to record in one transaction. IDs must be distinct.
 type EventBatch struct {
 	Published Claims
 	Failed    []EventFailed
 	Released  []EventReleased
 }
 
-// Fenced by the token and nothing else, as sentSQL is; the rows are locked in the order of the parameters, which is that of
-// the ids.
+// Fenced only by the token, like sentSQL. Rows are locked in parameter order, which is ID order.
 var publishedSQL = register(`
 update @outbox_events e
    set published_at = statement_timestamp(), claim_token = null, locked_by = null
@@ -187,9 +184,8 @@ update @outbox_events e
  where e.id = any(array[f.id]) and e.claim_token = f.token
 returning e.id`, eventFailedColumns.parts(1)...)
 
-// Parking for a disabled endpoint and enabling it exclude each other by the endpoint's row, which is locked here before
-// the events' and is updated there before they are brought back. Without that an event could be parked just after
-// everything that was missed had been brought back, and stay.
+// Parking an event and enabling its endpoint both lock the endpoint's row first. Otherwise an event could be parked
+// just after the missed events were redriven, and stay parked.
 var eventReleasedSQL = register(`
 with disabled as materialized (
     select w.name, w.target from @webhook_endpoints w

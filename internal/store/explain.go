@@ -20,7 +20,7 @@ type Situation struct {
 	PausedAt           time.Time // the channel
 	PausedBy           By
 	DoubtedAt, ProbeAt time.Time // when a wide circuit opened, and its next probe
-	TurnAt             time.Time // that the recipient's limits have booked
+	TurnAt             time.Time // the booked rate limit slot
 	Ahead              int       // due jobs of a higher priority or earlier in the same flow, up to AheadCap+1
 
 	ScopedCircuits bool      // the holds table has a circuit for the channel, possibly an expired one
@@ -30,18 +30,18 @@ type Situation struct {
 	Resumable   bool // a success can end the current wait
 	LastUnknown bool // the last attempt timed out or was ambiguous, and OnAmbiguous allows retries
 
-	Asked   By // what somebody asked for last
+	Asked   By // the latest operator action
 	AskedAt time.Time
 	What    string
 
-	Event *JobEvent // that tells of the job's end
+	Event *JobEvent // the job's outcome event
 }
 
-// JobEvent is how far a job's event has come.
+// JobEvent is the publication state of a job's event.
 type JobEvent struct {
 	PublishedAt, ParkedAt, NextAttemptAt time.Time
 	Failures                             int32
-	Reason, Endpoint, LastError          string // why it is parked, and for whom
+	Reason, Endpoint, LastError          string // why it is parked, and for which endpoint
 	DeferredFor                          string // the endpoint that it waits for
 }
 
@@ -139,7 +139,7 @@ func (s *Store) Situation(ctx context.Context, pool *pgxpool.Pool, id uuid.UUID,
 	return at, ok, err
 }
 
-// each queues a statement whose rows are taken one by one.
+// each queues a statement and calls take for each row.
 func each(b *pgx.Batch, sql string, args []any, take func(row pgx.CollectableRow) error) {
 	b.Queue(sql, args...).Query(func(rows pgx.Rows) error {
 		defer rows.Close()

@@ -7,31 +7,32 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 )
 
-// Hints says whether claims tell where their rows stand, and find them again so. That is quicker where PostgreSQL keeps the rows
-// itself, and wrong where an engine that speaks its language has no ctid, or the same for all. Every statement is right without.
+// Hints controls the ctid fast path. It is faster on PostgreSQL's own storage, but incorrect on compatible engines
+// whose ctid is missing or constant. Every statement also works without it.
 type Hints int32
 
 // The values of Hints.
 const (
-	HintsAuto Hints = iota // the first claim asks what the server is
+	HintsAuto Hints = iota // the first claim detects the engine
 	HintsOn
 	HintsOff
 )
 
-// engineSQL names what keeps the rows, if that isn't PostgreSQL itself.
+// engineSQL returns the name of the engine, unless it is plain PostgreSQL.
 var engineSQL = register(`
 select case when ` + isCitusSQL + ` then 'citus'
             when version() like '%-YB-%' then 'yugabytedb'
             else coalesce((select a.amname::text from pg_class c join pg_am a on a.oid = c.relam
                             where c.oid = to_regclass('@notification_queue') and a.amname <> 'heap'), '') end`)
 
-// isCitusSQL costs less than a look at pg_extension, so that every transaction can ask.
+// isCitusSQL is cheaper than querying pg_extension, so every transaction can use it.
 const isCitusSQL = `current_setting('citus.version', true) is not null`
 
-// SetHints decides for the server.
+// SetHints overrides engine detection.
 func (s *Store) SetHints(h Hints) { s.hints.Store(int32(h)) }
 
-// Engine asks what keeps the rows: "" for PostgreSQL itself. Claims follow the answer, unless SetHints has decided.
+// Engine returns the database engine's name, or "" for PostgreSQL. The result selects the ctid fast path unless
+// SetHints has overridden it.
 func (s *Store) Engine(ctx context.Context, pool *pgxpool.Pool) (name string, err error) {
 	err = query(ctx, pool, s.sql(engineSQL), nil, func(rows pgx.Rows) (err error) {
 		name, err = pgx.CollectExactlyOneRow(rows, pgx.RowTo[string])

@@ -17,17 +17,17 @@ const (
 	StatusCancelled
 )
 
-// What becomes of a job whose outcome is unknown, as on_ambiguous stores it.
+// Stored values of on_ambiguous, the policy for unknown outcomes.
 const (
 	ambiguousRetry int16 = iota
 	ambiguousPark
 )
 
-// maxRedrives is what an event's id has room for: see eventID.
+// maxRedrives keeps the redrive count small enough for an event ID; see eventID.
 const maxRedrives = 1000
 
-// named are the numbers that statements call by name, such as {processing}. Names become literals: a parameter could not prove a
-// partial index.
+// named lists numeric placeholders, such as {processing}. They become literals, because the planner cannot match a
+// parameter to a partial index.
 var named = [...]struct {
 	name   string
 	number int16
@@ -48,8 +48,8 @@ var named = [...]struct {
 	{"max_redrives", maxRedrives},
 }
 
-// newExpander fills in what every statement may use: the names of numbers, the states that guards allow, and, for '@' before a name
-// of ours, the schema, which qualifies every relation and function so that search_path never matters.
+// newExpander replaces the placeholders common to all statements: named numbers, guard statuses and '@'. '@' qualifies
+// a relation or function with the schema, so that search_path never matters.
 func newExpander(name string, guards Guards) *strings.Replacer {
 	pairs := []string{
 		"@", schema.Quote(name) + ".",

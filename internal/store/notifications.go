@@ -26,11 +26,11 @@ type NewJob struct {
 	SendAt                                        time.Time // zero: now plus Delay
 	Delay                                         time.Duration
 	ExpiresAt                                     time.Time
-	// AttemptsLeftOut and ParkLeftOut say that the request did not name MaxAttempts and Park, so that they are the client's.
+	// AttemptsLeftOut and ParkLeftOut mean that MaxAttempts and Park come from the client's defaults.
 	AttemptsLeftOut, ParkLeftOut bool
 }
 
-// Fault is what only the database's clock can find wrong with a new job.
+// Fault is a validation failure that depends on the database's clock.
 type Fault int16
 
 // The faults; 0 is none.
@@ -39,29 +39,29 @@ const (
 	FaultExpiry  Fault = 2
 )
 
-// Inserted says what became of one new job. Without an id it was not stored: ReadBack tells why.
+// Inserted is the result of inserting one job. A zero ID means that it was not stored; ReadBack finds the reason.
 type Inserted struct {
 	ID                                    uuid.UUID
 	CreatedAt, ScheduledAt, NextAttemptAt time.Time
 	HandedOff                             bool // stored as claimed; see Handoff
 }
 
-// What only the database's clock can find wrong with a job. The horizon is in hours, since a day of an interval is 23 or 25
-// of them where the session's time zone changes its clock.
+// faultOf computes a job's Fault. The horizon is in hours, because an interval's day lasts 23 or 25 hours at a daylight
+// saving change in the session's time zone.
 const faultOf = `case when i.due_at > statement_timestamp() + interval '8760 hours' then {beyond_horizon}
                       when i.expires_at <= greatest(i.due_at, statement_timestamp()) then {expired_before_due} else 0 end`
 
-// An id is a UUIDv7 of the statement's time by the database's clock: 48 bits of milliseconds, 12 bits of the rest of
-// the millisecond, then, made here, 14 bits of position in the batch and 48 random bits. gen_random_uuid() would cost a
-// tenth of a job's budget and scatter new rows over the whole index.
+// An ID is a UUIDv7: 48 bits of milliseconds and 12 sub-millisecond bits from the statement's timestamp, then 14 bits
+// of batch position and 48 random bits from Go. gen_random_uuid() would cost a tenth of a job's budget and scatter new
+// rows over the whole index.
 //
-// A conflict inserts nothing and waits for the other insert to end, without failing the statement, so a caller's
-// READ COMMITTED transaction stays usable. Rows come sorted by key, so that two batches wait for each other in one
-// direction only. ON CONFLICT costs about a tenth of the insert.
+// A conflict waits for the other insert and skips the row without an error, so a caller's READ COMMITTED transaction
+// stays usable. Rows are sorted by key to prevent deadlocks between batches. ON CONFLICT costs about a tenth of the
+// insert.
 //
-// What is handed off is stored as the claim would leave it. {handed_off} tells which: those without a time of their own, and none of a
-// paused channel. Without a Handoff it is false, and the planner drops what depends on it. {committing} sets what the commit of our own
-// transaction needs, for which a statement more would cost a tenth of a small one.
+// {handed_off} selects the jobs to insert as claimed: jobs with no explicit due time whose channel is not paused.
+// Without a Handoff it is false, and the planner drops the dependent expressions. {committing} applies the commit
+// settings of our own transactions; a separate statement would add a tenth to the cost of a small one.
 const insertTemplate = `
 with clock as materialized (
     select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
@@ -107,8 +107,8 @@ func registerInsert(handedOff, committing string) statement {
 
 const dueNow = `(f.channel = any(array(select channel from open_channels)) and f.scheduled_at = f.created_at)`
 
-// Insert stores new jobs in a caller's transaction and answers job i at answerIndexes[i], which is below 2^14. jobs must be sorted
-// by (tenant, key); ids of one batch are in the order of the answers.
+// Insert stores jobs in a caller's transaction. The result for jobs[i] is at answerIndexes[i], which must be below
+// 2^14. jobs must be sorted by (tenant, key). A batch's IDs ascend in result order.
 func (s *Store) Insert(ctx context.Context, q Querier, jobs []NewJob, answerIndexes []int) ([]Inserted, error) {
 	var out []Inserted
 	err := query(ctx, q, s.sql(insertSQL), insertArgs(jobs, answerIndexes, Handoff{}), func(rows pgx.Rows) (err error) {
@@ -118,8 +118,8 @@ func (s *Store) Insert(ctx context.Context, q Querier, jobs []NewJob, answerInde
 	return out, err
 }
 
-// InsertCommitted is Insert in a transaction of its own, in one round trip, for handoff. lockWait, unless it is 0, bounds the wait for
-// a key that another transaction has inserted and not committed.
+// InsertCommitted is like Insert, but commits its own transaction in one round trip and supports handoff. A nonzero
+// lockWait bounds the wait for another transaction's uncommitted key.
 func (s *Store) InsertCommitted(ctx context.Context, pool *pgxpool.Pool, jobs []NewJob, answerIndexes []int, handoff Handoff, lockWait time.Duration) ([]Inserted, error) {
 	var out []Inserted
 	err := pipeline(ctx, pool, beginSQL, prelude{}, func(b *pgx.Batch) {
@@ -138,7 +138,7 @@ func (s *Store) InsertCommitted(ctx context.Context, pool *pgxpool.Pool, jobs []
 	return out, err
 }
 
-// newJobColumns are the columns of notifications that are stored as the request has them. A new one is a line here.
+// newJobColumns lists the notification columns that are copied from the request. A new column needs one entry here.
 var newJobColumns = columns[NewJob]{
 	{"tenant", "text", of(func(j *NewJob) pgtype.Text { return text(j.Tenant) })},
 	{"idempotency_key", "text", of(func(j *NewJob) pgtype.Text { return text(j.Key) })},
@@ -165,7 +165,7 @@ func insertArgs(jobs []NewJob, answerIndexes []int, handoff Handoff) []any {
 	)
 }
 
-// idTails are the ends of new ids.
+// idTails generates the idTail of each new job.
 func idTails(answerIndexes []int) any {
 	random := make([]byte, 6*len(answerIndexes))
 	_, _ = rand.Read(random) // never fails
@@ -200,7 +200,7 @@ func (j *NewJob) policy() int16 {
 	return ambiguousRetry
 }
 
-// idTail is the last 64 bits of an id in hex: the variant, 14 bits of the answer's index, 48 random bits.
+// idTail returns the last 64 bits of an ID in hex: the variant, 14 bits of result index and 48 random bits.
 func idTail(index int, random []byte) string {
 	var tail [8]byte
 	tail[0], tail[1] = 0x80|byte(index>>8)&0x3f, byte(index)
@@ -208,7 +208,7 @@ func idTail(index int, random []byte) string {
 	return hex.EncodeToString(tail[:])
 }
 
-// answerIndex is the index in the id of a new job.
+// answerIndex extracts the result index from a new job's ID.
 func answerIndex(id uuid.UUID) int { return int(id[8]&0x3f)<<8 | int(id[9]) }
 
 func collectInserted(rows pgx.Rows, jobs []NewJob, answerIndexes []int) ([]Inserted, error) {
@@ -236,7 +236,7 @@ func collectInserted(rows pgx.Rows, jobs []NewJob, answerIndexes []int) ([]Inser
 	return out, nil
 }
 
-// dueAt is what insertSQL makes of the times of a job that was created at the given one.
+// dueAt returns the due time that insertSQL computes for the given creation time.
 func (j *NewJob) dueAt(created time.Time) time.Time {
 	if j.SendAt.IsZero() {
 		return created.Add(j.Delay.Truncate(time.Microsecond))
@@ -244,8 +244,8 @@ func (j *NewJob) dueAt(created time.Time) time.Time {
 	return j.SendAt
 }
 
-// A new statement, since one that reads beside the insert has the insert's snapshot and would not see the row that won. It is followed by a
-// write, for what is found: see witnessSQL.
+// A separate statement, because the insert's snapshot would not include a concurrently inserted row. A write follows to
+// confirm that the rows found are durable; see witnessSQL.
 var readBackSQL = register(`
 with taken as materialized (
     select n.id, n.tenant, n.idempotency_key, n.request_fingerprint, n.recipient, n.max_attempts, n.on_ambiguous
@@ -260,10 +260,10 @@ select i.position - 1, n.id, n.request_fingerprint, n.recipient, n.max_attempts,
         offset 0) i
   left join taken n on n.tenant = i.tenant and n.idempotency_key = i.idempotency_key`, "{fault}", faultOf)
 
-// ExistingJob is the job that a key belongs to already. MaxAttempts and Park are those of its request with the defaults of the client
-// that made it, and stay that whatever becomes of the job's budget.
+// ExistingJob is the job that already has an idempotency key. MaxAttempts and Park are the original request's values
+// with its client's defaults applied, regardless of later changes to the attempt budget.
 type ExistingJob struct {
-	ID          uuid.UUID // none: the key is free
+	ID          uuid.UUID // zero if the key is unused
 	Fingerprint []byte
 	Recipient   string
 	MaxAttempts int16
@@ -271,14 +271,14 @@ type ExistingJob struct {
 	Fault       Fault // of the new job, by the database's clock
 }
 
-// Same tells whether the job was made by the request with this fingerprint. An erased job has none left; what matters of it is that
-// it is not sent again, so it answers every request under its key.
+// Same reports whether the request with this fingerprint created the job. An erased job has no fingerprint and matches
+// every request, so that it is never sent again.
 func (e ExistingJob) Same(fingerprint []byte) bool {
 	return len(e.Fingerprint) == 0 || bytes.Equal(e.Fingerprint, fingerprint)
 }
 
-// ReadBack finds out why jobs were not inserted: which job has the key of each, and what is wrong with the new one. Where there is
-// neither, the existing job was removed meanwhile. On a pool it returns when what it found has outlasted what every commit has to.
+// ReadBack returns why each job was not inserted: an existing job with its key, or a Fault. If there is neither, the
+// existing job has since been deleted. On a pool, it waits until the rows found are as durable as a confirmed commit.
 func (s *Store) ReadBack(ctx context.Context, q Querier, jobs []NewJob) ([]ExistingJob, error) {
 	existing := make([]ExistingJob, len(jobs))
 	read := func(rows pgx.Rows) error {

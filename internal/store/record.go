@@ -50,7 +50,7 @@ type Released struct {
 	Subqueue  string        // moves the job, unless it is empty
 }
 
-// Batch is what one transaction records. Each id stands in it once.
+// Batch holds the outcomes to record in one transaction. IDs must be distinct.
 type Batch struct {
 	Sent     []Sent
 	Ended    []Ended
@@ -61,16 +61,16 @@ type Batch struct {
 	Events bool
 }
 
-// The whole transition is one statement: the queue row goes by id and token, and what is written is made of what it
-// returned. Nothing but id and token may be named in its condition: 'and status = {processing}' would let the planner walk the
-// partial index of claims in progress, at 24 ms a job under a held snapshot; a CHECK makes a live token imply
-// PROCESSING. Rows are deleted in the order of the parameters, which is that of the ids.
+// One statement deletes the queue row and writes the outcome from the returned values. It must match only on ID and
+// token: 'and status = {processing}' would let the planner scan the partial index of active claims, at 24 ms per job
+// under an old snapshot. A CHECK ensures that a token implies PROCESSING. Rows are deleted in parameter order, which is
+// ID order.
 //
-// Rows are looked for where their claims left them (foundByLocation), all by one scan, and by id if that is unknown. The scan is
-// joined by a hash, which hashedSQL asks for: a scan for each row asks the operating system each time how long the table is.
-// The ids are compared all the same, since another row may stand there by now. One that moved is not found so, and looked for by
-// id in a statement of its own. generate_subscripts lets the planner expect a thousand parameters instead of ten, so that it puts the
-// rows into the hash and goes through the parameters: what is written is then in the order of the ids, and fills the pages of its indexes.
+// Rows with a known ctid are found in one scan (foundByLocation), and the others by ID. hashedSQL selects a hash join,
+// because a scan per row makes a system call for the table's size each time. IDs are still compared, because a ctid can
+// be reused. A row that has moved is retried by ID in a separate statement. generate_subscripts raises the planner's
+// estimate from ten parameters to a thousand, so that it hashes the rows and iterates over the parameters. Inserts are
+// then in ID order and fill their index pages.
 const sentTemplate = `
 with gone as (
     delete from @notification_queue q
@@ -101,7 +101,7 @@ const (
 	foundByID       = `q.id = any(array[f.id])`
 )
 
-// The same for the other ends, with the attempt beside the outcome.
+// Like sentSQL for the other final statuses. It also records the attempt.
 var endedSQL = register(`
 with gone as (
     delete from @notification_queue q
@@ -130,8 +130,7 @@ with gone as (
 )
 select id from gone`, endedColumns.parts(3)...)
 
-// The row goes back to wait and its attempt is written, in one statement. How long it waits is the caller's business; from
-// when on is the database's.
+// Requeues the job and records its attempt in one statement. The caller's delay is added to the database's time.
 var retrySQL = register(`
 with back as (
     update @notification_queue q
@@ -153,9 +152,9 @@ with back as (
 )
 select id from back`, retriedColumns.parts(2)...)
 
-// The attempt is refunded and leaves no trace but, if the provider said why, its error. A job that was never tried loses the time of its
-// first attempt too: so both "counted at the claim" and "nothing reached the provider" are true. An error is the provider's, which was
-// called, so that time stays. The time for retries begins anew, since nothing was tried in it.
+// Refunds the attempt and keeps only the provider's error, if any. If the job never reached a provider,
+// first_attempt_at, which the claim set, is cleared too. An error proves that the provider was called, so it preserves
+// first_attempt_at. It also restarts the retry period, because the call did not count as an attempt.
 var releaseSQL = register(`
 update @notification_queue q
    set status = {pending}, attempt_count = q.attempt_count - 1,
@@ -172,8 +171,8 @@ update @notification_queue q
  where q.id = any(array[r.id]) and q.claim_token = r.token
 returning q.id`, releasedColumns.parts(1)...)
 
-// Record writes a batch in one transaction and returns the ids whose claims were still held. The others lost theirs:
-// nothing of them was written. Rows that are not where their claims left them take a second transaction; see InPart.
+// Record writes a batch in one transaction and returns the IDs whose claims were still held. Nothing is written for
+// lost claims. Rows whose ctid has changed need a second transaction; see InPart.
 func (s *Store) Record(ctx context.Context, pool *pgxpool.Pool, batch *Batch) ([]uuid.UUID, error) {
 	slices.SortFunc(batch.Sent, func(a, b Sent) int { return bytes.Compare(a.ID[:], b.ID[:]) })
 	slices.SortFunc(batch.Ended, func(a, b Ended) int { return bytes.Compare(a.ID[:], b.ID[:]) })
@@ -214,18 +213,18 @@ func (s *Store) Record(ctx context.Context, pool *pgxpool.Pool, batch *Batch) ([
 	return done, nil
 }
 
-// partError tells that a part of the batch was written before the error.
+// partError means that part of the batch was written before the error.
 type partError struct{ error }
 
 func (e *partError) Unwrap() error { return e.error }
 
-// InPart tells whether a part of what failed may have been written, or all of it: the answer was lost, or a part is known to be.
+// InPart reports whether a failed write may have taken effect, because the response was lost or one part committed.
 func InPart(err error) bool {
 	var part *partError
 	return errors.As(err, &part) || undecided(err)
 }
 
-// byLocation parts those whose location is known from the others.
+// byLocation partitions claims by whether their ctid is known.
 func byLocation(all []Sent) (located, unlocated []Sent) {
 	for _, f := range all {
 		if f.Location.Valid {
@@ -237,7 +236,7 @@ func byLocation(all []Sent) (located, unlocated []Sent) {
 	return located, unlocated
 }
 
-// without leaves out what was done.
+// without returns the claims that are not in done.
 func without(all []Sent, done []uuid.UUID) (left []Sent) {
 	if len(all) == len(done) {
 		return nil
@@ -271,7 +270,7 @@ func locatedArgs(all []Sent, events bool) []any {
 	return append(sentArgs(all, events), column(all, func(f *Sent) RowLocation { return f.Location }))
 }
 
-// endedColumns follow the worker and whether there are events.
+// endedColumns follow the worker and events parameters.
 var endedColumns = columns[Ended]{
 	{"id", "uuid", of(func(f *Ended) pgtype.UUID { return pgUUID(f.ID) })},
 	{"token", "uuid", of(func(f *Ended) pgtype.UUID { return pgUUID(f.Token) })},
@@ -285,7 +284,7 @@ var endedColumns = columns[Ended]{
 
 func endedArgs(batch *Batch) []any { return endedColumns.args(batch.Ended, batch.Worker, batch.Events) }
 
-// retriedColumns follow the worker.
+// retriedColumns follow the worker parameter.
 var retriedColumns = columns[Retried]{
 	{"id", "uuid", of(func(r *Retried) pgtype.UUID { return pgUUID(r.ID) })},
 	{"token", "uuid", of(func(r *Retried) pgtype.UUID { return pgUUID(r.Token) })},

@@ -38,9 +38,9 @@ type Redrive struct {
 	ChangedBy By
 
 	passed uuid.UUID // the last job scanned
-	missed bool      // somebody held one of those up to passed
+	missed bool      // a job up to passed was skipped because it was locked
 	next   time.Time // due time of the next job if rate-limited; zero means now
-	room   int       // for how many jobs the pace leaves room now
+	room   int       // how many jobs the rate allows now
 }
 
 // ErrorLength is the number of characters read to compute an error kind, including one extra to detect truncation.
@@ -285,7 +285,7 @@ update @redrives r
 // RedriveStep is the result of StepRedrive.
 type RedriveStep struct {
 	Redrive   Redrive // state before the step
-	Taken     bool    // or else another worker has it, its pace has no room, or it runs no more
+	Taken     bool    // false if it is locked by another worker, waiting for its rate, or no longer running
 	Redriven  int
 	Ended     bool
 	LastTried uuid.UUID // the last job attempted; set even if the step failed

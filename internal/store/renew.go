@@ -12,9 +12,9 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 )
 
-// Rows are taken with SKIP LOCKED: a row that recovery or another statement of this worker holds is left for the next
-// round rather than waited for, so renewing can't deadlock with recording. A skipped row is not a lost one; losing shows
-// by the token. The answer also tells whether the job has expired, which a worker's own clocks can't.
+// SKIP LOCKED prevents deadlocks with recording: a row locked by recovery or by this worker is left for the next round.
+// A skipped row is not a lost claim; only the token shows that. The result includes the job's expiry, which the
+// worker's clocks cannot determine.
 var renewSQL = register(`
 with mine as materialized (
     select q.id, statement_timestamp() as now
@@ -31,12 +31,12 @@ returning q.id, q.claim_token, ` + expiresAfterSQL)
 const expiresAfterSQL = `case when q.expires_at <= mine.now then -1
             when isfinite(q.expires_at) then (extract(epoch from q.expires_at - mine.now) * 1000000)::bigint else 0 end`
 
-// Renew prolongs leases by d from now and returns the claims for which that worked.
+// Renew extends leases to d from now and returns the renewed claims.
 func (s *Store) Renew(ctx context.Context, pool *pgxpool.Pool, claims Claims, d time.Duration) (Renewed, error) {
 	return s.fenced(ctx, pool, s.sql(renewSQL), claims, micros(d))
 }
 
-// The mark that a call is about to be made, for jobs that must not be repeated when their outcome is unknown.
+// Records that a call is about to start, for jobs that must not be repeated when their outcome is unknown.
 var startSQL = register(`
 with mine as materialized (
     select q.id, statement_timestamp() as now
@@ -54,14 +54,14 @@ func (s *Store) Start(ctx context.Context, pool *pgxpool.Pool, claims Claims, d 
 	return s.fenced(ctx, pool, s.sql(startSQL), claims, micros(d))
 }
 
-// Claims are jobs with the tokens they are held by, in parallel.
+// Claims holds IDs and their claim tokens in parallel slices.
 type Claims struct {
 	IDs    []uuid.UUID
 	Tokens []uuid.UUID
 }
 
-// Claim is a row as its holder knows it. The id alone would not do: after an outage longer than its lease, a process may
-// hold an old and a new claim of one row.
+// Claim identifies one claim on a row. The ID is not enough: after an outage longer than the lease, a process may hold
+// both an old and a new claim on the same row.
 type Claim struct{ ID, Token uuid.UUID }
 
 // Add appends one claim.
@@ -69,7 +69,7 @@ func (c *Claims) Add(id, token uuid.UUID) {
 	c.IDs, c.Tokens = append(c.IDs, id), append(c.Tokens, token)
 }
 
-// Renewed are claims that go on.
+// Renewed holds the claims whose leases were extended.
 type Renewed struct {
 	Claims
 	// ExpiresAfter is how long each job has until it expires: 0 if it never does, and negative if it has expired.
@@ -79,7 +79,7 @@ type Renewed struct {
 // Len is the number of claims.
 func (c *Claims) Len() int { return len(c.IDs) }
 
-// args are the parameters, in the order in which a statement without SKIP LOCKED may take its locks.
+// args returns the parameters in lock order, as statements without SKIP LOCKED require.
 func (c *Claims) args() []any {
 	all := make([]Claim, len(c.IDs))
 	for i := range all {
@@ -115,7 +115,7 @@ func collectIDs(into *[]uuid.UUID) func(rows pgx.Rows) error {
 		defer rows.Close()
 		for rows.Next() {
 			var id uuid.UUID
-			if err := rows.Scan((*[16]byte)(&id)); err != nil { // by its Scan method it would go through text
+			if err := rows.Scan((*[16]byte)(&id)); err != nil { // uuid.UUID's Scan method would convert through text
 				return err
 			}
 			*into = append(*into, id)
@@ -124,7 +124,7 @@ func collectIDs(into *[]uuid.UUID) func(rows pgx.Rows) error {
 	}
 }
 
-// collectArray is collectIDs for a statement that returns all in one row, which costs less for each.
+// collectArray is like collectIDs for a statement that returns one array, which is cheaper per ID.
 func collectArray(into *[]uuid.UUID) func(rows pgx.Rows) error {
 	return func(rows pgx.Rows) error {
 		var ids pgtype.FlatArray[pgtype.UUID]

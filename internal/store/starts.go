@@ -8,8 +8,8 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 )
 
-// A start is never further ahead than the workers have reserved, a second each. If it is, the clock was set back. Citus takes only immutable
-// functions where a row is there already, which is why the gap is added in a time zone that is named.
+// Each worker reserves at most a second ahead, so a next_start far in the future means that the clock was set back. The
+// gap is added in an explicit time zone, because Citus allows only immutable functions in ON CONFLICT DO UPDATE.
 var reserveStartsSQL = register(`
 with reserved as (
     insert into @channel_states as c (channel, next_start) values ($1, statement_timestamp() + $2::bigint * interval '1 microsecond')

@@ -10,22 +10,21 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// Claims of one channel take turns. Without that, each walks what the others are taking, which SKIP LOCKED skips; and
-// where they have committed since its snapshot, it locks their claimed rows in order to look at them again, and keeps
-// those locks until its own commit, so that records wait for it. 16 processes spent twice the processor time a job, and
-// repeated a third of their records.
+// An advisory lock serializes the claims of a channel. Without it, each claim scans the rows that others have locked.
+// It also locks rows claimed since its snapshot in order to recheck them, which blocks recording until it commits. With
+// 16 processes, that doubled the CPU time per job, and a third of the outcome writes had to be retried.
 //
-// The lock is taken in a statement of its own, so that the claim's snapshot is newer than the commit of the claim before.
-// It ends with the transaction, so PgBouncer is fine, and whoever waits for longer than turnPatience is told so (see
-// IsBusy): a process that is frozen may leave its turn unfinished, and SKIP LOCKED alone keeps claims right without any.
+// A separate statement takes the lock, so that the claim's snapshot includes the previous claim. The lock is
+// transaction-scoped, so it is safe with PgBouncer. The wait ends after turnPatience (see IsBusy), because a frozen
+// process may hold the lock, and SKIP LOCKED alone is enough for correctness.
 //
-// The clock is read when all locks are there, as it stands beside an aggregate.
+// The aggregate ensures that the clock is read after all locks are acquired.
 var turnsSQL = register(`
 select clock_timestamp(), (extract(epoch from clock_timestamp() - statement_timestamp()) * 1000000)::bigint,
        count(pg_advisory_xact_lock(k)), ` + noHurrySQL + `
   from unnest($1::bigint[]) k`)
 
-// turnPatience is how long a claim waits for its turn: never so long that no time is left to claim without one.
+// turnPatience returns a claim's lock timeout, which leaves time to claim without the lock.
 func turnPatience(ctx context.Context) time.Duration {
 	const most = 3 * time.Second
 	if end, ok := ctx.Deadline(); ok {
@@ -34,7 +33,7 @@ func turnPatience(ctx context.Context) time.Duration {
 	return most
 }
 
-// queueTurns waits for the turns of all lanes, in ascending order.
+// queueTurns queues the statement that locks the lanes' channels in ascending key order.
 func (s *Store) queueTurns(ctx context.Context, b *pgx.Batch, lanes []Lane, turn *Turn) {
 	keys := make([]int64, len(lanes))
 	for i, l := range lanes {

@@ -15,7 +15,7 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// newRing knows the keys of the primary database. The log tells when they can't be read, and not each time.
+// newRing returns a cache of the primary database's API keys. It logs read failures once per outage.
 func newRing(pool *pgxpool.Pool, schema string, log *slog.Logger) *auth.Ring {
 	table := store.NewAPIKeys(schema)
 	var failing atomic.Bool
@@ -37,7 +37,7 @@ func newRing(pool *pgxpool.Pool, schema string, log *slog.Logger) *auth.Ring {
 	})
 }
 
-// consoleSecret is what the console's cookies are sealed by, for all processes. It is nil without a console.
+// consoleSecret returns a loader for the cookie secret that all processes share, or nil if the console is disabled.
 func (n *Node) consoleSecret() func(ctx context.Context) ([]byte, error) {
 	if !n.cfg.Settings.Console {
 		return nil
@@ -50,8 +50,8 @@ func (n *Node) consoleSecret() func(ctx context.Context) ([]byte, error) {
 	}
 }
 
-// requireKeys refuses to serve others than the own machine where there is no key. While the database can't tell, the process runs, and lets
-// nobody in.
+// requireKeys fails if the API is reachable from other machines and no key exists. If the database is unavailable, the
+// process starts but rejects all callers until it can read the keys.
 func (n *Node) requireKeys(ctx context.Context) error {
 	refused := auth.RequireKeys(n.cfg.Settings.Host, n.cfg.Settings.APIKeys)
 	if !n.cfg.API || refused == nil {

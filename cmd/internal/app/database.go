@@ -15,10 +15,10 @@ import (
 	"github.com/notifyq/notifyq/internal/postgres/dsn"
 )
 
-// closeTimeout is how long a server that does not answer can hold up the end of the process.
+// closeTimeout limits how long an unresponsive server can delay exit.
 const closeTimeout = time.Second
 
-// openPool connects to nothing yet. Its errors hold nothing of the URL.
+// openPool creates a pool without connecting. Its errors never include the URL.
 func openPool(ctx context.Context, s settings.Settings, name string) (*pgxpool.Pool, error) {
 	cfg, err := dsn.Parse(s.DatabaseURL)
 	if err != nil {
@@ -38,8 +38,7 @@ func openPool(ctx context.Context, s settings.Settings, name string) (*pgxpool.P
 	return pool, nil
 }
 
-// closePools leaves them to themselves if the server does not answer: pgx waits up to 15 s for the farewell of each
-// connection.
+// closePools stops waiting after closeTimeout, because pgx waits up to 15 s for each unresponsive connection.
 func closePools(pools ...*pgxpool.Pool) {
 	var closing sync.WaitGroup
 	for _, pool := range pools {

@@ -17,7 +17,7 @@ import (
 // healthcheckTimeout is longer than the process waits for its database.
 const healthcheckTimeout = 3 * time.Second
 
-// healthcheck asks the process next door, for images that hold nothing else that could.
+// healthcheck probes the local process, for container images that have no HTTP client.
 func (p Process) healthcheck(ctx context.Context, path string) int {
 	if path == "" {
 		path = "/livez"
@@ -34,7 +34,7 @@ func (p Process) healthcheck(ctx context.Context, path string) int {
 	return p.ended(get(ctx, "http://"+net.JoinHostPort(Reachable(s.Host), strconv.Itoa(s.Port))+path))
 }
 
-// Reachable is the own machine's address for one that means all of its addresses.
+// Reachable maps a wildcard address to a loopback address.
 func Reachable(host string) string {
 	addr, err := netip.ParseAddr(host)
 	switch {

@@ -16,18 +16,18 @@ import (
 	"github.com/notifyq/notifyq/internal/store/schema"
 )
 
-// keysTimeout bounds what a command about keys waits for the database.
+// keysTimeout limits a keys subcommand's wait for the database.
 const keysTimeout = 30 * time.Second
 
-// keyArgs are the arguments of a command about keys.
+// keyArgs holds the arguments of a keys subcommand.
 type keyArgs struct {
 	name, tenant   string
 	scopes         []string
-	expires, grace time.Duration // 0: it does not expire, and the old one ends at once
+	expires, grace time.Duration // 0 means no expiry and no grace period, respectively
 	json           bool
 }
 
-// keyCommand is one of the commands about keys.
+// keyCommand is a keys subcommand.
 type keyCommand struct {
 	help     string
 	unnamed  bool // it takes no NAME
@@ -119,7 +119,7 @@ func (p Process) misusedKeys(what string, err error) int {
 // parse takes flags before and after the name.
 func (c *keyCommand) parse(a *keyArgs, args []string) error {
 	flags := flag.NewFlagSet("", flag.ContinueOnError)
-	flags.SetOutput(io.Discard) // errors are printed by who calls
+	flags.SetOutput(io.Discard) // the caller prints errors
 	c.flags(flags, a)
 	var names []string
 	for {
@@ -153,10 +153,10 @@ func (c *keyCommand) parse(a *keyArgs, args []string) error {
 	return nil
 }
 
-// errNoSuchKey is what exitNotFound tells.
+// errNoSuchKey maps to exitNotFound.
 var errNoSuchKey = errors.New("no API key has this name")
 
-// changeKeys connects to the database and does what the command says.
+// changeKeys connects to the database and runs the command.
 func (p Process) changeKeys(ctx context.Context, what string, command keyCommand, a *keyArgs) int {
 	s, ok := p.load(settings.Options{Only: settings.PartDatabase})
 	if !ok {

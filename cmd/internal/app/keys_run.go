@@ -15,19 +15,19 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// keyTool does what the commands about keys say.
+// keyTool implements the keys subcommands.
 type keyTool struct {
 	p     Process
 	pool  *pgxpool.Pool
 	table *store.APIKeys
 }
 
-// keyRefusal is an error in our own words.
+// keyRefusal is an error that is safe to print.
 type keyRefusal string
 
 func (e keyRefusal) Error() string { return string(e) }
 
-// explainKeys is what may be said of an error.
+// explainKeys returns a description of err that is safe to print.
 func explainKeys(err error) string {
 	var refused keyRefusal
 	switch {
@@ -84,7 +84,7 @@ func (k *keyTool) absent(ctx context.Context, name string) error {
 	return errNoSuchKey
 }
 
-// hand gives a new key to who asked, alone on standard output.
+// hand prints a new key. Standard output gets only the secret.
 func (k *keyTool) hand(secret string, key *store.APIKey) error {
 	if _, err := fmt.Fprintln(k.p.Stdout, secret); err != nil {
 		return keyRefusal("key " + key.Name + " was created but could not be printed: rotate it")
@@ -116,7 +116,7 @@ func (k *keyTool) revoke(ctx context.Context, a *keyArgs) error {
 	return nil
 }
 
-// tenantWord shows the tenant that has no name.
+// tenantWord formats a tenant name, making the empty tenant visible.
 func tenantWord(tenant string) string {
 	if tenant == "" {
 		return "''"

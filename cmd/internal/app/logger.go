@@ -16,8 +16,7 @@ func NewLogger(w io.Writer, level slog.Leveler) *slog.Logger {
 	return slog.New(slog.NewJSONHandler(w, &slog.HandlerOptions{Level: level, ReplaceAttr: redact}))
 }
 
-// redact is the net under those who log: nobody is to log a database's error or what belongs to a notification, and what
-// gets here all the same does not get further.
+// redact is a safety net. It removes database error texts, notification data and secrets that are logged by mistake.
 func redact(_ []string, a slog.Attr) slog.Attr {
 	switch a.Key {
 	case "payload", "recipient", "idempotencyKey", "body", "password", "secret", "authorization":
@@ -29,7 +28,7 @@ func redact(_ []string, a slog.Attr) slog.Attr {
 	return a
 }
 
-// ofDatabase tells errors that quote values, hosts, users, or what of a connection string could not be read.
+// ofDatabase reports whether err may quote values, hosts, users or part of a connection string.
 func ofDatabase(err error) bool {
 	var (
 		server  *pgconn.PgError

@@ -22,7 +22,7 @@ const (
 	exitNotFound = 3
 )
 
-// Process is what a binary is given.
+// Process holds a binary's arguments, environment and output streams.
 type Process struct {
 	Role    settings.Role
 	Args    []string // without the binary's name
@@ -33,21 +33,21 @@ type Process struct {
 	Dev func(ctx context.Context, d Development) error
 }
 
-// Development is what -dev gets. The settings have no DATABASE_URL unless one was given.
+// Development is the input to -dev. The settings have no DATABASE_URL unless the user set one.
 type Development struct {
 	Settings settings.Settings
 	Stdout   io.Writer
 	Stderr   io.Writer
 }
 
-// name is the binary's.
+// name returns the binary's name.
 func (p Process) name() string { return "notifyq-" + string(p.Role) }
 
-// Main does what the arguments say and returns the exit code.
+// Main runs the command and returns its exit code.
 func Main(p Process) int {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	context.AfterFunc(ctx, stop) // a second signal ends the process as it would have ended without us
+	context.AfterFunc(ctx, stop) // a second signal terminates the process immediately
 	return p.main(ctx)
 }
 
@@ -88,13 +88,13 @@ func (p Process) main(ctx context.Context) int {
 	return p.run(ctx, *dev)
 }
 
-// misused says what was wrong with the arguments.
+// misused prints a usage error and returns its exit code.
 func (p Process) misused(what string) int {
 	_, _ = fmt.Fprintf(p.Stderr, "%s: %s\nTry %s -help.\n", p.name(), what, p.name())
 	return exitSettings
 }
 
-// load prints the problems of settings, one a line.
+// load reads the settings and prints any problems, one per line.
 func (p Process) load(o settings.Options) (settings.Settings, bool) {
 	o.Role = p.Role
 	s, err := settings.Load(p.Environ, o)
@@ -107,7 +107,7 @@ func (p Process) load(o settings.Options) (settings.Settings, bool) {
 	return s, true
 }
 
-// run is the binary's own work, until a signal.
+// run runs the service until it receives a signal.
 func (p Process) run(ctx context.Context, dev bool) int {
 	s, ok := p.load(settings.Options{Dev: dev})
 	if !ok {
@@ -148,7 +148,7 @@ func (p Process) run(ctx context.Context, dev bool) int {
 	return p.ended(err)
 }
 
-// ended is the exit code for how the work ended.
+// ended returns the exit code for err.
 func (p Process) ended(err error) int {
 	if err == nil {
 		return exitOK
@@ -157,7 +157,7 @@ func (p Process) ended(err error) int {
 	return exitFailed
 }
 
-// safe is an error's own words, or, of the database's, what may be said.
+// safe returns err's text, or a redacted description of a database error.
 func safe(err error) string {
 	if !errors.Is(err, notifyq.ErrDrainTimeout) && ofDatabase(err) {
 		return explain(err)

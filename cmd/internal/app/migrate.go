@@ -68,7 +68,7 @@ func (p Process) migrateSQL(s settings.Settings) int {
 }
 
 func migrateUp(ctx context.Context, pool *pgxpool.Pool, opts migrate.Options, out io.Writer) error {
-	patient, err := dbpool.OwnPool(ctx, pool, 1) // it gives up a host that does not answer, to ask again
+	patient, err := dbpool.OwnPool(ctx, pool, 1) // times out on an unresponsive host, so that it can retry
 	if err != nil {
 		return err
 	}
@@ -89,7 +89,7 @@ func migrateUp(ctx context.Context, pool *pgxpool.Pool, opts migrate.Options, ou
 	return nil
 }
 
-// upWhenThere waits for a database that is away until ctx ends: who runs a migration has nothing else to do.
+// upWhenThere migrates, retrying until ctx is done while the database is unavailable.
 func upWhenThere(ctx context.Context, pool *pgxpool.Pool, opts migrate.Options) (migrate.Result, error) {
 	for tries := 1; ; tries++ {
 		done, err := migrate.Up(ctx, pool, opts)
@@ -104,7 +104,7 @@ func upWhenThere(ctx context.Context, pool *pgxpool.Pool, opts migrate.Options) 
 	}
 }
 
-// away tells that no server answers, or that it is starting, stopping or full. A migration that was cut off goes on where it was.
+// away reports whether the server is unreachable, starting, stopping or full. An interrupted migration can be resumed.
 func away(err error) bool {
 	var (
 		errno  syscall.Errno

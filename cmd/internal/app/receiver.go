@@ -13,7 +13,7 @@ import (
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 )
 
-// receiver makes the demo receiver's table with the first request for which there is a database.
+// receiver creates the demo receiver's table on the first request that finds the database available.
 type receiver struct {
 	*demo.Receiver
 	log   *slog.Logger
@@ -30,7 +30,7 @@ func newReceiver(s settings.Settings, pool *pgxpool.Pool, log *slog.Logger) (htt
 	return &receiver{Receiver: made, log: log}, nil
 }
 
-// refuseEvent gives the receiver's refusals the form, and the codes, of the API's.
+// refuseEvent writes the receiver's errors with the API's format and codes.
 func refuseEvent(w http.ResponseWriter, r *http.Request, status int, detail string) {
 	code := "invalid_request"
 	switch status {
@@ -46,7 +46,7 @@ func refuseEvent(w http.ResponseWriter, r *http.Request, status int, detail stri
 	httpserver.WriteProblem(w, r, httpserver.Problem{Status: status, Code: code, Detail: detail})
 }
 
-// ServeHTTP leaves the answer to the receiver, which has a 503 for a table that is not there.
+// ServeHTTP delegates to the receiver, which responds with 503 if its table is missing.
 func (r *receiver) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	if !r.ready.Load() {
 		if err := r.Setup(req.Context()); err != nil {

@@ -8,12 +8,11 @@ import (
 	"time"
 )
 
-// strayEvery is how often one kind of stray output is spoken of: whoever sends too much does so with every request.
+// strayEvery limits how often each kind of stray output is logged, because a faulty peer causes it on every request.
 const strayEvery = time.Minute
 
-// strayLog stands behind the standard logger, through which packages print that were given no other. net/http's transport
-// quotes what comes on a connection that waits for nothing, and if a provider echoes its request, that is a recipient and
-// a payload. So lines are counted, and their text goes nowhere.
+// strayLog counts the standard logger's lines and discards their text. net/http logs unsolicited data on idle
+// connections there, which includes the recipient and payload if a provider echoes its request.
 type strayLog struct {
 	logger *slog.Logger
 
@@ -30,7 +29,7 @@ func newStrayLog(logger *slog.Logger) *strayLog {
 	return &strayLog{logger: logger, kinds: map[string]*strayKind{}}
 }
 
-// redirectStray takes the standard logger of the whole process.
+// redirectStray redirects the process-wide standard logger.
 func redirectStray(logger *slog.Logger) { log.SetOutput(newStrayLog(logger)) }
 
 func (s *strayLog) Write(b []byte) (int, error) {
@@ -44,7 +43,7 @@ func (s *strayLog) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// count returns how many lines of a kind there were, and whether it is time to tell.
+// count returns the number of lines of a kind, and whether to log it now.
 func (s *strayLog) count(name string) (lines int, tell bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -7,11 +7,11 @@ import (
 	"github.com/notifyq/notifyq/internal/wire/traceparent"
 )
 
-// A trace goes on over the queue: the traceparent of a POST is kept with the job, and the http provider sends it on.
+// Traces propagate through the queue: a POST's traceparent is stored with the job and forwarded by the http provider.
 
 type traceKey struct{}
 
-// withTrace takes a request's traceparent into its context. Anything else that a client sends under that name is not kept.
+// withTrace adds a request's traceparent to its context. Invalid values are ignored.
 func withTrace(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if given := r.Header.Values(traceparent.Header); len(given) == 1 && traceparent.Valid(given[0]) {

@@ -2,5 +2,5 @@ package app
 
 import "github.com/notifyq/notifyq/internal/base/buildinfo"
 
-// Version is that of the binary.
+// Version returns the binary's version.
 func Version() string { return buildinfo.Version() }

@@ -20,7 +20,7 @@ import (
 
 const (
 	day = 24 * time.Hour
-	// schemaPause is how often a worker looks for a schema that fits.
+	// schemaPause is the interval between checks for a compatible schema.
 	schemaPause = 2 * time.Second
 	// relayMargin lets the webhook's own timeout fire first, because its error is more specific.
 	relayMargin = time.Second
@@ -109,7 +109,7 @@ func (w *worker) renew() error {
 	return nil
 }
 
-// run works until ctx ends and it has drained. A schema that does not fit is waited for.
+// run runs the worker until ctx is done and it has drained. It waits for a compatible schema.
 func (w *worker) run(ctx context.Context, migrateCommand string) error {
 	defer w.closeIdle()
 	for {
@@ -141,7 +141,7 @@ func (w *worker) closeIdle() {
 	}
 }
 
-// beating reports whether the loops that claim work. They begin with their first poll.
+// beating reports whether the worker and its relay, if any, have polled recently. It is false before the first poll.
 func (w *worker) beating() bool {
 	stats := w.current.Load().Stats()
 	if w.cfg.Publisher != nil && !beats(stats.Relay.PolledAt, w.cfg.Relay.PollInterval) {

@@ -28,7 +28,7 @@ func openDatabase(ctx context.Context, url string) (*devdb.Server, error) {
 	}}})
 }
 
-// prepare migrates the schema and makes it one of -dev.
+// prepare migrates the schema and marks it as used by -dev.
 func prepare(ctx context.Context, s settings.Settings, own bool, show screen) error {
 	cfg, err := dsn.Parse(s.DatabaseURL)
 	if err != nil {
@@ -48,7 +48,7 @@ func prepare(ctx context.Context, s settings.Settings, own bool, show screen) er
 	if _, err := migrate.Up(ctx, pool, migrate.Options{Schema: s.DatabaseSchema}); err != nil {
 		return err
 	}
-	// At once and not with the first event: by its table the next run knows that unfinished work is a demo's.
+	// Create the table now, because the next run uses it to recognize unfinished work as demo data.
 	receiver, err := demo.NewReceiver(pool, demo.ReceiverConfig{Schema: s.DatabaseSchema})
 	if err != nil {
 		return err
@@ -56,8 +56,8 @@ func prepare(ctx context.Context, s settings.Settings, own bool, show screen) er
 	return receiver.Setup(ctx)
 }
 
-// refuseForeign keeps -dev from doing the work of a system that happens to be in the environment: its mock provider would
-// mark as sent what nobody got.
+// refuseForeign stops -dev from processing a real system's queue through an inherited DATABASE_URL. The mock provider
+// would mark jobs as sent without delivering them.
 func refuseForeign(ctx context.Context, pool *pgxpool.Pool, s settings.Settings) error {
 	foreign, err := demo.Foreign(ctx, pool, s.DatabaseSchema)
 	if foreign {

@@ -16,8 +16,8 @@ import (
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 )
 
-// Run works until ctx ends. Of a database of its own it leaves nothing behind. What people read goes to d.Stdout, the log
-// to d.Stderr.
+// Run serves until ctx is done and then deletes the temporary database, if any. It writes user messages to d.Stdout and
+// logs to d.Stderr.
 func Run(ctx context.Context, d app.Development) error {
 	s, show := d.Settings, screen{d.Stdout}
 	// The port first: if it is taken, there is no need to start a database.
@@ -25,7 +25,7 @@ func Run(ctx context.Context, d app.Development) error {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = listener.Close() }() // by the node otherwise
+	defer func() { _ = listener.Close() }() // in case the node does not close it
 	own := s.DatabaseURL == ""
 	if own {
 		show.say("Starting PostgreSQL ...")
@@ -59,13 +59,13 @@ func serve(ctx context.Context, d app.Development, s settings.Settings, listener
 	return node.Run(ctx, listener)
 }
 
-// ownAddress is where the process reaches itself: a listener that means all addresses is none that can be called.
+// ownAddress returns the address at which the process can reach itself, because a wildcard address cannot be dialled.
 func ownAddress(host string, listening net.Addr) netip.AddrPort {
 	address := netip.MustParseAddrPort(listening.String()) // TCP listeners have no others
 	ip := address.Addr().Unmap().WithZone("")
 	if ip.IsUnspecified() {
 		if set, err := netip.ParseAddr(host); err == nil {
-			ip = set // 0.0.0.0 listens as [::], which also takes what comes by IPv4
+			ip = set // 0.0.0.0 listens as [::], which also accepts IPv4
 		}
 		ip = netip.MustParseAddr(app.Reachable(ip.String()))
 	}
@@ -74,7 +74,7 @@ func ownAddress(host string, listening net.Addr) netip.AddrPort {
 
 const ownWebhook = "/webhooks/mock"
 
-// receive lets the process be the receiver of its own webhook, unless another one is set.
+// receive points the webhook at this process, unless one is configured.
 func receive(s *settings.Settings, own netip.AddrPort) {
 	s.Demo = true
 	if s.WebhookURL != "" {
@@ -87,7 +87,7 @@ func receive(s *settings.Settings, own netip.AddrPort) {
 	s.WebhookAllowCIDRs = append(s.WebhookAllowCIDRs, netip.PrefixFrom(own.Addr(), own.Addr().BitLen()))
 }
 
-// stopped is nil for an error that Ctrl-C made.
+// stopped returns nil if Ctrl-C caused the error.
 func stopped(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return nil

@@ -13,19 +13,19 @@ import (
 	"github.com/notifyq/notifyq/cmd/internal/settings"
 )
 
-// screen is what people read.
+// screen prints messages for the user.
 type screen struct{ w io.Writer }
 
 func (s screen) say(format string, args ...any) { _, _ = fmt.Fprintf(s.w, format+"\n", args...) }
 
-// database tells which one is used, once it has let us in: parts of a URL with a slip in it can be anything. Of one that
-// holds, only what names the database is shown.
+// database prints the database's name and address. Call it only after connecting, because any part of a mistyped URL
+// could contain a secret.
 func (s screen) database(at *pgx.ConnConfig, schema string) {
 	s.say("DATABASE_URL is set: using database %s at %s, schema %s. The data is kept after exit.", at.Database,
 		net.JoinHostPort(at.Host, strconv.Itoa(int(at.Port))), schema)
 }
 
-// welcome prints lines to paste. Each is whole on its own and, without API_KEYS, ends with success.
+// welcome prints example commands. Each is self-contained and succeeds unless API_KEYS is set.
 func (s screen) welcome(set settings.Settings, base string) {
 	s.say("\nnotifyq is running, with %s and %s. Try:\n", deliverer(set), receiver(set, base))
 	_, _ = io.WriteString(s.w, strings.ReplaceAll(`  curl -sS BASE/notifications -H 'Content-Type: application/json' -d '{"idempotencyKey":"welcome-1","recipient":"ann@example.com","channel":"EMAIL","payload":{"subject":"Welcome","text":"Hello"}}'
@@ -72,7 +72,8 @@ func receiver(set settings.Settings, base string) string {
 	return "the webhook endpoint at WEBHOOK_URL"
 }
 
-// farewell promises only what is true: another's database keeps what was made, and a server that did not stop is left.
+// farewell reports whether the data was kept. It prints nothing after an error, because the server may still be
+// running.
 func (s screen) farewell(own bool, err error) {
 	switch {
 	case err != nil:

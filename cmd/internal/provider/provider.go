@@ -27,7 +27,7 @@ type Set struct {
 	made []notifyq.Provider
 }
 
-// Close closes what is kept open. Nothing may be delivered after it.
+// Close releases the providers' resources. They must not be used afterwards.
 func (s Set) Close() {
 	for _, p := range s.made {
 		if kept, ok := p.(interface{ CloseIdleConnections() }); ok {
@@ -36,7 +36,7 @@ func (s Set) Close() {
 	}
 }
 
-// New makes the providers that the settings name, each once for all its channels. The pool is the mock's.
+// New creates each configured provider once and shares it among its channels. Only the mock uses pool.
 func New(s settings.Settings, pool *pgxpool.Pool, logger *slog.Logger) (Set, error) {
 	set := Set{Channels: make(map[notifyq.Channel]notifyq.ProviderConfig, len(s.Channels))}
 	made := make(map[string]notifyq.Provider)
@@ -79,7 +79,7 @@ func Checks(s settings.Settings) map[notifyq.Channel]func(json.RawMessage) error
 	return checks
 }
 
-// newProvider's errors come from configurations that Load has checked already, and hold no value.
+// newProvider builds a provider from settings that Load has validated. Its errors never include values.
 func newProvider(name string, s settings.Settings, pool *pgxpool.Pool, logger *slog.Logger) (notifyq.Provider, error) {
 	switch name {
 	case settings.ProviderMock:

@@ -54,7 +54,7 @@ func newTokens(s settings.Settings) *tokens {
 	return t
 }
 
-// Token is for smtp.Config. Its errors hold nothing of the settings.
+// Token returns an access token for smtp.Config. Its errors never include settings.
 func (t *tokens) Token(ctx context.Context) (string, error) {
 	select {
 	case t.lock <- struct{}{}:

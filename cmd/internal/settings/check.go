@@ -13,14 +13,14 @@ import (
 	"github.com/notifyq/notifyq/publishers/webhook"
 )
 
-// checker asks what settings have to do with each other. Of a broken one nothing more is said. The library has some of
-// these rules too, under its own names, and for workers only.
+// checker validates the rules between settings, skipping settings that are already invalid. The library checks some of
+// these rules too, but under its own field names and only for workers.
 type checker struct {
 	s        *Settings
 	o        Options
 	given    map[string]string
 	broken   map[string]bool
-	missing  map[string]bool // what vendors need and have not got
+	missing  map[string]bool // required vendor settings that are unset
 	problems []error
 }
 
@@ -61,7 +61,7 @@ func (c *checker) checkTimeout(name string, timeout time.Duration) {
 	}
 }
 
-// checkProvider has the providers that are no vendor's.
+// checkProvider validates the non-vendor providers.
 func (c *checker) checkProvider() {
 	if by := c.namedBy(ProviderHTTP); by != "" {
 		c.need(true, "PROVIDER_URL", "is required with "+by)
@@ -73,7 +73,7 @@ func (c *checker) checkProvider() {
 	}
 }
 
-// checkTokens has the rules of who authenticates at the mail server, and by what.
+// checkTokens validates the SMTP authentication settings.
 func (c *checker) checkTokens() {
 	tokens := c.given["SMTP_TOKEN_URL"] != ""
 	c.need(tokens, "SMTP_CLIENT_ID", "is required with SMTP_TOKEN_URL")
@@ -118,7 +118,7 @@ func (c *checker) need(needed bool, name, rule string) {
 	}
 }
 
-// whole reports whether none of the settings is broken.
+// whole reports whether all the named settings are valid.
 func (c *checker) whole(names ...string) bool {
 	return !slices.ContainsFunc(names, func(name string) bool { return c.broken[name] })
 }

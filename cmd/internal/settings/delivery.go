@@ -13,7 +13,7 @@ import (
 	"github.com/notifyq/notifyq/cmd/internal/vendors"
 )
 
-// Own is what a channel has for itself. What is zero is as for the others.
+// Own holds a channel's overrides. Zero fields use the global settings.
 type Own struct {
 	Provider      string
 	Timeout       time.Duration
@@ -22,12 +22,12 @@ type Own struct {
 	RateShared    bool
 }
 
-// timeoutFor is how long a provider gets that has no timeout of its own. Most have no idempotency keys, so who asks again too early sends
-// the same twice.
+// timeoutFor returns a provider's default timeout. Most providers have no idempotency keys, so retrying too early sends
+// a duplicate.
 func timeoutFor(provider string) time.Duration {
 	switch {
 	case provider == ProviderSMTP:
-		return 10 * time.Minute // which RFC 5321 gives a server to answer the final dot
+		return 10 * time.Minute // RFC 5321's timeout for the reply to the final dot
 	case vendors.Find(provider) != nil:
 		return time.Minute
 	default:
@@ -35,7 +35,7 @@ func timeoutFor(provider string) time.Duration {
 	}
 }
 
-// providers are the words that PROVIDER takes.
+// providers returns the valid values of PROVIDER.
 func providers() []string {
 	names := []string{ProviderMock, ProviderSMTP, ProviderHTTP}
 	for _, v := range vendors.All() {
@@ -55,7 +55,7 @@ func homeOf(provider string) notifyq.Channel {
 	return ""
 }
 
-// ProviderOf is who delivers a channel, and empty if nobody does: PROVIDER serves what it is for and has no provider of its own.
+// ProviderOf returns a channel's own provider, or else PROVIDER if that supports the channel, or else "".
 func (s Settings) ProviderOf(channel notifyq.Channel) string {
 	if own := s.Own[channel].Provider; own != "" {
 		return own
@@ -71,7 +71,7 @@ func (s Settings) TimeoutOf(channel notifyq.Channel) time.Duration {
 	return cmp.Or(s.Own[channel].Timeout, s.ProviderTimeout)
 }
 
-// NamedBy is the setting because of which a provider is used, and empty if it is not.
+// NamedBy returns the setting that selects a provider, or "" if the provider is unused.
 func (s Settings) NamedBy(provider string) string {
 	for _, channel := range s.Channels {
 		switch {
@@ -85,7 +85,7 @@ func (s Settings) NamedBy(provider string) string {
 	return ""
 }
 
-// hasOwnProvider tells whether a channel names its provider.
+// hasOwnProvider reports whether any channel overrides PROVIDER.
 func (s Settings) hasOwnProvider() bool {
 	for _, own := range s.Own {
 		if own.Provider != "" {
@@ -95,8 +95,8 @@ func (s Settings) hasOwnProvider() bool {
 	return false
 }
 
-// channelSetting is PROVIDER_ and the channel in capitals, with _ for what is no letter or digit. Channels that differ in
-// nothing else share it.
+// channelSetting returns PROVIDER_ plus the channel in upper case, with _ for punctuation. Channels that map to the
+// same name share the setting.
 func channelSetting(channel notifyq.Channel) string {
 	return "PROVIDER_" + strings.NewReplacer(".", "_", "-", "_").Replace(strings.ToUpper(string(channel)))
 }
@@ -118,7 +118,7 @@ func ownRows(name string, own *Own) []setting {
 	)
 }
 
-// unlessZero shows nothing for what was not set.
+// unlessZero hides an unset value.
 func unlessZero[T comparable](field *T, v value) value {
 	show := v.show
 	v.show = func() string {
@@ -131,7 +131,7 @@ func unlessZero[T comparable](field *T, v value) value {
 	return v
 }
 
-// channelRows are those of all channels. A name that another setting has stays that one's: a channel may be called URL.
+// channelRows returns the per-channel settings. Existing settings win name collisions, as with a channel named URL.
 func channelRows(s *Settings, rows []setting) (found []setting, owns map[notifyq.Channel]*Own) {
 	taken := make(map[string]bool, len(rows))
 	for i := range rows {
@@ -156,7 +156,7 @@ func channelRows(s *Settings, rows []setting) (found []setting, owns map[notifyq
 	return found, owns
 }
 
-// vendorRow shows a vendor's setting as the table shows others.
+// vendorRow converts a vendor's setting to a table row.
 func vendorRow(v *vendors.Vendor, s vendors.Setting, set vendors.Values) setting {
 	meaning := s.Meaning
 	if s.Optional {
@@ -174,7 +174,7 @@ func vendorRow(v *vendors.Vendor, s vendors.Setting, set vendors.Values) setting
 	return made
 }
 
-// vendorRows are the settings of the vendors that keep says, each once.
+// vendorRows returns the distinct settings of the vendors that keep selects.
 func vendorRows(set vendors.Values, keep func(vendor string) bool) (found []setting) {
 	known := make(map[string]bool)
 	for _, v := range vendors.All() {
@@ -190,7 +190,7 @@ func vendorRows(set vendors.Values, keep func(vendor string) bool) (found []sett
 
 func everyVendor(string) bool { return true }
 
-// checkDelivery asks who delivers each channel, and whether that one has all it needs.
+// checkDelivery validates each channel's provider and its required settings.
 func (c *checker) checkDelivery() {
 	s := c.s
 	own := s.hasOwnProvider() || slices.ContainsFunc(s.Channels, func(ch notifyq.Channel) bool { return c.broken[channelSetting(ch)] })
@@ -221,11 +221,11 @@ func (c *checker) checkDelivery() {
 	}
 }
 
-// namedBy is the setting and its value because of which a provider needs its settings, and empty if it does not.
+// namedBy returns the NAME=value that makes a provider's settings required, or "".
 func (c *checker) namedBy(provider string) string {
 	by := c.s.NamedBy(provider)
 	if by == "" && c.s.Provider == provider && !c.s.hasOwnProvider() {
-		by = "PROVIDER" // though no channel is for it
+		by = "PROVIDER" // even though it supports none of the channels
 	}
 	if by == "" {
 		return ""
@@ -233,7 +233,7 @@ func (c *checker) namedBy(provider string) string {
 	return by + "=" + provider
 }
 
-// builtIn are the channels of which notifyq knows what they carry.
+// builtIn lists the predefined channels.
 var builtIn = []notifyq.Channel{notifyq.ChannelEmail, notifyq.ChannelSMS, notifyq.ChannelPush}
 
 func (c *checker) checkVendor(v *vendors.Vendor, by string) {
@@ -254,7 +254,7 @@ func (c *checker) checkVendor(v *vendors.Vendor, by string) {
 	}
 }
 
-// checkLanes has the rules between a channel's own settings and the worker's.
+// checkLanes validates per-channel settings against the worker's.
 func (c *checker) checkLanes() {
 	told := make(map[string]bool)
 	for _, channel := range c.s.Channels {
@@ -273,7 +273,7 @@ func (c *checker) checkLanes() {
 	}
 }
 
-// keepOwn leaves out channels that have nothing of their own, and gives the others the timeout that suits their provider.
+// keepOwn stores the non-empty channel overrides and applies their providers' default timeouts.
 func (s *Settings) keepOwn(owns map[notifyq.Channel]*Own, timeoutSet bool) {
 	maps.DeleteFunc(owns, func(_ notifyq.Channel, own *Own) bool { return *own == Own{} })
 	if len(owns) == 0 {
@@ -289,7 +289,7 @@ func (s *Settings) keepOwn(owns map[notifyq.Channel]*Own, timeoutSet bool) {
 	}
 }
 
-// shown is what is printed of rows that are not in the table.
+// shown returns the log attributes of rows that are not in the table.
 func shown(rows []setting) (attrs []slog.Attr) {
 	for i := range rows {
 		if a, ok := rows[i].attr(); ok {

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// String is every setting but the secrets, of which it tells only that they are set.
+// String formats all settings. For a secret, it shows only that it is set.
 func (s Settings) String() string {
 	var words []string
 	for _, a := range s.attrs() {
@@ -19,7 +19,7 @@ func (s Settings) String() string {
 // Format prints String for every verb, so that %+v and %#v show no secret.
 func (s Settings) Format(f fmt.State, _ rune) { _, _ = f.Write([]byte(s.String())) }
 
-// LogValue has what String has, with a name each.
+// LogValue returns the contents of String as attributes.
 func (s Settings) LogValue() slog.Value { return slog.GroupValue(s.attrs()...) }
 
 // MarshalJSON is String.
@@ -35,7 +35,7 @@ func (s Settings) attrs() []slog.Attr {
 	return append(attrs, s.more...)
 }
 
-// attr is what may be told of a setting, if it is set.
+// attr returns a setting's redacted log attribute, if it is set.
 func (s *setting) attr() (a slog.Attr, ok bool) {
 	text := s.show()
 	if text != "" && s.secret {

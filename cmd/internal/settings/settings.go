@@ -65,7 +65,7 @@ type Settings struct {
 	SMTPURL         string
 	SMTPFrom        string
 	ProviderURL     string
-	Own             map[notifyq.Channel]Own // without channels that have nothing of their own
+	Own             map[notifyq.Channel]Own // only channels with overrides
 	Vendors         vendors.Values          // of the vendors that are used
 
 	ProviderURLDeduplicates bool
@@ -90,7 +90,7 @@ type Settings struct {
 	// Warnings lists unknown environment variables that look like mistyped settings.
 	Warnings []string
 
-	more []slog.Attr // what is printed beside the table's
+	more []slog.Attr // printed in addition to the table's settings
 }
 
 // Providers that are not vendor APIs.
@@ -122,7 +122,7 @@ type Options struct {
 	Role Role
 	// Dev is the system in one process, with a database of its own: it needs no DATABASE_URL.
 	Dev bool
-	// Only, if set, is all that is read, for commands that need no more.
+	// Only, if set, restricts loading to one part of the settings.
 	Only Part
 }
 
@@ -133,18 +133,18 @@ type Part string
 const (
 	PartDatabase Part = groupDatabase // with DATABASE_URL
 	PartSchema   Part = "Schema"      // the same without it
-	PartHTTP     Part = groupHTTP     // as they are, whatever they mean for each other
+	PartHTTP     Part = groupHTTP     // without checks between settings
 )
 
-// reads tells whether settings of a group are read.
+// reads reports whether a group's settings are loaded.
 func (o Options) reads(group string) bool {
 	return o.Only == "" || string(o.Only) == group || o.Only == PartSchema && group == groupDatabase
 }
 
-// delivers tells whether the process runs a worker.
+// delivers reports whether the process runs a worker.
 func (o Options) delivers() bool { return o.Role == RoleWorker || o.Dev }
 
-// answers tells whether the process runs the API.
+// answers reports whether the process runs the API.
 func (o Options) answers() bool { return o.Role == RoleAPI }
 
 // Load parses name=value entries in the format of os.Environ. The first entry for a name wins, and an empty value
@@ -188,15 +188,15 @@ func (c *checker) read(rows []setting) {
 	}
 }
 
-// readDelivery reads what depends on other settings: that of each channel, and that of the vendors which deliver one. Another
-// vendor's names may be there for other programs.
+// readDelivery reads the settings of the configured channels and their vendors. It ignores other vendors' variables,
+// which may be meant for other programs.
 func (c *checker) readDelivery(table []setting) []setting {
 	s := c.s
 	rows, owns := channelRows(s, table)
 	c.read(rows)
 	s.keepOwn(owns, c.given["PROVIDER_TIMEOUT_MS"] != "")
 	if c.given["PROVIDER"] == "" && s.hasOwnProvider() && !c.o.Dev {
-		s.Provider = "" // what is left out must not go to the mock
+		s.Provider = "" // unconfigured channels must not fall back to the mock
 	}
 	if c.o.delivers() {
 		set := vendors.Values{}
@@ -227,15 +227,14 @@ func lookup(environ []string) map[string]string {
 	return given
 }
 
-// fillIn derives the defaults of what was not set from what was, as the library does, so that raising one of two does not
-// break their rule.
+// fillIn derives defaults from related settings, as the library does, so that raising one does not invalidate another.
 func (s *Settings) fillIn(given map[string]string) {
 	set := func(name string) bool { return given[name] != "" }
 	if s.WorkerBatchSize > 0 && !set("WORKER_CONCURRENCY") {
 		s.WorkerConcurrency = min(s.WorkerConcurrency, s.WorkerBatchSize)
 	}
 	if !set("PROVIDER") {
-		s.Provider = ProviderMock // where it is not needed, or -dev is
+		s.Provider = ProviderMock // no provider is needed, or -dev is set
 	}
 	if !set("PROVIDER_TIMEOUT_MS") {
 		s.ProviderTimeout = timeoutFor(s.Provider)

@@ -25,7 +25,7 @@ import (
 	"github.com/notifyq/notifyq/recipients"
 )
 
-// value is how a text becomes a field, and a field a text. form says which texts do.
+// value parses and formats a setting's field. form describes the accepted input.
 type value struct {
 	form string
 	read func(text string) error
@@ -51,7 +51,7 @@ func whole(into *int, least, most int64) value {
 	}, func() string { return strconv.Itoa(*into) }}
 }
 
-// ifSet shows nothing for a number that was not set, where that leaves it to the library.
+// ifSet hides an unset number, for which the library's default applies.
 func (v value) ifSet(n *int) value {
 	show := v.show
 	v.show = func() string {
@@ -93,7 +93,7 @@ func units(into *time.Duration, unit time.Duration, short string, least, most in
 
 var fractionForm = regexp.MustCompile(`^[0-9]{1,3}(\.[0-9]{1,12})?$`)
 
-// fraction is a number from 0 to most, in digits: exponents, hexadecimal and NaN are for programmers.
+// fraction parses a plain decimal from 0 to most. It rejects exponents, hexadecimal and NaN.
 func fraction(into *float64, most float64) value {
 	return value{fmt.Sprintf("0 to %v", most), func(text string) error {
 		f, err := strconv.ParseFloat(text, 64)
@@ -107,7 +107,7 @@ func fraction(into *float64, most float64) value {
 
 var rateForm = regexp.MustCompile(`^[0-9]{1,7}(\.[0-9]{1,3})?$`)
 
-// rate is how often something happens in a second.
+// rate parses a rate per second.
 func rate(into *float64) value {
 	return value{"0.001 to 1000000", func(text string) error {
 		f, err := strconv.ParseFloat(text, 64)
@@ -199,10 +199,10 @@ func schemaName(into *string) value {
 	}, func() string { return *into }}
 }
 
-// roleForm leaves out what PostgreSQL would take and nobody means.
+// roleForm rejects names that PostgreSQL accepts but that are probably mistakes.
 var roleForm = regexp.MustCompile(`\A[A-Za-z0-9_.@$ -]{1,63}\z`)
 
-// role is a name as PostgreSQL has it, without quotes.
+// role parses an unquoted PostgreSQL role name.
 func role(into *string) value {
 	return value{"a role name", func(given string) error {
 		if !roleForm.MatchString(given) {
@@ -229,7 +229,7 @@ func apiKeys(into *[]auth.Key) value {
 
 var channelForm = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_.-]{0,63}$`)
 
-// maxChannels is far above what a service has, and keeps a worker's lanes few.
+// maxChannels bounds a worker's lanes. It is far above typical use.
 const maxChannels = 100
 
 func channels(into *[]notifyq.Channel) value {
@@ -264,7 +264,8 @@ func country(into *string) value {
 	}, func() string { return *into }}
 }
 
-// smtpURL lets the provider check it, with some sender: that is another setting. So is what stands in for a password.
+// smtpURL validates the URL with the provider. It uses placeholders for the sender and a missing password, which other
+// settings supply.
 func smtpURL(into *string) value {
 	return value{"smtp://user:password@host:587 or smtps://…", func(given string) error {
 		cfg, err := smtp.ParseURL(given)
@@ -283,7 +284,7 @@ func smtpURL(into *string) value {
 	}, func() string { return *into }}
 }
 
-// sender lets the provider check it, with some server.
+// sender validates the address with the provider, using a placeholder host.
 func sender(into *string) value {
 	return value{"an email address with an optional display name", func(given string) error {
 		if _, err := smtp.New(smtp.Config{Host: "localhost", From: given}); err != nil {
@@ -294,7 +295,7 @@ func sender(into *string) value {
 	}, func() string { return *into }}
 }
 
-// tokenURL takes a secret, so it has to be encrypted.
+// tokenURL requires HTTPS, except on loopback, because the URL receives the client secret.
 func tokenURL(into *string) value {
 	return value{"https://host/path", func(given string) error {
 		u, err := url.Parse(given)
@@ -311,7 +312,7 @@ func tokenURL(into *string) value {
 
 var (
 	clientIDForm   = regexp.MustCompile(`^[A-Za-z0-9._~:@/-]{1,255}$`)
-	credentialForm = regexp.MustCompile(`^[!-~]{16,}$`) // nobody types it, so that a short one is a mistake
+	credentialForm = regexp.MustCompile(`^[!-~]{16,}$`) // credentials are generated, so a short one is a mistake
 	scopesForm     = regexp.MustCompile(`^[A-Za-z0-9._~:/-]+( [A-Za-z0-9._~:/-]+)*$`)
 )
 
@@ -325,7 +326,7 @@ func credential(into *string) value {
 
 func scopes(into *string) value { return text(into, "space-separated names or URLs", scopesForm) }
 
-// text is what a pattern allows, which form has in words.
+// text accepts strings that match allowed. form describes the pattern.
 func text(into *string, form string, allowed *regexp.Regexp) value {
 	return value{form, func(given string) error {
 		if !allowed.MatchString(given) {
@@ -351,10 +352,10 @@ func providerURL(into *string) value {
 	}, func() string { return *into }}
 }
 
-// spareSecret stands in for those of the settings where the URL is judged. It signs nothing.
+// spareSecret is a placeholder for validating the webhook URL. It never signs a request.
 const spareSecret = "whsec_AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA="
 
-// webhookURL lets the publisher check it. Whether it may lead into a private network is another setting's business.
+// webhookURL validates the URL with the publisher. A separate setting controls access to private networks.
 func webhookURL(into *string) value {
 	return value{"http(s)://host/path", func(given string) error {
 		anywhere := []netip.Prefix{netip.PrefixFrom(netip.IPv4Unspecified(), 0), netip.PrefixFrom(netip.IPv6Unspecified(), 0)}
@@ -389,7 +390,7 @@ func cidrs(into *[]netip.Prefix) value {
 	}, func() string { return commas(*into) }}
 }
 
-// ruleOf is the rule that a library's configuration breaks, without the name of its field.
+// ruleOf returns the rule that a library configuration violates, without the field name.
 func ruleOf(err error) error {
 	var invalid *notifyq.InvalidError
 	if errors.As(err, &invalid) {
@@ -398,7 +399,7 @@ func ruleOf(err error) error {
 	return errors.New("is not valid") // the error might hold the value
 }
 
-// count stands for a list of secrets.
+// count formats a list of secrets as its length.
 func count(n int) string {
 	if n == 0 {
 		return ""

@@ -256,12 +256,12 @@ func chats() []Vendor {
 	}
 }
 
-// endpoint is a secret since its path may be.
+// endpoint returns a URL setting. It is secret because the path may contain a credential.
 func endpoint(name, example string) Setting {
 	return Setting{Name: name, Meaning: "overrides the vendor's API URL, for example to select a region", Example: example, Optional: true, Secret: true}
 }
 
-// amazon has the names that all programs for AWS take.
+// amazon returns the standard AWS environment variables.
 func amazon() []Setting {
 	return []Setting{
 		{Name: "AWS_ACCESS_KEY_ID", Meaning: "AWS access key ID, for ses and sns", Example: "AKIDEXAMPLE", Secret: true, Check: visible},

@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// maxFileBytes is many times what a key's file has.
+// maxFileBytes is far larger than any key file.
 const maxFileBytes = 1 << 16
 
 // file returns a loader for a setting that is either a path or file contents with the given prefix. fix repairs

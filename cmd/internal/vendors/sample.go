@@ -30,7 +30,7 @@ func inPEM(key any) string {
 	return string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: must(x509.MarshalPKCS8PrivateKey(key))}))
 }
 
-// must is for what can't fail: crypto/rand ends the process by itself.
+// must is for calls that cannot return an error, because a crypto/rand failure terminates the process.
 func must[T any](made T, err error) T {
 	if err != nil {
 		panic("vendors: no sample: " + err.Error())

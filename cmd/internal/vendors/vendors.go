@@ -16,12 +16,12 @@ import (
 type Vendor struct {
 	// Name is what PROVIDER takes, in lower-case letters.
 	Name string
-	// Channel is the one that PROVIDER=name serves. Any other of a service's own can be given to it by name.
+	// Channel is the channel that PROVIDER=name serves. Custom channels can select the vendor individually.
 	Channel  notifyq.Channel
 	Settings []Setting
-	// Payload refuses payloads that the provider does not take. It needs no settings.
+	// Payload validates a payload for the provider. It needs no settings.
 	Payload func(payload json.RawMessage) error
-	// New gets all that is set, by the names of Settings. Its errors hold no value: an InvalidError's rule is shown.
+	// New builds the provider from its settings. Errors must omit values, because an InvalidError's rule is printed.
 	New func(set Values) (notifyq.Provider, error)
 }
 

@@ -10,11 +10,11 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// ledger is what one recipient has reserved. Times are in microseconds.
+// ledger holds one recipient's reservations. Times are in microseconds.
 type ledger struct {
 	now   int64
 	lines []line
-	// searched is up to where there is no free slot, by channel: the next search begins there.
+	// searched is where each channel's next search starts. No earlier slot is free.
 	searched map[string]int64
 	// firm is the same ledger without the bookings that an urgent job displaces. It is nil unless the recipient has an urgent
 	// job or booking.
@@ -29,7 +29,7 @@ func newLedger(rules []rule, now int64) *ledger {
 	return g
 }
 
-// add takes in what the database holds, in any order. sort has to follow.
+// add loads a stored reservation, in any order. Call sort after the last one.
 func (g *ledger) add(r *store.Reservation) {
 	e := entry{r.At.UnixMicro(), r.JobID, r.Booked, r.Urgent}
 	if e.slot > g.now+maxLead.Microseconds() {
@@ -66,7 +66,7 @@ func (g *ledger) buildFirm() {
 	}
 }
 
-// decide answers one ask. own is the job's reservation, or nil.
+// decide admits or defers one job. own is the job's reservation, or nil.
 func (g *ledger) decide(a *Ask, own *store.Reservation) Answer {
 	delivered := own != nil && !own.Booked && !a.Unstarted // or may have been
 	if delivered && !a.Recount && g.windowsWith(own) == len(g.linesOf(a.Channel)) {
@@ -87,13 +87,13 @@ func (g *ledger) decide(a *Ask, own *store.Reservation) Answer {
 		return g.deferTo(slot, a, own, counts)
 	case !a.CanStart:
 		g.restore(own)
-		return Answer{Admitted: true} // it asks again, and gets its slot, when it can start
+		return Answer{Admitted: true} // checked again, and given a slot, when it can start
 	default:
 		return g.reserve(a, slot+leadOf(a.StartsIn).Microseconds(), false)
 	}
 }
 
-// windowsWith tells in how many windows an admission still stands.
+// windowsWith returns the number of windows that still contain the admission.
 func (g *ledger) windowsWith(own *store.Reservation) (n int) {
 	for _, l := range g.linesOf(own.Channel) {
 		if own.At.UnixMicro() > g.now-l.window {
@@ -114,11 +114,12 @@ func (g *ledger) linesOf(channel string) []*line {
 	return lines
 }
 
-// slotFor finds the slot of a job whose own reservation, if it has one, has been taken out. Up to now, it may start.
+// slotFor returns a job's slot; the job may start unless the slot is in the future. Its own reservation must already be
+// removed.
 //
-// A job that has none takes the first slot at which it breaks nobody's booking. One that booked, or was admitted and could
-// not start, goes before whoever booked later: those give way, and book again when they are due themselves. So when a line
-// is late, each job in it books once more, and in the old order.
+// A job without a reservation takes the first slot that displaces no booking. A job that booked, or was admitted but
+// could not start, displaces later bookings, whose jobs book again when they are due. After a delay, each job in the
+// line therefore books once more, in the original order.
 func (g *ledger) slotFor(a *Ask, own *store.Reservation) int64 {
 	opens := g.opensAt(a.Channel)
 	if own != nil && (own.Booked || a.Unstarted || a.Recount) {
@@ -131,7 +132,7 @@ func (g *ledger) slotFor(a *Ask, own *store.Reservation) int64 {
 	return slot
 }
 
-// opensAt is the first slot from now on at which fewer than max admissions stand in each window. No job starts before it.
+// opensAt returns the first slot from now at which every window has fewer than max admissions. No job starts earlier.
 func (g *ledger) opensAt(channel string) int64 {
 	slot := g.now
 	for _, l := range g.linesOf(channel) {
@@ -140,10 +141,10 @@ func (g *ledger) opensAt(channel string) int64 {
 	return slot
 }
 
-// slotInLine is the first slot from opens on behind what was admitted and whoever booked before, or the one that the job has
-// booked, if that is just due. It tells false if it is not known.
+// slotInLine returns the job's booked slot if it has just become due, and otherwise the first slot from opens that
+// follows admissions and earlier bookings. known is false if too little of the line was read.
 func (g *ledger) slotInLine(a *Ask, own *store.Reservation, opens int64) (slot int64, known bool) {
-	goesFirst := func(e entry) bool { // ids are given out in order
+	goesFirst := func(e entry) bool { // IDs are time-ordered
 		return !e.booked || (e.urgent && !a.Urgent) || (own.Booked && bytes.Compare(e.job[:], a.JobID[:]) < 0)
 	}
 	booked := own.At.UnixMicro()
@@ -156,8 +157,8 @@ func (g *ledger) slotInLine(a *Ask, own *store.Reservation, opens int64) (slot i
 	return g.slotBehind(a.Channel, opens, goesFirst)
 }
 
-// slotBehind is the first slot from the given one on in whose windows stand fewer than max of those that go first, and
-// that delays no urgent booking. It returns false if too little of the line was read.
+// slotBehind returns the first time at or after slot whose windows have fewer than max entries matching goesFirst, and
+// that delays no urgent booking. known is false if too little of the line was read.
 func (g *ledger) slotBehind(channel string, slot int64, goesFirst func(entry) bool) (_ int64, known bool) {
 	lines := g.linesOf(channel)
 	for settled := false; !settled; {
@@ -177,8 +178,8 @@ func (g *ledger) slotBehind(channel string, slot int64, goesFirst func(entry) bo
 	return slot, true
 }
 
-// freeSlot is the first slot from the given one on at which one more reservation breaks no rule, or, if what is known does
-// not tell, one behind everything.
+// freeSlot returns the first time at or after slot at which another reservation satisfies every rule. If too little of
+// a line was read, it returns a slot after that line's last entry.
 func (g *ledger) freeSlot(channel string, slot int64) int64 {
 	lines := g.linesOf(channel)
 	for settled := false; !settled; {
@@ -196,17 +197,17 @@ func (g *ledger) freeSlot(channel string, slot int64) int64 {
 	return slot
 }
 
-// deferTo sends a job back to wait for a later slot. Its own reservation has been taken out, and counts if a delivery that may
-// have come of it stands in a window.
+// deferTo defers a job to a later slot. Its own reservation must already be removed. counts means that this reservation
+// may have led to a delivery and is still within a window.
 func (g *ledger) deferTo(slot int64, a *Ask, own *store.Reservation, counts bool) Answer {
 	switch {
 	case counts:
-		// A job has one reservation. That delivery must not be forgotten, so it can't book.
+		// A job has only one reservation, so a booking would erase the record of that delivery.
 		g.restore(own)
 		return Answer{At: time.UnixMicro(slot)}
 	case a.ExpiresIn > 0 && slot >= g.now+a.ExpiresIn.Microseconds():
-		// The slot would come too late. The job waits for its end without one; a booking goes, an admission stays. Due
-		// at its end, it would be claimed once more by a clock that is a little behind.
+		// The job expires before the slot, so it loses any booking but keeps an admission. It is due a second after its
+		// expiry, or a slightly slow clock could let it be claimed again.
 		if own != nil && !own.Booked {
 			g.restore(own)
 		}
@@ -222,7 +223,7 @@ func (g *ledger) reserve(a *Ask, slot int64, booked bool) Answer {
 	return Answer{Admitted: !booked, At: r.At, Reserve: r}
 }
 
-// restore puts back what a job had reserved.
+// restore reinserts a job's reservation, if any.
 func (g *ledger) restore(own *store.Reservation) {
 	if own != nil {
 		g.insert(own.Channel, entry{own.At.UnixMicro(), own.JobID, own.Booked, own.Urgent})

@@ -8,11 +8,11 @@ import (
 	"github.com/google/uuid"
 )
 
-// line is what one rule counts of a recipient's reservations.
+// line holds the reservations of one recipient that one rule counts.
 type line struct {
 	rule
 	entries []entry // by slot
-	known   int64   // up to here entries is whole; behind it only the last max are known
+	known   int64   // entries is complete up to this slot; after it, only the last max were read
 }
 
 type entry struct {
@@ -25,7 +25,7 @@ type entry struct {
 // firm reports whether the entry cannot be displaced.
 func (e entry) firm() bool { return !e.booked || e.urgent }
 
-// sort makes the line ready after everything that was read is in.
+// sort prepares the line after all reservations are loaded.
 func (l *line) sort(now int64) {
 	slices.SortFunc(l.entries, func(a, b entry) int { return cmp.Compare(a.slot, b.slot) })
 	l.known = math.MaxInt64
@@ -34,7 +34,7 @@ func (l *line) sort(now int64) {
 	}
 }
 
-// insertAt is the index that an entry of that slot gets: behind those of the same slot.
+// insertAt returns the index for a new entry, after any entries with the same slot.
 func (l *line) insertAt(slot int64) int {
 	i, _ := slices.BinarySearchFunc(l.entries, slot+1, func(e entry, slot int64) int { return cmp.Compare(e.slot, slot) })
 	return i
@@ -46,8 +46,8 @@ func (l *line) remove(job uuid.UUID) {
 	l.entries = slices.DeleteFunc(l.entries, func(e entry) bool { return e.job == job })
 }
 
-// opensAt is the first slot whose window has fewer than max admissions. This is the rule that must hold: no job is admitted
-// before it.
+// opensAt returns the first slot whose window has fewer than max admissions. It enforces the invariant: no job is
+// admitted earlier.
 func (l *line) opensAt() int64 {
 	admitted := 0
 	for _, e := range slices.Backward(l.entries) {
@@ -61,8 +61,8 @@ func (l *line) opensAt() int64 {
 	return math.MinInt64
 }
 
-// slotBehind is the given slot if fewer than max of those that go first stand in its window, and otherwise the next one that
-// may do.
+// slotBehind returns slot if its window has fewer than max entries matching goesFirst, and otherwise the next
+// candidate.
 func (l *line) slotBehind(slot int64, goesFirst func(entry) bool) int64 {
 	first := 0
 	for _, e := range slices.Backward(l.entries[:l.insertAt(slot)]) {
@@ -79,8 +79,8 @@ func (l *line) slotBehind(slot int64, goesFirst func(entry) bool) int64 {
 	return slot
 }
 
-// freeSlot is the first slot from the given one on at which one more entry keeps any max+1 in a row at least a window apart.
-// It stops and tells false where the line is not known well enough to say.
+// freeSlot returns the first time at or after slot at which a new entry leaves every max+1 consecutive entries spanning
+// at least a window. known is false if the search reaches the incomplete part of the line.
 func (l *line) freeSlot(slot int64) (_ int64, known bool) {
 	for slot <= l.known-l.window {
 		next := l.pastFull(slot)
@@ -92,7 +92,7 @@ func (l *line) freeSlot(slot int64) (_ int64, known bool) {
 	return slot, false
 }
 
-// pastFull is the given slot if one more entry fits there, and otherwise the next one that may do.
+// pastFull returns slot if another entry fits there, and otherwise the next candidate.
 func (l *line) pastFull(slot int64) int64 {
 	index := l.insertAt(slot)
 	for i := max(0, index-l.max); i <= index && i+l.max <= len(l.entries); i++ {
@@ -100,17 +100,17 @@ func (l *line) pastFull(slot int64) int64 {
 		switch {
 		case last-first >= l.window:
 		case i+l.max == index:
-			return first + l.window // the new one is the last of them: it has to wait for the first to leave
+			return first + l.window // the new entry is last, so it waits for the first to leave the window
 		case last-first >= l.window-l.shift && !slices.ContainsFunc(l.entries[index:i+l.max], entry.firm):
 			// It fits if the bookings behind it start slightly later.
 		default:
-			return last // it stands among bookings that are full: past them
+			return last // skip the fully booked range
 		}
 	}
 	return slot
 }
 
-// span is the first and the last slot of max+1 entries in a row, from i on, as if one more stood at index.
+// span returns the first and last slots of max+1 consecutive entries from i, as if slot were inserted at index.
 func (l *line) span(i, index int, slot int64) (first, last int64) {
 	slotAt := func(k int) int64 {
 		switch {
@@ -125,7 +125,7 @@ func (l *line) span(i, index int, slot int64) (first, last int64) {
 	return slotAt(i), slotAt(i + l.max)
 }
 
-// lastSlot is the first slot from the given one on that lies behind every entry and keeps the rule.
+// lastSlot returns the first time at or after slot that follows every entry and satisfies the rule.
 func (l *line) lastSlot(slot int64) int64 {
 	n := len(l.entries)
 	if n > 0 {

@@ -42,22 +42,22 @@ import (
 )
 
 const (
-	// Slack is how long after its slot an admitted job may be sent on its way to the provider.
+	// Slack is how long after its slot an admitted job may be dispatched.
 	Slack = 40 * time.Millisecond
-	// providerSlack is what that way may take.
+	// providerSlack allows for the time between dispatch and the provider call.
 	providerSlack = 10 * time.Millisecond
 	// windowSlack is how much later than its slot a delivery may start. Windows are longer by that much, or two deliveries
 	// whose slots are a window apart could start closer together than that.
 	windowSlack = Slack + providerSlack
-	// maxLead bounds how far ahead a worker whose database is slow may put the slot of a job that it starts.
+	// maxLead bounds how far an admission's slot may be in the future, to allow for a slow database.
 	maxLead = time.Second
 	// maxShift bounds how far a job that fills a gap may delay the bookings behind it. After a late delivery, the gap left by
 	// a cancelled job is slightly shorter than a window and would otherwise stay unused.
 	maxShift = time.Second
-	// nearRead is how many of a recipient's next bookings are looked at, besides those that fill one window. If there
-	// are more, nothing is booked between those and the last ones.
+	// nearRead is how many upcoming bookings are read in addition to one full window. If a recipient has more, no slot
+	// is booked in the unread range.
 	nearRead = 512
-	// MaxAsks is how many jobs one call of Decide may be asked about: Readings allows for so many.
+	// MaxAsks is the maximum number of jobs per Decide call. Readings is sized for it.
 	MaxAsks = 256
 )
 
@@ -69,10 +69,10 @@ type Limit struct {
 	Channel string
 }
 
-// Limits are all that hold together.
+// Limits is a set of limits that must all be satisfied.
 type Limits struct{ rules []rule }
 
-// rule is a Limit in the form in which it is computed with: microseconds, slack included.
+// rule is a Limit converted to microseconds, including slack.
 type rule struct {
 	max     int
 	window  int64
@@ -80,7 +80,7 @@ type rule struct {
 	shift   int64 // see maxShift
 }
 
-// New is nil if there are no limits.
+// New returns nil if there are no limits.
 func New(limits []Limit) *Limits {
 	if len(limits) == 0 {
 		return nil
@@ -94,30 +94,30 @@ func New(limits []Limit) *Limits {
 	return l
 }
 
-// Ask is one job that wants to be delivered.
+// Ask is an admission request for one job.
 type Ask struct {
 	JobID, Key uuid.UUID
 	Channel    string
 	Urgent     bool          // the job displaces bookings that are not urgent
-	CanStart   bool          // at once; a job that can't only asks whether to go on waiting in memory, and takes no slot
-	Unstarted  bool          // if it was admitted before, no delivery came of that
-	Recount    bool          // if it was admitted before, its delivery may start long after that slot: it needs another one
-	StartsIn   time.Duration // how long after the question it is expected to start
+	CanStart   bool          // ready now; otherwise the job takes no slot and is only checked for deferral
+	Unstarted  bool          // no earlier admission led to a delivery
+	Recount    bool          // an earlier admission is too old to reuse, so the job needs a new slot
+	StartsIn   time.Duration // expected time from this request to the start
 	ExpiresIn  time.Duration // 0: never
 }
 
-// Answer says what becomes of the job: it starts, or goes on waiting in memory, or is deferred.
+// Answer is the decision for one job: start, keep waiting in memory, or defer.
 type Answer struct {
 	Admitted bool
-	// At is an admitted job's slot: it starts at most Slack later, or asks again. Zero, it may start at any time.
-	// A deferred job is due then.
+	// At is an admitted job's slot or a deferred job's due time. An admitted job must start within Slack of it or be
+	// checked again. Zero means that it may start at any time.
 	At time.Time
-	// Reserve is to be written: the admission, or the booking of a deferred job.
+	// Reserve is the admission or booking to store, if any.
 	Reserve *store.Reservation
 }
 
-// Decide answers the urgent asks and then the others, each in order. now and reserved are the database's; reserved is
-// what Readings asked for and the jobs' own reservations, in any order.
+// Decide processes urgent asks and then the others, each in order. now is the database's time. reserved holds the rows
+// that Readings selects and the jobs' own reservations, in any order.
 func (l *Limits) Decide(now time.Time, reserved []store.Reservation, asks []Ask) []Answer {
 	ledgers := make(map[uuid.UUID]*ledger)                   // by recipient
 	own := make(map[uuid.UUID]*store.Reservation, len(asks)) // by job
@@ -145,7 +145,7 @@ func (l *Limits) Decide(now time.Time, reserved []store.Reservation, asks []Ask)
 	return answers
 }
 
-// enter writes what is reserved into the ledgers of its recipients, and into own what the jobs at hand have.
+// enter loads reservations into their recipients' ledgers, and the requesting jobs' reservations into own.
 func enter(reserved []store.Reservation, ledgers map[uuid.UUID]*ledger, own map[uuid.UUID]*store.Reservation) {
 	seen := make(map[uuid.UUID]struct{}, len(reserved))
 	for i := range reserved {
@@ -166,8 +166,8 @@ func enter(reserved []store.Reservation, ledgers map[uuid.UUID]*ledger, own map[
 	}
 }
 
-// Readings asks for what each rule has to see of a recipient. Of what is past, that is what fills the window, even if all
-// that ask give up their own reservations.
+// Readings returns each rule's query for a recipient. It selects enough past reservations to fill the window even if
+// every requesting job's own reservation is removed.
 func (l *Limits) Readings(key uuid.UUID) []store.Reading {
 	readings := make([]store.Reading, len(l.rules))
 	for i, r := range l.rules {
@@ -182,8 +182,8 @@ func (l *Limits) Readings(key uuid.UUID) []store.Reading {
 // near is how many of the next bookings are read.
 func (r rule) near() int { return r.max + nearRead }
 
-// First is what Decide would say of a recipient that has nothing reserved within window, whatever the rules are: one job may
-// start, and its slot is lead from now if it takes so long to start. Who has nothing in the longest window has nothing in any.
+// First returns the parameters of the fast path. If a recipient has no reservation within window, the longest of all
+// rules, Decide would admit one job with a slot that is lead from now.
 func (l *Limits) First(startsIn time.Duration) (window, lead time.Duration) {
 	for _, r := range l.rules {
 		window = max(window, time.Duration(r.window)*time.Microsecond)
@@ -191,17 +191,17 @@ func (l *Limits) First(startsIn time.Duration) (window, lead time.Duration) {
 	return window, leadOf(startsIn)
 }
 
-// leadOf is how far ahead the slot is put of a job that takes longer to start than the slack allows.
+// leadOf returns how far to move a slot into the future for a job that cannot start within the slack.
 func leadOf(startsIn time.Duration) time.Duration { return min(max(0, startsIn-Slack), maxLead) }
 
-// Applies tells whether any rule counts channel.
+// Applies reports whether any rule counts channel.
 func (l *Limits) Applies(channel string) bool {
 	return slices.ContainsFunc(l.rules, func(r rule) bool { return r.counts(channel) })
 }
 
 func (r rule) counts(channel string) bool { return r.channel == "" || r.channel == channel }
 
-// Key hashes tenant and recipient key to what reservations go by: short, and no address for people to read.
+// Key hashes a tenant and recipient key into a short reservation key that contains no readable address.
 func (l *Limits) Key(tenant, recipientKey string) uuid.UUID {
 	h := sha256.New()
 	var size [8]byte

@@ -8,8 +8,8 @@ import (
 // Challenge is the WWW-Authenticate of a 401.
 const Challenge = `Bearer realm="notifyq"`
 
-// Presented is the key that a request carries: Authorization: Bearer and the key, and nowhere else, so that proxies
-// know what to keep out of their logs. It is empty where there is none, or more than one.
+// Presented returns the request's bearer token, or "" unless there is exactly one. Only the Authorization header is
+// accepted, because proxies know to keep it out of their logs.
 func Presented(r *http.Request) string {
 	given := r.Header.Values("Authorization")
 	if len(given) != 1 {

@@ -5,17 +5,17 @@ import (
 	"errors"
 )
 
-// Door knows all keys that open a server, those of the settings and those of the database.
+// Door looks up API keys in both the settings and the database.
 type Door struct {
-	// Keys are those of the settings.
+	// Keys are the keys from the settings.
 	Keys []Key
-	// Stored are those of the database. Nil: there are none.
+	// Stored holds the keys from the database. It may be nil.
 	Stored *Ring
-	// Public says that others than the own machine reach the server: nobody gets in without a key, also while there is none.
+	// Public means that other machines can reach the server, so a key is required even if none exists yet.
 	Public bool
 }
 
-// Find is the key that was presented, or one of the errors of Ring.Find. It returns ErrNoKeys only where none is needed.
+// Find returns the presented key or an error from Ring.Find. It returns ErrNoKeys only if no key is required.
 func (d *Door) Find(ctx context.Context, presented string) (Key, error) {
 	key, known := Find(d.Keys, presented)
 	if known {

@@ -21,7 +21,7 @@ type Scope string
 
 // The scopes.
 const (
-	ScopeSchedule Scope = "schedule" // ask for notifications
+	ScopeSchedule Scope = "schedule" // schedule notifications
 	ScopeRead     Scope = "read"     // read jobs and attempts
 	ScopeOperate  Scope = "operate"  // cancel, redrive, pause, enable
 )
@@ -32,29 +32,28 @@ const (
 	MaxKeyBytes = 256
 )
 
-// everyTenant stands in place of a tenant for a key that is bound to none.
+// everyTenant is the tenant of a key that can access all tenants.
 const everyTenant = "*"
 
-// Key is what is kept of an API key: its hash and what it may do. The key itself can't be had back, and a Key prints as
-// its Name.
+// Key holds an API key's hash and permissions. The secret cannot be recovered from it, and it prints as its Name.
 type Key struct {
 	hash   [sha256.Size]byte
 	tenant string
 	scopes map[Scope]bool
 	name   string    // of a stored key
-	until  time.Time // zero: for good
+	until  time.Time // zero if it never expires
 }
 
-// Anonymous is the name of who calls a server without keys.
+// Anonymous is the caller's name on a server without keys.
 const Anonymous = "anonymous"
 
-// ParseKeys reads the setting API_KEYS: key:tenant:scope+scope, separated by commas, so that several keys may hold at
-// once while they are exchanged. Nothing gives no keys.
+// ParseKeys parses API_KEYS, a possibly empty comma-separated list of key:tenant:scope+scope entries. Multiple entries
+// allow rotation.
 //
-// The key is 16 to 256 visible ASCII characters, of course without colon and comma. The tenant is that whose jobs the
-// key sees and makes. Left empty it is the empty tenant, which has the jobs that were scheduled without one, and not the
-// whole system; for that there is "*", whose holder sees every tenant's jobs, schedules in the empty tenant, and alone
-// may pause channels and enable endpoints. Errors name the setting and the key's position, and hold nothing of it.
+// A key is 16 to 256 visible ASCII characters other than colon and comma. It can read and create only its tenant's
+// jobs. The empty tenant covers only jobs scheduled without a tenant. A key for "*" sees all tenants' jobs and
+// schedules in the empty tenant; only such a key can pause channels and enable endpoints. Errors name the setting and
+// the key's position, never its contents.
 func ParseKeys(text string) ([]Key, error) {
 	if strings.TrimSpace(text) == "" {
 		return nil, nil
@@ -95,7 +94,7 @@ func parseKey(text string) (Key, error) {
 	return Key{hash: sha256.Sum256([]byte(secret)), tenant: tenant, scopes: scopes}, err
 }
 
-// wrongTenant is the rule that a tenant breaks, or nothing.
+// wrongTenant returns the rule that a tenant name violates, or "".
 func wrongTenant(tenant string) string {
 	switch {
 	case len(tenant) > notifyq.MaxTenantBytes:
@@ -132,7 +131,7 @@ func parseScopes(text string) (map[Scope]bool, error) {
 	return scopes, nil
 }
 
-// Find is the key that was presented. It takes as long whatever is presented, and whichever key it is.
+// Find looks up the presented key in constant time.
 func Find(keys []Key, presented string) (Key, bool) {
 	hash := sha256.Sum256([]byte(presented))
 	found := -1
@@ -152,7 +151,7 @@ func (k Key) Allows(scope Scope) bool { return k.scopes[scope] }
 // WholeSystem reports whether the key is bound to no tenant.
 func (k Key) WholeSystem() bool { return k.tenant == everyTenant }
 
-// Tenant is the one that the key is bound to, or nil.
+// Tenant returns the key's tenant, or nil for all tenants.
 func (k Key) Tenant() *string {
 	if k.WholeSystem() {
 		return nil
@@ -160,7 +159,7 @@ func (k Key) Tenant() *string {
 	return &k.tenant
 }
 
-// Client is c as far as the key may use it.
+// Client returns c restricted to the key's tenant.
 func (k Key) Client(c *notifyq.Client) *notifyq.Client {
 	if k.WholeSystem() {
 		return c
@@ -168,8 +167,8 @@ func (k Key) Client(c *notifyq.Client) *notifyq.Client {
 	return c.ForTenant(k.tenant)
 }
 
-// Name tells keys apart in logs and in the table of operations, and nothing of the key can be learnt from it. A stored key has the name that
-// it was given, and one of the settings key: and a part of its hash.
+// Name identifies the key in logs and the audit log without revealing it. A stored key has its assigned name. A key
+// from the settings is named "key:" plus part of its hash.
 func (k Key) Name() string {
 	if k.name != "" {
 		return k.name
@@ -186,8 +185,8 @@ func (k Key) LogValue() slog.Value { return slog.StringValue(k.Name()) }
 // MarshalText is the name, for JSON.
 func (k Key) MarshalText() ([]byte, error) { return []byte(k.Name()), nil }
 
-// RequireKeys refuses to serve others than the own machine without keys: it returns an error that names HOST and
-// API_KEYS if there are none and host is not an address of the loopback, or localhost. The empty host is every address.
+// RequireKeys returns an error naming HOST and API_KEYS if there are no keys and host is neither localhost nor a
+// loopback address. An empty host means all addresses.
 func RequireKeys(host string, keys []Key) error {
 	if len(keys) > 0 || isLoopback(strings.TrimSuffix(strings.TrimPrefix(host, "["), "]")) {
 		return nil

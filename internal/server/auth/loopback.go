@@ -14,11 +14,10 @@ var (
 	ErrUnknownHost = errors.New("the Host header does not name this machine")
 )
 
-// RequireLoopback is for a server without keys. Only the own machine can connect to it, but a browser there does so for
-// every page that it shows: a form needs nobody's leave to be sent, and a page whose name its owner has made to lead to
-// the loopback may read the answers, too. So a request must not come from another site, and has to call the server by an
-// address of the loopback or by a single label such as localhost or a container's name, with any port. No owner of a
-// public site has a label alone: it is looked up on the machine and in its own network.
+// RequireLoopback protects a server without keys from web pages in a local browser. Any page can submit a form (CSRF),
+// and DNS rebinding also lets it read the responses. A request must therefore not be cross-origin, and its Host must be
+// a loopback address or a single label, such as localhost or a container name, with any port. A public site cannot own
+// a single label, because it resolves only on the machine or its local network.
 func RequireLoopback(r *http.Request) error {
 	called := url.URL{Host: r.Host}
 	if host := called.Hostname(); !isLoopback(host) && !isLabel(host) {
@@ -30,13 +29,13 @@ func RequireLoopback(r *http.Request) error {
 	return nil
 }
 
-// isLoopback takes no zone: that may be any text, a name with dots too.
+// isLoopback rejects IPv6 zones, which can contain any text, including a domain name.
 func isLoopback(host string) bool {
 	addr, err := netip.ParseAddr(host)
 	return strings.EqualFold(host, "localhost") || err == nil && addr.Zone() == "" && addr.Unmap().IsLoopback()
 }
 
-// isLabel lets nothing through that could be more than one: neither dots, also those of other scripts, nor addresses.
+// isLabel reports whether host is a single DNS label. It rejects IP addresses and dots, including non-ASCII dots.
 func isLabel(host string) bool {
 	for i := range len(host) {
 		b := host[i]

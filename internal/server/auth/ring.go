@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// Why a Ring gives no key.
+// Errors returned by Ring.Find.
 var (
-	// ErrUnknownKey means that keys are needed, and that this is none.
+	// ErrUnknownKey means that a key is required and the presented one is not valid.
 	ErrUnknownKey = errors.New("no such API key")
 	// ErrNoKeys means that no key was ever stored.
 	ErrNoKeys = errors.New("there are no API keys")
@@ -17,46 +17,45 @@ var (
 	ErrKeysUnavailable = errors.New("cannot read API keys")
 )
 
-// How old may be what a Ring knows.
+// Timing of the key cache.
 const (
-	// renewAfter is when a request lets it look again, without waiting for that.
+	// renewAfter is the age at which a request triggers a background refresh.
 	renewAfter = 2 * time.Second
-	// waitAfter is when a request waits for the look.
+	// waitAfter is the age at which a request waits for the refresh.
 	waitAfter = 5 * time.Second
-	// lookPause is how often it looks at most, whatever is presented.
+	// lookPause is the minimum interval between refreshes, even for unknown keys.
 	lookPause = time.Second
-	// lookTimeout bounds a look.
+	// lookTimeout bounds a refresh.
 	lookTimeout = 3 * time.Second
-	// heldFor is for how long keys hold while the database does not answer. Nobody can revoke one then; but this process alone may be cut off.
-	// What keys open meanwhile is what a replica answers.
+	// heldFor is how long cached keys stay valid while the database is unavailable, so that replica reads continue. It
+	// is bounded because a key may be revoked while only this process is disconnected.
 	heldFor = time.Hour
 )
 
-// Known is what a look finds.
+// Known is the result of reading the stored keys.
 type Known struct {
-	Keys []Key // that hold
-	Ever bool  // one was stored at some time, and be it revoked since
+	Keys []Key // valid keys
+	Ever bool  // a key was stored at some point, even if since revoked
 }
 
-// Ring has the stored keys at hand, so that requests don't ask the database for them. It looks again every few seconds while requests come. A
-// nil Ring has no keys.
+// Ring caches the stored keys, and refreshes them every few seconds while requests arrive. A nil Ring has no keys.
 type Ring struct {
 	read func(ctx context.Context) (Known, error)
 
 	mu       sync.Mutex
-	known    *Known        // nil before the first look that succeeded
-	seen     time.Time     // when that began which found it
-	began    time.Time     // when the last look did
-	failed   error         // why the last one that ended found nothing
+	known    *Known        // nil before the first successful refresh
+	seen     time.Time     // start of the last successful refresh
+	began    time.Time     // start of the last refresh
+	failed   error         // error of the last completed refresh
 	failedAt time.Time     // when it ended
-	looking  chan struct{} // closed at the end of the look that runs; nil: none does
+	looking  chan struct{} // closed when the running refresh ends; nil if there is none
 }
 
-// NewRing looks by read, in a goroutine that ends with it.
+// NewRing returns a Ring that calls read in a new goroutine for each refresh.
 func NewRing(read func(ctx context.Context) (Known, error)) *Ring { return &Ring{read: read} }
 
-// Find is the stored key that was presented. Its error is ErrUnknownKey, ErrNoKeys, or why nobody can tell now. It takes as long whatever is
-// presented, but for a look at the database if that is no known key: it may have been made a moment ago.
+// Find returns the presented key, or ErrUnknownKey, ErrNoKeys or the error that prevented the check. It runs in
+// constant time, except that an unknown key triggers a refresh in case it was just created.
 func (r *Ring) Find(ctx context.Context, presented string) (Key, error) {
 	if r == nil {
 		return Key{}, ErrNoKeys
@@ -92,8 +91,8 @@ func (k *Known) find(presented string) (Key, bool) {
 	return key, true
 }
 
-// at is what was known at most so long ago, if the database can be asked. If it can't, the error says why, and what was known before holds for
-// a while: nobody waits while looks fail.
+// at returns keys that are no older than most. If the refresh fails, it returns the error and, for up to heldFor, the
+// cached keys. Callers do not wait while refreshes are failing and cached keys exist.
 func (r *Ring) at(ctx context.Context, most time.Duration) (*Known, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -116,12 +115,12 @@ func (r *Ring) at(ctx context.Context, most time.Duration) (*Known, error) {
 		return r.known, r.failed
 	case r.failed != nil:
 		return nil, r.failed
-	default: // the caller left first
+	default: // ctx ended before the refresh
 		return nil, context.Canceled
 	}
 }
 
-// age is that of what is known.
+// age returns the age of the cached keys.
 func (r *Ring) age() time.Duration {
 	if r.known == nil {
 		return heldFor

@@ -9,20 +9,20 @@ import (
 	"time"
 )
 
-// secretPrefix lets people, and scanners for secrets, see what a text is.
+// secretPrefix makes keys recognizable to people and secret scanners.
 const secretPrefix = "notifyq_"
 
-// NewSecret is a key that nobody had before, of 130 random bits.
+// NewSecret generates a key with 130 random bits.
 func NewSecret() string { return secretPrefix + rand.Text() }
 
-// Hash is what is stored of a key. Keys are random, so that nobody can try them all: a hash that is slow, as passwords need, would only cost
-// time in each request.
+// Hash returns the stored form of a key. Keys are too random to brute-force, so a slow password hash would only delay
+// each request.
 func Hash(secret string) []byte {
 	hash := sha256.Sum256([]byte(secret))
 	return hash[:]
 }
 
-// Stored is a key of the database, which holds until then. Scopes that this version does not know open nothing.
+// Stored builds a key from a database row, valid until the given time. Unknown scopes grant nothing.
 func Stored(name, tenant string, scopes []string, hash []byte, until time.Time) Key {
 	k := Key{name: name, tenant: tenant, scopes: make(map[Scope]bool, len(scopes)), until: until}
 	copy(k.hash[:], hash)
@@ -35,8 +35,8 @@ func Stored(name, tenant string, scopes []string, hash []byte, until time.Time) 
 // maxNameBytes is how long a key's name may be.
 const maxNameBytes = 64
 
-// CheckName says what is wrong with a key's name. It stands in logs, tables and command lines as it is, and is never taken for the name of
-// one of API_KEYS, which has a colon, nor for somebody without a key.
+// CheckName validates a key name. It must be safe to use unquoted in logs, tables and command lines, and must differ
+// from Anonymous and from the names of API_KEYS entries, which contain a colon.
 func CheckName(name string) error {
 	switch {
 	case name == "" || len(name) > maxNameBytes:
@@ -53,7 +53,7 @@ func CheckName(name string) error {
 
 func lowerOrDigit(r rune) bool { return r >= 'a' && r <= 'z' || r >= '0' && r <= '9' }
 
-// CheckTenant says what is wrong with a key's tenant.
+// CheckTenant validates a key's tenant.
 func CheckTenant(tenant string) error {
 	if wrong := wrongTenant(tenant); wrong != "" {
 		return errors.New("must be a name " + wrong)

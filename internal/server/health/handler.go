@@ -7,7 +7,7 @@ import (
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 )
 
-// ServeHTTP serves /livez, /readyz and /health. It is for the routes of GET.
+// ServeHTTP serves GET requests for /livez, /readyz and /health.
 func (c *Checker) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch r.URL.Path {
 	case "/livez":
@@ -25,9 +25,9 @@ func (c *Checker) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 type readiness struct {
 	Status  string   `json:"status"` // ready or unready
 	Failing []string `json:"failing"`
-	// Impaired are checks that fail and leave the process something to do.
+	// Impaired lists failing checks that do not make the process unready.
 	Impaired []string `json:"impaired,omitempty"`
-	Reason   string   `json:"reason,omitempty"` // in words, for people
+	Reason   string   `json:"reason,omitempty"` // human-readable
 	Note     string   `json:"note,omitempty"`
 }
 
@@ -44,8 +44,8 @@ func (c *Checker) ready(w http.ResponseWriter, r *http.Request) {
 // report is the body of /health.
 type report struct {
 	Status  string               `json:"status"` // ok or error
-	Info    map[string]component `json:"info"`   // what is up
-	Error   map[string]component `json:"error"`  // what is not
+	Info    map[string]component `json:"info"`   // healthy components
+	Error   map[string]component `json:"error"`  // failing components
 	Details map[string]component `json:"details"`
 }
 
@@ -66,7 +66,7 @@ func (c *Checker) health(w http.ResponseWriter, r *http.Request) {
 }
 
 func write(w http.ResponseWriter, status int, body any) {
-	text, _ := json.Marshal(body) // strings and what holds them
+	text, _ := json.Marshal(body) // encoding strings cannot fail
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Cache-Control", "no-store")
 	w.WriteHeader(status)

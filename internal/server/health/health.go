@@ -26,7 +26,7 @@ import (
 const (
 	// Timeout is how long a probe waits for the database.
 	Timeout = 1500 * time.Millisecond
-	// keptFor is how long its answer holds.
+	// keptFor is how long a result is cached.
 	keptFor = time.Second
 )
 
@@ -42,21 +42,21 @@ const (
 // Config needs a Database.
 type Config struct {
 	Database Server
-	// Replica, if set, answers reads. The process is ready with either.
+	// Replica, if set, serves reads. The process is ready if either server is available.
 	Replica Server
 	// Schema is the one to look for. Default "notifyq".
 	Schema string
 	// Beating reports whether the loops of this process work. Nil means that there are none.
 	Beating func() bool
-	// MigrateCommand is what the log tells to run where the schema is missing or too old.
+	// MigrateCommand is the command that the log suggests for a missing or outdated schema.
 	MigrateCommand string
-	// Note is something that whoever reads /readyz should know, though it keeps nothing from being ready.
+	// Note is an informational message for /readyz. It does not affect readiness.
 	Note string
-	// Logger is told when readiness changes. Nil is silent.
+	// Logger records readiness changes. Nil disables logging.
 	Logger *slog.Logger
 }
 
-// Checker knows how the process is.
+// Checker runs the process's health checks.
 type Checker struct {
 	cfg      Config
 	draining atomic.Bool
@@ -68,7 +68,7 @@ type Checker struct {
 	known   bool
 }
 
-// New asks nothing yet.
+// New returns a Checker without querying the database.
 func New(cfg Config) *Checker {
 	if cfg.Schema == "" {
 		cfg.Schema = schema.Default
@@ -86,15 +86,15 @@ func New(cfg Config) *Checker {
 	return c
 }
 
-// Drain makes the process unready for good: it is on its way out.
+// Drain marks the process as permanently unready at the start of a graceful shutdown.
 func (c *Checker) Drain() { c.draining.Store(true) }
 
-// state is what /readyz tells.
+// state is the result that /readyz reports.
 type state struct {
 	failing  []string // names of the checks that fail, none if the process is ready
-	impaired []string // of those that fail and leave it something to do
+	impaired []string // failing checks that do not affect readiness
 	reasons  []string
-	unfit    *schema.Error // of the primary's schema, if that is the matter
+	unfit    *schema.Error // the primary's schema error, if any
 }
 
 func (s *state) fail(check, reason string) {
@@ -107,11 +107,11 @@ func (s *state) impair(check, reason string) {
 
 func (s *state) reason() string { return strings.Join(s.reasons, "; ") }
 
-// state looks, and logs what is new.
+// state runs the checks and logs any change.
 func (c *Checker) state(ctx context.Context) (s state) {
 	database, replica, answered := c.servers(ctx)
 	fail := s.fail
-	if replica.fit { // reads go on, and a balancer must not take them away
+	if replica.fit { // stay in the load balancer, because reads still work
 		fail = s.impair
 	}
 	switch {
@@ -136,7 +136,7 @@ func (c *Checker) state(ctx context.Context) (s state) {
 	return s
 }
 
-// servers looks at both at once: a probe waits no longer for two.
+// servers checks both servers concurrently, so that their timeouts do not add up.
 func (c *Checker) servers(ctx context.Context) (database, replica found, answered bool) {
 	var beside sync.WaitGroup
 	if c.replica != nil {
@@ -147,12 +147,12 @@ func (c *Checker) servers(ctx context.Context) (database, replica found, answere
 	return database, replica, answered
 }
 
-// tell logs a change. At a stop the worker's own lines say more.
+// tell logs a readiness change, except during shutdown, which the worker logs in more detail.
 func (c *Checker) tell(s state) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := strings.Join(append(slices.Clone(s.failing), s.impaired...), ",")
-	starting := !c.known && now == CheckLoops // a worker that has not polled yet is no news
+	starting := !c.known && now == CheckLoops // expected before the worker's first poll
 	if c.draining.Load() || starting || c.known && now == c.failing {
 		return
 	}
@@ -173,10 +173,10 @@ func (c *Checker) tell(s state) {
 	}
 }
 
-// watchInterval is how often Watch looks.
+// watchInterval is the time between Watch's checks.
 const watchInterval = 5 * time.Second
 
-// Watch looks until ctx ends, so that the log tells of an outage, and of its end, where nobody probes.
+// Watch runs the checks until ctx is done, so that outages and recoveries are logged even without probes.
 func (c *Checker) Watch(ctx context.Context) {
 	tick := time.NewTicker(watchInterval)
 	defer tick.Stop()

@@ -6,22 +6,22 @@ import (
 	"time"
 )
 
-// look keeps an answer for a while, and lets everybody who wants a new one wait for the same question.
+// look caches a check's result. Concurrent callers share one check.
 type look struct {
 	ask func() found
 
 	mu      sync.Mutex
 	last    found
 	askedAt time.Time
-	pending chan struct{} // closed when the question that runs is answered; nil if none runs
+	pending chan struct{} // closed when the running check ends; nil if there is none
 }
 
 func newLook(ask func() found) look {
 	return look{ask: ask, last: found{reason: "the database has not responded yet"}}
 }
 
-// at is what is known. While a question waits for its answer the one before stands: a server that is busy answers late, and is not
-// away. It tells false if ctx ended meanwhile. The question goes on in either case: its limit is its own.
+// at returns the latest result, or false if ctx ends first. After Timeout it returns the previous result, because a
+// slow server may only be busy. In both cases the check continues under its own timeout.
 func (l *look) at(ctx context.Context) (found, bool) {
 	l.mu.Lock()
 	if !l.askedAt.IsZero() && time.Since(l.askedAt) < keptFor {

@@ -13,24 +13,24 @@ import (
 )
 
 const (
-	// awayAfter is how long a server may take to answer, as long as requests wait for it.
+	// awayAfter is the response time after which a server counts as unavailable. It matches the request timeout.
 	awayAfter = 5 * time.Second
-	// schemaKeptFor is how long a schema that fits is taken to go on fitting while the server answers: looking it over costs a busy
-	// server many times what the rest does.
+	// schemaKeptFor is how long a successful schema check is cached while the server responds. On a busy server, it
+	// costs many times more than the other checks.
 	schemaKeptFor = 30 * time.Second
 )
 
-// Database is a Pool.
+// Database is implemented by Pool.
 type Database interface {
 	QueryRow(ctx context.Context, sql string, args ...any) pgx.Row
-	// Reset gives up all connections.
+	// Reset closes all connections.
 	Reset()
 }
 
-// Pool is one whose broken connections cost no more than the question that finds them.
+// Pool wraps a pgx pool so that a broken connection affects only the query that detects it.
 type Pool struct{ *pgxpool.Pool }
 
-// QueryRow asks when the row is scanned.
+// QueryRow defers the query until the row is scanned.
 func (p Pool) QueryRow(ctx context.Context, sql string, args ...any) pgx.Row {
 	return question(func(into ...any) error {
 		return store.Ask(ctx, p.Pool, func(conn *pgx.Conn) error { return conn.QueryRow(ctx, sql, args...).Scan(into...) })
@@ -42,23 +42,23 @@ type question func(into ...any) error
 // Scan implements pgx.Row.
 func (q question) Scan(into ...any) error { return q(into...) }
 
-// Server is how a server is asked.
+// Server holds the pools for one database server.
 type Server struct {
 	// Pool is what requests use.
 	Pool Database
-	// Own is a pool for health alone. The requests of a busy process can keep every connection of theirs. Nil: Pool is asked.
+	// Own is a dedicated pool for health checks, because requests can exhaust Pool. If it is nil, Pool is used.
 	Own Database
 }
 
-// found is what was found of a server.
+// found is the result of checking a server.
 type found struct {
 	up     bool
 	fit    bool
-	reason string // nothing secret: class, SQLSTATE, or what is the matter with server or schema
+	reason string // safe to expose: an error class, a SQLSTATE, or a server or schema problem
 	unfit  *schema.Error
 }
 
-// server asks one server, one question at a time.
+// server checks one database server. It is not safe for concurrent use.
 type server struct {
 	Server
 	schema string
@@ -68,8 +68,8 @@ type server struct {
 	fitUntil time.Time
 }
 
-// stateSQL is what every look begins with. Standbys and guarded databases answer all that others do, until something is to be
-// written. The setting is the session's: it tells of a guard that was set for the role, the database or the server.
+// stateSQL starts every check, because standbys and read-only databases appear healthy until a write. The session's
+// setting reflects a value set for the role, the database or the server.
 const stateSQL = `select pg_catalog.pg_is_in_recovery(), pg_catalog.current_setting('default_transaction_read_only')::bool`
 
 func (s *server) ask() found {
@@ -80,12 +80,12 @@ func (s *server) ask() found {
 		return found{reason: store.Describe(err)}
 	case s.reads:
 	case standby:
-		// The URL may lead to a primary by now. While the process is unready nobody asks it for anything that would find out.
+		// Reconnect in case the URL now leads to a primary. An unready process gets no requests that would detect it.
 		s.giveUp(s.Own, s.Pool)
 		return found{reason: "the server is a standby and cannot accept writes"}
 	case guarded:
 		s.guarded = true
-		s.giveUp(s.Own) // a guard of the role or the database holds for a session until its end
+		s.giveUp(s.Own) // a role or database setting persists until the session ends
 		return found{reason: "the database is read-only: default_transaction_read_only is on"}
 	case s.guarded:
 		s.guarded = false
@@ -94,8 +94,8 @@ func (s *server) ask() found {
 	return s.checkSchema(db)
 }
 
-// state is asked on the own connection, again if the server has ended that because it was idle, and then on the pool, which may have one
-// where the server has none left for us, or where the host of ours has vanished.
+// state queries the dedicated connection, and retries once in case the server closed it while idle. It then tries the
+// request pool, which may still work if the server is full or the dedicated connection's host is gone.
 func (s *server) state() (db Database, standby, guarded bool, err error) {
 	ask := func(db Database) error {
 		ctx, cancel := context.WithTimeout(context.Background(), awayAfter)
@@ -129,9 +129,9 @@ func (s *server) checkSchema(db Database) found {
 		return found{up: true, fit: true}
 	case errors.As(err, &unfit):
 		told := *unfit
-		told.Role = "in the database URL" // probes are answered to everybody
+		told.Role = "in the database URL" // probes are unauthenticated
 		return found{up: true, reason: told.Error(), unfit: unfit}
-	default: // it answered, and then no more
+	default: // the server failed after the first query
 		return found{reason: store.Describe(err)}
 	}
 }

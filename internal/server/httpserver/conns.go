@@ -12,11 +12,11 @@ import (
 	"time"
 )
 
-// sendBuffer is what the kernel may hold of the answers to a client that does not read them. By itself it takes up to
-// 4 MB for each, which count as the container's memory. It doubles what it is told.
+// sendBuffer limits the kernel memory used by a client that does not read its responses. The default is up to 4 MB per
+// connection, charged to the container. The kernel doubles this value.
 const sendBuffer = 64 << 10
 
-// listener hands out connections that give up on clients which take nothing.
+// listener returns connections that time out when the client stops reading.
 type listener struct {
 	net.Listener
 	stall time.Duration
@@ -28,12 +28,12 @@ func (l listener) Accept() (net.Conn, error) {
 		return nil, err
 	}
 	if tcp, ok := c.(*net.TCPConn); ok {
-		_ = tcp.SetWriteBuffer(sendBuffer) // or it has the usual one
+		_ = tcp.SetWriteBuffer(sendBuffer) // on failure, the default applies
 	}
 	return &conn{Conn: c, stall: l.stall}, nil
 }
 
-// conn ends a write of which nothing has been taken for a while, or at the server's own deadline.
+// conn fails a write that makes no progress for stall, or that reaches the server's deadline.
 type conn struct {
 	net.Conn
 	stall time.Duration
@@ -53,7 +53,7 @@ func (c *conn) SetDeadline(t time.Time) error {
 	return errors.Join(c.SetReadDeadline(t), c.SetWriteDeadline(t))
 }
 
-// CloseWrite lets the server end a connection so that its client still reads the answer.
+// CloseWrite lets the server half-close the connection, so that the client can still read the response.
 func (c *conn) CloseWrite() error {
 	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok {
 		return half.CloseWrite()
@@ -75,7 +75,7 @@ func (c *conn) Write(b []byte) (written int, err error) {
 	}
 }
 
-// allow gives the next write its time, and tells whether it is the last that there is.
+// allow sets the next write's deadline and reports whether it is the server's final deadline.
 func (c *conn) allow() (last bool, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -86,8 +86,8 @@ func (c *conn) allow() (last bool, err error) {
 	return last, c.Conn.SetWriteDeadline(until)
 }
 
-// crowd bounds the connections. Who waits for a request, or for the rest of its head, makes room for who comes: the one that
-// has waited longest.
+// crowd limits the number of connections. At the limit, it closes the connection that has waited longest for a complete
+// request header.
 type crowd struct {
 	most   int
 	logger *slog.Logger // nil is silent
@@ -95,14 +95,14 @@ type crowd struct {
 	mu      sync.Mutex
 	all     map[net.Conn]*list.Element // nil for those that are being served
 	waiting list.List                  // of net.Conn, the longest first
-	told    time.Time                  // when the log was last told that connections had to make room
+	told    time.Time                  // when an eviction was last logged
 }
 
 func newCrowd(most int, logger *slog.Logger) *crowd {
 	return &crowd{most: most, logger: logger, all: make(map[net.Conn]*list.Element)}
 }
 
-// tight tells that there is little room left.
+// tight reports whether more than three quarters of the limit is in use.
 func (c *crowd) tight() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -133,7 +133,7 @@ func (c *crowd) changed(conn net.Conn, state http.ConnState) {
 
 type crowdKey struct{}
 
-// place is a connection in its crowd.
+// place links a connection to the crowd that tracks it.
 type place struct {
 	in   *crowd
 	conn net.Conn
@@ -144,15 +144,15 @@ func (c *crowd) with(ctx context.Context, conn net.Conn) context.Context {
 	return context.WithValue(ctx, crowdKey{}, place{c, conn})
 }
 
-// spare lets the connection of a request that was answered make room for others.
+// spare marks a request's connection as evictable after the response is sent.
 func spare(ctx context.Context) {
 	if p, ok := ctx.Value(crowdKey{}).(place); ok {
 		p.in.changed(p.conn, http.StateIdle)
 	}
 }
 
-// withRoom ends connections with their answers while there is little room left: a connection that is closed later may have a request on its
-// way, which nobody answers.
+// withRoom disables keep-alive near the connection limit, because evicting an idle connection later could drop a
+// request in transit.
 func withRoom(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if p, ok := r.Context().Value(crowdKey{}).(place); ok && p.in.tight() {

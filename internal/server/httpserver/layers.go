@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// Wrap puts the layers around next that every request passes. A nil logger is silent.
+// Wrap applies the common middleware to next. A nil logger disables logging.
 func Wrap(logger *slog.Logger, next http.Handler) http.Handler {
 	if logger == nil {
 		logger = slog.New(slog.DiscardHandler)
@@ -17,15 +17,16 @@ func Wrap(logger *slog.Logger, next http.Handler) http.Handler {
 	return withPromptEnd(withRoom(withRequestID(withLogLine(logger, withSecurityHeaders(withRecovery(logger, next))))))
 }
 
-// What is taken of a body that nobody reads: a batch of the largest size at 34 Mbit/s.
+// Limits for discarding an unread body. They allow for the largest batch at 34 Mbit/s.
 const (
 	lateTime  = 2 * time.Second
 	lateBytes = 16 << 20
 )
 
-// withPromptEnd bounds what follows a handler that has not read the whole body. The server would wait for the rest before it
-// answers, as long as a body may take, and nobody needs a key to hold a connection like that. An answer that ends its
-// connection is sent at once; but a client that is cut off while it sends does not see it, so the rest is passed over.
+// withPromptEnd limits the time spent on a body that the handler did not read. net/http would wait for it until the
+// read timeout, letting unauthenticated clients hold connections. A response that closes the connection is flushed
+// immediately. The rest of the body is then discarded, because a client that is cut off while sending would miss the
+// response.
 func withPromptEnd(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		next.ServeHTTP(w, r)
@@ -41,8 +42,8 @@ func withPromptEnd(next http.Handler) http.Handler {
 	})
 }
 
-// withSecurityHeaders sets what suits JSON, which shows nothing, embeds nothing and is kept by nobody. A handler of
-// something else sets its own.
+// withSecurityHeaders sets headers for JSON, which is never rendered, embedded or cached. Handlers for other content
+// override them.
 func withSecurityHeaders(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h := w.Header()
@@ -56,8 +57,8 @@ func withSecurityHeaders(next http.Handler) http.Handler {
 	})
 }
 
-// withRecovery turns a panic into a 500, or, where an answer has begun, into the end of the connection. What was
-// panicked with can hold anything, so only its type is logged, and where it was.
+// withRecovery turns a panic into a 500, or closes the connection if the response has started. It logs only the stack
+// and the value's type, because the value may be sensitive.
 func withRecovery(logger *slog.Logger, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		answered := &Recorder{ResponseWriter: w}
@@ -66,7 +67,7 @@ func withRecovery(logger *slog.Logger, next http.Handler) http.Handler {
 	})
 }
 
-// answerPanic is deferred.
+// answerPanic recovers from a panic. It must be deferred directly.
 func answerPanic(logger *slog.Logger, w *Recorder, r *http.Request) {
 	reason := recover()
 	if reason == nil {

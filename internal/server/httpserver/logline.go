@@ -11,10 +11,10 @@ import (
 	"github.com/google/uuid"
 )
 
-// StatusClientGone is logged for a request whose client left before the answer. Nobody receives it.
+// StatusClientGone is logged when the client disconnects before the response. It is never sent.
 const StatusClientGone = 499
 
-// entry is what becomes known about a request while it is served, for its log line.
+// entry collects a request's details for its log line.
 type entry struct {
 	route string // the pattern that serves it, if there is one
 	code  string // of the problem
@@ -28,7 +28,7 @@ func entryOf(ctx context.Context) *entry {
 	return e
 }
 
-// Explain adds the cause of a failure to the request's log line. It must hold nothing that was submitted.
+// Explain adds the cause of a failure to the request's log line. The cause must not contain request data.
 func Explain(ctx context.Context, cause string) {
 	if e := entryOf(ctx); e != nil {
 		e.cause = cause
@@ -42,8 +42,8 @@ func routed(ctx context.Context, pattern string) {
 	}
 }
 
-// withLogLine logs one line a request, but for probes: they would be most of the log, and that a process is not ready is
-// logged when it happens.
+// withLogLine logs one line per request. It skips probes, which would dominate the log; readiness changes are logged
+// separately.
 func withLogLine(logger *slog.Logger, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		l := line{logger: logger, begun: time.Now(), answered: Recorder{ResponseWriter: w}}
@@ -53,19 +53,19 @@ func withLogLine(logger *slog.Logger, next http.Handler) http.Handler {
 	})
 }
 
-// line is the log line of a request in the making.
+// line is a request's pending log line.
 type line struct {
 	entry
 	logger   *slog.Logger
 	begun    time.Time
 	answered Recorder
-	returned bool // the handler did, and did not panic
+	returned bool // the handler returned without panicking
 }
 
 func (l *line) status() int {
 	switch {
 	case !l.returned:
-		return http.StatusInternalServerError // cut off, whatever was begun
+		return http.StatusInternalServerError // aborted, regardless of any status already sent
 	case l.answered.Status == 0:
 		return http.StatusOK
 	default:
@@ -125,8 +125,8 @@ func loggedMethod(method string) string {
 	return "OTHER"
 }
 
-// loggedPath is the path of the pattern that serves a request, with the ids that stand in for its wildcards, or a star for
-// what nothing serves. Anything else in a path can be what a client put there by mistake: an address, or a key.
+// loggedPath returns the matched pattern's path with IDs filled in, or "*" if no pattern matched. Other path text is
+// omitted, because a client may have put an address or a key there by mistake.
 func loggedPath(pattern, path string) string {
 	_, route, found := strings.Cut(pattern, " ")
 	if !found {

@@ -6,10 +6,10 @@ import (
 	"strconv"
 )
 
-// ContentTypeProblem is what every error is sent as (RFC 9457).
+// ContentTypeProblem is the content type of all error responses (RFC 9457).
 const ContentTypeProblem = "application/problem+json"
 
-// Codes of problems that do not depend on what a server does.
+// Problem codes common to all servers.
 const (
 	CodeNotFound         = "not_found"
 	CodeMethodNotAllowed = "method_not_allowed"
@@ -17,7 +17,7 @@ const (
 	CodeUnavailable      = "unavailable"
 )
 
-// Problem is the one form of an error. It names fields and rules, and never holds a value that was submitted.
+// Problem is the body of every error response. It names fields and rules, but never includes a submitted value.
 type Problem struct {
 	_         struct{}     `additionalProperties:"true"`
 	Type      string       `json:"type" doc:"Always about:blank. Use code to distinguish problems" example:"about:blank"`
@@ -27,7 +27,7 @@ type Problem struct {
 	Code      string       `json:"code" doc:"Machine-readable error code" example:"invalid_request"`
 	Errors    []FieldError `json:"errors" nullable:"false" doc:"The fields that failed validation; may be empty"`
 	RequestID string       `json:"requestId" doc:"The value of the X-Request-ID response header" example:"r-17"`
-	// CurrentStatus is that of the job that a conflict is about.
+	// CurrentStatus is the status of the job that caused a conflict.
 	CurrentStatus string `json:"currentStatus,omitempty" doc:"The job's current status, if that caused a conflict" example:"SENT"`
 }
 
@@ -38,7 +38,7 @@ type FieldError struct {
 	Rule  string   `json:"rule" doc:"The validation rule that failed" example:"must be at most 320 bytes"`
 }
 
-// WriteProblem answers with p, and fills in its type, title and request id.
+// WriteProblem fills in p's type, title and request ID, and writes it as the response.
 func WriteProblem(w http.ResponseWriter, r *http.Request, p Problem) {
 	p.Type, p.Title, p.RequestID = "about:blank", http.StatusText(p.Status), RequestID(r.Context())
 	if p.Errors == nil {
@@ -59,7 +59,7 @@ func WriteProblem(w http.ResponseWriter, r *http.Request, p Problem) {
 	_, _ = w.Write(body) // a failed write means that the client is gone
 }
 
-// NotFound answers every request with a 404.
+// NotFound responds with 404.
 func NotFound(w http.ResponseWriter, r *http.Request) {
 	WriteProblem(w, r, Problem{
 		Status: http.StatusNotFound, Code: CodeNotFound, Detail: "No route matches this path.",

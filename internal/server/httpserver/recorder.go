@@ -10,7 +10,7 @@ type Recorder struct {
 
 // WriteHeader passes a status on.
 func (r *Recorder) WriteHeader(status int) {
-	if r.Status == 0 && status >= http.StatusOK { // an informational one is not the answer
+	if r.Status == 0 && status >= http.StatusOK { // a 1xx status is not final
 		r.Status = status
 	}
 	r.ResponseWriter.WriteHeader(status)

@@ -20,7 +20,7 @@ func RequestID(ctx context.Context) string {
 	return id
 }
 
-// withRequestID takes over the caller's id if it can do no harm in a log, makes one if not, and echoes it.
+// withRequestID uses the caller's request ID if it is safe to log, generates one otherwise, and echoes it.
 func withRequestID(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		id := ""
@@ -51,7 +51,7 @@ func validRequestID(id string) bool {
 func newRequestID() string {
 	id, err := uuid.NewV7()
 	if err != nil {
-		return "" // the system has no randomness; the request is answered all the same
+		return "" // no randomness is available; serve the request without an ID
 	}
 	return id.String()
 }

@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 )
 
-// match is the pattern of mux that serves a request, or empty. Nothing serves a path that is not clean: the mux would
-// redirect it, but a body that is sent twice is no favour.
+// match returns the pattern that serves r, or "". An unclean path never matches, because the mux's redirect would make
+// the client send its body twice.
 func match(mux *http.ServeMux, r *http.Request) string {
 	if !clean(r) {
 		return ""
@@ -17,13 +17,13 @@ func match(mux *http.ServeMux, r *http.Request) string {
 	return pattern
 }
 
-// clean lets a slash stand at the end. Only patterns that end with one, or with a wildcard for the rest, match it.
+// clean allows a trailing slash, which matches only patterns that end in a slash or a trailing wildcard.
 func clean(r *http.Request) bool {
 	cleaned := path.Clean(r.URL.Path)
 	return cleaned == r.URL.Path || cleaned != "/" && cleaned+"/" == r.URL.Path
 }
 
-// Routes serves what mux has patterns for, and answers the rest with problems: 404, or 405 with Allow.
+// Routes serves mux's patterns. Other requests get problem details: 404, or 405 with Allow.
 func Routes(mux *http.ServeMux) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if pattern := match(mux, r); pattern != "" {

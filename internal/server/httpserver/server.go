@@ -20,43 +20,43 @@ const (
 	DefaultReadHeaderTimeout = 5 * time.Second
 	DefaultReadTimeout       = 30 * time.Second
 	DefaultWriteTimeout      = 60 * time.Second
-	DefaultIdleTimeout       = 620 * time.Second // or a balancer sends a request into a connection that ends: a 502
+	DefaultIdleTimeout       = 620 * time.Second // outlasts load balancer timeouts, to avoid 502s
 	DefaultMaxHeaderBytes    = 32 << 10
 	DefaultGrace             = 10 * time.Second
 	DefaultStallTimeout      = 5 * time.Second
 	DefaultMaxConnections    = 4096
 )
 
-// ErrGrace is returned by Run if requests were cut off because the grace was over.
+// ErrGrace is returned by Run if requests were aborted at the end of the grace period.
 var ErrGrace = errors.New("graceful shutdown timed out with requests still in progress")
 
-// Config has working defaults in its zero value, but for where to listen.
+// Config configures Run. Only Listener is required.
 type Config struct {
-	// Listener is one from Listen, and required. Run closes it.
+	// Listener comes from Listen. Run closes it.
 	Listener net.Listener
-	// Logger gets what the server itself has to say. Nil is silent.
+	// Logger receives the server's own events. Nil disables logging.
 	Logger *slog.Logger
-	// ReadHeaderTimeout bounds how long a client may take to send a request's head. Default 5 s.
+	// ReadHeaderTimeout limits reading the request header. Default 5 s.
 	ReadHeaderTimeout time.Duration
-	// ReadTimeout bounds head and body. Default 30 s.
+	// ReadTimeout limits reading the header and body. Default 30 s.
 	ReadTimeout time.Duration
-	// WriteTimeout bounds the time from the end of the head to the end of the answer. Default 60 s.
+	// WriteTimeout limits the time from the end of the request header to the end of the response. Default 60 s.
 	WriteTimeout time.Duration
-	// IdleTimeout bounds how long a connection waits for its next request. It must be longer than a balancer before it keeps
-	// one: 60 s on AWS, 600 s on Google Cloud. Default 620 s.
+	// IdleTimeout limits the wait for a connection's next request. It must exceed the load balancer's idle timeout: 60
+	// s on AWS, 600 s on Google Cloud. Default 620 s.
 	IdleTimeout time.Duration
-	// StallTimeout ends the connection of a client that takes nothing of its answer for so long, or for twice as long at first. Default 5 s:
-	// a stop waits for no longer.
+	// StallTimeout closes a connection whose client reads nothing for this long, or twice as long at first. The default
+	// of 5 s keeps that within the shutdown grace period.
 	StallTimeout time.Duration
-	// MaxConnections bounds the connections. Beyond it the one is closed that has waited longest for a request. Default 4096.
+	// MaxConnections limits open connections. Beyond it, the longest idle connection is closed. Default 4096.
 	MaxConnections int
-	// MaxHeaderBytes bounds the head. Default 32 KiB.
+	// MaxHeaderBytes limits the request header. Default 32 KiB.
 	MaxHeaderBytes int
-	// Grace is how long running requests have when the server is to stop. Default 10 s.
+	// Grace is how long a graceful shutdown waits for running requests. Default 10 s.
 	Grace time.Duration
 }
 
-// Listen opens the port that a server is to have. Its errors name the settings HOST and PORT.
+// Listen opens the server's port. Its errors name the settings HOST and PORT.
 func Listen(ctx context.Context, addr string) (net.Listener, error) {
 	ln, err := (&net.ListenConfig{}).Listen(ctx, "tcp", addr)
 	if err == nil {
@@ -73,9 +73,9 @@ func Listen(ctx context.Context, addr string) (net.Listener, error) {
 	return nil, fmt.Errorf("%s: cannot listen: %w", setting, err)
 }
 
-// Run serves h until ctx ends. Then nothing new is taken, kept connections are closed, and what runs may end within the
-// grace, under a context that the stop does not cancel. It returns nil after that, ErrGrace if requests had to be cut
-// off, and otherwise why it can't serve. Requests are in their layers only if h comes from Wrap.
+// Run serves h until ctx is done. It then stops accepting, closes idle connections and gives running requests Grace to
+// finish, without cancelling their contexts. It returns nil after a clean shutdown, ErrGrace if requests were aborted,
+// or the error that stopped the server. It adds no middleware; see Wrap.
 func Run(ctx context.Context, h http.Handler, cfg Config) error {
 	base, cut := context.WithCancel(context.WithoutCancel(ctx))
 	defer cut()
@@ -92,7 +92,7 @@ func Run(ctx context.Context, h http.Handler, cfg Config) error {
 	err := server.Shutdown(graceful)
 	if err != nil {
 		cut()
-		_ = server.Close() // the connections are gone whatever it says
+		_ = server.Close() // closes the connections even if it returns an error
 	}
 	if served := <-failed; !errors.Is(served, http.ErrServerClosed) {
 		err = errors.Join(err, served)
@@ -118,12 +118,12 @@ func (c Config) server(h http.Handler, base context.Context) *http.Server {
 		BaseContext:                  func(net.Listener) context.Context { return base },
 		ConnState:                    crowd.changed,
 		ConnContext:                  crowd.with,
-		DisableGeneralOptionsHandler: true, // OPTIONS * is a 404 like everything that is not there
+		DisableGeneralOptionsHandler: true, // OPTIONS * gets a 404 like any unknown route
 		ErrorLog:                     serverLog(c.Logger),
 	}
 }
 
-// serverLog says that something was the matter with a connection. What the server would print may quote the client.
+// serverLog logs connection errors without net/http's text, which may quote client data.
 func serverLog(logger *slog.Logger) *log.Logger {
 	if logger == nil {
 		return log.New(io.Discard, "", 0)

@@ -9,27 +9,27 @@ import (
 	"sync"
 )
 
-// Why somebody gets nothing.
+// Errors for a rejected request.
 var (
 	// ErrShare means that the key has its share already.
 	ErrShare = errors.New("quota: the caller's share is exhausted")
-	// ErrFull means that others have everything: it was taken when they were fewer.
+	// ErrFull means that other keys hold all the capacity, which they took when fewer keys were competing.
 	ErrFull = errors.New("quota: no capacity left")
 )
 
-// Total is what is divided.
+// Total is a resource shared among keys.
 type Total struct {
 	size  int64
 	turns bool
-	spare int64 // turns that stay free for keys that have none
+	spare int64 // capacity kept free for keys that hold none
 
 	mu    sync.Mutex
 	used  int64
-	held  map[string]int64 // by key, and only by those that hold something
-	lines []*line          // in the order of their turns, and none is empty
+	held  map[string]int64 // by key, without zero entries
+	lines []*line          // non-empty queues in round-robin order
 }
 
-// line is of the calls of a key that wait, first come first served.
+// line is the FIFO queue of one key's waiting calls.
 type line struct {
 	key     string
 	waiting []*waiter
@@ -37,14 +37,14 @@ type line struct {
 
 type waiter struct {
 	n     int64
-	ready chan struct{} // closed when it has what it waits for
+	ready chan struct{} // closed when the request is granted
 }
 
 // New divides size.
 func New(size int64) *Total { return &Total{size: size, held: make(map[string]int64)} }
 
-// NewTurns divides what is given back in a moment, so that little has to stay free: spare, for keys that have nothing. The others have
-// equal parts of the rest.
+// NewTurns returns a Total for a resource that is held only briefly. It keeps only spare free, for keys that hold
+// nothing, and divides the rest equally.
 func NewTurns(size, spare int64) *Total {
 	t := New(size)
 	t.turns, t.spare = true, spare
@@ -58,10 +58,10 @@ type Part struct {
 	held int64
 }
 
-// Part begins with nothing.
+// Part returns an empty allocation for key.
 func (t *Total) Part(key string) *Part { return &Part{of: t, key: key} }
 
-// Take takes n more at once, or nothing: the error is ErrShare or ErrFull then.
+// Take acquires n more without waiting, or returns ErrShare or ErrFull.
 func (p *Part) Take(n int64) error {
 	p.of.mu.Lock()
 	defer p.of.mu.Unlock()
@@ -72,7 +72,7 @@ func (p *Part) Take(n int64) error {
 	return nil
 }
 
-// Add takes n more, whatever is left, for what can't be refused any more.
+// Add acquires n more regardless of the limit, for work that can no longer be rejected.
 func (p *Part) Add(n int64) {
 	p.of.mu.Lock()
 	defer p.of.mu.Unlock()
@@ -84,8 +84,8 @@ func (p *Part) add(n int64) {
 	p.held += n
 }
 
-// Wait takes n more when it is the key's turn. More than there is counts as all. If ctx ends before, the error is
-// context.Canceled, or, at a deadline, ErrShare or ErrFull.
+// Wait blocks until it acquires n more, capped at the total size. It returns context.Canceled if ctx is cancelled, and
+// ErrShare or ErrFull at its deadline.
 func (p *Part) Wait(ctx context.Context, n int64) error {
 	t, w := p.of, &waiter{min(n, p.of.size), make(chan struct{})}
 	t.mu.Lock()
@@ -115,7 +115,8 @@ func (p *Part) Release() {
 	p.of.serve()
 }
 
-// allows lets who has nothing have all that is left, so that it is never the rule that stops a small server.
+// allows reports whether key may take n more. A key that holds nothing may take all free capacity, so that fairness
+// never blocks a small server.
 func (t *Total) allows(key string, n int64) bool {
 	free, held := t.size-t.used-n, t.held[key]
 	switch {
@@ -130,7 +131,7 @@ func (t *Total) allows(key string, n int64) bool {
 	return free >= t.spare && held+n <= (t.size-t.spare+keys-1)/keys
 }
 
-// keys counts those that hold something or wait, and the one that asks.
+// keys counts the keys that hold or await capacity, including the requesting key.
 func (t *Total) keys(asks string) int64 {
 	n := len(t.held)
 	if t.held[asks] == 0 {
@@ -144,7 +145,7 @@ func (t *Total) keys(asks string) int64 {
 	return int64(n)
 }
 
-// reason tells who is to blame for a refusal: a key that wants no more than would be its own is not.
+// reason returns the error for a rejection: ErrFull if the key is within its fair share, and ErrShare otherwise.
 func (t *Total) reason(key string, n int64) error {
 	held := t.held[key]
 	if held == 0 || (held+n)*int64(len(t.held)+1) <= t.size {
@@ -173,8 +174,8 @@ func (t *Total) lineOf(key string) int {
 	return slices.IndexFunc(t.lines, func(l *line) bool { return l.key == key })
 }
 
-// serve gives to the keys in turn. One that has its share is passed over; one that has nothing is not, or small calls
-// would keep a large one waiting for ever.
+// serve grants waiting calls in round-robin order. It skips a key that has its share, but stops at a key that holds
+// nothing, so that small calls cannot starve a large one.
 func (t *Total) serve() {
 	for i := 0; i < len(t.lines); {
 		l := t.lines[i]
@@ -195,7 +196,7 @@ func (t *Total) serve() {
 	}
 }
 
-// leave ends a wait, unless it was over at the same moment.
+// leave cancels a wait, unless it was granted concurrently.
 func (t *Total) leave(ctx context.Context, key string, w *waiter) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -211,13 +212,13 @@ func (t *Total) leave(ctx context.Context, key string, w *waiter) error {
 	if len(l.waiting) == 0 {
 		t.lines = slices.Delete(t.lines, i, i+1)
 	}
-	t.serve() // it may have been in the way
+	t.serve() // this call may have blocked others
 	switch {
 	case !errors.Is(ctx.Err(), context.DeadlineExceeded):
 		return ctx.Err()
 	case alone:
 		return ErrFull
-	default: // it waited for others of its key, too
+	default: // it also waited behind calls with the same key
 		return ErrShare
 	}
 }
