@@ -46,12 +46,39 @@ type Delivery struct {
 	Payload        json.RawMessage
 	// TraceContext is the value that ClientConfig.TraceContext returned when the job was scheduled, if any.
 	TraceContext string
+	// Priority and ExpiresAt are for services that queue messages themselves. ExpiresAt is by the worker's clock, and zero
+	// if the job does not expire.
+	Priority  Priority
+	ExpiresAt time.Time
 }
 
 // Receipt is returned by a provider that accepted a notification.
 type Receipt struct {
 	// ProviderID is the service's id for the message. It is stored with the job, truncated to 255 bytes.
 	ProviderID string
+	// Warning describes a part of the request that was not followed, such as a refused cc address. It is stored with the
+	// job like an error message, and never logged.
+	Warning string
+}
+
+// BatchProvider is a [Provider] that can send several notifications in one call. A batch counts as one call for
+// RatePerSecond and Concurrency. The worker batches only jobs that are already waiting, so no job waits for a batch to
+// fill.
+type BatchProvider interface {
+	Provider
+	// MaxBatch returns the size of the largest batch. A value below 2 turns batching off.
+	MaxBatch() int
+	// CanBatch reports whether d may be part of a batch; otherwise it goes to Deliver. It must not block.
+	CanBatch(d Delivery) bool
+	// DeliverBatch returns one result for each delivery, in order. If the call fails as a whole, each result has its
+	// error. All deliveries belong to one tenant.
+	DeliverBatch(ctx context.Context, batch []Delivery) []DeliveryResult
+}
+
+// DeliveryResult is the outcome of one delivery in a batch, as Deliver would return it.
+type DeliveryResult struct {
+	Receipt Receipt
+	Err     error
 }
 
 // deliveryError attaches a class to a provider's error.
@@ -157,3 +184,28 @@ func classOf(err error) deliveryClass {
 	}
 	return classTransient
 }
+
+// WithCode attaches the vendor's error code, such as "21610" or "5.1.1". It is stored with the attempt and the job,
+// truncated to 64 bytes, and must contain no personal data. It returns err if err is nil or code is empty.
+func WithCode(err error, code string) error {
+	if err == nil || code == "" {
+		return err
+	}
+	return &codedError{error: err, code: code}
+}
+
+// CodeOf returns the outermost code that [WithCode] attached to err, or "" if there is none.
+func CodeOf(err error) string {
+	var coded *codedError
+	if errors.As(err, &coded) {
+		return coded.code
+	}
+	return ""
+}
+
+type codedError struct {
+	error
+	code string
+}
+
+func (e *codedError) Unwrap() error { return e.error }
