@@ -18,7 +18,7 @@ type OutcomesParams struct {
 	Channel      Channel       // empty means all channels
 }
 
-// Outcomes counts a channel's delivery results in one time step. Workers flush their counts once a minute, so the
+// Outcomes counts a channel's delivery results in one time step. Workers flush their counts every 10 s, so the
 // latest minute is incomplete and a crashed worker loses its last counts. Jobs that finish without an attempt, such as
 // expired jobs, are not counted.
 type Outcomes struct {

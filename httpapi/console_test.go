@@ -1,7 +1,6 @@
 package httpapi_test
 
 import (
-	"context"
 	"net/http"
 	"net/http/cookiejar"
 	"net/url"
@@ -10,13 +9,16 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq/internal/server/standalone"
+	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
 // withConsole has the console, and an http.Client that keeps cookies.
 func withConsole(t *testing.T, change func(*standalone.Config)) *server {
 	t.Helper()
-	s := serve(t, func(c *standalone.Config) {
-		c.Console = func(context.Context) ([]byte, error) { return make([]byte, 32), nil }
+	db := dbtest.New(t)
+	s := serveOn(t, db, func(c *standalone.Config) {
+		c.Console = store.NewConsoleSessions(db.Pool, db.Schema)
 		change(c)
 	})
 	var err error

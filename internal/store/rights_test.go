@@ -57,8 +57,9 @@ func textsOf(s *Store) map[string]string {
 	}
 	keys := NewAPIKeys(s.schema) // who has the grants may read them, and nothing more
 	texts["holdingKeys"], texts["anyKey"], texts["listKeys"] = keys.hold, keys.any, keys.list
-	seals := NewConsoleSeals(s.schema)
-	texts["readSeal"], texts["makeSeal"] = seals.read, seals.make
+	sessions := NewConsoleSessions(nil, s.schema)
+	texts["readSeal"], texts["makeSeal"] = sessions.read, sessions.make
+	texts["sessionEnded"], texts["endSession"], texts["pruneSignouts"] = sessions.ended, sessions.end, sessions.prune
 	return texts
 }
 

@@ -2,7 +2,6 @@ package app
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -37,17 +36,12 @@ func newRing(pool *pgxpool.Pool, schema string, log *slog.Logger) *auth.Ring {
 	})
 }
 
-// consoleSecret returns a loader for the cookie secret that all processes share, or nil if the console is disabled.
-func (n *Node) consoleSecret() func(ctx context.Context) ([]byte, error) {
+// consoleSessions returns the console's session store, or nil if the console is disabled.
+func (n *Node) consoleSessions() *store.ConsoleSessions {
 	if !n.cfg.Settings.Console {
 		return nil
 	}
-	seals := store.NewConsoleSeals(n.cfg.Settings.DatabaseSchema)
-	return func(ctx context.Context) ([]byte, error) {
-		offered := make([]byte, 32)
-		_, _ = rand.Read(offered) // never fails
-		return seals.Secret(ctx, n.pool, offered)
-	}
+	return store.NewConsoleSessions(n.pool, n.cfg.Settings.DatabaseSchema)
 }
 
 // requireKeys fails if the API is reachable from other machines and no key exists. If the database is unavailable, the

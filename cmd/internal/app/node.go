@@ -172,7 +172,7 @@ func (n *Node) routes() (http.Handler, error) {
 			MaxMemoryBytes: int64(s.APIMemoryMB) << 20, MaxRequests: s.APIMaxConnections / 4 * 3, PoolSize: s.DatabasePoolMax,
 		},
 		Keys: s.APIKeys, Stored: n.keys, Public: auth.RequireKeys(s.Host, nil) != nil,
-		Docs: s.Docs, Console: n.consoleSecret(), Health: n.health, Metrics: n.metrics,
+		Docs: s.Docs, Console: n.consoleSessions(), Health: n.health, Metrics: n.metrics,
 	}
 	if s.Demo {
 		receiver, err := newReceiver(s, n.pool, n.log)

@@ -1,4 +1,4 @@
-// Package rollup writes a worker's delivery counts for the time series, once in each minute that had deliveries.
+// Package rollup writes a worker's delivery counts for the time series. An idle worker writes nothing.
 package rollup
 
 import (
@@ -27,13 +27,16 @@ type Config struct {
 	Tallies func() []store.Tally
 }
 
-// Writer stores delivery counts once per minute.
+// Writer stores delivery counts once per interval.
 type Writer struct {
 	cfg     Config
-	second  time.Duration // offset of the write within each minute
+	offset  time.Duration // of the write within each interval
 	kept    []store.Tally // not written yet
 	failing bool
 }
+
+// interval divides a minute, and is short enough for charts to show the current minute.
+const interval = 10 * time.Second
 
 // callTimeout limits each write, and farewell limits the write at shutdown.
 const (
@@ -41,9 +44,9 @@ const (
 	farewell    = time.Second
 )
 
-// New returns a Writer. It writes near the end of each minute, because rows are timestamped when written.
+// New returns a Writer. It writes near the end of each interval, because rows are timestamped when written.
 func New(cfg Config) *Writer {
-	return &Writer{cfg: cfg, second: 55*time.Second + rand.N(4*time.Second)}
+	return &Writer{cfg: cfg, offset: interval - time.Second - rand.N(2*time.Second)}
 }
 
 // Run writes until ctx ends, and then flushes the remaining counts.
@@ -61,9 +64,9 @@ func (w *Writer) Run(ctx context.Context) {
 
 // wait returns the time until the next write.
 func (w *Writer) wait(now time.Time) time.Duration {
-	at := now.Truncate(time.Minute).Add(w.second)
+	at := now.Truncate(interval).Add(w.offset)
 	if !at.After(now) {
-		at = at.Add(time.Minute)
+		at = at.Add(interval)
 	}
 	return at.Sub(now)
 }

@@ -136,12 +136,12 @@ func TestNothingIsWrittenWhereNothingHappened(t *testing.T) {
 	require.Zero(t, f.calls)
 }
 
-func TestItWritesOnceAMinuteBeforeThatIsOver(t *testing.T) {
+func TestWritesNearTheEndOfEachInterval(t *testing.T) {
 	t.Parallel()
 	w := New(Config{})
 	begin := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
 	first := w.wait(begin)
-	require.Greater(t, first, 54*time.Second)
-	require.Less(t, first, time.Minute)
-	require.Equal(t, time.Minute, w.wait(begin.Add(first)))
+	require.Greater(t, first, 6*time.Second)
+	require.Less(t, first, 10*time.Second)
+	require.Equal(t, 10*time.Second, w.wait(begin.Add(first)))
 }

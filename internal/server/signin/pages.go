@@ -41,6 +41,10 @@ var (
 		Status: http.StatusTooManyRequests, Title: "Too many concurrent requests for your API key",
 		Text: "The limit is shared by every client that uses this key. Try again in a moment, or sign in with your own key.",
 	}
+	stillSignedIn = page{
+		Status: http.StatusServiceUnavailable, Title: "You are still signed in",
+		Text: "The sign-out could not be recorded. Reload this page to try again.",
+	}
 	busy        = page{Status: http.StatusServiceUnavailable, Title: "The server is busy", Text: "Try again in a moment."}
 	unavailable = page{
 		Status: http.StatusServiceUnavailable, Title: "The database is unavailable",

@@ -9,6 +9,8 @@ import (
 	"net/http"
 	"strings"
 	"time"
+
+	"github.com/google/uuid"
 )
 
 const (
@@ -22,12 +24,13 @@ const (
 
 // session is the content of the cookie.
 type session struct {
+	id        uuid.UUID // kept when the cookie is renewed
 	key       string
 	end, last time.Time // idle and absolute expiry
 }
 
 func begin(key string, now time.Time) session {
-	return session{key: key, end: now.Add(idleFor), last: now.Add(lastsFor)}
+	return session{id: uuid.New(), key: key, end: now.Add(idleFor), last: now.Add(lastsFor)}
 }
 
 // renewed extends the idle expiry, up to the absolute expiry.
@@ -53,12 +56,12 @@ func newSeal(secret func(ctx context.Context) ([]byte, error)) seal {
 	return s
 }
 
-// secretTimeout limits reading the secret from the database.
-const secretTimeout = 5 * time.Second
+// storeTimeout limits each call to the session store.
+const storeTimeout = 5 * time.Second
 
 // ready reads the secret once.
 func (s *seal) ready(ctx context.Context) (cipher.AEAD, error) {
-	ctx, cancel := context.WithTimeout(ctx, secretTimeout)
+	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
 	select {
 	case <-s.lock:
@@ -82,7 +85,7 @@ func (s *seal) ready(ctx context.Context) (cipher.AEAD, error) {
 }
 
 // purpose is authenticated data that stops other values encrypted with this secret from being used as sessions.
-var purpose = []byte("session 1")
+var purpose = []byte("session 2")
 
 func (s *seal) encrypt(ctx context.Context, of session) (string, error) {
 	box, err := s.ready(ctx)
@@ -91,6 +94,7 @@ func (s *seal) encrypt(ctx context.Context, of session) (string, error) {
 	}
 	text := binary.BigEndian.AppendUint64(nil, uint64(of.end.Unix()))  //nolint:gosec // long after 1970
 	text = binary.BigEndian.AppendUint64(text, uint64(of.last.Unix())) //nolint:gosec // the same
+	text = append(text, of.id[:]...)
 	return base64.RawURLEncoding.EncodeToString(box.Seal(nil, nil, append(text, of.key...), purpose)), nil
 }
 
@@ -111,11 +115,11 @@ func (s *seal) decrypt(r *http.Request) (*session, error) {
 			continue
 		}
 		text, err := box.Open(nil, nil, sealed, purpose)
-		if err != nil || len(text) < 16 {
+		if err != nil || len(text) < 32 {
 			continue
 		}
 		at := func(b []byte) time.Time { return time.Unix(int64(binary.BigEndian.Uint64(b)), 0) } //nolint:gosec // as it was sealed
-		found := &session{key: string(text[16:]), end: at(text), last: at(text[8:])}
+		found := &session{id: uuid.UUID(text[16:32]), key: string(text[32:]), end: at(text), last: at(text[8:])}
 		if time.Now().Before(found.end) {
 			return found, nil
 		}

@@ -1,5 +1,5 @@
-// Package signin authenticates console users. The sign-in form stores an API key in an encrypted cookie. The key is
-// checked on every request, so revoking it ends the session.
+// Package signin authenticates console users. The sign-in form stores an API key in an encrypted cookie. The key and
+// the session are checked on every request, so revoking the key or signing out invalidates every copy of the cookie.
 package signin
 
 import (
@@ -23,8 +23,8 @@ type Config struct {
 	Client *notifyq.Client
 	// Door looks up API keys.
 	Door *auth.Door
-	// Secret returns the cookie encryption key. The first successful result is cached.
-	Secret func(ctx context.Context) ([]byte, error)
+	// Sessions stores the cookie encryption key and the sign-outs.
+	Sessions *store.ConsoleSessions
 	// Share serves a request within the key's concurrency quota, or returns an error.
 	Share func(w http.ResponseWriter, r *http.Request, key string, next http.Handler) error
 	// RequireReason rejects changes that have no reason.
@@ -47,7 +47,7 @@ type handler struct {
 // New returns a handler for the console, /signin and /signout. All links are relative, because a proxy may strip a
 // path prefix.
 func New(cfg Config) http.Handler {
-	h := &handler{cfg: cfg, seal: newSeal(cfg.Secret), mux: http.NewServeMux()}
+	h := &handler{cfg: cfg, seal: newSeal(cfg.Sessions.Secret), mux: http.NewServeMux()}
 	o := console.Options{Viewer: viewerOf, RequireReason: cfg.RequireReason, Logger: cfg.Logger}
 	h.anonymous = console.Handler(cfg.Client, o)
 	o.SignOut = "signout"
@@ -87,7 +87,7 @@ func viewerOf(r *http.Request) (console.Viewer, error) {
 var errNoRead = errors.New("the key lacks the read scope")
 
 // authenticate identifies the user from the session cookie.
-func (h *handler) authenticate(r *http.Request) (user, error) {
+func (h *handler) authenticate(w http.ResponseWriter, r *http.Request) (user, error) {
 	s, err := h.seal.decrypt(r)
 	if err != nil {
 		return user{}, err
@@ -95,7 +95,28 @@ func (h *handler) authenticate(r *http.Request) (user, error) {
 	if s == nil {
 		return h.userForKey(r, nil, "")
 	}
-	return h.userForKey(r, s, s.key)
+	v, err := h.userForKey(r, s, s.key)
+	if err != nil || v.session == nil {
+		return v, err
+	}
+	return v, h.query(w, r, v.Actor, func(ctx context.Context) error {
+		ended, err := h.cfg.Sessions.Ended(ctx, s.id)
+		if ended {
+			return auth.ErrUnknownKey
+		}
+		return err
+	})
+}
+
+// query calls the session store within the key's quota.
+func (h *handler) query(w http.ResponseWriter, r *http.Request, key string, call func(ctx context.Context) error) error {
+	var failed error
+	rejected := h.cfg.Share(w, r, key, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		ctx, cancel := context.WithTimeout(r.Context(), storeTimeout)
+		defer cancel()
+		failed = call(ctx)
+	}))
+	return errors.Join(rejected, failed)
 }
 
 // userForKey returns the key's user. If no keys exist, local requests get an anonymous operator.
@@ -114,7 +135,7 @@ func (h *handler) userForKey(r *http.Request, s *session, presented string) (use
 
 // serveConsole serves authenticated users and redirects others to the sign-in form.
 func (h *handler) serveConsole(w http.ResponseWriter, r *http.Request) {
-	v, err := h.authenticate(r)
+	v, err := h.authenticate(w, r)
 	switch {
 	case err != nil && !refused(err):
 		h.fail(w, r, err)
@@ -147,7 +168,7 @@ func (h *handler) share(w http.ResponseWriter, r *http.Request, v user, next htt
 func (h *handler) serveForm(w http.ResponseWriter, r *http.Request) {
 	query := r.URL.Query()
 	to := within(query.Get("to"))
-	v, err := h.authenticate(r)
+	v, err := h.authenticate(w, r)
 	switch {
 	case err == nil:
 		if v.session != nil {
@@ -218,7 +239,17 @@ func (h *handler) startSession(w http.ResponseWriter, r *http.Request, key, to s
 	}
 }
 
+// signOut ends the session. If that fails, the browser keeps its cookie so that the user can try again.
 func (h *handler) signOut(w http.ResponseWriter, r *http.Request) {
+	v, err := h.authenticate(w, r)
+	if s := v.session; err == nil && s != nil {
+		err = h.query(w, r, v.Actor, func(ctx context.Context) error { return h.cfg.Sessions.End(ctx, s.id, s.last) })
+	}
+	if err != nil && !refused(err) {
+		httpserver.Explain(r.Context(), store.Describe(err))
+		h.show(w, r, stillSignedIn)
+		return
+	}
 	http.SetCookie(w, cookie(r, "", -1))
 	w.Header().Set("Clear-Site-Data", `"cache"`) // the browser cache may hold search results
 	redirect(w, r, "signin")

@@ -51,7 +51,8 @@ func open(t *testing.T) *site {
 	client, err := notifyq.NewClient(s.db.Pool, notifyq.ClientConfig{Schema: s.db.Schema, Logger: slog.New(slog.DiscardHandler)})
 	require.NoError(t, err)
 	s.Config = &Config{
-		Client: client, Door: &auth.Door{Stored: auth.NewRing(s.known)}, Secret: s.secret, Logger: slog.New(slog.DiscardHandler),
+		Client: client, Door: &auth.Door{Stored: auth.NewRing(s.known)}, Sessions: store.NewConsoleSessions(s.db.Pool, s.db.Schema),
+		Logger: slog.New(slog.DiscardHandler),
 		Share: func(w http.ResponseWriter, r *http.Request, _ string, next http.Handler) error {
 			next.ServeHTTP(w, r)
 			return nil
@@ -74,12 +75,6 @@ func (s *site) revoke(t *testing.T) {
 	s.keys = nil
 	s.mu.Unlock()
 	s.Door.Stored = auth.NewRing(s.known)
-}
-
-func (s *site) secret(ctx context.Context) ([]byte, error) {
-	offered := make([]byte, 32)
-	_, _ = rand.Read(offered)
-	return store.NewConsoleSeals(s.db.Schema).Secret(ctx, s.db.Pool, offered)
 }
 
 // process is one more that serves the console, at /x/y of its host.
@@ -151,7 +146,7 @@ func (b *browser) cookies(t *testing.T, path string) []*http.Cookie {
 // has puts a session into the browser.
 func (b *browser) has(t *testing.T, s session) {
 	t.Helper()
-	box := newSeal(b.secret)
+	box := newSeal(b.Sessions.Secret)
 	value, err := box.encrypt(t.Context(), s)
 	require.NoError(t, err)
 	at, err := url.Parse(b.server.URL + "/x/y/")
@@ -351,4 +346,41 @@ func TestSignOutClearsBrowserCache(t *testing.T) {
 	b.signIn(t, operator, "")
 	b.http.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	require.Equal(t, `"cache"`, b.send(t, http.MethodPost, "signout", nil).header.Get("Clear-Site-Data"))
+}
+
+func TestSignOutInvalidatesCopiedCookiesOnEveryProcess(t *testing.T) {
+	t.Parallel()
+	s := open(t)
+	first, second := s.server, s.process(t)
+	owner, copied, colleague := s.browser(t), s.browser(t), s.browser(t)
+	owner.has(t, begin(operator, time.Now().Add(-2*time.Hour)))
+	beforeRenewal := owner.cookies(t, "/x/y/")[0].String()
+	owner.get(t, "find")
+	afterRenewal := owner.cookies(t, "/x/y/")[0].String()
+	require.NotEqual(t, beforeRenewal, afterRenewal)
+	colleague.signIn(t, operator, "find")
+
+	s.server = second
+	require.Equal(t, "/x/y/find", copied.get(t, "find", "Cookie", afterRenewal).path)
+	s.server = first
+	owner.send(t, http.MethodPost, "signout", nil)
+	for _, s.server = range []*httptest.Server{first, second} {
+		for _, cookie := range []string{beforeRenewal, afterRenewal} {
+			require.Equal(t, "/x/y/signin?to=find", copied.get(t, "find", "Cookie", cookie).path)
+			require.Contains(t, copied.send(t, http.MethodPost, "channels/SMS/pause", nil, "Cookie", cookie).body, "Nothing was changed")
+		}
+		require.Equal(t, "/x/y/find", colleague.get(t, "find").path, "other sessions of the key continue")
+	}
+	require.Equal(t, "/x/y/find", owner.signIn(t, operator, "find").path)
+}
+
+func TestSessionStoreFailureIsReported(t *testing.T) {
+	t.Parallel()
+	b := open(t).browser(t)
+	b.signIn(t, operator, "find")
+	_, err := b.db.Pool.Exec(t.Context(), "drop table "+b.db.Schema+".console_signouts")
+	require.NoError(t, err)
+	require.Equal(t, http.StatusServiceUnavailable, b.get(t, "find").status)
+	require.Contains(t, b.send(t, http.MethodPost, "signout", nil).body, "You are still signed in")
+	require.Len(t, b.cookies(t, "/x/y/"), 1)
 }

@@ -17,7 +17,7 @@ const consolePath = "/console"
 // metrics.
 func (h *Handler) addConsole(keys *auth.Door) {
 	console := http.StripPrefix(consolePath, signin.New(signin.Config{
-		Client: h.cfg.Client, Door: keys, Secret: h.cfg.Console, Share: h.ServePage, RequireReason: h.cfg.RequireReason,
+		Client: h.cfg.Client, Door: keys, Sessions: h.cfg.Console, Share: h.ServePage, RequireReason: h.cfg.RequireReason,
 		Logger: cmp.Or(h.cfg.Logger, slog.New(slog.DiscardHandler)),
 	}))
 	h.Handle(hidden(consolePath), func(w http.ResponseWriter, _ *http.Request) {

@@ -3,7 +3,6 @@
 package standalone
 
 import (
-	"context"
 	"net/http"
 
 	"github.com/danielgtaylor/huma/v2"
@@ -11,6 +10,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/httpapi"
 	"github.com/notifyq/notifyq/internal/server/auth"
+	"github.com/notifyq/notifyq/internal/store"
 )
 
 // Config configures the handler. Only Client is required. New sets Authenticate.
@@ -25,8 +25,8 @@ type Config struct {
 	Public bool
 	// Docs enables /openapi.json and /docs.
 	Docs bool
-	// Console returns the secret that encrypts session cookies. Nil disables /console.
-	Console func(ctx context.Context) ([]byte, error)
+	// Console stores the console's sessions. Nil disables /console.
+	Console *store.ConsoleSessions
 	// Health serves /health, /livez and /readyz, Metrics serves /metrics, and Demo serves POST /webhooks/mock. A nil
 	// handler disables its routes.
 	Health, Metrics, Demo http.Handler
@@ -76,7 +76,7 @@ func Patterns() ([]string, error) {
 	h, err := New(Config{
 		Config: httpapi.Config{Client: new(notifyq.Client)}, // never called
 		Docs:   true, Health: unused, Metrics: unused, Demo: unused,
-		Console: func(context.Context) ([]byte, error) { return nil, nil },
+		Console: new(store.ConsoleSessions),
 	})
 	if err != nil {
 		return nil, err

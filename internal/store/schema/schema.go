@@ -14,7 +14,7 @@ import (
 const (
 	// Version is the number of the last migration. The code runs with any schema of at least this version: migrations
 	// only add, so that the workers of the previous release go on while a new one migrates.
-	Version = 17
+	Version = 18
 	// Default is the name of the schema where none is given.
 	Default = "notifyq"
 	// VersionTable is the table, in the schema, whose only row is the version.
@@ -23,8 +23,9 @@ const (
 	apiKeys = "api_keys"
 	// redrives is the table of redrives of any number.
 	redrives = "redrives"
-	// consoleSeals is the table of what the console's cookies are sealed by.
-	consoleSeals = "console_seals"
+	// consoleSeals and consoleSignouts hold the console's cookie secret and its ended sessions.
+	consoleSeals    = "console_seals"
+	consoleSignouts = "console_signouts"
 	// maxNameBytes is NAMEDATALEN less one. PostgreSQL would cut a longer name silently.
 	maxNameBytes = 63
 )
@@ -33,7 +34,8 @@ const (
 func Tables() []string {
 	return []string{
 		"notifications", "notification_queue", "claim_marks", "notification_outcomes", "notification_attempts", "operations",
-		"rate_limit_reservations", "outbox_events", "channel_states", "webhook_endpoints", "workers", redrives, "outcome_minutes", "holds", consoleSeals, apiKeys,
+		"rate_limit_reservations", "outbox_events", "channel_states", "webhook_endpoints", "workers", redrives, "outcome_minutes", "holds",
+		consoleSeals, consoleSignouts, apiKeys,
 	}
 }
 
@@ -46,7 +48,7 @@ func Rights(table string) []string {
 		return []string{"SELECT"}
 	case "operations", consoleSeals:
 		return []string{"SELECT", "INSERT"}
-	case "claim_marks":
+	case "claim_marks", consoleSignouts:
 		return []string{"SELECT", "INSERT", "DELETE"}
 	case "channel_states", "webhook_endpoints":
 		return []string{"SELECT", "INSERT", "UPDATE"}
@@ -59,7 +61,7 @@ func Rights(table string) []string {
 // worker's role needs no right on them. A role whose grants are older than the retention of redrives works as before, and keeps them.
 func rights() (tables, privileges []string) {
 	for _, table := range Tables() {
-		if table == apiKeys || table == consoleSeals {
+		if table == apiKeys || table == consoleSeals || table == consoleSignouts {
 			continue
 		}
 		for _, privilege := range Rights(table) {
