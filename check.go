@@ -108,7 +108,7 @@ func (n *Notification) check() error {
 	if err := checkName("IdempotencyKey", n.IdempotencyKey, MaxIdempotencyKeyBytes); err != nil {
 		return err
 	}
-	if err := checkName("Recipient", n.Recipient, MaxRecipientBytes); err != nil {
+	if err := checkRecipient("Recipient", n.Channel, n.Recipient); err != nil {
 		return err
 	}
 	if err := checkChannel("Channel", n.Channel); err != nil {

@@ -32,7 +32,7 @@ type ClientConfig struct {
 	OnAmbiguous AmbiguousPolicy
 	// RecipientKey maps a normalized recipient to the key used for rate limits, listing and erasure, so that different
 	// spellings of an address count as one recipient. The key may depend on the channel. See recipients.Keys for an
-	// implementation. By default the key is the normalized recipient.
+	// implementation. The function receives an address without its display name, which is also the default key.
 	//
 	// A lookup without a channel calls the function for every known channel and for the empty channel. Lookups also
 	// call it with the unnormalized recipient, to find jobs stored by older releases.
@@ -45,6 +45,16 @@ type ClientConfig struct {
 	// Payload field. Repeating an already stored request still returns its job. Without a validator, a job with an
 	// invalid payload fails at delivery time.
 	Payloads map[Channel]func(payload json.RawMessage) error
+	// Recipients holds an optional function for each channel that validates a normalized recipient and returns it in
+	// the form that the provider requires, such as recipients.Email or recipients.E164. The result is stored and
+	// delivered. Errors are handled as for Payloads.
+	//
+	// If ChannelEmail has a payload validator but no entry here, a recipient that contains an @ must be one well-formed
+	// address.
+	Recipients map[Channel]func(recipient string) (string, error)
+	// Validate, if set, checks rules that involve several fields, such as which senders a tenant may use. It runs after
+	// Recipients and Payloads, with defaults applied. Errors are handled as for Payloads.
+	Validate func(n Notification) error
 	// TraceContext, if set, extracts a trace context, such as a W3C traceparent, from the context passed to Schedule.
 	// The value is stored with the job and passed to the provider as Delivery.TraceContext. It is dropped if it exceeds
 	// 512 bytes or contains control characters.

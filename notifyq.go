@@ -82,8 +82,9 @@ type Notification struct {
 	// byte for byte. Repeating a request returns the original job; using the key for a different request returns
 	// ErrKeyReused. A repeat that omits MaxAttempts or OnAmbiguous matches any original value.
 	IdempotencyKey string
-	// Recipient is the address, phone number, device token or user ID: 1 to 320 bytes without control characters. Rate
-	// limits apply per recipient, or per ClientConfig.RecipientKey if that is set.
+	// Recipient is the address, phone number, device token or user ID: 1 to 320 bytes without control characters, or up
+	// to 2,048 for the URL of a Web Push endpoint. An address may have a display name: "Ann Lee <ann@example.com>". Rate
+	// limits apply per recipient, ignoring the name, or per ClientConfig.RecipientKey if that is set.
 	//
 	// The recipient is normalized before it is stored. Surrounding spaces and invisible characters are trimmed. For
 	// ChannelEmail they are also removed inside an address, but a space between two words is an error. For ChannelSMS,

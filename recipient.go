@@ -21,7 +21,7 @@ func (c *Client) recipientKeys(
 	ctx context.Context, server *pgxpool.Pool, tenant *string, channel Channel, recipient string, steps int,
 ) ([]store.RecipientKey, error) {
 	clean, _ := address.Clean("", recipient)
-	if err := checkName("Recipient", clean, MaxRecipientBytes); err != nil {
+	if err := checkRecipient("Recipient", "", clean); err != nil {
 		return nil, err
 	}
 	channels, err := c.channelsOf(ctx, server, tenant, channel)
@@ -54,7 +54,8 @@ func (c *Client) recipientKeys(
 // recipientKey normalizes the recipient and returns its key.
 func (c *Client) recipientKey(channel Channel, recipient string) string {
 	clean, _ := address.Clean(string(channel), recipient)
-	return c.cfg.RecipientKey(channel, clean)
+	converted, _ := c.convertRecipient(channel, clean)
+	return c.cfg.RecipientKey(channel, address.Bare(converted))
 }
 
 type recipientKeys []store.RecipientKey
@@ -73,7 +74,7 @@ func (k *recipientKeys) add(channel Channel, key string) {
 }
 
 // isRecipientKey reports whether key is valid for a job.
-func isRecipientKey(key string) bool { return checkName("RecipientKey", key, MaxRecipientBytes) == nil }
+func isRecipientKey(key string) bool { return checkRecipient("RecipientKey", "", key) == nil }
 
 // letters returns the distinct search terms for the recipient's possible keys. Jobs stored before RecipientKey was
 // configured may use any spelling as their key. False matches are harmless, because the caller compares the results.

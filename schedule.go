@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -216,7 +215,7 @@ func (c *Client) traceContext(ctx context.Context) string {
 }
 
 // newJob validates n and applies defaults. It returns both a job and an error if the request is invalid here but may
-// have been stored by an older release or by a client without the payload validator.
+// have been stored by an older release or by a client without the same validators.
 func (c *Client) newJob(n Notification) (store.NewJob, error) {
 	attemptsLeftOut, parkLeftOut := n.MaxAttempts == 0, n.OnAmbiguous == ""
 	n.Priority = cmp.Or(n.Priority, PriorityNormal)
@@ -245,29 +244,16 @@ func (c *Client) newJob(n Notification) (store.NewJob, error) {
 	if broken != "" {
 		return job, invalid("Recipient", broken)
 	}
-	job.RecipientKey = c.cfg.RecipientKey(n.Channel, n.Recipient)
-	if err := checkName("RecipientKey", job.RecipientKey, MaxRecipientBytes); err != nil {
+	converted, err := c.convertRecipient(n.Channel, n.Recipient)
+	if err != nil {
+		return job, err
+	}
+	job.GivenRecipient, job.Recipient, n.Recipient = n.Recipient, converted, converted
+	job.RecipientKey = c.cfg.RecipientKey(n.Channel, address.Bare(converted))
+	if err := checkRecipient("RecipientKey", n.Channel, job.RecipientKey); err != nil {
 		return store.NewJob{}, err
 	}
-	return job, c.checkPayload(n)
-}
-
-// checkPayload runs the channel's payload validator, if there is one.
-func (c *Client) checkPayload(n Notification) error {
-	check := c.cfg.Payloads[n.Channel]
-	if check == nil {
-		return nil
-	}
-	err := check(n.Payload)
-	var known *InvalidError
-	switch {
-	case err == nil:
-		return nil
-	case errors.As(err, &known):
-		return known
-	default:
-		return invalid("Payload", err.Error())
-	}
+	return job, c.validate(n)
 }
 
 // wholeMicros rounds t up to PostgreSQL's precision, so that returned and stored times match. Rounding down could

@@ -3,17 +3,13 @@ package httpapi
 import (
 	"bytes"
 	"errors"
-	"fmt"
 	"mime"
 	"net"
 	"net/http"
 	"strconv"
 	"strings"
-	"unicode/utf8"
 
-	"github.com/notifyq/notifyq/internal/server/httpserver"
 	"github.com/notifyq/notifyq/internal/server/quota"
-	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
 
 // Limits of bodies.
@@ -31,9 +27,10 @@ type bodyType struct {
 	example  string
 	maxBytes int64
 	optional bool
+	batch    bool // items succeed or fail individually
 }
 
-// readBody reads a strict JSON body, which may be empty if t allows it. A nil t means that no body is accepted.
+// readBody reads a JSON body, which may be empty if t allows it. A nil t means that no body is accepted.
 func readBody(w http.ResponseWriter, r *http.Request, t *bodyType, q *requestQuota) ([]byte, error) {
 	if t == nil {
 		return nil, refuseBody(w, r, q)
@@ -49,23 +46,7 @@ func readBody(w http.ResponseWriter, r *http.Request, t *bodyType, q *requestQuo
 	if err := checkType(r); err != nil || len(body) == 0 && t.optional {
 		return nil, err
 	}
-	err = strictjson.Check(body, strictjson.Limits{MaxDepth: maxBodyDepth})
-	var broken *strictjson.Error
-	if errors.As(err, &broken) {
-		return nil, &problem{
-			status: http.StatusBadRequest, code: codeInvalidJSON,
-			detail: "The request body is not valid JSON: see " + place(body, broken.Offset) + ".",
-			errors: []httpserver.FieldError{{Field: "body", Rule: broken.Rule}},
-		}
-	}
-	return bytes.Trim(body, " \t\r\n"), err
-}
-
-// place returns the 1-based line and column of a byte offset.
-func place(body []byte, offset int) string {
-	before := body[:offset]
-	line := bytes.LastIndexByte(before, '\n') + 1
-	return fmt.Sprintf("line %d, column %d", bytes.Count(before, []byte("\n"))+1, utf8.RuneCount(before[line:])+1)
+	return body, nil
 }
 
 // refuseBody rejects a body on an endpoint that takes none. Ignoring it would hide the caller's mistake.

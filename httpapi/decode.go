@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"iter"
 	"slices"
 	"strconv"
 	"time"
@@ -28,14 +29,32 @@ func (d *decoder) err() error {
 	return invalidFields(d.broken)
 }
 
-// unknown reports an unknown member without echoing its name, which could contain personal data.
+// members yields an object's members, except for optional members that are null.
+func (d *decoder) members(object []byte) iter.Seq2[[]byte, []byte] {
+	return func(yield func(name, value []byte) bool) {
+		for name, value := range members(object) {
+			if value[0] == 'n' && d.optional(string(name)) {
+				continue
+			}
+			if !yield(name, value) {
+				return
+			}
+		}
+	}
+}
+
+func (d *decoder) optional(name string) bool {
+	return !slices.Contains(d.required, name) && slices.Contains(memberNames(d.model), name)
+}
+
+// unknown reports the first unknown member. Reporting all of them would let a small request cause a large response.
 func (d *decoder) unknown(name []byte) {
 	for _, b := range d.broken {
 		if b.Field == d.whole {
 			return
 		}
 	}
-	d.fault(d.whole, "must not contain unknown fields"+didYouMean(string(name), memberNames(d.model)))
+	d.fault(d.whole, unknownRule("field", string(name), memberNames(d.model)))
 }
 
 // is reports whether a value is of the kind that rule asks for.
@@ -43,10 +62,8 @@ func (d *decoder) is(kind bool, field string, value []byte, rule string) bool {
 	switch {
 	case kind:
 		return true
-	case value[0] == 'n' && slices.Contains(d.required, field):
-		d.fault(field, "must not be null")
 	case value[0] == 'n':
-		d.fault(field, "must not be null; omit it instead")
+		d.fault(field, "must not be null")
 	default:
 		d.fault(field, rule)
 	}

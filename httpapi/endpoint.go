@@ -50,6 +50,8 @@ type call struct {
 	query   url.Values
 	body    []byte // strict JSON, or nothing where the endpoint allows that
 	request *http.Request
+	// checkItems means that the body is a well-formed batch, but not strict JSON.
+	checkItems bool
 }
 
 // reply is a successful response.
@@ -157,7 +159,10 @@ func (a *api) admit(w http.ResponseWriter, r *http.Request, e *endpoint, c *call
 	if c.query, err = readQuery(r.URL.RawQuery, e.query); err != nil {
 		return err
 	}
-	if c.body, err = readBody(w, r, e.body, q); err == nil && e.requiresReason {
+	if c.body, err = readBody(w, r, e.body, q); err != nil {
+		return err
+	}
+	if err = c.checkJSON(e.body); err == nil && e.requiresReason {
 		err = requireReason(c)
 	}
 	return err

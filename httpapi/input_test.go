@@ -3,6 +3,7 @@ package httpapi_test
 import (
 	"bytes"
 	"compress/gzip"
+	"encoding/json"
 	"net/http"
 	"strconv"
 	"strings"
@@ -53,18 +54,16 @@ func TestBodiesThatAreNotStrictJSONAreRefused(t *testing.T) {
 		"a raw control character in a key": body("idempotencyKey", "\"k\n\""),
 	} {
 		t.Run(name, func(t *testing.T) {
-			for target, sent := range map[string]string{
-				"/notifications": text, "/notifications/batch": `{"notifications":[` + body("idempotencyKey", `"first"`) + "," + text + "]}",
-			} {
-				a := s.post(t, target, sent, "Content-Type", "application/json")
-				if text == "" && target == "/notifications/batch" || text == " \n" {
-					require.Equal(t, http.StatusBadRequest, a.status)
-					continue
-				}
-				p := a.requireProblem(t, http.StatusBadRequest, "invalid_json")
-				require.Len(t, p.Errors, 1)
-				require.Equal(t, "body", p.Errors[0].Field)
+			a := s.post(t, "/notifications", text, "Content-Type", "application/json")
+			a.requireProblem(t, http.StatusBadRequest, "invalid_json")
+			a.requireFault(t, "body")
+
+			if sent := `{"notifications":[` + body() + "," + text + "]}"; !json.Valid([]byte(sent)) {
+				s.post(t, "/notifications/batch", sent).requireProblem(t, http.StatusBadRequest, "invalid_json")
+				return
 			}
+			a = s.post(t, "/notifications/batch", `{"notifications":[`+text+"]}")
+			require.Contains(t, a.body, `{"results":[{"error":{"code":"invalid_json"`)
 		})
 	}
 	require.Zero(t, s.stored(t))
@@ -117,7 +116,6 @@ func TestNotificationsThatBreakARuleAreRefused(t *testing.T) {
 		"unknown priority":                {body("priority", `"urgent"`), "priority"},
 		"number for a priority":           {body("priority", "3"), "priority"},
 		"empty priority":                  {body("priority", `""`), "priority"},
-		"null priority":                   {body("priority", "null"), "priority"},
 		"no attempts":                     {body("maxAttempts", "0"), "maxAttempts"},
 		"negative attempts":               {body("maxAttempts", "-1"), "maxAttempts"},
 		"1,001 attempts":                  {body("maxAttempts", "1001"), "maxAttempts"},
@@ -125,7 +123,6 @@ func TestNotificationsThatBreakARuleAreRefused(t *testing.T) {
 		"half an attempt":                 {body("maxAttempts", "1.5"), "maxAttempts"},
 		"unknown policy":                  {body("onAmbiguous", `"drop"`), "onAmbiguous"},
 		"empty policy":                    {body("onAmbiguous", `""`), "onAmbiguous"},
-		"null policy":                     {body("onAmbiguous", "null"), "onAmbiguous"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			a := s.post(t, "/notifications", c.body)
@@ -149,23 +146,17 @@ func TestNotificationsThatBreakARuleAreRefused(t *testing.T) {
 	require.Zero(t, s.stored(t))
 }
 
-// Who is told to leave out what is required is refused a second time.
-func TestNullIsToBeLeftOutOnlyWhereThatIsAllowed(t *testing.T) {
+func TestRequiredMembersMustNotBeNull(t *testing.T) {
 	t.Parallel()
 	s := serve(t, nil)
 	for _, c := range []struct{ path, body, rule string }{
 		{"/notifications", body("idempotencyKey", "null"), "must not be null"},
 		{"/notifications", body("recipient", "null"), "must not be null"},
 		{"/notifications", body("channel", "null"), "must not be null"},
-		{"/notifications", body("priority", "null"), "must not be null; omit it instead"},
-		{"/notifications", body("delaySeconds", "null"), "must not be null; omit it instead"},
-		{"/notifications", body("expiresAt", "null"), "must not be null; omit it instead"},
 		{"/notifications", "null", "must be an object"},
 		{"/notifications/batch", "null", "must be an object"},
 		{"/notifications/batch", `{"notifications":null}`, "must not be null"},
 		{"/notifications/retry", "null", "must be an object"},
-		{"/notifications/retry", `{"recipient":null}`, "must not be null; omit it instead"},
-		{"/channels/EMAIL/pause", `{"reason":null}`, "must not be null; omit it instead"},
 	} {
 		p := s.post(t, c.path, c.body).requireProblem(t, http.StatusBadRequest, "invalid_request")
 		require.Len(t, p.Errors, 1, c.body)

@@ -6,8 +6,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-
-	"github.com/notifyq/notifyq/internal/base/suggest"
 )
 
 // Unambiguous variants of a value are normalized before the library sees them, so that they have the same idempotency
@@ -49,19 +47,6 @@ func wholeNumber(text string) (int64, bool) {
 	default:
 		return int64(number), number == float64(int64(number))
 	}
-}
-
-// didYouMean suggests a similar known name. It never echoes the unknown one.
-func didYouMean(name string, known []string) string {
-	const most = 2
-	plain := strings.NewReplacer("_", "", "-", "", " ", "")
-	name = strings.ToLower(plain.Replace(name[:min(len(name), 64)]))
-	for _, k := range known {
-		if suggest.Distance(name, strings.ToLower(k)) <= min(most, len(name)/3) {
-			return "; did you mean " + k + "?"
-		}
-	}
-	return ""
 }
 
 // memberNames returns the JSON names of a body type's fields.

@@ -11,12 +11,13 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
+	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
 
 // notificationBody documents the request. A test keeps it consistent with decodeNotification.
 type notificationBody struct {
 	IdempotencyKey string          `json:"idempotencyKey" minLength:"1" maxLength:"255" example:"order-1234-confirmation"`
-	Recipient      string          `json:"recipient" minLength:"1" maxLength:"320" example:"ann@example.com"`
+	Recipient      string          `json:"recipient" minLength:"1" maxLength:"2048" example:"ann@example.com"`
 	Channel        string          `json:"channel" minLength:"1" maxLength:"64" example:"EMAIL"`
 	Payload        json.RawMessage `json:"payload"`
 	Priority       string          `json:"priority,omitempty" enum:"LOW,NORMAL,HIGH" default:"NORMAL"`
@@ -31,7 +32,8 @@ func notificationDocs() map[string]string {
 	return map[string]string{
 		"idempotencyKey": "Identifies the request within the tenant, so that it can be retried safely. Must be 1 to 255 bytes, " +
 			"not blank and free of control characters. Keys are compared byte by byte",
-		"recipient": "The recipient's address. Must be 1 to 320 bytes, not blank and free of control characters. " +
+		"recipient": "An email address with an optional display name, a phone number, a device token or an ID. Must be 1 to 320 " +
+			"bytes, or up to 2,048 for a Web Push endpoint URL, not blank and free of control characters. " +
 			"Surrounding whitespace and invisible characters are removed, as are invisible characters in an email" +
 			" address and separators in an SMS number. An address that is still invalid is rejected",
 		"channel": "One of the server's channels. Case-insensitive, unless two channels differ only in case",
@@ -70,7 +72,7 @@ func (a *api) decodeNotification(whole string, value []byte) (notifyq.Notificati
 	if !d.object(value) {
 		return notifyq.Notification{}, d.broken
 	}
-	for name, member := range members(value) {
+	for name, member := range d.members(value) {
 		d.member(string(name), member)
 	}
 	d.complete(d.given...)
@@ -165,6 +167,9 @@ func decodeBatch(body []byte) ([][]byte, error) {
 		if string(name) != "notifications" {
 			d.unknown(name)
 			continue
+		}
+		if given != nil {
+			return nil, invalidJSON("body", strictjson.RuleDuplicate, "The request body has more than one notifications member.")
 		}
 		given = append(given, string(name))
 		if d.is(value[0] == '[', "notifications", value, "must be an array") {

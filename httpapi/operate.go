@@ -30,7 +30,7 @@ func decodeReason(body []byte) (reason string, err error) {
 	if !d.object(body) {
 		return "", d.err()
 	}
-	for name, value := range members(body) {
+	for name, value := range d.members(body) {
 		switch string(name) {
 		case "reason":
 			reason = d.text("reason", value)
@@ -103,7 +103,7 @@ func changed(job notifyq.Job, err error) (reply, error) {
 // bulkRetryBody documents which jobs to retry.
 type bulkRetryBody struct {
 	Status    string    `json:"status,omitempty" enum:"DEAD_LETTERED,FAILED" default:"DEAD_LETTERED"`
-	Recipient string    `json:"recipient,omitempty" minLength:"1" maxLength:"320" doc:"Filter by recipient"`
+	Recipient string    `json:"recipient,omitempty" minLength:"1" maxLength:"2048" doc:"Filter by recipient"`
 	Since     time.Time `json:"since,omitempty" doc:"Include only jobs that ended at or after this time"`
 	Limit     int       `json:"limit,omitempty" minimum:"1" maximum:"1000" default:"100" doc:"The maximum number of jobs to redrive"`
 	PerSecond float64   `json:"perSecond,omitempty" minimum:"0" maximum:"1000000" doc:"Number of jobs that become due per second; 0 makes all of them due immediately"`
@@ -150,7 +150,7 @@ func decodeBulkRetry(body []byte) (p notifyq.RedriveParams, err error) {
 	if !d.object(body) {
 		return p, d.err()
 	}
-	for name, value := range members(body) {
+	for name, value := range d.members(body) {
 		switch field := string(name); field {
 		case "status":
 			p.Status = word(&d, field, value, statuses...)

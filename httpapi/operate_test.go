@@ -134,7 +134,7 @@ func TestManyAreRetriedOldestFirst(t *testing.T) {
 	require.JSONEq(t, `{"retried":0,"remaining":0}`, retry(`{}`))
 	for text, field := range map[string]string{
 		"null": "body", "[]": "body", `{"x":1}`: "body", `{"limit":0}`: "limit", `{"limit":1001}`: "limit", `{"limit":1.5}`: "limit",
-		`{"limit":-5}`: "limit", `{"status":"SENT"}`: "status", `{"status":""}`: "status", `{"status":null}`: "status",
+		`{"limit":-5}`: "limit", `{"status":"SENT"}`: "status", `{"status":""}`: "status",
 		`{"recipient":""}`: "recipient", `{"recipient":" "}`: "recipient", `{"perSecond":-1}`: "perSecond", `{"perSecond":"1"}`: "perSecond",
 		`{"perSecond":1e7}`: "perSecond", `{"reason":1}`: "reason", `{"reason":"a\nb"}`: "reason",
 		`{"reason":"` + strings.Repeat("r", 256) + `"}`: "reason",

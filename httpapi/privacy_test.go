@@ -24,15 +24,15 @@ func TestNothingSubmittedGetsIntoLogsAndErrors(t *testing.T) {
 			for _, c := range [][2]string{
 				{"POST /notifications", whole},
 				{"POST /notifications", strings.Replace(whole, "r-CANARY", "other-CANARY", 1)},
-				{"POST /notifications", body("recipient", quoted(`\n`))},
-				{"POST /notifications", body("CANARY", "1")},
+				{"POST /notifications", body("recipient", quoted(`r\n`))},
+				{"POST /notifications", body("CANARY@example.test", "1")},
 				{"POST /notifications", `{"CANARY":1,"CANARY":2}`},
 				{"POST /notifications", `{"CANARY`},
 				{"POST /notifications", body("channel", quoted("c"))},
 				{"POST /notifications", body("sendAt", quoted("s"), "priority", quoted("p"), "onAmbiguous", quoted("o"), "delaySeconds", quoted("d"))},
-				{"POST /notifications/batch", `{"notifications":[` + body("channel", quoted("c")) + `],"CANARY":1}`},
+				{"POST /notifications/batch", `{"notifications":[` + body("channel", quoted("c")) + `],"CANARY.1":1}`},
 				{"GET /notifications?recipient=CANARY%01", ""},
-				{"GET /notifications?CANARY=CANARY", ""},
+				{"GET /notifications?CANARY@example.test=CANARY", ""},
 				{"GET /notifications?cursor=CANARY&status=CANARY", ""},
 				{"GET /notifications?idempotencyKey=k-CANARY&status=x", ""},
 				{"GET /notifications/CANARY@example.test", ""},
@@ -64,6 +64,8 @@ func TestNothingSubmittedGetsIntoLogsAndErrors(t *testing.T) {
 		}
 	}
 	probe()
+	// The response names an unknown identifier, but the log must not.
+	s.post(t, "/notifications", body(canary, "1"), bearer("key-CANARY-0123456789")...).requireFault(t, "body")
 	require.Equal(t, http.StatusOK, s.get(t, "/notifications?recipient="+url.QueryEscape("r-CANARY"), bearer("key-CANARY-0123456789")...).status)
 	require.Equal(t, 2, s.stored(t), "acme's and the empty tenant's")
 	// A constraint of the database whose error quotes the row.

@@ -34,7 +34,7 @@ func readQuery(raw string, known []parameter) (url.Values, error) {
 	for name := range query {
 		if !slices.ContainsFunc(known, func(p parameter) bool { return p.name == name }) {
 			broken = append(broken, httpserver.FieldError{
-				Field: "query", Rule: "must not contain unknown parameters" + didYouMean(name, names(known)),
+				Field: "query", Rule: unknownRule("parameter", name, names(known)),
 			})
 			break
 		}

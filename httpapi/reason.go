@@ -27,6 +27,9 @@ func requireReason(c *call) error {
 			return nil
 		}
 		for name, value := range members(c.body) {
+			if value[0] == 'n' { // null is the same as absent
+				continue
+			}
 			var d decoder
 			switch string(name) {
 			case "dryRun":

@@ -90,7 +90,7 @@ func decodeEnable(body []byte) (p notifyq.EnableParams, err error) {
 	if !d.object(body) {
 		return p, d.err()
 	}
-	for name, value := range members(body) {
+	for name, value := range d.members(body) {
 		switch string(name) {
 		case "perSecond":
 			p.PerSecond = d.number("perSecond", value)

@@ -15,7 +15,7 @@ import (
 type startRedriveBody struct {
 	Status    string    `json:"status,omitempty" enum:"DEAD_LETTERED,FAILED" default:"DEAD_LETTERED"`
 	Channel   string    `json:"channel,omitempty" minLength:"1" doc:"Filter by channel"`
-	Recipient string    `json:"recipient,omitempty" minLength:"1" maxLength:"320" doc:"Filter by recipient"`
+	Recipient string    `json:"recipient,omitempty" minLength:"1" maxLength:"2048" doc:"Filter by recipient"`
 	Since     time.Time `json:"since,omitempty" doc:"Include only jobs that ended at or after this time"`
 	Until     time.Time `json:"until,omitempty" doc:"Include only jobs that ended before this time"`
 	Error     string    `json:"error,omitempty" minLength:"1" doc:"Filter by error pattern. Accepts a job's lastError or an error from GET /failures"`
@@ -97,7 +97,7 @@ func (a *api) decodeStartRedrive(body []byte) (p notifyq.StartRedriveParams, err
 	if !d.object(body) {
 		return p, d.err()
 	}
-	for name, value := range members(body) {
+	for name, value := range d.members(body) {
 		switch field := string(name); field {
 		case "status":
 			p.Status = word(&d, field, value, statuses...)

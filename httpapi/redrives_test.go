@@ -44,7 +44,7 @@ func TestRedriveOverHTTP(t *testing.T) {
 	s.post(t, target+"/resume", "").requireProblem(t, http.StatusConflict, "redrive_over")
 
 	for text, field := range map[string]string{
-		"[]": "body", `{"x":1}`: "body", `{"status":"SENT"}`: "status", `{"dryRun":1}`: "dryRun", `{"dryRun":"true"}`: "dryRun", `{"dryRun":null}`: "dryRun",
+		"[]": "body", `{"x":1}`: "body", `{"status":"SENT"}`: "status", `{"dryRun":1}`: "dryRun", `{"dryRun":"true"}`: "dryRun",
 		`{"channel":"E MAIL"}`: "channel", `{"recipient":""}`: "recipient", `{"error":""}`: "error", `{"error":" "}`: "error", `{"perSecond":-1}`: "perSecond",
 		`{"until":"yesterday"}`: "until", `{"since":"2026-01-02T00:00:00Z","until":"2026-01-01T00:00:00Z"}`: "until", `{"reason":"a\nb"}`: "reason",
 	} {

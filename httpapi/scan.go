@@ -5,7 +5,7 @@ import (
 	"iter"
 )
 
-// scan.go walks JSON that strictjson.Check has accepted, without surrounding white space. It gives values as they were
+// scan.go walks JSON that is known to be well-formed, without surrounding white space. It gives values as they were
 // sent, digits and escapes included, because that is what is stored.
 
 // members yields an object's names and values. Each name is valid only until the next iteration.
@@ -103,7 +103,7 @@ func unescaped(quoted []byte) []byte {
 	for _, b := range inner {
 		if b == '\\' {
 			var text string
-			if json.Unmarshal(quoted, &text) != nil { // unreachable after strictjson.Check
+			if json.Unmarshal(quoted, &text) != nil { // unreachable for well-formed JSON
 				return nil
 			}
 			return []byte(text)

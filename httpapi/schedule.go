@@ -72,7 +72,7 @@ func (a *api) batchEndpoint() endpoint {
 		},
 		scope: ScopeSchedule,
 		body: &bodyType{
-			model: batchBody{}, example: `{"notifications": [` + notificationExample + `]}`, maxBytes: maxBatchBytes,
+			model: batchBody{}, example: `{"notifications": [` + notificationExample + `]}`, maxBytes: maxBatchBytes, batch: true,
 		},
 		successes: []success{{status: http.StatusOK, doc: "One result for each notification, in order", body: resultsBody{}}},
 		serve:     a.scheduleBatch,
@@ -93,6 +93,12 @@ func (a *api) scheduleBatch(ctx context.Context, c *call) (reply, error) {
 	results := make([]resultBody, len(items))
 	notifications, indexes := make([]notifyq.Notification, 0, len(items)), make([]int, 0, len(items))
 	for i, item := range items {
+		if c.checkItems {
+			if err := checkItem(item); err != nil {
+				results[i] = refusedResult(err)
+				continue
+			}
+		}
 		n, broken := a.decodeNotification("notification", item)
 		if broken != nil {
 			results[i] = refusedResult(invalidFields(broken))

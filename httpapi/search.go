@@ -11,7 +11,7 @@ import (
 
 // searchBody documents which jobs to look for.
 type searchBody struct {
-	Recipient      string `json:"recipient,omitempty" minLength:"1" maxLength:"320"`
+	Recipient      string `json:"recipient,omitempty" minLength:"1" maxLength:"2048"`
 	Status         string `json:"status,omitempty" enum:"PENDING,PROCESSING,SENT,FAILED,DEAD_LETTERED,CANCELLED"`
 	Channel        string `json:"channel,omitempty" minLength:"1"`
 	IdempotencyKey string `json:"idempotencyKey,omitempty" minLength:"1" maxLength:"255" doc:"Cannot be combined with other filters"`
@@ -51,7 +51,7 @@ func (a *api) decodeSearch(body []byte) (p notifyq.ListParams, key string, err e
 		return p, "", d.err()
 	}
 	others := false
-	for name, value := range members(body) {
+	for name, value := range d.members(body) {
 		switch string(name) {
 		case "recipient":
 			p.Recipient, others = d.filter("recipient", value), true

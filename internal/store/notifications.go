@@ -28,6 +28,9 @@ type NewJob struct {
 	ExpiresAt                                     time.Time
 	// AttemptsLeftOut and ParkLeftOut mean that MaxAttempts and Park come from the client's defaults.
 	AttemptsLeftOut, ParkLeftOut bool
+	// GivenRecipient, if set, is Recipient before conversion for the provider. It is fingerprinted instead, so that a
+	// replay does not depend on the client's configuration.
+	GivenRecipient string
 }
 
 // Fault is a validation failure that depends on the database's clock.

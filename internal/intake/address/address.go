@@ -32,6 +32,8 @@ const (
 	// marks lists directional marks, which appear in numbers copied from address books. U+202E is excluded: it reverses
 	// the following text, so removing it would not give the value that the user saw.
 	marks = "\u061c\u200e\u200f\u202a\u202b\u202c\u202d\u2066\u2067\u2068\u2069"
+	// lineEnds come with a value that was read from a file or copied from a table cell.
+	lineEnds = "\t\r\n"
 	// between lists digit separators in phone numbers. A slash is excluded because it may separate two numbers.
 	between = "-.\u2010\u2011\u2012\u2013\u2014\u2015\u2212"
 )
@@ -48,7 +50,7 @@ func Clean(channel, recipient string) (clean, rule string) {
 	if !utf8.ValidString(recipient) {
 		return recipient, ""
 	}
-	recipient = strings.Trim(recipient, blanks+unseen+marks)
+	recipient = strings.Trim(recipient, blanks+unseen+marks+lineEnds)
 	switch channel {
 	case email:
 		return cleanEmail(recipient)

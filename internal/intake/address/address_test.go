@@ -12,6 +12,7 @@ func TestRecipientsLoseWhatCameAlong(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ channel, given, want string }{
 		{email, "ann@example.com", "ann@example.com"},
+		{email, "\tann@example.com\r\n", "ann@example.com"},
 		{email, " ann@example.com ", "ann@example.com"},
 		{email, "\ufeff\u00a0ann@example.com\u200b\u3000", "ann@example.com"},
 		{email, "ann\u00ad.lee@exam\u00adple.com", "ann.lee@example.com"},
@@ -106,7 +107,7 @@ func FuzzClean(f *testing.F) {
 			f.Add(channel, seed)
 		}
 	}
-	droppable := strings.Join(Dropped(), "") + marks
+	droppable := strings.Join(Dropped(), "") + marks + lineEnds
 	f.Fuzz(func(t *testing.T, channel, given string) {
 		clean, rule := Clean(channel, given)
 		again, ruleAgain := Clean(channel, clean)

@@ -4,6 +4,7 @@
 package fingerprint
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"slices"
 	"strconv"
@@ -58,7 +59,7 @@ func Of(n *store.NewJob) []byte {
 	b = append(b, `,"priority":`...)
 	b = strconv.AppendInt(b, int64(n.Priority), 10)
 	b = append(b, `,"recipient":`...)
-	b = appendQuoted(b, n.Recipient)
+	b = appendQuoted(b, cmp.Or(n.GivenRecipient, n.Recipient))
 	b = appendTime(b, `,"sendAt":`, n.SendAt)
 	b = append(b, '}')
 	sum := sha256.Sum256(b)
@@ -79,10 +80,10 @@ func Same(existing *store.ExistingJob, job *store.NewJob) bool {
 	if job.ParkLeftOut {
 		as.Park = existing.Park
 	}
-	if clean, _ := address.Clean(job.Channel, existing.Recipient); clean == job.Recipient {
-		as.Recipient = existing.Recipient
+	if clean, _ := address.Clean(job.Channel, existing.Recipient); clean == job.Recipient || clean == job.GivenRecipient {
+		as.GivenRecipient = existing.Recipient
 	}
-	if as.MaxAttempts == job.MaxAttempts && as.Park == job.Park && as.Recipient == job.Recipient {
+	if as.MaxAttempts == job.MaxAttempts && as.Park == job.Park && as.GivenRecipient == job.GivenRecipient {
 		return false
 	}
 	return existing.Same(Of(&as))

@@ -15,8 +15,13 @@ type Traits struct {
 	Recipient   int64  // a hash
 }
 
-// TraitsOf returns the traits of a job.
+// TraitsOf returns the traits of a job. A display name is not part of them.
 func TraitsOf(tenant, recipient string) Traits {
+	if rest, ok := strings.CutSuffix(recipient, ">"); ok {
+		if open := strings.LastIndexByte(rest, '<'); open >= 0 && strings.IndexByte(rest[open+1:], '@') > 0 {
+			recipient = rest[open+1:]
+		}
+	}
 	return Traits{Tenant: tenant, Destination: destinationOf(recipient), Recipient: hash(recipient)}
 }
 
