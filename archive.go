@@ -45,7 +45,7 @@ func (a Archive) take(ctx context.Context, tx pgx.Tx, found []store.Archived) (e
 		jobs[i] = ArchivedJob{Job: jobFromRow(&found[i].Job), Payload: found[i].Payload, Attempts: attemptsFromRows(found[i].Attempts)}
 		if j := &jobs[i].Job; j.Status == StatusSent {
 			jobs[i].Attempts = append(jobs[i].Attempts, Attempt{
-				RedriveCount: j.RedriveCount, Number: j.AttemptCount, EndedAt: j.SentAt, Class: "sent",
+				RedriveCount: j.RedriveCount, Number: j.AttemptCount, EndedAt: j.SentAt, Class: "sent", Provider: j.Provider,
 			})
 		}
 	}

@@ -180,7 +180,7 @@ func attemptsFromRows(rows []store.Attempt) []Attempt {
 	for i, r := range rows {
 		attempts[i] = Attempt{
 			RedriveCount: int(r.RedriveCount), Number: int(r.Number), StartedAt: utc(r.StartedAt), EndedAt: utc(r.EndedAt),
-			Class: r.Class, Error: r.Error, Worker: r.Worker,
+			Class: r.Class, Error: r.Error, ErrorCode: r.ErrorCode, Provider: r.Provider, Worker: r.Worker,
 		}
 	}
 	return attempts
@@ -194,6 +194,7 @@ func jobFromRow(r *store.Job) Job {
 		ScheduledAt: utc(r.ScheduledAt), NextAttemptAt: utc(r.NextAttemptAt), ExpiresAt: utc(r.ExpiresAt),
 		AttemptCount: int(r.AttemptCount), MaxAttempts: int(r.MaxAttempts),
 		LastError: r.LastError, Reason: r.Reason, ProviderID: r.ProviderID, LockedBy: r.LockedBy, LeasedUntil: utc(r.LeasedUntil),
+		ErrorCode: r.ErrorCode, Provider: r.Provider, Warning: r.Warning,
 		ErasedAt: utc(r.ErasedAt), RedriveCount: int(r.RedriveCount), LastRedrivenAt: utc(r.LastRedrivenAt),
 		ReconciliationGranted: r.Granted, CreatedAt: utc(r.Created), UpdatedAt: utc(r.Updated),
 	}

@@ -140,8 +140,11 @@ type Job struct {
 	AttemptCount   int // attempts started since the last redrive, excluding refunded attempts
 	MaxAttempts    int
 	LastError      string // error of the last failed attempt, or of a misconfigured provider
+	ErrorCode      string // the vendor's code for LastError; see [WithCode]
 	Reason         string // a Reason constant, or the reason supplied by an operator
 	ProviderID     string // message ID assigned by the provider
+	Provider       string // name of the provider last called, if the channel has several
+	Warning        string // see [Receipt]
 	LockedBy       string // ID of the worker that holds the lease; informational only
 	LeasedUntil    time.Time
 	SentAt         time.Time
@@ -167,6 +170,8 @@ type Attempt struct {
 	Class        string // sent, transient, permanent, ambiguous, timeout, panic or lease_expired
 	Error        string // sanitized and truncated to 2 KB
 	Worker       string
+	ErrorCode    string // the vendor's code for Error
+	Provider     string // set if the channel has several providers
 }
 
 // Scheduled is the result of scheduling one notification.

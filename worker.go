@@ -257,12 +257,15 @@ func (w *Worker) deliver(ctx context.Context, j *engine.Job) engine.Result {
 	receipt, err := w.cfg.Providers[Channel(j.Channel)].Provider.Deliver(ctx, Delivery{
 		Key: j.ID, Attempt: int(j.AttemptCount), FirstAttemptAt: j.FirstAttemptAt.UTC(), Tenant: j.Tenant,
 		Recipient: j.Recipient, Channel: Channel(j.Channel), Payload: j.Payload,
-		TraceContext: j.TraceContext,
+		TraceContext: j.TraceContext, Priority: Priority(j.Priority), ExpiresAt: j.ExpiresAt(),
 	})
 	if err == nil {
-		return engine.Result{Class: engine.ClassSent, ProviderID: cut(cleanError(receipt.ProviderID), 255)}
+		return engine.Result{Class: engine.ClassSent, ProviderID: cut(cleanError(receipt.ProviderID), 255), Warning: cleanError(receipt.Warning)}
 	}
-	r := engine.Result{Class: engine.Class(classOf(err)), Error: cleanError(err.Error()), Scope: ScopeOf(err).kind()}
+	r := engine.Result{
+		Class: engine.Class(classOf(err)), Error: cleanError(err.Error()), ErrorCode: cut(cleanError(CodeOf(err)), 64),
+		Scope: ScopeOf(err).kind(),
+	}
 	var marked *deliveryError
 	switch {
 	case errors.As(err, &marked):

@@ -67,6 +67,14 @@ func (j *Job) Tried(now time.Time) time.Duration {
 	return j.TriedFor + now.Sub(j.claimedAt)
 }
 
+// ExpiresAt returns when the job expires by this machine's clock, or zero.
+func (j *Job) ExpiresAt() (at time.Time) {
+	if j.ExpiresIn != 0 {
+		at = j.claimedAt.Add(j.ExpiresIn).UTC()
+	}
+	return at
+}
+
 // storedFlow is the flow that j was claimed from, and flow the one that it belongs in.
 func (j *Job) storedFlow() store.Flow { return store.Flow{Tenant: j.Tenant, Subqueue: j.Subqueue} }
 

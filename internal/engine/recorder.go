@@ -48,11 +48,9 @@ func newRecorder(e *Engine) *recorder {
 }
 
 func stripped(o *outcome) bool {
-	if o.result.Error == "" && o.result.ProviderID == "" {
-		return false
-	}
-	o.result.Error, o.result.ProviderID = "", ""
-	return true
+	r, before := &o.result, o.result
+	r.Error, r.ErrorCode, r.ProviderID, r.Warning = "", "", "", ""
+	return *r != before
 }
 
 func (r *recorder) unstorable(o *outcome, cause error) {
@@ -85,23 +83,25 @@ func (r *recorder) write(ctx context.Context, batch []outcome) (writeback.Writte
 		switch o.kind {
 		case sent:
 			b.Sent = append(b.Sent, store.Sent{
-				ID: id, Token: token, RedriveCount: o.job.RedriveCount, ProviderID: o.result.ProviderID, Location: o.job.location(),
+				ID: id, Token: token, RedriveCount: o.job.RedriveCount, ProviderID: o.result.ProviderID, Warning: o.result.Warning,
+				Location: o.job.location(),
 			})
 		case retried:
 			b.Retried = append(b.Retried, store.Retried{
 				ID: id, Token: token, Delay: o.decision.Delay, Refused: refused, Unanswered: o.result.Unanswered, ResumeOn: o.resumeOn,
-				Error: o.result.Error, Class: string(o.result.recorded()), StartedAgo: ago, Lasted: lasted,
+				Error: o.result.Error, ErrorCode: o.result.ErrorCode, Class: string(o.result.recorded()), StartedAgo: ago, Lasted: lasted,
 			})
 		case finished:
 			b.Ended = append(b.Ended, store.Ended{
 				ID: id, Token: token, Status: o.decision.Status, Reason: o.decision.Reason,
-				Error: o.result.Error, Class: string(o.result.recorded()), StartedAgo: ago, Lasted: lasted,
+				Error: o.result.Error, ErrorCode: o.result.ErrorCode, Class: string(o.result.recorded()), StartedAgo: ago, Lasted: lasted,
 			})
 		case expiredUnsent:
 			b.Ended = append(b.Ended, store.Ended{ID: id, Token: token, Status: statusFailed, Reason: "expired"})
 		case released:
 			b.Released = append(b.Released, store.Released{
-				ID: id, Token: token, Error: o.result.Error, Refused: refused, Delay: o.decision.Delay, Subqueue: o.job.moveTo,
+				ID: id, Token: token, Error: o.result.Error, ErrorCode: o.result.ErrorCode, Refused: refused, Delay: o.decision.Delay,
+				Subqueue: o.job.moveTo,
 			})
 		}
 	}

@@ -8,13 +8,14 @@ import (
 
 // Result is the result of one attempt.
 type Result struct {
-	Class      Class
-	ProviderID string
-	Error      string // clean: valid UTF-8, no NUL, bounded
-	RetryAfter time.Duration
-	Scope      store.ScopeKind // as the provider stated it, or breaker.ScopeMessage; 0: unknown
-	Throttled  bool            // the provider rate-limited the call
-	Unanswered bool            // the request may have been sent, and no response came
+	Class              Class
+	ProviderID         string
+	Error              string // clean: valid UTF-8, no NUL, bounded
+	ErrorCode, Warning string
+	RetryAfter         time.Duration
+	Scope              store.ScopeKind // as the provider stated it, or breaker.ScopeMessage; 0: unknown
+	Throttled          bool            // the provider rate-limited the call
+	Unanswered         bool            // the request may have been sent, and no response came
 
 	// The engine sets the rest.
 	CircuitOpen bool

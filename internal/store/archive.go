@@ -41,7 +41,7 @@ select` + jobColumns + `, n.payload
 
 // The successful attempt is derived from the outcome. An ORDER BY would make the planner scan the index from the start.
 var archivedAttemptsSQL = register(`
-select a.id, a.redrive_count, a.number, a.started_at, a.ended_at, a.class, coalesce(a.error, ''), a.worker
+select ` + attemptColumnsSQL + `, a.id
   from unnest($1::uuid[]) x (id)
   join @notification_attempts a on a.id = any(array[x.id])`)
 
@@ -102,7 +102,7 @@ func (s *Store) archived(ctx context.Context, q Querier, ids []pgtype.UUID) ([]A
 	_, err = collect(ctx, q, s.sql(archivedAttemptsSQL), []any{ids}, func(row pgx.CollectableRow) (none struct{}, err error) {
 		var id uuid.UUID
 		var a Attempt
-		err = row.Scan(&id, &a.RedriveCount, &a.Number, moment{&a.StartedAt}, moment{&a.EndedAt}, &a.Class, &a.Error, &a.Worker)
+		err = row.Scan(append(a.targets(), &id)...)
 		if i, ok := place[id]; ok {
 			found[i].Attempts = append(found[i].Attempts, a)
 		}

@@ -17,6 +17,7 @@ type Job struct {
 	RedriveCount                                           int32
 	Granted                                                bool
 	LastError, Reason, ProviderID, LockedBy                string
+	ErrorCode, Provider, Warning                           string
 	ScheduledAt, NextAttemptAt, ExpiresAt, LeasedUntil     time.Time
 	FinishedAt, LastRedrivenAt, ErasedAt, Created, Updated time.Time
 }
@@ -28,6 +29,7 @@ const jobColumns = `
        coalesce(o.attempt_count, q.attempt_count, 0), coalesce(o.max_attempts, q.max_attempts, n.max_attempts),
        coalesce(o.redrive_count, q.redrive_count, 0), coalesce(o.reconciliation_granted, q.reconciliation_granted, false),
        coalesce(o.last_error, q.last_error, ''), coalesce(o.reason, ''), coalesce(o.provider_id, ''), coalesce(q.locked_by, ''),
+       coalesce(o.error_code, q.error_code, ''), coalesce(o.provider, q.provider, ''), coalesce(o.warning, ''),
        n.scheduled_at, q.next_attempt_at, n.expires_at, q.leased_until, o.finished_at,
        coalesce(o.last_redriven_at, q.last_redriven_at), n.erased_at, n.created_at, coalesce(o.finished_at, q.updated_at, n.created_at)`
 
@@ -106,7 +108,7 @@ func (j *Job) targets() []any {
 	return []any{
 		&j.ID, &j.Status, &j.Tenant, &j.Key, &j.Recipient, &j.Channel, &j.Priority,
 		&j.AttemptCount, &j.MaxAttempts, &j.RedriveCount, &j.Granted,
-		&j.LastError, &j.Reason, &j.ProviderID, &j.LockedBy,
+		&j.LastError, &j.Reason, &j.ProviderID, &j.LockedBy, &j.ErrorCode, &j.Provider, &j.Warning,
 		moment{&j.ScheduledAt},
 		moment{&j.NextAttemptAt},
 		moment{&j.ExpiresAt},
@@ -125,13 +127,22 @@ type Attempt struct {
 	Number               int16
 	StartedAt, EndedAt   time.Time
 	Class, Error, Worker string
+	ErrorCode, Provider  string
+}
+
+const attemptColumnsSQL = `a.redrive_count, a.number, a.started_at, a.ended_at, a.class, coalesce(a.error, ''), a.worker,
+       coalesce(a.error_code, ''), coalesce(a.provider, '')`
+
+// targets returns the scan destinations for attemptColumnsSQL.
+func (a *Attempt) targets() []any {
+	return []any{&a.RedriveCount, &a.Number, moment{&a.StartedAt}, moment{&a.EndedAt}, &a.Class, &a.Error, &a.Worker, &a.ErrorCode, &a.Provider}
 }
 
 var attemptsSQL = register(`
-select a.redrive_count, a.number, a.started_at, a.ended_at, a.class, coalesce(a.error, ''), a.worker
+select ` + attemptColumnsSQL + `
   from @notification_attempts a where a.id = $1
 union all
-select o.redrive_count, o.attempt_count, null, o.finished_at, 'sent', '', ''
+select o.redrive_count, o.attempt_count, null, o.finished_at, 'sent', '', '', '', coalesce(o.provider, '')
   from @notification_outcomes o where o.id = $1 and o.status = {sent}
  order by 1, 2`)
 
@@ -139,7 +150,7 @@ select o.redrive_count, o.attempt_count, null, o.finished_at, 'sent', '', ''
 func (s *Store) Attempts(ctx context.Context, q Querier, id uuid.UUID) ([]Attempt, error) {
 	return collect(ctx, q, s.sql(attemptsSQL), []any{pgUUID(id)}, func(row pgx.CollectableRow) (Attempt, error) {
 		var a Attempt
-		err := row.Scan(&a.RedriveCount, &a.Number, moment{&a.StartedAt}, moment{&a.EndedAt}, &a.Class, &a.Error, &a.Worker)
+		err := row.Scan(a.targets()...)
 		return a, err
 	})
 }

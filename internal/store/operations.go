@@ -24,9 +24,9 @@ with gone as (
     returning q.*
 ), outcome as (
     insert into @notification_outcomes (id, tenant, status, finished_at, attempt_count, max_attempts, reconciliation_granted,
-                                        redrive_count, last_redriven_at, first_attempt_at, reason, last_error)
+                                        redrive_count, last_redriven_at, first_attempt_at, reason, last_error, error_code, provider)
     select id, tenant, {cancelled}, statement_timestamp(), attempt_count, max_attempts, reconciliation_granted,
-           redrive_count, last_redriven_at, first_attempt_at, nullif($4, ''), last_error
+           redrive_count, last_redriven_at, first_attempt_at, nullif($4, ''), last_error, error_code, provider
       from gone
 ), slot as (
     delete from @rate_limit_reservations r using gone where r.job_id = any(array[gone.id]) and (r.booked or gone.first_attempt_at is null)
@@ -50,7 +50,7 @@ func (s *Store) Cancel(ctx context.Context, q Querier, id uuid.UUID, tenant *str
 var redriveSQL = register(`
 with mine as materialized (
     select o.id, n.tenant, n.channel, n.priority, n.expires_at, n.max_attempts, n.on_ambiguous, o.redrive_count,
-           o.first_attempt_at, o.last_error
+           o.first_attempt_at, ` + lastCallSQL + `
       from @notification_outcomes o
       join @notifications n on n.id = any(array[o.id])
      where o.id = $1 and o.status + 0 in ({redrivable}) and ($2::text is null or o.tenant = $2)
@@ -61,9 +61,9 @@ with mine as materialized (
     delete from @notification_outcomes o using mine where o.id = any(array[mine.id]) returning mine.*
 ), back as (
     insert into @notification_queue (id, tenant, channel, priority, next_attempt_at, expires_at, max_attempts, on_ambiguous,
-                                     redrive_count, last_redriven_at, first_attempt_at, last_error, updated_at)
+                                     redrive_count, last_redriven_at, first_attempt_at, last_error, error_code, provider, subqueue, updated_at)
     select id, tenant, channel, priority, statement_timestamp(), expires_at, max_attempts, on_ambiguous,
-           redrive_count + 1, statement_timestamp(), first_attempt_at, last_error, statement_timestamp()
+           redrive_count + 1, statement_timestamp(), first_attempt_at, last_error, error_code, provider, subqueue, statement_timestamp()
       from gone
 ), operation as (
     insert into @operations (id, what, tenant, job_id, actor, reason) overriding system value

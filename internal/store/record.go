@@ -18,6 +18,7 @@ type Sent struct {
 	ID, Token    uuid.UUID
 	RedriveCount int32 // as claimed: the event's id follows from it
 	ProviderID   string
+	Warning      string
 	Location     RowLocation // where the claim left its row; not Valid: unknown
 }
 
@@ -27,6 +28,7 @@ type Ended struct {
 	ID, Token            uuid.UUID
 	Status               int16
 	Reason, Error, Class string
+	ErrorCode            string
 	StartedAgo, Lasted   time.Duration
 }
 
@@ -35,6 +37,8 @@ type Retried struct {
 	ID, Token          uuid.UUID
 	Delay              time.Duration
 	Error, Class       string
+	ErrorCode          string
+	Subqueue           string // moves the job, unless it is empty
 	StartedAgo, Lasted time.Duration
 	Refused            bool   // Error is an account error
 	Unanswered         bool   // the call got no response
@@ -44,7 +48,8 @@ type Retried struct {
 // Released is a claim that ends without using an attempt.
 type Released struct {
 	ID, Token uuid.UUID
-	Error     string        // the provider's, if it was called; otherwise the last error stays
+	Error     string // the provider's, if it was called; otherwise the last error stays
+	ErrorCode string
 	Refused   bool          // Error is an account error
 	Delay     time.Duration // 0 keeps the job's place in the queue
 	Subqueue  string        // moves the job, unless it is empty
@@ -75,15 +80,17 @@ const sentTemplate = `
 with gone as (
     delete from @notification_queue q
      using (select unnest($1::uuid[]) as id, unnest($2::uuid[]) as token, unnest($3::text[]) as provider_id,
-                   unnest($5::uuid[]) as event, generate_subscripts($1::uuid[], 1)) f
+                   unnest($5::uuid[]) as event, unnest($6::text[]) as warning, generate_subscripts($1::uuid[], 1)) f
      where {found} and q.claim_token = f.token
     returning q.id, q.attempt_count, q.max_attempts, q.reconciliation_granted, q.redrive_count,
-              q.last_redriven_at, q.first_attempt_at, q.tenant, q.last_error, f.provider_id, f.event
+              q.last_redriven_at, q.first_attempt_at, q.tenant, q.last_error, q.error_code, q.provider,
+              f.provider_id, f.warning, f.event
 ), outcome as (
     insert into @notification_outcomes (id, tenant, status, finished_at, attempt_count, max_attempts, reconciliation_granted,
-                                        redrive_count, last_redriven_at, first_attempt_at, last_error, provider_id)
+                                        redrive_count, last_redriven_at, first_attempt_at, last_error, error_code, provider,
+                                        provider_id, warning)
     select id, tenant, {sent}, statement_timestamp(), attempt_count, max_attempts, reconciliation_granted,
-           redrive_count, last_redriven_at, first_attempt_at, last_error, provider_id
+           redrive_count, last_redriven_at, first_attempt_at, last_error, error_code, provider, provider_id, warning
       from gone
 ), event as (
     insert into @outbox_events (id, job_id, status, redrive_count, attempt_count)
@@ -97,7 +104,7 @@ var (
 )
 
 const (
-	foundByLocation = `q.ctid = any($6::tid[]) and q.id = f.id`
+	foundByLocation = `q.ctid = any($7::tid[]) and q.id = f.id`
 	foundByID       = `q.id = any(array[f.id])`
 )
 
@@ -109,17 +116,18 @@ with gone as (
      where q.id = any(array[f.id]) and q.claim_token = f.token
     returning q.id, q.attempt_count - (f.class is null)::int as attempt_count, q.max_attempts, q.reconciliation_granted,
               q.redrive_count, q.last_redriven_at, q.first_attempt_at, q.tenant, coalesce(f.error, q.last_error) as last_error,
+              case when f.class is null then q.error_code else f.error_code end as error_code, q.provider,
               f.status, f.reason, f.error, f.class, f.started_ago, f.lasted
 ), outcome as (
     insert into @notification_outcomes (id, tenant, status, finished_at, attempt_count, max_attempts, reconciliation_granted,
-                                        redrive_count, last_redriven_at, first_attempt_at, reason, last_error)
+                                        redrive_count, last_redriven_at, first_attempt_at, reason, last_error, error_code, provider)
     select id, tenant, status, statement_timestamp(), attempt_count, max_attempts, reconciliation_granted,
-           redrive_count, last_redriven_at, first_attempt_at, reason, last_error
+           redrive_count, last_redriven_at, first_attempt_at, reason, last_error, error_code, provider
       from gone
 ), attempt as (
-    insert into @notification_attempts (id, redrive_count, number, started_at, ended_at, class, error, worker)
+    insert into @notification_attempts (id, redrive_count, number, started_at, ended_at, class, error, error_code, provider, worker)
     select id, redrive_count, attempt_count, statement_timestamp() - started_ago * interval '1 microsecond',
-           statement_timestamp() - (started_ago - lasted) * interval '1 microsecond', class, error, $1
+           statement_timestamp() - (started_ago - lasted) * interval '1 microsecond', class, error, error_code, provider, $1
       from gone where class is not null
 ), slot as (
     delete from @rate_limit_reservations r using gone where r.job_id = any(array[gone.id]) and gone.class is null
@@ -134,7 +142,8 @@ select id from gone`, endedColumns.parts(3)...)
 var retrySQL = register(`
 with back as (
     update @notification_queue q
-       set status = {pending}, next_attempt_at = r.due, last_error = r.error,
+       set status = {pending}, next_attempt_at = r.due, last_error = r.error, error_code = r.error_code,
+           subqueue = coalesce(r.subqueue, q.subqueue),
            tried_since = coalesce(q.tried_since, q.locked_at), refused_at = case when r.refused then coalesce(q.refused_at, r.now) end,
            unanswered = case when r.unanswered then coalesce(q.unanswered, 0) + 1 else q.unanswered end,
            resume_on = coalesce(r.resume_on, case when {resumed} then '' end),
@@ -143,11 +152,11 @@ with back as (
       from (select r.*, statement_timestamp() as now, statement_timestamp() + r.delay * interval '1 microsecond' as due
               from unnest({arrays}) as r({columns}) offset 0) r
      where q.id = any(array[r.id]) and q.claim_token = r.token
-    returning q.id, q.redrive_count, q.attempt_count, r.class, r.error, r.started_ago, r.lasted
+    returning q.id, q.redrive_count, q.attempt_count, q.provider, r.class, r.error, r.error_code, r.started_ago, r.lasted
 ), attempt as (
-    insert into @notification_attempts (id, redrive_count, number, started_at, ended_at, class, error, worker)
+    insert into @notification_attempts (id, redrive_count, number, started_at, ended_at, class, error, error_code, provider, worker)
     select id, redrive_count, attempt_count, statement_timestamp() - started_ago * interval '1 microsecond',
-           statement_timestamp() - (started_ago - lasted) * interval '1 microsecond', class, error, $1
+           statement_timestamp() - (started_ago - lasted) * interval '1 microsecond', class, error, error_code, provider, $1
       from back
 )
 select id from back`, retriedColumns.parts(2)...)
@@ -160,7 +169,7 @@ update @notification_queue q
    set status = {pending}, attempt_count = q.attempt_count - 1,
        next_attempt_at = coalesce(r.due, q.next_attempt_at), subqueue = coalesce(r.subqueue, q.subqueue),
        refused_at = case when r.refused then coalesce(q.refused_at, r.now) when r.error is null then q.refused_at end,
-       last_error = coalesce(r.error, q.last_error),
+       last_error = coalesce(r.error, q.last_error), error_code = case when r.error is null then q.error_code else r.error_code end,
        first_attempt_at = case when q.attempt_count = 1 and q.redrive_count = 0 and coalesce(r.error, q.last_error) is null
                                then null else q.first_attempt_at end,
        tried_since = case when r.error is null then q.tried_since end,
@@ -257,12 +266,17 @@ func without(all []Sent, done []uuid.UUID) (left []Sent) {
 func (b *Batch) Len() int { return len(b.Sent) + len(b.Ended) + len(b.Retried) + len(b.Released) }
 
 func sentArgs(all []Sent, events bool) []any {
+	warned := all
+	if !slices.ContainsFunc(all, func(f Sent) bool { return f.Warning != "" }) {
+		warned = nil // unnest pads a shorter array with nulls
+	}
 	return []any{
 		column(all, func(f *Sent) pgtype.UUID { return pgUUID(f.ID) }),
 		column(all, func(f *Sent) pgtype.UUID { return pgUUID(f.Token) }),
 		column(all, func(f *Sent) pgtype.Text { return optional(f.ProviderID) }),
 		events,
 		column(all, func(f *Sent) pgtype.UUID { return pgUUID(eventID(f.ID, StatusSent, f.RedriveCount)) }),
+		column(warned, func(f *Sent) pgtype.Text { return optional(f.Warning) }),
 	}
 }
 
@@ -277,6 +291,7 @@ var endedColumns = columns[Ended]{
 	{"status", "smallint", of(func(f *Ended) pgtype.Int2 { return int2(f.Status) })},
 	{"reason", "text", of(func(f *Ended) pgtype.Text { return text(f.Reason) })},
 	{"error", "text", of(func(f *Ended) pgtype.Text { return optional(f.Error) })},
+	{"error_code", "text", of(func(f *Ended) pgtype.Text { return optional(f.ErrorCode) })},
 	{"class", "text", of(func(f *Ended) pgtype.Text { return optional(f.Class) })},
 	{"started_ago", "bigint", of(func(f *Ended) pgtype.Int8 { return int8(micros(f.StartedAgo)) })},
 	{"lasted", "bigint", of(func(f *Ended) pgtype.Int8 { return int8(micros(f.Lasted)) })},
@@ -290,12 +305,14 @@ var retriedColumns = columns[Retried]{
 	{"token", "uuid", of(func(r *Retried) pgtype.UUID { return pgUUID(r.Token) })},
 	{"delay", "bigint", of(func(r *Retried) pgtype.Int8 { return int8(micros(r.Delay)) })},
 	{"error", "text", of(func(r *Retried) pgtype.Text { return optional(r.Error) })},
+	{"error_code", "text", of(func(r *Retried) pgtype.Text { return optional(r.ErrorCode) })},
 	{"class", "text", of(func(r *Retried) pgtype.Text { return text(r.Class) })},
 	{"started_ago", "bigint", of(func(r *Retried) pgtype.Int8 { return int8(micros(r.StartedAgo)) })},
 	{"lasted", "bigint", of(func(r *Retried) pgtype.Int8 { return int8(micros(r.Lasted)) })},
 	{"refused", "boolean", of(func(r *Retried) pgtype.Bool { return boolean(r.Refused) })},
 	{"unanswered", "boolean", of(func(r *Retried) pgtype.Bool { return boolean(r.Unanswered) })},
 	{"resume_on", "text", of(func(r *Retried) pgtype.Text { return optional(r.ResumeOn) })},
+	{"subqueue", "text", of(func(r *Retried) pgtype.Text { return optional(r.Subqueue) })},
 }
 
 func retryArgs(batch *Batch) []any { return retriedColumns.args(batch.Retried, batch.Worker) }
@@ -304,6 +321,7 @@ var releasedColumns = columns[Released]{
 	{"id", "uuid", of(func(r *Released) pgtype.UUID { return pgUUID(r.ID) })},
 	{"token", "uuid", of(func(r *Released) pgtype.UUID { return pgUUID(r.Token) })},
 	{"error", "text", of(func(r *Released) pgtype.Text { return optional(r.Error) })},
+	{"error_code", "text", of(func(r *Released) pgtype.Text { return optional(r.ErrorCode) })},
 	{"refused", "boolean", of(func(r *Released) pgtype.Bool { return boolean(r.Refused) })},
 	{"delay", "bigint", of(func(r *Released) pgtype.Int8 { return int8(micros(r.Delay)) })},
 	{"subqueue", "text", of(func(r *Released) pgtype.Text { return optional(r.Subqueue) })},

@@ -23,7 +23,7 @@ const leaseExpired = `'the claim expired before an outcome was recorded'`
 // work, and skips claims that are being recorded or renewed.
 var recoverSQL = register(`
 with stale as materialized (
-    select q.id, q.redrive_count, q.attempt_count, q.locked_by, q.locked_at,
+    select q.id, q.redrive_count, q.attempt_count, q.locked_by, q.locked_at, q.provider,
            case when q.on_ambiguous = {park} and q.started_at is not null then 'ambiguous'
                 when q.attempt_count < q.max_attempts or not q.reconciliation_granted then null
                 else 'lease_expired' end as reason
@@ -33,9 +33,9 @@ with stale as materialized (
      limit $1
        for update skip locked
 ), attempt as (
-    insert into @notification_attempts (id, redrive_count, number, started_at, ended_at, class, error, worker)
+    insert into @notification_attempts (id, redrive_count, number, started_at, ended_at, class, error, worker, provider)
     select id, redrive_count, attempt_count, least(locked_at, statement_timestamp()), statement_timestamp(), 'lease_expired',
-           {lease_expired}, locked_by
+           {lease_expired}, locked_by, provider
       from stale
     on conflict do nothing
 ), back as (
@@ -43,7 +43,7 @@ with stale as materialized (
        set status = {pending}, next_attempt_at = statement_timestamp(),
            max_attempts = q.max_attempts + (q.attempt_count >= q.max_attempts)::int,
            reconciliation_granted = q.reconciliation_granted or q.attempt_count >= q.max_attempts,
-           last_error = {lease_expired}, tried_since = coalesce(q.tried_since, q.locked_at),
+           last_error = {lease_expired}, error_code = null, tried_since = coalesce(q.tried_since, q.locked_at),
            claim_token = null, locked_by = null, locked_at = null, leased_until = null, started_at = null,
            updated_at = statement_timestamp()
       from stale where q.id = any(array[stale.id]) and stale.reason is null
@@ -52,12 +52,12 @@ with stale as materialized (
     delete from @notification_queue q
      using stale where q.id = any(array[stale.id]) and stale.reason is not null
     returning q.id, q.attempt_count, q.max_attempts, q.reconciliation_granted, q.redrive_count, q.last_redriven_at,
-              q.first_attempt_at, q.tenant, stale.reason
+              q.first_attempt_at, q.tenant, q.provider, stale.reason
 ), outcome as (
     insert into @notification_outcomes (id, tenant, status, finished_at, attempt_count, max_attempts, reconciliation_granted,
-                                        redrive_count, last_redriven_at, first_attempt_at, reason, last_error)
+                                        redrive_count, last_redriven_at, first_attempt_at, reason, last_error, provider)
     select id, tenant, {dead_lettered}, statement_timestamp(), attempt_count, max_attempts, reconciliation_granted,
-           redrive_count, last_redriven_at, first_attempt_at, reason, {lease_expired}
+           redrive_count, last_redriven_at, first_attempt_at, reason, {lease_expired}, provider
       from gone
 ), event as (
     insert into @outbox_events (id, job_id, status, redrive_count, attempt_count)
@@ -120,12 +120,12 @@ with over as materialized (
     delete from @notification_queue q
      using over where q.id = any(array[over.id])
     returning q.id, q.attempt_count, q.max_attempts, q.reconciliation_granted, q.redrive_count, q.last_redriven_at,
-              q.first_attempt_at, q.tenant, q.last_error
+              q.first_attempt_at, q.tenant, q.last_error, q.error_code, q.provider
 ), outcome as (
     insert into @notification_outcomes (id, tenant, status, finished_at, attempt_count, max_attempts, reconciliation_granted,
-                                        redrive_count, last_redriven_at, first_attempt_at, reason, last_error)
+                                        redrive_count, last_redriven_at, first_attempt_at, reason, last_error, error_code, provider)
     select id, tenant, {failed}, statement_timestamp(), attempt_count, max_attempts, reconciliation_granted,
-           redrive_count, last_redriven_at, first_attempt_at, 'expired', last_error
+           redrive_count, last_redriven_at, first_attempt_at, 'expired', last_error, error_code, provider
       from gone
 ), slot as (
     delete from @rate_limit_reservations r using gone where r.job_id = any(array[gone.id]) and (r.booked or gone.first_attempt_at is null)

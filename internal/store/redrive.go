@@ -56,9 +56,10 @@ const sentBackSQL = `), gone as (
     delete from @notification_outcomes o using paced where o.id = any(array[paced.id]) returning o.id
 ), back as (
     insert into @notification_queue (id, tenant, channel, priority, next_attempt_at, expires_at, max_attempts, on_ambiguous,
-                                     redrive_count, last_redriven_at, first_attempt_at, last_error, updated_at)
+                                     redrive_count, last_redriven_at, first_attempt_at, last_error, error_code, provider, subqueue, updated_at)
     select p.id, p.tenant, p.channel, p.priority, p.due, p.expires_at, p.max_attempts, p.on_ambiguous,
-           p.redrive_count + 1, statement_timestamp(), p.first_attempt_at, p.last_error, statement_timestamp()
+           p.redrive_count + 1, statement_timestamp(), p.first_attempt_at, p.last_error, p.error_code, p.provider, p.subqueue,
+           statement_timestamp()
       from paced p
       join gone on gone.id = p.id
 )`
@@ -67,7 +68,7 @@ const sentBackSQL = `), gone as (
 // continues the schedule of the previous one in the same scope, so repeated calls keep the rate.
 var redriveManySQL = register(`
 with chosen as materialized (
-    select o.id, o.tenant, o.redrive_count, o.first_attempt_at, o.last_error, ` + askedSQL + `
+    select o.id, o.tenant, o.redrive_count, o.first_attempt_at, ` + lastCallSQL + `, ` + askedSQL + `
       from @notification_outcomes o
       join @notifications n on n.id = any(array[o.id])
      where o.id = any($6::uuid[]) and` + redrivableSQL + `

@@ -258,7 +258,7 @@ select ` + redriveColumns + `,
 // A job that finished after $8, the start of the redrive, has failed again.
 var stepRedriveSQL = register(`
 with chosen as materialized (
-    select o.id, o.tenant, o.redrive_count, o.first_attempt_at, o.last_error, ` + askedSQL + `
+    select o.id, o.tenant, o.redrive_count, o.first_attempt_at, ` + lastCallSQL + `, ` + askedSQL + `
       from @notification_outcomes o
       join @notifications n on n.id = any(array[o.id])
      where o.id = any($6::uuid[]) and o.finished_at <= $8::timestamptz and` + redrivableSQL + `
