@@ -29,6 +29,16 @@ type HTTPService struct {
 	// Answers holds the responses for Accepts, Rejects, Defers and Bars. Include Canary in the three error responses,
 	// because real services often quote the rejected input. The server adds a Retry-After header for Defers.
 	Answers map[Behaviour]HTTPAnswer
+
+	// Variants optionally lists more responses that must have the same outcome as the entry in Answers, such as a
+	// success without its optional fields, or a 400 whose error code means an account problem.
+	Variants map[Behaviour][]HTTPAnswer
+	// Batch extracts the items of a batch request, and returns a response that accepts them all. It returns no items
+	// for any other request. It is required for a notifyq.BatchProvider.
+	Batch func(r *http.Request, body []byte) (items []Request, accepted HTTPAnswer)
+	// WithTokenURL optionally creates a provider that requests its credentials from url, which is also its API URL.
+	// The suite never responds there, and checks that Deliver still returns when its context is done.
+	WithTokenURL func(url string) (notifyq.Provider, error)
 }
 
 // HTTPAnswer is a canned response of an HTTPService.
@@ -37,6 +47,8 @@ type HTTPAnswer struct {
 	Body   string
 	// Header may be nil.
 	Header http.Header
+	// Code, if set, is the error code that notifyq.CodeOf must return.
+	Code string
 }
 
 // Open starts a harness and stops it when t finishes.
@@ -84,6 +96,7 @@ type httpHarness struct {
 
 	mu       sync.Mutex
 	now      Behaviour
+	variant  *HTTPAnswer // replaces the entry in Answers, if not nil
 	requests []Request
 	server   *http.Server // nil while stopped
 	done     chan struct{}
@@ -102,7 +115,7 @@ func (h *httpHarness) Requests() []Request {
 
 func (h *httpHarness) Behave(b Behaviour) bool {
 	h.mu.Lock()
-	h.now = b
+	h.now, h.variant = b, nil
 	away := h.server == nil
 	h.mu.Unlock()
 	switch {
@@ -117,6 +130,13 @@ func (h *httpHarness) Behave(b Behaviour) bool {
 		h.serve(ln)
 	}
 	return true
+}
+
+// respondWith is like Behave, but with the given response.
+func (h *httpHarness) respondWith(b Behaviour, response HTTPAnswer) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.now, h.variant = b, &response
 }
 
 func (h *httpHarness) serve(ln net.Listener) {
@@ -144,16 +164,35 @@ func (h *httpHarness) stop() {
 	}
 }
 
+// record stores the notifications in a request and chooses the response.
+func (h *httpHarness) record(r *http.Request, body []byte) (Behaviour, HTTPAnswer) {
+	var items []Request
+	var accepted HTTPAnswer
+	if h.Batch != nil {
+		items, accepted = h.Batch(r, body)
+	}
+	if len(items) == 0 {
+		items, accepted = []Request{h.Request(r, body)}, h.Answers[Accepts]
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.requests = append(h.requests, items...)
+	switch {
+	case h.variant != nil:
+		return h.now, *h.variant
+	case h.now == Accepts:
+		return h.now, accepted
+	default:
+		return h.now, h.Answers[h.now]
+	}
+}
+
 func (h *httpHarness) answer(w http.ResponseWriter, r *http.Request) {
 	body, err := io.ReadAll(r.Body)
 	if err != nil {
 		return
 	}
-	request := h.Request(r, body)
-	h.mu.Lock()
-	now := h.now
-	h.requests = append(h.requests, request)
-	h.mu.Unlock()
+	now, answer := h.record(r, body)
 	switch now {
 	case Silent:
 		<-r.Context().Done()
@@ -168,7 +207,6 @@ func (h *httpHarness) answer(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Retry-After", "7")
 	case Accepts, Rejects, Bars:
 	}
-	answer := h.Answers[now]
 	for name, values := range answer.Header {
 		w.Header()[name] = values
 	}

@@ -31,6 +31,10 @@ func providerChecks() []providerCheck {
 		{"LargeTextArrivesWholeOrNotAtAll", checkProviderLarge},
 		{"PoisonHarmsNobody", checkProviderPoison},
 		{"ProviderPrintsNoSecret", checkProviderPrints},
+		{"ResponsesHaveTheirOutcomeAndCode", checkProviderResponses},
+		{"TokenRequestEndsWithTheContext", checkProviderToken},
+		{"BatchHasAResultPerItem", withBatches(checkBatchResults)},
+		{"BatchFailureAppliesToEveryItem", withBatches(checkBatchFailures)},
 	}
 }
 

@@ -1,6 +1,7 @@
 package notifyqtest
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -26,6 +27,8 @@ type reference struct {
 	client  http.Client
 	deliver func(p *reference, ctx context.Context, d notifyq.Delivery) error
 	shows   string
+	// results alters the results of a batch.
+	results func([]notifyq.DeliveryResult)
 }
 
 func newReference(url string) *reference {
@@ -65,7 +68,31 @@ func (p *reference) send(ctx context.Context, d notifyq.Delivery) error {
 	return p.post(ctx, m)
 }
 
-func (p *reference) post(ctx context.Context, m message) error {
+func (p *reference) MaxBatch() int                  { return 10 }
+func (p *reference) CanBatch(notifyq.Delivery) bool { return true }
+
+func (p *reference) DeliverBatch(ctx context.Context, batch []notifyq.Delivery) []notifyq.DeliveryResult {
+	results := make([]notifyq.DeliveryResult, len(batch))
+	var valid []message
+	for i, d := range batch {
+		m := message{Key: d.Key.String(), Recipient: d.Recipient}
+		if json.Unmarshal(d.Payload, &m.Payload) != nil {
+			results[i].Err = notifyq.Permanent(errors.New("no JSON"))
+			continue
+		}
+		valid = append(valid, m)
+	}
+	err := p.post(ctx, valid)
+	for i := range results {
+		results[i].Err = cmp.Or(results[i].Err, err)
+	}
+	if p.results != nil {
+		p.results(results)
+	}
+	return results
+}
+
+func (p *reference) post(ctx context.Context, m any) error {
 	body, _ := json.Marshal(m)
 	if err := ctx.Err(); err != nil {
 		return notifyq.NotSent(err)
@@ -80,11 +107,11 @@ func (p *reference) post(ctx context.Context, m message) error {
 		return notifyq.Ambiguous(errors.New("no answer"))
 	}
 	defer func() { _ = answer.Body.Close() }()
-	told := errors.New(answer.Status)
+	told := notifyq.WithCode(errors.New(answer.Status), answer.Status[:3])
 	switch answer.StatusCode {
 	case 200:
 		return nil
-	case 307, 401:
+	case 307, 401, 402:
 		return notifyq.Misconfigured(told)
 	case 429:
 		wait, _ := time.ParseDuration(answer.Header.Get("Retry-After") + "s")
@@ -110,7 +137,24 @@ func referenceService(change func(*reference)) HTTPService {
 			_ = json.Unmarshal(body, &m)
 			return Request{Key: m.Key, Recipient: m.Recipient, Text: m.Payload.Text}
 		},
-		Answers: map[Behaviour]HTTPAnswer{Accepts: {Status: 200}, Rejects: {Status: 400}, Defers: {Status: 429}, Bars: {Status: 401}},
+		Answers:  map[Behaviour]HTTPAnswer{Accepts: {Status: 200}, Rejects: {Status: 400}, Defers: {Status: 429}, Bars: {Status: 401}},
+		Variants: map[Behaviour][]HTTPAnswer{Bars: {{Status: 402, Code: "402"}}},
+		Batch: func(_ *http.Request, body []byte) (items []Request, accepted HTTPAnswer) {
+			var all []message
+			_ = json.Unmarshal(body, &all)
+			for _, m := range all {
+				items = append(items, Request{Key: m.Key, Recipient: m.Recipient, Text: m.Payload.Text})
+			}
+			return items, HTTPAnswer{Status: 200}
+		},
+		WithTokenURL: func(url string) (notifyq.Provider, error) {
+			p := newReference(url)
+			change(p)
+			return notifyq.ProviderFunc(func(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
+				_, _ = p.Deliver(ctx, d) // acts as the token request
+				return notifyq.Receipt{}, notifyq.Unavailable(errors.New("no token"))
+			}), nil
+		},
 	}
 }
 
@@ -158,6 +202,19 @@ func brokenProviders() map[string]struct {
 	}
 	var last sync.Map
 	return map[string]row{
+		"drops the error code": delivers("ResponsesHaveTheirOutcomeAndCode", remarks(notifyq.IsMisconfigured, func(err error, d notifyq.Delivery) error {
+			return notifyq.Misconfigured(plain(err, d))
+		})),
+		"fails a job for lack of credit": delivers("ResponsesHaveTheirOutcomeAndCode", remarks(notifyq.IsMisconfigured, func(err error, _ notifyq.Delivery) error {
+			return notifyq.Permanent(err)
+		})),
+		"waits for a token forever": delivers("TokenRequestEndsWithTheContext", func(p *reference, ctx context.Context, d notifyq.Delivery) error {
+			return p.send(context.WithoutCancel(ctx), d)
+		}),
+		"reorders batch results": {func(p *reference) { p.results = slices.Reverse }, "BatchHasAResultPerItem"},
+		"reports a failed batch only once": {func(p *reference) {
+			p.results = func(r []notifyq.DeliveryResult) { clear(r[1:]) }
+		}, "BatchFailureAppliesToEveryItem"},
 		"accepts what it does not send": delivers("AcceptedTextArrivesWhole", func(*reference, context.Context, notifyq.Delivery) error {
 			return nil
 		}),

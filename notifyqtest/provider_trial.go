@@ -62,7 +62,7 @@ func (tr *providerTrial) judge(a attempt, err error) {
 	case errors.Is(err, errStuck), errors.As(err, &panicked):
 		tr.faultf("Deliver: %w: a payload of %d bytes", err, len(a.Payload))
 	default:
-		text := fmt.Sprintf("%s %v %+v", err, err, err)
+		text := fmt.Sprintf("%s %v %+v %s", err, err, err, notifyq.CodeOf(err))
 		personal := len(a.Recipient) > 3 && strings.Contains(text, a.Recipient)
 		if personal || strings.Contains(text, Canary) {
 			tr.faultf("the error leaks the recipient, the payload, a secret or the URL: %w", err)

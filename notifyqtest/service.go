@@ -54,6 +54,9 @@ type ProviderHarness interface {
 //   - large, empty and malformed notifications cause no panic or hang, and are never truncated;
 //   - errors do not contain the recipient, payload, secrets or URL path, and printing the provider reveals no
 //     secrets;
+//   - a notifyq.BatchProvider returns one result per item, in order, and an invalid item does not affect the others;
+//   - with the optional fields of HTTPService, each listed response has the right outcome and error code, and a token
+//     request ends with its context;
 //   - no goroutines leak.
 func TestProvider(t *testing.T, open func(t *testing.T) ProviderHarness) {
 	for _, check := range providerChecks() {

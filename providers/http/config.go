@@ -54,6 +54,9 @@ type Config struct {
 	// TLS overrides the default TLS configuration (system roots, TLS 1.2 or later) and requires an https URL. A zero
 	// MinVersion means TLS 1.2; lower versions are an error.
 	TLS *tls.Config
+	// Transport replaces the default HTTP transport, for example to use a proxy. It must not retry requests.
+	// ConnectTimeout and MaxIdle do not apply to it, and TLS must be nil.
+	Transport http.RoundTripper `json:"-"`
 }
 
 // String returns the scheme and host of the URL.
@@ -129,6 +132,8 @@ func (c Config) validate() error {
 		return invalid("UserAgent", "must be printable ASCII without leading or trailing spaces")
 	case c.ConnectTimeout < 0:
 		return invalid("ConnectTimeout", "must not be negative")
+	case c.Transport != nil && c.TLS != nil:
+		return invalid("TLS", "must be nil when Transport is set")
 	case c.MaxIdle < 0:
 		return invalid("MaxIdle", "must not be negative")
 	}

@@ -10,10 +10,10 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/wire/httpclient"
 	"github.com/notifyq/notifyq/internal/wire/signature"
 	"github.com/notifyq/notifyq/internal/wire/traceparent"
 	"github.com/notifyq/notifyq/providers/internal/vendorapi"
@@ -29,8 +29,6 @@ type Provider struct {
 	header http.Header
 	keys   []signature.Key // none if requests are not signed
 	api    *vendorapi.API
-
-	secrets []string // lowercase strings to redact from responses
 }
 
 var _ notifyq.Provider = (*Provider)(nil)
@@ -53,8 +51,8 @@ func New(cfg Config) (*Provider, error) {
 	}
 	cfg = cfg.withDefaults()
 	p := &Provider{keys: keys, name: cfg.String(), url: target, header: http.Header{}, api: &vendorapi.API{
-		Name: name, Responses: responses, Read: read,
-		Transport: vendorapi.NewTransport(cfg.ConnectTimeout, cfg.MaxIdle, cfg.TLS),
+		Name: name, Responses: responses, Read: read, Message: vendorapi.ErrorMessage, Refused: statusError,
+		Transport: httpclient.NewTransport(cfg.ConnectTimeout, cfg.MaxIdle, cfg.TLS),
 	}}
 	for name, values := range cfg.Header {
 		for _, value := range values {
@@ -70,28 +68,11 @@ func New(cfg Config) (*Provider, error) {
 		req.SetBasicAuth(target.User.Username(), password)
 		target.User = nil
 	}
-	p.secrets = secretsOf(target, password, p.header)
 	p.header.Set("Content-Type", "application/json")
 	p.header.Set("User-Agent", cfg.UserAgent)
-	p.api.Build, p.api.Refused = p.request, p.refused
+	p.api.Build = p.request
+	p.api.UseTransport(cfg.Transport)
 	return p, nil
-}
-
-// secretsOf returns the words of the endpoint's credentials, for redaction.
-func secretsOf(target *url.URL, password string, header http.Header) (words []string) {
-	all := []string{password, target.Path}
-	for _, values := range target.Query() {
-		all = append(all, values...)
-	}
-	for _, values := range header {
-		all = append(all, values...)
-	}
-	for _, word := range strings.Fields(strings.ToLower(strings.Join(all, " "))) {
-		if len(word) > 3 && word != "basic" && word != "bearer" {
-			words = append(words, word)
-		}
-	}
-	return words
 }
 
 // Deliver posts one notification. See the package documentation for how errors are classified.

@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"regexp"
 
-	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
 
@@ -28,8 +27,8 @@ func (e *StatusError) Error() string {
 	return text
 }
 
-func (p *Provider) refused(status int, code string, body []byte, d notifyq.Delivery) error {
-	return &StatusError{Status: status, Code: code, Words: wordsOf(body, d, p.secrets...)}
+func statusError(r vendorapi.Refusal) error {
+	return &StatusError{Status: r.Status, Code: r.Code, Words: r.Message}
 }
 
 var codeForm = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_.:-]{0,63}$`)

@@ -1,15 +1,14 @@
 package httpprovider
 
 import (
-	"io"
 	"net/http"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
 
 // FuzzResponse: every response has exactly one class, read twice the same, and an error that holds nothing of
@@ -30,11 +29,9 @@ func FuzzResponse(f *testing.F) {
 		if status < 100 || status > 999 {
 			t.Skip("net/http lets none through")
 		}
-		response := func() *http.Response {
-			return &http.Response{StatusCode: status, Header: http.Header{"Retry-After": {wait}}, Body: io.NopCloser(strings.NewReader(body))}
-		}
-		receipt, err := p.api.Classify(response(), d, now) //nolint:bodyclose // a text
-		again, same := p.api.Classify(response(), d, now)  //nolint:bodyclose // a text
+		reply := vendorapi.Reply{Status: status, Header: http.Header{"Retry-After": {wait}}, Body: []byte(body)}
+		receipt, err := p.api.Classify(reply, d, now)
+		again, same := p.api.Classify(reply, d, now)
 		require.Equal(t, receipt, again)
 		require.Equal(t, err, same)
 		require.Equal(t, status/100 == 2, err == nil)

@@ -43,12 +43,17 @@ type Config struct {
 	Parent bool
 }
 
-// Provider wraps p so that each delivery records a span, following the OpenTelemetry messaging conventions.
+// Provider wraps p so that each delivery records a span, following the OpenTelemetry messaging conventions. If p is
+// a notifyq.BatchProvider, so is the result, and each item of a batch gets its own span.
 func Provider(p notifyq.Provider, cfg Config) notifyq.Provider {
 	if cfg.TracerProvider == nil {
 		cfg.TracerProvider = otel.GetTracerProvider()
 	}
-	return &traced{provider: p, tracer: cfg.TracerProvider.Tracer(scope), parent: cfg.Parent}
+	t := &traced{provider: p, tracer: cfg.TracerProvider.Tracer(scope), parent: cfg.Parent}
+	if batches, ok := p.(notifyq.BatchProvider); ok {
+		return &tracedBatches{t, batches}
+	}
+	return t
 }
 
 type traced struct {
@@ -62,12 +67,43 @@ func (t *traced) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Recei
 	ctx, span := t.start(ctx, d)
 	defer span.End()
 	receipt, err := t.provider.Deliver(ctx, d)
-	if err != nil {
-		// Its text is the provider's, and may quote a recipient.
-		span.SetStatus(codes.Error, class(err))
-		span.SetAttributes(attribute.String("error.type", class(err)))
-	}
+	recordError(span, err)
 	return receipt, err
+}
+
+// recordError omits the error's text, which may quote a recipient.
+func recordError(span trace.Span, err error) {
+	if err == nil {
+		return
+	}
+	span.SetStatus(codes.Error, class(err))
+	span.SetAttributes(attribute.String("error.type", class(err)))
+	if code := notifyq.CodeOf(err); code != "" {
+		span.SetAttributes(attribute.String("notifyq.error_code", code))
+	}
+}
+
+type tracedBatches struct {
+	*traced
+	batches notifyq.BatchProvider
+}
+
+func (t *tracedBatches) MaxBatch() int                    { return t.batches.MaxBatch() }
+func (t *tracedBatches) CanBatch(d notifyq.Delivery) bool { return t.batches.CanBatch(d) }
+
+// DeliverBatch implements notifyq.BatchProvider. The call belongs to no single item, so ctx is passed on unchanged.
+func (t *tracedBatches) DeliverBatch(ctx context.Context, batch []notifyq.Delivery) []notifyq.DeliveryResult {
+	spans := make([]trace.Span, len(batch))
+	for i, d := range batch {
+		_, spans[i] = t.start(ctx, d)
+		spans[i].SetAttributes(attribute.Int("messaging.batch.message_count", len(batch)))
+		defer spans[i].End()
+	}
+	results := t.batches.DeliverBatch(ctx, batch)
+	for i := range min(len(results), len(spans)) {
+		recordError(spans[i], results[i].Err)
+	}
+	return results
 }
 
 // Deduplicates forwards the wrapped provider's declaration.

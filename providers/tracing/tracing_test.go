@@ -115,3 +115,25 @@ func TestDeduplicatesIsForwarded(t *testing.T) {
 	require.False(t, deduplicates(declaring{}))
 	require.False(t, deduplicates(notifyq.ProviderFunc(nil)))
 }
+
+// secondFails is a batch provider that rejects the second item.
+type secondFails struct{ notifyq.Provider }
+
+func (secondFails) MaxBatch() int                  { return 2 }
+func (secondFails) CanBatch(notifyq.Delivery) bool { return true }
+func (secondFails) DeliverBatch(context.Context, []notifyq.Delivery) []notifyq.DeliveryResult {
+	return []notifyq.DeliveryResult{{}, {Err: notifyq.Permanent(errors.New("rejected"))}}
+}
+
+func TestBatchProviderIsPreserved(t *testing.T) {
+	t.Parallel()
+	tp, spans := tracer(t)
+	require.NotImplements(t, (*notifyq.BatchProvider)(nil), tracing.Provider(notifyq.ProviderFunc(nil), tracing.Config{}))
+	p := tracing.Provider(secondFails{}, tracing.Config{TracerProvider: tp}).(notifyq.BatchProvider)
+	require.Equal(t, 2, p.MaxBatch())
+	results := p.DeliverBatch(t.Context(), []notifyq.Delivery{delivery(""), delivery("")})
+	require.True(t, notifyq.IsPermanent(results[1].Err))
+	require.Len(t, spans.Ended(), 2)
+	require.Equal(t, codes.Unset, spans.Started()[0].Status().Code)
+	require.Equal(t, codes.Error, spans.Started()[1].Status().Code)
+}

@@ -41,12 +41,17 @@ func Reason(ctx context.Context, err error) error {
 		operation   *net.OpError
 		errno       syscall.Errno
 		timeout     net.Error
+		proxy       proxyError
 	)
 	switch {
 	case errors.As(err, &certificate):
 		return untrusted(certificate.Err)
 	case ctx.Err() != nil:
 		return ctx.Err()
+	case errors.As(err, &proxy):
+		return proxy
+	case errors.As(err, &operation) && operation.Op == "proxyconnect":
+		return errors.New("cannot connect to the proxy")
 	case errors.As(err, &lookup) && lookup.IsNotFound:
 		return errors.New("no such host")
 	case errors.As(err, &lookup):

@@ -4,20 +4,15 @@ import (
 	"net"
 	"net/url"
 	"strings"
-	"time"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/wire/httpclient"
 )
 
-// Connection settings for all vendors.
-const (
-	connectTimeout = 5 * time.Second
-	maxIdle        = 100
-)
-
-// New is the API of a vendor, with connections of its own.
+// New returns the API of a vendor, with its own connection pool.
 func New(name string, responses Responses, read Reader) *API {
-	return &API{Name: name, Responses: responses, Read: read, Transport: NewTransport(connectTimeout, maxIdle, nil)}
+	transport := httpclient.NewTransport(httpclient.ConnectTimeout, httpclient.MaxIdle, nil)
+	return &API{Name: name, Responses: responses, Read: read, Transport: transport}
 }
 
 // Endpoint validates a base URL and trims trailing slashes. It returns fallback if given is empty.

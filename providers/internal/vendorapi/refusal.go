@@ -1,6 +1,7 @@
 package vendorapi
 
 import (
+	"bytes"
 	"fmt"
 	"net/http"
 	"regexp"
@@ -13,8 +14,8 @@ import (
 type Refusal struct {
 	API    string
 	Status int
-	// Code is the vendor's, or empty.
-	Code string
+	// Code and Message are the vendor's error code and redacted message. Either may be empty.
+	Code, Message string
 }
 
 func (e *Refusal) Error() string {
@@ -28,6 +29,9 @@ func (e *Refusal) Error() string {
 	if e.Code != "" {
 		text += ": " + e.Code
 	}
+	if e.Message != "" && e.Message != e.Code && e.Message != http.StatusText(e.Status) {
+		text += ": " + e.Message
+	}
 	return text
 }
 
@@ -38,10 +42,8 @@ func withoutPersonal(code string, d notifyq.Delivery) string {
 	if !codeForm.MatchString(code) || d.Recipient != "" && strings.Contains(code, d.Recipient) {
 		return ""
 	}
-	for _, personal := range []string{d.Recipient, string(d.Payload), d.Tenant} {
-		if strings.Contains(personal, code) {
-			return ""
-		}
+	if strings.Contains(d.Recipient, code) || strings.Contains(d.Tenant, code) || bytes.Contains(d.Payload, []byte(code)) {
+		return ""
 	}
 	return code
 }

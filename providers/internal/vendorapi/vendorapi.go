@@ -3,33 +3,29 @@
 //
 //   - it ignores redirects and proxy environment variables, and Endpoint requires TLS except on loopback;
 //   - it reads at most 64 KiB of a response body, for at most 2 s;
-//   - its errors contain only the status and the vendor's code, unless API.Refused adds more.
+//   - its errors contain only the status, the vendor's code and a redacted message.
 package vendorapi
 
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"time"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/wire/httpclient"
-	"github.com/notifyq/notifyq/internal/wire/retryafter"
 )
 
 const (
-	// MaxResponseBytes is how much of a response is read. The rest costs its connection.
+	// MaxResponseBytes is the read limit for a response body. A longer body closes the connection.
 	MaxResponseBytes = 64 << 10
-	// maxReadTime is for how long it is read once its status is known.
+	// maxReadTime limits reading a body of up to MaxResponseBytes.
 	maxReadTime = 2 * time.Second
-	// maxHeaderBytes bounds the headers of a response, informational ones included.
-	maxHeaderBytes  = 64 << 10
-	idleConnTimeout = 90 * time.Second
+	// maxCallTime limits a call whose context has no deadline. Workers always set one.
+	maxCallTime = 5 * time.Minute
 )
 
 // Reader extracts the vendor's message ID and error code from a response. Either may be empty. body is nil if reading
@@ -50,108 +46,87 @@ type API struct {
 	Wait func(header http.Header, now time.Time) time.Duration
 	// WaitInBody reads the delay from the body. If it is nil or returns 0, Wait applies.
 	WaitInBody func(body []byte) time.Duration
-	// Refused builds the error for an unsuccessful response. Nil builds a *Refusal.
-	Refused func(status int, code string, body []byte, d notifyq.Delivery) error
+	// Message optionally extracts the vendor's error message, which is redacted and added to the error.
+	Message func(body []byte) string
+	// Refused optionally converts a Refusal to the provider's own error type.
+	Refused func(Refusal) error
 	// HostScope is the scope of every transport error, for an API whose host depends on the notification. If it is empty,
 	// a failed connection has the provider scope, and a request without a response has none.
 	HostScope notifyq.Scope
 
+	// Transport is the default transport.
 	Transport *http.Transport
+	custom    http.RoundTripper
 }
 
-// NewTransport returns a transport without proxies or decompression. Using it directly also avoids redirects.
-func NewTransport(connectTimeout time.Duration, maxIdle int, tlsConfig *tls.Config) *http.Transport {
-	return &http.Transport{
-		DialContext:            (&net.Dialer{Timeout: connectTimeout}).DialContext,
-		TLSClientConfig:        httpclient.TLS(tlsConfig),
-		TLSHandshakeTimeout:    connectTimeout,
-		ForceAttemptHTTP2:      true,
-		DisableCompression:     true,
-		MaxIdleConnsPerHost:    maxIdle,
-		IdleConnTimeout:        idleConnTimeout,
-		MaxResponseHeaderBytes: maxHeaderBytes,
-		// Without pings a connection whose other end has vanished would be given to one request after another until TCP
-		// gives up, which takes a quarter of an hour.
-		HTTP2: &http.HTTP2Config{SendPingTimeout: connectTimeout, PingTimeout: connectTimeout},
+// UseTransport replaces the default transport, unless t is nil. The caller remains responsible for t's connections.
+func (a *API) UseTransport(t http.RoundTripper) { a.custom = t }
+
+// RoundTripper returns the transport in use.
+func (a *API) RoundTripper() http.RoundTripper {
+	if a.custom != nil {
+		return a.custom
 	}
+	return a.Transport
 }
 
 // Deliver makes one attempt, which is one request.
 func (a *API) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
-	if err := ctx.Err(); err != nil {
-		return notifyq.Receipt{}, a.notSent(err)
+	reply, err := a.Send(ctx, MaxResponseBytes, func(ctx context.Context) (*http.Request, error) { return a.Build(ctx, d) })
+	if err != nil {
+		return notifyq.Receipt{}, err
 	}
-	ctx, cancel := context.WithCancel(ctx)
+	return a.Classify(reply, d, time.Now())
+}
+
+// Send sends the request that build returns, and reads up to maxBytes of the response. It returns a classified error if
+// there is no response. Errors from build are treated like those from API.Build.
+func (a *API) Send(ctx context.Context, maxBytes int64, build func(context.Context) (*http.Request, error)) (Reply, error) {
+	if err := ctx.Err(); err != nil {
+		return Reply{}, a.notSent(err)
+	}
+	ctx, cancel := bounded(ctx)
 	defer cancel()
-	w := &httpclient.SendTracker{}
-	req, err := a.Build(ctx, d)
+	req, err := build(ctx)
 	if err != nil {
 		err = fmt.Errorf("%s: %w", a.Name, err)
 		if !notifyq.IsMisconfigured(err) && !notifyq.IsNotSent(err) {
-			return notifyq.Receipt{}, notifyq.Permanent(err)
+			return Reply{}, notifyq.Permanent(err)
 		}
-		return notifyq.Receipt{}, scoped(err, notifyq.ScopeProvider) // no credentials
+		return Reply{}, scoped(err, notifyq.ScopeProvider) // no credentials
 	}
-	response, err := a.Transport.RoundTrip(req.WithContext(w.Watch(ctx))) // and not what Build has asked for, a token say
+	response, sent, err := httpclient.Send(ctx, a.RoundTripper(), req)
 	if err != nil {
-		return notifyq.Receipt{}, a.failure(ctx, w.Begun(), err)
+		return Reply{}, a.failure(ctx, sent, err)
 	}
 	defer func() { _ = response.Body.Close() }()
-	// The outcome is known: a body that drips in may not hold the delivery up.
-	defer time.AfterFunc(maxReadTime, cancel).Stop()
-	return a.Classify(response, d, time.Now())
-}
-
-// Classify converts a response into a receipt or a classified error.
-func (a *API) Classify(response *http.Response, d notifyq.Delivery, now time.Time) (notifyq.Receipt, error) {
-	var body []byte
-	if response.StatusCode != http.StatusSwitchingProtocols { // whose body is the connection
-		var err error
-		if body, err = io.ReadAll(io.LimitReader(response.Body, MaxResponseBytes)); err != nil {
-			body = nil
+	if maxBytes <= MaxResponseBytes { // the results of a batch are in its body, so it gets the whole timeout
+		defer time.AfterFunc(maxReadTime, cancel).Stop()
+	}
+	reply := Reply{Status: response.StatusCode, Header: response.Header, request: req}
+	if reply.Status != http.StatusSwitchingProtocols { // whose body is the connection
+		if body, err := io.ReadAll(io.LimitReader(response.Body, maxBytes)); err == nil {
+			reply.Body = body
 		}
 	}
-	id, code := a.Read(response.Header, body)
-	row := a.Responses[a.Responses.Row(response.StatusCode, code, d, now)]
-	if row.Outcome == Accepted {
-		return notifyq.Receipt{ProviderID: id}, nil
-	}
-	if !a.Responses.list(code) {
-		code = withoutPersonal(code, d)
-	}
-	err := scoped(a.refused(response.StatusCode, code, body, d), row.Scope)
-	return notifyq.Receipt{}, row.mark(err, a.wait(response.Header, body, now))
+	return reply, nil
 }
 
-// wait returns the retry delay that a response requests.
-func (a *API) wait(header http.Header, body []byte, now time.Time) time.Duration {
-	if a.WaitInBody != nil {
-		if wait := a.WaitInBody(body); wait > 0 {
-			return min(wait, retryafter.Max)
-		}
+func bounded(ctx context.Context) (context.Context, context.CancelFunc) {
+	if _, ok := ctx.Deadline(); ok {
+		return context.WithCancel(ctx)
 	}
-	if a.Wait != nil {
-		return a.Wait(header, now)
-	}
-	return retryafter.Of(header, now)
-}
-
-func (a *API) refused(status int, code string, body []byte, d notifyq.Delivery) error {
-	if a.Refused != nil {
-		return a.Refused(status, code, body, d)
-	}
-	return &Refusal{API: a.Name, Status: status, Code: code}
+	return context.WithTimeout(ctx, maxCallTime)
 }
 
 // failure classifies a request that got no response. It drops the transport's error, which may quote the URL or data
 // from the server.
 func (a *API) failure(ctx context.Context, begun bool, err error) error {
-	var certificate *tls.CertificateVerificationError
 	cause, host := httpclient.Reason(ctx, err), cmp.Or(a.HostScope, notifyq.ScopeProvider)
 	switch {
 	case errors.Is(err, httpclient.ErrAddress): // the recipient's, as only those are guarded
 		return notifyq.Permanent(fmt.Errorf("%s: no connection: %w", a.Name, httpclient.ErrAddress))
-	case errors.As(err, &certificate):
+	case httpclient.IsMisconfigured(err):
 		return scoped(notifyq.Misconfigured(fmt.Errorf("%s: %w", a.Name, cause)), host)
 	case !begun:
 		return scoped(a.notSent(cause), host)

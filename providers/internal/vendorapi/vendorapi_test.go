@@ -45,7 +45,7 @@ func TestCodesOfRefusals(t *testing.T) {
 		"300": ": 300", "21211": ": 21211", "404": "", "482913": "", "21610": ": 21610", "ann": "", "acme": "", "no_number": ": no_number",
 		"two words": "", "+1555300404": "", "": "", "a\nb": "", "1234567": "",
 	} {
-		response := &http.Response{StatusCode: 400, Body: io.NopCloser(strings.NewReader(code))}
+		response := Reply{Status: 400, Body: []byte(code)}
 		_, err := api.Classify(response, d, time.Now())
 		require.EqualError(t, err, "vendor: 400 Bad Request"+told, code)
 		require.Equal(t, code == "300" || code == "21211", notifyq.IsMisconfigured(err), code)
@@ -134,7 +134,7 @@ func TestWaitThatTheBodyAsksFor(t *testing.T) {
 	api := New("vendor", Responses{{Status: Others, Outcome: Throttled}}, func(http.Header, []byte) (id, code string) { return "", "" })
 	api.WaitInBody = func(body []byte) time.Duration { return time.Duration(len(body)) * time.Hour }
 	for body, want := range map[string]time.Duration{"": time.Second, "ab": 2 * time.Hour, strings.Repeat("a", 30): 24 * time.Hour} {
-		response := &http.Response{StatusCode: 429, Header: http.Header{"Retry-After": {"1"}}, Body: io.NopCloser(strings.NewReader(body))}
+		response := Reply{Status: 429, Header: http.Header{"Retry-After": {"1"}}, Body: []byte(body)}
 		_, err := api.Classify(response, notifyq.Delivery{}, time.Now())
 		wait, _ := notifyq.RetryDelay(err)
 		require.Equal(t, want, wait)

@@ -4,11 +4,13 @@ package vendortest
 
 import (
 	"errors"
+	"flag"
 	"io"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"reflect"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -42,7 +44,7 @@ type Recorded struct {
 // Responses delivers d once for each response, over a real connection. Every row of the table has to be met by one of them.
 func Responses(t *testing.T, api *vendorapi.API, open func(url string) (notifyq.Provider, error), d notifyq.Delivery, all []Recorded) {
 	t.Helper()
-	met := map[int]bool{}
+	met := map[vendorapi.Response]bool{}
 	for _, r := range all {
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 			_, _ = io.Copy(io.Discard, req.Body)
@@ -59,16 +61,19 @@ func Responses(t *testing.T, api *vendorapi.API, open func(url string) (notifyq.
 		d.Key, d.Attempt, d.FirstAttemptAt = uuid.New(), max(r.Attempt, 1), time.Now().Add(-r.Age)
 		receipt, err := p.Deliver(t.Context(), d)
 		r.compare(t, api.Name, receipt, err)
-		_, code := api.Read(r.Header, []byte(r.Body))
-		row := api.Responses.Row(r.Status, code, d, time.Now())
-		if met[row] = true; api.Responses[row].Outcome != r.Outcome {
-			t.Errorf("%d %s: the table gives %q, want %q", r.Status, r.Body, api.Responses[row].Outcome, r.Outcome)
+		id, code := api.Read(r.Header, []byte(r.Body))
+		row := api.Match(r.Status, id, code, d, time.Now())
+		if met[row] = true; row.Outcome != r.Outcome {
+			t.Errorf("%d %s: the table gives %q, want %q", r.Status, r.Body, row.Outcome, r.Outcome)
+		}
+		if got := notifyq.CodeOf(err); err != nil && (got == "" || row.Codes != "" && got != code) {
+			t.Errorf("%d %s: the error code is %q, want %q", r.Status, r.Body, got, code)
 		}
 		server.CloseClientConnections()
 		server.Close()
 	}
-	for i, a := range api.Responses {
-		if !met[i] {
+	for _, a := range api.Responses {
+		if !met[a] {
 			t.Errorf("row %s %s has no recorded response, or an earlier row shadows it", a.Status, a.Codes)
 		}
 	}
@@ -125,12 +130,22 @@ func Marked(err error, mark func(error) error) bool {
 	return false
 }
 
+var update = flag.Bool("update", false, "rewrite the response table in docs/providers")
+
 // Documented checks that the page contains the table and that docs/providers.md links to the page.
 func Documented(t *testing.T, page, who string, responses vendorapi.Responses) {
 	t.Helper()
-	text, _ := os.ReadFile("../../docs/providers/" + page) // one that does not exist lacks the table, too
-	if table := responses.Markdown(who); !strings.Contains(string(text), "\n"+table+"\n") {
-		t.Errorf("docs/providers/%s lacks this table:\n%s", page, table)
+	path, table := "../../docs/providers/"+page, responses.Markdown(who)
+	text, err := os.ReadFile(path)
+	if err == nil && *update {
+		text = regexp.MustCompile(`(?m)^\| .* response \| Outcome .*\n(\|.*\n)+`).ReplaceAllLiteral(text, []byte(table))
+		err = os.WriteFile(path, text, 0o644)
+	}
+	if err != nil {
+		t.Error(err)
+	}
+	if !strings.Contains(string(text), "\n"+table+"\n") {
+		t.Errorf("docs/providers/%s lacks this table; run the test with -update:\n%s", page, table)
 	}
 	if all, _ := os.ReadFile("../../docs/providers.md"); !strings.Contains(string(all), "](providers/"+page+")") {
 		t.Errorf("the list of packages in docs/providers.md has no link to providers/%s", page)

@@ -1,0 +1,85 @@
+package vendorapi
+
+import (
+	"cmp"
+	"net/http"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/wire/retryafter"
+)
+
+// Reply is a response that has been read.
+type Reply struct {
+	Status int
+	Header http.Header
+	// Body is nil if reading it failed.
+	Body []byte
+
+	request *http.Request // for redacting its credentials
+}
+
+// accountResponses take precedence over a vendor's catch-all permanent row, because they never concern the notification.
+var accountResponses = Responses{
+	{Status: "401, 402, 407", Outcome: Misconfigured},
+	{Status: "420, 429", Outcome: Throttled},
+}
+
+// Match returns the row that applies to a response with the given status, message ID and error code.
+func (a *API) Match(status int, id, code string, d notifyq.Delivery, now time.Time) Response {
+	if status/100 == 2 && id != "" && code == "" {
+		if i := slices.IndexFunc(a.Responses, func(r Response) bool { return r.Outcome == Accepted }); i >= 0 {
+			return a.Responses[i]
+		}
+	}
+	row := a.Responses[a.Responses.Row(status, code, d, now)]
+	if row.Outcome == Permanent && row.Codes == "" {
+		if i := accountResponses.Row(status, code, d, now); i >= 0 {
+			row = accountResponses[i]
+			row.Scope = a.HostScope
+		}
+	}
+	return row
+}
+
+// Classify converts a reply into a receipt or a classified error. The error's code is the vendor's, or the HTTP status
+// if the vendor sent none.
+func (a *API) Classify(r Reply, d notifyq.Delivery, now time.Time) (notifyq.Receipt, error) {
+	id, code := a.Read(r.Header, r.Body)
+	row := a.Match(r.Status, id, code, d, now)
+	if row.Outcome == Accepted {
+		return notifyq.Receipt{ProviderID: id}, nil
+	}
+	if !a.Responses.list(code) {
+		code = withoutPersonal(code, d)
+	}
+	refusal := Refusal{API: a.Name, Status: r.Status, Code: code}
+	if a.Message != nil {
+		refusal.Message = redact(a.Message(r.Body), d, secretsOf(r.request))
+	}
+	var err error = &refusal
+	if a.Refused != nil {
+		err = a.Refused(refusal)
+	}
+	err = notifyq.WithCode(scoped(err, row.Scope), cmp.Or(code, strconv.Itoa(r.Status)))
+	wait := a.wait(r, now)
+	if wait == 0 && row.Outcome == Throttled { // other responses carry the header even when the limit is not reached
+		wait = retryafter.Reset(r.Header, now)
+	}
+	return notifyq.Receipt{}, row.mark(err, wait)
+}
+
+// wait returns the retry delay that a reply requests.
+func (a *API) wait(r Reply, now time.Time) time.Duration {
+	if a.WaitInBody != nil {
+		if wait := a.WaitInBody(r.Body); wait > 0 {
+			return min(wait, retryafter.Max)
+		}
+	}
+	if a.Wait != nil {
+		return a.Wait(r.Header, now)
+	}
+	return retryafter.Of(r.Header, now)
+}
