@@ -1,0 +1,80 @@
+package strictjson
+
+import (
+	"bytes"
+	"encoding/json"
+	"iter"
+)
+
+// Members iterates over the names and values of a JSON object. The values are slices of object, without surrounding
+// white space. It yields nothing for other JSON values, and may panic on invalid JSON.
+func Members(object []byte) iter.Seq2[string, []byte] {
+	return func(yield func(string, []byte) bool) {
+		rest, ok := bytes.CutPrefix(skipSeparators(object), []byte("{"))
+		for rest = skipSeparators(rest); ok && rest[0] != '}'; {
+			var quoted, value []byte
+			quoted, rest = cutValue(rest)
+			value, rest = cutValue(rest)
+			ok = yield(string(Unquote(quoted)), value)
+		}
+	}
+}
+
+// Elements is like [Members] for a JSON array.
+func Elements(array []byte) iter.Seq2[int, []byte] {
+	return func(yield func(int, []byte) bool) {
+		rest, ok := bytes.CutPrefix(skipSeparators(array), []byte("["))
+		rest = skipSeparators(rest)
+		for i := 0; ok && rest[0] != ']'; i++ {
+			var value []byte
+			value, rest = cutValue(rest)
+			ok = yield(i, value)
+		}
+	}
+}
+
+// Unquote returns the content of a valid JSON string. If it has no escapes, the result is a slice of quoted.
+func Unquote(quoted []byte) []byte {
+	content := quoted[1 : len(quoted)-1]
+	switch {
+	case bytes.IndexByte(content, '\\') < 0:
+		return content
+	case bytes.Contains(content, []byte(`\ud`)), bytes.Contains(content, []byte(`\uD`)):
+		var s string
+		_ = json.Unmarshal(quoted, &s) // unlike appendUnescaped, it handles lone surrogates
+		return []byte(s)
+	default:
+		return appendUnescaped(make([]byte, 0, len(content)), content)
+	}
+}
+
+func skipSeparators(b []byte) []byte { return bytes.TrimLeft(b, ",: \t\r\n") }
+
+// cutValue splits off the value at the start of b, which is inside an object or array.
+func cutValue(b []byte) (value, rest []byte) {
+	end := 0
+	if b[0] != '"' && b[0] != '{' && b[0] != '[' {
+		end = bytes.IndexAny(b, ",]} \t\r\n")
+	}
+	for depth := 0; end == 0 || depth > 0; end++ {
+		switch b[end] {
+		case '"':
+			end = closingQuote(b, end)
+		case '{', '[':
+			depth++
+		case '}', ']':
+			depth--
+		}
+	}
+	return b[:end:end], skipSeparators(b[end:])
+}
+
+// closingQuote returns the index of the quote that ends the string starting at b[i].
+func closingQuote(b []byte, i int) int {
+	for {
+		i += 1 + bytes.IndexByte(b[i+1:], '"')
+		if backslashes := i - len(bytes.TrimRight(b[:i], `\`)); backslashes%2 == 0 {
+			return i
+		}
+	}
+}

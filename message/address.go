@@ -1,0 +1,183 @@
+package message
+
+import (
+	"errors"
+	"fmt"
+	"iter"
+	"mime"
+	"regexp"
+	"strings"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/wire/mailaddr"
+	"github.com/notifyq/notifyq/internal/wire/strictjson"
+)
+
+const (
+	maxDisplayNameBytes = 320
+	// maxAddressTextBytes leaves room for a display name in RFC 2047 encoding.
+	maxAddressTextBytes = 2048
+)
+
+// Address is an email address with an optional display name.
+type Address struct {
+	// Name is plain text of at most 320 bytes. It is quoted and encoded as needed.
+	Name string `json:"name,omitempty"`
+	// Email is the bare address, such as "billing@example.com". The parsers convert its domain to ASCII.
+	Email string `json:"email"`
+}
+
+var (
+	quoter      = strings.NewReplacer(`\`, `\\`, `"`, `\"`)
+	quotedName  = regexp.MustCompile(`^"((?:[^"\\]|\\.)*)"$`)
+	escapedRune = regexp.MustCompile(`\\(.)`)
+
+	errOneAddress = errors.New("must be one address: local@domain or Name <local@domain>")
+)
+
+// String returns a in a form that [ParseAddress] accepts. Non-ASCII names are not encoded.
+func (a Address) String() string {
+	switch {
+	case a.Name == "":
+		return a.Email
+	case strings.ContainsAny(a.Name, `()<>[]:;@\,."=`):
+		return `"` + quoter.Replace(a.Name) + `" <` + a.Email + ">"
+	default:
+		return a.Name + " <" + a.Email + ">"
+	}
+}
+
+// ParseAddress parses one address, such as "billing@example.com" or "Billing <billing@example.com>".
+func ParseAddress(s string) (Address, error) {
+	a, err := splitName(s)
+	if err != nil {
+		return Address{}, &notifyq.InvalidError{Field: "Address", Rule: err.Error()}
+	}
+	return a, nil
+}
+
+// splitName parses an address. Unlike net/mail, it accepts unquoted punctuation, as in "Acme, Inc. <a@example.com>".
+func splitName(s string) (Address, error) {
+	s = strings.TrimSpace(s)
+	open := strings.LastIndexByte(s, '<')
+	if open < 0 || !strings.HasSuffix(s, ">") || len(s) > maxAddressTextBytes {
+		return Address{Email: s}.normalize()
+	}
+	a := Address{Name: strings.TrimSpace(s[:open]), Email: s[open+1 : len(s)-1]}
+	if quoted := quotedName.FindStringSubmatch(a.Name); quoted != nil {
+		a.Name = escapedRune.ReplaceAllString(quoted[1], "$1")
+	} else if strings.ContainsAny(a.Name, "<>@") && a.Name != a.Email {
+		return Address{}, errOneAddress
+	} else if decoded, err := new(mime.WordDecoder).DecodeHeader(a.Name); err == nil {
+		a.Name = decoded
+	}
+	return a.normalize()
+}
+
+func (a Address) normalize() (Address, error) {
+	name := strings.TrimSpace(a.Name)
+	if len(name) > maxDisplayNameBytes || !mailaddr.IsHeaderSafe(name) {
+		return Address{}, errors.New("must have a display name of at most 320 bytes, without control characters")
+	}
+	if strings.Count(a.Email, "@") != 1 {
+		return Address{}, errOneAddress
+	}
+	email, err := mailaddr.Parse(strings.TrimSpace(a.Email))
+	return Address{Name: name, Email: email}, err
+}
+
+// parseAddress parses a JSON string or object that holds one address.
+func parseAddress(field string, value []byte) (a Address, err error) {
+	switch value[0] {
+	case '"':
+		text, _ := parseString(field, value)
+		a, err = splitName(text)
+	case '{':
+		if a, err = parseAddressObject(field, value); err != nil {
+			return Address{}, err
+		}
+		a, err = a.normalize()
+	default:
+		err = errOneAddress
+	}
+	if err != nil {
+		return Address{}, invalid(field, err.Error())
+	}
+	return a, nil
+}
+
+func parseAddressObject(field string, object []byte) (a Address, err error) {
+	err = eachMember(field, object, func(name string, value []byte) (err error) {
+		switch {
+		case name == "name":
+			a.Name, err = parseString(field+".name", value)
+		case (name == "email" || name == "address") && a.Email == "":
+			a.Email, err = parseString(field+"."+name, value)
+		default:
+			err = invalid(field, "must contain only name and email")
+		}
+		return err
+	})
+	return a, err
+}
+
+// parseAddresses parses one address, a string of several, or an array.
+func parseAddresses(field string, value []byte, limit int) ([]Address, error) {
+	var list []Address
+	switch value[0] {
+	case '[':
+		for i, element := range strictjson.Elements(value) {
+			a, err := parseAddress(fmt.Sprintf("%s[%d]", field, i), element)
+			if err != nil {
+				return nil, err
+			}
+			if list = append(list, a); len(list) > limit {
+				break
+			}
+		}
+	case '"':
+		text, _ := parseString(field, value)
+		for item := range splitList(text) {
+			a, err := splitName(item)
+			if err != nil {
+				return nil, invalid(field, err.Error())
+			}
+			if list = append(list, a); len(list) > limit {
+				break
+			}
+		}
+	default:
+		a, err := parseAddress(field, value)
+		return []Address{a}, err
+	}
+	if len(list) > limit {
+		return nil, invalid(field, fmt.Sprintf("must have at most %d addresses", limit))
+	}
+	return list, nil
+}
+
+// splitList splits s at each comma or semicolon that follows an address. Earlier ones belong to a display name.
+func splitList(s string) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		start, quoted, complete := 0, false, false
+		for i := 0; i < len(s); i++ {
+			switch c := s[i]; {
+			case c == '"':
+				quoted = !quoted
+			case quoted && c == '\\':
+				i++
+			case quoted:
+			case c == '@':
+				complete = true
+			case complete && (c == ',' || c == ';'):
+				if !yield(s[start:i]) {
+					return
+				}
+				start, complete = i+1, false
+			}
+		}
+		if strings.TrimSpace(s[start:]) != "" {
+			yield(s[start:])
+		}
+	}
+}

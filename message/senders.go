@@ -1,0 +1,96 @@
+package message
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/wire/mailaddr"
+	"github.com/notifyq/notifyq/internal/wire/strictjson"
+)
+
+// Senders holds the allow-lists for [Email.From], by tenant. Set it in an email provider's Config. It is immutable, and
+// a nil *Senders has no lists.
+//
+// If the job's tenant has a list, a listed sender is used and any other is refused. Without a list, the sender is used
+// only if the job has no tenant and the address is in the configured sender's domain. Otherwise the email is sent from
+// the configured sender, and the job gets a warning.
+type Senders struct {
+	lists map[string]map[string]bool // tenant → lower-case address or domain
+}
+
+// NewSenders returns the given allow-lists. The key is the tenant, or "" for jobs without one. An entry is an address,
+// such as "billing@shop.example", or a domain, such as "shop.example", which does not include its subdomains. Entries
+// are case-insensitive. An empty list refuses every sender.
+func NewSenders(lists map[string][]string) (*Senders, error) {
+	s := &Senders{lists: map[string]map[string]bool{}}
+	for tenant, entries := range lists {
+		s.lists[tenant] = map[string]bool{}
+		for i, entry := range entries {
+			allowed, err := parseSenderEntry(entry)
+			if err != nil {
+				return nil, &notifyq.InvalidError{Field: fmt.Sprintf("Senders[%q][%d]", tenant, i), Rule: "must be an email address or a domain"}
+			}
+			s.lists[tenant][strings.ToLower(allowed)] = true
+		}
+	}
+	return s, nil
+}
+
+func parseSenderEntry(entry string) (string, error) {
+	entry = strings.TrimPrefix(strings.TrimPrefix(strings.TrimSpace(entry), "*@"), "@")
+	if !strings.Contains(entry, "@") {
+		return mailaddr.ASCIIDomain(entry)
+	}
+	a, err := splitName(entry)
+	return a.Email, err
+}
+
+// Choose returns the sender for an email of tenant whose payload requests from, which may be zero. warning is set if
+// the configured sender replaces from, and is meant for notifyq.Receipt.Warning.
+func (s *Senders) Choose(tenant string, from, configured Address) (sender Address, warning string, err error) {
+	list, domain := s.list(tenant), mailaddr.Domain(from.Email)
+	switch {
+	case from == Address{}:
+		return configured, "", nil
+	case list[strings.ToLower(from.Email)], list[strings.ToLower(domain)]:
+		return from, "", nil
+	case list != nil:
+		return Address{}, "", invalid("from", "is not on the allow-list of senders")
+	case tenant == "" && strings.EqualFold(domain, mailaddr.Domain(configured.Email)):
+		return from, "", nil
+	case tenant == "":
+		return configured, "from was replaced by the configured sender: an address in another domain must be on an allow-list", nil
+	case strings.EqualFold(from.Email, configured.Email) && (from.Name == "" || from.Name == configured.Name):
+		return configured, "", nil
+	default:
+		return configured, "from was replaced by the configured sender: the tenant has no allow-list of senders", nil
+	}
+}
+
+// Check returns an error if the tenant's list refuses the sender in an email payload. It checks no other member. Use it
+// to refuse the email when it is scheduled instead of when it is due.
+func (s *Senders) Check(tenant string, payload json.RawMessage) error {
+	if s.list(tenant) == nil || !json.Valid(payload) {
+		return nil
+	}
+	for name, value := range strictjson.Members(payload) {
+		if name != "from" {
+			continue
+		}
+		from, err := parseFrom(value)
+		if err == nil {
+			_, _, err = s.Choose(tenant, from, Address{})
+		}
+		return err
+	}
+	return nil
+}
+
+func (s *Senders) list(tenant string) map[string]bool {
+	if s == nil {
+		return nil
+	}
+	return s.lists[tenant]
+}
