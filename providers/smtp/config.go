@@ -41,7 +41,10 @@ const (
 	DefaultDataTimeout    = 10 * time.Minute
 )
 
-// TokenSource supplies OAuth 2 access tokens. Token is called concurrently, once per email, so it should cache
+// defaultIdleTimeout is short because idle connections count towards the server's connection limit.
+const defaultIdleTimeout = 5 * time.Second
+
+// TokenSource supplies OAuth 2 access tokens. Token is called concurrently, once per connection, so it should cache
 // tokens. The text of a Misconfigured or Unavailable error is stored with the job and must not contain secrets. Other
 // errors are replaced with a generic message.
 type TokenSource interface {
@@ -81,9 +84,11 @@ type Config struct {
 	// DataTimeout limits writing the message and, separately, waiting for the reply. The default is 10 min; a shorter
 	// timeout risks duplicates. The context passed to Deliver limits the whole session.
 	DataTimeout time.Duration
-	// RetryDelay is the minimum delay after a 4yz reply to MAIL, RCPT, DATA or the message. About 5 min suits
+	// RetryDelay is the minimum delay after a deferral of MAIL, RCPT, DATA or the message. About 5 min suits
 	// greylisting servers. By default only the worker's backoff applies.
 	RetryDelay time.Duration
+	// IdleTimeout is how long an unused connection stays open. The default is 5 s. A negative value disables reuse.
+	IdleTimeout time.Duration
 }
 
 // String returns the server URL without credentials.

@@ -3,42 +3,66 @@ package smtp
 import (
 	"errors"
 	"net"
+	"time"
+
+	"github.com/wneessen/go-mail/smtp"
 )
 
-// maxReplyBytes is how much a server may send in one connection, certificates included. Real ones send a few KB; the
-// reader in front of us would collect an endless reply in memory.
-const maxReplyBytes = 1 << 20
+const (
+	// maxReplyBytes limits what a server may send during one delivery, including certificates, because textproto would
+	// buffer an endless reply.
+	maxReplyBytes = 1 << 20
+	// cleanupTimeout limits QUIT and RSET, which cannot change the outcome.
+	cleanupTimeout = time.Second
+)
 
 var errReplyTooLong = errors.New("the server sent more than 1 MiB")
 
-// conn is the network connection under TLS and buffers. It knows what those hide: whether all that was to be written
-// has been handed to the network.
+// conn is a connection to the server. It belongs to either one session or the pool.
 type conn struct {
-	net.Conn
-	unread  int64
-	written int64
-	broken  bool // a write failed
+	socket   limitedConn  // below TLS
+	client   *smtp.Client // nil before the greeting
+	token    string       // the XOAUTH2 token, kept for redaction
+	opened   time.Time
+	refusals int         // consecutive refused messages
+	expiry   *time.Timer // runs while the connection is idle
 }
 
-func newConn(c net.Conn) *conn { return &conn{Conn: c, unread: maxReplyBytes} }
+func (c *conn) offers(extension string) bool {
+	offered, _ := c.client.Extension(extension)
+	return offered
+}
 
-func (c *conn) Read(p []byte) (int, error) {
-	if c.unread <= 0 {
+// within runs f with a deadline on the connection.
+func (c *conn) within(limit time.Duration, f func() error) error {
+	if err := c.socket.SetDeadline(time.Now().Add(limit)); err != nil {
+		return err
+	}
+	return f()
+}
+
+// quit closes the connection gracefully. The server must be waiting for a command.
+func (c *conn) quit() {
+	if c.client != nil && c.client.HasConnection() {
+		_ = c.within(cleanupTimeout, c.client.Quit)
+	}
+	c.close()
+}
+
+// close interrupts any I/O, and makes the server discard an unfinished message. It is safe to call concurrently.
+func (c *conn) close() { _ = c.socket.Close() }
+
+// limitedConn fails reads after a number of bytes.
+type limitedConn struct {
+	net.Conn
+	remaining int
+}
+
+func (c *limitedConn) Read(p []byte) (int, error) {
+	if c.remaining <= 0 {
 		return 0, errReplyTooLong
 	}
-	if int64(len(p)) > c.unread {
-		p = p[:c.unread]
-	}
-	n, err := c.Conn.Read(p)
-	c.unread -= int64(n)
-	return n, err
-}
-
-func (c *conn) Write(p []byte) (int, error) {
-	n, err := c.Conn.Write(p)
-	c.written += int64(n)
-	if err != nil {
-		c.broken = true
-	}
+	n, err := c.Conn.Read(p[:min(len(p), c.remaining)])
+	c.remaining -= n
 	return n, err
 }

@@ -32,6 +32,7 @@ func newHarness(t *testing.T) *harness {
 	h := &harness{changed: make(chan struct{})}
 	s := startServer(t, func(s *server, _ *gosmtp.Server) {
 		s.onSession, s.onMessage = h.greet, h.response
+		s.onCommand = h.greet
 	})
 	cfg := s.config()
 	cfg.Username, cfg.Password, cfg.RetryDelay = testUser, testPassword+notifyqtest.Canary, 7*time.Second
@@ -68,7 +69,7 @@ func (h *harness) behaviour() (notifyqtest.Behaviour, <-chan struct{}) {
 	return h.now, h.changed
 }
 
-// greet hangs up while the server is away, before it has let anybody in.
+// greet closes new and reused connections while the server is unavailable.
 func (h *harness) greet(c *gosmtp.Conn) error {
 	if now, _ := h.behaviour(); now == notifyqtest.Away {
 		return c.Conn().Close()

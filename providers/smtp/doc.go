@@ -23,8 +23,8 @@
 //
 // # Messages
 //
-// Each call sends one message to one recipient over a new connection. There is no connection pool, so connections
-// never go stale and their number is limited by the delivery concurrency. Retries are left to the queue.
+// Each call sends one message. Connections are reused and commands are pipelined. If a reused connection fails before
+// the end of the message, the same call replaces it once. All other retries are left to the queue.
 //
 // SMTP has no idempotency keys. The Message-ID is <delivery key@domain> on every attempt and after a redrive, so
 // receivers can drop duplicates, but they are not required to. The receipt's ProviderID is the server's queue ID if

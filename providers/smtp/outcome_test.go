@@ -182,6 +182,9 @@ var steps = []struct{ step, class string }{
 // atStep is a provider for a script and a delivery that gets stuck at the step: where nobody reads the content, it must
 // not fit the buffers between client and server.
 func atStep(t *testing.T, step string, cfg Config) (*Provider, notifyq.Delivery) {
+	if step == "QUIT" {
+		cfg.IdleTimeout = -1
+	}
 	p := newProvider(t, cfg)
 	if step != "content" {
 		return p, delivery(t)

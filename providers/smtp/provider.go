@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"net"
 	"net/mail"
+	"runtime"
 	"strings"
 
 	"github.com/wneessen/go-mail/smtp"
@@ -17,12 +18,14 @@ import (
 	"github.com/notifyq/notifyq/providers/internal/email"
 )
 
-// Provider sends email. It is safe for concurrent use and keeps no connections open between calls.
+// Provider sends email. It is safe for concurrent use. It reuses connections and closes them after
+// Config.IdleTimeout, so it does not need to be closed.
 type Provider struct {
 	cfg      Config // with defaults filled in, without the password
 	from     mail.Address
 	idDomain string
 	helo     string
+	pool     *pool
 	tls      *tls.Config                      // nil for none
 	auth     func(mechanism string) smtp.Auth // knows the password
 	conceal  func(string) string              // takes the password out of a text
@@ -59,6 +62,9 @@ func New(cfg Config) (*Provider, error) {
 	// Only these two know the password from here on, and functions print as addresses.
 	p.auth, p.conceal = authOf(cfg), concealerOf(cfg)
 	p.cfg.Password = ""
+	p.pool = &pool{idleTimeout: cmp.Or(cfg.IdleTimeout, defaultIdleTimeout)}
+	// A program that creates a provider for each email would otherwise accumulate connections until they time out.
+	runtime.AddCleanup(p, func(idle *pool) { go idle.closeIdle() }, p.pool)
 	return p, nil
 }
 
@@ -70,12 +76,12 @@ func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Rec
 	if err != nil {
 		return notifyq.Receipt{}, notifyq.Permanent(fmt.Errorf("smtp: %w", err))
 	}
-	queued, err := p.send(ctx, msg)
-	if err != nil {
-		return notifyq.Receipt{}, err
-	}
-	return notifyq.Receipt{ProviderID: cmp.Or(queued, msg.id)}, nil
+	return p.send(ctx, msg)
 }
+
+// CloseIdleConnections closes unused connections without waiting for Config.IdleTimeout. It takes at most a second and
+// does not interrupt deliveries. The provider remains usable.
+func (p *Provider) CloseIdleConnections() { p.pool.closeIdle() }
 
 // Check validates a payload without sending it. The error wraps a *notifyq.InvalidError that names the field and the
 // rule but omits the value.

@@ -1,10 +1,12 @@
 package smtp
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/textproto"
 	"regexp"
+	"strconv"
 	"strings"
 )
 
@@ -57,12 +59,19 @@ type ReplyError struct {
 	Code int
 	// EnhancedCode is the RFC 3463 status code, such as "5.1.1", if the reply has one.
 	EnhancedCode string
-	// Text is the rest of the reply, with the password and the recipient redacted.
+	// Text is the rest of the reply, with the password and the recipients redacted.
 	Text string
 }
 
 func (e *ReplyError) Error() string {
-	text := fmt.Sprintf("smtp: %s: %d", e.Stage, e.Code)
+	return fmt.Sprintf("smtp: %s: %s", e.Stage, e.line())
+}
+
+// code returns the most specific code of the reply.
+func (e *ReplyError) code() string { return cmp.Or(e.EnhancedCode, strconv.Itoa(e.Code)) }
+
+func (e *ReplyError) line() string {
+	text := strconv.Itoa(e.Code)
 	for _, part := range []string{e.EnhancedCode, e.Text} {
 		if part != "" {
 			text += " " + part

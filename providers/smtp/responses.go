@@ -28,14 +28,14 @@ type moment string
 const (
 	beforeMail moment = "before MAIL"
 	toMail     moment = "in reply to MAIL" // which names only the configured sender, unless the recipient made it ask for SMTPUTF8
+	afterMail  moment = "after MAIL"       // only in the table; matches every later reply
 	afterDot   moment = "after the message body"
 )
 
 // response is a row of the classification table. A reply must match its code, its moment and, if any are listed, one
 // enhanced code or text.
 //
-// The reply code decides whether to retry. The enhanced code and text identify the cause: message, recipient or
-// account.
+// The reply code decides whether to retry, unless the enhanced code or text identifies an account problem or a limit.
 type response struct {
 	code     string // codes, or classes such as 4yz. Empty is 4yz and 5yz
 	moment   moment
@@ -57,11 +57,18 @@ const (
 	submission = "[Microsoft 365](https://learn.microsoft.com/en-us/exchange/troubleshoot/send-emails/smtp-submission-improvements)"
 	registry   = "[IANA](https://www.iana.org/assignments/smtp-enhanced-status-codes)"
 	postfix    = "[Postfix](https://www.postfix.org/SMTPD_ACCESS_README.html)"
-	outlook    = "[Outlook.com](https://dmarcian.com/microsoft-enforces-spf-dkim-dmarc)"
+	mailgun    = "[Mailgun, as reported](https://github.com/pivorakmeetup/pivorak-web-app/issues/711)"
+	zoho       = "[Zoho, as reported](https://help.zoho.com/portal/en/community/topic/" +
+		"unable-to-send-message-reason-550-5-4-6-unusual-sending-activity-detected)"
+	generic = "Generic wording"
+	outlook = "[Outlook.com](https://dmarcian.com/microsoft-enforces-spf-dkim-dmarc)"
 )
 
 // responses is matched in order; the first matching row applies. docs/providers/smtp.md shows the same table.
 var responses = []response{
+	// A sending limit that ends by itself. It is also reported in reply to AUTH, as 535.
+	{texts: []string{"account is on probation", "account will be enabled in"}, outcome: throttled, scope: notifyq.ScopeProvider, source: mailgun},
+
 	// The account: its quota, its credit, its sender, or that it is blocked.
 	{texts: []string{
 		"daily message quota exceeded", "sending paused for this account", "sending suspended for this account",
@@ -76,7 +83,7 @@ var responses = []response{
 		outcome: misconfigured, scope: notifyq.ScopeProvider, source: microsoft,
 	},
 	{
-		code: "5yz", enhanced: "x.7.60, x.7.501, x.7.502, x.7.503, x.7.509, x.7.708, x.7.750",
+		code: "5yz", enhanced: "x.7.60, x.7.232, x.7.233, x.7.501, x.7.502, x.7.503, x.7.509, x.7.708, x.7.750",
 		texts: []string{"daily limit for"}, outcome: misconfigured, source: microsoft,
 	},
 	{texts: []string{"exception:submissionquotaexceeded"}, outcome: misconfigured, scope: notifyq.ScopeProvider, source: submission},
@@ -103,6 +110,28 @@ var responses = []response{
 		source: "RFC 7372, 3; RFC 7505, 4.2",
 	},
 
+	// Limits that servers report as 5yz. Wording that can only concern the sender comes first. Vaguer wording applies
+	// unless the reply blames the recipient or the message, as in "mailbox full, try again later".
+	{code: "5yz", texts: []string{"unusual sending activity"}, outcome: misconfigured, scope: notifyq.ScopeProvider, source: zoho},
+	{code: "5yz", enhanced: "x.7.28", texts: []string{
+		"sending limit", "send limit", "sending rate", "sender rate", "submission rate", "sending quota", "send quota", "sender quota",
+		"relay quota", "relay limit", "messaging limit", "outgoing limit", "outbound limit",
+	}, outcome: throttled, source: generic},
+	{code: "5yz", moment: afterMail, enhanced: "x.1.1, x.1.2, x.1.3, x.1.6, x.1.10, x.2.1, x.2.2, x.2.3, x.2.121, x.2.122, x.3.4", texts: []string{
+		"mailbox full", "mailbox is full", "mailbox quota", "over quota", "user unknown", "unknown user", "no such user", "does not exist",
+		"receiving mail", "receiving email", "message size", "too large", "too big",
+	}, outcome: permanent, source: "RFC 3463, 3.2 to 3.4"},
+	{code: "5yz", texts: []string{
+		"rate limit", "ratelimit", "rate-limit", "rate exceeded", "throttl", "too many messages", "too many emails", "too many mails",
+		"too many connections", "too many requests", "too much mail", "too fast", "too quickly", "per second", "per minute", "per hour",
+		"per day", "per session", "per connection", "hourly", "message limit", "try again later", "try again in",
+		"try again after", "try later", "retry later", "retry in", "retry after",
+	}, outcome: throttled, source: generic},
+	{code: "5yz", texts: []string{
+		"daily limit", "daily quota", "monthly", "insufficient credit", "not enough credit", "out of credit", "your account",
+		"your smtp account", "your plan", "is not allowed to send:", "domain is not verified", "sender verify failed",
+	}, outcome: misconfigured, source: generic},
+
 	// Rate limits and deferrals. A relay may pass on one domain's reply, so only known account limits have the provider scope.
 	{code: "4yz", texts: []string{
 		"maximum sending rate exceeded", "peak smtp relay limit", "sender thread limit exceeded",
@@ -121,7 +150,11 @@ var responses = []response{
 		"throttl", "server busy",
 	}, outcome: throttled, source: amazonSES + "; " + microsoft + "; " + fieldManual},
 
-	// All else.
+	{code: "4yz", texts: []string{
+		"sending limit", "send limit", "sending quota", "ratelimit", "per second", "per minute", "per hour", "per day", "is not allowed to send:",
+	}, outcome: throttled, source: generic},
+
+	// Defaults.
 	{code: "4yz", moment: beforeMail, outcome: unavailable, scope: notifyq.ScopeProvider, source: "RFC 5321, 3.1, 4.2.1"},
 	{code: "5yz", moment: beforeMail, outcome: misconfigured, scope: notifyq.ScopeProvider, source: "RFC 5321, 3.1, 4.2.1"},
 	{code: "5yz", moment: toMail, outcome: misconfigured, source: "RFC 5321, 3.3"},
@@ -139,24 +172,28 @@ func rowOf(reply *ReplyError, when moment) response {
 	return responses[slices.IndexFunc(responses, func(a response) bool { return a.fits(reply, when) })]
 }
 
-// classify attaches the outcome and the scope to a reply. wait is the configured minimum retry delay.
+// classify attaches the outcome, code and scope to a reply. wait is the configured minimum retry delay.
 func classify(reply *ReplyError, when moment, wait time.Duration) error {
 	row := rowOf(reply, when)
-	err := row.mark(reply, wait)
-	_, delayed := notifyq.RetryDelay(err)
+	stated := statedDelay(reply.Text, time.Now())
+	if row.outcome == permanent && row.moment == "" && stated > 0 { // only the code suggests that the refusal is final
+		row.outcome = throttled
+	}
+	err := row.mark(notifyq.WithCode(reply, reply.code()), max(wait, stated))
+	delay, _ := notifyq.RetryDelay(err)
 	switch {
 	case when == beforeMail: // the server knows nothing about the message yet
 		return notifyq.WithScope(err, notifyq.ScopeProvider)
 	case row.scope == "",
-		when == toMail && row.scope != notifyq.ScopeProvider, // the server has not seen the recipient
-		delayed && row.scope != notifyq.ScopeRecipient:       // the delay is meant for one job, but would pause the scope
+		when == toMail && row.scope != notifyq.ScopeProvider,  // the server has not seen the recipient
+		delay > stated && row.scope != notifyq.ScopeRecipient: // the configured delay is meant for one job, but would pause the scope
 		return err
 	}
 	return notifyq.WithScope(err, row.scope)
 }
 
 func (a response) fits(reply *ReplyError, when moment) bool {
-	if a.moment != "" && a.moment != when || !a.fitsCode(strconv.Itoa(reply.Code)) {
+	if !a.fitsMoment(when) || !a.fitsCode(strconv.Itoa(reply.Code)) {
 		return false
 	}
 	if a.enhanced == "" && len(a.texts) == 0 {
@@ -165,6 +202,13 @@ func (a response) fits(reply *ReplyError, when moment) bool {
 	text := strings.ToLower(reply.Text)
 	return a.fitsEnhanced(reply.EnhancedCode) ||
 		slices.ContainsFunc(a.texts, func(part string) bool { return strings.Contains(text, part) })
+}
+
+func (a response) fitsMoment(when moment) bool {
+	if a.moment == afterMail {
+		return when != beforeMail && when != toMail
+	}
+	return a.moment == "" || a.moment == when
 }
 
 func (a response) fitsCode(code string) bool {

@@ -18,6 +18,8 @@ import (
 	"github.com/notifyq/notifyq/providers/internal/vendorapi/vendortest"
 )
 
+const probation = "554 Your account is on probation and domains are limited to 100 messages / hour. Account will be enabled in 341 seconds"
+
 // examples are replies as the sources of the table quote them, or as servers gave them, and what they mean.
 var examples = []struct {
 	step, reply string
@@ -77,6 +79,30 @@ var examples = []struct {
 	{".", "550 The 'From' address you supplied is not a Sender Signature on your account.", misconfigured, ""},
 	{".", "550 While your account is pending approval, all recipient addresses must share the domain of the 'From' address", misconfigured, ""},
 	{".", "550 You tried to send to recipient(s) that have been marked as inactive.", permanent, ""},
+
+	// Limits and account problems with a permanent code. The first three are quoted; the rest vary the wording.
+	{".", probation, throttled, notifyq.ScopeProvider},
+	{".", "550 5.4.6 Unusual sending activity detected.", misconfigured, notifyq.ScopeProvider},
+	{"RCPT", "550 Domain shop.example has exceeded the max defers and failures per hour (5/5 (100%)) allowed", throttled, ""},
+	{".", "554 5.7.0 Your message could not be sent. The limit on the number of allowed outgoing messages was exceeded. Try again later.", throttled, ""},
+	{"MAIL", "554 Limit reached, try again later", throttled, ""},
+	{"connect", "554 Too many connections", throttled, notifyq.ScopeProvider},
+	{"DATA", "554 Sending is re-enabled in 60 seconds", throttled, ""},
+	{"RCPT", "554 5.7.1 <u@example.test>: Recipient address rejected: Rate limit reached", throttled, ""},
+	{"RCPT", "552 5.2.2 Sending quota exceeded", throttled, ""},
+	{".", "451 4.7.1 Ratelimit exceeded", throttled, ""},
+	{".", "550 You have reached your monthly email quota", misconfigured, ""},
+	{".", "550 The shop.example domain is not verified", misconfigured, ""},
+	{".", "550 5.7.233 Your tenant exceeded its limit", misconfigured, ""},
+	{"MAIL", "550 5.1.1 Sender does not exist", misconfigured, ""},
+
+	// Similar wording that concerns the recipient or the message.
+	{"RCPT", "552 5.2.2 Quota exceeded, try again later", permanent, ""},
+	{"RCPT", "552 Mailbox full, try again in 2 hours", permanent, ""},
+	{"RCPT", "550 5.2.121 Recipient's per hour message receive limit exceeded", permanent, ""},
+	{"RCPT", "550 Check the address and try again", permanent, ""},
+	{"RCPT", "550 This mailbox is not enabled in the directory", permanent, ""},
+	{".", "552 Message size exceeds the message limit", permanent, ""},
 
 	// Others
 	{"RCPT", "451 Try again later", retried, ""},
@@ -148,7 +174,7 @@ func TestScopeOfSessionErrors(t *testing.T) {
 		{stageRCPT, io.EOF, ""},
 		{stageDot, io.EOF, ""},
 	} {
-		s := &session{p: p, msg: msg, at: c.at, asked: c.at == stageDot}
+		s := &session{p: p, msg: msg, at: c.at, dotSent: c.at == stageDot}
 		require.Equal(t, c.want, notifyq.ScopeOf(s.failure(t.Context(), c.err)), c.at)
 	}
 }

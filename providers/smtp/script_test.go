@@ -2,6 +2,7 @@ package smtp
 
 import (
 	"bufio"
+	"cmp"
 	"io"
 	"net"
 	"strings"
@@ -16,6 +17,9 @@ type script struct {
 	hangAt  string            // says nothing more
 	closeAt string            // closes instead of replying
 
+	// override replaces a reply unless it returns "". It may return hangUp or silence.
+	override func(step string) string
+
 	host string
 	port int
 	hung chan struct{} // gets a value at hangAt
@@ -26,6 +30,8 @@ type script struct {
 	heard    []string // commands
 	messages []string // complete ones, before undoing the dots
 }
+
+const hangUp, silence = "hang up", "silence"
 
 func (s *script) start(t *testing.T) *script {
 	t.Helper()
@@ -134,6 +140,16 @@ func (s *script) respond(c net.Conn, step, reply string) bool {
 	}
 	if own, found := s.replies[step]; found {
 		reply = own
+	}
+	if s.override != nil {
+		reply = cmp.Or(s.override(step), reply)
+	}
+	switch reply {
+	case silence:
+		_, _ = io.Copy(io.Discard, c)
+		return false
+	case hangUp:
+		return false
 	}
 	_, err := io.WriteString(c, reply+"\r\n")
 	return err == nil

@@ -38,7 +38,7 @@ const (
 
 // received is one message as the server has it.
 type received struct {
-	from, to, user string
+	from, to, user string // to is separated by spaces
 	utf8, tls      bool
 	data           string
 }
@@ -49,6 +49,7 @@ type server struct {
 	port int
 
 	onSession      func(*gosmtp.Conn) error
+	onCommand      func(*gosmtp.Conn) error // runs before MAIL
 	onMail, onRcpt func(address string) error
 	onData         func() error
 	onMessage      func(*serverSession) error // has the message in now
@@ -170,6 +171,11 @@ func (s *serverSession) Auth(string) (sasl.Server, error) {
 }
 
 func (s *serverSession) Mail(from string, opts *gosmtp.MailOptions) error {
+	if s.server.onCommand != nil {
+		if err := s.server.onCommand(s.conn); err != nil {
+			return err
+		}
+	}
 	if s.server.onMail != nil {
 		if err := s.server.onMail(from); err != nil {
 			return err
@@ -186,10 +192,7 @@ func (s *serverSession) Rcpt(to string, _ *gosmtp.RcptOptions) error {
 			return err
 		}
 	}
-	if s.now.to != "" {
-		return errors.New("more than one recipient")
-	}
-	s.now.to = to
+	s.now.to = strings.TrimSpace(s.now.to + " " + to)
 	return nil
 }
 
@@ -279,6 +282,7 @@ func newProvider(t *testing.T, cfg Config) *Provider {
 	t.Helper()
 	p, err := New(cfg)
 	require.NoError(t, err)
+	t.Cleanup(p.CloseIdleConnections)
 	return p
 }
 

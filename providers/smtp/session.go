@@ -5,220 +5,139 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"io"
-	"net"
-	"net/textproto"
 	"regexp"
-	"slices"
 	"strings"
 	"time"
-
-	"github.com/wneessen/go-mail/smtp"
 
 	"github.com/notifyq/notifyq"
 )
 
-// quitTimeout limits QUIT, which cannot change the outcome.
-const quitTimeout = time.Second
+// staleTimeout limits the first reply on a reused connection, which a firewall may have dropped silently.
+const staleTimeout = 5 * time.Second
 
-var (
-	errNoStartTLS = errors.New("the server does not offer STARTTLS; to send unencrypted, set TLS to none")
-	errNoAuth     = errors.New("the server offers neither AUTH PLAIN nor AUTH LOGIN")
-	errNoXOAUTH2  = errors.New("the server does not offer AUTH XOAUTH2")
-	errNoToken    = errors.New("cannot obtain an access token")
-	errNoSMTPUTF8 = errors.New("an address needs SMTPUTF8, which the server does not offer")
-)
+// sessionLimit matches replies that a new connection avoids, such as "too many messages in this session".
+var sessionLimit = regexp.MustCompile(`(?i)\b(?:this|per|one|single) (?:session|connection)\b|session (?:has )?expired`)
 
-// session is one connection for one message.
-//
-// It drives go-mail's protocol client step by step, instead of its Send. Send replaces the deadline of the context by
-// its own, can't tell a connection lost before the dot from one lost after it, reports an accepted message as failed
-// when the RSET behind it fails, and says QUIT after a failure to render, which makes the writer below it end the half
-// message with a dot first.
+// session sends one message over one connection. It uses go-mail only for the handshake, because go-mail neither
+// pipelines nor reports whether a connection was lost before or after the final dot.
 type session struct {
-	p      *Provider
-	msg    *message
-	conn   *conn
-	client *smtp.Client
-	at     stage
-	asked  bool   // the dot was handed to the network
-	queued string // what the server calls the message, or empty
-	token  string // of XOAUTH2
+	p       *Provider
+	msg     *message
+	conn    *conn
+	reused  bool // conn came from the pool
+	at      stage
+	pending int // commands whose replies have not been read
+	dotSent bool
+	queued  string // the server's queue ID, if any
+	refused []refusedCopy
 }
 
-// send delivers msg and returns the server's queue ID, if any, or a classified error.
-func (p *Provider) send(ctx context.Context, msg *message) (queued string, err error) {
+// send delivers msg. It replaces a stale connection once, with a new one, because other idle ones may be stale too.
+func (p *Provider) send(ctx context.Context, msg *message) (notifyq.Receipt, error) {
 	s := &session{p: p, msg: msg, at: stageConnect}
-	dialCtx, cancel := context.WithTimeout(ctx, p.cfg.ConnectTimeout)
-	raw, err := p.dial(dialCtx, "tcp", p.cfg.addr())
-	cancel()
+	if ctx.Err() == nil {
+		s.conn = p.pool.get()
+		s.reused = s.conn != nil
+	}
+	err := s.run(ctx)
+	if err != nil && ctx.Err() == nil && s.stale(err) {
+		s = &session{p: p, msg: msg, at: stageConnect}
+		err = s.run(ctx)
+	}
 	if err != nil {
-		return "", s.failure(ctx, err)
+		return notifyq.Receipt{}, s.failure(ctx, err)
 	}
-	s.conn = newConn(raw)
-	// Closing is final: no later deadline of ours can revive the connection, as one set in a race could.
-	closeConn := func() { _ = raw.Close() }
-	defer closeConn()
-	defer context.AfterFunc(ctx, closeConn)()
-
-	if err = s.open(ctx); err == nil {
-		err = s.transfer()
-	}
-	var failure error
-	if err != nil {
-		failure = s.failure(ctx, err)
-	}
-	if err == nil || inStep(err) {
-		s.quit()
-	}
-	return s.queued, failure
+	return msg.receipt(s.queued, s.refused), nil
 }
 
-// open runs the session up to, but not including, MAIL.
-func (s *session) open(ctx context.Context) error {
-	var stream net.Conn = s.conn
-	if s.p.cfg.TLS == TLSImplicit {
-		s.at = stageTLS
-		secured := tls.Client(s.conn, s.p.tls)
-		if err := s.within(s.p.cfg.ConnectTimeout, func() error { return secured.HandshakeContext(ctx) }); err != nil {
-			return err
-		}
-		stream = secured
-	}
-	s.at = stageGreeting
-	err := s.within(s.p.cfg.CommandTimeout, func() (err error) {
-		s.client, err = smtp.NewClient(stream, s.p.cfg.Host)
-		return err
-	})
-	if err != nil {
-		return err
-	}
-	s.at = stageEHLO
-	if err := s.within(s.p.cfg.CommandTimeout, func() error { return s.client.Hello(s.p.helo) }); err != nil {
-		return err
-	}
-	if s.p.cfg.TLS == TLSStartTLS {
-		s.at = stageSTARTTLS
-		if offered, _ := s.client.Extension("STARTTLS"); !offered {
-			return notifyq.Misconfigured(errNoStartTLS)
-		}
-		if err := s.within(s.p.cfg.ConnectTimeout, func() error { return s.client.StartTLS(s.p.tls) }); err != nil {
+// run connects if necessary, sends the message, and then pools or closes the connection.
+func (s *session) run(ctx context.Context) error {
+	if !s.reused {
+		if err := s.dial(ctx); err != nil {
 			return err
 		}
 	}
-	if s.p.cfg.Username == "" {
-		return nil
-	}
-	s.at = stageAUTH
-	auth, err := s.credentials(ctx)
-	if err != nil {
-		return err
-	}
-	return s.within(s.p.cfg.CommandTimeout, func() error { return s.client.Auth(auth) })
-}
-
-// credentials are for the best mechanism that the server offers.
-func (s *session) credentials(ctx context.Context) (smtp.Auth, error) {
-	_, offered := s.client.Extension("AUTH")
-	mechanisms := strings.Fields(strings.ToUpper(offered))
-	if s.p.cfg.Tokens != nil {
-		if !slices.Contains(mechanisms, "XOAUTH2") {
-			return nil, notifyq.Misconfigured(errNoXOAUTH2)
-		}
-		ctx, cancel := context.WithTimeout(ctx, s.p.cfg.ConnectTimeout)
-		defer cancel()
-		token, err := s.p.cfg.Tokens.Token(ctx)
-		if err != nil || token == "" {
-			return nil, withoutToken(err)
-		}
-		s.token = token
-		return smtp.XOAuth2Auth(s.p.cfg.Username, token), nil
-	}
-	for _, mechanism := range []string{"PLAIN", "LOGIN"} {
-		if slices.Contains(mechanisms, mechanism) {
-			return s.p.auth(mechanism), nil
-		}
-	}
-	return nil, notifyq.Misconfigured(errNoAuth)
-}
-
-// withoutToken keeps the text of an error that was marked for notifyq. Any other may hold a secret.
-func withoutToken(err error) error {
-	if notifyq.IsMisconfigured(err) || notifyq.IsUnavailable(err) {
-		return err
-	}
-	return errNoToken
-}
-
-// transfer hands the message over. It returns nil once the server has accepted it.
-func (s *session) transfer() error {
-	// go-mail asks for SMTPUTF8 whenever it is offered. A relay then can't pass the message on to a server without it.
-	s.client.SkipSMTPUTF8(!s.msg.utf8)
-	s.at = stageMAIL
-	if offered, _ := s.client.Extension("SMTPUTF8"); s.msg.utf8 && !offered {
-		return notifyq.Permanent(errNoSMTPUTF8)
-	}
-	limit := s.p.cfg.CommandTimeout
-	err := s.within(limit, func() error { return s.client.Mail("<" + s.p.from.Address + ">") })
-	if err != nil {
-		return err
-	}
-	s.at = stageRCPT
-	err = s.within(limit, func() error { return s.client.Rcpt("<" + s.msg.recipient.Wire + ">") })
-	if err != nil {
-		return err
-	}
-	s.at = stageDATA
-	var writer io.WriteCloser
-	err = s.within(limit, func() (err error) { writer, err = s.client.Data(); return err })
-	if err != nil {
-		return err
-	}
-	s.at = stageContent
-	err = s.within(s.p.cfg.DataTimeout, func() error { _, err := writer.Write(s.msg.content); return err })
-	if err != nil {
-		return err
-	}
-	s.at = stageDot
-	return s.within(s.p.cfg.DataTimeout, func() error { return s.finish(writer) })
-}
-
-// finish sends the dot and reads the reply.
-func (s *session) finish(writer io.WriteCloser) error {
-	before := s.conn.written
-	err := writer.Close() // reports only the reply; conn records whether the dot was written
-	s.asked = !s.conn.broken && s.conn.written > before
-	if closer, ok := writer.(*smtp.DataCloser); ok {
-		s.queued = queueID(closer.ServerResponse())
-	}
-	// go-mail expects 250, and other codes accept too.
-	if reply := replyError(s.at, err, s.clean); reply != nil && rowOf(reply, afterDot).outcome == accepted {
-		return nil
+	s.conn.socket.remaining = maxReplyBytes
+	// Cancellation closes the connection, because the next command would overwrite a deadline.
+	stop := context.AfterFunc(ctx, s.conn.close)
+	err := s.exchange(ctx)
+	reusable := s.finish(err)
+	if stop() && reusable {
+		s.p.pool.put(s.conn)
+	} else {
+		s.conn.close()
 	}
 	return err
 }
 
-func (s *session) within(limit time.Duration, command func() error) error {
-	if err := s.conn.SetDeadline(time.Now().Add(limit)); err != nil {
+func (s *session) dial(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, s.p.cfg.ConnectTimeout)
+	defer cancel()
+	socket, err := s.p.dial(ctx, "tcp", s.p.cfg.addr())
+	if err != nil {
 		return err
 	}
-	return command()
+	s.conn = &conn{socket: limitedConn{Conn: socket}, opened: time.Now()}
+	return nil
 }
 
-// quit sends QUIT and ignores errors.
-func (s *session) quit() {
-	if s.client != nil && s.client.HasConnection() {
-		_ = s.within(quitTimeout, s.client.Quit)
+func (s *session) exchange(ctx context.Context) error {
+	if s.reused {
+		limit := min(s.p.cfg.CommandTimeout, staleTimeout)
+		if deadline, ok := ctx.Deadline(); ok {
+			limit = min(limit, time.Until(deadline)/2) // leave time for a replacement
+		}
+		return s.transact(limit)
 	}
+	if err := s.handshake(ctx); err != nil {
+		return err
+	}
+	return s.transact(s.p.cfg.CommandTimeout)
 }
 
-// inStep reports whether the server is waiting for a command. Otherwise QUIT could end up inside the message.
-func inStep(err error) bool {
-	var reply *textproto.Error
-	return errors.As(err, &reply) || notifyq.IsMisconfigured(err) || notifyq.IsPermanent(err)
+// finish reports whether the connection can be reused after err. If not, it sends QUIT where that is safe.
+func (s *session) finish(err error) (reusable bool) {
+	switch {
+	case err == nil:
+		s.conn.refusals, reusable = 0, true
+	case isRefusal(err):
+		if s.conn.within(cleanupTimeout, s.drain) != nil {
+			return false
+		}
+		s.conn.refusals++
+		reply := replyError(s.at, err, s.clean)
+		// After an account problem, a new login picks up corrected permissions.
+		reusable = s.at.inMessage() && !s.blamesConnection(reply) && rowOf(reply, "").outcome != misconfigured &&
+			s.conn.within(cleanupTimeout, s.conn.client.Reset) == nil
+	case !notifyq.IsMisconfigured(err) && !notifyq.IsPermanent(err):
+		return false // QUIT could become part of the message
+	}
+	if reusable && s.p.pool.accepts(s.conn) {
+		return true
+	}
+	s.conn.quit()
+	return false
 }
 
-// failure gives an error of the dialogue its class and its text.
+// stale reports whether err may be caused by reusing the connection, and the server cannot have accepted the message.
+func (s *session) stale(err error) bool {
+	switch {
+	case !s.reused || s.dotSent || notifyq.IsPermanent(err):
+		return false
+	case !isRefusal(err):
+		return true
+	}
+	reply := replyError(s.at, err, s.clean)
+	return s.blamesConnection(reply) && statedDelay(reply.Text, time.Now()) == 0
+}
+
+// blamesConnection reports whether a new connection might avoid the refusal. Any refusal of MAIL qualifies, because
+// servers report idle timeouts, expired logins and per-connection limits there with many different codes.
+func (s *session) blamesConnection(reply *ReplyError) bool {
+	return s.at == stageMAIL || reply.Code == codeClosing || reply.Code == codeAuthRequired || sessionLimit.MatchString(reply.Text)
+}
+
+// failure classifies and redacts an error.
 func (s *session) failure(ctx context.Context, err error) error {
 	if reply := replyError(s.at, err, s.clean); reply != nil {
 		var wait time.Duration
@@ -238,7 +157,7 @@ func (s *session) failure(ctx context.Context, err error) error {
 		err = context.Cause(ctx) // rather than "use of closed network connection"
 	}
 	switch err = s.described(err); {
-	case s.asked:
+	case s.dotSent:
 		return notifyq.Ambiguous(err)
 	case s.at.inMessage():
 		return notifyq.NotSent(err)
@@ -247,7 +166,7 @@ func (s *session) failure(ctx context.Context, err error) error {
 	}
 }
 
-// described adds the stage. An error that quotes what must not be kept is replaced by its cleaned text.
+// described adds the stage. An error that quotes a secret or an address is replaced by its redacted text.
 func (s *session) described(err error) error {
 	err = fmt.Errorf("smtp: %s: %w", s.at, err)
 	if text := s.clean(err.Error()); text != err.Error() {
@@ -256,14 +175,11 @@ func (s *session) described(err error) error {
 	return err
 }
 
-// clean takes the password and the recipient out of a text that is going to be kept with the job.
+// clean redacts credentials and recipients from text that is stored with the job.
 func (s *session) clean(text string) string {
 	text = s.p.conceal(text)
-	if s.token != "" {
-		text = strings.ReplaceAll(text, s.token, "[token]")
+	if s.conn != nil && s.conn.token != "" {
+		text = strings.ReplaceAll(text, s.conn.token, "[token]")
 	}
-	for _, address := range []string{s.msg.given, s.msg.recipient.Wire} {
-		text = regexp.MustCompile(`(?i)`+regexp.QuoteMeta(address)).ReplaceAllLiteralString(text, "[recipient]")
-	}
-	return text
+	return s.msg.redact(text)
 }

@@ -1,6 +1,7 @@
 package smtp
 
 import (
+	"cmp"
 	"net/url"
 	"strconv"
 	"time"
@@ -13,9 +14,9 @@ import (
 //	smtp://localhost:1025
 //
 // The smtp scheme accepts tls=starttls (the default) or tls=none (the default on loopback). The smtps scheme uses
-// implicit TLS. The parameters helo, messageIdDomain and retryDelay (such as "5m") set the corresponding Config
-// fields; other parameters are an error. Credentials must be percent-encoded and never appear in errors. Omit the
-// password when using Config.Tokens.
+// implicit TLS. The parameters helo, messageIdDomain, retryDelay and idleTimeout (both durations such as "5m") set the
+// corresponding Config fields; idleTimeout=0 disables connection reuse. Other parameters are an error. Credentials must
+// be percent-encoded and never appear in errors. Omit the password when using Config.Tokens.
 func ParseURL(rawURL string) (Config, error) {
 	u, err := url.Parse(rawURL)
 	if err != nil {
@@ -72,8 +73,13 @@ func (c *Config) setParameters(scheme, rawQuery string) error {
 			if c.RetryDelay, err = time.ParseDuration(value); err != nil {
 				return invalid("URL", "must have a retryDelay like 5m or 90s")
 			}
+		case "idleTimeout":
+			if c.IdleTimeout, err = time.ParseDuration(value); err != nil || c.IdleTimeout < 0 {
+				return invalid("URL", "must have an idleTimeout like 30s, or 0 to disable connection reuse")
+			}
+			c.IdleTimeout = cmp.Or(c.IdleTimeout, -1)
 		default:
-			return invalid("URL", "has an unknown parameter; valid parameters are tls, helo, messageIdDomain and retryDelay")
+			return invalid("URL", "has an unknown parameter; valid parameters are tls, helo, messageIdDomain, retryDelay and idleTimeout")
 		}
 	}
 	return c.setScheme(scheme)

@@ -1,0 +1,167 @@
+package smtp
+
+import (
+	"errors"
+	"fmt"
+	"net/textproto"
+	"strconv"
+	"time"
+
+	"github.com/notifyq/notifyq"
+)
+
+const (
+	codeStartData    = 354
+	codeClosing      = 421
+	codeAuthRequired = 530
+)
+
+var errNoSMTPUTF8 = errors.New("an address needs SMTPUTF8, which the server does not offer")
+
+// command is one line of the envelope.
+type command struct {
+	stage  stage
+	line   string
+	expect int    // a reply code or its first digits
+	field  string // the payload field of a cc or bcc address
+}
+
+// transact sends the message and returns nil once the server has accepted it. firstReply limits the reply to MAIL.
+func (s *session) transact(firstReply time.Duration) error {
+	s.at = stageMAIL
+	if err := s.checkExtensions(); err != nil {
+		return notifyq.Permanent(err)
+	}
+	if err := s.sendEnvelope(firstReply); err != nil {
+		return err
+	}
+	if err := s.sendContent(); err != nil {
+		return s.earlyRefusal(err)
+	}
+	s.dotSent = true
+	_, reply, err := s.conn.client.Text.ReadResponse(2)
+	s.queued = queueID(reply)
+	return err
+}
+
+// checkExtensions fails if the server has announced that it cannot accept the message.
+func (s *session) checkExtensions() error {
+	if s.msg.utf8 && !s.conn.offers("SMTPUTF8") {
+		return errNoSMTPUTF8
+	}
+	_, size := s.conn.client.Extension("SIZE")
+	if limit, _ := strconv.Atoi(size); limit > 0 && len(s.msg.content) > limit {
+		err := fmt.Errorf("the encoded message has %d bytes, but the server accepts at most %d", len(s.msg.content), limit)
+		return notifyq.WithCode(err, "5.3.4")
+	}
+	return nil
+}
+
+func (s *session) envelope() []command {
+	mail := "MAIL FROM:<" + s.p.from.Address + ">"
+	if s.conn.offers("8BITMIME") {
+		mail += " BODY=8BITMIME"
+	}
+	if s.msg.utf8 { // only if needed, because a relay cannot forward such a message to a server without SMTPUTF8
+		mail += " SMTPUTF8"
+	}
+	commands := []command{{stage: stageMAIL, line: mail, expect: 250}}
+	for _, to := range s.msg.envelope() {
+		commands = append(commands, command{stage: stageRCPT, line: "RCPT TO:<" + to.address + ">", expect: 25, field: to.field})
+	}
+	return append(commands, command{stage: stageDATA, line: "DATA", expect: codeStartData})
+}
+
+// sendEnvelope sends MAIL, RCPT and DATA, in one round trip if the server offers PIPELINING (RFC 2920).
+//
+// BDAT could put the content into the same round trip, but every stale connection would then leave the outcome unknown.
+func (s *session) sendEnvelope(limit time.Duration) error {
+	commands, group := s.envelope(), 1
+	if s.conn.offers("PIPELINING") {
+		group = len(commands)
+	}
+	for i, c := range commands {
+		s.at = c.stage
+		err := s.conn.within(limit, func() error {
+			if s.pending == 0 {
+				if err := s.write(commands[i : i+group]); err != nil {
+					return err
+				}
+			}
+			return s.read(c.expect)
+		})
+		if err != nil && !s.skipCopy(c, err) {
+			return err
+		}
+		limit = s.p.cfg.CommandTimeout
+	}
+	return nil
+}
+
+func (s *session) write(commands []command) error {
+	w := s.conn.client.Text.W
+	for _, c := range commands {
+		_, _ = w.WriteString(c.line + "\r\n") // Flush reports the error
+	}
+	s.pending += len(commands)
+	return w.Flush()
+}
+
+func (s *session) read(expect int) error {
+	s.pending--
+	_, _, err := s.conn.client.Text.ReadResponse(expect)
+	return err
+}
+
+// skipCopy records a refused cc or bcc address and reports whether to continue without it. A reply that concerns the
+// connection or the whole account fails the attempt instead, so that a retry can reach every recipient.
+func (s *session) skipCopy(c command, err error) bool {
+	if c.field == "" || !isRefusal(err) {
+		return false
+	}
+	reply := replyError(s.at, err, s.clean)
+	if reply.Code == codeClosing || s.stale(err) || rowOf(reply, "").scope == notifyq.ScopeProvider {
+		return false
+	}
+	s.refused = append(s.refused, refusedCopy{c.field, reply})
+	return true
+}
+
+// sendContent writes the message and the final dot. After an error, the server has not received the whole dot line.
+func (s *session) sendContent() error {
+	s.at = stageContent
+	w := s.conn.client.Text.DotWriter()
+	if err := s.conn.within(s.p.cfg.DataTimeout, func() error { _, err := w.Write(s.msg.content); return err }); err != nil {
+		return err
+	}
+	s.at = stageDot
+	return s.conn.within(s.p.cfg.DataTimeout, w.Close)
+}
+
+// earlyRefusal returns the reply of a server that disconnected during the message, or writeErr if there is none. It
+// closes the connection, because textproto would end the partial message with a dot before the next command.
+func (s *session) earlyRefusal(writeErr error) error {
+	defer s.conn.close()
+	err := s.conn.within(cleanupTimeout, func() error { _, _, err := s.conn.client.Text.ReadResponse(2); return err })
+	if isRefusal(err) {
+		return err
+	}
+	return writeErr
+}
+
+// drain reads the replies that follow a pipelined refusal. It fails if the server accepted DATA anyway; only closing
+// the connection then aborts the message.
+func (s *session) drain() error {
+	for s.pending > 0 {
+		if err := s.read(2); err != nil && !isRefusal(err) {
+			return err
+		}
+	}
+	return nil
+}
+
+// isRefusal reports whether err is a 4yz or 5yz reply.
+func isRefusal(err error) bool {
+	var reply *textproto.Error
+	return errors.As(err, &reply) && reply.Code >= 400 && reply.Code < 600
+}
