@@ -4,9 +4,12 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -53,8 +56,9 @@ func (a Archive) take(ctx context.Context, tx pgx.Tx, found []store.Archived) (e
 }
 
 // JSONLines returns an [Archive] that writes each job to w as one line of JSON. Jobs are deleted only after the write
-// succeeds. If w has a Sync method, as [os.File] does, Sync must succeed too. A crash can leave a partial last line, so
-// open a new file on each start. Multiple workers can share the returned Archive.
+// succeeds. If w has a Sync method, as [os.File] does, Sync must succeed too, unless w is a pipe, socket or terminal,
+// which cannot be synced. If w has a Flush method, as bufio.Writer does, it is called first. A crash can leave a partial
+// last line, so open a new file on each start. Multiple workers can share the returned Archive.
 func JSONLines(w io.Writer) Archive {
 	var mu sync.Mutex
 	torn := false
@@ -76,11 +80,31 @@ func JSONLines(w io.Writer) Archive {
 		if n > 0 {
 			torn = n < lines.Len()
 		}
-		if file, ok := w.(interface{ Sync() error }); ok && err == nil {
-			err = file.Sync()
+		if err != nil {
+			return err
 		}
-		return err
+		return persist(w)
 	}
+}
+
+// persist makes the data written to w as durable as w allows.
+func persist(w io.Writer) error {
+	if buffer, ok := w.(interface{ Flush() error }); ok {
+		if err := buffer.Flush(); err != nil {
+			return err
+		}
+	}
+	if file, ok := w.(interface{ Stat() (fs.FileInfo, error) }); ok {
+		if info, err := file.Stat(); err == nil && !info.Mode().IsRegular() {
+			return nil
+		}
+	}
+	if file, ok := w.(interface{ Sync() error }); ok {
+		if err := file.Sync(); !errors.Is(err, syscall.EINVAL) { // EINVAL comes from a wrapped pipe
+			return err
+		}
+	}
+	return nil
 }
 
 // MarshalJSON implements json.Marshaler.

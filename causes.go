@@ -29,8 +29,7 @@ func explain(job *Job, at *store.Situation) []Cause {
 // clock formats a time for Cause.Text. The CLI and the console match this format to show local times.
 func clock(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05 UTC") }
 
-// The CLI matches these phrases to add details and commands: "A worker", "see its last error", "redrive it", and
-// advice that starts with "Resume the channel", "Enable" or "Redrive".
+// The CLI matches these phrases to add details: "A worker" and "see its last error".
 
 const adviceExpired = "Schedule a new notification if it is still needed."
 
@@ -42,6 +41,13 @@ func finishedCause(job *Job, at *store.Situation) Cause {
 	failed := (job.Status == StatusFailed && job.Reason != ReasonExpired) || (job.Status == StatusDeadLettered && job.Reason != ReasonAmbiguous)
 	if failed && job.RedriveCount > 0 {
 		c.Text = "The job failed again after a redrive at " + clock(job.LastRedrivenAt) + ". " + c.Text
+	}
+	switch {
+	case job.Status != StatusFailed && job.Status != StatusDeadLettered:
+	case !at.Redrivable():
+		c.Do = adviceExpired
+	default:
+		c.Command = "notifyq redrive " + job.ID.String()
 	}
 	return c
 }
@@ -96,11 +102,14 @@ func eventCause(e *store.JobEvent, now time.Time) (c Cause, ok bool) {
 	if e == nil || !e.PublishedAt.IsZero() {
 		return c, false
 	}
-	c = Cause{Code: CauseEventParked, By: e.Endpoint, Reason: e.LastError}
+	c = Cause{Code: CauseEventParked, By: e.Endpoint, Reason: e.LastError, EventID: e.ID}
+	if !e.ParkedAt.IsZero() {
+		c.Command = "notifyq events redrive " + e.ID.String()
+	}
 	failures := count(int(e.Failures), "failure")
 	switch {
 	case !e.ParkedAt.IsZero() && e.Reason == string(ParkedDisabled):
-		c.Code = CauseReceiverDisabled
+		c.Code, c.Command = CauseReceiverDisabled, enableCommand(e.Endpoint)
 		c.Text, c.Do = "The job's event is parked because its webhook endpoint is disabled.", "Enable the endpoint once it has recovered."
 	case !e.ParkedAt.IsZero() && e.Reason == string(ParkedRefused):
 		c.Text = "The job's event was parked at " + clock(e.ParkedAt) + " because of a permanent error."
@@ -169,6 +178,7 @@ func pendingCauses(job *Job, at *store.Situation) (causes []Cause) {
 	add(!at.PausedAt.IsZero(), Cause{
 		Code: CauseChannelPaused, Text: fmt.Sprintf("The %s channel was paused at %s.", job.Channel, clock(at.PausedAt)),
 		Do: "Resume the channel when the pause is no longer needed.", By: at.PausedBy.Actor, Reason: at.PausedBy.Reason,
+		Command: "notifyq resume " + string(job.Channel),
 	})
 	serving, _ := channelWorkers(job.Channel, at.Workers)
 	add(serving == 0, Cause{

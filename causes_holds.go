@@ -8,7 +8,6 @@ import (
 
 	"github.com/google/uuid"
 
-	"github.com/notifyq/notifyq/internal/policy/diagnosis"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -53,11 +52,7 @@ func holdCause(job *Job, at *store.Situation, row *store.HoldRow) Cause {
 	if at.ForTenant && h.AllTenants { // the cause and the extent come from other tenants' calls
 		h.Cause, h.Tenant, h.AllTenants = "", job.Tenant, false
 	}
-	summary := diagnosis.Hold{
-		Channel: row.Channel, Scope: string(h.Scope), Tenant: h.Tenant, AllTenants: h.AllTenants, Destination: h.Destination,
-		CircuitOpen: h.CircuitOpen, Cause: h.Cause,
-	}.Summary()
-	c := Cause{Code: holdCode(row), Text: summary + ".", JobID: h.JobID}
+	c := Cause{Code: holdCode(row), Text: h.summary() + ".", JobID: h.JobID}
 	if !h.CircuitOpen {
 		c.Do = "The rate recovers automatically. If this persists, ask the provider for a higher limit."
 		return c

@@ -32,6 +32,10 @@ type Cause struct {
 	// JobID identifies a job, possibly a different one, whose error led to the open circuit or lowered rate. It is
 	// uuid.Nil if there is none.
 	JobID uuid.UUID
+	// EventID identifies the job's event, if the cause concerns it.
+	EventID uuid.UUID
+	// Command is a notifyq command line that performs Do, quoted for a POSIX shell. It is empty if there is none.
+	Command string
 }
 
 // CauseCode identifies the kind of a [Cause]. Later releases may add codes.
@@ -103,7 +107,7 @@ func (c *Cause) redactForTenant() {
 	switch c.Code {
 	case CauseExpired, CauseRateLimited, CauseRetry, CauseNotDue, CauseSent, CauseFailed, CauseDeadLettered, CauseCancelled:
 	default:
-		c.Do = "If this takes too long, contact your notifyq operator."
+		c.Do, c.Command = adviceOperator, ""
 	}
 }
 
@@ -116,8 +120,14 @@ type KnownWorker struct {
 	StartedAt time.Time
 	// Alive reports whether the worker is running or draining. A worker is removed after a graceful shutdown. One that
 	// goes offline unexpectedly stays listed for a day.
-	Alive    bool
-	GoneAt   time.Time // when the worker was marked offline; zero if it is alive or not yet marked
+	Alive bool
+	// Unresponsive reports that an offline worker is still connected but sends no heartbeats, as when it is frozen.
+	Unresponsive bool
+	// SeenAt is the latest time at which the worker is known to have been running.
+	SeenAt time.Time
+	// GoneAt is when the worker went offline, to within about 30 seconds. It is zero if the worker is alive, or if no
+	// other worker observed the time.
+	GoneAt   time.Time
 	Draining bool
 	// LeftAlone lists the channels on which the worker has an open circuit and no other call succeeds.
 	LeftAlone []LeftAlone
@@ -147,10 +157,8 @@ func (c *Client) Workers(ctx context.Context) ([]KnownWorker, error) {
 func workerFromRow(r *store.KnownWorker) KnownWorker {
 	w := KnownWorker{
 		Name: r.Name, Version: r.Version, StartedAt: utc(r.StartedAt), Alive: r.Alive, Draining: r.Draining,
+		SeenAt: utc(r.SeenAt), GoneAt: utc(r.OfflineSince()), Unresponsive: r.Connected && !r.Alive,
 		Channels: make([]Channel, len(r.Channels)), LeftAlone: make([]LeftAlone, len(r.LeftAlone)),
-	}
-	if !r.Alive {
-		w.GoneAt = utc(r.GoneAt)
 	}
 	for i, name := range r.Channels {
 		w.Channels[i] = Channel(name)
@@ -177,6 +185,8 @@ type ChannelState struct {
 	// Due is the number of due jobs, capped at 10,001. Lag is how long the oldest of them has been due.
 	Due int
 	Lag time.Duration
+	// ReadyLag is like Lag, but ignores the jobs of tenants, destinations and recipients that are held back.
+	ReadyLag time.Duration
 	// Limited is the number of jobs deferred by a recipient's rate limit. It is a lower bound: only the next 300 jobs to
 	// become due in each priority are examined.
 	Limited int
@@ -210,7 +220,11 @@ func (c *Client) ChannelStates(ctx context.Context) ([]ChannelState, error) {
 		states[i] = ChannelState{
 			Channel: Channel(r.Name), PausedAt: utc(r.PausedAt), PausedBy: r.PausedBy.Actor, PausedFor: r.PausedBy.Reason,
 			DoubtedAt: utc(r.DoubtedAt), ProbeAt: utc(r.ProbeAt), Workers: serving[Channel(r.Name)], Due: r.Due, Lag: r.Lag, Limited: r.Limited,
+			ReadyLag: r.Lag,
 		}
+	}
+	if err := c.excludeHeld(ctx, states); err != nil {
+		return nil, databaseError("channels", err)
 	}
 	return states, nil
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq/internal/policy/breaker"
+	"github.com/notifyq/notifyq/internal/policy/diagnosis"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -66,4 +67,11 @@ func holdFromRow(r *store.HoldRow) Hold {
 		h.ProbeAt = utc(r.ProbeAt)
 	}
 	return h
+}
+
+func (h Hold) summary() string {
+	return diagnosis.Hold{
+		Channel: string(h.Channel), Scope: string(h.Scope), Tenant: h.Tenant, AllTenants: h.AllTenants, Destination: h.Destination,
+		CircuitOpen: h.CircuitOpen, Cause: h.Cause,
+	}.Summary()
 }

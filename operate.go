@@ -212,7 +212,8 @@ func (c *Client) PauseChannel(ctx context.Context, channel Channel, op Operation
 	return c.setPaused(ctx, channel, true, op)
 }
 
-// ResumeChannel resumes a paused channel. It has no effect if the channel is not paused.
+// ResumeChannel resumes a paused channel. It has no effect if the channel is not paused. Jobs from a rate-limited
+// redrive that became due during the pause are staggered again.
 func (c *Client) ResumeChannel(ctx context.Context, channel Channel, op Operation) error {
 	err := c.setPaused(ctx, channel, false, op)
 	if err == nil {
@@ -230,6 +231,9 @@ func (c *Client) setPaused(ctx context.Context, channel Channel, paused bool, op
 	}
 	if err := checkOperation(op); err != nil {
 		return err
+	}
+	if !paused {
+		c.restagger(ctx, channel)
 	}
 	err := c.inTx(ctx, func(q store.Querier) error {
 		return c.store.SetPaused(ctx, q, string(channel), paused, store.By{Actor: op.Actor, Reason: op.Reason})
@@ -337,6 +341,15 @@ func (c *Client) eraseFinished(ctx context.Context, e *store.Erasure, total *Era
 			return err
 		}
 		total.Erased, after = total.Erased+n, last
+	}
+}
+
+// restagger is best effort, because a huge backlog must not prevent an operator from resuming the channel.
+func (c *Client) restagger(ctx context.Context, channel Channel) {
+	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
+	defer cancel()
+	if err := c.store.Restagger(ctx, c.pool, string(channel)); err != nil {
+		c.log.Warn("redrive.restagger_failed", "channel", channel, "error", store.Describe(err))
 	}
 }
 

@@ -182,6 +182,7 @@ func (w *Worker) newEntry(own *pgxpool.Pool, lanes []engine.LaneConfig) *heartbe
 	return heartbeat.New(heartbeat.Config{
 		Store: w.store, Pool: own, Logger: w.log, Call: w.backgroundCall, Name: w.cfg.ID, Version: buildinfo.Version(), Channels: channels,
 		LeftAlone: func() []store.LeftAlone { return w.engine.Load().Outages() },
+		Claimed:   func() int64 { return w.engine.Load().Counts().Claimed },
 	})
 }
 
@@ -214,7 +215,8 @@ func (w *Worker) listen(ctx context.Context, own *pgxpool.Pool, notify func(ctx 
 		wake[store.KindEvents] = w.relay.wake
 	}
 	l, wait := dbpool.Listen(ctx, own, listen.Config{
-		Store: w.store, Logger: w.log, Send: notify, Wake: wake, Settled: entry.Hold, Times: testmode.Get(&w.cfg).Listener,
+		Store: w.store, Logger: w.log, Send: notify, Wake: wake, Settled: entry.Hold, Ping: entry.Ping,
+		Times: testmode.Get(&w.cfg).Listener,
 	})
 	w.listener.Store(l)
 	return wait

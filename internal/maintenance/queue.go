@@ -51,7 +51,7 @@ func (q Queue) Tasks() []Task {
 		{Name: "claim marks", Every: q.Every, Step: q.prune("worker.unmark_failed", q.Store.PruneMarks)},
 		{Name: "holds", Every: 10 * q.Every, Step: q.prune("worker.forget_failed", q.Store.PruneHolds)},
 		{Name: "rollups", Every: 10 * q.Every, Step: q.prune("worker.forget_failed", q.Store.PruneOutcomes)},
-		{Name: "offline workers", Every: 10 * q.Every, Step: q.sweepWorkers},
+		{Name: "offline workers", Every: min(10*q.Every, store.BeatEvery/2), Step: q.sweepWorkers()},
 	}
 }
 
@@ -88,9 +88,19 @@ func (q Queue) expire(ctx context.Context) time.Duration {
 }
 
 // sweepWorkers marks workers that stopped without deregistering as offline.
-func (q Queue) sweepWorkers(ctx context.Context) time.Duration {
-	q.repeat(ctx, "worker.sweep_failed", func(ctx context.Context) (int, error) { return 0, q.Store.SweepWorkers(ctx, q.Pool) })
-	return Idle
+func (q Queue) sweepWorkers() func(context.Context) time.Duration {
+	var last time.Time
+	return q.prune("worker.sweep_failed", func(ctx context.Context, pool *pgxpool.Pool, _ int) (int, error) {
+		began, previous := time.Now(), time.Duration(0)
+		if !last.IsZero() {
+			previous = began.Sub(last)
+		}
+		err := q.Store.SweepWorkers(ctx, pool, previous)
+		if err == nil {
+			last = began
+		}
+		return 0, err
+	})
 }
 
 func (q Queue) prune(failure string, remove func(context.Context, *pgxpool.Pool, int) (int, error)) func(context.Context) time.Duration {

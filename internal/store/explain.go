@@ -39,6 +39,7 @@ type Situation struct {
 
 // JobEvent is the publication state of a job's event.
 type JobEvent struct {
+	ID                                   uuid.UUID
 	PublishedAt, ParkedAt, NextAttemptAt time.Time
 	Failures                             int32
 	Reason, Endpoint, LastError          string // why it is parked, and for which endpoint
@@ -98,7 +99,7 @@ var lastAskedSQL = register(`
 select o.what, o.at, o.actor, o.reason from @operations o where o.job_id = $1 and o.what <> 'reveal' order by o.at desc, o.id desc limit 1`)
 
 var jobEventSQL = register(`
-select e.published_at, e.parked_at, e.next_attempt_at, e.failure_count, coalesce(e.parked_reason, ''), coalesce(e.endpoint, ''),
+select e.id, e.published_at, e.parked_at, e.next_attempt_at, e.failure_count, coalesce(e.parked_reason, ''), coalesce(e.endpoint, ''),
        coalesce(e.last_error, ''), coalesce(e.deferred_for, '')
   from @notification_outcomes o
   join @outbox_events e on e.id = any(array[@event_id(o.id, o.status, o.redrive_count)])
@@ -127,7 +128,7 @@ func (s *Store) Situation(ctx context.Context, pool *pgxpool.Pool, id uuid.UUID,
 		})
 		each(b, s.sql(jobEventSQL), []any{pgUUID(id)}, func(row pgx.CollectableRow) error {
 			at.Event = &JobEvent{}
-			return row.Scan(moment{&at.Event.PublishedAt}, moment{&at.Event.ParkedAt}, moment{&at.Event.NextAttemptAt}, &at.Event.Failures,
+			return row.Scan((*[16]byte)(&at.Event.ID), moment{&at.Event.PublishedAt}, moment{&at.Event.ParkedAt}, moment{&at.Event.NextAttemptAt}, &at.Event.Failures,
 				&at.Event.Reason, &at.Event.Endpoint, &at.Event.LastError, &at.Event.DeferredFor)
 		})
 		each(b, s.sql(workersSQL), []any{MaxWorkers}, func(row pgx.CollectableRow) error {
@@ -150,4 +151,10 @@ func each(b *pgx.Batch, sql string, args []any, take func(row pgx.CollectableRow
 		}
 		return rows.Err()
 	})
+}
+
+// Redrivable reports whether a redrive would accept the job, provided that it has failed or was dead-lettered.
+func (at *Situation) Redrivable() bool {
+	j := &at.Job
+	return j.Reason != "expired" && j.ErasedAt.IsZero() && j.RedriveCount < maxRedrives && (j.ExpiresAt.IsZero() || j.ExpiresAt.After(at.Now))
 }

@@ -19,10 +19,15 @@ type FailureRow struct {
 	Channel string
 	Error   string // ErrorLength characters at most
 	EndedAt time.Time
+	// Ambiguous means that the job may have been delivered. Redrivable means that a redrive by Error would requeue it.
+	Ambiguous, Redrivable bool
 }
 
 const latestFailuresSQL = `
-select x.id, x.status, n.channel, left(coalesce(case when x.reason <> 'expired' then x.last_error end, x.reason, ''), $4::integer), x.finished_at
+select x.id, x.status, n.channel, left(coalesce(case when x.reason <> 'expired' then x.last_error end, x.reason, ''), $4::integer), x.finished_at,
+       x.reason in ('ambiguous', 'lease_expired'),
+       x.reason <> 'expired' and x.last_error is not null and n.erased_at is null and x.redrive_count < {max_redrives}
+       and (n.expires_at is null or n.expires_at > statement_timestamp())
   from (select x.* from {latest} limit $3) x
   join @notifications n on n.id = any(array[x.id]) and ($1::text is null or n.tenant is not distinct from $1)`
 
@@ -37,7 +42,7 @@ func (s *Store) LatestFailures(ctx context.Context, pool *pgxpool.Pool, tenant *
 				each(b, sql, args, func(row pgx.CollectableRow) error {
 					var f FailureRow
 					var id pgtype.UUID
-					err := row.Scan(&id, &f.Status, &f.Channel, &f.Error, moment{&f.EndedAt})
+					err := row.Scan(&id, &f.Status, &f.Channel, &f.Error, moment{&f.EndedAt}, &f.Ambiguous, &f.Redrivable)
 					f.ID = id.Bytes
 					all = append(all, f)
 					return err

@@ -139,6 +139,7 @@ func (p *planTables) all() map[string]map[string]planned {
 		"claims": p.claimPlans(), "flows": p.flowPlans(), "recording": p.recordPlans(), "limits": p.limitPlans(), "schedule": p.schedulePlans(),
 		"reads": p.readPlans(), "list": p.listPlans(), "operators": p.operatorPlans(), "one recipient": p.recipientPlans(), "housekeeping": p.housekeepingPlans(),
 		"events": p.eventPlans(), "explain": p.explainPlans(), "endpoint": p.endpointPlans("few"), "samples": p.samplePlans(),
+		"health": p.healthPlans(),
 	}
 }
 

@@ -38,7 +38,7 @@ type Redrive struct {
 	ChangedBy By
 
 	passed uuid.UUID // the last job scanned
-	missed bool      // a job up to passed was skipped because it was locked
+	missed bool      // a job up to passed was skipped because it was locked or its flow was blocked
 	next   time.Time // due time of the next job if rate-limited; zero means now
 	room   int       // how many jobs the rate allows now
 }
@@ -316,12 +316,17 @@ func (s *Store) stepRedrive(ctx context.Context, q Querier, step *RedriveStep, l
 	if err != nil {
 		return err
 	}
+	matched := len(found.chosen)
+	if found.chosen, err = s.unblocked(ctx, q, r, found.chosen); err != nil {
+		return err
+	}
+	blocked := len(found.chosen) < matched
 	passed, atEnd := found.last, found.n < limit
 	if len(found.chosen) > r.room {
 		found.chosen = found.chosen[:r.room]
 		passed, atEnd = found.chosen[r.room-1], false
 	}
-	missed := r.missed
+	missed := r.missed || blocked
 	var next pgtype.Timestamptz
 	if n := len(found.chosen); n > 0 {
 		step.LastTried = found.chosen[n-1]
@@ -340,7 +345,8 @@ func (s *Store) stepRedrive(ctx context.Context, q Querier, step *RedriveStep, l
 		passed, missed = uuid.Nil, false
 	}
 	step.Ended = atEnd && !again
-	_, err = q.Exec(ctx, s.sql(noteRedriveSQL), pgUUID(r.ID), step.Redriven, pgUUID(passed), missed, again, next, step.Ended)
+	wait := again || blocked && step.Redriven == 0
+	_, err = q.Exec(ctx, s.sql(noteRedriveSQL), pgUUID(r.ID), step.Redriven, pgUUID(passed), missed, wait, next, step.Ended)
 	return err
 }
 

@@ -29,8 +29,7 @@ type LeftAlone struct {
 	Job     uuid.UUID // a job whose last error shows the cause; Nil if unknown
 }
 
-// BeatEvery is the heartbeat interval of a worker without a liveness lock. beatsFor is how long a heartbeat stays
-// valid.
+// BeatEvery is the heartbeat interval. beatsFor is how long a heartbeat stays valid.
 const (
 	BeatEvery = 30 * time.Second
 	beatsFor  = `interval '75 seconds'`
@@ -90,43 +89,82 @@ func HoldLock(ctx context.Context, conn *pgx.Conn, key int64) error {
 	return err
 }
 
-// workerLivesSQL tests whether worker w is running. It must follow workerLocksSQL.
-const (
-	workerLocksSQL = `
+// A frozen process keeps its locks, and an idle worker must not write. Its heartbeat is therefore a second lock, whose two
+// keys are the low half of the worker's key and the time in seconds.
+const pulseSQL = `
+select t.now, pg_catalog.pg_try_advisory_lock_shared($1::int, t.now),
+       case when $2::int <> 0 then pg_catalog.pg_advisory_unlock_shared($1::int, $2::int) end
+  from (select floor(extract(epoch from statement_timestamp()))::bigint::bit(32)::int as now) t`
+
+// Pulse records a heartbeat on the connection that called HoldLock. previous is its last result on conn, or 0.
+func Pulse(ctx context.Context, conn *pgx.Conn, key int64, previous int32) (now int32, err error) {
+	err = conn.QueryRow(ctx, pulseSQL, int32(key), previous).Scan(&now, nil, nil)
+	return now, err
+}
+
+// observedSQL adds each worker's liveness to its row. Workers of earlier releases have no pulse.
+const observedSQL = `
 locks as materialized (
-    select (l.classid::bigint << 32) | l.objid::bigint as key
+    select l.classid::bigint as high, l.objid::bigint as low, l.objsubid as keys
       from pg_catalog.pg_locks l
-     where l.locktype = 'advisory' and l.objsubid = 1 and l.granted
+     where l.locktype = 'advisory' and l.granted
        and l.database = (select d.oid from pg_catalog.pg_database d where d.datname = pg_catalog.current_database())
+), signs as (
+    select w.*, w.lock_key in (select (high << 32) | low from locks where keys = 1) as connected, p.pulse,
+           greatest(w.seen_at, p.pulse) as last_seen
+      from @workers w
+      left join (select high, to_timestamp(max(low)) as pulse from locks where keys = 2 group by high) p on p.high = w.lock_key & 4294967295
+), observed as (
+    select s.*, (s.connected and s.pulse is null)
+                or ((s.connected or s.beats) and s.last_seen > statement_timestamp() - ` + beatsFor + `) as alive
+      from signs s
 )`
-	workerLivesSQL = `(w.lock_key in (select key from locks) or (w.beats and w.seen_at > statement_timestamp() - ` + beatsFor + `))`
-)
 
-// Writes nothing and uses no transaction ID unless a worker is offline.
+// Writes nothing and uses no transaction ID unless a worker has gone offline or come back. A worker that has lost its lock
+// still had it at the previous sweep, $1 ago.
 var sweepWorkersSQL = register(`
-with` + workerLocksSQL + `, missed as (
-    update @workers w set gone_at = statement_timestamp() where w.gone_at is null and not ` + workerLivesSQL + `
+with` + observedSQL + `, changed as (
+    update @workers w
+       set gone_at = case when o.alive then null when o.connected then o.last_seen else statement_timestamp() end,
+           seen_at = greatest(o.last_seen, case when not o.connected and not o.beats
+                                                then statement_timestamp() - nullif($1::bigint, 0) * interval '1 microsecond' end)
+      from observed o where o.id = w.id and o.seen_at = w.seen_at and o.alive = (w.gone_at is not null)
 )
-delete from @workers w where w.gone_at < statement_timestamp() - ` + goneFor)
+delete from @workers w using observed o
+ where o.id = w.id and not o.connected and w.gone_at < statement_timestamp() - ` + goneFor)
 
-// SweepWorkers marks workers as offline, and deletes them after goneFor.
-func (s *Store) SweepWorkers(ctx context.Context, pool *pgxpool.Pool) error {
-	return pipeline(ctx, pool, beginSQL, unpinned, func(b *pgx.Batch) { b.Queue(s.sql(sweepWorkersSQL)) })
+// SweepWorkers marks workers as offline, and deletes them after goneFor. previous is the age of the caller's last sweep,
+// or 0.
+func (s *Store) SweepWorkers(ctx context.Context, pool *pgxpool.Pool, previous time.Duration) error {
+	return pipeline(ctx, pool, beginSQL, unpinned, func(b *pgx.Batch) { b.Queue(s.sql(sweepWorkersSQL), micros(previous)) })
 }
 
 // KnownWorker is a worker's row with its observed state.
 type KnownWorker struct {
 	WorkerRow
-	Alive             bool
-	StartedAt, GoneAt time.Time
+	Alive, Connected  bool
+	StartedAt, SeenAt time.Time
+	GoneAt            time.Time // when a sweep marked it offline
+}
+
+// OfflineSince returns when the worker went offline, or zero if it is alive or the time is unknown.
+func (w *KnownWorker) OfflineSince() time.Time {
+	switch {
+	case w.Alive:
+	case w.Connected, w.Beats: // its heartbeats stopped
+		return w.SeenAt
+	case w.GoneAt.Sub(w.SeenAt) <= BeatEvery:
+		return w.GoneAt
+	}
+	return time.Time{}
 }
 
 var workersSQL = register(`
-with` + workerLocksSQL + `
-select w.id, w.name, w.version, w.draining, w.channels, w.started_at, ` + workerLivesSQL + ` as alive, w.gone_at,
-       w.left_alone, w.left_until, w.left_for
-  from @workers w
- order by alive desc, w.started_at desc, w.id
+with` + observedSQL + `
+select w.id, w.name, w.version, w.draining, w.channels, w.started_at, w.alive, w.gone_at,
+       w.left_alone, w.left_until, w.left_for, w.connected, w.beats, w.last_seen
+  from observed w
+ order by w.alive desc, w.started_at desc, w.id
  limit $1`)
 
 // MaxWorkers limits the result of Workers.
@@ -148,7 +186,7 @@ func scanWorker(row pgx.CollectableRow) (w KnownWorker, err error) {
 	var ends []pgtype.Timestamptz
 	var jobs []pgtype.UUID
 	err = row.Scan((*[16]byte)(&w.ID), &w.Name, &w.Version, &w.Draining, &w.Channels, moment{&w.StartedAt}, &w.Alive, moment{&w.GoneAt},
-		&left, &ends, &jobs)
+		&left, &ends, &jobs, &w.Connected, &w.Beats, moment{&w.SeenAt})
 	for i := range left {
 		l := LeftAlone{Channel: left[i], Job: jobs[i].Bytes}
 		_ = moment{&l.Until}.ScanTimestamptz(ends[i])

@@ -1,6 +1,6 @@
 // Package heartbeat maintains a worker's row in the workers table, which shows operators the workers of each channel.
-// The row is written when it changes. In between, a lock on the LISTEN connection proves liveness without any writes. A
-// worker without that connection writes its row every 30 seconds.
+// The row is written when it changes. In between, locks on the LISTEN connection prove liveness without any writes. A
+// worker that is busy or has no such connection also writes its row every 30 seconds.
 package heartbeat
 
 import (
@@ -31,6 +31,8 @@ type Config struct {
 	Channels      []string
 	// LeftAlone returns the channels whose circuits are open on this worker.
 	LeftAlone func() []store.LeftAlone
+	// Claimed returns the number of jobs claimed so far.
+	Claimed func() int64
 }
 
 // Entry is a worker's row.
@@ -41,7 +43,8 @@ type Entry struct {
 	held     atomic.Int32 // connections that hold the liveness lock
 	draining atomic.Bool
 	changed  chan struct{}
-	written  bool // at least once
+	written  bool  // at least once
+	pulse    int32 // the last result of store.Pulse; used only by the listener
 }
 
 // callTimeout limits each write, and farewell limits the write at shutdown.
@@ -79,6 +82,7 @@ func (e *Entry) Hold(ctx context.Context, conn *pgx.Conn) (over func()) {
 		return func() {}
 	}
 	e.held.Add(1)
+	e.pulse = 0
 	e.Changed()
 	return func() {
 		e.held.Add(-1)
@@ -86,41 +90,46 @@ func (e *Entry) Hold(ctx context.Context, conn *pgx.Conn) (over func()) {
 	}
 }
 
+// Ping checks conn, and records a heartbeat if conn holds the liveness lock.
+func (e *Entry) Ping(ctx context.Context, conn *pgx.Conn) (err error) {
+	if e.held.Load() == 0 {
+		return conn.Ping(ctx)
+	}
+	e.pulse, err = store.Pulse(ctx, conn, e.lockKey, e.pulse)
+	return err
+}
+
 // Run writes the row until ctx ends, and then removes it.
 func (e *Entry) Run(ctx context.Context) {
 	defer e.remove(ctx)
 	var last store.WorkerRow
 	var at time.Time
+	var lastClaimed int64
 	for failures := 0; ctx.Err() == nil; {
-		row, wait := e.row(), time.Duration(0)
-		if !e.written || !same(&row, &last) || (row.Beats && time.Since(at) >= store.BeatEvery) {
+		row, claimed, wait := e.row(), e.cfg.Claimed(), time.Duration(0)
+		beats := row.Beats || claimed != lastClaimed // a pulse disappears with its process, but the row remains
+		if !e.written || !same(&row, &last) || (beats && time.Since(at) >= store.BeatEvery) {
 			if err := e.write(ctx, &row); err != nil {
 				failures++
 				wait = timing.Backoff(failures, rand.Float64())
 				e.complain(ctx, err, failures)
 			} else {
-				last, at, failures, e.written = row, time.Now(), 0, true
+				last, lastClaimed, at, failures, e.written = row, claimed, time.Now(), 0, true
 			}
 		}
-		if row.Beats && failures == 0 {
+		if failures == 0 {
 			wait = store.BeatEvery
 		}
 		e.await(ctx, wait)
 	}
 }
 
-// await waits for a change, or for d unless d is 0.
+// await waits for a change, or for d.
 func (e *Entry) await(ctx context.Context, d time.Duration) {
-	var again <-chan time.Time
-	if d > 0 {
-		timer := time.NewTimer(d)
-		defer timer.Stop()
-		again = timer.C
-	}
 	select {
 	case <-ctx.Done():
 	case <-e.changed:
-	case <-again:
+	case <-time.After(d):
 	}
 }
 

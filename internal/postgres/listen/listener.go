@@ -28,6 +28,8 @@ type Config struct {
 	// Settled, if set, is called once a connection is listening. The function it returns is called when the session
 	// ends.
 	Settled func(ctx context.Context, conn *pgx.Conn) (over func())
+	// Ping, if set, replaces the connection's own ping. It is called after Settled and then at every Times.Check.
+	Ping func(ctx context.Context, conn *pgx.Conn) error
 	// Wake maps each kind of work to the function that wakes its loop.
 	Wake map[string]func()
 	// Random is uniform in [0, 1).
@@ -41,7 +43,7 @@ type Times struct {
 	Connect  time.Duration // timeout for connecting and LISTEN. Default 10 s
 	Patience time.Duration // timeout for the self-test and pings. Default 5 s
 	Needed   time.Duration // interval between calls to Config.Needed. Default 5 s
-	Check    time.Duration // idle time before a ping. Default 30 s
+	Check    time.Duration // interval between pings. Default 30 s
 	Retry    time.Duration // maximum reconnect backoff. Default 30 s
 	Deaf     time.Duration // wait after a failed self-test. Default 10 min
 }

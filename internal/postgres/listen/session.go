@@ -120,17 +120,32 @@ func (l *Listener) selfTest(ctx context.Context, conn *pgx.Conn) error {
 	}
 }
 
-// next waits for a notification, and pings when idle because a connection can fail silently.
+// next pings, because a connection can fail silently, and then handles notifications until the next ping is due.
 func (l *Listener) next(ctx context.Context, conn *pgx.Conn) error {
-	idle, cancel := context.WithTimeout(ctx, l.cfg.Times.Check)
-	defer cancel()
-	_, err := l.hear(idle, conn)
-	if err == nil || ctx.Err() != nil || conn.IsClosed() || !pgconn.Timeout(err) {
+	if err := l.ping(ctx, conn); err != nil {
 		return err
 	}
-	ask, cancel := context.WithTimeout(ctx, l.cfg.Times.Patience)
+	interval, cancel := context.WithTimeout(ctx, l.cfg.Times.Check)
 	defer cancel()
-	return conn.Ping(ask)
+	for {
+		_, err := l.hear(interval, conn)
+		switch {
+		case err == nil:
+		case ctx.Err() != nil, conn.IsClosed(), !pgconn.Timeout(err):
+			return err
+		default:
+			return nil
+		}
+	}
+}
+
+func (l *Listener) ping(ctx context.Context, conn *pgx.Conn) error {
+	ctx, cancel := context.WithTimeout(ctx, l.cfg.Times.Patience)
+	defer cancel()
+	if l.cfg.Ping != nil {
+		return l.cfg.Ping(ctx, conn)
+	}
+	return conn.Ping(ctx)
 }
 
 // hear waits for one notification and wakes the matching loop.

@@ -33,6 +33,7 @@ var joined = map[string]struct {
 	"internal/store/erase.go":         {1, walks},
 	"internal/store/failures.go":      {1, walks},
 	"internal/store/forms.go":         {3, walks},
+	"internal/store/health.go":        {1, walks},
 	"internal/store/redrive.go":       {1, walks},
 	"internal/store/redrives.go":      {1, walks},
 	"internal/store/tenant_stats.go":  {1, walks},

@@ -73,12 +73,12 @@ func TestWorkersThatAreGoneAreRemoved(t *testing.T) {
 		b.exec(`insert into @workers (id, lock_key, beats, draining, name, version, channels, left_alone, left_until, left_for)
 			values (gen_random_uuid(), 1, false, false, $1, '', '{EMAIL}', '{}', '{}', '{}')`, name)
 	}
-	require.NoError(t, b.store.SweepWorkers(t.Context(), b.Pool))
+	require.NoError(t, b.store.SweepWorkers(t.Context(), b.Pool, 0))
 	gone := b.workers(func(w notifyq.KnownWorker) bool { return w.Name == "today" })
 	require.False(t, gone.Alive)
 	require.NotZero(t, gone.GoneAt)
 	b.exec(`update @workers set gone_at = now() - interval '25 hours' where name = 'long ago'`)
-	require.NoError(t, b.store.SweepWorkers(context.WithoutCancel(t.Context()), b.Pool))
+	require.NoError(t, b.store.SweepWorkers(context.WithoutCancel(t.Context()), b.Pool, 0))
 	require.Equal(t, "today", one[string](b, `select name from @workers`))
 }
 

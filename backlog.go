@@ -1,0 +1,89 @@
+package notifyq
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/notifyq/notifyq/internal/policy/breaker"
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// excludeHeld lowers the ReadyLag of channels on which only some jobs are held back.
+func (c *Client) excludeHeld(ctx context.Context, states []ChannelState) error {
+	if !slices.ContainsFunc(states, func(s ChannelState) bool { return s.Due > 0 }) {
+		return nil
+	}
+	holds, err := c.store.Holds(ctx, c.pool)
+	if err != nil {
+		return err
+	}
+	for i := range states {
+		s, held := &states[i], map[store.Scope]bool{}
+		for j := range holds {
+			if h := &holds[j]; h.Channel == string(s.Channel) && !holdsChannel(h) {
+				held[h.Scope] = true
+			}
+		}
+		if s.Due == 0 || len(held) == 0 {
+			continue
+		}
+		flows, err := c.store.Backlogs(ctx, c.pool, []string{string(s.Channel)}, nil)
+		if err != nil {
+			return err
+		}
+		s.ReadyLag = readyLag(flows, held, s.Lag)
+	}
+	return nil
+}
+
+// holdsChannel reports whether h may affect the whole channel. Where tenants are not used, the empty tenant has all jobs.
+func holdsChannel(h *store.HoldRow) bool {
+	return h.Wide || h.Kind == store.ScopeProvider || h.Kind == store.ScopeTenant && h.Tenant == ""
+}
+
+// readyLag returns the longest lag of the flows that are not held, or the channel's lag if some flows are unknown.
+func readyLag(flows []store.Backlog, held map[store.Scope]bool, channelLag time.Duration) (lag time.Duration) {
+	for _, f := range flows {
+		if f.Truncated {
+			return channelLag
+		}
+		ready := true
+		for scope := range breaker.TraitsOfFlow(f.Flow).Scopes {
+			ready = ready && !held[scope]
+		}
+		if ready {
+			lag = max(lag, f.Lag)
+		}
+	}
+	return min(lag, channelLag)
+}
+
+// tenantChannels returns the client's tenant's backlog on each channel that has its pending jobs.
+func (c *Client) tenantChannels(ctx context.Context) (states []ChannelState, err error) {
+	rows, err := c.store.ChannelStates(ctx, c.pool)
+	if err != nil {
+		return nil, err
+	}
+	names := make([]string, len(rows))
+	for i := range rows {
+		names[i] = rows[i].Name
+	}
+	flows, err := c.store.Backlogs(ctx, c.pool, names, c.tenant)
+	if err != nil {
+		return nil, err
+	}
+	own := map[string]ChannelState{}
+	for _, f := range flows {
+		s := own[f.Channel]
+		s.Due, s.Lag = min(s.Due+f.Due, store.AheadCap+1), max(s.Lag, f.Lag)
+		own[f.Channel] = s
+	}
+	for i, name := range names {
+		if s, ok := own[name]; ok {
+			s.Channel, s.PausedAt, s.ReadyLag = Channel(name), utc(rows[i].PausedAt), s.Lag
+			states = append(states, s)
+		}
+	}
+	return states, nil
+}
