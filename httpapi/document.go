@@ -28,7 +28,8 @@ const securityScheme = "apiKey"
 const about = "Schedule notifications, and inspect and manage the resulting jobs.\n\nErrors use RFC 9457 problem " +
 	"details with a machine-readable `code`, per-field `errors` and a `requestId`. They never include " +
 	"submitted values.\n\nValidation is strict. Names are case-sensitive. Unknown or duplicate fields and" +
-	" parameters, null values and data after the JSON value are rejected. Unambiguous variants of a value" +
+	" parameters and data after the JSON value are rejected. An optional field that is null counts as absent." +
+	" Unambiguous variants of a value" +
 	" are accepted: `email` for `EMAIL`, `high` for `HIGH`, `60.0` for `60`, and `2030-01-31 " +
 	"09:30:00+0100` for `2030-01-31T09:30:00+01:00`. A variant counts as the same request for " +
 	"idempotency, and responses use the canonical form. Timestamps must include a UTC offset."
@@ -85,6 +86,7 @@ func (a *api) documentBody(t *bodyType) *huma.RequestBody {
 	for name, doc := range t.doc {
 		schema.Properties[name].Description = doc
 	}
+	documentOptional(a.huma.OpenAPI().Components.Schemas, schema)
 	return &huma.RequestBody{
 		Required: !t.optional,
 		Content: map[string]*huma.MediaType{

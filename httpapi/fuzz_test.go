@@ -79,7 +79,7 @@ func FuzzDecode(f *testing.F) {
 		}
 		switch {
 		case n.IdempotencyKey != want.IdempotencyKey, n.Recipient != want.Recipient, !spelled(string(n.Channel), want.Channel),
-			!bytes.Equal(n.Payload, want.Payload), !n.SendAt.Equal(want.SendAt), !n.ExpiresAt.Equal(want.ExpiresAt),
+			!bytes.Equal(n.Payload, want.Payload.RawMessage), !n.SendAt.Equal(want.SendAt), !n.ExpiresAt.Equal(want.ExpiresAt),
 			!spelled(string(n.OnAmbiguous), want.OnAmbiguous):
 			t.Fatalf("%+v, and not %+v", n, want)
 		}

@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"encoding/json"
 	"fmt"
 	"maps"
 	"math"
@@ -16,16 +15,16 @@ import (
 
 // notificationBody documents the request. A test keeps it consistent with decodeNotification.
 type notificationBody struct {
-	IdempotencyKey string          `json:"idempotencyKey" minLength:"1" maxLength:"255" example:"order-1234-confirmation"`
-	Recipient      string          `json:"recipient" minLength:"1" maxLength:"2048" example:"ann@example.com"`
-	Channel        string          `json:"channel" minLength:"1" maxLength:"64" example:"EMAIL"`
-	Payload        json.RawMessage `json:"payload"`
-	Priority       string          `json:"priority,omitempty" enum:"LOW,NORMAL,HIGH" default:"NORMAL"`
-	SendAt         time.Time       `json:"sendAt,omitempty" example:"2030-01-31T09:30:00Z"`
-	DelaySeconds   int64           `json:"delaySeconds,omitempty" minimum:"0" maximum:"31536000"`
-	ExpiresAt      time.Time       `json:"expiresAt,omitempty" example:"2030-02-01T00:00:00Z"`
-	MaxAttempts    int             `json:"maxAttempts,omitempty" minimum:"1" maximum:"1000"`
-	OnAmbiguous    string          `json:"onAmbiguous,omitempty" enum:"retry,park"`
+	IdempotencyKey string        `json:"idempotencyKey" minLength:"1" maxLength:"255" example:"order-1234-confirmation"`
+	Recipient      string        `json:"recipient" minLength:"1" maxLength:"2048" example:"ann@example.com"`
+	Channel        string        `json:"channel" minLength:"1" maxLength:"64" example:"EMAIL"`
+	Payload        payloadSchema `json:"payload"`
+	Priority       string        `json:"priority,omitempty" enum:"LOW,NORMAL,HIGH" default:"NORMAL"`
+	SendAt         time.Time     `json:"sendAt,omitempty" example:"2030-01-31T09:30:00Z"`
+	DelaySeconds   int64         `json:"delaySeconds,omitempty" minimum:"0" maximum:"31536000"`
+	ExpiresAt      time.Time     `json:"expiresAt,omitempty" example:"2030-02-01T00:00:00Z"`
+	MaxAttempts    int           `json:"maxAttempts,omitempty" minimum:"1" maximum:"1000"`
+	OnAmbiguous    string        `json:"onAmbiguous,omitempty" enum:"retry,park"`
 }
 
 func notificationDocs() map[string]string {

@@ -14,7 +14,7 @@ func TestPastedRecipientsAreStoredClean(t *testing.T) {
 	for pasted, want := range map[string]struct{ channel, recipient string }{
 		`"\ufeff ann@example.test\u00a0"`:       {"EMAIL", "ann@example.test"},
 		`"bob\u00ad@\u200bexample.test"`:        {"EMAIL", "bob@example.test"},
-		`"Cleo Lee <cleo@example.test>\u200b"`:    {"EMAIL", "Cleo Lee <cleo@example.test>"},
+		`"Cleo Lee <cleo@example.test>\u200b"`:  {"EMAIL", "Cleo Lee <cleo@example.test>"},
 		`"\u202d+1 (555) 010\u2011\u202f0199 "`: {"SMS", "+15550100199"},
 	} {
 		request := body("idempotencyKey", strconv.Quote(want.recipient), "recipient", pasted, "channel", strconv.Quote(want.channel))

@@ -181,7 +181,9 @@ func (d *document) addRequest(found surface, name string, s *schema, required bo
 		found.add(name, "required")
 	}
 	for _, value := range s.Enum {
-		found.add(name, "takes "+value.(string))
+		if value != nil {
+			found.add(name, "takes "+value.(string))
+		}
 	}
 	for word, limits := range map[string][]*float64{
 		"from ": {s.Minimum, s.MinLength, s.MinItems}, "to ": {s.Maximum, s.MaxLength, s.MaxItems},

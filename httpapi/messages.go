@@ -1,0 +1,108 @@
+package httpapi
+
+import (
+	"encoding/json"
+	"reflect"
+
+	"github.com/danielgtaylor/huma/v2"
+)
+
+// These types document the payloads of package message, without their aliases. A test keeps the two consistent.
+
+type emailMessageBody struct {
+	From        addressSchema         `json:"from,omitempty" doc:"Replaces the configured sender, if the server allows this address"`
+	Cc          addressListSchema     `json:"cc,omitempty" doc:"At most 49 addresses together with bcc"`
+	Bcc         addressListSchema     `json:"bcc,omitempty"`
+	ReplyTo     addressListSchema     `json:"replyTo,omitempty" doc:"At most 10 addresses"`
+	Subject     string                `json:"subject,omitempty" maxLength:"1000" doc:"Required unless there is a template"`
+	Text        contentSchema         `json:"text,omitempty" doc:"The plain-text body. An email needs text, html or a template"`
+	HTML        contentSchema         `json:"html,omitempty" doc:"The HTML body"`
+	Headers     map[string]string     `json:"headers,omitempty" maxProperties:"20" doc:"Extra headers, such as List-Unsubscribe"`
+	Attachments []emailAttachmentBody `json:"attachments,omitempty" maxItems:"20"`
+	Template    emailTemplateBody     `json:"template,omitempty" doc:"A template that is stored at the vendor"`
+}
+
+type emailAddressBody struct {
+	Name  string `json:"name,omitempty" maxLength:"320"`
+	Email string `json:"email" maxLength:"254" example:"billing@example.com"`
+}
+
+type emailAttachmentBody struct {
+	Name      string        `json:"name" minLength:"1" maxLength:"200" example:"invoice.pdf"`
+	Type      string        `json:"type,omitempty" maxLength:"255" doc:"A media type with optional parameters. By default, the name's extension determines it"`
+	Content   contentSchema `json:"content" doc:"The file in base64"`
+	ContentID string        `json:"contentId,omitempty" maxLength:"100" doc:"Makes the file an inline image. With logo, the HTML refers to it as cid:logo"`
+}
+
+type emailTemplateBody struct {
+	ID        string     `json:"id" minLength:"1" maxLength:"255"`
+	Variables jsonObject `json:"variables,omitempty"`
+}
+
+type smsMessageBody struct {
+	Text string `json:"text" minLength:"1" doc:"The maximum length depends on the provider"`
+}
+
+type pushMessageBody struct {
+	Title        string               `json:"title,omitempty"`
+	Body         string               `json:"body,omitempty" doc:"Omit both title and body for a silent message"`
+	Data         map[string]string    `json:"data,omitempty" doc:"Passed to the app. The key notifyq is reserved"`
+	CollapseID   string               `json:"collapseId,omitempty" maxLength:"64" doc:"The device shows only the latest message with this ID"`
+	TTL          int                  `json:"ttl,omitempty" minimum:"0" maximum:"2419200" doc:"Number of seconds to store the message for an offline device"`
+	Subscription pushSubscriptionBody `json:"subscription,omitempty" doc:"The browser's PushSubscription. Web Push requires it"`
+	FCM          jsonObject           `json:"fcm,omitempty" doc:"Merged into the FCM message"`
+	APNs         jsonObject           `json:"apns,omitempty" doc:"Merged into the APNs payload"`
+	WebPush      jsonObject           `json:"webpush,omitempty" doc:"Merged into the Web Push payload"`
+}
+
+// pushSubscriptionBody has no required members, so that it matches the DOM's PushSubscriptionJSON.
+type pushSubscriptionBody struct {
+	Endpoint       string            `json:"endpoint,omitempty" doc:"Defaults to the recipient"`
+	ExpirationTime float64           `json:"expirationTime,omitempty" doc:"Ignored"`
+	Keys           map[string]string `json:"keys,omitempty" doc:"Must contain p256dh and auth"`
+}
+
+type contentReferenceBody struct {
+	Ref contentPartsSchema `json:"$contentRef" doc:"The ID of stored content, or IDs and texts to concatenate"`
+}
+
+type contentTextBody struct {
+	Text string `json:"text"`
+}
+
+type jsonObject map[string]json.RawMessage
+
+// These types implement huma.SchemaProvider, because struct tags cannot describe a union.
+type (
+	payloadSchema      struct{ json.RawMessage }
+	addressSchema      struct{}
+	addressListSchema  struct{}
+	contentSchema      struct{}
+	contentPartsSchema struct{}
+)
+
+func (payloadSchema) Schema(r huma.Registry) *huma.Schema {
+	other := &huma.Schema{Description: "Any JSON value that the channel's provider accepts"}
+	return anyOf(component[emailMessageBody](r), component[smsMessageBody](r), component[pushMessageBody](r), other)
+}
+
+func (addressSchema) Schema(r huma.Registry) *huma.Schema {
+	return anyOf(&huma.Schema{Type: huma.TypeString, Examples: []any{"Billing <billing@example.com>"}}, component[emailAddressBody](r))
+}
+
+func (addressListSchema) Schema(r huma.Registry) *huma.Schema {
+	address := addressSchema{}.Schema(r)
+	return anyOf(address, &huma.Schema{Type: huma.TypeArray, Items: address})
+}
+
+func (contentSchema) Schema(r huma.Registry) *huma.Schema {
+	return anyOf(&huma.Schema{Type: huma.TypeString}, component[contentReferenceBody](r))
+}
+
+func (contentPartsSchema) Schema(r huma.Registry) *huma.Schema {
+	id := &huma.Schema{Type: huma.TypeString}
+	return anyOf(id, &huma.Schema{Type: huma.TypeArray, Items: anyOf(id, component[contentTextBody](r))})
+}
+
+// component registers T's schema and returns a reference to it.
+func component[T any](r huma.Registry) *huma.Schema { return r.Schema(reflect.TypeFor[T](), true, "") }
