@@ -70,11 +70,11 @@ func checkChannel(field string, c Channel) error {
 	return nil
 }
 
-func checkPayload(payload []byte) error {
+func checkPayload(payload []byte, maxBytes int) error {
 	if len(payload) == 0 {
 		return invalid("Payload", "must be a JSON value")
 	}
-	err := strictjson.Check(payload, strictjson.Limits{MaxBytes: MaxPayloadBytes, MaxDepth: MaxPayloadDepth})
+	err := strictjson.Check(payload, strictjson.Limits{MaxBytes: maxBytes, MaxDepth: MaxPayloadDepth})
 	var broken *strictjson.Error
 	if errors.As(err, &broken) {
 		return invalid("Payload", broken.Rule)
@@ -104,7 +104,7 @@ func checkOperation(op Operation) error {
 	return checkText("Reason", op.Reason, 255)
 }
 
-func (n *Notification) check() error {
+func (n *Notification) check(maxPayloadBytes int) error {
 	if err := checkName("IdempotencyKey", n.IdempotencyKey, MaxIdempotencyKeyBytes); err != nil {
 		return err
 	}
@@ -128,7 +128,7 @@ func (n *Notification) check() error {
 	case n.OnAmbiguous != AmbiguousRetry && n.OnAmbiguous != AmbiguousPark:
 		return invalid("OnAmbiguous", `must be "retry" or "park"`)
 	}
-	return checkPayload(n.Payload)
+	return checkPayload(n.Payload, maxPayloadBytes)
 }
 
 func (n *Notification) checkSchedule() error {

@@ -10,10 +10,12 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/internal/engine"
+	"github.com/notifyq/notifyq/internal/intake/references"
 	"github.com/notifyq/notifyq/internal/postgres/dbpool"
 	"github.com/notifyq/notifyq/internal/postgres/replica"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/store/schema"
+	"github.com/notifyq/notifyq/internal/wire/content"
 )
 
 // ClientConfig configures a [Client]. The zero value is ready to use.
@@ -55,6 +57,9 @@ type ClientConfig struct {
 	// Validate, if set, checks rules that involve several fields, such as which senders a tenant may use. It runs after
 	// Recipients and Payloads, with defaults applied. Errors are handled as for Payloads.
 	Validate func(n Notification) error
+	// PayloadLimits sets the largest payload of each channel in bytes of JSON, from 64 KiB to 40 MiB. The default is
+	// 10 MiB for EMAIL and MaxPayloadBytes for other channels.
+	PayloadLimits map[Channel]int
 	// TraceContext, if set, extracts a trace context, such as a W3C traceparent, from the context passed to Schedule.
 	// The value is stored with the job and passed to the provider as Delivery.TraceContext. It is dropped if it exceeds
 	// 512 bytes or contains control characters.
@@ -83,6 +88,9 @@ type Client struct {
 	commits  *commits
 	reads    *reads
 	servers  *replica.Reads // routes reads to the replica or the primary
+
+	packer     *content.Packer
+	references *references.Expander
 }
 
 // TendPool configures a connection pool for fast failover. Call it before creating the pool for a [Client]. The client
@@ -121,9 +129,13 @@ func NewClient(pool *pgxpool.Pool, cfg ClientConfig) (*Client, error) {
 			return nil, err
 		}
 	}
+	if err := checkPayloadLimits(cfg.PayloadLimits); err != nil {
+		return nil, err
+	}
 	c := &Client{pool: pool, store: newStore(cfg.Schema), cfg: cfg, log: cfg.Logger, ownKeys: ownKeys}
 	c.wakers, c.relays = c.newWakers(store.KindJobs), c.newWakers(store.KindEvents)
 	c.redrives = c.newWakers(store.KindRedrives)
+	c.packer, c.references = new(content.Packer), references.New(c.store)
 	c.workers = engine.NewLocalWorkers()
 	c.commits, c.reads = newCommits(c), newReads(c)
 	c.servers = replica.New(pool, cfg.Reads, cfg.Logger)

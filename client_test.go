@@ -27,7 +27,7 @@ func FuzzNotification(f *testing.F) {
 			IdempotencyKey: key, Recipient: recipient, Channel: Channel(channel), Tenant: tenant, Payload: payload,
 			Priority: PriorityNormal, MaxAttempts: 1, OnAmbiguous: AmbiguousRetry,
 		}
-		err := n.check()
+		err := n.check(MaxPayloadBytes)
 		if err != nil {
 			var refused *InvalidError
 			require.True(t, errors.As(err, &refused), "%v", err)
@@ -50,7 +50,7 @@ func FuzzNotification(f *testing.F) {
 		}
 		job := store.NewJob{Channel: channel, Recipient: recipient, Payload: payload, Priority: 2, MaxAttempts: 1}
 		first := fingerprint.Of(&job)
-		require.NoError(t, n.check())
+		require.NoError(t, n.check(MaxPayloadBytes))
 		require.Equal(t, first, fingerprint.Of(&job))
 	})
 }

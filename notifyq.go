@@ -15,9 +15,9 @@ import (
 // [*InvalidError] for the first violation. Horizon is how far ahead a notification can be scheduled.
 const (
 	MaxIdempotencyKeyBytes = 255
-	MaxRecipientBytes      = 320 // RFC 5321: 64 for the local part, 255 for the domain, and the @
-	MaxPayloadBytes        = 64 << 10
-	MaxPayloadDepth        = 64 // the top-level value has depth 1
+	MaxRecipientBytes      = 320      // RFC 5321: 64 for the local part, 255 for the domain, and the @
+	MaxPayloadBytes        = 64 << 10 // default for channels other than EMAIL
+	MaxPayloadDepth        = 64       // the top-level value has depth 1
 	MaxChannelBytes        = 64
 	MaxTenantBytes         = 64
 	MaxAttemptsLimit       = 1000
@@ -92,8 +92,8 @@ type Notification struct {
 	Recipient string
 	// Channel selects the provider. If no worker serves the channel, the job stays pending.
 	Channel Channel
-	// Payload is any JSON value of up to 64 KiB and 64 nesting levels. The provider receives it unchanged, including
-	// number literals.
+	// Payload is any JSON value with up to 64 nesting levels. The default size limit is 10 MiB for EMAIL and 64 KiB for
+	// other channels. The provider receives it byte for byte, with references expanded; see Client.StoreContent.
 	Payload json.RawMessage
 	// Priority defaults to PriorityNormal.
 	Priority Priority

@@ -31,13 +31,12 @@ func (c *Client) Schedule(ctx context.Context, n Notification) (Scheduled, error
 	if c.broken != nil {
 		return Scheduled{}, c.broken
 	}
+	if len(n.Payload) <= c.PayloadLimit(n.Channel) && needsPacking(n.Payload) { // it would delay a shared transaction
+		return c.scheduleAlone(ctx, n)
+	}
 	job, err := c.newJob(n)
 	if err != nil && job.Key != "" { // it may be a replay
-		many, failed := c.ScheduleMany(ctx, []Notification{n})
-		if failed != nil {
-			return Scheduled{}, failed
-		}
-		return many[0], many[0].Err
+		return c.scheduleAlone(ctx, n)
 	}
 	if err != nil {
 		return Scheduled{Err: err}, err
@@ -46,6 +45,14 @@ func (c *Client) Schedule(ctx context.Context, n Notification) (Scheduled, error
 	job.Fingerprint, job.TraceContext = fingerprint.Of(&job), c.traceContext(ctx)
 	scheduled, err := c.commits.Do(ctx, job) // runs commitTogether
 	return scheduled, databaseError("schedule", err)
+}
+
+func (c *Client) scheduleAlone(ctx context.Context, n Notification) (Scheduled, error) {
+	many, err := c.ScheduleMany(ctx, []Notification{n})
+	if err != nil {
+		return Scheduled{}, err
+	}
+	return many[0], many[0].Err
 }
 
 // ScheduleTx enqueues one notification in tx. The job exists if and only if tx commits.
@@ -231,7 +238,7 @@ func (c *Client) newJob(n Notification) (store.NewJob, error) {
 	if broken == "" {
 		n.Recipient = clean
 	}
-	if err := n.check(); err != nil {
+	if err := n.check(c.PayloadLimit(n.Channel)); err != nil {
 		return store.NewJob{}, err
 	}
 	n.SendAt, n.ExpiresAt = wholeMicros(n.SendAt), wholeMicros(n.ExpiresAt)
@@ -253,7 +260,8 @@ func (c *Client) newJob(n Notification) (store.NewJob, error) {
 	if err := checkRecipient("RecipientKey", n.Channel, job.RecipientKey); err != nil {
 		return store.NewJob{}, err
 	}
-	return job, c.validate(n)
+	err = c.pack(&job, n)
+	return job, err
 }
 
 // wholeMicros rounds t up to PostgreSQL's precision, so that returned and stored times match. Rounding down could
@@ -274,6 +282,9 @@ func wholeMicros(t time.Time) time.Time {
 //
 // Retention can delete a conflicting job between the insert and the lookup. The insert is then retried.
 func (b *batch) store(ctx context.Context, tx store.Querier, lockWait time.Duration) error {
+	if err := b.checkReferences(ctx, tx); err != nil {
+		return err
+	}
 	if b.refused != nil && len(b.refused.jobs) > 0 {
 		if err := b.refused.replay(ctx, tx); err != nil {
 			return err
@@ -322,6 +333,9 @@ func (b *batch) keep(positions []int) {
 
 // insert stores the jobs with unused keys and hands due jobs to an in-process worker that has capacity.
 func (b *batch) insert(ctx context.Context, tx store.Querier, lockWait time.Duration) ([]store.Inserted, error) {
+	if b.hasPacked() {
+		return b.insertPacked(ctx, tx)
+	}
 	if tx != nil { // no handoff, because the caller may still roll back
 		return b.c.store.Insert(ctx, tx, b.jobs, b.indexes)
 	}

@@ -252,7 +252,7 @@ func TestVacuumSettingsOfTheirOwnersStay(t *testing.T) {
 }
 
 // A vacuum by hand, which holds the same lock, may take hours on a long history.
-func TestUpgradeDoesNotWaitForAVacuum(t *testing.T) {
+func TestVacuumSettingsDoNotWaitForAVacuum(t *testing.T) {
 	t.Parallel()
 	pool := atVersion(t, beforeVacuumSettings)
 	tx, err := pool.Begin(t.Context())
@@ -260,9 +260,9 @@ func TestUpgradeDoesNotWaitForAVacuum(t *testing.T) {
 	defer func() { _ = tx.Rollback(context.WithoutCancel(t.Context())) }()
 	_, err = tx.Exec(t.Context(), "lock table notifyq.notifications in share update exclusive mode")
 	require.NoError(t, err)
-	result, err := migrate.Up(t.Context(), pool, migrate.Options{})
-	require.NoError(t, err)
-	require.Equal(t, schema.Version, result.To)
+	_, err = migrate.Up(t.Context(), pool, migrate.Options{LockTimeout: time.Second})
+	require.ErrorIs(t, err, migrate.ErrLocked)
+	require.ErrorContains(t, err, "015_contents.sql", "adding a column is the first step that needs the lock")
 	const limited = "select count(*) from pg_class where oid = 'notifyq.%s'::regclass and 'autovacuum_vacuum_cost_limit=2000' = any(reloptions)"
 	require.Zero(t, count(t, pool, fmt.Sprintf(limited, "notifications")))
 	require.Equal(t, 1, count(t, pool, fmt.Sprintf(limited, "notification_outcomes")))

@@ -3,6 +3,7 @@ package store
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -11,6 +12,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/notifyq/notifyq/internal/wire/content"
 )
 
 // Archived is a job about to be deleted, with its related data.
@@ -18,6 +21,7 @@ type Archived struct {
 	Job      Job
 	Payload  []byte
 	Attempts []Attempt
+	packed   bool
 }
 
 // UntakenError wraps an error from the archive callback.
@@ -33,7 +37,7 @@ var takeOldSQL = register(oldJobsSQL + `
 select (select count(*) from walk), (select max(id::text)::uuid from walk), array(select mine.id from mine order by mine.id)`)
 
 var archivedSQL = register(`
-select` + jobColumns + `, n.payload
+select` + jobColumns + `, n.payload, ` + isPackedSQL + `
   from unnest($1::uuid[]) x (id)
   join @notifications n on n.id = any(array[x.id])
   left join @notification_queue q on q.id = any(array[x.id])
@@ -74,6 +78,14 @@ func (s *Store) ArchiveJobs(ctx context.Context, pool *pgxpool.Pool, after uuid.
 		if err != nil {
 			return err
 		}
+		n, err := s.unpackArchived(ctx, q, jobs)
+		if err != nil {
+			return err
+		}
+		if n < len(jobs) { // the next batch continues after the last job that fits
+			jobs, done.Read, done.Last = jobs[:n], limit, jobs[n-1].Job.ID
+			ids = ids[:slices.Index(ids, pgUUID(done.Last))+1]
+		}
 		tx, ok := q.(pgx.Tx)
 		if !ok {
 			return fmt.Errorf("%T is not a transaction", q)
@@ -86,10 +98,32 @@ func (s *Store) ArchiveJobs(ctx context.Context, pool *pgxpool.Pool, after uuid.
 	return done, err
 }
 
+// maxArchivedBytes ends a batch of packed jobs early.
+const maxArchivedBytes = 8 << 20
+
+// unpackArchived loads the payloads of the first n jobs. A job whose content is lost gets a null payload, because an
+// error would stop retention permanently.
+func (s *Store) unpackArchived(ctx context.Context, q Querier, jobs []Archived) (n int, err error) {
+	for total := 0; n < len(jobs) && total < maxArchivedBytes; n++ {
+		a := &jobs[n]
+		if !a.packed {
+			continue
+		}
+		a.Payload, err = s.unpack(ctx, q, a.Job.Tenant, a.Payload)
+		if errors.Is(err, content.ErrMissing) {
+			a.Payload = []byte("null")
+		} else if err != nil {
+			return 0, err
+		}
+		total += len(a.Payload)
+	}
+	return n, nil
+}
+
 // archived reads jobs with their attempts, the oldest first.
 func (s *Store) archived(ctx context.Context, q Querier, ids []pgtype.UUID) ([]Archived, error) {
 	found, err := collect(ctx, q, s.sql(archivedSQL), []any{ids}, func(row pgx.CollectableRow) (a Archived, err error) {
-		err = row.Scan(append(a.Job.targets(), &a.Payload)...)
+		err = row.Scan(append(a.Job.targets(), &a.Payload, &a.packed)...)
 		return a, err
 	})
 	if err != nil {

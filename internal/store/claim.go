@@ -59,6 +59,8 @@ type Claimed struct {
 	Priority, AttemptCount, MaxAttempts      int16
 	RedriveCount                             int32
 	Park                                     bool
+	Packed                                   bool // Payload is a manifest; see LoadPayload
+	Legacy                                   bool // stored by a release before schema version 15
 	Recovered                                bool // it is unknown whether the last attempt started
 	MayBeDelivered                           bool // an earlier attempt's outcome is unknown
 	Blamed                                   int  // attempts whose failure was the job's own while others were served; 0 before the sixth
@@ -126,13 +128,14 @@ with due as materialized (
 update @notification_queue q
    set status = {processing}, attempt_count = q.attempt_count + 1, claim_token = $8, locked_by = $9,
        locked_at = statement_timestamp(), leased_until = statement_timestamp() + $10::bigint * interval '1 microsecond',
+       packed_claim = case when q.on_ambiguous >= {packed} then $8::uuid end,
        first_attempt_at = {first}, updated_at = statement_timestamp()
   from @notifications n
  where {found} and n.id = any(array[q.id])
 returning q.id, n.tenant, n.channel, n.recipient, n.recipient_key, n.payload, n.priority, q.attempt_count, q.max_attempts,
           q.next_attempt_at, q.first_attempt_at, n.trace_context, {location}, nullif(q.subqueue, ''),
           case when q.attempt_count > 1 or q.redrive_count > 0 or n.on_ambiguous > 0 or q.expires_at is not null
-                    or q.last_error is not null or q.tried_since is not null
+                    or q.last_error is not null or q.tried_since is not null or n.legacy
                then array[q.redrive_count, n.on_ambiguous,
                    case when isfinite(q.expires_at) then (extract(epoch from q.expires_at - q.locked_at) * 1000000)::bigint else 0 end,
                    case when isfinite(q.tried_since) then (extract(epoch from q.locked_at - q.tried_since) * 1000000)::bigint else 0 end,
@@ -143,7 +146,8 @@ returning q.id, n.tenant, n.channel, n.recipient, n.recipient_key, n.payload, n.
                    case when q.attempt_count > 5 then (select count(*) from @notification_attempts a
                         where a.id = q.id and a.redrive_count = q.redrive_count and a.class = 'permanent') else 0 end,
                    coalesce(q.unanswered, 0), coalesce({resumed}, false)::integer,
-                   case when isfinite(q.refused_at) then (extract(epoch from q.locked_at - q.refused_at) * 1000000)::bigint else 0 end]::bigint[] end`
+                   case when isfinite(q.refused_at) then (extract(epoch from q.locked_at - q.refused_at) * 1000000)::bigint else 0 end,
+                   coalesce(n.legacy, false)::integer]::bigint[] end`
 
 const (
 	claimScanFromSQL = `
@@ -192,10 +196,11 @@ func (j *Claimed) seldom(facts []int64) {
 	if len(facts) == 0 {
 		return
 	}
-	j.RedriveCount, j.Park = int32(facts[0]), facts[1] == int64(ambiguousPark) //nolint:gosec // it was an integer
+	j.RedriveCount, j.Park = int32(facts[0]), facts[1]&int64(ambiguousPark) != 0 //nolint:gosec // it was an integer
 	j.ExpiresIn, j.TriedFor = span(facts[2]), span(facts[3])
 	j.Recovered, j.MayBeDelivered, j.Blamed = facts[4] > 0, facts[5] > 0, int(facts[6])
 	j.Unanswered, j.Resumed, j.RefusedFor = int(facts[7]), facts[8] > 0, span(facts[9])
+	j.Packed, j.Legacy = facts[1]&int64(packedFlag) != 0, facts[10] > 0
 }
 
 // Claim takes due jobs for each lane.

@@ -130,7 +130,13 @@ func (s *Store) EraseFinished(ctx context.Context, q Querier, e *Erasure, after 
 	if _, err = q.Exec(ctx, s.sql(eraseHoldsOfJobsSQL), int16(ScopeRecipient), ids); err != nil {
 		return 0, last, err
 	}
-	err = q.QueryRow(ctx, s.sql(eraseFinishedSQL), ids).Scan(&n)
+	hashes, err := s.contentsOf(ctx, q, ids)
+	if err != nil {
+		return 0, last, err
+	}
+	if err = q.QueryRow(ctx, s.sql(eraseFinishedSQL), ids).Scan(&n); err == nil {
+		_, err = s.deleteUnused(ctx, q, hashes, true)
+	}
 	return n, ids[len(ids)-1].Bytes, err
 }
 

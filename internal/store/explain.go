@@ -92,7 +92,7 @@ var (
 )
 
 var lastUnknownSQL = register(`
-select a.class in ('timeout', 'ambiguous') and exists (select from @notifications n where n.id = $1 and n.on_ambiguous <> {park})
+select a.class in ('timeout', 'ambiguous') and exists (select from @notifications n where n.id = $1 and n.on_ambiguous & {park} = 0)
   from @notification_attempts a where a.id = $1 order by a.redrive_count desc, a.number desc limit 1`)
 
 var lastAskedSQL = register(`

@@ -40,6 +40,7 @@ var named = [...]struct {
 	{"cancelled", StatusCancelled},
 	{"retry", ambiguousRetry},
 	{"park", ambiguousPark},
+	{"packed", packedFlag},
 	{"low", 1},
 	{"normal", 2},
 	{"high", 3},

@@ -14,6 +14,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/notifyq/notifyq/internal/wire/content"
 )
 
 // NewJob is one notification to insert, checked by the caller.
@@ -28,6 +30,10 @@ type NewJob struct {
 	ExpiresAt                                     time.Time
 	// AttemptsLeftOut and ParkLeftOut mean that MaxAttempts and Park come from the client's defaults.
 	AttemptsLeftOut, ParkLeftOut bool
+	// Packed, if set, is stored in place of Payload; see InsertPacked.
+	Packed *content.Packed
+	// Validate is set if the payload has references. The caller must run it on the expanded payload before the insert.
+	Validate func(payload []byte) error
 	// GivenRecipient, if set, is Recipient before conversion for the provider. It is fingerprinted instead, so that a
 	// replay does not depend on the client's configuration.
 	GivenRecipient string
@@ -70,8 +76,8 @@ with clock as materialized (
     select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
       from (select (extract(epoch from statement_timestamp()) * 1000000)::bigint as us) t
 ), fresh as (
-    insert into @notifications as n (id, scheduled_at, created_at, {columns})
-    select (c.prefix || i.tail)::uuid, i.due_at, statement_timestamp(), {columns}
+    insert into @notifications as n (id, scheduled_at, created_at, legacy, {columns})
+    select (c.prefix || i.tail)::uuid, i.due_at, statement_timestamp(), null::boolean, {columns}
       from clock c
      cross join (
          select i.*, coalesce(i.send_at, statement_timestamp() + i.delay_us * interval '1 microsecond') as due_at
@@ -190,17 +196,23 @@ func fingerprints(jobs []NewJob) any {
 func payloads(jobs []NewJob) any {
 	all := make([]json.RawMessage, len(jobs))
 	for i := range jobs {
-		all[i] = jobs[i].Payload
+		if all[i] = jobs[i].Payload; jobs[i].Packed != nil {
+			all[i] = jobs[i].Packed.Encode()
+		}
 	}
 	return all
 }
 
 // policy is how on_ambiguous is stored.
 func (j *NewJob) policy() int16 {
+	policy := ambiguousRetry
 	if j.Park {
-		return ambiguousPark
+		policy = ambiguousPark
 	}
-	return ambiguousRetry
+	if j.Packed != nil {
+		policy |= packedFlag
+	}
+	return policy
 }
 
 // idTail returns the last 64 bits of an ID in hex: the variant, 14 bits of result index and 48 random bits.
@@ -255,7 +267,7 @@ with taken as materialized (
       from unnest($1::text[], $2::text[]) as i(tenant, idempotency_key)
       join @notifications n on n.tenant = i.tenant and n.idempotency_key = i.idempotency_key
 )
-select i.position - 1, n.id, n.request_fingerprint, n.recipient, n.max_attempts, n.on_ambiguous = {park}, {fault},
+select i.position - 1, n.id, n.request_fingerprint, n.recipient, n.max_attempts, n.on_ambiguous & {park} > 0, {fault},
        (select `+witnessSQL+` is null from taken limit 1)
   from (select i.*, coalesce(i.send_at, statement_timestamp() + i.delay_us * interval '1 microsecond') as due_at
           from unnest($1::text[], $2::text[], $3::timestamptz[], $4::bigint[], $5::timestamptz[]) with ordinality

@@ -24,7 +24,7 @@ const leaseExpired = `'the claim expired before an outcome was recorded'`
 var recoverSQL = register(`
 with stale as materialized (
     select q.id, q.redrive_count, q.attempt_count, q.locked_by, q.locked_at, q.provider,
-           case when q.on_ambiguous = {park} and q.started_at is not null then 'ambiguous'
+           case when q.on_ambiguous & {park} > 0 and q.started_at is not null then 'ambiguous'
                 when q.attempt_count < q.max_attempts or not q.reconciliation_granted then null
                 else 'lease_expired' end as reason
       from @notification_queue q

@@ -29,7 +29,7 @@ type Policy struct {
 	ArchiveCall maintenance.Call
 }
 
-// Tasks returns one task for each table with a retention period.
+// Tasks returns one task for each table with a retention period, and one for unused contents.
 func (p Policy) Tasks(db maintenance.Database) (tasks []maintenance.Task) {
 	jobs := &scan{db: db, table: "jobs", keep: p.Jobs, prune: db.Store.PruneJobs}
 	if p.Archive != nil {
@@ -47,7 +47,8 @@ func (p Policy) Tasks(db maintenance.Database) (tasks []maintenance.Task) {
 			tasks = append(tasks, maintenance.Task{Name: "retention of " + s.table, Every: every, Step: s.step})
 		}
 	}
-	return tasks
+	contents := &scan{db: db, table: "contents", prune: db.Store.PruneContents}
+	return append(tasks, maintenance.Task{Name: "retention of contents", Every: every, Step: contents.step})
 }
 
 // pruneFunc reads up to limit rows after an id and deletes those older than keep.

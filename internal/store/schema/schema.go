@@ -34,7 +34,7 @@ const (
 func Tables() []string {
 	return []string{
 		"notifications", "notification_queue", "claim_marks", "notification_outcomes", "notification_attempts", "operations",
-		"rate_limit_reservations", "outbox_events", "channel_states", "webhook_endpoints", "workers", redrives, "outcome_minutes", "holds",
+		"rate_limit_reservations", "outbox_events", "channel_states", "webhook_endpoints", "workers", redrives, "outcome_minutes", "holds", "contents",
 		consoleSeals, consoleSignouts, apiKeys,
 	}
 }
@@ -82,7 +82,10 @@ func Functions() []string { return []string{"event_id"} }
 
 // ServiceFunctions lists those for services that are not written in Go, and what these call.
 func ServiceFunctions() []string {
-	return []string{"schedule", "wake", "canonical_payload", "request_fingerprint"}
+	return []string{
+		"schedule", "wake", "canonical_payload", "request_fingerprint",
+		"store_content", "payload_limit", "pack_payload", "payload_references", "split_payload",
+	}
 }
 
 // ValidName reports whether a schema may have this name: [a-z_][a-z0-9_]*, at most 63 bytes, and not one of those that

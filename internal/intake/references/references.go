@@ -1,0 +1,94 @@
+// Package references expands the content references of new jobs for validation, within a memory budget.
+package references
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"golang.org/x/sync/semaphore"
+
+	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/wire/content"
+)
+
+const (
+	// budget bounds the total size of the payloads that a client expands concurrently. A larger one is expanded alone.
+	budget = 16 << 20
+	// Payloads up to smallBytes never wait for the budget. The number of connections bounds them.
+	smallBytes = 256 << 10
+)
+
+// Expander holds a client's memory budget.
+type Expander struct {
+	store  *store.Store
+	memory *semaphore.Weighted
+}
+
+// New returns an Expander for s.
+func New(s *store.Store) *Expander { return &Expander{store: s, memory: semaphore.NewWeighted(budget)} }
+
+// Reader expands the jobs of one batch. The caller must close it.
+type Reader struct {
+	*Expander
+	conn  store.Querier
+	sizes map[reference]int
+	last  content.Set // of the previous job, which usually has the same references
+	held  int64
+}
+
+type reference struct{ tenant, hash string }
+
+// Reader returns a Reader. conn must not be a pool: waiting for a connection while holding memory could deadlock.
+func (e *Expander) Reader(conn store.Querier) *Reader {
+	return &Reader{Expander: e, conn: conn, sizes: map[reference]int{}}
+}
+
+// AddSizes adds the referenced contents to job.Packed.Bytes. It returns content.ErrMissing if the job's tenant lacks one.
+func (r *Reader) AddSizes(ctx context.Context, job *store.NewJob) error {
+	for _, hash := range job.Packed.References {
+		ref := reference{job.Tenant, hash}
+		if _, known := r.sizes[ref]; !known {
+			sizes, err := r.store.ContentSizes(ctx, r.conn, job.Tenant, job.Packed.References)
+			if err != nil {
+				return err
+			}
+			for _, hash := range job.Packed.References {
+				r.sizes[reference{job.Tenant, hash}] = sizes[hash]
+			}
+		}
+		if r.sizes[ref] == 0 {
+			return content.ErrMissing
+		}
+		job.Packed.Bytes += r.sizes[ref]
+	}
+	return nil
+}
+
+// Expand returns the complete payload of a job that passed AddSizes. The budget covers it until the next call.
+func (r *Reader) Expand(ctx context.Context, job *store.NewJob) (payload []byte, err error) {
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	if need := int64(min(job.Packed.Bytes, budget)); need > max(r.held, smallBytes) {
+		r.Close()
+		if err := r.memory.Acquire(ctx, need); err != nil {
+			return nil, err
+		}
+		r.held = need
+	}
+	if slices.ContainsFunc(job.Packed.References, func(hash string) bool { return r.last[hash] == nil }) {
+		if r.last, err = r.store.Contents(ctx, r.conn, job.Tenant, job.Packed.References); err != nil {
+			return nil, err
+		}
+	}
+	contents := maps.Clone(job.Packed.Own)
+	maps.Copy(contents, r.last)
+	return job.Packed.Unpack(contents)
+}
+
+// Close releases the reader's memory.
+func (r *Reader) Close() {
+	r.memory.Release(r.held)
+	r.held, r.last = 0, nil
+}

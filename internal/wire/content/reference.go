@@ -1,0 +1,104 @@
+package content
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"strings"
+)
+
+const (
+	member        = "$contentRef"
+	maxReferences = 50
+	whitespace    = " \t\r\n"
+)
+
+// The errors of Parse are phrased as validation rules.
+var (
+	errMalformed = errors.New(`must use $contentRef as an object's only member, with a content ID or an array of IDs and {"text": ...} objects`)
+	errTooMany   = errors.New("must reference at most 50 contents")
+)
+
+// HasReference reports whether valid JSON contains a $contentRef member. It does not allocate.
+func HasReference(payload []byte) bool { return findReference(payload) >= 0 }
+
+// findReference returns the offset of the brace or comma before the first $contentRef member, or -1. In valid JSON, an
+// unescaped quote before a dollar sign can only open a string, so text within a string never matches.
+func findReference(payload []byte) int {
+	const name = member + `"`
+	for from := 0; ; {
+		i := bytes.Index(payload[from:], []byte(name))
+		if i < 0 {
+			return -1
+		}
+		before, quoted := bytes.CutSuffix(payload[:from+i], []byte(`"`))
+		from += i + len(name)
+		before, after := bytes.TrimRight(before, whitespace), bytes.TrimLeft(payload[from:], whitespace)
+		last := len(before) - 1
+		if quoted && last >= 0 && (before[last] == '{' || before[last] == ',') && bytes.HasPrefix(after, []byte(":")) {
+			return last
+		}
+	}
+}
+
+// Parsed is a payload as n+1 texts around n referenced contents.
+type Parsed struct {
+	texts      [][]byte
+	References []string
+}
+
+// Parse finds the references in valid JSON. The result may alias payload.
+func Parse(payload []byte) (Parsed, error) {
+	if !HasReference(payload) {
+		return Parsed{texts: [][]byte{payload}}, nil
+	}
+	var p Parsed
+	var text []byte
+	for at := findReference(payload); at >= 0; at = findReference(payload) {
+		value, size := onlyMember(payload[at:], member)
+		var items []json.RawMessage
+		if json.Unmarshal(value, &items) != nil || len(items) == 0 {
+			items = []json.RawMessage{value}
+		}
+		text = append(append(text, payload[:at]...), '"')
+		for _, item := range items {
+			if id, ok := unquote(item); ok && isHash(string(id)) {
+				p.texts, p.References, text = append(p.texts, text), append(p.References, string(id)), nil
+				continue
+			}
+			quoted, _ := onlyMember(item, "text")
+			literal, ok := unquote(quoted)
+			if !ok {
+				return Parsed{}, errMalformed
+			}
+			text = append(text, literal...)
+		}
+		if len(p.References) > maxReferences {
+			return Parsed{}, errTooMany
+		}
+		text, payload = append(text, '"'), payload[at+size:]
+	}
+	p.texts = append(p.texts, append(text, payload...))
+	return p, nil
+}
+
+// onlyMember reads the object at the start of data, and returns its only member and the object's size. The value is nil
+// for any other input.
+func onlyMember(data []byte, name string) (value json.RawMessage, size int) {
+	var object map[string]json.RawMessage
+	decoder := json.NewDecoder(bytes.NewReader(data))
+	if decoder.Decode(&object) != nil || len(object) != 1 {
+		return nil, 0
+	}
+	return object[name], int(decoder.InputOffset())
+}
+
+// unquote strips the quotes of a JSON string and keeps its escapes.
+func unquote(value []byte) ([]byte, bool) {
+	if len(value) < 2 || value[0] != '"' {
+		return nil, false
+	}
+	return value[1 : len(value)-1], true
+}
+
+func isHash(s string) bool { return len(s) == 64 && strings.Trim(s, "0123456789abcdef") == "" }

@@ -1,0 +1,124 @@
+package content
+
+import (
+	"hash/maphash"
+	"slices"
+	"sync"
+	"unicode/utf8"
+)
+
+const (
+	maxSamples = 16
+	// maxSampleBytes excludes large attachments, which are either identical or unrelated.
+	maxSampleBytes = 512 << 10
+)
+
+// Packer packs payloads. It remembers samples of recent long strings, and cuts a similar string where it differs from
+// the sample. Bodies that differ only in a greeting or a link therefore share the remaining contents. Unlike a delta
+// against the first body, this never makes one job depend on another recipient's data, which may have to be erased.
+//
+// The zero value is ready to use, and is safe for concurrent use.
+type Packer struct {
+	mu      sync.Mutex
+	samples []*sample // most recently used first
+}
+
+// sample holds the chunk hashes of one string. It is immutable.
+type sample struct {
+	tenant string
+	chunks map[uint64]bool
+}
+
+type chunk struct {
+	hash uint64
+	size int
+}
+
+// split cuts text into pieces that alternately match and differ from the most similar sample.
+func (p *Packer) split(tenant string, text []byte) [][]byte {
+	if len(text) > maxSampleBytes {
+		return [][]byte{text}
+	}
+	chunks := chunksOf(text)
+	best, shared := p.closest(tenant, chunks)
+	if shared >= minBytes {
+		p.remember(best)
+	}
+	if len(text)-shared >= minBytes { // the new part may recur
+		p.remember(newSample(tenant, chunks))
+	}
+	if shared < minBytes {
+		return [][]byte{text}
+	}
+	var pieces [][]byte
+	start, end, run := 0, 0, 0
+	for i, c := range chunks {
+		if end += c.size; !best.chunks[c.hash] {
+			run = end
+			continue
+		}
+		endsRun := i+1 == len(chunks) || !best.chunks[chunks[i+1].hash]
+		if endsRun && end-run >= minBytes && len(pieces) < maxContents {
+			pieces, start = append(pieces, text[start:run], text[run:end]), end
+		}
+	}
+	return append(pieces, text[start:])
+}
+
+// closest returns the tenant's sample that shares the most bytes with chunks.
+func (p *Packer) closest(tenant string, chunks []chunk) (best *sample, shared int) {
+	p.mu.Lock()
+	samples := slices.Clone(p.samples)
+	p.mu.Unlock()
+	for _, s := range samples {
+		if s.tenant != tenant {
+			continue
+		}
+		n := 0
+		for _, c := range chunks {
+			if s.chunks[c.hash] {
+				n += c.size
+			}
+		}
+		if n > shared {
+			best, shared = s, n
+		}
+	}
+	return best, shared
+}
+
+func (p *Packer) remember(s *sample) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	others := slices.DeleteFunc(p.samples, func(o *sample) bool { return o == s })
+	p.samples = slices.Insert(others[:min(len(others), maxSamples-1)], 0, s)
+}
+
+func newSample(tenant string, chunks []chunk) *sample {
+	s := &sample{tenant: tenant, chunks: make(map[uint64]bool, len(chunks))}
+	for _, c := range chunks {
+		s.chunks[c.hash] = true
+	}
+	return s
+}
+
+var seed = maphash.MakeSeed()
+
+// chunksOf cuts text between characters into chunks of about 40 bytes. A boundary depends on the eight bytes before it,
+// so an insertion changes only nearby chunks.
+func chunksOf(text []byte) []chunk {
+	const (
+		minChunk   = 8
+		multiplier = 0x9e3779b97f4a7c15 // Fibonacci hashing
+	)
+	chunks := make([]chunk, 0, len(text)/32)
+	var window uint64
+	start := 0
+	for i, b := range text {
+		if (window*multiplier)>>59 == 0 && i-start >= minChunk && utf8.RuneStart(b) {
+			chunks, start = append(chunks, chunk{maphash.Bytes(seed, text[start:i]), i - start}), i
+		}
+		window = window<<8 | uint64(b)
+	}
+	return append(chunks, chunk{maphash.Bytes(seed, text[start:]), len(text) - start})
+}
