@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"iter"
 	"mime"
-	"regexp"
 	"strings"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/intake/address"
 	"github.com/notifyq/notifyq/internal/wire/mailaddr"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
@@ -28,9 +28,7 @@ type Address struct {
 }
 
 var (
-	quoter      = strings.NewReplacer(`\`, `\\`, `"`, `\"`)
-	quotedName  = regexp.MustCompile(`^"((?:[^"\\]|\\.)*)"$`)
-	escapedRune = regexp.MustCompile(`\\(.)`)
+	quoter = strings.NewReplacer(`\`, `\\`, `"`, `\"`)
 
 	errOneAddress = errors.New("must be one address: local@domain or Name <local@domain>")
 )
@@ -59,16 +57,12 @@ func ParseAddress(s string) (Address, error) {
 // splitName parses an address. Unlike net/mail, it accepts unquoted punctuation, as in "Acme, Inc. <a@example.com>".
 func splitName(s string) (Address, error) {
 	s = strings.TrimSpace(s)
-	open := strings.LastIndexByte(s, '<')
-	if open < 0 || !strings.HasSuffix(s, ">") || len(s) > maxAddressTextBytes {
+	if len(s) > maxAddressTextBytes {
 		return Address{Email: s}.normalize()
 	}
-	a := Address{Name: strings.TrimSpace(s[:open]), Email: s[open+1 : len(s)-1]}
-	if quoted := quotedName.FindStringSubmatch(a.Name); quoted != nil {
-		a.Name = escapedRune.ReplaceAllString(quoted[1], "$1")
-	} else if strings.ContainsAny(a.Name, "<>@") && a.Name != a.Email {
-		return Address{}, errOneAddress
-	} else if decoded, err := new(mime.WordDecoder).DecodeHeader(a.Name); err == nil {
+	var a Address
+	a.Name, a.Email = address.Split(s)
+	if decoded, err := new(mime.WordDecoder).DecodeHeader(a.Name); err == nil && !strings.HasPrefix(s, `"`) {
 		a.Name = decoded
 	}
 	return a.normalize()

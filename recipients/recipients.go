@@ -5,7 +5,7 @@
 //		RecipientKey: recipients.Keys(recipients.Config{Country: "DE"}),
 //	})
 //
-// Only the recipient key is normalized. The provider receives the original recipient.
+// [Email] and [E164] validate the recipient that the provider receives. [Keys] changes only the recipient key:
 //
 //   - EMAIL: case is ignored, and bücher.example equals xn--bcher-kva.example.
 //   - SMS: 0171 1234567, 0049 171 1234567 and +49 171 1234567 have the same key.

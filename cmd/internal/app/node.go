@@ -77,11 +77,11 @@ func (n *Node) assemble(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	n.client, err = notifyq.NewClient(n.pool, notifyq.ClientConfig{
+	n.client, err = notifyq.NewClient(n.pool, provider.WithChecks(s, notifyq.ClientConfig{
 		Reads:  replica,
 		Schema: s.DatabaseSchema, Logger: n.log, MaxAttempts: s.MaxRetries + 1, OnAmbiguous: s.AmbiguousPolicy,
-		TraceContext: traceContext, Payloads: provider.Checks(s), RecipientKey: recipientKey(s),
-	})
+		TraceContext: traceContext, RecipientKey: recipientKey(s),
+	}))
 	if err != nil {
 		return err
 	}

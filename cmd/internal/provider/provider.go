@@ -2,7 +2,6 @@
 package provider
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -65,20 +64,6 @@ func New(s settings.Settings, pool *pgxpool.Pool, logger *slog.Logger) (Set, err
 	return set, nil
 }
 
-// Checks returns the payload validator of each channel. It needs no credentials.
-func Checks(s settings.Settings) map[notifyq.Channel]func(json.RawMessage) error {
-	checks := make(map[notifyq.Channel]func(json.RawMessage) error)
-	for _, channel := range s.Channels {
-		name := s.ProviderOf(channel)
-		if name == settings.ProviderSMTP {
-			checks[channel] = smtp.Check
-		} else if vendor := vendors.Find(name); vendor != nil {
-			checks[channel] = vendor.Payload
-		}
-	}
-	return checks
-}
-
 // newProvider builds a provider from settings that Load has validated. Its errors never include values.
 func newProvider(name string, s settings.Settings, pool *pgxpool.Pool, logger *slog.Logger) (notifyq.Provider, error) {
 	switch name {
@@ -118,6 +103,9 @@ func newProvider(name string, s settings.Settings, pool *pgxpool.Pool, logger *s
 	made, err := vendor.New(s.Vendors)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", s.NamedBy(name), err)
+	}
+	if vendor.Channel == notifyq.ChannelSMS {
+		made = convertingSMS{made, checksOf(s, name).recipient}
 	}
 	return made, nil
 }

@@ -164,11 +164,11 @@ func TestConfiguredProviderChecksPayloads(t *testing.T) {
 		"DATABASE_URL=postgres://h/d", "CHANNELS=EMAIL,SMS,PUSH,FAX", "PROVIDER=http", "PROVIDER_EMAIL=ses", "PROVIDER_SMS=twilio", "PROVIDER_FAX=smtp",
 	}, settings.Options{Role: settings.RoleAPI})
 	require.NoError(t, err)
-	checks := Checks(s)
+	checks := WithChecks(s, notifyq.ClientConfig{}).Payloads
 	require.ErrorContains(t, checks["EMAIL"]([]byte(`{"text":"x"}`)), "subject")
 	require.NoError(t, checks["SMS"]([]byte(`{"text":"x"}`)))
 	require.Error(t, checks["FAX"]([]byte(`{"text":"x"}`)))
-	require.NotContains(t, checks, notifyq.ChannelPush, "a gateway takes anything")
+	require.Nil(t, checks[notifyq.ChannelPush], "a gateway takes anything")
 	for _, v := range vendors.All() {
 		require.Error(t, v.Payload([]byte(`[]`)), v.Name)
 	}

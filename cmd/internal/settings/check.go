@@ -39,9 +39,6 @@ func (c *checker) check() {
 	if c.whole("MAX_RETRY_DELAY_MS", "BASE_RETRY_DELAY_MS") && s.MaxRetryDelay < s.BaseRetryDelay {
 		c.add("MAX_RETRY_DELAY_MS", "must be at least BASE_RETRY_DELAY_MS")
 	}
-	if c.whole("RECIPIENT_FORMS", "RECIPIENT_COUNTRY") && s.RecipientCountry != "" && s.RecipientForms == FormsApart {
-		c.add("RECIPIENT_FORMS", "must be together or aliases with RECIPIENT_COUNTRY")
-	}
 	if c.o.answers() && c.o.Dev && c.whole("HOST", "API_KEYS") { // else the database may have keys
 		if err := auth.RequireKeys(s.Host, s.APIKeys); err != nil {
 			c.problems = append(c.problems, err)

@@ -177,15 +177,6 @@ func TestEverySettingIsCheckedWhoeverNeedsIt(t *testing.T) {
 	}
 }
 
-// A country that changes nothing would be taken for one that does.
-func TestCountryGoesWithForms(t *testing.T) {
-	t.Parallel()
-	for _, role := range []Role{RoleAPI, RoleWorker} {
-		_, err := Load([]string{databaseEnv, "PROVIDER=mock", "RECIPIENT_COUNTRY=DE"}, Options{Role: role})
-		require.EqualError(t, err, "RECIPIENT_FORMS: must be together or aliases with RECIPIENT_COUNTRY")
-	}
-}
-
 func TestAllProblemsComeAtOnce(t *testing.T) {
 	t.Parallel()
 	environ := []string{"PORT=canary", "DEMO=canary", "PROVIDER=smtp", "CHANNELS=SMS", "WEBHOOK_SECRET=canary"}

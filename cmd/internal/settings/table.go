@@ -93,7 +93,7 @@ func jobRows(s *Settings) []setting {
 			"default action when the outcome of a delivery is unknown; park dead-letters the job"),
 		row("RECIPIENT_FORMS", FormsApart, word(&s.RecipientForms, FormsApart, FormsTogether, FormsAliases),
 			"recipient matching in notifyq-api; together ignores email case and phone number formatting, and aliases also ignores +tags"),
-		row("RECIPIENT_COUNTRY", "", country(&s.RecipientCountry), "default country for phone numbers without a country code; requires RECIPIENT_FORMS"),
+		row("RECIPIENT_COUNTRY", "", country(&s.RecipientCountry), "country of phone numbers without a country code, which the built-in SMS providers then receive in E.164"),
 	)
 }
 

@@ -1,0 +1,16 @@
+package webpush
+
+import "github.com/notifyq/notifyq"
+
+// CheckEndpoint checks that a notification has an endpoint, either in its subscription or as its recipient. Call it from
+// notifyq.ClientConfig.Validate for the Web Push channel.
+func CheckEndpoint(n notifyq.Notification) error {
+	m, err := parse(notifyq.Delivery{Payload: n.Payload})
+	if err != nil || m.endpoint != "" {
+		return err
+	}
+	if _, rule := target(anywhere, n.Recipient); rule != "" {
+		return &notifyq.InvalidError{Field: "Recipient", Rule: rule + ", because the subscription has no endpoint"}
+	}
+	return nil
+}

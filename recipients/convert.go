@@ -1,0 +1,102 @@
+package recipients
+
+import (
+	"regexp"
+	"strconv"
+	"strings"
+	"unicode"
+
+	"github.com/nyaruka/phonenumbers"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/intake/address"
+	"github.com/notifyq/notifyq/message"
+)
+
+// Email accepts one email address with an optional display name, as the built-in email providers require. It removes a
+// mailto: prefix and trailing punctuation. Use it in notifyq.ClientConfig.Recipients.
+func Email(recipient string) (string, error) {
+	clean, _ := address.Clean(string(notifyq.ChannelEmail), recipient) // the job may use a custom channel
+	clean, err := address.Email(clean)
+	if err != nil {
+		return "", invalid(err.Error())
+	}
+	if _, err := message.ParseAddress(clean); err != nil {
+		return "", invalid("contains characters that are not valid in an email address")
+	}
+	return clean, nil
+}
+
+// E164 returns a function for notifyq.ClientConfig.Recipients that converts a phone number to E.164, as the built-in
+// SMS providers require. With the Country "GB", 020 7946 0123 becomes +442079460123. Without a Country, national
+// numbers are rejected. Like [Keys], E164 panics if cfg is invalid.
+func E164(cfg Config) func(recipient string) (string, error) {
+	if err := cfg.Check(); err != nil {
+		panic("recipients.E164: " + err.Error())
+	}
+	rule := "must be a phone number with a country code, such as +442079460123"
+	if cfg.Country != "" {
+		rule += ", or a valid national number in " + cfg.Country
+	}
+	return func(recipient string) (string, error) {
+		number := cfg.international(recipient)
+		if !e164Form.MatchString(number) {
+			return "", invalid(rule)
+		}
+		return number, nil
+	}
+}
+
+var (
+	e164Form = regexp.MustCompile(`^\+[1-9][0-9]{5,14}$`)
+	// areaCode matches the start of 030/123456. A later slash may introduce a second number.
+	areaCode = regexp.MustCompile(`^(\+?[0-9()]{2,7})/`)
+)
+
+// international returns the number with its country code, or "" if that cannot be determined.
+func (c Config) international(recipient string) string {
+	number, _ := address.Clean(string(notifyq.ChannelSMS), strings.Map(toASCII, strings.TrimPrefix(recipient, "tel:")))
+	if e164Form.MatchString(number) && !hasTrunkZero(number) {
+		return number // the vendor may know number ranges that phonenumbers does not
+	}
+	number = areaCode.ReplaceAllString(number, "$1")
+	if rest, ok := strings.CutPrefix(number, "00"); ok && c.Country == "" {
+		return c.phone("+" + rest)
+	}
+	if valid := c.phone(number); valid != "" {
+		return valid
+	}
+	// A number in an unknown range is unambiguous if it has a prefix and a possible length.
+	if strings.IndexAny(number, "+0") != 0 || strings.Trim(number, "+()0123456789") != "" {
+		return ""
+	}
+	parsed, err := phonenumbers.Parse(number, c.Country)
+	if err != nil || phonenumbers.IsPossibleNumberWithReason(parsed) != phonenumbers.IS_POSSIBLE {
+		return ""
+	}
+	return phonenumbers.Format(parsed, phonenumbers.E164)
+}
+
+// hasTrunkZero reports whether a national prefix follows the country code, as in +4402079460123.
+func hasTrunkZero(number string) bool {
+	for end := 2; end <= 4; end++ {
+		code, _ := strconv.Atoi(number[1:end])
+		if number[end] == '0' && phonenumbers.GetNddPrefixForRegion(phonenumbers.GetRegionCodeForCountryCode(code), true) == "0" {
+			return true
+		}
+	}
+	return false
+}
+
+// toASCII converts full-width characters, and Arabic and Persian digits.
+func toASCII(r rune) rune {
+	switch {
+	case '\uff01' <= r && r <= '\uff5e':
+		return r - '\uff01' + '!'
+	case unicode.IsDigit(r) && unicode.Is(unicode.Arabic, r):
+		return '0' + r%16
+	}
+	return r
+}
+
+func invalid(rule string) error { return &notifyq.InvalidError{Field: "Recipient", Rule: rule} }
