@@ -21,6 +21,9 @@ func holdCauses(job *Job, at *store.Situation) (causes []Cause) {
 		return []Cause{channelCircuitCause(job, at, open)}
 	}
 	holds := slices.SortedFunc(slices.Values(at.Holds), func(a, b store.HoldRow) int { return cmp.Compare(b.Kind, a.Kind) })
+	holds = slices.DeleteFunc(holds, func(h store.HoldRow) bool { // of a provider that the job does not need
+		return h.Provider != "" && h.Provider != job.Provider && (h.FailedOver || (h.Kind == store.ScopeProvider && !h.Wide))
+	})
 	add := func(code CauseCode) {
 		if i := slices.IndexFunc(holds, func(h store.HoldRow) bool { return holdCode(&h) == code }); i >= 0 {
 			causes = append(causes, holdCause(job, at, &holds[i]))

@@ -32,6 +32,10 @@ type Hold struct {
 	Since time.Time
 	// ProbeAt is the earliest time of the next probe, and may be in the past. It is zero unless CircuitOpen is true.
 	ProbeAt time.Time
+	// Provider is set if the channel has a [Route]. FailedOver then reports whether another provider is taking the scope's
+	// jobs, except those that this one may have accepted.
+	Provider   string
+	FailedOver bool
 }
 
 // Holds returns up to 1,000 current holds, widest scope first. A lowered rate is listed until about 20 seconds after the
@@ -58,7 +62,7 @@ func holdFromRow(r *store.HoldRow) Hold {
 	h := Hold{
 		Channel: Channel(r.Channel), Scope: Scope(breaker.KindName(r.Kind)), Tenant: r.Tenant,
 		AllTenants:  r.Kind == store.ScopeDestination || r.Kind == store.ScopeProvider,
-		CircuitOpen: r.Open, Cause: r.Cause, JobID: r.Job, Since: utc(r.Since),
+		CircuitOpen: r.Open, Cause: r.Cause, JobID: r.Job, Since: utc(r.Since), Provider: r.Provider, FailedOver: r.FailedOver,
 	}
 	if h.Scope == ScopeDestination {
 		h.Destination = r.Destination

@@ -231,7 +231,7 @@ func (w *Worker) engineConfig(own *pgxpool.Pool, events *listen.Throttle) engine
 		PollInterval: w.cfg.PollInterval, Lease: w.cfg.Lease, RecoveryInterval: w.cfg.RecoveryInterval,
 		ShutdownTimeout: w.cfg.ShutdownTimeout, Retention: w.cfg.Retention, EventRetention: w.cfg.EventRetention,
 		ParkedRetention: w.cfg.ParkedRetention,
-		Events:          w.cfg.RecordEvents, Deliver: w.deliver, Decide: w.retry, Limits: newLimits(w.cfg.RateLimits),
+		Events:          w.cfg.RecordEvents, Deliver: w.deliver, DeliverBatch: w.deliverBatch, Decide: w.retry, Limits: newLimits(w.cfg.RateLimits),
 		UrgentSlot: !w.cfg.DisableHighPrioritySlot, KeepPrefetched: test.KeepPrefetched,
 		GivenUp: ErrLeaseLost, Clean: cleanError, Random: rand.Float64,
 		Pauses: breaker.Pauses{First: cooldown, Max: max(breaker.Usual.Max, cooldown)},
@@ -245,38 +245,8 @@ func (w *Worker) engineConfig(own *pgxpool.Pool, events *listen.Throttle) engine
 		cfg.Recorded = w.relay.wake
 	}
 	for channel, p := range w.cfg.Providers {
-		cfg.Lanes = append(cfg.Lanes, engine.LaneConfig{
-			Channel: string(channel), Timeout: p.Timeout, Outlasts: p.Timeout > w.cfg.Lease-LeaseMargin,
-			Concurrency: p.Concurrency, RatePerSecond: p.RatePerSecond, RateShared: p.RateShared,
-		})
+		cfg.Lanes = append(cfg.Lanes, w.laneConfig(channel, p))
 	}
 	slices.SortFunc(cfg.Lanes, func(a, b engine.LaneConfig) int { return cmp.Compare(a.Channel, b.Channel) })
 	return cfg
-}
-
-// deliver makes one attempt with the channel's provider.
-func (w *Worker) deliver(ctx context.Context, j *engine.Job) engine.Result {
-	receipt, err := w.cfg.Providers[Channel(j.Channel)].Provider.Deliver(ctx, Delivery{
-		Key: j.ID, Attempt: int(j.AttemptCount), FirstAttemptAt: j.FirstAttemptAt.UTC(), Tenant: j.Tenant,
-		Recipient: j.Recipient, Channel: Channel(j.Channel), Payload: j.Payload,
-		TraceContext: j.TraceContext, Priority: Priority(j.Priority), ExpiresAt: j.ExpiresAt(),
-	})
-	if err == nil {
-		return engine.Result{Class: engine.ClassSent, ProviderID: cut(cleanError(receipt.ProviderID), 255), Warning: cleanError(receipt.Warning)}
-	}
-	r := engine.Result{
-		Class: engine.Class(classOf(err)), Error: cleanError(err.Error()), ErrorCode: cut(cleanError(CodeOf(err)), 64),
-		Scope: ScopeOf(err).kind(),
-	}
-	var marked *deliveryError
-	switch {
-	case errors.As(err, &marked):
-		r.Throttled, r.Unanswered = marked.throttled, marked.class == classAmbiguous && !marked.responded
-	case IsUnavailable(err):
-		r.Class = engine.ClassUnavailable
-	case ctx.Err() != nil && !IsNotSent(err) && !IsRejected(err):
-		r.Class, r.Unanswered = engine.ClassTimeout, true // the request may have been sent
-	}
-	r.RetryAfter, _ = RetryDelay(err)
-	return r
 }

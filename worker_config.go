@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"math/rand/v2"
 	"os"
 	"slices"
@@ -17,7 +18,7 @@ import (
 	"github.com/notifyq/notifyq/internal/store/schema"
 )
 
-// ProviderConfig configures delivery for one channel.
+// ProviderConfig configures delivery for one channel, or one provider of a [Route].
 type ProviderConfig struct {
 	Provider Provider
 	// Timeout limits one provider call. The default is 10 s. The maximum is 1 h, or the worker's Lease minus 100 ms if
@@ -34,6 +35,11 @@ type ProviderConfig struct {
 	// Deduplicates declares that the service delivers each Delivery.Key only once, so that MaxUnansweredCalls does not
 	// apply. A Provider can also declare this with a method "Deduplicates() bool".
 	Deduplicates bool
+	// Route takes the place of Provider on a channel with several. Concurrency and RatePerSecond then limit their total, and
+	// Timeout is their default.
+	Route *Route
+	// Name identifies a provider of a Route in jobs, attempts and logs. Use the same names on all workers.
+	Name string
 }
 
 // WorkerConfig configures a [Worker]. Only Providers is required.
@@ -72,7 +78,8 @@ type WorkerConfig struct {
 	// BatchSize limits how many jobs the worker holds, whether waiting, running or not yet recorded. Half of it is
 	// reserved for the channels in equal parts. It must be between Concurrency and 10,000. By default it adapts to
 	// throughput: the larger of 100 and Concurrency, plus 200 ms of deliveries. Whatever the limit, the worker claims only
-	// what it expects to start within half a second, and releases a job that has waited for a second.
+	// what it expects to start within half a second, and releases a job that has waited for a second. A
+	// [BatchProvider] adds room for its batches to the default.
 	BatchSize int
 	// PollInterval is how often an idle worker looks for due jobs. The default is 1 s and the minimum 10 ms.
 	PollInterval time.Duration
@@ -116,6 +123,7 @@ type WorkerConfig struct {
 	// deleted event cannot be redriven. The default, 0, keeps them forever.
 	ParkedRetention time.Duration
 
+	byKey     map[providerKey]ProviderConfig
 	batchMost int           // upper bound of the adaptive batch; 0 if BatchSize was set
 	clock     *timing.Clock // nil except in tests
 	testOptions
@@ -186,19 +194,28 @@ func (cfg WorkerConfig) withDefaults() (WorkerConfig, error) {
 	if cfg.Concurrency < 1 {
 		return cfg, invalid("Concurrency", "must be between 1 and 10,000")
 	}
-	providers := make(map[Channel]ProviderConfig, len(cfg.Providers))
-	for channel, p := range cfg.Providers {
-		p.Timeout = cmp.Or(p.Timeout, 10*time.Second)
-		p.Concurrency = cmp.Or(p.Concurrency, cfg.Concurrency)
-		if d, ok := p.Provider.(interface{ Deduplicates() bool }); ok && d.Deduplicates() {
-			p.Deduplicates = true
-		}
-		providers[channel] = p
-	}
-	cfg.Providers = providers
+	cfg.applyProviderDefaults()
 	cfg.RateLimits = slices.Clone(cfg.RateLimits)
 	cfg.RecordEvents = cfg.RecordEvents || cfg.Publisher != nil
 	return cfg, nil
+}
+
+func (cfg *WorkerConfig) applyProviderDefaults() {
+	cfg.Providers, cfg.byKey = maps.Clone(cfg.Providers), make(map[providerKey]ProviderConfig)
+	for channel, p := range cfg.Providers {
+		p.Timeout = cmp.Or(p.Timeout, 10*time.Second)
+		p.Concurrency = cmp.Or(p.Concurrency, cfg.Concurrency)
+		if p.Deduplicates = p.deduplicates(); p.Route != nil {
+			p.Route = p.Route.withDefaults(p)
+		}
+		cfg.Providers[channel] = p
+		for _, m := range p.members() {
+			cfg.byKey[providerKey{string(channel), m.Name}] = m
+			if room := m.maxBatch() * (m.Concurrency + 2); room > 0 && cfg.batchMost > 0 {
+				cfg.BatchSize = min(cfg.BatchSize+room, maxBatch)
+			}
+		}
+	}
 }
 
 // defaultID is unique across workers and names the host and process.
@@ -261,24 +278,38 @@ func (cfg *WorkerConfig) validateProviders() error {
 	case !cfg.MaintenanceOnly && len(cfg.Providers) == 0:
 		return invalid("Providers", "must name at least one channel")
 	}
-	longest := max(maxTimeout, cfg.Lease-LeaseMargin)
 	for channel, p := range cfg.Providers {
-		field := func(name string) string { return fmt.Sprintf("Providers[%s].%s", channel, name) }
 		if err := checkChannel("Providers", channel); err != nil {
 			return err
 		}
-		switch {
-		case p.Provider == nil:
-			return invalid(field("Provider"), "must not be nil")
-		case p.Timeout < time.Millisecond || p.Timeout > longest:
-			return invalid(field("Timeout"), fmt.Sprintf("must be between 1ms and %v", longest))
-		case p.Concurrency < 1 || p.Concurrency > cfg.Concurrency:
-			return invalid(field("Concurrency"), fmt.Sprintf("must be between 1 and the worker's Concurrency (%d)", cfg.Concurrency))
-		case p.RateShared && p.RatePerSecond == 0:
-			return invalid(field("RateShared"), "must not be set without a RatePerSecond")
-		case p.RatePerSecond != 0 && !(p.RatePerSecond >= 0.001 && p.RatePerSecond <= 1e6):
-			return invalid(field("RatePerSecond"), "must be 0 or between 0.001 and 1,000,000")
+		field := fmt.Sprintf("Providers[%s]", channel)
+		if p.Name != "" {
+			return invalid(field+".Name", "must be set only for the providers of a Route")
 		}
+		if err := cfg.validateProvider(field, p); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (cfg *WorkerConfig) validateProvider(field string, p ProviderConfig) error {
+	longest := max(maxTimeout, cfg.Lease-LeaseMargin)
+	switch {
+	case p.Provider == nil && p.Route == nil:
+		return invalid(field+".Provider", "must not be nil")
+	case p.Timeout < time.Millisecond || p.Timeout > longest:
+		return invalid(field+".Timeout", fmt.Sprintf("must be between 1ms and %v", longest))
+	case p.Concurrency < 1 || p.Concurrency > cfg.Concurrency:
+		return invalid(field+".Concurrency", fmt.Sprintf("must be between 1 and the worker's Concurrency (%d)", cfg.Concurrency))
+	case p.RateShared && p.RatePerSecond == 0:
+		return invalid(field+".RateShared", "must not be set without a RatePerSecond")
+	case p.RatePerSecond != 0 && !(p.RatePerSecond >= 0.001 && p.RatePerSecond <= 1e6):
+		return invalid(field+".RatePerSecond", "must be 0 or between 0.001 and 1,000,000")
+	case p.Route != nil && (p.Provider != nil || p.Deduplicates):
+		return invalid(field+".Route", "must not be set together with Provider or Deduplicates")
+	case p.Route != nil:
+		return cfg.validateRoute(field+".Route", p.Route)
 	}
 	return nil
 }

@@ -21,7 +21,6 @@ type board struct {
 	poll           time.Duration
 	keepPrefetched bool
 	lowShare       float64
-	urgentSlot     bool
 	ticking        bool // the claimer will wake up by itself
 	draining       bool
 	stalled        bool // outcomes can't be written: nothing more is claimed
@@ -49,7 +48,6 @@ func newBoard(cfg Config) *board {
 		poll:           cfg.PollInterval,
 		keepPrefetched: cfg.KeepPrefetched,
 		lowShare:       cfg.LowShare,
-		urgentSlot:     cfg.UrgentSlot,
 		random:         cfg.Random,
 		jobs:           make(map[*Job]struct{}),
 		kick:           make(chan struct{}, 1),
@@ -83,6 +81,9 @@ func (b *board) nudge() { signal(b.kick) }
 func (b *board) add(l *lane, jobs []*Job, now time.Time) (surplus []*Job) {
 	for _, j := range jobs {
 		b.jobs[j] = struct{}{}
+		if l.Route != nil {
+			l.checkRouting(j, now)
+		}
 		if l.attach(j); j.Priority == high {
 			l.urgentAt, l.sync.sawUrgent = now, true
 		}
@@ -91,11 +92,13 @@ func (b *board) add(l *lane, jobs []*Job, now time.Time) (surplus []*Job) {
 	return b.enqueue(l, jobs, now)
 }
 
-// begin marks a job as running after the starter has prepared it.
-func (b *board) begin(j *Job, now time.Time) {
+// begin marks jobs as running after the starter has prepared them.
+func (b *board) begin(now time.Time, jobs ...*Job) {
 	b.mu.Lock()
-	j.begin(now)
-	b.mu.Unlock()
+	defer b.mu.Unlock()
+	for _, j := range jobs {
+		j.begin(now)
+	}
 }
 
 // finish returns the slot of j, which stays on the board until it is recorded, and takes the next job.
@@ -137,7 +140,9 @@ func (b *board) abandon(j *Job) (waiting []*Job) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.returnSlot(j)
-	j.lane.abandoned++
+	if j.leadsCall() {
+		j.lane.abandoned++
+	}
 	if j.lane.stuck() {
 		return j.lane.takeAll()
 	}
@@ -146,7 +151,9 @@ func (b *board) abandon(j *Job) (waiting []*Job) {
 
 func (b *board) callReturned(j *Job) {
 	b.mu.Lock()
-	j.lane.abandoned--
+	if j.leadsCall() {
+		j.lane.abandoned--
+	}
 	b.mu.Unlock()
 	b.nudge()
 }
@@ -164,7 +171,7 @@ func (b *board) recorded(jobs []outcome) {
 	b.mu.Lock()
 	for i := range jobs {
 		o := &jobs[i]
-		if b.forget(o.job); o.kind == released && o.decision.Delay == 0 {
+		if b.forget(o.job); (o.kind == released || o.kind == retried) && o.decision.Delay == 0 {
 			o.job.lane.rewind(o.job)
 		}
 	}
@@ -311,5 +318,5 @@ func ids(jobs []*Job) []uuid.UUID {
 func (b *board) restricted(l *lane) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return l.breaker.Restricted()
+	return l.restricted()
 }

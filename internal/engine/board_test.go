@@ -105,7 +105,7 @@ func TestOnlyProbesPassAnOpenCircuit(t *testing.T) {
 	b.recorded([]outcome{{job: a}})
 	require.Zero(t, b.byChannel["A"].claimed)
 	probe := jobOf("A", 2)
-	probe.probe = true
+	probe.probe, probe.provider = true, b.byChannel["A"].providers[0]
 	require.Empty(t, b.put([]*Job{probe}, now))
 }
 

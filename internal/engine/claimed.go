@@ -20,9 +20,9 @@ func (b *board) claimed(plans []lanePlan, jobs []*Job, turn store.Turn, now time
 		p := &plans[i]
 		own := ofChannel(jobs, p.Channel)
 		b.promise(p.lane, -p.Limit)
-		if p.probing || p.newest {
+		if p.probing != nil || p.newest {
 			for _, j := range own {
-				j.probe, j.newest = p.probing, p.newest
+				j.probe, j.provider, j.newest = p.probing != nil, p.probing, p.newest
 			}
 		} else {
 			filled = p.advance(own, turn.At, now) || filled
@@ -93,7 +93,7 @@ func (p *lanePlan) advance(jobs []*Job, turn, now time.Time) (anyFilled bool) {
 			lv.advanceWhole(y, filled, p.full, turn)
 		} else {
 			f := lv.flows.byName[*r.Flow]
-			startable = filled && !l.breaker.Gate(f.traits, priority == high, now).Restricted
+			startable = filled && !l.flowGate(f.traits, f.Flow, priority, now).Restricted
 			lv.advanceFlow(f, y, filled)
 		}
 		if startable {

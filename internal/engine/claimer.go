@@ -43,8 +43,9 @@ type queue interface {
 	Candidates(ctx context.Context, pool *pgxpool.Pool, channel string, ranges []store.Range) ([]store.Candidate, error)
 	SyncHolds(ctx context.Context, pool *pgxpool.Pool, channel string, c store.HoldChanges) ([]store.Hold, []store.ProbeGrant, error)
 	ResumeJobs(ctx context.Context, pool *pgxpool.Pool, channel string, successes []store.Success) (int, error)
+	Start(ctx context.Context, pool *pgxpool.Pool, jobs []store.Assignment, lease time.Duration) (store.Renewed, error)
 	MarkUrgent(ctx context.Context, pool *pgxpool.Pool, channel string) error
-	ReserveStarts(ctx context.Context, pool *pgxpool.Pool, channel string, n int, gap, within time.Duration) (time.Duration, bool, error)
+	ReserveStarts(ctx context.Context, pool *pgxpool.Pool, want store.Starts) (time.Duration, bool, error)
 }
 
 // turnlessFor is how long claims skip the channel's lock after waiting for it in vain. A worker that is frozen in the

@@ -67,7 +67,8 @@ func (e *Engine) Outages() (outages []store.LeftAlone) {
 	e.board.mu.Lock()
 	defer e.board.mu.Unlock()
 	for _, l := range e.claimer.lanes {
-		if probeAt, job, ok := l.breaker.Outage(); ok {
+		works := func(p *provider) bool { _, _, down := p.breaker.Outage(); return !down }
+		if probeAt, job, ok := l.failover[0].breaker.Outage(); ok && !slices.ContainsFunc(l.failover, works) {
 			outages = append(outages, store.LeftAlone{Channel: l.Channel, Until: probeAt, Job: job})
 		}
 	}

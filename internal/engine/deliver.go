@@ -17,6 +17,10 @@ func (e *Engine) abandonGrace(l *lane) time.Duration {
 
 // runFrom delivers j and then further jobs until none can start.
 func (e *Engine) runFrom(j *Job) {
+	if j.batch != nil {
+		e.runBatch(j.batch.calling)
+		return
+	}
 	for j != nil {
 		j = e.conclude(j, e.attempt(j))
 	}
@@ -57,19 +61,27 @@ func (e *Engine) attempt(j *Job) (r Result) {
 		if returned {
 			return
 		}
-		if p := recover(); p != nil {
-			e.log.Error("provider.panicked", "jobId", j.ID, "channel", j.Channel, "panicType", fmt.Sprintf("%T", p), "stack", string(debug.Stack()))
-			r = Result{Class: ClassPanic, Error: e.cfg.Clean(fmt.Sprintf("the provider panicked: %v", p))}
+		p := recover()
+		if r = e.crashed(j, p); p != nil {
 			return
 		}
-		e.log.Error("provider.exited", "jobId", j.ID, "channel", j.Channel)
-		if next := e.conclude(j, Result{Class: ClassPanic, Error: "the provider ended its goroutine"}); next != nil {
+		if next := e.conclude(j, r); next != nil {
 			go e.runFrom(next)
 		}
 	}()
 	r = e.cfg.Deliver(ctx, j)
 	returned = true
 	return r
+}
+
+// crashed logs a call that did not return, and returns its result. panicked is nil if the provider exited the goroutine.
+func (e *Engine) crashed(j *Job, panicked any) Result {
+	if panicked == nil {
+		e.log.Error("provider.exited", "jobId", j.ID, "channel", j.Channel)
+		return Result{Class: ClassPanic, Error: "the provider ended its goroutine"}
+	}
+	e.log.Error("provider.panicked", "jobId", j.ID, "channel", j.Channel, "panicType", fmt.Sprintf("%T", panicked), "stack", string(debug.Stack()))
+	return Result{Class: ClassPanic, Error: e.cfg.Clean(fmt.Sprintf("the provider panicked: %v", panicked))}
 }
 
 // watchEvery is the watchdog's polling interval.

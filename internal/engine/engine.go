@@ -69,7 +69,9 @@ type Config struct {
 	Archive func(ctx context.Context, tx pgx.Tx, jobs []store.Archived) error
 	// Deliver makes one attempt. It may panic, exit its goroutine or ignore ctx.
 	Deliver func(ctx context.Context, job *Job) Result
-	Decide  RetryPolicy
+	// DeliverBatch is like Deliver for jobs that share a call. It returns a result for each.
+	DeliverBatch func(ctx context.Context, jobs []*Job) []Result
+	Decide       RetryPolicy
 	// CircuitChanged is called after Outages may have changed.
 	CircuitChanged func()
 	// Recorded, if set, is called after events are written to the outbox.
@@ -93,11 +95,13 @@ type Config struct {
 // LaneConfig is one channel.
 type LaneConfig struct {
 	Channel       string
-	Timeout       time.Duration // of one delivery
+	Timeout       time.Duration // of the longest delivery
 	Outlasts      bool          // Timeout is too long for a lease to cover it: the lease is renewed meanwhile
 	Concurrency   int
 	RatePerSecond float64 // 0: no limit
 	RateShared    bool    // with all other workers
+	Batching      Batching
+	Route         *Route // nil if the channel has one provider
 }
 
 // Engine runs one worker.

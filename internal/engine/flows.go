@@ -128,7 +128,7 @@ func (fs *flows) sweep(survey int) {
 // byFlow reports whether a priority is claimed flow by flow. Otherwise it is claimed in order of due time, which is cheaper.
 func (l *lane) byFlow(priority int) bool {
 	n := l.levels[priority].flows.len()
-	return n > 1 || (n == 1 && l.breaker.Restricted())
+	return n > 1 || (n == 1 && l.restricted())
 }
 
 func (l *lane) needsSurvey(priority int, now time.Time) bool {
@@ -136,7 +136,7 @@ func (l *lane) needsSurvey(priority int, now time.Time) bool {
 	if lv.filled || lv.flows.len() > 0 {
 		return lv.flows.stale || lv.flows.cursor != nil || now.Sub(lv.flows.surveyedAt) >= surveyEvery
 	}
-	return lv.flows.stale && l.breaker.Restricted()
+	return lv.flows.stale && l.restricted()
 }
 
 // survey is a search for the flows of one level.

@@ -123,7 +123,7 @@ func (b *board) reserve(wanted map[string]int, now time.Time) map[string]int {
 	reserved := make(map[string]int, len(wanted))
 	for channel, n := range wanted {
 		l := b.byChannel[channel]
-		if l == nil || l.backlog > 0 || l.stuck() || l.breaker.Restricted() || l.pace.limited() || !b.atOnce(l, n, now) {
+		if l == nil || l.backlog > 0 || l.stuck() || l.restricted() || l.pace.limited() || !b.atOnce(l, n, now) {
 			continue
 		}
 		// Leave half for claims, because an insert can block, for example on a connection.

@@ -28,7 +28,7 @@ func TestAStartIsPromisedWhereNothingComesBefore(t *testing.T) {
 		"the last claim was cut short": func(_ *board, l *lane) { l.backlog = normal },
 		"a job waits":                  func(b *board, _ *lane) { b.put([]*Job{jobOf("A", 1)}, time.Now()) },
 		"a circuit is open": func(_ *board, l *lane) {
-			l.breaker.Failed(&breaker.Call{}, breaker.Failure{Cause: breaker.Misconfigured})
+			l.providers[0].breaker.Failed(&breaker.Call{}, breaker.Failure{Cause: breaker.Misconfigured})
 		},
 		"the starts are paced": func(_ *board, l *lane) { l.pace.rate = 5 },
 		"every permit is taken": func(b *board, _ *lane) {

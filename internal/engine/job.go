@@ -17,6 +17,8 @@ type Job struct {
 	Token uuid.UUID
 
 	lane         *lane
+	provider     *provider  // set when it takes a slot, or is claimed as a probe
+	batch        *batchCall // nil if it has a call to itself
 	load         *tenantLoad
 	traits       breaker.Traits
 	claimedAt    time.Time     // when the claim's response arrived
@@ -32,8 +34,8 @@ type Job struct {
 	slow       bool      // its call is slow, or expected to be
 	probe      bool      // it may pass open circuits
 	newest     bool      // it was claimed from the end of its flow
-	moveTo     string    // its new subqueue, if it is released
-	marked     bool      // started_at is written
+	moveTo     string    // its new subqueue, if it returns to the queue
+	marked     bool      // started_at and the provider are written
 	admittedAt time.Time // rate limit slot; zero if not admitted or reusing an earlier attempt's
 	late       bool      // its admission expired before it could start
 	screened   bool      // checked against the rate limit while waiting
@@ -110,8 +112,11 @@ func (j *Job) settle() bool { return j.settled.CompareAndSwap(false, true) }
 
 // needsStarter reports whether j needs a database call before it can start.
 func (j *Job) needsStarter(now time.Time) bool {
-	return (j.lane.slack > 0 && !j.admitted(now)) || (j.Park && !j.marked) || j.uncertain(now)
+	return (j.lane.slack > 0 && !j.admitted(now)) || j.needsMark() || j.batch != nil || j.uncertain(now)
 }
+
+// needsMark reports whether the start of j's call must be stored first.
+func (j *Job) needsMark() bool { return !j.marked && (j.Park || j.Provider() != "") }
 
 // admitted reports whether j has a rate limit admission that is still valid.
 func (j *Job) admitted(now time.Time) bool {
@@ -122,7 +127,7 @@ func (j *Job) admitted(now time.Time) bool {
 func (j *Job) begin(now time.Time) {
 	j.state = running
 	j.startedAt = now
-	j.deadline = now.Add(j.lane.Timeout)
+	j.deadline = now.Add(j.provider.Timeout)
 }
 
 // leaseLeft returns the remaining time in which no other worker can own the job.

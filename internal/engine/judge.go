@@ -21,22 +21,22 @@ func (b *board) judge(j *Job, r *Result, now time.Time) (v verdict) {
 	if !j.slow {
 		l.speed.add(now.Sub(j.startedAt), now)
 	}
-	l.breaker.Timed(&call, r.Class == ClassSent)
+	j.provider.breaker.Timed(&call, r.Class == ClassSent)
 	switch r.Class {
 	case ClassSent:
-		if j.moveTo == "" && j.Subqueue == "" {
+		if j.scope() == "" {
 			l.sync.healthyAt = now
 		}
-		l.breaker.Succeeded(&call)
+		j.provider.breaker.Succeeded(&call)
 	case ClassPermanent:
 	default:
 		f := breaker.Failure{Cause: r.cause(), Scope: r.Scope, Wait: r.RetryAfter}
 		if j.RefusedFor != 0 {
 			f.RefusedAt = j.claimedAt.Add(-j.RefusedFor)
 		}
-		v.Verdict = l.breaker.Failed(&call, f)
+		v.Verdict = j.provider.breaker.Failed(&call, f)
 	}
-	v.events, v.surplus = l.breaker.Events(), b.recheck(l, now)
+	v.events, v.surplus = l.events(j.provider), b.recheck(l, now)
 	return v
 }
 
@@ -57,35 +57,62 @@ func (r *Result) cause() breaker.Cause {
 // decide turns the result of a call into an outcome.
 func (e *Engine) decide(j *Job, r Result) {
 	now := time.Now()
-	v := e.board.judge(j, &r, now)
+	e.record(e.outcomeOf(j, r, e.judge(j, &r, now), now))
+}
+
+func (e *Engine) judge(j *Job, r *Result, now time.Time) breaker.Verdict {
+	v := e.board.judge(j, r, now)
+	e.report(j.lane, j.provider, v.events)
+	e.releaseSurplus(v.surplus)
+	return v.Verdict
+}
+
+func (e *Engine) outcomeOf(j *Job, r Result, v breaker.Verdict, now time.Time) outcome {
+	if r.Class == ClassSent {
+		return outcome{job: j, kind: sent, result: r, ended: now}
+	}
 	r.CircuitOpen, r.SinceClaim = v.Held, now.Sub(j.claimedAt)
-	r.Refunded = (r.Class == ClassMisconfigured && !v.Blamed) || (r.Class == ClassUnavailable && v.Outage)
-	o := outcome{job: j, kind: sent, result: r, ended: now}
-	if r.Class != ClassSent {
-		o.decision = e.cfg.Decide(j, r, j.Tried(now), e.cfg.Random())
-		switch {
-		case r.Refunded && o.decision.Retry:
-			o.kind, o.why = released, "provider "+string(r.Class)
-		case o.decision.Retry:
-			o.kind = retried
-		default:
-			o.kind = finished
+	e.board.mu.Lock()
+	failover := j.Provider() != "" && j.lane.reroute(j, &r, now)
+	e.board.mu.Unlock()
+	r.Refunded = (r.Class == ClassMisconfigured && (!v.Blamed || failover)) || (r.Class == ClassUnavailable && v.Outage) ||
+		(failover && r.NotAccepted && j.AttemptCount >= j.MaxAttempts) // the last attempt is kept for the next provider
+	o := outcome{job: j, kind: retried, result: r, ended: now, decision: e.cfg.Decide(j, r, j.Tried(now), e.cfg.Random())}
+	switch {
+	case !o.decision.Retry:
+		o.kind = finished
+	case r.Refunded:
+		o.kind, o.why = released, "provider "+string(r.Class)
+	}
+	switch {
+	case failover:
+		o.decision.Delay = 0
+	case o.decision.Resumable:
+		e.board.mu.Lock()
+		defer e.board.mu.Unlock()
+		o.resumeOn = j.provider.resumeKey(j.provider.breaker.ResumeOn(j.traits, j.startedAt.Add(-j.TriedFor), j.Resumed, o.decision.LastCall))
+	}
+	return o
+}
+
+// events returns the changes of p's circuits. They decide whether the other providers can fail over to p.
+func (l *lane) events(p *provider) []breaker.Event {
+	events := p.breaker.Events()
+	for _, other := range l.failover {
+		if len(events) > 0 && other != p {
+			other.breaker.Republish()
 		}
 	}
-	if o.decision.Resumable {
-		e.board.mu.Lock()
-		o.resumeOn = j.lane.breaker.ResumeOn(j.traits, j.startedAt.Add(-j.TriedFor), j.Resumed, o.decision.LastCall)
-		e.board.mu.Unlock()
-	}
-	e.report(j.lane, v.events)
-	e.releaseSurplus(v.surplus)
-	e.record(o)
+	return events
 }
 
 // report logs changes of circuits. It names no tenant, destination or error text, which may be personal; the job does.
-func (e *Engine) report(l *lane, events []breaker.Event) {
+func (e *Engine) report(l *lane, p *provider, events []breaker.Event) {
 	for _, ev := range events {
 		log := e.log.With("jobId", ev.Job, "channel", l.Channel, "scope", breaker.KindName(ev.Kind))
+		if p.Name != "" {
+			log = log.With("provider", p.Name)
+		}
 		switch {
 		case ev.Change == breaker.Closed && ev.Wide:
 			log.Info("provider.recovered")

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq/internal/base/timing"
-	"github.com/notifyq/notifyq/internal/policy/breaker"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -19,11 +18,12 @@ const (
 // lane is one channel's part of the board.
 type lane struct {
 	LaneConfig
-	share     share
-	slack     time.Duration // how long an admission stays valid; 0: no recipient limit applies
-	needLease time.Duration // see leaseToStart
-	margin    time.Duration // see startMargin
-	clock     *timing.Clock
+	share      share
+	slack      time.Duration // how long an admission stays valid; 0: no recipient limit applies
+	needLease  time.Duration // see leaseToStart
+	margin     time.Duration // see startMargin
+	clock      *timing.Clock
+	urgentSlot bool
 
 	levels    [high + 1]level // by priority
 	tenants   map[string]*tenantLoad
@@ -43,8 +43,10 @@ type lane struct {
 	deliveries rateCounter
 	speed      speed
 	pace       pacer
-	breaker    *breaker.Breaker
-	version    int // of the breaker, when the waiting jobs were last checked
+	providers  []*provider
+	failover   []*provider // the first providers, which tenants share
+	choices    choices
+	version    int // of the breakers, when the waiting jobs were last checked
 	sync       laneSync
 	tallies    tallies // not guarded by the board's lock
 }
@@ -90,12 +92,11 @@ func newLane(cfg Config, lc LaneConfig) *lane {
 		needLease:  leaseToStart(cfg.Lease, lc),
 		margin:     startMargin(cfg.Lease, lc),
 		clock:      cfg.Clock,
+		urgentSlot: cfg.UrgentSlot,
 		tenants:    make(map[string]*tenantLoad),
 		pace:       pacer{rate: lc.RatePerSecond, shared: lc.RateShared},
 	}
-	l.breaker = breaker.New(breaker.Config{
-		Cooldown: cfg.Pauses, Concurrency: l.share.runMost, Random: cfg.Random, Disabled: cfg.DisableBreaker, IgnoreLatency: cfg.KeepPrefetched,
-	})
+	l.addProviders(cfg)
 	for p := low; p <= high; p++ {
 		l.levels[p] = level{byFlow: make(map[store.Flow]*group), more: true}
 	}
@@ -194,18 +195,6 @@ func (l *lane) top() int {
 		p--
 	}
 	return p
-}
-
-// gate checks a job against the breaker.
-func (l *lane) gate(j *Job, now time.Time) breaker.Gate {
-	gate := l.breaker.Gate(j.traits, j.Priority == high, now)
-	if j.probe {
-		return breaker.Gate{Slow: gate.Slow}
-	}
-	if j.newest {
-		gate.Restricted, gate.Wait = false, gate.Wait && !gate.Futile
-	}
-	return gate
 }
 
 func moveToEnd[T comparable](s []T, v T) {

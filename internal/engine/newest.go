@@ -46,7 +46,7 @@ func (c *claimer) findNewest(ctx context.Context, l *lane) error {
 func (l *lane) pickNewest(f *flow, newestFirst []store.Candidate, now time.Time) (picked []store.Range) {
 	var batch time.Time
 	for _, job := range newestFirst {
-		gate := l.breaker.Gate(breaker.TraitsOf(job.Tenant, job.Recipient), job.Priority == high, now)
+		gate := l.flowGate(breaker.TraitsOf(job.Tenant, job.Recipient), f.Flow, int(job.Priority), now)
 		if job.Tried || gate.Open || job.At.Equal(batch) || !job.At.After(f.searched) || (gate.Futile && now.Before(l.sync.bypassAt)) {
 			continue
 		}
@@ -61,7 +61,7 @@ func (l *lane) pickNewest(f *flow, newestFirst []store.Candidate, now time.Time)
 func (b *board) blockedFlow(l *lane, now time.Time) (best *flow, priority int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if !l.breaker.Restricted() && !l.breaker.AnyTroubled(now) {
+	if !l.anyBreaker(func(k *breaker.Breaker) bool { return k.Restricted() || k.AnyTroubled(now) }) {
 		return nil, 0
 	}
 	for p := high; p >= low && best == nil; p-- {
@@ -70,8 +70,8 @@ func (b *board) blockedFlow(l *lane, now time.Time) (best *flow, priority int) {
 				if !f.Newest.After(f.searched) || (best != nil && !f.searched.Before(best.searched)) {
 					continue
 				}
-				gate := l.breaker.Gate(f.traits, p == high, now)
-				failing := f.skimmed > 0 || gate.Futile || l.breaker.Troubled(t.name, now)
+				gate := l.flowGate(f.traits, f.Flow, p, now)
+				failing := f.skimmed > 0 || gate.Futile || gate.via.breaker.Troubled(t.name, now)
 				if failing && !gate.Open && (!gate.Futile || !now.Before(l.sync.bypassAt)) {
 					best, priority = f, p
 				}

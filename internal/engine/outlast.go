@@ -30,13 +30,15 @@ type extension struct {
 	answerBy time.Time // deadline to confirm a lease that only the wall clock shows as expired
 }
 
-// lifetime returns the parent context for j's delivery.
-func (e *Engine) lifetime(j *Job) context.Context {
-	if !j.lane.Outlasts {
+// lifetime returns the parent context for the delivery of one job or batch.
+func (e *Engine) lifetime(jobs ...*Job) context.Context {
+	if !jobs[0].lane.Outlasts {
 		return e.deliveries
 	}
 	ctx, end := context.WithCancelCause(e.deliveries)
-	e.board.extend(j, end)
+	for _, j := range jobs {
+		e.board.extend(j, end)
+	}
 	return ctx
 }
 

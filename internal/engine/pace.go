@@ -140,8 +140,11 @@ func (b *board) nextStart(now time.Time) (at time.Time) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, l := range b.lanes {
-		if l.waiting > 0 {
-			at = soonest(now, at, l.pace.nextStart(), l.breaker.NextStart(now))
+		if l.waiting == 0 {
+			continue
+		}
+		for _, p := range l.providers {
+			at = soonest(now, at, l.pace.nextStart(), p.pace.nextStart(), p.breaker.NextStart(now))
 		}
 	}
 	return at

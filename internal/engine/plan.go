@@ -4,7 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/notifyq/notifyq/internal/policy/breaker"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -22,7 +21,7 @@ type lanePlan struct {
 	store.Lane
 	lane    *lane
 	full    bool // ignore the marks, to find jobs that committed late
-	probing bool
+	probing *provider
 	newest  bool // see newest.go
 }
 
@@ -55,7 +54,7 @@ func (b *board) promise(l *lane, jobs int) {
 func (b *board) planLane(p *lanePlan, limit int, now time.Time) {
 	l := p.lane
 	if len(l.sync.probes) > 0 {
-		p.probing, p.Ranges, p.Limit = true, l.sync.probes[:1], 1
+		p.probing, p.Ranges, p.Limit = l.sync.probes[0].via, []store.Range{l.sync.probes[0].Range}, 1
 		l.sync.probes = l.sync.probes[1:]
 		return
 	}
@@ -161,8 +160,9 @@ func (p *lanePlan) addFlows(a *allowance, limit int, newFlowsOnly bool) (added b
 	for _, t := range turns {
 		quota := min(a.room, max(ceilDiv(total, len(turns))-t.load.waiting[a.priority], 0))
 		for i, f := range t.flows {
-			n := a.take(f.traits, a.gate(f), ceilDiv(quota, len(t.flows)-i))
-			if quota -= n; n+f.skimmed > 0 {
+			gate := a.gate(f)
+			n := a.take(f.traits, gate, gate.via.wholeCalls(ceilDiv(quota, len(t.flows)-i)))
+			if quota = max(quota-n, 0); n+f.skimmed > 0 {
 				p.add(store.Range{Priority: int16(a.priority), Flow: &f.Flow, Low: f.mark, Limit: n + 2*f.skimmed})
 				added, extra = true, extra+2*f.skimmed
 			}
@@ -177,7 +177,7 @@ func (p *lanePlan) addFlows(a *allowance, limit int, newFlowsOnly bool) (added b
 // nextTenants returns the next tenants of the round whose flows may start a job, the least busy first.
 func (a *allowance) nextTenants(newFlowsOnly bool) (turns []turn) {
 	l, lv := a.lane, &a.lane.levels[a.priority]
-	if a.room == 0 && !l.breaker.Restricted() {
+	if a.room == 0 && !l.restricted() {
 		return nil
 	}
 	for t := range lv.flows.tenants {
@@ -203,8 +203,8 @@ func (a *allowance) nextTenants(newFlowsOnly bool) (turns []turn) {
 	return turns
 }
 
-func (a *allowance) gate(f *flow) breaker.Gate {
-	return a.lane.breaker.Gate(f.traits, a.priority == high, a.now)
+func (a *allowance) gate(f *flow) gate {
+	return a.lane.flowGate(f.traits, f.Flow, a.priority, a.now)
 }
 
 func (a *allowance) allows(f *flow) bool {
@@ -212,7 +212,7 @@ func (a *allowance) allows(f *flow) bool {
 	if a.now.Before(f.restUntil) || (gate.Slow && a.slow <= 0) {
 		return false
 	}
-	return !gate.Restricted || a.budget.Left(f.traits, a.priority == high) > 0
+	return !gate.Restricted || a.budget(gate.via).Left(f.traits, a.priority == high) > 0
 }
 
 func ceilDiv(a, b int) int { return (a + b - 1) / b }

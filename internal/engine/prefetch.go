@@ -74,36 +74,45 @@ type allowance struct {
 	want     int // in all
 	room     int // want, less the jobs that will start first
 	slow     int
-	budget   breaker.Budget
+	budgets  map[*provider]*breaker.Budget
 }
 
 func (b *board) allowance(l *lane, priority int, now time.Time) *allowance {
 	free := b.prospects(l, priority, now)
-	a := &allowance{lane: l, priority: priority, now: now, slow: l.slowRoom(priority, free, now)}
-	a.want = min(free+l.turnover(free, now), l.pace.within(horizon, now))
-	if a.room = a.want; l.breaker.Restricted() {
-		a.budget = l.breaker.Budget(now, horizon)
-	}
+	a := &allowance{lane: l, priority: priority, now: now, slow: l.slowRoom(priority, free, now) * l.perCall()}
+	a.want = min(free+l.turnover(free, now), l.pace.within(horizon, now)) * l.perCall()
+	a.room = a.want
 	for p := priority; p <= high; p++ {
 		for _, g := range l.levels[p].groups {
 			gate := l.gate(g.front(), now)
-			if a.take(g.front().traits, gate, g.len()); !gate.Wait {
-				a.room -= g.len()
+			n := gate.via.wholeCalls(g.len())
+			if a.take(g.front().traits, gate, n); !gate.Wait {
+				a.room -= n
 			}
 		}
 	}
 	return a
 }
 
+func (a *allowance) budget(p *provider) *breaker.Budget {
+	if a.budgets == nil {
+		a.budgets = make(map[*provider]*breaker.Budget)
+	}
+	if a.budgets[p] == nil {
+		a.budgets[p] = a.lane.budget(p, a.priority, a.now)
+	}
+	return a.budgets[p]
+}
+
 // take grants up to n starts to jobs with the given gate.
-func (a *allowance) take(t breaker.Traits, gate breaker.Gate, n int) int {
+func (a *allowance) take(t breaker.Traits, gate gate, n int) int {
 	if !gate.Restricted {
 		return n
 	}
 	if gate.Slow {
 		n = min(n, max(a.slow, 0))
 	}
-	if n = a.budget.Take(t, a.priority == high, n); gate.Slow {
+	if n = a.budget(gate.via).Take(t, a.priority == high, n); gate.Slow {
 		a.slow -= n
 	}
 	return n
@@ -120,8 +129,8 @@ func (b *board) enqueue(l *lane, jobs []*Job, now time.Time) (surplus []*Job) {
 			if allowances[j.Priority] == nil {
 				allowances[j.Priority] = b.allowance(l, int(j.Priority), now)
 			}
-			if subqueue := gate.Subqueue(j.traits); len(subqueue) > len(j.flow().Subqueue) {
-				j.moveTo = subqueue
+			if scope := gate.Subqueue(j.traits); len(scope) > len(j.scope()) {
+				j.moveTo = j.routing().Subqueue(scope)
 			}
 			fits = fits && allowances[j.Priority].take(j.traits, gate, 1) == 1
 		}
@@ -129,12 +138,12 @@ func (b *board) enqueue(l *lane, jobs []*Job, now time.Time) (surplus []*Job) {
 			j.state, surplus = ended, append(surplus, j)
 			continue
 		}
-		if l.push(j); l.breaker.Restricted() && !gate.Slow && !j.probe {
+		if l.push(j); l.restricted() && !gate.Slow && !j.probe {
 			fast++
 			l.levels[j.Priority].demand.note(fast, now)
 		}
 	}
-	if l.breaker.Restricted() {
+	if l.restricted() {
 		l.noteRestricted(jobs, now)
 	}
 	return surplus
@@ -142,10 +151,14 @@ func (b *board) enqueue(l *lane, jobs []*Job, now time.Time) (surplus []*Job) {
 
 // recheck applies new restrictions to the jobs that already wait.
 func (b *board) recheck(l *lane, now time.Time) (surplus []*Job) {
-	if l.version == l.breaker.Version() {
+	version := 0
+	for _, p := range l.providers {
+		version += p.breaker.Version()
+	}
+	if l.version == version {
 		return nil
 	}
-	l.version = l.breaker.Version()
+	l.version = version
 	l.wake()
 	jobs := l.takeAll()
 	slices.SortStableFunc(jobs, func(x, y *Job) int {
@@ -160,14 +173,16 @@ func (b *board) tick(now time.Time) (surplus []*Job) {
 	defer b.mu.Unlock()
 	for _, l := range b.lanes {
 		for _, j := range l.slots {
-			if j.state == running && !j.slow && now.Sub(j.startedAt) >= l.breaker.SlowAfter() {
+			if j.state == running && !j.slow && now.Sub(j.startedAt) >= j.provider.breaker.SlowAfter() {
 				j.slow = true
 				l.slow++
 				call := j.call(now)
-				l.breaker.Timed(&call, false)
+				j.provider.breaker.Timed(&call, false)
 			}
 		}
-		l.breaker.Tick(now)
+		for _, p := range l.providers {
+			p.breaker.Tick(now)
+		}
 		surplus = append(surplus, b.recheck(l, now)...)
 		surplus = append(surplus, l.takeWhile(func(j *Job) bool { return now.Sub(j.claimedAt) >= maxWait && !b.keepPrefetched })...)
 	}
@@ -183,7 +198,8 @@ func (b *board) nextWake(now time.Time) (at time.Time, ticking bool) {
 	defer b.mu.Unlock()
 	b.ticking = len(b.jobs) > 0
 	for _, l := range b.lanes {
-		b.ticking = b.ticking || l.mayHaveDue() || l.breaker.Restricted() || l.breaker.Shared() || l.sync.pending(now)
+		b.ticking = b.ticking || l.mayHaveDue() || l.sync.pending(now) ||
+			l.anyBreaker((*breaker.Breaker).Restricted) || l.anyBreaker((*breaker.Breaker).Shared)
 		for p := low; p <= high; p++ {
 			if l.needsSurvey(p, now) {
 				at = soonest(now, at, l.levels[p].flows.surveyAfter)

@@ -19,9 +19,15 @@ const (
 	maxProbeGap    = 8 * time.Second
 )
 
-// heldFlows lists the flows with due jobs by the circuit that holds them, highest priority first.
-func (l *lane) heldFlows() map[store.Scope][]store.Candidate {
-	if !l.breaker.Restricted() {
+// probe is a job to claim in order to test a circuit.
+type probe struct {
+	store.Range
+	via *provider
+}
+
+// heldFlows lists the flows with due jobs that no provider takes, by via's circuit that holds them, highest priority first.
+func (l *lane) heldFlows(via *provider, now time.Time) map[store.Scope][]store.Candidate {
+	if !via.breaker.Restricted() {
 		return nil
 	}
 	held := make(map[store.Scope][]store.Candidate)
@@ -32,8 +38,8 @@ func (l *lane) heldFlows() map[store.Scope][]store.Candidate {
 		}
 		for t := range fs.tenants {
 			for _, f := range t.flows {
-				scope, ok := l.breaker.Holder(f.traits, p == high)
-				if !ok {
+				scope, ok := via.breaker.Holder(f.traits, p == high)
+				if !ok || !l.waitsFor(via, f, p, now) {
 					continue
 				}
 				add(scope, f)
@@ -45,6 +51,11 @@ func (l *lane) heldFlows() map[store.Scope][]store.Candidate {
 		}
 	}
 	return held
+}
+
+func (l *lane) waitsFor(p *provider, f *flow, priority int, now time.Time) bool {
+	providers, _ := l.eligible(f.Flow, now)
+	return slices.Contains(providers, p) && (len(providers) == 1 || l.flowGate(f.traits, f.Flow, priority, now).Open)
 }
 
 // demand reports for each circuit whether l can probe it. Unless a HIGH job is new, probes may take less than half of the
@@ -75,19 +86,19 @@ func (b *board) hasSlotFor(l *lane, flow store.Candidate, now time.Time) bool {
 		return true
 	}
 	free := b.prospects(l, priority, now)
-	slow := l.slow > 0 && l.breaker.Gate(breaker.TraitsOfFlow(flow.Flow), priority == high, now).Slow
+	slow := l.slow > 0 && l.flowGate(breaker.TraitsOfFlow(flow.Flow), flow.Flow, priority, now).Slow
 	return free+l.turnover(0, now) > 0 && (!slow || l.slowRoom(priority, free, now) > 0)
 }
 
 // chooseProbe picks the job with which the next claim probes a circuit.
-func (c *claimer) chooseProbe(ctx context.Context, l *lane, g store.ProbeGrant, flows []store.Candidate) error {
+func (c *claimer) chooseProbe(ctx context.Context, l *lane, via *provider, g store.ProbeGrant, flows []store.Candidate) error {
 	b := c.e.board
 	b.mu.Lock()
-	l.breaker.Probed(g.Scope, time.Now())
+	via.breaker.Probed(g.Scope, time.Now())
 	for _, held := range flows {
 		l.levels[held.Priority].flows.add(held.Flow).probed = held.At
 	}
-	flows = l.breaker.Rank(g, flows, time.Now())
+	flows = via.breaker.Rank(g, flows, time.Now())
 	b.mu.Unlock()
 	ranges := make([]store.Range, min(len(flows), probeBestFlows+probeRandomFlows))
 	for i := range ranges {
@@ -100,8 +111,8 @@ func (c *claimer) chooseProbe(ctx context.Context, l *lane, g store.ProbeGrant, 
 	candidates, err := c.queue.Candidates(ctx, c.e.cfg.Pool, l.Channel, ranges)
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if best := l.breaker.Rank(g, candidates, time.Now()); err == nil && len(best) > 0 {
-		l.sync.probes = append(l.sync.probes, best[0].Range())
+	if best := via.breaker.Rank(g, candidates, time.Now()); err == nil && len(best) > 0 {
+		l.sync.probes = append(l.sync.probes, probe{best[0].Range(), via})
 		l.sync.startsSinceProbe, l.sync.probedAt = 0, time.Now()
 	}
 	return err

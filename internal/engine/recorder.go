@@ -89,7 +89,8 @@ func (r *recorder) write(ctx context.Context, batch []outcome) (writeback.Writte
 		case retried:
 			b.Retried = append(b.Retried, store.Retried{
 				ID: id, Token: token, Delay: o.decision.Delay, Refused: refused, Unanswered: o.result.Unanswered, ResumeOn: o.resumeOn,
-				Error: o.result.Error, ErrorCode: o.result.ErrorCode, Class: string(o.result.recorded()), StartedAgo: ago, Lasted: lasted,
+				Subqueue: o.job.routedSubqueue(),
+				Error:    o.result.Error, ErrorCode: o.result.ErrorCode, Class: string(o.result.recorded()), StartedAgo: ago, Lasted: lasted,
 			})
 		case finished:
 			b.Ended = append(b.Ended, store.Ended{

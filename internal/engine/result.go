@@ -16,6 +16,7 @@ type Result struct {
 	Scope              store.ScopeKind // as the provider stated it, or breaker.ScopeMessage; 0: unknown
 	Throttled          bool            // the provider rate-limited the call
 	Unanswered         bool            // the request may have been sent, and no response came
+	NotAccepted        bool            // the provider has certainly not accepted the job
 
 	// The engine sets the rest.
 	CircuitOpen bool

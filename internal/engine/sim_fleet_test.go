@@ -42,6 +42,8 @@ type simConfig struct {
 	rate                 float64 // of the first channel, for the fleet
 	sharedRate           bool
 	lowShare             float64
+	route                *Route // of the first channel
+	batching             Batching
 }
 
 // simProvider returns the result and duration of a call.
@@ -106,15 +108,17 @@ func newSimFleet(t *testing.T, seed uint64, cfg simConfig, provider simProvider)
 	s.simQueue = simQueue{channels: make(map[string]*simChannel), jobs: make(map[uuid.UUID]*simJob)}
 	var lanes []LaneConfig
 	for _, name := range cfg.channels {
-		s.simQueue.channels[name] = &simChannel{}
+		s.simQueue.channels[name] = &simChannel{providers: make(map[string]*simShared)}
 		lanes = append(lanes, LaneConfig{Channel: name, Timeout: simTimeout, Concurrency: cfg.concurrency})
 	}
 	if lanes[0].RatePerSecond, lanes[0].RateShared = cfg.rate, cfg.sharedRate; !cfg.sharedRate {
 		lanes[0].RatePerSecond /= float64(cfg.workers)
 	}
+	lanes[0].Route, lanes[0].Batching = cfg.route, cfg.batching
 	for i := range cfg.workers {
 		w := &simWorker{freedAt: make(map[string]time.Time), Engine: New(Config{
-			Logger: s.logger(), ID: strconv.Itoa(i), Lanes: lanes, Concurrency: cfg.concurrency, BatchSize: max(100, cfg.concurrency), BatchMost: 10_000,
+			Logger: s.logger(), ID: strconv.Itoa(i), Lanes: lanes, Concurrency: cfg.concurrency,
+			BatchSize: max(100, cfg.concurrency) + cfg.batching.Max*(cfg.concurrency+2), BatchMost: 10_000,
 			LowShare: cfg.lowShare, UrgentSlot: true, PollInterval: time.Second, Lease: 5 * time.Minute,
 			Decide: DefaultRetryPolicy, CircuitChanged: func() {}, Random: s.random.Float64, Pauses: breaker.Usual,
 		})}
@@ -141,8 +145,14 @@ func (s *simFleet) poll(w *simWorker) {
 	s.after(timing.Jitter(time.Second, s.random.Float64()), func() { s.poll(w) })
 }
 
-// settle schedules the claimer's next round if the board has asked for one.
+// settle schedules the claimer's next round and the starter's, if they have work.
 func (s *simFleet) settle(w *simWorker) {
+	if jobs := w.starter.take(unlimited); len(jobs) > 0 {
+		s.after(simRoundTrip, func() {
+			w.starter.prepare(context.Background(), jobs)
+			s.settle(w)
+		})
+	}
 	select {
 	case <-w.board.kick:
 		s.round(w, time.Now().Add(timing.Jitter(simRoundTrip, s.random.Float64())))
@@ -182,7 +192,14 @@ func (s *simFleet) call(worker int, j *Job) {
 	if w.running = append(w.running, j); len(w.running) > s.concurrency {
 		s.t.Fatalf("%d calls run at Concurrency %d", len(w.running), s.concurrency)
 	}
-	row.firstCall, row.calls = cmp.Or(row.firstCall, time.Now()), row.calls+1
+	jobs := []*Job{j}
+	if j.batch != nil {
+		jobs = j.batch.calling
+	}
+	for _, j := range jobs {
+		row := s.jobs[j.ID]
+		row.firstCall, row.calls, row.provider = cmp.Or(row.firstCall, time.Now()), row.calls+1, j.Provider()
+	}
 	s.calls = append(s.calls, simCall{row, s.now()})
 	result, took := s.provider(worker, row)
 	if result.Unanswered {
@@ -194,7 +211,9 @@ func (s *simFleet) call(worker int, j *Job) {
 	}
 	s.after(took, func() {
 		w.running, w.freedAt[j.Channel] = slices.DeleteFunc(w.running, func(o *Job) bool { return o == j }), time.Now()
-		if next := w.conclude(j, result); next != nil {
+		if j.batch != nil {
+			w.concludeBatch(jobs, slices.Repeat([]Result{result}, len(jobs)))
+		} else if next := w.conclude(j, result); next != nil {
 			s.call(worker, next)
 		}
 		s.settle(w)

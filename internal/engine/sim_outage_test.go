@@ -199,7 +199,7 @@ func TestCircuitClosesWhenItHoldsNothing(t *testing.T) {
 		}
 		s.run(35 * time.Second)
 		require.Empty(t, s.fleet[0].Outages())
-		require.Empty(t, s.simQueue.channels["EMAIL"].holds)
+		require.Empty(t, s.simQueue.channels["EMAIL"].held())
 	})
 }
 

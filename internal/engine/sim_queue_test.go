@@ -7,6 +7,7 @@ import (
 	"context"
 	"slices"
 	"sort"
+	"strings"
 	"time"
 
 	"github.com/google/uuid"
@@ -26,6 +27,7 @@ type simJob struct {
 	firstCall, sent time.Time
 	blocked         time.Duration // of the wait for firstCall, spent with every usable slot taken
 	calls, copies   int
+	provider        string // of the latest call
 	ended           string // the reason, if it ended unsent
 }
 
@@ -65,10 +67,31 @@ type simHold struct {
 
 type simChannel struct {
 	levels    [high + 1]simLevel
-	holds     []*simHold
+	providers map[string]*simShared
 	resumable []*simJob
 	urgent    bool
+}
+
+// simShared is what workers share about one provider.
+type simShared struct {
+	holds     []*simHold
 	nextStart time.Time
+}
+
+func (c *simChannel) provider(name string) *simShared {
+	if c.providers[name] == nil {
+		c.providers[name] = new(simShared)
+	}
+	return c.providers[name]
+}
+
+func (c *simChannel) held() (names []string) {
+	for name, p := range c.providers {
+		if len(p.holds) > 0 {
+			names = append(names, name)
+		}
+	}
+	return names
 }
 
 // simQueue implements the store's statements in memory. It has no shared claim marks, locks or failures.
@@ -108,7 +131,7 @@ func (q *simQueue) ClaimInTurn(_ context.Context, _ *pgxpool.Pool, _ store.Claim
 	for _, l := range lanes {
 		c, left := q.channels[l.Channel], l.Limit
 		if l.Signals {
-			turn.Signals = append(turn.Signals, store.Signals{Channel: l.Channel, Held: len(c.holds) > 0, Resumable: len(c.resumable) > 0, Urgent: c.urgent})
+			turn.Signals = append(turn.Signals, store.Signals{Channel: l.Channel, Held: c.held(), Resumable: len(c.resumable) > 0, Urgent: c.urgent})
 		}
 		for _, r := range l.Ranges {
 			index := c.levels[r.Priority].all
@@ -148,6 +171,7 @@ func (q *simQueue) Record(_ context.Context, _ *pgxpool.Pool, b *store.Batch) ([
 	for _, r := range b.Retried {
 		j := q.jobs[r.ID]
 		failed(j, r.Refused, r.Delay)
+		j.Subqueue = cmp.Or(r.Subqueue, j.Subqueue)
 		j.triedSince = cmp.Or(j.triedSince, now.Add(-r.StartedAgo))
 		if r.Refused {
 			j.Blamed++
@@ -201,7 +225,7 @@ func (q *simQueue) Candidates(_ context.Context, _ *pgxpool.Pool, channel string
 }
 
 func (q *simQueue) SyncHolds(_ context.Context, _ *pgxpool.Pool, channel string, changes store.HoldChanges) (open []store.Hold, grants []store.ProbeGrant, _ error) {
-	c, now := q.channels[channel], time.Now()
+	c, now := q.channels[channel].provider(changes.Provider), time.Now()
 	find := func(list []store.Hold, h *simHold) int {
 		return slices.IndexFunc(list, func(o store.Hold) bool { return o.Open && o.Scope == h.Scope })
 	}
@@ -238,7 +262,7 @@ func (q *simQueue) ResumeJobs(_ context.Context, _ *pgxpool.Pool, channel string
 		if j.pending && slices.ContainsFunc(successes, proves) {
 			q.take(j)
 			j.NextAttemptAt = time.Now().Add(min(0, time.Until(j.NextAttemptAt)))
-			j.Resumed, j.resumeOn = j.resumeOn != store.AnySuccess, ""
+			j.Resumed, j.resumeOn = !strings.HasPrefix(j.resumeOn, store.AnySuccess), ""
 			q.put(j)
 			n++
 		}
@@ -252,12 +276,22 @@ func (q *simQueue) MarkUrgent(_ context.Context, _ *pgxpool.Pool, channel string
 	return nil
 }
 
-func (q *simQueue) ReserveStarts(_ context.Context, _ *pgxpool.Pool, channel string, n int, gap, within time.Duration) (time.Duration, bool, error) {
-	c := q.channels[channel]
+func (q *simQueue) ReserveStarts(_ context.Context, _ *pgxpool.Pool, want store.Starts) (time.Duration, bool, error) {
+	c := q.channels[want.Channel].provider(want.Provider)
 	first := max(0, time.Until(c.nextStart))
-	if first >= within {
+	if first >= want.Within {
 		return 0, false, nil
 	}
-	c.nextStart = time.Now().Add(first + time.Duration(n)*gap)
+	c.nextStart = time.Now().Add(first + time.Duration(want.N)*want.Gap)
 	return first, true, nil
+}
+
+func (q *simQueue) Start(_ context.Context, _ *pgxpool.Pool, jobs []store.Assignment, _ time.Duration) (done store.Renewed, _ error) {
+	for _, a := range jobs {
+		j := q.jobs[a.ID]
+		j.Subqueue = store.Routing{Provider: a.Provider, Pinned: true}.Subqueue(a.Scope)
+		done.Add(a.ID, a.Token)
+		done.ExpiresAfter = append(done.ExpiresAfter, -since(j.expires))
+	}
+	return done, nil
 }

@@ -34,10 +34,10 @@ func (b *board) freeFor(l *lane, priority int, now time.Time) freeSlots {
 		}
 	}
 	urgent := min(worker, own)
-	if b.urgentSlot && inUse && b.concurrency >= minUrgentConcurrency {
+	if l.urgentSlot && inUse && b.concurrency >= minUrgentConcurrency {
 		worker--
 	}
-	if b.urgentSlot && l.share.runMost >= minUrgentConcurrency && l.urgentInUse(now) {
+	if l.urgentSlot && l.share.runMost >= minUrgentConcurrency && l.urgentInUse(now) {
 		own--
 	}
 	general := min(worker, own, b.fairShare(l, priority, now)-len(l.slots))
@@ -139,7 +139,7 @@ func (b *board) choose(l *lane, priority int, now time.Time) (best *Job) {
 
 // qualifies reports whether j may take the HIGH slot. A HIGH campaign does not qualify by going to many destinations or
 // coming from many tenants.
-func (l *lane) qualifies(j *Job, gate breaker.Gate) bool {
+func (l *lane) qualifies(j *Job, gate gate) bool {
 	if j.Priority != high {
 		return false
 	}
@@ -197,7 +197,8 @@ func (l *lane) lower(priority int) []int {
 }
 
 func (b *board) takeSlot(j *Job, now time.Time) {
-	l := j.lane
+	l, g := j.lane, j.group
+	j.assign(l.gate(j, now).via)
 	l.take(j)
 	if len(l.slots) == l.slow {
 		l.speed.progress = now
@@ -212,24 +213,38 @@ func (b *board) takeSlot(j *Job, now time.Time) {
 	}
 	l.sync.startsSinceProbe++
 	l.pace.take(now)
-	l.breaker.Acquire(j.traits, now)
+	j.provider.running++
+	j.provider.pace.take(now)
+	j.provider.breaker.Acquire(j.traits, now)
+	if j.provider.Batching.Max > 1 {
+		b.gather(j, g, now)
+	}
 	moveToEnd(b.lanes, l)
 }
 
 func (b *board) returnSlot(j *Job) {
 	l, called := j.lane, j.state == running
+	j.state = ended
+	if c := j.batch; c != nil {
+		c.called = c.called || called
+		if c.active--; c.active > 0 {
+			return
+		}
+		j, called = c.jobs[0], c.called
+	}
 	last := l.slots[len(l.slots)-1]
 	l.slots[j.slot], last.slot = last, j.slot
 	l.slots = slices.Delete(l.slots, len(l.slots)-1, len(l.slots))
-	j.state = ended
+	j.provider.running--
 	j.load.running--
 	if j.slow {
 		l.slow--
 	}
 	if !called {
 		l.pace.refund()
+		j.provider.pace.refund()
 	}
-	l.breaker.Release(j.traits, j.slotAt, called)
+	j.provider.breaker.Release(j.traits, j.slotAt, called)
 	if b.active--; b.draining && b.active == 0 {
 		close(b.idle)
 	}

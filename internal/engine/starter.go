@@ -6,6 +6,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgxpool"
+
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/policy/ratelimit"
 	"github.com/notifyq/notifyq/internal/store"
@@ -14,15 +16,16 @@ import (
 // starter prepares jobs that need a database call before they start: a rate limit check (admissions.go), a lease
 // renewal or a write of started_at. Each job already holds a slot, so it can start as soon as it is prepared.
 type starter struct {
-	e      *Engine
-	mu     sync.Mutex
-	queue  []*Job
-	closed bool
-	signal chan struct{}
-	gone   map[*Job]error // queued here while being deferred, with the deferral's error, if any
-	asked  time.Time      // when the last admission was sent
-	took   time.Duration  // recent peak time from asked to the start
-	first  firstAdmissions
+	e       *Engine
+	mu      sync.Mutex
+	queue   []*Job
+	closed  bool
+	signal  chan struct{}
+	gone    map[*Job]error // queued here while being deferred, with the deferral's error, if any
+	asked   time.Time      // when the last admission was sent
+	took    time.Duration  // recent peak time from asked to the start
+	first   firstAdmissions
+	batches []*batchCall // started at the end of prepare
 }
 
 // startBatch is how many jobs are prepared together. The fast path admits them in one call, and the full check in
@@ -35,16 +38,25 @@ func newStarter(e *Engine) *starter {
 	return s
 }
 
-// add queues a job, or releases it if the starter is closed.
+// add queues a job that has taken a slot, with the rest of its batch.
 func (s *starter) add(j *Job) {
+	if j.batch != nil {
+		s.enqueue(j.batch.jobs...)
+	} else {
+		s.enqueue(j)
+	}
+}
+
+// enqueue queues jobs, or releases them if the starter is closed.
+func (s *starter) enqueue(jobs ...*Job) {
 	s.mu.Lock()
 	closed := s.closed
 	if !closed {
-		s.queue = append(s.queue, j)
+		s.queue = append(s.queue, jobs...)
 	}
 	s.mu.Unlock()
 	if closed {
-		s.abort([]*Job{j}, "shutdown")
+		s.abort(jobs, "shutdown")
 		return
 	}
 	select {
@@ -81,6 +93,9 @@ func (s *starter) take(n int) []*Job {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	n = min(n, len(s.queue))
+	for n > 0 && n < len(s.queue) && s.queue[n].batch != nil && s.queue[n].batch == s.queue[n-1].batch {
+		n++
+	}
 	jobs := slices.Clone(s.queue[:n])
 	s.queue = slices.Delete(s.queue, 0, n)
 	return jobs
@@ -117,6 +132,7 @@ func (s *starter) withoutGone(jobs []*Job) []*Job {
 func (s *starter) prepare(ctx context.Context, jobs []*Job) bool {
 	defer s.e.board.nudge() // returned jobs free up room
 	defer s.e.startRunners()
+	defer s.startBatches()
 	jobs, err := s.withLease(ctx, jobs)
 	if err != nil {
 		return s.failed(jobs, err)
@@ -198,18 +214,22 @@ func (s *starter) sortOut(jobs []*Job) (free, limited []*Job) {
 	return free, limited
 }
 
-// mark writes started_at for jobs that must not be repeated once their call may have begun.
+// mark stores the start of calls that must not be repeated, or not with another provider.
 func (s *starter) mark(ctx context.Context, jobs []*Job) ([]*Job, error) {
 	var unmarked []*Job
+	var starts []store.Assignment
 	for _, j := range jobs {
-		if j.Park && !j.marked {
+		if j.needsMark() {
 			unmarked = append(unmarked, j)
+			starts = append(starts, store.Assignment{ID: j.ID, Token: j.Token, Provider: j.Provider(), Scope: j.scope()})
 		}
 	}
 	if len(unmarked) == 0 {
 		return jobs, nil
 	}
-	marked, err := s.e.keeper.renew(ctx, unmarked, s.e.cfg.Store.Start)
+	marked, err := s.e.keeper.renew(ctx, unmarked, func(ctx context.Context, pool *pgxpool.Pool, _ store.Claims, lease time.Duration) (store.Renewed, error) {
+		return s.e.claimer.queue.Start(ctx, pool, starts, lease)
+	})
 	if err != nil {
 		return jobs, err
 	}
@@ -219,19 +239,28 @@ func (s *starter) mark(ctx context.Context, jobs []*Job) ([]*Job, error) {
 	return s.withoutFailed(jobs, unmarked, marked), nil
 }
 
-// start launches deliveries. A job whose admission or lease ran short during a slow database call is prepared again.
+// start launches deliveries, or prepares them again if they are no longer ready.
 func (s *starter) start(jobs []*Job) {
 	now := time.Now()
-	uncertain := s.e.board.uncertain(jobs, now)
+	unready := s.unready(jobs, now)
 	for _, j := range jobs {
-		late := !j.admittedAt.IsZero() && !j.admitted(now)
-		if late || slices.Contains(uncertain, j) {
-			s.add(j)
-			continue
+		switch c := j.batch; {
+		case c != nil:
+			if c.calling = append(c.calling, j); len(c.calling) == 1 {
+				s.batches = append(s.batches, c)
+			}
+		case slices.Contains(unready, j):
+			s.enqueue(j)
+		default:
+			s.e.board.begin(now, j)
+			s.e.launch(j)
 		}
-		s.e.board.begin(j, now)
-		s.e.launch(j)
 	}
+}
+
+// unready returns the jobs whose admission or lease ran short during a slow database call.
+func (s *starter) unready(jobs []*Job, now time.Time) []*Job {
+	return s.e.board.filter(jobs, func(j *Job) bool { return j.uncertain(now) || (!j.admittedAt.IsZero() && !j.admitted(now)) })
 }
 
 // startAdmitted starts jobs that the rate limit has just admitted, and notes how long that took.

@@ -2,6 +2,7 @@ package engine
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/notifyq/notifyq/internal/store"
@@ -19,9 +20,8 @@ const (
 type laneSync struct {
 	hadJobs          bool // since signalsAt
 	signalsAt        time.Time
-	held             bool // some worker has an open circuit
+	held             []string // see store.Signals
 	resumable        bool
-	successes        int       // already offered to ResumeJobs
 	healthyAt        time.Time // of the last success outside any restriction
 	sawUrgent        bool
 	reportedAt       time.Time // HIGH jobs
@@ -29,11 +29,11 @@ type laneSync struct {
 	probedAt         time.Time
 	startsSinceProbe int
 	bypassAt         time.Time
-	probes           []store.Range
+	probes           []probe
 }
 
 func (s *laneSync) pending(now time.Time) bool {
-	return s.held || s.reportsUrgent(now) || (s.resumable && now.Sub(s.healthyAt) < time.Second)
+	return len(s.held) > 0 || s.reportsUrgent(now) || (s.resumable && now.Sub(s.healthyAt) < time.Second)
 }
 
 func (s *laneSync) reportsUrgent(now time.Time) bool {
@@ -72,13 +72,26 @@ func (c *claimer) sync(ctx context.Context, l *lane) {
 }
 
 func (c *claimer) syncHolds(ctx context.Context, l *lane) error {
+	held := l.sync.held
+	l.sync.held = nil
+	for _, p := range l.providers {
+		if err := c.syncProvider(ctx, l, p, slices.Contains(held, p.Name)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (c *claimer) syncProvider(ctx context.Context, l *lane, p *provider, held bool) error {
 	b, sent := c.e.board, time.Now()
 	b.mu.Lock()
-	heldFlows := l.heldFlows()
-	changes, needed := l.breaker.Changes(b.demand(l, heldFlows, sent), sent)
-	needed, l.sync.held = needed || l.sync.held, false
+	heldFlows := l.heldFlows(p, sent)
+	changes, needed := p.breaker.Changes(b.demand(l, heldFlows, sent), sent)
+	changes.Provider = p.Name
+	l.markFailedOver(p, changes.Opened, sent)
+	l.markFailedOver(p, changes.Renewed, sent)
 	b.mu.Unlock()
-	if !needed {
+	if !needed && !held {
 		return nil
 	}
 	rows, grants, err := c.queue.SyncHolds(ctx, c.e.cfg.Pool, l.Channel, changes)
@@ -86,12 +99,12 @@ func (c *claimer) syncHolds(ctx context.Context, l *lane) error {
 		return err
 	}
 	b.mu.Lock()
-	grants = append(grants, l.breaker.Synced(changes, rows, sent, time.Now())...)
-	events := l.breaker.Events()
+	grants = append(grants, p.breaker.Synced(changes, rows, sent, time.Now())...)
+	events := l.events(p)
 	b.mu.Unlock()
-	c.e.report(l, events)
+	c.e.report(l, p, events)
 	for _, g := range grants {
-		if err := c.chooseProbe(ctx, l, g, heldFlows[g.Scope]); err != nil {
+		if err := c.chooseProbe(ctx, l, p, g, heldFlows[g.Scope]); err != nil {
 			return err
 		}
 	}
@@ -104,15 +117,25 @@ func (c *claimer) resumeJobs(ctx context.Context, l *lane) error {
 		return nil
 	}
 	b := c.e.board
+	var successes []store.Success
+	totals := make([]int, len(l.providers))
 	b.mu.Lock()
-	successes, total := l.breaker.Successes(l.sync.successes, time.Now())
+	for i, p := range l.providers {
+		var own []store.Success
+		own, totals[i] = p.breaker.Successes(p.resumed, time.Now())
+		for _, s := range own {
+			successes = append(successes, store.Success{Scope: p.resumeKey(s.Scope), StartedAgo: s.StartedAgo})
+		}
+	}
 	b.mu.Unlock()
 	if len(successes) == 0 {
 		return nil
 	}
 	resumed, err := c.queue.ResumeJobs(ctx, c.e.cfg.Pool, l.Channel, successes)
 	if err == nil && resumed < store.ResumeBatch {
-		l.sync.successes = total
+		for i, p := range l.providers {
+			p.resumed = totals[i]
+		}
 	}
 	if resumed > 0 {
 		b.wantMore()

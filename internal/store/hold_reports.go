@@ -13,17 +13,17 @@ import (
 // HoldRow is a live [Hold] as reports show it, with times from the database's clock.
 type HoldRow struct {
 	Scope
-	Channel, Cause          string
-	Open, Wide              bool
-	Job                     uuid.UUID
-	Since, ProbeAt, RetryAt time.Time
+	Channel, Provider, Cause string
+	Open, Wide, FailedOver   bool
+	Job                      uuid.UUID
+	Since, ProbeAt, RetryAt  time.Time
 }
 
 // maxHolds bounds the list of holds.
 const maxHolds = 1000
 
 const holdRowSQL = `h.channel, h.open, h.kind, h.tenant, h.destination, h.recipient, h.cause, h.wide, h.job_id,
-       h.since, h.probe_at, greatest(h.probe_at, h.retry_at)`
+       h.since, h.probe_at, greatest(h.probe_at, h.retry_at), h.provider, h.failed_over`
 
 var (
 	// The table is small, because each worker restricts a bounded number of scopes.
@@ -62,7 +62,7 @@ func readHolds(ctx context.Context, pool *pgxpool.Pool, sql string, args ...any)
 		each(b, sql, args, func(row pgx.CollectableRow) error {
 			var h HoldRow
 			err := row.Scan(&h.Channel, &h.Open, &h.Kind, &h.Tenant, &h.Destination, &h.Recipient, &h.Cause, &h.Wide,
-				(*[16]byte)(&h.Job), moment{&h.Since}, moment{&h.ProbeAt}, moment{&h.RetryAt})
+				(*[16]byte)(&h.Job), moment{&h.Since}, moment{&h.ProbeAt}, moment{&h.RetryAt}, &h.Provider, &h.FailedOver)
 			holds = append(holds, h)
 			return err
 		})

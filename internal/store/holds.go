@@ -33,20 +33,22 @@ type Scope struct {
 // Hold is a scope that workers hold back. Times are relative to the statement, so that no worker's clock matters.
 type Hold struct {
 	Scope
-	Open      bool // the circuit is open; otherwise only the rate is lowered
-	Wide      bool // nothing else on the channel has succeeded since
-	Cause     string
-	Job       uuid.UUID // its last error explains the hold
-	Cooldowns int
+	Open       bool // the circuit is open; otherwise only the rate is lowered
+	Wide       bool // nothing else on the channel has succeeded since
+	FailedOver bool // another provider takes the jobs that are not pinned to this one
+	Cause      string
+	Job        uuid.UUID // its last error explains the hold
+	Cooldowns  int
 	// An untried or HIGH job may probe after ProbeIn, and any other job after RetryIn.
 	ProbeIn, RetryIn, ExpiresIn time.Duration
 }
 
-// HoldChanges is what a worker has learned about a channel since its last sync.
+// HoldChanges is what a worker has learned about a provider since its last sync.
 type HoldChanges struct {
-	Opened  []Hold // inserted or extended
-	Renewed []Hold // extended, unless another worker has closed them
-	Closed  []Hold
+	Provider string // empty if the channel has only one
+	Opened   []Hold // inserted or extended
+	Renewed  []Hold // extended, unless another worker has closed them
+	Closed   []Hold
 	// Probing asks for the next probe of each, and moves its times on for the other workers.
 	Probing []Hold
 	// SucceededAgo, if not zero, is the age of a success, which shows that older holds are not wide.
@@ -69,6 +71,7 @@ var holdColumns = columns[Hold]{
 	{"recipient", "bigint", of(func(h *Hold) pgtype.Int8 { return int8(h.Recipient) })},
 	{"cause", "text", of(func(h *Hold) pgtype.Text { return text(h.Cause) })},
 	{"wide", "boolean", of(func(h *Hold) pgtype.Bool { return boolean(h.Wide) })},
+	{"failed_over", "boolean", of(func(h *Hold) pgtype.Bool { return boolean(h.FailedOver) })},
 	{"job_id", "uuid", of(func(h *Hold) pgtype.UUID { return pgUUID(h.Job) })},
 	{"probe_in", "bigint", of(func(h *Hold) pgtype.Int8 { return int8(micros(h.ProbeIn)) })},
 	{"retry_in", "bigint", of(func(h *Hold) pgtype.Int8 { return int8(micros(h.RetryIn)) })},
@@ -83,39 +86,43 @@ const (
            statement_timestamp() + g.expires_in * interval '1 microsecond' as expires_at
       from unnest({arrays}) as g({columns}) offset 0) g`
 	isGivenHoldSQL = `h.channel = $1 and h.open = g.open and h.kind = g.kind and h.tenant = any(array[g.tenant])
-   and h.destination = g.destination and h.recipient = g.recipient`
+   and h.destination = g.destination and h.recipient = g.recipient and h.provider = $2`
 	// A hold that began in the future was written before the clock was set back.
 	holdIsLiveSQL = `(h.expires_at > statement_timestamp() and h.since < statement_timestamp() + interval '5 seconds')`
 )
 
 var (
 	expireHoldsSQL = register(`delete from @holds h where h.channel = $1 and not ` + holdIsLiveSQL)
-	closeHoldsSQL  = register(`delete from @holds h using `+givenHoldsSQL+` where `+isGivenHoldSQL, holdColumns.parts(2)...)
+	closeHoldsSQL  = register(`delete from @holds h using `+givenHoldsSQL+` where `+isGivenHoldSQL, holdColumns.parts(3)...)
 	openHoldsSQL   = register(`
-insert into @holds as h (channel, open, kind, tenant, destination, recipient, cause, wide, job_id, since, probe_at, retry_at, expires_at)
-select $1, g.open, g.kind, g.tenant, g.destination, g.recipient, g.cause, g.wide, g.job_id, g.now, g.probe_at, g.retry_at, g.expires_at
+insert into @holds as h (channel, open, kind, tenant, destination, recipient, provider, cause, wide, failed_over, job_id,
+                         since, probe_at, retry_at, expires_at)
+select $1, g.open, g.kind, g.tenant, g.destination, g.recipient, $2, g.cause, g.wide, g.failed_over, g.job_id,
+       g.now, g.probe_at, g.retry_at, g.expires_at
   from `+givenHoldsSQL+`
-on conflict (channel, open, kind, tenant, destination, recipient) do update
-   set probe_at = greatest(h.probe_at, excluded.probe_at), expires_at = greatest(h.expires_at, excluded.expires_at)`, holdColumns.parts(2)...)
+on conflict (channel, open, kind, tenant, destination, recipient, provider) do update
+   set probe_at = greatest(h.probe_at, excluded.probe_at), expires_at = greatest(h.expires_at, excluded.expires_at)`, holdColumns.parts(3)...)
 	renewHoldsSQL = register(`
 update @holds h
-   set cause = g.cause, job_id = g.job_id, probe_at = greatest(h.probe_at, g.probe_at), expires_at = greatest(h.expires_at, g.expires_at)
-  from `+givenHoldsSQL+` where `+isGivenHoldSQL, holdColumns.parts(2)...)
+   set cause = g.cause, job_id = g.job_id, failed_over = g.failed_over,
+       probe_at = greatest(h.probe_at, g.probe_at), expires_at = greatest(h.expires_at, g.expires_at)
+  from `+givenHoldsSQL+` where `+isGivenHoldSQL, holdColumns.parts(3)...)
 	narrowHoldsSQL = register(`
 update @holds h set wide = false
- where h.channel = $1 and h.wide and h.since < statement_timestamp() - $2::bigint * interval '1 microsecond'`)
+ where h.channel = $1 and h.provider = $2 and h.wide and h.since < statement_timestamp() - $3::bigint * interval '1 microsecond'`)
 	// The worker that moves probe_at has the probe. If it crashes, another one gets the next.
 	takeProbesSQL = register(`
 update @holds h
    set probe_at = g.probe_at, probes = h.probes + 1, cooldowns = h.cooldowns + (h.retry_at <= g.now)::int,
        retry_at = case when h.retry_at <= g.now then g.retry_at else h.retry_at end
   from `+givenHoldsSQL+` where `+isGivenHoldSQL+` and h.probe_at <= g.now
-returning h.kind, h.tenant, h.destination, h.recipient, h.retry_at = g.retry_at, h.probes - 1, g.now`, holdColumns.parts(2)...)
+returning h.kind, h.tenant, h.destination, h.recipient, h.retry_at = g.retry_at, h.probes - 1, g.now`, holdColumns.parts(3)...)
 	// channel_states shows whether the channel as a whole is failing, for reports and for older workers.
 	summarizeHoldsSQL = register(`
 insert into @channel_states as c (channel, doubted_at, probe_at)
 select $1, w.since, w.probe_at
-  from (select min(h.since) as since, min(greatest(h.probe_at, h.retry_at)) as probe_at from @holds h where h.channel = $1::text and h.wide) w
+  from (select min(h.since) as since, min(greatest(h.probe_at, h.retry_at)) as probe_at
+          from @holds h where h.channel = $1::text and h.wide and not h.failed_over) w
   left join @channel_states o on o.channel = $1::text
  where (o.doubted_at, case when o.doubted_at is not null then o.probe_at end) is distinct from (w.since, w.probe_at)
 on conflict (channel) do update set doubted_at = excluded.doubted_at, probe_at = excluded.probe_at`)
@@ -123,27 +130,27 @@ on conflict (channel) do update set doubted_at = excluded.doubted_at, probe_at =
 select h.kind, h.tenant, h.destination, h.recipient, h.wide, h.cooldowns,
        case when isfinite(h.probe_at) then (extract(epoch from h.probe_at - statement_timestamp()) * 1000000)::bigint else 0 end
   from @holds h
- where h.channel = $1 and h.open
+ where h.channel = $1 and h.open and h.provider = $2
  order by h.kind desc
  limit 2000`)
 	pruneHoldsSQL = register(`
 with old as materialized (
-    select h.channel, h.open, h.kind, h.tenant, h.destination, h.recipient
+    select h.channel, h.open, h.kind, h.tenant, h.destination, h.recipient, h.provider
       from @holds h where not ` + holdIsLiveSQL + ` limit $1 for update skip locked
 )
 delete from @holds h using old g
  where h.channel = g.channel and h.open = g.open and h.kind = g.kind and h.tenant = any(array[g.tenant])
-   and h.destination = g.destination and h.recipient = g.recipient`)
+   and h.destination = g.destination and h.recipient = g.recipient and h.provider = g.provider`)
 )
 
-// SyncHolds writes a worker's changes and returns the channel's open circuits and the probes that the worker was granted.
+// SyncHolds writes a worker's changes and returns the provider's open circuits and the probes that the worker was granted.
 // Syncs of a channel are serialized, so that they cannot deadlock. The commit is asynchronous: workers learn again
 // whatever a crash loses.
 func (s *Store) SyncHolds(ctx context.Context, pool *pgxpool.Pool, channel string, c HoldChanges) (open []Hold, grants []ProbeGrant, err error) {
 	err = discarding(ctx, pool, func(b *pgx.Batch) {
 		write := func(st statement, holds []Hold) {
 			if len(holds) > 0 {
-				b.Queue(s.sql(st), holdColumns.args(holds, channel)...)
+				b.Queue(s.sql(st), holdColumns.args(holds, channel, c.Provider)...)
 			}
 		}
 		b.Queue(lockTimeoutSQL, "500")
@@ -153,10 +160,10 @@ func (s *Store) SyncHolds(ctx context.Context, pool *pgxpool.Pool, channel strin
 		write(openHoldsSQL, c.Opened)
 		write(renewHoldsSQL, c.Renewed)
 		if c.SucceededAgo > 0 {
-			b.Queue(s.sql(narrowHoldsSQL), channel, micros(c.SucceededAgo))
+			b.Queue(s.sql(narrowHoldsSQL), channel, c.Provider, micros(c.SucceededAgo))
 		}
 		if len(c.Probing) > 0 {
-			each(b, s.sql(takeProbesSQL), holdColumns.args(c.Probing, channel), func(row pgx.CollectableRow) error {
+			each(b, s.sql(takeProbesSQL), holdColumns.args(c.Probing, channel, c.Provider), func(row pgx.CollectableRow) error {
 				var g ProbeGrant
 				err := row.Scan(&g.Kind, &g.Tenant, &g.Destination, &g.Recipient, &g.Retry, &g.Round, &g.At)
 				grants = append(grants, g)
@@ -164,7 +171,7 @@ func (s *Store) SyncHolds(ctx context.Context, pool *pgxpool.Pool, channel strin
 			})
 		}
 		b.Queue(s.sql(summarizeHoldsSQL), channel)
-		each(b, s.sql(openCircuitsSQL), []any{channel}, func(row pgx.CollectableRow) error {
+		each(b, s.sql(openCircuitsSQL), []any{channel, c.Provider}, func(row pgx.CollectableRow) error {
 			h, probeIn := Hold{Open: true}, int64(0)
 			err := row.Scan(&h.Kind, &h.Tenant, &h.Destination, &h.Recipient, &h.Wide, &h.Cooldowns, &probeIn)
 			h.ProbeIn = span(probeIn)

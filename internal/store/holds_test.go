@@ -75,7 +75,7 @@ func TestClockThatIsSetBackBlocksNoChannel(t *testing.T) {
 	b.exec(`update @channel_states set next_start = now() + interval '3 hours'`)
 	open, _ := b.sync(HoldChanges{})
 	require.Empty(t, open)
-	first, ok, err := b.store.ReserveStarts(t.Context(), b.Pool, "EMAIL", 5, time.Second, time.Second)
+	first, ok, err := b.store.ReserveStarts(t.Context(), b.Pool, Starts{Channel: "EMAIL", N: 5, Gap: time.Second, Within: time.Second})
 	require.NoError(t, err)
 	require.True(t, ok)
 	require.Zero(t, first)
@@ -85,7 +85,7 @@ func TestStartsAreReservedOnlyWithinTheHorizon(t *testing.T) {
 	t.Parallel()
 	b := newOutboxBundle(t)
 	reserve := func(within time.Duration) (time.Duration, bool) {
-		first, ok, err := b.store.ReserveStarts(t.Context(), b.Pool, "EMAIL", 5, time.Minute, within)
+		first, ok, err := b.store.ReserveStarts(t.Context(), b.Pool, Starts{Channel: "EMAIL", N: 5, Gap: time.Minute, Within: within})
 		require.NoError(t, err)
 		return first, ok
 	}

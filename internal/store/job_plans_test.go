@@ -32,7 +32,7 @@ func (p *planTables) claimPlans() map[string]planned {
 			},
 		},
 		"renew": {sql: p.store.sql(renewSQL), args: lease, reads: fenced},
-		"start": {sql: p.store.sql(startSQL), args: lease, reads: fenced},
+		"start": {sql: p.store.sql(startSQL), args: assignmentColumns.args(p.assignments(), micros(time.Minute)), reads: fenced},
 		"disclaim": {
 			sql: p.store.sql(disclaimSQL), args: []any{uuids([]uuid.UUID{p.token})}, walks: true,
 			reads: append(fenced, "notification_queue_processing"),
@@ -160,4 +160,12 @@ func (p *planTables) housekeepingPlans() map[string]planned {
 			reads: []string{"rate_limit_reservations_pkey"}, bounds: bounds("rate_limit_reservations_pkey", "job_id > "),
 		},
 	}
+}
+
+func (p *planTables) assignments() (all []Assignment) {
+	claims := p.claims()
+	for i, id := range claims.IDs {
+		all = append(all, Assignment{ID: id, Token: claims.Tokens[i], Provider: "ses"})
+	}
+	return all
 }

@@ -36,22 +36,38 @@ func (s *Store) Renew(ctx context.Context, pool *pgxpool.Pool, claims Claims, d 
 	return s.fenced(ctx, pool, s.sql(renewSQL), claims, micros(d))
 }
 
-// Records that a call is about to start, for jobs that must not be repeated when their outcome is unknown.
+// Assignment is a claim whose call is about to start.
+type Assignment struct {
+	ID, Token uuid.UUID
+	Provider  string // empty if the channel has only one
+	Scope     string // of its subqueue
+}
+
+var assignmentColumns = columns[Assignment]{
+	{"id", "uuid", of(func(a *Assignment) pgtype.UUID { return pgUUID(a.ID) })},
+	{"token", "uuid", of(func(a *Assignment) pgtype.UUID { return pgUUID(a.Token) })},
+	{"provider", "text", of(func(a *Assignment) pgtype.Text { return optional(a.Provider) })},
+	{"subqueue", "text", of(func(a *Assignment) pgtype.Text {
+		return text(Routing{Provider: a.Provider, Pinned: true}.Subqueue(a.Scope))
+	})},
+}
+
 var startSQL = register(`
 with mine as materialized (
-    select q.id, statement_timestamp() as now
-      from unnest($1::uuid[], $2::uuid[]) as m(id, token)
+    select q.id, m.provider, m.subqueue, statement_timestamp() as now
+      from unnest({arrays}) as m({columns})
      cross join lateral (
          select q.id from @notification_queue q where q.id = m.id and q.claim_token = m.token for update skip locked) q
 )
 update @notification_queue q
-   set started_at = statement_timestamp(), leased_until = statement_timestamp() + $3::bigint * interval '1 microsecond'
+   set started_at = statement_timestamp(), leased_until = statement_timestamp() + $1::bigint * interval '1 microsecond',
+       provider = coalesce(mine.provider, q.provider), subqueue = case when mine.provider is null then q.subqueue else mine.subqueue end
   from mine where q.id = any(array[mine.id])
-returning q.id, q.claim_token, ` + expiresAfterSQL)
+returning q.id, q.claim_token, `+expiresAfterSQL, assignmentColumns.parts(2)...)
 
-// Start writes started_at and renews the lease by d.
-func (s *Store) Start(ctx context.Context, pool *pgxpool.Pool, claims Claims, d time.Duration) (Renewed, error) {
-	return s.fenced(ctx, pool, s.sql(startSQL), claims, micros(d))
+// Start writes started_at, pins each job to its provider and renews the lease by d.
+func (s *Store) Start(ctx context.Context, pool *pgxpool.Pool, jobs []Assignment, d time.Duration) (Renewed, error) {
+	return renewing(ctx, pool, s.sql(startSQL), assignmentColumns.args(jobs, micros(d)))
 }
 
 // Claims holds IDs and their claim tokens in parallel slices.
@@ -92,11 +108,16 @@ func (c *Claims) args() []any {
 	}
 }
 
-// fenced runs a statement whose first two parameters are claims and which returns those it changed.
+// fenced runs a renewal whose first two parameters are claims.
 func (s *Store) fenced(ctx context.Context, pool *pgxpool.Pool, sql string, claims Claims, args ...any) (Renewed, error) {
+	return renewing(ctx, pool, sql, append(claims.args(), args...))
+}
+
+// renewing runs a statement that returns the claims it has renewed.
+func renewing(ctx context.Context, pool *pgxpool.Pool, sql string, args []any) (Renewed, error) {
 	var done Renewed
 	err := pinned(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(sql, append(claims.args(), args...)...).Query(func(rows pgx.Rows) error {
+		b.Queue(sql, args...).Query(func(rows pgx.Rows) error {
 			var id, token pgtype.UUID
 			var expiresAfter int64
 			_, err := pgx.ForEachRow(rows, []any{&id, &token, &expiresAfter}, func() error {

@@ -13,16 +13,17 @@ import (
 // Signals is what a worker needs to know about the other workers of a channel. It is read along with a claim.
 type Signals struct {
 	Channel   string
-	Held      bool // a circuit is open
-	Resumable bool // jobs wait for a success; see ResumeJobs
-	Urgent    bool // HIGH jobs are in use
+	Held      []string // the providers with an open circuit; "" also if the channel as a whole is failing
+	Resumable bool     // jobs wait for a success; see ResumeJobs
+	Urgent    bool     // HIGH jobs are in use
 }
 
 // UrgentFor is how long after the last HIGH job they count as in use.
 const UrgentFor = 7 * 24 * time.Hour
 
 var signalsSQL = register(`
-select l.channel, c.doubted_at is not null or exists (select from @holds h where h.channel = l.channel and h.open offset 0),
+select l.channel, array(select h.provider from @holds h where h.channel = l.channel and h.open
+                         union select '' where c.doubted_at is not null),
        exists (select from @notification_queue q where q.channel = l.channel and q.resume_on <> '' offset 0),
        coalesce(c.urgent_at > statement_timestamp() - $2::bigint * interval '1 microsecond', false)
        or (select true from @notification_queue q where q.status = {pending} and q.channel = l.channel and q.priority = {high}
@@ -90,7 +91,7 @@ with waiting as materialized (
 )
 update @notification_queue q
    set next_attempt_at = least(q.next_attempt_at, w.now), updated_at = w.now,
-       resume_on = case when q.resume_on <> {any} then '' end
+       resume_on = case when left(q.resume_on, 1) <> {any} then '' end
   from waiting w where q.id = any(array[w.id])
 returning q.id`, "{any}", "'"+AnySuccess+"'")
 

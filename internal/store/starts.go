@@ -10,10 +10,10 @@ import (
 
 // Each worker reserves at most a second ahead, so a next_start far in the future means that the clock was set back. The
 // gap is added in an explicit time zone, because Citus allows only immutable functions in ON CONFLICT DO UPDATE.
-var reserveStartsSQL = register(`
+const reserveStartsTemplate = `
 with reserved as (
-    insert into @channel_states as c (channel, next_start) values ($1, statement_timestamp() + $2::bigint * interval '1 microsecond')
-    on conflict (channel) do update
+    insert into {table} as c ({key}, next_start) values ({values}, statement_timestamp() + $2::bigint * interval '1 microsecond')
+    on conflict ({key}) do update
        set next_start = case when c.next_start - excluded.next_start > interval '10 minutes' then excluded.next_start
                              else greatest(excluded.next_start,
                                            (c.next_start at time zone 'UTC' + $2::bigint * interval '1 microsecond') at time zone 'UTC') end
@@ -21,15 +21,29 @@ with reserved as (
            not between ($3::bigint - $2::bigint) * interval '1 microsecond' and interval '10 minutes'
     returning c.next_start
 )
-select (extract(epoch from r.next_start - statement_timestamp()) * 1000000)::bigint - $2 from reserved r`)
+select (extract(epoch from r.next_start - statement_timestamp()) * 1000000)::bigint - $2 from reserved r`
 
-// ReserveStarts reserves the next n starts of a channel whose rate all workers share, gap apart, and returns the time until
-// the first. It reserves nothing if that would be longer than within.
-func (s *Store) ReserveStarts(
-	ctx context.Context, pool *pgxpool.Pool, channel string, n int, gap, within time.Duration,
-) (first time.Duration, ok bool, err error) {
+var (
+	reserveStartsSQL         = register(reserveStartsTemplate, "{table}", `@channel_states`, "{key}", `channel`, "{values}", `$1`)
+	reserveProviderStartsSQL = register(reserveStartsTemplate, "{table}", `@provider_rates`, "{key}", `channel, provider`, "{values}", `$1, $4`)
+)
+
+// Starts asks for N starts, Gap apart, of a rate that all workers share. The first must be at most Within from now.
+type Starts struct {
+	Channel     string
+	Provider    string // empty for the channel's own rate
+	N           int
+	Gap, Within time.Duration
+}
+
+// ReserveStarts reserves all the starts or none, and returns the time until the first.
+func (s *Store) ReserveStarts(ctx context.Context, pool *pgxpool.Pool, want Starts) (first time.Duration, ok bool, err error) {
+	sql, args := s.sql(reserveStartsSQL), []any{want.Channel, micros(time.Duration(want.N) * want.Gap), micros(want.Within)}
+	if want.Provider != "" {
+		sql, args = s.sql(reserveProviderStartsSQL), append(args, want.Provider)
+	}
 	err = pinned(ctx, pool, func(b *pgx.Batch) {
-		each(b, s.sql(reserveStartsSQL), []any{channel, micros(time.Duration(n) * gap), micros(within)}, func(row pgx.CollectableRow) error {
+		each(b, sql, args, func(row pgx.CollectableRow) error {
 			var in int64
 			err := row.Scan(&in)
 			first, ok = max(0, span(in)), true

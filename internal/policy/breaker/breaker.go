@@ -39,11 +39,12 @@ type Config struct {
 	Cooldown      Pauses
 	Concurrency   int // the channel's
 	Random        func() float64
+	Partial       bool // the provider serves only some tenants, so its outage is not the channel's
 	Disabled      bool // restrict nothing
 	IgnoreLatency bool // no call is slow
 }
 
-// Breaker holds one worker's knowledge of one channel. It is not safe for concurrent use.
+// Breaker holds one worker's knowledge of one provider. It is not safe for concurrent use.
 type Breaker struct {
 	cfg        Config
 	scopes     map[store.Scope]*state

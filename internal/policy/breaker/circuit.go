@@ -156,6 +156,18 @@ func (b *Breaker) Failed(c *Call, f Failure) (v Verdict) {
 	return v
 }
 
+// Failing reports whether the last few calls of t's tenant, or of several tenants, have all failed, and when the last did.
+func (b *Breaker) Failing(t Traits) (last time.Time, failing bool) {
+	for s := range b.known(t) {
+		e := &s.circuit.failures
+		run := len(e.jobs) >= spread && e.spans(s.Kind, store.ScopeTenant, spread, 0)
+		if (s.Kind >= store.ScopeTenant && (s.circuit.open || run)) || (s.circuit.open && s.circuit.wide) {
+			last, failing = latest(last, e.last), true
+		}
+	}
+	return last, failing
+}
+
 // holder returns the widest open circuit that holds t, or nil.
 func (b *Breaker) holder(t Traits, urgent bool) (widest *state) {
 	for s := range b.known(t) {
@@ -202,6 +214,7 @@ func (b *Breaker) open(s *state, c *Call, f *Failure) {
 	k := &s.circuit
 	k.open, k.openedAt, k.waitEnd, k.ramp = true, c.Ended, time.Time{}, ramp{}
 	k.wide = s.Kind == store.ScopeProvider || (f.Scope == 0 || f.Scope == store.ScopeProvider) && !b.successes.latest.After(k.failures.since)
+	k.wide = k.wide && !b.cfg.Partial
 	k.sharing = sharing{aloneUntil: k.aloneUntil, probedAt: c.Ended, probeAt: c.Ended.Add(b.probeEvery())}
 	b.extend(s, c, f)
 	b.emit(Opened, s, b.cooldown(k))

@@ -74,6 +74,13 @@ func (f *fleet) close(s store.Scope) {
 // Shared reports whether any worker has an open circuit, as far as this one knows.
 func (b *Breaker) Shared() bool { return len(b.fleet.open)+len(b.fleet.closing) > 0 }
 
+// Republish makes the next Changes renew every open circuit.
+func (b *Breaker) Republish() {
+	for _, s := range b.restricted {
+		s.circuit.dirty = true
+	}
+}
+
 // Demand is what waits in an open circuit.
 type Demand struct {
 	Urgent   bool // a HIGH job has become due since the last probe

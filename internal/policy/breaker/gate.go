@@ -86,32 +86,38 @@ func (b *Breaker) NextStart(now time.Time) (at time.Time) {
 
 // Budget hands out the starts that restricted scopes allow in the near future.
 type Budget struct {
-	b       *Breaker
-	now     time.Time
-	horizon time.Duration
-	used    map[*state]int
+	b             *Breaker
+	now           time.Time
+	horizon       time.Duration
+	left, perCall int
+	used          map[*state]int
 }
 
-// Budget returns the budget for the time from now to now+horizon.
-func (b *Breaker) Budget(now time.Time, horizon time.Duration) Budget {
-	return Budget{b: b, now: now, horizon: horizon, used: make(map[*state]int)}
+// Budget returns the budget for the time from now to now+horizon, in which at most so many calls of perCall jobs start.
+func (b *Breaker) Budget(now time.Time, horizon time.Duration, calls, perCall int) *Budget {
+	return &Budget{b: b, now: now, horizon: horizon, left: calls * perCall, perCall: perCall, used: make(map[*state]int)}
 }
 
 // Left returns how many starts remain for t.
-func (u Budget) Left(t Traits, urgent bool) int {
-	n := unlimited
+func (u *Budget) Left(t Traits, urgent bool) int {
+	n := u.left
 	for s := range u.b.known(t) {
 		if s.circuit.holds(urgent) {
 			return 0
 		}
-		n = min(n, min(s.throttle.within(u.horizon, urgent, u.now), 2*s.circuit.ramp.limit(u.now))-u.used[s])
+		starts := min(s.throttle.within(u.horizon, urgent, u.now), 2*s.circuit.ramp.limit(u.now))
+		if s.Kind >= store.ScopeTenant { // the jobs of narrower restrictions are not batched
+			starts *= u.perCall
+		}
+		n = min(n, starts-u.used[s])
 	}
 	return max(n, 0)
 }
 
 // Take grants up to n starts.
-func (u Budget) Take(t Traits, urgent bool, n int) int {
+func (u *Budget) Take(t Traits, urgent bool, n int) int {
 	n = min(n, u.Left(t, urgent))
+	u.left -= n
 	for s := range u.b.known(t) {
 		u.used[s] += n
 	}

@@ -28,7 +28,8 @@ func TraitsOf(tenant, recipient string) Traits {
 // TraitsOfFlow returns the traits that a flow's jobs share.
 func TraitsOfFlow(f store.Flow) Traits {
 	t := Traits{Tenant: f.Tenant}
-	destination, recipient, ok := strings.Cut(f.Subqueue, "#")
+	scope, _ := store.SplitSubqueue(f.Subqueue)
+	destination, recipient, ok := strings.Cut(scope, "#")
 	if t.Destination = destination; ok {
 		t.Recipient, _ = strconv.ParseInt(recipient, 36, 64)
 	}

@@ -97,7 +97,7 @@ func TestRecoveryParksOnlyCallsThatHadBegun(t *testing.T) {
 	require.Len(t, claims, 3)
 	for _, c := range claims {
 		if c.ID != waiting {
-			done, err := b.store.Start(t.Context(), b.Pool, store.Claims{IDs: []uuid.UUID{c.ID}, Tokens: []uuid.UUID{c.token}}, time.Minute)
+			done, err := b.store.Start(t.Context(), b.Pool, []store.Assignment{{ID: c.ID, Token: c.token}}, time.Minute)
 			require.NoError(t, err)
 			require.Len(t, done.IDs, 1)
 		}
@@ -141,7 +141,7 @@ func TestParkedJobThatWasLostIsNotStarted(t *testing.T) {
 	_, err := b.store.Recover(t.Context(), b.Pool, 10, false)
 	require.NoError(t, err)
 	b.crash(1)
-	done, err := b.store.Start(t.Context(), b.Pool, store.Claims{IDs: []uuid.UUID{id}, Tokens: []uuid.UUID{old.token}}, time.Minute)
+	done, err := b.store.Start(t.Context(), b.Pool, []store.Assignment{{ID: id, Token: old.token}}, time.Minute)
 	require.NoError(t, err)
 	require.Empty(t, done)
 	require.Zero(t, one[int64](b, `select count(*) from @notification_queue where started_at is not null`))

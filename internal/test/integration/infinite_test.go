@@ -67,6 +67,7 @@ func readWithTime(t *testing.T, value string, separately bool) {
 	b.exec(`insert into @claim_marks (channel, priority, next_attempt_at, id) values ('EMAIL', 1, now(), $1)`, ids[0])
 	b.exec(`insert into @channel_states values ('PUSH', now(), now(), now(), 'w', 1, now(), now(), now())`)
 	b.exec(`insert into @holds values ('EMAIL', true, 5, '', '', 0, 'failing', true, $1, 0, 0, now(), now(), now(), now() + interval '1 hour')`, ids[0])
+	b.exec(`insert into @provider_rates values ('EMAIL', 'ses', now())`)
 	b.exec(`insert into @workers (id, lock_key, beats, draining, name, version, channels, left_alone, left_until, left_for, gone_at)
 		values ($1, 1, false, false, 'w', '', '{EMAIL}', '{EMAIL}', '{infinity}', '{null}', now())`, ids[0])
 	b.exec(`insert into @api_keys (hash, name, tenant, scopes, expires_at, replaced_at, revoked_at)

@@ -249,7 +249,12 @@ func (m *model) renew(r *rapid.T) {
 
 func (m *model) start(r *rapid.T) {
 	claims := m.held(r)
-	done, err := m.b.store.Start(m.ctx, m.b.Pool, m.storeClaims(claims), time.Minute)
+	held := m.storeClaims(claims)
+	starts := make([]store.Assignment, held.Len())
+	for i := range starts {
+		starts[i] = store.Assignment{ID: held.IDs[i], Token: held.Tokens[i]}
+	}
+	done, err := m.b.store.Start(m.ctx, m.b.Pool, starts, time.Minute)
 	require.NoError(r, err)
 	require.ElementsMatch(r, m.liveOf(claims), done.IDs)
 	for _, id := range done.IDs {

@@ -1,0 +1,111 @@
+package engine
+
+import (
+	"slices"
+	"time"
+
+	"github.com/notifyq/notifyq/internal/policy/breaker"
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// ProviderConfig is one of a channel's several providers. The limits of the channel apply in addition to its own.
+type ProviderConfig struct {
+	Name          string
+	Timeout       time.Duration
+	Concurrency   int
+	RatePerSecond float64
+	RateShared    bool
+	Batching      Batching
+}
+
+// provider is a lane's state for one provider. The only provider of a lane has no name and no limits of its own.
+type provider struct {
+	ProviderConfig
+	breaker *breaker.Breaker
+	pace    pacer
+	capped  bool // it may take fewer jobs than the lane could start
+	running int  // slots
+	perCall int  // how many jobs the next call is expected to carry
+	resumed int  // successes already offered to ResumeJobs
+}
+
+func (l *lane) addProvider(cfg Config, pc ProviderConfig, partial bool) {
+	l.providers = append(l.providers, &provider{
+		ProviderConfig: pc,
+		pace:           pacer{rate: pc.RatePerSecond, shared: pc.RateShared},
+		capped:         pc.RatePerSecond > 0 || pc.Concurrency < l.share.runMost,
+		perCall:        max(pc.Batching.Max, 1),
+		breaker: breaker.New(breaker.Config{
+			Cooldown: cfg.Pauses, Concurrency: min(pc.Concurrency, l.share.runMost), Random: cfg.Random, Partial: partial,
+			Disabled: cfg.DisableBreaker, IgnoreLatency: cfg.KeepPrefetched,
+		}),
+	})
+}
+
+// restricted reports whether some of l's jobs may have to wait while others can start.
+func (l *lane) restricted() bool {
+	return slices.ContainsFunc(l.providers, func(p *provider) bool { return p.capped || p.breaker.Restricted() })
+}
+
+func (l *lane) anyBreaker(match func(*breaker.Breaker) bool) bool {
+	return slices.ContainsFunc(l.providers, func(p *provider) bool { return match(p.breaker) })
+}
+
+// gate is the provider that a job or a flow would go to, and the restrictions that apply there.
+type gate struct {
+	breaker.Gate
+	via *provider
+}
+
+// gate checks a waiting job.
+func (l *lane) gate(j *Job, now time.Time) gate {
+	urgent := j.Priority == high
+	g := gate{via: j.provider}
+	if !j.probe {
+		g.via = l.route(j.traits, j.flow(), urgent, now)
+	}
+	switch g.Gate = g.via.breaker.Gate(j.traits, urgent, now); {
+	case j.probe:
+		g.Gate = breaker.Gate{Slow: g.Slow}
+	case j.newest:
+		g.Restricted, g.Wait = false, g.Wait && !g.Futile
+	default:
+		g.Restricted = g.Restricted || g.via.capped
+	}
+	g.Wait = g.Wait || (g.via.capped && (!g.via.pace.ready(now) || l.freeAt(g.via, urgent, now) <= 0))
+	return g
+}
+
+// flowGate checks the jobs of a flow that have the given traits.
+func (l *lane) flowGate(t breaker.Traits, f store.Flow, priority int, now time.Time) gate {
+	p := l.route(t, f, priority == high, now)
+	g := gate{Gate: p.breaker.Gate(t, priority == high, now), via: p}
+	g.Restricted = g.Restricted || p.capped
+	return g
+}
+
+// freeAt returns how many more calls p may have. Like a channel, it keeps a slot for HIGH jobs.
+func (l *lane) freeAt(p *provider, urgent bool, now time.Time) int {
+	if !urgent && l.urgentSlot && p.Concurrency >= minUrgentConcurrency && l.urgentInUse(now) {
+		return p.Concurrency - p.running - 1
+	}
+	return p.Concurrency - p.running
+}
+
+// budget returns how many jobs p can start within the horizon.
+func (l *lane) budget(p *provider, priority int, now time.Time) *breaker.Budget {
+	calls := unlimited
+	if p.capped {
+		turns := int(horizon / max(l.callTime(now), time.Millisecond))
+		calls = min(p.pace.within(horizon, now), l.freeAt(p, priority == high, now)+turns*p.Concurrency)
+	}
+	return p.breaker.Budget(now, horizon, calls, p.perCall)
+}
+
+// resumeKey keeps one provider's successes from resuming the jobs of another.
+func (p *provider) resumeKey(scope string) string {
+	if scope == "" {
+		return ""
+	}
+	return store.Routing{Provider: p.Name}.Subqueue(scope)
+}

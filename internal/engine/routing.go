@@ -1,0 +1,197 @@
+package engine
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/notifyq/notifyq/internal/policy/breaker"
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// On a channel with several providers, the starter pins a job to its provider in the database before the call. Only a
+// recorded result that proves the job was not accepted removes the pin, so a crash cannot lead to a second provider.
+
+// Route lists a channel's providers.
+type Route struct {
+	Failover []ProviderConfig // in order
+	Accounts []ProviderConfig // used only if ForTenant names them
+	// ForTenant, if set, returns the name of a tenant's only provider, or "" for Failover. It must not block or panic.
+	ForTenant func(tenant string) string
+	// IgnorePins lets a job fail over although it may have been accepted.
+	IgnorePins bool
+}
+
+const (
+	// choicesLast is how long a result of ForTenant is reused.
+	choicesLast = time.Second
+	// avoidFor is how long HIGH jobs avoid a provider after a run of failures, so that other jobs test it first.
+	avoidFor = 30 * time.Second
+)
+
+// choices caches the results of ForTenant.
+type choices struct {
+	names map[string]string
+	since time.Time
+}
+
+// addProviders ends a route's list with an unnamed provider, which stands for every name that this worker does not know.
+// Its calls fail, so such jobs are held back like those of any misconfigured provider.
+func (l *lane) addProviders(cfg Config) {
+	if l.Route != nil {
+		for i, pc := range slices.Concat(l.Route.Failover, l.Route.Accounts) {
+			l.addProvider(cfg, pc, i >= len(l.Route.Failover))
+		}
+	}
+	l.addProvider(cfg, ProviderConfig{Timeout: l.Timeout, Concurrency: l.Concurrency, Batching: l.Batching}, l.Route != nil)
+	if l.failover = l.providers; l.Route != nil {
+		l.failover = l.providers[:len(l.Route.Failover)]
+		for _, p := range l.providers { // one provider's batches must not inflate the claims for another
+			p.capped = p.capped || l.perCall() > 1
+		}
+	}
+}
+
+// only returns a list that holds the named provider, or else the unnamed one.
+func (l *lane) only(name string) []*provider {
+	i := slices.IndexFunc(l.providers, func(p *provider) bool { return p.Name == name || p.Name == "" })
+	return l.providers[i : i+1]
+}
+
+// eligible returns the providers that a flow may use, and the index of the one to try first.
+func (l *lane) eligible(f store.Flow, now time.Time) (providers []*provider, first int) {
+	if l.Route == nil {
+		return l.providers, 0
+	}
+	_, r := store.SplitSubqueue(f.Subqueue)
+	if r.Pinned && !l.Route.IgnorePins {
+		return l.only(r.Provider), 0
+	}
+	if name := l.choice(f.Tenant, now); name != "" {
+		return l.only(name), 0
+	}
+	return l.failover, max(0, slices.IndexFunc(l.failover, func(p *provider) bool { return p.Name == r.Provider }))
+}
+
+func (l *lane) choice(tenant string, now time.Time) string {
+	if l.Route.ForTenant == nil {
+		return ""
+	}
+	if now.Sub(l.choices.since) > choicesLast {
+		l.choices = choices{names: make(map[string]string), since: now}
+	}
+	name, ok := l.choices.names[tenant]
+	if !ok {
+		name = l.Route.ForTenant(tenant)
+		l.choices.names[tenant] = name
+	}
+	return name
+}
+
+// route returns the first eligible provider that works. One that keeps failing gets one call at a time until its circuit
+// opens, because each call without a clear result ties another job to it.
+func (l *lane) route(t breaker.Traits, f store.Flow, urgent bool, now time.Time) *provider {
+	providers, first := l.eligible(f, now)
+	if len(providers) == 1 {
+		return providers[0]
+	}
+	var lastResort *provider
+	for i := range providers {
+		p := providers[(first+i)%len(providers)]
+		failedAt, failing := p.breaker.Failing(t)
+		switch {
+		case !failing:
+			return p
+		case p.breaker.Gate(t, urgent, now).Open:
+		case p.running == 0 && (!urgent || now.Sub(failedAt) > avoidFor):
+			return p
+		case lastResort == nil:
+			lastResort = p
+		}
+	}
+	return cmp.Or(lastResort, providers[first])
+}
+
+// checkRouting corrects the routing of a claimed job after the list of providers has changed.
+func (l *lane) checkRouting(j *Job, now time.Time) {
+	switch r := j.routing(); {
+	case r.Provider == "" && j.MayBeDelivered && !j.Recovered: // it was called while the channel had one provider
+		providers, _ := l.eligible(j.flow(), now)
+		j.setRouting(store.Routing{Provider: providers[0].Name, Pinned: true})
+	case r.Pinned && j.RedriveCount > 0 && j.TriedFor == 0 && l.only(r.Provider)[0].Name == "":
+		j.setRouting(store.Routing{Provider: l.failover[0].Name}) // a redrive frees it from a provider that was removed
+	}
+}
+
+// reroute decides where a job goes after a failed call, and reports whether another provider can take it immediately.
+func (l *lane) reroute(j *Job, r *Result, now time.Time) (failover bool) {
+	if !r.NotAccepted {
+		j.setRouting(store.Routing{Provider: j.provider.Name, Pinned: true})
+	}
+	providers, _ := l.eligible(j.flow(), now)
+	if len(providers) == 1 || r.Class == ClassPermanent || (r.Scope != 0 && r.Scope < store.ScopeTenant) {
+		return false
+	}
+	next := firstClosed(providers[slices.Index(providers, j.provider)+1:], j.traits, j.Priority == high, now)
+	j.setRouting(store.Routing{Provider: cmp.Or(next, providers[0]).Name})
+	if r.CircuitOpen { // the circuit respects this provider's delay, and the others need not
+		r.RetryAfter = 0
+	}
+	return next != nil
+}
+
+func firstClosed(providers []*provider, t breaker.Traits, urgent bool, now time.Time) *provider {
+	for _, p := range providers {
+		if !p.breaker.Gate(t, urgent, now).Open {
+			return p
+		}
+	}
+	return nil
+}
+
+// markFailedOver notes which of p's open circuits have their jobs taken by another provider.
+func (l *lane) markFailedOver(p *provider, holds []store.Hold, now time.Time) {
+	for i := range holds {
+		h := &holds[i]
+		t := breaker.Traits{Tenant: h.Tenant, Destination: h.Destination, Recipient: h.Recipient}
+		g := l.flowGate(t, store.Flow{Tenant: h.Tenant}, normal, now)
+		h.FailedOver = h.Open && g.via != p && !g.Open && slices.Contains(l.failover, p)
+	}
+}
+
+// Provider returns the name of the provider to call. It is empty if the channel has only one, or if this worker does not
+// have the provider that the job needs.
+func (j *Job) Provider() string {
+	if j.provider == nil {
+		return ""
+	}
+	return j.provider.Name
+}
+
+func (j *Job) routing() store.Routing {
+	_, r := store.SplitSubqueue(j.flow().Subqueue)
+	return r
+}
+
+// scope returns the part of j's subqueue that names a restricted destination or recipient.
+func (j *Job) scope() string {
+	scope, _ := store.SplitSubqueue(j.flow().Subqueue)
+	return scope
+}
+
+func (j *Job) setRouting(r store.Routing) { j.moveTo = r.Subqueue(j.scope()) }
+
+// assign sets j's provider. The routing is what a release without a call stores in place of the starter's pin.
+func (j *Job) assign(p *provider) {
+	if j.provider = p; p.Name != "" && !j.routing().Pinned {
+		j.setRouting(store.Routing{Provider: p.Name})
+	}
+}
+
+// routedSubqueue returns the subqueue for a retry, or "" if it stays the same.
+func (j *Job) routedSubqueue() string {
+	if j.lane.Route == nil {
+		return ""
+	}
+	return j.moveTo
+}
