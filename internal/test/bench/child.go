@@ -24,6 +24,7 @@ type task struct {
 	Tenants      int           `json:",omitempty"` // if set, jobs are spread evenly over this many tenants
 	Limited      bool          `json:",omitempty"` // a limit per recipient; every recipient is another one
 	Held         bool          `json:",omitempty"` // another transaction's snapshot is open meanwhile
+	Secure       bool          `json:",omitempty"` // SMTP uses STARTTLS and AUTH
 	Workers      int           `json:",omitempty"` // processes that share the work
 	Clients      int           `json:",omitempty"` // goroutines or connections
 	PerSecond    float64       `json:",omitempty"` // jobs scheduled a second
@@ -60,6 +61,8 @@ func children() map[string]func(context.Context, task) (figures, error) {
 		"notifyq latency":   latencyNotifyq,
 		"notifyq sustained": sustainedNotifyq,
 		"notifyq idle":      idleNotifyq,
+		"notifyq smtp":      smtpNotifyq,
+		"plain smtp":        smtpPlain,
 		"notifyq http":      loadHTTP,
 		"notifyq costs":     costsNotifyq,
 		"river drain":       drainRiver,
