@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+
+	"github.com/notifyq/notifyq/internal/store"
 )
 
 const (
@@ -30,6 +32,7 @@ type throttle struct {
 	balance     int
 	next        time.Time
 	skippedAt   time.Time
+	skips       int       // early starts that were accepted since the last refusal
 	job         uuid.UUID // the last one refused
 	acceptedAt  time.Time
 	refusedAt   time.Time
@@ -89,6 +92,8 @@ func (t *throttle) succeeded(c *Call) {
 	}
 	if c.Urgent && c.Started.Sub(t.skippedAt) < urgentPatience {
 		t.skippedAt = time.Time{} // the early start did no harm
+		t.skips++
+		t.slowStart = t.slowStart || t.skips >= spread
 	}
 	t.balance = max(t.balance-1, 0)
 	t.accepted(c.Ended)
@@ -105,25 +110,39 @@ func (b *Breaker) throttled(suspects []*state, c *Call, f *Failure) {
 	var charged *state
 	limited := slices.IndexFunc(suspects, func(s *state) bool { return s.throttle.active() })
 	if limited >= 0 {
+		// A destination that throttles several tenants needs one rate for all, or their lowest rates add up.
+		if wider := suspects[min(limited+1, len(suspects)-1)]; suspects[limited].Kind == store.ScopeRoute && wider.Kind == store.ScopeDestination {
+			if wider.throttle.note(c); wider.throttle.refusals.spans(wider.Kind, 0, spread, 0) {
+				b.charge(wider, c, f)
+			}
+		}
 		charged, suspects = suspects[limited], suspects[:limited]
 	}
 	for _, s := range suspects {
 		t := &s.throttle
-		if c.Ended.Sub(t.refusals.since) > refusalWindow {
-			t.refusals = evidence{}
-		}
-		t.refusals.add(c)
+		t.note(c)
 		t.consecutive++
 		// Under a wider rate, every scope sees an occasional refusal.
 		if t.refusals.spans(s.Kind, f.Scope, spread, throttledPlaces) && (limited < 0 || t.consecutive >= spread) {
 			charged = s
 		}
 	}
-	if charged == nil {
-		return
+	if charged != nil {
+		b.charge(charged, c, f)
 	}
+}
+
+func (t *throttle) note(c *Call) {
+	if c.Ended.Sub(t.refusals.since) > refusalWindow {
+		t.refusals = evidence{}
+	}
+	t.refusals.add(c)
+}
+
+// charge lowers a scope's rate, or gives it one.
+func (b *Breaker) charge(charged *state, c *Call, f *Failure) {
 	t := &charged.throttle
-	t.job, t.refusedAt = c.Job, c.Ended
+	t.job, t.refusedAt, t.skips = c.Job, c.Ended, 0
 	if c.Urgent {
 		t.skippedAt = c.Ended.Add(skipPenalty)
 	}
