@@ -201,7 +201,7 @@ func checkProviderPoison(tr *providerTrial) {
 	}
 	for _, recipient := range []string{
 		"", " ", "@", "+", Canary + "\r\nBcc: eve@example.test", Canary + "@example.test, eve@example.test", Canary + "\x00",
-		"\"" + Canary + "\" <eve@example.test>", strings.Repeat(Canary, 20),
+		Canary + "@example.test <eve@example.test>", strings.Repeat(Canary, 20),
 	} {
 		a := good
 		a.Recipient = recipient

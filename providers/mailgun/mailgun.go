@@ -4,7 +4,7 @@
 //		Key: os.Getenv("MAILGUN_API_KEY"), Domain: "mg.shop.example", From: "Shop <no-reply@shop.example>", URL: mailgun.EuropeanURL,
 //	})
 //
-// It accepts the email payload described in docs/providers/payloads.md.
+// Its payload is a [message.Email].
 //
 // # Duplicates
 //
@@ -23,21 +23,16 @@
 package mailgun
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
-	"maps"
-	"mime/multipart"
 	"net/http"
-	"net/textproto"
-	"slices"
-	"strings"
+	"time"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/providers/internal/email"
+	"github.com/notifyq/notifyq/internal/wire/mailaddr"
+	"github.com/notifyq/notifyq/message"
 	"github.com/notifyq/notifyq/providers/internal/emailapi"
 	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
@@ -59,13 +54,17 @@ type Config struct {
 	From string
 	// URL overrides DefaultURL, for example to select a region.
 	URL string `json:"-"`
+	// Senders optionally lists the addresses that a payload may use instead of From.
+	Senders *message.Senders `json:"-"`
+	// Transport replaces the default HTTP transport, for example to use a proxy. It must not retry requests.
+	Transport http.RoundTripper `json:"-"`
 }
 
 // Format implements fmt.Formatter. It prints only the provider's name, so that secrets stay out of logs.
 func (Config) Format(f fmt.State, _ rune) { _, _ = io.WriteString(f, "mailgun") }
 
 // Provider sends email. It is safe for concurrent use.
-type Provider struct{ api *vendorapi.API }
+type Provider struct{ client *emailapi.Client }
 
 var _ notifyq.Provider = (*Provider)(nil)
 
@@ -73,86 +72,34 @@ var _ notifyq.Provider = (*Provider)(nil)
 // *notifyq.InvalidError that names the field but omits its value.
 func New(cfg Config) (*Provider, error) {
 	api := vendorapi.New("mailgun", responses, read)
+	api.UseTransport(cfg.Transport)
+	api.WaitInBody = func(body []byte) time.Duration { return waitInBody(body, time.Now()) }
 	var err error
-	if cfg.Domain, err = email.ASCIIDomain(cfg.Domain); err != nil {
+	if cfg.Domain, err = mailaddr.ASCIIDomain(cfg.Domain); err != nil {
 		return nil, api.Invalid("Domain", "must be a domain")
 	}
-	account := emailapi.Account{KeyField: "Key", Key: cfg.Key, From: cfg.From, URL: cfg.URL, DefaultURL: DefaultURL}
-	if err := emailapi.Configure(api, account, cfg.request); err != nil {
+	if err := api.Secret("Key", cfg.Key); err != nil {
 		return nil, err
 	}
-	return &Provider{api}, nil
+	account := emailapi.Account{From: cfg.From, Senders: cfg.Senders, URL: cfg.URL, DefaultURL: DefaultURL}
+	client, err := emailapi.New(api, account, emailapi.Vendor{Limits: limits, Request: cfg.request, NoCodes: true})
+	if err != nil {
+		return nil, err
+	}
+	return &Provider{client}, nil
 }
 
 // Check validates a payload without sending it. The error wraps a *notifyq.InvalidError that names the field and the
 // rule but omits the value.
 func Check(payload json.RawMessage) error {
-	_, err := email.Parse(payload)
+	_, err := limits.Parse(payload)
 	return err
 }
 
-// Deliver sends one email to one recipient. See docs/providers/mailgun.md for how responses are classified.
+// Deliver sends one email. See docs/providers/mailgun.md for how responses are classified.
 func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
-	return p.api.Deliver(ctx, d)
+	return p.client.Deliver(ctx, d)
 }
 
 // CloseIdleConnections closes idle connections, which otherwise time out after 90 s.
-func (p *Provider) CloseIdleConnections() { p.api.Transport.CloseIdleConnections() }
-
-func (c Config) request(ctx context.Context, baseURL string, msg emailapi.Message) (*http.Request, error) {
-	var body bytes.Buffer
-	form := multipart.NewWriter(&body)
-	if err := fill(form, msg); err != nil {
-		return nil, errors.New("cannot encode the multipart form")
-	}
-	req, err := vendorapi.PostForm(ctx, baseURL+"/v3/"+c.Domain+"/messages", body.String())
-	if err != nil {
-		return nil, err
-	}
-	req.Header.Set("Content-Type", form.FormDataContentType())
-	req.SetBasicAuth("api", c.Key)
-	return req, nil
-}
-
-func fill(form *multipart.Writer, msg emailapi.Message) error {
-	fields := map[string]string{
-		"from": msg.From.String(), "to": msg.To, "subject": msg.Subject, "text": msg.Text, "html": msg.HTML, "h:Reply-To": msg.ReplyTo.Wire, "v:notifyq": msg.DeliveryKey,
-	}
-	if t := msg.Template; t != nil { // the template supplies the body, but may lack a subject
-		fields["template"], fields["t:variables"], fields["text"], fields["html"] = t.ID, string(t.Variables), "", ""
-	}
-	for name, value := range msg.Headers {
-		fields["h:"+name] = value
-	}
-	for _, name := range slices.Sorted(maps.Keys(fields)) {
-		if fields[name] == "" {
-			continue
-		}
-		if err := form.WriteField(name, fields[name]); err != nil {
-			return err
-		}
-	}
-	for _, a := range msg.Attachments {
-		field, name := "attachment", a.Name
-		if a.ContentID != "" {
-			field, name = "inline", a.ContentID // the HTML finds it by its name
-		}
-		part, err := form.CreatePart(textproto.MIMEHeader{
-			"Content-Disposition": {multipart.FileContentDisposition(field, name)}, "Content-Type": {a.Type},
-		})
-		if err != nil {
-			return err
-		}
-		if _, err := part.Write(a.Content); err != nil {
-			return err
-		}
-	}
-	return form.Close()
-}
-
-// read returns no code, because Mailgun errors have only a message.
-func read(_ http.Header, body []byte) (id, code string) {
-	var found struct{ ID string }
-	_ = json.Unmarshal(body, &found)
-	return strings.Trim(found.ID, "<>"), ""
-}
+func (p *Provider) CloseIdleConnections() { p.client.CloseIdleConnections() }

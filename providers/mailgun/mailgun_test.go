@@ -83,7 +83,7 @@ func TestResponses(t *testing.T) {
 			Status: 200, Body: `{"id":"<20111114174239.25659.5817@samples.mailgun.org>","message":"Queued. Thank you."}`,
 			Outcome: vendorapi.Accepted, Want: "20111114174239.25659.5817@samples.mailgun.org",
 		},
-		{Status: 401, Body: "Forbidden", Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Want: "401 Unauthorized"},
+		{Status: 401, Body: "Forbidden", Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Want: "401 Unauthorized: Forbidden"},
 		{Status: 403, Body: failed, Outcome: vendorapi.Misconfigured, Want: "403 Forbidden"},
 		{Status: 404, Body: failed, Outcome: vendorapi.Misconfigured, Want: "404 Not Found"},
 		{Status: 405, Outcome: vendorapi.Misconfigured, Want: "405 Method Not Allowed"},
@@ -92,12 +92,52 @@ func TestResponses(t *testing.T) {
 			Status: 429, Header: http.Header{"Retry-After": {"3"}}, Wait: 3 * time.Second,
 			Outcome: vendorapi.Throttled, Scope: notifyq.ScopeProvider, Want: "429 Too Many Requests",
 		},
-		{Status: 400, Body: `{"message":"to parameter is not a valid address. please check documentation"}`, Outcome: vendorapi.Permanent, Want: "400 Bad Request"},
+		{
+			Status: 400, Body: `{"message":"to parameter is not a valid address. please check documentation"}`, Outcome: vendorapi.Permanent,
+			Want: "400 Bad Request: to parameter is not a valid address. please check documentation",
+		},
 		{Status: 413, Outcome: vendorapi.Permanent, Want: "413 Request Entity Too Large"},
 		{Status: 500, Outcome: vendorapi.Ambiguous, Want: "500 Internal Server Error"},
 		{Status: 600, Outcome: vendorapi.Ambiguous, Want: "600"},
+		{
+			Status: 429, Header: http.Header{"Date": {"Tue, 14 Nov 2023 22:13:20 GMT"}, "X-Ratelimit-Reset": {"1700000030000"}},
+			Outcome: vendorapi.Throttled, Scope: notifyq.ScopeProvider, Wait: 30 * time.Second, Want: "429 Too Many Requests",
+		},
+		{
+			Status: 420, Body: `{"message":"Domain x is not allowed to send: recipient limit (26) exceeded, try again after 30 seconds"}`,
+			Outcome: vendorapi.Throttled, Scope: notifyq.ScopeProvider, Wait: 30 * time.Second, Code: "420",
+			Want: "420: limit: Domain x is not allowed to send: recipient limit (26) exceeded, try again after 30 seconds",
+		},
+		{
+			Status: 403, Body: `{"message":"Your account is on probation. Account will be enabled in 341 seconds"}`,
+			Outcome: vendorapi.Throttled, Scope: notifyq.ScopeProvider, Wait: 341 * time.Second, Code: "403",
+			Want: "403 Forbidden: limit: Your account is on probation. Account will be enabled in 341 seconds",
+		},
+		{
+			Status: 400, Body: `{"message":"Sandbox subdomains are for test purposes only."}`,
+			Outcome: vendorapi.Misconfigured, Code: "400",
+			Want: "400 Bad Request: account: Sandbox subdomains are for test purposes only.",
+		},
+		{
+			Status: 400, Body: `{"message":"'from' parameter is not a valid address."}`,
+			Outcome: vendorapi.Misconfigured, Code: "400",
+			Want: "400 Bad Request: sender: 'from' parameter is not a valid address.",
+		},
+		{
+			Status: 400, Body: `{"message":"Message size limit exceeded"}`,
+			Outcome: vendorapi.Permanent, Code: "400",
+			Want: "400 Bad Request: Message size limit exceeded",
+		},
 	})
 	vendortest.Documented(t, "mailgun.md", "Mailgun", responses)
+}
+
+func TestWaitUntilTheDateInTheMessage(t *testing.T) {
+	t.Parallel()
+	body := []byte(`{"message":"recipient limit exceeded, try again after Mon, 25 Aug 2025 07:00:31 UTC"}`)
+	now := time.Date(2025, 8, 25, 7, 0, 2, 0, time.UTC)
+	require.Equal(t, 29*time.Second, waitInBody(body, now))
+	require.Zero(t, waitInBody(body, now.Add(time.Hour)))
 }
 
 func TestRequest(t *testing.T) {
@@ -118,7 +158,7 @@ func TestRequest(t *testing.T) {
 		`{"subject":"s","html":"<b>","text":"t","replyTo":"a@shop.example","headers":{"X-A":"1"},
 		"attachments":[{"name":"a.png","type":"image/png","content":"aGk=","contentId":"logo"},{"name":"ü.pdf","content":"aGk="}]}`: {
 			"subject": "s", "html": "<b>", "text": "t", "h:Reply-To": "a@shop.example", "h:X-A": "1",
-			"inline logo image/png": "hi", "attachment ü.pdf application/octet-stream": "hi",
+			"inline logo image/png": "hi", "attachment ü.pdf application/pdf": "hi",
 		},
 		`{"text":"for SMTP","template":{"id":"welcome","variables":{"n":1}}}`: {"template": "welcome", "t:variables": `{"n":1}`},
 		`{"subject":"s","template":{"id":"welcome"}}`:                         {"subject": "s", "template": "welcome", "t:variables": `{}`},

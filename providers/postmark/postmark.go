@@ -2,7 +2,7 @@
 //
 //	email, err := postmark.New(postmark.Config{Token: os.Getenv("POSTMARK_TOKEN"), From: "Shop <no-reply@shop.example>"})
 //
-// It accepts the email payload described in docs/providers/payloads.md. A template is identified by its numeric ID or
+// Its payload is a [message.Email]. A template is identified by its numeric ID or
 // its alias.
 //
 // # Duplicates
@@ -27,12 +27,9 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"slices"
-	"strconv"
-	"strings"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/providers/internal/email"
+	"github.com/notifyq/notifyq/message"
 	"github.com/notifyq/notifyq/providers/internal/emailapi"
 	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
@@ -50,103 +47,50 @@ type Config struct {
 	Stream string
 	// URL overrides DefaultURL, for example in tests.
 	URL string `json:"-"`
+	// Senders optionally lists the addresses that a payload may use instead of From.
+	Senders *message.Senders `json:"-"`
+	// Transport replaces the default HTTP transport, for example to use a proxy. It must not retry requests.
+	Transport http.RoundTripper `json:"-"`
+	// BatchSize is the maximum number of emails per request, up to 500. The default is no batching. If a response is lost,
+	// the outcome of the whole batch is ambiguous.
+	BatchSize int
 }
 
 // Format implements fmt.Formatter. It prints only the provider's name, so that secrets stay out of logs.
 func (Config) Format(f fmt.State, _ rune) { _, _ = io.WriteString(f, "postmark") }
 
 // Provider sends email. It is safe for concurrent use.
-type Provider struct{ api *vendorapi.API }
+type Provider struct{ client *emailapi.Client }
 
-var _ notifyq.Provider = (*Provider)(nil)
+var _ notifyq.BatchProvider = (*Provider)(nil)
 
 // New validates cfg and returns a Provider without connecting. If a field is invalid, it returns a
 // *notifyq.InvalidError that names the field but omits its value.
 func New(cfg Config) (*Provider, error) {
 	api := vendorapi.New("postmark", responses, read)
-	account := emailapi.Account{KeyField: "Token", Key: cfg.Token, From: cfg.From, URL: cfg.URL, DefaultURL: DefaultURL}
-	if err := emailapi.Configure(api, account, cfg.request); err != nil {
+	api.UseTransport(cfg.Transport)
+	if err := api.Secret("Token", cfg.Token); err != nil {
 		return nil, err
 	}
-	return &Provider{api}, nil
+	account := emailapi.Account{From: cfg.From, Senders: cfg.Senders, URL: cfg.URL, DefaultURL: DefaultURL}
+	client, err := emailapi.New(api, account, emailapi.Vendor{Limits: limits, Request: cfg.request, Accepted: checkInactive, Batches: cfg.batches()})
+	if err != nil {
+		return nil, err
+	}
+	return &Provider{client}, nil
 }
 
 // Check validates a payload without sending it. The error wraps a *notifyq.InvalidError that names the field and the
 // rule but omits the value.
 func Check(payload json.RawMessage) error {
-	_, err := email.Parse(payload)
+	_, err := limits.Parse(payload)
 	return err
 }
 
-// Deliver sends one email to one recipient. See docs/providers/postmark.md for how responses are classified.
+// Deliver sends one email. See docs/providers/postmark.md for how responses are classified.
 func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
-	return p.api.Deliver(ctx, d)
+	return p.client.Deliver(ctx, d)
 }
 
 // CloseIdleConnections closes idle connections, which otherwise time out after 90 s.
-func (p *Provider) CloseIdleConnections() { p.api.Transport.CloseIdleConnections() }
-
-type message struct {
-	From, To      string
-	Subject       string            `json:",omitempty"`
-	TextBody      string            `json:",omitempty"`
-	HTMLBody      string            `json:"HtmlBody,omitempty"`
-	ReplyTo       string            `json:",omitempty"`
-	Headers       []header          `json:",omitempty"`
-	Attachments   []attachment      `json:",omitempty"`
-	MessageStream string            `json:",omitempty"`
-	TemplateID    int64             `json:"TemplateId,omitempty"`
-	TemplateAlias string            `json:",omitempty"`
-	TemplateModel json.RawMessage   `json:",omitempty"`
-	Metadata      map[string]string // comes back in webhooks
-}
-
-type header struct{ Name, Value string }
-
-type attachment struct {
-	Name        string
-	Content     []byte // in base64
-	ContentType string
-	ContentID   string `json:",omitempty"`
-}
-
-func (c Config) request(ctx context.Context, baseURL string, msg emailapi.Message) (*http.Request, error) {
-	path := "/email"
-	m := message{
-		From: msg.From.String(), To: msg.To, Subject: msg.Subject, TextBody: msg.Text, HTMLBody: msg.HTML, ReplyTo: msg.ReplyTo.Wire,
-		MessageStream: c.Stream, Metadata: map[string]string{"notifyq": msg.DeliveryKey},
-	}
-	for name, value := range msg.Headers {
-		m.Headers = append(m.Headers, header{name, value})
-	}
-	slices.SortFunc(m.Headers, func(a, b header) int { return strings.Compare(a.Name, b.Name) })
-	for _, a := range msg.Attachments {
-		one := attachment{Name: a.Name, Content: a.Content, ContentType: a.Type}
-		if a.ContentID != "" {
-			one.ContentID = "cid:" + a.ContentID
-		}
-		m.Attachments = append(m.Attachments, one)
-	}
-	if t := msg.Template; t != nil { // the template supplies the subject and body
-		path, m.Subject, m.TextBody, m.HTMLBody, m.TemplateModel = "/email/withTemplate", "", "", "", t.Variables
-		var err error
-		if m.TemplateID, err = strconv.ParseInt(t.ID, 10, 64); err != nil {
-			m.TemplateID, m.TemplateAlias = 0, t.ID
-		}
-	}
-	req, err := vendorapi.PostJSON(ctx, baseURL+path, m)
-	if err != nil {
-		return nil, err
-	}
-	req.Header.Set("X-Postmark-Server-Token", c.Token)
-	return req, nil
-}
-
-func read(_ http.Header, body []byte) (id, code string) {
-	var found struct {
-		MessageID string
-		ErrorCode json.Number
-	}
-	_ = json.Unmarshal(body, &found)
-	return found.MessageID, found.ErrorCode.String()
-}
+func (p *Provider) CloseIdleConnections() { p.client.CloseIdleConnections() }

@@ -39,7 +39,7 @@ func TestContract(t *testing.T) {
 		Provider:     open,
 		Notification: notification,
 		Request: func(_ *http.Request, body []byte) notifyqtest.Request {
-			var m message
+			var m requestBody
 			_ = json.Unmarshal(body, &m)
 			return notifyqtest.Request{Key: m.Metadata["notifyq"], Recipient: m.To, Text: m.TextBody}
 		},
@@ -78,6 +78,37 @@ func TestResponses(t *testing.T) {
 		{Status: 600, Outcome: vendorapi.Ambiguous, Want: "600"},
 		{Status: 422, Body: failed(405), Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Want: "422 Unprocessable Entity: 405"},
 		{Status: 401, Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Want: "401 Unauthorized"},
+		{Status: 200, Body: `{"MessageID":"b7bc","Message":"Message accepted, but delivery may be delayed."}`, Outcome: vendorapi.Accepted, Want: "b7bc"},
+		{
+			Status: 422, Body: `{"ErrorCode":300,"Message":"Invalid 'From' address."}`,
+			Outcome: vendorapi.Misconfigured,
+			Want:    "422 Unprocessable Entity: 300.Sender: Invalid 'From' address.",
+		},
+		{
+			Status: 422, Body: `{"ErrorCode":300,"Message":"Error parsing 'From': Illegal domain."}`,
+			Outcome: vendorapi.Misconfigured,
+			Want:    "422 Unprocessable Entity: 300.Sender: Error parsing 'From': Illegal domain.",
+		},
+		{
+			Status: 422, Body: `{"ErrorCode":300,"Message":"Invalid 'To' address."}`,
+			Outcome: vendorapi.Permanent,
+			Want:    "422 Unprocessable Entity: 300: Invalid 'To' address.",
+		},
+		{
+			Status: 422, Body: `{"ErrorCode":1480,"Message":""}`,
+			Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider,
+			Want: "422 Unprocessable Entity: 1480",
+		},
+		{
+			Status: 422, Body: `{"ErrorCode":422,"Message":""}`,
+			Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider,
+			Want: "422 Unprocessable Entity: 422",
+		},
+		{
+			Status: 422, Body: `{"ErrorCode":101,"Message":""}`,
+			Outcome: vendorapi.Ambiguous,
+			Want:    "422 Unprocessable Entity: 101",
+		},
 	})
 	vendortest.Documented(t, "postmark.md", "Postmark", responses)
 }
@@ -104,7 +135,7 @@ func TestRequest(t *testing.T) {
 			`{` + from + `"Subject":"s","TextBody":"t","HtmlBody":"<b>","ReplyTo":"a@shop.example",
 			"Headers":[{"Name":"X-A","Value":"1"},{"Name":"X-B","Value":"2"}],"Attachments":[
 			{"Name":"a.png","Content":"aGk=","ContentType":"image/png","ContentID":"cid:logo"},
-			{"Name":"a.pdf","Content":"aGk=","ContentType":"application/octet-stream"}]}`,
+			{"Name":"a.pdf","Content":"aGk=","ContentType":"application/pdf"}]}`,
 		},
 		{`{"template":{"id":"welcome","variables":{"n":1}}}`, "/email/withTemplate", `{` + from + `"TemplateAlias":"welcome","TemplateModel":{"n":1}}`},
 		{`{"subject":"s","text":"for SMTP","template":{"id":"1234"}}`, "/email/withTemplate", `{` + from + `"TemplateId":1234,"TemplateModel":{}}`},

@@ -36,7 +36,7 @@ func TestContract(t *testing.T) {
 		Provider:     open,
 		Notification: notification,
 		Request: func(r *http.Request, body []byte) notifyqtest.Request {
-			var m message
+			var m requestBody
 			_ = json.Unmarshal(body, &m)
 			return notifyqtest.Request{Key: r.Header.Get("Idempotency-Key"), Recipient: m.To[0], Text: m.Text}
 		},
@@ -53,20 +53,20 @@ func TestResponses(t *testing.T) {
 	t.Parallel()
 	api := vendorapi.New("resend", responses, read)
 	failed := func(name, message string) string {
-		return `{"name":"` + name + `","message":"` + message + notifyqtest.Canary + `"}`
+		return `{"name":"` + name + `","message":"` + message + " " + notifyqtest.Canary + `"}`
 	}
 	vendortest.Responses(t, api, open, notification("Hi"), []vendortest.Recorded{
 		{Status: 200, Body: `{"id":"49a3999c-0ce1-4ea6-ab68-afcd6dc2e794"}`, Outcome: vendorapi.Accepted, Want: "49a3999c-0ce1-4ea6-ab68-afcd6dc2e794"},
 		{
 			Status: 400, Body: failed("validation_error", "API key is invalid"),
-			Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Want: "400 Bad Request: invalid_api_key",
+			Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Want: "400 Bad Request: invalid_api_key: API key is invalid …",
 		},
 		{Status: 400, Body: failed("validation_error", ""), Outcome: vendorapi.Permanent, Want: "400 Bad Request: validation_error"},
 		{
 			Status: 401, Body: failed("restricted_api_key", ""),
 			Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Want: "401 Unauthorized: restricted_api_key",
 		},
-		{Status: 403, Body: failed("validation_error", "The domain is not verified"), Outcome: vendorapi.Misconfigured, Want: "403 Forbidden: validation_error"},
+		{Status: 403, Body: failed("validation_error", "The domain is not verified"), Outcome: vendorapi.Misconfigured, Want: "403 Forbidden: validation_error.Sender: The domain is not verified …"},
 		{Status: 404, Body: failed("not_found", ""), Outcome: vendorapi.Misconfigured, Want: "404 Not Found: not_found"},
 		{Status: 408, Outcome: vendorapi.Retried, Want: "408 Request Timeout"},
 		{
@@ -87,6 +87,31 @@ func TestResponses(t *testing.T) {
 		{Status: 500, Body: failed("application_error", ""), Outcome: vendorapi.ServerError, Want: "500 Internal Server Error: application_error"},
 		{Status: 500, Age: 24 * time.Hour, Attempt: 30, Outcome: vendorapi.Ambiguous, Want: "500 Internal Server Error"},
 		{Status: 600, Outcome: vendorapi.Ambiguous, Want: "600"},
+		{
+			Status: 422, Body: "{\"name\":\"validation_error\",\"message\":\"Invalid `from` field.\"}",
+			Outcome: vendorapi.Misconfigured,
+			Want:    "422 Unprocessable Entity: validation_error.Sender: Invalid `from` field.",
+		},
+		{
+			Status: 422, Body: "{\"name\":\"validation_error\",\"message\":\"Invalid `to` field.\"}",
+			Outcome: vendorapi.Permanent,
+			Want:    "422 Unprocessable Entity: validation_error: Invalid `to` field.",
+		},
+		{
+			Status: 403, Body: `{"name":"suspended_api_key","message":""}`,
+			Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider,
+			Want: "403 Forbidden: suspended_api_key",
+		},
+		{
+			Status: 422, Body: `{"name":"invalid_region","message":""}`,
+			Outcome: vendorapi.Misconfigured,
+			Want:    "422 Unprocessable Entity: invalid_region",
+		},
+		{
+			Status: 451, Body: `{"name":"security_error","message":""}`,
+			Outcome: vendorapi.Misconfigured,
+			Want:    "451 Unavailable For Legal Reasons: security_error",
+		},
 	})
 	vendortest.Documented(t, "resend.md", "Resend", responses)
 }

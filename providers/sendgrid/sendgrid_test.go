@@ -39,7 +39,7 @@ func TestContract(t *testing.T) {
 		Provider:     open,
 		Notification: notification,
 		Request: func(_ *http.Request, body []byte) notifyqtest.Request {
-			var m message
+			var m requestBody
 			_ = json.Unmarshal(body, &m)
 			person := m.Personalizations[0]
 			return notifyqtest.Request{Key: person.CustomArgs["notifyq"], Recipient: person.To[0].Email, Text: m.Content[0].Value}
@@ -71,6 +71,21 @@ func TestResponses(t *testing.T) {
 		{Status: 503, Outcome: vendorapi.ServerError, Scope: notifyq.ScopeProvider, Want: "503 Service Unavailable"},
 		{Status: 500, Outcome: vendorapi.Ambiguous, Want: "500 Internal Server Error"},
 		{Status: 600, Outcome: vendorapi.Ambiguous, Want: "600"},
+		{
+			Status: 401, Body: `{"errors":[{"message":"Maximum credits exceeded","field":null}]}`,
+			Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Code: "401",
+			Want: "401 Unauthorized: account: Maximum credits exceeded",
+		},
+		{
+			Status: 403, Body: `{"errors":[{"message":"You have exceeded your messaging limits","field":null}]}`,
+			Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Code: "403",
+			Want: "403 Forbidden: account: You have exceeded your messaging limits",
+		},
+		{
+			Status: 400, Body: `{"errors":[{"message":"The from email does not contain a valid address.","field":null}]}`,
+			Outcome: vendorapi.Misconfigured, Code: "400",
+			Want: "400 Bad Request: sender: The from email does not contain a valid address.",
+		},
 	})
 	vendortest.Documented(t, "sendgrid.md", "SendGrid", responses)
 }
@@ -115,7 +130,7 @@ func TestRequest(t *testing.T) {
 			`"personalizations":[{` + person + `}],"reply_to":{"email":"a@shop.example"},"subject":"s","headers":{"X-A":"1"},
 			"content":[{"type":"text/plain","value":"t"},{"type":"text/html","value":"<b>"}],"attachments":[
 			{"content":"aGk=","type":"image/png","filename":"a.png","disposition":"inline","content_id":"logo"},
-			{"content":"aGk=","type":"application/octet-stream","filename":"a.pdf","disposition":"attachment"}]}`,
+			{"content":"aGk=","type":"application/pdf","filename":"a.pdf","disposition":"attachment"}]}`,
 		`{"subject":"s","text":"for SMTP","template":{"id":"d-1","variables":{"n":1}}}`: `{` + from +
 			`"personalizations":[{` + person + `,"dynamic_template_data":{"n":1}}],"template_id":"d-1"}`,
 	} {

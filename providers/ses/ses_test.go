@@ -58,7 +58,7 @@ func TestContract(t *testing.T) {
 		Provider:     open,
 		Notification: notification,
 		Request: func(_ *http.Request, body []byte) notifyqtest.Request {
-			var m message
+			var m requestBody
 			_ = json.Unmarshal(body, &m)
 			return notifyqtest.Request{Key: m.EmailTags[0].Value, Recipient: m.Destination.ToAddresses[0], Text: text(m.Content.Raw.Data)}
 		},
@@ -80,7 +80,8 @@ func TestResponses(t *testing.T) {
 			Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Want: "400 Bad Request: SendingPausedException",
 		},
 		{
-			Status: 400, Header: refused("MessageRejected"), Outcome: vendorapi.Misconfigured, Want: "400 Bad Request: MessageRejected.NotVerified",
+			Status: 400, Header: refused("MessageRejected"), Outcome: vendorapi.Misconfigured,
+			Want: "400 Bad Request: MessageRejected.NotVerified: Email address is not verified. The following identities failed the check in region EU-CENTRAL-1: …",
 			Body: `{"message":"Email address is not verified. The following identities failed the check in region EU-CENTRAL-1: ` + notifyqtest.Canary + `"}`,
 		},
 		{
@@ -115,7 +116,7 @@ func TestResponses(t *testing.T) {
 		},
 		{
 			Status: 429, Header: refused("TooManyRequestsException"), Body: `{"message":"Maximum sending rate exceeded."}`,
-			Outcome: vendorapi.Throttled, Scope: notifyq.ScopeProvider, Want: "429 Too Many Requests: TooManyRequestsException",
+			Outcome: vendorapi.Throttled, Scope: notifyq.ScopeProvider, Want: "429 Too Many Requests: TooManyRequestsException: Maximum sending rate exceeded.",
 		},
 		{Status: 400, Header: refused("MessageRejected"), Body: failed, Outcome: vendorapi.Permanent, Want: "400 Bad Request: MessageRejected"},
 		{Status: 400, Header: refused("BadRequestException"), Body: failed, Outcome: vendorapi.Permanent, Want: "400 Bad Request: BadRequestException"},
@@ -125,7 +126,27 @@ func TestResponses(t *testing.T) {
 		{Status: 403, Body: `{"code":"AccessDeniedException"}`, Outcome: vendorapi.Misconfigured, Want: "403 Forbidden: AccessDeniedException"},
 		{
 			Status: 404, Body: `{"code":"NotFoundException","message":"Configuration set <shop> does not exist."}`,
-			Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Want: "404 Not Found: NotFoundException.ConfigurationSet",
+			Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Want: "404 Not Found: NotFoundException.ConfigurationSet: Configuration set <shop> does not exist.",
+		},
+		{
+			Status: 400, Body: `{"code":"MessageRejected","message":"Sending suspended for this account."}`,
+			Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider,
+			Want: "400 Bad Request: MessageRejected.Suspended: Sending suspended for this account.",
+		},
+		{
+			Status: 400, Body: `{"code":"MessageRejected","message":"Customer is suspended"}`,
+			Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider,
+			Want: "400 Bad Request: MessageRejected.Suspended: Customer is suspended",
+		},
+		{
+			Status: 400, Body: `{"code":"MessageRejected","message":"Daily message quota exceeded."}`,
+			Outcome: vendorapi.Throttled, Scope: notifyq.ScopeProvider,
+			Want: "400 Bad Request: MessageRejected.Quota: Daily message quota exceeded.",
+		},
+		{
+			Status: 400, Body: `{"code":"BadRequestException","message":"Invalid configuration set name."}`,
+			Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider,
+			Want: "400 Bad Request: BadRequestException.ConfigurationSet: Invalid configuration set name.",
 		},
 	})
 	vendortest.Documented(t, "ses.md", "Amazon SES", responses)
@@ -158,12 +179,12 @@ func TestRequest(t *testing.T) {
 		"EmailTags":[{"Name":"notifyq","Value":"0199c0de-0000-7000-8000-000000000000"}]`
 	require.JSONEq(t, `{`+common+`,"FromEmailAddress":"=?utf-8?q?Gr=C3=B6=C3=9Fe?= <no-reply@shop.example>","ReplyToAddresses":["a@shop.example"],
 		"Content":{"Template":{"TemplateName":"welcome","TemplateData":"{\"n\":1}","Headers":[{"Name":"X-A","Value":"1"},{"Name":"X-B","Value":"2"}],
-		"Attachments":[{"RawContent":"aGk=","FileName":"a.png","ContentType":"image/png","ContentDisposition":"INLINE","ContentId":"logo"},
-		{"RawContent":"aGk=","FileName":"a.pdf","ContentType":"application/octet-stream","ContentDisposition":"ATTACHMENT"}]}}}`,
+		"Attachments":[{"RawContent":"aGk=","FileName":"a.png","ContentType":"image/png","ContentTransferEncoding":"BASE64","ContentDisposition":"INLINE","ContentId":"logo"},
+		{"RawContent":"aGk=","FileName":"a.pdf","ContentType":"application/pdf","ContentTransferEncoding":"BASE64","ContentDisposition":"ATTACHMENT"}]}}}`,
 		deliver(`{"subject":"for SMTP","template":{"id":"welcome","variables":{"n":1}},"replyTo":"a@shop.example","headers":{"X-B":"2","X-A":"1"},
 		"attachments":[{"name":"a.png","type":"image/png","content":"aGk=","contentId":"logo"},{"name":"a.pdf","content":"aGk="}]}`))
 
-	var m message
+	var m requestBody
 	body := deliver(`{"subject":"Grüße","text":"t","replyTo":"a@shop.example","headers":{"X-A":"1"},"attachments":[{"name":"a.pdf","content":"aGk="}]}`)
 	require.NoError(t, json.Unmarshal([]byte(body), &m))
 	whole := string(m.Content.Raw.Data)

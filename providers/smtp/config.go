@@ -13,7 +13,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/providers/internal/email"
+	"github.com/notifyq/notifyq/internal/wire/mailaddr"
 )
 
 // TLSMode selects how the connection is encrypted. There is no opportunistic mode, because an attacker could strip
@@ -159,7 +159,7 @@ func (c Config) validate() error {
 		return invalid("Username", "is required with a Password or Tokens")
 	case c.Password != "" && c.Tokens != nil:
 		return invalid("Tokens", "must not be given together with a Password")
-	case !email.IsHeaderSafe(c.Username):
+	case !mailaddr.IsHeaderSafe(c.Username):
 		return invalid("Username", "must be UTF-8 without control characters")
 	case strings.ContainsRune(c.Password, 0) || !utf8.ValidString(c.Password):
 		return invalid("Password", "must be UTF-8 without NUL")
@@ -206,7 +206,7 @@ func domainOr(field, value, fallback string) (string, error) {
 	if value == "" {
 		return fallback, nil
 	}
-	domain, err := email.ASCIIDomain(value)
+	domain, err := mailaddr.ASCIIDomain(value)
 	if err != nil {
 		return "", invalid(field, err.Error())
 	}
@@ -219,7 +219,7 @@ func isLoopback(host string) bool {
 
 // isHostname is wider than a mail domain: container networks have names with underscores.
 func isHostname(host string) bool {
-	if len(host) > email.MaxDomainBytes {
+	if len(host) > mailaddr.MaxDomainBytes {
 		return false
 	}
 	for _, r := range host {

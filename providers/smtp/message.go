@@ -2,7 +2,6 @@ package smtp
 
 import (
 	"errors"
-	"fmt"
 
 	"github.com/google/uuid"
 
@@ -17,7 +16,7 @@ var errNoKey = errors.New("the delivery has no key")
 // message is one email, ready to be written.
 type message struct {
 	id        string // the Message-ID, with its brackets
-	recipient email.Address
+	recipient string
 	given     string // the recipient as it was given
 	utf8      bool   // an address in it needs SMTPUTF8
 	content   []byte
@@ -30,24 +29,10 @@ func (p *Provider) compose(d notifyq.Delivery) (*message, error) {
 	if d.Key == uuid.Nil {
 		return nil, errNoKey
 	}
-	recipient, err := email.ParseAddress(d.Recipient)
-	if err != nil {
-		return nil, errors.New("recipient " + err.Error())
-	}
-	content, err := email.ParseForSMTP(d.Payload)
+	m, err := email.PrepareForSMTP(d, email.Sender{From: p.from})
 	if err != nil {
 		return nil, err
 	}
-	id := d.Key.String() + "@" + p.idDomain
-	rendered, err := render.Message(id, p.from, recipient.Wire, content)
-	if err != nil {
-		return nil, fmt.Errorf("rendering: %w", err)
-	}
-	return &message{
-		id:        "<" + id + ">",
-		recipient: recipient,
-		given:     d.Recipient,
-		utf8:      recipient.UTF8 || content.ReplyTo.UTF8,
-		content:   rendered,
-	}, nil
+	id := m.Key + "@" + p.idDomain
+	return &message{id: "<" + id + ">", recipient: m.To.Email, given: d.Recipient, utf8: m.NeedsUTF8(), content: render.Message(id, m)}, nil
 }

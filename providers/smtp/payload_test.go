@@ -16,6 +16,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/providers/internal/email"
 	"github.com/notifyq/notifyq/providers/internal/email/render"
 )
@@ -31,13 +32,12 @@ func FuzzPayload(f *testing.F) {
 	p, err := New(Config{Host: "localhost", From: testFrom})
 	require.NoError(f, err)
 	f.Fuzz(func(t *testing.T, raw []byte) {
-		content, err := email.ParseForSMTP(raw)
+		content, err := email.PrepareForSMTP(notifyq.Delivery{Recipient: "u@example.test", Payload: raw}, email.Sender{From: p.from})
 		if err != nil {
 			return
 		}
 		require.True(t, json.Valid(raw))
-		rendered, err := render.Message("id@shop.example", p.from, "u@example.test", content)
-		require.NoError(t, err)
+		rendered := render.Message("id@shop.example", content)
 		if len(content.Attachments) > 0 { // what follows reads messages without
 			requireAttached(t, rendered, content)
 			return
@@ -46,7 +46,7 @@ func FuzzPayload(f *testing.F) {
 		require.Equal(t, content.Subject, got.subject)
 		for name := range got.header {
 			switch name {
-			case "Auto-Submitted", "Date", "Message-Id", "Mime-Version", "Subject", "From", "To", "Reply-To", "Content-Type",
+			case "Auto-Submitted", "Date", "Message-Id", "Mime-Version", "Subject", "From", "To", "Cc", "Reply-To", "Content-Type",
 				"Content-Transfer-Encoding":
 			default:
 				if content.Headers[name] == "" {
@@ -90,7 +90,7 @@ func TestAttachmentsGoOut(t *testing.T) {
 }
 
 // requireAttached reads a message as mail programs do: it has the texts and the files of its payload, and nothing else.
-func requireAttached(t *testing.T, rendered []byte, content email.Payload) {
+func requireAttached(t *testing.T, rendered []byte, content email.Message) {
 	m, err := mail.ReadMessage(bytes.NewReader(rendered))
 	require.NoError(t, err)
 	var files, want []string
@@ -114,6 +114,9 @@ func requireAttached(t *testing.T, rendered []byte, content email.Payload) {
 		want = append(want, a.Name+id+string(a.Content))
 	}
 	require.ElementsMatch(t, want, files)
+	if _, ok := content.Invitation(); ok {
+		texts--
+	}
 	require.Equal(t, min(len(content.Text), 1)+min(len(content.HTML), 1), texts)
 }
 
@@ -154,12 +157,11 @@ func FuzzAttachmentName(f *testing.F) {
 			"subject": "s", "text": "t", "attachments": []map[string]string{{"name": name, "content": "eA=="}},
 		})
 		require.NoError(t, err)
-		content, err := email.ParseForSMTP(raw)
+		content, err := email.PrepareForSMTP(notifyq.Delivery{Recipient: "u@example.test", Payload: raw}, email.Sender{From: p.from})
 		if err != nil {
 			return
 		}
-		rendered, err := render.Message("id@shop.example", p.from, "u@example.test", content)
-		require.NoError(t, err)
+		rendered := render.Message("id@shop.example", content)
 		requireAttached(t, rendered, content)
 	})
 }

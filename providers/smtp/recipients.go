@@ -15,7 +15,7 @@ type recipient struct {
 }
 
 // envelope returns the addresses for RCPT, starting with the job's recipient.
-func (m *message) envelope() []recipient { return []recipient{{address: m.recipient.Wire}} }
+func (m *message) envelope() []recipient { return []recipient{{address: m.recipient}} }
 
 // refusedCopy is a cc or bcc address that the server refused.
 type refusedCopy struct {

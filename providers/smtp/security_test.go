@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -230,8 +231,9 @@ func TestInjectionIsRefusedBeforeConnecting(t *testing.T) {
 	for _, recipient := range []string{
 		"u@example.test\r\nBcc: v@example.test", "u@example.test>\r\nDATA\r\n", "u@example.test\u0085x",
 		"u@example.test\u2028x", "u@example.test\n", "u\r\n@example.test", "u\x00@example.test", "u\u202e@example.test",
-		"u@example.test> ORCPT=x", `"a> ORCPT=x"@example.test`, `"u"@example.test`, `"a b"@example.test`, "<u@example.test>",
-		"Bob <u@example.test>", "u@example.test,v@example.test", "u@example.test v@example.test", "u@v@example.test",
+		"u@example.test> ORCPT=x", `"a> ORCPT=x"@example.test`, `"u"@example.test`, `"a b"@example.test`, "<<u@example.test>>",
+		"Bob\r\nBcc: x <u@example.test>", "v@example.test <u@example.test>",
+		"u@example.test,v@example.test", "u@example.test v@example.test", "u@v@example.test",
 		"u@[127.0.0.1]", "u@example.test (comment)", " u@example.test", "u@example.test ", "u@example..test", "u@.example.test",
 		"u@example.test.", ".u@example.test", "u.@example.test", "u..v@example.test", "u@-example.test", "u@exa_mple.test",
 		"u@", "@example.test", "u", "", "u\u200b@example.test", "u@exam\u200bple.test", "u\xff@example.test", "u\ufffd\x80@example.test",
@@ -245,7 +247,8 @@ func TestInjectionIsRefusedBeforeConnecting(t *testing.T) {
 		require.ErrorContains(t, err, "smtp: recipient ")
 		require.Less(t, len(err.Error()), 120, "and does not quote it")
 
-		if recipient != "" {
+		// replyTo is trimmed and may be a list.
+		if !slices.Contains([]string{"", "u@example.test", "u@example.test,v@example.test"}, strings.TrimSpace(recipient)) {
 			_, err = p.Deliver(t.Context(), delivery(t, "subject", "s", "text", "t", "replyTo", recipient))
 			requireClass(t, "permanent", err)
 		}

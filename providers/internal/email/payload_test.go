@@ -9,12 +9,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/message"
 )
 
 func TestHeadersThatAreRefused(t *testing.T) {
 	t.Parallel()
 	for headers, want := range map[string]string{
-		`"x"`: "headers must be a JSON object", `[]`: "headers must be a JSON object", `{"X-A":1}`: "headers must be a JSON object", `{"X-A":null}`: "headers must be a JSON object",
+		`"x"`: "headers must be a JSON object", `[1]`: "headers must be a JSON object", `{"X-A":1}`: "headers must be a JSON object",
 		`{"X A":"b"}`: "headers must have names", `{"":"b"}`: "headers must have names", `{"X-A:":"b"}`: "headers must have names", `{"X-\u00fc":"b"}`: "headers must have names",
 		`{"bcc":"eve@example.test"}`: "headers must not include reserved", `{"SUBJECT":"b"}`: "headers must not include reserved", `{"Content-Type":"b"}`: "headers must not include reserved",
 		`{"X-A":"b\r\nBcc: eve@example.test"}`: "headers must have values", `{"X-A":"\u00fc"}`: "headers must have values", `{"X-A":""}`: "headers must have values",
@@ -30,16 +31,16 @@ func TestHeadersThatAreRefused(t *testing.T) {
 }
 
 // Jobs that were stored before there were attachments and templates are sent as they were.
-func TestMembersOfOtherChannelsAreLeftAside(t *testing.T) {
+func TestLegacySMTPJobsIgnoreMembersOfOtherChannels(t *testing.T) {
 	t.Parallel()
 	for _, other := range []string{
 		`"template":"welcome"`, `"template":7`, `"template":{"name":"x"}`, `"template":{"id":"d-1"}`, `"template":null`,
 		`"attachments":"a.pdf"`, `"attachments":["a.pdf"]`, `"attachments":[]`, `"attachments":{}`, `"attachments":[{"url":"x"}]`,
-		`"attachments":null`, `"Subject":1`, `"variables":{}`,
+		`"attachments":null`, `"attachments":[{"name":"a","content":null}]`, `"Subject":1`, `"variables":{}`,
 	} {
-		p, err := ParseForSMTP([]byte(`{"subject":"s","text":"t",` + other + `}`))
+		p, err := PrepareForSMTP(notifyq.Delivery{Recipient: "a@example.test", Legacy: true, Payload: []byte(`{"subject":"s","text":"t",` + other + `}`)}, Sender{})
 		require.NoError(t, err, other)
-		require.Equal(t, Payload{Subject: "s", Text: "t"}, Payload{Subject: p.Subject, Text: p.Text})
+		require.Equal(t, message.Email{Subject: "s", Text: "t"}, message.Email{Subject: p.Subject, Text: p.Text})
 		require.Empty(t, p.Attachments)
 		require.Nil(t, p.Template)
 	}
@@ -57,10 +58,10 @@ func TestRulesNameTheirField(t *testing.T) {
 			"Payload.body", "payload: body is an alias of text; set only one",
 		},
 		`{"subject":"s","text":"t","replyTo":"canary"}`: {
-			"Payload.replyTo", "payload: replyTo must be a plain address, local@domain",
+			"Payload.replyTo", "payload: replyTo must be one address: local@domain or Name <local@domain>",
 		},
 		`{"template":"canary"}`:                               {"Payload.template", "payload: template must be a JSON object with id and variables"},
-		`{"template":{"id":7}}`:                               {"Payload.template.id", "payload: template.id must be a string"},
+		`{"template":{"id":true}}`:                            {"Payload.template.id", "payload: template.id must be a string"},
 		`{"template":{"name":"canary"}}`:                      {"Payload.template", "payload: template must contain only id and variables"},
 		`{"template":{"id":"a","variables":["canary"]}}`:      {"Payload.template.variables", "payload: template.variables must be a JSON object"},
 		`{"subject":"s","text":"t","attachments":"canary"}`:   {"Payload.attachments", "payload: attachments must be an array of at most 20 JSON objects"},
@@ -69,7 +70,7 @@ func TestRulesNameTheirField(t *testing.T) {
 			"Payload.attachments[0].name", `payload: attachments[0].name must be 1 to 200 bytes, without control characters or any of "/:<>?\|`,
 		},
 		`{"subject":"s","text":"t","attachments":[{"name":"a","content":"canary!"}]}`: {
-			"Payload.attachments[0].content", "payload: attachments[0].content must be base64, with padding and without line breaks",
+			"Payload.attachments[0].content", "payload: attachments[0].content must be base64",
 		},
 		`{"subject":"s","text":"t","attachments":[{"name":"a","content":"eA==","type":"canary"}]}`: {
 			"Payload.attachments[0].type", "payload: attachments[0].type must be a media type, such as application/pdf",
@@ -77,7 +78,7 @@ func TestRulesNameTheirField(t *testing.T) {
 		`{"subject":"s","text":"t","attachments":[{"name":"a","content":"eA==","type":"Multipart/mixed"}]}`: {
 			"Payload.attachments[0].type", "payload: attachments[0].type must not be multipart",
 		},
-		`{"subject":"s","text":"t","attachments":[{"name":"a","content":"eA==","contentId":"<canary>"}]}`: {
+		`{"subject":"s","text":"t","attachments":[{"name":"a","content":"eA==","contentId":"can ary"}]}`: {
 			"Payload.attachments[0].contentId", "payload: attachments[0].contentId must be 1 to 100 letters, digits, '.', '_', '@' and '-'",
 		},
 		`{"subject":"s","text":"t","attachments":[{"name":"a","content":"eA==","url":"canary"}]}`: {
@@ -101,13 +102,13 @@ func TestWholePayload(t *testing.T) {
 		"attachments":[{"name":"a.pdf","type":"application/pdf","content":"aGk="},{"name":"b.png","contentId":"logo","content":"aGk="}],
 		"template":{"id":"welcome","variables":{"n":1.50}}}`))
 	require.NoError(t, err)
-	require.Equal(t, Payload{
-		Subject: "s", Text: "b", HTML: `<img src="cid:logo">`, ReplyTo: Address{Wire: "a@xn--bcher-kva.example"},
+	require.Equal(t, message.Email{
+		Subject: "s", Text: "b", HTML: `<img src="cid:logo">`, ReplyTo: []message.Address{{Email: "a@xn--bcher-kva.example"}},
 		Headers: map[string]string{"X-A": "1"},
-		Attachments: []Attachment{
+		Attachments: []message.Attachment{
 			{Name: "a.pdf", Type: "application/pdf", Content: []byte("hi")},
-			{Name: "b.png", Type: "application/octet-stream", Content: []byte("hi"), ContentID: "logo"},
+			{Name: "b.png", Content: []byte("hi"), ContentID: "logo"},
 		},
-		Template: &Template{ID: "welcome", Variables: json.RawMessage(`{"n":1.50}`)},
+		Template: &message.Template{ID: "welcome", Variables: json.RawMessage(`{"n":1.50}`)},
 	}, got)
 }

@@ -5,15 +5,22 @@ import (
 	"net/mail"
 	"strings"
 
-	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/wire/mailaddr"
+	"github.com/notifyq/notifyq/message"
 )
 
-// ParseSender takes a configured sender apart: an address, with or without a name. Its errors are rules, and never hold the value.
+// Sender holds a provider's sender settings.
+type Sender struct {
+	From    mail.Address
+	Allowed *message.Senders
+}
+
+// ParseSender parses a configured sender, with or without a display name. Its errors state a rule and omit the value.
 func ParseSender(s string) (mail.Address, error) {
 	if s == "" {
 		return mail.Address{}, errors.New("is required")
 	}
-	if !IsHeaderSafe(s) {
+	if !mailaddr.IsHeaderSafe(s) {
 		return mail.Address{}, errors.New("must be UTF-8 without control characters")
 	}
 	from, err := mail.ParseAddress(s)
@@ -24,25 +31,15 @@ func ParseSender(s string) (mail.Address, error) {
 	if s != from.Address && !strings.HasSuffix(s, "<"+from.Address+">") {
 		return mail.Address{}, errors.New("must end in a plain <address>")
 	}
-	addr, err := ParseAddress(from.Address)
+	addr, err := mailaddr.Parse(from.Address)
 	if err != nil {
 		return mail.Address{}, err
 	}
-	if addr.UTF8 {
+	if !mailaddr.IsASCII(addr) {
 		return mail.Address{}, errors.New("must have an ASCII local part")
 	}
-	if !IsHeaderSafe(from.Name) {
+	if !mailaddr.IsHeaderSafe(from.Name) {
 		return mail.Address{}, errors.New("must not have encoded control characters in the display name")
 	}
-	return mail.Address{Name: from.Name, Address: addr.Wire}, nil
-}
-
-// Of is what a vendor is asked to send, and to whom.
-func Of(d notifyq.Delivery) (to string, content Payload, err error) {
-	address, err := ParseAddress(d.Recipient)
-	if err != nil {
-		return "", Payload{}, errors.New("recipient " + err.Error())
-	}
-	content, err = Parse(d.Payload)
-	return address.Wire, content, err
+	return mail.Address{Name: from.Name, Address: addr}, nil
 }

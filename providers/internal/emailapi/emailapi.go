@@ -1,53 +1,134 @@
-// Package emailapi holds the configuration and delivery validation shared by email vendors that use an API key.
+// Package emailapi sends email through a vendor's HTTP API, one at a time or in batches.
 package emailapi
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"net/http"
-	"net/mail"
+	"strconv"
+	"strings"
+	"time"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/wire/mailaddr"
+	"github.com/notifyq/notifyq/message"
 	"github.com/notifyq/notifyq/providers/internal/email"
 	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
 
-// Account holds the settings that all these vendors have.
+// Account holds the settings that every vendor has.
 type Account struct {
-	// KeyField is the name of Key in the vendor's Config, for errors.
-	KeyField        string
-	Key, From       string
+	From            string
+	Senders         *message.Senders
 	URL, DefaultURL string
 }
 
-// Message is a validated email.
-type Message struct {
-	email.Payload
-	From            mail.Address
-	To, DeliveryKey string
+// Vendor describes an email API.
+type Vendor struct {
+	Limits Limits
+	// Request returns the request that sends m. It may add warnings to m.
+	Request func(ctx context.Context, baseURL string, m *email.Message) (*http.Request, error)
+	// Accepted optionally checks a successful response for recipients that the vendor skipped.
+	Accepted func(body []byte, m *email.Message) error
+	// NoCodes is set if the vendor has no error codes, so that the HTTP status is stored instead.
+	NoCodes bool
+	Batches Batches
 }
 
-// Builder returns the request that sends m through the API at baseURL.
-type Builder func(ctx context.Context, baseURL string, m Message) (*http.Request, error)
+// Client sends email through one account. It is safe for concurrent use.
+type Client struct {
+	api     *vendorapi.API
+	vendor  Vendor
+	sender  email.Sender
+	baseURL func() string // a function, so that printing a Client does not show the URL
+}
 
-// Configure validates account and makes api call build for each valid delivery.
-func Configure(api *vendorapi.API, account Account, build Builder) error {
-	if err := api.Secret(account.KeyField, account.Key); err != nil {
-		return err
-	}
+// New validates account and returns a Client that uses api.
+func New(api *vendorapi.API, account Account, vendor Vendor) (*Client, error) {
 	from, err := email.ParseSender(account.From)
 	if err != nil {
-		return api.Invalid("From", err.Error())
+		return nil, api.Invalid("From", err.Error())
 	}
 	baseURL, err := api.Endpoint(account.URL, account.DefaultURL)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	api.Build = func(ctx context.Context, d notifyq.Delivery) (*http.Request, error) {
-		to, payload, err := email.Of(d)
-		if err != nil {
-			return nil, err
+	if b := vendor.Batches; b.Size < 0 || b.Size > b.MaxSize {
+		return nil, api.Invalid("BatchSize", fmt.Sprintf("must be between 0 and %d", b.MaxSize))
+	}
+	api.Message = vendorapi.ErrorMessage
+	return &Client{api, vendor, email.Sender{From: from, Allowed: account.Senders}, func() string { return baseURL }}, nil
+}
+
+// CloseIdleConnections closes the idle connections of the default transport.
+func (c *Client) CloseIdleConnections() { c.api.Transport.CloseIdleConnections() }
+
+// Deliver implements notifyq.Provider.
+func (c *Client) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
+	m, err := c.prepare(d)
+	if err != nil {
+		return notifyq.Receipt{}, err
+	}
+	return c.send(ctx, d, m)
+}
+
+func (c *Client) prepare(d notifyq.Delivery) (*email.Message, error) {
+	limits := c.vendor.Limits
+	if d.Legacy { // scheduling did not apply the other limits, so the vendor decides
+		limits = Limits{Vendor: limits.Vendor, ASCII: limits.ASCII}
+	}
+	m, err := email.Prepare(d, c.sender, limits.Parse)
+	if err == nil && limits.ASCII && !mailaddr.IsASCII(m.To.Email) {
+		err = fmt.Errorf("recipient %s", limits.asciiRule())
+	}
+	if err != nil {
+		return nil, notifyq.Permanent(fmt.Errorf("%s: %w", c.api.Name, err))
+	}
+	return &m, nil
+}
+
+func (c *Client) send(ctx context.Context, d notifyq.Delivery, m *email.Message) (notifyq.Receipt, error) {
+	reply, err := c.api.Send(ctx, vendorapi.MaxResponseBytes, func(ctx context.Context) (*http.Request, error) {
+		return c.vendor.Request(ctx, c.baseURL(), m)
+	})
+	if err != nil {
+		return notifyq.Receipt{}, err
+	}
+	return c.finish(ctx, d, m, reply)
+}
+
+// finish returns the outcome of reply. If the vendor rejected the whole email because of a cc or bcc address, nothing
+// was sent, so finish sends it again without that address.
+func (c *Client) finish(ctx context.Context, d notifyq.Delivery, m *email.Message, reply vendorapi.Reply) (notifyq.Receipt, error) {
+	receipt, err := c.classify(reply, d)
+	if err == nil && c.vendor.Accepted != nil {
+		if err := c.vendor.Accepted(reply.Body, m); err != nil {
+			return notifyq.Receipt{}, err
 		}
-		return build(ctx, baseURL, Message{Payload: payload, From: from, To: to, DeliveryKey: d.Key.String()})
 	}
-	return nil
+	if err == nil {
+		receipt.Warning = m.Warning
+		return receipt, nil
+	}
+	// The SES sandbox reports an unverified recipient as a configuration error.
+	if notifyq.IsPermanent(err) || notifyq.IsMisconfigured(err) && reply.Status == http.StatusBadRequest {
+		if refused := refusedCopies(reply.Body, m); len(refused) > 0 {
+			for _, address := range refused {
+				m.Drop(address, fmt.Sprintf("%s error %s", c.api.Name, notifyq.CodeOf(err)))
+			}
+			return c.send(ctx, d, m)
+		}
+	}
+	return notifyq.Receipt{}, err
+}
+
+// classify stores the vendor's own code. A response table may use a more specific one, such as "300.Sender".
+func (c *Client) classify(reply vendorapi.Reply, d notifyq.Delivery) (notifyq.Receipt, error) {
+	receipt, err := c.api.Classify(reply, d, time.Now())
+	code, _, _ := strings.Cut(notifyq.CodeOf(err), ".")
+	if c.vendor.NoCodes {
+		code = ""
+	}
+	return receipt, notifyq.WithCode(err, cmp.Or(code, strconv.Itoa(reply.Status)))
 }

@@ -26,6 +26,14 @@ func Invalid(member, rule string) error {
 	return brokenRule{&notifyq.InvalidError{Field: strings.TrimSuffix("Payload."+member, "."), Rule: rule}}
 }
 
+// Wrap formats an error from package message like those from Invalid. It returns other errors unchanged.
+func Wrap(err error) error {
+	if invalid, ok := errors.AsType[*notifyq.InvalidError](err); ok {
+		return brokenRule{invalid}
+	}
+	return err
+}
+
 // The rules of a payload as a whole.
 var (
 	ErrForm      = Invalid("", "must be one JSON object")

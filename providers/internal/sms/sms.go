@@ -6,40 +6,20 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
-	"strings"
 	"unicode/utf8"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/message"
 	"github.com/notifyq/notifyq/providers/internal/payload"
 )
 
-// Parse returns the text of a payload. Its errors are *notifyq.InvalidError inside, and hold no contents. Members of other channels are
-// left aside, so that one payload can serve email, too.
+// Parse returns the text of a payload. Its errors wrap a *notifyq.InvalidError.
 func Parse(raw json.RawMessage, maxCharacters int) (string, error) {
-	var text, body string
-	members := map[string]*string{"text": &text, "body": &body}
-	err := payload.EachMember(raw, func(name string, value json.RawMessage) error {
-		if into := members[name]; into != nil && json.Unmarshal(value, into) != nil {
-			return payload.Invalid(name, "must be a string")
-		}
-		return nil
-	})
-	switch {
-	case err != nil:
-		return "", err
-	case text != "" && body != "":
-		return "", payload.Invalid("body", "is an alias of text; set only one")
-	}
-	text += body
-	switch {
-	case strings.TrimSpace(text) == "":
-		return "", payload.Invalid("text", "is required")
-	case utf8.RuneCountInString(text) > maxCharacters:
+	m, err := message.ParseSMS(raw)
+	if utf8.RuneCountInString(m.Text) > maxCharacters {
 		return "", payload.Invalid("text", fmt.Sprintf("must have at most %d characters", maxCharacters))
-	case strings.ContainsRune(text, 0):
-		return "", payload.Invalid("text", "must not have NUL characters")
 	}
-	return text, nil
+	return m.Text, payload.Wrap(err)
 }
 
 // number is the form of E.164.

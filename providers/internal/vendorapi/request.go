@@ -16,7 +16,7 @@ func PostJSON(ctx context.Context, url string, value any) (*http.Request, error)
 	if err != nil {
 		return nil, errors.New("cannot build the request") // the encoder's error may quote the payload
 	}
-	return post(ctx, url, "application/json", bytes.NewReader(body))
+	return Post(ctx, url, "application/json", bytes.NewReader(body))
 }
 
 // JSON leaves &, < and > as they are: with the escapes that HTML wants, each would take six bytes of a vendor's limit.
@@ -30,10 +30,11 @@ func JSON(value any) ([]byte, error) {
 
 // PostForm is a request with a form, encoded already, as its body.
 func PostForm(ctx context.Context, url, form string) (*http.Request, error) {
-	return post(ctx, url, "application/x-www-form-urlencoded", strings.NewReader(form))
+	return Post(ctx, url, "application/x-www-form-urlencoded", strings.NewReader(form))
 }
 
-func post(ctx context.Context, url, contentType string, body io.Reader) (*http.Request, error) {
+// Post returns a POST request without copying body.
+func Post(ctx context.Context, url, contentType string, body io.Reader) (*http.Request, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, url, body)
 	if err != nil {
 		return nil, errors.New("cannot build the request") // the error quotes the URL

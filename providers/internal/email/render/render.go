@@ -1,117 +1,129 @@
-// Package render builds MIME messages for providers that send raw email.
+// Package render builds MIME messages for providers that send raw email. It encodes every part directly into one buffer,
+// so a large attachment is copied only once.
 package render
 
 import (
 	"bytes"
+	"crypto/rand"
 	"encoding/base64"
-	"net/mail"
-	"regexp"
-	"strings"
+	"maps"
+	"mime"
+	"mime/quotedprintable"
+	"slices"
 	"time"
-	"unicode/utf8"
 
-	gomail "github.com/wneessen/go-mail"
-
+	"github.com/notifyq/notifyq/message"
 	"github.com/notifyq/notifyq/providers/internal/email"
 )
 
-// Message is what a server is given. id is the Message-ID without its brackets, and to an address whose domain is ASCII.
-func Message(id string, from mail.Address, to string, content email.Payload) ([]byte, error) {
-	m := gomail.NewMsg(gomail.WithNoDefaultUserAgent())
-	m.FromMailAddress(&from)
-	m.ToMailAddress(&mail.Address{Address: to})
-	if content.ReplyTo.Wire != "" {
-		m.ReplyToMailAddress(&mail.Address{Address: content.ReplyTo.Wire})
+const (
+	lineLength = 76
+	// base64LineBytes is the input that fills one line.
+	base64LineBytes = lineLength / 4 * 3
+)
+
+// Message renders m with CRLF line endings and without a Bcc header. id is the Message-ID without angle brackets.
+func Message(id string, m email.Message) []byte {
+	b := bytes.NewBuffer(make([]byte, 0, estimateSize(m)))
+	writeFolded(b, "Date", time.Now().Format(time.RFC1123Z))
+	writeFolded(b, "Message-ID", "<"+id+">")
+	writeFolded(b, "From", addressList(m.From))
+	writeFolded(b, "To", addressList(m.To))
+	writeFolded(b, "Cc", addressList(m.Cc...))
+	writeFolded(b, "Reply-To", addressList(m.ReplyTo...))
+	writeFolded(b, "Subject", encodeHeader(m.Subject))
+	b.WriteString("Auto-Submitted: auto-generated\r\nMIME-Version: 1.0\r\n")
+	for _, name := range slices.Sorted(maps.Keys(m.Headers)) {
+		b.WriteString(name + ": " + m.Headers[name] + "\r\n")
 	}
-	m.SetGenHeader(gomail.HeaderSubject, encodeHeader(content.Subject))
-	m.SetMessageIDWithValue(id)
-	m.SetDateWithValue(time.Now())
-	m.SetGenHeader("Auto-Submitted", "auto-generated")
-	for name, value := range content.Headers {
-		m.SetGenHeaderPreformatted(gomail.Header(name), value)
-	}
-	switch {
-	case content.HTML == "":
-		m.SetBodyString(gomail.TypeTextPlain, content.Text)
-	case content.Text == "":
-		m.SetBodyString(gomail.TypeTextHTML, content.HTML)
-	default:
-		m.SetBodyString(gomail.TypeTextPlain, content.Text)
-		m.AddAlternativeString(gomail.TypeTextHTML, content.HTML)
-	}
-	for _, a := range content.Attachments {
-		if err := attach(m, a); err != nil {
-			return nil, err
-		}
-	}
-	var rendered bytes.Buffer
-	if _, err := m.WriteTo(&rendered); err != nil {
-		return nil, err
-	}
-	return withFullFirstLines(rendered.Bytes()), nil
+	body(m)(b)
+	return b.Bytes()
 }
 
-func attach(m *gomail.Msg, a email.Attachment) error {
-	fileType := gomail.WithFileContentType(gomail.ContentType(a.Type))
-	if a.ContentID == "" {
-		return m.AttachReader(a.Name, bytes.NewReader(a.Content), fileType)
+func estimateSize(m email.Message) int {
+	const headerBytes = 1024
+	size := headerBytes + (len(m.Text)+len(m.HTML))*5/4
+	invitation, _ := m.Invitation()
+	for _, a := range append(slices.Clip(m.Attachments), invitation) {
+		size += headerBytes + len(a.Content)/base64LineBytes*(lineLength+2)
 	}
-	return m.EmbedReader(a.Name, bytes.NewReader(a.Content), fileType, gomail.WithFileContentID("<"+a.ContentID+">"))
+	return size + size/64
 }
 
-// encodedWordBytes is how much text goes into an encoded word. A line with one has at most 76 characters (RFC 2047): 12 are
-// around the base64, and 9 are "Subject: ".
-const encodedWordBytes = 39
+// part writes a MIME entity: its content headers, an empty line and its content.
+type part func(*bytes.Buffer)
 
-// encodeHeader makes header text of s: as it is if that survives folding, else as encoded words split between
-// characters. go-mail would write an ASCII value as it is even if a word of it is longer than a line, its spaces get
-// lost in folding, or a reader would take it for an encoded word.
-func encodeHeader(s string) string {
-	if isPlainHeader(s) {
-		return s
+func body(m email.Message) part {
+	var texts, inline, files []part
+	if m.Text != "" {
+		texts = append(texts, text("text/plain", m.Text))
 	}
-	var words []string
-	for s != "" {
-		end := 0
-		for end < len(s) {
-			_, size := utf8.DecodeRuneInString(s[end:])
-			if end+size > encodedWordBytes {
-				break
-			}
-			end += size
+	if m.HTML != "" {
+		texts = append(texts, text("text/html", m.HTML))
+	}
+	for _, a := range m.Attachments {
+		if a.ContentID != "" {
+			inline = append(inline, file("inline", a))
+		} else {
+			files = append(files, file("attachment", a))
 		}
-		words = append(words, "=?UTF-8?B?"+base64.StdEncoding.EncodeToString([]byte(s[:end]))+"?=")
-		s = s[end:]
 	}
-	return strings.Join(words, " ")
+	if invitation, ok := m.Invitation(); ok {
+		// Outlook looks for the calendar among the top-level alternatives. Other clients use the attached copy.
+		last := len(texts) - 1
+		texts[last], inline = multipart("related", texts[last], inline), nil
+		texts = append(texts, binary(invitation.Type, invitation.Content))
+	}
+	return multipart("mixed", multipart("related", multipart("alternative", texts[0], texts[1:]), inline), files)
 }
 
-func isPlainHeader(s string) bool {
-	if strings.Contains(s, "=?") || strings.TrimSpace(s) != s || strings.Contains(s, "  ") {
-		return false
+// multipart combines parts. If there is only the first, it needs no container.
+func multipart(subtype string, first part, rest []part) part {
+	if len(rest) == 0 {
+		return first
 	}
-	for i := range len(s) {
-		if s[i] < ' ' || s[i] > '~' {
-			return false
+	return func(b *bytes.Buffer) {
+		boundary := rand.Text()
+		b.WriteString("Content-Type: multipart/" + subtype + ";\r\n boundary=" + boundary + "\r\n")
+		for _, write := range append([]part{first}, rest...) {
+			b.WriteString("\r\n--" + boundary + "\r\n")
+			write(b)
 		}
+		b.WriteString("\r\n--" + boundary + "--\r\n")
 	}
-	for word := range strings.SplitSeq(s, " ") {
-		if len(word) > encodedWordBytes {
-			return false
-		}
-	}
-	return true
 }
 
-// emptyFirstLine is what go-mail makes of a value whose first word does not fit beside the name. That is legal, and some
-// servers and readers take the header for an empty one.
-var emptyFirstLine = regexp.MustCompile(`(?m)^([A-Za-z][A-Za-z0-9-]*:)\r\n[ \t]+`)
-
-// withFullFirstLines joins such lines in the header of a message.
-func withFullFirstLines(message []byte) []byte {
-	end := strings.Index(string(message), "\r\n\r\n")
-	if end < 0 {
-		return message
+func text(mediaType, content string) part {
+	return func(b *bytes.Buffer) {
+		b.WriteString("Content-Type: " + mediaType + "; charset=UTF-8\r\nContent-Transfer-Encoding: quoted-printable\r\n\r\n")
+		w := quotedprintable.NewWriter(b)
+		_, _ = w.Write([]byte(content)) // a bytes.Buffer does not fail
+		_ = w.Close()
 	}
-	return append(emptyFirstLine.ReplaceAll(message[:end], []byte("$1 ")), message[end:]...)
+}
+
+// file names the attachment twice: by RFC 2231, and with encoded words for clients that do not support it.
+func file(disposition string, a message.Attachment) part {
+	return func(b *bytes.Buffer) {
+		header := disposition + `; filename="` + a.Name + `"`
+		encoded := mime.BEncoding.Encode("UTF-8", a.Name)
+		if encoded != a.Name {
+			header = mime.FormatMediaType(disposition, map[string]string{"filename": a.Name})
+		}
+		b.WriteString("Content-Disposition: " + header + "\r\n")
+		if a.ContentID != "" {
+			b.WriteString("Content-ID: <" + a.ContentID + ">\r\n")
+		}
+		binary(a.Type+`; name="`+encoded+`"`, a.Content)(b)
+	}
+}
+
+func binary(mediaType string, content []byte) part {
+	return func(b *bytes.Buffer) {
+		b.WriteString("Content-Type: " + mediaType + "\r\nContent-Transfer-Encoding: base64\r\n\r\n")
+		for line := range slices.Chunk(content, base64LineBytes) {
+			b.Write(base64.StdEncoding.AppendEncode(b.AvailableBuffer(), line))
+			b.WriteString("\r\n")
+		}
+	}
 }

@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/notifyq/notifyq/providers/internal/email"
+	"github.com/notifyq/notifyq/internal/wire/mailaddr"
 )
 
 // FuzzEncodeHeader: a reader gets back what was written.
@@ -16,14 +16,14 @@ func FuzzEncodeHeader(f *testing.F) {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, s string) {
-		if !email.IsHeaderSafe(s) {
+		if !mailaddr.IsHeaderSafe(s) {
 			return
 		}
 		encoded := encodeHeader(s)
 		for word := range strings.SplitSeq(encoded, " ") {
 			require.LessOrEqual(t, len(word), 75)
 		}
-		require.True(t, email.IsASCII(encoded))
+		require.True(t, mailaddr.IsASCII(encoded))
 		decoded, err := new(mime.WordDecoder).DecodeHeader(encoded)
 		require.NoError(t, err)
 		require.Equal(t, s, decoded)

@@ -37,6 +37,8 @@ type Recorded struct {
 	Scope notifyq.Scope
 	// Want is the expected ProviderID, or the error text without the vendor's name.
 	Want string
+	// Code is the expected error code, if it is not the one in the table.
+	Code string
 	// Wait is the expected retry delay.
 	Wait time.Duration
 }
@@ -65,6 +67,12 @@ func Responses(t *testing.T, api *vendorapi.API, open func(url string) (notifyq.
 		row := api.Match(r.Status, id, code, d, time.Now())
 		if met[row] = true; row.Outcome != r.Outcome {
 			t.Errorf("%d %s: the table gives %q, want %q", r.Status, r.Body, row.Outcome, r.Outcome)
+		}
+		// A code that was derived from the message is stored as the vendor's own code, or as the status if there is none.
+		if own, _, _ := strings.Cut(code, "."); notifyq.CodeOf(err) == own {
+			code = own
+		} else if r.Code != "" {
+			code = r.Code
 		}
 		if got := notifyq.CodeOf(err); err != nil && (got == "" || row.Codes != "" && got != code) {
 			t.Errorf("%d %s: the error code is %q, want %q", r.Status, r.Body, got, code)

@@ -1,0 +1,135 @@
+// Package email turns a delivery into the message that an email provider sends.
+package email
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"mime"
+	"slices"
+	"strings"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/intake/address"
+	"github.com/notifyq/notifyq/internal/wire/mailaddr"
+	"github.com/notifyq/notifyq/message"
+	"github.com/notifyq/notifyq/providers/internal/payload"
+)
+
+// Message is a validated email. From is set, every attachment has a type, and no recipient appears twice.
+type Message struct {
+	message.Email
+	To message.Address
+	// Key is the delivery key.
+	Key string
+	// Warning is meant for notifyq.Receipt.Warning.
+	Warning string
+	// Dropped counts the calls of Drop.
+	Dropped int
+
+	fields map[string]string // lower-case address → its first position, such as "cc[1]"
+}
+
+// Parser is [Parse] with a vendor's further rules.
+type Parser func(json.RawMessage) (message.Email, error)
+
+// Prepare validates a delivery. Its errors are permanent and contain no personal data.
+func Prepare(d notifyq.Delivery, sender Sender, parse Parser) (m Message, err error) {
+	m.Key = d.Key.String()
+	if m.To, err = parseRecipient(d.Recipient); err != nil {
+		return Message{}, errors.New("recipient " + err.Error())
+	}
+	if d.Legacy {
+		d.Payload = without(d.Payload, ignoredInLegacy)
+	}
+	if m.Email, err = parse(d.Payload); err != nil {
+		return Message{}, err
+	}
+	configured := message.Address{Name: sender.From.Name, Email: sender.From.Address}
+	if m.From, m.Warning, err = sender.Allowed.Choose(d.Tenant, m.From, configured); err != nil {
+		return Message{}, payload.Wrap(err)
+	}
+	m.deduplicate()
+	for i, a := range m.Attachments {
+		m.Attachments[i].Type = mediaType(a, d.Legacy)
+	}
+	return m, nil
+}
+
+// PrepareForSMTP is like [Prepare] with [ParseForSMTP].
+func PrepareForSMTP(d notifyq.Delivery, sender Sender) (Message, error) {
+	if d.Legacy {
+		d.Payload = without(d.Payload, ignoredInLegacySMTP)
+	}
+	m, err := Prepare(d, sender, ParseForSMTP)
+	if m.Template != nil {
+		m.Warn("template is not supported by SMTP: the payload's subject and body were sent")
+	}
+	return m, err
+}
+
+func parseRecipient(recipient string) (message.Address, error) {
+	name, bare := address.Split(recipient)
+	if !mailaddr.IsHeaderSafe(name) {
+		return message.Address{}, errors.New("must not have control characters")
+	}
+	if decoded, err := new(mime.WordDecoder).DecodeHeader(name); err == nil && mailaddr.IsHeaderSafe(decoded) {
+		name = decoded
+	}
+	bare, err := mailaddr.Parse(bare)
+	return message.Address{Name: name, Email: bare}, err
+}
+
+// deduplicate keeps the first occurrence of each recipient. SendGrid rejects repeats, and others may deliver twice.
+func (m *Message) deduplicate() {
+	m.fields = map[string]string{strings.ToLower(m.To.Email): "recipient"}
+	unique := func(field string, list []message.Address) (kept []message.Address) {
+		for i, a := range list {
+			if m.Field(a.Email) == "" {
+				m.fields[strings.ToLower(a.Email)] = fmt.Sprintf("%s[%d]", field, i)
+				kept = append(kept, a)
+			}
+		}
+		return kept
+	}
+	m.Cc = unique("cc", m.Cc)
+	m.Bcc = unique("bcc", m.Bcc)
+}
+
+// Field returns the position of a recipient in the payload, such as "cc[1]". Warnings use it instead of the address.
+func (m *Message) Field(address string) string { return m.fields[strings.ToLower(address)] }
+
+// Drop removes a refused cc or bcc address and adds a warning. reason must not contain personal data.
+func (m *Message) Drop(address, reason string) {
+	refused := func(a message.Address) bool { return a.Email == address }
+	m.Cc, m.Bcc = slices.DeleteFunc(m.Cc, refused), slices.DeleteFunc(m.Bcc, refused)
+	m.Dropped++
+	m.Warn(m.Field(address) + " was refused: " + reason)
+}
+
+// Recipients returns the bare To, Cc and Bcc addresses, in that order.
+func (m *Message) Recipients() []string {
+	all := []string{m.To.Email}
+	for _, a := range slices.Concat(m.Cc, m.Bcc) {
+		all = append(all, a.Email)
+	}
+	return all
+}
+
+// NeedsUTF8 reports whether any address requires the SMTPUTF8 extension.
+func (m *Message) NeedsUTF8() bool {
+	return slices.ContainsFunc(slices.Concat([]message.Address{m.To}, m.Cc, m.Bcc, m.ReplyTo), func(a message.Address) bool {
+		return !mailaddr.IsASCII(a.Email)
+	})
+}
+
+// Warn appends text to m.Warning, unless it is already there.
+func (m *Message) Warn(text string) {
+	if slices.Contains(strings.Split(m.Warning, "; "), text) {
+		return
+	}
+	if m.Warning != "" {
+		m.Warning += "; "
+	}
+	m.Warning += text
+}

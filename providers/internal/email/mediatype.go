@@ -1,0 +1,69 @@
+package email
+
+import (
+	"cmp"
+	"mime"
+	"path"
+	"regexp"
+	"strings"
+
+	"github.com/notifyq/notifyq/message"
+)
+
+const (
+	unknownType  = "application/octet-stream"
+	calendarType = "text/calendar"
+)
+
+// typeByExtension replaces mime.TypeByExtension, whose result depends on the host. Every worker must build the same
+// request for one idempotency key.
+var typeByExtension = map[string]string{
+	".avif": "image/avif", ".bmp": "image/bmp", ".gif": "image/gif", ".heic": "image/heic", ".jpeg": "image/jpeg", ".jpg": "image/jpeg",
+	".png": "image/png", ".svg": "image/svg+xml", ".tif": "image/tiff", ".tiff": "image/tiff", ".webp": "image/webp",
+
+	".csv": "text/csv", ".htm": "text/html", ".html": "text/html", ".ics": calendarType, ".md": "text/markdown",
+	".txt": "text/plain", ".vcf": "text/vcard",
+
+	".mov": "video/quicktime", ".mp3": "audio/mpeg", ".mp4": "video/mp4", ".wav": "audio/wav",
+
+	".epub": "application/epub+zip", ".gz": "application/gzip", ".json": "application/json", ".pdf": "application/pdf",
+	".pkpass": "application/vnd.apple.pkpass", ".rtf": "application/rtf", ".xml": "application/xml", ".zip": "application/zip",
+
+	".doc": "application/msword", ".ppt": "application/vnd.ms-powerpoint", ".xls": "application/vnd.ms-excel",
+	".docx": "application/vnd.openxmlformats-officedocument.wordprocessingml.document",
+	".pptx": "application/vnd.openxmlformats-officedocument.presentationml.presentation",
+	".xlsx": "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet",
+	".odp":  "application/vnd.oasis.opendocument.presentation",
+	".ods":  "application/vnd.oasis.opendocument.spreadsheet",
+	".odt":  "application/vnd.oasis.opendocument.text",
+}
+
+var calendarMethod = regexp.MustCompile(`(?mi)^METHOD:([A-Z-]{1,32})\r?$`)
+
+// mediaType returns the type with which a is sent.
+func mediaType(a message.Attachment, legacy bool) string {
+	if legacy {
+		return cmp.Or(a.Type, unknownType)
+	}
+	full := cmp.Or(a.Type, typeByExtension[strings.ToLower(path.Ext(a.Name))], unknownType)
+	// Mail clients recognize an invitation only if its type repeats the calendar's method (RFC 6047, section 2.4).
+	if base, params, _ := mime.ParseMediaType(full); base == calendarType && params["method"] == "" {
+		if method := calendarMethod.FindSubmatch(a.Content[:min(len(a.Content), 4096)]); method != nil {
+			params["method"] = string(method[1])
+			return mime.FormatMediaType(base, params)
+		}
+	}
+	return full
+}
+
+// Invitation returns the first calendar that has a method, with a type that includes the charset.
+func (m *Message) Invitation() (message.Attachment, bool) {
+	for _, a := range m.Attachments {
+		if base, params, _ := mime.ParseMediaType(a.Type); base == calendarType && params["method"] != "" {
+			params["charset"] = cmp.Or(params["charset"], "UTF-8")
+			a.Type = mime.FormatMediaType(base, params)
+			return a, true
+		}
+	}
+	return message.Attachment{}, false
+}

@@ -1,0 +1,90 @@
+package render
+
+import (
+	"bytes"
+	"encoding/base64"
+	"net/mail"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/notifyq/notifyq/message"
+)
+
+// writeFolded writes a header, folded at spaces, unless value is empty. The first word stays on the first line, because
+// some servers treat a header with an empty first line as empty.
+func writeFolded(b *bytes.Buffer, name, value string) {
+	if value == "" {
+		return
+	}
+	b.WriteString(name + ":")
+	column := len(name) + 1
+	for i, word := range strings.Split(value, " ") {
+		if i > 0 && word != "" && column+1+len(word) > lineLength {
+			b.WriteString("\r\n")
+			column = 0
+		}
+		b.WriteString(" " + word)
+		column += 1 + len(word)
+	}
+	b.WriteString("\r\n")
+}
+
+func addressList(list ...message.Address) string {
+	encoded := make([]string, len(list))
+	for i, a := range list {
+		encoded[i] = Address(a)
+	}
+	return strings.Join(encoded, ", ")
+}
+
+// Address formats a for a header. The address is always in angle brackets.
+func Address(a message.Address) string {
+	// net/mail leaves "=?" for mail clients to decode, and does not escape a backslash in an encoded word.
+	if strings.Contains(a.Name, "=?") || strings.Contains(a.Name, `\`) && !isPlainHeader(a.Name) {
+		return encodeHeader(a.Name) + " <" + a.Email + ">"
+	}
+	return (&mail.Address{Name: a.Name, Address: a.Email}).String()
+}
+
+// encodedWordBytes is how much text goes into an encoded word. A line with one has at most 76 characters (RFC 2047): 12 are
+// around the base64, and 9 are "Subject: ".
+const encodedWordBytes = 39
+
+// encodeHeader returns s unchanged if it survives folding, and otherwise as encoded words. mime.WordEncoder leaves all
+// ASCII alone, even overlong words, repeated spaces and text that looks like an encoded word.
+func encodeHeader(s string) string {
+	if isPlainHeader(s) {
+		return s
+	}
+	var words []string
+	for s != "" {
+		end := 0
+		for end < len(s) {
+			_, size := utf8.DecodeRuneInString(s[end:])
+			if end+size > encodedWordBytes {
+				break
+			}
+			end += size
+		}
+		words = append(words, "=?UTF-8?B?"+base64.StdEncoding.EncodeToString([]byte(s[:end]))+"?=")
+		s = s[end:]
+	}
+	return strings.Join(words, " ")
+}
+
+func isPlainHeader(s string) bool {
+	if strings.Contains(s, "=?") || strings.TrimSpace(s) != s || strings.Contains(s, "  ") {
+		return false
+	}
+	for i := range len(s) {
+		if s[i] < ' ' || s[i] > '~' {
+			return false
+		}
+	}
+	for word := range strings.SplitSeq(s, " ") {
+		if len(word) > encodedWordBytes {
+			return false
+		}
+	}
+	return true
+}

@@ -1,0 +1,66 @@
+package emailapi
+
+import (
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/notifyq/notifyq/message"
+	"github.com/notifyq/notifyq/providers/internal/email"
+	"github.com/notifyq/notifyq/providers/internal/email/render"
+	"github.com/notifyq/notifyq/providers/internal/vendorapi"
+)
+
+// Addresses formats each address for an API. One without a name has no angle brackets, as the vendors document it.
+func Addresses(list ...message.Address) (formatted []string) {
+	for _, a := range list {
+		if a.Name == "" {
+			formatted = append(formatted, a.Email)
+		} else {
+			formatted = append(formatted, render.Address(a))
+		}
+	}
+	return formatted
+}
+
+// Join is like [Addresses] but returns one comma-separated string.
+func Join(list ...message.Address) string { return strings.Join(Addresses(list...), ", ") }
+
+// Mentions reports whether text contains address as a whole word, ignoring case.
+func Mentions(text, address string) bool {
+	words := strings.FieldsFunc(text, func(r rune) bool { return strings.ContainsRune(" \t\r\n<>()[],;:\"", r) })
+	return slices.ContainsFunc(words, func(word string) bool { return strings.EqualFold(strings.Trim(word, "'`."), address) })
+}
+
+var (
+	indexedCopy = regexp.MustCompile(`"personalizations\.0\.(b?cc)\.(\d+)\.email"`)        // SendGrid
+	namedCopy   = regexp.MustCompile("^(?:Invalid )?['`]?(b?cc)['`]? (?:field|parameter)") // Resend and Mailgun
+)
+
+// refusedCopies returns the cc and bcc addresses that an error response identifies, by address or by field.
+func refusedCopies(body []byte, m *email.Message) (refused []string) {
+	text := vendorapi.ErrorMessage(body)
+	if Mentions(text, m.To.Email) || Mentions(text, m.From.Email) {
+		return nil
+	}
+	for _, address := range m.Recipients()[1:] {
+		if Mentions(text, address) {
+			refused = append(refused, address)
+		}
+	}
+	if refused != nil {
+		return refused
+	}
+	lists := map[string][]message.Address{"cc": m.Cc, "bcc": m.Bcc}
+	if match := indexedCopy.FindSubmatch(body); match != nil {
+		list := lists[string(match[1])]
+		if i, err := strconv.Atoi(string(match[2])); err == nil && i < len(list) {
+			return []string{list[i].Email}
+		}
+	}
+	if match := namedCopy.FindStringSubmatch(text); match != nil && len(lists[match[1]]) == 1 {
+		return []string{lists[match[1]][0].Email}
+	}
+	return nil
+}

@@ -1,0 +1,149 @@
+package emailapi
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/providers/internal/email"
+	"github.com/notifyq/notifyq/providers/internal/vendorapi"
+)
+
+const (
+	// maxBatchBytes limits the payloads of one batch. It leaves a margin below Postmark's 50 MB.
+	maxBatchBytes         = 32 << 20
+	maxBatchResponseBytes = 1 << 20
+)
+
+// Batches describes a vendor's batch endpoint.
+type Batches struct {
+	// Size is the configured batch size, and MaxSize is the vendor's limit.
+	Size, MaxSize int
+	// Path returns the path of the batch endpoint that accepts m, or "" if m must be sent alone.
+	Path func(m *email.Message) string
+	// Request returns the request that sends a batch of at least two emails with the same path.
+	Request func(ctx context.Context, url string, batch []*email.Message) (*http.Request, error)
+	// Split converts a successful response into the n responses that single requests would have had.
+	Split func(body []byte, n int) []Item
+}
+
+// Item is the response for one email of a batch. The zero value means that its outcome is unknown.
+type Item struct {
+	Status int
+	Body   []byte
+}
+
+type entry struct {
+	delivery notifyq.Delivery
+	message  *email.Message
+	result   *notifyq.DeliveryResult
+}
+
+// MaxBatch implements notifyq.BatchProvider.
+func (c *Client) MaxBatch() int { return c.vendor.Batches.Size }
+
+// CanBatch reports whether d is small enough for a full batch.
+func (c *Client) CanBatch(d notifyq.Delivery) bool {
+	return len(d.Payload) <= maxBatchBytes/max(c.MaxBatch(), 1)
+}
+
+// DeliverBatch implements notifyq.BatchProvider.
+func (c *Client) DeliverBatch(ctx context.Context, batch []notifyq.Delivery) []notifyq.DeliveryResult {
+	results := make([]notifyq.DeliveryResult, len(batch))
+	byPath := map[string][]entry{}
+	for i, d := range batch {
+		m, err := c.prepare(d)
+		if results[i].Err = err; err == nil {
+			path := c.vendor.Batches.Path(m)
+			byPath[path] = append(byPath[path], entry{d, m, &results[i]})
+		}
+	}
+	for path, entries := range byPath {
+		// The same jobs must produce the same request, for vendors that deduplicate batches.
+		slices.SortStableFunc(entries, func(a, b entry) int { return strings.Compare(a.message.Key, b.message.Key) })
+		c.sendBatch(ctx, path, entries)
+	}
+	return results
+}
+
+func (c *Client) sendBatch(ctx context.Context, path string, entries []entry) {
+	if path == "" || len(entries) == 1 {
+		for _, e := range entries {
+			e.result.Receipt, e.result.Err = c.send(ctx, e.delivery, e.message)
+		}
+		return
+	}
+	messages := make([]*email.Message, len(entries))
+	for i, e := range entries {
+		messages[i] = e.message
+	}
+	reply, err := c.api.Send(ctx, maxBatchResponseBytes, func(ctx context.Context) (*http.Request, error) {
+		return c.vendor.Batches.Request(ctx, c.baseURL()+path, messages)
+	})
+	if err == nil && reply.Status/100 == 2 {
+		c.finishBatch(ctx, entries, reply)
+		return
+	}
+	if err == nil {
+		err = c.batchError(reply, entries)
+	}
+	if mayConcernOne(err, messages) { // nothing was sent, so bisect to find the email at fault
+		c.sendBatch(ctx, path, entries[:len(entries)/2])
+		c.sendBatch(ctx, path, entries[len(entries)/2:])
+		return
+	}
+	for _, e := range entries {
+		e.result.Err = err
+	}
+}
+
+func (c *Client) finishBatch(ctx context.Context, entries []entry, reply vendorapi.Reply) {
+	for i, item := range c.vendor.Batches.Split(reply.Body, len(entries)) {
+		e := entries[i]
+		if reply.Status, reply.Body = item.Status, item.Body; item.Status == 0 {
+			e.result.Err = notifyq.Ambiguous(errors.New(c.api.Name + ": the batch response has no result for this email"))
+		} else {
+			e.result.Receipt, e.result.Err = c.finish(ctx, e.delivery, e.message, reply)
+		}
+	}
+}
+
+// batchError classifies a response that applies to the whole batch.
+func (c *Client) batchError(reply vendorapi.Reply, entries []entry) error {
+	// The message may quote any of the emails, so it is redacted against all of them.
+	all := entries[0].delivery
+	all.Payload = []byte("[")
+	for _, e := range entries {
+		all.Payload = fmt.Appendf(all.Payload, "%s,%s,", strconv.Quote(e.delivery.Recipient), e.delivery.Payload)
+	}
+	all.Payload[len(all.Payload)-1] = ']'
+	_, err := c.classify(reply, all)
+	if reply.Status/100 == 5 && reply.Status != http.StatusServiceUnavailable || reply.Status == http.StatusConflict {
+		// The retry may be in a different batch, where no idempotency key prevents a duplicate. The error is rebuilt to
+		// drop any mark that says nothing was accepted.
+		return notifyq.WithCode(notifyq.AmbiguousResponse(errors.New(err.Error())), notifyq.CodeOf(err))
+	}
+	return err
+}
+
+// mayConcernOne reports whether a single email may have caused the rejection of its batch.
+func mayConcernOne(err error, batch []*email.Message) bool {
+	if !notifyq.IsMisconfigured(err) || notifyq.ScopeOf(err) == notifyq.ScopeProvider {
+		return notifyq.IsPermanent(err)
+	}
+	return slices.ContainsFunc(batch, func(m *email.Message) bool {
+		return m.From != batch[0].From || templateID(m) != templateID(batch[0])
+	})
+}
+
+func templateID(m *email.Message) string {
+	if m.Template == nil {
+		return ""
+	}
+	return m.Template.ID
+}

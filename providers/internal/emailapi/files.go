@@ -1,0 +1,49 @@
+package emailapi
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"encoding/base64"
+	"errors"
+	"net/http"
+
+	"github.com/notifyq/notifyq/providers/internal/vendorapi"
+)
+
+// Files builds a JSON request with a single base64 copy of each file. encoding/json would make several and keep the
+// largest buffer in its pool. The zero value is ready to use.
+type Files struct {
+	placeholder []byte // random, so that no payload can contain it
+	contents    [][]byte
+}
+
+// Add returns the placeholder to marshal instead of content. Files must be added in the order of the JSON.
+func (f *Files) Add(content []byte) []byte {
+	if f.placeholder == nil {
+		f.placeholder = []byte(rand.Text())
+	}
+	f.contents = append(f.contents, content)
+	return f.placeholder
+}
+
+// PostJSON is like vendorapi.PostJSON, and replaces the placeholders in value.
+func (f *Files) PostJSON(ctx context.Context, url string, value any) (*http.Request, error) {
+	if len(f.contents) == 0 {
+		return vendorapi.PostJSON(ctx, url, value)
+	}
+	skeleton, err := vendorapi.JSON(value)
+	parts := bytes.Split(skeleton, base64.StdEncoding.AppendEncode(nil, f.placeholder))
+	if err != nil || len(parts) != len(f.contents)+1 {
+		return nil, errors.New("cannot build the request")
+	}
+	size := len(skeleton)
+	for _, content := range f.contents {
+		size += base64.StdEncoding.EncodedLen(len(content))
+	}
+	body := append(make([]byte, 0, size), parts[0]...)
+	for i, content := range f.contents {
+		body = append(base64.StdEncoding.AppendEncode(body, content), parts[i+1]...)
+	}
+	return vendorapi.Post(ctx, url, "application/json", bytes.NewReader(body))
+}

@@ -1,0 +1,71 @@
+package emailapi
+
+import (
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/notifyq/notifyq/internal/wire/mailaddr"
+	"github.com/notifyq/notifyq/message"
+	"github.com/notifyq/notifyq/providers/internal/email"
+	"github.com/notifyq/notifyq/providers/internal/payload"
+)
+
+// Executables lists the file extensions that Amazon SES and Resend both block.
+var Executables = strings.Fields(`adp app asp bas bat cer chm cmd com cpl crt csh der exe fxp gadget hlp hta inf ins isp its js
+	jse ksh lib lnk mad maf mag mam maq mar mas mat mau mav maw mda mdb mde mdt mdw mdz msc msh msh1 msh1xml msh2 msh2xml mshxml
+	msi msp mst ops pcd pif plg prf prg ps1 ps1xml ps2 ps2xml psc1 psc2 reg scf scr sct shb shs sys tmp url vb vbe vbs vps
+	vsmacros vss vst vsw vxd ws wsc wsf wsh xnk`)
+
+// Limits describes the emails that a vendor is known to reject. Zero fields impose no limit.
+type Limits struct {
+	// Vendor is the name used in errors.
+	Vendor string
+	// MaxMB limits the bodies and base64-encoded attachments together. It is read as MiB, the more generous meaning.
+	MaxMB int
+	// ASCII is set if the vendor does not support SMTPUTF8.
+	ASCII bool
+	// Blocked lists file extensions, in lower case and without the dot.
+	Blocked []string
+	// Other applies any remaining rules.
+	Other func(message.Email) error
+}
+
+// Parse implements email.Parser.
+func (l Limits) Parse(raw json.RawMessage) (message.Email, error) {
+	e, err := email.Parse(raw)
+	if err != nil {
+		return e, err
+	}
+	for i, list := range [][]message.Address{e.Cc, e.Bcc, e.ReplyTo} {
+		if l.ASCII && slices.ContainsFunc(list, func(a message.Address) bool { return !mailaddr.IsASCII(a.Email) }) {
+			return e, payload.Invalid([]string{"cc", "bcc", "replyTo"}[i], l.asciiRule())
+		}
+	}
+	size, field := len(e.Text)+len(e.HTML), ""
+	for i, a := range e.Attachments {
+		if slices.Contains(l.Blocked, strings.ToLower(strings.TrimPrefix(path.Ext(a.Name), "."))) {
+			return e, InvalidAttachment(i, "name", "has a file extension that "+l.Vendor+" blocks")
+		}
+		size, field = size+base64.StdEncoding.EncodedLen(len(a.Content)), "attachments"
+	}
+	if l.MaxMB > 0 && size > l.MaxMB<<20 {
+		return e, payload.Invalid(field, fmt.Sprintf("must fit in %s's limit of %d MB per email, after base64 encoding", l.Vendor, l.MaxMB))
+	}
+	if l.Other != nil {
+		err = l.Other(e)
+	}
+	return e, err
+}
+
+func (l Limits) asciiRule() string {
+	return "must be ASCII before the @: " + l.Vendor + " does not support SMTPUTF8"
+}
+
+// InvalidAttachment returns the error for a member of attachment i.
+func InvalidAttachment(i int, member, rule string) error {
+	return payload.Invalid(fmt.Sprintf("attachments[%d].%s", i, member), rule)
+}

@@ -1,0 +1,73 @@
+package mailgun
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"maps"
+	"mime/multipart"
+	"net/http"
+	"net/textproto"
+	"slices"
+
+	"github.com/notifyq/notifyq/providers/internal/email"
+	"github.com/notifyq/notifyq/providers/internal/emailapi"
+	"github.com/notifyq/notifyq/providers/internal/vendorapi"
+)
+
+var limits = emailapi.Limits{Vendor: "Mailgun", MaxMB: 25}
+
+func (c Config) request(ctx context.Context, baseURL string, m *email.Message) (*http.Request, error) {
+	size := len(m.Text) + len(m.HTML)
+	for _, a := range m.Attachments {
+		size += len(a.Content)
+	}
+	body := bytes.NewBuffer(make([]byte, 0, size+size/32+2048)) // with room for the other fields
+	form := multipart.NewWriter(body)
+	if err := fill(form, m); err != nil {
+		return nil, errors.New("cannot encode the multipart form")
+	}
+	req, err := vendorapi.Post(ctx, baseURL+"/v3/"+c.Domain+"/messages", form.FormDataContentType(), body)
+	if err != nil {
+		return nil, err
+	}
+	req.SetBasicAuth("api", c.Key)
+	return req, nil
+}
+
+func fill(form *multipart.Writer, m *email.Message) error {
+	fields := map[string]string{
+		"from": emailapi.Join(m.From), "to": emailapi.Join(m.To), "cc": emailapi.Join(m.Cc...), "bcc": emailapi.Join(m.Bcc...),
+		"subject": m.Subject, "text": m.Text, "html": m.HTML, "h:Reply-To": emailapi.Join(m.ReplyTo...), "v:notifyq": m.Key,
+	}
+	if t := m.Template; t != nil { // the template supplies the body, but may lack a subject
+		fields["template"], fields["t:variables"], fields["text"], fields["html"] = t.ID, string(t.Variables), "", ""
+	}
+	for name, value := range m.Headers {
+		fields["h:"+name] = value
+	}
+	for _, name := range slices.Sorted(maps.Keys(fields)) {
+		if fields[name] == "" {
+			continue
+		}
+		if err := form.WriteField(name, fields[name]); err != nil {
+			return err
+		}
+	}
+	for _, a := range m.Attachments {
+		field, name := "attachment", a.Name
+		if a.ContentID != "" {
+			field, name = "inline", a.ContentID // Mailgun uses the file name as the Content-ID
+		}
+		part, err := form.CreatePart(textproto.MIMEHeader{
+			"Content-Disposition": {multipart.FileContentDisposition(field, name)}, "Content-Type": {a.Type},
+		})
+		if err != nil {
+			return err
+		}
+		if _, err := part.Write(a.Content); err != nil {
+			return err
+		}
+	}
+	return form.Close()
+}

@@ -1,0 +1,86 @@
+package resend
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"strconv"
+
+	"github.com/notifyq/notifyq/providers/internal/email"
+	"github.com/notifyq/notifyq/providers/internal/emailapi"
+	"github.com/notifyq/notifyq/providers/internal/vendorapi"
+)
+
+var limits = emailapi.Limits{Vendor: "Resend", MaxMB: 40, ASCII: true, Blocked: emailapi.Executables}
+
+type requestBody struct {
+	From        string            `json:"from"`
+	To          []string          `json:"to"`
+	Cc          []string          `json:"cc,omitempty"`
+	Bcc         []string          `json:"bcc,omitempty"`
+	Subject     string            `json:"subject,omitempty"`
+	Text        string            `json:"text,omitempty"`
+	HTML        string            `json:"html,omitempty"`
+	ReplyTo     oneOrMany         `json:"reply_to,omitempty"`
+	Headers     map[string]string `json:"headers,omitempty"`
+	Attachments []attachment      `json:"attachments,omitempty"`
+	Template    *template         `json:"template,omitempty"`
+	Tags        []tag             `json:"tags"`
+}
+
+type attachment struct {
+	Filename    string `json:"filename"`
+	Content     []byte `json:"content"` // in base64
+	ContentType string `json:"content_type"`
+	ContentID   string `json:"content_id,omitempty"`
+}
+
+type template struct {
+	ID        string          `json:"id"`
+	Variables json.RawMessage `json:"variables"`
+}
+
+type tag struct {
+	Name  string `json:"name"`
+	Value string `json:"value"`
+}
+
+// oneOrMany encodes a single address as a string, so that a retry across an upgrade has the same body.
+type oneOrMany []string
+
+func (list oneOrMany) MarshalJSON() ([]byte, error) {
+	if len(list) == 1 {
+		return vendorapi.JSON(list[0])
+	}
+	return vendorapi.JSON([]string(list))
+}
+
+func newRequestBody(m *email.Message, files *emailapi.Files) requestBody {
+	body := requestBody{
+		From: emailapi.Join(m.From), To: emailapi.Addresses(m.To), Cc: emailapi.Addresses(m.Cc...), Bcc: emailapi.Addresses(m.Bcc...),
+		Subject: m.Subject, Text: m.Text, HTML: m.HTML,
+		ReplyTo: emailapi.Addresses(m.ReplyTo...), Headers: m.Headers, Tags: []tag{{"notifyq", m.Key}},
+	}
+	for _, a := range m.Attachments {
+		body.Attachments = append(body.Attachments, attachment{a.Name, files.Add(a.Content), a.Type, a.ContentID})
+	}
+	if t := m.Template; t != nil { // Resend rejects text and HTML together with a template
+		body.Template, body.Text, body.HTML = &template{t.ID, t.Variables}, "", ""
+	}
+	return body
+}
+
+func (c Config) request(ctx context.Context, baseURL string, m *email.Message) (*http.Request, error) {
+	var files emailapi.Files
+	req, err := files.PostJSON(ctx, baseURL+"/emails", newRequestBody(m, &files))
+	if err != nil {
+		return nil, err
+	}
+	key := m.Key
+	if m.Dropped > 0 { // Resend rejects a different body under the same key
+		key += "/" + strconv.Itoa(m.Dropped)
+	}
+	req.Header.Set("Authorization", "Bearer "+c.Key)
+	vendorapi.SetKey(req, key)
+	return req, nil
+}

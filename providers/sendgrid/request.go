@@ -1,0 +1,128 @@
+package sendgrid
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"mime"
+	"net/http"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/notifyq/notifyq/message"
+	"github.com/notifyq/notifyq/providers/internal/email"
+	"github.com/notifyq/notifyq/providers/internal/emailapi"
+	"github.com/notifyq/notifyq/providers/internal/payload"
+)
+
+var limits = emailapi.Limits{Vendor: "SendGrid", MaxMB: 30, Other: checkEmail}
+
+func checkEmail(e message.Email) error {
+	if e.Headers["X-Sg-Id"] != "" || e.Headers["X-Sg-Eid"] != "" {
+		return payload.Invalid("headers", "must not include X-SG-ID or X-SG-EID, which SendGrid reserves")
+	}
+	for i, a := range e.Attachments {
+		if strings.Contains(a.Name, ";") {
+			return emailapi.InvalidAttachment(i, "name", "must not contain ';', which SendGrid rejects")
+		}
+	}
+	return nil
+}
+
+type requestBody struct {
+	Personalizations []personalization `json:"personalizations"`
+	From             address           `json:"from"`
+	ReplyTo          *address          `json:"reply_to,omitempty"`
+	ReplyToList      []address         `json:"reply_to_list,omitempty"`
+	Subject          string            `json:"subject,omitempty"`
+	Content          []content         `json:"content,omitempty"`
+	Headers          map[string]string `json:"headers,omitempty"`
+	Attachments      []attachment      `json:"attachments,omitempty"`
+	TemplateID       string            `json:"template_id,omitempty"`
+}
+
+type personalization struct {
+	To           []address         `json:"to"`
+	Cc           []address         `json:"cc,omitempty"`
+	Bcc          []address         `json:"bcc,omitempty"`
+	CustomArgs   map[string]string `json:"custom_args"`
+	TemplateData json.RawMessage   `json:"dynamic_template_data,omitempty"`
+}
+
+// address has the JSON form that SendGrid expects.
+type address = message.Address
+
+type content struct {
+	Type  string `json:"type"`
+	Value string `json:"value"`
+}
+
+type attachment struct {
+	Content     []byte `json:"content"` // in base64
+	Type        string `json:"type"`
+	Filename    string `json:"filename"`
+	Disposition string `json:"disposition"`
+	ContentID   string `json:"content_id,omitempty"`
+}
+
+func (c Config) request(ctx context.Context, baseURL string, m *email.Message) (*http.Request, error) {
+	body := requestBody{From: m.From, ReplyToList: m.ReplyTo, Headers: m.Headers}
+	if len(m.ReplyTo) == 1 {
+		body.ReplyTo, body.ReplyToList = &m.ReplyTo[0], nil
+	}
+	var files emailapi.Files
+	for i, a := range m.Attachments {
+		mediaType, complete := supportedType(a.Type)
+		if !complete {
+			m.Warn(fmt.Sprintf("attachments[%d].type was sent without the parameters that SendGrid does not support", i))
+		}
+		disposition := "attachment"
+		if a.ContentID != "" {
+			disposition = "inline"
+		}
+		body.Attachments = append(body.Attachments, attachment{files.Add(a.Content), mediaType, a.Name, disposition, a.ContentID})
+	}
+	person := personalization{To: []address{m.To}, Cc: m.Cc, Bcc: m.Bcc, CustomArgs: map[string]string{"notifyq": m.Key}}
+	if t := m.Template; t != nil { // the template supplies the subject and body
+		body.TemplateID, person.TemplateData = t.ID, t.Variables
+	} else {
+		body.Subject, body.Content = m.Subject, contents(m)
+	}
+	body.Personalizations = []personalization{person}
+	req, err := files.PostJSON(ctx, baseURL+"/v3/mail/send", body)
+	if err != nil {
+		return nil, err
+	}
+	req.Header.Set("Authorization", "Bearer "+c.Key)
+	return req, nil
+}
+
+// contents returns the alternative bodies in the order that SendGrid requires.
+func contents(m *email.Message) (all []content) {
+	if m.Text != "" {
+		all = append(all, content{"text/plain", m.Text})
+	}
+	if m.HTML != "" {
+		all = append(all, content{"text/html", m.HTML})
+	}
+	if invitation, ok := m.Invitation(); ok && utf8.Valid(invitation.Content) {
+		mediaType, _ := supportedType(invitation.Type)
+		all = append(all, content{mediaType, string(invitation.Content)})
+	}
+	return all
+}
+
+// supportedType removes every parameter except a calendar's method, because SendGrid rejects them. complete reports
+// whether no information was lost.
+func supportedType(full string) (mediaType string, complete bool) {
+	base, params, _ := mime.ParseMediaType(full)
+	switch {
+	case len(params) == 0:
+		return full, true
+	case base != "text/calendar" || params["method"] == "":
+		return base, false
+	case strings.EqualFold(params["charset"], "utf-8"): // the default for calendars
+		delete(params, "charset")
+	}
+	return mime.FormatMediaType(base, map[string]string{"method": params["method"]}), len(params) == 1
+}

@@ -1,0 +1,117 @@
+package ses
+
+import (
+	"context"
+	"maps"
+	"net/http"
+	"slices"
+
+	"github.com/notifyq/notifyq/internal/wire/mailaddr"
+	"github.com/notifyq/notifyq/message"
+	"github.com/notifyq/notifyq/providers/internal/awsapi"
+	"github.com/notifyq/notifyq/providers/internal/email"
+	"github.com/notifyq/notifyq/providers/internal/email/render"
+	"github.com/notifyq/notifyq/providers/internal/emailapi"
+	"github.com/notifyq/notifyq/providers/internal/payload"
+)
+
+var limits = emailapi.Limits{Vendor: "Amazon SES", MaxMB: 40, ASCII: true, Blocked: emailapi.Executables, Other: checkTemplated}
+
+// checkTemplated applies the limits of API fields that only emails with a template use.
+func checkTemplated(e message.Email) error {
+	const maxHeaders, maxBytes, rule = 15, 78, "must be at most 78 bytes with an Amazon SES template"
+	if e.Template == nil {
+		return nil
+	}
+	if len(e.Headers) > maxHeaders {
+		return payload.Invalid("headers", "must have at most 15 entries with an Amazon SES template")
+	}
+	for i, a := range e.Attachments {
+		switch {
+		case len(a.Type) > maxBytes:
+			return emailapi.InvalidAttachment(i, "type", rule)
+		case len(a.ContentID) > maxBytes:
+			return emailapi.InvalidAttachment(i, "contentId", rule)
+		}
+	}
+	return nil
+}
+
+type requestBody struct {
+	FromEmailAddress     string   `json:",omitempty"`
+	ReplyToAddresses     []string `json:",omitempty"`
+	Destination          destination
+	Content              content
+	EmailTags            []pair
+	ConfigurationSetName string `json:",omitempty"`
+}
+
+type destination struct {
+	ToAddresses               []string
+	CcAddresses, BccAddresses []string `json:",omitempty"`
+}
+
+type content struct {
+	Raw      *raw      `json:",omitempty"`
+	Template *template `json:",omitempty"`
+}
+
+type raw struct{ Data []byte } // in base64
+
+type template struct {
+	TemplateName string
+	TemplateData string
+	Headers      []pair       `json:",omitempty"`
+	Attachments  []attachment `json:",omitempty"`
+}
+
+type pair struct{ Name, Value string }
+
+type attachment struct {
+	RawContent              []byte // in base64
+	FileName                string
+	ContentType             string
+	ContentDisposition      string
+	ContentID               string `json:"ContentId,omitempty"`
+	ContentTransferEncoding string // the default, 7bit, corrupts binary files
+}
+
+type requester struct {
+	configurationSet string
+	signer           awsapi.Signer
+}
+
+func (r requester) request(ctx context.Context, baseURL string, m *email.Message) (*http.Request, error) {
+	body := requestBody{
+		Destination: destination{emailapi.Addresses(m.To), emailapi.Addresses(m.Cc...), emailapi.Addresses(m.Bcc...)},
+		EmailTags:   []pair{{"notifyq", m.Key}}, ConfigurationSetName: r.configurationSet,
+	}
+	var files emailapi.Files
+	if m.Template != nil {
+		body.FromEmailAddress, body.ReplyToAddresses = emailapi.Join(m.From), emailapi.Addresses(m.ReplyTo...)
+		body.Content.Template = newTemplate(m, &files)
+	} else {
+		body.Content.Raw = &raw{files.Add(render.Message(m.Key+"@"+mailaddr.Domain(m.From.Email), *m))}
+	}
+	req, err := files.PostJSON(ctx, baseURL+"/v2/email/outbound-emails", body)
+	if err != nil {
+		return nil, err
+	}
+	return req, r.signer.Sign(ctx, req)
+}
+
+// newTemplate omits the subject and body, which the template supplies.
+func newTemplate(m *email.Message, files *emailapi.Files) *template {
+	t := &template{TemplateName: m.Template.ID, TemplateData: string(m.Template.Variables)}
+	for _, name := range slices.Sorted(maps.Keys(m.Headers)) {
+		t.Headers = append(t.Headers, pair{name, m.Headers[name]})
+	}
+	for _, a := range m.Attachments {
+		disposition := "ATTACHMENT"
+		if a.ContentID != "" {
+			disposition = "INLINE"
+		}
+		t.Attachments = append(t.Attachments, attachment{files.Add(a.Content), a.Name, a.Type, disposition, a.ContentID, "BASE64"})
+	}
+	return t
+}
