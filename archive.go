@@ -125,8 +125,11 @@ type archivedBody struct {
 	AttemptCount   int               `json:"attemptCount"`
 	MaxAttempts    int               `json:"maxAttempts"`
 	LastError      *string           `json:"lastError"`
+	ErrorCode      *string           `json:"errorCode"`
 	Reason         *string           `json:"reason"`
 	ProviderID     *string           `json:"providerId"`
+	Provider       *string           `json:"provider"`
+	Warning        *string           `json:"warning"`
 	SentAt         archivedTime      `json:"sentAt"`
 	FailedAt       archivedTime      `json:"failedAt"`
 	DeadLetteredAt archivedTime      `json:"deadLetteredAt"`
@@ -147,6 +150,8 @@ type archivedAttempt struct {
 	EndedAt      archivedTime `json:"endedAt"`
 	Class        string       `json:"class"`
 	Error        *string      `json:"error"`
+	ErrorCode    *string      `json:"errorCode"`
+	Provider     *string      `json:"provider"`
 	Worker       *string      `json:"worker"`
 }
 
@@ -156,6 +161,7 @@ func (j *ArchivedJob) body() archivedBody {
 		Channel: j.Job.Channel, Priority: j.Job.Priority.String(), ScheduledAt: archivedTime(j.Job.ScheduledAt),
 		NextAttemptAt: archivedTime(j.Job.NextAttemptAt), ExpiresAt: archivedTime(j.Job.ExpiresAt), AttemptCount: j.Job.AttemptCount,
 		MaxAttempts: j.Job.MaxAttempts, LastError: orNull(j.Job.LastError), Reason: orNull(j.Job.Reason), ProviderID: orNull(j.Job.ProviderID),
+		ErrorCode: orNull(j.Job.ErrorCode), Provider: orNull(j.Job.Provider), Warning: orNull(j.Job.Warning),
 		SentAt: archivedTime(j.Job.SentAt), FailedAt: archivedTime(j.Job.FailedAt), DeadLetteredAt: archivedTime(j.Job.DeadLetteredAt),
 		CancelledAt: archivedTime(j.Job.CancelledAt), ErasedAt: archivedTime(j.Job.ErasedAt), RedriveCount: j.Job.RedriveCount,
 		LastRedrivenAt: archivedTime(j.Job.LastRedrivenAt), CreatedAt: archivedTime(j.Job.CreatedAt), UpdatedAt: archivedTime(j.Job.UpdatedAt),
@@ -164,7 +170,7 @@ func (j *ArchivedJob) body() archivedBody {
 	for i, at := range j.Attempts {
 		b.Attempts[i] = archivedAttempt{
 			RedriveCount: at.RedriveCount, Number: at.Number, StartedAt: archivedTime(at.StartedAt), EndedAt: archivedTime(at.EndedAt),
-			Class: at.Class, Error: orNull(at.Error), Worker: orNull(at.Worker),
+			Class: at.Class, Error: orNull(at.Error), Worker: orNull(at.Worker), ErrorCode: orNull(at.ErrorCode), Provider: orNull(at.Provider),
 		}
 	}
 	return b

@@ -18,14 +18,16 @@ type explanationBody struct {
 
 // causeBody is one reason that a job is delayed or has ended.
 type causeBody struct {
-	_      struct{}  `additionalProperties:"true"`
-	Code   string    `json:"code" example:"channel_paused" doc:"Machine-readable cause. Future versions may add codes"`
-	Text   string    `json:"text" doc:"Human-readable description"`
-	Do     *string   `json:"do" doc:"Suggested action"`
-	Until  timestamp `json:"until" nullable:"true" doc:"When the cause is expected to clear, if known"`
-	By     *string   `json:"by" doc:"The operator, worker or webhook endpoint responsible. Hidden from keys restricted to a tenant"`
-	Reason *string   `json:"reason" doc:"The reason recorded with the action"`
-	JobID  *string   `json:"jobId" format:"uuid" doc:"A related job whose lastError shows the underlying error"`
+	_       struct{}  `additionalProperties:"true"`
+	Code    string    `json:"code" example:"channel_paused" doc:"Machine-readable cause. Future versions may add codes"`
+	Text    string    `json:"text" doc:"Human-readable description"`
+	Do      *string   `json:"do" doc:"Suggested action"`
+	Until   timestamp `json:"until" nullable:"true" doc:"When the cause is expected to clear, if known"`
+	By      *string   `json:"by" doc:"The operator, worker or webhook endpoint responsible. Hidden from keys restricted to a tenant"`
+	Reason  *string   `json:"reason" doc:"The reason recorded with the action"`
+	JobID   *string   `json:"jobId" format:"uuid" doc:"A related job whose lastError shows the underlying error"`
+	EventID *string   `json:"eventId" format:"uuid" doc:"The job's event, if the cause concerns it"`
+	Command *string   `json:"command" doc:"A CLI command that performs the suggested action"`
 }
 
 func (a *api) explainEndpoint() endpoint {
@@ -57,7 +59,7 @@ func (a *api) explainEndpoint() endpoint {
 func newCauseBody(c *notifyq.Cause) causeBody {
 	return causeBody{
 		Code: string(c.Code), Text: c.Text, Do: orNull(c.Do), Until: timestamp(c.Until), By: orNull(c.By), Reason: orNull(c.Reason),
-		JobID: idOrNull(c.JobID),
+		JobID: idOrNull(c.JobID), EventID: idOrNull(c.EventID), Command: orNull(c.Command),
 	}
 }
 

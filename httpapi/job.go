@@ -20,8 +20,11 @@ type jobBody struct {
 	AttemptCount   int       `json:"attemptCount" minimum:"0" doc:"Number of attempts since the job was created or last redriven"`
 	MaxAttempts    int       `json:"maxAttempts" minimum:"1"`
 	LastError      *string   `json:"lastError" doc:"The error from the last failed attempt, including an attempt not counted because the provider was misconfigured"`
+	ErrorCode      *string   `json:"errorCode" doc:"The vendor's code for lastError"`
 	Reason         *string   `json:"reason" doc:"Why the job ended, or the reason given by an operator"`
 	ProviderID     *string   `json:"providerId" doc:"The message ID assigned by the provider"`
+	Provider       *string   `json:"provider" doc:"The name of the provider last called, if the channel has several"`
+	Warning        *string   `json:"warning" doc:"A problem that the provider reported although it accepted the notification"`
 	SentAt         timestamp `json:"sentAt" nullable:"true"`
 	FailedAt       timestamp `json:"failedAt" nullable:"true"`
 	DeadLetteredAt timestamp `json:"deadLetteredAt" nullable:"true"`
@@ -38,6 +41,7 @@ func newJobBody(j *notifyq.Job) jobBody {
 		Priority: j.Priority.String(), ScheduledAt: timestamp(j.ScheduledAt), NextAttemptAt: timestamp(j.NextAttemptAt),
 		ExpiresAt: timestamp(j.ExpiresAt), AttemptCount: j.AttemptCount, MaxAttempts: j.MaxAttempts,
 		LastError: orNull(j.LastError), Reason: orNull(j.Reason), ProviderID: orNull(j.ProviderID),
+		ErrorCode: orNull(j.ErrorCode), Provider: orNull(j.Provider), Warning: orNull(j.Warning),
 		SentAt: timestamp(j.SentAt), FailedAt: timestamp(j.FailedAt), DeadLetteredAt: timestamp(j.DeadLetteredAt),
 		CancelledAt: timestamp(j.CancelledAt), RedriveCount: j.RedriveCount, LastRedrivenAt: timestamp(j.LastRedrivenAt),
 		CreatedAt: timestamp(j.CreatedAt), UpdatedAt: timestamp(j.UpdatedAt),
@@ -59,13 +63,15 @@ type attemptBody struct {
 	EndedAt      timestamp `json:"endedAt" nullable:"true"`
 	Class        string    `json:"class" enum:"sent,transient,permanent,ambiguous,timeout,panic,lease_expired"`
 	Error        *string   `json:"error"`
+	ErrorCode    *string   `json:"errorCode" doc:"The vendor's code for the error"`
+	Provider     *string   `json:"provider" doc:"The name of the provider called, if the channel has several"`
 	Worker       *string   `json:"worker"`
 }
 
 func newAttemptBody(at *notifyq.Attempt) attemptBody {
 	return attemptBody{
 		RedriveCount: at.RedriveCount, Number: at.Number, StartedAt: timestamp(at.StartedAt), EndedAt: timestamp(at.EndedAt),
-		Class: at.Class, Error: orNull(at.Error), Worker: orNull(at.Worker),
+		Class: at.Class, Error: orNull(at.Error), Worker: orNull(at.Worker), ErrorCode: orNull(at.ErrorCode), Provider: orNull(at.Provider),
 	}
 }
 

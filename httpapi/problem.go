@@ -23,6 +23,7 @@ const (
 	codeKeyReused            = "idempotency_key_reused"
 	codeNotCancellable       = "not_cancellable"
 	codeNotRedrivable        = "not_redrivable"
+	codeNotParked            = "not_parked"
 	codeRedriveOver          = "redrive_over"
 	codeRequestTimeout       = "request_timeout"
 	codeIncompleteBody       = "incomplete_body"
@@ -101,6 +102,8 @@ func problemFor(err error) *problem {
 			status: http.StatusConflict, code: codeNotRedrivable,
 			detail: "Only a failed or dead-lettered notification can be redriven, and only if it has not expired or been erased.",
 		}
+	case errors.Is(err, notifyq.ErrNotParked):
+		return &problem{status: http.StatusConflict, code: codeNotParked, detail: "Only a parked event can be redriven."}
 	case errors.Is(err, notifyq.ErrRedriveOver):
 		return &problem{status: http.StatusConflict, code: codeRedriveOver, detail: "The redrive has already ended."}
 	case errors.Is(err, notifyq.ErrSchema):

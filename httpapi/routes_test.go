@@ -71,6 +71,13 @@ POST   /channels/{channel}/pause               -       401    401     403      4
 POST   /channels/{channel}/resume              -       401    401     403      403  403*    403* 403*  403*  200
 GET    /webhook-endpoints                      -       401    401     403      403  403*    403* 403*  403*  200
 POST   /webhook-endpoints/{name}/enable        -       401    401     403      403  403*    403* 403*  403*  200
+GET    /events/parked                          -       401    401     403      403* 403     403* 403*  403*  200
+POST   /events/retry                           -       401    401     403      403  403*    403* 403*  403*  200
+POST   /events/{id}/retry                      -       401    401     403      403  403*    403* 403*  403*  404
+GET    /notifications/{id}/history             own     401    401     403      200  403     200  200   200   200
+GET    /notifications/{id}/history             theirs  401    401     403      404  403     404  404   404   200
+GET    /notifications/{id}/history             none    401    401     403      404  403     404  404   404   404
+GET    /status                                 -       401    401     403      200  403     200  200   200   200
 GET    /health                                 -       200    200     200      200  200     200  200   200   200
 GET    /livez                                  -       200    200     200      200  200     200  200   200   200
 GET    /readyz                                 -       200    200     200      200  200     200  200   200   200

@@ -11,15 +11,17 @@ import (
 
 // workerBody is a worker as it is sent.
 type workerBody struct {
-	_         struct{}        `additionalProperties:"true"`
-	Name      string          `json:"name" doc:"The worker's ID, as shown in attempts and logs"`
-	Version   string          `json:"version" doc:"The notifyq version that the worker runs"`
-	Channels  []string        `json:"channels" nullable:"false"`
-	StartedAt timestamp       `json:"startedAt"`
-	Alive     bool            `json:"alive"`
-	GoneAt    timestamp       `json:"goneAt" nullable:"true" doc:"When the worker was detected as offline. Offline workers are listed for one day"`
-	Draining  bool            `json:"draining" doc:"True during graceful shutdown"`
-	LeftAlone []leftAloneBody `json:"leftAlone" nullable:"false" doc:"Channels on which this worker has an open circuit and no other call succeeds"`
+	_            struct{}        `additionalProperties:"true"`
+	Name         string          `json:"name" doc:"The worker's ID, as shown in attempts and logs"`
+	Version      string          `json:"version" doc:"The notifyq version that the worker runs"`
+	Channels     []string        `json:"channels" nullable:"false"`
+	StartedAt    timestamp       `json:"startedAt"`
+	Alive        bool            `json:"alive"`
+	Unresponsive bool            `json:"unresponsive" doc:"True if an offline worker is still connected but sends no heartbeats, as when it is frozen"`
+	SeenAt       timestamp       `json:"seenAt" doc:"The latest time at which the worker is known to have been running"`
+	GoneAt       timestamp       `json:"goneAt" nullable:"true" doc:"When the worker went offline, if known. Offline workers are listed for one day"`
+	Draining     bool            `json:"draining" doc:"True during graceful shutdown"`
+	LeftAlone    []leftAloneBody `json:"leftAlone" nullable:"false" doc:"Channels on which this worker has an open circuit and no other call succeeds"`
 }
 
 // leftAloneBody is an open circuit. The type's name is the schema name in the OpenAPI document.
@@ -60,6 +62,7 @@ func (a *api) workersEndpoint() endpoint {
 func newWorkerBody(w *notifyq.KnownWorker) workerBody {
 	body := workerBody{
 		Name: w.Name, Version: w.Version, Channels: make([]string, len(w.Channels)), StartedAt: timestamp(w.StartedAt), Alive: w.Alive,
+		Unresponsive: w.Unresponsive, SeenAt: timestamp(w.SeenAt),
 		GoneAt: timestamp(w.GoneAt), Draining: w.Draining, LeftAlone: make([]leftAloneBody, len(w.LeftAlone)),
 	}
 	for i, channel := range w.Channels {

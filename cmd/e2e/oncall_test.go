@@ -59,7 +59,7 @@ func (t terminal) operates(refused string) {
 	t.answers(0, `^SMS is active\.$`, "resume", "SMS", "-reason", "it has moved")
 	t.answers(0, `^NAME +STATE +CHANNELS `, "workers")
 	t.answers(0, `^default is enabled\. \d events? redriven\.$`, "enable", "default", "-reason", "it is well")
-	t.s.terminal(shop).answers(1, `the key in the file .+ is limited to one tenant`, "status")
+	t.s.terminal(shop).answers(1, `the key in the file .+ is limited to one tenant`, "workers")
 
 	said, _ := t.run("show", "Bob@Example.com")
 	require.Contains(t.s.t, said, "\nNo jobs found for Bob@Example.com. Showing bob@example.com instead.\n")

@@ -109,7 +109,7 @@ func TestEnableRedrivesAllParkedEvents(t *testing.T) {
 	require.Contains(t, got.err, "The database is unavailable. 10,000 events redriven so far; run the same command to continue")
 	got = api.run(t, "enable", "nobody", "-reason", "x")
 	require.Equal(t, exitNotFound, got.code)
-	require.Contains(t, got.err, "unknown webhook endpoint nobody: see notifyq status")
+	require.Contains(t, got.err, "unknown webhook endpoint nobody: see notifyq webhooks")
 }
 
 func TestInterruptedRedriveShowsHowToContinue(t *testing.T) {

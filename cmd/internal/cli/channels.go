@@ -56,14 +56,6 @@ func changeChannel(change string) func(*flag.FlagSet) run {
 	}
 }
 
-// resumeAdvice includes a command if the channel name is safe to paste.
-func resumeAdvice(channel string) string {
-	if channel, ok := shellQuote(channel); ok {
-		return "When the pause is no longer needed: notifyq resume " + channel
-	}
-	return "Resume the channel when the pause is no longer needed"
-}
-
 // reasonBody is the request body of an operator action.
 type reasonBody struct {
 	Reason string `json:"reason"`

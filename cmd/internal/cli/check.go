@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -8,27 +9,53 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
-
-	"github.com/notifyq/notifyq/internal/policy/diagnosis"
+	"time"
 )
 
 func checkCommand() command {
 	return command{
 		name: "check", summary: "run a health check for Nagios-compatible monitoring",
 		more: "Exit codes: 0 OK, 1 WARNING, 2 CRITICAL, 3 UNKNOWN. An unavailable database is CRITICAL. A usage error, a rejected\n" +
-			"API key or an unreachable API is UNKNOWN. Performance data follows the |: lag in seconds and due jobs per channel.",
+			"API key, an unreachable API or an incomplete check is UNKNOWN. Performance data follows the |: lag in seconds and due\n" +
+			"jobs per channel.",
 		example: "notifyq check -warning 2m -critical 15m -paused critical",
 		prepare: func(flags *flag.FlagSet) run {
-			l := diagnosis.DefaultRules()
-			flags.DurationVar(&l.LagWarning, "warning", l.LagWarning, "report WARNING when a job has been due for this `duration`")
-			flags.DurationVar(&l.LagCritical, "critical", l.LagCritical, "report CRITICAL when a job has been due for this `duration`")
-			flags.Var((*level)(&l.Paused), "paused", "`level` for a paused channel: ok, warning or critical")
-			flags.Var((*level)(&l.Unserved), "no-worker", "`level` for a channel with due jobs and no running worker")
-			flags.Var((*level)(&l.CircuitOpen), "provider", "`level` for a channel whose circuit is open")
+			l := thresholds{levels: map[string]level{}}
+			flags.DurationVar(&l.warning, "warning", time.Minute, "report WARNING when a job has been due for this `duration`")
+			flags.DurationVar(&l.critical, "critical", 10*time.Minute, "report CRITICAL when a job has been due for this `duration`")
+			flags.Func("paused", "`level` for a paused channel: ok, warning (the default) or critical", l.override("channel_paused"))
+			flags.Func("no-worker", "`level` when no worker is running, at all or for a channel with due jobs (default critical)", l.override("no_worker"))
+			flags.Func("provider", "`level` for a channel whose circuit is open (default warning)", l.override("circuit_open"))
+			flags.Func("ignore", "comma-separated problem `codes` to ignore, such as jobs_failed,workers_offline", l.ignore)
 			return func(s *session, ctx context.Context, args []string) error { return s.check(ctx, args, &l) }
 		},
 		ended: (*session).checked,
 	}
+}
+
+// thresholds holds the flags of check.
+type thresholds struct {
+	warning, critical time.Duration
+	levels            map[string]level // by problem code
+}
+
+func (t *thresholds) override(code string) func(string) error {
+	return func(text string) error {
+		var l level
+		err := l.Set(text)
+		t.levels[code] = l
+		return err
+	}
+}
+
+func (t *thresholds) ignore(codes string) error {
+	for code := range strings.SplitSeq(strings.ToLower(codes), ",") {
+		if code = strings.TrimSpace(code); code == "unchecked" {
+			return errors.New("an incomplete check cannot be ignored")
+		}
+		t.levels[code] = fine
+	}
+	return nil
 }
 
 // verdict is the result of a completed check. It implements error so that it reaches checked.
@@ -42,28 +69,33 @@ type verdict struct {
 
 func (v *verdict) Error() string { return v.Text }
 
-func (s *session) check(ctx context.Context, args []string, l *diagnosis.Rules) error {
+func (s *session) check(ctx context.Context, args []string, l *thresholds) error {
 	if len(args) > 0 {
 		return usageError("check takes no arguments")
 	}
-	var known items[channelState]
-	raw, err := s.get(ctx, "/channels", &known)
+	lag := func(d time.Duration) string { return decimal(max(d, time.Millisecond).Seconds()) }
+	var h health
+	raw, err := s.get(ctx, "/status?lagWarningSeconds="+lag(l.warning)+"&lagCriticalSeconds="+lag(l.critical), &h)
 	if err != nil {
 		return explainMissingRoute(err)
 	}
-	v := &verdict{Text: count(len(known.Items), "channel") + ", no problems", Channels: raw}
+	v := &verdict{}
+	if v.Channels, err = channelList(raw); err != nil {
+		return err
+	}
 	var texts []string
-	state := health{channels: known.Items}
-	for _, p := range l.ChannelProblems(state.snapshot(s.now())) {
-		v.Level = max(v.Level, level(p.Level))
-		text, _ := s.describe(&state, p)
-		texts = append(texts, text)
+	problems, _ := h.listed()
+	for _, p := range problems {
+		if level, ok := l.levels[p.Code]; ok {
+			p.Level = level
+		}
+		if p.Level != fine {
+			v.Level, texts = worse(v.Level, p.Level), append(texts, s.describe(&p))
+		}
 	}
-	if texts != nil {
-		v.Text = strings.Join(texts, "; ")
-	}
-	for i := range known.Items {
-		v.performance += known.Items[i].performance(l)
+	v.Text = cmp.Or(strings.Join(texts, "; "), count(len(h.Channels), "channel")+", no problems")
+	for i := range h.Channels {
+		v.performance += h.Channels[i].performance(l)
 	}
 	return v
 }
@@ -94,9 +126,9 @@ func (s *session) checked(err error) int {
 }
 
 // performance formats Nagios performance data: 'label'=value;warning;critical;min.
-func (c *channelState) performance(l *diagnosis.Rules) string {
+func (c *channelState) performance(l *thresholds) string {
 	name := strings.NewReplacer("'", "", "=", "", "|", "").Replace(c.Channel)
-	return fmt.Sprintf(" '%s wait'=%ss;%s;%s;0 '%s due'=%d;;;0", name, decimal(c.WaitSeconds), decimal(l.LagWarning.Seconds()), decimal(l.LagCritical.Seconds()), name, c.Due)
+	return fmt.Sprintf(" '%s wait'=%ss;%s;%s;0 '%s due'=%d;;;0", name, decimal(c.WaitSeconds), decimal(l.warning.Seconds()), decimal(l.critical.Seconds()), name, c.Due)
 }
 
 func decimal(f float64) string { return strconv.FormatFloat(f, 'f', -1, 64) }

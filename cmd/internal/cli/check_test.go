@@ -8,24 +8,28 @@ import (
 
 func TestCheckIsALineForMonitoringSystems(t *testing.T) {
 	t.Parallel()
-	sms := `{"items":[{"channel":"SMS","paused":true,"pausedAt":"2026-01-02T03:14:00Z","pausedBy":"ann","reason":"a|b","workers":1,"due":7,"waitSeconds":720.5}]}`
+	const (
+		sms = `{"channels":[{"channel":"SMS","due":7,"waitSeconds":720.5}],
+			"problems":[{"code":"channel_paused","level":"warning","text":"SMS was paused: a|b.","since":"2026-01-02T03:14:00Z"}]}`
+		incomplete = `{"channels":[],"problems":[{"code":"unchecked","level":"unknown","text":"A."},{"code":"circuit_open","level":"warning","text":"B."}]}`
+	)
 	for _, c := range []struct {
-		channels string
-		args     []string
-		code     int
-		want     string
+		status string
+		args   []string
+		code   int
+		want   string
 	}{
-		{`{"items":[{"channel":"SMS","workers":1,"due":1,"waitSeconds":59.5}]}`, nil, 0, "NOTIFYQ OK - 1 channel, no problems | 'SMS wait'=59.5s;60;600;0 'SMS due'=1;;;0\n"},
-		{`{"items":[{"channel":"SMS","workers":1,"due":1,"waitSeconds":60}]}`, nil, 1, "NOTIFYQ WARNING - SMS is lagging. 1 job has been due for 60 s | 'SMS wait'=60s;60;600;0 'SMS due'=1;;;0\n"},
-		{`{"items":[{"channel":"SMS","workers":1,"due":1,"waitSeconds":60}]}`, []string{"-critical", "1m"}, 2, "NOTIFYQ CRITICAL - SMS is lagging. 1 job has been due for 60 s | 'SMS wait'=60s;60;60;0 'SMS due'=1;;;0\n"},
-		{`{"items":[{"channel":"SMS","workers":0,"due":1,"waitSeconds":1}]}`, nil, 2, "NOTIFYQ CRITICAL - No running worker is registered for SMS. 1 job has been due for 1 s | 'SMS wait'=1s;60;600;0 'SMS due'=1;;;0\n"},
-		{sms, nil, 1, "NOTIFYQ WARNING - SMS was paused at 03:14 (12 min ago) by ann: \"a/b\". 7 jobs are due, the oldest for 12 min | 'SMS wait'=720.5s;60;600;0 'SMS due'=7;;;0\n"},
+		{healthy, nil, 0, "NOTIFYQ OK - 0 channels, no problems\n"},
+		{incomplete, nil, 3, "NOTIFYQ UNKNOWN - A; B\n"},
+		{incomplete, []string{"-provider", "critical"}, 2, "NOTIFYQ CRITICAL - A; B\n"},
+		{incomplete, []string{"-ignore", "jobs_failed, circuit_open"}, 3, "NOTIFYQ UNKNOWN - A\n"},
+		{sms, []string{"-critical", "1m"}, 1, "NOTIFYQ WARNING - SMS was paused: a/b. Since 03:14 (12 min ago) | 'SMS wait'=720.5s;60;60;0 'SMS due'=7;;;0\n"},
 		{sms, []string{"-paused", "ok"}, 0, "NOTIFYQ OK - 1 channel, no problems | 'SMS wait'=720.5s;60;600;0 'SMS due'=7;;;0\n"},
 		{sms, []string{"-paused", "never"}, 3, "NOTIFYQ UNKNOWN - invalid value \"never\" for flag -paused: must be ok, warning or critical\n"},
 		{`{"status":503,"code":"database_unavailable","detail":"The database is unavailable. Try again."}`, nil, 2, "NOTIFYQ CRITICAL - The database is unavailable. Try again.\n"},
 		{`{"status":429,"code":"too_many_requests","detail":"Too many."}`, nil, 3, "NOTIFYQ UNKNOWN - Too many.\n"},
 	} {
-		got := newFake(t, map[string]string{"GET /channels": c.channels}).run(t, append([]string{"check"}, c.args...)...)
+		got := newFake(t, map[string]string{"GET /status": c.status}).run(t, append([]string{"check"}, c.args...)...)
 		require.Equal(t, output{c.want, "", c.code}, got)
 	}
 	api := newFake(t, nil)

@@ -21,6 +21,7 @@ type client struct {
 	key     string
 	keyFrom string // the key's source, for error messages
 	http    *http.Client
+	header  http.Header // of the last response
 }
 
 // Request limits.
@@ -85,11 +86,13 @@ func (c *client) post(ctx context.Context, path string, body, into any) (json.Ra
 func (c *client) request(ctx context.Context, method, path string, body, into any) (json.RawMessage, error) {
 	var sent io.Reader
 	if body != nil {
-		text, err := json.Marshal(body)
-		if err != nil {
+		var text bytes.Buffer
+		encoder := json.NewEncoder(&text)
+		encoder.SetEscapeHTML(false) // escaping would enlarge HTML payloads
+		if err := encoder.Encode(body); err != nil {
 			return nil, err
 		}
-		sent = bytes.NewReader(text)
+		sent = &text
 	}
 	r, err := http.NewRequestWithContext(ctx, method, c.base.String()+path, sent)
 	if err != nil {
@@ -107,6 +110,7 @@ func (c *client) request(ctx context.Context, method, path string, body, into an
 		return nil, c.unreachable(ctx, err)
 	}
 	defer func() { _ = response.Body.Close() }()
+	c.header = response.Header
 	text, err := io.ReadAll(io.LimitReader(response.Body, maxResponseBytes))
 	if err != nil {
 		return nil, c.unreachable(ctx, err)

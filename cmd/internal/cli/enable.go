@@ -10,11 +10,12 @@ import (
 
 func enableCommand() command {
 	return command{
-		name: "enable", args: "ENDPOINT", summary: "enable a webhook endpoint and redrive its parked events",
+		name: "enable", args: "ENDPOINT", summary: "enable a webhook endpoint and redrive the events that it missed",
 		more:    "Make sure that the endpoint has recovered first. notifyq status lists disabled endpoints.",
 		example: `notifyq enable default -reason "endpoint fixed"`,
 		prepare: func(flags *flag.FlagSet) run {
 			reason := bindReason(flags)
+			perSecond := flags.Float64("per-second", 0, "maximum `number` of events to redrive per second; 0 means no limit")
 			return func(s *session, ctx context.Context, args []string) error {
 				name, err := one(args, "endpoint name")
 				if err != nil {
@@ -23,32 +24,29 @@ func enableCommand() command {
 				if err := s.needReason(ctx, reason); err != nil {
 					return err
 				}
-				return s.enable(ctx, name, *reason)
+				return s.enable(ctx, name, enableRequest{*perSecond, *reason})
 			}
 		},
 	}
 }
 
-// enableAdvice includes a command if the endpoint name is safe to paste.
-func enableAdvice(name string) string {
-	if name, ok := shellQuote(name); ok {
-		return "Once the endpoint has recovered: notifyq enable " + name
-	}
-	return "Enable the endpoint once it has recovered"
+type enableRequest struct {
+	PerSecond float64 `json:"perSecond,omitempty"`
+	Reason    string  `json:"reason"`
 }
 
 // enable repeats the request until the API has redriven every parked event.
-func (s *session) enable(ctx context.Context, name, reason string) error {
+func (s *session) enable(ctx context.Context, name string, r enableRequest) error {
 	for total := 0; ; {
 		var step struct {
 			Retried int
 			More    bool
 		}
-		raw, err := s.post(ctx, "/webhook-endpoints/"+url.PathEscape(name)+"/enable", reasonBody{reason}, &step)
+		raw, err := s.post(ctx, "/webhook-endpoints/"+url.PathEscape(name)+"/enable", r, &step)
 		total += step.Retried
 		switch {
 		case hasStatus(err, http.StatusNotFound):
-			return &failure{exitNotFound, "unknown webhook endpoint " + name + ": see notifyq status"}
+			return &failure{exitNotFound, "unknown webhook endpoint " + name + ": see notifyq webhooks"}
 		case err != nil && total > 0:
 			s.showProgress("")
 			return &failure{exitRemain, strings.TrimSuffix(err.Error(), ".") + ". " + count(total, "event") + " redriven so far; run the same command to continue"}

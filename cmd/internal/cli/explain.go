@@ -57,21 +57,18 @@ func (s *session) explain(ctx context.Context, args []string) error {
 // sentence formats a cause and its advice, adding a command where one applies.
 func (s *session) sentence(ctx context.Context, j *job, c *cause) string {
 	text := s.clocks(strings.TrimSuffix(strings.TrimSuffix(c.Text, "."), ": see its last error"))
-	do := c.Do
+	do := withCommand(c.Do, c.Command)
 	switch c.Code {
-	case "channel_paused":
-		text += by(c.By, c.Reason)
-		if strings.HasPrefix(do, "Resume the channel") { // tenants get different advice
-			do = resumeAdvice(j.Channel)
-		}
-		return text + ". " + do
-	case "cancelled":
+	case "channel_paused", "cancelled":
 		text += by(c.By, c.Reason)
 	case "delivering", "worker_gone":
 		if c.By != "" {
 			text = strings.Replace(text, "A worker", "Worker "+c.By, 1)
 		}
 	case "sent":
+		if j.Warning != "" {
+			text += `. Warning: "` + j.Warning + `"`
+		}
 		if j.ProviderID != "" {
 			do = "Search the provider's logs for " + j.ProviderID
 		}
@@ -80,19 +77,12 @@ func (s *session) sentence(ctx context.Context, j *job, c *cause) string {
 		if do == "See its last error." {
 			do = ""
 		}
-		if strings.Contains(strings.ToLower(do), "redrive it") {
-			do = strings.TrimSuffix(do, ".") + ": notifyq redrive " + j.ID
-		}
 	case "provider_left_alone", "circuit_open", "throttled":
 		if c.JobID == j.ID && j.LastError != "" {
 			text, do = text+lastError(j.LastError), c.adviceAfterError()
 		}
 	case "event_waiting", "event_parked", "receiver_disabled":
 		text += lastError(c.Reason)
-		// Enabling the endpoint does not help an event with a permanent error, whose advice starts differently.
-		if c.By != "" && (strings.HasPrefix(do, "Enable") || strings.HasPrefix(do, "Redrive")) {
-			do = enableAdvice(c.By)
-		}
 	default:
 		if c.By != "" {
 			text += " (" + c.By + ")"

@@ -38,13 +38,13 @@ func TestExplainPrintsMainCauseFirst(t *testing.T) {
 	for _, c := range []struct{ job, cause, want string }{
 		{
 			aJob(jobID, "PENDING"),
-			`{"code":"channel_paused","text":"The SMS channel was paused at 2026-01-02 03:14:00 UTC.","do":"Resume the channel.","by":"ann","reason":"the provider moves","until":null,"jobId":null}`,
-			`PENDING: the SMS channel was paused at 03:14 (12 min ago) by ann: "the provider moves". When the pause is no longer needed: notifyq resume SMS`,
+			`{"code":"channel_paused","text":"The SMS channel was paused at 2026-01-02 03:14:00 UTC.","do":"Resume the channel.","command":"notifyq resume SMS","by":"ann","reason":"the provider moves","until":null,"jobId":null}`,
+			`PENDING: the SMS channel was paused at 03:14 (12 min ago) by ann: "the provider moves". Resume the channel: notifyq resume SMS`,
 		},
 		{
 			aJob(jobID, "PENDING"),
-			`{"code":"channel_paused","text":"The SMS channel was paused at 2026-01-02 03:14:00 UTC.","do":"Resume the channel when the reason is gone.","by":null,"reason":null}`,
-			`PENDING: the SMS channel was paused at 03:14 (12 min ago). When the pause is no longer needed: notifyq resume SMS`,
+			`{"code":"channel_paused","text":"The SMS channel was paused at 2026-01-02 03:14:00 UTC.","do":"Resume the channel.","command":"notifyq resume SMS","by":null,"reason":null}`,
+			`PENDING: the SMS channel was paused at 03:14 (12 min ago). Resume the channel: notifyq resume SMS`,
 		},
 		{
 			aJob(jobID, "PENDING"),
@@ -63,7 +63,7 @@ func TestExplainPrintsMainCauseFirst(t *testing.T) {
 		},
 		{
 			aJob(jobID, "FAILED", `"lastError":"550 no such user"`),
-			`{"code":"failed","text":"The provider permanently rejected the job at 2026-01-01 23:00:00 UTC: see its last error.","do":"Fix the error and redrive it."}`,
+			`{"code":"failed","text":"The provider permanently rejected the job at 2026-01-01 23:00:00 UTC: see its last error.","do":"Fix the error and redrive it.","command":"notifyq redrive ` + jobID + `"}`,
 			`FAILED: the provider permanently rejected the job at 2026-01-01 23:00 (4 h ago). Last error: "550 no such user". Fix the error and redrive it: notifyq redrive ` + jobID,
 		},
 		{
@@ -78,8 +78,8 @@ func TestExplainPrintsMainCauseFirst(t *testing.T) {
 		},
 		{
 			aJob(jobID, "SENT"),
-			`{"code":"receiver_disabled","text":"The event is kept.","do":"Enable the endpoint.","by":"a/b","reason":"410 Gone"}`,
-			`SENT: the event is kept. Last error: "410 Gone". Once the endpoint has recovered: notifyq enable a/b`,
+			`{"code":"receiver_disabled","text":"The event is kept.","do":"Enable the endpoint.","command":"notifyq enable a/b","by":"a/b","reason":"410 Gone"}`,
+			`SENT: the event is kept. Last error: "410 Gone". Enable the endpoint: notifyq enable a/b`,
 		},
 		{
 			aJob(jobID, "SENT"),

@@ -4,6 +4,8 @@ import (
 	"context"
 	"encoding/json"
 	"flag"
+
+	"github.com/notifyq/notifyq/internal/base/shell"
 )
 
 func failuresCommand() command {
@@ -56,12 +58,11 @@ func (s *session) failures(ctx context.Context, args []string) error {
 	return nil
 }
 
-// redriving returns the command that redrives the group, or "" if it would not be safe to paste.
+// redriving returns the command that redrives the group, or "" if there is none that is safe to paste.
 func (f *failureKind) redriving() string {
-	channel, known := shellQuote(f.Channel)
-	text, ok := shellQuote(f.Error)
-	if !known || !ok {
+	switch f.Error {
+	case "expired", "permanent", "exhausted", "ambiguous", "lease_expired": // a reason: the jobs expired or were erased
 		return ""
 	}
-	return "notifyq redrive -status " + f.Status + " -channel " + channel + " -error " + text
+	return shell.Join("notifyq", "redrive", "-status", f.Status, "-channel", f.Channel, "-error", f.Error)
 }

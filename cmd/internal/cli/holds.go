@@ -12,16 +12,7 @@ const maxHolds = 10
 // hold is an item of GET /holds.
 type hold struct {
 	diagnosis.Hold
-	JobID string
 	Since time.Time
-}
-
-func describeHold(h *hold, others int) (text, advice string) {
-	text = h.Summary()
-	if others > 0 {
-		text += ". The same applies to " + count(others, "other "+h.Scope)
-	}
-	return text, "To see the error: notifyq explain " + h.JobID
 }
 
 func (s *session) holdTable(holds []hold) {

@@ -10,14 +10,14 @@ func TestStatusNamesHeldScopes(t *testing.T) {
 	t.Parallel()
 	const common = `"channel":"EMAIL","since":"2026-01-02T03:20:00Z","jobId":"j1"`
 	api := newFake(t, map[string]string{
-		"GET /channels": `{"items":[]}`, "GET /workers": `{"items":[{"name":"w-1","alive":true}]}`, "GET /webhook-endpoints": `{"items":[]}`,
+		"GET /status": healthy,
 		"GET /holds": `{"items":[
 			{` + common + `,"scope":"provider","allTenants":true,"cause":"throttled"},
 			{` + common + `,"scope":"destination","allTenants":true,"destination":"a.example","circuitOpen":true,"cause":"failing"},
 			{` + common + `,"scope":"destination","tenant":"acme","destination":"b.example","circuitOpen":true,"cause":"failing"},
 			{` + common + `,"scope":"recipient","circuitOpen":true,"cause":"throttled"}]}`,
 	})
-	require.Equal(t, `WARNING: The circuit is open for EMAIL jobs to a.example because calls keep failing. The same applies to 1 other destination. To see the error: notifyq explain j1
+	require.Equal(t, `OK: no problems found.
 
 HELD BACK                                     STATE         CAUSE      FOR
 all EMAIL jobs                                rate lowered  throttled  6 min

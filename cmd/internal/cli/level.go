@@ -3,18 +3,33 @@ package cli
 import (
 	"errors"
 	"strings"
-
-	"github.com/notifyq/notifyq/internal/policy/diagnosis"
 )
 
 // level is a Nagios service state. Its value is the exit code of check.
-type level diagnosis.Level
+type level int
 
 const (
-	fine     = level(diagnosis.OK)
-	critical = level(diagnosis.Critical)
-	unknown  = critical + 1
+	fine level = iota
+	warning
+	critical
+	unknown
 )
+
+// worse returns the more severe level. A known critical problem outranks an incomplete check.
+func worse(a, b level) level {
+	if a == critical || b == critical {
+		return critical
+	}
+	return max(a, b)
+}
+
+// UnmarshalText treats a level from a newer API as unknown.
+func (l *level) UnmarshalText(text []byte) error {
+	if l.Set(string(text)) != nil {
+		*l = unknown
+	}
+	return nil
+}
 
 func (l level) String() string { return [...]string{"OK", "WARNING", "CRITICAL", "UNKNOWN"}[l] }
 

@@ -13,14 +13,14 @@ import (
 func TestErrorsSayWhatToDo(t *testing.T) {
 	t.Parallel()
 	responses := func(response string) *fake {
-		return newFake(t, map[string]string{"GET /channels": response, "POST /channels/SMS/pause": response, "POST /notifications/" + jobID + "/retry": response})
+		return newFake(t, map[string]string{"GET /status": response, "GET /workers": response, "POST /channels/SMS/pause": response, "POST /notifications/" + jobID + "/retry": response})
 	}
 	for _, c := range []struct {
 		response, args, want string
 		code                 int
 	}{
 		{`{"status":403,"code":"missing_scope","detail":"The API key lacks the scope operate."}`, "pause SMS -reason x", "The API key lacks the scope operate: use a key with that scope (the current key is in NOTIFYQ_API_KEY)", 1},
-		{`{"status":403,"code":"tenant_key","detail":"…"}`, "status", "the key in NOTIFYQ_API_KEY is limited to one tenant: this command needs a key for all tenants (*)", 1},
+		{`{"status":403,"code":"tenant_key","detail":"…"}`, "workers", "the key in NOTIFYQ_API_KEY is limited to one tenant: this command needs a key for all tenants (*)", 1},
 		{`{"status":404,"code":"not_found"}`, "pause SMS -reason x", "unknown channel SMS", 3},
 		{`{"status":409,"code":"not_redrivable","detail":"Only a failed one.","currentStatus":"SENT"}`, "redrive -reason x " + jobID, "the job is SENT. Only a failed one.", 4},
 		{`{"status":400,"code":"invalid_request","errors":[{"field":"reason","rule":"must be at most 255 bytes"}]}`, "pause SMS -reason x", "reason must be at most 255 bytes", 2},
@@ -32,14 +32,14 @@ func TestErrorsSayWhatToDo(t *testing.T) {
 		require.Contains(t, got.err, c.want)
 	}
 	got := newFake(t, nil).run(t, "status")
-	require.Contains(t, got.err, "does not support GET /channels: use a notifyq-api version at least as new as this CLI")
+	require.Contains(t, got.err, "does not support GET /status: use a notifyq-api version at least as new as this CLI")
 }
 
 func TestRejectedKeyErrorNamesItsSource(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "key")
 	require.NoError(t, os.WriteFile(file, []byte("wrong-0123456789abcdef\n"), 0o600))
-	api := newFake(t, map[string]string{"GET /channels": `{"items":[]}`})
+	api := newFake(t, map[string]string{"GET /status": healthy})
 	got := api.run(t, "status", "-key-file", file)
 	require.Equal(t, exitFailed, got.code)
 	require.Contains(t, got.err, "the API rejected the key in the file "+file)
@@ -93,10 +93,11 @@ func TestEveryCommandHasHelpWithAnExampleThatWorks(t *testing.T) {
 		api := explained(t, aJob(jobID, "PENDING"), `{"code":"next","text":"It is due."}`)
 		for route, response := range map[string]string{
 			"POST /notifications/search": page(aJob(jobID, "PENDING")), "GET /notifications/" + jobID + "/attempts": `{"items":[]}`,
-			"GET /channels": `{"items":[]}`, "GET /workers": `{"items":[]}`, "GET /webhook-endpoints": `{"items":[]}`,
+			"GET /status": healthy, "GET /workers": `{"items":[]}`, "GET /webhook-endpoints": `{"items":[]}`,
 			"GET /failures": `{"items":[]}`, "GET /redrives": `{"items":[]}`, "POST /redrives": `{"total":1}`,
 			"POST /channels/SMS/pause": `{}`, "POST /channels/SMS/resume": `{}`,
 			"POST /webhook-endpoints/default/enable": `{}`,
+			"POST /notifications":                    `{}`, "POST /events/retry": `{}`, "GET /notifications/" + jobID + "/history": `{}`,
 		} {
 			api.then(route, response)
 		}

@@ -10,6 +10,7 @@ type job struct {
 	ID, Status, Tenant, IdempotencyKey, Recipient, Channel, Priority string
 	AttemptCount, MaxAttempts, RedriveCount                          int
 	LastError, Reason, ProviderID                                    string // empty if null
+	ErrorCode, Provider, Warning                                     string
 	ScheduledAt, NextAttemptAt, ExpiresAt, CreatedAt, UpdatedAt      time.Time
 	SentAt, FailedAt, DeadLetteredAt, CancelledAt, LastRedrivenAt    time.Time
 	raw                                                              json.RawMessage
@@ -37,6 +38,7 @@ type attempt struct {
 	RedriveCount, Number int
 	StartedAt, EndedAt   time.Time
 	Class, Error, Worker string
+	ErrorCode, Provider  string
 }
 
 type explanation struct {
@@ -45,23 +47,23 @@ type explanation struct {
 }
 
 type cause struct {
-	Code, Text, Do, By, Reason, JobID string
-	Until                             time.Time
+	Code, Text, Do, Command, By, Reason, JobID string
+	Until                                      time.Time
 }
 
 type channelState struct {
-	Channel                        string
-	Paused                         bool
-	PausedBy, Reason               string
-	PausedAt, DoubtedAt, NextTryAt time.Time
-	Workers, Due                   int
-	WaitSeconds                    float64
+	Channel      string
+	Paused       bool
+	Workers, Due int
+	WaitSeconds  float64
 }
 
 type knownWorker struct {
 	Name, Version     string
 	Channels          []string
 	StartedAt, GoneAt time.Time
+	SeenAt            time.Time
+	Unresponsive      bool
 	Alive, Draining   bool
 	LeftAlone         []struct{ Channel, JobID string }
 }

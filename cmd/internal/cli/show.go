@@ -71,7 +71,8 @@ func (s *session) jobFacts(j *job) {
 	}
 	s.facts("id", j.ID, "tenant", j.Tenant, "key", j.IdempotencyKey, "recipient", j.Recipient, "channel", j.Channel, "priority", j.Priority,
 		"created", s.exact(j.CreatedAt), "due", due, "next attempt", next, "expires", s.exact(j.ExpiresAt),
-		"finished", s.exact(j.endedAt()), "attempts", attempts, "last error", j.LastError, "reason", j.Reason, "provider id", j.ProviderID)
+		"finished", s.exact(j.endedAt()), "attempts", attempts, "last error", j.LastError, "error code", j.ErrorCode,
+		"warning", j.Warning, "reason", j.Reason, "provider", j.Provider, "provider id", j.ProviderID)
 }
 
 func (s *session) attempts(all []attempt) {
@@ -80,6 +81,12 @@ func (s *session) attempts(all []attempt) {
 		took := ""
 		if !a.StartedAt.IsZero() && !a.EndedAt.IsZero() {
 			took = fmt.Sprintf("%.1f s", a.EndedAt.Sub(a.StartedAt).Seconds())
+		}
+		if a.ErrorCode != "" {
+			a.Error = "[" + a.ErrorCode + "] " + a.Error
+		}
+		if a.Provider != "" {
+			a.Class += " (" + a.Provider + ")"
 		}
 		rows[i] = []string{fmt.Sprint(i + 1), s.ago(a.EndedAt), took, a.Class, a.Error, a.Worker}
 	}

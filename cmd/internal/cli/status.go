@@ -1,21 +1,22 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"flag"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
-
-	"github.com/notifyq/notifyq/internal/policy/diagnosis"
 )
 
 func statusCommand() command {
 	return command{
 		name: "status", summary: "show current problems, most severe first",
-		more:    "Requires a key for all tenants (*) with the read scope. Webhook endpoints are included if it also has operate.",
+		more:    "With a key that is limited to one tenant, the report covers that tenant's jobs.",
 		example: "notifyq status",
 		prepare: func(*flag.FlagSet) run { return (*session).status },
 	}
@@ -23,6 +24,7 @@ func statusCommand() command {
 
 // overview holds the raw API responses that status prints with -o json.
 type overview struct {
+	Health    json.RawMessage `json:"health"`
 	Metrics   json.RawMessage `json:"metrics"`
 	Channels  json.RawMessage `json:"channels"`
 	Workers   json.RawMessage `json:"workers"`
@@ -32,63 +34,81 @@ type overview struct {
 	Holds     json.RawMessage `json:"holds,omitempty"`
 }
 
+// details holds what status prints below the problems.
+type details struct {
+	tenant   bool // the key is limited to one tenant
+	workers  items[knownWorker]
+	redrives items[redrive]
+	holds    items[hold]
+	counts   *metrics
+}
+
 func (s *session) status(ctx context.Context, args []string) (err error) {
 	if len(args) > 0 {
 		return usageError("unexpected argument: %s", args[0])
 	}
 	var raw overview
-	var channels items[channelState]
-	var workers items[knownWorker]
-	var endpoints items[endpoint]
-	var failures items[failureKind]
-	var redrives items[redrive]
-	var holds items[hold]
-	var counts *metrics
-	if raw.Channels, err = s.get(ctx, "/channels", &channels); err != nil {
+	var h health
+	if raw.Health, err = s.get(ctx, "/status", &h); err != nil {
 		return explainMissingRoute(err)
 	}
-	if raw.Workers, err = s.get(ctx, "/workers", &workers); err != nil {
-		return explainMissingRoute(err)
-	}
-	raw.Holds, err = s.get(ctx, "/holds", &holds)
-	if err != nil && !isOlder(err) {
+	if raw.Channels, err = channelList(raw.Health); err != nil {
 		return err
 	}
-	raw.Failures, err = s.get(ctx, "/failures", &failures)
-	if err != nil && !isOlder(err) {
+	var d details
+	if len(h.Unchecked) == 0 { // otherwise, each further request could wait for its timeout
+		d = s.loadDetails(ctx, &raw)
+	}
+	if !s.json {
+		s.printStatus(&h, &d)
+		return nil
+	}
+	line, err := json.Marshal(raw)
+	if err != nil {
 		return err
 	}
-	raw.Endpoints, err = s.get(ctx, "/webhook-endpoints", &endpoints)
-	if err != nil && !hasStatus(err, http.StatusForbidden) {
-		return err
-	}
-	raw.Redrives, err = s.get(ctx, "/redrives", &redrives)
-	if err != nil && !isOlder(err) {
-		return err
-	}
-	raw.Metrics, err = s.get(ctx, "/metrics", &counts)
-	if err != nil { // some deployments block /metrics
-		raw.Metrics, counts = nil, nil
-	}
-	if s.json {
-		line, err := json.Marshal(raw)
-		if err != nil {
-			return err
-		}
-		return s.object(line)
-	}
-	state := health{
-		channels: channels.Items, workers: workers.Items, workersKnown: true, failures: failures.Items,
-		endpoints: endpoints.Items, redrives: s.recentRedrives(redrives.Items), holds: holds.Items,
-	}
-	s.printStatus(&state, counts)
-	return nil
+	return s.object(line)
 }
 
-// printStatus prints the text form of status. counts is nil if /metrics is unavailable.
-func (s *session) printStatus(state *health, counts *metrics) {
-	s.printProblems(state)
-	s.printRedrives(state.redrives)
+// channelList returns the channels of a GET /status response in the format of GET /channels.
+func channelList(status json.RawMessage) (json.RawMessage, error) {
+	var members struct{ Channels json.RawMessage }
+	if err := json.Unmarshal(status, &members); err != nil || members.Channels == nil {
+		return nil, errors.New("unexpected response from GET /status: check that the URL points to notifyq-api")
+	}
+	return fmt.Appendf(nil, `{"items":%s}`, members.Channels), nil
+}
+
+// loadDetails skips what the key may not read, and warns about other errors.
+func (s *session) loadDetails(ctx context.Context, raw *overview) (d details) {
+	load := func(path string, into any) json.RawMessage {
+		body, err := s.get(ctx, path, into)
+		var refused *apiError
+		d.tenant = d.tenant || errors.As(err, &refused) && refused.code == "tenant_key"
+		if err != nil && !hasStatus(err, http.StatusForbidden) {
+			s.warn("Could not load " + path + ": " + err.Error())
+		}
+		return body
+	}
+	raw.Workers, raw.Holds, raw.Redrives = load("/workers", &d.workers), load("/holds", &d.holds), load("/redrives", &d.redrives)
+	if s.json {
+		raw.Failures, raw.Endpoints = load("/failures", &struct{}{}), load("/webhook-endpoints", &struct{}{})
+	}
+	if d.tenant {
+		return d
+	}
+	var counts metrics
+	if body, err := s.get(ctx, "/metrics", &counts); err == nil { // some deployments block /metrics
+		counts.age = s.header.Get("Age")
+		raw.Metrics, d.counts = body, &counts
+	}
+	return d
+}
+
+func (s *session) printStatus(h *health, d *details) {
+	recent, counts := s.recentRedrives(d.redrives.Items), d.counts
+	s.printProblems(h, recent)
+	s.printRedrives(recent)
 	if counts != nil {
 		s.println("")
 		s.println(counts.line())
@@ -96,14 +116,14 @@ func (s *session) printStatus(state *health, counts *metrics) {
 			s.println("Events: " + number(w.Pending) + " pending, " + number(w.GivenUp) + " parked")
 		}
 	}
-	s.printDraining(state.workers)
-	if len(state.channels) > 0 {
+	s.printDraining(d.workers.Items)
+	if len(h.Channels) > 0 {
 		s.println("")
-		s.channelTable(state.snapshot(s.now()))
+		s.channelTable(h, d.workers.Items != nil)
 	}
-	if len(state.holds) > 0 {
+	if len(d.holds.Items) > 0 {
 		s.println("")
-		s.holdTable(state.holds)
+		s.holdTable(d.holds.Items)
 	}
 }
 
@@ -149,6 +169,7 @@ type metrics struct {
 	Jobs      struct{ Pending, Processing, Sent, Failed, DeadLettered, Cancelled int }
 	Webhooks  struct{ Pending, GivenUp int }
 	Estimated bool
+	age       string // in seconds
 }
 
 func (m *metrics) line() string {
@@ -157,15 +178,18 @@ func (m *metrics) line() string {
 	if m.Estimated {
 		about = " (estimated)"
 	}
-	return fmt.Sprintf("Jobs (cached for up to 30 s): %s PENDING, %s PROCESSING, %s DEAD_LETTERED, %s FAILED, %s SENT%s",
-		number(j.Pending), number(j.Processing), number(j.DeadLettered), number(j.Failed), number(j.Sent), about)
+	return fmt.Sprintf("Jobs (%s s ago): %s PENDING, %s PROCESSING, %s DEAD_LETTERED, %s FAILED, %s SENT%s",
+		cmp.Or(m.age, "up to 60"), number(j.Pending), number(j.Processing), number(j.DeadLettered), number(j.Failed), number(j.Sent), about)
 }
 
-func (s *session) channelTable(snapshot *diagnosis.Snapshot) {
-	rows := make([][]string, len(snapshot.Channels))
-	for i, c := range snapshot.Channels {
-		state, oldest := "active", ""
-		open, _ := c.Circuit(snapshot.Workers)
+func (s *session) channelTable(h *health, workersKnown bool) {
+	rows := make([][]string, len(h.Channels))
+	for i, c := range h.Channels {
+		state, workers, oldest := "active", "-", ""
+		if workersKnown {
+			workers = number(c.Workers)
+		}
+		open := slices.ContainsFunc(h.Problems, func(p problem) bool { return p.Code == "circuit_open" && p.Channel == c.Channel })
 		switch {
 		case c.Paused:
 			state = "paused"
@@ -173,9 +197,9 @@ func (s *session) channelTable(snapshot *diagnosis.Snapshot) {
 			state = "circuit open"
 		}
 		if c.Due > 0 {
-			oldest = span(c.Lag)
+			oldest = span(seconds(c.WaitSeconds))
 		}
-		rows[i] = []string{c.Name, state, number(c.Workers), number(c.Due), oldest}
+		rows[i] = []string{c.Channel, state, workers, number(c.Due), oldest}
 	}
 	s.table([]column{{name: "CHANNEL", minWidth: 8}, {name: "STATE"}, {name: "WORKERS"}, {name: "DUE"}, {name: "LAG"}}, rows)
 }

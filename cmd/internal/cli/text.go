@@ -11,6 +11,8 @@ import (
 	"unicode/utf8"
 
 	"golang.org/x/text/width"
+
+	"github.com/notifyq/notifyq/internal/base/shell"
 )
 
 // plain escapes control characters, terminal escape sequences and bidirectional text marks.
@@ -89,13 +91,8 @@ func cut(text string, limit int) string {
 
 // shellQuote quotes text as one shell word. ok is false if text is empty or has unprintable characters.
 func shellQuote(text string) (quoted string, ok bool) {
-	if plain(text) != text || text == "" {
-		return "", false
-	}
-	if strings.Trim(text, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789@%+=:,./_-") == "" {
-		return text, true
-	}
-	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'", true
+	quoted = shell.Join(text)
+	return quoted, quoted != "" && plain(text) == text
 }
 
 // number formats n with thousands separators.

@@ -22,7 +22,7 @@ func TestUntrustedTextIsEscaped(t *testing.T) {
 	api := explained(t, job, `{"code":"cancelled","text":`+string(text)+`,"by":`+string(text)+`,"reason":`+string(text)+`}`)
 	api.then("POST /notifications/search", page(job, job))
 	api.then("GET /notifications/"+jobID+"/attempts", `{"items":[{"class":"x","error":`+string(text)+`,"worker":`+string(text)+`}]}`)
-	api.then("GET /channels", `{"items":[{"channel":`+string(text)+`,"paused":true,"pausedBy":`+string(text)+`,"reason":`+string(text)+`}]}`)
+	api.then("GET /status", `{"channels":[{"channel":`+string(text)+`}],"problems":[{"level":"warning","text":`+string(text)+`,"command":`+string(text)+`}]}`)
 	api.then("GET /workers", `{"items":[{"name":`+string(text)+`}]}`)
 	api.then("GET /webhook-endpoints", `{"items":[{"name":`+string(text)+`,"reason":`+string(text)+`,"disabledAt":"2026-01-02T03:20:00Z"}]}`)
 	api.then("GET /metrics", `{"jobs":{}}`)

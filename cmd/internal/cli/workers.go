@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"flag"
@@ -26,37 +25,33 @@ func (s *session) workers(ctx context.Context, args []string) error {
 	if _, err := s.get(ctx, "/workers", &known); err != nil {
 		return explainMissingRoute(err)
 	}
-	var rows [][]string
-	for _, raw := range known.Items {
-		if s.json {
-			if err := s.object(raw); err != nil {
-				return err
-			}
-			continue
-		}
-		var w knownWorker
-		if err := json.Unmarshal(raw, &w); err != nil {
-			return err
-		}
+	header := []column{
+		{name: "NAME"},
+		{name: "STATE"},
+		{name: "CHANNELS", minWidth: 12},
+		{name: "STARTED", dropOrder: 1},
+		{name: "VERSION", minWidth: 8, dropOrder: 2},
+		{name: "OPEN CIRCUITS", minWidth: 13},
+	}
+	return printItems(s, known.Items, "No workers are registered.", header, func(w *knownWorker) []string {
 		var open []string
 		for _, l := range w.LeftAlone {
 			open = append(open, l.Channel)
 		}
-		rows = append(rows, []string{w.Name, s.stateOf(&w), strings.Join(w.Channels, ","), s.ago(w.StartedAt), w.Version, strings.Join(open, ",")})
-	}
-	switch {
-	case rows != nil:
-		s.table([]column{{name: "NAME"}, {name: "STATE"}, {name: "CHANNELS", minWidth: 12}, {name: "STARTED", dropOrder: 1}, {name: "VERSION", minWidth: 8, dropOrder: 2}, {name: "OPEN CIRCUITS", minWidth: 13}}, rows)
-	case len(known.Items) == 0:
-		s.warn("No workers are registered.")
-	}
-	return nil
+		return []string{w.Name, s.stateOf(w), strings.Join(w.Channels, ","), s.ago(w.StartedAt), w.Version, strings.Join(open, ",")}
+	})
 }
 
 func (s *screen) stateOf(w *knownWorker) string {
 	switch {
+	case w.Unresponsive:
+		return "offline (unresponsive for " + span(s.now().Sub(w.SeenAt)) + ")"
+	case !w.Alive && !w.GoneAt.IsZero():
+		return "offline (" + s.ago(w.GoneAt) + ")"
+	case !w.Alive && !w.SeenAt.IsZero():
+		return "offline (last seen " + s.ago(w.SeenAt) + ")"
 	case !w.Alive:
-		return "offline (" + cmp.Or(s.ago(w.GoneAt), "just now") + ")"
+		return "offline"
 	case w.Draining:
 		return "draining"
 	default:

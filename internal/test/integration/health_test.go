@@ -141,7 +141,7 @@ func TestHealthReportsFailingJobsAndEvents(t *testing.T) {
 	ids := b.scheduleMany(300, ownedBy("acme"))
 	b.exec(`update @notification_queue set last_error = '451', next_attempt_at = now() + interval '1 hour'`)
 	b.health(b.client, "warning channel_failing")
-	b.end(notifyq.StatusFailed, notifyq.ReasonPermanent, ids...)
+	b.end(notifyq.StatusFailed, "permanent", ids...)
 	for _, c := range []*notifyq.Client{b.client, b.client.ForTenant("acme")} {
 		require.Equal(t, 300, b.health(c, "critical channel_failing", "warning jobs_failed").Problems[1].Count)
 	}

@@ -1,0 +1,165 @@
+package cli
+
+import (
+	"context"
+	"encoding/json"
+	"flag"
+	"fmt"
+	"net/url"
+	"time"
+)
+
+// event holds the members that parked events and a job's events have in common.
+type event struct {
+	ID, Topic, Endpoint, ParkedReason, LastError string
+	CreatedAt, PublishedAt, ParkedAt             time.Time
+}
+
+// eventsRequest is the body of POST /events/retry.
+type eventsRequest struct {
+	Endpoint     string  `json:"endpoint,omitempty"`
+	ParkedReason string  `json:"parkedReason,omitempty"`
+	Since        string  `json:"since,omitempty"`
+	PerSecond    float64 `json:"perSecond,omitempty"`
+	Limit        int     `json:"limit"`
+	Reason       string  `json:"reason"`
+}
+
+func eventsCommand() command {
+	return command{
+		name: "events", args: "[redrive [ID…]]", summary: "list or redrive parked events",
+		more: "Without arguments, lists the first 50 parked events. redrive takes event IDs, filters or -all. For the events of a\n" +
+			"disabled endpoint, use notifyq enable instead.",
+		example: `notifyq events redrive -endpoint default -per-second 20 -yes -reason "endpoint fixed"`,
+		prepare: func(flags *flag.FlagSet) run {
+			var r eventsRequest
+			flags.StringVar(&r.Endpoint, "endpoint", "", "filter by webhook endpoint `name`")
+			flags.StringVar(&r.ParkedReason, "parked-reason", "", "redrive only events parked for this `reason`: exhausted, refused or disabled")
+			flags.StringVar(&r.Since, "since", "", "redrive only events parked since this `time`: 2h for two hours ago, or 2026-01-02T03:00:00Z")
+			flags.Float64Var(&r.PerSecond, "per-second", 0, "maximum `number` of events to redrive per second; 0 means no limit")
+			all := flags.Bool("all", false, "list or redrive all matching events")
+			yes := flags.Bool("yes", false, "skip the confirmation prompt")
+			reason := bindReason(flags)
+			return func(s *session, ctx context.Context, args []string) (err error) {
+				switch bulk := *all || r != (eventsRequest{}); {
+				case len(args) == 0 && r != eventsRequest{Endpoint: r.Endpoint}:
+					return usageError("-parked-reason, -since and -per-second apply only to notifyq events redrive")
+				case len(args) == 0:
+					return s.listEvents(ctx, r.Endpoint, *all)
+				case args[0] != "redrive":
+					return usageError("unknown action %s: expected redrive", args[0])
+				case bulk == (len(args) > 1):
+					return usageError("pass either event IDs, or filters or -all")
+				}
+				if r.Since, err = s.moment("-since", r.Since); err != nil {
+					return err
+				}
+				if err := s.needReason(ctx, reason); err != nil {
+					return err
+				}
+				if r.Reason = *reason; len(args) > 1 {
+					return s.redriveEachEvent(ctx, args[1:], r.Reason)
+				}
+				return s.redriveEvents(ctx, r, *yes)
+			}
+		},
+	}
+}
+
+func (s *session) listEvents(ctx context.Context, endpoint string, all bool) error {
+	query := url.Values{}
+	if endpoint != "" {
+		query.Set("endpoint", endpoint)
+	}
+	if all {
+		query.Set("limit", "1000")
+	}
+	var found []json.RawMessage
+	for {
+		var page struct {
+			Items      []json.RawMessage
+			NextCursor string
+		}
+		if _, err := s.get(ctx, "/events/parked?"+query.Encode(), &page); err != nil {
+			return explainMissingRoute(err)
+		}
+		found = append(found, page.Items...)
+		if query.Set("cursor", page.NextCursor); page.NextCursor == "" || !all {
+			break
+		}
+	}
+	header := []column{{name: "ID"}, {name: "PARKED"}, {name: "TOPIC", dropOrder: 1}, {name: "ENDPOINT", minWidth: 8}, {name: "REASON", dropOrder: 2}, {name: "ERROR", minWidth: 16}}
+	err := printItems(s, found, "No events are parked.", header, func(e *event) []string {
+		return []string{e.ID, s.ago(e.ParkedAt), e.Topic, e.Endpoint, e.ParkedReason, e.LastError}
+	})
+	if query.Get("cursor") != "" {
+		s.warn("More events may be parked. Add -all to list them.")
+	}
+	return err
+}
+
+// redriveEachEvent continues after errors.
+func (s *session) redriveEachEvent(ctx context.Context, ids []string, reason string) error {
+	for _, id := range ids {
+		if !isID(id) {
+			return usageError("%s is not an event ID. To find the ID: notifyq events", id)
+		}
+	}
+	failed := 0
+	for _, id := range ids {
+		raw, err := s.post(ctx, "/events/"+id+"/retry", reasonBody{reason}, &event{})
+		switch {
+		case err != nil && len(ids) == 1:
+			return err
+		case err != nil:
+			failed++
+			s.warn(id + ": " + err.Error())
+		case !s.json:
+			s.println("Event " + id + " is pending again.")
+		default:
+			if err := s.object(raw); err != nil {
+				return err
+			}
+		}
+	}
+	if failed > 0 {
+		return &failure{exitRemain, fmt.Sprintf("%d of %d events could not be redriven", failed, len(ids))}
+	}
+	return nil
+}
+
+// redriveEvents stops after as many events as matched at first, because events that fail are parked again.
+func (s *session) redriveEvents(ctx context.Context, r eventsRequest, yes bool) error {
+	if !yes {
+		if err := s.confirm(ctx, "Redrive all matching parked events?"); err != nil {
+			return err
+		}
+	}
+	const batch = 1000
+	var step struct{ Retried, Remaining int }
+	done := 0
+	for total := batch; done < total; done += step.Retried {
+		r.Limit = min(batch, total-done)
+		raw, err := s.post(ctx, "/events/retry", r, &step)
+		if err == nil && s.json {
+			err = s.object(raw)
+		}
+		switch {
+		case err != nil && done > 0:
+			return &failure{exitRemain, count(done, "event") + " redriven before an error: " + err.Error()}
+		case err != nil:
+			return explainMissingRoute(err)
+		case step.Retried == 0:
+			total = done
+		case done == 0:
+			total = step.Retried + step.Remaining
+		}
+	}
+	if !s.json {
+		s.println(count(done, "event") + " redriven.")
+	}
+	if step.Remaining > 0 {
+		return &failure{exitRemain, count(step.Remaining, "event") + " still parked: see notifyq events"}
+	}
+	return nil
+}

@@ -1,0 +1,215 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/httpapi"
+	"github.com/notifyq/notifyq/internal/base/errorkind"
+	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
+)
+
+// live runs the CLI against the real API and database. It has one registered worker, which claims nothing.
+type live struct {
+	*fake
+	db     *dbtest.DB
+	client *notifyq.Client
+}
+
+// tenantKey is restricted to the default tenant.
+const tenantKey = "tenant-key"
+
+func newLive(t *testing.T) *live {
+	db, log := dbtest.New(t), slog.New(slog.DiscardHandler)
+	client, err := notifyq.NewClient(db.Pool, notifyq.ClientConfig{Schema: db.Schema, Logger: log})
+	require.NoError(t, err)
+	api, err := httpapi.New(httpapi.Config{Client: client, Logger: log, Authenticate: func(r *http.Request) (httpapi.Identity, error) {
+		return httpapi.Identity{
+			Actor: "ann", AllTenants: r.Header.Get("Authorization") != "Bearer "+tenantKey,
+			Scopes: []httpapi.Scope{httpapi.ScopeSchedule, httpapi.ScopeRead, httpapi.ScopeOperate},
+		}, nil
+	}})
+	require.NoError(t, err)
+	l := &live{fake: &fake{Server: httptest.NewServer(api)}, db: db, client: client}
+	t.Cleanup(l.Close)
+	l.exec(t, `insert into @workers (id, lock_key, beats, draining, name, version, channels, left_alone, left_until, left_for, seen_at)
+		values (gen_random_uuid(), 1, true, false, 'w', '', '{EMAIL}', '{}', '{}', '{}', now() + interval '1 hour')`)
+	return l
+}
+
+func (l *live) exec(t *testing.T, sql string) {
+	t.Helper()
+	_, err := l.db.Pool.Exec(t.Context(), strings.ReplaceAll(sql, "@", l.db.Schema+"."))
+	require.NoError(t, err)
+}
+
+// ok runs a command that must succeed, and returns all its output.
+func (l *live) ok(t *testing.T, args ...string) string {
+	t.Helper()
+	got := l.run(t, args...)
+	require.Equal(t, exitDone, got.code, "%q: %+v", args, got)
+	return got.out + got.err
+}
+
+// paste runs a command line as a shell would, and confirms its prompts. Meanwhile it advances redrives.
+func (l *live) paste(t *testing.T, line string) {
+	t.Helper()
+	words, err := exec.Command("sh", "-c", `notifyq() { printf '%s\n' "$@"; }; `+line).Output()
+	require.NoError(t, err)
+	ctx, cancel := context.WithCancel(t.Context())
+	var worker sync.WaitGroup
+	defer worker.Wait()
+	defer cancel()
+	worker.Go(func() {
+		s := store.New(l.db.Schema, store.Guards{Redrive: []int16{store.StatusFailed, store.StatusDeadLettered}})
+		for wait(ctx, 10*time.Millisecond) {
+			running, err := s.RunningRedrives(t.Context(), l.db.Pool)
+			if len(running) > 0 {
+				_, err = s.StepRedrive(t.Context(), l.db.Pool, running[0].ID, errorkind.Of, 100)
+			}
+			assert.NoError(t, err)
+		}
+	})
+	got := l.interactive(t, "fixed\ny\n", strings.Split(strings.TrimSpace(string(words)), "\n")...)
+	require.Equal(t, exitDone, got.code, "%s: %+v", line, got)
+}
+
+// finishSQL ends every job with a status and an error that needs quoting.
+func finishSQL(status int16) string {
+	return fmt.Sprintf(`with q as (delete from @notification_queue returning *)
+		insert into @notification_outcomes (id, finished_at, first_attempt_at, status, attempt_count, max_attempts, tenant, reason, last_error)
+		select id, now(), now(), %[1]d, (%[1]d = 2)::int, max_attempts, tenant, 'exhausted', '-550 it''s "$x" 1234567' from q;`, status)
+}
+
+func parkSQL(reason, endpoint string) string {
+	return finishSQL(store.StatusSent) + fmt.Sprintf(`
+		insert into @outbox_events (id, job_id, status, redrive_count, attempt_count, parked_at, parked_reason, endpoint)
+		select @event_id(id, status, 0), id, status, 0, 1, now(), '%s', nullif('%s', '') from @notification_outcomes;`, reason, endpoint)
+}
+
+func TestEveryRecommendedCommandFixesItsProblem(t *testing.T) {
+	t.Parallel()
+	const enabled = `insert into @webhook_endpoints (name, target) values ('-a shop', '');`
+	for name, c := range map[string]struct{ advisers, sql string }{
+		"paused":            {"status,explain k", `insert into @channel_states (channel, paused_at) values ('EMAIL', now())`},
+		"failed":            {"status,explain k,failures", finishSQL(store.StatusFailed)},
+		"dead letter":       {"status,explain k,failures", finishSQL(store.StatusDeadLettered)},
+		"exhausted event":   {"status,explain k", enabled + parkSQL("exhausted", "-a shop")},
+		"refused event":     {"status,explain k", parkSQL("refused", "")},
+		"disabled endpoint": {"status,explain k", enabled + parkSQL("disabled", "-a shop") + `update @webhook_endpoints set disabled_at = now(), reason = 'gone'`},
+		"failed redrive": {"status", `insert into @redrives (id, status, per_second, total, more, actor, reason, state, failure)
+			values (gen_random_uuid(), 4, 0, 1, false, '', '', 'failed', 'x')`},
+	} {
+		for adviser := range strings.SplitSeq(c.advisers, ",") {
+			t.Run(name+"/"+adviser, func(t *testing.T) {
+				t.Parallel()
+				l := newLive(t)
+				l.ok(t, "send", "ann@example.com", "-key", "k", "-text", "hi")
+				l.exec(t, c.sql)
+				require.EqualValues(t, warning, l.run(t, "check").code)
+				for _, match := range regexp.MustCompile(`: (notifyq .+)`).FindAllStringSubmatch(l.ok(t, strings.Fields(adviser)...), -1) {
+					l.paste(t, match[1])
+				}
+				l.ok(t, "check")
+			})
+		}
+	}
+}
+
+func TestNoRedriveIsRecommendedForAnErasedJob(t *testing.T) {
+	t.Parallel()
+	l := newLive(t)
+	id := strings.Fields(l.ok(t, "send", "ann@example.com", "-text", "hi"))[0]
+	l.exec(t, finishSQL(store.StatusFailed))
+	_, err := l.client.EraseRecipient(t.Context(), "ann@example.com")
+	require.NoError(t, err)
+	require.NotContains(t, l.ok(t, "status")+l.ok(t, "explain", id)+l.ok(t, "failures"), "notifyq redrive")
+}
+
+func TestCheckAndStatusUseTheServersReport(t *testing.T) {
+	t.Parallel()
+	l := newLive(t)
+	for range 10 {
+		l.ok(t, "send", "ann@example.com", "-text", "hi")
+	}
+	l.exec(t, `update @notification_queue set next_attempt_at = now() - interval '2 minutes'`)
+	for args, want := range map[string]level{"check": warning, "check -warning 9m": fine, "check -critical 30s": critical} {
+		require.EqualValues(t, want, l.run(t, strings.Fields(args)...).code, args)
+	}
+	got := l.call(t, Program{Args: []string{"status"}, Environ: []string{"NOTIFYQ_API_KEY=" + tenantKey}})
+	require.Regexp(t, `^WARNING: EMAIL is lagging. 10 jobs are due.*\n.*contact your notifyq operator`, got.out)
+	require.Empty(t, got.err)
+	l.exec(t, finishSQL(store.StatusFailed))
+	require.EqualValues(t, critical, l.run(t, "check", "-ignore", "jobs_failed").code)
+}
+
+func TestEventsAreListedAndRedrivenInBatches(t *testing.T) {
+	t.Parallel()
+	l := newLive(t)
+	l.exec(t, `insert into @outbox_events (id, topic, key, body, parked_at, parked_reason, endpoint)
+		select gen_random_uuid(), 't', '', '', now(), 'refused', case i when 0 then 'b' else 'a' end from generate_series(0, 1001) i`)
+	require.Contains(t, l.ok(t, "events"), "Add -all")
+	require.Equal(t, 1001, strings.Count(l.ok(t, "events", "-all", "-endpoint", "a", "-o", "json"), "\n"))
+	redrive := func(args ...string) output {
+		return l.run(t, append([]string{"events", "redrive", "-reason", "x"}, args...)...)
+	}
+	require.Equal(t, exitUsage, redrive("-yes").code)
+	require.Equal(t, exitUsage, redrive("-all").code)
+	require.Contains(t, redrive("-yes", "-parked-reason", "x").err, "parkedReason must be")
+	require.Equal(t, "1,001 events redriven.\n", redrive("-yes", "-endpoint", "a").out)
+	id := regexp.MustCompile(`\S{36}`).FindString(l.ok(t, "events"))
+	require.Equal(t, exitRemain, redrive(jobID, id).code)
+	require.Equal(t, exitForbidden, redrive(id).code)
+}
+
+func TestShowAndHistoryIncludeProviderDetails(t *testing.T) {
+	t.Parallel()
+	l := newLive(t)
+	l.ok(t, "send", "ann@example.com", "-key", "k", "-text", "hi")
+	l.exec(t, parkSQL("refused", "")+`
+		update @notification_outcomes set attempt_count = 2, error_code = 'E1', provider = 'ses', warning = 'cc refused';
+		update @outbox_events set attempt_count = 2;
+		insert into @notification_attempts (id, redrive_count, number, started_at, ended_at, class, error, worker, error_code, provider)
+		select id, 0, 1, now(), now(), 'transient', 'busy', 'w', 'E1', 'smtp' from @notifications`)
+	require.Regexp(t, `(?s)error code +E1.*warning +cc refused.*provider +ses.*transient \(smtp\) +\[E1\] busy`, l.ok(t, "show", "k"))
+	require.Regexp(t, `notification.sent event \S+ is parked`, l.ok(t, "history", "k"))
+}
+
+func TestSendSchedulesOnce(t *testing.T) {
+	t.Parallel()
+	l := newLive(t)
+	const payload = `{"html":"<b>é</b>","n":12345678901234567890}`
+	file := filepath.Join(t.TempDir(), "payload.json")
+	require.NoError(t, os.WriteFile(file, []byte("\ufeff"+payload+"\r\n"), 0o600))
+	args := []string{"send", "ann@example.com", "-key", "k", "-priority", "high", "-delay", "1h", "-payload"}
+	id := strings.Fields(l.ok(t, append(args, payload)...))[0]
+	require.Contains(t, l.ok(t, append(args, "@"+file)...), "nothing new")
+	require.Contains(t, l.call(t, Program{Args: append(args, "-"), Stdin: strings.NewReader(payload)}).out, id)
+	stored, err := l.client.Reveal(t.Context(), uuid.MustParse(id), notifyq.Operation{Reason: "test"})
+	require.NoError(t, err)
+	require.Equal(t, payload, string(stored.Payload))
+	require.Equal(t, time.Hour, stored.Job.ScheduledAt.Sub(stored.Job.CreatedAt))
+	require.Equal(t, exitForbidden, l.run(t, append(args, "{}")...).code)
+	for _, bad := range []string{"", "-text a -payload {}", "-payload {", "-payload @missing", "-text a -delay 1ms", "-text \xff"} {
+		require.Equal(t, exitUsage, l.run(t, strings.Fields("send ann@example.com "+bad)...).code, bad)
+	}
+	down := newFake(t, map[string]string{"POST /notifications": `{"status":503,"code":"database_unavailable"}`})
+	require.Contains(t, down.run(t, "send", "ann@example.com", "-text", "a").err, "use -key cli-")
+}

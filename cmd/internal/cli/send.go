@@ -1,0 +1,129 @@
+package cli
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"flag"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"time"
+	"unicode/utf8"
+)
+
+// maxPayloadBytes bounds the payload that send reads. The server applies its own limit.
+const maxPayloadBytes = 64 << 20
+
+// sendRequest is the body of POST /notifications.
+type sendRequest struct {
+	IdempotencyKey string          `json:"idempotencyKey"`
+	Recipient      string          `json:"recipient"`
+	Channel        string          `json:"channel"`
+	Payload        json.RawMessage `json:"payload"`
+	Priority       string          `json:"priority,omitempty"`
+	SendAt         string          `json:"sendAt,omitempty"`
+	DelaySeconds   int64           `json:"delaySeconds,omitempty"`
+	ExpiresAt      string          `json:"expiresAt,omitempty"`
+	MaxAttempts    int             `json:"maxAttempts,omitempty"`
+	OnAmbiguous    string          `json:"onAmbiguous,omitempty"`
+}
+
+// textPayload is the payload that -subject and -text build.
+type textPayload struct {
+	Subject string `json:"subject,omitempty"`
+	Text    string `json:"text,omitempty"`
+}
+
+func sendCommand() command {
+	return command{
+		name: "send", args: "RECIPIENT", summary: "schedule a notification",
+		more:    "Pass the content with -subject and -text, or with -payload. With -key, repeating the command sends nothing new.",
+		example: `notifyq send ann@example.com -subject Hello -text "It works."`,
+		prepare: func(flags *flag.FlagSet) run {
+			var r sendRequest
+			var text textPayload
+			flags.StringVar(&r.Channel, "channel", "EMAIL", "`channel` to send on")
+			flags.StringVar(&text.Subject, "subject", "", "email subject `text`")
+			flags.StringVar(&text.Text, "text", "", "message `text`")
+			payload := flags.String("payload", "", "the payload as `JSON`, @FILE, or - for standard input")
+			flags.StringVar(&r.IdempotencyKey, "key", "", "idempotency `key`; random by default")
+			flags.StringVar(&r.Priority, "priority", "", "`priority`: LOW, NORMAL or HIGH")
+			flags.StringVar(&r.SendAt, "send-at", "", "earliest delivery `time`, such as 2030-01-02T03:00:00Z")
+			delay := flags.Duration("delay", 0, "`duration` to wait before delivery, such as 90s or 2h")
+			flags.StringVar(&r.ExpiresAt, "expires-at", "", "`time` after which the notification is not delivered")
+			flags.IntVar(&r.MaxAttempts, "max-attempts", 0, "maximum `number` of attempts")
+			flags.StringVar(&r.OnAmbiguous, "on-ambiguous", "", "`policy` for an unknown outcome: retry or park")
+			return func(s *session, ctx context.Context, args []string) (err error) {
+				if r.Recipient, err = one(args, "recipient"); err != nil {
+					return err
+				}
+				if r.DelaySeconds = int64(*delay / time.Second); *delay < 0 || *delay%time.Second != 0 {
+					return usageError("-delay must be a whole number of seconds and not negative")
+				}
+				switch {
+				case !utf8.ValidString(r.Recipient + r.IdempotencyKey + text.Subject + text.Text):
+					return usageError("the recipient, -key, -subject and -text must be UTF-8")
+				case (*payload == "") == (text == textPayload{}):
+					return usageError("pass either -text (and -subject for email) or -payload")
+				case *payload == "":
+					r.Payload, err = json.Marshal(text)
+				default:
+					r.Payload, err = s.readPayload(*payload)
+				}
+				if err != nil {
+					return usageError("-payload: %s", err)
+				}
+				return s.send(ctx, &r)
+			}
+		},
+	}
+}
+
+func (s *session) readPayload(given string) (payload json.RawMessage, err error) {
+	var from io.Reader = strings.NewReader(given)
+	switch {
+	case given == "-", given == "@-":
+		from = s.Stdin
+	case strings.HasPrefix(given, "@"):
+		file, err := os.Open(given[1:])
+		if err != nil {
+			return nil, err
+		}
+		defer file.Close()
+		from = file
+	}
+	text, err := io.ReadAll(io.LimitReader(from, maxPayloadBytes+1))
+	if err != nil {
+		return nil, err
+	}
+	if len(text) > maxPayloadBytes || !utf8.Valid(text) {
+		return nil, fmt.Errorf("must be UTF-8 and at most %d MiB", maxPayloadBytes>>20)
+	}
+	if err := json.Unmarshal(bytes.TrimPrefix(text, []byte("\ufeff")), &payload); err != nil {
+		return nil, fmt.Errorf("must be JSON, or @FILE to read a file: %w", err)
+	}
+	return payload, nil
+}
+
+func (s *session) send(ctx context.Context, r *sendRequest) error {
+	r.IdempotencyKey = cmp.Or(r.IdempotencyKey, "cli-"+rand.Text())
+	var j job
+	raw, err := s.post(ctx, "/notifications", r, &j)
+	switch {
+	case err != nil && (ctx.Err() != nil || isTemporary(err)):
+		return &hinted{err, []string{"The notification may have been scheduled. To retry without a duplicate, use -key " + r.IdempotencyKey}}
+	case err != nil:
+		return err
+	case s.json:
+		return s.object(raw)
+	}
+	s.println(j.ID + " is " + j.Status + ". To check on it: notifyq explain " + j.ID)
+	if s.header.Get("Idempotent-Replayed") != "" {
+		s.warn("An identical request with this key already exists, so nothing new was scheduled.")
+	}
+	return nil
+}
