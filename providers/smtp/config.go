@@ -14,6 +14,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/wire/mailaddr"
+	"github.com/notifyq/notifyq/message"
 )
 
 // TLSMode selects how the connection is encrypted. There is no opportunistic mode, because an attacker could strip
@@ -71,6 +72,9 @@ type Config struct {
 	// From is the sender, with an optional display name: "Shop <no-reply@shop.example>". It is also the envelope
 	// sender, which receives bounces. The local part must be ASCII.
 	From string
+	// Senders decides whether a payload's from may replace From in the header. The envelope sender is always From. If
+	// Senders is nil, only jobs without a tenant may choose a sender, within the domain of From.
+	Senders *message.Senders `json:"-"`
 	// MessageIDDomain is the domain part of every Message-ID. Changing it changes the Message-ID of jobs that are
 	// being retried. The default is the domain of From.
 	MessageIDDomain string

@@ -6,17 +6,8 @@
 //
 // # Payload
 //
-// The payload is the JSON object shared by all email providers:
-//
-//	subject      required, not blank, at most 1,000 bytes
-//	text         plain-text body; "body" is an alias, and only one of the two may be set
-//	html         HTML body; at least one of text and html is required
-//	replyTo      optional, one bare address
-//	headers      optional, up to 20 extra headers in printable ASCII, such as List-Unsubscribe;
-//	             headers set by the provider or by mail servers are not allowed
-//
-//	attachments  optional, an array of {"name", "type", "content"} with base64 content; add "contentId" to inline one
-//	template     ignored; the subject and a body are still required
+// The payload is a [message.Email]. SMTP has no templates, so a payload with a template also needs a subject and a
+// body, which are sent with a warning.
 //
 // Null fields count as absent. Unknown fields are ignored, so one payload can serve several channels. Duplicate
 // fields, wrong types and other violations are permanent errors. Use Check to detect them before scheduling.
@@ -32,9 +23,11 @@
 // suppress automatic replies.
 //
 // To prevent header injection, control characters and line separators in an address or the subject are rejected
-// before connecting. The recipient and replyTo must be plain addresses, without a display name, comment, quoted local
-// part or address literal. Internationalized domains are sent in xn-- form. A non-ASCII local part fails permanently
-// unless the server supports SMTPUTF8.
+// before connecting. Addresses may have a display name, but no quoted local part or address literal. Internationalized
+// domains are sent in xn-- form. A non-ASCII local part requires a server that supports SMTPUTF8.
+//
+// If the server refuses the job's recipient, no copies are sent. If it refuses a cc or bcc address, the other
+// recipients get the email once and the receipt has a warning.
 //
 // # Outcomes
 //
@@ -52,7 +45,7 @@
 //	cancellation or lost connection before the dot           not sent, retried
 //	cancellation or lost connection after the dot            ambiguous
 //	invalid recipient or payload                             permanent, not sent
-//	non-ASCII local part without SMTPUTF8                    permanent
+//	non-ASCII recipient without SMTPUTF8                     permanent
 //	QUIT fails after the message was accepted                accepted
 //
 // Servers use 5.7.1 both for "relaying denied" and for a recipient's policy. It is permanent unless its text matches

@@ -6,6 +6,8 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/intake/address"
+	"github.com/notifyq/notifyq/internal/wire/mailaddr"
 	"github.com/notifyq/notifyq/providers/internal/email"
 	"github.com/notifyq/notifyq/providers/internal/email/render"
 )
@@ -13,26 +15,34 @@ import (
 // errNoKey guards the Message-ID: equal ids would make receivers drop all messages but the first.
 var errNoKey = errors.New("the delivery has no key")
 
-// message is one email, ready to be written.
-type message struct {
-	id        string // the Message-ID, with its brackets
-	recipient string
-	given     string // the recipient as it was given
-	utf8      bool   // an address in it needs SMTPUTF8
-	content   []byte
+// outgoing is a rendered email.
+type outgoing struct {
+	email.Message
+	id      string // the Message-ID, without brackets
+	given   string // the job's recipient, before its domain is converted to ASCII
+	content []byte
 }
 
-// compose checks a delivery and renders it. Its errors are permanent: nothing in here depends on the outside.
-// Everything is in memory before a connection is opened, so that no failure of rendering can leave half a message at
-// the server.
-func (p *Provider) compose(d notifyq.Delivery) (*message, error) {
+// compose validates and renders a delivery before any connection is used. Its errors are permanent.
+func (p *Provider) compose(d notifyq.Delivery) (*outgoing, error) {
 	if d.Key == uuid.Nil {
 		return nil, errNoKey
 	}
-	m, err := email.PrepareForSMTP(d, email.Sender{From: p.from})
+	m, err := email.PrepareForSMTP(d, email.Sender{From: p.from, Allowed: p.cfg.Senders})
 	if err != nil {
 		return nil, err
 	}
 	id := m.Key + "@" + p.idDomain
-	return &message{id: "<" + id + ">", recipient: m.To.Email, given: d.Recipient, utf8: m.NeedsUTF8(), content: render.Message(id, m)}, nil
+	return &outgoing{Message: m, id: id, given: address.Bare(d.Recipient), content: render.Message(id, m)}, nil
+}
+
+// downgrade drops the cc and bcc addresses that need SMTPUTF8, and reports whether the email can now be sent without it.
+func (m *outgoing) downgrade() bool {
+	for _, to := range m.Recipients()[1:] {
+		if !mailaddr.IsASCII(to) {
+			m.Drop(to, "the server does not offer SMTPUTF8")
+		}
+	}
+	m.content = render.Message(m.id, m.Message)
+	return !m.NeedsUTF8()
 }

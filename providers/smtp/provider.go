@@ -68,9 +68,9 @@ func New(cfg Config) (*Provider, error) {
 	return p, nil
 }
 
-// Deliver sends one email to one recipient. The receipt's ProviderID is the server's queue ID, or else the
-// Message-ID. If the server rejects the email, the error wraps a *ReplyError. See the package documentation for the
-// payload and error classes.
+// Deliver sends one email. The receipt's ProviderID is the server's queue ID, or else the Message-ID, and its Warning
+// lists refused cc and bcc addresses by position. If the server rejects the email, the error wraps a *ReplyError. See
+// the package documentation for the payload and error classes.
 func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
 	msg, err := p.compose(d)
 	if err != nil {

@@ -8,15 +8,6 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// recipient is an address in the envelope.
-type recipient struct {
-	address string
-	field   string // such as "cc[0]"; empty for the job's recipient
-}
-
-// envelope returns the addresses for RCPT, starting with the job's recipient.
-func (m *message) envelope() []recipient { return []recipient{{address: m.recipient}} }
-
 // refusedCopy is a cc or bcc address that the server refused.
 type refusedCopy struct {
 	field string
@@ -25,24 +16,25 @@ type refusedCopy struct {
 
 // receipt describes the accepted message. The warning names every refused field before quoting the first reply, so
 // that truncation does not hide a field.
-func (m *message) receipt(queueID string, refused []refusedCopy) notifyq.Receipt {
-	receipt := notifyq.Receipt{ProviderID: cmp.Or(queueID, m.id)}
-	if len(refused) == 0 {
-		return receipt
+func (m *outgoing) receipt(queueID string, refused []refusedCopy) notifyq.Receipt {
+	if len(refused) > 0 {
+		fields := make([]string, len(refused))
+		for i, r := range refused {
+			fields[i] = r.field + " (" + r.reply.code() + ")"
+		}
+		m.Warn("the server refused " + strings.Join(fields, ", ") + ": " + refused[0].reply.line())
 	}
-	fields := make([]string, len(refused))
-	for i, r := range refused {
-		fields[i] = r.field + " (" + r.reply.code() + ")"
-	}
-	receipt.Warning = "smtp: the server refused " + strings.Join(fields, ", ") + ": " + refused[0].reply.line()
-	return receipt
+	return notifyq.Receipt{ProviderID: cmp.Or(queueID, "<"+m.id+">"), Warning: m.Warning}
 }
 
-// redact removes the recipients' addresses from text.
-func (m *message) redact(text string) string {
+// redact removes recipient and reply addresses from text.
+func (m *outgoing) redact(text string) string {
 	patterns := []string{regexp.QuoteMeta(m.given)}
-	for _, to := range m.envelope() {
-		patterns = append(patterns, regexp.QuoteMeta(to.address))
+	for _, to := range m.Recipients() {
+		patterns = append(patterns, regexp.QuoteMeta(to))
+	}
+	for _, to := range m.ReplyTo {
+		patterns = append(patterns, regexp.QuoteMeta(to.Email))
 	}
 	addresses := regexp.MustCompile("(?i)" + strings.Join(patterns, "|"))
 	addresses.Longest()

@@ -22,7 +22,7 @@ var sessionLimit = regexp.MustCompile(`(?i)\b(?:this|per|one|single) (?:session|
 // pipelines nor reports whether a connection was lost before or after the final dot.
 type session struct {
 	p       *Provider
-	msg     *message
+	msg     *outgoing
 	conn    *conn
 	reused  bool // conn came from the pool
 	at      stage
@@ -33,7 +33,7 @@ type session struct {
 }
 
 // send delivers msg. It replaces a stale connection once, with a new one, because other idle ones may be stale too.
-func (p *Provider) send(ctx context.Context, msg *message) (notifyq.Receipt, error) {
+func (p *Provider) send(ctx context.Context, msg *outgoing) (notifyq.Receipt, error) {
 	s := &session{p: p, msg: msg, at: stageConnect}
 	if ctx.Err() == nil {
 		s.conn = p.pool.get()
@@ -144,7 +144,7 @@ func (s *session) failure(ctx context.Context, err error) error {
 		if s.at.inMessage() {
 			wait = s.p.cfg.RetryDelay
 		}
-		return classify(reply, s.at.moment(s.msg.utf8), wait)
+		return classify(reply, s.at.moment(s.msg.NeedsUTF8()), wait)
 	}
 	var certificate *tls.CertificateVerificationError
 	switch {

@@ -46,7 +46,7 @@ func (s *session) transact(firstReply time.Duration) error {
 
 // checkExtensions fails if the server has announced that it cannot accept the message.
 func (s *session) checkExtensions() error {
-	if s.msg.utf8 && !s.conn.offers("SMTPUTF8") {
+	if s.msg.NeedsUTF8() && !s.conn.offers("SMTPUTF8") && !s.msg.downgrade() {
 		return errNoSMTPUTF8
 	}
 	_, size := s.conn.client.Extension("SIZE")
@@ -62,12 +62,16 @@ func (s *session) envelope() []command {
 	if s.conn.offers("8BITMIME") {
 		mail += " BODY=8BITMIME"
 	}
-	if s.msg.utf8 { // only if needed, because a relay cannot forward such a message to a server without SMTPUTF8
+	if s.msg.NeedsUTF8() { // only if needed, because a relay cannot forward such a message to a server without SMTPUTF8
 		mail += " SMTPUTF8"
 	}
 	commands := []command{{stage: stageMAIL, line: mail, expect: 250}}
-	for _, to := range s.msg.envelope() {
-		commands = append(commands, command{stage: stageRCPT, line: "RCPT TO:<" + to.address + ">", expect: 25, field: to.field})
+	for i, to := range s.msg.Recipients() {
+		rcpt := command{stage: stageRCPT, line: "RCPT TO:<" + to + ">", expect: 25}
+		if i > 0 {
+			rcpt.field = s.msg.Field(to)
+		}
+		commands = append(commands, rcpt)
 	}
 	return append(commands, command{stage: stageDATA, line: "DATA", expect: codeStartData})
 }
