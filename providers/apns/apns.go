@@ -36,6 +36,7 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/secret"
 	"github.com/notifyq/notifyq/providers/internal/es256"
 	"github.com/notifyq/notifyq/providers/internal/payload"
 	"github.com/notifyq/notifyq/providers/internal/push"
@@ -75,6 +76,8 @@ type Config struct {
 	Type string
 	// URL overrides DefaultURL, for example with SandboxURL.
 	URL string `json:"-"`
+	// Transport replaces the default HTTP transport, for example to use a proxy. It must not retry requests.
+	Transport http.RoundTripper `json:"-"`
 }
 
 // Format implements fmt.Formatter. It prints only the provider's name, so that secrets stay out of logs.
@@ -96,6 +99,8 @@ var (
 // *notifyq.InvalidError that names the field but omits its value.
 func New(cfg Config) (*Provider, error) {
 	api := vendorapi.New("apns", responses, read)
+	api.UseTransport(cfg.Transport)
+	cfg.Key = secret.Clean(cfg.Key)
 	key, err := es256.ParseKey(cfg.Key)
 	if err != nil {
 		return nil, api.Invalid("Key", err.Error())
@@ -210,9 +215,11 @@ func (c Config) request(ctx context.Context, d notifyq.Delivery, t *tokens) (*ht
 	}
 	if m.kind == Background {
 		req.Header.Set("apns-priority", "5") // required for background pushes
+	} else if priority := push.UrgencyOf(d.Priority).APNs; priority != "" && m.kind == Alert {
+		req.Header.Set("apns-priority", priority)
 	}
-	if m.TTL != nil {
-		req.Header.Set("apns-expiration", push.Expiration(*m.TTL, now))
+	if ttl, ok := m.Lifetime(d); ok {
+		req.Header.Set("apns-expiration", push.Expiration(ttl, now))
 	}
 	return req, nil
 }

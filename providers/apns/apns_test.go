@@ -18,6 +18,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/google/uuid"
@@ -106,6 +107,7 @@ func TestResponses(t *testing.T) {
 		{Status: 600, Outcome: vendorapi.Ambiguous, Want: "600"},
 		{Status: 400, Body: failed("BadTopic"), Outcome: vendorapi.Misconfigured, Want: "400 Bad Request: BadTopic"},
 		{Status: 429, Outcome: vendorapi.Throttled, Want: "429 Too Many Requests"},
+		{Status: 400, Body: failed("InvalidPushType"), Outcome: vendorapi.Misconfigured, Want: "400 Bad Request: InvalidPushType"},
 	})
 	vendortest.Documented(t, "apns.md", "Apple", responses)
 }
@@ -269,4 +271,28 @@ func TestSizes(t *testing.T) {
 	}
 	require.NoError(t, Check(notification(strings.Repeat("&", 3900)).Payload), "HTML's characters are not escaped")
 	require.EqualError(t, Check([]byte(`{"apns":{"aps":7}}`)), "payload: apns must set aps to an object or omit it")
+}
+
+func TestPriorityAndExpiryArePassedOn(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) { // the clock is at 946684800
+		var got string
+		cfg := config("")
+		cfg.Key = "\ufeff" + cfg.Key
+		cfg.Transport = vendortest.Transport(func(_ http.ResponseWriter, r *http.Request) {
+			got = r.Header.Get("apns-priority") + " " + r.Header.Get("apns-expiration")
+		})
+		p, err := New(cfg)
+		require.NoError(t, err)
+		for want, d := range map[string]notifyq.Delivery{
+			"10 946685100": {Priority: notifyq.PriorityHigh, Payload: []byte(`{"body":"b"}`)},
+			"5 946685100":  {Priority: notifyq.PriorityHigh, Payload: []byte(`{"data":{"a":"b"}}`)},
+			"5 946685400":  {Priority: notifyq.PriorityLow, Payload: []byte(`{"body":"b","ttl":600}`)},
+		} {
+			d.Recipient, d.ExpiresAt = device, time.Now().Add(5*time.Minute)
+			_, err := p.Deliver(t.Context(), d)
+			require.NoError(t, err)
+			require.Equal(t, want, got)
+		}
+	})
 }

@@ -16,8 +16,8 @@ var responses = vendorapi.Responses{
 		Why: "a token of another environment or app; the job fails only if others of its tenant succeed", Source: responseDocs,
 	},
 	{
-		Status: "400", Codes: "BadTopic, MissingTopic, TopicDisallowed", Outcome: vendorapi.Misconfigured,
-		Why: "wrong topic for the key or the push type", Source: responseDocs,
+		Status: "400", Codes: "BadTopic, MissingTopic, TopicDisallowed, InvalidPushType, DuplicateHeaders", Outcome: vendorapi.Misconfigured,
+		Why: "wrong topic or push type, or a proxy repeated a header", Source: responseDocs,
 	},
 	{Status: "400", Codes: "IdleTimeout", Outcome: vendorapi.Retried, Why: "the connection timed out", Source: responseDocs},
 	{Status: "403", Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Why: "invalid key, key ID or team ID, or a key for the other environment", Source: responseDocs},

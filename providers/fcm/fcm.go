@@ -26,13 +26,11 @@ package fcm
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
-	"strconv"
+	"slices"
 	"strings"
-	"time"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/providers/internal/payload"
@@ -47,24 +45,24 @@ const (
 	maxBytes = 4096
 )
 
-// Config configures a Provider. ServiceAccount is required.
+// Config configures a Provider. The zero value uses Application Default Credentials.
 type Config struct {
 	// ServiceAccount is the contents of a service account's JSON key file from the Firebase console. The account
-	// needs permission to send messages.
+	// needs permission to send messages. The default is Google's Application Default Credentials.
 	ServiceAccount string `json:"-"`
+	// ProjectID is the Firebase project. The default is the project of the credentials, or else GOOGLE_CLOUD_PROJECT.
+	ProjectID string
 	// URL overrides DefaultURL, for example in tests.
 	URL string `json:"-"`
+	// Transport replaces the default HTTP transport, for example to use a proxy. It must not retry requests.
+	Transport http.RoundTripper `json:"-"`
 }
 
 // Format implements fmt.Formatter. It prints only the provider's name, so that secrets stay out of logs.
 func (Config) Format(f fmt.State, _ rune) { _, _ = io.WriteString(f, "fcm") }
 
 // Provider sends push messages. It is safe for concurrent use.
-type Provider struct {
-	api *vendorapi.API
-	// forget is a function because that prints as an address, and the tokens would be shown.
-	forget func()
-}
+type Provider struct{ api *vendorapi.API }
 
 var _ notifyq.Provider = (*Provider)(nil)
 
@@ -72,33 +70,36 @@ var _ notifyq.Provider = (*Provider)(nil)
 // *notifyq.InvalidError that names the field but omits its value.
 func New(cfg Config) (*Provider, error) {
 	api := vendorapi.New("fcm", responses, read)
+	api.UseTransport(cfg.Transport)
+	api.Message = vendorapi.ErrorMessage
 	url, err := api.Endpoint(cfg.URL, DefaultURL)
 	if err != nil {
 		return nil, err
 	}
-	account, err := parseAccount(api, cfg.ServiceAccount)
+	grants, err := newGrants(api, cfg)
 	if err != nil {
-		return nil, api.Invalid("ServiceAccount", err.Error())
+		return nil, err
 	}
-	tokens := newTokens(account)
-	url += "/v1/projects/" + account.ProjectID + "/messages:send"
 	api.Build = func(ctx context.Context, d notifyq.Delivery) (*http.Request, error) {
 		m, err := message(d)
 		if err != nil {
 			return nil, err
 		}
-		token, err := tokens.get(ctx)
+		grant, err := grants.Get(ctx)
 		if err != nil {
 			return nil, err
 		}
-		req, err := vendorapi.PostJSON(ctx, url, map[string]any{"message": m})
+		req, err := vendorapi.PostJSON(ctx, url+"/v1/projects/"+grant.project+"/messages:send", map[string]any{"message": m})
 		if err != nil {
 			return nil, err
 		}
-		req.Header.Set("Authorization", "Bearer "+token)
+		req.Header.Set("Authorization", "Bearer "+grant.token)
+		if grant.quotaProject != "" {
+			req.Header.Set("X-Goog-User-Project", grant.quotaProject)
+		}
 		return req, nil
 	}
-	return &Provider{api, tokens.forget}, nil
+	return &Provider{api}, nil
 }
 
 // Check validates a payload without sending it. The error wraps a *notifyq.InvalidError that names the field and the
@@ -110,12 +111,7 @@ func Check(payload json.RawMessage) error {
 
 // Deliver sends one message to one device. See docs/providers/fcm.md for how responses are classified.
 func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
-	receipt, err := p.api.Deliver(ctx, d)
-	var refusal *vendorapi.Refusal
-	if errors.As(err, &refusal) && refusal.Status == http.StatusUnauthorized && refusal.Code != "THIRD_PARTY_AUTH_ERROR" {
-		p.forget() // it may have been revoked
-	}
-	return receipt, err
+	return p.api.Deliver(ctx, d)
 }
 
 // CloseIdleConnections closes idle connections, which otherwise time out after 90 s.
@@ -141,15 +137,10 @@ func message(d notifyq.Delivery) (map[string]any, error) {
 	if p.CollapseID != "" { // FCM keeps four of them for a device, too few for delivery keys
 		android["collapse_key"] = p.CollapseID
 	}
-	if p.TTL != nil {
-		seconds := strconv.Itoa(int(p.TTL.Seconds()))
-		android["ttl"] = seconds + "s"
-		headers["apns-expiration"] = push.Expiration(*p.TTL, time.Now())
-		m["webpush"] = map[string]any{"headers": map[string]any{"TTL": seconds}}
-	}
 	if err := payload.Merge(m, "fcm", p.Others["fcm"]); err != nil {
 		return nil, err
 	}
+	addUrgency(m, p, d)
 	if m["topic"] != nil || m["condition"] != nil {
 		return nil, payload.Invalid("fcm", "must not have topic or condition: the recipient is a device")
 	}
@@ -186,10 +177,15 @@ func read(_ http.Header, body []byte) (id, code string) {
 		Name  string
 		Error struct {
 			Status  string
-			Details []struct{ ErrorCode string }
+			Details []struct{ ErrorCode, Reason string }
 		}
 	}
 	_ = json.Unmarshal(body, &found)
+	for _, detail := range found.Error.Details {
+		if slices.Contains(projectReasons, detail.Reason) || slices.Contains(appleReasons, detail.Reason) {
+			return "", detail.Reason
+		}
+	}
 	for _, detail := range found.Error.Details {
 		if detail.ErrorCode != "" {
 			return found.Name, detail.ErrorCode

@@ -10,10 +10,14 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"path"
+	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/google/uuid"
@@ -89,6 +93,9 @@ func TestContract(t *testing.T) {
 	notifyqtest.TestProvider(t, notifyqtest.HTTPService{
 		Provider:     opener(t),
 		Notification: notification,
+		WithTokenURL: func(url string) (notifyq.Provider, error) {
+			return New(Config{ServiceAccount: serviceAccount(map[string]string{"token_uri": url}), URL: url})
+		},
 		Request: func(_ *http.Request, body []byte) notifyqtest.Request {
 			var s sent
 			_ = json.Unmarshal(body, &s)
@@ -127,6 +134,8 @@ func TestResponses(t *testing.T) {
 			Status: 401, Body: failed("UNAUTHENTICATED", ""),
 			Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Want: "401 Unauthorized: UNAUTHENTICATED",
 		},
+		{Status: 403, Body: `{"error":{"message":"API is off","details":[{"reason":"SERVICE_DISABLED"}]}}`, Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Want: "403 Forbidden: SERVICE_DISABLED: API is off"},
+		{Status: 400, Body: `{"error":{"details":[{"errorCode":"INVALID_ARGUMENT"},{"reason":"TopicDisallowed"}]}}`, Outcome: vendorapi.Misconfigured, Want: "400 Bad Request: TopicDisallowed"},
 	})
 	vendortest.Documented(t, "fcm.md", "FCM", responses)
 }
@@ -201,52 +210,89 @@ func TestTokenServerThatRefuses(t *testing.T) {
 	}
 }
 
-// One token serves all, is renewed before its end, and outlives a token server that is away.
-func TestTokenIsKept(t *testing.T) {
+func TestUnansweredTokenRequestTimesOutAndIsRetried(t *testing.T) {
 	t.Parallel()
-	var asked atomic.Int64
-	away := atomic.Bool{}
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		n := asked.Add(1)
-		if away.Load() {
-			w.WriteHeader(http.StatusBadGateway)
-			return
+	synctest.Test(t, func(t *testing.T) {
+		var requests atomic.Int64
+		p, err := New(Config{ServiceAccount: serviceAccount(nil), Transport: vendortest.Transport(func(w http.ResponseWriter, r *http.Request) {
+			if requests.Add(1) == 1 {
+				<-r.Context().Done()
+			}
+			_, _ = io.WriteString(w, `{"access_token":"t","expires_in":3600}`)
+		})})
+		require.NoError(t, err)
+		_, err = p.Deliver(t.Context(), notification("Hi"))
+		require.True(t, notifyq.IsUnavailable(err), "%v", err)
+		_, err = p.Deliver(t.Context(), notification("Hi"))
+		require.NoError(t, err)
+	})
+}
+
+func TestApplicationDefaultCredentialsAreRefreshed(t *testing.T) {
+	var issued atomic.Int64
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		switch path.Base(r.URL.Path) {
+		case "project-id", "subject":
+			_, _ = io.WriteString(w, "shop")
+		case "token": // the first token is about to expire
+			n := issued.Add(1)
+			_, _ = fmt.Fprintf(w, `{"access_token":"%d","expires_in":%d}`, n, 5+(n-1)*3600)
+		default:
+			_, _ = fmt.Fprintf(w, `{"name":"%s %s"}`, r.URL.Path, r.Header.Get("Authorization"))
 		}
-		_, _ = fmt.Fprintf(w, `{"access_token":"%d","expires_in":3600}`, n)
 	}))
 	defer server.Close()
-	tokens := newTokens(account{ClientEmail: "push@shop.example", PrivateKey: privateKey(), TokenURI: server.URL})
-	var group sync.WaitGroup
-	for range 50 {
-		group.Go(func() {
-			token, err := tokens.get(t.Context())
-			if err != nil || token != "1" {
-				t.Errorf("%q, %v", token, err)
-			}
-		})
-	}
-	group.Wait()
-
-	tokens.last.Expiry, tokens.asked = time.Now().Add(time.Minute), time.Time{}
-	away.Store(true)
-	for range 3 {
-		token, err := tokens.get(t.Context())
+	t.Setenv("GCE_METADATA_HOST", server.Listener.Addr().String())
+	t.Setenv("HOME", t.TempDir())
+	t.Setenv("APPDATA", t.TempDir())
+	for name, c := range map[string]struct{ file, project string }{
+		"metadata server": {},
+		"key with a BOM":  {file: "\ufeff" + serviceAccount(map[string]string{"type": "service_account", "token_uri": server.URL + "/token"})},
+		"user":            {file: `{"type":"authorized_user","refresh_token":"r","quota_project_id":"shop","token_uri":"` + server.URL + `/token"}`},
+		"federation": {project: "shop", file: `{"type":"external_account","audience":"a","subject_token_type":"jwt","token_url":"` +
+			server.URL + `/token","credential_source":{"url":"` + server.URL + `/subject"}}`},
+	} {
+		var file string
+		if c.file != "" {
+			file = filepath.Join(t.TempDir(), "credentials.json")
+			require.NoError(t, os.WriteFile(file, []byte(c.file), 0o600))
+		}
+		t.Setenv("GOOGLE_APPLICATION_CREDENTIALS", file)
+		issued.Store(0)
+		p, err := New(Config{ProjectID: c.project, URL: server.URL, Transport: vendortest.Transport(server.Config.Handler.ServeHTTP)})
 		require.NoError(t, err)
-		require.Equal(t, "1", token)
+		for _, token := range []string{"1", "2", "2"} {
+			receipt, err := p.Deliver(t.Context(), notification("Hi"))
+			require.NoError(t, err, name)
+			require.Equal(t, "/v1/projects/shop/messages:send Bearer "+token, receipt.ProviderID, name)
+		}
 	}
-	require.EqualValues(t, 2, asked.Load())
+}
 
-	away.Store(false)
-	tokens.asked = time.Time{}
-	token, err := tokens.get(t.Context())
-	require.NoError(t, err)
-	require.Equal(t, "3", token)
+func TestPriorityAndExpiryArePassedOn(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) { // the clock is at 946684800
+		for payload, wants := range map[string][]string{
+			`{"body":"b"}`: {`"priority":"high","ttl":"300s"`, `"apns-expiration":"946685100","apns-priority":"10"`, `{"TTL":"300","Urgency":"high"}`},
+			`{"data":{"a":"b"},"ttl":0,"fcm":{"android":{"priority":"normal"},"webpush":{"headers":{"urgency":"low"}}}}`: {
+				`"priority":"normal","ttl":"0s"`, `"apns-expiration":"0"}`, `{"TTL":"0","urgency":"low"}`,
+			},
+		} {
+			m, err := message(notifyq.Delivery{Payload: []byte(payload), Priority: notifyq.PriorityHigh, ExpiresAt: time.Now().Add(5 * time.Minute)})
+			require.NoError(t, err)
+			got, _ := json.Marshal(m)
+			for _, want := range wants {
+				require.Contains(t, string(got), want)
+			}
+		}
+	})
 }
 
 func TestSettings(t *testing.T) {
 	t.Parallel()
 	for account, want := range map[string]string{
-		"": "must be the contents of a service account key file", `{"canary":1}`: "must be the contents of a service account key file",
+		" ": "must be the contents of a service account key file", `{"canary":1}`: "must be the contents of a service account key file",
 		serviceAccount(map[string]string{"project_id": "../canary"}):            "must be the contents of a service account key file",
 		serviceAccount(map[string]string{"private_key": "canary"}):              "must have a PEM-encoded private_key",
 		serviceAccount(map[string]string{"token_uri": "http://canary.example"}): "must have a token_uri that begins with https://",

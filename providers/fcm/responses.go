@@ -1,6 +1,8 @@
 package fcm
 
 import (
+	"strings"
+
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
@@ -8,6 +10,12 @@ import (
 const (
 	errorCodes = "[error codes](https://firebase.google.com/docs/reference/fcm/rest/v1/ErrorCode)"
 	quotas     = "[quotas](https://firebase.google.com/docs/cloud-messaging/throttling-and-quotas)"
+)
+
+// These reasons appear in the details of a general error, such as INVALID_ARGUMENT, and show that a setting is at fault.
+var (
+	projectReasons = []string{"SERVICE_DISABLED", "BILLING_DISABLED", "CONSUMER_INVALID", "CONSUMER_SUSPENDED", "USER_PROJECT_DENIED", "ACCESS_TOKEN_SCOPE_INSUFFICIENT"}
+	appleReasons   = []string{"BadTopic", "TopicDisallowed", "DeviceTokenNotForTopic"}
 )
 
 // responses is matched in order; the first matching row applies. docs/providers/fcm.md shows the same table.
@@ -21,6 +29,14 @@ var responses = vendorapi.Responses{
 	{
 		Status: "401", Codes: "UNAUTHENTICATED", Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider,
 		Why: "invalid service account", Source: errorCodes,
+	},
+	{
+		Status: "400, 403", Codes: strings.Join(projectReasons, ", "),
+		Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Why: "the project or the credentials cannot use FCM", Source: "[reasons](https://github.com/googleapis/googleapis/blob/master/google/api/error_reason.proto)",
+	},
+	{
+		Status: "400", Codes: strings.Join(appleReasons, ", ") + ", APNS_AUTH_ERROR, FAILED_PRECONDITION",
+		Outcome: vendorapi.Misconfigured, Why: "the app's settings in Firebase are wrong", Source: errorCodes,
 	},
 	{
 		Status: "401, 403", Outcome: vendorapi.Misconfigured,

@@ -1,37 +1,32 @@
 package fcm
 
 import (
+	"cmp"
 	"context"
 	"crypto/rsa"
-	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
 	"encoding/pem"
 	"errors"
 	"fmt"
 	"net/http"
+	"os"
 	"regexp"
 	"time"
 
 	"golang.org/x/oauth2"
+	"golang.org/x/oauth2/google"
 	"golang.org/x/oauth2/jwt"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/wire/httpclient"
+	"github.com/notifyq/notifyq/internal/base/secret"
+	"github.com/notifyq/notifyq/providers/internal/credentials"
 	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
 
-const (
-	scope        = "https://www.googleapis.com/auth/firebase.messaging"
-	tokenTimeout = 10 * time.Second
-	// renewBefore is how long before its end a token, which is good for an hour, is replaced.
-	renewBefore = 5 * time.Minute
-	// askEvery limits refresh attempts while the current token is valid, so that an unavailable token server does not
-	// delay every delivery.
-	askEvery = 30 * time.Second
-)
+const scope = "https://www.googleapis.com/auth/firebase.messaging"
 
-// account is what a service account's file says.
+// account is the contents of a service account key file.
 type account struct {
 	ProjectID    string `json:"project_id"`
 	ClientEmail  string `json:"client_email"`
@@ -64,107 +59,88 @@ func parseAccount(api *vendorapi.API, text string) (account, error) {
 	return a, nil
 }
 
-// tokens gets access tokens by OAuth 2 and keeps the last.
-type tokens struct {
-	cfg       jwt.Config
-	transport *http.Transport
-	lock      chan struct{} // guards refreshes and the fields below
-	last      *oauth2.Token // nil before the first
-	asked     time.Time
+// grant is an access token and the projects to use it with.
+type grant struct{ token, project, quotaProject string }
+
+// newGrants validates the credentials in cfg, and makes api discard a token that FCM rejects.
+func newGrants(api *vendorapi.API, cfg Config) (*credentials.Cache[grant], error) {
+	if cfg.ProjectID != "" && !projectForm.MatchString(cfg.ProjectID) {
+		return nil, api.Invalid("ProjectID", "must be a Google Cloud project ID, such as shop-1234")
+	}
+	find := defaultCredentials
+	if cfg.ServiceAccount != "" {
+		a, err := parseAccount(api, secret.Clean(cfg.ServiceAccount))
+		if err != nil {
+			return nil, api.Invalid("ServiceAccount", err.Error())
+		}
+		find = a.credentials
+	}
+	cache := &credentials.Cache[grant]{Fetch: func(ctx context.Context) (grant, time.Time, error) {
+		exchange := credentials.NewExchange(ctx, api.RoundTripper())
+		found, err := find(context.WithValue(ctx, oauth2.HTTPClient, exchange.Client()))
+		if err != nil {
+			return grant{}, time.Time{}, notifyq.Misconfigured(err)
+		}
+		return authorize(found, cfg.ProjectID, exchange)
+	}}
+	api.Refused = func(r vendorapi.Refusal) error {
+		if r.Status == http.StatusUnauthorized && r.Code != "THIRD_PARTY_AUTH_ERROR" {
+			cache.Invalidate()
+		}
+		return &r
+	}
+	return cache, nil
 }
 
-func newTokens(a account) *tokens {
-	return &tokens{
-		cfg: jwt.Config{
-			Email: a.ClientEmail, PrivateKey: []byte(a.PrivateKey), PrivateKeyID: a.PrivateKeyID, Scopes: []string{scope}, TokenURL: a.TokenURI,
-		},
-		transport: &http.Transport{TLSClientConfig: httpclient.TLS(nil), DisableKeepAlives: true},
-		lock:      make(chan struct{}, 1),
+func (a account) credentials(ctx context.Context) (*google.Credentials, error) {
+	cfg := jwt.Config{
+		Email: a.ClientEmail, PrivateKey: []byte(a.PrivateKey), PrivateKeyID: a.PrivateKeyID, Scopes: []string{scope}, TokenURL: a.TokenURI,
 	}
+	return &google.Credentials{ProjectID: a.ProjectID, TokenSource: cfg.TokenSource(ctx)}, nil
 }
 
-func (t *tokens) get(ctx context.Context) (string, error) {
-	select {
-	case t.lock <- struct{}{}:
-		defer func() { <-t.lock }()
-	case <-ctx.Done():
-		return "", notifyq.Unavailable(ctx.Err())
+// defaultCredentials finds the Application Default Credentials. It drops the library's errors, which may quote the file.
+func defaultCredentials(ctx context.Context) (*google.Credentials, error) {
+	const variable = "GOOGLE_APPLICATION_CREDENTIALS"
+	path := secret.Clean(os.Getenv(variable))
+	if path == "" {
+		found, err := google.FindDefaultCredentials(ctx, scope)
+		if err != nil {
+			return nil, errors.New("no service account is set, and no Application Default Credentials were found")
+		}
+		return found, nil
 	}
-	if t.last.Valid() && (time.Until(t.last.Expiry) > renewBefore || time.Since(t.asked) < askEvery) {
-		return t.last.AccessToken, nil
+	text, err := secret.ReadFile(path) // the library rejects a byte order mark
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", variable, err)
 	}
-	t.asked = time.Now()
-	fresh, err := t.ask(ctx)
-	switch {
-	case err == nil:
-		t.last = fresh
-	case !t.last.Valid():
-		return "", err
+	var file struct{ Type google.CredentialsType }
+	_ = json.Unmarshal([]byte(text), &file)
+	found, err := google.CredentialsFromJSONWithType(ctx, []byte(text), file.Type, scope)
+	if err != nil || file.Type == "" {
+		return nil, errors.New(variable + ": not a Google credentials file")
 	}
-	return t.last.AccessToken, nil
+	return found, nil
 }
 
-// forget discards the cached token, unless a refresh is already in progress.
-func (t *tokens) forget() {
-	select {
-	case t.lock <- struct{}{}:
-		t.last = nil
-		<-t.lock
-	default:
-	}
-}
-
-func (t *tokens) ask(ctx context.Context) (*oauth2.Token, error) {
-	ctx, cancel := context.WithTimeout(ctx, tokenTimeout)
-	defer cancel()
-	var failed error // oauth2 keeps no more than its text
-	client := &http.Client{
-		Transport: roundTrip(func(r *http.Request) (response *http.Response, err error) {
-			response, err = t.transport.RoundTrip(r)
-			failed = err
-			return response, err
-		}),
-		// A redirect would take the signed request elsewhere.
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-	}
-	token, err := t.cfg.TokenSource(context.WithValue(ctx, oauth2.HTTPClient, client)).Token()
-	if err == nil && token.AccessToken != "" {
-		return token, nil
-	}
-	return nil, tokenError(ctx, err, failed)
-}
-
-type roundTrip func(*http.Request) (*http.Response, error)
-
-func (f roundTrip) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
-
-var tokenErrorCode = regexp.MustCompile(`^[a-z_]{1,64}$`)
-
-// tokenError classifies a failed token request. It drops the original error, which may quote the URL and the
-// response.
-func tokenError(ctx context.Context, err, failed error) error {
-	var refused *oauth2.RetrieveError
-	var certificate *tls.CertificateVerificationError
-	switch {
-	case errors.As(err, &refused):
-		status := refused.Response.StatusCode
-		cause := fmt.Errorf("the token server returned status %d", status)
+// authorize requests an access token.
+func authorize(found *google.Credentials, project string, exchange *credentials.Exchange) (grant, time.Time, error) {
+	token, err := found.TokenSource.Token()
+	if err != nil || token.AccessToken == "" {
 		var body struct{ Error string }
-		if json.Unmarshal(refused.Body, &body) == nil && tokenErrorCode.MatchString(body.Error) {
-			cause = fmt.Errorf("%w: %s", cause, body.Error)
+		if refusal, ok := errors.AsType[*oauth2.RetrieveError](err); ok {
+			_ = json.Unmarshal(refusal.Body, &body)
 		}
-		if status/100 == 5 || status == http.StatusTooManyRequests {
-			return notifyq.Unavailable(cause)
-		}
-		return notifyq.Misconfigured(cause)
-	case errors.As(failed, &certificate):
-		return notifyq.Misconfigured(fmt.Errorf("token server: %w", httpclient.Reason(ctx, failed)))
-	case failed != nil:
-		if reason := httpclient.Reason(ctx, failed); reason != nil {
-			return notifyq.Unavailable(fmt.Errorf("no response from the token server: %w", reason))
-		}
-		return notifyq.Unavailable(errors.New("no response from the token server"))
-	default:
-		return notifyq.Misconfigured(errors.New("the token server returned no token"))
+		noToken := notifyq.Misconfigured(errors.New("the token server returned no token"))
+		return grant{}, time.Time{}, cmp.Or(exchange.Failure(body.Error), noToken)
 	}
+	var file struct {
+		QuotaProject string `json:"quota_project_id"` // required with a user's credentials
+	}
+	_ = json.Unmarshal(found.JSON, &file)
+	project = cmp.Or(project, found.ProjectID, os.Getenv("GOOGLE_CLOUD_PROJECT"), file.QuotaProject)
+	if !projectForm.MatchString(project) {
+		return grant{}, time.Time{}, notifyq.Misconfigured(errors.New("the credentials name no project: set the project ID"))
+	}
+	return grant{token.AccessToken, project, file.QuotaProject}, token.Expiry, nil
 }

@@ -112,6 +112,13 @@ func (p *Provider) request(ctx context.Context, d notifyq.Delivery) (*http.Reque
 	}
 	req.Header = p.header.Clone()
 	vendorapi.SetKey(req, d.Key.String())
+	// These are headers because a gateway may reject unknown members of the body.
+	if d.Priority != 0 {
+		req.Header.Set("Notifyq-Priority", d.Priority.String())
+	}
+	if !d.ExpiresAt.IsZero() {
+		req.Header.Set("Notifyq-Expires-At", d.ExpiresAt.UTC().Format(time.RFC3339))
+	}
 	if len(p.keys) > 0 {
 		p.sign(req.Header, d.Key.String(), text)
 	}

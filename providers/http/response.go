@@ -31,18 +31,23 @@ func statusError(r vendorapi.Refusal) error {
 	return &StatusError{Status: r.Status, Code: r.Code, Words: r.Message}
 }
 
-var codeForm = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_.:-]{0,63}$`)
+var codeForm = regexp.MustCompile(`^([A-Za-z][A-Za-z0-9_.:-]{0,63}|[0-9]{1,6})$`)
 
 // read extracts the message ID and error code from a JSON response. Both are optional.
 func read(_ http.Header, body []byte) (id, code string) {
 	var found struct{ ID, Code json.RawMessage }
 	_ = json.Unmarshal(bytes.TrimSpace(body), &found)
-	var number json.Number
-	if json.Unmarshal(found.ID, &id) != nil && json.Unmarshal(found.ID, &number) == nil {
-		id = number.String()
-	}
-	if json.Unmarshal(found.Code, &code) != nil || !codeForm.MatchString(code) {
+	if code = scalar(found.Code); !codeForm.MatchString(code) {
 		code = ""
 	}
-	return id, code
+	return scalar(found.ID), code
+}
+
+// scalar returns the text of a JSON string or number, and "" for any other value.
+func scalar(value json.RawMessage) (text string) {
+	var number json.Number
+	if json.Unmarshal(value, &text) != nil && json.Unmarshal(value, &number) == nil {
+		return number.String()
+	}
+	return text
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/providers/internal/vendorapi/vendortest"
 )
 
 // One status of each that a row lists, in the first attempt and in the second.
@@ -61,4 +62,17 @@ func TestDocumentationHasTheTableOfResponses(t *testing.T) {
 	page, err := os.ReadFile("../../docs/providers/http.md")
 	require.NoError(t, err)
 	require.True(t, strings.Contains(string(page), "\n"+table+"\n"), "docs/providers/http.md lacks this table:\n%s", table)
+}
+
+func TestGatewayReceivesUrgencyAndMayReturnANumericCode(t *testing.T) {
+	t.Parallel()
+	p, err := New(Config{URL: "https://gateway.example", Transport: vendortest.Transport(func(w http.ResponseWriter, r *http.Request) {
+		require.Equal(t, "HIGH 2030-01-02T03:04:05Z", r.Header.Get("Notifyq-Priority")+" "+r.Header.Get("Notifyq-Expires-At"))
+		http.Error(w, `{"code":21610}`, http.StatusBadRequest)
+	})})
+	require.NoError(t, err)
+	d := delivery()
+	d.Priority, d.ExpiresAt = notifyq.PriorityHigh, time.Date(2030, 1, 2, 3, 4, 5, 0, time.UTC)
+	_, err = p.Deliver(t.Context(), d)
+	require.Equal(t, "21610", notifyq.CodeOf(err))
 }

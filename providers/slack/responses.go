@@ -24,16 +24,24 @@ var responses = vendorapi.Responses{
 	{Status: "2xx", Codes: accepted, Outcome: vendorapi.Accepted, Why: "`ts` becomes the `ProviderID`; a webhook has none", Source: method},
 	{Status: "2xx", Codes: "ratelimited, rate_limited", Outcome: vendorapi.Throttled, Scope: notifyq.ScopeRecipient, Why: "too many messages", Source: method},
 	{
-		Status: "2xx", Codes: "not_authed, invalid_auth, account_inactive, token_revoked, token_expired, not_allowed_token_type", Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider,
+		Status: "2xx, 400", Codes: "invalid_token, not_authed, invalid_auth, account_inactive, token_revoked, token_expired, not_allowed_token_type", Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider,
 		Why: "invalid token", Source: method,
 	},
 	{
-		Status: "2xx", Codes: "no_permission, missing_scope, access_denied, ekm_access_denied, team_access_not_granted", Outcome: vendorapi.Misconfigured,
+		Status: "2xx", Codes: "no_permission, missing_scope, access_denied, ekm_access_denied, team_access_not_granted, restricted_action, app_access_restricted", Outcome: vendorapi.Misconfigured,
 		Why: "missing permissions, possibly for some chats only", Source: method,
+	},
+	{
+		Status: "2xx", Codes: "accesslimited, enterprise_is_restricted, two_factor_setup_required, deprecated_endpoint, method_deprecated, unknown_method",
+		Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Why: "the workspace, network or URL does not allow the call", Source: method,
+	},
+	{
+		Status: "2xx, 429", Codes: "message_limit_exceeded",
+		Outcome: vendorapi.Throttled, Scope: notifyq.ScopeProvider, Why: "the workspace's message limit is reached", Source: method,
 	},
 	{Status: "2xx", Codes: "service_unavailable, team_added_to_org, org_login_required", Outcome: vendorapi.ServerError, Scope: notifyq.ScopeProvider, Why: "Slack is unavailable, or the workspace is being migrated", Source: method},
 	{Status: "2xx", Codes: "request_timeout", Outcome: vendorapi.Retried, Why: "the request was truncated", Source: method},
-	{Status: "2xx", Codes: "internal_error, fatal_error", Outcome: vendorapi.Ambiguous, Why: "the request may have partly succeeded", Source: method},
+	{Status: "2xx", Codes: "internal_error, fatal_error, messaging_processing_failed", Outcome: vendorapi.Ambiguous, Why: "the request may have partly succeeded", Source: method},
 	{Status: "2xx", Codes: unreadable, Outcome: vendorapi.Unreadable, Why: "the message may have been posted", Source: method},
 	{Status: "2xx", Outcome: vendorapi.Permanent, Why: "invalid notification or Slack channel: `channel_not_found`, `not_in_channel`, `is_archived`", Source: method},
 	{Status: "401, 403, 410", Outcome: vendorapi.Misconfigured, Why: "the webhook is not allowed to post, or its channel is archived", Source: webhooks},

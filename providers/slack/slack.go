@@ -31,6 +31,7 @@ import (
 	"strings"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/secret"
 	"github.com/notifyq/notifyq/providers/internal/payload"
 	"github.com/notifyq/notifyq/providers/internal/sms"
 	"github.com/notifyq/notifyq/providers/internal/vendorapi"
@@ -51,6 +52,8 @@ type Config struct {
 	WebhookURL string `json:"-"`
 	// URL overrides DefaultURL, for example in tests. It is not used with WebhookURL.
 	URL string `json:"-"`
+	// Transport replaces the default HTTP transport, for example to use a proxy. It must not retry requests.
+	Transport http.RoundTripper `json:"-"`
 }
 
 // Format implements fmt.Formatter. It prints only the provider's name, so that secrets stay out of logs.
@@ -65,6 +68,9 @@ var _ notifyq.Provider = (*Provider)(nil)
 // *notifyq.InvalidError that names the field but omits its value.
 func New(cfg Config) (*Provider, error) {
 	api := vendorapi.New("slack", responses, read)
+	api.UseTransport(cfg.Transport)
+	api.Message = errorDetail
+	cfg.Token, cfg.WebhookURL = secret.Clean(cfg.Token), secret.Clean(cfg.WebhookURL)
 	if cfg.WebhookURL != "" {
 		if _, err := api.Endpoint(cfg.WebhookURL, ""); err != nil {
 			return nil, api.Invalid("WebhookURL", "must be the https:// URL of a Slack incoming webhook")
@@ -142,7 +148,7 @@ func read(_ http.Header, body []byte) (id, code string) {
 		return nil
 	})
 	switch {
-	case ok:
+	case ok, id != "" && code == "" && !refused:
 		return id, accepted
 	case refused && code != "":
 		return "", code
@@ -151,4 +157,17 @@ func read(_ http.Header, body []byte) (id, code string) {
 	default:
 		return "", unreadable
 	}
+}
+
+// errorDetail returns the missing scope or the validation messages of an error response.
+func errorDetail(body []byte) string {
+	var found struct {
+		Needed   string
+		Metadata struct{ Messages []string } `json:"response_metadata"`
+	}
+	_ = json.Unmarshal(body, &found)
+	if found.Needed != "" {
+		return "needs " + found.Needed
+	}
+	return strings.Join(found.Metadata.Messages, "; ")
 }

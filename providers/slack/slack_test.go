@@ -92,6 +92,10 @@ func TestResponses(t *testing.T) {
 		{Status: 500, Body: "rollup_error", Outcome: vendorapi.Ambiguous, Want: "500 Internal Server Error: rollup_error"},
 		{Status: 600, Outcome: vendorapi.Ambiguous, Want: "600: unreadable"},
 		{Status: 200, Body: failed("missing_scope"), Outcome: vendorapi.Misconfigured, Want: "200 OK: missing_scope"},
+		{Status: 200, Body: failed("accesslimited"), Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Want: "200 OK: accesslimited"},
+		{Status: 200, Body: failed("message_limit_exceeded"), Outcome: vendorapi.Throttled, Scope: notifyq.ScopeProvider, Want: "200 OK: message_limit_exceeded"},
+		{Status: 200, Body: `{"ts":"1.2"}`, Outcome: vendorapi.Accepted, Want: "1.2"},
+		{Status: 200, Body: `{"ok":false,"error":"missing_scope","needed":"chat:write"}`, Outcome: vendorapi.Misconfigured, Want: "200 OK: missing_scope: needs chat:write"},
 	})
 	vendortest.Documented(t, "slack.md", "Slack", responses)
 }

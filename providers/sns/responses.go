@@ -8,10 +8,25 @@ import (
 
 const publish = "[Publish](https://docs.aws.amazon.com/sns/latest/api/API_Publish.html)"
 
+// invalidSender is a parameter error whose message names the sender.
+const invalidSender = "InvalidParameter.Sender"
+
 // responses is matched in order; the first matching row applies. docs/providers/sns.md shows the same table.
 var responses = vendorapi.Responses{
 	{Status: "2xx", Outcome: vendorapi.Accepted, Why: "`MessageId` becomes the `ProviderID`", Source: publish},
 	awsapi.BadCredentials,
+	{
+		Status: "400, 403", Codes: "OptInRequired, InvalidSecurity, MissingAuthenticationToken, InvalidAction",
+		Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Why: "the account or the endpoint cannot use SNS", Source: publish,
+	},
+	{
+		Status: "400", Codes: invalidSender + ", UserError",
+		Outcome: vendorapi.Misconfigured, Why: "no valid sender, possibly for some countries only", Source: publish,
+	},
+	{
+		Status: "400", Codes: "Throttled, KMSThrottling, RequestLimitExceeded",
+		Outcome: vendorapi.Throttled, Scope: notifyq.ScopeProvider, Why: "too many requests", Source: publish,
+	},
 	awsapi.Denied,
 	awsapi.Forbidden,
 	vendorapi.WrongURL,

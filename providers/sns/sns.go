@@ -3,7 +3,7 @@
 //	sms, err := sns.New(sns.Config{Region: "eu-central-1", From: "Shop", Type: sns.Transactional})
 //
 // The payload is a JSON object whose "text" field (alias "body") has at most 1,600 characters. Other fields are
-// ignored. The recipient is an E.164 phone number, such as +15550100. The package does not depend on the AWS SDK.
+// ignored. The recipient is an E.164 phone number, such as +15550100.
 //
 // # Dropped messages
 //
@@ -36,6 +36,7 @@ import (
 	"net/url"
 	"regexp"
 	"strconv"
+	"strings"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/providers/internal/awsapi"
@@ -61,14 +62,16 @@ type Config struct {
 	// From is one of the account's phone numbers, or a sender ID of 3 to 11 letters and digits. By default SNS
 	// chooses the sender.
 	From string
-	// Type is Transactional or Promotional. The default is the account's setting, which is initially Promotional.
+	// Type is Transactional or Promotional. By default, high-priority jobs are Transactional, and other jobs use the
+	// account's setting, which is initially Promotional.
 	Type string
 	// Credentials is called for every request, so it can return temporary credentials. session is empty for long-term
-	// credentials. The default reads the environment variables AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and
-	// AWS_SESSION_TOKEN; it never queries the instance metadata service.
+	// credentials. The default is the AWS SDK's credential chain: environment variables, profiles and IAM roles.
 	Credentials func(context.Context) (id, secret, session string, err error) `json:"-"`
 	// URL overrides the regional endpoint, for example with a VPC endpoint.
 	URL string `json:"-"`
+	// Transport replaces the default HTTP transport, for example to use a proxy. It must not retry requests.
+	Transport http.RoundTripper `json:"-"`
 }
 
 // Format implements fmt.Formatter. It prints only the provider's name, so that secrets stay out of logs.
@@ -95,6 +98,8 @@ var (
 // *notifyq.InvalidError that names the field but omits its value.
 func New(cfg Config) (*Provider, error) {
 	api := vendorapi.New("sns", responses, read)
+	api.UseTransport(cfg.Transport)
+	api.Message = func(body []byte) string { return parse(body).Message }
 	signer, err := awsapi.NewSigner(api, "sns", cfg.Region, cfg.Credentials)
 	if err != nil {
 		return nil, err
@@ -105,7 +110,7 @@ func New(cfg Config) (*Provider, error) {
 	case cfg.Type != "" && cfg.Type != Transactional && cfg.Type != Promotional:
 		return nil, api.Invalid("Type", "must be Transactional or Promotional")
 	}
-	if cfg.URL, err = api.Endpoint(cfg.URL, "https://sns."+cfg.Region+".amazonaws.com"); err != nil {
+	if cfg.URL, err = api.Endpoint(cfg.URL, awsapi.Endpoint("sns", cfg.Region)); err != nil {
 		return nil, err
 	}
 	api.Build = sender{cfg, signer}.request
@@ -150,6 +155,8 @@ func (s sender) request(ctx context.Context, d notifyq.Delivery) (*http.Request,
 	}
 	if s.Type != "" {
 		set("AWS.SNS.SMS.SMSType", s.Type)
+	} else if d.Priority == notifyq.PriorityHigh {
+		set("AWS.SNS.SMS.SMSType", Transactional)
 	}
 	req, err := vendorapi.PostForm(ctx, s.URL+"/", form.Encode())
 	if err != nil {
@@ -160,11 +167,24 @@ func (s sender) request(ctx context.Context, d notifyq.Delivery) (*http.Request,
 	return req, s.signer.Sign(ctx, req)
 }
 
+type response struct {
+	ID      string `xml:"PublishResult>MessageId"`
+	Code    string `xml:"Error>Code"`
+	Message string `xml:"Error>Message"`
+}
+
+func parse(body []byte) (r response) {
+	_ = xml.Unmarshal(body, &r)
+	return r
+}
+
+// namesSetting matches an error message about an attribute that comes from Config.
+var namesSetting = regexp.MustCompile(`(?i)sender ?id|origination|SMSType`)
+
 func read(_ http.Header, body []byte) (id, code string) {
-	var found struct {
-		ID   string `xml:"PublishResult>MessageId"`
-		Code string `xml:"Error>Code"`
+	r := parse(body)
+	if strings.Contains(r.Code, "Parameter") && namesSetting.MatchString(r.Message) {
+		return "", invalidSender
 	}
-	_ = xml.Unmarshal(body, &found)
-	return found.ID, found.Code
+	return r.ID, r.Code
 }

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"strings"
 	"testing"
 
 	"github.com/google/uuid"
@@ -83,6 +84,9 @@ func TestResponses(t *testing.T) {
 		{Status: 600, Outcome: vendorapi.Ambiguous, Want: "600"},
 		{Status: 400, Body: refused("NotAuthorized"), Outcome: vendorapi.Misconfigured, Want: "400 Bad Request: NotAuthorized"},
 		{Status: 403, Body: refused("AuthorizationError"), Outcome: vendorapi.Misconfigured, Want: "403 Forbidden: AuthorizationError"},
+		{Status: 400, Body: refused("InvalidAction"), Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Want: "400 Bad Request: InvalidAction"},
+		{Status: 400, Body: refused("Throttled"), Outcome: vendorapi.Throttled, Scope: notifyq.ScopeProvider, Want: "400 Bad Request: Throttled"},
+		{Status: 400, Body: strings.Replace(refused("InvalidParameter"), notifyqtest.Canary, "Invalid SenderID", 1), Outcome: vendorapi.Misconfigured, Want: "400 Bad Request: InvalidParameter.Sender: Invalid SenderID"},
 	})
 	vendortest.Documented(t, "sns.md", "Amazon SNS", responses)
 }
@@ -141,4 +145,21 @@ func TestSettings(t *testing.T) {
 	}
 	good.URL = "canary"
 	require.NotContains(t, fmt.Sprintf("%v %+v %#v %s", good, good, &good, good), "canary")
+}
+
+func TestHighPriorityIsTransactionalByDefault(t *testing.T) {
+	t.Parallel()
+	var got string
+	transport := vendortest.Transport(func(_ http.ResponseWriter, r *http.Request) {
+		got = r.Host + " " + r.FormValue("MessageAttributes.entry.1.Value.StringValue")
+	})
+	d := notification("Hi")
+	d.Priority = notifyq.PriorityHigh
+	for configured, want := range map[string]string{"": Transactional, Promotional: Promotional} {
+		p, err := New(Config{Region: "eusc-de-east-1", Credentials: key, Type: configured, Transport: transport})
+		require.NoError(t, err)
+		_, err = p.Deliver(t.Context(), d)
+		require.NoError(t, err)
+		require.Equal(t, "sns.eusc-de-east-1.amazonaws.eu "+want, got)
+	}
 }

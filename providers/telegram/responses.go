@@ -15,7 +15,19 @@ const (
 var responses = vendorapi.Responses{
 	{Status: "2xx", Outcome: vendorapi.Accepted, Why: "`message_id` becomes the `ProviderID`", Source: "[sendMessage](https://core.telegram.org/bots/api#sendmessage)"},
 	{Status: "401", Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Why: "invalid token; a malformed token returns 404", Source: errorsOf},
-	{Status: "403", Outcome: vendorapi.Permanent, Why: "the bot cannot write to the chat: `blocked`, `kicked`, `not_started`, `deactivated`", Source: errorsOf},
+	{
+		Status: "4xx", Codes: "logged_out, frozen",
+		Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Why: "the bot is logged out of this server, or frozen", Source: errorsOf,
+	},
+	{
+		Status: "400", Codes: "flood",
+		Outcome: vendorapi.Throttled, Scope: notifyq.ScopeRecipient, Why: "too many messages", Source: errorsOf,
+	},
+	{
+		Status: "403", Codes: "blocked, kicked, not_started, not_member, deactivated, migrated, chat_not_found, forbidden",
+		Outcome: vendorapi.Permanent, Why: "the bot cannot write to the chat", Source: errorsOf,
+	},
+	{Status: "403", Outcome: vendorapi.Misconfigured, Why: "a proxy or firewall blocked the request", Source: "RFC 9110, 15.5.4"},
 	vendorapi.WrongURL,
 	vendorapi.NotProcessed,
 	{Status: "429", Outcome: vendorapi.Throttled, Scope: notifyq.ScopeRecipient, Why: "rate-limited for `retry_after` seconds", Source: "[parameters](https://core.telegram.org/bots/api#responseparameters); " + limits},

@@ -29,11 +29,13 @@ import (
 	"io"
 	"net/http"
 	"regexp"
+	"strconv"
 	"strings"
 	"time"
 	"unicode/utf8"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/secret"
 	"github.com/notifyq/notifyq/internal/wire/retryafter"
 	"github.com/notifyq/notifyq/providers/internal/payload"
 	"github.com/notifyq/notifyq/providers/internal/sms"
@@ -53,6 +55,8 @@ type Config struct {
 	Token string `json:"-"`
 	// URL overrides DefaultURL, for example with a self-hosted Bot API server.
 	URL string `json:"-"`
+	// Transport replaces the default HTTP transport, for example to use a proxy. It must not retry requests.
+	Transport http.RoundTripper `json:"-"`
 }
 
 // Format implements fmt.Formatter. It prints only the provider's name, so that secrets stay out of logs.
@@ -69,6 +73,9 @@ var tokenForm = regexp.MustCompile(`^[0-9]+:[A-Za-z0-9_-]+$`)
 // *notifyq.InvalidError that names the field but omits its value.
 func New(cfg Config) (*Provider, error) {
 	api := vendorapi.New("telegram", responses, read)
+	api.UseTransport(cfg.Transport)
+	api.Message = description
+	cfg.Token = secret.Clean(cfg.Token)
 	if !tokenForm.MatchString(cfg.Token) {
 		return nil, api.Invalid("Token", "must be digits, a colon and the bot's secret")
 	}
@@ -144,6 +151,10 @@ var descriptions = [][2]string{
 	{"chat not found", "chat_not_found"},
 	{"parse entities", "bad_markup"},
 	{"message is too long", "too_long"},
+	{"not a member", "not_member"},
+	{"Logged out", "logged_out"},
+	{"FROZEN_METHOD_INVALID", "frozen"},
+	{"PEER_FLOOD", "flood"},
 }
 
 func read(_ http.Header, body []byte) (id, code string) {
@@ -157,11 +168,32 @@ func read(_ http.Header, body []byte) (id, code string) {
 			return "", d[1]
 		}
 	}
+	if strings.HasPrefix(found.Description, "Bad Request") && retryText.MatchString(found.Description) {
+		return "", "flood"
+	}
+	if strings.HasPrefix(found.Description, "Forbidden") {
+		return "", "forbidden"
+	}
 	return found.Result.ID.String(), ""
 }
+
+// description returns the error text without the HTTP status that it begins with.
+func description(body []byte) string {
+	text := vendorapi.ErrorMessage(body)
+	if _, rest, ok := strings.Cut(text, ": "); ok {
+		return rest
+	}
+	return text
+}
+
+// retryText matches the delay of rate limits that Telegram reports only in the text of a 400.
+var retryText = regexp.MustCompile(`retry after (\d{1,9})`)
 
 func wait(body []byte) time.Duration {
 	var found response
 	_ = json.Unmarshal(body, &found)
+	if match := retryText.FindStringSubmatch(found.Description); match != nil && found.Parameters.RetryAfter == 0 {
+		found.Parameters.RetryAfter, _ = strconv.ParseInt(match[1], 10, 64)
+	}
 	return time.Duration(min(found.Parameters.RetryAfter, int64(retryafter.Max/time.Second))) * time.Second
 }

@@ -61,21 +61,25 @@ func TestResponses(t *testing.T) {
 	vendortest.Responses(t, vendorapi.New("telegram", responses, read), open, notification("Hi"), []vendortest.Recorded{
 		{Status: 200, Body: `{"ok":true,"result":{"message_id":4711,"chat":{"id":-100}}}`, Outcome: vendorapi.Accepted, Want: "4711"},
 		{Status: 401, Body: failed(401, "Unauthorized", ""), Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Want: "401 Unauthorized"},
-		{Status: 403, Body: failed(403, "Forbidden: bot was blocked by the user", ""), Outcome: vendorapi.Permanent, Want: "403 Forbidden: blocked"},
-		{Status: 403, Body: failed(403, "Forbidden: bot can't initiate conversation with a user", ""), Outcome: vendorapi.Permanent, Want: "403 Forbidden: not_started"},
+		{Status: 403, Body: failed(403, "Forbidden: bot was blocked by the user", ""), Outcome: vendorapi.Permanent, Want: "403 Forbidden: blocked: bot was blocked by the user"},
+		{Status: 403, Body: failed(403, "Forbidden: bot can't initiate conversation with a user", ""), Outcome: vendorapi.Permanent, Want: "403 Forbidden: not_started: bot can't initiate conversation with a user"},
 		{Status: 404, Body: failed(404, "Not Found", ""), Outcome: vendorapi.Misconfigured, Want: "404 Not Found"},
 		{Status: 408, Outcome: vendorapi.Retried, Want: "408 Request Timeout"},
 		{
 			Status: 429, Body: failed(429, "Too Many Requests: retry after 34", `"retry_after":34`), Wait: 34 * time.Second,
-			Outcome: vendorapi.Throttled, Scope: notifyq.ScopeRecipient, Want: "429 Too Many Requests",
+			Outcome: vendorapi.Throttled, Scope: notifyq.ScopeRecipient, Want: "429 Too Many Requests: retry after 34",
 		},
-		{Status: 400, Body: failed(400, "Bad Request: chat not found", ""), Outcome: vendorapi.Permanent, Want: "400 Bad Request: chat_not_found"},
+		{Status: 400, Body: failed(400, "Bad Request: chat not found", ""), Outcome: vendorapi.Permanent, Want: "400 Bad Request: chat_not_found: chat not found"},
 		{
 			Status: 400, Body: failed(400, "Bad Request: group chat was upgraded to a supergroup chat", `"migrate_to_chat_id":-1001`),
-			Outcome: vendorapi.Permanent, Want: "400 Bad Request: migrated",
+			Outcome: vendorapi.Permanent, Want: "400 Bad Request: migrated: group chat was upgraded to a supergroup chat",
 		},
 		{Status: 502, Body: "<html>", Outcome: vendorapi.Ambiguous, Want: "502 Bad Gateway"},
 		{Status: 600, Outcome: vendorapi.Ambiguous, Want: "600"},
+		{Status: 400, Body: failed(400, "Logged out", ""), Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Want: "400 Bad Request: logged_out: Logged out"},
+		{Status: 400, Body: failed(400, "Bad Request: retry after 8", ""), Outcome: vendorapi.Throttled, Scope: notifyq.ScopeRecipient, Wait: 8 * time.Second, Want: "400 Bad Request: flood: retry after 8"},
+		{Status: 403, Body: "<html>", Outcome: vendorapi.Misconfigured, Want: "403 Forbidden"},
+		{Status: 403, Body: failed(403, "Forbidden: chat was deleted", ""), Outcome: vendorapi.Permanent, Want: "403 Forbidden: forbidden: chat was deleted"},
 	})
 	vendortest.Documented(t, "telegram.md", "Telegram", responses)
 }

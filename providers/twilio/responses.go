@@ -8,27 +8,56 @@ import (
 const (
 	errorCodes = "[error codes](https://www.twilio.com/docs/api/errors)"
 	tooMany    = "[20429](https://www.twilio.com/docs/api/errors/20429)"
+	// conversationLimit is the code for too many messages between two numbers.
+	conversationLimit = "14107"
 )
 
 // responses is matched in order; the first matching row applies. docs/providers/twilio.md shows the same table.
 var responses = vendorapi.Responses{
 	{Status: "2xx", Outcome: vendorapi.Accepted, Why: "`sid` becomes the `ProviderID`", Source: "[messages](https://www.twilio.com/docs/messaging/api/message-resource)"},
 	{Status: "401", Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Why: "invalid account or secret", Source: errorCodes},
+	{
+		Status: "4xx", Codes: "21211, 21265, 21266, 21268, 21610, 21612, 21614, 21635",
+		Outcome: vendorapi.Permanent, Why: "the number is invalid, unreachable or unsubscribed (21610)", Source: errorCodes,
+	},
+	{
+		Status: "4xx", Codes: "10001, 20003, 20005, 20008, 21472, 30002, 30037, 90010",
+		Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Why: "the account is inactive or not allowed to send", Source: errorCodes,
+	},
+	{
+		Status: "4xx", Codes: "21609, 21701, 21704, 21705, 23001, 23002, 23003, 23004, 23005, 23006",
+		Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Why: "invalid status URL, messaging service or redaction settings", Source: errorCodes,
+	},
+	{
+		Status: "4xx", Codes: "21210, 21212, 21213, 21267, 21401, 21601, 21603, 21606, 21607, 21657, 21659, 21660, 21661, 21663, " +
+			"21702, 21703, 21708, 21709, 21711, 21712, 21790, 21910, 30024, 30032, 30033, 30034, 30035, 30040, 30041, 30042, 63007",
+		Outcome: vendorapi.Misconfigured, Why: "the sender is invalid, unregistered or not ready, possibly for some countries only", Source: errorCodes,
+	},
+	{
+		Status: "4xx", Codes: "21408, 21608",
+		Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeRecipient, Why: "the account has not enabled the country, or is a trial that has not verified the number", Source: errorCodes,
+	},
+	{
+		Status: "4xx", Codes: "21730",
+		Outcome: vendorapi.ServerError, Scope: notifyq.ScopeProvider, Why: "maintenance", Source: errorCodes,
+	},
+	{
+		Status: "4xx", Codes: conversationLimit,
+		Outcome: vendorapi.Throttled, Scope: notifyq.ScopeRecipient, Why: "too many messages to this number; retried after 30 s", Source: errorCodes,
+	},
+	{
+		Status: "4xx", Codes: "21611, 30001, 30022, 30023, 30027",
+		Outcome: vendorapi.Throttled, Why: "the sender's queue is full, or a carrier's limit is reached", Source: errorCodes,
+	},
+	{
+		Status: "4xx", Codes: "20429, 30454, 63038",
+		Outcome: vendorapi.Throttled, Scope: notifyq.ScopeProvider, Why: "the account's rate or message limit is reached", Source: errorCodes,
+	},
 	{Status: "403", Outcome: vendorapi.Misconfigured, Why: "the account is not allowed to make this request", Source: errorCodes},
-	{
-		Status: "4xx", Codes: "21212, 21401, 21601, 21603, 21606, 21607, 21659, 21660, 21661, 21701, 21703, 21705, 21790", Outcome: vendorapi.Misconfigured,
-		Why: "invalid sender or messaging service", Source: errorCodes,
-	},
-	{Status: "4xx", Codes: "21608", Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeRecipient, Why: "a trial account sends to verified numbers only", Source: errorCodes},
-	{Status: "4xx", Codes: "21730", Outcome: vendorapi.ServerError, Scope: notifyq.ScopeProvider, Why: "maintenance", Source: "[21730](https://www.twilio.com/docs/api/errors/21730)"},
-	{
-		Status: "4xx", Codes: "21611", Outcome: vendorapi.Throttled, Why: "the sender's queue is full",
-		Source: "[21611](https://www.twilio.com/docs/api/errors/21611)",
-	},
 	vendorapi.WrongURL,
 	vendorapi.NotProcessed,
 	{Status: "429", Outcome: vendorapi.Throttled, Scope: notifyq.ScopeProvider, Why: "rate-limited; the request was not processed", Source: tooMany},
-	{Status: "4xx", Outcome: vendorapi.Permanent, Why: "invalid notification; 21211: invalid number; 21610: unsubscribed; 21614: not a mobile number", Source: errorCodes},
+	{Status: "4xx", Outcome: vendorapi.Permanent, Why: "invalid notification", Source: errorCodes},
 	{Status: "5xx", Outcome: vendorapi.Ambiguous, Why: "a retry may send a duplicate", Source: "[20500](https://www.twilio.com/docs/api/errors/20500)"},
 	vendorapi.NoHTTP,
 }

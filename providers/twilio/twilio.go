@@ -31,9 +31,12 @@ import (
 	"net/http"
 	"net/url"
 	"regexp"
+	"strconv"
 	"strings"
+	"time"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/secret"
 	"github.com/notifyq/notifyq/providers/internal/sms"
 	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
@@ -59,6 +62,8 @@ type Config struct {
 	StatusURL string `json:"-"`
 	// URL overrides DefaultURL, for example to select a region.
 	URL string `json:"-"`
+	// Transport replaces the default HTTP transport, for example to use a proxy. It must not retry requests.
+	Transport http.RoundTripper `json:"-"`
 }
 
 // Format implements fmt.Formatter. It prints only the provider's name, so that secrets stay out of logs.
@@ -75,6 +80,9 @@ var sid = regexp.MustCompile(`^(AC|SK)[0-9a-fA-F]{32}$`)
 // *notifyq.InvalidError that names the field but omits its value.
 func New(cfg Config) (*Provider, error) {
 	api := vendorapi.New("twilio", responses, read)
+	api.UseTransport(cfg.Transport)
+	api.Message, api.WaitInBody = vendorapi.ErrorMessage, wait
+	cfg.Secret = secret.Clean(cfg.Secret)
 	var err error
 	if cfg.URL, err = api.Endpoint(cfg.URL, DefaultURL); err != nil {
 		return nil, err
@@ -123,6 +131,9 @@ func (c Config) request(ctx context.Context, d notifyq.Delivery) (*http.Request,
 	} else {
 		form.Set("From", c.From)
 	}
+	if seconds, ok := vendorapi.TTL(d, time.Second, 10*time.Hour); ok {
+		form.Set("ValidityPeriod", strconv.Itoa(seconds))
+	}
 	if c.StatusURL != "" {
 		form.Set("StatusCallback", c.statusURL(d.Key.String()))
 	}
@@ -155,4 +166,12 @@ func read(_ http.Header, body []byte) (id, code string) {
 	}
 	_ = json.Unmarshal(body, &found)
 	return found.SID, found.Code.String()
+}
+
+// wait returns the documented duration of a conversationLimit, which has no Retry-After header.
+func wait(body []byte) time.Duration {
+	if _, code := read(nil, body); code == conversationLimit {
+		return 30 * time.Second
+	}
+	return 0
 }

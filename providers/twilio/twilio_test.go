@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/google/uuid"
@@ -78,6 +79,17 @@ func TestResponses(t *testing.T) {
 		{Status: 500, Body: failed(20500), Outcome: vendorapi.Ambiguous, Want: "500 Internal Server Error: 20500"},
 		{Status: 600, Outcome: vendorapi.Ambiguous, Want: "600"},
 		{Status: 403, Outcome: vendorapi.Misconfigured, Want: "403 Forbidden"},
+		{Status: 400, Body: failed(21609), Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Want: "400 Bad Request: 21609"},
+		{Status: 400, Body: failed(21702), Outcome: vendorapi.Misconfigured, Want: "400 Bad Request: 21702"},
+		{Status: 400, Body: failed(21704), Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Want: "400 Bad Request: 21704"},
+		{Status: 400, Body: failed(21709), Outcome: vendorapi.Misconfigured, Want: "400 Bad Request: 21709"},
+		{Status: 400, Body: failed(30002), Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Want: "400 Bad Request: 30002"},
+		{Status: 400, Body: failed(21408), Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeRecipient, Want: "400 Bad Request: 21408"},
+		{Status: 400, Body: failed(63038), Outcome: vendorapi.Throttled, Scope: notifyq.ScopeProvider, Want: "400 Bad Request: 63038"},
+		{Status: 400, Body: failed(21617), Outcome: vendorapi.Permanent, Want: "400 Bad Request: 21617"},
+		{Status: 400, Body: failed(14107), Outcome: vendorapi.Throttled, Scope: notifyq.ScopeRecipient, Wait: 30 * time.Second, Want: "400 Bad Request: 14107"},
+		{Status: 429, Body: "", Outcome: vendorapi.Throttled, Scope: notifyq.ScopeProvider, Want: "429 Too Many Requests"},
+		{Status: 400, Body: `{"code":21211,"message":"Invalid To: +15550100"}`, Outcome: vendorapi.Permanent, Want: "400 Bad Request: 21211: Invalid To: …"},
 	})
 	vendortest.Documented(t, "twilio.md", "Twilio", responses)
 }
@@ -140,4 +152,20 @@ func TestSettings(t *testing.T) {
 		require.NotContains(t, err.Error(), "canary")
 	}
 	require.NotContains(t, fmt.Sprintf("%v %+v %#v %s", good, good, &good, good), "canary")
+}
+
+func TestExpiryIsPassedOnWithinTheVendorsRange(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var got string
+		transport := vendortest.Transport(func(_ http.ResponseWriter, r *http.Request) { got = r.FormValue("ValidityPeriod") })
+		p, err := New(Config{Account: account, Secret: "s3cret", From: "Shop", Transport: transport})
+		require.NoError(t, err)
+		for left, want := range map[time.Duration]string{5 * time.Minute: "300", -time.Second: "1", 1000 * time.Hour: "36000"} {
+			d := notification("Hi")
+			d.ExpiresAt = time.Now().Add(left)
+			_, _ = p.Deliver(t.Context(), d)
+			require.Equal(t, want, got)
+		}
+	})
 }

@@ -17,7 +17,7 @@ var responses = vendorapi.Responses{
 	{Status: "2xx", Codes: "0", Outcome: vendorapi.Accepted, Why: "the first `message-id` becomes the `ProviderID`", Source: statuses},
 	{Status: "2xx", Codes: partial, Outcome: vendorapi.Ambiguous, Why: "only some parts were accepted; a retry duplicates them", Source: parts},
 	{
-		Status: "2xx", Codes: "4, 8, 9, 11, 14, 32", Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider,
+		Status: "2xx", Codes: "4, 8, 9, 11, 14, 19, 32", Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider,
 		Why: "problem with the credentials, account or balance", Source: statuses,
 	},
 	{
@@ -28,12 +28,16 @@ var responses = vendorapi.Responses{
 		Status: "2xx", Codes: "29", Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeRecipient,
 		Why: "a trial account sends to listed numbers only", Source: statuses,
 	},
+	{
+		Status: "2xx", Codes: "2.setting, 3.setting",
+		Outcome: vendorapi.Misconfigured, Why: "the missing or invalid parameter is the sender or a credential", Source: statuses,
+	},
 	{Status: "2xx", Codes: "1, 10", Outcome: vendorapi.Throttled, Scope: notifyq.ScopeProvider, Why: "too many messages or connections", Source: statuses},
 	{
-		Status: "2xx", Codes: "2, 3, 6, 7, 12, 22, 33", Outcome: vendorapi.Permanent,
+		Status: "2xx", Codes: "2, 3, 6, 7, 12, 16, 17, 20, 22, 33, 34", Outcome: vendorapi.Permanent,
 		Why: "invalid notification; 6: unknown prefix; 7: number barred; 12: too long; 33: number deactivated", Source: statuses,
 	},
-	{Status: "2xx", Codes: "5", Outcome: vendorapi.Ambiguous, Why: "internal error while processing the message", Source: statuses},
+	{Status: "2xx", Codes: "5, 13", Outcome: vendorapi.Ambiguous, Why: "internal error while processing the message", Source: statuses},
 	{Status: "2xx", Outcome: vendorapi.Unreadable, Why: "missing or unknown status", Source: statuses},
 	{
 		Status: "401, 402", Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider,

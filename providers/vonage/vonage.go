@@ -29,9 +29,13 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"regexp"
+	"strconv"
 	"strings"
+	"time"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/secret"
 	"github.com/notifyq/notifyq/providers/internal/sms"
 	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
@@ -43,7 +47,7 @@ const (
 	maxCharacters = 3600
 )
 
-// Config configures a Provider. All fields except URL are required.
+// Config configures a Provider. Key, Secret and From are required.
 type Config struct {
 	// Key is the account's API key.
 	Key string
@@ -53,6 +57,8 @@ type Config struct {
 	From string
 	// URL overrides DefaultURL, for example in tests.
 	URL string `json:"-"`
+	// Transport replaces the default HTTP transport, for example to use a proxy. It must not retry requests.
+	Transport http.RoundTripper `json:"-"`
 }
 
 // Format implements fmt.Formatter. It prints only the provider's name, so that secrets stay out of logs.
@@ -67,6 +73,9 @@ var _ notifyq.Provider = (*Provider)(nil)
 // *notifyq.InvalidError that names the field but omits its value.
 func New(cfg Config) (*Provider, error) {
 	api := vendorapi.New("vonage", responses, read)
+	api.UseTransport(cfg.Transport)
+	api.Message = errorText
+	cfg.Key, cfg.Secret = secret.Clean(cfg.Key), secret.Clean(cfg.Secret)
 	if err := api.Secret("Key", cfg.Key); err != nil {
 		return nil, err
 	}
@@ -108,6 +117,9 @@ func (c Config) request(ctx context.Context, d notifyq.Delivery) (*http.Request,
 		"from": {strings.TrimPrefix(c.From, "+")}, "to": {strings.TrimPrefix(d.Recipient, "+")}, // Vonage's numbers have no plus
 		"text": {text}, "type": {"text"}, "client-ref": {d.Key.String()},
 	}
+	if seconds, ok := vendorapi.TTL(d, 20*time.Second, 7*24*time.Hour); ok {
+		form.Set("ttl", strconv.Itoa(seconds*1000))
+	}
 	if strings.ContainsFunc(text, isOutsideGSM) {
 		form.Set("type", "unicode")
 	}
@@ -125,23 +137,44 @@ const gsm = "\n\r !\"#$%&'()*+,-./0123456789:;<=>?@ABCDEFGHIJKLMNOPQRSTUVWXYZ[\\
 
 func isOutsideGSM(r rune) bool { return !strings.ContainsRune(gsm, r) }
 
-// read sums up the statuses of all parts.
-func read(_ http.Header, body []byte) (id, code string) {
-	var found struct {
-		Messages []struct {
-			ID     string `json:"message-id"`
-			Status json.Number
+// result has an entry for each part of a long message.
+type result struct {
+	Messages []struct {
+		ID     string `json:"message-id"`
+		Status json.Number
+		Error  string `json:"error-text"`
+	}
+}
+
+func errorText(body []byte) string {
+	var found result
+	_ = json.Unmarshal(body, &found)
+	for _, part := range found.Messages {
+		if part.Error != "" {
+			return part.Error
 		}
 	}
+	return vendorapi.ErrorMessage(body)
+}
+
+// namesSetting matches an error text about a parameter that comes from Config.
+var namesSetting = regexp.MustCompile(`(?i)\b(api_key|api_secret|username|password)\b|(^|missing |invalid |param\w*:? )\W?from\b`)
+
+// read combines the statuses of all parts.
+func read(_ http.Header, body []byte) (id, code string) {
+	var found result
 	if json.Unmarshal(body, &found) != nil || len(found.Messages) == 0 {
 		return "", ""
 	}
 	taken := 0
 	for _, part := range found.Messages {
-		if part.Status == "0" {
+		if part.Status == "0" || part.Status == "" && part.ID != "" && part.Error == "" {
 			taken++
 		} else if code == "" {
 			code = part.Status.String()
+			if (code == "2" || code == "3") && namesSetting.MatchString(part.Error) {
+				code += ".setting"
+			}
 		}
 	}
 	switch taken {

@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/google/uuid"
@@ -90,6 +91,10 @@ func TestResponses(t *testing.T) {
 		{Status: 200, Body: response("15"), Outcome: vendorapi.Misconfigured, Want: "200 OK: 15"},
 		{Status: 200, Body: response("29"), Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeRecipient, Want: "200 OK: 29"},
 		{Status: 403, Outcome: vendorapi.Misconfigured, Want: "403 Forbidden"},
+		{Status: 200, Body: `{"messages":[{"message-id":"0A"}]}`, Outcome: vendorapi.Accepted, Want: "0A"},
+		{Status: 200, Body: `{"messages":[{"status":"2","error-text":"Missing api_key"}]}`, Outcome: vendorapi.Misconfigured, Want: "200 OK: 2.setting: Missing api_key"},
+		{Status: 200, Body: `{"messages":[{"status":"2","error-text":"Missing to param"}]}`, Outcome: vendorapi.Permanent, Want: "200 OK: 2: Missing to param"},
+		{Status: 200, Body: response("19"), Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Want: "200 OK: 19"},
 	})
 	vendortest.Documented(t, "vonage.md", "Vonage", responses)
 }
@@ -137,4 +142,20 @@ func TestSettings(t *testing.T) {
 		require.NotContains(t, err.Error(), "canary")
 	}
 	require.NotContains(t, fmt.Sprintf("%v %+v %#v %s", good, good, &good, good), "canary")
+}
+
+func TestExpiryIsPassedOnWithinTheVendorsRange(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var got string
+		transport := vendortest.Transport(func(_ http.ResponseWriter, r *http.Request) { got = r.FormValue("ttl") })
+		p, err := New(Config{Key: "k", Secret: "s3cret", From: "Shop", Transport: transport})
+		require.NoError(t, err)
+		for left, want := range map[time.Duration]string{5 * time.Minute: "300000", -time.Second: "20000", 1000 * time.Hour: "604800000"} {
+			d := notification("Hi")
+			d.ExpiresAt = time.Now().Add(left)
+			_, _ = p.Deliver(t.Context(), d)
+			require.Equal(t, want, got)
+		}
+	})
 }

@@ -45,11 +45,13 @@ import (
 	"net/http"
 	"net/netip"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/secret"
 	"github.com/notifyq/notifyq/internal/wire/httpclient"
 	"github.com/notifyq/notifyq/providers/internal/es256"
 	"github.com/notifyq/notifyq/providers/internal/payload"
@@ -58,9 +60,8 @@ import (
 )
 
 const (
-	connectTimeout = 5 * time.Second
-	// keep is for how long a push service keeps a message, unless the payload has a ttl.
-	keep = 28 * 24 * time.Hour
+	// tokenEvery is how often the VAPID token changes. Apple allows at most once an hour.
+	tokenEvery = 2 * time.Hour
 	// tokenLife is half of what push services take (RFC 8292, 2), for clocks that are wrong.
 	tokenLife = 12 * time.Hour
 )
@@ -75,6 +76,10 @@ type Config struct {
 	// AllowCIDRs lists non-public ranges to which requests are allowed, such as 10.1.0.0/16 or 127.0.0.0/8. The
 	// default is none. Never set it from untrusted input.
 	AllowCIDRs []netip.Prefix
+	// Transport replaces the default HTTP transport, for example to use a proxy. It must not retry requests. Endpoints
+	// are still checked against AllowCIDRs. An *http.Transport connects to the checked address; any other implementation
+	// resolves the name again, and must itself protect against DNS rebinding.
+	Transport http.RoundTripper `json:"-"`
 }
 
 // Format implements fmt.Formatter. It prints only the provider's name, so that secrets stay out of logs.
@@ -92,7 +97,7 @@ var _ notifyq.Provider = (*Provider)(nil)
 // *notifyq.InvalidError that names the field but omits its value.
 func New(cfg Config) (*Provider, error) {
 	api := vendorapi.New("webpush", responses, read)
-	raw, err := decode(cfg.Key)
+	raw, err := decode(secret.Clean(cfg.Key))
 	var key *ecdsa.PrivateKey
 	if err == nil {
 		key, err = ecdsa.ParseRawPrivateKey(elliptic.P256(), raw)
@@ -114,7 +119,10 @@ func New(cfg Config) (*Provider, error) {
 		return nil, api.Invalid("Key", "must be a private VAPID key, 32 bytes in base64url")
 	}
 	s := sender{key: key, public: base64.RawURLEncoding.EncodeToString(public), subject: cfg.Subject, guard: httpclient.Guard{Allow: cfg.AllowCIDRs}}
-	api.Transport.DialContext = (&net.Dialer{Timeout: connectTimeout, ControlContext: s.guard.Control}).DialContext
+	api.Transport.DialContext = (&net.Dialer{Timeout: httpclient.ConnectTimeout, ControlContext: s.guard.Control}).DialContext
+	if cfg.Transport != nil {
+		api.UseTransport(&guardedTransport{next: cfg.Transport, guard: s.guard, lookup: net.DefaultResolver.LookupNetIP})
+	}
 	api.Build, api.HostScope = s.request, notifyq.ScopeDestination
 	return &Provider{api, s.public}, nil
 }
@@ -204,8 +212,9 @@ func (s sender) request(ctx context.Context, d notifyq.Delivery) (*http.Request,
 	if err != nil {
 		return nil, err
 	}
+	// The expiry is rounded and the signature is deterministic, so all workers send the same token.
 	token, err := es256.Token(s.key, map[string]any{"typ": "JWT", "alg": "ES256"}, map[string]any{
-		"aud": target.Scheme + "://" + target.Host, "exp": time.Now().Add(tokenLife).Unix(), "sub": s.subject,
+		"aud": target.Scheme + "://" + strings.TrimSuffix(target.Host, ":443"), "exp": time.Now().Truncate(tokenEvery).Add(tokenLife).Unix(), "sub": s.subject,
 	})
 	if err != nil {
 		return nil, notifyq.Misconfigured(err)
@@ -214,9 +223,15 @@ func (s sender) request(ctx context.Context, d notifyq.Delivery) (*http.Request,
 	if err != nil {
 		return nil, errors.New("cannot build the request") // the error quotes the URL
 	}
-	ttl := keep
-	if m.TTL != nil {
-		ttl = *m.TTL
+	ttl, ok := m.Lifetime(d)
+	if !ok {
+		ttl = push.MaxLifetime
+	}
+	if ttl == 0 { // conflicts with Microsoft's default policy; other services ignore the header
+		req.Header.Set("X-WNS-Cache-Policy", "no-cache")
+	}
+	if urgency := push.UrgencyOf(d.Priority).WebPush; urgency != "" {
+		req.Header.Set("Urgency", urgency)
 	}
 	for name, value := range map[string]string{
 		"Authorization": "vapid t=" + token + ", k=" + s.public, "Content-Encoding": "aes128gcm", "Content-Type": "application/octet-stream",
@@ -236,11 +251,21 @@ func topic(collapseID string, d notifyq.Delivery) string {
 	return base64.RawURLEncoding.EncodeToString(sum[:24])
 }
 
-// read recognizes only one fixed code, so that an untrusted endpoint cannot write text into the job.
+// read recognizes only fixed codes, so that an untrusted endpoint cannot write text into the job.
 func read(_ http.Header, body []byte) (id, code string) {
-	var found struct{ Reason string }
-	if json.Unmarshal(body, &found) == nil && found.Reason == subscriptionLimit {
-		return "", subscriptionLimit
+	var found struct {
+		Reason string // Apple
+		Errno  uint8  // Mozilla
 	}
-	return "", ""
+	_ = json.Unmarshal(body, &found)
+	switch {
+	case slices.Contains(appleReasons, found.Reason):
+		return "", found.Reason
+	case found.Errno != 0:
+		return "", strconv.Itoa(int(found.Errno))
+	case bytes.Contains(body, []byte("not correspond to the")): // Google has no codes
+		return "", keyMismatch
+	default:
+		return "", ""
+	}
 }

@@ -145,10 +145,10 @@ func TestResponses(t *testing.T) {
 	}
 	vendortest.Responses(t, vendorapi.New("webpush", responses, read), open, notification("Hi"), []vendortest.Recorded{
 		{Status: 201, Header: http.Header{"Location": {"https://push.example/m/1"}}, Outcome: vendorapi.Accepted},
-		{Status: 410, Body: `{"code":410,"errno":106,"error":"Gone","message":"` + notifyqtest.Canary + `"}`, Outcome: vendorapi.Permanent, Want: "410 Gone"},
-		{Status: 404, Body: `{"code":404,"errno":102}`, Outcome: vendorapi.Permanent, Want: "404 Not Found"},
-		{Status: 401, Body: `{"code":401,"errno":109}`, Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeDestination, Want: "401 Unauthorized"},
-		{Status: 403, Body: `{"reason":"BadJwtToken"}`, Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeDestination, Want: "403 Forbidden"},
+		{Status: 410, Body: `{"code":410,"errno":106,"error":"Gone","message":"` + notifyqtest.Canary + `"}`, Outcome: vendorapi.Permanent, Want: "410 Gone: 106"},
+		{Status: 404, Body: `{"code":404,"errno":102}`, Outcome: vendorapi.Permanent, Want: "404 Not Found: 102"},
+		{Status: 401, Body: `{"code":401,"errno":109}`, Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeDestination, Want: "401 Unauthorized: 109"},
+		{Status: 403, Body: `{"reason":"BadJwtToken"}`, Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeDestination, Want: "403 Forbidden: BadJwtToken"},
 		{Status: 301, Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeDestination, Want: "301 Moved Permanently: redirect not followed"},
 		{Status: 408, Outcome: vendorapi.Retried, Scope: notifyq.ScopeDestination, Want: "408 Request Timeout"},
 		{Status: 406, Outcome: vendorapi.Retried, Scope: notifyq.ScopeDestination, Want: "406 Not Acceptable"},
@@ -164,6 +164,9 @@ func TestResponses(t *testing.T) {
 			Status: 429, Body: `{"reason":"TooManyRequests"}`,
 			Outcome: vendorapi.Retried, Scope: notifyq.ScopeRecipient, Want: "429 Too Many Requests: TooManyRequests",
 		},
+		{Status: 400, Body: `{"reason":"VapidPkHashMismatch"}`, Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeRecipient, Want: "400 Bad Request: VapidPkHashMismatch"},
+		{Status: 400, Body: `{"reason":"BadVapidPublicKey"}`, Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeDestination, Want: "400 Bad Request: BadVapidPublicKey"},
+		{Status: 400, Body: `{"reason":"IdleTimeout"}`, Outcome: vendorapi.Retried, Scope: notifyq.ScopeDestination, Want: "400 Bad Request: IdleTimeout"},
 	})
 	vendortest.Documented(t, "webpush.md", "Push service", responses)
 }
@@ -207,7 +210,7 @@ func TestRequest(t *testing.T) {
 	}
 	require.NoError(t, json.Unmarshal(bytesOf(parts[1]), &claims))
 	require.Equal(t, []string{server.URL, "mailto:ops@shop.example"}, []string{claims.Aud, claims.Sub})
-	require.WithinDuration(t, time.Now().Add(12*time.Hour), time.Unix(claims.Exp, 0), time.Minute)
+	require.WithinDuration(t, time.Now().Add(11*time.Hour), time.Unix(claims.Exp, 0), 61*time.Minute)
 
 	d.Payload = []byte(strings.Replace(string(d.Payload), `{"title"`, `{"ttl":0,"collapseId":"order 17","title"`, 1))
 	_, err = p.Deliver(t.Context(), d)
@@ -215,6 +218,7 @@ func TestRequest(t *testing.T) {
 	r = <-requests
 	<-bodies
 	require.Equal(t, "0", r.Header.Get("TTL"))
+	require.Equal(t, "no-cache", r.Header.Get("X-WNS-Cache-Policy"))
 	require.Regexp(t, `^[A-Za-z0-9_-]{32}$`, r.Header.Get("Topic"))
 }
 

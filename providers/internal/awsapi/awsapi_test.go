@@ -37,8 +37,10 @@ func TestSignaturesAreThoseOfAmazonsExamples(t *testing.T) {
 		if c.contentType != "" {
 			req.Header.Set("Content-Type", c.contentType)
 		}
-		s := Signer{Service: "service", Region: "us-east-1"}
-		require.NoError(t, s.sign(req, "AKIDEXAMPLE", "wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY", c.session, at))
+		s := Signer{service: "service", region: "us-east-1"}
+		key, err := validated("AKIDEXAMPLE", "wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY", c.session, nil)
+		require.NoError(t, err)
+		require.NoError(t, s.sign(t.Context(), req, key, at))
 		require.Equal(t, "AWS4-HMAC-SHA256 Credential=AKIDEXAMPLE/20150830/us-east-1/service/aws4_request, SignedHeaders="+c.covered+
 			", Signature="+c.signature, req.Header.Get("Authorization"), name)
 	}
@@ -54,10 +56,11 @@ func TestWithoutAKeyNothingIsSigned(t *testing.T) {
 		{err: errors.New("canary"), is: notifyq.IsUnavailable},
 		{err: notifyq.Misconfigured(errors.New("canary")), is: notifyq.IsMisconfigured},
 		{id: "canary", is: notifyq.IsMisconfigured},
-		{id: "canary\n", secret: "canary", is: notifyq.IsMisconfigured},
+		{id: "can\nary", secret: "canary", is: notifyq.IsMisconfigured},
 		{id: "canary", secret: "canary", session: "canary canary", is: notifyq.IsMisconfigured},
 	} {
-		s := Signer{"ses", "eu-central-1", func(context.Context) (string, string, string, error) { return c.id, c.secret, c.session, c.err }}
+		s, err := NewSigner(nil, "ses", "eu-central-1", func(context.Context) (string, string, string, error) { return c.id, c.secret, c.session, c.err })
+		require.NoError(t, err)
 		req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "https://example.amazonaws.com/", strings.NewReader(""))
 		require.NoError(t, err)
 		err = s.Sign(t.Context(), req)
@@ -67,21 +70,16 @@ func TestWithoutAKeyNothingIsSigned(t *testing.T) {
 	}
 }
 
-func TestKeysOfTheEnvironment(t *testing.T) {
-	api := vendorapi.New("ses", nil, nil)
-	t.Setenv("AWS_ACCESS_KEY_ID", "AKIDEXAMPLE")
-	t.Setenv("AWS_SECRET_ACCESS_KEY", "")
-	_, err := NewSigner(api, "ses", "eu-central-1", nil)
-	require.ErrorContains(t, err, "invalid ses Credentials: ")
-	t.Setenv("AWS_SECRET_ACCESS_KEY", "s3cret")
-	t.Setenv("AWS_SESSION_TOKEN", "t0ken")
-	s, err := NewSigner(api, "ses", "eu-central-1", nil)
-	require.NoError(t, err)
-	id, secret, session, err := s.Credentials(t.Context())
-	require.NoError(t, err)
-	require.Equal(t, []string{"AKIDEXAMPLE", "s3cret", "t0ken"}, []string{id, secret, session})
+func TestEndpointFollowsThePartition(t *testing.T) {
+	t.Parallel()
+	for region, domain := range map[string]string{
+		"us-east-1": "amazonaws.com", "us-gov-west-1": "amazonaws.com", "eusc-de-east-1": "amazonaws.eu", "cn-north-1": "amazonaws.com.cn",
+		"us-iso-east-1": "c2s.ic.gov", "xx-future-1": "amazonaws.com",
+	} {
+		require.Equal(t, "https://email."+region+"."+domain, Endpoint("email", region))
+	}
 	for _, region := range []string{"", "eu", "eu-central-1.example", "eu-central-1/", "EU-central-1"} {
-		_, err = NewSigner(api, "ses", region, s.Credentials)
+		_, err := NewSigner(vendorapi.New("ses", nil, nil), "ses", region, nil)
 		require.ErrorContains(t, err, "invalid ses Region: ")
 	}
 }

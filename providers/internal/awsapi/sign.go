@@ -1,67 +1,70 @@
 package awsapi
 
 import (
-	"crypto/hmac"
+	"context"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
 	"io"
+	"maps"
 	"net/http"
-	"strings"
+	"regexp"
 	"time"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
+
+	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
 
-const algorithm = "AWS4-HMAC-SHA256"
+// Signer signs requests to one service in one region.
+type Signer struct {
+	service, region string
+	credentials     aws.CredentialsProviderFunc
+}
 
-// signed are the headers that a signature covers, in its order. Others may change on the way.
-var signed = []string{"content-type", "host", "x-amz-date", "x-amz-security-token"}
+var regionForm = regexp.MustCompile(`^[a-z]{2,}(-[a-z0-9]+)+$`)
 
-// sign is Signature Version 4 for requests without a query, to paths that need no escaping:
-// https://docs.aws.amazon.com/IAM/latest/UserGuide/reference_sigv-create-signed-request.html
-func (s Signer) sign(req *http.Request, id, secret, session string, now time.Time) error {
-	content, err := req.GetBody()
+// NewSigner validates region. If given is nil, the signer uses the SDK's default credential chain, starting with the
+// first request.
+func NewSigner(api *vendorapi.API, service, region string, given Credentials) (Signer, error) {
+	if !regionForm.MatchString(region) {
+		return Signer{}, api.Invalid("Region", "must be an AWS region, such as eu-central-1")
+	}
+	if given == nil {
+		return Signer{service, region, defaultChain(api, region)}, nil
+	}
+	return Signer{service, region, func(ctx context.Context) (aws.Credentials, error) { return validated(given(ctx)) }}, nil
+}
+
+// Sign signs a complete request. Its errors mean that nothing was sent, and never contain credentials.
+func (s Signer) Sign(ctx context.Context, req *http.Request) error {
+	key, err := s.credentials(ctx)
 	if err != nil {
-		return errUnreadable
+		return err
 	}
-	body, err := io.ReadAll(content)
-	if err != nil {
-		return errUnreadable
+	if s.sign(ctx, req, key, time.Now()) != nil {
+		return errors.New("cannot sign the request")
 	}
-	at := now.UTC().Format("20060102T150405Z")
-	req.Header.Set("X-Amz-Date", at)
-	if session != "" {
-		req.Header.Set("X-Amz-Security-Token", session)
-	}
-	var lines strings.Builder
-	var names []string
-	for _, name := range signed {
-		value := req.Header.Get(name)
-		if name == "host" {
-			value = req.Host
-		}
-		if value != "" {
-			names = append(names, name)
-			lines.WriteString(name + ":" + value + "\n")
-		}
-	}
-	covered := strings.Join(names, ";")
-	request := strings.Join([]string{req.Method, req.URL.EscapedPath(), "", lines.String(), covered, hash(string(body))}, "\n")
-	scope := []string{at[:8], s.Region, s.Service, "aws4_request"}
-	text := strings.Join([]string{algorithm, at, strings.Join(scope, "/"), hash(request)}, "\n")
-
-	key := []byte("AWS4" + secret)
-	for _, part := range append(scope, text) { // each key signs the next part, and the last the request
-		mac := hmac.New(sha256.New, key)
-		mac.Write([]byte(part))
-		key = mac.Sum(nil)
-	}
-	req.Header.Set("Authorization", algorithm+" Credential="+id+"/"+strings.Join(scope, "/")+", SignedHeaders="+covered+", Signature="+hex.EncodeToString(key))
 	return nil
 }
 
-var errUnreadable = errors.New("cannot sign the request")
-
-func hash(s string) string {
-	sum := sha256.Sum256([]byte(s))
-	return hex.EncodeToString(sum[:])
+func (s Signer) sign(ctx context.Context, req *http.Request, key aws.Credentials, now time.Time) error {
+	body, err := req.GetBody()
+	if err != nil {
+		return err
+	}
+	hash := sha256.New()
+	if _, err := io.Copy(hash, body); err != nil {
+		return err
+	}
+	// The signature covers only the required headers, because a proxy may change the others.
+	covered := &http.Request{Method: req.Method, URL: req.URL, Host: req.Host, Header: http.Header{}}
+	if contentType := req.Header.Get("Content-Type"); contentType != "" {
+		covered.Header.Set("Content-Type", contentType)
+	}
+	err = v4.NewSigner().SignHTTP(ctx, key, covered, hex.EncodeToString(hash.Sum(nil)), s.service, s.region, now)
+	maps.Copy(req.Header, covered.Header)
+	req.Host = covered.Host // the signer removes a default port
+	return err
 }

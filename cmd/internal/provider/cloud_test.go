@@ -1,0 +1,5 @@
+package provider
+
+import "github.com/notifyq/notifyq/internal/test/cloudtest"
+
+func init() { cloudtest.Isolate() }

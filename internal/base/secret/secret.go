@@ -1,0 +1,75 @@
+// Package secret reads credentials in the forms that editors, shells and secret stores produce.
+package secret
+
+import (
+	"encoding/binary"
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"strings"
+	"unicode"
+	"unicode/utf16"
+)
+
+const maxFileBytes = 1 << 20
+
+// Clean removes a byte order mark, surrounding whitespace and one pair of surrounding quotes.
+func Clean(text string) string {
+	text = trim(decode(text))
+	for _, quotes := range [][2]string{{`"`, `"`}, {"'", "'"}, {"“", "”"}, {"‘", "’"}} {
+		if rest, ok := strings.CutPrefix(text, quotes[0]); ok {
+			if inner, ok := strings.CutSuffix(rest, quotes[1]); ok {
+				return trim(inner)
+			}
+		}
+	}
+	return text
+}
+
+func trim(text string) string {
+	return strings.TrimFunc(text, func(r rune) bool { return unicode.IsSpace(r) || r == '\ufeff' || r == '\u200b' })
+}
+
+// decode converts UTF-16 with a byte order mark, which Windows PowerShell writes by default.
+func decode(text string) string {
+	var order binary.ByteOrder
+	switch {
+	case strings.HasPrefix(text, "\xff\xfe"):
+		order = binary.LittleEndian
+	case strings.HasPrefix(text, "\xfe\xff"):
+		order = binary.BigEndian
+	}
+	if order == nil || len(text)%2 != 0 {
+		return text
+	}
+	units := make([]uint16, len(text)/2)
+	for i := range units {
+		units[i] = order.Uint16([]byte(text[2*i : 2*i+2]))
+	}
+	return string(utf16.Decode(units))
+}
+
+// ReadFile returns the cleaned contents of a file. Its errors omit the path, which may be a misplaced secret.
+func ReadFile(path string) (string, error) {
+	var contents []byte
+	file, err := os.Open(path)
+	if err == nil {
+		defer func() { _ = file.Close() }()
+		contents, err = io.ReadAll(io.LimitReader(file, maxFileBytes+1))
+	}
+	text := Clean(string(contents))
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return "", errors.New("no such file")
+	case errors.Is(err, fs.ErrPermission):
+		return "", errors.New("permission denied")
+	case err != nil:
+		return "", errors.New("cannot read the file")
+	case len(contents) > maxFileBytes:
+		return "", errors.New("the file is larger than 1 MiB")
+	case text == "":
+		return "", errors.New("the file is empty")
+	}
+	return text, nil
+}

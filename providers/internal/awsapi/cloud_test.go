@@ -1,0 +1,5 @@
+package awsapi
+
+import "github.com/notifyq/notifyq/internal/test/cloudtest"
+
+func init() { cloudtest.Isolate() }

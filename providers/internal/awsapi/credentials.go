@@ -1,0 +1,103 @@
+package awsapi
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/config"
+	"github.com/aws/smithy-go"
+	"github.com/aws/smithy-go/logging"
+	"github.com/aws/smithy-go/middleware"
+	smithyhttp "github.com/aws/smithy-go/transport/http"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/secret"
+	"github.com/notifyq/notifyq/providers/internal/credentials"
+	"github.com/notifyq/notifyq/providers/internal/vendorapi"
+)
+
+// Credentials returns the key for a request. session is empty for a long-term key.
+type Credentials = func(context.Context) (id, secret, session string, err error)
+
+var (
+	errNoKey   = errors.New("cannot retrieve valid AWS credentials")
+	errNoChain = errors.New("no AWS credentials from the environment, a profile or an IAM role")
+	headerForm = regexp.MustCompile(`^[!-~]+$`)
+)
+
+// validated checks the results of a Credentials function. It drops err, which may quote a secret.
+func validated(id, key, session string, err error) (aws.Credentials, error) {
+	id, key, session = secret.Clean(id), secret.Clean(key), secret.Clean(session)
+	switch {
+	case err != nil && !notifyq.IsMisconfigured(err):
+		return aws.Credentials{}, notifyq.Unavailable(errNoKey)
+	case err != nil, !headerForm.MatchString(id), key == "", session != "" && !headerForm.MatchString(session):
+		return aws.Credentials{}, notifyq.Misconfigured(errNoKey)
+	}
+	return aws.Credentials{AccessKeyID: id, SecretAccessKey: key, SessionToken: session}, nil
+}
+
+// defaultChain returns the SDK's default credential chain, and makes api discard credentials that AWS rejects.
+func defaultChain(api *vendorapi.API, region string) aws.CredentialsProviderFunc {
+	cache := &credentials.Cache[aws.Credentials]{Fetch: func(ctx context.Context) (aws.Credentials, time.Time, error) {
+		key, err := retrieve(ctx, api.RoundTripper(), region)
+		return key, key.Expires, err
+	}}
+	api.Refused = func(r vendorapi.Refusal) error {
+		if slices.Contains(strings.Split(BadCredentials.Codes, ", "), r.Code) {
+			cache.Invalidate()
+		}
+		return &r
+	}
+	return func(ctx context.Context) (aws.Credentials, error) {
+		// The SDK prefers these variables too, but would fail on an unrelated invalid profile and miss later changes.
+		if id, key := os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY"); id != "" && key != "" {
+			return validated(id, key, os.Getenv("AWS_SESSION_TOKEN"), nil)
+		}
+		return cache.Get(ctx)
+	}
+}
+
+// retrieve loads the configuration each time, so that a refresh sees rewritten credential files.
+func retrieve(ctx context.Context, transport http.RoundTripper, region string) (aws.Credentials, error) {
+	exchange := credentials.NewExchange(ctx, transport)
+	cfg, err := config.LoadDefaultConfig(
+		ctx, config.WithRegion(region), config.WithLogger(logging.Nop{}),
+		config.WithAPIOptions([]func(*middleware.Stack) error{sendWith(exchange.Client())}),
+	)
+	if err != nil {
+		return aws.Credentials{}, notifyq.Misconfigured(errors.New("invalid AWS configuration: check the AWS_* variables and the profile"))
+	}
+	key, err := cfg.Credentials.Retrieve(ctx)
+	if err == nil {
+		return key, nil
+	}
+	var code string
+	if refusal, ok := errors.AsType[smithy.APIError](err); ok {
+		code = refusal.ErrorCode()
+	}
+	if failure := exchange.Failure(code); failure != nil {
+		return aws.Credentials{}, fmt.Errorf("%w: %w", errNoChain, failure)
+	}
+	return aws.Credentials{}, notifyq.Misconfigured(errNoChain)
+}
+
+// sendWith makes every source in the chain use client. config.WithHTTPClient misses the container endpoint, and fails if
+// AWS_CA_BUNDLE is set.
+func sendWith(client *http.Client) func(*middleware.Stack) error {
+	send := middleware.DeserializeMiddlewareFunc("notifyq", func(
+		ctx context.Context, in middleware.DeserializeInput, _ middleware.DeserializeHandler,
+	) (out middleware.DeserializeOutput, metadata middleware.Metadata, err error) {
+		out.RawResponse, metadata, err = smithyhttp.NewClientHandlerWithOptions(client).Handle(ctx, in.Request)
+		return out, metadata, err
+	})
+	return func(stack *middleware.Stack) error { return stack.Deserialize.Add(send, middleware.After) }
+}

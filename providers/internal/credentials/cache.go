@@ -1,0 +1,99 @@
+// Package credentials bounds and caches the credential requests of the vendors' libraries. Those libraries detach their
+// requests from the caller's context, so one unanswered request would otherwise block every later delivery.
+package credentials
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/singleflight"
+
+	"github.com/notifyq/notifyq"
+)
+
+const (
+	fetchTimeout = 10 * time.Second
+	// renewBefore is how long before their expiry credentials are refreshed in the background.
+	renewBefore = 5 * time.Minute
+	// renewEvery limits the rate of background refreshes.
+	renewEvery = 30 * time.Second
+	// expiryMargin allows for the time that a request takes to reach the vendor.
+	expiryMargin = 10 * time.Second
+)
+
+// Cache holds credentials of type T. It is safe for concurrent use.
+type Cache[T any] struct {
+	// Fetch returns new credentials and their expiry, which is zero if they do not expire.
+	Fetch func(context.Context) (T, time.Time, error)
+
+	flight          singleflight.Group
+	mu              sync.Mutex
+	current         *T
+	expiry, renewed time.Time
+}
+
+// Get returns valid credentials. It waits only if there are none, and concurrent callers share one request.
+func (c *Cache[T]) Get(ctx context.Context) (value T, err error) {
+	current, refreshed := c.lookup(ctx)
+	if current != nil {
+		return *current, nil
+	}
+	select {
+	case result := <-refreshed:
+		value, _ = result.Val.(T)
+		return value, result.Err
+	case <-ctx.Done():
+		return value, notifyq.Unavailable(fmt.Errorf("waiting for credentials: %w", ctx.Err()))
+	}
+}
+
+// lookup returns the credentials if they are valid, and starts a refresh if one is due.
+func (c *Cache[T]) lookup(ctx context.Context) (current *T, refreshed <-chan singleflight.Result) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	expiresWithin := func(d time.Duration) bool { return !c.expiry.IsZero() && time.Until(c.expiry) < d }
+	if expiresWithin(expiryMargin) {
+		c.current = nil
+	}
+	if c.current == nil || expiresWithin(renewBefore) && time.Since(c.renewed) >= renewEvery {
+		c.renewed = time.Now()
+		refreshed = c.flight.DoChan("", func() (any, error) { return c.refresh(context.WithoutCancel(ctx)) })
+	}
+	return c.current, refreshed
+}
+
+// refresh returns after fetchTimeout even if Fetch ignores its context.
+func (c *Cache[T]) refresh(ctx context.Context) (none T, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
+	defer cancel()
+	var value T
+	var expiry time.Time
+	done := make(chan error, 1)
+	go func() {
+		var err error
+		value, expiry, err = c.Fetch(ctx)
+		done <- err
+	}()
+	select {
+	case err := <-done:
+		if err != nil {
+			return none, err
+		}
+	case <-ctx.Done():
+		return none, notifyq.Unavailable(errors.New("the request for credentials timed out"))
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.current, c.expiry = &value, expiry
+	return value, nil
+}
+
+// Invalidate discards credentials that the vendor rejected.
+func (c *Cache[T]) Invalidate() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.current = nil
+}

@@ -1,0 +1,85 @@
+package credentials
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"regexp"
+	"sync"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/wire/httpclient"
+)
+
+// direct reaches metadata services, which a proxy would answer for its own machine or not at all.
+var direct = httpclient.NewTransport(httpclient.ConnectTimeout, 0, nil)
+
+// Exchange carries the requests of one refresh. It records the last outcome, because the libraries' errors are often
+// plain text that quotes URLs and responses.
+type Exchange struct {
+	ctx       context.Context
+	transport http.RoundTripper
+
+	mu     sync.Mutex
+	status int
+	err    error
+}
+
+// NewExchange returns an Exchange whose requests end with ctx.
+func NewExchange(ctx context.Context, transport http.RoundTripper) *Exchange {
+	return &Exchange{ctx: ctx, transport: transport}
+}
+
+// Client returns a client for the vendor's library. It does not follow redirects, which could leak a signed request.
+func (e *Exchange) Client() *http.Client {
+	return &http.Client{Transport: e, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+}
+
+// RoundTrip implements http.RoundTripper.
+func (e *Exchange) RoundTrip(req *http.Request) (*http.Response, error) {
+	transport := e.transport
+	if req.URL.Scheme == "http" && req.Method != http.MethodPost { // token servers use POST; metadata services never do
+		transport = direct
+	}
+	ctx, cancel := context.WithCancel(req.Context())
+	context.AfterFunc(e.ctx, cancel)
+	req = req.WithContext(ctx)
+	req.Close = true // the next refresh is far off
+	response, err := transport.RoundTrip(req)
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.status, e.err = 0, err
+	if err == nil {
+		e.status = response.StatusCode
+	}
+	return response, err
+}
+
+// Failure returns a classified error if the last request failed, and nil otherwise. code is the server's error code, if
+// known.
+func (e *Exchange) Failure(code string) error {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	reason := httpclient.Reason(e.ctx, e.err)
+	switch {
+	case httpclient.IsMisconfigured(e.err):
+		return notifyq.Misconfigured(fmt.Errorf("token server: %w", reason))
+	case reason != nil:
+		return notifyq.Unavailable(fmt.Errorf("no response from the token server: %w", reason))
+	case e.err != nil:
+		return notifyq.Unavailable(errors.New("no response from the token server"))
+	case e.status < 300:
+		return nil
+	}
+	err := fmt.Errorf("the token server returned status %d", e.status)
+	if codeForm.MatchString(code) {
+		err = notifyq.WithCode(fmt.Errorf("%w: %s", err, code), code)
+	}
+	if e.status >= 500 || e.status == http.StatusTooManyRequests {
+		return notifyq.Unavailable(err)
+	}
+	return notifyq.Misconfigured(err)
+}
+
+var codeForm = regexp.MustCompile(`^[A-Za-z_]{1,64}$`)
