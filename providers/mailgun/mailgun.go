@@ -78,7 +78,7 @@ func New(cfg Config) (*Provider, error) {
 	if cfg.Domain, err = mailaddr.ASCIIDomain(cfg.Domain); err != nil {
 		return nil, api.Invalid("Domain", "must be a domain")
 	}
-	if err := api.Secret("Key", cfg.Key); err != nil {
+	if err := api.Secret("Key", &cfg.Key); err != nil {
 		return nil, err
 	}
 	account := emailapi.Account{From: cfg.From, Senders: cfg.Senders, URL: cfg.URL, DefaultURL: DefaultURL}

@@ -69,7 +69,7 @@ var _ notifyq.BatchProvider = (*Provider)(nil)
 func New(cfg Config) (*Provider, error) {
 	api := vendorapi.New("postmark", responses, read)
 	api.UseTransport(cfg.Transport)
-	if err := api.Secret("Token", cfg.Token); err != nil {
+	if err := api.Secret("Token", &cfg.Token); err != nil {
 		return nil, err
 	}
 	account := emailapi.Account{From: cfg.From, Senders: cfg.Senders, URL: cfg.URL, DefaultURL: DefaultURL}

@@ -68,7 +68,7 @@ var _ notifyq.BatchProvider = (*Provider)(nil)
 func New(cfg Config) (*Provider, error) {
 	api := vendorapi.New("resend", responses, read)
 	api.UseTransport(cfg.Transport)
-	if err := api.Secret("Key", cfg.Key); err != nil {
+	if err := api.Secret("Key", &cfg.Key); err != nil {
 		return nil, err
 	}
 	account := emailapi.Account{From: cfg.From, Senders: cfg.Senders, URL: cfg.URL, DefaultURL: DefaultURL}

@@ -64,7 +64,7 @@ func New(cfg Config) (*Provider, error) {
 	api := vendorapi.New("sendgrid", responses, read)
 	api.UseTransport(cfg.Transport)
 	api.Wait = wait
-	if err := api.Secret("Key", cfg.Key); err != nil {
+	if err := api.Secret("Key", &cfg.Key); err != nil {
 		return nil, err
 	}
 	account := emailapi.Account{From: cfg.From, Senders: cfg.Senders, URL: cfg.URL, DefaultURL: DefaultURL}

@@ -2,7 +2,7 @@
 //
 //	email, err := ses.New(ses.Config{Region: "eu-central-1", From: "Shop <no-reply@shop.example>", ConfigurationSet: "shop"})
 //
-// Its payload is a [message.Email]. The package does not depend on the AWS SDK.
+// Its payload is a [message.Email].
 //
 // # Dropped messages
 //
@@ -46,8 +46,7 @@ type Config struct {
 	// From is a verified sender: "Shop <no-reply@shop.example>".
 	From string
 	// Credentials is called for every request, so it can return temporary credentials. session is empty for long-term
-	// credentials. The default reads the environment variables AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and
-	// AWS_SESSION_TOKEN; it never queries the instance metadata service.
+	// credentials. The default is the AWS SDK's credential chain: environment variables, profiles and IAM roles.
 	Credentials func(context.Context) (id, secret, session string, err error) `json:"-"`
 	// ConfigurationSet is the configuration set that publishes events. If it is empty, the sender's default applies.
 	ConfigurationSet string
@@ -76,7 +75,7 @@ func New(cfg Config) (*Provider, error) {
 	if err != nil {
 		return nil, err
 	}
-	defaultURL := "https://email." + cfg.Region + ".amazonaws.com"
+	defaultURL := awsapi.Endpoint("email", cfg.Region)
 	account := emailapi.Account{From: cfg.From, Senders: cfg.Senders, URL: cfg.URL, DefaultURL: defaultURL}
 	client, err := emailapi.New(api, account, emailapi.Vendor{Limits: limits, Request: requester{cfg.ConfigurationSet, signer}.request})
 	if err != nil {

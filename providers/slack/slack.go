@@ -79,7 +79,7 @@ func New(cfg Config) (*Provider, error) {
 			return nil, api.Invalid("Token", "must be empty when WebhookURL is set")
 		}
 		api.Responses = webhookResponses()
-	} else if err := api.Secret("Token", cfg.Token); err != nil {
+	} else if err := api.Secret("Token", &cfg.Token); err != nil {
 		return nil, err
 	}
 	var err error

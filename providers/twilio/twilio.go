@@ -36,7 +36,6 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/base/secret"
 	"github.com/notifyq/notifyq/providers/internal/sms"
 	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
@@ -82,12 +81,11 @@ func New(cfg Config) (*Provider, error) {
 	api := vendorapi.New("twilio", responses, read)
 	api.UseTransport(cfg.Transport)
 	api.Message, api.WaitInBody = vendorapi.ErrorMessage, wait
-	cfg.Secret = secret.Clean(cfg.Secret)
 	var err error
 	if cfg.URL, err = api.Endpoint(cfg.URL, DefaultURL); err != nil {
 		return nil, err
 	}
-	if err := api.Secret("Secret", cfg.Secret); err != nil {
+	if err := api.Secret("Secret", &cfg.Secret); err != nil {
 		return nil, err
 	}
 	status, err := url.Parse(cfg.StatusURL)

@@ -35,7 +35,6 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/base/secret"
 	"github.com/notifyq/notifyq/providers/internal/sms"
 	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
@@ -75,11 +74,10 @@ func New(cfg Config) (*Provider, error) {
 	api := vendorapi.New("vonage", responses, read)
 	api.UseTransport(cfg.Transport)
 	api.Message = errorText
-	cfg.Key, cfg.Secret = secret.Clean(cfg.Key), secret.Clean(cfg.Secret)
-	if err := api.Secret("Key", cfg.Key); err != nil {
+	if err := api.Secret("Key", &cfg.Key); err != nil {
 		return nil, err
 	}
-	if err := api.Secret("Secret", cfg.Secret); err != nil {
+	if err := api.Secret("Secret", &cfg.Secret); err != nil {
 		return nil, err
 	}
 	if cfg.From == "" || strings.TrimSpace(cfg.From) != cfg.From {

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/notifyq/notifyq"
@@ -52,8 +53,10 @@ func (a *API) Classify(r Reply, d notifyq.Delivery, now time.Time) (notifyq.Rece
 	if row.Outcome == Accepted {
 		return notifyq.Receipt{ProviderID: id}, nil
 	}
+	stored, _, _ := strings.Cut(code, ".") // a table may refine the vendor's code, as in "300.Sender"
 	if !a.Responses.list(code) {
 		code = withoutPersonal(code, d)
+		stored = code
 	}
 	refusal := Refusal{API: a.Name, Status: r.Status, Code: code}
 	if a.Message != nil {
@@ -63,7 +66,7 @@ func (a *API) Classify(r Reply, d notifyq.Delivery, now time.Time) (notifyq.Rece
 	if a.Refused != nil {
 		err = a.Refused(refusal)
 	}
-	err = notifyq.WithCode(scoped(err, row.Scope), cmp.Or(code, strconv.Itoa(r.Status)))
+	err = notifyq.WithCode(scoped(err, row.Scope), cmp.Or(stored, strconv.Itoa(r.Status)))
 	wait := a.wait(r, now)
 	if wait == 0 && row.Outcome == Throttled { // other responses carry the header even when the limit is not reached
 		wait = retryafter.Reset(r.Header, now)

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/secret"
 	"github.com/notifyq/notifyq/internal/wire/httpclient"
 )
 
@@ -35,12 +36,13 @@ func (a *API) Invalid(field, rule string) error {
 	return &notifyq.InvalidError{Field: a.Name + " " + field, Rule: rule}
 }
 
-// Secret validates a credential that is sent in a header.
-func (a *API) Secret(field, value string) error {
+// Secret removes quotes and whitespace around a credential, and checks that it can be sent in a header.
+func (a *API) Secret(field string, value *string) error {
+	*value = secret.Clean(*value)
 	switch {
-	case value == "":
+	case *value == "":
 		return a.Invalid(field, "is required")
-	case strings.IndexFunc(value, func(r rune) bool { return r <= ' ' || r > '~' }) >= 0:
+	case strings.IndexFunc(*value, func(r rune) bool { return r <= ' ' || r > '~' }) >= 0:
 		return a.Invalid(field, "must be printable ASCII without spaces")
 	}
 	return nil
