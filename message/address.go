@@ -162,7 +162,7 @@ func splitList(s string) iter.Seq[string] {
 				i++
 			case quoted:
 			case c == '@':
-				complete = true
+				complete = complete || i > 0 && s[i-1] != ' ' // "Ann @ Shop" is a name
 			case complete && (c == ',' || c == ';'):
 				if !yield(s[start:i]) {
 					return

@@ -10,12 +10,29 @@ import (
 	"net/textproto"
 	"slices"
 
+	"github.com/notifyq/notifyq/message"
 	"github.com/notifyq/notifyq/providers/internal/email"
 	"github.com/notifyq/notifyq/providers/internal/emailapi"
+	"github.com/notifyq/notifyq/providers/internal/payload"
 	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
 
-var limits = emailapi.Limits{Vendor: "Mailgun", MaxMB: 25}
+var limits = emailapi.Limits{Vendor: "Mailgun", MaxMB: 25, Other: checkOptions}
+
+// checkOptions applies Mailgun's limit for headers and template variables together.
+func checkOptions(e message.Email) error {
+	size, field := 0, "headers"
+	if e.Template != nil {
+		size, field = len(e.Template.Variables), "template.variables"
+	}
+	for name, value := range e.Headers {
+		size += len(name) + len(value)
+	}
+	if size > 16<<10 {
+		return payload.Invalid(field, "must fit in Mailgun's limit of 16 KB for headers and variables")
+	}
+	return nil
+}
 
 func (c Config) request(ctx context.Context, baseURL string, m *email.Message) (*http.Request, error) {
 	size := len(m.Text) + len(m.HTML)

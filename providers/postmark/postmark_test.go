@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 
 	"github.com/google/uuid"
@@ -21,7 +22,7 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 func open(url string) (notifyq.Provider, error) {
-	return New(Config{Token: notifyqtest.Canary, From: "Shop <no-reply@shop.example>", URL: url})
+	return New(Config{Token: notifyqtest.Canary, From: "Shop <no-reply@shop.example>", URL: url, BatchSize: 100})
 }
 
 func notification(text string) notifyq.Delivery {
@@ -42,6 +43,16 @@ func TestContract(t *testing.T) {
 			var m requestBody
 			_ = json.Unmarshal(body, &m)
 			return notifyqtest.Request{Key: m.Metadata["notifyq"], Recipient: m.To, Text: m.TextBody}
+		},
+		Batch: func(_ *http.Request, body []byte) (items []notifyqtest.Request, _ notifyqtest.HTTPAnswer) {
+			var batch []requestBody
+			var results []string
+			_ = json.Unmarshal(body, &batch)
+			for _, m := range batch {
+				items = append(items, notifyqtest.Request{Key: m.Metadata["notifyq"], Recipient: m.To, Text: m.TextBody})
+				results = append(results, `{"MessageID":"`+m.Metadata["notifyq"]+`"}`)
+			}
+			return items, notifyqtest.HTTPAnswer{Status: 200, Body: "[" + strings.Join(results, ",") + "]"}
 		},
 		Answers: map[notifyqtest.Behaviour]notifyqtest.HTTPAnswer{
 			notifyqtest.Accepts: {Status: 200, Body: `{"ErrorCode":0,"MessageID":"b7bc2f4a"}`},

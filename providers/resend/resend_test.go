@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 	"time"
 
@@ -22,7 +23,7 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 func open(url string) (notifyq.Provider, error) {
-	return New(Config{Key: "re_" + notifyqtest.Canary, From: "Shop <no-reply@shop.example>", URL: url})
+	return New(Config{Key: "re_" + notifyqtest.Canary, From: "Shop <no-reply@shop.example>", URL: url, BatchSize: 100})
 }
 
 func notification(text string) notifyq.Delivery {
@@ -39,6 +40,16 @@ func TestContract(t *testing.T) {
 			var m requestBody
 			_ = json.Unmarshal(body, &m)
 			return notifyqtest.Request{Key: r.Header.Get("Idempotency-Key"), Recipient: m.To[0], Text: m.Text}
+		},
+		Batch: func(_ *http.Request, body []byte) (items []notifyqtest.Request, _ notifyqtest.HTTPAnswer) {
+			var batch []requestBody
+			var results []string
+			_ = json.Unmarshal(body, &batch)
+			for _, m := range batch {
+				items = append(items, notifyqtest.Request{Key: m.Tags[0].Value, Recipient: m.To[0], Text: m.Text})
+				results = append(results, `{"id":"`+m.Tags[0].Value+`"}`)
+			}
+			return items, notifyqtest.HTTPAnswer{Status: 200, Body: `{"data":[` + strings.Join(results, ",") + `]}`}
 		},
 		Answers: map[notifyqtest.Behaviour]notifyqtest.HTTPAnswer{
 			notifyqtest.Accepts: {Status: 200, Body: `{"id":"49a3999c"}`},

@@ -1,0 +1,33 @@
+package strictjson
+
+import (
+	"bytes"
+	"encoding/json"
+	"testing"
+	"unicode/utf8"
+
+	"github.com/stretchr/testify/require"
+)
+
+// FuzzMembers compares the iterators with encoding/json.
+func FuzzMembers(f *testing.F) {
+	for _, seed := range []string{` { "a" : [1, {"b":"]\\"}] ,"\u0062\"":null,"":1e2}`, `[ ]`, `[true,"\\\"",[[]] ]`, `{"\ud83d":"\/"}`, `7`} {
+		f.Add([]byte(seed))
+	}
+	f.Fuzz(func(t *testing.T, b []byte) {
+		if !json.Valid(b) || !utf8.Valid(b) || string(bytes.TrimSpace(b)) == "null" {
+			return
+		}
+		object, members := map[string]json.RawMessage{}, map[string]json.RawMessage{}
+		array, elements := []json.RawMessage{}, []json.RawMessage{}
+		_, _ = json.Unmarshal(b, &object), json.Unmarshal(b, &array)
+		for name, value := range Members(b) {
+			members[name] = value
+		}
+		for _, value := range Elements(b) {
+			elements = append(elements, value)
+		}
+		require.Equal(t, object, members)
+		require.Equal(t, array, elements)
+	})
+}

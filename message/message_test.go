@@ -1,0 +1,145 @@
+package message
+
+import (
+	"encoding/json"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+)
+
+func emailWith(members string) []byte { return []byte(`{"subject":"s","text":"t",` + members + `}`) }
+
+func requireField(t *testing.T, field string, err error) {
+	t.Helper()
+	var invalid *notifyq.InvalidError
+	require.ErrorAs(t, err, &invalid)
+	require.Equal(t, "Payload."+field, invalid.Field)
+	require.NotContains(t, err.Error(), "canary")
+}
+
+func TestAddressForms(t *testing.T) {
+	t.Parallel()
+	a, b := Address{Email: "a@x.test"}, Address{Email: "b@x.test"}
+	for value, want := range map[string][]Address{
+		`null`: nil, `""`: nil, `" "`: nil, `[]`: nil,
+		`" a@x.test\n"`:                                 {a},
+		`"<a@x.test>; b@x.test;"`:                       {a, b},
+		`["a@x.test",{"email":"b@x.test","name":null}]`: {a, b},
+		`{"name":"Ann","address":"a@bücher.test"}`:      {{"Ann", "a@xn--bcher-kva.test"}},
+		`"Acme, Inc. <a@x.test>, b@x.test"`:             {{"Acme, Inc.", a.Email}, b},
+		`"Ann @ Shop, UK <a@x.test>"`:                   {{"Ann @ Shop, UK", a.Email}},
+		`"\"c@x.test, \\\"C\\\"\" <a@x.test>"`:          {{`c@x.test, "C"`, a.Email}},
+		`"=?utf-8?q?J=C3=BCrgen?= <a@x.test>"`:          {{"Jürgen", a.Email}},
+	} {
+		e, err := ParseEmail(emailWith(`"cc":` + value + `,"bcc":` + value + `,"reply_to":` + value))
+		require.NoError(t, err, value)
+		require.Equal(t, [][]Address{want, want, want}, [][]Address{e.Cc, e.Bcc, e.ReplyTo}, value)
+	}
+}
+
+func TestContentForms(t *testing.T) {
+	t.Parallel()
+	for _, content := range []string{
+		`"+/8="`, `"+/8"`, `"-_8"`, `"\u002B\/8="`, `"+/\r\n8=\n"`, `"data:image/png;base64,+/8="`, `[251, 255]`, `{"type":"Buffer","data":[251,255]}`,
+	} {
+		e, err := ParseEmail(emailWith(`"attachments":[{"color":"good","text":"for Slack"},
+			{"filename":"a","contentType":"text/csv;charset=\"utf-8\"","cid":"<logo>","path":null,"content":` + content + `}]`))
+		require.NoError(t, err, content)
+		require.Equal(t, []Attachment{{Name: "a", Type: "text/csv; charset=utf-8", ContentID: "logo", Content: []byte{251, 255}}}, e.Attachments)
+	}
+}
+
+func TestInvalidEmailNamesTheField(t *testing.T) {
+	t.Parallel()
+	many := `"` + strings.Repeat("a@x.test,", 25) + `"`
+	file := func(members string) string { return `"attachments":[{"name":"a",` + members + `}]` }
+	for field, cases := range map[string][]string{
+		"from":           {`"from":"canary"`, `"from":"a@x.test, b@x.test"`, `"from":"ü@x.test"`, `"from":"=?utf-8?q?a=0D=0Ab?= <a@x.test>"`},
+		"cc":             {`"cc":"canary@example,com"`, `"cc":"a@x.test b@x.test"`, `"cc":"a@x.test <b@x.test>"`, `"cc":7`},
+		"cc[1]":          {`"cc":["a@x.test",null]`, `"cc":["a@x.test",{"email":"b@x.test","name":"canary\nBcc: c"}]`},
+		"bcc":            {`"cc":` + many + `,"bcc":` + many},
+		"replyTo":        {`"replyTo":` + many},
+		"reply_to":       {`"replyTo":"a@x.test","reply_to":"b@x.test"`},
+		"attachments[0]": {file(`"path":"/canary"`), `"attachments":[{"url":"canary","text":"x"}]`, `"attachments":[null]`},
+		"attachments[0].content": {
+			file(`"content":null`), file(`"content":""`), file(`"content":{}`), file(`"content":"canary text"`), file(`"content":[256]`),
+			file(`"content":[1,null]`), file(`"content":{"$contentRef":"canary"}`),
+		},
+		"attachments[0].encoding": {file(`"content":"cafe","encoding":"hex"`)},
+		"attachments[0].type":     {file(`"content":"eA==","type":"text/csv;\r\n canary=1"`), file(`"content":"eA==","type":"text/csv; canary"`)},
+	} {
+		for _, members := range cases {
+			t.Log(members)
+			_, err := ParseEmail(emailWith(members))
+			requireField(t, field, err)
+		}
+	}
+	_, err := Email{Subject: "s", HTML: "canary\xe9"}.Payload()
+	requireField(t, "html", err)
+}
+
+func TestSenders(t *testing.T) {
+	t.Parallel()
+	configured := Address{"Shop", "no-reply@shop.test"}
+	lists, err := NewSenders(map[string][]string{"": {"Billing@Other.test"}, "acme": {"@acme.test"}, "none": {}})
+	require.NoError(t, err)
+	for _, c := range []struct {
+		senders            *Senders
+		tenant, from, want string
+	}{
+		{nil, "", "billing@SHOP.test", "used"},
+		{nil, "", "billing@mail.shop.test", "replaced"},
+		{nil, "", "billing@myshop.test", "replaced"},
+		{nil, "acme", "billing@shop.test", "replaced"},
+		{nil, "acme", configured.Email, "replaced"}, // the display name differs
+		{lists, "", "billing@other.test", "used"},
+		{lists, "", "billing@shop.test", "refused"},
+		{lists, "", "a@acme.test", "refused"},
+		{lists, "acme", "a@acme.test", "used"},
+		{lists, "acme", "a@sub.acme.test", "refused"},
+		{lists, "acme", "billing@other.test", "refused"},
+		{lists, "none", "a@acme.test", "refused"},
+		{lists, "unlisted", "billing@other.test", "replaced"},
+	} {
+		from := Address{"Billing", c.from}
+		got, warning, err := c.senders.Choose(c.tenant, from, configured)
+		require.Equal(t, map[string]Address{"used": from, "replaced": configured}[c.want], got, c)
+		require.Equal(t, c.want == "replaced", warning != "", c)
+		require.Equal(t, c.want == "refused", err != nil, c)
+		require.Equal(t, err, c.senders.Check(c.tenant, emailWith(`"from":"`+from.String()+`"`)))
+		require.NoError(t, c.senders.Check(c.tenant, emailWith(`"from":null`)))
+	}
+	_, err = NewSenders(map[string][]string{"": {"*"}})
+	require.ErrorIs(t, err, notifyq.ErrInvalid)
+}
+
+// FuzzParse checks that an accepted payload survives a round trip.
+func FuzzParse(f *testing.F) {
+	f.Add(emailWith(`"from":"A <a@x.test>","cc":"b@x.test; \"C\" <c@x.test>","headers":{"x-a":"b"},"template":{"id":1},"ttl":60.0,"data":[]`))
+	f.Add(emailWith(`"attachments":[{"name":"a","type":"text/calendar; method=REQUEST","content":{"type":"Buffer","data":[1]}}]`))
+	f.Fuzz(func(t *testing.T, raw []byte) {
+		roundTrip(t, raw, ParseEmail)
+		roundTrip(t, raw, ParseSMS)
+		roundTrip(t, raw, ParsePush)
+	})
+}
+
+func roundTrip[M interface {
+	Payload() (json.RawMessage, error)
+}](t *testing.T, raw []byte, parse func(json.RawMessage) (M, error)) {
+	m, err := parse(raw)
+	if err != nil {
+		require.ErrorIs(t, err, notifyq.ErrInvalid)
+		return
+	}
+	first, err := m.Payload()
+	require.NoError(t, err)
+	m, err = parse(first)
+	require.NoError(t, err)
+	second, err := m.Payload()
+	require.NoError(t, err)
+	require.Equal(t, string(first), string(second))
+}

@@ -1,0 +1,92 @@
+package render
+
+import (
+	"bytes"
+	"encoding/base64"
+	"errors"
+	"io"
+	"mime"
+	mimemultipart "mime/multipart"
+	"net/mail"
+	"net/textproto"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/wire/mailaddr"
+	"github.com/notifyq/notifyq/message"
+	"github.com/notifyq/notifyq/providers/internal/email"
+)
+
+// outline describes the MIME tree of a part, and collects the decoded base64 parts by type.
+func outline(t *testing.T, header textproto.MIMEHeader, content io.Reader, decoded map[string]string) string {
+	base, params, err := mime.ParseMediaType(header.Get("Content-Type"))
+	require.NoError(t, err)
+	if header.Get("Content-Transfer-Encoding") == "base64" {
+		b, err := io.ReadAll(base64.NewDecoder(base64.StdEncoding, content))
+		require.NoError(t, err)
+		decoded[header.Get("Content-Type")] = string(b)
+	}
+	if params["boundary"] == "" {
+		return base
+	}
+	var children []string
+	for reader := mimemultipart.NewReader(content, params["boundary"]); ; {
+		child, err := reader.NextPart()
+		if errors.Is(err, io.EOF) {
+			return strings.TrimPrefix(base, "multipart/") + "(" + strings.Join(children, " ") + ")"
+		}
+		require.NoError(t, err)
+		children = append(children, outline(t, child.Header, child, decoded))
+	}
+}
+
+func TestInvitation(t *testing.T) {
+	t.Parallel()
+	const calendar = "BEGIN:VCALENDAR\r\nMETHOD:REQUEST\r\nEND:VCALENDAR\r\n"
+	raw, err := message.Email{Subject: "s", Text: "t", HTML: "h", Bcc: []message.Address{{Email: "hidden@x.test"}}, Attachments: []message.Attachment{
+		{Name: "a.PNG", Content: []byte("png"), ContentID: "logo"}, {Name: "a.ics", Type: "text/calendar", Content: []byte(calendar)},
+	}}.Payload()
+	require.NoError(t, err)
+	for legacy, want := range map[bool]string{
+		false: "mixed(alternative(text/plain related(text/html image/png) text/calendar) text/calendar)",
+		true:  "mixed(related(alternative(text/plain text/html) application/octet-stream) text/calendar)",
+	} {
+		m, err := email.PrepareForSMTP(notifyq.Delivery{Recipient: "a@x.test", Payload: raw, Legacy: legacy}, email.Sender{})
+		require.NoError(t, err)
+		rendered := Message("id@x.test", m)
+		require.NotContains(t, string(rendered), "hidden")
+		parsed, err := mail.ReadMessage(bytes.NewReader(rendered))
+		require.NoError(t, err)
+		decoded := map[string]string{}
+		require.Equal(t, want, outline(t, textproto.MIMEHeader(parsed.Header), parsed.Body, decoded))
+		if !legacy {
+			require.Equal(t, calendar, decoded["text/calendar; charset=UTF-8; method=REQUEST"])
+			require.Equal(t, calendar, decoded[`text/calendar; method=REQUEST; name="a.ics"`])
+		}
+	}
+}
+
+// FuzzDisplayName checks that a name stays text and cannot add an address or overflow a line.
+func FuzzDisplayName(f *testing.F) {
+	for _, seed := range []string{"Lee, Ann", `a" <b@x.test>, "c`, `ü\`, "=?utf-8?q?x?=", strings.Repeat("ü", 160), strings.Repeat(`"`, 320)} {
+		f.Add(seed)
+	}
+	f.Fuzz(func(t *testing.T, name string) {
+		if !mailaddr.IsHeaderSafe(name) || len(name) > 320 || strings.Join(strings.Fields(name), " ") != name {
+			return
+		}
+		a := message.Address{Name: name, Email: "a@x.test"}
+		rendered := Message("id@x.test", email.Message{To: a, Email: message.Email{From: a, Cc: []message.Address{a, a}, Text: "t"}})
+		for line := range bytes.Lines(rendered) {
+			require.LessOrEqual(t, len(line), 1000)
+		}
+		parsed, err := mail.ReadMessage(bytes.NewReader(rendered))
+		require.NoError(t, err)
+		cc, err := parsed.Header.AddressList("Cc")
+		require.NoError(t, err)
+		require.Equal(t, []*mail.Address{{Name: name, Address: a.Email}, {Name: name, Address: a.Email}}, cc)
+	})
+}
