@@ -1,0 +1,31 @@
+package docs_test
+
+import (
+	"context"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/message"
+)
+
+// The snippet of docs/guides/email.md.
+func _(ctx context.Context, client *notifyq.Client, logo, pdf []byte) error {
+	payload, err := message.Email{
+		Subject: "Invoice 1042",
+		HTML:    `<img src="cid:logo"><p>Your invoice is attached.</p>`,
+		Cc:      []message.Address{{Name: "Accounts", Email: "accounts@example.com"}},
+		Attachments: []message.Attachment{
+			{Name: "logo.png", Content: logo, ContentID: "logo"},
+			{Name: "invoice.pdf", Content: pdf},
+		},
+	}.Payload()
+	if err != nil {
+		return err
+	}
+	_, err = client.Schedule(ctx, notifyq.Notification{
+		IdempotencyKey: "invoice-1042",
+		Channel:        notifyq.ChannelEmail,
+		Recipient:      "Ann Lee <ann@example.com>",
+		Payload:        payload,
+	})
+	return err
+}
