@@ -21,7 +21,7 @@ func (c *Client) excludeHeld(ctx context.Context, states []ChannelState) error {
 	for i := range states {
 		s, held := &states[i], map[store.Scope]bool{}
 		for j := range holds {
-			if h := &holds[j]; h.Channel == string(s.Channel) && !holdsChannel(h) {
+			if h := &holds[j]; h.Channel == string(s.Channel) && !h.FailedOver && !holdsChannel(h) {
 				held[h.Scope] = true
 			}
 		}

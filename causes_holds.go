@@ -55,6 +55,7 @@ func holdCause(job *Job, at *store.Situation, row *store.HoldRow) Cause {
 	if at.ForTenant && h.AllTenants { // the cause and the extent come from other tenants' calls
 		h.Cause, h.Tenant, h.AllTenants = "", job.Tenant, false
 	}
+	h.FailedOver = false // this job still waits for the provider
 	c := Cause{Code: holdCode(row), Text: h.summary() + ".", JobID: h.JobID}
 	if !h.CircuitOpen {
 		c.Do = "The rate recovers automatically. If this persists, ask the provider for a higher limit."

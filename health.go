@@ -84,6 +84,7 @@ const (
 	ProblemChannelLagging   ProblemCode = "channel_lagging"   // due jobs are not claimed in time
 	ProblemChannelFailing   ProblemCode = "channel_failing"   // most recent jobs have failed or are retrying
 	ProblemJobsHeld         ProblemCode = "jobs_held"         // a [Hold] delays some of the channel's jobs
+	ProblemFailedOver       ProblemCode = "failed_over"       // a provider is failing, and another takes its jobs
 	ProblemJobsStalled      ProblemCode = "jobs_stalled"      // claimed jobs are neither finished nor recovered
 	ProblemJobsFailed       ProblemCode = "jobs_failed"       // jobs failed or were dead-lettered in the last hour
 	ProblemRedriveFailed    ProblemCode = "redrive_failed"    // a background redrive stopped at an error

@@ -15,7 +15,7 @@ func (s *snapshot) channelProblems() (all []Problem) {
 		p, found := s.channelProblem(&c)
 		held := s.holdProblems(c.Channel, p.Code == ProblemCircuitOpen)
 		// A hold that is already reported explains the lag of held jobs.
-		if found && (p.Code != ProblemJobsHeld || len(held) == 0) {
+		if found && (p.Code != ProblemJobsHeld || !slices.ContainsFunc(held, func(h Problem) bool { return h.Code == p.Code })) {
 			all = append(all, p)
 		}
 		all = append(all, held...)
@@ -96,12 +96,14 @@ func (s *snapshot) holdProblems(channel Channel, circuitReported bool) (all []Pr
 		case h.Channel != channel, !h.CircuitOpen, h.Scope == ScopeRecipient, circuitReported && h.Tenant == "" && h.Destination == "":
 			continue
 		case s.tenant == nil:
+		case h.FailedOver:
+			continue
 		case h.Scope == ScopeProvider: // the cause and the job may come from other tenants
 			h = Hold{Channel: channel, Scope: h.Scope, CircuitOpen: true, Since: h.Since}
 		case h.AllTenants, h.Tenant != *s.tenant:
 			continue
 		}
-		if group := slices.IndexFunc(firsts, func(first Hold) bool { return first.Scope == h.Scope && first.Cause == h.Cause }); group >= 0 {
+		if group := slices.IndexFunc(firsts, h.resembles); group >= 0 {
 			all[group].Count++
 			continue
 		}
@@ -112,9 +114,16 @@ func (s *snapshot) holdProblems(channel Channel, circuitReported bool) (all []Pr
 		})
 	}
 	for i := range all {
+		if firsts[i].FailedOver {
+			all[i].Code, all[i].Do = ProblemFailedOver, "Check the provider's credentials and status page. It is used again when a probe succeeds."
+		}
 		if others := all[i].Count - 1; others > 0 {
 			all[i].Text += " The same applies to " + count(others, "other "+string(firsts[i].Scope)) + "."
 		}
 	}
 	return all
+}
+
+func (h Hold) resembles(other Hold) bool {
+	return h.Scope == other.Scope && h.Cause == other.Cause && h.Provider == other.Provider && h.FailedOver == other.FailedOver
 }

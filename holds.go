@@ -76,6 +76,6 @@ func holdFromRow(r *store.HoldRow) Hold {
 func (h Hold) summary() string {
 	return diagnosis.Hold{
 		Channel: string(h.Channel), Scope: string(h.Scope), Tenant: h.Tenant, AllTenants: h.AllTenants, Destination: h.Destination,
-		CircuitOpen: h.CircuitOpen, Cause: h.Cause,
+		CircuitOpen: h.CircuitOpen, Cause: h.Cause, Provider: h.Provider, FailedOver: h.FailedOver,
 	}.Summary()
 }

@@ -183,6 +183,41 @@ tests:
               summary: Workers are releasing jobs without delivering them
               runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqhandingback
 
+  - name: one tenant is held back in a, and the whole channel fails in b
+    interval: 30s
+    input_series:
+      - {series: 'notifyq_queue_lag_seconds{namespace="a",instance="a:1"}', values: 0+30x60}
+      - {series: 'notifyq_channel_oldest_ready_seconds{namespace="a",instance="a:1",channel="EMAIL"}', values: 0x60}
+      - {series: 'notifyq_channel_oldest_ready_seconds{namespace="a",instance="a:1",channel="SMS"}', values: 0+30x60}
+      - {series: 'notifyq_channel_paused{namespace="a",instance="a:1",channel="SMS"}', values: 1x60}
+      - {series: 'notifyq_channel_holds{namespace="a",instance="a:1",channel="EMAIL",scope="tenant",cause="misconfigured"}', values: 1x60}
+      - {series: 'notifyq_worker_provider_doubted{namespace="a",instance="a:1",channel="EMAIL"}', values: 0x60}
+      - {series: 'notifyq_worker_draining{namespace="a",instance="a:1"}', values: 0x60}
+      - {series: 'notifyq_worker_outcomes_total{namespace="a",instance="a:1",outcome="released"}', values: 0+1x60}
+      - {series: 'notifyq_queue_lag_seconds{namespace="b",instance="b:1"}', values: 0+30x60}
+      - {series: 'notifyq_channel_oldest_ready_seconds{namespace="b",instance="b:1",channel="EMAIL"}', values: 0+30x60}
+      - {series: 'notifyq_channel_oldest_ready_seconds{namespace="b",instance="b:1",channel="SMS"}', values: 0+30x60}
+      - {series: 'notifyq_channel_paused{namespace="b",instance="b:1",channel="SMS"}', values: 1x60}
+      - {series: 'notifyq_channel_holds{namespace="b",instance="b:1",channel="EMAIL",scope="tenant",cause="misconfigured"}', values: 1x60}
+      - {series: 'notifyq_worker_provider_doubted{namespace="b",instance="b:1",channel="EMAIL"}', values: 1x60}
+      - {series: 'notifyq_worker_draining{namespace="b",instance="b:1"}', values: 0x60}
+      - {series: 'notifyq_worker_outcomes_total{namespace="b",instance="b:1",outcome="released"}', values: 0+1x60}
+    alert_rule_test:
+      - alertname: NotifyqQueueStuck
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: page, namespace: b}
+            exp_annotations:
+              summary: The oldest due notification has waited for 30m 0s
+              runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqqueuestuck
+      - alertname: NotifyqHandingBack
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: page, namespace: b}
+            exp_annotations:
+              summary: Workers are releasing jobs without delivering them
+              runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqhandingback
+
   - name: attempts fail for 90 s, and then nothing is sent for a while
     interval: 30s
     input_series:

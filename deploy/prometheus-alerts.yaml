@@ -102,7 +102,10 @@ groups:
           summary: "The oldest due notification has waited for {{ $value | humanizeDuration }}"
           runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqqueuelag
       - alert: NotifyqQueueStuck
-        expr: max by (namespace) (notifyq_queue_lag_seconds) > 600
+        # Does not page if only held jobs are late. NotifyqScopeHeld and NotifyqQueueLag cover those.
+        expr: |
+          max by (namespace) (notifyq_queue_lag_seconds) > 600
+          unless on (namespace) max by (namespace) (notifyq_channel_oldest_ready_seconds unless notifyq_channel_paused == 1) <= 600
         for: 5m
         labels: {severity: page}
         annotations:
@@ -132,10 +135,13 @@ groups:
           runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqchannelpaused
       - alert: NotifyqHandingBack
         # Outside shutdown, the usual cause is rejected credentials, where every probe releases a job. The rate window
-        # is half of "for", so that a brief outage does not page.
+        # is half of "for", so that a brief outage does not page. Probes of a held tenant or destination release jobs too,
+        # so such a hold suppresses the alert unless a whole channel is failing.
         expr: |
           sum by (namespace) (
             increase(notifyq_worker_outcomes_total{outcome="released"}[5m]) and on (job, instance) notifyq_worker_draining == 0) > 0
+          unless on (namespace) (
+            max_over_time(notifyq_channel_holds{scope!="provider"}[5m]) unless on (namespace) notifyq_worker_provider_doubted == 1)
         for: 10m
         labels: {severity: page}
         annotations:

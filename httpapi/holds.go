@@ -19,6 +19,8 @@ type holdBody struct {
 	JobID       string    `json:"jobId" format:"uuid" doc:"A job in the scope whose error led to the hold"`
 	Since       timestamp `json:"since"`
 	ProbeAt     timestamp `json:"probeAt" nullable:"true" doc:"The earliest time of the next probe; null for a lowered rate"`
+	Provider    *string   `json:"provider" doc:"The name of the provider, if the channel has several"`
+	FailedOver  bool      `json:"failedOver" doc:"True if another provider is taking the scope's jobs"`
 }
 
 // holdsBody is the response to a list of holds.
@@ -45,7 +47,7 @@ func (a *api) holdsEndpoint() endpoint {
 				items[i] = holdBody{
 					Channel: string(h.Channel), Scope: string(h.Scope), AllTenants: h.AllTenants, Tenant: h.Tenant,
 					Destination: orNull(h.Destination), CircuitOpen: h.CircuitOpen, Cause: h.Cause, JobID: h.JobID.String(),
-					Since: timestamp(h.Since), ProbeAt: timestamp(h.ProbeAt),
+					Since: timestamp(h.Since), ProbeAt: timestamp(h.ProbeAt), Provider: orNull(h.Provider), FailedOver: h.FailedOver,
 				}
 			}
 			return reply{body: holdsBody{Items: items}}, err

@@ -19,6 +19,7 @@ func TestHoldsRequireAKeyForAllTenants(t *testing.T) {
 	require.Equal(t, map[string]any{
 		"channel": "EMAIL", "scope": "tenant", "allTenants": false, "tenant": "acme", "destination": nil, "circuitOpen": true,
 		"cause": "misconfigured", "jobId": job.String(), "since": hold["since"], "probeAt": hold["since"],
+		"provider": nil, "failedOver": false,
 	}, hold)
 	require.Equal(t, http.StatusForbidden, s.do(t, http.MethodGet, "/holds", "", bearer(acmeAll)...).status)
 }

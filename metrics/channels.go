@@ -10,7 +10,7 @@ import (
 type channelCollector struct {
 	sampler *sampler.Sampler
 
-	paused, circuitOpen, due, oldestDue, limited, workers, holds *prometheus.Desc
+	paused, circuitOpen, due, oldestDue, oldestReady, limited, workers, holds *prometheus.Desc
 }
 
 func newChannelCollector(s *sampler.Sampler) *channelCollector {
@@ -21,6 +21,8 @@ func newChannelCollector(s *sampler.Sampler) *channelCollector {
 			"1 if a circuit is open and nothing else on the channel succeeds.", "channel"),
 		due:       desc("channel_due_jobs", "Due jobs waiting to be claimed, capped at 10,001 per channel.", "channel"),
 		oldestDue: desc("channel_oldest_due_seconds", "How long the channel's oldest due job has been waiting, even if the channel is paused.", "channel"),
+		oldestReady: desc("channel_oldest_ready_seconds",
+			"How long the channel's oldest due job has been waiting, ignoring tenants, destinations and recipients that are held back.", "channel"),
 		limited: desc("channel_rate_limited_jobs",
 			"Jobs deferred by a recipient rate limit, among the channel's next 300 due jobs of each priority.", "channel"),
 		workers: desc("channel_workers", "Running workers that serve the channel.", "channel"),
@@ -29,7 +31,7 @@ func newChannelCollector(s *sampler.Sampler) *channelCollector {
 }
 
 func (c *channelCollector) Describe(to chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{c.paused, c.circuitOpen, c.due, c.oldestDue, c.limited, c.workers, c.holds} {
+	for _, d := range []*prometheus.Desc{c.paused, c.circuitOpen, c.due, c.oldestDue, c.oldestReady, c.limited, c.workers, c.holds} {
 		to <- d
 	}
 }
@@ -46,6 +48,7 @@ func (c *channelCollector) Collect(to chan<- prometheus.Metric) {
 		to <- gauge(c.circuitOpen, truth(!s.DoubtedAt.IsZero()), name)
 		to <- gauge(c.due, float64(s.Due), name)
 		to <- gauge(c.oldestDue, s.Lag.Seconds(), name)
+		to <- gauge(c.oldestReady, s.ReadyLag.Seconds(), name)
 		to <- gauge(c.limited, float64(s.Limited), name)
 		to <- gauge(c.workers, float64(s.Workers), name)
 	}

@@ -37,7 +37,7 @@ select w.channel, w.tenant, w.subqueue, w.step = $5::int,
                               and q.subqueue = w.subqueue and q.next_attempt_at <= statement_timestamp() limit $4::int) t)
   from walk w where w.tenant <= $3`,
 	"{pending jobs}", `select q.tenant, q.subqueue, q.next_attempt_at from @notification_queue q where q.locked_at is null`,
-	"{first}", `order by q.tenant, q.subqueue, q.next_attempt_at limit 1`)
+	"{first}", `and q.next_attempt_at > '-infinity' order by q.tenant, q.subqueue, q.next_attempt_at limit 1`)
 
 // Backlogs returns the channels' flows that have pending jobs, once per priority. A nil tenant means all tenants.
 func (s *Store) Backlogs(ctx context.Context, pool *pgxpool.Pool, channels []string, tenant *string) (all []Backlog, err error) {

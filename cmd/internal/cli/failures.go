@@ -61,7 +61,7 @@ func (s *session) failures(ctx context.Context, args []string) error {
 // redriving returns the command that redrives the group, or "" if there is none that is safe to paste.
 func (f *failureKind) redriving() string {
 	switch f.Error {
-	case "expired", "permanent", "exhausted", "ambiguous", "lease_expired": // a reason: the jobs expired or were erased
+	case "expired", "refused", "exhausted", "ambiguous", "lease_expired": // a reason: the jobs expired or were erased
 		return ""
 	}
 	return shell.Join("notifyq", "redrive", "-status", f.Status, "-channel", f.Channel, "-error", f.Error)

@@ -22,6 +22,12 @@ func (s *session) holdTable(holds []hold) {
 		if h.CircuitOpen {
 			state = "circuit open"
 		}
+		if h.Provider != "" {
+			state += " on " + h.Provider
+		}
+		if h.FailedOver {
+			state += ", failed over"
+		}
 		rows[i] = []string{h.Jobs(), state, h.Cause, span(s.now().Sub(h.Since))}
 	}
 	s.table([]column{{name: "HELD BACK", minWidth: 24}, {name: "STATE"}, {name: "CAUSE"}, {name: "FOR"}}, rows)

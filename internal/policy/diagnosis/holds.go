@@ -4,8 +4,8 @@ import "slices"
 
 // Hold is a scope whose circuit is open or whose rate is lowered. The fields match those of notifyq.Hold.
 type Hold struct {
-	Channel, Scope, Tenant, Destination, Cause string
-	AllTenants, CircuitOpen                    bool
+	Channel, Scope, Tenant, Destination, Provider, Cause string
+	AllTenants, CircuitOpen, FailedOver                  bool
 }
 
 // Jobs names the held jobs, as in `EMAIL jobs of tenant "acme" to example.com`.
@@ -30,10 +30,18 @@ func (h Hold) Jobs() string {
 
 // Summary describes the hold in a sentence without a final period. It omits an empty or unknown cause.
 func (h Hold) Summary() string {
+	text := "The rate is lowered for " + h.Jobs()
 	if h.CircuitOpen {
-		return "The circuit is open for " + h.Jobs() + because[h.Cause]
+		text = "The circuit is open for " + h.Jobs()
 	}
-	return "The rate is lowered for " + h.Jobs() + because[h.Cause]
+	if h.Provider != "" {
+		text += " on provider " + h.Provider
+	}
+	text += because[h.Cause]
+	if h.FailedOver {
+		text += ", so another provider is taking them"
+	}
+	return text
 }
 
 var because = map[string]string{

@@ -168,6 +168,7 @@ func everyCall(c *notifyq.Client, id uuid.UUID) map[string]func(ctx context.Cont
 		"Operations":     func(ctx context.Context) error { _, err := c.Operations(ctx, id); return err },
 		"JobEvents":      func(ctx context.Context) error { _, err := c.JobEvents(ctx, id); return err },
 		"Workers":        func(ctx context.Context) error { _, err := c.Workers(ctx); return err },
+		"Health":         func(ctx context.Context) error { _, err := c.Health(ctx, notifyq.HealthParams{}); return err },
 		"Holds":          func(ctx context.Context) error { _, err := c.Holds(ctx); return err },
 		"ChannelStates":  func(ctx context.Context) error { _, err := c.ChannelStates(ctx); return err },
 		"Stats":          func(ctx context.Context) error { _, err := c.Stats(ctx); return err },
