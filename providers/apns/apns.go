@@ -160,7 +160,7 @@ func (c Config) message(d notifyq.Delivery) (message, error) {
 	if shown := p.Shown(); len(shown) > 0 {
 		body["aps"] = map[string]any{"alert": shown}
 	}
-	if err := payload.Merge(body, "apns", p.Others["apns"]); err != nil {
+	if err := payload.Merge(body, "apns", p.APNs); err != nil {
 		return message{}, err
 	}
 	aps, ok := body["aps"].(map[string]any)

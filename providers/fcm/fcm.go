@@ -137,7 +137,7 @@ func message(d notifyq.Delivery) (map[string]any, error) {
 	if p.CollapseID != "" { // FCM keeps four of them for a device, too few for delivery keys
 		android["collapse_key"] = p.CollapseID
 	}
-	if err := payload.Merge(m, "fcm", p.Others["fcm"]); err != nil {
+	if err := payload.Merge(m, "fcm", p.FCM); err != nil {
 		return nil, err
 	}
 	addUrgency(m, p, d)

@@ -167,7 +167,7 @@ func TestSettings(t *testing.T) {
 	require.NoError(t, err)
 	for want, change := range map[string]func(*Config){
 		"notifyq: invalid resend Key: is required":                                  func(c *Config) { c.Key = "" },
-		"notifyq: invalid resend Key: must be printable ASCII without spaces":       func(c *Config) { c.Key = "canary\n" },
+		"notifyq: invalid resend Key: must be printable ASCII without spaces":       func(c *Config) { c.Key = "canary\nx" },
 		"notifyq: invalid resend From: must be one address, with or without a name": func(c *Config) { c.From = "canary" },
 		"notifyq: invalid resend URL: must begin with https:// so that credentials are not sent in cleartext": func(c *Config) {
 			c.URL = "http://canary.example"

@@ -167,12 +167,12 @@ func parse(d notifyq.Delivery) (message, error) {
 		return message{}, err
 	}
 	m := message{Payload: p}
-	if m.subscription, err = parseSubscription(p.Others["subscription"]); err != nil {
+	if m.subscription, err = parseSubscription(p.Subscription); err != nil {
 		return message{}, err
 	}
 	body := p.Shown()
 	body["data"] = p.DataWith(d.Key.String())
-	if err := payload.Merge(body, "webpush", p.Others["webpush"]); err != nil {
+	if err := payload.Merge(body, "webpush", p.WebPush); err != nil {
 		return message{}, err
 	}
 	data, ok := body["data"].(map[string]any)

@@ -17,7 +17,7 @@ func TestPayloads(t *testing.T) {
 	require.Equal(t, map[string]any{"title": "Hi", "body": "Ann"}, p.Shown())
 	require.Equal(t, map[string]any{"order": "17", "notifyq": "k"}, p.DataWith("k"))
 	require.Equal(t, time.Minute, *p.TTL)
-	require.JSONEq(t, `{"a":1}`, string(p.Others["fcm"]))
+	require.JSONEq(t, `{"a":1}`, string(p.FCM))
 	for _, raw := range []string{`{"title":"a"}`, `{"body":"a"}`, `{"data":{"a":"b"}}`, `{"fcm":{}}`, `{"body":"a","ttl":null,"data":null,"ttl2":1}`} {
 		_, err := Parse([]byte(raw), "fcm")
 		require.NoError(t, err, raw)
