@@ -235,9 +235,7 @@ func (c *Client) newJob(n Notification) (store.NewJob, error) {
 		n.Tenant = *c.tenant
 	}
 	clean, broken := address.Clean(string(n.Channel), n.Recipient)
-	if broken == "" {
-		n.Recipient = clean
-	}
+	n.Recipient = clean
 	if err := n.check(c.PayloadLimit(n.Channel)); err != nil {
 		return store.NewJob{}, err
 	}
