@@ -70,11 +70,16 @@ func SQL(schemaName string) (string, error) {
 	for _, m := range all {
 		fmt.Fprintf(&b, "\n-- %s\n\n%s\n\nupdate %s set version = %d;\n", m.Name, inOneTransaction(m.UpSQL), table, m.Sequence)
 	}
-	grants, err := Grants(opts.Schema, exampleRole)
+	return withGrants(&b, opts.Schema)
+}
+
+// withGrants ends a script with commented-out grants.
+func withGrants(b *strings.Builder, schemaName string) (string, error) {
+	grants, err := Grants(schemaName, exampleRole)
 	if err != nil {
 		return "", err
 	}
-	fmt.Fprintf(&b, "\n-- If the application uses a separate role, substitute its name and run these grants after each upgrade:\n--\n")
+	b.WriteString("\n-- If the application uses a separate role, substitute its name and run these grants after each upgrade:\n--\n")
 	for line := range strings.Lines(grants) {
 		b.WriteString("-- " + line)
 	}

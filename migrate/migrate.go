@@ -9,7 +9,8 @@
 // that block workers wait only briefly for their locks and are retried. A schema from a newer release is left
 // unchanged, so older binaries keep working during a rolling upgrade or after a rollback.
 //
-// To use another migration tool, apply the output of [SQL] and [Grants], and call [Validate] at startup.
+// To use another migration tool, apply the output of [SQL] or [UpgradeSQL] and of [Grants], and call [Validate] at
+// startup.
 package migrate
 
 import (
@@ -86,7 +87,7 @@ func (o Options) withDefaults() (Options, error) {
 
 // Up migrates the schema to this release's version. It opens a dedicated connection with the pool's configuration, but
 // does not run the pool's AfterConnect hook. To create the tables under a different owner, set the "role" connection
-// parameter.
+// parameter. If the schema was loaded from a schema-only dump, Up first restores its version.
 //
 // The role needs the CREATE privilege on the schema, or on the database if the schema does not exist. If the schema is
 // up to date, the privileges from [Grants] are enough. Errors wrap [ErrSchema], [ErrLocked], [ErrPooled] or a
@@ -122,6 +123,11 @@ func up(ctx context.Context, pool *pgxpool.Pool, opts Options) (Result, error) {
 	// The previous lock holder may have migrated the schema already.
 	if version, err = preflight(ctx, conn, opts); err != nil {
 		return Result{}, err
+	}
+	if version == 0 {
+		if version, err = restoreVersion(ctx, conn, opts); err != nil {
+			return Result{}, err
+		}
 	}
 	result := Result{From: version, To: schema.Version}
 	if version >= schema.Version {

@@ -73,6 +73,8 @@ func (p Process) main(ctx context.Context) int {
 	case command == "":
 	case *dev:
 		return p.misused("-dev takes no command")
+	case command == "migrate" && flags.Arg(1) == "sql":
+		return p.migrateSQL(flags.Args()[2:]) //nolint:contextcheck // it only renders embedded files
 	case command == "migrate" && flags.NArg() == 2:
 		return p.migrate(ctx, flags.Arg(1))
 	case command == "keys" && p.Role == settings.RoleAPI:

@@ -3,11 +3,13 @@ package app
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"io"
 	"log/slog"
 	"math/rand/v2"
 	"net"
+	"strconv"
 	"strings"
 	"syscall"
 
@@ -23,20 +25,12 @@ import (
 
 // migrate is the subcommand.
 func (p Process) migrate(ctx context.Context, what string) int {
-	part := settings.PartDatabase
-	switch what {
-	case "up", "status":
-	case "sql":
-		part = settings.PartSchema
-	default:
+	if what != "up" && what != "status" {
 		return p.misused("unknown command: migrate " + what + "; expected up, status or sql")
 	}
-	s, ok := p.load(settings.Options{Only: part})
+	s, ok := p.load(settings.Options{Only: settings.PartDatabase})
 	if !ok {
 		return exitSettings
-	}
-	if what == "sql" {
-		return p.migrateSQL(s) //nolint:contextcheck // it only renders embedded files
 	}
 	s.DatabasePoolMax = 1
 	pool, err := openPool(ctx, s, p.name())
@@ -59,11 +53,28 @@ func (p Process) migrate(ctx context.Context, what string) int {
 	return exitOK
 }
 
-func (p Process) migrateSQL(s settings.Settings) int {
-	sql, err := migrate.SQL(s.DatabaseSchema)
-	if err == nil {
-		_, err = io.WriteString(p.Stdout, sql)
+func (p Process) migrateSQL(args []string) int {
+	var opts migrate.UpgradeOptions
+	flags := flag.NewFlagSet("migrate sql", flag.ContinueOnError)
+	flags.SetOutput(io.Discard)
+	flags.Func("from", "", func(text string) (err error) {
+		opts.From, err = strconv.Atoi(text) // flag.Int would read 011 as octal
+		return err
+	})
+	flags.BoolVar(&opts.Online, "online", false, "")
+	if flags.Parse(args) != nil || flags.NArg() > 0 {
+		return p.misused("migrate sql takes only -from N, where N is the version that migrate status shows, and -online")
 	}
+	s, ok := p.load(settings.Options{Only: settings.PartSchema})
+	if !ok {
+		return exitSettings
+	}
+	opts.Schema = s.DatabaseSchema
+	sql, err := migrate.UpgradeSQL(opts)
+	if err != nil {
+		return p.misused(err.Error())
+	}
+	_, err = io.WriteString(p.Stdout, sql)
 	return p.ended(err)
 }
 

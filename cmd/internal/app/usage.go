@@ -23,6 +23,7 @@ func (p Process) usage(w io.Writer) {
 	line("migrate up", "wait for the database, create or upgrade the schema, and grant privileges")
 	line("migrate status", "list applied and pending migrations")
 	line("migrate sql", "print the migrations as SQL, without connecting to a database")
+	line("migrate sql -from N", "print an upgrade from version N; add -online to build indexes concurrently")
 	if p.Role == settings.RoleAPI {
 		line("keys -help", "show how to create, list, rotate and revoke API keys")
 	}

@@ -55,6 +55,9 @@ func (e *Error) Error() string {
 	case VersionMissing:
 		return fmt.Sprintf("table %s.%s does not exist; run the migrations", e.Schema, VersionTable)
 	case Outdated:
+		if e.Found == 0 {
+			return fmt.Sprintf("schema %s has no version, as after loading a schema-only dump; run the migrations to restore it", e.Schema)
+		}
 		return fmt.Sprintf("schema %s has version %d, but at least %d is required; run the migrations", e.Schema, e.Found,
 			Version)
 	case ObjectMissing:

@@ -1,0 +1,83 @@
+package migrate
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"regexp"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/tern/v2/migrate"
+
+	"github.com/notifyq/notifyq/internal/store/schema"
+)
+
+// A schema-only dump has every object but not the row that holds the version. The version follows from the objects.
+
+// objectsSQL lists the objects of a schema, named as by createdObjects. schemaName must be valid.
+func objectsSQL(schemaName string) string {
+	return fmt.Sprintf(`select o.name from pg_catalog.pg_namespace n, lateral (
+            select c.relname::text from pg_catalog.pg_class c where c.relnamespace = n.oid
+            union all select p.proname::text from pg_catalog.pg_proc p where p.pronamespace = n.oid
+            union all select 'constraint ' || k.conname from pg_catalog.pg_constraint k where k.connamespace = n.oid
+            union all select c.relname || '.' || a.attname
+              from pg_catalog.pg_class c join pg_catalog.pg_attribute a on a.attrelid = c.oid where c.relnamespace = n.oid) o (name)
+         where n.nspname = '%s'`, schemaName)
+}
+
+var definition = regexp.MustCompile(`(?m)alter table "\w+"\.(\w+)` +
+	`|add column (?:if not exists )?(\w+)` +
+	`|add (constraint \w+)` +
+	`|^create (?:or replace |unique )?(?:table|view|index|function) (?:concurrently )?(?:if not exists )?(?:"\w+"\.)?(\w+)`)
+
+// createdObjects lists the relations and functions that a migration creates, and the columns and constraints that it adds.
+func createdObjects(m *migrate.Migration) (names []string) {
+	var table string
+	for _, match := range definition.FindAllStringSubmatch(m.UpSQL, -1) {
+		switch altered, column := match[1], match[2]; {
+		case altered != "":
+			table = altered
+		case column != "":
+			names = append(names, table+"."+column)
+		default:
+			names = append(names, cmp.Or(match[3], match[4]))
+		}
+	}
+	return names
+}
+
+// restoreVersion records and returns the version of a schema that has lost it. It returns 0 for a new schema. The caller
+// must hold the lock.
+func restoreVersion(ctx context.Context, conn *pgx.Conn, opts Options) (version int, err error) {
+	rows, _ := conn.Query(ctx, objectsSQL(opts.Schema))
+	objects, err := pgx.CollectRows(rows, pgx.RowTo[string])
+	if err != nil || !slices.Contains(objects, "claim_marks") || !slices.Contains(objects, schema.VersionTable) {
+		return 0, err
+	}
+	all, err := migrations(ctx, opts.Schema)
+	if err != nil {
+		return 0, err
+	}
+	for ; version < len(all); version++ {
+		missing := slices.DeleteFunc(createdObjects(all[version]), func(name string) bool { return slices.Contains(objects, name) })
+		if len(missing) > 0 && version == 0 {
+			return 0, fmt.Errorf("%w: schema %s has no version and lacks %s, so it was probably loaded from an incomplete dump "+
+				"such as Rails's schema.rb; load a pg_dump (structure.sql) instead, or drop the schema if it holds no jobs and migrate again",
+				ErrSchema, opts.Schema, missing[0])
+		}
+		if len(missing) > 0 {
+			break
+		}
+	}
+	if _, err := conn.Exec(ctx, setVersionSQL(opts.Schema, version)); err != nil {
+		return 0, fmt.Errorf("restore the schema version: %w", err)
+	}
+	opts.Logger.InfoContext(ctx, "schema version restored", "schema", opts.Schema, "version", version)
+	return version, nil
+}
+
+func setVersionSQL(schemaName string, version int) string {
+	return fmt.Sprintf("update %[1]s set version = %[2]d;\ninsert into %[1]s (version) select %[2]d where not exists (select from %[1]s);",
+		versionTable(schemaName), version)
+}

@@ -1,0 +1,112 @@
+package migrate
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/jackc/tern/v2/migrate"
+
+	"github.com/notifyq/notifyq/internal/store/schema"
+)
+
+// UpgradeOptions configures [UpgradeSQL].
+type UpgradeOptions struct {
+	// Schema is the PostgreSQL schema for the notifyq tables. The default is "notifyq".
+	Schema string
+	// From is the schema's current version, as reported by Status. For 0, the result is the same as from SQL.
+	From int
+	// Online builds indexes concurrently, so that the queue keeps working during the upgrade. The script must then run
+	// outside a transaction, and can be repeated after a failure. Its steps are delimited by goose annotations, which
+	// other tools treat as comments.
+	Online bool
+}
+
+// UpgradeSQL returns a script that upgrades a schema to this release's version, for use with another migration tool.
+// Unless opts.Online is set, run it in one transaction, which blocks the queue until it commits. The script fails before
+// changing anything if the schema's version is not opts.From.
+func UpgradeSQL(opts UpgradeOptions) (string, error) {
+	switch {
+	case opts.From < 0 || opts.From > schema.Version:
+		return "", fmt.Errorf("migrate: the version to upgrade from must be between 0 and %d", schema.Version)
+	case opts.From == 0 && opts.Online:
+		return "", errors.New("migrate: an online upgrade requires the version to upgrade from")
+	case opts.From == 0:
+		return SQL(opts.Schema)
+	}
+	valid, err := Options{Schema: opts.Schema}.withDefaults()
+	if err != nil {
+		return "", fmt.Errorf("migrate: %w", err)
+	}
+	all, err := migrations(context.Background(), valid.Schema)
+	if err != nil {
+		return "", fmt.Errorf("migrate: %w", err)
+	}
+	var b strings.Builder
+	fmt.Fprintf(&b, "-- Upgrades notifyq's schema from version %d to %d. ", opts.From, schema.Version)
+	first, last := requireVersionSQL(valid.Schema, all[:opts.From]), setVersionSQL(valid.Schema, schema.Version)
+	if opts.Online {
+		b.WriteString("Run it outside a transaction.\n-- +goose NO TRANSACTION\n-- +goose Up\n")
+		writeSteps(&b, first)
+		for _, m := range all[opts.From:] {
+			writeSteps(&b, onlineSteps(valid.Schema, m)...)
+		}
+		writeSteps(&b, last, "reset lock_timeout;")
+	} else {
+		fmt.Fprintf(&b, "Run it in one transaction, which blocks the queue until it commits.\n\n%s\n\nset local %s;\n", first, shortLockWait)
+		for _, m := range all[opts.From:] {
+			fmt.Fprintf(&b, "\n-- %s\n\n%s\n", m.Name, inOneTransaction(m.UpSQL))
+		}
+		fmt.Fprintf(&b, "\n%s\nset local lock_timeout to default;\n", last)
+	}
+	return withGrants(&b, valid.Schema)
+}
+
+// shortLockWait is short because workers queue behind a statement that waits for a table lock.
+const shortLockWait = "lock_timeout = '5s'"
+
+func writeSteps(b *strings.Builder, steps ...string) {
+	for _, sql := range steps {
+		fmt.Fprintf(b, "\n-- +goose StatementBegin\n%s\n-- +goose StatementEnd\n", strings.TrimSpace(sql))
+	}
+}
+
+// onlineSteps returns a migration as idempotent steps.
+func onlineSteps(schemaName string, m *migrate.Migration) (steps []string) {
+	for _, s := range stepsOf(m) {
+		if m.Sequence < firstInSteps {
+			s.sql = strings.ReplaceAll(s.sql, "add column ", "add column if not exists ")
+		}
+		if !concurrently.MatchString(s.sql) {
+			steps = append(steps, "set "+shortLockWait+";\n"+strings.TrimSpace(s.sql))
+			continue
+		}
+		steps = append(steps, "reset lock_timeout;")
+		if index := building.FindStringSubmatch(s.sql); index != nil { // a failed build leaves an invalid index
+			steps = append(steps, fmt.Sprintf("drop index concurrently if exists %s.%s;", schema.Quote(schemaName), index[1]))
+		}
+		steps = append(steps, s.sql)
+	}
+	return steps
+}
+
+// requireVersionSQL fails unless the schema is at the version of the last applied migration. If a schema-only dump has
+// lost the version, it requires the objects of the applied migrations instead.
+func requireVersionSQL(schemaName string, applied []*migrate.Migration) string {
+	var objects []string
+	for _, m := range applied {
+		objects = append(objects, createdObjects(m)...)
+	}
+	return fmt.Sprintf(`do $$
+declare
+    installed integer := (select coalesce(max(version), 0) from %[1]s);
+begin
+    if installed not in (0, %[2]d) then
+        raise exception 'this script upgrades notifyq from version %[2]d, but the schema has version %%; use migrate sql -from %%', installed, installed;
+    end if;
+    if installed = 0 and not array(%[3]s) @> '{%[4]s}' then
+        raise exception 'notifyq''s schema has no version, as after a schema-only dump, and lacks objects of version %[2]d; run migrate up';
+    end if;
+end $$;`, versionTable(schemaName), len(applied), objectsSQL(schemaName), strings.Join(objects, ","))
+}
