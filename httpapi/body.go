@@ -103,7 +103,11 @@ func readAll(w http.ResponseWriter, r *http.Request, maxBytes int64, q *requestQ
 	if r.ContentLength > maxBytes {
 		return nil, tooLarge(maxBytes)
 	}
-	body, err := q.read(http.MaxBytesReader(w, r.Body, maxBytes), r.ContentLength)
+	expected := r.ContentLength
+	if expected < 0 { // keeps the buffer of a chunked body within the limit
+		expected = maxBytes
+	}
+	body, err := q.read(http.MaxBytesReader(w, r.Body, maxBytes), expected)
 	var larger *http.MaxBytesError
 	var network net.Error
 	switch {

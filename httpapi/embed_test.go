@@ -121,7 +121,7 @@ func TestEmbeddedHandlerWorksUnderAPrefix(t *testing.T) {
 	created := s.post(t, "/notifications", body(), "X-User", "acme")
 	require.Equal(t, "/queue/notifications/"+created.object(t)["id"].(string), created.header.Get("Location"))
 	require.Regexp(t, `^</queue/notifications\?cursor=`, s.get(t, "/notifications?limit=1", "X-User", "acme").header.Get("Link"))
-	s.post(t, "/notifications", strings.Repeat(" ", 129<<10), "X-User", "acme").
+	s.post(t, "/notifications/search", strings.Repeat(" ", 129<<10), "X-User", "acme").
 		requireProblem(t, http.StatusRequestEntityTooLarge, "body_too_large")
 	for _, target := range []string{"/docs", "/openapi.json", "/metrics", "/health", "/console/"} {
 		s.get(t, target, "X-User", "admin").requireProblem(t, http.StatusNotFound, "not_found")

@@ -103,10 +103,10 @@ func (a *api) respond(w http.ResponseWriter, r *http.Request, e *endpoint, c *ca
 	if err := a.admit(w, r, e, c, q); err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), a.cfg.Timeout)
+	ctx, cancel := context.WithTimeout(r.Context(), a.cfg.Timeout+a.cfg.Timeout/10*time.Duration(len(c.body)>>20))
 	defer cancel()
 	served := a.served.Load()
-	if err := q.acquireSlot(ctx, e, len(c.body)); err != nil {
+	if err := q.acquireSlot(ctx, e, c.body); err != nil {
 		return nil, a.waitError(ctx, served, err)
 	}
 	defer q.releaseSlot()

@@ -3,6 +3,8 @@ package httpapi
 import (
 	"slices"
 	"strings"
+
+	"github.com/notifyq/notifyq"
 )
 
 const (
@@ -18,7 +20,7 @@ type OperatorAction struct {
 }
 
 func OperatorActions() (actions []OperatorAction) {
-	for _, e := range new(api).endpoints() {
+	for _, e := range newAPI(Config{Client: new(notifyq.Client)}).endpoints() {
 		if e.changes() {
 			actions = append(actions, OperatorAction{e.op.Method, e.op.Path, e.body != nil, e.takesReason()})
 		}

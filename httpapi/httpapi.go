@@ -47,15 +47,16 @@ type Config struct {
 	Logger *slog.Logger
 
 	// Timeout limits how long a request waits for a connection and for the database. After that the response is 503, or
-	// 429 if the same actor's other requests caused the wait. The default is 5 seconds.
+	// 429 if the same actor's other requests caused the wait. The default is 5 seconds. It is extended by a
+	// tenth for each MiB of the request body.
 	Timeout time.Duration
 
 	// MaxRequests limits the number of concurrent requests. An actor may use as many as it leaves free for others, so
 	// at most half, and receives 429 beyond that. The default is 4096.
 	MaxRequests int
 
-	// MaxMemoryBytes limits the memory held by request and response bodies. Actors share it like MaxRequests. Below
-	// 16 MiB, the largest batches are rejected. The default is 128 MiB.
+	// MaxMemoryBytes limits the memory held by request and response bodies. Actors share it like MaxRequests. A
+	// body must be smaller than half of it. The default is 128 MiB.
 	MaxMemoryBytes int64
 
 	// PoolSize is the size of Client's connection pool. The handler divides that many connections fairly among actors.
@@ -106,7 +107,7 @@ func newAPI(cfg Config) *api {
 
 func (a *api) endpoints() []endpoint {
 	return append([]endpoint{
-		a.scheduleEndpoint(), a.batchEndpoint(),
+		a.scheduleEndpoint(), a.batchEndpoint(), a.storeContentEndpoint(),
 		a.listEndpoint(), a.getEndpoint(), a.attemptsEndpoint(), a.explainEndpoint(), a.searchEndpoint(),
 		a.cancelEndpoint(), a.retryEndpoint(), a.bulkRetryEndpoint(),
 		a.channelStatesEndpoint(), a.holdsEndpoint(), a.pauseEndpoint(), a.resumeEndpoint(), a.workersEndpoint(),

@@ -36,7 +36,9 @@ func notificationDocs() map[string]string {
 			"Surrounding whitespace and invisible characters are removed, as are invisible characters in an email" +
 			" address and separators in an SMS number. An address that is still invalid is rejected",
 		"channel": "One of the server's channels. Case-insensitive, unless two channels differ only in case",
-		"payload": "Any JSON value of up to 64 KiB and 64 levels of nesting. It is passed to the provider unchanged, " +
+		"payload": "Any JSON value with up to 64 levels of nesting. The default size limit is 10 MiB for EMAIL and 64 KiB for other " +
+			`channels. {"$contentRef": ID} can replace any string; see POST /contents. ` +
+			"The payload is passed to the provider unchanged, " +
 			"without loss of numeric precision, and is never returned by the API",
 		"sendAt": "The earliest delivery time, at most 365 days ahead. A time in the past means now. Cannot be combined" +
 			" with delaySeconds",

@@ -6,13 +6,15 @@ import (
 	"io"
 	"net/http"
 
+	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/server/quota"
+	"github.com/notifyq/notifyq/internal/wire/content"
 )
 
 const (
 	// Validating and storing a batch takes about six times its size, plus the body itself.
 	storingFactor = 6
-	// storingMemory is enough for one batch of the largest size.
+	// storingMemory is shared by large bodies. A body that needs more is stored alone.
 	storingMemory = storingFactor * maxBatchBytes
 	// Batches up to smallBatchBytes do not wait for that memory; the connection slots already bound them.
 	smallBatchBytes = 1 << 20
@@ -54,12 +56,12 @@ func (q *requestQuota) end() {
 
 // acquireSlot waits for storing memory and then for a connection, so that no request holds a connection while it waits
 // for memory.
-func (q *requestQuota) acquireSlot(ctx context.Context, e *endpoint, body int) error {
-	if e.grouped {
+func (q *requestQuota) acquireSlot(ctx context.Context, e *endpoint, body []byte) error {
+	if e.grouped && len(body) <= notifyq.MaxPayloadBytes && !content.HasReference(body) { // others are stored alone
 		return nil
 	}
-	if body > smallBatchBytes {
-		if err := q.storing.Wait(ctx, int64(body)*storingFactor); err != nil {
+	if len(body) > smallBatchBytes {
+		if err := q.storing.Wait(ctx, int64(len(body))*storingFactor); err != nil {
 			return quotaProblem(err)
 		}
 	}

@@ -19,6 +19,7 @@ route                                          job     nobody unknown schedule r
 POST   /notifications                          own     401    401     200      403  403     200  200   200   200
 POST   /notifications                          theirs  401    401     201      403  403     201  201   201   201
 POST   /notifications                          none    401    401     201      403  403     201  201   201   201
+POST   /contents                               -       401    401     200      403  403     200  200   200   200
 POST   /notifications/batch                    -       401    401     200      403  403     200  200   200   200
 GET    /notifications?idempotencyKey={key}     own     401    401     403      200  403     200  200   200   200
 GET    /notifications?idempotencyKey={key}     theirs  401    401     403      200  403     200  200   200   200
@@ -150,6 +151,7 @@ func (c *cell) ask(t *testing.T, s *server) answered {
 	one := body("idempotencyKey", `"{key}"`, "recipient", `"{recipient}"`)
 	text := map[string]string{
 		"/notifications":        one,
+		"/contents":             `{"content":"shared"}`,
 		"/notifications/batch":  `{"notifications":[` + one + `]}`,
 		"/notifications/retry":  `{"status":"FAILED","recipient":"{recipient}"}`,
 		"/notifications/search": `{"recipient":"{recipient}"}`,

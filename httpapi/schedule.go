@@ -28,7 +28,7 @@ func (a *api) scheduleEndpoint() endpoint {
 		scope:   ScopeSchedule,
 		grouped: true,
 		body: &bodyType{
-			model: notificationBody{}, doc: notificationDocs(), example: notificationExample, maxBytes: maxBodyBytes,
+			model: notificationBody{}, doc: notificationDocs(), example: notificationExample, maxBytes: a.maxScheduleBytes(),
 		},
 		successes: []success{
 			{status: http.StatusCreated, doc: "The new job", body: jobBody{}, headers: location},
@@ -72,7 +72,8 @@ func (a *api) batchEndpoint() endpoint {
 		},
 		scope: ScopeSchedule,
 		body: &bodyType{
-			model: batchBody{}, example: `{"notifications": [` + notificationExample + `]}`, maxBytes: maxBatchBytes, batch: true,
+			model: batchBody{}, example: `{"notifications": [` + notificationExample + `]}`,
+			maxBytes: max(maxBatchBytes, a.maxScheduleBytes()), batch: true,
 		},
 		successes: []success{{status: http.StatusOK, doc: "One result for each notification, in order", body: resultsBody{}}},
 		serve:     a.scheduleBatch,

@@ -91,7 +91,7 @@ func TestBodyLimitsHoldWhateverIsAnnounced(t *testing.T) {
 	t.Parallel()
 	s := serve(t, nil)
 	for target, limit := range map[string]int{
-		"/notifications": 128 << 10, "/notifications/retry": 128 << 10, "/channels/EMAIL/pause": 128 << 10, "/notifications/batch": 8 << 20,
+		"/notifications": 10<<20 + 64<<10, "/notifications/retry": 128 << 10, "/channels/EMAIL/pause": 128 << 10, "/notifications/batch": 10<<20 + 64<<10,
 	} {
 		padded := func(size int) string { return "{" + strings.Repeat(" ", size-2) + "}" }
 		for size, status := range map[int]int{limit: http.StatusBadRequest, limit + 1: http.StatusRequestEntityTooLarge} {
