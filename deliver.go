@@ -96,7 +96,7 @@ func deliveryOf(j *engine.Job) Delivery {
 	return Delivery{
 		Key: j.ID, Attempt: int(j.AttemptCount), FirstAttemptAt: j.FirstAttemptAt.UTC(), Tenant: j.Tenant,
 		Recipient: j.Recipient, Channel: Channel(j.Channel), Payload: j.Payload,
-		TraceContext: j.TraceContext, Priority: Priority(j.Priority), ExpiresAt: j.ExpiresAt(),
+		TraceContext: j.TraceContext, Legacy: j.Legacy, Priority: Priority(j.Priority), ExpiresAt: j.ExpiresAt(),
 	}
 }
 

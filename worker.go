@@ -48,7 +48,8 @@ type Worker struct {
 // NewWorker validates cfg and returns a worker. It does not connect to the database.
 //
 // The worker copies the connection settings of pool and opens its own connections, so that a busy pool cannot delay a
-// lease renewal. It uses two, plus one each for RateLimits, an Archive and, unless PollOnly is set, LISTEN.
+// lease renewal. It uses two, plus one each for RateLimits, an Archive and, unless PollOnly is set, LISTEN. It opens up to
+// two more when it loads large payloads.
 func NewWorker(pool *pgxpool.Pool, cfg WorkerConfig) (*Worker, error) {
 	if pool == nil {
 		return nil, invalid("pool", "must not be nil")
@@ -137,7 +138,13 @@ func (w *Worker) detectEngine(ctx context.Context, own *pgxpool.Pool) {
 func (w *Worker) work(ctx context.Context, own *pgxpool.Pool) error {
 	notify := dbpool.Notifier(w.backgroundCall, w.store, own)
 	events := listen.NewNotifier(store.KindEvents, w.log, notify)
+	loads, err := dbpool.OwnPool(ctx, w.pool, engine.LoadConnections)
+	if err != nil {
+		return err
+	}
+	defer dbpool.ClosePool(loads, time.Second)
 	cfg := w.engineConfig(own, events)
+	cfg.LoadPool, cfg.PayloadMemory = loads, w.cfg.PayloadMemoryBytes
 	entry := w.newEntry(own, cfg.Lanes)
 	cfg.CircuitChanged = entry.Changed
 	e := engine.New(cfg)

@@ -81,6 +81,10 @@ type WorkerConfig struct {
 	// what it expects to start within half a second, and releases a job that has waited for a second. A
 	// [BatchProvider] adds room for its batches to the default.
 	BatchSize int
+	// PayloadMemoryBytes limits the total size of the large or shared payloads that are being delivered. A quarter is
+	// reserved for payloads of up to 1 MiB, and each part can be exceeded by one payload. Providers make copies, so allow
+	// the process about six times this amount. The default is 32 MiB and the minimum 1 MiB.
+	PayloadMemoryBytes int
 	// PollInterval is how often an idle worker looks for due jobs. The default is 1 s and the minimum 10 ms.
 	PollInterval time.Duration
 	// Lease is how long a claim lasts before another worker may recover the job. It is renewed for waiting jobs and long
@@ -181,6 +185,7 @@ func (cfg WorkerConfig) withDefaults() (WorkerConfig, error) {
 	if cfg.BatchSize == 0 {
 		cfg.BatchSize, cfg.batchMost = max(100, cfg.Concurrency), maxBatch
 	}
+	cfg.PayloadMemoryBytes = cmp.Or(cfg.PayloadMemoryBytes, 32<<20)
 	cfg.PollInterval = cmp.Or(cfg.PollInterval, time.Second)
 	cfg.Lease = cmp.Or(cfg.Lease, 5*time.Minute)
 	cfg.RecoveryInterval = cmp.Or(cfg.RecoveryInterval, 30*time.Second)
@@ -241,6 +246,8 @@ func (cfg *WorkerConfig) validate() error {
 		return invalid("LowPriorityShare", "must be between 0 and 0.9")
 	case cfg.MaxUnansweredCalls < 1 || cfg.MaxUnansweredCalls > MaxAttemptsLimit:
 		return invalid("MaxUnansweredCalls", "must be between 1 and 1,000")
+	case cfg.PayloadMemoryBytes < 1<<20:
+		return invalid("PayloadMemoryBytes", "must be at least 1 MiB")
 	case cfg.Retention != 0 && cfg.Retention < time.Minute:
 		return invalid("Retention", "must be 0 or at least 1m")
 	case cfg.Archive != nil && cfg.Retention == 0:

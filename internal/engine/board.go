@@ -27,6 +27,7 @@ type board struct {
 	outlasting     bool // a lane's deliveries may outlast their leases
 	random         func() float64
 
+	memory payloadMemory
 	active int // starting and running
 	jobs   map[*Job]struct{}
 	kick   chan struct{} // capacity 1; wakes the claimer
@@ -48,6 +49,7 @@ func newBoard(cfg Config) *board {
 		poll:           cfg.PollInterval,
 		keepPrefetched: cfg.KeepPrefetched,
 		lowShare:       cfg.LowShare,
+		memory:         newPayloadMemory(cfg.PayloadMemory),
 		random:         cfg.Random,
 		jobs:           make(map[*Job]struct{}),
 		kick:           make(chan struct{}, 1),

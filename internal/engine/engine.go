@@ -46,6 +46,9 @@ type Config struct {
 	Logger *slog.Logger
 	ID     string
 
+	LoadPool      *pgxpool.Pool // for packed payloads, so that loading never delays a lease renewal
+	PayloadMemory int           // bytes of loaded payloads
+
 	Lanes          []LaneConfig
 	Concurrency    int
 	Connections    int // maximum, for logging
@@ -113,6 +116,7 @@ type Engine struct {
 	starter    *starter
 	recorder   *recorder
 	keeper     *keeper
+	loader     loader
 	newRedrive chan struct{}
 	lost       *orphan.Queue
 	counts     counters
@@ -173,7 +177,7 @@ func (e *Engine) Run(ctx context.Context) (stuck []uuid.UUID, unrecorded int) {
 	e.deliveries = deliveries
 	calls, endCalls := context.WithCancel(context.WithoutCancel(ctx))
 	defer endCalls()
-	e.calls = calls
+	e.calls, e.loader.ctx = calls, ctx
 
 	back, stopBack := context.WithCancel(context.WithoutCancel(ctx)) // for loops that must outlive the deliveries
 	defer stopBack()

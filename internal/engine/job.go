@@ -16,6 +16,7 @@ type Job struct {
 	store.Claimed
 	Token uuid.UUID
 
+	packed       *packed // nil for a plain job
 	lane         *lane
 	provider     *provider  // set when it takes a slot, or is claimed as a probe
 	batch        *batchCall // nil if it has a call to itself
@@ -56,6 +57,7 @@ func newJobs(rows []store.Claimed, by store.Claimant, sent time.Time) []*Job {
 		j := &all[i]
 		j.Claimed, j.Token, j.traits = rows[i], by.Token, breaker.TraitsOf(rows[i].Tenant, rows[i].Recipient)
 		j.claimedAt, j.leaseFrom, j.leaseFor, j.expiresAfter = answered, sent, by.Lease, j.ExpiresIn
+		j.packed = newPacked(&rows[i])
 		jobs[i] = j
 	}
 	return jobs
@@ -112,7 +114,7 @@ func (j *Job) settle() bool { return j.settled.CompareAndSwap(false, true) }
 
 // needsStarter reports whether j needs a database call before it can start.
 func (j *Job) needsStarter(now time.Time) bool {
-	return (j.lane.slack > 0 && !j.admitted(now)) || j.needsMark() || j.batch != nil || j.uncertain(now)
+	return j.Packed || (j.lane.slack > 0 && !j.admitted(now)) || j.needsMark() || j.batch != nil || j.uncertain(now)
 }
 
 // needsMark reports whether the start of j's call must be stored first.
@@ -146,7 +148,7 @@ func (j *Job) needsRenewal(now time.Time) bool {
 	case j.state == running:
 		return left < j.deadline.Sub(now)
 	}
-	return (j.state == waiting || j.state == ended) && left < j.leaseFor/2
+	return (j.state == waiting || j.state == ended || (j.Packed && j.packed.loading)) && left < j.leaseFor/2
 }
 
 // uncertain reports whether the database must check j before it starts, because the lease may not cover a delivery or

@@ -145,6 +145,9 @@ func (l *lane) push(j *Job) {
 	if j.probe || j.newest {
 		flow.Subqueue = probeSubqueue
 	}
+	if j.Packed {
+		flow.Subqueue = j.packed.subqueue(flow.Subqueue)
+	}
 	g := lv.byFlow[flow]
 	if g == nil {
 		g = &group{flow: flow}

@@ -124,7 +124,7 @@ func (b *board) choose(l *lane, priority int, now time.Time) (best *Job) {
 		j := g.front()
 		gate := l.gate(j, now)
 		needsUrgentSlot := free.general == 0 || (gate.Slow && l.slowRoom(priority, free.general, now) <= 0)
-		if gate.Open || gate.Wait || (needsUrgentSlot && !l.qualifies(j, gate)) {
+		if gate.Open || gate.Wait || !b.memory.admits(j) || (needsUrgentSlot && !l.qualifies(j, gate)) {
 			continue
 		}
 		if j.slow = gate.Slow; best == nil || j.load.running < best.load.running {
@@ -200,6 +200,7 @@ func (b *board) takeSlot(j *Job, now time.Time) {
 	l, g := j.lane, j.group
 	j.assign(l.gate(j, now).via)
 	l.take(j)
+	b.memory.take(j)
 	if len(l.slots) == l.slow {
 		l.speed.progress = now
 	}
@@ -223,6 +224,7 @@ func (b *board) takeSlot(j *Job, now time.Time) {
 }
 
 func (b *board) returnSlot(j *Job) {
+	b.memory.release(j)
 	l, called := j.lane, j.state == running
 	j.state = ended
 	if c := j.batch; c != nil {

@@ -40,6 +40,10 @@ func newStarter(e *Engine) *starter {
 
 // add queues a job that has taken a slot, with the rest of its batch.
 func (s *starter) add(j *Job) {
+	if j.Packed && !j.packed.loaded {
+		go s.e.load(j)
+		return
+	}
 	if j.batch != nil {
 		s.enqueue(j.batch.jobs...)
 	} else {
@@ -133,7 +137,7 @@ func (s *starter) prepare(ctx context.Context, jobs []*Job) bool {
 	defer s.e.board.nudge() // returned jobs free up room
 	defer s.e.startRunners()
 	defer s.startBatches()
-	jobs, err := s.withLease(ctx, jobs)
+	jobs, err := s.withLease(ctx, s.withPayload(jobs))
 	if err != nil {
 		return s.failed(jobs, err)
 	}

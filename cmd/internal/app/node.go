@@ -80,7 +80,8 @@ func (n *Node) assemble(ctx context.Context) (err error) {
 	n.client, err = notifyq.NewClient(n.pool, provider.WithChecks(s, notifyq.ClientConfig{
 		Reads:  replica,
 		Schema: s.DatabaseSchema, Logger: n.log, MaxAttempts: s.MaxRetries + 1, OnAmbiguous: s.AmbiguousPolicy,
-		TraceContext: traceContext, RecipientKey: recipientKey(s),
+		PayloadLimits: s.PayloadLimits(),
+		TraceContext:  traceContext, RecipientKey: recipientKey(s),
 	}))
 	if err != nil {
 		return err

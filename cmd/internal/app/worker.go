@@ -74,7 +74,8 @@ func newWorker(s settings.Settings, pool *pgxpool.Pool, client *notifyq.Client, 
 func workerConfig(s settings.Settings) notifyq.WorkerConfig {
 	cfg := notifyq.WorkerConfig{
 		Schema: s.DatabaseSchema, DatabaseHints: s.DatabaseHints, Concurrency: s.WorkerConcurrency, BatchSize: s.WorkerBatchSize,
-		PollInterval: s.WorkerPollInterval, Lease: s.VisibilityTimeout, RecoveryInterval: s.RecoveryInterval,
+		PayloadMemoryBytes: s.WorkerPayloadMemoryMB << 20,
+		PollInterval:       s.WorkerPollInterval, Lease: s.VisibilityTimeout, RecoveryInterval: s.RecoveryInterval,
 		ShutdownTimeout: s.WorkerShutdownTimeout, LowPriorityShare: s.LowPriorityShare,
 		MaxUnansweredCalls: s.MaxUnansweredCalls, DisableHighPrioritySlot: s.DisableHighPrioritySlot,
 		Retry:           notifyq.RetryPolicy{BaseDelay: s.BaseRetryDelay, MaxDelay: s.MaxRetryDelay, GiveUpAfter: s.GiveUpAfter},

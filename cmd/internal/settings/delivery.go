@@ -11,6 +11,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/cmd/internal/vendors"
+	"github.com/notifyq/notifyq/internal/wire/content"
 )
 
 // Own holds a channel's overrides. Zero fields use the global settings.
@@ -20,6 +21,7 @@ type Own struct {
 	Concurrency   int
 	RatePerSecond float64
 	RateShared    bool
+	PayloadLimit  int
 }
 
 // timeoutFor returns a provider's default timeout. Most providers have no idempotency keys, so retrying too early sends
@@ -71,6 +73,17 @@ func (s Settings) TimeoutOf(channel notifyq.Channel) time.Duration {
 	return cmp.Or(s.Own[channel].Timeout, s.ProviderTimeout)
 }
 
+// PayloadLimits returns the payload limits that override the defaults.
+func (s Settings) PayloadLimits() map[notifyq.Channel]int {
+	limits := make(map[notifyq.Channel]int)
+	for channel, own := range s.Own {
+		if own.PayloadLimit > 0 {
+			limits[channel] = own.PayloadLimit
+		}
+	}
+	return limits
+}
+
 // NamedBy returns the setting that selects a provider, or "" if the provider is unused.
 func (s Settings) NamedBy(provider string) string {
 	for _, channel := range s.Channels {
@@ -115,6 +128,8 @@ func ownRows(name string, own *Own) []setting {
 			"maximum deliveries that a worker starts per second on this channel; unlimited if unset"),
 		row(name+"_RATE_SHARED", "", unlessZero(&own.RateShared, boolean(&own.RateShared)),
 			"share the channel's rate limit across all workers"),
+		row(name+"_MAX_PAYLOAD_BYTES", "", unlessZero(&own.PayloadLimit, whole(&own.PayloadLimit, notifyq.MaxPayloadBytes, content.MaxBytes)),
+			"largest payload that the API accepts on this channel; defaults to 10 MiB for EMAIL and 64 KiB otherwise"),
 	)
 }
 
@@ -266,6 +281,9 @@ func (c *checker) checkLanes() {
 		c.checkTimeout(name+"_TIMEOUT_MS", own.Timeout)
 		if c.whole(name+"_CONCURRENCY", "WORKER_CONCURRENCY") && own.Concurrency > c.s.WorkerConcurrency {
 			c.add(name+"_CONCURRENCY", "must be at most WORKER_CONCURRENCY")
+		}
+		if c.o.answers() && c.whole("API_MEMORY_MB") && own.PayloadLimit >= c.s.APIMemoryMB<<20/2 {
+			c.add(name+"_MAX_PAYLOAD_BYTES", "must be less than half of API_MEMORY_MB")
 		}
 		if c.whole(name+"_RATE_PER_SECOND") && own.RateShared && own.RatePerSecond == 0 {
 			c.add(name+"_RATE_PER_SECOND", "is required with "+name+"_RATE_SHARED")

@@ -44,6 +44,7 @@ type Settings struct {
 	RecipientCountry string
 
 	WorkerConcurrency     int
+	WorkerPayloadMemoryMB int
 	WorkerBatchSize       int
 	WorkerPollInterval    time.Duration
 	WorkerShutdownTimeout time.Duration

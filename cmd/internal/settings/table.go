@@ -103,6 +103,8 @@ func workerRows(s *Settings) []setting {
 		row("WORKER_CONCURRENCY", "10", whole(&s.WorkerConcurrency, 1, 10_000), "maximum concurrent deliveries per worker"),
 		row("WORKER_BATCH_SIZE", "", whole(&s.WorkerBatchSize, 1, 10_000).ifSet(&s.WorkerBatchSize),
 			"maximum jobs a worker holds, at least WORKER_CONCURRENCY; if unset, it starts at 100 and grows with throughput"),
+		row("WORKER_PAYLOAD_MEMORY_MB", "32", whole(&s.WorkerPayloadMemoryMB, 1, 2000),
+			"total size in MiB of the large payloads that a worker delivers concurrently; allow the process about six times as much"),
 		row("WORKER_POLL_INTERVAL_MS", "1000", millis(&s.WorkerPollInterval, 10, maxHourMs),
 			"how often an idle worker polls for due jobs"),
 		row("WORKER_SHUTDOWN_TIMEOUT_MS", "10000", millis(&s.WorkerShutdownTimeout, 1, maxHourMs),

@@ -85,8 +85,8 @@ func TestInvalidInputIsRefusedAtEveryDoor(t *testing.T) {
 			payload(`{"amount":1,"amount":2}`), payload(`{"o":{"x":1,"\u0078":2}}`),
 			payload(`1e400`), payload(`[-1e309]`), payload(`01`), payload(`1.`), payload(`+1`), payload(`NaN`), payload(`Infinity`),
 			payload(deep(65, "[", "]")), payload(deep(10_001, "[", "]")), payload(deep(32_000, "[", "]")), payload(deep(5000, `{"a":`, "}")),
-			payload(`"` + strings.Repeat("x", notifyq.MaxPayloadBytes-1) + `"`),
-			payload(`{` + strings.Repeat(" ", notifyq.MaxPayloadBytes) + `}`),
+			payload(`"` + strings.Repeat("x", 10<<20-1) + `"`),
+			payload(`{` + strings.Repeat(" ", 10<<20) + `}`),
 		},
 		"Tenant": {
 			func(n *notifyq.Notification) { n.Tenant = canary + "\n" },

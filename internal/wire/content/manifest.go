@@ -3,6 +3,7 @@
 package content
 
 import (
+	"bytes"
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
@@ -44,8 +45,11 @@ func Decode(stored []byte) (Manifest, error) {
 
 // Encode returns the stored form of m.
 func (m *Manifest) Encode() []byte {
-	stored, _ := json.Marshal(m) // strings and integers cannot fail
-	return stored
+	var stored bytes.Buffer
+	encoder := json.NewEncoder(&stored)
+	encoder.SetEscapeHTML(false)
+	_ = encoder.Encode(m) // strings and integers cannot fail
+	return stored.Bytes()
 }
 
 // Unpack returns the complete payload.

@@ -57,8 +57,10 @@ func Parse(payload []byte) (Parsed, error) {
 	for at := findReference(payload); at >= 0; at = findReference(payload) {
 		value, size := onlyMember(payload[at:], member)
 		var items []json.RawMessage
-		if json.Unmarshal(value, &items) != nil || len(items) == 0 {
-			items = []json.RawMessage{value}
+		if _, single := unquote(value); single {
+			items = append(items, value)
+		} else if json.Unmarshal(value, &items) != nil || len(items) == 0 {
+			return Parsed{}, errMalformed
 		}
 		text = append(append(text, payload[:at]...), '"')
 		for _, item := range items {
