@@ -93,7 +93,7 @@ func (c *Client) Explain(ctx context.Context, id uuid.UUID) (Explanation, error)
 	}
 	causes := explain(&job, &at)
 	if c.tenant != nil {
-		job.LockedBy = ""
+		job = c.job(&at.Job)
 		for i := range causes {
 			causes[i].redactForTenant()
 		}

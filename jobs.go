@@ -27,14 +27,14 @@ func (c *Client) Get(ctx context.Context, id uuid.UUID) (Job, error) {
 		return Job{}, ErrNotFound
 	}
 	noteAge(ctx, found.by)
-	return found.job, nil
+	return c.job(found.job), nil
 }
 
 // reads batches concurrent Get calls across tenants. Each call checks the tenant of its own result.
 type reads = groupcommit.Group[uuid.UUID, foundJob]
 
 type foundJob struct {
-	job Job
+	job *store.Job
 	by  replica.Server
 }
 
@@ -49,7 +49,7 @@ func (c *Client) readTogether(ctx context.Context, calls []*groupcommit.Call[uui
 	err := c.servers.Do(ctx, readLimit, func(ctx context.Context, from replica.Server) (complete bool, err error) {
 		rows, err := c.store.Jobs(ctx, from.Pool, nil, slices.Collect(maps.Keys(missing))...)
 		for i := range rows {
-			found[rows[i].ID] = foundJob{jobFromRow(&rows[i]), from}
+			found[rows[i].ID] = foundJob{&rows[i], from}
 			delete(missing, rows[i].ID)
 		}
 		return len(missing) == 0, err
@@ -73,7 +73,7 @@ func (c *Client) get(ctx context.Context, q store.Querier, id uuid.UUID) (Job, e
 		return Job{}, c.broken
 	}
 	rows, err := c.store.Jobs(ctx, q, c.tenant, id)
-	return only(rows, err)
+	return c.only(rows, err)
 }
 
 // GetByKey returns the job with the given idempotency key in the client's tenant, or [ErrNotFound]. An unscoped client
@@ -94,7 +94,7 @@ func (c *Client) GetByKey(ctx context.Context, key string) (Job, error) {
 		rows, err = c.store.JobByKey(ctx, from.Pool, tenant, key)
 		return len(rows) > 0, err
 	})
-	return only(rows, err)
+	return c.only(rows, err)
 }
 
 // ListByKey returns the jobs with the given idempotency key, newest first. A tenant-scoped client gets at most one job.
@@ -115,7 +115,7 @@ func (c *Client) ListByKey(ctx context.Context, key string) ([]Job, error) {
 		}
 		return len(rows) > 0, err
 	})
-	return jobsFromRows(rows), databaseError("read", err)
+	return c.jobs(rows), databaseError("read", err)
 }
 
 // ListByKeyPrefix returns up to 50 jobs whose idempotency keys start with prefix, ordered by key. Use it, for example,
@@ -130,32 +130,32 @@ func (c *Client) ListByKeyPrefix(ctx context.Context, prefix string) ([]Job, err
 	}
 	var rows []store.Job
 	err := c.read(ctx, readLimit, func(ctx context.Context, from replica.Server) (found bool, err error) {
-		rows, err = c.store.JobsByPrefix(ctx, from.Pool, prefix, c.tenant)
+		rows, err = c.findByKeyPrefix(ctx, from.Pool, c.tenant, prefix)
 		return len(rows) > 0, err
 	})
-	return jobsFromRows(rows), databaseError("read", err)
+	return c.jobs(rows), databaseError("read", err)
 }
 
-func jobsFromRows(rows []store.Job) []Job {
+func (c *Client) jobs(rows []store.Job) []Job {
 	jobs := make([]Job, len(rows))
 	for i := range rows {
-		jobs[i] = jobFromRow(&rows[i])
+		jobs[i] = c.job(&rows[i])
 	}
 	return jobs
 }
 
-func only(rows []store.Job, err error) (Job, error) {
+func (c *Client) only(rows []store.Job, err error) (Job, error) {
 	switch {
 	case err != nil:
 		return Job{}, databaseError("read", err)
 	case len(rows) == 0:
 		return Job{}, ErrNotFound
 	}
-	return jobFromRow(&rows[0]), nil
+	return c.job(&rows[0]), nil
 }
 
 // Attempts returns a job's attempt history, oldest first, including attempts before a redrive. Refunded attempts are
-// omitted. StartedAt is not recorded for the successful attempt and is zero.
+// omitted. StartedAt is not recorded for the successful attempt and is zero. Worker is empty for a tenant-scoped client.
 func (c *Client) Attempts(ctx context.Context, id uuid.UUID) ([]Attempt, error) {
 	if c.broken != nil {
 		return nil, c.broken
@@ -169,10 +169,10 @@ func (c *Client) Attempts(ctx context.Context, id uuid.UUID) ([]Attempt, error) 
 		rows, err = c.store.Attempts(ctx, from.Pool, id)
 		return true, err
 	})
-	if _, err := only(jobs, err); err != nil {
+	if _, err := c.only(jobs, err); err != nil {
 		return nil, err
 	}
-	return attemptsFromRows(rows), nil
+	return c.attempts(rows), nil
 }
 
 func attemptsFromRows(rows []store.Attempt) []Attempt {
@@ -189,7 +189,7 @@ func attemptsFromRows(rows []store.Attempt) []Attempt {
 // jobFromRow converts a stored row to a Job.
 func jobFromRow(r *store.Job) Job {
 	j := Job{
-		ID: r.ID, Status: statusFromNumber(r.Status), Tenant: r.Tenant, IdempotencyKey: r.Key, Recipient: r.Recipient,
+		ID: r.ID, Status: statusFromNumber(r.Status), Tenant: r.Tenant, IdempotencyKey: visibleKey(r), Recipient: r.Recipient,
 		Channel: Channel(r.Channel), Priority: Priority(r.Priority),
 		ScheduledAt: utc(r.ScheduledAt), NextAttemptAt: utc(r.NextAttemptAt), ExpiresAt: utc(r.ExpiresAt),
 		AttemptCount: int(r.AttemptCount), MaxAttempts: int(r.MaxAttempts),

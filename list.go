@@ -6,10 +6,13 @@ import (
 	"crypto/sha256"
 	"encoding/base64"
 	"errors"
+	"fmt"
+	"strings"
 	"time"
 
 	"github.com/google/uuid"
 
+	"github.com/notifyq/notifyq/internal/base/errorkind"
 	"github.com/notifyq/notifyq/internal/postgres/replica"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -18,20 +21,43 @@ import (
 // lists all jobs visible to the client.
 type ListParams struct {
 	Status    Status
-	Recipient string // matched by its RecipientKey
+	Recipient string // matched by its RecipientKey; Search also matches other spellings
 	Channel   Channel
 	Tenant    string
 	Limit     int    // default 50, 1 to 1,000
 	Cursor    string // Page.Next from the previous page; empty for the first page
+
+	// Since (inclusive) and Until (exclusive) filter by the time the job was created.
+	Since, Until time.Time
+	// Error selects unsent jobs with a similar error. Pass a Job.LastError or a FailureKind.Error.
+	Error string
+	// ErrorContains selects unsent jobs whose error contains this text, or whose ErrorCode equals it, in any case. It
+	// searches errors in the form of FailureKind.Error, without addresses and IDs. The maximum length is 300 bytes.
+	ErrorContains string
+	// ProviderID selects jobs by the provider's message ID. These IDs are not indexed, so a call scans for up to a second.
+	ProviderID string
+	// Search selects jobs by ID, idempotency key or recipient. An email address matches in any case and with any display
+	// name, and a phone number matches in national and international format. If nothing matches, Search is tried as a key
+	// prefix, for up to 50 jobs, and then as a ProviderID. It cannot be combined with Recipient or ProviderID.
+	Search string
 }
 
 // Page is one page of jobs, newest first.
 type Page struct {
 	Jobs []Job
-	// Next is the cursor for the next page. Each call scans a bounded number of rows, so a page can be short or empty
+	// Next is the cursor for the next page. Each call scans for a limited time, so a page can be short or empty
 	// even though more results follow. Continue until Next is empty.
 	Next string
+	// ScannedTo is the creation time that the scan has reached. Older jobs have not been examined yet. It is zero on the
+	// last page.
+	ScannedTo time.Time
 }
+
+// Time limits for scanning when no index covers the filter.
+const (
+	listScan       = 100 * time.Millisecond
+	providerIDScan = time.Second
+)
 
 // List returns one page of jobs, newest first. A job that matches the filters throughout the pagination appears exactly
 // once.
@@ -40,24 +66,20 @@ func (c *Client) List(ctx context.Context, p ListParams) (Page, error) {
 	if err != nil {
 		return Page{}, err
 	}
-	before := uuid.Max
-	if p.Cursor != "" {
-		if before, err = p.openCursor(filter); err != nil {
-			return Page{}, err
-		}
+	before, err := p.openCursor(filter)
+	if err != nil {
+		return Page{}, err
 	}
 	var rows store.Page
 	var refused error // invalid input, which must not count as a replica failure
 	err = c.read(ctx, readLimit, func(ctx context.Context, from replica.Server) (complete bool, err error) {
-		if p.Recipient != "" {
-			filter.RecipientKeys, err = c.recipientKeys(ctx, from.Pool, filter.Tenant, p.Channel, p.Recipient, formsListed)
-			if errors.Is(err, ErrInvalid) {
-				refused = err
-				return true, nil
-			}
+		resolved, within, err := c.resolve(ctx, from.Pool, &p, filter)
+		if errors.Is(err, ErrInvalid) {
+			refused = err
+			return true, nil
 		}
 		if err == nil {
-			rows, err = c.store.List(ctx, from.Pool, filter, before, p.Limit)
+			rows, err = c.store.List(ctx, from.Pool, resolved, before, p.Limit, within)
 		}
 		return true, err
 	})
@@ -66,10 +88,10 @@ func (c *Client) List(ctx context.Context, p ListParams) (Page, error) {
 	}
 	page := Page{Jobs: make([]Job, len(rows.Jobs))}
 	for i := range rows.Jobs {
-		page.Jobs[i] = jobFromRow(&rows.Jobs[i])
+		page.Jobs[i] = c.job(&rows.Jobs[i])
 	}
 	if rows.More {
-		page.Next = sealCursor(filter, rows.Last)
+		page.Next, page.ScannedTo = p.sealCursor(filter, rows.Last), store.TimeOf(rows.Last)
 	}
 	return page, nil
 }
@@ -96,12 +118,41 @@ func (c *Client) filter(p *ListParams) (f store.Filter, err error) {
 		channel := string(p.Channel)
 		f.Channel = &channel
 	}
+	if f.Created, err = period("Since", "Until", p.Since, p.Until); err != nil {
+		return f, err
+	}
+	if f.Error, err = errorFilter(p.Error, p.ErrorContains); err != nil {
+		return f, err
+	}
+	if err := p.cleanSearch(); err != nil {
+		return f, err
+	}
+	f.ProviderID = p.ProviderID
 	if f.Tenant, err = c.narrow(p.Tenant); err != nil || p.Recipient == "" {
 		return f, err
 	}
 	key := c.recipientKey(p.Channel, p.Recipient)
 	f.RecipientKey = &key // part of the cursor checksum
 	return f, nil
+}
+
+func period(sinceField, untilField string, since, until time.Time) (store.Period, error) {
+	err := cmp.Or(checkTime(sinceField, since), checkTime(untilField, until))
+	if err == nil && !until.IsZero() && !until.After(since) {
+		err = invalid(untilField, "must be after the start of the time range")
+	}
+	return store.Period{Since: utc(since), Until: utc(until)}, err
+}
+
+func errorFilter(similar, contains string) (f store.ErrorFilter, err error) {
+	f = store.ErrorFilter{Kind: errorkind.Of(similar), Contains: strings.Join(strings.Fields(contains), " ")}
+	if similar != "" {
+		err = checkName("Error", f.Kind, errorkind.MaxBytes)
+	}
+	if err == nil && contains != "" {
+		err = checkName("ErrorContains", f.Contains, errorkind.MaxBytes)
+	}
+	return f, err
 }
 
 // A cursor holds the last ID read and a checksum of that ID and the filters, so a corrupt or mismatched cursor is
@@ -111,12 +162,15 @@ const (
 	cursorSumBytes = 8
 )
 
-func sealCursor(f store.Filter, last uuid.UUID) string {
+func (p *ListParams) sealCursor(f store.Filter, last uuid.UUID) string {
 	b := append([]byte{cursorVersion}, last[:]...)
-	return base64.RawURLEncoding.EncodeToString(append(b, cursorSum(f, b)...))
+	return base64.RawURLEncoding.EncodeToString(append(b, p.cursorSum(f, b)...))
 }
 
 func (p *ListParams) openCursor(f store.Filter) (uuid.UUID, error) {
+	if p.Cursor == "" {
+		return uuid.Max, nil
+	}
 	refused := invalid("Cursor", "must be a cursor returned by a previous page with the same filters")
 	const idEnd = 1 + len(uuid.UUID{})
 	encoding := base64.RawURLEncoding.Strict()
@@ -124,13 +178,13 @@ func (p *ListParams) openCursor(f store.Filter) (uuid.UUID, error) {
 		return uuid.Nil, refused
 	}
 	b, err := encoding.DecodeString(p.Cursor)
-	if err != nil || len(b) != idEnd+cursorSumBytes || b[0] != cursorVersion || string(b[idEnd:]) != string(cursorSum(f, b[:idEnd])) {
+	if err != nil || len(b) != idEnd+cursorSumBytes || b[0] != cursorVersion || string(b[idEnd:]) != string(p.cursorSum(f, b[:idEnd])) {
 		return uuid.Nil, refused
 	}
 	return uuid.UUID(b[1:idEnd]), nil
 }
 
-func cursorSum(f store.Filter, b []byte) []byte {
+func (p *ListParams) cursorSum(f store.Filter, b []byte) []byte {
 	h := sha256.New()
 	h.Write(b)
 	for _, part := range []*string{f.Tenant, f.RecipientKey, f.Channel} {
@@ -143,6 +197,10 @@ func cursorSum(f store.Filter, b []byte) []byte {
 	}
 	if f.Status != nil {
 		h.Write([]byte{byte(*f.Status)})
+	}
+	// Unused filters add nothing, so cursors stay valid across releases.
+	if f.Created != (store.Period{}) || p.Error+p.ErrorContains+p.ProviderID+p.Search != "" {
+		h.Write(fmt.Appendf(nil, "%d %d %q %q %q", p.Since.UnixMicro(), p.Until.UnixMicro(), f.Error, p.ProviderID, p.Search))
 	}
 	return h.Sum(nil)[:cursorSumBytes]
 }

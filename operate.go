@@ -9,7 +9,6 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
-	"github.com/notifyq/notifyq/internal/policy/breaker"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -81,6 +80,33 @@ func (c *Client) Redrive(ctx context.Context, id uuid.UUID, op Operation) (job J
 		c.wakers.wake()
 	}
 	return job, err
+}
+
+// ErrNotPending means that [Client.SendNow] found the job in another status. The current job is returned with the error.
+var ErrNotPending = errors.New("only a pending notification can be sent now")
+
+// SendNow makes a scheduled or retrying job due immediately. Channel pauses, open circuits and rate limits still apply.
+// A job that is already due keeps its place in the queue. If the job is not pending, SendNow returns the job and
+// [ErrNotPending].
+func (c *Client) SendNow(ctx context.Context, id uuid.UUID, op Operation) (job Job, err error) {
+	if err := checkOperation(op); err != nil {
+		return Job{}, err
+	}
+	err = c.inTx(ctx, func(q store.Querier) error {
+		done, err := c.store.SendNow(ctx, q, id, c.tenant, store.By(op))
+		if err != nil {
+			return err
+		}
+		if job, err = c.get(ctx, q, id); err == nil && !done {
+			err = ErrNotPending
+		}
+		return err
+	})
+	if err == nil {
+		c.log.Info("job.made_due", "jobId", id, "actor", op.Actor)
+		c.wakers.wake()
+	}
+	return job, databaseError("send now", err)
 }
 
 // RedriveParams selects jobs for [Client.RedriveMany]. The zero value redrives the 100 oldest dead letters immediately.
@@ -247,101 +273,6 @@ func (c *Client) setPaused(ctx context.Context, channel Channel, paused bool, op
 	}
 	c.log.Info(event, "channel", channel, "actor", op.Actor)
 	return nil
-}
-
-// Erased is the result of [Client.EraseRecipient].
-type Erased struct {
-	Cancelled int // pending jobs that were cancelled
-	Erased    int // jobs whose personal data was removed, including the cancelled jobs
-	// InFlight is the number of jobs skipped because a worker was processing them. If it is not zero, call
-	// EraseRecipient again after the lease duration.
-	InFlight int
-}
-
-// eraseBatch is the maximum number of jobs erased per transaction.
-const eraseBatch = 500
-
-// EraseRecipient removes a recipient's personal data (PII), for example to fulfil a GDPR erasure request. It cancels
-// pending jobs and clears the recipient, payload, error texts and provider ID of finished jobs. Erased jobs cannot be
-// redriven. Statuses, idempotency keys and events are kept; events do not contain the recipient. Any [Hold] on the
-// recipient is removed.
-//
-// Jobs on all channels are matched by RecipientKey. The work runs in small transactions, and the call is safe to repeat
-// after an error. A zero result means that no jobs matched.
-func (c *Client) EraseRecipient(ctx context.Context, recipient string) (Erased, error) {
-	var total Erased
-	if c.broken != nil {
-		return total, c.broken
-	}
-	keys, err := c.recipientKeys(ctx, c.pool, c.tenant, "", recipient, 0)
-	all := make([]store.Erasure, len(keys))
-	for i, key := range keys {
-		all[i] = store.Erasure{Of: key, Tenant: c.tenant}
-		if err == nil {
-			err = c.erase(ctx, &all[i], &total)
-		}
-	}
-	if err == nil {
-		err = c.inTx(ctx, func(q store.Querier) (err error) {
-			if err = c.store.EraseHolds(ctx, q, breaker.TraitsOf("", recipient).Recipient, c.tenant); err != nil {
-				return err
-			}
-			total.InFlight, err = c.store.EraseEnd(ctx, q, all, c.tenant, total.Erased)
-			return err
-		})
-	}
-	if err != nil {
-		return total, databaseError("erase", err)
-	}
-	c.log.Info("recipient.erased", "cancelled", total.Cancelled, "erased", total.Erased, "inFlight", total.InFlight)
-	return total, nil
-}
-
-// erase repeats until a pass erases nothing, because jobs can finish during a pass. It adds its counts to total.
-func (c *Client) erase(ctx context.Context, e *store.Erasure, total *Erased) error {
-	for {
-		if err := c.cancelWaiting(ctx, e, total); err != nil {
-			return err
-		}
-		before := total.Erased
-		if err := c.eraseFinished(ctx, e, total); err != nil || total.Erased == before {
-			return err
-		}
-	}
-}
-
-func (c *Client) cancelWaiting(ctx context.Context, e *store.Erasure, total *Erased) error {
-	for after := uuid.Nil; ; {
-		found, err := c.store.Waiting(ctx, c.pool, e, after, eraseBatch)
-		if err != nil || len(found) == 0 {
-			return err
-		}
-		var n int
-		err = c.inPieces(ctx, len(found), func(q store.Querier, limit int) (err error) {
-			after = found[limit-1]
-			n, err = c.store.CancelForErasure(ctx, q, found[:limit])
-			return err
-		})
-		if err != nil {
-			return err
-		}
-		total.Cancelled += n
-	}
-}
-
-func (c *Client) eraseFinished(ctx context.Context, e *store.Erasure, total *Erased) error {
-	for after := uuid.Nil; ; {
-		var n int
-		var last uuid.UUID
-		err := c.inPieces(ctx, eraseBatch, func(q store.Querier, limit int) (err error) {
-			n, last, err = c.store.EraseFinished(ctx, q, e, after, limit)
-			return err
-		})
-		if err != nil || n == 0 {
-			return err
-		}
-		total.Erased, after = total.Erased+n, last
-	}
 }
 
 // restagger is best effort, because a huge backlog must not prevent an operator from resuming the channel.

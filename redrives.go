@@ -6,7 +6,6 @@ import (
 
 	"github.com/google/uuid"
 
-	"github.com/notifyq/notifyq/internal/base/errorkind"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -23,6 +22,10 @@ type StartRedriveParams struct {
 	Since, Until time.Time
 	// Error selects jobs with a similar error. Pass a Job.LastError or a FailureKind.Error.
 	Error string
+	// CreatedSince, CreatedUntil and ErrorContains select the same jobs as Since, Until and ErrorContains in
+	// [ListParams]. Workers of earlier releases ignore these three filters, so upgrade all workers first.
+	CreatedSince, CreatedUntil time.Time
+	ErrorContains              string
 	// PerSecond limits the redrive rate, up to 1,000,000. Jobs are requeued shortly before they are due, so the
 	// remainder can still be paused or cancelled. Zero means no limit.
 	PerSecond float64
@@ -53,6 +56,9 @@ type Redrive struct {
 	Since     time.Time
 	Until     time.Time
 	PerSecond float64
+
+	CreatedSince, CreatedUntil time.Time
+	ErrorContains              string
 
 	StartedAt time.Time
 	EndedAt   time.Time // zero until it is done or cancelled
@@ -115,7 +121,7 @@ func (c *Client) newRedrive(ctx context.Context, p *StartRedriveParams) (r store
 		return r, err
 	}
 	r = store.Redrive{
-		Choice:    store.Choice{Bulk: bulk, Channel: string(p.Channel), Before: p.Until, Kind: errorkind.Of(p.Error), KindOf: errorkind.Of},
+		Choice:    store.Choice{Bulk: bulk, Channel: string(p.Channel), Before: p.Until},
 		Owner:     c.tenant,
 		PerSecond: p.PerSecond, By: store.By{Actor: p.Operation.Actor, Reason: p.Operation.Reason},
 	}
@@ -130,10 +136,11 @@ func (c *Client) newRedrive(ctx context.Context, p *StartRedriveParams) (r store
 	if !p.Until.IsZero() && !p.Until.After(p.Since) {
 		return r, invalid("Until", "must be after Since")
 	}
-	if p.Error != "" {
-		return r, checkName("Error", r.Kind, errorkind.MaxBytes)
+	if r.Created, err = period("CreatedSince", "CreatedUntil", p.CreatedSince, p.CreatedUntil); err != nil {
+		return r, err
 	}
-	return r, nil
+	r.ErrorFilter, err = errorFilter(p.Error, p.ErrorContains)
+	return r, err
 }
 
 func (c *Client) redriveFromRow(r *store.Redrive) Redrive {
@@ -141,6 +148,7 @@ func (c *Client) redriveFromRow(r *store.Redrive) Redrive {
 		ID: r.ID, State: RedriveState(r.State), Failure: r.Failure, Total: r.Total, More: r.More, Done: r.Done,
 		Status: statuses[r.Status], Channel: Channel(r.Channel), Error: r.Kind, Since: utc(r.Since), Until: utc(r.Before), PerSecond: r.PerSecond,
 		StartedAt: utc(r.StartedAt), EndedAt: utc(r.EndedAt), StartedBy: Operation(r.By),
+		CreatedSince: utc(r.Created.Since), CreatedUntil: utc(r.Created.Until), ErrorContains: r.Contains,
 	}
 	if c.tenant == nil {
 		out.ChangedBy = Operation(r.ChangedBy)

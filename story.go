@@ -11,10 +11,10 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// JobOperation is an audit log entry for an operator action on a job, either alone or as part of a bulk redrive.
+// JobOperation is an audit log entry for an operator action on a job, either alone or as part of a bulk action.
 type JobOperation struct {
 	At time.Time
-	// What is "cancel", "redrive", "redrive_many" or "reveal". Later releases may add values.
+	// What is "cancel", "cancel_many", "redrive", "redrive_many", "send_now" or "reveal". Later releases may add values.
 	What string
 	// Operation holds the actor and the reason. It is empty for a client returned by [Client.ForTenant].
 	Operation
@@ -120,10 +120,7 @@ func (c *Client) Reveal(ctx context.Context, id uuid.UUID, op Operation) (Reveal
 	if err != nil {
 		return Revealed{}, databaseError("reveal", err)
 	}
-	r := Revealed{Job: jobFromRow(&found[0].Job), Payload: found[0].Payload}
-	if c.tenant != nil {
-		r.Job.LockedBy = ""
-	}
+	r := Revealed{Job: c.job(&found[0].Job), Payload: found[0].Payload}
 	c.tell(nil, "job.revealed", r.Job, op)
 	return r, nil
 }

@@ -6,7 +6,6 @@ import (
 
 	"github.com/google/uuid"
 
-	"github.com/notifyq/notifyq/internal/base/errorkind"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -43,7 +42,7 @@ func (q Queue) stepRedrive(ctx context.Context, id uuid.UUID) (wait time.Duratio
 	for limit := batch; ; limit = max(1, limit/4) {
 		var done store.RedriveStep
 		err := q.Call(ctx, func(ctx context.Context) (err error) {
-			done, err = q.Store.StepRedrive(ctx, q.Pool, id, errorkind.Of, limit)
+			done, err = q.Store.StepRedrive(ctx, q.Pool, id, limit)
 			return err
 		})
 		switch {

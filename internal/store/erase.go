@@ -2,11 +2,15 @@ package store
 
 import (
 	"context"
+	"maps"
+	"slices"
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/notifyq/notifyq/internal/base/mask"
 )
 
 // Erasure processes a recipient's jobs in bounded batches. It cancels pending jobs and clears personal data from
@@ -46,7 +50,7 @@ with mine as materialized (
 select count(*) from gone`)
 
 const lockFinishedSQL = `
-select o.id
+select o.id, x.idempotency_key, x.recipient
   from @notifications x
   join @notification_outcomes o on o.id = any(array[x.id])
  where {entries} and ($2::text is null or x.tenant is not distinct from $2) and ($3::text is null or x.channel = $3)
@@ -67,7 +71,7 @@ with mine as materialized (
 ), erased as (
     update @notifications n
        set recipient = '', recipient_key = '', payload = 'null', request_fingerprint = '', trace_context = null,
-           erased_at = statement_timestamp()
+           masked_key = nullif(($2::text[])[array_position($1::uuid[], n.id)], n.idempotency_key), erased_at = statement_timestamp()
       from mine where n.id = any(array[mine.id])
     returning n.id
 )
@@ -91,6 +95,22 @@ select count(*)
 type Erasure struct {
 	Of     RecipientKey
 	Tenant *string
+
+	masks map[string]func(key string) string // by recipient
+}
+
+// Recipients returns the distinct recipients of the jobs that were erased.
+func (e *Erasure) Recipients() []string { return slices.Sorted(maps.Keys(e.masks)) }
+
+// maskKey masks a job's idempotency key while its recipient is still known.
+func (e *Erasure) maskKey(key, recipient string) string {
+	if e.masks == nil {
+		e.masks = map[string]func(string) string{}
+	}
+	if e.masks[recipient] == nil {
+		e.masks[recipient] = mask.Keys(recipient)
+	}
+	return e.masks[recipient](key)
 }
 
 // text renders a statement that scans the jobs after an ID.
@@ -123,7 +143,13 @@ func (s *Store) EraseFinished(ctx context.Context, q Querier, e *Erasure, after 
 	if err != nil {
 		return 0, last, err
 	}
-	ids, err := pgx.CollectRows(rows, pgx.RowTo[pgtype.UUID])
+	var maskedKeys []string
+	ids, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (id pgtype.UUID, err error) {
+		var key, recipient string
+		err = row.Scan(&id, &key, &recipient)
+		maskedKeys = append(maskedKeys, e.maskKey(key, recipient))
+		return id, err
+	})
 	if err != nil || len(ids) == 0 {
 		return 0, last, err
 	}
@@ -134,7 +160,7 @@ func (s *Store) EraseFinished(ctx context.Context, q Querier, e *Erasure, after 
 	if err != nil {
 		return 0, last, err
 	}
-	if err = q.QueryRow(ctx, s.sql(eraseFinishedSQL), ids).Scan(&n); err == nil {
+	if err = q.QueryRow(ctx, s.sql(eraseFinishedSQL), ids, maskedKeys).Scan(&n); err == nil {
 		_, err = s.deleteUnused(ctx, q, hashes, true)
 	}
 	return n, ids[len(ids)-1].Bytes, err
@@ -146,9 +172,9 @@ func (s *Store) EraseHolds(ctx context.Context, q Querier, recipient int64, tena
 	return err
 }
 
-// EraseEnd counts the jobs that were not erased because a worker held them, cancels redrives that filter by the
-// recipient, and writes the audit record.
-func (s *Store) EraseEnd(ctx context.Context, q Querier, of []Erasure, tenant *string, erased int) (held int, err error) {
+// EraseEnd counts the jobs that were not erased because a worker held them, and cancels redrives that filter by the
+// recipient.
+func (s *Store) EraseEnd(ctx context.Context, q Querier, of []Erasure, tenant *string) (held int, err error) {
 	for _, e := range of {
 		var more int
 		if err = q.QueryRow(ctx, e.text(s, eraseHeldSQL, firstID), e.args()...).Scan(&more); err != nil {
@@ -160,9 +186,6 @@ func (s *Store) EraseEnd(ctx context.Context, q Querier, of []Erasure, tenant *s
 	for i := range of {
 		keys[i] = of[i].Of.Key
 	}
-	if _, err = q.Exec(ctx, s.sql(forgetRedrivesSQL), keys, tenant); err != nil {
-		return 0, err
-	}
-	_, err = q.Exec(ctx, s.sql(operationSQL), "erase", tenant, nil, "", "", erased)
+	_, err = q.Exec(ctx, s.sql(forgetRedrivesSQL), keys, tenant)
 	return held, err
 }

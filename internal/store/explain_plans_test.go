@@ -26,7 +26,7 @@ func (p *planTables) explainPlans() map[string]planned {
 		"the event of an end": {sql: p.store.sql(jobEventSQL), args: []any{id}, reads: []string{"notification_outcomes_pkey", "outbox_events_pkey"}},
 		"operations of a job": {sql: p.store.sql(jobOperationsSQL), args: []any{id, storyCap}, reads: []string{"operations_job"}},
 		"who redrove many": {
-			sql: p.store.sql(redrivenTogetherSQL), args: []any{int64(1), time.Unix(0, 0)}, reads: []string{"operations_pkey"},
+			sql: p.store.sql(bulkOperationSQL), args: []any{int64(1), time.Unix(0, 0), "redrive_many"}, reads: []string{"operations_pkey"},
 			bounds: map[string]string{"operations_pkey": "id < "},
 		},
 		"events of a job": {

@@ -83,6 +83,24 @@ func (s *Store) forms(tenant *string, letters, dropped []string, anyCase bool, s
 	return s.expand(formsSQL, "{of_tenant}", ofTenant, "{order}", "n.tenant, n.recipient_key"), append(args, tenant)
 }
 
+var namedFormsSQL = register(`
+select distinct on (n.recipient_key) n.recipient_key, n.recipient
+  from @notifications n
+ where n.recipient_key like '%>' and lower(split_part(n.recipient_key, '<', -1)) = $1::text || '>'
+   and ($2::text is null or n.tenant is not distinct from $2)
+ order by n.recipient_key`)
+
+// NamedForms returns the stored keys that consist of a display name and the given lower-case address.
+func (s *Store) NamedForms(ctx context.Context, pool *pgxpool.Pool, tenant *string, mailbox string) (forms []Form, err error) {
+	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(namedFormsSQL), mailbox, tenant).Query(func(rows pgx.Rows) (err error) {
+			forms, err = pgx.CollectRows(rows, pgx.RowToStructByPos[Form])
+			return err
+		})
+	})
+	return forms, err
+}
+
 func otherCase(r rune) rune {
 	if lower := unicode.ToLower(r); lower != r {
 		return lower

@@ -15,7 +15,7 @@ type Job struct {
 	Tenant, Key, Recipient, Channel                        string
 	Priority, AttemptCount, MaxAttempts                    int16
 	RedriveCount                                           int32
-	Granted                                                bool
+	Granted, PrivateReason                                 bool
 	LastError, Reason, ProviderID, LockedBy                string
 	ErrorCode, Provider, Warning                           string
 	ScheduledAt, NextAttemptAt, ExpiresAt, LeasedUntil     time.Time
@@ -25,11 +25,11 @@ type Job struct {
 // jobColumns reads a job from its three tables. Each transition is one statement, so a job is never seen halfway
 // between tables.
 const jobColumns = `
-       n.id, coalesce(o.status, q.status, {pending}), n.tenant, n.idempotency_key, n.recipient, n.channel, n.priority,
+       n.id, coalesce(o.status, q.status, {pending}), n.tenant, coalesce(n.masked_key, n.idempotency_key), n.recipient, n.channel, n.priority,
        coalesce(o.attempt_count, q.attempt_count, 0), coalesce(o.max_attempts, q.max_attempts, n.max_attempts),
        coalesce(o.redrive_count, q.redrive_count, 0), coalesce(o.reconciliation_granted, q.reconciliation_granted, false),
        coalesce(o.last_error, q.last_error, ''), coalesce(o.reason, ''), coalesce(o.provider_id, ''), coalesce(q.locked_by, ''),
-       coalesce(o.error_code, q.error_code, ''), coalesce(o.provider, q.provider, ''), coalesce(o.warning, ''),
+       coalesce(o.error_code, q.error_code, ''), coalesce(o.provider, q.provider, ''), coalesce(o.warning, ''), o.private_reason is true,
        n.scheduled_at, q.next_attempt_at, n.expires_at, q.leased_until, o.finished_at,
        coalesce(o.last_redriven_at, q.last_redriven_at), n.erased_at, n.created_at, coalesce(o.finished_at, q.updated_at, n.created_at)`
 
@@ -108,7 +108,7 @@ func (j *Job) targets() []any {
 	return []any{
 		&j.ID, &j.Status, &j.Tenant, &j.Key, &j.Recipient, &j.Channel, &j.Priority,
 		&j.AttemptCount, &j.MaxAttempts, &j.RedriveCount, &j.Granted,
-		&j.LastError, &j.Reason, &j.ProviderID, &j.LockedBy, &j.ErrorCode, &j.Provider, &j.Warning,
+		&j.LastError, &j.Reason, &j.ProviderID, &j.LockedBy, &j.ErrorCode, &j.Provider, &j.Warning, &j.PrivateReason,
 		moment{&j.ScheduledAt},
 		moment{&j.NextAttemptAt},
 		moment{&j.ExpiresAt},

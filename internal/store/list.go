@@ -5,21 +5,13 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/jackc/pgx/v5/pgxpool"
 )
-
-// Filter selects jobs. A nil field matches all jobs.
-type Filter struct {
-	Tenant        *string
-	RecipientKey  *string
-	RecipientKeys []RecipientKey // takes precedence if not empty
-	Channel       *string
-	Status        *int16
-}
 
 // Page is one page of jobs, newest first. If More is true, the next page starts at Last.
 type Page struct {
@@ -28,9 +20,8 @@ type Page struct {
 	More bool
 }
 
-// Limits on the index entries scanned per page when the index does not cover every filter. Such a page can be short or
-// empty without being the last. The limit is high for indexes shared between tenants, because an empty page reveals
-// that other tenants have jobs.
+// Limits on the index entries scanned per statement when the index does not cover every filter. The limit is high for
+// indexes shared between tenants, because an empty page reveals that other tenants have jobs.
 const (
 	readCap       = 5000
 	readCapShared = 20_000
@@ -45,7 +36,7 @@ const (
 const listSQL = `
 with job as materialized (
     select found.*
-      from (select {entry} from {walk} limit $2) page
+      from (select {entry}, {candidate} as candidate from {walk} limit $2) page
      cross join lateral (
          select` + jobColumns + `
            from @notifications n
@@ -55,7 +46,10 @@ with job as materialized (
             and ($4::text is null or n.tenant is not distinct from $4)
             and ($5::text is null or n.recipient_key is not distinct from $5)
             and ($6::smallint is null or coalesce(o.status, q.status) = $6) and ($7::text is null or n.channel = $7)
+            and ($8::text is null or concat(o.last_error, q.last_error, o.error_code, q.error_code, o.reason) collate "C" ilike $8)
+            and ($9::text[] is null or o.provider_id = any($9))
          offset 0) found
+     where page.candidate
      order by {order}
      limit $3)
 select case when (select count(*) from job) < $3 then (select x.id from {walk} offset $2::bigint - 1 limit 1) end, job.*
@@ -69,10 +63,10 @@ func (f Filter) walk() (w walk, exact bool) {
 	switch {
 	case f.RecipientKey != nil:
 		w, exact = jobsTo(f.Tenant, tenant, recipient), f.Status == nil
-	case f.Status == nil, *f.Status == StatusSent && f.Tenant != nil:
+	case f.Status == nil, *f.Status == StatusSent && (hasName(f.Tenant) || f.ProviderID == "" && (f.Tenant != nil || f.Channel != nil)):
 		w, exact = jobsOf(f.Tenant, tenant), f.Status == nil
 	case *f.Status == StatusSent:
-		w = walk{table: "@notification_outcomes"}
+		w = walk{table: "@notification_outcomes", shared: f.Tenant != nil}
 	case *f.Status != StatusPending && *f.Status != StatusProcessing:
 		w, exact = endedAs(f.Tenant, tenant, status), true
 	case hasName(f.Tenant):
@@ -85,22 +79,37 @@ func (f Filter) walk() (w walk, exact bool) {
 	default:
 		w, exact = walk{table: "@notification_queue", only: []string{"status = {processing}"}, shared: f.Tenant != nil}, true
 	}
-	return w, exact && !w.shared && f.Channel == nil
+	return w, exact && !w.shared && f.Channel == nil && f.Error == ErrorFilter{} && f.ProviderID == ""
 }
 
-// List returns up to limit jobs older than before. Pass uuid.Max for the first page.
-func (s *Store) List(ctx context.Context, pool *pgxpool.Pool, f Filter, before uuid.UUID, limit int) (Page, error) {
-	if len(f.RecipientKeys) == 0 {
-		return s.listOne(ctx, pool, f, before, limit)
-	}
-	var all Page
-	for _, key := range f.RecipientKeys {
-		of := f
-		of.RecipientKey = &key.Key
-		if key.Channel != "" {
-			of.Channel = &key.Channel
+// candidate returns the conditions that the scanned table can check by itself, which saves three lookups for each entry
+// that does not match.
+func (f Filter) candidate(w walk) string {
+	queue, outcomes := w.table == "@notification_queue", w.table == "@notification_outcomes"
+	all := []string{"true"}
+	add := func(applies bool, condition string) {
+		if applies {
+			all = append(all, condition)
 		}
-		page, err := s.listOne(ctx, pool, of, before, limit)
+	}
+	add(w.shared, "x.tenant = $4::text")
+	add(f.Channel != nil && !outcomes, "x.channel = $7::text")
+	add(f.Error != ErrorFilter{} && queue, `concat(x.last_error, x.error_code) collate "C" ilike $8::text`)
+	add(f.Error != ErrorFilter{} && outcomes, `concat(x.last_error, x.error_code, x.reason) collate "C" ilike $8::text`)
+	add(f.ProviderID != "" && outcomes, "x.provider_id = any($9::text[])")
+	return strings.Join(all, " and ")
+}
+
+// List returns up to limit jobs older than before. Pass uuid.Max for the first page. It stops scanning after about the
+// given time, so a page can be short or empty without being the last.
+func (s *Store) List(ctx context.Context, pool *pgxpool.Pool, f Filter, before uuid.UUID, limit int, within time.Duration) (Page, error) {
+	if end := f.Created.end(); isOlder(end, before) {
+		before = end
+	}
+	found := slices.DeleteFunc(slices.Clone(f.Found), func(j Job) bool { return !isOlder(j.ID, before) || !f.matches(&j) })
+	all, parts, deadline := Page{}.merge(Page{Jobs: found}, limit), f.parts(), time.Now().Add(within)
+	for i, part := range parts {
+		page, err := s.scan(ctx, pool, part, before, limit, time.Until(deadline)/time.Duration(min(2, len(parts)-i)))
 		if err != nil {
 			return Page{}, err
 		}
@@ -109,7 +118,27 @@ func (s *Store) List(ctx context.Context, pool *pgxpool.Pool, f Filter, before u
 	return all, nil
 }
 
-// merge combines two disjoint pages. Jobs older than the end of either are left for the next page.
+// scan is List for one index range. It always runs at least one statement.
+func (s *Store) scan(ctx context.Context, pool *pgxpool.Pool, f Filter, before uuid.UUID, limit int, within time.Duration) (Page, error) {
+	page := Page{Last: before, More: true}
+	for began := time.Now(); page.More && len(page.Jobs) <= limit; {
+		next, err := s.listOne(ctx, pool, f, page.Last, limit)
+		if err != nil {
+			return Page{}, err
+		}
+		page.Jobs = append(page.Jobs, slices.DeleteFunc(next.Jobs, func(j Job) bool { return !f.matches(&j) })...)
+		page.Last, page.More = next.Last, next.More && !isOlder(next.Last, f.Created.start())
+		if time.Since(began) >= within || f.ProviderID != "" && len(page.Jobs) > 0 { // provider IDs rarely repeat
+			break
+		}
+	}
+	if w, _ := f.walk(); w.shared && page.More {
+		page.Last = page.unnamed(before)
+	}
+	return page.cut(limit), nil
+}
+
+// merge combines two pages. Jobs older than the end of either are left for the next page.
 func (p Page) merge(other Page, limit int) Page {
 	newestFirst := func(a, b uuid.UUID) int { return bytes.Compare(b[:], a[:]) }
 	all := Page{Jobs: slices.Concat(p.Jobs, other.Jobs), Last: p.Last, More: p.More || other.More}
@@ -117,6 +146,7 @@ func (p Page) merge(other Page, limit int) Page {
 		all.Last = other.Last
 	}
 	slices.SortFunc(all.Jobs, func(a, b Job) int { return newestFirst(a.ID, b.ID) })
+	all.Jobs = slices.CompactFunc(all.Jobs, func(a, b Job) bool { return a.ID == b.ID })
 	if all.More {
 		all.Jobs = slices.DeleteFunc(all.Jobs, func(j Job) bool { return newestFirst(all.Last, j.ID) < 0 })
 	}
@@ -131,7 +161,7 @@ func (p Page) cut(limit int) Page {
 	return Page{Jobs: p.Jobs[:limit], Last: p.Jobs[limit-1].ID, More: true}
 }
 
-// listOne is List for one recipient key. It scans fewer entries if statement_timeout is too short.
+// listOne runs one statement of scan. It scans fewer entries if statement_timeout is too short.
 func (s *Store) listOne(ctx context.Context, pool *pgxpool.Pool, f Filter, before uuid.UUID, limit int) (page Page, err error) {
 	w, exact := f.walk()
 	read := limit + 1
@@ -157,10 +187,10 @@ func (s *Store) listOne(ctx context.Context, pool *pgxpool.Pool, f Filter, befor
 	if err != nil {
 		return Page{}, err
 	}
-	if w.shared && page.More {
-		page.Last = page.unnamed(before)
+	if len(page.Jobs) > limit {
+		page.Last, page.More = page.Jobs[limit].ID, true
 	}
-	return page.cut(limit), nil
+	return page, nil
 }
 
 // unnamed returns a cursor to replace Last, which may be the ID of another tenant's job and reveal its creation time.
@@ -183,7 +213,9 @@ func (p Page) unnamed(before uuid.UUID) uuid.UUID {
 
 // list returns the SQL and arguments for a page that scans up to read entries.
 func (s *Store) list(f Filter, w walk, before uuid.UUID, read, limit int) (sql string, args []any) {
-	return s.listText(w), []any{pgUUID(before), read, limit + 1, f.Tenant, f.RecipientKey, f.Status, f.Channel}
+	return s.listText(w, f.candidate(w)), []any{
+		pgUUID(before), read, limit + 1, f.Tenant, f.RecipientKey, f.Status, f.Channel, optional(f.Error.like()), f.providerIDs(),
+	}
 }
 
 // collectPage reads the rows of listSQL.
@@ -208,7 +240,7 @@ func collectPage(rows pgx.Rows) (page Page, err error) {
 	return page, rows.Err()
 }
 
-func (s *Store) listText(w walk) string {
+func (s *Store) listText(w walk, candidate string) string {
 	from := w.table + " x where " + w.older("x", "$1") + " order by " + w.newestFirst("x")
-	return s.expand(listSQL, "{walk}", from, "{entry}", strings.Join(w.entry("x"), ", "), "{order}", w.newestFirst("page"))
+	return s.expand(listSQL, "{walk}", from, "{candidate}", candidate, "{entry}", strings.Join(w.entry("x"), ", "), "{order}", w.newestFirst("page"))
 }

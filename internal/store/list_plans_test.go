@@ -32,6 +32,10 @@ func allFilters() (filters []Filter) {
 			}
 		}
 	}
+	for _, tenant := range planTenants() {
+		filters = append(filters, Filter{Tenant: tenant, Error: ErrorFilter{Contains: "full"}}.parts()...)
+		filters = append(filters, Filter{Tenant: tenant, ProviderID: "rare"}.parts()...)
+	}
 	return filters
 }
 
@@ -45,7 +49,7 @@ func filterName(f Filter) string {
 	if f.Status != nil {
 		parts = append(parts, fmt.Sprint("status ", *f.Status))
 	}
-	return strings.Join(parts, ", ")
+	return strings.Join(append(parts, f.Error.Contains, f.ProviderID), ", ")
 }
 
 func (p *planTables) listPlan(f Filter, before uuid.UUID) planned {
@@ -68,7 +72,7 @@ func filterIndex(f Filter) string {
 		return "notifications_recipient_key"
 	case (f.Status == nil || *f.Status == 2) && named:
 		return "notifications_tenant"
-	case f.Status == nil || *f.Status == 2 && f.Tenant != nil:
+	case f.Status == nil || *f.Status == 2 && f.ProviderID == "" && (f.Tenant != nil || f.Channel != nil):
 		return "notifications_pkey"
 	case *f.Status < 2 && named:
 		return "notification_queue_tenant"

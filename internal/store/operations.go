@@ -2,9 +2,11 @@ package store
 
 import (
 	"context"
+	"time"
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
 )
 
 // By is the actor and reason for the audit log.
@@ -22,23 +24,72 @@ with gone as (
     delete from @notification_queue q
      where q.id = $1::uuid and q.status + 0 in ({cancellable}) and ($2::text is null or q.tenant = $2)
     returning q.*
-), outcome as (
-    insert into @notification_outcomes (id, tenant, status, finished_at, attempt_count, max_attempts, reconciliation_granted,
-                                        redrive_count, last_redriven_at, first_attempt_at, reason, last_error, error_code, provider)
-    select id, tenant, {cancelled}, statement_timestamp(), attempt_count, max_attempts, reconciliation_granted,
-           redrive_count, last_redriven_at, first_attempt_at, nullif($4, ''), last_error, error_code, provider
-      from gone
-), slot as (
-    delete from @rate_limit_reservations r using gone where r.job_id = any(array[gone.id]) and (r.booked or gone.first_attempt_at is null)
-), operation as (
+), {cancelled_outcomes}, operation as (
     insert into @operations (id, what, tenant, job_id, actor, reason) overriding system value
     select {operation_id}, 'cancel', tenant, id, $3, $4 from gone
 )
-select count(*) from gone`)
+select count(*) from gone`, "{cancelled_outcomes}", cancelledOutcomesSQL, "{private}", "$2::text is null")
+
+// cancelledOutcomesSQL finishes the jobs in gone with the reason $4.
+const cancelledOutcomesSQL = `outcome as (
+    insert into @notification_outcomes (id, tenant, status, finished_at, attempt_count, max_attempts, reconciliation_granted,
+                                        redrive_count, last_redriven_at, first_attempt_at, reason, private_reason, last_error, error_code, provider)
+    select id, tenant, {cancelled}, statement_timestamp(), attempt_count, max_attempts, reconciliation_granted,
+           redrive_count, last_redriven_at, first_attempt_at, nullif($4, ''), {private}, last_error, error_code, provider
+      from gone
+), slot as (
+    delete from @rate_limit_reservations r using gone where r.job_id = any(array[gone.id]) and (r.booked or gone.first_attempt_at is null)
+)`
 
 // Cancel cancels a pending job and reports whether it did.
 func (s *Store) Cancel(ctx context.Context, q Querier, id uuid.UUID, tenant *string, by By) (bool, error) {
 	return s.changed(ctx, q, s.sql(cancelSQL), pgUUID(id), tenant, by.Actor, by.Reason)
+}
+
+// Waits for locked rows, in ID order. Skipping them would leave jobs pending behind the caller's cursor.
+var cancelManySQL = register(`
+with mine as materialized (
+    select q.id from @notification_queue q where q.id = any($1::uuid[]) and q.status + 0 in ({cancellable}) order by q.id for update
+), gone as (
+    delete from @notification_queue q using mine where q.id = any(array[mine.id]) returning q.*
+), {cancelled_outcomes}, operation as (
+    insert into @operations (id, what, tenant, actor, reason, affected) overriding system value
+    select {operation_id}, 'cancel_many', $2::text, $3, $4, count(*) from gone having count(*) > 0
+)
+select count(*) from gone`, "{cancelled_outcomes}", cancelledOutcomesSQL, "{private}", "$5::boolean")
+
+// CancelMany cancels the given jobs that are still pending and returns their number. tenant is only for the audit log.
+// private hides the reason from tenants.
+func (s *Store) CancelMany(ctx context.Context, q Querier, jobs []uuid.UUID, tenant *string, by By, private bool) (n int, err error) {
+	err = q.QueryRow(ctx, s.sql(cancelManySQL), uuids(jobs), tenant, by.Actor, by.Reason, private).Scan(&n)
+	return n, err
+}
+
+var cutoffSQL = register(`select least(statement_timestamp(), $1::timestamptz)`)
+
+// Cutoff returns the database's current time, or until if that is set and earlier.
+func (s *Store) Cutoff(ctx context.Context, pool *pgxpool.Pool, until time.Time) (cutoff time.Time, err error) {
+	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(cutoffSQL), optionalTime(until)).QueryRow(func(row pgx.Row) error { return row.Scan(moment{&cutoff}) })
+	})
+	return cutoff.UTC(), err
+}
+
+var sendNowSQL = register(`
+with due as (
+    update @notification_queue q
+       set next_attempt_at = least(q.next_attempt_at, statement_timestamp()), updated_at = statement_timestamp()
+     where q.id = $1::uuid and q.status + 0 = {pending} and ($2::text is null or q.tenant = $2)
+    returning q.id, q.tenant
+), operation as (
+    insert into @operations (id, what, tenant, job_id, actor, reason) overriding system value
+    select {operation_id}, 'send_now', tenant, id, $3, $4 from due
+)
+select count(*) from due`)
+
+// SendNow makes a job due and reports whether it was pending.
+func (s *Store) SendNow(ctx context.Context, q Querier, id uuid.UUID, tenant *string, by By) (bool, error) {
+	return s.changed(ctx, q, s.sql(sendNowSQL), pgUUID(id), tenant, by.Actor, by.Reason)
 }
 
 // Redrive and erasure of a finished job are mutually exclusive: both lock the outcome and then the notification, and

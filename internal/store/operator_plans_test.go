@@ -26,8 +26,11 @@ func (p *planTables) operatorPlans() map[string]planned {
 		"cancel":             {sql: p.store.sql(cancelSQL), args: append([]any{id, none}, by...), reads: []string{queueByID, slotByID}},
 		"redrive":            {sql: p.store.sql(redriveSQL), args: append([]any{id, none}, by...), reads: []string{outcomeByID, jobByID}},
 		"cancel for erasure": {sql: p.store.sql(cancelForErasureSQL), args: []any{uuids(p.ids())}, reads: []string{queueByID, slotByID}},
+		"cancel many":        {sql: p.store.sql(cancelManySQL), args: []any{uuids(p.ids()), none, "actor", "reason", true}, reads: []string{queueByID, slotByID}},
+		"send now":           {sql: p.store.sql(sendNowSQL), args: append([]any{id, none}, by...), reads: []string{queueByID}},
+		"named forms":        {sql: p.store.sql(namedFormsSQL), args: []any{"ann@example.com", none}, reads: []string{"notifications_named_recipient"}},
 		"erase finished": {
-			sql: p.store.sql(eraseFinishedSQL), args: []any{uuids(p.ids())},
+			sql: p.store.sql(eraseFinishedSQL), args: []any{uuids(p.ids()), []string{"key"}},
 			reads: []string{jobByID, outcomeByID, "notification_attempts_pkey", slotByID},
 		},
 	}

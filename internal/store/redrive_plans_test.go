@@ -12,7 +12,7 @@ func (p *planTables) redrivePlans(tenant *string) map[string]planned {
 	if tenant != nil {
 		ended = "notification_outcomes_tenant_status"
 	}
-	choice := Choice{Bulk: Bulk{Status: StatusDeadLettered, Tenant: tenant, RecipientKeys: []RecipientKey{{Key: "hot"}}}, Channel: "EMAIL", Kind: "x"}
+	choice := Choice{Bulk: Bulk{Status: StatusDeadLettered, Tenant: tenant, RecipientKeys: []RecipientKey{{Key: "hot"}}}, Channel: "EMAIL", ErrorFilter: ErrorFilter{Kind: "x"}}
 	found, foundArgs := p.store.chosen(&choice, time.Now(), anID, planBatch)
 	failures, failureArgs := p.store.latestFailures(tenant, StatusFailed, planBatch)
 	id := pgUUID(uuid.Nil)

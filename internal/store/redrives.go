@@ -16,9 +16,8 @@ type Choice struct {
 	Bulk
 	Channel string    // empty: any
 	Before  time.Time // ended before; zero: any
-	Kind    string    // of error; empty: any
-	// KindOf maps a job's last error to its error kind.
-	KindOf func(lastError string) string
+	Created Period
+	ErrorFilter
 }
 
 // Redrive is a row of the redrives table. Its recipient is cleared when it finishes.
@@ -59,14 +58,15 @@ const looksAStep = 10
 
 const redriveColumns = `r.id, r.owner, r.status, r.tenant, coalesce(r.channel, ''), r.recipient_keys, r.recipient_channels, r.ended_since, r.ended_before,
        coalesce(r.error, ''), r.per_second, r.state, coalesce(r.failure, ''), r.total, r.more, r.done, r.started_at, r.ended_at, r.actor, r.reason,
-       r.changed_by, r.changed_for, r.passed, r.missed, case when r.per_second > 0 then r.not_before end`
+       r.changed_by, r.changed_for, r.passed, r.missed, case when r.per_second > 0 then r.not_before end,
+       r.created_since, r.created_before, coalesce(r.error_contains, '')`
 
 // Like job IDs, redrive IDs are time-ordered.
 var startRedriveSQL = register(`
 with new as (
     insert into @redrives (id, owner, status, tenant, channel, recipient_keys, recipient_channels, ended_since, ended_before, error, per_second,
-                           total, more, actor, reason)
-    values ((lpad(to_hex((extract(epoch from statement_timestamp()) * 1000)::bigint), 12, '0') || '7' || substr($1::text, 16, 3) || right($1::text, 18))::uuid, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15)
+                           total, more, actor, reason, created_since, created_before, error_contains)
+    values ((lpad(to_hex((extract(epoch from statement_timestamp()) * 1000)::bigint), 12, '0') || '7' || substr($1::text, 16, 3) || right($1::text, 18))::uuid, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17, $18)
     returning *
 )
 select ` + redriveColumns + ` from new r`)
@@ -75,7 +75,8 @@ select ` + redriveColumns + ` from new r`)
 func (s *Store) StartRedrive(ctx context.Context, q Querier, r *Redrive) (Redrive, error) {
 	scope := r.scope() // status, tenant, keys, channels, since
 	return readRedrive(q.QueryRow(ctx, s.sql(startRedriveSQL), uuid.NewString(), r.Owner, scope[0], scope[1], optional(r.Channel), scope[2], scope[3], scope[4],
-		optionalTime(r.Before), optional(r.Kind), r.PerSecond, r.Total, r.More, r.By.Actor, r.By.Reason))
+		optionalTime(r.Before), optional(r.Kind), r.PerSecond, r.Total, r.More, r.By.Actor, r.By.Reason,
+		optionalTime(r.Created.Since), optionalTime(r.Created.Until), optional(r.Contains)))
 }
 
 func readRedrive(row pgx.Row, more ...any) (r Redrive, err error) {
@@ -91,6 +92,9 @@ func readRedrive(row pgx.Row, more ...any) (r Redrive, err error) {
 		&r.By.Actor, &r.By.Reason, &r.ChangedBy.Actor, &r.ChangedBy.Reason,
 		&r.passed, &r.missed,
 		moment{&r.next},
+		moment{&r.Created.Since},
+		moment{&r.Created.Until},
+		&r.Contains,
 	}, more...)...)
 	for i := range keys {
 		r.RecipientKeys = append(r.RecipientKeys, RecipientKey{keys[i], channels[i]})
@@ -150,14 +154,15 @@ update @redrives r
 const findChosenSQL = bulkSQL + `, page as materialized (
     select x.id from {walk} limit $7
 ), found as materialized (
-    select page.id, f.error
+    select page.id, f.error, f.error_code
       from page
-     cross join lateral (select case when $11 then left(o.last_error, $12::integer) end as error
+     cross join lateral (select case when $11 then left(o.last_error, $12::integer) end as error, o.error_code
                            from @notification_outcomes o join @notifications n on n.id = any(array[o.id])
                           where o.id = page.id and ($8::text is null or n.channel = $8) and ($9::timestamptz is null or o.finished_at < $9)
                             and ($10::timestamptz is null or o.finished_at <= $10) and` + redrivableSQL + ` offset 0) f
 )
-select (select count(*) from page), (select max(id::text)::uuid from page), coalesce(array_agg(f.id), '{}'), coalesce(array_agg(coalesce(f.error, '')), '{}')
+select (select count(*) from page), (select max(id::text)::uuid from page), coalesce(array_agg(f.id), '{}'), coalesce(array_agg(coalesce(f.error, '')), '{}'),
+       coalesce(array_agg(coalesce(f.error_code, '')), '{}')
   from found f`
 
 // seen is the result of one scan: n entries up to last, and the matching jobs, oldest first.
@@ -170,23 +175,26 @@ type seen struct {
 // chosen returns the SQL and arguments to scan up to limit entries after an ID for jobs that finished by the given
 // time.
 func (s *Store) chosen(c *Choice, by time.Time, after uuid.UUID, limit int) (sql string, args []any) {
+	if start := c.Created.start(); isOlder(after, start) {
+		after = start
+	}
 	w := endedAs(c.Tenant, "$2", "$1")
 	walk := w.table + " x where " + w.newer("x", "$6") + " order by " + w.order("x")
 	return s.expand(findChosenSQL, "{walk}", walk),
-		append(c.scope(), pgUUID(after), limit, optional(c.Channel), optionalTime(c.Before), optionalTime(by), c.Kind != "", ErrorLength)
+		append(c.scope(), pgUUID(after), limit, optional(c.Channel), optionalTime(c.Before), optionalTime(by), c.ErrorFilter != ErrorFilter{}, ErrorLength)
 }
 
 // look scans the result of the statement from chosen.
 func (c *Choice) look(row pgx.Row) (found seen, err error) {
 	var last pgtype.UUID
 	var ids []pgtype.UUID
-	var failures []string
-	if err := row.Scan(&found.n, &last, &ids, &failures); err != nil {
+	var failures, codes []string
+	if err := row.Scan(&found.n, &last, &ids, &failures, &codes); err != nil {
 		return found, err
 	}
 	found.last = last.Bytes
 	for i, id := range ids {
-		if c.Kind == "" || c.KindOf(failures[i]) == c.Kind {
+		if c.Created.contains(id.Bytes) && c.matches(failures[i], codes[i]) {
 			found.chosen = append(found.chosen, id.Bytes)
 		}
 	}
@@ -292,7 +300,7 @@ type RedriveStep struct {
 }
 
 // StepRedrive sends up to limit jobs of a redrive back to the queue.
-func (s *Store) StepRedrive(ctx context.Context, pool *pgxpool.Pool, id uuid.UUID, kindOf func(string) string, limit int) (step RedriveStep, err error) {
+func (s *Store) StepRedrive(ctx context.Context, pool *pgxpool.Pool, id uuid.UUID, limit int) (step RedriveStep, err error) {
 	err = InTx(ctx, pool, func(q Querier) (err error) {
 		step = RedriveStep{}
 		r := &step.Redrive
@@ -304,7 +312,7 @@ func (s *Store) StepRedrive(ctx context.Context, pool *pgxpool.Pool, id uuid.UUI
 		if err != nil {
 			return err
 		}
-		step.Taken, r.room, r.KindOf = true, room, kindOf
+		step.Taken, r.room = true, room
 		return s.stepRedrive(ctx, q, &step, limit)
 	})
 	return step, err

@@ -23,13 +23,13 @@ type Operation struct {
 var jobOperationsSQL = register(`
 select o.at, o.what, o.actor, o.reason from @operations o where o.job_id = $1 order by o.id desc limit $2`)
 
-// An operation's ID starts with its time, which a redrive also stores in its jobs; see operationID.
-var redrivenTogetherSQL = register(`
+// An operation's ID starts with its time, which a bulk action also stores in its jobs; see operationID.
+var bulkOperationSQL = register(`
 select o.actor, o.reason from @operations o
- where o.id >= $1::bigint and o.id < $1::bigint + 2048 and o.at = $2 and o.what = 'redrive_many' limit 2`)
+ where o.id >= $1::bigint and o.id < $1::bigint + 2048 and o.at = $2 and o.what = $3 limit 2`)
 
-// Operations returns the operator actions on a job, oldest first. ok is false if the job does not exist. Bulk redrives
-// have no per-job row, so only the latest is found, by its timestamp.
+// Operations returns the operator actions on a job, oldest first. ok is false if the job does not exist. Bulk actions
+// have no per-job row, so only the latest of each kind is found, by its timestamp.
 func (s *Store) Operations(ctx context.Context, pool *pgxpool.Pool, id uuid.UUID, tenant *string) (done []Operation, ok bool, err error) {
 	var job Job
 	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
@@ -49,22 +49,30 @@ func (s *Store) Operations(ctx context.Context, pool *pgxpool.Pool, id uuid.UUID
 	}
 	told := func(o Operation) bool { return o.What == "redrive" && o.At.Equal(job.LastRedrivenAt) }
 	if !job.LastRedrivenAt.IsZero() && !slices.ContainsFunc(done, told) {
-		by, err := s.redrivenTogether(ctx, pool, job.LastRedrivenAt)
+		by, err := s.bulkOperation(ctx, pool, "redrive_many", job.LastRedrivenAt)
 		if err != nil {
 			return nil, false, err
 		}
 		done = append(done, Operation{At: job.LastRedrivenAt, What: "redrive_many", By: by})
+	}
+	cancelled := slices.ContainsFunc(done, func(o Operation) bool { return o.What == "cancel" })
+	if job.Status == StatusCancelled && job.Reason != "erased" && !cancelled && len(done) < storyCap {
+		by, err := s.bulkOperation(ctx, pool, "cancel_many", job.FinishedAt)
+		if err != nil {
+			return nil, false, err
+		}
+		done = append(done, Operation{At: job.FinishedAt, What: "cancel_many", By: by})
 	}
 	slices.Reverse(done)
 	slices.SortStableFunc(done, func(a, b Operation) int { return a.At.Compare(b.At) })
 	return done[max(0, len(done)-storyCap):], true, nil
 }
 
-// redrivenTogether returns the actor and reason of the bulk redrive at the given time, if it is unambiguous.
-func (s *Store) redrivenTogether(ctx context.Context, pool *pgxpool.Pool, at time.Time) (by By, err error) {
+// bulkOperation returns the actor and reason of the bulk action at the given time, if it is unambiguous.
+func (s *Store) bulkOperation(ctx context.Context, pool *pgxpool.Pool, what string, at time.Time) (by By, err error) {
 	var found []By
 	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
-		each(b, s.sql(redrivenTogetherSQL), []any{at.UnixMicro() << 11, stored(at)}, func(row pgx.CollectableRow) error {
+		each(b, s.sql(bulkOperationSQL), []any{at.UnixMicro() << 11, stored(at), what}, func(row pgx.CollectableRow) error {
 			var by By
 			err := row.Scan(&by.Actor, &by.Reason)
 			found = append(found, by)

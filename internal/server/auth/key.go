@@ -23,7 +23,8 @@ type Scope string
 const (
 	ScopeSchedule Scope = "schedule" // schedule notifications
 	ScopeRead     Scope = "read"     // read jobs and attempts
-	ScopeOperate  Scope = "operate"  // cancel, redrive, pause, enable
+	ScopeOperate  Scope = "operate"  // cancel, redrive, pause, enable, erase, reveal
+	ScopeReveal   Scope = "reveal"   // reveal payloads
 )
 
 // Limits of a key.
@@ -119,13 +120,13 @@ func parseScopes(text string) (map[Scope]bool, error) {
 	scopes := make(map[Scope]bool)
 	for name := range strings.SplitSeq(text, "+") {
 		switch scope := Scope(name); scope {
-		case ScopeSchedule, ScopeRead, ScopeOperate:
+		case ScopeSchedule, ScopeRead, ScopeOperate, ScopeReveal:
 			if scopes[scope] {
 				return nil, fmt.Errorf("has the scope %s twice", scope)
 			}
 			scopes[scope] = true
 		default:
-			return nil, errors.New("must list one or more of the scopes schedule, read and operate, joined by +")
+			return nil, errors.New("must list one or more of the scopes schedule, read, reveal and operate, joined by +")
 		}
 	}
 	return scopes, nil
@@ -147,6 +148,9 @@ func Find(keys []Key, presented string) (Key, bool) {
 
 // Allows reports whether the key has a scope.
 func (k Key) Allows(scope Scope) bool { return k.scopes[scope] }
+
+// MayReveal reports whether the key may read payloads.
+func (k Key) MayReveal() bool { return k.Allows(ScopeReveal) || k.Allows(ScopeOperate) }
 
 // WholeSystem reports whether the key is bound to no tenant.
 func (k Key) WholeSystem() bool { return k.tenant == everyTenant }

@@ -81,10 +81,11 @@ func Views() []string { return []string{"notification_jobs"} }
 // Functions lists the functions that the code calls.
 func Functions() []string { return []string{"event_id"} }
 
-// ServiceFunctions lists those for services that are not written in Go, and what these call.
+// ServiceFunctions lists the functions that are granted but not required at startup: the SQL interface, its helpers,
+// and erasure.
 func ServiceFunctions() []string {
 	return []string{
-		"schedule", "wake", "canonical_payload", "request_fingerprint",
+		"schedule", "wake", "canonical_payload", "request_fingerprint", "record_erasure",
 		"store_content", "payload_limit", "pack_payload", "payload_references", "split_payload",
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
@@ -193,17 +194,20 @@ func TestListPageMayBeShortAndOnlyAnEmptyCursorEnds(t *testing.T) {
 	for _, p := range []notifyq.ListParams{
 		{Channel: "SMS"}, {Channel: "SMS", Status: notifyq.StatusPending}, {Channel: "SMS", Limit: 1},
 	} {
-		first, err := b.client.List(t.Context(), p)
+		slow := b.hookedPool("with job as", func() { time.Sleep(100 * time.Millisecond) }) // uses up the time limit
+		first, err := b.newClient(slow, notifyq.ClientConfig{}).List(t.Context(), p)
 		require.NoError(t, err)
 		require.Empty(t, first.Jobs)
 		require.NotEmpty(t, first.Next)
+		require.Equal(t, one[time.Time](b, `select date_trunc('milliseconds', max(created_at)) from @notifications`).UTC(), first.ScannedTo)
+		p.Cursor = first.Next
 		got, pages := walk(t, b.client, p, nil)
 		require.Equal(t, []uuid.UUID{wanted}, got)
-		require.Equal(t, 3, pages)
+		require.LessOrEqual(t, pages, 2)
 	}
 	got, pages := walk(t, b.client, notifyq.ListParams{Channel: "FAX"}, nil)
 	require.Empty(t, got)
-	require.Equal(t, 3, pages)
+	require.LessOrEqual(t, pages, 3)
 }
 
 // A page in which nothing matched must go on where it ended, also when what it read has left the index meanwhile.

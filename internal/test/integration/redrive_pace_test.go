@@ -8,7 +8,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/base/errorkind"
 )
 
 // elapse moves the times of jobs and redrives into the past.
@@ -20,7 +19,7 @@ func (b *bundle) elapse(d time.Duration) {
 }
 
 func (b *bundle) stepRedrive(id uuid.UUID) int {
-	step, err := b.store.StepRedrive(b.t.Context(), b.Pool, id, errorkind.Of, 500)
+	step, err := b.store.StepRedrive(b.t.Context(), b.Pool, id, 500)
 	require.NoError(b.t, err)
 	return step.Redriven
 }

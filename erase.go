@@ -1,0 +1,197 @@
+package notifyq
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/notifyq/notifyq/internal/intake/address"
+	"github.com/notifyq/notifyq/internal/policy/breaker"
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// EraseParams selects the recipient for [Client.Erase].
+type EraseParams struct {
+	// Recipient matches the same spellings as ListParams.Search, but never an idempotency key or job ID. A national
+	// phone number is rejected if it matches numbers in several countries.
+	Recipient string
+	// Tenant limits the erasure to one tenant. By default it covers all jobs visible to the client.
+	Tenant string
+	// DryRun counts the matching jobs without changing them.
+	DryRun    bool
+	Operation Operation
+}
+
+// Erased is the result of [Client.Erase].
+type Erased struct {
+	Cancelled int // pending jobs that were cancelled
+	Erased    int // jobs whose personal data was removed, including the cancelled jobs
+	// InFlight is the number of jobs skipped because a worker was processing them. If it is not zero, repeat the call
+	// after the lease duration.
+	InFlight int
+}
+
+const (
+	eraseBatch    = 500         // jobs per transaction
+	eraseEndLimit = time.Minute // for the last transaction, which outlives the caller's context
+)
+
+// EraseRecipient calls [Client.Erase] without an actor or reason for the audit log.
+func (c *Client) EraseRecipient(ctx context.Context, recipient string) (Erased, error) {
+	return c.Erase(ctx, EraseParams{Recipient: recipient})
+}
+
+// Erase removes a recipient's personal data (PII), for example to fulfil a GDPR erasure request. It cancels pending jobs
+// and clears the recipient, payload, errors, warning and provider ID of finished jobs. It also removes the recipient from
+// operators' reasons, and deletes any [Hold] on it. Erased jobs cannot be redriven.
+//
+// Statuses and events are kept. Idempotency keys stay in the database, so that a repeated request sends nothing, but the
+// recipient is masked in Job.IdempotencyKey.
+//
+// The work runs in small transactions, and the call is safe to repeat after an error. Once a job has changed, Erase
+// spends up to a minute on the audit log even if ctx is cancelled. A zero result means that no jobs matched.
+func (c *Client) Erase(ctx context.Context, p EraseParams) (total Erased, err error) {
+	if err := cmp.Or(c.broken, checkOperation(p.Operation)); err != nil {
+		return total, err
+	}
+	tenant, err := c.narrow(p.Tenant)
+	if err != nil {
+		return total, err
+	}
+	found, err := c.findSpellings(ctx, c.pool, tenant, p.Recipient, 0)
+	switch {
+	case err != nil:
+	case len(found.numbers) > 1:
+		err = invalid("Recipient", "matches phone numbers in several countries; use the international format, starting with +")
+	case p.DryRun:
+		total, err = c.countErasable(ctx, store.Filter{Tenant: tenant, RecipientKeys: found.keys})
+	default:
+		total, err = c.eraseAll(ctx, &p, tenant, found)
+	}
+	return total, databaseError("erase", err)
+}
+
+func (c *Client) countErasable(ctx context.Context, f store.Filter) (total Erased, err error) {
+	for page := (store.Page{Last: uuid.Max, More: true}); page.More; {
+		if page, err = c.store.List(ctx, c.pool, f, page.Last, eraseBatch, listScan); err != nil {
+			return Erased{}, err
+		}
+		for i := range page.Jobs {
+			switch page.Jobs[i].Status {
+			case store.StatusProcessing:
+				total.InFlight++
+			case store.StatusPending:
+				total.Cancelled++
+				fallthrough
+			default:
+				total.Erased++
+			}
+		}
+	}
+	return total, nil
+}
+
+func (c *Client) eraseAll(ctx context.Context, p *EraseParams, tenant *string, found *spellings) (total Erased, err error) {
+	recipients := append([]string{p.Recipient}, found.numbers...)
+	all := make([]store.Erasure, len(found.keys))
+	for i, key := range found.keys {
+		all[i] = store.Erasure{Of: key, Tenant: tenant}
+		if err == nil {
+			err = c.erase(ctx, &all[i], &total)
+		}
+		recipients = append(recipients, all[i].Recipients()...)
+	}
+	if total != (Erased{}) { // an interrupted erasure is audited too, and a repeat could not find the erased spellings
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), eraseEndLimit)
+		defer cancel()
+	} else if err != nil {
+		return total, err
+	}
+	err = cmp.Or(err, c.inTx(ctx, func(q store.Querier) (err error) {
+		for _, recipient := range recipients {
+			if err := c.store.EraseHolds(ctx, q, breaker.TraitsOf("", recipient).Recipient, tenant); err != nil {
+				return err
+			}
+		}
+		if total.InFlight, err = c.store.EraseEnd(ctx, q, all, tenant); err != nil {
+			return err
+		}
+		return c.store.RecordErasure(ctx, q, writtenAs(recipients), tenant, store.By(p.Operation), total.Erased)
+	}))
+	if err == nil {
+		c.log.Info("recipient.erased", "cancelled", total.Cancelled, "erased", total.Erased, "inFlight", total.InFlight,
+			"actor", p.Operation.Actor)
+	}
+	return total, err
+}
+
+// writtenAs returns the ways in which an operator may have written the recipients in a reason.
+func writtenAs(recipients []string) (texts []string) {
+	for _, recipient := range recipients {
+		clean, _ := address.Clean("", recipient)
+		ways := []string{address.Bare(clean)}
+		if mailbox := address.Mailbox(clean); mailbox != "" { // the database may fold only ASCII letters
+			ways = append(ways, mailbox, strings.ToUpper(mailbox))
+		} else if number := address.Number(clean); number != "" {
+			ways = address.Formats(number)
+		}
+		for _, way := range ways {
+			if !slices.Contains(texts, way) {
+				texts = append(texts, way)
+			}
+		}
+	}
+	return texts
+}
+
+// erase repeats until a pass erases nothing, because jobs can finish during a pass. It adds its counts to total.
+func (c *Client) erase(ctx context.Context, e *store.Erasure, total *Erased) error {
+	for {
+		if err := c.cancelWaiting(ctx, e, total); err != nil {
+			return err
+		}
+		before := total.Erased
+		if err := c.eraseFinished(ctx, e, total); err != nil || total.Erased == before {
+			return err
+		}
+	}
+}
+
+func (c *Client) cancelWaiting(ctx context.Context, e *store.Erasure, total *Erased) error {
+	for after := uuid.Nil; ; {
+		found, err := c.store.Waiting(ctx, c.pool, e, after, eraseBatch)
+		if err != nil || len(found) == 0 {
+			return err
+		}
+		var n int
+		err = c.inPieces(ctx, len(found), func(q store.Querier, limit int) (err error) {
+			after = found[limit-1]
+			n, err = c.store.CancelForErasure(ctx, q, found[:limit])
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		total.Cancelled += n
+	}
+}
+
+func (c *Client) eraseFinished(ctx context.Context, e *store.Erasure, total *Erased) error {
+	for after := uuid.Nil; ; {
+		var n int
+		var last uuid.UUID
+		err := c.inPieces(ctx, eraseBatch, func(q store.Querier, limit int) (err error) {
+			n, last, err = c.store.EraseFinished(ctx, q, e, after, limit)
+			return err
+		})
+		if err != nil || n == 0 {
+			return err
+		}
+		total.Erased, after = total.Erased+n, last
+	}
+}

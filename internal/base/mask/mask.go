@@ -1,0 +1,50 @@
+// Package mask hides recipients in idempotency keys.
+package mask
+
+import (
+	"net/url"
+	"regexp"
+	"strings"
+)
+
+// Dots replaces masked text. Its fixed length hides the length of the original.
+const Dots = "•••"
+
+var (
+	addresses = regexp.MustCompile(`[^\s:/|,;]*(@|%40)[^\s:/|,;]*|\+\d{7,}`)
+	phone     = regexp.MustCompile(`^\+?[\d ()./-]{7,}$`)
+	digit     = regexp.MustCompile(`\d`)
+	word      = regexp.MustCompile(`[\pL\pN]+`)
+)
+
+// Key masks the recipient, its display name and any other addresses in an idempotency key.
+func Key(key, recipient string) string { return Keys(recipient)(key) }
+
+// Keys returns a function that is like Key, for many keys of one recipient.
+func Keys(recipient string) func(key string) string {
+	var parts []string
+	add := func(pieces []string) { // keys often replace punctuation, as in ann_lee
+		if len(strings.Join(pieces, "")) >= 3 {
+			parts = append(parts, strings.Join(pieces, `[[:^alnum:]]{0,3}`))
+		}
+	}
+	if phone.MatchString(recipient) {
+		digits := digit.FindAllString(recipient, -1)
+		add(digits)
+		add(digits[max(0, len(digits)-8):]) // also matches the national format
+	} else {
+		open := strings.LastIndexByte(recipient, '<') + 1
+		name, addr := recipient[:open], recipient[open:]
+		local, _, _ := strings.Cut(addr, "@")
+		for _, text := range append([]string{addr, url.QueryEscape(addr), local}, strings.Fields(name)...) {
+			add(word.FindAllString(text, -1))
+		}
+	}
+	if len(parts) == 0 {
+		return func(key string) string { return addresses.ReplaceAllLiteralString(key, Dots) }
+	}
+	own := regexp.MustCompile(`(?i)\+?(` + strings.Join(parts, "|") + `)`)
+	return func(key string) string {
+		return addresses.ReplaceAllLiteralString(own.ReplaceAllLiteralString(key, Dots), Dots)
+	}
+}

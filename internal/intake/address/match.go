@@ -1,0 +1,102 @@
+package address
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// minDigits is the length below which a number is a short code or an ID.
+const minDigits = 7
+
+// Mailbox returns the email address in text in lower case, or "" if text is not an email address.
+func Mailbox(text string) string {
+	clean, _ := Clean(email, text)
+	clean = strings.TrimPrefix(strings.ToLower(Bare(clean)), "mailto:")
+	local, domain, _ := strings.Cut(clean, "@")
+	if local == "" || domain == "" || strings.ContainsAny(clean, ":/<>") {
+		return ""
+	}
+	return clean
+}
+
+// Number returns the digits of the phone number in text, or "" if text is not a phone number. An international
+// number starts with a plus sign.
+func Number(text string) string {
+	number, _ := Clean(sms, strings.TrimPrefix(text, "tel:"))
+	if rest, ok := strings.CutPrefix(number, "00"); ok {
+		number = "+" + rest
+	}
+	trunk := "0"
+	if strings.HasPrefix(number, "+") {
+		trunk = ""
+	}
+	number = strings.ReplaceAll(strings.ReplaceAll(number, "(0)", trunk), "/", "")
+	digits := strings.TrimPrefix(number, "+")
+	if len(digits) < minDigits || len(digits) > maxDigits+3 || strings.Trim(digits, "0123456789") != "" {
+		return ""
+	}
+	return number
+}
+
+// Formats returns the ways to write a result of Number, without separators. A national number has only one.
+func Formats(number string) []string {
+	digits, ok := strings.CutPrefix(number, "+")
+	if !ok {
+		return []string{number}
+	}
+	country := countryCode(digits)
+	national, trunk := digits[len(country):], trunkPrefix(country)
+	formats := []string{number, digits, "00" + digits, "011" + digits, trunk + national, national}
+	if trunk == "0" {
+		formats = append(formats, "+"+country+"0"+national, "00"+country+"0"+national)
+	}
+	return slices.DeleteFunc(formats, func(format string) bool { return len(format) < minDigits })
+}
+
+// Internationals returns every international number that has the given digits among its Formats.
+func Internationals(digits string) (numbers []string) {
+	add := func(number string) {
+		if number[1] != '0' && Number(number) == number && slices.Contains(Formats(number), digits) && !slices.Contains(numbers, number) {
+			numbers = append(numbers, number)
+		}
+	}
+	add("+" + strings.TrimPrefix(digits, "011"))
+	for code := 1; code <= 999; code++ {
+		if country := strconv.Itoa(code); countryCode(country+"00") == country {
+			add("+" + country + strings.TrimPrefix(digits, trunkPrefix(country)))
+			if trunkPrefix(country) == "8" { // area codes start with 8 too
+				add("+" + country + digits)
+			}
+		}
+	}
+	return numbers
+}
+
+// countryCode returns the E.164 country code at the start of at least three digits.
+func countryCode(digits string) string {
+	const twoDigits = "20 27 30 31 32 33 34 36 39 40 41 43 44 45 46 47 48 49 51 52 53 54 55 56 57 58 " +
+		"60 61 62 63 64 65 66 81 82 84 86 90 91 92 93 94 95 98"
+	switch {
+	case digits[0] == '1', digits[0] == '7':
+		return digits[:1]
+	case strings.Contains(twoDigits, digits[:2]):
+		return digits[:2]
+	}
+	return digits[:3]
+}
+
+// trunkPrefix returns the digits that replace the country code in a national number.
+func trunkPrefix(country string) string {
+	switch country {
+	case "1", "39", "225", "229", "241", "242", "378": // a leading zero, if any, is part of the number
+		return ""
+	case "7":
+		return "8"
+	case "36":
+		return "06"
+	case "375":
+		return "80"
+	}
+	return "0"
+}

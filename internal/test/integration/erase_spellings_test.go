@@ -1,0 +1,173 @@
+package integration
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5/pgxpool"
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/migrate"
+)
+
+func (b *bundle) erased(p notifyq.EraseParams) notifyq.Erased {
+	b.t.Helper()
+	erased, err := b.client.Erase(b.t.Context(), p)
+	require.NoError(b.t, err)
+	return erased
+}
+
+func TestSearchAndErasureMatchTheSameSpellings(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		channel      notifyq.Channel
+		same, others []string
+	}{
+		{
+			notifyq.ChannelEmail,
+			[]string{"billing@example.test", "Billing@example.test", "bILLing@EXAMPLE.test ", `"Lee, Ann" <BILLING@example.test>`},
+			[]string{"bil.ling@example.test", "billing+a@example.test", "billing@example.test.de", "Bob <xbilling@example.test>"},
+		},
+		{"newsletter", []string{"jörg@example.test", "JÖRG@example.test"}, []string{"jorg@example.test"}},
+		{
+			notifyq.ChannelSMS,
+			[]string{"0171 1234567", "+491711234567", "0049 171 1234567", "+49 (0)171 1234567", "491711234567", "0171/1234567"},
+			[]string{"+4917112345678", "+49711234567", "1234567"},
+		},
+		{notifyq.ChannelSMS, []string{"(415) 555-0123", "+14155550123", "1-415-555-0123"}, []string{"+12125550123"}},
+		{notifyq.ChannelPush, []string{"Token-A"}, []string{"token-a", "TokenA"}},
+	} {
+		t.Run(c.same[0], func(t *testing.T) {
+			t.Parallel()
+			b := newBundle(t)
+			var ids []uuid.UUID
+			for i, recipient := range c.same {
+				ids = append(ids, b.storedByTheRelease(to(c.channel, recipient, fmt.Sprint("old", i))))
+				ids = append(ids, b.scheduled(to(c.channel, recipient, fmt.Sprint("new", i))).ID)
+			}
+			slices.Reverse(ids)
+			for i, recipient := range c.others {
+				b.storedByTheRelease(to(c.channel, recipient, fmt.Sprint("other", i)))
+			}
+			want := notifyq.Erased{Cancelled: len(ids), Erased: len(ids)}
+			for _, typed := range c.same {
+				require.Equal(t, ids, b.idsOf(notifyq.ListParams{Search: typed, Limit: 7}), typed)
+				require.Equal(t, want, b.erased(notifyq.EraseParams{Recipient: typed, DryRun: true}), typed)
+			}
+			require.Empty(t, b.operations())
+			require.Equal(t, want, b.erased(notifyq.EraseParams{Recipient: c.same[0]}))
+			require.Equal(t, len(c.others), b.count("@notifications where erased_at is null"))
+		})
+	}
+}
+
+func TestErasureDoesNotGuessBetweenPeople(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	b.scheduled(to(notifyq.ChannelSMS, "+491711234567", "de"))
+	b.scheduled(to(notifyq.ChannelSMS, "+441711234567", "gb"))
+	b.scheduled(to("telegram", "1711234567", "chat"))
+	require.Len(t, b.idsOf(notifyq.ListParams{Search: "0171 1234567"}), 2)
+	_, err := b.client.EraseRecipient(t.Context(), "0171 1234567")
+	requireInvalid(t, err, "Recipient")
+	for _, recipient := range []string{"+491711234567", "1711234567", "+441711234567"} {
+		require.Equal(t, 1, b.erased(notifyq.EraseParams{Recipient: recipient}).Erased, recipient)
+	}
+}
+
+func TestErasureScrubsOnlyTheRecipientFromReasons(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	for i, c := range []struct{ recipient, reason, want string }{
+		{"ann@example.test", "asked by ANN@example.test.", "asked by [erased]."},
+		{"Ann <a+b@example.test>", "<a+b@example.test>,'a+b@example.test'", "<[erased]>,'[erased]'"},
+		{"ann@example.test", "joann@example.test j.ann@example.test ann@example.test.de", ""},
+		{"jörg@example.test", "JÖRG@example.test", "[erased]"},
+		{"+491711234567", "+49 (0)171 123-4567 or 0171/1234567, ticket 4711", "[erased] or [erased], ticket 4711"},
+		{"+491711234567", "+4917112345678", ""},
+		{"user-42", "user-42, not user-421", "[erased], not user-421"},
+		{`.*@.*|(\`, "any@thing", ""},
+		{"outage", "an outage", ""},
+	} {
+		if c.want == "" {
+			c.want = c.reason
+		}
+		op := notifyq.Operation{Actor: fmt.Sprint("actor", i), Reason: c.reason}
+		job, err := b.client.Cancel(t.Context(), b.scheduled(email(op.Actor)).ID, op)
+		require.NoError(t, err)
+		require.NoError(t, b.client.PauseChannel(t.Context(), notifyq.ChannelSMS, op))
+		r, err := b.client.StartRedrive(t.Context(), notifyq.StartRedriveParams{Operation: op})
+		require.NoError(t, err)
+		_, err = b.client.CancelRedrive(t.Context(), r.ID, op)
+		require.NoError(t, err)
+		reasons := func() []string {
+			return one[[]string](b, `select array(select reason from @operations where actor = $1
+				union select unnest(array[reason, changed_for]) from @redrives where actor = $1
+				union select reason from @notification_outcomes where id = $2)`, op.Actor, job.ID)
+		}
+		b.erased(notifyq.EraseParams{Recipient: c.recipient, Tenant: "other"})
+		require.Equal(t, []string{c.reason}, reasons(), "another tenant's erasure changes nothing")
+		b.erased(notifyq.EraseParams{Recipient: c.recipient, Operation: op})
+		require.Equal(t, []string{c.want}, reasons())
+		require.Equal(t, 1, b.count("@operations where what = 'erase' and actor = $1", op.Actor))
+	}
+}
+
+func TestErasedKeyIsMaskedAndStillPreventsAReplay(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	n := to(notifyq.ChannelEmail, "Ann Lee <ann.lee@example.test>", "reset:ann.lee:17")
+	id := b.scheduled(n).ID
+	b.end(notifyq.StatusSent, "", id)
+	b.exec(`update @notification_outcomes set warning = 'personal'`)
+	b.erased(notifyq.EraseParams{Recipient: "ann.lee@example.test"})
+	b.requireNothingPersonal()
+	require.Equal(t, "reset:•••:17", b.job(id).IdempotencyKey)
+	require.True(t, b.scheduled(n).Replayed)
+	require.Zero(t, b.count("@notification_queue"))
+	require.Len(t, b.idsOf(notifyq.ListParams{Search: "reset:"}), 1)
+	require.Empty(t, b.idsOf(notifyq.ListParams{Search: "reset:a"}), "a prefix search must not uncover the key")
+}
+
+func TestInterruptedErasureIsAudited(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	b.scheduleSecret("k", nil)
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	client := b.newClient(b.hookedPool("set recipient = ''", cancel), notifyq.ClientConfig{})
+	_, err := client.Erase(ctx, notifyq.EraseParams{Recipient: secret, Operation: notifyq.Operation{Actor: "ann"}})
+	require.ErrorIs(t, err, context.Canceled)
+	require.Equal(t, 1, b.count("@operations where what = 'erase' and actor = 'ann'"))
+}
+
+func TestServiceRoleErasesButCannotEditTheAuditLog(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	role := "eraser_" + b.Schema
+	b.exec("create role " + role)
+	t.Cleanup(func() {
+		_, err := b.Pool.Exec(context.WithoutCancel(t.Context()), fmt.Sprintf("drop owned by %s; drop role %[1]s", role))
+		require.NoError(t, err)
+	})
+	require.False(t, one[bool](b, `select has_function_privilege($1, '@record_erasure'::regproc, 'execute')`, role))
+	grants, err := migrate.Grants(b.Schema, role)
+	require.NoError(t, err)
+	b.exec(grants)
+	pool := b.newPool(func(cfg *pgxpool.Config) { cfg.ConnConfig.RuntimeParams["role"] = role })
+	b.client = b.newClient(pool, notifyq.ClientConfig{})
+
+	_, err = b.client.Cancel(t.Context(), b.scheduleSecret("k", nil), notifyq.Operation{Reason: "asked by " + secret})
+	require.NoError(t, err)
+	b.erased(notifyq.EraseParams{Recipient: secret})
+	b.requireNothingPersonal()
+	for _, sql := range []string{`update @operations set reason = ''`, `delete from @operations`} {
+		_, err = pool.Exec(t.Context(), b.sql(sql))
+		require.Equal(t, "42501", store.Code(err))
+	}
+}
