@@ -96,6 +96,7 @@ func TestDocumentAndRoutesAgree(t *testing.T) {
 		"GET /notifications/{id}/explain", "POST /notifications/search", "GET /channels", "GET /workers", "GET /holds",
 		"GET /failures", "POST /redrives", "GET /redrives", "GET /redrives/{id}",
 		"POST /redrives/{id}/pause", "POST /redrives/{id}/resume", "POST /redrives/{id}/cancel",
+		"GET /status", "GET /notifications/{id}/history", "GET /events/parked", "POST /events/{id}/retry", "POST /events/retry",
 	}
 	require.ElementsMatch(t, contract, documented)
 }
@@ -122,7 +123,7 @@ func TestDocumentedExamplesAreAccepted(t *testing.T) {
 			}
 		}
 	}
-	require.Equal(t, 8, tried)
+	require.Equal(t, 9, tried)
 }
 
 // The job has exactly the members of the contract.
@@ -130,7 +131,8 @@ func TestJobHasTheDocumentedMembers(t *testing.T) {
 	t.Parallel()
 	s := serve(t, nil)
 	want := strings.Fields(`id status tenant idempotencyKey recipient channel priority scheduledAt nextAttemptAt expiresAt attemptCount
-		maxAttempts lastError reason providerId sentAt failedAt deadLetteredAt cancelledAt redriveCount lastRedrivenAt createdAt updatedAt`)
+		maxAttempts lastError reason providerId sentAt failedAt deadLetteredAt cancelledAt redriveCount lastRedrivenAt createdAt updatedAt
+		errorCode provider warning`)
 	slices.Sort(want)
 	job := s.schedule(t, body())
 	require.Equal(t, want, slices.Sorted(maps.Keys(job)))

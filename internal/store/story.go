@@ -88,7 +88,6 @@ func (s *Store) bulkOperation(ctx context.Context, pool *pgxpool.Pool, what stri
 // PastEvent is an event for one of a job's outcomes, including outcomes before a redrive.
 type PastEvent struct {
 	JobEvent
-	ID           uuid.UUID
 	Status       int16
 	RedriveCount int32
 	CreatedAt    time.Time

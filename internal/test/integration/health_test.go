@@ -141,7 +141,7 @@ func TestHealthReportsFailingJobsAndEvents(t *testing.T) {
 	ids := b.scheduleMany(300, ownedBy("acme"))
 	b.exec(`update @notification_queue set last_error = '451', next_attempt_at = now() + interval '1 hour'`)
 	b.health(b.client, "warning channel_failing")
-	b.end(notifyq.StatusFailed, "permanent", ids...)
+	b.end(notifyq.StatusFailed, notifyq.ReasonRefused, ids...)
 	for _, c := range []*notifyq.Client{b.client, b.client.ForTenant("acme")} {
 		require.Equal(t, 300, b.health(c, "critical channel_failing", "warning jobs_failed").Problems[1].Count)
 	}
@@ -173,6 +173,18 @@ func TestHealthReportsCircuitsOncePerCause(t *testing.T) {
 	require.Contains(t, problems[1].Text, "The same applies to 1 other tenant.")
 	b.idleWorker() // its circuit is closed
 	b.health(b.client, "warning jobs_held")
+}
+
+func TestHealthReportsFailoverAsAWarning(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	b.idleWorker()
+	b.HoldTenant(t, "acme", b.schedule(ownedBy("acme")))
+	b.exec(`update @holds set provider = 'ses', failed_over = true`)
+	require.Regexp(t, "provider ses.*another provider", b.health(b.client, "warning failed_over").Problems[0].Text)
+	b.exec(`update @notification_queue set next_attempt_at = now() - interval '1 hour'`)
+	b.health(b.client, "critical channel_lagging", "warning failed_over")
+	b.health(b.client.ForTenant("acme"), "critical channel_lagging")
 }
 
 func TestHealthDatesFrozenAndKilledWorkers(t *testing.T) {

@@ -119,6 +119,11 @@ func (b *bundle) readEverything(what string, ids []uuid.UUID) {
 		_, err = json.Marshal(read)
 		require.NoError(t, err, what)
 	}
+	for _, c := range []*notifyq.Client{b.client, b.client.ForTenant("")} {
+		h, err := c.Health(ctx, notifyq.HealthParams{Timeout: patience})
+		check(h, err)
+		require.Empty(t, h.Unchecked, what)
+	}
 	for _, id := range ids {
 		job, err := b.client.Get(ctx, id)
 		check(job, err)
