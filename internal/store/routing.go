@@ -35,5 +35,6 @@ func (r Routing) Subqueue(scope string) string {
 }
 
 // lastCallSQL selects what a redrive keeps of outcome o. A dead letter may have been accepted, so it stays with its provider.
+// chr(64) is routingMark, which would be expanded to the schema.
 const lastCallSQL = `o.last_error, o.error_code, o.provider,
-           coalesce(case when o.status = {dead_lettered} then '` + routingMark + pinMark + `' || o.provider end, '') as subqueue`
+           coalesce(case when o.status = {dead_lettered} then chr(64) || '` + pinMark + `' || o.provider end, '') as subqueue`

@@ -19,11 +19,15 @@ alter table {{.Schema}}.notification_attempts
 
 ---- step: add hold columns ----
 -- Each provider has its own circuits. The table is small, so rebuilding its key is quick.
-alter table {{.Schema}}.holds
-    add column if not exists provider text collate "C" not null default '',
-    add column if not exists failed_over boolean not null default false,
-    drop constraint holds_pkey;
-alter table {{.Schema}}.holds add constraint holds_pkey primary key (channel, open, kind, tenant, destination, recipient, provider);
+do $$ begin
+    if not exists (select from pg_attribute where attrelid = '{{.Schema}}.holds'::regclass and attname = 'provider') then
+        alter table {{.Schema}}.holds
+            add column provider text collate "C" not null default '',
+            add column failed_over boolean not null default false,
+            drop constraint holds_pkey;
+        alter table {{.Schema}}.holds add constraint holds_pkey primary key (channel, open, kind, tenant, destination, recipient, provider);
+    end if;
+end $$;
 
 ---- step: create provider_rates ----
 -- The next free start of each provider whose rate all workers share.

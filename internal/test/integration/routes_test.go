@@ -91,7 +91,7 @@ func TestJobStaysWithItsProviderAfterACrashAndARedrive(t *testing.T) {
 	cfg.ShutdownTimeout = time.Millisecond
 	crashing := b.start(cfg)
 	<-called
-	require.ErrorIs(t, crashing.stop(), notifyq.ErrDrainTimeout)
+	require.ErrorIs(t, crashing.drain(), notifyq.ErrDrainTimeout)
 	b.expireLeases(id)
 
 	redrive := func() {
