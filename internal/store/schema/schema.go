@@ -85,7 +85,8 @@ func Functions() []string { return []string{"event_id"} }
 // and erasure.
 func ServiceFunctions() []string {
 	return []string{
-		"schedule", "wake", "canonical_payload", "request_fingerprint", "record_erasure",
+		"schedule", "wake", "canonical_payload", "request_fingerprint",
+		"schedule_json", "enqueue", "request_member", "clean_recipient", "parse_recipient", "escape_unprintable", "record_erasure",
 		"store_content", "payload_limit", "pack_payload", "payload_references", "split_payload",
 	}
 }

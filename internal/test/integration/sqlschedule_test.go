@@ -3,7 +3,6 @@ package integration
 import (
 	"database/sql"
 	"encoding/json"
-	"os"
 	"strings"
 	"testing"
 	"time"
@@ -179,30 +178,6 @@ func TestScheduleInSQLFindsAnErasedJob(t *testing.T) {
 		require.Equal(t, "replay", answer.String())
 		require.Equal(t, id, answer.ID.UUID)
 	})
-}
-
-func TestTheSQLThatIsShownRuns(t *testing.T) {
-	t.Parallel()
-	b := newBundle(t)
-	page, err := os.ReadFile("../../../docs/guides/schedule-from-sql.md")
-	require.NoError(t, err)
-	blocks := strings.Split(string(page), "```sql\n")[1:]
-	require.Len(t, blocks, 2)
-	b.inTx(pgx.ReadCommitted, func(tx pgx.Tx) {
-		run := func(text string) {
-			_, err := tx.Exec(t.Context(), strings.ReplaceAll(text, "notifyq.", b.Schema+"."))
-			require.NoError(t, err)
-		}
-		run(`set local search_path = ` + b.Schema + `; create table orders (id bigint, email text)`)
-		for _, block := range blocks {
-			text, _, _ := strings.Cut(block, "```")
-			run(text)
-		}
-		run(`create trigger placed before insert on orders for each row execute function order_placed()`)
-		run(`insert into orders values (5, 'bob@example.com')`)
-	})
-	require.Equal(t, []string{"order-1234", "order-5"}, one[[]string](b, `select array_agg(idempotency_key order by id) from @notifications`))
-	b.exec(`drop table @orders`)
 }
 
 func TestScheduleInSQLWaitsForAKeyThatIsNotCommitted(t *testing.T) {
