@@ -44,6 +44,9 @@ func (c *Client) Schedule(ctx context.Context, n Notification) (Scheduled, error
 	job.Payload = bytes.Clone(job.Payload) // the insert can outlive this call
 	job.Fingerprint, job.TraceContext = fingerprint.Of(&job), c.traceContext(ctx)
 	scheduled, err := c.commits.Do(ctx, job) // runs commitTogether
+	if c.tenant != nil && (scheduled.Job.LockedBy != "" || scheduled.Job.Status == StatusCancelled) {
+		return c.scheduleAlone(ctx, n) // a shared transaction does not redact a replayed job for its tenant
+	}
 	return scheduled, databaseError("schedule", err)
 }
 
@@ -468,7 +471,7 @@ func (b *batch) readReplayed(ctx context.Context, q store.Querier, indexes []int
 	}
 	byID := make(map[uuid.UUID]Job, len(rows))
 	for i := range rows {
-		byID[rows[i].ID] = jobFromRow(&rows[i])
+		byID[rows[i].ID] = b.c.job(&rows[i])
 	}
 	for _, index := range indexes {
 		b.results[index].Job = byID[b.results[index].ID]

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"net/http"
-	"slices"
 
 	"github.com/notifyq/notifyq/internal/server/auth"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
@@ -24,7 +23,7 @@ func (a *api) authorize(c *call, r *http.Request, e *endpoint) error {
 	switch {
 	case auth.Presented(r) == "" && new(http.CrossOriginProtection).Check(r) != nil:
 		return forbidden(codeCrossOrigin, "Cross-origin browser requests must use a bearer token.")
-	case !slices.Contains(id.Scopes, e.scope):
+	case !id.allows(e.scope):
 		return forbidden(codeMissingScope, "This request requires the "+string(e.scope)+" scope.")
 	case e.allTenants && !id.AllTenants:
 		return forbidden(codeTenantKey, "This request requires access to all tenants, but your credentials are restricted to one.")

@@ -3,6 +3,7 @@ package httpapi
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/server/auth"
@@ -11,14 +12,15 @@ import (
 // ErrUnauthenticated is the error that [Config].Authenticate returns, or wraps, for missing or invalid credentials.
 var ErrUnauthenticated = errors.New("httpapi: missing or invalid credentials")
 
-// Scope grants access to a group of routes. No scope implies another.
+// Scope grants access to a group of routes. ScopeOperate includes ScopeReveal; the other scopes are independent.
 type Scope string
 
 // The scopes that an [Identity] can have.
 const (
 	ScopeSchedule Scope = "schedule" // schedule notifications
 	ScopeRead     Scope = "read"     // read jobs, attempts, failures, redrives, channels, holds and workers
-	ScopeOperate  Scope = "operate"  // cancel and redrive jobs, pause and resume channels, manage webhook endpoints
+	ScopeReveal   Scope = "reveal"   // read payloads, with an audit log entry
+	ScopeOperate  Scope = "operate"  // change jobs, erase recipients, pause and resume channels, manage webhook endpoints
 )
 
 // Identity describes an authenticated caller. The zero value grants nothing. If Authenticate returns an invalid
@@ -38,6 +40,10 @@ type Identity struct {
 
 	// Scopes lists what the caller may do. A request without the route's scope receives 403.
 	Scopes []Scope
+}
+
+func (id *Identity) allows(scope Scope) bool {
+	return slices.Contains(id.Scopes, scope) || scope == ScopeReveal && slices.Contains(id.Scopes, ScopeOperate)
 }
 
 const maxActorBytes = 255

@@ -10,7 +10,7 @@ type jobBody struct {
 	ID             string    `json:"id" format:"uuid" doc:"The job ID, which is also the delivery key of every attempt"`
 	Status         string    `json:"status" enum:"PENDING,PROCESSING,SENT,FAILED,DEAD_LETTERED,CANCELLED"`
 	Tenant         string    `json:"tenant" doc:"Empty for the default tenant"`
-	IdempotencyKey string    `json:"idempotencyKey"`
+	IdempotencyKey string    `json:"idempotencyKey" doc:"After erasure, the recipient is masked in the key"`
 	Recipient      string    `json:"recipient" doc:"Empty after the job's personal data has been erased"`
 	Channel        string    `json:"channel" example:"EMAIL"`
 	Priority       string    `json:"priority" enum:"LOW,NORMAL,HIGH"`
@@ -21,7 +21,7 @@ type jobBody struct {
 	MaxAttempts    int       `json:"maxAttempts" minimum:"1"`
 	LastError      *string   `json:"lastError" doc:"The error from the last failed attempt, including an attempt not counted because the provider was misconfigured"`
 	ErrorCode      *string   `json:"errorCode" doc:"The vendor's code for lastError"`
-	Reason         *string   `json:"reason" doc:"Why the job ended, or the reason given by an operator"`
+	Reason         *string   `json:"reason" doc:"Why the job ended, or the reason for cancelling it. A tenant's key sees only reasons given by that tenant"`
 	ProviderID     *string   `json:"providerId" doc:"The message ID assigned by the provider"`
 	Provider       *string   `json:"provider" doc:"The name of the provider last called, if the channel has several"`
 	Warning        *string   `json:"warning" doc:"A problem that the provider reported although it accepted the notification"`
@@ -65,7 +65,7 @@ type attemptBody struct {
 	Error        *string   `json:"error"`
 	ErrorCode    *string   `json:"errorCode" doc:"The vendor's code for the error"`
 	Provider     *string   `json:"provider" doc:"The name of the provider called, if the channel has several"`
-	Worker       *string   `json:"worker"`
+	Worker       *string   `json:"worker" doc:"Null for a key that is restricted to a tenant"`
 }
 
 func newAttemptBody(at *notifyq.Attempt) attemptBody {

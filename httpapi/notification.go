@@ -39,7 +39,7 @@ func notificationDocs() map[string]string {
 		"payload": "Any JSON value with up to 64 levels of nesting. The default size limit is 10 MiB for EMAIL and 64 KiB for other " +
 			`channels. {"$contentRef": ID} can replace any string; see POST /contents. ` +
 			"The payload is passed to the provider unchanged, " +
-			"without loss of numeric precision, and is never returned by the API",
+			"without loss of numeric precision. Reading it back requires the reveal or operate scope",
 		"sendAt": "The earliest delivery time, at most 365 days ahead. A time in the past means now. Cannot be combined" +
 			" with delaySeconds",
 		"delaySeconds": "Number of seconds to wait before delivery, measured by the database clock",

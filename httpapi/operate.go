@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/danielgtaylor/huma/v2"
+	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
 )
@@ -64,35 +65,58 @@ func (a *api) cancelEndpoint() endpoint {
 }
 
 func (a *api) retryEndpoint() endpoint {
+	return jobActionEndpoint((*notifyq.Client).Redrive, huma.Operation{
+		OperationID: "retry-notification", Path: "/notifications/{id}/retry", Summary: "Redrive a job",
+		Description: "Returns a failed or dead-lettered job to the queue. The job is due immediately, its attempt count is" +
+			" reset, and it keeps its delivery key.",
+	})
+}
+
+func (a *api) sendNowEndpoint() endpoint {
+	return jobActionEndpoint((*notifyq.Client).SendNow, huma.Operation{
+		OperationID: "send-notification-now", Path: "/notifications/{id}/send-now", Summary: "Send a job now",
+		Description: "Makes a scheduled or retrying job due immediately. Channel pauses, open circuits and rate limits still apply.",
+	})
+}
+
+func (a *api) cancelWithBodyEndpoint() endpoint {
+	return jobActionEndpoint((*notifyq.Client).Cancel, huma.Operation{
+		OperationID: "cancel-notification-with-reason", Path: "/notifications/{id}/cancel", Summary: "Cancel a job with a reason",
+		Description: "Works like DELETE /notifications/{id}, but takes the reason in the body, which keeps it out of proxy logs.",
+	})
+}
+
+func jobActionEndpoint(act func(*notifyq.Client, context.Context, uuid.UUID, notifyq.Operation) (notifyq.Job, error), op huma.Operation) endpoint {
+	op.Method, op.Tags = http.MethodPost, []string{tagNotifications}
 	return endpoint{
-		op: huma.Operation{
-			OperationID: "retry-notification", Method: http.MethodPost, Path: "/notifications/{id}/retry", Summary: "Redrive a job",
-			Description: "Returns a failed or dead-lettered job to the queue. The job is due immediately, its attempt count is" +
-				" reset, and it keeps its delivery key.",
-			Tags: []string{tagNotifications},
-		},
+		op:        op,
 		scope:     ScopeOperate,
 		body:      reasonOnly(),
-		successes: []success{{status: http.StatusOK, doc: "The job, now pending", body: jobBody{}}},
+		successes: []success{{status: http.StatusOK, doc: "The updated job", body: jobBody{}}},
 		problems:  []int{http.StatusNotFound, http.StatusConflict},
 		serve: func(ctx context.Context, c *call) (reply, error) {
-			id, err := c.pathID()
+			id, op, err := c.jobAction()
 			if err != nil {
 				return reply{}, err
 			}
-			reason, err := decodeReason(c.body)
-			if err != nil {
-				return reply{}, err
-			}
-			job, err := c.client.Redrive(ctx, id, c.operation(reason))
-			return changed(job, err)
+			return changed(act(c.client, ctx, id, op))
 		},
 	}
 }
 
+// jobAction reads the job ID from the path and the reason from the body.
+func (c *call) jobAction() (uuid.UUID, notifyq.Operation, error) {
+	id, err := c.pathID()
+	if err != nil {
+		return id, notifyq.Operation{}, err
+	}
+	reason, err := decodeReason(c.body)
+	return id, c.operation(reason), err
+}
+
 // changed responds with the job, or with a conflict that includes its current status.
 func changed(job notifyq.Job, err error) (reply, error) {
-	if errors.Is(err, notifyq.ErrNotCancellable) || errors.Is(err, notifyq.ErrNotRedrivable) {
+	if errors.Is(err, notifyq.ErrNotCancellable) || errors.Is(err, notifyq.ErrNotRedrivable) || errors.Is(err, notifyq.ErrNotPending) {
 		conflict := problemFor(err)
 		conflict.current = job.Status
 		return reply{}, conflict

@@ -24,6 +24,7 @@ const (
 	codeNotCancellable       = "not_cancellable"
 	codeNotRedrivable        = "not_redrivable"
 	codeNotParked            = "not_parked"
+	codeNotPending           = "not_pending"
 	codeRedriveOver          = "redrive_over"
 	codeRequestTimeout       = "request_timeout"
 	codeIncompleteBody       = "incomplete_body"
@@ -104,6 +105,8 @@ func problemFor(err error) *problem {
 		}
 	case errors.Is(err, notifyq.ErrNotParked):
 		return &problem{status: http.StatusConflict, code: codeNotParked, detail: "Only a parked event can be redriven."}
+	case errors.Is(err, notifyq.ErrNotPending):
+		return &problem{status: http.StatusConflict, code: codeNotPending, detail: "Only a pending notification can be sent now."}
 	case errors.Is(err, notifyq.ErrRedriveOver):
 		return &problem{status: http.StatusConflict, code: codeRedriveOver, detail: "The redrive has already ended."}
 	case errors.Is(err, notifyq.ErrSchema):
@@ -134,6 +137,10 @@ func fieldError(e *notifyq.InvalidError) httpserver.FieldError {
 		return httpserver.FieldError{Field: "delaySeconds", Rule: e.Rule}
 	case "RecipientKey":
 		return httpserver.FieldError{Field: "recipient", Rule: e.Rule}
+	case "Search":
+		return httpserver.FieldError{Field: "query", Rule: e.Rule}
+	case "ProviderID":
+		return httpserver.FieldError{Field: "providerId", Rule: e.Rule}
 	case "Cursor":
 		return httpserver.FieldError{Field: "cursor", Rule: "must be the nextCursor of a previous page with the same filters"}
 	default:

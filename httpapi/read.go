@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"net/http"
+	"time"
 
 	"github.com/danielgtaylor/huma/v2"
 
@@ -67,9 +68,10 @@ func (a *api) attemptsEndpoint() endpoint {
 
 // pageBody is one page of a list of jobs.
 type pageBody struct {
-	_          struct{}  `additionalProperties:"true"`
-	Items      []jobBody `json:"items" nullable:"false"`
-	NextCursor *string   `json:"nextCursor" doc:"The cursor for the next page, or null on the last page. Any page may have fewer items than the limit"`
+	_          struct{}   `additionalProperties:"true"`
+	Items      []jobBody  `json:"items" nullable:"false"`
+	NextCursor *string    `json:"nextCursor" doc:"The cursor for the next page, or null on the last page. Any page may have fewer items than the limit"`
+	ScannedTo  *timestamp `json:"scannedTo,omitempty" doc:"Jobs created before this time have not been examined yet. Absent on the last page"`
 }
 
 func (a *api) listEndpoint() endpoint {
@@ -77,7 +79,7 @@ func (a *api) listEndpoint() endpoint {
 		op: huma.Operation{
 			OperationID: "list-notifications", Method: http.MethodGet, Path: "/notifications", Summary: "List jobs",
 			Description: "Returns the jobs that match all filters, newest first. idempotencyKey must be used alone and matches" +
-				" at most one job per tenant. Encode the plus sign of a phone number as %2B.",
+				" at most one job per tenant. Encode the plus sign of a phone number or time offset as %2B.",
 			Tags: []string{tagNotifications},
 		},
 		scope: ScopeRead,
@@ -104,10 +106,17 @@ func listParameters() []parameter {
 		values[i] = string(status)
 	}
 	text := &huma.Schema{Type: huma.TypeString}
+	moment := &huma.Schema{Type: huma.TypeString, Format: "date-time"}
 	return []parameter{
 		{"status", "Filter by status", &huma.Schema{Type: huma.TypeString, Enum: values}},
 		{"recipient", "Filter by recipient", text},
 		{"channel", "Filter by channel", text},
+		{"tenant", "Filter by tenant", text},
+		{"since", "Include only jobs created at or after this time", moment},
+		{"until", "Include only jobs created before this time", moment},
+		{"error", "Filter by error pattern, as returned by GET /failures", text},
+		{"errorContains", "Filter by part of the error pattern, or by error code, in any case", text},
+		{"providerId", "Filter by the provider's message ID", text},
 		{"idempotencyKey", "Filter by idempotency key. Cannot be combined with other filters", text},
 		{"limit", "The maximum number of jobs to return", &huma.Schema{
 			Type: huma.TypeInteger, Minimum: new(least), Maximum: new(most), Default: 50,
@@ -124,9 +133,19 @@ func (a *api) list(ctx context.Context, c *call) (reply, error) {
 	if c.query.Has("idempotencyKey") {
 		return a.find(ctx, c)
 	}
+	since, err := c.queryTime("since")
+	if err != nil {
+		return reply{}, err
+	}
+	until, err := c.queryTime("until")
+	if err != nil {
+		return reply{}, err
+	}
 	page, err := listPage(ctx, c, notifyq.ListParams{
 		Status: normalize(c.query.Get("status"), statuses), Recipient: c.query.Get("recipient"),
 		Channel: a.channel(c.query.Get("channel")), Limit: limit, Cursor: c.query.Get("cursor"),
+		Tenant: c.query.Get("tenant"), Since: since, Until: until, ProviderID: c.query.Get("providerId"),
+		Error: c.query.Get("error"), ErrorContains: c.query.Get("errorContains"),
 	})
 	done := reply{body: page}
 	if page.NextCursor != nil {
@@ -135,9 +154,22 @@ func (a *api) list(ctx context.Context, c *call) (reply, error) {
 	return done, err
 }
 
+// queryTime returns a time parameter, or zero if it is absent.
+func (c *call) queryTime(name string) (time.Time, error) {
+	t, ok := parseTime(c.query.Get(name))
+	if !ok && c.query.Has(name) {
+		return t, invalidRequest(name, timeRule)
+	}
+	return t, nil
+}
+
 func listPage(ctx context.Context, c *call, p notifyq.ListParams) (pageBody, error) {
 	page, err := c.client.List(ctx, p)
-	return newPage(page.Jobs, page.Next), err
+	body := newPage(page.Jobs, page.Next)
+	if page.Next != "" {
+		body.ScannedTo = new(timestamp(page.ScannedTo))
+	}
+	return body, err
 }
 
 func newPage(jobs []notifyq.Job, next string) pageBody {
@@ -153,8 +185,8 @@ const onlyFilter = "must be the only filter"
 
 // find lists the jobs with an idempotency key, at most one per tenant.
 func (a *api) find(ctx context.Context, c *call) (reply, error) {
-	for _, other := range []string{"status", "recipient", "channel", "cursor"} {
-		if c.query.Has(other) {
+	for name := range c.query {
+		if name != "idempotencyKey" && name != "limit" {
 			return reply{}, invalidRequest("idempotencyKey", onlyFilter)
 		}
 	}

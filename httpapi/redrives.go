@@ -22,6 +22,11 @@ type startRedriveBody struct {
 	PerSecond float64   `json:"perSecond,omitempty" minimum:"0" maximum:"1000000" doc:"Number of jobs that become due per second; 0 makes all of them due immediately"`
 	Reason    string    `json:"reason,omitempty" maxLength:"255" doc:"The reason, recorded in the audit log with the caller's name"`
 	DryRun    bool      `json:"dryRun,omitempty" doc:"Count the matching jobs without redriving them"`
+
+	Tenant        string    `json:"tenant,omitempty" minLength:"1" maxLength:"64" doc:"Filter by tenant"`
+	CreatedSince  time.Time `json:"createdSince,omitempty" doc:"Include only jobs created at or after this time"`
+	CreatedUntil  time.Time `json:"createdUntil,omitempty" doc:"Include only jobs created before this time"`
+	ErrorContains string    `json:"errorContains,omitempty" minLength:"1" maxLength:"300" doc:"Filter by part of the error pattern, or by error code, in any case"`
 }
 
 // redriveBody is a redrive as it is sent.
@@ -46,6 +51,10 @@ type redriveBody struct {
 	Reason    *string   `json:"reason"`
 	ChangedBy *string   `json:"changedBy" doc:"The actor that last paused, resumed or cancelled the redrive"`
 	ChangeFor *string   `json:"changeReason" doc:"The reason given for the last pause, resume or cancellation"`
+
+	CreatedSince  timestamp `json:"createdSince" nullable:"true"`
+	CreatedUntil  timestamp `json:"createdUntil" nullable:"true"`
+	ErrorContains *string   `json:"errorContains"`
 }
 
 func newRedriveBody(r *notifyq.Redrive) redriveBody {
@@ -54,6 +63,7 @@ func newRedriveBody(r *notifyq.Redrive) redriveBody {
 		Status: string(r.Status), Tenant: orNull(r.Tenant), Channel: orNull(string(r.Channel)), Error: orNull(r.Error), Since: timestamp(r.Since), Until: timestamp(r.Until),
 		PerSecond: r.PerSecond, StartedAt: timestamp(r.StartedAt), EndedAt: timestamp(r.EndedAt), StartedBy: orNull(r.StartedBy.Actor),
 		Reason: orNull(r.StartedBy.Reason), ChangedBy: orNull(r.ChangedBy.Actor), ChangeFor: orNull(r.ChangedBy.Reason),
+		CreatedSince: timestamp(r.CreatedSince), CreatedUntil: timestamp(r.CreatedUntil), ErrorContains: orNull(r.ErrorContains),
 	}
 }
 
@@ -111,6 +121,14 @@ func (a *api) decodeStartRedrive(body []byte) (p notifyq.StartRedriveParams, err
 			p.Until = d.time(field, value)
 		case "error":
 			p.Error = d.filter(field, value)
+		case "errorContains":
+			p.ErrorContains = d.filter(field, value)
+		case "tenant":
+			p.Tenant = d.filter(field, value)
+		case "createdSince":
+			p.CreatedSince = d.time(field, value)
+		case "createdUntil":
+			p.CreatedUntil = d.time(field, value)
 		case "perSecond":
 			p.PerSecond = d.number(field, value)
 		case "reason":

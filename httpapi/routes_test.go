@@ -48,6 +48,21 @@ POST   /notifications/{id}/retry               none    401    401     403      4
 POST   /notifications/retry                    own     401    401     403      403  200     200  200   200   200
 POST   /notifications/retry                    theirs  401    401     403      403  200     200  200   200   200
 POST   /notifications/retry                    none    401    401     403      403  200     200  200   200   200
+POST   /notifications/{id}/cancel              own     401    401     403      403  200     200  200   200   200
+POST   /notifications/{id}/cancel              theirs  401    401     403      403  404     404  404   404   200
+POST   /notifications/{id}/cancel              none    401    401     403      403  404     404  404   404   404
+POST   /notifications/{id}/send-now            own     401    401     403      403  200     200  200   200   200
+POST   /notifications/{id}/send-now            theirs  401    401     403      403  404     404  404   404   200
+POST   /notifications/{id}/send-now            none    401    401     403      403  404     404  404   404   404
+POST   /notifications/{id}/reveal              own     401    401     403      403  200     200  200   200   200
+POST   /notifications/{id}/reveal              theirs  401    401     403      403  404     404  404   404   200
+POST   /notifications/{id}/reveal              none    401    401     403      403  404     404  404   404   404
+POST   /notifications/cancel                   own     401    401     403      403  200     200  200   200   200
+POST   /notifications/cancel                   theirs  401    401     403      403  200     200  200   200   200
+POST   /notifications/cancel                   none    401    401     403      403  200     200  200   200   200
+POST   /recipients/erase                       own     401    401     403      403  200     200  200   200   200
+POST   /recipients/erase                       theirs  401    401     403      403  200     200  200   200   200
+POST   /recipients/erase                       none    401    401     403      403  200     200  200   200   200
 GET    /failures                               -       401    401     403      200  403     200  200   200   200
 POST   /redrives                               own     401    401     403      403  200     200  200   200   200
 POST   /redrives                               theirs  401    401     403      403  200     200  200   200   200
@@ -110,6 +125,7 @@ var keyNamed = map[string]struct{ key, own, theirs string }{
 type cell struct {
 	method, route, job, key string
 	want                    string
+	prepared                string            // a time after the creation of all jobs
 	names                   *strings.Replacer // what stands in for the names in braces
 }
 
@@ -131,8 +147,8 @@ func (c *cell) prepare(t *testing.T, s *server, i int) {
 	id, key, recipient := nobodysID, "k"+strconv.Itoa(i), "invalid"+strconv.Itoa(i)
 	if by := map[string]string{"own": keyNamed[c.key].own, "theirs": keyNamed[c.key].theirs}[c.job]; by != "" {
 		text := body("idempotencyKey", strconv.Quote(key), "recipient", strconv.Quote(recipient))
-		if c.method == http.MethodDelete {
-			text = body("idempotencyKey", strconv.Quote(key), "delaySeconds", "3600")
+		if c.method == http.MethodDelete || strings.HasSuffix(c.route, "/cancel") || strings.HasSuffix(c.route, "/send-now") {
+			text = body("idempotencyKey", strconv.Quote(key), "recipient", strconv.Quote(recipient), "delaySeconds", "3600")
 		}
 		id = s.schedule(t, text, bearer(by)...)["id"].(string)
 		if strings.HasPrefix(c.route, "/redrives/") {
@@ -150,12 +166,15 @@ func (c *cell) ask(t *testing.T, s *server) answered {
 	t.Helper()
 	one := body("idempotencyKey", `"{key}"`, "recipient", `"{recipient}"`)
 	text := map[string]string{
-		"/notifications":        one,
-		"/contents":             `{"content":"shared"}`,
-		"/notifications/batch":  `{"notifications":[` + one + `]}`,
-		"/notifications/retry":  `{"status":"FAILED","recipient":"{recipient}"}`,
-		"/notifications/search": `{"recipient":"{recipient}"}`,
-		"/redrives":             `{"status":"FAILED","recipient":"{recipient}","dryRun":true}`,
+		"/notifications":             one,
+		"/contents":                  `{"content":"shared"}`,
+		"/notifications/batch":       `{"notifications":[` + one + `]}`,
+		"/notifications/retry":       `{"status":"FAILED","recipient":"{recipient}"}`,
+		"/notifications/search":      `{"recipient":"{recipient}"}`,
+		"/redrives":                  `{"status":"FAILED","recipient":"{recipient}","dryRun":true}`,
+		"/notifications/{id}/reveal": `{"reason":"ticket"}`,
+		"/notifications/cancel":      `{"recipient":"{recipient}","until":"` + c.prepared + `"}`,
+		"/recipients/erase":          `{"recipient":"{recipient}"}`,
 	}[c.route]
 	if c.method != http.MethodPost {
 		text = ""
@@ -190,7 +209,9 @@ func everyRoute(t *testing.T, s *server) {
 	s.deliver(t)
 	codes := map[string]string{"401": "unauthorized", "403": "missing_scope", "403*": "tenant_key", "404": "not_found"}
 	answers := map[string]answered{}
+	prepared := s.post(t, "/notifications/cancel", `{"dryRun":true}`, bearer(allSystem)...).object(t)["until"].(string)
 	for _, c := range all {
+		c.prepared = prepared
 		a := c.ask(t, s)
 		name := c.method + " " + c.route + " by " + c.key
 		require.Equal(t, c.want[:3], strconv.Itoa(a.status), "%s, job: %s: %s", name, c.job, a.body)

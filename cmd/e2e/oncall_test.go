@@ -62,7 +62,7 @@ func (t terminal) operates(refused string) {
 	t.s.terminal(shop).answers(1, `the key in the file .+ is limited to one tenant`, "workers")
 
 	said, _ := t.run("show", "Bob@Example.com")
-	require.Contains(t.s.t, said, "\nNo jobs found for Bob@Example.com. Showing bob@example.com instead.\n")
-	t.answers(3, `NOT FOUND: no job has the recipient or idempotency key nobody@example\.com$`, "explain", "nobody@example.com")
+	require.Contains(t.s.t, said, "\nThe latest job for Bob@Example.com is addressed to bob@example.com.\n")
+	t.answers(3, `NOT FOUND: no job has the recipient, idempotency key or provider ID nobody@example\.com$`, "explain", "nobody@example.com")
 	require.NotContains(t.s.t, t.s.api.log(), "nobody@")
 }

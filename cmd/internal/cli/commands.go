@@ -23,6 +23,7 @@ type run func(s *session, ctx context.Context, args []string) error
 func commands() []command {
 	return []command{
 		statusCommand(), explainCommand(), showCommand(), listCommand(), failuresCommand(), tailCommand(),
+		cancelCommand(), sendNowCommand(), revealCommand(), eraseCommand(),
 		redriveCommand(), redrivesCommand(), pauseCommand(), resumeCommand(), enableCommand(), workersCommand(), checkCommand(),
 		sendCommand(), historyCommand(), eventsCommand(), webhooksCommand(),
 	}

@@ -13,7 +13,7 @@ import (
 func explainCommand() command {
 	return command{
 		name: "explain", args: "ID|ADDRESS|KEY", summary: "explain why a notification has not arrived",
-		more: "Takes a job ID, a recipient or an idempotency key; quote it if it contains spaces. If several jobs match, the latest\n" +
+		more: "Takes a job ID, recipient, idempotency key or provider ID; quote it if it contains spaces. If several jobs match, the latest\n" +
 			"is used. The first line shows the main cause, followed by any other causes and the job's details.",
 		example: "notifyq explain ann@example.com",
 		prepare: func(*flag.FlagSet) run { return (*session).explain },
@@ -156,13 +156,9 @@ func (s *session) others(f *found) {
 	if f.more {
 		total = "more than " + total
 	}
-	flag, value := "-recipient", f.by.Recipient
-	if f.by.IdempotencyKey != "" {
-		flag, value = "-key", f.by.IdempotencyKey
-	}
 	line := "This is the latest of " + total + " matching jobs. Earlier jobs: " + strings.Join(parts, ", ")
-	if value, ok := shellQuote(value); ok {
-		line += ". To list them: notifyq list " + flag + " " + value
+	if value, ok := shellQuote(f.given); ok {
+		line += ". To list them: notifyq list -search " + value
 	}
 	s.println("")
 	s.println(line)

@@ -118,8 +118,8 @@ func TestExplainFindsJobByRecipientOrKey(t *testing.T) {
 		api.then("POST /notifications/search", page(aJob(jobID, "PENDING"), aJob(otherID, "SENT"), aJob(otherID, "SENT")))
 		got := api.run(t, "explain", given)
 		require.Equal(t, "PENDING: it is due.", got.first(), got.err)
-		require.Contains(t, got.out, "This is the latest of 3 matching jobs. Earlier jobs: 2 SENT. To list them: notifyq list -recipient ann@example.com")
-		require.Contains(t, api.requests()[0], `"recipient":"ann@example.com"`)
+		require.Contains(t, got.out, "This is the latest of 3 matching jobs. Earlier jobs: 2 SENT. To list them: notifyq list -search ann@example.com")
+		require.Contains(t, api.requests()[0], `"query":"ann@example.com"`)
 	}
 
 	t.Run("the latest came, and another one did not", func(t *testing.T) {
@@ -128,17 +128,17 @@ func TestExplainFindsJobByRecipientOrKey(t *testing.T) {
 		api.then("POST /notifications/search", page(aJob(jobID, "SENT"), aJob(otherID, "PENDING")))
 		require.Contains(t, api.run(t, "explain", "ann@example.com").out, "Latest unsent job: notifyq explain "+otherID+"\n")
 	})
-	t.Run("a key", func(t *testing.T) {
+	t.Run("a key on an older API", func(t *testing.T) {
 		t.Parallel()
 		api := explained(t, aJob(jobID, "PENDING"), `{"code":"next","text":"It is due."}`)
-		api.then("POST /notifications/search", page()).then("POST /notifications/search", page(aJob(jobID, "PENDING")))
+		api.then("POST /notifications/search", `{"status":400,"code":"invalid_request"}`).then("POST /notifications/search", page()).then("POST /notifications/search", page(aJob(jobID, "PENDING")))
 		require.Equal(t, "PENDING: it is due.", api.run(t, "explain", "order-17").first())
-		require.Contains(t, api.requests()[1], `"idempotencyKey":"order-17"`)
+		require.Contains(t, api.requests()[2], `"idempotencyKey":"order-17"`)
 	})
 	t.Run("a key that looks like an id", func(t *testing.T) {
 		t.Parallel()
 		api := explained(t, aJob(jobID, "PENDING"), `{"code":"next","text":"It is due."}`)
-		api.then("POST /notifications/search", page()).then("POST /notifications/search", page(aJob(jobID, "PENDING")))
+		api.then("POST /notifications/search", page(aJob(jobID, "PENDING")))
 		require.Equal(t, "PENDING: it is due.", api.run(t, "explain", otherID).first())
 	})
 	t.Run("nothing", func(t *testing.T) {
@@ -146,11 +146,11 @@ func TestExplainFindsJobByRecipientOrKey(t *testing.T) {
 		api := newFake(t, map[string]string{"POST /notifications/search": page()})
 		got := api.run(t, "explain", "nobody@example.com")
 		require.Equal(t, exitNotFound, got.code)
-		require.Contains(t, got.err, "NOT FOUND: no job has the recipient or idempotency key nobody@example.com\n  - Check the spelling. ")
+		require.Contains(t, got.err, "NOT FOUND: no job has the recipient, idempotency key or provider ID nobody@example.com\n  - Check the spelling. ")
 		for _, hint := range []string{"The application may not", "The job may have been deleted", "Your API key"} {
 			require.Contains(t, got.err, "\n  - "+hint, "a line each")
 		}
-		require.Contains(t, api.run(t, "explain", jobID).err, "no job has the ID, recipient or idempotency key "+jobID)
+		require.Contains(t, api.run(t, "explain", jobID).err, "no job has the ID, recipient, idempotency key or provider ID "+jobID)
 	})
 }
 
@@ -160,16 +160,16 @@ func TestSearchTriesOtherSpellings(t *testing.T) {
 	for _, command := range []string{"explain", "show"} {
 		api := explained(t, aJob(jobID, "PENDING"), `{"code":"next","text":"It is due."}`)
 		api.then("GET /notifications/"+jobID+"/attempts", `{"items":[]}`)
-		api.then(search, page()).then(search, page()).then(search, page(aJob(jobID, "PENDING")))
+		api.then(search, page(aJob(jobID, "PENDING")))
 		got := api.run(t, command, "Ann@Example.com")
 		require.Equal(t, exitDone, got.code, got.err)
-		require.Equal(t, "No jobs found for Ann@Example.com. Showing ann@example.com instead.", strings.Split(got.out, "\n")[1])
-		require.Contains(t, api.requests()[2], `"recipient":"ann@example.com"`)
+		require.Equal(t, "The latest job for Ann@Example.com is addressed to ann@example.com.", strings.Split(got.out, "\n")[1])
+		require.Contains(t, api.requests()[0], `"query":"Ann@Example.com"`)
 	}
-	api := newFake(t, map[string]string{search: page()}).then(search, page(aJob(jobID, "PENDING")))
+	api := newFake(t, nil).then(search, page(aJob(jobID, "PENDING")))
 	got := api.run(t, "list", "-recipient", "Ann@Example.com")
 	require.Regexp(t, jobID+".* k\n", got.out, "with its idempotency key")
-	require.Contains(t, got.err, "No jobs found for Ann@Example.com. Showing ann@example.com instead.")
+	require.Contains(t, api.requests()[0], `"query":"Ann@Example.com"`)
 }
 
 func TestBlanksNeedQuotes(t *testing.T) {

@@ -4,8 +4,7 @@ import (
 	"cmp"
 	"context"
 	"flag"
-
-	"github.com/notifyq/notifyq/internal/intake/address"
+	"net/http"
 )
 
 func listCommand() command {
@@ -15,9 +14,11 @@ func listCommand() command {
 		example: "notifyq list -status DEAD_LETTERED -limit 20",
 		prepare: func(flags *flag.FlagSet) run {
 			var f filter
-			flags.StringVar(&f.Recipient, "recipient", "", "filter by recipient `address`")
+			flags.StringVar(&f.Recipient, "recipient", "", "filter by recipient `address`, in any spelling")
 			flags.StringVar(&f.Status, "status", "", "filter by `status`: PENDING, PROCESSING, SENT, FAILED, DEAD_LETTERED or CANCELLED")
-			flags.StringVar(&f.Channel, "channel", "", "filter by `channel`")
+			f.bind(flags)
+			flags.StringVar(&f.Query, "search", "", "search for `text`: a job ID, recipient, idempotency key, key prefix or provider ID")
+			flags.StringVar(&f.ProviderID, "provider-id", "", "filter by the provider's message `ID`")
 			flags.StringVar(&f.IdempotencyKey, "key", "", "filter by idempotency `key`")
 			limit := flags.Int("limit", 50, "maximum `number` of jobs to list")
 			all := flags.Bool("all", false, "list all matching jobs")
@@ -37,15 +38,16 @@ func listCommand() command {
 }
 
 func (s *session) list(ctx context.Context, f filter, limit int) error {
-	given := f.Recipient
-	found, more, err := s.listExactly(ctx, f, limit)
-	for _, f.Recipient = range address.Spellings(given) {
-		if err != nil || found > 0 {
-			break
-		}
-		if found, more, err = s.listExactly(ctx, f, limit); found > 0 {
-			s.warn(foundUnder(f.Recipient, given))
-		}
+	if err := f.parseTimes(s); err != nil {
+		return err
+	}
+	wide := f
+	if hasSpellings(f.Recipient) && f.Query+f.ProviderID == "" {
+		wide.Query, wide.Recipient = f.Recipient, ""
+	}
+	found, more, err := s.listExactly(ctx, wide, limit)
+	if wide != f && hasStatus(err, http.StatusBadRequest) { // an older API has no query
+		found, more, err = s.listExactly(ctx, f, limit)
 	}
 	switch {
 	case err != nil || s.json:

@@ -4,7 +4,8 @@ import (
 	"context"
 	"flag"
 	"fmt"
-	"net/url"
+	"strconv"
+	"strings"
 	"time"
 )
 
@@ -16,13 +17,16 @@ func redriveCommand() command {
 		example: `notifyq redrive -status DEAD_LETTERED -since 2h -per-second 20 -dry-run`,
 		prepare: func(flags *flag.FlagSet) run {
 			var r redriveRequest
-			var since, until string
 			flags.StringVar(&r.Status, "status", "", "filter by `status`: DEAD_LETTERED (the default) or FAILED")
 			flags.StringVar(&r.Channel, "channel", "", "filter by `channel`")
 			flags.StringVar(&r.Recipient, "recipient", "", "filter by recipient `address`")
-			flags.StringVar(&since, "since", "", "only jobs that finished since this `time`: 2h for two hours ago, or 2026-01-02T03:00:00Z")
-			flags.StringVar(&until, "until", "", "only jobs that finished before this `time`")
+			flags.StringVar(&r.Since, "since", "", "only jobs that finished since this `time`: 2h for two hours ago, or 2026-01-02T03:00:00Z")
+			flags.StringVar(&r.Until, "until", "", "only jobs that finished before this `time`")
 			flags.StringVar(&r.Error, "error", "", "filter by last `error`, as shown by notifyq failures")
+			flags.StringVar(&r.ErrorContains, "error-contains", "", "filter by `text` within the error, or by error code")
+			flags.StringVar(&r.Tenant, "tenant", "", "filter by `tenant`")
+			flags.StringVar(&r.CreatedSince, "created-since", "", "only jobs created since this `time`, as in notifyq list -since")
+			flags.StringVar(&r.CreatedUntil, "created-until", "", "only jobs created before this `time`")
 			flags.Float64Var(&r.PerSecond, "per-second", 0, "maximum `number` of jobs to redrive per second; 0 means no limit")
 			flags.BoolVar(&r.DryRun, "dry-run", false, "count the matching jobs without redriving them")
 			yes := flags.Bool("yes", false, "skip the confirmation prompt")
@@ -31,7 +35,7 @@ func redriveCommand() command {
 				many := false
 				flags.Visit(func(f *flag.Flag) {
 					switch f.Name {
-					case "status", "channel", "recipient", "since", "until", "error", "per-second":
+					case "status", "channel", "recipient", "since", "until", "error", "per-second", "error-contains", "tenant", "created-since", "created-until":
 						many = true
 					}
 				})
@@ -43,13 +47,17 @@ func redriveCommand() command {
 				case !many && !r.DryRun && len(args) == 0:
 					return usageError("expected job IDs or a filter such as -status DEAD_LETTERED")
 				case len(args) > 0:
-					return s.redriveEach(ctx, args, reason)
+					return s.changeEach(ctx, args, reason, jobAction{"retry", "redriven", func(j *job) string {
+						return j.ID + " is " + j.Status + " again. To check on it: notifyq explain " + j.ID
+					}})
 				}
-				if r.Since, err = s.moment("-since", since); err != nil {
+				if err := rejectEmpty(flags, "error-contains", "tenant", "created-since", "created-until"); err != nil {
 					return err
 				}
-				if r.Until, err = s.moment("-until", until); err != nil {
-					return err
+				for name, text := range map[string]*string{"-since": &r.Since, "-until": &r.Until, "-created-since": &r.CreatedSince, "-created-until": &r.CreatedUntil} {
+					if *text, err = s.moment(name, *text); err != nil {
+						return err
+					}
 				}
 				return s.redriveMany(ctx, &r, reason, *yes)
 			}
@@ -57,44 +65,13 @@ func redriveCommand() command {
 	}
 }
 
-// redriveEach redrives the jobs one by one and continues after errors.
-func (s *session) redriveEach(ctx context.Context, ids []string, reason *string) error {
-	for _, id := range ids {
-		if whole, ok := shellQuote(id); ok && !isID(id) {
-			return usageError("%s is not a job ID. To find the ID: notifyq explain %s", id, whole)
-		}
-	}
-	if err := s.needReason(ctx, reason); err != nil {
-		return err
-	}
-	failed := 0
-	for _, id := range ids {
-		var after job
-		raw, err := s.post(ctx, "/notifications/"+url.PathEscape(id)+"/retry", reasonBody{*reason}, &after)
-		switch {
-		case err != nil && len(ids) == 1:
-			return err
-		case err != nil:
-			failed++
-			s.warn(id + ": " + err.Error())
-		case s.json:
-			if err := s.object(raw); err != nil {
-				return err
-			}
-		default:
-			s.println(id + " is " + after.Status + " again. To check on it: notifyq explain " + id)
-		}
-	}
-	if failed > 0 {
-		return &failure{exitRemain, fmt.Sprintf("%d of %d jobs could not be redriven", failed, len(ids))}
-	}
-	return nil
-}
-
 // moment parses an RFC 3339 time, or a duration before now.
 func (s *screen) moment(name, text string) (string, error) {
 	if text == "" {
 		return "", nil
+	}
+	if days, err := strconv.ParseUint(strings.TrimSuffix(text, "d"), 10, 16); err == nil && strings.HasSuffix(text, "d") {
+		text = fmt.Sprint(24*days, "h")
 	}
 	if ago, err := time.ParseDuration(text); err == nil && ago >= 0 {
 		return s.now().Add(-ago).UTC().Format(time.RFC3339), nil
@@ -102,7 +79,7 @@ func (s *screen) moment(name, text string) (string, error) {
 	if t, err := time.Parse(time.RFC3339, text); err == nil {
 		return t.UTC().Format(time.RFC3339Nano), nil
 	}
-	return "", usageError("%s must be a duration such as 90m or 2h, or a time such as 2026-01-02T03:00:00Z", name)
+	return "", usageError("%s must be a duration such as 90m, 2h or 7d, or a time such as 2026-01-02T03:00:00Z", name)
 }
 
 // redriveRequest is the body of POST /redrives.
@@ -116,6 +93,11 @@ type redriveRequest struct {
 	PerSecond float64 `json:"perSecond,omitempty"`
 	Reason    string  `json:"reason,omitempty"`
 	DryRun    bool    `json:"dryRun,omitempty"`
+
+	Tenant        string `json:"tenant,omitempty"`
+	ErrorContains string `json:"errorContains,omitempty"`
+	CreatedSince  string `json:"createdSince,omitempty"`
+	CreatedUntil  string `json:"createdUntil,omitempty"`
 }
 
 // suggestStatus prints a hint if the filters would match jobs in the other redrivable status.
@@ -138,7 +120,7 @@ func (s *session) redriveMany(ctx context.Context, r *redriveRequest, reason *st
 	var counted redrive
 	raw, err := s.post(ctx, "/redrives", count, &counted)
 	switch {
-	case isOlder(err) && !r.DryRun && r.Channel == "" && r.Until == "" && r.Error == "":
+	case isOlder(err) && !r.DryRun && r.Channel+r.Until+r.Error+r.Tenant+r.ErrorContains+r.CreatedSince+r.CreatedUntil == "":
 		return s.redriveInBatches(ctx, r, reason, yes)
 	case err != nil:
 		return explainMissingRoute(err)

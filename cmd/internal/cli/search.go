@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"context"
+	"flag"
 	"net/http"
 	"slices"
 	"strings"
@@ -18,8 +19,36 @@ type filter struct {
 	Status         string `json:"status,omitempty"`
 	Channel        string `json:"channel,omitempty"`
 	IdempotencyKey string `json:"idempotencyKey,omitempty"`
+	Query          string `json:"query,omitempty"`
+	ProviderID     string `json:"providerId,omitempty"`
+	Tenant         string `json:"tenant,omitempty"`
+	Since          string `json:"since,omitempty"`
+	Until          string `json:"until,omitempty"`
+	Error          string `json:"error,omitempty"`
+	ErrorContains  string `json:"errorContains,omitempty"`
 	Limit          int    `json:"limit,omitempty"`
 	Cursor         string `json:"cursor,omitempty"`
+}
+
+// filterFlags are the flags that bind registers.
+var filterFlags = []string{"channel", "tenant", "since", "until", "error", "error-contains"}
+
+// bind registers the filters that list and cancel share.
+func (f *filter) bind(flags *flag.FlagSet) {
+	flags.StringVar(&f.Channel, "channel", "", "filter by `channel`")
+	flags.StringVar(&f.Tenant, "tenant", "", "filter by `tenant`")
+	flags.StringVar(&f.Since, "since", "", "only jobs created since this `time`: 2h for two hours ago, or 2026-01-02T03:00:00Z")
+	flags.StringVar(&f.Until, "until", "", "only jobs created before this `time`")
+	flags.StringVar(&f.Error, "error", "", "filter by last `error`, as shown by notifyq failures")
+	flags.StringVar(&f.ErrorContains, "error-contains", "", "filter by `text` within the error, or by error code")
+}
+
+// parseTimes converts the time flags to the API's format.
+func (f *filter) parseTimes(s *session) (err error) {
+	if f.Since, err = s.moment("-since", f.Since); err == nil {
+		f.Until, err = s.moment("-until", f.Until)
+	}
+	return err
 }
 
 // maxPage is the largest limit that the API takes.
@@ -57,8 +86,7 @@ func (s *session) search(ctx context.Context, f filter, limit int, each func(*jo
 // found holds the latest job that matches a search term, and the other matches.
 type found struct {
 	job    *job
-	by     filter // the filter that matched
-	given  string // the search term, if only a different spelling matched
+	given  string // the search term
 	others []job
 	more   bool // others is incomplete
 }
@@ -66,10 +94,10 @@ type found struct {
 // maxOthers limits how many matches are counted.
 const maxOthers = 100
 
-// find returns the latest job with the given ID, recipient or idempotency key.
+// find returns the latest job with the given ID, recipient, idempotency key or provider ID.
 func (s *session) find(ctx context.Context, given string) (f found, err error) {
 	given = strings.TrimSpace(given)
-	what := "recipient or idempotency key"
+	what := "recipient, idempotency key or provider ID"
 	if isID(given) {
 		f.job = &job{}
 		_, err := s.get(ctx, "/notifications/"+given, f.job)
@@ -78,28 +106,18 @@ func (s *session) find(ctx context.Context, given string) (f found, err error) {
 		}
 		what = "ID, " + what
 	}
-	searches := []filter{{Recipient: given}, {IdempotencyKey: given}}
-	for _, other := range address.Spellings(given) {
-		searches = append(searches, filter{Recipient: other})
+	f.given = given
+	err = s.findBy(ctx, &f, filter{Query: given})
+	switch {
+	case hasStatus(err, http.StatusBadRequest): // an older API has no query
+		if err = s.findBy(ctx, &f, filter{Recipient: given}); f.job == nil && !isTemporary(err) {
+			err = s.findBy(ctx, &f, filter{IdempotencyKey: given})
+		}
+	case f.job != nil && onlyKeyPrefix(f.job, given): // order-1 must not select order-17
+		err = s.findBy(ctx, &f, filter{ProviderID: given})
 	}
-	for i := range searches {
-		f.by = searches[i]
-		var jobs []job
-		f.more, err = s.search(ctx, f.by, maxOthers, func(j *job) bool {
-			jobs = append(jobs, *j)
-			return true
-		})
-		if err != nil && !hasStatus(err, http.StatusBadRequest) { // a 400 means that the term is invalid for this filter
-			return f, err
-		}
-		if len(jobs) > 0 {
-			slices.SortStableFunc(jobs, func(a, b job) int { return b.CreatedAt.Compare(a.CreatedAt) })
-			f.job, f.others = &jobs[0], jobs[1:]
-			if i > 1 {
-				f.given = given
-			}
-			return f, nil
-		}
+	if f.job != nil || err != nil && !hasStatus(err, http.StatusBadRequest) { // a 400 means that no job can match the term
+		return f, err
 	}
 	return f, &hinted{&failure{exitNotFound, "NOT FOUND: no job has the " + what + " " + given}, []string{
 		"Check the spelling. An idempotency key must match in full",
@@ -107,6 +125,31 @@ func (s *session) find(ctx context.Context, given string) (f found, err error) {
 		"The job may have been deleted after its retention period",
 		"Your API key may be limited to a different tenant",
 	}}
+}
+
+// findBy replaces the matches in f.
+func (s *session) findBy(ctx context.Context, f *found, by filter) (err error) {
+	var jobs []job
+	f.job = nil
+	f.more, err = s.search(ctx, by, maxOthers, func(j *job) bool {
+		jobs = append(jobs, *j)
+		return strings.Trim(j.ProviderID, "<>") != strings.Trim(f.given, "<>") // older matches would take a long scan
+	})
+	if len(jobs) > 0 {
+		slices.SortStableFunc(jobs, func(a, b job) int { return b.CreatedAt.Compare(a.CreatedAt) })
+		f.job, f.others = &jobs[0], jobs[1:]
+	}
+	return err
+}
+
+// onlyKeyPrefix reports whether a search found j only by the start of its idempotency key.
+func onlyKeyPrefix(j *job, given string) bool {
+	rest, ok := strings.CutPrefix(j.IdempotencyKey, given)
+	return ok && rest != "" && !address.Same(j.Recipient, given)
+}
+
+func hasSpellings(recipient string) bool {
+	return address.Mailbox(recipient) != "" || address.Number(recipient) != ""
 }
 
 // isID reports whether text has the format of a job ID.
@@ -117,13 +160,9 @@ func isID(text string) bool {
 
 // spelling prints a note if the job matched a different spelling of the search term.
 func (s *session) spelling(f *found) {
-	if f.given != "" {
-		s.println(foundUnder(f.by.Recipient, f.given))
+	if f.job.Recipient != f.given && address.Same(f.job.Recipient, f.given) {
+		s.println("The latest job for " + f.given + " is addressed to " + f.job.Recipient + ".")
 	}
-}
-
-func foundUnder(recipient, given string) string {
-	return "No jobs found for " + given + ". Showing " + recipient + " instead."
 }
 
 // one returns a command's single argument.

@@ -39,6 +39,14 @@ func Number(text string) string {
 	return number
 }
 
+// Same reports whether a and b are spellings of one recipient.
+func Same(a, b string) bool {
+	if x, y := Number(a), Number(b); x != "" && y != "" {
+		return slices.Contains(Formats(x), y) || slices.Contains(Formats(y), x)
+	}
+	return a == b || Mailbox(a) != "" && Mailbox(a) == Mailbox(b)
+}
+
 // Formats returns the ways to write a result of Number, without separators. A national number has only one.
 func Formats(number string) []string {
 	digits, ok := strings.CutPrefix(number, "+")
