@@ -22,8 +22,10 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-func open(url string) (notifyq.Provider, error) {
-	return New(Config{Key: "re_" + notifyqtest.Canary, From: "Shop <no-reply@shop.example>", URL: url, BatchSize: 100})
+func open(url string) (notifyq.Provider, error) { return openWithBatches(url, 0) }
+
+func openWithBatches(url string, size int) (notifyq.Provider, error) {
+	return New(Config{Key: "re_" + notifyqtest.Canary, From: "Shop <no-reply@shop.example>", URL: url, BatchSize: size})
 }
 
 func notification(text string) notifyq.Delivery {
@@ -34,7 +36,7 @@ func notification(text string) notifyq.Delivery {
 func TestContract(t *testing.T) {
 	t.Parallel()
 	notifyqtest.TestProvider(t, notifyqtest.HTTPService{
-		Provider:     open,
+		Provider:     func(url string) (notifyq.Provider, error) { return openWithBatches(url, 100) },
 		Notification: notification,
 		Request: func(r *http.Request, body []byte) notifyqtest.Request {
 			var m requestBody

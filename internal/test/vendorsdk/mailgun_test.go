@@ -26,11 +26,13 @@ func TestMailgun(t *testing.T) {
 	whole.AddBufferAttachment("a.pdf", []byte("hi"))
 	whole.AddReaderInline("logo", io.NopCloser(strings.NewReader("hi")))
 	filled := client.NewMessage(from, "for SMTP", "", "ann@example.test")
+	filled.AddCC("cc@example.test")
+	filled.AddBCC("bcc@example.test")
 	filled.SetTemplate("welcome")
 	require.NoError(t, filled.AddTemplateVariable("name", "Ann"))
 
 	accepted := answer{Status: 200, Body: `{"id":"<20111114174239.25659.5817@samples.mailgun.org>","message":"Queued. Thank you."}`}
-	for payload, m := range map[string]*client.Message{mail: whole, templated: filled} {
+	for payload, m := range map[string]*client.Message{mail: whole, copied: filled} {
 		require.NoError(t, m.AddVariable("notifyq", key.String()))
 		var id string
 		want := r.sent(accepted, func() {

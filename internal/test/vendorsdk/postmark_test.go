@@ -46,6 +46,17 @@ func TestPostmark(t *testing.T) {
 		require.Equal(t, id, told)
 	}
 
+	batch := answer{Status: 200, Body: "[" + accepted.Body + "," + accepted.Body + "]"}
+	filled.Cc, filled.Bcc = "cc@example.test", "bcc@example.test"
+	same(t, r.sent(batch, func() {
+		_, err := theirs.SendTemplatedEmailBatch(t.Context(), []client.TemplatedEmail{filled, filled})
+		require.NoError(t, err)
+	}), r.deliverTwice(ours, copied, batch), "X-Postmark-Server-Token")
+	same(t, r.sent(batch, func() {
+		_, err := theirs.SendEmailBatch(t.Context(), []client.Email{whole, whole})
+		require.NoError(t, err)
+	}), r.deliverTwice(ours, mail, batch))
+
 	failed := answer{Status: 422, Body: `{"ErrorCode":406,"Message":"You tried to send to a recipient that has been marked as inactive."}`}
 	var refused client.APIError
 	r.sent(failed, func() {
@@ -53,5 +64,5 @@ func TestPostmark(t *testing.T) {
 		require.ErrorAs(t, err, &refused)
 	})
 	_, told := r.deliver(ours, "ann@example.test", mail, failed)
-	require.Equal(t, "postmark: 422 Unprocessable Entity: "+strconv.FormatInt(refused.ErrorCode, 10), told)
+	require.Equal(t, "postmark: 422 Unprocessable Entity: "+strconv.FormatInt(refused.ErrorCode, 10)+": "+refused.Message, told)
 }

@@ -143,6 +143,9 @@ func members(t *testing.T, r request) any {
 	all := map[string]any{}
 	switch kind {
 	case "application/json":
+		if r.Body[0] == '[' {
+			r.Body = []byte(`{"batch":` + string(r.Body) + `}`)
+		}
 		require.NoError(t, json.Unmarshal(r.Body, &all))
 	case "application/x-www-form-urlencoded":
 		form, err := url.ParseQuery(string(r.Body))

@@ -44,13 +44,21 @@ func TestResend(t *testing.T) {
 		require.Equal(t, id, told)
 	}
 
+	batch := answer{Status: 200, Body: `{"data":[{"id":"a"},{"id":"b"}]}`}
+	filled.Cc, filled.Bcc = []string{"cc@example.test"}, []string{"bcc@example.test"}
+	same(t, r.sent(batch, func() {
+		options := &client.BatchSendEmailOptions{BatchValidation: "permissive"}
+		_, err := theirs.Batch.SendWithOptions(t.Context(), []*client.SendEmailRequest{&filled, &filled}, options)
+		require.NoError(t, err)
+	}), r.deliverTwice(ours, copied, batch), "Authorization", "X-Batch-Validation")
+
 	failed := answer{Status: 422, Body: `{"statusCode":422,"name":"validation_error","message":"No such thing"}`}
 	r.sent(failed, func() {
 		_, err := theirs.Emails.Send(&whole)
 		require.ErrorContains(t, err, "No such thing")
 	})
 	_, told := r.deliver(ours, "ann@example.test", mail, failed)
-	require.Equal(t, "resend: 422 Unprocessable Entity: validation_error", told)
+	require.Equal(t, "resend: 422 Unprocessable Entity: validation_error: No such thing", told)
 
 	failed = answer{Status: 429, Header: http.Header{"Retry-After": {"3"}}, Body: `{"statusCode":429,"name":"rate_limit_exceeded","message":"Slow down"}`}
 	r.sent(failed, func() {

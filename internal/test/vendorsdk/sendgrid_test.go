@@ -34,11 +34,13 @@ func TestSendGrid(t *testing.T) {
 		message.NewAttachment().SetFilename("b.png").SetType("image/png").SetContent("aGk=").SetDisposition("inline").SetContentID("logo"),
 	)
 	filled, person := begin()
+	person.AddCCs(message.NewEmail("", "cc@example.test"))
+	person.AddBCCs(message.NewEmail("", "bcc@example.test"))
 	filled.SetTemplateID("welcome")
 	person.SetDynamicTemplateData("name", "Ann")
 
 	accepted := answer{Status: 202, Header: http.Header{"X-Message-Id": {"14c5d75ce93"}}}
-	for payload, m := range map[string]*message.SGMailV3{mail: whole, templated: filled} {
+	for payload, m := range map[string]*message.SGMailV3{mail: whole, copied: filled} {
 		var id string
 		want := r.sent(accepted, func() {
 			call := client.NewSendClient("SG.123").Request

@@ -60,7 +60,7 @@ func TestSES(t *testing.T) {
 		Headers: []types.MessageHeader{{Name: aws.String("X-Order"), Value: aws.String("7")}},
 		Attachments: []types.Attachment{{
 			FileName: aws.String("b.png"), ContentType: aws.String("image/png"), RawContent: []byte("hi"), ContentId: aws.String("logo"),
-			ContentDisposition: types.AttachmentContentDispositionInline,
+			ContentDisposition: types.AttachmentContentDispositionInline, ContentTransferEncoding: types.AttachmentContentTransferEncodingBase64,
 		}},
 	}}, got, told)
 
@@ -75,6 +75,6 @@ func TestSES(t *testing.T) {
 			require.ErrorAs(t, err, &paused)
 		})
 		_, told = r.deliver(ours, "ann@example.test", mail, failed)
-		require.Equal(t, "ses: 400 Bad Request: SendingPausedException", told)
+		require.Equal(t, "ses: 400 Bad Request: SendingPausedException: Paused", told)
 	}
 }

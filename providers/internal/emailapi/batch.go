@@ -123,12 +123,17 @@ func (c *Client) batchError(reply vendorapi.Reply, entries []entry) error {
 	}
 	all.Payload[len(all.Payload)-1] = ']'
 	_, err := c.classify(reply, all)
-	if reply.Status/100 == 5 && reply.Status != http.StatusServiceUnavailable || reply.Status == http.StatusConflict {
-		// The retry may be in a different batch, where no idempotency key prevents a duplicate. The error is rebuilt to
-		// drop any mark that says nothing was accepted.
-		return notifyq.WithCode(notifyq.AmbiguousResponse(errors.New(err.Error())), notifyq.CodeOf(err))
+	return withoutDeduplication(err, reply.Status)
+}
+
+// withoutDeduplication makes err ambiguous if only an idempotency key made a retry safe. With batching, the retry may
+// have a different key.
+func withoutDeduplication(err error, status int) error {
+	if status != http.StatusConflict && (status/100 != 5 || status == http.StatusServiceUnavailable) {
+		return err
 	}
-	return err
+	// The error is rebuilt to drop any mark that says nothing was accepted.
+	return notifyq.WithCode(notifyq.AmbiguousResponse(errors.New(err.Error())), notifyq.CodeOf(err))
 }
 
 // mayConcernOne reports whether a single email may have caused the rejection of its batch.

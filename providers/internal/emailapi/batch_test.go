@@ -46,6 +46,7 @@ func TestBatchResults(t *testing.T) {
 		"rate limit":      {"resend", "", []response{{429, ``}}, "retried:429 retried:429 retried:429"},
 		"account":         {"resend", "", []response{{403, ``}}, "misconfigured:403 misconfigured:403 misconfigured:403"},
 		"bisected":        {"resend", "", []response{{422, ``}, {422, ``}, two}, "permanent:422 b c"},
+		"single email":    {"resend", "", []response{{422, ``}, {500, ``}, two}, "ambiguous:500 b c"},
 		"one bad sender":  {"resend", `"from":"b@shop.test",`, []response{{403, ``}, {403, ``}, two}, "misconfigured:403 b c"},
 		"truncated":       {"postmark", "", []response{{200, `[{"MessageID":"a"},`}}, "ambiguous ambiguous ambiguous"},
 		"mixed": {

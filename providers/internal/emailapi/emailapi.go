@@ -111,6 +111,9 @@ func (c *Client) finish(ctx context.Context, d notifyq.Delivery, m *email.Messag
 		receipt.Warning = m.Warning
 		return receipt, nil
 	}
+	if c.MaxBatch() > 1 && notifyq.IsTransient(err) {
+		return notifyq.Receipt{}, withoutDeduplication(err, reply.Status)
+	}
 	// The SES sandbox reports an unverified recipient as a configuration error.
 	if notifyq.IsPermanent(err) || notifyq.IsMisconfigured(err) && reply.Status == http.StatusBadRequest {
 		if refused := refusedCopies(reply.Body, m); len(refused) > 0 {
