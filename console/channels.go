@@ -1,38 +1,89 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"net/http"
+	"slices"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/policy/diagnosis"
 )
 
 // maxHolds limits the holds that the page lists.
 const maxHolds = 50
 
-type channelsPage struct {
-	*overview
-	OpenCircuits map[notifyq.Channel]bool
-	ShownHolds   []shownHold
-	MoreHolds    int
+// channelRow is a channel in a table.
+type channelRow struct {
+	notifyq.ChannelState
+	State  badge
+	Series *timeSeries // set only on the overview
 }
 
-type shownHold struct {
-	*notifyq.Hold
-	Text string
+// channelStates names the problems that determine a channel's state.
+var channelStates = map[notifyq.ProblemCode]string{
+	notifyq.ProblemNoWorker:       "no worker",
+	notifyq.ProblemChannelPaused:  "paused",
+	notifyq.ProblemCircuitOpen:    "circuit open",
+	notifyq.ProblemChannelLagging: "lagging",
+	notifyq.ProblemChannelFailing: "failing",
+	notifyq.ProblemJobsHeld:       "jobs held",
+	notifyq.ProblemJobsStalled:    "stalled",
+	notifyq.ProblemWritesBlocked:  "blocked",
+}
+
+// ChannelsKnown reports whether the channels could be read.
+func (o *overview) ChannelsKnown() bool {
+	return !o.down && !slices.Contains(o.Health.Unchecked, "channels")
+}
+
+// channelRows labels each channel with its most severe problem. It is active only if every check completed.
+func (o *overview) channelRows(viewer Viewer) []channelRow {
+	worst := map[notifyq.Channel]badge{} // "" holds a problem of all channels
+	for _, p := range slices.Backward(o.Health.Problems) {
+		if text := channelStates[p.Code]; text != "" {
+			worst[p.Channel] = badge{text, levels[p.Level].Class}
+		}
+	}
+	rows := make([]channelRow, len(o.Health.Channels))
+	for i, c := range o.Health.Channels {
+		fallback := badge{"active", "good"}
+		switch {
+		case !c.PausedAt.IsZero():
+			fallback = badge{"paused", "warn"}
+		case len(o.Health.Unchecked) > 0:
+			fallback = badge{"unknown", "off"}
+		case c.Workers == 0 && viewer.Tenant == nil:
+			fallback = badge{"no worker", "off"}
+		}
+		rows[i] = channelRow{ChannelState: c, State: cmp.Or(worst[c.Channel], worst[""], fallback)}
+	}
+	return rows
+}
+
+type channelsPage struct {
+	*overview
+	Channels   []channelRow
+	ShownHolds []notifyq.Hold
+	MoreHolds  int
+}
+
+// Describe summarizes a hold in one sentence.
+func (channelsPage) Describe(h notifyq.Hold) string {
+	return diagnosis.Hold{
+		Channel: string(h.Channel), Scope: string(h.Scope), Tenant: h.Tenant, AllTenants: h.AllTenants, Destination: h.Destination,
+		CircuitOpen: h.CircuitOpen, Cause: h.Cause,
+	}.Summary() + "."
 }
 
 // channels serves the list of channels, holds and workers.
 func (s *site) channels(req *request) error {
-	o, err := s.overviews.latest(req.ctx())
-	if err != nil {
-		return err
+	o := req.overview()
+	if o.down {
+		return errDatabase
 	}
-	page := channelsPage{overview: o, OpenCircuits: o.openCircuits(), MoreHolds: max(len(o.Holds.Value)-maxHolds, 0)}
-	for i := range min(len(o.Holds.Value), maxHolds) {
-		h := &o.Holds.Value[i]
-		page.ShownHolds = append(page.ShownHolds, shownHold{h, holdText(h, 0)})
-	}
+	page := channelsPage{overview: o, Channels: o.channelRows(req.viewer)}
+	page.ShownHolds, page.MoreHolds = truncate(o.Holds.Value, maxHolds)
 	req.render(http.StatusOK, "channels", "Channels and workers", page)
 	return nil
 }

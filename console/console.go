@@ -1,5 +1,5 @@
 // Package console provides a web UI for a notifyq queue. Operators use it to see current problems, find out why a
-// notification has not arrived, pause channels, and redrive or cancel jobs.
+// notification has not arrived, pause channels, redrive or cancel jobs, and erase recipients.
 //
 // Mount [Handler] on your own mux, behind your authentication middleware:
 //
@@ -47,11 +47,12 @@ type Options struct {
 type Viewer struct {
 	// Actor identifies the user in the audit log. It is required.
 	Actor string
-	// MayOperate allows the user to redrive, cancel, pause, resume and enable. Users without it can still reveal personal
-	// data.
+	// MayOperate allows the user to make changes, such as redriving jobs, pausing channels and erasing recipients.
 	MayOperate bool
 	// Tenant, if set, limits the user to that tenant's jobs and hides details of operators and workers.
 	Tenant *string
+	// NoReveal prevents the user from revealing recipients, payloads and unmasked errors.
+	NoReveal bool
 }
 
 // errNoActor denies access if Options.Viewer is nil or returns an empty Actor.
@@ -62,7 +63,7 @@ func Handler(client *notifyq.Client, o Options) http.Handler {
 	if o.Logger == nil {
 		o.Logger = slog.Default()
 	}
-	s := &site{client: client, options: o, pages: parsePages(), mux: http.NewServeMux(), overviews: newOverviews(client, o.Logger)}
+	s := &site{client: client, options: o, pages: parsePages(), mux: http.NewServeMux(), shared: newShared(client, o.Logger)}
 	for _, origin := range o.Origins {
 		if err := s.cross.AddTrustedOrigin(origin); err != nil {
 			o.Logger.Error("console.origin_unusable", "error", err)
@@ -79,12 +80,12 @@ func Handler(client *notifyq.Client, o Options) http.Handler {
 
 // site holds the state shared by all requests.
 type site struct {
-	client    *notifyq.Client
-	options   Options
-	pages     pages
-	mux       *http.ServeMux
-	cross     http.CrossOriginProtection
-	overviews *overviews
+	client  *notifyq.Client
+	options Options
+	pages   pages
+	mux     *http.ServeMux
+	cross   http.CrossOriginProtection
+	shared  *shared
 }
 
 // routes maps patterns to handlers. GET requests never change anything.
@@ -92,12 +93,21 @@ func (s *site) routes() map[string]func(*request) error {
 	return map[string]func(*request) error{
 		"GET /{$}": s.home,
 
-		"GET /find":               s.searchForm,
-		"POST /find":              s.find,
-		"GET /jobs/{id}":          s.job,
-		"POST /jobs/{id}/reveal":  s.revealJob,
-		"POST /jobs/{id}/redrive": operate(s.redriveJob),
-		"POST /jobs/{id}/cancel":  operate(s.cancelJob),
+		"GET /activity":         s.activity,
+		"POST /activity":        s.applyFilter,
+		"GET /activity/cancel":  operate(s.countCancel),
+		"POST /activity/cancel": operate(s.cancelMany),
+		"GET /erase":            operate(s.eraseForm),
+		"POST /erase":           operate(s.eraseRecipient),
+
+		"GET /find":                s.searchForm,
+		"POST /find":               s.find,
+		"GET /jobs/{id}":           s.job,
+		"POST /jobs/{id}/reveal":   s.revealJob,
+		"POST /jobs/{id}/redrive":  operate(s.redriveJob),
+		"POST /jobs/{id}/cancel":   operate(s.cancelJob),
+		"POST /jobs/{id}/send-now": operate(s.sendJobNow),
+		"POST /jobs/{id}/erase":    operate(s.eraseJobRecipient),
 
 		"GET /channels":                   allTenants(s.channels),
 		"POST /channels/{channel}/pause":  allTenants(operate(s.pauseChannel)),
@@ -176,7 +186,7 @@ func (s *site) authenticated(serve func(*request) error) http.HandlerFunc {
 			req.client = s.client.ForTenant(*viewer.Tenant)
 		}
 		if r.URL.Query().Has("done") { // another process may have made the change
-			s.overviews.invalidate()
+			s.shared.invalidate()
 		}
 		if err := serve(req); err != nil {
 			s.fail(req, err)

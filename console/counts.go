@@ -9,68 +9,60 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-const (
-	// countsAge is how long job counts are cached. Counting is slow when millions of jobs have failed.
-	countsAge = 20 * time.Second
-	// countsWait is how long a page waits for the first count.
-	countsWait = 100 * time.Millisecond
-)
+// countsWait is how long a page waits for new counts before it shows the previous ones.
+const countsWait = 500 * time.Millisecond
 
-// counts caches the job counts and refreshes them in the background, on demand.
+// counts caches the job counts and refreshes them in the background, because counting is slow when millions of jobs
+// have failed.
 type counts struct {
-	client *notifyq.Client
-	log    *slog.Logger
+	query func(ctx context.Context) (notifyq.Stats, error)
+	log   *slog.Logger
 
-	mu      sync.Mutex
-	last    part[notifyq.Stats]
-	started time.Time
-	ended   chan struct{} // closed when the latest refresh finishes; nil before the first
+	mu         sync.Mutex
+	last       part[notifyq.Stats]
+	expires    time.Time
+	refreshing chan struct{} // closed when the running refresh ends; nil if there is none
 }
 
-func newCounts(client *notifyq.Client, log *slog.Logger) *counts {
-	return &counts{client: client, log: log, last: part[notifyq.Stats]{Unavailable: true}}
+func newCounts(query func(ctx context.Context) (notifyq.Stats, error), log *slog.Logger) *counts {
+	return &counts{query: query, log: log, last: part[notifyq.Stats]{Unavailable: true}}
 }
 
-// latest returns the cached counts and starts a refresh if they are stale.
+// latest returns the most recent successful counts, and starts a refresh if they have expired.
 func (c *counts) latest(ctx context.Context) part[notifyq.Stats] {
 	c.mu.Lock()
-	if c.ended == nil || isOver(c.ended) && time.Since(c.started) >= countsAge {
-		c.started, c.ended = time.Now(), make(chan struct{})
-		go c.count(context.WithoutCancel(ctx), c.ended) // outlives the request that started it
+	if c.refreshing == nil && !time.Now().Before(c.expires) {
+		c.refreshing = make(chan struct{})
+		go c.refresh(context.WithoutCancel(ctx)) // outlives the request that started it
 	}
-	last, ended := c.last, c.ended
+	refreshing := c.refreshing
 	c.mu.Unlock()
-	if !last.Unavailable {
-		return last
-	}
-	select {
-	case <-ended:
-	case <-time.After(countsWait):
+	if refreshing != nil {
+		select {
+		case <-refreshing:
+		case <-time.After(countsWait):
+		}
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.last
 }
 
-func isOver(ended chan struct{}) bool {
-	select {
-	case <-ended:
-		return true
-	default:
-		return false
-	}
-}
-
-func (c *counts) count(ctx context.Context, ended chan struct{}) {
-	defer close(ended)
-	var made part[notifyq.Stats]
-	g := newLoader(c.log)
-	load(ctx, g, &made, c.client.Stats)
-	_ = g.wait() // on failure, keep the previous counts
-	if made.Unavailable {
-		return
-	}
+func (c *counts) refresh(ctx context.Context) {
+	started := time.Now()
+	counted := loadOne(ctx, c.log, c.query)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.last = made
+	if !counted.Unavailable {
+		c.last = counted
+	}
+	c.expires = started.Add(max(overviewAge, 10*time.Since(started))) // count for at most a tenth of the time
+	close(c.refreshing)
+	c.refreshing = nil
+}
+
+func (c *counts) invalidate() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.expires = time.Time{}
 }

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"time"
 
 	"github.com/notifyq/notifyq"
 )
@@ -14,10 +15,11 @@ type endpoint struct{ notifyq.EndpointStatus }
 
 // endpoints serves the list of webhook endpoints, with disabled and failing ones first.
 func (s *site) endpoints(req *request) error {
-	o, err := s.overviews.latest(req.ctx())
-	if err != nil {
-		return err
+	o := req.overview()
+	if o.down {
+		return errDatabase
 	}
+	stats := s.shared.counts.latest(req.ctx())
 	all := make([]endpoint, len(o.Endpoints.Value))
 	for i, status := range o.Endpoints.Value {
 		all[i] = endpoint{status}
@@ -25,10 +27,11 @@ func (s *site) endpoints(req *request) error {
 	slices.SortStableFunc(all, func(a, b endpoint) int { return cmp.Compare(a.urgency(), b.urgency()) })
 	req.render(http.StatusOK, "receivers", "Webhook endpoints", struct {
 		Unavailable bool
+		At          time.Time
 		Endpoints   []endpoint
 		Stats       part[notifyq.Stats]
 		Failed      int64
-	}{o.Endpoints.Unavailable, all, o.Stats, max(0, o.Stats.Value.Outbox.Parked-o.Stats.Value.Outbox.Held)})
+	}{o.Endpoints.Unavailable, o.Endpoints.At, all, stats, max(0, stats.Value.Outbox.Parked-stats.Value.Outbox.Held)})
 	return nil
 }
 
@@ -66,9 +69,9 @@ func (r endpoint) Why() string {
 
 // endpointFrom returns the endpoint named in the URL, or nil if there is no such endpoint.
 func (s *site) endpointFrom(req *request) (*endpoint, error) {
-	o, err := s.overviews.latest(req.ctx())
-	if err != nil {
-		return nil, err
+	o := req.overview()
+	if o.down {
+		return nil, errDatabase
 	}
 	i := slices.IndexFunc(o.Endpoints.Value, func(r notifyq.EndpointStatus) bool { return r.Name == endpointName(req) })
 	if i < 0 {

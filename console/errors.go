@@ -34,6 +34,11 @@ var (
 		http.StatusNotFound, "Job not found",
 		"Check the ID. The job may belong to another tenant, or may have been deleted after its retention period.",
 	}
+	errNoReveal = &pageError{http.StatusForbidden, "You cannot reveal personal data", "Ask your administrator for access. An API key needs the reveal or operate scope."}
+	errNoGroup  = &pageError{
+		http.StatusNotFound, "Failure group not found",
+		"The job that identified this group was redriven, erased or deleted. Select the group again on the Failures page.",
+	}
 	errTimeout  = &pageError{http.StatusServiceUnavailable, "The database query timed out", "Try again in a moment."}
 	errDatabase = &pageError{http.StatusServiceUnavailable, "The database request failed", "Try again in a moment. See the service logs for details."}
 )
@@ -60,10 +65,7 @@ func (s *site) fail(req *request, err error) {
 		s.options.Logger.Error("console.failed", "path", req.r.Pattern, "error", err)
 		known = errDatabase
 	}
-	req.render(known.status, "failure", known.title, struct {
-		*pageError
-		Reason string // as submitted
-	}{known, req.r.PostForm.Get("reason")})
+	req.render(known.status, "failure", known.title, known)
 }
 
 func isInvalid(err error) bool { return errors.Is(err, notifyq.ErrInvalid) }
@@ -79,5 +81,5 @@ func missing(err error, what *pageError) error {
 // isConflict reports whether an action failed because the state changed after the page was loaded.
 func isConflict(err error) bool {
 	return errors.Is(err, notifyq.ErrNotCancellable) || errors.Is(err, notifyq.ErrNotRedrivable) || errors.Is(err, notifyq.ErrNotParked) ||
-		errors.Is(err, notifyq.ErrRedriveOver)
+		errors.Is(err, notifyq.ErrRedriveOver) || errors.Is(err, notifyq.ErrNotPending)
 }

@@ -3,7 +3,9 @@ package console
 import (
 	"cmp"
 	"context"
+	"log/slog"
 	"net/http"
+	"time"
 
 	"github.com/google/uuid"
 
@@ -22,10 +24,7 @@ type failureKind struct {
 
 // failures serves recent failures, grouped by error.
 func (s *site) failures(req *request) error {
-	found, err := s.latestFailures(req)
-	if err != nil {
-		return err
-	}
+	found := s.latestFailures(req)
 	shown := found.Value.Kinds[:min(len(found.Value.Kinds), maxFailureKinds)]
 	kinds := make([]failureKind, len(shown))
 	for i, kind := range shown {
@@ -33,26 +32,25 @@ func (s *site) failures(req *request) error {
 	}
 	req.render(http.StatusOK, "failures", "Failures", struct {
 		Unavailable    bool
+		At             time.Time
 		Kinds          []failureKind
 		LookedAt, More int
-	}{found.Unavailable, kinds, found.Value.LookedAt, len(found.Value.Kinds) - len(kinds)})
+	}{found.Unavailable, found.At, kinds, found.Value.LookedAt, len(found.Value.Kinds) - len(kinds)})
 	return nil
 }
 
-// latestFailures uses the cached overview unless the viewer is limited to one tenant.
-func (s *site) latestFailures(req *request) (found part[notifyq.Failures], err error) {
-	if req.viewer.Tenant == nil {
-		o, err := s.overviews.latest(req.ctx())
-		if err != nil {
-			return found, err
-		}
-		return o.Failures, nil
+// latestFailures uses the cache unless the viewer is limited to one tenant.
+func (s *site) latestFailures(req *request) part[notifyq.Failures] {
+	if req.viewer.Tenant != nil {
+		return loadFailures(req.ctx(), req.client, s.options.Logger)
 	}
-	g := newLoader(s.options.Logger)
-	load(req.ctx(), g, &found, func(ctx context.Context) (notifyq.Failures, error) {
-		return req.client.Failures(ctx, notifyq.FailuresParams{})
+	return s.shared.failures.latest(req.ctx())
+}
+
+func loadFailures(ctx context.Context, client *notifyq.Client, log *slog.Logger) part[notifyq.Failures] {
+	return loadOne(ctx, log, func(ctx context.Context) (notifyq.Failures, error) {
+		return client.Failures(ctx, notifyq.FailuresParams{})
 	})
-	return found, g.wait()
 }
 
 // causes describes failures that have a reason code but no error message.
@@ -65,4 +63,4 @@ var causes = map[string]string{
 	notifyq.ReasonAmbiguous:    "The outcome is unknown: the provider may have accepted the job.",
 }
 
-func causeOf(kind string) string { return cmp.Or(causes[kind], "“"+maskedText(kind)+"”") }
+func causeOf(kind string) string { return cmp.Or(causes[kind], maskedText(kind)) }

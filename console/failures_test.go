@@ -54,7 +54,7 @@ func TestFailuresAreGroupedAndMasked(t *testing.T) {
 	b = open(t, console.Options{})
 	ids := b.refused("", 3)
 	body := b.get("failures")
-	require.Contains(t, body, "“550 5.1.1 &lt;•••&gt;: unknown”")
+	require.Contains(t, body, ">550 5.1.1 &lt;•••&gt;: unknown<")
 	require.Contains(t, body, "<strong>3</strong> of 3")
 	require.Contains(t, body, `href="./jobs/`+ids[2].String())
 	require.Contains(t, body, `href="./redrives/new?like=`+ids[2].String()+`&amp;status=FAILED"`)

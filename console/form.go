@@ -2,6 +2,7 @@ package console
 
 import (
 	"errors"
+	"net/http"
 	"net/url"
 	"strconv"
 	"strings"
@@ -26,6 +27,22 @@ func (req *request) formData() (formData, error) {
 }
 
 func (f formData) text(field string) string { return strings.TrimSpace(f.Get(field)) }
+
+// status returns the response code for a page that shows the form.
+func (f formData) status() int {
+	if len(f.Errors) > 0 {
+		return http.StatusBadRequest
+	}
+	return http.StatusOK
+}
+
+// input is the template data for a labelled form field.
+type input struct{ Type, Name, Label, Value, Error string }
+
+// Input returns a field with its submitted value and validation error.
+func (f formData) Input(kind, name, label string) input {
+	return input{kind, name, label, f.Get(name), f.Errors[name]}
+}
 
 // time parses a datetime-local input as UTC.
 func (f formData) time(field string) time.Time {
@@ -60,12 +77,16 @@ func (f formData) operation(req *request) notifyq.Operation {
 
 // rules holds the validation message for each field.
 var rules = map[string]string{
-	"Status":    "Select a status from the list.",
-	"Channel":   "Use up to 64 letters, digits, “_”, “.” and “-”, starting with a letter.",
-	"Since":     "Enter a valid time.",
-	"Until":     "The end time must be after the start time.",
-	"PerSecond": "Enter a number from 0.001 to 1,000,000, or 0 for no limit.",
-	"Reason":    "Enter a shorter reason.",
+	"Status":        "Select a status from the list.",
+	"Channel":       "Use up to 64 letters, digits, “_”, “.” and “-”, starting with a letter.",
+	"Since":         "Enter a valid time.",
+	"Until":         "The end time must be after the start time.",
+	"CreatedSince":  "Enter a valid time.",
+	"CreatedUntil":  "The end time must be after the start time.",
+	"Tenant":        "Enter a shorter name without control characters.",
+	"ErrorContains": "Enter a shorter text without control characters.",
+	"PerSecond":     "Enter a number from 0.001 to 1,000,000, or 0 for no limit.",
+	"Reason":        "Enter a shorter reason.",
 }
 
 // recordInvalid attaches a validation error to its field. It returns any other error unchanged.

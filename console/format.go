@@ -11,12 +11,16 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/mask"
 )
 
 // templateFuncs are the functions available to templates.
 var templateFuncs = template.FuncMap{
-	"when": when, "markTimes": markTimes, "span": span, "number": anyNumber, "count": count, "state": state, "stateClass": stateClass, "states": func() []notifyq.Status { return states },
-	"recipient": maskedRecipient, "masked": maskedText, "key": maskedKey, "assetVersion": func() string { return assetVersion },
+	"when": when, "clock": clock, "markTimes": markTimes, "span": span,
+	"number": anyNumber, "count": count, "dueCount": dueCount,
+	"state": state, "stateClass": stateClass, "hasFailed": hasFailed, "states": func() []notifyq.Status { return states },
+	"recipient": maskedRecipient, "masked": maskedText, "key": mask.Key, "cause": causeOf,
+	"activity": activityURL, "group": groupURL, "assetVersion": func() string { return assetVersion },
 	"form": func(v view, action, button, why string) reasonForm { return reasonForm{v, action, button, why} },
 }
 
@@ -28,16 +32,20 @@ type reasonForm struct {
 
 const readable = "2006-01-02 15:04:05 UTC"
 
-// when renders a relative and an absolute time. The script adds the local time.
-func when(now, t time.Time) template.HTML {
+// when renders a relative time, with the absolute time as its tooltip. The script keeps it current.
+func when(t time.Time) template.HTML {
 	if t.IsZero() {
-		return "–"
+		return "at an unknown time"
 	}
-	return template.HTML(`<span class="when"><span class="ago">` + ago(now, t) + `</span> ` + clock(t) + `</span>`) //nolint:gosec // made of times
+	return timeElement(t, "ago", ago(time.Now(), t))
 }
 
-func clock(t time.Time) string {
-	return `<time datetime="` + t.UTC().Format(time.RFC3339) + `">` + t.UTC().Format(readable) + `</time>`
+// clock renders an absolute time. The script converts it to the user's time zone.
+func clock(t time.Time) template.HTML { return timeElement(t, "at", t.UTC().Format(readable)) }
+
+func timeElement(t time.Time, class, text string) template.HTML {
+	const element = `<time class="%s" datetime="%s" title="%s">%s</time>`
+	return template.HTML(fmt.Sprintf(element, class, t.UTC().Format(time.RFC3339), t.UTC().Format(readable), text)) //nolint:gosec // made of times
 }
 
 // clocks matches the timestamps in Explain texts.
@@ -52,7 +60,7 @@ func markTimes(text string) template.HTML {
 		if err != nil {
 			return found
 		}
-		return clock(t)
+		return string(clock(t))
 	}))
 }
 
@@ -60,7 +68,7 @@ func ago(now, t time.Time) string {
 	d := now.Sub(t)
 	switch {
 	case d < 0 && d > -time.Second, d >= 0 && d < time.Second:
-		return "now"
+		return "just now"
 	case d < 0:
 		return "in " + span(-max(d, -math.MaxInt64)) // negating MinInt64 would overflow
 	default:
@@ -102,6 +110,26 @@ func count(n int, what string) string {
 		what += "s"
 	}
 	return number(n) + " " + what
+}
+
+// dueCount formats a number of due jobs. The library stops counting at 10,001.
+func dueCount(n int) string {
+	if n > 10_000 {
+		return "10,000+"
+	}
+	return number(n)
+}
+
+// share formats a percentage. It never rounds to 0% or 100%.
+func share(n, total int64) string {
+	switch p := 100 * float64(n) / float64(total); {
+	case n > 0 && p < 0.1:
+		return "<0.1%"
+	case n < total && p > 99.9:
+		return ">99.9%"
+	default:
+		return strings.TrimSuffix(fmt.Sprintf("%.1f", p), ".0") + "%"
+	}
 }
 
 // states lists the statuses in lifecycle order.

@@ -170,7 +170,7 @@ func TestNumberIsFoundHoweverItIsWritten(t *testing.T) {
 		IdempotencyKey: "k", Recipient: "+4915112345678", Channel: notifyq.ChannelSMS, Payload: []byte(`{}`),
 	})
 	require.NoError(t, err)
-	for _, written := range []string{"+49 151 1234-5678", "004915112345678", "49 151 12345678"} {
+	for _, written := range []string{"+49 151 1234-5678", "004915112345678", "49 151 12345678", "0151 12345678"} {
 		_, page := b.post("find", url.Values{"q": {written}})
 		require.Contains(t, page, made.Job.ID.String(), written)
 	}
@@ -209,4 +209,34 @@ func TestErasedNotificationIsNotSentAgain(t *testing.T) {
 	require.NotContains(t, b.get(at), "/redrive")
 	_, page := b.post(at+"/reveal", url.Values{"reason": {"she asks"}})
 	require.Contains(t, page, "The payload was erased")
+}
+
+func TestRevealedMailIsRenderedInASandbox(t *testing.T) {
+	t.Parallel()
+	b := open(t, console.Options{})
+	job := b.schedule(notifyq.Notification{IdempotencyKey: "k", Payload: []byte(`{"subject":"Receipt","html":"<h1>Thanks</h1>` + hostile + `"}`)})
+	require.NotContains(t, b.get("jobs/"+job.ID.String()), "Thanks")
+	_, page := b.post("jobs/"+job.ID.String()+"/reveal", url.Values{"reason": {"ticket 7"}})
+	require.Regexp(t, `<iframe [^>]*sandbox [^>]*Thanks`, page)
+	require.Contains(t, page, "<strong>Receipt</strong>")
+	require.NotContains(t, page, hostile)
+}
+
+func TestJobPageShowsErrorCodeProviderAndWarning(t *testing.T) {
+	t.Parallel()
+	b := open(t, console.Options{})
+	at := "jobs/" + b.scheduleEmail("k", "ann@example.com").ID.String()
+	b.deliver(notifyq.WithCode(notifyq.Permanent(errors.New("unsubscribed")), "21610"))
+	b.exec(`update @notification_attempts set provider = 'backup'`)
+	b.exec(`update @notification_outcomes set provider = 'backup'`)
+	page := b.get(at)
+	for _, want := range []string{"<code>21610</code>", "Error code: 21610", "<dd>backup</dd>", "Provider: backup"} {
+		require.Contains(t, page, want)
+	}
+	b.post(at+"/redrive", nil)
+	b.deliver(nil)
+	_, byProviderID := b.post("find", url.Values{"q": {"msg-1"}})
+	for _, page := range []string{byProviderID, b.get("activity")} {
+		require.Contains(t, page, "cc ••• was refused")
+	}
 }

@@ -1,12 +1,15 @@
 package console_test
 
 import (
+	"cmp"
 	"context"
+	"html"
 	"io"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -84,6 +87,36 @@ func (b *browser) send(method, path string, form url.Values) (status int, body s
 	return response.StatusCode, string(text)
 }
 
+// follow opens the link whose content starts with text. The page must be directly below the console's root.
+func (b *browser) follow(page, text string) string {
+	b.t.Helper()
+	link := regexp.MustCompile(`href="(?:\./)?([^"]*)">` + regexp.QuoteMeta(text)).FindStringSubmatch(page)
+	require.NotNil(b.t, link, "no link %q in %s", text, page)
+	return b.get(html.UnescapeString(link[1]))
+}
+
+// hiddenFields returns a page's hidden inputs, plus name-value pairs.
+func hiddenFields(page string, pairs ...string) url.Values {
+	form := url.Values{}
+	for _, field := range regexp.MustCompile(`type="hidden" name="(\w+)" value="([^"]*)"`).FindAllStringSubmatch(page, -1) {
+		form.Set(field[1], html.UnescapeString(field[2]))
+	}
+	for i := 0; i < len(pairs); i += 2 {
+		form.Set(pairs[i], pairs[i+1])
+	}
+	return form
+}
+
+// schedule fills in a missing recipient, channel and payload.
+func (b *browser) schedule(n notifyq.Notification) notifyq.Job {
+	b.t.Helper()
+	n.Recipient, n.Channel = cmp.Or(n.Recipient, "ann@example.com"), cmp.Or(n.Channel, notifyq.ChannelEmail)
+	n.Payload = []byte(cmp.Or(string(n.Payload), `{}`))
+	made, err := b.client.Schedule(b.t.Context(), n)
+	require.NoError(b.t, err)
+	return made.Job
+}
+
 // scheduleEmail schedules a job whose payload must be escaped.
 func (b *browser) scheduleEmail(key, recipient string) notifyq.Job {
 	b.t.Helper()
@@ -100,7 +133,7 @@ const hostile = `<script>alert('subject')</script>`
 func (b *browser) deliver(response error) {
 	b.t.Helper()
 	provider := notifyq.ProviderFunc(func(context.Context, notifyq.Delivery) (notifyq.Receipt, error) {
-		return notifyq.Receipt{ProviderID: "msg-1"}, response
+		return notifyq.Receipt{ProviderID: "msg-1", Warning: "cc carl@example.com was refused"}, response
 	})
 	require.NoError(b.t, notifyqtest.RunDue(b.t.Context(), b.db.Pool, notifyq.WorkerConfig{
 		Schema: b.db.Schema, Client: b.client, Providers: map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelEmail: {Provider: provider}},

@@ -43,21 +43,3 @@ func lastTwo(text string) int {
 
 // maskedText masks words that contain a digit or an @, except status codes.
 func maskedText(text string) string { return strings.ReplaceAll(errorkind.Of(text), "*", dots) }
-
-// addresses matches email addresses and phone numbers within an idempotency key.
-var addresses = regexp.MustCompile(`[^\s:/|,;]*@[^\s:/|,;]*|\+\d{7,}`)
-
-// maskedKey masks the recipient and any other addresses in an idempotency key.
-func maskedKey(key, recipient string) string {
-	name, _, _ := strings.Cut(recipient, "@")
-	parts := []string{recipient, name}
-	if number, phone := strings.CutPrefix(recipient, "+"); phone {
-		parts = append(parts, number, number[max(0, len(number)-8):]) // also match the national format
-	}
-	for _, part := range parts {
-		if len(part) >= 3 {
-			key = regexp.MustCompile(`(?i)`+regexp.QuoteMeta(part)).ReplaceAllLiteralString(key, dots)
-		}
-	}
-	return addresses.ReplaceAllString(key, dots)
-}

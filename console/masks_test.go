@@ -21,16 +21,3 @@ func TestMaskedRecipientHidesIdentity(t *testing.T) {
 		require.Equal(t, want, maskedRecipient(recipient), recipient)
 	}
 }
-
-func TestMaskedKeyHoldsNoAddress(t *testing.T) {
-	t.Parallel()
-	for _, c := range []struct{ key, recipient, want string }{
-		{"order-17:4915112345678", "+4915112345678", "order-17:•••"},
-		{"order-17:015112345678", "+4915112345678", "order-17:0151•••"},
-		{"order-17:ANN.LEE", "ann.lee@example.com", "order-17:•••"},
-		{"order-17-shipped", "ann@example.com", "order-17-shipped"},
-		{"2026-12-20:order:100200", "ann@example.com", "2026-12-20:order:100200"},
-	} {
-		require.Equal(t, c.want, maskedKey(c.key, c.recipient), c.key)
-	}
-}

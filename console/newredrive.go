@@ -2,35 +2,22 @@ package console
 
 import (
 	"net/http"
-	"net/url"
 	"time"
 
-	"github.com/google/uuid"
-
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/base/errorkind"
 )
 
-// newRedrive serves the bulk redrive form. The "like" parameter names a job whose channel and error prefill the form,
-// which keeps error text out of the URL.
+// newRedrive serves the bulk redrive form, prefilled from the same parameters as the activity list.
 func (s *site) newRedrive(req *request) error {
-	query := req.r.URL.Query()
-	f := formData{Values: url.Values{"Status": query["status"], "Channel": query["channel"], "PerSecond": {defaultRate}}}
-	if like := query.Get("like"); like != "" {
-		id, err := uuid.Parse(like)
-		if err != nil {
-			return errNoJob
-		}
-		job, err := req.client.Get(req.ctx(), id)
-		if err != nil {
-			return err
-		}
-		kind := errorkind.Of(job.LastError)
-		f.Set("Channel", string(job.Channel))
-		f.Set("Kind", kind)
-		f.Set("Error", kind)
+	f, err := req.filter()
+	if err != nil {
+		return err
 	}
-	showNewRedrive(req, f, nil)
+	form := f.RedriveForm()
+	if !f.Has("channel") {
+		form.Set("Channel", string(f.groupChannel))
+	}
+	showNewRedrive(req, formData{Values: form}, nil)
 	return nil
 }
 
@@ -67,6 +54,8 @@ func (f formData) redrive() notifyq.StartRedriveParams {
 	return notifyq.StartRedriveParams{
 		Status: notifyq.Status(f.text("Status")), Channel: notifyq.Channel(f.text("Channel")), Error: f.Get("Error"),
 		Since: f.time("Since"), Until: f.time("Until"), PerSecond: f.rate(),
+		Tenant: f.Get("Tenant"), ErrorContains: errorPattern(f.text("ErrorContains")),
+		CreatedSince: f.time("CreatedSince"), CreatedUntil: f.time("CreatedUntil"),
 	}
 }
 
@@ -100,13 +89,11 @@ func showNewRedrive(req *request, f formData, counted *redrive) {
 	}
 	req.render(status, "newredrive", title, struct {
 		formData
-		Choice  []string // fields to carry over to the confirmation form
 		Counted *redrive
 		Problem string // the channel's current problem, if any
 		Now     string
 	}{
 		f,
-		[]string{"Status", "Channel", "Kind", "Error", "Since", "Until", "PerSecond"},
 		counted, req.channelProblem(notifyq.Channel(f.text("Channel"))),
 		time.Now().UTC().Format(readable),
 	})

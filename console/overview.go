@@ -12,68 +12,95 @@ import (
 // overviewAge is how long an overview is cached.
 const overviewAge = 5 * time.Second
 
-// overview is the state of the whole system.
+// overview is the state of the whole system. For a tenant, only Health is set.
 type overview struct {
-	At        time.Time
-	Channels  part[[]notifyq.ChannelState]
+	Health    notifyq.Health
+	down      bool // no health check completed
 	Holds     part[[]notifyq.Hold]
 	Workers   part[[]notifyq.KnownWorker]
-	Failures  part[notifyq.Failures]
 	Endpoints part[[]notifyq.EndpointStatus]
-	Stats     part[notifyq.Stats]
-	Outcomes  part[[]notifyq.Outcomes]
 }
 
-// overviews caches the overview, because many users reload it during an incident.
-type overviews struct {
-	client  *notifyq.Client
-	log     *slog.Logger
-	counts  *counts
+// checkHealth returns an overview with only the health report.
+func checkHealth(ctx context.Context, client *notifyq.Client, log *slog.Logger) *overview {
+	health, err := client.Health(ctx, notifyq.HealthParams{})
+	logMissing(log, err)
+	o := &overview{Health: health, down: err != nil}
+	o.Holds.Unavailable, o.Workers.Unavailable, o.Endpoints.Unavailable = true, true, true
+	return o
+}
+
+func loadOverview(ctx context.Context, client *notifyq.Client, log *slog.Logger) *overview {
+	o := checkHealth(ctx, client, log)
+	if !o.down {
+		g := newLoader(log)
+		load(ctx, g, &o.Holds, client.Holds)
+		load(ctx, g, &o.Workers, client.Workers)
+		load(ctx, g, &o.Endpoints, client.Endpoints)
+		g.wait()
+	}
+	return o
+}
+
+// overview returns the state that the viewer may see.
+func (req *request) overview() *overview {
+	if req.viewer.Tenant != nil {
+		return checkHealth(req.ctx(), req.client, req.options.Logger)
+	}
+	return req.shared.overview.latest(req.ctx())
+}
+
+// shared caches the data that is the same for all operators, because many of them reload it during an incident.
+type shared struct {
+	overview cached[*overview]
+	failures cached[part[notifyq.Failures]]
+	outcomes map[timeRange]*cached[part[[]notifyq.Outcomes]]
+	counts   *counts
+}
+
+func newShared(client *notifyq.Client, log *slog.Logger) *shared {
+	s := &shared{counts: newCounts(client.Stats, log), outcomes: map[timeRange]*cached[part[[]notifyq.Outcomes]]{}}
+	s.overview.load = func(ctx context.Context) *overview { return loadOverview(ctx, client, log) }
+	s.failures.load = func(ctx context.Context) part[notifyq.Failures] { return loadFailures(ctx, client, log) }
+	for _, period := range timeRanges {
+		query := func(ctx context.Context) ([]notifyq.Outcomes, error) {
+			return client.Outcomes(ctx, notifyq.OutcomesParams{Since: period.start(time.Now()), Step: period.step})
+		}
+		s.outcomes[period] = &cached[part[[]notifyq.Outcomes]]{
+			load: func(ctx context.Context) part[[]notifyq.Outcomes] { return loadOne(ctx, log, query) },
+		}
+	}
+	return s
+}
+
+// invalidate makes the next request see a change.
+func (s *shared) invalidate() {
+	s.overview.invalidate()
+	s.failures.invalidate()
+	s.counts.invalidate()
+}
+
+// cached holds a value for overviewAge. Concurrent callers share one load.
+type cached[T any] struct {
+	load    func(ctx context.Context) T
 	mu      sync.Mutex
 	started time.Time
-	last    func() (*overview, error) // concurrent callers share one load, including its error
+	last    func() T
 }
 
-func newOverviews(client *notifyq.Client, log *slog.Logger) *overviews {
-	return &overviews{client: client, log: log, counts: newCounts(client, log)}
-}
-
-// latest returns an overview that is at most overviewAge old.
-func (o *overviews) latest(ctx context.Context) (*overview, error) {
-	o.mu.Lock()
-	if o.last == nil || time.Since(o.started) >= overviewAge {
-		o.started = time.Now()
-		o.last = sync.OnceValues(func() (*overview, error) { return loadOverview(context.WithoutCancel(ctx), o.client, o.log) }) // outlives the request that started it
+func (c *cached[T]) latest(ctx context.Context) T {
+	c.mu.Lock()
+	if c.last == nil || time.Since(c.started) >= overviewAge {
+		c.started = time.Now()
+		c.last = sync.OnceValue(func() T { return c.load(context.WithoutCancel(ctx)) }) // outlives the request that started it
 	}
-	last := o.last
-	o.mu.Unlock()
-	made, err := last()
-	if err != nil {
-		return nil, err
-	}
-	counted := *made
-	counted.Stats = o.counts.latest(ctx)
-	return &counted, nil
+	last := c.last
+	c.mu.Unlock()
+	return last()
 }
 
-func loadOverview(ctx context.Context, client *notifyq.Client, log *slog.Logger) (*overview, error) {
-	made, g := &overview{At: time.Now()}, newLoader(log)
-	load(ctx, g, &made.Channels, client.ChannelStates)
-	load(ctx, g, &made.Holds, client.Holds)
-	load(ctx, g, &made.Workers, client.Workers)
-	load(ctx, g, &made.Endpoints, client.Endpoints)
-	load(ctx, g, &made.Outcomes, func(ctx context.Context) ([]notifyq.Outcomes, error) {
-		return client.Outcomes(ctx, notifyq.OutcomesParams{Since: made.At.Add(-seriesSpan), Step: seriesStep})
-	})
-	load(ctx, g, &made.Failures, func(ctx context.Context) (notifyq.Failures, error) {
-		return client.Failures(ctx, notifyq.FailuresParams{})
-	})
-	return made, g.wait()
-}
-
-// invalidate drops the cached overview so that the next request sees a change.
-func (o *overviews) invalidate() {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.last = nil
+func (c *cached[T]) invalidate() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.last = nil
 }

@@ -31,12 +31,11 @@ func TestRequestsShareOneTimeoutWhenDatabaseHangs(t *testing.T) {
 		require.NoError(t, err)
 
 		// The requests run in sequence, because the fake clock cannot advance while one waits on sync.Once.
-		o, start := newOverviews(client, slog.New(slog.DiscardHandler)), time.Now()
+		o, start := newShared(client, slog.New(slog.DiscardHandler)), time.Now()
 		for range 5 {
-			_, err := o.latest(t.Context())
-			require.ErrorIs(t, err, context.DeadlineExceeded)
+			require.Equal(t, "Unknown", o.overview.latest(t.Context()).Level().Text)
 		}
-		require.Equal(t, partTimeout, time.Since(start))
+		require.Equal(t, 3*time.Second, time.Since(start), "one health check")
 	})
 }
 
@@ -56,8 +55,24 @@ func TestPageLimitsConcurrentQueries(t *testing.T) {
 		synctest.Wait()
 		concurrent := started.Load()
 		close(release)
-		require.NoError(t, g.wait())
+		g.wait()
 		require.EqualValues(t, maxConcurrentLoads, concurrent)
 		require.EqualValues(t, len(parts), started.Load())
+	})
+}
+
+func TestCountsKeepTheirAgeWhenRefreshFails(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var failure error
+		c := newCounts(func(context.Context) (notifyq.Stats, error) { return notifyq.Stats{}, failure }, slog.Default())
+		for _, step := range []struct {
+			err error
+			age time.Duration
+		}{{nil, 0}, {context.DeadlineExceeded, time.Hour}, {nil, 0}} {
+			failure = step.err
+			require.Equal(t, step.age, time.Since(c.latest(t.Context()).At))
+			time.Sleep(time.Hour)
+		}
 	})
 }

@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"slices"
 	"sync"
+	"time"
+
+	"github.com/notifyq/notifyq"
 )
 
 // part holds the data for one section of a page. If its query fails or times out, Unavailable is set and the page
@@ -13,56 +15,60 @@ import (
 type part[T any] struct {
 	Value       T
 	Unavailable bool
-	err         error
+	// At is when the data was current, allowing for replication lag. It is zero if the lag is unknown.
+	At time.Time
+}
+
+// readPart runs a query and records the age of its result.
+func readPart[T any](ctx context.Context, query func(ctx context.Context) (T, error)) (part[T], error) {
+	ctx, replica := notifyq.WithReadAge(ctx)
+	started := time.Now()
+	value, err := query(ctx)
+	p := part[T]{Value: value, Unavailable: err != nil}
+	if lag, known := replica.Max(); known {
+		p.At = time.Now().Add(-max(lag, time.Since(started)))
+	}
+	return p, err
+}
+
+// loadOne reads an optional part within partTimeout.
+func loadOne[T any](ctx context.Context, log *slog.Logger, query func(ctx context.Context) (T, error)) part[T] {
+	ctx, cancel := context.WithTimeout(ctx, partTimeout)
+	defer cancel()
+	p, err := readPart(ctx, query)
+	logMissing(log, err)
+	return p
+}
+
+func logMissing(log *slog.Logger, err error) {
+	if err != nil && !errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, context.Canceled) {
+		log.Error("console.part_missing", "error", err)
+	}
 }
 
 // maxConcurrentLoads limits the connections that one page takes from the host service's pool.
 const maxConcurrentLoads = 3
 
-// loader loads the parts of a page concurrently, each within partTimeout.
+// loader loads several parts concurrently.
 type loader struct {
-	log    *slog.Logger
-	slots  chan struct{}
-	group  sync.WaitGroup
-	mu     sync.Mutex
-	failed []error
-	got    int
+	log   *slog.Logger
+	slots chan struct{}
+	group sync.WaitGroup
 }
 
 func newLoader(log *slog.Logger) *loader {
 	return &loader{log: log, slots: make(chan struct{}, maxConcurrentLoads)}
 }
 
-// load starts loading a part.
+// load starts loading a part. Waiting for a slot counts toward its timeout.
 func load[T any](ctx context.Context, g *loader, into *part[T], query func(ctx context.Context) (T, error)) {
 	g.group.Go(func() {
-		ctx, cancel := context.WithTimeout(ctx, partTimeout)
-		defer cancel()
-		g.slots <- struct{}{} // holders release their slots within partTimeout
-		defer func() { <-g.slots }()
-		into.Value, into.err = query(ctx)
-		into.Unavailable = into.err != nil
-		g.mu.Lock()
-		defer g.mu.Unlock()
-		if into.err != nil {
-			g.failed = append(g.failed, into.err)
-		} else {
-			g.got++
-		}
+		*into = loadOne(ctx, g.log, func(ctx context.Context) (T, error) {
+			g.slots <- struct{}{}
+			defer func() { <-g.slots }()
+			return query(ctx)
+		})
 	})
 }
 
-// wait waits for all parts. It returns an error only if all of them failed.
-func (g *loader) wait() error {
-	g.group.Wait()
-	refused := func(err error) bool {
-		return !errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, context.Canceled)
-	}
-	if i := slices.IndexFunc(g.failed, refused); i >= 0 {
-		g.log.Error("console.part_missing", "error", g.failed[i])
-	}
-	if g.got == 0 && len(g.failed) > 0 {
-		return g.failed[0]
-	}
-	return nil
-}
+func (g *loader) wait() { g.group.Wait() }

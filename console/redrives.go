@@ -86,7 +86,9 @@ func (r redrive) Chosen() string {
 // Class returns the CSS class of the state badge.
 func (r redrive) Class() string {
 	switch r.State {
-	case notifyq.RedriveRunning, notifyq.RedriveDone:
+	case notifyq.RedriveDone:
+		return "good"
+	case notifyq.RedriveRunning:
 		return "open"
 	case notifyq.RedrivePaused:
 		return "warn"
@@ -111,20 +113,6 @@ func (r redrive) Takes() string {
 
 // maxSeconds fits into a time.Duration.
 const maxSeconds = 9e9
-
-// Ended describes the redrive's filter on finish time.
-func (r redrive) Ended() string {
-	switch {
-	case r.Since.IsZero() && r.Until.IsZero():
-		return "at any time"
-	case r.Until.IsZero():
-		return "since " + r.Since.Format(readable)
-	case r.Since.IsZero():
-		return "before " + r.Until.Format(readable)
-	default:
-		return "since " + r.Since.Format(readable) + " and before " + r.Until.Format(readable)
-	}
-}
 
 var jobIDs = regexp.MustCompile(`[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}`)
 

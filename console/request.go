@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"net/http"
+	"net/url"
 	"strings"
 	"time"
 
@@ -48,7 +49,8 @@ type view struct {
 	NeedsReason bool // changes require a reason
 	Notice      string
 	Now         time.Time
-	Data        any // specific to the page
+	Submitted   url.Values // the posted form
+	Data        any        // specific to the page
 }
 
 // render writes a page. Page names appear in the console.page_broken log event, so they must not change.
@@ -57,6 +59,7 @@ func (req *request) render(status int, page, title string, data any) {
 	shown := view{
 		Title: title, Name: req.options.Name, Root: req.root(), Section: section, Viewer: req.viewer, SignOut: req.options.SignOut,
 		NeedsReason: req.options.RequireReason, Notice: notices[req.r.URL.Query().Get("done")], Now: time.Now(), Data: data,
+		Submitted: req.r.PostForm,
 	}
 	var body bytes.Buffer
 	if err := req.pages[page].Execute(&body, shown); err != nil {
@@ -77,6 +80,7 @@ var notices = map[string]string{
 	"resumed":           "Channel resumed.",
 	"cancelled":         "Job cancelled.",
 	"redriven":          "Job redriven.",
+	"due":               "The job is now due.",
 	"started":           "Redrive started.",
 	"redrive-paused":    "Redrive paused.",
 	"redrive-resumed":   "Redrive resumed.",

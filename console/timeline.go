@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -12,11 +13,12 @@ import (
 
 // timelineEntry is one step in a job's history.
 type timelineEntry struct {
-	At     time.Time
-	Class  string // good, bad, warn or open
-	Text   string
-	Detail string // masked unless it was revealed
-	By     string // the actor and reason
+	At                     time.Time
+	Class                  string // good, bad, warn or open
+	Text                   string
+	Detail                 string // masked unless it was revealed
+	By                     string // the actor and reason
+	Code, Provider, Worker string // of an attempt
 }
 
 // timeline returns a job's history, oldest first.
@@ -37,12 +39,15 @@ func (req *request) timeline(ctx context.Context, job *notifyq.Job, revealed boo
 		if a.Class == "sent" { // covered by finalEntries
 			continue
 		}
-		all = append(all, timelineEntry{At: a.EndedAt, Class: "bad", Text: "Attempt " + strconv.Itoa(a.Number) + " " + attemptResults[a.Class], Detail: show(a.Error), By: req.worker(a.Worker)})
+		all = append(all, timelineEntry{
+			At: a.EndedAt, Class: "bad", Text: "Attempt " + strconv.Itoa(a.Number) + " " + attemptResults[a.Class], Detail: show(a.Error),
+			Code: a.ErrorCode, Provider: a.Provider, Worker: a.Worker,
+		})
 	}
 	cancelled := false
 	for _, d := range done {
-		cancelled = cancelled || d.What == "cancel"
-		all = append(all, timelineEntry{At: d.At, Class: "warn", Text: operationLabels[d.What], By: by(d.Actor, d.Reason)})
+		cancelled = cancelled || d.What == "cancel" || d.What == "cancel_many"
+		all = append(all, timelineEntry{At: d.At, Class: "open", Text: cmp.Or(operationLabels[d.What], d.What), By: by(d.Actor, d.Reason)})
 	}
 	all = append(all, finalEntries(job, cancelled)...)
 	for i := range events {
@@ -61,6 +66,7 @@ var attemptResults = map[string]string{
 
 var operationLabels = map[string]string{
 	"cancel": "Cancelled", "redrive": "Redriven", "redrive_many": "Redriven in bulk", "reveal": "Personal data revealed",
+	"send_now": "Rescheduled to send now", "cancel_many": "Cancelled in bulk",
 }
 
 func createdText(job *notifyq.Job) string {
@@ -69,14 +75,6 @@ func createdText(job *notifyq.Job) string {
 		text += " and scheduled for " + job.ScheduledAt.Format(readable)
 	}
 	return text
-}
-
-// worker names an attempt's worker, unless the viewer is limited to one tenant.
-func (req *request) worker(name string) string {
-	if name == "" || req.viewer.Tenant != nil {
-		return ""
-	}
-	return " (worker " + name + ")"
 }
 
 // finalEntries describes the job's latest outcome and its erasure.

@@ -1,72 +1,78 @@
 package console
 
 import (
-	"fmt"
-	"strings"
 	"time"
 
 	"github.com/notifyq/notifyq"
 )
 
-// The range is long enough to show when a problem started, and the step keeps points distinct on a phone.
-const (
-	seriesSpan = 3 * time.Hour
-	seriesStep = 5 * time.Minute
-	// The size of the SVG viewBox.
-	chartWidth, chartHeight = 360, 60
-)
+// timeRange is a period that the overview can chart.
+type timeRange struct {
+	Name, Label string
+	span, step  time.Duration
+	per         string        // the step in words
+	tick        time.Duration // between labels on the time axis
+	layout      string        // of those labels
+}
 
-// timeSeries holds the chart data for one channel.
+// timeRanges lists the choices. The first is the default.
+var timeRanges = []timeRange{
+	{"1h", "last hour", time.Hour, time.Minute, "minute", 10 * time.Minute, "15:04"},
+	{"6h", "last 6 hours", 6 * time.Hour, 5 * time.Minute, "5 minutes", time.Hour, "15:04"},
+	{"24h", "last 24 hours", 24 * time.Hour, 20 * time.Minute, "20 minutes", 4 * time.Hour, "15:04"},
+	{"7d", "last 7 days", 7 * 24 * time.Hour, 2 * time.Hour, "2 hours", 24 * time.Hour, "Jan 2"},
+}
+
+// start returns the start of the first step. The last step contains now.
+func (r timeRange) start(now time.Time) time.Time {
+	return now.UTC().Truncate(r.step).Add(r.step - r.span)
+}
+
+// tally counts delivery attempts by result.
+type tally struct {
+	Sent, Retried, Failed, DeadLettered int
+	lagSum, maxLag                      float64 // in seconds
+}
+
+func (t *tally) add(o *notifyq.Outcomes) {
+	t.Sent, t.Retried, t.Failed, t.DeadLettered = t.Sent+o.Sent, t.Retried+o.Retried, t.Failed+o.Failed, t.DeadLettered+o.DeadLettered
+	t.lagSum += o.MeanLate.Seconds() * float64(o.Sent+o.Retried+o.Failed+o.DeadLettered)
+	t.maxLag = max(t.maxLag, o.MostLate.Seconds())
+}
+
+// Attempts returns the number of attempts with any result.
+func (t tally) Attempts() int { return t.Sent + t.Retried + t.Failed + t.DeadLettered }
+
+func (t tally) meanLag() float64 { return t.lagSum / float64(max(t.Attempts(), 1)) }
+
+// timeSeries holds a tally for each step of a range, and their total.
 type timeSeries struct {
-	Channel      notifyq.Channel
-	Sent, Failed int // attempts, not jobs
-	MostLate     time.Duration
-
-	sent, failed, late []float64
+	tally
+	period timeRange
+	start  time.Time
+	steps  []tally
 }
 
-// seriesByChannel groups outcomes by channel. Steps without outcomes are zero.
-func seriesByChannel(outcomes []notifyq.Outcomes, now time.Time) (all []*timeSeries) {
-	places, steps := map[notifyq.Channel]*timeSeries{}, int(seriesSpan/seriesStep) // excludes the current, incomplete step
-	begin := now.Truncate(seriesStep).Add(-seriesSpan)
+// newTimeSeries sums the outcomes of one channel, or of all channels if channel is empty.
+func newTimeSeries(outcomes []notifyq.Outcomes, channel notifyq.Channel, period timeRange, now time.Time) *timeSeries {
+	s := &timeSeries{period: period, start: period.start(now), steps: make([]tally, period.span/period.step)}
 	for i := range outcomes {
-		o := &outcomes[i]
-		step := int(o.At.Sub(begin) / seriesStep)
-		if o.At.Before(begin) || step >= steps {
-			continue
+		if o := &outcomes[i]; (channel == "" || o.Channel == channel) && !o.At.Before(s.start) {
+			step := min(int(o.At.Sub(s.start)/period.step), len(s.steps)-1) // the database clock may be ahead
+			s.steps[step].add(o)
+			s.add(o)
 		}
-		c := places[o.Channel]
-		if c == nil {
-			c = &timeSeries{Channel: o.Channel, sent: make([]float64, steps), failed: make([]float64, steps), late: make([]float64, steps)}
-			places[o.Channel], all = c, append(all, c)
-		}
-		failed := o.Retried + o.Failed + o.DeadLettered
-		c.Sent, c.Failed, c.MostLate = c.Sent+o.Sent, c.Failed+failed, max(c.MostLate, o.MostLate)
-		c.sent[step], c.failed[step], c.late[step] = float64(o.Sent), float64(failed), o.MostLate.Seconds()
 	}
-	return all
+	return s
 }
 
-// SentLine, FailedLine and LateLine return SVG polyline points. The first two share a scale.
-func (c *timeSeries) SentLine() string   { return line(c.sent, c.peak()) }
-func (c *timeSeries) FailedLine() string { return line(c.failed, c.peak()) }
-func (c *timeSeries) LateLine() string   { return line(c.late, c.MostLate.Seconds()) }
+func (s *timeSeries) at(step int) time.Time { return s.start.Add(time.Duration(step) * s.period.step) }
 
-// Peak returns the highest sent or failed count in any step.
-func (c *timeSeries) Peak() int { return int(c.peak()) }
-
-func (c *timeSeries) peak() (peak float64) {
-	for i := range c.sent {
-		peak = max(peak, c.sent[i], c.failed[i])
+// peak returns the highest number of attempts in any step, and at least 1.
+func (s *timeSeries) peak() float64 {
+	peak := 1
+	for _, t := range s.steps {
+		peak = max(peak, t.Attempts())
 	}
-	return peak
-}
-
-func line(values []float64, peak float64) string {
-	points := make([]string, len(values))
-	for i, value := range values {
-		x := float64(i) * chartWidth / float64(len(values)-1)
-		points[i] = fmt.Sprintf("%.0f,%.1f", x, chartHeight-1-value/max(peak, 1e-9)*(chartHeight-3))
-	}
-	return strings.Join(points, " ")
+	return float64(peak)
 }

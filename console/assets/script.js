@@ -1,18 +1,27 @@
 // Progressive enhancements. Every page also works without JavaScript.
 'use strict'
 
-// Pages show UTC. Add the local time for users in other time zones.
-const local = new Intl.DateTimeFormat(undefined, { dateStyle: 'medium', timeStyle: 'medium' })
+// Ages follow the server's clock, so that a wrong browser clock cannot make old data look fresh.
+const clockOffset = Date.parse(document.body.dataset.now) - Date.now()
 const outsideUTC = new Date().getTimezoneOffset() !== 0
+const local = new Intl.DateTimeFormat(undefined, { dateStyle: 'medium', timeStyle: 'long' })
 
-function addLocalTimes(within) {
-	if (!outsideUTC) return
-	for (const time of within.querySelectorAll('time[datetime]:not([data-local])')) {
-		time.dataset.local = ''
-		const own = document.createElement('span')
-		own.textContent = local.format(new Date(time.dateTime)) + ' '
-		time.before(own)
-		time.textContent = '(' + time.textContent + ')'
+// ago matches the function of the same name in format.go.
+function ago(time) {
+	const elapsed = (Date.now() + clockOffset - time) / 1000
+	const s = Math.abs(elapsed)
+	if (s < 1) return 'just now'
+	const [size, unit] = s < 120 ? [1, 's'] : s < 7200 ? [60, 'min'] : s < 172800 ? [3600, 'h'] : [86400, 'days']
+	const span = Math.floor(s / size) + ' ' + unit
+	return elapsed < 0 ? 'in ' + span : span + ' ago'
+}
+
+// Keep relative times current, and show absolute times in the user's time zone.
+function showTimes() {
+	for (const element of document.querySelectorAll('time')) {
+		const time = new Date(element.dateTime)
+		const text = element.classList.contains('ago') ? ago(time) : outsideUTC ? local.format(time) : element.textContent
+		if (text !== element.textContent) element.textContent = text
 	}
 }
 
@@ -24,63 +33,49 @@ document.addEventListener('submit', event => {
 })
 
 // Refresh data-live sections every ten seconds while the tab is visible. Skip a section that has the focus, a
-// selection or an open form.
+// selection or an open form, and a table that the user is pointing at.
 const every = 10000
 const parts = () => [...document.querySelectorAll('[data-live][id]')]
-const freshness = document.getElementById('freshness')
 const toggle = document.getElementById('refreshing')
+const stale = document.getElementById('stale')
 let on = true
-let seen = Date.now()
 let inFlight = null
 
 function busy(part) {
 	const selection = document.getSelection()
-	return part.contains(document.activeElement) || part.querySelector('details[open]') !== null ||
+	return part.contains(document.activeElement) || part.querySelector('details[open], table a:hover') !== null ||
 		(selection !== null && !selection.isCollapsed && selection.containsNode(part, true))
 }
 
 async function refresh() {
 	if (!on || document.hidden || inFlight) return
-	inFlight = new AbortController()
-	const limit = setTimeout(() => inFlight.abort(), every)
+	inFlight = AbortSignal.timeout(every)
 	try {
-		const response = await fetch(location.href, { signal: inFlight.signal, headers: { Accept: 'text/html' } })
-		if (!response.ok || response.redirected) return
+		const response = await fetch(location.href, { signal: inFlight, headers: { Accept: 'text/html' } })
 		const fresh = new DOMParser().parseFromString(await response.text(), 'text/html')
 		for (const part of parts()) {
 			const next = fresh.getElementById(part.id)
-			if (next && !busy(part)) {
-				addLocalTimes(next)
-				part.replaceWith(document.adoptNode(next))
-			}
+			if (next && !busy(part)) part.replaceWith(document.adoptNode(next))
 		}
-		seen = Date.now()
+		stale.hidden = fresh.querySelector('[data-live]') !== null // error and sign-in pages have none
 	} catch {
-		// showAge reports that the data is stale.
+		stale.hidden = false
 	} finally {
-		clearTimeout(limit)
 		inFlight = null
-		showAge()
+		showTimes()
 	}
 }
 
-function showAge() {
-	const age = Math.round((Date.now() - seen) / 1000)
-	freshness.querySelector('span').textContent = !on ? 'is off. The data is ' + age + ' seconds old.' :
-		age < 2 * every / 1000 ? 'is on, every 10 seconds.' : 'is on, but the page has not updated for ' + age + ' seconds.'
-}
-
-addLocalTimes(document)
+showTimes()
+setInterval(showTimes, 5000)
 if (parts().length > 0) {
-	freshness.hidden = false
-	showAge()
+	toggle.parentElement.hidden = false
 	setInterval(refresh, every)
-	setInterval(showAge, 5000)
 	document.addEventListener('visibilitychange', refresh)
 	toggle.addEventListener('click', () => {
 		on = !on
 		toggle.setAttribute('aria-pressed', String(on))
+		toggle.nextElementSibling.textContent = on ? 'is on.' : 'is off.'
 		refresh()
-		showAge()
 	})
 }

@@ -130,7 +130,8 @@ func (h *handler) userForKey(r *http.Request, s *session, presented string) (use
 	case !key.Allows(auth.ScopeRead):
 		return user{}, errNoRead
 	}
-	return user{console.Viewer{Actor: key.Name(), MayOperate: key.Allows(auth.ScopeOperate), Tenant: key.Tenant()}, s}, nil
+	viewer := console.Viewer{Actor: key.Name(), MayOperate: key.Allows(auth.ScopeOperate), Tenant: key.Tenant(), NoReveal: !key.MayReveal()}
+	return user{viewer, s}, nil
 }
 
 // serveConsole serves authenticated users and redirects others to the sign-in form.

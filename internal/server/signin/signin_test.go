@@ -28,6 +28,7 @@ func TestMain(m *testing.M) { dbtest.Main(m) }
 const (
 	operator = "operator-0123456789"
 	reader   = "reader-0123456789"
+	support  = "support-0123456789"
 	shop     = "shop-0123456789ab"
 	writer   = "writer-0123456789"
 )
@@ -45,7 +46,8 @@ type site struct {
 func open(t *testing.T) *site {
 	t.Helper()
 	s := &site{db: dbtest.New(t)}
-	keys, err := auth.ParseKeys(operator + ":*:read+operate," + reader + ":*:read," + shop + ":shop:read+operate," + writer + ":*:schedule")
+	keys, err := auth.ParseKeys(operator + ":*:read+operate," + reader + ":*:read," + shop + ":shop:read+operate," + writer + ":*:schedule," +
+		support + ":*:read+reveal")
 	require.NoError(t, err)
 	s.keys = keys
 	client, err := notifyq.NewClient(s.db.Pool, notifyq.ClientConfig{Schema: s.db.Schema, Logger: slog.New(slog.DiscardHandler)})
@@ -299,7 +301,7 @@ func TestScopesAndTenantLimitAccess(t *testing.T) {
 		})
 		require.NoError(t, err)
 	}
-	require.Contains(t, b.get(t, "").body, "<dd>1</dd>", "of three")
+	require.Contains(t, b.get(t, "").body, "<strong>1</strong>", "of three")
 }
 
 func TestSignInReturns503WhenDatabaseIsDown(t *testing.T) {
@@ -383,4 +385,21 @@ func TestSessionStoreFailureIsReported(t *testing.T) {
 	require.Equal(t, http.StatusServiceUnavailable, b.get(t, "find").status)
 	require.Contains(t, b.send(t, http.MethodPost, "signout", nil).body, "You are still signed in")
 	require.Len(t, b.cookies(t, "/x/y/"), 1)
+}
+
+func TestRevealNeedsRevealOrOperateScope(t *testing.T) {
+	t.Parallel()
+	s := open(t)
+	job, err := s.Client.Schedule(t.Context(), notifyq.Notification{
+		IdempotencyKey: "k", Recipient: "a@b.example", Channel: notifyq.ChannelEmail, Payload: []byte(`{"text":"reset code"}`),
+	})
+	require.NoError(t, err)
+	at := "jobs/" + job.ID.String()
+	for key, allowed := range map[string]bool{reader: false, support: true, operator: true} {
+		b := s.browser(t)
+		require.Equal(t, allowed, strings.Contains(b.signIn(t, key, at).body, at+"/reveal"), key)
+		revealed := b.send(t, http.MethodPost, at+"/reveal", url.Values{"reason": {"ticket 7"}})
+		require.Equal(t, allowed, strings.Contains(revealed.body, "reset code"), key)
+		require.Equal(t, !allowed, revealed.status == http.StatusForbidden, key)
+	}
 }

@@ -94,4 +94,5 @@ func TestSignInFindAndRedrive(t *testing.T) {
 	got(t, tab, chromedp.Poll[bool](`document.querySelector('#why').innerText.includes('The provider accepted the notification')`)) // without a reload
 	require.Contains(t, got(t, tab, chromedp.Text(`#timeline`)), "the template is back")
 	do(t, tab, chromedp.Click(`.who button`), chromedp.WaitVisible(`input[name=key]`))
+	t.Run("sign-in page is accessible", func(t *testing.T) { checkAccessible(t, tab) })
 }

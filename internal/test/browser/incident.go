@@ -25,8 +25,8 @@ type incident struct {
 	stop    context.CancelFunc
 	working sync.WaitGroup
 
-	refused, deadLettered, waiting, sent uuid.UUID // jobs to look at
-	redrive                              uuid.UUID
+	refused, deadLettered, waiting, sent, scheduled, erased uuid.UUID // jobs to look at
+	redrive                                                 uuid.UUID
 }
 
 // begin starts the workers and returns once the failures have occurred.
@@ -73,15 +73,17 @@ func begin(ctx context.Context, pool *pgxpool.Pool, schema string) (*incident, e
 // prefix is the console's mount point.
 const prefix = "/ops/queue/"
 
-// service returns the host service's handler.
+// service returns the host service's handler. Below the operator's console is a second one for a tenant.
 func (m *incident) service() http.Handler {
 	mux := http.NewServeMux()
-	mux.Handle(prefix, http.StripPrefix(strings.TrimSuffix(prefix, "/"), console.Handler(m.client, console.Options{
-		Name: "production",
-		Viewer: func(*http.Request) (console.Viewer, error) {
-			return console.Viewer{Actor: "ann", MayOperate: true}, nil
-		},
-	})))
+	for at, tenant := range map[string]*string{prefix: nil, prefix + "tenant/": new("retail")} {
+		mux.Handle(at, http.StripPrefix(strings.TrimSuffix(at, "/"), console.Handler(m.client, console.Options{
+			Name: "production",
+			Viewer: func(*http.Request) (console.Viewer, error) {
+				return console.Viewer{Actor: "on-call", MayOperate: true, Tenant: tenant}, nil
+			},
+		})))
+	}
 	return mux
 }
 
@@ -93,9 +95,11 @@ func (m *incident) end() {
 func mail(_ context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
 	switch {
 	case strings.Contains(d.Recipient, "gone"):
-		return notifyq.Receipt{}, notifyq.Permanent(fmt.Errorf("550 5.1.1 <%s>: Recipient address rejected: User unknown", d.Recipient))
+		return notifyq.Receipt{}, notifyq.WithCode(notifyq.Permanent(fmt.Errorf("550 5.1.1 <%s>: User unknown", d.Recipient)), "5.1.1")
 	case strings.Contains(d.Recipient, "slow"):
-		return notifyq.Receipt{}, errors.New("421 4.7.0 mx.example.net: try again later, queue 77412")
+		return notifyq.Receipt{}, notifyq.WithCode(errors.New("421 4.7.0 Try again later, queue 77412"), "4.7.0")
+	case strings.Contains(d.Recipient, "carl39"):
+		return notifyq.Receipt{ProviderID: "0100019b-7c41", Warning: "cc billing@example.com was refused"}, nil
 	default:
 		return notifyq.Receipt{ProviderID: "0100019b-" + d.Key.String()[:8]}, nil
 	}
@@ -126,81 +130,3 @@ func (endpoints) Start(_ context.Context, e notifyq.Event) (notifyq.Pending, err
 type taken struct{}
 
 func (taken) Wait(context.Context) error { return nil }
-
-const letter = `{"subject":"Your order is on its way","text":"Hello, <script>alert(1)</script> your parcel left our house today."}`
-
-func (m *incident) fill(ctx context.Context) error {
-	for i := range 40 { // interleave successes to keep the circuit closed
-		for mailbox, id := range map[string]*uuid.UUID{"ann%d.lee": &m.sent, "bob%d": &m.sent, "carl%d": &m.sent, "gone%d": &m.refused, "slow%d": &m.deadLettered} {
-			if err := m.schedule(ctx, i, notifyq.ChannelEmail, fmt.Sprintf(mailbox, i)+"@example.com", letter, id); err != nil {
-				return err
-			}
-		}
-	}
-	for i := range 9 {
-		err := errors.Join(
-			m.schedule(ctx, i, notifyq.ChannelPush, fmt.Sprintf("device-%d", i), `{"title":"Your parcel arrives today."}`, nil),
-			m.schedule(ctx, i, "LETTER", fmt.Sprintf("Ann Lee, %d Main Street", i), `{"text":"Invoice"}`, nil),
-			m.schedule(ctx, i, notifyq.ChannelSMS, "+15550100", `{"text":"Your parcel arrives today."}`, nil))
-		if err != nil {
-			return err
-		}
-	}
-	if err := m.settled(ctx); err != nil {
-		return err
-	}
-	if err := m.seedHistory(ctx); err != nil {
-		return err
-	}
-	if err := m.client.PauseChannel(ctx, notifyq.ChannelSMS, notifyq.Operation{Actor: "bob", Reason: "provider maintenance"}); err != nil {
-		return err
-	}
-	redrive, err := m.client.StartRedrive(ctx, notifyq.StartRedriveParams{
-		Status: notifyq.StatusFailed, PerSecond: 0.1, Operation: notifyq.Operation{Actor: "bob", Reason: "mailboxes restored"},
-	})
-	m.redrive = redrive.ID
-	return errors.Join(err, m.schedule(ctx, 1, notifyq.ChannelSMS, "+15550123", `{"text":"Your code is 4711"}`, &m.waiting))
-}
-
-// schedule enqueues a job and stores its ID in id, if id is not nil.
-func (m *incident) schedule(ctx context.Context, order int, channel notifyq.Channel, to, payload string, id *uuid.UUID) error {
-	made, err := m.client.Schedule(ctx, notifyq.Notification{
-		IdempotencyKey: fmt.Sprintf("order-%d-%s", 4000+order, strings.SplitN(to, "@", 2)[0]), Recipient: to, Channel: channel, Payload: []byte(payload),
-	})
-	if id != nil {
-		*id = made.ID
-	}
-	return err
-}
-
-// seedHistory inserts three hours of outcomes, including a period of slow email delivery.
-func (m *incident) seedHistory(ctx context.Context) error {
-	_, err := m.pool.Exec(ctx, `
-insert into `+m.schema+`.outcome_minutes (minute, worker, outcome, channel, count, late_total, late_most)
-select date_trunc('minute', now()) - i * interval '1 minute', gen_random_uuid(), o.outcome, c.channel,
-       case when o.outcome = 2 then c.usual + (i * 7919 % 23) else 1 + (i * 104729 % 7) end, interval '1 second',
-       case when i between 55 and 95 then (i - 50) * interval '2 seconds' else interval '300 ms' end
-  from generate_series(5, 185) i cross join (values ('EMAIL', 90), ('SMS', 20)) c(channel, usual) cross join (values (2), (0)) o(outcome)
- where o.outcome = 2 or c.channel = 'EMAIL' and i between 55 and 95`)
-	return err
-}
-
-// settled waits until all email jobs have finished.
-func (m *incident) settled(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, time.Minute)
-	defer cancel()
-	for {
-		stats, err := m.client.Stats(ctx)
-		if err != nil {
-			return err
-		}
-		if stats.Jobs[notifyq.StatusDeadLettered] == 40 && stats.Jobs[notifyq.StatusFailed] == 40 && stats.Jobs[notifyq.StatusSent] >= 120 {
-			return nil
-		}
-		select {
-		case <-ctx.Done():
-			return fmt.Errorf("email jobs did not finish: %v: %w", stats.Jobs, ctx.Err())
-		case <-time.After(100 * time.Millisecond):
-		}
-	}
-}

@@ -5,6 +5,8 @@ import (
 	"net/http/httptest"
 	"os"
 	"os/exec"
+	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -47,8 +49,8 @@ func holdBrowser(t *testing.T) context.Context {
 	return c.ctx
 }
 
-// openTab opens a tab and fails the test on JavaScript console errors. Outside CI, it skips if Chromium is missing.
-func openTab(t *testing.T) context.Context {
+// openTab opens a tab and fails the test on unexpected console errors. Outside CI, it skips if Chromium is missing.
+func openTab(t *testing.T, expected ...string) context.Context {
 	t.Helper()
 	if _, err := exec.LookPath("chromium"); err != nil && os.Getenv("CI") == "" {
 		t.Skip("chromium is not installed")
@@ -65,6 +67,9 @@ func openTab(t *testing.T) context.Context {
 				break
 			}
 			if message.Type == "debug" || message.Type == "info" { // advice about password forms, and that signing out cleared the cache
+				continue
+			}
+			if slices.ContainsFunc(expected, func(text string) bool { return strings.Contains(message.Text, text) }) {
 				continue
 			}
 			t.Errorf("the page says on its console: %s: %s", message.Type, message.Text)

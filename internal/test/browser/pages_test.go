@@ -1,7 +1,9 @@
 package main
 
 import (
-	"fmt"
+	"cmp"
+	"context"
+	"net/http"
 	"os"
 	"strings"
 	"testing"
@@ -10,29 +12,39 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// violations asks axe-core by the rules of WCAG 2.2, levels A and AA.
-const violations = `axe.run({runOnly: ['wcag2a', 'wcag2aa', 'wcag21a', 'wcag21aa', 'wcag22aa']}).then(
+// violations runs axe-core with the rules of WCAG 2.2, levels A and AA. The content of a mail preview is not ours.
+const violations = `axe.run({iframes: false, runOnly: ['wcag2a', 'wcag2aa', 'wcag21a', 'wcag21aa', 'wcag22aa']}).then(
 	r => r.violations.map(v => v.id + ': ' + v.help + ': ' + v.nodes.map(n => n.html).join(' ')))`
 
-func TestEveryPageIsAccessible(t *testing.T) {
+// checkAccessible checks the open page in both color schemes, one of them on a narrow screen.
+func checkAccessible(t *testing.T, tab context.Context) { //nolint:revive // the test comes first everywhere here
+	t.Helper()
 	rules, err := os.ReadFile(os.Getenv("NOTIFYQ_TEST_AXE"))
 	if err != nil && os.Getenv("CI") == "" {
 		t.Skip("NOTIFYQ_TEST_AXE does not name axe.min.js of the npm package axe-core")
 	}
 	require.NoError(t, err)
-	tab := openTab(t)
-	m, base := serveIncident(t)
+	got(t, tab, chromedp.Evaluate[any](string(rules)+"; null"))
 	for _, look := range []struct {
 		scheme string
 		width  int64
-	}{{"light", 1280}, {"dark", 390}} {
+	}{{"dark", 390}, {"light", 1280}} {
 		do(t, tab, inScheme(look.scheme), chromedp.EmulateViewport(look.width, 800))
-		for name, s := range m.scenes() {
-			where := fmt.Sprintf("%s, %s, %d pixels", name, look.scheme, look.width)
+		require.Empty(t, strings.Join(got(t, tab, chromedp.Evaluate[[]string](violations, chromedp.EvalAwaitPromise)), "\n"), look.scheme)
+		require.LessOrEqual(t, got(t, tab, chromedp.Evaluate[int64](`document.documentElement.scrollWidth`)), look.width, "the page scrolls sideways")
+	}
+}
+
+func TestEveryPageIsAccessible(t *testing.T) {
+	tab := openTab(t, "status of 400", "status of 404")
+	m, base := serveIncident(t)
+	errorPages := map[string]int{"activity-invalid": http.StatusBadRequest, "error": http.StatusNotFound}
+	for name, s := range m.scenes() {
+		t.Run(name, func(t *testing.T) {
 			do(t, tab, s.open(base))
-			got(t, tab, chromedp.Evaluate[any](string(rules)+"; null"))
-			require.Empty(t, strings.Join(got(t, tab, chromedp.Evaluate[[]string](violations, chromedp.EvalAwaitPromise)), "\n"), where)
-			require.LessOrEqual(t, got(t, tab, chromedp.Evaluate[int64](`document.documentElement.scrollWidth`)), look.width, "%s: it scrolls sideways", where)
-		}
+			status := got(t, tab, chromedp.Evaluate[int](`performance.getEntriesByType('navigation')[0].responseStatus`))
+			require.Equal(t, cmp.Or(errorPages[name], http.StatusOK), status)
+			checkAccessible(t, tab)
+		})
 	}
 }

@@ -54,13 +54,16 @@ func inScheme(scheme string) chromedp.Action[chromedp.Void] {
 	})
 }
 
-// scene is a page, optionally after typing text and clicking an element.
-type scene struct{ path, types, presses, comes string }
+// scene is a page, optionally after opening a form, typing text and clicking an element.
+type scene struct{ path, opens, types, presses, comes string }
 
 func (s *scene) open(base string) chromedp.Action[chromedp.Void] {
 	steps := []chromedp.Action[chromedp.Void]{chromedp.Navigate(base + s.path)}
+	if s.opens != "" {
+		steps = append(steps, chromedp.Click(s.opens+" summary"))
+	}
 	if s.types != "" {
-		steps = append(steps, chromedp.SendKeys(`main input`, s.types))
+		steps = append(steps, chromedp.SendKeys("main "+s.opens+" input", s.types))
 	}
 	if s.presses != "" {
 		steps = append(steps, chromedp.Click(s.presses), chromedp.WaitVisible(s.comes))
@@ -70,18 +73,37 @@ func (s *scene) open(base string) chromedp.Action[chromedp.Void] {
 
 // scenes returns every page state by name.
 func (m *incident) scenes() map[string]*scene {
-	unmask := scene{path: "jobs/" + m.refused.String(), presses: "details:last-of-type summary", comes: "details[open] button"}
+	like := "?status=DEAD_LETTERED&like=" + m.deadLettered.String()
 	return map[string]*scene{
-		"home": {}, "channels": {path: "channels"}, "find": {path: "find"},
-		"found":       {path: "find", types: "+15550100", presses: "main button", comes: "main [role=status]"},
-		"notfound":    {path: "find", types: "nobody@example.com", presses: "main button", comes: "main [role=status]"},
-		"job-refused": {path: "jobs/" + m.refused.String()}, "job-given-up": {path: "jobs/" + m.deadLettered.String()}, "unmask": &unmask,
-		"job-sent": {path: "jobs/" + m.sent.String()}, "job-waiting": {path: "jobs/" + m.waiting.String()},
-		"failures": {path: "failures"}, "newredrive": {path: "redrives/new?status=DEAD_LETTERED&like=" + m.deadLettered.String()},
-		"countedredrive": {path: "redrives/new?like=" + m.deadLettered.String(), presses: "main button", comes: "main form[action$=redrives]"},
-		"redrives":       {path: "redrives"}, "redrive": {path: "redrives/" + m.redrive.String()},
-		"receivers": {path: "receivers"}, "heldevents": {path: "receivers/events?of=shop"}, "givenupevents": {path: "receivers/events?of=books"},
-		"enable": {path: "receivers/events?of=shop", presses: "main summary", comes: "main details[open] button"},
+		"home":              {},
+		"home-day":          {path: "?range=24h&channel=EMAIL"},
+		"home-tenant":       {path: "tenant/"},
+		"activity":          {path: "activity"},
+		"activity-group":    {path: "activity" + like},
+		"activity-empty":    {path: "activity?channel=FAX"},
+		"activity-invalid":  {path: "activity?channel=1"},
+		"cancel":            {path: "activity/cancel?status=PENDING&channel=LETTER"},
+		"erase":             {path: "erase"},
+		"erase-preview":     {path: "jobs/" + m.scheduled.String(), presses: "#actions > form button", comes: "button.danger"},
+		"find":              {path: "find"},
+		"found":             {path: "find", types: "+15550100", presses: "main button", comes: "main [role=status]"},
+		"not-found":         {path: "find", types: "nobody@example.com", presses: "main button", comes: "main [role=status]"},
+		"job-failed":        {path: "jobs/" + m.refused.String(), opens: "#reveal"},
+		"job-dead-lettered": {path: "jobs/" + m.deadLettered.String()},
+		"job-revealed":      {path: "jobs/" + m.sent.String(), opens: "#reveal", types: "ticket 4711", presses: "#reveal button", comes: "#payload"},
+		"job-paused":        {path: "jobs/" + m.waiting.String()},
+		"job-scheduled":     {path: "jobs/" + m.scheduled.String()},
+		"job-erased":        {path: "jobs/" + m.erased.String()},
+		"channels":          {path: "channels", opens: "#channels"},
+		"failures":          {path: "failures"},
+		"redrive-new":       {path: "redrives/new" + like},
+		"redrive-preview":   {path: "activity" + like, presses: "#jobs button", comes: "main form[action$=redrives]"},
+		"redrives":          {path: "redrives"},
+		"redrive":           {path: "redrives/" + m.redrive.String()},
+		"endpoints":         {path: "receivers"},
+		"endpoint-disabled": {path: "receivers/events?of=shop", opens: "#endpoint"},
+		"parked-events":     {path: "receivers/events?of=books"},
+		"error":             {path: "jobs/invalid"},
 	}
 }
 

@@ -77,7 +77,7 @@ func TestConsoleWorksWithoutScript(t *testing.T) {
 		_, err := cdp.Call(ctx, target, emulation.SetScriptExecutionDisabled, emulation.SetScriptExecutionDisabledParams{Value: true})
 		return err
 	}), chromedp.Navigate(base+"jobs/"+m.deadLettered.String()))
-	do(t, tab, chromedp.Click(`details:last-of-type summary`), chromedp.SendKeys(`details:last-of-type input[name=reason]`, "she asks"+kb.Enter),
+	do(t, tab, chromedp.Click(`#reveal summary`), chromedp.SendKeys(`#reveal input[name=reason]`, "she asks"+kb.Enter),
 		chromedp.WaitReady(`main section pre`))
 	page := got(t, tab, chromedp.OuterHTML(`main`))
 	require.Contains(t, page, "slow39@example.com")
@@ -88,7 +88,29 @@ func TestConsoleWorksWithoutScript(t *testing.T) {
 func TestBackButtonKeepsSearchResults(t *testing.T) {
 	tab := openTab(t)
 	_, base := serveIncident(t)
-	do(t, tab, chromedp.Navigate(base+"find"), chromedp.SendKeys(`main input[name=q]`, "order-4"+kb.Enter), chromedp.WaitReady(`.rows a`))
-	do(t, tab, chromedp.Click(`.rows a`), chromedp.WaitReady(`#why`), chromedp.NavigateBack(), chromedp.WaitReady(`.rows a`))
+	do(t, tab, chromedp.Navigate(base+"find"), chromedp.SendKeys(`main input[name=q]`, "order-4"+kb.Enter), chromedp.WaitReady(`tbody a`))
+	do(t, tab, chromedp.Click(`tbody a`), chromedp.WaitReady(`#why`), chromedp.NavigateBack(), chromedp.WaitReady(`tbody a`))
 	require.Contains(t, got(t, tab, chromedp.Location()), "/find")
+}
+
+func TestFilteredJobsAreCountedAndCancelled(t *testing.T) {
+	tab := openTab(t)
+	_, base := serveIncident(t)
+	do(t, tab, chromedp.Navigate(base), chromedp.Click(`#counts a[href$=PENDING]`), chromedp.SendKeys(`input[name=channel]`, "LETTER"+kb.Enter),
+		chromedp.Click(`a[href^="activity/cancel?channel=LETTER"]`), chromedp.WaitVisible(`button.danger`))
+	require.Equal(t, "Cancel 9 jobs?", got(t, tab, chromedp.Text(`h1`)))
+	do(t, tab, chromedp.Click(`button.danger`), chromedp.WaitVisible(`[role=status]`))
+	require.Equal(t, "9 jobs cancelled", got(t, tab, chromedp.Text(`h1`)))
+}
+
+func TestFailedRefreshIsShownAndAgesAdvance(t *testing.T) {
+	tab := openTab(t)
+	_, base := serveIncident(t)
+	do(t, tab, chromedp.Navigate(base))
+	const tenMinutesLater = `{ const now = Date.now(); Date.now = () => now + 600000 }
+		window.fetch = () => Promise.reject(new Error('offline')); inFlight = null
+		refresh().then(() => document.querySelector('main').innerText)`
+	page := got(t, tab, chromedp.Evaluate[string](tenMinutesLater, chromedp.EvalAwaitPromise))
+	require.Contains(t, page, "could not be refreshed")
+	require.Regexp(t, `Checked (9|10) min ago`, page)
 }

@@ -1,0 +1,89 @@
+package console
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/mask"
+)
+
+// perPage is how many notifications a page lists.
+const perPage = 25
+
+// jobRow is a job in a list.
+type jobRow struct {
+	notifyq.Job
+	Why part[[]notifyq.Cause] // set only for unfinished jobs in search results
+}
+
+// Problem returns the masked error or warning, or "" if there is none.
+func (j jobRow) Problem() string {
+	switch group := failureGroup(&j.Job); {
+	case j.Status == notifyq.StatusSent:
+		return maskedText(j.Warning)
+	case group == "" || !j.ErasedAt.IsZero():
+		return ""
+	default:
+		return causeOf(group)
+	}
+}
+
+type jobRows []jobRow
+
+func rowsOf(jobs []notifyq.Job) jobRows {
+	rows := make(jobRows, len(jobs))
+	for i := range jobs {
+		rows[i].Job = jobs[i]
+	}
+	return rows
+}
+
+// HasTenants reports whether the list needs a tenant column.
+func (rows jobRows) HasTenants() bool {
+	return slices.ContainsFunc(rows, func(j jobRow) bool { return j.Tenant != "" })
+}
+
+type activityPage struct {
+	*filter
+	Jobs      jobRows
+	Next      string
+	At        time.Time
+	ScannedTo time.Time // set if the scan stopped before the page was full
+}
+
+// activity serves the list of notifications, newest first.
+func (s *site) activity(req *request) error {
+	f, err := req.filter()
+	if err != nil {
+		return err
+	}
+	f.Params.Limit, f.Params.Cursor = perPage, req.r.URL.Query().Get("cursor")
+	var found part[notifyq.Page]
+	if len(f.Errors) == 0 {
+		found, err = readPart(req.ctx(), func(ctx context.Context) (notifyq.Page, error) { return req.client.List(ctx, f.Params) })
+		if err := f.recordInvalid(err); err != nil {
+			return err
+		}
+	}
+	page := activityPage{filter: f, Jobs: rowsOf(found.Value.Jobs), Next: found.Value.Next, At: found.At}
+	if len(page.Jobs) < perPage {
+		page.ScannedTo = found.Value.ScannedTo
+	}
+	req.render(f.status(), "activity", "Activity", page)
+	return nil
+}
+
+// applyFilter redirects to a URL that can be shared. Addresses in a pasted error are masked first.
+func (s *site) applyFilter(req *request) error {
+	if err := req.form(); err != nil {
+		return err
+	}
+	f := parseFilter(req.r.PostForm)
+	text := f.text("error")
+	if mask.Key(text, "") != text {
+		text = maskedText(text)
+	}
+	return req.redirect(f.URL("activity", "error", text))
+}

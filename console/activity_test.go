@@ -1,0 +1,161 @@
+package console_test
+
+import (
+	"errors"
+	"net/http"
+	"net/url"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/console"
+)
+
+// listed counts the rows of a job list.
+func listed(page string) int { return strings.Count(page, `href="./jobs/`) }
+
+func TestActivityIsFilteredPagedAndMasked(t *testing.T) {
+	t.Parallel()
+	b := open(t, console.Options{})
+	b.refused("acme", 26)
+	b.refused("shop", 2)
+	b.schedule(notifyq.Notification{IdempotencyKey: hostile, Channel: "CHAT"})
+
+	page := b.get("activity")
+	require.Equal(t, 25, listed(page))
+	require.Less(t, strings.Index(page, "CHAT"), strings.Index(page, "EMAIL"), "newest first")
+	require.NotContains(t, page, "example.com")
+	require.NotContains(t, page, hostile)
+	require.Equal(t, 1, listed(b.follow(b.get("activity?tenant=acme"), "Older")))
+	for query, want := range map[string]int{
+		"status=PENDING": 1, "status=pending": 1, "channel=CHAT": 1, "tenant=shop": 2, "tenant=shop&error=UNKNOWN": 2, "error=timeout": 0,
+		"until=2020-01-01T00:00": 0, "tenant=shop&since=2020-01-01T00:00": 2,
+	} {
+		require.Equal(t, want, listed(b.get("activity?"+query)), query)
+	}
+	for _, pasted := range []string{"550 5.1.1 <•••>: unknown", "550 5.1.1 <ann0@example.com>: unknown"} {
+		_, page = b.post("activity", url.Values{"tenant": {"shop"}, "error": {pasted}})
+		require.Equal(t, 2, listed(page), pasted)
+		require.NotContains(t, page, "example.com")
+	}
+}
+
+func TestInvalidFilterListsNothing(t *testing.T) {
+	t.Parallel()
+	b := open(t, console.Options{})
+	job := b.scheduleEmail("k", "ann@example.com")
+	for query, want := range map[string]string{
+		"status=LOST": "Select a status", "channel=e+mail": "starting with a letter", "since=today": "Use the format", "tenant=a%00": "control characters",
+		"since=2026-01-02T00:00&until=2026-01-01T00:00": "must be after", "cursor=x": "Cursor", "error=" + strings.Repeat("x", 5000): "shorter text",
+		"like=x": "Failure group not found", "like=" + job.ID.String(): "Failure group not found",
+	} {
+		status, page := b.send(http.MethodGet, "activity?"+query, nil)
+		require.Equal(t, 4, status/100, query)
+		require.Contains(t, page, want)
+		require.Zero(t, listed(page))
+	}
+}
+
+func TestCountsAndFailureGroupsLinkToTheirJobs(t *testing.T) {
+	t.Parallel()
+	b := open(t, console.Options{})
+	b.refused("", 3)
+	b.scheduleEmail("silent", "bob@example.com")
+	b.deliver(notifyq.Permanent(errors.New("")))
+	home, failures := b.get(""), b.get("failures")
+	require.Equal(t, 4, listed(b.follow(home, `<div class="dot bad">Failed`)))
+	require.Equal(t, 3, listed(b.follow(home, "3 failed jobs")))
+	require.Equal(t, 3, listed(b.follow(failures, "550 5.1.1")))
+	require.Equal(t, 1, listed(b.follow(failures, "The provider rejected the job without")))
+}
+
+func TestListIsRedrivenWithItsFilter(t *testing.T) {
+	t.Parallel()
+	b := open(t, console.Options{})
+	b.refused("acme", 2)
+	b.refused("shop", 1)
+	_, page := b.post("redrives/new", hiddenFields(b.get("activity?status=FAILED&tenant=acme&error=unknown&since=2020-01-01T00:00")))
+	require.Contains(t, page, "<button>Redrive 2 jobs</button>")
+	require.Empty(t, b.started())
+	b.post("redrives", hiddenFields(page))
+	started := b.started()[0]
+	require.Equal(t, "acme", started.Tenant)
+	require.Equal(t, "unknown", started.ErrorContains)
+	require.Equal(t, 2020, started.CreatedSince.Year())
+}
+
+func TestBulkCancelAffectsOnlyCountedJobs(t *testing.T) {
+	t.Parallel()
+	b := open(t, console.Options{RequireReason: true})
+	counted := b.schedule(notifyq.Notification{IdempotencyKey: "counted", Tenant: "acme"})
+	b.schedule(notifyq.Notification{IdempotencyKey: "other", Tenant: "shop"})
+	const action = "activity/cancel?status=PENDING&tenant=acme"
+	status, _ := b.post(action, url.Values{"reason": {"without a count"}})
+	require.Equal(t, http.StatusBadRequest, status)
+	page := b.follow(b.get("activity?status=PENDING&tenant=acme"), "Cancel all")
+	require.Contains(t, page, "Cancel 1 job?")
+	b.schedule(notifyq.Notification{IdempotencyKey: "later", Tenant: "acme"})
+
+	_, page = b.post(action, hiddenFields(page))
+	require.Contains(t, page, "A reason is required")
+	_, page = b.post(action, hiddenFields(page, "reason", "wrong template"))
+	require.Contains(t, page, "1 job cancelled")
+	require.Equal(t, 2, listed(b.get("activity?status=PENDING")))
+	require.Equal(t, []string{"ann: wrong template"}, b.auditLog(counted.ID))
+}
+
+func TestScheduledJobIsSentNow(t *testing.T) {
+	t.Parallel()
+	b := open(t, console.Options{})
+	at := "jobs/" + b.schedule(notifyq.Notification{IdempotencyKey: "k", Delay: time.Hour}).ID.String()
+	require.Contains(t, b.get(at), at+"/send-now")
+	_, page := b.post(at+"/send-now", nil)
+	require.Contains(t, page, "Rescheduled to send now</strong> by ann")
+	b.deliver(nil)
+	status, _ := b.post(at+"/send-now", nil)
+	require.Equal(t, http.StatusConflict, status)
+}
+
+func TestErasureIsCountedAndThenConfirmed(t *testing.T) {
+	t.Parallel()
+	b := open(t, console.Options{})
+	at := "jobs/" + b.scheduleEmail("for-billing@example.com", "billing@example.com").ID.String()
+	b.scheduleEmail("k", "Billing@example.com")
+	b.schedule(notifyq.Notification{IdempotencyKey: "k", Tenant: "acme", Recipient: "billing@example.com"})
+	_, page := b.post("find", url.Values{"q": {"billing@example.com"}})
+	require.Equal(t, 3, listed(page))
+
+	_, page = b.post(at+"/erase", nil)
+	require.Contains(t, page, "<dt>To erase</dt><dd>2 jobs")
+	require.NotContains(t, page, "billing")
+	_, page = b.post(at+"/erase", url.Values{"confirmed": {"yes"}})
+	require.Contains(t, page, "<dt>Erased</dt><dd>2 jobs")
+	require.NotContains(t, b.get(at), "billing")
+	var actor string
+	require.NoError(t, b.db.Pool.QueryRow(t.Context(), "select actor from "+b.db.Schema+".operations where what = 'erase'").Scan(&actor))
+	require.Equal(t, "ann", actor)
+
+	status, _ := b.post("erase", url.Values{"Recipient": {" "}})
+	require.Equal(t, http.StatusBadRequest, status)
+	_, page = b.post("erase", url.Values{"Recipient": {"BILLING@example.com"}})
+	_, page = b.post("erase", hiddenFields(page, "confirmed", "yes"))
+	require.Contains(t, page, "<dt>Erased</dt><dd>1 job")
+}
+
+func TestActionsRespectPermissionsAndTenants(t *testing.T) {
+	t.Parallel()
+	for _, viewer := range []func(*http.Request) (console.Viewer, error){readOnly, of("acme")} {
+		b := open(t, console.Options{Viewer: viewer})
+		job := b.schedule(notifyq.Notification{IdempotencyKey: "k", Tenant: "shop", Delay: time.Hour})
+		at, form := "jobs/"+job.ID.String(), url.Values{"confirmed": {"yes"}, "Recipient": {job.Recipient}, "counted": {"2100-01-01T00:00:00Z"}}
+		for _, action := range []string{at + "/send-now", at + "/erase", "erase", "activity/cancel", "activity/cancel?tenant=shop"} {
+			b.post(action, form)
+			after, err := b.client.Get(t.Context(), job.ID)
+			require.NoError(t, err)
+			require.Equal(t, job, after, action)
+		}
+	}
+}

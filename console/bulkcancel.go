@@ -1,0 +1,67 @@
+package console
+
+import (
+	"net/http"
+	"time"
+
+	"github.com/notifyq/notifyq"
+)
+
+var errNotCounted = &pageError{http.StatusBadRequest, "The jobs were not counted", "Filter the activity list by Pending, then select “Cancel all”."}
+
+// cancelPage asks for confirmation, or reports the result.
+type cancelPage struct {
+	*filter
+	Result notifyq.Cancelled
+	Done   bool
+}
+
+// Matched formats the number of jobs that the dry run counted.
+func (p cancelPage) Matched() string {
+	if p.Result.Next != "" {
+		return "at least " + count(p.Result.Count, "job")
+	}
+	return count(p.Result.Count, "job")
+}
+
+// Counted returns the time of the count. Jobs created after it are not cancelled.
+func (p cancelPage) Counted() string { return p.Result.Until.Format(time.RFC3339Nano) }
+
+// countCancel serves the preview that precedes a bulk cancellation.
+func (s *site) countCancel(req *request) error {
+	f, err := req.filter()
+	if err != nil {
+		return err
+	}
+	if len(f.Errors) > 0 {
+		return req.redirect(f.URL("activity"))
+	}
+	page := cancelPage{filter: f}
+	if page.Result, err = req.client.CancelMany(req.ctx(), notifyq.CancelParams{Filter: f.Params, DryRun: true}); err != nil {
+		return err
+	}
+	req.render(http.StatusOK, "cancel", "Cancel "+page.Matched()+"?", page)
+	return nil
+}
+
+// cancelMany cancels the jobs that the preview counted. The form carries the failure group, because the error of the
+// job that identified it may have changed.
+func (s *site) cancelMany(req *request) error {
+	op, err := req.operation()
+	if err != nil {
+		return err
+	}
+	f, form := parseFilter(req.r.URL.Query()), req.r.PostForm
+	f.Params.Error, f.Params.Cursor = form.Get("group"), form.Get("cursor")
+	f.Params.Until, err = time.Parse(time.RFC3339Nano, form.Get("counted"))
+	if err != nil || len(f.Errors) > 0 || f.Has("like") && f.Params.Error == "" {
+		return errNotCounted
+	}
+	page := cancelPage{filter: f, Done: true}
+	if page.Result, err = req.client.CancelMany(req.ctx(), notifyq.CancelParams{Filter: f.Params, Operation: op}); err != nil {
+		return err
+	}
+	s.shared.invalidate()
+	req.render(http.StatusOK, "cancel", count(page.Result.Count, "job")+" cancelled", page)
+	return nil
+}

@@ -1,0 +1,96 @@
+package console
+
+import (
+	"errors"
+	"net/http"
+
+	"github.com/notifyq/notifyq"
+)
+
+var errErased = &pageError{http.StatusConflict, "This job is already erased", "To erase the recipient's other jobs, select “Erase a recipient” on the Activity page."}
+
+// erasePage is the form, the preview or the result of an erasure.
+type erasePage struct {
+	formData
+	Who, Scope string
+	Result     *notifyq.Erased // nil until the recipient is known
+	Done       bool
+}
+
+func (s *site) eraseForm(req *request) error {
+	req.render(http.StatusOK, "erase", "Erase a recipient", erasePage{})
+	return nil
+}
+
+// eraseRecipient erases the recipient that the user entered.
+func (s *site) eraseRecipient(req *request) error {
+	f, err := req.formData()
+	if err != nil {
+		return err
+	}
+	p := notifyq.EraseParams{Recipient: f.text("Recipient"), Tenant: f.Get("Tenant")}
+	page := erasePage{formData: f, Who: p.Recipient, Scope: "all tenants"}
+	switch {
+	case req.viewer.Tenant != nil:
+		page.Scope = tenantScope(*req.viewer.Tenant)
+	case p.Tenant != "":
+		page.Scope = tenantScope(p.Tenant)
+	}
+	return req.erase(req.client, p, page)
+}
+
+// eraseJobRecipient erases a job's recipient within the job's tenant, without revealing the address.
+func (s *site) eraseJobRecipient(req *request) error {
+	f, err := req.formData()
+	if err != nil {
+		return err
+	}
+	id, err := req.jobID()
+	if err != nil {
+		return err
+	}
+	job, err := req.client.Get(req.ctx(), id)
+	if err != nil {
+		return err
+	}
+	if !job.ErasedAt.IsZero() {
+		return errErased
+	}
+	page := erasePage{formData: f, Who: maskedRecipient(job.Recipient), Scope: tenantScope(job.Tenant)}
+	return req.erase(s.client.ForTenant(job.Tenant), notifyq.EraseParams{Recipient: job.Recipient}, page)
+}
+
+func tenantScope(tenant string) string {
+	if tenant == "" {
+		return "jobs without a tenant"
+	}
+	return "tenant " + tenant
+}
+
+// erase only counts the jobs until the user has confirmed.
+func (req *request) erase(client *notifyq.Client, p notifyq.EraseParams, page erasePage) (err error) {
+	title := "Erase this recipient?"
+	if page.Done = page.Has("confirmed"); page.Done {
+		if p.Operation, err = req.operation(); err != nil {
+			return err
+		}
+		title = "Recipient erased"
+		defer req.shared.invalidate()
+	}
+	p.DryRun = !page.Done
+	erased, err := client.Erase(req.ctx(), p)
+	if invalid, ok := errors.AsType[*notifyq.InvalidError](err); ok && page.Has(invalid.Field) {
+		page.Errors[invalid.Field] = invalid.Rule
+		req.render(http.StatusBadRequest, "erase", "Erase a recipient", page)
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	if page.Done && erased.InFlight > 0 {
+		title = "The erasure is incomplete"
+	}
+	page.Result = &erased
+	req.render(http.StatusOK, "erase", title, page)
+	return nil
+}

@@ -1,0 +1,122 @@
+package console
+
+import (
+	"errors"
+	"net/url"
+	"strings"
+
+	"github.com/google/uuid"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/errorkind"
+)
+
+// filterFields are the parameters that select jobs. "like" names a job whose failure group is selected, which keeps
+// the provider's text out of URLs.
+var filterFields = []string{"status", "channel", "tenant", "error", "since", "until", "like"}
+
+// filter is the selection of the activity list, as entered and as parsed.
+type filter struct {
+	formData
+	Params       notifyq.ListParams
+	groupChannel notifyq.Channel // of the job named by "like"
+}
+
+// parseFilter ignores "like", which needs a query.
+func parseFilter(values url.Values) *filter {
+	f := &filter{formData: formData{url.Values{}, map[string]string{}}}
+	for _, name := range filterFields {
+		if value := values.Get(name); value != "" {
+			f.Set(name, value)
+		}
+	}
+	f.Params = notifyq.ListParams{
+		Status: notifyq.Status(strings.ToUpper(f.text("status"))), Channel: notifyq.Channel(f.text("channel")), Tenant: f.Get("tenant"),
+		ErrorContains: errorPattern(f.text("error")), Since: f.time("since"), Until: f.time("until"),
+	}
+	return f
+}
+
+// errorPattern converts an error that was copied from a page to the library's masked form.
+func errorPattern(text string) string { return strings.ReplaceAll(text, dots, "*") }
+
+// filter reads the filter from the URL.
+func (req *request) filter() (*filter, error) {
+	f := parseFilter(req.r.URL.Query())
+	if !f.Has("like") {
+		return f, nil
+	}
+	id, err := uuid.Parse(f.text("like"))
+	if err != nil {
+		return nil, errNoGroup
+	}
+	job, err := req.client.Get(req.ctx(), id)
+	if err != nil {
+		return nil, missing(err, errNoGroup)
+	}
+	if f.Params.Error = failureGroup(&job); f.Params.Error == "" {
+		return nil, errNoGroup // an empty filter would select every job
+	}
+	f.groupChannel = job.Channel
+	return f, nil
+}
+
+// failureGroup returns the job's FailureKind.Error.
+func failureGroup(job *notifyq.Job) string {
+	if hasFailed(job.Status) && (job.LastError == "" || job.Reason == notifyq.ReasonExpired) {
+		return job.Reason
+	}
+	return errorkind.Of(job.LastError)
+}
+
+func hasFailed(s notifyq.Status) bool {
+	return s == notifyq.StatusFailed || s == notifyq.StatusDeadLettered
+}
+
+// recordInvalid attaches a validation error to its input. It returns any other error unchanged.
+func (f *filter) recordInvalid(err error) error {
+	if invalid, ok := errors.AsType[*notifyq.InvalidError](err); ok {
+		if name := strings.ToLower(strings.TrimSuffix(invalid.Field, "Contains")); f.Has(name) {
+			f.Errors[name] = rules[invalid.Field]
+			return nil
+		}
+	}
+	return err
+}
+
+// URL returns a page's URL with this filter, changed by name-value pairs.
+func (f *filter) URL(page string, pairs ...string) string {
+	query := url.Values{}
+	for name := range f.Values {
+		query.Set(name, f.Get(name))
+	}
+	for ; len(pairs) > 1; pairs = pairs[2:] {
+		if query.Del(pairs[0]); pairs[1] != "" {
+			query.Set(pairs[0], pairs[1])
+		}
+	}
+	return strings.TrimSuffix(page+"?"+query.Encode(), "?")
+}
+
+// RedriveForm returns the values of the bulk redrive form that select the same jobs.
+func (f *filter) RedriveForm() url.Values {
+	return url.Values{
+		"Status": {string(f.Params.Status)}, "Channel": {f.text("channel")}, "Tenant": {f.Params.Tenant},
+		"Kind": {f.Params.Error}, "Error": {f.Params.Error}, "ErrorContains": {f.text("error")},
+		"CreatedSince": {f.text("since")}, "CreatedUntil": {f.text("until")}, "PerSecond": {defaultRate},
+	}
+}
+
+// activityURL returns the list of jobs with a status and channel. Either may be empty.
+func activityURL(status notifyq.Status, channel notifyq.Channel) string {
+	return groupURL(status, channel, uuid.Nil)
+}
+
+// groupURL also selects the failure group of a job.
+func groupURL(status notifyq.Status, channel notifyq.Channel, job uuid.UUID) string {
+	pairs := []string{"status", string(status), "channel", string(channel)}
+	if job != uuid.Nil {
+		pairs = append(pairs, "like", job.String())
+	}
+	return new(filter).URL("activity", pairs...)
+}

@@ -1,0 +1,155 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"strings"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/notifyqtest"
+)
+
+const letter = `{"subject":"Your order is on its way","text":"Hello, <script>alert(1)</script> your parcel has shipped.",
+"html":"<div style='font-family:sans-serif;max-width:30em;margin:2em auto'><h1 style='color:#13693c'>Your order has shipped</h1>` +
+	`<p>It should arrive on Friday.</p><a href='https://shop.example/track/4039'>Track your parcel</a></div>"}`
+
+// sample is a kind of notification. In the recipient, # stands for the order's index.
+type sample struct {
+	name      string
+	channel   notifyq.Channel
+	recipient string
+	from      int        // the first order that includes it
+	id        *uuid.UUID // receives the last job's ID
+}
+
+func (s sample) notification(order int) notifyq.Notification {
+	n := notifyq.Notification{
+		IdempotencyKey: fmt.Sprintf("order-%d-%s", 4000+order, s.name), Tenant: []string{"wholesale", "retail"}[order%2],
+		Recipient: strings.ReplaceAll(s.recipient, "#", fmt.Sprint(order)), Channel: s.channel, Payload: []byte(`{"text":"Your parcel arrives today."}`),
+	}
+	if s.channel == notifyq.ChannelEmail {
+		n.Payload = []byte(letter)
+	}
+	if s.name == "reminder" {
+		n.Delay = 26 * time.Hour
+	}
+	return n
+}
+
+// fill schedules the notifications of 40 orders. Successes are interleaved to keep the email circuit closed.
+func (m *incident) fill(ctx context.Context) error {
+	for order := range 40 {
+		for _, s := range []sample{
+			{"confirmed", notifyq.ChannelEmail, "ann#.lee@example.com", 0, nil},
+			{"invoice", notifyq.ChannelEmail, "gone#@example.com", 0, &m.refused},
+			{"paid", notifyq.ChannelEmail, "bob#@example.org", 0, &m.erased},
+			{"packed", notifyq.ChannelPush, "device-#", 31, nil},
+			{"receipt", notifyq.ChannelEmail, "slow#@example.com", 0, &m.deadLettered},
+			{"shipped", notifyq.ChannelEmail, "carl#@example.com", 0, &m.sent},
+			{"arriving", notifyq.ChannelSMS, "+15550100", 31, nil},
+			{"warranty", "LETTER", "# Main Street", 31, nil},
+			{"reminder", notifyq.ChannelEmail, "dana#@example.net", 20, &m.scheduled},
+		} {
+			if err := m.schedule(ctx, s, order); err != nil {
+				return err
+			}
+		}
+	}
+	if err := m.settled(ctx); err != nil {
+		return err
+	}
+	return errors.Join(m.seedHistory(ctx), m.operate(ctx))
+}
+
+func (m *incident) schedule(ctx context.Context, s sample, order int) error {
+	if order < s.from {
+		return nil
+	}
+	made, err := m.client.Schedule(ctx, s.notification(order))
+	if s.id != nil {
+		*s.id = made.ID
+	}
+	return err
+}
+
+// operate pauses a channel, erases two recipients and starts a slow redrive.
+func (m *incident) operate(ctx context.Context) error {
+	if err := m.client.PauseChannel(ctx, notifyq.ChannelSMS, notifyq.Operation{Actor: "ops", Reason: "provider maintenance"}); err != nil {
+		return err
+	}
+	for _, recipient := range []string{"bob39@example.org", "dana38@example.net"} {
+		if _, err := m.client.EraseRecipient(ctx, recipient); err != nil {
+			return err
+		}
+	}
+	redrive, err := m.client.StartRedrive(ctx, notifyq.StartRedriveParams{
+		Status: notifyq.StatusFailed, PerSecond: 0.01, Operation: notifyq.Operation{Actor: "ops", Reason: "mailboxes restored"},
+	})
+	m.redrive = redrive.ID
+	return errors.Join(err, m.schedule(ctx, sample{"pickup-code", notifyq.ChannelSMS, "+15550123", 0, &m.waiting}, 39))
+}
+
+// seedHistory inserts a day of outcomes, with a period of slow email delivery, and a worker that was killed.
+func (m *incident) seedHistory(ctx context.Context) error {
+	_, err := m.pool.Exec(ctx, strings.ReplaceAll(`
+insert into @outcome_minutes (minute, worker, outcome, channel, count, late_total, late_most)
+select date_trunc('minute', now()) - i * interval '1 minute', gen_random_uuid(), outcome, channel, n, n * lag / 3, lag
+  from generate_series(1, 1440) i, (values ('EMAIL', 150), ('SMS', 30), ('PUSH', 60)) c(channel, usual), (values (2), (0)) o(outcome),
+       lateral (select case when channel = 'EMAIL' then greatest(0, 1 - abs(i - 30) / 9.0) else 0 end as slow) s,
+       lateral (select (usual * case when outcome = 2 then 1 + sin(i / 6.0 + usual) / 5 + i * i * 7 % 23 / 90.0 - slow * 0.7 else slow * 0.8 end)::int as n,
+                       (0.5 + i * i % 7 / 10.0 + slow * 8) * interval '1 second' as lag) v
+ where n > 0;
+insert into @workers (id, lock_key, started_at, seen_at, beats, draining, name, version, channels, left_alone, left_until, left_for)
+select gen_random_uuid(), 1, now() - interval '3 days', now() - interval '9 minutes', true, false, 'print-91ac-1', version, '{LETTER}', '{}', '{}', '{}'
+  from @workers limit 1`, "@", m.schema+"."))
+	return err
+}
+
+// sendHistory delivers about as many jobs as seedHistory reports for the last hour, so that screenshots are consistent.
+func sendHistory(ctx context.Context, pool *pgxpool.Pool, schema string) error {
+	client, err := notifyq.NewClient(pool, notifyq.ClientConfig{Schema: schema, Logger: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		return err
+	}
+	for batch := range 18 {
+		jobs := make([]notifyq.Notification, 1000)
+		for i := range jobs {
+			jobs[i] = sample{name: fmt.Sprint("update-", batch), channel: notifyq.ChannelEmail, recipient: "user#@example.com"}.notification(i)
+		}
+		if _, err := client.ScheduleMany(ctx, jobs); err != nil {
+			return err
+		}
+	}
+	providers := map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelEmail: {Provider: notifyq.ProviderFunc(mail)}}
+	if err := notifyqtest.RunDue(ctx, pool, notifyq.WorkerConfig{Schema: schema, Client: client, Providers: providers}); err != nil {
+		return err
+	}
+	_, err = pool.Exec(ctx, "delete from "+schema+".outcome_minutes")
+	return err
+}
+
+// settled waits until all email jobs have finished.
+func (m *incident) settled(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	for {
+		stats, err := m.client.Stats(ctx)
+		if err != nil {
+			return err
+		}
+		if stats.Jobs[notifyq.StatusDeadLettered] == 40 && stats.Jobs[notifyq.StatusFailed] == 40 && stats.Jobs[notifyq.StatusSent] >= 120 {
+			return nil
+		}
+		select {
+		case <-ctx.Done():
+			return fmt.Errorf("email jobs did not finish: %v: %w", stats.Jobs, ctx.Err())
+		case <-time.After(100 * time.Millisecond):
+		}
+	}
+}
