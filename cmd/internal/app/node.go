@@ -41,6 +41,8 @@ type NodeConfig struct {
 	API bool
 	// Worker delivers.
 	Worker bool
+	// Inbox serves the messages of the mock provider at /inbox. It needs API and Worker.
+	Inbox bool
 }
 
 // Node is a running API, worker or both. It owns its pools.
@@ -181,6 +183,9 @@ func (n *Node) routes() (http.Handler, error) {
 			return nil, err
 		}
 		cfg.Demo = receiver
+	}
+	if n.cfg.Inbox {
+		cfg.Inbox = provider.NewInbox(s, n.worker.providers)
 	}
 	api, err := standalone.New(cfg)
 	if err != nil {

@@ -50,7 +50,7 @@ func serve(ctx context.Context, d app.Development, s settings.Settings, listener
 	address := ownAddress(s.Host, listener.Addr())
 	receive(&s, address)
 	node, err := app.NewNode(ctx, app.NodeConfig{
-		Name: "notifyq-api", Settings: s, Logger: app.NewLogger(d.Stderr, s.LogLevel), API: true, Worker: true,
+		Name: "notifyq-api", Settings: s, Logger: app.NewLogger(d.Stderr, s.LogLevel), API: true, Worker: true, Inbox: true,
 	})
 	if err != nil {
 		return err

@@ -35,6 +35,9 @@ func (s screen) welcome(set settings.Settings, base string) {
   curl -sS BASE/metrics -H 'Accept: application/json'
   curl -sS BASE/readyz
 `, "BASE", base))
+	if set.NamedBy(settings.ProviderMock) != "" {
+		s.say("\nInbox of the mock provider: %s/inbox", base)
+	}
 	if set.Console {
 		s.say("\nWeb console: %s/console/", base)
 	}

@@ -34,6 +34,9 @@ const (
 //
 // Recipients that begin with "invalid" are refused for good. The first call makes the table, if it is not there.
 type Provider struct {
+	// Accepted, if set, is called for every accepted attempt.
+	Accepted func(notifyq.Delivery)
+
 	pool        *pgxpool.Pool
 	failureRate float64
 	logger      *slog.Logger
@@ -145,6 +148,9 @@ func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Rec
 		return notifyq.Receipt{}, failure
 	}
 	p.logger.DebugContext(ctx, "demo.delivered", "jobId", d.Key, "attempt", d.Attempt, "repeats", repeats)
+	if p.Accepted != nil {
+		p.Accepted(d)
+	}
 	return notifyq.Receipt{ProviderID: id}, nil
 }
 

@@ -30,6 +30,8 @@ type Config struct {
 	// Health serves /health, /livez and /readyz, Metrics serves /metrics, and Demo serves POST /webhooks/mock. A nil
 	// handler disables its routes.
 	Health, Metrics, Demo http.Handler
+	// Inbox serves /inbox in -dev mode. It may be nil.
+	Inbox http.Handler
 }
 
 // extensible is implemented by the handler that httpapi.New returns. Routes added through it share the API's
@@ -62,6 +64,9 @@ func New(cfg Config) (*Handler, error) {
 	if cfg.Console != nil {
 		h.addConsole(keys)
 	}
+	if cfg.Inbox != nil {
+		h.addInbox(keys)
+	}
 	if cfg.Docs {
 		if err := h.addDocs(); err != nil {
 			return nil, err
@@ -70,7 +75,7 @@ func New(cfg Config) (*Handler, error) {
 	return h, nil
 }
 
-// Patterns returns the http.ServeMux patterns of every route, including the optional ones.
+// Patterns returns the http.ServeMux patterns of every production route, including the optional ones.
 func Patterns() ([]string, error) {
 	unused := http.NotFoundHandler()
 	h, err := New(Config{

@@ -1,0 +1,77 @@
+package provider
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/cmd/internal/settings"
+	"github.com/notifyq/notifyq/cmd/internal/vendors"
+	"github.com/notifyq/notifyq/internal/dev/demo"
+	"github.com/notifyq/notifyq/internal/dev/inbox"
+)
+
+// NewInbox returns an inbox that receives the messages of the set's mock providers. Call it before they are used.
+func NewInbox(s settings.Settings, set Set) *inbox.Inbox {
+	in := &inbox.Inbox{Console: s.Console, Check: func(d notifyq.Delivery) []inbox.Refusal { return refusals(s, d) }}
+	for _, p := range set.made {
+		if mock, ok := p.(*demo.Provider); ok {
+			mock.Accepted = in.Add
+		}
+	}
+	return in
+}
+
+// refusals runs the scheduling checks of every real provider for d's channel, and groups the providers by reason.
+func refusals(s settings.Settings, d notifyq.Delivery) (found []inbox.Refusal) {
+	all := true
+	for _, name := range realProviders(d.Channel) {
+		reasons := checksOf(s, name).reasons(d)
+		all = all && len(reasons) > 0
+		for _, reason := range reasons {
+			i := slices.IndexFunc(found, func(r inbox.Refusal) bool { return r.Reason == reason })
+			if i < 0 {
+				i, found = len(found), append(found, inbox.Refusal{Reason: reason})
+			}
+			found[i].Providers = append(found[i].Providers, name)
+		}
+	}
+	for i := range found {
+		found[i].All = all
+	}
+	return found
+}
+
+func realProviders(channel notifyq.Channel) (names []string) {
+	if channel == notifyq.ChannelEmail {
+		names = append(names, settings.ProviderSMTP)
+	}
+	for _, vendor := range vendors.All() {
+		if vendor.Channel == channel {
+			names = append(names, vendor.Name)
+		}
+	}
+	return names
+}
+
+// reasons returns the distinct errors of the checks that d fails.
+func (c checks) reasons(d notifyq.Delivery) (reasons []string) {
+	note := func(err error) {
+		if invalid, ok := errors.AsType[*notifyq.InvalidError](err); ok {
+			reasons = append(reasons, invalid.Field+" "+invalid.Rule)
+		} else if err != nil {
+			reasons = append(reasons, err.Error())
+		}
+	}
+	if c.recipient != nil {
+		_, err := c.recipient(d.Recipient)
+		note(err)
+	}
+	if c.payload != nil {
+		note(c.payload(d.Payload))
+	}
+	if c.notification != nil {
+		note(c.notification(notifyq.Notification{Tenant: d.Tenant, Recipient: d.Recipient, Channel: d.Channel, Payload: d.Payload}))
+	}
+	return slices.Compact(reasons)
+}

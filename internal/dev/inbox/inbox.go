@@ -1,0 +1,79 @@
+// Package inbox keeps the messages that the mock provider accepts in -dev mode and shows them in a web page.
+package inbox
+
+import (
+	"bytes"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/notifyq/notifyq"
+)
+
+// The oldest messages are dropped beyond these limits.
+const (
+	maxMessages = 200
+	maxBytes    = 128 << 20
+)
+
+// Refusal is a reason for which real providers would reject a message.
+type Refusal struct {
+	Providers []string
+	Reason    string
+	// All is true if every provider of the channel rejects the message, for this or another reason.
+	All bool
+}
+
+// Inbox holds recent messages in memory. It is safe for concurrent use.
+type Inbox struct {
+	// Check returns the refusals of a message. It runs once, when the message is first displayed.
+	Check func(notifyq.Delivery) []Refusal
+	// Console enables links to the console's job pages.
+	Console bool
+
+	mu      sync.Mutex
+	entries []*entry // newest first
+	bytes   int
+}
+
+type entry struct {
+	notifyq.Delivery
+	Received time.Time
+	summary  func() summary
+}
+
+// summary is what the list shows of an entry's payload.
+type summary struct {
+	Title    string
+	Refusals []Refusal
+}
+
+func (e *entry) Summary() summary { return e.summary() }
+
+// Refused reports whether no real provider would accept the message.
+func (s summary) Refused() bool { return len(s.Refusals) > 0 && s.Refusals[0].All }
+
+// Add stores a message, unless the inbox already has its key.
+func (in *Inbox) Add(d notifyq.Delivery) {
+	d.Payload = bytes.Clone(d.Payload)
+	added := &entry{Delivery: d, Received: time.Now(), summary: sync.OnceValue(func() summary {
+		return summary{Title: parse(d).title(), Refusals: in.Check(d)}
+	})}
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if slices.ContainsFunc(in.entries, func(e *entry) bool { return e.Key == d.Key }) {
+		return
+	}
+	in.entries = slices.Insert(in.entries, 0, added)
+	in.bytes += len(d.Payload)
+	for n := len(in.entries); n > maxMessages || in.bytes > maxBytes; n-- {
+		in.bytes -= len(in.entries[n-1].Payload)
+		in.entries = slices.Delete(in.entries, n-1, n)
+	}
+}
+
+func (in *Inbox) list() []*entry {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return slices.Clone(in.entries)
+}

@@ -1,0 +1,89 @@
+package inbox
+
+import (
+	"bytes"
+	"crypto/rand"
+	_ "embed"
+	"html/template"
+	"mime"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+//go:embed page.html
+var pageSource string
+
+var pageTemplate = template.Must(template.New("inbox").Funcs(template.FuncMap{"join": strings.Join, "size": fileSize}).Parse(pageSource))
+
+// policy allows the inline styles and data: images that the mail preview needs.
+const policy = "default-src 'none'; style-src 'unsafe-inline'; img-src data:; connect-src 'self'; base-uri 'none'; " +
+	"form-action 'none'; frame-ancestors 'none'"
+
+type page struct {
+	Entries  []*entry
+	Selected *entry // nil if the inbox is empty or the message is missing
+	Missing  bool
+	Content  content
+	Payload  string
+	Console  bool
+	Nonce    string
+}
+
+// ServeHTTP serves the inbox without authenticating the caller. The query parameter id selects a message, attachment
+// downloads one of its files, and list returns only the list, which the page polls.
+func (in *Inbox) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	p := page{Entries: in.list(), Console: in.Console, Nonce: rand.Text()}
+	h := w.Header()
+	h.Set("Content-Security-Policy", policy+"; script-src 'nonce-"+p.Nonce+"'")
+	h.Set("X-Content-Type-Options", "nosniff")
+	h.Set("X-DNS-Prefetch-Control", "off")
+	h.Set("Cross-Origin-Resource-Policy", "same-origin")
+	h.Set("Referrer-Policy", "no-referrer")
+	h.Set("Cache-Control", "no-store")
+
+	query := r.URL.Query()
+	id := query.Get("id")
+	if i := slices.IndexFunc(p.Entries, func(e *entry) bool { return id == "" || e.Key.String() == id }); i >= 0 {
+		p.Selected = p.Entries[i]
+	}
+	switch {
+	case query.Has("list"):
+		p.render(w, "list")
+	case p.Selected == nil:
+		p.Missing = id != ""
+		p.render(w, "inbox")
+	case query.Has("attachment"):
+		serveAttachment(w, parse(p.Selected.Delivery), query.Get("attachment"))
+	default:
+		p.Content, p.Payload = parse(p.Selected.Delivery), truncate(string(p.Selected.Payload), maxPayloadRunes)
+		p.render(w, "inbox")
+	}
+}
+
+func (p page) render(w http.ResponseWriter, name string) {
+	var body bytes.Buffer
+	if err := pageTemplate.ExecuteTemplate(&body, name, p); err != nil {
+		http.Error(w, "cannot render the inbox: "+err.Error(), http.StatusInternalServerError)
+		return
+	}
+	w.Header().Set("Content-Type", "text/html; charset=utf-8")
+	if p.Missing {
+		w.WriteHeader(http.StatusNotFound)
+	}
+	_, _ = body.WriteTo(w)
+}
+
+// serveAttachment always responds with a download, so that an HTML or SVG file cannot run in the API's origin.
+func serveAttachment(w http.ResponseWriter, c content, index string) {
+	i, err := strconv.Atoi(index)
+	if err != nil || c.Mail == nil || i < 0 || i >= len(c.Mail.Attachments) {
+		http.Error(w, "attachment not found", http.StatusNotFound)
+		return
+	}
+	file := c.Mail.Attachments[i]
+	w.Header().Set("Content-Type", "application/octet-stream")
+	w.Header().Set("Content-Disposition", mime.FormatMediaType("attachment", map[string]string{"filename": file.Name}))
+	_, _ = w.Write(file.Content)
+}
