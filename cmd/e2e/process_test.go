@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/internal/test/cloudtest"
 )
 
 // process is one of the binaries at work.
@@ -48,7 +50,7 @@ func launchFile(t *testing.T, path string, environ []string) *process {
 	t.Helper()
 	p := &process{t: t, name: filepath.Base(path), exited: make(chan struct{})}
 	p.cmd = exec.CommandContext(context.WithoutCancel(t.Context()), path)
-	p.cmd.Env = append(slices.Clone(environ), "GORACE=atexit_sleep_ms=0") // else each takes a second longer with the race detector
+	p.cmd.Env = append(slices.Concat(cloudtest.Environ(), environ), "GORACE=atexit_sleep_ms=0") // else each takes a second longer with the race detector
 	p.cmd.Stderr = &p.stderr
 	stdout, err := p.cmd.StdoutPipe()
 	require.NoError(t, err)

@@ -79,6 +79,8 @@ func (p Process) main(ctx context.Context) int {
 		return p.migrate(ctx, flags.Arg(1))
 	case command == "keys" && p.Role == settings.RoleAPI:
 		return p.keys(ctx, flags.Args()[1:])
+	case command == "send-test" && p.Role == settings.RoleWorker:
+		return p.sendTest(ctx, flags.Args()[1:])
 	case command == "healthcheck" && flags.NArg() <= 2:
 		return p.healthcheck(ctx, flags.Arg(1))
 	case command == "help" && flags.NArg() == 1:

@@ -15,7 +15,7 @@ func (p Process) usage(w io.Writer) {
 	}
 	name := p.name()
 	_, _ = fmt.Fprintf(w, "%s %s.\n\nUsage:\n", name, what)
-	line := func(call, meaning string) { _, _ = fmt.Fprintf(w, "  %-36s  %s\n", name+" "+call, meaning) }
+	line := func(call, meaning string) { _, _ = fmt.Fprintf(w, "  %-42s  %s\n", name+" "+call, meaning) }
 	line("", "run until SIGTERM or SIGINT; a second signal skips graceful shutdown")
 	if p.Dev != nil {
 		line("-dev", "run PostgreSQL, the API, a worker and a webhook endpoint for local development")
@@ -26,6 +26,8 @@ func (p Process) usage(w io.Writer) {
 	line("migrate sql -from N", "print an upgrade from version N; add -online to build indexes concurrently")
 	if p.Role == settings.RoleAPI {
 		line("keys -help", "show how to create, list, rotate and revoke API keys")
+	} else {
+		line("send-test CHANNEL RECIPIENT", "send one message without a database and print the response; see send-test -help")
 	}
 	line("healthcheck [path]", "check the process at HOST and PORT, for use in containers (default path: /livez)")
 	line("-version", "print the version")

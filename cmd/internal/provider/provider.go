@@ -90,7 +90,7 @@ func newProvider(name string, s settings.Settings, pool *pgxpool.Pool, logger *s
 		}
 		return mail, nil
 	case settings.ProviderHTTP:
-		gateway, err := httpprovider.New(httpprovider.Config{URL: s.ProviderURL, MaxIdle: s.WorkerConcurrency})
+		gateway, err := httpprovider.New(httpprovider.Config{URL: s.ProviderURL, MaxIdle: s.WorkerConcurrency, Transport: transport(s)})
 		if err != nil {
 			return nil, fmt.Errorf("PROVIDER_URL: %w", err)
 		}
@@ -100,7 +100,7 @@ func newProvider(name string, s settings.Settings, pool *pgxpool.Pool, logger *s
 	if vendor == nil {
 		return nil, errors.New("PROVIDER: unknown provider")
 	}
-	made, err := vendor.New(s.Vendors)
+	made, err := vendor.New(s.Vendors, vendors.Env{Transport: transport(s)})
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", s.NamedBy(name), err)
 	}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/cmd/internal/settings"
+	"github.com/notifyq/notifyq/internal/base/secret"
 	"github.com/notifyq/notifyq/internal/wire/httpclient"
 )
 
@@ -42,7 +43,7 @@ func newTokens(s settings.Settings) *tokens {
 		},
 		client: &http.Client{
 			Timeout:   tokenTimeout,
-			Transport: &http.Transport{TLSClientConfig: httpclient.TLS(nil), DisableKeepAlives: true},
+			Transport: &http.Transport{Proxy: proxy(s), TLSClientConfig: httpclient.TLS(nil), DisableKeepAlives: true},
 			// A redirect would take the secret elsewhere.
 			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		},
@@ -66,7 +67,7 @@ func (t *tokens) Token(ctx context.Context) (string, error) {
 		return t.last.AccessToken, nil
 	}
 	t.asked = time.Now()
-	fresh, err := t.cfg.Token(context.WithValue(ctx, oauth2.HTTPClient, t.client))
+	fresh, err := t.request(context.WithValue(ctx, oauth2.HTTPClient, t.client))
 	switch {
 	case err == nil:
 		t.last = fresh
@@ -74,6 +75,21 @@ func (t *tokens) Token(ctx context.Context) (string, error) {
 		return "", tokenError(ctx, err)
 	}
 	return t.last.AccessToken, nil
+}
+
+// request gets a new token. Quotes around the client secret may be part of it or left over from an environment file, so
+// it retries a refused request without them, and keeps the form that works.
+func (t *tokens) request(ctx context.Context) (*oauth2.Token, error) {
+	token, err := t.cfg.Token(ctx)
+	unquoted := t.cfg
+	unquoted.ClientSecret = secret.Clean(t.cfg.ClientSecret)
+	if err == nil || unquoted.ClientSecret == t.cfg.ClientSecret || !notifyq.IsMisconfigured(tokenError(ctx, err)) {
+		return token, err
+	}
+	if token, err = unquoted.Token(ctx); err == nil {
+		t.cfg = unquoted
+	}
+	return token, err
 }
 
 var tokenErrorCode = regexp.MustCompile(`^[a-z_]{1,64}$`)

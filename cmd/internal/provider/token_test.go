@@ -217,3 +217,18 @@ func TestHangingTokenServerRespectsContext(t *testing.T) {
 	err = <-first
 	require.True(t, notifyq.IsUnavailable(err) && !strings.Contains(err.Error(), "127.0.0.1"), "%v", err)
 }
+
+func TestQuotedClientSecretWorksEitherWay(t *testing.T) {
+	t.Parallel()
+	for _, actual := range []string{`"0123456789abcdef"`, `0123456789abcdef`} {
+		source := newTokens(load(t, `SMTP_CLIENT_SECRET="0123456789abcdef"`, "SMTP_TOKEN_URL="+responding(t, func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("Content-Type", "application/json")
+			if r.FormValue("client_secret") != actual {
+				w.WriteHeader(http.StatusUnauthorized)
+			}
+			_, _ = w.Write([]byte(`{"access_token":"t"}`))
+		})))
+		_, err := source.Token(t.Context())
+		require.NoError(t, err, actual)
+	}
+}

@@ -91,23 +91,36 @@ func token(before string) func(*http.Request) string {
 
 func TestEveryVendorDeliversByItsSettings(t *testing.T) {
 	t.Parallel()
+	t.Run("direct", func(t *testing.T) { testEveryVendor(t, "", false) })
+	t.Run("proxy", func(t *testing.T) { testEveryVendor(t, "other.example", true) })
+	t.Run("exempt", func(t *testing.T) { testEveryVendor(t, "other.example, 127.0.0.1", false) })
+}
+
+// testEveryVendor also configures each fake server as the proxy, unless noProxy is empty.
+func testEveryVendor(t *testing.T, noProxy string, wantProxy bool) {
 	for _, v := range vendors.All() {
 		fake, known := fakes[v.Name]
 		require.True(t, known, "%s has no line in fakes, above", v.Name)
 		var secret atomic.Value // of the latest request
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			_, _ = io.Copy(io.Discard, r.Body)
+			if proxied := r.Header.Get("Proxy-Authorization") != ""; proxied != wantProxy {
+				t.Errorf("%s: proxied = %t", v.Name, proxied)
+			}
 			secret.Store(fake.secret(r))
 			w.Header().Set("X-Message-Id", "told")
 			w.Header().Set("Apns-Id", "told")
 			w.Header().Set("Content-Type", "application/json")
 			_, _ = io.WriteString(w, fake.response)
 		}))
-		given := map[string]string{strings.ToUpper(v.Name) + "_URL": server.URL}
+		given := map[string]string{strings.ToUpper(v.Name) + "_URL": server.URL, "AWS_ACCESS_KEY_ID": "AKIDEXAMPLE", "AWS_SECRET_ACCESS_KEY": "s"}
 		if fake.given != nil {
 			maps.Copy(given, fake.given(server.URL))
 		}
 		environ := []string{"CHANNELS=" + string(v.Channel), "PROVIDER=" + v.Name}
+		if noProxy != "" {
+			environ = append(environ, "PROVIDER_NO_PROXY="+noProxy, "PROVIDER_PROXY_URL=http://u:p@"+server.Listener.Addr().String())
+		}
 		for _, s := range v.Settings {
 			if value := given[s.Name]; value != "" {
 				environ = append(environ, s.Name+"="+value)

@@ -25,6 +25,11 @@ type checker struct {
 }
 
 func (c *checker) check() {
+	if c.o.Channel != "" {
+		c.checkProvider()
+		c.checkDelivery()
+		return
+	}
 	c.need(!c.o.Dev && (c.o.Only == "" || c.o.Only == PartDatabase), "DATABASE_URL",
 		"is required: postgres://user:password@host:5432/name")
 	if c.o.Only != "" {

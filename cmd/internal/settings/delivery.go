@@ -219,6 +219,9 @@ func (c *checker) checkDelivery() {
 		switch home := homeOf(by); {
 		case by != "" && home != "" && home != channel && slices.Contains(builtIn, channel):
 			c.add(name, fmt.Sprintf("must not be %s, which delivers %s", by, home))
+		case by == "" && c.o.Channel != "" && c.whole(name, "PROVIDER"):
+			c.add(name, fmt.Sprintf("is required: %s has no provider", channel))
+			return
 		case by == "" && own && c.whole(name, "PROVIDER"):
 			c.add(name, fmt.Sprintf("is required: CHANNELS includes %s, which has no provider", channel))
 		}
@@ -258,12 +261,16 @@ func (c *checker) checkVendor(v *vendors.Vendor, by string) {
 			c.missing[s.Name] = true
 			c.add(s.Name, "is required with "+by)
 		}
+		if c.given[s.Name] != "" && s.Requires != "" && c.given[s.Requires] == "" && !c.missing[s.Requires] {
+			c.missing[s.Requires] = true
+			c.add(s.Requires, "is required with "+s.Name)
+		}
 		complete = complete && !c.missing[s.Name] && !c.broken[s.Name]
 	}
 	if !complete {
 		return
 	}
-	if _, err := v.New(c.s.Vendors); err != nil {
+	if _, err := v.New(c.s.Vendors, vendors.Env{}); err != nil {
 		name, _, _ := strings.Cut(by, "=")
 		c.add(name, "cannot use "+v.Name+": one of its settings "+vendors.Rule(err).Error())
 	}

@@ -58,7 +58,7 @@ func TestEveryVendorsSettingIsNamedAndNotShown(t *testing.T) {
 	t.Parallel()
 	for _, v := range vendors.All() {
 		for _, s := range v.Settings {
-			for value, wrong := range map[string]bool{"": !s.Optional, "canary\n": true} {
+			for value, wrong := range map[string]bool{"": !s.Optional || strings.Contains(s.Name, "_ACCESS_KEY"), "canary\nx": true} {
 				environ := []string{databaseEnv, "PROVIDER=" + v.Name, "CHANNELS=" + string(v.Channel), s.Name + "=" + value}
 				for _, other := range v.Settings {
 					environ = append(environ, other.Name+"="+other.Valid())

@@ -21,6 +21,6 @@ func Help(w io.Writer) {
 			_, _ = fmt.Fprintf(w, "\n%s\n", group)
 		}
 		fallback := cmp.Or(row.fallback, "-")
-		_, _ = fmt.Fprintf(w, "  %-*s  %-*s  %s (%s)\n", names, row.name, fallbacks, fallback, row.meaning, row.form)
+		_, _ = fmt.Fprintf(w, "  %-*s  %-*s  %s (%s)\n", names, row.name, fallbacks, fallback, row.description(), row.form)
 	}
 }

@@ -51,7 +51,7 @@ func referenceTables() string {
 		if example, ok := strings.CutPrefix(row.form, "such as "); ok {
 			values = "such as `" + example + "`"
 		}
-		fmt.Fprintf(&text, "| `%s` |%s| %s | %s |\n", row.name, fallback, markCode(row.meaning), values)
+		fmt.Fprintf(&text, "| `%s` |%s| %s | %s |\n", row.name, fallback, markCode(row.description()), values)
 	}
 	return text.String()
 }

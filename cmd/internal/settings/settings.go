@@ -6,6 +6,7 @@ import (
 	"errors"
 	"log/slog"
 	"net/netip"
+	"slices"
 	"strings"
 	"time"
 
@@ -71,6 +72,9 @@ type Settings struct {
 
 	ProviderURLDeduplicates bool
 
+	ProxyURL string // empty for direct connections
+	NoProxy  string
+
 	SMTPTokenURL     string // empty without OAuth 2
 	SMTPClientID     string
 	SMTPClientSecret string
@@ -88,7 +92,7 @@ type Settings struct {
 	EventRetentionDays       int // 0 keeps
 	ParkedEventRetentionDays int // 0 keeps
 
-	// Warnings lists unknown environment variables that look like mistyped settings.
+	// Warnings lists ignored environment variables, such as mistyped settings.
 	Warnings []string
 
 	more []slog.Attr // printed in addition to the table's settings
@@ -125,6 +129,8 @@ type Options struct {
 	Dev bool
 	// Only, if set, restricts loading to one part of the settings.
 	Only Part
+	// Channel, if set, loads only what is needed to send on that channel without a database.
+	Channel notifyq.Channel
 }
 
 // Part is a part of the settings.
@@ -139,6 +145,9 @@ const (
 
 // reads reports whether a group's settings are loaded.
 func (o Options) reads(group string) bool {
+	if o.Channel != "" {
+		return group != groupDatabase && group != groupHTTP && group != groupWebhook
+	}
 	return o.Only == "" || string(o.Only) == group || o.Only == PartSchema && group == groupDatabase
 }
 
@@ -157,6 +166,9 @@ func Load(environ []string, o Options) (Settings, error) {
 	c := &checker{s: s, o: o, given: given, broken: make(map[string]bool), missing: make(map[string]bool)}
 	c.read(rows)
 	s.fillIn(given)
+	if o.Channel != "" {
+		s.keepOnly(o.Channel)
+	}
 	if o.Only == "" {
 		rows = append(rows, c.readDelivery(rows)...)
 	}
@@ -164,7 +176,7 @@ func Load(environ []string, o Options) (Settings, error) {
 	if len(c.problems) > 0 {
 		return Settings{}, errors.Join(c.problems...)
 	}
-	s.Warnings = unknownVariables(given, rows)
+	s.Warnings = append(s.Warnings, unknownVariables(given, rows)...)
 	return *s, nil
 }
 
@@ -172,7 +184,7 @@ func Load(environ []string, o Options) (Settings, error) {
 func (c *checker) read(rows []setting) {
 	for i := range rows {
 		row := &rows[i]
-		if !c.o.reads(row.group) {
+		if !c.o.reads(row.group) || row.secret && !c.readFile(row.name) {
 			continue
 		}
 		text, set := c.given[row.name]
@@ -182,7 +194,7 @@ func (c *checker) read(rows []setting) {
 		if text == "" {
 			continue
 		}
-		if err := row.read(text); err != nil {
+		if err := row.parse(text); err != nil {
 			c.add(row.name, err.Error())
 			c.broken[row.name] = true
 		}
@@ -210,6 +222,16 @@ func (c *checker) readDelivery(table []setting) []setting {
 	}
 	s.more = shown(rows)
 	return rows
+}
+
+// keepOnly reduces the channels to one, and corrects its case if it is known.
+func (s *Settings) keepOnly(channel notifyq.Channel) {
+	known := slices.Concat(s.Channels, builtIn)
+	i := slices.IndexFunc(known, func(c notifyq.Channel) bool { return strings.EqualFold(string(c), string(channel)) })
+	if i >= 0 && !slices.Contains(known, channel) {
+		channel = known[i]
+	}
+	s.Channels = []notifyq.Channel{channel}
 }
 
 func lookup(environ []string) map[string]string {

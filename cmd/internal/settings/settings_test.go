@@ -130,7 +130,8 @@ func TestBadValueIsNamedAndNotShown(t *testing.T) {
 		"SMTP_TOKEN_URL":                 {"canary", "http://canary.example/", "https://canary:canary@h/", "https://h/#canary"},
 		"SMTP_CLIENT_ID":                 {"can ary", "<canary>", strings.Repeat("x", 256)},
 		"SMTP_CLIENT_SECRET":             {"canary", "canary canary canary"},
-		"SMTP_TOKEN_SCOPE":               {" canary", "canary  canary", "\"canary\""},
+		"SMTP_TOKEN_SCOPE":               {"canary  canary", "\"canary"},
+		"PROVIDER_PROXY_URL":             {"canary:3128", "ftp://canary", "http://", "http://canary:99999", "http://canary/path"},
 		"SMTP_REFRESH_TOKEN":             {"canary", "canary\u00fccanarycanary"},
 		"PROVIDER_URL":                   {"canary", "ftp://canary", "http://canary:canary@h/"},
 		"WEBHOOK_URL":                    {"http://h/\x00canary", "canary", "ftp://canary", "http://", "http://u:canary@h/"},
@@ -161,7 +162,7 @@ func TestBadValueIsNamedAndNotShown(t *testing.T) {
 		require.False(t, names[row.name], row.name)
 		names[row.name] = true
 	}
-	require.Len(t, names, 56)
+	require.Len(t, names, 58)
 }
 
 // What is not used today is tomorrow, and is printed at the start.

@@ -15,6 +15,7 @@ type setting struct {
 	fallback string
 	meaning  string
 	secret   bool
+	verbatim bool
 	value
 }
 
@@ -139,6 +140,7 @@ func providerRows(s *Settings) []setting {
 		row("PROVIDER_TIMEOUT_MS", "10000", millis(&s.ProviderTimeout, 1, maxDelayMs),
 			"timeout per attempt; the default is 60000 for vendors and 600000 for smtp; above 3600000, JOB_VISIBILITY_TIMEOUT_SECONDS must be longer"),
 	)
+	rows = append(rows, proxyRows(s)...)
 	rows = append(rows, group(
 		groupOf(ProviderMock),
 		row("MOCK_FAILURE_RATE", "0", fraction(&s.MockFailureRate, 1), "fraction of attempts that fail with a transient error"),
@@ -150,7 +152,7 @@ func providerRows(s *Settings) []setting {
 		row("SMTP_TOKEN_URL", "", tokenURL(&s.SMTPTokenURL),
 			"OAuth 2 token endpoint; access tokens replace the password in SMTP_URL"),
 		row("SMTP_CLIENT_ID", "", clientID(&s.SMTPClientID), "OAuth 2 client ID"),
-		row("SMTP_CLIENT_SECRET", "", credential(&s.SMTPClientSecret), "OAuth 2 client secret").keptSecret(),
+		row("SMTP_CLIENT_SECRET", "", credential(&s.SMTPClientSecret), "OAuth 2 client secret").keptVerbatim(),
 		row("SMTP_TOKEN_SCOPE", "", scopes(&s.SMTPTokenScope), "OAuth 2 scopes to request"),
 		row("SMTP_REFRESH_TOKEN", "", credential(&s.SMTPRefreshToken),
 			"OAuth 2 refresh token, required by Google; if unset, the client credentials grant is used").keptSecret(),

@@ -28,10 +28,10 @@ var prefixes = []string{"WORKER_", "WEBHOOK_", "RATE_LIMIT_", "MOCK_"}
 func unknownVariables(given map[string]string, rows []setting) []string {
 	known := make(map[string]bool, len(rows))
 	for i := range rows {
-		known[rows[i].name] = true
+		known[rows[i].name], known[rows[i].name+fileSuffix] = true, rows[i].secret
 	}
 	for _, row := range vendorRows(vendors.Values{}, everyVendor) {
-		known[row.name] = true
+		known[row.name], known[row.name+fileSuffix] = true, row.secret
 	}
 	for _, channel := range builtIn { // another worker may serve it
 		for _, row := range ownRows(channelSetting(channel), &Own{}) {
@@ -43,7 +43,11 @@ func unknownVariables(given map[string]string, rows []setting) []string {
 		if known[name] || len(name) > maxNameBytes || byKubernetes(name) || strings.HasPrefix(name, "AWS_") {
 			continue
 		}
-		meant := nearest(name, rows)
+		base, isFile := strings.CutSuffix(name, fileSuffix)
+		meant := nearest(base, rows)
+		if isFile && known[meant+fileSuffix] {
+			meant += fileSuffix
+		}
 		switch {
 		case meant != "":
 			found = append(found, fmt.Sprintf("unknown environment variable %s; did you mean %s?", name, meant))

@@ -215,7 +215,7 @@ func role(into *string) value {
 
 func apiKeys(into *[]auth.Key) value {
 	return value{"key:tenant:scope+scope,… with the scopes schedule, read and operate", func(given string) error {
-		keys, err := auth.ParseKeys(given)
+		keys, err := auth.ParseKeys(joinLines(given))
 		if err != nil {
 			return errors.New(strings.TrimPrefix(err.Error(), "API_KEYS: "))
 		}
@@ -370,7 +370,7 @@ func webhookURL(into *string) value {
 
 func webhookSecrets(into *[]string) value {
 	return value{"comma-separated whsec_… secrets of 24 to 64 random bytes in base64", func(given string) error {
-		secrets := strings.Split(given, ",")
+		secrets := strings.Split(joinLines(given), ",")
 		if _, err := signature.ParseSecrets(secrets); err != nil {
 			return err
 		}

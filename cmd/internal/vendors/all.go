@@ -40,8 +40,11 @@ func mails() []Vendor {
 				{Name: "RESEND_FROM", Meaning: "sender address, on a verified domain", Example: shop},
 				endpoint("RESEND_URL", resend.DefaultURL),
 			},
-			New: func(set Values) (notifyq.Provider, error) {
-				return resend.New(resend.Config{Key: set["RESEND_API_KEY"], From: set["RESEND_FROM"], URL: set["RESEND_URL"]})
+			New: func(set Values, env Env) (notifyq.Provider, error) {
+				return resend.New(resend.Config{
+					Key: set["RESEND_API_KEY"], From: set["RESEND_FROM"], URL: set["RESEND_URL"],
+					Transport: env.Transport,
+				})
 			},
 		},
 		{
@@ -52,9 +55,10 @@ func mails() []Vendor {
 				{Name: "POSTMARK_STREAM", Meaning: "message stream ID", Example: "outbound", Optional: true, Check: identifier},
 				endpoint("POSTMARK_URL", postmark.DefaultURL),
 			},
-			New: func(set Values) (notifyq.Provider, error) {
+			New: func(set Values, env Env) (notifyq.Provider, error) {
 				return postmark.New(postmark.Config{
 					Token: set["POSTMARK_TOKEN"], From: set["POSTMARK_FROM"], Stream: set["POSTMARK_STREAM"], URL: set["POSTMARK_URL"],
+					Transport: env.Transport,
 				})
 			},
 		},
@@ -65,8 +69,11 @@ func mails() []Vendor {
 				{Name: "SENDGRID_FROM", Meaning: "verified sender address", Example: shop},
 				endpoint("SENDGRID_URL", "https://api.eu.sendgrid.com"),
 			},
-			New: func(set Values) (notifyq.Provider, error) {
-				return sendgrid.New(sendgrid.Config{Key: set["SENDGRID_API_KEY"], From: set["SENDGRID_FROM"], URL: set["SENDGRID_URL"]})
+			New: func(set Values, env Env) (notifyq.Provider, error) {
+				return sendgrid.New(sendgrid.Config{
+					Key: set["SENDGRID_API_KEY"], From: set["SENDGRID_FROM"], URL: set["SENDGRID_URL"],
+					Transport: env.Transport,
+				})
 			},
 		},
 		{
@@ -77,9 +84,10 @@ func mails() []Vendor {
 				{Name: "MAILGUN_FROM", Meaning: "sender address", Example: shop},
 				endpoint("MAILGUN_URL", "https://api.eu.mailgun.net"),
 			},
-			New: func(set Values) (notifyq.Provider, error) {
+			New: func(set Values, env Env) (notifyq.Provider, error) {
 				return mailgun.New(mailgun.Config{
 					Key: set["MAILGUN_API_KEY"], Domain: set["MAILGUN_DOMAIN"], From: set["MAILGUN_FROM"], URL: set["MAILGUN_URL"],
+					Transport: env.Transport,
 				})
 			},
 		},
@@ -99,10 +107,11 @@ func amazonSES() Vendor {
 			},
 			endpoint("SES_URL", "https://email.eu-central-1.amazonaws.com"),
 		}, amazon()...),
-		New: func(set Values) (notifyq.Provider, error) {
+		New: func(set Values, env Env) (notifyq.Provider, error) {
 			return ses.New(ses.Config{
 				Region: set["SES_REGION"], From: set["SES_FROM"], ConfigurationSet: set["SES_CONFIGURATION_SET"], URL: set["SES_URL"],
-				Credentials: set.amazon,
+				Credentials: set.amazon(),
+				Transport:   env.Transport,
 			})
 		},
 	}
@@ -118,9 +127,10 @@ func texts() []Vendor {
 				{Name: "SNS_TYPE", Meaning: "message type: Transactional or Promotional", Example: sns.Transactional, Optional: true},
 				endpoint("SNS_URL", "https://sns.eu-central-1.amazonaws.com"),
 			}, amazon()...),
-			New: func(set Values) (notifyq.Provider, error) {
+			New: func(set Values, env Env) (notifyq.Provider, error) {
 				return sns.New(sns.Config{
-					Region: set["SNS_REGION"], From: set["SNS_FROM"], Type: set["SNS_TYPE"], URL: set["SNS_URL"], Credentials: set.amazon,
+					Region: set["SNS_REGION"], From: set["SNS_FROM"], Type: set["SNS_TYPE"], URL: set["SNS_URL"], Credentials: set.amazon(),
+					Transport: env.Transport,
 				})
 			},
 		},
@@ -140,10 +150,11 @@ func texts() []Vendor {
 				},
 				endpoint("TWILIO_URL", twilio.DefaultURL),
 			},
-			New: func(set Values) (notifyq.Provider, error) {
+			New: func(set Values, env Env) (notifyq.Provider, error) {
 				return twilio.New(twilio.Config{
 					Account: set["TWILIO_ACCOUNT_SID"], KeySID: set["TWILIO_API_KEY_SID"], Secret: set["TWILIO_SECRET"],
 					From: set["TWILIO_FROM"], StatusURL: set["TWILIO_STATUS_URL"], URL: set["TWILIO_URL"],
+					Transport: env.Transport,
 				})
 			},
 		},
@@ -155,9 +166,10 @@ func texts() []Vendor {
 				{Name: "VONAGE_FROM", Meaning: "sender: one of the account's phone numbers, or an alphanumeric sender ID", Example: "MyShop"},
 				endpoint("VONAGE_URL", vonage.DefaultURL),
 			},
-			New: func(set Values) (notifyq.Provider, error) {
+			New: func(set Values, env Env) (notifyq.Provider, error) {
 				return vonage.New(vonage.Config{
 					Key: set["VONAGE_API_KEY"], Secret: set["VONAGE_API_SECRET"], From: set["VONAGE_FROM"], URL: set["VONAGE_URL"],
+					Transport: env.Transport,
 				})
 			},
 		},
@@ -170,13 +182,17 @@ func pushes() []Vendor {
 			Name: "fcm", Channel: notifyq.ChannelPush, Payload: fcm.Check,
 			Settings: []Setting{
 				{
-					Name: "FCM_SERVICE_ACCOUNT", Meaning: "path or contents of the JSON key file of a service account with permission to send",
-					Example: "/run/secrets/service-account.json", Sample: sampleAccount, Secret: true, Open: file("{", fixJSON),
+					Name: "FCM_SERVICE_ACCOUNT", Meaning: "path or contents of a service account's JSON key file; if unset, Application Default Credentials are used",
+					Example: "/run/secrets/service-account.json", Sample: sampleAccount, Optional: true, Secret: true, Open: file("{", fixJSON),
 				},
+				{Name: "FCM_PROJECT_ID", Meaning: "Firebase project; defaults to the project of the credentials", Example: "shop-1234", Optional: true},
 				endpoint("FCM_URL", fcm.DefaultURL),
 			},
-			New: func(set Values) (notifyq.Provider, error) {
-				return fcm.New(fcm.Config{ServiceAccount: set["FCM_SERVICE_ACCOUNT"], URL: set["FCM_URL"]})
+			New: func(set Values, env Env) (notifyq.Provider, error) {
+				return fcm.New(fcm.Config{
+					ServiceAccount: set["FCM_SERVICE_ACCOUNT"], ProjectID: set["FCM_PROJECT_ID"], URL: set["FCM_URL"],
+					Transport: env.Transport,
+				})
 			},
 		},
 		{
@@ -198,10 +214,11 @@ func pushes() []Vendor {
 					Example: apns.SandboxURL, Optional: true, Secret: true,
 				},
 			},
-			New: func(set Values) (notifyq.Provider, error) {
+			New: func(set Values, env Env) (notifyq.Provider, error) {
 				return apns.New(apns.Config{
 					Key: set["APNS_KEY"], KeyID: set["APNS_KEY_ID"], TeamID: set["APNS_TEAM_ID"], Topic: set["APNS_TOPIC"],
 					Type: set["APNS_TYPE"], URL: set["APNS_URL"],
+					Transport: env.Transport,
 				})
 			},
 		},
@@ -217,8 +234,8 @@ func pushes() []Vendor {
 					Name: "WEBPUSH_ALLOW_CIDRS", Meaning: "private CIDR ranges in which push endpoints are allowed", Example: "10.0.0.0/8,fd00::/8", Optional: true,
 				},
 			},
-			New: func(set Values) (notifyq.Provider, error) {
-				cfg := webpush.Config{Key: set["WEBPUSH_KEY"], Subject: set["WEBPUSH_SUBJECT"]}
+			New: func(set Values, env Env) (notifyq.Provider, error) {
+				cfg := webpush.Config{Key: set["WEBPUSH_KEY"], Subject: set["WEBPUSH_SUBJECT"], Transport: env.Transport}
 				if text := set["WEBPUSH_ALLOW_CIDRS"]; text != "" {
 					var err error
 					if cfg.AllowCIDRs, err = httpclient.ParseNetworks(text); err != nil {
@@ -239,8 +256,8 @@ func chats() []Vendor {
 				{Name: "SLACK_TOKEN", Meaning: "Slack bot token with the chat:write scope", Example: "xoxb-0123456789", Secret: true},
 				endpoint("SLACK_URL", slack.DefaultURL),
 			},
-			New: func(set Values) (notifyq.Provider, error) {
-				return slack.New(slack.Config{Token: set["SLACK_TOKEN"], URL: set["SLACK_URL"]})
+			New: func(set Values, env Env) (notifyq.Provider, error) {
+				return slack.New(slack.Config{Token: set["SLACK_TOKEN"], URL: set["SLACK_URL"], Transport: env.Transport})
 			},
 		},
 		{
@@ -249,8 +266,8 @@ func chats() []Vendor {
 				{Name: "TELEGRAM_TOKEN", Meaning: "Telegram bot token", Example: "123456:ABC-DEF0123456789", Secret: true},
 				endpoint("TELEGRAM_URL", telegram.DefaultURL),
 			},
-			New: func(set Values) (notifyq.Provider, error) {
-				return telegram.New(telegram.Config{Token: set["TELEGRAM_TOKEN"], URL: set["TELEGRAM_URL"]})
+			New: func(set Values, env Env) (notifyq.Provider, error) {
+				return telegram.New(telegram.Config{Token: set["TELEGRAM_TOKEN"], URL: set["TELEGRAM_URL"], Transport: env.Transport})
 			},
 		},
 	}
@@ -264,8 +281,14 @@ func endpoint(name, example string) Setting {
 // amazon returns the standard AWS environment variables.
 func amazon() []Setting {
 	return []Setting{
-		{Name: "AWS_ACCESS_KEY_ID", Meaning: "AWS access key ID, for ses and sns", Example: "AKIDEXAMPLE", Secret: true, Check: visible},
-		{Name: "AWS_SECRET_ACCESS_KEY", Meaning: "AWS secret access key", Example: "0123456789abcdef", Secret: true, Check: visible},
+		{
+			Name: "AWS_ACCESS_KEY_ID", Meaning: "AWS access key ID, for ses and sns; if unset, the default credential chain is used",
+			Example: "AKIDEXAMPLE", Optional: true, Secret: true, Check: visible, Requires: "AWS_SECRET_ACCESS_KEY",
+		},
+		{
+			Name: "AWS_SECRET_ACCESS_KEY", Meaning: "AWS secret access key", Example: "0123456789abcdef",
+			Optional: true, Secret: true, Check: visible, Requires: "AWS_ACCESS_KEY_ID",
+		},
 		{
 			Name: "AWS_SESSION_TOKEN", Meaning: "AWS session token, required with temporary credentials", Example: "0123456789abcdef",
 			Optional: true, Secret: true, Check: visible,
@@ -273,8 +296,14 @@ func amazon() []Setting {
 	}
 }
 
-func (set Values) amazon(context.Context) (id, secret, session string, err error) {
-	return set["AWS_ACCESS_KEY_ID"], set["AWS_SECRET_ACCESS_KEY"], set["AWS_SESSION_TOKEN"], nil
+// amazon returns the configured key, or nil for the default credential chain.
+func (set Values) amazon() func(context.Context) (id, secret, session string, err error) {
+	if set["AWS_ACCESS_KEY_ID"] == "" {
+		return nil
+	}
+	return func(context.Context) (id, secret, session string, err error) {
+		return set["AWS_ACCESS_KEY_ID"], set["AWS_SECRET_ACCESS_KEY"], set["AWS_SESSION_TOKEN"], nil
+	}
 }
 
 var (

@@ -2,14 +2,10 @@ package vendors
 
 import (
 	"errors"
-	"io"
-	"io/fs"
-	"os"
 	"strings"
-)
 
-// maxFileBytes is far larger than any key file.
-const maxFileBytes = 1 << 16
+	"github.com/notifyq/notifyq/internal/base/secret"
+)
 
 // file returns a loader for a setting that is either a path or file contents with the given prefix. fix repairs
 // newlines damaged by pasting. Errors omit the value, which may be a key.
@@ -18,30 +14,11 @@ func file(beginning string, fix func(contents string) string) func(given string)
 		contents := strings.TrimSpace(given)
 		if !strings.HasPrefix(contents, beginning) {
 			var err error
-			if contents, err = readFile(given); err != nil {
+			if contents, err = secret.ReadFile(given); err != nil {
 				return "", errors.New("must be a file path, or file contents beginning with " + beginning + "; " + err.Error())
 			}
 		}
 		return fix(strings.TrimSpace(contents)), nil
-	}
-}
-
-func readFile(path string) (string, error) {
-	opened, err := os.Open(path)
-	if err == nil {
-		defer func() { _ = opened.Close() }()
-		var contents []byte
-		if contents, err = io.ReadAll(io.LimitReader(opened, maxFileBytes)); err == nil {
-			return string(contents), nil
-		}
-	}
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
-		return "", errors.New("no such file")
-	case errors.Is(err, fs.ErrPermission):
-		return "", errors.New("permission denied")
-	default:
-		return "", errors.New("cannot read the file")
 	}
 }
 

@@ -5,6 +5,7 @@ package vendors
 import (
 	"encoding/json"
 	"errors"
+	"net/http"
 	"slices"
 	"strings"
 	"unicode"
@@ -22,7 +23,12 @@ type Vendor struct {
 	// Payload validates a payload for the provider. It needs no settings.
 	Payload func(payload json.RawMessage) error
 	// New builds the provider from its settings. Errors must omit values, because an InvalidError's rule is printed.
-	New func(set Values) (notifyq.Provider, error)
+	New func(set Values, env Env) (notifyq.Provider, error)
+}
+
+// Env holds the configuration that vendors share. The zero value selects the defaults.
+type Env struct {
+	Transport http.RoundTripper
 }
 
 // Setting is one environment variable. Vendors that share it have the same Setting.
@@ -36,6 +42,8 @@ type Setting struct {
 	Sample   func() string
 	Optional bool
 	Secret   bool
+	// Requires names an optional setting that must be set if this one is.
+	Requires string
 	// Open optionally converts the raw value for New, for example by reading a file.
 	Open func(given string) (string, error)
 	// Check adds validation that New does not perform. Its error must omit the value.
@@ -86,7 +94,7 @@ func (v *Vendor) Read(s Setting, given string) (value string, err error) {
 			with[other.Name] = other.Valid()
 		}
 	}
-	_, err = v.New(with)
+	_, err = v.New(with, Env{})
 	return value, Rule(err)
 }
 

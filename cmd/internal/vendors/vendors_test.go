@@ -26,14 +26,14 @@ func TestExamplesAreTaken(t *testing.T) {
 			}
 			known[s.Name] = s.Meaning
 		}
-		_, err := v.New(whole)
+		_, err := v.New(whole, Env{})
 		require.NoError(t, err, v.Name)
 	}
 }
 
 func TestAmazonGetsTheWholeKey(t *testing.T) {
 	t.Parallel()
-	id, secret, session, err := Values{"AWS_ACCESS_KEY_ID": "a", "AWS_SECRET_ACCESS_KEY": "b", "AWS_SESSION_TOKEN": "c"}.amazon(t.Context())
+	id, secret, session, err := Values{"AWS_ACCESS_KEY_ID": "a", "AWS_SECRET_ACCESS_KEY": "b", "AWS_SESSION_TOKEN": "c"}.amazon()(t.Context())
 	require.NoError(t, err)
 	require.Equal(t, [3]string{"a", "b", "c"}, [3]string{id, secret, session})
 }

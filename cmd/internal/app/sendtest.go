@@ -1,0 +1,129 @@
+package app
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+	"unicode"
+
+	"github.com/google/uuid"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/cmd/internal/provider"
+	"github.com/notifyq/notifyq/cmd/internal/settings"
+)
+
+// testPayload is valid for every provider except Web Push, which needs a subscription.
+const testPayload = `{"subject":"notifyq test","title":"notifyq test","text":"This is a test message from notifyq."}`
+
+const sendTestUsage = `Usage: notifyq-worker send-test CHANNEL RECIPIENT [PAYLOAD]
+
+Sends one real message with the channel's provider and prints the response. It needs no database and does not retry.
+PAYLOAD is JSON and defaults to a short text. For Web Push, it must include the browser's subscription.
+`
+
+// sendTest runs the send-test command and returns its exit code.
+func (p Process) sendTest(ctx context.Context, args []string) int {
+	if len(args) == 1 && (args[0] == "-h" || args[0] == "-help" || args[0] == "--help") {
+		_, _ = fmt.Fprint(p.Stdout, sendTestUsage)
+		return exitOK
+	}
+	if len(args) == 2 {
+		args = []string{args[0], args[1], testPayload}
+	}
+	if len(args) != 3 || args[0] == "" || strings.TrimSpace(args[1]) == "" {
+		return p.misused("usage: send-test CHANNEL RECIPIENT [PAYLOAD]")
+	}
+	s, ok := p.load(settings.Options{Channel: notifyq.Channel(args[0])})
+	if !ok {
+		return exitSettings
+	}
+	channel := s.Channels[0]
+	d, err := testDelivery(s, channel, strings.TrimSpace(args[1]), json.RawMessage(args[2]))
+	if err != nil {
+		_, _ = fmt.Fprintf(p.Stderr, "%s: %s\n", p.name(), err)
+		return exitSettings
+	}
+	providers, err := provider.New(s, nil, NewLogger(p.Stderr, s.LogLevel))
+	if err != nil {
+		return p.ended(err)
+	}
+	defer providers.Close()
+	return p.deliverTest(ctx, s.ProviderOf(channel), providers.Channels[channel], d)
+}
+
+// testDelivery applies the provider's checks, as scheduling does.
+func testDelivery(s settings.Settings, channel notifyq.Channel, recipient string, payload json.RawMessage) (d notifyq.Delivery, err error) {
+	if s.ProviderOf(channel) == settings.ProviderMock {
+		return d, fmt.Errorf("%s uses the mock provider, which sends nothing", channel)
+	}
+	if !json.Valid(payload) {
+		return d, errors.New("PAYLOAD: must be JSON")
+	}
+	checks := provider.WithChecks(s, notifyq.ClientConfig{})
+	if check := checks.Payloads[channel]; check != nil {
+		if err := check(payload); err != nil {
+			return d, fmt.Errorf("%w (see send-test -help)", err)
+		}
+	}
+	if convert := checks.Recipients[channel]; convert != nil {
+		if recipient, err = convert(recipient); err != nil {
+			return d, err
+		}
+	}
+	return notifyq.Delivery{
+		Key: uuid.New(), Attempt: 1, FirstAttemptAt: time.Now(), Priority: notifyq.PriorityNormal,
+		Channel: channel, Recipient: recipient, Payload: payload,
+	}, nil
+}
+
+// deliverTest makes one attempt, prints its outcome and returns the exit code.
+func (p Process) deliverTest(ctx context.Context, name string, cfg notifyq.ProviderConfig, d notifyq.Delivery) int {
+	line := func(label, value string) {
+		if value != "" {
+			_, _ = fmt.Fprintf(p.Stdout, "%-12s %s\n", label+":", strings.Map(printableRune, value))
+		}
+	}
+	line("Provider", name)
+	ctx, cancel := context.WithTimeout(ctx, cfg.Timeout)
+	defer cancel()
+	receipt, err := cfg.Provider.Deliver(ctx, d)
+	line("Outcome", testOutcome(err))
+	if err == nil {
+		line("Message ID", receipt.ProviderID)
+		line("Warning", receipt.Warning)
+		return exitOK
+	}
+	line("Error code", notifyq.CodeOf(err))
+	line("Response", err.Error())
+	if delay, ok := notifyq.RetryDelay(err); ok {
+		line("Retry after", delay.String())
+	}
+	return exitFailed
+}
+
+// printableRune drops characters with which a response could control the terminal.
+func printableRune(r rune) rune {
+	if unicode.IsPrint(r) {
+		return r
+	}
+	return -1
+}
+
+func testOutcome(err error) string {
+	switch {
+	case err == nil:
+		return "accepted"
+	case notifyq.IsPermanent(err):
+		return "rejected; check the recipient and the payload"
+	case notifyq.IsMisconfigured(err):
+		return "misconfigured; check the account and the settings"
+	case notifyq.IsAmbiguous(err):
+		return "unknown; the message may have been sent"
+	default:
+		return "temporary failure; a worker would retry"
+	}
+}

@@ -1,0 +1,37 @@
+package provider
+
+import (
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/notifyq/notifyq/cmd/internal/settings"
+	"github.com/notifyq/notifyq/internal/wire/httpclient"
+)
+
+// transport returns a transport that uses the configured proxy, or nil for the provider's default transport.
+func transport(s settings.Settings) http.RoundTripper {
+	if s.ProxyURL == "" {
+		return nil
+	}
+	t := httpclient.NewTransport(httpclient.ConnectTimeout, max(httpclient.MaxIdle, s.WorkerConcurrency), nil)
+	t.Proxy = proxy(s)
+	return t
+}
+
+// proxy returns the function for http.Transport.Proxy.
+func proxy(s settings.Settings) func(*http.Request) (*url.URL, error) {
+	if s.ProxyURL == "" {
+		return nil
+	}
+	address, err := url.Parse(s.ProxyURL)
+	direct := strings.Fields(strings.ToLower(strings.ReplaceAll(s.NoProxy, ",", " ")))
+	return func(r *http.Request) (*url.URL, error) {
+		host := "." + strings.ToLower(r.URL.Hostname())
+		if slices.ContainsFunc(direct, func(domain string) bool { return strings.HasSuffix(host, "."+strings.TrimPrefix(domain, ".")) }) {
+			return nil, nil
+		}
+		return address, err
+	}
+}

@@ -1,0 +1,31 @@
+package settings
+
+import (
+	"errors"
+	"net/url"
+	"regexp"
+	"slices"
+)
+
+var hostsForm = regexp.MustCompile(`^[\w.-]{1,253}(, ?[\w.-]{1,253})*$`)
+
+func proxyRows(s *Settings) []setting {
+	return group(
+		groupProvider,
+		row("PROVIDER_PROXY_URL", "", proxyURL(&s.ProxyURL), "egress proxy for the providers' HTTP requests").keptSecret(),
+		row("PROVIDER_NO_PROXY", "", text(&s.NoProxy, "comma-separated host names or IPv4 addresses", hostsForm),
+			"hosts that providers reach without the proxy, including their subdomains"),
+	)
+}
+
+func proxyURL(into *string) value {
+	return value{"http(s)://user:password@host:3128 or socks5://…", func(given string) error {
+		u, err := url.Parse(given)
+		if err != nil || !slices.Contains([]string{"http", "https", "socks5", "socks5h"}, u.Scheme) ||
+			httpRule("http://"+u.Host) != nil || len(u.Path) > 1 || u.RawQuery != "" || u.Fragment != "" {
+			return errors.New("must be an http://, https:// or socks5:// URL without a path; percent-encode the password")
+		}
+		*into = given
+		return nil
+	}, func() string { return *into }}
+}

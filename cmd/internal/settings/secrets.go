@@ -1,0 +1,66 @@
+package settings
+
+import (
+	"regexp"
+	"strings"
+
+	secrets "github.com/notifyq/notifyq/internal/base/secret"
+)
+
+// fileSuffix forms the name of the variable that gives a secret's file.
+const fileSuffix = "_FILE"
+
+// readFile supplies a secret setting from its _FILE variable, if that is set. It returns false if the file is unusable.
+func (c *checker) readFile(name string) bool {
+	path := c.given[name+fileSuffix]
+	switch {
+	case path == "":
+	case c.given[name] != "": // not an error, because entrypoint scripts often export the file's contents
+		c.s.Warnings = append(c.s.Warnings, name+fileSuffix+" is ignored because "+name+" is set")
+	default:
+		text, err := secrets.ReadFile(secrets.Clean(path))
+		if err != nil {
+			c.add(name+fileSuffix, err.Error())
+			c.given[name], c.broken[name] = path, true // so that it is not also reported as missing
+			return false
+		}
+		c.given[name] = text
+	}
+	return true
+}
+
+// parse reads text into the setting's field. Secrets and provider settings are usually pasted, so it tries them both with
+// and without surrounding quotes and whitespace.
+func (s *setting) parse(text string) error {
+	cleaned := secrets.Clean(text)
+	if cleaned == text || cleaned == "" || !s.secret && !strings.HasPrefix(s.group, groupOf("")) {
+		return s.read(text)
+	}
+	if s.verbatim && s.read(text) == nil {
+		return nil
+	}
+	err := s.read(cleaned)
+	if err != nil && s.read(text) == nil {
+		return nil
+	}
+	return err
+}
+
+// keptVerbatim marks a user-chosen secret, whose quotes may be part of it.
+func (s setting) keptVerbatim() setting {
+	s.secret, s.verbatim = true, true
+	return s
+}
+
+// description returns the text for -help and the reference.
+func (s *setting) description() string {
+	if s.secret {
+		return s.meaning + "; or use " + s.name + fileSuffix
+	}
+	return s.meaning
+}
+
+var lineBreak = regexp.MustCompile(`[\s,]*[\r\n][\s,]*`)
+
+// joinLines converts a list with one entry per line to a comma-separated list.
+func joinLines(text string) string { return lineBreak.ReplaceAllString(text, ",") }
