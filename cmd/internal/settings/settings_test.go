@@ -162,7 +162,7 @@ func TestBadValueIsNamedAndNotShown(t *testing.T) {
 		require.False(t, names[row.name], row.name)
 		names[row.name] = true
 	}
-	require.Len(t, names, 58)
+	require.Len(t, names, 59)
 }
 
 // What is not used today is tomorrow, and is printed at the start.
