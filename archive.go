@@ -17,8 +17,9 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// Archive is called with finished jobs before retention deletes them, oldest first and in batches of up to 1,000. If it
-// returns an error or panics, the jobs are kept and the call is retried after a minute.
+// Archive is called with finished jobs before retention deletes them, oldest first and in batches of up to 1,000, or
+// fewer if their payloads are large. If it returns an error or panics, the jobs are kept and the call is retried after
+// a minute.
 //
 // tx is the transaction that deletes the jobs, so writes to tx commit exactly once. Writes to other systems may be
 // repeated after a crash or a lost connection; keep the latest copy. Only one worker archives a job at a time, and a
