@@ -203,6 +203,7 @@ tests:
       - {series: 'notifyq_worker_draining{namespace="b",instance="b:1"}', values: 0x60}
       - {series: 'notifyq_worker_outcomes_total{namespace="b",instance="b:1",outcome="released"}', values: 0+1x60}
     alert_rule_test:
+      - {alertname: NotifyqQueueStuck, eval_time: 12m, exp_alerts: []}
       - alertname: NotifyqQueueStuck
         eval_time: 30m
         exp_alerts:

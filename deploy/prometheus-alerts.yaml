@@ -138,7 +138,7 @@ groups:
         # is half of "for", so that a brief outage does not page. Probes of a held tenant or destination release jobs too,
         # so such a hold suppresses the alert unless a whole channel is failing.
         expr: |
-          sum by (namespace) (
+          max by (namespace) (
             increase(notifyq_worker_outcomes_total{outcome="released"}[5m]) and on (job, instance) notifyq_worker_draining == 0) > 0
           unless on (namespace) (
             max_over_time(notifyq_channel_holds{scope!="provider"}[5m]) unless on (namespace) notifyq_worker_provider_doubted == 1)

@@ -24,6 +24,7 @@ func TestDecodersMatchDocumentedFields(t *testing.T) {
 		},
 		"bulkRetryBody":    func(s string) error { _, err := decodeBulkRetry([]byte(s)); return err },
 		"startRedriveBody": func(s string) error { _, err := a.decodeStartRedrive([]byte(s)); return err },
+		"retryEventsBody":  func(s string) error { _, err := decodeRetryEvents([]byte(s)); return err },
 		"enableBody":       func(s string) error { _, err := decodeEnable([]byte(s)); return err },
 		"reasonBody":       func(s string) error { _, err := decodeReason([]byte(s)); return err },
 		"batchBody":        func(s string) error { _, err := decodeBatch([]byte(s)); return err },

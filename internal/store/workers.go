@@ -82,7 +82,8 @@ func HoldLock(ctx context.Context, conn *pgx.Conn, key int64) error {
 	for _, sql := range keepAliveSQL {
 		_, _ = conn.Exec(ctx, sql, pgx.QueryExecModeSimpleProtocol)
 	}
-	done, err := conn.Exec(ctx, `select pg_catalog.pg_advisory_lock_shared($1) where pg_catalog.to_regclass('pg_catalog.pg_dist_node') is null`, key)
+	done, err := conn.Exec(ctx, `select pg_catalog.pg_advisory_lock_shared($1), set_config('notifyq.worker', $1::bigint::text, false)
+ where pg_catalog.to_regclass('pg_catalog.pg_dist_node') is null`, key)
 	if err == nil && done.RowsAffected() == 0 {
 		return errLocksApart
 	}
@@ -90,16 +91,18 @@ func HoldLock(ctx context.Context, conn *pgx.Conn, key int64) error {
 }
 
 // A frozen process keeps its locks, and an idle worker must not write. Its heartbeat is therefore a second lock, whose two
-// keys are the low half of the worker's key and the time in seconds.
-const pulseSQL = `
-select t.now, pg_catalog.pg_try_advisory_lock_shared($1::int, t.now),
-       case when $2::int <> 0 then pg_catalog.pg_advisory_unlock_shared($1::int, $2::int) end
-  from (select floor(extract(epoch from statement_timestamp()))::bigint::bit(32)::int as now) t`
+// keys are the low half of the worker's key and the time in seconds. Session settings remember both. As in StayIdle, the
+// SQL starts with LISTEN.
+const pulseSQL = `listen ` + notifyChannel + `;
+select pg_catalog.pg_try_advisory_lock_shared(t.key, t.now), pg_catalog.pg_advisory_unlock_shared(t.key, t.previous),
+       set_config('notifyq.pulse', t.now::text, false)
+  from (select current_setting('notifyq.worker')::bigint::bit(32)::int as key,
+               nullif(current_setting('notifyq.pulse', true), '')::int as previous,
+               floor(extract(epoch from statement_timestamp()))::bigint::bit(32)::int as now offset 0) t`
 
-// Pulse records a heartbeat on the connection that called HoldLock. previous is its last result on conn, or 0.
-func Pulse(ctx context.Context, conn *pgx.Conn, key int64, previous int32) (now int32, err error) {
-	err = conn.QueryRow(ctx, pulseSQL, int32(key), previous).Scan(&now, nil, nil)
-	return now, err
+// Pulse records a heartbeat on the connection that called HoldLock.
+func Pulse(ctx context.Context, conn *pgx.Conn) error {
+	return conn.PgConn().Exec(ctx, pulseSQL).Close()
 }
 
 // observedSQL adds each worker's liveness to its row. Workers of earlier releases have no pulse.

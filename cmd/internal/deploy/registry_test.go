@@ -58,9 +58,12 @@ func scraped(t *testing.T) registry {
 	mux.ServeHTTP(created, post)
 	require.Equal(t, http.StatusCreated, created.Code, created.Body.String())
 
-	// Holds are exported only while they exist. The alert excludes throttled recipients by these label values.
+	// Holds are exported only while they exist. The alerts exclude throttled recipients and providers by these label values.
 	db.HoldTenant(t, "acme", uuid.New())
 	_, err = db.Pool.Exec(t.Context(), "update "+db.Schema+".holds set kind = 1, recipient = 1, cause = 'throttled'")
+	require.NoError(t, err)
+	db.HoldTenant(t, "", uuid.New())
+	_, err = db.Pool.Exec(t.Context(), "update "+db.Schema+".holds set kind = 5 where kind = 4")
 	require.NoError(t, err)
 
 	var running sync.WaitGroup

@@ -43,8 +43,7 @@ type Entry struct {
 	held     atomic.Int32 // connections that hold the liveness lock
 	draining atomic.Bool
 	changed  chan struct{}
-	written  bool  // at least once
-	pulse    int32 // the last result of store.Pulse; used only by the listener
+	written  bool // at least once
 }
 
 // callTimeout limits each write, and farewell limits the write at shutdown.
@@ -82,7 +81,7 @@ func (e *Entry) Hold(ctx context.Context, conn *pgx.Conn) (over func()) {
 		return func() {}
 	}
 	e.held.Add(1)
-	e.pulse = 0
+	_ = store.Pulse(ctx, conn) // Ping repeats it and reports errors
 	e.Changed()
 	return func() {
 		e.held.Add(-1)
@@ -91,12 +90,11 @@ func (e *Entry) Hold(ctx context.Context, conn *pgx.Conn) (over func()) {
 }
 
 // Ping checks conn, and records a heartbeat if conn holds the liveness lock.
-func (e *Entry) Ping(ctx context.Context, conn *pgx.Conn) (err error) {
+func (e *Entry) Ping(ctx context.Context, conn *pgx.Conn) error {
 	if e.held.Load() == 0 {
 		return conn.Ping(ctx)
 	}
-	e.pulse, err = store.Pulse(ctx, conn, e.lockKey, e.pulse)
-	return err
+	return store.Pulse(ctx, conn)
 }
 
 // Run writes the row until ctx ends, and then removes it.

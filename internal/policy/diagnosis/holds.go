@@ -1,6 +1,5 @@
+// Package diagnosis describes holds in the same words for the library, the CLI and the console.
 package diagnosis
-
-import "slices"
 
 // Hold is a scope whose circuit is open or whose rate is lowered. The fields match those of notifyq.Hold.
 type Hold struct {
@@ -50,34 +49,4 @@ var because = map[string]string{
 	"misconfigured": " because of an account or configuration error",
 	"unavailable":   " because the service is unavailable",
 	"throttled":     " because the provider is throttling them",
-}
-
-// holdProblems returns one problem for each group of open circuits with the same channel, kind of scope and cause.
-// Lowered rates and failing recipients are routine. reported lists the problems found so far.
-func (r Rules) holdProblems(s *Snapshot, reported []Problem) (all []Problem) {
-	if r.CircuitOpen == OK {
-		return nil
-	}
-	for i, h := range s.Holds {
-		if !h.CircuitOpen || h.Scope == "recipient" || h.repeats(s, reported) {
-			continue
-		}
-		group := slices.IndexFunc(all, func(p Problem) bool {
-			first := s.Holds[p.Index]
-			return first.Channel == h.Channel && first.Scope == h.Scope && first.Cause == h.Cause
-		})
-		if group >= 0 {
-			all[group].Others++
-		} else {
-			all = append(all, Problem{Kind: ScopeHeld, Level: r.CircuitOpen, Index: i})
-		}
-	}
-	return all
-}
-
-// repeats reports whether h has no tenant or destination to add to its channel's CircuitOpen problem.
-func (h Hold) repeats(s *Snapshot, reported []Problem) bool {
-	return h.Tenant == "" && h.Destination == "" && slices.ContainsFunc(reported, func(p Problem) bool {
-		return p.Kind == CircuitOpen && s.Channels[p.Index].Name == h.Channel
-	})
 }

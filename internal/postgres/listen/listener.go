@@ -28,7 +28,7 @@ type Config struct {
 	// Settled, if set, is called once a connection is listening. The function it returns is called when the session
 	// ends.
 	Settled func(ctx context.Context, conn *pgx.Conn) (over func())
-	// Ping, if set, replaces the connection's own ping. It is called after Settled and then at every Times.Check.
+	// Ping, if set, replaces the connection's own ping.
 	Ping func(ctx context.Context, conn *pgx.Conn) error
 	// Wake maps each kind of work to the function that wakes its loop.
 	Wake map[string]func()

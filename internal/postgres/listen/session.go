@@ -120,11 +120,8 @@ func (l *Listener) selfTest(ctx context.Context, conn *pgx.Conn) error {
 	}
 }
 
-// next pings, because a connection can fail silently, and then handles notifications until the next ping is due.
+// next handles notifications for one interval, and then pings because a connection can fail silently.
 func (l *Listener) next(ctx context.Context, conn *pgx.Conn) error {
-	if err := l.ping(ctx, conn); err != nil {
-		return err
-	}
 	interval, cancel := context.WithTimeout(ctx, l.cfg.Times.Check)
 	defer cancel()
 	for {
@@ -134,7 +131,7 @@ func (l *Listener) next(ctx context.Context, conn *pgx.Conn) error {
 		case ctx.Err() != nil, conn.IsClosed(), !pgconn.Timeout(err):
 			return err
 		default:
-			return nil
+			return l.ping(ctx, conn)
 		}
 	}
 }

@@ -200,15 +200,14 @@ func TestHealthDatesFrozenAndKilledWorkers(t *testing.T) {
 	require.NoError(t, store.HoldLock(t.Context(), conn, key))
 	b.health(b.client) // an earlier release has no pulse
 
-	_, err = conn.Exec(t.Context(), `select pg_advisory_lock_shared($1, $2)`, int32(key), int32(frozenAt.Unix()))
+	_, err = conn.Exec(t.Context(), `select pg_advisory_lock_shared($1, $2), set_config('notifyq.pulse', $2::text, false)`, int32(key), int32(frozenAt.Unix()))
 	require.NoError(t, err)
 	require.NoError(t, b.store.SweepWorkers(t.Context(), b.Pool, time.Second))
 	p := b.health(b.client, "warning workers_offline").Problems[0]
 	require.Equal(t, "1 worker stopped responding: w.", p.Text)
 	require.Equal(t, frozenAt, p.Since)
 
-	_, err = store.Pulse(t.Context(), conn, key, int32(frozenAt.Unix()))
-	require.NoError(t, err)
+	require.NoError(t, store.Pulse(t.Context(), conn))
 	require.Equal(t, 2, b.count(`pg_locks where locktype = 'advisory' and pid = $1`, conn.PgConn().PID()), "the old pulse is released")
 	require.NoError(t, b.store.SweepWorkers(t.Context(), b.Pool, time.Second))
 	b.health(b.client)
