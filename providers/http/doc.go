@@ -9,7 +9,8 @@
 //
 //	{"deliveryKey":"0199…","attempt":1,"recipient":"…","channel":"EMAIL","payload":{…}}
 //
-// If the job's trace context is a W3C traceparent, it is sent in the Traceparent header.
+// If the job's trace context is a W3C traceparent, it is sent in the Traceparent header. The job's priority and expiry
+// are sent in Notifyq-Priority and Notifyq-Expires-At.
 //
 // The payload is passed through byte for byte. The delivery key is the job ID and stays the same across retries and
 // redrives. The endpoint should deduplicate by it; otherwise a worker crash just after delivery can cause a
@@ -33,8 +34,8 @@
 // For an unknown recipient, return 400, 410 or 422; a 404 is treated as a wrong URL.
 //
 // The "id" field of a 2xx JSON response, a string or a number, becomes the receipt's ProviderID. Other responses
-// produce a [StatusError] with the status, a redacted message, and the "code" field if it is an identifier that does
-// not occur in the notification. Errors never include the URL, headers, recipient or payload.
+// produce a [StatusError] with the status, a redacted message, and the "code" field if it is an identifier or number
+// that does not occur in the notification. Errors never include the URL, headers, recipient or payload.
 //
 // Retry-After may be whole seconds or an HTTP date, which is compared with the response's Date header. The delay is
 // capped at 24 h. Invalid, past and repeated values are ignored.

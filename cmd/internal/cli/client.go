@@ -13,6 +13,8 @@ import (
 	"os"
 	"strings"
 	"time"
+
+	"github.com/notifyq/notifyq/internal/base/secret"
 )
 
 // client calls the HTTP API.
@@ -59,6 +61,9 @@ func readKey(file string, env func(string) string) (key, from string, err error)
 			file, named = env(envKeyFile), envKeyFile
 		}
 		if file == "" {
+			file, named = env(envKey+"_FILE"), envKey+"_FILE"
+		}
+		if file == "" {
 			return "", "", nil // an API without keys accepts local requests
 		}
 		text, err := os.ReadFile(file)
@@ -67,7 +72,7 @@ func readKey(file string, env func(string) string) (key, from string, err error)
 		}
 		key, from = string(text), "the file "+file
 	}
-	key = strings.TrimSpace(key)
+	key = secret.Trim(key) // quotes stay, because a key in API_KEYS may contain them
 	if key == "" || strings.ContainsFunc(key, func(r rune) bool { return r <= ' ' || r > '~' }) {
 		return "", "", usageError("%s does not contain a valid API key: expected printable ASCII without spaces", from)
 	}

@@ -1,6 +1,7 @@
 package settings
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -17,40 +18,45 @@ func secretFile(t *testing.T, contents string) string {
 	return path
 }
 
-// requireSameInEveryForm loads environ with the given setting quoted, padded and, if it is secret, in a file.
-func requireSameInEveryForm(t *testing.T, role Role, name, value string, isSecret bool, environ ...string) {
+// requireSameInEveryForm loads values quoted and padded, both directly and with the secrets in files.
+func requireSameInEveryForm(t *testing.T, role Role, values map[string]string, others ...string) {
 	t.Helper()
-	load := func(entries ...string) Settings {
-		s, err := Load(append(entries, environ...), Options{Role: role})
-		require.NoError(t, err, name)
+	rows := everything()
+	load := func(form string, files bool) Settings {
+		var environ []string
+		for _, row := range rows {
+			switch text := fmt.Sprintf(form, values[row.name]); {
+			case values[row.name] == "":
+			case files && row.secret:
+				environ = append(environ, row.name+"_FILE="+secretFile(t, text))
+			default:
+				environ = append(environ, row.name+"="+text)
+			}
+		}
+		s, err := Load(append(environ, others...), Options{Role: role})
+		require.NoError(t, err, form)
 		return s
 	}
-	want := load(name + "=" + value)
-	for _, text := range []string{`"` + value + `"`, "'" + value + "'\n", "\ufeff" + value + "\r\n", " " + value + " "} {
-		require.Equal(t, want, load(name+"="+text), name)
-		if isSecret {
-			require.Equal(t, want, load(name+"=", name+"_FILE="+secretFile(t, text)), name)
-		}
+	want := load("%s", false)
+	for _, form := range []string{`"%s"`, " '%s'\n", "\ufeff%s\r\n"} {
+		require.Equal(t, want, load(form, false), form)
+		require.Equal(t, want, load(form, true), form)
 	}
 }
 
 func TestSecretsMayBeQuotedPaddedOrInFiles(t *testing.T) {
 	t.Parallel()
-	for name, value := range map[string]string{
+	requireSameInEveryForm(t, RoleAPI, map[string]string{
 		"DATABASE_URL": "host=h password='a b'", "DATABASE_READ_URL": "postgres://r/db", "API_KEYS": key, "SMTP_URL": "smtp://u:p@h",
 		"SMTP_REFRESH_TOKEN": "0123456789abcdef", "PROVIDER_URL": "https://h/p", "PROVIDER_PROXY_URL": "http://u:p@h:3128",
 		"WEBHOOK_URL": "https://h/w", "WEBHOOK_SECRET": secret,
-	} {
-		requireSameInEveryForm(t, RoleAPI, name, value, true, databaseEnv)
-	}
+	})
 	for _, v := range vendors.All() {
-		environ := []string{databaseEnv, "PROVIDER=" + v.Name, "CHANNELS=" + string(v.Channel)}
+		values := map[string]string{}
 		for _, s := range v.Settings {
-			environ = append(environ, s.Name+"="+s.Valid())
+			values[s.Name] = s.Valid()
 		}
-		for _, s := range v.Settings {
-			requireSameInEveryForm(t, RoleWorker, s.Name, s.Valid(), s.Secret, environ...)
-		}
+		requireSameInEveryForm(t, RoleWorker, values, databaseEnv, "PROVIDER="+v.Name, "CHANNELS="+string(v.Channel))
 	}
 }
 

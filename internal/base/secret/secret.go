@@ -16,7 +16,7 @@ const maxFileBytes = 1 << 20
 
 // Clean removes a byte order mark, surrounding whitespace and one pair of surrounding quotes.
 func Clean(text string) string {
-	text = trim(decode(text))
+	text = Trim(text)
 	for _, quotes := range [][2]string{{`"`, `"`}, {"'", "'"}, {"“", "”"}, {"‘", "’"}} {
 		if rest, ok := strings.CutPrefix(text, quotes[0]); ok {
 			if inner, ok := strings.CutSuffix(rest, quotes[1]); ok {
@@ -26,6 +26,9 @@ func Clean(text string) string {
 	}
 	return text
 }
+
+// Trim is like Clean, but keeps quotes.
+func Trim(text string) string { return trim(decode(text)) }
 
 func trim(text string) string {
 	return strings.TrimFunc(text, func(r rune) bool { return unicode.IsSpace(r) || r == '\ufeff' || r == '\u200b' })
