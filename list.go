@@ -33,6 +33,7 @@ type ListParams struct {
 	Error string
 	// ErrorContains selects unsent jobs whose error contains this text, or whose ErrorCode equals it, in any case. It
 	// searches errors in the form of FailureKind.Error, without addresses and IDs. The maximum length is 300 bytes.
+	// With StatusSent, both error filters match Job.Warning instead.
 	ErrorContains string
 	// ProviderID selects jobs by the provider's message ID. These IDs are not indexed, so a call scans for up to a second.
 	ProviderID string

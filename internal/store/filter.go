@@ -33,6 +33,7 @@ type Filter struct {
 func (f Filter) matches(j *Job) bool {
 	return (f.Status == nil || *f.Status == j.Status) && (f.Channel == nil || *f.Channel == j.Channel) &&
 		f.Created.contains(j.ID) && f.Error.matches(j.failure()) &&
+		(f.Error == ErrorFilter{} || j.Status != StatusSent || f.Status != nil) &&
 		(f.ProviderID == "" || slices.Contains(f.providerIDs(), j.ProviderID))
 }
 
@@ -73,11 +74,11 @@ func (f Filter) parts() (parts []Filter) {
 	return []Filter{f}
 }
 
-// failure returns the error that filters match. For failed jobs it agrees with latestFailuresSQL.
+// failure returns the error or warning that filters match. For failed jobs it agrees with latestFailuresSQL.
 func (j *Job) failure() (text, code string) {
 	switch {
 	case j.Status == StatusSent:
-		return "", ""
+		return j.Warning, ""
 	case j.Status != StatusCancelled && (j.Reason == "expired" || j.LastError == ""):
 		return j.Reason, j.ErrorCode
 	}

@@ -46,7 +46,7 @@ with job as materialized (
             and ($4::text is null or n.tenant is not distinct from $4)
             and ($5::text is null or n.recipient_key is not distinct from $5)
             and ($6::smallint is null or coalesce(o.status, q.status) = $6) and ($7::text is null or n.channel = $7)
-            and ($8::text is null or concat(o.last_error, q.last_error, o.error_code, q.error_code, o.reason) collate "C" ilike $8)
+            and ($8::text is null or concat(o.last_error, q.last_error, o.error_code, q.error_code, o.reason, o.warning) collate "C" ilike $8)
             and ($9::text[] is null or o.provider_id = any($9))
          offset 0) found
      where page.candidate
@@ -95,7 +95,7 @@ func (f Filter) candidate(w walk) string {
 	add(w.shared, "x.tenant = $4::text")
 	add(f.Channel != nil && !outcomes, "x.channel = $7::text")
 	add(f.Error != ErrorFilter{} && queue, `concat(x.last_error, x.error_code) collate "C" ilike $8::text`)
-	add(f.Error != ErrorFilter{} && outcomes, `concat(x.last_error, x.error_code, x.reason) collate "C" ilike $8::text`)
+	add(f.Error != ErrorFilter{} && outcomes, `concat(x.last_error, x.error_code, x.reason, x.warning) collate "C" ilike $8::text`)
 	add(f.ProviderID != "" && outcomes, "x.provider_id = any($9::text[])")
 	return strings.Join(all, " and ")
 }

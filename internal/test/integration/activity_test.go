@@ -55,6 +55,10 @@ func TestEveryFailureGroupListsItsJobs(t *testing.T) {
 		require.Contains(t, ids, kind.JobID)
 	}
 	b.exec(`update @notification_queue set last_error = 'timeout', error_code = 'E42' where id = $1`, b.scheduled(email("retrying")).ID)
+	sent := b.scheduled(email("sent")).ID
+	b.end(notifyq.StatusSent, "", sent)
+	b.exec(`update @notification_outcomes set warning = 'cc: timeout' where id = $1`, sent)
+	require.Equal(t, []uuid.UUID{sent}, b.idsOf(notifyq.ListParams{Status: notifyq.StatusSent, ErrorContains: "timeout"}))
 	for text, want := range map[string]int{"TIMEOUT": 3, " 550 ": 2, "überf": 1, "_": 1, "e42": 1, "a@example": 0, "t%t": 0} {
 		require.Len(t, b.idsOf(notifyq.ListParams{ErrorContains: text, Limit: 1}), want, text)
 	}
