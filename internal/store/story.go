@@ -139,7 +139,7 @@ insert into @operations (id, what, tenant, job_id, actor, reason) overriding sys
 select {operation_id}, 'reveal', tenant, id, $3, $4 from seen`)
 
 var revealSQL = register(`
-select` + jobColumns + `, n.payload
+select` + jobColumns + `, n.payload, ` + isPackedSQL + `
   from @notifications n
   left join @notification_queue q on q.id = n.id
   left join @notification_outcomes o on o.id = n.id
@@ -157,9 +157,14 @@ func (s *Store) Reveal(ctx context.Context, q Querier, id uuid.UUID, tenant *str
 	if err != nil || tag.RowsAffected() == 0 {
 		return nil, err
 	}
-	return collect(ctx, q, s.sql(revealSQL), []any{pgUUID(id)}, func(row pgx.CollectableRow) (Revealed, error) {
+	var packed bool
+	found, err := collect(ctx, q, s.sql(revealSQL), []any{pgUUID(id)}, func(row pgx.CollectableRow) (Revealed, error) {
 		var r Revealed
-		err := row.Scan(append(r.Job.targets(), &r.Payload)...)
+		err := row.Scan(append(r.Job.targets(), &r.Payload, &packed)...)
 		return r, err
 	})
+	if err == nil && packed {
+		found[0].Payload, err = s.unpack(ctx, q, found[0].Job.Tenant, found[0].Payload)
+	}
+	return found, err
 }
