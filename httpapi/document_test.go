@@ -92,7 +92,7 @@ func TestDocumentAndRoutesAgree(t *testing.T) {
 		"POST /notifications", "POST /notifications/batch", "GET /notifications/{id}", "GET /notifications/{id}/attempts", "GET /notifications",
 		"DELETE /notifications/{id}", "POST /notifications/{id}/retry", "POST /notifications/retry", "POST /channels/{channel}/pause",
 		"POST /channels/{channel}/resume", "GET /webhook-endpoints", "POST /webhook-endpoints/{name}/enable", "GET /health", "GET /livez",
-		"GET /readyz", "GET /metrics", "POST /webhooks/mock",
+		"GET /readyz", "GET /metrics", "POST /webhooks/mock", "POST /contents",
 		"GET /notifications/{id}/explain", "POST /notifications/search", "GET /channels", "GET /workers", "GET /holds",
 		"GET /failures", "POST /redrives", "GET /redrives", "GET /redrives/{id}",
 		"POST /redrives/{id}/pause", "POST /redrives/{id}/resume", "POST /redrives/{id}/cancel",
@@ -123,7 +123,7 @@ func TestDocumentedExamplesAreAccepted(t *testing.T) {
 			}
 		}
 	}
-	require.Equal(t, 9, tried)
+	require.Equal(t, 10, tried)
 }
 
 // The job has exactly the members of the contract.

@@ -137,7 +137,7 @@ func TestEndlessChunksAreRefused(t *testing.T) {
 	require.True(t, response.Close)
 	_, _ = io.Copy(io.Discard, response.Body)
 	conn.Close()
-	require.Less(t, <-written, 16<<20, "what the sockets' buffers take")
+	require.Less(t, <-written, (10+16)<<20, "the body limit plus the sockets' buffers")
 	require.Zero(t, s.stored(t))
 }
 
