@@ -21,7 +21,6 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/httpapi"
-	"github.com/notifyq/notifyq/internal/base/errorkind"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
@@ -82,7 +81,7 @@ func (l *live) paste(t *testing.T, line string) {
 		for wait(ctx, 10*time.Millisecond) {
 			running, err := s.RunningRedrives(t.Context(), l.db.Pool)
 			if len(running) > 0 {
-				_, err = s.StepRedrive(t.Context(), l.db.Pool, running[0].ID, errorkind.Of, 100)
+				_, err = s.StepRedrive(t.Context(), l.db.Pool, running[0].ID, 100)
 			}
 			assert.NoError(t, err)
 		}
