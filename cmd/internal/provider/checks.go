@@ -48,6 +48,7 @@ func checksOf(s settings.Settings, name string) (c checks) {
 	switch {
 	case medium == notifyq.ChannelEmail:
 		c.recipient = recipients.Email
+		c.notification = func(n notifyq.Notification) error { return s.EmailSenders.Check(n.Tenant, n.Payload) }
 	case medium == notifyq.ChannelSMS:
 		c.recipient = recipients.E164(recipients.Config{Country: s.RecipientCountry})
 	case name == "apns":

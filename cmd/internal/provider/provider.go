@@ -80,7 +80,7 @@ func newProvider(name string, s settings.Settings, pool *pgxpool.Pool, logger *s
 		if err != nil {
 			return nil, fmt.Errorf("SMTP_URL: %w", err)
 		}
-		cfg.From = s.SMTPFrom
+		cfg.From, cfg.Senders = s.SMTPFrom, s.EmailSenders
 		if s.SMTPTokenURL != "" {
 			cfg.Tokens = newTokens(s)
 		}
@@ -100,7 +100,7 @@ func newProvider(name string, s settings.Settings, pool *pgxpool.Pool, logger *s
 	if vendor == nil {
 		return nil, errors.New("PROVIDER: unknown provider")
 	}
-	made, err := vendor.New(s.Vendors, vendors.Env{Transport: transport(s)})
+	made, err := vendor.New(s.Vendors, vendors.Env{Senders: s.EmailSenders, Transport: transport(s)})
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", s.NamedBy(name), err)
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/cmd/internal/vendors"
 	"github.com/notifyq/notifyq/internal/server/auth"
+	"github.com/notifyq/notifyq/message"
 )
 
 // Settings is the validated configuration, with defaults applied. Printing it redacts secrets.
@@ -43,6 +44,7 @@ type Settings struct {
 
 	RecipientForms   string // one of the Forms constants
 	RecipientCountry string
+	EmailSenders     *message.Senders // nil without allow-lists
 
 	WorkerConcurrency     int
 	WorkerPayloadMemoryMB int

@@ -106,6 +106,7 @@ func TestBadValueIsNamedAndNotShown(t *testing.T) {
 		"MAX_RETRIES":                    {"-1", "1000"},
 		"AMBIGUOUS_POLICY":               {"canary", "Retry"},
 		"RECIPIENT_FORMS":                {"canary", "Together", "true"},
+		"EMAIL_SENDERS":                  {"*", "shop.example,acme=acme.example"},
 		"RECIPIENT_COUNTRY":              {"canary", "gb", "UK", "GB "},
 		"WORKER_CONCURRENCY":             {"0", "10001"},
 		"WORKER_BATCH_SIZE":              {"0", "10001"},
@@ -162,7 +163,7 @@ func TestBadValueIsNamedAndNotShown(t *testing.T) {
 		require.False(t, names[row.name], row.name)
 		names[row.name] = true
 	}
-	require.Len(t, names, 59)
+	require.Len(t, names, 60)
 }
 
 // What is not used today is tomorrow, and is printed at the start.

@@ -92,6 +92,8 @@ func jobRows(s *Settings) []setting {
 		row("AMBIGUOUS_POLICY", string(notifyq.AmbiguousRetry),
 			word(&s.AmbiguousPolicy, notifyq.AmbiguousRetry, notifyq.AmbiguousPark),
 			"default action when the outcome of a delivery is unknown; park dead-letters the job"),
+		row("EMAIL_SENDERS", "", senders(&s.EmailSenders),
+			"addresses and domains allowed as an email's from; semicolons separate lists, and TENANT= starts a tenant's list"),
 		row("RECIPIENT_FORMS", FormsApart, word(&s.RecipientForms, FormsApart, FormsTogether, FormsAliases),
 			"recipient matching in notifyq-api; together ignores email case and phone number formatting, and aliases also ignores +tags"),
 		row("RECIPIENT_COUNTRY", "", country(&s.RecipientCountry), "country of phone numbers without a country code, which the built-in SMS providers then receive in E.164"),

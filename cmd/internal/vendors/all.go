@@ -3,8 +3,10 @@ package vendors
 import (
 	"context"
 	"errors"
+	"fmt"
 	"regexp"
 	"slices"
+	"strconv"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/wire/httpclient"
@@ -38,12 +40,13 @@ func mails() []Vendor {
 			Settings: []Setting{
 				{Name: "RESEND_API_KEY", Meaning: "Resend API key with sending access", Example: "re_0123456789", Secret: true},
 				{Name: "RESEND_FROM", Meaning: "sender address, on a verified domain", Example: shop},
+				batchSize("RESEND_BATCH_SIZE", 100),
 				endpoint("RESEND_URL", resend.DefaultURL),
 			},
 			New: func(set Values, env Env) (notifyq.Provider, error) {
 				return resend.New(resend.Config{
 					Key: set["RESEND_API_KEY"], From: set["RESEND_FROM"], URL: set["RESEND_URL"],
-					Transport: env.Transport,
+					BatchSize: set.number("RESEND_BATCH_SIZE"), Transport: env.Transport, Senders: env.Senders,
 				})
 			},
 		},
@@ -53,12 +56,13 @@ func mails() []Vendor {
 				{Name: "POSTMARK_TOKEN", Meaning: "Postmark server API token", Example: "01234567-89ab-cdef-0123-456789abcdef", Secret: true},
 				{Name: "POSTMARK_FROM", Meaning: "sender address, with a confirmed domain or sender signature", Example: shop},
 				{Name: "POSTMARK_STREAM", Meaning: "message stream ID", Example: "outbound", Optional: true, Check: identifier},
+				batchSize("POSTMARK_BATCH_SIZE", 500),
 				endpoint("POSTMARK_URL", postmark.DefaultURL),
 			},
 			New: func(set Values, env Env) (notifyq.Provider, error) {
 				return postmark.New(postmark.Config{
 					Token: set["POSTMARK_TOKEN"], From: set["POSTMARK_FROM"], Stream: set["POSTMARK_STREAM"], URL: set["POSTMARK_URL"],
-					Transport: env.Transport,
+					BatchSize: set.number("POSTMARK_BATCH_SIZE"), Transport: env.Transport, Senders: env.Senders,
 				})
 			},
 		},
@@ -72,7 +76,7 @@ func mails() []Vendor {
 			New: func(set Values, env Env) (notifyq.Provider, error) {
 				return sendgrid.New(sendgrid.Config{
 					Key: set["SENDGRID_API_KEY"], From: set["SENDGRID_FROM"], URL: set["SENDGRID_URL"],
-					Transport: env.Transport,
+					Transport: env.Transport, Senders: env.Senders,
 				})
 			},
 		},
@@ -87,7 +91,7 @@ func mails() []Vendor {
 			New: func(set Values, env Env) (notifyq.Provider, error) {
 				return mailgun.New(mailgun.Config{
 					Key: set["MAILGUN_API_KEY"], Domain: set["MAILGUN_DOMAIN"], From: set["MAILGUN_FROM"], URL: set["MAILGUN_URL"],
-					Transport: env.Transport,
+					Transport: env.Transport, Senders: env.Senders,
 				})
 			},
 		},
@@ -111,7 +115,7 @@ func amazonSES() Vendor {
 			return ses.New(ses.Config{
 				Region: set["SES_REGION"], From: set["SES_FROM"], ConfigurationSet: set["SES_CONFIGURATION_SET"], URL: set["SES_URL"],
 				Credentials: set.amazon(),
-				Transport:   env.Transport,
+				Transport:   env.Transport, Senders: env.Senders,
 			})
 		},
 	}
@@ -271,6 +275,23 @@ func chats() []Vendor {
 			},
 		},
 	}
+}
+
+// batchSize returns the setting that enables batches. The provider enforces the limit.
+func batchSize(name string, limit int) Setting {
+	meaning := fmt.Sprintf("emails per request, at most %d; batching is off if unset, because a retried batch can cause duplicates", limit)
+	return Setting{Name: name, Meaning: meaning, Example: "100", Optional: true, Check: func(value string) error {
+		if _, err := strconv.Atoi(value); err != nil {
+			return errors.New("must be a whole number")
+		}
+		return nil
+	}}
+}
+
+// number returns a validated number, or 0 if it is unset.
+func (set Values) number(name string) int {
+	n, _ := strconv.Atoi(set[name])
+	return n
 }
 
 // endpoint returns a URL setting. It is secret because the path may contain a credential.

@@ -11,6 +11,7 @@ import (
 	"unicode"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/message"
 )
 
 // Vendor is a service and the provider for it.
@@ -29,6 +30,8 @@ type Vendor struct {
 // Env holds the configuration that vendors share. The zero value selects the defaults.
 type Env struct {
 	Transport http.RoundTripper
+	// Senders holds the allow-lists of the email vendors.
+	Senders *message.Senders
 }
 
 // Setting is one environment variable. Vendors that share it have the same Setting.

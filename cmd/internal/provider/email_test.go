@@ -1,0 +1,48 @@
+package provider
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"github.com/google/uuid"
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/cmd/internal/settings"
+	"github.com/notifyq/notifyq/cmd/internal/vendors"
+	"github.com/notifyq/notifyq/message"
+)
+
+func TestSendersApplyAtSchedulingAndDelivery(t *testing.T) {
+	t.Parallel()
+	server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("unexpected request") }))
+	defer server.Close()
+	senders, err := message.NewSenders(map[string][]string{"acme": {"acme.test"}})
+	require.NoError(t, err)
+	body := []byte(`{"from":"a@other.test","subject":"s","text":"t"}`)
+	for _, name := range []string{"smtp", "mailgun", "postmark", "resend", "sendgrid", "ses"} {
+		s := settings.Settings{
+			Provider: name, Channels: []notifyq.Channel{notifyq.ChannelEmail}, EmailSenders: senders, Vendors: vendors.Values{},
+			SMTPURL: "smtp://" + server.Listener.Addr().String(), SMTPFrom: "a@shop.test",
+		}
+		if v := vendors.Find(name); v != nil {
+			for _, setting := range v.Settings {
+				s.Vendors[setting.Name] = setting.Valid()
+			}
+			s.Vendors[strings.ToUpper(name)+"_URL"] = server.URL
+		}
+		n := notifyq.Notification{Tenant: "acme", Channel: notifyq.ChannelEmail, Recipient: "a@x.test", Payload: body}
+		require.ErrorContains(t, WithChecks(s, notifyq.ClientConfig{}).Validate(n), "Payload.from", name)
+
+		set, err := New(s, nil, nil)
+		require.NoError(t, err)
+		p := set.Channels[n.Channel].Provider
+		_, err = p.Deliver(t.Context(), notifyq.Delivery{Key: uuid.New(), Tenant: n.Tenant, Recipient: n.Recipient, Payload: body})
+		require.ErrorContains(t, err, "from is not on the allow-list", name)
+		if name == "postmark" || name == "resend" {
+			require.Equal(t, 100, p.(notifyq.BatchProvider).MaxBatch())
+		}
+	}
+}
