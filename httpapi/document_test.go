@@ -97,6 +97,8 @@ func TestDocumentAndRoutesAgree(t *testing.T) {
 		"GET /failures", "POST /redrives", "GET /redrives", "GET /redrives/{id}",
 		"POST /redrives/{id}/pause", "POST /redrives/{id}/resume", "POST /redrives/{id}/cancel",
 		"GET /status", "GET /notifications/{id}/history", "GET /events/parked", "POST /events/{id}/retry", "POST /events/retry",
+		"POST /notifications/cancel", "POST /notifications/{id}/cancel", "POST /notifications/{id}/send-now",
+		"POST /notifications/{id}/reveal", "POST /recipients/erase",
 	}
 	require.ElementsMatch(t, contract, documented)
 }
@@ -123,7 +125,7 @@ func TestDocumentedExamplesAreAccepted(t *testing.T) {
 			}
 		}
 	}
-	require.Equal(t, 10, tried)
+	require.Equal(t, 12, tried)
 }
 
 // The job has exactly the members of the contract.

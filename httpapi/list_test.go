@@ -130,7 +130,7 @@ func TestQueriesThatBreakARuleAreRefused(t *testing.T) {
 		"cursor='%3Bdrop%20table%20x": "cursor", "cursor=%0a" + cursor: "cursor",
 		"idempotencyKey=": "idempotencyKey", "idempotencyKey=%01": "idempotencyKey", "idempotencyKey=k&status=SENT": "idempotencyKey",
 		"idempotencyKey=k&limit=0": "limit", "idempotencyKey=k&limit=1001": "limit",
-		"tenant=a": "query", "Limit=5": "query", "x": "query", "=": "query", "&&a=b&": "query",
+		"owner=a": "query", "Limit=5": "query", "x": "query", "=": "query", "&&a=b&": "query",
 		"limit=%zz": "query", "limit=1;status=SENT": "query", "%00=1": "query",
 	} {
 		s.get(t, "/notifications?"+query).requireFault(t, field)

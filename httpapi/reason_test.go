@@ -20,14 +20,17 @@ func TestChangesNeedAReasonWhereTheServerAsksForOne(t *testing.T) {
 		asked++
 		require.True(t, e.TakesReason, "%s: who changes something can say why", e.Path)
 		target := strings.NewReplacer("{id}", nobodysID, "{channel}", "EMAIL", "{name}", "x").Replace(e.Path)
+		required := map[string]string{"/recipients/erase": `"recipient":"r",`, "/notifications/cancel": `"until":"2020-01-01T00:00:00Z",`}[e.Path]
 		because := func(reason string) answered {
-			query, text := "", `{"reason":"`+reason+`"}`
+			query, text := "", `{`+required+`"reason":"`+reason+`"}`
 			if !e.HasBody {
 				query, text = "?reason="+url.QueryEscape(reason), ""
 			}
 			return s.do(t, e.Method, target+query, text, bearer(allSystem)...)
 		}
-		s.do(t, e.Method, target, "", bearer(allSystem)...).requireFault(t, "reason")
+		if required == "" {
+			s.do(t, e.Method, target, "", bearer(allSystem)...).requireFault(t, "reason")
+		}
 		because("  ").requireFault(t, "reason")
 		require.NotEqual(t, http.StatusBadRequest, because("the provider is back").status, target)
 		if e.HasBody {

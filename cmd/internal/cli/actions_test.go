@@ -1,9 +1,13 @@
 package cli
 
 import (
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
 )
 
 func TestBulkCancelCountsAllPagesAndKeepsTheCutoff(t *testing.T) {
@@ -56,4 +60,38 @@ func TestKeyPrefixDoesNotIdentifyAJob(t *testing.T) {
 	api := newFake(t, nil).then(search, page(aJob(jobID, "SENT", `"idempotencyKey":"order-17"`))).then(search, page())
 	require.Equal(t, exitNotFound, api.run(t, "show", "order-1").code)
 	require.Contains(t, api.requests()[1], `"providerId":"order-1"`)
+}
+
+func TestSupportCaseFromSearchToErasure(t *testing.T) {
+	t.Parallel()
+	l := newLive(t)
+	schedule := func(channel notifyq.Channel, recipient, text string) string {
+		job, err := l.client.Schedule(t.Context(), notifyq.Notification{
+			IdempotencyKey: "to:" + recipient, Channel: channel, Recipient: recipient, Payload: []byte(`{"text":"` + text + `"}`), Delay: time.Hour,
+		})
+		require.NoError(t, err)
+		return job.ID.String()
+	}
+	sent := schedule(notifyq.ChannelEmail, "billing@example.com", strings.Repeat("stored content ", 5000))
+	l.exec(t, finishSQL(2)+`update @notification_outcomes set provider_id = 'msg-1'`)
+	failed := schedule(notifyq.ChannelEmail, "Billing@example.com", "hi")
+	l.exec(t, finishSQL(3))
+	sms := schedule(notifyq.ChannelSMS, "+491711234567", "hi")
+
+	for term, id := range map[string]string{"billing@example.com": failed, "0171 1234567": sms, "msg-1": sent} {
+		require.Contains(t, l.ok(t, "explain", term), id)
+	}
+	require.Regexp(t, "(?s)"+failed+".*"+sent, l.ok(t, "list", "-recipient", "billing@example.com", "-since", "7d"))
+	require.Contains(t, l.ok(t, "redrive", "-status", "FAILED", "-error-contains", "it's", "-created-since", "7d", "-dry-run"), "1 FAILED job")
+	require.Contains(t, l.ok(t, "reveal", sent, "-reason", "ticket"), `"text": "stored content stored`)
+	require.Contains(t, l.ok(t, "send-now", sms, "-reason", "ticket"), "is due")
+	require.Equal(t, "1 job cancelled.\n", l.ok(t, "cancel", "-channel", "SMS", "-reason", "asked by billing@example.com", "-yes"))
+	require.Equal(t, exitForbidden, l.run(t, "cancel", sent, "-reason", "ticket").code)
+
+	require.Contains(t, l.ok(t, "erase", "BILLING@example.com", "-reason", "request", "-yes"), "2 jobs erased")
+	require.NotContains(t, l.ok(t, "list", "-o", "json"), "illing")
+	require.Contains(t, l.ok(t, "history", sms), "asked by [erased]")
+	var contents int
+	require.NoError(t, l.db.Pool.QueryRow(t.Context(), "select count(*) from "+l.db.Schema+".contents").Scan(&contents))
+	require.Zero(t, contents)
 }
