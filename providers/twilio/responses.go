@@ -21,16 +21,17 @@ var responses = vendorapi.Responses{
 		Outcome: vendorapi.Permanent, Why: "the number is invalid, unreachable or unsubscribed (21610)", Source: errorCodes,
 	},
 	{
-		Status: "4xx", Codes: "10001, 20003, 20005, 20008, 21472, 30002, 30037, 90010",
+		Status: "4xx", Codes: "10001, 20003, 20005, 20008, 21470, 21471, 21472, 30002, 30037, 90010",
 		Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Why: "the account is inactive or not allowed to send", Source: errorCodes,
 	},
 	{
-		Status: "4xx", Codes: "21609, 21701, 21704, 21705, 23001, 23002, 23003, 23004, 23005, 23006",
+		Status: "4xx", Codes: "21502, 21609, 21626, 21701, 21702, 21704, 21705, 23001, 23002, 23003, 23004, 23005, 23006",
 		Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Why: "invalid status URL, messaging service or redaction settings", Source: errorCodes,
 	},
 	{
-		Status: "4xx", Codes: "21210, 21212, 21213, 21267, 21401, 21601, 21603, 21606, 21607, 21657, 21659, 21660, 21661, 21663, " +
-			"21702, 21703, 21708, 21709, 21711, 21712, 21790, 21910, 30024, 30032, 30033, 30034, 30035, 30040, 30041, 30042, 63007",
+		Status: "4xx", Codes: "21210, 21212, 21213, 21267, 21401, 21601, 21603, 21606, 21607, 21616, 21657, 21659, 21660, 21661, 21662, 21663, 21668, " +
+			"21703, 21708, 21709, 21711, 21712, 21715, 21717, " +
+			"21790, 21910, 30024, 30032, 30033, 30034, 30035, 30040, 30041, 30042, 63007",
 		Outcome: vendorapi.Misconfigured, Why: "the sender is invalid, unregistered or not ready, possibly for some countries only", Source: errorCodes,
 	},
 	{

@@ -80,7 +80,7 @@ func TestResponses(t *testing.T) {
 		{Status: 600, Outcome: vendorapi.Ambiguous, Want: "600"},
 		{Status: 403, Outcome: vendorapi.Misconfigured, Want: "403 Forbidden"},
 		{Status: 400, Body: failed(21609), Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Want: "400 Bad Request: 21609"},
-		{Status: 400, Body: failed(21702), Outcome: vendorapi.Misconfigured, Want: "400 Bad Request: 21702"},
+		{Status: 400, Body: failed(21702), Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Want: "400 Bad Request: 21702"},
 		{Status: 400, Body: failed(21704), Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Want: "400 Bad Request: 21704"},
 		{Status: 400, Body: failed(21709), Outcome: vendorapi.Misconfigured, Want: "400 Bad Request: 21709"},
 		{Status: 400, Body: failed(30002), Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Want: "400 Bad Request: 30002"},
