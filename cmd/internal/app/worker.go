@@ -50,6 +50,11 @@ func newWorker(s settings.Settings, pool *pgxpool.Pool, client *notifyq.Client, 
 	}
 	w.cfg = workerConfig(s)
 	w.cfg.Providers, w.cfg.Logger, w.cfg.Client = providers.Channels, log, client
+	if s.ArchiveDir != "" {
+		if w.cfg.Archive, err = newDirArchive(s.ArchiveDir, time.Now); err != nil {
+			return nil, fmt.Errorf("ARCHIVE_DIR: %w", err)
+		}
+	}
 	if s.WebhookURL != "" {
 		if w.cfg.Publisher, err = newPublisher(s); err != nil {
 			return nil, err

@@ -53,6 +53,9 @@ func (c *checker) check() {
 		c.checkProvider()
 		c.checkDelivery()
 		c.checkWebhook()
+		if s.ArchiveDir != "" && s.RetentionDays == 0 && c.whole("RETENTION_DAYS") {
+			c.add("RETENTION_DAYS", "must be at least 1 with ARCHIVE_DIR")
+		}
 	}
 }
 

@@ -91,6 +91,7 @@ type Settings struct {
 	WebhookAllowCIDRs   []netip.Prefix
 
 	RetentionDays            int // 0 keeps
+	ArchiveDir               string
 	EventRetentionDays       int // 0 keeps
 	ParkedEventRetentionDays int // 0 keeps
 

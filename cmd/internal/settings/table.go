@@ -203,7 +203,9 @@ func retentionRows(s *Settings) []setting {
 	return group(
 		groupRetention,
 		row("RETENTION_DAYS", "0", whole(&s.RetentionDays, 0, maxKeepDays),
-			"days until finished jobs and redrives are deleted, without archiving; 0 keeps them forever"),
+			"days until finished jobs and redrives are deleted; 0 keeps them forever"),
+		row("ARCHIVE_DIR", "", directory(&s.ArchiveDir),
+			"directory in which jobs are archived as JSON Lines before they are deleted; requires RETENTION_DAYS"),
 		row("EVENT_RETENTION_DAYS", "0", whole(&s.EventRetentionDays, 0, maxKeepDays),
 			"days until published events are deleted; 0 keeps them forever"),
 		row("PARKED_EVENT_RETENTION_DAYS", "0", whole(&s.ParkedEventRetentionDays, 0, maxKeepDays),

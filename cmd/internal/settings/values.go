@@ -337,6 +337,18 @@ func text(into *string, form string, allowed *regexp.Regexp) value {
 	}, func() string { return *into }}
 }
 
+// directory rejects URLs, which would otherwise become local directories.
+func directory(into *string) value {
+	const form = "a local path"
+	return value{form, func(given string) error {
+		if strings.Contains(given, "://") || given == "-" {
+			return errors.New("must be " + form)
+		}
+		*into = given
+		return nil
+	}, func() string { return *into }}
+}
+
 func httpRule(given string) error {
 	_, err := httpprovider.New(httpprovider.Config{URL: given})
 	return err
