@@ -175,6 +175,16 @@ func TestConnectionSurvivesAFewRefusals(t *testing.T) {
 	})
 }
 
+func TestAccountRefusalClosesTheConnection(t *testing.T) {
+	t.Parallel()
+	for _, reply := range []string{"432 4.3.2 Concurrent connections limit exceeded", "550 5.7.60 may not send as this sender"} {
+		s := &script{replies: map[string]string{".": reply}}
+		_, err := inMemory(t, s).Deliver(t.Context(), delivery(t))
+		require.Error(t, err)
+		require.Contains(t, s.verbs(), "QUIT", reply)
+	}
+}
+
 func TestConnectionsExpire(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

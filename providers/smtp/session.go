@@ -106,8 +106,10 @@ func (s *session) finish(err error) (reusable bool) {
 		}
 		s.conn.refusals++
 		reply := replyError(s.at, err, s.clean)
-		// After an account problem, a new login picks up corrected permissions.
-		reusable = s.at.inMessage() && !s.blamesConnection(reply) && rowOf(reply, "").outcome != misconfigured &&
+		// Other outcomes close the connection: the server may be limiting connections, and a new login picks up
+		// corrected permissions.
+		result := rowOf(reply, "").outcome
+		reusable = s.at.inMessage() && !s.blamesConnection(reply) && (result == permanent || result == retried) &&
 			s.conn.within(cleanupTimeout, s.conn.client.Reset) == nil
 	case !notifyq.IsMisconfigured(err) && !notifyq.IsPermanent(err):
 		return false // QUIT could become part of the message
