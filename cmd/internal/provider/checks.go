@@ -59,15 +59,16 @@ func checksOf(s settings.Settings, name string) (c checks) {
 	return c
 }
 
-// convertingSMS converts the numbers of jobs that were scheduled without the conversion, such as from SQL. It hides no
-// capability, because no SMS provider batches or deduplicates.
+// convertingSMS converts the numbers of jobs that were scheduled without the conversion, such as from SQL. Jobs from
+// earlier releases keep their behavior. The wrapper hides no capability, because no SMS provider batches or
+// deduplicates.
 type convertingSMS struct {
 	notifyq.Provider
 	e164 func(string) (string, error)
 }
 
 func (p convertingSMS) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
-	if number, err := p.e164(d.Recipient); err == nil {
+	if number, err := p.e164(d.Recipient); err == nil && !d.Legacy {
 		d.Recipient = number
 	}
 	return p.Provider.Deliver(ctx, d)

@@ -48,9 +48,14 @@ func TestWorkerConvertsNationalNumbers(t *testing.T) {
 		"TWILIO_ACCOUNT_SID=AC0123456789abcdef0123456789abcdef", "TWILIO_SECRET=0123456789abcdef"), nil, nil)
 	require.NoError(t, err)
 	defer set.Close()
-	_, err = set.Channels["SMS"].Provider.Deliver(t.Context(), notifyq.Delivery{Channel: "SMS", Recipient: "02079460123", Payload: []byte(`{"text":"x"}`)})
+	sms, d := set.Channels["SMS"].Provider, notifyq.Delivery{Channel: "SMS", Recipient: "02079460123", Payload: []byte(`{"text":"x"}`)}
+	_, err = sms.Deliver(t.Context(), d)
 	require.NoError(t, err)
 	require.Equal(t, "+442079460123", <-to)
+
+	d.Legacy = true
+	_, err = sms.Deliver(t.Context(), d)
+	require.True(t, notifyq.IsPermanent(err), err)
 }
 
 func apiChecks(t *testing.T, environ ...string) notifyq.ClientConfig {
