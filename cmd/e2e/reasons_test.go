@@ -83,7 +83,7 @@ func TestSystemExplainReportsEachCause(t *testing.T) {
 			call.answers(0, `^SMS is paused\. To resume: notifyq resume SMS$`, "pause", "SMS", "-reason", "the provider moves")
 			late = c.schedule("late", on("SMS"), expiring())
 			return c.schedule("+15550100", on("SMS"))
-		}, `PENDING: the SMS channel was paused at ` + when + ` by ` + ops + `: "the provider moves"\. When the pause is no longer needed: notifyq resume SMS`},
+		}, `PENDING: the SMS channel was paused at ` + when + ` by ` + ops + `: "the provider moves"\. Resume the channel when the pause is no longer needed: notifyq resume SMS`},
 		{"provider_left_alone", func() job {
 			gateway.plan("away", slices.Repeat([]int{http.StatusUnauthorized}, 100)...)
 			return c.schedule("away", on("AWAY"))
@@ -117,11 +117,11 @@ func TestSystemExplainReportsEachCause(t *testing.T) {
 		{"event_parked", func() job {
 			receiver.fail(http.StatusServiceUnavailable)
 			return c.schedule("parked")
-		}, `Also: The job's event was parked at ` + when + ` after 1 failure\. Last error: ".*503.*"\. Once the endpoint has recovered: notifyq enable default`},
+		}, `Also: The job's event was parked at ` + when + ` after 1 failure\. Last error: ".*503.*"\. Redrive the event once its destination has recovered: notifyq events redrive \S+`},
 		{"receiver_disabled", func() job {
 			receiver.fail(http.StatusGone)
 			return c.schedule("disabled")
-		}, `Also: The job's event is parked because its webhook endpoint is disabled\. Once the endpoint has recovered: notifyq enable default`},
+		}, `Also: The job's event is parked because its webhook endpoint is disabled\. Enable the endpoint once it has recovered: notifyq enable default`},
 		{"expired", func() job {
 			return late
 		}, `PENDING: the job expired at ` + when + ` before it could be sent\. The next maintenance run .+ as failed\. Schedule a new notification if it is still needed\.`},
