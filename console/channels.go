@@ -72,7 +72,7 @@ type channelsPage struct {
 func (channelsPage) Describe(h notifyq.Hold) string {
 	return diagnosis.Hold{
 		Channel: string(h.Channel), Scope: string(h.Scope), Tenant: h.Tenant, AllTenants: h.AllTenants, Destination: h.Destination,
-		CircuitOpen: h.CircuitOpen, Cause: h.Cause,
+		CircuitOpen: h.CircuitOpen, Cause: h.Cause, Provider: h.Provider, FailedOver: h.FailedOver,
 	}.Summary() + "."
 }
 

@@ -140,10 +140,10 @@ func shortNumber(n float64) string {
 	return strconv.FormatFloat(n, 'f', -1, 64) + suffix
 }
 
-// sparkline holds two SVG paths in a box that is Width wide and 20 high. Sent is drawn over All.
+// sparkline holds SVG paths in a box that is Width wide and 20 high. Each path is drawn over the previous one.
 type sparkline struct {
-	Width     int
-	All, Sent string
+	Width                 int
+	Failed, Retried, Sent string
 }
 
 // Sparkline returns a miniature of AttemptsChart.
@@ -156,5 +156,10 @@ func (s *timeSeries) Sparkline() sparkline {
 		}
 		return "M0 20" + path.String() + "V20z"
 	}
-	return sparkline{len(s.steps), area(tally.Attempts), area(func(t tally) int { return t.Sent })}
+	return sparkline{
+		Width:   len(s.steps),
+		Failed:  area(tally.Attempts),
+		Retried: area(func(t tally) int { return t.Sent + t.Retried }),
+		Sent:    area(func(t tally) int { return t.Sent }),
+	}
 }

@@ -11,8 +11,8 @@ import (
 
 // Of each severity, the overview shows problemsShown problems and folds up to problemsFolded more.
 const (
-	problemsShown  = 6
-	problemsFolded = 44
+	problemsShown  = 10
+	problemsFolded = 40
 )
 
 // badge is a state and its CSS class.

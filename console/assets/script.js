@@ -55,7 +55,8 @@ async function refresh() {
 		const fresh = new DOMParser().parseFromString(await response.text(), 'text/html')
 		for (const part of parts()) {
 			const next = fresh.getElementById(part.id)
-			if (next && !busy(part)) part.replaceWith(document.adoptNode(next))
+			if (busy(part)) part.classList.toggle('skipped', part.querySelector('.ask[open]') === null)
+			else if (next) part.replaceWith(document.adoptNode(next))
 		}
 		stale.hidden = fresh.querySelector('[data-live]') !== null // error and sign-in pages have none
 	} catch {

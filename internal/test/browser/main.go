@@ -2,7 +2,7 @@
 //
 //	go run . -address 127.0.0.1:8055     serves it until Ctrl-C
 //	go run . -pictures DIR               writes a PNG of each page, light and dark, wide and narrow
-//	go run . -pictures ../../../docs/console -only home-light-1280,activity-light-1280
+//	go run . -pictures ../../../docs/console -only home-light-1280,activity-dark-1280
 //	                                     writes the README's screenshots
 //
 // It starts its own PostgreSQL unless DATABASE_URL is set. The tests in this package drive the console in Chromium.
@@ -30,7 +30,7 @@ import (
 func main() {
 	address := flag.String("address", "127.0.0.1:8055", "listen address")
 	pictures := flag.String("pictures", "", "directory to write screenshots to")
-	only := flag.String("only", "", "comma-separated screenshot names (default all)")
+	only := flag.String("only", "", "comma-separated screenshot names, cropped to one screen (default all, at full height)")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	err := run(ctx, *address, *pictures, *only)
@@ -60,7 +60,7 @@ func run(ctx context.Context, address, pictures, only string) (err error) {
 		_, dropped := pool.Exec(context.WithoutCancel(ctx), "drop schema "+schema+" cascade")
 		err = errors.Join(err, dropped)
 	}()
-	if err := sendHistory(ctx, pool, schema); err != nil {
+	if err := seedSent(ctx, pool, schema); err != nil {
 		return err
 	}
 	m, err := begin(ctx, pool, schema)

@@ -14,24 +14,30 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-// takePictures writes each page as PAGE-SCHEME-WIDTH.png, or only those that are named.
+// takePictures writes each page as PAGE-SCHEME-WIDTH.png, or the first screen of those that are named.
 func takePictures(ctx context.Context, base, folder, only string, m *incident) error {
 	if err := os.MkdirAll(folder, 0o755); err != nil { //nolint:gosec // pictures for everybody
 		return err
 	}
 	ctx, end := openBrowser(ctx)
 	defer end()
+	capture, height := chromedp.FullScreenshot(100), int64(500)
+	if only != "" {
+		capture, height = chromedp.CaptureScreenshot(), 1010
+	}
 	for name, s := range m.scenes() {
+		open := s.open(base)
 		for _, scheme := range []string{"light", "dark"} {
 			for _, width := range []int64{1280, 390} {
 				file := fmt.Sprintf("%s-%s-%d", name, scheme, width)
 				if only != "" && !slices.Contains(strings.Split(only, ","), file) {
 					continue
 				}
-				if err := chromedp.Do(ctx, inScheme(scheme), chromedp.EmulateViewport(width, 800), s.open(base)); err != nil {
+				if err := chromedp.Do(ctx, inScheme(scheme), chromedp.EmulateViewport(width, height), open); err != nil {
 					return fmt.Errorf("%s: %w", name, err)
 				}
-				picture, err := chromedp.Run(ctx, chromedp.FullScreenshot(100))
+				open = chromedp.Steps() // the page stays open for its other looks
+				picture, err := chromedp.Run(ctx, capture)
 				if err != nil {
 					return fmt.Errorf("%s: %w", name, err)
 				}
@@ -80,6 +86,7 @@ func (m *incident) scenes() map[string]*scene {
 		"home-tenant":       {path: "tenant/"},
 		"activity":          {path: "activity"},
 		"activity-group":    {path: "activity" + like},
+		"activity-long":     {path: "activity?tenant=" + longTenant},
 		"activity-empty":    {path: "activity?channel=FAX"},
 		"activity-invalid":  {path: "activity?channel=1"},
 		"cancel":            {path: "activity/cancel?status=PENDING&channel=LETTER"},

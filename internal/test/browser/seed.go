@@ -12,12 +12,13 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/notifyqtest"
 )
 
 const letter = `{"subject":"Your order is on its way","text":"Hello, <script>alert(1)</script> your parcel has shipped.",
 "html":"<div style='font-family:sans-serif;max-width:30em;margin:2em auto'><h1 style='color:#13693c'>Your order has shipped</h1>` +
 	`<p>It should arrive on Friday.</p><a href='https://shop.example/track/4039'>Track your parcel</a></div>"}`
+
+const longTenant = "international_distribution_and_logistics_holding"
 
 // sample is a kind of notification. In the recipient, # stands for the order's index.
 type sample struct {
@@ -44,6 +45,11 @@ func (s sample) notification(order int) notifyq.Notification {
 
 // fill schedules the notifications of 40 orders. Successes are interleaved to keep the email circuit closed.
 func (m *incident) fill(ctx context.Context) error {
+	long := sample{name: strings.Repeat("<long>", 40), channel: notifyq.ChannelEmail, recipient: "a@example.com"}.notification(0)
+	long.Tenant = longTenant
+	if _, err := m.client.Schedule(ctx, long); err != nil {
+		return err
+	}
 	for order := range 40 {
 		for _, s := range []sample{
 			{"confirmed", notifyq.ChannelEmail, "ann#.lee@example.com", 0, nil},
@@ -111,8 +117,8 @@ select gen_random_uuid(), 1, now() - interval '3 days', now() - interval '9 minu
 	return err
 }
 
-// sendHistory delivers about as many jobs as seedHistory reports for the last hour, so that screenshots are consistent.
-func sendHistory(ctx context.Context, pool *pgxpool.Pool, schema string) error {
+// seedSent stores about as many sent jobs as seedHistory reports for the last hour, so that screenshots are consistent.
+func seedSent(ctx context.Context, pool *pgxpool.Pool, schema string) error {
 	client, err := notifyq.NewClient(pool, notifyq.ClientConfig{Schema: schema, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		return err
@@ -126,11 +132,10 @@ func sendHistory(ctx context.Context, pool *pgxpool.Pool, schema string) error {
 			return err
 		}
 	}
-	providers := map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelEmail: {Provider: notifyq.ProviderFunc(mail)}}
-	if err := notifyqtest.RunDue(ctx, pool, notifyq.WorkerConfig{Schema: schema, Client: client, Providers: providers}); err != nil {
-		return err
-	}
-	_, err = pool.Exec(ctx, "delete from "+schema+".outcome_minutes")
+	_, err = pool.Exec(ctx, strings.ReplaceAll(`
+with sent as (delete from @notification_queue returning id, tenant)
+insert into @notification_outcomes (id, tenant, finished_at, first_attempt_at, status, attempt_count, max_attempts)
+select id, tenant, now(), now(), 2, 1, 2 from sent`, "@", schema+"."))
 	return err
 }
 
