@@ -48,7 +48,7 @@ func (w *Worker) batching(p ProviderConfig) engine.Batching {
 	batcher, _ := p.Provider.(BatchProvider)
 	return engine.Batching{Max: p.maxBatch(), Accepts: func(j *engine.Job) bool {
 		defer w.recoverHook(Channel(j.Channel), "CanBatch")
-		return !j.Packed && batcher.CanBatch(deliveryOf(j))
+		return batcher.CanBatch(deliveryOf(j))
 	}}
 }
 
@@ -96,6 +96,7 @@ func deliveryOf(j *engine.Job) Delivery {
 	return Delivery{
 		Key: j.ID, Attempt: int(j.AttemptCount), FirstAttemptAt: j.FirstAttemptAt.UTC(), Tenant: j.Tenant,
 		Recipient: j.Recipient, Channel: Channel(j.Channel), Payload: j.Payload,
+		Group: j.Group, Category: j.Category, TimeZone: j.TimeZone, Sensitive: j.Sensitive,
 		TraceContext: j.TraceContext, Legacy: j.Legacy, Priority: Priority(j.Priority), ExpiresAt: j.ExpiresAt(),
 	}
 }

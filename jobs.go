@@ -195,6 +195,7 @@ func jobFromRow(r *store.Job) Job {
 		AttemptCount: int(r.AttemptCount), MaxAttempts: int(r.MaxAttempts),
 		LastError: r.LastError, Reason: r.Reason, ProviderID: r.ProviderID, LockedBy: r.LockedBy, LeasedUntil: utc(r.LeasedUntil),
 		ErrorCode: r.ErrorCode, Provider: r.Provider, Warning: r.Warning,
+		Group: r.Group, Category: r.Category, TimeZone: r.TimeZone, Sensitive: r.Sensitive,
 		ErasedAt: utc(r.ErasedAt), RedriveCount: int(r.RedriveCount), LastRedrivenAt: utc(r.LastRedrivenAt),
 		ReconciliationGranted: r.Granted, CreatedAt: utc(r.Created), UpdatedAt: utc(r.Updated),
 	}

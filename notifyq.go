@@ -112,6 +112,14 @@ type Notification struct {
 	MaxAttempts int
 	// OnAmbiguous defaults to ClientConfig.OnAmbiguous.
 	OnAmbiguous AmbiguousPolicy
+	// Group names a set of the tenant's jobs, such as a campaign or one booking's reminders, in up to 255 bytes.
+	Group string
+	// Category selects a stored policy, such as "marketing". It has the syntax of a channel name.
+	Category string
+	// TimeZone is the recipient's IANA time zone, for the category's quiet hours.
+	TimeZone string
+	// Sensitive keeps the payload from being revealed or archived, and erases it when the job ends.
+	Sensitive bool
 }
 
 // Values of Job.Reason, which explains why a job reached its terminal status.
@@ -156,9 +164,11 @@ type Job struct {
 	LastRedrivenAt time.Time
 	// ReconciliationGranted reports whether recovery allowed one extra attempt because the outcome of the final attempt
 	// was unknown.
-	ReconciliationGranted bool
-	CreatedAt             time.Time
-	UpdatedAt             time.Time
+	ReconciliationGranted     bool
+	CreatedAt                 time.Time
+	UpdatedAt                 time.Time
+	Group, Category, TimeZone string
+	Sensitive                 bool
 }
 
 // Attempt records one delivery attempt.

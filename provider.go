@@ -50,6 +50,9 @@ type Delivery struct {
 	// if the job does not expire.
 	Priority  Priority
 	ExpiresAt time.Time
+	// These are the values that the job was scheduled with.
+	Group, Category, TimeZone string
+	Sensitive                 bool
 	// Legacy is true if a release before schema version 15 stored the job. The built-in providers then ignore the payload
 	// members that those releases ignored.
 	Legacy bool

@@ -242,12 +242,16 @@ func (c *Client) newJob(n Notification) (store.NewJob, error) {
 	if err := n.check(c.PayloadLimit(n.Channel)); err != nil {
 		return store.NewJob{}, err
 	}
+	options, err := n.options()
+	if err != nil {
+		return store.NewJob{}, err
+	}
 	n.SendAt, n.ExpiresAt = wholeMicros(n.SendAt), wholeMicros(n.ExpiresAt)
 	job := store.NewJob{
 		Tenant: n.Tenant, Key: n.IdempotencyKey, Recipient: n.Recipient, Channel: string(n.Channel),
 		Payload: n.Payload, Priority: int16(n.Priority), MaxAttempts: int16(n.MaxAttempts),
 		Park: n.OnAmbiguous == AmbiguousPark, SendAt: n.SendAt, Delay: n.Delay, ExpiresAt: n.ExpiresAt,
-		AttemptsLeftOut: attemptsLeftOut, ParkLeftOut: parkLeftOut,
+		AttemptsLeftOut: attemptsLeftOut, ParkLeftOut: parkLeftOut, Options: options,
 	}
 	if broken != "" {
 		return job, invalid("Recipient", broken)
@@ -381,6 +385,7 @@ func (b *batch) resolveInserted(inserted []store.Inserted) {
 
 func freshJob(n *store.NewJob, in store.Inserted) Job {
 	return Job{
+		Group: n.Group, Category: n.Category, TimeZone: n.TimeZone, Sensitive: n.Sensitive,
 		ID: in.ID, Status: StatusPending, Tenant: n.Tenant, IdempotencyKey: n.Key, Recipient: n.Recipient,
 		Channel: Channel(n.Channel), Priority: Priority(n.Priority), MaxAttempts: int(n.MaxAttempts),
 		ScheduledAt: in.ScheduledAt.UTC(), NextAttemptAt: in.NextAttemptAt.UTC(), ExpiresAt: n.ExpiresAt,

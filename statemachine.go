@@ -12,7 +12,7 @@ const (
 	StatusSent         Status = "SENT"          // the provider accepted it
 	StatusFailed       Status = "FAILED"        // the provider returned a permanent error, or the job expired
 	StatusDeadLettered Status = "DEAD_LETTERED" // retries are exhausted, or the outcome is unknown under AmbiguousPark
-	StatusCancelled    Status = "CANCELLED"     // cancelled while it was pending
+	StatusCancelled    Status = "CANCELLED"     // cancelled by a caller, an operator or the pre-send gate
 )
 
 // statuses maps stored status numbers to statuses.
@@ -26,10 +26,10 @@ var statuses = [...]Status{
 }
 
 // automaticTransitions lists the transitions that workers make. Retries, rate limit deferrals, releases and recoveries
-// all go from PROCESSING to PENDING. Expiry goes from PENDING to FAILED.
+// all go from PROCESSING to PENDING. Expiry goes from PENDING to FAILED. The pre-send gate can cancel a claimed job.
 var automaticTransitions = map[Status][]Status{
 	StatusPending:    {StatusProcessing, StatusFailed},
-	StatusProcessing: {StatusPending, StatusSent, StatusFailed, StatusDeadLettered},
+	StatusProcessing: {StatusPending, StatusSent, StatusFailed, StatusDeadLettered, StatusCancelled},
 }
 
 // operatorTransitions lists the transitions that operators can request. It is separate so that a new operator action

@@ -11,7 +11,7 @@ import (
 // Rows are from, columns to, in the order of Statuses. a: workers by themselves, o: operators.
 var transitions = map[notifyq.Status]string{
 	notifyq.StatusPending:      ".a.a.o",
-	notifyq.StatusProcessing:   "a.aaa.",
+	notifyq.StatusProcessing:   "a.aaaa",
 	notifyq.StatusSent:         "......",
 	notifyq.StatusFailed:       "o.....",
 	notifyq.StatusDeadLettered: "o.....",

@@ -247,6 +247,9 @@ func (w *Worker) engineConfig(own *pgxpool.Pool, events *listen.Throttle) engine
 	if w.cfg.Archive != nil {
 		cfg.Archive = w.cfg.Archive.take
 	}
+	if cfg.Checks = w.checks(own); w.cfg.Prepare != nil {
+		cfg.Prepare = w.prepare
+	}
 	cfg.Recorded = events.Trigger
 	if w.relay != nil {
 		cfg.Recorded = w.relay.wake

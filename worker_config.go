@@ -2,6 +2,7 @@ package notifyq
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -103,6 +104,11 @@ type WorkerConfig struct {
 	// the job expires, and a success that shows the fault is over brings one forward. The default is 5; the range is 1 to
 	// 1,000.
 	MaxUnansweredCalls int
+	// Prepare, if set, runs before every attempt, once the job has passed its stored policies. It may replace d.Payload for
+	// this attempt, or return [Snooze] or [Skip]. Any other error counts as a failed attempt, but not against the provider;
+	// a [Permanent] one fails the job. Prepare occupies a delivery slot, has a timeout as long as the provider's, and must be
+	// safe for concurrent use. It can run without an attempt following, so it should have no side effects.
+	Prepare func(ctx context.Context, d *Delivery) error
 	// RateLimits limit deliveries per recipient across all workers. There are none by default.
 	RateLimits []RateLimit
 	// LowPriorityShare is the fraction of deliveries, from 0 to 0.9, that lower priorities may take ahead of higher

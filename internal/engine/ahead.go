@@ -27,7 +27,7 @@ func (b *board) startingSoon(n int, now time.Time) (jobs []*Job) {
 				}
 				for _, j := range g.first(min(ceilDiv(starts, len(groups)-i), n-len(jobs))) {
 					starts--
-					if j.admittedAt.IsZero() && j.AttemptCount == 1 && j.RedriveCount == 0 && !j.Park && !j.Packed && !j.uncertain(now) {
+					if j.admittedAt.IsZero() && j.AttemptCount == 1 && j.RedriveCount == 0 && !j.Park && !j.needsPreparing() && !j.uncertain(now) {
 						jobs = append(jobs, j)
 					}
 				}

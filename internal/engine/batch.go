@@ -36,7 +36,7 @@ func (b *board) fitBatch(now time.Time) {
 	}
 	b.batch = b.bounds.least
 	for _, l := range b.lanes {
-		l.held.follow(heldWindows*l.deliveries.perWindow(now), now)
+		l.held.follow(heldWindows*(l.deliveries.perWindow(now)+l.stops.perWindow(now)), now)
 		b.batch = min(b.batch+l.held.jobs, b.bounds.most)
 	}
 	for _, l := range b.lanes {

@@ -41,14 +41,15 @@ func (b *board) gather(j *Job, g *group, now time.Time) {
 	if j.probe || j.newest || j.scope() != "" {
 		return
 	}
-	if p.perCall = 1; !p.Batching.Accepts(j) {
+	accepts := func(j *Job) bool { return !j.Packed && (l.prepares || p.Batching.Accepts(j)) } // see batchable
+	if p.perCall = 1; !accepts(j) || now.Before(p.unbatchedUntil) {
 		return
 	}
 	p.perCall = p.Batching.Max
 	size := min(p.Batching.Max, (b.roomFor(l)+b.promised+l.waiting+1)/2)
 	c := &batchCall{jobs: []*Job{j}}
 	for _, o := range slices.Clone(g.first(2 * size)) {
-		if len(c.jobs) < size && !p.breaker.Gate(o.traits, o.Priority == high, now).Open && p.Batching.Accepts(o) {
+		if len(c.jobs) < size && !p.breaker.Gate(o.traits, o.Priority == high, now).Open && accepts(o) {
 			l.take(o)
 			o.assign(p)
 			o.state, o.batch, j.batch, c.jobs = starting, c, c, append(c.jobs, o)

@@ -91,6 +91,9 @@ func (b *board) add(l *lane, jobs []*Job, now time.Time) (surplus []*Job) {
 		}
 	}
 	l.sync.hadJobs = l.sync.hadJobs || len(jobs) > 0
+	if slices.ContainsFunc(jobs, (*Job).stopped) {
+		l.noteStopped(jobs, now)
+	}
 	return b.enqueue(l, jobs, now)
 }
 

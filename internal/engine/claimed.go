@@ -106,7 +106,7 @@ func (p *lanePlan) advance(jobs []*Job, turn, now time.Time) (anyFilled bool) {
 }
 
 func (lv *level) advanceWhole(y yield, filled, full bool, turn time.Time) {
-	lv.flows.stale = lv.flows.stale || (filled && !lv.filled)
+	lv.flows.stale, lv.skimmed = lv.flows.stale || (filled && !lv.filled), 0
 	if lv.filled, lv.more = filled, lv.more || filled; !filled {
 		lv.flows.sweep(math.MaxInt)
 		lv.newest = nil

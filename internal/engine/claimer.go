@@ -139,6 +139,7 @@ func (c *claimer) step(ctx context.Context, tick bool) error {
 		return err
 	}
 	c.succeeded()
+	c.e.check(ctx, jobs)
 	surplus, filled := c.e.board.claimed(plans, jobs, turn, time.Now())
 	if c.short = !filled; c.short && !full {
 		c.alarm.Set(c.look.Next())
@@ -199,6 +200,7 @@ func (c *claimer) claim(ctx context.Context, plans []lanePlan, full bool) ([]*Jo
 	jobs := newJobs(rows, by, sent)
 	if !turn.At.IsZero() {
 		c.turn, c.turnHere = turn.At, sent.Add(turn.Waited)
+		c.e.clockOffset.Store(int64(c.turn.Sub(c.turnHere)))
 	}
 	for _, j := range jobs {
 		j.dueFor = lateness(c.turn.Sub(j.NextAttemptAt), j.claimedAt.Sub(c.turnHere))

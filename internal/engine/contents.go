@@ -34,8 +34,6 @@ const (
 type packed struct {
 	manifest content.Manifest
 	class    int
-	loading  bool // guarded by the board's lock
-	loaded   bool // or failed
 	err      error
 }
 
@@ -48,7 +46,6 @@ func newPacked(row *store.Claimed) *packed {
 	if p.manifest, p.err = content.Decode(row.Payload); p.manifest.Bytes > maxSmallPayload {
 		p.class = largePayloads
 	}
-	p.loaded = p.err != nil
 	return p
 }
 
@@ -89,24 +86,17 @@ type loader struct {
 	turns [LoadConnections]sync.Mutex
 }
 
-// load passes j to the starter with its complete payload or an error.
+// load gives j its complete payload or an error.
 func (e *Engine) load(j *Job) {
 	p := j.packed
-	e.board.setLoading(p, true)
+	if p.err != nil {
+		return
+	}
 	e.loader.turns[p.class].Lock()
 	ctx, cancel := context.WithTimeout(e.loader.ctx, loadTimeout)
 	j.Payload, p.err = e.cfg.Store.LoadPayload(ctx, e.cfg.LoadPool, j.Tenant, &p.manifest)
 	cancel()
 	e.loader.turns[p.class].Unlock()
-	e.board.setLoading(p, false)
-	p.loaded = true
-	e.starter.add(j)
-}
-
-func (b *board) setLoading(p *packed, loading bool) {
-	b.mu.Lock()
-	p.loading = loading
-	b.mu.Unlock()
 }
 
 // withPayload releases the jobs whose load failed and returns the rest. A release uses no attempt, and the circuit

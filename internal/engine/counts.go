@@ -90,6 +90,7 @@ func (c *counters) count(o *outcome) {
 		}
 	case expiredUnsent:
 		c.failed.Add(1)
+	case stopped:
 	case released:
 		if o.why != whySurplus { // routine, whereas an alert watches this counter
 			c.released.Add(1)

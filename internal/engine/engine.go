@@ -35,6 +35,7 @@ import (
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/lease/orphan"
 	"github.com/notifyq/notifyq/internal/policy/breaker"
+	"github.com/notifyq/notifyq/internal/policy/gate"
 	"github.com/notifyq/notifyq/internal/policy/ratelimit"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -75,6 +76,9 @@ type Config struct {
 	// DeliverBatch is like Deliver for jobs that share a call. It returns a result for each.
 	DeliverBatch func(ctx context.Context, jobs []*Job) []Result
 	Decide       RetryPolicy
+	// Checks and Prepare, which may be nil, make up the pre-send gate.
+	Checks  gate.Checks
+	Prepare func(ctx context.Context, job *Job) Prepared
 	// CircuitChanged is called after Outages may have changed.
 	CircuitChanged func()
 	// Recorded, if set, is called after events are written to the outbox.
@@ -133,6 +137,8 @@ type Engine struct {
 	background *semaphore.Weighted
 	// runningTask cancels the running maintenance statement; nil if there is none.
 	runningTask atomic.Pointer[context.CancelFunc]
+	// clockOffset is how far the database's clock was ahead at the last claim.
+	clockOffset atomic.Int64
 	// failedAt is the time of the last database failure, or nil.
 	failedAt atomic.Pointer[time.Time]
 }

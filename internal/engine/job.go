@@ -8,6 +8,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq/internal/policy/breaker"
+	"github.com/notifyq/notifyq/internal/policy/gate"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -40,6 +41,9 @@ type Job struct {
 	admittedAt time.Time // rate limit slot; zero if not admitted or reusing an earlier attempt's
 	late       bool      // its admission expired before it could start
 	screened   bool      // checked against the rate limit while waiting
+	checkedAt  time.Time // when it last passed the gate
+	verdict    gate.Verdict
+	preparing  bool
 
 	startedAt time.Time
 	deadline  time.Time
@@ -114,7 +118,8 @@ func (j *Job) settle() bool { return j.settled.CompareAndSwap(false, true) }
 
 // needsStarter reports whether j needs a database call before it can start.
 func (j *Job) needsStarter(now time.Time) bool {
-	return j.Packed || (j.lane.slack > 0 && !j.admitted(now)) || j.needsMark() || j.batch != nil || j.uncertain(now)
+	return j.needsPreparing() || j.needsCheck(now) ||
+		(j.lane.slack > 0 && !j.admitted(now)) || j.needsMark() || j.batch != nil || j.uncertain(now)
 }
 
 // needsMark reports whether the start of j's call must be stored first.
@@ -148,7 +153,7 @@ func (j *Job) needsRenewal(now time.Time) bool {
 	case j.state == running:
 		return left < j.deadline.Sub(now)
 	}
-	return (j.state == waiting || j.state == ended || (j.Packed && j.packed.loading)) && left < j.leaseFor/2
+	return (j.state == waiting || j.state == ended || j.preparing) && left < j.leaseFor/2
 }
 
 // uncertain reports whether the database must check j before it starts, because the lease may not cover a delivery or

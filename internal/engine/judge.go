@@ -151,9 +151,13 @@ const whySurplus = "not starting soon"
 // releaseSurplus releases jobs that will not start soon.
 func (e *Engine) releaseSurplus(jobs []*Job) { e.release(jobs, whySurplus) }
 
-// release returns jobs that hold no slot to their places in the queue.
+// release returns jobs that hold no slot to their places in the queue, unless the gate has decided otherwise.
 func (e *Engine) release(jobs []*Job, why string) {
 	for _, j := range jobs {
-		e.record(outcome{job: j, kind: released, why: why})
+		if j.stopped() {
+			e.stop(j)
+		} else {
+			e.record(outcome{job: j, kind: released, why: why})
+		}
 	}
 }

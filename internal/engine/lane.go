@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq/internal/base/timing"
+	"github.com/notifyq/notifyq/internal/policy/gate"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -24,6 +25,8 @@ type lane struct {
 	margin     time.Duration // see startMargin
 	clock      *timing.Clock
 	urgentSlot bool
+	checks     gate.Checks
+	prepares   bool
 
 	levels    [high + 1]level // by priority
 	tenants   map[string]*tenantLoad
@@ -41,6 +44,7 @@ type lane struct {
 
 	held       held
 	deliveries rateCounter
+	stops      rateCounter // by the gate
 	speed      speed
 	pace       pacer
 	providers  []*provider
@@ -61,6 +65,7 @@ type level struct {
 
 	more     bool // the queue may have due jobs
 	filled   bool // the last claim got all it asked for
+	skimmed  int  // like flow.skimmed
 	mark     store.Mark
 	markedAt time.Time // by the database's clock
 	flows    flows
@@ -93,6 +98,8 @@ func newLane(cfg Config, lc LaneConfig) *lane {
 		margin:     startMargin(cfg.Lease, lc),
 		clock:      cfg.Clock,
 		urgentSlot: cfg.UrgentSlot,
+		checks:     cfg.Checks,
+		prepares:   cfg.Prepare != nil,
 		tenants:    make(map[string]*tenantLoad),
 		pace:       pacer{rate: lc.RatePerSecond, shared: lc.RateShared},
 	}

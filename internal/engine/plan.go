@@ -94,6 +94,7 @@ func (b *board) planLevels(p *lanePlan, priorities []int, limit int, allow func(
 		} else if a.room > 0 && (!forUrgentSlot || lv.waiting == 0) {
 			// From here on, a wake-up is newer than what the claim sees.
 			worthwhile, lv.more = worthwhile || lv.mayHaveDue(), false
+			a.room = min(a.room+2*lv.skimmed, limit)
 			p.add(store.Range{Priority: int16(priority), Low: lv.mark, LowSince: lv.markedAt, Limit: a.room})
 			p.Limit = max(p.Limit, a.room)
 		}
@@ -203,7 +204,7 @@ func (a *allowance) nextTenants(newFlowsOnly bool) (turns []turn) {
 	return turns
 }
 
-func (a *allowance) gate(f *flow) gate {
+func (a *allowance) gate(f *flow) passage {
 	return a.lane.flowGate(f.traits, f.Flow, a.priority, a.now)
 }
 

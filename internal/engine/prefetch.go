@@ -105,7 +105,7 @@ func (a *allowance) budget(p *provider) *breaker.Budget {
 }
 
 // take grants up to n starts to jobs with the given gate.
-func (a *allowance) take(t breaker.Traits, gate gate, n int) int {
+func (a *allowance) take(t breaker.Traits, gate passage, n int) int {
 	if !gate.Restricted {
 		return n
 	}
@@ -124,8 +124,8 @@ func (b *board) enqueue(l *lane, jobs []*Job, now time.Time) (surplus []*Job) {
 	var allowances [high + 1]*allowance
 	fast := len(l.slots) - l.slow
 	for _, j := range jobs {
-		gate, fits := l.gate(j, now), !l.stuck()
-		if gate.Restricted {
+		gate, fits := l.gate(j, now), !l.stuck() && !j.stopped()
+		if gate.Restricted && !j.stopped() {
 			if allowances[j.Priority] == nil {
 				allowances[j.Priority] = b.allowance(l, int(j.Priority), now)
 			}

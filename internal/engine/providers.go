@@ -21,12 +21,13 @@ type ProviderConfig struct {
 // provider is a lane's state for one provider. The only provider of a lane has no name and no limits of its own.
 type provider struct {
 	ProviderConfig
-	breaker *breaker.Breaker
-	pace    pacer
-	capped  bool // it may take fewer jobs than the lane could start
-	running int  // slots
-	perCall int  // how many jobs the next call is expected to carry
-	resumed int  // successes already offered to ResumeJobs
+	breaker        *breaker.Breaker
+	pace           pacer
+	capped         bool // it may take fewer jobs than the lane could start
+	running        int  // slots
+	perCall        int  // how many jobs the next call is expected to carry
+	unbatchedUntil time.Time
+	resumed        int // successes already offered to ResumeJobs
 }
 
 func (l *lane) addProvider(cfg Config, pc ProviderConfig, partial bool) {
@@ -51,16 +52,16 @@ func (l *lane) anyBreaker(match func(*breaker.Breaker) bool) bool {
 	return slices.ContainsFunc(l.providers, func(p *provider) bool { return match(p.breaker) })
 }
 
-// gate is the provider that a job or a flow would go to, and the restrictions that apply there.
-type gate struct {
+// passage is the provider that a job or a flow would go to, and the restrictions that apply there.
+type passage struct {
 	breaker.Gate
 	via *provider
 }
 
 // gate checks a waiting job.
-func (l *lane) gate(j *Job, now time.Time) gate {
+func (l *lane) gate(j *Job, now time.Time) passage {
 	urgent := j.Priority == high
-	g := gate{via: j.provider}
+	g := passage{via: j.provider}
 	if !j.probe {
 		g.via = l.route(j.traits, j.flow(), urgent, now)
 	}
@@ -77,9 +78,9 @@ func (l *lane) gate(j *Job, now time.Time) gate {
 }
 
 // flowGate checks the jobs of a flow that have the given traits.
-func (l *lane) flowGate(t breaker.Traits, f store.Flow, priority int, now time.Time) gate {
+func (l *lane) flowGate(t breaker.Traits, f store.Flow, priority int, now time.Time) passage {
 	p := l.route(t, f, priority == high, now)
-	g := gate{Gate: p.breaker.Gate(t, priority == high, now), via: p}
+	g := passage{Gate: p.breaker.Gate(t, priority == high, now), via: p}
 	g.Restricted = g.Restricted || p.capped
 	return g
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq/internal/lease/writeback"
+	"github.com/notifyq/notifyq/internal/policy/gate"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -36,6 +37,7 @@ const (
 	finished      // FAILED or DEAD_LETTERED
 	expiredUnsent // before the call
 	released      // handed back, attempt refunded
+	stopped       // by the gate; see Job.verdict
 )
 
 func newRecorder(e *Engine) *recorder {
@@ -99,6 +101,12 @@ func (r *recorder) write(ctx context.Context, batch []outcome) (writeback.Writte
 			})
 		case expiredUnsent:
 			b.Ended = append(b.Ended, store.Ended{ID: id, Token: token, Status: statusFailed, Reason: "expired"})
+		case stopped:
+			if v := o.job.verdict; v.Action == gate.Cancel {
+				b.Ended = append(b.Ended, store.Ended{ID: id, Token: token, Status: store.StatusCancelled, Reason: v.Reason})
+			} else {
+				b.Waiting = append(b.Waiting, store.Waiting{ID: id, Token: token, For: v.Reason, Delay: v.Delay})
+			}
 		case released:
 			b.Released = append(b.Released, store.Released{
 				ID: id, Token: token, Error: o.result.Error, ErrorCode: o.result.ErrorCode, Refused: refused, Delay: o.decision.Delay,
@@ -141,7 +149,7 @@ func (r *recorder) done(batch []outcome, written writeback.Written, uncertain bo
 		}
 		r.e.counts.count(o)
 		o.job.lane.tallies.count(o)
-		if debug || (o.kind != sent && o.why != whySurplus) {
+		if debug || (o.kind != sent && o.kind != stopped && o.why != whySurplus) {
 			r.log(o)
 		}
 	}
@@ -151,7 +159,7 @@ func (r *recorder) done(batch []outcome, written writeback.Written, uncertain bo
 func (r *recorder) wroteEvents(batch []outcome, written writeback.Written, uncertain bool) bool {
 	return r.e.cfg.Events && slices.ContainsFunc(batch, func(o outcome) bool {
 		_, ok := written[o.job.ID]
-		return (ok || uncertain) && o.kind != retried && o.kind != released
+		return (ok || uncertain) && o.kind != retried && o.kind != released && o.kind != stopped
 	})
 }
 
@@ -167,6 +175,8 @@ func (r *recorder) log(o *outcome) {
 		log.Warn(o.decision.LogEvent, "durationMs", lasted, "class", o.result.recorded(), "reason", o.decision.Reason)
 	case expiredUnsent:
 		log.Warn("job.fail", "reason", "expired")
+	case stopped:
+		log.Debug("job.gated", "cancelled", o.job.verdict.Action == gate.Cancel, "delayMs", o.job.verdict.Delay.Milliseconds())
 	case released:
 		if o.why == whySurplus {
 			log.Debug("job.released", "why", o.why)

@@ -139,7 +139,7 @@ func (b *board) choose(l *lane, priority int, now time.Time) (best *Job) {
 
 // qualifies reports whether j may take the HIGH slot. A HIGH campaign does not qualify by going to many destinations or
 // coming from many tenants.
-func (l *lane) qualifies(j *Job, gate gate) bool {
+func (l *lane) qualifies(j *Job, gate passage) bool {
 	if j.Priority != high {
 		return false
 	}

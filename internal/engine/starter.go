@@ -40,14 +40,14 @@ func newStarter(e *Engine) *starter {
 
 // add queues a job that has taken a slot, with the rest of its batch.
 func (s *starter) add(j *Job) {
-	if j.Packed && !j.packed.loaded {
-		go s.e.load(j)
-		return
-	}
+	jobs := []*Job{j}
 	if j.batch != nil {
-		s.enqueue(j.batch.jobs...)
+		jobs = j.batch.jobs
+	}
+	if j.needsPreparing() {
+		go s.e.prepare(jobs)
 	} else {
-		s.enqueue(j)
+		s.enqueue(jobs...)
 	}
 }
 
@@ -137,7 +137,7 @@ func (s *starter) prepare(ctx context.Context, jobs []*Job) bool {
 	defer s.e.board.nudge() // returned jobs free up room
 	defer s.e.startRunners()
 	defer s.startBatches()
-	jobs, err := s.withLease(ctx, s.withPayload(jobs))
+	jobs, err := s.withLease(ctx, s.withPassed(ctx, s.withPayload(jobs)))
 	if err != nil {
 		return s.failed(jobs, err)
 	}

@@ -52,6 +52,7 @@ type Claimant struct {
 
 // Claimed is one job that now belongs to the claiming worker.
 type Claimed struct {
+	Options
 	ID                                       uuid.UUID
 	Tenant, Channel, Recipient, RecipientKey string
 	Payload                                  []byte
@@ -128,13 +129,14 @@ with due as materialized (
 update @notification_queue q
    set status = {processing}, attempt_count = q.attempt_count + 1, claim_token = $8, locked_by = $9,
        locked_at = statement_timestamp(), leased_until = statement_timestamp() + $10::bigint * interval '1 microsecond',
-       packed_claim = case when q.on_ambiguous >= {packed} then $8::uuid end,
+       feature_claim = case when q.on_ambiguous >= {gated} then $8::uuid end, waits_for = null,
        first_attempt_at = {first}, updated_at = statement_timestamp()
   from @notifications n
  where {found} and n.id = any(array[q.id])
 returning q.id, n.tenant, n.channel, n.recipient, n.recipient_key, n.payload, n.priority, q.attempt_count, q.max_attempts,
           q.next_attempt_at, q.first_attempt_at, n.trace_context, {location}, nullif(q.subqueue, ''),
-          case when q.attempt_count > 1 or q.redrive_count > 0 or n.on_ambiguous > 0 or q.expires_at is not null
+          ` + optionsSQL + `,
+          case when q.attempt_count > 1 or q.redrive_count > 0 or n.on_ambiguous & ~{gated} > 0 or q.expires_at is not null
                     or q.last_error is not null or q.tried_since is not null or n.legacy
                then array[q.redrive_count, n.on_ambiguous,
                    case when isfinite(q.expires_at) then (extract(epoch from q.expires_at - q.locked_at) * 1000000)::bigint else 0 end,
@@ -290,7 +292,8 @@ func collectClaimed(rows pgx.Rows, limit int) ([]Claimed, error) {
 		jobs = append(jobs, Claimed{})
 		j := &jobs[len(jobs)-1]
 		if err := rows.Scan((*[16]byte)(&j.ID), &j.Tenant, &j.Channel, &j.Recipient, &j.RecipientKey, &j.Payload, &j.Priority,
-			&j.AttemptCount, &j.MaxAttempts, moment{&j.NextAttemptAt}, moment{&j.FirstAttemptAt}, &trace, &j.Location, &subqueue, &facts); err != nil {
+			&j.AttemptCount, &j.MaxAttempts, moment{&j.NextAttemptAt}, moment{&j.FirstAttemptAt}, &trace, &j.Location, &subqueue,
+			optionsScanner{&j.Options}, &facts); err != nil {
 			return nil, err
 		}
 		j.TraceContext, j.Subqueue = trace.String, subqueue.String

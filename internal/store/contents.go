@@ -14,7 +14,7 @@ import (
 )
 
 // packedFlag is added to on_ambiguous if the payload column holds a manifest; see migration 015.
-const packedFlag int16 = 2
+const packedFlag int16 = 4
 
 // isPackedSQL is false for an erased job, which keeps the flag but has no manifest.
 const isPackedSQL = `(n.on_ambiguous >= {packed} and n.erased_at is null)`

@@ -10,6 +10,8 @@ import (
 
 // Job is a job's current state, without its payload.
 type Job struct {
+	Options
+	WaitsFor                                               string // see Waiting
 	ID                                                     uuid.UUID
 	Status                                                 int16
 	Tenant, Key, Recipient, Channel                        string
@@ -30,6 +32,7 @@ const jobColumns = `
        coalesce(o.redrive_count, q.redrive_count, 0), coalesce(o.reconciliation_granted, q.reconciliation_granted, false),
        coalesce(o.last_error, q.last_error, ''), coalesce(o.reason, ''), coalesce(o.provider_id, ''), coalesce(q.locked_by, ''),
        coalesce(o.error_code, q.error_code, ''), coalesce(o.provider, q.provider, ''), coalesce(o.warning, ''), o.private_reason is true,
+       ` + optionsSQL + `, coalesce(q.waits_for, ''),
        n.scheduled_at, q.next_attempt_at, n.expires_at, q.leased_until, o.finished_at,
        coalesce(o.last_redriven_at, q.last_redriven_at), n.erased_at, n.created_at, coalesce(o.finished_at, q.updated_at, n.created_at)`
 
@@ -108,7 +111,10 @@ func (j *Job) targets() []any {
 	return []any{
 		&j.ID, &j.Status, &j.Tenant, &j.Key, &j.Recipient, &j.Channel, &j.Priority,
 		&j.AttemptCount, &j.MaxAttempts, &j.RedriveCount, &j.Granted,
-		&j.LastError, &j.Reason, &j.ProviderID, &j.LockedBy, &j.ErrorCode, &j.Provider, &j.Warning, &j.PrivateReason,
+		&j.LastError, &j.Reason, &j.ProviderID, &j.LockedBy, &j.ErrorCode, &j.Provider, &j.Warning,
+		&j.PrivateReason,
+		optionsScanner{&j.Options},
+		&j.WaitsFor,
 		moment{&j.ScheduledAt},
 		moment{&j.NextAttemptAt},
 		moment{&j.ExpiresAt},

@@ -40,6 +40,7 @@ var named = [...]struct {
 	{"cancelled", StatusCancelled},
 	{"retry", ambiguousRetry},
 	{"park", ambiguousPark},
+	{"gated", gatedFlag},
 	{"packed", packedFlag},
 	{"low", 1},
 	{"normal", 2},

@@ -20,6 +20,7 @@ import (
 
 // NewJob is one notification to insert, checked by the caller.
 type NewJob struct {
+	Options
 	Tenant, Key, Recipient, RecipientKey, Channel string
 	Fingerprint, Payload                          []byte
 	TraceContext                                  string
@@ -105,13 +106,13 @@ select statement_timestamp(), array_agg(id), array_agg(id) filter (where {handed
 const insertCommits = `num_nonnulls(` + committingSQL + `)`
 
 var (
-	insertSQL          = registerInsert("false", "null")
-	insertCommittedSQL = registerInsert("false", insertCommits)
-	insertHandedOffSQL = registerInsert(dueNow, insertCommits)
+	insertSQL          = registerInsert(newJobColumns, "false", "null")
+	insertCommittedSQL = registerInsert(newJobColumns, "false", insertCommits)
+	insertHandedOffSQL = registerInsert(newJobColumns, dueNow, insertCommits)
 )
 
-func registerInsert(handedOff, committing string) statement {
-	return register(insertTemplate, append(newJobColumns.parts(8), "{fault}", faultOf, "{handed_off}", handedOff, "{committing}", committing)...)
+func registerInsert(c columns[NewJob], handedOff, committing string) statement {
+	return register(insertTemplate, append(c.parts(8), "{fault}", faultOf, "{handed_off}", handedOff, "{committing}", committing)...)
 }
 
 const dueNow = `(f.channel = any(array(select channel from open_channels)) and f.scheduled_at = f.created_at)`
@@ -120,7 +121,11 @@ const dueNow = `(f.channel = any(array(select channel from open_channels)) and f
 // 2^14. jobs must be sorted by (tenant, key). A batch's IDs ascend in result order.
 func (s *Store) Insert(ctx context.Context, q Querier, jobs []NewJob, answerIndexes []int) ([]Inserted, error) {
 	var out []Inserted
-	err := query(ctx, q, s.sql(insertSQL), insertArgs(jobs, answerIndexes, Handoff{}), func(rows pgx.Rows) (err error) {
+	sql := s.sql(insertSQL)
+	if AnyGated(jobs) {
+		sql = s.sql(insertGatedSQL)
+	}
+	err := query(ctx, q, sql, insertArgs(jobs, answerIndexes, Handoff{}), func(rows pgx.Rows) (err error) {
 		out, err = collectInserted(rows, jobs, answerIndexes)
 		return err
 	})
@@ -136,7 +141,9 @@ func (s *Store) InsertCommitted(ctx context.Context, pool *pgxpool.Pool, jobs []
 			b.Queue(lockTimeoutSQL, strconv.FormatInt(lockWait.Milliseconds(), 10))
 		}
 		sql := s.sql(insertCommittedSQL)
-		if len(handoff.Channels) > 0 {
+		if AnyGated(jobs) {
+			sql = s.sql(insertGatedCommittedSQL)
+		} else if len(handoff.Channels) > 0 {
 			sql = s.sql(insertHandedOffSQL)
 		}
 		b.Queue(sql, insertArgs(jobs, answerIndexes, handoff)...).Query(func(rows pgx.Rows) (err error) {
@@ -166,7 +173,11 @@ var newJobColumns = columns[NewJob]{
 func insertArgs(jobs []NewJob, answerIndexes []int, handoff Handoff) []any {
 	token := pgUUID(handoff.Token)
 	token.Valid = len(handoff.Channels) > 0
-	return newJobColumns.args(jobs,
+	c := newJobColumns
+	if AnyGated(jobs) {
+		c = gatedJobColumns
+	}
+	return c.args(jobs,
 		append([]string{}, handoff.Channels...), token, handoff.Worker, micros(handoff.Lease),
 		idTails(answerIndexes),
 		column(jobs, func(j *NewJob) pgtype.Timestamptz { return optionalTime(j.SendAt) }),
@@ -211,6 +222,9 @@ func (j *NewJob) policy() int16 {
 	}
 	if j.Packed != nil {
 		policy |= packedFlag
+	}
+	if j.Gated() {
+		policy |= gatedFlag
 	}
 	return policy
 }

@@ -22,7 +22,7 @@ type Sent struct {
 	Location     RowLocation // where the claim left its row; not Valid: unknown
 }
 
-// Ended is a claim that ends its job in FAILED or DEAD_LETTERED. Class is empty if there was no attempt to record, as
+// Ended is a claim that ends its job in FAILED, DEAD_LETTERED or CANCELLED. Class is empty if there was no attempt to record, as
 // for a job that expired before its call; the attempt that the claim counted is then refunded.
 type Ended struct {
 	ID, Token            uuid.UUID
@@ -61,6 +61,7 @@ type Batch struct {
 	Ended    []Ended
 	Retried  []Retried
 	Released []Released
+	Waiting  []Waiting
 	// Worker is kept with the attempts; Events writes an event with each outcome.
 	Worker string
 	Events bool
@@ -134,7 +135,7 @@ with gone as (
        and (r.booked or (gone.attempt_count = 0 and gone.redrive_count = 0))
 ), event as (
     insert into @outbox_events (id, job_id, status, redrive_count, attempt_count)
-    select @event_id(id, status, redrive_count), id, status, redrive_count, attempt_count from gone where $2
+    select @event_id(id, status, redrive_count), id, status, redrive_count, attempt_count from gone where $2 and status <> {cancelled}
 )
 select id from gone`, endedColumns.parts(3)...)
 
@@ -187,6 +188,7 @@ func (s *Store) Record(ctx context.Context, pool *pgxpool.Pool, batch *Batch) ([
 	slices.SortFunc(batch.Ended, func(a, b Ended) int { return bytes.Compare(a.ID[:], b.ID[:]) })
 	slices.SortFunc(batch.Released, func(a, b Released) int { return bytes.Compare(a.ID[:], b.ID[:]) })
 	slices.SortFunc(batch.Retried, func(a, b Retried) int { return bytes.Compare(a.ID[:], b.ID[:]) })
+	slices.SortFunc(batch.Waiting, func(a, b Waiting) int { return bytes.Compare(a.ID[:], b.ID[:]) })
 	located, unlocated := byLocation(batch.Sent)
 	found, done := make([]uuid.UUID, 0, len(located)), make([]uuid.UUID, 0, batch.Len())
 	err := recording(ctx, pool, func(b *pgx.Batch) {
@@ -201,6 +203,9 @@ func (s *Store) Record(ctx context.Context, pool *pgxpool.Pool, batch *Batch) ([
 		}
 		if len(batch.Released) > 0 {
 			b.Queue(s.sql(releaseSQL), releaseArgs(batch.Released)...).Query(collectIDs(&done))
+		}
+		if len(batch.Waiting) > 0 {
+			b.Queue(s.sql(waitSQL), waitingColumns.args(batch.Waiting)...).Query(collectIDs(&done))
 		}
 		if len(located) > 0 { // last: it changes how the transaction joins
 			b.Queue(hashedSQL)
@@ -263,7 +268,9 @@ func without(all []Sent, done []uuid.UUID) (left []Sent) {
 }
 
 // Len is the number of jobs in the batch.
-func (b *Batch) Len() int { return len(b.Sent) + len(b.Ended) + len(b.Retried) + len(b.Released) }
+func (b *Batch) Len() int {
+	return len(b.Sent) + len(b.Ended) + len(b.Retried) + len(b.Released) + len(b.Waiting)
+}
 
 func sentArgs(all []Sent, events bool) []any {
 	warned := all

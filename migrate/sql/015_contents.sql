@@ -15,19 +15,19 @@ create index if not exists contents_hash on {{.Schema}}.contents (hash);
 
 ---- step: add notification columns ----
 -- legacy is true for a job that an earlier release stored. This release writes null, which takes no space.
--- A packed job has 2 added to on_ambiguous, because earlier releases copy that column to the queue when they redrive.
+-- A packed job has 4 added to on_ambiguous, because earlier releases copy that column to the queue when they redrive.
 alter table {{.Schema}}.notifications
     add column if not exists legacy boolean default true,
     drop constraint if exists notifications_on_ambiguous,
-    add constraint notifications_on_ambiguous check (on_ambiguous between 0 and 3) not valid;
+    add constraint notifications_on_ambiguous check (on_ambiguous between 0 and 7) not valid;
 
 ---- step: reject claims of packed jobs by earlier releases ----
--- Their workers would send the manifest. Only a worker that can load content copies its token to packed_claim.
+-- Their workers would send the manifest. Only a worker that can load content copies its token to feature_claim.
 alter table {{.Schema}}.notification_queue
-    add column if not exists packed_claim uuid,
-    drop constraint if exists large_payload_needs_newer_worker,
-    add constraint large_payload_needs_newer_worker
-        check (on_ambiguous < 2 or status = 0 or packed_claim is not distinct from claim_token) not valid;
+    add column if not exists feature_claim uuid,
+    drop constraint if exists job_needs_newer_worker,
+    add constraint job_needs_newer_worker
+        check (on_ambiguous < 2 or status = 0 or feature_claim is not distinct from claim_token) not valid;
 
 ---- step: add max_payload_bytes ----
 -- The channel's payload limit in the SQL functions.
@@ -231,7 +231,7 @@ end $$;
 ---- step: build notifications_contents ----
 -- Finds the jobs that use a content. It follows the manifest, so erasure and retention by any release keep it correct.
 create index concurrently if not exists notifications_contents on {{.Schema}}.notifications using gin (((payload -> 'contents')::jsonb))
-    with (fastupdate = off) where on_ambiguous >= 2;
+    with (fastupdate = off) where on_ambiguous >= 4;
 
 ---- create above / drop below ----
 
@@ -239,7 +239,7 @@ drop index {{.Schema}}.notifications_contents;
 drop function {{.Schema}}.pack_payload, {{.Schema}}.split_payload, {{.Schema}}.payload_references, {{.Schema}}.store_content,
     {{.Schema}}.payload_limit;
 alter table {{.Schema}}.channel_states drop column max_payload_bytes;
-alter table {{.Schema}}.notification_queue drop column packed_claim;
+alter table {{.Schema}}.notification_queue drop column feature_claim;
 alter table {{.Schema}}.notifications
     drop column legacy,
     drop constraint notifications_on_ambiguous,

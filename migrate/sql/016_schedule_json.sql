@@ -267,7 +267,7 @@ begin
                 select (lpad(to_hex(c.us / 1000), 12, '0') || to_hex(28672 + (c.us % 1000) * 4096 / 1000) || '8000'
                         || right(gen_random_uuid()::text, 12))::uuid,
                        job_tenant, job_key, fingerprint, job_recipient, job_recipient_key, job_channel, coalesce(packed, body::json),
-                       job_priority, due_at, expiry, attempts, (policy = 'park')::integer + 2 * (packed is not null)::integer,
+                       job_priority, due_at, expiry, attempts, (policy = 'park')::integer + 4 * (packed is not null)::integer,
                        statement_timestamp(), null
                   from (select (extract(epoch from statement_timestamp()) * 1000000)::bigint as us) c
                 on conflict (tenant, idempotency_key) do nothing

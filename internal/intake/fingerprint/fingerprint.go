@@ -61,6 +61,9 @@ func Of(n *store.NewJob) []byte {
 	b = append(b, `,"recipient":`...)
 	b = appendQuoted(b, cmp.Or(n.GivenRecipient, n.Recipient))
 	b = appendTime(b, `,"sendAt":`, n.SendAt)
+	if n.Gated() {
+		b = appendOptions(b, n)
+	}
 	b = append(b, '}')
 	sum := sha256.Sum256(b)
 	return sum[:]
@@ -105,4 +108,17 @@ func appendTime(b []byte, name string, t time.Time) []byte {
 	}
 	b = append(b, name...)
 	return strconv.AppendInt(b, t.UnixMicro(), 10)
+}
+
+// appendOptions adds only the options that are set, so that the fingerprints of earlier releases stay valid.
+func appendOptions(b []byte, n *store.NewJob) []byte {
+	for _, o := range [][2]string{{`,"group":`, n.Group}, {`,"category":`, n.Category}, {`,"timeZone":`, n.TimeZone}} {
+		if o[1] != "" {
+			b = appendQuoted(append(b, o[0]...), o[1])
+		}
+	}
+	if n.Sensitive {
+		b = append(b, `,"sensitive":true`...)
+	}
+	return b
 }

@@ -1,0 +1,90 @@
+package engine
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/notifyq/notifyq/internal/policy/gate"
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// needsCheck reports whether j must pass the gate, or pass it again, before it starts.
+func (j *Job) needsCheck(now time.Time) bool {
+	return now.Sub(j.checkedAt) > gate.MaxAge && j.lane.checks.Apply(&j.Claimed)
+}
+
+// check sets the verdicts of the jobs that a check applies to.
+func (e *Engine) check(ctx context.Context, jobs []*Job) {
+	var asked []*Job
+	var claims []gate.Job
+	now := time.Now()
+	for _, j := range jobs {
+		if now.Sub(j.checkedAt) <= gate.MaxAge {
+			continue
+		}
+		if j.checkedAt = now; e.cfg.Checks.Apply(&j.Claimed) {
+			asked, claims = append(asked, j), append(claims, gate.Job{Claimed: &j.Claimed, Token: j.Token})
+		}
+	}
+	if len(asked) == 0 {
+		return
+	}
+	ctx, cancel := e.call(ctx)
+	defer cancel()
+	if err := e.cfg.Checks.Decide(ctx, now.Add(time.Duration(e.clockOffset.Load())).Round(0), claims); err != nil {
+		e.log.Warn("worker.gate_failed", "jobs", len(asked), "error", store.Describe(err))
+	}
+	now = time.Now() // a slow database must not make every verdict too old
+	for i, j := range asked {
+		j.verdict, j.checkedAt = claims[i].Verdict, now
+	}
+}
+
+func (j *Job) stopped() bool { return j.verdict.Action != gate.Pass }
+
+// stop ends the claim of a job that holds no slot, as its verdict says.
+func (e *Engine) stop(j *Job) {
+	if j.verdict.Action == gate.Done {
+		e.board.drop(j)
+	} else {
+		e.record(outcome{job: j, kind: stopped})
+	}
+}
+
+// withPassed returns the jobs that pass the gate.
+func (s *starter) withPassed(ctx context.Context, jobs []*Job) []*Job {
+	s.e.check(ctx, jobs)
+	return slices.DeleteFunc(jobs, func(j *Job) bool {
+		if j.stopped() {
+			s.e.board.finishStarting(j)
+			s.e.stop(j)
+		}
+		return j.stopped()
+	})
+}
+
+// noteStopped makes the next claim larger if the gate stopped most jobs of this one, so that it reaches the jobs behind them
+// sooner.
+func (l *lane) noteStopped(jobs []*Job, now time.Time) {
+	type count struct{ all, stopped int }
+	counts := make(map[*int]count)
+	for _, j := range jobs {
+		lv := &l.levels[j.Priority]
+		extra := &lv.skimmed
+		if f := lv.flows.byName[j.storedFlow()]; f != nil && l.byFlow(int(j.Priority)) {
+			extra = &f.skimmed
+		}
+		c := counts[extra]
+		if c.all++; j.stopped() {
+			c.stopped++
+			l.stops.add(now)
+		}
+		counts[extra] = c
+	}
+	for extra, c := range counts {
+		if 2*c.stopped > c.all {
+			*extra = c.stopped
+		}
+	}
+}

@@ -1,0 +1,95 @@
+// Package gate defines the checks that a claimed job passes before each attempt.
+//
+// The engine runs them on each claim's jobs before these wait for a slot, and again if the result is more than MaxAge old
+// when a job is about to start. A job that does not pass uses no attempt, rate limit slot or retry time, and the circuit
+// breaker does not see it.
+package gate
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// A change of stored policy applies to the calls that start MaxAge plus CacheFor after its commit.
+const (
+	MaxAge   = 1400 * time.Millisecond
+	CacheFor = 500 * time.Millisecond
+)
+
+// Check is one rule. It must be safe for concurrent use.
+type Check interface {
+	// Applies reports whether Decide must see the job. It is called for every job, so it must be fast and do no I/O.
+	Applies(job *store.Claimed) bool
+	// Decide sets the Verdict of the jobs that may not be sent now. It should take at most one read for all of them. now is
+	// by the database's clock. After an error, the jobs wait.
+	Decide(ctx context.Context, now time.Time, jobs []*Job) error
+}
+
+// Job is a claim at the gate.
+type Job struct {
+	*store.Claimed
+	Token uuid.UUID
+	Verdict
+}
+
+// Verdict is what happens to a job. The zero value lets it pass.
+type Verdict struct {
+	Action Action
+	Reason string // the job's Reason if it is cancelled, or else what it waits for
+	Delay  time.Duration
+}
+
+// Action is the kind of a Verdict.
+type Action uint8
+
+// The actions.
+const (
+	Pass   Action = iota
+	Wait          // return the job to the queue for Delay
+	Cancel        // end it as CANCELLED
+	Done          // the check has ended the claim itself
+)
+
+// Checks run in order. The first verdict on a job is final.
+type Checks []Check
+
+// Apply reports whether any check applies to the job.
+func (cs Checks) Apply(job *store.Claimed) bool {
+	for _, c := range cs {
+		if c.Applies(job) {
+			return true
+		}
+	}
+	return false
+}
+
+// retryAfter is how long jobs wait after a check has failed.
+const retryAfter = time.Second
+
+// Decide gives every job its verdict, and returns the first error. A failed check delays only the jobs that it applies to.
+func (cs Checks) Decide(ctx context.Context, now time.Time, jobs []Job) (first error) {
+	for _, c := range cs {
+		var open []*Job
+		for i := range jobs {
+			if j := &jobs[i]; j.Action == Pass && c.Applies(j.Claimed) {
+				open = append(open, j)
+			}
+		}
+		if len(open) == 0 {
+			continue
+		}
+		err := c.Decide(ctx, now, open)
+		for _, j := range open {
+			if err != nil && j.Action == Pass {
+				j.Verdict = Verdict{Action: Wait, Reason: store.WaitsForPolicy, Delay: retryAfter}
+			}
+		}
+		first = cmp.Or(first, err)
+	}
+	return first
+}

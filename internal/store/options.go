@@ -1,0 +1,78 @@
+package store
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5/pgtype"
+)
+
+// gatedFlag is added to on_ambiguous if a job has Options. Earlier releases would ignore them, so they cannot claim it; see
+// migration 015.
+const gatedFlag int16 = 2
+
+// Options are the attributes of a job that the pre-send gate acts on. Jobs without any are inserted, claimed and read by
+// statements or expressions that leave them out.
+type Options struct {
+	Group     string
+	Category  string
+	TimeZone  string
+	Sensitive bool
+}
+
+// optionColumns and optionsSQL need one entry for each field of Options.
+var optionColumns = columns[NewJob]{
+	{"group_name", "text", of(func(j *NewJob) pgtype.Text { return optional(j.Group) })},
+	{"category", "text", of(func(j *NewJob) pgtype.Text { return optional(j.Category) })},
+	{"time_zone", "text", of(func(j *NewJob) pgtype.Text { return optional(j.TimeZone) })},
+	{"sensitive", "boolean", of(func(j *NewJob) pgtype.Bool { return pgtype.Bool{Bool: true, Valid: j.Sensitive} })},
+}
+
+// optionsSQL reads the Options of notification n, in the order of ScanText. No field contains a line break.
+const optionsSQL = `case when n.on_ambiguous & {gated} > 0 then
+          coalesce(n.group_name, '') || chr(10) || coalesce(n.category, '') || chr(10) || coalesce(n.time_zone, '')
+          || chr(10) || coalesce(n.sensitive::text, '') end`
+
+// optionsScanner decodes optionsSQL.
+type optionsScanner struct{ *Options }
+
+func (o optionsScanner) ScanText(v pgtype.Text) error {
+	if !v.Valid {
+		return nil
+	}
+	next := func() (field string) {
+		field, v.String, _ = strings.Cut(v.String, "\n")
+		return field
+	}
+	o.Group, o.Category, o.TimeZone = next(), next(), next()
+	o.Sensitive = next() == "true"
+	return nil
+}
+
+// Scan serves database/sql transactions.
+func (o optionsScanner) Scan(src any) error {
+	var v pgtype.Text
+	if err := v.Scan(src); err != nil {
+		return err
+	}
+	return o.ScanText(v)
+}
+
+// Gated reports whether any option is set.
+func (o *Options) Gated() bool { return *o != Options{} }
+
+// AnyGated reports whether any of the jobs has options.
+func AnyGated(jobs []NewJob) bool {
+	for i := range jobs {
+		if jobs[i].Gated() {
+			return true
+		}
+	}
+	return false
+}
+
+var (
+	gatedJobColumns         = slices.Concat(newJobColumns, optionColumns)
+	insertGatedSQL          = registerInsert(gatedJobColumns, "false", "null")
+	insertGatedCommittedSQL = registerInsert(gatedJobColumns, "false", insertCommits)
+)

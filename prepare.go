@@ -1,0 +1,61 @@
+package notifyq
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/notifyq/notifyq/internal/engine"
+	"github.com/notifyq/notifyq/internal/policy/gate"
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// Snooze returns an error with which WorkerConfig.Prepare postpones a job, by at least a second and at most [Horizon]. That
+// uses no attempt, rate limit slot or retry time. The job still fails if it expires meanwhile.
+func Snooze(until time.Time) error { return &snoozeError{until} }
+
+// Skip returns an error with which WorkerConfig.Prepare cancels a job. The reason becomes the job's Reason, truncated to
+// 255 bytes. It defaults to "skipped".
+func Skip(reason string) error { return &skipError{cmp.Or(cleanText(reason, 255), "skipped")} }
+
+type snoozeError struct{ until time.Time }
+
+func (e *snoozeError) Error() string { return "snoozed until " + e.until.UTC().Format(time.RFC3339) }
+
+type skipError struct{ reason string }
+
+func (e *skipError) Error() string { return "skipped: " + e.reason }
+
+// prepare calls the Prepare hook.
+func (w *Worker) prepare(ctx context.Context, j *engine.Job) engine.Prepared {
+	given := deliveryOf(j)
+	d := given
+	err := w.cfg.Prepare(ctx, &d)
+	var snooze *snoozeError
+	var skip *skipError
+	switch {
+	case errors.As(err, &snooze):
+		delay := min(max(time.Until(snooze.until), time.Second), Horizon)
+		return engine.Prepared{Verdict: gate.Verdict{Action: gate.Wait, Reason: store.WaitsForSnooze, Delay: delay}}
+	case errors.As(err, &skip):
+		return engine.Prepared{Verdict: gate.Verdict{Action: gate.Cancel, Reason: skip.reason}}
+	case err != nil:
+	case d.Recipient != given.Recipient || d.Channel != given.Channel || d.Tenant != given.Tenant || d.Key != given.Key:
+		err = Permanent(errors.New("the hook must change only the payload")) // limits were applied to the stored values
+	default:
+		return engine.Prepared{Payload: d.Payload}
+	}
+	r := engine.Result{Class: engine.ClassTransient, Error: cleanError("prepare: " + err.Error()), ErrorCode: cleanText(CodeOf(err), 64)}
+	if r.RetryAfter, _ = RetryDelay(err); IsPermanent(err) {
+		r.Class = engine.ClassPermanent
+	}
+	return engine.Prepared{Failure: &r}
+}
+
+// checks returns the stored rules of the pre-send gate, in the order in which they apply.
+func (w *Worker) checks(_ *pgxpool.Pool) gate.Checks {
+	return nil
+}
