@@ -50,5 +50,5 @@ func TestSNS(t *testing.T) {
 		require.Equal(t, "Invalid parameter: PhoneNumber", invalid.ErrorMessage())
 	})
 	_, told = r.deliver(ours, "+15550199", payload, failed)
-	require.Equal(t, "sns: 400 Bad Request: InvalidParameter", told)
+	require.Equal(t, "sns: 400 Bad Request: InvalidParameter: Invalid parameter: PhoneNumber", told)
 }

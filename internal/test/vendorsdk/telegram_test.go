@@ -47,5 +47,5 @@ func TestTelegram(t *testing.T) {
 		require.ErrorAs(t, err, &migrated)
 	})
 	_, told = r.deliver(ours, "-100", payload, moved)
-	require.Equal(t, "telegram: 400 Bad Request: migrated", told)
+	require.Equal(t, "telegram: 400 Bad Request: migrated: group chat was upgraded to a supergroup chat", told)
 }

@@ -46,5 +46,5 @@ func TestTwilio(t *testing.T) {
 		require.ErrorAs(t, err, &refused)
 	})
 	_, told = r.deliver(ours, "+15550199", payload, failed)
-	require.Equal(t, "twilio: 400 Bad Request: "+strconv.Itoa(refused.Code), told)
+	require.Equal(t, "twilio: 400 Bad Request: "+strconv.Itoa(refused.Code)+": "+refused.Message, told)
 }
