@@ -83,7 +83,7 @@ func TestFlagsMayFollowArguments(t *testing.T) {
 	}
 	api := newFake(t, map[string]string{"POST /notifications/search": page()})
 	api.run(t, "explain", "--", "-17")
-	require.Contains(t, api.requests()[0], `"recipient":"-17"`)
+	require.Contains(t, api.requests()[0], `"query":"-17"`)
 }
 
 // An example that is pasted must work.
@@ -95,6 +95,8 @@ func TestEveryCommandHasHelpWithAnExampleThatWorks(t *testing.T) {
 			"POST /notifications/search": page(aJob(jobID, "PENDING")), "GET /notifications/" + jobID + "/attempts": `{"items":[]}`,
 			"GET /status": healthy, "GET /workers": `{"items":[]}`, "GET /webhook-endpoints": `{"items":[]}`,
 			"GET /failures": `{"items":[]}`, "GET /redrives": `{"items":[]}`, "POST /redrives": `{"total":1}`,
+			"POST /notifications/cancel": `{}`, "POST /recipients/erase": `{}`,
+			"POST /notifications/" + jobID + "/send-now": `{}`, "POST /notifications/" + jobID + "/reveal": `{"payload":{}}`,
 			"POST /channels/SMS/pause": `{}`, "POST /channels/SMS/resume": `{}`,
 			"POST /webhook-endpoints/default/enable": `{}`,
 			"POST /notifications":                    `{}`, "POST /events/retry": `{}`, "GET /notifications/" + jobID + "/history": `{}`,
