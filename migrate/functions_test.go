@@ -15,7 +15,7 @@ import (
 func TestNewFunctionsGetTheGranteesOfSchedule(t *testing.T) {
 	t.Parallel()
 	db, ctx := dbtest.New(t), t.Context()
-	file, err := os.ReadFile("sql/016_schedule_json.sql")
+	file, err := os.ReadFile("sql/023_schedule_json.sql")
 	require.NoError(t, err)
 	up, down, _ := strings.Cut(string(file), "---- create above / drop below ----")
 	names := strings.NewReplacer("{{.Schema}}", db.Schema, "{{.Role}}", "r_"+strings.ToLower(rand.Text()))

@@ -39,13 +39,13 @@ create table if not exists {{.Schema}}.provider_rates (
 ) with (fillfactor = 50);
 
 ---- step: grant provider_rates ----
--- Roles that may use the workers table get the same privileges, so that an upgrade needs no new grants.
+-- Roles that may use channel_states get the same privileges, so that an upgrade needs no new grants.
 do $$
 declare g record;
 begin
     for g in select a.privilege_type, a.grantee::regrole as grantee
                from pg_class c, aclexplode(c.relacl) a
-              where c.oid = '{{.Schema}}.workers'::regclass and a.grantee not in (0, c.relowner) loop
+              where c.oid = '{{.Schema}}.channel_states'::regclass and a.grantee not in (0, c.relowner) loop
         execute format('grant %s on %s to %s', g.privilege_type, '{{.Schema}}.provider_rates'::regclass, g.grantee);
     end loop;
 end $$;

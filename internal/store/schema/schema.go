@@ -51,7 +51,7 @@ func Rights(table string) []string {
 		return []string{"SELECT", "INSERT"}
 	case "claim_marks", consoleSignouts:
 		return []string{"SELECT", "INSERT", "DELETE"}
-	case "channel_states", "webhook_endpoints":
+	case "channel_states", "provider_rates", "webhook_endpoints":
 		return []string{"SELECT", "INSERT", "UPDATE"}
 	default:
 		return []string{"SELECT", "INSERT", "UPDATE", "DELETE"}
