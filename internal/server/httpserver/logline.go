@@ -78,6 +78,9 @@ func (l *line) write(r *http.Request) {
 	if expected := status < http.StatusBadRequest || status == http.StatusServiceUnavailable; expected && isProbe(r) {
 		return
 	}
+	if status == http.StatusOK && r.URL.Path == "/inbox" {
+		return // the page polls, which would flood the terminal of -dev
+	}
 	attrs := []slog.Attr{
 		slog.String("requestId", RequestID(r.Context())),
 		slog.String("method", loggedMethod(r.Method)),
