@@ -21,6 +21,7 @@ func Email(recipient string) (string, error) {
 	if err != nil {
 		return "", invalid(err.Error())
 	}
+	clean = strings.TrimSpace(clean)
 	if _, err := message.ParseAddress(clean); err != nil {
 		return "", invalid("contains characters that are not valid in an email address")
 	}
@@ -71,7 +72,7 @@ func (c Config) international(recipient string) string {
 		return ""
 	}
 	parsed, err := phonenumbers.Parse(number, c.Country)
-	if err != nil || phonenumbers.IsPossibleNumberWithReason(parsed) != phonenumbers.IS_POSSIBLE {
+	if err != nil || parsed.GetItalianLeadingZero() || phonenumbers.IsPossibleNumberWithReason(parsed) != phonenumbers.IS_POSSIBLE {
 		return ""
 	}
 	return phonenumbers.Format(parsed, phonenumbers.E164)
