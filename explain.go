@@ -43,6 +43,8 @@ type CauseCode string
 
 // Causes for pending and processing jobs, in the order that [Client.Explain] returns them.
 const (
+	CauseCancelling        CauseCode = "cancelling"          // the job was cancelled and gets no further attempt
+	CauseGroupPaused       CauseCode = "group_paused"        // the job's group is paused
 	CauseDelivering        CauseCode = "delivering"          // a worker is processing the job
 	CauseWorkerGone        CauseCode = "worker_gone"         // the job's worker is offline or its lease expired
 	CauseExpired           CauseCode = "expired"             // the job expired before it was sent
@@ -91,7 +93,10 @@ func (c *Client) Explain(ctx context.Context, id uuid.UUID) (Explanation, error)
 			return Explanation{}, databaseError("explain", err)
 		}
 	}
-	causes := explain(&job, &at)
+	causes, err := c.withGroupCause(ctx, &at.Job, explain(&job, &at))
+	if err != nil {
+		return Explanation{}, databaseError("explain", err)
+	}
 	if c.tenant != nil {
 		job = c.job(&at.Job)
 		for i := range causes {
@@ -105,6 +110,7 @@ func (c *Client) Explain(ctx context.Context, id uuid.UUID) (Explanation, error)
 func (c *Cause) redactForTenant() {
 	c.By, c.Reason, c.JobID = "", "", uuid.Nil
 	switch c.Code {
+	case CauseCancelling, CauseGroupPaused:
 	case CauseExpired, CauseRateLimited, CauseRetry, CauseNotDue, CauseSent, CauseFailed, CauseDeadLettered, CauseCancelled:
 	default:
 		c.Do, c.Command = adviceOperator, ""

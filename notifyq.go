@@ -114,6 +114,9 @@ type Notification struct {
 	OnAmbiguous AmbiguousPolicy
 	// Group names a set of the tenant's jobs, such as a campaign or one booking's reminders, in up to 255 bytes.
 	Group string
+	// Replace cancels the group's unfinished jobs from earlier calls, in the transaction that stores this job. A job in
+	// flight gets no further attempt. A replayed or rejected request cancels nothing, so use a new IdempotencyKey.
+	Replace bool
 	// Category selects a stored policy, such as "marketing". It has the syntax of a channel name.
 	Category string
 	// TimeZone is the recipient's IANA time zone, for the category's quiet hours.
@@ -130,6 +133,10 @@ const (
 	ReasonLeaseExpired = "lease_expired" // DEAD_LETTERED: the leases of the last attempts expired without a result
 	ReasonAmbiguous    = "ambiguous"     // DEAD_LETTERED: the outcome is unknown and the policy is AmbiguousPark
 	ReasonErased       = "erased"        // CANCELLED: by EraseRecipient
+
+	ReasonReplaced        = "replaced"         // CANCELLED: by Notification.Replace
+	ReasonGroupCancelled  = "group_cancelled"  // CANCELLED: by Group.Cancel
+	ReasonCancelRequested = "cancel_requested" // CANCELLED: by CancelByKey, while the job was in flight
 )
 
 // Job is the current state of a notification, without its payload. It corresponds to a row of the notification_jobs
@@ -193,6 +200,9 @@ type Scheduled struct {
 	Job      Job
 	// Err is set by ScheduleMany if the item was not stored. It is an *InvalidError or ErrKeyReused.
 	Err error
+	// Replaced counts the pending jobs that Notification.Replace cancelled, and InFlight the processing jobs, which may
+	// still be sent. In a batch, they are set on each group's first new item with Replace.
+	Replaced, InFlight int
 }
 
 // Operation records who requested a change and why. It is written to the audit log (the operations table). Each field

@@ -10,6 +10,9 @@ const maxGroupBytes = 255
 // options validates and returns the fields that the pre-send gate acts on.
 func (n *Notification) options() (store.Options, error) {
 	o := store.Options{Group: n.Group, Category: n.Category, TimeZone: n.TimeZone, Sensitive: n.Sensitive}
+	if n.Replace && n.Group == "" {
+		return o, invalid("Replace", "requires a group")
+	}
 	if n.Group != "" {
 		if err := checkName("Group", n.Group, maxGroupBytes); err != nil {
 			return o, err

@@ -10,6 +10,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/engine"
 	"github.com/notifyq/notifyq/internal/policy/gate"
+	"github.com/notifyq/notifyq/internal/policy/group"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -56,6 +57,8 @@ func (w *Worker) prepare(ctx context.Context, j *engine.Job) engine.Prepared {
 }
 
 // checks returns the stored rules of the pre-send gate, in the order in which they apply.
-func (w *Worker) checks(_ *pgxpool.Pool) gate.Checks {
-	return nil
+func (w *Worker) checks(pool *pgxpool.Pool) gate.Checks {
+	return gate.Checks{
+		group.Check{Store: w.store, Pool: pool},
+	}
 }

@@ -34,6 +34,9 @@ func (c *Client) Schedule(ctx context.Context, n Notification) (Scheduled, error
 	if len(n.Payload) <= c.PayloadLimit(n.Channel) && needsPacking(n.Payload) { // it would delay a shared transaction
 		return c.scheduleAlone(ctx, n)
 	}
+	if n.Replace {
+		return c.scheduleAlone(ctx, n)
+	}
 	job, err := c.newJob(n)
 	if err != nil && job.Key != "" { // it may be a replay
 		return c.scheduleAlone(ctx, n)
@@ -77,6 +80,9 @@ func (c *Client) ScheduleTx(ctx context.Context, tx pgx.Tx, n Notification) (Sch
 // ScheduleMany enqueues up to 10,000 notifications in one transaction and returns their results in the same order. If
 // an item is invalid or reuses the key of a different request, its Err field is set; the other items are still stored.
 func (c *Client) ScheduleMany(ctx context.Context, ns []Notification) ([]Scheduled, error) {
+	if anyReplaces(ns) {
+		return c.scheduleReplacing(ctx, ns)
+	}
 	b, err := c.newBatch(ctx, ns)
 	if err != nil {
 		return nil, err
@@ -105,6 +111,9 @@ func (c *Client) scheduleIn(ctx context.Context, tx store.Querier, ns []Notifica
 		return nil, err
 	}
 	if err := b.store(ctx, tx, 0); err != nil {
+		return nil, databaseError("schedule", err)
+	}
+	if err := b.replace(ctx, tx, ns); err != nil {
 		return nil, databaseError("schedule", err)
 	}
 	return b.results, nil
@@ -251,7 +260,7 @@ func (c *Client) newJob(n Notification) (store.NewJob, error) {
 		Tenant: n.Tenant, Key: n.IdempotencyKey, Recipient: n.Recipient, Channel: string(n.Channel),
 		Payload: n.Payload, Priority: int16(n.Priority), MaxAttempts: int16(n.MaxAttempts),
 		Park: n.OnAmbiguous == AmbiguousPark, SendAt: n.SendAt, Delay: n.Delay, ExpiresAt: n.ExpiresAt,
-		AttemptsLeftOut: attemptsLeftOut, ParkLeftOut: parkLeftOut, Options: options,
+		AttemptsLeftOut: attemptsLeftOut, ParkLeftOut: parkLeftOut, Options: options, Replace: n.Replace,
 	}
 	if broken != "" {
 		return job, invalid("Recipient", broken)

@@ -25,7 +25,7 @@ func (e *Engine) maintain(ctx context.Context) {
 	db := maintenance.Database{Store: e.cfg.Store, Pool: e.cfg.Pool, Logger: e.log, Call: e.taskCall}
 	queue := maintenance.Queue{
 		Database: db, Every: e.cfg.RecoveryInterval, Events: e.cfg.Events,
-		OutageDelay: e.outageDelay, Changed: e.maintained, NewRedrive: e.newRedrive,
+		OutageDelay: e.outageDelay, Changed: e.maintained, NewRedrive: e.newRedrive, NewSweep: e.newSweep,
 	}
 	keep := retention.Policy{
 		Jobs: e.cfg.Retention, Events: e.cfg.EventRetention, ParkedEvents: e.cfg.ParkedRetention,
@@ -34,8 +34,11 @@ func (e *Engine) maintain(ctx context.Context) {
 	maintenance.Run(ctx, append(queue.Tasks(), keep.Tasks(db)...), e.cfg.Random)
 }
 
-// WakeRedrives looks for redrives now.
-func (e *Engine) WakeRedrives() { signal(e.newRedrive) }
+// WakeRedrives looks for redrives and group sweeps now.
+func (e *Engine) WakeRedrives() {
+	signal(e.newRedrive)
+	signal(e.newSweep)
+}
 
 // signal leaves one signal in a channel of capacity one.
 func signal(c chan<- struct{}) {
@@ -49,7 +52,7 @@ func (e *Engine) maintained(c maintenance.Changes) {
 	e.counts.recovered.Add(int64(c.Requeued + c.DeadLettered))
 	e.counts.deadLettered.Add(int64(c.DeadLettered))
 	e.counts.failed.Add(int64(c.Expired))
-	if c.Requeued+c.Redriven > 0 {
+	if c.Requeued+c.Redriven+c.Resumed > 0 {
 		e.board.wantMore()
 	}
 }

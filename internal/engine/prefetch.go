@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq/internal/policy/breaker"
+	"github.com/notifyq/notifyq/internal/store"
 )
 
 // A worker holds only the jobs that it will start soon. All others stay in the queue, where they can be paused, cancelled,
@@ -129,7 +130,7 @@ func (b *board) enqueue(l *lane, jobs []*Job, now time.Time) (surplus []*Job) {
 			if allowances[j.Priority] == nil {
 				allowances[j.Priority] = b.allowance(l, int(j.Priority), now)
 			}
-			if scope := gate.Subqueue(j.traits); len(scope) > len(j.scope()) {
+			if scope := gate.Subqueue(j.traits); len(scope) > len(j.scope()) || (scope != "" && store.IsGroupSubqueue(j.scope())) {
 				j.moveTo = j.routing().Subqueue(scope)
 			}
 			fits = fits && allowances[j.Priority].take(j.traits, gate, 1) == 1

@@ -37,10 +37,12 @@ type Queue struct {
 	Changed func(Changes)
 	// NewRedrive signals that an operator has started a redrive.
 	NewRedrive <-chan struct{}
+	// NewSweep signals that a large group was cancelled or resumed.
+	NewSweep <-chan struct{}
 }
 
 // Changes counts the jobs that a step changed.
-type Changes struct{ Requeued, DeadLettered, Expired, Redriven int }
+type Changes struct{ Requeued, DeadLettered, Expired, Redriven, Resumed int }
 
 // Tasks returns the queue's tasks.
 func (q Queue) Tasks() []Task {
@@ -48,6 +50,9 @@ func (q Queue) Tasks() []Task {
 		{Name: "recovery", Every: q.Every, Step: q.recover},
 		{Name: "expiry", Every: q.Every, Step: q.expire},
 		{Name: "redrives", Every: q.Every, Step: q.redrive, Wake: q.NewRedrive},
+		{Name: "group sweeps", Every: q.Every, Step: q.sweepGroups, Wake: q.NewSweep},
+		{Name: "cancellations", Every: 10 * q.Every, Step: q.prune("worker.group_failed", q.Store.CancelMarked)},
+		{Name: "idle groups", Every: 10 * q.Every, Step: q.prune("worker.forget_failed", q.Store.PruneGroups)},
 		{Name: "claim marks", Every: q.Every, Step: q.prune("worker.unmark_failed", q.Store.PruneMarks)},
 		{Name: "holds", Every: 10 * q.Every, Step: q.prune("worker.forget_failed", q.Store.PruneHolds)},
 		{Name: "rollups", Every: 10 * q.Every, Step: q.prune("worker.forget_failed", q.Store.PruneOutcomes)},

@@ -62,6 +62,7 @@ type Claimed struct {
 	Park                                     bool
 	Packed                                   bool // Payload is a manifest; see LoadPayload
 	Legacy                                   bool // stored by a release before schema version 15
+	CancelRequested                          bool // it was cancelled during an earlier claim
 	Recovered                                bool // it is unknown whether the last attempt started
 	MayBeDelivered                           bool // an earlier attempt's outcome is unknown
 	Blamed                                   int  // attempts whose failure was the job's own while others were served; 0 before the sixth
@@ -137,7 +138,7 @@ returning q.id, n.tenant, n.channel, n.recipient, n.recipient_key, n.payload, n.
           q.next_attempt_at, q.first_attempt_at, n.trace_context, {location}, nullif(q.subqueue, ''),
           ` + optionsSQL + `,
           case when q.attempt_count > 1 or q.redrive_count > 0 or n.on_ambiguous & ~{gated} > 0 or q.expires_at is not null
-                    or q.last_error is not null or q.tried_since is not null or n.legacy
+                    or q.last_error is not null or q.tried_since is not null or n.legacy or q.cancel_reason is not null
                then array[q.redrive_count, n.on_ambiguous,
                    case when isfinite(q.expires_at) then (extract(epoch from q.expires_at - q.locked_at) * 1000000)::bigint else 0 end,
                    case when isfinite(q.tried_since) then (extract(epoch from q.locked_at - q.tried_since) * 1000000)::bigint else 0 end,
@@ -149,7 +150,7 @@ returning q.id, n.tenant, n.channel, n.recipient, n.recipient_key, n.payload, n.
                         where a.id = q.id and a.redrive_count = q.redrive_count and a.class = 'permanent') else 0 end,
                    coalesce(q.unanswered, 0), coalesce({resumed}, false)::integer,
                    case when isfinite(q.refused_at) then (extract(epoch from q.locked_at - q.refused_at) * 1000000)::bigint else 0 end,
-                   coalesce(n.legacy, false)::integer]::bigint[] end`
+                   coalesce(n.legacy, false)::integer, num_nonnulls(q.cancel_reason)]::bigint[] end`
 
 const (
 	claimScanFromSQL = `
@@ -203,6 +204,7 @@ func (j *Claimed) seldom(facts []int64) {
 	j.Recovered, j.MayBeDelivered, j.Blamed = facts[4] > 0, facts[5] > 0, int(facts[6])
 	j.Unanswered, j.Resumed, j.RefusedFor = int(facts[7]), facts[8] > 0, span(facts[9])
 	j.Packed, j.Legacy = facts[1]&int64(packedFlag) != 0, facts[10] > 0
+	j.CancelRequested = facts[11] > 0
 }
 
 // Claim takes due jobs for each lane.

@@ -38,6 +38,8 @@ type NewJob struct {
 	// GivenRecipient, if set, is Recipient before conversion for the provider. It is fingerprinted instead, so that a
 	// replay does not depend on the client's configuration.
 	GivenRecipient string
+	// Replace is only fingerprinted; see ReplaceGroup.
+	Replace bool
 }
 
 // Fault is a validation failure that depends on the database's clock.
@@ -87,18 +89,19 @@ with clock as materialized (
          offset 0) i
      where {fault} = 0
     on conflict (tenant, idempotency_key) do nothing
-    returning n.id, n.tenant, n.channel, n.priority, n.scheduled_at, n.expires_at, n.max_attempts, n.on_ambiguous, n.created_at
+    returning n.id, n.tenant, n.channel, n.priority, n.scheduled_at, n.expires_at, n.max_attempts, n.on_ambiguous, n.created_at{group}
 ), open_channels as materialized (
     select t.channel from unnest($1::text[]) as t(channel)
      where not exists (select from @channel_states c where c.channel = t.channel and c.paused_at is not null)
 ), queued as (
     insert into @notification_queue (id, tenant, channel, priority, next_attempt_at, expires_at, max_attempts, on_ambiguous,
                                      updated_at, status, attempt_count, claim_token, locked_by, locked_at, leased_until,
-                                     first_attempt_at)
+                                     first_attempt_at, subqueue)
     select id, tenant, channel, priority, greatest(scheduled_at, created_at), expires_at, max_attempts, on_ambiguous,
            created_at, handed_off, handed_off, case handed_off when 1 then $2::uuid end, case handed_off when 1 then $3::text end,
            case handed_off when 1 then created_at end,
-           case handed_off when 1 then created_at + $4::bigint * interval '1 microsecond' end, case handed_off when 1 then created_at end
+           case handed_off when 1 then created_at + $4::bigint * interval '1 microsecond' end, case handed_off when 1 then created_at end,
+           {subqueue}
       from (select f.*, {handed_off}::int::smallint as handed_off from fresh f offset 0) f
 )
 select statement_timestamp(), array_agg(id), array_agg(id) filter (where {handed_off}), {committing} from fresh f`
@@ -112,7 +115,12 @@ var (
 )
 
 func registerInsert(c columns[NewJob], handedOff, committing string) statement {
-	return register(insertTemplate, append(c.parts(8), "{fault}", faultOf, "{handed_off}", handedOff, "{committing}", committing)...)
+	group, subqueue := "", "''"
+	if len(c) > len(newJobColumns) { // with options
+		group, subqueue = ", n.group_name", `coalesce(`+groupSubqueuesSQL+` ->> (tenant || chr(10) || group_name), '')`
+	}
+	return register(insertTemplate, append(c.parts(8), "{group}", group, "{subqueue}", subqueue,
+		"{fault}", faultOf, "{handed_off}", handedOff, "{committing}", committing)...)
 }
 
 const dueNow = `(f.channel = any(array(select channel from open_channels)) and f.scheduled_at = f.created_at)`

@@ -109,7 +109,8 @@ const (
 	foundByID       = `q.id = any(array[f.id])`
 )
 
-// Like sentSQL for the other final statuses. It also records the attempt.
+// Like sentSQL for the other final statuses. It also records the attempt. A job that was cancelled in flight ends as
+// CANCELLED, so that no redrive or fallback sends it.
 var endedSQL = register(`
 with gone as (
     delete from @notification_queue q
@@ -118,7 +119,8 @@ with gone as (
     returning q.id, q.attempt_count - (f.class is null)::int as attempt_count, q.max_attempts, q.reconciliation_granted,
               q.redrive_count, q.last_redriven_at, q.first_attempt_at, q.tenant, coalesce(f.error, q.last_error) as last_error,
               case when f.class is null then q.error_code else f.error_code end as error_code, q.provider,
-              f.status, f.reason, f.error, f.class, f.started_ago, f.lasted
+              case when q.cancel_reason is null then f.status else {cancelled}::smallint end as status,
+              coalesce(q.cancel_reason, f.reason) as reason, f.error, f.class, f.started_ago, f.lasted
 ), outcome as (
     insert into @notification_outcomes (id, tenant, status, finished_at, attempt_count, max_attempts, reconciliation_granted,
                                         redrive_count, last_redriven_at, first_attempt_at, reason, last_error, error_code, provider)
@@ -139,11 +141,13 @@ with gone as (
 )
 select id from gone`, endedColumns.parts(3)...)
 
-// Requeues the job and records its attempt in one statement. The caller's delay is added to the database's time.
+// Requeues the job and records its attempt in one statement. The caller's delay is added to the database's time. A job
+// that was cancelled in flight is due immediately, so that the pre-send gate ends it.
 var retrySQL = register(`
 with back as (
     update @notification_queue q
-       set status = {pending}, next_attempt_at = r.due, last_error = r.error, error_code = r.error_code,
+       set status = {pending}, next_attempt_at = case when q.cancel_reason is null then r.due else r.now end,
+           last_error = r.error, error_code = r.error_code,
            subqueue = coalesce(r.subqueue, q.subqueue),
            tried_since = coalesce(q.tried_since, q.locked_at), refused_at = case when r.refused then coalesce(q.refused_at, r.now) end,
            unanswered = case when r.unanswered then coalesce(q.unanswered, 0) + 1 else q.unanswered end,

@@ -32,12 +32,14 @@ var waitingColumns = columns[Waiting]{
 var waitSQL = register(`
 with back as (
     update @notification_queue q
-       set status = {pending}, attempt_count = q.attempt_count - 1, next_attempt_at = w.due, waits_for = w.waits_for,
+       set status = {pending}, attempt_count = q.attempt_count - 1, waits_for = w.waits_for,
+           next_attempt_at = case when w.paused then 'infinity' else w.due end,
            tried_since = (q.tried_since at time zone 'UTC' + w.delay * interval '1 microsecond') at time zone 'UTC',
            first_attempt_at = case when q.attempt_count > 1 or q.redrive_count > 0 or q.last_error is not null then q.first_attempt_at end,
            claim_token = null, locked_by = null, locked_at = null, leased_until = null, started_at = null,
            updated_at = statement_timestamp()
-      from (select w.*, statement_timestamp() + w.delay * interval '1 microsecond' as due from unnest({arrays}) as w({columns}) offset 0) w
+      from (select w.*, statement_timestamp() + w.delay * interval '1 microsecond' as due, `+stillPausedSQL+` as paused
+              from unnest({arrays}) as w({columns}) offset 0) w
      where q.id = any(array[w.id]) and q.claim_token = w.token
     returning q.id, q.first_attempt_at
 ), slot as (

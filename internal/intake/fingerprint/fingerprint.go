@@ -120,5 +120,8 @@ func appendOptions(b []byte, n *store.NewJob) []byte {
 	if n.Sensitive {
 		b = append(b, `,"sensitive":true`...)
 	}
+	if n.Replace {
+		b = append(b, `,"replace":true`...)
+	}
 	return b
 }

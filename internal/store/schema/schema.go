@@ -35,7 +35,7 @@ func Tables() []string {
 	return []string{
 		"notifications", "notification_queue", "claim_marks", "notification_outcomes", "notification_attempts", "operations",
 		"rate_limit_reservations", "outbox_events", "channel_states", "webhook_endpoints", "workers", redrives, "outcome_minutes", "holds",
-		"provider_rates", "contents",
+		"provider_rates", "contents", "groups",
 		consoleSeals, consoleSignouts, apiKeys,
 	}
 }
@@ -88,6 +88,7 @@ func ServiceFunctions() []string {
 		"schedule", "wake", "canonical_payload", "request_fingerprint",
 		"schedule_json", "enqueue", "request_member", "clean_recipient", "parse_recipient", "escape_unprintable", "record_erasure",
 		"store_content", "payload_limit", "pack_payload", "payload_references", "split_payload",
+		"group_subqueue", "cancel_jobs", "replace_group", "sweep_group",
 	}
 }
 

@@ -1,0 +1,51 @@
+// Package group is the pre-send check for paused groups and cancelled jobs.
+package group
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/notifyq/notifyq/internal/policy/gate"
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// recheckAfter is a paused job's delay if its group is locked, or was resumed before the verdict is recorded. Otherwise the
+// job waits until the group is resumed.
+const recheckAfter = time.Second
+
+// Check implements gate.Check.
+type Check struct {
+	Store *store.Store
+	Pool  *pgxpool.Pool
+}
+
+// Applies reports whether the job has a group or was cancelled during an earlier claim.
+func (Check) Applies(job *store.Claimed) bool { return job.Group != "" || job.CancelRequested }
+
+// Decide stops cancelled jobs and the jobs of paused groups.
+func (c Check) Decide(ctx context.Context, _ time.Time, jobs []*gate.Job) error {
+	groups, ids := make(map[store.GroupKey]bool), make([]uuid.UUID, len(jobs))
+	for i, j := range jobs {
+		groups[keyOf(j)], ids[i] = true, j.ID
+	}
+	stops, err := c.Store.Stops(ctx, c.Pool, slices.Collect(maps.Keys(groups)), ids)
+	if err != nil {
+		return err
+	}
+	for _, j := range jobs {
+		switch {
+		case stops.Cancelled(keyOf(j), j.ID): // a marked job's own reason takes precedence when it is recorded
+			j.Verdict = gate.Verdict{Action: gate.Cancel, Reason: "group_cancelled"}
+		case !stops.PausedAt(keyOf(j)).IsZero():
+			j.Verdict = gate.Verdict{Action: gate.Wait, Reason: store.WaitsForGroup, Delay: recheckAfter}
+		}
+	}
+	return nil
+}
+
+func keyOf(j *gate.Job) store.GroupKey { return store.GroupKey{Tenant: j.Tenant, Name: j.Group} }
