@@ -68,6 +68,9 @@ func outcome(job *Job, at *store.Situation) Cause {
 		if job.Reason == ReasonErased {
 			c.Text = "The job was cancelled at " + clock(job.CancelledAt) + " because its recipient's data was erased."
 		}
+		if job.Reason == ReasonCategoryLimit && job.Category != "" {
+			c.Text = "The job was dropped at " + clock(job.CancelledAt) + " because the recipient had reached a limit of the " + job.Category + " category."
+		}
 		if at.What == "cancel" {
 			c.By = at.Asked.Actor
 		}
@@ -232,6 +235,8 @@ func beforeExpiry(job *Job, c Cause) Cause {
 func notDueCause(job *Job, at *store.Situation) Cause {
 	next := cmp.Or(at.TurnAt, job.NextAttemptAt)
 	switch {
+	case strings.HasPrefix(at.Job.WaitsFor, store.WaitsForCategory):
+		return policyCause(job, at.Job.WaitsFor)
 	case !at.TurnAt.IsZero():
 		return Cause{Code: CauseRateLimited, Until: utc(next), Text: "The recipient has reached the rate limit. The job is deferred until " + clock(next) + "."}
 	case store.DeferredPastExpiry(job.NextAttemptAt, job.ExpiresAt): // beforeExpiry completes the sentence

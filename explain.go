@@ -112,6 +112,7 @@ func (c *Cause) redactForTenant() {
 	switch c.Code {
 	case CauseCancelling, CauseGroupPaused:
 	case CauseExpired, CauseRateLimited, CauseRetry, CauseNotDue, CauseSent, CauseFailed, CauseDeadLettered, CauseCancelled:
+	case CauseQuietHours, CauseCategoryLimit:
 	default:
 		c.Do, c.Command = adviceOperator, ""
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/internal/engine"
+	"github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/policy/gate"
 	"github.com/notifyq/notifyq/internal/policy/group"
 	"github.com/notifyq/notifyq/internal/store"
@@ -60,5 +61,6 @@ func (w *Worker) prepare(ctx context.Context, j *engine.Job) engine.Prepared {
 func (w *Worker) checks(pool *pgxpool.Pool) gate.Checks {
 	return gate.Checks{
 		group.Check{Store: w.store, Pool: pool},
+		&category.Check{Store: w.store, Pool: pool, Logger: w.cfg.Logger},
 	}
 }

@@ -26,16 +26,17 @@ type RateLimit struct {
 	Channel Channel
 }
 
-func (r RateLimit) validate(i int) error {
-	field := func(name string) string { return fmt.Sprintf("RateLimits[%d].%s", i, name) }
+func (r RateLimit) validate(i int) error { return r.validateAs(fmt.Sprintf("RateLimits[%d].", i)) }
+
+func (r RateLimit) validateAs(prefix string) error {
 	if r.Max < 1 || r.Max > 10_000 {
-		return invalid(field("Max"), "must be between 1 and 10,000")
+		return invalid(prefix+"Max", "must be between 1 and 10,000")
 	}
 	if r.Window < time.Second || r.Window > 31*24*time.Hour {
-		return invalid(field("Window"), "must be between 1s and 744h")
+		return invalid(prefix+"Window", "must be between 1s and 744h")
 	}
 	if r.Channel != "" {
-		return checkChannel(field("Channel"), r.Channel)
+		return checkChannel(prefix+"Channel", r.Channel)
 	}
 	return nil
 }

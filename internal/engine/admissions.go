@@ -27,7 +27,7 @@ func slackOf(limits *ratelimit.Limits, channel string) time.Duration {
 func (s *starter) admit(ctx context.Context, asked []*Job) (admitted []*Job, err error) {
 	canStart := len(asked) // asked[:canStart] are ready to start
 	for _, j := range s.e.board.unscreened(ratelimit.MaxAsks - canStart) {
-		if j.screened = true; s.e.cfg.Limits.Applies(j.Channel) {
+		if j.screened = true; j.lane.slack > 0 || j.quota(false, time.Now()) != nil {
 			asked = append(asked, j)
 		}
 	}
@@ -49,6 +49,8 @@ func (s *starter) admit(ctx context.Context, asked []*Job) (admitted []*Job, err
 	}
 	for i, j := range asked {
 		switch {
+		case answers[i].OverQuota:
+			s.stopOverQuota(j, i < canStart, answers[i])
 		case !answers[i].Admitted:
 			s.takeOffDeferred(j, i < canStart, answers[i].At, deferred)
 		case i < canStart:
@@ -59,17 +61,24 @@ func (s *starter) admit(ctx context.Context, asked []*Job) (admitted []*Job, err
 }
 
 // ask runs one admission and sets the rate limit slots of admitted jobs. jobs[:canStart] are ready to start. A job that
-// is neither admitted nor in deferred has lost its claim.
+// is not admitted, over its quota or in deferred has lost its claim.
 func (s *starter) ask(ctx context.Context, jobs []*Job, canStart int) (answers []ratelimit.Answer, deferred []uuid.UUID, err error) {
 	asks, locks, readings := s.questions(jobs, canStart)
 	ctx, cancel := s.e.call(ctx)
 	defer cancel()
-	deferred, err = s.e.cfg.Store.Admit(ctx, s.e.cfg.Pool, locks, readings, ids(jobs),
+	usage := store.UsageCheck{Readings: ratelimit.UsageReadings(asks)}
+	deferred, err = s.e.cfg.Store.AdmitWith(ctx, s.e.cfg.Pool, locks, readings, ids(jobs), &usage,
 		func(now, sent time.Time, reserved []store.Reservation) (reserve []store.Reservation, deferrals []store.Deferral) {
 			s.asked = sent
-			answers = s.e.cfg.Limits.Decide(now, reserved, asks)
+			answers = s.limits.Decide(now, reserved, asks, usage.Found...)
 			for i, a := range answers {
+				if a.Use != nil {
+					a.Use.Token = jobs[i].Token
+					usage.Take = append(usage.Take, *a.Use)
+					jobs[i].admittedAt = sent.Add(a.Use.At.Sub(now))
+				}
 				switch {
+				case a.OverQuota: // the recorder ends its claim
 				case !a.Admitted:
 					deferrals = append(deferrals, store.Deferral{ID: jobs[i].ID, Token: jobs[i].Token, Due: a.At, Book: a.Reserve})
 				case a.Reserve != nil:
@@ -77,7 +86,7 @@ func (s *starter) ask(ctx context.Context, jobs []*Job, canStart int) (answers [
 					jobs[i].admittedAt = sent.Add(a.At.Sub(now))
 				}
 			}
-			s.wakeClaimer(now, reserved, deferrals)
+			s.wakeClaimer(now, reserved, answers)
 			slices.SortFunc(deferrals, func(a, b store.Deferral) int { return slices.Compare(a.ID[:], b.ID[:]) })
 			slices.SortFunc(reserve, func(a, b store.Reservation) int { return slices.Compare(a.JobID[:], b.JobID[:]) })
 			return reserve, deferrals
@@ -91,12 +100,13 @@ func (s *starter) questions(jobs []*Job, canStart int) (asks []ratelimit.Ask, lo
 	seen := make(map[uuid.UUID]struct{}, len(jobs))
 	for i, j := range jobs {
 		a := ratelimit.Ask{
-			JobID: j.ID, Key: s.e.cfg.Limits.Key(j.Tenant, j.RecipientKey), Channel: j.Channel, CanStart: i < canStart,
+			JobID: j.ID, Key: s.limits.Key(j.Tenant, j.RecipientKey), Channel: j.Channel, CanStart: i < canStart,
 			// On the first attempt, any earlier claim must have been released before the call.
 			Unstarted: j.AttemptCount == 1 && j.RedriveCount == 0,
 			Recount:   j.late || j.Recovered,
 			Urgent:    j.Priority == high,
 			StartsIn:  s.startsIn(),
+			Quota:     j.quota(i < canStart, now),
 		}
 		if j.ExpiresIn > 0 {
 			// Overestimating is safe: an unused booking is deleted with its job.
@@ -106,7 +116,7 @@ func (s *starter) questions(jobs []*Job, canStart int) (asks []ratelimit.Ask, lo
 		if _, ok := seen[a.Key]; !ok {
 			seen[a.Key] = struct{}{}
 			locks = append(locks, lockOf(a.Key))
-			readings = append(readings, s.e.cfg.Limits.Readings(a.Key)...)
+			readings = append(readings, s.limits.Readings(a.Key)...)
 		}
 	}
 	slices.Sort(locks)
@@ -118,7 +128,7 @@ func lockOf(key uuid.UUID) int64 { return int64(binary.BigEndian.Uint64(key[:8])
 
 // wakeClaimer schedules claims for the newly deferred jobs and for each recipient's next booking. Old bookings, and
 // bookings by offline workers, would otherwise wait for a poll and delay the jobs behind them.
-func (s *starter) wakeClaimer(now time.Time, reserved []store.Reservation, deferrals []store.Deferral) {
+func (s *starter) wakeClaimer(now time.Time, reserved []store.Reservation, answers []ratelimit.Answer) {
 	next := make(map[uuid.UUID]time.Time)
 	for _, r := range reserved {
 		if t := next[r.Key]; r.Booked && r.At.After(now) && (t.IsZero() || r.At.Before(t)) {
@@ -126,8 +136,10 @@ func (s *starter) wakeClaimer(now time.Time, reserved []store.Reservation, defer
 		}
 	}
 	times := slices.Collect(maps.Values(next))
-	for _, d := range deferrals {
-		times = append(times, d.Due)
+	for _, a := range answers {
+		if !a.Admitted && !a.Drop {
+			times = append(times, a.At)
+		}
 	}
 	slices.SortFunc(times, time.Time.Compare)
 	for _, t := range slices.Compact(times) {
@@ -156,7 +168,7 @@ func (s *starter) postponeBusy(ctx context.Context, asked []*Job, canStart int) 
 	var rest, postponed []*Job
 	restCanStart := 0
 	for i, j := range asked {
-		if slices.Contains(busy, lockOf(s.e.cfg.Limits.Key(j.Tenant, j.RecipientKey))) {
+		if slices.Contains(busy, lockOf(s.limits.Key(j.Tenant, j.RecipientKey))) {
 			claims.Add(j.ID, j.Token)
 			postponed = append(postponed, j)
 			continue

@@ -3,10 +3,12 @@ package engine
 import (
 	"slices"
 	"time"
+
+	"github.com/notifyq/notifyq/internal/policy/ratelimit"
 )
 
 // startingSoon returns up to n waiting jobs that can be admitted in advance. When deliveries take a few milliseconds,
-// one admission per Concurrency jobs would be the bottleneck. An admission is valid for the lane's slack, so the jobs
+// one admission per Concurrency jobs would be the bottleneck. An admission is valid for ratelimit.Slack, so the jobs
 // must start within half of it at the current throughput.
 //
 // It skips retries, which may already have a rate limit slot, and jobs that need the database anyway. Both are checked
@@ -15,7 +17,7 @@ func (b *board) startingSoon(n int, now time.Time) (jobs []*Job) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, l := range b.lanes {
-		starts := int(int64(l.deliveries.perWindow(now)) * int64(l.slack/2) / int64(rateWindow))
+		starts := int(int64(l.deliveries.perWindow(now)) * int64(ratelimit.Slack/2) / int64(rateWindow))
 		if starts < len(l.slots) {
 			continue // a single delivery takes longer than half the slack
 		}
@@ -27,7 +29,8 @@ func (b *board) startingSoon(n int, now time.Time) (jobs []*Job) {
 				}
 				for _, j := range g.first(min(ceilDiv(starts, len(groups)-i), n-len(jobs))) {
 					starts--
-					if j.admittedAt.IsZero() && j.AttemptCount == 1 && j.RedriveCount == 0 && !j.Park && !j.needsPreparing() && !j.uncertain(now) {
+					if j.slack() > 0 && j.admittedAt.IsZero() && j.AttemptCount == 1 && j.RedriveCount == 0 &&
+						!j.needsCheck(now) && !j.Park && !j.needsPreparing() && !j.uncertain(now) {
 						jobs = append(jobs, j)
 					}
 				}

@@ -37,6 +37,9 @@ func (e *Engine) check(ctx context.Context, jobs []*Job) {
 	}
 	now = time.Now() // a slow database must not make every verdict too old
 	for i, j := range asked {
+		if j.verdict.Quota == nil && claims[i].Quota != nil {
+			j.admittedAt = time.Time{} // an earlier admission did not count against the quota
+		}
 		j.verdict, j.checkedAt = claims[i].Verdict, now
 	}
 }

@@ -34,7 +34,7 @@ func (f *firstAdmissions) admit(ctx context.Context, jobs []*Job) (admitted, res
 	e := f.s.e
 	soon := e.board.startingSoon(startBatch, time.Now())
 	asked := f.oneEach(slices.Concat(jobs, soon))
-	window, lead := e.cfg.Limits.First(f.s.startsIn())
+	window, lead := f.s.limits.First(f.s.startsIn())
 	ctx, cancel := e.call(ctx)
 	defer cancel()
 	sent := time.Now()
@@ -72,10 +72,15 @@ func (f *firstAdmissions) oneEach(jobs []*Job) []store.FirstAdmission {
 	seen := make(map[uuid.UUID]struct{}, len(jobs))
 	asked := make([]store.FirstAdmission, 0, len(jobs))
 	for _, j := range jobs {
-		key := f.s.e.cfg.Limits.Key(j.Tenant, j.RecipientKey)
+		key := f.s.limits.Key(j.Tenant, j.RecipientKey)
 		if _, ok := seen[key]; !ok {
 			seen[key] = struct{}{}
-			asked = append(asked, store.FirstAdmission{JobID: j.ID, Key: key, Lock: lockOf(key), Channel: j.Channel})
+			a := store.FirstAdmission{JobID: j.ID, Key: key, Lock: lockOf(key), Channel: j.Channel}
+			if quota := j.verdict.Quota; quota != nil {
+				a.Usage, a.UsageOnly = quota.Usage(j.ID, key, j.Channel), j.lane.slack == 0
+				a.Usage.Token = j.Token
+			}
+			asked = append(asked, a)
 		}
 	}
 	return asked

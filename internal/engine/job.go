@@ -119,7 +119,7 @@ func (j *Job) settle() bool { return j.settled.CompareAndSwap(false, true) }
 // needsStarter reports whether j needs a database call before it can start.
 func (j *Job) needsStarter(now time.Time) bool {
 	return j.needsPreparing() || j.needsCheck(now) ||
-		(j.lane.slack > 0 && !j.admitted(now)) || j.needsMark() || j.batch != nil || j.uncertain(now)
+		(j.slack() > 0 && !j.admitted(now)) || j.needsMark() || j.batch != nil || j.uncertain(now)
 }
 
 // needsMark reports whether the start of j's call must be stored first.
@@ -127,7 +127,7 @@ func (j *Job) needsMark() bool { return !j.marked && (j.Park || j.Provider() != 
 
 // admitted reports whether j has a rate limit admission that is still valid.
 func (j *Job) admitted(now time.Time) bool {
-	return !j.admittedAt.IsZero() && j.lane.clock.Elapsed(j.admittedAt, now) <= j.lane.slack
+	return !j.admittedAt.IsZero() && j.lane.clock.Elapsed(j.admittedAt, now) <= j.slack()
 }
 
 // begin marks j as running. The caller holds the board's lock, because the watchdog reads these fields.

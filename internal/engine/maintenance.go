@@ -9,6 +9,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/maintenance"
 	"github.com/notifyq/notifyq/internal/maintenance/retention"
+	"github.com/notifyq/notifyq/internal/policy/gate"
 )
 
 const (
@@ -31,7 +32,13 @@ func (e *Engine) maintain(ctx context.Context) {
 		Jobs: e.cfg.Retention, Events: e.cfg.EventRetention, ParkedEvents: e.cfg.ParkedRetention,
 		Reservations: 2 * e.longestWindow(), Archive: e.cfg.Archive, ArchiveCall: e.archiveCall,
 	}
-	maintenance.Run(ctx, append(queue.Tasks(), keep.Tasks(db)...), e.cfg.Random)
+	tasks := append(queue.Tasks(), keep.Tasks(db)...)
+	for _, check := range e.cfg.Checks {
+		if m, ok := check.(gate.Maintainer); ok {
+			tasks = append(tasks, m.Task(db, e.board.wantMore))
+		}
+	}
+	maintenance.Run(ctx, tasks, e.cfg.Random)
 }
 
 // WakeRedrives looks for redrives and group sweeps now.

@@ -82,6 +82,9 @@ func (r *recorder) write(ctx context.Context, batch []outcome) (writeback.Writte
 		o := &batch[i]
 		id, token, refused := o.job.ID, o.job.Token, o.result.Class == ClassMisconfigured
 		ago, lasted := now.Sub(o.job.startedAt), o.ended.Sub(o.job.startedAt)
+		if o.job.Category != "" && o.job.startedAt.IsZero() {
+			b.Unused.Add(id, token)
+		}
 		switch o.kind {
 		case sent:
 			b.Sent = append(b.Sent, store.Sent{
@@ -105,7 +108,7 @@ func (r *recorder) write(ctx context.Context, batch []outcome) (writeback.Writte
 			if v := o.job.verdict; v.Action == gate.Cancel {
 				b.Ended = append(b.Ended, store.Ended{ID: id, Token: token, Status: store.StatusCancelled, Reason: v.Reason})
 			} else {
-				b.Waiting = append(b.Waiting, store.Waiting{ID: id, Token: token, For: v.Reason, Delay: v.Delay})
+				b.Waiting = append(b.Waiting, store.Waiting{ID: id, Token: token, For: v.Reason, Delay: v.Delay, Until: v.Until})
 			}
 		case released:
 			b.Released = append(b.Released, store.Released{

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync"
@@ -17,6 +18,7 @@ import (
 // renewal or a write of started_at. Each job already holds a slot, so it can start as soon as it is prepared.
 type starter struct {
 	e       *Engine
+	limits  *ratelimit.Limits // never nil, because category limits need no worker limits
 	mu      sync.Mutex
 	queue   []*Job
 	closed  bool
@@ -33,7 +35,7 @@ type starter struct {
 const startBatch = 1000
 
 func newStarter(e *Engine) *starter {
-	s := &starter{e: e, signal: make(chan struct{}, 1), gone: make(map[*Job]error)}
+	s := &starter{e: e, limits: cmp.Or(e.cfg.Limits, &ratelimit.Limits{}), signal: make(chan struct{}, 1), gone: make(map[*Job]error)}
 	s.first.s = s
 	return s
 }
@@ -207,7 +209,7 @@ func (s *starter) withLease(ctx context.Context, jobs []*Job) ([]*Job, error) {
 func (s *starter) sortOut(jobs []*Job) (free, limited []*Job) {
 	now := time.Now()
 	for _, j := range jobs {
-		if j.lane.slack == 0 || j.admitted(now) {
+		if j.slack() == 0 || j.admitted(now) {
 			free = append(free, j)
 			continue
 		}

@@ -155,9 +155,16 @@ type Decide func(now, sent time.Time, reserved []Reservation) (reserve []Reserva
 // Admit locks the recipients, reads their reservations, calls decide and writes the result. It returns the IDs of the
 // deferred jobs, omitting jobs whose claims were lost.
 func (s *Store) Admit(ctx context.Context, pool *pgxpool.Pool, locks []int64, readings []Reading, jobs []uuid.UUID, decide Decide) ([]uuid.UUID, error) {
+	return s.AdmitWith(ctx, pool, locks, readings, jobs, &UsageCheck{}, decide)
+}
+
+// AdmitWith is like Admit, and applies category limits in the same transaction.
+func (s *Store) AdmitWith(
+	ctx context.Context, pool *pgxpool.Pool, locks []int64, readings []Reading, jobs []uuid.UUID, usage *UsageCheck, decide Decide,
+) ([]uuid.UUID, error) {
 	var deferred []uuid.UUID
 	err := onConn(ctx, pool, func(conn *pgx.Conn) (err error) {
-		if deferred, err = s.admit(ctx, conn, locks, readings, jobs, decide); err != nil {
+		if deferred, err = s.admit(ctx, conn, locks, readings, jobs, usage, decide); err != nil {
 			return leave(ctx, conn, err)
 		}
 		return nil
@@ -165,7 +172,9 @@ func (s *Store) Admit(ctx context.Context, pool *pgxpool.Pool, locks []int64, re
 	return deferred, err
 }
 
-func (s *Store) admit(ctx context.Context, conn *pgx.Conn, locks []int64, readings []Reading, jobs []uuid.UUID, decide Decide) ([]uuid.UUID, error) {
+func (s *Store) admit(
+	ctx context.Context, conn *pgx.Conn, locks []int64, readings []Reading, jobs []uuid.UUID, usage *UsageCheck, decide Decide,
+) ([]uuid.UUID, error) {
 	var now time.Time
 	var reserved []Reservation
 	read := &pgx.Batch{}
@@ -177,6 +186,7 @@ func (s *Store) admit(ctx context.Context, conn *pgx.Conn, locks []int64, readin
 		now, reserved, err = collectReservations(rows)
 		return err
 	})
+	s.queueUsageRead(read, usage)
 	sent := time.Now()
 	if err := conn.SendBatch(ctx, read).Close(); err != nil {
 		return nil, err
@@ -190,6 +200,7 @@ func (s *Store) admit(ctx context.Context, conn *pgx.Conn, locks []int64, readin
 	if len(deferrals) > 0 {
 		write.Queue(s.sql(deferSQL), deferArgs(deferrals)...).Query(collectIDs(&deferred))
 	}
+	s.queueUsageWrite(write, usage, deferrals)
 	write.Queue(`commit`)
 	err := conn.SendBatch(ctx, write).Close()
 	return deferred, err

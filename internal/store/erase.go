@@ -156,6 +156,9 @@ func (s *Store) EraseFinished(ctx context.Context, q Querier, e *Erasure, after 
 	if _, err = q.Exec(ctx, s.sql(eraseHoldsOfJobsSQL), int16(ScopeRecipient), ids); err != nil {
 		return 0, last, err
 	}
+	if _, err = q.Exec(ctx, s.sql(eraseUsageSQL), ids); err != nil {
+		return 0, last, err
+	}
 	hashes, err := s.contentsOf(ctx, q, ids)
 	if err != nil {
 		return 0, last, err

@@ -2,6 +2,7 @@ package store
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/google/uuid"
@@ -15,6 +16,8 @@ type FirstAdmission struct {
 	JobID, Key uuid.UUID
 	Lock       int64 // the recipient's lock key
 	Channel    string
+	Usage      *Usage // nil if no category limit applies
+	UsageOnly  bool   // none of the worker's limits applies
 }
 
 // Every rule admits a job whose recipient has no reservation in the longest window or in the future. Jobs with a
@@ -42,16 +45,27 @@ func (s *Store) AdmitFirst(
 	ctx context.Context, pool *pgxpool.Pool, jobs []FirstAdmission, window, lead time.Duration,
 ) (admitted []uuid.UUID, waited time.Duration, err error) {
 	locks := make([]int64, len(jobs))
+	var withUsage []FirstAdmission
 	for i := range jobs {
-		locks[i] = jobs[i].Lock
+		if locks[i] = jobs[i].Lock; jobs[i].Usage != nil {
+			withUsage = append(withUsage, jobs[i])
+		}
 	}
-	admitted = make([]uuid.UUID, 0, len(jobs))
+	if withUsage != nil {
+		jobs = slices.DeleteFunc(slices.Clone(jobs), func(j FirstAdmission) bool { return j.Usage != nil })
+	}
+	admitted = make([]uuid.UUID, 0, len(locks))
 	var waitedMicros int64
 	err = pinned(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(stripePatienceSQL)
 		s.queueStripes(b, lockStripesSQL, locks)
 		b.Queue(waitedSQL).QueryRow(func(row pgx.Row) error { return row.Scan(&waitedMicros, nil) })
-		b.Queue(s.sql(admitFirstSQL), firstAdmissionArgs(jobs, window, lead)...).Query(collectIDs(&admitted))
+		if len(jobs) > 0 {
+			b.Queue(s.sql(admitFirstSQL), firstAdmissionArgs(jobs, window, lead)...).Query(collectIDs(&admitted))
+		}
+		if withUsage != nil {
+			b.Queue(s.sql(admitFirstUsageSQL), firstUsageColumns.args(withUsage, micros(window), micros(lead))...).Query(collectIDs(&admitted))
+		}
 	})
 	return admitted, time.Duration(waitedMicros) * time.Microsecond, err
 }

@@ -62,6 +62,8 @@ type Batch struct {
 	Retried  []Retried
 	Released []Released
 	Waiting  []Waiting
+	// Unused lists the claims that made no provider call and may hold a slot under a category limit.
+	Unused Claims
 	// Worker is kept with the attempts; Events writes an event with each outcome.
 	Worker string
 	Events bool
@@ -211,6 +213,7 @@ func (s *Store) Record(ctx context.Context, pool *pgxpool.Pool, batch *Batch) ([
 		if len(batch.Waiting) > 0 {
 			b.Queue(s.sql(waitSQL), waitingColumns.args(batch.Waiting)...).Query(collectIDs(&done))
 		}
+		s.queueUsageReturn(b, batch.Unused)
 		if len(located) > 0 { // last: it changes how the transaction joins
 			b.Queue(hashedSQL)
 			b.Queue(s.sql(sentSQL), locatedArgs(located, batch.Events)...).Query(collectArray(&found))

@@ -18,12 +18,14 @@ type Waiting struct {
 	ID, Token uuid.UUID
 	For       string // stored until the next claim, for Explain
 	Delay     time.Duration
+	Until     time.Time // the exact end of Delay, if it is known
 }
 
 var waitingColumns = columns[Waiting]{
 	{"id", "uuid", of(func(w *Waiting) pgtype.UUID { return pgUUID(w.ID) })},
 	{"token", "uuid", of(func(w *Waiting) pgtype.UUID { return pgUUID(w.Token) })},
 	{"waits_for", "text", of(func(w *Waiting) pgtype.Text { return text(w.For) })},
+	{"ends_at", "timestamptz", of(func(w *Waiting) pgtype.Timestamptz { return optionalTime(w.Until) })},
 	{"delay", "bigint", of(func(w *Waiting) pgtype.Int8 { return int8(micros(w.Delay)) })},
 }
 
@@ -38,7 +40,7 @@ with back as (
            first_attempt_at = case when q.attempt_count > 1 or q.redrive_count > 0 or q.last_error is not null then q.first_attempt_at end,
            claim_token = null, locked_by = null, locked_at = null, leased_until = null, started_at = null,
            updated_at = statement_timestamp()
-      from (select w.*, statement_timestamp() + w.delay * interval '1 microsecond' as due, `+stillPausedSQL+` as paused
+      from (select w.*, coalesce(w.ends_at, statement_timestamp() + w.delay * interval '1 microsecond') as due, `+stillPausedSQL+` as paused
               from unnest({arrays}) as w({columns}) offset 0) w
      where q.id = any(array[w.id]) and q.claim_token = w.token
     returning q.id, q.first_attempt_at

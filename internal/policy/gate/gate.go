@@ -12,6 +12,8 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/notifyq/notifyq/internal/maintenance"
+	"github.com/notifyq/notifyq/internal/policy/ratelimit"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -30,6 +32,11 @@ type Check interface {
 	Decide(ctx context.Context, now time.Time, jobs []*Job) error
 }
 
+// Maintainer is a Check with periodic work. The task calls wake after it has made jobs due.
+type Maintainer interface {
+	Task(db maintenance.Database, wake func()) maintenance.Task
+}
+
 // Job is a claim at the gate.
 type Job struct {
 	*store.Claimed
@@ -42,6 +49,10 @@ type Verdict struct {
 	Action Action
 	Reason string // the job's Reason if it is cancelled, or else what it waits for
 	Delay  time.Duration
+	// Until, if set, is the exact end of Delay by the database's clock. Jobs with the same value stay in order.
+	Until time.Time
+	// Quota, if set on a job that passes, is applied together with the worker's rate limits.
+	Quota *ratelimit.Quota
 }
 
 // Action is the kind of a Verdict.

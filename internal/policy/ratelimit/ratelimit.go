@@ -104,6 +104,7 @@ type Ask struct {
 	Recount    bool          // an earlier admission is too old to reuse, so the job needs a new slot
 	StartsIn   time.Duration // expected time from this request to the start
 	ExpiresIn  time.Duration // 0: never
+	Quota      *Quota        // nil if no category limit applies
 }
 
 // Answer is the decision for one job: start, keep waiting in memory, or defer.
@@ -114,11 +115,15 @@ type Answer struct {
 	At time.Time
 	// Reserve is the admission or booking to store, if any.
 	Reserve *store.Reservation
+	// Use is the slot to store for the job's quota, if any. The job must also start within Slack of it.
+	Use *store.Usage
+	// OverQuota means that the job's quota is full until At. With Drop, the job is cancelled instead of deferred.
+	OverQuota, Drop bool
 }
 
 // Decide processes urgent asks and then the others, each in order. now is the database's time. reserved holds the rows
-// that Readings selects and the jobs' own reservations, in any order.
-func (l *Limits) Decide(now time.Time, reserved []store.Reservation, asks []Ask) []Answer {
+// that Readings selects and the jobs' own reservations, in any order. found holds the rows that UsageReadings selects.
+func (l *Limits) Decide(now time.Time, reserved []store.Reservation, asks []Ask, found ...store.Usage) []Answer {
 	ledgers := make(map[uuid.UUID]*ledger)                   // by recipient
 	own := make(map[uuid.UUID]*store.Reservation, len(asks)) // by job
 	for i := range asks {
@@ -128,6 +133,7 @@ func (l *Limits) Decide(now time.Time, reserved []store.Reservation, asks []Ask)
 		own[asks[i].JobID] = nil
 	}
 	enter(reserved, ledgers, own)
+	used := newUsage(found)
 	answers := make([]Answer, len(asks))
 	for _, urgent := range []bool{true, false} {
 		for i := range asks {
@@ -139,7 +145,11 @@ func (l *Limits) Decide(now time.Time, reserved []store.Reservation, asks []Ask)
 			if r != nil && r.Key != a.Key {
 				r = nil // the recipient's key has changed
 			}
-			answers[i] = ledgers[a.Key].decide(a, r)
+			if a.Quota != nil {
+				answers[i] = used.decide(now, a, ledgers[a.Key], r)
+			} else {
+				answers[i] = ledgers[a.Key].decide(a, r)
+			}
 		}
 	}
 	return answers

@@ -35,7 +35,7 @@ func Tables() []string {
 	return []string{
 		"notifications", "notification_queue", "claim_marks", "notification_outcomes", "notification_attempts", "operations",
 		"rate_limit_reservations", "outbox_events", "channel_states", "webhook_endpoints", "workers", redrives, "outcome_minutes", "holds",
-		"provider_rates", "contents", "groups",
+		"provider_rates", "contents", "category_policies", "category_usage", "groups",
 		consoleSeals, consoleSignouts, apiKeys,
 	}
 }

@@ -1,0 +1,128 @@
+package category
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"hash/crc32"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/notifyq/notifyq/internal/base/timing"
+	"github.com/notifyq/notifyq/internal/policy/gate"
+	"github.com/notifyq/notifyq/internal/policy/ratelimit"
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+const (
+	// margin starts quiet hours early, because a job can start up to gate.MaxAge after it has passed.
+	margin = 2 * time.Second
+	// maxJitter spreads the jobs that wait for one opening. The shortest opening lasts a minute.
+	maxJitter = 30 * time.Second
+	// unusableFor is how long a job waits if this worker cannot apply its policy.
+	unusableFor = time.Minute
+)
+
+// Check is the gate's check for jobs with a category.
+type Check struct {
+	Store  *store.Store
+	Pool   *pgxpool.Pool
+	Logger *slog.Logger
+
+	used atomic.Bool // a policy was applied since the last step of Task
+
+	mu       sync.Mutex
+	cache    map[store.PolicyKey]*Policy
+	cachedAt time.Time // no entry was read earlier
+}
+
+// Applies implements gate.Check.
+func (c *Check) Applies(job *store.Claimed) bool { return job.Category != "" }
+
+// Decide implements gate.Check.
+func (c *Check) Decide(ctx context.Context, now time.Time, jobs []*gate.Job) error {
+	policies, err := c.policies(ctx, jobs)
+	if err != nil {
+		return err
+	}
+	type kind struct{ tenant, category, channel, zone string }
+	verdicts := make(map[kind]gate.Verdict)
+	for _, j := range jobs {
+		k := kind{j.Tenant, j.Category, j.Channel, j.TimeZone}
+		v, known := verdicts[k]
+		if p := policies[Key(j.Tenant, j.Category)]; !known && p != nil && !p.Essential {
+			if v, err = p.verdict(j.Claimed, now); err != nil {
+				c.Logger.Error("policy.unusable", "jobId", j.ID, "category", j.Category, "error", err)
+				v = gate.Verdict{Action: gate.Wait, Reason: p.wait(WaitUnusable, j.Tenant), Delay: unusableFor}
+			}
+			verdicts[k] = v
+			c.used.Store(true)
+		}
+		if !v.Until.IsZero() && (j.ExpiresIn == 0 || j.ExpiresIn > v.Delay+2*maxJitter) {
+			v.Until = v.Until.Add(jitter(j.RecipientKey))
+			v.Delay = v.Until.Sub(now)
+		}
+		j.Verdict = v
+	}
+	return nil
+}
+
+// jitter is constant for a recipient, whose jobs therefore stay in order.
+func jitter(recipientKey string) time.Duration {
+	return time.Duration(crc32.ChecksumIEEE([]byte(recipientKey))) * time.Millisecond % maxJitter
+}
+
+// policies returns the jobs' policies, and reads the ones that are not cached.
+func (c *Check) policies(ctx context.Context, jobs []*gate.Job) (map[store.PolicyKey]*Policy, error) {
+	found := make(map[store.PolicyKey]*Policy)
+	var missing []store.PolicyKey
+	c.mu.Lock()
+	if time.Since(c.cachedAt) > gate.CacheFor {
+		c.cache, c.cachedAt = make(map[store.PolicyKey]*Policy), time.Now()
+	}
+	cache := c.cache // a slow read must not fill a newer cache
+	for _, j := range jobs {
+		k := Key(j.Tenant, j.Category)
+		p, cached := cache[k]
+		if found[k] = p; !cached {
+			missing = append(missing, k)
+		}
+	}
+	c.mu.Unlock()
+	if missing == nil {
+		return found, nil
+	}
+	loaded, err := Load(ctx, c.Store, c.Pool, missing)
+	maps.Copy(found, loaded)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	maps.Copy(cache, loaded)
+	return found, err
+}
+
+// verdict depends only on the job's tenant, channel and time zone.
+func (p *Policy) verdict(j *store.Claimed, now time.Time) (v gate.Verdict, err error) {
+	if slices.ContainsFunc(p.QuietHours, func(q Period) bool { return q.covers(j.Channel) }) {
+		name := cmp.Or(j.TimeZone, p.TimeZone)
+		zone := timing.Zone(name)
+		if zone == nil {
+			return v, fmt.Errorf("unknown time zone %q: install zone data or import time/tzdata", name)
+		}
+		for _, t := range []time.Time{now, now.Add(margin)} {
+			if opening, _ := Opening(p.QuietHours, j.Channel, t.In(zone)); opening.After(t) {
+				return gate.Verdict{Action: gate.Wait, Reason: p.wait(WaitQuiet, j.Tenant), Until: opening, Delay: opening.Sub(now)}, nil
+			}
+		}
+	}
+	limits := slices.DeleteFunc(slices.Clone(p.Limits), func(l ratelimit.QuotaLimit) bool { return !l.Counts(j.Channel) })
+	if len(limits) > 0 {
+		v.Quota = &ratelimit.Quota{Category: j.Category, Limits: limits, WaitsFor: p.wait(WaitLimit, j.Tenant)}
+	}
+	return v, p.Err
+}

@@ -1,0 +1,64 @@
+package category
+
+import (
+	"slices"
+	"time"
+)
+
+const (
+	day  = 24 * time.Hour
+	week = 7 * day
+)
+
+// Period is a recurring range of quiet wall-clock time.
+type Period struct {
+	// From and Until are minutes after midnight. If Until is smaller, the period ends on the next day.
+	From    int            `json:"from"`
+	Until   int            `json:"until"`
+	Days    []time.Weekday `json:"days,omitempty"` // on which it starts; empty means all
+	Channel string         `json:"channel,omitempty"`
+}
+
+func (p *Period) covers(channel string) bool { return p.Channel == "" || p.Channel == channel }
+
+func (p *Period) startsOn(d time.Weekday) bool { return len(p.Days) == 0 || slices.Contains(p.Days, d) }
+
+// left returns the wall-clock time from t to the end of the period, or 0 if t is outside it.
+func (p *Period) left(t time.Time) time.Duration {
+	h, m, s := t.Clock()
+	clock := time.Duration(h*3600+m*60+s)*time.Second + time.Duration(t.Nanosecond())
+	from, until := time.Duration(p.From)*time.Minute, time.Duration(p.Until)*time.Minute
+	if until < from {
+		until += day
+	}
+	switch {
+	case clock >= from && p.startsOn(t.Weekday()):
+		return max(until-clock, 0)
+	case p.startsOn((t.Weekday() + 6) % 7):
+		return max(until-day-clock, 0)
+	}
+	return 0
+}
+
+// Opening returns the first instant from t on that is not quiet for channel in t's location. If it finds none in three
+// weeks, it returns the end of the search and false.
+//
+// It converts only instants to wall-clock times, because the reverse is ambiguous when clocks change.
+func Opening(periods []Period, channel string, t time.Time) (_ time.Time, ok bool) {
+	for limit := t.Add(3 * week); t.Before(limit); {
+		var left time.Duration
+		for i := range periods {
+			if p := &periods[i]; p.covers(channel) {
+				left = max(left, p.left(t))
+			}
+		}
+		if left == 0 {
+			return t, true
+		}
+		if _, change := t.ZoneBounds(); change.After(t) {
+			left = min(left, change.Sub(t))
+		}
+		t = t.Add(left)
+	}
+	return t, false
+}

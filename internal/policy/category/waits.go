@@ -1,0 +1,123 @@
+package category
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/notifyq/notifyq/internal/maintenance"
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// The reasons for which a job waits.
+const (
+	WaitQuiet    = "quiet"
+	WaitLimit    = "limit"
+	WaitUnusable = "unusable"
+)
+
+// wait returns the value of waits_for. It includes the revision, because a worker can record a wait after the policy has
+// changed. Waking jobs only at the time of the change would miss that job.
+func (p *Policy) wait(reason, tenant string) string {
+	return store.WaitsForCategory + strings.Join([]string{p.Row.Category, reason, p.revision, tenant}, " ")
+}
+
+// Wait is a decoded value of waits_for.
+type Wait struct {
+	Reason   string
+	key      store.PolicyKey
+	revision string
+}
+
+// ParseWait returns the zero Wait unless a category policy wrote the value.
+func ParseWait(waitsFor string) Wait {
+	rest, ok := strings.CutPrefix(waitsFor, store.WaitsForCategory)
+	if f := strings.SplitN(rest, " ", 4); ok && len(f) == 4 {
+		return Wait{Reason: f[1], key: Key(f[3], f[0]), revision: f[2]}
+	}
+	return Wait{}
+}
+
+const (
+	scanBatch = 500  // values of waits_for
+	wakeBatch = 1000 // jobs
+	scanEvery = time.Second
+	// idleEvery is the interval while no policy is in use. It finds the waits recorded by a worker that has since stopped.
+	idleEvery = time.Minute
+)
+
+// Sweep finds the jobs that wait for an outdated policy and makes them due, so that they pass the gate again.
+type Sweep struct {
+	after string
+	found bool // the last step saw waiting jobs
+}
+
+// SweepFrom returns a Sweep that starts with the given category.
+func SweepFrom(category string) *Sweep { return &Sweep{after: store.WaitsForCategory + category} }
+
+// Step processes one batch and returns the number of jobs that it made due.
+func (w *Sweep) Step(ctx context.Context, s *store.Store, pool *pgxpool.Pool) (woken int, err error) {
+	waits, err := s.PolicyWaits(ctx, pool, w.after, scanBatch)
+	if w.found = len(waits) > 0; err != nil || !w.found {
+		w.after = ""
+		return 0, err
+	}
+	var next string
+	if len(waits) == scanBatch {
+		next = waits[scanBatch-1]
+	}
+	keys := make([]store.PolicyKey, len(waits))
+	for i := range waits {
+		keys[i] = ParseWait(waits[i]).key
+	}
+	policies, err := Load(ctx, s, pool, keys)
+	if err != nil {
+		return 0, err
+	}
+	outdated := slices.DeleteFunc(waits, func(waitsFor string) bool {
+		wait := ParseWait(waitsFor)
+		return policies[wait.key] != nil && policies[wait.key].revision == wait.revision
+	})
+	if len(outdated) > 0 {
+		woken, err = s.EndPolicyWaits(ctx, pool, outdated, wakeBatch)
+	}
+	if woken < wakeBatch {
+		w.after = next
+	}
+	return woken, err
+}
+
+// Task runs a Sweep continuously. It calls wake after it has made jobs due.
+func (c *Check) Task(db maintenance.Database, wake func()) maintenance.Task {
+	var sweep Sweep
+	var usedAt, sweptAt time.Time
+	return maintenance.Task{Name: "policy changes", Every: scanEvery, Step: func(ctx context.Context) time.Duration {
+		if c.used.Swap(false) || sweep.found {
+			usedAt = time.Now()
+		}
+		if time.Since(usedAt) > idleEvery && time.Since(sweptAt) < idleEvery {
+			return maintenance.Idle
+		}
+		sweptAt = time.Now()
+		var woken int
+		err := db.Call(ctx, func(ctx context.Context) (err error) {
+			woken, err = sweep.Step(ctx, db.Store, db.Pool)
+			return err
+		})
+		if woken > 0 {
+			wake()
+		}
+		switch {
+		case err != nil:
+			db.Logger.Warn("policy.sweep_failed", "error", store.Describe(err))
+		case woken == wakeBatch:
+			return 0
+		case sweep.after != "":
+			return scanEvery / 4
+		}
+		return maintenance.Idle
+	}}
+}

@@ -1,0 +1,120 @@
+package ratelimit
+
+import (
+	"crypto/sha256"
+	"slices"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// Quota holds the limits of one category that count one channel. It books no slots, because quiet hours and policy changes
+// would invalidate them. A job over the quota asks again when the window has room.
+type Quota struct {
+	Category string
+	Limits   []QuotaLimit
+	WaitsFor string // stored with the jobs that wait
+}
+
+// QuotaLimit is a limit in a stored policy.
+type QuotaLimit struct {
+	Max     int           `json:"max"`
+	Window  time.Duration `json:"windowNanos"`
+	Channel string        `json:"channel,omitempty"`
+	Drop    bool          `json:"drop,omitempty"`
+}
+
+// Counts reports whether the limit applies to channel.
+func (l QuotaLimit) Counts(channel string) bool { return l.Channel == "" || l.Channel == channel }
+
+// key derives the usage key from the result of Limits.Key.
+func (q *Quota) key(recipient uuid.UUID) uuid.UUID {
+	sum := sha256.Sum256(append(recipient[:], q.Category...))
+	return uuid.UUID(sum[:16])
+}
+
+// Usage returns the slot that a job would take, without its time and token.
+func (q *Quota) Usage(job, recipient uuid.UUID, channel string) *store.Usage {
+	u := &store.Usage{JobID: job, Key: q.key(recipient), Channel: channel}
+	for _, l := range q.Limits {
+		u.Keep = max(u.Keep, l.Window+windowSlack)
+	}
+	return u
+}
+
+// UsageReadings returns the queries for the quotas of asks. Each reads one extra slot, because a job's own does not count.
+func UsageReadings(asks []Ask) (readings []store.UsageReading) {
+	seen := make(map[store.UsageReading]bool)
+	for _, a := range asks {
+		if a.Quota == nil {
+			continue
+		}
+		for _, l := range a.Quota.Limits {
+			r := store.UsageReading{Key: a.Quota.key(a.Key), Channel: l.Channel, Window: l.Window + windowSlack, Latest: l.Max + 1}
+			if !seen[r] {
+				seen[r], readings = true, append(readings, r)
+			}
+		}
+	}
+	return readings
+}
+
+// usage holds the slots of each key, newest first.
+type usage map[uuid.UUID][]store.Usage
+
+func newestFirst(a, b store.Usage) int {
+	if order := b.At.Compare(a.At); order != 0 {
+		return order
+	}
+	return slices.Compare(a.JobID[:], b.JobID[:])
+}
+
+func newUsage(found []store.Usage) usage {
+	used := make(usage)
+	slices.SortFunc(found, newestFirst)
+	for _, u := range slices.CompactFunc(found, func(a, b store.Usage) bool { return a.JobID == b.JobID }) {
+		used[u.Key] = append(used[u.Key], u)
+	}
+	return used
+}
+
+// decide applies a job's quota and, only if that has room, the worker's limits. The job takes both slots or neither.
+func (used usage) decide(now time.Time, a *Ask, g *ledger, own *store.Reservation) (answer Answer) {
+	slot := a.Quota.Usage(a.JobID, a.Key, a.Channel)
+	for _, l := range a.Quota.Limits {
+		if at := l.opensAt(used[slot.Key], a.JobID); at.After(now) {
+			answer.OverQuota, answer.Drop = true, answer.Drop || l.Drop
+			if at.After(answer.At) {
+				answer.At = at
+			}
+		}
+	}
+	if answer.OverQuota {
+		return answer
+	}
+	if answer.Admitted = true; len(g.linesOf(a.Channel)) > 0 {
+		answer = g.decide(a, own)
+	}
+	if answer.Admitted && a.CanStart {
+		slot.At, answer.Use = now.Add(leadOf(a.StartsIn)), slot // never before the slot under the worker's limits
+		others := slices.DeleteFunc(used[slot.Key], func(u store.Usage) bool { return u.JobID == a.JobID })
+		i, _ := slices.BinarySearchFunc(others, *slot, newestFirst)
+		used[slot.Key] = slices.Insert(others, i, *slot)
+	}
+	return answer
+}
+
+// opensAt returns the time from which the window has fewer than Max slots of other jobs.
+func (l QuotaLimit) opensAt(slots []store.Usage, job uuid.UUID) time.Time {
+	n := 0
+	for i := range slots {
+		if u := &slots[i]; u.JobID != job && l.Counts(u.Channel) {
+			if n++; n == l.Max {
+				return u.At.Add(l.Window + windowSlack)
+			}
+		}
+	}
+	return time.Time{}
+}
