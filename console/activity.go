@@ -45,6 +45,30 @@ func (rows jobRows) HasTenants() bool {
 	return slices.ContainsFunc(rows, func(j jobRow) bool { return j.Tenant != "" })
 }
 
+// A list with few matches keeps scanning for firstScan, or for olderScan when the user asks for older jobs.
+const (
+	firstScan = 75 * time.Millisecond
+	olderScan = 2 * time.Second
+)
+
+// list fills a page. One call to List scans a bounded number of rows, so it can return a short page.
+func (req *request) list(ctx context.Context, p notifyq.ListParams) (notifyq.Page, error) {
+	started, budget := time.Now(), firstScan
+	if p.Cursor != "" {
+		budget = olderScan
+	}
+	var jobs []notifyq.Job
+	for {
+		p.Limit = perPage - len(jobs)
+		page, err := req.client.List(ctx, p)
+		jobs, p.Cursor = append(jobs, page.Jobs...), page.Next
+		if err != nil || page.Next == "" || len(jobs) >= perPage || time.Since(started) >= budget {
+			page.Jobs = jobs
+			return page, err
+		}
+	}
+}
+
 type activityPage struct {
 	*filter
 	Jobs      jobRows
@@ -59,10 +83,10 @@ func (s *site) activity(req *request) error {
 	if err != nil {
 		return err
 	}
-	f.Params.Limit, f.Params.Cursor = perPage, req.r.URL.Query().Get("cursor")
+	f.Params.Cursor = req.r.URL.Query().Get("cursor")
 	var found part[notifyq.Page]
 	if len(f.Errors) == 0 {
-		found, err = readPart(req.ctx(), func(ctx context.Context) (notifyq.Page, error) { return req.client.List(ctx, f.Params) })
+		found, err = readPart(req.ctx(), func(ctx context.Context) (notifyq.Page, error) { return req.list(ctx, f.Params) })
 		if err := f.recordInvalid(err); err != nil {
 			return err
 		}

@@ -159,3 +159,13 @@ func TestActionsRespectPermissionsAndTenants(t *testing.T) {
 		}
 	}
 }
+
+func TestEraseButtonScrubsPauseReasonsWithoutTenants(t *testing.T) {
+	t.Parallel()
+	b := open(t, console.Options{})
+	job := b.scheduleEmail("k", "billing@example.com")
+	_, page := b.post("channels/EMAIL/pause", url.Values{"reason": {"billing@example.com complained"}})
+	require.Contains(t, page, "billing")
+	b.post("jobs/"+job.ID.String()+"/erase", url.Values{"confirmed": {"yes"}})
+	require.NotContains(t, b.get("channels"), "billing")
+}

@@ -28,6 +28,7 @@ var channelStates = map[notifyq.ProblemCode]string{
 	notifyq.ProblemChannelLagging: "lagging",
 	notifyq.ProblemChannelFailing: "failing",
 	notifyq.ProblemJobsHeld:       "jobs held",
+	notifyq.ProblemFailedOver:     "failed over",
 	notifyq.ProblemJobsStalled:    "stalled",
 	notifyq.ProblemWritesBlocked:  "blocked",
 }

@@ -112,4 +112,9 @@ func TestEventsAreRedrivenSinglyOrInBulk(t *testing.T) {
 	require.Contains(t, body, "endpoint disabled")
 	require.Zero(t, b.parked(odd))
 	require.Equal(t, 1, b.parked("disabled"), "it would be parked again")
+
+	b.endpoint("strict", false, 1)
+	b.exec(`update @outbox_events set parked_reason = $1 where endpoint = 'strict'`, string(notifyq.ParkedRefused))
+	b.post("receivers/events/resend", url.Values{"PerSecond": {"0"}, "Cause": {"refused"}})
+	require.Zero(t, b.parked("strict"))
 }

@@ -57,7 +57,19 @@ func (s *site) eraseJobRecipient(req *request) error {
 		return errErased
 	}
 	page := erasePage{formData: f, Who: maskedRecipient(job.Recipient), Scope: tenantScope(job.Tenant)}
-	return req.erase(s.client.ForTenant(job.Tenant), notifyq.EraseParams{Recipient: job.Recipient}, page)
+	client := s.client.ForTenant(job.Tenant)
+	if job.Tenant == "" && req.viewer.Tenant == nil && req.holdsAllJobs(client, job.Recipient) {
+		client, page.Scope = s.client, "all tenants" // also scrubs the reasons for pauses and other global operations
+	}
+	return req.erase(client, notifyq.EraseParams{Recipient: job.Recipient}, page)
+}
+
+// holdsAllJobs reports whether it is certain that no other tenant has jobs for the recipient.
+func (req *request) holdsAllJobs(tenant *notifyq.Client, recipient string) bool {
+	p := notifyq.EraseParams{Recipient: recipient, DryRun: true}
+	own, ownErr := tenant.Erase(req.ctx(), p)
+	all, allErr := req.client.Erase(req.ctx(), p)
+	return ownErr == nil && allErr == nil && own == all
 }
 
 func tenantScope(tenant string) string {

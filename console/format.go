@@ -49,16 +49,20 @@ func timeElement(t time.Time, class, text string) template.HTML {
 }
 
 // clocks matches the timestamps in Explain texts.
-var clocks = regexp.MustCompile(`\d{4}-\d\d-\d\d \d\d:\d\d:\d\d UTC`)
+var clocks = regexp.MustCompile(`( at )?\d{4}-\d\d-\d\d \d\d:\d\d:\d\d UTC`)
 
-// markTimes escapes text and wraps its timestamps in time elements. It drops the reference to the last error, which
-// the page already shows.
+// markTimes escapes text and wraps its timestamps in time elements; "at" and a time become a relative time. It drops
+// the reference to the last error, which the page already shows.
 func markTimes(text string) template.HTML {
 	text = strings.Replace(text, ": see its last error.", ".", 1)
 	return template.HTML(clocks.ReplaceAllStringFunc(template.HTMLEscapeString(text), func(found string) string { //nolint:gosec // escaped
-		t, err := time.Parse(readable, found)
+		stamp, relative := strings.CutPrefix(found, " at ")
+		t, err := time.Parse(readable, stamp)
 		if err != nil {
 			return found
+		}
+		if relative {
+			return " " + string(when(t))
 		}
 		return string(clock(t))
 	}))

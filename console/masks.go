@@ -6,10 +6,10 @@ import (
 	"unicode/utf8"
 
 	"github.com/notifyq/notifyq/internal/base/errorkind"
+	"github.com/notifyq/notifyq/internal/base/mask"
 )
 
-// dots replaces masked text. Its fixed length hides the length of the original.
-const dots = "•••"
+const dots = mask.Dots
 
 // mailbox matches an email address and captures its top-level domain. It excludes URLs that contain an @, because they
 // may end in a secret.
@@ -17,6 +17,9 @@ var mailbox = regexp.MustCompile(`^[^@:/]+@[^@:/?#]+(\.\pL+)$`)
 
 // maskedRecipient keeps just enough of a recipient to distinguish it from other known recipients.
 func maskedRecipient(recipient string) string {
+	if i := strings.LastIndexByte(recipient, '<'); i >= 0 && strings.HasSuffix(recipient, ">") && mailbox.MatchString(recipient[i+1:len(recipient)-1]) {
+		recipient = recipient[i+1 : len(recipient)-1] // drops the display name
+	}
 	switch mail := mailbox.FindStringSubmatch(recipient); {
 	case recipient == "":
 		return "erased"

@@ -11,6 +11,7 @@ func TestMaskedRecipientHidesIdentity(t *testing.T) {
 	for recipient, want := range map[string]string{
 		"":                         "erased",
 		"ann.lee@mail.example.com": "a•••@m•••.com",
+		"Lee <ann@example.com>":    "a•••@e•••.com",
 		"ann@intranet":             "a•••et",
 		"@annlee":                  "•••",
 		"https://u:pw@hooks.example.com/services/T0/secret": "h•••et",

@@ -94,6 +94,9 @@ func (s *site) redriveEvents(req *request) error {
 	p := notifyq.RedriveEventsParams{Endpoint: endpointName(req), Limit: maxResent, PerSecond: f.rate(), Operation: f.operation(req)}
 	if p.Endpoint == "" {
 		p.Reason = notifyq.ParkedExhausted // a disabled endpoint's events would be parked again and use up the limit
+		if f.Get("Cause") == "refused" {
+			p.Reason = notifyq.ParkedRefused
+		}
 	}
 	if len(f.Errors) == 0 {
 		done, err := req.client.RedriveEvents(req.ctx(), p)

@@ -19,6 +19,7 @@ type timelineEntry struct {
 	Detail                 string // masked unless it was revealed
 	By                     string // the actor and reason
 	Code, Provider, Worker string // of an attempt
+	SameSecond             bool   // as the previous entry, so the time is not repeated
 }
 
 // timeline returns a job's history, oldest first.
@@ -54,6 +55,9 @@ func (req *request) timeline(ctx context.Context, job *notifyq.Job, revealed boo
 		all = append(all, eventEntry(&events[i], show))
 	}
 	slices.SortStableFunc(all, func(a, b timelineEntry) int { return a.At.Compare(b.At) })
+	for i := 1; i < len(all); i++ {
+		all[i].SameSecond = all[i].At.Unix() == all[i-1].At.Unix()
+	}
 	return all, nil
 }
 

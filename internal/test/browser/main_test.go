@@ -75,7 +75,7 @@ func openTab(t *testing.T, expected ...string) context.Context {
 			t.Errorf("the page says on its console: %s: %s", message.Type, message.Text)
 		}
 	})
-	limited, cancel := context.WithTimeout(tab, 3*time.Minute) // nothing that passes waits for it
+	limited, cancel := context.WithTimeout(tab, 6*time.Minute) // nothing that passes waits for it
 	t.Cleanup(cancel)
 	return limited
 }

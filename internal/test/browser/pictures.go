@@ -21,9 +21,9 @@ func takePictures(ctx context.Context, base, folder, only string, m *incident) e
 	}
 	ctx, end := openBrowser(ctx)
 	defer end()
-	capture, height := chromedp.FullScreenshot(100), int64(500)
+	capture, height := chromedp.FullScreenshot(100), int64(800)
 	if only != "" {
-		capture, height = chromedp.CaptureScreenshot(), 1010
+		capture, height = chromedp.CaptureScreenshot(), 1030
 	}
 	for name, s := range m.scenes() {
 		open := s.open(base)
