@@ -33,7 +33,7 @@ type Archive func(ctx context.Context, tx pgx.Tx, jobs []ArchivedJob) error
 // job, with the additional members erasedAt, payload and attempts.
 type ArchivedJob struct {
 	Job      Job
-	Payload  json.RawMessage // null if the job was erased
+	Payload  json.RawMessage // null if the job is sensitive or was erased
 	Attempts []Attempt       // as returned by Client.Attempts
 }
 

@@ -19,7 +19,7 @@ func explain(job *Job, at *store.Situation) []Cause {
 		return []Cause{processingCause(job, at)}
 	case StatusSent, StatusFailed, StatusDeadLettered, StatusCancelled:
 	}
-	causes := []Cause{finishedCause(job, at)}
+	causes := []Cause{withFallback(job, finishedCause(job, at))}
 	if c, ok := eventCause(at.Event, at.Now); ok {
 		causes = append(causes, c)
 	}
@@ -191,6 +191,9 @@ func pendingCauses(job *Job, at *store.Situation) (causes []Cause) {
 	causes = append(causes, holdCauses(job, at)...)
 	if expired {
 		return causes // its position in the queue no longer matters
+	}
+	if at.Job.WaitsFor == store.WaitsForFallback && job.NextAttemptAt.After(at.Now) {
+		return append(causes, waitingFallbackCause(job))
 	}
 	if due := !job.NextAttemptAt.After(at.Now); !due {
 		return append(causes, beforeExpiry(job, notDueCause(job, at)))

@@ -55,6 +55,7 @@ const (
 	CauseThrottled         CauseCode = "throttled"           // the rate is lowered because the provider is throttling
 	CauseRateLimited       CauseCode = "rate_limited"        // the recipient has reached the rate limit
 	CauseRetry             CauseCode = "retry"               // an attempt failed and the retry is not due yet
+	CauseFallback          CauseCode = "fallback"            // the job is a fallback that waits for its primary
 	CauseNotDue            CauseCode = "not_due"             // the job is scheduled for later
 	CauseBehind            CauseCode = "behind_others"       // other due jobs will be claimed first
 	CauseNext              CauseCode = "next"                // the job is first among its tenant's jobs
@@ -110,7 +111,7 @@ func (c *Client) Explain(ctx context.Context, id uuid.UUID) (Explanation, error)
 func (c *Cause) redactForTenant() {
 	c.By, c.Reason, c.JobID = "", "", uuid.Nil
 	switch c.Code {
-	case CauseCancelling, CauseGroupPaused:
+	case CauseFallback, CauseCancelling, CauseGroupPaused:
 	case CauseExpired, CauseRateLimited, CauseRetry, CauseNotDue, CauseSent, CauseFailed, CauseDeadLettered, CauseCancelled:
 	case CauseQuietHours, CauseCategoryLimit:
 	default:

@@ -196,6 +196,7 @@ func jobFromRow(r *store.Job) Job {
 		LastError: r.LastError, Reason: r.Reason, ProviderID: r.ProviderID, LockedBy: r.LockedBy, LeasedUntil: utc(r.LeasedUntil),
 		ErrorCode: r.ErrorCode, Provider: r.Provider, Warning: r.Warning,
 		Group: r.Group, Category: r.Category, TimeZone: r.TimeZone, Sensitive: r.Sensitive,
+		FallbackID: r.FallbackID, FallbackFor: r.FallbackFor, FallbackStarted: r.FallbackStarted,
 		ErasedAt: utc(r.ErasedAt), RedriveCount: int(r.RedriveCount), LastRedrivenAt: utc(r.LastRedrivenAt),
 		ReconciliationGranted: r.Granted, CreatedAt: utc(r.Created), UpdatedAt: utc(r.Updated),
 	}

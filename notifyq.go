@@ -121,8 +121,11 @@ type Notification struct {
 	Category string
 	// TimeZone is the recipient's IANA time zone, for the category's quiet hours.
 	TimeZone string
-	// Sensitive keeps the payload from being revealed or archived, and erases it when the job ends.
+	// Sensitive keeps the payload from being revealed or archived, and erases it when the job ends. The job cannot be
+	// redriven, and error messages from its provider and from Prepare are not stored.
 	Sensitive bool
+	// Fallback is sent instead if this notification fails or misses a deadline.
+	Fallback *Fallback
 }
 
 // Values of Job.Reason, which explains why a job reached its terminal status.
@@ -137,6 +140,8 @@ const (
 	ReasonReplaced        = "replaced"         // CANCELLED: by Notification.Replace
 	ReasonGroupCancelled  = "group_cancelled"  // CANCELLED: by Group.Cancel
 	ReasonCancelRequested = "cancel_requested" // CANCELLED: by CancelByKey, while the job was in flight
+	ReasonFallbackStarted = "fallback_started" // CANCELLED: the job was still pending at its fallback's deadline
+	ReasonFallbackUnused  = "fallback_unused"  // CANCELLED: the job is a fallback that was not needed
 )
 
 // Job is the current state of a notification, without its payload. It corresponds to a row of the notification_jobs
@@ -176,6 +181,10 @@ type Job struct {
 	UpdatedAt                 time.Time
 	Group, Category, TimeZone string
 	Sensitive                 bool
+	// FallbackID identifies the job's [Fallback], and FallbackFor a fallback's primary. Otherwise they are uuid.Nil.
+	FallbackID, FallbackFor uuid.UUID
+	// FallbackStarted is set on both jobs once the fallback has taken the primary's place.
+	FallbackStarted bool
 }
 
 // Attempt records one delivery attempt.
@@ -222,8 +231,8 @@ var (
 	ErrNotFound = errors.New("not found")
 	// ErrNotCancellable means that the job is no longer pending. The current job is returned with the error.
 	ErrNotCancellable = errors.New("only a pending notification can be cancelled")
-	// ErrNotRedrivable means that the job is neither failed nor dead-lettered, has expired, or was erased. The current
-	// job is returned with the error.
+	// ErrNotRedrivable means that the job is neither failed nor dead-lettered, has expired, was erased or is sensitive, or
+	// that its fallback has started. The current job is returned with the error.
 	ErrNotRedrivable = errors.New("only a failed or dead-lettered notification that has neither expired nor been erased can be redriven")
 	// ErrNotParked means that the event is pending or already published.
 	ErrNotParked = errors.New("only a parked event can be redriven")

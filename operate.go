@@ -14,7 +14,7 @@ import (
 
 // Cancel cancels a pending job. The job is never delivered, and no event is written. If the job is already cancelled,
 // Cancel returns it unchanged. In any other status, it returns the job and [ErrNotCancellable]. If Cancel races with a
-// worker's claim, exactly one of them succeeds.
+// worker's claim, exactly one of them succeeds. After a successful call, the job's [Fallback] gets no further attempt.
 func (c *Client) Cancel(ctx context.Context, id uuid.UUID, op Operation) (job Job, err error) {
 	err = c.inTx(ctx, func(q store.Querier) error {
 		job, err = c.cancel(ctx, q, id, op)
@@ -45,6 +45,9 @@ func (c *Client) cancel(ctx context.Context, q store.Querier, id uuid.UUID, op O
 			return Job{}, databaseError("cancel", err)
 		}
 		job, err := c.get(ctx, q, id)
+		if err == nil {
+			err = c.cancelFallback(ctx, q, &job)
+		}
 		switch {
 		case err != nil || done:
 			return job, err
@@ -57,8 +60,8 @@ func (c *Client) cancel(ctx context.Context, q store.Querier, id uuid.UUID, op O
 }
 
 // Redrive requeues a failed or dead-lettered job for immediate delivery, with the same delivery key and a reset attempt
-// count. LastError is kept until the next attempt. If the job has another status, has expired or was erased, Redrive
-// returns the job and [ErrNotRedrivable].
+// count. LastError is kept until the next attempt. If the job has another status, has expired, was erased, is
+// sensitive or has a fallback that started, Redrive returns the job and [ErrNotRedrivable].
 func (c *Client) Redrive(ctx context.Context, id uuid.UUID, op Operation) (job Job, err error) {
 	if err := checkOperation(op); err != nil {
 		return Job{}, err

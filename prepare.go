@@ -10,8 +10,10 @@ import (
 
 	"github.com/notifyq/notifyq/internal/engine"
 	"github.com/notifyq/notifyq/internal/policy/category"
+	"github.com/notifyq/notifyq/internal/policy/fallback"
 	"github.com/notifyq/notifyq/internal/policy/gate"
 	"github.com/notifyq/notifyq/internal/policy/group"
+	"github.com/notifyq/notifyq/internal/policy/sensitive"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -20,7 +22,7 @@ import (
 func Snooze(until time.Time) error { return &snoozeError{until} }
 
 // Skip returns an error with which WorkerConfig.Prepare cancels a job. The reason becomes the job's Reason, truncated to
-// 255 bytes. It defaults to "skipped".
+// 255 bytes. It is "skipped" by default, and for every sensitive job.
 func Skip(reason string) error { return &skipError{cmp.Or(cleanText(reason, 255), "skipped")} }
 
 type snoozeError struct{ until time.Time }
@@ -42,6 +44,8 @@ func (w *Worker) prepare(ctx context.Context, j *engine.Job) engine.Prepared {
 	case errors.As(err, &snooze):
 		delay := min(max(time.Until(snooze.until), time.Second), Horizon)
 		return engine.Prepared{Verdict: gate.Verdict{Action: gate.Wait, Reason: store.WaitsForSnooze, Delay: delay}}
+	case errors.As(err, &skip) && j.Sensitive:
+		return engine.Prepared{Verdict: gate.Verdict{Action: gate.Cancel, Reason: "skipped"}}
 	case errors.As(err, &skip):
 		return engine.Prepared{Verdict: gate.Verdict{Action: gate.Cancel, Reason: skip.reason}}
 	case err != nil:
@@ -54,6 +58,9 @@ func (w *Worker) prepare(ctx context.Context, j *engine.Job) engine.Prepared {
 	if r.RetryAfter, _ = RetryDelay(err); IsPermanent(err) {
 		r.Class = engine.ClassPermanent
 	}
+	if j.Sensitive {
+		r.Error = "prepare: " + engine.Withheld
+	}
 	return engine.Prepared{Failure: &r}
 }
 
@@ -61,6 +68,8 @@ func (w *Worker) prepare(ctx context.Context, j *engine.Job) engine.Prepared {
 func (w *Worker) checks(pool *pgxpool.Pool) gate.Checks {
 	return gate.Checks{
 		group.Check{Store: w.store, Pool: pool},
+		sensitive.Check{},
+		fallback.Check{Store: w.store, Pool: pool},
 		&category.Check{Store: w.store, Pool: pool, Logger: w.cfg.Logger},
 	}
 }

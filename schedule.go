@@ -34,7 +34,7 @@ func (c *Client) Schedule(ctx context.Context, n Notification) (Scheduled, error
 	if len(n.Payload) <= c.PayloadLimit(n.Channel) && needsPacking(n.Payload) { // it would delay a shared transaction
 		return c.scheduleAlone(ctx, n)
 	}
-	if n.Replace {
+	if n.Replace || n.Sensitive || n.Fallback != nil { // these take several statements
 		return c.scheduleAlone(ctx, n)
 	}
 	job, err := c.newJob(n)
@@ -197,6 +197,9 @@ func (c *Client) newBatch(ctx context.Context, ns []Notification) (*batch, error
 	payloads := 0
 	for i := range ns {
 		payloads += len(ns[i].Payload)
+		if f := ns[i].Fallback; f != nil {
+			payloads += len(f.Payload)
+		}
 	}
 	if payloads > MaxBatchPayloadBytes {
 		return nil, invalid("Notifications", fmt.Sprintf("must have at most %d bytes of payload in total", MaxBatchPayloadBytes))
@@ -236,6 +239,9 @@ func (c *Client) traceContext(ctx context.Context) string {
 // newJob validates n and applies defaults. It returns both a job and an error if the request is invalid here but may
 // have been stored by an older release or by a client without the same validators.
 func (c *Client) newJob(n Notification) (store.NewJob, error) {
+	if n.Fallback != nil {
+		return c.newJobWithFallback(n)
+	}
 	attemptsLeftOut, parkLeftOut := n.MaxAttempts == 0, n.OnAmbiguous == ""
 	n.Priority = cmp.Or(n.Priority, PriorityNormal)
 	n.MaxAttempts = cmp.Or(n.MaxAttempts, c.cfg.MaxAttempts)
@@ -347,8 +353,8 @@ func (b *batch) keep(positions []int) {
 
 // insert stores the jobs with unused keys and hands due jobs to an in-process worker that has capacity.
 func (b *batch) insert(ctx context.Context, tx store.Querier, lockWait time.Duration) ([]store.Inserted, error) {
-	if b.hasPacked() {
-		return b.insertPacked(ctx, tx)
+	if store.NeedsSteps(b.jobs) {
+		return b.insertInSteps(ctx, tx)
 	}
 	if tx != nil { // no handoff, because the caller may still roll back
 		return b.c.store.Insert(ctx, tx, b.jobs, b.indexes)
@@ -398,7 +404,7 @@ func freshJob(n *store.NewJob, in store.Inserted) Job {
 		ID: in.ID, Status: StatusPending, Tenant: n.Tenant, IdempotencyKey: n.Key, Recipient: n.Recipient,
 		Channel: Channel(n.Channel), Priority: Priority(n.Priority), MaxAttempts: int(n.MaxAttempts),
 		ScheduledAt: in.ScheduledAt.UTC(), NextAttemptAt: in.NextAttemptAt.UTC(), ExpiresAt: n.ExpiresAt,
-		CreatedAt: in.CreatedAt.UTC(), UpdatedAt: in.CreatedAt.UTC(),
+		CreatedAt: in.CreatedAt.UTC(), UpdatedAt: in.CreatedAt.UTC(), FallbackID: in.FallbackID,
 	}
 }
 

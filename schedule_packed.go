@@ -36,7 +36,11 @@ func (c *Client) pack(job *store.NewJob, n Notification) error {
 	} else if err := c.validate(n); err != nil {
 		return err
 	}
-	job.Packed = c.packer.Pack(n.Tenant, parsed)
+	if n.Sensitive {
+		job.Packed = content.Inline(parsed)
+	} else {
+		job.Packed = c.packer.Pack(n.Tenant, parsed)
+	}
 	return nil
 }
 
@@ -50,7 +54,7 @@ func (c *Client) validatorFor(n Notification) func(payload []byte) error {
 
 // checkReferences validates the complete payloads of jobs that reference content, and rejects the invalid jobs.
 func (b *batch) checkReferences(ctx context.Context, tx store.Querier) error {
-	if !slices.ContainsFunc(b.jobs, func(j store.NewJob) bool { return j.Validate != nil }) {
+	if !slices.ContainsFunc(b.jobs, hasReferences) {
 		return nil
 	}
 	if tx == nil {
@@ -92,6 +96,9 @@ func (b *batch) filter(check func(*store.NewJob) error) error {
 		if b.jobs[i].Validate != nil {
 			err = explainMissing(check(&b.jobs[i]))
 		}
+		if f := b.jobs[i].Fallback; err == nil && f != nil && f.Validate != nil {
+			err = inFallback(explainMissing(check(&f.NewJob)))
+		}
 		switch {
 		case err == nil:
 			valid = append(valid, i)
@@ -113,14 +120,15 @@ func explainMissing(err error) error {
 	return err
 }
 
-func (b *batch) hasPacked() bool {
-	return slices.ContainsFunc(b.jobs, func(j store.NewJob) bool { return j.Packed != nil })
+func hasReferences(j store.NewJob) bool {
+	return j.Validate != nil || (j.Fallback != nil && j.Fallback.Validate != nil)
 }
 
-// insertPacked stores jobs with their contents. There is no handoff, which would bypass the worker's memory budget.
-func (b *batch) insertPacked(ctx context.Context, tx store.Querier) (inserted []store.Inserted, err error) {
+// insertInSteps stores jobs with their contents, sensitive payloads and fallbacks. There is no handoff, which would bypass
+// the worker's memory budget.
+func (b *batch) insertInSteps(ctx context.Context, tx store.Querier) (inserted []store.Inserted, err error) {
 	insert := func(tx store.Querier) (err error) {
-		inserted, err = b.c.store.InsertPacked(ctx, tx, b.jobs, b.indexes)
+		inserted, err = b.c.store.InsertInSteps(ctx, tx, b.jobs, b.indexes)
 		return explainMissing(err)
 	}
 	if tx == nil {

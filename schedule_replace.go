@@ -45,7 +45,7 @@ func (b *batch) replace(ctx context.Context, tx store.Querier, ns []Notification
 			continue
 		}
 		g := store.GroupKey{Tenant: r.Job.Tenant, Name: r.Job.Group}
-		keep[g] = append(keep[g], r.ID)
+		keep[g] = append(keep[g], r.ID, r.Job.FallbackID)
 		if ns[i].Replace && !r.Replayed && first[g] == nil {
 			first[g] = r
 		}

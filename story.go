@@ -94,7 +94,7 @@ func (c *Client) JobEvents(ctx context.Context, id uuid.UUID) ([]JobEvent, error
 // Revealed holds a job and its payload, including personal data.
 type Revealed struct {
 	Job     Job
-	Payload json.RawMessage // null if the job was erased
+	Payload json.RawMessage // null if the job is sensitive or was erased
 }
 
 // Reveal returns a job and its payload, and records the access in the audit log (the operations table). Use it in

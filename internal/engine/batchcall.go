@@ -41,7 +41,8 @@ func (b *board) gather(j *Job, g *group, now time.Time) {
 	if j.probe || j.newest || j.scope() != "" {
 		return
 	}
-	accepts := func(j *Job) bool { return !j.Packed && (l.prepares || p.Batching.Accepts(j)) } // see batchable
+	// A sensitive job goes alone, because the other jobs would store an error that quotes its payload.
+	accepts := func(j *Job) bool { return !j.Packed && !j.Sensitive && (l.prepares || p.Batching.Accepts(j)) } // see batchable
 	if p.perCall = 1; !accepts(j) || now.Before(p.unbatchedUntil) {
 		return
 	}

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/google/uuid"
+
 	"github.com/notifyq/notifyq/internal/lease/writeback"
 	"github.com/notifyq/notifyq/internal/policy/gate"
 	"github.com/notifyq/notifyq/internal/store"
@@ -85,11 +87,15 @@ func (r *recorder) write(ctx context.Context, batch []outcome) (writeback.Writte
 		if o.job.Category != "" && o.job.startedAt.IsZero() {
 			b.Unused.Add(id, token)
 		}
+		location := o.job.location()
+		if o.job.FallbackID != uuid.Nil {
+			b.Fallbacks, location = append(b.Fallbacks, o.job.FallbackID), store.RowLocation{}
+		}
 		switch o.kind {
 		case sent:
 			b.Sent = append(b.Sent, store.Sent{
 				ID: id, Token: token, RedriveCount: o.job.RedriveCount, ProviderID: o.result.ProviderID, Warning: o.result.Warning,
-				Location: o.job.location(),
+				Location: location,
 			})
 		case retried:
 			b.Retried = append(b.Retried, store.Retried{
@@ -122,6 +128,9 @@ func (r *recorder) write(ctx context.Context, batch []outcome) (writeback.Writte
 	done, err := r.e.claimer.queue.Record(ctx, r.e.cfg.Pool, &b)
 	if err != nil {
 		return nil, err
+	}
+	if len(b.Fallbacks) > 0 && len(b.Sent) < len(batch) { // a fallback may have become due
+		r.e.board.wantMore()
 	}
 	written := make(writeback.Written, len(done))
 	for _, id := range done {

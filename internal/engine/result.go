@@ -24,6 +24,18 @@ type Result struct {
 	SinceClaim  time.Duration
 }
 
+// Withheld replaces text that could quote a sensitive payload.
+const Withheld = "details are not stored for a sensitive job"
+
+func (r *Result) withholdTexts() {
+	if r.Error != "" {
+		r.Error = "provider error (" + string(r.Class) + "): " + Withheld
+	}
+	if r.Warning != "" {
+		r.Warning = Withheld
+	}
+}
+
 // recorded is the class of an attempt that counts.
 func (r *Result) recorded() Class {
 	switch r.Class {

@@ -37,7 +37,7 @@ var takeOldSQL = register(oldJobsSQL + `
 select (select count(*) from walk), (select max(id::text)::uuid from walk), array(select mine.id from mine order by mine.id)`)
 
 var archivedSQL = register(`
-select` + jobColumns + `, n.payload, ` + isPackedSQL + `
+select` + jobColumns + `, ` + visiblePayloadSQL + `
   from unnest($1::uuid[]) x (id)
   join @notifications n on n.id = any(array[x.id])
   left join @notification_queue q on q.id = any(array[x.id])

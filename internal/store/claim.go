@@ -134,7 +134,8 @@ update @notification_queue q
        first_attempt_at = {first}, updated_at = statement_timestamp()
   from @notifications n
  where {found} and n.id = any(array[q.id])
-returning q.id, n.tenant, n.channel, n.recipient, n.recipient_key, n.payload, n.priority, q.attempt_count, q.max_attempts,
+returning q.id, n.tenant, n.channel, n.recipient, n.recipient_key,
+          ` + claimedPayloadSQL + `, n.priority, q.attempt_count, q.max_attempts,
           q.next_attempt_at, q.first_attempt_at, n.trace_context, {location}, nullif(q.subqueue, ''),
           ` + optionsSQL + `,
           case when q.attempt_count > 1 or q.redrive_count > 0 or n.on_ambiguous & ~{gated} > 0 or q.expires_at is not null

@@ -2,6 +2,7 @@ package store
 
 import (
 	"context"
+	"iter"
 	"maps"
 	"slices"
 
@@ -109,10 +110,20 @@ var newContentColumns = columns[newContent]{
 
 var discardContentsSQL = register(`delete from @contents c where c.id = any($1::uuid[])`)
 
-// InsertPacked is like Insert for a batch that includes packed jobs. Contents are written first, so that a caller that
+// NeedsSteps reports whether any job is packed, is sensitive or has a fallback.
+func NeedsSteps(jobs []NewJob) bool {
+	for i := range jobs {
+		if j := &jobs[i]; j.Packed != nil || j.Sensitive || j.Fallback != nil {
+			return true
+		}
+	}
+	return false
+}
+
+// InsertInSteps is like Insert for a batch that NeedsSteps. Contents are written first, so that a caller that
 // commits despite an error cannot store a job without them. It returns content.ErrMissing if a referenced content has
 // been deleted.
-func (s *Store) InsertPacked(ctx context.Context, tx Querier, jobs []NewJob, answerIndexes []int) ([]Inserted, error) {
+func (s *Store) InsertInSteps(ctx context.Context, tx Querier, jobs []NewJob, answerIndexes []int) ([]Inserted, error) {
 	added, err := s.addContents(ctx, tx, jobs)
 	if err != nil {
 		return nil, err
@@ -121,9 +132,15 @@ func (s *Store) InsertPacked(ctx context.Context, tx Querier, jobs []NewJob, ans
 	if err != nil {
 		return nil, err
 	}
-	for i, index := range answerIndexes {
-		if jobs[i].Packed != nil && inserted[index].ID != uuid.Nil {
-			for hash := range jobs[i].Packed.Own {
+	if err := s.addSensitive(ctx, tx, jobs, answerIndexes, inserted); err != nil {
+		return nil, err
+	}
+	if err := s.addFallbacks(ctx, tx, jobs, answerIndexes, inserted); err != nil {
+		return nil, err
+	}
+	for i, packed := range packedPayloads(jobs) {
+		if inserted[answerIndexes[i]].ID != uuid.Nil {
+			for hash := range packed.Own {
 				delete(added, hash)
 			}
 		}
@@ -134,15 +151,29 @@ func (s *Store) InsertPacked(ctx context.Context, tx Querier, jobs []NewJob, ans
 	return inserted, err
 }
 
+// packedPayloads iterates over the packed payloads of jobs and their fallbacks, with the job's index.
+func packedPayloads(jobs []NewJob) iter.Seq2[int, *content.Packed] {
+	return func(yield func(int, *content.Packed) bool) {
+		for i := range jobs {
+			for j := range jobs[i].WithFallback {
+				if j.Packed != nil && !yield(i, j.Packed) {
+					return
+				}
+			}
+		}
+	}
+}
+
 // addContents locks the jobs' existing contents and uploads the others. It returns the new rows' IDs by hash.
 func (s *Store) addContents(ctx context.Context, tx Querier, jobs []NewJob) (added map[string]uuid.UUID, err error) {
 	needed := map[string]newContent{}
-	for i := range jobs {
-		if packed := jobs[i].Packed; packed != nil {
-			for _, hash := range packed.Contents {
-				needed[hash] = newContent{tenant: jobs[i].Tenant, hash: hash, data: packed.Own[hash]}
-			}
+	for i, packed := range packedPayloads(jobs) {
+		for _, hash := range packed.Contents {
+			needed[hash] = newContent{tenant: jobs[i].Tenant, hash: hash, data: packed.Own[hash]}
 		}
+	}
+	if len(needed) == 0 {
+		return added, nil
 	}
 	stored := map[string]bool{}
 	if err := query(ctx, tx, s.sql(shareContentsSQL), []any{slices.Collect(maps.Keys(needed))}, byHash(stored)); err != nil {

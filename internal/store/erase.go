@@ -134,6 +134,9 @@ func (s *Store) Waiting(ctx context.Context, pool *pgxpool.Pool, e *Erasure, aft
 // CancelForErasure cancels the given jobs that are still pending and returns their number.
 func (s *Store) CancelForErasure(ctx context.Context, q Querier, jobs []uuid.UUID) (n int, err error) {
 	err = q.QueryRow(ctx, s.sql(cancelForErasureSQL), uuids(jobs)).Scan(&n)
+	if err == nil {
+		err = s.SettleFallbacksOf(ctx, q, jobs...)
+	}
 	return n, err
 }
 
@@ -157,6 +160,9 @@ func (s *Store) EraseFinished(ctx context.Context, q Querier, e *Erasure, after 
 		return 0, last, err
 	}
 	if _, err = q.Exec(ctx, s.sql(eraseUsageSQL), ids); err != nil {
+		return 0, last, err
+	}
+	if _, err = q.Exec(ctx, s.sql(erasePrimariesSQL), ids); err != nil {
 		return 0, last, err
 	}
 	hashes, err := s.contentsOf(ctx, q, ids)

@@ -156,5 +156,6 @@ func each(b *pgx.Batch, sql string, args []any, take func(row pgx.CollectableRow
 // Redrivable reports whether a redrive would accept the job, provided that it has failed or was dead-lettered.
 func (at *Situation) Redrivable() bool {
 	j := &at.Job
-	return j.Reason != "expired" && j.ErasedAt.IsZero() && j.RedriveCount < maxRedrives && (j.ExpiresAt.IsZero() || j.ExpiresAt.After(at.Now))
+	return j.Reason != "expired" && j.ErasedAt.IsZero() && !j.Sensitive && !j.Superseded() &&
+		j.RedriveCount < maxRedrives && (j.ExpiresAt.IsZero() || j.ExpiresAt.After(at.Now))
 }

@@ -26,7 +26,7 @@ type FailureRow struct {
 const latestFailuresSQL = `
 select x.id, x.status, n.channel, left(coalesce(case when x.reason <> 'expired' then x.last_error end, x.reason, ''), $4::integer), x.finished_at,
        x.reason in ('ambiguous', 'lease_expired'),
-       x.reason <> 'expired' and x.last_error is not null and n.erased_at is null and x.redrive_count < {max_redrives}
+       x.reason <> 'expired' and x.last_error is not null and ` + sendableSQL + ` and x.redrive_count < {max_redrives}
        and (n.expires_at is null or n.expires_at > statement_timestamp())
   from (select x.* from {latest} limit $3) x
   join @notifications n on n.id = any(array[x.id]) and ($1::text is null or n.tenant is not distinct from $1)`

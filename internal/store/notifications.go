@@ -31,7 +31,7 @@ type NewJob struct {
 	ExpiresAt                                     time.Time
 	// AttemptsLeftOut and ParkLeftOut mean that MaxAttempts and Park come from the client's defaults.
 	AttemptsLeftOut, ParkLeftOut bool
-	// Packed, if set, is stored in place of Payload; see InsertPacked.
+	// Packed, if set, is stored in place of Payload; see InsertInSteps.
 	Packed *content.Packed
 	// Validate is set if the payload has references. The caller must run it on the expanded payload before the insert.
 	Validate func(payload []byte) error
@@ -39,7 +39,8 @@ type NewJob struct {
 	// replay does not depend on the client's configuration.
 	GivenRecipient string
 	// Replace is only fingerprinted; see ReplaceGroup.
-	Replace bool
+	Replace  bool
+	Fallback *NewFallback
 }
 
 // Fault is a validation failure that depends on the database's clock.
@@ -53,7 +54,7 @@ const (
 
 // Inserted is the result of inserting one job. A zero ID means that it was not stored; ReadBack finds the reason.
 type Inserted struct {
-	ID                                    uuid.UUID
+	ID, FallbackID                        uuid.UUID
 	CreatedAt, ScheduledAt, NextAttemptAt time.Time
 	HandedOff                             bool // stored as claimed; see Handoff
 }
@@ -215,9 +216,7 @@ func fingerprints(jobs []NewJob) any {
 func payloads(jobs []NewJob) any {
 	all := make([]json.RawMessage, len(jobs))
 	for i := range jobs {
-		if all[i] = jobs[i].Payload; jobs[i].Packed != nil {
-			all[i] = jobs[i].Packed.Encode()
-		}
+		all[i] = jobs[i].storedPayload()
 	}
 	return all
 }

@@ -62,6 +62,9 @@ select count(*) from gone`, "{cancelled_outcomes}", cancelledOutcomesSQL, "{priv
 // private hides the reason from tenants.
 func (s *Store) CancelMany(ctx context.Context, q Querier, jobs []uuid.UUID, tenant *string, by By, private bool) (n int, err error) {
 	err = q.QueryRow(ctx, s.sql(cancelManySQL), uuids(jobs), tenant, by.Actor, by.Reason, private).Scan(&n)
+	if err == nil {
+		err = s.SettleFallbacksOf(ctx, q, jobs...)
+	}
 	return n, err
 }
 
@@ -106,7 +109,7 @@ with mine as materialized (
       join @notifications n on n.id = any(array[o.id])
      where o.id = $1 and o.status + 0 in ({redrivable}) and ($2::text is null or o.tenant = $2)
        and o.reason is distinct from 'expired' and (n.expires_at is null or n.expires_at > statement_timestamp())
-       and n.erased_at is null and o.redrive_count < {max_redrives}
+       and ` + sendableSQL + ` and o.redrive_count < {max_redrives}
        for update of o, n
 ), gone as (
     delete from @notification_outcomes o using mine where o.id = any(array[mine.id]) returning mine.*

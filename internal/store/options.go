@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5/pgtype"
 )
 
@@ -18,6 +19,10 @@ type Options struct {
 	Category  string
 	TimeZone  string
 	Sensitive bool
+
+	// Only the functions of migration 021 write these, so they have no entry in optionColumns.
+	FallbackStarted         bool
+	FallbackID, FallbackFor uuid.UUID
 }
 
 // optionColumns and optionsSQL need one entry for each field of Options.
@@ -31,7 +36,8 @@ var optionColumns = columns[NewJob]{
 // optionsSQL reads the Options of notification n, in the order of ScanText. No field contains a line break.
 const optionsSQL = `case when n.on_ambiguous & {gated} > 0 then
           coalesce(n.group_name, '') || chr(10) || coalesce(n.category, '') || chr(10) || coalesce(n.time_zone, '')
-          || chr(10) || coalesce(n.sensitive::text, '') end`
+          || chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state, '')
+          || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') end`
 
 // optionsScanner decodes optionsSQL.
 type optionsScanner struct{ *Options }
@@ -45,8 +51,16 @@ func (o optionsScanner) ScanText(v pgtype.Text) error {
 		return field
 	}
 	o.Group, o.Category, o.TimeZone = next(), next(), next()
-	o.Sensitive = next() == "true"
+	o.Sensitive, o.FallbackStarted = next() == "true", next() == "started"
+	o.FallbackID, o.FallbackFor = optionalID(next()), optionalID(next())
 	return nil
+}
+
+func optionalID(text string) (id uuid.UUID) {
+	if text != "" {
+		id, _ = uuid.Parse(text) // it comes from a uuid column
+	}
+	return id
 }
 
 // Scan serves database/sql transactions.
@@ -60,6 +74,9 @@ func (o optionsScanner) Scan(src any) error {
 
 // Gated reports whether any option is set.
 func (o *Options) Gated() bool { return *o != Options{} }
+
+// Superseded reports whether the job's fallback has taken its place.
+func (o *Options) Superseded() bool { return o.FallbackStarted && o.FallbackID != uuid.Nil }
 
 // AnyGated reports whether any of the jobs has options.
 func AnyGated(jobs []NewJob) bool {

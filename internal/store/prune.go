@@ -31,6 +31,7 @@ with walk as materialized (
 ), mine as materialized (
     select o.id from walk join @notification_outcomes o on o.id = any(array[walk.id])
      where walk.old and o.finished_at < statement_timestamp() - $2::bigint * interval '1 microsecond'
+       and ` + noFallbackWaitsSQL + `
        for update of o skip locked
 )`
 

@@ -64,6 +64,8 @@ type Batch struct {
 	Waiting  []Waiting
 	// Unused lists the claims that made no provider call and may hold a slot under a category limit.
 	Unused Claims
+	// Fallbacks lists the fallbacks of those jobs. A sent job that has one must have no Location.
+	Fallbacks []uuid.UUID
 	// Worker is kept with the attempts; Events writes an event with each outcome.
 	Worker string
 	Events bool
@@ -214,6 +216,9 @@ func (s *Store) Record(ctx context.Context, pool *pgxpool.Pool, batch *Batch) ([
 			b.Queue(s.sql(waitSQL), waitingColumns.args(batch.Waiting)...).Query(collectIDs(&done))
 		}
 		s.queueUsageReturn(b, batch.Unused)
+		if len(batch.Fallbacks) > 0 {
+			b.Queue(s.sql(settleFallbacksSQL), uuids(batch.Fallbacks), false)
+		}
 		if len(located) > 0 { // last: it changes how the transaction joins
 			b.Queue(hashedSQL)
 			b.Queue(s.sql(sentSQL), locatedArgs(located, batch.Events)...).Query(collectArray(&found))

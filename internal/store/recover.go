@@ -63,7 +63,7 @@ with stale as materialized (
     insert into @outbox_events (id, job_id, status, redrive_count, attempt_count)
     select @event_id(id, {dead_lettered}::smallint, redrive_count), id, {dead_lettered}, redrive_count, attempt_count from gone where $2
     on conflict do nothing
-)
+), ` + wakeFallbacksSQL + `
 select id, 0::smallint, '' from back
 union all
 select id, attempt_count, reason from gone`)

@@ -21,6 +21,9 @@ type Bulk struct {
 	Every         time.Duration  // between two due times; 0: all due now
 }
 
+// sendableSQL is true if the finished job n still has its payload, and no fallback has taken its place.
+const sendableSQL = `n.erased_at is null and n.sensitive is null and (n.fallback_id is null or n.fallback_state is distinct from 'started')`
+
 // redrivableSQL is the condition that outcome o and notification n must meet for a redrive.
 const redrivableSQL = `
        o.status + 0 = $1 and o.status + 0 in ({redrivable}) and ($2::text is null or o.tenant is not distinct from $2)
@@ -28,7 +31,7 @@ const redrivableSQL = `
                                            where k.key = n.recipient_key and (k.channel = '' or k.channel = n.channel)))
        and ($5::timestamptz is null or o.finished_at >= $5)
        and o.reason is distinct from 'expired' and (n.expires_at is null or n.expires_at > statement_timestamp())
-       and n.erased_at is null and o.redrive_count < {max_redrives}`
+       and ` + sendableSQL + ` and o.redrive_count < {max_redrives}`
 
 // bulkSQL gives every parameter its type, whether or not the rest of a statement needs it.
 const bulkSQL = `

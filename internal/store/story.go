@@ -139,7 +139,7 @@ insert into @operations (id, what, tenant, job_id, actor, reason) overriding sys
 select {operation_id}, 'reveal', tenant, id, $3, $4 from seen`)
 
 var revealSQL = register(`
-select` + jobColumns + `, n.payload, ` + isPackedSQL + `
+select` + jobColumns + `, ` + visiblePayloadSQL + `
   from @notifications n
   left join @notification_queue q on q.id = n.id
   left join @notification_outcomes o on o.id = n.id

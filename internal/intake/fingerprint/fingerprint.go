@@ -61,7 +61,7 @@ func Of(n *store.NewJob) []byte {
 	b = append(b, `,"recipient":`...)
 	b = appendQuoted(b, cmp.Or(n.GivenRecipient, n.Recipient))
 	b = appendTime(b, `,"sendAt":`, n.SendAt)
-	if n.Gated() {
+	if n.Gated() || n.Fallback != nil {
 		b = appendOptions(b, n)
 	}
 	b = append(b, '}')
@@ -122,6 +122,14 @@ func appendOptions(b []byte, n *store.NewJob) []byte {
 	}
 	if n.Replace {
 		b = append(b, `,"replace":true`...)
+	}
+	if f := n.Fallback; f != nil {
+		b = strconv.AppendInt(append(b, `,"fallback":{"after":`...), f.After.Microseconds(), 10)
+		b = appendQuoted(append(b, `,"channel":`...), f.Channel)
+		b = appendTime(b, `,"expiresAt":`, f.ExpiresAt)
+		b = strictjson.AppendCanonical(append(b, `,"payload":`...), f.Payload)
+		b = appendQuoted(append(b, `,"recipient":`...), cmp.Or(f.GivenRecipient, f.Recipient))
+		b = append(b, '}')
 	}
 	return b
 }

@@ -88,6 +88,7 @@ func ServiceFunctions() []string {
 		"schedule", "wake", "canonical_payload", "request_fingerprint",
 		"schedule_json", "enqueue", "request_member", "clean_recipient", "parse_recipient", "escape_unprintable", "record_erasure",
 		"store_content", "payload_limit", "pack_payload", "payload_references", "split_payload",
+		"sensitive_placeholder", "add_fallback", "settle_fallbacks",
 		"group_subqueue", "cancel_jobs", "replace_group", "sweep_group",
 	}
 }

@@ -1,0 +1,26 @@
+// Package sensitive is the pre-send check for sensitive jobs whose payload is gone. Earlier releases can redrive them.
+package sensitive
+
+import (
+	"context"
+	"time"
+
+	"github.com/notifyq/notifyq/internal/policy/gate"
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// Check implements gate.Check.
+type Check struct{}
+
+// Applies reports whether the job is sensitive and has no payload.
+func (Check) Applies(job *store.Claimed) bool {
+	return job.Sensitive && (job.RedriveCount > 0 || (!job.Packed && job.Payload == nil))
+}
+
+// Decide cancels the jobs.
+func (Check) Decide(_ context.Context, _ time.Time, jobs []*gate.Job) error {
+	for _, j := range jobs {
+		j.Verdict = gate.Verdict{Action: gate.Cancel, Reason: "payload_erased"}
+	}
+	return nil
+}
