@@ -17,6 +17,7 @@ import (
 const (
 	tagNotifications = "notifications"
 	tagRedrives      = "redrives"
+	tagPolicies      = "policies"
 	tagChannels      = "channels"
 	tagWorkers       = "workers"
 	tagWebhooks      = "webhooks"
@@ -42,7 +43,13 @@ func newDocument() *huma.OpenAPI {
 		OpenAPI: "3.1.0",
 		Info:    &huma.Info{Title: "notifyq", Version: "1", Description: about},
 		Tags: []*huma.Tag{
-			{Name: tagNotifications}, {Name: tagRedrives}, {Name: tagChannels}, {Name: tagWorkers}, {Name: tagWebhooks}, {Name: tagHealth},
+			{Name: tagNotifications},
+			{Name: tagRedrives},
+			{Name: tagPolicies},
+			{Name: tagChannels},
+			{Name: tagWorkers},
+			{Name: tagWebhooks},
+			{Name: tagHealth},
 		},
 		Components: &huma.Components{
 			Schemas: huma.NewMapRegistry("#/components/schemas/", namer),

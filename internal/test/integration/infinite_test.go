@@ -68,6 +68,8 @@ func readWithTime(t *testing.T, value string, separately bool) {
 	b.exec(`insert into @channel_states values ('PUSH', now(), now(), now(), 'w', 1, now(), now(), now())`)
 	b.exec(`insert into @holds values ('EMAIL', true, 5, '', '', 0, 'failing', true, $1, 0, 0, now(), now(), now(), now() + interval '1 hour')`, ids[0])
 	b.exec(`insert into @provider_rates values ('EMAIL', 'ses', now())`)
+	b.setNews(quietNights)
+	b.exec(`insert into @category_usage values ($1, $1, $1, now(), now(), 'EMAIL')`, ids[0])
 	b.exec(`insert into @workers (id, lock_key, beats, draining, name, version, channels, left_alone, left_until, left_for, gone_at)
 		values ($1, 1, false, false, 'w', '', '{EMAIL}', '{EMAIL}', '{infinity}', '{null}', now())`, ids[0])
 	b.exec(`insert into @api_keys (hash, name, tenant, scopes, expires_at, replaced_at, revoked_at)
@@ -152,6 +154,8 @@ func (b *bundle) readEverything(what string, ids []uuid.UUID) {
 	}
 	workers, err := b.client.Workers(ctx)
 	check(workers, err)
+	policies, _, err := b.client.Policies().List(ctx, "")
+	check(policies, err)
 	channels, err := b.client.ChannelStates(ctx)
 	check(channels, err)
 	outcomes, err := b.client.Outcomes(ctx, notifyq.OutcomesParams{})

@@ -1,0 +1,150 @@
+package cli
+
+import (
+	"context"
+	"encoding/json"
+	"flag"
+	"net/http"
+	"net/url"
+	"strconv"
+	"time"
+)
+
+func policiesCommand() command {
+	return command{
+		name: "policies", args: "[show|set|delete CATEGORY]", summary: "list or change the limits and quiet hours of categories",
+		more: "set replaces the whole policy. show prints the policy in effect, in the format that set reads:\n" +
+			`  {"limits": [{"max": 2, "windowSeconds": 86400}],` + "\n" +
+			`   "quietHours": [{"from": "21:00", "until": "08:00"}], "timeZone": "UTC"}`,
+		example: "notifyq policies show marketing -tenant acme",
+		prepare: func(flags *flag.FlagSet) run {
+			reason := bindReason(flags)
+			tenant := flags.String("tenant", "", "use this `tenant`'s override instead of the default")
+			given := flags.String("policy", "", "the policy to set: `JSON`, @FILE, or - for standard input")
+			return func(s *session, ctx context.Context, args []string) error {
+				if err := rejectEmpty(flags, "tenant"); err != nil {
+					return err
+				}
+				query := url.Values{}
+				if *tenant != "" {
+					query.Set("tenant", *tenant)
+				}
+				if (len(args) > 0 && args[0] == "set") != (*given != "") {
+					return usageError("set and -policy must be used together")
+				}
+				if len(args) == 0 {
+					return s.listPolicies(ctx, query)
+				}
+				return s.policyAction(ctx, args, query, *given, reason)
+			}
+		},
+	}
+}
+
+// policyRules holds the members that a policy's request and response share.
+type policyRules struct {
+	Essential  bool              `json:"essential,omitempty"`
+	Limits     []json.RawMessage `json:"limits,omitempty"`
+	QuietHours []json.RawMessage `json:"quietHours,omitempty"`
+	TimeZone   string            `json:"timeZone,omitempty"`
+}
+
+type storedPolicy struct {
+	policyRules
+	Category  string
+	Tenant    *string
+	UpdatedAt time.Time
+}
+
+func (p *storedPolicy) kind() string {
+	switch {
+	case p.Tenant != nil:
+		return "override of " + strconv.Quote(*p.Tenant)
+	case p.Essential:
+		return "essential default"
+	}
+	return "default"
+}
+
+func (s *session) listPolicies(ctx context.Context, query url.Values) error {
+	var all []json.RawMessage
+	for {
+		var page struct {
+			Items      []json.RawMessage
+			NextCursor string
+		}
+		if _, err := s.get(ctx, "/policies?"+query.Encode(), &page); err != nil {
+			return err
+		}
+		if all = append(all, page.Items...); page.NextCursor == "" {
+			break
+		}
+		query.Set("cursor", page.NextCursor)
+	}
+	header := []column{{name: "CATEGORY"}, {name: "POLICY"}, {name: "LIMITS"}, {name: "QUIET PERIODS"}, {name: "UPDATED"}}
+	return printItems(s, all, "No policies are stored.", header, func(p *storedPolicy) []string {
+		return []string{p.Category, p.kind(), strconv.Itoa(len(p.Limits)), strconv.Itoa(len(p.QuietHours)), s.ago(p.UpdatedAt)}
+	})
+}
+
+func (s *session) policyAction(ctx context.Context, args []string, query url.Values, given string, reason *string) (err error) {
+	if len(args) != 2 || args[1] == "" {
+		return usageError("expected show, set or delete, and one category")
+	}
+	action, path := args[0], "/policies/"+url.PathEscape(args[1])+"?"
+	var p storedPolicy
+	var raw json.RawMessage
+	switch action {
+	case "show":
+		raw, err = s.get(ctx, path+query.Encode(), &p)
+	case "set":
+		if raw, err = s.policyRequest(ctx, given, reason); err == nil {
+			raw, err = s.request(ctx, http.MethodPut, path+query.Encode(), raw, &p)
+		}
+	case "delete":
+		if err := s.needReason(ctx, reason); err != nil {
+			return err
+		}
+		query.Set("reason", *reason)
+		raw, err = s.request(ctx, http.MethodDelete, path+query.Encode(), nil, &p)
+	default:
+		return usageError("unknown action %s: expected show, set or delete", action)
+	}
+	switch {
+	case hasStatus(err, http.StatusNotFound):
+		return &failure{exitNotFound, "no such policy for " + args[1] + ": see notifyq policies"}
+	case err != nil:
+		return err
+	case s.json:
+		return s.object(raw)
+	case action == "set":
+		s.println("Policy stored. " + p.Category + " now uses the " + p.kind() + ".")
+	case action == "delete":
+		s.println("Policy deleted.")
+	default:
+		if raw, err = json.Marshal(p.policyRules); err == nil {
+			err = s.object(raw)
+		}
+	}
+	return err
+}
+
+// policyRequest adds the reason to the policy's text. Decoding the policy would hide duplicate members from the API.
+func (s *session) policyRequest(ctx context.Context, given string, reason *string) (json.RawMessage, error) {
+	text, err := s.readPayload(given)
+	if err != nil {
+		return nil, usageError("-policy: %v", err)
+	}
+	var members map[string]json.RawMessage
+	if json.Unmarshal(text, &members) != nil || members == nil || members["reason"] != nil {
+		return nil, usageError("-policy: must be a JSON object without a reason")
+	}
+	if err := s.needReason(ctx, reason); err != nil {
+		return nil, err
+	}
+	quoted, err := json.Marshal(*reason)
+	if len(members) > 0 {
+		quoted = append(quoted, ',')
+	}
+	return json.RawMessage(`{"reason":` + string(quoted) + string(text[1:])), err
+}
