@@ -99,6 +99,7 @@ func TestDocumentAndRoutesAgree(t *testing.T) {
 		"GET /status", "GET /notifications/{id}/history", "GET /events/parked", "POST /events/{id}/retry", "POST /events/retry",
 		"POST /notifications/cancel", "POST /notifications/{id}/cancel", "POST /notifications/{id}/send-now",
 		"POST /notifications/{id}/reveal", "POST /recipients/erase",
+		"POST /notifications/cancel-by-key", "GET /groups/{group}", "POST /groups/{group}/pause", "POST /groups/{group}/resume", "POST /groups/{group}/cancel",
 	}
 	require.ElementsMatch(t, contract, documented)
 }
@@ -108,6 +109,7 @@ func TestDocumentedExamplesAreAccepted(t *testing.T) {
 	s := serve(t, nil)
 	_, err := s.db.Pool.Exec(t.Context(), "insert into "+s.db.Schema+".webhook_endpoints (name, target) values ('x', '')")
 	require.NoError(t, err)
+	s.schedule(t, body("idempotencyKey", `"reminder-17"`))
 	tried := 0
 	for path, operations := range s.document(t).Paths {
 		for method, op := range operations {

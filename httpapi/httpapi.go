@@ -111,6 +111,7 @@ func (a *api) endpoints() []endpoint {
 		a.listEndpoint(), a.getEndpoint(), a.attemptsEndpoint(), a.explainEndpoint(), a.searchEndpoint(),
 		a.cancelEndpoint(), a.retryEndpoint(), a.bulkRetryEndpoint(),
 		a.cancelWithBodyEndpoint(), a.bulkCancelEndpoint(), a.sendNowEndpoint(), a.revealEndpoint(), a.eraseEndpoint(),
+		cancelByKeyEndpoint(), groupProgressEndpoint(), pauseGroupEndpoint(), resumeGroupEndpoint(), cancelGroupEndpoint(),
 		a.channelStatesEndpoint(), a.holdsEndpoint(), a.pauseEndpoint(), a.resumeEndpoint(), a.workersEndpoint(),
 		a.receiversEndpoint(), a.enableEndpoint(), a.parkedEventsEndpoint(), a.retryEventEndpoint(), a.retryEventsEndpoint(),
 		a.statusEndpoint(), a.historyEndpoint(),

@@ -20,7 +20,10 @@ func TestChangesNeedAReasonWhereTheServerAsksForOne(t *testing.T) {
 		asked++
 		require.True(t, e.TakesReason, "%s: who changes something can say why", e.Path)
 		target := strings.NewReplacer("{id}", nobodysID, "{channel}", "EMAIL", "{name}", "x").Replace(e.Path)
-		required := map[string]string{"/recipients/erase": `"recipient":"r",`, "/notifications/cancel": `"until":"2020-01-01T00:00:00Z",`}[e.Path]
+		required := map[string]string{
+			"/notifications/cancel-by-key": `"idempotencyKey":"k",`,
+			"/recipients/erase":            `"recipient":"r",`, "/notifications/cancel": `"until":"2020-01-01T00:00:00Z",`,
+		}[e.Path]
 		because := func(reason string) answered {
 			query, text := "", `{`+required+`"reason":"`+reason+`"}`
 			if !e.HasBody {

@@ -63,6 +63,13 @@ POST   /notifications/cancel                   none    401    401     403      4
 POST   /recipients/erase                       own     401    401     403      403  200     200  200   200   200
 POST   /recipients/erase                       theirs  401    401     403      403  200     200  200   200   200
 POST   /recipients/erase                       none    401    401     403      403  200     200  200   200   200
+POST   /notifications/cancel-by-key            own     401    401     403      403  200     200  200   200   200
+POST   /notifications/cancel-by-key            theirs  401    401     403      403  404     404  404   404   404
+POST   /notifications/cancel-by-key            none    401    401     403      403  404     404  404   404   404
+POST   /groups/{group}/pause                   -       401    401     403      403  200     200  200   200   200
+GET    /groups/{group}                         -       401    401     403      200  403     200  200   200   200
+POST   /groups/{group}/resume                  -       401    401     403      403  200     200  200   200   200
+POST   /groups/{group}/cancel                  -       401    401     403      403  200     200  200   200   200
 GET    /failures                               -       401    401     403      200  403     200  200   200   200
 POST   /redrives                               own     401    401     403      403  200     200  200   200   200
 POST   /redrives                               theirs  401    401     403      403  200     200  200   200   200
@@ -147,7 +154,7 @@ func (c *cell) prepare(t *testing.T, s *server, i int) {
 	id, key, recipient := nobodysID, "k"+strconv.Itoa(i), "invalid"+strconv.Itoa(i)
 	if by := map[string]string{"own": keyNamed[c.key].own, "theirs": keyNamed[c.key].theirs}[c.job]; by != "" {
 		text := body("idempotencyKey", strconv.Quote(key), "recipient", strconv.Quote(recipient))
-		if c.method == http.MethodDelete || strings.HasSuffix(c.route, "/cancel") || strings.HasSuffix(c.route, "/send-now") {
+		if c.method == http.MethodDelete || strings.Contains(c.route, "/cancel") || strings.HasSuffix(c.route, "/send-now") {
 			text = body("idempotencyKey", strconv.Quote(key), "recipient", strconv.Quote(recipient), "delaySeconds", "3600")
 		}
 		id = s.schedule(t, text, bearer(by)...)["id"].(string)
@@ -156,7 +163,7 @@ func (c *cell) prepare(t *testing.T, s *server, i int) {
 			s.do(t, http.MethodPost, "/redrives/"+id+"/pause", "", bearer(by)...) // so that it does not end before it is asked for
 		}
 	}
-	c.names = strings.NewReplacer("{id}", id, "{key}", key, "{recipient}", recipient, "{channel}", "EMAIL", "{name}", "x")
+	c.names = strings.NewReplacer("{id}", id, "{key}", key, "{recipient}", recipient, "{channel}", "EMAIL", "{name}", "x", "{group}", "news")
 }
 
 const nobodysID = "01890000-0000-7000-8000-000000000001"
@@ -175,6 +182,8 @@ func (c *cell) ask(t *testing.T, s *server) answered {
 		"/notifications/{id}/reveal": `{"reason":"ticket"}`,
 		"/notifications/cancel":      `{"recipient":"{recipient}","until":"` + c.prepared + `"}`,
 		"/recipients/erase":          `{"recipient":"{recipient}"}`,
+
+		"/notifications/cancel-by-key": `{"idempotencyKey":"{key}"}`,
 	}[c.route]
 	if c.method != http.MethodPost {
 		text = ""

@@ -19,13 +19,18 @@ func cancelCommand() command {
 			flags.StringVar(&r.Recipient, "recipient", "", "filter by recipient `address`, as it was scheduled")
 			flags.StringVar(&r.Status, "status", "", "filter by `status`, which must be PENDING; use it alone to cancel all pending jobs")
 			flags.BoolVar(&r.DryRun, "dry-run", false, "count the matching jobs without cancelling them")
+			key := flags.String("key", "", "cancel the job with this idempotency `key`; a job in flight gets no further attempt")
 			yes := flags.Bool("yes", false, "skip the confirmation prompt")
 			reason := bindReason(flags)
 			return func(s *session, ctx context.Context, args []string) error {
-				if err := cmp.Or(rejectEmpty(flags, "recipient", "status"), rejectEmpty(flags, filterFlags...), r.parseTimes(s)); err != nil {
+				if err := cmp.Or(rejectEmpty(flags, "recipient", "status", "key"), rejectEmpty(flags, filterFlags...), r.parseTimes(s)); err != nil {
 					return err
 				}
 				switch many := r != (cancelRequest{}); {
+				case *key != "" && (len(args) > 0 || r != cancelRequest{filter: filter{Tenant: r.Tenant}}):
+					return usageError("-key cannot be combined with job IDs, -dry-run or filters other than -tenant")
+				case *key != "":
+					return s.cancelByKey(ctx, r.Tenant, *key, reason)
 				case many && len(args) > 0:
 					return usageError("job IDs cannot be combined with filters or -dry-run")
 				case many:
@@ -37,6 +42,25 @@ func cancelCommand() command {
 			}
 		},
 	}
+}
+
+func (s *session) cancelByKey(ctx context.Context, tenant, key string, reason *string) error {
+	if err := s.needReason(ctx, reason); err != nil {
+		return err
+	}
+	var j job
+	raw, err := s.post(ctx, "/notifications/cancel-by-key"+ownerQuery(tenant), map[string]string{"idempotencyKey": key, "reason": *reason}, &j)
+	switch {
+	case err != nil:
+		return err
+	case s.json:
+		return s.object(raw)
+	case j.Status == "PROCESSING":
+		s.println(j.ID + " is in flight. It may still be sent, but gets no further attempt.")
+	default:
+		s.println(j.ID + " is CANCELLED.")
+	}
+	return nil
 }
 
 // cancelRequest is the body of POST /notifications/cancel.

@@ -35,7 +35,7 @@ func goSurface() surface {
 func httpSurface(t *testing.T) surface {
 	patterns, err := standalone.Patterns()
 	require.NoError(t, err)
-	names, operation := surface{}, regexp.MustCompile(` /(notifications|recipients|redrives|channels|events|webhook-endpoints)`)
+	names, operation := surface{}, regexp.MustCompile(` /(notifications|recipients|redrives|groups|channels|events|webhook-endpoints)`)
 	for _, pattern := range patterns {
 		names[pattern] = operation.MatchString(pattern)
 	}
