@@ -78,6 +78,7 @@ func run(ctx context.Context, address, pictures, only string) (err error) {
 	defer func() { _ = serving.Close() }()
 	base := "http://" + listener.Addr().String() + prefix
 	if pictures != "" {
+		time.Sleep(11 * time.Second) // until the workers have reported their counts for the charts
 		return takePictures(ctx, base, pictures, only, m)
 	}
 	fmt.Println("The console is at", base)

@@ -23,7 +23,7 @@ func takePictures(ctx context.Context, base, folder, only string, m *incident) e
 	defer end()
 	capture, height := chromedp.FullScreenshot(100), int64(800)
 	if only != "" {
-		capture, height = chromedp.CaptureScreenshot(), 1030
+		capture, height = chromedp.CaptureScreenshot(), 1048
 	}
 	for name, s := range m.scenes() {
 		open := s.open(base)
