@@ -35,23 +35,27 @@ func (a *api) storeContentEndpoint() endpoint {
 }
 
 func storeContent(ctx context.Context, c *call) (reply, error) {
-	d := decoder{whole: "body", model: (*contentBody)(nil)}
-	if !d.object(c.body) {
-		return reply{}, d.err()
+	text, err := decodeContent(c.body)
+	if err != nil {
+		return reply{}, err
 	}
-	var text string
-	for name, value := range d.members(c.body) {
+	id, err := c.client.StoreContent(ctx, text)
+	return reply{body: storedContentBody{ID: id}}, err
+}
+
+func decodeContent(body []byte) (text string, err error) {
+	d := decoder{whole: "body", model: (*contentBody)(nil)}
+	if !d.object(body) {
+		return "", d.err()
+	}
+	for name, value := range d.members(body) {
 		if string(name) == "content" {
 			text = d.text("content", value)
 		} else {
 			d.unknown(name)
 		}
 	}
-	if err := d.err(); err != nil {
-		return reply{}, err
-	}
-	id, err := c.client.StoreContent(ctx, text)
-	return reply{body: storedContentBody{ID: id}}, err
+	return text, d.err()
 }
 
 // maxScheduleBytes returns the body limit that admits the largest payload. It is capped at an actor's share of the

@@ -63,7 +63,8 @@ func SQL(schemaName string) (string, error) {
 	}
 	var b strings.Builder
 	table := versionTable(opts.Schema)
-	fmt.Fprintf(&b, "-- notifyq's schema, version %d. Run it in one transaction.\n\n", schema.Version)
+	// Rails 6.1 takes exponential time to classify a long script that starts with a line comment.
+	fmt.Fprintf(&b, "/* notifyq's schema, version %d. Run it in one transaction. */\n\n", schema.Version)
 	fmt.Fprintf(&b, "create schema if not exists %s;\n", schema.Quote(opts.Schema))
 	fmt.Fprintf(&b, "create table %s (version int4 not null primary key);\n", table)
 	fmt.Fprintf(&b, "insert into %s (version) values (0);\n", table)

@@ -44,17 +44,18 @@ func UpgradeSQL(opts UpgradeOptions) (string, error) {
 		return "", fmt.Errorf("migrate: %w", err)
 	}
 	var b strings.Builder
-	fmt.Fprintf(&b, "-- Upgrades notifyq's schema from version %d to %d. ", opts.From, schema.Version)
+	title := fmt.Sprintf("Upgrades notifyq's schema from version %d to %d.", opts.From, schema.Version)
 	first, last := requireVersionSQL(valid.Schema, all[:opts.From]), setVersionSQL(valid.Schema, schema.Version)
 	if opts.Online {
-		b.WriteString("Run it outside a transaction.\n-- +goose NO TRANSACTION\n-- +goose Up\n")
+		b.WriteString("-- " + title + " Run it outside a transaction.\n-- +goose NO TRANSACTION\n-- +goose Up\n")
 		writeSteps(&b, first)
 		for _, m := range all[opts.From:] {
 			writeSteps(&b, onlineSteps(valid.Schema, m)...)
 		}
 		writeSteps(&b, last, "reset lock_timeout;")
 	} else {
-		fmt.Fprintf(&b, "Run it in one transaction, which blocks the queue until it commits.\n\n%s\n\nset local %s;\n", first, shortLockWait)
+		fmt.Fprintf(&b, "/* %s Run it in one transaction, which blocks the queue until it commits. */\n", title) // see SQL
+		fmt.Fprintf(&b, "\n%s\n\nset local %s;\n", first, shortLockWait)
 		for _, m := range all[opts.From:] {
 			fmt.Fprintf(&b, "\n-- %s\n\n%s\n", m.Name, inOneTransaction(m.UpSQL))
 		}

@@ -1,0 +1,135 @@
+//go:build system
+
+package e2e_test
+
+import (
+	"crypto/rand"
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/internal/test/binaries"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
+)
+
+func invoice(content string) string {
+	return `{"subject":"Invoice","text":"Attached","attachments":[{"name":"invoice.pdf","content":` + content + `}]}`
+}
+
+func randomFile(size int) string {
+	file := make([]byte, size)
+	_, _ = rand.Read(file)
+	return `"` + base64.StdEncoding.EncodeToString(file) + `"`
+}
+
+// The database rejects the claim, so the provider does not matter. The HTTP provider would forward any payload.
+func TestSystemReleasedWorkerNeverSendsWithoutContent(t *testing.T) {
+	begin(t)
+	r := newRolling(t, "cbe8ce9")
+	migrateUp(t, binary(t, "notifyq-api"), r.db)
+	until(t, "the new API is ready", func() bool { return r.probe(r.api).get("/readyz").status == http.StatusOK })
+	today, before := r.as(shop), newCaller(t, r.released("notifyq-api").base())
+	before.key = shop
+	file := randomFile(100_000)
+	var stored struct{ ID string }
+	require.NoError(t, json.Unmarshal([]byte(today.post("/contents", `{"content":`+file+`}`).want(http.StatusOK).body), &stored))
+
+	for recipient, content := range map[string]string{"inline": file, "referenced": `{"$contentRef":"` + stored.ID + `"}`} {
+		r.gateway.plan(recipient, http.StatusBadRequest)
+		j := today.schedule(recipient, `"payload":`+invoice(content))
+		for calls, status := range []string{"FAILED", "SENT"} {
+			old := r.released("notifyq-worker")
+			until(t, "the old worker has tried", func() bool {
+				return strings.Contains(old.log(), "job_needs_newer_worker") || len(r.gateway.seen(recipient)) > calls
+			})
+			require.Len(t, r.gateway.seen(recipient), calls)
+			require.Zero(t, today.job(j.ID).AttemptCount)
+
+			current := r.worker()
+			today.ends(j.ID, status)
+			require.True(t, invoice(file) == string(r.gateway.seen(recipient)[calls].Payload))
+			requireEndOf(t, []*process{current})
+			today.ends(today.schedule(recipient+status).ID, "SENT") // the old worker has recovered
+			requireEndOf(t, []*process{old})
+			if status == "FAILED" {
+				before.post("/notifications/"+j.ID+"/retry", "{}").want(http.StatusOK)
+			}
+		}
+	}
+}
+
+// Not parallel, because it saturates the CPU. The worker has no GOMEMLIMIT, so only its budget bounds its memory.
+func TestSystemLargeMailStaysWithinMemory(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("the memory of a process is read from /proc")
+	}
+	mails, full := 8, os.Getenv("NOTIFYQ_TEST_CONTENT") == "full"
+	if full {
+		mails = 500
+	}
+	var delivered atomic.Int64
+	codes := make(chan time.Time, 1)
+	vendor := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if size, _ := io.Copy(io.Discard, r.Body); size < 5e6 {
+			codes <- time.Now()
+		} else {
+			time.Sleep(200 * time.Millisecond)
+			delivered.Add(1)
+		}
+		_, _ = io.WriteString(w, `{"id":"accepted"}`)
+	}))
+	t.Cleanup(vendor.Close)
+	db := dbtest.New(t)
+	start := func(name string, settings ...string) *process {
+		p := launchFile(t, filepath.Join(binaries.DirWithoutRace(t), name), append(settings,
+			"DATABASE_URL="+db.URL, "DATABASE_SCHEMA="+db.Schema, "PORT=0", "API_KEYS="+apiKeys, "WORKER_CONCURRENCY=100",
+			"PROVIDER=resend", "RESEND_API_KEY=re_0123456789", "RESEND_FROM=shop@example.com", "RESEND_URL="+vendor.URL))
+		t.Cleanup(func() { requireEndOf(t, []*process{p}) })
+		p.listens()
+		return p
+	}
+	api := start("notifyq-api", "GOMEMLIMIT="+deployedMemoryLimit(t), "PROVIDER_EMAIL_MAX_PAYLOAD_BYTES=41943040")
+	c := newCaller(t, api.base())
+	c.key = shop
+	var senders sync.WaitGroup
+	for sender := range 4 {
+		senders.Go(func() {
+			for i := sender; i < mails; i += 4 {
+				c.schedule(fmt.Sprintf("reader-%d@example.com", i), `"payload":`+invoice(randomFile(5e6)))
+			}
+		})
+	}
+	senders.Wait()
+	if full { // close to the highest limit
+		c.schedule("largest@example.com", `"delaySeconds":3600`, `"payload":`+invoice(randomFile(29e6)))
+	}
+
+	worker := start("notifyq-worker")
+	var slowest time.Duration
+	for seen := int64(0); seen < int64(mails); seen = delivered.Load() {
+		until(t, "another mail is delivered", func() bool { return delivered.Load() > seen })
+		scheduled := time.Now()
+		code := c.schedule(fmt.Sprintf("code-%d@example.com", seen), `"priority":"HIGH"`, `"payload":{"subject":"Code","text":"1234"}`)
+		c.ends(code.ID, "SENT")
+		slowest = max(slowest, (<-codes).Sub(scheduled))
+	}
+	t.Logf("the slowest login code started after %v", slowest)
+	for _, p := range []*process{api, worker} {
+		peak := memoryOf(t, p, "VmHWM") >> 20
+		t.Logf("%s peaked at %d MiB", p.name, peak)
+		require.Less(t, int(peak), 512)
+	}
+}

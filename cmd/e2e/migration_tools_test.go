@@ -1,0 +1,71 @@
+//go:build system
+
+package e2e_test
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/internal/test/dbtest"
+)
+
+// Runs the guide's recipes: a new installation, and a release's installation followed by the upgrade.
+// psql stands in for Flyway, which also sends one statement at a time.
+func TestSystemMigrationToolRecipes(t *testing.T) {
+	begin(t)
+	guide, err := os.ReadFile("../../docs/guides/migration-tools.md")
+	require.NoError(t, err)
+	released, current := releasedBinaries(t, "cbe8ce9"), filepath.Dir(binary(t, "notifyq-api"))
+	for tool, apply := range map[string]string{
+		"goose":  `goose postgres "$DATABASE_URL" up`,
+		"Flyway": `psql -qX -v ON_ERROR_STOP=1 -f V*.sql "$DATABASE_URL"; rm V*.sql`,
+		"Rails": `ruby -rlogger -ractive_record -e 'Process.setrlimit(:CPU, 30)
+			ActiveRecord::Base.establish_connection(ENV["DATABASE_URL"])
+			ActiveRecord::MigrationContext.new("db/migrate", ActiveRecord::SchemaMigration).migrate'`,
+	} {
+		t.Run(tool, func(t *testing.T) {
+			t.Parallel()
+			if _, err := exec.LookPath(strings.Fields(apply)[0]); err != nil {
+				t.Skip(err)
+			}
+			_, section, _ := strings.Cut(string(guide), "## "+tool)
+			recipes := regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(section, 2)
+			install, upgrade := recipes[0][1]+apply, recipes[1][1]+apply
+			for _, script := range []string{install, "(PATH='" + released + "':$PATH\n" + install + ")\n" + upgrade} {
+				require.Contains(t, shell(t, current, "mkdir -p db/migrate\n"+script+"\nnotifyq-api migrate up"), "nothing to do")
+			}
+		})
+	}
+}
+
+func TestSystemSchemaOnlyDumpIsRepaired(t *testing.T) {
+	begin(t)
+	output := shell(t, filepath.Dir(binary(t, "notifyq-api")), `
+		notifyq-api migrate up
+		pg_dump --schema-only --clean -f structure.sql "$DATABASE_URL" || exit 0
+		psql -qX -v ON_ERROR_STOP=1 -f structure.sql "$DATABASE_URL"
+		notifyq-api migrate up`)
+	if strings.Contains(output, "server version mismatch") {
+		t.Skip("pg_dump is older than the server")
+	}
+	require.Contains(t, output, "schema version restored")
+}
+
+// shell runs a script with an empty directory and database, and with the given binaries on its path.
+func shell(t *testing.T, binaries, script string) string {
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), "sh", "-ec", script)
+	cmd.Dir = t.TempDir()
+	cmd.Env = []string{
+		"PATH=" + binaries + ":" + os.Getenv("PATH"), "DATABASE_URL=" + dbtest.NewDatabase(t), "LANG=C.UTF-8",
+	}
+	output, err := cmd.CombinedOutput()
+	require.NoError(t, err, "%s", output[max(0, len(output)-3000):])
+	return string(output)
+}
