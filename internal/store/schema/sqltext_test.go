@@ -43,6 +43,8 @@ var joined = map[string]struct {
 	"internal/dev/demo/foreign.go":    {2, "schema.Quote"},
 	"internal/dev/devdb/cache.go":     {1, "a constant role name and a generated password"},
 	"migrate/migrate.go":              {1, "schema.Quote"},
+	"migrate/script.go":               {1, "schema.Quote, and our own migrations"},
+	"migrate/restore.go":              {2, "schema.Quote, and a validated schema name"},
 	"migrate/steps.go":                {1, "schema.Quote"},
 	"migrate/citus.go":                {1, "schema.Quote"},
 	"migrate/files.go":                {3, "schema.Quote, and our own migrations"},
