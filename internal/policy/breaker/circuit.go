@@ -46,6 +46,9 @@ const (
 	// openAfter is how many consecutive failures open a circuit. With three, a list with 30 % bad recipients would open
 	// it every 50 calls.
 	openAfter = 10
+	// In a large fleet each worker sees few calls, so fewer failures suffice if they last while other scopes succeed.
+	sparseOpenAfter = 4
+	sparseRun       = 4 * time.Second
 	// Calls that fail at the same moment may share one broken connection, so a run must also last.
 	minFailing   = time.Second
 	minThrottled = 10 * time.Second
@@ -201,6 +204,8 @@ func (b *Breaker) shouldOpen(s *state, c *Call, f *Failure) bool {
 		return e.calls >= calls && lasted >= minThrottled && len(e.jobs) >= spread
 	case f.Wait > 0 && f.Scope == 0:
 		calls *= 10 // RetryAfter is usually about one job
+	case lasted >= sparseRun && len(e.recipients) >= sparseOpenAfter && b.successes.latest.After(e.since):
+		calls = sparseOpenAfter << s.circuit.falseAlarms
 	}
 	return e.calls >= calls && lasted >= minFailing && (len(e.jobs) >= spread || (f.account() && s.Kind > store.ScopeRecipient))
 }

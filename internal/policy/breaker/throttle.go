@@ -112,7 +112,7 @@ func (b *Breaker) throttled(suspects []*state, c *Call, f *Failure) {
 	if limited >= 0 {
 		// A destination that throttles several tenants needs one rate for all, or their lowest rates add up.
 		if wider := suspects[min(limited+1, len(suspects)-1)]; suspects[limited].Kind == store.ScopeRoute && wider.Kind == store.ScopeDestination {
-			if wider.throttle.note(c); wider.throttle.refusals.spans(wider.Kind, 0, spread, 0) {
+			if wider.noteRefusal(c); wider.throttle.refusals.spans(wider.Kind, 0, spread, 0) {
 				b.charge(wider, c, f)
 			}
 		}
@@ -120,7 +120,7 @@ func (b *Breaker) throttled(suspects []*state, c *Call, f *Failure) {
 	}
 	for _, s := range suspects {
 		t := &s.throttle
-		t.note(c)
+		s.noteRefusal(c)
 		t.consecutive++
 		// Under a wider rate, every scope sees an occasional refusal.
 		if t.refusals.spans(s.Kind, f.Scope, spread, throttledPlaces) && (limited < 0 || t.consecutive >= spread) {
@@ -132,8 +132,12 @@ func (b *Breaker) throttled(suspects []*state, c *Call, f *Failure) {
 	}
 }
 
-func (t *throttle) note(c *Call) {
-	if c.Ended.Sub(t.refusals.since) > refusalWindow {
+func (s *state) noteRefusal(c *Call) {
+	t, window := &s.throttle, refusalWindow
+	if s.Kind == store.ScopeTenant { // it takes throttledPlaces refusals
+		window *= 3
+	}
+	if c.Ended.Sub(t.refusals.since) > window {
 		t.refusals = evidence{}
 	}
 	t.refusals.add(c)
