@@ -110,7 +110,7 @@ func (p *planTables) housekeepingPlans() map[string]planned {
 	return map[string]planned{
 		"recover": {
 			sql: p.store.sql(recoverSQL), args: []any{planBatch, true}, walks: true,
-			reads: []string{"notification_queue_processing", "notification_queue_pkey"},
+			reads: []string{"notification_queue_processing", "notification_queue_pkey", "notifications_pkey"},
 		},
 		"expire": {
 			sql: p.store.sql(expireSQL), args: []any{planBatch, true},
@@ -124,7 +124,7 @@ func (p *planTables) housekeepingPlans() map[string]planned {
 		},
 		"prune jobs": {
 			sql: p.store.sql(pruneJobsSQL), args: from,
-			reads:  []string{"notification_outcomes_pkey", "notification_attempts_pkey", "notifications_pkey"},
+			reads:  []string{"notification_queue_pkey", "notification_outcomes_pkey", "notification_attempts_pkey", "notifications_pkey"},
 			bounds: bounds("notification_outcomes_pkey", "id > "),
 		},
 		"prune events": {
@@ -137,7 +137,8 @@ func (p *planTables) housekeepingPlans() map[string]planned {
 		},
 		"take old jobs": {
 			sql: p.store.sql(takeOldSQL), args: from,
-			reads: []string{"notification_outcomes_pkey"}, bounds: bounds("notification_outcomes_pkey", "id > "),
+			reads:  []string{"notification_outcomes_pkey", "notifications_pkey", "notification_queue_pkey"},
+			bounds: bounds("notification_outcomes_pkey", "id > "),
 		},
 		"archived": {
 			sql: p.store.sql(archivedSQL), args: []any{uuids([]uuid.UUID{anID})},

@@ -35,7 +35,7 @@ func (j *NewJob) storedPayload() json.RawMessage {
 var addSensitiveSQL = register(`
 update @notification_queue q set sensitive_payload = p.payload
   from unnest($1::uuid[], $2::json[]) as p(id, payload)
- where q.id = p.id`)
+ where q.id = any(array[p.id])`)
 
 // addSensitive stores the payloads of the sensitive jobs that were inserted.
 func (s *Store) addSensitive(ctx context.Context, tx Querier, jobs []NewJob, answerIndexes []int, inserted []Inserted) (err error) {

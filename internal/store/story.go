@@ -49,7 +49,7 @@ func (s *Store) Operations(ctx context.Context, pool *pgxpool.Pool, id uuid.UUID
 	}
 	told := func(o Operation) bool { return o.What == "redrive" && o.At.Equal(job.LastRedrivenAt) }
 	if !job.LastRedrivenAt.IsZero() && !slices.ContainsFunc(done, told) {
-		by, err := s.bulkOperation(ctx, pool, "redrive_many", job.LastRedrivenAt)
+		by, _, err := s.bulkOperation(ctx, pool, "redrive_many", job.LastRedrivenAt)
 		if err != nil {
 			return nil, false, err
 		}
@@ -57,19 +57,22 @@ func (s *Store) Operations(ctx context.Context, pool *pgxpool.Pool, id uuid.UUID
 	}
 	cancelled := slices.ContainsFunc(done, func(o Operation) bool { return o.What == "cancel" })
 	if job.Status == StatusCancelled && job.Reason != "erased" && !cancelled && len(done) < storyCap {
-		by, err := s.bulkOperation(ctx, pool, "cancel_many", job.FinishedAt)
+		by, found, err := s.bulkOperation(ctx, pool, "cancel_many", job.FinishedAt)
 		if err != nil {
 			return nil, false, err
 		}
-		done = append(done, Operation{At: job.FinishedAt, What: "cancel_many", By: by})
+		if found { // workers and replacements also cancel jobs
+			done = append(done, Operation{At: job.FinishedAt, What: "cancel_many", By: by})
+		}
 	}
 	slices.Reverse(done)
 	slices.SortStableFunc(done, func(a, b Operation) int { return a.At.Compare(b.At) })
 	return done[max(0, len(done)-storyCap):], true, nil
 }
 
-// bulkOperation returns the actor and reason of the bulk action at the given time, if it is unambiguous.
-func (s *Store) bulkOperation(ctx context.Context, pool *pgxpool.Pool, what string, at time.Time) (by By, err error) {
+// bulkOperation returns the actor and reason of the bulk action at the given time, if it is unambiguous. ok is false if
+// there was no such action.
+func (s *Store) bulkOperation(ctx context.Context, pool *pgxpool.Pool, what string, at time.Time) (by By, ok bool, err error) {
 	var found []By
 	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(bulkOperationSQL), []any{at.UnixMicro() << 11, stored(at), what}, func(row pgx.CollectableRow) error {
@@ -82,7 +85,7 @@ func (s *Store) bulkOperation(ctx context.Context, pool *pgxpool.Pool, what stri
 	if len(found) == 1 {
 		by = found[0]
 	}
-	return by, err
+	return by, len(found) > 0, err
 }
 
 // PastEvent is an event for one of a job's outcomes, including outcomes before a redrive.

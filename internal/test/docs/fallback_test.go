@@ -1,0 +1,39 @@
+package docs_test
+
+import (
+	"context"
+	"time"
+
+	"github.com/notifyq/notifyq"
+)
+
+// The snippet of docs/guides/fallback.md.
+func _(ctx context.Context, client *notifyq.Client, deviceToken, phone string, push, sms []byte) error {
+	_, err := client.Schedule(ctx, notifyq.Notification{
+		IdempotencyKey: "table-ready-1042",
+		Channel:        notifyq.ChannelPush,
+		Recipient:      deviceToken,
+		Payload:        push,
+		Fallback: &notifyq.Fallback{
+			After:     30 * time.Second,
+			Channel:   notifyq.ChannelSMS,
+			Recipient: phone,
+			Payload:   sms,
+		},
+	})
+	return err
+}
+
+// The snippet of docs/guides/sensitive.md.
+func _(ctx context.Context, client *notifyq.Client, loginID, phone string, sms []byte) error {
+	_, err := client.Schedule(ctx, notifyq.Notification{
+		IdempotencyKey: "login-" + loginID,
+		Channel:        notifyq.ChannelSMS,
+		Recipient:      phone,
+		Payload:        sms,
+		Priority:       notifyq.PriorityHigh,
+		ExpiresAt:      time.Now().Add(5 * time.Minute),
+		Sensitive:      true,
+	})
+	return err
+}
