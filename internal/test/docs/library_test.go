@@ -18,15 +18,20 @@ import (
 
 // Snippets from the remaining guides. The tutorial's program is in firstprogram.
 
-func remind() {
+type placedOrder struct {
+	ID, Email string
+	PlacedAt  time.Time
+}
+
+func remind(order placedOrder) {
 	_, err := client.Schedule(ctx, notifyq.Notification{
 		IdempotencyKey: "reminder-" + order.ID,
 		Recipient:      order.Email,
 		Channel:        notifyq.ChannelEmail,
 		Payload:        payload,
 		Priority:       notifyq.PriorityLow,
-		Delay:          24 * time.Hour,
-		ExpiresAt:      time.Now().Add(72 * time.Hour),
+		SendAt:         order.PlacedAt.Add(24 * time.Hour),
+		ExpiresAt:      order.PlacedAt.Add(72 * time.Hour),
 	})
 	check(err)
 }

@@ -67,6 +67,7 @@ func readWithTime(t *testing.T, value string, separately bool) {
 	b.exec(`insert into @claim_marks (channel, priority, next_attempt_at, id) values ('EMAIL', 1, now(), $1)`, ids[0])
 	b.exec(`insert into @channel_states values ('PUSH', now(), now(), now(), 'w', 1, now(), now(), now())`)
 	b.exec(`insert into @holds values ('EMAIL', true, 5, '', '', 0, 'failing', true, $1, 0, 0, now(), now(), now(), now() + interval '1 hour')`, ids[0])
+	b.exec(`insert into @groups values ('', 'g', now(), now())`)
 	b.exec(`insert into @provider_rates values ('EMAIL', 'ses', now())`)
 	b.setNews(quietNights)
 	b.exec(`insert into @category_usage values ($1, $1, $1, now(), now(), 'EMAIL')`, ids[0])
