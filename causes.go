@@ -7,6 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/google/uuid"
+
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -64,6 +66,9 @@ func outcome(job *Job, at *store.Situation) Cause {
 			Do: "Search the provider's logs for the provider ID or the job ID.",
 		}
 	case StatusCancelled:
+		if job.DigestID != uuid.Nil {
+			return digestedCause(job)
+		}
 		c := Cause{Code: CauseCancelled, Text: "The job was cancelled at " + clock(job.CancelledAt) + ".", Reason: job.Reason}
 		if job.Reason == ReasonErased {
 			c.Text = "The job was cancelled at " + clock(job.CancelledAt) + " because its recipient's data was erased."
@@ -240,6 +245,8 @@ func notDueCause(job *Job, at *store.Situation) Cause {
 	switch {
 	case strings.HasPrefix(at.Job.WaitsFor, store.WaitsForCategory):
 		return policyCause(job, at.Job.WaitsFor)
+	case job.Digest.Window > 0:
+		return digestWindowCause(job)
 	case !at.TurnAt.IsZero():
 		return Cause{Code: CauseRateLimited, Until: utc(next), Text: "The recipient has reached the rate limit. The job is deferred until " + clock(next) + "."}
 	case store.DeferredPastExpiry(job.NextAttemptAt, job.ExpiresAt): // beforeExpiry completes the sentence

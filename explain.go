@@ -29,8 +29,8 @@ type Cause struct {
 	// By names the operator, worker or webhook endpoint involved. Reason is the operator's reason or the event's last
 	// error. Both are empty for a client returned by [Client.ForTenant].
 	By, Reason string
-	// JobID identifies a job, possibly a different one, whose error led to the open circuit or lowered rate. It is
-	// uuid.Nil if there is none.
+	// JobID identifies a job, possibly a different one, whose error led to the open circuit or lowered rate. For
+	// CauseDigested, it is the digest. It is uuid.Nil if there is none.
 	JobID uuid.UUID
 	// EventID identifies the job's event, if the cause concerns it.
 	EventID uuid.UUID
@@ -109,11 +109,14 @@ func (c *Client) Explain(ctx context.Context, id uuid.UUID) (Explanation, error)
 
 // redactForTenant removes details that tenants must not see and advice that only an operator can follow.
 func (c *Cause) redactForTenant() {
+	if c.Code == CauseDigested { // the digest belongs to the same tenant
+		return
+	}
 	c.By, c.Reason, c.JobID = "", "", uuid.Nil
 	switch c.Code {
 	case CauseFallback, CauseCancelling, CauseGroupPaused:
 	case CauseExpired, CauseRateLimited, CauseRetry, CauseNotDue, CauseSent, CauseFailed, CauseDeadLettered, CauseCancelled:
-	case CauseQuietHours, CauseCategoryLimit:
+	case CauseQuietHours, CauseCategoryLimit, CauseDigestWindow:
 	default:
 		c.Do, c.Command = adviceOperator, ""
 	}

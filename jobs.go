@@ -197,6 +197,7 @@ func jobFromRow(r *store.Job) Job {
 		ErrorCode: r.ErrorCode, Provider: r.Provider, Warning: r.Warning,
 		Group: r.Group, Category: r.Category, TimeZone: r.TimeZone, Sensitive: r.Sensitive,
 		FallbackID: r.FallbackID, FallbackFor: r.FallbackFor, FallbackStarted: r.FallbackStarted,
+		Digest: Digest{Key: r.DigestKey, Window: r.DigestWindow}, DigestID: r.DigestID, DigestSize: r.DigestSize,
 		ErasedAt: utc(r.ErasedAt), RedriveCount: int(r.RedriveCount), LastRedrivenAt: utc(r.LastRedrivenAt),
 		ReconciliationGranted: r.Granted, CreatedAt: utc(r.Created), UpdatedAt: utc(r.Updated),
 	}

@@ -126,6 +126,8 @@ type Notification struct {
 	Sensitive bool
 	// Fallback is sent instead if this notification fails or misses a deadline.
 	Fallback *Fallback
+	// Digest combines the notification with others into one summary. It cannot be used with Sensitive or Fallback.
+	Digest *Digest
 }
 
 // Values of Job.Reason, which explains why a job reached its terminal status.
@@ -185,6 +187,11 @@ type Job struct {
 	FallbackID, FallbackFor uuid.UUID
 	// FallbackStarted is set on both jobs once the fallback has taken the primary's place.
 	FallbackStarted bool
+	// An item of a digest has Digest, and DigestID once its window has ended. The digest itself has Digest.Key and
+	// DigestSize, its number of items.
+	Digest     Digest
+	DigestID   uuid.UUID
+	DigestSize int
 }
 
 // Attempt records one delivery attempt.

@@ -1,6 +1,8 @@
 package notifyq
 
 import (
+	"time"
+
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -25,6 +27,10 @@ func (n *Notification) options() (store.Options, error) {
 	}
 	if n.TimeZone != "" && timing.Zone(n.TimeZone) == nil {
 		return o, invalid("TimeZone", `must be an IANA time zone, such as "Europe/Berlin"`)
+	}
+	if n.Digest != nil {
+		o.DigestKey, o.DigestWindow = n.Digest.Key, n.Digest.Window.Truncate(time.Microsecond)
+		return o, n.checkDigest()
 	}
 	return o, nil
 }

@@ -9,7 +9,9 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/internal/engine"
+	"github.com/notifyq/notifyq/internal/engine/testmode"
 	"github.com/notifyq/notifyq/internal/policy/category"
+	"github.com/notifyq/notifyq/internal/policy/digest"
 	"github.com/notifyq/notifyq/internal/policy/fallback"
 	"github.com/notifyq/notifyq/internal/policy/gate"
 	"github.com/notifyq/notifyq/internal/policy/group"
@@ -37,7 +39,11 @@ func (e *skipError) Error() string { return "skipped: " + e.reason }
 func (w *Worker) prepare(ctx context.Context, j *engine.Job) engine.Prepared {
 	given := deliveryOf(j)
 	d := given
-	err := w.cfg.Prepare(ctx, &d)
+	items, err := digestItems(&j.Claimed)
+	if err == nil {
+		d.DigestKey, d.Items = j.DigestKey, items
+		err = w.cfg.Prepare(ctx, &d)
+	}
 	var snooze *snoozeError
 	var skip *skipError
 	switch {
@@ -70,6 +76,7 @@ func (w *Worker) checks(pool *pgxpool.Pool) gate.Checks {
 		group.Check{Store: w.store, Pool: pool},
 		sensitive.Check{},
 		fallback.Check{Store: w.store, Pool: pool},
-		&category.Check{Store: w.store, Pool: pool, Logger: w.cfg.Logger},
+		digest.Check{Store: w.store, Pool: pool, Wake: func() { w.engine.Load().Wake() }},
+		&category.Check{Store: w.store, Pool: pool, Logger: w.cfg.Logger, Advanced: testmode.Get(&w.cfg).Advanced},
 	}
 }

@@ -53,6 +53,10 @@ type Delivery struct {
 	// These are the values that the job was scheduled with.
 	Group, Category, TimeZone string
 	Sensitive                 bool
+	// DigestKey and Items describe a [Digest], oldest item first. They are set only for WorkerConfig.Prepare, and Items is
+	// nil for any other job.
+	DigestKey string
+	Items     []DigestItem
 	// Legacy is true if a release before schema version 15 stored the job. The built-in providers then ignore the payload
 	// members that those releases ignored.
 	Legacy bool

@@ -401,7 +401,8 @@ func (b *batch) resolveInserted(inserted []store.Inserted) {
 func freshJob(n *store.NewJob, in store.Inserted) Job {
 	return Job{
 		Group: n.Group, Category: n.Category, TimeZone: n.TimeZone, Sensitive: n.Sensitive,
-		ID: in.ID, Status: StatusPending, Tenant: n.Tenant, IdempotencyKey: n.Key, Recipient: n.Recipient,
+		Digest: Digest{Key: n.DigestKey, Window: n.DigestWindow},
+		ID:     in.ID, Status: StatusPending, Tenant: n.Tenant, IdempotencyKey: n.Key, Recipient: n.Recipient,
 		Channel: Channel(n.Channel), Priority: Priority(n.Priority), MaxAttempts: int(n.MaxAttempts),
 		ScheduledAt: in.ScheduledAt.UTC(), NextAttemptAt: in.NextAttemptAt.UTC(), ExpiresAt: n.ExpiresAt,
 		CreatedAt: in.CreatedAt.UTC(), UpdatedAt: in.CreatedAt.UTC(), FallbackID: in.FallbackID,

@@ -8,6 +8,8 @@
 //	})
 //	sent := provider.Deliveries()
 //
+// NewSchema gives a test its own migrated schema, and Advance moves its time forward.
+//
 // Publisher records events in the same way. TestProvider and TestPublisher are conformance suites for custom
 // implementations of notifyq.Provider and notifyq.Publisher.
 package notifyqtest

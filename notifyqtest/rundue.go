@@ -18,7 +18,8 @@ import (
 )
 
 const (
-	pollEvery = 10 * time.Millisecond
+	pollEvery     = 10 * time.Millisecond
+	maintainEvery = 100 * time.Millisecond
 	// soon is how far ahead a due time still counts as now: retries wait about a millisecond here.
 	soon = 50 * time.Millisecond
 )
@@ -26,14 +27,15 @@ const (
 // RunDue delivers every due job in the channels of cfg.Providers, one at a time and highest priority first, and returns
 // when none is due. Retries skip their backoff, so each job runs until it is SENT, FAILED or DEAD_LETTERED, or until a
 // provider or a rate limit postpones it. A job without MaxAttempts gets as many attempts as fit into
-// cfg.Retry.GiveUpAfter, about 40 by default. Jobs scheduled for later are not touched. If cfg.Publisher is set, due
-// events are published too, including those from PublishTx.
+// cfg.Retry.GiveUpAfter, about 40 by default. Jobs scheduled for later wait until they expire or [Advance] makes them
+// due. If cfg.Publisher is set, due events are published too, including those from PublishTx.
 //
-// RunDue overrides Concurrency, BatchSize and PollInterval, and discards logs if Logger is nil. Give ctx a deadline: jobs
-// stay due as long as their provider returns Misconfigured.
+// RunDue overrides Concurrency, BatchSize, PollInterval and RecoveryInterval, and discards logs if Logger is nil. Give ctx
+// a deadline: jobs stay due as long as their provider returns Misconfigured.
 func RunDue(ctx context.Context, pool *pgxpool.Pool, cfg notifyq.WorkerConfig) error {
 	cfg.Schema = cmp.Or(cfg.Schema, notifyq.DefaultSchema)
 	cfg.Concurrency, cfg.BatchSize, cfg.PollInterval, cfg.PollOnly = 1, 1, pollEvery, true
+	cfg.RecoveryInterval = maintainEvery
 	if cfg.Publisher != nil {
 		cfg.Relay.PollInterval, cfg.Relay.Retry = pollEvery, notifyq.RetryPolicy{BaseDelay: time.Millisecond, MaxDelay: time.Millisecond}
 	}
@@ -45,7 +47,14 @@ func RunDue(ctx context.Context, pool *pgxpool.Pool, cfg notifyq.WorkerConfig) e
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	testmode.Set(&cfg, testmode.Options{Retry: skipBackoff(cfg.Retry), DisableBreaker: true, DisableHeartbeat: true})
+	if pool == nil {
+		return &notifyq.InvalidError{Field: "pool", Rule: "must not be nil"}
+	}
+	_, advanced, err := storeOf(cfg.Schema).Advanced(ctx, pool)
+	if err != nil {
+		return fmt.Errorf("notifyqtest: read the time: %w", err)
+	}
+	testmode.Set(&cfg, testmode.Options{Advanced: advanced, Retry: skipBackoff(cfg.Retry), DisableBreaker: true, DisableHeartbeat: true})
 	worker, err := notifyq.NewWorker(pool, cfg)
 	if err != nil {
 		return err
@@ -80,7 +89,7 @@ func skipBackoff(p notifyq.RetryPolicy) func(engine.RetryPolicy) engine.RetryPol
 
 // awaitQuiet returns when nothing is due and nothing is being delivered or published.
 func awaitQuiet(ctx context.Context, pool *pgxpool.Pool, cfg notifyq.WorkerConfig, done chan error) error {
-	queue := store.New(cfg.Schema, store.Guards{})
+	queue := storeOf(cfg.Schema)
 	channels := make([]string, 0, len(cfg.Providers))
 	for channel := range cfg.Providers {
 		channels = append(channels, string(channel))

@@ -153,7 +153,7 @@ func (r *recorder) done(batch []outcome, written writeback.Written, uncertain bo
 	for i := range batch {
 		o := &batch[i]
 		if _, ok := written[o.job.ID]; !ok {
-			if !uncertain {
+			if !uncertain && o.job.DigestWindow == 0 { // any worker may put a claimed item into a digest
 				r.e.counts.leaseLost.Add(1)
 				r.e.log.Warn("job.claim_lost", "jobId", o.job.ID, "attempt", o.job.AttemptCount)
 			}

@@ -90,7 +90,7 @@ with clock as materialized (
          offset 0) i
      where {fault} = 0
     on conflict (tenant, idempotency_key) do nothing
-    returning n.id, n.tenant, n.channel, n.priority, n.scheduled_at, n.expires_at, n.max_attempts, n.on_ambiguous, n.created_at{group}
+    returning n.id, n.tenant, n.channel, n.priority, n.scheduled_at, n.expires_at, n.max_attempts, n.on_ambiguous, n.created_at{options}
 ), open_channels as materialized (
     select t.channel from unnest($1::text[]) as t(channel)
      where not exists (select from @channel_states c where c.channel = t.channel and c.paused_at is not null)
@@ -98,7 +98,7 @@ with clock as materialized (
     insert into @notification_queue (id, tenant, channel, priority, next_attempt_at, expires_at, max_attempts, on_ambiguous,
                                      updated_at, status, attempt_count, claim_token, locked_by, locked_at, leased_until,
                                      first_attempt_at, subqueue)
-    select id, tenant, channel, priority, greatest(scheduled_at, created_at), expires_at, max_attempts, on_ambiguous,
+    select id, tenant, channel, priority, greatest(scheduled_at, created_at){window}, expires_at, max_attempts, on_ambiguous,
            created_at, handed_off, handed_off, case handed_off when 1 then $2::uuid end, case handed_off when 1 then $3::text end,
            case handed_off when 1 then created_at end,
            case handed_off when 1 then created_at + $4::bigint * interval '1 microsecond' end, case handed_off when 1 then created_at end,
@@ -116,11 +116,13 @@ var (
 )
 
 func registerInsert(c columns[NewJob], handedOff, committing string) statement {
-	group, subqueue := "", "''"
+	options, subqueue, window := "", "''", ""
 	if len(c) > len(newJobColumns) { // with options
-		group, subqueue = ", n.group_name", `coalesce(`+groupSubqueuesSQL+` ->> (tenant || chr(10) || group_name), '')`
+		options = ", n.group_name, n.digest_window_us"
+		window = ` + coalesce(digest_window_us, 0) * interval '1 microsecond'`
+		subqueue = `coalesce(` + groupSubqueuesSQL + ` ->> (tenant || chr(10) || group_name), '')`
 	}
-	return register(insertTemplate, append(c.parts(8), "{group}", group, "{subqueue}", subqueue,
+	return register(insertTemplate, append(c.parts(8), "{options}", options, "{window}", window, "{subqueue}", subqueue,
 		"{fault}", faultOf, "{handed_off}", handedOff, "{committing}", committing)...)
 }
 
@@ -267,6 +269,7 @@ func collectInserted(rows pgx.Rows, jobs []NewJob, answerIndexes []int) ([]Inser
 			if r.CreatedAt.After(r.ScheduledAt) {
 				r.NextAttemptAt = r.CreatedAt
 			}
+			r.NextAttemptAt = r.NextAttemptAt.Add(jobs[i].DigestWindow)
 		}
 	}
 	return out, nil

@@ -2,7 +2,9 @@ package store
 
 import (
 	"slices"
+	"strconv"
 	"strings"
+	"time"
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5/pgtype"
@@ -20,6 +22,11 @@ type Options struct {
 	TimeZone  string
 	Sensitive bool
 
+	DigestKey    string
+	DigestWindow time.Duration // of an item
+	DigestID     uuid.UUID     // of an item; only InsertDigest writes it
+	DigestSize   int           // of a digest
+
 	// Only the functions of migration 021 write these, so they have no entry in optionColumns.
 	FallbackStarted         bool
 	FallbackID, FallbackFor uuid.UUID
@@ -31,13 +38,18 @@ var optionColumns = columns[NewJob]{
 	{"category", "text", of(func(j *NewJob) pgtype.Text { return optional(j.Category) })},
 	{"time_zone", "text", of(func(j *NewJob) pgtype.Text { return optional(j.TimeZone) })},
 	{"sensitive", "boolean", of(func(j *NewJob) pgtype.Bool { return pgtype.Bool{Bool: true, Valid: j.Sensitive} })},
+	{"digest_key", "text", of(func(j *NewJob) pgtype.Text { return optional(j.DigestKey) })},
+	{"digest_window_us", "bigint", of(func(j *NewJob) pgtype.Int8 { return optionalInt(micros(j.DigestWindow)) })},
+	{"digest_size", "integer", of(func(j *NewJob) pgtype.Int8 { return optionalInt(int64(j.DigestSize)) })},
 }
 
 // optionsSQL reads the Options of notification n, in the order of ScanText. No field contains a line break.
 const optionsSQL = `case when n.on_ambiguous & {gated} > 0 then
           coalesce(n.group_name, '') || chr(10) || coalesce(n.category, '') || chr(10) || coalesce(n.time_zone, '')
           || chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state, '')
-          || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') end`
+          || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '')
+          || chr(10) || coalesce(n.digest_key, '') || chr(10) || coalesce(n.digest_id::text, '')
+          || chr(10) || coalesce(n.digest_window_us, 0)::text || chr(10) || coalesce(n.digest_size, 0)::text end`
 
 // optionsScanner decodes optionsSQL.
 type optionsScanner struct{ *Options }
@@ -53,8 +65,18 @@ func (o optionsScanner) ScanText(v pgtype.Text) error {
 	o.Group, o.Category, o.TimeZone = next(), next(), next()
 	o.Sensitive, o.FallbackStarted = next() == "true", next() == "started"
 	o.FallbackID, o.FallbackFor = optionalID(next()), optionalID(next())
-	return nil
+	o.DigestKey, o.DigestID = next(), optionalID(next())
+	window, err := strconv.ParseInt(next(), 10, 64)
+	if err != nil {
+		return err
+	}
+	o.DigestWindow = span(window)
+	o.DigestSize, err = strconv.Atoi(next())
+	return err
 }
+
+// optionalInt turns 0 into NULL.
+func optionalInt(n int64) pgtype.Int8 { return pgtype.Int8{Int64: n, Valid: n != 0} }
 
 func optionalID(text string) (id uuid.UUID) {
 	if text != "" {

@@ -119,10 +119,12 @@ var dueSoonSQL = register(`
 select count(*)
   from @notification_queue q
  where q.channel = any($1) and (q.status = {processing} or q.next_attempt_at <= statement_timestamp() + $2::bigint * interval '1 microsecond')
-   and not exists (select from @channel_states c where c.channel = q.channel and c.paused_at is not null)`)
+   and not exists (select from @channel_states c where c.channel = q.channel and c.paused_at is not null)
+    or q.status = {pending} and q.expires_at <= statement_timestamp()
+    or exists (select from @groups g where g.sweep_after is not null)`)
 
-// DueSoon counts the channels' jobs that are claimed or due within d. It scans the whole queue, so use it only in
-// tests.
+// DueSoon counts the channels' jobs that are claimed or due within d, and the jobs that expiry or a group's sweep may
+// still change. It scans the whole queue, so use it only in tests.
 func (s *Store) DueSoon(ctx context.Context, q Querier, channels []string, d time.Duration) (int, error) {
 	var n int
 	err := q.QueryRow(ctx, s.sql(dueSoonSQL), channels, micros(d)).Scan(&n)

@@ -23,6 +23,8 @@ type Options struct {
 	KeepPrefetched bool
 	// RecoveryGrace is how long recovery waits after a database outage.
 	RecoveryGrace time.Duration
+	// Advanced is added to the time by which quiet hours apply.
+	Advanced time.Duration
 	// Listener overrides the timeouts of a worker's LISTEN connection.
 	Listener listen.Times
 	// EndpointSync is how often a relay synchronizes endpoint state with the database.

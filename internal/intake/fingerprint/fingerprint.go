@@ -131,5 +131,10 @@ func appendOptions(b []byte, n *store.NewJob) []byte {
 		b = appendQuoted(append(b, `,"recipient":`...), cmp.Or(f.GivenRecipient, f.Recipient))
 		b = append(b, '}')
 	}
+	if n.DigestWindow > 0 {
+		b = appendQuoted(append(b, `,"digest":{"key":`...), n.DigestKey)
+		b = strconv.AppendInt(append(b, `,"window":`...), n.DigestWindow.Microseconds(), 10)
+		b = append(b, '}')
+	}
 	return b
 }

@@ -34,6 +34,8 @@ type Check struct {
 	Store  *store.Store
 	Pool   *pgxpool.Pool
 	Logger *slog.Logger
+	// Advanced is the simulated time that has passed in a test.
+	Advanced time.Duration
 
 	used atomic.Bool // a policy was applied since the last step of Task
 
@@ -57,9 +59,12 @@ func (c *Check) Decide(ctx context.Context, now time.Time, jobs []*gate.Job) err
 		k := kind{j.Tenant, j.Category, j.Channel, j.TimeZone}
 		v, known := verdicts[k]
 		if p := policies[Key(j.Tenant, j.Category)]; !known && p != nil && !p.Essential {
-			if v, err = p.verdict(j.Claimed, now); err != nil {
+			if v, err = p.verdict(j.Claimed, now.Add(c.Advanced)); err != nil {
 				c.Logger.Error("policy.unusable", "jobId", j.ID, "category", j.Category, "error", err)
 				v = gate.Verdict{Action: gate.Wait, Reason: p.wait(WaitUnusable, j.Tenant), Delay: unusableFor}
+			}
+			if !v.Until.IsZero() {
+				v.Until = v.Until.Add(-c.Advanced)
 			}
 			verdicts[k] = v
 			c.used.Store(true)

@@ -1,0 +1,132 @@
+package digest
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+	"unicode"
+
+	"github.com/google/uuid"
+
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// Item is an item in a digest's payload.
+type Item struct {
+	ID          uuid.UUID       `json:"id"`
+	ScheduledAt time.Time       `json:"scheduledAt"`
+	Payload     json.RawMessage `json:"payload"`
+}
+
+// payload is a valid email, SMS, push and chat message, because providers ignore the members that they do not use.
+type payload struct {
+	Subject      string          `json:"subject"`
+	Title        string          `json:"title"`
+	Text         string          `json:"text"`
+	From         json.RawMessage `json:"from,omitempty"`
+	ReplyTo      json.RawMessage `json:"replyTo,omitempty"`
+	Headers      json.RawMessage `json:"headers,omitempty"`
+	Subscription json.RawMessage `json:"subscription,omitempty"`
+	Digest       struct {
+		Key   string `json:"key"`
+		Items []Item `json:"items"`
+	} `json:"digest"`
+}
+
+// limits are the sizes of a summary in bytes.
+type limits struct{ line, text int }
+
+var (
+	emailLimits = limits{line: 1000, text: 100_000}
+	// shortLimits fit a push message's 4 KB even if JSON escapes every character.
+	shortLimits = limits{line: 160, text: 500}
+)
+
+// Items returns the items in a digest's payload.
+func Items(stored []byte) ([]Item, error) {
+	var p payload
+	err := json.Unmarshal(stored, &p)
+	return p.Digest.Items, err
+}
+
+// render returns a digest's payload: a plain summary and the items, which are sorted oldest first.
+func render(b store.DigestBucket, items []store.DigestItem) ([]byte, error) {
+	title, limit := fmt.Sprintf("%d new notifications", len(items)), shortLimits
+	if len(items) == 1 {
+		title = "1 new notification"
+	}
+	if b.Channel == "EMAIL" {
+		limit = emailLimits
+	}
+	newest := membersOf(items[len(items)-1].Payload)
+	p := payload{
+		Subject: title, Title: title, Text: cmp.Or(list(items, limit), title),
+		From: newest["from"], ReplyTo: newest["replyTo"], Headers: newest["headers"], Subscription: newest["subscription"],
+	}
+	if p.ReplyTo == nil {
+		p.ReplyTo = newest["reply_to"]
+	}
+	p.Digest.Key = b.Key
+	for i := range items {
+		p.Digest.Items = append(p.Digest.Items, Item{items[i].ID, encodable(items[i].ScheduledAt), items[i].Payload})
+	}
+	var out bytes.Buffer
+	encoder := json.NewEncoder(&out)
+	encoder.SetEscapeHTML(false)
+	err := encoder.Encode(p)
+	return bytes.TrimSpace(out.Bytes()), err
+}
+
+// encodable replaces a time that RFC 3339 cannot represent, so that one item cannot block its digest.
+func encodable(t time.Time) time.Time {
+	if t = t.UTC(); t.Year() < 0 || t.Year() > 9999 {
+		return time.Time{}
+	}
+	return t
+}
+
+// list returns one line for each item that has text and fits, followed by the number of other items.
+func list(items []store.DigestItem, limit limits) string {
+	var lines []string
+	size := 0
+	for i := range items {
+		line := membersOf(items[i].Payload).summary()
+		if line == "" {
+			continue
+		}
+		if line = "- " + line; len(line) > limit.line {
+			line = strings.ToValidUTF8(line[:limit.line-len("...")], "") + "..."
+		}
+		if size += len(line) + 1; size > limit.text {
+			break
+		}
+		lines = append(lines, line)
+	}
+	if more := len(items) - len(lines); more > 0 && len(lines) > 0 {
+		lines = append(lines, fmt.Sprintf("and %d more", more))
+	}
+	return strings.Join(lines, "\n")
+}
+
+type members map[string]json.RawMessage
+
+func membersOf(payload []byte) (m members) {
+	_ = json.Unmarshal(payload, &m) // any other JSON value has no members
+	return m
+}
+
+func (m members) summary() string {
+	parts := []string{cmp.Or(m.line("subject"), m.line("title")), cmp.Or(m.line("text"), m.line("body"))}
+	return strings.Join(slices.DeleteFunc(parts, func(s string) bool { return s == "" }), ": ")
+}
+
+// line returns a string member as a single line, or "" for any other type.
+func (m members) line(name string) string {
+	var s string
+	_ = json.Unmarshal(m[name], &s)
+	return strings.Join(strings.FieldsFunc(s, func(r rune) bool { return unicode.IsSpace(r) || unicode.IsControl(r) }), " ")
+}

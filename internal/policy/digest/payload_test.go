@@ -1,0 +1,50 @@
+package digest_test
+
+import (
+	"encoding/json"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/internal/policy/digest"
+	"github.com/notifyq/notifyq/message"
+	"github.com/notifyq/notifyq/providers/apns"
+	"github.com/notifyq/notifyq/providers/slack"
+	"github.com/notifyq/notifyq/providers/smtp"
+	"github.com/notifyq/notifyq/providers/telegram"
+	"github.com/notifyq/notifyq/providers/twilio"
+)
+
+func TestDefaultSummary(t *testing.T) {
+	t.Parallel()
+	payload := digest.Render(t, "EMAIL", `{"subject":"Comment","text":"Looks\ngood"}`, `[1]`, `{"text":7}`,
+		`{"body":"Thanks","from":"team@example.com","cc":["cc@example.com"],"subscription":{"keys":{}}}`)
+	email, err := message.ParseEmail(payload)
+	require.NoError(t, err)
+	require.Equal(t, "4 new notifications", email.Subject)
+	require.Equal(t, "- Comment: Looks good\n- Thanks\nand 2 more", email.Text)
+	require.NotZero(t, email.From)
+	require.Empty(t, email.Cc)
+	push, err := message.ParsePush(payload)
+	require.NoError(t, err)
+	require.JSONEq(t, `{"keys":{}}`, string(push.Subscription))
+}
+
+func FuzzProvidersAcceptTheSummary(f *testing.F) {
+	for _, text := range []string{"", " ", "a\x00\r\nb", `{"$contentRef":1}`, strings.Repeat("<", 300), strings.Repeat("😀", 500)} {
+		f.Add(text, uint8(0))
+		f.Add(text, uint8(150))
+	}
+	f.Fuzz(func(t *testing.T, text string, more uint8) {
+		item, err := json.Marshal(map[string]string{"text": text})
+		require.NoError(t, err)
+		items := slices.Repeat([]string{string(item)}, 1+int(more))
+		require.NoError(t, smtp.Check(digest.Render(t, "EMAIL", items...)))
+		short := digest.Render(t, "OTHER", items...)
+		for _, check := range []func(json.RawMessage) error{twilio.Check, apns.Check, slack.Check, telegram.Check} {
+			require.NoError(t, check(short))
+		}
+	})
+}

@@ -1,0 +1,59 @@
+package store
+
+import (
+	"context"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/notifyq/notifyq/internal/store/schema"
+)
+
+// Simulated time, for package notifyqtest. The statements are not registered, because Advance creates its own table.
+
+// shiftsSQL generates one update for each table from the catalog, so that it covers the columns of future migrations.
+// outcome_minutes is keyed by whole minutes, which cannot be shifted.
+const shiftsSQL = `
+select format('update %I.%I set %s', n.nspname, c.relname, string_agg(format(
+           case a.atttypid when 'timestamptz'::regtype then '%1$I = %1$I - interval %2$L'
+                else '%1$I = array(select t - interval %2$L from unnest(%1$I) t)' end,
+           a.attname, $3::bigint || ' microseconds'), ', '))
+  from pg_namespace n
+  join pg_class c on c.relnamespace = n.oid
+  join pg_attribute a on a.attrelid = c.oid
+ where n.nspname = $1 and c.relname = any($2::text[]) and c.relname <> 'outcome_minutes'
+   and a.atttypid in ('timestamptz'::regtype, 'timestamptz[]'::regtype)
+ group by n.nspname, c.relname`
+
+// Advance subtracts d from every stored time, and records it for Advanced.
+func (s *Store) Advance(ctx context.Context, pool *pgxpool.Pool, d time.Duration) error {
+	if _, err := schema.Check(ctx, pool, s.schema); err != nil {
+		return err
+	}
+	return pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error {
+		shifts, err := collect(ctx, tx, shiftsSQL, []any{s.schema, schema.Tables(), micros(d)}, pgx.RowTo[string])
+		if err != nil {
+			return err
+		}
+		for _, sql := range append(shifts, s.expand(`create table if not exists @notifyqtest_advances (micros bigint not null)`)) {
+			if _, err := tx.Exec(ctx, sql); err != nil {
+				return err
+			}
+		}
+		_, err = tx.Exec(ctx, s.expand(`insert into @notifyqtest_advances values ($1)`), micros(d))
+		return err
+	})
+}
+
+// Advanced returns the database's time and the sum of all calls to Advance.
+func (s *Store) Advanced(ctx context.Context, pool *pgxpool.Pool) (now time.Time, total time.Duration, err error) {
+	const usedSQL = `
+select statement_timestamp(), exists (select from pg_tables where schemaname = $1 and tablename = 'notifyqtest_advances')`
+	var used bool
+	var sum int64
+	if err = pool.QueryRow(ctx, usedSQL, s.schema).Scan(&now, &used); used {
+		err = pool.QueryRow(ctx, s.expand(`select coalesce(sum(micros), 0)::bigint from @notifyqtest_advances`)).Scan(&sum)
+	}
+	return now, span(sum), err
+}
