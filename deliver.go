@@ -114,7 +114,7 @@ func engineResult(ctx context.Context, receipt Receipt, err error) engine.Result
 	switch {
 	case errors.As(err, &marked):
 		r.Throttled, r.Unanswered = marked.throttled, marked.class == classAmbiguous && !marked.responded
-		r.NotAccepted = marked.class != classAmbiguous && !IsAmbiguous(marked.err)
+		r.NotAccepted = !wrapsAmbiguous(marked)
 	case IsUnavailable(err):
 		r.Class = engine.ClassUnavailable
 	case ctx.Err() != nil && !r.NotAccepted:
@@ -124,4 +124,10 @@ func engineResult(ctx context.Context, receipt Receipt, err error) engine.Result
 	}
 	r.RetryAfter, _ = RetryDelay(err)
 	return r
+}
+
+// wrapsAmbiguous reports whether any mark in err's chain is ambiguous. Outer marks only decide how the job is retried.
+func wrapsAmbiguous(err error) bool {
+	marked, ok := errors.AsType[*deliveryError](err)
+	return ok && (marked.class == classAmbiguous || wrapsAmbiguous(marked.err))
 }

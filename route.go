@@ -12,6 +12,9 @@ import (
 // A job's provider is stored before each call. The job moves to another provider only if every earlier call returned an
 // error that rules out delivery: [Misconfigured], [Unavailable], [NotSent], [Rejected], [SlowDown], [RetryAfter] or a
 // failure to connect. A [Permanent] error, or one whose [Scope] is narrower than the tenant, never causes a failover.
+//
+// If a retry is safe only because the service deduplicates it, return RetryAfter(AmbiguousResponse(err), 0). The job is
+// then retried as usual, but only with the same provider.
 type Route struct {
 	// Failover lists the providers that all tenants share, in order of preference. It must not be empty.
 	Failover []ProviderConfig

@@ -129,7 +129,7 @@ func (c *Client) batchError(reply vendorapi.Reply, entries []entry) error {
 // withoutDeduplication makes err ambiguous if only an idempotency key made a retry safe. With batching, the retry may
 // have a different key.
 func withoutDeduplication(err error, status int) error {
-	if status != http.StatusConflict && (status/100 != 5 || status == http.StatusServiceUnavailable) {
+	if !vendorapi.MayBeAccepted(status) {
 		return err
 	}
 	// The error is rebuilt to drop any mark that says nothing was accepted.

@@ -71,7 +71,16 @@ func (a *API) Classify(r Reply, d notifyq.Delivery, now time.Time) (notifyq.Rece
 	if wait == 0 && row.Outcome == Throttled { // other responses carry the header even when the limit is not reached
 		wait = retryafter.Reset(r.Header, now)
 	}
+	if (row.Outcome == Retried || row.Outcome == ServerError) && MayBeAccepted(r.Status) {
+		// The idempotency key makes a retry safe, but not a failover.
+		err = notifyq.RetryAfter(notifyq.AmbiguousResponse(err), 0)
+	}
 	return notifyq.Receipt{}, row.mark(err, wait)
+}
+
+// MayBeAccepted reports whether a vendor may have accepted a notification despite an error status.
+func MayBeAccepted(status int) bool {
+	return status == http.StatusConflict || status/100 == 5 && status != http.StatusServiceUnavailable
 }
 
 // wait returns the retry delay that a reply requests.

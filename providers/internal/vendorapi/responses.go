@@ -17,7 +17,7 @@ type Outcome string
 // The outcomes.
 const (
 	Accepted Outcome = "accepted"
-	// Retried means that nothing was accepted.
+	// Retried means that this request was not accepted. After a 409, an earlier one may have been.
 	Retried Outcome = "retried"
 	// Throttled also lowers the request rate of the affected scope.
 	Throttled Outcome = "throttled"
