@@ -17,11 +17,15 @@ func newCallDurations() *prometheus.HistogramVec {
 }
 
 // InstrumentProvider returns a provider that calls p and records the duration of each call under the given channel.
-// It returns nil if p is nil, so that [notifyq.NewWorker] still reports the missing provider.
+// It returns nil if p is nil, so that [notifyq.NewWorker] still reports the missing provider. If p is a
+// [notifyq.BatchProvider], so is the result, and a batch counts as one call.
 func (c *Collector) InstrumentProvider(channel notifyq.Channel, p notifyq.Provider) notifyq.Provider {
 	took := c.calls.WithLabelValues(string(channel))
 	if p == nil {
 		return nil
+	}
+	if batches, ok := p.(notifyq.BatchProvider); ok {
+		return timedBatches{timed{p, took}, batches}
 	}
 	return timed{p, took}
 }
@@ -43,4 +47,18 @@ func (t timed) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt
 func (t timed) Deduplicates() bool {
 	d, ok := t.Provider.(interface{ Deduplicates() bool })
 	return ok && d.Deduplicates()
+}
+
+type timedBatches struct {
+	timed
+	batches notifyq.BatchProvider
+}
+
+func (t timedBatches) MaxBatch() int                    { return t.batches.MaxBatch() }
+func (t timedBatches) CanBatch(d notifyq.Delivery) bool { return t.batches.CanBatch(d) }
+
+// DeliverBatch implements notifyq.BatchProvider.
+func (t timedBatches) DeliverBatch(ctx context.Context, batch []notifyq.Delivery) []notifyq.DeliveryResult {
+	defer prometheus.NewTimer(t.took).ObserveDuration()
+	return t.batches.DeliverBatch(ctx, batch)
 }
