@@ -1,10 +1,14 @@
 package app
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
+	"flag"
 	"fmt"
+	"io"
+	"slices"
 	"strings"
 	"time"
 	"unicode"
@@ -23,25 +27,39 @@ const sendTestUsage = `Usage: notifyq-worker send-test CHANNEL RECIPIENT [PAYLOA
 
 Sends one real message with the channel's provider and prints the response. It needs no database and does not retry.
 PAYLOAD is JSON and defaults to a short text. For Web Push, it must include the browser's subscription.
+
+If the channel has several providers, the first is used. To test another, put -provider NAME before CHANNEL.
 `
 
 // sendTest runs the send-test command and returns its exit code.
 func (p Process) sendTest(ctx context.Context, args []string) int {
-	if len(args) == 1 && (args[0] == "-h" || args[0] == "-help" || args[0] == "--help") {
+	flags := flag.NewFlagSet("send-test", flag.ContinueOnError)
+	flags.SetOutput(io.Discard)
+	chosen := flags.String("provider", "", "")
+	switch err := flags.Parse(args); {
+	case errors.Is(err, flag.ErrHelp):
 		_, _ = fmt.Fprint(p.Stdout, sendTestUsage)
 		return exitOK
+	case err != nil:
+		return p.misused(err.Error())
 	}
-	if len(args) == 2 {
+	if args = flags.Args(); len(args) == 2 {
 		args = []string{args[0], args[1], testPayload}
 	}
 	if len(args) != 3 || args[0] == "" || strings.TrimSpace(args[1]) == "" {
-		return p.misused("usage: send-test CHANNEL RECIPIENT [PAYLOAD]")
+		return p.misused("usage: send-test CHANNEL RECIPIENT [PAYLOAD], with any -provider NAME before CHANNEL")
 	}
 	s, ok := p.load(settings.Options{Channel: notifyq.Channel(args[0])})
 	if !ok {
 		return exitSettings
 	}
 	channel := s.Channels[0]
+	names := s.ProvidersOf(channel)
+	name := cmp.Or(*chosen, names[0])
+	if !slices.Contains(names, name) {
+		return p.misused(fmt.Sprintf("-provider must be one of the providers of %s: %s", channel, strings.Join(names, ", ")))
+	}
+	s = s.WithOnly(channel, name)
 	d, err := testDelivery(s, channel, strings.TrimSpace(args[1]), json.RawMessage(args[2]))
 	if err != nil {
 		_, _ = fmt.Fprintf(p.Stderr, "%s: %s\n", p.name(), err)
@@ -52,12 +70,12 @@ func (p Process) sendTest(ctx context.Context, args []string) int {
 		return p.ended(err)
 	}
 	defer providers.Close()
-	return p.deliverTest(ctx, s.ProviderOf(channel), providers.Channels[channel], d)
+	return p.deliverTest(ctx, name, providers.Channels[channel], d)
 }
 
 // testDelivery applies the provider's checks, as scheduling does.
 func testDelivery(s settings.Settings, channel notifyq.Channel, recipient string, payload json.RawMessage) (d notifyq.Delivery, err error) {
-	if s.ProviderOf(channel) == settings.ProviderMock {
+	if s.NamedBy(settings.ProviderMock) != "" {
 		return d, fmt.Errorf("%s uses the mock provider, which sends nothing", channel)
 	}
 	if !json.Valid(payload) {

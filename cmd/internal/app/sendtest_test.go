@@ -49,3 +49,23 @@ func TestSendTestPrintsTheResponseWithoutADatabase(t *testing.T) {
 	}
 	require.EqualValues(t, 2, requests.Load())
 }
+
+func TestSendTestUsesTheNamedProvider(t *testing.T) {
+	t.Parallel()
+	vendor := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		_, _ = io.WriteString(w, `{"id":"`+r.URL.Path+`"}`)
+	}))
+	defer vendor.Close()
+	for name, want := range map[string]string{
+		"":          "Message ID:  /first",
+		"acme_http": "Provider:    acme_http\nOutcome:     accepted\nMessage ID:  /acme",
+		"mock":      "sends nothing",
+		"ses":       "must be one of the providers of EMAIL: http, mock, acme_http",
+	} {
+		out, _ := run(t, settings.RoleWorker, []string{
+			"PROVIDER_EMAIL=http,mock", "PROVIDER_EMAIL_TENANTS=acme=acme_http",
+			"PROVIDER_URL=" + vendor.URL + "/first", "ACME_PROVIDER_URL=" + vendor.URL + "/acme",
+		}, "send-test", "-provider", name, "EMAIL", "ann@example.test")
+		require.Contains(t, out, want)
+	}
+}

@@ -44,10 +44,7 @@ func newWorker(s settings.Settings, pool *pgxpool.Pool, client *notifyq.Client, 
 		return nil, err
 	}
 	w := &worker{pool: pool, log: log, providers: providers}
-	for channel, p := range providers.Channels {
-		p.Provider = collector.InstrumentProvider(channel, p.Provider)
-		providers.Channels[channel] = p
-	}
+	providers.Wrap(collector.InstrumentProvider)
 	w.cfg = workerConfig(s)
 	w.cfg.Providers, w.cfg.Logger, w.cfg.Client = providers.Channels, log, client
 	if s.ArchiveDir != "" {

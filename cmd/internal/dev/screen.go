@@ -3,6 +3,7 @@ package dev
 import (
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"slices"
 	"strconv"
@@ -54,7 +55,8 @@ func (s screen) welcome(set settings.Settings, base string) {
 func deliverer(set settings.Settings) string {
 	names := []string{set.Provider}
 	for _, own := range set.Own {
-		names = append(names, own.Provider)
+		names = append(names, strings.Split(own.Provider, ",")...)
+		names = slices.AppendSeq(names, maps.Values(own.Tenants))
 	}
 	names = slices.DeleteFunc(names, func(name string) bool { return name == "" || name == settings.ProviderMock })
 	slices.Sort(names)

@@ -1,8 +1,10 @@
 package provider
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
+	"slices"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/cmd/internal/settings"
@@ -13,13 +15,13 @@ import (
 	"github.com/notifyq/notifyq/recipients"
 )
 
-// WithChecks returns cfg with the validators of each channel's provider. It needs no credentials.
+// WithChecks returns cfg with the validators of each channel's providers. It needs no credentials.
 func WithChecks(s settings.Settings, cfg notifyq.ClientConfig) notifyq.ClientConfig {
 	cfg.Payloads = map[notifyq.Channel]func(json.RawMessage) error{}
 	cfg.Recipients = map[notifyq.Channel]func(string) (string, error){}
 	validators := map[notifyq.Channel]func(notifyq.Notification) error{}
 	for _, channel := range s.Channels {
-		c := checksOf(s, s.ProviderOf(channel))
+		c := channelChecks(s, channel)
 		cfg.Payloads[channel], cfg.Recipients[channel], validators[channel] = c.payload, c.recipient, c.notification
 	}
 	cfg.Validate = func(n notifyq.Notification) error {
@@ -36,6 +38,62 @@ type checks struct {
 	payload      func(json.RawMessage) error
 	recipient    func(string) (string, error)
 	notification func(notifyq.Notification) error
+}
+
+// channelChecks requires a job to pass the checks of every provider that it may use.
+func channelChecks(s settings.Settings, channel notifyq.Channel) checks {
+	var shared checks
+	for _, name := range s.FailoverOf(channel) {
+		shared = shared.and(checksOf(s, settings.KindOf(name)))
+	}
+	tenants, names := s.Own[channel].Tenants, s.ProvidersOf(channel)
+	if tenants == nil {
+		return shared
+	}
+	byName := map[string]checks{"": shared}
+	for _, name := range names {
+		byName[name] = checksOf(s, settings.KindOf(name))
+	}
+	// Only the notification check sees the tenant. Recipients are converted only if all providers use the same form.
+	c := checks{notification: func(n notifyq.Notification) error { return byName[tenants[n.Tenant]].validate(n) }}
+	if !slices.ContainsFunc(names, func(name string) bool { return settings.RecipientsOf(name) != settings.RecipientsOf(names[0]) }) {
+		c.recipient = shared.recipient
+	}
+	return c
+}
+
+// and combines the checks of two providers that accept the same recipients.
+func (c checks) and(other checks) checks {
+	if c.recipient == nil {
+		c.recipient = other.recipient
+	}
+	c.payload, c.notification = both(c.payload, other.payload), both(c.notification, other.notification)
+	return c
+}
+
+// both returns a check that returns the first error of a and b. Either may be nil.
+func both[T any](a, b func(T) error) func(T) error {
+	switch {
+	case a == nil:
+		return b
+	case b == nil:
+		return a
+	}
+	return func(v T) error { return cmp.Or(a(v), b(v)) }
+}
+
+// validate returns the error of the first check that n fails.
+func (c checks) validate(n notifyq.Notification) (err error) {
+	if c.recipient != nil {
+		_, err = c.recipient(n.Recipient)
+	}
+	if err == nil && c.payload != nil {
+		err = c.payload(n.Payload)
+	}
+	if err == nil && c.notification != nil {
+		err = c.notification(n)
+	}
+	return err
 }
 
 func checksOf(s settings.Settings, name string) (c checks) {

@@ -40,28 +40,69 @@ func New(s settings.Settings, pool *pgxpool.Pool, logger *slog.Logger) (Set, err
 	set := Set{Channels: make(map[notifyq.Channel]notifyq.ProviderConfig, len(s.Channels))}
 	made := make(map[string]notifyq.Provider)
 	for _, channel := range s.Channels {
-		name, own := s.ProviderOf(channel), s.Own[channel]
-		if name == "" {
+		if len(s.FailoverOf(channel)) == 0 {
 			set.Unserved = append(set.Unserved, channel)
 			continue
 		}
-		if made[name] == nil {
-			p, err := newProvider(name, s, pool, logger)
+		for _, name := range s.ProvidersOf(channel) {
+			if made[name] != nil {
+				continue
+			}
+			p, err := newProvider(settings.KindOf(name), s.Account(name), pool, logger)
 			if err != nil {
-				return Set{}, err
+				return Set{}, fmt.Errorf("%s: %w", s.NamedBy(name), err)
 			}
 			made[name], set.made = p, append(set.made, p)
 		}
-		set.Channels[channel] = notifyq.ProviderConfig{
-			Provider: made[name], Timeout: s.TimeoutOf(channel), Concurrency: own.Concurrency,
-			RatePerSecond: own.RatePerSecond, RateShared: own.RateShared,
-			Deduplicates: name == settings.ProviderHTTP && s.ProviderURLDeduplicates,
-		}
+		set.Channels[channel] = channelConfig(s, channel, made)
 	}
 	if len(set.Channels) == 0 {
 		return Set{}, errors.New("CHANNELS: must include a channel that PROVIDER serves")
 	}
 	return set, nil
+}
+
+// channelConfig returns a channel's only provider, or its route.
+func channelConfig(s settings.Settings, channel notifyq.Channel, made map[string]notifyq.Provider) notifyq.ProviderConfig {
+	config := func(name string, l settings.Limits) notifyq.ProviderConfig {
+		return notifyq.ProviderConfig{
+			Provider: made[name], Timeout: l.Timeout, Concurrency: l.Concurrency, RatePerSecond: l.RatePerSecond, RateShared: l.RateShared,
+			Deduplicates: settings.KindOf(name) == settings.ProviderHTTP && s.Account(name).ProviderURLDeduplicates,
+		}
+	}
+	own, failover := s.Own[channel], s.FailoverOf(channel)
+	own.Timeout = s.TimeoutOf(channel)
+	if s.Routes[channel] == nil {
+		return config(failover[0], own.Limits)
+	}
+	var members []notifyq.ProviderConfig
+	for _, name := range s.ProvidersOf(channel) {
+		member := config(name, s.Routes[channel][name])
+		member.Name = name
+		members = append(members, member)
+	}
+	cfg := config("", own.Limits)
+	cfg.Route = &notifyq.Route{Failover: members[:len(failover)], Accounts: members[len(failover):], AllowDuplicates: own.AllowDuplicates}
+	if own.Tenants != nil {
+		cfg.Route.ForTenant = func(tenant string) string { return own.Tenants[tenant] }
+	}
+	return cfg
+}
+
+// Wrap replaces each provider in Channels with the result of wrap.
+func (s Set) Wrap(wrap func(notifyq.Channel, notifyq.Provider) notifyq.Provider) {
+	for channel, cfg := range s.Channels {
+		if cfg.Route == nil {
+			cfg.Provider = wrap(channel, cfg.Provider)
+			s.Channels[channel] = cfg
+			continue
+		}
+		for _, members := range [][]notifyq.ProviderConfig{cfg.Route.Failover, cfg.Route.Accounts} {
+			for i := range members {
+				members[i].Provider = wrap(channel, members[i].Provider)
+			}
+		}
+	}
 }
 
 // newProvider builds a provider from settings that Load has validated. Its errors never include values.
@@ -72,7 +113,7 @@ func newProvider(name string, s settings.Settings, pool *pgxpool.Pool, logger *s
 			Schema: s.DatabaseSchema, FailureRate: s.MockFailureRate, Logger: logger,
 		})
 		if err != nil {
-			return nil, fmt.Errorf("PROVIDER: %w", err)
+			return nil, err
 		}
 		return mock, nil
 	case settings.ProviderSMTP:
@@ -98,11 +139,11 @@ func newProvider(name string, s settings.Settings, pool *pgxpool.Pool, logger *s
 	}
 	vendor := vendors.Find(name)
 	if vendor == nil {
-		return nil, errors.New("PROVIDER: unknown provider")
+		return nil, errors.New("unknown provider")
 	}
 	made, err := vendor.New(s.Vendors, vendors.Env{Senders: s.EmailSenders, Transport: transport(s)})
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", s.NamedBy(name), err)
+		return nil, err
 	}
 	if vendor.Channel == notifyq.ChannelSMS {
 		made = convertingSMS{made, checksOf(s, name).recipient}

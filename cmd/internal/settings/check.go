@@ -21,6 +21,7 @@ type checker struct {
 	given    map[string]string
 	broken   map[string]bool
 	missing  map[string]bool // required vendor settings that are unset
+	account  *account        // set while the settings of a labelled account are checked
 	problems []error
 }
 
@@ -28,6 +29,7 @@ func (c *checker) check() {
 	if c.o.Channel != "" {
 		c.checkProvider()
 		c.checkDelivery()
+		c.checkVendors()
 		return
 	}
 	c.need(!c.o.Dev && (c.o.Only == "" || c.o.Only == PartDatabase), "DATABASE_URL",
@@ -52,6 +54,7 @@ func (c *checker) check() {
 	if c.o.delivers() {
 		c.checkProvider()
 		c.checkDelivery()
+		c.checkVendors()
 		c.checkWebhook()
 		if s.ArchiveDir != "" && s.RetentionDays == 0 && c.whole("RETENTION_DAYS") {
 			c.add("RETENTION_DAYS", "must be at least 1 with ARCHIVE_DIR")
@@ -129,5 +132,5 @@ func (c *checker) whole(names ...string) bool {
 }
 
 func (c *checker) add(name, rule string) {
-	c.problems = append(c.problems, errors.New(name+": "+rule))
+	c.problems = append(c.problems, errors.New(c.variable(name)+": "+rule))
 }

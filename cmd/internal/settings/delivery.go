@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"reflect"
 	"slices"
 	"strings"
 	"time"
@@ -16,12 +17,19 @@ import (
 
 // Own holds a channel's overrides. Zero fields use the global settings.
 type Own struct {
-	Provider      string
+	Limits
+	Provider        string            // comma-separated names, in failover order
+	Tenants         map[string]string // the only provider that each tenant may use
+	AllowDuplicates bool
+	PayloadLimit    int
+}
+
+// Limits bounds the calls of a channel, or of one of its providers.
+type Limits struct {
 	Timeout       time.Duration
 	Concurrency   int
 	RatePerSecond float64
 	RateShared    bool
-	PayloadLimit  int
 }
 
 // timeoutFor returns a provider's default timeout. Most providers have no idempotency keys, so retrying too early sends
@@ -57,15 +65,15 @@ func homeOf(provider string) notifyq.Channel {
 	return ""
 }
 
-// ProviderOf returns a channel's own provider, or else PROVIDER if that supports the channel, or else "".
-func (s Settings) ProviderOf(channel notifyq.Channel) string {
+// FailoverOf returns a channel's own providers in order, or else PROVIDER if that supports the channel, or else nil.
+func (s Settings) FailoverOf(channel notifyq.Channel) []string {
 	if own := s.Own[channel].Provider; own != "" {
-		return own
+		return strings.Split(own, ",")
 	}
-	if home := homeOf(s.Provider); home != "" && home != channel {
-		return ""
+	if home := homeOf(s.Provider); s.Provider == "" || home != "" && home != channel {
+		return nil
 	}
-	return s.Provider
+	return []string{s.Provider}
 }
 
 // TimeoutOf bounds a delivery of that channel.
@@ -87,12 +95,8 @@ func (s Settings) PayloadLimits() map[notifyq.Channel]int {
 // NamedBy returns the setting that selects a provider, or "" if the provider is unused.
 func (s Settings) NamedBy(provider string) string {
 	for _, channel := range s.Channels {
-		switch {
-		case s.ProviderOf(channel) != provider:
-		case s.Own[channel].Provider != "":
-			return channelSetting(channel)
-		default:
-			return "PROVIDER"
+		if slices.Contains(s.ProvidersOf(channel), provider) {
+			return s.selector(channel, provider)
 		}
 	}
 	return ""
@@ -116,20 +120,30 @@ func channelSetting(channel notifyq.Channel) string {
 
 // ownRows are the settings of one channel, by the name that channelSetting gives.
 func ownRows(name string, own *Own) []setting {
-	by := word(&own.Provider, providers()...)
-	by.form = "same as PROVIDER"
-	return group(
+	rows := group(
 		groupProvider,
-		row(name, "", by, "provider for one channel; write the channel name in upper case, with _ in place of . and -"),
-		row(name+"_TIMEOUT_MS", "", unlessZero(&own.Timeout, millis(&own.Timeout, 1, maxDelayMs)), "overrides PROVIDER_TIMEOUT_MS for this channel"),
-		row(name+"_CONCURRENCY", "", unlessZero(&own.Concurrency, whole(&own.Concurrency, 1, 10_000)),
-			"maximum concurrent deliveries on this channel; defaults to, and cannot exceed, WORKER_CONCURRENCY"),
-		row(name+"_RATE_PER_SECOND", "", unlessZero(&own.RatePerSecond, rate(&own.RatePerSecond)),
-			"maximum deliveries that a worker starts per second on this channel; unlimited if unset"),
-		row(name+"_RATE_SHARED", "", unlessZero(&own.RateShared, boolean(&own.RateShared)),
-			"share the channel's rate limit across all workers"),
+		row(name, "", providerList(&own.Provider),
+			"providers for one channel, in failover order; write the channel name in upper case, with _ in place of . and -"),
+		row(name+"_ALLOW_DUPLICATES", "", unlessZero(&own.AllowDuplicates, boolean(&own.AllowDuplicates)),
+			"also fail over after a call that may have been accepted; recipients can then get two copies"),
+		row(name+tenantsSuffix, "", tenantProviders(&own.Tenants), "the only provider that each listed tenant may use").keptSecret(),
 		row(name+"_MAX_PAYLOAD_BYTES", "", unlessZero(&own.PayloadLimit, whole(&own.PayloadLimit, notifyq.MaxPayloadBytes, content.MaxBytes)),
 			"largest payload that the API accepts on this channel; defaults to 10 MiB for EMAIL and 64 KiB otherwise"),
+	)
+	return append(rows, limitRows(name, "channel", &own.Limits)...)
+}
+
+// limitRows returns the limits of a subject, which is a channel or one of its providers.
+func limitRows(name, subject string, l *Limits) []setting {
+	return group(
+		groupProvider,
+		row(name+"_TIMEOUT_MS", "", unlessZero(&l.Timeout, millis(&l.Timeout, 1, maxDelayMs)), "overrides PROVIDER_TIMEOUT_MS for this "+subject),
+		row(name+"_CONCURRENCY", "", unlessZero(&l.Concurrency, whole(&l.Concurrency, 1, 10_000)),
+			"maximum concurrent calls for this "+subject+"; defaults to, and cannot exceed, WORKER_CONCURRENCY"),
+		row(name+"_RATE_PER_SECOND", "", unlessZero(&l.RatePerSecond, rate(&l.RatePerSecond)),
+			"maximum calls that a worker starts per second for this "+subject+"; unlimited if unset"),
+		row(name+"_RATE_SHARED", "", unlessZero(&l.RateShared, boolean(&l.RateShared)),
+			"share the "+subject+"'s rate limit across all workers"),
 	)
 }
 
@@ -215,23 +229,24 @@ func (c *checker) checkDelivery() {
 	}
 	served := 0
 	for _, channel := range s.Channels {
-		name, by := channelSetting(channel), s.ProviderOf(channel)
-		switch home := homeOf(by); {
-		case by != "" && home != "" && home != channel && slices.Contains(builtIn, channel):
-			c.add(name, fmt.Sprintf("must not be %s, which delivers %s", by, home))
-		case by == "" && c.o.Channel != "" && c.whole(name, "PROVIDER"):
+		switch name := channelSetting(channel); {
+		case len(s.FailoverOf(channel)) > 0:
+			served++
+			c.checkRoute(channel)
+		case c.o.Channel != "" && c.whole(name, "PROVIDER"):
 			c.add(name, fmt.Sprintf("is required: %s has no provider", channel))
 			return
-		case by == "" && own && c.whole(name, "PROVIDER"):
+		case (own || s.Own[channel].Tenants != nil) && c.whole(name, "PROVIDER"):
 			c.add(name, fmt.Sprintf("is required: CHANNELS includes %s, which has no provider", channel))
-		}
-		if by != "" {
-			served++
 		}
 	}
 	if home := homeOf(s.Provider); served == 0 && !own && home != "" && c.whole("CHANNELS") {
 		c.add("CHANNELS", fmt.Sprintf("must include %s with PROVIDER=%s, which supports no other channel", home, s.Provider))
 	}
+}
+
+// checkVendors validates the settings of the vendors in use.
+func (c *checker) checkVendors() {
 	for _, v := range vendors.All() {
 		if by := c.namedBy(v.Name); by != "" {
 			c.checkVendor(&v, by)
@@ -241,6 +256,9 @@ func (c *checker) checkDelivery() {
 
 // namedBy returns the NAME=value that makes a provider's settings required, or "".
 func (c *checker) namedBy(provider string) string {
+	if c.account != nil {
+		return c.account.namedBy(provider)
+	}
 	by := c.s.NamedBy(provider)
 	if by == "" && c.s.Provider == provider && !c.s.hasOwnProvider() {
 		by = "PROVIDER" // even though it supports none of the channels
@@ -263,7 +281,7 @@ func (c *checker) checkVendor(v *vendors.Vendor, by string) {
 		}
 		if c.given[s.Name] != "" && s.Requires != "" && c.given[s.Requires] == "" && !c.missing[s.Requires] {
 			c.missing[s.Requires] = true
-			c.add(s.Requires, "is required with "+s.Name)
+			c.add(s.Requires, "is required with "+c.variable(s.Name))
 		}
 		complete = complete && !c.missing[s.Name] && !c.broken[s.Name]
 	}
@@ -271,8 +289,8 @@ func (c *checker) checkVendor(v *vendors.Vendor, by string) {
 		return
 	}
 	if _, err := v.New(c.s.Vendors, vendors.Env{}); err != nil {
-		name, _, _ := strings.Cut(by, "=")
-		c.add(name, "cannot use "+v.Name+": one of its settings "+vendors.Rule(err).Error())
+		name, provider, _ := strings.Cut(by, "=")
+		c.problems = append(c.problems, fmt.Errorf("%s: cannot use %s: one of its settings %w", name, provider, vendors.Rule(err)))
 	}
 }
 
@@ -285,22 +303,26 @@ func (c *checker) checkLanes() {
 			continue
 		}
 		told[name] = true
-		c.checkTimeout(name+"_TIMEOUT_MS", own.Timeout)
-		if c.whole(name+"_CONCURRENCY", "WORKER_CONCURRENCY") && own.Concurrency > c.s.WorkerConcurrency {
-			c.add(name+"_CONCURRENCY", "must be at most WORKER_CONCURRENCY")
-		}
+		c.checkLimits(name, own.Limits)
 		if c.o.answers() && c.whole("API_MEMORY_MB") && own.PayloadLimit >= c.s.APIMemoryMB<<20/2 {
 			c.add(name+"_MAX_PAYLOAD_BYTES", "must be less than half of API_MEMORY_MB")
 		}
-		if c.whole(name+"_RATE_PER_SECOND") && own.RateShared && own.RatePerSecond == 0 {
-			c.add(name+"_RATE_PER_SECOND", "is required with "+name+"_RATE_SHARED")
-		}
+	}
+}
+
+func (c *checker) checkLimits(name string, l Limits) {
+	c.checkTimeout(name+"_TIMEOUT_MS", l.Timeout)
+	if c.whole(name+"_CONCURRENCY", "WORKER_CONCURRENCY") && l.Concurrency > c.s.WorkerConcurrency {
+		c.add(name+"_CONCURRENCY", "must be at most WORKER_CONCURRENCY")
+	}
+	if c.whole(name+"_RATE_PER_SECOND") && l.RateShared && l.RatePerSecond == 0 {
+		c.add(name+"_RATE_PER_SECOND", "is required with "+name+"_RATE_SHARED")
 	}
 }
 
 // keepOwn stores the non-empty channel overrides and applies their providers' default timeouts.
 func (s *Settings) keepOwn(owns map[notifyq.Channel]*Own, timeoutSet bool) {
-	maps.DeleteFunc(owns, func(_ notifyq.Channel, own *Own) bool { return *own == Own{} })
+	maps.DeleteFunc(owns, func(_ notifyq.Channel, own *Own) bool { return reflect.ValueOf(*own).IsZero() })
 	if len(owns) == 0 {
 		return
 	}

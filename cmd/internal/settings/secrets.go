@@ -16,7 +16,7 @@ func (c *checker) readFile(name string) bool {
 	switch {
 	case path == "":
 	case c.given[name] != "": // not an error, because entrypoint scripts often export the file's contents
-		c.s.Warnings = append(c.s.Warnings, name+fileSuffix+" is ignored because "+name+" is set")
+		c.s.Warnings = append(c.s.Warnings, c.variable(name)+fileSuffix+" is ignored because "+c.variable(name)+" is set")
 	default:
 		text, err := secrets.ReadFile(secrets.Clean(path))
 		if err != nil {

@@ -74,6 +74,9 @@ type Settings struct {
 
 	ProviderURLDeduplicates bool
 
+	Routes   map[notifyq.Channel]map[string]Limits // each provider's limits, for channels that need a route
+	accounts map[string]*Settings                  // labelled accounts, by provider name
+
 	ProxyURL string // empty for direct connections
 	NoProxy  string
 
@@ -223,8 +226,9 @@ func (c *checker) readDelivery(table []setting) []setting {
 		}
 		rows = append(rows, used...)
 	}
+	rows = append(rows, c.readRoutes()...)
 	s.more = shown(rows)
-	return rows
+	return append(rows, c.readAccounts()...)
 }
 
 // keepOnly reduces the channels to one, and corrects its case if it is known.

@@ -178,6 +178,7 @@ func everything() []setting {
 		rows = slices.Insert(rows, at, more...)
 	}
 	before(groupOf(ProviderMock), ownRows("PROVIDER_<CHANNEL>", &Own{}))
+	before(groupOf(ProviderMock), limitRows("PROVIDER_<CHANNEL>_<NAME>", "provider", &Limits{}))
 	before(groupWebhook, vendorRows(vendors.Values{}, everyVendor))
 	return rows
 }

@@ -2,6 +2,7 @@ package settings
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -16,12 +17,15 @@ const (
 	minLength = 8
 	// maxWarnings is enough to see that something is wrong.
 	maxWarnings = 10
-	// maxNameBytes is longer than any setting's name.
-	maxNameBytes = 64
+	// maxNameBytes bounds the names that appear in warnings.
+	maxNameBytes = 100
 )
 
 // prefixes are unlikely to be used by other programs.
 var prefixes = []string{"WORKER_", "WEBHOOK_", "RATE_LIMIT_", "MOCK_"}
+
+// providerLimit matches a per-provider limit, and captures the channel's setting.
+var providerLimit = regexp.MustCompile(`^(PROVIDER_[A-Z0-9]+)_\w+_(?:TIMEOUT_MS|CONCURRENCY|RATE_PER_SECOND|RATE_SHARED)$`)
 
 // unknownVariables returns warnings for environment variables that look like mistyped settings. It suggests only names
 // in rows, which excludes unused vendors.
@@ -33,9 +37,12 @@ func unknownVariables(given map[string]string, rows []setting) []string {
 	for _, row := range vendorRows(vendors.Values{}, everyVendor) {
 		known[row.name], known[row.name+fileSuffix] = true, row.secret
 	}
+	unserved := make(map[string]bool)
 	for _, channel := range builtIn { // another worker may serve it
-		for _, row := range ownRows(channelSetting(channel), &Own{}) {
-			known[row.name] = true
+		name := channelSetting(channel)
+		unserved[name] = !known[name]
+		for _, row := range ownRows(name, &Own{}) {
+			known[row.name], known[row.name+fileSuffix] = true, row.secret
 		}
 	}
 	var found []string
@@ -48,9 +55,12 @@ func unknownVariables(given map[string]string, rows []setting) []string {
 		if isFile && known[meant+fileSuffix] {
 			meant += fileSuffix
 		}
-		switch {
+		switch limit := providerLimit.FindStringSubmatch(name); {
+		case limit != nil && unserved[limit[1]]:
 		case meant != "":
 			found = append(found, fmt.Sprintf("unknown environment variable %s; did you mean %s?", name, meant))
+		case limit != nil && known[limit[1]]:
+			found = append(found, "unknown environment variable "+name+"; per-provider limits apply only to the providers of a channel that has several")
 		case strings.HasPrefix(name, "PROVIDER_"):
 			found = append(found, "unknown environment variable "+name+"; per-channel settings apply only to channels listed in CHANNELS")
 		case slices.ContainsFunc(prefixes, func(p string) bool { return strings.HasPrefix(name, p) }):

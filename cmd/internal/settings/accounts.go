@@ -1,0 +1,107 @@
+package settings
+
+import (
+	"errors"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/notifyq/notifyq/cmd/internal/vendors"
+)
+
+// account is a provider with a label, such as eu_ses. Its settings have the label as a prefix, as in EU_SES_REGION.
+type account struct {
+	name     string
+	selector string // the setting that names it
+}
+
+var accountForm = regexp.MustCompile(`^[a-z][a-z0-9]{0,31}_[a-z]+$`)
+
+// KindOf returns a provider's name without its label.
+func KindOf(name string) string { return name[strings.LastIndexByte(name, '_')+1:] }
+
+func isLabelled(name string) bool { return KindOf(name) != name }
+
+func checkProviderName(name string) error {
+	switch {
+	case !slices.Contains(providers(), KindOf(name)):
+		return errors.New("must be " + oneOf(providers()) + ", with an optional label, as in backup_resend")
+	case !isLabelled(name):
+	case KindOf(name) == ProviderMock:
+		return errors.New("must not give mock a label")
+	case !accountForm.MatchString(name):
+		return errors.New("must have a label of 1 to 32 lower-case letters and digits that starts with a letter")
+	}
+	return nil
+}
+
+// Account returns the settings from which the named provider is built.
+func (s Settings) Account(name string) Settings {
+	if own := s.accounts[name]; own != nil {
+		return *own
+	}
+	return s
+}
+
+func (a *account) namedBy(kind string) string {
+	if kind != KindOf(a.name) {
+		return ""
+	}
+	return a.selector + "=" + a.name
+}
+
+// variable returns the name of a setting in the environment.
+func (c *checker) variable(setting string) string {
+	if c.account == nil {
+		return setting
+	}
+	label, _, _ := strings.Cut(c.account.name, "_")
+	return strings.ToUpper(label) + "_" + setting
+}
+
+// readAccounts reads every labelled account once, and returns the accounts' settings.
+func (c *checker) readAccounts() (rows []setting) {
+	for _, channel := range c.s.Channels {
+		for _, name := range c.s.ProvidersOf(channel) {
+			if isLabelled(name) && c.s.accounts[name] == nil {
+				rows = append(rows, c.readAccount(&account{name, c.s.selector(channel, name)})...)
+			}
+		}
+	}
+	return rows
+}
+
+// readAccount applies a provider's usual rules to the account's variables. The account starts with only the shared
+// settings, so that it cannot inherit another account's credentials.
+func (c *checker) readAccount(a *account) []setting {
+	s, kind := c.s, KindOf(a.name)
+	own := &Settings{
+		EmailSenders: s.EmailSenders, RecipientCountry: s.RecipientCountry, ProxyURL: s.ProxyURL, NoProxy: s.NoProxy,
+		WorkerConcurrency: s.WorkerConcurrency, Vendors: vendors.Values{},
+	}
+	if s.accounts == nil {
+		s.accounts = make(map[string]*Settings)
+	}
+	s.accounts[a.name] = own
+	rows := slices.DeleteFunc(providerRows(own), func(row setting) bool { return row.group != groupOf(kind) })
+	rows = append(rows, vendorRows(own.Vendors, func(vendor string) bool { return vendor == kind })...)
+
+	sub := &checker{s: own, o: c.o, account: a, given: map[string]string{}, broken: map[string]bool{}, missing: map[string]bool{}}
+	prefixed := slices.Clone(rows)
+	for i := range rows {
+		prefixed[i].name = sub.variable(rows[i].name)
+		for _, suffix := range []string{"", fileSuffix} {
+			if text, set := c.given[prefixed[i].name+suffix]; set {
+				sub.given[rows[i].name+suffix] = text
+			}
+		}
+	}
+	if c.o.delivers() {
+		sub.read(rows)
+		sub.checkProvider()
+		sub.checkVendors()
+		c.problems = append(c.problems, sub.problems...)
+		s.Warnings, s.more = append(s.Warnings, own.Warnings...), append(s.more, shown(prefixed)...)
+	}
+	return prefixed
+}

@@ -1,0 +1,148 @@
+package settings
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/notifyq/notifyq"
+	secrets "github.com/notifyq/notifyq/internal/base/secret"
+)
+
+const (
+	tenantsSuffix = "_TENANTS"
+	// maxProviders is the limit of a notifyq.Route.
+	maxProviders = 1000
+)
+
+// ProvidersOf returns a channel's failover list, followed by the other providers of its tenants.
+func (s Settings) ProvidersOf(channel notifyq.Channel) []string {
+	failover := s.FailoverOf(channel)
+	assigned := slices.Compact(slices.Sorted(maps.Values(s.Own[channel].Tenants)))
+	return slices.Concat(failover, slices.DeleteFunc(assigned, func(name string) bool { return slices.Contains(failover, name) }))
+}
+
+// WithOnly returns settings that have one channel, which uses only the named one of its providers.
+func (s Settings) WithOnly(channel notifyq.Channel, name string) Settings {
+	own := Own{Provider: name, Limits: cmp.Or(s.Routes[channel][name], s.Own[channel].Limits)}
+	s.Channels, s.Own, s.Routes = []notifyq.Channel{channel}, map[notifyq.Channel]Own{channel: own}, nil
+	return s
+}
+
+// RecipientsOf identifies the type of recipient that a provider accepts. It returns "" if the provider accepts any.
+func RecipientsOf(name string) string {
+	if home := homeOf(KindOf(name)); home == "" || home == notifyq.ChannelEmail || home == notifyq.ChannelSMS {
+		return string(home)
+	}
+	return KindOf(name) // device tokens and chat IDs belong to one vendor
+}
+
+// selector returns the setting that names one of a channel's providers.
+func (s Settings) selector(channel notifyq.Channel, name string) string {
+	switch {
+	case !slices.Contains(s.FailoverOf(channel), name):
+		return channelSetting(channel) + tenantsSuffix
+	case s.Own[channel].Provider != "":
+		return channelSetting(channel)
+	default:
+		return "PROVIDER"
+	}
+}
+
+func providerList(into *string) value {
+	return value{"such as ses,resend,backup_resend", func(text string) error {
+		var names []string
+		for name := range strings.SplitSeq(secrets.Clean(text), ",") {
+			name = strings.TrimSpace(name)
+			if err := checkProviderName(name); err != nil {
+				return err
+			}
+			if slices.Contains(names, name) {
+				return errors.New("must not repeat a provider; give a second account a label, as in resend,backup_resend")
+			}
+			names = append(names, name)
+		}
+		*into = strings.Join(names, ",")
+		return nil
+	}, func() string { return *into }}
+}
+
+// tenantProviders reads TENANT=PROVIDER entries that are separated by commas, semicolons or line breaks.
+func tenantProviders(into *map[string]string) value {
+	return value{"such as acme=acme_resend,globex=ses", func(text string) error {
+		entries := strings.FieldsFunc(text, func(r rune) bool { return strings.ContainsRune(",;\r\n", r) })
+		entries = slices.DeleteFunc(entries, func(entry string) bool { return secrets.Trim(entry) == "" })
+		if len(entries) == 0 {
+			return errors.New("must contain at least one TENANT=PROVIDER entry")
+		}
+		found := make(map[string]string, len(entries))
+		for i, entry := range entries {
+			tenant, name, ok := strings.Cut(entry, "=")
+			tenant, name = secrets.Clean(tenant), secrets.Clean(name)
+			switch err := checkProviderName(name); {
+			case !ok || tenant == "":
+				return fmt.Errorf("entry %d must have the form TENANT=PROVIDER", i+1)
+			case len(tenant) > notifyq.MaxTenantBytes || !utf8.ValidString(tenant) || strings.ContainsFunc(tenant, unicode.IsControl):
+				return fmt.Errorf("the tenant in entry %d must be at most %d bytes of UTF-8 text", i+1, notifyq.MaxTenantBytes)
+			case found[tenant] != "":
+				return fmt.Errorf("entry %d must not repeat a tenant", i+1)
+			case err != nil:
+				return fmt.Errorf("the provider in entry %d %w", i+1, err)
+			}
+			found[tenant] = name
+		}
+		*into = found
+		return nil
+	}, func() string { return count(len(*into)) }}
+}
+
+// readRoutes reads the per-provider limits of each channel that has several providers or a labelled one.
+func (c *checker) readRoutes() (all []setting) {
+	for _, channel := range c.s.Channels {
+		names := c.s.ProvidersOf(channel)
+		if len(names) < 2 && !slices.ContainsFunc(names, isLabelled) {
+			continue
+		}
+		if c.s.Routes == nil {
+			c.s.Routes = make(map[notifyq.Channel]map[string]Limits)
+		}
+		c.s.Routes[channel] = make(map[string]Limits, len(names))
+		inherits := c.given[channelSetting(channel)+"_TIMEOUT_MS"] != "" || c.given["PROVIDER_TIMEOUT_MS"] != ""
+		for _, name := range names {
+			var limits Limits
+			if !inherits {
+				limits.Timeout = timeoutFor(KindOf(name))
+			}
+			prefix := channelSetting(channel) + "_" + strings.ToUpper(name)
+			rows := limitRows(prefix, "provider", &limits)
+			c.read(rows)
+			c.checkLimits(prefix, limits)
+			limits.Timeout = cmp.Or(limits.Timeout, c.s.TimeoutOf(channel))
+			c.s.Routes[channel][name], all = limits, append(all, rows...)
+		}
+	}
+	return all
+}
+
+// checkRoute validates that a channel's providers can deliver its jobs.
+func (c *checker) checkRoute(channel notifyq.Channel) {
+	names := c.s.ProvidersOf(channel)
+	if len(names) > maxProviders {
+		c.add(c.s.selector(channel, names[maxProviders]), "must not give the channel more than 1,000 providers")
+	}
+	for _, name := range names {
+		if home := homeOf(KindOf(name)); home != "" && home != channel && slices.Contains(builtIn, channel) {
+			c.add(c.s.selector(channel, name), fmt.Sprintf("must not be %s, which delivers %s", name, home))
+			return
+		}
+	}
+	typed := slices.DeleteFunc(c.s.FailoverOf(channel), func(name string) bool { return RecipientsOf(name) == "" })
+	if i := slices.IndexFunc(typed, func(name string) bool { return RecipientsOf(name) != RecipientsOf(typed[0]) }); i >= 0 {
+		c.add(channelSetting(channel), fmt.Sprintf("must not fail over from %s to %s, which accepts different recipients", typed[0], typed[i]))
+	}
+}
