@@ -63,8 +63,6 @@ func (n *Notification) checkDigest() error {
 		return invalid("Digest.Window", "must be from 1 second to 90 days")
 	case n.Sensitive:
 		return invalid("Digest", "cannot be combined with Sensitive")
-	case n.Fallback != nil:
-		return invalid("Digest", "cannot be combined with Fallback")
 	case needsPacking(n.Payload):
 		return invalid("Payload", fmt.Sprintf("must be at most %d bytes and reference no content in a digest item", MaxPayloadBytes))
 	}

@@ -49,6 +49,9 @@ func (f *Fallback) checkTimes(primaryExpiresAt time.Time) error {
 
 // newJobWithFallback is newJob for a notification with a Fallback. Validators see the two messages separately.
 func (c *Client) newJobWithFallback(n Notification) (store.NewJob, error) {
+	if n.Digest != nil {
+		return store.NewJob{}, invalid("Fallback", "cannot be combined with Digest")
+	}
 	f := n.Fallback
 	n.Fallback = nil
 	job, primaryErr := c.newJob(n)

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
 	"strconv"
 	"strings"
 	"sync"
@@ -19,7 +20,6 @@ import (
 	"github.com/notifyq/notifyq/internal/policy/digest"
 	"github.com/notifyq/notifyq/internal/policy/gate"
 	"github.com/notifyq/notifyq/internal/store"
-	"github.com/notifyq/notifyq/notifyqtest"
 )
 
 func hourly(n *notifyq.Notification) { n.Digest = &notifyq.Digest{Key: "post-1", Window: time.Hour} }
@@ -205,11 +205,19 @@ func TestWorkersBuildOneDigestPerWindow(t *testing.T) {
 	keys := w.scheduleItems(200, func(n *notifyq.Notification) { n.Digest.Key = n.IdempotencyKey[:1] })
 	w.advance(time.Hour)
 	var workers sync.WaitGroup
+	defer workers.Wait()
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	w.cfg.BatchSize, w.cfg.Logger = 30, slog.New(slog.DiscardHandler)
 	for range 3 {
-		workers.Go(func() { assert.NoError(t, notifyqtest.RunDue(t.Context(), w.Pool, w.cfg)) })
+		worker, err := notifyq.NewWorker(w.Pool, w.cfg)
+		require.NoError(t, err)
+		workers.Go(func() { assert.NoError(t, worker.Run(ctx)) })
 	}
+	require.Eventually(t, func() bool { return len(w.provider.Deliveries()) >= 10 }, time.Minute, 10*time.Millisecond)
+	stop()
 	workers.Wait()
-	w.after(time.Minute) // a lock timeout postpones an item
+	require.Empty(t, w.after(time.Hour))
 	digests := w.texts(w.provider.Deliveries())
 	require.Len(t, digests, 10)
 	require.ElementsMatch(t, keys, strings.Fields(strings.Join(digests, " ")))
