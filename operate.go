@@ -88,9 +88,9 @@ func (c *Client) Redrive(ctx context.Context, id uuid.UUID, op Operation) (job J
 // ErrNotPending means that [Client.SendNow] found the job in another status. The current job is returned with the error.
 var ErrNotPending = errors.New("only a pending notification can be sent now")
 
-// SendNow makes a scheduled or retrying job due immediately. Channel pauses, open circuits and rate limits still apply.
-// A job that is already due keeps its place in the queue. If the job is not pending, SendNow returns the job and
-// [ErrNotPending].
+// SendNow makes a scheduled or retrying job due immediately. Pauses, open circuits, rate limits and category policies
+// still apply. A job that is already due keeps its place in the queue. If the job is not pending, SendNow returns the job
+// and [ErrNotPending].
 func (c *Client) SendNow(ctx context.Context, id uuid.UUID, op Operation) (job Job, err error) {
 	if err := checkOperation(op); err != nil {
 		return Job{}, err

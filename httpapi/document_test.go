@@ -77,7 +77,7 @@ func TestDocumentAndRoutesAgree(t *testing.T) {
 			require.NotEmpty(t, op.Tags)
 			require.False(t, ids[op.OperationID], op.OperationID)
 			ids[op.OperationID] = true
-			target := strings.NewReplacer("{id}", "01890000-0000-7000-8000-000000000001", "{channel}", "EMAIL", "{name}", "x").Replace(path)
+			target := strings.NewReplacer("{id}", "01890000-0000-7000-8000-000000000001", "{channel}", "EMAIL", "{name}", "x", "{category}", "news").Replace(path)
 			a := s.do(t, method, target, "")
 			require.NotEqual(t, http.StatusMethodNotAllowed, a.status, method+path)
 			if a.status == http.StatusNotFound {
@@ -95,6 +95,7 @@ func TestDocumentAndRoutesAgree(t *testing.T) {
 		"GET /readyz", "GET /metrics", "POST /webhooks/mock", "POST /contents",
 		"GET /notifications/{id}/explain", "POST /notifications/search", "GET /channels", "GET /workers", "GET /holds",
 		"GET /failures", "POST /redrives", "GET /redrives", "GET /redrives/{id}",
+		"GET /policies", "GET /policies/{category}", "PUT /policies/{category}", "DELETE /policies/{category}",
 		"POST /redrives/{id}/pause", "POST /redrives/{id}/resume", "POST /redrives/{id}/cancel",
 		"GET /status", "GET /notifications/{id}/history", "GET /events/parked", "POST /events/{id}/retry", "POST /events/retry",
 		"POST /notifications/cancel", "POST /notifications/{id}/cancel", "POST /notifications/{id}/send-now",
@@ -127,7 +128,7 @@ func TestDocumentedExamplesAreAccepted(t *testing.T) {
 			}
 		}
 	}
-	require.Equal(t, 12, tried)
+	require.Equal(t, 13, tried)
 }
 
 // The job has exactly the members of the contract.
@@ -172,6 +173,8 @@ func TestResponsesMatchSchemas(t *testing.T) {
 	fits("Redrive", s.post(t, "/redrives", `{"dryRun":true}`).body)
 	fits("Redrives", s.get(t, "/redrives").body)
 	fits("Holds", s.get(t, "/holds").body)
+	fits("StoredPolicy", s.do(t, http.MethodPut, "/policies/news", `{"limits":[{"max":1,"windowSeconds":1}]}`).body)
+	fits("Policies", s.get(t, "/policies").body)
 	fits("Workers", s.get(t, "/workers").body)
 	fits("ChannelStates", s.get(t, "/channels").body)
 	fits("Attempts", s.get(t, "/notifications/"+failed+"/attempts").body)

@@ -106,7 +106,7 @@ func newAPI(cfg Config) *api {
 }
 
 func (a *api) endpoints() []endpoint {
-	return append([]endpoint{
+	return slices.Concat([]endpoint{
 		a.scheduleEndpoint(), a.batchEndpoint(), a.storeContentEndpoint(),
 		a.listEndpoint(), a.getEndpoint(), a.attemptsEndpoint(), a.explainEndpoint(), a.searchEndpoint(),
 		a.cancelEndpoint(), a.retryEndpoint(), a.bulkRetryEndpoint(),
@@ -116,7 +116,7 @@ func (a *api) endpoints() []endpoint {
 		a.receiversEndpoint(), a.enableEndpoint(), a.parkedEventsEndpoint(), a.retryEventEndpoint(), a.retryEventsEndpoint(),
 		a.statusEndpoint(), a.historyEndpoint(),
 		a.failuresEndpoint(), a.startRedriveEndpoint(), a.redrivesEndpoint(), a.redriveEndpoint(),
-	}, a.changeRedriveEndpoints()...)
+	}, a.changeRedriveEndpoints(), a.policyEndpoints())
 }
 
 // Handle adds an operation to both the mux and the OpenAPI document, so that the two always agree.

@@ -90,6 +90,10 @@ POST   /redrives/{id}/cancel                   none    401    401     403      4
 GET    /channels                               -       401    401     403      403* 403     403* 403*  403*  200
 GET    /workers                                -       401    401     403      403* 403     403* 403*  403*  200
 GET    /holds                                  -       401    401     403      403* 403     403* 403*  403*  200
+GET    /policies                               -       401    401     403      200  403     200  200   200   200
+DELETE /policies/{category}                    -       401    401     403      403  404     404  404   404   404
+PUT    /policies/{category}                    -       401    401     403      403  200     200  200   200   200
+GET    /policies/{category}                    -       401    401     403      200  403     200  200   200   200
 POST   /channels/{channel}/pause               -       401    401     403      403  403*    403* 403*  403*  200
 POST   /channels/{channel}/resume              -       401    401     403      403  403*    403* 403*  403*  200
 GET    /webhook-endpoints                      -       401    401     403      403  403*    403* 403*  403*  200
@@ -163,7 +167,7 @@ func (c *cell) prepare(t *testing.T, s *server, i int) {
 			s.do(t, http.MethodPost, "/redrives/"+id+"/pause", "", bearer(by)...) // so that it does not end before it is asked for
 		}
 	}
-	c.names = strings.NewReplacer("{id}", id, "{key}", key, "{recipient}", recipient, "{channel}", "EMAIL", "{name}", "x", "{group}", "news")
+	c.names = strings.NewReplacer("{id}", id, "{key}", key, "{recipient}", recipient, "{channel}", "EMAIL", "{name}", "x", "{category}", "news", "{group}", "news")
 }
 
 const nobodysID = "01890000-0000-7000-8000-000000000001"
@@ -175,6 +179,7 @@ func (c *cell) ask(t *testing.T, s *server) answered {
 	text := map[string]string{
 		"/notifications":             one,
 		"/contents":                  `{"content":"shared"}`,
+		"/policies/{category}":       `{}`,
 		"/notifications/batch":       `{"notifications":[` + one + `]}`,
 		"/notifications/retry":       `{"status":"FAILED","recipient":"{recipient}"}`,
 		"/notifications/search":      `{"recipient":"{recipient}"}`,
@@ -185,7 +190,7 @@ func (c *cell) ask(t *testing.T, s *server) answered {
 
 		"/notifications/cancel-by-key": `{"idempotencyKey":"{key}"}`,
 	}[c.route]
-	if c.method != http.MethodPost {
+	if c.method != http.MethodPost && c.method != http.MethodPut {
 		text = ""
 	}
 	headers := []string{"X-Request-ID", "same"}

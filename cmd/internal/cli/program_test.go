@@ -97,7 +97,7 @@ func TestEveryCommandHasHelpWithAnExampleThatWorks(t *testing.T) {
 			"GET /failures": `{"items":[]}`, "GET /redrives": `{"items":[]}`, "POST /redrives": `{"total":1}`,
 			"POST /notifications/cancel": `{}`, "POST /recipients/erase": `{}`, "GET /groups/news-12": `{}`,
 			"POST /notifications/" + jobID + "/send-now": `{}`, "POST /notifications/" + jobID + "/reveal": `{"payload":{}}`,
-			"POST /channels/SMS/pause": `{}`, "POST /channels/SMS/resume": `{}`,
+			"POST /channels/SMS/pause": `{}`, "POST /channels/SMS/resume": `{}`, "GET /policies/marketing": `{}`,
 			"POST /webhook-endpoints/default/enable": `{}`,
 			"POST /notifications":                    `{}`, "POST /events/retry": `{}`, "GET /notifications/" + jobID + "/history": `{}`,
 		} {

@@ -1,0 +1,57 @@
+package httpapi_test
+
+import (
+	"net/http"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestTenantKeyChangesOnlyItsPolicyOverride(t *testing.T) {
+	t.Parallel()
+	s, operator, acme := serve(t, manyKeys(t)), bearer(allSystem), bearer(acmeAll)
+	const news = "/policies/news"
+	stored := s.do(t, http.MethodPut, news, `{"limits":[{"max":2.0,"windowSeconds":60,"channel":"sms","drop":true}],"essential":null,
+		"quietHours":[{"from":"21:00:00","until":"8:00","days":["Sat","SUNDAY"]}],"timeZone":"Asia/Tokyo"}`, operator...).object(t)
+	require.Equal(t, map[string]any{
+		"category": "news", "tenant": nil, "essential": false, "timeZone": "Asia/Tokyo", "updatedAt": stored["updatedAt"],
+		"limits":     []any{map[string]any{"max": 2.0, "windowSeconds": 60.0, "channel": "SMS", "drop": true}},
+		"quietHours": []any{map[string]any{"from": "21:00", "until": "08:00", "days": []any{"saturday", "sunday"}}},
+	}, stored)
+	require.Equal(t, http.StatusNotFound, s.do(t, http.MethodDelete, news, "", acme...).status)
+	require.Equal(t, http.StatusForbidden, s.do(t, http.MethodPut, news, `{"essential":true}`, acme...).status)
+	s.do(t, http.MethodPut, news+"?tenant=bolt", `{}`, acme...).requireFault(t, "tenant")
+	require.Equal(t, "bolt", s.do(t, http.MethodPut, news+"?tenant=bolt", `{}`, operator...).object(t)["tenant"])
+	require.Equal(t, "acme", s.do(t, http.MethodPut, news, `{}`, acme...).object(t)["tenant"])
+	require.Len(t, s.get(t, "/policies", operator...).object(t)["items"], 3)
+	require.Len(t, s.get(t, "/policies", acme...).object(t)["items"], 2)
+	require.Equal(t, http.StatusOK, s.do(t, http.MethodDelete, news, "", acme...).status)
+	require.Equal(t, stored, s.get(t, news, acme...).object(t))
+}
+
+func TestInvalidPolicyNamesItsField(t *testing.T) {
+	t.Parallel()
+	s := serve(t, nil)
+	quiet := func(members string) string { return `{"timeZone":"UTC","quietHours":[{` + members + `}]}` }
+	for _, c := range [][2]string{
+		{"body", `{"limit":[]}`},
+		{"limits", `{"limits":{}}`},
+		{"limits[0]", `{"limits":[null]}`},
+		{"limits[0].max", `{"limits":[{"windowSeconds":1}]}`},
+		{"limits[0].windowSeconds", `{"limits":[{"max":1,"windowSeconds":1e15}]}`},
+		{"limits[0].channel", `{"limits":[{"max":1,"windowSeconds":1,"channel":"SMSS"}]}`},
+		{"timeZone", `{"timeZone":"Local"}`},
+		{"timeZone", `{"quietHours":[{"from":"21:00","until":"08:00"}]}`},
+		{"quietHours[0].from", quiet(`"from":"9pm","until":"08:00"`)},
+		{"quietHours[0].from", quiet(`"from":"21:00:30","until":"08:00"`)},
+		{"quietHours[0].until", quiet(`"from":"08:00","until":"08:00"`)},
+		{"quietHours[0].days", quiet(`"from":"21:00","until":"08:00","days":[]`)},
+		{"quietHours[0].days", quiet(`"from":"21:00","until":"08:00","days":[1]`)},
+		{"quietHours", quiet(`"from":"21:00","until":"08:00"},{"from":"08:00","until":"21:00","channel":"SMS"`)},
+	} {
+		s.do(t, http.MethodPut, "/policies/news", c[1]).requireFault(t, c[0])
+	}
+	s.get(t, "/policies/a%00").requireFault(t, "category")
+	s.get(t, "/policies?cursor=YSAA").requireFault(t, "cursor")
+	require.Empty(t, s.get(t, "/policies").object(t)["items"])
+}
