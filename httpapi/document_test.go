@@ -119,7 +119,7 @@ func TestDocumentedExamplesAreAccepted(t *testing.T) {
 					continue
 				}
 				tried++
-				target := strings.NewReplacer("{channel}", "EMAIL", "{name}", "x").Replace(path)
+				target := strings.NewReplacer("{channel}", "EMAIL", "{name}", "x", "{category}", "news").Replace(path)
 				a := s.do(t, strings.ToUpper(method), target, string(content.Example))
 				require.Less(t, a.status, 300, path+a.body)
 				if path == "/notifications/batch" {
