@@ -245,6 +245,13 @@ func notDueCause(job *Job, at *store.Situation) Cause {
 	switch {
 	case strings.HasPrefix(at.Job.WaitsFor, store.WaitsForCategory):
 		return policyCause(job, at.Job.WaitsFor)
+	case at.Job.WaitsFor == store.WaitsForSnooze:
+		return Cause{Code: CauseSnoozed, Until: job.NextAttemptAt, Text: "The Prepare hook snoozed the job until " + clock(job.NextAttemptAt) + "."}
+	case at.Job.WaitsFor == store.WaitsForPolicy:
+		return Cause{
+			Code: CauseNoPolicy, Until: job.NextAttemptAt, Text: "The worker could not read the rules that apply to this job, and tries again every second.",
+			Do: "Look for worker.gate_failed in the worker's log.",
+		}
 	case job.Digest.Window > 0:
 		return digestWindowCause(job)
 	case !at.TurnAt.IsZero():

@@ -4,9 +4,11 @@ import "github.com/notifyq/notifyq/internal/policy/category"
 
 // Causes for jobs that wait for their category's [Policy].
 const (
-	CauseQuietHours     CauseCode = "quiet_hours"     // the recipient is in the category's quiet hours
-	CauseCategoryLimit  CauseCode = "category_limit"  // the recipient has reached one of the category's limits
-	CausePolicyUnusable CauseCode = "policy_unusable" // a worker does not know the time zone, or the stored policy is malformed
+	CauseSnoozed        CauseCode = "snoozed"            // WorkerConfig.Prepare returned Snooze
+	CauseNoPolicy       CauseCode = "policy_unavailable" // the pre-send gate could not read its rules
+	CauseQuietHours     CauseCode = "quiet_hours"        // the recipient is in the category's quiet hours
+	CauseCategoryLimit  CauseCode = "category_limit"     // the recipient has reached one of the category's limits
+	CausePolicyUnusable CauseCode = "policy_unusable"    // a worker does not know the time zone, or the stored policy is malformed
 )
 
 // policyCause explains a job that its category's policy has deferred.

@@ -62,6 +62,7 @@ func TestSnoozeAndSkipUseNoAttemptSlotOrRetryTime(t *testing.T) {
 		require.Zero(t, job.AttemptCount)
 	}
 	require.Equal(t, 1, b.count(`@notification_queue where next_attempt_at - tried_since between '1 hour' and '65 minutes'`))
+	require.Contains(t, b.causeCodes(snoozed[1]), notifyq.CauseSnoozed)
 	require.Equal(t, 1, b.count("@outbox_events"))
 	require.Zero(t, b.count("@holds"))
 }
