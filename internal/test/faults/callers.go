@@ -81,7 +81,7 @@ func (c *callers) hurry() { c.patience, c.http.Timeout = hastyTimeout, hastyTime
 func (c *callers) work(ctx context.Context) {
 	c.began = time.Now()
 	var schedulers, others sync.WaitGroup
-	if c.campaign > 0 {
+	if c.campaign > 0 || c.routed {
 		schedulers.Go(func() { c.scheduleMixed(ctx) })
 	} else {
 		for range callerCount {

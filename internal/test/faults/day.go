@@ -17,19 +17,22 @@ import (
 type day string
 
 const (
-	restarting day = "restart"
-	shut       day = "refuse"
-	sluggish   day = "slow"
-	spent      day = "quota"
-	throttling day = "throttle"
-	lockedOut  day = "login"
-	flapping   day = "flap"
-	mixed      day = "mixed"
+	restarting  day = "restart"
+	shut        day = "refuse"
+	sluggish    day = "slow"
+	spent       day = "quota"
+	throttling  day = "throttle"
+	lockedOut   day = "login"
+	flapping    day = "flap"
+	mixed       day = "mixed"
+	failingOver day = "failover"
 )
 
 // days lists all incidents.
 func days() []dayMeaning {
-	return append(outages(), dayMeaning{mixed, "refuses a tenant, defers a domain and hangs for another, during a campaign"})
+	return append(outages(),
+		dayMeaning{mixed, "refuses a tenant, defers a domain and hangs for another, during a campaign"},
+		dayMeaning{failingOver, "has a secondary; refuses connections, then credentials, then accepts with 500, while workers are killed"})
 }
 
 // outages lists the incidents that affect every job, whatever the workload.

@@ -35,7 +35,7 @@ type diary struct {
 	AfterFirst int           // and in the one after that delivery
 	Before     int           // in the busiest second before
 	Busiest    int           // in the busiest second since its end
-	Waits      string        // of healthy jobs on the mixed day
+	Waits      string        // of healthy jobs on the mixed and failover days
 }
 
 func (d *diary) String() string {

@@ -17,6 +17,7 @@
 //	gateway.go, receiver.go, mood.go     the mock provider, the webhook endpoint and their behaviours
 //	day.go, days.go, diary.go, poison.go provider incidents (-day) and always-failing jobs (-poisoned)
 //	mixed.go                             the workload and checks of -day mixed
+//	route.go                             the primary provider, faults and checks of -day failover
 //	callers.go                           the API clients
 //	ledger.go, calls.go, limits.go       checks of jobs, events, provider calls and rate limits
 //	recoveries.go, comeback.go           checks of recovery times

@@ -41,6 +41,7 @@ type call struct {
 	who     uint8 // an index into gateway.callers
 	attempt uint8
 	ending  ending
+	primary bool // it went to the primary provider of the failover day
 }
 
 func (c call) time() time.Time { return time.UnixMicro(c.at) }
@@ -80,6 +81,8 @@ type order struct {
 	Recipient   string
 	Channel     notifyq.Channel
 	Payload     json.RawMessage
+
+	primary bool
 }
 
 func (o order) subject() subject {
@@ -214,7 +217,7 @@ func (g *gateway) arrive(who string, o order) (place, treatment) {
 	} else if first != subject {
 		g.problems = append(g.problems, fmt.Sprintf("%s was delivered with two different contents", o.DeliveryKey))
 	}
-	g.calls[o.DeliveryKey] = append(calls, call{at: now, who: g.caller(who), attempt: uint8(o.Attempt)})
+	g.calls[o.DeliveryKey] = append(calls, call{at: now, who: g.caller(who), attempt: uint8(o.Attempt), primary: o.primary})
 	return place{o.DeliveryKey, len(calls)}, g.treatment(subject.wish, len(calls))
 }
 
@@ -252,7 +255,8 @@ func (g *gateway) end(p place, e ending) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	calls := g.calls[p.key]
-	if e.accepts() && !g.subjects[p.key].ignored && slices.ContainsFunc(calls, func(c call) bool { return c.ending.accepts() }) {
+	acceptedHere := func(c call) bool { return c.ending.accepts() && c.primary == calls[p.n].primary }
+	if e.accepts() && !g.subjects[p.key].ignored && slices.ContainsFunc(calls, acceptedHere) {
 		e = map[ending]ending{accepted: recognized, unheard: unanswered}[e]
 	}
 	calls[p.n].ending = e

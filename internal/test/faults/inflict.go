@@ -41,6 +41,9 @@ func (s *system) inflict(ctx context.Context, f fault) error {
 		pause(ctx, f.For)
 	case providerIll:
 		defer s.history.begin(provider, f.Kind)()
+		if f.Day == failingOver {
+			return s.failPrimary(ctx, f)
+		}
 		if f.Day == shut {
 			return s.gateway.door.shutFor(ctx, f.For)
 		}

@@ -71,6 +71,9 @@ func (s *system) account(ctx context.Context, r *report) error {
 	s.accountForLimits(r, jobs)
 	s.accountForRecoveries(r, jobs, attempts)
 	switch {
+	case s.cfg.Day == failingOver:
+		s.accountForDay(r, jobs)
+		r.Diary.Waits = s.accountForRoute(r, jobs, attempts)
 	case s.cfg.Day != "":
 		s.accountForDay(r, jobs)
 	case s.cfg.Calm:

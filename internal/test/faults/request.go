@@ -38,6 +38,7 @@ type requests struct {
 	rate     float64 // wishes a second
 	plain    bool    // all are due at once, may be tried for as long as it takes, and are to be sent in the end
 	campaign int     // jobs in the mixed day's campaign; 0 in other runs
+	routed   bool    // all use the channel that has two providers
 }
 
 // key is the idempotency key of a wish.
@@ -64,6 +65,9 @@ func (q requests) at(i int) request {
 	}
 	if q.campaign > 0 {
 		return q.mix(i, r)
+	}
+	if q.routed {
+		r.Channel = routedChannel
 	}
 	if q.plain {
 		return r

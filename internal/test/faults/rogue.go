@@ -29,6 +29,7 @@ type rogue struct {
 	journal *journal
 	log     *slog.Logger
 	retry   notifyq.RetryPolicy
+	without notifyq.Channel // a channel that it leaves to the binaries
 
 	mu       sync.Mutex
 	stop     context.CancelFunc
@@ -55,10 +56,12 @@ func (r *rogue) begin(ctx context.Context) error {
 		return err
 	}
 	provider := notifyq.ProviderConfig{Provider: r, Timeout: providerTimeout}
+	providers := map[notifyq.Channel]notifyq.ProviderConfig{"EMAIL": provider, "SMS": provider, "PUSH": provider}
+	delete(providers, r.without)
 	worker, err := notifyq.NewWorker(pool, notifyq.WorkerConfig{
 		ID:           rogueName,
 		Client:       client,
-		Providers:    map[notifyq.Channel]notifyq.ProviderConfig{"EMAIL": provider, "SMS": provider, "PUSH": provider},
+		Providers:    providers,
 		RecordEvents: true,
 		RateLimits:   []notifyq.RateLimit{{Max: limitMax, Window: limitWindow}},
 		Concurrency:  10, BatchSize: 50, Lease: lease, PollInterval: pollInterval, RecoveryInterval: recoveryInterval,
@@ -156,7 +159,7 @@ func (r *rogue) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receip
 	if !r.gateway.door.isOpen() {
 		return notifyq.Receipt{}, notifyq.Unavailable(errors.New("no connection"))
 	}
-	o := order{d.Key, d.Attempt, d.Recipient, d.Channel, d.Payload}
+	o := order{DeliveryKey: d.Key, Attempt: d.Attempt, Recipient: d.Recipient, Channel: d.Channel, Payload: d.Payload}
 	at, t := r.gateway.arrive(rogueName, o)
 	pause(ctx, r.gateway.takes)
 	draw := r.gateway.temper.draw(^o.subject().wish, at.n)

@@ -66,6 +66,7 @@ type system struct {
 	folder   string
 	server   *server
 	gateway  *gateway
+	primary  *primaryProvider // only on the failover day
 	receiver *receiver
 	api      *process
 	workers  []*process
@@ -153,6 +154,11 @@ func (s *system) assemble(ctx context.Context) (err error) {
 	if s.gateway, err = newGateway(ctx, s.cfg.Seed); err != nil {
 		return err
 	}
+	if s.cfg.Day == failingOver {
+		if s.primary, err = newPrimaryProvider(ctx, s.gateway); err != nil {
+			return err
+		}
+	}
 	if s.receiver, err = newReceiver(ctx, s.cfg.Seed, s.gateway.wish); err != nil {
 		return err
 	}
@@ -196,7 +202,7 @@ func (s *system) assemble(ctx context.Context) (err error) {
 
 // soften leaves only what the provider does to everybody.
 func (s *system) soften() {
-	s.callers.plain = true
+	s.callers.plain, s.callers.routed = true, s.primary != nil
 	s.gateway.takes = s.cfg.Takes
 	if s.cfg.Day == mixed {
 		s.callers.campaign, s.gateway.takes = (s.cfg.Jobs+1)/2, mixedLatency
@@ -247,7 +253,7 @@ func (s *system) newProcess(ctx context.Context, name, binary string) (*process,
 	base, most := s.cfg.retries()
 	return &process{
 		name: name, path: filepath.Join(s.cfg.Binaries, binary), link: l, history: &s.history, journal: log,
-		environ: []string{
+		environ: append([]string{
 			"DATABASE_URL=" + urlAt(l.Addr()), fmt.Sprintf("DATABASE_POOL_MAX=%d", poolSize), "PORT=0", "LOG_LEVEL=info",
 			"PROVIDER=http", "PROVIDER_URL=" + s.gateway.url + "/" + name,
 			fmt.Sprintf("PROVIDER_TIMEOUT_MS=%d", milliseconds(providerTimeout)),
@@ -261,7 +267,7 @@ func (s *system) newProcess(ctx context.Context, name, binary string) (*process,
 			"WEBHOOK_URL=" + s.receiver.url, "WEBHOOK_SECRET=" + s.receiver.secret, "WEBHOOK_ALLOW_CIDRS=127.0.0.0/8",
 			fmt.Sprintf("WEBHOOK_POLL_INTERVAL_MS=%d", milliseconds(pollInterval)),
 			fmt.Sprintf("WEBHOOK_TIMEOUT_MS=%d", milliseconds(webhookTimeout)), "WEBHOOK_MAX_ATTEMPTS=1000",
-		},
+		}, s.routeSettings(name)...),
 	}, nil
 }
 
@@ -276,6 +282,9 @@ func (s *system) startRogue(ctx context.Context) error {
 	}
 	s.rogue = &rogue{gateway: s.gateway, link: l, history: &s.history, journal: log, log: slog.New(slog.NewJSONHandler(log, nil))}
 	s.rogue.retry.BaseDelay, s.rogue.retry.MaxDelay = s.cfg.retries()
+	if s.primary != nil {
+		s.rogue.without = routedChannel
+	}
 	return s.rogue.start(ctx)
 }
 
@@ -407,6 +416,9 @@ func (s *system) takeDown() {
 	}
 	if s.gateway != nil {
 		s.gateway.door.close()
+	}
+	if s.primary != nil {
+		s.primary.door.close()
 	}
 	if s.receiver != nil {
 		_ = s.receiver.server.Close()
