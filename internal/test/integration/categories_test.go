@@ -78,6 +78,37 @@ func TestCategoryLimitIsExactAcrossWorkers(t *testing.T) {
 	require.Equal(t, 20, b.count("@category_usage"))
 }
 
+// A fast drain to many recipients admits jobs in bulk and in advance.
+func TestCategoryLimitsCombineAcrossChannels(t *testing.T) {
+	t.Parallel()
+	b, c := newBundle(t), accepting()
+	p := newsPerHour(1, true)
+	p.Limits = append(p.Limits, notifyq.CategoryLimit{Max: 2, Window: 24 * time.Hour, Drop: true})
+	b.setNews(p)
+	const recipients = 250
+	ns := emails("n", 4*recipients)
+	for i := range ns {
+		ns[i].Category, ns[i].Recipient = "news", fmt.Sprintf("%d@example.test", i%recipients)
+		ns[i].Channel = []notifyq.Channel{"EMAIL", "CHAT"}[i/recipients%2]
+	}
+	b.scheduleAll(ns)
+	for range 2 {
+		cfg := b.config(c)
+		cfg.Providers["CHAT"] = notifyq.ProviderConfig{Provider: c}
+		b.start(cfg)
+	}
+	b.awaitCount(notifyq.StatusCancelled, 2*recipients)
+	b.awaitCount(notifyq.StatusSent, 2*recipients)
+	all, mail := map[string]int{}, map[string]int{}
+	for _, d := range c.all() {
+		if all[d.Recipient]++; d.Channel == "EMAIL" {
+			mail[d.Recipient]++
+		}
+		require.LessOrEqual(t, all[d.Recipient], 2)
+		require.LessOrEqual(t, mail[d.Recipient], 1)
+	}
+}
+
 func TestCategoryLimitDeliversWaitingJobsInOrder(t *testing.T) {
 	t.Parallel()
 	b, started := newBundle(t), make(chan time.Time, 3)
