@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/google/uuid"
@@ -73,7 +74,7 @@ func (c *Client) Redrive(ctx context.Context, id uuid.UUID, op Operation) (job J
 		}
 		job, err = c.get(ctx, q, id)
 		if err == nil && !done {
-			err = ErrNotRedrivable
+			err = notRedrivable(&job)
 		}
 		return err
 	})
@@ -83,6 +84,16 @@ func (c *Client) Redrive(ctx context.Context, id uuid.UUID, op Operation) (job J
 		c.wakers.wake()
 	}
 	return job, err
+}
+
+func notRedrivable(job *Job) error {
+	switch {
+	case job.Sensitive:
+		return fmt.Errorf("%w, and a sensitive payload is erased when its job ends", ErrNotRedrivable)
+	case job.FallbackStarted && job.FallbackID != uuid.Nil:
+		return fmt.Errorf("%w, and only until its fallback starts", ErrNotRedrivable)
+	}
+	return ErrNotRedrivable
 }
 
 // ErrNotPending means that [Client.SendNow] found the job in another status. The current job is returned with the error.

@@ -140,7 +140,7 @@ const wakeFallbacksSQL = `woken as (
 // noFallbackWaitsSQL is true unless an unfinished fallback may still depend on outcome o. Sent jobs need no lookup,
 // because the fallback of a missing primary is cancelled.
 const noFallbackWaitsSQL = `(o.status = {sent} or not exists (
-           select from @notifications n join @notification_queue q on q.id = any(array[n.fallback_id]) where n.id = o.id offset 0))`
+           select from @notification_queue q where q.id = (select n.fallback_id from @notifications n where n.id = o.id) offset 0))`
 
 // A primary's fingerprint covers its fallback's recipient and payload.
 var erasePrimariesSQL = register(`

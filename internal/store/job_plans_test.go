@@ -112,6 +112,12 @@ func (p *planTables) housekeepingPlans() map[string]planned {
 			sql: p.store.sql(recoverSQL), args: []any{planBatch, true}, walks: true,
 			reads: []string{"notification_queue_processing", "notification_queue_pkey", "notifications_pkey"},
 		},
+		"decided fallbacks": {
+			sql: p.store.sql(decidedFallbacksSQL), args: []any{uuids(p.ids())}, reads: []string{"notifications_pkey", "notification_queue_pkey"},
+		},
+		"fallbacks of jobs": {sql: p.store.sql(fallbacksOfSQL), args: []any{uuids(p.ids())}, reads: []string{"notifications_pkey"}},
+		"erase primaries":   {sql: p.store.sql(erasePrimariesSQL), args: []any{uuids(p.ids())}, reads: []string{"notifications_pkey"}},
+		"add sensitive":     {sql: p.store.sql(addSensitiveSQL), args: []any{uuids(p.ids()), []string{"1"}}, reads: []string{"notification_queue_pkey"}},
 		"expire": {
 			sql: p.store.sql(expireSQL), args: []any{planBatch, true},
 			reads:  []string{"notification_queue_expiry", "notification_queue_pkey", "rate_limit_reservations_pkey"},
