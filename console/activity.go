@@ -18,6 +18,22 @@ type jobRow struct {
 	Why part[[]notifyq.Cause] // set only for unfinished jobs in search results
 }
 
+// Note explains a job whose status or due time would be misleading. It is "" for other jobs.
+func (j jobRow) Note() string {
+	switch {
+	case j.Reason == notifyq.ReasonDigested && j.Digest.Window > 0:
+		return "Included in a digest"
+	case j.Status != notifyq.StatusPending:
+		return ""
+	case heldByGroup(&j.Job):
+		return "Group paused"
+	case waitsForPrimary(&j.Job):
+		return "Fallback, not started"
+	default:
+		return ""
+	}
+}
+
 // Problem returns the masked error or warning, or "" if there is none.
 func (j jobRow) Problem() string {
 	switch group := failureGroup(&j.Job); {

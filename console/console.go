@@ -109,6 +109,13 @@ func (s *site) routes() map[string]func(*request) error {
 		"POST /jobs/{id}/send-now": operate(s.sendJobNow),
 		"POST /jobs/{id}/erase":    operate(s.eraseJobRecipient),
 
+		"GET /groups":          s.group,
+		"POST /groups/pause":   operate(s.pauseGroup),
+		"POST /groups/resume":  operate(s.resumeGroup),
+		"POST /groups/cancel":  operate(s.cancelGroup),
+		"GET /groups/{action}": redirectToGroup,
+		"GET /policies":        s.policies,
+
 		"GET /channels":                   allTenants(s.channels),
 		"POST /channels/{channel}/pause":  allTenants(operate(s.pauseChannel)),
 		"POST /channels/{channel}/resume": allTenants(operate(s.resumeChannel)),

@@ -39,8 +39,9 @@ var (
 		http.StatusNotFound, "Failure group not found",
 		"The job that identified this group was redriven, erased or deleted. Select the group again on the Failures page.",
 	}
-	errTimeout  = &pageError{http.StatusServiceUnavailable, "The database query timed out", "Try again in a moment."}
-	errDatabase = &pageError{http.StatusServiceUnavailable, "The database request failed", "Try again in a moment. See the service logs for details."}
+	errSensitive = &pageError{http.StatusForbidden, "This job is sensitive", "Sensitive jobs cannot be revealed."}
+	errTimeout   = &pageError{http.StatusServiceUnavailable, "The database query timed out", "Try again in a moment."}
+	errDatabase  = &pageError{http.StatusServiceUnavailable, "The database request failed", "Try again in a moment. See the service logs for details."}
 )
 
 // fail renders the error page for err.

@@ -16,11 +16,11 @@ import (
 
 // templateFuncs are the functions available to templates.
 var templateFuncs = template.FuncMap{
-	"when": when, "clock": clock, "markTimes": markTimes, "span": span,
+	"when": when, "clock": clock, "markTimes": markTimes, "span": span, "exactSpan": exactSpan, "weekdays": weekdays,
 	"number": anyNumber, "count": count, "dueCount": dueCount,
 	"state": state, "stateClass": stateClass, "hasFailed": hasFailed, "states": func() []notifyq.Status { return states },
 	"recipient": maskedRecipient, "masked": maskedText, "key": mask.Key, "cause": causeOf,
-	"activity": activityURL, "group": groupURL, "assetVersion": func() string { return assetVersion },
+	"activity": activityURL, "group": groupURL, "groupQuery": groupQuery, "assetVersion": func() string { return assetVersion },
 	"form": func(v view, action, button, why string) reasonForm { return reasonForm{v, action, button, why} },
 }
 

@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"maps"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -29,7 +31,48 @@ type jobPage struct {
 
 // Redrivable reports whether the job can be redriven.
 func (p *jobPage) Redrivable() bool {
+	if p.Sensitive || p.FallbackID != uuid.Nil && p.FallbackStarted {
+		return false
+	}
 	return hasFailed(p.Status) && p.ErasedAt.IsZero() && p.Reason != notifyq.ReasonExpired && (p.ExpiresAt.IsZero() || p.ExpiresAt.After(time.Now()))
+}
+
+// GroupPaused reports whether the job is waiting for its group to be resumed.
+func (p *jobPage) GroupPaused() bool {
+	return slices.ContainsFunc(p.Causes, func(c shownCause) bool { return c.Code == notifyq.CauseGroupPaused })
+}
+
+// Condition describes when a pending job becomes due, or returns "" if only its due time matters.
+func (p *jobPage) Condition() string {
+	switch {
+	case heldByGroup(&p.Job):
+		return "When the group is resumed"
+	case waitsForPrimary(&p.Job):
+		return "If the primary job fails or misses its deadline"
+	default:
+		return ""
+	}
+}
+
+func waitsForPrimary(j *notifyq.Job) bool { return j.FallbackFor != uuid.Nil && !j.FallbackStarted }
+
+// SendNowEffect describes what the "Send now" button does.
+func (p *jobPage) SendNowEffect() string {
+	switch {
+	case waitsForPrimary(&p.Job):
+		return "The fallback starts, and its primary job is cancelled if it is still pending."
+	case p.Digest.Window > 0:
+		return "The digest's window ends, and the items collected so far are sent."
+	default:
+		return "The job becomes due immediately."
+	}
+}
+
+// Related returns the IDs of linked jobs by label.
+func (p *jobPage) Related() map[string]uuid.UUID {
+	related := map[string]uuid.UUID{"Fallback": p.FallbackID, "Fallback for": p.FallbackFor, "Digest": p.DigestID}
+	maps.DeleteFunc(related, func(_ string, id uuid.UUID) bool { return id == uuid.Nil })
+	return related
 }
 
 // shownCause is a cause with a link to the page where it can be resolved.
@@ -56,6 +99,13 @@ func (s *site) revealJob(req *request) error {
 	}
 	if op.Reason == "" {
 		return errNoReason
+	}
+	job, err := req.client.Get(req.ctx(), id)
+	if err != nil {
+		return err
+	}
+	if job.Sensitive {
+		return errSensitive
 	}
 	revealed, err := req.client.Reveal(req.ctx(), id, op)
 	if err != nil {
@@ -105,7 +155,7 @@ func (req *request) showJob(revealed *notifyq.Revealed) error {
 	}
 	page := jobPage{Job: why.Job, Revealed: revealed != nil}
 	for i := range why.Causes {
-		switch c := req.linked(&why.Causes[i], id); c.Code {
+		switch c := req.linked(&why.Causes[i], &why.Job); c.Code {
 		case notifyq.CauseEventWaiting, notifyq.CauseEventParked, notifyq.CauseReceiverDisabled:
 			page.Events = append(page.Events, c)
 		default:
@@ -116,7 +166,7 @@ func (req *request) showJob(revealed *notifyq.Revealed) error {
 		page.reveal(revealed.Payload, req.w.Header())
 	} else {
 		page.Recipient, page.LastError, page.IdempotencyKey = maskedRecipient(page.Recipient), maskedText(page.LastError), mask.Key(page.IdempotencyKey, why.Job.Recipient)
-		page.Warning = maskedText(page.Warning)
+		page.Warning, page.Digest.Key = maskedText(page.Warning), mask.Key(page.Digest.Key, why.Job.Recipient)
 	}
 	page.Timeline = loadOne(req.ctx(), req.options.Logger, func(ctx context.Context) ([]timelineEntry, error) {
 		return req.timeline(ctx, &why.Job, revealed != nil)
@@ -144,19 +194,25 @@ func (p *jobPage) reveal(payload json.RawMessage, header http.Header) {
 }
 
 // linked adds the relevant link to a cause.
-func (req *request) linked(c *notifyq.Cause, id uuid.UUID) shownCause {
+func (req *request) linked(c *notifyq.Cause, job *notifyq.Job) shownCause {
 	shown := shownCause{Cause: *c}
 	switch c.Code { //nolint:exhaustive // other causes need no link
+	case notifyq.CauseGroupPaused:
+		return shownCause{*c, "groups" + groupQuery(job.Tenant, job.Group), "View the group"}
+	case notifyq.CauseQuietHours, notifyq.CauseCategoryLimit:
+		return shownCause{*c, "policies", "View category policies"}
+	case notifyq.CauseDigested:
+		return shownCause{*c, "jobs/" + job.DigestID.String(), "View the digest"}
 	case notifyq.CauseChannelPaused, notifyq.CauseNoWorker, notifyq.CauseWorkerGone, notifyq.CauseBehind:
 		shown.Link, shown.To = "channels", "Channels and workers"
 	case notifyq.CauseEventParked, notifyq.CauseReceiverDisabled:
 		shown.Link, shown.To = eventsOf(c.By), "View parked events"
 	case notifyq.CauseProviderLeftAlone, notifyq.CauseCircuitOpen, notifyq.CauseThrottled:
-		if c.JobID != uuid.Nil && c.JobID != id {
+		if c.JobID != uuid.Nil && c.JobID != job.ID {
 			shown.Link, shown.To = "jobs/"+c.JobID.String(), "View the error"
 		}
 	}
-	if req.viewer.Tenant != nil {
+	if req.viewer.Tenant != nil { // these links need access to all tenants
 		shown.Link = ""
 	}
 	return shown

@@ -26,6 +26,7 @@ type incident struct {
 	working sync.WaitGroup
 
 	refused, deadLettered, waiting, sent, scheduled, erased uuid.UUID // jobs to look at
+	sensitive, digestItem                                   uuid.UUID
 	redrive                                                 uuid.UUID
 }
 

@@ -35,7 +35,7 @@ func (s sample) notification(order int) notifyq.Notification {
 		Recipient: strings.ReplaceAll(s.recipient, "#", fmt.Sprint(order)), Channel: s.channel, Payload: []byte(`{"text":"Your parcel arrives today."}`),
 	}
 	if s.channel == notifyq.ChannelEmail {
-		n.Payload = []byte(letter)
+		n.Payload, n.Group = []byte(letter), "spring-sale"
 	}
 	if s.name == "reminder" {
 		n.Delay = 26 * time.Hour
@@ -70,7 +70,7 @@ func (m *incident) fill(ctx context.Context) error {
 	if err := m.settled(ctx); err != nil {
 		return err
 	}
-	return errors.Join(m.seedHistory(ctx), m.operate(ctx))
+	return errors.Join(m.seedHistory(ctx), m.seedOptions(ctx), m.operate(ctx))
 }
 
 func (m *incident) schedule(ctx context.Context, s sample, order int) error {

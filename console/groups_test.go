@@ -1,0 +1,89 @@
+package console_test
+
+import (
+	"html"
+	"net/http"
+	"regexp"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/console"
+)
+
+// target returns the first link or form action that starts with prefix, relative to the console's root.
+func (b *browser) target(page, prefix string) string {
+	b.t.Helper()
+	found := regexp.MustCompile(`(?:href|action)="[./]*(` + regexp.QuoteMeta(prefix) + `[^"]*)"`).FindStringSubmatch(page)
+	require.NotNil(b.t, found, "no %s in %s", prefix, page)
+	return html.UnescapeString(found[1])
+}
+
+func acmeViewer(mayOperate bool) console.Options {
+	return console.Options{Viewer: func(*http.Request) (console.Viewer, error) {
+		return console.Viewer{Actor: "sue", MayOperate: mayOperate, Tenant: new("acme")}, nil
+	}}
+}
+
+func TestGroupPagePausesResumesAndCancels(t *testing.T) {
+	t.Parallel()
+	b := open(t, console.Options{})
+	for name, tenant := range map[string]string{"..": "", "a/b &tenant=é+%41#" + hostile: "a&b"} {
+		job := "jobs/" + b.schedule(notifyq.Notification{IdempotencyKey: name, Tenant: tenant, Group: name}).ID.String()
+		page := b.get(b.target(b.get(job), "groups?"))
+		require.Contains(t, page, "0 of 1 job finished")
+		require.NotContains(t, page, hostile)
+		require.Contains(t, b.get(b.target(page, "groups/cancel")), "In progress", "GET changes nothing")
+
+		_, page = b.post(b.target(page, "groups/pause"), nil)
+		require.Contains(t, page, ">Paused</span>")
+		b.deliver(nil)
+		require.Contains(t, b.get(job), "When the group is resumed")
+		require.NotContains(t, b.get(job), "Send now")
+		require.Contains(t, b.get("activity"), "Group paused")
+
+		_, page = b.post(b.target(page, "groups/resume"), nil)
+		require.Contains(t, page, "In progress")
+		_, page = b.post(b.target(page, "groups/cancel"), nil)
+		require.Contains(t, page, "1 of 1 job finished")
+		require.NotContains(t, page, "Cancel group")
+	}
+	require.NotContains(t, b.get("groups"), "has no jobs")
+	for _, query := range []string{"name=unknown", "name=%00", "name=..&tenant=%ff"} {
+		require.Contains(t, b.get("groups?"+query), "has no jobs")
+	}
+}
+
+func TestGroupPageRespectsTheViewer(t *testing.T) {
+	t.Parallel()
+	for mayOperate, want := range map[bool]int{true: http.StatusOK, false: http.StatusForbidden} {
+		b := open(t, acmeViewer(mayOperate))
+		other := b.schedule(notifyq.Notification{IdempotencyKey: "k", Group: "news"})
+		require.Contains(t, b.get("groups?name=news"), "has no jobs")
+		status, _ := b.send(http.MethodGet, "groups?name=news&tenant=other", nil)
+		require.Equal(t, http.StatusForbidden, status)
+		for _, action := range []string{"pause", "resume", "cancel"} {
+			status, _ = b.post("groups/"+action+"?name=news&tenant=other", nil)
+			require.Equal(t, http.StatusForbidden, status)
+			status, _ = b.post("groups/"+action+"?name=news", nil)
+			require.Equal(t, want, status)
+		}
+		other, err := b.client.Get(t.Context(), other.ID)
+		require.NoError(t, err)
+		require.Equal(t, notifyq.StatusPending, other.Status)
+	}
+}
+
+func TestGroupCanBePausedWithoutCounts(t *testing.T) {
+	t.Parallel()
+	b := open(t, console.Options{})
+	_, err := b.db.Pool.Exec(t.Context(), "alter table "+b.db.Schema+".notification_outcomes rename to unavailable")
+	require.NoError(t, err)
+	page := b.get("groups?name=news")
+	for _, want := range []string{"could not be loaded", "Pause group", "Resume group", "Cancel group"} {
+		require.Contains(t, page, want)
+	}
+	_, err = b.db.Pool.Exec(t.Context(), "alter table "+b.db.Schema+".unavailable rename to notification_outcomes")
+	require.NoError(t, err)
+}

@@ -1,0 +1,35 @@
+package console_test
+
+import (
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+)
+
+func TestPoliciesPageShowsDefaultsAndOwnOverrides(t *testing.T) {
+	t.Parallel()
+	b := open(t, acmeViewer(false))
+	require.Contains(t, b.get("policies"), "No policies found")
+	set := func(c *notifyq.Client, category string, p notifyq.Policy) {
+		require.NoError(t, c.Policies().Set(t.Context(), category, p, notifyq.Operation{}))
+	}
+	for i := range 100 {
+		set(b.client, "c"+strconv.Itoa(i), notifyq.Policy{Essential: true})
+	}
+	set(b.client.ForTenant("other"), "private", notifyq.Policy{})
+	set(b.client.ForTenant("acme"), "news", notifyq.Policy{
+		Limits: []notifyq.CategoryLimit{{Max: 2, Window: 150 * time.Minute, Channel: "SMS", Drop: true}}, TimeZone: "Asia/Tokyo",
+		QuietHours: []notifyq.QuietHours{{From: "21:00", Until: "08:00", Days: []time.Weekday{time.Sunday, time.Saturday}}},
+	})
+	page := b.get("policies")
+	require.Contains(t, page, ">Essential<")
+	page = b.follow(page, "Next page")
+	for _, want := range []string{"SMS: 2 in 150 minutes, then drop", "All channels: 21:00 to 08:00 on Sat, Sun", "Asia/Tokyo"} {
+		require.Contains(t, page, want)
+	}
+	require.NotContains(t, page, "private")
+}

@@ -1,0 +1,45 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/notifyq/notifyq"
+)
+
+// seedOptions adds category policies, a paused group, a sensitive job with a fallback, and a digest item.
+func (m *incident) seedOptions(ctx context.Context) error {
+	retail, op := m.client.ForTenant("retail"), notifyq.Operation{Actor: "ops"}
+	text := []byte(`{"text":"Hello"}`)
+	for id, n := range map[*uuid.UUID]notifyq.Notification{
+		&m.sensitive: {
+			IdempotencyKey: "locker-code-17", Group: "pickup-17", Category: "security", TimeZone: "Europe/Berlin", Sensitive: true,
+			Fallback: &notifyq.Fallback{After: time.Minute, Channel: notifyq.ChannelSMS, Recipient: "+15550177", Payload: text},
+		},
+		&m.digestItem: {IdempotencyKey: "comment-88", Digest: &notifyq.Digest{Key: "reviews", Window: time.Hour}},
+	} {
+		n.Channel, n.Recipient, n.Payload, n.Delay = notifyq.ChannelEmail, "eve@example.com", text, time.Hour
+		made, err := retail.Schedule(ctx, n)
+		if err != nil {
+			return err
+		}
+		*id = made.ID
+	}
+	marketing := notifyq.Policy{
+		Limits: []notifyq.CategoryLimit{{Max: 3, Window: 7 * 24 * time.Hour, Drop: true}, {Max: 1, Window: 6 * time.Hour, Channel: notifyq.ChannelSMS}},
+		QuietHours: []notifyq.QuietHours{
+			{From: "21:00", Until: "08:00", Channel: notifyq.ChannelSMS},
+			{From: "00:00", Until: "24:00", Days: []time.Weekday{time.Saturday, time.Sunday}},
+		},
+		TimeZone: "Europe/Berlin",
+	}
+	return errors.Join(
+		m.client.Policies().Set(ctx, "security", notifyq.Policy{Essential: true}, op),
+		m.client.Policies().Set(ctx, "marketing", marketing, op),
+		retail.Policies().Set(ctx, "marketing", notifyq.Policy{Limits: marketing.Limits[:1]}, op),
+		retail.Group("pickup-17").Pause(ctx, op),
+	)
+}
