@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
 	"github.com/notifyq/notifyq/internal/store"
@@ -113,35 +114,52 @@ func (j ArchivedJob) MarshalJSON() ([]byte, error) { return json.Marshal(j.body(
 
 // archivedBody mirrors the HTTP API's job. A test keeps the two in sync.
 type archivedBody struct {
-	ID             string            `json:"id"`
-	Status         Status            `json:"status"`
-	Tenant         string            `json:"tenant"`
-	IdempotencyKey string            `json:"idempotencyKey"`
-	Recipient      string            `json:"recipient"`
-	Channel        Channel           `json:"channel"`
-	Priority       string            `json:"priority"`
-	ScheduledAt    archivedTime      `json:"scheduledAt"`
-	NextAttemptAt  archivedTime      `json:"nextAttemptAt"`
-	ExpiresAt      archivedTime      `json:"expiresAt"`
-	AttemptCount   int               `json:"attemptCount"`
-	MaxAttempts    int               `json:"maxAttempts"`
-	LastError      *string           `json:"lastError"`
-	ErrorCode      *string           `json:"errorCode"`
-	Reason         *string           `json:"reason"`
-	ProviderID     *string           `json:"providerId"`
-	Provider       *string           `json:"provider"`
-	Warning        *string           `json:"warning"`
-	SentAt         archivedTime      `json:"sentAt"`
-	FailedAt       archivedTime      `json:"failedAt"`
-	DeadLetteredAt archivedTime      `json:"deadLetteredAt"`
-	CancelledAt    archivedTime      `json:"cancelledAt"`
-	ErasedAt       archivedTime      `json:"erasedAt"`
-	RedriveCount   int               `json:"redriveCount"`
-	LastRedrivenAt archivedTime      `json:"lastRedrivenAt"`
-	CreatedAt      archivedTime      `json:"createdAt"`
-	UpdatedAt      archivedTime      `json:"updatedAt"`
-	Payload        json.RawMessage   `json:"payload"`
-	Attempts       []archivedAttempt `json:"attempts"`
+	ID             string       `json:"id"`
+	Status         Status       `json:"status"`
+	Tenant         string       `json:"tenant"`
+	IdempotencyKey string       `json:"idempotencyKey"`
+	Recipient      string       `json:"recipient"`
+	Channel        Channel      `json:"channel"`
+	Priority       string       `json:"priority"`
+	ScheduledAt    archivedTime `json:"scheduledAt"`
+	NextAttemptAt  archivedTime `json:"nextAttemptAt"`
+	ExpiresAt      archivedTime `json:"expiresAt"`
+	AttemptCount   int          `json:"attemptCount"`
+	MaxAttempts    int          `json:"maxAttempts"`
+	LastError      *string      `json:"lastError"`
+	ErrorCode      *string      `json:"errorCode"`
+	Reason         *string      `json:"reason"`
+	ProviderID     *string      `json:"providerId"`
+	Provider       *string      `json:"provider"`
+	Warning        *string      `json:"warning"`
+	SentAt         archivedTime `json:"sentAt"`
+	FailedAt       archivedTime `json:"failedAt"`
+	DeadLetteredAt archivedTime `json:"deadLetteredAt"`
+	CancelledAt    archivedTime `json:"cancelledAt"`
+	ErasedAt       archivedTime `json:"erasedAt"`
+	RedriveCount   int          `json:"redriveCount"`
+	LastRedrivenAt archivedTime `json:"lastRedrivenAt"`
+	CreatedAt      archivedTime `json:"createdAt"`
+	UpdatedAt      archivedTime `json:"updatedAt"`
+
+	Group           *string         `json:"group"`
+	Category        *string         `json:"category"`
+	TimeZone        *string         `json:"timeZone"`
+	Sensitive       bool            `json:"sensitive"`
+	FallbackID      *string         `json:"fallbackId"`
+	FallbackFor     *string         `json:"fallbackFor"`
+	FallbackStarted bool            `json:"fallbackStarted"`
+	Digest          *archivedDigest `json:"digest"`
+	DigestID        *string         `json:"digestId"`
+	DigestSize      int             `json:"digestSize"`
+
+	Payload  json.RawMessage   `json:"payload"`
+	Attempts []archivedAttempt `json:"attempts"`
+}
+
+type archivedDigest struct {
+	Key           string `json:"key"`
+	WindowSeconds int64  `json:"windowSeconds"`
 }
 
 type archivedAttempt struct {
@@ -166,7 +184,13 @@ func (j *ArchivedJob) body() archivedBody {
 		SentAt: archivedTime(j.Job.SentAt), FailedAt: archivedTime(j.Job.FailedAt), DeadLetteredAt: archivedTime(j.Job.DeadLetteredAt),
 		CancelledAt: archivedTime(j.Job.CancelledAt), ErasedAt: archivedTime(j.Job.ErasedAt), RedriveCount: j.Job.RedriveCount,
 		LastRedrivenAt: archivedTime(j.Job.LastRedrivenAt), CreatedAt: archivedTime(j.Job.CreatedAt), UpdatedAt: archivedTime(j.Job.UpdatedAt),
+		Group: orNull(j.Job.Group), Category: orNull(j.Job.Category), TimeZone: orNull(j.Job.TimeZone), Sensitive: j.Job.Sensitive,
+		FallbackID: idOrNull(j.Job.FallbackID), FallbackFor: idOrNull(j.Job.FallbackFor), FallbackStarted: j.Job.FallbackStarted,
+		DigestID: idOrNull(j.Job.DigestID), DigestSize: j.Job.DigestSize,
 		Payload: j.Payload, Attempts: make([]archivedAttempt, len(j.Attempts)),
+	}
+	if d := j.Job.Digest; d.Window != 0 || j.Job.DigestSize != 0 {
+		b.Digest = &archivedDigest{Key: d.Key, WindowSeconds: int64(d.Window / time.Second)}
 	}
 	for i, at := range j.Attempts {
 		b.Attempts[i] = archivedAttempt{
@@ -175,6 +199,13 @@ func (j *ArchivedJob) body() archivedBody {
 		}
 	}
 	return b
+}
+
+func idOrNull(id uuid.UUID) *string {
+	if id == uuid.Nil {
+		return nil
+	}
+	return orNull(id.String())
 }
 
 func orNull(text string) *string {

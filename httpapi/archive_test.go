@@ -11,7 +11,7 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// Whoever reads jobs from the API reads those of an archive, too.
+// A program that decodes the API's jobs can also decode archived jobs.
 func TestArchivedJobsAreAsTheAPIShowsThem(t *testing.T) {
 	t.Parallel()
 	at := time.Date(2026, 1, 2, 3, 4, 5, 678_000, time.UTC)
@@ -19,6 +19,8 @@ func TestArchivedJobsAreAsTheAPIShowsThem(t *testing.T) {
 		ID: uuid.New(), Status: notifyq.StatusSent, Tenant: "t", IdempotencyKey: "k", Recipient: "r", Channel: "EMAIL", Priority: notifyq.PriorityHigh,
 		ScheduledAt: at, NextAttemptAt: at, ExpiresAt: at, AttemptCount: 2, MaxAttempts: 3, LastError: "e", Reason: "why", ProviderID: "p",
 		SentAt: at, FailedAt: at, DeadLetteredAt: at, CancelledAt: at, RedriveCount: 1, LastRedrivenAt: at, CreatedAt: at, UpdatedAt: at,
+		Group: "g", Category: "c", TimeZone: "UTC", Sensitive: true, FallbackID: uuid.New(), FallbackFor: uuid.New(), FallbackStarted: true,
+		Digest: notifyq.Digest{Key: "d", Window: time.Minute}, DigestID: uuid.New(), DigestSize: 2,
 	}
 	attempt := notifyq.Attempt{RedriveCount: 1, Number: 2, StartedAt: at, EndedAt: at, Class: "timeout", Error: "e", Worker: "w"}
 	for _, archived := range []notifyq.ArchivedJob{

@@ -137,12 +137,12 @@ func TestJobHasTheDocumentedMembers(t *testing.T) {
 	s := serve(t, nil)
 	want := strings.Fields(`id status tenant idempotencyKey recipient channel priority scheduledAt nextAttemptAt expiresAt attemptCount
 		maxAttempts lastError reason providerId sentAt failedAt deadLetteredAt cancelledAt redriveCount lastRedrivenAt createdAt updatedAt
-		errorCode provider warning`)
+		errorCode provider warning group category timeZone sensitive fallbackId fallbackFor fallbackStarted digest digestId digestSize`)
 	slices.Sort(want)
 	job := s.schedule(t, body())
 	require.Equal(t, want, slices.Sorted(maps.Keys(job)))
 	d := s.document(t)
-	require.Equal(t, want, slices.Sorted(maps.Keys(d.Components.Schemas["Job"].Properties)))
+	require.ElementsMatch(t, append([]string{"replaced", "inFlight"}, want...), slices.Collect(maps.Keys(d.Components.Schemas["Job"].Properties)))
 	require.ElementsMatch(t, want, d.Components.Schemas["Job"].Required)
 	item := s.get(t, "/notifications").object(t)["items"].([]any)[0]
 	require.Equal(t, job, item)

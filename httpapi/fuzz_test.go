@@ -15,6 +15,7 @@ import (
 func seeds(f *testing.F) {
 	for _, text := range []string{
 		Body(), Body("sendAt", `"2030-01-31T09:30:00.5+02:00"`, "maxAttempts", "7", "priority", `"LOW"`, "onAmbiguous", `"park"`),
+		Body("group", `"g"`, "replace", "true", "fallback", Body("idempotencyKey", "", "afterSeconds", "5"), "digest", `{"key":null,"windowSeconds":1}`),
 		Body("delaySeconds", "9223372036854775808"), Body("payload", ` {"a":[1,"\"}",{"b" : null}] , "c\\":"\\"}`), "null", "[]", `{"a":1,"\u0061b":{}}`,
 		`{"notifications":[` + Body() + `,{},null]}`, `{"limit":1,"perSecond":1e9,"since":"2030-01-31T09:30:00Z","reason":"é"}`,
 	} {

@@ -1,6 +1,8 @@
 package httpapi
 
 import (
+	"time"
+
 	"github.com/notifyq/notifyq"
 )
 
@@ -15,7 +17,7 @@ type jobBody struct {
 	Channel        string    `json:"channel" example:"EMAIL"`
 	Priority       string    `json:"priority" enum:"LOW,NORMAL,HIGH"`
 	ScheduledAt    timestamp `json:"scheduledAt" doc:"The earliest delivery time"`
-	NextAttemptAt  timestamp `json:"nextAttemptAt" nullable:"true" doc:"When the next attempt is due; null once the job has ended"`
+	NextAttemptAt  timestamp `json:"nextAttemptAt" nullable:"true" doc:"When the next attempt is due; null once the job has ended, and 9999-12-31 while a paused group holds it"`
 	ExpiresAt      timestamp `json:"expiresAt" nullable:"true"`
 	AttemptCount   int       `json:"attemptCount" minimum:"0" doc:"Number of attempts since the job was created or last redriven"`
 	MaxAttempts    int       `json:"maxAttempts" minimum:"1"`
@@ -33,6 +35,33 @@ type jobBody struct {
 	LastRedrivenAt timestamp `json:"lastRedrivenAt" nullable:"true"`
 	CreatedAt      timestamp `json:"createdAt"`
 	UpdatedAt      timestamp `json:"updatedAt"`
+
+	Group           *string        `json:"group"`
+	Category        *string        `json:"category"`
+	TimeZone        *string        `json:"timeZone"`
+	Sensitive       bool           `json:"sensitive" doc:"If true, the payload cannot be revealed and the job cannot be redriven"`
+	FallbackID      *string        `json:"fallbackId" format:"uuid" doc:"The ID of this job's fallback"`
+	FallbackFor     *string        `json:"fallbackFor" format:"uuid" doc:"On a fallback, the ID of its primary job"`
+	FallbackStarted bool           `json:"fallbackStarted" doc:"True on both jobs once the fallback has replaced the primary"`
+	Digest          *jobDigestBody `json:"digest" doc:"Null unless the job is a digest or a digest item"`
+	DigestID        *string        `json:"digestId" format:"uuid" doc:"On a digest item, the ID of the digest that includes it"`
+	DigestSize      int            `json:"digestSize" minimum:"0" doc:"On a digest, the number of items; otherwise 0"`
+
+	Replaced int `json:"replaced,omitempty" doc:"Number of pending jobs that replace cancelled. Only in the response that creates the job"`
+	InFlight int `json:"inFlight,omitempty" doc:"Number of replaced jobs that were processing and may still be sent. Only in the response that creates the job"`
+}
+
+type jobDigestBody struct {
+	_             struct{} `additionalProperties:"true" nullable:"true"`
+	Key           string   `json:"key"`
+	WindowSeconds int64    `json:"windowSeconds" minimum:"0" doc:"An item's window; 0 on the digest itself"`
+}
+
+func newJobDigestBody(j *notifyq.Job) *jobDigestBody {
+	if j.Digest.Window == 0 && j.DigestSize == 0 {
+		return nil
+	}
+	return &jobDigestBody{Key: j.Digest.Key, WindowSeconds: int64(j.Digest.Window / time.Second)}
 }
 
 func newJobBody(j *notifyq.Job) jobBody {
@@ -45,6 +74,9 @@ func newJobBody(j *notifyq.Job) jobBody {
 		SentAt: timestamp(j.SentAt), FailedAt: timestamp(j.FailedAt), DeadLetteredAt: timestamp(j.DeadLetteredAt),
 		CancelledAt: timestamp(j.CancelledAt), RedriveCount: j.RedriveCount, LastRedrivenAt: timestamp(j.LastRedrivenAt),
 		CreatedAt: timestamp(j.CreatedAt), UpdatedAt: timestamp(j.UpdatedAt),
+		Group: orNull(j.Group), Category: orNull(j.Category), TimeZone: orNull(j.TimeZone), Sensitive: j.Sensitive,
+		FallbackID: idOrNull(j.FallbackID), FallbackFor: idOrNull(j.FallbackFor), FallbackStarted: j.FallbackStarted,
+		Digest: newJobDigestBody(j), DigestID: idOrNull(j.DigestID), DigestSize: j.DigestSize,
 	}
 }
 

@@ -25,6 +25,13 @@ type notificationBody struct {
 	ExpiresAt      time.Time     `json:"expiresAt,omitempty" example:"2030-02-01T00:00:00Z"`
 	MaxAttempts    int           `json:"maxAttempts,omitempty" minimum:"1" maximum:"1000"`
 	OnAmbiguous    string        `json:"onAmbiguous,omitempty" enum:"retry,park"`
+	Group          string        `json:"group,omitempty" maxLength:"255" example:"booking-17"`
+	Replace        bool          `json:"replace,omitempty"`
+	Category       string        `json:"category,omitempty" maxLength:"64" example:"reminders"`
+	TimeZone       string        `json:"timeZone,omitempty" example:"Europe/Berlin"`
+	Sensitive      bool          `json:"sensitive,omitempty"`
+	Fallback       fallbackBody  `json:"fallback,omitempty"`
+	Digest         digestBody    `json:"digest,omitempty"`
 }
 
 func notificationDocs() map[string]string {
@@ -46,6 +53,17 @@ func notificationDocs() map[string]string {
 		"expiresAt":    "The time after which the notification is no longer delivered. Must be later than the earliest delivery time",
 		"maxAttempts":  "The maximum number of delivery attempts. Defaults to the server's setting",
 		"onAmbiguous":  "How to handle an attempt whose outcome is unknown. Defaults to the server's setting",
+		"group": "Names a set of the tenant's jobs that can be replaced, paused or cancelled together. Must be at most 255 bytes, " +
+			"not blank and free of control characters. Do not include personal data",
+		"replace": "Cancels the group's unfinished jobs from earlier requests. Requires group and a new idempotency key; " +
+			"a replayed or rejected request cancels nothing",
+		"category": "Selects the policy for recipient limits and quiet hours. Must start with a letter and contain only " +
+			"letters, digits, '_', '.' and '-'. Case-sensitive",
+		"timeZone":  "The recipient's IANA time zone, for quiet hours. Defaults to the policy's time zone",
+		"sensitive": "If true, the payload is never revealed or archived, and is erased when the job ends. The job cannot be redriven",
+		"fallback":  "A second message, which is sent if this notification fails or misses a deadline",
+		"digest": "Collects this notification into one summary per recipient, channel, category and key. The payload must be " +
+			"at most 64 KiB and reference no content. Cannot be combined with sensitive or fallback",
 	}
 }
 
@@ -84,6 +102,11 @@ func (a *api) decodeNotification(whole string, value []byte) (notifyq.Notificati
 	if d.broken == nil && !a.serves(d.n.Channel) {
 		d.fault("channel", "must be one of "+a.channelNames())
 	}
+	if f := d.n.Fallback; f != nil && d.broken == nil {
+		if f.Channel = a.channel(string(f.Channel)); !a.serves(f.Channel) {
+			d.fault("fallback.channel", "must be one of "+a.channelNames())
+		}
+	}
 	return d.n, d.broken
 }
 
@@ -112,7 +135,9 @@ func (d *notificationDecoder) member(name string, value []byte) {
 	case "onAmbiguous":
 		d.n.OnAmbiguous = word(&d.decoder, name, value, notifyq.AmbiguousRetry, notifyq.AmbiguousPark)
 	default:
-		d.unknown([]byte(name))
+		if !d.option(name, value) {
+			d.unknown([]byte(name))
+		}
 		return
 	}
 	d.given = append(d.given, name)
@@ -198,6 +223,8 @@ type resultBody struct {
 	ID       string           `json:"id,omitempty" format:"uuid"`
 	Replayed *bool            `json:"replayed,omitempty" doc:"True if an identical earlier request already created the job"`
 	Error    *resultErrorBody `json:"error,omitempty" doc:"Present if the notification was rejected"`
+	Replaced int              `json:"replaced,omitempty" doc:"Number of pending jobs that replace cancelled. Reported on the group's first new item with replace"`
+	InFlight int              `json:"inFlight,omitempty" doc:"Number of replaced jobs that were processing and may still be sent"`
 }
 
 // resultErrorBody explains why a notification was rejected.

@@ -132,9 +132,13 @@ func internalError() *problem {
 
 // fieldError translates a library field name to its JSON name.
 func fieldError(e *notifyq.InvalidError) httpserver.FieldError {
+	if object, member, _ := strings.Cut(e.Field, "."); member != "" && (object == "Fallback" || object == "Digest") {
+		inner := fieldError(&notifyq.InvalidError{Field: member})
+		return httpserver.FieldError{Field: strings.ToLower(object) + "." + inner.Field, Rule: e.Rule}
+	}
 	switch e.Field {
-	case "Delay":
-		return httpserver.FieldError{Field: "delaySeconds", Rule: e.Rule}
+	case "Delay", "After", "Window":
+		return httpserver.FieldError{Field: strings.ToLower(e.Field) + "Seconds", Rule: e.Rule}
 	case "RecipientKey":
 		return httpserver.FieldError{Field: "recipient", Rule: e.Rule}
 	case "Search":

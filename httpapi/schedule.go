@@ -58,7 +58,9 @@ func (a *api) schedule(ctx context.Context, c *call) (reply, error) {
 		header = append(header, [2]string{headerReplayed, "true"})
 		return reply{status: http.StatusOK, body: newJobBody(&scheduled.Job), header: header}, nil
 	}
-	return reply{status: http.StatusCreated, body: newJobBody(&scheduled.Job), header: header}, nil
+	job := newJobBody(&scheduled.Job)
+	job.Replaced, job.InFlight = scheduled.Replaced, scheduled.InFlight
+	return reply{status: http.StatusCreated, body: job, header: header}, nil
 }
 
 func (a *api) batchEndpoint() endpoint {
@@ -117,7 +119,7 @@ func (a *api) scheduleBatch(ctx context.Context, c *call) (reply, error) {
 			results[indexes[i]] = refusedResult(s.Err)
 			continue
 		}
-		results[indexes[i]] = resultBody{ID: s.ID.String(), Replayed: &s.Replayed}
+		results[indexes[i]] = resultBody{ID: s.ID.String(), Replayed: &s.Replayed, Replaced: s.Replaced, InFlight: s.InFlight}
 	}
 	return reply{body: resultsBody{Results: results}}, nil
 }

@@ -65,10 +65,16 @@ func (s *server) compare(t *testing.T, key string, changes ...string) {
 	}
 	var rows []string
 	require.NoError(t, s.db.Pool.QueryRow(t.Context(), `
-		select array_agg((to_jsonb(n) - '{id,idempotency_key,created_at,scheduled_at,payload}'::text[])::text
-		                 || case when $2 then n.scheduled_at::text else (n.scheduled_at - n.created_at)::text end
-		                 || case when n.on_ambiguous < 2 then n.payload::jsonb::text else 'packed' end order by n.id)
-		  from `+s.db.Schema+`.notifications n where idempotency_key in ('http' || $1, 'sql' || $1)`,
+		select array_agg((
+		    select string_agg(concat_ws(' ',
+		               to_jsonb(n) - '{id,idempotency_key,created_at,scheduled_at,payload,fallback_id,fallback_for}'::text[],
+		               to_jsonb(q) - '{id,updated_at,next_attempt_at}'::text[],
+		               case when $2 then n.scheduled_at::text else (n.scheduled_at - n.created_at)::text end,
+		               nullif(q.next_attempt_at, p.expires_at) - greatest(n.scheduled_at, n.created_at),
+		               case when n.on_ambiguous & 4 = 0 or n.sensitive then n.payload::jsonb::text else 'packed' end), chr(10) order by n.id)
+		      from `+s.db.Schema+`.notifications n join `+s.db.Schema+`.notification_queue q using (id)
+		     where n.id in (p.id, p.fallback_id)) order by p.id)
+		  from `+s.db.Schema+`.notifications p where idempotency_key in ('http' || $1, 'sql' || $1)`,
 		key, strings.Contains(request(""), `"sendAt":"`)).Scan(&rows))
 	assert.Equal(t, rows[0], rows[1], label)
 	assert.Equal(t, "replayed", s.viaSQL(t, request("http")), label)
@@ -82,9 +88,8 @@ func jsonStrings(texts ...string) (values []string) {
 	return values
 }
 
-func TestScheduleJSONMatchesHTTP(t *testing.T) {
-	t.Parallel()
-	s := serveWithAddressCheck(t)
+// memberCases returns valid and invalid values for each request member.
+func memberCases() map[string][]string {
 	day := time.Now().AddDate(0, 0, 7).Format(time.DateOnly)
 	times := append(jsonStrings(
 		day+"T09:30:00Z", day+"t09:30z", day+" 09:30:00,5 +0530", day+" 09:30:00-00:30", day+" 09:30:59.999999001 UTC\n", day+"T09:30:00-23",
@@ -92,7 +97,7 @@ func TestScheduleJSONMatchesHTTP(t *testing.T) {
 		"9999-12-31T23:59:59-01:00", "now", "infinity", "",
 	), "1767225600")
 	numbers := []string{"0", "1", "-1", "60.0", "6e1", "1.5", "1.05", "1000", "1001", "31536000", "31536001", "1e30", "-1e30", `"5"`}
-	cases := map[string][]string{
+	return map[string][]string{
 		"idempotencyKey": append(jsonStrings("", " \u200b", "a\n", strings.Repeat("é", 128)), "17"),
 		"channel":        jsonStrings("email", " Sms\n", "push\u00a0"),
 		"priority":       jsonStrings("HIGH", "low ", "Normal", "urgent", "", "3"),
@@ -112,7 +117,27 @@ func TestScheduleJSONMatchesHTTP(t *testing.T) {
 			"A <a@example.test>, B <b@example.test>", "ann lee@example.test", "ann@", "a..b@example.test", "a@-b.test", "customer 17",
 			"a\nb", " ", strings.Repeat("a", 321), strings.Repeat("a", 65)+"@example.test", "a@"+strings.Repeat("b", 64),
 		),
+		"group":     jsonStrings("", " ", "booking/17 ", `"a\b"`, "é\u00a0👩\u200d💻", "a\n", "a\u202e", strings.Repeat("a", 255), strings.Repeat("é", 128)),
+		"replace":   {"false", `"true"`, "1"},
+		"sensitive": {"false", `"true"`, "1"},
+		"category":  jsonStrings("", "News.v2_a-b", " news", "news\n", "2fa", "é", strings.Repeat("a", 64), strings.Repeat("a", 65)),
+		"timeZone": jsonStrings(
+			"", "UTC", "Europe/Berlin", "America/Argentina/Buenos_Aires", "America/Port-au-Prince", "Etc/GMT+5", "Etc/GMT-14", "Etc/GMT+13",
+			"europe/berlin", "Europe/Berlin ", "Europe", "Mars/Olympus", "Local", "localtime", "PST", "UTC+3", "+02:00", "Z", "Interval", "../UTC",
+		),
+		"fallback": {
+			fallback(), fallback("after", "1"), fallback("fallback", fallback()), fallback("expiresAt", times[0]), `"SMS"`,
+			fallback("payload", `"`+strings.Repeat("x", 65_535)+`"`), fallback("payload", `{"$contentRef":"`+strings.Repeat("0", 64)+`"}`),
+		},
+		"digest": {`{"windowSeconds":60}`, `{"window":60}`, "60"},
 	}
+}
+
+func TestScheduleJSONMatchesHTTP(t *testing.T) {
+	t.Parallel()
+	s := serveWithAddressCheck(t)
+	cases := memberCases()
+	times := cases["sendAt"]
 	for member := range s.document(t).Components.Schemas["Notification"].Properties {
 		require.Contains(t, cases, member, "add the new member to schedule_json and to this test")
 		for i, value := range append([]string{"", "null", "true", "[]", "{}"}, cases[member]...) {

@@ -18,6 +18,7 @@ var synonyms = map[string]string{
 	"body": "payload", "data": "payload", "message": "payload", "content": "payload",
 	"scheduledat": "sendAt", "runat": "sendAt", "delay": "delaySeconds", "expires": "expiresAt", "ttl": "expiresAt",
 	"attempts": "maxAttempts", "retries": "maxAttempts", "maxretries": "maxAttempts",
+	"tz": "timeZone", "after": "afterSeconds", "window": "windowSeconds",
 	"type": "channel", "state": "status", "items": "notifications", "messages": "notifications",
 }
 

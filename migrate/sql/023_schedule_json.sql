@@ -1,5 +1,6 @@
 -- schedule_json() takes the body of POST /notifications. It shares enqueue() with schedule(), whose signature is frozen
--- because older releases grant it by name. To add a field, list it in schedule_json() and handle it in enqueue().
+-- because older releases grant it by name. To add a field, list it in schedule_json(), validate it in check_job() and
+-- store it in enqueue().
 --
 -- Invalid input is returned as a row, because an exception would abort the caller's transaction. Helpers without
 -- settings of their own inherit those of these two entry points.
@@ -90,12 +91,13 @@ begin
     end if;
 end $$;
 
----- step: create escape_unprintable() ----
--- Escapes spaces, format characters and private-use characters outside ASCII, as strconv.Quote does.
-create or replace function {{.Schema}}.escape_unprintable(value text) returns text
-    language plpgsql immutable
+---- step: create quote_text() ----
+-- Mirrors strconv.Quote for text without control characters. chr(92) is a backslash.
+create or replace function {{.Schema}}.quote_text(value text) returns text
+    language plpgsql immutable strict
 as $$
 begin
+    value := '"' || replace(replace(value, chr(92), chr(92) || chr(92)), '"', chr(92) || '"') || '"';
     if octet_length(value) = length(value) then
         return value;
     end if;
@@ -123,7 +125,7 @@ begin
             rule := 'must be a whole number, without quotes';
         elsif jsonb_typeof(member) <> 'number' or word ~ '[.]0*[1-9]' then
             rule := 'must be a whole number';
-        else -- clamped, so that enqueue() reports the field's own range
+        else -- clamped, so that check_job() reports the field's own range
             decoded := greatest(least(member::numeric, 1e9), -1)::bigint * case kind when 'seconds' then 1000000 else 1 end;
         end if;
     elsif kind = 'time' then
@@ -145,6 +147,9 @@ begin
         if decoded is null then
             rule := 'must be LOW, NORMAL or HIGH';
         end if;
+    elsif kind = 'boolean' then
+        decoded := member;
+        rule := case when jsonb_typeof(member) <> 'boolean' then 'must be true or false' end;
     elsif jsonb_typeof(member) <> 'string' then
         rule := 'must be a string';
     else
@@ -152,18 +157,101 @@ begin
     end if;
 end $$;
 
----- step: create enqueue() ----
--- Validates and stores a job, as ScheduleTx does. job has schedule()'s arguments, with delay in microseconds, and:
---
---   given_recipient  the recipient to fingerprint, if it differs from the stored one
---   recipient_rule   a rule that the recipient breaks, which does not prevent a replay
---   compact          whether to remove the whitespace that jsonb adds to a payload
-create or replace function {{.Schema}}.enqueue(
-    job jsonb, body text, out id uuid, out replayed boolean, out error text, out detail text
+---- step: create decode_request() ----
+-- Decodes an object of the request. members has each member's name in enqueue() and its kind in request_member(). The
+-- caller reads members that have no kind.
+create or replace function {{.Schema}}.decode_request(
+    object_name text, request jsonb, members jsonb, required text[], out job jsonb, out detail text
 )
-    language plpgsql set search_path = pg_catalog, pg_temp set standard_conforming_strings = on
+    language plpgsql stable
 as $$
-#variable_conflict use_column
+declare
+    prefix constant text := coalesce(nullif(object_name, 'request') || '.', '');
+    member text;
+    result record;
+begin
+    job := '{}';
+    if jsonb_typeof(request) is distinct from 'object' then
+        detail := object_name || ': must be an object';
+        return;
+    end if;
+    for member in select jsonb_object_keys(request) loop
+        if not members ? member then
+            -- Only an identifier is repeated, because other names could be personal data.
+            detail := concat(object_name, ': must not contain ',
+                case when member ~ '^[A-Za-z_$][A-Za-z0-9_ -]{0,31}$' then 'the unknown field "' || member || '"' else 'unknown fields' end,
+                (select '; did you mean ' || m.key || '?' from jsonb_each(members) m
+                  where lower(translate(member, '_- ', '') collate "C") in (lower(m.key collate "C"), m.value ->> 0)));
+        elsif members -> member ->> 1 is not null and request -> member <> 'null' then
+            result := {{.Schema}}.request_member(members -> member ->> 1, request -> member);
+            detail := prefix || member || ': ' || result.rule;
+            job := job || jsonb_build_object(members -> member ->> 0, result.decoded);
+        end if;
+        exit when detail is not null;
+    end loop;
+    foreach member in array required loop
+        detail := coalesce(detail, prefix || member || case
+            when not request ? member then ': is required'
+            when member <> 'payload' and request -> member = 'null' then ': must not be null' end);
+    end loop;
+    if detail is null and octet_length(job ->> 'recipient') > 4096 then -- bounds the cost of cleaning
+        detail := prefix || 'recipient: must be at most 320 bytes, or 2048 for a URL';
+    end if;
+end $$;
+
+---- step: create resolve_recipient() ----
+-- Normalizes the channel and recipient of a decoded job or fallback.
+create or replace function {{.Schema}}.resolve_recipient(job jsonb, job_tenant text, job_key text) returns jsonb
+    language plpgsql
+as $$
+declare
+    job_channel text := job ->> 'channel';
+    served text[];
+    cleaned record;
+    parsed record;
+begin
+    -- Case is ignored if that matches exactly one known channel. The channels of an existing job count as known, so
+    -- that a replay works while no worker is running.
+    if job_channel not in ('EMAIL', 'SMS', 'PUSH') then
+        if has_column_privilege('{{.Schema}}.workers', 'channels', 'select') then
+            served := array(select unnest(w.channels) from {{.Schema}}.workers w);
+        end if;
+        select case count(distinct known) when 1 then min(known) else job_channel end into job_channel
+          from unnest(array['EMAIL', 'SMS', 'PUSH'] || served
+                   || (select array[n.channel, (select f.channel from {{.Schema}}.notifications f where f.tenant = n.tenant and f.id = n.fallback_id)]
+                         from {{.Schema}}.notifications n where n.tenant = coalesce(job_tenant, '') and n.idempotency_key = job_key)) known
+         where lower(known collate "C") = lower(job_channel collate "C");
+    end if;
+    cleaned := {{.Schema}}.clean_recipient(job_channel, job ->> 'recipient');
+    parsed := {{.Schema}}.parse_recipient(job_channel, cleaned.clean);
+    return job || jsonb_build_object('channel', job_channel, 'recipient', parsed.recipient, 'given_recipient', cleaned.clean,
+        'recipient_key', coalesce(job ->> 'recipient_key', parsed.address), 'recipient_rule', coalesce(cleaned.rule, parsed.rule));
+end $$;
+
+---- step: create is_time_zone() ----
+-- Mirrors timing.Zone without pg_timezone_names, which reads every zone file. The timezone setting returns a zone's exact
+-- spelling. It also accepts POSIX rules such as UTC+3, which always have a digit.
+create or replace function {{.Schema}}.is_time_zone(zone_name text) returns boolean
+    language plpgsql strict set timezone = 'UTC'
+as $$
+begin
+    if zone_name !~ '^([A-Z][A-Za-z_-]*(/[A-Z][A-Za-z_-]*)*|Etc/GMT[+-]?[0-9]+|GMT[+-]?0|EST5EDT|CST6CDT|MST7MDT|PST8PDT)$'
+        or length(zone_name) > 62 then
+        return false;
+    end if;
+    return set_config('timezone', zone_name, true) = zone_name;
+exception when invalid_parameter_value then
+    return false;
+end $$;
+
+---- step: create check_job() ----
+-- Validates the arguments of enqueue(), and returns the payload's stored, canonical and packed forms. detail rejects the
+-- request; rejection does so unless the request is a replay.
+create or replace function {{.Schema}}.check_job(
+    job jsonb, inout body text, out canonical text, out packed json, out detail text, out rejection text
+)
+    language plpgsql
+as $$
 declare
     -- Control characters, line separators and bidirectional controls.
     controls constant text := '[\u0001-\u001f\u007f-\u009f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069]';
@@ -185,18 +273,11 @@ declare
     compact constant boolean := job ? 'compact';
     max_recipient constant integer := case when job_channel not in ('EMAIL', 'SMS') and given ~ '^https?://[!-~]*$' then 2048 else 320 end;
     max_payload integer := 65536;
-    rejection text := 'recipient: ' || (job ->> 'recipient_rule');
-    time_fault text;
-    canonical text;
-    fingerprint bytea;
-    packed json;
-    due_at timestamptz;
-    existing record;
+    needs_packing boolean;
 begin
     if octet_length(body) > max_payload then
         max_payload := {{.Schema}}.payload_limit(job_channel);
     end if;
-    error := 'invalid';
     detail := case
         when octet_length(job_key) > 255 then 'idempotency_key: must be at most 255 bytes'
         when job_key ~ controls then 'idempotency_key: must not contain control characters'
@@ -247,40 +328,185 @@ begin
     if detail is not null then
         return;
     end if;
-    if rejection is null and (octet_length(body) > 65536 or strpos(body, '"$contentRef"') > 0) then
+    needs_packing := octet_length(body) > 65536 or strpos(body, '"$contentRef"') > 0;
+    if job ?| array['group', 'replace', 'category', 'time_zone', 'digest'] then
+        detail := case
+            when job -> 'replace' = 'true' and coalesce(job ->> 'group', '') = '' then 'replace: requires a group'
+            when octet_length(job ->> 'group') > 255 then 'group: must be at most 255 bytes'
+            when job ->> 'group' ~ controls then 'group: must not contain control characters'
+            when nullif(job ->> 'group', '') ~ blank then 'group: must not be empty or blank'
+            when nullif(job ->> 'category', '') !~ '^[A-Za-z][A-Za-z0-9_.-]*$' or length(job ->> 'category') > 64
+                then 'category: must be 1 to 64 letters, digits, ''_'', ''.'' and ''-'', and start with a letter'
+            when not {{.Schema}}.is_time_zone(nullif(job ->> 'time_zone', '')) then 'time_zone: must be an IANA time zone, such as "Europe/Berlin"'
+            when not job ? 'digest' then null
+            when job ? 'fallback' then 'fallback: cannot be combined with Digest'
+            when (job #>> '{digest,window}')::bigint / 1000000 not between 1 and 90 * 86400
+                then 'digest.windowSeconds: must be from 1 second to 90 days'
+            when job -> 'sensitive' = 'true' then 'digest: cannot be combined with Sensitive'
+            when needs_packing then 'payload: must be at most 65536 bytes and reference no content in a digest item'
+            when octet_length(job #>> '{digest,key}') > 255 then 'digest.key: must be at most 255 bytes'
+            when job #>> '{digest,key}' ~ controls then 'digest.key: must not contain control characters'
+        end;
+    end if;
+    rejection := 'recipient: ' || (job ->> 'recipient_rule');
+    if needs_packing and detail is null and rejection is null then
         select * into packed, rejection from {{.Schema}}.pack_payload(job_tenant, job_channel, body::json, false);
     end if;
+end $$;
 
-    due_at := coalesce(send_at, statement_timestamp() + delay_us::bigint * interval '1 microsecond');
+---- step: create job_fingerprint() ----
+-- Mirrors fingerprint.Of, given canonical payloads. concat() skips the members that are not set. This replaces
+-- request_fingerprint(), which remains because older releases grant it by name.
+create or replace function {{.Schema}}.job_fingerprint(job jsonb, payload text, fallback_payload text) returns bytea
+    language plpgsql stable
+as $$
+declare
+    fallback constant jsonb := job -> 'fallback';
+    options text;
+begin
+    if job ?| array['group', 'category', 'time_zone', 'sensitive', 'fallback', 'digest'] then
+        options := concat(
+            ',"group":' || {{.Schema}}.quote_text(nullif(job ->> 'group', '')),
+            ',"category":' || {{.Schema}}.quote_text(nullif(job ->> 'category', '')),
+            ',"timeZone":' || {{.Schema}}.quote_text(nullif(job ->> 'time_zone', '')),
+            ',"sensitive":' || nullif(job ->> 'sensitive', 'false'),
+            ',"replace":' || nullif(job ->> 'replace', 'false'),
+            case when job ? 'fallback' then concat(
+                ',"fallback":{"after":', coalesce(fallback ->> 'after', '0'), ',"channel":"', fallback ->> 'channel', '"',
+                ',"expiresAt":' || (extract(epoch from (fallback ->> 'expires_at')::timestamptz) * 1000000)::bigint,
+                ',"payload":', fallback_payload, ',"recipient":', {{.Schema}}.quote_text(fallback ->> 'given_recipient'), '}') end,
+            case when job ? 'digest' then concat(
+                ',"digest":{"key":', {{.Schema}}.quote_text(coalesce(job #>> '{digest,key}', '')), ',"window":', job #>> '{digest,window}', '}') end);
+    end if;
+    return sha256(decode('01', 'hex') || convert_to(concat(
+        '{"channel":"', job ->> 'channel', '"',
+        case when job ->> 'send_at' is null then ',"delay":' || coalesce(job ->> 'delay', '0')::numeric::bigint end,
+        ',"expiresAt":' || (extract(epoch from (job ->> 'expires_at')::timestamptz) * 1000000)::bigint,
+        ',"maxAttempts":', coalesce(job ->> 'max_attempts', '1000'), ',"onAmbiguous":"', coalesce(job ->> 'on_ambiguous', 'retry'),
+        '","payload":', payload, ',"priority":', coalesce(job ->> 'priority', '2'),
+        ',"recipient":', {{.Schema}}.quote_text(coalesce(job ->> 'given_recipient', job ->> 'recipient')),
+        ',"sendAt":' || (extract(epoch from (job ->> 'send_at')::timestamptz) * 1000000)::bigint, options, '}'), 'UTF8'));
+end $$;
+
+---- step: create enqueue() ----
+-- Validates and stores a job, as ScheduleTx does. job has the fields listed in schedule_json(), with durations in
+-- microseconds, and:
+--
+--   given_recipient  the recipient to fingerprint, if it differs from the stored one
+--   recipient_rule   a rule that the recipient breaks, which does not prevent a replay
+--   compact          whether to remove the whitespace that jsonb adds to a payload
+create or replace function {{.Schema}}.enqueue(
+    job jsonb, body text, fallback_body text, out id uuid, out replayed boolean, out error text, out detail text
+)
+    language plpgsql set search_path = pg_catalog, pg_temp set standard_conforming_strings = on
+as $$
+#variable_conflict use_column
+declare
+    job_tenant constant text := coalesce(job ->> 'tenant', '');
+    job_key constant text := job ->> 'idempotency_key';
+    job_channel constant text := job ->> 'channel';
+    job_recipient constant text := job ->> 'recipient';
+    given constant text := coalesce(job ->> 'given_recipient', job_recipient);
+    expiry constant timestamptz := job ->> 'expires_at';
+    job_group constant text := nullif(job ->> 'group', '');
+    job_category constant text := nullif(job ->> 'category', '');
+    job_zone constant text := nullif(job ->> 'time_zone', '');
+    is_sensitive constant boolean := nullif(job ->> 'sensitive', 'false');
+    window_us constant bigint := job #>> '{digest,window}';
+    fallback constant jsonb := job -> 'fallback';
+    fallback_after bigint;
+    fallback_expiry timestamptz;
+    fallback_canonical text;
+    fallback_job uuid;
+    checked record := {{.Schema}}.check_job(job, body);
+    fallback_checked record;
+    rejection text := checked.rejection;
+    job_subqueue text := '';
+    time_fault text;
+    fingerprint bytea;
+    flags integer;
+    stored json;
+    due_at timestamptz;
+    existing record;
+begin
+    error := 'invalid';
+    detail := checked.detail;
+    if detail is null and fallback is not null then
+        fallback_after := coalesce(fallback ->> 'after', '0');
+        fallback_expiry := fallback ->> 'expires_at';
+        fallback_checked := {{.Schema}}.check_job(job || fallback, fallback_body);
+        fallback_canonical := fallback_checked.canonical;
+        rejection := coalesce(rejection, 'fallback.' || fallback_checked.rejection);
+        detail := case
+            when fallback_after < 0 then 'fallback.afterSeconds: must not be negative'
+            when fallback_after > 365 * 86400 * 1000000.0 then 'fallback.afterSeconds: must be at most 365 days'
+            when fallback_expiry is not null and expiry is null then 'fallback.expiresAt: requires an expiry on the notification'
+            when fallback_expiry < expiry then 'fallback.expiresAt: must not be before the notification''s expiry'
+            else 'fallback.' || fallback_checked.detail
+        end;
+    end if;
+    if detail is not null then
+        return;
+    end if;
+
+    due_at := coalesce((job ->> 'send_at')::timestamptz,
+        statement_timestamp() + coalesce(job ->> 'delay', '0')::numeric::bigint * interval '1 microsecond');
     time_fault := case
         when due_at > statement_timestamp() + interval '8760 hours' then 'send_at: must be at most 365 days ahead'
         when expiry <= greatest(due_at, statement_timestamp()) then 'expires_at: must be after the due time'
     end;
-    fingerprint := {{.Schema}}.request_fingerprint(job_channel, delay_us::bigint, send_at, expiry, attempts, policy, canonical, job_priority, given);
+    fingerprint := {{.Schema}}.job_fingerprint(job, checked.canonical, fallback_canonical);
+    -- on_ambiguous: 1 parks, 2 has options, 4 is packed.
+    flags := (job @> '{"on_ambiguous": "park"}')::integer
+        + 2 * (num_nonnulls(job_group, job_category, job_zone, is_sensitive, window_us) > 0)::integer
+        + 4 * (checked.packed is not null)::integer;
+    if is_sensitive then
+        stored := {{.Schema}}.sensitive_placeholder(checked.body::json, checked.packed);
+    else
+        stored := coalesce(checked.packed, checked.body::json);
+    end if;
+    if job_group is not null then
+        job_subqueue := {{.Schema}}.group_subqueue(job_tenant, job_group);
+    end if;
 
     -- Retention can delete a conflicting job between the insert and the lookup.
     for round in 1 .. 5 loop
         if rejection is null and time_fault is null then
             with fresh as (
                 insert into {{.Schema}}.notifications as n (id, tenant, idempotency_key, request_fingerprint, recipient, recipient_key, channel,
-                    payload, priority, scheduled_at, expires_at, max_attempts, on_ambiguous, created_at, legacy)
+                    payload, priority, scheduled_at, expires_at, max_attempts, on_ambiguous, created_at, legacy,
+                    group_name, category, time_zone, sensitive, digest_key, digest_window_us)
                 select (lpad(to_hex(c.us / 1000), 12, '0') || to_hex(28672 + (c.us % 1000) * 4096 / 1000) || '8000'
                         || right(gen_random_uuid()::text, 12))::uuid,
-                       job_tenant, job_key, fingerprint, job_recipient, job_recipient_key, job_channel, coalesce(packed, body::json),
-                       job_priority, due_at, expiry, attempts, (policy = 'park')::integer + 4 * (packed is not null)::integer,
-                       statement_timestamp(), null
+                       job_tenant, job_key, fingerprint, job_recipient, coalesce(job ->> 'recipient_key', job_recipient), job_channel,
+                       stored, coalesce(job ->> 'priority', '2')::integer, due_at, expiry, coalesce(job ->> 'max_attempts', '1000')::integer,
+                       flags, statement_timestamp(), null,
+                       job_group, job_category, job_zone, is_sensitive, nullif(job #>> '{digest,key}', ''), window_us
                   from (select (extract(epoch from statement_timestamp()) * 1000000)::bigint as us) c
                 on conflict (tenant, idempotency_key) do nothing
                 returning n.id, n.tenant, n.channel, n.priority, n.scheduled_at, n.expires_at, n.max_attempts, n.on_ambiguous, n.created_at
             ), queued as (
-                insert into {{.Schema}}.notification_queue (id, tenant, channel, priority, next_attempt_at, expires_at, max_attempts, on_ambiguous, updated_at)
-                select f.id, f.tenant, f.channel, f.priority, greatest(f.scheduled_at, f.created_at), f.expires_at, f.max_attempts, f.on_ambiguous, f.created_at
+                insert into {{.Schema}}.notification_queue (id, tenant, channel, priority, next_attempt_at, expires_at, max_attempts, on_ambiguous,
+                    updated_at, subqueue, sensitive_payload)
+                select f.id, f.tenant, f.channel, f.priority,
+                       greatest(f.scheduled_at, f.created_at) + coalesce(window_us, 0) * interval '1 microsecond',
+                       f.expires_at, f.max_attempts, f.on_ambiguous, f.created_at, job_subqueue, case when is_sensitive then checked.body::json end
                   from fresh f
             )
             select f.id into id from fresh f;
             if id is not null then
-                if packed is not null then
-                    perform {{.Schema}}.pack_payload(job_tenant, job_channel, body::json, true);
+                if checked.packed is not null and is_sensitive is not true then
+                    perform {{.Schema}}.pack_payload(job_tenant, job_channel, checked.body::json, true);
+                end if;
+                if fallback is not null then
+                    fallback_job := {{.Schema}}.add_fallback(id, fallback_after, fallback ->> 'channel', fallback ->> 'recipient',
+                        fallback ->> 'recipient_key', fallback_checked.body::json, fallback_checked.packed, fallback_expiry);
+                    if fallback_checked.packed is not null and is_sensitive is not true then
+                        perform {{.Schema}}.pack_payload(job_tenant, fallback ->> 'channel', fallback_checked.body::json, true);
+                    end if;
+                end if;
+                if job -> 'replace' = 'true' then
+                    perform {{.Schema}}.replace_group(job_tenant, job_group, array_remove(array[id, fallback_job], null));
                 end if;
                 replayed := false;
                 error := null;
@@ -297,9 +523,10 @@ begin
         if found and (existing.request_fingerprint in ('', fingerprint) or exists (
             select from (values (given), (existing.recipient)) as r(spelling)
              where (r.spelling = given or ({{.Schema}}.clean_recipient(job_channel, r.spelling)).clean in (given, job_recipient))
-               and existing.request_fingerprint = {{.Schema}}.request_fingerprint(job_channel, delay_us::bigint, send_at, expiry,
-                       coalesce((job ->> 'max_attempts')::integer, existing.max_attempts),
-                       coalesce(job ->> 'on_ambiguous', existing.on_ambiguous), canonical, job_priority, r.spelling))) then
+               and existing.request_fingerprint = {{.Schema}}.job_fingerprint(job || jsonb_build_object(
+                       'max_attempts', coalesce((job ->> 'max_attempts')::integer, existing.max_attempts),
+                       'on_ambiguous', coalesce(job ->> 'on_ambiguous', existing.on_ambiguous),
+                       'given_recipient', r.spelling), checked.canonical, fallback_canonical))) then
             perform pg_logical_emit_message(true, 'notifyq', ''); -- makes the commit wait for synchronous standbys
             id := existing.id;
             replayed := true;
@@ -336,73 +563,54 @@ declare
         "expiresAt":      ["expires_at", "time"],
         "maxAttempts":    ["max_attempts", "integer"],
         "onAmbiguous":    ["on_ambiguous", "keyword"],
+        "group":          ["group", "text"],
+        "replace":        ["replace", "boolean"],
+        "category":       ["category", "text"],
+        "timeZone":       ["time_zone", "text"],
+        "sensitive":      ["sensitive", "boolean"],
+        "fallback":       ["fallback"],
+        "digest":         ["digest"],
         "tenant":         ["tenant", "text"],
         "recipientKey":   ["recipient_key", "text"]
     }';
-    job jsonb := '{"compact": true}';
-    member text;
-    job_channel text;
-    served text[];
-    result record;
-    cleaned record;
+    fallback_members constant jsonb := '{
+        "afterSeconds": ["after", "seconds"],
+        "recipient":    ["recipient", "text"],
+        "channel":      ["channel", "name"],
+        "payload":      ["payload"],
+        "expiresAt":    ["expires_at", "time"],
+        "recipientKey": ["recipient_key", "text"]
+    }';
+    digest_members constant jsonb := '{"key": ["key", "text"], "windowSeconds": ["window", "seconds"]}';
+    decoded record := {{.Schema}}.decode_request('request', request, members, '{idempotencyKey,recipient,channel,payload}');
+    job jsonb := decoded.job || '{"compact": true}';
+    field text;
 begin
-    error := 'invalid';
-    if jsonb_typeof(request) is distinct from 'object' then
-        detail := 'request: must be an object';
-        return next;
-        return;
+    if decoded.detail is null and request -> 'fallback' <> 'null' then
+        decoded := {{.Schema}}.decode_request('fallback', request -> 'fallback', fallback_members, '{recipient,channel,payload}');
+        job := job || jsonb_build_object('fallback', decoded.job);
     end if;
-    for member in select jsonb_object_keys(request) loop
-        if not members ? member then
-            -- Only an identifier is repeated, because other names could be personal data.
-            detail := concat('request: must not contain ',
-                case when member ~ '^[A-Za-z_$][A-Za-z0-9_ -]{0,31}$' then 'the unknown field "' || member || '"' else 'unknown fields' end,
-                (select '; did you mean ' || m.key || '?' from jsonb_each(members) m
-                  where lower(translate(member, '_- ', '') collate "C") in (lower(m.key collate "C"), m.value ->> 0)));
-        elsif member <> 'payload' and request -> member <> 'null' then
-            result := {{.Schema}}.request_member(members -> member ->> 1, request -> member);
-            detail := member || ': ' || result.rule;
-            job := job || jsonb_build_object(members -> member ->> 0, result.decoded);
-        end if;
-        exit when detail is not null;
-    end loop;
-    foreach member in array array['idempotencyKey', 'recipient', 'channel', 'payload'] loop
-        detail := coalesce(detail, member || case
-            when not request ? member then ': is required'
-            when member <> 'payload' and request -> member = 'null' then ': must not be null' end);
-    end loop;
-    detail := coalesce(detail, case
-        when job ?& array['send_at', 'delay'] then 'delaySeconds: must not be combined with sendAt'
-        -- Bounds the cost of cleaning.
-        when octet_length(job ->> 'recipient') > 4096 then 'recipient: must be at most 320 bytes, or 2048 for a URL' end);
+    if decoded.detail is null and request -> 'digest' <> 'null' then
+        decoded := {{.Schema}}.decode_request('digest', request -> 'digest', digest_members, '{windowSeconds}');
+        job := job || jsonb_build_object('digest', decoded.job);
+    end if;
+    detail := coalesce(decoded.detail, case when job ?& array['send_at', 'delay'] then 'delaySeconds: must not be combined with sendAt' end);
     if detail is not null then
+        error := 'invalid';
         return next;
         return;
     end if;
 
-    -- Case is ignored if that matches exactly one known channel. The channel of an existing job counts as known, so
-    -- that a replay works while no worker is running.
-    job_channel := job ->> 'channel';
-    if job_channel not in ('EMAIL', 'SMS', 'PUSH') then
-        if has_column_privilege('{{.Schema}}.workers', 'channels', 'select') then
-            served := array(select unnest(w.channels) from {{.Schema}}.workers w);
-        end if;
-        select case count(distinct known) when 1 then min(known) else job_channel end into job_channel
-          from unnest(array['EMAIL', 'SMS', 'PUSH'] || served
-                   || array(select n.channel from {{.Schema}}.notifications n
-                             where n.tenant = coalesce(job ->> 'tenant', '') and n.idempotency_key = job ->> 'idempotency_key')) known
-         where lower(known collate "C") = lower(job_channel collate "C");
+    job := {{.Schema}}.resolve_recipient(job, job ->> 'tenant', job ->> 'idempotency_key');
+    if job ? 'fallback' then
+        job := jsonb_set(job, '{fallback}', {{.Schema}}.resolve_recipient(job -> 'fallback', job ->> 'tenant', job ->> 'idempotency_key'));
     end if;
-
-    cleaned := {{.Schema}}.clean_recipient(job_channel, job ->> 'recipient');
-    result := {{.Schema}}.parse_recipient(job_channel, cleaned.clean);
-    job := job || jsonb_build_object('channel', job_channel, 'recipient', result.recipient, 'given_recipient', cleaned.clean,
-        'recipient_key', coalesce(job ->> 'recipient_key', result.address), 'recipient_rule', coalesce(cleaned.rule, result.rule));
-
-    select * into id, replayed, error, detail from {{.Schema}}.enqueue(job, (request -> 'payload')::text);
+    select * into id, replayed, error, detail
+      from {{.Schema}}.enqueue(job, (request -> 'payload')::text, (request #> '{fallback,payload}')::text);
     if detail is not null then
-        detail := coalesce((select m.key || substr(detail, strpos(detail, ':')) from jsonb_each(members) m
-                             where m.value ->> 0 = split_part(detail, ':', 1)), detail);
+        field := substring(detail from '([^.:]+):');
+        detail := coalesce((select regexp_replace(detail, field || ':', m.key || ':') from jsonb_each(members) m
+                             where m.value ->> 0 = field), detail);
     end if;
     return next;
 end $$;
@@ -413,7 +621,8 @@ do $$
 declare
     functions constant text := (select string_agg(p.oid::regprocedure::text, ', ') from pg_proc p
         where p.pronamespace = '{{.Schema}}'::regnamespace
-          and p.proname in ('schedule_json', 'enqueue', 'request_member', 'clean_recipient', 'parse_recipient', 'escape_unprintable'));
+          and p.proname in ('schedule_json', 'enqueue', 'request_member', 'clean_recipient', 'parse_recipient', 'quote_text',
+                            'decode_request', 'resolve_recipient', 'is_time_zone', 'check_job', 'job_fingerprint'));
     grantee text;
 begin
     execute format('revoke execute on function %s from public', functions);
@@ -423,23 +632,6 @@ begin
         execute format('grant execute on function %s to %s', functions, grantee);
     end loop;
 end $$;
-
----- step: replace request_fingerprint() ----
--- Mirrors fingerprint.Of. chr(92) is a backslash, regardless of standard_conforming_strings.
-create or replace function {{.Schema}}.request_fingerprint(
-    channel text, delay_us bigint, send_at timestamptz, expires_at timestamptz, max_attempts integer, on_ambiguous text, payload text,
-    priority integer, recipient text
-) returns bytea
-    language sql stable
-as $$
-    select sha256(decode('01', 'hex') || convert_to(concat(
-        '{"channel":"', channel, '"',
-        case when send_at is null then ',"delay":' || delay_us end,
-        ',"expiresAt":' || (extract(epoch from expires_at) * 1000000)::bigint,
-        ',"maxAttempts":', max_attempts, ',"onAmbiguous":"', on_ambiguous, '","payload":', payload, ',"priority":', priority,
-        ',"recipient":"', {{.Schema}}.escape_unprintable(replace(replace(recipient, chr(92), chr(92) || chr(92)), '"', chr(92) || '"')), '"',
-        ',"sendAt":' || (extract(epoch from send_at) * 1000000)::bigint, '}'), 'UTF8'))
-$$;
 
 ---- step: replace schedule() ----
 create or replace function {{.Schema}}.schedule(
@@ -460,27 +652,12 @@ begin
         'on_ambiguous', on_ambiguous, 'tenant', tenant, 'recipient_key', recipient_key,
         'recipient_rule', case
             when recipient !~ '^[!-~]+$' or channel = 'SMS' and recipient !~ '^[+0-9]+$' or channel = 'EMAIL' and recipient ~ '^@|@$'
-            then 'must be in its normal form, of printable ASCII without blanks, and of digits and + for SMS' end), payload);
+            then 'must be in its normal form, of printable ASCII without blanks, and of digits and + for SMS' end), payload, null);
 end $$;
 
 ---- create above / drop below ----
 
--- Restores the functions of migration 006.
-create or replace function {{.Schema}}.request_fingerprint(
-    channel text, delay_us bigint, send_at timestamptz, expires_at timestamptz, max_attempts integer, on_ambiguous text, payload text,
-    priority integer, recipient text
-) returns bytea
-    language sql stable
-as $$
-    select sha256(decode('01', 'hex') || convert_to(concat(
-        '{"channel":"', channel, '"',
-        case when send_at is null then ',"delay":' || delay_us end,
-        ',"expiresAt":' || (extract(epoch from expires_at) * 1000000)::bigint,
-        ',"maxAttempts":', max_attempts, ',"onAmbiguous":"', on_ambiguous, '","payload":', payload, ',"priority":', priority,
-        ',"recipient":"', replace(replace(recipient, chr(92), chr(92) || chr(92)), '"', chr(92) || '"'), '"',
-        ',"sendAt":' || (extract(epoch from send_at) * 1000000)::bigint, '}'), 'UTF8'))
-$$;
-
+-- Restores the function of migration 006.
 create or replace function {{.Schema}}.schedule(
     idempotency_key text, recipient text, channel text, payload text,
     send_at timestamptz default null, delay interval default null, expires_at timestamptz default null,
@@ -612,5 +789,6 @@ begin
     raise exception 'keys were taken and freed again 5 times';
 end $$;
 
-drop function {{.Schema}}.schedule_json, {{.Schema}}.enqueue, {{.Schema}}.request_member, {{.Schema}}.escape_unprintable,
+drop function {{.Schema}}.schedule_json, {{.Schema}}.enqueue, {{.Schema}}.request_member, {{.Schema}}.quote_text,
+    {{.Schema}}.decode_request, {{.Schema}}.resolve_recipient, {{.Schema}}.is_time_zone, {{.Schema}}.check_job, {{.Schema}}.job_fingerprint,
     {{.Schema}}.parse_recipient, {{.Schema}}.clean_recipient;

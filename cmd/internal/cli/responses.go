@@ -11,6 +11,10 @@ type job struct {
 	AttemptCount, MaxAttempts, RedriveCount                          int
 	LastError, Reason, ProviderID                                    string // empty if null
 	ErrorCode, Provider, Warning                                     string
+	Group, Category, TimeZone, FallbackID, FallbackFor, DigestID     string
+	Sensitive, FallbackStarted                                       bool
+	Digest                                                           digest
+	DigestSize, Replaced, InFlight                                   int
 	ScheduledAt, NextAttemptAt, ExpiresAt, CreatedAt, UpdatedAt      time.Time
 	SentAt, FailedAt, DeadLetteredAt, CancelledAt, LastRedrivenAt    time.Time
 	raw                                                              json.RawMessage

@@ -30,6 +30,7 @@ type sendRequest struct {
 	ExpiresAt      string          `json:"expiresAt,omitempty"`
 	MaxAttempts    int             `json:"maxAttempts,omitempty"`
 	OnAmbiguous    string          `json:"onAmbiguous,omitempty"`
+	sendOptions
 }
 
 // textPayload is the payload that -subject and -text build.
@@ -57,6 +58,7 @@ func sendCommand() command {
 			flags.StringVar(&r.ExpiresAt, "expires-at", "", "`time` after which the notification is not delivered")
 			flags.IntVar(&r.MaxAttempts, "max-attempts", 0, "maximum `number` of attempts")
 			flags.StringVar(&r.OnAmbiguous, "on-ambiguous", "", "`policy` for an unknown outcome: retry or park")
+			r.register(flags)
 			return func(s *session, ctx context.Context, args []string) (err error) {
 				if r.Recipient, err = one(args, "recipient"); err != nil {
 					return err
@@ -110,6 +112,9 @@ func (s *session) readPayload(given string) (payload json.RawMessage, err error)
 }
 
 func (s *session) send(ctx context.Context, r *sendRequest) error {
+	if err := r.complete(s); err != nil {
+		return err
+	}
 	r.IdempotencyKey = cmp.Or(r.IdempotencyKey, "cli-"+rand.Text())
 	var j job
 	raw, err := s.post(ctx, "/notifications", r, &j)
@@ -122,6 +127,12 @@ func (s *session) send(ctx context.Context, r *sendRequest) error {
 		return s.object(raw)
 	}
 	s.println(j.ID + " is " + j.Status + ". To check on it: notifyq explain " + j.ID)
+	if j.Replaced > 0 {
+		s.println("Cancelled " + count(j.Replaced, "earlier job") + " in the group.")
+	}
+	if j.InFlight > 0 {
+		s.warn(count(j.InFlight, "earlier job") + " in the group had already started and may still be sent.")
+	}
 	if s.header.Get("Idempotent-Replayed") != "" {
 		s.warn("An identical request with this key already exists, so nothing new was scheduled.")
 	}

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"flag"
 	"fmt"
+	"time"
 )
 
 func showCommand() command {
@@ -59,7 +60,13 @@ func (s *session) jobFacts(j *job) {
 	if !j.ScheduledAt.Equal(j.CreatedAt) {
 		due = s.exact(j.ScheduledAt)
 	}
-	if j.Status == "PENDING" && !j.NextAttemptAt.Equal(j.ScheduledAt) {
+	switch {
+	case j.Status != "PENDING":
+	case j.Group != "" && j.NextAttemptAt.UTC().Year() == 9999:
+		next = "when the group is resumed"
+	case j.FallbackFor != "" && !j.FallbackStarted:
+		next = "if the primary job fails or misses its deadline"
+	case !j.NextAttemptAt.Equal(j.ScheduledAt):
 		next = s.exact(j.NextAttemptAt)
 	}
 	attempts := number(j.AttemptCount)
@@ -69,10 +76,31 @@ func (s *session) jobFacts(j *job) {
 	if j.RedriveCount > 0 {
 		attempts += fmt.Sprintf("; redriven %s, most recently at %s", count(j.RedriveCount, "time"), s.exact(j.LastRedrivenAt))
 	}
-	s.facts("id", j.ID, "tenant", j.Tenant, "key", j.IdempotencyKey, "recipient", j.Recipient, "channel", j.Channel, "priority", j.Priority,
+	facts := []string{
+		"id", j.ID, "tenant", j.Tenant, "key", j.IdempotencyKey, "recipient", j.Recipient, "channel", j.Channel, "priority", j.Priority,
 		"created", s.exact(j.CreatedAt), "due", due, "next attempt", next, "expires", s.exact(j.ExpiresAt),
 		"finished", s.exact(j.endedAt()), "attempts", attempts, "last error", j.LastError, "error code", j.ErrorCode,
-		"warning", j.Warning, "reason", j.Reason, "provider", j.Provider, "provider id", j.ProviderID)
+		"warning", j.Warning, "reason", j.Reason, "provider", j.Provider, "provider id", j.ProviderID,
+	}
+	s.facts(append(facts, j.optionFacts()...)...)
+}
+
+// optionFacts returns labels and values for the job's options. The value of an unused option is empty.
+func (j *job) optionFacts() []string {
+	facts := []string{
+		"group", j.Group, "category", j.Category, "time zone", j.TimeZone, "fallback", j.FallbackID, "fallback for", j.FallbackFor,
+		"digest", j.DigestID, "digest key", j.Digest.Key,
+	}
+	if j.Digest.WindowSeconds > 0 {
+		facts = append(facts, "digest window", (time.Duration(j.Digest.WindowSeconds) * time.Second).String())
+	}
+	if j.DigestSize > 0 {
+		facts = append(facts, "digest items", number(j.DigestSize))
+	}
+	if j.Sensitive {
+		facts = append(facts, "sensitive", "yes")
+	}
+	return facts
 }
 
 func (s *session) attempts(all []attempt) {

@@ -86,7 +86,8 @@ func Functions() []string { return []string{"event_id"} }
 func ServiceFunctions() []string {
 	return []string{
 		"schedule", "wake", "canonical_payload", "request_fingerprint",
-		"schedule_json", "enqueue", "request_member", "clean_recipient", "parse_recipient", "escape_unprintable", "record_erasure",
+		"schedule_json", "enqueue", "request_member", "clean_recipient", "parse_recipient", "quote_text", "record_erasure",
+		"decode_request", "resolve_recipient", "is_time_zone", "check_job", "job_fingerprint",
 		"store_content", "payload_limit", "pack_payload", "payload_references", "split_payload",
 		"sensitive_placeholder", "add_fallback", "settle_fallbacks",
 		"group_subqueue", "cancel_jobs", "replace_group", "sweep_group",
