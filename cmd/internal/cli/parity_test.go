@@ -29,6 +29,11 @@ func goSurface() surface {
 		}
 		names[method.Name] = audited
 	}
+	for _, handle := range []reflect.Type{reflect.TypeFor[notifyq.Group](), reflect.TypeFor[notifyq.Policies]()} {
+		for method := range handle.Methods() {
+			names[handle.Name()+"."+method.Name] = false
+		}
+	}
 	return names
 }
 
