@@ -79,7 +79,8 @@ func (l *lane) noteStopped(jobs []*Job, now time.Time) {
 			extra = &f.skimmed
 		}
 		c := counts[extra]
-		if c.all++; j.stopped() {
+		// An item that waits for its digest shows that the claim was already too large.
+		if c.all++; j.stopped() && j.verdict.Reason != store.WaitsForDigest {
 			c.stopped++
 			l.stops.add(now)
 		}
