@@ -1,0 +1,60 @@
+package main
+
+import (
+	"log"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
+)
+
+func TestMain(m *testing.M) { dbtest.Main(m) }
+
+func TestTour(t *testing.T) {
+	t.Parallel()
+	db := dbtest.New(t)
+	var out strings.Builder
+	require.NoError(t, play(t.Context(), db.Pool, db.Schema, log.New(&out, "", 0)))
+	require.Equal(t, `A class moves from 10:00 to 15:00 and back: one reminder
+  EMAIL {"subject":"Bis gleich","html":"<p>Ihr Kurs beginnt um 10:00 Uhr.</p>"}
+A booking is cancelled during an attempt: no retry
+  EMAIL failed: 503
+A newsletter is stopped with one call
+  500 of 500 cancelled
+At 23:00, two offers wait and a login code does not
+  SMS {"text":"Your code is 123456"}
+In the morning, the daily limit lets one offer through
+  SMS {"text":"Half price on Friday"}
+Push, else SMS
+  PUSH failed: the app was uninstalled
+  SMS {"text":"A place is free in today's class"}
+Twenty comments, one mail
+  EMAIL {"subject":"New comments: 20","text":"The latest: comment 20"}
+The weekly report
+  due on Monday at 09:00
+  EMAIL {"subject":"Your week","text":"Your report is ready."}
+`, out.String())
+}
+
+func TestReportIsScheduledOnceAWeekAtNineAllYear(t *testing.T) {
+	t.Parallel()
+	db := dbtest.New(t)
+	client, err := notifyq.NewClient(db.Pool, notifyq.ClientConfig{Schema: db.Schema})
+	require.NoError(t, err)
+	zone, err := time.LoadLocation("America/New_York")
+	require.NoError(t, err)
+	reports := 0
+	for now := time.Date(2025, 1, 1, 0, 0, 0, 0, zone); now.Year() == 2025; now = now.Add(47 * time.Hour) {
+		report, err := studio{client}.scheduleReport(t.Context(), guest, now)
+		require.NoError(t, err)
+		require.Equal(t, "Monday 09:00", report.Job.ScheduledAt.In(zone).Format("Monday 15:04"))
+		if !report.Replayed {
+			reports++
+		}
+	}
+	require.Equal(t, 53, reports)
+}
