@@ -2,7 +2,7 @@ package notifyq
 
 import "github.com/notifyq/notifyq/internal/policy/category"
 
-// Causes for jobs that wait for their category's [Policy].
+// Causes for jobs that wait for the Prepare hook or their category's [Policy].
 const (
 	CauseSnoozed        CauseCode = "snoozed"            // WorkerConfig.Prepare returned Snooze
 	CauseNoPolicy       CauseCode = "policy_unavailable" // the pre-send gate could not read its rules
