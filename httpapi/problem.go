@@ -101,7 +101,8 @@ func problemFor(err error) *problem {
 	case errors.Is(err, notifyq.ErrNotRedrivable):
 		return &problem{
 			status: http.StatusConflict, code: codeNotRedrivable,
-			detail: "Only a failed or dead-lettered notification can be redriven, and only if it has not expired or been erased.",
+			detail: "Only a failed or dead-lettered notification can be redriven, and only if it has not expired or been erased. " +
+				"It must not be sensitive or have a fallback that has started.",
 		}
 	case errors.Is(err, notifyq.ErrNotParked):
 		return &problem{status: http.StatusConflict, code: codeNotParked, detail: "Only a parked event can be redriven."}
