@@ -75,7 +75,7 @@ func (o options) comparisons() ([]*comparison, error) {
 		found := len(all)
 		for _, c := range m.contenders {
 			// notifyq-api is a program of its own, of which the other build's is not at hand.
-			if strings.HasPrefix(c.task.Do, "notifyq ") && c.task.Do != "notifyq http" && c.name != m.yardstick {
+			if strings.HasPrefix(c.task.Do, "notifyq ") && c.task.Do != "notifyq http" && c.name != m.yardstick && !c.task.Gated {
 				all = append(all, &comparison{measurement: m, contender: c})
 			}
 		}

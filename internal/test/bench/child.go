@@ -23,6 +23,8 @@ type task struct {
 	Tenant       string        `json:",omitempty"` // the owner of all jobs
 	Tenants      int           `json:",omitempty"` // if set, jobs are spread evenly over this many tenants
 	Limited      bool          `json:",omitempty"` // a limit per recipient; every recipient is another one
+	Gated        bool          `json:",omitempty"` // jobs have a group and a category
+	CategoryMax  int           `json:",omitempty"` // the category's hourly limit per recipient; 0: none
 	Held         bool          `json:",omitempty"` // another transaction's snapshot is open meanwhile
 	Secure       bool          `json:",omitempty"` // SMTP uses STARTTLS and AUTH
 	Workers      int           `json:",omitempty"` // processes that share the work

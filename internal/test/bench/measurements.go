@@ -74,7 +74,7 @@ func names(all []measurement) []string {
 
 // measurements are all there are, in their order.
 func measurements(o options) []measurement {
-	return slices.Concat(drains(o), bigDrains(o), schedules(o), lives(o), smtpCampaigns(o), []measurement{untuned(o), abreast(o)})
+	return slices.Concat(drains(o), bigDrains(o), schedules(o), lives(o), smtpCampaigns(o), []measurement{gated(o), untuned(o), abreast(o)})
 }
 
 // drainer makes contenders that drain so many jobs.
@@ -146,6 +146,21 @@ func drains(o options) []measurement {
 			},
 			targets: []target{{to: "river", atLeast: 2.5}},
 		},
+	}
+}
+
+// gated measures the cost of the pre-send gate.
+func gated(o options) measurement {
+	drain := drainer(o.n(200_000, 2_000))
+	return measurement{
+		name: "gated", what: "drain of jobs with a group and a category that has quiet hours", figure: "jobs/s",
+		contenders: []contender{
+			drain("gated", "notifyq drain", func(t *task) { t.Gated = true }),
+			drain("with a category limit", "notifyq drain", func(t *task) { t.Gated, t.CategoryMax = true, 5 }),
+			drain("plain", "notifyq drain", nil),
+		},
+		yardstick: "plain",
+		targets:   []target{{to: "plain", atLeast: 0.7}},
 	}
 }
 

@@ -80,6 +80,11 @@ func (q *queue) fill(ctx context.Context, t task, from int) error {
 		for j := range ns {
 			ns[j] = notification(t, from+i+j)
 		}
+		if t.Gated {
+			if err := q.gate(ctx, t, ns); err != nil {
+				return err
+			}
+		}
 		many, err := q.client.ScheduleMany(ctx, ns)
 		if err != nil {
 			return err
