@@ -128,7 +128,7 @@ func TestDocumentedExamplesAreAccepted(t *testing.T) {
 			}
 		}
 	}
-	require.Equal(t, 13, tried)
+	require.Equal(t, 17, tried)
 }
 
 // The job has exactly the members of the contract.

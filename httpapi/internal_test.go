@@ -31,6 +31,7 @@ func TestDecodersMatchDocumentedFields(t *testing.T) {
 		"bulkCancelBody":   func(s string) error { _, err := a.decodeBulkCancel([]byte(s)); return err },
 		"contentBody":      func(s string) error { _, err := decodeContent([]byte(s)); return err },
 		"policyBody":       func(s string) error { _, _, err := a.decodePolicy([]byte(s)); return err },
+		"cancelByKeyBody":  func(s string) error { _, err := decodeCancelByKey([]byte(s)); return err },
 		"eraseBody":        func(s string) error { _, err := decodeErase([]byte(s)); return err },
 		"revealBody":       func(s string) error { _, err := decodeReason([]byte(s)); return err },
 		"searchBody":       func(s string) error { _, _, err := a.decodeSearch([]byte(s)); return err },

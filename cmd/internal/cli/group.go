@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net/url"
 	"strconv"
-	"strings"
 	"time"
 )
 
@@ -42,9 +41,8 @@ func groupCommand() command {
 
 type groupRef struct{ tenant, name string }
 
-// path escapes dots too, because a group may be named "..".
 func (g groupRef) path(suffix string) string {
-	return "/groups/" + strings.ReplaceAll(url.PathEscape(g.name), ".", "%2E") + suffix + ownerQuery(g.tenant)
+	return "/groups/" + url.PathEscape(g.name) + suffix + ownerQuery(g.tenant)
 }
 
 func ownerQuery(tenant string) string {

@@ -11,7 +11,7 @@ import (
 func TestGroupIsPausedResumedAndCancelled(t *testing.T) {
 	t.Parallel()
 	l := newLive(t)
-	for _, name := range []string{"news", "a/b c?%", "..", "-x"} {
+	for _, name := range []string{"news", "a/b c?%", "gid://shop/1", "-x"} {
 		group := func(action string) string {
 			return l.ok(t, "group", action, "-tenant", "shop", "-reason", "typo", "-yes", "--", name)
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 	"path"
+	"strings"
 	"sync/atomic"
 )
 
@@ -19,8 +20,12 @@ func match(mux *http.ServeMux, r *http.Request) string {
 
 // clean allows a trailing slash, which matches only patterns that end in a slash or a trailing wildcard.
 func clean(r *http.Request) bool {
-	cleaned := path.Clean(r.URL.Path)
-	return cleaned == r.URL.Path || cleaned != "/" && cleaned+"/" == r.URL.Path
+	if segments := r.URL.Path + "/"; strings.Contains(segments, "/./") || strings.Contains(segments, "/../") {
+		return false
+	}
+	given := r.URL.EscapedPath() // as the mux does, because a group's name may contain slashes
+	cleaned := path.Clean(given)
+	return cleaned == given || cleaned != "/" && cleaned+"/" == given
 }
 
 // Routes serves mux's patterns. Other requests get problem details: 404, or 405 with Allow.
