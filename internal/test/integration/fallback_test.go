@@ -232,17 +232,17 @@ func TestFallbackRacingItsPrimarySendsExactlyOne(t *testing.T) {
 	require.Zero(t, b.count("@check_invariants()"))
 }
 
-func TestFallbackWithLargePayloadOrReference(t *testing.T) {
+func TestFallbackWithEachKindOfPayload(t *testing.T) {
 	t.Parallel()
 	b, got := newBundle(t), make(chan string, 1)
 	b.run(notifyq.ProviderFunc(func(_ context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
 		got <- string(d.Payload)
 		return notifyq.Receipt{}, nil
 	}))
-	large := `"` + strings.Repeat(oneTimeCode, 8000) + `"`
+	small, large := `"`+oneTimeCode+`"`, `"`+strings.Repeat(oneTimeCode, 8000)+`"`
 	reference := fmt.Sprintf(`[%q, {"$contentRef":%q}]`, oneTimeCode, b.storeContent("logo"))
 	for _, sensitive := range []bool{true, false} {
-		for payload, want := range map[string]string{large: large, reference: fmt.Sprintf(`[%q, "logo"]`, oneTimeCode)} {
+		for payload, want := range map[string]string{small: small, large: large, reference: fmt.Sprintf(`[%q, "logo"]`, oneTimeCode)} {
 			_, fallback := b.scheduleWithFallback(func(n *notifyq.Notification) {
 				n.Channel, n.Sensitive = notifyq.ChannelPush, sensitive
 				n.Fallback = &notifyq.Fallback{Channel: notifyq.ChannelEmail, Recipient: n.Recipient, Payload: []byte(payload)}
