@@ -19,6 +19,9 @@ const leaseExpired = `'the claim expired before an outcome was recorded'`
 // with none left gets one extra attempt, because resending with the same key either confirms or completes the delivery;
 // after that it is dead-lettered.
 //
+// A requeued at-most-once job with other flags gets its own error text, because job_needs_newer_worker rejects the text
+// that earlier releases write; see migration 015.
+//
 // An existing attempt or event row must not block the recovery of other claims. SKIP LOCKED lets workers share the
 // work, and skips claims that are being recorded or renewed.
 var recoverSQL = register(`
@@ -43,7 +46,9 @@ with stale as materialized (
        set status = {pending}, next_attempt_at = statement_timestamp(),
            max_attempts = q.max_attempts + (q.attempt_count >= q.max_attempts)::int,
            reconciliation_granted = q.reconciliation_granted or q.attempt_count >= q.max_attempts,
-           last_error = {lease_expired}, error_code = null, tried_since = coalesce(q.tried_since, q.locked_at),
+           last_error = case when q.on_ambiguous & {park} > 0 and q.on_ambiguous >= {gated}
+                             then 'the lease expired before the provider was called' else {lease_expired} end,
+           error_code = null, tried_since = coalesce(q.tried_since, q.locked_at),
            claim_token = null, locked_by = null, locked_at = null, leased_until = null, started_at = null,
            updated_at = statement_timestamp()
       from stale where q.id = any(array[stale.id]) and stale.reason is null

@@ -23,11 +23,15 @@ alter table {{.Schema}}.notifications
 
 ---- step: reject claims of packed jobs by earlier releases ----
 -- Their workers would send the manifest. Only a worker that can load content copies its token to feature_claim.
+-- Their lease recovery does not recognize park next to another flag, and would requeue an at-most-once job. The second
+-- condition identifies that recovery by its error text. It exempts a redriven job, which keeps the text until its first
+-- attempt ends.
 alter table {{.Schema}}.notification_queue
     add column if not exists feature_claim uuid,
     drop constraint if exists job_needs_newer_worker,
     add constraint job_needs_newer_worker
-        check (on_ambiguous < 2 or status = 0 or feature_claim is not distinct from claim_token) not valid;
+        check (on_ambiguous < 2 or (status = 0 or feature_claim is not distinct from claim_token)
+            and (on_ambiguous & 1 = 0 or attempt_count = status or last_error <> 'the claim expired before an outcome was recorded')) not valid;
 
 ---- step: add max_payload_bytes ----
 -- The channel's payload limit in the SQL functions.
