@@ -26,6 +26,8 @@ type Message struct {
 	Warning string
 	// Dropped counts the calls of Drop.
 	Dropped int
+	// Legacy is copied from the delivery.
+	Legacy bool
 
 	fields map[string]string // lower-case address → its first position, such as "cc[1]"
 }
@@ -35,7 +37,7 @@ type Parser func(json.RawMessage) (message.Email, error)
 
 // Prepare validates a delivery. Its errors are permanent and contain no personal data.
 func Prepare(d notifyq.Delivery, sender Sender, parse Parser) (m Message, err error) {
-	m.Key = d.Key.String()
+	m.Key, m.Legacy = d.Key.String(), d.Legacy
 	if m.To, err = parseRecipient(d.Recipient); err != nil {
 		return Message{}, errors.New("recipient " + err.Error())
 	}

@@ -7,6 +7,7 @@ import (
 	"io"
 	"mime"
 	mimemultipart "mime/multipart"
+	"mime/quotedprintable"
 	"net/mail"
 	"net/textproto"
 	"strings"
@@ -89,4 +90,29 @@ func FuzzDisplayName(f *testing.F) {
 		require.NoError(t, err)
 		require.Equal(t, []*mail.Address{{Name: name, Address: a.Email}, {Name: name, Address: a.Email}}, cc)
 	})
+}
+
+func TestHTMLKeepsItsLineBreaks(t *testing.T) {
+	t.Parallel()
+	full := strings.Repeat("x", lineLength-1)
+	for html, want := range map[string]string{"<p>a</p> ": "<p>a</p> ", full: full, "a\ré\nb\r\n": "a\r\né\r\nb\r\n"} {
+		_, encoded, _ := strings.Cut(string(Message("id@x.test", email.Message{Email: message.Email{HTML: html}})), "\r\n\r\n")
+		require.True(t, strings.HasSuffix(encoded, "\r\n"), "SMTP would add a line break")
+		got, err := io.ReadAll(quotedprintable.NewReader(strings.NewReader(encoded)))
+		require.NoError(t, err)
+		require.Equal(t, want, string(got))
+	}
+}
+
+func TestAttachedEmail(t *testing.T) {
+	t.Parallel()
+	attach := func(content string) string {
+		files := []message.Attachment{{Name: "a.eml", Type: "message/rfc822", Content: []byte(content)}}
+		return string(Message("id@x.test", email.Message{Email: message.Email{Text: "t", Attachments: files}}))
+	}
+	const inner = "Subject: inner\r\n\r\nHi\r\n"
+	require.Contains(t, attach(inner), "message/rfc822; name=\"a.eml\"\r\nContent-Transfer-Encoding: 7bit\r\n\r\n"+inner+"\r\n--")
+	for _, rest := range []string{"é", "\n.\n", "\r", "\x00", strings.Repeat("x", 999)} {
+		require.Contains(t, attach(inner+rest), "application/octet-stream; name=\"a.eml\"\r\nContent-Transfer-Encoding: base64")
+	}
 }

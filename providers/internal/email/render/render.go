@@ -10,7 +10,9 @@ import (
 	"mime"
 	"mime/quotedprintable"
 	"slices"
+	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/notifyq/notifyq/message"
 	"github.com/notifyq/notifyq/providers/internal/email"
@@ -37,6 +39,9 @@ func Message(id string, m email.Message) []byte {
 		b.WriteString(name + ": " + m.Headers[name] + "\r\n")
 	}
 	body(m)(b)
+	if m.HTML != "" && !m.Legacy && !bytes.HasSuffix(b.Bytes(), []byte("\r\n")) {
+		b.WriteString("=\r\n") // a soft line break, so that SMTP's final CRLF does not become part of the HTML
+	}
 	return b.Bytes()
 }
 
@@ -63,9 +68,9 @@ func body(m email.Message) part {
 	}
 	for _, a := range m.Attachments {
 		if a.ContentID != "" {
-			inline = append(inline, file("inline", a))
+			inline = append(inline, file("inline", a, m.Legacy))
 		} else {
-			files = append(files, file("attachment", a))
+			files = append(files, file("attachment", a, m.Legacy))
 		}
 	}
 	if invitation, ok := m.Invitation(); ok {
@@ -97,13 +102,18 @@ func text(mediaType, content string) part {
 	return func(b *bytes.Buffer) {
 		b.WriteString("Content-Type: " + mediaType + "; charset=UTF-8\r\nContent-Transfer-Encoding: quoted-printable\r\n\r\n")
 		w := quotedprintable.NewWriter(b)
-		_, _ = w.Write([]byte(content)) // a bytes.Buffer does not fail
+		_, _ = w.Write([]byte(lineFeeds(content))) // a bytes.Buffer does not fail
 		_ = w.Close()
 	}
 }
 
+// lineFeeds converts line breaks to LF. After a lone CR, quotedprintable.Writer can drop the next line break.
+func lineFeeds(s string) string {
+	return strings.ReplaceAll(strings.ReplaceAll(s, "\r\n", "\n"), "\r", "\n")
+}
+
 // file names the attachment twice: by RFC 2231, and with encoded words for clients that do not support it.
-func file(disposition string, a message.Attachment) part {
+func file(disposition string, a message.Attachment, legacy bool) part {
 	return func(b *bytes.Buffer) {
 		header := disposition + `; filename="` + a.Name + `"`
 		encoded := mime.BEncoding.Encode("UTF-8", a.Name)
@@ -114,8 +124,30 @@ func file(disposition string, a message.Attachment) part {
 		if a.ContentID != "" {
 			b.WriteString("Content-ID: <" + a.ContentID + ">\r\n")
 		}
-		binary(a.Type+`; name="`+encoded+`"`, a.Content)(b)
+		name := `; name="` + encoded + `"`
+		// An attached email must not be base64-encoded (RFC 2046, section 5.2.1), and many parsers do not decode it.
+		switch base, _, _ := mime.ParseMediaType(a.Type); {
+		case base != "message/rfc822" || legacy:
+			binary(a.Type+name, a.Content)(b)
+		case is7Bit(a.Content):
+			b.WriteString("Content-Type: " + a.Type + name + "\r\nContent-Transfer-Encoding: 7bit\r\n\r\n")
+			b.Write(a.Content)
+		default:
+			binary("application/octet-stream"+name, a.Content)(b)
+		}
 	}
+}
+
+// is7Bit reports whether SMTP can transfer content unchanged without an encoding.
+func is7Bit(content []byte) bool {
+	const maxLineBytes = 998
+	needsEncoding := func(c byte) bool { return c == 0 || c == '\r' || c == '\n' || c >= utf8.RuneSelf }
+	for line := range bytes.SplitSeq(content, []byte("\r\n")) {
+		if len(line) > maxLineBytes || slices.ContainsFunc(line, needsEncoding) {
+			return false
+		}
+	}
+	return true
 }
 
 func binary(mediaType string, content []byte) part {
