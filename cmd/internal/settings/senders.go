@@ -3,9 +3,11 @@ package settings
 import (
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
+	secrets "github.com/notifyq/notifyq/internal/base/secret"
 	"github.com/notifyq/notifyq/message"
 )
 
@@ -24,10 +26,17 @@ func senders(into **message.Senders) value {
 	}}
 }
 
+// wrappedList matches a tenant's list that appears to continue on the next line, whose entries would otherwise apply to
+// jobs without a tenant.
+var wrappedList = regexp.MustCompile(`=([^;\r\n]*,)?[ \t]*[\r\n]\s*[^=;\s][^=;\r\n]*([;\r\n]|$)`)
+
 // parseSenders reads lists of the form [TENANT=]ENTRY,ENTRY that are separated by semicolons or line breaks.
 func parseSenders(text string) (*message.Senders, error) {
 	lists := map[string][]string{}
-	text = strings.TrimPrefix(text, "\ufeff")
+	text = secrets.Clean(text)
+	if wrappedList.MatchString(text) {
+		return nil, errors.New("must have each tenant's list on one line, or repeat TENANT= on every line")
+	}
 	for i, list := range strings.FieldsFunc(text, func(r rune) bool { return r == ';' || r == '\n' || r == '\r' }) {
 		tenant, entries, named := strings.Cut(list, "=")
 		if !named {
@@ -36,12 +45,12 @@ func parseSenders(text string) (*message.Senders, error) {
 		if strings.Contains(tenant, ",") || strings.Contains(entries, "=") {
 			return nil, errors.New("must separate the tenants' lists with semicolons, " + sendersForm)
 		}
-		allowed := strings.Split(entries, ",")
+		allowed := strings.Split(secrets.Clean(entries), ",")
 		allowed = slices.DeleteFunc(allowed, func(entry string) bool { return strings.TrimSpace(entry) == "" })
 		if _, err := message.NewSenders(map[string][]string{"": allowed}); err != nil {
 			return nil, fmt.Errorf("has an entry in list %d that is not an email address or a domain", i+1)
 		}
-		if tenant = strings.TrimSpace(tenant); named || len(allowed) > 0 {
+		if tenant = secrets.Clean(tenant); named || len(allowed) > 0 {
 			lists[tenant] = append(lists[tenant], allowed...)
 		}
 	}
