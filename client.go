@@ -50,9 +50,6 @@ type ClientConfig struct {
 	// Recipients holds an optional function for each channel that validates a normalized recipient and returns it in
 	// the form that the provider requires, such as recipients.Email or recipients.E164. The result is stored and
 	// delivered. Errors are handled as for Payloads.
-	//
-	// If ChannelEmail has a payload validator but no entry here, a recipient that contains an @ must be one well-formed
-	// address.
 	Recipients map[Channel]func(recipient string) (string, error)
 	// Validate, if set, checks rules that involve several fields, such as which senders a tenant may use. It runs after
 	// Recipients and Payloads, with defaults applied. Errors are handled as for Payloads.

@@ -2,7 +2,6 @@ package notifyq
 
 import (
 	"errors"
-	"strings"
 
 	"github.com/notifyq/notifyq/internal/intake/address"
 )
@@ -11,9 +10,6 @@ import (
 // would reject the recipient, it is returned unchanged with an error.
 func (c *Client) convertRecipient(channel Channel, recipient string) (string, error) {
 	convert := c.cfg.Recipients[channel]
-	if convert == nil && channel == ChannelEmail && c.cfg.Payloads[channel] != nil && strings.Contains(recipient, "@") {
-		convert = address.Email
-	}
 	if convert == nil {
 		return recipient, nil
 	}

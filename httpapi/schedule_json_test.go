@@ -14,17 +14,26 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/intake/address"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 	"github.com/notifyq/notifyq/internal/server/standalone"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-// serveWithAddressCheck returns a server that checks email addresses, as it does with a built-in provider.
+// checkAddress applies the rule of schedule_json, which treats a recipient without an @ as a user ID.
+func checkAddress(recipient string) (string, error) {
+	if !strings.Contains(recipient, "@") {
+		return recipient, nil
+	}
+	return address.Email(recipient)
+}
+
+// serveWithAddressCheck returns a server that checks email addresses.
 func serveWithAddressCheck(t *testing.T) *server {
 	t.Helper()
 	db := dbtest.New(t)
 	client, err := notifyq.NewClient(db.Pool, notifyq.ClientConfig{
-		Schema: db.Schema, Payloads: map[notifyq.Channel]func(json.RawMessage) error{"EMAIL": func(json.RawMessage) error { return nil }},
+		Schema: db.Schema, Recipients: map[notifyq.Channel]func(string) (string, error){"EMAIL": checkAddress},
 	})
 	require.NoError(t, err)
 	return serveOn(t, db, func(c *standalone.Config) { c.Client = client })

@@ -16,6 +16,7 @@ import (
 	"github.com/notifyq/notifyq/providers/smtp"
 	"github.com/notifyq/notifyq/providers/tracing"
 	"github.com/notifyq/notifyq/providers/twilio"
+	"github.com/notifyq/notifyq/recipients"
 )
 
 // Snippets from docs/providers.md and docs/providers/.
@@ -84,6 +85,9 @@ func checked() {
 	client, err := notifyq.NewClient(pool, notifyq.ClientConfig{
 		Payloads: map[notifyq.Channel]func(json.RawMessage) error{
 			notifyq.ChannelEmail: ses.Check, notifyq.ChannelSMS: twilio.Check,
+		},
+		Recipients: map[notifyq.Channel]func(string) (string, error){
+			notifyq.ChannelEmail: recipients.Email, notifyq.ChannelSMS: recipients.E164(recipients.Config{Country: "GB"}),
 		},
 	})
 	use(client, err)

@@ -43,3 +43,19 @@ func TestPayloadsAreCheckedByTheProviderOfTheirChannel(t *testing.T) {
 	})
 	require.Equal(t, 3, b.count("@notifications"))
 }
+
+// A custom EMAIL provider may accept recipients that are not one address.
+func TestPayloadValidatorDoesNotRestrictRecipients(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	client := b.newClient(b.Pool, notifyq.ClientConfig{Payloads: map[notifyq.Channel]func(json.RawMessage) error{
+		notifyq.ChannelEmail: func(json.RawMessage) error { return nil },
+	}})
+	for _, recipient := range []string{"user-42", "user:42@eu_west", "a@example.test, b@example.test", "mailto:a@example.test;"} {
+		n := email(recipient)
+		n.Recipient = recipient
+		s, err := client.Schedule(t.Context(), n)
+		require.NoError(t, err, recipient)
+		require.Equal(t, recipient, b.job(s.ID).Recipient)
+	}
+}
