@@ -138,7 +138,7 @@ func (s *snapshot) resultProblems() (all []Problem) {
 		switch {
 		case r.Failed >= manyFailures && r.Failed > r.Sent:
 			p.Level = HealthCritical
-		case r.Retrying < repeatedFailures || failing <= r.Sent:
+		case failing < repeatedFailures || failing <= r.Sent:
 			continue
 		}
 		all = append(all, p)

@@ -26,6 +26,7 @@ func checkCommand() command {
 			flags.Func("paused", "`level` for a paused channel: ok, warning (the default) or critical", l.override("channel_paused"))
 			flags.Func("no-worker", "`level` when no worker is running, at all or for a channel with due jobs (default critical)", l.override("no_worker"))
 			flags.Func("provider", "`level` for a channel whose circuit is open (default warning)", l.override("circuit_open"))
+			flags.UintVar(&l.failures, "failures", 100, "report WARNING when this `number` of jobs have failed in the last hour")
 			flags.Func("ignore", "comma-separated problem `codes` to ignore, such as jobs_failed,workers_offline", l.ignore)
 			return func(s *session, ctx context.Context, args []string) error { return s.check(ctx, args, &l) }
 		},
@@ -36,6 +37,7 @@ func checkCommand() command {
 // thresholds holds the flags of check.
 type thresholds struct {
 	warning, critical time.Duration
+	failures          uint
 	levels            map[string]level // by problem code
 }
 
@@ -84,6 +86,10 @@ func (s *session) check(ctx context.Context, args []string, l *thresholds) error
 		return err
 	}
 	var texts []string
+	summary := "no problems"
+	if failed := h.failedJobs(); failed > 0 && uint(failed) < l.failures { // a few bad addresses must not alert anyone
+		l.levels["jobs_failed"], summary = fine, count(failed, "failed job")+" in the last hour"
+	}
 	problems, _ := h.listed()
 	for _, p := range problems {
 		if level, ok := l.levels[p.Code]; ok {
@@ -93,7 +99,7 @@ func (s *session) check(ctx context.Context, args []string, l *thresholds) error
 			v.Level, texts = worse(v.Level, p.Level), append(texts, s.describe(&p))
 		}
 	}
-	v.Text = cmp.Or(strings.Join(texts, "; "), count(len(h.Channels), "channel")+", no problems")
+	v.Text = cmp.Or(strings.Join(texts, "; "), count(len(h.Channels), "channel")+", "+summary)
 	for i := range h.Channels {
 		v.performance += h.Channels[i].performance(l)
 	}

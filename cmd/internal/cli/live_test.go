@@ -122,14 +122,32 @@ func TestEveryRecommendedCommandFixesItsProblem(t *testing.T) {
 				l := newLive(t)
 				l.ok(t, "send", "ann@example.com", "-key", "k", "-text", "hi")
 				l.exec(t, c.sql)
-				require.EqualValues(t, warning, l.run(t, "check").code)
+				require.EqualValues(t, warning, l.run(t, "check", "-failures", "1").code)
 				for _, match := range regexp.MustCompile(`: (notifyq .+)`).FindAllStringSubmatch(l.ok(t, strings.Fields(adviser)...), -1) {
 					l.paste(t, match[1])
 				}
-				l.ok(t, "check")
+				l.ok(t, "check", "-failures", "1")
 			})
 		}
 	}
+}
+
+func TestCheckToleratesOccasionalFailures(t *testing.T) {
+	t.Parallel()
+	l := newLive(t)
+	finish := func(jobs int, status int16) {
+		for range jobs {
+			l.ok(t, "send", "ann@example.com", "-text", "hi")
+		}
+		l.exec(t, finishSQL(status))
+	}
+	finish(1, store.StatusFailed)
+	require.Contains(t, l.ok(t, "check"), "1 failed job in the last hour")
+	finish(2, store.StatusDeadLettered)
+	require.EqualValues(t, warning, l.run(t, "check").code, "every job has failed")
+	finish(3, store.StatusSent)
+	l.ok(t, "check")
+	require.EqualValues(t, warning, l.run(t, "check", "-failures", "3").code)
 }
 
 func TestNoRedriveIsRecommendedForAnErasedJob(t *testing.T) {

@@ -19,7 +19,18 @@ type health struct {
 type problem struct {
 	Code, Text, Do, Command, Channel, JobID string
 	Level                                   level
+	Count                                   int
 	Since                                   time.Time
+}
+
+// failedJobs returns the size of all reported failure groups.
+func (h *health) failedJobs() (n int) {
+	for _, p := range h.Problems {
+		if p.Code == "jobs_failed" {
+			n += p.Count
+		}
+	}
+	return n
 }
 
 // listed returns the problems to print, and the number of failure groups that it omits.
