@@ -15,6 +15,7 @@ import (
 	"github.com/notifyq/notifyq/internal/policy/fallback"
 	"github.com/notifyq/notifyq/internal/policy/gate"
 	"github.com/notifyq/notifyq/internal/policy/group"
+	"github.com/notifyq/notifyq/internal/policy/redrive"
 	"github.com/notifyq/notifyq/internal/policy/sensitive"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -78,5 +79,6 @@ func (w *Worker) checks(pool *pgxpool.Pool) gate.Checks {
 		fallback.Check{Store: w.store, Pool: pool},
 		digest.Check{Store: w.store, Pool: pool, Wake: func() { w.engine.Load().Wake() }},
 		&category.Check{Store: w.store, Pool: pool, Logger: w.cfg.Logger, Advanced: testmode.Get(&w.cfg).Advanced},
+		redrive.Check{Store: w.store, Pool: pool},
 	}
 }

@@ -63,6 +63,7 @@ type Claimed struct {
 	Packed                                   bool // Payload is a manifest; see LoadPayload
 	Legacy                                   bool // stored by a release before schema version 15
 	CancelRequested                          bool // it was cancelled during an earlier claim
+	Paced                                    bool // a rate-limited background redrive requeued it
 	Recovered                                bool // it is unknown whether the last attempt started
 	MayBeDelivered                           bool // an earlier attempt's outcome is unknown
 	Blamed                                   int  // attempts whose failure was the job's own while others were served; 0 before the sixth
@@ -151,7 +152,7 @@ returning q.id, n.tenant, n.channel, n.recipient, n.recipient_key,
                         where a.id = q.id and a.redrive_count = q.redrive_count and a.class = 'permanent') else 0 end,
                    coalesce(q.unanswered, 0), coalesce({resumed}, false)::integer,
                    case when isfinite(q.refused_at) then (extract(epoch from q.locked_at - q.refused_at) * 1000000)::bigint else 0 end,
-                   coalesce(n.legacy, false)::integer, num_nonnulls(q.cancel_reason)]::bigint[] end`
+                   coalesce(n.legacy, false)::integer, num_nonnulls(q.cancel_reason), num_nonnulls(q.paced_by)]::bigint[] end`
 
 const (
 	claimScanFromSQL = `
@@ -205,7 +206,7 @@ func (j *Claimed) seldom(facts []int64) {
 	j.Recovered, j.MayBeDelivered, j.Blamed = facts[4] > 0, facts[5] > 0, int(facts[6])
 	j.Unanswered, j.Resumed, j.RefusedFor = int(facts[7]), facts[8] > 0, span(facts[9])
 	j.Packed, j.Legacy = facts[1]&int64(packedFlag) != 0, facts[10] > 0
-	j.CancelRequested = facts[11] > 0
+	j.CancelRequested, j.Paced = facts[11] > 0, facts[12] > 0
 }
 
 // Claim takes due jobs for each lane.

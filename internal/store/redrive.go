@@ -59,10 +59,10 @@ const sentBackSQL = `), gone as (
     delete from @notification_outcomes o using paced where o.id = any(array[paced.id]) returning o.id
 ), back as (
     insert into @notification_queue (id, tenant, channel, priority, next_attempt_at, expires_at, max_attempts, on_ambiguous,
-                                     redrive_count, last_redriven_at, first_attempt_at, last_error, error_code, provider, subqueue, updated_at)
+                                     redrive_count, last_redriven_at, first_attempt_at, last_error, error_code, provider, subqueue, updated_at, paced_by)
     select p.id, p.tenant, p.channel, p.priority, p.due, p.expires_at, p.max_attempts, p.on_ambiguous,
            p.redrive_count + 1, statement_timestamp(), p.first_attempt_at, p.last_error, p.error_code, p.provider, p.subqueue,
-           statement_timestamp()
+           statement_timestamp(), p.paced_by
       from paced p
       join gone on gone.id = p.id
 )`
@@ -81,7 +81,7 @@ with chosen as materialized (
     select greatest(statement_timestamp(), (select max(p.paced_until) from @operations p
              where p.what = 'redrive_many' and p.paced_until > statement_timestamp() and p.paced_until < 'infinity' and p.tenant is not distinct from $2 and $7::bigint > 0)) as start
 ), paced as materialized (
-    select c.*, pace.start + (row_number() over (order by c.id) - 1) * $7::bigint * interval '1 microsecond' as due
+    select c.*, pace.start + (row_number() over (order by c.id) - 1) * $7::bigint * interval '1 microsecond' as due, null::uuid as paced_by
       from chosen c cross join pace
 ` + sentBackSQL + `, operation as (
     insert into @operations (id, what, tenant, actor, reason, affected, paced_until) overriding system value

@@ -2,6 +2,7 @@ package store
 
 import (
 	"context"
+	"time"
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
@@ -9,7 +10,10 @@ import (
 )
 
 // A redrive limits its rate by staggering due times. That has no effect on jobs that become due while nothing claims
-// them, so a redrive waits for such jobs, and resuming a channel staggers them again.
+// them, so a redrive waits for such jobs. They are staggered again when a channel is resumed, or when they are claimed late.
+
+// WaitsForRedrive marks a job that was claimed late and waits for its redrive's rate.
+const WaitsForRedrive = "redrive"
 
 // staggeredSQL matches a queue row that has not changed since a rate-limited redrive scheduled it.
 const staggeredSQL = `q.updated_at = q.last_redriven_at and q.next_attempt_at > q.last_redriven_at`
@@ -57,11 +61,43 @@ with waiting as materialized (
     returning q.next_attempt_at, q.last_redriven_at, q.tenant
 )
 update @redrives r
-   set not_before = greatest(r.not_before, (select max(m.next_attempt_at) from moved m
-                                             where m.last_redriven_at >= r.started_at and m.tenant = coalesce(r.tenant, m.tenant)))
+   set catch_up_until = greatest(r.catch_up_until, (select max(m.next_attempt_at) from moved m
+                                                     where m.last_redriven_at >= r.started_at and m.tenant = coalesce(r.tenant, m.tenant)))
  where r.ended_at is null and r.per_second > 0 and coalesce(r.channel, $1) = $1`)
 
 // Restagger restarts the schedule of a paused channel's redriven jobs from now. It scans the channel's pending jobs.
 func (s *Store) Restagger(ctx context.Context, pool *pgxpool.Pool, channel string) error {
 	return discarding(ctx, pool, func(b *pgx.Batch) { b.Queue(s.sql(restaggerSQL), channel) })
+}
+
+// Redrives are locked in ID order, so that workers cannot deadlock.
+var catchUpSQL = register(`
+with job as materialized (
+    select q.id, q.paced_by, row_number() over (partition by q.paced_by order by q.next_attempt_at desc, q.id desc) as from_end
+      from @notification_queue q where q.id = any($1::uuid[])
+), locked as materialized (
+    select r.id, (select count(*) from job where job.paced_by = r.id) as jobs
+      from @redrives r where r.id = any(array(select distinct paced_by from job)) order by r.id for update of r
+), reserved as (
+    update @redrives r
+       set catch_up_until = greatest(r.catch_up_until, statement_timestamp()) + l.jobs / r.per_second * interval '1 second'
+      from locked l where r.id = any(array[l.id])
+    returning r.id, r.catch_up_until, r.per_second
+)
+select job.id, r.catch_up_until - job.from_end / r.per_second * interval '1 second' from job join reserved r on r.id = job.paced_by`)
+
+// CatchUp reserves new due times for late jobs at the rate of their redrives, which continue after these jobs. It omits
+// jobs whose redrive was deleted.
+func (s *Store) CatchUp(ctx context.Context, pool *pgxpool.Pool, jobs []uuid.UUID) (map[uuid.UUID]time.Time, error) {
+	due := make(map[uuid.UUID]time.Time, len(jobs))
+	err := pinned(ctx, pool, func(b *pgx.Batch) {
+		each(b, s.sql(catchUpSQL), []any{uuids(jobs)}, func(row pgx.CollectableRow) error {
+			var id uuid.UUID
+			var at time.Time
+			err := row.Scan(&id, moment{&at})
+			due[id] = at
+			return err
+		})
+	})
+	return due, err
 }

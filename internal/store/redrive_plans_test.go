@@ -24,9 +24,10 @@ func (p *planTables) redrivePlans(tenant *string) map[string]planned {
 		"latest failures" + of: {sql: failures, args: failureArgs, reads: []string{ended, jobByID}},
 		"redrive step" + of: {
 			sql:   p.store.sql(stepRedriveSQL),
-			args:  append(choice.scope(), uuids(p.ids()), micros(time.Second), optionalTime(time.Now()), optionalTime(time.Now()), "actor", "reason"),
+			args:  append(choice.scope(), uuids(p.ids()), micros(time.Second), optionalTime(time.Now()), optionalTime(time.Now()), "actor", "reason", id),
 			reads: []string{outcomeByID, jobByID},
 		},
+		"catch up":         {sql: p.store.sql(catchUpSQL), args: []any{uuids(p.ids())}, reads: []string{"notification_queue_pkey", "redrives_pkey"}},
 		"take redrive":     {sql: p.store.sql(takeRedriveSQL), args: []any{id, planBatch}, reads: []string{"redrives_pkey"}},
 		"running redrives": {sql: p.store.sql(runningRedrivesSQL), reads: []string{"redrives_open"}},
 		"redrives":         {sql: p.store.sql(redrivesSQL), args: []any{none}, reads: []string{"redrives_pkey"}},

@@ -53,20 +53,25 @@ const (
 	missedSQL = `interval '1 second'`
 )
 
+// notBeforeSQL is the due time of the redrive's next job; see migration 017.
+const notBeforeSQL = `greatest(coalesce(r.filtered_not_before, r.not_before), r.catch_up_until)`
+
 // looksAStep is the maximum number of batches that a step scans without finding a match.
 const looksAStep = 10
 
 const redriveColumns = `r.id, r.owner, r.status, r.tenant, coalesce(r.channel, ''), r.recipient_keys, r.recipient_channels, r.ended_since, r.ended_before,
        coalesce(r.error, ''), r.per_second, r.state, coalesce(r.failure, ''), r.total, r.more, r.done, r.started_at, r.ended_at, r.actor, r.reason,
-       r.changed_by, r.changed_for, r.passed, r.missed, case when r.per_second > 0 then r.not_before end,
+       r.changed_by, r.changed_for, r.passed, r.missed, case when r.per_second > 0 then ` + notBeforeSQL + ` end,
        r.created_since, r.created_before, coalesce(r.error_contains, '')`
 
-// Like job IDs, redrive IDs are time-ordered.
+// Like job IDs, redrive IDs are time-ordered. Workers of earlier releases never reach the not_before of a redrive with
+// filters that they would ignore. It is finite, because their queries fail on infinity.
 var startRedriveSQL = register(`
 with new as (
     insert into @redrives (id, owner, status, tenant, channel, recipient_keys, recipient_channels, ended_since, ended_before, error, per_second,
-                           total, more, actor, reason, created_since, created_before, error_contains)
-    values ((lpad(to_hex((extract(epoch from statement_timestamp()) * 1000)::bigint), 12, '0') || '7' || substr($1::text, 16, 3) || right($1::text, 18))::uuid, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17, $18)
+                           total, more, actor, reason, created_since, created_before, error_contains, not_before, filtered_not_before)
+    values ((lpad(to_hex((extract(epoch from statement_timestamp()) * 1000)::bigint), 12, '0') || '7' || substr($1::text, 16, 3) || right($1::text, 18))::uuid, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17, $18,
+            case when $19 then timestamptz '9000-01-01Z' end, case when $19 then timestamptz 'epoch' end)
     returning *
 )
 select ` + redriveColumns + ` from new r`)
@@ -76,7 +81,7 @@ func (s *Store) StartRedrive(ctx context.Context, q Querier, r *Redrive) (Redriv
 	scope := r.scope() // status, tenant, keys, channels, since
 	return readRedrive(q.QueryRow(ctx, s.sql(startRedriveSQL), uuid.NewString(), r.Owner, scope[0], scope[1], optional(r.Channel), scope[2], scope[3], scope[4],
 		optionalTime(r.Before), optional(r.Kind), r.PerSecond, r.Total, r.More, r.By.Actor, r.By.Reason,
-		optionalTime(r.Created.Since), optionalTime(r.Created.Until), optional(r.Contains)))
+		optionalTime(r.Created.Since), optionalTime(r.Created.Until), optional(r.Contains), r.Created != Period{} || r.Contains != ""))
 }
 
 func readRedrive(row pgx.Row, more ...any) (r Redrive, err error) {
@@ -230,7 +235,7 @@ func (s *Store) CountChosen(ctx context.Context, pool *pgxpool.Pool, c *Choice, 
 
 // Read-only, so it uses no transaction ID. The index is empty while no redrive is running.
 var runningRedrivesSQL = register(`
-select r.id, coalesce((extract(epoch from r.not_before - ` + againSQL + ` - statement_timestamp()) * 1000000)::bigint, 0)
+select r.id, coalesce((extract(epoch from ` + notBeforeSQL + ` - ` + againSQL + ` - statement_timestamp()) * 1000000)::bigint, 0)
   from @redrives r where r.ended_at is null and r.state = 'running' order by r.started_at limit 100`)
 
 // RunningRedrive is a running redrive with the wait until its next step.
@@ -258,9 +263,9 @@ func (s *Store) RunningRedrives(ctx context.Context, pool *pgxpool.Pool) (runnin
 var takeRedriveSQL = register(`
 select ` + redriveColumns + `,
        case when r.per_second > 0 then greatest(1, least($2::integer, floor(r.per_second * extract(epoch from
-           statement_timestamp() + ` + aheadSQL + ` - greatest(r.not_before, statement_timestamp()))))) else $2::integer end::integer
+           statement_timestamp() + ` + aheadSQL + ` - greatest(` + notBeforeSQL + `, statement_timestamp()))))) else $2::integer end::integer
   from @redrives r
- where r.id = $1 and r.state = 'running' and (r.not_before is null or r.not_before <= statement_timestamp() + ` + againSQL + `)
+ where r.id = $1 and r.state = 'running' and (` + notBeforeSQL + ` > statement_timestamp() + ` + againSQL + `) is not true
    for update skip locked`)
 
 // A job that finished after $8, the start of the redrive, has failed again.
@@ -273,7 +278,8 @@ with chosen as materialized (
      order by o.id
        for update of o, n skip locked
 ), paced as materialized (
-    select c.*, greatest(statement_timestamp(), $9::timestamptz) + (row_number() over (order by c.id) - 1) * $7::bigint * interval '1 microsecond' as due
+    select c.*, greatest(statement_timestamp(), $9::timestamptz) + (row_number() over (order by c.id) - 1) * $7::bigint * interval '1 microsecond' as due,
+           case when $7::bigint > 0 then $12::uuid end as paced_by
       from chosen c
 ` + sentBackSQL + `, operation as (
     insert into @operations (id, what, tenant, actor, reason, affected) overriding system value
@@ -281,11 +287,13 @@ with chosen as materialized (
 )
 select count(*), case when $7::bigint > 0 then max(due) + $7::bigint * interval '1 microsecond' end from paced`)
 
+const nextStepSQL = `greatest($6::timestamptz, case when $5 then statement_timestamp() + ` + missedSQL + ` + ` + againSQL + ` end)`
+
 var noteRedriveSQL = register(`
 update @redrives r
    set done = r.done + $2, total = greatest(r.total, r.done + $2), passed = $3, missed = $4,
-       not_before = greatest($6, case when r.per_second > 0 then r.not_before end,
-                             case when $5 then statement_timestamp() + ` + missedSQL + ` + ` + againSQL + ` end),
+       not_before = greatest(r.not_before, ` + nextStepSQL + `),
+       filtered_not_before = case when r.filtered_not_before is not null then greatest(r.filtered_not_before, ` + nextStepSQL + `) end,
        state = case when $7 then 'done' else r.state end, ended_at = case when $7 then statement_timestamp() end, more = r.more and not $7,
        recipient_keys = case when not $7 then r.recipient_keys end, recipient_channels = case when not $7 then r.recipient_channels end
  where r.id = $1`)
@@ -342,7 +350,7 @@ func (s *Store) stepRedrive(ctx context.Context, q Querier, step *RedriveStep, l
 		if r.PerSecond > 0 {
 			every = time.Duration(float64(time.Second) / r.PerSecond)
 		}
-		args := append(r.scope(), uuids(found.chosen), micros(every), optionalTime(r.StartedAt), optionalTime(r.next), r.By.Actor, r.By.Reason)
+		args := append(r.scope(), uuids(found.chosen), micros(every), optionalTime(r.StartedAt), optionalTime(r.next), r.By.Actor, r.By.Reason, pgUUID(r.ID))
 		if err := q.QueryRow(ctx, s.sql(stepRedriveSQL), args...).Scan(&step.Redriven, &next); err != nil {
 			return err
 		}

@@ -9,10 +9,18 @@ alter table {{.Schema}}.notifications add column if not exists masked_key text;
 alter table {{.Schema}}.notification_outcomes add column if not exists private_reason boolean;
 
 ---- step: add redrive filters ----
+-- Earlier releases would ignore these filters. A redrive that uses one has a not_before that they never reach, and keeps
+-- its schedule in filtered_not_before. catch_up_until is the end of the schedule of jobs that were claimed late.
 alter table {{.Schema}}.redrives
     add column if not exists created_since timestamptz,
     add column if not exists created_before timestamptz,
-    add column if not exists error_contains text;
+    add column if not exists error_contains text,
+    add column if not exists filtered_not_before timestamptz,
+    add column if not exists catch_up_until timestamptz;
+
+---- step: add paced_by ----
+-- The rate-limited background redrive that requeued the job.
+alter table {{.Schema}}.notification_queue add column if not exists paced_by uuid;
 
 ---- step: allow new operations ----
 alter table {{.Schema}}.operations
@@ -92,6 +100,8 @@ alter table {{.Schema}}.operations
         (what in ('cancel', 'redrive', 'reveal')) = (job_id is not null) and (what in ('pause', 'resume')) = (channel is not null)
         and (what = 'redrive_event') = (event_id is not null)
         and case what when 'enable_endpoint' then endpoint is not null when 'redrive_events' then true else endpoint is null end);
-alter table {{.Schema}}.redrives drop column created_since, drop column created_before, drop column error_contains;
+alter table {{.Schema}}.redrives drop column created_since, drop column created_before, drop column error_contains,
+    drop column filtered_not_before, drop column catch_up_until;
+alter table {{.Schema}}.notification_queue drop column paced_by;
 alter table {{.Schema}}.notification_outcomes drop column private_reason;
 alter table {{.Schema}}.notifications drop column masked_key;

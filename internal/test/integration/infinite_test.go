@@ -77,7 +77,7 @@ func readWithTime(t *testing.T, value string, separately bool) {
 		values (sha256('k'), 'k', '*', '{read}', now(), now(), now())`)
 	b.exec(`insert into @redrives (id, ended_at, ended_since, ended_before, not_before, per_second, total, status, more, state, actor, reason)
 		values ($1, now(), now(), now(), now(), 0, 1, 4, false, 'done', '', '')`, ids[0])
-	b.exec(`update @redrives set created_since = now(), created_before = now()`)
+	b.exec(`update @redrives set created_since = now(), created_before = now(), filtered_not_before = now(), catch_up_until = now()`)
 	b.exec(`insert into @outcome_minutes (worker, outcome, channel, count, late_total, late_most) values ($1, 2, 'EMAIL', 1, '1s', '1s')`, ids[0])
 	b.exec(`insert into @console_seals (id, secret) values ($1, sha256('s'))`, ids[0])
 	b.exec(`insert into @console_signouts values ($1, now())`, ids[0])

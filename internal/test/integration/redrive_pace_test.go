@@ -15,7 +15,8 @@ func (b *bundle) elapse(d time.Duration) {
 	b.exec(`update @notification_queue set next_attempt_at = next_attempt_at - $1::interval, updated_at = updated_at - $1,
 		last_redriven_at = last_redriven_at - $1`, d)
 	b.exec(`update @notification_outcomes set finished_at = finished_at - $1::interval`, d)
-	b.exec(`update @redrives set started_at = started_at - $1::interval, not_before = not_before - $1`, d)
+	b.exec(`update @redrives set started_at = started_at - $1::interval, not_before = not_before - $1,
+		filtered_not_before = filtered_not_before - $1`, d)
 }
 
 func (b *bundle) stepRedrive(id uuid.UUID) int {
@@ -45,7 +46,7 @@ func TestRedriveKeepsItsRateAfterAPause(t *testing.T) {
 		require.Equal(t, 1, b.count(`@notification_queue where redrive_count = 1 and next_attempt_at < $1`, resumed))
 		require.Equal(t, 98, b.count(`(select next_attempt_at - lag(next_attempt_at) over (order by next_attempt_at) as gap
 			from @notification_queue) t where gap = interval '100 ms'`))
-		require.Zero(t, b.count(`@redrives r, @notification_queue q where r.not_before < q.next_attempt_at`))
+		require.Zero(t, b.count(`@redrives r, @notification_queue q where greatest(r.not_before, r.catch_up_until) < q.next_attempt_at`))
 		require.Equal(t, due, b.job(other).NextAttemptAt)
 	}
 }
@@ -63,4 +64,41 @@ func TestRedriveWaitsOnlyForFlowsThatAreNotClaimed(t *testing.T) {
 	b.end(notifyq.StatusCancelled, "", ids[:100]...)
 	require.Equal(t, 50, b.stepRedrive(id))
 	b.awaitRedrive(id, isDone)
+}
+
+func TestRedriveKeepsItsRateWhenJobsAreClaimedLate(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	b.dead("k", 30, nil)
+	id := b.startRedrive(notifyq.StartRedriveParams{PerSecond: 2}).ID
+	require.Equal(t, 20, b.stepRedrive(id))
+	b.exec(`update @redrives set per_second = 0.01, state = 'paused'`) // no second job becomes due during the test
+	b.elapse(time.Hour)
+	b.start(b.config(echoPayload))
+	b.start(b.config(echoPayload))
+	b.awaitRedrive(id, func(notifyq.Redrive) bool {
+		return b.count(`@notification_queue where waits_for is distinct from 'redrive'`) == 0
+	})
+	require.GreaterOrEqual(t, b.count(`@notification_queue where attempt_count = 0`), 19)
+	require.Zero(t, b.count(`(select next_attempt_at - lag(next_attempt_at) over (order by next_attempt_at) as gap
+		from @notification_queue) t where gap < interval '100 s'`))
+	b.exec(`update @redrives set state = 'running'`)
+	require.Zero(t, b.stepRedrive(id), "the remaining jobs follow the late jobs")
+}
+
+func TestEarlierReleasesDoNotRunRedrivesWithNewFilters(t *testing.T) {
+	t.Parallel()
+	const takenByRelease = `@redrives where state = 'running' and (not_before is null or not_before <= now() + interval '5 seconds')`
+	b := newBundle(t)
+	b.dead("k", 15, nil)
+	b.startRedrive(notifyq.StartRedriveParams{ErrorContains: "quota"})
+	b.startRedrive(notifyq.StartRedriveParams{CreatedUntil: time.Now()})
+	id := b.startRedrive(notifyq.StartRedriveParams{CreatedSince: time.Unix(1, 0), PerSecond: 0.01}).ID
+	require.Equal(t, 1, b.stepRedrive(id))
+	require.Zero(t, b.stepRedrive(id), "the rate applies")
+	b.elapse(time.Hour)
+	require.Zero(t, b.count(takenByRelease))
+	require.Equal(t, 1, b.stepRedrive(id))
+	b.startRedrive(notifyq.StartRedriveParams{})
+	require.Equal(t, 1, b.count(takenByRelease))
 }
