@@ -61,17 +61,17 @@ func (rows jobRows) HasTenants() bool {
 	return slices.ContainsFunc(rows, func(j jobRow) bool { return j.Tenant != "" })
 }
 
-// A list with few matches keeps scanning for firstScan, or for olderScan when the user asks for older jobs.
+// A list with few matches keeps scanning for pageScan, or for longScan when the user asks to search further.
 const (
-	firstScan = 75 * time.Millisecond
-	olderScan = 2 * time.Second
+	pageScan = 75 * time.Millisecond
+	longScan = 2 * time.Second
 )
 
 // list fills a page. One call to List scans a bounded number of rows, so it can return a short page.
-func (req *request) list(ctx context.Context, p notifyq.ListParams) (notifyq.Page, error) {
-	started, budget := time.Now(), firstScan
-	if p.Cursor != "" {
-		budget = olderScan
+func (req *request) list(ctx context.Context, p notifyq.ListParams, further bool) (notifyq.Page, error) {
+	started, budget := time.Now(), pageScan
+	if further {
+		budget = longScan
 	}
 	var jobs []notifyq.Job
 	for {
@@ -102,7 +102,9 @@ func (s *site) activity(req *request) error {
 	f.Params.Cursor = req.r.URL.Query().Get("cursor")
 	var found part[notifyq.Page]
 	if len(f.Errors) == 0 {
-		found, err = readPart(req.ctx(), func(ctx context.Context) (notifyq.Page, error) { return req.list(ctx, f.Params) })
+		found, err = readPart(req.ctx(), func(ctx context.Context) (notifyq.Page, error) {
+			return req.list(ctx, f.Params, req.r.URL.Query().Has("further"))
+		})
 		if err := f.recordInvalid(err); err != nil {
 			return err
 		}

@@ -72,6 +72,22 @@ func TestCountsAndFailureGroupsLinkToTheirJobs(t *testing.T) {
 	require.Equal(t, 1, listed(b.follow(failures, "The provider rejected the job without")))
 }
 
+func TestFailureGroupLinkOutlivesItsSampleJob(t *testing.T) {
+	t.Parallel()
+	for _, result := range []error{nil, notifyq.Permanent(errors.New("another error"))} {
+		b := open(t, console.Options{})
+		sample := b.refused("", 3)[2]
+		failures := b.get("failures")
+		job, err := b.client.Redrive(t.Context(), sample, notifyq.Operation{})
+		require.NoError(t, err)
+		b.deliver(result)
+		require.Equal(t, 2, listed(b.follow(failures, "550 5.1.1")))
+		_, err = b.client.EraseRecipient(t.Context(), job.Recipient)
+		require.NoError(t, err)
+		require.Equal(t, 2, listed(b.follow(failures, "550 5.1.1")))
+	}
+}
+
 func TestListIsRedrivenWithItsFilter(t *testing.T) {
 	t.Parallel()
 	b := open(t, console.Options{})

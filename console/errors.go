@@ -37,7 +37,7 @@ var (
 	errNoReveal = &pageError{http.StatusForbidden, "You cannot reveal personal data", "Ask your administrator for access. An API key needs the reveal or operate scope."}
 	errNoGroup  = &pageError{
 		http.StatusNotFound, "Failure group not found",
-		"The job that identified this group was redriven, erased or deleted. Select the group again on the Failures page.",
+		"No recent failure has this error. The Failures page lists the current groups.",
 	}
 	errSensitive = &pageError{http.StatusForbidden, "This job is sensitive", "Sensitive jobs cannot be revealed."}
 	errTimeout   = &pageError{http.StatusServiceUnavailable, "The database query timed out", "Try again in a moment."}

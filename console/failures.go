@@ -22,6 +22,9 @@ type failureKind struct {
 	Redrivable bool   // whether to offer a bulk redrive filtered by this error
 }
 
+// Token identifies the group in URLs.
+func (k failureKind) Token() string { return failureToken(k.JobID, k.Error) }
+
 // failures serves recent failures, grouped by error.
 func (s *site) failures(req *request) error {
 	found := s.latestFailures(req)

@@ -57,7 +57,7 @@ func TestFailuresAreGroupedAndMasked(t *testing.T) {
 	require.Contains(t, body, ">550 5.1.1 &lt;•••&gt;: unknown<")
 	require.Contains(t, body, "<strong>3</strong> of 3")
 	require.Contains(t, body, `href="./jobs/`+ids[2].String())
-	require.Contains(t, body, `href="./redrives/new?like=`+ids[2].String()+`&amp;status=FAILED"`)
+	require.Regexp(t, `href="./redrives/new\?like=`+ids[2].String()+`\.\w+&amp;status=FAILED&amp;channel=EMAIL"`, body)
 	require.NotContains(t, body, "ann2")
 }
 

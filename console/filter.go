@@ -11,8 +11,7 @@ import (
 	"github.com/notifyq/notifyq/internal/base/errorkind"
 )
 
-// filterFields are the parameters that select jobs. "like" names a job whose failure group is selected, which keeps
-// the provider's text out of URLs.
+// filterFields are the parameters that select jobs. "like" is a failureToken.
 var filterFields = []string{"status", "channel", "tenant", "error", "since", "until", "like"}
 
 // filter is the selection of the activity list, as entered and as parsed.
@@ -46,19 +45,9 @@ func (req *request) filter() (*filter, error) {
 	if !f.Has("like") {
 		return f, nil
 	}
-	id, err := uuid.Parse(f.text("like"))
-	if err != nil {
-		return nil, errNoGroup
-	}
-	job, err := req.client.Get(req.ctx(), id)
-	if err != nil {
-		return nil, missing(err, errNoGroup)
-	}
-	if f.Params.Error = failureGroup(&job); f.Params.Error == "" {
-		return nil, errNoGroup // an empty filter would select every job
-	}
-	f.groupChannel = job.Channel
-	return f, nil
+	var err error
+	f.Params.Error, f.groupChannel, err = req.findFailureGroup(f.text("like"))
+	return f, err
 }
 
 // failureGroup returns the job's FailureKind.Error.
@@ -109,14 +98,14 @@ func (f *filter) RedriveForm() url.Values {
 
 // activityURL returns the list of jobs with a status and channel. Either may be empty.
 func activityURL(status notifyq.Status, channel notifyq.Channel) string {
-	return groupURL(status, channel, uuid.Nil)
+	return groupURL(status, channel, uuid.Nil, "")
 }
 
-// groupURL also selects the failure group of a job.
-func groupURL(status notifyq.Status, channel notifyq.Channel, job uuid.UUID) string {
+// groupURL also selects a failure group, of which job is a sample.
+func groupURL(status notifyq.Status, channel notifyq.Channel, job uuid.UUID, group string) string {
 	pairs := []string{"status", string(status), "channel", string(channel)}
 	if job != uuid.Nil {
-		pairs = append(pairs, "like", job.String())
+		pairs = append(pairs, "like", failureToken(job, group))
 	}
 	return new(filter).URL("activity", pairs...)
 }

@@ -36,7 +36,7 @@ func (s *site) find(req *request) error {
 	if f.Query == "" {
 		return s.searchForm(req)
 	}
-	page, err := req.list(req.ctx(), notifyq.ListParams{Search: f.Query, Cursor: req.r.PostForm.Get("cursor")})
+	page, err := req.list(req.ctx(), notifyq.ListParams{Search: f.Query, Cursor: req.r.PostForm.Get("cursor")}, f.Paged)
 	if err != nil && (f.Paged || !isInvalid(err)) { // an invalid term matches no job
 		return err
 	}

@@ -23,6 +23,7 @@ type jobPage struct {
 	Causes    []shownCause
 	Events    []shownCause // why the job's event is unpublished
 	Timeline  part[[]timelineEntry]
+	Similar   string // the URL of the jobs with the same error
 	Revealed  bool
 	Payload   string            // once revealed
 	Truncated bool              // Payload is only the first maxPayloadShown bytes
@@ -154,6 +155,7 @@ func (req *request) showJob(revealed *notifyq.Revealed) error {
 		return err
 	}
 	page := jobPage{Job: why.Job, Revealed: revealed != nil}
+	page.Similar = groupURL(page.Status, page.Channel, id, failureGroup(&why.Job))
 	for i := range why.Causes {
 		switch c := req.linked(&why.Causes[i], &why.Job); c.Code {
 		case notifyq.CauseEventWaiting, notifyq.CauseEventParked, notifyq.CauseReceiverDisabled:

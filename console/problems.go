@@ -72,7 +72,7 @@ func problemLink(p *notifyq.Problem, viewer Viewer) string {
 	case notifyq.ProblemUnchecked, notifyq.ProblemWritesBlocked:
 		return ""
 	case notifyq.ProblemJobsFailed:
-		return groupURL(p.Status, p.Channel, p.JobID)
+		return groupURL(p.Status, p.Channel, p.JobID, p.Error)
 	case notifyq.ProblemChannelFailing:
 		return activityURL("", p.Channel)
 	case notifyq.ProblemJobsStalled:

@@ -12,7 +12,7 @@ import (
 func TestProblemsLinkToPagesThatTheViewerMayOpen(t *testing.T) {
 	t.Parallel()
 	job := uuid.New()
-	pending, failed := "activity?channel=SMS&status=PENDING", "activity?channel=SMS&like="+job.String()+"&status=FAILED"
+	pending, failed := "activity?channel=SMS&status=PENDING", "activity?channel=SMS&like="+failureToken(job, "")+"&status=FAILED"
 	for code, want := range map[notifyq.ProblemCode]struct{ operator, tenant string }{
 		notifyq.ProblemUnchecked:      {},
 		notifyq.ProblemNoWorker:       {"channels", pending},
