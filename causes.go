@@ -252,6 +252,8 @@ func notDueCause(job *Job, at *store.Situation) Cause {
 			Code: CauseNoPolicy, Until: job.NextAttemptAt, Text: "The worker could not read the rules that apply to this job, and tries again every second.",
 			Do: "Look for worker.gate_failed in the worker's log.",
 		}
+	case at.Job.WaitsFor == store.WaitsForRedrive:
+		return Cause{Code: CauseNotDue, Until: job.NextAttemptAt, Text: "To keep its redrive's rate, the job is deferred until " + clock(job.NextAttemptAt) + "."}
 	case job.Digest.Window > 0:
 		return digestWindowCause(job)
 	case !at.TurnAt.IsZero():
