@@ -5,6 +5,7 @@ import (
 	"context"
 	"flag"
 	"net/http"
+	"strings"
 )
 
 func listCommand() command {
@@ -54,6 +55,8 @@ func (s *session) list(ctx context.Context, f filter, limit int) error {
 		return err
 	case more:
 		s.warn("More jobs match. Use -all or a higher -limit to list them.")
+	case found == 0 && strings.ContainsAny(f.ErrorContains, "@0123456789"):
+		s.warn("No jobs found. -error-contains cannot match addresses, IDs or numbers other than status codes.")
 	case found == 0:
 		s.warn("No jobs found.")
 	}

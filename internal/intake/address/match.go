@@ -11,7 +11,7 @@ const minDigits = 7
 
 // Mailbox returns the email address in text in lower case, or "" if text is not an email address.
 func Mailbox(text string) string {
-	clean, _ := Clean(email, text)
+	clean, _ := Clean(email, trimPunctuation(text))
 	clean = strings.TrimPrefix(strings.ToLower(Bare(clean)), "mailto:")
 	local, domain, _ := strings.Cut(clean, "@")
 	if local == "" || domain == "" || strings.ContainsAny(clean, ":/<>") {
@@ -20,10 +20,22 @@ func Mailbox(text string) string {
 	return clean
 }
 
+// trimPunctuation removes the punctuation that is copied along with an address from a sentence, a list or JSON.
+func trimPunctuation(text string) string {
+	text = strings.TrimRight(text, ",;.")
+	for _, pair := range [][2]string{{`"`, `"`}, {"'", "'"}, {"`", "`"}, {"“", "”"}, {"(", ")"}} {
+		rest, opened := strings.CutPrefix(text, pair[0])
+		if inner, closed := strings.CutSuffix(rest, pair[1]); opened && closed {
+			return inner
+		}
+	}
+	return text
+}
+
 // Number returns the digits of the phone number in text, or "" if text is not a phone number. An international
 // number starts with a plus sign.
 func Number(text string) string {
-	number, _ := Clean(sms, strings.TrimPrefix(text, "tel:"))
+	number, _ := Clean(sms, strings.TrimPrefix(trimPunctuation(text), "tel:"))
 	if rest, ok := strings.CutPrefix(number, "00"); ok {
 		number = "+" + rest
 	}

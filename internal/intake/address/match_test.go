@@ -1,6 +1,7 @@
 package address
 
 import (
+	"fmt"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -27,6 +28,14 @@ func TestIDsAreNeitherNumbersNorMailboxes(t *testing.T) {
 	for _, id := range []string{"", "12345", "user-1234567", "@ann", "@ann:example.org", "https://u@example.com/Path"} {
 		require.Empty(t, Number(id), id)
 		require.Empty(t, Mailbox(id), id)
+	}
+}
+
+func TestPastedPunctuationIsIgnored(t *testing.T) {
+	t.Parallel()
+	for _, format := range []string{"%s,", "%s;", "%s.", `"%s",`, "'%s'", "“%s”", "(%s)"} {
+		require.Equal(t, "o'neil@example.com", Mailbox(fmt.Sprintf(format, "O'Neil@example.com")), format)
+		require.Equal(t, "+491711234567", Number(fmt.Sprintf(format, "+49 171 1234567")), format)
 	}
 }
 
