@@ -27,7 +27,9 @@ func (p *planTables) redrivePlans(tenant *string) map[string]planned {
 			args:  append(choice.scope(), uuids(p.ids()), micros(time.Second), optionalTime(time.Now()), optionalTime(time.Now()), "actor", "reason", id),
 			reads: []string{outcomeByID, jobByID},
 		},
-		"catch up":         {sql: p.store.sql(catchUpSQL), args: []any{uuids(p.ids())}, reads: []string{"notification_queue_pkey", "redrives_pkey"}},
+		"catch up": { // sorts only the given jobs
+			sql: p.store.sql(catchUpSQL), args: []any{uuids(p.ids())}, reads: []string{"notification_queue_pkey", "redrives_pkey"}, sorts: 1,
+		},
 		"take redrive":     {sql: p.store.sql(takeRedriveSQL), args: []any{id, planBatch}, reads: []string{"redrives_pkey"}},
 		"running redrives": {sql: p.store.sql(runningRedrivesSQL), reads: []string{"redrives_open"}},
 		"redrives":         {sql: p.store.sql(redrivesSQL), args: []any{none}, reads: []string{"redrives_pkey"}},
