@@ -19,8 +19,9 @@ func TestChangesNeedAReasonWhereTheServerAsksForOne(t *testing.T) {
 	for _, e := range httpapi.OperatorActions() {
 		asked++
 		require.True(t, e.TakesReason, "%s: who changes something can say why", e.Path)
-		target := strings.NewReplacer("{id}", nobodysID, "{channel}", "EMAIL", "{name}", "x").Replace(e.Path)
+		target := strings.NewReplacer("{id}", nobodysID, "{channel}", "EMAIL", "{name}", "x", "{category}", "news").Replace(e.Path)
 		required := map[string]string{
+			"/policies/{category}":         `"limits":[],`,
 			"/notifications/cancel-by-key": `"idempotencyKey":"k",`,
 			"/recipients/erase":            `"recipient":"r",`, "/notifications/cancel": `"until":"2020-01-01T00:00:00Z",`,
 		}[e.Path]
@@ -31,7 +32,7 @@ func TestChangesNeedAReasonWhereTheServerAsksForOne(t *testing.T) {
 			}
 			return s.do(t, e.Method, target+query, text, bearer(allSystem)...)
 		}
-		if required == "" {
+		if required == "" || !e.HasBody {
 			s.do(t, e.Method, target, "", bearer(allSystem)...).requireFault(t, "reason")
 		}
 		because("  ").requireFault(t, "reason")
