@@ -38,7 +38,12 @@ func (p *provider) wholeCalls(jobs int) int { return ceilDiv(jobs, p.perCall) * 
 // that running jobs leave on the board, so that batches that hang cannot block the claim of an urgent job.
 func (b *board) gather(j *Job, g *group, now time.Time) {
 	l, p := j.lane, j.provider
-	if j.probe || j.newest || j.scope() != "" {
+	// A batch would bypass the limits of a restricted destination or recipient, which count calls.
+	restricted := func(j *Job) bool {
+		gate := p.breaker.Gate(j.traits, j.Priority == high, now)
+		return gate.Open || gate.Subqueue(j.traits) != ""
+	}
+	if j.probe || j.newest || restricted(j) {
 		return
 	}
 	// A sensitive job goes alone, because the other jobs would store an error that quotes its payload.
@@ -50,7 +55,7 @@ func (b *board) gather(j *Job, g *group, now time.Time) {
 	size := min(p.Batching.Max, (b.roomFor(l)+b.promised+l.waiting+1)/2)
 	c := &batchCall{jobs: []*Job{j}}
 	for _, o := range slices.Clone(g.first(2 * size)) {
-		if len(c.jobs) < size && !p.breaker.Gate(o.traits, o.Priority == high, now).Open && accepts(o) {
+		if len(c.jobs) < size && !restricted(o) && accepts(o) {
 			l.take(o)
 			o.assign(p)
 			o.state, o.batch, j.batch, c.jobs = starting, c, c, append(c.jobs, o)

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq/internal/policy/breaker"
+	"github.com/notifyq/notifyq/internal/store"
 )
 
 // verdict is what the end of a call changed on the board.
@@ -24,7 +25,7 @@ func (b *board) judge(j *Job, r *Result, now time.Time) (v verdict) {
 	j.provider.breaker.Timed(&call, r.Class == ClassSent)
 	switch r.Class {
 	case ClassSent:
-		if j.scope() == "" {
+		if scope := j.scope(); scope == "" || store.IsGroupSubqueue(scope) {
 			l.sync.healthyAt = now
 		}
 		j.provider.breaker.Succeeded(&call)

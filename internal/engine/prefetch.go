@@ -130,7 +130,7 @@ func (b *board) enqueue(l *lane, jobs []*Job, now time.Time) (surplus []*Job) {
 			if allowances[j.Priority] == nil {
 				allowances[j.Priority] = b.allowance(l, int(j.Priority), now)
 			}
-			if scope := gate.Subqueue(j.traits); len(scope) > len(j.scope()) || (scope != "" && store.IsGroupSubqueue(j.scope())) {
+			if scope := l.restrictedScope(j, gate, now); len(scope) > len(j.scope()) || (scope != "" && store.IsGroupSubqueue(j.scope())) {
 				j.moveTo = j.routing().Subqueue(scope)
 			}
 			fits = fits && allowances[j.Priority].take(j.traits, gate, 1) == 1

@@ -121,6 +121,21 @@ func (l *lane) checkRouting(j *Job, now time.Time) {
 	case r.Pinned && j.RedriveCount > 0 && j.TriedFor == 0 && l.only(r.Provider)[0].Name == "":
 		j.setRouting(store.Routing{Provider: l.failover[0].Name}) // a redrive frees it from a provider that was removed
 	}
+	if j.probe { // its provider was chosen before the claim
+		providers, _ := l.eligible(j.flow(), now)
+		j.probe = slices.Contains(providers, j.provider)
+	}
+}
+
+// restrictedScope returns the scope of the subqueue in which j blocks no other job. It includes a circuit that diverts j from
+// its flow's provider; otherwise j would be claimed for one provider and released for the other in a loop.
+func (l *lane) restrictedScope(j *Job, gate passage, now time.Time) string {
+	scope, urgent := gate.Subqueue(j.traits), j.Priority == high
+	if scope == "" && l.Route != nil {
+		usual := l.route(breaker.TraitsOfFlow(j.flow()), j.flow(), urgent, now)
+		scope = usual.breaker.Gate(j.traits, urgent, now).Subqueue(j.traits)
+	}
+	return scope
 }
 
 // reroute decides where a job goes after a failed call, and reports whether another provider can take it immediately.
@@ -132,12 +147,14 @@ func (l *lane) reroute(j *Job, r *Result, now time.Time) (failover bool) {
 	if len(providers) == 1 || r.Class == ClassPermanent || (r.Scope != 0 && r.Scope < store.ScopeTenant) {
 		return false
 	}
-	next := firstClosed(providers[slices.Index(providers, j.provider)+1:], j.traits, j.Priority == high, now)
+	later := providers[slices.Index(providers, j.provider)+1:]
+	next := firstClosed(later, j.traits, j.Priority == high, now)
 	j.setRouting(store.Routing{Provider: cmp.Or(next, providers[0]).Name})
 	if r.CircuitOpen { // the circuit respects this provider's delay, and the others need not
 		r.RetryAfter = 0
 	}
-	return next != nil
+	// If next keeps failing, route skips it. The job then returns to a provider that has refused it, so it must back off.
+	return next != nil && slices.Contains(later, l.route(j.traits, j.flow(), j.Priority == high, now))
 }
 
 func firstClosed(providers []*provider, t breaker.Traits, urgent bool, now time.Time) *provider {
@@ -173,7 +190,7 @@ func (j *Job) routing() store.Routing {
 	return r
 }
 
-// scope returns the part of j's subqueue that names a restricted destination or recipient.
+// scope returns the part of j's subqueue that names a large group, or a destination or recipient that was restricted.
 func (j *Job) scope() string {
 	scope, _ := store.SplitSubqueue(j.flow().Subqueue)
 	return scope

@@ -16,10 +16,11 @@ import (
 )
 
 var (
-	simRefused = Result{Class: ClassUnavailable, Error: "refused", NotAccepted: true}
-	simLogin   = Result{Class: ClassMisconfigured, Error: "401", Scope: store.ScopeProvider, NotAccepted: true}
-	simQuota   = Result{Class: ClassTransient, Error: "429", Scope: store.ScopeProvider, Throttled: true, RetryAfter: time.Minute, NotAccepted: true}
-	simUnclear = Result{Class: ClassAmbiguous, Error: "500"}
+	simRefused  = Result{Class: ClassUnavailable, Error: "refused", NotAccepted: true}
+	simLogin    = Result{Class: ClassMisconfigured, Error: "401", Scope: store.ScopeProvider, NotAccepted: true}
+	simQuota    = Result{Class: ClassTransient, Error: "429", Scope: store.ScopeProvider, Throttled: true, RetryAfter: time.Minute, NotAccepted: true}
+	simDeferred = Result{Class: ClassTransient, Error: "451", NotAccepted: true}
+	simUnclear  = Result{Class: ClassAmbiguous, Error: "500"}
 )
 
 func named(names ...string) (all []ProviderConfig) {
@@ -173,4 +174,72 @@ func TestBatchesFillEachCallOfARate(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestJobsInSubqueuesAreBatched(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		subqueue string
+		outage   time.Duration
+	}{
+		"large group":           {subqueue: "#~1"},
+		"recovered destination": {outage: 12 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			cfg := simConfig{workers: 1, rate: 2, batching: Batching{Max: 100, Accepts: func(*Job) bool { return true }}}
+			simulateWith(t, cfg, failsUntil(c.outage, simUnclear), func(_ *testing.T, s *simFleet) {
+				for _, j := range s.mails(0, 2000, 1) {
+					j.Subqueue = c.subqueue
+				}
+				s.run(time.Minute)
+				s.requireAllSent()
+			})
+		})
+	}
+}
+
+func TestJobsThatEveryProviderDefersBackOff(t *testing.T) {
+	simulateWith(t, simConfig{workers: 1, route: &Route{Failover: named("a", "b")}}, func(_ *simFleet, j *simJob) Result {
+		if j.Priority == high {
+			return simDeferred
+		}
+		return simSent
+	}, func(t *testing.T, s *simFleet) {
+		s.trickle(0, time.Minute, 200*time.Millisecond, normal)
+		codes := s.trickle(time.Second, 5*time.Second, time.Second, high)
+		s.run(time.Minute)
+		for _, j := range codes {
+			require.Less(t, j.calls, 15)
+		}
+	})
+}
+
+// The secondary's circuit covers only the one destination, and the primary's covers the tenant.
+func TestJobsWaitInTheQueueWhileCircuitsOfDifferentScopesAreOpen(t *testing.T) {
+	simulateWith(t, simConfig{workers: 1, route: &Route{Failover: named("a", "b")}}, func(s *simFleet, j *simJob) Result {
+		switch {
+		case j.provider == "b":
+			return simDeferred
+		case s.now() < time.Minute:
+			return simRefused
+		}
+		return simSent
+	}, func(t *testing.T, s *simFleet) {
+		s.trickle(0, time.Minute, 200*time.Millisecond, normal)
+		s.run(4 * time.Minute)
+		s.requireAllSent()
+		require.Less(t, s.released, 3*len(s.all))
+	})
+}
+
+func TestJobsCalledBeforeTheRouteExistedDoNotProbeTheSecondary(t *testing.T) {
+	ends := map[string]time.Duration{"a": time.Hour, "b": time.Hour}
+	simulateWith(t, simConfig{workers: 1, route: &Route{Failover: named("a", "b")}}, downUntil(ends, simRefused), func(t *testing.T, s *simFleet) {
+		s.mails(0, 200, 50)
+		for _, j := range s.mails(20*time.Second, 200, 50) {
+			j.MayBeDelivered = true
+		}
+		s.run(time.Minute)
+		require.Zero(t, s.count(0, time.Minute, func(j *simJob) bool { return j.MayBeDelivered && j.provider == "b" }))
+	})
 }
