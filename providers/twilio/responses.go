@@ -21,7 +21,7 @@ var responses = vendorapi.Responses{
 		Outcome: vendorapi.Permanent, Why: "the number is invalid, unreachable or unsubscribed (21610)", Source: errorCodes,
 	},
 	{
-		Status: "4xx", Codes: "10001, 20003, 20005, 20008, 21470, 21471, 21472, 30002, 30037, 90010",
+		Status: "4xx", Codes: "10001, 10002, 20003, 20005, 20008, 21470, 21471, 21472, 30002, 30037, 90010",
 		Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Why: "the account is inactive or not allowed to send", Source: errorCodes,
 	},
 	{
@@ -51,7 +51,7 @@ var responses = vendorapi.Responses{
 		Outcome: vendorapi.Throttled, Why: "the sender's queue is full, or a carrier's limit is reached", Source: errorCodes,
 	},
 	{
-		Status: "4xx", Codes: "20429, 30454, 63038",
+		Status: "4xx", Codes: "20429, 30454, 60728, 63017, 63038",
 		Outcome: vendorapi.Throttled, Scope: notifyq.ScopeProvider, Why: "the account's rate or message limit is reached", Source: errorCodes,
 	},
 	{Status: "403", Outcome: vendorapi.Misconfigured, Why: "the account is not allowed to make this request", Source: errorCodes},
