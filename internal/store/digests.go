@@ -110,9 +110,21 @@ with gone as (
 )
 update @notifications n set digest_id = $2 where n.id = any($1::uuid[])`)
 
-// InsertDigest stores a digest and ends its items, which tx must have locked. It changes nothing and returns false if
-// the digest has already expired.
+// A cancellation or replacement lists the group's jobs under this lock, so it sees either the items or their digest. If it
+// already holds the lock and waits for an item, the builder's lock_timeout ends the deadlock.
+var lockDigestGroupSQL = register(`
+insert into @groups as g (tenant, name) values ($1, $2) on conflict (tenant, name) do update set changed_at = excluded.changed_at
+returning coalesce(g.cancel_through >= any($3::uuid[]), false)`)
+
+// InsertDigest stores a digest and ends its items, which tx must have locked. It changes no job and returns false if
+// the digest has already expired or its group was cancelled.
 func (s *Store) InsertDigest(ctx context.Context, tx Querier, job *NewJob, items []uuid.UUID) (bool, error) {
+	if job.Group != "" {
+		var cancelled bool
+		if err := tx.QueryRow(ctx, s.sql(lockDigestGroupSQL), job.Tenant, job.Group, uuids(items)).Scan(&cancelled); err != nil || cancelled {
+			return false, err
+		}
+	}
 	insert := s.Insert
 	if job.Packed != nil {
 		insert = s.InsertInSteps
