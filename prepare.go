@@ -76,9 +76,9 @@ func (w *Worker) checks(pool *pgxpool.Pool) gate.Checks {
 	return gate.Checks{
 		group.Check{Store: w.store, Pool: pool},
 		sensitive.Check{},
-		fallback.Check{Store: w.store, Pool: pool},
 		digest.Check{Store: w.store, Pool: pool, Wake: func() { w.engine.Load().Wake() }},
 		&category.Check{Store: w.store, Pool: pool, Logger: w.cfg.Logger, Advanced: testmode.Get(&w.cfg).Advanced},
+		fallback.Check{Store: w.store, Pool: pool}, // after quiet hours, because it cancels the primary
 		redrive.Check{Store: w.store, Pool: pool},
 	}
 }

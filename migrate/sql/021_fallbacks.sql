@@ -114,6 +114,7 @@ begin
             end if;
         elsif due or decided = 'overdue' then
             update {{.Schema}}.notifications n set fallback_state = 'started' where n.id in (f.fallback_for, f.id);
+            delete from {{.Schema}}.category_usage u where u.job_id = f.fallback_for; -- the pair counts once against a limit
             ready := ready || f.id;
             if coalesce(live.expires_at > moment, true) then -- an expired primary cannot be claimed, and fails with its event
                 superseded := superseded || f.fallback_for;
