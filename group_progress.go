@@ -14,7 +14,8 @@ type GroupProgress struct {
 	PausedAt   time.Time // zero unless the group is paused
 	Cancelling bool      // workers are still marking the jobs of a large group as cancelled
 	// EstimatedEnd is based on the rate of the last five minutes, and is never before the last due time. It is zero if
-	// the group is finished, paused or being cancelled, or if all its jobs are due and none finished recently.
+	// the group is finished, paused or being cancelled, or if all its jobs are due and none finished recently. It
+	// ignores fallbacks that wait for their primaries.
 	EstimatedEnd time.Time
 }
 
@@ -40,17 +41,17 @@ func (g Group) Progress(ctx context.Context) (GroupProgress, error) {
 	if p.Total == 0 && p.PausedAt.IsZero() {
 		return p, ErrNotFound
 	}
-	if left := p.Pending + p.Processing; left > 0 && p.PausedAt.IsZero() && !p.Cancelling {
-		p.EstimatedEnd = estimateEnd(&row, left)
+	if row.Left > 0 && p.PausedAt.IsZero() && !p.Cancelling {
+		p.EstimatedEnd = estimateEnd(&row)
 	}
 	return p, nil
 }
 
-func estimateEnd(p *store.GroupProgress, left int) time.Time {
+func estimateEnd(p *store.GroupProgress) time.Time {
 	wait := p.LastDue.Sub(p.Now)
 	if p.Recent > 0 {
 		perJob := float64(p.Now.Sub(p.RecentSince)) / float64(p.Recent)
-		wait = max(wait, time.Duration(min(max(perJob, 0)*float64(left), float64(Horizon))))
+		wait = max(wait, time.Duration(min(max(perJob, 0)*float64(p.Left), float64(Horizon))))
 	}
 	if wait <= 0 {
 		return time.Time{}

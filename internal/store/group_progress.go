@@ -13,7 +13,8 @@ type GroupProgress struct {
 	ByStatus      [StatusCancelled + 1]int
 	Now, PausedAt time.Time
 	Cancelling    bool
-	LastDue       time.Time // the latest due time of an unfinished job
+	Left          int       // unfinished jobs, except fallbacks that wait for their primaries
+	LastDue       time.Time // the latest due time of those jobs
 	Recent        int       // jobs that were sent or failed in the last five minutes
 	RecentSince   time.Time // when the first of them finished
 }
@@ -24,12 +25,14 @@ select count(*) filter (where j.status = {pending}), count(*) filter (where j.st
        count(*) filter (where j.status = {sent}), count(*) filter (where j.status = {failed}),
        count(*) filter (where j.status = {dead_lettered}), count(*) filter (where j.status = {cancelled}),
        statement_timestamp(), (select g.paused_at {group}), exists (select {group} and g.cancel_through is not null),
-       max(j.at) filter (where j.status < {sent} and isfinite(j.at)), count(*) filter (where {recent}), min(j.at) filter (where {recent})
+       count(*) filter (where j.expected), max(j.at) filter (where j.expected and isfinite(j.at)),
+       count(*) filter (where {recent}), min(j.at) filter (where {recent})
   from @notifications n
  cross join lateral (
-     select q.status, q.next_attempt_at as at from @notification_queue q where q.id = n.id
+     select q.status, q.next_attempt_at as at, q.waits_for is distinct from '`+WaitsForFallback+`' as expected
+       from @notification_queue q where q.id = n.id
      union all
-     select o.status, o.finished_at from @notification_outcomes o where o.id = n.id
+     select o.status, o.finished_at, false from @notification_outcomes o where o.id = n.id
      limit 1) j
  where n.tenant = $1 and n.group_name = $2`,
 	"{group}", `from @groups g where g.tenant = $1 and g.name = $2`,
@@ -41,7 +44,7 @@ func (s *Store) GroupProgress(ctx context.Context, pool *pgxpool.Pool, g GroupKe
 	for status := range p.ByStatus {
 		targets = append(targets, &p.ByStatus[status])
 	}
-	targets = append(targets, &p.Now, moment{&p.PausedAt}, &p.Cancelling, moment{&p.LastDue}, &p.Recent, moment{&p.RecentSince})
+	targets = append(targets, &p.Now, moment{&p.PausedAt}, &p.Cancelling, &p.Left, moment{&p.LastDue}, &p.Recent, moment{&p.RecentSince})
 	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(groupProgressSQL), g.Tenant, g.Name).QueryRow(func(row pgx.Row) error { return row.Scan(targets...) })
 	})
