@@ -70,7 +70,7 @@ func (q Queue) recover(ctx context.Context) time.Duration {
 		for _, d := range r.DeadLettered {
 			q.Logger.Warn("job.dead_letter", "jobId", d.ID, "attempt", d.Attempt, "reason", d.Reason)
 		}
-		return len(r.Requeued) + len(r.DeadLettered), err
+		return len(r.Requeued) + len(r.DeadLettered) + r.Cancelled, err
 	})
 	if done != (Changes{}) {
 		q.Changed(done)

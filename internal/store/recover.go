@@ -17,7 +17,7 @@ const leaseExpired = `'the claim expired before an outcome was recorded'`
 //
 // An at-most-once job whose call had started is dead-lettered. A job with attempts left becomes due immediately. A job
 // with none left gets one extra attempt, because resending with the same key either confirms or completes the delivery;
-// after that it is dead-lettered.
+// after that it is dead-lettered. A job that was cancelled in flight never becomes a dead letter, which could be redriven.
 //
 // A requeued at-most-once job with other flags gets its own error text, because job_needs_newer_worker rejects the text
 // that earlier releases write; see migration 015.
@@ -57,26 +57,29 @@ with stale as materialized (
     delete from @notification_queue q
      using stale where q.id = any(array[stale.id]) and stale.reason is not null
     returning q.id, q.attempt_count, q.max_attempts, q.reconciliation_granted, q.redrive_count, q.last_redriven_at,
-              q.first_attempt_at, q.tenant, q.provider, stale.reason
+              q.first_attempt_at, q.tenant, q.provider, coalesce(q.cancel_reason, stale.reason) as reason,
+              case when q.cancel_reason is null then {dead_lettered} else {cancelled} end as status
 ), outcome as (
     insert into @notification_outcomes (id, tenant, status, finished_at, attempt_count, max_attempts, reconciliation_granted,
                                         redrive_count, last_redriven_at, first_attempt_at, reason, last_error, provider)
-    select id, tenant, {dead_lettered}, statement_timestamp(), attempt_count, max_attempts, reconciliation_granted,
+    select id, tenant, status, statement_timestamp(), attempt_count, max_attempts, reconciliation_granted,
            redrive_count, last_redriven_at, first_attempt_at, reason, {lease_expired}, provider
       from gone
 ), event as (
     insert into @outbox_events (id, job_id, status, redrive_count, attempt_count)
-    select @event_id(id, {dead_lettered}::smallint, redrive_count), id, {dead_lettered}, redrive_count, attempt_count from gone where $2
+    select @event_id(id, {dead_lettered}::smallint, redrive_count), id, {dead_lettered}, redrive_count, attempt_count
+      from gone where $2 and status = {dead_lettered}
     on conflict do nothing
 ), ` + wakeFallbacksSQL + `
-select id, 0::smallint, '' from back
+select id, {pending}, 0::smallint, '' from back
 union all
-select id, attempt_count, reason from gone`)
+select id, status, attempt_count, reason from gone`)
 
 // Recovered describes the expired claims that Recover ended.
 type Recovered struct {
 	Requeued     []uuid.UUID
 	DeadLettered []DeadLetter
+	Cancelled    int
 }
 
 // DeadLetter is a job that recovery dead-lettered.
@@ -94,12 +97,16 @@ func (s *Store) Recover(ctx context.Context, pool *pgxpool.Pool, limit int, even
 			defer rows.Close()
 			for rows.Next() {
 				var d DeadLetter
-				if err := rows.Scan(&d.ID, &d.Attempt, &d.Reason); err != nil {
+				var status int16
+				if err := rows.Scan(&d.ID, &status, &d.Attempt, &d.Reason); err != nil {
 					return err
 				}
-				if d.Reason == "" {
+				switch status {
+				case StatusPending:
 					r.Requeued = append(r.Requeued, d.ID)
-				} else {
+				case StatusCancelled:
+					r.Cancelled++
+				default:
 					r.DeadLettered = append(r.DeadLettered, d)
 				}
 			}
