@@ -16,6 +16,8 @@ import (
 // Cancel cancels a pending job. The job is never delivered, and no event is written. If the job is already cancelled,
 // Cancel returns it unchanged. In any other status, it returns the job and [ErrNotCancellable]. If Cancel races with a
 // worker's claim, exactly one of them succeeds. After a successful call, the job's [Fallback] gets no further attempt.
+//
+// An item that is already in a [Digest] has the status CANCELLED but is still delivered. To stop it, cancel Job.DigestID.
 func (c *Client) Cancel(ctx context.Context, id uuid.UUID, op Operation) (job Job, err error) {
 	err = c.inTx(ctx, func(q store.Querier) error {
 		job, err = c.cancel(ctx, q, id, op)
