@@ -80,14 +80,24 @@ func inFallback(err error) error {
 	return err
 }
 
-// cancelFallback extends a job's cancellation to its fallback.
+// cancelFallback extends a job's cancellation to its fallback. It returns ErrNotCancellable if the fallback was sent.
 func (c *Client) cancelFallback(ctx context.Context, q store.Querier, job *Job) (err error) {
 	switch {
 	case job.FallbackID == uuid.Nil:
 	case job.Status == StatusCancelled:
-		err = c.store.CancelFallback(ctx, q, job.FallbackID)
+		if err = c.store.CancelFallback(ctx, q, job.FallbackID); err == nil && job.FallbackStarted {
+			return c.checkNotSent(ctx, q, job.FallbackID)
+		}
 	case job.Status == StatusProcessing: // CancelByKey may have marked it
 		err = c.store.SettleFallbacksOf(ctx, q, job.ID)
 	}
 	return databaseError("cancel", err)
+}
+
+func (c *Client) checkNotSent(ctx context.Context, q store.Querier, id uuid.UUID) error {
+	job, err := c.get(ctx, q, id)
+	if job.Status == StatusSent || errors.Is(err, ErrNotFound) { // a deleted job may have been sent
+		return ErrNotCancellable
+	}
+	return err
 }

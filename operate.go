@@ -17,7 +17,8 @@ import (
 // Cancel returns it unchanged. In any other status, it returns the job and [ErrNotCancellable]. If Cancel races with a
 // worker's claim, exactly one of them succeeds. After a successful call, the job's [Fallback] gets no further attempt.
 //
-// An item that is already in a [Digest] has the status CANCELLED but is still delivered. To stop it, cancel Job.DigestID.
+// Cancel also returns ErrNotCancellable for a cancelled job whose fallback was sent, and for an item that is already in
+// a [Digest]. To stop that digest, cancel Job.DigestID.
 func (c *Client) Cancel(ctx context.Context, id uuid.UUID, op Operation) (job Job, err error) {
 	err = c.inTx(ctx, func(q store.Querier) error {
 		job, err = c.cancel(ctx, q, id, op)
@@ -54,7 +55,7 @@ func (c *Client) cancel(ctx context.Context, q store.Querier, id uuid.UUID, op O
 		switch {
 		case err != nil || done:
 			return job, err
-		case job.Status == StatusCancelled: // the earlier cancellation may not be replicated yet
+		case job.Status == StatusCancelled && job.DigestID == uuid.Nil: // the earlier cancellation may not be replicated yet
 			return job, databaseError("cancel", c.store.Witness(ctx, q))
 		case job.Status != StatusPending || try == tries:
 			return job, ErrNotCancellable
