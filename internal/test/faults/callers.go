@@ -46,10 +46,11 @@ type callers struct {
 	requests
 	base func() string // of the API
 	// library schedules with the client of the library worker, if there is one.
-	library func(ctx context.Context, n notifyq.Notification) (notifyq.Scheduled, error)
-	began   time.Time
-	ended   time.Time
-	http    *http.Client
+	library  func(ctx context.Context, n notifyq.Notification) (notifyq.Scheduled, error)
+	workload func(context.Context) // if set, replaces the usual requests
+	began    time.Time
+	ended    time.Time
+	http     *http.Client
 
 	accepted atomic.Int64
 	lost     atomic.Int64 // answers
@@ -81,9 +82,12 @@ func (c *callers) hurry() { c.patience, c.http.Timeout = hastyTimeout, hastyTime
 func (c *callers) work(ctx context.Context) {
 	c.began = time.Now()
 	var schedulers, others sync.WaitGroup
-	if c.campaign > 0 || c.routed {
+	switch {
+	case c.workload != nil:
+		schedulers.Go(func() { c.workload(ctx) })
+	case c.campaign > 0 || c.routed:
 		schedulers.Go(func() { c.scheduleMixed(ctx) })
-	} else {
+	default:
 		for range callerCount {
 			schedulers.Go(func() { c.schedule(ctx) })
 		}
@@ -92,7 +96,7 @@ func (c *callers) work(ctx context.Context) {
 	defer done()
 	others.Go(func() { c.every(disturbing, 10*time.Millisecond, c.cancelOne) })
 	others.Go(func() { c.every(disturbing, 50*time.Millisecond, c.readOne) })
-	if !c.plain {
+	if !c.plain || c.scenarios > 0 {
 		others.Go(func() { c.every(disturbing, time.Second, c.redrive) })
 	}
 	schedulers.Wait()
@@ -308,8 +312,14 @@ func (c *callers) cancelOne(ctx context.Context) {
 	}
 	last := len(c.unwanted) - 1
 	index := c.unwanted[last]
-	id := c.wishes[index].id
 	c.unwanted = c.unwanted[:last]
+	c.mu.Unlock()
+	c.cancelJob(ctx, index)
+}
+
+func (c *callers) cancelJob(ctx context.Context, index int) {
+	c.mu.Lock()
+	id := c.wishes[index].id
 	c.mu.Unlock()
 	status, answer, err := c.ask(ctx, http.MethodDelete, "/notifications/"+id.String(), "")
 	switch {

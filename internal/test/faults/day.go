@@ -26,13 +26,15 @@ const (
 	flapping    day = "flap"
 	mixed       day = "mixed"
 	failingOver day = "failover"
+	booking     day = "booking"
 )
 
 // days lists all incidents.
 func days() []dayMeaning {
 	return append(outages(),
 		dayMeaning{mixed, "refuses a tenant, defers a domain and hangs for another, during a campaign"},
-		dayMeaning{failingOver, "has a secondary; refuses connections, then credentials, then accepts with 500, while workers are killed"})
+		dayMeaning{failingOver, "has a secondary; refuses connections, then credentials, then accepts with 500, while workers are killed"},
+		dayMeaning{booking, "is unreliable during replacements, digests and fallbacks, while workers and the database fail"})
 }
 
 // outages lists the incidents that affect every job, whatever the workload.
@@ -112,6 +114,8 @@ func (c *calendar) treat(now time.Time, wish, draw uint64) treatment {
 			return treatment{turnedAway, http.StatusServiceUnavailable}
 		case t.day == mixed:
 			return trafficOf(int(wish)).treatment()
+		case t.day == booking && bookingMood(draw) != "":
+			return treatment{mood: bookingMood(draw)}
 		case t.day == spent:
 			return treatment{turnedAway, http.StatusForbidden}
 		case t.day == lockedOut:

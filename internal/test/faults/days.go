@@ -55,7 +55,9 @@ func commandCalm(ctx context.Context, c config, flags *flag.FlagSet, days []day,
 		return errors.New("-poisoned must be between 1 and -jobs")
 	case onlyPlan:
 		for _, c.Day = range days {
-			fmt.Fprintln(c.Out, c.plan()[0])
+			for _, f := range c.plan() {
+				fmt.Fprintln(c.Out, f)
+			}
 		}
 		return nil
 	}
@@ -84,17 +86,20 @@ func runDays(ctx context.Context, c config, days []day) error {
 	var told []string
 	broken := false
 	for i, d := range days {
-		c.Day, c.Faults, c.Takes = d, 1, usualAnswer
+		c.Day, c.Takes = d, usualAnswer
+		c.Faults = len(c.plan())
 		fmt.Fprintf(c.Out, "incident %d of %d, %s: %s\n", i+1, len(days), d, d.meaning())
 		r, err := run(ctx, c)
 		if err != nil {
 			return fmt.Errorf("seed %d, incident %s: %w", c.Seed, d, err)
 		}
-		if len(r.Violations) > 0 {
-			broken = true
+		broken = broken || len(r.Violations) > 0
+		if len(r.Violations) > 0 || r.Diary == nil {
 			fmt.Fprint(c.Out, r)
 		}
-		told = append(told, r.Diary.String())
+		if r.Diary != nil {
+			told = append(told, r.Diary.String())
+		}
 	}
 	fmt.Fprintln(c.Out, strings.Join(told, "\n"))
 	if broken {

@@ -18,6 +18,8 @@ func (c config) plan() []fault {
 		plan := append(makePlan(c.Seed, c.Faults, c.For), makeFailovers(c.Seed, c.Failovers, c.For)...)
 		slices.SortStableFunc(plan, func(a, b fault) int { return int(a.At - b.At) })
 		return plan
+	case c.Day == booking:
+		return bookingPlan(c.Seed, c.For)
 	case c.Day == "":
 		return nil
 	}

@@ -18,6 +18,7 @@
 //	day.go, days.go, diary.go, poison.go provider incidents (-day) and always-failing jobs (-poisoned)
 //	mixed.go                             the workload and checks of -day mixed
 //	route.go                             the primary provider, faults and checks of -day failover
+//	booking*.go                          the scenarios, faults and checks of -day booking
 //	callers.go                           the API clients
 //	ledger.go, calls.go, limits.go       checks of jobs, events, provider calls and rate limits
 //	recoveries.go, comeback.go           checks of recovery times

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
 	"encoding/json"
@@ -94,6 +95,14 @@ func (o order) subject() subject {
 	return s
 }
 
+// quote returns the sensitive part of the payload, if any, because vendors quote messages in their errors.
+func (o order) quote() string {
+	if bytes.Contains(o.Payload, []byte(secretMark)) {
+		return " " + secretMark
+	}
+	return ""
+}
+
 func newGateway(ctx context.Context, seed uint64) (*gateway, error) {
 	g := &gateway{temper: newTemper(seed, providerMoods()), calls: map[uuid.UUID][]call{}, subjects: map[uuid.UUID]subject{}}
 	var err error
@@ -143,9 +152,11 @@ func (g *gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case failing:
 		g.end(place, failedOnce)
 		w.WriteHeader(http.StatusServiceUnavailable)
+		_, _ = io.WriteString(w, o.quote())
 	case refusing:
 		g.end(place, refusedOnce)
 		w.WriteHeader(http.StatusUnprocessableEntity)
+		_, _ = io.WriteString(w, o.quote())
 	case hanging:
 		<-r.Context().Done()
 	case breaking:

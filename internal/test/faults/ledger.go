@@ -12,17 +12,19 @@ import (
 
 // entry is a job as the database has it.
 type entry struct {
-	ID             uuid.UUID
-	Key            string
-	Status         int16 // as in the tables
-	Attempts, Max  int16
-	Asked          int16 // the budget that was asked for
-	Redrives       int32
-	Park, Expires  bool
-	Reason         string
-	Scheduled      time.Time
-	Next, Finished *time.Time
-	Events, Unlike int64 // events, and those of a generation that has another one
+	ID               uuid.UUID
+	Key              string
+	Status           int16 // as in the tables
+	Attempts, Max    int16
+	Asked            int16 // the budget that was asked for
+	Redrives         int32
+	Park, Expires    bool
+	Reason           string
+	Scheduled        time.Time
+	Next, Finished   *time.Time
+	Events, Unlike   int64     // events, and those of a generation that has another one
+	Fallback, Digest uuid.UUID // of a primary and of an item
+	Derived          bool      // a fallback or a digest, which has no request of its own
 }
 
 // The statuses, as the tables number them.
@@ -38,8 +40,10 @@ const (
 const entriesSQL = `
 	select n.id, n.idempotency_key, coalesce(o.status, q.status), coalesce(o.attempt_count, q.attempt_count),
 	       coalesce(o.max_attempts, q.max_attempts), n.max_attempts, coalesce(o.redrive_count, q.redrive_count),
-	       n.on_ambiguous = 1, n.expires_at is not null, coalesce(o.reason, ''), n.scheduled_at, q.next_attempt_at, o.finished_at,
-	       coalesce(e.events, 0), coalesce(e.events - e.generations, 0)
+	       n.on_ambiguous & 1 = 1, n.expires_at is not null, coalesce(o.reason, ''), n.scheduled_at,
+	       nullif(q.next_attempt_at, 'infinity'), o.finished_at,
+	       coalesce(e.events, 0), coalesce(e.events - e.generations, 0),
+	       coalesce(n.fallback_id, $1), coalesce(n.digest_id, $1), n.fallback_for is not null or n.digest_size is not null
 	  from notifyq.notifications n
 	  left join notifyq.notification_queue q on q.id = n.id
 	  left join notifyq.notification_outcomes o on o.id = n.id
@@ -74,6 +78,10 @@ func (s *system) account(ctx context.Context, r *report) error {
 	case s.cfg.Day == failingOver:
 		s.accountForDay(r, jobs)
 		r.Diary.Waits = s.accountForRoute(r, jobs, attempts)
+	case s.cfg.Day == booking:
+		if err := (bookingLedger{s, r, jobs, attempts}).check(ctx); err != nil {
+			return err
+		}
 	case s.cfg.Day != "":
 		s.accountForDay(r, jobs)
 	case s.cfg.Calm:
@@ -105,7 +113,7 @@ func (s *system) accountForFaults(r *report) {
 
 // accountForJobs finds every wish that was granted exactly once, in one state, with the events that belong to it.
 func (s *system) accountForJobs(ctx context.Context, r *report) (map[uuid.UUID]entry, error) {
-	rows, err := s.server.admin.Query(ctx, entriesSQL)
+	rows, err := s.server.admin.Query(ctx, entriesSQL, uuid.Nil)
 	if err != nil {
 		return nil, err
 	}
@@ -114,9 +122,13 @@ func (s *system) accountForJobs(ctx context.Context, r *report) (map[uuid.UUID]e
 	var e entry
 	_, err = pgx.ForEachRow(rows, []any{
 		&e.ID, &e.Key, &e.Status, &e.Attempts, &e.Max, &e.Asked, &e.Redrives, &e.Park, &e.Expires, &e.Reason, &e.Scheduled,
-		&e.Next, &e.Finished, &e.Events, &e.Unlike,
+		&e.Next, &e.Finished, &e.Events, &e.Unlike, &e.Fallback, &e.Digest, &e.Derived,
 	}, func() error {
 		jobs[e.ID] = e
+		if e.Derived {
+			s.checkJob(r, e)
+			return nil
+		}
 		i, ok := wishOf(e.Key)
 		if !ok || i >= len(made) || !s.callers.wishes[i].sent {
 			r.violate("jobs", "job %s was never requested: its key is %q", e.ID, e.Key)

@@ -27,6 +27,11 @@ type request struct {
 	ExpiresAt      time.Time               `json:"expiresAt,omitzero"`
 	MaxAttempts    int                     `json:"maxAttempts,omitempty"`
 	OnAmbiguous    notifyq.AmbiguousPolicy `json:"onAmbiguous,omitempty"`
+	Group          string                  `json:"group,omitempty"`
+	Replace        bool                    `json:"replace,omitempty"`
+	Sensitive      bool                    `json:"sensitive,omitempty"`
+	Fallback       *fallbackRequest        `json:"fallback,omitempty"`
+	Digest         *digestRequest          `json:"digest,omitempty"`
 
 	tenant string
 	cancel bool // it is cancelled once it was accepted, if there is still time
@@ -34,11 +39,12 @@ type request struct {
 
 // requests are those of a run. Each follows from seed and index, but for the times that are given as such.
 type requests struct {
-	seed     uint64
-	rate     float64 // wishes a second
-	plain    bool    // all are due at once, may be tried for as long as it takes, and are to be sent in the end
-	campaign int     // jobs in the mixed day's campaign; 0 in other runs
-	routed   bool    // all use the channel that has two providers
+	seed      uint64
+	rate      float64 // wishes a second
+	plain     bool    // all are due at once, may be tried for as long as it takes, and are to be sent in the end
+	campaign  int     // jobs in the mixed day's campaign; 0 in other runs
+	routed    bool    // all use the channel that has two providers
+	scenarios int     // of the booking day; 0 in other runs
 }
 
 // key is the idempotency key of a wish.
@@ -65,6 +71,9 @@ func (q requests) at(i int) request {
 	}
 	if q.campaign > 0 {
 		return q.mix(i, r)
+	}
+	if i < q.scenarios*scenarioSize {
+		return inScenario(i, r, random)
 	}
 	if q.routed {
 		r.Channel = routedChannel
@@ -109,6 +118,7 @@ func (r request) notification() notifyq.Notification {
 		}[r.Priority],
 		Delay: time.Duration(r.DelaySeconds) * time.Second, SendAt: r.SendAt, ExpiresAt: r.ExpiresAt,
 		MaxAttempts: r.MaxAttempts, OnAmbiguous: r.OnAmbiguous,
+		Group: r.Group, Replace: r.Replace, Sensitive: r.Sensitive, Fallback: r.Fallback.option(), Digest: r.Digest.option(),
 	}
 }
 

@@ -172,10 +172,10 @@ func (r *rogue) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receip
 		return notifyq.Receipt{}, t.err()
 	case failing:
 		r.gateway.end(at, failedOnce)
-		return notifyq.Receipt{}, errors.New("try again")
+		return notifyq.Receipt{}, errors.New("try again" + o.quote())
 	case refusing:
 		r.gateway.end(at, refusedOnce)
-		return notifyq.Receipt{}, notifyq.Permanent(errors.New("no"))
+		return notifyq.Receipt{}, notifyq.Permanent(errors.New("no" + o.quote()))
 	case hanging, breaking:
 		<-ctx.Done()
 		return notifyq.Receipt{}, ctx.Err()

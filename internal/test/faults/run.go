@@ -73,6 +73,7 @@ type system struct {
 	rogue    *rogue
 	links    []*faultproxy.Proxy
 	callers  *callers
+	stops    []stop // by scenario, only on the booking day
 	history  history
 	unwatch  context.CancelFunc // ends its pulse
 	baseline map[*process]usage
@@ -207,6 +208,9 @@ func (s *system) soften() {
 	if s.cfg.Day == mixed {
 		s.callers.campaign, s.gateway.takes = (s.cfg.Jobs+1)/2, mixedLatency
 	}
+	if s.cfg.Day == booking {
+		s.callers.scenarios, s.callers.workload = s.cfg.Jobs/scenarioSize, s.runScenarios
+	}
 	if n := uint64(s.cfg.Poison); n > 0 {
 		s.gateway.poisoned = func(wish uint64) bool { return wish < uint64(s.cfg.Jobs) && wish%n == n-1 }
 	}
@@ -215,9 +219,9 @@ func (s *system) soften() {
 }
 
 // retries are the delays of the processes. A calm run takes the usual ones: a job that came back sooner would have used up its tries
-// before anybody could know that the provider is to blame.
+// before anybody could know that the provider is to blame. The booking day expects jobs to fail.
 func (c config) retries() (base, most time.Duration) {
-	if c.Calm {
+	if c.Calm && c.Day != booking {
 		return notifyq.DefaultBaseRetryDelay, notifyq.DefaultMaxRetryDelay
 	}
 	return retryBase, retryMax

@@ -112,8 +112,12 @@ func (s *system) highUsage(ctx context.Context) string {
 		}
 	}
 	connections := s.connections(ctx)
+	perWorker := poolSize + ownConnections
+	if s.cfg.Day == booking {
+		perWorker += 2 // to load large payloads
+	}
 	// The API has a pool; workers, the library's among them, have their own connections too.
-	if allowed := poolSize + (len(s.workers)+1)*(poolSize+ownConnections); connections > allowed {
+	if allowed := poolSize + (len(s.workers)+1)*perWorker; connections > allowed {
 		return fmt.Sprintf("%d connections exceed the documented limit of %d", connections, allowed)
 	}
 	return ""
