@@ -59,16 +59,19 @@ func FuzzNotification(f *testing.F) {
 func FuzzCursor(f *testing.F) {
 	tenant, other := "acme", "other"
 	lists := []store.Filter{{}, {Tenant: &tenant}, {Tenant: &other}, {RecipientKey: &tenant}, {Channel: &tenant}, {Status: new(int16)}}
-	good := sealCursor(lists[0], uuid.MustParse("0198c5f2-0000-7000-8000-000000000001"))
+	good := new(ListParams).sealCursor(lists[0], uuid.MustParse("0198c5f2-0000-7000-8000-000000000001"))
 	for _, text := range []string{good, good + "\n", good[:20] + "\n" + good[21:], good + "=", "canary@example.test", "%00", "AQ"} {
 		f.Add(text, []byte{1, 2, 3})
 	}
 	f.Fuzz(func(t *testing.T, text string, id []byte) {
+		if text == "" {
+			return // the first page
+		}
 		p := ListParams{Cursor: text}
 		for _, list := range lists {
 			last, err := p.openCursor(list)
 			if err == nil {
-				require.Equal(t, text, sealCursor(list, last))
+				require.Equal(t, text, new(ListParams).sealCursor(list, last))
 				continue
 			}
 			var refused *InvalidError
@@ -77,7 +80,7 @@ func FuzzCursor(f *testing.F) {
 		}
 		var last uuid.UUID
 		copy(last[:], id)
-		sealed := ListParams{Cursor: sealCursor(lists[1], last)}
+		sealed := ListParams{Cursor: new(ListParams).sealCursor(lists[1], last)}
 		for i, list := range lists {
 			opened, err := sealed.openCursor(list)
 			require.Equal(t, i == 1, err == nil, "only its own list takes it")

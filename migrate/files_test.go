@@ -34,6 +34,16 @@ func TestMigrationsAreNeverEdited(t *testing.T) {
 		"011_vacuum.sql":             "cdc7adde4a5fe067bb85c6daa2d1f4ddfc5890b779f99bbac85449a37cf528dd",
 		"012_isolation.sql":          "82a45a05f0052bfacffc00618fb1b3f9c1b965c5c478590842ba7991a844be5b",
 		"013_deferrals.sql":          "b48d7e6a1e9bcef11204c4652b787dc378c787ce57f4f387f2aa3150e2b1ed63",
+		"014_providers.sql":          "53feab25698f2ee45eeb293694e0f479e4ad0eeead757b23d11cefce58a30527",
+		"015_contents.sql":           "ded4a339f8370a2df801d30fd37b328006d70933088e436562e79a138c624cd3",
+		"016_gate.sql":               "51dc390cc1ead580156edec48cdcbf308d46dc1f123468a901baf17fa79658a1",
+		"017_activity.sql":           "6435aeb81b8bb8d78afa49bae81b0814e089906681077884cbbc6f971cc2f8a4",
+		"018_signouts.sql":           "343fd6198b393e882e02dc12c3984775def05adc8b3b2eaa0f0f9537488904ad",
+		"019_groups.sql":             "8d8cda08872a52fddd8a5043d8b6ffc277e429c46e65916c3f213028971dcb40",
+		"020_categories.sql":         "66949f6b26186f3d02fadfd2510f5dfe4ccf1904e1ade9935439aa3dab027d7d",
+		"021_fallbacks.sql":          "8af50adcfadc5194b818c15ca722c583df77171b4c4e7a338b3cbb1720b78d18",
+		"022_digests.sql":            "6405cfb3951e6575cd07776e427cc0205824dfa2e38725187ca58c58c6e65af8",
+		"023_schedule_json.sql":      "77ea7d8c6453eb362f77d1731ac7398d0787d68e9c1d5c9eca53224c2c87aa4a",
 	}
 	folder := os.DirFS("sql")
 	names, err := fs.Glob(folder, "*")

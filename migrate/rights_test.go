@@ -148,7 +148,7 @@ func TestValidateTellsWhatIsMissing(t *testing.T) {
 	exec(t, pool, "update notifyq.schema_version set version = version - 1")
 	require.ErrorContains(t, validate(), fmt.Sprintf("has version %d, but at least %d is required", schema.Version-1, schema.Version))
 	exec(t, pool, "delete from notifyq.schema_version")
-	require.ErrorContains(t, validate(), "has version 0")
+	require.ErrorContains(t, validate(), "has no version")
 	exec(t, pool, "insert into notifyq.schema_version values (%d); drop table notifyq.webhook_endpoints", schema.Version)
 	require.ErrorContains(t, validate(), "notifyq.webhook_endpoints does not exist")
 }

@@ -36,9 +36,7 @@ func (e *Engine) lifetime(jobs ...*Job) context.Context {
 		return e.deliveries
 	}
 	ctx, end := context.WithCancelCause(e.deliveries)
-	for _, j := range jobs {
-		e.board.extend(j, end)
-	}
+	e.board.extend(end, jobs...)
 	return ctx
 }
 
@@ -49,9 +47,11 @@ func (x *extension) release() {
 	}
 }
 
-func (b *board) extend(j *Job, end context.CancelCauseFunc) {
+func (b *board) extend(end context.CancelCauseFunc, jobs ...*Job) {
 	b.mu.Lock()
-	j.extension = &extension{end: end}
+	for _, j := range jobs {
+		j.extension = &extension{end: end}
+	}
 	b.mu.Unlock()
 }
 

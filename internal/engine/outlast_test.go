@@ -24,7 +24,7 @@ func longDelivery(clock *timing.Clock) (b *board, j *Job, now time.Time) {
 	if started, direct := b.next(now); started != j || !direct {
 		panic("it does not start")
 	}
-	b.extend(j, func(error) {})
+	b.extend(func(error) {}, j)
 	return b, j, now
 }
 

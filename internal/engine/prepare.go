@@ -25,6 +25,8 @@ func (j *Job) needsPreparing() bool { return j.Packed || j.lane.prepares }
 
 // prepare loads and renders the payloads of one call, which holds a slot, and passes the remaining jobs to the starter. The
 // rate limit, started_at and the provider's timeout all apply afterwards.
+//
+//nolint:contextcheck // it outlives its caller, and ends when shutdown begins
 func (e *Engine) prepare(jobs []*Job) {
 	e.board.setPreparing(jobs, true)
 	var ready []*Job

@@ -41,13 +41,13 @@ func readAll(t *testing.T, patterns ...string) string {
 func TestDocumentedSQLRuns(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
-	rename := strings.NewReplacer("notifyq.", db.Schema+".", "'notifyq'", "'"+db.Schema+"'")
+	rename := strings.NewReplacer("notifyq.", db.Schema+".", "'notifyq'", "'"+db.Schema+"'", "owner to notifyq_app", "owner to current_user")
 	blocks := regexp.MustCompile("(?s)```sql\n(.*?)```").FindAllStringSubmatch(readAll(t, "docs/*.md", "docs/*/*.md"), -1)
 	require.Greater(t, len(blocks), 10)
 	for _, block := range blocks {
 		tx, err := db.Pool.Begin(t.Context())
 		require.NoError(t, err)
-		_, err = tx.Exec(t.Context(), "set local search_path = "+db.Schema+";\n"+rename.Replace(block[1]))
+		_, err = tx.Exec(t.Context(), "set local search_path = "+db.Schema+"; create temp table orders (id bigint, email text);\n"+rename.Replace(block[1]))
 		require.NoError(t, tx.Rollback(t.Context()))
 		require.NoError(t, err, block[1])
 	}

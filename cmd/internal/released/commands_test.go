@@ -35,7 +35,7 @@ func commands(t *testing.T) surface {
 		call := regexp.MustCompile(`(?m)^  (notifyq-\S+(?: \S+)*)  +\S`)
 		for _, line := range call.FindAllStringSubmatch(run("-help"), -1) {
 			for _, path := range []string{"", "/health", "/livez", "/readyz"} {
-				words := strings.Fields(strings.Replace(line[1], "[path]", path, 1))
+				words := strings.Fields(strings.NewReplacer("[path]", path, "-from N", "-from 11").Replace(line[1]))
 				require.NotContains(t, run(words[1:]...), "Try ", "the help names what is refused: %s", line[1])
 				found.add(strings.Join(words, " "))
 			}

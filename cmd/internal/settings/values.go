@@ -344,6 +344,10 @@ func directory(into *string) value {
 		if strings.Contains(given, "://") || given == "-" {
 			return errors.New("must be " + form)
 		}
+		// These indicate a list, a placeholder, a pipe or a pasting error.
+		if strings.ContainsAny(given, ",<>|") || strings.ContainsFunc(given, func(r rune) bool { return !strconv.IsPrint(r) }) {
+			return errors.New("must be one path without commas, angle brackets, pipes or invisible characters")
+		}
 		*into = given
 		return nil
 	}, func() string { return *into }}

@@ -47,11 +47,11 @@ func TestLibraryNeedsLittleBesidePgx(t *testing.T) {
 	}
 }
 
-// Services that migrate by another tool, or in another process, carry no tern.
+// Services that migrate by another tool, or in another process, carry no tern. Their tests may, for notifyqtest.NewSchema.
 func TestOnlyMigrateBringsTern(t *testing.T) {
 	t.Parallel()
 	require.Contains(t, imported(t, module+"/migrate"), "github.com/notifyq/notifyq/migrate")
-	for importer, paths := range imported(t, "-deps", module, module+"/notifyqtest", module+"/providers/...", module+"/publishers/...") {
+	for importer, paths := range imported(t, "-deps", module, module+"/providers/...", module+"/publishers/...") {
 		for _, path := range paths {
 			require.False(t, within(path, "github.com/jackc/tern/v2"), "%s must not import %s", importer, path)
 		}

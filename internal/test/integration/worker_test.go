@@ -49,7 +49,7 @@ func TestProviderGetsWhatWasAskedUnderOneKey(t *testing.T) {
 	first, second := c.next(t), c.next(t)
 	require.Equal(t, notifyq.Delivery{
 		Key: id, Attempt: 1, FirstAttemptAt: first.FirstAttemptAt, Tenant: "acme", Recipient: "someone@example.test",
-		Channel: notifyq.ChannelEmail, Payload: []byte(`{"x": 1.10, "n": 12345678901234567890}`),
+		Channel: notifyq.ChannelEmail, Payload: []byte(`{"x": 1.10, "n": 12345678901234567890}`), Priority: notifyq.PriorityNormal,
 	}, first)
 	require.WithinDuration(t, b.job(id).CreatedAt, first.FirstAttemptAt, patience)
 	again := first
