@@ -179,7 +179,7 @@ func (c bookingCallers) changeGroup(ctx context.Context, group, action string) {
 func (c bookingCallers) post(ctx context.Context, path, body string) ([]byte, error) {
 	status, response, err := c.ask(ctx, http.MethodPost, path, body)
 	switch {
-	case status >= 500:
+	case c.retryable(status):
 		err = fmt.Errorf("status %d: %.300s", status, response)
 	case status >= 300:
 		err = fmt.Errorf("%w with %d: %.300s", errRejected, status, response)

@@ -285,6 +285,11 @@ func (c *callers) problem(format string, args ...any) {
 	c.problems = append(c.problems, fmt.Sprintf(format, args...))
 }
 
+// retryable reports whether a status is expected during faults. Only the booking day has enough concurrent requests for a 429.
+func (c *callers) retryable(status int) bool {
+	return status >= 500 || (status == http.StatusTooManyRequests && c.scenarios > 0)
+}
+
 // ask sends one request and reads the whole answer.
 func (c *callers) ask(ctx context.Context, method, path, body string) (status int, answer []byte, err error) {
 	request, err := http.NewRequestWithContext(ctx, method, c.base()+path, bytes.NewReader([]byte(body)))
@@ -323,7 +328,7 @@ func (c *callers) cancelJob(ctx context.Context, index int) {
 	c.mu.Unlock()
 	status, answer, err := c.ask(ctx, http.MethodDelete, "/notifications/"+id.String(), "")
 	switch {
-	case err != nil || status >= 500 || status == http.StatusConflict:
+	case err != nil || c.retryable(status) || status == http.StatusConflict:
 	case status == http.StatusOK:
 		c.note([]int{index}, func(w *wish) {
 			if w.cancelled.IsZero() {
@@ -344,7 +349,7 @@ func (c *callers) readOne(ctx context.Context) {
 		return
 	}
 	status, answer, err := c.ask(ctx, http.MethodGet, "/notifications/"+id.String(), "")
-	if err == nil && status != http.StatusOK && status < 500 {
+	if err == nil && status != http.StatusOK && !c.retryable(status) {
 		c.problem("reading an accepted job returned %d: %.200s", status, answer)
 	}
 }
@@ -377,7 +382,7 @@ func (c *callers) redrive(ctx context.Context) {
 		status = "FAILED"
 	}
 	code, answer, err := c.ask(ctx, http.MethodPost, "/notifications/retry", fmt.Sprintf(`{"status":%q,"limit":50}`, status))
-	if err != nil || code >= 500 {
+	if err != nil || c.retryable(code) {
 		return
 	}
 	var told struct{ Retried int64 }

@@ -345,7 +345,7 @@ func (s *system) settle(ctx context.Context) bool {
 	deadline := time.Now().Add(s.cfg.Settle)
 	for ctx.Err() == nil && time.Now().Before(deadline) {
 		switch left, err := s.backlog(ctx); {
-		case err != nil:
+		case err != nil, s.cfg.Day == booking && s.skipBackoff(ctx):
 		case left == backlog{}:
 			return true
 		case left.Unanswered > 0 && left.Processing == 0:
@@ -354,6 +354,15 @@ func (s *system) settle(ctx context.Context) bool {
 		pause(ctx, 250*time.Millisecond)
 	}
 	return false
+}
+
+// skipBackoff ends the retry delays that follow repeated unanswered calls, which can last a day. It reports whether any
+// such job may remain.
+func (s *system) skipBackoff(ctx context.Context) bool {
+	tag, err := s.server.admin.Exec(ctx, `
+		update notifyq.notification_queue set next_attempt_at = least(next_attempt_at, now())
+		 where status = 0 and unanswered > 1 and isfinite(next_attempt_at)`)
+	return err != nil || tag.RowsAffected() > 0
 }
 
 // standing is how far everything is, in a line.
