@@ -17,6 +17,11 @@ func TestSystemBookingDayAccountsForEveryItem(t *testing.T) {
 	begin(t)
 	s := assembled(t, config{Seed: seedOf(t), Calm: true, Day: booking, Jobs: 400, For: 5 * time.Second, Settle: patience, Workers: 2})
 	s.work(t.Context())
+	// A killed worker's event leases would last another minute.
+	_, err := s.server.admin.Exec(t.Context(), `
+		update notifyq.outbox_events set next_attempt_at = now()
+		 where id in (select id from notifyq.outbox_events where claim_token is not null for update skip locked)`)
+	require.NoError(t, err)
 	require.True(t, s.settle(t.Context()), s.standing(t.Context()))
 	s.stopAll()
 	r := &report{}
