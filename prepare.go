@@ -40,7 +40,7 @@ func (e *skipError) Error() string { return "skipped: " + e.reason }
 func (w *Worker) prepare(ctx context.Context, j *engine.Job) engine.Prepared {
 	given := deliveryOf(j)
 	d := given
-	items, err := digestItems(&j.Claimed)
+	items, err := digestItems(j.Claimed)
 	if err == nil {
 		d.DigestKey, d.Items = j.DigestKey, items
 		err = w.cfg.Prepare(ctx, &d)

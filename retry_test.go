@@ -18,7 +18,7 @@ import (
 
 // after is what the rule says of an attempt: a state, and why a job ended.
 func after(class engine.Class, park bool, attempt, attempts int16) (Status, string) {
-	j := &engine.Job{Claimed: store.Claimed{Park: park, AttemptCount: attempt, MaxAttempts: attempts}}
+	j := &engine.Job{Claimed: &store.Claimed{Park: park, AttemptCount: attempt, MaxAttempts: attempts}}
 	d := RetryPolicy{}.withDefaults().decide(j, engine.Result{Class: class}, 0, 0)
 	if d.Retry {
 		return StatusPending, ""
@@ -57,7 +57,7 @@ func TestWhatAnAttemptLeadsTo(t *testing.T) {
 // An account that breaks is told from a notification that is refused by how often that one was, and not by its other failures.
 func TestMisconfiguredEndsWhoeverIsBlamedAgainAndAgain(t *testing.T) {
 	t.Parallel()
-	job := &engine.Job{Claimed: store.Claimed{AttemptCount: 30, MaxAttempts: MaxAttemptsLimit, Blamed: 4}}
+	job := &engine.Job{Claimed: &store.Claimed{AttemptCount: 30, MaxAttempts: MaxAttemptsLimit, Blamed: 4}}
 	decide := func() engine.Decision {
 		return RetryPolicy{}.withDefaults().decide(job, engine.Result{Class: engine.ClassMisconfigured}, time.Hour, 0)
 	}
@@ -71,7 +71,7 @@ func TestTimeEndsTheAttemptsAndNotTheirNumber(t *testing.T) {
 	t.Parallel()
 	for _, days := range []int{1, 3, 20} {
 		policy := RetryPolicy{GiveUpAfter: time.Duration(days) * 24 * time.Hour}.withDefaults()
-		job := &engine.Job{Claimed: store.Claimed{MaxAttempts: MaxAttemptsLimit}}
+		job := &engine.Job{Claimed: &store.Claimed{MaxAttempts: MaxAttemptsLimit}}
 		var tried time.Duration
 		for {
 			job.AttemptCount++
@@ -236,7 +236,7 @@ func TestTimeEndsTheAttemptsOfAJobThatNamesNoNumber(t *testing.T) {
 	p := RetryPolicy{}.withDefaults()
 	random := rand.New(rand.NewPCG(1, 2))
 	for range 100 {
-		j := &engine.Job{Claimed: store.Claimed{AttemptCount: 1, MaxAttempts: DefaultMaxAttempts}}
+		j := &engine.Job{Claimed: &store.Claimed{AttemptCount: 1, MaxAttempts: DefaultMaxAttempts}}
 		var tried time.Duration
 		for ; ; j.AttemptCount++ {
 			d := p.decide(j, engine.Result{Class: engine.ClassTransient}, tried, random.Float64())
@@ -257,7 +257,7 @@ func TestTimeEndsTheAttemptsOfAJobThatNamesNoNumber(t *testing.T) {
 func TestTimeDoesNotEndACountedBudget(t *testing.T) {
 	t.Parallel()
 	p := RetryPolicy{}.withDefaults()
-	j := &engine.Job{Claimed: store.Claimed{AttemptCount: 3, MaxAttempts: 4}}
+	j := &engine.Job{Claimed: &store.Claimed{AttemptCount: 3, MaxAttempts: 4}}
 	d := p.decide(j, engine.Result{Class: engine.ClassTransient, RetryAfter: 20 * time.Hour}, 30*24*time.Hour, 0)
 	require.True(t, d.Retry)
 	require.Equal(t, 20*time.Hour, d.Delay)

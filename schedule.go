@@ -339,7 +339,9 @@ func (b *batch) sortByKey() {
 	slices.SortFunc(order, func(i, j int) int {
 		return cmp.Or(cmp.Compare(b.jobs[i].Tenant, b.jobs[j].Tenant), cmp.Compare(b.jobs[i].Key, b.jobs[j].Key), cmp.Compare(i, j))
 	})
-	b.keep(order)
+	if !slices.IsSorted(order) {
+		b.keep(order)
+	}
 }
 
 // keep retains the jobs at the given positions, in that order.

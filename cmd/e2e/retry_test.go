@@ -30,7 +30,8 @@ func TestSystemFailuresAreRetriedUnderOneKey(t *testing.T) {
 		require.Equal(t, "transient", attempts[i].Class)
 		require.Equal(t, i+1, attempts[i].Number)
 		require.Contains(t, *attempts[i].Error, status)
-		require.NotEmpty(t, attempts[i].Worker)
+		require.Empty(t, attempts[i].Worker, "tenants do not see worker names")
+		require.NotEmpty(t, s.as(owner).attempts(sent.ID)[i].Worker)
 	}
 	require.Equal(t, "sent", attempts[3].Class)
 	require.Equal(t, 3, s.logged("job.retry", sent.ID))

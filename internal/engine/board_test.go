@@ -9,6 +9,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/policy/breaker"
+	"github.com/notifyq/notifyq/internal/store"
 )
 
 func boardOf(concurrency, batch int, lanes ...LaneConfig) *board {
@@ -31,7 +32,7 @@ func (b *board) put(jobs []*Job, now time.Time) (surplus []*Job) {
 }
 
 func jobOf(channel string, priority int16) *Job {
-	j := &Job{claimedAt: time.Now(), leaseFrom: time.Now(), leaseFor: time.Minute}
+	j := &Job{Claimed: new(store.Claimed), claimedAt: time.Now(), leaseFrom: time.Now(), leaseFor: time.Minute}
 	j.ID, j.Channel, j.Priority = uuid.New(), channel, priority
 	return j
 }

@@ -11,7 +11,7 @@ import (
 
 // needsCheck reports whether j must pass the gate, or pass it again, before it starts.
 func (j *Job) needsCheck(now time.Time) bool {
-	return now.Sub(j.checkedAt) > gate.MaxAge && j.lane.checks.Apply(&j.Claimed)
+	return now.Sub(j.checkedAt) > gate.MaxAge && j.lane.checks.Apply(j.Claimed)
 }
 
 // check sets the verdicts of the jobs that a check applies to.
@@ -23,8 +23,8 @@ func (e *Engine) check(ctx context.Context, jobs []*Job) {
 		if now.Sub(j.checkedAt) <= gate.MaxAge {
 			continue
 		}
-		if j.checkedAt = now; e.cfg.Checks.Apply(&j.Claimed) {
-			asked, claims = append(asked, j), append(claims, gate.Job{Claimed: &j.Claimed, Token: j.Token})
+		if j.checkedAt = now; e.cfg.Checks.Apply(j.Claimed) {
+			asked, claims = append(asked, j), append(claims, gate.Job{Claimed: j.Claimed, Token: j.Token})
 		}
 	}
 	if len(asked) == 0 {

@@ -95,7 +95,7 @@ func (e *Engine) load(j *Job) {
 	e.loader.turns[p.class].Lock()
 	ctx, cancel := context.WithTimeout(e.loader.ctx, loadTimeout)
 	if j.Sensitive {
-		j.Payload, p.err = e.cfg.Store.LoadSensitive(ctx, e.cfg.LoadPool, &j.Claimed, p.manifest.Bytes)
+		j.Payload, p.err = e.cfg.Store.LoadSensitive(ctx, e.cfg.LoadPool, j.Claimed, p.manifest.Bytes)
 	} else {
 		j.Payload, p.err = e.cfg.Store.LoadPayload(ctx, e.cfg.LoadPool, j.Tenant, &p.manifest)
 	}

@@ -14,7 +14,7 @@ import (
 
 // Job is one claimed job in memory.
 type Job struct {
-	store.Claimed
+	*store.Claimed
 	Token uuid.UUID
 
 	packed       *packed // nil for a plain job
@@ -59,7 +59,7 @@ func newJobs(rows []store.Claimed, by store.Claimant, sent time.Time) []*Job {
 	jobs := make([]*Job, len(rows))
 	for i := range rows {
 		j := &all[i]
-		j.Claimed, j.Token, j.traits = rows[i], by.Token, breaker.TraitsOf(rows[i].Tenant, rows[i].Recipient)
+		j.Claimed, j.Token, j.traits = &rows[i], by.Token, breaker.TraitsOf(rows[i].Tenant, rows[i].Recipient)
 		j.claimedAt, j.leaseFrom, j.leaseFor, j.expiresAfter = answered, sent, by.Lease, j.ExpiresIn
 		j.packed = newPacked(&rows[i])
 		jobs[i] = j

@@ -79,7 +79,7 @@ func (r *recorder) answered(jobs, failures int) {
 
 func (r *recorder) write(ctx context.Context, batch []outcome) (writeback.Written, error) {
 	now := time.Now()
-	b := store.Batch{Worker: r.e.cfg.ID, Events: r.e.cfg.Events}
+	b := store.Batch{Worker: r.e.cfg.ID, Events: r.e.cfg.Events, Sent: make([]store.Sent, 0, len(batch))}
 	for i := range batch {
 		o := &batch[i]
 		id, token, refused := o.job.ID, o.job.Token, o.result.Class == ClassMisconfigured

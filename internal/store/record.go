@@ -252,6 +252,9 @@ func InPart(err error) bool {
 
 // byLocation partitions claims by whether their ctid is known.
 func byLocation(all []Sent) (located, unlocated []Sent) {
+	if !slices.ContainsFunc(all, func(f Sent) bool { return !f.Location.Valid }) {
+		return all, nil
+	}
 	for _, f := range all {
 		if f.Location.Valid {
 			located = append(located, f)

@@ -43,7 +43,7 @@ func (e *Exchange) RoundTrip(req *http.Request) (*http.Response, error) {
 		transport = direct
 	}
 	ctx, cancel := context.WithCancel(req.Context())
-	context.AfterFunc(e.ctx, cancel) //nolint:contextcheck // the exchange outlives the call that started it
+	context.AfterFunc(e.ctx, cancel) //nolint:contextcheck // ends with the request or with the exchange
 	req = req.WithContext(ctx)
 	req.Close = true // the next refresh is far off
 	response, err := transport.RoundTrip(req)
