@@ -8,13 +8,14 @@ import (
 	"path"
 	"strconv"
 	"strings"
+	"sync"
 )
 
 //go:embed pages assets
 var files embed.FS
 
-// pages are the templates by name.
-type pages map[string]*template.Template
+// pages are the templates by name. Each holds a copy of the layout, so it is parsed on first use.
+type pages map[string]func() *template.Template
 
 // parsePages parses each page with the shared layout. The templates are embedded, so an error is a bug and panics.
 func parsePages() pages {
@@ -27,7 +28,9 @@ func parsePages() pages {
 	for _, entry := range entries {
 		name, _ := strings.CutSuffix(entry.Name(), ".html")
 		if name != "frame" && name != "parts" {
-			all[name] = template.Must(template.Must(frame.Clone()).ParseFS(files, "pages/"+entry.Name()))
+			all[name] = sync.OnceValue(func() *template.Template {
+				return template.Must(template.Must(frame.Clone()).ParseFS(files, "pages/"+entry.Name()))
+			})
 		}
 	}
 	return all

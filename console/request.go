@@ -62,7 +62,7 @@ func (req *request) render(status int, page, title string, data any) {
 		Submitted: req.r.PostForm,
 	}
 	var body bytes.Buffer
-	if err := req.pages[page].Execute(&body, shown); err != nil {
+	if err := req.pages[page]().Execute(&body, shown); err != nil {
 		req.options.Logger.Error("console.page_broken", "page", page, "error", err)
 		http.Error(req.w, "The page could not be rendered. See the service logs for details.", http.StatusInternalServerError)
 		return

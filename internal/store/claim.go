@@ -96,7 +96,8 @@ type RowLocation = pgtype.TID
 //
 // The commit must be durable: if a server crash lost the claim, its jobs would be delivered again.
 //
-// '= any(array[…])' forces the join order; see pinSQL. Rows are unordered, so the caller sorts them.
+// COALESCE forces the join order like '= any(array[…])' (see pinSQL), without building an array for each job.
+// Rows are unordered, so the caller sorts them.
 const claimTemplate = `
 with due as materialized (
     select l.channel, d.priority, d.next_attempt_at, d.id, d.location, d.whole
@@ -134,7 +135,7 @@ update @notification_queue q
        feature_claim = case when q.on_ambiguous >= {gated} then $8::uuid end, waits_for = null,
        first_attempt_at = {first}, updated_at = statement_timestamp()
   from @notifications n
- where {found} and n.id = any(array[q.id])
+ where {found} and n.id = coalesce(q.id)
 returning q.id, n.tenant, n.channel, n.recipient, n.recipient_key,
           ` + claimedPayloadSQL + `, n.priority, q.attempt_count, q.max_attempts,
           q.next_attempt_at, q.first_attempt_at, n.trace_context, {location}, nullif(q.subqueue, ''),

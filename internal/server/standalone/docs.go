@@ -3,8 +3,8 @@ package standalone
 import (
 	"embed"
 	"encoding/json"
-	"fmt"
 	"net/http"
+	"sync"
 
 	"github.com/danielgtaylor/huma/v2"
 	"github.com/swaggest/swgui/v5emb"
@@ -20,12 +20,14 @@ const pageCSP = "default-src 'none'; script-src 'self'; style-src 'self'; img-sr
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
 
 // addDocs serves the OpenAPI document and Swagger UI. Call it after all other routes are added.
-func (h *Handler) addDocs() error {
-	document, err := json.Marshal(h.OpenAPI())
-	if err != nil {
-		return fmt.Errorf("encode the OpenAPI document: %w", err)
-	}
+func (h *Handler) addDocs() {
+	encode := sync.OnceValues(func() ([]byte, error) { return json.Marshal(h.OpenAPI()) }) // takes several MB
 	h.Handle(hidden("/openapi.json"), func(w http.ResponseWriter, _ *http.Request) {
+		document, err := encode()
+		if err != nil {
+			http.Error(w, "the OpenAPI document could not be encoded", http.StatusInternalServerError)
+			return
+		}
 		w.Header().Set("Content-Type", "application/json")
 		_, _ = w.Write(document)
 	})
@@ -43,7 +45,6 @@ func (h *Handler) addDocs() error {
 			bundle.ServeHTTP(w, r)
 		})
 	}
-	return nil
 }
 
 func pageHeaders(w http.ResponseWriter) {

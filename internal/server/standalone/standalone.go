@@ -68,9 +68,7 @@ func New(cfg Config) (*Handler, error) {
 		h.addInbox(keys)
 	}
 	if cfg.Docs {
-		if err := h.addDocs(); err != nil {
-			return nil, err
-		}
+		h.addDocs()
 	}
 	return h, nil
 }
