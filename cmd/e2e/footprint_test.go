@@ -18,7 +18,7 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-// maxResident is what a process may hold at rest. It has half of that.
+// maxResident is what a process may hold at rest.
 const maxResident = 60 << 20
 
 // With the settings that it has if none is set. How long it took to be ready is told and not judged: a machine may be busy.
