@@ -1,6 +1,7 @@
 package integration
 
 import (
+	"os"
 	"os/exec"
 	"strings"
 	"testing"
@@ -51,7 +52,17 @@ func TestLibraryNeedsLittleBesidePgx(t *testing.T) {
 func TestOnlyMigrateBringsTern(t *testing.T) {
 	t.Parallel()
 	require.Contains(t, imported(t, module+"/migrate"), "github.com/notifyq/notifyq/migrate")
-	for importer, paths := range imported(t, "-deps", module, module+"/providers/...", module+"/publishers/...") {
+	args := []string{"-deps", module}
+	for _, folder := range []string{"providers", "publishers"} {
+		entries, err := os.ReadDir("../../../" + folder)
+		require.NoError(t, err)
+		for _, e := range entries {
+			if e.IsDir() && e.Name() != "internal" { // -deps covers those, except for test helpers
+				args = append(args, module+"/"+folder+"/"+e.Name())
+			}
+		}
+	}
+	for importer, paths := range imported(t, args...) {
 		for _, path := range paths {
 			require.False(t, within(path, "github.com/jackc/tern/v2"), "%s must not import %s", importer, path)
 		}
