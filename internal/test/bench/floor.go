@@ -70,7 +70,7 @@ func floorScript(batch int) string {
 	claim = strings.Replace(claim, "returning q.id,", "returning q.id, q.ctid as place,", 1)
 	claim += ")\nselect array_agg(id) as ids, array_agg(place) as places, array_agg(notifyq.event_id(id, 2::smallint, 0)) as events, sum(length(payload::text)) as bytes from jobs \\gset"
 	sent := literal(hot.Sent, `:ids`, fmt.Sprintf("array_fill(%s::uuid, array[%d])", token, batch),
-		fmt.Sprintf("array_fill(null::text, array[%d])", batch), `true`, `:events`, `:places`)
+		fmt.Sprintf("array_fill(null::text, array[%d])", batch), `true`, `:events`, `'{}'`, `:places`)
 	return strings.Join([]string{hot.Begin + ";", hot.Pin + ";", claim, "commit;", hot.Begin + ";", hot.Pin + ";", hot.PinSent + ";", sent + ";", "commit;"}, "\n") + "\n"
 }
 
