@@ -241,6 +241,17 @@ func TestSelfTestThatCannotBeSentIsNotTakenForDeafness(t *testing.T) {
 	require.Zero(t, e.count("listener.deaf"))
 }
 
+func TestConnectionThatDiesDuringTheSelfTestIsNotTakenForDeafness(t *testing.T) {
+	t.Parallel()
+	e := newEar(t)
+	e.cfg.Times.Patience = time.Millisecond
+	e.cfg.Send = func(context.Context, string) error { return nil } // the notification is lost
+	e.cfg.Ping = func(context.Context, *pgx.Conn) error { return context.DeadlineExceeded }
+	e.start()
+	e.awaitLog("listener.lost")
+	require.Zero(t, e.count("listener.deaf"))
+}
+
 // muteConn lets nothing through to the server once it is muted, as a network that swallows packets.
 type muteConn struct {
 	net.Conn
@@ -297,6 +308,7 @@ func TestDeafListenerHangsUpAndSaysSoOnce(t *testing.T) {
 	var fixed atomic.Bool
 	again := make(chan bool, 1000)
 	e.cfg.Times.Patience, e.cfg.Times.Deaf = 100*time.Millisecond, 50*time.Millisecond
+	e.cfg.Ping = func(ctx context.Context, conn *pgx.Conn) error { return conn.Ping(context.WithoutCancel(ctx)) } // may exceed Patience
 	e.cfg.Connect = func(ctx context.Context) (*pgx.Conn, error) {
 		again <- true
 		if fixed.Load() {

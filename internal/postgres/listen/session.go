@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"errors"
 	"sync"
 	"time"
 
@@ -27,14 +28,19 @@ func (l *Listener) session(ctx context.Context) error {
 	for _, wake := range l.wake {
 		wake.Trigger() // earlier notifications were missed
 	}
-	if err := l.selfTest(ctx, conn); err != nil {
+	switch err := l.selfTest(ctx, conn); {
+	case errors.Is(err, errDeaf): // a dead connection is silent too, but must be replaced promptly
+		return cmp.Or(l.ping(ctx, conn), err)
+	case err != nil:
 		return err
 	}
 	l.heard() // a direct session, not a pooled one
+	setup, cancel := context.WithTimeout(ctx, l.cfg.Times.Connect)
+	defer cancel()
 	if l.cfg.Settled != nil {
-		defer l.cfg.Settled(ctx, conn)()
+		defer l.cfg.Settled(setup, conn)()
 	}
-	store.StayIdle(ctx, conn)
+	store.StayIdle(setup, conn)
 	ctx, end := context.WithCancelCause(ctx)
 	var watching sync.WaitGroup
 	defer watching.Wait()
