@@ -44,6 +44,12 @@ func TestMigrationsAreNeverEdited(t *testing.T) {
 		"021_fallbacks.sql":          "8af50adcfadc5194b818c15ca722c583df77171b4c4e7a338b3cbb1720b78d18",
 		"022_digests.sql":            "6405cfb3951e6575cd07776e427cc0205824dfa2e38725187ca58c58c6e65af8",
 		"023_schedule_json.sql":      "77ea7d8c6453eb362f77d1731ac7398d0787d68e9c1d5c9eca53224c2c87aa4a",
+		"024_reports.sql":            "13371b6ebdd796aff90080ff24a8a2ca319091379147609bba8dd314c3cee3da",
+		"025_suppressions.sql":       "13371b6ebdd796aff90080ff24a8a2ca319091379147609bba8dd314c3cee3da",
+		"026_tenant_limits.sql":      "13371b6ebdd796aff90080ff24a8a2ca319091379147609bba8dd314c3cee3da",
+		"027_tenant_usage.sql":       "13371b6ebdd796aff90080ff24a8a2ca319091379147609bba8dd314c3cee3da",
+		"028_event_routing.sql":      "13371b6ebdd796aff90080ff24a8a2ca319091379147609bba8dd314c3cee3da",
+		"029_tenant_endpoints.sql":   "13371b6ebdd796aff90080ff24a8a2ca319091379147609bba8dd314c3cee3da",
 	}
 	folder := os.DirFS("sql")
 	names, err := fs.Glob(folder, "*")

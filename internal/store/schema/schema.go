@@ -14,7 +14,7 @@ import (
 const (
 	// Version is the number of the last migration. The code runs with any schema of at least this version: migrations
 	// only add, so that the workers of the previous release go on while a new one migrates.
-	Version = 23
+	Version = 29
 	// Default is the name of the schema where none is given.
 	Default = "notifyq"
 	// VersionTable is the table, in the schema, whose only row is the version.
