@@ -4,6 +4,7 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/notifyq/notifyq/internal/base/keyring"
 	secrets "github.com/notifyq/notifyq/internal/base/secret"
 )
 
@@ -64,3 +65,14 @@ var lineBreak = regexp.MustCompile(`[\s,]*[\r\n][\s,]*`)
 
 // joinLines converts a list with one entry per line to a comma-separated list.
 func joinLines(text string) string { return lineBreak.ReplaceAllString(text, ",") }
+
+func encryptionKeys(into *[]string) value {
+	return value{"comma-separated keys of 32 random bytes in base64", func(given string) error {
+		keys := strings.Split(joinLines(given), ",")
+		if _, err := keyring.Parse(keys); err != nil {
+			return err
+		}
+		*into = keys
+		return nil
+	}, func() string { return count(len(*into)) }}
+}

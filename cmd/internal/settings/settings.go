@@ -35,6 +35,9 @@ type Settings struct {
 
 	APIRequireReason bool
 
+	PublicURL      string // without a trailing slash
+	EncryptionKeys []string
+
 	APIMemoryMB       int
 	APIMaxConnections int
 

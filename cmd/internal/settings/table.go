@@ -69,6 +69,8 @@ func httpRows(s *Settings) []setting {
 		groupHTTP,
 		row("HOST", "127.0.0.1", host(&s.Host), "address to listen on; 0.0.0.0 or :: listens on all interfaces"),
 		row("PORT", "3000", whole(&s.Port, 0, 65535), "port to listen on; 0 picks a free port"),
+		row("PUBLIC_URL", "", publicURL(&s.PublicURL),
+			"URL of notifyq-api as seen from the internet, for unsubscribe links and delivery reports; set it on workers too"),
 		row("LOG_LEVEL", "info", level(&s.LogLevel), "minimum log level"),
 		row("API_KEYS", "", apiKeys(&s.APIKeys),
 			"API keys, in addition to keys created with notifyq-api keys; without any key the API can only listen on loopback").keptSecret(),
@@ -197,6 +199,8 @@ func webhookRows(s *Settings) []setting {
 			"number of failed attempts after which an event is parked"),
 		row("WEBHOOK_ALLOW_CIDRS", "", cidrs(&s.WebhookAllowCIDRs),
 			"private networks that are exempt from the webhook's SSRF protection"),
+		row("ENCRYPTION_KEYS", "", encryptionKeys(&s.EncryptionKeys),
+			"keys that encrypt the secrets of tenants' webhook endpoints, newest first; use the same keys for the API and workers").keptSecret(),
 	)
 }
 
