@@ -36,6 +36,15 @@ type Event struct {
 	// AttemptedAt is the start of this attempt according to the database clock. Use it for signatures and timestamps,
 	// because the local clock may be wrong.
 	AttemptedAt time.Time
+
+	// The remaining fields describe the job, so that a publisher can route the event without a lookup. They are empty for
+	// application events, and PublishTx ignores them.
+	Tenant         string
+	Channel        Channel
+	IdempotencyKey string // masked or empty after the recipient is erased
+	Group          string
+	Category       string
+	Reason         string // the job's Reason when the event was written
 }
 
 // Publisher sends events to a message broker or a webhook. Publishing has two phases: Start begins sending, and

@@ -38,6 +38,9 @@ type RelayConfig struct {
 	Client *Client
 	// PollOnly disables LISTEN and saves one connection; see WorkerConfig.PollOnly.
 	PollOnly bool
+	// EventDetails adds the job's tenant, channel, idempotency key, group, category and reason to the bodies of job events.
+	// An event keeps the format of its first attempt. The fields of [Event] are set regardless.
+	EventDetails bool
 
 	// Concurrency is the maximum number of claimed or in-flight events, up to 10,000. The default is 500, or the
 	// endpoint's Concurrency if the Publisher has a single endpoint. Throughput is roughly Concurrency divided by the
@@ -101,7 +104,9 @@ func NewRelay(pool *pgxpool.Pool, cfg RelayConfig) (*Relay, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	return &Relay{cfg: cfg, pool: pool, store: newStore(cfg.Schema), log: cfg.Logger.With("relayId", cfg.ID), schedule: schedule}, nil
+	s := newStore(cfg.Schema)
+	s.DetailedEvents = cfg.EventDetails
+	return &Relay{cfg: cfg, pool: pool, store: s, log: cfg.Logger.With("relayId", cfg.ID), schedule: schedule}, nil
 }
 
 // defaultMaxEventDelay caps the backoff for events without a retry schedule.
@@ -269,7 +274,8 @@ func (r *Relay) endpoint(ep Endpoint) relay.Endpoint {
 func eventOf(e *relay.Event) Event {
 	out := Event{
 		ID: e.ID, Topic: e.Topic, Key: e.Key, Body: e.Body, CreatedAt: utc(e.CreatedAt), Attempt: int(e.Failures) + 1,
-		AttemptedAt: utc(e.AttemptedAt()),
+		AttemptedAt: utc(e.AttemptedAt()), Tenant: e.Tenant, Channel: Channel(e.Channel), IdempotencyKey: e.IdempotencyKey,
+		Group: e.Group, Category: e.Category, Reason: e.Reason,
 	}
 	if e.JobID != uuid.Nil {
 		out.Topic, out.Key = topicOf(e.Status), e.JobID.String()

@@ -51,14 +51,12 @@ select ` + attemptColumnsSQL + `, a.id
 
 var deleteOldSQL = register(`
 with mine as materialized (
-    select x.id from unnest($1::uuid[]) x (id)
+    select o.id, o.status, o.redrive_count from unnest($1::uuid[]) x (id) join @notification_outcomes o on o.id = any(array[x.id])
 ), outcome as (
     delete from @notification_outcomes o using mine where o.id = any(array[mine.id]) returning o.id
 ), attempt as (
     delete from @notification_attempts a using mine where a.id = any(array[mine.id])
-), asked as (
-    delete from @notifications n using mine where n.id = any(array[mine.id])
-)
+), ` + deleteNotificationsSQL + `
 select count(*) from outcome`)
 
 // ArchiveJobs is like PruneJobs, but first passes the jobs to take in the same transaction. Nothing is deleted if take

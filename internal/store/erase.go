@@ -181,8 +181,8 @@ func (s *Store) EraseHolds(ctx context.Context, q Querier, recipient int64, tena
 	return err
 }
 
-// EraseEnd counts the jobs that were not erased because a worker held them, and cancels redrives that filter by the
-// recipient.
+// EraseEnd counts the jobs that were not erased because a worker held them. It also cancels redrives that filter by
+// the recipient, and deletes the idempotency keys that events have copied.
 func (s *Store) EraseEnd(ctx context.Context, q Querier, of []Erasure, tenant *string) (held int, err error) {
 	for _, e := range of {
 		var more int
@@ -190,6 +190,9 @@ func (s *Store) EraseEnd(ctx context.Context, q Querier, of []Erasure, tenant *s
 			return 0, err
 		}
 		held += more
+		if _, err = q.Exec(ctx, s.sql(eraseEventKeysSQL), e.args()...); err != nil {
+			return 0, err
+		}
 	}
 	keys := make([]string, len(of))
 	for i := range of {

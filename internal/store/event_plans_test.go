@@ -11,19 +11,21 @@ func (p *planTables) eventPlans() map[string]planned {
 	claims := claimsOf(p.token, p.events...)
 	key := []string{"outbox_events_pkey"}
 	deferred := []string{"outbox_events_deferred", "outbox_events_pkey"}
+	claimed := []string{"outbox_events_due", "outbox_events_pkey", "notifications_pkey", "notification_outcomes_pkey"}
 	all := parkedArgs("")
 	parked := []string{"outbox_events_parked"}
 	return map[string]planned{
 		"claim": {
 			sql:    p.store.sql(claimEventsSQL),
-			args:   []any{lowAt(p.lowEvent), pgUUID(p.lowEvent.ID), planBatch, 1 << 20, pgUUID(uuid.New()), "w", micros(time.Minute)},
-			reads:  []string{"outbox_events_due", "outbox_events_pkey"},
+			args:   []any{lowAt(p.lowEvent), pgUUID(p.lowEvent.ID), planBatch, 1 << 20, pgUUID(uuid.New()), "w", micros(time.Minute), true},
+			reads:  claimed,
 			bounds: map[string]string{"outbox_events_due": "ROW(next_attempt_at, id) > ROW("},
 		},
 		"claim newest": {
-			sql: p.store.sql(claimNewestEventSQL), args: []any{lowAt(Mark{}), pgUUID(uuid.Nil), 1, 1, pgUUID(uuid.New()), "w", micros(time.Minute)},
-			reads: []string{"outbox_events_due", "outbox_events_pkey"}, walks: true,
+			sql: p.store.sql(claimNewestEventSQL), args: []any{lowAt(Mark{}), pgUUID(uuid.Nil), 1, 1, pgUUID(uuid.New()), "w", micros(time.Minute), true},
+			reads: claimed, walks: true,
 		},
+		"erase keys":   {sql: p.store.sql(eraseEventKeysSQL), args: []any{"ada@example.test", nil, nil}, reads: []string{"outbox_events_recipient"}},
 		"backlogs":     {sql: p.store.sql(eventBacklogsSQL), reads: deferred[:1]},
 		"resume":       {sql: p.store.sql(resumeEventsSQL), args: []any{"many", planBatch}, reads: deferred},
 		"resume probe": {sql: p.store.sql(resumeProbeEventSQL), args: []any{"many", 1}, reads: deferred},

@@ -34,6 +34,7 @@ func (s *Store) Publish(ctx context.Context, q Querier, id uuid.UUID, topic, key
 // ClaimedEvent is an event claimed by a relay. Topic and Key are empty for a job event, and Status is 0 for an
 // application event.
 type ClaimedEvent struct {
+	EventDetails
 	ID, JobID  uuid.UUID
 	Status     int16
 	Topic, Key string
@@ -48,29 +49,42 @@ type ClaimedEvent struct {
 // from other claims until then. An expired claim counts as a failure, to expose events that crash their relay.
 //
 // Application event bodies can be 1 MiB, so the claim also stops at a byte limit. The commit unlocks any surplus rows.
+//
+// The first claim fixes the body's format, and looks up the reason if an earlier release wrote the event. An event that
+// such a release's relay may have sent keeps the short format.
 const claimEventsTemplate = `
 with due as materialized (
-    select e.id, e.next_attempt_at, coalesce(octet_length(e.body), 0) as size
+    select e.id, e.next_attempt_at, coalesce(octet_length(e.body), 0) as size,
+           n.tenant, n.channel, n.idempotency_key, n.group_name, n.category,
+           case when e.detailed is null and e.reason is null and e.status <> {sent} then (
+               select o.reason from @notification_outcomes o where o.id = e.job_id and o.redrive_count = e.redrive_count) end as reason
       from @outbox_events e
+      left join lateral (
+          select n.tenant, n.channel, coalesce(n.masked_key, n.idempotency_key) as idempotency_key, n.group_name, n.category
+            from @notifications n where n.id = e.job_id offset 0) n on true
      where e.published_at is null and e.parked_at is null
        and (e.next_attempt_at, e.id) > ($1::timestamptz, $2::uuid) and e.next_attempt_at <= statement_timestamp()
      order by e.next_attempt_at {direction}, e.id {direction}
      limit $3
-       for update skip locked
+       for update of e skip locked
 ), fitting as materialized (
-    select s.id, s.next_attempt_at, statement_timestamp() as now
-      from (select d.id, d.next_attempt_at, sum(d.size) over (order by d.next_attempt_at {direction}, d.id {direction}) - d.size as before
+    select s.*, statement_timestamp() as now
+      from (select d.*, sum(d.size) over (order by d.next_attempt_at {direction}, d.id {direction}) - d.size as before
               from due d) s
      where s.before < $4
 )
 update @outbox_events e
    set claim_token = $5, locked_by = $6, next_attempt_at = statement_timestamp() + $7::bigint * interval '1 microsecond',
+       detailed = coalesce(e.detailed, $8::boolean and e.failure_count = 0 and e.next_attempt_at <= e.created_at),
+       reason = coalesce(e.reason, f.reason),
        deferred_for = null, failure_count = e.failure_count + (e.claim_token is not null)::int,
        last_error = case when e.claim_token is null then e.last_error else 'the relay that held it did not report back in time' end
   from fitting f
  where e.id = any(array[f.id])
 returning e.id, e.job_id, e.status, e.attempt_count, e.topic, e.key, e.body, e.created_at, f.now, e.failure_count,
-          f.next_attempt_at`
+          f.next_attempt_at, case when e.job_id is null then e.channel is not null else e.detailed end,
+          coalesce(f.tenant, e.tenant, ''), coalesce(f.channel, e.channel, ''), coalesce(f.idempotency_key, e.idempotency_key, ''),
+          coalesce(f.group_name, e.group_name, ''), coalesce(f.category, e.category, ''), coalesce(e.reason, '')`
 
 var (
 	claimEventsSQL      = register(claimEventsTemplate, "{direction}", "asc")
@@ -80,18 +94,18 @@ var (
 // ClaimEvents claims up to limit due events after a mark, stopping once their bodies total maxBytes. The result is
 // unordered.
 func (s *Store) ClaimEvents(ctx context.Context, pool *pgxpool.Pool, by Claimant, low Mark, limit, maxBytes int) ([]ClaimedEvent, error) {
-	return claimEvents(ctx, pool, s.sql(claimEventsSQL), by, low, limit, maxBytes)
+	return s.claimEvents(ctx, pool, s.sql(claimEventsSQL), by, low, limit, maxBytes)
 }
 
 // ClaimNewestEvent claims the event that fell due last, if there is one.
 func (s *Store) ClaimNewestEvent(ctx context.Context, pool *pgxpool.Pool, by Claimant) ([]ClaimedEvent, error) {
-	return claimEvents(ctx, pool, s.sql(claimNewestEventSQL), by, Mark{}, 1, 1)
+	return s.claimEvents(ctx, pool, s.sql(claimNewestEventSQL), by, Mark{}, 1, 1)
 }
 
-func claimEvents(ctx context.Context, pool *pgxpool.Pool, sql string, by Claimant, low Mark, limit, maxBytes int) ([]ClaimedEvent, error) {
+func (s *Store) claimEvents(ctx context.Context, pool *pgxpool.Pool, sql string, by Claimant, low Mark, limit, maxBytes int) ([]ClaimedEvent, error) {
 	var events []ClaimedEvent
 	err := pinned(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(sql, lowAt(low), pgUUID(low.ID), limit, maxBytes, pgUUID(by.Token), by.Worker, micros(by.Lease)).
+		b.Queue(sql, lowAt(low), pgUUID(low.ID), limit, maxBytes, pgUUID(by.Token), by.Worker, micros(by.Lease), s.DetailedEvents).
 			Query(func(rows pgx.Rows) (err error) {
 				events, err = pgx.CollectRows(rows, scanEvent)
 				return err
@@ -105,10 +119,15 @@ func scanEvent(row pgx.CollectableRow) (ClaimedEvent, error) {
 	var job pgtype.UUID
 	var status, attempts pgtype.Int2
 	var topic, key pgtype.Text
-	err := row.Scan(&e.ID, &job, &status, &attempts, &topic, &key, &e.Body, moment{&e.CreatedAt}, &e.ClaimedAt, &e.Failures, moment{&e.Due.At})
+	var detailed bool
+	err := row.Scan(&e.ID, &job, &status, &attempts, &topic, &key, &e.Body, moment{&e.CreatedAt}, &e.ClaimedAt, &e.Failures, moment{&e.Due.At},
+		&detailed, &e.Tenant, &e.Channel, &e.IdempotencyKey, &e.Group, &e.Category, &e.Reason)
 	e.JobID, e.Status, e.Topic, e.Key, e.Due.ID = job.Bytes, status.Int16, topic.String, key.String, e.ID
 	if err == nil && job.Valid {
 		e.Body = eventBody(e.ID, e.JobID, e.Status, attempts.Int16, e.CreatedAt)
+	}
+	if detailed {
+		e.Body = e.appendTo(e.Body)
 	}
 	return e, err
 }

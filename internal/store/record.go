@@ -89,7 +89,7 @@ with gone as (
      where {found} and q.claim_token = f.token
     returning q.id, q.attempt_count, q.max_attempts, q.reconciliation_granted, q.redrive_count,
               q.last_redriven_at, q.first_attempt_at, q.tenant, q.last_error, q.error_code, q.provider,
-              f.provider_id, f.warning, f.event
+              q.channel, f.provider_id, f.warning, f.event
 ), outcome as (
     insert into @notification_outcomes (id, tenant, status, finished_at, attempt_count, max_attempts, reconciliation_granted,
                                         redrive_count, last_redriven_at, first_attempt_at, last_error, error_code, provider,
@@ -100,6 +100,9 @@ with gone as (
 ), event as (
     insert into @outbox_events (id, job_id, status, redrive_count, attempt_count)
     select event, id, {sent}, redrive_count, attempt_count from gone where $4
+), used as (
+    insert into @tenant_usage_log (tenant, channel, day, sent)
+    select tenant, channel, (statement_timestamp() at time zone 'UTC')::date, count(*) from gone where tenant <> '' group by tenant, channel
 )
 select array_agg(id) from gone`
 
@@ -140,8 +143,9 @@ with gone as (
     delete from @rate_limit_reservations r using gone where r.job_id = any(array[gone.id]) and gone.class is null
        and (r.booked or (gone.attempt_count = 0 and gone.redrive_count = 0))
 ), event as (
-    insert into @outbox_events (id, job_id, status, redrive_count, attempt_count)
-    select @event_id(id, status, redrive_count), id, status, redrive_count, attempt_count from gone where $2 and status <> {cancelled}
+    insert into @outbox_events (id, job_id, status, redrive_count, attempt_count, reason)
+    select @event_id(id, status, redrive_count), id, status, redrive_count, attempt_count, reason
+      from gone where $2 and status <> {cancelled}
 )
 select id from gone`, endedColumns.parts(3)...)
 

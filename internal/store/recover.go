@@ -66,8 +66,8 @@ with stale as materialized (
            redrive_count, last_redriven_at, first_attempt_at, reason, {lease_expired}, provider
       from gone
 ), event as (
-    insert into @outbox_events (id, job_id, status, redrive_count, attempt_count)
-    select @event_id(id, {dead_lettered}::smallint, redrive_count), id, {dead_lettered}, redrive_count, attempt_count
+    insert into @outbox_events (id, job_id, status, redrive_count, attempt_count, reason)
+    select @event_id(id, {dead_lettered}::smallint, redrive_count), id, {dead_lettered}, redrive_count, attempt_count, reason
       from gone where $2 and status = {dead_lettered}
     on conflict do nothing
 ), ` + wakeFallbacksSQL + `
@@ -142,8 +142,8 @@ with over as materialized (
 ), slot as (
     delete from @rate_limit_reservations r using gone where r.job_id = any(array[gone.id]) and (r.booked or gone.first_attempt_at is null)
 ), event as (
-    insert into @outbox_events (id, job_id, status, redrive_count, attempt_count)
-    select @event_id(id, {failed}::smallint, redrive_count), id, {failed}, redrive_count, attempt_count from gone where $2
+    insert into @outbox_events (id, job_id, status, redrive_count, attempt_count, reason)
+    select @event_id(id, {failed}::smallint, redrive_count), id, {failed}, redrive_count, attempt_count, 'expired' from gone where $2
     on conflict do nothing
 )
 select id from gone`)

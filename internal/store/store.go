@@ -24,6 +24,9 @@ type Guards struct {
 
 // Store runs the statements against one schema. It holds no connection: every method takes the one to use.
 type Store struct {
+	// DetailedEvents adds EventDetails to the bodies of job events that are claimed for the first time. Set it before use.
+	DetailedEvents bool
+
 	schema   string
 	expander *strings.Replacer
 	texts    []string     // by statement
