@@ -21,6 +21,7 @@ import (
 	"github.com/notifyq/notifyq/internal/maintenance/heartbeat"
 	"github.com/notifyq/notifyq/internal/maintenance/rollup"
 	"github.com/notifyq/notifyq/internal/policy/breaker"
+	"github.com/notifyq/notifyq/internal/policy/tenant"
 	"github.com/notifyq/notifyq/internal/postgres/dbpool"
 	"github.com/notifyq/notifyq/internal/postgres/listen"
 	"github.com/notifyq/notifyq/internal/store"
@@ -247,6 +248,7 @@ func (w *Worker) engineConfig(own *pgxpool.Pool, events *listen.Throttle) engine
 	if w.cfg.Archive != nil {
 		cfg.Archive = w.cfg.Archive.take
 	}
+	cfg.Tenants = &tenant.Limits{Store: w.store, Pool: own}
 	if cfg.Checks = w.checks(own); w.cfg.Prepare != nil {
 		cfg.Prepare = w.prepare
 	}

@@ -37,6 +37,7 @@ import (
 	"github.com/notifyq/notifyq/internal/policy/breaker"
 	"github.com/notifyq/notifyq/internal/policy/gate"
 	"github.com/notifyq/notifyq/internal/policy/ratelimit"
+	"github.com/notifyq/notifyq/internal/policy/tenant"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -79,6 +80,8 @@ type Config struct {
 	// Checks and Prepare, which may be nil, make up the pre-send gate.
 	Checks  gate.Checks
 	Prepare func(ctx context.Context, job *Job) Prepared
+	// Tenants, which may be nil, must also be one of Checks.
+	Tenants *tenant.Limits
 	// CircuitChanged is called after Outages may have changed.
 	CircuitChanged func()
 	// Recorded, if set, is called after events are written to the outbox.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/policy/gate"
+	"github.com/notifyq/notifyq/internal/policy/tenant"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -26,6 +27,7 @@ type lane struct {
 	clock      *timing.Clock
 	urgentSlot bool
 	checks     gate.Checks
+	limits     *tenant.Limits
 	prepares   bool
 
 	levels    [high + 1]level // by priority
@@ -99,6 +101,7 @@ func newLane(cfg Config, lc LaneConfig) *lane {
 		clock:      cfg.Clock,
 		urgentSlot: cfg.UrgentSlot,
 		checks:     cfg.Checks,
+		limits:     cfg.Tenants,
 		prepares:   cfg.Prepare != nil,
 		tenants:    make(map[string]*tenantLoad),
 		pace:       pacer{rate: lc.RatePerSecond, shared: lc.RateShared},

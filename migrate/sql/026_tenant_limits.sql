@@ -1,5 +1,92 @@
-select 1;
+-- Limits per tenant.
+
+---- step: create tenant limit tables ----
+-- Zero means no limit, or the default horizon or weight. Rows are cleared instead of deleted, so that workers can read only
+-- the recent changes.
+create table if not exists {{.Schema}}.tenant_limits (
+    updated_at timestamptz not null,
+    paused_at  timestamptz,
+    rate       double precision not null default 0,
+    horizon_us bigint not null default 0,
+    backlog    integer not null default 0,
+    weight     integer not null default 0,
+    tenant     text collate "C" primary key,
+    quotas     jsonb not null default '{}',
+    constraint tenant_limits_valid check (tenant <> '' and least(rate, horizon_us, backlog, weight) >= 0 and jsonb_typeof(quotas) = 'object')
+);
+create index if not exists tenant_limits_updated on {{.Schema}}.tenant_limits (updated_at);
+-- Cached sizes of large backlogs: the number of unfinished jobs with an ID below before_id. Producers insert a new row
+-- instead of updating one, so they never wait for each other.
+create table if not exists {{.Schema}}.tenant_backlogs (
+    id         uuid not null,
+    before_id  uuid not null,
+    counted_at timestamptz not null,
+    jobs       integer not null,
+    tenant     text collate "C" not null,
+    primary key (tenant, id)
+);
+
+---- step: grant tenant limit tables ----
+-- Privileges follow those on notification_queue, so that an upgrade needs no new grants.
+do $$
+declare g record;
+begin
+    for g in select a.privilege_type, a.grantee::regrole as grantee
+               from pg_class c, aclexplode(c.relacl) a
+              where c.oid = '{{.Schema}}.notification_queue'::regclass and a.grantee not in (0, c.relowner) loop
+        execute format('grant %s on {{.Schema}}.tenant_limits, {{.Schema}}.tenant_backlogs to %s', g.privilege_type, g.grantee);
+        if g.privilege_type = 'INSERT' then -- scheduling reads the limits
+            execute format('grant select on {{.Schema}}.tenant_limits to %s', g.grantee);
+        end if;
+    end loop;
+end $$;
+
+---- step: add refunded_until ----
+-- The end of the last wait for a tenant limit that was added to the job's retry period.
+alter table {{.Schema}}.notification_queue add column if not exists refunded_until timestamptz;
+
+---- step: create backlog_room() ----
+-- Returns how many more jobs a tenant with a backlog limit may schedule. A count of over 1,000 jobs is reused for a second,
+-- plus two seconds per million, and only newer jobs are counted meanwhile.
+create or replace function {{.Schema}}.backlog_room(of_tenant text, max_jobs integer, changed_at timestamptz) returns integer
+    language plpgsql set search_path = pg_catalog, pg_temp set enable_seqscan = off set enable_bitmapscan = off set jit = off
+as $$
+declare
+    moment constant timestamptz := statement_timestamp();
+    boundary uuid;
+    older integer;
+    newer integer;
+    outdated uuid[];
+begin
+    select b.before_id, b.jobs into boundary, older from {{.Schema}}.tenant_backlogs b
+     where b.tenant = of_tenant and b.counted_at between changed_at and moment + interval '1 minute'
+       and b.counted_at > moment - (1000000 + 2 * b.jobs) * interval '1 microsecond'
+     order by b.counted_at desc limit 1;
+    if not found then
+        -- The margin covers concurrent inserts, whose IDs are older than their commits.
+        boundary := rpad(lpad(to_hex((extract(epoch from moment) * 1000)::bigint - 250), 12, '0'), 32, '0');
+        select count(*) into older from (
+            select from {{.Schema}}.notification_queue q
+             where q.tenant = of_tenant and q.tenant <> '' and q.status in (0, 1) and q.id < boundary
+             order by q.status, q.id limit max_jobs) t;
+        -- At a higher isolation level, the count may be old and the deletion could abort the caller's transaction.
+        if older > 1000 and current_setting('transaction_isolation') = 'read committed' then
+            select array_agg(t.id) into outdated
+              from (select b.id from {{.Schema}}.tenant_backlogs b where b.tenant = of_tenant for update skip locked) t;
+            delete from {{.Schema}}.tenant_backlogs b where b.tenant = of_tenant and b.id = any(outdated);
+            insert into {{.Schema}}.tenant_backlogs (id, before_id, counted_at, jobs, tenant)
+            values (gen_random_uuid(), boundary, moment, older, of_tenant);
+        end if;
+    end if;
+    select count(*) into newer from (
+        select from {{.Schema}}.notification_queue q
+         where q.tenant = of_tenant and q.tenant <> '' and q.status in (0, 1) and q.id >= boundary
+         order by q.status, q.id limit max_jobs) t;
+    return greatest(max_jobs - older - newer, 0);
+end $$;
 
 ---- create above / drop below ----
 
-select 1;
+drop function {{.Schema}}.backlog_room;
+alter table {{.Schema}}.notification_queue drop column refunded_until;
+drop table {{.Schema}}.tenant_backlogs, {{.Schema}}.tenant_limits;

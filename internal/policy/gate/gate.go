@@ -60,10 +60,11 @@ type Action uint8
 
 // The actions.
 const (
-	Pass   Action = iota
-	Wait          // return the job to the queue for Delay
-	Cancel        // end it as CANCELLED
-	Done          // the check has ended the claim itself
+	Pass    Action = iota
+	Wait           // return the job to the queue for Delay
+	Cancel         // end it as CANCELLED
+	Done           // the check has ended the claim itself
+	Release        // return it to its place in the queue; the check must keep it from being claimed again
 )
 
 // Checks run in order. The first verdict on a job is final.

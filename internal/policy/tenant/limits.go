@@ -1,0 +1,129 @@
+// Package tenant applies stored tenant limits in a worker.
+//
+// A tenant is held while it is paused or over a rate or quota. Its jobs stay due and unchanged, and claims skip its flows.
+// Holding or resuming a tenant therefore costs the same for any number of jobs, and preserves their order.
+package tenant
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/notifyq/notifyq/internal/policy/gate"
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+const (
+	// commitMargin is how far each read overlaps the previous one, because a change is timestamped before its commit.
+	commitMargin = 10 * time.Second
+	// reloadEvery is how often all limits are read, to catch slower commits and changes that a failover has undone.
+	reloadEvery = time.Minute
+)
+
+// Limits is a worker's copy of all tenants' limits. A nil *Limits has no limits.
+type Limits struct {
+	Store *store.Store
+	Pool  *pgxpool.Pool
+
+	refreshing         sync.Mutex
+	readAt, reloadedAt time.Time
+	since              time.Time // by the database's clock
+
+	tenants sync.Map // tenant name to *entry
+}
+
+// entry is one version of a tenant's limits. A new version has no holds.
+type entry struct {
+	store.TenantLimits
+	heldUntil sync.Map // channel, or "" for all, to time.Time
+}
+
+func (ls *Limits) entry(tenant string) *entry {
+	if ls == nil || tenant == "" {
+		return nil
+	}
+	found, _ := ls.tenants.Load(tenant)
+	e, _ := found.(*entry)
+	return e
+}
+
+// Of returns a tenant's limits, or nil. The caller must not modify them.
+func (ls *Limits) Of(tenant string) *store.TenantLimits {
+	if e := ls.entry(tenant); e != nil {
+		return &e.TenantLimits
+	}
+	return nil
+}
+
+// Weight returns a tenant's weight in the fair share.
+func (ls *Limits) Weight(tenant string) int {
+	if e := ls.entry(tenant); e != nil {
+		return max(e.Weight, 1)
+	}
+	return 1
+}
+
+// Hold stops claims for a tenant on one channel, or on all if channel is empty. The hold ends at the given local time, or
+// when the tenant's limits are no longer those given.
+func (ls *Limits) Hold(limits *store.TenantLimits, channel string, until time.Time) {
+	if e := ls.entry(limits.Tenant); e != nil && e.UpdatedAt.Equal(limits.UpdatedAt) {
+		e.heldUntil.Store(channel, until)
+	}
+}
+
+// Held reports whether a tenant's jobs on a channel must stay in the queue.
+func (ls *Limits) Held(tenant, channel string, now time.Time) bool {
+	e := ls.entry(tenant)
+	return e != nil && (e.Paused() || e.held("", now) || e.held(channel, now))
+}
+
+func (e *entry) held(channel string, now time.Time) bool {
+	until, ok := e.heldUntil.Load(channel)
+	return ok && now.Before(until.(time.Time))
+}
+
+// Refresh reads the recent changes if the copy is older than gate.CacheFor.
+func (ls *Limits) Refresh(ctx context.Context) error {
+	ls.refreshing.Lock()
+	defer ls.refreshing.Unlock()
+	began := time.Now()
+	if began.Sub(ls.readAt) < gate.CacheFor {
+		return nil
+	}
+	if began.Sub(ls.reloadedAt) >= reloadEvery {
+		ls.since = time.Time{}
+	}
+	changed, now, err := ls.Store.ChangedTenantLimits(ctx, ls.Pool, ls.since)
+	if err != nil {
+		return err
+	}
+	if ls.Put(changed...); ls.since.IsZero() {
+		ls.keepOnly(changed)
+		ls.reloadedAt = began
+	}
+	ls.readAt, ls.since = began, now.Add(-commitMargin)
+	return nil
+}
+
+// Put adds limits to the copy.
+func (ls *Limits) Put(limits ...store.TenantLimits) {
+	for _, l := range limits {
+		if e := ls.entry(l.Tenant); e == nil || !e.UpdatedAt.Equal(l.UpdatedAt) {
+			ls.tenants.Store(l.Tenant, &entry{TenantLimits: l})
+		}
+	}
+}
+
+func (ls *Limits) keepOnly(all []store.TenantLimits) {
+	exists := make(map[string]bool, len(all))
+	for i := range all {
+		exists[all[i].Tenant] = true
+	}
+	for tenant := range ls.tenants.Range {
+		if !exists[tenant.(string)] {
+			ls.tenants.Delete(tenant)
+		}
+	}
+}
