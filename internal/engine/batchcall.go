@@ -40,7 +40,7 @@ func (b *board) gather(j *Job, g *group, now time.Time) {
 	l, p := j.lane, j.provider
 	// A batch would bypass the limits of a restricted destination or recipient, which count calls.
 	restricted := func(j *Job) bool {
-		gate := p.breaker.Gate(j.traits, j.Priority == high, now)
+		gate := p.breaker.Gate(j.traits, int(j.Priority), now)
 		return gate.Open || gate.Subqueue(j.traits) != ""
 	}
 	if j.probe || j.newest || restricted(j) {

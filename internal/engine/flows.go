@@ -179,6 +179,12 @@ func (b *board) surveyed(s survey, found store.Survey, sent, now time.Time) {
 	if fs.len() == 0 && fs.cursor == nil {
 		lv.filled, lv.credit = false, 0
 	}
+	// A fast flow needs a slot before its jobs can be claimed and counted as demand.
+	if l := s.lane; l.slow > 0 && slices.ContainsFunc(found.Flows, func(f store.DueFlow) bool {
+		return !l.flowGate(breaker.TraitsOfFlow(f.Flow), f.Flow, s.priority, now).Restricted
+	}) {
+		lv.demand.note(len(l.slots)-l.slow+1, now)
+	}
 	took := min(fs.took, now.Sub(sent)) // one slow survey must not delay the next
 	fs.took, fs.surveyedAt = now.Sub(sent), now
 	fs.surveyAfter = now.Add(max(min((surveyShare-1)*took, maxSurveyGap), minSurveyGap, took))

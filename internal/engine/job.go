@@ -93,7 +93,7 @@ func (j *Job) flow() store.Flow {
 func (j *Job) mark() store.Mark { return store.Mark{At: j.NextAttemptAt, ID: j.ID} }
 
 func (j *Job) call(now time.Time) breaker.Call {
-	return breaker.Call{Traits: j.traits, Job: j.ID, Urgent: j.Priority == high, Started: j.startedAt, Ended: now}
+	return breaker.Call{Traits: j.traits, Job: j.ID, Priority: int(j.Priority), Started: j.startedAt, Ended: now}
 }
 
 // location returns the row's ctid, unless the row has been updated since the claim.

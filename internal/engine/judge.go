@@ -31,7 +31,7 @@ func (b *board) judge(j *Job, r *Result, now time.Time) (v verdict) {
 		j.provider.breaker.Succeeded(&call)
 	case ClassPermanent:
 	default:
-		f := breaker.Failure{Cause: r.cause(), Scope: r.Scope, Wait: r.RetryAfter}
+		f := breaker.Failure{Cause: r.cause(), Scope: r.Scope, Wait: r.RetryAfter, Cost: l.costOf(j, now)}
 		if j.RefusedFor != 0 {
 			f.RefusedAt = j.claimedAt.Add(-j.RefusedFor)
 		}
@@ -39,6 +39,14 @@ func (b *board) judge(j *Job, r *Result, now time.Time) (v verdict) {
 	}
 	v.events, v.surplus = l.events(j.provider), b.recheck(l, now)
 	return v
+}
+
+// costOf returns by how long j's call delayed a backlog, or 0 if there is none.
+func (l *lane) costOf(j *Job, now time.Time) time.Duration {
+	if l.backlog == 0 {
+		return 0
+	}
+	return max(now.Sub(j.startedAt)/time.Duration(l.share.runMost), l.pace.meanGap)
 }
 
 func (r *Result) cause() breaker.Cause {

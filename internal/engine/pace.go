@@ -7,10 +7,11 @@ import (
 
 // pacer spaces the starts of one channel at its configured rate.
 type pacer struct {
-	rate   float64 // starts per second; 0: no limit
-	shared bool    // by all workers: only starts reserved in the database count
-	next   time.Time
-	starts []starts
+	rate    float64 // starts per second; 0: no limit
+	shared  bool    // by all workers: only starts reserved in the database count
+	next    time.Time
+	starts  []starts
+	meanGap time.Duration // between this worker's starts, which get only a part of a shared rate
 	// reserveFirst is set while a shared rate has a backlog. The worker then claims only for starts that it has reserved,
 	// so that an urgent job goes to the worker whose start comes next.
 	reserveFirst bool
@@ -101,9 +102,12 @@ func (p *pacer) take(now time.Time) {
 	if !p.limited() {
 		return
 	}
+	gap := p.gap()
 	if p.shared {
 		p.use()
+		gap += min(max(now.Sub(p.next), 0), time.Second)
 	}
+	p.meanGap += (gap - p.meanGap) / 4
 	if p.next.Before(now.Add(-paceSlack)) {
 		p.next = now
 	}

@@ -213,7 +213,7 @@ func (a *allowance) allows(f *flow) bool {
 	if a.now.Before(f.restUntil) || (gate.Slow && a.slow <= 0) {
 		return false
 	}
-	return !gate.Restricted || a.budget(gate.via).Left(f.traits, a.priority == high) > 0
+	return !gate.Restricted || a.budget(gate.via).Left(f.traits, a.priority) > 0
 }
 
 func ceilDiv(a, b int) int { return (a + b - 1) / b }

@@ -113,7 +113,7 @@ func (a *allowance) take(t breaker.Traits, gate passage, n int) int {
 	if gate.Slow {
 		n = min(n, max(a.slow, 0))
 	}
-	if n = a.budget(gate.via).Take(t, a.priority == high, n); gate.Slow {
+	if n = a.budget(gate.via).Take(t, a.priority, n); gate.Slow {
 		a.slow -= n
 	}
 	return n

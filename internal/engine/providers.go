@@ -60,12 +60,12 @@ type passage struct {
 
 // gate checks a waiting job.
 func (l *lane) gate(j *Job, now time.Time) passage {
-	urgent := j.Priority == high
+	priority := int(j.Priority)
 	g := passage{via: j.provider}
 	if !j.probe {
-		g.via = l.route(j.traits, j.flow(), urgent, now)
+		g.via = l.route(j.traits, j.flow(), priority, now)
 	}
-	switch g.Gate = g.via.breaker.Gate(j.traits, urgent, now); {
+	switch g.Gate = g.via.breaker.Gate(j.traits, priority, now); {
 	case j.probe:
 		g.Gate = breaker.Gate{Slow: g.Slow}
 	case j.newest:
@@ -73,21 +73,21 @@ func (l *lane) gate(j *Job, now time.Time) passage {
 	default:
 		g.Restricted = g.Restricted || g.via.capped
 	}
-	g.Wait = g.Wait || (g.via.capped && (!g.via.pace.ready(now) || l.freeAt(g.via, urgent, now) <= 0))
+	g.Wait = g.Wait || (g.via.capped && (!g.via.pace.ready(now) || l.freeAt(g.via, priority, now) <= 0))
 	return g
 }
 
 // flowGate checks the jobs of a flow that have the given traits.
 func (l *lane) flowGate(t breaker.Traits, f store.Flow, priority int, now time.Time) passage {
-	p := l.route(t, f, priority == high, now)
-	g := passage{Gate: p.breaker.Gate(t, priority == high, now), via: p}
+	p := l.route(t, f, priority, now)
+	g := passage{Gate: p.breaker.Gate(t, priority, now), via: p}
 	g.Restricted = g.Restricted || p.capped
 	return g
 }
 
 // freeAt returns how many more calls p may have. Like a channel, it keeps a slot for HIGH jobs.
-func (l *lane) freeAt(p *provider, urgent bool, now time.Time) int {
-	if !urgent && l.urgentSlot && p.Concurrency >= minUrgentConcurrency && l.urgentInUse(now) {
+func (l *lane) freeAt(p *provider, priority int, now time.Time) int {
+	if priority < high && l.urgentSlot && p.Concurrency >= minUrgentConcurrency && l.urgentInUse(now) {
 		return p.Concurrency - p.running - 1
 	}
 	return p.Concurrency - p.running
@@ -98,7 +98,7 @@ func (l *lane) budget(p *provider, priority int, now time.Time) *breaker.Budget 
 	calls := unlimited
 	if p.capped {
 		turns := int(horizon / max(l.callTime(now), time.Millisecond))
-		calls = min(p.pace.within(horizon, now), l.freeAt(p, priority == high, now)+turns*p.Concurrency)
+		calls = min(p.pace.within(horizon, now), l.freeAt(p, priority, now)+turns*p.Concurrency)
 	}
 	return p.breaker.Budget(now, horizon, calls, p.perCall)
 }

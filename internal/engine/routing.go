@@ -90,7 +90,7 @@ func (l *lane) choice(tenant string, now time.Time) string {
 
 // route returns the first eligible provider that works. One that keeps failing gets one call at a time until its circuit
 // opens, because each call without a clear result ties another job to it.
-func (l *lane) route(t breaker.Traits, f store.Flow, urgent bool, now time.Time) *provider {
+func (l *lane) route(t breaker.Traits, f store.Flow, priority int, now time.Time) *provider {
 	providers, first := l.eligible(f, now)
 	if len(providers) == 1 {
 		return providers[0]
@@ -102,8 +102,8 @@ func (l *lane) route(t breaker.Traits, f store.Flow, urgent bool, now time.Time)
 		switch {
 		case !failing:
 			return p
-		case p.breaker.Gate(t, urgent, now).Open:
-		case p.running == 0 && (!urgent || now.Sub(failedAt) > avoidFor):
+		case p.breaker.Gate(t, priority, now).Open:
+		case p.running == 0 && (priority < high || now.Sub(failedAt) > avoidFor):
 			return p
 		case lastResort == nil:
 			lastResort = p
@@ -130,10 +130,10 @@ func (l *lane) checkRouting(j *Job, now time.Time) {
 // restrictedScope returns the scope of the subqueue in which j blocks no other job. It includes a circuit that diverts j from
 // its flow's provider; otherwise j would be claimed for one provider and released for the other in a loop.
 func (l *lane) restrictedScope(j *Job, gate passage, now time.Time) string {
-	scope, urgent := gate.Subqueue(j.traits), j.Priority == high
+	scope, priority := gate.Subqueue(j.traits), int(j.Priority)
 	if scope == "" && l.Route != nil {
-		usual := l.route(breaker.TraitsOfFlow(j.flow()), j.flow(), urgent, now)
-		scope = usual.breaker.Gate(j.traits, urgent, now).Subqueue(j.traits)
+		usual := l.route(breaker.TraitsOfFlow(j.flow()), j.flow(), priority, now)
+		scope = usual.breaker.Gate(j.traits, priority, now).Subqueue(j.traits)
 	}
 	return scope
 }
@@ -148,18 +148,18 @@ func (l *lane) reroute(j *Job, r *Result, now time.Time) (failover bool) {
 		return false
 	}
 	later := providers[slices.Index(providers, j.provider)+1:]
-	next := firstClosed(later, j.traits, j.Priority == high, now)
+	next := firstClosed(later, j.traits, int(j.Priority), now)
 	j.setRouting(store.Routing{Provider: cmp.Or(next, providers[0]).Name})
 	if r.CircuitOpen { // the circuit respects this provider's delay, and the others need not
 		r.RetryAfter = 0
 	}
 	// If next keeps failing, route skips it. The job then returns to a provider that has refused it, so it must back off.
-	return next != nil && slices.Contains(later, l.route(j.traits, j.flow(), j.Priority == high, now))
+	return next != nil && slices.Contains(later, l.route(j.traits, j.flow(), int(j.Priority), now))
 }
 
-func firstClosed(providers []*provider, t breaker.Traits, urgent bool, now time.Time) *provider {
+func firstClosed(providers []*provider, t breaker.Traits, priority int, now time.Time) *provider {
 	for _, p := range providers {
-		if !p.breaker.Gate(t, urgent, now).Open {
+		if !p.breaker.Gate(t, priority, now).Open {
 			return p
 		}
 	}
@@ -171,7 +171,7 @@ func (l *lane) markFailedOver(p *provider, holds []store.Hold, now time.Time) {
 	for i := range holds {
 		h := &holds[i]
 		t := breaker.Traits{Tenant: h.Tenant, Destination: h.Destination, Recipient: h.Recipient}
-		g := l.flowGate(t, store.Flow{Tenant: h.Tenant}, normal, now)
+		g := l.flowGate(t, store.Flow{Tenant: h.Tenant}, low, now)
 		h.FailedOver = h.Open && g.via != p && !g.Open && slices.Contains(l.failover, p)
 	}
 }

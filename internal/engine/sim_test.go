@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"flag"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -14,14 +15,23 @@ import (
 )
 
 var (
-	simDays = flag.Int("sim.days", 30, "how many days TestGeneratedDays simulates")
-	simSeed = flag.Uint64("sim.seed", 1, "the seed of the first day")
+	simDays  = flag.Int("sim.days", 30, "how many days TestGeneratedDays simulates")
+	simSeed  = flag.Uint64("sim.seed", 1, "the seed of the first day")
+	simMatch = flag.String("sim.match", "", "simulate only the days whose description matches this regular expression")
 )
 
 // For 10,000 days: go test ./internal/engine -run TestGeneratedDays -v -timeout 0 -sim.days 10000
 func TestGeneratedDays(t *testing.T) {
 	t.Parallel()
 	simulateDays(t, *simSeed, *simDays)
+}
+
+// Throttling in fleets of slow workers, invoices behind a broken campaign, and a hang with two slots.
+func TestDifficultDays(t *testing.T) {
+	t.Parallel()
+	for _, seed := range []uint64{5190, 4731, 2029, 2667, 1935, 2575} {
+		simulateDays(t, seed, 1)
+	}
 }
 
 // measure collects one figure over all days.
@@ -43,6 +53,9 @@ func simulateDays(t *testing.T, first uint64, days int) {
 	var r simReport
 	for seed := first; seed < first+uint64(days); seed++ {
 		d := newSimDay(seed)
+		if !regexp.MustCompile(*simMatch).MatchString(fmt.Sprint(d)) {
+			continue
+		}
 		var healthy *simFleet
 		synctest.Test(t, func(t *testing.T) { healthy = d.play(t, false) })
 		synctest.Test(t, func(t *testing.T) { r.add(t, &d, d.play(t, true), healthy) })

@@ -56,6 +56,9 @@ type Breaker struct {
 	troubles   int // failures since the last success
 	troubledAt time.Time
 
+	unthrottledAt time.Time // of the last success outside any lowered rate
+	restUntil     time.Time // the latest of any throttle
+
 	successes successes
 	latency   latency
 	fleet     fleet
@@ -77,7 +80,7 @@ type state struct {
 type Call struct {
 	Traits
 	Job            uuid.UUID
-	Urgent         bool
+	Priority       int
 	Started, Ended time.Time
 }
 

@@ -29,6 +29,7 @@ type Failure struct {
 	Cause     Cause
 	Scope     store.ScopeKind // as the provider stated it; 0: unknown
 	Wait      time.Duration   // as the provider asked
+	Cost      time.Duration   // by how long the call delayed a backlog
 	RefusedAt time.Time       // when the job's run of account errors began; zero if this is not part of one
 }
 
@@ -74,7 +75,7 @@ type circuit struct {
 
 	open     bool
 	wide     bool // see store.Hold
-	strict   bool // HIGH jobs are held too, although none has failed
+	strict   bool // every priority is held
 	cause    Cause
 	job      uuid.UUID
 	openedAt time.Time
@@ -83,9 +84,9 @@ type circuit struct {
 	sharing
 }
 
-// holds lets HIGH jobs pass until one has failed: a campaign's failures say little about login codes.
-func (c *circuit) holds(urgent bool) bool {
-	return c.open && (!urgent || c.strict || c.failures.urgent)
+// holds lets a higher priority pass until it has failed too: a campaign's failures say little about invoices or login codes.
+func (c *circuit) holds(priority int) bool {
+	return c.open && (c.strict || priority <= c.failures.priority)
 }
 
 // Succeeded records a successful call.
@@ -93,7 +94,9 @@ func (b *Breaker) Succeeded(c *Call) {
 	b.successes.add(c)
 	b.troubles = 0
 	b.fleet.succeeded(c)
+	throttled := false
 	for s := range b.known(c.Traits) {
+		throttled = throttled || s.throttle.active()
 		s.throttle.succeeded(c)
 		k := &s.circuit
 		stale := c.Started.Before(k.failures.since.Add(-minFailing)) || c.Ended.Before(k.waitEnd)
@@ -104,6 +107,9 @@ func (b *Breaker) Succeeded(c *Call) {
 			b.close(s, c)
 		}
 		k.failures, k.aloneUntil, k.succeeded = evidence{}, time.Time{}, latest(k.succeeded, c.Started)
+	}
+	if !throttled {
+		b.unthrottledAt = c.Ended
 	}
 }
 
@@ -121,7 +127,7 @@ func (b *Breaker) close(s *state, c *Call) {
 
 // Failed records a failed call. Permanent errors are not reported: they say nothing about other jobs.
 func (b *Breaker) Failed(c *Call, f Failure) (v Verdict) {
-	held := b.holder(c.Traits, false)
+	held := b.holder(c.Traits, low)
 	if f.Cause == Misconfigured {
 		v.Blamed = b.successes.blame(c, &f) && (held == nil || held.Kind < store.ScopeTenant)
 	}
@@ -172,9 +178,9 @@ func (b *Breaker) Failing(t Traits) (last time.Time, failing bool) {
 }
 
 // holder returns the widest open circuit that holds t, or nil.
-func (b *Breaker) holder(t Traits, urgent bool) (widest *state) {
+func (b *Breaker) holder(t Traits, priority int) (widest *state) {
 	for s := range b.known(t) {
-		if s.circuit.holds(urgent) {
+		if s.circuit.holds(priority) {
 			widest = s
 		}
 	}
@@ -227,10 +233,10 @@ func (b *Breaker) open(s *state, c *Call, f *Failure) {
 
 func (b *Breaker) failedAgain(s *state, c *Call, f *Failure) {
 	k := &s.circuit
-	heldUrgent := k.holds(true)
+	priority, strict := k.failures.priority, k.strict
 	k.failures.add(c)
 	b.extend(s, c, f)
-	if k.holds(true) != heldUrgent {
+	if k.failures.priority != priority || k.strict != strict {
 		b.version++
 	}
 	if k.cooldowns > k.reported {

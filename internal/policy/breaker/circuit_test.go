@@ -25,10 +25,10 @@ func newCalls() *calls { return &calls{Breaker: newBreaker(), now: time.Now()} }
 func (c *calls) to(pattern string, n int) *Call {
 	tenant, recipient, _ := strings.Cut(strings.ReplaceAll(pattern, "N", strconv.Itoa(n)), "/")
 	c.now = c.now.Add(200 * time.Millisecond)
-	return &Call{Traits: TraitsOf(tenant, recipient), Job: uuid.New(), Started: c.now, Ended: c.now}
+	return &Call{Traits: TraitsOf(tenant, recipient), Job: uuid.New(), Priority: low, Started: c.now, Ended: c.now}
 }
 
-func (c *calls) holds(job string) bool { return c.Gate(c.to(job, 0).Traits, false, c.now).Open }
+func (c *calls) holds(job string) bool { return c.Gate(c.to(job, 0).Traits, low, c.now).Open }
 
 func TestCircuitOpensForTheNarrowestScope(t *testing.T) {
 	t.Parallel()
@@ -60,17 +60,19 @@ func TestCircuitOpensForTheNarrowestScope(t *testing.T) {
 	}
 }
 
-func TestHighJobsPassUntilOneFails(t *testing.T) {
+func TestHigherPrioritiesPassUntilTheyFail(t *testing.T) {
 	t.Parallel()
 	c := newCalls()
 	for n := range openAfter {
 		c.Failed(c.to("a/N@x", n), Failure{})
 	}
-	code := c.to("a/code@x", 0)
-	code.Urgent = true
-	require.False(t, c.Gate(code.Traits, true, c.now).Open)
-	c.Failed(code, Failure{})
-	require.True(t, c.Gate(code.Traits, true, c.now).Open)
+	for priority := low + 1; priority <= high; priority++ {
+		call := c.to("a/code@x", 0)
+		call.Priority = priority
+		require.False(t, c.Gate(call.Traits, priority, c.now).Open)
+		c.Failed(call, Failure{})
+		require.True(t, c.Gate(call.Traits, priority, c.now).Open)
+	}
 }
 
 func TestJobIsBlamedOnlyAfterALaterSuccessOfItsTenant(t *testing.T) {

@@ -15,7 +15,7 @@ const spread = 3
 type evidence struct {
 	calls                             int
 	since, last                       time.Time
-	urgent                            bool // a HIGH job was among them
+	priority                          int // the highest among them
 	jobs, recipients, places, tenants distinct
 }
 
@@ -23,7 +23,7 @@ func (e *evidence) add(c *Call) {
 	if e.calls++; e.calls == 1 {
 		e.since = c.Started
 	}
-	e.last, e.urgent = c.Ended, e.urgent || c.Urgent
+	e.last, e.priority = c.Ended, max(e.priority, c.Priority)
 	e.jobs.add(c.key())
 	e.recipients.add(c.Recipient)
 	e.places.add(c.place())

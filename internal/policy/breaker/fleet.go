@@ -203,6 +203,6 @@ func (b *Breaker) lapse(s *state, now time.Time) {
 	if now.Before(k.idleAt) {
 		k.aloneUntil = now.Add(aloneFor)
 	}
-	k.open, k.ramp, s.throttle.next = false, ramp{since: now}, now
+	k.open, k.ramp, s.throttle.next = false, ramp{since: now}, latest(now, s.throttle.restUntil)
 	b.emit(Closed, s, 0)
 }

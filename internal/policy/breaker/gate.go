@@ -21,11 +21,12 @@ type Gate struct {
 func (g Gate) Subqueue(t Traits) string { return t.subqueue(g.narrowest) }
 
 // Gate checks a job or a flow.
-func (b *Breaker) Gate(t Traits, urgent bool, now time.Time) (g Gate) {
+func (b *Breaker) Gate(t Traits, priority int, now time.Time) (g Gate) {
 	if !b.Restricted() {
 		return g
 	}
 	var slowest store.ScopeKind
+	urgent := priority == high
 	for s := range b.known(t) {
 		if !s.listed {
 			continue
@@ -33,7 +34,7 @@ func (b *Breaker) Gate(t Traits, urgent bool, now time.Time) (g Gate) {
 		if s.slowness.applies(urgent) {
 			g.Slow, slowest = true, s.Kind
 		}
-		open, ramp := s.circuit.holds(urgent), s.circuit.ramp.limit(now)
+		open, ramp := s.circuit.holds(priority), s.circuit.ramp.limit(now)
 		if open || s.throttle.active() || ramp < b.cfg.Concurrency {
 			g.narrowest = cmp.Or(g.narrowest, s.Kind)
 		}
@@ -99,13 +100,13 @@ func (b *Breaker) Budget(now time.Time, horizon time.Duration, calls, perCall in
 }
 
 // Left returns how many starts remain for t.
-func (u *Budget) Left(t Traits, urgent bool) int {
+func (u *Budget) Left(t Traits, priority int) int {
 	n := u.left
 	for s := range u.b.known(t) {
-		if s.circuit.holds(urgent) {
+		if s.circuit.holds(priority) {
 			return 0
 		}
-		starts := min(s.throttle.within(u.horizon, urgent, u.now), 2*s.circuit.ramp.limit(u.now))
+		starts := min(s.throttle.within(u.horizon, priority == high, u.now), 2*s.circuit.ramp.limit(u.now))
 		if s.Kind >= store.ScopeTenant { // the jobs of narrower restrictions are not batched
 			starts *= u.perCall
 		}
@@ -115,8 +116,8 @@ func (u *Budget) Left(t Traits, urgent bool) int {
 }
 
 // Take grants up to n starts.
-func (u *Budget) Take(t Traits, urgent bool, n int) int {
-	n = min(n, u.Left(t, urgent))
+func (u *Budget) Take(t Traits, priority, n int) int {
+	n = min(n, u.Left(t, priority))
 	u.left -= n
 	for s := range u.b.known(t) {
 		u.used[s] += n

@@ -10,8 +10,8 @@ import (
 )
 
 // Holder returns the open circuit whose probes a job or flow competes for.
-func (b *Breaker) Holder(t Traits, urgent bool) (scope store.Scope, ok bool) {
-	if s := b.holder(t, urgent); s != nil {
+func (b *Breaker) Holder(t Traits, priority int) (scope store.Scope, ok bool) {
+	if s := b.holder(t, priority); s != nil {
 		return s.Scope, true
 	}
 	return scope, false
@@ -26,8 +26,8 @@ type ranked struct {
 }
 
 const (
-	high   = 3
-	newFor = 3 * time.Second
+	low, high = 1, 3 // priorities
+	newFor    = 3 * time.Second
 )
 
 // Rank sorts candidates for a probe, best first, and drops those that the grant does not cover. A candidate without a

@@ -38,7 +38,7 @@ type slowness struct {
 	slow        bool
 }
 
-func (s *slowness) applies(urgent bool) bool { return s.slow && (!urgent || s.calls.urgent) }
+func (s *slowness) applies(urgent bool) bool { return s.slow && (!urgent || s.calls.priority == high) }
 
 func (s *slowness) expire(now time.Time) {
 	if s.slow && now.Sub(s.calls.last) > forgetSlowAfter {
@@ -83,7 +83,7 @@ func (b *Breaker) Timed(c *Call, succeeded bool) {
 		if k.debt == 0 && c.Started.Before(k.fast) {
 			continue
 		}
-		if k.slow && c.Urgent && !k.calls.urgent {
+		if k.slow && c.Priority == high && k.calls.priority < high {
 			b.version++
 		}
 		if k.calls.add(c); k.suspectedAt.IsZero() && k.calls.spans(s.Kind, 0, slowSpread, spread) {

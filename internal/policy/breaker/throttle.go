@@ -12,6 +12,8 @@ import (
 const (
 	// throttledPlaces is how many destinations must be throttled before their tenant is. Fewer get a rate each.
 	throttledPlaces = 32
+	// fewPlaces suffice if most of the tenant's calls are refused while other tenants succeed.
+	fewPlaces = 8
 	// refusalWindow is how long refusals count as evidence.
 	refusalWindow = 10 * time.Second
 	restartRate   = 2
@@ -21,6 +23,11 @@ const (
 	urgentPatience = 300 * time.Millisecond
 	// skipPenalty suspends early starts after a HIGH job was refused, or a HIGH campaign would ignore the rate.
 	skipPenalty = 4 * time.Second
+	// While healthy jobs wait, refused calls may take one part in refusalShare of a worker's capacity. The learner alone does
+	// not ensure that: a worker of a large fleet sees too few calls.
+	refusalShare = 25
+	competesFor  = 3 * time.Second
+	maxRest      = 20 * time.Second
 )
 
 // throttle spaces the starts of a scope at the rate that the provider accepts.
@@ -28,9 +35,11 @@ type throttle struct {
 	learner
 	refusals    evidence
 	consecutive int
+	passed      int // successes since the first of refusals
 	// balance is recent refusals less successes. If it stays high, an inferred rate does not explain the refusals.
 	balance     int
 	next        time.Time
+	restUntil   time.Time // see refusalShare
 	skippedAt   time.Time
 	skips       int       // early starts that were accepted since the last refusal
 	job         uuid.UUID // the last one refused
@@ -82,6 +91,7 @@ func (t *throttle) refund() {
 }
 
 func (t *throttle) succeeded(c *Call) {
+	t.passed++
 	blackout := t.consecutive >= spread && c.Ended.Sub(t.acceptedAt) >= minThrottled
 	if t.consecutive, t.acceptedAt = 0, c.Ended; !t.active() {
 		return
@@ -90,7 +100,7 @@ func (t *throttle) succeeded(c *Call) {
 		t.slowStart, t.next = true, c.Ended
 		t.set(max(t.learned, restartRate), c.Ended)
 	}
-	if c.Urgent && c.Started.Sub(t.skippedAt) < urgentPatience {
+	if c.Priority == high && c.Started.Sub(t.skippedAt) < urgentPatience {
 		t.skippedAt = time.Time{} // the early start did no harm
 		t.skips++
 		t.slowStart = t.slowStart || t.skips >= spread
@@ -117,13 +127,19 @@ func (b *Breaker) throttled(suspects []*state, c *Call, f *Failure) {
 			}
 		}
 		charged, suspects = suspects[limited], suspects[:limited]
+	} else {
+		b.unthrottledAt = time.Time{} // the limit may be the whole account's
 	}
 	for _, s := range suspects {
 		t := &s.throttle
 		s.noteRefusal(c)
 		t.consecutive++
+		places := throttledPlaces
+		if b.troubles < t.consecutive && t.refusals.calls >= 2*t.passed {
+			places = fewPlaces
+		}
 		// Under a wider rate, every scope sees an occasional refusal.
-		if t.refusals.spans(s.Kind, f.Scope, spread, throttledPlaces) && (limited < 0 || t.consecutive >= spread) {
+		if t.refusals.spans(s.Kind, f.Scope, spread, places) && (limited < 0 || t.consecutive >= spread) {
 			charged = s
 		}
 	}
@@ -138,7 +154,7 @@ func (s *state) noteRefusal(c *Call) {
 		window *= 3
 	}
 	if c.Ended.Sub(t.refusals.since) > window {
-		t.refusals = evidence{}
+		t.refusals, t.passed = evidence{}, 0
 	}
 	t.refusals.add(c)
 }
@@ -147,7 +163,7 @@ func (s *state) noteRefusal(c *Call) {
 func (b *Breaker) charge(charged *state, c *Call, f *Failure) {
 	t := &charged.throttle
 	t.job, t.refusedAt, t.skips = c.Job, c.Ended, 0
-	if c.Urgent {
+	if c.Priority == high {
 		t.skippedAt = c.Ended.Add(skipPenalty)
 	}
 	if f.Scope == 0 {
@@ -158,5 +174,9 @@ func (b *Breaker) charge(charged *state, c *Call, f *Failure) {
 		t.refused(c.Ended)
 	} else if t.begin(b.successes.perSecond(charged.Scope, c.Ended), c.Ended) && !b.restrict(charged) {
 		t.learner = learner{}
+	}
+	if t.active() && f.Cost > 0 && c.Ended.Sub(b.unthrottledAt) < competesFor {
+		b.restUntil = c.Ended.Add(min(max(b.restUntil.Sub(c.Ended), 0)+refusalShare*f.Cost, maxRest))
+		t.restUntil, t.next = b.restUntil, latest(t.next, b.restUntil)
 	}
 }

@@ -93,9 +93,9 @@ func deliverTo(g gateway, workers int, lasts time.Duration, most int) (accepted,
 			active[c.p]--
 			if c.ok {
 				g.release()
-				c.p.Succeeded(&Call{Started: now, Ended: now})
+				c.p.Succeeded(&Call{Priority: low, Started: now, Ended: now})
 			} else {
-				c.p.Failed(&Call{Started: now, Ended: now}, Failure{Cause: Throttled, Scope: store.ScopeProvider})
+				c.p.Failed(&Call{Priority: low, Started: now, Ended: now}, Failure{Cause: Throttled, Scope: store.ScopeProvider})
 			}
 			if at > settle && c.ok {
 				accepted++
@@ -106,7 +106,7 @@ func deliverTo(g gateway, workers int, lasts time.Duration, most int) (accepted,
 		calls = left
 		for i := range breakers {
 			p := breakers[(i+int(at/tick))%workers]
-			for active[p] < most && !p.Gate(Traits{}, false, now).Wait {
+			for active[p] < most && !p.Gate(Traits{}, low, now).Wait {
 				p.Acquire(Traits{}, now)
 				ok := g.take(now)
 				active[p]++
@@ -150,7 +150,7 @@ func TestFewRefusalsSetNoRate(t *testing.T) {
 	b, now := newBreaker(), time.Now()
 	for i := range 10_000 {
 		now = now.Add(time.Millisecond)
-		c := &Call{Traits: TraitsOf("", fmt.Sprintf("u%d@example.test", i)), Job: uuid.New(), Started: now, Ended: now}
+		c := &Call{Priority: low, Traits: TraitsOf("", fmt.Sprintf("u%d@example.test", i)), Job: uuid.New(), Started: now, Ended: now}
 		if i%20 == 19 {
 			b.Failed(c, Failure{Cause: Throttled})
 		} else {
