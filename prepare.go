@@ -10,6 +10,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/engine"
 	"github.com/notifyq/notifyq/internal/engine/testmode"
+	"github.com/notifyq/notifyq/internal/intake/address"
 	"github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/policy/digest"
 	"github.com/notifyq/notifyq/internal/policy/fallback"
@@ -17,6 +18,7 @@ import (
 	"github.com/notifyq/notifyq/internal/policy/group"
 	"github.com/notifyq/notifyq/internal/policy/redrive"
 	"github.com/notifyq/notifyq/internal/policy/sensitive"
+	"github.com/notifyq/notifyq/internal/policy/suppression"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -76,6 +78,7 @@ func (w *Worker) checks(pool *pgxpool.Pool) gate.Checks {
 	return gate.Checks{
 		group.Check{Store: w.store, Pool: pool},
 		sensitive.Check{},
+		suppression.Check{Store: w.store, Pool: pool, Canonical: address.Canonical},
 		digest.Check{Store: w.store, Pool: pool, Wake: func() { w.engine.Load().Wake() }},
 		&category.Check{Store: w.store, Pool: pool, Logger: w.cfg.Logger, Advanced: testmode.Get(&w.cfg).Advanced},
 		fallback.Check{Store: w.store, Pool: pool}, // after quiet hours, because it cancels the primary

@@ -3,12 +3,12 @@ package message
 import (
 	"errors"
 	"fmt"
-	"iter"
 	"mime"
 	"strings"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/intake/address"
+	"github.com/notifyq/notifyq/internal/wire/addresslist"
 	"github.com/notifyq/notifyq/internal/wire/mailaddr"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
@@ -131,7 +131,7 @@ func parseAddresses(field string, value []byte, limit int) ([]Address, error) {
 		}
 	case '"':
 		text, _ := parseString(field, value)
-		for item := range splitList(text) {
+		for item := range addresslist.Split(text) {
 			a, err := splitName(item)
 			if err != nil {
 				return nil, invalid(field, err.Error())
@@ -148,30 +148,4 @@ func parseAddresses(field string, value []byte, limit int) ([]Address, error) {
 		return nil, invalid(field, fmt.Sprintf("must have at most %d addresses", limit))
 	}
 	return list, nil
-}
-
-// splitList splits s at each comma or semicolon that follows an address. Earlier ones belong to a display name.
-func splitList(s string) iter.Seq[string] {
-	return func(yield func(string) bool) {
-		start, quoted, complete := 0, false, false
-		for i := 0; i < len(s); i++ {
-			switch c := s[i]; {
-			case c == '"':
-				quoted = !quoted
-			case quoted && c == '\\':
-				i++
-			case quoted:
-			case c == '@':
-				complete = complete || i > 0 && s[i-1] != ' ' // "Ann @ Shop" is a name
-			case complete && (c == ',' || c == ';'):
-				if !yield(s[start:i]) {
-					return
-				}
-				start, complete = i+1, false
-			}
-		}
-		if strings.TrimSpace(s[start:]) != "" {
-			yield(s[start:])
-		}
-	}
 }

@@ -11,7 +11,7 @@ import (
 
 // needsCheck reports whether j must pass the gate, or pass it again, before it starts.
 func (j *Job) needsCheck(now time.Time) bool {
-	return now.Sub(j.checkedAt) > gate.MaxAge && j.lane.checks.Apply(j.Claimed)
+	return now.Sub(j.checkedAt) > gate.MaxAge && (j.rulesOutdated(now) || j.lane.checks.Apply(j.Claimed))
 }
 
 // check sets the verdicts of the jobs that a check applies to.
@@ -57,6 +57,7 @@ func (e *Engine) stop(j *Job) {
 
 // withPassed returns the jobs that pass the gate.
 func (s *starter) withPassed(ctx context.Context, jobs []*Job) []*Job {
+	s.refreshRules(ctx, jobs)
 	s.e.check(ctx, jobs)
 	return slices.DeleteFunc(jobs, func(j *Job) bool {
 		if j.stopped() {

@@ -26,6 +26,7 @@ type starter struct {
 	gone    map[*Job]error // queued here while being deferred, with the deferral's error, if any
 	asked   time.Time      // when the last admission was sent
 	took    time.Duration  // recent peak time from asked to the start
+	rules   cachedRules
 	first   firstAdmissions
 	batches []*batchCall // started at the end of prepare
 }

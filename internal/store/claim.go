@@ -58,6 +58,7 @@ type Claimed struct {
 	Payload                                  []byte
 	TraceContext                             string
 	Priority, AttemptCount, MaxAttempts      int16
+	Rules                                    Rules
 	RedriveCount                             int32
 	Park                                     bool
 	Packed                                   bool // Payload is a manifest; see LoadPayload
@@ -75,6 +76,7 @@ type Claimed struct {
 	Resumed                                  bool          // a success has already ended one wait after such a call
 	Subqueue                                 string
 	Location                                 RowLocation
+	Warning                                  string // set by a check that changed Payload
 }
 
 // RowLocation is a queue row's ctid. It saves an index descent until the row is updated or the table is rewritten. It
@@ -139,7 +141,7 @@ update @notification_queue q
 returning q.id, n.tenant, n.channel, n.recipient, n.recipient_key,
           ` + claimedPayloadSQL + `, n.priority, q.attempt_count, q.max_attempts,
           q.next_attempt_at, q.first_attempt_at, n.trace_context, {location}, nullif(q.subqueue, ''),
-          ` + optionsSQL + `,
+          ` + optionsSQL + `, ` + rulesSQL + ` as rules,
           case when q.attempt_count > 1 or q.redrive_count > 0 or n.on_ambiguous & ~{gated} > 0 or q.expires_at is not null
                     or q.last_error is not null or q.tried_since is not null or n.legacy or q.cancel_reason is not null
                then array[q.redrive_count, n.on_ambiguous,
@@ -298,7 +300,7 @@ func collectClaimed(rows pgx.Rows, limit int) ([]Claimed, error) {
 		j := &jobs[len(jobs)-1]
 		if err := rows.Scan((*[16]byte)(&j.ID), &j.Tenant, &j.Channel, &j.Recipient, &j.RecipientKey, &j.Payload, &j.Priority,
 			&j.AttemptCount, &j.MaxAttempts, moment{&j.NextAttemptAt}, moment{&j.FirstAttemptAt}, &trace, &j.Location, &subqueue,
-			optionsScanner{&j.Options}, &facts); err != nil {
+			optionsScanner{&j.Options}, &j.Rules, &facts); err != nil {
 			return nil, err
 		}
 		j.TraceContext, j.Subqueue = trace.String, subqueue.String

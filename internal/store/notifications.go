@@ -56,7 +56,8 @@ const (
 type Inserted struct {
 	ID, FallbackID                        uuid.UUID
 	CreatedAt, ScheduledAt, NextAttemptAt time.Time
-	HandedOff                             bool // stored as claimed; see Handoff
+	HandedOff                             bool  // stored as claimed; see Handoff
+	Rules                                 Rules // set if HandedOff
 }
 
 // faultOf computes a job's Fault. The horizon is in hours, because an interval's day lasts 23 or 25 hours at a daylight
@@ -105,7 +106,7 @@ with clock as materialized (
            {subqueue}
       from (select f.*, {handed_off}::int::smallint as handed_off from fresh f offset 0) f
 )
-select statement_timestamp(), array_agg(id), array_agg(id) filter (where {handed_off}), {committing} from fresh f`
+select statement_timestamp(), array_agg(id), array_agg(id) filter (where {handed_off}), {rules}, {committing} from fresh f`
 
 const insertCommits = `num_nonnulls(` + committingSQL + `)`
 
@@ -122,7 +123,11 @@ func registerInsert(c columns[NewJob], handedOff, committing string) statement {
 		window = ` + coalesce(digest_window_us, 0) * interval '1 microsecond'`
 		subqueue = `coalesce(` + groupSubqueuesSQL + ` ->> (tenant || chr(10) || group_name), '')`
 	}
-	return register(insertTemplate, append(c.parts(8), "{options}", options, "{window}", window, "{subqueue}", subqueue,
+	rules := `null::integer`
+	if handedOff == dueNow {
+		rules = rulesSQL
+	}
+	return register(insertTemplate, append(c.parts(8), "{rules}", rules, "{options}", options, "{window}", window, "{subqueue}", subqueue,
 		"{fault}", faultOf, "{handed_off}", handedOff, "{committing}", committing)...)
 }
 
@@ -251,8 +256,9 @@ func answerIndex(id uuid.UUID) int { return int(id[8]&0x3f)<<8 | int(id[9]) }
 
 func collectInserted(rows pgx.Rows, jobs []NewJob, answerIndexes []int) ([]Inserted, error) {
 	var created time.Time
+	var rules Rules
 	var stored, handedOff pgtype.FlatArray[pgtype.UUID]
-	if _, err := pgx.ForEachRow(rows, []any{&created, &stored, &handedOff, nil}, func() error { return nil }); err != nil {
+	if _, err := pgx.ForEachRow(rows, []any{&created, &stored, &handedOff, &rules, nil}, func() error { return nil }); err != nil {
 		return nil, err
 	}
 	out := make([]Inserted, slices.Max(answerIndexes)+1)
@@ -260,7 +266,8 @@ func collectInserted(rows pgx.Rows, jobs []NewJob, answerIndexes []int) ([]Inser
 		out[answerIndex(id.Bytes)] = Inserted{ID: id.Bytes, CreatedAt: created}
 	}
 	for _, id := range handedOff {
-		out[answerIndex(id.Bytes)].HandedOff = true
+		r := &out[answerIndex(id.Bytes)]
+		r.HandedOff, r.Rules = true, rules
 	}
 	for i, index := range answerIndexes {
 		if r := &out[index]; r.ID != uuid.Nil {

@@ -29,8 +29,9 @@ type Store struct {
 
 	schema   string
 	expander *strings.Replacer
-	texts    []string     // by statement
-	hints    atomic.Int32 // Hints
+	texts    []string               // by statement
+	hints    atomic.Int32           // Hints
+	secret   atomic.Pointer[Secret] // see SuppressionsOf
 }
 
 // New renders the statements for a schema, whose name must pass schema.ValidName.

@@ -48,6 +48,7 @@ type Job struct {
 type Verdict struct {
 	Action Action
 	Reason string // the job's Reason if it is cancelled, or else what it waits for
+	Code   string // the ErrorCode of a cancelled job
 	Delay  time.Duration
 	// Until, if set, is the exact end of Delay by the database's clock. Jobs with the same value stay in order.
 	Until time.Time

@@ -36,6 +36,7 @@ func Tables() []string {
 		"notifications", "notification_queue", "claim_marks", "notification_outcomes", "notification_attempts", "operations",
 		"rate_limit_reservations", "outbox_events", "channel_states", "webhook_endpoints", "workers", redrives, "outcome_minutes", "holds",
 		"provider_rates", "contents", "category_policies", "category_usage", "groups",
+		"suppressions", "suppression_secret",
 		consoleSeals, consoleSignouts, apiKeys,
 	}
 }
@@ -47,7 +48,7 @@ func Rights(table string) []string {
 	switch table {
 	case apiKeys:
 		return []string{"SELECT"}
-	case "operations", consoleSeals:
+	case "operations", "suppression_secret", consoleSeals:
 		return []string{"SELECT", "INSERT"}
 	case "claim_marks", consoleSignouts:
 		return []string{"SELECT", "INSERT", "DELETE"}

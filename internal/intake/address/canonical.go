@@ -1,0 +1,117 @@
+package address
+
+import (
+	"strings"
+	"unicode/utf8"
+
+	"golang.org/x/text/unicode/norm"
+)
+
+// Canonical returns the form that all spellings of an address share. Hashes of the result are stored, so it must not change
+// between releases.
+//
+// An email address loses its display name and is lowercased, with its domain in ASCII. Dots and plus tags are kept, because
+// they name different mailboxes at some domains. A phone number loses its separators and gets a plus sign, which some
+// vendors omit, unless it starts with a trunk prefix. A hexadecimal device token is lowercased. Other text is only trimmed.
+func Canonical(channel, text string) string {
+	if isCanonicalMailbox(text) {
+		return text
+	}
+	text, _ = Clean("", text)
+	if strings.Contains(text, "@") {
+		if local, domain, ok := strings.Cut(norm.NFC.String(Mailbox(text)), "@"); ok {
+			return local + "@" + asciiDomain(strings.TrimSuffix(domain, "."))
+		}
+	}
+	if channel == sms || strings.HasPrefix(text, "+") {
+		if number := Number(text); number != "" && number[0] > '0' {
+			return "+" + number
+		} else if number != "" {
+			return number
+		}
+	}
+	const shortestToken = 64
+	if len(text) >= shortestToken && strings.Trim(text, "0123456789abcdefABCDEF<> ") == "" {
+		return strings.ToLower(strings.ReplaceAll(strings.Trim(text, "<>"), " ", ""))
+	}
+	return text
+}
+
+// isCanonicalMailbox is the fast path for a lowercase ASCII address.
+func isCanonicalMailbox(text string) bool {
+	for _, c := range []byte(text) {
+		if (c < 'a' || c > 'z') && (c < '0' || c > '9') && c != '@' && c != '.' && c != '-' && c != '_' && c != '+' {
+			return false
+		}
+	}
+	return strings.Contains(text, "@") && !strings.HasSuffix(text, ".")
+}
+
+// asciiDomain converts a lowercase domain to the form that bounces quote. Package idna would add a dependency to the root
+// package.
+func asciiDomain(domain string) string {
+	const longestLabel = 63
+	labels := strings.Split(domain, ".")
+	for i, label := range labels {
+		if n := utf8.RuneCountInString(label); n < len(label) && n <= longestLabel {
+			labels[i] = "xn--" + punycode([]rune(label))
+		}
+	}
+	return strings.Join(labels, ".")
+}
+
+// Parameters of Punycode, from RFC 3492, section 5.
+const (
+	punyDigits                   = "abcdefghijklmnopqrstuvwxyz0123456789"
+	punyBase, punyMin, punyMax   = 36, 1, 26
+	punySkew, punyDamp, punyBias = 38, 700, 72
+)
+
+func punycode(label []rune) string {
+	var out []byte
+	for _, r := range label {
+		if r < utf8.RuneSelf {
+			out = append(out, byte(r))
+		}
+	}
+	done, delta, bias, damp := len(out), 0, punyBias, punyDamp
+	if done > 0 {
+		out = append(out, '-')
+	}
+	for from := rune(utf8.RuneSelf); done < len(label); delta++ {
+		next := utf8.MaxRune
+		for _, r := range label {
+			if r >= from {
+				next = min(next, r)
+			}
+		}
+		delta, from = delta+int(next-from)*(done+1), next+1
+		for _, r := range label {
+			if r < next {
+				delta++
+			} else if r == next {
+				done++
+				out = appendDelta(out, delta, bias)
+				bias, delta, damp = adaptBias(delta/damp, done), 0, 2
+			}
+		}
+	}
+	return string(out)
+}
+
+func appendDelta(out []byte, delta, bias int) []byte {
+	for k := punyBase; ; k += punyBase {
+		t := min(max(k-bias, punyMin), punyMax)
+		if delta < t {
+			return append(out, punyDigits[delta])
+		}
+		out, delta = append(out, punyDigits[t+(delta-t)%(punyBase-t)]), (delta-t)/(punyBase-t)
+	}
+}
+
+func adaptBias(delta, points int) (bias int) {
+	for delta += delta / points; delta > (punyBase-punyMin)*punyMax/2; delta /= punyBase - punyMin {
+		bias += punyBase
+	}
+	return bias + punyBase*delta/(delta+punySkew)
+}

@@ -1,0 +1,115 @@
+// Package suppression applies the suppression list at the pre-send gate.
+package suppression
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/notifyq/notifyq/internal/policy/category"
+	"github.com/notifyq/notifyq/internal/policy/gate"
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// Check cancels jobs to a suppressed address, and removes suppressed copy recipients from the others.
+type Check struct {
+	Store     *store.Store
+	Pool      *pgxpool.Pool
+	Canonical func(channel, address string) string
+}
+
+// Applies implements gate.Check.
+func (Check) Applies(job *store.Claimed) bool { return job.Rules.Has(store.RuleSuppressions) }
+
+// span locates a job's addresses in the lookup: its recipient and endpoint from start, and the rest from copies.
+type span struct{ start, copies, end int }
+
+// Decide implements gate.Check.
+func (c Check) Decide(ctx context.Context, _ time.Time, jobs []*gate.Job) error {
+	addresses, spans := make([]string, 0, len(jobs)), make([]span, len(jobs))
+	for i, j := range jobs {
+		endpoint, copies := inspect(j.Payload)
+		spans[i].start = len(addresses)
+		addresses = append(addresses, c.Canonical(j.Channel, j.Recipient))
+		if endpoint != "" {
+			addresses = append(addresses, c.Canonical(j.Channel, endpoint))
+		}
+		spans[i].copies = len(addresses)
+		for _, address := range copies {
+			addresses = append(addresses, c.Canonical(j.Channel, address))
+		}
+		spans[i].end = len(addresses)
+	}
+	entries, err := c.Store.SuppressionsOf(ctx, c.Pool, addresses)
+	if len(entries) == 0 {
+		return err
+	}
+	l := list{entries: entries}
+	var keys []store.PolicyKey
+	for i, j := range jobs {
+		if j.Category != "" && l.reason(j, addresses[spans[i].start:spans[i].end]...) != "" {
+			keys = append(keys, category.Key(j.Tenant, j.Category))
+		}
+	}
+	if keys != nil {
+		if l.policies, err = category.Load(ctx, c.Store, c.Pool, keys); err != nil {
+			return err
+		}
+	}
+	for i, j := range jobs {
+		if reason := l.reason(j, addresses[spans[i].start:spans[i].copies]...); reason != "" {
+			j.Verdict = gate.Verdict{Action: gate.Cancel, Reason: store.ReasonSuppressed, Code: reason}
+		} else if l.reason(j, addresses[spans[i].copies:spans[i].end]...) != "" {
+			c.dropCopies(j, l)
+		}
+	}
+	return nil
+}
+
+// dropCopies changes the payload of this attempt only. The warning has no address, because erasure could not find it.
+func (c Check) dropCopies(j *gate.Job, l list) {
+	j.Payload = withoutCopies(j.Payload, func(member string, index int, address string) bool {
+		reason := l.reason(j, c.Canonical(j.Channel, address))
+		if reason != "" {
+			note := fmt.Sprintf("%s[%d] was dropped because it is suppressed (%s)", member, index, reason)
+			j.Warning = strings.TrimPrefix(j.Warning+"; "+note, "; ")
+		}
+		return reason != ""
+	})
+}
+
+// list is the part of the suppression list that concerns one batch.
+type list struct {
+	entries  map[string][]store.Suppression
+	policies map[store.PolicyKey]*category.Policy
+}
+
+// reason returns why j must not be sent to one of the addresses, or "". An opt-out outranks a dead address, because only
+// the latter starts a fallback.
+func (l list) reason(j *gate.Job, addresses ...string) (reason string) {
+	for _, address := range addresses {
+		for _, e := range l.entries[address] {
+			p := l.policies[category.Key(j.Tenant, j.Category)]
+			if blocks(&e, j.Claimed, p != nil && p.Essential) && (reason == "" || !e.Undeliverable()) {
+				reason = e.Reason
+			}
+		}
+	}
+	return reason
+}
+
+func blocks(e *store.Suppression, j *store.Claimed, essential bool) bool {
+	if e.Channel != j.Channel || (e.Tenant != j.Tenant && !e.AllTenants) || (e.Category != j.Category && e.Category != "") {
+		return false
+	}
+	switch e.Reason {
+	case store.SuppressBounce, store.SuppressInvalid, store.SuppressUnsubscribe:
+		return !essential
+	case store.SuppressComplaint:
+		return !essential || e.Category == j.Category || e.JobCategory == j.Category
+	}
+	return true
+}

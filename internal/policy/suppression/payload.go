@@ -1,0 +1,134 @@
+package suppression
+
+import (
+	"bytes"
+	"encoding/json"
+	"iter"
+	"strings"
+
+	"github.com/notifyq/notifyq/internal/wire/addresslist"
+	"github.com/notifyq/notifyq/internal/wire/strictjson"
+)
+
+// maxCopies bounds the lookups for one job. The email providers accept far fewer.
+const maxCopies = 1000
+
+// MayHaveAddresses is a fast test that is true for every payload with a cc, bcc or subscription member, even if its name
+// is escaped.
+func MayHaveAddresses(payload []byte) bool {
+	for _, mark := range [...]string{`cc"`, `subscription"`, `\u006`, `\u007`} {
+		if bytes.Contains(payload, []byte(mark)) {
+			return true
+		}
+	}
+	return false
+}
+
+// inspect returns the addresses in a payload. Prepare may have produced anything, so it need not be valid.
+func inspect(payload []byte) (endpoint string, copies []string) {
+	if !MayHaveAddresses(payload) || !json.Valid(payload) {
+		return "", nil
+	}
+	return addressesIn(payload)
+}
+
+func addressesIn(payload []byte) (endpoint string, copies []string) {
+	for name, value := range strictjson.Members(payload) {
+		switch name {
+		case "subscription":
+			var s struct {
+				Endpoint string
+				Keys     json.RawMessage
+			}
+			if json.Unmarshal(value, &s) == nil && s.Keys != nil {
+				endpoint = s.Endpoint
+			}
+		case "cc", "bcc":
+			for address := range listed(value) {
+				if address != "" && len(copies) < maxCopies {
+					copies = append(copies, address)
+				}
+			}
+		}
+	}
+	return endpoint, copies
+}
+
+// Copies returns a payload's cc and bcc addresses as they are written.
+func Copies(payload []byte) []string {
+	_, copies := inspect(payload)
+	return copies
+}
+
+// Endpoint returns the endpoint of a payload's Web Push subscription, or "". The job's recipient is then a person who may
+// have other browsers.
+func Endpoint(payload []byte) string {
+	endpoint, _ := inspect(payload)
+	return endpoint
+}
+
+// listed yields the address and the source of each item of a cc or bcc value: JSON, or plain text if value is a string.
+func listed(value []byte) iter.Seq2[string, string] {
+	return func(yield func(address, source string) bool) {
+		switch value[0] {
+		case '[':
+			for _, element := range strictjson.Elements(value) {
+				if !yield(addressOf(element), string(element)) {
+					return
+				}
+			}
+		case '"':
+			for item := range addresslist.Split(string(strictjson.Unquote(value))) {
+				if item = strings.TrimSpace(item); !yield(item, item) {
+					return
+				}
+			}
+		default:
+			yield(addressOf(value), string(value))
+		}
+	}
+}
+
+// addressOf returns the address in a JSON string or object, or "".
+func addressOf(value []byte) string {
+	if value[0] == '"' {
+		return string(strictjson.Unquote(value))
+	}
+	for name, member := range strictjson.Members(value) {
+		if (name == "email" || name == "address") && member[0] == '"' && len(member) > len(`""`) {
+			return string(strictjson.Unquote(member))
+		}
+	}
+	return ""
+}
+
+// withoutCopies returns a copy of a valid payload without the cc and bcc addresses that drop selects. A list keeps its JSON
+// type, and is left out if it becomes empty.
+func withoutCopies(payload []byte, drop func(member string, index int, address string) bool) []byte {
+	out := append(make([]byte, 0, len(payload)), '{')
+	for name, value := range strictjson.Members(payload) {
+		if name == "cc" || name == "bcc" {
+			var kept []string
+			all := 0
+			for address, source := range listed(value) {
+				if !drop(name, all, address) {
+					kept = append(kept, source)
+				}
+				all++
+			}
+			switch {
+			case len(kept) == all:
+			case len(kept) == 0:
+				continue
+			case value[0] == '"':
+				value, _ = json.Marshal(strings.Join(kept, ", "))
+			default:
+				value = []byte("[" + strings.Join(kept, ",") + "]")
+			}
+		}
+		quoted, _ := json.Marshal(name)
+		out = append(append(out, quoted...), ':')
+		out = append(append(out, value...), ',')
+	}
+	return append(bytes.TrimSuffix(out, []byte(",")), '}')
+}

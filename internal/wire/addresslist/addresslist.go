@@ -1,0 +1,33 @@
+// Package addresslist splits a list of email addresses.
+package addresslist
+
+import (
+	"iter"
+	"strings"
+)
+
+// Split splits s at each comma or semicolon that follows an address. Earlier ones belong to a display name.
+func Split(s string) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		start, quoted, complete := 0, false, false
+		for i := 0; i < len(s); i++ {
+			switch c := s[i]; {
+			case c == '"':
+				quoted = !quoted
+			case quoted && c == '\\':
+				i++
+			case quoted:
+			case c == '@':
+				complete = complete || i > 0 && s[i-1] != ' ' // "Ann @ Shop" is a name
+			case complete && (c == ',' || c == ';'):
+				if !yield(s[start:i]) {
+					return
+				}
+				start, complete = i+1, false
+			}
+		}
+		if strings.TrimSpace(s[start:]) != "" {
+			yield(s[start:])
+		}
+	}
+}
