@@ -37,6 +37,7 @@ func Tables() []string {
 		"rate_limit_reservations", "outbox_events", "channel_states", "webhook_endpoints", "workers", redrives, "outcome_minutes", "holds",
 		"provider_rates", "contents", "category_policies", "category_usage", "groups",
 		"suppressions", "suppression_secret",
+		"tenant_usage", "tenant_usage_log", "quota_reservations", "tenant_rates",
 		consoleSeals, consoleSignouts, apiKeys,
 	}
 }

@@ -69,6 +69,7 @@ func readWithTime(t *testing.T, value string, separately bool) {
 	b.exec(`insert into @holds values ('EMAIL', true, 5, '', '', 0, 'failing', true, $1, 0, 0, now(), now(), now(), now() + interval '1 hour')`, ids[0])
 	b.exec(`insert into @groups values ('', 'g', now(), now())`)
 	b.exec(`insert into @provider_rates values ('EMAIL', 'ses', now())`)
+	b.exec(`insert into @tenant_rates values (1, 0, now(), now(), now(), 'acme')`)
 	b.setNews(quietNights)
 	b.exec(`insert into @category_usage values ($1, $1, $1, now(), now(), 'EMAIL')`, ids[0])
 	b.exec(`insert into @workers (id, lock_key, beats, draining, name, version, channels, left_alone, left_until, left_for, gone_at)
