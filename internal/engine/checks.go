@@ -48,9 +48,12 @@ func (j *Job) stopped() bool { return j.verdict.Action != gate.Pass }
 
 // stop ends the claim of a job that holds no slot, as its verdict says.
 func (e *Engine) stop(j *Job) {
-	if j.verdict.Action == gate.Done {
+	switch j.verdict.Action {
+	case gate.Done:
 		e.board.drop(j)
-	} else {
+	case gate.Release:
+		e.record(outcome{job: j, kind: released, why: whySurplus})
+	default:
 		e.record(outcome{job: j, kind: stopped})
 	}
 }
@@ -81,7 +84,7 @@ func (l *lane) noteStopped(jobs []*Job, now time.Time) {
 		}
 		c := counts[extra]
 		// An item that waits for its digest shows that the claim was already too large.
-		if c.all++; j.stopped() && j.verdict.Reason != store.WaitsForDigest {
+		if c.all++; j.stopped() && j.verdict.Action != gate.Release && j.verdict.Reason != store.WaitsForDigest {
 			c.stopped++
 			l.stops.add(now)
 		}

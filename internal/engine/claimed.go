@@ -122,7 +122,7 @@ func (lv *level) advanceWhole(y yield, filled, full bool, turn time.Time) {
 
 func (lv *level) advanceFlow(f *flow, y yield, filled bool) {
 	f.mark, f.skimmed = y.last, 0
-	if lv.flows.served(f); !filled {
+	if lv.flows.served(f, y.jobs, filled); !filled {
 		lv.flows.remove(f)
 	}
 	lv.filled, lv.more = lv.flows.len() > 0, true

@@ -122,6 +122,9 @@ func (c *claimer) step(ctx context.Context, tick bool) error {
 	for _, l := range c.lanes {
 		if tick && ctx.Err() == nil {
 			c.sync(ctx, l)
+			if err := c.refreshLimits(ctx, l); err != nil {
+				c.e.log.Warn("worker.gate_failed", "jobs", 0, "error", store.Describe(err))
+			}
 		}
 		if err := c.reserveStarts(ctx, l); err != nil {
 			return err

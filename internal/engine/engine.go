@@ -80,7 +80,7 @@ type Config struct {
 	// Checks and Prepare, which may be nil, make up the pre-send gate.
 	Checks  gate.Checks
 	Prepare func(ctx context.Context, job *Job) Prepared
-	// Tenants, which may be nil, must also be one of Checks.
+	// Tenants, which may be nil, runs before Checks, so that a job's retry time is refunded before another check defers it.
 	Tenants *tenant.Limits
 	// CircuitChanged is called after Outages may have changed.
 	CircuitChanged func()
@@ -149,6 +149,9 @@ type Engine struct {
 
 // New builds an engine; Run starts it.
 func New(cfg Config) *Engine {
+	if cfg.Tenants != nil {
+		cfg.Checks = append(gate.Checks{cfg.Tenants}, cfg.Checks...)
+	}
 	e := &Engine{
 		cfg:         cfg,
 		log:         cfg.Logger.With("workerId", cfg.ID),

@@ -45,6 +45,7 @@ type tenantFlows struct {
 	name    string
 	flows   []*flow
 	turn    int // when it last moved to the end
+	credit  int // jobs left in its turn; see setQuotas
 	element *list.Element
 }
 
@@ -104,10 +105,12 @@ func (fs *flows) remove(f *flow) {
 	}
 }
 
-// served moves a flow and its tenant to the end of their rounds.
-func (fs *flows) served(f *flow) {
+// served moves a flow to the end of its round, and its tenant too if its turn is over.
+func (fs *flows) served(f *flow, jobs int, filled bool) {
 	moveToEnd(f.tenant.flows, f)
-	fs.toEnd(f.tenant)
+	if f.tenant.credit -= jobs; f.tenant.credit <= 0 || !filled {
+		fs.toEnd(f.tenant)
+	}
 }
 
 func (fs *flows) toEnd(t *tenantFlows) {
@@ -128,7 +131,7 @@ func (fs *flows) sweep(survey int) {
 // byFlow reports whether a priority is claimed flow by flow. Otherwise it is claimed in order of due time, which is cheaper.
 func (l *lane) byFlow(priority int) bool {
 	n := l.levels[priority].flows.len()
-	return n > 1 || (n == 1 && l.restricted())
+	return n > 1 || (n == 1 && (l.restricted() || l.hasLimitedTenant(priority)))
 }
 
 func (l *lane) needsSurvey(priority int, now time.Time) bool {

@@ -2,6 +2,7 @@ package engine
 
 import (
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/notifyq/notifyq/internal/base/timing"
@@ -55,6 +56,8 @@ type lane struct {
 	version    int // of the breakers, when the waiting jobs were last checked
 	sync       laneSync
 	tallies    tallies // not guarded by the board's lock
+
+	skippedTenant atomic.Bool // a tenant was held since the last refreshLimits
 }
 
 // level is one priority of a lane.
@@ -87,8 +90,9 @@ const probeSubqueue = "#"
 
 // tenantLoad counts one tenant's jobs in a lane.
 type tenantLoad struct {
-	jobs, running int
-	waiting       [high + 1]int
+	jobs, running  int
+	weight, starts int
+	waiting        [high + 1]int
 }
 
 func newLane(cfg Config, lc LaneConfig) *lane {
@@ -137,7 +141,7 @@ func (l *lane) attach(j *Job) {
 		load = new(tenantLoad)
 		l.tenants[j.Tenant] = load
 	}
-	j.lane, j.load = l, load
+	j.lane, j.load, load.weight = l, load, l.limits.Weight(j.Tenant)
 	load.jobs++
 	l.claimed++
 }
@@ -161,20 +165,27 @@ func (l *lane) push(j *Job) {
 	g := lv.byFlow[flow]
 	if g == nil {
 		g = &group{flow: flow}
-		lv.byFlow[flow], lv.groups = g, append(lv.groups, g)
+		at := len(lv.groups)
+		if at > 0 && lv.groups[0].front().load.weight > j.load.weight {
+			at = 0 // it could otherwise be released before the heavier tenant's turn ends
+		}
+		lv.byFlow[flow], lv.groups = g, slices.Insert(lv.groups, at, g)
 	}
 	g.push(j)
 	j.state, j.group = waiting, g
 	l.countWaiting(j, 1)
 }
 
-// take removes a waiting job, and moves its flow to the end of the round.
+// take removes a waiting job, and moves its flow to the end of the round if its turn is over.
 func (l *lane) take(j *Job) {
 	lv, g := &l.levels[j.Priority], j.group
 	g.remove(j)
 	j.state, j.group = ended, nil
 	l.countWaiting(j, -1)
-	if moveToEnd(lv.groups, g); g.len() == 0 {
+	if j.load.endsTurn() || g.len() == 0 {
+		moveToEnd(lv.groups, g)
+	}
+	if g.len() == 0 {
 		lv.groups = slices.Delete(lv.groups, len(lv.groups)-1, len(lv.groups))
 		delete(lv.byFlow, g.flow)
 	}

@@ -72,7 +72,7 @@ func (b *board) blockedFlow(l *lane, now time.Time) (best *flow, priority int) {
 				}
 				gate := l.flowGate(f.traits, f.Flow, p, now)
 				failing := f.skimmed > 0 || gate.Futile || gate.via.breaker.Troubled(t.name, now)
-				if failing && !gate.Open && (!gate.Futile || !now.Before(l.sync.bypassAt)) {
+				if failing && !l.limits.Held(t.name, l.Channel, int16(p), now) && !gate.Open && (!gate.Futile || !now.Before(l.sync.bypassAt)) {
 					best, priority = f, p
 				}
 			}

@@ -147,19 +147,18 @@ func (p *lanePlan) add(r store.Range) {
 
 // turn is a tenant that may be claimed for.
 type turn struct {
-	flows []*flow
-	load  tenantLoad
+	flows         []*flow
+	load          tenantLoad
+	weight, quota int
 }
 
-// addFlows shares the room among the next tenants of the round, so that all have equally many jobs waiting. It lists more
-// tenants than fit, because other workers may have drained some; the statement stops when it has enough.
+// addFlows shares the room among the next tenants of the round. It lists more tenants than fit, because other workers
+// may have drained some; the statement stops when it has enough.
 func (p *lanePlan) addFlows(a *allowance, limit int, newFlowsOnly bool) (added bool) {
-	turns, total, extra := a.nextTenants(newFlowsOnly), a.room, 0
+	turns, extra := a.nextTenants(newFlowsOnly), 0
+	a.setQuotas(turns)
 	for _, t := range turns {
-		total += t.load.waiting[a.priority]
-	}
-	for _, t := range turns {
-		quota := min(a.room, max(ceilDiv(total, len(turns))-t.load.waiting[a.priority], 0))
+		quota := t.quota
 		for i, f := range t.flows {
 			gate := a.gate(f)
 			n := a.take(f.traits, gate, gate.via.wholeCalls(ceilDiv(quota, len(t.flows)-i)))
@@ -175,14 +174,18 @@ func (p *lanePlan) addFlows(a *allowance, limit int, newFlowsOnly bool) (added b
 	return added
 }
 
-// nextTenants returns the next tenants of the round whose flows may start a job, the least busy first.
+// nextTenants returns the next tenants of the round whose flows may start a job. With equal weights, the least busy
+// come first.
 func (a *allowance) nextTenants(newFlowsOnly bool) (turns []turn) {
 	l, lv := a.lane, &a.lane.levels[a.priority]
 	if a.room == 0 && !l.restricted() {
 		return nil
 	}
 	for t := range lv.flows.tenants {
-		var next turn
+		if l.tenantRoom(t.name, a.priority, a.now) == 0 {
+			continue
+		}
+		next := turn{weight: l.limits.Weight(t.name)}
 		for _, f := range t.flows {
 			if (f.skimmed > 0 || (a.room > 0 && (!newFlowsOnly || lv.byFlow[f.Flow] == nil))) && a.allows(f) {
 				next.flows = append(next.flows, f)
@@ -197,6 +200,9 @@ func (a *allowance) nextTenants(newFlowsOnly bool) (turns []turn) {
 		if turns = append(turns, next); len(turns) >= min(2*a.room+maxCompared, maxTenantsPerClaim) {
 			break
 		}
+	}
+	if weighted(turns) {
+		return turns
 	}
 	slices.SortStableFunc(turns, func(x, y turn) int {
 		return x.load.running + x.load.waiting[a.priority] - y.load.running - y.load.waiting[a.priority]

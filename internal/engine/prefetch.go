@@ -126,6 +126,10 @@ func (b *board) enqueue(l *lane, jobs []*Job, now time.Time) (surplus []*Job) {
 	fast := len(l.slots) - l.slow
 	for _, j := range jobs {
 		gate, fits := l.gate(j, now), !l.stuck() && !j.stopped()
+		if l.tenantRoom(j.Tenant, int(j.Priority), now) == 0 {
+			fits = false
+			l.levels[j.Priority].flows.add(j.flow()) // so that the next claim skips it
+		}
 		if gate.Restricted && !j.stopped() {
 			if allowances[j.Priority] == nil {
 				allowances[j.Priority] = b.allowance(l, int(j.Priority), now)
@@ -185,7 +189,9 @@ func (b *board) tick(now time.Time) (surplus []*Job) {
 			p.breaker.Tick(now)
 		}
 		surplus = append(surplus, b.recheck(l, now)...)
-		surplus = append(surplus, l.takeWhile(func(j *Job) bool { return now.Sub(j.claimedAt) >= maxWait && !b.keepPrefetched })...)
+		surplus = append(surplus, l.takeWhile(func(j *Job) bool {
+			return (now.Sub(j.claimedAt) >= maxWait && !b.keepPrefetched) || l.limits.Held(j.Tenant, l.Channel, j.Priority, now)
+		})...)
 	}
 	return surplus
 }

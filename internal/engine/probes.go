@@ -39,7 +39,7 @@ func (l *lane) heldFlows(via *provider, now time.Time) map[store.Scope][]store.C
 		for t := range fs.tenants {
 			for _, f := range t.flows {
 				scope, ok := via.breaker.Holder(f.traits, p)
-				if !ok || !l.waitsFor(via, f, p, now) {
+				if !ok || !l.waitsFor(via, f, p, now) || l.limits.Held(t.name, l.Channel, int16(p), now) {
 					continue
 				}
 				add(scope, f)

@@ -127,10 +127,10 @@ func (b *board) choose(l *lane, priority int, now time.Time) (best *Job) {
 		if gate.Open || gate.Wait || !b.memory.admits(j) || (needsUrgentSlot && !l.qualifies(j, gate)) {
 			continue
 		}
-		if j.slow = gate.Slow; best == nil || j.load.running < best.load.running {
+		if j.slow = gate.Slow; best == nil || j.load.busy() < best.load.busy() {
 			best = j
 		}
-		if compared++; best.load.running == 0 || compared == maxCompared {
+		if compared++; best.load.busy() == 0 || compared == maxCompared {
 			break
 		}
 	}

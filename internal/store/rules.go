@@ -22,6 +22,7 @@ const (
 // not pinned, where a sequential scan could read a large table that was emptied.
 const rulesSQL = `(select nullif(0
     + coalesce((select 1 from @suppressions r order by r.address_hash limit 1), 0)
+    + coalesce((select 2 from @tenant_limits r order by r.tenant limit 1), 0)
     , 0))`
 
 var readRulesSQL = register(`select ` + rulesSQL)

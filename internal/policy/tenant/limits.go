@@ -37,7 +37,12 @@ type Limits struct {
 // entry is one version of a tenant's limits. A new version has no holds.
 type entry struct {
 	store.TenantLimits
-	heldUntil sync.Map // channel, or "" for all, to time.Time
+	heldUntil sync.Map // scope to time.Time
+}
+
+type scope struct {
+	channel  string // "" for all
+	priority int16
 }
 
 func (ls *Limits) entry(tenant string) *entry {
@@ -65,22 +70,22 @@ func (ls *Limits) Weight(tenant string) int {
 	return 1
 }
 
-// Hold stops claims for a tenant on one channel, or on all if channel is empty. The hold ends at the given local time, or
-// when the tenant's limits are no longer those given.
-func (ls *Limits) Hold(limits *store.TenantLimits, channel string, until time.Time) {
+// Hold stops claims for a tenant's jobs of one priority, on one channel or on all if channel is empty. The hold ends at the
+// given local time, or when the tenant's limits are no longer those given.
+func (ls *Limits) Hold(limits *store.TenantLimits, channel string, priority int16, until time.Time) {
 	if e := ls.entry(limits.Tenant); e != nil && e.UpdatedAt.Equal(limits.UpdatedAt) {
-		e.heldUntil.Store(channel, until)
+		e.heldUntil.Store(scope{channel, priority}, until)
 	}
 }
 
-// Held reports whether a tenant's jobs on a channel must stay in the queue.
-func (ls *Limits) Held(tenant, channel string, now time.Time) bool {
+// Held reports whether a tenant's jobs of a channel and priority must stay in the queue.
+func (ls *Limits) Held(tenant, channel string, priority int16, now time.Time) bool {
 	e := ls.entry(tenant)
-	return e != nil && (e.Paused() || e.held("", now) || e.held(channel, now))
+	return e != nil && (e.Paused() || e.held(scope{"", priority}, now) || e.held(scope{channel, priority}, now))
 }
 
-func (e *entry) held(channel string, now time.Time) bool {
-	until, ok := e.heldUntil.Load(channel)
+func (e *entry) held(s scope, now time.Time) bool {
+	until, ok := e.heldUntil.Load(s)
 	return ok && now.Before(until.(time.Time))
 }
 
