@@ -306,6 +306,9 @@ func (c *Client) inTx(ctx context.Context, do func(q store.Querier) error) error
 	if c.broken != nil {
 		return c.broken
 	}
+	if err := c.store.Detect(ctx, c.pool); err != nil {
+		return err
+	}
 	return retryConflicts(ctx, func() error { return store.InTx(ctx, c.pool, do) })
 }
 

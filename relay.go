@@ -175,7 +175,7 @@ func (r *Relay) Run(ctx context.Context) error {
 		return err
 	}
 	defer dbpool.ClosePool(own, time.Second)
-	if err := awaitSchema(ctx, own, r.cfg.Schema, r.log, "relay.database_away"); err != nil {
+	if err := awaitSchema(ctx, own, r.store, r.log, "relay.database_away"); err != nil {
 		if ctx.Err() != nil {
 			return nil // stopped before it started
 		}

@@ -96,7 +96,7 @@ func (w *Worker) Run(ctx context.Context) error {
 		return err
 	}
 	defer dbpool.ClosePool(own, time.Second)
-	if err := awaitSchema(ctx, own, w.cfg.Schema, w.log, "worker.database_away"); err != nil {
+	if err := awaitSchema(ctx, own, w.store, w.log, "worker.database_away"); err != nil {
 		if ctx.Err() != nil {
 			return nil // stopped before it started
 		}

@@ -2,7 +2,11 @@ package migrate
 
 import (
 	"context"
+	"fmt"
 	"time"
+
+	"github.com/jackc/pgx/v5/pgxpool"
+	"github.com/jackc/tern/v2/migrate"
 )
 
 // ShortenWaits must be called before any test starts.
@@ -10,6 +14,32 @@ func ShortenWaits() { lockPause, progressEvery = 50*time.Millisecond, 100*time.M
 
 // LockKey is for tests that hold the schema's lock.
 func LockKey(schemaName string) int64 { return lockKey(schemaName) }
+
+// UpToOnCitus creates a schema as the release with the given version did on Citus.
+func UpToOnCitus(ctx context.Context, pool *pgxpool.Pool, name string, version int32) error {
+	opts, err := Options{Schema: name}.withDefaults()
+	if err != nil {
+		return err
+	}
+	return pool.AcquireFunc(ctx, func(conn *pgxpool.Conn) error {
+		if err := createSchema(ctx, conn.Conn(), name); err != nil {
+			return err
+		}
+		m, err := migrate.NewMigrator(ctx, conn.Conn(), versionTable(name))
+		if err != nil {
+			return err
+		}
+		if err := load(m, name); err != nil {
+			return err
+		}
+		runOnCitus(m, opts, 0)
+		if err := m.MigrateTo(ctx, version); err != nil {
+			return err
+		}
+		_, err = conn.Exec(ctx, fmt.Sprintf(inPLpgSQL, name))
+		return err
+	})
+}
 
 // CitusStatements are those that make the schema notifyq there.
 func CitusStatements(ctx context.Context) (statements []string, err error) {

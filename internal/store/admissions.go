@@ -125,7 +125,8 @@ var deferSQL = register(`
 with back as (
     update @notification_queue q
        set status = 0, attempt_count = q.attempt_count - 1,
-           next_attempt_at = case when d.limit_key is null and d.due >= q.expires_at then q.expires_at + interval '1 second' else d.due end,
+           next_attempt_at = case when d.limit_key is null and d.due >= q.expires_at
+                                  then (q.expires_at at time zone 'UTC' + interval '1 second') at time zone 'UTC' else d.due end,
            first_attempt_at = case when q.attempt_count = 1 and q.redrive_count = 0 then null else q.first_attempt_at end,
            claim_token = null, locked_by = null, locked_at = null, leased_until = null, started_at = null,
            updated_at = statement_timestamp()

@@ -25,9 +25,6 @@ select case when ` + isCitusSQL + ` then 'citus'
             else coalesce((select a.amname::text from pg_class c join pg_am a on a.oid = c.relam
                             where c.oid = to_regclass('@notification_queue') and a.amname <> 'heap'), '') end`)
 
-// isCitusSQL is cheaper than querying pg_extension, so every transaction can use it.
-const isCitusSQL = `current_setting('citus.version', true) is not null`
-
 // SetHints overrides engine detection.
 func (s *Store) SetHints(h Hints) { s.hints.Store(int32(h)) }
 

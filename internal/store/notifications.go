@@ -136,6 +136,9 @@ const dueNow = `(f.channel = any(array(select channel from open_channels)) and f
 // Insert stores jobs in a caller's transaction. The result for jobs[i] is at answerIndexes[i], which must be below
 // 2^14. jobs must be sorted by (tenant, key). A batch's IDs ascend in result order.
 func (s *Store) Insert(ctx context.Context, q Querier, jobs []NewJob, answerIndexes []int) ([]Inserted, error) {
+	if err := s.Detect(ctx, q); err != nil {
+		return nil, err
+	}
 	var out []Inserted
 	sql := s.sql(insertSQL)
 	if AnyGated(jobs) {
@@ -151,6 +154,9 @@ func (s *Store) Insert(ctx context.Context, q Querier, jobs []NewJob, answerInde
 // InsertCommitted is like Insert, but commits its own transaction in one round trip and supports handoff. A nonzero
 // lockWait bounds the wait for another transaction's uncommitted key.
 func (s *Store) InsertCommitted(ctx context.Context, pool *pgxpool.Pool, jobs []NewJob, answerIndexes []int, handoff Handoff, lockWait time.Duration) ([]Inserted, error) {
+	if err := s.Detect(ctx, pool); err != nil {
+		return nil, err
+	}
 	var out []Inserted
 	err := pipeline(ctx, pool, beginSQL, prelude{}, func(b *pgx.Batch) {
 		if lockWait > 0 {

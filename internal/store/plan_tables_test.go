@@ -45,6 +45,7 @@ func newPlanTables(t *testing.T) *planTables {
 	_, err = migrate.Up(t.Context(), pool, migrate.Options{})
 	require.NoError(t, err)
 	p := &planTables{pool: pool, store: New("notifyq", Guards{Cancel: []int16{0}, Redrive: []int16{3, 4}}), token: uuid.New()}
+	p.store.detected.Store(true) // the plans are PostgreSQL's, even if the server looks like Citus
 	for _, table := range planTableNames() {
 		p.exec(t, "alter table @"+table+" set (autovacuum_enabled = off)") // what the planner knows is said here
 	}

@@ -80,7 +80,8 @@ with job as materialized (
       from @redrives r where r.id = any(array(select distinct paced_by from job)) order by r.id for update of r
 ), reserved as (
     update @redrives r
-       set catch_up_until = greatest(r.catch_up_until, statement_timestamp()) + l.jobs / r.per_second * interval '1 second'
+       set catch_up_until = (greatest(r.catch_up_until, statement_timestamp()) at time zone 'UTC'
+                             + l.jobs / r.per_second * interval '1 second') at time zone 'UTC'
       from locked l where r.id = any(array[l.id])
     returning r.id, r.catch_up_until, r.per_second
 )

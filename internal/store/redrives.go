@@ -138,8 +138,9 @@ func (s *Store) Redrives(ctx context.Context, pool *pgxpool.Pool, owner *string)
 var changeRedriveSQL = register(`
 update @redrives r
    set state = $3, changed_at = statement_timestamp(), changed_by = $5, changed_for = $6, failure = null,
-       ended_at = case when $3 = 'cancelled' then statement_timestamp() end,
+       ended_at = case when $3 = 'cancelled' then t.now end,
        recipient_keys = case when $3 <> 'cancelled' then recipient_keys end, recipient_channels = case when $3 <> 'cancelled' then recipient_channels end
+  from (select statement_timestamp() as now offset 0) t
  where r.id = $1 and ($2::text is null or r.owner = $2) and r.state = any($4::text[])`)
 
 // ChangeRedrive changes a redrive's state if the current state is in from, and reports whether it did.
@@ -292,10 +293,11 @@ const nextStepSQL = `greatest($6::timestamptz, case when $5 then statement_times
 var noteRedriveSQL = register(`
 update @redrives r
    set done = r.done + $2, total = greatest(r.total, r.done + $2), passed = $3, missed = $4,
-       not_before = greatest(r.not_before, ` + nextStepSQL + `),
-       filtered_not_before = case when r.filtered_not_before is not null then greatest(r.filtered_not_before, ` + nextStepSQL + `) end,
-       state = case when $7 then 'done' else r.state end, ended_at = case when $7 then statement_timestamp() end, more = r.more and not $7,
+       not_before = greatest(r.not_before, t.next_step),
+       filtered_not_before = case when r.filtered_not_before is not null then greatest(r.filtered_not_before, t.next_step) end,
+       state = case when $7 then 'done' else r.state end, ended_at = case when $7 then t.now end, more = r.more and not $7,
        recipient_keys = case when not $7 then r.recipient_keys end, recipient_channels = case when not $7 then r.recipient_channels end
+  from (select statement_timestamp() as now, ` + nextStepSQL + ` as next_step offset 0) t
  where r.id = $1`)
 
 // RedriveStep is the result of StepRedrive.

@@ -32,6 +32,9 @@ type Store struct {
 	texts    []string               // by statement
 	hints    atomic.Int32           // Hints
 	secret   atomic.Pointer[Secret] // see SuppressionsOf
+
+	detected   atomic.Bool              // see Detect
+	citusTexts atomic.Pointer[[]string] // replaces texts on Citus
 }
 
 // New renders the statements for a schema, whose name must pass schema.ValidName.
@@ -42,6 +45,9 @@ func New(name string, guards Guards) *Store {
 	}
 	return s
 }
+
+// Schema returns the name of the store's schema.
+func (s *Store) Schema() string { return s.schema }
 
 // statement identifies a registered SQL text.
 type statement int
@@ -61,11 +67,20 @@ func register(text string, parts ...string) statement {
 }
 
 // sql returns a statement as it is sent to the server.
-func (s *Store) sql(st statement) string { return s.texts[st] }
+func (s *Store) sql(st statement) string {
+	if texts := s.citusTexts.Load(); texts != nil {
+		return (*texts)[st]
+	}
+	return s.texts[st]
+}
 
 // expand renders a statement whose parts depend on the call.
 func (s *Store) expand(sql string, parts ...string) string {
-	return s.expander.Replace(strings.NewReplacer(parts...).Replace(sql))
+	text := strings.NewReplacer(parts...).Replace(sql)
+	if s.citusTexts.Load() != nil {
+		text = forCitus(text)
+	}
+	return s.expander.Replace(text)
 }
 
 // Hot holds the statements that every job pays for and their preludes, for benchmarks.

@@ -128,10 +128,11 @@ locks as materialized (
 var sweepWorkersSQL = register(`
 with` + observedSQL + `, changed as (
     update @workers w
-       set gone_at = case when o.alive then null when o.connected then o.last_seen else statement_timestamp() end,
-           seen_at = greatest(o.last_seen, case when not o.connected and not o.beats
-                                                then statement_timestamp() - nullif($1::bigint, 0) * interval '1 microsecond' end)
-      from observed o where o.id = w.id and o.seen_at = w.seen_at and o.alive = (w.gone_at is not null)
+       set gone_at = case when o.alive then null when o.connected then o.last_seen else t.now end,
+           seen_at = greatest(o.last_seen, case when not o.connected and not o.beats then t.previous end)
+      from observed o,
+           (select statement_timestamp() as now, statement_timestamp() - nullif($1::bigint, 0) * interval '1 microsecond' as previous offset 0) t
+     where o.id = w.id and o.seen_at = w.seen_at and o.alive = (w.gone_at is not null)
 )
 delete from @workers w using observed o
  where o.id = w.id and not o.connected and w.gone_at < statement_timestamp() - ` + goneFor)

@@ -61,17 +61,16 @@ begin
 
     with gone as (
         delete from {{.Schema}}.notification_queue q where q.id = any(ids) and q.status + 0 = 0 returning q.*
-    ), outcome as (
-        insert into {{.Schema}}.notification_outcomes (id, tenant, status, finished_at, attempt_count, max_attempts, reconciliation_granted,
-                    redrive_count, last_redriven_at, first_attempt_at, reason, last_error, error_code, provider)
-        select id, tenant, 5, statement_timestamp(), attempt_count, max_attempts, reconciliation_granted,
-               redrive_count, last_redriven_at, first_attempt_at, coalesce(cancel_reason, why), last_error, error_code, provider
-          from gone
     ), slot as (
         delete from {{.Schema}}.rate_limit_reservations r using gone
          where r.job_id = any(array[gone.id]) and (r.booked or gone.first_attempt_at is null)
     )
-    select count(*) into cancelled from gone;
+    insert into {{.Schema}}.notification_outcomes (id, tenant, status, finished_at, attempt_count, max_attempts, reconciliation_granted,
+                redrive_count, last_redriven_at, first_attempt_at, reason, last_error, error_code, provider)
+    select id, tenant, 5, statement_timestamp(), attempt_count, max_attempts, reconciliation_granted,
+           redrive_count, last_redriven_at, first_attempt_at, coalesce(cancel_reason, why), last_error, error_code, provider
+      from gone;
+    get diagnostics cancelled = row_count;
 
     in_flight := cardinality(ids) - cancelled;
     if in_flight > 0 then

@@ -425,7 +425,10 @@ declare
     time_fault text;
     fingerprint bytea;
     flags integer;
+    job_priority integer;
+    attempts integer;
     stored json;
+    sensitive_body json;
     due_at timestamptz;
     existing record;
 begin
@@ -460,8 +463,11 @@ begin
     flags := (job @> '{"on_ambiguous": "park"}')::integer
         + 2 * (num_nonnulls(job_group, job_category, job_zone, is_sensitive, window_us) > 0)::integer
         + 4 * (checked.packed is not null)::integer;
+    job_priority := coalesce(job ->> 'priority', '2');
+    attempts := coalesce(job ->> 'max_attempts', '1000');
     if is_sensitive then
-        stored := {{.Schema}}.sensitive_placeholder(checked.body::json, checked.packed);
+        sensitive_body := checked.body::json;
+        stored := {{.Schema}}.sensitive_placeholder(sensitive_body, checked.packed);
     else
         stored := coalesce(checked.packed, checked.body::json);
     end if;
@@ -472,29 +478,23 @@ begin
     -- Retention can delete a conflicting job between the insert and the lookup.
     for round in 1 .. 5 loop
         if rejection is null and time_fault is null then
-            with fresh as (
-                insert into {{.Schema}}.notifications as n (id, tenant, idempotency_key, request_fingerprint, recipient, recipient_key, channel,
-                    payload, priority, scheduled_at, expires_at, max_attempts, on_ambiguous, created_at, legacy,
-                    group_name, category, time_zone, sensitive, digest_key, digest_window_us)
-                select (lpad(to_hex(c.us / 1000), 12, '0') || to_hex(28672 + (c.us % 1000) * 4096 / 1000) || '8000'
-                        || right(gen_random_uuid()::text, 12))::uuid,
-                       job_tenant, job_key, fingerprint, job_recipient, coalesce(job ->> 'recipient_key', job_recipient), job_channel,
-                       stored, coalesce(job ->> 'priority', '2')::integer, due_at, expiry, coalesce(job ->> 'max_attempts', '1000')::integer,
-                       flags, statement_timestamp(), null,
-                       job_group, job_category, job_zone, is_sensitive, nullif(job #>> '{digest,key}', ''), window_us
-                  from (select (extract(epoch from statement_timestamp()) * 1000000)::bigint as us) c
-                on conflict (tenant, idempotency_key) do nothing
-                returning n.id, n.tenant, n.channel, n.priority, n.scheduled_at, n.expires_at, n.max_attempts, n.on_ambiguous, n.created_at
-            ), queued as (
+            insert into {{.Schema}}.notifications as n (id, tenant, idempotency_key, request_fingerprint, recipient, recipient_key, channel,
+                payload, priority, scheduled_at, expires_at, max_attempts, on_ambiguous, created_at, legacy,
+                group_name, category, time_zone, sensitive, digest_key, digest_window_us)
+            select (lpad(to_hex(c.us / 1000), 12, '0') || to_hex(28672 + (c.us % 1000) * 4096 / 1000) || '8000'
+                    || right(gen_random_uuid()::text, 12))::uuid,
+                   job_tenant, job_key, fingerprint, job_recipient, coalesce(job ->> 'recipient_key', job_recipient), job_channel,
+                   stored, job_priority, due_at, expiry, attempts, flags, statement_timestamp(), null,
+                   job_group, job_category, job_zone, is_sensitive, nullif(job #>> '{digest,key}', ''), window_us
+              from (select (extract(epoch from statement_timestamp()) * 1000000)::bigint as us) c
+            on conflict (tenant, idempotency_key) do nothing
+            returning n.id into id;
+            if id is not null then
                 insert into {{.Schema}}.notification_queue (id, tenant, channel, priority, next_attempt_at, expires_at, max_attempts, on_ambiguous,
                     updated_at, subqueue, sensitive_payload)
-                select f.id, f.tenant, f.channel, f.priority,
-                       greatest(f.scheduled_at, f.created_at) + coalesce(window_us, 0) * interval '1 microsecond',
-                       f.expires_at, f.max_attempts, f.on_ambiguous, f.created_at, job_subqueue, case when is_sensitive then checked.body::json end
-                  from fresh f
-            )
-            select f.id into id from fresh f;
-            if id is not null then
+                values (enqueue.id, job_tenant, job_channel, job_priority,
+                        greatest(due_at, statement_timestamp()) + coalesce(window_us, 0) * interval '1 microsecond',
+                        expiry, attempts, flags, statement_timestamp(), job_subqueue, sensitive_body);
                 if checked.packed is not null and is_sensitive is not true then
                     perform {{.Schema}}.pack_payload(job_tenant, job_channel, checked.body::json, true);
                 end if;

@@ -56,13 +56,13 @@ func Within(d time.Duration, do func()) {
 // AwaitSchema waits until the database responds, and checks the schema. It returns errors that retrying cannot fix: a
 // *schema.Error, a statement mismatch (see store.IsMisfit), an unsupported pooler or a rejected login. away names the
 // event to log while the database is unavailable.
-func AwaitSchema(ctx context.Context, pool *pgxpool.Pool, name string, log *slog.Logger, away string) error {
+func AwaitSchema(ctx context.Context, pool *pgxpool.Pool, s *store.Store, log *slog.Logger, away string) error {
 	limit := 15 * time.Second
 	for tries := 1; ; tries++ {
-		version, err := checkSchema(ctx, pool, name, limit)
+		version, err := checkSchema(ctx, pool, s, limit)
 		switch {
 		case err == nil:
-			tell(ctx, pool, name, log, version)
+			tell(ctx, pool, s.Schema(), log, version)
 			return nil
 		case isFinal(err):
 			return err
@@ -86,11 +86,15 @@ func tell(ctx context.Context, pool *pgxpool.Pool, name string, log *slog.Logger
 	}
 }
 
-// checkSchema runs one check. The limit must grow with each retry, or a slow database would prevent startup.
-func checkSchema(ctx context.Context, pool *pgxpool.Pool, name string, limit time.Duration) (version int, err error) {
+// checkSchema runs one check and selects the store's statements. The limit must grow with each retry, or a slow database
+// would prevent startup.
+func checkSchema(ctx context.Context, pool *pgxpool.Pool, s *store.Store, limit time.Duration) (version int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	return schema.Check(ctx, pool, name)
+	if version, err = schema.Check(ctx, pool, s.Schema()); err != nil {
+		return version, err
+	}
+	return version, s.Detect(ctx, pool)
 }
 
 // isFinal reports whether retrying cannot fix err: an incompatible schema or pooler, invalid credentials, or an unknown

@@ -36,6 +36,9 @@ func NewDatabase(t testing.TB, options ...string) string {
 // statements: in the shared database, every test that ends invalidates the cached plans of all sessions.
 func NewIsolated(t testing.TB) *DB {
 	t.Helper()
+	if OnCitus(t) { // a new database would not be part of the cluster
+		return New(t)
+	}
 	address := NewDatabase(t)
 	admin, err := connect(t.Context(), address, withoutJIT)
 	if err != nil {

@@ -97,6 +97,9 @@ func (b *binary) start(t testing.TB) (*devdb.Server, *pgxpool.Pool) {
 	if b.server == nil && b.err == nil {
 		b.server, b.admin, b.err = startShared()
 		b.schemas.admin = b.admin
+		if b.err == nil {
+			b.schemas.citus, b.err = hasCitus(b.admin)
+		}
 	}
 	if b.err != nil {
 		t.Fatal(b.err)

@@ -18,6 +18,7 @@ import (
 // needs no change here.
 type schemaPool struct {
 	admin *pgxpool.Pool
+	citus bool
 
 	mu   sync.Mutex
 	idle []pooledSchema
@@ -92,6 +93,9 @@ func (p *schemaPool) pop() (s pooledSchema, ok bool) {
 }
 
 func (p *schemaPool) create(ctx context.Context) (s pooledSchema, err error) {
+	if p.citus {
+		return p.createDistributed(ctx)
+	}
 	if s.name, err = createSchema(ctx, p.admin); err != nil {
 		return s, err
 	}
@@ -125,7 +129,9 @@ func (p *schemaPool) release(ctx context.Context, s pooledSchema) error {
 	}
 	name := uniqueName("t")
 	var reset string
-	if err := p.admin.QueryRow(ctx, resetSQL, s.oid, s.seeded, s.name, name).Scan(&reset); err != nil {
+	if p.citus {
+		name, reset = s.name, emptySQL(s.name)
+	} else if err := p.admin.QueryRow(ctx, resetSQL, s.oid, s.seeded, s.name, name).Scan(&reset); err != nil {
 		return err
 	}
 	if _, err := p.admin.Exec(ctx, reset); err != nil {

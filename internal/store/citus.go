@@ -1,0 +1,108 @@
+package store
+
+import (
+	"context"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+)
+
+// isCitusSQL is cheaper than querying pg_extension, so every transaction can use it.
+const isCitusSQL = `current_setting('citus.version', true) is not null`
+
+// Detect selects the statements that suit the server, and queries it only until the first success. Every path to a
+// statement that forCitus rewrites must call it first.
+func (s *Store) Detect(ctx context.Context, q Querier) error {
+	if s.detected.Load() {
+		return nil
+	}
+	var citus bool
+	err := query(ctx, q, `select `+isCitusSQL, nil, func(rows pgx.Rows) (err error) {
+		citus, err = pgx.CollectExactlyOneRow(rows, pgx.RowTo[bool])
+		return err
+	})
+	if err != nil {
+		return &unsentError{err}
+	}
+	if citus {
+		s.useCitus()
+	}
+	s.detected.Store(true)
+	return nil
+}
+
+func (s *Store) useCitus() {
+	texts := make([]string, len(registry))
+	for i, text := range registry {
+		texts[i] = s.expander.Replace(forCitus(text))
+	}
+	s.citusTexts.Store(&texts)
+}
+
+// nestedInsert matches a CTE of the form INSERT … SELECT, up to the SELECT keyword.
+var nestedInsert = regexp.MustCompile(`(\w+) as \(\s*insert into @(\w+)( as \w+)?\s*\(([^)]*)\)(\s+overriding system value)?\s+select\b`)
+
+// splitInsertTemplate replaces a nestedInsert up to the end of its query.
+const splitInsertTemplate = `{name}_rows ({columns}) as materialized (
+    select *{defaults} from (select{query}) r ({given})
+), {name} as (
+    insert into @{table} ({columns}){overriding}
+    select * from {name}_rows where not exists (select from @schema_version limit 0)
+    `
+
+// computedDefaults lists, by table, the defaults that call a function and that a nested insert relies on.
+var computedDefaults = map[string][]struct{ column, call string }{
+	"claim_marks":      {{"marked_at", "statement_timestamp()"}},
+	"operations":       {{"at", "statement_timestamp()"}},
+	"outbox_events":    {{"created_at", "statement_timestamp()"}, {"next_attempt_at", "statement_timestamp()"}},
+	"tenant_usage_log": {{"id", "gen_random_uuid()"}},
+}
+
+// forCitus rewrites a statement so that it touches only the node that stores the schema.
+//
+// Citus runs each CTE of a statement with a nested insert separately. If the insert reads no distributed table, Citus
+// does not know in advance where it will run, and copies the CTEs that it reads to every node. A condition on
+// schema_version, which is always true, routes the insert. The planner must not be able to fold that condition, or
+// Citus silently skips the insert.
+//
+// Citus 13.2 generates invalid SQL for a routed insert that calls a stable function, even in a column default. The rows
+// are therefore computed in a CTE of their own.
+func forCitus(text string) string {
+	m := nestedInsert.FindStringSubmatch(text)
+	if m == nil {
+		return text
+	}
+	before, after, _ := strings.Cut(text, m[0])
+	name, table, alias, given, overriding := m[1], m[2], m[3], m[4], m[5]
+	columns, defaults := strings.Fields(strings.ReplaceAll(given, ",", " ")), ""
+	for _, d := range computedDefaults[table] {
+		if !slices.Contains(columns, d.column) {
+			columns, defaults = append(columns, d.column), defaults+", "+d.call
+		}
+	}
+	end := queryEnd(after)
+	split := strings.NewReplacer("{name}", name, "{table}", table+alias, "{given}", given, "{overriding}", overriding,
+		"{columns}", strings.Join(columns, ", "), "{defaults}", defaults, "{query}", after[:end])
+	return before + split.Replace(splitInsertTemplate) + forCitus(after[end:])
+}
+
+var queryToken = regexp.MustCompile(`'[^']*'|--.*|[()]|\bon conflict\b|\breturning\b`)
+
+// queryEnd returns the length of the nested insert's query with which text begins.
+func queryEnd(text string) int {
+	depth := 0
+	for _, at := range queryToken.FindAllStringIndex(text, -1) {
+		switch c := text[at[0]]; {
+		case c == '\'', c == '-': // a literal or comment
+		case c == '(':
+			depth++
+		case depth == 0:
+			return at[0]
+		case c == ')':
+			depth--
+		}
+	}
+	return len(text)
+}
