@@ -95,6 +95,9 @@ func (c *Client) Explain(ctx context.Context, id uuid.UUID) (Explanation, error)
 		}
 	}
 	causes, err := c.withGroupCause(ctx, &at.Job, explain(&job, &at))
+	if err == nil {
+		causes, err = c.withUsageCause(ctx, &job, &at, causes)
+	}
 	if err != nil {
 		return Explanation{}, databaseError("explain", err)
 	}

@@ -202,6 +202,7 @@ func (s *starter) takeOffDeferred(j *Job, canStart bool, due time.Time, deferred
 		s.e.log.Warn("job.claim_lost", "jobId", j.ID, "attempt", j.AttemptCount)
 	}
 	if canStart {
+		s.tenants.refund(j)
 		s.e.board.drop(j)
 		return
 	}

@@ -30,7 +30,7 @@ func (b *board) startingSoon(n int, now time.Time) (jobs []*Job) {
 				for _, j := range g.first(min(ceilDiv(starts, len(groups)-i), n-len(jobs))) {
 					starts--
 					if j.slack() > 0 && j.admittedAt.IsZero() && j.AttemptCount == 1 && j.RedriveCount == 0 &&
-						!j.needsCheck(now) && !j.Park && !j.needsPreparing() && !j.uncertain(now) {
+						!j.needsCheck(now) && !j.Park && !j.needsPreparing() && !j.uncertain(now) && !j.needsTenantAdmission() {
 						jobs = append(jobs, j)
 					}
 				}

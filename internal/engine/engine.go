@@ -126,6 +126,7 @@ type Engine struct {
 	loader     loader
 	newRedrive chan struct{}
 	newSweep   chan struct{}
+	usageRead  chan struct{}
 	lost       *orphan.Queue
 	counts     counters
 	// launch starts a call and record queues an outcome. The simulator replaces both.
@@ -164,7 +165,7 @@ func New(cfg Config) *Engine {
 	e.recorder = newRecorder(e)
 	e.keeper = newKeeper(e)
 	e.launch, e.record = func(j *Job) { go e.runFrom(j) }, e.recorder.Add
-	e.newRedrive, e.newSweep = make(chan struct{}, 1), make(chan struct{}, 1)
+	e.newRedrive, e.newSweep, e.usageRead = make(chan struct{}, 1), make(chan struct{}, 1), make(chan struct{}, 1)
 	e.lost = orphan.New(orphan.Config{Disclaim: e.disclaim, Random: cfg.Random})
 	return e
 }

@@ -39,6 +39,7 @@ type Job struct {
 	moveTo     string    // its new subqueue, if it returns to the queue
 	marked     bool      // started_at and the provider are written
 	admittedAt time.Time // rate limit slot; zero if not admitted or reusing an earlier attempt's
+	metered    bool      // its tenant's rate and quota have admitted it
 	late       bool      // its admission expired before it could start
 	screened   bool      // checked against the rate limit while waiting
 	checkedAt  time.Time // when it last passed the gate
@@ -118,7 +119,7 @@ func (j *Job) settle() bool { return j.settled.CompareAndSwap(false, true) }
 
 // needsStarter reports whether j needs a database call before it can start.
 func (j *Job) needsStarter(now time.Time) bool {
-	return j.needsPreparing() || j.needsCheck(now) ||
+	return j.needsPreparing() || j.needsCheck(now) || j.needsTenantAdmission() ||
 		(j.slack() > 0 && !j.admitted(now)) || j.needsMark() || j.batch != nil || j.uncertain(now)
 }
 

@@ -26,7 +26,7 @@ func (e *Engine) maintain(ctx context.Context) {
 	db := maintenance.Database{Store: e.cfg.Store, Pool: e.cfg.Pool, Logger: e.log, Call: e.taskCall}
 	queue := maintenance.Queue{
 		Database: db, Every: e.cfg.RecoveryInterval, Events: e.cfg.Events,
-		OutageDelay: e.outageDelay, Changed: e.maintained, NewRedrive: e.newRedrive, NewSweep: e.newSweep,
+		OutageDelay: e.outageDelay, Changed: e.maintained, NewRedrive: e.newRedrive, NewSweep: e.newSweep, UsageRead: e.usageRead,
 	}
 	keep := retention.Policy{
 		Jobs: e.cfg.Retention, Events: e.cfg.EventRetention, ParkedEvents: e.cfg.ParkedRetention,

@@ -27,6 +27,7 @@ func (j *Job) quota(canStart bool, now time.Time) *ratelimit.Quota {
 // stopOverQuota cancels or requeues a job that its category's limits refused.
 func (s *starter) stopOverQuota(j *Job, canStart bool, a ratelimit.Answer) {
 	if canStart {
+		s.tenants.refund(j)
 		s.e.board.finishStarting(j)
 	} else if !s.e.board.withdraw(j) {
 		return // it has taken a slot meanwhile and will be checked again

@@ -28,6 +28,7 @@ type starter struct {
 	took    time.Duration  // recent peak time from asked to the start
 	rules   cachedRules
 	first   firstAdmissions
+	tenants tenantAdmissions
 	batches []*batchCall // started at the end of prepare
 }
 
@@ -37,7 +38,7 @@ const startBatch = 1000
 
 func newStarter(e *Engine) *starter {
 	s := &starter{e: e, limits: cmp.Or(e.cfg.Limits, &ratelimit.Limits{}), signal: make(chan struct{}, 1), gone: make(map[*Job]error)}
-	s.first.s = s
+	s.first.s, s.tenants.s = s, s
 	return s
 }
 
@@ -141,6 +142,9 @@ func (s *starter) prepare(ctx context.Context, jobs []*Job) bool {
 	defer s.e.startRunners()
 	defer s.startBatches()
 	jobs, err := s.withLease(ctx, s.withPassed(ctx, s.withPayload(jobs)))
+	if err == nil {
+		jobs, err = s.tenants.admit(ctx, jobs)
+	}
 	if err != nil {
 		return s.failed(jobs, err)
 	}

@@ -39,6 +39,8 @@ type Queue struct {
 	NewRedrive <-chan struct{}
 	// NewSweep signals that a large group was cancelled or resumed.
 	NewSweep <-chan struct{}
+	// UsageRead signals that quota checks are reading the usage log.
+	UsageRead <-chan struct{}
 }
 
 // Changes counts the jobs that a step changed.
@@ -55,6 +57,8 @@ func (q Queue) Tasks() []Task {
 		{Name: "idle groups", Every: 10 * q.Every, Step: q.prune("worker.forget_failed", q.Store.PruneGroups)},
 		{Name: "claim marks", Every: q.Every, Step: q.prune("worker.unmark_failed", q.Store.PruneMarks)},
 		{Name: "holds", Every: 10 * q.Every, Step: q.prune("worker.forget_failed", q.Store.PruneHolds)},
+		{Name: "usage log", Every: 10 * q.Every, Step: q.prune("worker.forget_failed", q.Store.CompactUsage), Wake: q.UsageRead},
+		{Name: "quota reservations", Every: time.Hour, Step: q.prune("worker.forget_failed", q.Store.PruneQuotaReservations)},
 		{Name: "rollups", Every: 10 * q.Every, Step: q.prune("worker.forget_failed", q.Store.PruneOutcomes)},
 		{Name: "offline workers", Every: min(10*q.Every, store.BeatEvery/2), Step: q.sweepWorkers()},
 	}

@@ -31,6 +31,11 @@ func (s *Store) Advance(ctx context.Context, pool *pgxpool.Pool, d time.Duration
 	if _, err := schema.Check(ctx, pool, s.schema); err != nil {
 		return err
 	}
+	now, total, err := s.Advanced(ctx, pool)
+	if err != nil {
+		return err
+	}
+	midnights := int32(DayOf(now.Add(total+d)) - DayOf(now.Add(total)))
 	return pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error {
 		shifts, err := collect(ctx, tx, shiftsSQL, []any{s.schema, schema.Tables(), micros(d)}, pgx.RowTo[string])
 		if err != nil {
@@ -41,9 +46,29 @@ func (s *Store) Advance(ctx context.Context, pool *pgxpool.Pool, d time.Duration
 				return err
 			}
 		}
+		if err := s.shiftDays(ctx, tx, midnights); err != nil {
+			return err
+		}
 		_, err = tx.Exec(ctx, s.expand(`insert into @notifyqtest_advances values ($1)`), micros(d))
 		return err
 	})
+}
+
+// shiftDays moves usage into the past. It takes a detour, because the keys of consecutive days would collide.
+func (s *Store) shiftDays(ctx context.Context, tx Querier, days int32) error {
+	const detour = 1_000_000
+	for _, sql := range []string{
+		`update @tenant_usage set day = day + $1::int`,
+		`update @tenant_usage_log set day = day + $1::int`,
+		`update @quota_reservations set day = day + $1::int`,
+	} {
+		for _, by := range []int32{detour, -detour - days} {
+			if _, err := tx.Exec(ctx, s.expand(sql), by); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // Advanced returns the database's time and the sum of all calls to Advance.

@@ -1,0 +1,80 @@
+package tenant
+
+import (
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// Request asks to start one job under its tenant's rate and quota.
+type Request struct {
+	*store.Claimed
+	Token  uuid.UUID
+	Limits *store.TenantLimits
+	Urgent bool
+
+	// Decide sets the remaining fields.
+	RetryAt   time.Time // by the database's clock; zero if the job is admitted
+	OverQuota bool      // the quota refused the job, not the rate
+}
+
+func (r *Request) quotaKey() store.QuotaKey {
+	return store.QuotaKey{Tenant: r.Tenant, Channel: r.Channel}
+}
+
+// Metered reports whether a tenant's jobs on a channel need an admission.
+func Metered(l *store.TenantLimits, channel string) bool {
+	return l != nil && (l.Rate > 0 || l.Quotas[channel] != store.Quota{})
+}
+
+// StateFor returns the empty state that must be read to decide the requests.
+func StateFor(requests ...Request) *store.TenantState {
+	state := &store.TenantState{Rates: map[string]*store.RateBucket{}, Quotas: map[store.QuotaKey]*store.QuotaUse{}}
+	for _, r := range requests {
+		if r.Limits.Rate > 0 {
+			state.Rates[r.Tenant] = &store.RateBucket{}
+		}
+		if r.Limits.Quotas[r.Channel] != (store.Quota{}) {
+			state.Quotas[r.quotaKey()] = &store.QuotaUse{}
+		}
+	}
+	return state
+}
+
+// Decide admits or refuses each request, and updates the rate buckets in state. Requests must be ordered by priority. A job
+// uses both its rate and its quota, or neither. refunds counts each tenant's earlier admissions that led to no call.
+func Decide(state *store.TenantState, requests []Request, refunds map[string]int, random float64) (changes store.QuotaChanges) {
+	buckets, quotas := map[string]*bucket{}, map[store.QuotaKey]*quota{}
+	for i := range requests {
+		r := &requests[i]
+		key := r.quotaKey()
+		if r.Limits.Rate > 0 && buckets[r.Tenant] == nil {
+			buckets[r.Tenant] = newBucket(state.Rates[r.Tenant], r.Limits.Rate, refunds[r.Tenant], state.Now)
+		}
+		if use := state.Quotas[key]; use != nil && quotas[key] == nil {
+			quotas[key] = newQuota(use, r.Limits.Quotas[r.Channel], state.Now, &changes)
+		}
+		r.decide(buckets[r.Tenant], quotas[key], random)
+	}
+	for _, q := range quotas {
+		q.promote()
+	}
+	return changes
+}
+
+func (r *Request) decide(b *bucket, q *quota, random float64) {
+	if q != nil {
+		if p := q.full(r.ID); p != nil {
+			r.RetryAt, r.OverQuota = q.refuse(r, p), true
+			return
+		}
+	}
+	if b != nil {
+		r.RetryAt = b.take(r.Urgent, random)
+	}
+	if q != nil && r.RetryAt.IsZero() {
+		q.reserve(r)
+	}
+}

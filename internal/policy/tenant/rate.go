@@ -1,0 +1,69 @@
+package tenant
+
+import (
+	"time"
+
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+const (
+	// burst is how much unused rate a tenant can save up, in addition to one token.
+	burst = 500 * time.Millisecond
+	// Refused workers try again one at a time, retryGap apart. Each try claims and releases jobs, and that cost must not
+	// grow with the number of workers.
+	retryGap      = 200 * time.Millisecond
+	maxRetryDelay = 2 * time.Second
+	// urgentGrace is how long tokens are kept for a HIGH job after its worker is due to try again.
+	urgentGrace = burst - retryGap
+)
+
+// bucket applies a send rate at one instant.
+type bucket struct {
+	*store.RateBucket
+	retryAt time.Time // for the jobs of this admission, once one is refused
+}
+
+func newBucket(b *store.RateBucket, rate float64, refund int, now time.Time) *bucket {
+	if b.Rate != rate || now.Before(b.FilledAt) {
+		b.RetryAt, b.UrgentUntil = time.Time{}, time.Time{}
+	}
+	earned := max(now.Sub(b.FilledAt).Seconds(), 0) * rate
+	b.Rate, b.Tokens, b.FilledAt = rate, min(b.Tokens+earned+float64(refund), 1+rate*burst.Seconds()), now
+	return &bucket{RateBucket: b}
+}
+
+// availableAt returns when the nth next token becomes available.
+func (b *bucket) availableAt(n int) time.Time {
+	return b.FilledAt.Add(time.Duration(max(float64(n)-b.Tokens, 0) / b.Rate * float64(time.Second)))
+}
+
+// take takes a token and returns the zero time, or returns when to try again. Urgent jobs must ask first.
+func (b *bucket) take(urgent bool, random float64) time.Time {
+	now := b.FilledAt
+	kept := now.Before(b.UrgentUntil)
+	switch {
+	case kept && !urgent:
+		return b.UrgentUntil
+	case b.Tokens >= 1:
+		b.Tokens--
+		return time.Time{}
+	case !b.retryAt.IsZero():
+		return b.retryAt
+	case urgent && !kept:
+		b.RetryAt = now // ahead of the workers that wait with other jobs
+	}
+	b.RetryAt = now.Add(min(max(b.RetryAt.Sub(now), 0), maxRetryDelay-retryGap) + retryGap)
+	// At a low rate, the jitter keeps one worker, and so one channel, from taking every token.
+	b.retryAt = latest(b.RetryAt, b.availableAt(1).Add(time.Duration(random*float64(retryGap/2))))
+	if urgent {
+		b.UrgentUntil = latest(b.UrgentUntil, b.retryAt.Add(urgentGrace))
+	}
+	return b.retryAt
+}
+
+func latest(a, b time.Time) time.Time {
+	if a.After(b) {
+		return a
+	}
+	return b
+}

@@ -1,0 +1,95 @@
+package store
+
+import (
+	"context"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+)
+
+// Day is a date in UTC, as the number of days since 1970-01-01. Unlike a date, it does not depend on the session's format.
+type Day int32
+
+const secondsPerDay = 24 * 60 * 60
+
+// DayOf returns the day that contains t.
+func DayOf(t time.Time) Day { return Day(t.Truncate(24*time.Hour).Unix() / secondsPerDay) }
+
+// Start returns the midnight at which the day begins.
+func (d Day) Start() time.Time { return time.Unix(int64(d)*secondsPerDay, 0).UTC() }
+
+// DailyUsage is the number of a tenant's jobs that were sent on one channel and day.
+type DailyUsage struct {
+	Day             Day
+	Tenant, Channel string
+	Sent            int64
+}
+
+// UsageFilter selects the usage that sorts after After, up to and including the day Last.
+type UsageFilter struct {
+	Tenant  *string // nil means all tenants
+	Channel string
+	After   DailyUsage
+	Last    Day
+}
+
+// One statement reads both tables, so it counts each job once even while the log is being moved.
+const dailyUsageTemplate = `
+select u.day - date 'epoch', u.tenant, u.channel, sum(u.sent)::bigint
+  from ((select u.day, u.tenant, u.channel, u.sent from @tenant_usage u where {filter} order by u.day, u.tenant, u.channel limit $7)
+        union all
+        select u.day, u.tenant, u.channel, u.sent from @tenant_usage_log u where {filter}) u
+ group by u.day, u.tenant, u.channel
+ order by u.day, u.tenant, u.channel
+ limit $7`
+
+const usageFilterSQL = ` and ($2::text = '' or u.channel = $2) and u.day between date 'epoch' + $3::int and date 'epoch' + $6::int
+           and (u.day, u.tenant, u.channel) > (date 'epoch' + $3::int, $4::text, $5::text)`
+
+var (
+	dailyUsageSQL         = register(dailyUsageTemplate, "{filter}", `$1::text is null and u.day > '-infinity'`+usageFilterSQL)
+	dailyUsageOfTenantSQL = register(dailyUsageTemplate, "{filter}", `u.tenant = $1`+usageFilterSQL)
+)
+
+func (f *UsageFilter) args(limit int) []any {
+	return []any{f.Tenant, f.Channel, int32(f.After.Day), f.After.Tenant, f.After.Channel, int32(f.Last), limit}
+}
+
+// DailyUsage returns up to limit rows, ordered by day, tenant and channel.
+func (s *Store) DailyUsage(ctx context.Context, pool *pgxpool.Pool, f UsageFilter, limit int) (found []DailyUsage, err error) {
+	sql := dailyUsageSQL
+	if f.Tenant != nil {
+		sql = dailyUsageOfTenantSQL
+	}
+	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(sql), f.args(limit)...).Query(func(rows pgx.Rows) (err error) {
+			found, err = pgx.CollectRows(rows, pgx.RowToStructByPos[DailyUsage])
+			return err
+		})
+	})
+	return found, err
+}
+
+// Totals are locked in key order, so concurrent workers cannot deadlock.
+var compactUsageSQL = register(`
+with mine as materialized (
+    select l.tenant, l.id from @tenant_usage_log l order by l.tenant, l.id limit $1 for update skip locked
+), gone as (
+    delete from @tenant_usage_log l using mine
+     where l.tenant = any(array[mine.tenant]) and l.id = any(array[mine.id])
+    returning l.tenant, l.day, l.channel, l.sent
+), total as (
+    insert into @tenant_usage as u (tenant, day, channel, sent)
+    select tenant, day, channel, sum(sent) from gone group by tenant, day, channel order by tenant, day, channel
+    on conflict (tenant, day, channel) do update set sent = u.sent + excluded.sent
+)
+select count(*) from gone`)
+
+// CompactUsage moves up to limit rows of the usage log into the daily totals. A crash undoes all of the move or none.
+func (s *Store) CompactUsage(ctx context.Context, pool *pgxpool.Pool, limit int) (moved int, err error) {
+	err = discarding(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(compactUsageSQL), limit).QueryRow(func(row pgx.Row) error { return row.Scan(&moved) })
+	})
+	return moved, err
+}
