@@ -1,0 +1,50 @@
+package reports
+
+import (
+	"errors"
+	"net/http"
+	"strings"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/server/httpserver"
+)
+
+// statusError is an error with its HTTP response. The text never contains request data.
+type statusError struct {
+	status     int
+	code, text string
+}
+
+func (e *statusError) Error() string { return e.text }
+
+var (
+	errMethod     = &statusError{http.StatusMethodNotAllowed, httpserver.CodeMethodNotAllowed, "this path does not support the request method"}
+	errCompressed = &statusError{http.StatusUnsupportedMediaType, "unsupported_media_type", "compressed request bodies are not supported"}
+	errIncomplete = &statusError{http.StatusBadRequest, "incomplete_body", "the request body is incomplete"}
+	errSlowBody   = &statusError{http.StatusRequestTimeout, "request_timeout", "timed out reading the request body"}
+	errOverloaded = &statusError{http.StatusServiceUnavailable, "overloaded", "too many reports are being received"}
+	errSignature  = unauthorized("the signature is missing or does not match")
+)
+
+// unauthorized returns a 401. Vendors retry it, so reports survive a wrong secret; Postmark would stop after a 403.
+func unauthorized(text string) error {
+	return &statusError{http.StatusUnauthorized, "unauthorized", text}
+}
+
+func writeError(w http.ResponseWriter, r *http.Request, err error) {
+	p := httpserver.Problem{
+		Status: http.StatusServiceUnavailable, Code: "database_unavailable", Detail: "The reports could not be stored. Retry the request.",
+	}
+	if e, ok := errors.AsType[*statusError](err); ok {
+		p = httpserver.Problem{Status: e.status, Code: e.code, Detail: strings.ToUpper(e.text[:1]) + e.text[1:] + "."}
+	} else if e, ok := errors.AsType[*notifyq.InvalidError](err); ok {
+		p = httpserver.Problem{
+			Status: http.StatusBadRequest, Code: "invalid_request", Detail: "The request is invalid.",
+			Errors: []httpserver.FieldError{{Field: genericField(e.Field), Rule: e.Rule}},
+		}
+	}
+	if p.Status == http.StatusServiceUnavailable {
+		w.Header().Set("Retry-After", "5")
+	}
+	httpserver.WriteProblem(w, r, p)
+}

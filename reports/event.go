@@ -1,0 +1,129 @@
+package reports
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/url"
+	"strconv"
+	"strings"
+	"time"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/google/uuid"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/intake/address"
+)
+
+// jobTag is the name under which the built-in providers send the job's ID.
+const jobTag = "notifyq"
+
+const maxAddressBytes = 320
+
+// skip returns the result for one event that is acknowledged but not stored.
+func skip() []notifyq.Report { return make([]notifyq.Report, 1) }
+
+// about returns a copy of r for each address. An unusable address is skipped: it must neither fail the rest of a batch
+// nor default to the job's recipient, who may not be the one that bounced.
+func about(r notifyq.Report, addresses ...string) []notifyq.Report {
+	reports := make([]notifyq.Report, max(1, len(addresses)))
+	for i, given := range addresses {
+		a := address.Bare(strings.TrimSpace(given))
+		if a != "" && len(a) <= maxAddressBytes && utf8.ValidString(a) && !strings.ContainsFunc(a, unicode.IsControl) {
+			r.Address = a
+			reports[i] = r
+		}
+	}
+	return reports
+}
+
+// jobID returns uuid.Nil for anything but a UUID, because other applications may share the vendor account.
+func jobID(text string) uuid.UUID {
+	id, err := uuid.Parse(text)
+	if err != nil {
+		return uuid.Nil
+	}
+	return id
+}
+
+// eventTime parses the vendors' time formats. An unreadable time is zero, because the report is useful without it.
+func eventTime(text string) time.Time {
+	if seconds, err := strconv.ParseFloat(text, 64); err == nil && seconds > 0 && seconds < 1e11 {
+		return time.UnixMilli(int64(seconds * 1000)).UTC()
+	}
+	for _, layout := range []string{time.RFC3339, time.DateTime, time.DateTime + " -0700", time.DateTime + "-07"} {
+		if t, err := time.Parse(layout, text); err == nil {
+			return t.UTC()
+		}
+	}
+	return time.Time{}
+}
+
+// scalar is a JSON value that vendors send as either a string or a number. Null, arrays and objects are empty.
+type scalar string
+
+func (s *scalar) UnmarshalJSON(data []byte) error {
+	switch data[0] {
+	case '"':
+		return json.Unmarshal(data, (*string)(s))
+	case 'n', '[', '{':
+	default:
+		*s = scalar(data)
+	}
+	return nil
+}
+
+// tags finds the job's ID in a message's metadata, which is an object or an array of name and value pairs.
+type tags struct{ job uuid.UUID }
+
+func (t *tags) UnmarshalJSON(data []byte) error {
+	var object struct{ Notifyq scalar }
+	if json.Unmarshal(data, &object) == nil {
+		t.job = jobID(string(object.Notifyq))
+		return nil
+	}
+	var pairs []struct{ Name, Value scalar }
+	_ = json.Unmarshal(data, &pairs) // metadata of any other shape has no job ID
+	for _, pair := range pairs {
+		if pair.Name == jobTag {
+			t.job = jobID(string(pair.Value))
+		}
+	}
+	return nil
+}
+
+// trim removes a byte order mark and surrounding whitespace.
+func trim(body []byte) []byte { return bytes.TrimSpace(bytes.TrimPrefix(body, []byte("\ufeff"))) }
+
+// decode parses a vendor's JSON. Unlike the errors of encoding/json, its errors never quote the input.
+func decode[T any](body []byte) (v T, err error) {
+	err = json.Unmarshal(trim(body), &v)
+	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
+		return v, invalid(cmp.Or(wrong.Field, "body"), "has the wrong JSON type")
+	}
+	if err != nil {
+		return v, invalid("body", "must be valid JSON in UTF-8")
+	}
+	return v, nil
+}
+
+// decodeBatch splits a JSON array into its events.
+func decodeBatch(body []byte) ([]json.RawMessage, error) {
+	events, err := decode[[]json.RawMessage](body)
+	if err == nil && (events == nil || len(events) > notifyq.MaxReports) {
+		return nil, invalid("body", fmt.Sprintf("must be an array of at most %d events", notifyq.MaxReports))
+	}
+	return events, err
+}
+
+func decodeForm(text string) (url.Values, error) {
+	form, err := url.ParseQuery(text)
+	if err != nil || len(text) > maxFormBytes {
+		return nil, invalid("body", "must be a URL-encoded form of at most 64 KiB")
+	}
+	return form, nil
+}

@@ -1,0 +1,130 @@
+package reports
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"log/slog"
+	"net/http"
+	"path"
+	"time"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/server/httpserver"
+	"github.com/notifyq/notifyq/internal/server/quota"
+)
+
+// recordTimeout is below the vendors' own timeouts, the shortest of which is about 10 s.
+const recordTimeout = 8 * time.Second
+
+// source is one provider's webhook protocol.
+type source struct {
+	channel notifyq.Channel
+	// parse verifies the request's signature, if the protocol has one, and converts its events. A report without a Kind
+	// represents a skipped event.
+	parse func(ctx context.Context, r *request) ([]notifyq.Report, error)
+	// tokens, if set, are checked before the body is read.
+	tokens   []string
+	maxBytes int64
+	allowGET bool
+	twiML    bool // Twilio logs an error if the response to an inbound message is JSON
+}
+
+// request is a webhook request whose body has been read.
+type request struct {
+	header http.Header
+	query  string
+	body   []byte
+	now    time.Time
+}
+
+// result is the body of a successful response.
+type result struct {
+	Stored     int `json:"stored"`
+	Duplicates int `json:"duplicates"`
+	Skipped    int `json:"skipped"`
+}
+
+type handler struct {
+	client  Recorder
+	sources map[string]source
+	memory  *quota.Total
+	log     *slog.Logger
+	onSkip  func(provider string, events int)
+	now     func() time.Time
+}
+
+func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	provider := path.Base(r.URL.Path)
+	s, ok := h.sources[provider]
+	if !ok {
+		httpserver.NotFound(w, r)
+		return
+	}
+	counts, err := h.receive(w, r, provider, s)
+	switch {
+	case err != nil:
+		h.log.WarnContext(r.Context(), "reports.request_failed", "provider", provider, "error", err)
+		writeError(w, r, err)
+	case s.twiML:
+		w.Header().Set("Content-Type", "text/xml")
+		_, _ = io.WriteString(w, "<Response/>")
+	default:
+		w.Header().Set("Content-Type", "application/json")
+		_ = json.NewEncoder(w).Encode(counts) // a failed write means that the client is gone
+	}
+}
+
+func (h *handler) receive(w http.ResponseWriter, r *http.Request, provider string, s source) (result, error) {
+	if r.Method != http.MethodPost && (r.Method != http.MethodGet || !s.allowGET) {
+		w.Header().Set("Allow", http.MethodPost)
+		if s.allowGET {
+			w.Header().Add("Allow", http.MethodGet)
+		}
+		return result{}, errMethod
+	}
+	if s.tokens != nil && !hasToken(r, s.tokens) {
+		w.Header().Set("WWW-Authenticate", `Basic realm="notifyq reports"`)
+		w.Header().Set("Connection", "close")
+		return result{}, unauthorized("the token is missing or wrong")
+	}
+	memory := h.memory.Part(provider)
+	defer memory.Release()
+	body, err := readBody(w, r, s.maxBytes, memory)
+	if err != nil {
+		w.Header().Set("Connection", "close") // respond without waiting for the rest of the body
+		return result{}, err
+	}
+	// Some events are never sent again, so a vendor that stops waiting must not cancel the write.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), recordTimeout)
+	defer cancel()
+	events, err := s.parse(ctx, &request{header: r.Header, query: r.URL.RawQuery, body: body, now: h.now()})
+	if err != nil {
+		return result{}, err
+	}
+	return h.record(ctx, provider, s.channel, events)
+}
+
+func (h *handler) record(ctx context.Context, provider string, channel notifyq.Channel, events []notifyq.Report) (result, error) {
+	reports := events[:0]
+	for _, r := range events {
+		if r.Kind != "" {
+			r.Provider, r.Channel = cmp.Or(r.Provider, provider), cmp.Or(r.Channel, channel)
+			reports = append(reports, r)
+		}
+	}
+	var recorded notifyq.RecordedReports
+	if len(reports) > 0 {
+		var err error
+		if recorded, err = h.client.RecordReports(ctx, reports); err != nil {
+			return result{}, fmt.Errorf("record reports: %w", err)
+		}
+	}
+	skipped := len(events) - len(reports) + recorded.Ignored
+	if skipped > 0 && h.onSkip != nil {
+		h.onSkip(provider, skipped)
+	}
+	return result{Stored: recorded.Stored, Duplicates: recorded.Duplicates, Skipped: skipped}, nil
+}

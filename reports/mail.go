@@ -1,0 +1,182 @@
+package reports
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"io"
+	"net/mail"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/google/uuid"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/intake/address"
+)
+
+const maxMailRecipients = 1000
+
+// ParseMail converts a delivery status notification (RFC 3464) or a feedback report (RFC 5965) to reports for
+// [notifyq.Client.RecordReports]. Use it if you read a bounce mailbox yourself. It reads at most 2 MiB.
+//
+// Anyone can forge such mail, so the reports are marked Unauthenticated. ParseMail returns no reports for other mail,
+// such as an automatic reply, or for a report that names no job. It returns a [*notifyq.InvalidError] if the input is not
+// an email message.
+func ParseMail(r io.Reader) ([]notifyq.Report, error) {
+	data, err := io.ReadAll(io.LimitReader(r, maxBodyBytes))
+	if err != nil {
+		return nil, fmt.Errorf("reports: read mail: %w", err)
+	}
+	reports, err := parseMail(data)
+	return slices.DeleteFunc(reports, func(r notifyq.Report) bool { return r.Kind == "" }), err
+}
+
+func newSMTP(tokens []string) (source, error) {
+	parse := func(_ context.Context, r *request) ([]notifyq.Report, error) { return parseMail(r.body) }
+	return source{maxBytes: maxMailBytes, tokens: tokens, parse: parse}, checkSecrets(tokens)
+}
+
+// mailReport holds the machine-readable parts of a report.
+type mailReport struct {
+	header, original fields
+	status, feedback string
+}
+
+func parseMail(data []byte) ([]notifyq.Report, error) {
+	message := parseEntity(mailText(data))
+	m := mailReport{header: message.header}
+	if m.header["from"] == "" && m.header["content-type"] == "" {
+		return nil, invalid("body", "must be a raw email message, including its headers")
+	}
+	message.walk(0, m.addPart)
+	common := notifyq.Report{
+		Provider: "smtp", Channel: notifyq.ChannelEmail, Unauthenticated: true, JobID: m.job(),
+		// The hash limits the length, and identifies a report without a Message-ID.
+		EventID: fmt.Sprintf("%.16x", sha256.Sum256([]byte(cmp.Or(m.header["message-id"], m.status+m.feedback)))),
+	}
+	if at, err := mail.ParseDate(m.header["date"]); err == nil {
+		common.At = at.UTC()
+	}
+	switch {
+	case common.JobID == uuid.Nil:
+		return skip(), nil
+	case m.feedback != "":
+		return m.complaints(common), nil
+	default:
+		return m.bounces(common)
+	}
+}
+
+func (m *mailReport) addPart(part entity) {
+	switch part.header.word("content-type") {
+	case "message/delivery-status", "message/global-delivery-status":
+		m.status = cmp.Or(m.status, part.content())
+	case "message/feedback-report":
+		m.feedback = cmp.Or(m.feedback, part.content())
+	case "message/rfc822", "text/rfc822-headers", "message/rfc822-headers", "message/global", "message/global-headers":
+		if m.original == nil {
+			m.original = parseEntity(part.content()).header
+		}
+	}
+}
+
+// job finds the job's ID in the envelope ID or the original Message-ID.
+func (m *mailReport) job() uuid.UUID {
+	envelope := parseEntity(cmp.Or(m.feedback, m.status)).header
+	for _, text := range []string{
+		envelope["original-envelope-id"], m.original["message-id"], m.original["x-google-original-message-id"],
+		envelope["x-original-message-id"], m.header["in-reply-to"],
+	} {
+		local, _, _ := strings.Cut(strings.Trim(text, "<> "), "@")
+		if id := jobID(local); id.Version() == 7 { // relays use other versions for their own IDs
+			return id
+		}
+	}
+	return uuid.Nil
+}
+
+func (m *mailReport) bounces(common notifyq.Report) (reports []notifyq.Report, err error) {
+	group := fields{}
+	finish := func() {
+		if group["action"] != "" {
+			reports = append(reports, recipientStatus(common, group)...)
+			clear(group)
+		}
+	}
+	for block := range strings.SplitSeq(m.status, "\n\n") {
+		for name, value := range eachField(block) {
+			switch name {
+			case "original-recipient", "final-recipient", "action", "status", "diagnostic-code":
+				if group[name] != "" { // some servers omit the empty line between recipients
+					finish()
+				}
+				group[name] = value
+			}
+			if len(reports) >= maxMailRecipients {
+				return nil, invalid("body", fmt.Sprintf("must report on at most %d recipients", maxMailRecipients))
+			}
+		}
+		finish()
+	}
+	if len(reports) == 0 {
+		return skip(), nil
+	}
+	return reports, nil
+}
+
+// recipientStatus converts the fields about one recipient.
+func recipientStatus(r notifyq.Report, group fields) []notifyq.Report {
+	original, final := statusAddress(group["original-recipient"]), statusAddress(group["final-recipient"])
+	f := failure{group["status"], group["diagnostic-code"]}
+	f.describe(&r)
+	switch group.word("action") {
+	case "failed", "expired":
+		r.Kind = f.kind(false)
+		// An alias such as team@ remains valid when one of its members bounces.
+		if original != "" && final != "" && !strings.EqualFold(mailbox(original), mailbox(final)) {
+			r.Kind = notifyq.ReportSoftBounced
+		}
+	case "delayed":
+		r.Kind = notifyq.ReportDelayed
+	case "delivered", "expanded":
+		r.Kind = notifyq.ReportDelivered
+	case "relayed":
+		r.Kind = notifyq.ReportSent
+	}
+	return about(r, cmp.Or(original, final))
+}
+
+// mailbox returns the local part of an address without its +tag.
+func mailbox(addr string) string { return addr[:strings.IndexAny(addr, "+@")] }
+
+var unicodeEscape = lazyRegexp(`\\x\{[0-9A-Fa-f]{2,6}\}`) // RFC 6533
+
+// statusAddress returns the address in a field such as "rfc822; <ann@example.com> (Ann)", or "" if there is none.
+func statusAddress(field string) string {
+	text, _, _ := strings.Cut(field[strings.IndexByte(field, ';')+1:], " (")
+	if !strings.Contains(text, "@") {
+		return ""
+	}
+	return unicodeEscape().ReplaceAllStringFunc(address.Bare(strings.TrimSpace(text)), func(escape string) string {
+		code, _ := strconv.ParseInt(strings.Trim(escape, `\x{}`), 16, 32)
+		return string(rune(code))
+	})
+}
+
+func (m *mailReport) complaints(r notifyq.Report) []notifyq.Report {
+	r.Code = parseEntity(m.feedback).header.word("feedback-type")
+	r.Kind = feedbackKind(r.Code)
+	var addresses []string
+	for name, value := range eachField(m.feedback) {
+		if (name == "original-rcpt-to" || name == "removal-recipient") && len(addresses) < maxMailRecipients {
+			addresses = append(addresses, statusAddress(value))
+		}
+	}
+	if len(addresses) == 0 && m.original["cc"] == "" { // with copies, any of the recipients may have complained
+		return about(r, m.original["to"])
+	}
+	return about(r, addresses...)
+}

@@ -1,0 +1,123 @@
+package reports
+
+import (
+	"cmp"
+	"encoding/base64"
+	"io"
+	"iter"
+	"mime/quotedprintable"
+	"strings"
+)
+
+// Mail servers produce reports that net/mail and mime/multipart reject: with unindented continuation lines, unquoted
+// boundaries or a truncated last part. This file reads the little that a report needs, and tolerates those faults.
+
+const (
+	maxMIMEDepth = 5
+	maxFields    = 1000
+)
+
+var boundaryParameter = lazyRegexp(`(?i)\bboundary\s*=\s*(?:"([^"]{1,200})"|([^\s;]{1,200}))`)
+
+// fields maps the lower-case name of each header field to its first value.
+type fields map[string]string
+
+// word returns a field's value in lower case, without parameters or comments.
+func (f fields) word(name string) string {
+	value := f[name] + " "
+	return strings.ToLower(value[:strings.IndexAny(value, " ;(")])
+}
+
+// eachField yields the lower-case names and unfolded values of a header block.
+func eachField(block string) iter.Seq2[string, string] {
+	return func(yield func(name, value string) bool) {
+		var name string
+		var words []string
+		for line := range strings.Lines(block) {
+			next, value, found := strings.Cut(line, ":")
+			if next = strings.TrimRight(next, " "); !found || next == "" || strings.ContainsAny(next, " \t") {
+				value = line
+			} else {
+				if name != "" && !yield(name, strings.Join(words, " ")) {
+					return
+				}
+				name, words = strings.ToLower(next), words[:0]
+			}
+			if value = strings.TrimSpace(value); value != "" {
+				words = append(words, value)
+			}
+		}
+		if name != "" {
+			yield(name, strings.Join(words, " "))
+		}
+	}
+}
+
+// entity is a message or one of its parts, with LF line endings.
+type entity struct {
+	header fields
+	body   string
+}
+
+func parseEntity(text string) entity {
+	end := 0
+	for line := range strings.Lines(text) {
+		if end += len(line); strings.TrimSpace(line) == "" {
+			break
+		}
+	}
+	e := entity{header: fields{}, body: text[end:]}
+	for name, value := range eachField(text[:end]) {
+		if e.header[name] == "" && len(e.header) < maxFields {
+			e.header[name] = value
+		}
+	}
+	return e
+}
+
+// content returns the decoded body without surrounding whitespace.
+func (e entity) content() string {
+	var r io.Reader = strings.NewReader(e.body)
+	switch e.header.word("content-transfer-encoding") {
+	case "base64":
+		r = base64.NewDecoder(base64.StdEncoding, r)
+	case "quoted-printable":
+		r = quotedprintable.NewReader(r)
+	}
+	decoded, _ := io.ReadAll(r) // the start of a truncated part is still useful
+	return mailText(decoded)
+}
+
+// mailText converts line endings to LF and replaces invalid UTF-8.
+func mailText(data []byte) string {
+	return strings.NewReplacer("\r\r\n", "\n", "\r\n", "\n", "\r", "\n").Replace(strings.ToValidUTF8(string(trim(data)), "\ufffd"))
+}
+
+// walk visits the parts of a message in order. It does not enter attached messages, whose reports concern other mail.
+func (e entity) walk(depth int, visit func(entity)) {
+	if depth == maxMIMEDepth || !strings.HasPrefix(e.header.word("content-type"), "multipart/") {
+		visit(e)
+		return
+	}
+	boundary := boundaryParameter().FindStringSubmatch(e.header["content-type"])
+	if boundary == nil {
+		return
+	}
+	delimiter := "--" + cmp.Or(boundary[1], boundary[2])
+	start, end := 0, 0 // start is 0 in the preamble
+	for line := range strings.Lines(e.body) {
+		if rest, ok := strings.CutPrefix(strings.TrimSpace(line), delimiter); ok && (rest == "" || rest == "--") {
+			if start > 0 {
+				parseEntity(e.body[start:end]).walk(depth+1, visit)
+			}
+			if rest == "--" {
+				return
+			}
+			start = end + len(line)
+		}
+		end += len(line)
+	}
+	if start > 0 {
+		parseEntity(e.body[start:]).walk(depth+1, visit)
+	}
+}

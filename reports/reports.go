@@ -1,0 +1,121 @@
+// Package reports receives delivery reports from email and SMS vendors. Its handler authenticates each webhook request,
+// converts it to [notifyq.Report] values, and responds after they are committed.
+//
+// The last segment of the request path selects the provider: ses, resend, sendgrid, postmark, mailgun, twilio, vonage,
+// smtp for bounce and complaint mail, or generic for a custom provider. Mount the handler outside your own
+// authentication and CSRF middleware, and pass it the request body unchanged.
+//
+// See docs/guides/report-webhooks.md for each vendor's setup. The package is tested against the vendors' documentation
+// and libraries, not against the live services.
+package reports
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/secret"
+	"github.com/notifyq/notifyq/internal/server/quota"
+)
+
+// Recorder stores reports. It is implemented by [*notifyq.Client].
+type Recorder interface {
+	RecordReports(ctx context.Context, reports []notifyq.Report) (notifyq.RecordedReports, error)
+}
+
+// Config configures the handler. Each list holds up to 20 values, and a request may match any of them, which allows
+// secret rotation and multiple accounts. A provider with an empty list has no route.
+type Config struct {
+	// Client stores the reports. It is required.
+	Client Recorder `json:"-"`
+	// URL is the public URL at which the handler is mounted, such as "https://shop.example/reports". It is required with
+	// TwilioTokens, because Twilio signs the URL and a proxy may change it.
+	URL string
+
+	// SESTopics are the ARNs of the SNS topics that may deliver Amazon SES events. The handler confirms their
+	// subscriptions automatically.
+	SESTopics []string `json:"-"`
+	// ResendSecrets are webhook signing secrets, which start with "whsec_".
+	ResendSecrets []string `json:"-"`
+	// SendGridKeys are verification keys of the signed event webhook, in base64 or PEM.
+	SendGridKeys []string `json:"-"`
+	// MailgunKeys are HTTP webhook signing keys.
+	MailgunKeys []string `json:"-"`
+	// TwilioTokens are account auth tokens. Twilio does not sign with API key secrets.
+	TwilioTokens []string `json:"-"`
+	// VonageSecrets are signature secrets. All of Vonage's SMS signature methods are accepted.
+	VonageSecrets []string `json:"-"`
+	// PostmarkTokens, SMTPTokens and GenericTokens are random values of at least 16 characters that you choose. The sender
+	// presents one as a bearer token or as the password of basic authentication.
+	PostmarkTokens, SMTPTokens, GenericTokens []string `json:"-"`
+
+	// Transport replaces the default transport for requests to SNS, for example to use a proxy.
+	Transport http.RoundTripper `json:"-"`
+	// Logger receives failed requests. If it is nil, nothing is logged.
+	Logger *slog.Logger `json:"-"`
+	// OnSkip, if set, is called with the number of events in a request that were acknowledged but not stored, such as
+	// unknown event types. It must be safe for concurrent use.
+	OnSkip func(provider string, events int) `json:"-"`
+}
+
+// Format implements fmt.Formatter. It prints only the package name, so that secrets stay out of logs.
+func (Config) Format(f fmt.State, _ rune) { _, _ = io.WriteString(f, "reports") }
+
+// maxSecrets bounds the work of rejecting a forged request.
+const maxSecrets = 20
+
+// New returns the handler without connecting to anything. If a field is invalid, it returns a [*notifyq.InvalidError]
+// that names the field but omits its value.
+func New(cfg Config) (http.Handler, error) {
+	if client, ok := cfg.Client.(*notifyq.Client); cfg.Client == nil || ok && client == nil {
+		return nil, invalid("Client", "is required")
+	}
+	h := &handler{
+		client: cfg.Client, log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)), onSkip: cfg.OnSkip, now: time.Now,
+		sources: map[string]source{}, memory: quota.New(maxMemoryBytes),
+	}
+	for _, p := range []struct {
+		name, field string
+		secrets     []string
+		build       func(secrets []string) (source, error)
+	}{
+		{"ses", "SESTopics", cfg.SESTopics, cfg.newSES},
+		{"resend", "ResendSecrets", cfg.ResendSecrets, newResend},
+		{"sendgrid", "SendGridKeys", cfg.SendGridKeys, newSendGrid},
+		{"postmark", "PostmarkTokens", cfg.PostmarkTokens, newPostmark},
+		{"mailgun", "MailgunKeys", cfg.MailgunKeys, newMailgun},
+		{"twilio", "TwilioTokens", cfg.TwilioTokens, cfg.newTwilio},
+		{"vonage", "VonageSecrets", cfg.VonageSecrets, newVonage},
+		{"smtp", "SMTPTokens", cfg.SMTPTokens, newSMTP},
+		{"generic", "GenericTokens", cfg.GenericTokens, newGeneric},
+	} {
+		if len(p.secrets) == 0 {
+			continue
+		}
+		if len(p.secrets) > maxSecrets {
+			return nil, invalid(p.field, fmt.Sprintf("must contain at most %d values", maxSecrets))
+		}
+		secrets := slices.Clone(p.secrets)
+		for i := range secrets {
+			secrets[i] = secret.Clean(secrets[i])
+		}
+		s, err := p.build(secrets)
+		if _, named := errors.AsType[*notifyq.InvalidError](err); named {
+			return nil, err
+		}
+		if err != nil {
+			return nil, invalid(p.field, err.Error())
+		}
+		h.sources[p.name] = s
+	}
+	return h, nil
+}
+
+func invalid(field, rule string) error { return &notifyq.InvalidError{Field: field, Rule: rule} }

@@ -1,0 +1,96 @@
+package reports
+
+import (
+	"cmp"
+	"context"
+	"strings"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/wire/signature"
+)
+
+type resend struct{ keys []signature.Key }
+
+func newResend(secrets []string) (source, error) {
+	var v resend
+	for _, secret := range secrets {
+		key, err := signature.ParseSecrets([]string{secret})
+		if err != nil {
+			return source{}, err
+		}
+		v.keys = append(v.keys, key...)
+	}
+	return source{channel: notifyq.ChannelEmail, maxBytes: maxBodyBytes, parse: v.parse}, nil
+}
+
+func (v resend) parse(_ context.Context, r *request) ([]notifyq.Report, error) {
+	header := func(name string) string { return cmp.Or(r.header.Get("Svix-"+name), r.header.Get("Webhook-"+name)) }
+	m := signature.Message{ID: header("Id"), Timestamp: header("Timestamp"), Signatures: header("Signature"), Body: r.body}
+	if err := signature.Verify(v.keys, m, r.now, notifyq.DefaultWebhookTolerance); err != nil {
+		return nil, unauthorized(strings.Replace(err.Error(), "webhook-", "the header svix-", 1))
+	}
+	// An unknown type may have data of any shape.
+	switch e, err := decode[resendEvent](r.body); {
+	case e.Type != "" && e.kind() == "":
+		return skip(), nil
+	case err != nil:
+		return nil, err
+	case e.Type == "":
+		return nil, invalid("type", "is required")
+	default:
+		return e.reports(m.ID), nil
+	}
+}
+
+type resendEvent struct {
+	Type      string
+	CreatedAt string `json:"created_at"`
+	Data      struct {
+		EmailID string `json:"email_id"`
+		To      []string
+		Tags    tags
+		Bounce  struct {
+			Type, SubType, Message string
+			DiagnosticCode         []string
+		}
+		Failed     struct{ Reason string }
+		Suppressed struct{ Type, Message string }
+	}
+}
+
+func (e *resendEvent) kind() notifyq.ReportKind {
+	switch e.Type {
+	case "email.sent":
+		return notifyq.ReportAccepted
+	case "email.delivery_delayed":
+		return notifyq.ReportDelayed
+	case "email.delivered":
+		return notifyq.ReportDelivered
+	case "email.bounced":
+		if len(e.Data.To) > 1 { // the event does not identify the address that bounced
+			return notifyq.ReportSoftBounced
+		}
+		return sesBounceKind(e.Data.Bounce.Type, e.Data.Bounce.SubType)
+	case "email.complained":
+		return notifyq.ReportComplained
+	case "email.failed", "email.suppressed":
+		return notifyq.ReportDropped
+	default:
+		return ""
+	}
+}
+
+func (e *resendEvent) reports(id string) []notifyq.Report {
+	d := &e.Data
+	r := notifyq.Report{
+		Kind: e.kind(), EventID: id, JobID: d.Tags.job, ProviderID: d.EmailID, At: eventTime(e.CreatedAt),
+		Code: cmp.Or(d.Bounce.SubType, d.Suppressed.Type), Detail: cmp.Or(d.Bounce.Message, d.Failed.Reason, d.Suppressed.Message),
+	}
+	f := failure{diagnostic: strings.Join(d.Bounce.DiagnosticCode, " ")}
+	// The message is usually Resend's own advice, which mentions the sender's reputation whatever the cause.
+	if f.diagnostic == "" && enhancedCode().MatchString(d.Bounce.Message) {
+		f.diagnostic = d.Bounce.Message
+	}
+	f.describe(&r)
+	return about(r, d.To...)
+}

@@ -1,0 +1,106 @@
+package reports
+
+import (
+	"cmp"
+	"context"
+	"crypto/ecdsa"
+	"crypto/sha256"
+	"crypto/x509"
+	"encoding/base64"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/notifyq/notifyq"
+)
+
+type sendGrid struct{ keys []*ecdsa.PublicKey }
+
+func newSendGrid(keys []string) (source, error) {
+	var v sendGrid
+	for _, text := range keys {
+		der, _ := base64.StdEncoding.DecodeString(text) // a malformed key fails below
+		if block, _ := pem.Decode([]byte(text)); block != nil {
+			der = block.Bytes
+		}
+		parsed, _ := x509.ParsePKIXPublicKey(der)
+		key, ok := parsed.(*ecdsa.PublicKey)
+		if !ok {
+			return source{}, errors.New("must contain the event webhook's verification keys in base64, as SendGrid shows them")
+		}
+		v.keys = append(v.keys, key)
+	}
+	return source{channel: notifyq.ChannelEmail, maxBytes: maxBodyBytes, parse: v.parse}, nil
+}
+
+func (v sendGrid) verify(r *request) error {
+	timestamp := r.header.Get("X-Twilio-Email-Event-Webhook-Timestamp")
+	signature, err := base64.StdEncoding.DecodeString(r.header.Get("X-Twilio-Email-Event-Webhook-Signature"))
+	h := sha256.New()
+	h.Write([]byte(timestamp))
+	h.Write(r.body)
+	if err != nil || !slices.ContainsFunc(v.keys, func(key *ecdsa.PublicKey) bool { return ecdsa.VerifyASN1(key, h.Sum(nil), signature) }) {
+		return errSignature
+	}
+	return r.checkAge(timestamp, 24*time.Hour)
+}
+
+func (v sendGrid) parse(_ context.Context, r *request) ([]notifyq.Report, error) {
+	if err := v.verify(r); err != nil {
+		return nil, err
+	}
+	events, err := decodeBatch(r.body)
+	if err != nil {
+		return nil, err
+	}
+	reports := make([]notifyq.Report, 0, len(events))
+	for i, raw := range events {
+		e, err := decode[sendGridEvent](raw)
+		if err != nil || e["event"] == "" {
+			return nil, invalid(fmt.Sprintf("body[%d]", i), "must be an object with an event type")
+		}
+		reports = append(reports, about(e.report(), string(e["email"]))...)
+	}
+	return reports, nil
+}
+
+// sendGridEvent is a map because custom arguments share the object, and a struct would take "Email" for "email".
+type sendGridEvent map[string]scalar
+
+func (e sendGridEvent) report() notifyq.Report {
+	r := notifyq.Report{EventID: string(e["sg_event_id"]), JobID: jobID(string(e[jobTag])), At: eventTime(string(e["timestamp"]))}
+	r.ProviderID, _, _ = strings.Cut(string(e["sg_message_id"]), ".") // the rest names SendGrid's server
+	f := failure{string(e["status"]), string(cmp.Or(e["reason"], e["response"]))}
+	switch e["event"] {
+	case "processed":
+		r.Kind = notifyq.ReportAccepted
+	case "delivered":
+		r.Kind = notifyq.ReportDelivered
+	case "dropped":
+		r.Kind, r.Detail = notifyq.ReportDropped, f.diagnostic
+	case "deferred":
+		r.Kind = notifyq.ReportDelayed
+		f.describe(&r)
+	case "bounce", "blocked":
+		r.Kind = notifyq.ReportBounced
+		notAddress := []scalar{"Technical", "Content", "Reputation", "Frequency/Volume"}
+		if cmp.Or(e["type"], e["event"]) != "bounce" || slices.Contains(notAddress, e["bounce_classification"]) {
+			r.Kind = notifyq.ReportSoftBounced
+		}
+		f.describe(&r)
+	case "spamreport":
+		r.Kind = notifyq.ReportComplained
+	case "unsubscribe":
+		r.Kind = notifyq.ReportUnsubscribed
+	case "group_unsubscribe":
+		if r.JobID != uuid.Nil { // otherwise the group belongs to another application's mail
+			r.Kind = notifyq.ReportUnsubscribed
+		}
+	}
+	return r
+}

@@ -1,0 +1,126 @@
+package reports
+
+import (
+	"cmp"
+	"context"
+	"strings"
+
+	"github.com/notifyq/notifyq"
+)
+
+func (c Config) newSES(topics []string) (source, error) {
+	topic, err := newSNS(topics, c.Transport)
+	parse := func(ctx context.Context, r *request) ([]notifyq.Report, error) {
+		m, err := decode[snsMessage](r.body)
+		if err != nil {
+			return nil, err
+		}
+		switch err := topic.verify(ctx, &m, r.now); {
+		case err != nil:
+			return nil, err
+		case m.Type == "SubscriptionConfirmation":
+			return nil, topic.confirm(ctx, &m)
+		case m.Type != "Notification", !strings.HasPrefix(strings.TrimSpace(m.Message), "{"): // SES tests a topic with plain text
+			return skip(), nil
+		}
+		event, err := decode[sesEvent]([]byte(m.Message))
+		if err != nil {
+			return nil, err
+		}
+		return event.reports(&m), nil
+	}
+	return source{channel: notifyq.ChannelEmail, maxBytes: maxBodyBytes, parse: parse}, err
+}
+
+// sesEvent is a configuration set's event, or an identity's notification, which has no tags.
+type sesEvent struct {
+	EventType, NotificationType string
+	Mail                        struct {
+		MessageID   string
+		Destination []string
+		Tags        struct{ Notifyq [1]string }
+	}
+	Bounce struct {
+		Timestamp, BounceType, BounceSubType string
+		BouncedRecipients                    []sesRecipient
+	}
+	Complaint struct {
+		Timestamp, ComplaintFeedbackType, ComplaintSubType string
+		ComplainedRecipients                               []sesRecipient
+	}
+	Delivery struct {
+		Timestamp  string
+		Recipients []string
+	}
+	DeliveryDelay struct {
+		Timestamp, DelayType string
+		DelayedRecipients    []sesRecipient
+	}
+	Reject       struct{ Reason string }
+	Failure      struct{ ErrorMessage string }
+	Subscription struct{ NewTopicPreferences struct{ UnsubscribeAll bool } }
+}
+
+type sesRecipient struct{ EmailAddress, Status, DiagnosticCode string }
+
+func (e *sesEvent) reports(m *snsMessage) []notifyq.Report {
+	r := notifyq.Report{
+		EventID: m.MessageID, JobID: jobID(e.Mail.Tags.Notifyq[0]), ProviderID: e.Mail.MessageID,
+		At: eventTime(cmp.Or(e.Bounce.Timestamp, e.Complaint.Timestamp, e.Delivery.Timestamp, e.DeliveryDelay.Timestamp, m.Timestamp)),
+	}
+	switch cmp.Or(e.EventType, e.NotificationType) {
+	case "Send":
+		r.Kind = notifyq.ReportAccepted
+	case "Reject", "Rendering Failure":
+		r.Kind, r.Detail = notifyq.ReportDropped, cmp.Or(e.Reject.Reason, e.Failure.ErrorMessage)
+	case "Subscription":
+		if e.Subscription.NewTopicPreferences.UnsubscribeAll && len(e.Mail.Destination) == 1 {
+			r.Kind = notifyq.ReportUnsubscribed
+		}
+	case "Delivery":
+		r.Kind = notifyq.ReportDelivered
+		return about(r, e.Delivery.Recipients...)
+	case "DeliveryDelay":
+		r.Kind, r.Code = notifyq.ReportDelayed, e.DeliveryDelay.DelayType
+		return sesReports(r, e.DeliveryDelay.DelayedRecipients)
+	case "Bounce":
+		r.Kind, r.Code = sesBounceKind(e.Bounce.BounceType, e.Bounce.BounceSubType), e.Bounce.BounceSubType
+		return sesReports(r, e.Bounce.BouncedRecipients)
+	case "Complaint":
+		r.Kind, r.Code = feedbackKind(cmp.Or(e.Complaint.ComplaintFeedbackType, "abuse")), e.Complaint.ComplaintFeedbackType
+		if sesWithheld(e.Complaint.ComplaintSubType) {
+			r.Kind, r.Code = notifyq.ReportDropped, e.Complaint.ComplaintSubType
+		}
+		return sesReports(r, e.Complaint.ComplainedRecipients)
+	}
+	return about(r, e.Mail.Destination...)
+}
+
+func sesReports(common notifyq.Report, recipients []sesRecipient) (reports []notifyq.Report) {
+	if len(recipients) == 0 {
+		return skip()
+	}
+	for _, to := range recipients {
+		r := common
+		failure{to.Status, to.DiagnosticCode}.describe(&r)
+		reports = append(reports, about(r, to.EmailAddress)...)
+	}
+	return reports
+}
+
+// sesBounceKind converts the bounce types of SES, which Resend also uses.
+func sesBounceKind(bounceType, subtype string) notifyq.ReportKind {
+	switch {
+	case sesWithheld(subtype):
+		return notifyq.ReportDropped
+	case bounceType == "Permanent":
+		return notifyq.ReportBounced
+	default:
+		return notifyq.ReportSoftBounced
+	}
+}
+
+// sesWithheld reports whether a subtype, such as OnAccountSuppressionList, means that SES did not try to deliver.
+func sesWithheld(subtype string) bool {
+	return strings.Contains(subtype, "Suppress") || subtype == "UnsubscribedRecipient"
+}

@@ -1,0 +1,106 @@
+package reports
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha1"
+	"encoding/base64"
+	"maps"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/notifyq/notifyq"
+)
+
+type twilio struct {
+	tokens []string
+	// urls holds the route's public URL with and without a port, because Twilio may sign either.
+	urls []string
+}
+
+func (c Config) newTwilio(tokens []string) (source, error) {
+	u, err := url.Parse(strings.TrimRight(c.URL, "/") + "/twilio")
+	if err != nil || u.Scheme != "https" && u.Scheme != "http" || u.Hostname() == "" || u.User != nil || strings.ContainsAny(c.URL, "?#") {
+		return source{}, invalid("URL", "must be the handler's public URL, such as https://shop.example/reports, if TwilioTokens is set")
+	}
+	port := ":" + cmp.Or(u.Port(), map[string]string{"http": "80", "https": "443"}[u.Scheme])
+	origin := u.Scheme + "://" + strings.TrimSuffix(u.Host, port)
+	v := twilio{tokens, []string{origin + u.EscapedPath(), origin + port + u.EscapedPath()}}
+	return source{channel: notifyq.ChannelSMS, maxBytes: maxFormBytes, twiML: true, parse: v.parse}, checkSecrets(tokens)
+}
+
+func (v twilio) verify(r *request, form url.Values) bool {
+	var signed strings.Builder
+	if r.query != "" {
+		signed.WriteString("?" + r.query)
+	}
+	for _, name := range slices.Sorted(maps.Keys(form)) {
+		for _, value := range slices.Compact(slices.Sorted(slices.Values(form[name]))) {
+			signed.WriteString(name + value)
+		}
+	}
+	signature, err := base64.StdEncoding.DecodeString(r.header.Get("X-Twilio-Signature"))
+	return err == nil && slices.ContainsFunc(v.urls, func(u string) bool { return validHMAC(sha1.New, v.tokens, u+signed.String(), signature) })
+}
+
+func (v twilio) parse(_ context.Context, req *request) ([]notifyq.Report, error) {
+	form, err := decodeForm(string(req.body))
+	if err != nil {
+		return nil, err
+	}
+	if !v.verify(req, form) {
+		return nil, unauthorized("the signature does not match; check the auth token and the public URL")
+	}
+	sid, status := cmp.Or(form.Get("MessageSid"), form.Get("SmsSid")), cmp.Or(form.Get("MessageStatus"), form.Get("SmsStatus"))
+	if sid == "" {
+		return nil, invalid("MessageSid", "is required")
+	}
+	if status == "received" || status == "" {
+		return about(notifyq.Report{EventID: sid, Kind: twilioReplyKind(form)}, phoneNumber(form.Get("From"))), nil
+	}
+	query, _ := url.ParseQuery(req.query) // other parameters are the caller's and may be malformed
+	r := notifyq.Report{
+		Kind: twilioKind(status), EventID: sid, JobID: jobID(query.Get(jobTag)), ProviderID: sid,
+		Code: form.Get("ErrorCode"), Detail: form.Get("ErrorMessage"),
+	}
+	to := phoneNumber(form.Get("To"))
+	if status == "failed" || status == "undelivered" {
+		switch r.Code {
+		case "21610":
+			return withStop(r, to), nil
+		case "21211", "21614", "30005", "30006": // invalid, not mobile, unknown handset, landline
+			r.Kind, r.SuppressFor = notifyq.ReportBounced, deadNumberPeriod
+		}
+	}
+	if !form.Has("To") { // a text has only one recipient, so the job identifies it
+		return []notifyq.Report{r}, nil
+	}
+	return about(r, to), nil
+}
+
+func twilioKind(status string) notifyq.ReportKind {
+	switch status {
+	case "accepted", "scheduled", "queued", "sending":
+		return notifyq.ReportAccepted
+	case "sent":
+		return notifyq.ReportSent
+	case "delivered", "read":
+		return notifyq.ReportDelivered
+	case "undelivered":
+		return notifyq.ReportSoftBounced
+	case "failed", "canceled":
+		return notifyq.ReportDropped
+	default:
+		return ""
+	}
+}
+
+// twilioReplyKind prefers OptOutType, which covers the custom keywords of Advanced Opt-Out.
+func twilioReplyKind(form url.Values) notifyq.ReportKind {
+	text := cmp.Or(form.Get("OptOutType"), form.Get("Body"))
+	if keyword(text) == "YES" { // Twilio lifts its own block too
+		return notifyq.ReportRestarted
+	}
+	return replyKind(text)
+}
