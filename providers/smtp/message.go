@@ -32,6 +32,7 @@ func (p *Provider) compose(d notifyq.Delivery) (*outgoing, error) {
 	if err != nil {
 		return nil, err
 	}
+	m.Headers = withJobTag(m.Headers, p.cfg.Host, m.Key)
 	id := m.Key + "@" + p.idDomain
 	return &outgoing{Message: m, id: id, given: address.Bare(d.Recipient), content: render.Message(id, m)}, nil
 }

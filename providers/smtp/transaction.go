@@ -65,6 +65,9 @@ func (s *session) envelope() []command {
 	if s.msg.NeedsUTF8() { // only if needed, because a relay cannot forward such a message to a server without SMTPUTF8
 		mail += " SMTPUTF8"
 	}
+	if s.conn.offers("DSN") { // a bounce then names the job even if a relay replaces the Message-ID
+		mail += " ENVID=" + s.msg.Key
+	}
 	commands := []command{{stage: stageMAIL, line: mail, expect: 250}}
 	for i, to := range s.msg.Recipients() {
 		rcpt := command{stage: stageRCPT, line: "RCPT TO:<" + to + ">", expect: 25}

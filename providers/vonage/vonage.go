@@ -44,6 +44,8 @@ const (
 	DefaultURL = "https://rest.nexmo.com"
 	// maxCharacters is what resellers name. Vonage documents no limit, and refuses what it finds too long.
 	maxCharacters = 3600
+	// maxStatusURLBytes is Vonage's limit for the callback parameter.
+	maxStatusURLBytes = 100
 )
 
 // Config configures a Provider. Key, Secret and From are required.
@@ -54,6 +56,8 @@ type Config struct {
 	Secret string `json:"-"`
 	// From is one of the account's phone numbers, or an alphanumeric sender ID in countries that allow it.
 	From string
+	// StatusURL optionally receives delivery receipts instead of the webhook in the account's settings.
+	StatusURL string `json:"-"`
 	// URL overrides DefaultURL, for example in tests.
 	URL string `json:"-"`
 	// Transport replaces the default HTTP transport, for example to use a proxy. It must not retry requests.
@@ -83,7 +87,11 @@ func New(cfg Config) (*Provider, error) {
 	if cfg.From == "" || strings.TrimSpace(cfg.From) != cfg.From {
 		return nil, api.Invalid("From", "must be a phone number or a sender ID")
 	}
-	var err error
+	status, err := url.Parse(cfg.StatusURL)
+	isWeb := err == nil && (status.Scheme == "https" || status.Scheme == "http") && status.Hostname() != ""
+	if cfg.StatusURL != "" && (!isWeb || len(cfg.StatusURL) > maxStatusURLBytes) {
+		return nil, api.Invalid("StatusURL", "must be a URL of at most 100 characters that Vonage can reach")
+	}
 	if cfg.URL, err = api.Endpoint(cfg.URL, DefaultURL); err != nil {
 		return nil, err
 	}
@@ -117,6 +125,9 @@ func (c Config) request(ctx context.Context, d notifyq.Delivery) (*http.Request,
 	}
 	if seconds, ok := vendorapi.TTL(d, 20*time.Second, 7*24*time.Hour); ok {
 		form.Set("ttl", strconv.Itoa(seconds*1000))
+	}
+	if c.StatusURL != "" {
+		form.Set("callback", c.StatusURL)
 	}
 	if strings.ContainsFunc(text, isOutsideGSM) {
 		form.Set("type", "unicode")

@@ -1,0 +1,29 @@
+package smtp
+
+import (
+	"maps"
+	"net/textproto"
+	"strings"
+)
+
+// withJobTag adds the header that makes a vendor's SMTP relay return the job's ID in its webhooks. Other servers would
+// only pass it on to the recipient. A header of the same name in the payload takes precedence.
+func withJobTag(headers map[string]string, host, key string) map[string]string {
+	var name, value string
+	switch host = strings.TrimSuffix(strings.ToLower(host), "."); {
+	case strings.HasPrefix(host, "email-smtp") && strings.HasSuffix(host, ".amazonaws.com"):
+		name, value = "X-SES-MESSAGE-TAGS", "notifyq="+key
+	case strings.HasSuffix(host, ".postmarkapp.com"):
+		name, value = "X-PM-Metadata-notifyq", key
+	case strings.HasSuffix(host, ".mailgun.org"):
+		name, value = "X-Mailgun-Variables", `{"notifyq":"`+key+`"}`
+	case strings.HasSuffix(host, ".sendgrid.net"):
+		name, value = "X-SMTPAPI", `{"unique_args":{"notifyq":"`+key+`"}}`
+	}
+	if name == "" || headers[textproto.CanonicalMIMEHeaderKey(name)] != "" {
+		return headers
+	}
+	tagged := map[string]string{name: value}
+	maps.Copy(tagged, headers)
+	return tagged
+}
