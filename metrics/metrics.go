@@ -49,6 +49,7 @@ type Collector struct {
 	running  *running
 	requests *requests
 	calls    *prometheus.HistogramVec
+	skipped  *prometheus.CounterVec
 	parts    []prometheus.Collector
 }
 
@@ -59,11 +60,12 @@ func New(cfg Config) (*Collector, error) {
 	}
 	c := &Collector{
 		sampler: sampler.For(cfg.Client, cfg.Logger), running: &running{}, requests: newRequests(), calls: newCallDurations(),
+		skipped: newSkippedReports(),
 	}
 	c.parts = []prometheus.Collector{
 		buildInfo(cmp.Or(cfg.Binary, "embedded"), buildinfo.Version()),
 		newQueueCollector(c.sampler), newChannelCollector(c.sampler), newWorkerCollector(c.running),
-		c.requests.total, c.requests.duration, c.calls,
+		c.requests.total, c.requests.duration, c.calls, c.skipped,
 	}
 	if cfg.Pool != nil {
 		c.parts = append(c.parts, newPoolCollector(cfg.Pool))

@@ -169,13 +169,17 @@ func (n *Node) routes() (http.Handler, error) {
 	}
 	s := n.cfg.Settings
 	n.keys = newRing(n.pool, s.DatabaseSchema, n.log)
+	webhooks, err := n.reportsHandler()
+	if err != nil {
+		return nil, err
+	}
 	cfg := standalone.Config{
 		Config: httpapi.Config{
 			Client: n.client, Channels: s.Channels, RequireReason: s.APIRequireReason, Logger: n.log,
 			MaxMemoryBytes: int64(s.APIMemoryMB) << 20, MaxRequests: s.APIMaxConnections / 4 * 3, PoolSize: s.DatabasePoolMax,
 		},
 		Keys: s.APIKeys, Stored: n.keys, Public: auth.RequireKeys(s.Host, nil) != nil,
-		Docs: s.Docs, Console: n.consoleSessions(), Health: n.health, Metrics: n.metrics,
+		Docs: s.Docs, Console: n.consoleSessions(), Health: n.health, Metrics: n.metrics, Reports: webhooks,
 	}
 	if s.Demo {
 		receiver, err := newReceiver(s, n.pool, n.log)

@@ -99,13 +99,18 @@ func (c *client) request(ctx context.Context, method, path string, body, into an
 		}
 		sent = &text
 	}
-	r, err := http.NewRequestWithContext(ctx, method, c.base.String()+path, sent)
+	return c.exchange(ctx, method, path, "application/json", sent, into)
+}
+
+// exchange sends a body of any media type and decodes the JSON response.
+func (c *client) exchange(ctx context.Context, method, path, mediaType string, body io.Reader, into any) (json.RawMessage, error) {
+	r, err := http.NewRequestWithContext(ctx, method, c.base.String()+path, body)
 	if err != nil {
 		return nil, err
 	}
 	r.Header.Set("Accept", "application/json")
 	if body != nil {
-		r.Header.Set("Content-Type", "application/json")
+		r.Header.Set("Content-Type", mediaType)
 	}
 	if c.key != "" {
 		r.Header.Set("Authorization", "Bearer "+c.key)

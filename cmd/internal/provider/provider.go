@@ -131,7 +131,7 @@ func newProvider(name string, s settings.Settings, pool *pgxpool.Pool, logger *s
 		}
 		return mail, nil
 	case settings.ProviderHTTP:
-		gateway, err := httpprovider.New(httpprovider.Config{URL: s.ProviderURL, MaxIdle: s.WorkerConcurrency, Transport: transport(s)})
+		gateway, err := httpprovider.New(httpprovider.Config{URL: s.ProviderURL, MaxIdle: s.WorkerConcurrency, Transport: Transport(s)})
 		if err != nil {
 			return nil, fmt.Errorf("PROVIDER_URL: %w", err)
 		}
@@ -141,7 +141,7 @@ func newProvider(name string, s settings.Settings, pool *pgxpool.Pool, logger *s
 	if vendor == nil {
 		return nil, errors.New("unknown provider")
 	}
-	made, err := vendor.New(s.Vendors, vendors.Env{Senders: s.EmailSenders, Transport: transport(s)})
+	made, err := vendor.New(s.Vendors, vendors.Env{Senders: s.EmailSenders, Transport: Transport(s), TwilioStatusURL: s.TwilioStatusURL()})
 	if err != nil {
 		return nil, err
 	}

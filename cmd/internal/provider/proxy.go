@@ -10,8 +10,8 @@ import (
 	"github.com/notifyq/notifyq/internal/wire/httpclient"
 )
 
-// transport returns a transport that uses the configured proxy, or nil for the provider's default transport.
-func transport(s settings.Settings) http.RoundTripper {
+// Transport returns a transport that uses the configured proxy, or nil for the provider's default transport.
+func Transport(s settings.Settings) http.RoundTripper {
 	if s.ProxyURL == "" {
 		return nil
 	}

@@ -77,7 +77,7 @@ func (c *checker) readAccount(a *account) []setting {
 	s, kind := c.s, KindOf(a.name)
 	own := &Settings{
 		EmailSenders: s.EmailSenders, RecipientCountry: s.RecipientCountry, ProxyURL: s.ProxyURL, NoProxy: s.NoProxy,
-		WorkerConcurrency: s.WorkerConcurrency, Vendors: vendors.Values{},
+		WorkerConcurrency: s.WorkerConcurrency, Vendors: vendors.Values{}, PublicURL: s.PublicURL, Reports: s.Reports,
 	}
 	if s.accounts == nil {
 		s.accounts = make(map[string]*Settings)

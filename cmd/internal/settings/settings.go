@@ -14,6 +14,7 @@ import (
 	"github.com/notifyq/notifyq/cmd/internal/vendors"
 	"github.com/notifyq/notifyq/internal/server/auth"
 	"github.com/notifyq/notifyq/message"
+	"github.com/notifyq/notifyq/reports"
 )
 
 // Settings is the validated configuration, with defaults applied. Printing it redacts secrets.
@@ -96,6 +97,8 @@ type Settings struct {
 	WebhookMaxAttempts  int
 	WebhookAllowCIDRs   []netip.Prefix
 
+	Reports reports.Config // only the secrets
+
 	RetentionDays            int // 0 keeps
 	ArchiveDir               string
 	EventRetentionDays       int // 0 keeps
@@ -155,7 +158,7 @@ const (
 // reads reports whether a group's settings are loaded.
 func (o Options) reads(group string) bool {
 	if o.Channel != "" {
-		return group != groupDatabase && group != groupHTTP && group != groupWebhook
+		return group != groupDatabase && group != groupHTTP && group != groupWebhook && group != groupReportSources
 	}
 	return o.Only == "" || string(o.Only) == group || o.Only == PartSchema && group == groupDatabase
 }

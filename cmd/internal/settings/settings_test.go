@@ -163,7 +163,7 @@ func TestBadValueIsNamedAndNotShown(t *testing.T) {
 		require.False(t, names[row.name], row.name)
 		names[row.name] = true
 	}
-	require.Len(t, names, 63)
+	require.Len(t, names, 72)
 }
 
 // What is not used today is tomorrow, and is printed at the start.

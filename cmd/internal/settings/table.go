@@ -42,7 +42,7 @@ const (
 func table(s *Settings) []setting {
 	var rows []setting
 	for _, part := range [][]setting{
-		databaseRows(s), httpRows(s), jobRows(s), workerRows(s), providerRows(s), webhookRows(s), retentionRows(s),
+		databaseRows(s), httpRows(s), jobRows(s), workerRows(s), providerRows(s), webhookRows(s), reportSourceRows(s), retentionRows(s),
 	} {
 		rows = append(rows, part...)
 	}

@@ -22,7 +22,7 @@ const (
 )
 
 // prefixes are unlikely to be used by other programs.
-var prefixes = []string{"WORKER_", "WEBHOOK_", "RATE_LIMIT_", "MOCK_"}
+var prefixes = []string{"WORKER_", "WEBHOOK_", "RATE_LIMIT_", "MOCK_", "REPORTS_"}
 
 // providerLimit matches a per-provider limit, and captures the channel's setting.
 var providerLimit = regexp.MustCompile(`^(PROVIDER_[A-Z0-9]+)_\w+_(?:TIMEOUT_MS|CONCURRENCY|RATE_PER_SECOND|RATE_SHARED)$`)

@@ -1,6 +1,7 @@
 package vendors
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -149,15 +150,15 @@ func texts() []Vendor {
 				{Name: "TWILIO_SECRET", Meaning: "API key secret, or the account's auth token", Example: "0123456789abcdef", Secret: true},
 				{Name: "TWILIO_FROM", Meaning: "sender: a phone number, short code, sender ID or messaging service SID", Example: "+15550100"},
 				{
-					Name: "TWILIO_STATUS_URL", Meaning: "URL that receives Twilio's status callbacks", Example: "https://shop.example/twilio",
-					Optional: true, Secret: true,
+					Name: "TWILIO_STATUS_URL", Meaning: "URL that receives Twilio's status callbacks; with REPORTS_TWILIO_TOKEN, it defaults to notifyq-api",
+					Example: "https://shop.example/twilio", Optional: true, Secret: true,
 				},
 				endpoint("TWILIO_URL", twilio.DefaultURL),
 			},
 			New: func(set Values, env Env) (notifyq.Provider, error) {
 				return twilio.New(twilio.Config{
 					Account: set["TWILIO_ACCOUNT_SID"], KeySID: set["TWILIO_API_KEY_SID"], Secret: set["TWILIO_SECRET"],
-					From: set["TWILIO_FROM"], StatusURL: set["TWILIO_STATUS_URL"], URL: set["TWILIO_URL"],
+					From: set["TWILIO_FROM"], StatusURL: cmp.Or(set["TWILIO_STATUS_URL"], env.TwilioStatusURL), URL: set["TWILIO_URL"],
 					Transport: env.Transport,
 				})
 			},
@@ -168,12 +169,16 @@ func texts() []Vendor {
 				{Name: "VONAGE_API_KEY", Meaning: "Vonage API key", Example: "01234567", Secret: true},
 				{Name: "VONAGE_API_SECRET", Meaning: "Vonage API secret", Example: "0123456789abcdef", Secret: true},
 				{Name: "VONAGE_FROM", Meaning: "sender: one of the account's phone numbers, or an alphanumeric sender ID", Example: "MyShop"},
+				{
+					Name: "VONAGE_STATUS_URL", Meaning: "URL that receives delivery receipts instead of the account's webhook",
+					Example: "https://shop.example/reports/vonage", Optional: true, Secret: true,
+				},
 				endpoint("VONAGE_URL", vonage.DefaultURL),
 			},
 			New: func(set Values, env Env) (notifyq.Provider, error) {
 				return vonage.New(vonage.Config{
 					Key: set["VONAGE_API_KEY"], Secret: set["VONAGE_API_SECRET"], From: set["VONAGE_FROM"], URL: set["VONAGE_URL"],
-					Transport: env.Transport,
+					StatusURL: set["VONAGE_STATUS_URL"], Transport: env.Transport,
 				})
 			},
 		},

@@ -32,6 +32,8 @@ type Env struct {
 	Transport http.RoundTripper
 	// Senders holds the allow-lists of the email vendors.
 	Senders *message.Senders
+	// TwilioStatusURL is the default for TWILIO_STATUS_URL.
+	TwilioStatusURL string
 }
 
 // Setting is one environment variable. Vendors that share it have the same Setting.

@@ -32,6 +32,8 @@ type Config struct {
 	Health, Metrics, Demo http.Handler
 	// Inbox serves /inbox in -dev mode. It may be nil.
 	Inbox http.Handler
+	// Reports serves /reports/{provider}. It may be nil.
+	Reports http.Handler
 }
 
 // extensible is implemented by the handler that httpapi.New returns. Routes added through it share the API's
@@ -61,6 +63,9 @@ func New(cfg Config) (*Handler, error) {
 	}
 	h := &Handler{extensible: api.(extensible), cfg: cfg}
 	h.mount()
+	if cfg.Reports != nil {
+		h.addReports()
+	}
 	if cfg.Console != nil {
 		h.addConsole(keys)
 	}
@@ -78,7 +83,7 @@ func Patterns() ([]string, error) {
 	unused := http.NotFoundHandler()
 	h, err := New(Config{
 		Config: httpapi.Config{Client: new(notifyq.Client)}, // never called
-		Docs:   true, Health: unused, Metrics: unused, Demo: unused,
+		Docs:   true, Health: unused, Metrics: unused, Demo: unused, Reports: unused,
 		Console: new(store.ConsoleSessions),
 	})
 	if err != nil {

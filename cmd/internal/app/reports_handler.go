@@ -1,0 +1,17 @@
+package app
+
+import (
+	"net/http"
+
+	"github.com/notifyq/notifyq/cmd/internal/provider"
+	"github.com/notifyq/notifyq/reports"
+)
+
+// reportsHandler returns the handler for /reports/{provider}.
+func (n *Node) reportsHandler() (http.Handler, error) {
+	s := n.cfg.Settings
+	cfg := s.Reports
+	cfg.Client, cfg.URL, cfg.Transport = n.client, s.ReportsURL(), provider.Transport(s)
+	cfg.Logger, cfg.OnSkip = n.log, n.metrics.CountSkippedReports
+	return reports.New(cfg)
+}
