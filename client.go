@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/notifyq/notifyq/internal/base/keyring"
 	"github.com/notifyq/notifyq/internal/engine"
 	"github.com/notifyq/notifyq/internal/intake/references"
 	"github.com/notifyq/notifyq/internal/postgres/dbpool"
@@ -66,6 +67,8 @@ type ClientConfig struct {
 	// is unavailable or does not have the job yet. Use WithReadAge to measure staleness. The caller must close the
 	// pool.
 	Reads *pgxpool.Pool
+	// TenantWebhooks is required to create tenants' webhook endpoints, change their URLs and rotate their secrets.
+	TenantWebhooks *TenantWebhooks
 }
 
 // Client schedules notifications and queries and manages jobs. It is safe for concurrent use. It opens no connections
@@ -88,6 +91,7 @@ type Client struct {
 
 	packer     *content.Packer
 	references *references.Expander
+	keys       *keyring.Ring // nil without TenantWebhooks
 }
 
 // TendPool configures a connection pool for fast failover. Call it before creating the pool for a [Client]. The client
@@ -129,7 +133,11 @@ func NewClient(pool *pgxpool.Pool, cfg ClientConfig) (*Client, error) {
 	if err := checkPayloadLimits(cfg.PayloadLimits); err != nil {
 		return nil, err
 	}
-	c := &Client{pool: pool, store: newStore(cfg.Schema), cfg: cfg, log: cfg.Logger, ownKeys: ownKeys}
+	keys, err := cfg.TenantWebhooks.keys()
+	if err != nil {
+		return nil, err
+	}
+	c := &Client{pool: pool, store: newStore(cfg.Schema), cfg: cfg, log: cfg.Logger, ownKeys: ownKeys, keys: keys}
 	c.wakers, c.relays = c.newWakers(store.KindJobs), c.newWakers(store.KindEvents)
 	c.redrives = c.newWakers(store.KindRedrives)
 	c.packer, c.references = new(content.Packer), references.New(c.store)

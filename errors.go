@@ -37,7 +37,7 @@ func (e *dbError) Unwrap() error { return e.err }
 
 // databaseError maps a database error to this package's errors. Errors that are already mapped pass through.
 func databaseError(what string, err error) error {
-	for _, known := range []error{ErrInvalid, ErrKeyReused, ErrNotFound, ErrNotParked, ErrNotCancellable, ErrNotPending, ErrNotRedrivable, ErrRedriveOver, pgx.ErrTxClosed, sql.ErrTxDone} {
+	for _, known := range []error{ErrInvalid, ErrKeyReused, ErrNotFound, ErrNotParked, ErrNotCancellable, ErrNotPending, ErrNotRedrivable, ErrRedriveOver, ErrEndpointExists, pgx.ErrTxClosed, sql.ErrTxDone} {
 		if errors.Is(err, known) {
 			return err
 		}

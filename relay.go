@@ -99,6 +99,10 @@ func NewRelay(pool *pgxpool.Pool, cfg RelayConfig) (*Relay, error) {
 	if cfg.Publisher == nil {
 		return nil, invalid("Publisher", "must not be nil")
 	}
+	return newRelay(pool, cfg)
+}
+
+func newRelay(pool *pgxpool.Pool, cfg RelayConfig) (*Relay, error) {
 	schedule := cfg.Retry == RetryPolicy{}
 	cfg = cfg.withDefaults()
 	if err := cfg.validate(); err != nil {
@@ -166,7 +170,9 @@ func (cfg *RelayConfig) validate() error {
 //
 // If the database is unavailable, even at startup, Run waits for it. It returns [ErrSchema] if the schema is missing,
 // too old or not accessible to the role. Run can be called only once.
-func (r *Relay) Run(ctx context.Context) error {
+func (r *Relay) Run(ctx context.Context) error { return r.run(ctx, r.engineConfig) }
+
+func (r *Relay) run(ctx context.Context, config func(own *pgxpool.Pool) relay.Config) error {
 	if !r.started.CompareAndSwap(false, true) {
 		return invalid("Relay", "must be run only once")
 	}
@@ -181,7 +187,7 @@ func (r *Relay) Run(ctx context.Context) error {
 		}
 		return err
 	}
-	e := relay.New(r.engineConfig(own))
+	e := relay.New(config(own))
 	r.engine.Store(e)
 	if r.cfg.Client != nil {
 		defer r.cfg.Client.relays.add(e.Wake)()
@@ -297,14 +303,21 @@ func topicOf(status int16) string {
 
 // publish makes one attempt and classifies the result.
 func (r *Relay) publish(ctx context.Context, e *relay.Event) relay.Result {
-	pending, err := r.cfg.Publisher.Start(ctx, eventOf(e))
-	if err == nil {
-		if pending == nil {
-			err = errors.New("the publisher returned neither a Pending nor an error")
-		} else {
-			err = pending.Wait(ctx)
-		}
+	return publishResult(publishOnce(ctx, r.cfg.Publisher, eventOf(e)))
+}
+
+func publishOnce(ctx context.Context, p Publisher, e Event) error {
+	pending, err := p.Start(ctx, e)
+	switch {
+	case err != nil:
+		return err
+	case pending == nil:
+		return errors.New("the publisher returned neither a Pending nor an error")
 	}
+	return pending.Wait(ctx)
+}
+
+func publishResult(err error) relay.Result {
 	if err == nil {
 		return relay.Result{Class: relay.Accepted}
 	}

@@ -34,16 +34,17 @@ var ErrDrainTimeout = errors.New("not drained in time")
 
 // Worker claims due jobs, delivers them and records the outcomes. Any number of workers can share a database.
 type Worker struct {
-	cfg      WorkerConfig
-	pool     *pgxpool.Pool
-	store    *store.Store
-	log      *slog.Logger
-	retry    engine.RetryPolicy
-	relay    *Relay                          // nil without a Publisher
-	engine   atomic.Pointer[engine.Engine]   // nil before Run
-	listener atomic.Pointer[listen.Listener] // nil before Run, and with PollOnly
-	stopped  atomic.Bool
-	started  atomic.Bool
+	cfg         WorkerConfig
+	pool        *pgxpool.Pool
+	store       *store.Store
+	log         *slog.Logger
+	retry       engine.RetryPolicy
+	relay       *Relay                          // nil without a Publisher
+	tenantRelay *tenantRelay                    // nil without TenantWebhooks
+	engine      atomic.Pointer[engine.Engine]   // nil before Run
+	listener    atomic.Pointer[listen.Listener] // nil before Run, and with PollOnly
+	stopped     atomic.Bool
+	started     atomic.Bool
 }
 
 // NewWorker validates cfg and returns a worker. It does not connect to the database.
@@ -68,6 +69,11 @@ func NewWorker(pool *pgxpool.Pool, cfg WorkerConfig) (*Worker, error) {
 	}
 	if cfg.Publisher != nil {
 		if w.relay, err = cfg.newRelay(pool); err != nil {
+			return nil, err
+		}
+	}
+	if cfg.TenantWebhooks != nil {
+		if w.tenantRelay, err = cfg.newTenantRelay(pool); err != nil {
 			return nil, err
 		}
 	}
@@ -103,20 +109,42 @@ func (w *Worker) Run(ctx context.Context) error {
 		return err
 	}
 	w.detectEngine(ctx, own)
-	if w.relay == nil {
-		return w.work(ctx, own)
-	}
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
-	var relayed error
-	var relaying sync.WaitGroup
-	relaying.Go(func() {
-		defer stop() // a relay that cannot run stops the worker
-		relayed = w.relay.Run(ctx)
-	})
+	var relayErr, tenantErr error
+	var relays sync.WaitGroup
+	if w.relay != nil {
+		relays.Go(func() {
+			defer stop() // a relay that cannot run stops the worker
+			relayErr = w.relay.Run(ctx)
+		})
+	}
+	if w.tenantRelay != nil {
+		relays.Go(func() {
+			defer stop()
+			tenantErr = w.tenantRelay.run(ctx, own, w.listening)
+		})
+	}
 	err = w.work(ctx, own)
-	relaying.Wait()
-	return errors.Join(err, relayed)
+	stop()
+	relays.Wait()
+	return errors.Join(err, relayErr, tenantErr)
+}
+
+// listening reports whether the worker's LISTEN connection is up.
+func (w *Worker) listening() bool {
+	l := w.listener.Load()
+	return l != nil && l.Listening()
+}
+
+// wakeRelays wakes the relays that run inside the worker.
+func (w *Worker) wakeRelays() {
+	if w.relay != nil {
+		w.relay.wake()
+	}
+	if w.tenantRelay != nil {
+		w.tenantRelay.wake()
+	}
 }
 
 // detectEngine decides whether claims use the ctid fast path. If the query fails, the first claim repeats it.
@@ -219,8 +247,8 @@ func report(ctx context.Context, entry *heartbeat.Entry, counts *rollup.Writer) 
 // listen wakes the worker and its relay on notifications from other processes.
 func (w *Worker) listen(ctx context.Context, own *pgxpool.Pool, notify func(ctx context.Context, kind string) error, entry *heartbeat.Entry) (wait func()) {
 	wake := map[string]func(){store.KindJobs: w.engine.Load().Wake, store.KindRedrives: w.engine.Load().WakeRedrives}
-	if w.relay != nil {
-		wake[store.KindEvents] = w.relay.wake
+	if w.relay != nil || w.tenantRelay != nil {
+		wake[store.KindEvents] = w.wakeRelays
 	}
 	l, wait := dbpool.Listen(ctx, own, listen.Config{
 		Store: w.store, Logger: w.log, Send: notify, Wake: wake, Settled: entry.Hold, Ping: entry.Ping,
@@ -252,9 +280,15 @@ func (w *Worker) engineConfig(own *pgxpool.Pool, events *listen.Throttle) engine
 	if cfg.Checks = w.checks(own); w.cfg.Prepare != nil {
 		cfg.Prepare = w.prepare
 	}
-	cfg.Recorded = events.Trigger
-	if w.relay != nil {
-		cfg.Recorded = w.relay.wake
+	cfg.Recorded = func() {
+		if w.tenantRelay != nil {
+			w.tenantRelay.Relay.wake() // only if it has started
+		}
+		if w.relay != nil {
+			w.relay.wake()
+		} else if w.tenantRelay == nil || w.cfg.RecordEvents {
+			events.Trigger()
+		}
 	}
 	for channel, p := range w.cfg.Providers {
 		cfg.Lanes = append(cfg.Lanes, w.laneConfig(channel, p))

@@ -123,6 +123,9 @@ type WorkerConfig struct {
 	// Relay configures that relay. Publisher, Schema, ID, Logger, Client, PollOnly, EventRetention and ParkedRetention
 	// come from the worker and must not be set here. ShutdownTimeout defaults to the worker's.
 	Relay RelayConfig
+	// TenantWebhooks, if set, makes the worker send events to the endpoints that tenants own. It opens two more connections
+	// once an endpoint exists. Every worker records those events, regardless of this field and RecordEvents.
+	TenantWebhooks *TenantWebhooks
 	// Retention is how long finished jobs and redrives are kept, at least 1 min. The default, 0, keeps them forever.
 	Retention time.Duration
 	// Archive, if set, receives jobs before Retention deletes them. It uses one more connection.
@@ -159,16 +162,25 @@ const LeaseMargin = 100 * time.Millisecond
 // maxTimeout is the longest provider Timeout that is allowed with any Lease.
 const maxTimeout = time.Hour
 
-// newRelay builds the relay that runs inside the worker.
-func (cfg *WorkerConfig) newRelay(pool *pgxpool.Pool) (*Relay, error) {
-	r := cfg.Relay
+// relayConfig completes the configuration of a relay that runs inside the worker.
+func (cfg *WorkerConfig) relayConfig(field string, r RelayConfig) (RelayConfig, error) {
 	if r.Publisher != nil || r.Schema != "" || r.ID != "" || r.Logger != nil || r.Client != nil || r.PollOnly || r.EventRetention != 0 || r.ParkedRetention != 0 {
-		return nil, invalid("Relay", "must not set Publisher, Schema, ID, Logger, Client, PollOnly, EventRetention or ParkedRetention: they come from the worker")
+		return r, invalid(field, "must not set Publisher, Schema, ID, Logger, Client, PollOnly, EventRetention or ParkedRetention: they come from the worker")
 	}
-	r.Publisher, r.Schema, r.ID, r.Logger, r.Client = cfg.Publisher, cfg.Schema, cfg.ID, cfg.Logger, cfg.Client
+	r.Schema, r.ID, r.Logger, r.Client = cfg.Schema, cfg.ID, cfg.Logger, cfg.Client
 	r.PollOnly = true // the worker listens for both
 	r.clock = cfg.clock
 	r.ShutdownTimeout = cmp.Or(r.ShutdownTimeout, cfg.ShutdownTimeout)
+	return r, nil
+}
+
+// newRelay builds the relay for the worker's Publisher.
+func (cfg *WorkerConfig) newRelay(pool *pgxpool.Pool) (*Relay, error) {
+	r, err := cfg.relayConfig("Relay", cfg.Relay)
+	if err != nil {
+		return nil, err
+	}
+	r.Publisher = cfg.Publisher
 	made, err := NewRelay(pool, r)
 	if err != nil {
 		return nil, fmt.Errorf("Relay: %w", err)

@@ -25,6 +25,8 @@ type WorkerStats struct {
 	Deliveries map[Channel]DeliveryCounts
 	// Relay holds the counters of the worker's relay. It is zero without a Publisher.
 	Relay RelayStats
+	// TenantWebhooks counts the deliveries to tenants' endpoints. It has no outbox sample.
+	TenantWebhooks RelayStats
 }
 
 // DeliveryCounts counts the outcomes of one channel's provider calls. It excludes jobs that ended without a call, such
@@ -37,9 +39,9 @@ type DeliveryCounts struct {
 
 // Stats returns the worker's counters without querying the database.
 func (w *Worker) Stats() WorkerStats {
-	stats := WorkerStats{Draining: w.stopped.Load()}
-	if l := w.listener.Load(); l != nil {
-		stats.Listening = l.Listening()
+	stats := WorkerStats{Draining: w.stopped.Load(), Listening: w.listening()}
+	if w.tenantRelay != nil {
+		stats.TenantWebhooks = w.tenantRelay.Stats()
 	}
 	if w.relay != nil {
 		stats.Relay = w.relay.Stats()

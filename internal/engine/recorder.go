@@ -87,6 +87,7 @@ func (r *recorder) write(ctx context.Context, batch []outcome) (writeback.Writte
 		if o.job.Category != "" && o.job.startedAt.IsZero() {
 			b.Unused.Add(id, token)
 		}
+		b.Webhooks = b.Webhooks || o.mayHaveWebhooks(now)
 		location := o.job.location()
 		if o.job.FallbackID != uuid.Nil {
 			b.Fallbacks, location = append(b.Fallbacks, o.job.FallbackID), store.RowLocation{}
@@ -167,11 +168,22 @@ func (r *recorder) done(batch []outcome, written writeback.Written, uncertain bo
 	}
 }
 
+// hasEvent reports whether the outcome is of a kind that has an event.
+func (o *outcome) hasEvent() bool {
+	return o.kind != retried && o.kind != released && o.kind != stopped
+}
+
+// mayHaveWebhooks reports whether a tenant's endpoint may need the outcome's event. An old claim may predate the schema's
+// first endpoint.
+func (o *outcome) mayHaveWebhooks(now time.Time) bool {
+	return o.hasEvent() && (o.job.Rules.Has(store.RuleWebhookEndpoints) || now.Sub(o.job.claimedAt) > 3*time.Second)
+}
+
 // wroteEvents reports whether the batch may have written events, in this try or an earlier one.
 func (r *recorder) wroteEvents(batch []outcome, written writeback.Written, uncertain bool) bool {
-	return r.e.cfg.Events && slices.ContainsFunc(batch, func(o outcome) bool {
+	return slices.ContainsFunc(batch, func(o outcome) bool {
 		_, ok := written[o.job.ID]
-		return (ok || uncertain) && o.kind != retried && o.kind != released && o.kind != stopped
+		return (ok || uncertain) && o.hasEvent() && (r.e.cfg.Events || o.job.Rules.Has(store.RuleWebhookEndpoints))
 	})
 }
 

@@ -128,9 +128,12 @@ func (c *claimer) claim(ctx context.Context, limit, bytes int, full, probe bool)
 	sent := time.Now()
 	var rows []store.ClaimedEvent
 	var err error
-	if probe {
+	switch {
+	case c.r.cfg.Tenants:
+		rows, err = c.r.cfg.Store.ClaimDeliveries(ctx, c.r.cfg.Pool, by, low, limit, bytes)
+	case probe:
 		rows, err = c.r.cfg.Store.ClaimNewestEvent(ctx, c.r.cfg.Pool, by)
-	} else {
+	default:
 		rows, err = c.r.cfg.Store.ClaimEvents(ctx, c.r.cfg.Pool, by, low, limit, bytes)
 	}
 	if full {
@@ -146,6 +149,9 @@ func (c *claimer) claim(ctx context.Context, limit, bytes int, full, probe bool)
 		events[i] = &Event{
 			ClaimedEvent: rows[i], token: by.Token, size: len(rows[i].Body), arrivedAt: arrived, leaseFrom: sent, lease: by.Lease,
 		}
+	}
+	if c.r.cfg.Tenants {
+		c.r.endpoints.track(events, sent)
 	}
 	return events, nil
 }

@@ -25,6 +25,7 @@ type endpoint struct {
 
 	mu        sync.Mutex
 	known     store.Endpoint
+	knownAt   time.Time     // when known was last confirmed
 	enabledAt time.Time     // when this relay saw it re-enabled; zero if never
 	active    int           // concurrent sends
 	sendTime  time.Duration // a moving average
@@ -234,7 +235,7 @@ func (e *endpoint) update(now store.Endpoint) (before store.Endpoint) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	before = e.known
-	e.known = now
+	e.known, e.knownAt = now, time.Now()
 	if !now.EnabledAt.Equal(before.EnabledAt) {
 		e.enabledAt = time.Now() // not now.EnabledAt, which is by the database's clock
 		e.circuit = circuit{}

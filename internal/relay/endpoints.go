@@ -25,13 +25,13 @@ type endpoints struct {
 const defaultEndpointSync = 5 * time.Second
 
 func newEndpoints(r *Relay) *endpoints {
-	shared := &sends{most: r.cfg.Concurrency, only: r.cfg.Only.Name != "", random: r.cfg.Random}
+	shared := &sends{most: r.cfg.Concurrency, only: r.cfg.Only.Name != "", many: r.cfg.Tenants, random: r.cfg.Random}
 	return &endpoints{r: r, sends: shared, byName: make(map[string]*endpoint), deferred: make(chan struct{}, 1)}
 }
 
-// find returns the receiver, and adds it if it is new.
+// find returns the endpoint, and registers it if it is new. It returns nil if a tenant's endpoint has changed since the claim.
 func (p *endpoints) find(ctx context.Context, info Endpoint) (*endpoint, error) {
-	if ep := p.lookUp(info); ep != nil {
+	if ep := p.lookUp(info); ep != nil || p.r.cfg.Tenants {
 		return ep, nil
 	}
 	p.adding.Lock()
@@ -45,13 +45,17 @@ func (p *endpoints) find(ctx context.Context, info Endpoint) (*endpoint, error) 
 	if err != nil || len(known) == 0 {
 		return nil, err
 	}
+	return p.add(info, known[0]), nil
+}
+
+func (p *endpoints) add(info Endpoint, state store.Endpoint) *endpoint {
 	ep := &endpoint{info: info, sends: p.sends, sendTime: usualSendTime}
-	p.update(ep, known[0])
+	p.update(ep, state)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.byName[info.Name] = ep
 	p.sends.receivers.Store(int64(len(p.byName)))
-	return ep, nil
+	return ep
 }
 
 // room returns how many events to claim, whether the claim is for a probe, and when to ask again, if known. It restricts
@@ -99,6 +103,10 @@ func (p *endpoints) loop(ctx context.Context) {
 	if p.r.cfg.Endpoint == nil {
 		return
 	}
+	steps := []func(context.Context) error{p.report, p.refresh, p.redriveHeld}
+	if p.r.cfg.Tenants {
+		steps = []func(context.Context) error{p.report, p.forgetIdle}
+	}
 	for wait := time.Duration(0); ; wait = timing.Jitter(cmp.Or(p.r.cfg.EndpointSync, defaultEndpointSync), p.r.cfg.Random()) {
 		if timing.Sleep(ctx, wait); ctx.Err() != nil {
 			return
@@ -107,7 +115,7 @@ func (p *endpoints) loop(ctx context.Context) {
 		if info := p.r.cfg.Only; info.Name != "" {
 			_, err = p.find(ctx, info)
 		}
-		for _, step := range []func(context.Context) error{p.report, p.refresh, p.redriveHeld} {
+		for _, step := range steps {
 			if err == nil && ctx.Err() == nil {
 				err = step(ctx)
 			}
@@ -222,6 +230,10 @@ func (p *endpoints) update(ep *endpoint, now store.Endpoint) {
 	log := p.r.log.With("endpoint", ep.info.Name)
 	switch {
 	case before.DisabledAt.IsZero() && !now.DisabledAt.IsZero():
+		if p.r.cfg.Tenants { // the operator does not need to act
+			log.Info("webhook.endpoint_disabled", "reason", now.Reason)
+			return
+		}
 		log.Error("endpoint.disabled", "reason", now.Reason, "failingSince", now.FailingSince.UTC())
 	case !before.DisabledAt.IsZero() && now.DisabledAt.IsZero():
 		log.Info("endpoint.enabled")

@@ -62,6 +62,12 @@ type Config struct {
 	ParkedRetention time.Duration // 0 keeps parked events
 	MaxAttempts     int           // 0: no limit
 
+	// Tenants publishes the deliveries for tenants' endpoints instead of the outbox; see store.Store.UseDeliveries.
+	// Endpoint must then neither panic nor block.
+	Tenants bool
+	// Tasks, if set, returns the maintenance tasks to run instead of the outbox's retention.
+	Tasks func(db maintenance.Database) []maintenance.Task
+
 	// Publish makes one attempt and waits for the acknowledgement. It may panic, exit its goroutine or ignore ctx.
 	Publish func(ctx context.Context, e *Event) Result
 	// Endpoint returns an event's endpoint, and is nil if the publisher has none. It may panic, exit its goroutine or
@@ -175,10 +181,12 @@ func (r *Relay) Run(ctx context.Context) (stuck, unrecorded int) {
 	run(&behind, back, r.watch)
 	run(&behind, back, r.lost.Loop)
 	run(&front, ctx, r.claimer.loop)
-	run(&chores, ctx, r.sampleLoop)
+	if !r.cfg.Tenants {
+		run(&chores, ctx, r.sampleLoop)
+	}
 	run(&chores, ctx, r.endpoints.loop)
 	run(&chores, ctx, r.endpoints.resumeLoop)
-	run(&chores, ctx, r.prune)
+	run(&chores, ctx, r.maintain)
 
 	r.log.Info("relay.started", "concurrency", r.cfg.Concurrency, "connections", r.cfg.Connections)
 	<-ctx.Done()
@@ -243,10 +251,13 @@ func (r *Relay) chore(ctx context.Context, call func(ctx context.Context) error)
 	})
 }
 
-func (r *Relay) prune(ctx context.Context) {
+func (r *Relay) maintain(ctx context.Context) {
 	db := maintenance.Database{Store: r.cfg.Store, Pool: r.cfg.Pool, Logger: r.log, Call: r.chore}
-	keep := retention.Policy{Events: r.cfg.Retention, ParkedEvents: r.cfg.ParkedRetention}
-	maintenance.Run(ctx, keep.Tasks(db), r.cfg.Random)
+	tasks := r.cfg.Tasks
+	if tasks == nil {
+		tasks = retention.Policy{Events: r.cfg.Retention, ParkedEvents: r.cfg.ParkedRetention}.Tasks
+	}
+	maintenance.Run(ctx, tasks(db), r.cfg.Random)
 }
 
 // renewEvery is how often the relay looks for leases to renew.

@@ -190,6 +190,9 @@ func (s *Store) EraseEnd(ctx context.Context, q Querier, of []Erasure, tenant *s
 			return 0, err
 		}
 		held += more
+		if _, err = q.Exec(ctx, s.sql(eraseDeliveryKeysSQL), e.args()...); err != nil {
+			return 0, err
+		}
 		if _, err = q.Exec(ctx, s.sql(eraseEventKeysSQL), e.args()...); err != nil {
 			return 0, err
 		}

@@ -43,6 +43,7 @@ type ClaimedEvent struct {
 	ClaimedAt  time.Time
 	Due        Mark
 	Failures   int32
+	Delivery   *ClaimedDelivery // set by ClaimDeliveries
 }
 
 // Scans outbox_events_due from a mark, like claimSQL. next_attempt_at is set to the lease expiry, which hides the row

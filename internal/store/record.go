@@ -69,6 +69,8 @@ type Batch struct {
 	// Worker is kept with the attempts; Events writes an event with each outcome.
 	Worker string
 	Events bool
+	// Webhooks also writes the outcomes' deliveries for tenants' endpoints.
+	Webhooks bool
 }
 
 // One statement deletes the queue row and writes the outcome from the returned values. It must match only on ID and
@@ -227,6 +229,9 @@ func (s *Store) Record(ctx context.Context, pool *pgxpool.Pool, batch *Batch) ([
 			b.Queue(hashedSQL)
 			b.Queue(s.sql(sentSQL), locatedArgs(located, batch.Events)...).Query(collectArray(&found))
 		}
+		if batch.Webhooks {
+			s.queueFanOut(b, batch.Sent, batch.Ended)
+		}
 	})
 	if err != nil {
 		return nil, err
@@ -235,6 +240,9 @@ func (s *Store) Record(ctx context.Context, pool *pgxpool.Pool, batch *Batch) ([
 	if moved := without(located, found); len(moved) > 0 {
 		err = recording(ctx, pool, func(b *pgx.Batch) {
 			b.Queue(s.sql(sentByIDSQL), sentArgs(moved, batch.Events)...).Query(collectArray(&done))
+			if batch.Webhooks {
+				s.queueFanOut(b, moved, nil)
+			}
 		})
 		if err != nil {
 			return nil, &partError{err}

@@ -70,10 +70,10 @@ with stale as materialized (
     select @event_id(id, {dead_lettered}::smallint, redrive_count), id, {dead_lettered}, redrive_count, attempt_count, reason
       from gone where $2 and status = {dead_lettered}
     on conflict do nothing
-), ` + wakeFallbacksSQL + `
+), delivery as ({deliveries}), `+wakeFallbacksSQL+`
 select id, {pending}, 0::smallint, '' from back
 union all
-select id, status, attempt_count, reason from gone`)
+select id, status, attempt_count, reason from gone`, "{deliveries}", fanOutGoneSQL("status", "reason"))
 
 // Recovered describes the expired claims that Recover ended.
 type Recovered struct {
@@ -145,8 +145,8 @@ with over as materialized (
     insert into @outbox_events (id, job_id, status, redrive_count, attempt_count, reason)
     select @event_id(id, {failed}::smallint, redrive_count), id, {failed}, redrive_count, attempt_count, 'expired' from gone where $2
     on conflict do nothing
-)
-select id from gone`)
+), delivery as ({deliveries})
+select id from gone`, "{deliveries}", fanOutGoneSQL("{failed}", "'expired'"))
 
 // Expire ends up to limit waiting jobs that have expired.
 func (s *Store) Expire(ctx context.Context, pool *pgxpool.Pool, limit int, events bool) ([]uuid.UUID, error) {

@@ -16,6 +16,7 @@ type Rules int16
 const (
 	RuleSuppressions Rules = 1 << iota
 	RuleTenantLimits
+	RuleWebhookEndpoints
 )
 
 // rulesSQL is evaluated once per statement, and is NULL if no rule is in use. ORDER BY selects an index in plans that are
@@ -23,6 +24,7 @@ const (
 const rulesSQL = `(select nullif(0
     + coalesce((select 1 from @suppressions r order by r.address_hash limit 1), 0)
     + coalesce((select 2 from @tenant_limits r order by r.tenant limit 1), 0)
+    + coalesce((select 4 from @tenant_endpoints r order by r.id limit 1), 0)
     , 0))`
 
 var readRulesSQL = register(`select ` + rulesSQL)

@@ -29,9 +29,10 @@ type Store struct {
 
 	schema   string
 	expander *strings.Replacer
-	texts    []string               // by statement
-	hints    atomic.Int32           // Hints
-	secret   atomic.Pointer[Secret] // see SuppressionsOf
+	variants map[statement]statement // see UseDeliveries
+	texts    []string                // by statement
+	hints    atomic.Int32            // Hints
+	secret   atomic.Pointer[Secret]  // see SuppressionsOf
 
 	detected   atomic.Bool              // see Detect
 	citusTexts atomic.Pointer[[]string] // replaces texts on Citus
@@ -68,6 +69,9 @@ func register(text string, parts ...string) statement {
 
 // sql returns a statement as it is sent to the server.
 func (s *Store) sql(st statement) string {
+	if variant, ok := s.variants[st]; ok {
+		st = variant
+	}
 	if texts := s.citusTexts.Load(); texts != nil {
 		return (*texts)[st]
 	}

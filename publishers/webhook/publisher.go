@@ -26,6 +26,7 @@ type Publisher struct {
 	endpoint  notifyq.Endpoint
 	dialer    *net.Dialer
 	transport *http.Transport
+	shared    bool         // the transport belongs to a Sender
 	inFlight  atomic.Int64 // requests
 }
 
@@ -47,8 +48,21 @@ func secretParts(target *url.URL) [][]byte {
 // *notifyq.InvalidError that names the field but omits its value. A URL with a non-public address or a local name
 // such as localhost is invalid unless AllowCIDRs permits it.
 func New(cfg Config) (*Publisher, error) {
-	guard := httpclient.Guard{Allow: cfg.AllowCIDRs}
-	target, rule := guard.Target(cfg.URL)
+	p, err := newPublisher(cfg.withDefaults())
+	if err != nil {
+		return nil, err
+	}
+	if err := cfg.validate(); err != nil {
+		return nil, err
+	}
+	p.dialer = newDialer(p.cfg)
+	p.transport = newTransport(p.cfg, p.dialer)
+	return p, nil
+}
+
+// newPublisher validates the URL and secrets, and returns a Publisher without a transport. cfg has its defaults applied.
+func newPublisher(cfg Config) (*Publisher, error) {
+	target, rule := httpclient.Guard{Allow: cfg.AllowCIDRs}.Target(cfg.URL)
 	if rule != "" {
 		return nil, invalid("URL", rule)
 	}
@@ -56,10 +70,6 @@ func New(cfg Config) (*Publisher, error) {
 	if err != nil {
 		return nil, invalid("Secrets", err.Error())
 	}
-	if err := cfg.validate(); err != nil {
-		return nil, err
-	}
-	cfg = cfg.withDefaults()
 	p := &Publisher{
 		name: cfg.String(),
 		url:  target,
@@ -69,12 +79,10 @@ func New(cfg Config) (*Publisher, error) {
 			MaxAttempts: cfg.MaxAttempts, DisableAfter: cfg.DisableAfter, Schedule: notifyq.ScheduleWebhooks,
 		},
 		private: secretParts(target),
-		dialer:  &net.Dialer{Timeout: cfg.ConnectTimeout, ControlContext: guard.Control},
 	}
 	for _, secret := range cfg.Secrets {
 		p.private = append(p.private, []byte(strings.TrimSpace(secret)))
 	}
-	p.transport = newTransport(cfg, p.dialer)
 	p.cfg, p.cfg.URL, p.cfg.Secrets = cfg, "", nil
 	return p, nil
 }
@@ -135,7 +143,7 @@ func (p *Publisher) post(req *http.Request, w *httpclient.SendTracker, e notifyq
 	_ = response.Body.Close()
 	// The connection is idle by now, if it can be used again at all. To close it by itself could hit a request that has
 	// taken it a moment ago, and to close all that are idle hits some that are under way, too.
-	if p.inFlight.Load() == 1 {
+	if !p.shared && p.inFlight.Load() == 1 {
 		p.transport.CloseIdleConnections()
 	}
 	return refusal

@@ -14,6 +14,11 @@ const (
 	idleConnTimeout = 90 * time.Second
 )
 
+// newDialer returns a dialer that checks the resolved address of every connection.
+func newDialer(cfg Config) *net.Dialer {
+	return &net.Dialer{Timeout: cfg.ConnectTimeout, ControlContext: httpclient.Guard{Allow: cfg.AllowCIDRs}.Control}
+}
+
 // newTransport returns a transport without proxies or decompression. Using it directly also avoids redirects.
 func newTransport(cfg Config, dialer *net.Dialer) *http.Transport {
 	return &http.Transport{

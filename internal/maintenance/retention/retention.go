@@ -52,6 +52,12 @@ func (p Policy) Tasks(db maintenance.Database) (tasks []maintenance.Task) {
 	return append(tasks, maintenance.Task{Name: "retention of contents", Every: every, Step: contents.step})
 }
 
+// Deliveries returns the task that deletes tenants' finished webhook deliveries.
+func Deliveries(db maintenance.Database, keep time.Duration) maintenance.Task {
+	s := &scan{db: db, table: "webhook deliveries", keep: keep, prune: db.Store.PruneDeliveries}
+	return maintenance.Task{Name: "retention of " + s.table, Every: every, Step: s.step}
+}
+
 // pruneFunc reads up to limit rows after an id and deletes those older than keep.
 type pruneFunc func(ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, keep time.Duration, limit int) (store.Pruned, error)
 

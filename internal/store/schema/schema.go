@@ -38,6 +38,7 @@ func Tables() []string {
 		"provider_rates", "contents", "category_policies", "category_usage", "groups",
 		"suppressions", "suppression_secret",
 		"tenant_usage", "tenant_usage_log", "quota_reservations", "tenant_rates",
+		"tenant_endpoints", "webhook_deliveries",
 		consoleSeals, consoleSignouts, apiKeys,
 	}
 }

@@ -1,0 +1,152 @@
+package store
+
+import (
+	"context"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+)
+
+// TenantEndpoint is a webhook endpoint that a tenant owns.
+type TenantEndpoint struct {
+	ID, Tenant, Name string
+	URL              string
+	Target           string // changes with the URL
+	Topics           []string
+	CreatedAt        time.Time
+
+	// Both secrets are encrypted. PreviousSecret also signs until PreviousUntil.
+	Secret, PreviousSecret []byte
+	PreviousUntil          time.Time
+
+	Failures                            int64
+	FailingSince, DisabledAt, EnabledAt time.Time
+	Reason                              string
+
+	ReadAt time.Time // by the database's clock
+}
+
+// Health returns the endpoint as a relay tracks it, with the ID as its name.
+func (e *TenantEndpoint) Health() Endpoint {
+	return Endpoint{
+		EndpointKey: EndpointKey{Name: e.ID, Target: e.Target}, Failures: e.Failures,
+		FailingSince: e.FailingSince, DisabledAt: e.DisabledAt, EnabledAt: e.EnabledAt, Reason: e.Reason,
+	}
+}
+
+const selectTenantEndpointsSQL = `
+select w.id, w.tenant, w.name, w.url, w.target, w.topics, w.created_at, w.secret, w.previous_secret, w.previous_until,
+       w.failures, w.failing_since, w.disabled_at, w.enabled_at, coalesce(w.reason, ''), statement_timestamp()
+  from @tenant_endpoints w`
+
+func scanTenantEndpoint(row pgx.CollectableRow) (e TenantEndpoint, err error) {
+	err = row.Scan(&e.ID, &e.Tenant, &e.Name, &e.URL, &e.Target, &e.Topics, moment{&e.CreatedAt}, &e.Secret, &e.PreviousSecret,
+		moment{&e.PreviousUntil}, &e.Failures, moment{&e.FailingSince}, moment{&e.DisabledAt}, moment{&e.EnabledAt}, &e.Reason, &e.ReadAt)
+	return e, err
+}
+
+const namedEndpointSQL = selectTenantEndpointsSQL + ` where w.tenant = $1 and $2 in (w.name, w.id)`
+
+var (
+	tenantEndpointSQL      = register(namedEndpointSQL)
+	lockTenantEndpointSQL  = register(namedEndpointSQL + ` for update`)
+	tenantEndpointsByIDSQL = register(selectTenantEndpointsSQL + ` where w.id = any($1::text[])`)
+	endpointsOfTenantSQL   = register(selectTenantEndpointsSQL + ` where w.tenant = $1 order by w.name`)
+	allTenantEndpointsSQL  = register(selectTenantEndpointsSQL + `
+ where (w.tenant, w.name) > ($1::text, $2::text) order by w.tenant, w.name limit $3`)
+)
+
+// TenantEndpoint returns the tenant's endpoint with the given name or ID, or nil. With lock, it locks the row.
+func (s *Store) TenantEndpoint(ctx context.Context, q Querier, tenant, name string, lock bool) (e *TenantEndpoint, err error) {
+	st := tenantEndpointSQL
+	if lock {
+		st = lockTenantEndpointSQL
+	}
+	found, err := collect(ctx, q, s.sql(st), []any{tenant, name}, scanTenantEndpoint)
+	if len(found) > 0 {
+		e = &found[0]
+	}
+	return e, err
+}
+
+// EndpointsOfTenant returns a tenant's endpoints, ordered by name.
+func (s *Store) EndpointsOfTenant(ctx context.Context, q Querier, tenant string) ([]TenantEndpoint, error) {
+	return collect(ctx, q, s.sql(endpointsOfTenantSQL), []any{tenant}, scanTenantEndpoint)
+}
+
+// AllTenantEndpoints returns up to limit endpoints after the given tenant and name.
+func (s *Store) AllTenantEndpoints(ctx context.Context, q Querier, tenant, name string, limit int) ([]TenantEndpoint, error) {
+	return collect(ctx, q, s.sql(allTenantEndpointsSQL), []any{tenant, name, limit}, scanTenantEndpoint)
+}
+
+var lockEndpointCreationSQL = register(`select pg_advisory_xact_lock(hashtextextended('@ endpoints ' || $1::text, 0))`)
+
+// LockEndpointCreation serializes the transactions that create a tenant's endpoints.
+func (s *Store) LockEndpointCreation(ctx context.Context, q Querier, tenant string) error {
+	_, err := q.Exec(ctx, s.sql(lockEndpointCreationSQL), tenant)
+	return err
+}
+
+var insertTenantEndpointSQL = register(`
+insert into @tenant_endpoints (id, tenant, name, url, target, topics, secret)
+values ($1, $2, $3, $4, $5, coalesce($6::text[], '{}'), $7)
+returning created_at`)
+
+// InsertTenantEndpoint stores a new endpoint and sets its CreatedAt.
+func (s *Store) InsertTenantEndpoint(ctx context.Context, q Querier, e *TenantEndpoint) error {
+	return q.QueryRow(ctx, s.sql(insertTenantEndpointSQL), e.ID, e.Tenant, e.Name, e.URL, e.Target, e.Topics, e.Secret).Scan(&e.CreatedAt)
+}
+
+var saveTenantEndpointSQL = register(`
+update @tenant_endpoints
+   set url = $2, target = $3, topics = coalesce($4::text[], '{}'), secret = $5, previous_secret = $6, previous_until = $7,
+       failures = $8, failing_since = $9, disabled_at = $10, enabled_at = $11, reason = $12
+ where id = $1`)
+
+// SaveTenantEndpoint writes an endpoint that the transaction has locked.
+func (s *Store) SaveTenantEndpoint(ctx context.Context, q Querier, e *TenantEndpoint) error {
+	_, err := q.Exec(ctx, s.sql(saveTenantEndpointSQL), e.ID, e.URL, e.Target, e.Topics, e.Secret, e.PreviousSecret,
+		optionalTime(e.PreviousUntil), e.Failures, optionalTime(e.FailingSince), optionalTime(e.DisabledAt), optionalTime(e.EnabledAt),
+		optional(e.Reason))
+	return err
+}
+
+var deleteTenantEndpointSQL = register(`delete from @tenant_endpoints where id = $1`)
+
+// The order selects webhook_deliveries_log and puts pending deliveries first.
+var deleteDeliveriesSQL = register(`
+with mine as materialized (
+    select e.id from @webhook_deliveries e where e.endpoint_id = $1 order by {state} limit 10000 for update skip locked
+)
+delete from @webhook_deliveries e using mine where e.id = any(array[mine.id])`, "{state}", deliveryStateSQL)
+
+// DeleteTenantEndpoint deletes an endpoint and up to 10,000 of its deliveries. Relays park the others unsent, and
+// retention deletes them.
+func (s *Store) DeleteTenantEndpoint(ctx context.Context, q Querier, id string) error {
+	_, err := q.Exec(ctx, s.sql(deleteTenantEndpointSQL), id)
+	if err == nil {
+		_, err = q.Exec(ctx, s.sql(deleteDeliveriesSQL), id)
+	}
+	return err
+}
+
+var auditTenantEndpointSQL = register(`
+insert into @operations (id, what, tenant, tenant_endpoint, actor, reason) overriding system value
+values ({operation_id}, $1, $2, $3, $4, $5)`)
+
+// AuditTenantEndpoint writes an audit entry for an operation on an endpoint.
+func (s *Store) AuditTenantEndpoint(ctx context.Context, q Querier, what string, e *TenantEndpoint, by By) error {
+	_, err := q.Exec(ctx, s.sql(auditTenantEndpointSQL), what, e.Tenant, e.Name, by.Actor, by.Reason)
+	return err
+}
+
+var webhooksInUseSQL = register(`select exists (select from @tenant_endpoints) or exists (select from @webhook_deliveries)`)
+
+// WebhooksInUse reports whether a tenant has an endpoint, or deliveries of a deleted endpoint remain.
+func (s *Store) WebhooksInUse(ctx context.Context, pool *pgxpool.Pool) (used bool, err error) {
+	err = patientRead(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(webhooksInUseSQL)).QueryRow(func(row pgx.Row) error { return row.Scan(&used) })
+	})
+	return used, err
+}

@@ -1,0 +1,63 @@
+package webhook
+
+import (
+	"crypto/tls"
+	"net/http"
+	"net/netip"
+	"time"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/wire/httpclient"
+)
+
+// maxSharedIdle limits the idle connections of a Sender across all hosts.
+const maxSharedIdle = 1000
+
+// SenderConfig configures a [Sender]. The zero value is ready to use.
+type SenderConfig struct {
+	// AllowCIDRs lists the non-public ranges that every tenant may send requests to. The default is none.
+	AllowCIDRs []netip.Prefix
+	// Timeout limits one attempt. The default is 15 s.
+	Timeout time.Duration
+	// TLS overrides the default TLS configuration; see Config.TLS.
+	TLS *tls.Config
+}
+
+// Sender sends events to the endpoints that tenants own; see [notifyq.TenantWebhooks]. Its requests and SSRF protection
+// are the same as a [Publisher]'s, but all endpoints share one connection pool. It is safe for concurrent use.
+type Sender struct {
+	cfg       Config
+	transport *http.Transport
+}
+
+var _ notifyq.WebhookSender = (*Sender)(nil)
+
+// NewSender validates cfg and returns a Sender.
+func NewSender(cfg SenderConfig) (*Sender, error) {
+	shared := Config{AllowCIDRs: cfg.AllowCIDRs, Timeout: cfg.Timeout}.withDefaults()
+	if err := shared.validate(); err != nil {
+		return nil, err
+	}
+	if rule := httpclient.BrokenTLSRule("https:", cfg.TLS); rule != "" {
+		return nil, invalid("TLS", rule)
+	}
+	shared.TLS = cfg.TLS
+	transport := newTransport(shared, newDialer(shared))
+	transport.MaxIdleConns, transport.MaxIdleConnsPerHost = maxSharedIdle, maxSharedIdle/4
+	return &Sender{cfg: shared, transport: transport}, nil
+}
+
+// Publisher implements [notifyq.WebhookSender].
+func (s *Sender) Publisher(url string, secrets []string) (notifyq.Publisher, error) {
+	cfg := s.cfg
+	cfg.URL, cfg.Secrets = url, secrets
+	p, err := newPublisher(cfg)
+	if err != nil {
+		return nil, err
+	}
+	p.transport, p.shared = s.transport, true
+	return p, nil
+}
+
+// CloseIdleConnections closes idle connections, which otherwise time out after 90 s.
+func (s *Sender) CloseIdleConnections() { s.transport.CloseIdleConnections() }

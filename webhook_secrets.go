@@ -1,0 +1,117 @@
+package notifyq
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/base64"
+	"time"
+
+	"github.com/notifyq/notifyq/internal/base/keyring"
+	"github.com/notifyq/notifyq/internal/maintenance"
+	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/wire/signature"
+)
+
+// RotateSecret replaces an endpoint's signing secret and returns the new one, which cannot be retrieved later. During
+// overlap, which can be up to 7 days, requests are also signed with the replaced secret. Any older secret stops signing.
+func (ws WebhookEndpoints) RotateSecret(ctx context.Context, name string, overlap time.Duration, op Operation) (secret string, err error) {
+	if err := cmp.Or(ws.configured(), checkDuration("Overlap", overlap, 0, 7*24*time.Hour)); err != nil {
+		return "", err
+	}
+	secret = newWebhookSecret()
+	_, err = ws.change(ctx, "rotate_webhook_secret", name, op, func(q store.Querier, e *store.TenantEndpoint) error {
+		e.PreviousSecret, e.PreviousUntil = nil, time.Time{}
+		if overlap > 0 {
+			e.PreviousSecret, e.PreviousUntil = e.Secret, e.ReadAt.Add(overlap)
+		}
+		e.Secret = ws.c.keys.Seal([]byte(secret), secretContext(e))
+		return ws.c.store.SaveTenantEndpoint(ctx, q, e)
+	})
+	if err != nil {
+		return "", err
+	}
+	return secret, nil
+}
+
+func newWebhookSecret() string {
+	var raw [32]byte
+	_, _ = rand.Read(raw[:]) // never fails
+	return signature.SecretPrefix + base64.StdEncoding.EncodeToString(raw[:])
+}
+
+// secretContext binds an encrypted secret to its row.
+func secretContext(e *store.TenantEndpoint) string { return "webhook endpoint " + e.ID }
+
+// signingSecrets decrypts the secrets that are in use, newest first. It ignores an unreadable previous secret, so that
+// rotation repairs an endpoint whose encryption key was lost.
+func signingSecrets(keys *keyring.Ring, e *store.TenantEndpoint) ([]string, error) {
+	current, _, err := keys.Open(e.Secret, secretContext(e))
+	if err != nil {
+		return nil, err
+	}
+	if e.PreviousUntil.After(e.ReadAt) {
+		if previous, _, err := keys.Open(e.PreviousSecret, secretContext(e)); err == nil {
+			return []string{string(current), string(previous)}, nil
+		}
+	}
+	return []string{string(current)}, nil
+}
+
+// reencrypt encrypts the secrets in e with the newest key, and reports whether any of them changed.
+func reencrypt(keys *keyring.Ring, e *store.TenantEndpoint) (changed bool) {
+	for _, sealed := range []*[]byte{&e.Secret, &e.PreviousSecret} {
+		if secret, stale, err := keys.Open(*sealed, secretContext(e)); err == nil && stale {
+			*sealed, changed = keys.Seal(secret, secretContext(e)), true
+		}
+	}
+	return changed
+}
+
+// reencryptTask scans all endpoints and logs each completed pass. It repeats, because other processes may still encrypt
+// with an older key.
+func reencryptTask(db maintenance.Database, keys *keyring.Ring) maintenance.Task {
+	var last store.TenantEndpoint
+	var changed int
+	batch := func(ctx context.Context) error {
+		page, err := db.Store.AllTenantEndpoints(ctx, db.Pool, last.Tenant, last.Name, webhookPage)
+		if err != nil {
+			return err
+		}
+		for _, e := range page {
+			if reencrypt(keys, &e) {
+				if err := reencryptStored(ctx, db, keys, e.Tenant, e.ID); err != nil {
+					return err
+				}
+				changed++
+			}
+			last = e
+		}
+		if len(page) < webhookPage {
+			db.Logger.Info("webhook.secrets_reencrypted", "endpoints", changed)
+			last, changed = store.TenantEndpoint{}, 0
+		}
+		return nil
+	}
+	return maintenance.Task{Name: "re-encryption", Every: 5 * time.Minute, Step: func(ctx context.Context) time.Duration {
+		switch err := db.Call(ctx, batch); {
+		case err != nil && ctx.Err() == nil:
+			db.Logger.Warn("webhook.reencrypt_failed", "error", store.Describe(err))
+			return 10 * time.Second
+		case last.ID != "":
+			return 0
+		}
+		return maintenance.Idle
+	}}
+}
+
+// reencryptStored locks the row and reads it again, so that it cannot undo a concurrent rotation.
+func reencryptStored(ctx context.Context, db maintenance.Database, keys *keyring.Ring, tenant, id string) error {
+	return store.InTx(ctx, db.Pool, func(q store.Querier) error {
+		e, err := db.Store.TenantEndpoint(ctx, q, tenant, id, true)
+		if e == nil || !reencrypt(keys, e) {
+			return err
+		}
+		return db.Store.SaveTenantEndpoint(ctx, q, e)
+	})
+}
