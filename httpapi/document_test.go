@@ -94,7 +94,7 @@ func TestDocumentAndRoutesAgree(t *testing.T) {
 		"POST /channels/{channel}/resume", "GET /webhook-endpoints", "POST /webhook-endpoints/{name}/enable", "GET /health", "GET /livez",
 		"GET /readyz", "GET /metrics", "POST /webhooks/mock", "POST /contents",
 		"GET /notifications/{id}/explain", "POST /notifications/search", "GET /channels", "GET /workers", "GET /holds",
-		"GET /failures", "POST /redrives", "GET /redrives", "GET /redrives/{id}",
+		"GET /usage", "GET /failures", "POST /redrives", "GET /redrives", "GET /redrives/{id}",
 		"GET /policies", "GET /policies/{category}", "PUT /policies/{category}", "DELETE /policies/{category}",
 		"POST /redrives/{id}/pause", "POST /redrives/{id}/resume", "POST /redrives/{id}/cancel",
 		"GET /status", "GET /notifications/{id}/history", "GET /events/parked", "POST /events/{id}/retry", "POST /events/retry",

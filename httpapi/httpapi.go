@@ -114,7 +114,7 @@ func (a *api) endpoints() []endpoint {
 		cancelByKeyEndpoint(), groupProgressEndpoint(), pauseGroupEndpoint(), resumeGroupEndpoint(), cancelGroupEndpoint(),
 		a.channelStatesEndpoint(), a.holdsEndpoint(), a.pauseEndpoint(), a.resumeEndpoint(), a.workersEndpoint(),
 		a.receiversEndpoint(), a.enableEndpoint(), a.parkedEventsEndpoint(), a.retryEventEndpoint(), a.retryEventsEndpoint(),
-		a.statusEndpoint(), a.historyEndpoint(),
+		a.statusEndpoint(), a.usageEndpoint(), a.historyEndpoint(),
 		a.failuresEndpoint(), a.startRedriveEndpoint(), a.redrivesEndpoint(), a.redriveEndpoint(),
 	}, a.changeRedriveEndpoints(), a.policyEndpoints())
 }

@@ -70,6 +70,7 @@ POST   /groups/{group}/pause                   -       401    401     403      4
 GET    /groups/{group}                         -       401    401     403      200  403     200  200   200   200
 POST   /groups/{group}/resume                  -       401    401     403      403  200     200  200   200   200
 POST   /groups/{group}/cancel                  -       401    401     403      403  200     200  200   200   200
+GET    /usage                                  -       401    401     403      200  403     200  200   200   200
 GET    /failures                               -       401    401     403      200  403     200  200   200   200
 POST   /redrives                               own     401    401     403      403  200     200  200   200   200
 POST   /redrives                               theirs  401    401     403      403  200     200  200   200   200
