@@ -143,7 +143,7 @@ func (n *Notification) checkSchedule() error {
 		return invalid("Delay", "must not be given together with SendAt")
 	case n.Delay < 0:
 		return invalid("Delay", "must not be negative")
-	case n.Delay > Horizon:
+	case n.Delay > Horizon && n.Tenant == "": // a tenant may have its own horizon
 		return invalid("Delay", "must be at most 365 days")
 	}
 	return nil

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/google/uuid"
@@ -25,8 +26,9 @@ import (
 // Schedule enqueues one notification and returns after it is committed. Concurrent calls may share a transaction. A job
 // that is already due may be delivered before Schedule returns.
 //
-// If the request is rejected, Schedule stores nothing and returns an [*InvalidError] or [ErrKeyReused]. After any other
-// error, the job may or may not have been stored, and it is safe to repeat the call.
+// If the request is rejected, Schedule stores nothing and returns an [*InvalidError], [ErrKeyReused] or
+// [ErrBacklogFull]. After any other error, the job may or may not have been stored, and it is safe to repeat
+// the call.
 func (c *Client) Schedule(ctx context.Context, n Notification) (Scheduled, error) {
 	if c.broken != nil {
 		return Scheduled{}, c.broken
@@ -46,11 +48,11 @@ func (c *Client) Schedule(ctx context.Context, n Notification) (Scheduled, error
 	}
 	job.Payload = bytes.Clone(job.Payload) // the insert can outlive this call
 	job.Fingerprint, job.TraceContext = fingerprint.Of(&job), c.traceContext(ctx)
-	scheduled, err := c.commits.Do(ctx, job) // runs commitTogether
+	scheduled, err := c.commits.of(job.Tenant).Do(ctx, job) // runs commitTogether
 	if c.tenant != nil && (scheduled.Job.LockedBy != "" || scheduled.Job.Status == StatusCancelled) {
 		return c.scheduleAlone(ctx, n) // a shared transaction does not redact a replayed job for its tenant
 	}
-	return scheduled, databaseError("schedule", err)
+	return scheduled, cmp.Or(scheduled.Err, databaseError("schedule", err))
 }
 
 func (c *Client) scheduleAlone(ctx context.Context, n Notification) (Scheduled, error) {
@@ -78,7 +80,7 @@ func (c *Client) ScheduleTx(ctx context.Context, tx pgx.Tx, n Notification) (Sch
 }
 
 // ScheduleMany enqueues up to 10,000 notifications in one transaction and returns their results in the same order. If
-// an item is invalid or reuses the key of a different request, its Err field is set; the other items are still stored.
+// an item is rejected, its Err field is set; the other items are still stored.
 func (c *Client) ScheduleMany(ctx context.Context, ns []Notification) ([]Scheduled, error) {
 	if anyReplaces(ns) {
 		return c.scheduleReplacing(ctx, ns)
@@ -120,7 +122,13 @@ func (c *Client) scheduleIn(ctx context.Context, tx store.Querier, ns []Notifica
 }
 
 // commits groups concurrent Schedule calls into one transaction, because the commit dominates their cost.
-type commits = groupcommit.Group[store.NewJob, Scheduled]
+type commits struct {
+	*commitGroup
+	limited        *commitGroup // separate, so that checking a tenant's limits does not delay tenants without limits
+	limitedTenants sync.Map
+}
+
+type commitGroup = groupcommit.Group[store.NewJob, Scheduled]
 
 // sharedLockWait is how long a shared transaction waits for a key locked by another transaction. After that, its calls
 // are retried separately so that only the affected call blocks.
@@ -129,7 +137,10 @@ const sharedLockWait = 50 * time.Millisecond
 type commitCall = groupcommit.Call[store.NewJob, Scheduled]
 
 func newCommits(c *Client) *commits {
-	return &commits{Run: c.commitTogether, Alone: c.commitAlone, Size: func(job store.NewJob) int { return len(job.Payload) }}
+	group := func() *commitGroup {
+		return &commitGroup{Run: c.commitTogether, Alone: c.commitAlone, Size: func(job store.NewJob) int { return len(job.Payload) }}
+	}
+	return &commits{commitGroup: group(), limited: group()}
 }
 
 // commitTogether stores calls in one transaction. After a data error, lock timeout or statement timeout, it returns the
@@ -310,6 +321,11 @@ func (b *batch) store(ctx context.Context, tx store.Querier, lockWait time.Durat
 			return err
 		}
 	}
+	if len(b.jobs) > 0 && b.c.commits.isLimited(b.jobs[0].Tenant) { // the first insert would store nothing
+		if err := b.resolveExisting(ctx, tx); err != nil {
+			return err
+		}
+	}
 	const rounds = 5
 	for range rounds {
 		if len(b.jobs) == 0 {
@@ -411,16 +427,16 @@ func freshJob(n *store.NewJob, in store.Inserted) Job {
 	}
 }
 
-// resolveExisting sets the results of jobs that were skipped because of a duplicate key or an invalid time, and keeps
-// the rest for another try. Replays take precedence, so an accepted request can be repeated after its times have
-// passed.
+// resolveExisting sets the results of jobs that were skipped because of a duplicate key, an invalid time or a
+// tenant's limits, and keeps the rest for another try. Replays take precedence, so an accepted request can always be
+// repeated.
 func (b *batch) resolveExisting(ctx context.Context, tx store.Querier) error {
 	q := b.querier(tx)
 	existing, err := b.readBack(ctx, q)
 	if err != nil {
 		return err
 	}
-	var again, replayed []int
+	var unused, replayed []int
 	for i := range existing {
 		found, result := &existing[i], &b.results[b.indexes[i]]
 		taken := found.ID != uuid.Nil
@@ -430,15 +446,13 @@ func (b *batch) resolveExisting(ctx context.Context, tx store.Querier) error {
 		case taken:
 			result.ID, result.Replayed = found.ID, true
 			replayed = append(replayed, b.indexes[i])
-		case found.Fault == store.FaultHorizon:
-			result.Err = invalid("SendAt", "must be at most 365 days ahead")
-		case found.Fault == store.FaultExpiry:
-			result.Err = invalid("ExpiresAt", "must be after the due time")
 		default:
-			again = append(again, i)
+			unused = append(unused, i)
 		}
 	}
-	b.keep(again)
+	if err := b.admit(ctx, tx, unused, existing); err != nil {
+		return err
+	}
 	return b.readReplayed(ctx, q, replayed)
 }
 

@@ -41,6 +41,8 @@ type NewJob struct {
 	// Replace is only fingerprinted; see ReplaceGroup.
 	Replace  bool
 	Fallback *NewFallback
+	// LimitsChecked means that the caller has checked the times and SchedulingLimits. It must be the same for a whole batch.
+	LimitsChecked bool
 }
 
 // Fault is a validation failure that depends on the database's clock.
@@ -62,7 +64,7 @@ type Inserted struct {
 
 // faultOf computes a job's Fault. The horizon is in hours, because an interval's day lasts 23 or 25 hours at a daylight
 // saving change in the session's time zone.
-const faultOf = `case when i.due_at > statement_timestamp() + interval '8760 hours' then {beyond_horizon}
+const faultOf = `case when not {checked} and i.due_at > statement_timestamp() + interval '8760 hours' then {beyond_horizon}
                       when i.expires_at <= greatest(i.due_at, statement_timestamp()) then {expired_before_due} else 0 end`
 
 // An ID is a UUIDv7: 48 bits of milliseconds and 12 sub-millisecond bits from the statement's timestamp, then 14 bits
@@ -89,7 +91,8 @@ with clock as materialized (
            from (select unnest($5::text[]) as tail, unnest($6::timestamptz[]) as send_at, unnest($7::bigint[]) as delay_us,
                         {unnested}) i
          offset 0) i
-     where {fault} = 0
+     where ($8::boolean or ` + noSchedulingLimitsSQL + `)
+       and {fault} = 0
     on conflict (tenant, idempotency_key) do nothing
     returning n.id, n.tenant, n.channel, n.priority, n.scheduled_at, n.expires_at, n.max_attempts, n.on_ambiguous, n.created_at{options}
 ), open_channels as materialized (
@@ -127,8 +130,8 @@ func registerInsert(c columns[NewJob], handedOff, committing string) statement {
 	if handedOff == dueNow {
 		rules = rulesSQL
 	}
-	return register(insertTemplate, append(c.parts(8), "{rules}", rules, "{options}", options, "{window}", window, "{subqueue}", subqueue,
-		"{fault}", faultOf, "{handed_off}", handedOff, "{committing}", committing)...)
+	return register(insertTemplate, append(c.parts(9), "{rules}", rules, "{options}", options, "{window}", window, "{subqueue}", subqueue,
+		"{fault}", faultOf, "{checked}", "$8::boolean", "{handed_off}", handedOff, "{committing}", committing)...)
 }
 
 const dueNow = `(f.channel = any(array(select channel from open_channels)) and f.scheduled_at = f.created_at)`
@@ -204,6 +207,7 @@ func insertArgs(jobs []NewJob, answerIndexes []int, handoff Handoff) []any {
 		idTails(answerIndexes),
 		column(jobs, func(j *NewJob) pgtype.Timestamptz { return optionalTime(j.SendAt) }),
 		column(jobs, func(j *NewJob) pgtype.Int8 { return int8(micros(j.Delay)) }),
+		jobs[0].LimitsChecked,
 	)
 }
 
@@ -310,7 +314,7 @@ select i.position - 1, n.id, n.request_fingerprint, n.recipient, n.max_attempts,
           from unnest($1::text[], $2::text[], $3::timestamptz[], $4::bigint[], $5::timestamptz[]) with ordinality
                as i(tenant, idempotency_key, send_at, delay_us, expires_at, position)
         offset 0) i
-  left join taken n on n.tenant = i.tenant and n.idempotency_key = i.idempotency_key`, "{fault}", faultOf)
+  left join taken n on n.tenant = i.tenant and n.idempotency_key = i.idempotency_key`, "{fault}", faultOf, "{checked}", "false")
 
 // ExistingJob is the job that already has an idempotency key. MaxAttempts and Park are the original request's values
 // with its client's defaults applied, regardless of later changes to the attempt budget.

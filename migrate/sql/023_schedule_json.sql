@@ -298,7 +298,8 @@ begin
             then 'expires_at: must be between the years 1 and 9999'
         when send_at is not null and delay_us <> 0 then 'delay: must not be given together with send_at'
         when delay_us < 0 then 'delay: must not be negative'
-        when delay_us > 365 * 86400 * 1000000.0 then 'delay: must be at most 365 days'
+        -- enqueue() checks a tenant's horizon, unless the delay could overflow a timestamp.
+        when delay_us > case job_tenant when '' then 365 * 86400 * 1000000.0 else 1e17 end then 'delay: must be at most 365 days'
         when job_priority not between 1 and 3 then 'priority: must be low (1), normal (2) or high (3)'
         when attempts not between 1 and 1000 then 'max_attempts: must be between 1 and 1000'
         when policy not in ('retry', 'park') then 'on_ambiguous: must be "retry" or "park"'
@@ -423,6 +424,8 @@ declare
     rejection text := checked.rejection;
     job_subqueue text := '';
     time_fault text;
+    horizon_us bigint;
+    backlog_full boolean;
     fingerprint bytea;
     flags integer;
     job_priority integer;
@@ -454,8 +457,16 @@ begin
 
     due_at := coalesce((job ->> 'send_at')::timestamptz,
         statement_timestamp() + coalesce(job ->> 'delay', '0')::numeric::bigint * interval '1 microsecond');
+    -- During an upgrade, this function is in use before migration 026 creates check_limits().
+    if job_tenant <> '' and to_regproc('{{.Schema}}.check_limits') is not null then
+        select * into horizon_us, backlog_full from {{.Schema}}.check_limits(job_tenant, 1 + num_nonnulls(fallback));
+    end if;
+    horizon_us := coalesce(horizon_us, 365 * 86400000000);
     time_fault := case
-        when due_at > statement_timestamp() + interval '8760 hours' then 'send_at: must be at most 365 days ahead'
+        when due_at > statement_timestamp() + horizon_us * interval '1 microsecond' then format(
+            case when job ->> 'send_at' is null then 'delay: must be at most %s%s' else 'send_at: must be at most %s%s ahead' end,
+            case horizon_us % 86400000000 when 0 then horizon_us / 86400000000 || ' day' else horizon_us / 1000000 || ' second' end,
+            case when horizon_us not in (1000000, 86400000000) then 's' end)
         when expiry <= greatest(due_at, statement_timestamp()) then 'expires_at: must be after the due time'
     end;
     fingerprint := {{.Schema}}.job_fingerprint(job, checked.canonical, fallback_canonical);
@@ -477,7 +488,7 @@ begin
 
     -- Retention can delete a conflicting job between the insert and the lookup.
     for round in 1 .. 5 loop
-        if rejection is null and time_fault is null then
+        if rejection is null and time_fault is null and backlog_full is not true then
             insert into {{.Schema}}.notifications as n (id, tenant, idempotency_key, request_fingerprint, recipient, recipient_key, channel,
                 payload, priority, scheduled_at, expires_at, max_attempts, on_ambiguous, created_at, legacy,
                 group_name, category, time_zone, sensitive, digest_key, digest_window_us)
@@ -538,6 +549,10 @@ begin
             return;
         end if;
         detail := coalesce(rejection, time_fault);
+        if detail is null and backlog_full then
+            error := 'backlog_full';
+            detail := 'tenant: has reached its backlog limit';
+        end if;
         if detail is not null then
             return;
         end if;

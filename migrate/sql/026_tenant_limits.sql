@@ -85,8 +85,60 @@ begin
     return greatest(max_jobs - older - newer, 0);
 end $$;
 
+---- step: create scheduling_limits() ----
+-- Returns a tenant's horizon and the room in its backlog, or nulls if it has neither limit.
+create or replace function {{.Schema}}.scheduling_limits(of_tenant text, out horizon_us bigint, out room integer)
+    language plpgsql
+as $$
+declare
+    max_jobs integer;
+    changed_at timestamptz;
+begin
+    select coalesce(nullif(l.horizon_us, 0), 365 * 86400000000), l.backlog, l.updated_at into horizon_us, max_jobs, changed_at
+      from {{.Schema}}.tenant_limits l where l.tenant = of_tenant and (l.backlog > 0 or l.horizon_us > 0);
+    if found then
+        room := case max_jobs when 0 then 2147483647 else {{.Schema}}.backlog_room(of_tenant, max_jobs, changed_at) end;
+    end if;
+end $$;
+
+---- step: create check_limits() ----
+-- Applies scheduling_limits() to one request in enqueue(). A statement can make any number of requests, so the remaining
+-- room is kept in a transaction-local setting. Replays use it up too, so it is counted again before a request is refused.
+create or replace function {{.Schema}}.check_limits(of_tenant text, jobs integer, out horizon_us bigint, out backlog_full boolean)
+    language plpgsql
+as $$
+declare
+    setting constant text := 'notifyq.limits_' || (hashtext(of_tenant) & 255);
+    cache_key constant text := concat_ws(' ', '{{.Schema}}', extract(epoch from statement_timestamp()), of_tenant);
+    cached constant text[] := nullif(current_setting(setting, true), '');
+    room integer;
+begin
+    if cached[1] = cache_key then
+        horizon_us := cached[2];
+        room := cached[3];
+    else
+        select * into horizon_us, room from {{.Schema}}.scheduling_limits(of_tenant);
+    end if;
+    backlog_full := room <= 0;
+    if room is not null then
+        perform set_config(setting,
+            case when room between 1 and jobs then '' else array[cache_key, horizon_us::text, (room - jobs)::text]::text end, true);
+    end if;
+end $$;
+
+---- step: grant tenant limit functions ----
+do $$
+declare g record;
+begin
+    for g in select a.grantee::regrole as grantee
+               from pg_class c, aclexplode(c.relacl) a
+              where c.oid = '{{.Schema}}.notification_queue'::regclass and a.privilege_type = 'INSERT' and a.grantee not in (0, c.relowner) loop
+        execute format('grant execute on function {{.Schema}}.backlog_room, {{.Schema}}.scheduling_limits, {{.Schema}}.check_limits to %s', g.grantee);
+    end loop;
+end $$;
+
 ---- create above / drop below ----
 
-drop function {{.Schema}}.backlog_room;
+drop function {{.Schema}}.check_limits, {{.Schema}}.scheduling_limits, {{.Schema}}.backlog_room;
 alter table {{.Schema}}.notification_queue drop column refunded_until;
 drop table {{.Schema}}.tenant_backlogs, {{.Schema}}.tenant_limits;

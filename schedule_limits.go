@@ -1,0 +1,114 @@
+package notifyq
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// ErrBacklogFull means that the tenant has reached [TenantLimits.Backlog]. The notification was not stored and replaced
+// nothing, and the caller's transaction is still usable.
+var ErrBacklogFull = errors.New("the tenant's backlog is full")
+
+// isLimited reports whether the tenant had scheduling limits when it last scheduled. This affects only speed.
+func (c *commits) isLimited(tenant string) (ok bool) {
+	if tenant != "" {
+		_, ok = c.limitedTenants.Load(tenant)
+	}
+	return ok
+}
+
+func (c *commits) of(tenant string) *commitGroup {
+	if c.isLimited(tenant) {
+		return c.limited
+	}
+	return c.commitGroup
+}
+
+// admit checks the times and backlogs of the jobs at the given positions, whose keys are unused. It keeps the jobs that
+// may be inserted. If a backlog has too little room, the earlier requests get it.
+func (b *batch) admit(ctx context.Context, tx store.Querier, unused []int, existing []store.ExistingJob) error {
+	limits, err := b.schedulingLimits(ctx, tx, unused)
+	if err != nil {
+		return err
+	}
+	slices.SortFunc(unused, func(i, j int) int { return cmp.Compare(b.indexes[i], b.indexes[j]) })
+	var admitted []int
+	counted := make(map[[2]string]bool)
+	full := &batch{c: b.c, results: b.results}
+	for _, i := range unused {
+		job, result := &b.jobs[i], &b.results[b.indexes[i]]
+		l, key := limits[job.Tenant], [2]string{job.Tenant, job.Key}
+		switch result.Err = timeError(job, existing[i].Fault, l); {
+		case result.Err != nil:
+			continue
+		case l == nil || counted[key]:
+		case l.Room <= 0:
+			result.Err = ErrBacklogFull
+			full.jobs, full.indexes = append(full.jobs, *job), append(full.indexes, b.indexes[i])
+			continue
+		default:
+			counted[key] = true
+			for range job.WithFallback {
+				l.Room--
+			}
+		}
+		job.LimitsChecked, admitted = true, append(admitted, i)
+	}
+	if b.keep(admitted); len(full.jobs) == 0 {
+		return nil
+	}
+	return full.replay(ctx, tx) // the same request may have taken the last room since the keys were read
+}
+
+func (b *batch) schedulingLimits(ctx context.Context, tx store.Querier, positions []int) (map[string]*store.SchedulingLimits, error) {
+	var tenants []string
+	for _, i := range positions {
+		if tenant := b.jobs[i].Tenant; tenant != "" {
+			tenants = append(tenants, tenant)
+		}
+	}
+	if len(tenants) == 0 {
+		return nil, nil
+	}
+	slices.Sort(tenants)
+	tenants = slices.Compact(tenants)
+	limits, err := b.c.store.SchedulingLimits(ctx, b.querier(tx), tenants)
+	for _, tenant := range tenants {
+		if limits[tenant] != nil {
+			b.c.commits.limitedTenants.Store(tenant, nil)
+		} else {
+			b.c.commits.limitedTenants.Delete(tenant)
+		}
+	}
+	return limits, err
+}
+
+// timeError validates a job's times. fault applies if its tenant has no limits.
+func timeError(job *store.NewJob, fault store.Fault, l *store.SchedulingLimits) error {
+	horizon := Horizon
+	if l != nil {
+		fault, horizon = l.Fault(job), l.Horizon
+	}
+	switch {
+	case fault == store.FaultExpiry:
+		return invalid("ExpiresAt", "must be after the due time")
+	case fault != store.FaultHorizon:
+		return nil
+	case job.SendAt.IsZero():
+		return invalid("Delay", "must be at most "+horizonText(horizon))
+	}
+	return invalid("SendAt", "must be at most "+horizonText(horizon)+" ahead")
+}
+
+func horizonText(d time.Duration) string {
+	const day = 24 * time.Hour
+	if d%day == 0 {
+		return count(int(d/day), "day")
+	}
+	return count(int(d/time.Second), "second")
+}
