@@ -20,6 +20,8 @@ type DB struct {
 	Pool   *pgxpool.Pool
 	Schema string
 	URL    string // of the server, as its superuser
+	// Distributed means that the server is a Citus coordinator, and that the tables are on one of its nodes.
+	Distributed bool
 
 	admin *pgxpool.Pool // for checks and cleanup, whatever the test did to Pool
 }
@@ -41,6 +43,7 @@ func New(t testing.TB) *DB {
 		}
 	})
 	db := newDB(t, server.URL(), s.name, admin)
+	db.Distributed = shared.schemas.citus
 	t.Cleanup(func() { db.CheckInvariants(t) })
 	return db
 }

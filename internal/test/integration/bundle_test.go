@@ -101,9 +101,13 @@ func (b *bundle) inTx(isolation pgx.TxIsoLevel, do func(tx pgx.Tx)) {
 // awaitLock returns when a statement on the bundle's schema waits for a lock.
 func (b *bundle) awaitLock() {
 	b.t.Helper()
+	activity := "pg_stat_activity"
+	if b.Distributed {
+		activity = "citus_stat_activity"
+	}
 	require.Eventually(b.t, func() bool {
 		var waits bool
-		err := b.Pool.QueryRow(b.t.Context(), `select exists (select from pg_stat_activity
+		err := b.Pool.QueryRow(b.t.Context(), `select exists (select from `+activity+`
 			where wait_event_type = 'Lock' and strpos(query, $1) > 0)`, b.Schema).Scan(&waits)
 		return err == nil && waits
 	}, patience, poll)
