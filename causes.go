@@ -69,6 +69,9 @@ func outcome(job *Job, at *store.Situation) Cause {
 		if job.DigestID != uuid.Nil {
 			return digestedCause(job)
 		}
+		if job.Reason == ReasonSuppressed && job.ErrorCode != "" && at.What != "cancel" {
+			return suppressedCause(job)
+		}
 		c := Cause{Code: CauseCancelled, Text: "The job was cancelled at " + clock(job.CancelledAt) + ".", Reason: job.Reason}
 		if job.Reason == ReasonErased {
 			c.Text = "The job was cancelled at " + clock(job.CancelledAt) + " because its recipient's data was erased."

@@ -49,6 +49,8 @@ func (c *Client) EraseRecipient(ctx context.Context, recipient string) (Erased, 
 // and clears the recipient, payload, errors, warning and provider ID of finished jobs. It also removes the recipient from
 // operators' reasons, and deletes any [Hold] on it. Erased jobs cannot be redriven.
 //
+// A [Suppression] for a dead address is deleted. Any other keeps only a keyed hash, so an opt-out still applies.
+//
 // Statuses and events are kept. Idempotency keys stay in the database, so that a repeated request sends nothing, but the
 // recipient is masked in Job.IdempotencyKey.
 //
@@ -115,6 +117,9 @@ func (c *Client) eraseAll(ctx context.Context, p *EraseParams, tenant *string, f
 	err = cmp.Or(err, c.inTx(ctx, func(q store.Querier) (err error) {
 		for _, recipient := range recipients {
 			if err := c.store.EraseHolds(ctx, q, breaker.TraitsOf("", recipient).Recipient, tenant); err != nil {
+				return err
+			}
+			if err := c.store.EraseSuppressions(ctx, q, c.suppressionAddresses(recipient), tenant); err != nil {
 				return err
 			}
 		}

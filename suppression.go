@@ -64,3 +64,27 @@ func suppressionFromRow(e *store.Suppression) Suppression {
 		CreatedAt: utc(e.CreatedAt), ExpiresAt: utc(e.ExpiresAt),
 	}
 }
+
+// ReasonSuppressed is the Reason of a job that a [Suppression] cancelled. Its ErrorCode is the [SuppressionReason].
+const ReasonSuppressed = "suppressed"
+
+// TopicSuppressionAdded is the topic of the event for a suppression that a refusal or a delivery report caused. Its body
+// includes the address, so that the application can delete a dead device token.
+const TopicSuppressionAdded = "suppression.added"
+
+// CauseSuppressed means that the recipient was on the suppression list.
+const CauseSuppressed CauseCode = "suppressed"
+
+func suppressedCause(job *Job) Cause {
+	c := Cause{
+		Code: CauseSuppressed, Reason: job.Reason,
+		Text: "The job was cancelled at " + clock(job.CancelledAt) + " because its recipient was on the suppression list (" + job.ErrorCode + ").",
+	}
+	switch SuppressionReason(job.ErrorCode) {
+	case SuppressionComplaint, SuppressionUnsubscribe, SuppressionStop:
+		c.Do = "Remove the suppression only if the recipient asks for these notifications again."
+	default:
+		c.Do = "If the address should receive notifications, remove the suppression and schedule a new job."
+	}
+	return c
+}

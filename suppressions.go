@@ -7,6 +7,7 @@ import (
 	"iter"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -50,6 +51,9 @@ func (ss Suppressions) add(ctx context.Context, q store.Querier, s Suppression, 
 	e, err := ss.entry(&s)
 	if err := cmp.Or(ss.c.broken, err, checkOperation(op)); err != nil {
 		return Suppression{}, err
+	}
+	if !s.ExpiresAt.IsZero() && time.Until(s.ExpiresAt) < 0 { // AddMany accepts it, because an export may be old
+		return Suppression{}, invalid("ExpiresAt", "must be in the future")
 	}
 	secret, err := ss.c.store.Secret(ctx, q)
 	if err != nil {

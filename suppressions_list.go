@@ -50,7 +50,7 @@ func (ss Suppressions) filter(f *SuppressionFilter) (store.SuppressionFilter, er
 
 // suppressionAddresses returns the canonical forms that text has on any channel.
 func (c *Client) suppressionAddresses(text string) []string {
-	forms := []string{c.suppressionAddress("", text), c.suppressionAddress(ChannelSMS, text)}
+	forms := []string{c.suppressionAddress("", text), c.suppressionAddress(ChannelEmail, text), c.suppressionAddress(ChannelSMS, text)}
 	for channel := range c.cfg.Recipients {
 		forms = append(forms, c.suppressionAddress(channel, text))
 	}
@@ -103,8 +103,8 @@ func parseSuppressionCursor(cursor string) (m store.Mark, err error) {
 	return m, nil
 }
 
-// Remove deletes the matching entries and returns their number. f must have an ID, an Address or Since. Jobs that were
-// already suppressed stay cancelled.
+// Remove deletes the matching entries and returns their number. f must have an ID, an Address, or Since and a Reason.
+// Jobs that were already suppressed stay cancelled.
 func (ss Suppressions) Remove(ctx context.Context, f SuppressionFilter, op Operation) (removed int, err error) {
 	err = ss.c.inTx(ctx, func(q store.Querier) (err error) {
 		removed, err = ss.remove(ctx, q, &f, op)
@@ -133,8 +133,8 @@ func (ss Suppressions) remove(ctx context.Context, q store.Querier, f *Suppressi
 	if err := cmp.Or(err, checkOperation(op)); err != nil {
 		return 0, err
 	}
-	if f.ID == uuid.Nil && f.Address == "" && f.Since.IsZero() {
-		return 0, invalid("Address", "is required, unless an ID or a start time is given")
+	if f.ID == uuid.Nil && f.Address == "" && (f.Since.IsZero() || f.Reason == "") {
+		return 0, invalid("Address", "is required, except to remove one type of entry since a given time")
 	}
 	removed, err := ss.c.store.RemoveSuppressions(ctx, q, filter)
 	if err != nil || removed == 0 {

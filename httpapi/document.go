@@ -18,6 +18,7 @@ const (
 	tagNotifications = "notifications"
 	tagRedrives      = "redrives"
 	tagPolicies      = "policies"
+	tagSuppressions  = "suppressions"
 	tagChannels      = "channels"
 	tagWorkers       = "workers"
 	tagWebhooks      = "webhooks"
@@ -46,6 +47,7 @@ func newDocument() *huma.OpenAPI {
 			{Name: tagNotifications},
 			{Name: tagRedrives},
 			{Name: tagPolicies},
+			{Name: tagSuppressions},
 			{Name: tagChannels},
 			{Name: tagWorkers},
 			{Name: tagWebhooks},

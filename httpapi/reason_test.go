@@ -21,6 +21,8 @@ func TestChangesNeedAReasonWhereTheServerAsksForOne(t *testing.T) {
 		require.True(t, e.TakesReason, "%s: who changes something can say why", e.Path)
 		target := strings.NewReplacer("{id}", nobodysID, "{channel}", "EMAIL", "{name}", "x", "{category}", "news").Replace(e.Path)
 		required := map[string]string{
+			"/suppressions":                `"channel":"EMAIL","address":"r",`,
+			"/suppressions/remove":         `"address":"r",`,
 			"/policies/{category}":         `"limits":[],`,
 			"/notifications/cancel-by-key": `"idempotencyKey":"k",`,
 			"/recipients/erase":            `"recipient":"r",`, "/notifications/cancel": `"until":"2020-01-01T00:00:00Z",`,

@@ -3,6 +3,7 @@ package engine
 import (
 	"context"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/google/uuid"
@@ -24,6 +25,7 @@ type claimer struct {
 	lanes    []*lane
 	alarm    timing.Alarm   // when jobs become due
 	bookings chan time.Time // when deferred jobs become due; dropped when full, since polling finds them too
+	checking sync.WaitGroup // see checkInBackground
 
 	short      bool
 	look       timing.FullLook
@@ -60,6 +62,7 @@ func (c *claimer) loop(ctx context.Context) {
 	poll, wake := time.NewTimer(0), time.NewTimer(time.Hour)
 	defer poll.Stop()
 	defer wake.Stop()
+	defer c.checking.Wait()
 	for {
 		select {
 		case <-ctx.Done():
@@ -142,7 +145,11 @@ func (c *claimer) step(ctx context.Context, tick bool) error {
 		return err
 	}
 	c.succeeded()
-	c.e.check(ctx, jobs)
+	if c.checking.Wait(); overlaps(jobs) {
+		defer c.checkInBackground(ctx, jobs)
+	} else {
+		c.e.check(ctx, jobs)
+	}
 	surplus, filled := c.e.board.claimed(plans, jobs, turn, time.Now())
 	if c.short = !filled; c.short && !full {
 		c.alarm.Set(c.look.Next())

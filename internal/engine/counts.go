@@ -12,6 +12,7 @@ import (
 type counters struct {
 	claimed, sent, retried, failed, deadLettered, released, deferred, leaseLost, recovered atomic.Int64
 	polledAt                                                                               atomic.Pointer[time.Time] // nil: never
+	suppressed                                                                             atomic.Int64
 }
 
 // Counts is a snapshot of the counters and the board.
@@ -21,6 +22,7 @@ type Counts struct {
 	PolledAt                                                                               time.Time       // zero: never
 	Doubted                                                                                map[string]bool // by channel
 	Deliveries                                                                             map[string]Deliveries
+	Suppressed                                                                             int64
 }
 
 // Counts reads the counters.
@@ -29,7 +31,7 @@ func (e *Engine) Counts() Counts {
 	counts := Counts{
 		Claimed: c.claimed.Load(), Sent: c.sent.Load(), Retried: c.retried.Load(), Failed: c.failed.Load(),
 		DeadLettered: c.deadLettered.Load(), Released: c.released.Load(), Deferred: c.deferred.Load(),
-		LeaseLost: c.leaseLost.Load(), Recovered: c.recovered.Load(),
+		LeaseLost: c.leaseLost.Load(), Recovered: c.recovered.Load(), Suppressed: c.suppressed.Load(),
 	}
 	if at := c.polledAt.Load(); at != nil {
 		counts.PolledAt = *at
@@ -91,6 +93,9 @@ func (c *counters) count(o *outcome) {
 	case expiredUnsent:
 		c.failed.Add(1)
 	case stopped:
+		if o.job.verdict.Reason == store.ReasonSuppressed {
+			c.suppressed.Add(1)
+		}
 	case released:
 		if o.why != whySurplus { // routine, whereas an alert watches this counter
 			c.released.Add(1)

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq/internal/policy/gate"
+	"github.com/notifyq/notifyq/internal/policy/suppression"
+	"github.com/notifyq/notifyq/internal/store"
 )
 
 // Prepared is the result of the Prepare hook. At most one of its fields is set.
@@ -42,6 +44,11 @@ func (e *Engine) prepare(jobs []*Job) {
 			e.starter.abort([]*Job{j}, whySurplus)
 		case e.runHook(j):
 			ready = append(ready, j)
+		}
+	}
+	for _, j := range ready {
+		if j.Rules.Has(store.RuleSuppressions) && suppression.MayHaveAddresses(j.Payload) {
+			j.checkedAt = time.Time{} // the gate has not seen this payload
 		}
 	}
 	e.board.setPreparing(jobs, false)

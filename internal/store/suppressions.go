@@ -42,9 +42,10 @@ type Suppression struct {
 	CreatedAt, ExpiresAt      time.Time
 
 	// The remaining fields are options of AddSuppressions.
-	Automatic bool // it expires after 90 days if it is Undeliverable, because mailboxes and numbers are reassigned
-	Erased    bool // store only what erasure would keep
-	Event     bool // write an event if it is new
+	Automatic bool   // it expires after 90 days if it is Undeliverable, because mailboxes and numbers are reassigned
+	Erased    bool   // store only what erasure would keep
+	Event     bool   // write an event if it is new
+	Spelling  string // the address in the event, if the application knows it in another form
 }
 
 // Undeliverable reports whether e records a dead address rather than someone's decision.
@@ -112,7 +113,21 @@ func (s *Store) AddSuppressions(ctx context.Context, q Querier, entries []Suppre
 		})
 		return err
 	})
-	return len(added), err
+	if err != nil {
+		return 0, err
+	}
+	return len(added), s.writeSuppressionEvents(ctx, q, added)
+}
+
+// RecordSuppressions is AddSuppressions with a transaction and the lock timeout of Record.
+func (s *Store) RecordSuppressions(ctx context.Context, pool *pgxpool.Pool, entries []Suppression) error {
+	return InTx(ctx, pool, func(q Querier) error {
+		_, err := q.Exec(ctx, recordingSQL)
+		if err == nil {
+			_, err = s.AddSuppressions(ctx, q, entries)
+		}
+		return err
+	})
 }
 
 func bySuppressionID(a, b Suppression) int { return bytes.Compare(a.ID[:], b.ID[:]) }

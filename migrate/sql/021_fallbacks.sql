@@ -91,7 +91,7 @@ begin
                from {{.Schema}}.notifications n where n.id = any(fallbacks) order by n.id loop
         select q.status, q.cancel_reason, q.expires_at into live
           from {{.Schema}}.notification_queue q where q.id = f.fallback_for for update skip locked;
-        select o.status, o.reason into ended
+        select o.status, o.reason, (o.reason = 'suppressed' and o.error_code in ('bounce', 'invalid')) is true as dead_address into ended
           from {{.Schema}}.notification_outcomes o where o.id = f.fallback_for for update skip locked;
         if live.status is null and ended.status is null then
             perform 1 from {{.Schema}}.notifications n where n.id = f.fallback_for;
@@ -104,7 +104,8 @@ begin
         select n.fallback_state into decided from {{.Schema}}.notifications n where n.id = f.id;
         continue when decided = 'started';
 
-        if ended.status in (2, 5) or live.cancel_reason is not null or (f.park and ended.reason = 'ambiguous') then
+        if (ended.status in (2, 5) and ended.dead_address is not true) or live.cancel_reason is not null
+           or (f.park and ended.reason = 'ambiguous') then
             unused := unused || f.id;
         elsif f.expires_at <= moment then
             continue;

@@ -23,6 +23,7 @@ create index if not exists suppressions_address on {{.Schema}}.suppressions (add
 create index if not exists suppressions_created on {{.Schema}}.suppressions (created_at, id);
 create index if not exists suppressions_tenant on {{.Schema}}.suppressions (tenant, created_at, id) where tenant <> '';
 create index if not exists suppressions_expiry on {{.Schema}}.suppressions (expires_at) where expires_at is not null;
+create index if not exists suppressions_job on {{.Schema}}.suppressions (job_id) where reason = 'invalid';
 
 -- The key of address_hash. It is generated on first use and never changes, because erased addresses cannot be hashed again.
 create table if not exists {{.Schema}}.suppression_secret (

@@ -79,8 +79,8 @@ func TestResponses(t *testing.T) {
 	failed := func(reason string) string { return `{"reason":"` + reason + `"}` }
 	vendortest.Responses(t, vendorapi.New("apns", responses, read), open, notification("Hi"), []vendortest.Recorded{
 		{Status: 200, Header: http.Header{"Apns-Id": {"eabeae54-14a8-11e5-b60b-1697f925ec7b"}}, Outcome: vendorapi.Accepted, Want: "eabeae54-14a8-11e5-b60b-1697f925ec7b"},
-		{Status: 410, Body: `{"reason":"Unregistered","timestamp":1454948015990}`, Outcome: vendorapi.Permanent, Want: "410 Gone: Unregistered"},
-		{Status: 410, Body: failed("ExpiredToken"), Outcome: vendorapi.Permanent, Want: "410 Gone: ExpiredToken"},
+		{Status: 410, Body: `{"reason":"Unregistered","timestamp":1454948015990}`, Outcome: vendorapi.Permanent, Suppress: "invalid", Want: "410 Gone: Unregistered"},
+		{Status: 410, Body: failed("ExpiredToken"), Outcome: vendorapi.Permanent, Suppress: "invalid", Want: "410 Gone: ExpiredToken"},
 		{
 			Status: 400, Body: failed("BadDeviceToken"),
 			Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeRecipient, Want: "400 Bad Request: BadDeviceToken",

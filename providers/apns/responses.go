@@ -10,7 +10,10 @@ const responseDocs = "[responses](https://developer.apple.com/documentation/user
 // responses is matched in order; the first matching row applies. docs/providers/apns.md shows the same table.
 var responses = vendorapi.Responses{
 	{Status: "2xx", Outcome: vendorapi.Accepted, Why: "`apns-id` becomes the `ProviderID`", Source: responseDocs},
-	{Status: "410", Outcome: vendorapi.Permanent, Why: "the app was uninstalled; delete the token", Source: responseDocs},
+	{
+		Status: "410", Outcome: vendorapi.Permanent, Why: "the app was uninstalled; delete the token", Source: responseDocs,
+		Suppress: vendorapi.Suppress{vendorapi.AnyCode: notifyq.SuppressionInvalid},
+	},
 	{
 		Status: "400", Codes: "BadDeviceToken, DeviceTokenNotForTopic", Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeRecipient,
 		Why: "a token of another environment or app; the job fails only if others of its tenant succeed", Source: responseDocs,

@@ -114,7 +114,7 @@ func TestResponses(t *testing.T) {
 	t.Parallel()
 	vendortest.Responses(t, vendorapi.New("fcm", responses, read), opener(t), notification("Hi"), []vendortest.Recorded{
 		{Status: 200, Body: `{"name":"projects/shop/messages/0:15"}`, Outcome: vendorapi.Accepted, Want: "projects/shop/messages/0:15"},
-		{Status: 404, Body: failed("NOT_FOUND", "UNREGISTERED"), Outcome: vendorapi.Permanent, Want: "404 Not Found: UNREGISTERED"},
+		{Status: 404, Body: failed("NOT_FOUND", "UNREGISTERED"), Outcome: vendorapi.Permanent, Suppress: "invalid", Want: "404 Not Found: UNREGISTERED"},
 		{Status: 404, Body: `{"error":{"status":"NOT_FOUND"}}`, Outcome: vendorapi.Misconfigured, Want: "404 Not Found: NOT_FOUND"},
 		{Status: 401, Body: failed("UNAUTHENTICATED", "THIRD_PARTY_AUTH_ERROR"), Outcome: vendorapi.Misconfigured, Want: "401 Unauthorized: THIRD_PARTY_AUTH_ERROR"},
 		{

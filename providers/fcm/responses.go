@@ -21,7 +21,10 @@ var (
 // responses is matched in order; the first matching row applies. docs/providers/fcm.md shows the same table.
 var responses = vendorapi.Responses{
 	{Status: "2xx", Outcome: vendorapi.Accepted, Why: "`name` becomes the `ProviderID`", Source: "[send](https://firebase.google.com/docs/reference/fcm/rest/v1/projects.messages/send)"},
-	{Status: "404", Codes: "UNREGISTERED", Outcome: vendorapi.Permanent, Why: "the app was uninstalled; delete the token", Source: errorCodes},
+	{
+		Status: "404", Codes: "UNREGISTERED", Outcome: vendorapi.Permanent, Why: "the app was uninstalled; delete the token", Source: errorCodes,
+		Suppress: vendorapi.Suppress{"UNREGISTERED": notifyq.SuppressionInvalid},
+	},
 	{
 		Status: "403", Codes: "SENDER_ID_MISMATCH", Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeRecipient,
 		Why: "the token belongs to another project", Source: errorCodes,

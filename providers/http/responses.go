@@ -17,7 +17,10 @@ var responses = vendorapi.Responses{
 	{Status: "409", Later: true, Outcome: vendorapi.Retried, Scope: notifyq.ScopeMessage, Why: "the previous attempt is still being processed", Source: idempotencyKey},
 	{Status: "409", Outcome: vendorapi.Permanent, Why: "the request conflicts with the gateway's state", Source: "RFC 9110, 15.5.10"},
 	{Status: "429", Outcome: vendorapi.Throttled, Why: "too many requests", Source: "RFC 6585, 4"},
-	{Status: "4xx", Outcome: vendorapi.Permanent, Why: "invalid notification", Source: "RFC 9110, 15.5"},
+	{
+		Status: "4xx", Outcome: vendorapi.Permanent, Why: "invalid notification", Source: "RFC 9110, 15.5",
+		Suppress: vendorapi.Suppress{"suppress:bounce": notifyq.SuppressionBounce, "suppress:invalid": notifyq.SuppressionInvalid, "suppress:stop": notifyq.SuppressionStop},
+	},
 	{Status: "5xx", Outcome: vendorapi.ServerError, Why: "server error", Source: "RFC 9110, 15.6"},
 	vendorapi.NoHTTP,
 }

@@ -78,7 +78,7 @@ func TestResponses(t *testing.T) {
 		{Status: 503, Body: failed(100), Outcome: vendorapi.ServerError, Scope: notifyq.ScopeProvider, Want: "503 Service Unavailable: 100"},
 		{Status: 422, Body: failed(429), Outcome: vendorapi.Throttled, Scope: notifyq.ScopeProvider, Want: "422 Unprocessable Entity: 429"},
 		{Status: 422, Body: failed(300), Outcome: vendorapi.Permanent, Want: "422 Unprocessable Entity: 300"},
-		{Status: 200, Body: failed(406), Outcome: vendorapi.Permanent, Want: "200 OK: 406"},
+		{Status: 200, Body: failed(406), Outcome: vendorapi.Permanent, Suppress: "bounce", Want: "200 OK: 406"},
 		{Status: 403, Body: `<html>`, Outcome: vendorapi.Misconfigured, Want: "403 Forbidden"},
 		{Status: 404, Outcome: vendorapi.Misconfigured, Want: "404 Not Found"},
 		{Status: 408, Outcome: vendorapi.Retried, Want: "408 Request Timeout"},

@@ -43,7 +43,10 @@ var responses = vendorapi.Responses{
 	{Status: "2xx", Codes: "request_timeout", Outcome: vendorapi.Retried, Why: "the request was truncated", Source: method},
 	{Status: "2xx", Codes: "internal_error, fatal_error, messaging_processing_failed", Outcome: vendorapi.Ambiguous, Why: "the request may have partly succeeded", Source: method},
 	{Status: "2xx", Codes: unreadable, Outcome: vendorapi.Unreadable, Why: "the message may have been posted", Source: method},
-	{Status: "2xx", Outcome: vendorapi.Permanent, Why: "invalid notification or Slack channel: `channel_not_found`, `not_in_channel`, `is_archived`", Source: method},
+	{
+		Status: "2xx", Outcome: vendorapi.Permanent, Why: "invalid notification or Slack channel: `channel_not_found`, `not_in_channel`, `is_archived`", Source: method,
+		Suppress: vendorapi.Suppress{"is_archived": notifyq.SuppressionInvalid},
+	},
 	{Status: "401, 403, 410", Outcome: vendorapi.Misconfigured, Why: "the webhook is not allowed to post, or its channel is archived", Source: webhooks},
 	vendorapi.WrongURL,
 	vendorapi.NotProcessed,

@@ -79,7 +79,7 @@ func TestResponses(t *testing.T) {
 		{Status: 200, Body: "<html>" + notifyqtest.Canary, Outcome: vendorapi.Unreadable, Want: "200 OK: unreadable"},
 		{Status: 200, Body: `{}`, Outcome: vendorapi.Unreadable, Want: "200 OK: unreadable"},
 		{Status: 200, Body: ``, Outcome: vendorapi.Unreadable, Want: "200 OK: unreadable"},
-		{Status: 200, Body: failed("is_archived"), Outcome: vendorapi.Permanent, Want: "200 OK: is_archived"},
+		{Status: 200, Body: failed("is_archived"), Outcome: vendorapi.Permanent, Suppress: "invalid", Want: "200 OK: is_archived"},
 		{Status: 403, Body: "action_prohibited", Outcome: vendorapi.Misconfigured, Want: "403 Forbidden: action_prohibited"},
 		{Status: 410, Body: "channel_is_archived", Outcome: vendorapi.Misconfigured, Want: "410 Gone: channel_is_archived"},
 		{Status: 404, Body: "no_service", Outcome: vendorapi.Misconfigured, Want: "404 Not Found: no_service"},

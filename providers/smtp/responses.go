@@ -180,6 +180,9 @@ func classify(reply *ReplyError, when moment, wait time.Duration) error {
 		row.outcome = throttled
 	}
 	err := row.mark(notifyq.WithCode(reply, reply.code()), max(wait, stated))
+	if row.outcome == permanent && reply.isUnknownMailbox() {
+		return notifyq.Suppress(err, notifyq.SuppressionBounce)
+	}
 	delay, _ := notifyq.RetryDelay(err)
 	switch {
 	case when == beforeMail: // the server knows nothing about the message yet

@@ -26,6 +26,7 @@ var responses = vendorapi.Responses{
 	{
 		Status: "403", Codes: "blocked, kicked, not_started, not_member, deactivated, migrated, chat_not_found, forbidden",
 		Outcome: vendorapi.Permanent, Why: "the bot cannot write to the chat", Source: errorsOf,
+		Suppress: vendorapi.Suppress{"blocked": notifyq.SuppressionStop, "kicked": notifyq.SuppressionStop, "deactivated": notifyq.SuppressionInvalid},
 	},
 	{Status: "403", Outcome: vendorapi.Misconfigured, Why: "a proxy or firewall blocked the request", Source: "RFC 9110, 15.5.4"},
 	vendorapi.WrongURL,

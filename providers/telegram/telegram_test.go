@@ -61,7 +61,7 @@ func TestResponses(t *testing.T) {
 	vendortest.Responses(t, vendorapi.New("telegram", responses, read), open, notification("Hi"), []vendortest.Recorded{
 		{Status: 200, Body: `{"ok":true,"result":{"message_id":4711,"chat":{"id":-100}}}`, Outcome: vendorapi.Accepted, Want: "4711"},
 		{Status: 401, Body: failed(401, "Unauthorized", ""), Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Want: "401 Unauthorized"},
-		{Status: 403, Body: failed(403, "Forbidden: bot was blocked by the user", ""), Outcome: vendorapi.Permanent, Want: "403 Forbidden: blocked: bot was blocked by the user"},
+		{Status: 403, Body: failed(403, "Forbidden: bot was blocked by the user", ""), Outcome: vendorapi.Permanent, Suppress: "stop", Want: "403 Forbidden: blocked: bot was blocked by the user"},
 		{Status: 403, Body: failed(403, "Forbidden: bot can't initiate conversation with a user", ""), Outcome: vendorapi.Permanent, Want: "403 Forbidden: not_started: bot can't initiate conversation with a user"},
 		{Status: 404, Body: failed(404, "Not Found", ""), Outcome: vendorapi.Misconfigured, Want: "404 Not Found"},
 		{Status: 408, Outcome: vendorapi.Retried, Want: "408 Request Timeout"},

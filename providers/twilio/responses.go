@@ -19,6 +19,7 @@ var responses = vendorapi.Responses{
 	{
 		Status: "4xx", Codes: "21211, 21265, 21266, 21268, 21610, 21612, 21614, 21635",
 		Outcome: vendorapi.Permanent, Why: "the number is invalid, unreachable or unsubscribed (21610)", Source: errorCodes,
+		Suppress: vendorapi.Suppress{"21610": notifyq.SuppressionStop, "21211": notifyq.SuppressionInvalid, "21614": notifyq.SuppressionInvalid},
 	},
 	{
 		Status: "4xx", Codes: "10001, 10002, 20003, 20005, 20008, 21470, 21471, 21472, 30002, 30037, 90010",

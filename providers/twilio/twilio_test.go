@@ -74,8 +74,8 @@ func TestResponses(t *testing.T) {
 			Status: 429, Body: failed(20429), Header: http.Header{"Retry-After": {"3"}}, Wait: 3 * time.Second,
 			Outcome: vendorapi.Throttled, Scope: notifyq.ScopeProvider, Want: "429 Too Many Requests: 20429",
 		},
-		{Status: 400, Body: failed(21211), Outcome: vendorapi.Permanent, Want: "400 Bad Request: 21211"},
-		{Status: 400, Body: failed(21610), Outcome: vendorapi.Permanent, Want: "400 Bad Request: 21610"},
+		{Status: 400, Body: failed(21211), Outcome: vendorapi.Permanent, Suppress: "invalid", Want: "400 Bad Request: 21211"},
+		{Status: 400, Body: failed(21610), Outcome: vendorapi.Permanent, Suppress: "stop", Want: "400 Bad Request: 21610"},
 		{Status: 500, Body: failed(20500), Outcome: vendorapi.Ambiguous, Want: "500 Internal Server Error: 20500"},
 		{Status: 600, Outcome: vendorapi.Ambiguous, Want: "600"},
 		{Status: 403, Outcome: vendorapi.Misconfigured, Want: "403 Forbidden"},
@@ -92,7 +92,7 @@ func TestResponses(t *testing.T) {
 		{Status: 400, Body: failed(21617), Outcome: vendorapi.Permanent, Want: "400 Bad Request: 21617"},
 		{Status: 400, Body: failed(14107), Outcome: vendorapi.Throttled, Scope: notifyq.ScopeRecipient, Wait: 30 * time.Second, Want: "400 Bad Request: 14107"},
 		{Status: 429, Body: "", Outcome: vendorapi.Throttled, Scope: notifyq.ScopeProvider, Want: "429 Too Many Requests"},
-		{Status: 400, Body: `{"code":21211,"message":"Invalid To: +15550100"}`, Outcome: vendorapi.Permanent, Want: "400 Bad Request: 21211: Invalid To: …"},
+		{Status: 400, Body: `{"code":21211,"message":"Invalid To: +15550100"}`, Outcome: vendorapi.Permanent, Suppress: "invalid", Want: "400 Bad Request: 21211: Invalid To: …"},
 	})
 	vendortest.Documented(t, "twilio.md", "Twilio", responses)
 }

@@ -36,6 +36,7 @@ var responses = vendorapi.Responses{
 	{
 		Status: "2xx", Codes: "2, 3, 6, 7, 12, 16, 20, 22, 33, 34", Outcome: vendorapi.Permanent,
 		Why: "invalid notification; 6: unknown prefix; 7: number barred; 12: too long; 33: number deactivated", Source: statuses,
+		Suppress: vendorapi.Suppress{"33": notifyq.SuppressionInvalid},
 	},
 	{Status: "2xx", Codes: "5, 13", Outcome: vendorapi.Ambiguous, Why: "internal error while processing the message", Source: statuses},
 	{Status: "2xx", Outcome: vendorapi.Unreadable, Why: "missing or unknown status", Source: statuses},

@@ -24,7 +24,10 @@ var appleReasons = []string{
 // scope is inferred or wider than the push host: the recipient chooses the endpoint and must not slow other hosts.
 var responses = vendorapi.Responses{
 	{Status: "2xx", Outcome: vendorapi.Accepted, Why: "the push service stored the message", Source: "RFC 8030, 5"},
-	{Status: "404, 410", Outcome: vendorapi.Permanent, Why: "the subscription has expired; delete it", Source: "RFC 8030, 7.3; " + autopush},
+	{
+		Status: "404, 410", Outcome: vendorapi.Permanent, Why: "the subscription has expired; delete it", Source: "RFC 8030, 7.3; " + autopush,
+		Suppress: vendorapi.Suppress{vendorapi.AnyCode: notifyq.SuppressionInvalid},
+	},
 	{
 		Status: "400, 403", Codes: keyMismatch,
 		Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeRecipient, Why: "the browser subscribed with a different key", Source: apple,

@@ -145,8 +145,8 @@ func TestResponses(t *testing.T) {
 	}
 	vendortest.Responses(t, vendorapi.New("webpush", responses, read), open, notification("Hi"), []vendortest.Recorded{
 		{Status: 201, Header: http.Header{"Location": {"https://push.example/m/1"}}, Outcome: vendorapi.Accepted},
-		{Status: 410, Body: `{"code":410,"errno":106,"error":"Gone","message":"` + notifyqtest.Canary + `"}`, Outcome: vendorapi.Permanent, Want: "410 Gone: 106"},
-		{Status: 404, Body: `{"code":404,"errno":102}`, Outcome: vendorapi.Permanent, Want: "404 Not Found: 102"},
+		{Status: 410, Body: `{"code":410,"errno":106,"error":"Gone","message":"` + notifyqtest.Canary + `"}`, Outcome: vendorapi.Permanent, Suppress: "invalid", Want: "410 Gone: 106"},
+		{Status: 404, Body: `{"code":404,"errno":102}`, Outcome: vendorapi.Permanent, Suppress: "invalid", Want: "404 Not Found: 102"},
 		{Status: 401, Body: `{"code":401,"errno":109}`, Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeDestination, Want: "401 Unauthorized: 109"},
 		{Status: 403, Body: `{"reason":"BadJwtToken"}`, Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeDestination, Want: "403 Forbidden: BadJwtToken"},
 		{Status: 301, Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeDestination, Want: "301 Moved Permanently: redirect not followed"},

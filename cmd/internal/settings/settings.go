@@ -64,6 +64,7 @@ type Settings struct {
 	RateLimitMax          int // 0 is off
 	RateLimitWindow       time.Duration
 
+	AutoSuppress            bool
 	MaxUnansweredCalls      int
 	DisableHighPrioritySlot bool
 

@@ -126,6 +126,8 @@ func workerRows(s *Settings) []setting {
 			"how long a job without an attempt limit is retried before it is dead-lettered"),
 		row("MAX_UNANSWERED_CALLS", "5", whole(&s.MaxUnansweredCalls, 1, notifyq.MaxAttemptsLimit),
 			"number of calls without a response after which a job without an attempt limit is dead-lettered; bounds duplicates"),
+		row("AUTO_SUPPRESS", "false", boolean(&s.AutoSuppress),
+			"suppress a recipient after a definite refusal, such as an unknown mailbox, a dead token or STOP"),
 		row("DISABLE_HIGH_PRIORITY_SLOT", "false", boolean(&s.DisableHighPrioritySlot),
 			"let any job use every slot; by default one is reserved for HIGH jobs if they are in use and WORKER_CONCURRENCY is 5 or more"),
 		row("LOW_PRIORITY_SHARE", "0", fraction(&s.LowPriorityShare, 0.9),

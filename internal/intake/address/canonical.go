@@ -19,7 +19,11 @@ func Canonical(channel, text string) string {
 	}
 	text, _ = Clean("", text)
 	if strings.Contains(text, "@") {
-		if local, domain, ok := strings.Cut(norm.NFC.String(Mailbox(text)), "@"); ok {
+		mailbox := Mailbox(text)
+		if mailbox == "" && channel == email { // Mailbox takes an address with a slash for a URL
+			mailbox = strings.ToLower(Bare(text))
+		}
+		if local, domain, ok := strings.Cut(norm.NFC.String(mailbox), "@"); ok {
 			return local + "@" + asciiDomain(strings.TrimSuffix(domain, "."))
 		}
 	}

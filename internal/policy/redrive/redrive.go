@@ -46,6 +46,9 @@ func (c Check) Decide(ctx context.Context, now time.Time, jobs []*gate.Job) erro
 		return err
 	}
 	for _, j := range jobs {
+		if _, booked := due[j.ID]; booked {
+			j.Paced = false // a second check must not book another start
+		}
 		if delay := due[j.ID].Sub(now); delay > burst && (j.ExpiresIn == 0 || delay+lateAfter < j.ExpiresIn) {
 			j.Verdict = gate.Verdict{Action: gate.Wait, Reason: store.WaitsForRedrive, Delay: delay, Until: due[j.ID]}
 		}

@@ -74,7 +74,7 @@ func names(all []measurement) []string {
 
 // measurements are all there are, in their order.
 func measurements(o options) []measurement {
-	return slices.Concat(drains(o), bigDrains(o), schedules(o), lives(o), smtpCampaigns(o), []measurement{gated(o), untuned(o), abreast(o)})
+	return slices.Concat(drains(o), bigDrains(o), schedules(o), lives(o), smtpCampaigns(o), []measurement{gated(o), suppressed(o), untuned(o), abreast(o)})
 }
 
 // drainer makes contenders that drain so many jobs.

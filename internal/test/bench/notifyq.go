@@ -163,6 +163,9 @@ func drainNotifyq(ctx context.Context, t task) (figures, error) {
 	if err := q.fill(ctx, t, 0); err != nil {
 		return nil, err
 	}
+	if err := q.fillSuppressions(ctx, t.Suppressions); err != nil {
+		return nil, err
+	}
 	m, err := settle(ctx, q.pool, t, "notifyq.notification_queue")
 	if err != nil {
 		return nil, err

@@ -71,6 +71,7 @@ func readWithTime(t *testing.T, value string, separately bool) {
 	b.exec(`insert into @provider_rates values ('EMAIL', 'ses', now())`)
 	b.exec(`insert into @tenant_rates values (1, 0, now(), now(), now(), 'acme')`)
 	b.setNews(quietNights)
+	b.addSuppression(notifyq.Suppression{Channel: "EMAIL", Address: "gone@example.test", ExpiresAt: time.Now().Add(time.Hour)})
 	b.exec(`insert into @category_usage values ($1, $1, $1, now(), now(), 'EMAIL')`, ids[0])
 	b.exec(`insert into @workers (id, lock_key, beats, draining, name, version, channels, left_alone, left_until, left_for, gone_at)
 		values ($1, 1, false, false, 'w', '', '{EMAIL}', '{EMAIL}', '{infinity}', '{null}', now())`, ids[0])

@@ -53,6 +53,7 @@ func (a *API) Classify(r Reply, d notifyq.Delivery, now time.Time) (notifyq.Rece
 	if row.Outcome == Accepted {
 		return notifyq.Receipt{ProviderID: id}, nil
 	}
+	suppress := cmp.Or(row.Suppress[code], row.Suppress[AnyCode])
 	stored, _, _ := strings.Cut(code, ".") // a table may refine the vendor's code, as in "300.Sender"
 	if !a.Responses.list(code) {
 		code = withoutPersonal(code, d)
@@ -67,6 +68,9 @@ func (a *API) Classify(r Reply, d notifyq.Delivery, now time.Time) (notifyq.Rece
 		err = a.Refused(refusal)
 	}
 	err = notifyq.WithCode(scoped(err, row.Scope), cmp.Or(stored, strconv.Itoa(r.Status)))
+	if suppress != "" {
+		return notifyq.Receipt{}, notifyq.Suppress(err, suppress)
+	}
 	wait := a.wait(r, now)
 	if wait == 0 && row.Outcome == Throttled { // other responses carry the header even when the limit is not reached
 		wait = retryafter.Reset(r.Header, now)

@@ -50,7 +50,15 @@ type Response struct {
 	Scope  notifyq.Scope
 	Why    string
 	Source string
+	// Suppress lists the codes of a Permanent row that are definite refusals of the recipient.
+	Suppress Suppress
 }
+
+// Suppress maps error codes to the reason for a suppression.
+type Suppress map[string]notifyq.SuppressionReason
+
+// AnyCode is the key in Suppress that matches every code.
+const AnyCode = "*"
 
 // Rows that most tables have.
 var (

@@ -5,6 +5,7 @@ package vendortest
 import (
 	"errors"
 	"flag"
+	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -41,12 +42,14 @@ type Recorded struct {
 	Code string
 	// Wait is the expected retry delay.
 	Wait time.Duration
+	// Suppress is the expected reason for a suppression, if any.
+	Suppress notifyq.SuppressionReason
 }
 
 // Responses delivers d once for each response, over a real connection. Every row of the table has to be met by one of them.
 func Responses(t *testing.T, api *vendorapi.API, open func(url string) (notifyq.Provider, error), d notifyq.Delivery, all []Recorded) {
 	t.Helper()
-	met := map[vendorapi.Response]bool{}
+	met := map[string]bool{}
 	for _, r := range all {
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 			_, _ = io.Copy(io.Discard, req.Body)
@@ -65,7 +68,7 @@ func Responses(t *testing.T, api *vendorapi.API, open func(url string) (notifyq.
 		r.compare(t, api.Name, receipt, err)
 		id, code := api.Read(r.Header, []byte(r.Body))
 		row := api.Match(r.Status, id, code, d, time.Now())
-		if met[row] = true; row.Outcome != r.Outcome {
+		if met[fmt.Sprint(row)] = true; row.Outcome != r.Outcome {
 			t.Errorf("%d %s: the table gives %q, want %q", r.Status, r.Body, row.Outcome, r.Outcome)
 		}
 		// A code that was derived from the message is stored as the vendor's own code, or as the status if there is none.
@@ -81,7 +84,7 @@ func Responses(t *testing.T, api *vendorapi.API, open func(url string) (notifyq.
 		server.Close()
 	}
 	for _, a := range api.Responses {
-		if !met[a] {
+		if !met[fmt.Sprint(a)] {
 			t.Errorf("row %s %s has no recorded response, or an earlier row shadows it", a.Status, a.Codes)
 		}
 	}
@@ -104,6 +107,9 @@ func (r Recorded) compare(t *testing.T, name string, receipt notifyq.Receipt, er
 	}
 	if scope := notifyq.ScopeOf(err); scope != r.Scope {
 		t.Errorf("%d %s: scope is %q, want %q", r.Status, r.Body, scope, r.Scope)
+	}
+	if reason := notifyq.SuppressionOf(err); reason != r.Suppress {
+		t.Errorf("%d %s: suppression is %q, want %q", r.Status, r.Body, reason, r.Suppress)
 	}
 	if !fits(r.Outcome, err) {
 		t.Errorf("%d %s: the error is not %s: %v", r.Status, r.Body, r.Outcome, err)

@@ -1,0 +1,43 @@
+package suppression
+
+import (
+	"encoding/json"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+var withAndWithout = map[string]string{
+	`{"cc":"Lee, Ann <a@x>; gone@x,b@x","n":1.0}`:      `{"cc":"Lee, Ann <a@x>, b@x","n":1.0}`,
+	` { "bcc" : {"name":"G","address":"gone@x"} }`:     `{}`,
+	`{"\u0063c":["\u0067one@x",7,null,{}],"bcc":[]}`:   `{"cc":[7,null,{}],"bcc":[]}`,
+	`{"cc":["gone@x"],"bcc":null,"d":{"cc":"gone@x"}}`: `{"bcc":null,"d":{"cc":"gone@x"}}`,
+}
+
+func isGone(address string) bool { return strings.Contains(address, "gone@x") }
+
+func dropGone(_ string, _ int, address string) bool { return isGone(address) }
+
+func TestWithoutCopies(t *testing.T) {
+	t.Parallel()
+	for payload, want := range withAndWithout {
+		require.Contains(t, Copies([]byte(payload)), "gone@x")
+		require.JSONEq(t, want, string(withoutCopies([]byte(payload), dropGone)))
+	}
+}
+
+func FuzzWithoutCopies(f *testing.F) {
+	for payload := range withAndWithout {
+		f.Add([]byte(payload))
+		f.Add([]byte(payload[:len(payload)-2]))
+	}
+	f.Fuzz(func(t *testing.T, payload []byte) {
+		if Copies(payload) != nil {
+			rest := withoutCopies(payload, dropGone)
+			require.True(t, json.Valid(rest))
+			require.False(t, slices.ContainsFunc(Copies(rest), isGone))
+		}
+	})
+}
