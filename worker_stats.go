@@ -8,6 +8,7 @@ type WorkerStats struct {
 	Failed, DeadLettered   int64
 	Released               int64 // returned to the queue without using an attempt, after an error or at shutdown
 	Deferred               int64 // postponed by a rate limit
+	Suppressed             int64 // cancelled because the recipient is on the suppression list
 	LeaseLost              int64 // results discarded because the lease was lost
 	Recovered              int64 // expired claims that this worker recovered
 	// Waiting jobs are claimed but not started. Unrecorded jobs have an outcome that is not yet written.
@@ -55,6 +56,7 @@ func (w *Worker) Stats() WorkerStats {
 	stats.Claimed, stats.Sent, stats.Retried, stats.Failed, stats.DeadLettered = c.Claimed, c.Sent, c.Retried, c.Failed, c.DeadLettered
 	stats.Released, stats.Deferred, stats.LeaseLost, stats.Recovered = c.Released, c.Deferred, c.LeaseLost, c.Recovered
 	stats.Waiting, stats.Running, stats.Unrecorded, stats.PolledAt = c.Waiting, c.Running, c.Unrecorded, c.PolledAt
+	stats.Suppressed = c.Suppressed
 	stats.Doubted = make(map[Channel]bool, len(c.Doubted))
 	for channel, doubted := range c.Doubted {
 		stats.Doubted[Channel(channel)] = doubted

@@ -95,6 +95,7 @@ func (t *totals) addCounters(s *notifyq.WorkerStats) {
 	t.DeadLettered += s.DeadLettered
 	t.Released += s.Released
 	t.Deferred += s.Deferred
+	t.Suppressed += s.Suppressed
 	t.LeaseLost += s.LeaseLost
 	t.Recovered += s.Recovered
 	t.Relay.Claimed += s.Relay.Claimed

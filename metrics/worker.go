@@ -64,7 +64,7 @@ func (c *workerCollector) collectWorker(to chan<- prometheus.Metric, s *notifyq.
 	to <- counter(c.claimed, float64(s.Claimed))
 	for outcome, n := range map[string]int64{
 		"sent": s.Sent, "retried": s.Retried, "failed": s.Failed, "dead_lettered": s.DeadLettered, "released": s.Released,
-		"deferred": s.Deferred, "lease_lost": s.LeaseLost,
+		"deferred": s.Deferred, "lease_lost": s.LeaseLost, "suppressed": s.Suppressed,
 	} {
 		to <- counter(c.outcomes, float64(n), outcome)
 	}

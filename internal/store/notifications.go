@@ -98,6 +98,8 @@ with clock as materialized (
 ), open_channels as materialized (
     select t.channel from unnest($1::text[]) as t(channel)
      where not exists (select from @channel_states c where c.channel = t.channel and c.paused_at is not null)
+), in_use as materialized (
+    select {rules} as rules
 ), queued as (
     insert into @notification_queue (id, tenant, channel, priority, next_attempt_at, expires_at, max_attempts, on_ambiguous,
                                      updated_at, status, attempt_count, claim_token, locked_by, locked_at, leased_until,
@@ -109,7 +111,7 @@ with clock as materialized (
            {subqueue}
       from (select f.*, {handed_off}::int::smallint as handed_off from fresh f offset 0) f
 )
-select statement_timestamp(), array_agg(id), array_agg(id) filter (where {handed_off}), {rules}, {committing} from fresh f`
+select statement_timestamp(), array_agg(id), array_agg(id) filter (where {handed_off}), (select rules from in_use), {committing} from fresh f`
 
 const insertCommits = `num_nonnulls(` + committingSQL + `)`
 

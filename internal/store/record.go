@@ -127,7 +127,7 @@ with gone as (
      where q.id = any(array[f.id]) and q.claim_token = f.token
     returning q.id, q.attempt_count - (f.class is null)::int as attempt_count, q.max_attempts, q.reconciliation_granted,
               q.redrive_count, q.last_redriven_at, q.first_attempt_at, q.tenant, coalesce(f.error, q.last_error) as last_error,
-              case when f.class is null then q.error_code else f.error_code end as error_code, q.provider,
+              case when f.class is null then coalesce(f.error_code, q.error_code) else f.error_code end as error_code, q.provider,
               case when q.cancel_reason is null then f.status else {cancelled}::smallint end as status,
               coalesce(q.cancel_reason, f.reason) as reason, f.error, f.class, f.started_ago, f.lasted
 ), outcome as (
