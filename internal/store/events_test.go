@@ -33,7 +33,7 @@ func (b *outboxBundle) sql(text string) string { return strings.ReplaceAll(text,
 
 func (b *outboxBundle) exec(text string, args ...any) {
 	b.t.Helper()
-	_, err := b.Pool.Exec(b.t.Context(), b.sql(text), args...)
+	_, err := b.Fixture(b.t.Context(), b.sql(text), args...)
 	require.NoError(b.t, err)
 }
 
@@ -122,7 +122,7 @@ func (b *outboxBundle) awaitLocks(n int) {
 	b.t.Helper()
 	require.Eventually(b.t, func() bool {
 		var waiting int
-		err := b.Pool.QueryRow(b.t.Context(), `select count(*) from pg_stat_activity
+		err := b.Storage().QueryRow(b.t.Context(), `select count(*) from pg_stat_activity
 			where wait_event_type = 'Lock' and strpos(query, $1) > 0`, b.Schema).Scan(&waiting)
 		return err == nil && waiting == n
 	}, outboxPatience, 5*time.Millisecond, "%d statements wait", n)

@@ -415,6 +415,7 @@ declare
     is_sensitive constant boolean := nullif(job ->> 'sensitive', 'false');
     window_us constant bigint := job #>> '{digest,window}';
     fallback constant jsonb := job -> 'fallback';
+    now_us constant bigint := extract(epoch from statement_timestamp()) * 1000000;
     fallback_after bigint;
     fallback_expiry timestamptz;
     fallback_canonical text;
@@ -486,18 +487,18 @@ begin
         job_subqueue := {{.Schema}}.group_subqueue(job_tenant, job_group);
     end if;
 
-    -- Retention can delete a conflicting job between the insert and the lookup.
+    -- Retention can delete a conflicting job between the insert and the lookup. The inserts use VALUES, because Citus
+    -- fails in PL/pgSQL if an INSERT ... SELECT with RETURNING skips a row.
     for round in 1 .. 5 loop
         if rejection is null and time_fault is null and backlog_full is not true then
             insert into {{.Schema}}.notifications as n (id, tenant, idempotency_key, request_fingerprint, recipient, recipient_key, channel,
                 payload, priority, scheduled_at, expires_at, max_attempts, on_ambiguous, created_at, legacy,
                 group_name, category, time_zone, sensitive, digest_key, digest_window_us)
-            select (lpad(to_hex(c.us / 1000), 12, '0') || to_hex(28672 + (c.us % 1000) * 4096 / 1000) || '8000'
+            values ((lpad(to_hex(now_us / 1000), 12, '0') || to_hex(28672 + (now_us % 1000) * 4096 / 1000) || '8000'
                     || right(gen_random_uuid()::text, 12))::uuid,
-                   job_tenant, job_key, fingerprint, job_recipient, coalesce(job ->> 'recipient_key', job_recipient), job_channel,
-                   stored, job_priority, due_at, expiry, attempts, flags, statement_timestamp(), null,
-                   job_group, job_category, job_zone, is_sensitive, nullif(job #>> '{digest,key}', ''), window_us
-              from (select (extract(epoch from statement_timestamp()) * 1000000)::bigint as us) c
+                    job_tenant, job_key, fingerprint, job_recipient, coalesce(job ->> 'recipient_key', job_recipient), job_channel,
+                    stored, job_priority, due_at, expiry, attempts, flags, statement_timestamp(), null,
+                    job_group, job_category, job_zone, is_sensitive, nullif(job #>> '{digest,key}', ''), window_us)
             on conflict (tenant, idempotency_key) do nothing
             returning n.id into id;
             if id is not null then

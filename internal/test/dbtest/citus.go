@@ -1,11 +1,16 @@
 package dbtest
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"net/url"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
+	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/internal/store/schema"
@@ -25,6 +30,72 @@ func NeedCitus(t testing.TB) {
 	if !OnCitus(t) {
 		t.Skip("NOTIFYQ_TEST_DATABASE_URL is not a Citus coordinator")
 	}
+}
+
+// ExcludeOnCitus makes New skip the named tests on Citus. They are listed by reason. Call it before Main.
+func ExcludeOnCitus(tests map[string][]string) { shared.excluded = tests }
+
+func skipIfExcluded(t testing.TB) {
+	t.Helper()
+	name, _, _ := strings.Cut(t.Name(), "/")
+	for reason, names := range shared.excluded {
+		if shared.schemas.citus && slices.Contains(names, name) {
+			t.Skip("on Citus, " + reason)
+		}
+	}
+}
+
+// node is a direct connection to the Citus node that stores a schema.
+type node struct {
+	pool   *pgxpool.Pool
+	shards map[string]string // by qualified table name
+}
+
+func (db *DB) connectToNode(t testing.TB) *node {
+	t.Helper()
+	const sql = `
+		select json_object_agg(logicalrelid, shard_name(logicalrelid, shardid)) from pg_dist_shard where starts_with(logicalrelid::text, $1)`
+	n := &node{}
+	if err := db.admin.QueryRow(t.Context(), sql, db.Schema+".").Scan(&n.shards); err != nil {
+		t.Fatalf("dbtest: list the shards: %v", err)
+	}
+	u, err := url.Parse(db.URL)
+	if err != nil {
+		t.Fatal("dbtest: the server's URL must be in the form postgres://…")
+	}
+	u.Host = db.Node(t)
+	n.pool, err = connect(t.Context(), u.String(), func(cfg *pgxpool.Config) {
+		cfg.ConnConfig.RuntimeParams["citus.enable_manual_changes_to_shards"] = "on"
+	})
+	if err != nil {
+		t.Fatalf("dbtest: %v", err)
+	}
+	t.Cleanup(func() { (&DB{Pool: n.pool}).closePool(t, cleanupTimeout) })
+	return n
+}
+
+// Storage returns a pool on the server that stores the tables, where triggers run and statements wait for row locks. It
+// differs from Pool only on Citus.
+func (db *DB) Storage() *pgxpool.Pool {
+	if db.node == nil {
+		return db.Pool
+	}
+	return db.node.pool
+}
+
+var (
+	modification  = regexp.MustCompile(`^\s*(with|insert|update|delete)\s`)
+	qualifiedName = regexp.MustCompile(`\w+\.\w+`)
+)
+
+// Fixture runs a statement that sets up a test. On Citus it writes to the shards directly, so that fixtures are not
+// limited to the SQL that Citus supports.
+func (db *DB) Fixture(ctx context.Context, sql string, args ...any) (pgconn.CommandTag, error) {
+	if db.node == nil || !modification.MatchString(sql) {
+		return db.Pool.Exec(ctx, sql, args...)
+	}
+	sql = qualifiedName.ReplaceAllStringFunc(sql, func(name string) string { return cmp.Or(db.node.shards[name], name) })
+	return db.node.pool.Exec(ctx, sql, args...)
 }
 
 // Node returns the host and port of the Citus node that stores the schema.

@@ -20,10 +20,9 @@ type DB struct {
 	Pool   *pgxpool.Pool
 	Schema string
 	URL    string // of the server, as its superuser
-	// Distributed means that the server is a Citus coordinator, and that the tables are on one of its nodes.
-	Distributed bool
 
 	admin *pgxpool.Pool // for checks and cleanup, whatever the test did to Pool
+	node  *node         // nil unless the schema is distributed
 }
 
 // New returns an empty, migrated schema that the test may use and alter freely. Its invariants are checked when the
@@ -31,6 +30,7 @@ type DB struct {
 func New(t testing.TB) *DB {
 	t.Helper()
 	server, admin := shared.start(t)
+	skipIfExcluded(t)
 	s, err := shared.schemas.acquire(t.Context())
 	if err != nil {
 		t.Fatalf("dbtest: %v", err)
@@ -43,7 +43,9 @@ func New(t testing.TB) *DB {
 		}
 	})
 	db := newDB(t, server.URL(), s.name, admin)
-	db.Distributed = shared.schemas.citus
+	if shared.schemas.citus {
+		db.node = db.connectToNode(t)
+	}
 	t.Cleanup(func() { db.CheckInvariants(t) })
 	return db
 }

@@ -50,7 +50,8 @@ type binary struct {
 	admin  *pgxpool.Pool
 	err    error
 
-	schemas schemaPool
+	schemas  schemaPool
+	excluded map[string][]string // see ExcludeOnCitus
 }
 
 var shared binary

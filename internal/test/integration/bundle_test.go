@@ -68,7 +68,7 @@ func (b *bundle) sql(text string) string { return strings.ReplaceAll(text, "@", 
 // exec runs one statement and tells how many rows it touched.
 func (b *bundle) exec(text string, args ...any) int64 {
 	b.t.Helper()
-	tag, err := b.Pool.Exec(b.t.Context(), b.sql(text), args...)
+	tag, err := b.Fixture(b.t.Context(), b.sql(text), args...)
 	require.NoError(b.t, err)
 	return tag.RowsAffected()
 }
@@ -101,13 +101,9 @@ func (b *bundle) inTx(isolation pgx.TxIsoLevel, do func(tx pgx.Tx)) {
 // awaitLock returns when a statement on the bundle's schema waits for a lock.
 func (b *bundle) awaitLock() {
 	b.t.Helper()
-	activity := "pg_stat_activity"
-	if b.Distributed {
-		activity = "citus_stat_activity"
-	}
 	require.Eventually(b.t, func() bool {
 		var waits bool
-		err := b.Pool.QueryRow(b.t.Context(), `select exists (select from `+activity+`
+		err := b.Storage().QueryRow(b.t.Context(), `select exists (select from pg_stat_activity
 			where wait_event_type = 'Lock' and strpos(query, $1) > 0)`, b.Schema).Scan(&waits)
 		return err == nil && waits
 	}, patience, poll)

@@ -15,7 +15,7 @@ import (
 // block holds up an operation on a table for rows that meet a condition, until release. begun waits until one is held up.
 func (b *bundle) block(table, operation, condition string) (begun, release func()) {
 	b.t.Helper()
-	tx, err := b.Pool.Begin(b.t.Context())
+	tx, err := b.Storage().Begin(b.t.Context())
 	require.NoError(b.t, err)
 	_, err = tx.Exec(b.t.Context(), `select pg_advisory_xact_lock(hashtext($1))`, b.Schema)
 	require.NoError(b.t, err)
@@ -34,7 +34,7 @@ func (b *bundle) awaitBlocked(tx pgx.Tx, n int) {
 	pid := tx.Conn().PgConn().PID()
 	require.Eventually(b.t, func() bool {
 		var blocked int
-		err := b.Pool.QueryRow(b.t.Context(), `select count(*) from pg_stat_activity where $1 = any(pg_blocking_pids(pid))`, pid).Scan(&blocked)
+		err := b.Storage().QueryRow(b.t.Context(), `select count(*) from pg_stat_activity where $1 = any(pg_blocking_pids(pid))`, pid).Scan(&blocked)
 		return err == nil && blocked >= n
 	}, patience, poll)
 }

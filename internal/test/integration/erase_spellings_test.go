@@ -150,7 +150,7 @@ func TestServiceRoleErasesButCannotEditTheAuditLog(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	role := "eraser_" + b.Schema
-	b.exec("create role " + role)
+	b.exec("create role " + role + " login")
 	t.Cleanup(func() {
 		_, err := b.Pool.Exec(context.WithoutCancel(t.Context()), fmt.Sprintf("drop owned by %s; drop role %[1]s", role))
 		require.NoError(t, err)

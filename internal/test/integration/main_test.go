@@ -8,5 +8,6 @@ import (
 
 func TestMain(m *testing.M) {
 	dbtest.AtOnce(10)
+	dbtest.ExcludeOnCitus(notOnCitus)
 	dbtest.Main(m)
 }

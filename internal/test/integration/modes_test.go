@@ -216,7 +216,7 @@ func TestAMissingRightIsASchemaError(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	role := "role_" + b.Schema
-	b.exec(`create role ` + role)
+	b.exec(`create role ` + role + ` login`)
 	t.Cleanup(func() {
 		_, err := b.Pool.Exec(context.WithoutCancel(t.Context()), `drop role `+role)
 		require.NoError(t, err)

@@ -162,7 +162,7 @@ func TestAnotherWorkerGoesOnWithARedrive(t *testing.T) {
 	b := newBundle(t)
 	ids := b.dead("k", 700, nil)
 	// The second step waits for a lock of ours when it puts the first job back.
-	gate, err := b.Pool.Begin(t.Context())
+	gate, err := b.Storage().Begin(t.Context())
 	require.NoError(t, err)
 	_, err = gate.Exec(t.Context(), `select pg_advisory_xact_lock(hashtext($1))`, b.Schema)
 	require.NoError(t, err)
@@ -173,7 +173,8 @@ func TestAnotherWorkerGoesOnWithARedrive(t *testing.T) {
 	r := b.startRedrive(notifyq.StartRedriveParams{})
 	b.awaitLock()
 	require.Equal(t, 500, b.awaitRedrive(r.ID, func(r notifyq.Redrive) bool { return r.Done > 0 }).Done)
-	b.exec(`select pg_terminate_backend(pid) from pg_stat_activity where wait_event_type = 'Lock' and strpos(query, $1) > 0`, b.Schema)
+	_, err = gate.Exec(t.Context(), `select pg_terminate_backend(pid) from pg_stat_activity where wait_event_type = 'Lock' and strpos(query, $1) > 0`, b.Schema)
+	require.NoError(t, err)
 	stopped := make(chan error, 1)
 	go func() { stopped <- w.stop() }()
 	require.NoError(t, gate.Rollback(context.WithoutCancel(t.Context())))

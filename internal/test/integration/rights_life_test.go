@@ -22,7 +22,7 @@ func limitedBundle(t *testing.T) *bundle {
 	role := "r_" + db.Schema
 	grants, err := migrate.Grants(db.Schema, role)
 	require.NoError(t, err)
-	_, err = db.Pool.Exec(t.Context(), fmt.Sprintf(`create role %s; %s; revoke execute on all functions in schema %s from public`, role, grants, db.Schema))
+	_, err = db.Pool.Exec(t.Context(), fmt.Sprintf(`create role %s login; %s; revoke execute on all functions in schema %s from public`, role, grants, db.Schema))
 	require.NoError(t, err)
 	t.Cleanup(func() {
 		_, err := db.Pool.Exec(context.WithoutCancel(t.Context()), fmt.Sprintf("drop owned by %s; drop role %[1]s", role))
