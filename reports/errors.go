@@ -2,6 +2,7 @@ package reports
 
 import (
 	"errors"
+	"fmt"
 	"net/http"
 	"strings"
 
@@ -31,6 +32,22 @@ func unauthorized(text string) error {
 	return &statusError{http.StatusUnauthorized, "unauthorized", text}
 }
 
+// inRequest rewrites a field in an error of RecordReports, such as reports[3].EventID, with its JSON name and its position
+// in the request, which also counts skipped events.
+func inRequest(err error, positions []int) error {
+	broken, ok := errors.AsType[*notifyq.InvalidError](err)
+	if !ok {
+		return err
+	}
+	var i int
+	var name string
+	if n, _ := fmt.Sscanf(broken.Field, "reports[%d].%s", &i, &name); n < 2 || i >= len(positions) {
+		return err
+	}
+	name = strings.ToLower(name[:1]) + strings.Replace(name[1:], "ID", "Id", 1)
+	return invalid(fmt.Sprintf("reports[%d].%s", positions[i], name), broken.Rule)
+}
+
 func writeError(w http.ResponseWriter, r *http.Request, err error) {
 	p := httpserver.Problem{
 		Status: http.StatusServiceUnavailable, Code: "database_unavailable", Detail: "The reports could not be stored. Retry the request.",
@@ -40,7 +57,7 @@ func writeError(w http.ResponseWriter, r *http.Request, err error) {
 	} else if e, ok := errors.AsType[*notifyq.InvalidError](err); ok {
 		p = httpserver.Problem{
 			Status: http.StatusBadRequest, Code: "invalid_request", Detail: "The request is invalid.",
-			Errors: []httpserver.FieldError{{Field: genericField(e.Field), Rule: e.Rule}},
+			Errors: []httpserver.FieldError{{Field: e.Field, Rule: e.Rule}},
 		}
 	}
 	if p.Status == http.StatusServiceUnavailable {

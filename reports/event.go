@@ -17,6 +17,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/intake/address"
+	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
 
 // jobTag is the name under which the built-in providers send the job's ID.
@@ -112,12 +113,18 @@ func decode[T any](body []byte) (v T, err error) {
 }
 
 // decodeBatch splits a JSON array into its events.
-func decodeBatch(body []byte) ([]json.RawMessage, error) {
-	events, err := decode[[]json.RawMessage](body)
-	if err == nil && (events == nil || len(events) > notifyq.MaxReports) {
-		return nil, invalid("body", fmt.Sprintf("must be an array of at most %d events", notifyq.MaxReports))
+func decodeBatch(body []byte) ([][]byte, error) {
+	if body = trim(body); !json.Valid(body) || body[0] != '[' {
+		return nil, invalid("body", "must be a valid JSON array in UTF-8")
 	}
-	return events, err
+	var events [][]byte
+	for i, event := range strictjson.Elements(body) {
+		if i == notifyq.MaxReports {
+			return nil, invalid("body", fmt.Sprintf("must have at most %d events", notifyq.MaxReports))
+		}
+		events = append(events, event)
+	}
+	return events, nil
 }
 
 func decodeForm(text string) (url.Values, error) {

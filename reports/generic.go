@@ -15,7 +15,7 @@ import (
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
 
-const maxSuppressSeconds = 10 * 365 * 24 * 60 * 60
+const maxSuppressSeconds = int(notifyq.Horizon / time.Second)
 
 func newGeneric(tokens []string) (source, error) {
 	return source{maxBytes: maxBodyBytes, tokens: tokens, parse: parseGeneric}, checkSecrets(tokens)
@@ -90,13 +90,4 @@ func genericKind(text string) notifyq.ReportKind {
 		return kind
 	}
 	return ""
-}
-
-// genericField converts a field in an error of RecordReports, such as reports[3].EventID, to its JSON name.
-func genericField(field string) string {
-	report, name, _ := strings.Cut(field, "].")
-	if name == "" {
-		return field
-	}
-	return report + "]." + strings.ToLower(name[:1]) + strings.Replace(name[1:], "ID", "Id", 1)
 }

@@ -109,17 +109,18 @@ func (h *handler) receive(w http.ResponseWriter, r *http.Request, provider strin
 
 func (h *handler) record(ctx context.Context, provider string, channel notifyq.Channel, events []notifyq.Report) (result, error) {
 	reports := events[:0]
-	for _, r := range events {
+	var positions []int
+	for i, r := range events {
 		if r.Kind != "" {
-			r.Provider, r.Channel = cmp.Or(r.Provider, provider), cmp.Or(r.Channel, channel)
-			reports = append(reports, r)
+			r.Provider, r.Channel = provider, cmp.Or(r.Channel, channel)
+			reports, positions = append(reports, r), append(positions, i)
 		}
 	}
 	var recorded notifyq.RecordedReports
 	if len(reports) > 0 {
 		var err error
 		if recorded, err = h.client.RecordReports(ctx, reports); err != nil {
-			return result{}, fmt.Errorf("record reports: %w", err)
+			return result{}, fmt.Errorf("record reports: %w", inRequest(err, positions))
 		}
 	}
 	skipped := len(events) - len(reports) + recorded.Ignored

@@ -106,7 +106,9 @@ func (m *mailReport) bounces(common notifyq.Report) (reports []notifyq.Report, e
 			clear(group)
 		}
 	}
-	for block := range strings.SplitSeq(m.status, "\n\n") {
+	for rest := m.status; rest != ""; {
+		var block string
+		block, rest = cutBlock(rest)
 		for name, value := range eachField(block) {
 			switch name {
 			case "original-recipient", "final-recipient", "action", "status", "diagnostic-code":

@@ -59,15 +59,21 @@ type entity struct {
 	body   string
 }
 
-func parseEntity(text string) entity {
+// cutBlock splits text after its first blank line.
+func cutBlock(text string) (block, rest string) {
 	end := 0
 	for line := range strings.Lines(text) {
 		if end += len(line); strings.TrimSpace(line) == "" {
 			break
 		}
 	}
-	e := entity{header: fields{}, body: text[end:]}
-	for name, value := range eachField(text[:end]) {
+	return text[:end], text[end:]
+}
+
+func parseEntity(text string) entity {
+	header, body := cutBlock(text)
+	e := entity{header: fields{}, body: body}
+	for name, value := range eachField(header) {
 		if e.header[name] == "" && len(e.header) < maxFields {
 			e.header[name] = value
 		}

@@ -1,0 +1,190 @@
+package reports
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"testing/iotest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+)
+
+func TestRequestsMustMatchAConfiguredSecret(t *testing.T) {
+	t.Parallel()
+	for provider, event := range samples {
+		newFixture().expect(t, http.StatusNotFound, signed(provider, event))
+		newFixture(otherSecret).expect(t, http.StatusUnauthorized, signed(provider, event))
+		newFixture(testSecret).expect(t, http.StatusUnauthorized, post(provider, event))
+		newFixture(testSecret, otherSecret).expect(t, http.StatusOK, signed(provider, event))
+		newFixture(otherSecret, testSecret).expect(t, http.StatusOK, signed(provider, event))
+	}
+	r := post("postmark", samples["postmark"])
+	require.Contains(t, newFixture(testSecret).serve(r).Header().Get("WWW-Authenticate"), "Basic")
+	r.SetBasicAuth("anyone", testSecret)
+	newFixture(testSecret).expect(t, http.StatusOK, r)
+}
+
+func TestSignatureCannotBeReusedForAnotherEvent(t *testing.T) {
+	t.Parallel()
+	for _, provider := range []string{"ses", "resend", "sendgrid", "mailgun", "twilio", "vonage"} {
+		f := newFixture(testSecret)
+		f.expect(t, http.StatusOK, signed(provider, samples[provider]))
+		r := signed(provider, samples[provider])
+		r.Body = io.NopCloser(strings.NewReader(strings.NewReplacer("ann@", "eve@", "5550100", "5550101").Replace(string(must(io.ReadAll(r.Body))))))
+		f.expect(t, http.StatusUnauthorized, r)
+	}
+}
+
+func TestSignaturesExpireAfterTheRetryPeriod(t *testing.T) {
+	t.Parallel()
+	for provider, limit := range map[string]time.Duration{
+		"resend": 5 * time.Minute, "mailgun": 9 * time.Hour, "sendgrid": 25 * time.Hour, "vonage": 25 * time.Hour,
+	} {
+		for age, status := range map[time.Duration]int{limit: 200, limit + time.Second: 401, -time.Minute: 200, -time.Hour: 401} {
+			f := newFixture(testSecret)
+			f.now = func() time.Time { return testNow.Add(age) }
+			f.expect(t, status, signed(provider, samples[provider]))
+		}
+	}
+}
+
+func TestFailedWriteIsNotAcknowledgedAndCanBeRetried(t *testing.T) {
+	t.Parallel()
+	gone, cancel := context.WithCancel(t.Context())
+	cancel()
+	for provider, event := range samples {
+		f := newFixture(testSecret)
+		f.storeErr = errors.New("connection refused")
+		f.expect(t, http.StatusServiceUnavailable, signed(provider, event))
+		f.storeErr = nil
+		f.expect(t, http.StatusOK, signed(provider, event))
+		f.expect(t, http.StatusOK, signed(provider, event).WithContext(gone))
+		require.Equal(t, f.stored[0], f.stored[1], "a repeated request must produce an exact duplicate")
+	}
+}
+
+func TestBadInputIsRejected(t *testing.T) {
+	t.Parallel()
+	for provider, event := range samples {
+		f := newFixture(testSecret)
+		f.expect(t, http.StatusBadRequest, signed(provider, `{"canary%zz`))
+		for _, body := range []string{"", "null", "{}", "17", `"canary"`, "[null]", "[[]]"} {
+			if provider != "ses" && provider != "vonage" { // their envelopes would be valid
+				f.expect(t, http.StatusBadRequest, signed(provider, body))
+			}
+		}
+		for status, change := range map[int]func(*http.Request){
+			http.StatusMethodNotAllowed:      func(r *http.Request) { r.Method = http.MethodPut },
+			http.StatusUnsupportedMediaType:  func(r *http.Request) { r.Header.Set("Content-Encoding", "gzip") },
+			http.StatusRequestEntityTooLarge: func(r *http.Request) { r.ContentLength = maxMailBytes + 1 },
+			http.StatusBadRequest:            func(r *http.Request) { r.Body = io.NopCloser(iotest.ErrReader(io.ErrUnexpectedEOF)) },
+			http.StatusRequestTimeout:        func(r *http.Request) { r.Body = io.NopCloser(iotest.ErrReader(os.ErrDeadlineExceeded)) },
+		} {
+			r := signed(provider, event)
+			change(r)
+			f.expect(t, status, r)
+		}
+	}
+	chunked := signed("generic", samples["generic"]+strings.Repeat(" ", maxBodyBytes))
+	chunked.ContentLength = -1
+	newFixture(testSecret).expect(t, http.StatusRequestEntityTooLarge, chunked)
+}
+
+func TestOneProviderCannotUseAllMemory(t *testing.T) {
+	t.Parallel()
+	f := newFixture(testSecret)
+	held := f.memory.Part("resend")
+	held.Add(maxMemoryBytes / 2)
+	f.expect(t, http.StatusServiceUnavailable, signed("resend", samples["resend"]))
+	f.expect(t, http.StatusOK, signed("postmark", samples["postmark"]))
+	held.Release()
+	require.NoError(t, held.Take(maxMemoryBytes), "requests must release their memory")
+}
+
+func TestLargeBatchSurvivesUnusableEvents(t *testing.T) {
+	t.Parallel()
+	event := strings.Trim(samples["sendgrid"], "[]\r\n") + ","
+	n := 768<<10/len(event) + 1
+	f := newFixture(testSecret)
+	batch := "[" + strings.Repeat(event, n) + `{"event":"new"},{"event":"bounce"},{"event":"dropped","email":"a\u0000b"}]`
+	require.JSONEq(t, fmt.Sprintf(`{"stored":%d,"duplicates":0,"skipped":3}`, n), f.expect(t, http.StatusOK, signed("sendgrid", batch)))
+	require.Equal(t, 3, f.skipped)
+	tooMany := "[" + strings.Repeat(`{"event":"x"},`, notifyq.MaxReports) + `{"event":"x"}]`
+	require.Contains(t, f.expect(t, http.StatusBadRequest, signed("sendgrid", tooMany)), "at most 10000")
+}
+
+func TestTwilioSignatureCoversThePublicURL(t *testing.T) {
+	t.Parallel()
+	f, form := newFixture(testSecret), samples["twilio"]
+	require.Equal(t, "<Response/>", f.expect(t, http.StatusOK, signedTwilio("https://shop.example:443/queue/reports", form)))
+	f.expect(t, http.StatusUnauthorized, signedTwilio("http://backend.test:3000/reports", form))
+	r := signedTwilio(publicURL, form)
+	r.URL.RawQuery = strings.Replace(r.URL.RawQuery, "0001", "0002", 1)
+	f.expect(t, http.StatusUnauthorized, r)
+}
+
+func TestVonageAcceptsQueriesFormsAndJSON(t *testing.T) {
+	t.Parallel()
+	f := newFixture(testSecret)
+	form := string(must(io.ReadAll(signed("vonage", samples["vonage"]).Body)))
+	object := map[string]string{}
+	for name, values := range must(url.ParseQuery(form)) {
+		object[name] = values[0]
+	}
+	get := post("vonage?"+form, "")
+	get.Method = http.MethodGet
+	for _, r := range []*http.Request{get, post("vonage", form), post("vonage", string(must(json.Marshal(object)))), post("vonage", "")} {
+		f.expect(t, http.StatusOK, r)
+	}
+	require.Equal(t, slices.Repeat(f.stored[:1], 3), f.stored)
+}
+
+func TestInvalidConfigNamesTheFieldAndHidesSecrets(t *testing.T) {
+	t.Parallel()
+	bad := []string{"canary"}
+	for field, cfg := range map[string]Config{
+		"SESTopics": {SESTopics: []string{testTopic + ":subscription"}}, "ResendSecrets": {ResendSecrets: bad}, "SendGridKeys": {SendGridKeys: bad},
+		"PostmarkTokens": {PostmarkTokens: []string{""}}, "MailgunKeys": {MailgunKeys: bad}, "VonageSecrets": {VonageSecrets: bad},
+		"TwilioTokens": {TwilioTokens: bad, URL: publicURL}, "URL": {TwilioTokens: []string{testSecret}}, "SMTPTokens": {SMTPTokens: bad},
+		"GenericTokens": {GenericTokens: slices.Repeat([]string{testSecret}, maxSecrets+1)},
+	} {
+		cfg.Client = &fixture{}
+		_, err := New(cfg)
+		var broken *notifyq.InvalidError
+		require.ErrorAs(t, err, &broken)
+		require.Equal(t, field, broken.Field)
+		require.NotContains(t, fmt.Sprintf("%v %#v %s", err, cfg, must(json.Marshal(cfg))), "canary")
+	}
+	_, err := New(Config{Client: (*notifyq.Client)(nil)})
+	require.ErrorContains(t, err, "Client")
+}
+
+func FuzzWebhook(f *testing.F) {
+	providers := strings.Fields("ses resend sendgrid postmark mailgun twilio vonage generic")
+	for i, provider := range providers {
+		f.Add(uint8(i), samples[provider])
+		f.Add(uint8(i), string(must(io.ReadAll(signed(provider, samples[provider]).Body))))
+	}
+	f.Fuzz(func(t *testing.T, i uint8, body string) {
+		provider := providers[int(i)%len(providers)]
+		stranger, h := newFixture(otherSecret), newFixture(testSecret)
+		require.Less(t, stranger.serve(post(provider, body)).Code, 500)
+		require.Empty(t, stranger.stored)
+		status := h.serve(signed(provider, body)).Code
+		require.True(t, status == http.StatusOK || status/100 == 4 && len(h.stored) == 0, status)
+		for _, r := range h.stored {
+			require.NotEmpty(t, genericKind(string(r.Kind)))
+		}
+	})
+}
