@@ -49,6 +49,7 @@ func scraped(t *testing.T) registry {
 	})
 	require.NoError(t, err)
 	collector.AddWorker(worker.Stats)
+	collector.CountSkippedReports("ses", 1)
 	mux := serviceMux(t, client, collector)
 
 	post := httptest.NewRequest(http.MethodPost, "/queue/notifications",
