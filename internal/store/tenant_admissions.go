@@ -141,13 +141,8 @@ insert into @quota_reservations ({columns})
 select r.tenant, r.channel, r.claim_token, r.job_id, date 'epoch' + r.day, r.redrive_count, r.attempt
   from unnest({arrays}) as r({columns})`, quotaReservationColumns.parts(1)...)
 
-// COALESCE forces the join order; see claimSQL.
-const sameReservationSQL = `r.tenant = coalesce(k.tenant) and r.channel = coalesce(k.channel)
-   and r.claim_token = coalesce(k.claim_token) and r.job_id = coalesce(k.job_id)`
-
-var releaseQuotaSQL = register(`
-delete from @quota_reservations r using unnest({arrays}) as k({columns})
- where `+sameReservationSQL, quotaReservationColumns.parts(1)...)
+// A job has at most one reservation.
+var releaseQuotaSQL = register(`delete from @quota_reservations r where r.tenant = any($1::text[]) and r.job_id = any($2::uuid[])`)
 
 // Claimed jobs move too, because they may be waiting in a worker behind the refused jobs. COALESCE keeps the planner from
 // using an index on the due time.
@@ -203,7 +198,9 @@ func (s *Store) admissionWrites(state *TenantState, c QuotaChanges) *pgx.Batch {
 		b.Queue(s.sql(saveRateBucketSQL), tenant, r.Rate, r.Tokens, optionalTime(r.FilledAt), optionalTime(r.RetryAt), optionalTime(r.UrgentUntil))
 	}
 	if len(c.Delete) > 0 {
-		b.Queue(s.sql(releaseQuotaSQL), quotaReservationColumns.args(c.Delete)...)
+		b.Queue(s.sql(releaseQuotaSQL), 
+			column(c.Delete, func(r *QuotaReservation) pgtype.Text { return text(r.Tenant) }),
+			column(c.Delete, func(r *QuotaReservation) pgtype.UUID { return pgUUID(r.JobID) }))
 	}
 	if len(c.Insert) > 0 {
 		b.Queue(s.sql(reserveQuotaSQL), quotaReservationColumns.args(c.Insert)...)
@@ -218,11 +215,11 @@ func (s *Store) admissionWrites(state *TenantState, c QuotaChanges) *pgx.Batch {
 // Admissions delete obsolete reservations, so this finds only the last few of a tenant that has stopped sending.
 var pruneQuotaSQL = register(`
 with k as materialized (
-    select r.tenant, r.channel, r.claim_token, r.job_id from @quota_reservations r
+    select r.tenant, r.job_id from @quota_reservations r
      where r.day < (statement_timestamp() at time zone 'UTC')::date - 31
      order by r.tenant, r.channel limit $1 for update skip locked
 )
-delete from @quota_reservations r using k where ` + sameReservationSQL)
+delete from @quota_reservations r using k where r.tenant = any(array[k.tenant]) and r.job_id = any(array[k.job_id])`)
 
 // PruneQuotaReservations deletes up to limit reservations that are older than any quota period.
 func (s *Store) PruneQuotaReservations(ctx context.Context, pool *pgxpool.Pool, limit int) (deleted int, err error) {

@@ -39,7 +39,7 @@ const dailyUsageTemplate = `
 select u.day - date 'epoch', u.tenant, u.channel, sum(u.sent)::bigint
   from ((select u.day, u.tenant, u.channel, u.sent from @tenant_usage u where {filter} order by u.day, u.tenant, u.channel limit $7)
         union all
-        select u.day, u.tenant, u.channel, u.sent from @tenant_usage_log u where {filter}) u
+        select u.day, u.tenant, u.channel, u.sent from @tenant_usage_log u where u.tenant > '' and {filter}) u
  group by u.day, u.tenant, u.channel
  order by u.day, u.tenant, u.channel
  limit $7`
@@ -48,7 +48,7 @@ const usageFilterSQL = ` and ($2::text = '' or u.channel = $2) and u.day between
            and (u.day, u.tenant, u.channel) > (date 'epoch' + $3::int, $4::text, $5::text)`
 
 var (
-	dailyUsageSQL         = register(dailyUsageTemplate, "{filter}", `$1::text is null and u.day > '-infinity'`+usageFilterSQL)
+	dailyUsageSQL         = register(dailyUsageTemplate, "{filter}", `$1::text is null and isfinite(u.day)`+usageFilterSQL)
 	dailyUsageOfTenantSQL = register(dailyUsageTemplate, "{filter}", `u.tenant = $1`+usageFilterSQL)
 )
 

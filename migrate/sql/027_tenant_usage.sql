@@ -10,7 +10,8 @@ create table if not exists {{.Schema}}.tenant_usage (
     channel text collate "C" not null,
     primary key (tenant, day, channel)
 ) with (fillfactor = 80);
-create index if not exists tenant_usage_day on {{.Schema}}.tenant_usage (day, tenant, channel) where day > '-infinity';
+-- The predicate keeps the planner from using this index for one tenant's usage.
+create index if not exists tenant_usage_day on {{.Schema}}.tenant_usage (day, tenant, channel) where isfinite(day);
 create table if not exists {{.Schema}}.tenant_usage_log (
     id      uuid not null default gen_random_uuid(),
     sent    integer not null,
