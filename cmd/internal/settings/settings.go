@@ -96,6 +96,7 @@ type Settings struct {
 	WebhookPollInterval time.Duration
 	WebhookTimeout      time.Duration
 	WebhookMaxAttempts  int
+	WebhookEventDetails bool
 	WebhookAllowCIDRs   []netip.Prefix
 
 	Reports reports.Config // only the secrets
