@@ -5,16 +5,24 @@ import (
 	"slices"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgxpool"
+
 	"github.com/notifyq/notifyq/internal/policy/breaker"
+	"github.com/notifyq/notifyq/internal/policy/tenant"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// excludeHeld lowers the ReadyLag of channels on which only some jobs are held back.
+// excludeHeld lowers the ReadyLag of channels on which only some jobs are held back. Jobs that wait for their tenant's
+// limits do not count toward Lag either.
 func (c *Client) excludeHeld(ctx context.Context, states []ChannelState) error {
 	if !slices.ContainsFunc(states, func(s ChannelState) bool { return s.Due > 0 }) {
 		return nil
 	}
 	holds, err := c.store.Holds(ctx, c.pool)
+	if err != nil {
+		return err
+	}
+	rules, err := c.store.Rules(ctx, c.pool)
 	if err != nil {
 		return err
 	}
@@ -25,16 +33,47 @@ func (c *Client) excludeHeld(ctx context.Context, states []ChannelState) error {
 				held[h.Scope] = true
 			}
 		}
-		if s.Due == 0 || len(held) == 0 {
+		if s.Due == 0 || (len(held) == 0 && !rules.Has(store.RuleTenantLimits)) {
 			continue
 		}
-		flows, err := c.store.Backlogs(ctx, c.pool, []string{string(s.Channel)}, nil)
+		flows, err := c.backlogs(ctx, c.pool, []string{string(s.Channel)})
 		if err != nil {
 			return err
 		}
-		s.ReadyLag = readyLag(flows, held, s.Lag)
+		s.Lag, s.ReadyLag = readyLag(flows, nil, s.Lag), readyLag(flows, held, s.Lag)
 	}
 	return nil
+}
+
+// backlogs returns the flows that the client can see. A flow that waits for its tenant's limits has no lag.
+func (c *Client) backlogs(ctx context.Context, pool *pgxpool.Pool, channels []string) ([]store.Backlog, error) {
+	flows, err := c.store.Backlogs(ctx, pool, channels, c.tenant)
+	if err != nil {
+		return nil, err
+	}
+	return flows, tenant.ClearHeldLag(ctx, c.store, pool, flows)
+}
+
+// lagWithoutLimits lowers the queue's lag by ignoring the jobs that wait for their tenant's limits.
+func (c *Client) lagWithoutLimits(ctx context.Context, pool *pgxpool.Pool, lag time.Duration) (time.Duration, error) {
+	if lag == 0 {
+		return 0, nil
+	}
+	if rules, err := c.store.Rules(ctx, pool); err != nil || !rules.Has(store.RuleTenantLimits) {
+		return lag, err
+	}
+	rows, err := c.store.ChannelStates(ctx, pool)
+	if err != nil {
+		return lag, err
+	}
+	var channels []string
+	for i := range rows {
+		if rows[i].Due > 0 && rows[i].PausedAt.IsZero() {
+			channels = append(channels, rows[i].Name)
+		}
+	}
+	flows, err := c.backlogs(ctx, pool, channels)
+	return readyLag(flows, nil, lag), err
 }
 
 // holdsChannel reports whether h may affect the whole channel. Where tenants are not used, the empty tenant has all jobs.
@@ -69,7 +108,7 @@ func (c *Client) tenantChannels(ctx context.Context) (states []ChannelState, err
 	for i := range rows {
 		names[i] = rows[i].Name
 	}
-	flows, err := c.store.Backlogs(ctx, c.pool, names, c.tenant)
+	flows, err := c.backlogs(ctx, c.pool, names)
 	if err != nil {
 		return nil, err
 	}

@@ -15,7 +15,7 @@ const (
 	CauseTenantQuota CauseCode = "tenant_quota" // the tenant has used its daily or monthly quota for the channel
 )
 
-// withUsageCause adds the cause for a pending job that its tenant's quota or rate delays.
+// withUsageCause adds the causes for a pending job that its tenant's pause, quota or rate delays.
 func (c *Client) withUsageCause(ctx context.Context, job *Job, at *store.Situation, causes []Cause) ([]Cause, error) {
 	if job.Status != StatusPending || job.Tenant == "" {
 		return causes, nil
@@ -28,11 +28,12 @@ func (c *Client) withUsageCause(ctx context.Context, job *Job, at *store.Situati
 	if err != nil {
 		return nil, err
 	}
+	causes = withTenantPause(&limits, causes)
 	var cause Cause
 	switch p := delay.Quota; {
 	case p != nil && job.NextAttemptAt.Before(p.End):
 		cause = quotaCause(job.Channel, p)
-	case !delay.RateUntil.IsZero() && !job.NextAttemptAt.After(at.Now):
+	case !delay.RateUntil.IsZero() && !limits.Paused() && !job.NextAttemptAt.After(at.Now):
 		cause = Cause{
 			Code: CauseTenantRate, Until: utc(delay.RateUntil), Do: "To send the job sooner, raise the tenant's rate limit.",
 			Text: fmt.Sprintf("The tenant is limited to %.7g notifications per second. The job waits until about %s.", limits.Rate, clock(delay.RateUntil)),

@@ -213,8 +213,9 @@ type Stats struct {
 	// Estimated reports whether any count is approximate. The number of sent jobs is estimated above one million. For a
 	// tenant it is a lower bound, based on the latest 100,000 jobs.
 	Estimated bool
-	// QueueLag is how long the oldest due job has waited to be claimed, ignoring paused channels. Use it to decide when
-	// to add workers. On a read replica it includes the replication lag; see WithReadAge.
+	// QueueLag is how long the oldest due job has waited to be claimed, ignoring paused channels and jobs that wait for
+	// their tenant's limits. Use it to decide when to add workers. On a read replica it includes the replication lag;
+	// see WithReadAge.
 	QueueLag time.Duration
 	// DeadRows is PostgreSQL's estimate of the dead tuples in the queue table. SnapshotAge is the age, in transactions,
 	// of the oldest snapshot that may prevent their removal. If both keep growing, a long transaction, a standby or a
@@ -235,9 +236,13 @@ func (c *Client) Stats(ctx context.Context) (Stats, error) {
 	err := c.read(ctx, statsLimit, func(ctx context.Context, from replica.Server) (complete bool, err error) {
 		if c.tenant != nil {
 			rows, err = c.store.TenantStats(ctx, from.Pool, *c.tenant)
-			return true, err
+		} else {
+			rows, err = c.store.Stats(ctx, from.Pool)
 		}
-		if rows, err = c.store.Stats(ctx, from.Pool); err != nil {
+		if err == nil {
+			rows.Lag, err = c.lagWithoutLimits(ctx, from.Pool, rows.Lag)
+		}
+		if err != nil || c.tenant != nil {
 			return true, err
 		}
 		if from.Standby { // only the primary has vacuum statistics

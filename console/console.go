@@ -116,6 +116,12 @@ func (s *site) routes() map[string]func(*request) error {
 		"GET /groups/{action}": redirectToGroup,
 		"GET /policies":        s.policies,
 
+		"GET /tenants":          s.tenants,
+		"POST /tenants/limits":  allTenants(operate(s.saveLimits)),
+		"POST /tenants/pause":   allTenants(operate(setTenantPaused(true, "tenant-paused"))),
+		"POST /tenants/resume":  allTenants(operate(setTenantPaused(false, "tenant-resumed"))),
+		"GET /tenants/{action}": redirectToTenant,
+
 		"GET /channels":                   allTenants(s.channels),
 		"POST /channels/{channel}/pause":  allTenants(operate(s.pauseChannel)),
 		"POST /channels/{channel}/resume": allTenants(operate(s.resumeChannel)),

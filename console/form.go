@@ -87,6 +87,11 @@ var rules = map[string]string{
 	"ErrorContains": "Enter a shorter text without control characters.",
 	"PerSecond":     "Enter a number from 0.001 to 1,000,000, or 0 for no limit.",
 	"Reason":        "Enter a shorter reason.",
+	"RatePerSecond": "Enter a number from 0.001 to 1,000,000.",
+	"Backlog":       "Enter a whole number up to 10,000,000.",
+	"Horizon":       "Enter a number of days up to 3,650.",
+	"Weight":        "Enter a whole number from 1 to 100.",
+	"Quotas":        "Use up to 100 valid channel names, and quotas from 1 to 1,000,000,000,000.",
 }
 
 // recordInvalid attaches a validation error to its field. It returns any other error unchanged.

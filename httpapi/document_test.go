@@ -175,6 +175,8 @@ func TestResponsesMatchSchemas(t *testing.T) {
 	fits("Holds", s.get(t, "/holds").body)
 	fits("StoredPolicy", s.do(t, http.MethodPut, "/policies/news", `{"limits":[{"max":1,"windowSeconds":1}]}`).body)
 	fits("Policies", s.get(t, "/policies").body)
+	fits("StoredLimits", s.do(t, http.MethodPut, "/tenants/acme/limits", `{"quotas":{"SMS":{"daily":1}}}`).body)
+	fits("LimitsPage", s.get(t, "/limits").body)
 	fits("Workers", s.get(t, "/workers").body)
 	fits("ChannelStates", s.get(t, "/channels").body)
 	fits("Attempts", s.get(t, "/notifications/"+failed+"/attempts").body)

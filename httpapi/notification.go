@@ -21,7 +21,7 @@ type notificationBody struct {
 	Payload        payloadSchema `json:"payload"`
 	Priority       string        `json:"priority,omitempty" enum:"LOW,NORMAL,HIGH" default:"NORMAL"`
 	SendAt         time.Time     `json:"sendAt,omitempty" example:"2030-01-31T09:30:00Z"`
-	DelaySeconds   int64         `json:"delaySeconds,omitempty" minimum:"0" maximum:"31536000"`
+	DelaySeconds   int64         `json:"delaySeconds,omitempty" minimum:"0" maximum:"315360000"`
 	ExpiresAt      time.Time     `json:"expiresAt,omitempty" example:"2030-02-01T00:00:00Z"`
 	MaxAttempts    int           `json:"maxAttempts,omitempty" minimum:"1" maximum:"1000"`
 	OnAmbiguous    string        `json:"onAmbiguous,omitempty" enum:"retry,park"`
@@ -47,9 +47,9 @@ func notificationDocs() map[string]string {
 			`channels. {"$contentRef": ID} can replace any string; see POST /contents. ` +
 			"The payload is passed to the provider unchanged, " +
 			"without loss of numeric precision. Reading it back requires the reveal or operate scope",
-		"sendAt": "The earliest delivery time, at most 365 days ahead. A time in the past means now. Cannot be combined" +
+		"sendAt": "The earliest delivery time, within the tenant's horizon (365 days by default). A time in the past means now. Cannot be combined" +
 			" with delaySeconds",
-		"delaySeconds": "Number of seconds to wait before delivery, measured by the database clock",
+		"delaySeconds": "Number of seconds to wait before delivery, measured by the database clock. The same horizon applies as for sendAt",
 		"expiresAt":    "The time after which the notification is no longer delivered. Must be later than the earliest delivery time",
 		"maxAttempts":  "The maximum number of delivery attempts. Defaults to the server's setting",
 		"onAmbiguous":  "How to handle an attempt whose outcome is unknown. Defaults to the server's setting",

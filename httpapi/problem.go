@@ -33,9 +33,10 @@ const (
 	codeUnavailable          = "database_unavailable"
 	codeOverloaded           = "overloaded"
 	codeTooManyRequests      = "too_many_requests"
+	codeBacklogFull          = "backlog_full"
 )
 
-// retryAfter is the Retry-After value during an outage, in seconds.
+// retryAfter is the Retry-After value during an outage or for a full backlog, in seconds.
 const retryAfter = "5"
 
 // problem is an error with its HTTP response.
@@ -92,6 +93,11 @@ func problemFor(err error) *problem {
 		return &problem{
 			status: http.StatusConflict, code: codeKeyReused, detail: "The idempotency key was already used for a different request.",
 		}
+	case errors.Is(err, notifyq.ErrBacklogFull):
+		return &problem{
+			status: http.StatusTooManyRequests, code: codeBacklogFull, header: [][2]string{{"Retry-After", retryAfter}},
+			detail: "The tenant has reached its limit of unfinished notifications. Nothing was stored.",
+		}
 	case errors.Is(err, notifyq.ErrNotFound):
 		return &problem{status: http.StatusNotFound, code: httpserver.CodeNotFound, detail: "The requested resource does not exist."}
 	case errors.Is(err, notifyq.ErrNotCancellable):
@@ -138,7 +144,7 @@ func fieldError(e *notifyq.InvalidError) httpserver.FieldError {
 		return httpserver.FieldError{Field: strings.ToLower(object) + "." + inner.Field, Rule: e.Rule}
 	}
 	switch e.Field {
-	case "Delay", "After", "Window":
+	case "Delay", "After", "Window", "Horizon":
 		return httpserver.FieldError{Field: strings.ToLower(e.Field) + "Seconds", Rule: e.Rule}
 	case "RecipientKey":
 		return httpserver.FieldError{Field: "recipient", Rule: e.Rule}

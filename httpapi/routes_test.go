@@ -95,6 +95,11 @@ GET    /policies                               -       401    401     403      2
 DELETE /policies/{category}                    -       401    401     403      403  404     404  404   404   404
 PUT    /policies/{category}                    -       401    401     403      403  200     200  200   200   200
 GET    /policies/{category}                    -       401    401     403      200  403     200  200   200   200
+GET    /limits                                 -       401    401     403      200  403     200  200   200   200
+GET    /tenants/{tenant}/limits                -       401    401     403      404  403     404  404   404   200
+PUT    /tenants/{tenant}/limits                -       401    401     403      403  403*    403* 403*  403*  200
+PATCH  /tenants/{tenant}/limits                -       401    401     403      403  403*    403* 403*  403*  200
+DELETE /tenants/{tenant}/limits                -       401    401     403      403  403*    403* 403*  403*  200
 POST   /channels/{channel}/pause               -       401    401     403      403  403*    403* 403*  403*  200
 POST   /channels/{channel}/resume              -       401    401     403      403  403*    403* 403*  403*  200
 GET    /webhook-endpoints                      -       401    401     403      403  403*    403* 403*  403*  200
@@ -168,7 +173,7 @@ func (c *cell) prepare(t *testing.T, s *server, i int) {
 			s.do(t, http.MethodPost, "/redrives/"+id+"/pause", "", bearer(by)...) // so that it does not end before it is asked for
 		}
 	}
-	c.names = strings.NewReplacer("{id}", id, "{key}", key, "{recipient}", recipient, "{channel}", "EMAIL", "{name}", "x", "{category}", "news", "{group}", "news")
+	c.names = strings.NewReplacer("{id}", id, "{key}", key, "{recipient}", recipient, "{channel}", "EMAIL", "{name}", "x", "{category}", "news", "{group}", "news", "{tenant}", "other")
 }
 
 const nobodysID = "01890000-0000-7000-8000-000000000001"
@@ -181,6 +186,7 @@ func (c *cell) ask(t *testing.T, s *server) answered {
 		"/notifications":             one,
 		"/contents":                  `{"content":"shared"}`,
 		"/policies/{category}":       `{}`,
+		"/tenants/{tenant}/limits":   `{}`,
 		"/notifications/batch":       `{"notifications":[` + one + `]}`,
 		"/notifications/retry":       `{"status":"FAILED","recipient":"{recipient}"}`,
 		"/notifications/search":      `{"recipient":"{recipient}"}`,
@@ -191,7 +197,7 @@ func (c *cell) ask(t *testing.T, s *server) answered {
 
 		"/notifications/cancel-by-key": `{"idempotencyKey":"{key}"}`,
 	}[c.route]
-	if c.method != http.MethodPost && c.method != http.MethodPut {
+	if c.method != http.MethodPost && c.method != http.MethodPut && c.method != http.MethodPatch {
 		text = ""
 	}
 	headers := []string{"X-Request-ID", "same"}

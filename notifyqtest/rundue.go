@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -14,6 +15,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/engine"
 	"github.com/notifyq/notifyq/internal/engine/testmode"
+	"github.com/notifyq/notifyq/internal/policy/tenant"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -28,7 +30,8 @@ const (
 // when none is due. Retries skip their backoff, so each job runs until it is SENT, FAILED or DEAD_LETTERED, or until a
 // provider or a rate limit postpones it. A job without MaxAttempts gets as many attempts as fit into
 // cfg.Retry.GiveUpAfter, about 40 by default. Jobs scheduled for later wait until they expire or [Advance] makes them
-// due. If cfg.Publisher is set, due events are published too, including those from PublishTx.
+// due. If cfg.Publisher is set, due events are published too, including those from PublishTx. The jobs of a tenant that
+// is paused or over its quota stay pending.
 //
 // RunDue overrides Concurrency, BatchSize, PollInterval and RecoveryInterval, and discards logs if Logger is nil. Give ctx
 // a deadline: jobs stay due as long as their provider returns Misconfigured.
@@ -87,6 +90,27 @@ func skipBackoff(p notifyq.RetryPolicy) func(engine.RetryPolicy) engine.RetryPol
 	}
 }
 
+// dueJobs returns zero if no job can make progress. It reads the quotas again, because a failed attempt can free one.
+func dueJobs(ctx context.Context, queue *store.Store, pool *pgxpool.Pool, channels []string) (int, error) {
+	limits, _, err := queue.ChangedTenantLimits(ctx, pool, time.Time{})
+	if err != nil {
+		return 0, err
+	}
+	full, _, err := tenant.Waiting(ctx, queue, pool, limits)
+	if err != nil {
+		return 0, err
+	}
+	if left, err := queue.DueSoon(ctx, pool, channels, soon, full); err != nil || left > 0 || len(full) == 0 {
+		return left, err
+	}
+	stillFull, _, err := tenant.Waiting(ctx, queue, pool, limits)
+	if err != nil {
+		return 0, err
+	}
+	full = slices.DeleteFunc(full, func(k store.QuotaKey) bool { return !slices.Contains(stillFull, k) })
+	return queue.DueSoon(ctx, pool, channels, soon, full)
+}
+
 // awaitQuiet returns when nothing is due and nothing is being delivered or published.
 func awaitQuiet(ctx context.Context, pool *pgxpool.Pool, cfg notifyq.WorkerConfig, done chan error) error {
 	queue := storeOf(cfg.Schema)
@@ -97,7 +121,7 @@ func awaitQuiet(ctx context.Context, pool *pgxpool.Pool, cfg notifyq.WorkerConfi
 	ticker := time.NewTicker(pollEvery)
 	defer ticker.Stop()
 	for {
-		left, err := queue.DueSoon(ctx, pool, channels, soon)
+		left, err := dueJobs(ctx, queue, pool, channels)
 		if err == nil && left == 0 && cfg.Publisher != nil {
 			left, err = queue.EventsDueSoon(ctx, pool, soon)
 		}

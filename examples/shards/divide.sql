@@ -12,6 +12,8 @@ delete from outbox_events t using gone where t.job_id = gone.id;
 delete from rate_limit_reservations t using gone where t.job_id = gone.id;
 delete from category_usage t using gone where t.job_id = gone.id;
 delete from category_policies where override and (:gone);
+delete from tenant_limits where :gone;
+delete from tenant_backlogs where :gone;
 delete from suppressions where tenant is not null and (:gone);
 delete from notification_queue t using gone where t.id = gone.id;
 delete from notification_outcomes t using gone where t.id = gone.id;

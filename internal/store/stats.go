@@ -120,13 +120,20 @@ select count(*)
   from @notification_queue q
  where q.channel = any($1) and (q.status = {processing} or q.next_attempt_at <= statement_timestamp() + $2::bigint * interval '1 microsecond')
    and not exists (select from @channel_states c where c.channel = q.channel and c.paused_at is not null)
+   and (q.status = {processing} or q.channel || ' ' || q.tenant <> all($3::text[])
+        and not exists (select from @tenant_limits l where l.tenant = q.tenant and l.paused_at is not null))
     or q.status = {pending} and q.expires_at <= statement_timestamp()
     or exists (select from @groups g where g.sweep_after is not null)`)
 
 // DueSoon counts the channels' jobs that are claimed or due within d, and the jobs that expiry or a group's sweep may
-// still change. It scans the whole queue, so use it only in tests.
-func (s *Store) DueSoon(ctx context.Context, q Querier, channels []string, d time.Duration) (int, error) {
+// still change. It omits paused tenants and the given full quotas.
+// It scans the whole queue, so use it only in tests.
+func (s *Store) DueSoon(ctx context.Context, q Querier, channels []string, d time.Duration, full []QuotaKey) (int, error) {
+	keys := make([]string, len(full))
+	for i, k := range full {
+		keys[i] = k.Channel + " " + k.Tenant
+	}
 	var n int
-	err := q.QueryRow(ctx, s.sql(dueSoonSQL), channels, micros(d)).Scan(&n)
+	err := q.QueryRow(ctx, s.sql(dueSoonSQL), channels, micros(d), keys).Scan(&n)
 	return n, err
 }

@@ -108,6 +108,8 @@ func (m *incident) scenes() map[string]*scene {
 		"group":             {path: "groups?name=spring-sale&tenant=retail"},
 		"group-paused":      {path: "tenant/groups?name=pickup-17", opens: "#actions details:last-child"},
 		"policies":          {path: "policies"},
+		"tenants":           {path: "tenants"},
+		"tenant":            {path: "tenants?name=retail"},
 		"channels":          {path: "channels", opens: "#channels"},
 		"failures":          {path: "failures"},
 		"redrive-new":       {path: "redrives/new" + like},

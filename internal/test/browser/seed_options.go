@@ -40,6 +40,9 @@ func (m *incident) seedOptions(ctx context.Context) error {
 		m.client.Policies().Set(ctx, "security", notifyq.Policy{Essential: true}, op),
 		m.client.Policies().Set(ctx, "marketing", marketing, op),
 		retail.Policies().Set(ctx, "marketing", notifyq.Policy{Limits: marketing.Limits[:1]}, op),
+		m.client.Limits().Set(ctx, "retail", notifyq.TenantLimits{
+			Backlog: 500_000, Weight: 2, Quotas: map[notifyq.Channel]notifyq.Quota{notifyq.ChannelSMS: {Daily: 50_000, Monthly: 1_000_000}},
+		}, op),
 		retail.Group("pickup-17").Pause(ctx, op),
 	)
 }

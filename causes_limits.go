@@ -1,0 +1,28 @@
+package notifyq
+
+import (
+	"slices"
+
+	"github.com/notifyq/notifyq/internal/base/shell"
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// CauseTenantPaused means that an operator paused the job's tenant; see [TenantLimits].
+const CauseTenantPaused CauseCode = "tenant_paused"
+
+// withTenantPause adds a tenant's pause to the causes of a pending job.
+func withTenantPause(l *store.TenantLimits, causes []Cause) []Cause {
+	if !l.Paused() {
+		return causes
+	}
+	command := "notifyq limits resume "
+	if l.Tenant[0] == '-' {
+		command += "-- "
+	}
+	causes = slices.DeleteFunc(causes, func(c Cause) bool { return c.Code == CauseNext || c.Code == CauseBehind })
+	afterExpiry := slices.IndexFunc(causes, func(c Cause) bool { return c.Code == CauseExpired }) + 1
+	return slices.Insert(causes, afterExpiry, Cause{
+		Code: CauseTenantPaused, Text: "The tenant was paused at " + clock(l.PausedAt) + ".",
+		Do: "Resume the tenant when the pause is no longer needed.", Command: command + shell.Join(l.Tenant),
+	})
+}

@@ -1,0 +1,94 @@
+package console
+
+import (
+	"cmp"
+	"maps"
+	"math"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/notifyq/notifyq"
+)
+
+const secondsPerDay = 24 * 60 * 60
+
+// limitsForm edits a tenant's limits. The fields of each quota end in its row number.
+type limitsForm struct{ formData }
+
+func newLimitsForm(l notifyq.TenantLimits) limitsForm {
+	f := limitsForm{formData{Values: url.Values{}}}
+	set := func(field string, value float64) {
+		if value != 0 {
+			f.Set(field, strconv.FormatFloat(value, 'f', -1, 64))
+		}
+	}
+	set("RatePerSecond", l.RatePerSecond)
+	set("Backlog", float64(l.Backlog))
+	set("Horizon", l.Horizon.Seconds()/secondsPerDay)
+	set("Weight", float64(l.Weight))
+	for i, channel := range append(slices.Sorted(maps.Keys(l.Quotas)), "") {
+		row := strconv.Itoa(i)
+		f.Set("Channel"+row, string(channel))
+		set("Daily"+row, float64(l.Quotas[channel].Daily))
+		set("Monthly"+row, float64(l.Quotas[channel].Monthly))
+	}
+	return f
+}
+
+// QuotaRows returns the row numbers.
+func (f limitsForm) QuotaRows() (rows []string) {
+	for f.Has("Channel" + strconv.Itoa(len(rows))) {
+		rows = append(rows, strconv.Itoa(len(rows)))
+	}
+	return rows
+}
+
+func (f limitsForm) limits() notifyq.TenantLimits {
+	l := notifyq.TenantLimits{
+		RatePerSecond: f.decimal("RatePerSecond", math.MaxInt32), Quotas: map[notifyq.Channel]notifyq.Quota{},
+		Backlog: int(f.integer("Backlog", 32)), Weight: int(f.integer("Weight", 32)),
+	}
+	if days := f.decimal("Horizon", math.MaxInt16); days > 0 {
+		l.Horizon = time.Duration(max(math.Round(days*secondsPerDay), 1)) * time.Second
+	}
+	for _, row := range f.QuotaRows() {
+		channel := f.channel("Channel" + row)
+		switch q := (notifyq.Quota{Daily: f.integer("Daily"+row, 64), Monthly: f.integer("Monthly"+row, 64)}); {
+		case q == notifyq.Quota{}:
+		case channel == "" || l.Quotas[channel] != notifyq.Quota{}:
+			f.Errors["Channel"+row] = "Enter a channel that is not in another row."
+		default:
+			l.Quotas[channel] = q
+		}
+	}
+	return l
+}
+
+// channel accepts the built-in channels in any case, because a quota for "sms" would have no effect.
+func (f limitsForm) channel(field string) notifyq.Channel {
+	upper := notifyq.Channel(strings.ToUpper(f.text(field)))
+	if upper == notifyq.ChannelEmail || upper == notifyq.ChannelSMS || upper == notifyq.ChannelPush {
+		return upper
+	}
+	return notifyq.Channel(f.text(field))
+}
+
+func (f limitsForm) integer(field string, bits int) int64 {
+	n, err := strconv.ParseInt(cmp.Or(f.text(field), "0"), 10, bits)
+	if err != nil {
+		f.Errors[field] = cmp.Or(rules[field], "Enter a whole number without separators.")
+	}
+	return n
+}
+
+// decimal parses a number up to a bound that prevents overflow. The library checks the exact range.
+func (f limitsForm) decimal(field string, bound float64) float64 {
+	n, err := strconv.ParseFloat(cmp.Or(f.text(field), "0"), 64)
+	if err != nil || math.IsNaN(n) || n < 0 || n > bound {
+		f.Errors[field] = rules[field]
+	}
+	return n
+}

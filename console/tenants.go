@@ -1,0 +1,145 @@
+package console
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+	"slices"
+	"time"
+
+	"github.com/notifyq/notifyq"
+)
+
+// tenantsPage is one page of the tenants that have limits.
+type tenantsPage struct {
+	Tenants []notifyq.StoredLimits
+	Next    string
+}
+
+// tenantPage is the template data for one tenant's limits and usage.
+type tenantPage struct {
+	limitsForm
+	Limits  notifyq.StoredLimits
+	Query   string
+	Usage   map[notifyq.Channel]channelUsage
+	Days    []notifyq.DailyUsage // newest first
+	NoUsage bool                 // it could not be read
+}
+
+type channelUsage struct {
+	notifyq.Quota
+	Today, ThisMonth, LastMonth int64
+}
+
+func tenantQuery(name string) string { return "?name=" + url.QueryEscape(name) }
+
+// tenants serves the tenant that the URL names, or the viewer's own, or else the list.
+func (s *site) tenants(req *request) error {
+	name := req.r.URL.Query().Get("name")
+	if own := req.viewer.Tenant; own != nil {
+		if name != "" && name != *own {
+			return errTenantScoped
+		}
+		name = *own
+	}
+	if name != "" {
+		return req.showTenant(name, limitsForm{})
+	}
+	found, next, err := req.client.Limits().List(req.ctx(), req.r.URL.Query().Get("cursor"))
+	if err == nil {
+		req.render(http.StatusOK, "tenants", "Tenants", tenantsPage{found, next})
+	}
+	return err
+}
+
+// showTenant renders a tenant's page. Without a submitted form, it fills in the current limits.
+func (req *request) showTenant(name string, form limitsForm) error {
+	limits, err := req.client.Limits().Get(req.ctx(), name)
+	if err != nil {
+		return err
+	}
+	if form.Values == nil {
+		form = newLimitsForm(limits.TenantLimits)
+	}
+	page := &tenantPage{limitsForm: form, Limits: limits, Query: tenantQuery(name)}
+	err = page.loadUsage(req.ctx(), req.client)
+	logMissing(req.options.Logger, err)
+	page.NoUsage = err != nil
+	req.render(form.status(), "tenant", "Tenant "+name, page)
+	return nil
+}
+
+// loadUsage reads the usage of this month and the last.
+func (p *tenantPage) loadUsage(ctx context.Context, client *notifyq.Client) error {
+	ctx, cancel := context.WithTimeout(ctx, partTimeout)
+	defer cancel()
+	today := time.Now().UTC().Truncate(24 * time.Hour)
+	month := today.AddDate(0, 0, 1-today.Day())
+	params := notifyq.UsageParams{Tenant: p.Limits.Tenant, From: month.AddDate(0, -1, 0)}
+	for more := true; more; more = params.Cursor != "" {
+		page, err := client.Usage(ctx, params)
+		if err != nil {
+			return err
+		}
+		p.Days, params.Cursor = append(p.Days, page.Items...), page.Next
+	}
+	slices.SortStableFunc(p.Days, func(x, y notifyq.DailyUsage) int { return y.Day.Compare(x.Day) })
+	p.Usage = make(map[notifyq.Channel]channelUsage)
+	for channel, quota := range p.Limits.Quotas {
+		p.Usage[channel] = channelUsage{Quota: quota}
+	}
+	for _, d := range p.Days {
+		u := p.Usage[d.Channel]
+		if d.Day.Before(month) {
+			u.LastMonth += d.Sent
+		} else {
+			u.ThisMonth += d.Sent
+		}
+		if d.Day.Equal(today) {
+			u.Today = d.Sent
+		}
+		p.Usage[d.Channel] = u
+	}
+	return nil
+}
+
+// saveLimits keeps the pause as it is, because another operator may have changed it since the form was loaded.
+func (s *site) saveLimits(req *request) error {
+	data, err := req.formData()
+	if err != nil {
+		return err
+	}
+	name, form := req.r.URL.Query().Get("name"), limitsForm{data}
+	limits, op := form.limits(), form.operation(req)
+	if len(form.Errors) == 0 {
+		_, err = req.client.Limits().Update(req.ctx(), name, func(l *notifyq.TenantLimits) {
+			limits.Paused = l.Paused
+			*l = limits
+		}, op)
+	}
+	if err := form.recordInvalid(err); err != nil {
+		return err
+	}
+	if len(form.Errors) > 0 {
+		return req.showTenant(name, form)
+	}
+	return req.done("tenants"+tenantQuery(name), "limits-saved")
+}
+
+func setTenantPaused(paused bool, notice string) func(*request) error {
+	return func(req *request) error {
+		op, err := req.operation()
+		if err != nil {
+			return err
+		}
+		name := req.r.URL.Query().Get("name")
+		if _, err := req.client.Limits().Update(req.ctx(), name, func(l *notifyq.TenantLimits) { l.Paused = paused }, op); err != nil {
+			return err
+		}
+		return req.done("tenants"+tenantQuery(name), notice)
+	}
+}
+
+func redirectToTenant(req *request) error {
+	return req.redirect("tenants" + tenantQuery(req.r.URL.Query().Get("name")))
+}

@@ -1,0 +1,52 @@
+package console_test
+
+import (
+	"net/http"
+	"net/url"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/console"
+)
+
+func TestTenantPageEditsLimitsAndShowsUsage(t *testing.T) {
+	t.Parallel()
+	b := open(t, console.Options{Viewer: operator})
+	const name, query = "a&b", "?name=a%26b"
+	b.schedule(notifyq.Notification{Tenant: name, IdempotencyKey: "k", Channel: "EMAIL", Recipient: "u@example.test", Payload: []byte(`{}`)})
+	b.deliver(nil)
+	b.post("tenants/pause"+query, nil)
+	b.post("tenants/limits"+query, url.Values{"RatePerSecond": {" 0.5"}, "Horizon": {"1.5"}, "Channel0": {"email"}, "Monthly0": {"2000"}})
+	for _, bad := range []string{"RatePerSecond=NaN", "Horizon=1e99", "Horizon=3651", "Backlog=-1", "Weight=1.5", "Channel0=&Daily0=1", "Channel0=!&Daily0=1"} {
+		form, err := url.ParseQuery(bad)
+		require.NoError(t, err)
+		status, page := b.post("tenants/limits"+query, form)
+		require.Equal(t, http.StatusBadRequest, status, bad)
+		require.Contains(t, page, `<strong class="bad">`, bad)
+	}
+	stored, err := b.client.Limits().Get(t.Context(), name)
+	require.NoError(t, err)
+	require.Equal(t, notifyq.TenantLimits{
+		RatePerSecond: 0.5, Horizon: 36 * time.Hour, Paused: true, Quotas: map[notifyq.Channel]notifyq.Quota{"EMAIL": {Monthly: 2000}},
+	}, stored.TenantLimits)
+	page := b.follow(b.get("tenants"), "a&amp;b")
+	for _, want := range []string{"1 of 2,000", `value="1.5"`, `name="Channel1"`, "tenants/resume" + query, "tenants/limits" + query} {
+		require.Contains(t, page, want)
+	}
+}
+
+func TestTenantViewerOnlyReadsItsOwnLimits(t *testing.T) {
+	t.Parallel()
+	b := open(t, acmeViewer(true))
+	require.NoError(t, b.client.Limits().Set(t.Context(), "acme", notifyq.TenantLimits{Backlog: 7}, notifyq.Operation{}))
+	require.Contains(t, b.get("tenants"), "7 unfinished jobs")
+	status, _ := b.send(http.MethodGet, "tenants?name=other", nil)
+	require.Equal(t, http.StatusForbidden, status)
+	for _, action := range []string{"limits", "pause", "resume"} {
+		status, _ = b.post("tenants/"+action+"?name=acme", nil)
+		require.Equal(t, http.StatusForbidden, status)
+	}
+}

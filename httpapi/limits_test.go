@@ -1,0 +1,43 @@
+package httpapi_test
+
+import (
+	"net/http"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestTenantLimitsOverHTTP(t *testing.T) {
+	t.Parallel()
+	s, operator, acme := serve(t, manyKeys(t)), bearer(allSystem), bearer(acmeAll)
+	const path = "/tenants/acme/limits"
+	s.do(t, http.MethodPut, "/tenants/bolt/limits", `{"paused":true}`, operator...)
+	s.do(t, http.MethodPut, path, `{"paused":true}`, operator...)
+	s.do(t, http.MethodPut, path, `{"backlog":1.0,"weight":3,"horizonSeconds":63072000,"quotas":{"sms":{"daily":5},"EMAIL":{"daily":1}}}`, operator...)
+	s.do(t, http.MethodPatch, path, `{"weight":0,"backlog":null,"ratePerSecond":0.5,"quotas":{"SMS":{"monthly":9},"EMAIL":{"daily":0}}}`, operator...)
+	for text, field := range map[string]string{
+		`{"backlog":-1}`: "backlog", `{"backlog":4294967297}`: "backlog", `{"weight":101}`: "weight", `{"ratePerSecond":"1"}`: "ratePerSecond",
+		`{"horizonSeconds":1e15}`: "horizonSeconds", `{"quotas":[]}`: "quotas", `{"quotas":{"":{"daily":1}}}`: "quotas", `{"rate":1}`: "body",
+		`{"quotas":{"sms":{},"SMS":{}}}`: "quotas", `{"quotas":{"SMS":{"day":1}}}`: "quotas.SMS", `{"quotas":{"SMS":{"daily":-1}}}`: "quotas",
+	} {
+		s.do(t, http.MethodPatch, path, text, operator...).requireFault(t, field)
+	}
+	stored := s.get(t, path, acme...).object(t)
+	require.Equal(t, map[string]any{
+		"tenant": "acme", "ratePerSecond": 0.5, "backlog": 1.0, "horizonSeconds": 63072000.0, "weight": 0.0, "paused": false, "pausedAt": nil,
+		"quotas": map[string]any{"SMS": map[string]any{"daily": 5.0, "monthly": 9.0}}, "updatedAt": stored["updatedAt"],
+	}, stored)
+	require.Equal(t, []any{stored}, s.get(t, "/limits", acme...).object(t)["items"])
+	require.Equal(t, http.StatusNotFound, s.get(t, "/tenants/bolt/limits", acme...).status)
+
+	first, second := body("idempotencyKey", `"1"`, "delaySeconds", "63072000"), body("idempotencyKey", `"2"`)
+	s.schedule(t, first, acme...)
+	full := s.do(t, http.MethodPost, "/notifications", second, acme...)
+	require.Equal(t, http.StatusTooManyRequests, full.status)
+	require.NotEmpty(t, full.header.Get("Retry-After"))
+	batch := s.do(t, http.MethodPost, "/notifications/batch", `{"notifications":[`+first+`,`+second+`]}`, acme...)
+	require.Regexp(t, `"replayed":true.*"backlog_full"`, string(batch.body))
+	s.do(t, http.MethodDelete, path, "", operator...)
+	s.schedule(t, second, acme...)
+	require.Len(t, s.get(t, "/limits", operator...).object(t)["items"], 1)
+}

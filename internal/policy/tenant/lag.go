@@ -1,0 +1,47 @@
+package tenant
+
+import (
+	"context"
+	"slices"
+
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// ClearHeldLag zeroes the lag of the flows that wait for their tenant's pause, rate or quota, because that wait is intended.
+func ClearHeldLag(ctx context.Context, s *store.Store, pool *pgxpool.Pool, flows []store.Backlog) error {
+	var tenants []string
+	for _, f := range flows {
+		if f.Lag > 0 && f.Tenant != "" {
+			tenants = append(tenants, f.Tenant)
+		}
+	}
+	if len(tenants) == 0 {
+		return nil
+	}
+	limits, err := s.LimitsOfTenants(ctx, pool, slices.Compact(tenants))
+	if err != nil {
+		return err
+	}
+	quotas, rates, err := Waiting(ctx, s, pool, limits)
+	if err != nil {
+		return err
+	}
+	heldTenants, heldChannels := make(map[string]bool), make(map[store.QuotaKey]bool)
+	for i := range limits {
+		heldTenants[limits[i].Tenant] = limits[i].Paused()
+	}
+	for _, tenant := range rates {
+		heldTenants[tenant] = true
+	}
+	for _, key := range quotas {
+		heldChannels[key] = true
+	}
+	for i, f := range flows {
+		if heldTenants[f.Tenant] || heldChannels[store.QuotaKey{Tenant: f.Tenant, Channel: f.Channel}] {
+			flows[i].Lag = 0
+		}
+	}
+	return nil
+}
