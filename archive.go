@@ -31,11 +31,12 @@ import (
 type Archive func(ctx context.Context, tx pgx.Tx, jobs []ArchivedJob) error
 
 // ArchivedJob is the complete record of a job that is about to be deleted. Its JSON encoding matches the HTTP API's
-// job, with the additional members erasedAt, payload and attempts.
+// job, with the additional members erasedAt, payload, attempts and, if there are any, reports.
 type ArchivedJob struct {
 	Job      Job
 	Payload  json.RawMessage // null if the job is sensitive or was erased
 	Attempts []Attempt       // as returned by Client.Attempts
+	Reports  []Report        // as returned by Client.Reports
 }
 
 // take converts the rows and calls the archive function.
@@ -48,7 +49,11 @@ func (a Archive) take(ctx context.Context, tx pgx.Tx, found []store.Archived) (e
 	jobs := make([]ArchivedJob, len(found))
 	for i := range found {
 		jobs[i] = ArchivedJob{Job: jobFromRow(&found[i].Job), Payload: found[i].Payload, Attempts: attemptsFromRows(found[i].Attempts)}
-		if j := &jobs[i].Job; j.Status == StatusSent {
+		j := &jobs[i].Job
+		if len(found[i].Reports) > 0 {
+			jobs[i].Reports = reportsFromRows(j, found[i].Reports)
+		}
+		if j.Status == StatusSent && j.Reason != ReasonReported {
 			jobs[i].Attempts = append(jobs[i].Attempts, Attempt{
 				RedriveCount: j.RedriveCount, Number: j.AttemptCount, EndedAt: j.SentAt, Class: "sent", Provider: j.Provider,
 			})
@@ -152,9 +157,12 @@ type archivedBody struct {
 	Digest          *archivedDigest `json:"digest"`
 	DigestID        *string         `json:"digestId"`
 	DigestSize      int             `json:"digestSize"`
+	DeliveryState   *string         `json:"deliveryState"`
+	DeliveryStateAt archivedTime    `json:"deliveryStateAt"`
 
 	Payload  json.RawMessage   `json:"payload"`
 	Attempts []archivedAttempt `json:"attempts"`
+	Reports  []archivedReport  `json:"reports,omitempty"`
 }
 
 type archivedDigest struct {
@@ -187,6 +195,7 @@ func (j *ArchivedJob) body() archivedBody {
 		Group: orNull(j.Job.Group), Category: orNull(j.Job.Category), TimeZone: orNull(j.Job.TimeZone), Sensitive: j.Job.Sensitive,
 		FallbackID: idOrNull(j.Job.FallbackID), FallbackFor: idOrNull(j.Job.FallbackFor), FallbackStarted: j.Job.FallbackStarted,
 		DigestID: idOrNull(j.Job.DigestID), DigestSize: j.Job.DigestSize,
+		DeliveryState: orNull(string(j.Job.DeliveryState)), DeliveryStateAt: archivedTime(j.Job.DeliveryStateAt), Reports: archivedReports(j.Reports),
 		Payload: j.Payload, Attempts: make([]archivedAttempt, len(j.Attempts)),
 	}
 	if d := j.Job.Digest; d.Window != 0 || j.Job.DigestSize != 0 {

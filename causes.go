@@ -16,12 +16,12 @@ import (
 func explain(job *Job, at *store.Situation) []Cause {
 	switch job.Status {
 	case StatusPending:
-		return pendingCauses(job, at)
+		return append(pendingCauses(job, at), deliveryCauses(job)...)
 	case StatusProcessing:
-		return []Cause{processingCause(job, at)}
+		return append([]Cause{processingCause(job, at)}, deliveryCauses(job)...)
 	case StatusSent, StatusFailed, StatusDeadLettered, StatusCancelled:
 	}
-	causes := []Cause{withFallback(job, finishedCause(job, at))}
+	causes := append([]Cause{withFallback(job, finishedCause(job, at))}, deliveryCauses(job)...)
 	if c, ok := eventCause(at.Event, at.Now); ok {
 		causes = append(causes, c)
 	}
@@ -61,10 +61,7 @@ func outcome(job *Job, at *store.Situation) Cause {
 	}
 	switch job.Status {
 	case StatusSent:
-		return Cause{
-			Code: CauseSent, Text: "The provider accepted the notification at " + clock(job.SentAt) + ". This does not confirm that it reached the recipient.",
-			Do: "Search the provider's logs for the provider ID or the job ID.",
-		}
+		return sentCause(job)
 	case StatusCancelled:
 		if job.DigestID != uuid.Nil {
 			return digestedCause(job)
@@ -248,6 +245,8 @@ func notDueCause(job *Job, at *store.Situation) Cause {
 	switch {
 	case strings.HasPrefix(at.Job.WaitsFor, store.WaitsForCategory):
 		return policyCause(job, at.Job.WaitsFor)
+	case at.Job.WaitsFor == store.WaitsForReport:
+		return awaitingReportCause(job)
 	case at.Job.WaitsFor == store.WaitsForSnooze:
 		return Cause{Code: CauseSnoozed, Until: job.NextAttemptAt, Text: "The Prepare hook snoozed the job until " + clock(job.NextAttemptAt) + "."}
 	case at.Job.WaitsFor == store.WaitsForPolicy:

@@ -67,6 +67,9 @@ type ClientConfig struct {
 	// is unavailable or does not have the job yet. Use WithReadAge to measure staleness. The caller must close the
 	// pool.
 	Reads *pgxpool.Pool
+	// ReportEvents makes RecordReports write events to the outbox: TopicDelivered, TopicBounced, TopicComplained,
+	// TopicDropped, and one for each suppression that it adds.
+	ReportEvents bool
 	// TenantWebhooks is required to create tenants' webhook endpoints, change their URLs and rotate their secrets.
 	TenantWebhooks *TenantWebhooks
 }
@@ -87,6 +90,7 @@ type Client struct {
 	workers  *engine.LocalWorkers
 	commits  *commits
 	reads    *reads
+	reports  *reportCommits
 	servers  *replica.Reads // routes reads to the replica or the primary
 
 	packer     *content.Packer
@@ -142,7 +146,7 @@ func NewClient(pool *pgxpool.Pool, cfg ClientConfig) (*Client, error) {
 	c.redrives = c.newWakers(store.KindRedrives)
 	c.packer, c.references = new(content.Packer), references.New(c.store)
 	c.workers = engine.NewLocalWorkers()
-	c.commits, c.reads = newCommits(c), newReads(c)
+	c.commits, c.reads, c.reports = newCommits(c), newReads(c), newReportCommits(c)
 	c.servers = replica.New(pool, cfg.Reads, cfg.Logger)
 	return c, nil
 }

@@ -116,6 +116,9 @@ func (c *Client) eraseAll(ctx context.Context, p *EraseParams, tenant *string, f
 	}
 	err = cmp.Or(err, c.inTx(ctx, func(q store.Querier) (err error) {
 		for _, recipient := range recipients {
+			if err := c.store.EraseReports(ctx, q, c.suppressionAddresses(recipient), tenant); err != nil {
+				return err
+			}
 			if err := c.store.EraseHolds(ctx, q, breaker.TraitsOf("", recipient).Recipient, tenant); err != nil {
 				return err
 			}

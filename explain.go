@@ -119,6 +119,7 @@ func (c *Cause) redactForTenant() {
 	switch c.Code {
 	case CauseFallback, CauseCancelling, CauseGroupPaused:
 	case CauseExpired, CauseRateLimited, CauseRetry, CauseNotDue, CauseSent, CauseFailed, CauseDeadLettered, CauseCancelled:
+	case CauseAwaitingReport, CauseDropped, CauseDelivered, CauseBounced, CauseComplained:
 	case CauseQuietHours, CauseCategoryLimit, CauseDigestWindow:
 	default:
 		c.Do, c.Command = adviceOperator, ""
@@ -204,9 +205,11 @@ type ChannelState struct {
 	// Limited is the number of jobs deferred by a recipient's rate limit. It is a lower bound: only the next 300 jobs to
 	// become due in each priority are examined.
 	Limited int
+	// Reports holds the counts behind the bounce and complaint rates.
+	Reports ReportRates
 }
 
-// ChannelStates returns every channel that is paused, has a worker or has pending jobs. It reads from the primary. It
+// ChannelStates returns every channel that is paused, or has a worker, pending jobs or recent reports. It reads from the primary. It
 // fails with a validation error on a client returned by [Client.ForTenant].
 func (c *Client) ChannelStates(ctx context.Context) ([]ChannelState, error) {
 	if err := c.checkWhole("channels are shared by all tenants"); err != nil {
@@ -234,7 +237,7 @@ func (c *Client) ChannelStates(ctx context.Context) ([]ChannelState, error) {
 		states[i] = ChannelState{
 			Channel: Channel(r.Name), PausedAt: utc(r.PausedAt), PausedBy: r.PausedBy.Actor, PausedFor: r.PausedBy.Reason,
 			DoubtedAt: utc(r.DoubtedAt), ProbeAt: utc(r.ProbeAt), Workers: serving[Channel(r.Name)], Due: r.Due, Lag: r.Lag, Limited: r.Limited,
-			ReadyLag: r.Lag,
+			ReadyLag: r.Lag, Reports: ReportRates(r.Reports),
 		}
 	}
 	if err := c.excludeHeld(ctx, states); err != nil {

@@ -198,6 +198,7 @@ func jobFromRow(r *store.Job) Job {
 		Group: r.Group, Category: r.Category, TimeZone: r.TimeZone, Sensitive: r.Sensitive,
 		FallbackID: r.FallbackID, FallbackFor: r.FallbackFor, FallbackStarted: r.FallbackStarted,
 		Digest: Digest{Key: r.DigestKey, Window: r.DigestWindow}, DigestID: r.DigestID, DigestSize: r.DigestSize,
+		DeliveryState: DeliveryState(r.DeliveryState), DeliveryStateAt: utc(r.DeliveryStateAt),
 		ErasedAt: utc(r.ErasedAt), RedriveCount: int(r.RedriveCount), LastRedrivenAt: utc(r.LastRedrivenAt),
 		ReconciliationGranted: r.Granted, CreatedAt: utc(r.Created), UpdatedAt: utc(r.Updated),
 	}

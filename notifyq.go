@@ -192,6 +192,9 @@ type Job struct {
 	Digest     Digest
 	DigestID   uuid.UUID
 	DigestSize int
+	// DeliveryState comes from delivery reports and is independent of Status. DeliveryStateAt is that report's time.
+	DeliveryState   DeliveryState
+	DeliveryStateAt time.Time
 }
 
 // Attempt records one delivery attempt.

@@ -29,18 +29,17 @@ const MaxReports = 10_000
 
 // Report is a delivery report about one address of a message. It needs a JobID, a ProviderID or an Address.
 type Report struct {
-	// Provider names the source, such as "ses". It is required, must match [A-Za-z][A-Za-z0-9_.-]{0,63} and is used as a
-	// metric label.
+	// Provider names the source, such as "ses". It is required, must match [A-Za-z][A-Za-z0-9_.-]{0,63}.
 	Provider string
-	// EventID is the source's ID for the event, at most 512 bytes. Reports with the same Provider, EventID, Kind, message
-	// and Address are duplicates. If EventID is empty, At takes its place.
+	// EventID is the source's ID for the event, at most 512 bytes. It, or else At, identifies a repeated opt-out or
+	// a repeated report without a job. Other reports are duplicates if they have the same job, Kind and Address.
 	EventID string
 	Kind    ReportKind
 	// JobID is the Delivery.Key that the vendor returned. Without it, the job is found by ProviderID, which is compared
-	// with Receipt.ProviderID, among the recent jobs of Address.
+	// with Receipt.ProviderID, among the latest 100 jobs to Address and the latest 50,000 finished jobs.
 	JobID      uuid.UUID
 	ProviderID string
-	// Address is the recipient, cc or bcc that the report is about. The default is the job's recipient.
+	// Address is the recipient, cc or bcc that the report is about, at most 4,096 bytes. The default is the job's recipient.
 	Address string
 	// Channel is the channel on which Address is suppressed if no job is found. Without it, such a report suppresses
 	// nothing.
@@ -51,7 +50,7 @@ type Report struct {
 	Code string
 	// Detail is the vendor's diagnostic text. It is truncated to 1,024 bytes, and not stored for a sensitive job.
 	Detail string
-	// SuppressFor limits how long a ReportBounced suppresses the address. Zero means no limit.
+	// SuppressFor is how long a ReportBounced suppresses the address. The default is 90 days and the maximum [Horizon].
 	SuppressFor time.Duration
 	// Unauthenticated marks a report that anyone could have forged, such as a bounce mail. It is ignored unless JobID and
 	// Address name a job and one of its addresses, and it never changes the job's status.

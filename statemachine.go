@@ -40,7 +40,7 @@ var operatorTransitions = map[Status][]Status{
 	StatusDeadLettered: {StatusPending},
 }
 
-// Terminal reports whether s is a final status, which never changes automatically.
+// Terminal reports whether s is a final status, which only a redrive or a delivery report can change.
 func (s Status) Terminal() bool {
 	return s.valid() && len(automaticTransitions[s]) == 0
 }

@@ -273,6 +273,7 @@ func (w *Worker) engineConfig(own *pgxpool.Pool, events *listen.Throttle) engine
 		Pauses: breaker.Pauses{First: cooldown, Max: max(breaker.Usual.Max, cooldown)},
 		Clock:  w.cfg.clock, DisableBreaker: test.DisableBreaker, RecoveryGrace: test.RecoveryGrace,
 	}
+	cfg.Evidence = w.reportCheck(own).Evidence
 	if w.cfg.Archive != nil {
 		cfg.Archive = w.cfg.Archive.take
 	}

@@ -104,6 +104,10 @@ type WorkerConfig struct {
 	// the job expires, and a success that shows the fault is over brings one forward. The default is 5; the range is 1 to
 	// 1,000.
 	MaxUnansweredCalls int
+	// ReportWait is how long after an unknown outcome a retry waits for a delivery report, at most 1 h and half of the
+	// time until the job expires. By default it is 15 s on channels that receive reports (see [Client.ExpectReports]), and
+	// other channels do not wait. A negative value turns the wait off. It does not apply if the provider deduplicates.
+	ReportWait time.Duration
 	// Prepare, if set, runs before every attempt, once the job has passed its stored policies. It may replace d.Payload for
 	// this attempt, or return [Snooze] or [Skip]. Any other error counts as a failed attempt, but not against the provider;
 	// a [Permanent] one fails the job. Prepare occupies a delivery slot, has a timeout as long as the provider's, and must be
@@ -264,6 +268,8 @@ func (cfg *WorkerConfig) validate() error {
 		return invalid("LowPriorityShare", "must be between 0 and 0.9")
 	case cfg.MaxUnansweredCalls < 1 || cfg.MaxUnansweredCalls > MaxAttemptsLimit:
 		return invalid("MaxUnansweredCalls", "must be between 1 and 1,000")
+	case cfg.ReportWait > time.Hour:
+		return invalid("ReportWait", "must be at most 1h")
 	case cfg.PayloadMemoryBytes < 1<<20:
 		return invalid("PayloadMemoryBytes", "must be at least 1 MiB")
 	case cfg.Retention != 0 && cfg.Retention < time.Minute:

@@ -21,6 +21,7 @@ func TestArchivedJobsAreAsTheAPIShowsThem(t *testing.T) {
 		SentAt: at, FailedAt: at, DeadLetteredAt: at, CancelledAt: at, RedriveCount: 1, LastRedrivenAt: at, CreatedAt: at, UpdatedAt: at,
 		Group: "g", Category: "c", TimeZone: "UTC", Sensitive: true, FallbackID: uuid.New(), FallbackFor: uuid.New(), FallbackStarted: true,
 		Digest: notifyq.Digest{Key: "d", Window: time.Minute}, DigestID: uuid.New(), DigestSize: 2,
+		DeliveryState: notifyq.DeliveryBounced, DeliveryStateAt: time.Now(),
 	}
 	attempt := notifyq.Attempt{RedriveCount: 1, Number: 2, StartedAt: at, EndedAt: at, Class: "timeout", Error: "e", Worker: "w"}
 	for _, archived := range []notifyq.ArchivedJob{

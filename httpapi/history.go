@@ -13,6 +13,19 @@ type historyBody struct {
 	_          struct{}           `additionalProperties:"true"`
 	Operations []jobOperationBody `json:"operations" nullable:"false"`
 	Events     []jobEventBody     `json:"events" nullable:"false"`
+	Reports    []jobReportBody    `json:"reports" nullable:"false"`
+}
+
+type jobReportBody struct {
+	_             struct{}  `additionalProperties:"true"`
+	Kind          string    `json:"kind" example:"bounced" doc:"Future versions may add kinds"`
+	At            timestamp `json:"at"`
+	Provider      string    `json:"provider" example:"ses"`
+	ProviderID    *string   `json:"providerId"`
+	Address       *string   `json:"address" doc:"The recipient, cc or bcc; null after erasure"`
+	Code          *string   `json:"code" doc:"The vendor's status code"`
+	Detail        *string   `json:"detail" doc:"The vendor's diagnostic text"`
+	Authenticated bool      `json:"authenticated" doc:"False for a bounce or feedback mail, which can be forged"`
 }
 
 type jobOperationBody struct {
@@ -41,8 +54,8 @@ func (a *api) historyEndpoint() endpoint {
 	return endpoint{
 		op: huma.Operation{
 			OperationID: "get-notification-history", Method: http.MethodGet, Path: "/notifications/{id}/history",
-			Summary:     "Retrieve a job's audit log and events",
-			Description: "Returns the job's latest 100 operator actions and 100 events, oldest first.",
+			Summary:     "Retrieve a job's audit log, events and delivery reports",
+			Description: "Returns the job's latest 100 operator actions and 100 events, and its delivery reports, oldest first.",
 			Tags:        []string{tagNotifications},
 		},
 		scope:     ScopeRead,
@@ -58,12 +71,16 @@ func (a *api) historyEndpoint() endpoint {
 				return reply{}, err
 			}
 			events, err := c.client.JobEvents(ctx, id)
-			return reply{body: newHistoryBody(operations, events)}, err
+			if err != nil {
+				return reply{}, err
+			}
+			reports, err := c.client.Reports(ctx, id)
+			return reply{body: newHistoryBody(operations, events, reports)}, err
 		},
 	}
 }
 
-func newHistoryBody(operations []notifyq.JobOperation, events []notifyq.JobEvent) historyBody {
+func newHistoryBody(operations []notifyq.JobOperation, events []notifyq.JobEvent, reports []notifyq.Report) historyBody {
 	body := historyBody{Operations: make([]jobOperationBody, len(operations)), Events: make([]jobEventBody, len(events))}
 	for i, o := range operations {
 		body.Operations[i] = jobOperationBody{At: timestamp(o.At), Action: o.What, Actor: orNull(o.Actor), Reason: orNull(o.Reason)}
@@ -74,6 +91,13 @@ func newHistoryBody(operations []notifyq.JobOperation, events []notifyq.JobEvent
 			ID: e.ID.String(), Topic: e.Topic, CreatedAt: timestamp(e.CreatedAt), NextAttemptAt: timestamp(e.NextAttemptAt),
 			PublishedAt: timestamp(e.PublishedAt), ParkedAt: timestamp(e.ParkedAt), ParkedReason: orNull(string(e.Reason)),
 			Failures: e.Failures, Endpoint: orNull(e.Endpoint), LastError: orNull(e.LastError),
+		}
+	}
+	body.Reports = make([]jobReportBody, len(reports))
+	for i, r := range reports {
+		body.Reports[i] = jobReportBody{
+			Kind: string(r.Kind), At: timestamp(r.At), Provider: r.Provider, ProviderID: orNull(r.ProviderID), Address: orNull(r.Address),
+			Code: orNull(r.Code), Detail: orNull(r.Detail), Authenticated: !r.Unauthenticated,
 		}
 	}
 	return body

@@ -46,6 +46,8 @@ type jobBody struct {
 	Digest          *jobDigestBody `json:"digest" doc:"Null unless the job is a digest or a digest item"`
 	DigestID        *string        `json:"digestId" format:"uuid" doc:"On a digest item, the ID of the digest that includes it"`
 	DigestSize      int            `json:"digestSize" minimum:"0" doc:"On a digest, the number of items; otherwise 0"`
+	DeliveryState   *string        `json:"deliveryState" doc:"dropped, delivered, bounced or complained; null until a delivery report arrives"`
+	DeliveryStateAt timestamp      `json:"deliveryStateAt" nullable:"true" doc:"The time in that report"`
 
 	Replaced int `json:"replaced,omitempty" doc:"Number of pending jobs that replace cancelled. Only in the response that creates the job"`
 	InFlight int `json:"inFlight,omitempty" doc:"Number of replaced jobs that were processing and may still be sent. Only in the response that creates the job"`
@@ -77,6 +79,7 @@ func newJobBody(j *notifyq.Job) jobBody {
 		Group: orNull(j.Group), Category: orNull(j.Category), TimeZone: orNull(j.TimeZone), Sensitive: j.Sensitive,
 		FallbackID: idOrNull(j.FallbackID), FallbackFor: idOrNull(j.FallbackFor), FallbackStarted: j.FallbackStarted,
 		Digest: newJobDigestBody(j), DigestID: idOrNull(j.DigestID), DigestSize: j.DigestSize,
+		DeliveryState: orNull(string(j.DeliveryState)), DeliveryStateAt: timestamp(j.DeliveryStateAt),
 	}
 }
 

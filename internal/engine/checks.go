@@ -11,7 +11,12 @@ import (
 
 // needsCheck reports whether j must pass the gate, or pass it again, before it starts.
 func (j *Job) needsCheck(now time.Time) bool {
-	return now.Sub(j.checkedAt) > gate.MaxAge && (j.rulesOutdated(now) || j.lane.checks.Apply(j.Claimed))
+	return j.verdictOutdated(now) && (j.rulesOutdated(now) || j.lane.checks.Apply(j.Claimed))
+}
+
+// verdictOutdated is always true after an unknown outcome, because a report can arrive at any moment.
+func (j *Job) verdictOutdated(now time.Time) bool {
+	return j.MayBeDelivered || now.Sub(j.checkedAt) > gate.MaxAge
 }
 
 // check sets the verdicts of the jobs that a check applies to.
@@ -20,7 +25,7 @@ func (e *Engine) check(ctx context.Context, jobs []*Job) {
 	var claims []gate.Job
 	now := time.Now()
 	for _, j := range jobs {
-		if now.Sub(j.checkedAt) <= gate.MaxAge {
+		if !j.verdictOutdated(now) {
 			continue
 		}
 		if j.checkedAt = now; e.cfg.Checks.Apply(j.Claimed) {

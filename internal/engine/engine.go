@@ -77,6 +77,8 @@ type Config struct {
 	// DeliverBatch is like Deliver for jobs that share a call. It returns a result for each.
 	DeliverBatch func(ctx context.Context, jobs []*Job) []Result
 	Decide       RetryPolicy
+	// Evidence, which may be nil, looks up the delivery reports of jobs whose outcome is unknown.
+	Evidence func(ctx context.Context, jobs []uuid.UUID) (map[uuid.UUID]store.Evidence, error)
 	// Checks and Prepare, which may be nil, make up the pre-send gate.
 	Checks  gate.Checks
 	Prepare func(ctx context.Context, job *Job) Prepared

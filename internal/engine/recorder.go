@@ -78,6 +78,7 @@ func (r *recorder) answered(jobs, failures int) {
 }
 
 func (r *recorder) write(ctx context.Context, batch []outcome) (writeback.Written, error) {
+	r.applyReports(ctx, batch)
 	now := time.Now()
 	b := store.Batch{Worker: r.e.cfg.ID, Events: r.e.cfg.Events, Sent: make([]store.Sent, 0, len(batch))}
 	for i := range batch {

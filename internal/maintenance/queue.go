@@ -60,6 +60,8 @@ func (q Queue) Tasks() []Task {
 		{Name: "usage log", Every: 10 * q.Every, Step: q.prune("worker.forget_failed", q.Store.CompactUsage), Wake: q.UsageRead},
 		{Name: "quota reservations", Every: time.Hour, Step: q.prune("worker.forget_failed", q.Store.PruneQuotaReservations)},
 		{Name: "rollups", Every: 10 * q.Every, Step: q.prune("worker.forget_failed", q.Store.PruneOutcomes)},
+		{Name: "unmatched reports", Every: 10 * q.Every, Step: q.prune("worker.forget_failed", q.Store.PruneUnmatchedReports)},
+		{Name: "report counts", Every: 10 * q.Every, Step: q.prune("worker.forget_failed", q.Store.PruneReportCounts)},
 		{Name: "offline workers", Every: min(10*q.Every, store.BeatEvery/2), Step: q.sweepWorkers()},
 	}
 }

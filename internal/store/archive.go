@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -21,6 +22,7 @@ type Archived struct {
 	Job      Job
 	Payload  []byte
 	Attempts []Attempt
+	Reports  []Report
 	packed   bool
 }
 
@@ -51,12 +53,12 @@ select ` + attemptColumnsSQL + `, a.id
 
 var deleteOldSQL = register(`
 with mine as materialized (
-    select o.id, o.status, o.redrive_count from unnest($1::uuid[]) x (id) join @notification_outcomes o on o.id = any(array[x.id])
+    select o.id, o.status, o.redrive_count, o.reason from unnest($1::uuid[]) x (id) join @notification_outcomes o on o.id = any(array[x.id])
 ), outcome as (
     delete from @notification_outcomes o using mine where o.id = any(array[mine.id]) returning o.id
 ), attempt as (
     delete from @notification_attempts a using mine where a.id = any(array[mine.id])
-), ` + deleteNotificationsSQL + `
+), ` + deleteJobReportsSQL + `, ` + deleteNotificationsSQL + `
 select count(*) from outcome`)
 
 // ArchiveJobs is like PruneJobs, but first passes the jobs to take in the same transaction. Nothing is deleted if take
@@ -130,6 +132,14 @@ func (s *Store) archived(ctx context.Context, q Querier, ids []pgtype.UUID) ([]A
 	place := make(map[uuid.UUID]int, len(found))
 	for i := range found {
 		place[found[i].Job.ID] = i
+	}
+	reports, err := s.Reports(ctx, q, slices.Collect(maps.Keys(place))...)
+	if err != nil {
+		return nil, err
+	}
+	for _, r := range reports {
+		a := &found[place[r.JobID]]
+		a.Reports = append(a.Reports, r)
 	}
 	_, err = collect(ctx, q, s.sql(archivedAttemptsSQL), []any{ids}, func(row pgx.CollectableRow) (none struct{}, err error) {
 		var id uuid.UUID

@@ -17,6 +17,7 @@ type ChannelRow struct {
 	Due                int       // jobs, up to AheadCap+1
 	Lag                time.Duration
 	Limited            int // rate-limited jobs among the next limitedCap of each priority
+	Reports            ReportRates
 }
 
 // limitedCap limits reservation lookups. Rate-limited jobs have no index, because it would slow every admission. With a
@@ -72,6 +73,7 @@ func (s *Store) ChannelStates(ctx context.Context, pool *pgxpool.Pool) (known []
 			known = append(known, c)
 			return err
 		})
+		s.queueReportRates(b, &known)
 	})
 	return known, err
 }

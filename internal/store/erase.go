@@ -68,7 +68,7 @@ with mine as materialized (
     update @notification_attempts a set error = null from mine where a.id = any(array[mine.id])
 ), slot as (
     delete from @rate_limit_reservations r using mine where r.job_id = any(array[mine.id])
-), erased as (
+), ` + deleteJobReportsSQL + `, erased as (
     update @notifications n
        set recipient = '', recipient_key = '', payload = 'null', request_fingerprint = '', trace_context = null,
            masked_key = nullif(($2::text[])[array_position($1::uuid[], n.id)], n.idempotency_key), erased_at = statement_timestamp()

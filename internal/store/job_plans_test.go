@@ -130,7 +130,7 @@ func (p *planTables) housekeepingPlans() map[string]planned {
 		},
 		"prune jobs": {
 			sql: p.store.sql(pruneJobsSQL), args: from,
-			reads:  []string{"outbox_events_pkey", "notification_queue_pkey", "notification_outcomes_pkey", "notification_attempts_pkey", "notifications_pkey"},
+			reads:  []string{"delivery_reports_pkey", "outbox_events_pkey", "notification_queue_pkey", "notification_outcomes_pkey", "notification_attempts_pkey", "notifications_pkey"},
 			bounds: bounds("notification_outcomes_pkey", "id > "),
 		},
 		"prune events": {
@@ -156,7 +156,7 @@ func (p *planTables) housekeepingPlans() map[string]planned {
 		},
 		"delete old jobs": {
 			sql: p.store.sql(deleteOldSQL), args: []any{uuids([]uuid.UUID{anID})},
-			reads: []string{"outbox_events_pkey", "notification_outcomes_pkey", "notification_attempts_pkey", "notifications_pkey"},
+			reads: []string{"delivery_reports_pkey", "outbox_events_pkey", "notification_outcomes_pkey", "notification_attempts_pkey", "notifications_pkey"},
 		},
 		"prune own events": {
 			sql: p.store.sql(pruneOwnEventsSQL), args: []any{lowAt(Mark{}), micros(time.Hour), planBatch},

@@ -21,6 +21,8 @@ type Job struct {
 	LastError, Reason, ProviderID, LockedBy                string
 	ErrorCode, Provider, Warning                           string
 	ScheduledAt, NextAttemptAt, ExpiresAt, LeasedUntil     time.Time
+	DeliveryState                                          string
+	DeliveryStateAt                                        time.Time
 	FinishedAt, LastRedrivenAt, ErasedAt, Created, Updated time.Time
 }
 
@@ -32,7 +34,7 @@ const jobColumns = `
        coalesce(o.redrive_count, q.redrive_count, 0), coalesce(o.reconciliation_granted, q.reconciliation_granted, false),
        coalesce(o.last_error, q.last_error, ''), coalesce(o.reason, ''), coalesce(o.provider_id, ''), coalesce(q.locked_by, ''),
        coalesce(o.error_code, q.error_code, ''), coalesce(o.provider, q.provider, ''), coalesce(o.warning, ''), o.private_reason is true,
-       ` + optionsSQL + `, coalesce(q.waits_for, ''),
+       ` + optionsSQL + `, coalesce(q.waits_for, ''), coalesce(n.delivery_state, ''), n.delivery_state_at,
        n.scheduled_at, q.next_attempt_at, n.expires_at, q.leased_until, o.finished_at,
        coalesce(o.last_redriven_at, q.last_redriven_at), n.erased_at, n.created_at, coalesce(o.finished_at, q.updated_at, n.created_at)`
 
@@ -115,6 +117,8 @@ func (j *Job) targets() []any {
 		&j.PrivateReason,
 		optionsScanner{&j.Options},
 		&j.WaitsFor,
+		&j.DeliveryState,
+		moment{&j.DeliveryStateAt},
 		moment{&j.ScheduledAt},
 		moment{&j.NextAttemptAt},
 		moment{&j.ExpiresAt},
@@ -127,7 +131,7 @@ func (j *Job) targets() []any {
 	}
 }
 
-// Attempt is one recorded attempt. The last attempt of a sent job is derived from its outcome.
+// Attempt is one recorded attempt. The last attempt of a sent job is derived from its outcome, unless a report settled it.
 type Attempt struct {
 	RedriveCount         int32
 	Number               int16
@@ -149,7 +153,7 @@ select ` + attemptColumnsSQL + `
   from @notification_attempts a where a.id = $1
 union all
 select o.redrive_count, o.attempt_count, null, o.finished_at, 'sent', '', '', '', coalesce(o.provider, '')
-  from @notification_outcomes o where o.id = $1 and o.status = {sent}
+  from @notification_outcomes o where o.id = $1 and o.status = {sent} and o.reason is null
  order by 1, 2`)
 
 // Attempts reads the attempts of a job, oldest first.

@@ -31,7 +31,7 @@ func (p *planTables) operatorPlans() map[string]planned {
 		"named forms":        {sql: p.store.sql(namedFormsSQL), args: []any{"ann@example.com", none}, reads: []string{"notifications_named_recipient"}},
 		"erase finished": {
 			sql: p.store.sql(eraseFinishedSQL), args: []any{uuids(p.ids()), []string{"key"}},
-			reads: []string{jobByID, outcomeByID, "notification_attempts_pkey", slotByID},
+			reads: []string{jobByID, outcomeByID, "notification_attempts_pkey", slotByID, "delivery_reports_pkey"},
 		},
 	}
 	for _, tenant := range planTenants() {

@@ -29,7 +29,7 @@ with walk as materialized (
      order by o.id
      limit $3
 ), mine as materialized (
-    select o.id, o.status, o.redrive_count from walk join @notification_outcomes o on o.id = any(array[walk.id])
+    select o.id, o.status, o.redrive_count, o.reason from walk join @notification_outcomes o on o.id = any(array[walk.id])
      where walk.old and o.finished_at < statement_timestamp() - $2::bigint * interval '1 microsecond'
        and ` + noFallbackWaitsSQL + `
        for update of o skip locked
@@ -39,7 +39,7 @@ var pruneJobsSQL = register(oldJobsSQL + `, outcome as (
     delete from @notification_outcomes o using mine where o.id = any(array[mine.id]) returning o.id
 ), attempt as (
     delete from @notification_attempts a using mine where a.id = any(array[mine.id])
-), ` + deleteNotificationsSQL + `
+), ` + deleteJobReportsSQL + `, ` + deleteNotificationsSQL + `
 select (select count(*) from walk), (select count(*) from outcome), (select max(id::text)::uuid from walk)`)
 
 // PruneJobs scans up to limit jobs after the given ID and deletes each one that finished more than keep ago.

@@ -35,7 +35,7 @@ func Tables() []string {
 	return []string{
 		"notifications", "notification_queue", "claim_marks", "notification_outcomes", "notification_attempts", "operations",
 		"rate_limit_reservations", "outbox_events", "channel_states", "webhook_endpoints", "workers", redrives, "outcome_minutes", "holds",
-		"provider_rates", "contents", "category_policies", "category_usage", "groups",
+		"provider_rates", "contents", "delivery_reports", "report_counts", "worker_options", "category_policies", "category_usage", "groups",
 		"suppressions", "suppression_secret",
 		"tenant_usage", "tenant_usage_log", "quota_reservations", "tenant_rates",
 		"tenant_endpoints", "webhook_deliveries",

@@ -1,0 +1,90 @@
+package delivery
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// Report is a validated report and, after Record, its result.
+type Report struct {
+	store.Report
+	EventID string
+
+	Result  Result
+	Settled bool // it made its job SENT
+
+	job     *store.ReportedJob // nil if unmatched
+	copy    bool               // it is about a cc or bcc
+	recheck bool               // a worker may be able to match or settle it later
+	rematch bool               // it was stored as unmatched before
+	counted bool               // it was counted then
+}
+
+// Result is what Record did with a report.
+type Result uint8
+
+// The results.
+const (
+	Stored Result = iota
+	Duplicate
+	Ignored
+)
+
+func (r *Report) allows(tenant string) bool { return r.Tenant == nil || *r.Tenant == tenant }
+
+func (r *Report) proves() bool {
+	return r.Authenticated && r.JobID != uuid.Nil && effects[r.Kind].proof
+}
+
+func (r *Report) isKeyword() bool { return r.Kind == stopped || r.Kind == restarted }
+
+// eventKey identifies the event at its source.
+func (r *Report) eventKey() uuid.UUID {
+	event, tenant := r.EventID, "all"
+	switch {
+	case event != "":
+	case r.At.IsZero() && effects[r.Kind].repeatable: // a second opt-out must not be taken for a duplicate
+		return uuid.New()
+	default:
+		event = r.At.UTC().Format(time.RFC3339Nano)
+	}
+	if r.Tenant != nil {
+		tenant = "=" + *r.Tenant
+	}
+	return hash(tenant, r.Provider, event, r.Kind, r.JobID.String(), r.ProviderID, r.Address)
+}
+
+// row returns what is stored. A job keeps one report for each kind and address, because vendors repeat an event under new
+// IDs, and because that limits what forged reports can store.
+func (r *Report) row() store.Report {
+	row := r.Report
+	if r.recheck {
+		row.RecheckAt = row.ReceivedAt.Add(recheckEvery)
+	}
+	if r.job == nil {
+		return row
+	}
+	if !r.copy {
+		row.Address = ""
+	}
+	if r.job.Sensitive || r.job.Erased {
+		row.Detail = ""
+	}
+	if r.job.Erased {
+		row.ProviderID = ""
+	}
+	if !effects[r.Kind].repeatable || !r.Authenticated || r.job.Erased {
+		row.Key = hash(r.Kind, row.Address, fmt.Sprint(r.Authenticated))
+	}
+	return row
+}
+
+func hash(parts ...string) uuid.UUID {
+	sum := sha256.Sum256(fmt.Appendf(nil, "%q", parts))
+	return uuid.UUID(sum[:16])
+}

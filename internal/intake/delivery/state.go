@@ -1,0 +1,62 @@
+package delivery
+
+import (
+	"context"
+	"encoding/json"
+	"maps"
+	"slices"
+
+	"github.com/google/uuid"
+
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// updateJobs raises the jobs' delivery states and writes the events. A report about a copy leaves the state unchanged.
+func (b *batch) updateJobs(ctx context.Context) error {
+	changed := make(map[uuid.UUID]store.ReportedJob)
+	var events []store.DetailedEvent
+	for _, r := range b.reports {
+		state := effects[r.Kind].state
+		if r.job == nil || state == "" || r.Result != Stored {
+			continue
+		}
+		switch {
+		case r.copy:
+		case rank(state) > rank(r.job.State):
+			r.job.State, r.job.StateAt = state, r.At
+			changed[r.JobID] = *r.job
+		case r.Kind != bounced || r.job.Erased: // the report is outdated or repeated, but a hard bounce is always news
+			continue
+		}
+		events = append(events, r.event(state))
+	}
+	if err := b.store.SetDeliveryStates(ctx, b.tx, slices.Collect(maps.Values(changed))); err != nil {
+		return err
+	}
+	return b.store.PublishJobEvents(ctx, b.tx, events)
+}
+
+// eventBody has no address or diagnostic text, because events outlive erasure.
+type eventBody struct {
+	EventID       uuid.UUID `json:"eventId"`
+	Type          string    `json:"type"`
+	JobID         uuid.UUID `json:"jobId"`
+	DeliveryState string    `json:"deliveryState,omitempty"`
+	Kind          string    `json:"kind"`
+	Copy          bool      `json:"copy"`
+	Provider      string    `json:"provider"`
+	Code          string    `json:"code,omitempty"`
+	Timestamp     string    `json:"timestamp"`
+}
+
+func (r *Report) event(state string) store.DetailedEvent {
+	e := store.DetailedEvent{
+		EventDetails: r.job.EventDetails, ID: uuid.Must(uuid.NewV7()), Topic: "notification." + state, Key: r.JobID.String(),
+		RecipientKey: r.job.RecipientKey, Outbox: r.Events,
+	}
+	e.Body, _ = json.Marshal(eventBody{ // these types always encode
+		EventID: e.ID, Type: e.Topic, JobID: r.JobID, DeliveryState: r.job.State, Kind: r.Kind, Copy: r.copy, Provider: r.Provider,
+		Code: r.Code, Timestamp: r.At.UTC().Format("2006-01-02T15:04:05.000Z"),
+	})
+	return e
+}
