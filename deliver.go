@@ -67,7 +67,7 @@ func (w *Worker) deliver(ctx context.Context, j *engine.Job) engine.Result {
 		return engineResult(ctx, Receipt{}, errNoProvider)
 	}
 	receipt, err := provider.Deliver(ctx, deliveryOf(j))
-	return engineResult(ctx, receipt, err)
+	return w.resultOf(ctx, j, receipt, err)
 }
 
 // deliverBatch makes one attempt for each job, in one call.
@@ -87,7 +87,7 @@ func (w *Worker) deliverBatch(ctx context.Context, jobs []*engine.Job) []engine.
 	}
 	results := make([]engine.Result, len(jobs))
 	for i, r := range returned {
-		results[i] = engineResult(ctx, r.Receipt, r.Err)
+		results[i] = w.resultOf(ctx, jobs[i], r.Receipt, r.Err)
 	}
 	return results
 }

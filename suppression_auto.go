@@ -1,6 +1,16 @@
 package notifyq
 
-import "errors"
+import (
+	"cmp"
+	"context"
+	"errors"
+	"strings"
+
+	"github.com/notifyq/notifyq/internal/engine"
+	"github.com/notifyq/notifyq/internal/intake/address"
+	"github.com/notifyq/notifyq/internal/policy/suppression"
+	"github.com/notifyq/notifyq/internal/store"
+)
 
 // Suppress is like [Permanent] for a definite refusal of the recipient, such as an unknown mailbox, a dead device token or
 // STOP. With WorkerConfig.AutoSuppress, the worker adds the recipient to the suppression list. Do not use it for a full
@@ -27,3 +37,33 @@ type suppressError struct {
 }
 
 func (e *suppressError) Unwrap() error { return e.error }
+
+// resultOf is engineResult with the copies that the gate dropped and the addresses to suppress.
+func (w *Worker) resultOf(ctx context.Context, j *engine.Job, receipt Receipt, err error) engine.Result {
+	if j.Warning != "" {
+		receipt.Warning = strings.TrimSuffix(j.Warning+"; "+receipt.Warning, "; ")
+	}
+	r := engineResult(ctx, receipt, err)
+	if !w.cfg.AutoSuppress {
+		return r
+	}
+	if reason := SuppressionOf(err); reason != "" {
+		w.suppress(&r, j, cmp.Or(suppression.Endpoint(j.Payload), j.Recipient), reason)
+	}
+	return r
+}
+
+func (w *Worker) suppress(r *engine.Result, j *engine.Job, refused string, reason SuppressionReason) {
+	if checkRecipient("", Channel(j.Channel), refused) != nil {
+		return
+	}
+	e := store.Suppression{
+		Tenant: j.Tenant, Channel: j.Channel, Address: address.Canonical(j.Channel, refused), Reason: string(reason),
+		Provider: j.Provider(), Code: r.ErrorCode, JobID: j.ID, JobCategory: j.Category,
+		Automatic: true, Event: w.cfg.RecordEvents, Spelling: address.Bare(refused),
+	}
+	if reason == SuppressionUnsubscribe {
+		e.Category = j.Category
+	}
+	r.Suppressions = append(r.Suppressions, e)
+}

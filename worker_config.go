@@ -118,6 +118,9 @@ type WorkerConfig struct {
 	// LowPriorityShare is the fraction of deliveries, from 0 to 0.9, that lower priorities may take ahead of higher
 	// ones. At the default, 0, priority is strict, so a continuous stream of high-priority jobs starves the others.
 	LowPriorityShare float64
+	// AutoSuppress adds a recipient to the suppression list when its provider returns [Suppress]. With RecordEvents, it
+	// also writes a [TopicSuppressionAdded] event.
+	AutoSuppress bool
 	// RecordEvents writes an event to the transactional outbox whenever a job becomes SENT, FAILED or DEAD_LETTERED. It
 	// is off by default, so that events do not accumulate without a relay. Use the same value for all workers on a
 	// schema, because any of them can recover or expire a job.

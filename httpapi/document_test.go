@@ -95,6 +95,7 @@ func TestDocumentAndRoutesAgree(t *testing.T) {
 		"GET /readyz", "GET /metrics", "POST /webhooks/mock", "POST /contents",
 		"GET /notifications/{id}/explain", "POST /notifications/search", "GET /channels", "GET /workers", "GET /holds",
 		"GET /usage", "GET /failures", "POST /redrives", "GET /redrives", "GET /redrives/{id}",
+		"GET /suppressions", "POST /suppressions", "POST /suppressions/search", "POST /suppressions/remove", "DELETE /suppressions/{id}",
 		"GET /policies", "GET /policies/{category}", "PUT /policies/{category}", "DELETE /policies/{category}",
 		"POST /redrives/{id}/pause", "POST /redrives/{id}/resume", "POST /redrives/{id}/cancel",
 		"GET /status", "GET /notifications/{id}/history", "GET /events/parked", "POST /events/{id}/retry", "POST /events/retry",
@@ -174,6 +175,7 @@ func TestResponsesMatchSchemas(t *testing.T) {
 	fits("Redrives", s.get(t, "/redrives").body)
 	fits("Holds", s.get(t, "/holds").body)
 	fits("StoredPolicy", s.do(t, http.MethodPut, "/policies/news", `{"limits":[{"max":1,"windowSeconds":1}]}`).body)
+	fits("Suppression", s.post(t, "/suppressions", `{"channel":"EMAIL","address":"gone@example.com"}`).body)
 	fits("Policies", s.get(t, "/policies").body)
 	fits("StoredLimits", s.do(t, http.MethodPut, "/tenants/acme/limits", `{"quotas":{"SMS":{"daily":1}}}`).body)
 	fits("LimitsPage", s.get(t, "/limits").body)

@@ -91,6 +91,11 @@ POST   /redrives/{id}/cancel                   none    401    401     403      4
 GET    /channels                               -       401    401     403      403* 403     403* 403*  403*  200
 GET    /workers                                -       401    401     403      403* 403     403* 403*  403*  200
 GET    /holds                                  -       401    401     403      403* 403     403* 403*  403*  200
+GET    /suppressions                           -       401    401     403      200  403     200  200   200   200
+POST   /suppressions/search                    -       401    401     403      200  403     200  200   200   200
+POST   /suppressions                           -       401    401     403      403  200     200  200   200   200
+POST   /suppressions/remove                    -       401    401     403      403  200     200  200   200   200
+DELETE /suppressions/{id}                      -       401    401     403      403  404     404  404   404   404
 GET    /policies                               -       401    401     403      200  403     200  200   200   200
 DELETE /policies/{category}                    -       401    401     403      403  404     404  404   404   404
 PUT    /policies/{category}                    -       401    401     403      403  200     200  200   200   200
@@ -185,6 +190,9 @@ func (c *cell) ask(t *testing.T, s *server) answered {
 	text := map[string]string{
 		"/notifications":             one,
 		"/contents":                  `{"content":"shared"}`,
+		"/suppressions":              `{"channel":"EMAIL","address":"gone"}`,
+		"/suppressions/search":       `{}`,
+		"/suppressions/remove":       `{"address":"gone"}`,
 		"/policies/{category}":       `{}`,
 		"/tenants/{tenant}/limits":   `{}`,
 		"/notifications/batch":       `{"notifications":[` + one + `]}`,

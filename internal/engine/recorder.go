@@ -52,9 +52,11 @@ func newRecorder(e *Engine) *recorder {
 }
 
 func stripped(o *outcome) bool {
-	r, before := &o.result, o.result
+	r := &o.result
+	had := r.Error+r.ErrorCode+r.ProviderID+r.Warning != "" || r.Suppressions != nil
 	r.Error, r.ErrorCode, r.ProviderID, r.Warning = "", "", "", ""
-	return *r != before
+	r.Suppressions = nil
+	return had
 }
 
 func (r *recorder) unstorable(o *outcome, cause error) {
@@ -114,7 +116,7 @@ func (r *recorder) write(ctx context.Context, batch []outcome) (writeback.Writte
 			b.Ended = append(b.Ended, store.Ended{ID: id, Token: token, Status: statusFailed, Reason: "expired"})
 		case stopped:
 			if v := o.job.verdict; v.Action == gate.Cancel {
-				b.Ended = append(b.Ended, store.Ended{ID: id, Token: token, Status: store.StatusCancelled, Reason: v.Reason})
+				b.Ended = append(b.Ended, store.Ended{ID: id, Token: token, Status: store.StatusCancelled, Reason: v.Reason, ErrorCode: v.Code})
 			} else {
 				b.Waiting = append(b.Waiting, store.Waiting{ID: id, Token: token, For: v.Reason, Delay: v.Delay, Until: v.Until})
 			}
@@ -127,6 +129,9 @@ func (r *recorder) write(ctx context.Context, batch []outcome) (writeback.Writte
 	}
 	ctx, cancel := r.e.call(ctx)
 	defer cancel()
+	if err := r.suppress(ctx, batch); err != nil {
+		return nil, err
+	}
 	done, err := r.e.claimer.queue.Record(ctx, r.e.cfg.Pool, &b)
 	if err != nil {
 		return nil, err
@@ -139,6 +144,18 @@ func (r *recorder) write(ctx context.Context, batch []outcome) (writeback.Writte
 		written[id] = struct{}{}
 	}
 	return written, nil
+}
+
+// suppress stores the suppressions of a batch before its outcomes, so that none is lost. It is safe to repeat.
+func (r *recorder) suppress(ctx context.Context, batch []outcome) error {
+	var entries []store.Suppression
+	for i := range batch {
+		entries = append(entries, batch[i].result.Suppressions...)
+	}
+	if entries == nil {
+		return nil
+	}
+	return r.e.cfg.Store.RecordSuppressions(ctx, r.e.cfg.Pool, entries)
 }
 
 // statusFailed is the stored value of FAILED.

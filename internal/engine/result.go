@@ -13,11 +13,11 @@ type Result struct {
 	Error              string // clean: valid UTF-8, no NUL, bounded
 	ErrorCode, Warning string
 	RetryAfter         time.Duration
-	Scope              store.ScopeKind    // as the provider stated it, or breaker.ScopeMessage; 0: unknown
-	Throttled          bool               // the provider rate-limited the call
-	Unanswered         bool               // the request may have been sent, and no response came
-	NotAccepted        bool               // the provider has certainly not accepted the job
-	Suppression        *store.Suppression // to store with the outcome
+	Scope              store.ScopeKind     // as the provider stated it, or breaker.ScopeMessage; 0: unknown
+	Throttled          bool                // the provider rate-limited the call
+	Unanswered         bool                // the request may have been sent, and no response came
+	NotAccepted        bool                // the provider has certainly not accepted the job
+	Suppressions       []store.Suppression // to store with the outcome
 
 	// The engine sets the rest.
 	CircuitOpen bool

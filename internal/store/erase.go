@@ -165,6 +165,9 @@ func (s *Store) EraseFinished(ctx context.Context, q Querier, e *Erasure, after 
 	if _, err = q.Exec(ctx, s.sql(erasePrimariesSQL), ids); err != nil {
 		return 0, last, err
 	}
+	if err = s.eraseSubscriptions(ctx, q, ids, e.Tenant); err != nil {
+		return 0, last, err
+	}
 	hashes, err := s.contentsOf(ctx, q, ids)
 	if err != nil {
 		return 0, last, err

@@ -1,11 +1,20 @@
 package integration
 
 import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
 	"testing"
+	"time"
 
+	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5/stdlib"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/policy/gate"
 )
 
 func (b *bundle) addSuppression(s notifyq.Suppression) notifyq.Suppression {
@@ -45,4 +54,224 @@ func TestFirstSuppressionAppliesToTheNextJob(t *testing.T) {
 	require.Equal(t, 1, removed)
 	send("after", notifyq.StatusSent)
 	require.Len(t, c.all(), 2)
+}
+
+func TestSuppressionCoversItsScope(t *testing.T) {
+	t.Parallel()
+	b, c := newBundle(t), accepting()
+	require.NoError(t, b.client.Policies().Set(t.Context(), "login", notifyq.Policy{Essential: true}, operator))
+	type entry = notifyq.Suppression
+	cases := []struct {
+		entry            entry
+		tenant, category string
+		blocked          bool
+	}{
+		{entry{Tenant: "a"}, "a", "", true},
+		{entry{Tenant: "a"}, "b", "", false},
+		{entry{}, "a", "", false},
+		{entry{AllTenants: true}, "a", "", true},
+		{entry{Channel: "CHAT"}, "", "", false},
+		{entry{Category: "news"}, "", "news", true},
+		{entry{Category: "news"}, "", "", false},
+		{entry{Reason: "bounce"}, "", "news", true},
+		{entry{Reason: "bounce"}, "", "login", false},
+		{entry{Reason: "unsubscribe"}, "", "login", false},
+		{entry{Reason: "complaint"}, "", "login", false},
+		{entry{Reason: "complaint", Category: "login"}, "", "login", true},
+		{entry{Reason: "stop"}, "", "login", true},
+		{entry{Reason: "manual"}, "", "login", true},
+		{entry{ExpiresAt: time.Now().Add(time.Hour)}, "", "", false}, // expired below
+	}
+	ns := emails("n", len(cases))
+	for i, c := range cases {
+		ns[i].Recipient, ns[i].Tenant, ns[i].Category = fmt.Sprintf("Ann <A%d@Bücher.test>", i), c.tenant, c.category
+		c.entry.Channel, c.entry.Address = cmp.Or(c.entry.Channel, "EMAIL"), fmt.Sprintf("a%d@xn--bcher-kva.test", i)
+		b.addSuppression(c.entry)
+	}
+	b.exec(`update @suppressions set expires_at = now() - interval '1 second' where expires_at is not null`)
+	ids := b.scheduleAll(ns)
+	b.run(c)
+	for i, c := range cases {
+		b.awaitJob(ids[i], func(j notifyq.Job) bool { return j.Status == notifyq.StatusSent || j.Status == notifyq.StatusCancelled })
+		require.Equal(t, c.blocked, b.job(ids[i]).Reason == notifyq.ReasonSuppressed, "case %d", i)
+	}
+	require.Equal(t, "manual", b.awaitPolicyCause(ids[0], notifyq.CauseSuppressed).ErrorCode)
+	pruned, err := b.store.PruneSuppressions(t.Context(), b.Pool, uuid.Nil, 0, 100)
+	require.NoError(t, err)
+	require.Equal(t, 1, pruned.Deleted)
+}
+
+// Claims this large are checked in the background.
+func TestSuppressionsInALargeDrain(t *testing.T) {
+	t.Parallel()
+	b, c := newBundle(t), accepting()
+	ns, list := emails("n", 3000), b.client.Suppressions()
+	everyThird := func(yield func(notifyq.Suppression, error) bool) {
+		for i := range ns {
+			ns[i].Recipient = fmt.Sprintf("%d@example.test", i)
+			if !yield(notifyq.Suppression{Channel: "EMAIL", Address: ns[i-i%3].Recipient}, nil) {
+				return
+			}
+		}
+	}
+	_, err := list.AddMany(t.Context(), func(yield func(notifyq.Suppression, error) bool) {
+		everyThird(yield)
+		everyThird(yield) // fills a statement
+		yield(notifyq.Suppression{Channel: "EMAIL"}, nil)
+	}, operator)
+	requireInvalid(t, err, "Address")
+	added, err := list.AddMany(t.Context(), everyThird, operator)
+	require.NoError(t, err)
+	require.Equal(t, 1000, added)
+
+	first, next, err := list.List(t.Context(), notifyq.SuppressionFilter{}, 600, "")
+	require.NoError(t, err)
+	rest, next, err := list.List(t.Context(), notifyq.SuppressionFilter{}, 600, next)
+	require.NoError(t, err)
+	require.Equal(t, []any{600, 400, ""}, []any{len(first), len(rest), next})
+
+	b.scheduleAll(ns)
+	cfg := b.config(c)
+	cfg.BatchSize, cfg.Concurrency = 600, 200
+	b.start(cfg)
+	b.awaitCount(notifyq.StatusCancelled, 1000)
+	b.awaitCount(notifyq.StatusSent, 2000)
+	require.Len(t, c.all(), 2000)
+}
+
+func TestSuppressedCopiesAreDropped(t *testing.T) {
+	t.Parallel()
+	const copies = `{"cc":["ok@example.test",{"email":"GONE@example.test"}],"bcc":"Gone <gone@example.test>","text":"`
+	for name, payload := range map[string]string{"small": copies + `"}`, "large": copies + strings.Repeat("x", 100_000) + `"}`, "prepared": `{}`} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			b, c := newBundle(t), accepting()
+			b.addSuppression(notifyq.Suppression{Channel: "EMAIL", Address: "gone@example.test", Reason: "bounce"})
+			cfg := b.config(c)
+			if name == "prepared" {
+				cfg.Prepare = func(_ context.Context, d *notifyq.Delivery) error { d.Payload = []byte(copies + `"}`); return nil }
+			}
+			id := b.schedule(func(n *notifyq.Notification) { n.Payload = []byte(payload) })
+			b.start(cfg)
+			require.Equal(t, "cc[1] was dropped because it is suppressed (bounce); bcc[0] was dropped because it is suppressed (bounce)",
+				b.await(id, notifyq.StatusSent).Warning)
+			require.True(t, strings.HasPrefix(string(c.all()[0].Payload), `{"cc":["ok@example.test"],"text":"`))
+		})
+	}
+}
+
+func TestSuppressionAddedDuringSlowPrepareApplies(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	cfg := b.config(accepting())
+	cfg.Prepare = func(ctx context.Context, d *notifyq.Delivery) error {
+		_, err := b.client.Suppressions().Add(ctx, notifyq.Suppression{Channel: d.Channel, Address: d.Recipient}, operator)
+		time.Sleep(gate.MaxAge)
+		return err
+	}
+	id := b.schedule()
+	b.start(cfg)
+	b.await(id, notifyq.StatusCancelled)
+}
+
+func TestSuppressedPrimaryStartsItsFallbackOnlyIfTheAddressIsDead(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	b.run(accepting())
+	for reason, want := range map[notifyq.SuppressionReason]notifyq.Status{"invalid": notifyq.StatusSent, "unsubscribe": notifyq.StatusCancelled} {
+		to := string(reason) + "@example.test"
+		b.addSuppression(notifyq.Suppression{Channel: "EMAIL", Address: to, Reason: "bounce"})
+		b.addSuppression(notifyq.Suppression{Channel: "EMAIL", Address: to, Reason: reason})
+		id := b.schedule(func(n *notifyq.Notification) {
+			n.Recipient, n.Fallback = to, &notifyq.Fallback{After: time.Hour, Channel: "EMAIL", Recipient: "other@example.test", Payload: n.Payload}
+		})
+		b.await(b.await(id, notifyq.StatusCancelled).FallbackID, want)
+	}
+	item := b.schedule(func(n *notifyq.Notification) {
+		n.Recipient, n.Digest = "invalid@example.test", &notifyq.Digest{Key: "k", Window: time.Second}
+	})
+	require.Equal(t, notifyq.ReasonSuppressed, b.await(item, notifyq.StatusCancelled).Reason)
+}
+
+func TestAutoSuppressOfADeadSubscription(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	cfg := b.config(accepting())
+	cfg.RecordEvents, cfg.Providers["WEB"] = true, notifyq.ProviderConfig{Provider: provider(func(d notifyq.Delivery) error {
+		if strings.Contains(string(d.Payload), "dead") {
+			return notifyq.WithCode(notifyq.Suppress(errors.New("gone"), notifyq.SuppressionInvalid), "410")
+		}
+		return notifyq.Permanent(errors.New("too large"))
+	})}
+	push := func(browser string) uuid.UUID {
+		return b.schedule(func(n *notifyq.Notification) {
+			n.Channel, n.Recipient, n.Payload = "WEB", "user-7", []byte(`{"subscription":{"keys":{},"endpoint":"https://push.test/`+browser+`"}}`)
+		})
+	}
+	w := b.start(cfg)
+	b.await(push("dead"), notifyq.StatusFailed)
+	require.NoError(t, w.stop())
+	require.Zero(t, b.count("@suppressions"))
+
+	cfg.AutoSuppress = true
+	b.start(cfg)
+	refused := b.await(push("dead"), notifyq.StatusFailed)
+	b.await(push("dead"), notifyq.StatusCancelled)
+	b.await(push("other"), notifyq.StatusFailed)
+	found := b.findSuppressions(notifyq.SuppressionFilter{})
+	require.Len(t, found, 1)
+	require.Equal(t, []any{"https://push.test/dead", "410", refused.ID}, []any{found[0].Address, found[0].Code, found[0].JobID})
+	require.WithinDuration(t, found[0].CreatedAt.AddDate(0, 0, 90), found[0].ExpiresAt, 24*time.Hour)
+	const events = `@outbox_events where topic = $1 and convert_from(body, 'UTF8')::json ->> 'address' = 'https://push.test/dead'`
+	require.Equal(t, 1, b.count(events, notifyq.TopicSuppressionAdded))
+
+	_, err := b.client.EraseRecipient(t.Context(), "user-7")
+	require.NoError(t, err)
+	require.Zero(t, b.count("@suppressions")+b.count(events, notifyq.TopicSuppressionAdded))
+}
+
+func TestSuppressionOfAnOptOutSurvivesErasure(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	const ann = "ann@example.test"
+	b.addSuppression(notifyq.Suppression{Channel: "EMAIL", Address: ann, Reason: "bounce"})
+	b.addSuppression(notifyq.Suppression{Channel: "EMAIL", Address: ann, Reason: "unsubscribe"})
+	_, err := b.client.ForTenant("other").EraseRecipient(t.Context(), ann)
+	require.NoError(t, err)
+	require.Equal(t, 2, b.count(`@suppressions where address = $1`, ann))
+
+	_, err = b.client.EraseRecipient(t.Context(), "ANN@example.test")
+	require.NoError(t, err)
+	kept := b.findSuppressions(notifyq.SuppressionFilter{Address: ann})
+	require.Len(t, kept, 1)
+	require.Empty(t, kept[0].Address)
+
+	b.exec(`delete from @suppressions`)
+	require.Equal(t, kept[0], b.addSuppression(kept[0]), "an export can be restored")
+	_, err = newBundle(t).client.Suppressions().Add(t.Context(), kept[0], operator)
+	requireInvalid(t, err, "AddressHash")
+	b.run(accepting())
+	b.await(b.schedule(func(n *notifyq.Notification) { n.Recipient = ann }), notifyq.StatusCancelled)
+}
+
+func TestSuppressionFollowsTheCallersTransaction(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	db := stdlib.OpenDBFromPool(b.Pool)
+	defer db.Close()
+	tx, err := db.BeginTx(t.Context(), nil)
+	require.NoError(t, err)
+	defer tx.Rollback()
+	list := b.client.ForTenant("a").Suppressions()
+	for _, number := range []string{"+44 7700 900123", "+447700900124"} {
+		_, err = list.AddSQLTx(t.Context(), tx, notifyq.Suppression{Channel: "SMS", Address: number}, operator)
+		require.NoError(t, err)
+	}
+	removed, err := list.RemoveSQLTx(t.Context(), tx, notifyq.SuppressionFilter{Address: "0044 7700-900123"}, operator)
+	require.NoError(t, err)
+	require.Equal(t, 1, removed)
+	require.Zero(t, b.count("@suppressions"))
+	require.NoError(t, tx.Commit())
+	require.Equal(t, 1, b.count("@suppressions"))
+	require.Equal(t, 3, b.count("@operations where tenant = 'a'"))
 }
