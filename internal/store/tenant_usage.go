@@ -77,7 +77,7 @@ with mine as materialized (
     select l.tenant, l.id from @tenant_usage_log l order by l.tenant, l.id limit $1 for update skip locked
 ), gone as (
     delete from @tenant_usage_log l using mine
-     where l.tenant = any(array[mine.tenant]) and l.id = any(array[mine.id])
+     where l.tenant = any(array[mine.tenant]) and l.id = mine.id
     returning l.tenant, l.day, l.channel, l.sent
 ), total as (
     insert into @tenant_usage as u (tenant, day, channel, sent)
