@@ -25,7 +25,7 @@ func commands() []command {
 		statusCommand(), explainCommand(), showCommand(), listCommand(), failuresCommand(), tailCommand(),
 		cancelCommand(), sendNowCommand(), revealCommand(), eraseCommand(), groupCommand(),
 		redriveCommand(), redrivesCommand(), pauseCommand(), resumeCommand(), enableCommand(), workersCommand(), checkCommand(),
-		sendCommand(), historyCommand(), eventsCommand(), webhooksCommand(), bounceCommand(), policiesCommand(), limitsCommand(), suppressionsCommand(),
+		sendCommand(), historyCommand(), eventsCommand(), webhooksCommand(), bounceCommand(), usageCommand(), policiesCommand(), limitsCommand(), suppressionsCommand(),
 	}
 }
 
