@@ -41,8 +41,25 @@ func (s *Store) useCitus() {
 	s.citusTexts.Store(&texts)
 }
 
-// nestedInsert matches a CTE of the form INSERT … SELECT, up to the SELECT keyword.
-var nestedInsert = regexp.MustCompile(`(\w+) as \(\s*insert into @(\w+)( as \w+)?\s*\(([^)]*)\)(\s+overriding system value)?\s+select\b`)
+// forCitus rewrites the forms of INSERT … SELECT that Citus handles badly.
+func forCitus(text string) string { return routeNestedInserts(avoidCopy(text)) }
+
+// insertSelect matches an INSERT … SELECT up to the SELECT keyword.
+const insertSelect = `\s*insert into @(\w+)( as \w+)?\s*\(([^)]*)\)(\s+overriding system value)?\s+select\b`
+
+var (
+	mainInsert   = regexp.MustCompile(`(?:^|\))` + insertSelect)
+	nestedInsert = regexp.MustCompile(`(\w+) as \(` + insertSelect)
+)
+
+// avoidCopy adds RETURNING to an insert that Citus would run as a plain COPY. If the transaction has already read from
+// the node, Citus 13.2 does not count that COPY as a write, and reports success even if the node fails to commit.
+func avoidCopy(text string) string {
+	if at := mainInsert.FindStringIndex(text); at != nil && at[1]+queryEnd(text[at[1]:]) == len(text) {
+		return text + "\nreturning 1"
+	}
+	return text
+}
 
 // splitInsertTemplate replaces a nestedInsert up to the end of its query.
 const splitInsertTemplate = `{name}_rows ({columns}) as materialized (
@@ -60,7 +77,7 @@ var computedDefaults = map[string][]struct{ column, call string }{
 	"tenant_usage_log": {{"id", "gen_random_uuid()"}},
 }
 
-// forCitus rewrites a statement so that it touches only the node that stores the schema.
+// routeNestedInserts makes a statement touch only the node that stores the schema.
 //
 // Citus runs each CTE of a statement with a nested insert separately. If the insert reads no distributed table, Citus
 // does not know in advance where it will run, and copies the CTEs that it reads to every node. A condition on
@@ -69,7 +86,7 @@ var computedDefaults = map[string][]struct{ column, call string }{
 //
 // Citus 13.2 generates invalid SQL for a routed insert that calls a stable function, even in a column default. The rows
 // are therefore computed in a CTE of their own.
-func forCitus(text string) string {
+func routeNestedInserts(text string) string {
 	m := nestedInsert.FindStringSubmatch(text)
 	if m == nil {
 		return text
@@ -85,12 +102,12 @@ func forCitus(text string) string {
 	end := queryEnd(after)
 	split := strings.NewReplacer("{name}", name, "{table}", table+alias, "{given}", given, "{overriding}", overriding,
 		"{columns}", strings.Join(columns, ", "), "{defaults}", defaults, "{query}", after[:end])
-	return before + split.Replace(splitInsertTemplate) + forCitus(after[end:])
+	return before + split.Replace(splitInsertTemplate) + routeNestedInserts(after[end:])
 }
 
 var queryToken = regexp.MustCompile(`'[^']*'|--.*|[()]|\bon conflict\b|\breturning\b`)
 
-// queryEnd returns the length of the nested insert's query with which text begins.
+// queryEnd returns the length of the insert's query with which text begins.
 func queryEnd(text string) int {
 	depth := 0
 	for _, at := range queryToken.FindAllStringIndex(text, -1) {

@@ -49,7 +49,6 @@ func TestCitusRewriteCoversEveryNestedInsert(t *testing.T) {
 		rewritten, err := conn.Conn().Prepare(t.Context(), "", s.sql(statement(i)))
 		if assert.NoError(t, err, "cast the literals and parameters of the nested inserts in %s", text) {
 			assert.Equal(t, plain.ParamOIDs, rewritten.ParamOIDs, text)
-			assert.Equal(t, plain.Fields, rewritten.Fields, text)
 		}
 		for _, m := range inserts {
 			const sql = `
@@ -75,6 +74,36 @@ func TestCitusRewriteFindsTheEndOfAQuery(t *testing.T) {
 			assert.Equal(t, len(query), queryEnd(query+rest), query+rest)
 		}
 	}
+}
+
+func TestCitusRewriteAvoidsCopy(t *testing.T) {
+	t.Parallel()
+	for text, added := range map[string]string{
+		`insert into @t (a) select 1`:                                        "\nreturning 1",
+		`with d as (delete from @u returning a) insert into @t (a) select 1`: "\nreturning 1",
+		`insert into @t (a) select 1 on conflict do nothing`:                 "",
+		`insert into @t (a) select 1 returning a`:                            "",
+		`insert into @t (a) values (1)`:                                      "",
+	} {
+		assert.Equal(t, text+added, forCitus(text))
+	}
+}
+
+func TestCitusCommitThatLosesItsNodeMayHaveSucceeded(t *testing.T) {
+	t.Parallel()
+	dbtest.NeedCitus(t)
+	db := dbtest.New(t)
+	err := InTx(t.Context(), db.Pool, func(q Querier) error {
+		var backend int
+		s := citusStore(db)
+		require.NoError(t, s.SetPaused(t.Context(), q, "EMAIL", true, By{}))
+		require.NoError(t, q.QueryRow(t.Context(), s.expand(`select pg_backend_pid() from @schema_version`)).Scan(&backend))
+		_, err := db.Storage().Exec(t.Context(), `select pg_terminate_backend($1, 60000)`, backend)
+		require.NoError(t, err)
+		return nil
+	})
+	require.Equal(t, "08007", Code(err))
+	require.True(t, InPart(err))
 }
 
 func TestCitusRewriteDeliversAJob(t *testing.T) {

@@ -15,10 +15,14 @@ import (
 // Code returns the SQLSTATE of a server error, or "".
 func Code(err error) string {
 	var pg *pgconn.PgError
-	if errors.As(err, &pg) {
+	switch {
+	case !errors.As(err, &pg):
+		return ""
+	case pg.Routine == "ErrorIfPostCommitFailedShardPlacements": // Citus reports a node lost during the commit as XX000
+		return "08007" // transaction_resolution_unknown
+	default:
 		return pg.Code
 	}
-	return ""
 }
 
 // unsentError means that no connection was acquired. It satisfies pgconn.SafeToRetry.
@@ -39,7 +43,7 @@ func undecided(err error) bool {
 		return true
 	}
 	severity := cmp.Or(pg.SeverityUnlocalized, pg.Severity) // PgBouncer sends only the second
-	return severity == "FATAL" || severity == "PANIC" || strings.HasPrefix(pg.Code, "08")
+	return severity == "FATAL" || severity == "PANIC" || strings.HasPrefix(Code(err), "08")
 }
 
 const (

@@ -52,7 +52,8 @@ var fanOutIDSQL = strings.NewReplacer("{event}", "v.event", "{endpoint}", "w.id"
 var fanOutRecordedSQL = register(`
 with gone as materialized (
     select o.id, o.tenant, o.status, o.reason, o.attempt_count, o.redrive_count from @notification_outcomes o where o.id = any($1::uuid[])
-){insert}`, "{insert}", fanOutGoneSQL("status", "reason"))
+), deliveries as ({insert})
+select`, "{insert}", fanOutGoneSQL("status", "reason"))
 
 // unhashedSQL undoes hashedSQL.
 const unhashedSQL = `select set_config('enable_nestloop', 'on', true), set_config('enable_hashjoin', 'off', true),

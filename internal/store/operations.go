@@ -43,7 +43,7 @@ const cancelledOutcomesSQL = `outcome as (
 
 // Cancel cancels a pending job and reports whether it did.
 func (s *Store) Cancel(ctx context.Context, q Querier, id uuid.UUID, tenant *string, by By) (bool, error) {
-	return s.changed(ctx, q, s.sql(cancelSQL), pgUUID(id), tenant, by.Actor, by.Reason)
+	return s.changed(ctx, q, cancelSQL, pgUUID(id), tenant, by.Actor, by.Reason)
 }
 
 // Waits for locked rows, in ID order. Skipping them would leave jobs pending behind the caller's cursor.
@@ -92,7 +92,7 @@ select count(*) from due`)
 
 // SendNow makes a job due and reports whether it was pending.
 func (s *Store) SendNow(ctx context.Context, q Querier, id uuid.UUID, tenant *string, by By) (bool, error) {
-	return s.changed(ctx, q, s.sql(sendNowSQL), pgUUID(id), tenant, by.Actor, by.Reason)
+	return s.changed(ctx, q, sendNowSQL, pgUUID(id), tenant, by.Actor, by.Reason)
 }
 
 // Redrive and erasure of a finished job are mutually exclusive: both lock the outcome and then the notification, and
@@ -127,12 +127,15 @@ select count(*) from gone`)
 
 // Redrive requeues a finished job and reports whether it did.
 func (s *Store) Redrive(ctx context.Context, q Querier, id uuid.UUID, tenant *string, by By) (bool, error) {
-	return s.changed(ctx, q, s.sql(redriveSQL), pgUUID(id), tenant, by.Actor, by.Reason)
+	return s.changed(ctx, q, redriveSQL, pgUUID(id), tenant, by.Actor, by.Reason)
 }
 
-func (s *Store) changed(ctx context.Context, q Querier, sql string, args ...any) (bool, error) {
+func (s *Store) changed(ctx context.Context, q Querier, st statement, args ...any) (bool, error) {
+	if err := s.Detect(ctx, q); err != nil {
+		return false, err
+	}
 	var n int
-	err := q.QueryRow(ctx, sql, args...).Scan(&n)
+	err := q.QueryRow(ctx, s.sql(st), args...).Scan(&n)
 	return n > 0, err
 }
 

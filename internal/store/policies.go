@@ -44,13 +44,13 @@ with changed as (
 
 // SetPolicy creates or replaces a policy.
 func (s *Store) SetPolicy(ctx context.Context, q Querier, k PolicyKey, rules string, by By) error {
-	_, err := s.changed(ctx, q, s.sql(setPolicySQL), k.Override, k.Tenant, k.Category, by.Actor, by.Reason, rules)
+	_, err := s.changed(ctx, q, setPolicySQL, k.Override, k.Tenant, k.Category, by.Actor, by.Reason, rules)
 	return err
 }
 
 // DeletePolicy deletes a policy and reports whether it existed.
 func (s *Store) DeletePolicy(ctx context.Context, q Querier, k PolicyKey, by By) (bool, error) {
-	return s.changed(ctx, q, s.sql(deletePolicySQL), k.Override, k.Tenant, k.Category, by.Actor, by.Reason)
+	return s.changed(ctx, q, deletePolicySQL, k.Override, k.Tenant, k.Category, by.Actor, by.Reason)
 }
 
 const selectPoliciesSQL = `select p.override, p.tenant, p.category, p.rules::text, p.updated_at from @category_policies p`

@@ -127,7 +127,7 @@ func (p *schemaPool) createDistributed(ctx context.Context) (s pooledSchema, err
 	if err := p.admin.QueryRow(ctx, distribute, s.name).Scan(&s.oid); err != nil {
 		return s, err
 	}
-	_, err = migrate.Up(ctx, p.admin, migrate.Options{Schema: s.name})
+	_, err = migrate.Up(ctx, p.admin, migrate.Options{Schema: s.name, LockTimeout: startTimeout}) // migrations run one at a time
 	return s, err
 }
 
