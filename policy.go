@@ -16,6 +16,9 @@ type Policy struct {
 	// Essential exempts the category from limits and quiet hours, including those in tenants' overrides.
 	// WorkerConfig.RateLimits still apply. An override cannot be essential.
 	Essential bool
+	// Unsubscribe lets recipients opt out of the category: every delivery gets a Delivery.UnsubscribeURL. It requires
+	// WorkerConfig.UnsubscribeURL and excludes Essential. If the default policy sets it, it also applies to overrides.
+	Unsubscribe bool
 	// Limits has at most 10 entries. A delivery must satisfy all of them.
 	Limits []CategoryLimit
 	// QuietHours has at most 50 entries. They may overlap, but must not cover the whole week.
@@ -53,8 +56,10 @@ type QuietHours struct {
 
 // rules validates p and returns its stored form.
 func (p *Policy) rules() (category.Rules, error) {
-	r := category.Rules{Essential: p.Essential, TimeZone: p.TimeZone}
+	r := category.Rules{Essential: p.Essential, Unsubscribe: p.Unsubscribe, TimeZone: p.TimeZone}
 	switch {
+	case p.Essential && p.Unsubscribe:
+		return r, invalid("Unsubscribe", "must not be set for an essential category")
 	case len(p.Limits) > 10:
 		return r, invalid("Limits", "must have at most 10 entries")
 	case len(p.QuietHours) > 50:
@@ -124,7 +129,7 @@ func minuteOfDay(text string) int {
 func timeOfDay(minute int) string { return fmt.Sprintf("%02d:%02d", minute/60, minute%60) }
 
 func policyFromRules(r *category.Rules) Policy {
-	p := Policy{Essential: r.Essential, TimeZone: r.TimeZone}
+	p := Policy{Essential: r.Essential, Unsubscribe: r.Unsubscribe, TimeZone: r.TimeZone}
 	for _, l := range r.Limits {
 		p.Limits = append(p.Limits, CategoryLimit{Max: l.Max, Window: l.Window, Channel: Channel(l.Channel), Drop: l.Drop})
 	}

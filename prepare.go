@@ -76,6 +76,7 @@ func (w *Worker) prepare(ctx context.Context, j *engine.Job) engine.Prepared {
 // checks returns the stored rules of the pre-send gate, in the order in which they apply.
 func (w *Worker) checks(pool *pgxpool.Pool) gate.Checks {
 	return gate.Checks{
+		w.reportCheck(pool),
 		group.Check{Store: w.store, Pool: pool},
 		sensitive.Check{},
 		suppression.Check{Store: w.store, Pool: pool, Canonical: address.Canonical},

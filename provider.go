@@ -53,6 +53,10 @@ type Delivery struct {
 	// These are the values that the job was scheduled with.
 	Group, Category, TimeZone string
 	Sensitive                 bool
+	// UnsubscribeURL is the recipient's opt-out link if the category has Policy.Unsubscribe. It is the same in every attempt.
+	// After WorkerConfig.Prepare, it replaces {{unsubscribe_url}} in Payload. The built-in email providers also send it in
+	// the List-Unsubscribe header.
+	UnsubscribeURL string
 	// DigestKey and Items describe a [Digest], oldest item first. They are set only for WorkerConfig.Prepare, and Items is
 	// nil for any other job.
 	DigestKey string

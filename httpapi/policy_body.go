@@ -9,11 +9,12 @@ import (
 )
 
 type policyBody struct {
-	Essential  bool                `json:"essential,omitempty" doc:"Exempt the category from limits and quiet hours, including overrides. Allowed only in a default policy"`
-	Limits     []categoryLimitBody `json:"limits,omitempty" maxItems:"10" doc:"Limits per recipient. A delivery must satisfy all of them"`
-	QuietHours []quietHoursBody    `json:"quietHours,omitempty" maxItems:"50" doc:"Periods of the recipient's local time in which no attempt starts"`
-	TimeZone   string              `json:"timeZone,omitempty" doc:"The IANA time zone for notifications that have none. Required with quietHours"`
-	Reason     string              `json:"reason,omitempty" maxLength:"255" doc:"The reason, recorded in the audit log with the caller's name"`
+	Essential   bool                `json:"essential,omitempty" doc:"Exempt the category from limits and quiet hours, including overrides. Allowed only in a default policy"`
+	Unsubscribe bool                `json:"unsubscribe,omitempty" doc:"Add unsubscribe links and headers. If the default policy sets it, it also applies to overrides"`
+	Limits      []categoryLimitBody `json:"limits,omitempty" maxItems:"10" doc:"Limits per recipient. A delivery must satisfy all of them"`
+	QuietHours  []quietHoursBody    `json:"quietHours,omitempty" maxItems:"50" doc:"Periods of the recipient's local time in which no attempt starts"`
+	TimeZone    string              `json:"timeZone,omitempty" doc:"The IANA time zone for notifications that have none. Required with quietHours"`
+	Reason      string              `json:"reason,omitempty" maxLength:"255" doc:"The reason, recorded in the audit log with the caller's name"`
 }
 
 type categoryLimitBody struct {
@@ -31,14 +32,15 @@ type quietHoursBody struct {
 }
 
 type storedPolicyBody struct {
-	_          struct{}            `additionalProperties:"true"`
-	Category   string              `json:"category" example:"marketing"`
-	Tenant     *string             `json:"tenant" doc:"The tenant of an override, or null for the default"`
-	Essential  bool                `json:"essential"`
-	Limits     []categoryLimitBody `json:"limits" nullable:"false"`
-	QuietHours []quietHoursBody    `json:"quietHours" nullable:"false"`
-	TimeZone   *string             `json:"timeZone"`
-	UpdatedAt  timestamp           `json:"updatedAt"`
+	_           struct{}            `additionalProperties:"true"`
+	Category    string              `json:"category" example:"marketing"`
+	Tenant      *string             `json:"tenant" doc:"The tenant of an override, or null for the default"`
+	Essential   bool                `json:"essential"`
+	Unsubscribe bool                `json:"unsubscribe"`
+	Limits      []categoryLimitBody `json:"limits" nullable:"false"`
+	QuietHours  []quietHoursBody    `json:"quietHours" nullable:"false"`
+	TimeZone    *string             `json:"timeZone"`
+	UpdatedAt   timestamp           `json:"updatedAt"`
 }
 
 type policiesBody struct {
@@ -59,7 +61,7 @@ var dayNames = []string{
 
 func encodePolicy(p *notifyq.StoredPolicy) storedPolicyBody {
 	body := storedPolicyBody{
-		Category: p.Category, Essential: p.Essential, TimeZone: orNull(p.TimeZone), UpdatedAt: timestamp(p.UpdatedAt),
+		Category: p.Category, Essential: p.Essential, Unsubscribe: p.Unsubscribe, TimeZone: orNull(p.TimeZone), UpdatedAt: timestamp(p.UpdatedAt),
 		Limits: make([]categoryLimitBody, len(p.Limits)), QuietHours: make([]quietHoursBody, len(p.QuietHours)),
 	}
 	if p.Override {
@@ -86,6 +88,8 @@ func (a *api) decodePolicy(body []byte) (p notifyq.Policy, reason string, err er
 		switch field := string(name); field {
 		case "essential":
 			p.Essential = d.boolean(field, value)
+		case "unsubscribe":
+			p.Unsubscribe = d.boolean(field, value)
 		case "limits":
 			p.Limits = decodeObjects[categoryLimitBody](&d, field, value, a.decodeCategoryLimit)
 		case "quietHours":

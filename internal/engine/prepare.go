@@ -22,6 +22,9 @@ type Prepared struct {
 // unbatchedFor is how long a provider gets single jobs after Prepare has produced one that it cannot batch.
 const unbatchedFor = 10 * time.Second
 
+// UnsubscribeURL returns the link that the gate attached to j, if any.
+func (j *Job) UnsubscribeURL() string { return j.verdict.UnsubscribeURL }
+
 // needsPreparing reports whether j's payload must be loaded or rendered.
 func (j *Job) needsPreparing() bool { return j.Packed || j.lane.prepares }
 
@@ -95,7 +98,7 @@ func (e *Engine) awaitHook(j *Job) Prepared {
 	ctx, cancel := context.WithTimeout(e.loader.ctx, j.provider.Timeout)
 	defer cancel()
 	failed := func(text string) Prepared { return Prepared{Failure: &Result{Class: ClassTransient, Error: text}} }
-	own, done := &Job{Claimed: new(*j.Claimed), claimedAt: j.claimedAt}, make(chan Prepared, 1)
+	own, done := &Job{Claimed: new(*j.Claimed), claimedAt: j.claimedAt, verdict: j.verdict}, make(chan Prepared, 1)
 	go func() {
 		p := failed("prepare: the hook panicked or ended its goroutine")
 		defer func() {

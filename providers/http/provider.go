@@ -146,11 +146,12 @@ func body(d notifyq.Delivery) ([]byte, error) {
 	encoder := json.NewEncoder(&b)
 	encoder.SetEscapeHTML(false)
 	err := encoder.Encode(struct {
-		DeliveryKey string          `json:"deliveryKey"`
-		Attempt     int             `json:"attempt"`
-		Recipient   string          `json:"recipient"`
-		Channel     notifyq.Channel `json:"channel"`
-	}{d.Key.String(), d.Attempt, d.Recipient, d.Channel})
+		DeliveryKey    string          `json:"deliveryKey"`
+		Attempt        int             `json:"attempt"`
+		Recipient      string          `json:"recipient"`
+		Channel        notifyq.Channel `json:"channel"`
+		UnsubscribeURL string          `json:"unsubscribeUrl,omitempty"`
+	}{d.Key.String(), d.Attempt, d.Recipient, d.Channel, d.UnsubscribeURL})
 	if err != nil || Check(payload) != nil {
 		return nil, errors.New("the payload is not JSON") // the encoder's error would quote it
 	}

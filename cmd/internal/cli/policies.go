@@ -14,7 +14,7 @@ func policiesCommand() command {
 	return command{
 		name: "policies", args: "[show|set|delete CATEGORY]", summary: "list or change the limits and quiet hours of categories",
 		more: "set replaces the whole policy. show prints the policy in effect, in the format that set reads:\n" +
-			`  {"limits": [{"max": 2, "windowSeconds": 86400}],` + "\n" +
+			`  {"limits": [{"max": 2, "windowSeconds": 86400}], "unsubscribe": true,` + "\n" +
 			`   "quietHours": [{"from": "21:00", "until": "08:00"}], "timeZone": "UTC"}`,
 		example: "notifyq policies show marketing -tenant acme",
 		prepare: func(flags *flag.FlagSet) run {
@@ -43,10 +43,11 @@ func policiesCommand() command {
 
 // policyRules holds the members that a policy's request and response share.
 type policyRules struct {
-	Essential  bool              `json:"essential,omitempty"`
-	Limits     []json.RawMessage `json:"limits,omitempty"`
-	QuietHours []json.RawMessage `json:"quietHours,omitempty"`
-	TimeZone   string            `json:"timeZone,omitempty"`
+	Essential   bool              `json:"essential,omitempty"`
+	Unsubscribe bool              `json:"unsubscribe,omitempty"`
+	Limits      []json.RawMessage `json:"limits,omitempty"`
+	QuietHours  []json.RawMessage `json:"quietHours,omitempty"`
+	TimeZone    string            `json:"timeZone,omitempty"`
 }
 
 type storedPolicy struct {
@@ -81,9 +82,9 @@ func (s *session) listPolicies(ctx context.Context, query url.Values) error {
 		}
 		query.Set("cursor", page.NextCursor)
 	}
-	header := []column{{name: "CATEGORY"}, {name: "POLICY"}, {name: "LIMITS"}, {name: "QUIET PERIODS"}, {name: "UPDATED"}}
+	header := []column{{name: "CATEGORY"}, {name: "POLICY"}, {name: "LIMITS"}, {name: "QUIET PERIODS"}, {name: "UNSUBSCRIBE"}, {name: "UPDATED"}}
 	return printItems(s, all, "No policies are stored.", header, func(p *storedPolicy) []string {
-		return []string{p.Category, p.kind(), strconv.Itoa(len(p.Limits)), strconv.Itoa(len(p.QuietHours)), s.ago(p.UpdatedAt)}
+		return []string{p.Category, p.kind(), strconv.Itoa(len(p.Limits)), strconv.Itoa(len(p.QuietHours)), strconv.FormatBool(p.Unsubscribe), s.ago(p.UpdatedAt)}
 	})
 }
 

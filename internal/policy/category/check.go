@@ -36,6 +36,10 @@ type Check struct {
 	Logger *slog.Logger
 	// Advanced is the simulated time that has passed in a test.
 	Advanced time.Duration
+	// UnsubscribeURL is the base of unsubscribe links.
+	UnsubscribeURL string
+
+	linkKey atomic.Pointer[linkKey]
 
 	used atomic.Bool // a policy was applied since the last step of Task
 
@@ -58,8 +62,12 @@ func (c *Check) Decide(ctx context.Context, now time.Time, jobs []*gate.Job) err
 	for _, j := range jobs {
 		k := kind{j.Tenant, j.Category, j.Channel, j.TimeZone}
 		v, known := verdicts[k]
-		if p := policies[Key(j.Tenant, j.Category)]; !known && p != nil && !p.Essential {
-			if v, err = p.verdict(j.Claimed, now.Add(c.Advanced)); err != nil {
+		p := policies[Key(j.Tenant, j.Category)]
+		if !known && p != nil && !p.Essential {
+			if v, err = p.verdict(j.Claimed, now.Add(c.Advanced)); p.Unsubscribe && c.UnsubscribeURL == "" {
+				err = errNoUnsubscribeURL
+			}
+			if err != nil {
 				c.Logger.Error("policy.unusable", "jobId", j.ID, "category", j.Category, "error", err)
 				v = gate.Verdict{Action: gate.Wait, Reason: p.wait(WaitUnusable, j.Tenant), Delay: unusableFor}
 			}
@@ -72,6 +80,11 @@ func (c *Check) Decide(ctx context.Context, now time.Time, jobs []*gate.Job) err
 		if !v.Until.IsZero() && (j.ExpiresIn == 0 || j.ExpiresIn > v.Delay+2*maxJitter) {
 			v.Until = v.Until.Add(jitter(j.RecipientKey))
 			v.Delay = v.Until.Sub(now)
+		}
+		if p != nil && p.Unsubscribe && v.Action == gate.Pass {
+			if v.UnsubscribeURL, err = c.unsubscribeURL(ctx, j.Claimed); err != nil {
+				return err
+			}
 		}
 		j.Verdict = v
 	}

@@ -19,10 +19,11 @@ import (
 
 // Rules is the stored format of a policy.
 type Rules struct {
-	Essential  bool                   `json:"essential,omitempty"`
-	Limits     []ratelimit.QuotaLimit `json:"limits,omitempty"`
-	QuietHours []Period               `json:"quietHours,omitempty"`
-	TimeZone   string                 `json:"timeZone,omitempty"`
+	Essential   bool                   `json:"essential,omitempty"`
+	Unsubscribe bool                   `json:"unsubscribe,omitempty"`
+	Limits      []ratelimit.QuotaLimit `json:"limits,omitempty"`
+	QuietHours  []Period               `json:"quietHours,omitempty"`
+	TimeZone    string                 `json:"timeZone,omitempty"`
 }
 
 // Policy is a decoded row.
@@ -65,6 +66,8 @@ func Load(ctx context.Context, s *store.Store, pool *pgxpool.Pool, keys []store.
 	for _, k := range keys {
 		if def := found[store.PolicyKey{Category: k.Category}]; def != nil && (def.Essential || found[k] == nil) {
 			found[k] = def
+		} else if def != nil && def.Unsubscribe {
+			found[k].Unsubscribe = true // a tenant that only changes its quiet hours must not lose the links
 		}
 	}
 	return found, nil

@@ -54,6 +54,8 @@ type Verdict struct {
 	Until time.Time
 	// Quota, if set on a job that passes, is applied together with the worker's rate limits.
 	Quota *ratelimit.Quota
+	// UnsubscribeURL is set on a job that passes if its recipient may opt out.
+	UnsubscribeURL string
 }
 
 // Action is the kind of a Verdict.

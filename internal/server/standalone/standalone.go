@@ -63,6 +63,7 @@ func New(cfg Config) (*Handler, error) {
 	}
 	h := &Handler{extensible: api.(extensible), cfg: cfg}
 	h.mount()
+	h.addUnsubscribe()
 	if cfg.Reports != nil {
 		h.addReports()
 	}

@@ -51,6 +51,9 @@ func Prepare(d notifyq.Delivery, sender Sender, parse Parser) (m Message, err er
 	if m.From, m.Warning, err = sender.Allowed.Choose(d.Tenant, m.From, configured); err != nil {
 		return Message{}, payload.Wrap(err)
 	}
+	if d.UnsubscribeURL != "" {
+		m.addUnsubscribe(d.UnsubscribeURL)
+	}
 	m.deduplicate()
 	for i, a := range m.Attachments {
 		m.Attachments[i].Type = mediaType(a, d.Legacy)

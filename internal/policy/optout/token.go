@@ -1,0 +1,83 @@
+// Package optout creates and reads unsubscribe links.
+package optout
+
+import (
+	"bytes"
+	"crypto/aes"
+	"crypto/cipher"
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/binary"
+	"strings"
+
+	"github.com/google/uuid"
+
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// Token holds everything that an opt-out needs, so that it works after its job is deleted. Links stay in mailboxes for
+// years, so every release must read this format.
+type Token struct {
+	JobID                     uuid.UUID
+	AddressHash               int64
+	Channel, Category, Tenant string
+}
+
+const (
+	tagBytes   = aes.BlockSize
+	fixedBytes = 16 + 8 // JobID and AddressHash
+	maxEncoded = 400
+)
+
+// Key encrypts tokens in SIV mode: the HMAC of the plaintext is the IV for AES-CTR. Unlike a random nonce, this gives every
+// attempt the same link, which vendors require of requests with one idempotency key.
+type Key struct {
+	mac   []byte
+	block cipher.Block
+}
+
+// NewKey derives the key from a schema's secret.
+func NewKey(secret store.Secret) Key {
+	block, _ := aes.NewCipher(sum(secret[:], []byte("unsubscribe encryption"))) // the key length is valid
+	return Key{mac: sum(secret[:], []byte("unsubscribe authentication")), block: block}
+}
+
+func sum(key, text []byte) []byte {
+	mac := hmac.New(sha256.New, key)
+	mac.Write(text)
+	return mac.Sum(nil)
+}
+
+// Seal returns t as a URL path segment.
+func (k Key) Seal(t Token) string {
+	text := binary.BigEndian.AppendUint64(t.JobID[:], uint64(t.AddressHash))
+	text = append(text, t.Channel+" "+t.Category+" "+t.Tenant...)
+	for (tagBytes+len(text))%3 != 1 { // base64 then ends in a letter; mail clients leave a final - or _ out of a link
+		text = append(text, 0)
+	}
+	tag := sum(k.mac, text)[:tagBytes]
+	cipher.NewCTR(k.block, tag).XORKeyStream(text, text)
+	return base64.RawURLEncoding.EncodeToString(append(tag, text...))
+}
+
+// Open reverses Seal. It returns false for any text that k did not produce.
+func (k Key) Open(encoded string) (t Token, ok bool) {
+	if len(encoded) > maxEncoded {
+		return t, false
+	}
+	sealed, err := base64.RawURLEncoding.Strict().DecodeString(encoded)
+	if err != nil || len(sealed) < tagBytes+fixedBytes {
+		return t, false
+	}
+	tag, text := sealed[:tagBytes], sealed[tagBytes:]
+	cipher.NewCTR(k.block, tag).XORKeyStream(text, text)
+	if !hmac.Equal(tag, sum(k.mac, text)[:tagBytes]) {
+		return t, false
+	}
+	t.JobID, t.AddressHash = uuid.UUID(text), int64(binary.BigEndian.Uint64(text[len(t.JobID):]))
+	var rest string
+	t.Channel, rest, _ = strings.Cut(string(bytes.TrimRight(text[fixedBytes:], "\x00")), " ")
+	t.Category, t.Tenant, _ = strings.Cut(rest, " ")
+	return t, true
+}

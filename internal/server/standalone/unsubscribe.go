@@ -1,0 +1,21 @@
+package standalone
+
+import (
+	"net/http"
+
+	"github.com/danielgtaylor/huma/v2"
+
+	"github.com/notifyq/notifyq/unsubscribe"
+)
+
+// UnsubscribePath is the path under which the handler serves unsubscribe links.
+const UnsubscribePath = "/unsubscribe"
+
+// addUnsubscribe does not depend on any setting, because links that were already sent must keep working. Like the console,
+// the routes serve HTML and are not in the OpenAPI document.
+func (h *Handler) addUnsubscribe() {
+	page := unsubscribe.Handler(h.cfg.Client, unsubscribe.Options{Logger: h.cfg.Logger})
+	for _, method := range []string{http.MethodGet, http.MethodPost} {
+		h.Handle(&huma.Operation{Method: method, Path: UnsubscribePath + "/{token}", Hidden: true}, page.ServeHTTP)
+	}
+}

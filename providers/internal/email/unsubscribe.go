@@ -1,0 +1,22 @@
+package email
+
+import "strings"
+
+// maxUnsubscribeBytes is the longest header value that Amazon SES accepts.
+const maxUnsubscribeBytes = 870
+
+// addUnsubscribe adds the headers of RFC 8058, which allows only one web address. A web address in the payload's own header
+// therefore takes precedence, and a mailto address is kept as an alternative.
+func (m *Message) addUnsubscribe(link string) {
+	own, value := m.Headers["List-Unsubscribe"], "<"+link+">"
+	if strings.Contains(strings.ToLower(own), "<http") {
+		return
+	}
+	if both := value + ", " + own; strings.HasPrefix(own, "<") && len(both) <= maxUnsubscribeBytes {
+		value = both
+	}
+	if m.Headers == nil {
+		m.Headers = map[string]string{}
+	}
+	m.Headers["List-Unsubscribe"], m.Headers["List-Unsubscribe-Post"] = value, "List-Unsubscribe=One-Click"
+}
