@@ -73,7 +73,7 @@ func problemLink(p *notifyq.Problem, viewer Viewer) string {
 		return ""
 	case notifyq.ProblemJobsFailed:
 		return groupURL(p.Status, p.Channel, p.JobID, p.Error)
-	case notifyq.ProblemChannelFailing:
+	case notifyq.ProblemChannelFailing, notifyq.ProblemBounceRate, notifyq.ProblemComplaintRate:
 		return activityURL("", p.Channel)
 	case notifyq.ProblemJobsStalled:
 		return activityURL(notifyq.StatusProcessing, p.Channel)

@@ -27,7 +27,8 @@ func (req *request) timeline(ctx context.Context, job *notifyq.Job, revealed boo
 	attempts, failed := req.client.Attempts(ctx, job.ID)
 	events, err := req.client.JobEvents(ctx, job.ID)
 	done, err2 := req.client.Operations(ctx, job.ID)
-	if err := errors.Join(failed, err, err2); err != nil {
+	reports, err3 := req.client.Reports(ctx, job.ID)
+	if err := errors.Join(failed, err, err2, err3); err != nil {
 		return nil, err
 	}
 	show := maskedText
@@ -51,6 +52,9 @@ func (req *request) timeline(ctx context.Context, job *notifyq.Job, revealed boo
 		all = append(all, timelineEntry{At: d.At, Class: "open", Text: cmp.Or(operationLabels[d.What], d.What), By: by(d.Actor, d.Reason)})
 	}
 	all = append(all, finalEntries(job, cancelled)...)
+	for _, r := range reports {
+		all = append(all, reportEntry(job, r, revealed))
+	}
 	for i := range events {
 		all = append(all, eventEntry(&events[i], show))
 	}

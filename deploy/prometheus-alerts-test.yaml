@@ -366,3 +366,35 @@ tests:
             exp_annotations:
               summary: The relay on relay:1 has not polled for 1m 30s
               runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqrelaystalled
+
+  - name: a high bounce rate alerts, and a single bounce does not
+    interval: 30s
+    input_series:
+      - {series: 'notifyq_channel_bounce_ratio{namespace="a",channel="EMAIL"}', values: 0.03x20}
+      - {series: 'notifyq_channel_bounce_ratio{namespace="a",channel="SMS"}', values: 0.5x20}
+      - {series: 'notifyq_channel_reports{namespace="a",channel="EMAIL",kind="bounced"}', values: 30x20}
+      - {series: 'notifyq_channel_reports{namespace="a",channel="SMS",kind="bounced"}', values: 1x20}
+    alert_rule_test:
+      - alertname: NotifyqBounceRate
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: ticket, namespace: a, channel: EMAIL}
+            exp_annotations:
+              summary: The bounce rate of EMAIL is 3%
+              runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqbouncerate
+
+  - name: a high complaint rate alerts, and a single complaint does not
+    interval: 30s
+    input_series:
+      - {series: 'notifyq_channel_complaint_ratio{namespace="a",channel="EMAIL"}', values: 0.0007x20}
+      - {series: 'notifyq_channel_complaint_ratio{namespace="a",channel="SMS"}', values: 0.5x20}
+      - {series: 'notifyq_channel_reports{namespace="a",channel="EMAIL",kind="complained"}', values: 30x20}
+      - {series: 'notifyq_channel_reports{namespace="a",channel="SMS",kind="complained"}', values: 1x20}
+    alert_rule_test:
+      - alertname: NotifyqComplaintRate
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: ticket, namespace: a, channel: EMAIL}
+            exp_annotations:
+              summary: The complaint rate of EMAIL is 0.07%
+              runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqcomplaintrate

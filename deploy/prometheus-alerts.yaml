@@ -185,6 +185,26 @@ groups:
         annotations:
           summary: "{{ $value | humanizePercentage }} of finished notifications failed or were dead-lettered"
           runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqgivingup
+      - alert: NotifyqBounceRate
+        expr: |
+          max by (namespace, channel) (notifyq_channel_bounce_ratio) >= 0.02
+          and on (namespace, channel)
+            max by (namespace, channel) (notifyq_channel_reports{kind="bounced"}) >= 10
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "The bounce rate of {{ $labels.channel }} is {{ $value | humanizePercentage }}"
+          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqbouncerate
+      - alert: NotifyqComplaintRate
+        expr: |
+          max by (namespace, channel) (notifyq_channel_complaint_ratio) >= 0.0005
+          and on (namespace, channel)
+            max by (namespace, channel) (notifyq_channel_reports{kind="complained"}) >= 3
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "The complaint rate of {{ $labels.channel }} is {{ $value | humanizePercentage }}"
+          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqcomplaintrate
       - alert: NotifyqDeadLetters
         expr: max by (namespace) (delta(notifyq_jobs{status="dead_lettered"}[30m])) > 0
         for: 5m

@@ -11,6 +11,7 @@ type channelCollector struct {
 	sampler *sampler.Sampler
 
 	paused, circuitOpen, due, oldestDue, oldestReady, limited, workers, holds *prometheus.Desc
+	bounceRatio, complaintRatio, reports                                      *prometheus.Desc
 }
 
 func newChannelCollector(s *sampler.Sampler) *channelCollector {
@@ -27,11 +28,17 @@ func newChannelCollector(s *sampler.Sampler) *channelCollector {
 			"Jobs deferred by a recipient rate limit, among the channel's next 300 due jobs of each priority.", "channel"),
 		workers: desc("channel_workers", "Running workers that serve the channel.", "channel"),
 		holds:   desc("channel_holds", "Open circuits and lowered rates, counted up to 1,000 in total.", "channel", "scope", "cause"),
+
+		bounceRatio:    desc("channel_bounce_ratio", "Hard bounces per sent message over the last day.", "channel"),
+		complaintRatio: desc("channel_complaint_ratio", "Spam complaints per sent message over the last day.", "channel"),
+		reports:        desc("channel_reports", "Hard bounces and spam complaints over the last day.", "channel", "kind"),
 	}
 }
 
 func (c *channelCollector) Describe(to chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{c.paused, c.circuitOpen, c.due, c.oldestDue, c.oldestReady, c.limited, c.workers, c.holds} {
+	for _, d := range []*prometheus.Desc{
+		c.paused, c.circuitOpen, c.due, c.oldestDue, c.oldestReady, c.limited, c.workers, c.holds, c.bounceRatio, c.complaintRatio, c.reports,
+	} {
 		to <- d
 	}
 }
@@ -51,6 +58,12 @@ func (c *channelCollector) Collect(to chan<- prometheus.Metric) {
 		to <- gauge(c.oldestReady, s.ReadyLag.Seconds(), name)
 		to <- gauge(c.limited, float64(s.Limited), name)
 		to <- gauge(c.workers, float64(s.Workers), name)
+		if r := s.Reports; r.Sent > 0 {
+			to <- gauge(c.bounceRatio, float64(r.Bounced)/float64(r.Sent), name)
+			to <- gauge(c.complaintRatio, float64(r.Complained)/float64(r.Sent), name)
+			to <- gauge(c.reports, float64(r.Bounced), name, "bounced")
+			to <- gauge(c.reports, float64(r.Complained), name, "complained")
+		}
 	}
 	// Tenants and destinations are not labels: they are unbounded and may be personal data.
 	holds := map[[3]string]float64{}

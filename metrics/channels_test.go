@@ -17,13 +17,14 @@ func TestChannelsAreShown(t *testing.T) {
 		Client: &source{stats: sampleStats(), channels: func(context.Context) ([]notifyq.ChannelState, error) {
 			return []notifyq.ChannelState{
 				{Channel: "EMAIL", Workers: 3, Due: 4, Limited: 5, Lag: 1500 * time.Millisecond},
-				{Channel: "SMS", PausedAt: time.Now(), DoubtedAt: time.Now()},
+				{Channel: "SMS", PausedAt: time.Now(), DoubtedAt: time.Now(), Reports: notifyq.ReportRates{Sent: 100, Bounced: 3, Complained: 1}},
 			}, nil
 		}},
 	})
 	m.sampler.Take(t.Context())
 	text := gather(t, m)
 	for _, line := range []string{
+		`notifyq_channel_bounce_ratio{channel="SMS"} 0.03`, `notifyq_channel_complaint_ratio{channel="SMS"} 0.01`,
 		`notifyq_channel_paused{channel="EMAIL"} 0`, `notifyq_channel_paused{channel="SMS"} 1`,
 		`notifyq_channel_provider_left_alone{channel="EMAIL"} 0`, `notifyq_channel_provider_left_alone{channel="SMS"} 1`,
 		`notifyq_channel_due_jobs{channel="EMAIL"} 4`, `notifyq_channel_oldest_due_seconds{channel="EMAIL"} 1.5`,

@@ -82,8 +82,8 @@ func (n *Node) assemble(ctx context.Context) (err error) {
 	n.client, err = notifyq.NewClient(n.pool, provider.WithChecks(s, notifyq.ClientConfig{
 		Reads:  replica,
 		Schema: s.DatabaseSchema, Logger: n.log, MaxAttempts: s.MaxRetries + 1, OnAmbiguous: s.AmbiguousPolicy,
-		PayloadLimits: s.PayloadLimits(),
-		TraceContext:  traceContext, RecipientKey: recipientKey(s),
+		PayloadLimits: s.PayloadLimits(), ReportEvents: s.ReportEvents,
+		TraceContext: traceContext, RecipientKey: recipientKey(s),
 	}))
 	if err != nil {
 		return err
@@ -228,6 +228,7 @@ func (n *Node) Run(ctx context.Context, ln net.Listener) error {
 	var background sync.WaitGroup
 	background.Go(func() { n.metrics.Run(serve) })
 	background.Go(func() { n.health.Watch(serve) })
+	background.Go(func() { n.expectReports(serve) })
 	var served error
 	background.Go(func() {
 		served = n.serve(serve, ln)

@@ -69,7 +69,7 @@ func (s *session) sentence(ctx context.Context, j *job, c *cause) string {
 		if j.Warning != "" {
 			text += `. Warning: "` + j.Warning + `"`
 		}
-		if j.ProviderID != "" {
+		if j.ProviderID != "" && j.DeliveryState == "" {
 			do = "Search the provider's logs for " + j.ProviderID
 		}
 	case "failed", "dead_lettered", "retry":

@@ -1,14 +1,16 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"flag"
+	"strings"
 	"time"
 )
 
 func historyCommand() command {
 	return command{
-		name: "history", args: "ID|ADDRESS|KEY", summary: "show a job's audit log and events",
+		name: "history", args: "ID|ADDRESS|KEY", summary: "show a job's audit log, events and reports",
 		more:    "If several jobs match, the latest is shown.",
 		example: "notifyq history ann@example.com",
 		prepare: func(*flag.FlagSet) run { return (*session).history },
@@ -29,6 +31,10 @@ func (s *session) history(ctx context.Context, args []string) error {
 		Operations []struct {
 			At                    time.Time
 			Action, Actor, Reason string
+		}
+		Reports []struct {
+			At                                    time.Time
+			Kind, Provider, Address, Code, Detail string
 		}
 	}
 	raw, err := s.get(ctx, "/notifications/"+f.job.ID+"/history", &history)
@@ -51,6 +57,10 @@ func (s *session) history(ctx context.Context, args []string) error {
 			state = "parked" + lastError(e.LastError)
 		}
 		s.println(s.clock(e.CreatedAt) + ": " + e.Topic + " event " + e.ID + " is " + state)
+	}
+	for _, r := range history.Reports {
+		line := s.clock(r.At) + ": " + r.Provider + " reported " + r.Kind + " for " + cmp.Or(r.Address, "an erased recipient")
+		s.println(line + by("", strings.TrimSpace(r.Code+" "+r.Detail)))
 	}
 	s.others(&f)
 	return nil

@@ -98,5 +98,9 @@ var jobColumns = []column{
 }
 
 func (s *session) jobRow(j *job) []string {
-	return []string{j.ID, j.Status, s.ago(j.CreatedAt), j.Channel, j.Recipient, cmp.Or(j.LastError, j.Reason), j.IdempotencyKey}
+	problem := cmp.Or(j.LastError, j.Reason)
+	if j.DeliveryState != "delivered" {
+		problem = cmp.Or(j.DeliveryState, problem)
+	}
+	return []string{j.ID, j.Status, s.ago(j.CreatedAt), j.Channel, j.Recipient, problem, j.IdempotencyKey}
 }

@@ -10,7 +10,7 @@ type job struct {
 	ID, Status, Tenant, IdempotencyKey, Recipient, Channel, Priority string
 	AttemptCount, MaxAttempts, RedriveCount                          int
 	LastError, Reason, ProviderID                                    string // empty if null
-	ErrorCode, Provider, Warning                                     string
+	ErrorCode, Provider, Warning, DeliveryState                      string
 	Group, Category, TimeZone, FallbackID, FallbackFor, DigestID     string
 	Sensitive, FallbackStarted                                       bool
 	Digest                                                           digest

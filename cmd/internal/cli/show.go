@@ -80,7 +80,7 @@ func (s *session) jobFacts(j *job) {
 		"id", j.ID, "tenant", j.Tenant, "key", j.IdempotencyKey, "recipient", j.Recipient, "channel", j.Channel, "priority", j.Priority,
 		"created", s.exact(j.CreatedAt), "due", due, "next attempt", next, "expires", s.exact(j.ExpiresAt),
 		"finished", s.exact(j.endedAt()), "attempts", attempts, "last error", j.LastError, "error code", j.ErrorCode,
-		"warning", j.Warning, "reason", j.Reason, "provider", j.Provider, "provider id", j.ProviderID,
+		"warning", j.Warning, "reason", j.Reason, "provider", j.Provider, "provider id", j.ProviderID, "delivery", j.DeliveryState,
 	}
 	s.facts(append(facts, j.optionFacts()...)...)
 }

@@ -50,6 +50,10 @@ func scraped(t *testing.T) registry {
 	require.NoError(t, err)
 	collector.AddWorker(worker.Stats)
 	collector.CountSkippedReports("ses", 1)
+	_, err = client.RecordReports(t.Context(), []notifyq.Report{
+		{Provider: "ses", Kind: notifyq.ReportBounced, Channel: notifyq.ChannelEmail, Address: "gone@example.test"},
+	})
+	require.NoError(t, err)
 	mux := serviceMux(t, client, collector)
 
 	post := httptest.NewRequest(http.MethodPost, "/queue/notifications",

@@ -46,6 +46,8 @@ func reportSourceRows(s *Settings) []setting {
 			func(c *reports.Config) *[]string { return &c.SMTPTokens }),
 		list("REPORTS_GENERIC_TOKEN", tokens, "bearer tokens for posting a custom provider's reports to /reports/generic",
 			func(c *reports.Config) *[]string { return &c.GenericTokens }),
+		row("REPORT_EVENTS", "false", boolean(&s.ReportEvents),
+			"write events for deliveries, bounces, complaints and dropped messages"),
 	)
 }
 

@@ -66,6 +66,8 @@ type Settings struct {
 
 	AutoSuppress            bool
 	MaxUnansweredCalls      int
+	ReportWait              time.Duration
+	ReportEvents            bool
 	DisableHighPrioritySlot bool
 
 	Provider        string // one of the Provider constants, or a vendor's name; empty if each channel has its own

@@ -128,6 +128,8 @@ func workerRows(s *Settings) []setting {
 			"number of calls without a response after which a job without an attempt limit is dead-lettered; bounds duplicates"),
 		row("AUTO_SUPPRESS", "false", boolean(&s.AutoSuppress),
 			"suppress a recipient after a definite refusal, such as an unknown mailbox, a dead token or STOP"),
+		row("REPORT_WAIT_MS", "auto", reportWait(&s.ReportWait),
+			"how long a retry after an unknown outcome waits for a delivery report; auto is 15 s on channels that receive reports"),
 		row("DISABLE_HIGH_PRIORITY_SLOT", "false", boolean(&s.DisableHighPrioritySlot),
 			"let any job use every slot; by default one is reserved for HIGH jobs if they are in use and WORKER_CONCURRENCY is 5 or more"),
 		row("LOW_PRIORITY_SHARE", "0", fraction(&s.LowPriorityShare, 0.9),

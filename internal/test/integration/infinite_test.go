@@ -86,6 +86,7 @@ func readWithTime(t *testing.T, value string, separately bool) {
 	b.exec(`insert into @console_seals (id, secret) values ($1, sha256('s'))`, ids[0])
 	b.exec(`insert into @console_signouts values ($1, now())`, ids[0])
 	b.exec(`select @store_content('shared')`)
+	b.recordReports(reportOf(ids[1], notifyq.ReportDelivered))
 	b.endpoint("a", "2 hours", "1 hour")
 	b.exec(`update @webhook_endpoints set enabled_at = now(), missed_since = now()`)
 	b.publish(1)

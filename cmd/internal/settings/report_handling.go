@@ -1,0 +1,45 @@
+package settings
+
+import (
+	"errors"
+	"time"
+
+	"github.com/notifyq/notifyq"
+)
+
+// reportWait parses WorkerConfig.ReportWait, which is zero for "auto" and negative for no wait.
+func reportWait(into *time.Duration) value {
+	number := millis(into, 0, time.Hour.Milliseconds())
+	form := "auto, or " + number.form
+	return value{form, func(text string) error {
+		switch {
+		case text == "auto":
+			*into = 0
+		case number.read(text) != nil:
+			return errors.New("must be " + form)
+		case *into == 0:
+			*into = -1
+		}
+		return nil
+	}, func() string {
+		if *into == 0 {
+			return "auto"
+		}
+		return number.show()
+	}}
+}
+
+// ReportChannels returns the channels that have a source of authenticated reports. The generic source can serve any.
+func (s Settings) ReportChannels() (channels []notifyq.Channel) {
+	r := &s.Reports
+	if len(r.GenericTokens) > 0 {
+		return s.Channels
+	}
+	if len(r.SESTopics)+len(r.ResendSecrets)+len(r.SendGridKeys)+len(r.PostmarkTokens)+len(r.MailgunKeys) > 0 {
+		channels = append(channels, notifyq.ChannelEmail)
+	}
+	if len(r.TwilioTokens)+len(r.VonageSecrets) > 0 {
+		channels = append(channels, notifyq.ChannelSMS)
+	}
+	return channels
+}
