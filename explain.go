@@ -197,7 +197,8 @@ type ChannelState struct {
 	DoubtedAt, ProbeAt time.Time
 	// Workers is the number of running workers registered for the channel, excluding draining workers.
 	Workers int
-	// Due is the number of due jobs, capped at 10,001. Lag is how long the oldest of them has been due.
+	// Due is the number of due jobs, capped at 10,001. Lag is how long the oldest of them has been due, ignoring
+	// jobs that wait for their tenant's limits.
 	Due int
 	Lag time.Duration
 	// ReadyLag is like Lag, but ignores the jobs of tenants, destinations and recipients that are held back.

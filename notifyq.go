@@ -12,7 +12,8 @@ import (
 )
 
 // Limits and defaults for notifications. A notification that exceeds a limit is not stored, and the call returns an
-// [*InvalidError] for the first violation. Horizon is how far ahead a notification can be scheduled.
+// [*InvalidError] for the first violation. Horizon is how far ahead a notification can be scheduled, unless
+// [TenantLimits] sets another horizon.
 const (
 	MaxIdempotencyKeyBytes = 255
 	MaxRecipientBytes      = 320      // RFC 5321: 64 for the local part, 255 for the domain, and the @
@@ -217,7 +218,7 @@ type Scheduled struct {
 	// job.
 	Replayed bool
 	Job      Job
-	// Err is set by ScheduleMany if the item was not stored. It is an *InvalidError or ErrKeyReused.
+	// Err is set by ScheduleMany if the item was not stored. It is an *InvalidError, ErrKeyReused or ErrBacklogFull.
 	Err error
 	// Replaced counts the pending jobs that Notification.Replace cancelled, and InFlight the processing jobs, which may
 	// still be sent. In a batch, they are set on each group's first new item with Replace.

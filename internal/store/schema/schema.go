@@ -39,6 +39,7 @@ func Tables() []string {
 		"suppressions", "suppression_secret",
 		"tenant_usage", "tenant_usage_log", "quota_reservations", "tenant_rates",
 		"tenant_endpoints", "webhook_deliveries",
+		"tenant_limits", "tenant_backlogs",
 		consoleSeals, consoleSignouts, apiKeys,
 	}
 }
@@ -54,7 +55,7 @@ func Rights(table string) []string {
 		return []string{"SELECT", "INSERT"}
 	case "claim_marks", consoleSignouts:
 		return []string{"SELECT", "INSERT", "DELETE"}
-	case "channel_states", "provider_rates", "webhook_endpoints":
+	case "tenant_limits", "channel_states", "provider_rates", "webhook_endpoints":
 		return []string{"SELECT", "INSERT", "UPDATE"}
 	default:
 		return []string{"SELECT", "INSERT", "UPDATE", "DELETE"}
@@ -94,6 +95,7 @@ func ServiceFunctions() []string {
 		"store_content", "payload_limit", "pack_payload", "payload_references", "split_payload",
 		"sensitive_placeholder", "add_fallback", "settle_fallbacks",
 		"group_subqueue", "cancel_jobs", "replace_group", "sweep_group",
+		"backlog_room", "scheduling_limits", "check_limits",
 	}
 }
 
