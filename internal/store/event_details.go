@@ -31,7 +31,7 @@ const deleteNotificationsSQL = `asked as (
     delete from @notifications n using mine where n.id = any(array[mine.id])
     returning n.id, n.tenant, n.channel, coalesce(n.masked_key, n.idempotency_key) as idempotency_key, n.group_name, n.category,
               n.recipient_key, mine.status, mine.redrive_count,
-              mine.status = {sent} and mine.reason is not null as reported
+              mine.reason = 'reported' as reported
 ), detached as (
     update @outbox_events e
        set tenant = n.tenant, channel = n.channel, idempotency_key = n.idempotency_key, group_name = n.group_name,

@@ -153,7 +153,7 @@ select ` + attemptColumnsSQL + `
   from @notification_attempts a where a.id = $1
 union all
 select o.redrive_count, o.attempt_count, null, o.finished_at, 'sent', '', '', '', coalesce(o.provider, '')
-  from @notification_outcomes o where o.id = $1 and o.status = {sent} and o.reason is null
+  from @notification_outcomes o where o.id = $1 and o.status = {sent} and o.reason is distinct from 'reported'
  order by 1, 2`)
 
 // Attempts reads the attempts of a job, oldest first.

@@ -122,11 +122,12 @@ func (s *Store) ReportsAbout(ctx context.Context, q Querier, addresses, kinds []
 	return collect(ctx, q, s.sql(reportsAboutSQL), []any{distinct(addresses), kinds}, scanReport)
 }
 
-// Each recheck triples the report's age at the next one, up to an interval of ten minutes.
+// Each recheck triples the report's age at the next one, up to an interval of ten minutes, or 11 s if it has a job.
 var claimRechecksSQL = register(`
 with x as materialized (
     select r.job_id, r.key, statement_timestamp() + interval '1 second' + 2 * (statement_timestamp()
-               - least(greatest(r.received_at, statement_timestamp() - interval '5 minutes'), statement_timestamp())) as next
+               - least(greatest(r.received_at, statement_timestamp() - case when r.channel is null then 5 else 300 end * interval '1 second'),
+                       statement_timestamp())) as next
       from @delivery_reports r
      where r.recheck_at <= statement_timestamp()
      order by r.recheck_at limit $1 for update skip locked

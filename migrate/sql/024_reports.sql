@@ -73,7 +73,7 @@ begin
 end $$;
 
 ---- step: replace check_invariants() ----
--- A SENT job with a reason was settled by a report. It keeps the row of its last attempt, and any earlier event. Such jobs
+-- A job that a report has settled keeps the row of its last attempt, and any earlier event. Such jobs
 -- outlive a downgrade, so this definition does too.
 create or replace function {{.Schema}}.check_invariants() returns table (invariant text, job_id uuid, detail text)
     language sql stable
@@ -126,7 +126,7 @@ begin atomic
               from (select q.id, q.redrive_count, q.attempt_count - q.status as expected
                       from {{.Schema}}.notification_queue q where q.attempt_count > q.status
                     union all
-                    select o.id, o.redrive_count, o.attempt_count - (o.status = 2 and o.reason is null)::integer
+                    select o.id, o.redrive_count, o.attempt_count - (o.status = 2 and o.reason is distinct from 'reported')::integer
                       from {{.Schema}}.notification_outcomes o
                      where o.attempt_count > case o.status when 2 then 1 else 0 end) t) s
      where s.recorded <> s.expected
@@ -140,7 +140,7 @@ begin atomic
          or e.redrive_count >= q.redrive_count
          or e.redrive_count > o.redrive_count
          or (e.redrive_count = o.redrive_count and (e.status, e.attempt_count) <> (o.status, o.attempt_count)
-             and (o.status <> 2 or o.reason is null)))
+             and (o.status <> 2 or o.reason is distinct from 'reported')))
     union all
     select 'a slot is booked for a live job', r.job_id, 'the job is not in the queue'
       from {{.Schema}}.rate_limit_reservations r
