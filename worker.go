@@ -51,7 +51,7 @@ type Worker struct {
 //
 // The worker copies the connection settings of pool and opens its own connections, so that a busy pool cannot delay a
 // lease renewal. It uses two, plus one each for RateLimits, an Archive and, unless PollOnly is set, LISTEN. It opens up to
-// two more when it loads large payloads.
+// two more when it loads large payloads. Without RateLimits, it opens one more when it applies a category's or tenant's limits.
 func NewWorker(pool *pgxpool.Pool, cfg WorkerConfig) (*Worker, error) {
 	if pool == nil {
 		return nil, invalid("pool", "must not be nil")
@@ -174,6 +174,14 @@ func (w *Worker) work(ctx context.Context, own *pgxpool.Pool) error {
 	defer dbpool.ClosePool(loads, time.Second)
 	cfg := w.engineConfig(own, events)
 	cfg.LoadPool, cfg.PayloadMemory = loads, w.cfg.PayloadMemoryBytes
+	if cfg.AdmitPool = own; len(w.cfg.RateLimits) == 0 {
+		// Deliveries wait for admissions, which therefore must not queue behind claims and outcomes. This pool connects
+		// only if a stored limit applies.
+		if cfg.AdmitPool, err = dbpool.OwnPool(ctx, w.pool, 1); err != nil {
+			return err
+		}
+		defer dbpool.ClosePool(cfg.AdmitPool, time.Second)
+	}
 	entry := w.newEntry(own, cfg.Lanes)
 	cfg.CircuitChanged = entry.Changed
 	e := engine.New(cfg)

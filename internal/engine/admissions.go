@@ -67,7 +67,7 @@ func (s *starter) ask(ctx context.Context, jobs []*Job, canStart int) (answers [
 	ctx, cancel := s.e.call(ctx)
 	defer cancel()
 	usage := store.UsageCheck{Readings: ratelimit.UsageReadings(asks)}
-	deferred, err = s.e.cfg.Store.AdmitWith(ctx, s.e.cfg.Pool, locks, readings, ids(jobs), &usage,
+	deferred, err = s.e.cfg.Store.AdmitWith(ctx, s.e.cfg.AdmitPool, locks, readings, ids(jobs), &usage,
 		func(now, sent time.Time, reserved []store.Reservation) (reserve []store.Reservation, deferrals []store.Deferral) {
 			s.asked = sent
 			answers = s.limits.Decide(now, reserved, asks, usage.Found...)

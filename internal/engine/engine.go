@@ -48,6 +48,7 @@ type Config struct {
 	Logger *slog.Logger
 	ID     string
 
+	AdmitPool     *pgxpool.Pool // for rate limits and quotas; may be Pool
 	LoadPool      *pgxpool.Pool // for packed payloads, so that loading never delays a lease renewal
 	PayloadMemory int           // bytes of loaded payloads
 

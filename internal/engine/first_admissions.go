@@ -38,7 +38,7 @@ func (f *firstAdmissions) admit(ctx context.Context, jobs []*Job) (admitted, res
 	ctx, cancel := e.call(ctx)
 	defer cancel()
 	sent := time.Now()
-	ids, waited, err := e.cfg.Store.AdmitFirst(ctx, e.cfg.Pool, asked, window, lead)
+	ids, waited, err := e.cfg.Store.AdmitFirst(ctx, e.cfg.AdmitPool, asked, window, lead)
 	switch {
 	case store.IsBusy(err):
 		f.skip = poorSkip     // otherwise every round would wait twice for the same lock

@@ -75,7 +75,7 @@ func (t *tenantAdmissions) ask(ctx context.Context, jobs []*Job) error {
 	ctx, cancel := e.call(ctx)
 	defer cancel()
 	var now time.Time
-	err := e.cfg.Store.AdmitTenants(ctx, e.cfg.Pool, state, func() store.QuotaChanges {
+	err := e.cfg.Store.AdmitTenants(ctx, e.cfg.AdmitPool, state, func() store.QuotaChanges {
 		now = time.Now()
 		refunds := t.recentRefunds(now)
 		changes := tenant.Decide(state, requests, refunds, e.cfg.Random())

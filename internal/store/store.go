@@ -2,8 +2,8 @@
 // policy: the caller decides what is allowed, how long to wait and what to write.
 //
 // All statements follow one lock order:
-//   - Advisory locks come first, in ascending order: either the rate limit's (stripes, then recipients) or the claim
-//     locks of channels, never both.
+//   - Advisory locks come first, in ascending order: the rate limit's (stripes, then recipients), those of tenants, or
+//     the claim locks of channels, but only one kind.
 //   - Several rows of one table are locked with SKIP LOCKED or in id order.
 //   - A job's queue row comes before its outcome, notification, attempts, event and reservation.
 //   - An endpoint comes before its events, and a redrive before its jobs.
