@@ -44,20 +44,30 @@ func about(r notifyq.Report, addresses ...string) []notifyq.Report {
 
 // jobID returns uuid.Nil for anything but a UUID, because other applications may share the vendor account.
 func jobID(text string) uuid.UUID {
-	id, err := uuid.Parse(text)
+	id, err := uuid.Parse(strings.TrimSpace(text))
 	if err != nil {
 		return uuid.Nil
 	}
 	return id
 }
 
-// eventTime parses the vendors' time formats. An unreadable time is zero, because the report is useful without it.
+// eventTime parses a vendor's time, which is Unix seconds or defaults to UTC. An unreadable time is zero, because the report
+// is useful without it.
 func eventTime(text string) time.Time {
 	if seconds, err := strconv.ParseFloat(text, 64); err == nil && seconds > 0 && seconds < 1e11 {
 		return time.UnixMilli(int64(seconds * 1000)).UTC()
 	}
-	for _, layout := range []string{time.RFC3339, time.DateTime, time.DateTime + " -0700", time.DateTime + "-07"} {
-		if t, err := time.Parse(layout, text); err == nil {
+	if t := zonedTime(text); !t.IsZero() {
+		return t
+	}
+	return zonedTime(text + "Z")
+}
+
+// zonedTime parses RFC 3339 and its common variations. It returns the zero time for other text and for times before 1970.
+func zonedTime(text string) time.Time {
+	text = strings.Replace(strings.ToUpper(text), "T", " ", 1)
+	for _, zone := range []string{"Z07:00", "Z0700", " Z0700", "Z07"} {
+		if t, err := time.Parse(time.DateTime+zone, text); err == nil && t.Unix() >= 0 {
 			return t.UTC()
 		}
 	}

@@ -43,6 +43,15 @@ func TestMetadataMayHaveAnyShape(t *testing.T) {
 	}
 }
 
+func TestTimesMayUseCommonSpellings(t *testing.T) {
+	t.Parallel()
+	for _, at := range []string{"2030-01-31 09:00:00Z", "2030-01-31t14:30:00+0530", "2030-01-31 10:00:00 +0100", "2030-01-31 09:00:00.000+00"} {
+		for _, provider := range []string{"generic", "resend"} {
+			assert.Equal(t, testNow, received(t, provider, strings.Replace(samples[provider], "2030-01-31T09:00:00Z", at, 1))[0].At, at)
+		}
+	}
+}
+
 func TestEventTypes(t *testing.T) {
 	t.Parallel()
 	// Each case lists the values for the template's verbs, and maps to the kinds of its reports.

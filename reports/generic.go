@@ -68,7 +68,7 @@ func genericReport(path string, object []byte) (r notifyq.Report, err error) {
 	if r.JobID = jobID(job); job != "" && r.JobID == uuid.Nil {
 		return r, invalid(path+".jobId", "must be a UUID")
 	}
-	if r.At, err = time.Parse(time.RFC3339, at); at != "" && err != nil {
+	if r.At = zonedTime(at); at != "" && r.At.IsZero() {
 		return r, invalid(path+".at", "must be an RFC 3339 time, such as 2030-01-31T09:00:00Z")
 	}
 	n, err := strconv.Atoi(seconds)

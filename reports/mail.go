@@ -71,13 +71,13 @@ func parseMail(data []byte) ([]notifyq.Report, error) {
 }
 
 func (m *mailReport) addPart(part entity) {
-	switch part.header.word("content-type") {
+	switch mediaType := part.header.word("content-type"); mediaType {
 	case "message/delivery-status", "message/global-delivery-status":
 		m.status = cmp.Or(m.status, part.content())
 	case "message/feedback-report":
 		m.feedback = cmp.Or(m.feedback, part.content())
-	case "message/rfc822", "text/rfc822-headers", "message/rfc822-headers", "message/global", "message/global-headers":
-		if m.original == nil {
+	default: // the original follows the report, under many different media types
+		if m.original["message-id"] == "" && (m.status != "" || m.feedback != "" || strings.Contains(mediaType, "/rfc822")) {
 			m.original = parseEntity(part.content()).header
 		}
 	}

@@ -67,6 +67,7 @@ func TestDSNDialectsProduceTheSameReport(t *testing.T) {
 		"angle brackets":    changedDSN("; ann@example.com", ";<ann@example.com> (Ann)"),
 		"international":     changedDSN("rfc822; ann", `utf-8; \x{61}nn`, "message/d", "message/global-d", "message/rfc822", "message/global"),
 		"headers only":      changedDSN("message/rfc822", "text/rfc822-headers"),
+		"original as text":  changedDSN("message/rfc822", "text/plain"),
 		"base64":            changedDSN("\n"+sampleStatus, "Content-Transfer-Encoding: base64\n\n"+b64([]byte(sampleStatus))),
 		"large original":    changedDSN("Hello", strings.Repeat("x", maxBodyBytes)),
 		"nested":            changedDSN("Content-Type: multi", "Content-Type: multipart/mixed; boundary=b\n\n--b\nContent-Type: multi"),
