@@ -41,6 +41,9 @@ in_flow_delay = 0
 virtual_mailbox_domains = example.test
 virtual_mailbox_base = DIR/mail
 virtual_mailbox_maps = inline:{u@example.test=u/, copy@example.test=copy/}
+# The aliases make Postfix accept these addresses and bounce them afterwards.
+virtual_alias_maps = inline:{left@example.test=left@example.test, full@example.test=full@example.test}
+transport_maps = inline:{ {full@example.test = error:5.2.2 Mailbox full} }
 virtual_uid_maps = static:65534
 virtual_gid_maps = static:65534
 `
@@ -53,6 +56,7 @@ tlsmgr unix - - n - 1 tlsmgr
 rewrite unix - - n - - trivial-rewrite
 bounce unix - - n - 0 bounce
 defer unix - - n - 0 bounce
+error unix - - n - - error
 proxymap unix - - n - - proxymap
 anvil unix - - n - 1 anvil
 virtual unix - n n - - virtual

@@ -1,0 +1,75 @@
+//go:build system
+
+package smtp
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/google/uuid"
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/notifyqtest"
+	"github.com/notifyq/notifyq/reports"
+)
+
+func TestSystemPostfixBounceSuppressesTheAddress(t *testing.T) {
+	t.Parallel()
+	const token = "0123456789abcdef"
+	s, db, ctx := newPostfix(t, "300s"), dbtest.New(t), t.Context()
+	s.cfg.From = "u@example.test"
+	client, err := notifyq.NewClient(db.Pool, notifyq.ClientConfig{Schema: db.Schema})
+	require.NoError(t, err)
+	handler, err := reports.New(reports.Config{Client: client, SMTPTokens: []string{token}})
+	require.NoError(t, err)
+	worker := notifyq.WorkerConfig{
+		Schema: db.Schema, Providers: map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelEmail: {Provider: newProvider(t, s.cfg)}},
+	}
+	send := func(key string, want notifyq.Status) uuid.UUID {
+		scheduled, err := client.Schedule(ctx, notifyq.Notification{
+			IdempotencyKey: key, Channel: notifyq.ChannelEmail, Recipient: "left@example.test",
+			Payload: []byte(`{"subject":"s","text":"t","cc":["full@example.test","copy@example.test"]}`),
+		})
+		require.NoError(t, err)
+		require.NoError(t, notifyqtest.RunDue(ctx, db.Pool, worker))
+		job, err := client.Get(ctx, scheduled.ID)
+		require.NoError(t, err)
+		require.Equal(t, want, job.Status)
+		return job.ID
+	}
+	post := func(mail, want string) {
+		r, w := httptest.NewRequest(http.MethodPost, "/reports/smtp", strings.NewReader(mail)), httptest.NewRecorder()
+		r.Header.Set("Authorization", "Bearer "+token)
+		handler.ServeHTTP(w, r)
+		require.JSONEq(t, want, w.Body.String())
+	}
+
+	id := send("first", notifyq.StatusSent)
+	s.awaitLog(t, ": removed", 2) // the message and its bounce
+	files, err := filepath.Glob(filepath.Join(s.dir, "mail", "u", "new", "*"))
+	require.NoError(t, err)
+	require.Len(t, files, 1)
+	content, err := os.ReadFile(files[0])
+	require.NoError(t, err)
+	bounce := string(content)
+	require.Contains(t, bounce, "Original-Envelope-Id: "+id.String())
+
+	post(strings.ReplaceAll(bounce, id.String(), uuid.Must(uuid.NewV7()).String()), `{"stored":0,"duplicates":0,"skipped":2}`)
+	post(strings.ReplaceAll(bounce, "@example.test", "@other.test"), `{"stored":0,"duplicates":0,"skipped":2}`)
+	post(bounce, `{"stored":2,"duplicates":0,"skipped":0}`)
+	post(bounce, `{"stored":0,"duplicates":2,"skipped":0}`)
+
+	list, _, err := client.Suppressions().List(ctx, notifyq.SuppressionFilter{}, 0, "")
+	require.NoError(t, err)
+	require.Len(t, list, 1, "the full mailbox must not be suppressed")
+	require.Equal(t, "left@example.test", list[0].Address)
+	require.Equal(t, "5.1.1", list[0].Code)
+	require.Equal(t, id, list[0].JobID)
+	send("second", notifyq.StatusCancelled)
+}
