@@ -126,6 +126,9 @@ func (b *board) reserve(wanted map[string]int, now time.Time) map[string]int {
 		if l == nil || l.backlog > 0 || l.stuck() || l.restricted() || l.pace.limited() || !b.atOnce(l, n, now) {
 			continue
 		}
+		if slices.ContainsFunc([]int{low, normal, high}, l.hasLimitedTenant) { // a new job could overtake the waiting ones
+			continue
+		}
 		// Leave half for claims, because an insert can block, for example on a connection.
 		if n > b.roomFor(l) || l.handedOff+n > (l.share.claimMost+1)/2 {
 			continue

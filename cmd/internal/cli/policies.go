@@ -68,19 +68,9 @@ func (p *storedPolicy) kind() string {
 }
 
 func (s *session) listPolicies(ctx context.Context, query url.Values) error {
-	var all []json.RawMessage
-	for {
-		var page struct {
-			Items      []json.RawMessage
-			NextCursor string
-		}
-		if _, err := s.get(ctx, "/policies?"+query.Encode(), &page); err != nil {
-			return err
-		}
-		if all = append(all, page.Items...); page.NextCursor == "" {
-			break
-		}
-		query.Set("cursor", page.NextCursor)
+	all, err := s.allPages(ctx, "/policies", query)
+	if err != nil {
+		return err
 	}
 	header := []column{{name: "CATEGORY"}, {name: "POLICY"}, {name: "LIMITS"}, {name: "QUIET PERIODS"}, {name: "UNSUBSCRIBE"}, {name: "UPDATED"}}
 	return printItems(s, all, "No policies are stored.", header, func(p *storedPolicy) []string {
