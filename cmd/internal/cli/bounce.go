@@ -26,7 +26,7 @@ func bounceCommand() command {
 			"Use the API's REPORTS_SMTP_TOKEN in place of an API key.\n" +
 			"The exit code is 65 if the input is not an email message. After any other error\n" +
 			"it is 75, so that a mail server keeps the message and retries.",
-		example: "notifyq bounce -key-file /etc/notifyq/smtp-token < bounce.eml",
+		example: "notifyq bounce < bounce.eml",
 		prepare: func(*flag.FlagSet) run { return (*session).bounce },
 		ended: func(s *session, err error) int {
 			switch s.ended("notifyq bounce", err); {

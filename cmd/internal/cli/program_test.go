@@ -98,8 +98,8 @@ func TestEveryCommandHasHelpWithAnExampleThatWorks(t *testing.T) {
 			"POST /notifications/cancel": `{}`, "POST /recipients/erase": `{}`, "GET /groups/news-12": `{}`,
 			"POST /notifications/" + jobID + "/send-now": `{}`, "POST /notifications/" + jobID + "/reveal": `{"payload":{}}`,
 			"POST /channels/SMS/pause": `{}`, "POST /channels/SMS/resume": `{}`, "GET /policies/marketing": `{}`,
-			"POST /webhook-endpoints/default/enable": `{}`,
-			"POST /notifications":                    `{}`, "POST /events/retry": `{}`, "GET /notifications/" + jobID + "/history": `{}`,
+			"POST /webhook-endpoints/default/enable": `{}`, "POST /reports/smtp": `{}`,
+			"POST /notifications": `{}`, "POST /events/retry": `{}`, "GET /notifications/" + jobID + "/history": `{}`,
 		} {
 			api.then(route, response)
 		}
@@ -108,7 +108,8 @@ func TestEveryCommandHasHelpWithAnExampleThatWorks(t *testing.T) {
 		require.Contains(t, help.out, "Example:\n  "+c.example+"\n")
 		require.Equal(t, help, api.run(t, "help", c.name))
 		require.Empty(t, api.requests())
-		args := splitArgs(c.example)
+		line, _, _ := strings.Cut(c.example, " < ") // the shell handles a redirection
+		args := splitArgs(line)
 		require.Equal(t, []string{"notifyq", c.name}, args[:2])
 		if c.name == "tail" { // has no end
 			_, err := parse(flagsOf(&c), args[2:], true)
