@@ -12,6 +12,9 @@ import (
 // pool's configuration, a process's clock can't be wrong in another way: nothing but the database is there to compare it with.
 func NewAhead(t testing.TB, ahead time.Duration) *DB {
 	t.Helper()
+	if OnCitus(t) {
+		t.Skip("on Citus, the test cannot replace the clock of the nodes")
+	}
 	db := New(t)
 	// Functions of the test's own, which statements find before PostgreSQL's.
 	var sql string

@@ -46,6 +46,9 @@ func bundleOn(t testing.TB, db *dbtest.DB) *bundle {
 	b := &bundle{DB: db, t: t, logs: newLogBook()}
 	b.client = b.newClient(db.Pool, notifyq.ClientConfig{})
 	b.store = store.New(db.Schema, store.Guards{Cancel: []int16{0}, Redrive: []int16{3, 4}})
+	if db.Storage() != db.Pool { // a worker would do this at startup
+		require.NoError(t, b.store.Detect(t.Context(), db.Pool))
+	}
 	return b
 }
 

@@ -9,6 +9,9 @@ var notOnCitus = map[string][]string{
 		"TestScheduleTxAtRepeatableReadShows40001", "TestReplacementWithAnOldSnapshotFailsToSerialize",
 	},
 	"workers use heartbeats instead of session locks": {"TestWorkerIsKnownByItsConnection"},
+	"the test reads the statistics or snapshots of the coordinator": {
+		"TestStatsTellOfAHeldSnapshot", "TestHeldSnapshotDoesNotMakeClaimsWalkTheDead",
+	},
 	"the test's own DDL is not supported": {
 		"TestOperatorsGoOnAfterSequencesWereLost", "TestDocumentedTriggerWorksForARoleWithoutGrants",
 	},

@@ -33,7 +33,9 @@ func limitedBundle(t *testing.T) *bundle {
 	pool, err := pgxpool.NewWithConfig(t.Context(), cfg)
 	require.NoError(t, err)
 	t.Cleanup(pool.Close)
-	return bundleOn(t, &dbtest.DB{Pool: pool, Schema: db.Schema, URL: db.URL})
+	limited := *db
+	limited.Pool = pool
+	return bundleOn(t, &limited)
 }
 
 // internal/store sees to it that no grant is idle.
