@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/notifyq/notifyq/internal/engine"
+	"github.com/notifyq/notifyq/internal/policy/optout"
 )
 
 // providerKey identifies a provider. The name is empty for a channel's only one.
@@ -66,7 +67,7 @@ func (w *Worker) deliver(ctx context.Context, j *engine.Job) engine.Result {
 	if provider == nil {
 		return engineResult(ctx, Receipt{}, errNoProvider)
 	}
-	receipt, err := provider.Deliver(ctx, deliveryOf(j))
+	receipt, err := provider.Deliver(ctx, finalDelivery(j))
 	return w.resultOf(ctx, j, receipt, err)
 }
 
@@ -78,7 +79,7 @@ func (w *Worker) deliverBatch(ctx context.Context, jobs []*engine.Job) []engine.
 	}
 	batch := make([]Delivery, len(jobs))
 	for i, j := range jobs {
-		batch[i] = deliveryOf(j)
+		batch[i] = finalDelivery(j)
 	}
 	returned := batcher.DeliverBatch(ctx, batch)
 	if len(returned) != len(jobs) {
@@ -92,11 +93,20 @@ func (w *Worker) deliverBatch(ctx context.Context, jobs []*engine.Job) []engine.
 	return results
 }
 
+// finalDelivery fills in placeholders, which may come from shared content or the Prepare hook.
+func finalDelivery(j *engine.Job) Delivery {
+	d := deliveryOf(j)
+	if d.UnsubscribeURL != "" {
+		d.Payload = optout.Fill(d.Payload, d.UnsubscribeURL)
+	}
+	return d
+}
+
 func deliveryOf(j *engine.Job) Delivery {
 	return Delivery{
 		Key: j.ID, Attempt: int(j.AttemptCount), FirstAttemptAt: j.FirstAttemptAt.UTC(), Tenant: j.Tenant,
 		Recipient: j.Recipient, Channel: Channel(j.Channel), Payload: j.Payload,
-		Group: j.Group, Category: j.Category, TimeZone: j.TimeZone, Sensitive: j.Sensitive,
+		Group: j.Group, Category: j.Category, TimeZone: j.TimeZone, Sensitive: j.Sensitive, UnsubscribeURL: j.UnsubscribeURL(),
 		TraceContext: j.TraceContext, Legacy: j.Legacy, Priority: Priority(j.Priority), ExpiresAt: j.ExpiresAt(),
 	}
 }

@@ -81,7 +81,7 @@ func (w *Worker) checks(pool *pgxpool.Pool) gate.Checks {
 		sensitive.Check{},
 		suppression.Check{Store: w.store, Pool: pool, Canonical: address.Canonical},
 		digest.Check{Store: w.store, Pool: pool, Wake: func() { w.engine.Load().Wake() }},
-		&category.Check{Store: w.store, Pool: pool, Logger: w.cfg.Logger, Advanced: testmode.Get(&w.cfg).Advanced},
+		&category.Check{Store: w.store, Pool: pool, Logger: w.cfg.Logger, UnsubscribeURL: w.cfg.UnsubscribeURL, Advanced: testmode.Get(&w.cfg).Advanced},
 		fallback.Check{Store: w.store, Pool: pool}, // after quiet hours, because it cancels the primary
 		redrive.Check{Store: w.store, Pool: pool},
 	}

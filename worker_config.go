@@ -17,6 +17,7 @@ import (
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/engine/testmode"
 	"github.com/notifyq/notifyq/internal/store/schema"
+	"github.com/notifyq/notifyq/internal/wire/baseurl"
 )
 
 // ProviderConfig configures delivery for one channel, or one provider of a [Route].
@@ -113,6 +114,9 @@ type WorkerConfig struct {
 	// a [Permanent] one fails the job. Prepare occupies a delivery slot, has a timeout as long as the provider's, and must be
 	// safe for concurrent use. It can run without an attempt following, so it should have no side effects.
 	Prepare func(ctx context.Context, d *Delivery) error
+	// UnsubscribeURL is the public URL of unsubscribe.Handler, such as "https://example.com/unsubscribe", at most 300 bytes.
+	// Use the same value on all workers. Without it, jobs whose category has Policy.Unsubscribe wait.
+	UnsubscribeURL string
 	// RateLimits limit deliveries per recipient across all workers. There are none by default.
 	RateLimits []RateLimit
 	// LowPriorityShare is the fraction of deliveries, from 0 to 0.9, that lower priorities may take ahead of higher
@@ -223,6 +227,12 @@ func (cfg WorkerConfig) withDefaults() (WorkerConfig, error) {
 	}
 	if cfg.Concurrency < 1 {
 		return cfg, invalid("Concurrency", "must be between 1 and 10,000")
+	}
+	if cfg.UnsubscribeURL != "" {
+		var err error
+		if cfg.UnsubscribeURL, err = baseurl.Parse(cfg.UnsubscribeURL); err != nil {
+			return cfg, invalid("UnsubscribeURL", err.Error())
+		}
 	}
 	cfg.applyProviderDefaults()
 	cfg.RateLimits = slices.Clone(cfg.RateLimits)

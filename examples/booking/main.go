@@ -1,6 +1,6 @@
-// Command booking is a multi-tenant booking service with reminders, a newsletter, quiet hours, login codes, a fallback and
-// a digest. service.go and render.go hold the code to copy. It uses DATABASE_URL if set, and otherwise starts a temporary
-// PostgreSQL server.
+// Command booking is a multi-tenant booking service with reminders, a newsletter with bounces and unsubscribe links, quiet
+// hours, login codes, a fallback and a digest. service.go and render.go hold the code to copy. It uses DATABASE_URL if set,
+// and otherwise starts a temporary PostgreSQL server.
 //
 //	go run ./examples/booking
 package main

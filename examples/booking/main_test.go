@@ -2,6 +2,7 @@ package main
 
 import (
 	"log"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -25,6 +26,12 @@ A booking is cancelled during an attempt: no retry
   EMAIL failed: 503
 A newsletter is stopped with one call
   500 of 500 cancelled
+An address bounces: the next newsletter skips it
+  EMAIL {"subject":"News","text":"Unsubscribe: https://booking.example/unsubscribe/TOKEN"}
+  news-14 cancelled: suppressed
+A reader unsubscribes with one click
+  EMAIL {"subject":"News","text":"Unsubscribe: https://booking.example/unsubscribe/TOKEN"}
+  news-16 cancelled: suppressed
 At 23:00, two offers wait and a login code does not
   SMS {"text":"Your code is 123456"}
 In the morning, the daily limit lets one offer through
@@ -37,7 +44,7 @@ Twenty comments, one mail
 The weekly report
   due on Monday at 09:00
   EMAIL {"subject":"Your week","text":"Your report is ready."}
-`, out.String())
+`, regexp.MustCompile(`[\w-]{60,}`).ReplaceAllString(out.String(), "TOKEN"))
 }
 
 func TestReportIsScheduledOnceAWeekAtNineAllYear(t *testing.T) {

@@ -4,12 +4,14 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"net/http"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/message"
+	"github.com/notifyq/notifyq/unsubscribe"
 )
 
 // studio is one tenant of the booking service. Its client comes from Client.ForTenant.
@@ -66,14 +68,26 @@ func (s studio) stopNewsletter(ctx context.Context, issue string) (notifyq.Group
 // setPolicies stores the defaults for all studios: one marketing SMS a day and none at night, and login codes at any time.
 func setPolicies(ctx context.Context, operator *notifyq.Client) error {
 	err := operator.Policies().Set(ctx, "marketing", notifyq.Policy{
-		Limits:     []notifyq.CategoryLimit{{Channel: notifyq.ChannelSMS, Max: 1, Window: 24 * time.Hour, Drop: true}},
-		QuietHours: []notifyq.QuietHours{{Channel: notifyq.ChannelSMS, From: "21:00", Until: "08:00"}},
-		TimeZone:   "Europe/London", // for recipients without one
+		Unsubscribe: true,
+		Limits:      []notifyq.CategoryLimit{{Channel: notifyq.ChannelSMS, Max: 1, Window: 24 * time.Hour, Drop: true}},
+		QuietHours:  []notifyq.QuietHours{{Channel: notifyq.ChannelSMS, From: "21:00", Until: "08:00"}},
+		TimeZone:    "Europe/London", // for recipients without one
 	}, notifyq.Operation{})
 	if err != nil {
 		return err
 	}
 	return operator.Policies().Set(ctx, "login", notifyq.Policy{Essential: true}, notifyq.Operation{})
+}
+
+const unsubscribeURL = "https://booking.example/unsubscribe"
+
+// publicRoutes serves the unsubscribe links of all studios.
+func publicRoutes(operator *notifyq.Client) http.Handler {
+	mux := http.NewServeMux()
+	mux.Handle("/unsubscribe/", unsubscribe.Handler(operator, unsubscribe.Options{
+		Describe: func(s notifyq.Subscription) string { return "the " + s.Tenant + " studio's news" },
+	}))
+	return mux
 }
 
 func (s studio) sendOffer(ctx context.Context, key string, c customer) (notifyq.Scheduled, error) {

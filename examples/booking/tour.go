@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log"
+	"net/http"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -23,6 +24,8 @@ type tour struct {
 	schema string
 	out    *log.Logger
 	zone   *time.Location
+	site   http.Handler
+	last   notifyq.Delivery
 	// fault, if set, replaces the provider's next call.
 	fault func() error
 }
@@ -36,8 +39,10 @@ func play(ctx context.Context, pool *pgxpool.Pool, schema string, out *log.Logge
 	if err := errors.Join(err, setPolicies(ctx, operator)); err != nil {
 		return err
 	}
-	t := &tour{studio: studio{operator.ForTenant("yoga")}, pool: pool, schema: schema, out: out, zone: zone}
-	for _, scene := range []func(context.Context) error{t.move, t.cancel, t.newsletter, t.night, t.fallback, t.digest, t.report} {
+	t := &tour{studio: studio{operator.ForTenant("yoga")}, pool: pool, schema: schema, out: out, zone: zone, site: publicRoutes(operator)}
+	for _, scene := range []func(context.Context) error{
+		t.move, t.cancel, t.newsletter, t.bounce, t.unsubscribe, t.night, t.fallback, t.digest, t.report,
+	} {
 		if err := scene(ctx); err != nil {
 			return err
 		}
@@ -52,7 +57,7 @@ func (t *tour) after(ctx context.Context, d time.Duration) error {
 	}
 	p := notifyq.ProviderConfig{Provider: t}
 	return notifyqtest.RunDue(ctx, t.pool, notifyq.WorkerConfig{
-		Schema: t.schema, Prepare: prepare,
+		Schema: t.schema, Prepare: prepare, UnsubscribeURL: unsubscribeURL,
 		Providers: map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelEmail: p, notifyq.ChannelSMS: p, notifyq.ChannelPush: p},
 	})
 }
@@ -64,6 +69,7 @@ func (t *tour) Deliver(_ context.Context, d notifyq.Delivery) (notifyq.Receipt, 
 		t.out.Printf("  %s failed: %v", d.Channel, err)
 		return notifyq.Receipt{}, err
 	}
+	t.last = d
 	t.out.Printf("  %s %s", d.Channel, d.Payload)
 	return notifyq.Receipt{}, nil
 }

@@ -1,0 +1,47 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"time"
+
+	"github.com/notifyq/notifyq"
+)
+
+// bounce records the report itself. In production, reports.NewHandler receives it from the vendor.
+func (t *tour) bounce(ctx context.Context) error {
+	t.out.Print("An address bounces: the next newsletter skips it")
+	reader := customer{email: "gone@example.com"}
+	if err := t.sendIssue(ctx, "news-13", reader); err != nil {
+		return err
+	}
+	_, err := t.queue.RecordReports(ctx, []notifyq.Report{{Provider: "tour", Kind: notifyq.ReportBounced, JobID: t.last.Key, Code: "5.1.1"}})
+	return errors.Join(err, t.sendIssue(ctx, "news-14", reader))
+}
+
+// unsubscribe sends the request of a mail client's unsubscribe button.
+func (t *tour) unsubscribe(ctx context.Context) error {
+	t.out.Print("A reader unsubscribes with one click")
+	if err := t.sendIssue(ctx, "news-15", guest); err != nil {
+		return err
+	}
+	click := httptest.NewRequestWithContext(ctx, http.MethodPost, t.last.UnsubscribeURL, strings.NewReader("List-Unsubscribe=One-Click"))
+	t.site.ServeHTTP(httptest.NewRecorder(), click)
+	return t.sendIssue(ctx, "news-16", guest)
+}
+
+// sendIssue delivers a newsletter to one reader, or prints why it was not sent.
+func (t *tour) sendIssue(ctx context.Context, issue string, reader customer) error {
+	sent, err := t.sendNewsletter(ctx, issue, []byte(`{"subject":"News","text":"Unsubscribe: {{unsubscribe_url}}"}`), []customer{reader})
+	if err := errors.Join(err, t.after(ctx, time.Second)); err != nil {
+		return err
+	}
+	job, err := t.queue.Get(ctx, sent[0].ID)
+	if job.Status == notifyq.StatusCancelled {
+		t.out.Printf("  %s cancelled: %s", issue, job.Reason)
+	}
+	return err
+}
