@@ -136,6 +136,18 @@ func (s *site) routes() map[string]func(*request) error {
 		"POST /redrives/{id}/resume": operate(s.resumeRedrive),
 		"POST /redrives/{id}/cancel": operate(s.cancelRedrive),
 
+		"GET /webhooks":                 s.webhooks,
+		"POST /webhooks":                operate(s.createWebhook),
+		"GET /webhooks/{name}":          onWebhook(showWebhook),
+		"POST /webhooks/{name}":         operate(onWebhook(updateWebhook)),
+		"POST /webhooks/{name}/enable":  operate(onWebhook(enableWebhook)),
+		"POST /webhooks/{name}/disable": operate(onWebhook(disableWebhook)),
+		"POST /webhooks/{name}/rotate":  operate(onWebhook(rotateWebhookSecret)),
+		"POST /webhooks/{name}/test":    operate(onWebhook(testWebhook)),
+		"POST /webhooks/{name}/replay":  operate(onWebhook(replayWebhook)),
+		"POST /webhooks/{name}/delete":  operate(onWebhook(deleteWebhook)),
+		"GET /webhooks/{name}/{action}": redirectToWebhook,
+
 		"GET /receivers":                     allTenants(s.endpoints),
 		"GET /receivers/events":              allTenants(s.parkedEvents),
 		"POST /receivers/enable":             allTenants(operate(s.enableEndpoint)),

@@ -61,7 +61,10 @@ func (r endpoint) Streak() string { return count(int(r.Failures), "failure") + "
 
 // Why describes why the endpoint was disabled.
 func (r endpoint) Why() string {
-	if r.Reason == "gone" {
+	switch r.Reason {
+	case "manual":
+		return "the endpoint was disabled manually."
+	case "gone":
 		return "the endpoint reported that it is gone."
 	}
 	return "the endpoint failed continuously for too long."

@@ -18,6 +18,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/console"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/webhooktest"
 	"github.com/notifyq/notifyq/notifyqtest"
 )
 
@@ -42,7 +43,7 @@ func open(t *testing.T, o console.Options) *browser {
 	b := &browser{t: t, db: dbtest.New(t)}
 	silent := slog.New(slog.DiscardHandler)
 	var err error
-	b.client, err = notifyq.NewClient(b.db.Pool, notifyq.ClientConfig{Schema: b.db.Schema, Logger: silent})
+	b.client, err = notifyq.NewClient(b.db.Pool, notifyq.ClientConfig{TenantWebhooks: webhooktest.Config(), Schema: b.db.Schema, Logger: silent})
 	require.NoError(t, err)
 	if o.Viewer == nil {
 		o.Viewer = operator

@@ -93,6 +93,11 @@ var notices = map[string]string{
 	"tenant-resumed":    "Tenant resumed.",
 	"enabled":           "Endpoint enabled. Its parked events were redriven.",
 	"enabled-partly":    "Endpoint enabled. 10,000 parked events were redriven; any others are listed below.",
+	"webhook-updated":   "Endpoint updated.",
+	"webhook-disabled":  "Endpoint disabled.",
+	"webhook-deleted":   "Endpoint deleted.",
+	"webhook-tested":    "Test event queued.",
+	"webhook-replayed":  "Replay queued.",
 	"event-redriven":    "Event redriven.",
 	"events-redriven":   "Events redriven (up to 1,000 at a time).",
 }

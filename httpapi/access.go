@@ -28,7 +28,7 @@ func (a *api) authorize(c *call, r *http.Request, e *endpoint) error {
 	case e.allTenants && !id.AllTenants:
 		return forbidden(codeTenantKey, "This request requires access to all tenants, but your credentials are restricted to one.")
 	}
-	c.client, c.actor = a.cfg.Client, id.Actor
+	c.client, c.actor, c.allTenants = a.cfg.Client, id.Actor, id.AllTenants
 	if !id.AllTenants {
 		c.client = c.client.ForTenant(id.Tenant)
 	}

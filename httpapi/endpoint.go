@@ -50,6 +50,8 @@ type call struct {
 	query   url.Values
 	body    []byte // strict JSON, or nothing where the endpoint allows that
 	request *http.Request
+	// allTenants means that the caller is not restricted to a tenant.
+	allTenants bool
 	// checkItems means that the body is a well-formed batch, but not strict JSON.
 	checkItems bool
 }

@@ -34,8 +34,8 @@ type Identity struct {
 	// default tenant, which owns the jobs scheduled without a tenant. No value is a wildcard.
 	Tenant string
 
-	// AllTenants grants access to every tenant's jobs and to the routes for channels, holds, workers and webhook
-	// endpoints, subject to Scopes. Tenant must be empty, and new jobs belong to the default tenant.
+	// AllTenants grants access to every tenant's jobs and to the routes for channels, holds, workers and the operator's
+	// webhook endpoints, subject to Scopes. Tenant must be empty, and new jobs belong to the default tenant.
 	AllTenants bool
 
 	// Scopes lists what the caller may do. A request without the route's scope receives 403.

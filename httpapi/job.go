@@ -110,16 +110,6 @@ func newAttemptBody(at *notifyq.Attempt) attemptBody {
 	}
 }
 
-// receiverBody is the JSON form of a webhook endpoint.
-type receiverBody struct {
-	_            struct{}  `additionalProperties:"true"`
-	Name         string    `json:"name" example:"default"`
-	Failures     int64     `json:"failures" minimum:"0" doc:"Number of failures since the last successful delivery"`
-	FailingSince timestamp `json:"failingSince" nullable:"true"`
-	DisabledAt   timestamp `json:"disabledAt" nullable:"true"`
-	Reason       *string   `json:"reason" doc:"Why the endpoint is disabled: gone or failing"`
-}
-
 func newReceiverBody(s *notifyq.EndpointStatus) receiverBody {
 	return receiverBody{
 		Name: s.Name, Failures: s.Failures, FailingSince: timestamp(s.FailingSince), DisabledAt: timestamp(s.DisabledAt),

@@ -23,6 +23,8 @@ const (
 	codeKeyReused            = "idempotency_key_reused"
 	codeNotCancellable       = "not_cancellable"
 	codeNotRedrivable        = "not_redrivable"
+	codeNameTaken            = "name_taken"
+	codeNotConfigured        = "not_configured"
 	codeNotParked            = "not_parked"
 	codeNotPending           = "not_pending"
 	codeRedriveOver          = "redrive_over"
@@ -110,6 +112,10 @@ func problemFor(err error) *problem {
 			detail: "Only a failed or dead-lettered notification can be redriven, and only if it has not expired or been erased. " +
 				"It must not be sensitive or have a fallback that has started.",
 		}
+	case errors.Is(err, notifyq.ErrEndpointExists):
+		return &problem{status: http.StatusConflict, code: codeNameTaken, detail: "The tenant already has a webhook endpoint with this name."}
+	case errors.Is(err, notifyq.ErrWebhooksNotConfigured):
+		return &problem{status: http.StatusConflict, code: codeNotConfigured, detail: "Tenant webhooks require the operator to set ENCRYPTION_KEYS."}
 	case errors.Is(err, notifyq.ErrNotParked):
 		return &problem{status: http.StatusConflict, code: codeNotParked, detail: "Only a parked event can be redriven."}
 	case errors.Is(err, notifyq.ErrNotPending):
@@ -148,6 +154,8 @@ func fieldError(e *notifyq.InvalidError) httpserver.FieldError {
 		return httpserver.FieldError{Field: strings.ToLower(e.Field) + "Seconds", Rule: e.Rule}
 	case "RecipientKey":
 		return httpserver.FieldError{Field: "recipient", Rule: e.Rule}
+	case "URL":
+		return httpserver.FieldError{Field: "url", Rule: e.Rule}
 	case "Search":
 		return httpserver.FieldError{Field: "query", Rule: e.Rule}
 	case "ProviderID":

@@ -107,8 +107,17 @@ PATCH  /tenants/{tenant}/limits                -       401    401     403      4
 DELETE /tenants/{tenant}/limits                -       401    401     403      403  403*    403* 403*  403*  200
 POST   /channels/{channel}/pause               -       401    401     403      403  403*    403* 403*  403*  200
 POST   /channels/{channel}/resume              -       401    401     403      403  403*    403* 403*  403*  200
-GET    /webhook-endpoints                      -       401    401     403      403  403*    403* 403*  403*  200
-POST   /webhook-endpoints/{name}/enable        -       401    401     403      403  403*    403* 403*  403*  200
+GET    /webhook-endpoints                      -       401    401     403      403  200     200  200   200   200
+POST   /webhook-endpoints                      -       401    401     403      403  201     201  201   201   201
+POST   /webhook-endpoints/{name}/enable        -       401    401     403      403  404     404  404   404   200
+GET    /webhook-endpoints/{name}               -       401    401     403      403  404     404  404   404   404
+PATCH  /webhook-endpoints/{name}               -       401    401     403      403  404     404  404   404   404
+DELETE /webhook-endpoints/{name}               -       401    401     403      403  404     404  404   404   404
+GET    /webhook-endpoints/{name}/deliveries    -       401    401     403      403  404     404  404   404   404
+POST   /webhook-endpoints/{name}/disable       -       401    401     403      403  404     404  404   404   404
+POST   /webhook-endpoints/{name}/rotate-secret -       401    401     403      403  404     404  404   404   404
+POST   /webhook-endpoints/{name}/test          -       401    401     403      403  404     404  404   404   404
+POST   /webhook-endpoints/{name}/replay        -       401    401     403      403  404     404  404   404   404
 GET    /events/parked                          -       401    401     403      403* 403     403* 403*  403*  200
 POST   /events/retry                           -       401    401     403      403  403*    403* 403*  403*  200
 POST   /events/{id}/retry                      -       401    401     403      403  403*    403* 403*  403*  404
@@ -204,8 +213,12 @@ func (c *cell) ask(t *testing.T, s *server) answered {
 		"/recipients/erase":          `{"recipient":"{recipient}"}`,
 
 		"/notifications/cancel-by-key": `{"idempotencyKey":"{key}"}`,
+
+		"/webhook-endpoints":               `{"name":"{key}","url":"https://example.test"}`,
+		"/webhook-endpoints/{name}":        `{}`,
+		"/webhook-endpoints/{name}/replay": `{"state":"parked"}`,
 	}[c.route]
-	if c.method != http.MethodPost && c.method != http.MethodPut && c.method != http.MethodPatch {
+	if c.method != http.MethodPost && c.method != http.MethodPut && c.method != http.MethodPatch && c.method != http.MethodPatch {
 		text = ""
 	}
 	headers := []string{"X-Request-ID", "same"}

@@ -38,7 +38,7 @@ func TestSystemKeysEnforceScopesAndTenant(t *testing.T) {
 	} {
 		a.refused(http.StatusForbidden, "missing_scope")
 	}
-	for _, a := range []answer{c.post("/channels/EMAIL/pause", ""), c.get("/webhook-endpoints")} {
+	for _, a := range []answer{c.post("/channels/EMAIL/pause", ""), c.get("/events/parked")} {
 		a.refused(http.StatusForbidden, "tenant_key")
 	}
 	for _, a := range []answer{

@@ -19,7 +19,7 @@ var deliveryStatements = func() map[statement]statement {
 		publishedSQL, reportEndpointSQL,
 	} {
 		all[st] = register(registry[st], "@outbox_events", "@webhook_deliveries", "@webhook_endpoints", "@tenant_endpoints",
-			"w.name", "w.id", "d.name", "d.id")
+			"order by w.name, w.target", "order by w.id", "w.name", "w.id", "d.name", "d.id")
 	}
 	return all
 }()

@@ -11,6 +11,7 @@ import (
 // DetailedEvent is an event of notifyq's that stores its body and details, because they cannot be derived from an outcome.
 type DetailedEvent struct {
 	EventDetails
+	JobID                    uuid.UUID
 	ID                       uuid.UUID
 	Topic, Key, RecipientKey string
 	Body                     []byte // a JSON object without the details
@@ -35,8 +36,11 @@ insert into @outbox_events ({columns})
 select id, topic, key, convert_to(body, 'UTF8'), tenant, channel, idempotency_key, group_name, category, recipient_key
   from (select {unnested}) e`, detailedEventColumns.parts(1)...)
 
-// PublishJobEvents writes the events that are meant for the outbox.
+// PublishJobEvents writes events for tenants' endpoints and, if they are meant for it, to the outbox.
 func (s *Store) PublishJobEvents(ctx context.Context, tx Querier, events []DetailedEvent) error {
+	if err := s.fanOutEvents(ctx, tx, events); err != nil {
+		return err
+	}
 	if events = slices.DeleteFunc(events, func(e DetailedEvent) bool { return !e.Outbox }); len(events) == 0 {
 		return nil
 	}

@@ -135,6 +135,9 @@ func (s *Store) Settle(ctx context.Context, tx Querier, jobs []Settlement) ([]uu
 	if err != nil {
 		return nil, err
 	}
+	if _, err := tx.Exec(ctx, s.sql(fanOutRecordedSQL), uuids(settled)); err != nil {
+		return nil, err
+	}
 	return settled, s.SettleFallbacksOf(ctx, tx, settled...)
 }
 

@@ -49,7 +49,11 @@ func (s *Store) eraseHashes(ctx context.Context, q Querier, hashes []int64, tena
 			return err
 		}
 	}
-	_, err := q.Exec(ctx, s.sql(eraseSuppressionEventsSQL), column(hashes, suppressionEventKey), tenant)
+	keys := column(hashes, suppressionEventKey)
+	_, err := q.Exec(ctx, s.sql(eraseSuppressionEventsSQL), keys, tenant)
+	if err == nil {
+		_, err = q.Exec(ctx, s.sql(eraseDeliveriesSQL), keys, tenant)
+	}
 	return err
 }
 

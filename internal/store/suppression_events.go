@@ -55,16 +55,29 @@ insert into @outbox_events (id, topic, key, body, tenant, channel, category, rea
 select id, '`+TopicSuppressionAdded+`', key, convert_to(body, 'UTF8'), tenant, channel, category, reason, recipient_key
   from (select {unnested}) e`, suppressionEventColumns.parts(1)...)
 
-// writeSuppressionEvents writes the events that new entries ask for.
+// writeSuppressionEvents writes the events that new entries ask for. Tenants' endpoints also get the events of their
+// automatic entries, but never of an entry for all tenants, which may be another tenant's recipient.
 func (s *Store) writeSuppressionEvents(ctx context.Context, q Querier, added []Suppression) error {
 	var events []suppressionEvent
+	var forTenants []DetailedEvent
 	for i := range added {
-		if e := &added[i]; e.Event && e.Address != "" {
-			events = append(events, suppressionEvent{e, uuid.Must(uuid.NewV7())})
+		e := suppressionEvent{Suppression: &added[i]}
+		if e.Address == "" || !e.Event && !e.Automatic {
+			continue
+		}
+		if e.id = uuid.Must(uuid.NewV7()); e.Event {
+			events = append(events, e)
+		}
+		if !e.AllTenants {
+			forTenants = append(forTenants, DetailedEvent{
+				EventDetails: EventDetails{Tenant: e.Tenant, Channel: e.Channel, Category: e.Category, Reason: e.Reason},
+				ID:           e.id, JobID: e.JobID, Topic: TopicSuppressionAdded, Key: e.ID.String(), Body: []byte(e.body().String),
+				RecipientKey: suppressionEventKey(&e.Hash).String,
+			})
 		}
 	}
-	if len(events) == 0 {
-		return nil
+	if err := s.fanOutEvents(ctx, q, forTenants); err != nil || len(events) == 0 {
+		return err
 	}
 	_, err := q.Exec(ctx, s.sql(suppressionEventsSQL), suppressionEventColumns.args(events)...)
 	return err

@@ -48,7 +48,7 @@ func secretParts(target *url.URL) [][]byte {
 // *notifyq.InvalidError that names the field but omits its value. A URL with a non-public address or a local name
 // such as localhost is invalid unless AllowCIDRs permits it.
 func New(cfg Config) (*Publisher, error) {
-	p, err := newPublisher(cfg.withDefaults())
+	p, err := parseEndpoint(cfg.withDefaults())
 	if err != nil {
 		return nil, err
 	}
@@ -60,8 +60,8 @@ func New(cfg Config) (*Publisher, error) {
 	return p, nil
 }
 
-// newPublisher validates the URL and secrets, and returns a Publisher without a transport. cfg has its defaults applied.
-func newPublisher(cfg Config) (*Publisher, error) {
+// parseEndpoint validates the URL and secrets, and returns a Publisher without a transport. cfg has its defaults applied.
+func parseEndpoint(cfg Config) (*Publisher, error) {
 	target, rule := httpclient.Guard{Allow: cfg.AllowCIDRs}.Target(cfg.URL)
 	if rule != "" {
 		return nil, invalid("URL", rule)

@@ -51,7 +51,7 @@ func NewSender(cfg SenderConfig) (*Sender, error) {
 func (s *Sender) Publisher(url string, secrets []string) (notifyq.Publisher, error) {
 	cfg := s.cfg
 	cfg.URL, cfg.Secrets = url, secrets
-	p, err := newPublisher(cfg)
+	p, err := parseEndpoint(cfg)
 	if err != nil {
 		return nil, err
 	}

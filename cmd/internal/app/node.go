@@ -79,11 +79,15 @@ func (n *Node) assemble(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	webhooks, err := tenantWebhooks(s)
+	if err != nil {
+		return err
+	}
 	n.client, err = notifyq.NewClient(n.pool, provider.WithChecks(s, notifyq.ClientConfig{
 		Reads:  replica,
 		Schema: s.DatabaseSchema, Logger: n.log, MaxAttempts: s.MaxRetries + 1, OnAmbiguous: s.AmbiguousPolicy,
 		PayloadLimits: s.PayloadLimits(), ReportEvents: s.ReportEvents,
-		TraceContext: traceContext, RecipientKey: recipientKey(s),
+		TraceContext: traceContext, RecipientKey: recipientKey(s), TenantWebhooks: webhooks,
 	}))
 	if err != nil {
 		return err

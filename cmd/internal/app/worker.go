@@ -56,12 +56,10 @@ func newWorker(s settings.Settings, pool *pgxpool.Pool, client *notifyq.Client, 
 		if w.cfg.Publisher, err = newPublisher(s); err != nil {
 			return nil, err
 		}
-		w.cfg.Relay = notifyq.RelayConfig{
-			PollInterval: s.WebhookPollInterval, Timeout: s.WebhookTimeout + relayMargin,
-		}
-		if backoff := w.cfg.Retry; backoff.BaseDelay != notifyq.DefaultBaseRetryDelay || backoff.MaxDelay != notifyq.DefaultMaxRetryDelay {
-			w.cfg.Relay.Retry = backoff // as it is set; by default webhooks have a schedule of their own
-		}
+		w.cfg.Relay = webhookRelay(s)
+	}
+	if w.cfg.TenantWebhooks, err = tenantWebhooks(s); err != nil {
+		return nil, err
 	}
 	if err := w.renew(); err != nil {
 		return nil, err
@@ -139,6 +137,9 @@ func (w *worker) run(ctx context.Context, migrateCommand string) error {
 }
 
 func (w *worker) closeIdle() {
+	if t := w.cfg.TenantWebhooks; t != nil {
+		t.Sender.(*webhook.Sender).CloseIdleConnections()
+	}
 	if p, ok := w.cfg.Publisher.(*webhook.Publisher); ok {
 		p.CloseIdleConnections()
 	}

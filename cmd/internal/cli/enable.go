@@ -24,7 +24,7 @@ func enableCommand() command {
 				if err := s.needReason(ctx, reason); err != nil {
 					return err
 				}
-				return s.enable(ctx, name, enableRequest{*perSecond, *reason})
+				return s.enable(ctx, name, nil, enableRequest{*perSecond, *reason})
 			}
 		},
 	}
@@ -36,13 +36,13 @@ type enableRequest struct {
 }
 
 // enable repeats the request until the API has redriven every parked event.
-func (s *session) enable(ctx context.Context, name string, r enableRequest) error {
+func (s *session) enable(ctx context.Context, name string, query url.Values, r enableRequest) error {
 	for total := 0; ; {
 		var step struct {
 			Retried int
 			More    bool
 		}
-		raw, err := s.post(ctx, "/webhook-endpoints/"+url.PathEscape(name)+"/enable", r, &step)
+		raw, err := s.post(ctx, withWebhookQuery("/"+url.PathEscape(name)+"/enable", query), r, &step)
 		total += step.Retried
 		switch {
 		case hasStatus(err, http.StatusNotFound):

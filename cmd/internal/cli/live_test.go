@@ -23,6 +23,7 @@ import (
 	"github.com/notifyq/notifyq/httpapi"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/webhooktest"
 )
 
 // live runs the CLI against the real API and database. It has one registered worker, which claims nothing.
@@ -37,7 +38,7 @@ const tenantKey = "tenant-key"
 
 func newLive(t *testing.T) *live {
 	db, log := dbtest.New(t), slog.New(slog.DiscardHandler)
-	client, err := notifyq.NewClient(db.Pool, notifyq.ClientConfig{Schema: db.Schema, Logger: log})
+	client, err := notifyq.NewClient(db.Pool, notifyq.ClientConfig{TenantWebhooks: webhooktest.Config(), Schema: db.Schema, Logger: log})
 	require.NoError(t, err)
 	api, err := httpapi.New(httpapi.Config{Client: client, Logger: log, Authenticate: func(r *http.Request) (httpapi.Identity, error) {
 		return httpapi.Identity{

@@ -1,32 +1,242 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"flag"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
 )
 
 func webhooksCommand() command {
 	return command{
-		name: "webhooks", summary: "list webhook endpoints with their state", example: "notifyq webhooks",
-		prepare: func(*flag.FlagSet) run { return (*session).webhooks },
+		name: "webhooks", args: "[create|show|update|delete|enable|disable|rotate|test|deliveries|replay NAME]",
+		summary: "list webhook endpoints, or manage a tenant's endpoint",
+		more:    "create and rotate print the signing secret, which cannot be retrieved later.",
+		example: "notifyq webhooks create crm -tenant acme -to https://example.com/hooks",
+		prepare: func(flags *flag.FlagSet) run {
+			c := &webhookCall{reason: bindReason(flags), query: url.Values{}}
+			flags.StringVar(&c.tenant, "tenant", "", "the `tenant` that owns the endpoint; defaults to the key's")
+			flags.BoolVar(&c.all, "all", false, "list the endpoints of all tenants")
+			flags.StringVar(&c.to, "to", "", "create, update: the `URL` that receives events")
+			flags.StringVar(&c.topics, "events", "", "create, update: comma-separated `topics` to send, or * for all")
+			flags.DurationVar(&c.overlap, "overlap", 24*time.Hour, "rotate: how long the replaced secret also signs")
+			flags.StringVar(&c.event, "event", "", "deliveries, replay: only the event with this `ID`")
+			flags.StringVar(&c.state, "state", "", "deliveries, replay: only this `state`: pending, published or parked")
+			flags.StringVar(&c.since, "since", "", "deliveries, replay: only events since this `time`, such as 2h")
+			flags.StringVar(&c.until, "until", "", "deliveries, replay: only events before this `time`")
+			flags.IntVar(&c.limit, "limit", 50, "deliveries: maximum `number` to list, up to 1,000")
+			flags.BoolVar(&c.yes, "yes", false, "delete: do not ask for confirmation")
+			return func(s *session, ctx context.Context, args []string) error {
+				c.session = s
+				return c.run(ctx, flags, args)
+			}
+		},
 	}
 }
 
-func (s *session) webhooks(ctx context.Context, args []string) error {
-	if len(args) > 0 {
-		return usageError("unexpected argument: %s", args[0])
+// webhookCall is one invocation of the webhooks command.
+type webhookCall struct {
+	*session
+	name, tenant, to, topics   string
+	event, state, since, until string
+	overlap                    time.Duration
+	limit                      int
+	all, yes                   bool
+	reason                     *string
+	query                      url.Values
+}
+
+func (c *webhookCall) run(ctx context.Context, flags *flag.FlagSet, args []string) error {
+	actions := map[string]func(context.Context) error{
+		"list": c.listAll, "create": c.create, "show": c.describe, "update": c.update, "delete": c.remove, "enable": c.enableOne,
+		"disable": c.disable, "rotate": c.rotate, "test": c.test, "deliveries": c.deliveries, "replay": c.replay,
 	}
-	var known items[json.RawMessage]
-	if _, err := s.get(ctx, "/webhook-endpoints", &known); err != nil {
+	action := "list"
+	switch {
+	case len(args) == 0 || len(args) == 1 && args[0] == action:
+	case actions[args[0]] == nil || args[0] == action:
+		return usageError("unexpected argument: %s", args[0])
+	case len(args) != 2 || args[1] == "":
+		return usageError("%s needs one endpoint name", args[0])
+	default:
+		action, c.name = args[0], args[1]
+	}
+	err := cmp.Or(rejectEmpty(flags, "tenant", "to", "events", "event", "state", "since", "until"), checkWebhookFlags(flags, action))
+	if err == nil && !slices.Contains([]string{"list", "show", "deliveries"}, action) {
+		err = c.needReason(ctx, c.reason)
+	}
+	if err != nil {
 		return err
 	}
-	header := []column{{name: "NAME"}, {name: "STATE"}, {name: "FAILURES"}, {name: "FAILING SINCE"}}
-	return printItems(s, known.Items, "No webhook endpoints have been used.", header, func(e *endpoint) []string {
-		state := "enabled"
-		if !e.DisabledAt.IsZero() {
-			state = "disabled " + s.ago(e.DisabledAt) + " (" + e.Reason + ")"
+	if c.tenant != "" {
+		c.query.Set("tenant", c.tenant)
+	}
+	switch err = actions[action](ctx); {
+	case !hasStatus(err, http.StatusNotFound) || action == "list" || action == "create":
+		return err
+	case c.event != "":
+		return &failure{exitNotFound, "unknown webhook endpoint or event: see notifyq webhooks deliveries"}
+	}
+	return &failure{exitNotFound, "the tenant has no webhook endpoint " + c.name + ": see notifyq webhooks -all"}
+}
+
+// checkWebhookFlags rejects the flags that an action would ignore.
+func checkWebhookFlags(flags *flag.FlagSet, action string) (err error) {
+	const settings, filter = "create and update", "deliveries and replay"
+	usedBy := map[string]string{
+		"all": "list", "to": settings, "events": settings, "overlap": "rotate", "limit": "deliveries",
+		"event": filter, "state": filter, "since": filter, "until": filter,
+	}
+	flags.Visit(func(f *flag.Flag) {
+		if actions := usedBy[f.Name]; actions != "" && !strings.Contains(actions, action) {
+			err = usageError("-%s applies only to %s", f.Name, actions)
 		}
-		return []string{e.Name, state, number(e.Failures), s.ago(e.FailingSince)}
 	})
+	return err
+}
+
+func withWebhookQuery(path string, query url.Values) string {
+	return strings.TrimSuffix("/webhook-endpoints"+path+"?"+query.Encode(), "?")
+}
+
+func (c *webhookCall) path(action string) string {
+	return withWebhookQuery("/"+url.PathEscape(c.name)+action, c.query)
+}
+
+// result prints a successful response as JSON, or as the given lines.
+func (c *webhookCall) result(raw json.RawMessage, err error, lines ...string) error {
+	switch {
+	case err != nil:
+		return err
+	case c.json:
+		return c.object(raw)
+	}
+	for _, line := range lines {
+		c.println(line)
+	}
+	return nil
+}
+
+type webhookPage struct {
+	Items      []json.RawMessage
+	NextCursor string
+}
+
+type webhookEndpoint struct {
+	endpoint
+	ID, Tenant, URL, Secret string
+	Events                  []string
+}
+
+func (e *webhookEndpoint) owner() string {
+	if e.ID == "" {
+		return "(operator)"
+	}
+	return cmp.Or(e.Tenant, "(default tenant)")
+}
+
+func (c *webhookCall) stateOf(e *webhookEndpoint) string {
+	if e.DisabledAt.IsZero() {
+		return "enabled"
+	}
+	return "disabled " + c.ago(e.DisabledAt) + " (" + e.Reason + ")"
+}
+
+func (c *webhookCall) listAll(ctx context.Context) error {
+	if c.all {
+		c.query.Set("allTenants", "true")
+	}
+	var all []json.RawMessage
+	for {
+		var page webhookPage
+		if _, err := c.get(ctx, withWebhookQuery("", c.query), &page); err != nil {
+			return err
+		}
+		if all = append(all, page.Items...); page.NextCursor == "" {
+			break
+		}
+		c.query.Set("cursor", page.NextCursor)
+	}
+	header := []column{{name: "NAME"}, {name: "STATE"}, {name: "FAILURES"}, {name: "FAILING SINCE"}, {name: "OWNER"}}
+	return printItems(c.session, all, "No webhook endpoints found.", header, func(e *webhookEndpoint) []string {
+		return []string{e.Name, c.stateOf(e), number(e.Failures), c.ago(e.FailingSince), e.owner()}
+	})
+}
+
+func (c *webhookCall) describe(ctx context.Context) error {
+	var e webhookEndpoint
+	raw, err := c.get(ctx, c.path(""), &e)
+	if err == nil && !c.json {
+		c.facts("Name", e.Name, "ID", e.ID, "Owner", e.owner(), "URL", e.URL, "Events", cmp.Or(strings.Join(e.Events, ", "), "all"),
+			"State", c.stateOf(&e), "Failures", number(e.Failures))
+	}
+	return c.result(raw, err)
+}
+
+type webhookRequest struct {
+	Name           string   `json:"name,omitempty"`
+	URL            string   `json:"url,omitempty"`
+	Events         []string `json:"events,omitempty"`
+	OverlapSeconds *float64 `json:"overlapSeconds,omitempty"`
+	Reason         string   `json:"reason"`
+}
+
+func (c *webhookCall) body() webhookRequest {
+	return webhookRequest{URL: c.to, Events: strings.Fields(strings.ReplaceAll(c.topics, ",", " ")), Reason: *c.reason}
+}
+
+const storeSecret = "Store this signing secret now, because it is not shown again:"
+
+func (c *webhookCall) create(ctx context.Context) error {
+	if c.to == "" {
+		return usageError("create needs -to, the URL that receives events")
+	}
+	var e webhookEndpoint
+	body := c.body()
+	body.Name = c.name
+	raw, err := c.post(ctx, withWebhookQuery("", c.query), body, &e)
+	return c.result(raw, err, "Endpoint created. "+storeSecret, e.Secret)
+}
+
+func (c *webhookCall) update(ctx context.Context) error {
+	if c.to == "" && c.topics == "" {
+		return usageError("update needs -to or -events")
+	}
+	raw, err := c.request(ctx, http.MethodPatch, c.path(""), c.body(), &struct{}{})
+	return c.result(raw, err, "Endpoint updated.")
+}
+
+func (c *webhookCall) remove(ctx context.Context) error {
+	if err := c.approve(ctx, "Delete "+c.name+" with its pending events and delivery log?", c.reason, c.yes); err != nil {
+		return err
+	}
+	c.query.Set("reason", *c.reason)
+	raw, err := c.request(ctx, http.MethodDelete, c.path(""), nil, &struct{}{})
+	return c.result(raw, err, "Endpoint deleted.")
+}
+
+func (c *webhookCall) enableOne(ctx context.Context) error {
+	return c.enable(ctx, c.name, c.query, enableRequest{Reason: *c.reason})
+}
+
+func (c *webhookCall) disable(ctx context.Context) error {
+	raw, err := c.post(ctx, c.path("/disable"), c.body(), &struct{}{})
+	return c.result(raw, err, "Endpoint disabled. Its events are parked until you enable it.")
+}
+
+func (c *webhookCall) rotate(ctx context.Context) error {
+	var e webhookEndpoint
+	raw, err := c.post(ctx, c.path("/rotate-secret"), webhookRequest{OverlapSeconds: new(c.overlap.Seconds()), Reason: *c.reason}, &e)
+	return c.result(raw, err, "Secret rotated. "+storeSecret, e.Secret)
+}
+
+func (c *webhookCall) test(ctx context.Context) error {
+	var d webhookDelivery
+	raw, err := c.post(ctx, c.path("/test"), c.body(), &d)
+	return c.result(raw, err, "Test event "+d.EventID+" queued. notifyq webhooks deliveries shows the result.")
 }

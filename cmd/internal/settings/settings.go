@@ -103,6 +103,9 @@ type Settings struct {
 
 	Reports reports.Config // only the secrets
 
+	TenantWebhookAllowCIDRs    []netip.Prefix
+	TenantWebhookRetentionDays int
+
 	RetentionDays            int // 0 keeps
 	ArchiveDir               string
 	EventRetentionDays       int // 0 keeps

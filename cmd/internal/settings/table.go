@@ -60,7 +60,7 @@ func databaseRows(s *Settings) []setting {
 		row("DATABASE_HINTS", string(notifyq.HintsAuto), word(&s.DatabaseHints, notifyq.HintsAuto, notifyq.HintsOn, notifyq.HintsOff),
 			"whether workers use the ctid fast path; auto disables it on engines that store rows differently, such as Citus"),
 		row("DATABASE_POOL_MAX", "10", whole(&s.DatabasePoolMax, 1, 1000),
-			"connection pool size; health checks open 1 more connection and a worker 3, plus 1 with RATE_LIMIT_MAX and 2 with WEBHOOK_URL"),
+			"connection pool size; health checks open 1 more connection and a worker 3, plus 1 with RATE_LIMIT_MAX, 2 with WEBHOOK_URL and 2 once a tenant has a webhook endpoint"),
 	)
 }
 
@@ -204,7 +204,11 @@ func webhookRows(s *Settings) []setting {
 		row("WEBHOOK_EVENT_DETAILS", "false", boolean(&s.WebhookEventDetails),
 			"add the job's tenant, channel, idempotency key, group, category and reason to webhook bodies"),
 		row("WEBHOOK_ALLOW_CIDRS", "", cidrs(&s.WebhookAllowCIDRs),
-			"private networks that are exempt from the webhook's SSRF protection"),
+			"private networks that are exempt from the SSRF protection of WEBHOOK_URL"),
+		row("TENANT_WEBHOOK_ALLOW_CIDRS", "", cidrs(&s.TenantWebhookAllowCIDRs),
+			"private networks that tenants' webhook endpoints may use; set it for the API and workers"),
+		row("TENANT_WEBHOOK_RETENTION_DAYS", "30", whole(&s.TenantWebhookRetentionDays, 1, 3650),
+			"days for which tenants' published and parked deliveries can be listed and replayed"),
 		row("ENCRYPTION_KEYS", "", encryptionKeys(&s.EncryptionKeys),
 			"keys that encrypt the secrets of tenants' webhook endpoints, newest first; use the same keys for the API and workers").keptSecret(),
 	)

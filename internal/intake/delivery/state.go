@@ -51,7 +51,7 @@ type eventBody struct {
 
 func (r *Report) event(state string) store.DetailedEvent {
 	e := store.DetailedEvent{
-		EventDetails: r.job.EventDetails, ID: uuid.Must(uuid.NewV7()), Topic: "notification." + state, Key: r.JobID.String(),
+		EventDetails: r.job.EventDetails, ID: uuid.Must(uuid.NewV7()), Topic: "notification." + state, Key: r.JobID.String(), JobID: r.JobID,
 		RecipientKey: r.job.RecipientKey, Outbox: r.Events,
 	}
 	e.Body, _ = json.Marshal(eventBody{ // these types always encode

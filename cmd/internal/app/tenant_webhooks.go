@@ -1,0 +1,35 @@
+package app
+
+import (
+	"time"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/cmd/internal/settings"
+	"github.com/notifyq/notifyq/publishers/webhook"
+)
+
+// tenantWebhooks returns nil without ENCRYPTION_KEYS. It must never use WEBHOOK_ALLOW_CIDRS, which would open the
+// operator's private network to tenants.
+func tenantWebhooks(s settings.Settings) (*notifyq.TenantWebhooks, error) {
+	if len(s.EncryptionKeys) == 0 {
+		return nil, nil
+	}
+	sender, err := webhook.NewSender(webhook.SenderConfig{AllowCIDRs: s.TenantWebhookAllowCIDRs, Timeout: s.WebhookTimeout})
+	if err != nil {
+		return nil, err
+	}
+	relay := webhookRelay(s)
+	relay.MaxAttempts = s.WebhookMaxAttempts
+	return &notifyq.TenantWebhooks{
+		EncryptionKeys: s.EncryptionKeys, Sender: sender, Relay: relay, Retention: time.Duration(s.TenantWebhookRetentionDays) * day,
+	}, nil
+}
+
+// webhookRelay returns the configuration that the operator's and the tenants' relays share.
+func webhookRelay(s settings.Settings) notifyq.RelayConfig {
+	cfg := notifyq.RelayConfig{PollInterval: s.WebhookPollInterval, Timeout: s.WebhookTimeout + relayMargin, EventDetails: s.WebhookEventDetails}
+	if s.BaseRetryDelay != notifyq.DefaultBaseRetryDelay || s.MaxRetryDelay != notifyq.DefaultMaxRetryDelay {
+		cfg.Retry = workerConfig(s).Retry // replaces the webhook schedule
+	}
+	return cfg
+}

@@ -1,0 +1,34 @@
+package cli
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestWebhooksManagesATenantsEndpoint(t *testing.T) {
+	t.Parallel()
+	l := newLive(t)
+	args := func(line string) []string { return strings.Fields("webhooks " + line + " -tenant acme -reason r") }
+	for _, step := range [][2]string{
+		{"create crm -to https://example.test/a", "whsec_"},
+		{"update crm -events notification.sent,notification.failed", "updated"},
+		{"show crm", "notification.sent, notification.failed"},
+		{"rotate crm -overlap 0", "whsec_"},
+		{"disable crm", "disabled"},
+		{"", "(manual)"},
+		{"enable crm", "crm is enabled"},
+		{"test crm", "queued"},
+		{"deliveries crm -state pending", "webhook.test"},
+		{"replay crm -state pending", "1 event queued"},
+	} {
+		require.Contains(t, l.ok(t, args(step[0])...), step[1])
+	}
+	require.Contains(t, l.ok(t, "webhooks", "-all"), "acme")
+	for _, bad := range []string{"create crm", "update crm", "replay crm", "replay crm -events x -since 1h", "show", "bogus crm"} {
+		require.Equal(t, exitUsage, l.run(t, args(bad)...).code, bad)
+	}
+	l.ok(t, args("delete crm -yes")...)
+	require.Equal(t, exitNotFound, l.run(t, args("show crm")...).code)
+}

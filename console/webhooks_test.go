@@ -1,0 +1,53 @@
+package console_test
+
+import (
+	"net/http"
+	"net/url"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+)
+
+func TestTenantManagesItsWebhookEndpoint(t *testing.T) {
+	t.Parallel()
+	b := open(t, acmeViewer(true))
+	form := url.Values{"Name": {"crm"}, "URL": {"https://example.test/a"}, "Events": {"notification.sent, notification.failed"}}
+	for _, step := range [][2]string{
+		{"", "whsec_"},
+		{"", "is already in use"},
+		{"/crm", "Endpoint updated"},
+		{"/crm/test", "webhook.test"},
+		{"/crm/replay", "Replay queued"},
+		{"/crm/rotate", "whsec_"},
+		{"/crm/disable", "disabled manually"},
+		{"/crm/enable", "Endpoint enabled"},
+	} {
+		_, page := b.post("webhooks"+step[0], form)
+		require.Contains(t, page, step[1])
+	}
+	require.NotContains(t, b.follow(b.get("webhooks"), "crm"), "whsec_")
+	status, page := b.post("webhooks/crm", url.Values{"URL": {"ftp://example.test"}})
+	require.Equal(t, http.StatusBadRequest, status)
+	require.Contains(t, page, "must begin with https://")
+	_, page = b.post("webhooks/crm/delete", nil)
+	require.Contains(t, page, "No endpoints found")
+}
+
+func TestReadOnlyViewerSeesNoWebhookPathOrOtherTenant(t *testing.T) {
+	t.Parallel()
+	b := open(t, acmeViewer(false))
+	for _, tenant := range []string{"acme", "other"} {
+		settings := notifyq.WebhookSettings{URL: "https://" + tenant + ".test/token"}
+		_, _, err := b.client.ForTenant(tenant).WebhookEndpoints().Create(t.Context(), "crm", settings, notifyq.Operation{})
+		require.NoError(t, err)
+	}
+	require.Contains(t, b.get("webhooks/crm"), "acme.test")
+	for _, path := range []string{"webhooks", "webhooks/crm", "webhooks?tenant=other", "webhooks/crm?tenant=other"} {
+		_, page := b.send(http.MethodGet, path, nil)
+		require.NotRegexp(t, `/token|other\.test`, page)
+	}
+	status, _ := b.post("webhooks/crm/rotate", nil)
+	require.Equal(t, http.StatusForbidden, status)
+}
