@@ -141,7 +141,8 @@ func TestJobHasTheDocumentedMembers(t *testing.T) {
 	s := serve(t, nil)
 	want := strings.Fields(`id status tenant idempotencyKey recipient channel priority scheduledAt nextAttemptAt expiresAt attemptCount
 		maxAttempts lastError reason providerId sentAt failedAt deadLetteredAt cancelledAt redriveCount lastRedrivenAt createdAt updatedAt
-		errorCode provider warning group category timeZone sensitive fallbackId fallbackFor fallbackStarted digest digestId digestSize`)
+		errorCode provider warning group category timeZone sensitive fallbackId fallbackFor fallbackStarted digest digestId digestSize
+		deliveryState deliveryStateAt`)
 	slices.Sort(want)
 	job := s.schedule(t, body())
 	require.Equal(t, want, slices.Sorted(maps.Keys(job)))

@@ -99,6 +99,7 @@ type PastEvent struct {
 
 // Events are not indexed by job. Their IDs can be computed, because a job finishes once per redrive, in one of three
 // statuses.
+// A report can add a sent event after a failure with the same redrive count, so SENT sorts last.
 var jobEventsSQL = register(`
 with job as materialized (
     select q.redrive_count as redrives from @notification_queue q where q.id = $1
@@ -111,7 +112,7 @@ select e.id, e.status, e.redrive_count, e.created_at, coalesce(e.last_error, '')
  cross join lateral generate_series(greatest(job.redrives - $2::integer + 1, 0), job.redrives) redrive(number)
  cross join (values ({sent}::smallint), ({failed}::smallint), ({dead_lettered}::smallint)) ended(status)
   join @outbox_events e on e.id = any(array[@event_id($1, ended.status, redrive.number)]) and e.job_id is not null
- order by e.redrive_count`)
+ order by e.redrive_count, e.status desc`)
 
 // JobEvents reads the events of a job, oldest first; ok is false if there is no such job.
 func (s *Store) JobEvents(ctx context.Context, pool *pgxpool.Pool, id uuid.UUID, tenant *string) (events []PastEvent, ok bool, err error) {

@@ -77,7 +77,7 @@ func workerConfig(s settings.Settings) notifyq.WorkerConfig {
 		PayloadMemoryBytes: s.WorkerPayloadMemoryMB << 20,
 		PollInterval:       s.WorkerPollInterval, Lease: s.VisibilityTimeout, RecoveryInterval: s.RecoveryInterval,
 		ShutdownTimeout: s.WorkerShutdownTimeout, LowPriorityShare: s.LowPriorityShare,
-		MaxUnansweredCalls: s.MaxUnansweredCalls, DisableHighPrioritySlot: s.DisableHighPrioritySlot, AutoSuppress: s.AutoSuppress,
+		MaxUnansweredCalls: s.MaxUnansweredCalls, ReportWait: s.ReportWait, DisableHighPrioritySlot: s.DisableHighPrioritySlot, AutoSuppress: s.AutoSuppress,
 		Retry:           notifyq.RetryPolicy{BaseDelay: s.BaseRetryDelay, MaxDelay: s.MaxRetryDelay, GiveUpAfter: s.GiveUpAfter},
 		Retention:       time.Duration(s.RetentionDays) * day,
 		EventRetention:  time.Duration(s.EventRetentionDays) * day,
