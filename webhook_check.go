@@ -41,31 +41,20 @@ func urlError(err error) error {
 
 // tenantTopics lists the topics of the events that notifyq sends to tenants' endpoints.
 var tenantTopics = []string{
-	TopicSent, TopicFailed, TopicDeadLettered, "notification.delivered", "notification.bounced", "notification.complained", "suppression.added",
+	TopicSent, TopicFailed, TopicDeadLettered, "notification.delivered", "notification.bounced", "notification.complained",
+	"notification.dropped", TopicSuppressionAdded, TopicWebhookTest,
 }
 
-// checkTopicFilter rejects likely misspellings of notifyq's topics, which would silently match nothing. Other names may be
-// the application's topics.
+// checkTopicFilter rejects patterns that would silently match nothing.
 func checkTopicFilter(filter []string) error {
 	if len(filter) > maxEndpointTopics {
 		return invalid("Events", fmt.Sprintf("must have at most %d topics", maxEndpointTopics))
 	}
 	for i, pattern := range filter {
-		field := fmt.Sprintf("Events[%d]", i)
-		if err := checkName(field, pattern, MaxTopicBytes); err != nil {
-			return err
-		}
 		prefix, wildcard := strings.CutSuffix(pattern, "*")
-		if strings.ContainsAny(prefix, "*,") || strings.TrimSpace(prefix) != prefix {
-			return invalid(field, "must be one topic, or a prefix followed by *")
-		}
 		matches := func(topic string) bool { return topic == pattern || wildcard && strings.HasPrefix(topic, prefix) }
-		resembles := func(topic string) bool {
-			noun, verb, _ := strings.Cut(topic, ".")
-			return strings.HasPrefix(strings.ToLower(pattern), noun+".") || strings.EqualFold(pattern, verb)
-		}
-		if slices.ContainsFunc(tenantTopics, resembles) && !slices.ContainsFunc(tenantTopics, matches) {
-			return invalid(field, "must match one of "+strings.Join(tenantTopics, ", "))
+		if !slices.ContainsFunc(tenantTopics, matches) {
+			return invalid(fmt.Sprintf("Events[%d]", i), "must match one of "+strings.Join(tenantTopics, ", "))
 		}
 	}
 	return nil

@@ -98,12 +98,8 @@ func (t *totals) addCounters(s *notifyq.WorkerStats) {
 	t.Suppressed += s.Suppressed
 	t.LeaseLost += s.LeaseLost
 	t.Recovered += s.Recovered
-	t.Relay.Claimed += s.Relay.Claimed
-	t.Relay.Published += s.Relay.Published
-	t.Relay.Failed += s.Relay.Failed
-	t.Relay.Parked += s.Relay.Parked
-	t.Relay.Released += s.Relay.Released
-	t.Relay.LeaseLost += s.Relay.LeaseLost
+	addRelayCounters(&t.Relay, &s.Relay)
+	addRelayCounters(&t.TenantWebhooks, &s.TenantWebhooks)
 	if t.Deliveries == nil {
 		t.Deliveries = map[notifyq.Channel]notifyq.DeliveryCounts{}
 	}
@@ -116,6 +112,15 @@ func (t *totals) addCounters(s *notifyq.WorkerStats) {
 		sum.LateSeconds += d.LateSeconds
 		t.Deliveries[channel] = sum
 	}
+}
+
+func addRelayCounters(sum, s *notifyq.RelayStats) {
+	sum.Claimed += s.Claimed
+	sum.Published += s.Published
+	sum.Failed += s.Failed
+	sum.Parked += s.Parked
+	sum.Released += s.Released
+	sum.LeaseLost += s.LeaseLost
 }
 
 func (t *totals) addInFlight(s *notifyq.WorkerStats) {

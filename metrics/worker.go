@@ -14,6 +14,7 @@ type workerCollector struct {
 
 	claimed, outcomes, recovered, jobs, polled, draining, circuitOpen *prometheus.Desc
 	deliveries, late                                                  *prometheus.Desc
+	tenantWebhooks                                                    *prometheus.Desc
 	relayClaimed, relayEvents, relaySending, relayPolled              *prometheus.Desc
 }
 
@@ -36,6 +37,8 @@ func newWorkerCollector(running *running) *workerCollector {
 		relayClaimed: desc("relay_claimed_total", "Outbox events claimed by this process."),
 		relayEvents: desc("relay_outcomes_total",
 			"Outcomes of the events claimed by this process. Parked events are also counted as failed.", "outcome"),
+		tenantWebhooks: desc("tenant_webhook_outcomes_total",
+			"Outcomes of this process's deliveries to tenants' webhook endpoints. Parked deliveries are also counted as failed.", "outcome"),
 		relaySending: desc("relay_sending", "Events currently being published."),
 		relayPolled:  desc("relay_poll_age_seconds", "Time since the relay last polled for due events."),
 	}
@@ -44,7 +47,7 @@ func newWorkerCollector(running *running) *workerCollector {
 func (c *workerCollector) Describe(to chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		c.claimed, c.outcomes, c.recovered, c.jobs, c.polled, c.draining, c.circuitOpen, c.deliveries, c.late, c.relayClaimed,
-		c.relayEvents, c.relaySending, c.relayPolled,
+		c.relayEvents, c.relaySending, c.relayPolled, c.tenantWebhooks,
 	} {
 		to <- d
 	}
@@ -57,6 +60,9 @@ func (c *workerCollector) Collect(to chan<- prometheus.Metric) {
 	}
 	if t.hasRelay {
 		c.collectRelay(to, &t.Relay)
+	}
+	if t.hasWorker {
+		collectRelayOutcomes(to, c.tenantWebhooks, &t.TenantWebhooks)
 	}
 }
 
@@ -89,13 +95,17 @@ func (c *workerCollector) collectWorker(to chan<- prometheus.Metric, s *notifyq.
 
 func (c *workerCollector) collectRelay(to chan<- prometheus.Metric, r *notifyq.RelayStats) {
 	to <- counter(c.relayClaimed, float64(r.Claimed))
-	for outcome, n := range map[string]int64{
-		"published": r.Published, "failed": r.Failed, "parked": r.Parked, "released": r.Released, "lease_lost": r.LeaseLost,
-	} {
-		to <- counter(c.relayEvents, float64(n), outcome)
-	}
+	collectRelayOutcomes(to, c.relayEvents, r)
 	to <- gauge(c.relaySending, float64(r.Sending))
 	if !r.PolledAt.IsZero() {
 		to <- gauge(c.relayPolled, time.Since(r.PolledAt).Seconds())
+	}
+}
+
+func collectRelayOutcomes(to chan<- prometheus.Metric, desc *prometheus.Desc, r *notifyq.RelayStats) {
+	for outcome, n := range map[string]int64{
+		"published": r.Published, "failed": r.Failed, "parked": r.Parked, "released": r.Released, "lease_lost": r.LeaseLost,
+	} {
+		to <- counter(desc, float64(n), outcome)
 	}
 }

@@ -12,6 +12,8 @@ delete from outbox_events t using gone where t.job_id = gone.id;
 delete from rate_limit_reservations t using gone where t.job_id = gone.id;
 delete from category_usage t using gone where t.job_id = gone.id;
 delete from category_policies where override and (:gone);
+delete from webhook_deliveries where endpoint_id in (select id from tenant_endpoints where :gone);
+delete from tenant_endpoints where :gone;
 delete from tenant_limits where :gone;
 delete from tenant_backlogs where :gone;
 delete from suppressions where tenant is not null and (:gone);

@@ -10,12 +10,14 @@ import (
 var fanOutEventsSQL = register(`
 with matched as materialized (
     select v.*, w.id as endpoint_id from (select {unnested}, unnest($1::text[]) as reason, unnest($2::uuid[]) as job_id) v{subscribers}
+), deliveries as (
+    insert into @webhook_deliveries (id, event_id, endpoint_id, created_at, next_attempt_at, topic, key, body, job_id, reason,
+                                     channel, idempotency_key, group_name, category, recipient_key)
+    select {id}, id, endpoint_id, statement_timestamp(), statement_timestamp(), topic, key, convert_to(body, 'UTF8'), job_id, reason,
+           channel, idempotency_key, group_name, category, recipient_key
+      from matched
 )
-insert into @webhook_deliveries (id, event_id, endpoint_id, created_at, next_attempt_at, topic, key, body, job_id, reason,
-                                 channel, idempotency_key, group_name, category, recipient_key)
-select {id}, id, endpoint_id, statement_timestamp(), statement_timestamp(), topic, key, convert_to(body, 'UTF8'), job_id, reason,
-       channel, idempotency_key, group_name, category, recipient_key
-  from matched`,
+select`,
 	append(detailedEventColumns.parts(3), "{subscribers}", subscribersSQL, "{id}", deliveryIDSQL, "{event}", "id", "{endpoint}", "endpoint_id")...)
 
 // fanOutEvents adds the deliveries of events that have a stored body. Each event must belong to one tenant.
