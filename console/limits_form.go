@@ -54,8 +54,12 @@ func (f limitsForm) limits() notifyq.TenantLimits {
 	if days := f.decimal("Horizon", math.MaxInt16); days > 0 {
 		l.Horizon = time.Duration(max(math.Round(days*secondsPerDay), 1)) * time.Second
 	}
-	for _, row := range f.QuotaRows() {
-		channel := f.channel("Channel" + row)
+	rows := f.QuotaRows()
+	for i, row := range rows {
+		channel := notifyq.Channel(f.text("Channel" + row))
+		if i == len(rows)-1 { // the other rows hold stored names
+			channel = f.channel("Channel" + row)
+		}
 		switch q := (notifyq.Quota{Daily: f.integer("Daily"+row, 64), Monthly: f.integer("Monthly"+row, 64)}); {
 		case q == notifyq.Quota{}:
 		case channel == "" || l.Quotas[channel] != notifyq.Quota{}:

@@ -35,6 +35,7 @@ func TestDecodersMatchDocumentedFields(t *testing.T) {
 		"eraseBody":        func(s string) error { _, err := decodeErase([]byte(s)); return err },
 		"revealBody":       func(s string) error { _, err := decodeReason([]byte(s)); return err },
 		"searchBody":       func(s string) error { _, _, err := a.decodeSearch([]byte(s)); return err },
+		"tenantLimitsBody": func(s string) error { _, err := a.decodeLimits([]byte(s), &notifyq.TenantLimits{}); return err },
 	}
 	seen := map[string]bool{}
 	for _, e := range a.endpoints() {
