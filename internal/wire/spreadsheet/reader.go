@@ -1,0 +1,115 @@
+package spreadsheet
+
+import (
+	"bufio"
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"golang.org/x/text/encoding/charmap"
+)
+
+const maxRowBytes = 64 << 10
+
+// SyntaxError describes malformed input. It never contains the input.
+type SyntaxError struct {
+	Line int
+	Rule string
+}
+
+func (e *SyntaxError) Error() string { return fmt.Sprintf("line %d %s", e.Line, e.Rule) }
+
+// Reader reads rows. It exists because encoding/csv has no size limit, does not end lines at a carriage return, and accepts
+// cells such as ="007" only in a mode where an unclosed quote silently swallows the remaining rows.
+type Reader struct {
+	// Line is the line on which the latest row starts.
+	Line int
+
+	in        *bufio.Reader
+	delimiter byte
+	lines     int // line breaks read so far
+	size      int // of the current row
+	afterCR   bool
+}
+
+// NewReader reads UTF-8. A cell that is not valid UTF-8 is read as Windows-1252.
+func NewReader(r io.Reader, delimiter byte) *Reader {
+	return &Reader{in: bufio.NewReader(r), delimiter: delimiter}
+}
+
+// Read returns the next row that is not blank, or io.EOF.
+func (r *Reader) Read() ([]string, error) {
+	for {
+		r.Line, r.size = r.lines+1, 0
+		var row []string
+		var err error
+		for more := true; more; {
+			var cell []byte
+			cell, more, err = r.cell()
+			if !utf8.Valid(cell) {
+				cell, _ = charmap.Windows1252.NewDecoder().Bytes(cell) // accepts every byte
+			}
+			row = append(row, string(cell))
+		}
+		if (err == nil || errors.Is(err, io.EOF)) && !Blank(row) {
+			return row, nil
+		} else if err != nil {
+			return nil, err
+		}
+	}
+}
+
+// Blank reports whether cells contain only whitespace or a DOS end-of-file mark.
+func Blank(cells []string) bool {
+	return !slices.ContainsFunc(cells, func(cell string) bool { return cell != "\x1a" && strings.TrimSpace(cell) != "" })
+}
+
+// cell reads one cell, and reports whether the row has another.
+func (r *Reader) cell() (text []byte, more bool, err error) {
+	var quoted, closed bool
+	for line := r.lines; ; {
+		c, err := r.next()
+		switch {
+		case quoted && errors.Is(err, io.EOF):
+			return nil, false, r.unclosed()
+		case err != nil:
+			return text, false, err
+		case quoted && c == '"':
+			quoted, closed = false, true
+		case quoted:
+			text = append(text, c)
+		case c == r.delimiter, c == '\n':
+			return text, c != '\n', nil
+		case c == '"' && closed: // a doubled quote
+			text, quoted = append(text, c), true
+		case c == '"' && len(bytes.TrimSpace(text)) == 0:
+			text, quoted = nil, true
+		case r.lines > line && c != ' ': // the supposed closing quote opens a cell of a later row
+			return nil, false, r.unclosed()
+		default:
+			text, closed = bytes.TrimPrefix(append(text, c), []byte(BOM)), false
+		}
+	}
+}
+
+func (r *Reader) unclosed() error { return &SyntaxError{r.Line, "must close every quoted cell"} }
+
+// next returns one byte, and '\n' for any line break.
+func (r *Reader) next() (byte, error) {
+	c, err := r.in.ReadByte()
+	if r.afterCR && c == '\n' {
+		c, err = r.in.ReadByte()
+	}
+	if r.afterCR = c == '\r'; r.afterCR || c == '\n' {
+		c = '\n'
+		r.lines++
+	}
+	if r.size++; r.size > maxRowBytes {
+		return 0, &SyntaxError{r.Line, "must be at most 64 KiB and close every quoted cell"}
+	}
+	return c, err
+}

@@ -1,0 +1,109 @@
+package suppressioncsv
+
+import (
+	"cmp"
+	"regexp"
+	"strconv"
+	"strings"
+	"sync"
+
+	"github.com/nyaruka/phonenumbers"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/intake/address"
+	"github.com/notifyq/notifyq/recipients"
+)
+
+// address is stricter than Suppressions.Add, because a damaged cell would be stored and then match nobody.
+func (r row) address(o *Options) (channel notifyq.Channel, text string, err error) {
+	channel, text = cmp.Or(notifyq.Channel(r.value(colChannel)), o.Channel), r.value(colAddress)
+	if r.exported() && channel != "" {
+		// Export escapes every number, so a bare one was changed by a spreadsheet.
+		if channel != notifyq.ChannelSMS || !startsWithDigit(strings.TrimSpace(r.cells[r.at[colAddress][0]])) {
+			return channel, text, nil
+		}
+	}
+	if upper := strings.ToUpper(string(channel)); listed("EMAIL SMS PUSH", upper) {
+		channel = notifyq.Channel(upper)
+	}
+	switch text = strings.Trim(text, "'"); {
+	case text == "":
+		return "", "", invalid("Address", "is required")
+	case strings.ContainsRune(text, '\ufffd'):
+		return "", "", invalid("Address", "has a damaged character; export the file again as UTF-8")
+	case channel == notifyq.ChannelEmail, channel == "" && (strings.Contains(text, "@") || r.has(colEmail)):
+		if !isMailbox(text) {
+			return "", "", invalid("Address", "must be a single email address")
+		}
+		return notifyq.ChannelEmail, address.Mailbox(text), nil
+	case channel == notifyq.ChannelSMS, channel == "":
+		text, err = phoneNumber(text, o.Country)
+		return notifyq.ChannelSMS, text, err
+	}
+	text, err = expandExponent(text)
+	return channel, text, err
+}
+
+func startsWithDigit(text string) bool { return strings.IndexAny(text, "0123456789") == 0 }
+
+func isMailbox(text string) bool {
+	local, domain, ok := strings.Cut(address.Mailbox(text), "@")
+	return ok && strings.Count(text, "@") == 1 && !strings.ContainsAny(local+domain, " \t\n,;|")
+}
+
+var (
+	exponent  = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^(\d)[.,]?(\d*)[Ee]\+(\d\d?)$`) })
+	formatted = sync.OnceValue(func() *regexp.Regexp {
+		return regexp.MustCompile(`^(\d{7,}|\d{1,3}(?:[,.'’]\d{3}){2,})(?:[.,]00?)?$`)
+	})
+)
+
+// expandExponent restores a number such as 4.47700900123E+11, unless digits were lost.
+func expandExponent(text string) (string, error) {
+	match := exponent().FindStringSubmatch(text)
+	if match == nil {
+		return text, nil
+	}
+	if power, _ := strconv.Atoi(match[3]); power != len(match[2]) {
+		return "", invalid("Address", "was rounded by a spreadsheet; import the original file, or open it with this column as text")
+	}
+	return match[1] + match[2], nil
+}
+
+// phoneNumber returns text in E.164. Spreadsheets treat phone numbers as quantities: they drop a plus sign or leading zero,
+// and add separators and decimals.
+func phoneNumber(text, country string) (string, error) {
+	text, err := expandExponent(strings.TrimPrefix(text, "="))
+	if err != nil {
+		return "", err
+	}
+	if match := formatted().FindStringSubmatch(text); match != nil {
+		text = strings.NewReplacer(",", "", "'", "", "’", "").Replace(match[1])
+	}
+	digits := address.Number(text)
+	if digits == "" || strings.HasPrefix(text, "-") { // a spreadsheet evaluates +1-202-5550123 as a subtraction
+		return "", invalid("Address", "must be an email address or a phone number, unless another channel is set")
+	}
+	if digits[0] == '+' {
+		return digits, nil
+	}
+	national, _ := recipients.E164(recipients.Config{Country: country})(digits)
+	switch international := withPlus(digits); {
+	case national == "" && international == "":
+		return "", invalid("Address", "must start with + and a country code, or be a valid number in the import's country")
+	case national != "" && international != "" && national != international:
+		return "", invalid("Address", "could be a national or an international number; write it with + and its country code")
+	default:
+		return cmp.Or(national, international), nil
+	}
+}
+
+// withPlus returns "" unless digits are evidently an international number. National numbers commonly have up to 10 digits,
+// and 11 in a few countries.
+func withPlus(digits string) string {
+	number, err := phonenumbers.Parse("+"+digits, "")
+	if err != nil || len(digits) < 11 || len(digits) == 11 && !phonenumbers.IsValidNumber(number) || !phonenumbers.IsPossibleNumber(number) {
+		return ""
+	}
+	return "+" + digits
+}

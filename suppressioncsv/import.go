@@ -1,0 +1,141 @@
+// Package suppressioncsv imports and exports the suppression list as CSV.
+//
+// [Import] reads the output of [Export], vendors' suppression exports and plain lists of addresses, including files that a
+// spreadsheet has saved. It detects the encoding, the delimiter and the header row.
+package suppressioncsv
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/wire/spreadsheet"
+	"github.com/notifyq/notifyq/recipients"
+)
+
+// Options supplies the values that a file does not contain. To import for one tenant, pass a client from
+// notifyq.Client.ForTenant.
+type Options struct {
+	// Channel defaults to EMAIL for email addresses and SMS for phone numbers.
+	Channel notifyq.Channel
+	// Category limits the entries to one category.
+	Category string
+	// Reason applies to rows that name no known reason. If it is empty, a row's SMTP status decides, and a row without one
+	// is notifyq.SuppressionManual.
+	Reason notifyq.SuppressionReason
+	// AllTenants applies rows without a tenant to every tenant. By default they cover only jobs without a tenant.
+	AllTenants bool
+	// Country is the ISO 3166 code, such as "GB", of phone numbers that have no country code.
+	Country string
+	// DryRun validates the file without storing it.
+	DryRun bool
+	// Operation is recorded in the audit log.
+	Operation notifyq.Operation
+}
+
+// Result counts the rows of an import.
+type Result struct {
+	// Rows is the number of data rows.
+	Rows int
+	// Added counts the entries that were new or extended. It is zero in a dry run.
+	Added int
+	// Skipped counts the rows that suppress nobody, such as soft bounces, subscribed contacts and expired entries.
+	Skipped int
+	// Undated counts the rows with an ambiguous or unreadable creation date, which get the time of the import.
+	Undated int
+}
+
+var errDryRun = errors.New("dry run")
+
+// Import adds the rows of a CSV file in one transaction, and is safe to repeat. It streams the file, so only the size of a
+// row is limited, to 64 KiB. If any row is invalid, Import stores nothing and returns a *notifyq.InvalidError whose Field
+// names the line.
+func Import(ctx context.Context, client *notifyq.Client, r io.Reader, o Options) (Result, error) {
+	if err := o.check(); err != nil {
+		return Result{}, err
+	}
+	f, err := open(r, o)
+	if err != nil {
+		return Result{}, atLine(0, err)
+	}
+	added, err := client.Suppressions().AddMany(ctx, f.entries, o.Operation)
+	if err != nil && !errors.Is(err, errDryRun) {
+		return Result{}, atLine(f.rows.Line, err)
+	}
+	f.result.Added = added
+	return f.result, nil
+}
+
+func (o *Options) check() error {
+	if reasonNamed(string(o.Reason)) != o.Reason {
+		return invalid("Reason", "must be bounce, invalid, complaint, unsubscribe, stop or manual")
+	}
+	o.Country = strings.ToUpper(o.Country)
+	return recipients.Config{Country: o.Country}.Check()
+}
+
+// file is an import in progress.
+type file struct {
+	layout
+	options Options
+	rows    *spreadsheet.Reader
+	result  Result
+}
+
+// entries yields the file's suppressions, and stops after the first error.
+func (f *file) entries(yield func(notifyq.Suppression, error) bool) {
+	for {
+		s, err := f.next()
+		if errors.Is(err, io.EOF) {
+			if f.options.DryRun {
+				yield(s, errDryRun) // rolls back
+			}
+			return
+		}
+		if !yield(s, err) || err != nil {
+			return
+		}
+	}
+}
+
+func (f *file) next() (notifyq.Suppression, error) {
+	for {
+		cells, err := f.rows.Read()
+		switch {
+		case err != nil:
+			return notifyq.Suppression{}, err
+		case f.rows.Line < f.headerLine && looksLikeAddress(cells[0]):
+			return notifyq.Suppression{}, invalid("Address", "must be below the header row")
+		case f.rows.Line <= f.headerLine, slices.Equal(cells, f.header): // concatenated files repeat the header
+			continue
+		}
+		f.result.Rows++
+		s, err := f.parse(cells)
+		if err != nil || s.Reason != "" && (s.ExpiresAt.IsZero() || s.ExpiresAt.After(time.Now())) {
+			return s, err
+		}
+		f.result.Skipped++
+	}
+}
+
+func invalid(field, rule string) error { return &notifyq.InvalidError{Field: field, Rule: rule} }
+
+// atLine adds the position to an error about the file. line is 0 before the first row.
+func atLine(line int, err error) error {
+	if e, ok := errors.AsType[*spreadsheet.SyntaxError](err); ok {
+		return invalid(fmt.Sprint("line ", e.Line), e.Rule)
+	}
+	if e, ok := errors.AsType[*notifyq.InvalidError](err); ok && line > 0 {
+		name := fold(e.Field)
+		if i := slices.IndexFunc(exportHeader, func(column string) bool { return fold(column) == name }); i >= 0 {
+			name = exportHeader[i]
+		}
+		return invalid(fmt.Sprint("line ", line), name+" "+e.Rule)
+	}
+	return err
+}

@@ -1,0 +1,167 @@
+package suppressioncsv
+
+import (
+	"bytes"
+	"io"
+	"slices"
+	"strings"
+	"unicode"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/intake/address"
+	"github.com/notifyq/notifyq/internal/wire/spreadsheet"
+)
+
+// The header must be within both limits.
+const (
+	headBytes = 64 << 10
+	headRows  = 50
+)
+
+type column int
+
+const (
+	colAddress column = iota
+	colEmail
+	colPhone
+	colChannel
+	colCategory
+	colTenant
+	colAllTenants
+	colType
+	colReason
+	colUnsubscribed
+	colSuppressed
+	colProvider
+	colCode
+	colJobID
+	colCreated
+	colExpires
+	colHash
+	columnCount
+)
+
+// columnNames lists each column's headers, in the form that fold returns.
+var columnNames = [columnCount]string{
+	colAddress: "address addresses recipient recipients recipientaddress to destination token devicetoken endpoint",
+	colEmail: "email emails emailaddress emailaddresses recipientemail toemail mail emailadresse adresseemail courriel correo " +
+		"correoelectrónico",
+	colPhone:        "phone phonenumber phonenumbers mobile mobilenumber mobilephone msisdn optedoutnumber telephone telefon",
+	colChannel:      "channel",
+	colCategory:     "category",
+	colTenant:       "tenant",
+	colAllTenants:   "alltenants",
+	colType:         "type suppressiontype bouncetype event eventtype status severity",
+	colReason:       "reason suppressionreason origin error diagnosticcode",
+	colUnsubscribed: "unsubscribed optout optedout",
+	colSuppressed:   "suppressed inactive",
+	colProvider:     "provider",
+	colCode:         "code errorcode statuscode",
+	colJobID:        "jobid",
+	colCreated:      "createdat created date dateadded datecreated timestamp lastupdatetime bouncedat suppressedat optedouttimestamp",
+	colExpires:      "expiresat expires",
+	colHash:         "addresshash",
+}
+
+// fold reduces a name to its lowercase letters, without a note in parentheses.
+func fold(text string) string {
+	text, _, _ = strings.Cut(text, "(")
+	return strings.Map(func(r rune) rune {
+		if !unicode.IsLetter(r) {
+			return -1
+		}
+		return unicode.ToLower(r)
+	}, text)
+}
+
+// layout describes where a file's values are.
+type layout struct {
+	delimiter  byte
+	header     []string // nil for a plain list
+	headerLine int
+	at         [columnCount][]int // the positions of each column
+	known      int                // the number of recognized headers
+}
+
+// open detects the layout from the start of the file.
+func open(r io.Reader, o Options) (*file, error) {
+	text, err := spreadsheet.Decode(r)
+	if err != nil {
+		return nil, err
+	}
+	head, err := io.ReadAll(io.LimitReader(text, headBytes))
+	if err != nil {
+		return nil, err
+	}
+	if len(bytes.Trim(head, " \t\r\n"+spreadsheet.BOM)) == 0 {
+		return nil, invalid("file", "must not be empty")
+	}
+	f := &file{layout: detect(head), options: o}
+	f.rows = spreadsheet.NewReader(io.MultiReader(bytes.NewReader(head), text), f.delimiter)
+	return f, f.chooseAddressColumn(o.Channel)
+}
+
+// detect chooses the delimiter and row that give the most recognized headers.
+func detect(head []byte) layout {
+	best := layout{delimiter: ','}
+	best.at[colAddress] = []int{0}
+	for _, delimiter := range []byte(",;\t|") {
+		rows := spreadsheet.NewReader(bytes.NewReader(head), delimiter)
+		for range headRows {
+			cells, err := rows.Read()
+			if err != nil {
+				break // the import reports it if this delimiter is chosen
+			}
+			l := asHeader(cells)
+			if l.known > best.known || l.known == best.known && len(l.header) > len(best.header) {
+				best, best.delimiter, best.headerLine = l, delimiter, rows.Line
+			}
+		}
+	}
+	return best
+}
+
+// asHeader returns the zero layout unless cells name an address column.
+func asHeader(cells []string) layout {
+	l := layout{header: cells}
+	for i, cell := range cells {
+		for c, names := range columnNames {
+			if listed(names, fold(cell)) {
+				l.at[c] = append(l.at[c], i)
+				l.known++
+			}
+		}
+	}
+	if !l.has(colAddress) && !l.has(colEmail) && !l.has(colPhone) || slices.ContainsFunc(cells, looksLikeAddress) {
+		return layout{}
+	}
+	return l
+}
+
+func listed(names, name string) bool { return strings.Contains(" "+names+" ", " "+name+" ") }
+
+func looksLikeAddress(cell string) bool {
+	text := spreadsheet.Unescape(cell)
+	return isMailbox(text) || strings.HasPrefix(address.Number(text), "+")
+}
+
+func (l *layout) has(c column) bool { return l.at[c] != nil }
+
+// chooseAddressColumn prefers the specific headers, because "address" next to them is a postal address.
+func (l *layout) chooseAddressColumn(channel notifyq.Channel) error {
+	switch {
+	case channel == "" && l.has(colEmail) && l.has(colPhone):
+		return invalid("Channel", "is required, because the file has both an email and a phone column")
+	case l.has(colAddress) && channel == notifyq.ChannelPush:
+	case l.has(colPhone) && (!l.has(colEmail) || channel != notifyq.ChannelEmail):
+		l.at[colAddress] = l.at[colPhone]
+	case l.has(colEmail):
+		l.at[colAddress] = l.at[colEmail]
+	}
+	for _, c := range []column{colAddress, colChannel, colCategory, colTenant, colAllTenants, colExpires} {
+		if len(l.at[c]) > 1 {
+			return invalid("header", "must have only one "+strings.Fields(columnNames[c])[0]+" column")
+		}
+	}
+	return nil
+}

@@ -1,0 +1,90 @@
+package suppressioncsv
+
+import (
+	"cmp"
+	"strings"
+
+	"github.com/google/uuid"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/wire/spreadsheet"
+)
+
+type row struct {
+	*layout
+	cells []string
+}
+
+// values returns the non-empty cells of the given columns.
+func (r row) values(columns ...column) (found []string) {
+	for _, c := range columns {
+		for _, i := range r.at[c] {
+			if text := spreadsheet.Unescape(r.cells[i]); text != "" {
+				found = append(found, text)
+			}
+		}
+	}
+	return found
+}
+
+func (r row) value(c column) string { return cmp.Or(r.values(c)...) }
+
+// exported reports whether Export wrote the file.
+func (r row) exported() bool { return r.has(colHash) }
+
+// parse converts a row. The result has no Reason if the row suppresses nobody.
+func (f *file) parse(cells []string) (s notifyq.Suppression, err error) {
+	width := max(len(f.header), 1)
+	r, o := row{&f.layout, append(cells, make([]string, max(width-len(cells), 0))...)}, &f.options
+	if !spreadsheet.Blank(r.cells[width:]) {
+		if f.header == nil {
+			return s, invalid("row", "has several cells, so the file needs a header row with a column named address, email or phone")
+		}
+		return s, invalid("row", "has more cells than the header; put quotes around cells that contain the delimiter")
+	}
+	if s.Reason, err = r.reason(o.Reason); s.Reason == "" {
+		return s, err
+	}
+	s.Tenant, s.Category, s.AddressHash = r.value(colTenant), cmp.Or(r.value(colCategory), o.Category), r.value(colHash)
+	if s.AllTenants, err = parseBool("AllTenants", r.value(colAllTenants)); err != nil {
+		return s, err
+	}
+	s.AllTenants = s.AllTenants || o.AllTenants && s.Tenant == ""
+	if s.Channel, s.Address, err = r.address(o); err != nil {
+		return s, err
+	}
+	var ok bool
+	if s.ExpiresAt, ok = parseTime(r.value(colExpires)); !ok {
+		return s, invalid("ExpiresAt", "must be an unambiguous time, such as 2030-01-31T12:00:00Z")
+	}
+	if s.CreatedAt, ok = parseTime(r.value(colCreated)); !ok {
+		f.result.Undated++
+	}
+	return s, r.source(&s)
+}
+
+// source keeps only the status code from other systems' files, because their free text may contain personal data.
+func (r row) source(s *notifyq.Suppression) (err error) {
+	if !r.exported() {
+		s.Code = r.smtpStatus()
+		return nil
+	}
+	s.Provider, s.Code = r.value(colProvider), r.value(colCode)
+	if id := r.value(colJobID); id != "" {
+		if s.JobID, err = uuid.Parse(id); err != nil {
+			return invalid("JobID", "must be a UUID")
+		}
+	}
+	return nil
+}
+
+// parseBool also accepts the translations that spreadsheets substitute for true and false.
+func parseBool(field, text string) (bool, error) {
+	switch strings.ToLower(text) {
+	case "true", "t", "yes", "y", "1", "x", "wahr", "vrai", "verdadero":
+		return true, nil
+	case "false", "f", "no", "n", "0", "", "falsch", "faux", "falso":
+		return false, nil
+	}
+	return false, invalid(field, "must be true or false")
+}
