@@ -14,6 +14,7 @@ import (
 // restricts nothing.
 type Policy struct {
 	// Essential exempts the category from limits and quiet hours, including those in tenants' overrides.
+	// It also passes most suppressions; see [SuppressionReason].
 	// WorkerConfig.RateLimits still apply. An override cannot be essential.
 	Essential bool
 	// Unsubscribe lets recipients opt out of the category: every delivery gets a Delivery.UnsubscribeURL. It requires

@@ -73,6 +73,9 @@ type Receipt struct {
 	// Warning describes a part of the request that was not followed, such as a refused cc address. It is stored with the
 	// job like an error message, and never logged.
 	Warning string
+	// Bounced lists the cc and bcc addresses that were refused because they do not exist, separated by spaces.
+	// WorkerConfig.AutoSuppress adds them to the suppression list.
+	Bounced string
 }
 
 // BatchProvider is a [Provider] that can send several notifications in one call. A batch counts as one call for

@@ -49,6 +49,10 @@ func (w *Worker) resultOf(ctx context.Context, j *engine.Job, receipt Receipt, e
 	}
 	if reason := SuppressionOf(err); reason != "" {
 		w.suppress(&r, j, cmp.Or(suppression.Endpoint(j.Payload), j.Recipient), reason)
+	} else if err == nil {
+		for bounced := range strings.FieldsSeq(receipt.Bounced) {
+			w.suppress(&r, j, bounced, SuppressionBounce)
+		}
 	}
 	return r
 }

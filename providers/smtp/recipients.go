@@ -10,21 +10,25 @@ import (
 
 // refusedCopy is a cc or bcc address that the server refused.
 type refusedCopy struct {
-	field string
-	reply *ReplyError
+	field, address string
+	reply          *ReplyError
 }
 
 // receipt describes the accepted message. The warning names every refused field before quoting the first reply, so
 // that truncation does not hide a field.
 func (m *outgoing) receipt(queueID string, refused []refusedCopy) notifyq.Receipt {
+	var bounced []string
 	if len(refused) > 0 {
 		fields := make([]string, len(refused))
 		for i, r := range refused {
 			fields[i] = r.field + " (" + r.reply.code() + ")"
+			if notifyq.SuppressionOf(classify(r.reply, "", 0)) != "" {
+				bounced = append(bounced, r.address)
+			}
 		}
 		m.Warn("the server refused " + strings.Join(fields, ", ") + ": " + refused[0].reply.line())
 	}
-	return notifyq.Receipt{ProviderID: cmp.Or(queueID, "<"+m.id+">"), Warning: m.Warning}
+	return notifyq.Receipt{ProviderID: cmp.Or(queueID, "<"+m.id+">"), Warning: m.Warning, Bounced: strings.Join(bounced, " ")}
 }
 
 // redact removes recipient and reply addresses from text.

@@ -27,3 +27,12 @@ func TestOnlyAnUnknownMailboxIsSuppressed(t *testing.T) {
 		assert.Equal(t, want, notifyq.SuppressionOf(classify(&reply, stage(reply.Stage).moment(false), 0)), "%v", reply)
 	}
 }
+
+func TestReceiptListsOnlyUnknownCopiesAsBounced(t *testing.T) {
+	t.Parallel()
+	receipt := new(outgoing).receipt("id", []refusedCopy{
+		{"cc[0]", "full@example.test", &ReplyError{"RCPT", 552, "5.2.2", "Mailbox full"}},
+		{"cc[1]", "gone@example.test", &ReplyError{"RCPT", 550, "5.1.1", "User unknown"}},
+	})
+	assert.Equal(t, "gone@example.test", receipt.Bounced)
+}

@@ -24,6 +24,7 @@ type command struct {
 	line   string
 	expect int    // a reply code or its first digits
 	field  string // the payload field of a cc or bcc address
+	to     string // that address
 }
 
 // transact sends the message and returns nil once the server has accepted it. firstReply limits the reply to MAIL.
@@ -72,7 +73,7 @@ func (s *session) envelope() []command {
 	for i, to := range s.msg.Recipients() {
 		rcpt := command{stage: stageRCPT, line: "RCPT TO:<" + to + ">", expect: 25}
 		if i > 0 {
-			rcpt.field = s.msg.Field(to)
+			rcpt.field, rcpt.to = s.msg.Field(to), to
 		}
 		commands = append(commands, rcpt)
 	}
@@ -130,7 +131,7 @@ func (s *session) skipCopy(c command, err error) bool {
 	if reply.Code == codeClosing || s.stale(err) || rowOf(reply, "").scope == notifyq.ScopeProvider {
 		return false
 	}
-	s.refused = append(s.refused, refusedCopy{c.field, reply})
+	s.refused = append(s.refused, refusedCopy{c.field, c.to, reply})
 	return true
 }
 

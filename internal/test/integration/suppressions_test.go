@@ -230,6 +230,18 @@ func TestAutoSuppressOfADeadSubscription(t *testing.T) {
 	require.Zero(t, b.count("@suppressions")+b.count(events, notifyq.TopicSuppressionAdded))
 }
 
+func TestAutoSuppressOfABouncedCopy(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	cfg := b.config(notifyq.ProviderFunc(func(context.Context, notifyq.Delivery) (notifyq.Receipt, error) {
+		return notifyq.Receipt{Bounced: "Gone@example.test"}, nil
+	}))
+	cfg.AutoSuppress = true
+	b.start(cfg)
+	b.await(b.schedule(), notifyq.StatusSent)
+	require.Equal(t, []string{"gone@example.test"}, one[[]string](b, `select array_agg(address) from @suppressions`))
+}
+
 func TestSuppressionOfAnOptOutSurvivesErasure(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
