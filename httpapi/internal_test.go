@@ -37,6 +37,12 @@ func TestDecodersMatchDocumentedFields(t *testing.T) {
 		"searchBody":       func(s string) error { _, _, err := a.decodeSearch([]byte(s)); return err },
 		"tenantLimitsBody": func(s string) error { _, err := a.decodeLimits([]byte(s), &notifyq.TenantLimits{}); return err },
 	}
+	for _, model := range []any{new(addSuppressionBody), new(searchSuppressionsBody), new(removeSuppressionsBody)} {
+		read[reflect.TypeOf(model).Elem().Name()] = func(s string) error {
+			_, err := a.decodeSuppressionRequest(decoder{model: model}, []byte(s))
+			return err
+		}
+	}
 	seen := map[string]bool{}
 	for _, e := range a.endpoints() {
 		if e.body == nil {

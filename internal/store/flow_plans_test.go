@@ -16,7 +16,10 @@ func (p *planTables) flowPlans() map[string]planned {
 	return map[string]planned{
 		"claim": {
 			sql: p.store.sql(claimFlowsSQL), args: claimArgs(Claimant{"w", uuid.New(), time.Minute}, []Lane{lane}),
-			reads:  []string{"channel_states_pkey", "claim_marks_last", due, flow, placeScan, "notifications_pkey", "notification_attempts_pkey"},
+			reads: []string{
+				"channel_states_pkey", "claim_marks_last", due, flow, placeScan, "notifications_pkey", "notification_attempts_pkey",
+				"suppressions_address", "tenant_endpoints_pkey", "tenant_limits_pkey",
+			},
 			bounds: map[string]string{flow: "ROW(next_attempt_at, id) > ROW("},
 		},
 		"survey": {

@@ -17,6 +17,7 @@ func (p *planTables) claimPlans() map[string]planned {
 			args: claimArgs(Claimant{"w", uuid.New(), time.Minute}, []Lane{p.lane()}),
 			reads: []string{
 				"channel_states_pkey", "claim_marks_last", "notification_queue_due", placeScan, "notifications_pkey",
+				"suppressions_address", "tenant_endpoints_pkey", "tenant_limits_pkey",
 				"notification_attempts_pkey", // of jobs that were tried before
 			},
 			bounds: map[string]string{
@@ -28,6 +29,7 @@ func (p *planTables) claimPlans() map[string]planned {
 			args: claimArgs(Claimant{"w", uuid.New(), time.Minute}, []Lane{p.lane()}),
 			reads: []string{
 				"channel_states_pkey", "claim_marks_last", "notification_queue_due", "notification_queue_pkey", "notifications_pkey",
+				"suppressions_address", "tenant_endpoints_pkey", "tenant_limits_pkey",
 				"notification_attempts_pkey",
 			},
 		},

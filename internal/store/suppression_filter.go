@@ -46,7 +46,9 @@ func (s *Store) suppressionSource(ctx context.Context, q Querier, f *Suppression
 	}
 	and(&others, f.Tenant != nil, `s.tenant = ?::text`, f.Tenant)
 	if f.Tenant != nil && *f.Tenant != "" {
-		others.WriteString(` and s.tenant <> ''`) // matches the partial index
+		others.WriteString(` and s.tenant <> ''`) // selects suppressions_tenant
+	} else {
+		others.WriteString(` and s.channel <> ''`) // selects suppressions_created
 	}
 	and(&others, f.Channel != "", `s.channel = ?::text`, f.Channel)
 	and(&others, f.Category != "", `s.category = ?::text`, f.Category)

@@ -20,7 +20,8 @@ create table if not exists {{.Schema}}.suppressions (
 );
 -- Workers probe this index for every job, so it is as narrow as possible.
 create index if not exists suppressions_address on {{.Schema}}.suppressions (address_hash);
-create index if not exists suppressions_created on {{.Schema}}.suppressions (created_at, id);
+-- The condition is always true. It keeps lookups by id from scanning this index while the table is small.
+create index if not exists suppressions_created on {{.Schema}}.suppressions (created_at, id) where channel <> '';
 create index if not exists suppressions_tenant on {{.Schema}}.suppressions (tenant, created_at, id) where tenant <> '';
 create index if not exists suppressions_expiry on {{.Schema}}.suppressions (expires_at) where expires_at is not null;
 create index if not exists suppressions_job on {{.Schema}}.suppressions (job_id) where reason = 'invalid';

@@ -34,7 +34,9 @@ func (b *bundle) findSuppressions(f notifyq.SuppressionFilter) []notifyq.Suppres
 func TestFirstSuppressionAppliesToTheNextJob(t *testing.T) {
 	t.Parallel()
 	b, c := newBundle(t), accepting()
-	b.run(c)
+	cfg := b.config(c)
+	cfg.Client, cfg.PollInterval = b.client, time.Minute // so that jobs are handed off
+	b.start(cfg)
 	send := func(key string, want notifyq.Status) notifyq.Job {
 		n := emails(key, 1)[0]
 		n.Recipient = "ann@example.test"
