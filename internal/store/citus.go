@@ -42,7 +42,13 @@ func (s *Store) useCitus() {
 }
 
 // forCitus rewrites the forms of INSERT … SELECT that Citus handles badly.
-func forCitus(text string) string { return routeNestedInserts(avoidCopy(text)) }
+func forCitus(text string) string {
+	text = avoidCopy(text)
+	if !nestedInsert.MatchString(text) {
+		return text
+	}
+	return shareClock(routeNestedInserts(text))
+}
 
 // insertSelect matches an INSERT … SELECT up to the SELECT keyword.
 const insertSelect = `\s*insert into @(\w+)( as \w+)?\s*\(([^)]*)\)(\s+overriding system value)?\s+select\b`
@@ -105,9 +111,24 @@ func routeNestedInserts(text string) string {
 	return before + split.Replace(splitInsertTemplate) + routeNestedInserts(after[end:])
 }
 
+var materializedQuery = regexp.MustCompile(`as materialized \(\s*select\b`)
+
+// shareClock gives all materialized queries the coordinator's statement_timestamp(), which Citus already uses for
+// updates and deletes. Otherwise, each query that runs on the node would have a time of its own.
+func shareClock(text string) string {
+	var shared strings.Builder
+	for at := materializedQuery.FindStringIndex(text); at != nil; at = materializedQuery.FindStringIndex(text) {
+		end := at[1] + queryEnd(text[at[1]:])
+		shared.WriteString(text[:at[1]])
+		shared.WriteString(strings.ReplaceAll(text[at[1]:end], "statement_timestamp()", "(select now from shared_clock)"))
+		text = text[end:]
+	}
+	return strings.Replace(shared.String()+text, "with", "with shared_clock as materialized (select statement_timestamp() as now),", 1)
+}
+
 var queryToken = regexp.MustCompile(`'[^']*'|--.*|[()]|\bon conflict\b|\breturning\b`)
 
-// queryEnd returns the length of the insert's query with which text begins.
+// queryEnd returns the length of the query with which text begins, inside an insert or a CTE.
 func queryEnd(text string) int {
 	depth := 0
 	for _, at := range queryToken.FindAllStringIndex(text, -1) {

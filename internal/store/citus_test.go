@@ -98,7 +98,7 @@ func TestCitusCommitThatLosesItsNodeMayHaveSucceeded(t *testing.T) {
 		s := citusStore(db)
 		require.NoError(t, s.SetPaused(t.Context(), q, "EMAIL", true, By{}))
 		require.NoError(t, q.QueryRow(t.Context(), s.expand(`select pg_backend_pid() from @schema_version`)).Scan(&backend))
-		_, err := db.Storage().Exec(t.Context(), `select pg_terminate_backend($1, 60000)`, backend)
+		_, err := db.Storage().Exec(t.Context(), `select pg_terminate_backend($1::int, 60000)`, backend)
 		require.NoError(t, err)
 		return nil
 	})

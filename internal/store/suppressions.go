@@ -224,7 +224,7 @@ func (s *Store) SuppressionsOf(ctx context.Context, pool *pgxpool.Pool, addresse
 
 var auditSuppressionsSQL = register(`
 insert into @operations (id, what, tenant, actor, reason, affected) overriding system value
-select {operation_id}, $1::text, $2::text, $3::text, $4::text, $5::integer`)
+values ({operation_id}, $1::text, $2::text, $3::text, $4::text, $5::integer)`)
 
 // AuditSuppressions writes the audit entry of a change to the list.
 func (s *Store) AuditSuppressions(ctx context.Context, q Querier, what string, tenant *string, by By, affected int) error {

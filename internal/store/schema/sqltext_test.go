@@ -29,6 +29,7 @@ var joined = map[string]struct {
 }{
 	"internal/store/schema/schema.go":  {1, "Quote"},
 	"internal/store/store.go":          {1, "expand, which quotes; the parts are constants and numbers of states"},
+	"internal/store/citus.go":          {2, "constants that rewrite our own statements"},
 	"internal/store/list.go":           {1, "parts that are constants, by which filters there are"},
 	"internal/store/erase.go":          {1, walks},
 	"internal/store/failures.go":       {1, walks},
