@@ -122,6 +122,13 @@ func (s *site) routes() map[string]func(*request) error {
 		"POST /tenants/resume":  allTenants(operate(setTenantPaused(false, "tenant-resumed"))),
 		"GET /tenants/{action}": redirectToTenant,
 
+		"GET /suppressions":              s.suppressions,
+		"POST /suppressions":             s.suppressions,
+		"GET /suppressions/new":          operate(s.suppressionForm),
+		"POST /suppressions/new":         operate(s.addSuppression),
+		"POST /suppressions/{id}/remove": operate(s.removeSuppression),
+		"GET /suppressions/{id}/remove":  redirectUp(2),
+
 		"GET /channels":                   allTenants(s.channels),
 		"POST /channels/{channel}/pause":  allTenants(operate(s.pauseChannel)),
 		"POST /channels/{channel}/resume": allTenants(operate(s.resumeChannel)),

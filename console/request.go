@@ -91,6 +91,8 @@ var notices = map[string]string{
 	"limits-saved":      "Limits saved.",
 	"tenant-paused":     "Tenant paused. Attempts that have already started will finish.",
 	"tenant-resumed":    "Tenant resumed.",
+	"suppressed":        "Address suppressed.",
+	"unsuppressed":      "Suppression removed.",
 	"enabled":           "Endpoint enabled. Its parked events were redriven.",
 	"enabled-partly":    "Endpoint enabled. 10,000 parked events were redriven; any others are listed below.",
 	"webhook-updated":   "Endpoint updated.",

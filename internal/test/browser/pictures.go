@@ -107,6 +107,8 @@ func (m *incident) scenes() map[string]*scene {
 		"group-not-found":   {path: "groups?name=unknown"},
 		"group":             {path: "groups?name=spring-sale&tenant=retail"},
 		"group-paused":      {path: "tenant/groups?name=pickup-17", opens: "#actions details:last-child"},
+		"suppressions":      {path: "suppressions", opens: "#suppressions tr:last-child"},
+		"suppress":          {path: "suppressions/new"},
 		"policies":          {path: "policies"},
 		"tenants":           {path: "tenants"},
 		"tenant":            {path: "tenants?name=retail"},

@@ -10,7 +10,7 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// seedOptions adds category policies, a paused group, a sensitive job with a fallback, and a digest item.
+// seedOptions adds suppressions, category policies, a paused group, a sensitive job with a fallback, and a digest item.
 func (m *incident) seedOptions(ctx context.Context) error {
 	retail, op := m.client.ForTenant("retail"), notifyq.Operation{Actor: "ops"}
 	text := []byte(`{"text":"Hello"}`)
@@ -28,8 +28,18 @@ func (m *incident) seedOptions(ctx context.Context) error {
 		}
 		*id = made.ID
 	}
+	for _, s := range []notifyq.Suppression{
+		{Channel: notifyq.ChannelEmail, Address: "gone@example.com", Reason: notifyq.SuppressionBounce, Provider: "ses", Code: "5.1.1", JobID: m.digestItem},
+		{Channel: notifyq.ChannelEmail, Address: "zoe@example.com", Reason: notifyq.SuppressionUnsubscribe, Category: "marketing"},
+		{Channel: notifyq.ChannelSMS, Address: "+12025550199", Reason: notifyq.SuppressionInvalid, ExpiresAt: time.Now().AddDate(0, 3, 0)},
+	} {
+		if _, err := retail.Suppressions().Add(ctx, s, op); err != nil {
+			return err
+		}
+	}
 	marketing := notifyq.Policy{
-		Limits: []notifyq.CategoryLimit{{Max: 3, Window: 7 * 24 * time.Hour, Drop: true}, {Max: 1, Window: 6 * time.Hour, Channel: notifyq.ChannelSMS}},
+		Unsubscribe: true,
+		Limits:      []notifyq.CategoryLimit{{Max: 3, Window: 7 * 24 * time.Hour, Drop: true}, {Max: 1, Window: 6 * time.Hour, Channel: notifyq.ChannelSMS}},
 		QuietHours: []notifyq.QuietHours{
 			{From: "21:00", Until: "08:00", Channel: notifyq.ChannelSMS},
 			{From: "00:00", Until: "24:00", Days: []time.Weekday{time.Saturday, time.Sunday}},
