@@ -40,6 +40,8 @@ func readBody(w http.ResponseWriter, r *http.Request, t *bodyType, q *requestQuo
 	switch {
 	case err != nil:
 		return nil, err
+	case t.isCSV():
+		return body, checkCSVType(r)
 	case len(body) == 0 && t.optional && !typed(r):
 		return nil, nil
 	}

@@ -90,6 +90,9 @@ func (a *api) document(e endpoint) *huma.Operation {
 }
 
 func (a *api) documentBody(t *bodyType) *huma.RequestBody {
+	if t.isCSV() {
+		return &huma.RequestBody{Required: true, Content: csvContent()}
+	}
 	reference := a.schemaOf(t.model)
 	schema := a.huma.OpenAPI().Components.Schemas.SchemaFromRef(reference.Ref)
 	for name, doc := range t.doc {
@@ -120,6 +123,9 @@ func (e *endpoint) allProblems() []int {
 }
 
 func (a *api) documentSuccess(s success) *huma.Response {
+	if s.body == (csvFile{}) {
+		return &huma.Response{Description: s.doc, Content: csvContent(), Headers: requestIDHeader()}
+	}
 	response := &huma.Response{
 		Description: s.doc,
 		Content:     map[string]*huma.MediaType{"application/json": {Schema: a.schemaOf(s.body)}},

@@ -86,7 +86,9 @@ func TestDocumentAndRoutesAgree(t *testing.T) {
 			require.Contains(t, slices.Collect(maps.Keys(op.Responses)), strconv.Itoa(a.status), method+path)
 		}
 	}
-	open := slices.DeleteFunc(slices.Clone(s.serves.Patterns()), func(p string) bool { return strings.HasPrefix(p, "GET /docs") || p == "GET /openapi.json" })
+	open := slices.DeleteFunc(slices.Clone(s.serves.Patterns()), func(p string) bool {
+		return strings.HasPrefix(p, "GET /docs") || strings.Contains(p, " /unsubscribe/") || p == "GET /openapi.json"
+	})
 	require.ElementsMatch(t, open, documented)
 	contract := []string{
 		"POST /notifications", "POST /notifications/batch", "GET /notifications/{id}", "GET /notifications/{id}/attempts", "GET /notifications",
@@ -99,6 +101,9 @@ func TestDocumentAndRoutesAgree(t *testing.T) {
 		"GET /notifications/{id}/explain", "POST /notifications/search", "GET /channels", "GET /workers", "GET /holds",
 		"GET /usage", "GET /failures", "POST /redrives", "GET /redrives", "GET /redrives/{id}",
 		"GET /suppressions", "POST /suppressions", "POST /suppressions/search", "POST /suppressions/remove", "DELETE /suppressions/{id}",
+		"POST /suppressions/import", "GET /suppressions/export",
+		"GET /tenants/{tenant}/limits", "PUT /tenants/{tenant}/limits", "PATCH /tenants/{tenant}/limits", "DELETE /tenants/{tenant}/limits",
+		"GET /limits",
 		"GET /policies", "GET /policies/{category}", "PUT /policies/{category}", "DELETE /policies/{category}",
 		"POST /redrives/{id}/pause", "POST /redrives/{id}/resume", "POST /redrives/{id}/cancel",
 		"GET /status", "GET /notifications/{id}/history", "GET /events/parked", "POST /events/{id}/retry", "POST /events/retry",
@@ -115,11 +120,12 @@ func TestDocumentedExamplesAreAccepted(t *testing.T) {
 	_, err := s.db.Pool.Exec(t.Context(), "insert into "+s.db.Schema+".webhook_endpoints (name, target) values ('x', '')")
 	require.NoError(t, err)
 	s.schedule(t, body("idempotencyKey", `"reminder-17"`))
+	s.post(t, "/webhook-endpoints", `{"name":"x","url":"https://example.test"}`)
 	tried := 0
 	for path, operations := range s.document(t).Paths {
 		for method, op := range operations {
-			for _, content := range op.RequestBody.Content {
-				if strings.Contains(path, "{id}") {
+			for kind, content := range op.RequestBody.Content {
+				if kind == "text/csv" || strings.Contains(path, "{id}") {
 					continue
 				}
 				tried++
@@ -132,7 +138,7 @@ func TestDocumentedExamplesAreAccepted(t *testing.T) {
 			}
 		}
 	}
-	require.Equal(t, 17, tried)
+	require.Equal(t, 28, tried)
 }
 
 // The job has exactly the members of the contract.

@@ -25,6 +25,8 @@ type endpoint struct {
 	scope Scope
 	// allTenants rejects callers that are restricted to a tenant.
 	allTenants bool
+	// transfer marks an import or export, which streams rows and may take minutes.
+	transfer bool
 	// grouped marks calls that the client batches, so they need no connection slot.
 	grouped        bool
 	requiresReason bool
@@ -45,11 +47,12 @@ type success struct {
 
 // call is a request that has passed the common checks.
 type call struct {
-	client  *notifyq.Client
-	actor   string
-	query   url.Values
-	body    []byte // strict JSON, or nothing where the endpoint allows that
-	request *http.Request
+	client   *notifyq.Client
+	actor    string
+	query    url.Values
+	body     []byte // strict JSON, or nothing where the endpoint allows that
+	request  *http.Request
+	response http.ResponseWriter // set only for a transfer
 	// allTenants means that the caller is not restricted to a tenant.
 	allTenants bool
 	// checkItems means that the body is a well-formed batch, but not strict JSON.
@@ -61,6 +64,7 @@ type reply struct {
 	status  int // 0 is 200
 	body    any
 	header  [][2]string
+	sent    bool         // the endpoint has written the response itself
 	encoded bytes.Buffer // the body, once it is ready to be sent
 }
 
@@ -96,7 +100,9 @@ func (a *api) add(e endpoint) {
 			a.fail(w, r, err)
 			return
 		}
-		done.send(w)
+		if !done.sent {
+			done.send(w)
+		}
 	})
 }
 
@@ -112,13 +118,19 @@ func (a *api) respond(w http.ResponseWriter, r *http.Request, e *endpoint, c *ca
 		return nil, a.waitError(ctx, served, err)
 	}
 	defer q.releaseSlot()
+	if e.transfer {
+		ctx, cancel = context.WithTimeout(r.Context(), transferTimeout)
+		defer cancel()
+		c.response = w
+		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(transferTimeout)) // a host's writer may not support it
+	}
 	ctx, age := notifyq.WithReadAge(ctx)
 	done, err := e.serve(ctx, c)
 	if err == nil || problemFor(err).code != codeUnavailable {
 		a.served.Add(1)
 	}
-	if err != nil {
-		return nil, err
+	if err != nil || done.sent {
+		return &done, err
 	}
 	if age.FromReplica() {
 		done.header = append(done.header, [2]string{headerReplicaAge, replicaAge(age)})
@@ -164,8 +176,13 @@ func (a *api) admit(w http.ResponseWriter, r *http.Request, e *endpoint, c *call
 	if c.body, err = readBody(w, r, e.body, q); err != nil {
 		return err
 	}
-	if err = c.checkJSON(e.body); err == nil && e.requiresReason {
-		err = requireReason(c)
+	var object []byte
+	if !e.body.isCSV() {
+		err = c.checkJSON(e.body)
+		object = c.body
+	}
+	if err == nil && e.requiresReason && c.query.Get("dryRun") != "true" {
+		err = requireReason(c.query.Get("reason"), object)
 	}
 	return err
 }

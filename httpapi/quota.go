@@ -60,7 +60,7 @@ func (q *requestQuota) acquireSlot(ctx context.Context, e *endpoint, body []byte
 	if e.grouped && len(body) <= notifyq.MaxPayloadBytes && !content.HasReference(body) { // others are stored alone
 		return nil
 	}
-	if len(body) > smallBatchBytes {
+	if len(body) > smallBatchBytes && !e.transfer {
 		if err := q.storing.Wait(ctx, int64(len(body))*storingFactor); err != nil {
 			return quotaProblem(err)
 		}

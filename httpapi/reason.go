@@ -20,13 +20,12 @@ func (e *endpoint) takesReason() bool {
 }
 
 // requireReason rejects an action without a reason. A reason of the wrong type is left to the endpoint's decoder.
-func requireReason(c *call) error {
-	reason := c.query.Get("reason")
-	if len(c.body) > 0 {
-		if c.body[0] != '{' {
+func requireReason(reason string, body []byte) error {
+	if len(body) > 0 {
+		if body[0] != '{' {
 			return nil
 		}
-		for name, value := range members(c.body) {
+		for name, value := range members(body) {
 			if value[0] == 'n' { // null is the same as absent
 				continue
 			}

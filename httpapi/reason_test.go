@@ -19,6 +19,9 @@ func TestChangesNeedAReasonWhereTheServerAsksForOne(t *testing.T) {
 	for _, e := range httpapi.OperatorActions() {
 		asked++
 		require.True(t, e.TakesReason, "%s: who changes something can say why", e.Path)
+		if e.Path == "/suppressions/import" {
+			continue // not JSON: see TestSuppressionCSVStaysWithinTheTenant
+		}
 		target := strings.NewReplacer("{id}", nobodysID, "{channel}", "EMAIL", "{name}", "x", "{category}", "news").Replace(e.Path)
 		required := map[string]string{
 			"/suppressions":                `"channel":"EMAIL","address":"r",`,

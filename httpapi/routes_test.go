@@ -96,12 +96,14 @@ POST   /suppressions/search                    -       401    401     403      2
 POST   /suppressions                           -       401    401     403      403  200     200  200   200   200
 POST   /suppressions/remove                    -       401    401     403      403  200     200  200   200   200
 DELETE /suppressions/{id}                      -       401    401     403      403  404     404  404   404   404
+POST   /suppressions/import                    -       401    401     403      403  200     200  200   200   200
+GET    /suppressions/export                    -       401    401     403      200  403     200  200   200   200
 GET    /policies                               -       401    401     403      200  403     200  200   200   200
 DELETE /policies/{category}                    -       401    401     403      403  404     404  404   404   404
 PUT    /policies/{category}                    -       401    401     403      403  200     200  200   200   200
 GET    /policies/{category}                    -       401    401     403      200  403     200  200   200   200
 GET    /limits                                 -       401    401     403      200  403     200  200   200   200
-GET    /tenants/{tenant}/limits                -       401    401     403      404  403     404  404   404   200
+GET    /tenants/{tenant}/limits                -       401    401     403      404  403     404  200   404   200
 PUT    /tenants/{tenant}/limits                -       401    401     403      403  403*    403* 403*  403*  200
 PATCH  /tenants/{tenant}/limits                -       401    401     403      403  403*    403* 403*  403*  200
 DELETE /tenants/{tenant}/limits                -       401    401     403      403  403*    403* 403*  403*  200
@@ -222,6 +224,9 @@ func (c *cell) ask(t *testing.T, s *server) answered {
 		text = ""
 	}
 	headers := []string{"X-Request-ID", "same"}
+	if c.route == "/suppressions/import" {
+		text, headers = "email\n", append(headers, "Content-Type", "text/csv")
+	}
 	if key := keyNamed[c.key].key; key != "" {
 		headers = append(headers, bearer(key)...)
 	}
@@ -289,6 +294,9 @@ func TestEveryRouteIsInTheTableOfKeys(t *testing.T) {
 	for _, pattern := range patterns {
 		if strings.Contains(pattern, " /console") {
 			continue // it is for people, who have a cookie: see console_test.go
+		}
+		if strings.Contains(pattern, " /unsubscribe/") {
+			continue // the token is the credential: see package unsubscribe
 		}
 		if !known[pattern] {
 			t.Errorf("%s has no row: say in routes_test.go what each key gets", pattern)

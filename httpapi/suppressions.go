@@ -69,7 +69,7 @@ func (a *api) suppressionEndpoints() []endpoint {
 		successes: removed,
 		problems:  []int{http.StatusNotFound},
 		serve:     deleteSuppression,
-	}}
+	}, a.importSuppressionsEndpoint(), a.exportSuppressionsEndpoint()}
 }
 
 func (a *api) listSuppressions(ctx context.Context, c *call) (reply, error) {

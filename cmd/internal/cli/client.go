@@ -104,6 +104,23 @@ func (c *client) request(ctx context.Context, method, path string, body, into an
 
 // exchange sends a body of any media type and decodes the JSON response.
 func (c *client) exchange(ctx context.Context, method, path, mediaType string, body io.Reader, into any) (json.RawMessage, error) {
+	response, err := c.open(ctx, method, path, mediaType, body)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = response.Body.Close() }()
+	text, err := io.ReadAll(io.LimitReader(response.Body, maxResponseBytes))
+	if err != nil {
+		return nil, c.unreachable(ctx, err)
+	}
+	if err := json.Unmarshal(text, into); err != nil {
+		return nil, fmt.Errorf("unexpected response from %s%s: check that the URL points to notifyq-api", c.base, path)
+	}
+	return text, nil
+}
+
+// open sends a request and returns its successful response. The caller must close the body.
+func (c *client) open(ctx context.Context, method, path, mediaType string, body io.Reader) (*http.Response, error) {
 	r, err := http.NewRequestWithContext(ctx, method, c.base.String()+path, body)
 	if err != nil {
 		return nil, err
@@ -119,19 +136,15 @@ func (c *client) exchange(ctx context.Context, method, path, mediaType string, b
 	if err != nil {
 		return nil, c.unreachable(ctx, err)
 	}
+	if c.header = response.Header; response.StatusCode/100 == 2 {
+		return response, nil
+	}
 	defer func() { _ = response.Body.Close() }()
-	c.header = response.Header
 	text, err := io.ReadAll(io.LimitReader(response.Body, maxResponseBytes))
 	if err != nil {
 		return nil, c.unreachable(ctx, err)
 	}
-	if response.StatusCode < 200 || response.StatusCode > 299 {
-		return nil, c.refused(r, response, text)
-	}
-	if err := json.Unmarshal(text, into); err != nil {
-		return nil, fmt.Errorf("unexpected response from %s%s: check that the URL points to notifyq-api", c.base, path)
-	}
-	return text, nil
+	return nil, c.refused(r, response, text)
 }
 
 func (c *client) unreachable(ctx context.Context, err error) error {
@@ -142,7 +155,7 @@ func (c *client) unreachable(ctx context.Context, err error) error {
 	if errors.As(err, &wrapped) {
 		err = wrapped.Err // drop the URL, which may contain personal data
 		if wrapped.Timeout() {
-			err = fmt.Errorf("timed out after %s", span(requestTimeout))
+			err = fmt.Errorf("timed out after %s", span(c.http.Timeout))
 		}
 	}
 	return &apiError{detail: fmt.Sprintf("cannot reach the API at %s: %s. Check that it is running and that %s or -url is correct", c.base, err, envURL)}

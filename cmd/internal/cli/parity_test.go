@@ -29,7 +29,7 @@ func goSurface() surface {
 		}
 		names[method.Name] = audited
 	}
-	for _, handle := range []reflect.Type{reflect.TypeFor[notifyq.Group](), reflect.TypeFor[notifyq.Policies](), reflect.TypeFor[notifyq.Limits](), reflect.TypeFor[notifyq.WebhookEndpoints]()} {
+	for _, handle := range []reflect.Type{reflect.TypeFor[notifyq.Group](), reflect.TypeFor[notifyq.Policies](), reflect.TypeFor[notifyq.Suppressions](), reflect.TypeFor[notifyq.Limits](), reflect.TypeFor[notifyq.WebhookEndpoints]()} {
 		for method := range handle.Methods() {
 			names[handle.Name()+"."+method.Name] = false
 		}

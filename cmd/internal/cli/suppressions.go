@@ -21,6 +21,8 @@ type suppressionRequest struct {
 	ExpiresAt  string `json:"expiresAt,omitempty"`
 	Limit      int    `json:"limit,omitempty"`
 	Reason     string `json:"reason,omitempty"`
+	Country    string `json:"country,omitempty"`
+	DryRun     bool   `json:"dryRun,omitempty"`
 }
 
 func (r *suppressionRequest) bind(flags *flag.FlagSet) {
@@ -32,13 +34,16 @@ func (r *suppressionRequest) bind(flags *flag.FlagSet) {
 	flags.StringVar(&r.Since, "since", "", "only entries created since this `time`: 2h, or 2026-01-02T03:00:00Z")
 	flags.StringVar(&r.Until, "until", "", "only entries created before this `time`")
 	flags.StringVar(&r.ExpiresAt, "expires", "", "the `time` at which a new entry expires, such as 2027-01-02T03:00:00Z")
+	flags.StringVar(&r.Country, "country", "", "the `country` of imported phone numbers without a country code, such as GB")
+	flags.BoolVar(&r.DryRun, "dry-run", false, "check a file without importing it")
 	flags.IntVar(&r.Limit, "limit", 0, "the `number` of entries to list, up to 1000 (default 50)")
 }
 
 func suppressionsCommand() command {
 	return command{
-		name: "suppressions", args: "[list|add|remove] [ADDRESS]", summary: "list or change the addresses that get no notifications",
-		more:    "remove needs an address, or -since and -type to undo a wave of false bounces.",
+		name: "suppressions", args: "[list|add|remove|import|export] [ADDRESS|FILE]", summary: "list or change the addresses that get no notifications",
+		more: "remove needs an address, or -since and -type to undo a wave of false bounces.\n" +
+			"import reads CSV from a file or -, and the flags supply missing values. export writes CSV to a file or standard output.",
 		example: "notifyq suppressions list ann@example.com",
 		prepare: func(flags *flag.FlagSet) run {
 			var r suppressionRequest
@@ -58,10 +63,12 @@ func suppressionsCommand() command {
 					return s.listSuppressions(ctx, &r)
 				case "add":
 					return s.addSuppression(ctx, &r, reason)
+				case "import", "export":
+					return s.transferSuppressions(ctx, action, &r, reason)
 				case "remove":
 					return s.removeSuppressions(ctx, &r, reason, *yes)
 				}
-				return usageError("unknown action %s: expected list, add or remove", action)
+				return usageError("unknown action %s: expected list, add, remove, import or export", action)
 			}
 		},
 	}
