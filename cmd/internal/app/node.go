@@ -193,7 +193,7 @@ func (n *Node) routes() (http.Handler, error) {
 		cfg.Demo = receiver
 	}
 	if n.cfg.Inbox {
-		cfg.Inbox = provider.NewInbox(s, n.worker.providers)
+		cfg.Inbox = provider.NewInbox(s, n.worker.providers, n.client, n.log)
 	}
 	api, err := standalone.New(cfg)
 	if err != nil {

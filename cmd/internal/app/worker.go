@@ -13,6 +13,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/cmd/internal/provider"
 	"github.com/notifyq/notifyq/cmd/internal/settings"
+	"github.com/notifyq/notifyq/internal/server/standalone"
 	"github.com/notifyq/notifyq/internal/store/schema"
 	"github.com/notifyq/notifyq/metrics"
 	"github.com/notifyq/notifyq/publishers/webhook"
@@ -82,6 +83,9 @@ func workerConfig(s settings.Settings) notifyq.WorkerConfig {
 		Retention:       time.Duration(s.RetentionDays) * day,
 		EventRetention:  time.Duration(s.EventRetentionDays) * day,
 		ParkedRetention: time.Duration(s.ParkedEventRetentionDays) * day,
+	}
+	if s.PublicURL != "" {
+		cfg.UnsubscribeURL = s.PublicURL + standalone.UnsubscribePath
 	}
 	if s.RateLimitMax > 0 {
 		cfg.RateLimits = []notifyq.RateLimit{{Max: s.RateLimitMax, Window: s.RateLimitWindow}}

@@ -3,6 +3,7 @@
 package dev
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/base64"
@@ -49,6 +50,7 @@ func Run(ctx context.Context, d app.Development) error {
 func serve(ctx context.Context, d app.Development, s settings.Settings, listener net.Listener) error {
 	address := ownAddress(s.Host, listener.Addr())
 	receive(&s, address)
+	s.PublicURL = cmp.Or(s.PublicURL, "http://"+address.String())
 	node, err := app.NewNode(ctx, app.NodeConfig{
 		Name: "notifyq-api", Settings: s, Logger: app.NewLogger(d.Stderr, s.LogLevel), API: true, Worker: true, Inbox: true,
 	})

@@ -38,6 +38,7 @@ func (s screen) welcome(set settings.Settings, base string) {
 `, "BASE", base))
 	if set.NamedBy(settings.ProviderMock) != "" {
 		s.say("\nInbox of the mock provider: %s/inbox", base)
+		s.say("Send to bounce@example.com or complaint@example.com to simulate a delivery report.")
 	}
 	if set.Console {
 		s.say("\nWeb console: %s/console/", base)

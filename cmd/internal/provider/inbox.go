@@ -2,6 +2,7 @@ package provider
 
 import (
 	"errors"
+	"log/slog"
 	"slices"
 
 	"github.com/notifyq/notifyq"
@@ -11,12 +12,16 @@ import (
 	"github.com/notifyq/notifyq/internal/dev/inbox"
 )
 
-// NewInbox returns an inbox that receives the messages of the set's mock providers. Call it before they are used.
-func NewInbox(s settings.Settings, set Set) *inbox.Inbox {
+// NewInbox returns an inbox that receives the messages of the set's mock providers, and makes them report on test
+// addresses. Call it before they are used.
+func NewInbox(s settings.Settings, set Set, client *notifyq.Client, log *slog.Logger) *inbox.Inbox {
 	in := &inbox.Inbox{Console: s.Console, Check: func(d notifyq.Delivery) []inbox.Refusal { return refusals(s, d) }}
 	for _, p := range set.made {
 		if mock, ok := p.(*demo.Provider); ok {
-			mock.Accepted = in.Add
+			mock.Accepted = func(d notifyq.Delivery) {
+				in.Add(d)
+				simulateReport(client, log, d)
+			}
 		}
 	}
 	return in
