@@ -24,6 +24,7 @@ func TestPolicyStatementsUseTheirIndexes(t *testing.T) {
 		"return": {sql: p.store.sql(returnUsageSQL), args: []any{ids, ids}, reads: []string{byJob}},
 		"erase":  {sql: p.store.sql(eraseUsageSQL), args: []any{ids}, reads: []string{byJob}},
 		"prune":  {sql: p.store.sql(pruneUsageSQL), args: []any{pgUUID(anID), 1, planBatch}, reads: []string{byJob}},
+		"optout": {sql: p.store.sql(lockRecipientSQL), args: []any{pgUUID(anID)}, reads: []string{"notifications_pkey"}},
 		"admit": {
 			sql: p.store.sql(admitFirstUsageSQL), args: first,
 			reads: []string{byKey, byJob, "rate_limit_reservations_key", "rate_limit_reservations_pkey"},
