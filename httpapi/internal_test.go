@@ -43,6 +43,13 @@ func TestDecodersMatchDocumentedFields(t *testing.T) {
 			return err
 		}
 	}
+	for _, model := range []any{createWebhookBody{}, updateWebhookBody{}, webhookActionBody{}, rotateSecretBody{}, replayWebhookBody{}} {
+		read[reflect.TypeOf(model).Name()] = func(s string) error {
+			d := &decoder{whole: "body", model: reflect.New(reflect.TypeOf(model)).Interface()}
+			new(webhookRequest).decode(d, []byte(s))
+			return d.err()
+		}
+	}
 	seen := map[string]bool{}
 	for _, e := range a.endpoints() {
 		if e.body == nil {

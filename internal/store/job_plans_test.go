@@ -112,7 +112,7 @@ func (p *planTables) housekeepingPlans() map[string]planned {
 	return map[string]planned{
 		"recover": {
 			sql: p.store.sql(recoverSQL), args: []any{planBatch, true}, walks: true,
-			reads: []string{"notification_queue_processing", "notification_queue_pkey", "notifications_pkey"},
+			reads: []string{"notification_queue_processing", "notification_queue_pkey", "notifications_pkey", "tenant_endpoints_name"},
 		},
 		"decided fallbacks": {
 			sql: p.store.sql(decidedFallbacksSQL), args: []any{uuids(p.ids())}, reads: []string{"notifications_pkey", "notification_queue_pkey"},
@@ -122,7 +122,7 @@ func (p *planTables) housekeepingPlans() map[string]planned {
 		"add sensitive":     {sql: p.store.sql(addSensitiveSQL), args: []any{uuids(p.ids()), []string{"1"}}, reads: []string{"notification_queue_pkey"}},
 		"expire": {
 			sql: p.store.sql(expireSQL), args: []any{planBatch, true},
-			reads:  []string{"notification_queue_expiry", "notification_queue_pkey", "rate_limit_reservations_pkey"},
+			reads:  []string{"notification_queue_expiry", "notification_queue_pkey", "notifications_pkey", "rate_limit_reservations_pkey", "tenant_endpoints_name"},
 			bounds: bounds("notification_queue_expiry", "expires_at <= statement_timestamp()"),
 		},
 		"prune marks": {sql: p.store.sql(pruneMarksSQL), args: []any{planBatch}, reads: []string{"claim_marks_last"}, walks: true},

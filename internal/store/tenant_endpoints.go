@@ -90,7 +90,7 @@ func (s *Store) LockEndpointCreation(ctx context.Context, q Querier, tenant stri
 
 var insertTenantEndpointSQL = register(`
 insert into @tenant_endpoints (id, tenant, name, url, target, topics, secret)
-values ($1, $2, $3, $4, $5, coalesce($6::text[], '{}'), $7)
+values ($1, $2, $3, $4, $5, coalesce($6::text[], array[]::text[]), $7)
 returning created_at`)
 
 // InsertTenantEndpoint stores a new endpoint and sets its CreatedAt.
@@ -100,7 +100,7 @@ func (s *Store) InsertTenantEndpoint(ctx context.Context, q Querier, e *TenantEn
 
 var saveTenantEndpointSQL = register(`
 update @tenant_endpoints
-   set url = $2, target = $3, topics = coalesce($4::text[], '{}'), secret = $5, previous_secret = $6, previous_until = $7,
+   set url = $2, target = $3, topics = coalesce($4::text[], array[]::text[]), secret = $5, previous_secret = $6, previous_until = $7,
        failures = $8, failing_since = $9, disabled_at = $10, enabled_at = $11, reason = $12
  where id = $1`)
 

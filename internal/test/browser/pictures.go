@@ -110,6 +110,7 @@ func (m *incident) scenes() map[string]*scene {
 		"suppressions":      {path: "suppressions", opens: "#suppressions tr:last-child"},
 		"suppress":          {path: "suppressions/new"},
 		"policies":          {path: "policies"},
+		"webhooks":          {path: "webhooks", opens: ".actions details"},
 		"tenants":           {path: "tenants"},
 		"tenant":            {path: "tenants?name=retail"},
 		"channels":          {path: "channels", opens: "#channels"},

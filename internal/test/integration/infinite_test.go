@@ -136,6 +136,12 @@ func (b *bundle) readEverything(what string, ids []uuid.UUID) {
 		h, err := c.Health(ctx, notifyq.HealthParams{Timeout: patience})
 		check(h, err)
 		require.Empty(t, h.Unchecked, what)
+		endpoints, _, err := c.WebhookEndpoints().List(ctx, "")
+		check(endpoints, err)
+		for _, e := range endpoints {
+			deliveries, _, err := c.WebhookEndpoints().Deliveries(ctx, e.Name, notifyq.WebhookDeliveryFilter{})
+			check(deliveries, err)
+		}
 	}
 	for _, id := range ids {
 		job, err := b.client.Get(ctx, id)

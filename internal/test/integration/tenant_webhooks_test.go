@@ -143,10 +143,10 @@ func TestTenantWebhookReceivesOnlyItsTenantsMatchingEvents(t *testing.T) {
 	secret := h.create("acme", "crm")
 	h.create("acme", "failures", notifyq.TopicFailed, "notification.dead*")
 	h.create("", "default")
-	expired, crashed := h.job("acme", "ann"), h.job("acme", "ann")
+	expired, crashed := h.job("acme", "ann"), h.schedule(func(n *notifyq.Notification) { n.Tenant, n.OnAmbiguous = "acme", notifyq.AmbiguousPark })
 	h.expire(expired)
 	h.hold(crashed)
-	h.exec(`update @notification_queue set max_attempts = 5, attempt_count = 5, reconciliation_granted = true where id = $1`, crashed)
+	h.exec(`update @notification_queue set started_at = now() where id = $1`, crashed)
 	h.expireLeases(crashed)
 	maintainer := h.worker(func(c *notifyq.WorkerConfig) { c.Providers, c.MaintenanceOnly, c.TenantWebhooks = nil, true, nil })
 	h.awaitLog(notifyq.WebhookPending, 2)
@@ -358,6 +358,9 @@ func TestTenantWebhookReceivesReportsAndItsOwnSuppressions(t *testing.T) {
 	h.create("", "default")
 	id := h.job("acme", "ann")
 	h.end(notifyq.StatusDeadLettered, notifyq.ReasonAmbiguous, id)
+	h.exec(`delete from @notification_attempts`)
+	h.exec(`insert into @notification_attempts (id, redrive_count, number, started_at, ended_at, class, worker)
+		values ($1, 0, 1, now(), now(), 'ambiguous', 'w')`, id)
 	_, err := h.client.RecordReports(t.Context(), []notifyq.Report{
 		{Kind: notifyq.ReportComplained, Provider: "ses", JobID: id, Address: "ann@example.test"},
 		{Kind: notifyq.ReportComplained, Provider: "ses", Channel: notifyq.ChannelEmail, Address: "unknown@example.test"},
