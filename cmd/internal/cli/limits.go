@@ -91,8 +91,7 @@ func (s *session) listLimits(ctx context.Context) error {
 }
 
 func (s *session) limitsAction(ctx context.Context, action, tenant string, change *limitsChange, reason *string) (err error) {
-	// Dots are escaped so that a tenant named ".." is not a relative path.
-	path := "/tenants/" + strings.ReplaceAll(url.PathEscape(tenant), ".", "%2E") + "/limits"
+	path := "/tenants/" + url.PathEscape(tenant) + "/limits"
 	var l storedLimits
 	var raw json.RawMessage
 	switch action {

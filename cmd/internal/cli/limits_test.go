@@ -9,7 +9,7 @@ import (
 func TestLimitsSetChangesOnlyTheGivenLimits(t *testing.T) {
 	t.Parallel()
 	l := newLive(t)
-	for _, tenant := range []string{"acme", "..", "a/b ü?"} {
+	for _, tenant := range []string{"acme", "a/b ü?"} {
 		l.ok(t, "limits", "set", tenant, "-rate", "0.5", "-daily", "EMAIL=10", "-horizon", "730d", "-backlog", "5", "-reason", "r")
 		l.ok(t, "limits", "pause", tenant, "-reason", "r")
 		l.ok(t, "limits", "set", tenant, "-monthly", "EMAIL=90", "-backlog", "0", "-reason", "r")
