@@ -23,6 +23,7 @@ type fake struct {
 	mu        sync.Mutex
 	responses map[string][]string // the last one repeats
 	received  []string            // "METHOD /path body"
+	query     string              // of the latest request
 	last      func()              // called when a route's last response is served
 }
 
@@ -50,6 +51,7 @@ func (f *fake) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.received = append(f.received, strings.TrimSpace(route+" "+string(body)))
+	f.query = r.URL.RawQuery
 	responses := f.responses[route]
 	switch {
 	case r.Header.Get("Authorization") != "Bearer "+testKey:
