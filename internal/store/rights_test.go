@@ -60,6 +60,10 @@ func textsOf(s *Store) map[string]string {
 	sessions := NewConsoleSessions(nil, s.schema)
 	texts["readSeal"], texts["makeSeal"] = sessions.read, sessions.make
 	texts["sessionEnded"], texts["endSession"], texts["pruneSignouts"] = sessions.ended, sessions.end, sessions.prune
+	// EXPLAIN does not check the statements inside backlog_room(), so these stand in for them.
+	texts["lockBacklogs"] = s.expand(`select id from @tenant_backlogs for update skip locked`)
+	texts["deleteBacklogs"] = s.expand(`delete from @tenant_backlogs`)
+	texts["addBacklog"] = s.expand(`insert into @tenant_backlogs (id) values ($1)`)
 	return texts
 }
 
