@@ -4,15 +4,26 @@ package integration
 var notOnCitus = map[string][]string{
 	"transaction settings do not reach the nodes": {
 		"TestLockedEventHoldsUpNoOther", "TestLockedJobHoldsUpNoOther", "TestCommitsKeepWhatIsAskedOfThem",
+		"TestKeysOfOpenTransactionsHoldUpNoOtherCall",
 	},
 	"a node takes its snapshot when the transaction first reaches it": {
 		"TestScheduleTxAtRepeatableReadShows40001", "TestReplacementWithAnOldSnapshotFailsToSerialize",
 	},
-	"workers use heartbeats instead of session locks": {"TestWorkerIsKnownByItsConnection"},
-	"the test reads the statistics or snapshots of the coordinator": {
-		"TestStatsTellOfAHeldSnapshot", "TestHeldSnapshotDoesNotMakeClaimsWalkTheDead",
+	"workers use heartbeats instead of session locks": {
+		"TestWorkerIsKnownByItsConnection", "TestHealthDatesFrozenAndKilledWorkers", "TestIdleWorkerSendsHeartbeatsWithoutWriting",
 	},
-	"the test's own DDL is not supported": {
+	"DateStyle must be ISO": {"TestEveryCallersTransactionIsServedAlike"},
+	"the ctid fast path is off": {
+		"TestRecordFindsRowsThatAreNotWhereTheirClaimsLeftThem", "TestRecordCountsThoseFoundByPlaceApart",
+		"TestRecordByPlaceIsFencedByTheToken", "TestRecordThatFailsInItsSecondPartTellsSo",
+	},
+	"the test reads the statistics or lock waits of the wrong server": {
+		"TestStatsTellOfAHeldSnapshot", "TestHeldSnapshotDoesNotMakeClaimsWalkTheDead", "TestErasureReadsEachJobAFewTimes",
+		"TestContentLoadThatBlocksAndFailsUsesNoAttempt", "TestTransactionEndsWithItsLastCaller",
+		"TestStoppingWorkerGivesBackWhatIsBeingHandedOver",
+	},
+	"the test's own SQL is not supported": {
 		"TestOperatorsGoOnAfterSequencesWereLost", "TestDocumentedTriggerWorksForARoleWithoutGrants",
+		"TestInfiniteTimestampIsIgnoredByRedrives",
 	},
 }
