@@ -41,6 +41,11 @@ type bookingCallers struct {
 	stops []stop // by scenario
 }
 
+// addScenarios makes the first so many jobs parts of scenarios.
+func (s *system) addScenarios(jobs int) {
+	s.callers.scenarios, s.callers.workload, s.callers.next = jobs/scenarioSize, s.runScenarios, jobs
+}
+
 // runScenarios is the workload of the booking day.
 func (s *system) runScenarios(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.For+s.cfg.Settle)
@@ -53,7 +58,6 @@ func (s *system) runScenarios(ctx context.Context) {
 	defer pool.Close()
 	s.stops = make([]stop, s.callers.scenarios)
 	c := bookingCallers{s.callers, pool, s.stops}
-	c.next = c.wanted // settle adds plain jobs from here
 	var all sync.WaitGroup
 	slots := make(chan struct{}, maxScenarios)
 	for n := range c.scenarios {

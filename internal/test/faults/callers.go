@@ -47,7 +47,7 @@ type callers struct {
 	base func() string // of the API
 	// library schedules with the client of the library worker, if there is one.
 	library  func(ctx context.Context, n notifyq.Notification) (notifyq.Scheduled, error)
-	workload func(context.Context) // if set, replaces the usual requests
+	workload func(context.Context) // if set, makes the requests before next
 	began    time.Time
 	ended    time.Time
 	http     *http.Client
@@ -82,12 +82,12 @@ func (c *callers) hurry() { c.patience, c.http.Timeout = hastyTimeout, hastyTime
 func (c *callers) work(ctx context.Context) {
 	c.began = time.Now()
 	var schedulers, others sync.WaitGroup
-	switch {
-	case c.workload != nil:
+	if c.workload != nil {
 		schedulers.Go(func() { c.workload(ctx) })
-	case c.campaign > 0 || c.routed:
+	}
+	if c.campaign > 0 || c.routed {
 		schedulers.Go(func() { c.scheduleMixed(ctx) })
-	default:
+	} else {
 		for range callerCount {
 			schedulers.Go(func() { c.schedule(ctx) })
 		}
@@ -142,7 +142,7 @@ func (c *callers) schedule(ctx context.Context) {
 			return
 		}
 		batch := first / batchSize
-		pause(ctx, time.Until(c.began.Add(time.Duration(float64(first)/c.rate*float64(time.Second)))))
+		pause(ctx, time.Until(c.began.Add(time.Duration(float64(first-c.scenarios*scenarioSize)/c.rate*float64(time.Second)))))
 		random := rand.New(rand.NewPCG(c.seed, uint64(batch)))
 		if batch%singlesEvery == 0 {
 			for i := first; i < end && ctx.Err() == nil; i++ {
@@ -171,7 +171,7 @@ func (c *callers) askFor(ctx context.Context, random *rand.Rand, path string, in
 	for ctx.Err() == nil {
 		status, answer, err := c.ask(ctx, http.MethodPost, path, body)
 		switch {
-		case err != nil || status >= 500:
+		case err != nil || c.retryable(status):
 			c.lost.Add(1)
 			if impatient {
 				c.giveUp(len(indices))
@@ -285,7 +285,7 @@ func (c *callers) problem(format string, args ...any) {
 	c.problems = append(c.problems, fmt.Sprintf(format, args...))
 }
 
-// retryable reports whether a status is expected during faults. Only the booking day has enough concurrent requests for a 429.
+// retryable reports whether a status is expected during faults. Only scenarios make enough concurrent requests for a 429.
 func (c *callers) retryable(status int) bool {
 	return status >= 500 || (status == http.StatusTooManyRequests && c.scenarios > 0)
 }
@@ -358,14 +358,14 @@ func (c *callers) readOne(ctx context.Context) {
 func (c *callers) again(ctx context.Context) bool {
 	c.mu.Lock()
 	i := c.latest
-	for i > 0 && (c.wishes[i].id == uuid.Nil || !c.at(i).SendAt.IsZero()) { // these times are new in each request
+	for i > 0 && (c.wishes[i].id == uuid.Nil || c.hasTenant(i) || !c.at(i).SendAt.IsZero()) { // these times are new in each request
 		i--
 	}
 	id := c.wishes[i].id
 	c.mu.Unlock()
 	status, answer, err := c.ask(ctx, http.MethodPost, "/notifications", c.at(i).body())
 	switch {
-	case err != nil || status >= 500:
+	case err != nil || c.retryable(status):
 		return false
 	case status >= 300 && id != uuid.Nil:
 		c.problem("%s was accepted as %s, but its replay was rejected with %d: %.200s", key(i), id, status, answer)

@@ -103,7 +103,7 @@ func (s *system) checkEnd(r *report, e entry, calls []call, acceptances int, att
 	switch {
 	case e.Status == statusSent && acceptances == 0:
 		r.violate("lost", "job %s is marked sent, but the provider never accepted it", e.ID)
-	case e.Status == statusSent && !endedBy(calls, e, accepted, recognized):
+	case e.Status == statusSent && e.Reason != notifyq.ReasonReported && !endedBy(calls, e, accepted, recognized):
 		r.violate("fence", "job %s is marked sent by attempt %d, which the provider did not accept", e.ID, e.Attempts)
 	case e.Status == statusFailed && e.Reason == "refused" && endedBy(calls, e, blamedOnce):
 		if !s.gateway.isPoisoned(e.ID) {

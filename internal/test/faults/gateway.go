@@ -52,12 +52,13 @@ const keysIgnored notifyq.Channel = "SMS"
 
 // gateway is the provider: an HTTP server for the binaries, and a function for the worker in this process.
 type gateway struct {
-	url      string
-	door     *door
-	temper   *temper
-	calendar calendar
-	poisoned func(wish uint64) bool // what is refused with 403, each time; nil: nothing
-	takes    time.Duration          // until it answers
+	url        string
+	door       *door
+	temper     *temper
+	calendar   calendar
+	poisoned   func(wish uint64) bool              // what is refused with 403, each time; nil: nothing
+	takes      time.Duration                       // until it answers
+	onAccepted func(job uuid.UUID, request uint64) // optional
 
 	mu       sync.Mutex
 	calls    map[uuid.UUID][]call
@@ -271,6 +272,9 @@ func (g *gateway) end(p place, e ending) {
 		e = map[ending]ending{accepted: recognized, unheard: unanswered}[e]
 	}
 	calls[p.n].ending = e
+	if e.accepts() && g.onAccepted != nil {
+		g.onAccepted(p.key, g.subjects[p.key].wish)
+	}
 }
 
 func (g *gateway) problem(format string, args ...any) {

@@ -8,12 +8,15 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
+
+	"github.com/notifyq/notifyq"
 )
 
 // entry is a job as the database has it.
 type entry struct {
 	ID               uuid.UUID
-	Key              string
+	Key, Tenant      string
+	DeliveryState    string
 	Status           int16 // as in the tables
 	Attempts, Max    int16
 	Asked            int16 // the budget that was asked for
@@ -43,7 +46,8 @@ const entriesSQL = `
 	       n.on_ambiguous & 1 = 1, n.expires_at is not null, coalesce(o.reason, ''), n.scheduled_at,
 	       nullif(q.next_attempt_at, 'infinity'), o.finished_at,
 	       coalesce(e.events, 0), coalesce(e.events - e.generations, 0),
-	       coalesce(n.fallback_id, $1), coalesce(n.digest_id, $1), n.fallback_for is not null or n.digest_size is not null
+	       coalesce(n.fallback_id, $1), coalesce(n.digest_id, $1), n.fallback_for is not null or n.digest_size is not null,
+	       n.tenant, coalesce(n.delivery_state, '')
 	  from notifyq.notifications n
 	  left join notifyq.notification_queue q on q.id = n.id
 	  left join notifyq.notification_outcomes o on o.id = n.id
@@ -78,7 +82,7 @@ func (s *system) account(ctx context.Context, r *report) error {
 	case s.cfg.Day == failingOver:
 		s.accountForDay(r, jobs)
 		r.Diary.Waits = s.accountForRoute(r, jobs, attempts)
-	case s.cfg.Day == booking:
+	case s.callers.scenarios > 0:
 		if err := (bookingLedger{s, r, jobs, attempts}).check(ctx); err != nil {
 			return err
 		}
@@ -86,6 +90,11 @@ func (s *system) account(ctx context.Context, r *report) error {
 		s.accountForDay(r, jobs)
 	case s.cfg.Calm:
 		s.accountForPoison(r, jobs)
+	}
+	if s.cfg.Features {
+		if err := (tenantLedger{s, r, jobs}).check(ctx); err != nil {
+			return err
+		}
 	}
 	if err := s.accountForEvents(ctx, r); err != nil {
 		return err
@@ -122,7 +131,7 @@ func (s *system) accountForJobs(ctx context.Context, r *report) (map[uuid.UUID]e
 	var e entry
 	_, err = pgx.ForEachRow(rows, []any{
 		&e.ID, &e.Key, &e.Status, &e.Attempts, &e.Max, &e.Asked, &e.Redrives, &e.Park, &e.Expires, &e.Reason, &e.Scheduled,
-		&e.Next, &e.Finished, &e.Events, &e.Unlike, &e.Fallback, &e.Digest, &e.Derived,
+		&e.Next, &e.Finished, &e.Events, &e.Unlike, &e.Fallback, &e.Digest, &e.Derived, &e.Tenant, &e.DeliveryState,
 	}, func() error {
 		jobs[e.ID] = e
 		if e.Derived {
@@ -192,6 +201,9 @@ func (s *system) checkJob(r *report, e entry) {
 	events := int64(e.Redrives)
 	if e.Status >= statusSent && e.Status <= statusDead {
 		events++
+	}
+	if e.Reason == notifyq.ReasonReported && e.Unlike == 1 { // it had already failed when the report came
+		e.Events, e.Unlike = e.Events-1, 0
 	}
 	if e.Events != events || e.Unlike != 0 {
 		r.violate("events", "job %s (status %d, %d redrives) has %d events, including %d duplicates",

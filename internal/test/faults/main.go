@@ -40,6 +40,7 @@ func command(ctx context.Context, args []string) error {
 	flags.DurationVar(&cfg.Settle, "settle", 10*time.Minute, "time allowed for the queue to drain afterwards")
 	flags.IntVar(&cfg.Workers, "workers", 3, "number of notifyq-worker processes")
 	flags.DurationVar(&cfg.Every, "progress", 10*time.Second, "interval between progress lines")
+	flags.BoolVar(&cfg.Features, "features", false, "add groups, digests, fallbacks, and tenants with limits, suppressions, reports and webhooks")
 	plan := flags.Bool("plan", false, "print the fault plan and exit")
 	var days []day
 	flags.Func("day", daysHelp(), func(text string) (err error) {
@@ -52,6 +53,9 @@ func command(ctx context.Context, args []string) error {
 		return err
 	}
 	if len(days) > 0 || *poisoned != 0 {
+		if cfg.Features {
+			return errors.New("-features cannot be combined with -day or -poisoned")
+		}
 		return commandCalm(ctx, cfg, flags, days, *poisoned, *plan)
 	}
 	if flags.NArg() > 0 || cfg.Ages != 0 || cfg.Jobs < 1 || cfg.Faults < 0 || cfg.Failovers < 0 || cfg.For <= 0 || cfg.Workers < 1 || cfg.Every <= 0 {
@@ -81,6 +85,9 @@ func (c config) arguments() string {
 	text := fmt.Sprintf("-seed %d -faults %d -jobs %d -for %v -workers %d", c.Seed, c.Faults, c.Jobs, c.For, c.Workers)
 	if c.Failovers > 0 {
 		text += fmt.Sprintf(" -failovers %d", c.Failovers)
+	}
+	if c.Features {
+		text += " -features"
 	}
 	return text
 }

@@ -28,6 +28,7 @@ type request struct {
 	MaxAttempts    int                     `json:"maxAttempts,omitempty"`
 	OnAmbiguous    notifyq.AmbiguousPolicy `json:"onAmbiguous,omitempty"`
 	Group          string                  `json:"group,omitempty"`
+	Category       string                  `json:"category,omitempty"`
 	Replace        bool                    `json:"replace,omitempty"`
 	Sensitive      bool                    `json:"sensitive,omitempty"`
 	Fallback       *fallbackRequest        `json:"fallback,omitempty"`
@@ -45,6 +46,12 @@ type requests struct {
 	campaign  int     // jobs in the mixed day's campaign; 0 in other runs
 	routed    bool    // all use the channel that has two providers
 	scenarios int     // of the booking day; 0 in other runs
+	features  bool    // see config.Features
+}
+
+// hasTenant reports whether ofTenant applies to request i. Only the library's batches can name a tenant.
+func (q requests) hasTenant(i int) bool {
+	return q.features && i >= q.scenarios*scenarioSize && i/batchSize%libraryEvery == 1
 }
 
 // key is the idempotency key of a wish.
@@ -74,6 +81,9 @@ func (q requests) at(i int) request {
 	}
 	if i < q.scenarios*scenarioSize {
 		return inScenario(i, r, random)
+	}
+	if q.hasTenant(i) {
+		r = ofTenant(i, r)
 	}
 	if q.routed {
 		r.Channel = routedChannel
@@ -118,7 +128,7 @@ func (r request) notification() notifyq.Notification {
 		}[r.Priority],
 		Delay: time.Duration(r.DelaySeconds) * time.Second, SendAt: r.SendAt, ExpiresAt: r.ExpiresAt,
 		MaxAttempts: r.MaxAttempts, OnAmbiguous: r.OnAmbiguous,
-		Group: r.Group, Replace: r.Replace, Sensitive: r.Sensitive, Fallback: r.Fallback.option(), Digest: r.Digest.option(),
+		Category: r.Category, Group: r.Group, Replace: r.Replace, Sensitive: r.Sensitive, Fallback: r.Fallback.option(), Digest: r.Digest.option(),
 	}
 }
 

@@ -83,11 +83,15 @@ func (r *rogue) begin(ctx context.Context) error {
 	return nil
 }
 
+func (r *rogue) currentClient() *notifyq.Client {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.client
+}
+
 // schedule is Client.Schedule of whichever worker runs now, or ran last.
 func (r *rogue) schedule(ctx context.Context, n notifyq.Notification) (notifyq.Scheduled, error) {
-	r.mu.Lock()
-	client := r.client
-	r.mu.Unlock()
+	client := r.currentClient()
 	if client == nil {
 		return notifyq.Scheduled{}, errors.New("the library worker has not started")
 	}

@@ -44,6 +44,8 @@ type config struct {
 	For     time.Duration // over which jobs and faults are spread
 	Settle  time.Duration // how long everything may take to come to rest
 	Workers int
+	// Features adds the scenarios of the booking day and tenants to the usual requests.
+	Features bool
 	// Failovers is how many faults strike a primary and its synchronous standby, beside the others. Without any there is no standby.
 	Failovers int
 	// Takeover is the time allowed for each component to reach a new primary. Zero only requires that it does.
@@ -73,7 +75,8 @@ type system struct {
 	rogue    *rogue
 	links    []*faultproxy.Proxy
 	callers  *callers
-	stops    []stop // by scenario, only on the booking day
+	stops    []stop   // by scenario
+	tenancy  *tenancy // nil without Features
 	history  history
 	unwatch  context.CancelFunc // ends its pulse
 	baseline map[*process]usage
@@ -99,6 +102,11 @@ func run(ctx context.Context, cfg config) (_ *report, err error) {
 	s.work(ctx)
 	if cfg.Poison > 0 {
 		s.trickle(ctx)
+	}
+	if cfg.Features {
+		if err := s.liftQuota(ctx, r); err != nil {
+			s.problem("lift the quota: %v", err)
+		}
 	}
 	settled := s.settle(ctx)
 	finished()
@@ -190,6 +198,13 @@ func (s *system) assemble(ctx context.Context) (err error) {
 	if err = s.startRogue(ctx); err != nil {
 		return err
 	}
+	if err = s.addCallers(ctx); err != nil {
+		return err
+	}
+	return s.measureBaseline(ctx)
+}
+
+func (s *system) addCallers(ctx context.Context) error {
 	s.callers = newCallers(s.cfg.Seed, s.cfg.Jobs, s.cfg.For, s.api.base)
 	s.callers.library = s.rogue.schedule
 	if s.cfg.Failovers > 0 {
@@ -198,7 +213,13 @@ func (s *system) assemble(ctx context.Context) (err error) {
 	if s.cfg.Calm {
 		s.soften()
 	}
-	return s.measureBaseline(ctx)
+	if !s.cfg.Features {
+		return nil
+	}
+	const scenarioShare = 20
+	s.callers.features = true
+	s.addScenarios(s.cfg.Jobs / scenarioShare / batchSize * batchSize)
+	return s.addTenants(ctx)
 }
 
 // soften leaves only what the provider does to everybody.
@@ -209,7 +230,7 @@ func (s *system) soften() {
 		s.callers.campaign, s.gateway.takes = (s.cfg.Jobs+1)/2, mixedLatency
 	}
 	if s.cfg.Day == booking {
-		s.callers.scenarios, s.callers.workload = s.cfg.Jobs/scenarioSize, s.runScenarios
+		s.addScenarios(s.cfg.Jobs)
 	}
 	if n := uint64(s.cfg.Poison); n > 0 {
 		s.gateway.poisoned = func(wish uint64) bool { return wish < uint64(s.cfg.Jobs) && wish%n == n-1 }
@@ -271,7 +292,7 @@ func (s *system) newProcess(ctx context.Context, name, binary string) (*process,
 			"WEBHOOK_URL=" + s.receiver.url, "WEBHOOK_SECRET=" + s.receiver.secret, "WEBHOOK_ALLOW_CIDRS=127.0.0.0/8",
 			fmt.Sprintf("WEBHOOK_POLL_INTERVAL_MS=%d", milliseconds(pollInterval)),
 			fmt.Sprintf("WEBHOOK_TIMEOUT_MS=%d", milliseconds(webhookTimeout)), "WEBHOOK_MAX_ATTEMPTS=1000",
-		}, s.routeSettings(name)...),
+		}, append(s.routeSettings(name), s.tenantSettings()...)...),
 	}, nil
 }
 
@@ -313,7 +334,14 @@ func (s *system) work(ctx context.Context) {
 			s.inflicted[f.Kind]++
 		})
 	}
-	all.Go(func() { s.callers.work(ctx) })
+	calling, done := context.WithCancel(ctx)
+	all.Go(func() {
+		defer done()
+		s.callers.work(ctx)
+	})
+	if s.cfg.Features {
+		all.Go(func() { s.callers.every(calling, pollInterval, s.sendReports) })
+	}
 	all.Wait()
 	for _, l := range s.links {
 		l.DropCommits(0, "")
@@ -345,7 +373,7 @@ func (s *system) settle(ctx context.Context) bool {
 	deadline := time.Now().Add(s.cfg.Settle)
 	for ctx.Err() == nil && time.Now().Before(deadline) {
 		switch left, err := s.backlog(ctx); {
-		case err != nil, s.cfg.Day == booking && s.skipBackoff(ctx):
+		case err != nil, s.callers.scenarios > 0 && s.skipBackoff(ctx), s.cfg.Features && s.retryTenantEvents(ctx):
 		case left == backlog{}:
 			return true
 		case left.Unanswered > 0 && left.Processing == 0:
@@ -435,6 +463,11 @@ func (s *system) takeDown() {
 	}
 	if s.receiver != nil {
 		_ = s.receiver.server.Close()
+	}
+	if s.tenancy != nil {
+		for _, r := range s.tenancy.receivers {
+			_ = r.server.Close()
+		}
 	}
 	if s.server != nil {
 		s.server.close()

@@ -14,7 +14,7 @@ import (
 // The seed chooses the faults and their order.
 func TestSystemGuaranteesHoldUnderFaults(t *testing.T) {
 	cfg := config{
-		Seed: seedOf(t), Faults: 40, Jobs: 6000, For: 20 * time.Second, Settle: 3 * time.Minute, Workers: 2,
+		Seed: seedOf(t), Faults: 40, Jobs: 6000, For: 20 * time.Second, Settle: 3 * time.Minute, Workers: 2, Features: true,
 		Out: lines{t}, Every: 10 * time.Second,
 	}
 	begin(t)

@@ -113,8 +113,11 @@ func (s *system) highUsage(ctx context.Context) string {
 	}
 	connections := s.connections(ctx)
 	perWorker := poolSize + ownConnections
-	if s.cfg.Day == booking {
+	if s.callers.scenarios > 0 {
 		perWorker += 2 // to load large payloads
+	}
+	if s.cfg.Features {
+		perWorker += 2 // to publish tenants' events
 	}
 	// The API has a pool; workers, the library's among them, have their own connections too.
 	if allowed := poolSize + (len(s.workers)+1)*perWorker; connections > allowed {
