@@ -210,7 +210,7 @@ var eventReleasedSQL = register(`
 with disabled as materialized (
     select w.name, w.target from @webhook_endpoints w
      where (w.name, w.target) in (select k.name, k.target from unnest($4::text[], $5::text[]) as k(name, target))
-       and w.disabled_at is not null
+       and w.name = any($4::text[]) and w.disabled_at is not null
      order by w.name, w.target for share
 )
 update @outbox_events e
