@@ -205,6 +205,8 @@ func (req *request) linked(c *notifyq.Cause, job *notifyq.Job) shownCause {
 		return shownCause{*c, "policies", "View category policies"}
 	case notifyq.CauseTenantPaused, notifyq.CauseTenantRate, notifyq.CauseTenantQuota:
 		return shownCause{*c, "tenants" + tenantQuery(job.Tenant), "View the tenant's limits"}
+	case notifyq.CauseSuppressed:
+		return shownCause{*c, "suppressions", "View suppressions"}
 	case notifyq.CauseDigested:
 		return shownCause{*c, "jobs/" + job.DigestID.String(), "View the digest"}
 	case notifyq.CauseChannelPaused, notifyq.CauseNoWorker, notifyq.CauseWorkerGone, notifyq.CauseBehind:
