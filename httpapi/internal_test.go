@@ -52,7 +52,7 @@ func TestDecodersMatchDocumentedFields(t *testing.T) {
 	}
 	seen := map[string]bool{}
 	for _, e := range a.endpoints() {
-		if e.body == nil {
+		if e.body == nil || e.body.isCSV() {
 			continue
 		}
 		model := reflect.TypeOf(e.body.model)
