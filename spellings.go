@@ -17,7 +17,7 @@ type spellings struct {
 	c      *Client
 	server *pgxpool.Pool
 	tenant *string
-	steps  int // see store.Forms
+	steps  int // see store.Forms; 0 is the exhaustive search of an erasure
 
 	keys    recipientKeys
 	numbers []string // the international phone numbers that match the recipient
@@ -141,7 +141,13 @@ func (s *spellings) forms(ctx context.Context, texts, dropped []string) ([]store
 	if steps > 0 {
 		steps += 20 * len(letters) // a step for each digit of each number
 	}
-	return s.c.store.Forms(ctx, s.server, s.tenant, slices.Compact(letters), dropped, true, steps)
+	letters = slices.Compact(letters)
+	forms, err := s.c.store.Forms(ctx, s.server, s.tenant, letters, dropped, true, steps)
+	if err != nil || steps > 0 {
+		return forms, err
+	}
+	copies, err := s.c.store.EventForms(ctx, s.server, letters, dropped)
+	return append(forms, copies...), err
 }
 
 // latest returns the tenant's newest job with one of the keys, or nil.

@@ -67,6 +67,27 @@ func (s *Store) Forms(
 	return forms, err
 }
 
+// EventForms is Forms for the keys that events and webhook deliveries have copied, which can outlive their jobs. It covers
+// all tenants and ignores case. Each Recipient equals its Key.
+func (s *Store) EventForms(ctx context.Context, pool *pgxpool.Pool, letters, dropped []string) (forms []Form, err error) {
+	_, args := s.forms(nil, letters, dropped, true, 0)
+	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
+		for _, table := range []string{"@outbox_events", "@webhook_deliveries"} {
+			each(b, s.eventForms(table), args, func(row pgx.CollectableRow) error {
+				form, err := pgx.RowToStructByPos[Form](row)
+				forms = append(forms, form)
+				return err
+			})
+		}
+	})
+	return forms, err
+}
+
+func (s *Store) eventForms(table string) string {
+	return s.expand(formsSQL, "@notifications", table, "select n.recipient from", "select n.recipient_key as recipient from",
+		"{of_tenant}", "", "{order}", "n.recipient_key")
+}
+
 func (s *Store) forms(tenant *string, letters, dropped []string, anyCase bool, steps int) (sql string, args []any) {
 	others := letters
 	if anyCase {

@@ -18,7 +18,7 @@ import (
 const failureDetails = `,"tenant":"a\"b","channel":"EMAIL","idempotencyKey":"hi:ada@example.test","group":"g","category":"news","reason":"refused"}`
 
 func (b *bundle) failWithEvent() uuid.UUID {
-	id := b.schedule(asNews, memberOf("g"), addressed(`a"b`, "ada@example.test"),
+	id := b.schedule(asNews, memberOf("g"), addressed(`a"b`, "ADA@example.test"),
 		func(n *notifyq.Notification) { n.IdempotencyKey = "hi:ada@example.test" })
 	cfg := b.config(provider(func(notifyq.Delivery) error { return notifyq.Permanent(errors.New("no")) }))
 	cfg.RecordEvents = true
@@ -85,7 +85,7 @@ func TestEventDetailsChangeOnlyByErasure(t *testing.T) {
 				step(b, id)
 			}
 			require.Equal(t, first, b.attemptEvent(false))
-			b.erased(notifyq.EraseParams{Recipient: "ada@example.test"})
+			b.erased(notifyq.EraseParams{Recipient: "Ada@example.test"})
 			require.NotContains(t, b.attemptEvent(true), "ada@")
 			require.Zero(t, b.count(`@outbox_events e where e::text like $1`, "%ada@%"))
 		})
