@@ -17,8 +17,10 @@ import (
 // once if tx commits, and never if tx rolls back.
 //
 // Topic must be 1 to 255 bytes and Key at most 255 bytes, both without control characters. Body must be 1 byte to 1 MiB
-// and is sent unchanged. CreatedAt, Attempt and AttemptedAt are ignored. If ID is uuid.Nil, one is generated. A
-// duplicate ID causes a database error.
+// and is sent unchanged. If ID is uuid.Nil, one is generated. A duplicate ID causes a database error.
+//
+// Tenant is passed to the [Publisher] for routing, and defaults to the tenant of a tenant-scoped client. The other fields
+// are ignored. Application events are never sent to tenants' [WebhookEndpoints].
 func (c *Client) PublishTx(ctx context.Context, tx pgx.Tx, e Event) (uuid.UUID, error) {
 	return c.publishIn(ctx, tx, e)
 }
@@ -42,7 +44,14 @@ func (c *Client) publishIn(ctx context.Context, tx store.Querier, e Event) (uuid
 	if e.ID != uuid.Nil && e.ID.Version() == 8 {
 		return uuid.Nil, invalid("ID", "must not be a version 8 UUID, which is reserved for notifyq events")
 	}
-	id, err := c.store.Publish(ctx, tx, e.ID, e.Topic, e.Key, e.Body)
+	tenant, err := c.narrow(e.Tenant)
+	if err != nil {
+		return uuid.Nil, err
+	}
+	if tenant != nil {
+		e.Tenant = *tenant
+	}
+	id, err := c.store.Publish(ctx, tx, e.ID, e.Tenant, e.Topic, e.Key, e.Body)
 	if err != nil {
 		return uuid.Nil, databaseError("publish", err)
 	}

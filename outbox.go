@@ -37,8 +37,8 @@ type Event struct {
 	// because the local clock may be wrong.
 	AttemptedAt time.Time
 
-	// The remaining fields describe the job, so that a publisher can route the event without a lookup. They are empty for
-	// application events, and PublishTx ignores them.
+	// The remaining fields describe the job, so that a publisher can route the event without a lookup. An application
+	// event can have only a Tenant.
 	Tenant         string
 	Channel        Channel
 	IdempotencyKey string // masked or empty after the recipient is erased

@@ -13,17 +13,18 @@ import (
 )
 
 var publishSQL = register(`
-insert into @outbox_events (id, topic, key, body)
-select coalesce($1::uuid, (lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) || $5)::uuid), $2, $3, $4::bytea
+insert into @outbox_events (id, topic, key, body, tenant)
+select coalesce($1::uuid, (lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) || $5)::uuid),
+       $2, $3, $4::bytea, nullif($6::text, '')
   from (select (extract(epoch from statement_timestamp()) * 1000000)::bigint as us) t
 returning id`)
 
 // Publish writes an application event. If id is uuid.Nil, one is generated.
-func (s *Store) Publish(ctx context.Context, q Querier, id uuid.UUID, topic, key string, body []byte) (uuid.UUID, error) {
+func (s *Store) Publish(ctx context.Context, q Querier, id uuid.UUID, tenant, topic, key string, body []byte) (uuid.UUID, error) {
 	given := pgUUID(id)
 	given.Valid = id != uuid.Nil
 	random := uuid.New()
-	args := []any{given, topic, key, body, idTail(0, random[:6])}
+	args := []any{given, topic, key, body, idTail(0, random[:6]), tenant}
 	err := query(ctx, q, s.sql(publishSQL), args, func(rows pgx.Rows) (err error) {
 		id, err = pgx.CollectExactlyOneRow(rows, pgx.RowTo[uuid.UUID])
 		return err

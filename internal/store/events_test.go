@@ -59,7 +59,7 @@ func (b *outboxBundle) publish(n, bytes int) []uuid.UUID {
 	ids := make([]uuid.UUID, n)
 	for i := range ids {
 		var err error
-		ids[i], err = b.store.Publish(b.t.Context(), b.Pool, uuid.New(), "topic", "key", make([]byte, bytes))
+		ids[i], err = b.store.Publish(b.t.Context(), b.Pool, uuid.New(), "", "topic", "key", make([]byte, bytes))
 		require.NoError(b.t, err)
 	}
 	return ids
@@ -291,7 +291,7 @@ func TestAClaimPassesByWhatSomebodyHolds(t *testing.T) {
 func TestAClaimTellsAllOfAnEvent(t *testing.T) {
 	t.Parallel()
 	b := newOutboxBundle(t)
-	id, err := b.store.Publish(t.Context(), b.Pool, uuid.Nil, "order.paid", "customer 7", []byte("\x00\xff body"))
+	id, err := b.store.Publish(t.Context(), b.Pool, uuid.Nil, "", "order.paid", "customer 7", []byte("\x00\xff body"))
 	require.NoError(t, err)
 	b.exec(`update @outbox_events set created_at = '2026-01-02 03:04:05.678901+00', next_attempt_at = '2026-01-03 00:00:00.000001+00',
 		failure_count = 5, last_error = 'before'`)
@@ -417,7 +417,7 @@ func TestWhatCommitsLateIsBehindNoMarkForGood(t *testing.T) {
 	begin := func() (pgx.Tx, uuid.UUID) {
 		tx, err := b.Pool.Begin(t.Context())
 		require.NoError(t, err)
-		id, err := b.store.Publish(t.Context(), tx, uuid.Nil, "topic", "", []byte("x"))
+		id, err := b.store.Publish(t.Context(), tx, uuid.Nil, "", "topic", "", []byte("x"))
 		require.NoError(t, err)
 		return tx, id
 	}
