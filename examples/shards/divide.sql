@@ -10,6 +10,7 @@ analyze gone;
 delete from notification_attempts t using gone where t.id = gone.id;
 delete from outbox_events t using gone where t.job_id = gone.id;
 delete from rate_limit_reservations t using gone where t.job_id = gone.id;
+delete from delivery_reports t using gone where t.job_id = gone.id;
 delete from category_usage t using gone where t.job_id = gone.id;
 delete from category_policies where override and (:gone);
 delete from webhook_deliveries where endpoint_id in (select id from tenant_endpoints where :gone);

@@ -3,10 +3,12 @@ package integration
 import (
 	"context"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 	"github.com/stretchr/testify/require"
 
@@ -34,6 +36,10 @@ func TestATenantIsTakenOutOfASchema(t *testing.T) {
 	b.start(cfg)
 	b.awaitCount(notifyq.StatusSent, 11)
 	b.publish(1)
+	for _, id := range slices.Concat(stays, goes, []uuid.UUID{none}) {
+		_, err := b.client.RecordReports(t.Context(), []notifyq.Report{{Kind: notifyq.ReportDelivered, Provider: "ses", JobID: id}})
+		require.NoError(t, err)
+	}
 
 	file, err := os.ReadFile("../../../examples/shards/divide.sql")
 	require.NoError(t, err)
@@ -43,6 +49,7 @@ func TestATenantIsTakenOutOfASchema(t *testing.T) {
 
 	for table, id := range map[string]string{
 		"notifications": "id", "notification_outcomes": "id", "notification_attempts": "id", "outbox_events": "job_id", "rate_limit_reservations": "job_id",
+		"delivery_reports": "job_id",
 	} {
 		require.Zero(t, b.count("@"+table+" where "+id+" = any($1)", goes), table)
 		require.Equal(t, 6, b.count("@"+table+" where "+id+" = any($1)", append(stays, none)), table)
