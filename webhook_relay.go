@@ -15,7 +15,6 @@ import (
 	"github.com/notifyq/notifyq/internal/maintenance"
 	"github.com/notifyq/notifyq/internal/maintenance/retention"
 	"github.com/notifyq/notifyq/internal/relay"
-	"github.com/notifyq/notifyq/internal/store"
 )
 
 // TenantWebhooks configures the webhook endpoints that tenants own; see [WebhookEndpoints]. Pass the same value in
@@ -138,24 +137,21 @@ func tenantEndpointOf(e *relay.Event) relay.Endpoint {
 }
 
 func (t *tenantRelay) publish(ctx context.Context, e *relay.Event) relay.Result {
-	p, err := t.publisher(e.Delivery.Endpoint)
+	to := e.Delivery.Endpoint
+	if to == nil {
+		return publishResult(Permanent(errors.New("the endpoint was deleted")))
+	}
+	secrets, err := signingSecrets(t.keys, to)
 	if err != nil {
-		return publishResult(err)
+		// The endpoint is not at fault, and another worker may have the key. The delay grows in case none does.
+		t.log.Error("webhook.secret_unreadable", "endpoint", to.ID)
+		return relay.Result{Class: relay.Skipped, RetryAfter: min(max(e.ClaimedAt.Sub(e.CreatedAt)/4, time.Second), time.Hour)}
+	}
+	p, err := t.webhooks.Sender.Publisher(to.URL, secrets)
+	if err != nil {
+		return publishResult(NotSent(urlError(err)))
 	}
 	event := eventOf(e)
 	event.ID = e.Delivery.EventID
 	return publishResult(publishOnce(ctx, p, event))
-}
-
-func (t *tenantRelay) publisher(to *store.TenantEndpoint) (Publisher, error) {
-	if to == nil {
-		return nil, Permanent(errors.New("the endpoint was deleted"))
-	}
-	secrets, err := signingSecrets(t.keys, to)
-	if err != nil {
-		t.log.Error("webhook.secret_unreadable", "endpoint", to.ID)
-		return nil, NotSent(errors.New("the signing secret cannot be decrypted with this worker's encryption keys"))
-	}
-	p, err := t.webhooks.Sender.Publisher(to.URL, secrets)
-	return p, NotSent(urlError(err))
 }

@@ -72,14 +72,16 @@ func reencrypt(keys *keyring.Ring, e *store.TenantEndpoint) (changed bool) {
 // with an older key.
 func reencryptTask(db maintenance.Database, keys *keyring.Ring) maintenance.Task {
 	var last store.TenantEndpoint
-	var changed int
+	var changed, unreadable int
 	batch := func(ctx context.Context) error {
 		page, err := db.Store.AllTenantEndpoints(ctx, db.Pool, last.Tenant, last.Name, webhookPage)
 		if err != nil {
 			return err
 		}
 		for _, e := range page {
-			if reencrypt(keys, &e) {
+			if _, err := signingSecrets(keys, &e); err != nil {
+				unreadable++
+			} else if reencrypt(keys, &e) {
 				if err := reencryptStored(ctx, db, keys, e.Tenant, e.ID); err != nil {
 					return err
 				}
@@ -88,8 +90,8 @@ func reencryptTask(db maintenance.Database, keys *keyring.Ring) maintenance.Task
 			last = e
 		}
 		if len(page) < webhookPage {
-			db.Logger.Info("webhook.secrets_reencrypted", "endpoints", changed)
-			last, changed = store.TenantEndpoint{}, 0
+			db.Logger.Info("webhook.secrets_reencrypted", "endpoints", changed, "unreadable", unreadable)
+			last, changed, unreadable = store.TenantEndpoint{}, 0, 0
 		}
 		return nil
 	}

@@ -110,6 +110,7 @@ const (
 	Rejected    Class = "rejected"    // by the receiver
 	Permanent   Class = "refused"     // a retry cannot succeed
 	Unavailable Class = "unavailable" // not the event's fault; nothing was sent
+	Skipped     Class = "skipped"     // this relay cannot send the event; it is released for RetryAfter without a failure
 	Gone        Class = "gone"        // the receiver no longer accepts events
 	Unknown     Class = "unknown"     // any other error
 	Panicked    Class = "panic"

@@ -150,6 +150,10 @@ func (r *Relay) decide(e *Event, result Result) {
 		r.pause(e)
 		return
 	}
+	if result.Class == Skipped {
+		r.record(release(e, result.RetryAfter, "skipped"))
+		return
+	}
 	if answered := result.Class == Accepted || result.Class == Rejected || result.Class == Gone; answered && r.inFlight.resume(e.startedAt) {
 		r.log.Info("relay.publisher_available")
 	}

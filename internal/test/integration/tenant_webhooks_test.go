@@ -17,9 +17,11 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/notifyqtest"
 	"github.com/notifyq/notifyq/publishers/webhook"
 )
 
@@ -209,7 +211,7 @@ func TestTenantWebhookReplaySendsTheSameBodyUntilErasure(t *testing.T) {
 	h.create("acme", "crm")
 	h.status.Store(http.StatusTemporaryRedirect)
 	h.worker()
-	h.job("acme", "ann")
+	h.job("acme", "Ann") // erased below by another spelling, after the job is deleted
 	parked := h.awaitLog(notifyq.WebhookParked, 1)[0]
 	require.Equal(t, notifyq.ParkedExhausted, parked.ParkedReason)
 	require.Contains(t, parked.LastError, "307")
@@ -307,7 +309,45 @@ func TestTenantWebhookSecretsSurviveRetiringAnEncryptionKey(t *testing.T) {
 	_, err = h.acme.RotateSecret(t.Context(), "crm", 0, h.op) // the client still has the retired key
 	require.NoError(t, err)
 	h.job("acme", "ann")
-	require.Contains(t, h.awaitLog(notifyq.WebhookParked, 1)[0].LastError, "cannot be decrypted")
+	h.logs.await(t, "webhook.secret_unreadable")
+}
+
+func TestTenantWebhookWorkerWithTheWrongKeyUsesNoAttempt(t *testing.T) {
+	t.Parallel()
+	h := newHookFixture(t)
+	h.create("acme", "crm")
+	h.job("acme", "ann")
+	w := h.worker(func(c *notifyq.WorkerConfig) {
+		c.TenantWebhooks.EncryptionKeys = []string{encryptionKey("b"), encryptionKey("c")}
+	})
+	require.EqualValues(t, 1, h.logs.await(t, "webhook.secrets_reencrypted").attrs["unreadable"])
+	h.logs.await(t, "webhook.secret_unreadable")
+	require.NoError(t, w.stop())
+	require.Zero(t, h.awaitLog(notifyq.WebhookPending, 1)[0].Failures)
+	require.Zero(t, h.count("@tenant_endpoints where failures > 0"))
+	h.worker()
+	h.awaitLog(notifyq.WebhookPublished, 1)
+}
+
+func TestTenantWebhookNeverReceivesApplicationEvents(t *testing.T) {
+	t.Parallel()
+	h, p := newHookFixture(t), &notifyqtest.Publisher{}
+	h.create("acme", "crm")
+	require.NoError(t, pgx.BeginFunc(t.Context(), h.Pool, func(tx pgx.Tx) error {
+		publish := func(c *notifyq.Client, tenant string) error {
+			_, err := c.PublishTx(t.Context(), tx, notifyq.Event{Topic: "order.paid", Tenant: tenant, Body: []byte(`{"a":1}`)})
+			return err
+		}
+		require.ErrorIs(t, publish(h.client.ForTenant("other"), "acme"), notifyq.ErrInvalid)
+		require.ErrorIs(t, publish(h.client, "a\x00"), notifyq.ErrInvalid)
+		return errors.Join(publish(h.client, "acme"), publish(h.client.ForTenant("acme"), ""))
+	}))
+	h.relay(p, func(cfg *notifyq.RelayConfig) { cfg.EventDetails = true })
+	require.Eventually(t, func() bool { return len(p.Events()) == 2 }, patience, poll)
+	for _, e := range p.Events() {
+		require.Equal(t, []string{"acme", `{"a":1}`}, []string{e.Tenant, string(e.Body)})
+	}
+	require.Zero(t, h.count("@webhook_deliveries"))
 }
 
 func TestTenantWebhookWorkerAppliesItsOwnAllowList(t *testing.T) {
