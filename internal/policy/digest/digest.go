@@ -126,6 +126,7 @@ func newJob(b store.DigestBucket, items []store.DigestItem) store.NewJob {
 		Tenant:  b.Tenant, Channel: b.Channel, Recipient: newest.Recipient, RecipientKey: b.RecipientKey,
 		TraceContext: newest.TraceContext, ExpiresAt: newest.ExpiresAt,
 		Key: "digest:" + rand.Text(), Fingerprint: []byte("digest"), // no request matches it
+		LimitsChecked: true, // its items were checked, and it does not add to the backlog
 	}
 	for i := range items {
 		item := &items[i]
