@@ -55,7 +55,7 @@ func TestServerThatStopsMayHaveCommitted(t *testing.T) {
 		_, err = result.(*pgconn.ResultReader).Close()
 		require.NoError(t, err)
 	}
-	_, err = db.Pool.Exec(t.Context(), `select pg_terminate_backend($1)`, conn.PgConn().PID())
+	_, err = db.Pool.Exec(t.Context(), `select pg_terminate_backend($1::int)`, conn.PgConn().PID())
 	require.NoError(t, err)
 	require.NoError(t, p.Sync())
 	err = p.Close()

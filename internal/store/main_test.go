@@ -6,4 +6,15 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-func TestMain(m *testing.M) { dbtest.Main(m) }
+// notOnCitus lists the tests that cannot pass on a distributed schema, by reason.
+var notOnCitus = map[string][]string{
+	"transaction settings do not reach the nodes":  {"TestARecordingGivesUpOnARowThatSomebodyHolds"},
+	"the ctid fast path is off":                    {"TestHintsCanBeForced"},
+	"the test reads the waits of the wrong server": {"TestEnablingAnEndpointWaitsForWhatIsBeingHeldForIt"},
+	"statements have no generic plans":             {"TestGrantsAreWhatTheStatementsNeedAndNoMore"},
+}
+
+func TestMain(m *testing.M) {
+	dbtest.ExcludeOnCitus(notOnCitus)
+	dbtest.Main(m)
+}

@@ -128,11 +128,11 @@ func TestOldMarksAreNotFollowed(t *testing.T) {
 	}
 	require.ElementsMatch(t, []int{10, 11}, m.claim(0, 2))
 	m.due(5)
-	_, err := m.Pool.Exec(t.Context(), "update "+m.Schema+".claim_marks set marked_at = marked_at - interval '1 second'")
+	_, err := m.Fixture(t.Context(), "update "+m.Schema+".claim_marks set marked_at = marked_at - interval '1 second'")
 	require.NoError(t, err)
 	require.ElementsMatch(t, []int{5}, m.claim(1, 1))
 
-	_, err = m.Pool.Exec(t.Context(), "update "+m.Schema+".claim_marks set marked_at = marked_at + interval '1 hour'")
+	_, err = m.Fixture(t.Context(), "update "+m.Schema+".claim_marks set marked_at = marked_at + interval '1 hour'")
 	require.NoError(t, err)
 	m.due(6)
 	require.ElementsMatch(t, []int{6}, m.claim(1, 1), "the server's clock went back")
