@@ -88,6 +88,32 @@ func (s *snapshot) workerProblems() (all []Problem) {
 	if len(killed) > 0 {
 		all = append(all, offlineProblem(killed, "went offline unexpectedly", "Check the worker logs."))
 	}
+	return append(all, s.outdatedProblems()...)
+}
+
+// outdatedProblems reports each stored rule that a running worker ignores.
+func (s *snapshot) outdatedProblems() (all []Problem) {
+	for _, feature := range []struct {
+		rule store.Rules
+		name string
+	}{
+		{store.RuleSuppressions, "Suppressions"},
+		{store.RuleTenantLimits, "Tenant limits"},
+		{store.RuleWebhookEndpoints, "Tenants' webhook endpoints"},
+	} {
+		var names []string
+		for i := range s.workers {
+			if w := &s.workers[i]; w.Alive && !w.KnownRules.Has(feature.rule) {
+				names = append(names, w.Name)
+			}
+		}
+		if s.rules.Has(feature.rule) && len(names) > 0 {
+			all = append(all, Problem{
+				Code: ProblemWorkersOutdated, Level: HealthWarning, Count: len(names), Do: "Upgrade or stop these workers.",
+				Text: feature.name + " are ignored by " + count(len(names), "worker") + " of an earlier release: " + workerNames(names) + ".",
+			})
+		}
+	}
 	return all
 }
 
@@ -100,12 +126,16 @@ func offlineProblem(workers []KnownWorker, what, advice string) Problem {
 	for i := range workers {
 		names, p.Since = append(names, workers[i].Name), earliest(p.Since, workers[i].GoneAt)
 	}
-	p.Text = count(len(names), "worker") + " " + what + ": " + strings.Join(names[:min(maxNamedWorkers, len(names))], ", ")
-	if len(names) > maxNamedWorkers {
-		p.Text += fmt.Sprintf(" and %d more", len(names)-maxNamedWorkers)
-	}
-	p.Text += "."
+	p.Text = count(len(names), "worker") + " " + what + ": " + workerNames(names) + "."
 	return p
+}
+
+func workerNames(names []string) string {
+	text := strings.Join(names[:min(maxNamedWorkers, len(names))], ", ")
+	if len(names) > maxNamedWorkers {
+		text += fmt.Sprintf(" and %d more", len(names)-maxNamedWorkers)
+	}
+	return text
 }
 
 // earliest ignores zero times.

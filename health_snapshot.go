@@ -21,6 +21,7 @@ type snapshot struct {
 
 	database  store.Writability
 	workers   []store.KnownWorker
+	rules     store.Rules
 	holds     []store.HoldRow
 	failures  []store.FailureRow
 	redrives  []store.Redrive
@@ -72,7 +73,7 @@ func (c *Client) snapshot(ctx context.Context, p HealthParams) (*snapshot, error
 func (c *Client) healthChecks(ctx context.Context, s *snapshot) (others, queue []healthCheck) {
 	others = []healthCheck{
 		{name: "database", load: func() error { return c.checkWritable(ctx, s) }},
-		{name: "workers", load: func() (err error) { s.workers, err = c.store.Workers(ctx, c.pool); return err }},
+		{name: "workers", load: func() error { return c.checkWorkers(ctx, s) }},
 		{name: "holds", load: func() (err error) { s.holds, err = c.store.Holds(ctx, c.pool); return err }},
 		{name: "redrives", load: func() (err error) { s.redrives, err = c.store.Redrives(ctx, c.pool, c.tenant); return err }},
 		{name: "failures", load: func() (err error) {
@@ -98,6 +99,13 @@ func (c *Client) healthChecks(ctx context.Context, s *snapshot) (others, queue [
 		}},
 		{name: "deliveries", load: func() (err error) { s.results, err = c.store.Results(ctx, c.pool, c.tenant, recentWindow); return err }},
 	}
+}
+
+func (c *Client) checkWorkers(ctx context.Context, s *snapshot) (err error) {
+	if s.workers, err = c.store.Workers(ctx, c.pool); err == nil && c.tenant == nil {
+		s.rules, err = c.store.Rules(ctx, c.pool)
+	}
+	return err
 }
 
 // briefLock is how long a table lock is ignored. Vacuum and migrations take brief locks.

@@ -17,6 +17,8 @@ const (
 	RuleSuppressions Rules = 1 << iota
 	RuleTenantLimits
 	RuleWebhookEndpoints
+
+	allRules Rules = 1<<iota - 1
 )
 
 // rulesSQL is evaluated once per statement, and is NULL if no rule is in use. ORDER BY selects an index in plans that are

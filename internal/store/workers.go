@@ -39,8 +39,8 @@ const (
 const goneFor = `interval '1 day'`
 
 var writeWorkerSQL = register(`
-insert into @workers as w (id, lock_key, beats, draining, name, version, channels, left_alone, left_until, left_for)
-select $1::uuid, $2::bigint, $3::boolean, $4::boolean, $5::text, $6::text, $7::text[], $8::text[], t.until, $10::uuid[]
+insert into @workers as w (id, lock_key, beats, draining, name, version, channels, left_alone, left_until, left_for, known_rules)
+select $1::uuid, $2::bigint, $3::boolean, $4::boolean, $5::text, $6::text, $7::text[], $8::text[], t.until, $10::uuid[], $11::smallint
   from (select array(select statement_timestamp() + t.us * interval '1 microsecond' from unnest($9::bigint[]) t(us)) as until) t
 on conflict (id) do update
    set beats = excluded.beats, draining = excluded.draining, left_alone = excluded.left_alone, left_until = excluded.left_until,
@@ -58,7 +58,7 @@ func (s *Store) WriteWorker(ctx context.Context, pool *pgxpool.Pool, w *WorkerRo
 	channels := column(w.Channels, func(name *string) pgtype.Text { return text(*name) })
 	return pipeline(ctx, pool, beginSQL, unpinned, func(b *pgx.Batch) {
 		b.Queue(s.sql(writeWorkerSQL), pgUUID(w.ID), w.LockKey, w.Beats, w.Draining, w.Name, w.Version, channels,
-			column(w.LeftAlone, named), column(w.LeftAlone, pause), column(w.LeftAlone, job))
+			column(w.LeftAlone, named), column(w.LeftAlone, pause), column(w.LeftAlone, job), int16(allRules))
 	})
 }
 
@@ -149,6 +149,7 @@ type KnownWorker struct {
 	Alive, Connected  bool
 	StartedAt, SeenAt time.Time
 	GoneAt            time.Time // when a sweep marked it offline
+	KnownRules        Rules     // the rules that its release applies
 }
 
 // OfflineSince returns when the worker went offline, or zero if it is alive or the time is unknown.
@@ -166,7 +167,7 @@ func (w *KnownWorker) OfflineSince() time.Time {
 var workersSQL = register(`
 with` + observedSQL + `
 select w.id, w.name, w.version, w.draining, w.channels, w.started_at, w.alive, w.gone_at,
-       w.left_alone, w.left_until, w.left_for, w.connected, w.beats, w.last_seen
+       w.left_alone, w.left_until, w.left_for, w.connected, w.beats, w.last_seen, w.known_rules
   from observed w
  order by w.alive desc, w.started_at desc, w.id
  limit $1`)
@@ -190,7 +191,7 @@ func scanWorker(row pgx.CollectableRow) (w KnownWorker, err error) {
 	var ends []pgtype.Timestamptz
 	var jobs []pgtype.UUID
 	err = row.Scan((*[16]byte)(&w.ID), &w.Name, &w.Version, &w.Draining, &w.Channels, moment{&w.StartedAt}, &w.Alive, moment{&w.GoneAt},
-		&left, &ends, &jobs, &w.Connected, &w.Beats, moment{&w.SeenAt})
+		&left, &ends, &jobs, &w.Connected, &w.Beats, moment{&w.SeenAt}, &w.KnownRules)
 	for i := range left {
 		l := LeftAlone{Channel: left[i], Job: jobs[i].Bytes}
 		_ = moment{&l.Until}.ScanTimestamptz(ends[i])

@@ -47,6 +47,12 @@ begin
     end loop;
 end $$;
 
+---- step: add known_rules ----
+-- A bit for each kind of stored rule that the worker applies. Workers of earlier releases apply none.
+alter table {{.Schema}}.workers
+    add column if not exists known_rules smallint;
+
 ---- create above / drop below ----
 
+alter table {{.Schema}}.workers drop column known_rules;
 drop table {{.Schema}}.suppression_secret, {{.Schema}}.suppressions;

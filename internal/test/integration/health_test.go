@@ -224,6 +224,23 @@ func TestHealthDatesFrozenAndKilledWorkers(t *testing.T) {
 	}
 }
 
+func TestHealthNamesWorkersThatIgnoreSuppressions(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	b.exec(`insert into @workers (id, lock_key, beats, draining, name, version, channels, left_alone, left_until, left_for)
+		values (gen_random_uuid(), 1, true, false, 'old', '', '{EMAIL}', '{}', '{}', '{}')`)
+	require.NoError(t, b.store.WriteWorker(t.Context(), b.Pool, &store.WorkerRow{ID: [16]byte{1}, Beats: true, Name: "new", Channels: []string{"EMAIL"}}))
+	b.health(b.client)
+
+	b.addSuppression(notifyq.Suppression{Channel: "EMAIL", Address: "ann@example.test"})
+	p := b.health(b.client, "warning workers_outdated").Problems[0]
+	require.Equal(t, "Suppressions are ignored by 1 worker of an earlier release: old.", p.Text)
+	b.health(b.client.ForTenant("acme"))
+
+	b.exec(`update @workers set seen_at = now() - interval '1 hour' where name = 'old'`)
+	b.health(b.client, "warning workers_offline")
+}
+
 func TestIdleWorkerSendsHeartbeatsWithoutWriting(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
