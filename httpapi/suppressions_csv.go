@@ -74,7 +74,7 @@ func (a *api) exportSuppressionsEndpoint() endpoint {
 
 func (a *api) importSuppressions(ctx context.Context, c *call) (reply, error) {
 	o := suppressioncsv.Options{
-		Channel: a.channel(c.query.Get("channel")), Category: c.query.Get("category"),
+		Channel: a.channel(c.query.Get("channel")), Channels: a.cfg.Channels, Category: c.query.Get("category"),
 		Country: c.query.Get("country"), Operation: c.operation(c.query.Get("reason")),
 	}
 	err := readSuppressionType(c.query, &o.Reason)

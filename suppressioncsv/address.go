@@ -3,6 +3,7 @@ package suppressioncsv
 import (
 	"cmp"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -23,8 +24,8 @@ func (r row) address(o *Options) (channel notifyq.Channel, text string, err erro
 			return channel, text, nil
 		}
 	}
-	if upper := strings.ToUpper(string(channel)); listed("EMAIL SMS PUSH", upper) {
-		channel = notifyq.Channel(upper)
+	if channel, err = o.knownChannel(channel); err != nil {
+		return "", "", err
 	}
 	switch text = strings.Trim(text, "'"); {
 	case text == "":
@@ -42,6 +43,26 @@ func (r row) address(o *Options) (channel notifyq.Channel, text string, err erro
 	}
 	text, err = expandExponent(text)
 	return channel, text, err
+}
+
+// knownChannel corrects the spelling of a channel's name.
+func (o *Options) knownChannel(name notifyq.Channel) (notifyq.Channel, error) {
+	known := o.Channels
+	if len(known) == 0 {
+		known = []notifyq.Channel{notifyq.ChannelEmail, notifyq.ChannelSMS, notifyq.ChannelPush}
+	}
+	if name == "" || slices.Contains(known, name) {
+		return name, nil
+	}
+	for _, channel := range known {
+		if strings.EqualFold(strings.ReplaceAll(string(channel), "-", ""), strings.ReplaceAll(string(name), "-", "")) {
+			return channel, nil
+		}
+	}
+	if len(o.Channels) > 0 {
+		return "", invalid("Channel", "must be one of the configured channels")
+	}
+	return name, nil
 }
 
 func startsWithDigit(text string) bool { return strings.IndexAny(text, "0123456789") == 0 }

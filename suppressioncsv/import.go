@@ -23,6 +23,9 @@ import (
 type Options struct {
 	// Channel defaults to EMAIL for email addresses and SMS for phone numbers.
 	Channel notifyq.Channel
+	// Channels, if set, lists the valid values of a channel column, because a misspelled channel would suppress nothing. They
+	// match regardless of case and hyphens. It does not apply to the output of [Export].
+	Channels []notifyq.Channel
 	// Category limits the entries to one category.
 	Category string
 	// Reason applies to rows that name no known reason. If it is empty, a row's SMTP status decides, and a row without one
