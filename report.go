@@ -51,6 +51,7 @@ type Report struct {
 	// Detail is the vendor's diagnostic text. It is truncated to 1,024 bytes, and not stored for a sensitive job.
 	Detail string
 	// SuppressFor is how long a ReportBounced suppresses the address. The default is 90 days and the maximum [Horizon].
+	// A ReportDropped suppresses the address only if this is set, which means that the vendor found the address invalid.
 	SuppressFor time.Duration
 	// Unauthenticated marks a report that anyone could have forged, such as a bounce mail. It is ignored unless JobID and
 	// Address name a job and one of its addresses, and it never changes the job's status.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/google/uuid"
 
@@ -74,18 +75,28 @@ func (r *Report) check(field string) error {
 }
 
 func (c *Client) normalizeReport(r *Report) delivery.Report {
+	channel := c.knownChannel(r.Channel)
 	row := store.Report{
 		ReportID: store.ReportID{JobID: r.JobID}, Kind: string(r.Kind), Provider: r.Provider, ProviderID: cleanText(r.ProviderID, 255),
-		Tenant: c.tenant, Channel: string(r.Channel), At: r.At, Code: cleanText(r.Code, 64), Detail: cleanText(r.Detail, 1024),
+		Tenant: c.tenant, Channel: string(channel), At: r.At, Code: cleanText(r.Code, 64), Detail: cleanText(r.Detail, 1024),
 		SuppressFor: r.SuppressFor, Authenticated: !r.Unauthenticated, Events: c.cfg.ReportEvents,
 	}
 	if r.Address != "" {
-		row.Address = c.suppressionAddress(r.Channel, r.Address)
+		row.Address = c.suppressionAddress(channel, r.Address)
 		if r.JobID == uuid.Nil && r.ProviderID != "" {
-			row.RecipientKey = c.recipientKey(r.Channel, r.Address)
+			row.RecipientKey = c.recipientKey(channel, r.Address)
 		}
 	}
 	return delivery.Report{Report: row, EventID: r.EventID}
+}
+
+// knownChannel corrects the case of a configured channel's name, because a report for "email" would suppress nothing on EMAIL.
+func (c *Client) knownChannel(name Channel) Channel {
+	i := slices.IndexFunc(c.cfg.Channels, func(known Channel) bool { return strings.EqualFold(string(known), string(name)) })
+	if i < 0 || slices.Contains(c.cfg.Channels, name) {
+		return name
+	}
+	return c.cfg.Channels[i]
 }
 
 func countRecorded(batch []delivery.Report) (total RecordedReports) {

@@ -111,6 +111,21 @@ func TestEventTypes(t *testing.T) {
 	assert.Empty(t, received(t, "generic", `{"kind":"opened"}`))
 }
 
+func TestUnknownEventTypesMayHaveAnyShape(t *testing.T) {
+	t.Parallel()
+	assert.Empty(t, received(t, "postmark", `{"Details":{},"RecordType":"New"}`))
+	assert.Empty(t, received(t, "mailgun", `{"reason":{},"event":"new"}`))
+	newFixture(testSecret).expect(t, http.StatusBadRequest, signed("postmark", `{"Details":{},"RecordType":"Bounce"}`))
+	newFixture(testSecret).expect(t, http.StatusBadRequest, signed("mailgun", `{"reason":{},"event":"failed"}`))
+}
+
+func TestTwilioRefusalOfANumberIsNoProofOfSending(t *testing.T) {
+	t.Parallel()
+	reports := received(t, "twilio", "MessageSid=m&MessageStatus=failed&ErrorCode=21211&To=%2B15550100")
+	require.Equal(t, "dropped", kinds(reports))
+	require.Equal(t, deadNumberPeriod, reports[0].SuppressFor)
+}
+
 func TestTwilioReplies(t *testing.T) {
 	t.Parallel()
 	for body, want := range map[string]string{

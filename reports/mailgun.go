@@ -51,7 +51,7 @@ func (v *mailgun) parse(_ context.Context, r *request) ([]notifyq.Report, error)
 	switch e, err := decode[mailgunEvent](body.Event); {
 	case e.Event == "":
 		return nil, invalid("event-data", "must be an object with an event type")
-	case err != nil:
+	case err != nil && e.report().Kind != "": // an unknown type may have fields of any shape
 		return nil, err
 	case !v.bind(string(s.Token), e):
 		return nil, unauthorized("the signature was already used for a different event")

@@ -23,15 +23,12 @@ type postmarkEvent struct {
 
 func parsePostmark(_ context.Context, req *request) ([]notifyq.Report, error) {
 	e, err := decode[postmarkEvent](req.body)
-	if err != nil {
-		return nil, err
-	}
 	r := notifyq.Report{
 		EventID: string(e.ID), JobID: e.Metadata.job, ProviderID: e.MessageID, At: eventTime(cmp.Or(e.DeliveredAt, e.BouncedAt, e.ChangedAt)),
 	}
 	switch e.RecordType {
 	case "":
-		return nil, invalid("RecordType", "is required")
+		return nil, cmp.Or(err, invalid("RecordType", "is required"))
 	case "Delivery":
 		r.Kind = notifyq.ReportDelivered
 	case "Bounce":
@@ -43,6 +40,11 @@ func parsePostmark(_ context.Context, req *request) ([]notifyq.Report, error) {
 		if e.SuppressSending && e.SuppressionReason == "ManualSuppression" { // bounces and complaints have their own events
 			r.Kind = notifyq.ReportUnsubscribed
 		}
+	default: // an unknown type may have fields of any shape
+		return skip(), nil
+	}
+	if err != nil {
+		return nil, err
 	}
 	return about(r, cmp.Or(e.Email, e.Recipient)), nil
 }

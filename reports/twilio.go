@@ -69,7 +69,9 @@ func (v twilio) parse(_ context.Context, req *request) ([]notifyq.Report, error)
 		switch r.Code {
 		case "21610":
 			return withStop(r, to), nil
-		case "21211", "21614", "30005", "30006": // invalid, not mobile, unknown handset, landline
+		case "21211", "21614": // invalid or not mobile, so the message never left Twilio
+			r.Kind, r.SuppressFor = notifyq.ReportDropped, deadNumberPeriod
+		case "30005", "30006": // unknown handset, landline
 			r.Kind, r.SuppressFor = notifyq.ReportBounced, deadNumberPeriod
 		}
 	}

@@ -86,7 +86,7 @@ func (n *Node) assemble(ctx context.Context) (err error) {
 	n.client, err = notifyq.NewClient(n.pool, provider.WithChecks(s, notifyq.ClientConfig{
 		Reads:  replica,
 		Schema: s.DatabaseSchema, Logger: n.log, MaxAttempts: s.MaxRetries + 1, OnAmbiguous: s.AmbiguousPolicy,
-		PayloadLimits: s.PayloadLimits(), ReportEvents: s.ReportEvents,
+		Channels: s.Channels, PayloadLimits: s.PayloadLimits(), ReportEvents: s.ReportEvents,
 		TraceContext: traceContext, RecipientKey: recipientKey(s), TenantWebhooks: webhooks,
 	}))
 	if err != nil {

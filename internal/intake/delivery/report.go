@@ -56,7 +56,7 @@ func (r *Report) eventKey() uuid.UUID {
 	if r.Tenant != nil {
 		tenant = "=" + *r.Tenant
 	}
-	return hash(tenant, r.Provider, event, r.Kind, r.JobID.String(), r.ProviderID, r.Address)
+	return hash(tenant, r.Provider, event, r.Kind, r.JobID.String(), r.ProviderID, r.Channel, r.Address)
 }
 
 // row returns what is stored. A job keeps one report for each kind and address, because vendors repeat an event under new

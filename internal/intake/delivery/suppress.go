@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strings"
 	"time"
 
+	"github.com/notifyq/notifyq/internal/intake/address"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -19,7 +21,7 @@ func (b *batch) suppress(ctx context.Context) error {
 	var narrowed []int
 	for _, r := range reports {
 		switch {
-		case r.Address == "" || r.Channel == "":
+		case r.Address == "" || r.Channel == "", (r.job == nil || r.copy) && !r.hasValidAddress():
 		case r.Kind == restarted:
 			stops := store.SuppressionFilter{
 				Tenant: r.Tenant, Channel: r.Channel, Addresses: []string{r.Address}, Reason: store.SuppressStop,
@@ -28,7 +30,7 @@ func (b *batch) suppress(ctx context.Context) error {
 			if _, err := b.store.RemoveSuppressions(ctx, b.tx, stops); err != nil {
 				return err
 			}
-		case effects[r.Kind].suppresses != "":
+		case r.reason() != "":
 			if r.rematch && r.job != nil && r.Tenant == nil {
 				narrowed = append(narrowed, len(entries))
 			}
@@ -47,12 +49,26 @@ func (b *batch) suppress(ctx context.Context) error {
 	return b.store.WithdrawSuppressions(ctx, b.tx, wide)
 }
 
+// hasValidAddress keeps malformed addresses off the list, where one would make an export impossible to import.
+func (r *Report) hasValidAddress() bool {
+	_, rule := address.Clean(r.Channel, r.Address)
+	return rule == "" && len(r.Address) <= address.MaxBytes(r.Channel, r.Address) && (r.Channel != "EMAIL" || strings.Count(r.Address, "@") <= 1)
+}
+
+// reason returns why the report suppresses its address, or "".
+func (r *Report) reason() string {
+	if r.Kind == dropped && r.SuppressFor > 0 {
+		return store.SuppressInvalid
+	}
+	return effects[r.Kind].suppresses
+}
+
 func (r *Report) suppression() store.Suppression {
 	e := store.Suppression{
-		Channel: r.Channel, Address: r.Address, Reason: effects[r.Kind].suppresses, Provider: r.Provider, Code: r.Code,
+		Channel: r.Channel, Address: r.Address, Reason: r.reason(), Provider: r.Provider, Code: r.Code,
 		JobID: r.JobID, CreatedAt: r.At, Automatic: true, Event: r.Events,
 	}
-	if r.Kind == bounced && r.SuppressFor > 0 {
+	if e.Undeliverable() && r.SuppressFor > 0 {
 		e.ExpiresAt = r.ReceivedAt.Add(r.SuppressFor)
 	}
 	switch {
