@@ -76,7 +76,7 @@ func (ss Suppressions) optOut(ctx context.Context, token string) (store.Suppress
 	}
 	return store.Suppression{
 		Hash: t.AddressHash, Tenant: t.Tenant, Channel: t.Channel, Category: t.Category, Reason: store.SuppressUnsubscribe,
-		JobID: t.JobID, JobCategory: t.Category,
+		JobID: t.JobID, JobCategory: t.Category, Automatic: true,
 	}, nil
 }
 

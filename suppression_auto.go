@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"time"
 
 	"github.com/notifyq/notifyq/internal/engine"
 	"github.com/notifyq/notifyq/internal/intake/address"
@@ -48,22 +49,31 @@ func (w *Worker) resultOf(ctx context.Context, j *engine.Job, receipt Receipt, e
 		return r
 	}
 	if reason := SuppressionOf(err); reason != "" {
-		w.suppress(&r, j, cmp.Or(suppression.Endpoint(j.Payload), j.Recipient), reason)
+		w.suppress(&r, j, cmp.Or(suppression.Endpoint(j.Payload), j.Recipient), reason, invalidSince(err))
 	} else if err == nil {
 		for bounced := range strings.FieldsSeq(receipt.Bounced) {
-			w.suppress(&r, j, bounced, SuppressionBounce)
+			w.suppress(&r, j, bounced, SuppressionBounce, time.Time{})
 		}
 	}
 	return r
 }
 
-func (w *Worker) suppress(r *engine.Result, j *engine.Job, refused string, reason SuppressionReason) {
+// invalidSince returns when the vendor found the recipient invalid, or zero if its response did not include the time.
+func invalidSince(err error) time.Time {
+	var dated interface{ InvalidSince() time.Time }
+	if errors.As(err, &dated) && checkTime("", dated.InvalidSince()) == nil {
+		return dated.InvalidSince()
+	}
+	return time.Time{}
+}
+
+func (w *Worker) suppress(r *engine.Result, j *engine.Job, refused string, reason SuppressionReason, at time.Time) {
 	if checkRecipient("", Channel(j.Channel), refused) != nil {
 		return
 	}
 	e := store.Suppression{
 		Tenant: j.Tenant, Channel: j.Channel, Address: address.Canonical(j.Channel, refused), Reason: string(reason),
-		Provider: j.Provider(), Code: r.ErrorCode, JobID: j.ID, JobCategory: j.Category,
+		Provider: j.Provider(), Code: r.ErrorCode, JobID: j.ID, JobCategory: j.Category, CreatedAt: at,
 		Automatic: true, Event: w.cfg.RecordEvents, Spelling: address.Bare(refused),
 	}
 	if reason == SuppressionUnsubscribe {

@@ -78,7 +78,7 @@ func (e *Engine) judge(j *Job, r *Result, now time.Time) breaker.Verdict {
 
 func (e *Engine) outcomeOf(j *Job, r Result, v breaker.Verdict, now time.Time) outcome {
 	if j.Sensitive {
-		r.withholdTexts()
+		r.withholdTexts(j.Warning)
 	}
 	if r.Class == ClassSent {
 		return outcome{job: j, kind: sent, result: r, ended: now}

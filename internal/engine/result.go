@@ -28,11 +28,12 @@ type Result struct {
 // Withheld replaces text that could quote a sensitive payload.
 const Withheld = "details are not stored for a sensitive job"
 
-func (r *Result) withholdTexts() {
+// withholdTexts keeps a warning that came only from the gate, which never quotes the payload.
+func (r *Result) withholdTexts(gateWarning string) {
 	if r.Error != "" {
 		r.Error = "provider error (" + string(r.Class) + "): " + Withheld
 	}
-	if r.Warning != "" {
+	if r.Warning != "" && r.Warning != gateWarning {
 		r.Warning = Withheld
 	}
 }

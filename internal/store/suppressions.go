@@ -7,6 +7,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/google/uuid"
@@ -38,7 +39,7 @@ type Suppression struct {
 	Channel, Category, Reason string
 	Provider, Code            string
 	JobID                     uuid.UUID
-	JobCategory               string
+	JobCategory               string // a complaint lists every reported category, separated by spaces
 	CreatedAt, ExpiresAt      time.Time
 
 	// The remaining fields are options of AddSuppressions.
@@ -51,6 +52,11 @@ type Suppression struct {
 // Undeliverable reports whether e records a dead address rather than someone's decision.
 func (e *Suppression) Undeliverable() bool {
 	return e.Reason == SuppressBounce || e.Reason == SuppressInvalid
+}
+
+// Concerns reports whether a job of the category caused e.
+func (e *Suppression) Concerns(category string) bool {
+	return slices.Contains(strings.Fields(e.JobCategory), category)
 }
 
 // NewID derives the ID from Hash and the scope.
@@ -76,7 +82,7 @@ var suppressionColumns = columns[Suppression]{
 	{"expires", "boolean", of(func(e *Suppression) pgtype.Bool { return boolean(e.Automatic && e.Undeliverable()) })},
 }
 
-// An entry is replaced only by one that lasts longer, or by a later complaint about another category. Automatic expiry is
+// An entry is replaced only by one that lasts longer, or by a complaint about another category. Automatic expiry is
 // rounded to the day, so a burst of bounces writes one row and one event.
 var addSuppressionsSQL = register(`
 insert into @suppressions as s (id, address_hash, address, tenant, channel, category, reason, provider, code, job_id, job_category,
@@ -86,9 +92,11 @@ select id, address_hash, address, tenant, channel, category, reason, provider, c
   from (select {unnested}, statement_timestamp() as now offset 0) e
 on conflict (id) do update
    set address = excluded.address, provider = excluded.provider, code = excluded.code, job_id = excluded.job_id,
-       job_category = excluded.job_category, created_at = excluded.created_at, expires_at = excluded.expires_at
+       created_at = excluded.created_at, expires_at = excluded.expires_at,
+       job_category = case when s.reason = 'complaint' then coalesce(s.job_category || ' ' || excluded.job_category, s.job_category, excluded.job_category)
+                           else excluded.job_category end
  where s.expires_at < coalesce(excluded.expires_at, 'infinity')
-    or s.reason = 'complaint' and excluded.job_category <> coalesce(s.job_category, '') and excluded.created_at > s.created_at
+    or s.reason = 'complaint' and not arraycontained(string_to_array(excluded.job_category, ' '), string_to_array(coalesce(s.job_category, ''), ' '))
 returning s.id, s.created_at, s.expires_at`, suppressionColumns.parts(1)...)
 
 // AddSuppressions stores entries in a transaction, sets their ID and Hash, and returns how many were new or extended.
@@ -132,7 +140,8 @@ func (s *Store) RecordSuppressions(ctx context.Context, pool *pgxpool.Pool, entr
 
 func bySuppressionID(a, b Suppression) int { return bytes.Compare(a.ID[:], b.ID[:]) }
 
-// storable returns the entries in lock order. Of duplicates, it keeps the one that expires last.
+// storable returns the entries in lock order. Of duplicates, it keeps the one that expires last, with the categories of
+// all complaints.
 func storable(secret *Secret, entries []Suppression) []Suppression {
 	kept := make([]Suppression, 0, len(entries))
 	for i := range entries {
@@ -154,7 +163,16 @@ func storable(secret *Secret, entries []Suppression) []Suppression {
 		}
 		return cmp.Or(b.ExpiresAt, lastTime).Compare(cmp.Or(a.ExpiresAt, lastTime))
 	})
-	return slices.CompactFunc(kept, func(a, b Suppression) bool { return a.ID == b.ID })
+	merged := kept[:0]
+	for _, e := range kept {
+		switch last := len(merged) - 1; {
+		case last < 0 || merged[last].ID != e.ID:
+			merged = append(merged, e)
+		case e.Reason == SuppressComplaint && !merged[last].Concerns(e.JobCategory):
+			merged[last].JobCategory = strings.TrimSpace(merged[last].JobCategory + " " + e.JobCategory)
+		}
+	}
+	return merged
 }
 
 const (

@@ -99,6 +99,7 @@ var (
 // *notifyq.InvalidError that names the field but omits its value.
 func New(cfg Config) (*Provider, error) {
 	api := vendorapi.New("apns", responses, read)
+	api.InvalidSince = invalidSince
 	api.UseTransport(cfg.Transport)
 	cfg.Key = secret.Clean(cfg.Key)
 	key, err := es256.ParseKey(cfg.Key)
@@ -228,6 +229,15 @@ func read(header http.Header, body []byte) (id, code string) {
 	var found struct{ Reason string }
 	_ = json.Unmarshal(body, &found)
 	return header.Get("apns-id"), found.Reason
+}
+
+// invalidSince reads the timestamp of a 410 response. A token that the device registered after it is valid again.
+func invalidSince(body []byte) time.Time {
+	var found struct{ Timestamp int64 }
+	if json.Unmarshal(body, &found) != nil || found.Timestamp <= 0 {
+		return time.Time{}
+	}
+	return time.UnixMilli(found.Timestamp).UTC()
 }
 
 // Apple requires a new token every 20 to 60 minutes, shared by all users of a key.

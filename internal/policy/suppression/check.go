@@ -109,7 +109,7 @@ func blocks(e *store.Suppression, j *store.Claimed, essential bool) bool {
 	case store.SuppressBounce, store.SuppressInvalid, store.SuppressUnsubscribe:
 		return !essential
 	case store.SuppressComplaint:
-		return !essential || e.Category == j.Category || e.JobCategory == j.Category
+		return !essential || e.Category == j.Category || e.Concerns(j.Category)
 	}
 	return true
 }

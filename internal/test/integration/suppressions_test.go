@@ -144,7 +144,10 @@ func TestSuppressionsInALargeDrain(t *testing.T) {
 func TestSuppressedCopiesAreDropped(t *testing.T) {
 	t.Parallel()
 	const copies = `{"cc":["ok@example.test",{"email":"GONE@example.test"}],"bcc":"Gone <gone@example.test>","text":"`
-	for name, payload := range map[string]string{"small": copies + `"}`, "large": copies + strings.Repeat("x", 100_000) + `"}`, "prepared": `{}`} {
+	for name, payload := range map[string]string{
+		"small": copies + `"}`, "large": copies + strings.Repeat("x", 100_000) + `"}`, "prepared": `{}`,
+		"sensitive": copies + `"}`,
+	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			b, c := newBundle(t), accepting()
@@ -153,7 +156,7 @@ func TestSuppressedCopiesAreDropped(t *testing.T) {
 			if name == "prepared" {
 				cfg.Prepare = func(_ context.Context, d *notifyq.Delivery) error { d.Payload = []byte(copies + `"}`); return nil }
 			}
-			id := b.schedule(func(n *notifyq.Notification) { n.Payload = []byte(payload) })
+			id := b.schedule(func(n *notifyq.Notification) { n.Payload, n.Sensitive = []byte(payload), name == "sensitive" })
 			b.start(cfg)
 			require.Equal(t, "cc[1] was dropped because it is suppressed (bounce); bcc[0] was dropped because it is suppressed (bounce)",
 				b.await(id, notifyq.StatusSent).Warning)

@@ -69,6 +69,9 @@ func (a *API) Classify(r Reply, d notifyq.Delivery, now time.Time) (notifyq.Rece
 	}
 	err = notifyq.WithCode(scoped(err, row.Scope), cmp.Or(stored, strconv.Itoa(r.Status)))
 	if suppress != "" {
+		if a.InvalidSince != nil {
+			err = &datedError{err, a.InvalidSince(r.Body)}
+		}
 		return notifyq.Receipt{}, notifyq.Suppress(err, suppress)
 	}
 	wait := a.wait(r, now)
@@ -81,6 +84,15 @@ func (a *API) Classify(r Reply, d notifyq.Delivery, now time.Time) (notifyq.Rece
 	}
 	return notifyq.Receipt{}, row.mark(err, wait)
 }
+
+// datedError passes the vendor's time to the worker, which stores it with the suppression.
+type datedError struct {
+	error
+	at time.Time
+}
+
+func (e *datedError) Unwrap() error           { return e.error }
+func (e *datedError) InvalidSince() time.Time { return e.at }
 
 // MayBeAccepted reports whether a vendor may have accepted a notification despite an error status.
 func MayBeAccepted(status int) bool {

@@ -46,6 +46,8 @@ type API struct {
 	Wait func(header http.Header, now time.Time) time.Duration
 	// WaitInBody reads the delay from the body. If it is nil or returns 0, Wait applies.
 	WaitInBody func(body []byte) time.Duration
+	// InvalidSince optionally reads when a refused recipient became invalid.
+	InvalidSince func(body []byte) time.Time
 	// Message optionally extracts the vendor's error message, which is redacted and added to the error.
 	Message func(body []byte) string
 	// Refused optionally converts a Refusal to the provider's own error type.
