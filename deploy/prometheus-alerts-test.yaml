@@ -375,6 +375,7 @@ tests:
       - {series: 'notifyq_channel_reports{namespace="a",channel="EMAIL",kind="bounced"}', values: 30x20}
       - {series: 'notifyq_channel_reports{namespace="a",channel="SMS",kind="bounced"}', values: 1x20}
     alert_rule_test:
+      - {alertname: NotifyqBounceRate, eval_time: 4m, exp_alerts: []}
       - alertname: NotifyqBounceRate
         eval_time: 10m
         exp_alerts:
@@ -391,6 +392,7 @@ tests:
       - {series: 'notifyq_channel_reports{namespace="a",channel="EMAIL",kind="complained"}', values: 30x20}
       - {series: 'notifyq_channel_reports{namespace="a",channel="SMS",kind="complained"}', values: 1x20}
     alert_rule_test:
+      - {alertname: NotifyqComplaintRate, eval_time: 4m, exp_alerts: []}
       - alertname: NotifyqComplaintRate
         eval_time: 10m
         exp_alerts:

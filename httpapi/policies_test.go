@@ -14,7 +14,7 @@ func TestTenantKeyChangesOnlyItsPolicyOverride(t *testing.T) {
 	stored := s.do(t, http.MethodPut, news, `{"limits":[{"max":2.0,"windowSeconds":60,"channel":"sms","drop":true}],"essential":null,
 		"quietHours":[{"from":"21:00:00","until":"8:00","days":["Sat","SUNDAY"]}],"timeZone":"Asia/Tokyo"}`, operator...).object(t)
 	require.Equal(t, map[string]any{
-		"category": "news", "tenant": nil, "essential": false, "timeZone": "Asia/Tokyo", "updatedAt": stored["updatedAt"],
+		"category": "news", "tenant": nil, "essential": false, "unsubscribe": false, "timeZone": "Asia/Tokyo", "updatedAt": stored["updatedAt"],
 		"limits":     []any{map[string]any{"max": 2.0, "windowSeconds": 60.0, "channel": "SMS", "drop": true}},
 		"quietHours": []any{map[string]any{"from": "21:00", "until": "08:00", "days": []any{"saturday", "sunday"}}},
 	}, stored)

@@ -22,9 +22,12 @@ func TestChangesNeedAReasonWhereTheServerAsksForOne(t *testing.T) {
 		if e.Path == "/suppressions/import" {
 			continue // not JSON: see TestSuppressionCSVStaysWithinTheTenant
 		}
-		target := strings.NewReplacer("{id}", nobodysID, "{channel}", "EMAIL", "{name}", "x", "{category}", "news").Replace(e.Path)
+		target := strings.NewReplacer("{id}", nobodysID, "{channel}", "EMAIL", "{name}", "x", "{category}", "news", "{tenant}", "acme").Replace(e.Path)
 		required := map[string]string{
 			"/suppressions":                `"channel":"EMAIL","address":"r",`,
+			"/tenants/{tenant}/limits":     `"weight":2,`,
+			"/webhook-endpoints":           `"name":"x","url":"https://example.test",`,
+			"/webhook-endpoints/{name}":    `"events":[],`,
 			"/suppressions/remove":         `"address":"r",`,
 			"/policies/{category}":         `"limits":[],`,
 			"/notifications/cancel-by-key": `"idempotencyKey":"k",`,

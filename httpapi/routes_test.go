@@ -298,6 +298,9 @@ func TestEveryRouteIsInTheTableOfKeys(t *testing.T) {
 		if strings.Contains(pattern, " /unsubscribe/") {
 			continue // the token is the credential: see package unsubscribe
 		}
+		if strings.Contains(pattern, " /reports/") {
+			continue // the vendor's signature is the credential: see package reports
+		}
 		if !known[pattern] {
 			t.Errorf("%s has no row: say in routes_test.go what each key gets", pattern)
 		}

@@ -17,7 +17,7 @@ func webhooksCommand() command {
 		name: "webhooks", args: "[create|show|update|delete|enable|disable|rotate|test|deliveries|replay NAME]",
 		summary: "list webhook endpoints, or manage a tenant's endpoint",
 		more:    "create and rotate print the signing secret, which cannot be retrieved later.",
-		example: "notifyq webhooks create crm -tenant acme -to https://example.com/hooks",
+		example: "notifyq webhooks create crm -tenant acme -to https://example.com/hooks -reason onboarding",
 		prepare: func(flags *flag.FlagSet) run {
 			c := &webhookCall{reason: bindReason(flags), query: url.Values{}}
 			flags.StringVar(&c.tenant, "tenant", "", "the `tenant` that owns the endpoint; defaults to the key's")

@@ -19,7 +19,8 @@ func cliFlags(t *testing.T) surface {
 		help := func(pattern string, args ...string) [][]string {
 			var out strings.Builder
 			require.Zero(t, run(append(args, "-help"), &out), "%s %v -help", program, args)
-			return regexp.MustCompile(pattern).FindAllStringSubmatch(out.String(), -1)
+			text, _, _ := strings.Cut(out.String(), "\nTerms:") // the glossary looks like a list of commands
+			return regexp.MustCompile(pattern).FindAllStringSubmatch(text, -1)
 		}
 		for _, command := range help(commandPattern) {
 			name := program + " " + command[1]
@@ -29,8 +30,7 @@ func cliFlags(t *testing.T) surface {
 			}
 		}
 	}
-	// The short gap tells the list of commands from the glossary below it.
-	collect("notifyq", `(?m)^  ([a-z]+) {2,6}\S`, func(args []string, out *strings.Builder) int {
+	collect("notifyq", `(?m)^  ([a-z]+)  +\S`, func(args []string, out *strings.Builder) int {
 		return cli.Main(cli.Program{Args: args, Stdout: out, Stderr: out})
 	})
 	collect("notifyq-api keys", `(?m)^  notifyq-api keys ([a-z]+)`, func(args []string, out *strings.Builder) int {

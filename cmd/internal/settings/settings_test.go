@@ -27,7 +27,7 @@ func TestDefaultsAreTheContract(t *testing.T) {
 		require.Equal(t, Settings{
 			DatabaseURL: "postgres://u:canary@h/db", DatabaseSchema: "notifyq", DatabaseHints: notifyq.HintsAuto, DatabasePoolMax: 10,
 			Host: "127.0.0.1", Port: 3000, LogLevel: slog.LevelInfo, Docs: true, Console: true,
-			APIMemoryMB: 128, APIMaxConnections: 4096,
+			APIMemoryMB: 128, APIMaxConnections: 4096, TenantWebhookRetentionDays: 30,
 			Channels:   []notifyq.Channel{notifyq.ChannelEmail, notifyq.ChannelSMS, notifyq.ChannelPush},
 			MaxRetries: 999, AmbiguousPolicy: notifyq.AmbiguousRetry, RecipientForms: FormsApart,
 			WorkerConcurrency: 10, WorkerPayloadMemoryMB: 32, WorkerPollInterval: time.Second, WorkerShutdownTimeout: 10 * time.Second,
@@ -55,7 +55,7 @@ func TestEverySettingReachesItsField(t *testing.T) {
 		"SMTP_REFRESH_TOKEN=1//0123456789abc",
 		"WEBHOOK_URL=http://10.1.2.3/w", "WEBHOOK_SECRET=" + secret + "," + other, "WEBHOOK_POLL_INTERVAL_MS=14",
 		"WEBHOOK_TIMEOUT_MS=15", "WEBHOOK_MAX_ATTEMPTS=16", "WEBHOOK_ALLOW_CIDRS=10.0.0.0/8,fd00::/8", "RETENTION_DAYS=17",
-		"EVENT_RETENTION_DAYS=18", "PARKED_EVENT_RETENTION_DAYS=19",
+		"EVENT_RETENTION_DAYS=18", "PARKED_EVENT_RETENTION_DAYS=19", "TENANT_WEBHOOK_RETENTION_DAYS=22", "TENANT_WEBHOOK_ALLOW_CIDRS=192.168.0.0/16",
 	}, Options{Role: RoleWorker})
 	require.NoError(t, err)
 	require.Len(t, s.APIKeys, 1)
@@ -77,6 +77,7 @@ func TestEverySettingReachesItsField(t *testing.T) {
 		WebhookTimeout: 15 * time.Millisecond, WebhookMaxAttempts: 16,
 		WebhookAllowCIDRs: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8"), netip.MustParsePrefix("fd00::/8")},
 		RetentionDays:     17, EventRetentionDays: 18, ParkedEventRetentionDays: 19,
+		TenantWebhookRetentionDays: 22, TenantWebhookAllowCIDRs: []netip.Prefix{netip.MustParsePrefix("192.168.0.0/16")},
 	}, s)
 }
 
@@ -165,7 +166,7 @@ func TestBadValueIsNamedAndNotShown(t *testing.T) {
 		require.False(t, names[row.name], row.name)
 		names[row.name] = true
 	}
-	require.Len(t, names, 72)
+	require.Len(t, names, 74)
 }
 
 // What is not used today is tomorrow, and is printed at the start.
