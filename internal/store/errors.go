@@ -20,6 +20,8 @@ func Code(err error) string {
 		return ""
 	case pg.Routine == "ErrorIfPostCommitFailedShardPlacements": // Citus reports a node lost during the commit as XX000
 		return "08007" // transaction_resolution_unknown
+	case pg.Code == "CIINF": // Citus moved the schema between two parts of a statement
+		return "40001" // serialization_failure
 	default:
 		return pg.Code
 	}

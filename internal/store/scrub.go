@@ -21,14 +21,30 @@ var scrubCancelledSQL = register(`
 update @notification_outcomes o set reason = regexp_replace(o.reason, $1, '[erased]', 'gi')
  where o.status = {cancelled} and ($2::text is null or o.tenant is not distinct from $2) and o.reason <> 'erased' and o.reason ~* $1`)
 
+// beginScrubStep lifts the statement timeout. On Citus it commits first, because record_erasure runs as its owner, and two
+// roles cannot write to a node in one transaction.
+func (s *Store) beginScrubStep(ctx context.Context, q Querier) error {
+	if s.citusTexts.Load() != nil {
+		if _, err := q.Exec(ctx, `commit and chain`); err != nil {
+			return err
+		}
+	}
+	_, err := q.Exec(ctx, s.sql(beforeScrubSQL))
+	return err
+}
+
 // RecordErasure writes the audit record of an erasure, and removes the spellings from all reasons of one tenant or all.
+// q must be a transaction from InTx.
 func (s *Store) RecordErasure(ctx context.Context, q Querier, spellings []string, tenant *string, by By, erased int) error {
-	if _, err := q.Exec(ctx, s.sql(beforeScrubSQL)); err != nil {
+	if err := s.beginScrubStep(ctx, q); err != nil {
 		return err
 	}
 	var pattern pgtype.Text
 	err := q.QueryRow(ctx, s.sql(recordErasureSQL), spellings, tenant, by.Actor, by.Reason, erased).Scan(&pattern)
 	if err != nil || !pattern.Valid {
+		return err
+	}
+	if err := s.beginScrubStep(ctx, q); err != nil {
 		return err
 	}
 	if _, err := q.Exec(ctx, s.sql(scrubRedrivesSQL), pattern, tenant); err != nil {

@@ -98,6 +98,12 @@ func (db *DB) Fixture(ctx context.Context, sql string, args ...any) (pgconn.Comm
 	return db.node.pool.Exec(ctx, sql, args...)
 }
 
+// Reconnect replaces the sessions on the coordinator, which keep their connections to a node that has restarted.
+func (db *DB) Reconnect() {
+	db.Pool.Reset()
+	db.admin.Reset()
+}
+
 // Node returns the host and port of the Citus node that stores the schema.
 func (db *DB) Node(t testing.TB) (address string) {
 	t.Helper()

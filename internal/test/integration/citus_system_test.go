@@ -45,12 +45,16 @@ func TestSystemCitusNodeDownAffectsOnlyItsSchemas(t *testing.T) {
 		victim := shards[down]
 		stop := victim.start()
 		defer stop()
-		victim.exercise()
+		victim.await(victim.schedule(), notifyq.StatusSent)
 		var others []func()
 		for _, s := range shards {
 			if s != victim {
 				stop := s.start()
-				others = append(others, func() { s.exercise(); stop(); s.requireNoErrors() })
+				others = append(others, func() {
+					s.exercise(s.scheduleInTransactions()...)
+					stop()
+					s.requireNoErrors()
+				})
 			}
 		}
 		run("stop", nodes[down])
@@ -65,7 +69,7 @@ func TestSystemCitusNodeDownAffectsOnlyItsSchemas(t *testing.T) {
 		outage(round % len(nodes))
 		shards[0].exec(`select recover_prepared_transactions()`) // Citus does this once a minute
 		for _, s := range shards {
-			s.Pool.Reset() // coordinator sessions cache their connections to the stopped node
+			s.Reconnect()
 		}
 	}
 	for _, s := range shards {
@@ -86,9 +90,9 @@ func TestSystemCitusSchemaMovesUnderLoad(t *testing.T) {
 		require.NoError(t, <-moved)
 		require.Equal(t, node, s.Node(t))
 	}
-	s.exercise()
+	s.exercise(s.scheduleInTransactions()...)
 	stop()
-	s.requireNoErrors()
+	s.requireNoErrors("CIINF") // workers log and retry a statement that was running at the switchover
 	s.requireDeliveredOnce()
 }
 
@@ -171,8 +175,8 @@ func (s *citusShard) start() (stop func()) {
 	}
 }
 
-// exercise takes jobs of every kind to their final states.
-func (s *citusShard) exercise() {
+// exercise takes jobs of every kind to their final states, and waits until the given jobs are sent.
+func (s *citusShard) exercise(sent ...uuid.UUID) {
 	t, ctx, run := s.t, s.t.Context(), strings.ToLower(rand.Text())
 	address := func(mailbox string) string { return mailbox + "-" + run + "@example.test" }
 	job := func(mailbox string, edit ...func(*notifyq.Notification)) uuid.UUID {
@@ -185,7 +189,7 @@ func (s *citusShard) exercise() {
 		n.Fallback = &notifyq.Fallback{Channel: notifyq.ChannelEmail, Recipient: address("fallback"), Payload: n.Payload}
 	})
 	bounced, refused := job("bounced"), job("refused-twice")
-	sent := append(s.scheduleInTransactions(), bounced, s.bundle.job(primary).FallbackID, job("flaky"), job("news", asNews), job("once", parked),
+	sent = append(sent, bounced, s.bundle.job(primary).FallbackID, job("flaky"), job("news", asNews), job("once", parked),
 		job("replacement", func(n *notifyq.Notification) { n.Group, n.Replace = run, true }),
 		job("sensitive", func(n *notifyq.Notification) { n.Sensitive = true }),
 		job("large", func(n *notifyq.Notification) { n.Payload = fmt.Appendf(nil, "%q", strings.Repeat(run, 4000)) }))
@@ -237,10 +241,12 @@ func (s *citusShard) scheduleInTransactions() (ids []uuid.UUID) {
 	return ids
 }
 
-func (s *citusShard) requireNoErrors() {
+func (s *citusShard) requireNoErrors(except ...string) {
 	require.Empty(s.t, s.failures)
 	for line := range strings.Lines(s.logs.written()) {
-		require.NotContains(s.t, line, "database")
+		if !slices.ContainsFunc(except, func(code string) bool { return strings.Contains(line, code) }) {
+			require.NotContains(s.t, line, "database")
+		}
 	}
 }
 

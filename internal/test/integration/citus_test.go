@@ -12,7 +12,8 @@ var notOnCitus = map[string][]string{
 	"workers use heartbeats instead of session locks": {
 		"TestWorkerIsKnownByItsConnection", "TestHealthDatesFrozenAndKilledWorkers", "TestIdleWorkerSendsHeartbeatsWithoutWriting",
 	},
-	"DateStyle must be ISO": {"TestEveryCallersTransactionIsServedAlike"},
+	"DateStyle must be ISO":               {"TestEveryCallersTransactionIsServedAlike"},
+	"errors do not name their constraint": {"TestNoErrorAndNoLogHoldsWhatIsPersonal", "TestNoErrorAndNoLogHoldsWhatIsInAnEvent"},
 	"the ctid fast path is off": {
 		"TestRecordFindsRowsThatAreNotWhereTheirClaimsLeftThem", "TestRecordCountsThoseFoundByPlaceApart",
 		"TestRecordByPlaceIsFencedByTheToken", "TestRecordThatFailsInItsSecondPartTellsSo",

@@ -255,7 +255,7 @@ func TestNoErrorAndNoLogHoldsWhatIsInAnEvent(t *testing.T) {
 	b.exec(`alter table @outbox_events add constraint broken check (false) not valid`)
 	try(func() uuid.UUID { return id })
 	require.Len(t, errs, 19, "three calls more")
-	require.Contains(t, fmt.Sprint(errs), "database error 23514 (constraint broken")
+	require.Contains(t, fmt.Sprint(errs), "database error 23514 (constraint broken)")
 	for _, err := range errs {
 		require.NotContains(t, err.Error(), "canary")
 	}

@@ -87,7 +87,7 @@ func TestNoErrorAndNoLogHoldsWhatIsPersonal(t *testing.T) {
 	b.exec(`alter table @notification_outcomes add constraint broken check (false) not valid`)
 	before := len(errs)
 	try(job)
-	require.ErrorContains(t, errs[before], "database error 23514 (constraint broken")
+	require.ErrorContains(t, errs[before], "database error 23514 (constraint broken)")
 
 	for _, err := range errs {
 		require.NotContains(t, err.Error(), "canary")
