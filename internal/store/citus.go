@@ -5,6 +5,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/jackc/pgx/v5"
 )
@@ -33,10 +34,18 @@ func (s *Store) Detect(ctx context.Context, q Querier) error {
 	return nil
 }
 
+// citusRegistry rewrites the registry once per process.
+var citusRegistry = sync.OnceValue(func() (texts []string) {
+	for _, text := range registry {
+		texts = append(texts, forCitus(text))
+	}
+	return texts
+})
+
 func (s *Store) useCitus() {
 	texts := make([]string, len(registry))
-	for i, text := range registry {
-		texts[i] = s.expander.Replace(forCitus(text))
+	for i, text := range citusRegistry() {
+		texts[i] = s.expander.Replace(text)
 	}
 	s.citusTexts.Store(&texts)
 }
