@@ -158,7 +158,7 @@ func TestMarksAreFewAndGo(t *testing.T) {
 		return deleted
 	}
 	require.Zero(t, prune())
-	_, err := m.Pool.Exec(t.Context(), "update "+m.Schema+".claim_marks set marked_at = marked_at - interval '1 minute'")
+	_, err := m.Fixture(t.Context(), "update "+m.Schema+".claim_marks set marked_at = marked_at - interval '1 minute'")
 	require.NoError(t, err)
 	require.Equal(t, 1, prune())
 	require.Zero(t, count())
