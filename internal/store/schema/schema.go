@@ -53,7 +53,7 @@ func Rights(table string) []string {
 		return []string{"SELECT"}
 	case "operations", "suppression_secret", consoleSeals:
 		return []string{"SELECT", "INSERT"}
-	case "claim_marks", consoleSignouts:
+	case "claim_marks", "worker_options", consoleSignouts:
 		return []string{"SELECT", "INSERT", "DELETE"}
 	case "tenant_limits", "channel_states", "provider_rates", "webhook_endpoints":
 		return []string{"SELECT", "INSERT", "UPDATE"}

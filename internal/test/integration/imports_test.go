@@ -43,6 +43,7 @@ func TestLibraryNeedsLittleBesidePgx(t *testing.T) {
 	for importer, paths := range found {
 		for _, path := range paths {
 			allowed := within(path, "github.com/jackc/pgx/v5") || path == "github.com/google/uuid" || within(path, "golang.org/x/sync")
+			allowed = allowed || path == "golang.org/x/text/unicode/norm" // pgx already links it
 			require.True(t, allowed, "%s, which the root package needs, must not import %s", importer, path)
 		}
 	}
