@@ -99,8 +99,8 @@ const (
 // A check that fails or times out is reported as a problem with the level [HealthUnknown]. If no check completes,
 // Health returns that report together with an error.
 //
-// For a client returned by [Client.ForTenant], the report covers the tenant's jobs. It omits events and all details of
-// other tenants, operators and workers.
+// For a client returned by [Client.ForTenant], the report covers the tenant's jobs and webhook endpoints. It omits the
+// outbox and all details of other tenants, operators and workers.
 func (c *Client) Health(ctx context.Context, p HealthParams) (Health, error) {
 	if err := cmp.Or(c.broken, p.check()); err != nil {
 		return Health{Level: HealthUnknown}, err

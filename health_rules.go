@@ -29,7 +29,7 @@ func (s *snapshot) report() Health {
 			problems[i].Do, problems[i].Command = adviceOperator, ""
 		}
 	}
-	problems = slices.Concat(problems, s.resultProblems(), s.reputationProblems(), s.redriveProblems(), s.failureProblems())
+	problems = slices.Concat(problems, s.webhookProblems(), s.resultProblems(), s.reputationProblems(), s.redriveProblems(), s.failureProblems())
 	slices.SortStableFunc(problems, func(a, b Problem) int { return cmp.Compare(b.Level.rank(), a.Level.rank()) })
 	h := Health{Level: HealthOK, CheckedAt: s.now, Problems: problems, Unchecked: s.unchecked, Channels: s.channels}
 	if len(problems) > 0 {

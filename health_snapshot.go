@@ -26,6 +26,7 @@ type snapshot struct {
 	failures  []store.FailureRow
 	redrives  []store.Redrive
 	endpoints []EndpointStatus
+	webhooks  []store.TenantEndpoint // only in a tenant's snapshot
 	outbox    store.Outbox
 	channels  []ChannelState
 	stalled   []store.Stalled
@@ -88,6 +89,11 @@ func (c *Client) healthChecks(ctx context.Context, s *snapshot) (others, queue [
 			if s.endpoints, err = c.Endpoints(ctx); err == nil {
 				s.outbox, err = c.store.Outbox(ctx, c.pool, []int32{repeatedFailures})
 			}
+			return err
+		}})
+	} else {
+		others = append(others, healthCheck{name: "events", load: func() (err error) {
+			s.webhooks, err = c.store.EndpointsOfTenant(ctx, c.pool, *c.tenant)
 			return err
 		}})
 	}

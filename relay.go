@@ -361,7 +361,7 @@ type OutboxStats struct {
 	Estimated bool
 	// OldestPending is the age of the oldest pending event, including events in backoff. OldestDue is the longest time
 	// a due event has waited to be claimed; use it to decide when to add relays. Each is zero if there is no such
-	// event.
+	// event. OldestDue also covers deliveries to tenants' webhook endpoints.
 	OldestPending, OldestDue time.Duration
 	// Failing counts the pending events that have failed at least 1, 3 and 10 times.
 	Failing map[int]int64
@@ -410,7 +410,7 @@ func (r *Relay) Stats() RelayStats {
 func outboxStats(o store.Outbox) OutboxStats {
 	stats := OutboxStats{
 		Pending: o.Pending, Parked: o.Parked, Held: o.Disabled, Published: o.Published, Estimated: o.Capped || o.Estimated,
-		OldestPending: o.OldestPending, OldestDue: o.OldestDue, Failing: make(map[int]int64, len(o.Failing)),
+		OldestPending: o.OldestPending, OldestDue: max(o.OldestDue, o.DeliveryLag), Failing: make(map[int]int64, len(o.Failing)),
 		DisabledEndpoints: o.DisabledEndpoints,
 	}
 	for i, least := range failureThresholds() {

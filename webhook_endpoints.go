@@ -25,6 +25,7 @@ const (
 	maxTenantEndpoints = 50
 	maxEndpointTopics  = 50
 	webhookPage        = 100
+	disabledManually   = "manual"
 )
 
 // WebhookEndpoints manages the webhook endpoints that a tenant owns. Methods that take a name also accept the endpoint's
@@ -158,7 +159,7 @@ func (ws WebhookEndpoints) Update(ctx context.Context, name string, s WebhookSet
 func (ws WebhookEndpoints) Disable(ctx context.Context, name string, op Operation) (WebhookEndpoint, error) {
 	return ws.change(ctx, "disable_webhook", name, op, func(q store.Querier, e *store.TenantEndpoint) error {
 		if e.DisabledAt.IsZero() {
-			e.DisabledAt, e.Reason = e.ReadAt, "manual"
+			e.DisabledAt, e.Reason = e.ReadAt, disabledManually
 		}
 		return ws.c.store.SaveTenantEndpoint(ctx, q, e)
 	})

@@ -68,6 +68,9 @@ func (o *overview) ProblemGroups(viewer Viewer) (groups []*problemGroup) {
 }
 
 func problemLink(p *notifyq.Problem, viewer Viewer) string {
+	if viewer.Tenant != nil && p.Endpoint != "" {
+		return webhookPath(p.Tenant, p.Endpoint, "")
+	}
 	switch p.Code {
 	case notifyq.ProblemUnchecked, notifyq.ProblemWritesBlocked:
 		return ""

@@ -25,6 +25,8 @@ func TestProblemsLinkToPagesThatTheViewerMayOpen(t *testing.T) {
 		require.Equal(t, want.operator, problemLink(p, Viewer{}), code)
 		require.Equal(t, want.tenant, problemLink(p, Viewer{Tenant: new("acme")}), code)
 	}
+	own := &notifyq.Problem{Code: notifyq.ProblemEndpointDisabled, Tenant: "acme", Endpoint: "crm"}
+	require.Equal(t, "webhooks/crm?tenant=acme", problemLink(own, Viewer{Tenant: new("acme")}))
 }
 
 func TestChannelIsActiveOnlyIfEveryCheckPassed(t *testing.T) {

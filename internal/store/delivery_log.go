@@ -110,14 +110,8 @@ func (s *Store) PruneDeliveries(ctx context.Context, pool *pgxpool.Pool, _ uuid.
 	return Pruned{Read: n, Deleted: n}, err
 }
 
-var oldestDeliverySQL = register(`
-select (select e.next_attempt_at from @webhook_deliveries e
-         where e.published_at is null and e.parked_at is null order by e.next_attempt_at, e.id limit 1)`)
-
-// OldestDelivery returns the earliest due time of a pending delivery, or the zero time if there is none.
-func (s *Store) OldestDelivery(ctx context.Context, pool *pgxpool.Pool) (due time.Time, err error) {
-	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(oldestDeliverySQL)).QueryRow(func(row pgx.Row) error { return row.Scan(moment{&due}) })
-	})
-	return due, err
-}
+var deliveryLagSQL = register(`
+select case when isfinite(d.due) then greatest(extract(epoch from statement_timestamp() - d.due) * 1000000, 0)::bigint else 0 end
+  from (select (select e.next_attempt_at from @webhook_deliveries e
+                 where e.published_at is null and e.parked_at is null and e.next_attempt_at > '-infinity'
+                 order by e.next_attempt_at, e.id limit 1) as due offset 0) d`)

@@ -21,7 +21,7 @@ func TestDeliveryStatementsUseTheirIndexes(t *testing.T) {
 		"endpoints": {sql: p.store.sql(tenantEndpointsByIDSQL), args: []any{[]string{endpoint}}, reads: []string{byID}},
 		"fan out":   {sql: p.store.sql(fanOutRecordedSQL), args: []any{ids}, reads: []string{"notification_outcomes_pkey", "notifications_pkey", byName}},
 		"log":       {sql: p.store.sql(deliveryLogSQL), args: []any{endpoint, []int32{0, 2}, start, time.Now(), id, 50}, reads: []string{log}, sorts: 1},
-		"oldest":    {sql: p.store.sql(oldestDeliverySQL), reads: []string{due}},
+		"lag":       {sql: p.store.sql(deliveryLagSQL), reads: []string{due}},
 		"forms":     {sql: p.store.eventForms("@webhook_deliveries"), args: forms, reads: []string{"webhook_deliveries_recipient"}},
 		"one":       {sql: p.store.sql(loggedDeliverySQL), args: []any{endpoint, []int32{0, 2}, start, time.Now(), id, id}, reads: []string{key}},
 		"replay":    {sql: p.store.sql(replayDeliveriesSQL), args: []any{ids}, reads: []string{key}},

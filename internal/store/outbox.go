@@ -21,6 +21,7 @@ type Outbox struct {
 	OldestPending, OldestDue  time.Duration
 	Failing                   []int64 // one count per requested threshold
 	DisabledEndpoints         int64
+	DeliveryLag               time.Duration // OldestDue for tenants' deliveries
 }
 
 // Pending events are never sorted or fully scanned: counts stop at $1, and ages come from the first index entries. The
@@ -71,6 +72,12 @@ func (s *Store) Outbox(ctx context.Context, pool *pgxpool.Pool, thresholds []int
 			var pending, due pgtype.Int8
 			err := row.Scan(&o.Pending, &o.Parked, &o.Disabled, &o.Capped, &o.Published, &o.Estimated, &pending, &due, &o.Failing, &o.DisabledEndpoints)
 			o.OldestPending, o.OldestDue = span(pending.Int64), span(due.Int64)
+			return err
+		})
+		b.Queue(s.sql(deliveryLagSQL)).QueryRow(func(row pgx.Row) error {
+			var lag int64
+			err := row.Scan(&lag)
+			o.DeliveryLag = span(lag)
 			return err
 		})
 	})

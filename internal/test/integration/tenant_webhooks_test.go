@@ -417,3 +417,28 @@ func TestTenantWebhookReceivesReportsAndItsOwnSuppressions(t *testing.T) {
 	require.NoError(t, err)
 	require.Zero(t, h.count(`@webhook_deliveries where recipient_key is not null or position('ann' in body) > 0`))
 }
+
+func TestTenantWebhookProblemsAreReportedToTheirOwners(t *testing.T) {
+	t.Parallel()
+	h := newHookFixture(t)
+	acme := h.client.ForTenant("acme")
+	h.worker(func(c *notifyq.WorkerConfig) { c.TenantWebhooks = nil })
+	require.Eventually(t, func() bool { return h.count("@workers") == 1 }, patience, poll)
+	h.create("acme", "crm")
+	_, err := h.acme.SendTest(t.Context(), "crm", h.op)
+	require.NoError(t, err)
+	h.exec(`update @tenant_endpoints set failures = 3, failing_since = now()`)
+	h.health(acme, "warning events_failing")
+	h.exec(`update @tenant_endpoints set disabled_at = now(), reason = 'gone'`)
+	require.Equal(t, "notifyq webhooks enable crm", h.health(acme, "warning endpoint_disabled").Problems[0].Command)
+	h.health(h.client.ForTenant("other"))
+	h.health(h.client)
+
+	h.exec(`update @tenant_endpoints set reason = 'manual'`)
+	h.exec(`update @webhook_deliveries set next_attempt_at = now() - interval '3 minutes'`)
+	h.health(acme)
+	require.Contains(t, h.health(h.client, "warning events_lagging").Problems[0].Do, "ENCRYPTION_KEYS")
+	stats, err := h.client.Stats(t.Context())
+	require.NoError(t, err)
+	require.Greater(t, stats.Outbox.OldestDue, 2*time.Minute)
+}
