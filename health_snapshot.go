@@ -31,6 +31,7 @@ type snapshot struct {
 	channels  []ChannelState
 	stalled   []store.Stalled
 	results   []store.Results
+	waits     []string // for category policies, in order of category
 }
 
 // healthCheck loads one part of a snapshot.
@@ -98,7 +99,12 @@ func (c *Client) healthChecks(ctx context.Context, s *snapshot) (others, queue [
 		}})
 	}
 	return others, []healthCheck{
-		{name: "channels", load: func() (err error) { s.channels, err = channels(ctx); return err }},
+		{name: "channels", load: func() (err error) {
+			if s.channels, err = channels(ctx); err == nil {
+				s.waits, err = c.store.PolicyWaits(ctx, c.pool, "", maxPolicyWaits)
+			}
+			return err
+		}},
 		{name: "leases", load: func() (err error) {
 			s.stalled, err = c.store.Stalled(ctx, c.pool, c.tenant, s.LagWarning, s.LagCritical)
 			return err

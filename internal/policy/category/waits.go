@@ -27,16 +27,17 @@ func (p *Policy) wait(reason, tenant string) string {
 
 // Wait is a decoded value of waits_for.
 type Wait struct {
-	Reason   string
-	key      store.PolicyKey
-	revision string
+	Reason, Tenant, Category string
+	revision                 string
 }
+
+func (w Wait) key() store.PolicyKey { return Key(w.Tenant, w.Category) }
 
 // ParseWait returns the zero Wait unless a category policy wrote the value.
 func ParseWait(waitsFor string) Wait {
 	rest, ok := strings.CutPrefix(waitsFor, store.WaitsForCategory)
 	if f := strings.SplitN(rest, " ", 4); ok && len(f) == 4 {
-		return Wait{Reason: f[1], key: Key(f[3], f[0]), revision: f[2]}
+		return Wait{Reason: f[1], Tenant: f[3], Category: f[0], revision: f[2]}
 	}
 	return Wait{}
 }
@@ -71,7 +72,7 @@ func (w *Sweep) Step(ctx context.Context, s *store.Store, pool *pgxpool.Pool) (w
 	}
 	keys := make([]store.PolicyKey, len(waits))
 	for i := range waits {
-		keys[i] = ParseWait(waits[i]).key
+		keys[i] = ParseWait(waits[i]).key()
 	}
 	policies, err := Load(ctx, s, pool, keys)
 	if err != nil {
@@ -79,7 +80,7 @@ func (w *Sweep) Step(ctx context.Context, s *store.Store, pool *pgxpool.Pool) (w
 	}
 	outdated := slices.DeleteFunc(waits, func(waitsFor string) bool {
 		wait := ParseWait(waitsFor)
-		return policies[wait.key] != nil && policies[wait.key].revision == wait.revision
+		return policies[wait.key()] != nil && policies[wait.key()].revision == wait.revision
 	})
 	if len(outdated) > 0 {
 		woken, err = s.EndPolicyWaits(ctx, pool, outdated, wakeBatch)
