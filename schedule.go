@@ -89,6 +89,8 @@ func (c *Client) ScheduleMany(ctx context.Context, ns []Notification) ([]Schedul
 	if err != nil {
 		return nil, err
 	}
+	b.mayWait = true
+	defer b.unlockBacklogs()
 	if err := b.store(ctx, nil, 0); err != nil {
 		return nil, databaseError("schedule", err)
 	}
@@ -125,7 +127,7 @@ func (c *Client) scheduleIn(ctx context.Context, tx store.Querier, ns []Notifica
 type commits struct {
 	*commitGroup
 	limited        *commitGroup // separate, so that checking a tenant's limits does not delay tenants without limits
-	limitedTenants sync.Map
+	limitedTenants sync.Map     // tenant name to backlogLock
 }
 
 type commitGroup = groupcommit.Group[store.NewJob, Scheduled]
@@ -196,6 +198,9 @@ type batch struct {
 	indexes []int          // index of each job's result
 	refused *batch         // invalid jobs that may still be replays; see newJob
 	due     bool           // some jobs are due and were not handed to a worker
+
+	mayWait bool // it has a transaction of its own, so it may wait for other batches
+	locks   []backlogLock
 }
 
 func (c *Client) newBatch(ctx context.Context, ns []Notification) (*batch, error) {

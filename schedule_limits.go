@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"time"
 
@@ -33,6 +34,9 @@ func (c *commits) of(tenant string) *commitGroup {
 // may be inserted. If a backlog has too little room, the earlier requests get it.
 func (b *batch) admit(ctx context.Context, tx store.Querier, unused []int, existing []store.ExistingJob) error {
 	limits, err := b.schedulingLimits(ctx, tx, unused)
+	if err == nil && b.lockBacklogs(ctx, limits) {
+		limits, err = b.schedulingLimits(ctx, tx, unused)
+	}
 	if err != nil {
 		return err
 	}
@@ -80,12 +84,52 @@ func (b *batch) schedulingLimits(ctx context.Context, tx store.Querier, position
 	limits, err := b.c.store.SchedulingLimits(ctx, b.querier(tx), tenants)
 	for _, tenant := range tenants {
 		if limits[tenant] != nil {
-			b.c.commits.limitedTenants.Store(tenant, nil)
+			b.c.commits.limitedTenants.LoadOrStore(tenant, make(backlogLock, 1))
 		} else {
 			b.c.commits.limitedTenants.Delete(tenant)
 		}
 	}
 	return limits, err
+}
+
+// backlogLock keeps a client's concurrent batches from each using the same room in a tenant's backlog.
+type backlogLock chan struct{}
+
+const (
+	// nearlyFullBatches is the room, in batches, below which they are stored one at a time.
+	nearlyFullBatches = 64
+	// maxBacklogWait is needed because the lock's holder may be waiting for a key in an application's transaction.
+	maxBacklogWait = 5 * time.Second
+)
+
+// lockBacklogs locks the backlogs that are nearly full, and reports whether they must be counted again.
+func (b *batch) lockBacklogs(ctx context.Context, limits map[string]*store.SchedulingLimits) (recount bool) {
+	if !b.mayWait || len(limits) == 0 {
+		return false
+	}
+	b.mayWait = false
+	ctx, cancel := context.WithTimeout(ctx, maxBacklogWait)
+	defer cancel()
+	for _, tenant := range slices.Sorted(maps.Keys(limits)) {
+		found, _ := b.c.commits.limitedTenants.Load(tenant)
+		lock, ok := found.(backlogLock)
+		if room := limits[tenant].Room; !ok || room <= 0 || room > nearlyFullBatches*len(b.jobs) {
+			continue
+		}
+		select {
+		case lock <- struct{}{}:
+			b.locks = append(b.locks, lock)
+		case <-ctx.Done():
+			return true
+		}
+	}
+	return len(b.locks) > 0
+}
+
+func (b *batch) unlockBacklogs() {
+	for _, lock := range b.locks {
+		<-lock
+	}
 }
 
 // timeError validates a job's times. fault applies if its tenant has no limits.

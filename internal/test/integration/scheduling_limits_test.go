@@ -136,9 +136,26 @@ func TestProducersShareNoLockOnALargeBacklog(t *testing.T) {
 		require.NoError(t, results[0].Err)
 	}
 	require.NoError(t, errors.Join(open[0].commit(), open[1].commit()))
+	b.exec("delete from @tenant_backlogs") // each cached count may have missed the other transaction's job
 	ids := b.scheduleMany(2, ownedBy("acme"))
 	_, err := b.client.Schedule(t.Context(), tenantJob("acme", "over"))
 	require.ErrorIs(t, err, notifyq.ErrBacklogFull)
 	b.end(notifyq.StatusSent, "", ids...)
 	require.Eventually(t, func() bool { return one[int](b, "select room from @scheduling_limits('acme')") == 2 }, patience, poll)
+}
+
+func TestConcurrentBatchesShareTheRoomInABacklog(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	b.limitTenant("acme", notifyq.TenantLimits{Backlog: 150})
+	together(8, func(batch int) {
+		ns := make([]notifyq.Notification, 100)
+		for i := range ns {
+			ns[i] = tenantJob("acme", fmt.Sprint(batch, i))
+		}
+		if _, err := b.client.ScheduleMany(t.Context(), ns); err != nil {
+			t.Error(err)
+		}
+	})
+	require.Equal(t, 150, b.count("@notification_queue"))
 }
