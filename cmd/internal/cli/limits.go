@@ -29,6 +29,8 @@ func limitsCommand() command {
 					return explainMissingRoute(s.listLimits(ctx))
 				case len(args) != 2 || args[1] == "":
 					return usageError("expected an action and one tenant")
+				case args[1] == "*" && (args[0] == "set" || args[0] == "pause"): // it means all tenants in API_KEYS
+					return usageError("limits apply to one tenant, and * is not a wildcard")
 				}
 				return s.limitsAction(ctx, args[0], args[1], change, reason)
 			}

@@ -21,5 +21,6 @@ func TestLimitsSetChangesOnlyTheGivenLimits(t *testing.T) {
 	for _, bad := range []string{"-reason=r", "-rate=NaN", "-horizon=1ms", "-horizon=730", "-horizon=-1d", "-daily=5", "-weight=101", "-backlog="} {
 		require.Equal(t, exitUsage, l.run(t, "limits", "set", "acme", bad, "-reason", "r").code, bad)
 	}
+	require.Equal(t, exitUsage, l.run(t, "limits", "pause", "*", "-reason", "r").code)
 	require.Contains(t, l.ok(t, "limits"), "No tenant has limits.")
 }
