@@ -32,7 +32,7 @@ func (c *Client) withUsageCause(ctx context.Context, job *Job, at *store.Situati
 	var cause Cause
 	switch p := delay.Quota; {
 	case p != nil && job.NextAttemptAt.Before(p.End):
-		cause = quotaCause(job.Channel, p)
+		cause = quotaCause(job.Channel, p, at.Ahead)
 	case !delay.RateUntil.IsZero() && !limits.Paused() && !job.NextAttemptAt.After(at.Now):
 		cause = Cause{
 			Code: CauseTenantRate, Until: utc(delay.RateUntil), Do: "To send the job sooner, raise the tenant's rate limit.",
@@ -44,8 +44,11 @@ func (c *Client) withUsageCause(ctx context.Context, job *Job, at *store.Situati
 	return append(slices.DeleteFunc(causes, func(c Cause) bool { return c.Code == CauseBehind || c.Code == CauseNext }), cause), nil
 }
 
-func quotaCause(channel Channel, p *tenant.Period) Cause {
+func quotaCause(channel Channel, p *tenant.Period, ahead int) Cause {
 	text := fmt.Sprintf("The tenant has used its %s %s quota of %d. The job waits until %s.", p.Name, channel, p.Limit, clock(p.End))
+	if int64(ahead) >= p.Limit {
+		text += " The jobs ahead of it can fill the next period too, so it may wait longer."
+	}
 	if p.Sent < p.Limit {
 		text += " The quota includes " + count(int(p.Reserved), "job") + " in flight or with an unknown outcome."
 	}

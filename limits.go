@@ -9,7 +9,8 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// Limits manages the stored limits of tenants. Scheduling sees a change immediately, and workers within two seconds.
+// Limits manages the stored limits of tenants. A change applies immediately to new jobs, and within two seconds to jobs
+// that are already due.
 type Limits struct{ c *Client }
 
 // Limits returns a handle for tenant limits. A client returned by [Client.ForTenant] can only read its own tenant's limits.

@@ -12,7 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 )
 
-// TenantState holds the current use of some tenants' rates and quotas. The caller adds an empty entry for each one to read.
+// TenantState holds the current use of some tenants' rates and quotas. The caller adds an entry for each one to read.
 type TenantState struct {
 	Now    time.Time // by the database's clock
 	Rates  map[string]*RateBucket
@@ -31,17 +31,41 @@ type RateBucket struct {
 type QuotaKey struct{ Tenant, Channel string }
 
 // QuotaUse holds what counts against a quota.
+//
+// Unknown outcomes can leave thousands of idle reservations in a month, and reading them all would slow every admission.
+// While the quota has room even if they all count, Reservations omits the idle ones that do not belong to Jobs.
 type QuotaUse struct {
+	Limit Quota       // set by the caller
+	Jobs  []uuid.UUID // the jobs to admit; set by the caller
+
 	Sent         map[Day]int64 // includes every day of the current month
 	Reservations []QuotaReservation
+	idle         map[Day]int64
+}
+
+// needsIdle reports whether the omitted reservations could fill the quota.
+func (u *QuotaUse) needsIdle(today Day) bool {
+	mayFill := func(limit int64, first Day) bool {
+		used := int64(len(u.Jobs) + len(u.Reservations))
+		for _, counts := range []map[Day]int64{u.Sent, u.idle} {
+			for day, n := range counts {
+				if day >= first {
+					used += n
+				}
+			}
+		}
+		return limit > 0 && used >= limit
+	}
+	return len(u.idle) > 0 && (mayFill(u.Limit.Daily, today) || mayFill(u.Limit.Monthly, today.FirstOfMonth()))
 }
 
 // QuotaReservation is a job's share of a quota. Whether it still counts is derived from the job, so the statements that
 // end a claim need not release it, and cannot leak it.
 type QuotaReservation struct {
 	QuotaKey
-	JobID, Token uuid.UUID
-	Day          Day
+	JobID uuid.UUID
+	Token uuid.UUID // zero if the reservation is idle: it has outlasted its claim
+	Day   Day
 	// RedriveCount and Attempt identify the first attempt that it covers.
 	RedriveCount int32
 	Attempt      int16
@@ -73,7 +97,7 @@ on conflict (tenant) do update
        urgent_until = excluded.urgent_until`)
 
 // Usage and reservations must be read in one snapshot, because recording a job moves it from one to the other.
-var quotaUseSQL = register(`
+const quotaUseTemplate = `
 select u.day - date 'epoch', sum(u.sent)::bigint, null::uuid, null::uuid, 0, 0::smallint, false, false, null::timestamptz
   from (select u.day, u.sent from @tenant_usage u
          where u.tenant = $1 and u.day >= (statement_timestamp() at time zone 'UTC')::date - 31 and u.channel = $2
@@ -87,23 +111,43 @@ select r.day - date 'epoch', 0, r.job_id, r.claim_token, r.redrive_count, r.atte
                   and a.class in ('ambiguous', 'timeout', 'panic', 'lease_expired') offset 0)
            and not exists (select from @notification_outcomes o where o.id = r.job_id and o.status = {sent} offset 0),
        coalesce(q.locked_at, q.next_attempt_at)
-  from @quota_reservations r
-  left join lateral (select q.claim_token, q.locked_at, q.next_attempt_at from @notification_queue q where q.id = r.job_id offset 0) q on true
- where r.tenant = $1 and r.channel = $2`)
+  from ({reservations}) r
+  left join lateral (select q.claim_token, q.locked_at, q.next_attempt_at from @notification_queue q where q.id = r.job_id offset 0) q on true`
+
+const (
+	ofQuotaSQL           = ` from @quota_reservations r where r.tenant = $1 and r.channel = $2`
+	quotaReservationsSQL = `select r.day, r.job_id, r.claim_token, r.redrive_count, r.attempt` + ofQuotaSQL
+	idleTokenSQL         = `'00000000-0000-0000-0000-000000000000'::uuid`
+)
+
+var (
+	fullQuotaUseSQL = register(quotaUseTemplate, "{reservations}", quotaReservationsSQL)
+	quotaUseSQL     = register(quotaUseTemplate+`
+union all
+select r.day - date 'epoch', count(*), null, `+idleTokenSQL+`, 0, 0::smallint, false, false, null
+ `+ofQuotaSQL+` and r.claim_token = `+idleTokenSQL+` group by r.day`,
+		"{reservations}", quotaReservationsSQL+` and r.claim_token > `+idleTokenSQL+`
+        union all
+        select r.* from unnest($3::uuid[]) as j(id)
+         cross join lateral (`+quotaReservationsSQL+` and r.claim_token = `+idleTokenSQL+` and r.job_id = j.id offset 0) r`)
+)
 
 func (u *QuotaUse) scan(key QuotaKey, rows pgx.Rows) error {
-	*u = QuotaUse{Sent: make(map[Day]int64)}
+	u.Sent, u.idle, u.Reservations = make(map[Day]int64), make(map[Day]int64), nil
 	for rows.Next() {
-		var sent int64
+		var count int64
 		var job, token pgtype.UUID
 		r := QuotaReservation{QuotaKey: key}
-		if err := rows.Scan(&r.Day, &sent, &job, &token, &r.RedriveCount, &r.Attempt, &r.InFlight, &r.Unknown, moment{&r.ActiveAt}); err != nil {
+		if err := rows.Scan(&r.Day, &count, &job, &token, &r.RedriveCount, &r.Attempt, &r.InFlight, &r.Unknown, moment{&r.ActiveAt}); err != nil {
 			return err
 		}
-		if r.JobID, r.Token = job.Bytes, token.Bytes; job.Valid {
+		switch r.JobID, r.Token = job.Bytes, token.Bytes; {
+		case job.Valid:
 			u.Reservations = append(u.Reservations, r)
-		} else {
-			u.Sent[r.Day] = sent
+		case token.Valid:
+			u.idle[r.Day] = count
+		default:
+			u.Sent[r.Day] = count
 		}
 	}
 	return rows.Err()
@@ -116,14 +160,35 @@ func (s *Store) queueTenantState(b *pgx.Batch, state *TenantState) {
 		})
 	}
 	for key, use := range state.Quotas {
-		b.Queue(s.sql(quotaUseSQL), key.Tenant, key.Channel).Query(func(rows pgx.Rows) error { return use.scan(key, rows) })
+		b.Queue(s.sql(quotaUseSQL), key.Tenant, key.Channel, uuids(use.Jobs)).Query(func(rows pgx.Rows) error { return use.scan(key, rows) })
 	}
 	b.Queue(`select statement_timestamp()`).QueryRow(func(row pgx.Row) error { return row.Scan(moment{&state.Now}) })
 }
 
+// queueNearlyFull queues a complete read of each quota that needs its idle reservations.
+func (s *Store) queueNearlyFull(b *pgx.Batch, state *TenantState) {
+	for key, use := range state.Quotas {
+		if use.needsIdle(DayOf(state.Now)) {
+			b.Queue(s.sql(fullQuotaUseSQL), key.Tenant, key.Channel).Query(func(rows pgx.Rows) error { return use.scan(key, rows) })
+		}
+	}
+}
+
+func (t *TenantState) nearlyFull() bool {
+	for _, use := range t.Quotas {
+		if use.needsIdle(DayOf(t.Now)) {
+			return true
+		}
+	}
+	return false
+}
+
 // ReadTenantState fills in state without taking locks.
 func (s *Store) ReadTenantState(ctx context.Context, pool *pgxpool.Pool, state *TenantState) error {
-	return pinnedRead(ctx, pool, func(b *pgx.Batch) { s.queueTenantState(b, state) })
+	if err := pinnedRead(ctx, pool, func(b *pgx.Batch) { s.queueTenantState(b, state) }); err != nil || !state.nearlyFull() {
+		return err
+	}
+	return pinnedRead(ctx, pool, func(b *pgx.Batch) { s.queueNearlyFull(b, state) })
 }
 
 var quotaReservationColumns = columns[QuotaReservation]{
@@ -141,8 +206,11 @@ insert into @quota_reservations ({columns})
 select r.tenant, r.channel, r.claim_token, r.job_id, date 'epoch' + r.day, r.redrive_count, r.attempt
   from unnest({arrays}) as r({columns})`, quotaReservationColumns.parts(1)...)
 
-// A job has at most one reservation.
-var releaseQuotaSQL = register(`delete from @quota_reservations r where r.tenant = any($1::text[]) and r.job_id = any($2::uuid[])`)
+var releaseQuotaSQL = register(`
+delete from @quota_reservations r using unnest({arrays}) as k({columns})
+ where `+sameReservationSQL, quotaReservationColumns.parts(1)...)
+
+const sameReservationSQL = `r.tenant = any(array[k.tenant]) and r.channel = k.channel and r.claim_token = k.claim_token and r.job_id = k.job_id`
 
 // Claimed jobs move too, because they may be waiting in a worker behind the refused jobs. COALESCE keeps the planner from
 // using an index on the due time.
@@ -182,6 +250,11 @@ func (s *Store) AdmitTenants(ctx context.Context, pool *pgxpool.Pool, state *Ten
 		read.Queue(s.sql(lockKeysSQL), locks)
 		s.queueTenantState(read, state)
 		err := conn.SendBatch(ctx, read).Close()
+		if err == nil && state.nearlyFull() {
+			read = &pgx.Batch{}
+			s.queueNearlyFull(read, state)
+			err = conn.SendBatch(ctx, read).Close()
+		}
 		if err == nil {
 			err = conn.SendBatch(ctx, s.admissionWrites(state, decide())).Close()
 		}
@@ -198,9 +271,7 @@ func (s *Store) admissionWrites(state *TenantState, c QuotaChanges) *pgx.Batch {
 		b.Queue(s.sql(saveRateBucketSQL), tenant, r.Rate, r.Tokens, optionalTime(r.FilledAt), optionalTime(r.RetryAt), optionalTime(r.UrgentUntil))
 	}
 	if len(c.Delete) > 0 {
-		b.Queue(s.sql(releaseQuotaSQL), 
-			column(c.Delete, func(r *QuotaReservation) pgtype.Text { return text(r.Tenant) }),
-			column(c.Delete, func(r *QuotaReservation) pgtype.UUID { return pgUUID(r.JobID) }))
+		b.Queue(s.sql(releaseQuotaSQL), quotaReservationColumns.args(c.Delete)...)
 	}
 	if len(c.Insert) > 0 {
 		b.Queue(s.sql(reserveQuotaSQL), quotaReservationColumns.args(c.Insert)...)
@@ -212,14 +283,14 @@ func (s *Store) admissionWrites(state *TenantState, c QuotaChanges) *pgx.Batch {
 	return b
 }
 
-// Admissions delete obsolete reservations, so this finds only the last few of a tenant that has stopped sending.
+// Admissions delete obsolete reservations, so this finds only idle ones and the last few of a tenant that has stopped sending.
 var pruneQuotaSQL = register(`
 with k as materialized (
-    select r.tenant, r.job_id from @quota_reservations r
+    select r.tenant, r.channel, r.claim_token, r.job_id from @quota_reservations r
      where r.day < (statement_timestamp() at time zone 'UTC')::date - 31
      order by r.tenant, r.channel limit $1 for update skip locked
 )
-delete from @quota_reservations r using k where r.tenant = any(array[k.tenant]) and r.job_id = any(array[k.job_id])`)
+delete from @quota_reservations r using k where ` + sameReservationSQL)
 
 // PruneQuotaReservations deletes up to limit reservations that are older than any quota period.
 func (s *Store) PruneQuotaReservations(ctx context.Context, pool *pgxpool.Pool, limit int) (deleted int, err error) {

@@ -19,6 +19,9 @@ func DayOf(t time.Time) Day { return Day(t.Truncate(24*time.Hour).Unix() / secon
 // Start returns the midnight at which the day begins.
 func (d Day) Start() time.Time { return time.Unix(int64(d)*secondsPerDay, 0).UTC() }
 
+// FirstOfMonth returns the first day of d's month.
+func (d Day) FirstOfMonth() Day { return d - Day(d.Start().Day()-1) }
+
 // DailyUsage is the number of a tenant's jobs that were sent on one channel and day.
 type DailyUsage struct {
 	Day             Day

@@ -20,11 +20,15 @@ func TestUsageStatementsUseTheirIndexes(t *testing.T) {
 		"promote": {sql: p.store.sql(promoteSQL), args: []any{uuids(p.ids()), time.Now()}, reads: []string{queue}},
 		"prune":   {sql: p.store.sql(pruneQuotaSQL), args: []any{planBatch}, reads: []string{reserved}, walks: true},
 		"release": {
-			sql: p.store.sql(releaseQuotaSQL), args: []any{[]string{"a"}, uuids(p.ids())},
-			reads: []string{reserved}, bounds: map[string]string{reserved: "tenant = "},
+			sql: p.store.sql(releaseQuotaSQL), args: quotaReservationColumns.args(make([]QuotaReservation, planBatch)),
+			reads: []string{reserved}, bounds: map[string]string{reserved: "job_id = "},
 		},
 		"quota": {
-			sql: p.store.sql(quotaUseSQL), args: []any{"a", "EMAIL"},
+			sql: p.store.sql(quotaUseSQL), args: []any{"a", "EMAIL", uuids(p.ids())},
+			reads: []string{totals, log, reserved, queue, "notification_attempts_pkey", "notification_outcomes_pkey"},
+		},
+		"full quota": {
+			sql: p.store.sql(fullQuotaUseSQL), args: []any{"a", "EMAIL"},
 			reads: []string{totals, log, reserved, queue, "notification_attempts_pkey", "notification_outcomes_pkey"},
 		},
 	})

@@ -1,6 +1,7 @@
 package tenant
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/google/uuid"
@@ -36,8 +37,10 @@ func StateFor(requests ...Request) *store.TenantState {
 		if r.Limits.Rate > 0 {
 			state.Rates[r.Tenant] = &store.RateBucket{}
 		}
-		if r.Limits.Quotas[r.Channel] != (store.Quota{}) {
-			state.Quotas[r.quotaKey()] = &store.QuotaUse{}
+		if limit := r.Limits.Quotas[r.Channel]; limit != (store.Quota{}) {
+			use := cmp.Or(state.Quotas[r.quotaKey()], &store.QuotaUse{Limit: limit})
+			use.Jobs = append(use.Jobs, r.ID)
+			state.Quotas[r.quotaKey()] = use
 		}
 	}
 	return state
@@ -54,12 +57,13 @@ func Decide(state *store.TenantState, requests []Request, refunds map[string]int
 			buckets[r.Tenant] = newBucket(state.Rates[r.Tenant], r.Limits.Rate, refunds[r.Tenant], state.Now)
 		}
 		if use := state.Quotas[key]; use != nil && quotas[key] == nil {
-			quotas[key] = newQuota(use, r.Limits.Quotas[r.Channel], state.Now, &changes)
+			quotas[key] = newQuota(use, state.Now, &changes)
 		}
 		r.decide(buckets[r.Tenant], quotas[key], random)
 	}
 	for _, q := range quotas {
 		q.promote()
+		q.markIdle()
 	}
 	return changes
 }

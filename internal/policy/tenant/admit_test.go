@@ -34,9 +34,9 @@ func TestQuotaCountsItsPeriod(t *testing.T) {
 			sent: sent{today: 1}, reserved: store.QuotaReservation{JobID: job, Day: today - 1, Unknown: true}, until: tomorrow,
 		},
 	} {
-		use := &store.QuotaUse{Sent: c.sent, Reservations: []store.QuotaReservation{c.reserved}}
+		use := &store.QuotaUse{Limit: store.Quota{Daily: 1, Monthly: 5}, Sent: c.sent, Reservations: []store.QuotaReservation{c.reserved}}
 		var until time.Time
-		if p := newQuota(use, store.Quota{Daily: 1, Monthly: 5}, leapNoon, &store.QuotaChanges{}).full(job); p != nil {
+		if p := newQuota(use, leapNoon, &store.QuotaChanges{}).full(job); p != nil {
 			until = p.End
 		}
 		require.Equal(t, c.until, until, name)

@@ -20,7 +20,7 @@ func (*Limits) Applies(job *store.Claimed) bool {
 
 // Decide releases the jobs of held tenants, and refunds the retry time of jobs that were held before.
 func (ls *Limits) Decide(ctx context.Context, now time.Time, jobs []*gate.Job) error {
-	if err := ls.Refresh(ctx); err != nil {
+	if err := ls.refreshFor(ctx, jobs); err != nil {
 		return err
 	}
 	var ids, tokens []uuid.UUID

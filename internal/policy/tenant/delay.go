@@ -23,13 +23,13 @@ func DelayOf(
 	if !Metered(l, channel) {
 		return d, nil
 	}
-	r := Request{Claimed: &store.Claimed{Tenant: l.Tenant, Channel: channel}, Limits: l}
+	r := Request{Claimed: &store.Claimed{ID: job, Tenant: l.Tenant, Channel: channel}, Limits: l}
 	state := StateFor(r)
 	if err := s.ReadTenantState(ctx, pool, state); err != nil {
 		return d, err
 	}
 	if use := state.Quotas[r.quotaKey()]; use != nil {
-		d.Quota = newQuota(use, l.Quotas[channel], state.Now, &store.QuotaChanges{}).full(job)
+		d.Quota = newQuota(use, state.Now, &store.QuotaChanges{}).full(job)
 	}
 	if stored := state.Rates[l.Tenant]; stored != nil {
 		b := newBucket(stored, l.Rate, 0, state.Now)
@@ -45,33 +45,42 @@ func DelayOf(
 func Waiting(
 	ctx context.Context, s *store.Store, pool *pgxpool.Pool, limits []store.TenantLimits,
 ) (quotas []store.QuotaKey, rates []string, err error) {
+	state, err := readState(ctx, s, pool, limits)
+	if err != nil {
+		return nil, nil, err
+	}
+	quotas, rates = waiting(state)
+	return quotas, rates, nil
+}
+
+func readState(ctx context.Context, s *store.Store, pool *pgxpool.Pool, limits []store.TenantLimits) (*store.TenantState, error) {
 	state := StateFor()
 	for _, l := range limits {
 		if l.Rate > 0 {
 			state.Rates[l.Tenant] = &store.RateBucket{}
 		}
-		for channel := range l.Quotas {
-			state.Quotas[store.QuotaKey{Tenant: l.Tenant, Channel: channel}] = &store.QuotaUse{}
+		for channel, limit := range l.Quotas {
+			state.Quotas[store.QuotaKey{Tenant: l.Tenant, Channel: channel}] = &store.QuotaUse{Limit: limit}
 		}
 	}
 	if len(state.Rates)+len(state.Quotas) == 0 {
-		return nil, nil, nil
+		return state, nil
 	}
-	if err := s.ReadTenantState(ctx, pool, state); err != nil {
-		return nil, nil, err
-	}
-	for _, l := range limits {
-		if b := (bucket{RateBucket: state.Rates[l.Tenant]}); l.Rate > 0 && b.saturated(state.Now) {
-			rates = append(rates, l.Tenant)
-		}
-		for channel, limit := range l.Quotas {
-			key := store.QuotaKey{Tenant: l.Tenant, Channel: channel}
-			if newQuota(state.Quotas[key], limit, state.Now, &store.QuotaChanges{}).blocksAll() {
-				quotas = append(quotas, key)
-			}
+	return state, s.ReadTenantState(ctx, pool, state)
+}
+
+func waiting(state *store.TenantState) (quotas []store.QuotaKey, rates []string) {
+	for tenant, stored := range state.Rates {
+		if b := (bucket{RateBucket: stored}); b.saturated(state.Now) {
+			rates = append(rates, tenant)
 		}
 	}
-	return quotas, rates, nil
+	for key, use := range state.Quotas {
+		if newQuota(use, state.Now, &store.QuotaChanges{}).blocksAll() {
+			quotas = append(quotas, key)
+		}
+	}
+	return quotas, rates
 }
 
 // saturated allows for the time that a refused worker needs to try again.

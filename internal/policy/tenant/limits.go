@@ -6,6 +6,7 @@ package tenant
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -110,6 +111,30 @@ func (ls *Limits) Refresh(ctx context.Context) error {
 	}
 	ls.readAt, ls.since = began, now.Add(-commitMargin)
 	return nil
+}
+
+// refreshFor is like Refresh, but also reads the limits of jobs that became due after the last refresh. A change therefore
+// applies to every job that is scheduled after it.
+func (ls *Limits) refreshFor(ctx context.Context, jobs []*gate.Job) error {
+	if err := ls.Refresh(ctx); err != nil {
+		return err
+	}
+	ls.refreshing.Lock()
+	defer ls.refreshing.Unlock()
+	var tenants []string
+	for _, j := range jobs {
+		if j.NextAttemptAt.After(ls.since.Add(commitMargin)) {
+			tenants = append(tenants, j.Tenant)
+		}
+	}
+	if len(tenants) == 0 {
+		return nil
+	}
+	current, err := ls.Store.LimitsOfTenants(ctx, ls.Pool, slices.Compact(tenants))
+	if err == nil {
+		ls.Put(current...)
+	}
+	return err
 }
 
 // Put adds limits to the copy.

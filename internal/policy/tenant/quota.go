@@ -38,9 +38,9 @@ type quota struct {
 	refused  time.Time // the earliest due time of a refused job
 }
 
-func newQuota(use *store.QuotaUse, limit store.Quota, now time.Time, changes *store.QuotaChanges) *quota {
-	today := store.DayOf(now)
-	first := today - store.Day(now.UTC().Day()-1)
+func newQuota(use *store.QuotaUse, now time.Time, changes *store.QuotaChanges) *quota {
+	limit, today := use.Limit, store.DayOf(now)
+	first := today.FirstOfMonth()
 	q := &quota{now: now, changes: changes, reserved: make(map[uuid.UUID]*store.QuotaReservation), periods: [2]Period{
 		{Name: "monthly", Limit: limit.Monthly, first: first, End: first.Start().AddDate(0, 1, 0)},
 		{Name: "daily", Limit: limit.Daily, first: today, End: (today + 1).Start()},
@@ -100,6 +100,17 @@ func (q *quota) reserve(r *Request) {
 	}
 	q.changes.Insert = append(q.changes.Insert, next)
 	q.put(&next)
+}
+
+// markIdle clears the tokens of reservations whose claims have ended, so that later admissions only need to count them.
+func (q *quota) markIdle() {
+	for _, r := range q.reserved {
+		if !r.InFlight && r.Token != uuid.Nil {
+			q.changes.Delete = append(q.changes.Delete, *r)
+			r.Token = uuid.Nil
+			q.changes.Insert = append(q.changes.Insert, *r)
+		}
+	}
 }
 
 // refuse returns when to try again for a job that does not fit into p.

@@ -198,3 +198,58 @@ func TestTenantRateServesHighJobsFirst(t *testing.T) {
 	normal := slices.DeleteFunc(sent[:31], func(d notifyq.Delivery) bool { return d.Priority == notifyq.PriorityHigh })
 	require.Less(t, len(normal), 16)
 }
+
+func TestNewQuotaAppliesToTheNextJob(t *testing.T) {
+	t.Parallel()
+	b, _ := bundleAtMidnight(t)
+	b.meter(0, notifyq.Quota{})
+	c := accepting()
+	w := b.run(c)
+	b.await(b.schedule(ownedBy("acme")), notifyq.StatusSent) // the worker has just cached the limits
+	b.meter(0, notifyq.Quota{Daily: 3})
+	b.scheduleMany(20, ownedBy("acme"))
+	require.Eventually(t, func() bool { return len(c.all()) >= 3 }, patience, poll)
+	b.await(b.schedule(ownedBy("other")), notifyq.StatusSent)
+	require.NoError(t, w.drain())
+	require.Len(t, c.all(), 4)
+}
+
+func TestIdleReservationsCountTowardTheQuota(t *testing.T) {
+	t.Parallel()
+	for _, quota := range []notifyq.Quota{{Daily: 20}, {Monthly: 20}} {
+		b, _ := bundleAtMidnight(t)
+		b.meter(0, quota)
+		parked := b.scheduleMany(4, ownedBy("acme"), func(n *notifyq.Notification) { n.OnAmbiguous = notifyq.AmbiguousPark })
+		lost := provider(func(notifyq.Delivery) error { return notifyq.Ambiguous(errors.New("lost response")) })
+		require.NoError(t, notifyqtest.RunDue(t.Context(), b.Pool, b.config(lost)))
+		c := accepting()
+		send := func(n int) {
+			b.scheduleMany(n, ownedBy("acme"))
+			require.NoError(t, notifyqtest.RunDue(t.Context(), b.Pool, b.config(c)))
+		}
+		idle := func() int { return b.count("@quota_reservations where claim_token = $1", uuid.Nil) }
+		send(1)
+		require.Equal(t, 4, idle())
+
+		_, err := b.client.Redrive(t.Context(), parked[0], operator)
+		require.NoError(t, err)
+		b.exec("update @quota_reservations set job_id = $2 where job_id = $1", parked[1], uuid.New()) // as if retention had deleted the job
+		send(1)
+		require.Equal(t, 3, idle(), "with room to spare, only the redriven job's reservation is read")
+		send(30)
+		require.Equal(t, 2, idle())
+		require.Len(t, c.all(), 18)
+	}
+}
+
+func TestLagUnderAQuotaStartsWithItsPeriod(t *testing.T) {
+	t.Parallel()
+	b, today := bundleAtMidnight(t)
+	b.meter(5, notifyq.Quota{Daily: 3})
+	b.schedule(ownedBy("acme"))
+	b.exec("update @notification_queue set next_attempt_at = $1", today.Add(-12*time.Hour))
+	stats, err := b.client.Stats(t.Context())
+	require.NoError(t, err)
+	require.Positive(t, stats.QueueLag, "limits that are not reached do not hide lag")
+	require.Less(t, stats.QueueLag, time.Hour)
+}
