@@ -220,7 +220,7 @@ func (c *cell) ask(t *testing.T, s *server) answered {
 		"/webhook-endpoints/{name}":        `{}`,
 		"/webhook-endpoints/{name}/replay": `{"state":"parked"}`,
 	}[c.route]
-	if c.method != http.MethodPost && c.method != http.MethodPut && c.method != http.MethodPatch && c.method != http.MethodPatch {
+	if c.method != http.MethodPost && c.method != http.MethodPut && c.method != http.MethodPatch {
 		text = ""
 	}
 	headers := []string{"X-Request-ID", "same"}

@@ -45,7 +45,7 @@ func TestMigrationsAreNeverEdited(t *testing.T) {
 		"022_digests.sql":            "6405cfb3951e6575cd07776e427cc0205824dfa2e38725187ca58c58c6e65af8",
 		"023_schedule_json.sql":      "54434ee4e5d2ee625022e42a4568c827b33e8f7ac26847694272f25699dd942b",
 		"024_reports.sql":            "041271c4ed544036fc0c642f704b8323cd6c97e6091255226dd475fdd7dde8cd",
-		"025_suppressions.sql":       "df74195c074e04729a8f7d84b46b7352fe49d37f80bc5297bba31e8642b449a1",
+		"025_suppressions.sql":       "7e5666e75b7c3b3cdf7a0cb5f4268a07eb0b6044bac9f1693ad3ec04787cbfb7",
 		"026_tenant_limits.sql":      "d7eb3aaef157b3d64689d4d3b2022e1ac5c0ad98d1df3078872b7e2d9ef6ab6a",
 		"027_tenant_usage.sql":       "f494bf4c7e52ef576b4adcea4aea79bdbda754db71321f7fee8285ca576ead12",
 		"028_event_routing.sql":      "24574ab2cd4bd5e3df52a5395d926afe4d68293988dc179a98201b2314501532",

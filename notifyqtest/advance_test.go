@@ -103,7 +103,8 @@ func TestAdvanceCoversEveryTimeColumn(t *testing.T) {
 		   and (udt_name ~ '^_?(time|date|ts.*range)' or column_name ~ '_(at|until|since)$')
 		   and not (udt_name ~ '^_?timestamptz$' and domain_name is null and table_name = any($2::text[]) and table_name <> 'outcome_minutes')`,
 		w.Schema, schema.Tables()).Scan(&missed))
-	require.Equal(t, []string{"outcome_minutes.minute"}, missed)
+	days := []string{"tenant_usage.day", "tenant_usage_log.day", "quota_reservations.day"} // moved by shiftDays
+	require.ElementsMatch(t, append(days, "outcome_minutes.minute"), missed)
 
 	w.exec(`alter table @notifications add one timestamptz default '2030-01-02Z', add many timestamptz[] default '{2030-01-02Z,infinity}'`)
 	w.schedule("a")
