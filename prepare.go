@@ -74,14 +74,17 @@ func (w *Worker) prepare(ctx context.Context, j *engine.Job) engine.Prepared {
 }
 
 // checks returns the stored rules of the pre-send gate, in the order in which they apply.
-func (w *Worker) checks(pool *pgxpool.Pool) gate.Checks {
+func (w *Worker) checks(pool, lookups *pgxpool.Pool) gate.Checks {
 	return gate.Checks{
 		w.reportCheck(pool),
 		group.Check{Store: w.store, Pool: pool},
 		sensitive.Check{},
-		suppression.Check{Store: w.store, Pool: pool, Canonical: address.Canonical},
+		suppression.Check{Store: w.store, Pool: lookups, Canonical: address.Canonical},
 		digest.Check{Store: w.store, Pool: pool, Wake: func() { w.engine.Load().Wake() }},
-		&category.Check{Store: w.store, Pool: pool, Logger: w.cfg.Logger, UnsubscribeURL: w.cfg.UnsubscribeURL, Advanced: testmode.Get(&w.cfg).Advanced},
+		&category.Check{
+			Store: w.store, Pool: pool, Logger: w.cfg.Logger, Advanced: testmode.Get(&w.cfg).Advanced,
+			UnsubscribeURL: w.cfg.UnsubscribeURL, Canonical: address.Canonical,
+		},
 		fallback.Check{Store: w.store, Pool: pool}, // after quiet hours, because it cancels the primary
 		redrive.Check{Store: w.store, Pool: pool},
 	}

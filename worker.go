@@ -175,13 +175,14 @@ func (w *Worker) work(ctx context.Context, own *pgxpool.Pool) error {
 	cfg := w.engineConfig(own, events)
 	cfg.LoadPool, cfg.PayloadMemory = loads, w.cfg.PayloadMemoryBytes
 	if cfg.AdmitPool = own; len(w.cfg.RateLimits) == 0 {
-		// Deliveries wait for admissions, which therefore must not queue behind claims and outcomes. This pool connects
-		// only if a stored limit applies.
+		// Deliveries wait for admissions and suppression lookups, which therefore must not queue behind claims and
+		// outcomes. This pool connects on first use.
 		if cfg.AdmitPool, err = dbpool.OwnPool(ctx, w.pool, 1); err != nil {
 			return err
 		}
 		defer dbpool.ClosePool(cfg.AdmitPool, time.Second)
 	}
+	cfg.Checks = w.checks(own, cfg.AdmitPool)
 	entry := w.newEntry(own, cfg.Lanes)
 	cfg.CircuitChanged = entry.Changed
 	e := engine.New(cfg)
@@ -286,7 +287,7 @@ func (w *Worker) engineConfig(own *pgxpool.Pool, events *listen.Throttle) engine
 		cfg.Archive = w.cfg.Archive.take
 	}
 	cfg.Tenants = &tenant.Limits{Store: w.store, Pool: own}
-	if cfg.Checks = w.checks(own); w.cfg.Prepare != nil {
+	if w.cfg.Prepare != nil {
 		cfg.Prepare = w.prepare
 	}
 	cfg.Recorded = func() {

@@ -119,7 +119,7 @@ func (n *Node) assemble(ctx context.Context) (err error) {
 		}
 	}
 	n.health = health.New(checks)
-	inner, err := n.routes()
+	inner, err := n.routes() //nolint:contextcheck // simulated reports outlive this call
 	if err != nil {
 		return err
 	}

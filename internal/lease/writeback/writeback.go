@@ -73,12 +73,13 @@ func (w *Writer[T]) Add(item T) {
 	}
 }
 
-func (w *Writer[T]) take() []T {
+// take returns the next batch. It reuses the previous one, which the callbacks must not retain.
+func (w *Writer[T]) take(previous []T) []T {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	n := min(len(w.queue), batchSize)
-	batch := make([]T, n)
-	copy(batch, w.queue)
+	clear(previous)
+	batch := append(previous[:0], w.queue[:n]...)
 	rest := copy(w.queue, w.queue[n:])
 	clear(w.queue[rest:])
 	w.queue = w.queue[:rest]
@@ -114,7 +115,7 @@ func (w *Writer[T]) Loop(ctx context.Context) {
 			return
 		case <-w.signal:
 		}
-		for batch := w.take(); len(batch) > 0 && ctx.Err() == nil; batch = w.take() {
+		for batch := w.take(nil); len(batch) > 0 && ctx.Err() == nil; batch = w.take(batch) {
 			w.write(ctx, batch, false)
 		}
 		for _, item := range w.takeRetries() {

@@ -38,6 +38,8 @@ type Check struct {
 	Advanced time.Duration
 	// UnsubscribeURL is the base of unsubscribe links.
 	UnsubscribeURL string
+	// Canonical normalizes the address that a link suppresses.
+	Canonical func(channel, address string) string
 
 	linkKey atomic.Pointer[linkKey]
 

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"time"
 
-	"github.com/notifyq/notifyq/internal/intake/address"
 	"github.com/notifyq/notifyq/internal/policy/gate"
 	"github.com/notifyq/notifyq/internal/policy/optout"
 	"github.com/notifyq/notifyq/internal/store"
@@ -32,7 +31,7 @@ func (c *Check) unsubscribeURL(ctx context.Context, j *store.Claimed) (string, e
 		c.linkKey.Store(key)
 	}
 	return c.UnsubscribeURL + "/" + key.Seal(optout.Token{
-		JobID: j.ID, AddressHash: key.secret.Hash(address.Canonical(j.Channel, j.Recipient)),
+		JobID: j.ID, AddressHash: key.secret.Hash(c.Canonical(j.Channel, j.Recipient)),
 		Channel: j.Channel, Category: j.Category, Tenant: j.Tenant,
 	}), nil
 }
