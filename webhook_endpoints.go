@@ -37,6 +37,9 @@ type WebhookEndpoints struct{ c *Client }
 // every tenant's events, use [Client.Endpoints].
 func (c *Client) WebhookEndpoints() WebhookEndpoints { return WebhookEndpoints{c} }
 
+// Available reports whether ClientConfig.TenantWebhooks is set, so that endpoints can be created.
+func (ws WebhookEndpoints) Available() bool { return ws.configured() == nil }
+
 // WebhookEndpoint is a URL that receives one tenant's events.
 type WebhookEndpoint struct {
 	// EndpointStatus holds the name and health. Its Reason is "manual" after WebhookEndpoints.Disable.

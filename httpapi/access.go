@@ -25,7 +25,7 @@ func (a *api) authorize(c *call, r *http.Request, e *endpoint) error {
 		return forbidden(codeCrossOrigin, "Cross-origin browser requests must use a bearer token.")
 	case !id.allows(e.scope):
 		return forbidden(codeMissingScope, "This request requires the "+string(e.scope)+" scope.")
-	case e.allTenants && !id.AllTenants:
+	case !id.AllTenants && (e.allTenants || e.sharedWithTenants && !a.cfg.Client.WebhookEndpoints().Available()):
 		return forbidden(codeTenantKey, "This request requires access to all tenants, but your credentials are restricted to one.")
 	}
 	c.client, c.actor, c.allTenants = a.cfg.Client, id.Actor, id.AllTenants

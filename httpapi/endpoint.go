@@ -25,6 +25,8 @@ type endpoint struct {
 	scope Scope
 	// allTenants rejects callers that are restricted to a tenant.
 	allTenants bool
+	// sharedWithTenants is like allTenants, unless tenants can have webhook endpoints.
+	sharedWithTenants bool
 	// transfer marks an import or export, which streams rows and may take minutes.
 	transfer bool
 	// grouped marks calls that the client batches, so they need no connection slot.

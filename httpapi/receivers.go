@@ -26,7 +26,7 @@ func (a *api) receiversEndpoint() endpoint {
 				"the list starts with up to 1,000 of the operator's endpoints.",
 			Tags: []string{tagWebhooks},
 		},
-		scope: ScopeOperate,
+		scope: ScopeOperate, sharedWithTenants: true,
 		query: []parameter{
 			endpointOwnerParameter(),
 			{"allTenants", "List the endpoints of every tenant that the key can access, 100 per page", &huma.Schema{Type: huma.TypeBoolean}},
@@ -90,7 +90,7 @@ func (a *api) enableEndpoint() endpoint {
 				" while more is true.",
 			Tags: []string{tagWebhooks},
 		},
-		scope: ScopeOperate,
+		scope: ScopeOperate, sharedWithTenants: true,
 		query: []parameter{endpointOwnerParameter()},
 		body: &bodyType{
 			model: enableBody{}, example: `{"perSecond": 20, "reason": "the receiver is back"}`,

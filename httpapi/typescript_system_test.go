@@ -12,6 +12,7 @@ import (
 	"path"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -47,8 +48,12 @@ func TestSystemGeneratedTypeScriptClient(t *testing.T) {
 			}
 			if strings.EqualFold(method, http.MethodGet) {
 				a := s.get(t, strings.Replace(route, "{id}", failed, 1))
+				mediaType, _, _ := strings.Cut(a.header.Get("Content-Type"), ";")
+				if mediaType == "text/csv" {
+					a.body = strconv.Quote(a.body)
+				}
 				source = fmt.Appendf(source, "(%s) satisfies operations[%q]['responses'][%d]['content'][%q];\n",
-					a.body, op.OperationID, a.status, a.header.Get("Content-Type"))
+					a.body, op.OperationID, a.status, mediaType)
 			}
 		}
 	}

@@ -2,7 +2,7 @@
 import type { components, operations } from "./api";
 
 type Schemas = components["schemas"];
-type Body<Id extends keyof operations> = NonNullable<operations[Id]["requestBody"]>["content"]["application/json"];
+type Body<Id extends keyof operations> = NonNullable<operations[Id]["requestBody"]> extends { content: { "application/json": infer B } } ? B : never;
 
 const minimal: Body<"schedule-notification"> = { idempotencyKey: "k", recipient: "ann@example.com", channel: "EMAIL", payload: { any: 1 } };
 ({ notifications: [minimal, { ...minimal, sendAt: null, priority: null }] }) satisfies Body<"schedule-notifications">;
