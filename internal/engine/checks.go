@@ -19,6 +19,16 @@ func (j *Job) verdictOutdated(now time.Time) bool {
 	return j.MayBeDelivered || now.Sub(j.checkedAt) > gate.MaxAge
 }
 
+// takeRecheck reports whether j's verdict became too old while it was starting, for example in a frozen process. It does so
+// only once, or a slow database would keep the job from ever starting.
+func (j *Job) takeRecheck(now time.Time) bool {
+	if j.rechecked || now.Sub(j.checkedAt) <= gate.MaxAge || !j.lane.checks.Apply(j.Claimed) {
+		return false
+	}
+	j.rechecked = true
+	return true
+}
+
 // check sets the verdicts of the jobs that a check applies to.
 func (e *Engine) check(ctx context.Context, jobs []*Job) {
 	var asked []*Job
@@ -40,12 +50,11 @@ func (e *Engine) check(ctx context.Context, jobs []*Job) {
 	if err := e.cfg.Checks.Decide(ctx, now.Add(time.Duration(e.clockOffset.Load())).Round(0), claims); err != nil {
 		e.log.Warn("worker.gate_failed", "jobs", len(asked), "error", store.Describe(err))
 	}
-	now = time.Now() // a slow database must not make every verdict too old
 	for i, j := range asked {
 		if j.verdict.Quota == nil && claims[i].Quota != nil {
 			j.admittedAt = time.Time{} // an earlier admission did not count against the quota
 		}
-		j.verdict, j.checkedAt = claims[i].Verdict, now
+		j.verdict = claims[i].Verdict
 	}
 }
 

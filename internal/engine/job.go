@@ -42,7 +42,8 @@ type Job struct {
 	metered    bool      // its tenant's rate and quota have admitted it
 	late       bool      // its admission expired before it could start
 	screened   bool      // checked against the rate limit while waiting
-	checkedAt  time.Time // when it last passed the gate
+	rechecked  bool      // see takeRecheck
+	checkedAt  time.Time // when its last gate check began
 	verdict    gate.Verdict
 	preparing  bool
 

@@ -269,9 +269,11 @@ func (s *starter) start(jobs []*Job) {
 	}
 }
 
-// unready returns the jobs whose admission or lease ran short during a slow database call.
+// unready returns the jobs whose admission, lease or verdict ran short during a slow database call.
 func (s *starter) unready(jobs []*Job, now time.Time) []*Job {
-	return s.e.board.filter(jobs, func(j *Job) bool { return j.uncertain(now) || (!j.admittedAt.IsZero() && !j.admitted(now)) })
+	return s.e.board.filter(jobs, func(j *Job) bool {
+		return j.uncertain(now) || (!j.admittedAt.IsZero() && !j.admitted(now)) || j.takeRecheck(now)
+	})
 }
 
 // startAdmitted starts jobs that the rate limit has just admitted, and notes how long that took.
