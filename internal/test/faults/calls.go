@@ -103,7 +103,7 @@ func (s *system) checkEnd(r *report, e entry, calls []call, acceptances int, att
 	switch {
 	case e.Status == statusSent && acceptances == 0:
 		r.violate("lost", "job %s is marked sent, but the provider never accepted it", e.ID)
-	case e.Status == statusSent && e.Reason != notifyq.ReasonReported && !endedBy(calls, e, accepted, recognized):
+	case e.Status == statusSent && !settledByReport(e, calls) && !endedBy(calls, e, accepted, recognized):
 		r.violate("fence", "job %s is marked sent by attempt %d, which the provider did not accept", e.ID, e.Attempts)
 	case e.Status == statusFailed && e.Reason == "refused" && endedBy(calls, e, blamedOnce):
 		if !s.gateway.isPoisoned(e.ID) {
@@ -114,6 +114,11 @@ func (s *system) checkEnd(r *report, e entry, calls []call, acceptances int, att
 	case e.Status != statusSent && (last.ending == accepted || last.ending == recognized) && s.unrecorded(e.ID, last, attempts) == "":
 		r.violate("lost", "job %s was accepted from %s at %v and has status %d (%s)", e.ID, s.gateway.callers[last.who], last.time(), e.Status, e.Reason)
 	}
+}
+
+// settledByReport reports whether a delivery report made a job SENT. One that arrives during the call leaves no reason.
+func settledByReport(e entry, calls []call) bool {
+	return e.DeliveryState != "" && (e.Reason == notifyq.ReasonReported || endedBy(calls, e, unheard, unanswered))
 }
 
 // endedBy tells whether the provider answered the attempt that ended a job like this, before the end was written. The end of another

@@ -54,12 +54,13 @@ func (s *system) accountForLimits(r *report, jobs map[uuid.UUID]entry) {
 // What counts is when a delivery was admitted. One that was held up comes later than it counts for, and nobody knows by how much. All
 // of these are left out, which can only make windows emptier.
 func (s *system) admissions(calls []call) (admitted []time.Time) {
-	var last time.Time
+	var last call
 	for _, c := range calls {
-		if c.time().Sub(last) >= limitWindow+arrivalSlack && !s.wasHeldUp(c) {
+		unseenAttempt := c.attempt > last.attempt+1 // it could not connect, but may have taken the slot
+		if c.time().Sub(last.time()) >= limitWindow+arrivalSlack && !unseenAttempt && !s.wasHeldUp(c) {
 			admitted = append(admitted, c.time())
 		}
-		last = c.time()
+		last = c
 	}
 	return admitted
 }
