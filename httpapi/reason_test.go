@@ -24,14 +24,15 @@ func TestChangesNeedAReasonWhereTheServerAsksForOne(t *testing.T) {
 		}
 		target := strings.NewReplacer("{id}", nobodysID, "{channel}", "EMAIL", "{name}", "x", "{category}", "news", "{tenant}", "acme").Replace(e.Path)
 		required := map[string]string{
-			"/suppressions":                `"channel":"EMAIL","address":"r",`,
-			"/tenants/{tenant}/limits":     `"weight":2,`,
-			"/webhook-endpoints":           `"name":"x","url":"https://example.test",`,
-			"/webhook-endpoints/{name}":    `"events":[],`,
-			"/suppressions/remove":         `"address":"r",`,
-			"/policies/{category}":         `"limits":[],`,
-			"/notifications/cancel-by-key": `"idempotencyKey":"k",`,
-			"/recipients/erase":            `"recipient":"r",`, "/notifications/cancel": `"until":"2020-01-01T00:00:00Z",`,
+			"/suppressions":                    `"channel":"EMAIL","address":"r",`,
+			"/tenants/{tenant}/limits":         `"weight":2,`,
+			"/webhook-endpoints":               `"name":"x","url":"https://example.test",`,
+			"/webhook-endpoints/{name}":        `"events":[],`,
+			"/webhook-endpoints/{name}/replay": `"state":"parked",`,
+			"/suppressions/remove":             `"address":"r",`,
+			"/policies/{category}":             `"limits":[],`,
+			"/notifications/cancel-by-key":     `"idempotencyKey":"k",`,
+			"/recipients/erase":                `"recipient":"r",`, "/notifications/cancel": `"until":"2020-01-01T00:00:00Z",`,
 		}[e.Path]
 		because := func(reason string) answered {
 			query, text := "", `{`+required+`"reason":"`+reason+`"}`

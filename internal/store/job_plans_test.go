@@ -76,10 +76,11 @@ func (p *planTables) schedulePlans() map[string]planned {
 		answerIndexes = append(answerIndexes, i)
 	}
 	handoff := Handoff{Claimant: Claimant{Worker: "w", Token: uuid.New(), Lease: time.Minute}, Channels: []string{"EMAIL"}}
-	paused := []string{"Seq Scan on channel_states"} // a row for each channel that was ever paused
+	// channel_states has one row per channel.
+	rules := []string{"Seq Scan on channel_states", "suppressions_address", "tenant_endpoints_pkey", "tenant_limits_pkey"}
 	return map[string]planned{
-		"insert":    {sql: p.store.sql(insertSQL), args: insertArgs(jobs, answerIndexes, Handoff{}), free: true},
-		"hand over": {sql: p.store.sql(insertHandedOffSQL), args: insertArgs(jobs, answerIndexes, handoff), free: true, reads: paused},
+		"insert":    {sql: p.store.sql(insertSQL), args: insertArgs(jobs, answerIndexes, Handoff{}), free: true, reads: []string{"tenant_limits_pkey"}},
+		"hand over": {sql: p.store.sql(insertHandedOffSQL), args: insertArgs(jobs, answerIndexes, handoff), free: true, reads: rules},
 		"read back": {sql: p.store.sql(readBackSQL), args: readBackArgs(held), free: true, reads: []string{"notifications_idempotency"}},
 	}
 }

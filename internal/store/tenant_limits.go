@@ -64,7 +64,7 @@ func (s *Store) TenantLimits(ctx context.Context, q Querier, tenant string) (Ten
 
 var listTenantLimitsSQL = register(`
 select ` + tenantLimitColumnsSQL + ` from @tenant_limits l
- where l.tenant > $1 and ($3::text is null or l.tenant = $3)
+ where l.tenant > $1 and l.tenant between coalesce($3::text, '') and coalesce($3::text, repeat(chr(1114111), 17))
    and (l.paused_at is not null or l.quotas <> jsonb_build_object() or greatest(l.rate, l.backlog, l.weight, l.horizon_us) > 0)
  order by l.tenant limit $2`)
 

@@ -18,7 +18,7 @@ func limitsCommand() command {
 	return command{
 		name: "limits", args: "[show|set|pause|resume|delete TENANT]", summary: "list or change tenants' limits, or pause a tenant",
 		more:    "set changes only the given limits, and 0 removes one. delete removes all limits, including a pause.",
-		example: "notifyq limits set acme -rate 50 -daily EMAIL=10000",
+		example: "notifyq limits set acme -rate 50 -daily EMAIL=10000 -reason upgrade",
 		prepare: func(flags *flag.FlagSet) run {
 			change, reason := bindLimits(flags), bindReason(flags)
 			return func(s *session, ctx context.Context, args []string) error {

@@ -166,7 +166,7 @@ func TestBadValueIsNamedAndNotShown(t *testing.T) {
 		require.False(t, names[row.name], row.name)
 		names[row.name] = true
 	}
-	require.Len(t, names, 74)
+	require.Len(t, names, 78)
 }
 
 // What is not used today is tomorrow, and is printed at the start.

@@ -33,7 +33,7 @@ var joined = map[string]struct {
 	"internal/store/list.go":               {1, "parts that are constants, by which filters there are"},
 	"internal/store/erase.go":              {1, walks},
 	"internal/store/failures.go":           {1, walks},
-	"internal/store/forms.go":              {3, walks},
+	"internal/store/forms.go":              {4, walks},
 	"internal/store/health.go":             {1, walks},
 	"internal/store/redrive.go":            {1, walks},
 	"internal/store/redrives.go":           {1, walks},
