@@ -25,7 +25,7 @@ type task struct {
 	Limited      bool          `json:",omitempty"` // a limit per recipient; every recipient is another one
 	Gated        bool          `json:",omitempty"` // jobs have a group and a category
 	CategoryMax  int           `json:",omitempty"` // the category's hourly limit per recipient; 0: none
-	Suppressions int `json:",omitempty"` // entries on the suppression list
+	Suppressions int           `json:",omitempty"` // entries on the suppression list
 	Held         bool          `json:",omitempty"` // another transaction's snapshot is open meanwhile
 	Secure       bool          `json:",omitempty"` // SMTP uses STARTTLS and AUTH
 	Workers      int           `json:",omitempty"` // processes that share the work
