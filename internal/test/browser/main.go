@@ -73,7 +73,7 @@ func run(ctx context.Context, address, pictures, only string) (err error) {
 	if err != nil {
 		return err
 	}
-	serving := &http.Server{Handler: m.service(), ReadHeaderTimeout: 5 * time.Second}
+	serving := &http.Server{Handler: m.service(), ReadHeaderTimeout: 5 * time.Second} //nolint:contextcheck // handlers use the request's
 	go func() { _ = serving.Serve(listener) }()
 	defer func() { _ = serving.Close() }()
 	base := "http://" + listener.Addr().String() + prefix
