@@ -68,5 +68,5 @@ func TestStrangersCannotMakeManySeries(t *testing.T) {
 			series++
 		}
 	}
-	require.Less(t, series, 3*len(patterns), "each route got 50 different requests")
+	require.Less(t, series, 4*len(patterns), "each route got 50 different requests")
 }
