@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq/internal/store/schema"
@@ -42,7 +43,7 @@ func TestGrantsAreWhatTheStatementsNeedAndNoMore(t *testing.T) {
 	}
 	for _, right := range grantedRights(db.Schema) {
 		alter("revoke %s from %s", right)
-		require.NotEmpty(t, denied(t, conn, params), "nobody needs %s", right)
+		assert.NotEmpty(t, denied(t, conn, params), "nobody needs %s", right)
 		alter("grant %s to %s", right)
 	}
 	require.Empty(t, denied(t, conn, params))

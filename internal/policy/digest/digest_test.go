@@ -30,8 +30,9 @@ func TestDigestInheritsFromItsItems(t *testing.T) {
 	}
 	job := newJob(store.DigestBucket{}, items[1:])
 	require.Equal(t, store.NewJob{
-		Options: store.Options{Group: "g", TimeZone: "Asia/Tokyo", DigestSize: 2},
-		Key:     job.Key, Fingerprint: job.Fingerprint, Recipient: "newest", Priority: 3, MaxAttempts: 5, Park: true, ExpiresAt: time.Unix(20, 0),
+		LimitsChecked: true,
+		Options:       store.Options{Group: "g", TimeZone: "Asia/Tokyo", DigestSize: 2},
+		Key:           job.Key, Fingerprint: job.Fingerprint, Recipient: "newest", Priority: 3, MaxAttempts: 5, Park: true, ExpiresAt: time.Unix(20, 0),
 	}, job)
 	job = newJob(store.DigestBucket{}, items)
 	require.Empty(t, job.Group)
