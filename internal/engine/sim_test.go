@@ -27,10 +27,10 @@ func TestGeneratedDays(t *testing.T) {
 }
 
 // Throttling in fleets of slow workers, invoices behind a broken campaign, hangs with two slots or a shared rate, and
-// RetryAfter for a whole tenant.
+// RetryAfter for a whole tenant or provider.
 func TestDifficultDays(t *testing.T) {
 	t.Parallel()
-	for _, seed := range []uint64{5190, 4731, 2029, 2667, 1935, 2575, 6666, 1728} {
+	for _, seed := range []uint64{5190, 4731, 2029, 2667, 1935, 2575, 6666, 1728, 4892} {
 		simulateDays(t, seed, 1)
 	}
 }

@@ -212,8 +212,9 @@ func (b *Breaker) shouldOpen(s *state, c *Call, f *Failure) bool {
 	case f.Cause == Throttled:
 		return e.calls >= calls && lasted >= minThrottled && len(e.jobs) >= spread
 	case f.Wait > 0 && f.Scope == 0:
-		if !sparse {
-			calls *= 10 // RetryAfter is usually about one job
+		// RetryAfter is usually about one job, unless other scopes succeed meanwhile or a whole tenant keeps getting it.
+		if !sparse && (s.Kind < store.ScopeTenant || lasted < minThrottled) {
+			calls *= 10
 		}
 	case sparse:
 		calls = sparseOpenAfter << s.circuit.falseAlarms

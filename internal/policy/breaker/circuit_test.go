@@ -149,6 +149,16 @@ func TestRetryAfterForAWholeTenantOpensItsCircuit(t *testing.T) {
 	require.False(t, c.holds("b/v@y"))
 }
 
+func TestRetryAfterForEverythingOpensACircuitOnceItLasts(t *testing.T) {
+	t.Parallel()
+	c := newCalls()
+	for n, start := 0, c.now; c.now.Sub(start) <= minThrottled; n++ {
+		require.False(t, c.Gate(TraitsOf("a", "v@y"), low, c.now).Open)
+		c.Failed(c.to("a/N@N", n), Failure{Wait: time.Second})
+	}
+	require.True(t, c.holds("a/v@y"))
+}
+
 func TestOneFastCallClearsADestinationAfterTheProviderHung(t *testing.T) {
 	t.Parallel()
 	c := newCalls()
