@@ -8,6 +8,7 @@ package writeback
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -67,7 +68,8 @@ const batchSize = 2000
 type Writer[T any] struct {
 	cfg     Config[T]
 	mu      sync.Mutex
-	queue   []T
+	batches [][]T // all but the last are full
+	spare   []T   // an empty batch to reuse
 	retries []T // due for retry, one at a time
 	pending int // queued, waiting for their retry and being written
 	empty   chan struct{}
@@ -82,7 +84,11 @@ func New[T any](cfg Config[T]) *Writer[T] {
 // Add queues an item.
 func (w *Writer[T]) Add(item T) {
 	w.mu.Lock()
-	w.queue = append(w.queue, item)
+	if n := len(w.batches); n == 0 || len(w.batches[n-1]) == batchSize {
+		w.batches, w.spare = append(w.batches, w.spare), nil
+	}
+	last := &w.batches[len(w.batches)-1]
+	*last = append(*last, item)
 	w.pending++
 	w.mu.Unlock()
 	select {
@@ -93,14 +99,17 @@ func (w *Writer[T]) Add(item T) {
 
 // take returns the next batch. It reuses the previous one, which the callbacks must not retain.
 func (w *Writer[T]) take(previous []T) []T {
+	clear(previous)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	n := min(len(w.queue), batchSize)
-	clear(previous)
-	batch := append(previous[:0], w.queue[:n]...)
-	rest := copy(w.queue, w.queue[n:])
-	clear(w.queue[rest:])
-	w.queue = w.queue[:rest]
+	if cap(previous) > cap(w.spare) {
+		w.spare = previous[:0]
+	}
+	if len(w.batches) == 0 {
+		return nil
+	}
+	batch := w.batches[0]
+	w.batches = slices.Delete(w.batches, 0, 1)
 	return batch
 }
 
