@@ -1,11 +1,16 @@
 package engine
 
 import (
+	"context"
+	"log/slog"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/stretchr/testify/require"
 
+	"github.com/notifyq/notifyq/internal/policy/gate"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -29,4 +34,55 @@ func TestJobsAtTheGateKeepTheirPlace(t *testing.T) {
 	require.Empty(t, b.checked(now))
 	require.Zero(t, b.promised)
 	require.Equal(t, jobs, b.takeWaiting())
+}
+
+// oneClaim is a queue whose first claim returns all of its jobs.
+type oneClaim struct {
+	queue
+	jobs []store.Claimed
+}
+
+func (q *oneClaim) ClaimInTurn(context.Context, *pgxpool.Pool, store.Claimant, ...store.Lane) (jobs []store.Claimed, _ store.Turn, _ error) {
+	jobs, q.jobs = q.jobs, nil
+	return jobs, store.Turn{}, nil
+}
+
+// blockingCheck passes every job once it is closed.
+type blockingCheck chan struct{}
+
+func (blockingCheck) Applies(*store.Claimed) bool { return true }
+
+func (c blockingCheck) Decide(context.Context, time.Time, []*gate.Job) error {
+	<-c
+	return nil
+}
+
+func TestShutdownReleasesJobsAtTheGate(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		check, q := make(blockingCheck), &oneClaim{}
+		for range overlapFrom {
+			q.jobs = append(q.jobs, *jobOf("A", normal).Claimed)
+		}
+		e := New(Config{
+			Lanes: []LaneConfig{{Channel: "A", Concurrency: 2 * overlapFrom}}, Concurrency: 2 * overlapFrom, BatchSize: 1000,
+			PollInterval: time.Second, Lease: time.Minute, Checks: gate.Checks{check},
+			Logger: slog.New(slog.DiscardHandler), Random: func() float64 { return 0 },
+		})
+		e.calls, e.claimer.queue = t.Context(), q
+		ctx, stop := context.WithCancel(t.Context())
+		released := make(chan []*Job)
+		go func() {
+			e.claimer.loop(ctx)
+			released <- e.board.takeWaiting() // as Run does
+		}()
+		synctest.Wait()
+		require.Len(t, e.board.lanes[0].checking, overlapFrom)
+
+		stop()
+		e.board.drain()
+		synctest.Wait()
+		close(check)
+		require.Len(t, <-released, overlapFrom)
+	})
 }
