@@ -19,7 +19,7 @@ func (c *Client) CancelByKey(ctx context.Context, key string, op Operation) (job
 		return err
 	})
 	err = databaseError("cancel", err)
-	c.tell(err, "job.cancelled", job, op)
+	c.logOperation(err, "job.cancelled", job, op)
 	return job, err
 }
 

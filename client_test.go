@@ -55,7 +55,7 @@ func FuzzNotification(f *testing.F) {
 	})
 }
 
-// FuzzCursor: a cursor that is taken is the very one that was given out for that list, and a refusal tells nothing of it.
+// FuzzCursor checks that a cursor is accepted only exactly as issued for that list, and that errors do not quote it.
 func FuzzCursor(f *testing.F) {
 	tenant, other := "acme", "other"
 	lists := []store.Filter{{}, {Tenant: &tenant}, {Tenant: &other}, {RecipientKey: &tenant}, {Channel: &tenant}, {Status: new(int16)}}

@@ -35,12 +35,12 @@ func TestStepOfTheClockExpiresNothing(t *testing.T) {
 	require.Equal(t, first, c.next(t))
 	b.await(second, notifyq.StatusProcessing)
 	clock.Step(time.Hour)
-	c.answer(t, 2, nil)
+	c.respond(t, 2, nil)
 	b.await(first, notifyq.StatusSent)
 	require.Equal(t, 1, b.await(second, notifyq.StatusSent).AttemptCount)
 }
 
-// What passes while a claim waits for its turn is not the job's, whose time the database tells when the claim is made.
+// Time spent waiting for the claim lock must not be charged to the job, whose remaining time is read at the claim.
 func TestWaitForAClaimsTurnExpiresNothing(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -68,11 +68,11 @@ func TestStepOfTheClockAbandonsNoDelivery(t *testing.T) {
 	clock := &timing.Clock{}
 	c := newCourier()
 	late := make(chan error)
-	deaf := notifyq.ProviderFunc(func(context.Context, notifyq.Delivery) (notifyq.Receipt, error) { return notifyq.Receipt{}, <-late })
+	ignoresContext := notifyq.ProviderFunc(func(context.Context, notifyq.Delivery) (notifyq.Receipt, error) { return notifyq.Receipt{}, <-late })
 	cfg := b.config(c)
 	cfg.Lease = 16 * time.Second // it is looked at every 2 s
 	cfg.Providers["EMAIL"] = notifyq.ProviderConfig{Provider: c, Timeout: 14 * time.Second}
-	cfg.Providers["SMS"] = notifyq.ProviderConfig{Provider: deaf, Timeout: 50 * time.Millisecond}
+	cfg.Providers["SMS"] = notifyq.ProviderConfig{Provider: ignoresContext, Timeout: 50 * time.Millisecond}
 	ids := b.schedule(3)
 	b.start(cfg.WithClock(clock))
 	for range ids {
@@ -87,7 +87,7 @@ func TestStepOfTheClockAbandonsNoDelivery(t *testing.T) {
 	b.awaitLogged("provider.stuck", 1) // the watchdog has looked
 	late <- nil
 	require.Eventually(t, func() bool { return leases().After(before) }, patience, poll)
-	c.answer(t, len(ids), nil)
+	c.respond(t, len(ids), nil)
 	for _, id := range ids {
 		b.await(id, notifyq.StatusSent)
 	}
@@ -112,8 +112,8 @@ func TestStepOfTheClockEndsNoLongDelivery(t *testing.T) {
 	before := lease()
 	clock.Step(time.Hour)
 	require.Eventually(t, func() bool { return lease().After(before) }, patience, poll, "it is asked about at once")
-	<-time.After(1100 * time.Millisecond) // what the database has to answer in, and the watchdog
-	c.answer(t, 1, nil)
+	<-time.After(1100 * time.Millisecond) // the database's time to respond, plus the watchdog
+	c.respond(t, 1, nil)
 	require.Equal(t, 1, b.await(id, notifyq.StatusSent).AttemptCount)
 	require.Empty(t, b.logged("job.cut_off"))
 }
@@ -152,7 +152,7 @@ func TestLongDeliveryWhoseJobWasLostInASleepEndsAtOnce(t *testing.T) {
 	case <-time.After(patience):
 		require.FailNow(t, "the delivery continues although another worker has the job")
 	}
-	second.answer(t, 1, nil)
+	second.respond(t, 1, nil)
 	require.Equal(t, 2, b.await(id, notifyq.StatusSent).AttemptCount)
 }
 
@@ -197,7 +197,7 @@ func TestStepOfTheClockAbandonsNoEvent(t *testing.T) {
 	before := leases()
 	clock.Step(time.Hour)
 	require.Eventually(t, func() bool { return leases().After(before) }, patience, poll)
-	p.answer(t, events, nil)
+	p.respond(t, events, nil)
 	require.Eventually(t, func() bool {
 		return one[int](b, `select count(*) from @outbox_events where published_at is not null`) == events
 	}, patience, poll)
@@ -248,16 +248,16 @@ func claimTurn(schema, channel string) int64 {
 	return int64(h.Sum64())
 }
 
-// untilMended says that it is misconfigured until it is mended, and counts its calls.
-type untilMended struct {
-	mended atomic.Bool
-	calls  atomic.Int64
+// untilFixed returns a misconfiguration error until it is fixed, and counts its calls.
+type untilFixed struct {
+	fixed atomic.Bool
+	calls atomic.Int64
 }
 
 // Deliver implements Provider.
-func (u *untilMended) Deliver(context.Context, notifyq.Delivery) (notifyq.Receipt, error) {
+func (u *untilFixed) Deliver(context.Context, notifyq.Delivery) (notifyq.Receipt, error) {
 	u.calls.Add(1)
-	if u.mended.Load() {
+	if u.fixed.Load() {
 		return notifyq.Receipt{}, nil
 	}
 	return notifyq.Receipt{}, notifyq.Misconfigured(errNo)
@@ -266,7 +266,7 @@ func (u *untilMended) Deliver(context.Context, notifyq.Delivery) (notifyq.Receip
 func TestMisconfiguredProviderIsPausedForLongerAndLonger(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
-	p := &untilMended{}
+	p := &untilFixed{}
 	const first = 40 * time.Millisecond
 	cfg := b.config(p).WithFirstPause(first)
 	cfg.Concurrency = 4
@@ -276,9 +276,9 @@ func TestMisconfiguredProviderIsPausedForLongerAndLonger(t *testing.T) {
 	const pauses = 4
 	b.awaitLogged("provider.misconfigured", pauses)
 	calls, took := p.calls.Load(), time.Since(began)
-	p.mended.Store(true)
+	p.fixed.Store(true)
 	for _, id := range ids { // it comes back by itself
-		require.Equal(t, 1, b.await(id, notifyq.StatusSent).AttemptCount, "nobody's attempts are used up")
+		require.Equal(t, 1, b.await(id, notifyq.StatusSent).AttemptCount, "misconfiguration uses no attempts")
 	}
 	// A slow probe can outlast a pause, so the log may skip one. A doubled pause is the first plus all that have passed.
 	var opened time.Time
@@ -295,8 +295,8 @@ func TestMisconfiguredProviderIsPausedForLongerAndLonger(t *testing.T) {
 	require.Zero(t, one[int](b, `select count(*) from @notification_attempts`))
 }
 
-// Nothing else tells an operator what to mend: the provider's words are in no log.
-func TestJobTellsWhyItsProviderIsMisconfigured(t *testing.T) {
+// Provider error text is never logged, so the job is the only place where an operator can see what to fix.
+func TestJobRecordsMisconfigurationError(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	c := newCourier()
@@ -308,7 +308,7 @@ func TestJobTellsWhyItsProviderIsMisconfigured(t *testing.T) {
 	b.start(cfg)
 	require.Equal(t, ids[0], c.next(t))
 	const why = "401: the key was revoked"
-	c.answer(t, 1, notifyq.Misconfigured(errors.New(why+"\x00"+strings.Repeat("!", 5000))))
+	c.respond(t, 1, notifyq.Misconfigured(errors.New(why+"\x00"+strings.Repeat("!", 5000))))
 	job := b.await(ids[0], notifyq.StatusPending)
 	require.True(t, strings.HasPrefix(job.LastError, why), job.LastError)
 	require.Len(t, job.LastError, 2048)
@@ -326,7 +326,7 @@ func TestJobTellsWhyItsProviderIsMisconfigured(t *testing.T) {
 func TestMisconfiguredProviderKeepsNoJobsFromOtherWorkers(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
-	cfg := b.config(&untilMended{}).WithFirstPause(time.Hour)
+	cfg := b.config(&untilFixed{}).WithFirstPause(time.Hour)
 	cfg.Concurrency = 1
 	ids := b.schedule(10)
 	b.start(cfg)
@@ -347,7 +347,7 @@ func TestMisconfiguredChannelDoesNotPauseAnother(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	cfg := b.config(&notifyqtest.Provider{}).WithFirstPause(time.Hour)
-	cfg.Providers["SMS"] = notifyq.ProviderConfig{Provider: &untilMended{}}
+	cfg.Providers["SMS"] = notifyq.ProviderConfig{Provider: &untilFixed{}}
 	text := b.schedule(1, sms)[0]
 	b.start(cfg)
 	b.awaitLogged("provider.misconfigured", 1)
@@ -360,7 +360,7 @@ func TestMisconfiguredChannelDoesNotPauseAnother(t *testing.T) {
 // Any other result of a probe, even an ordinary failure, closes the circuit of a misconfigured provider.
 func TestChannelRunsAsBeforeOnceAProbeGetsThrough(t *testing.T) {
 	t.Parallel()
-	for name, answer := range map[string]error{"accepted": nil, "failed": errNo} {
+	for name, result := range map[string]error{"accepted": nil, "failed": errNo} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			b := newBundle(t)
@@ -371,19 +371,19 @@ func TestChannelRunsAsBeforeOnceAProbeGetsThrough(t *testing.T) {
 			ids := b.schedule(1)
 			b.start(cfg)
 			require.Equal(t, ids[0], c.next(t))
-			c.answer(t, 1, notifyq.Misconfigured(errNo))
+			c.respond(t, 1, notifyq.Misconfigured(errNo))
 			b.awaitLogged("provider.misconfigured", 1)
 			ids = append(ids, b.schedule(10)...)
 			c.next(t)
-			c.answer(t, 1, answer)
-			if answer == nil { // concurrency ramps up by one with each success
+			c.respond(t, 1, result)
+			if result == nil { // concurrency ramps up by one with each success
 				c.next(t)
-				c.answer(t, 1, nil)
+				c.respond(t, 1, nil)
 			}
 			for range cfg.Concurrency {
 				c.next(t)
 			}
-			close(c.answers)
+			close(c.results)
 			for _, id := range ids {
 				b.await(id, notifyq.StatusSent)
 			}

@@ -76,8 +76,8 @@ func retryConflicts(ctx context.Context, do func() error) (err error) {
 }
 
 // awaitSchema waits until the database is available and has a compatible schema; see dbpool.AwaitSchema.
-func awaitSchema(ctx context.Context, pool *pgxpool.Pool, s *store.Store, log *slog.Logger, away string) error {
-	err := dbpool.AwaitSchema(ctx, pool, s, log, away)
+func awaitSchema(ctx context.Context, pool *pgxpool.Pool, s *store.Store, log *slog.Logger, unavailableEvent string) error {
+	err := dbpool.AwaitSchema(ctx, pool, s, log, unavailableEvent)
 	var unfit *schema.Error
 	switch {
 	case err == nil || ctx.Err() != nil:

@@ -36,7 +36,7 @@ func (s Status) Number() (int16, bool) { return s.number() }
 // StatusFromNumber is the reverse of Number.
 func StatusFromNumber(n int16) Status { return statusFromNumber(n) }
 
-// WorkersMay and OperatorsMay tell whether a table of transitions allows from → to.
+// WorkersMay and OperatorsMay report whether a transition table allows from → to.
 func WorkersMay(from, to Status) bool { return allows(automaticTransitions, from, to) }
 
 // OperatorsMay is the same for what a person may ask for.

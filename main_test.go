@@ -82,7 +82,7 @@ func (b *bundle) awaitLogged(event string, n int) {
 	require.Eventually(b.t, func() bool { return len(b.logged(event)) >= n }, patience, poll, event)
 }
 
-// config is a worker whose lease never runs out in a test, unless the test says so.
+// config returns a worker configuration whose lease outlasts any test.
 func (b *bundle) config(p notifyq.Provider) notifyq.WorkerConfig {
 	cfg := notifyq.WorkerConfig{
 		Schema: b.Schema, Client: b.client, Logger: b.logger(),
@@ -155,10 +155,10 @@ func one[T any](b *bundle, text string, args ...any) T {
 	return value
 }
 
-// courier is a provider and a publisher that tells of its calls and answers each with what it is given.
+// courier is a provider and publisher that reports each call and blocks until the test supplies its result.
 type courier struct {
 	calls   chan uuid.UUID
-	answers chan error
+	results chan error
 }
 
 func newCourier() courier { return courier{make(chan uuid.UUID, 1000), make(chan error)} }
@@ -178,7 +178,7 @@ func (c courier) Start(_ context.Context, e notifyq.Event) (notifyq.Pending, err
 // Wait implements Pending.
 func (c courier) Wait(ctx context.Context) error {
 	select {
-	case err := <-c.answers:
+	case err := <-c.results:
 		return err
 	case <-ctx.Done():
 		return ctx.Err()
@@ -197,14 +197,14 @@ func (c courier) next(t *testing.T) uuid.UUID {
 	}
 }
 
-// answer answers n calls.
-func (c courier) answer(t *testing.T, n int, err error) {
+// respond completes n calls with err.
+func (c courier) respond(t *testing.T, n int, err error) {
 	t.Helper()
 	for range n {
 		select {
-		case c.answers <- err:
+		case c.results <- err:
 		case <-time.After(patience):
-			require.FailNow(t, "nobody waits for an answer")
+			require.FailNow(t, "no call is waiting for a result")
 		}
 	}
 }

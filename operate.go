@@ -25,7 +25,7 @@ func (c *Client) Cancel(ctx context.Context, id uuid.UUID, op Operation) (job Jo
 		return err
 	})
 	err = databaseError("cancel", err)
-	c.tell(err, "job.cancelled", job, op)
+	c.logOperation(err, "job.cancelled", job, op)
 	return job, err
 }
 
@@ -82,7 +82,7 @@ func (c *Client) Redrive(ctx context.Context, id uuid.UUID, op Operation) (job J
 		return err
 	})
 	err = databaseError("redrive", err)
-	c.tell(err, "job.redriven", job, op)
+	c.logOperation(err, "job.redriven", job, op)
 	if err == nil {
 		c.wakers.wake()
 	}
@@ -323,8 +323,8 @@ func (c *Client) inPieces(ctx context.Context, limit int, do func(q store.Querie
 	}
 }
 
-// tell logs an operator's action on one job.
-func (c *Client) tell(err error, event string, job Job, op Operation) {
+// logOperation logs an operator's action on one job.
+func (c *Client) logOperation(err error, event string, job Job, op Operation) {
 	switch {
 	case err == nil:
 		c.log.Info(event, "jobId", job.ID, "actor", op.Actor)

@@ -25,8 +25,8 @@ type exploration struct {
 	names    map[string]bool
 }
 
-// explore walks through all states, until one breaks the promise, or any if it is empty. It tells how it is broken, and
-// the trace that leads there. What breaks another promise is not followed.
+// explore searches all states for a violation of promise, or of any invariant if promise is empty. It returns the
+// violation and the trace that leads to it. States that violate another invariant are not explored further.
 func (p *protocol) explore(promise string) (e *exploration, broken string, trace []action) {
 	e = &exploration{protocol: p, index: map[world]int{}, names: map[string]bool{}}
 	e.reach(p.start(), -1, action{})
@@ -123,7 +123,7 @@ func allowed(by action, from, to int8) bool {
 	return slices.Contains(table[statusFromNumber(int16(from))], statusFromNumber(int16(to)))
 }
 
-// wrong is what can be said of a job by itself.
+// wrong checks the invariants of a single job.
 func (p *protocol) wrong(job *modelledJob) string {
 	terminal := job.status >= sent
 	switch {
@@ -226,7 +226,7 @@ func (e *exploration) requireEverythingHappened(t *testing.T) {
 	require.Len(t, seen, len(statuses))
 }
 
-// Each part is there for a reason: without it there is a shortest way to break a promise, and it goes as told here.
+// Removing any one safeguard must violate an invariant. Each case lists the shortest counterexample.
 func TestProtocolBreaksWithoutEachOfItsParts(t *testing.T) {
 	t.Parallel()
 	one := size{jobs: 1, attempts: 2}

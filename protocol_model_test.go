@@ -45,10 +45,10 @@ const (
 	pending, processing, sent, failed, dead, cancelled int8 = 0, 1, 2, 3, 4, 5
 	crew                                                    = 2 // workers
 	housekeeper, operator                              int8 = crew + 1, crew + 2
-	nobody                                             int8 = 0
+	noActor                                            int8 = 0
 )
 
-// modelledJob is a job as the database has it, and beside it what only the model counts.
+// modelledJob is a job's database row, plus counters that exist only in the model.
 type modelledJob struct {
 	status                  int8
 	attempts, max, redrives int8
@@ -131,7 +131,7 @@ func (a action) String() string {
 		who = "housekeeper"
 	case operator:
 		who = "operator"
-	case nobody:
+	case noActor:
 		who = "time"
 	}
 	return fmt.Sprintf("%s: %s, job %d", who, a.name, a.job+1)
@@ -163,7 +163,7 @@ func (p *protocol) workerSteps(w world, i int8, yield func(action, world)) {
 		}
 		do(end, func(_ *world, me *claim, job *modelledJob) {
 			if job.lockedBy == i+1 {
-				job.lockedBy = nobody
+				job.lockedBy = noActor
 			}
 			*me = claim{}
 		})
@@ -174,7 +174,7 @@ func (p *protocol) workerSteps(w world, i int8, yield func(action, world)) {
 		return
 	case choosing:
 		do("claim", func(w *world, me *claim, job *modelledJob) {
-			job.lockedBy = nobody
+			job.lockedBy = noActor
 			job.status, job.leaseOver = processing, false
 			job.attempts++
 			w.disown(me.job)
@@ -183,7 +183,7 @@ func (p *protocol) workerSteps(w world, i int8, yield func(action, world)) {
 		return
 	case held:
 		if p.parks && !p.noStartMark {
-			if mine(me, w.jobs[me.job], p.noRenewFence) && w.jobs[me.job].lockedBy == nobody {
+			if mine(me, w.jobs[me.job], p.noRenewFence) && w.jobs[me.job].lockedBy == noActor {
 				do("mark the call", func(_ *world, me *claim, job *modelledJob) {
 					me.stage, me.over, job.begun, job.leaseOver = marked, false, true, false
 				})
@@ -210,7 +210,7 @@ func (p *protocol) workerSteps(w world, i int8, yield func(action, world)) {
 	case breaking:
 		p.settle(w, i, "record retry", yield)
 	}
-	if job := w.jobs[me.job]; mine(me, job, p.noRenewFence) && job.lockedBy == nobody {
+	if job := w.jobs[me.job]; mine(me, job, p.noRenewFence) && job.lockedBy == noActor {
 		do("renew", func(_ *world, me *claim, job *modelledJob) { me.over, job.leaseOver = false, false })
 	}
 	if !me.over {
@@ -236,7 +236,7 @@ func (p *protocol) chooseSteps(w world, i int8, yield func(action, world)) {
 		if !slices.Contains(p.claimFrom, int16(job.status)) || job.attempts >= job.max {
 			continue
 		}
-		if job.lockedBy != nobody && !p.noClaimLock {
+		if job.lockedBy != noActor && !p.noClaimLock {
 			continue // skipped
 		}
 		after := w
@@ -248,16 +248,16 @@ func (p *protocol) chooseSteps(w world, i int8, yield func(action, world)) {
 	}
 }
 
-// mine tells whether a fenced statement finds the row, or one without its fence.
+// mine reports whether a statement matches the row, with or without its fence.
 func mine(c claim, job modelledJob, noFence bool) bool {
 	return c.live || noFence && job.status < sent
 }
 
-// settle writes what became of a claim, or finds that it is lost. The worker keeps what it knows, since the answer to a
-// commit may be lost, and then writes it again.
+// settle records a claim's outcome, or finds that the lease was lost. The worker keeps the outcome and writes it again,
+// because the response to a commit may be lost.
 func (p *protocol) settle(w world, i int8, name string, yield func(action, world)) {
 	me, job := w.workers[i], w.jobs[w.workers[i].job]
-	if !mine(me, job, p.noRecordFence) || job.lockedBy != nobody {
+	if !mine(me, job, p.noRecordFence) || job.lockedBy != noActor {
 		return // lost, and forgotten; or it waits
 	}
 	after := w
@@ -291,7 +291,7 @@ func (p *protocol) leaseSteps(w world, j int8, yield func(action, world)) {
 		}
 	}
 	w.jobs[j].leaseOver = true
-	yield(action{"the lease ends", nobody, j}, w)
+	yield(action{"the lease ends", noActor, j}, w)
 }
 
 func (p *protocol) recoverySteps(w world, j int8, yield func(action, world)) {
@@ -302,7 +302,7 @@ func (p *protocol) recoverySteps(w world, j int8, yield func(action, world)) {
 		p.recovered(&after, j)
 		yield(action{"recover", housekeeper, j}, after)
 	}
-	free := job.lockedBy == nobody || p.noRecoverLock
+	free := job.lockedBy == noActor || p.noRecoverLock
 	if w.recovers == 0 && job.status == processing && job.leaseOver && free && !p.noRecovery {
 		after := w
 		after.recovers = j + 1
@@ -315,7 +315,7 @@ func (p *protocol) recoverySteps(w world, j int8, yield func(action, world)) {
 
 func (p *protocol) recovered(w *world, j int8) {
 	job := &w.jobs[j]
-	job.lockedBy = nobody
+	job.lockedBy = noActor
 	job.lapses++
 	w.disown(j)
 	switch last := job.attempts >= job.max; {
@@ -332,7 +332,7 @@ func (p *protocol) recovered(w *world, j int8) {
 
 func (p *protocol) operatorSteps(w world, j int8, yield func(action, world)) {
 	job := w.jobs[j]
-	if job.lockedBy != nobody {
+	if job.lockedBy != noActor {
 		return // it waits, and looks again
 	}
 	if slices.Contains(p.cancelFrom, int16(job.status)) || p.noCancelGuard && job.status < sent {

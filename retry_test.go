@@ -16,7 +16,7 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-// after is what the rule says of an attempt: a state, and why a job ended.
+// after returns the expected status after an attempt, and the reason if the job ended.
 func after(class engine.Class, park bool, attempt, attempts int16) (Status, string) {
 	j := &engine.Job{Claimed: &store.Claimed{Park: park, AttemptCount: attempt, MaxAttempts: attempts}}
 	d := RetryPolicy{}.withDefaults().decide(j, engine.Result{Class: class}, 0, 0)
@@ -54,8 +54,8 @@ func TestWhatAnAttemptLeadsTo(t *testing.T) {
 	}
 }
 
-// An account that breaks is told from a notification that is refused by how often that one was, and not by its other failures.
-func TestMisconfiguredEndsWhoeverIsBlamedAgainAndAgain(t *testing.T) {
+// Only the job's Blamed count, not its other failures, distinguishes a rejected notification from a broken account.
+func TestRepeatedlyBlamedJobFails(t *testing.T) {
 	t.Parallel()
 	job := &engine.Job{Claimed: &store.Claimed{AttemptCount: 30, MaxAttempts: MaxAttemptsLimit, Blamed: 4}}
 	decide := func() engine.Decision {
@@ -91,9 +91,9 @@ type lostClaim struct {
 	attempt, attempts      int16
 }
 
-// byTheRule is what follows for it in Go: a worker that died after the call began leaves an unknown outcome, and one that died
-// before a harmless one. The one exception is what nobody but a dead worker needs: a job without attempts left gets one more,
-// once, to find out whether it was delivered.
+// byTheRule computes the expected result in Go. If the worker died after the call began, the outcome is unknown; if it
+// died before, the failure is transient. One exception applies only to dead workers: a job with no attempts left is
+// granted one more, once, to find out whether it was delivered.
 func (c lostClaim) byTheRule() (Status, string) {
 	class := engine.ClassTransient
 	if c.started {

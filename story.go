@@ -121,6 +121,6 @@ func (c *Client) Reveal(ctx context.Context, id uuid.UUID, op Operation) (Reveal
 		return Revealed{}, databaseError("reveal", err)
 	}
 	r := Revealed{Job: c.job(&found[0].Job), Payload: found[0].Payload}
-	c.tell(nil, "job.revealed", r.Job, op)
+	c.logOperation(nil, "job.revealed", r.Job, op)
 	return r, nil
 }

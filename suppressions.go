@@ -188,7 +188,7 @@ func (c *Client) suppressionAddress(channel Channel, text string) string {
 	return address.Canonical(string(channel), converted)
 }
 
-// formatAddressHash includes a fingerprint of the secret, because a hash from another schema would silently match nobody.
+// formatAddressHash includes a fingerprint of the secret, because a hash from another schema would silently match nothing.
 // The letters keep spreadsheets from reading it as a number.
 func formatAddressHash(secret *store.Secret, hash int64) string {
 	return fmt.Sprintf("k%08xh%016x", uint32(secret.Hash("")), uint64(hash))

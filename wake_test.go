@@ -44,8 +44,8 @@ func passerOn(t *testing.T, db *dbtest.DB) *passer {
 	return p
 }
 
-// told lists what the client has told since the last call.
-func (p *passer) told() (kinds []string) {
+// notified returns the wake-ups that the client has sent since the last call.
+func (p *passer) notified() (kinds []string) {
 	p.t.Helper()
 	p.client.wakers.others.Wait()
 	p.client.relays.others.Wait()
@@ -69,8 +69,8 @@ func email(key string) Notification {
 	return Notification{IdempotencyKey: key, Recipient: "u@example.test", Channel: ChannelEmail, Payload: []byte(`{}`)}
 }
 
-// What makes jobs or events due is told, once it is committed; nothing else is.
-func TestTheClientTellsOtherProcessesOfWhatIsDue(t *testing.T) {
+// Only changes that make jobs or events due send a wake-up, and only after they commit.
+func TestClientWakesOtherProcessesWhenWorkIsDue(t *testing.T) {
 	t.Parallel()
 	p := newPasser(t)
 	c, ctx := p.client, t.Context()
@@ -134,7 +134,7 @@ func TestTheClientTellsOtherProcessesOfWhatIsDue(t *testing.T) {
 		{"Wake", []string{"events", "jobs"}, func() error { c.ForTenant("acme").Wake(); return nil }},
 	} {
 		require.NoError(t, step.do(), step.name)
-		require.ElementsMatch(t, step.want, p.told(), step.name)
+		require.ElementsMatch(t, step.want, p.notified(), step.name)
 	}
 	require.ErrorIs(t, c.ForTenant("\x00").WakeTx(ctx, nil), ErrInvalid)
 }
@@ -154,14 +154,14 @@ func TestManyCallsShareANotification(t *testing.T) {
 	calls.Wait()
 	p.client.wakers.others.Wait()
 	most := int(time.Since(began)/(10*time.Millisecond)) + 1
-	told := len(p.told())
-	t.Logf("%d notifications of 500 calls", told)
-	require.Positive(t, told)
-	require.LessOrEqual(t, told, most)
+	notified := len(p.notified())
+	t.Logf("%d notifications of 500 calls", notified)
+	require.Positive(t, notified)
+	require.LessOrEqual(t, notified, most)
 }
 
 // Neither a pooler's query mode nor what the role's transactions are like keeps anybody from telling.
-func TestTellingWorksInEveryModeAndForEveryRole(t *testing.T) {
+func TestWakeUpWorksInEveryModeAndForEveryRole(t *testing.T) {
 	t.Parallel()
 	type change = func(cfg *pgxpool.Config)
 	changes := map[string]change{
@@ -190,21 +190,21 @@ func TestTellingWorksInEveryModeAndForEveryRole(t *testing.T) {
 			p.client, err = NewClient(pool, ClientConfig{Schema: p.db.Schema})
 			require.NoError(t, err)
 			p.client.Wake()
-			require.ElementsMatch(t, []string{"jobs", "events"}, p.told())
+			require.ElementsMatch(t, []string{"jobs", "events"}, p.notified())
 			require.NoError(t, pgx.BeginFunc(t.Context(), pool, func(tx pgx.Tx) error { return p.client.WakeTx(t.Context(), tx) }))
-			require.ElementsMatch(t, []string{"jobs", "events"}, p.told())
+			require.ElementsMatch(t, []string{"jobs", "events"}, p.notified())
 		})
 	}
 }
 
 // The lock of a NOTIFY is held until its commit is done. One that waited for a standby would hold up everybody on the server
 // who notifies.
-func TestTellingWaitsForNoStandby(t *testing.T) {
+func TestWakeUpDoesNotWaitForStandby(t *testing.T) {
 	t.Parallel()
 	server := dbtest.NewServer(t)
 	p := passerOn(t, server.New(t))
 	p.client.Wake()
-	require.ElementsMatch(t, []string{"jobs", "events"}, p.told())
+	require.ElementsMatch(t, []string{"jobs", "events"}, p.notified())
 	_, err := p.db.Pool.Exec(t.Context(), `alter system set synchronous_standby_names = 'away'`)
 	require.NoError(t, err)
 	_, err = p.db.Pool.Exec(t.Context(), `select pg_reload_conf()`)
@@ -218,7 +218,7 @@ func TestTellingWaitsForNoStandby(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
 	require.NoError(t, p.client.store.Notify(ctx, p.db.Pool, store.KindJobs))
-	require.Equal(t, []string{"jobs"}, p.told())
+	require.Equal(t, []string{"jobs"}, p.notified())
 }
 
 // What makes jobs due wakes the workers that were given the client, once it is committed; nothing else does.

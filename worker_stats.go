@@ -58,8 +58,8 @@ func (w *Worker) Stats() WorkerStats {
 	stats.Waiting, stats.Running, stats.Unrecorded, stats.PolledAt = c.Waiting, c.Running, c.Unrecorded, c.PolledAt
 	stats.Suppressed = c.Suppressed
 	stats.Doubted = make(map[Channel]bool, len(c.Doubted))
-	for channel, doubted := range c.Doubted {
-		stats.Doubted[Channel(channel)] = doubted
+	for channel, open := range c.Doubted {
+		stats.Doubted[Channel(channel)] = open
 	}
 	stats.Deliveries = make(map[Channel]DeliveryCounts, len(c.Deliveries))
 	for channel, d := range c.Deliveries {
