@@ -22,7 +22,7 @@ func TestSystemKeysEnforceScopesAndTenant(t *testing.T) {
 	require.Equal(t, []string{"shop", "rival"}, []string{mine.Tenant, theirs.Tenant})
 
 	for _, stranger := range []*caller{s.as(""), s.as("unknown-0123456789abcdef"), s.as(shop + "x")} {
-		for _, a := range []answer{
+		for _, a := range []httpResponse{
 			stranger.get("/notifications/" + mine.ID), stranger.get("/notifications"), stranger.delete("/notifications/" + mine.ID),
 			stranger.post("/notifications", notification("eve")), stranger.post("/channels/EMAIL/pause", ""),
 		} {
@@ -30,7 +30,7 @@ func TestSystemKeysEnforceScopesAndTenant(t *testing.T) {
 		}
 	}
 	writer, reader := s.as(shopWriter), s.as(shopReader)
-	for _, a := range []answer{
+	for _, a := range []httpResponse{
 		writer.get("/notifications/" + mine.ID), writer.delete("/notifications/" + mine.ID), writer.get("/notifications"),
 		reader.post("/notifications", notification("eve")), reader.post("/notifications/batch", `{"notifications":[]}`),
 		reader.delete("/notifications/" + mine.ID), reader.post("/notifications/retry", ""),
@@ -38,10 +38,10 @@ func TestSystemKeysEnforceScopesAndTenant(t *testing.T) {
 	} {
 		a.refused(http.StatusForbidden, "missing_scope")
 	}
-	for _, a := range []answer{c.post("/channels/EMAIL/pause", ""), c.get("/events/parked")} {
+	for _, a := range []httpResponse{c.post("/channels/EMAIL/pause", ""), c.get("/events/parked")} {
 		a.refused(http.StatusForbidden, "tenant_key")
 	}
-	for _, a := range []answer{
+	for _, a := range []httpResponse{
 		other.get("/notifications/" + mine.ID), other.get("/notifications/" + mine.ID + "/attempts"),
 		other.delete("/notifications/" + mine.ID), other.post("/notifications/"+mine.ID+"/retry", ""),
 		c.get("/notifications/" + uuid.NewString()),

@@ -40,8 +40,8 @@ func newCaller(t *testing.T, base string) *caller {
 	return &caller{t: t, base: base, http: &http.Client{Transport: transport, Timeout: patience}}
 }
 
-// answer is one that was read to its end.
-type answer struct {
+// httpResponse is a response whose body has been read.
+type httpResponse struct {
 	t      *testing.T
 	status int
 	header http.Header
@@ -49,10 +49,10 @@ type answer struct {
 }
 
 // try sends a request whose failure the test wants to see. Headers are name and value by turns.
-func (c *caller) try(method, target, body string, headers ...string) (answer, error) {
+func (c *caller) try(method, target, body string, headers ...string) (httpResponse, error) {
 	r, err := http.NewRequestWithContext(c.t.Context(), method, c.base+target, strings.NewReader(body))
 	if err != nil {
-		return answer{}, err
+		return httpResponse{}, err
 	}
 	if body != "" {
 		r.Header.Set("Content-Type", "application/json")
@@ -65,44 +65,44 @@ func (c *caller) try(method, target, body string, headers ...string) (answer, er
 	}
 	response, err := c.http.Do(r)
 	if err != nil {
-		return answer{}, err
+		return httpResponse{}, err
 	}
 	defer response.Body.Close()
 	text, err := io.ReadAll(response.Body)
-	return answer{c.t, response.StatusCode, response.Header, string(text)}, err
+	return httpResponse{c.t, response.StatusCode, response.Header, string(text)}, err
 }
 
-func (c *caller) do(method, target, body string, headers ...string) answer {
+func (c *caller) do(method, target, body string, headers ...string) httpResponse {
 	c.t.Helper()
 	a, err := c.try(method, target, body, headers...)
 	require.NoError(c.t, err)
 	return a
 }
 
-func (c *caller) get(target string, headers ...string) answer {
+func (c *caller) get(target string, headers ...string) httpResponse {
 	c.t.Helper()
 	return c.do(http.MethodGet, target, "", headers...)
 }
 
-func (c *caller) post(target, body string) answer {
+func (c *caller) post(target, body string) httpResponse {
 	c.t.Helper()
 	return c.do(http.MethodPost, target, body)
 }
 
-func (c *caller) delete(target string) answer {
+func (c *caller) delete(target string) httpResponse {
 	c.t.Helper()
 	return c.do(http.MethodDelete, target, "")
 }
 
-// want fails unless the answer has this status.
-func (a answer) want(status int) answer {
+// want fails the test unless the response has this status.
+func (a httpResponse) want(status int) httpResponse {
 	a.t.Helper()
 	require.Equal(a.t, status, a.status, a.body)
 	return a
 }
 
-// refused fails unless the answer is a problem of this status and code.
-func (a answer) refused(status int, code string) answer {
+// refused fails the test unless the response is a problem with this status and code.
+func (a httpResponse) refused(status int, code string) httpResponse {
 	a.t.Helper()
 	a.want(status)
 	require.Equal(a.t, "application/problem+json", a.header.Get("Content-Type"))
@@ -113,7 +113,7 @@ func (a answer) refused(status int, code string) answer {
 	return a
 }
 
-func (a answer) into(target any) {
+func (a httpResponse) into(target any) {
 	a.t.Helper()
 	require.NoError(a.t, json.Unmarshal([]byte(a.body), target), a.body)
 }
@@ -127,7 +127,7 @@ type job struct {
 	NextAttemptAt, SentAt, FailedAt, DeadLetteredAt, LastRedrivenAt *time.Time
 }
 
-func (a answer) job() (j job) {
+func (a httpResponse) job() (j job) {
 	a.t.Helper()
 	a.into(&j)
 	return j

@@ -25,13 +25,13 @@ func TestSystemCancelAndClaimNeverBothWin(t *testing.T) {
 		items[i] = notification(fmt.Sprintf("race-%d", i))
 	}
 	jobs := c.batch(`{"notifications":[` + strings.Join(items, ",") + `]}`)
-	answers := make([]answer, len(jobs))
+	responses := make([]httpResponse, len(jobs))
 	var callers sync.WaitGroup
 	for part := range 6 { // from the end, while the workers come from the beginning
 		callers.Go(func() {
 			for i := len(jobs) - 1 - part; i >= 0; i -= 6 {
 				var err error
-				if answers[i], err = c.try(http.MethodDelete, "/notifications/"+jobs[i].ID, ""); err != nil {
+				if responses[i], err = c.try(http.MethodDelete, "/notifications/"+jobs[i].ID, ""); err != nil {
 					t.Error(err)
 				}
 			}
@@ -39,7 +39,7 @@ func TestSystemCancelAndClaimNeverBothWin(t *testing.T) {
 	}
 	callers.Wait()
 	won := map[int]int{}
-	for i, a := range answers {
+	for i, a := range responses {
 		won[a.status]++
 		recipient := fmt.Sprintf("race-%d", i)
 		if a.status == http.StatusOK {
@@ -52,7 +52,7 @@ func TestSystemCancelAndClaimNeverBothWin(t *testing.T) {
 		receiver.awaits(jobs[i].ID, 1)
 	}
 	t.Logf("cancelled and refused: %v", won)
-	for i, a := range answers { // all others have been delivered by now
+	for i, a := range responses { // all others have been delivered by now
 		if a.status == http.StatusOK {
 			require.Equal(t, "CANCELLED", c.job(jobs[i].ID).Status)
 			require.Empty(t, gateway.seen(fmt.Sprintf("race-%d", i)))

@@ -68,7 +68,7 @@ func TestSystemDevModeStartsAndCleansUp(t *testing.T) {
 		<-ended
 	})
 	ready := regexp.MustCompile(`(?m)^  curl -sS (http://\S+)/readyz$`)
-	until(t, "it says what to try", func() bool {
+	until(t, "it prints the example commands", func() bool {
 		select {
 		case <-ended:
 			t.Fatal(stdout.String() + stderr.String())

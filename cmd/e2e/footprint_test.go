@@ -21,7 +21,7 @@ import (
 // maxResident is what a process may hold at rest.
 const maxResident = 60 << 20
 
-// With the settings that it has if none is set. How long it took to be ready is told and not judged: a machine may be busy.
+// Uses the default settings. Startup time is logged but not asserted, because the machine may be busy.
 func TestSystemIdleMemoryUse(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("the memory of a process is read from /proc")

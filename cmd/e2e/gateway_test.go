@@ -10,16 +10,16 @@ import (
 	"testing"
 )
 
-// gateway is the endpoint of PROVIDER=http. It takes everything unless it is told otherwise.
+// gateway is the endpoint of PROVIDER=http. By default it accepts every delivery.
 type gateway struct {
 	t   *testing.T
 	url string
 
 	mu    sync.Mutex
 	calls []delivery
-	plans map[string][]int         // by recipient: what the next calls are answered
-	fails int                      // what all calls are answered, if not 0
-	holds map[string]chan struct{} // by recipient: closed when its calls may be answered
+	plans map[string][]int         // by recipient: statuses for the next calls
+	fails int                      // status for all calls, if not 0
+	holds map[string]chan struct{} // by recipient: closed to unblock its calls
 }
 
 // delivery is one call.
@@ -75,14 +75,14 @@ func (g *gateway) take(d delivery) (status int, hold <-chan struct{}) {
 	return status, g.holds[d.Recipient]
 }
 
-// plan says what the next calls for a recipient are answered.
+// plan sets the statuses for a recipient's next calls.
 func (g *gateway) plan(recipient string, statuses ...int) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.plans[recipient] = statuses
 }
 
-// fail says what all others are answered; 0 is success again.
+// fail sets the status for all unplanned calls; 0 restores success.
 func (g *gateway) fail(status int) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -96,7 +96,7 @@ func (g *gateway) hold(recipient string) {
 	g.holds[recipient] = make(chan struct{})
 }
 
-// release lets them, and those to come, have their answers.
+// release unblocks a recipient's current and future calls.
 func (g *gateway) release(recipient string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -31,7 +31,7 @@ func TestSystemKeysAreCreatedRotatedAndRevokedLive(t *testing.T) {
 		for _, p := range []*process{s.api, other} {
 			c := s.probe(p)
 			c.key = key
-			until(t, p.name+" answers so", func() bool { return c.get("/notifications").status == status })
+			until(t, p.name+" returns the expected status", func() bool { return c.get("/notifications").status == status })
 		}
 	}
 	open := s.as("")

@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// One API, three workers: what is asked once is delivered once, and told once.
+// With one API and three workers, each notification is delivered once and reported once.
 func TestSystemNotificationsAreDeliveredOnceAndReported(t *testing.T) {
 	begin(t)
 	gateway, receiver := newGateway(t), newReceiver(t)
@@ -39,10 +39,10 @@ func TestSystemNotificationsAreDeliveredOnceAndReported(t *testing.T) {
 	require.Len(t, calls, 1)
 	require.Equal(t, asked.ID, calls[0].DeliveryKey)
 	require.JSONEq(t, `{"text":"hello"}`, string(calls[0].Payload))
-	told := receiver.awaits(asked.ID, 1)[0]
-	require.Equal(t, "SENT", told.Status)
-	require.Equal(t, 1, told.AttemptCount)
-	require.WithinDuration(t, *sent.SentAt, told.Timestamp, time.Second)
+	reported := receiver.awaits(asked.ID, 1)[0]
+	require.Equal(t, "SENT", reported.Status)
+	require.Equal(t, 1, reported.AttemptCount)
+	require.WithinDuration(t, *sent.SentAt, reported.Timestamp, time.Second)
 
 	gateway.plan("refused", http.StatusUnprocessableEntity)
 	failed := c.ends(c.schedule("refused").ID, "FAILED")
@@ -157,19 +157,19 @@ func TestSystemConcurrentRequestsUnderOneKey(t *testing.T) {
 	s := assemble(t, 2, gateway.settings()...)
 	c := s.as(shop)
 	bodies := []string{notification("same", `"maxAttempts":3`), notification("same", `"maxAttempts":2`)}
-	answers := make(chan answer, 50)
-	for i := range cap(answers) {
+	responses := make(chan httpResponse, 50)
+	for i := range cap(responses) {
 		go func() {
 			a, err := c.try(http.MethodPost, "/notifications", bodies[i%2])
 			if err != nil {
 				t.Error(err)
 			}
-			answers <- a
+			responses <- a
 		}()
 	}
 	ids, byStatus := map[string]bool{}, map[int]int{}
-	for range cap(answers) {
-		a := <-answers
+	for range cap(responses) {
+		a := <-responses
 		byStatus[a.status]++
 		if a.status != http.StatusConflict {
 			ids[a.job().ID] = true

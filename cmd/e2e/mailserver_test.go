@@ -13,9 +13,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// newMailServer speaks SMTP and takes every mail, unless answer has a reply of its own to a command's verb, or to the "." behind a
-// message. It returns the settings that let workers deliver to it.
-func newMailServer(t *testing.T, answer func(step string) string) (settings []string) {
+// newMailServer starts an SMTP server and returns the worker settings for it. It accepts all mail, unless override
+// returns a reply for a command's verb or for the "." that ends a message.
+func newMailServer(t *testing.T, override func(step string) string) (settings []string) {
 	t.Helper()
 	listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	require.NoError(t, err)
@@ -26,7 +26,7 @@ func newMailServer(t *testing.T, answer func(step string) string) (settings []st
 			if err != nil {
 				return
 			}
-			sessions.Go(func() { talk(textproto.NewConn(conn), answer) })
+			sessions.Go(func() { talk(textproto.NewConn(conn), override) })
 		}
 	})
 	t.Cleanup(func() {
@@ -36,7 +36,7 @@ func newMailServer(t *testing.T, answer func(step string) string) (settings []st
 	return []string{"PROVIDER=smtp", "SMTP_FROM=no-reply@shop.example", "SMTP_URL=smtp://" + listener.Addr().String()}
 }
 
-func talk(conn *textproto.Conn, answer func(step string) string) {
+func talk(conn *textproto.Conn, override func(step string) string) {
 	defer conn.Close()
 	for reply := "220 ready"; conn.PrintfLine("%s", reply) == nil; {
 		line, err := conn.ReadLine()
@@ -54,6 +54,6 @@ func talk(conn *textproto.Conn, answer func(step string) string) {
 			}
 			step = "."
 		}
-		reply = cmp.Or(answer(step), "250 ok")
+		reply = cmp.Or(override(step), "250 ok")
 	}
 }

@@ -59,7 +59,7 @@ func TestSystemNoisyTenantDoesNotFailOthers(t *testing.T) {
 	calm := newNeighbour(t, api.base(), rival)
 	calm.live(lasts)
 	wild.end()
-	t.Logf("the wild tenant got: %v", wild.answers)
+	t.Logf("the wild tenant got: %v", wild.responses)
 	calm.logLatencies()
 	require.False(t, api.hasExited(), "the API is gone")
 	peak := memoryOf(t, api, "VmHWM")
@@ -70,7 +70,7 @@ func TestSystemNoisyTenantDoesNotFailOthers(t *testing.T) {
 		t.Errorf("the neighbour was disturbed: %v", calm.failures)
 	}
 	if len(wild.faults) > 0 {
-		t.Errorf("the wild tenant was not told when to come again: %v", wild.faults)
+		t.Errorf("the wild tenant got no Retry-After: %v", wild.faults)
 	}
 	if peak >= maxContainer {
 		t.Errorf("the API had %d MiB, more than its container", peak>>20)
@@ -103,7 +103,7 @@ func fillFailed(t *testing.T, db *dbtest.DB, tenant string, jobs int) {
 	}
 }
 
-// deployedMemoryLimit is what Go is told in the example for Kubernetes, whose first container is the API's.
+// deployedMemoryLimit returns the Go memory limit in the Kubernetes example, whose first container is the API.
 func deployedMemoryLimit(t *testing.T) string {
 	t.Helper()
 	text, err := os.ReadFile("../../deploy/kubernetes.yaml")
@@ -171,7 +171,7 @@ func (n *neighbour) live(lasts time.Duration) {
 	all.Wait()
 }
 
-func (n *neighbour) ask(what, method, target, body string) answer {
+func (n *neighbour) ask(what, method, target, body string) httpResponse {
 	begun := time.Now()
 	a, err := n.try(method, target, body)
 	took := time.Since(begun)

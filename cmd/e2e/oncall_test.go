@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// terminal is where somebody on call types commands.
+// terminal runs CLI commands as an on-call operator would.
 type terminal struct {
 	s       *system
 	keyFile string
@@ -25,8 +25,8 @@ func (s *system) terminal(key string) terminal {
 	return terminal{s, file}
 }
 
-// run returns what notifyq says, and its exit code.
-func (t terminal) run(args ...string) (said string, code int) {
+// run returns notifyq's output and exit code.
+func (t terminal) run(args ...string) (printed string, code int) {
 	t.s.t.Helper()
 	command := exec.CommandContext(t.s.t.Context(), binary(t.s.t, "notifyq"), args...)
 	command.Env = []string{
@@ -41,28 +41,28 @@ func (t terminal) run(args ...string) (said string, code int) {
 	return string(out), command.ProcessState.ExitCode()
 }
 
-// answers fails unless notifyq says something like it in its first line, and ends so.
-func (t terminal) answers(code int, like string, args ...string) {
+// expect fails the test unless the first line of output matches like and the exit code is code.
+func (t terminal) expect(code int, like string, args ...string) {
 	t.s.t.Helper()
-	said, got := t.run(args...)
-	first, _, _ := strings.Cut(said, "\n")
-	require.Regexp(t.s.t, like, first, said)
-	require.Equal(t.s.t, code, got, said)
+	printed, got := t.run(args...)
+	first, _, _ := strings.Cut(printed, "\n")
+	require.Regexp(t.s.t, like, first, printed)
+	require.Equal(t.s.t, code, got, printed)
 }
 
-// operates does what somebody does who knows the reasons: PUSH has no worker, SMS is paused, and one job was refused.
+// operates runs an operator's commands for a known state: PUSH has no worker, SMS is paused, and one job was refused.
 func (t terminal) operates(refused string) {
 	t.s.t.Helper()
-	t.answers(0, `^`+refused+` is PENDING again`, "redrive", refused, "-reason", "it is mended")
-	t.answers(2, `^NOTIFYQ CRITICAL - .*No running worker is registered for PUSH.* \| .*'EMAIL wait'=`, "check")
-	t.answers(0, `^CRITICAL: No running worker is registered for `, "status")
-	t.answers(0, `^SMS is active\.$`, "resume", "SMS", "-reason", "it has moved")
-	t.answers(0, `^NAME +STATE +CHANNELS `, "workers")
-	t.answers(0, `^default is enabled\. \d events? redriven\.$`, "enable", "default", "-reason", "it is well")
-	t.s.terminal(shop).answers(1, `the key in the file .+ is limited to one tenant`, "workers")
+	t.expect(0, `^`+refused+` is PENDING again`, "redrive", refused, "-reason", "it is mended")
+	t.expect(2, `^NOTIFYQ CRITICAL - .*No running worker is registered for PUSH.* \| .*'EMAIL wait'=`, "check")
+	t.expect(0, `^CRITICAL: No running worker is registered for `, "status")
+	t.expect(0, `^SMS is active\.$`, "resume", "SMS", "-reason", "it has moved")
+	t.expect(0, `^NAME +STATE +CHANNELS `, "workers")
+	t.expect(0, `^default is enabled\. \d events? redriven\.$`, "enable", "default", "-reason", "it is well")
+	t.s.terminal(shop).expect(1, `the key in the file .+ is limited to one tenant`, "workers")
 
-	said, _ := t.run("show", "Bob@Example.com")
-	require.Contains(t.s.t, said, "\nThe latest job for Bob@Example.com is addressed to bob@example.com.\n")
-	t.answers(3, `NOT FOUND: no job has the recipient, idempotency key or provider ID nobody@example\.com$`, "explain", "nobody@example.com")
+	printed, _ := t.run("show", "Bob@Example.com")
+	require.Contains(t.s.t, printed, "\nThe latest job for Bob@Example.com is addressed to bob@example.com.\n")
+	t.expect(3, `NOT FOUND: no job has the recipient, idempotency key or provider ID nobody@example\.com$`, "explain", "nobody@example.com")
 	require.NotContains(t.s.t, t.s.api.log(), "nobody@")
 }

@@ -49,7 +49,7 @@ func requirePriorityOrder(t *testing.T, setting string) {
 	all.post("/channels/FAX/pause", "").refused(http.StatusNotFound, "not_found")
 }
 
-// Three workers together keep to the limit. What is over it waits without using attempts, and holds up nobody else.
+// Three workers share the limit. Jobs over it wait without using attempts or delaying other recipients.
 func TestSystemRecipientOverTheLimitIsDeferred(t *testing.T) {
 	begin(t)
 	gateway := newGateway(t)

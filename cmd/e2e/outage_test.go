@@ -11,8 +11,8 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-// The database crashes and comes back. Nothing is restarted, nothing that was answered is lost, and what was delivered
-// meanwhile is recorded and not delivered again.
+// The database crashes and recovers while the processes keep running. No acknowledged request is lost, and deliveries
+// made during the outage are recorded and not repeated.
 func TestSystemOutageOfTheDatabaseIsSurvived(t *testing.T) {
 	begin(t)
 	server := dbtest.NewServer(t)
@@ -36,7 +36,7 @@ func TestSystemOutageOfTheDatabaseIsSurvived(t *testing.T) {
 		s.probe(p).get("/livez").want(http.StatusOK)
 		s.probe(p).get("/health").want(http.StatusServiceUnavailable)
 	}
-	for _, refusal := range []answer{
+	for _, refusal := range []httpResponse{
 		c.post("/notifications", notification("outage")), c.get("/notifications/" + before.ID), c.get("/notifications"),
 		c.delete("/notifications/" + later.ID), c.post("/notifications/retry", ""),
 	} {

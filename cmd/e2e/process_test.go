@@ -26,10 +26,10 @@ type process struct {
 	name   string
 	cmd    *exec.Cmd
 	exited chan struct{}
-	killed bool // by the test, so that its exit code says nothing
+	killed bool // by the test, so its exit code is meaningless
 
 	mu      sync.Mutex
-	address string // where it listens, once it has said so
+	address string // listen address, once it has been logged
 	lines   []line
 	stderr  bytes.Buffer
 }
@@ -150,8 +150,8 @@ func (p *process) code() int {
 	return p.cmd.ProcessState.ExitCode()
 }
 
-// requireEndOf stops what still runs, all at once, and fails the test unless every process that it did not kill has ended
-// in good order and has said nothing but its log.
+// requireEndOf stops the remaining processes concurrently. It fails the test unless every process that the test did not
+// kill exited cleanly and printed only log lines.
 func requireEndOf(t *testing.T, processes []*process) {
 	for _, p := range processes {
 		if t.Failed() {

@@ -24,15 +24,15 @@ func TestSystemProviderIncidentsLoseNoMessage(t *testing.T) {
 	begin(t)
 	var days sync.WaitGroup
 	for name, day := range map[string]func(*testing.T){
-		"gateway restarts":             gatewayRestarts,
-		"gateway limits the rate":      gatewayLimitsRate,
-		"gateway refuses one":          gatewayRefusesOne,
-		"gateway wants another try":    gatewayWantsAnotherTry,
-		"mail server limits sessions":  mailServerLimitsSessions,
-		"mail server greylists":        mailServerGreylists,
-		"mail server takes its time":   mailServerTakesItsTime,
-		"mail server knows no sender":  mailServerKnowsNoSender,
-		"receiver of webhooks is away": receiverIsAway,
+		"gateway restarts":                gatewayRestarts,
+		"gateway limits the rate":         gatewayLimitsRate,
+		"gateway refuses one":             gatewayRefusesOne,
+		"gateway wants another try":       gatewayWantsAnotherTry,
+		"mail server limits sessions":     mailServerLimitsSessions,
+		"mail server greylists":           mailServerGreylists,
+		"mail server takes its time":      mailServerTakesItsTime,
+		"mail server knows no sender":     mailServerKnowsNoSender,
+		"webhook receiver is unavailable": receiverIsUnavailable,
 	} {
 		days.Go(func() { t.Run(name, day) })
 	}
@@ -108,23 +108,23 @@ func gatewayRefusesOne(t *testing.T) {
 	refused := c.schedule("refused")
 	gateway.awaits("refused", 1)
 	s.sends(c.mails(20)...)
-	require.Zero(t, s.logged("provider.misconfigured", ""), "nobody has to wait")
+	require.Zero(t, s.logged("provider.misconfigured", ""), "the provider is not reported as misconfigured")
 	require.Equal(t, 6, c.ends(refused.ID, "FAILED").AttemptCount)
 }
 
-// These answers begin with a 4, and yet the notification is not at fault.
+// These 4xx responses are not caused by the notification.
 func gatewayWantsAnotherTry(t *testing.T) {
 	gateway := newGateway(t)
 	s := assemble(t, 1, gateway.settings()...)
 	var ids []string
-	for recipient, answers := range map[string][]int{
+	for recipient, statuses := range map[string][]int{
 		"slow":    {http.StatusRequestTimeout},
 		"astray":  {http.StatusMisdirectedRequest},
 		"locked":  {http.StatusLocked},
 		"early":   {http.StatusTooEarly},
 		"at work": {http.StatusGatewayTimeout, http.StatusConflict, http.StatusConflict}, // on the first request
 	} {
-		gateway.plan(recipient, answers...)
+		gateway.plan(recipient, statuses...)
 		ids = append(ids, s.as(shop).schedule(recipient).ID)
 	}
 	s.sends(ids...)
@@ -173,7 +173,7 @@ func mailServerTakesItsTime(t *testing.T) {
 	require.EqualValues(t, 1, taken.Load())
 }
 
-// Amazon SES says so behind the message, until somebody has verified the sender.
+// Amazon SES sends this reply after the message data until the sender is verified.
 func mailServerKnowsNoSender(t *testing.T) {
 	var verified atomic.Bool
 	s := assemble(t, 1, newMailServer(t, func(step string) string {
@@ -187,8 +187,8 @@ func mailServerKnowsNoSender(t *testing.T) {
 	s.sends(ids...)
 }
 
-// It is away for longer than ten attempts take at this pace.
-func receiverIsAway(t *testing.T) {
+// The outage lasts longer than ten attempts take with these retry delays.
+func receiverIsUnavailable(t *testing.T) {
 	receiver := newReceiver(t)
 	s := assemble(t, 1, append(receiver.settings(), "BASE_RETRY_DELAY_MS=200", "MAX_RETRY_DELAY_MS=400")...)
 	receiver.fail(http.StatusServiceUnavailable)
@@ -200,7 +200,7 @@ func receiverIsAway(t *testing.T) {
 	require.Zero(t, s.logged("event.parked", ""))
 }
 
-// The last release took a mock for the provider, and what that delivered to nobody was SENT.
+// A worker that defaulted to the mock provider would mark undelivered jobs as SENT.
 func TestSystemWorkerRequiresAProvider(t *testing.T) {
 	begin(t)
 	db := dbtest.New(t)

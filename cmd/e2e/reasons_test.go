@@ -80,7 +80,7 @@ func TestSystemExplainReportsEachCause(t *testing.T) {
 			return c.schedule("phone-17", on("PUSH"))
 		}, `PENDING: no running worker is registered for the PUSH channel\. Check the channel name, or start a worker .+ channel\.`},
 		{"channel_paused", func() job {
-			call.answers(0, `^SMS is paused\. To resume: notifyq resume SMS$`, "pause", "SMS", "-reason", "the provider moves")
+			call.expect(0, `^SMS is paused\. To resume: notifyq resume SMS$`, "pause", "SMS", "-reason", "the provider moves")
 			late = c.schedule("late", on("SMS"), expiring())
 			return c.schedule("+15550100", on("SMS"))
 		}, `PENDING: the SMS channel was paused at ` + when + ` by ` + ops + `: "the provider moves"\. Resume the channel when the pause is no longer needed: notifyq resume SMS`},
@@ -131,9 +131,9 @@ func TestSystemExplainReportsEachCause(t *testing.T) {
 	} {
 		j := r.arrange()
 		c.shows(j.ID, r.code)
-		said, code := call.run("explain", j.Recipient)
-		require.Zero(t, code, said)
-		lines := strings.Split(said, "\n")
+		printed, code := call.run("explain", j.Recipient)
+		require.Zero(t, code, printed)
+		lines := strings.Split(printed, "\n")
 		if strings.HasPrefix(r.code, "event") || strings.HasPrefix(r.code, "receiver") {
 			lines = lines[1:]
 		}

@@ -16,7 +16,7 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// receiver is a customer's webhook endpoint: it checks signatures and tells repeated events by their ids.
+// receiver is a customer's webhook endpoint: it checks signatures and detects duplicate events by ID.
 type receiver struct {
 	t       *testing.T
 	url     string
@@ -24,7 +24,7 @@ type receiver struct {
 
 	mu     sync.Mutex
 	events []event // in the order of their first arrival
-	fails  int     // what all requests are answered, if not 0
+	fails  int     // status for all requests, if not 0
 	holds  chan struct{}
 }
 
@@ -99,7 +99,7 @@ func (r *receiver) take(id string, body []byte) (status int, hold <-chan struct{
 	return status, r.holds
 }
 
-// fail says what requests are answered; 0 is success again.
+// fail sets the status for all requests; 0 restores success.
 func (r *receiver) fail(status int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// An API is told to join the forms of a recipient while there are jobs from before. The worker goes by what is stored, and is told nothing.
+// An API enables recipient normalization while older jobs exist. The worker uses the stored form and needs no setting.
 func TestSystemRecipientNormalizationAppliesToNewJobs(t *testing.T) {
 	begin(t)
 	gateway := newGateway(t)

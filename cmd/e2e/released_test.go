@@ -58,8 +58,8 @@ func migrateUp(t *testing.T, api string, db *dbtest.DB) {
 	t.Helper()
 	command := exec.CommandContext(t.Context(), api, "migrate", "up")
 	command.Env = []string{"DATABASE_URL=" + db.URL, "DATABASE_SCHEMA=" + db.Schema}
-	said, err := command.CombinedOutput()
-	require.NoError(t, err, string(said))
+	printed, err := command.CombinedOutput()
+	require.NoError(t, err, string(printed))
 }
 
 // released starts a binary of the released version.
@@ -163,7 +163,7 @@ func (r *rolling) takesOver(c *caller, victim *process) {
 	require.Equal(r.t, 1, lost)
 }
 
-// account is for every job: it was delivered under its own key, and told.
+// account checks that every job was delivered under its own key and reported.
 func (r *rolling) account(c *caller) {
 	r.t.Helper()
 	for _, j := range r.jobs {

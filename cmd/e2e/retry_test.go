@@ -35,7 +35,7 @@ func TestSystemFailuresAreRetriedUnderOneKey(t *testing.T) {
 	}
 	require.Equal(t, "sent", attempts[3].Class)
 	require.Equal(t, 3, s.logged("job.retry", sent.ID))
-	require.Len(t, receiver.awaits(sent.ID, 1), 1, "retries are not told")
+	require.Len(t, receiver.awaits(sent.ID, 1), 1, "retries produce no events")
 	c.post("/notifications/"+sent.ID+"/retry", "").refused(http.StatusConflict, "not_redrivable")
 }
 
@@ -56,7 +56,7 @@ func TestSystemDeadLettersAreRedriven(t *testing.T) {
 		require.Contains(t, *ended.LastError, "502")
 	}
 
-	// Once more into the same trouble: another event, of the same job.
+	// A redrive that fails again produces another event for the same job.
 	again := c.post("/notifications/"+dead[0].ID+"/retry", `{"reason":"let us see"}`).want(http.StatusOK).job()
 	require.Equal(t, 1, again.RedriveCount)
 	require.NotNil(t, again.LastRedrivenAt)

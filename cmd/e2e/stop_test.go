@@ -54,7 +54,7 @@ func TestSystemShutdownFinishesDeliveries(t *testing.T) {
 	require.Equal(t, 1, first.logged("job.sent", ""))
 }
 
-// SIGTERM while an event is on its way: its answer is awaited and recorded.
+// After SIGTERM, the worker waits for the response to an in-flight event and records it.
 func TestSystemShutdownFinishesWebhooks(t *testing.T) {
 	begin(t)
 	receiver := newReceiver(t)
@@ -62,8 +62,8 @@ func TestSystemShutdownFinishesWebhooks(t *testing.T) {
 	c := s.as(shop)
 	first := s.worker()
 	release := receiver.hold()
-	told := c.schedule("told")
-	receiver.awaits(told.ID, 1)
+	reported := c.schedule("told")
+	receiver.awaits(reported.ID, 1)
 	second := s.worker()
 	first.stopping()
 	until(t, "the second worker reports alone", func() bool { return second.logged("relay.started", "") == 1 })
@@ -75,10 +75,10 @@ func TestSystemShutdownFinishesWebhooks(t *testing.T) {
 		"select count(*) from "+s.table("outbox_events")+" where published_at is not null").Scan(&recorded))
 	require.Equal(t, 1, recorded, "before the end")
 	receiver.awaits(c.ends(c.schedule("next").ID, "SENT").ID, 1) // by the second, which had its chance at both
-	require.Equal(t, 1, receiver.of(told.ID)[0].times)
+	require.Equal(t, 1, receiver.of(reported.ID)[0].times)
 }
 
-// Killed in mid-delivery: nobody knows whether the gateway has accepted. Others deliver again, under the same key.
+// If a worker is killed during a delivery, the outcome is unknown. Another worker retries with the same key.
 func TestSystemKilledWorkersJobKeepsItsDeliveryKey(t *testing.T) {
 	begin(t)
 	gateway, receiver := newGateway(t), newReceiver(t)
@@ -118,14 +118,14 @@ func TestSystemKilledWorkersJobKeepsItsDeliveryKey(t *testing.T) {
 	require.Equal(t, 2, c.job(last.ID).MaxAttempts, "one attempt was granted, to find out")
 	parked := c.ends(once.ID, "DEAD_LETTERED")
 	require.Equal(t, "ambiguous", *parked.Reason)
-	require.Len(t, gateway.seen("once"), 1, "not again unless somebody says so")
+	require.Len(t, gateway.seen("once"), 1, "not retried without a redrive")
 	c.post("/notifications/"+once.ID+"/retry", `{"reason":"it has not arrived"}`).want(http.StatusOK)
 	c.ends(once.ID, "SENT")
 	require.Equal(t, once.ID, gateway.seen("once")[1].DeliveryKey)
 	require.Positive(t, s.logged("jobs.recovered", ""))
 }
 
-// SIGTERM for the API: a request that has come is answered, and every 201 that was given is kept.
+// After SIGTERM, the API finishes in-flight requests, and every job that got a 201 is stored.
 func TestSystemAPIShutdownFinishesRequests(t *testing.T) {
 	begin(t)
 	s := assemble(t, 0)
@@ -137,11 +137,11 @@ func TestSystemAPIShutdownFinishesRequests(t *testing.T) {
 	_, err = fmt.Fprintf(conn, "POST /notifications HTTP/1.1\r\nHost: api\r\nAuthorization: Bearer %s\r\n"+
 		"Content-Type: application/json\r\nContent-Length: %d\r\nExpect: 100-continue\r\n\r\n", shop, len(body))
 	require.NoError(t, err)
-	answers := bufio.NewReader(conn)
-	text, err := answers.ReadString('\n')
+	reader := bufio.NewReader(conn)
+	text, err := reader.ReadString('\n')
 	require.NoError(t, err)
 	require.Contains(t, text, "100 Continue", "it has the request, and waits for the body")
-	_, err = answers.ReadString('\n')
+	_, err = reader.ReadString('\n')
 	require.NoError(t, err)
 
 	var callers sync.WaitGroup
@@ -155,7 +155,7 @@ func TestSystemAPIShutdownFinishesRequests(t *testing.T) {
 				}
 				var j job
 				if err := json.Unmarshal([]byte(a.body), &j); err != nil || a.status != http.StatusCreated {
-					t.Errorf("a request at the stop is answered %d: %s", a.status, a.body)
+					t.Errorf("a request during shutdown returned %d: %s", a.status, a.body)
 					return
 				}
 				accepted[i] = append(accepted[i], j.ID)
@@ -168,7 +168,7 @@ func TestSystemAPIShutdownFinishesRequests(t *testing.T) {
 	require.False(t, s.api.hasExited())
 	_, err = conn.Write([]byte(body))
 	require.NoError(t, err)
-	response, err := http.ReadResponse(answers, nil)
+	response, err := http.ReadResponse(reader, nil)
 	require.NoError(t, err)
 	defer response.Body.Close()
 	require.Equal(t, http.StatusCreated, response.StatusCode)

@@ -15,7 +15,7 @@ import (
 // The API's keys, by what they may do.
 const (
 	shop       = "shop-0123456789abcdef"        // a tenant's, for everything
-	shopNext   = "shop-next-0123456789abcdef"   // the same tenant's next one, beside the first while they are exchanged
+	shopNext   = "shop-next-0123456789abcdef"   // the same tenant's next key; both are valid during rotation
 	shopWriter = "shop-writer-0123456789abcdef" // schedules only
 	shopReader = "shop-reader-0123456789abcdef" // reads only
 	rival      = "rival-0123456789abcdef"       // another tenant's, for everything

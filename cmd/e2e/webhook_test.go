@@ -45,7 +45,7 @@ func (s *system) metrics() (m struct {
 	return m
 }
 
-// A receiver that is gone is left alone until somebody enables it, and then gets what it missed.
+// An endpoint that is gone stays disabled until an operator enables it, and then receives the events it missed.
 func TestSystemReceiverThatIsGoneIsDisabledUntilEnabled(t *testing.T) {
 	begin(t)
 	receiver := newReceiver(t)

@@ -27,9 +27,9 @@ type wild struct {
 	opened  atomic.Int64 // connections
 	settled atomic.Int64 // slow batches that are in the API's memory, or were refused
 
-	mu      sync.Mutex
-	answers map[string]int // by habit and status
-	faults  map[string]int // refusals that are none of 429 and 503, or do not say when to come again
+	mu        sync.Mutex
+	responses map[string]int // by habit and status
+	faults    map[string]int // refusals that are none of 429 and 503, or do not say when to come again
 }
 
 // habit is what some of its clients do again and again.
@@ -76,7 +76,7 @@ func (w *wild) habits(stalled int) []habit {
 func goWild(t *testing.T, base string, stalled int) *wild {
 	t.Helper()
 	ctx, stop := context.WithCancel(t.Context())
-	w := &wild{base: base, stop: stop, answers: map[string]int{}, faults: map[string]int{}}
+	w := &wild{base: base, stop: stop, responses: map[string]int{}, faults: map[string]int{}}
 	t.Cleanup(w.end)
 	clients := 0
 	for _, h := range w.habits(stalled) {
@@ -104,7 +104,7 @@ func (w *wild) live(ctx context.Context, h *habit) {
 		DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
 			conn, err := (&net.Dialer{}).DialContext(ctx, network, address)
 			if tcp, ok := conn.(*net.TCPConn); ok && h.holds {
-				// Or the kernel would take the answer in for it, and the API would learn late that it is gone.
+				// Otherwise the kernel would buffer the response, and the API would notice the disconnect late.
 				err = errors.Join(tcp.SetReadBuffer(4<<10), tcp.SetLinger(0))
 			}
 			w.opened.Add(1)
@@ -141,30 +141,30 @@ func (w *wild) ask(ctx context.Context, client *http.Client, h *habit, target st
 	if body != nil {
 		r.Header.Set("Content-Type", "application/json")
 	}
-	answer, err := client.Do(r)
+	resp, err := client.Do(r)
 	if err != nil {
 		if ctx.Err() == nil {
 			w.note(h.name+": cut off", false) // as clients are that take long to send a head, which they may on a busy machine
 		}
 		return h.target, false
 	}
-	defer answer.Body.Close()
+	defer resp.Body.Close()
 	fault := false
-	switch answer.StatusCode {
+	switch resp.StatusCode {
 	case http.StatusOK, http.StatusCreated:
 		served = true
 	case http.StatusTooManyRequests, http.StatusServiceUnavailable:
-		fault = answer.Header.Get("Retry-After") == ""
+		fault = resp.Header.Get("Retry-After") == ""
 	case http.StatusRequestTimeout: // the body took too long
 	default:
 		fault = true
 	}
-	w.note(fmt.Sprintf("%s: %d", h.name, answer.StatusCode), fault)
+	w.note(fmt.Sprintf("%s: %d", h.name, resp.StatusCode), fault)
 	if served && h.holds {
 		<-ctx.Done()
 	}
-	_, _ = io.Copy(io.Discard, answer.Body)
-	if link, _, found := strings.Cut(strings.TrimPrefix(answer.Header.Get("Link"), "<"), ">"); found {
+	_, _ = io.Copy(io.Discard, resp.Body)
+	if link, _, found := strings.Cut(strings.TrimPrefix(resp.Header.Get("Link"), "<"), ">"); found {
 		return link, served
 	}
 	return h.target, served
@@ -173,7 +173,7 @@ func (w *wild) ask(ctx context.Context, client *http.Client, h *habit, target st
 func (w *wild) note(what string, fault bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.answers[what]++
+	w.responses[what]++
 	if fault {
 		w.faults[what]++
 	}

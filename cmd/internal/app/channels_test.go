@@ -16,8 +16,8 @@ import (
 
 func TestTwoProvidersServeTwoChannelsInOneWorker(t *testing.T) {
 	t.Parallel()
-	vendor := func(answer string) string {
-		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, answer) }))
+	vendor := func(response string) string {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, response) }))
 		t.Cleanup(server.Close)
 		return server.URL
 	}

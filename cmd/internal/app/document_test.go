@@ -40,7 +40,7 @@ func openNode(t *testing.T, environ ...string) (base string) {
 	return "http://" + listener.Addr().String()
 }
 
-// exchange is a request and its answer, without a kept connection.
+// exchange sends a request without keep-alive and returns the response.
 func exchange(t *testing.T, method, url, body string, header ...string) (int, http.Header, string) {
 	t.Helper()
 	r, err := http.NewRequestWithContext(t.Context(), method, url, strings.NewReader(body))
@@ -49,15 +49,15 @@ func exchange(t *testing.T, method, url, body string, header ...string) (int, ht
 		r.Header.Set(pair[0], pair[1])
 	}
 	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
-	answer, err := client.Do(r)
+	resp, err := client.Do(r)
 	require.NoError(t, err)
-	defer func() { _ = answer.Body.Close() }()
-	text, err := io.ReadAll(answer.Body)
+	defer func() { _ = resp.Body.Close() }()
+	text, err := io.ReadAll(resp.Body)
 	require.NoError(t, err)
-	return answer.StatusCode, answer.Header, string(text)
+	return resp.StatusCode, resp.Header, string(text)
 }
 
-// paths is what the OpenAPI document says: statuses by path and method.
+// paths holds the statuses in the OpenAPI document, by path and method.
 type paths map[string]map[string]struct{ Responses map[string]any }
 
 func documented(t *testing.T, base string) paths {
@@ -69,8 +69,8 @@ func documented(t *testing.T, base string) paths {
 	return document.Paths
 }
 
-// answers has a documented status, and, if it is a refusal, the one form that refusals have.
-func (p paths) answers(t *testing.T, base, method, path, body string, header ...string) (status int) {
+// check sends a request and requires a documented status and, for an error, the standard problem format.
+func (p paths) check(t *testing.T, base, method, path, body string, header ...string) (status int) {
 	t.Helper()
 	target := strings.NewReplacer("{id}", "01890000-0000-7000-8000-000000000001", "{channel}", "EMAIL", "{name}", "x").Replace(path)
 	status, got, text := exchange(t, method, base+target, body, header...)
@@ -90,7 +90,7 @@ func (p paths) answers(t *testing.T, base, method, path, body string, header ...
 	return status
 }
 
-// What is mounted beside the API's own routes answers as the document says too, and every route is counted under its name.
+// Routes mounted alongside the API also match the document, and every route is counted under its own name.
 func TestDocumentHoldsForTheWholeProcess(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
@@ -98,7 +98,7 @@ func TestDocumentHoldsForTheWholeProcess(t *testing.T) {
 	document := documented(t, base)
 	for path, operations := range document {
 		for method := range operations {
-			document.answers(t, base, strings.ToUpper(method), path, "")
+			document.check(t, base, strings.ToUpper(method), path, "")
 		}
 	}
 	const receiver = "/webhooks/mock"
@@ -107,7 +107,7 @@ func TestDocumentHoldsForTheWholeProcess(t *testing.T) {
 		http.StatusUnauthorized:          {"{}", "application/json"},
 		http.StatusRequestEntityTooLarge: {strings.Repeat(" ", 2<<20), "application/json"},
 	} {
-		require.Equal(t, status, document.answers(t, base, http.MethodPost, receiver, c.body, "Content-Type", c.kind))
+		require.Equal(t, status, document.check(t, base, http.MethodPost, receiver, c.body, "Content-Type", c.kind))
 	}
 	exchange(t, http.MethodGet, base+"/docs", "")
 	exchange(t, http.MethodGet, base+"/docs/start.js", "")
@@ -125,8 +125,8 @@ func TestDocumentHoldsWithoutADatabase(t *testing.T) {
 	base := openNode(t, "DATABASE_URL=postgres://nobody@127.0.0.1:1/x")
 	document := documented(t, base)
 	for _, path := range []string{"/health", "/readyz", "/metrics", "/notifications"} {
-		status := document.answers(t, base, http.MethodGet, path, "", "Accept", "application/json")
+		status := document.check(t, base, http.MethodGet, path, "", "Accept", "application/json")
 		require.Equal(t, http.StatusServiceUnavailable, status, path)
 	}
-	require.Equal(t, http.StatusOK, document.answers(t, base, http.MethodGet, "/livez", ""))
+	require.Equal(t, http.StatusOK, document.check(t, base, http.MethodGet, "/livez", ""))
 }

@@ -53,13 +53,13 @@ func get(ctx context.Context, url string) error {
 		return err
 	}
 	transport := &http.Transport{DisableKeepAlives: true} // and no proxy
-	answer, err := transport.RoundTrip(req)
+	resp, err := transport.RoundTrip(req)
 	if err != nil {
 		return errors.New("no response")
 	}
-	defer func() { _ = answer.Body.Close() }()
-	if answer.StatusCode != http.StatusOK {
-		return fmt.Errorf("%d %s", answer.StatusCode, http.StatusText(answer.StatusCode))
+	defer func() { _ = resp.Body.Close() }()
+	if resp.StatusCode != http.StatusOK {
+		return fmt.Errorf("%d %s", resp.StatusCode, http.StatusText(resp.StatusCode))
 	}
 	return nil
 }

@@ -70,7 +70,7 @@ func (k *keyTool) rotate(ctx context.Context, a *keyArgs) error {
 	return nil
 }
 
-// absent says why there is nothing to rotate.
+// absent returns an error that explains why there is no key to rotate.
 func (k *keyTool) absent(ctx context.Context, name string) error {
 	all, err := k.table.List(ctx, k.pool)
 	if err != nil {

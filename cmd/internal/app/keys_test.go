@@ -37,29 +37,29 @@ func TestKeysAreMadeRotatedRevokedAndListed(t *testing.T) {
 		require.Equal(t, code, got, stdout+stderr)
 		return stdout, stderr
 	}
-	secret, said := run(exitOK, "create", "ann", "-tenant", "shop", "-scopes", "read+operate", "-expires", "90d")
+	secret, errOut := run(exitOK, "create", "ann", "-tenant", "shop", "-scopes", "read+operate", "-expires", "90d")
 	require.Regexp(t, `\Anotifyq_\w+\n\z`, secret)
-	require.Contains(t, said, "key ann: tenant shop, scopes read+operate, valid until 20")
-	require.NotContains(t, said, strings.TrimSpace(secret))
+	require.Contains(t, errOut, "key ann: tenant shop, scopes read+operate, valid until 20")
+	require.NotContains(t, errOut, strings.TrimSpace(secret))
 	run(exitOK, "create", "-scopes=schedule", "-tenant=", "billing")
-	_, said = run(exitFailed, "create", "ann", "-tenant", "shop", "-scopes", "read")
-	require.Contains(t, said, "a key named ann already")
+	_, errOut = run(exitFailed, "create", "ann", "-tenant", "shop", "-scopes", "read")
+	require.Contains(t, errOut, "a key named ann already")
 
-	next, said := run(exitOK, "rotate", "ann", "-grace", "1h")
+	next, errOut := run(exitOK, "rotate", "ann", "-grace", "1h")
 	require.NotEqual(t, secret, next)
-	require.Contains(t, said, "The old key expires at ")
+	require.Contains(t, errOut, "The old key expires at ")
 	out, _ := run(exitOK, "list")
 	require.Len(t, strings.Split(strings.TrimSpace(out), "\n"), 4, out)
 	require.Contains(t, out, "billing  ''      schedule")
-	_, said = run(exitOK, "revoke", "ann")
-	require.Contains(t, said, "ann is revoked")
-	_, said = run(exitOK, "revoke", "ann")
-	require.Contains(t, said, "already")
-	_, said = run(exitFailed, "rotate", "ann")
-	require.Contains(t, said, "create it again")
+	_, errOut = run(exitOK, "revoke", "ann")
+	require.Contains(t, errOut, "ann is revoked")
+	_, errOut = run(exitOK, "revoke", "ann")
+	require.Contains(t, errOut, "already")
+	_, errOut = run(exitFailed, "rotate", "ann")
+	require.Contains(t, errOut, "create it again")
 	for _, what := range []string{"rotate", "revoke"} {
-		_, said = run(exitNotFound, what, "bob")
-		require.Contains(t, said, "no API key has this name")
+		_, errOut = run(exitNotFound, what, "bob")
+		require.Contains(t, errOut, "no API key has this name")
 	}
 	run(exitOK, "create", "ann", "-tenant", "*", "-scopes", "read")
 	out, _ = run(exitOK, "list", "-o", "json")
@@ -88,9 +88,9 @@ func TestBadArgumentsOfKeysAreNamed(t *testing.T) {
 		"revoke ann -now": "flag provided but not defined", "list ann": "this command takes no name", "list -o yaml": "-o: must be json",
 		"revoke ann": "DATABASE_URL: is required",
 	} {
-		out, said, code := keysCommand(t, nil, strings.Fields(line)...)
+		out, errOut, code := keysCommand(t, nil, strings.Fields(line)...)
 		require.Equal(t, exitSettings, code, line)
-		require.Contains(t, said, want, line)
+		require.Contains(t, errOut, want, line)
 		require.Empty(t, out)
 	}
 	for _, line := range []string{"-help", "help", "create -help", "list -h", "rotate ann -help", "revoke --help"} {
@@ -107,9 +107,9 @@ func TestKeysAreMadeByWhoMigrates(t *testing.T) {
 	t.Parallel()
 	url := dbtest.NewDatabase(t)
 	environ := []string{"DATABASE_URL=" + url}
-	_, said, code := keysCommand(t, environ, "list")
+	_, errOut, code := keysCommand(t, environ, "list")
 	require.Equal(t, exitFailed, code)
-	require.Contains(t, said, "run the migrations")
+	require.Contains(t, errOut, "run the migrations")
 	_, code = command(t, environ, "migrate", "up")
 	require.Zero(t, code)
 
@@ -132,11 +132,11 @@ func TestKeysAreMadeByWhoMigrates(t *testing.T) {
 		joint = "&"
 	}
 	environ = []string{"DATABASE_URL=" + url + joint + "role=" + role}
-	_, said, code = keysCommand(t, environ, "create", "ann", "-tenant", "*", "-scopes", "operate")
+	_, errOut, code = keysCommand(t, environ, "create", "ann", "-tenant", "*", "-scopes", "operate")
 	require.Equal(t, exitFailed, code)
-	require.Contains(t, said, "use the role that runs migrations")
-	_, said, code = keysCommand(t, environ, "list")
-	require.Zero(t, code, said)
+	require.Contains(t, errOut, "use the role that runs migrations")
+	_, errOut, code = keysCommand(t, environ, "list")
+	require.Zero(t, code, errOut)
 }
 
 func TestServerForOthersStartsOnlyWithAKey(t *testing.T) {
@@ -156,7 +156,7 @@ func TestServerForOthersStartsOnlyWithAKey(t *testing.T) {
 	require.ErrorContains(t, err, "notifyq-api keys create")
 	require.NoError(t, refused(append([]string{"HOST=localhost"}, environ...)))
 	require.NoError(t, refused(append([]string{"API_KEYS=0123456789abcdef:x:" + string(auth.ScopeRead)}, environ...)))
-	require.NoError(t, refused(append([]string{"DATABASE_SCHEMA=not_there_yet"}, environ...)), "nobody can tell, and nobody gets in")
+	require.NoError(t, refused(append([]string{"DATABASE_SCHEMA=not_there_yet"}, environ...)), "the keys cannot be read, so all requests are refused")
 	_, _, code := keysCommand(t, environ, "create", "ann", "-tenant", "*", "-scopes", "read")
 	require.Zero(t, code)
 	_, _, code = keysCommand(t, environ, "revoke", "ann")

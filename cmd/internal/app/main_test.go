@@ -42,7 +42,7 @@ func command(t *testing.T, environ []string, args ...string) (string, int) {
 	return out.String(), code
 }
 
-func TestMigrateTellsWhatItDid(t *testing.T) {
+func TestMigratePrintsWhatItDid(t *testing.T) {
 	t.Parallel()
 	url := dbtest.NewDatabase(t) + "\n" // as echo writes it into a file
 	environ := []string{"DATABASE_URL=" + url, "DATABASE_SCHEMA=mine", "PORT=wrong, and not its business"}
@@ -85,7 +85,7 @@ func TestCommandLines(t *testing.T) {
 }
 
 // It writes to a database that is in the environment, perhaps for something else.
-func TestHelpSaysWhatDevDoesWithADatabase(t *testing.T) {
+func TestHelpExplainsHowDevUsesTheDatabase(t *testing.T) {
 	t.Parallel()
 	var out strings.Builder
 	Process{Role: settings.RoleAPI, Dev: func(context.Context, Development) error { return nil }}.usage(&out)

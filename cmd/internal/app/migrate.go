@@ -104,7 +104,7 @@ func migrateUp(ctx context.Context, pool *pgxpool.Pool, opts migrate.Options, ou
 func upWhenThere(ctx context.Context, pool *pgxpool.Pool, opts migrate.Options) (migrate.Result, error) {
 	for tries := 1; ; tries++ {
 		done, err := migrate.Up(ctx, pool, opts)
-		if err == nil || ctx.Err() != nil || !away(err) {
+		if err == nil || ctx.Err() != nil || !databaseUnavailable(err) {
 			return done, err
 		}
 		pause := timing.Backoff(tries, rand.Float64())
@@ -115,8 +115,9 @@ func upWhenThere(ctx context.Context, pool *pgxpool.Pool, opts migrate.Options) 
 	}
 }
 
-// away reports whether the server is unreachable, starting, stopping or full. An interrupted migration can be resumed.
-func away(err error) bool {
+// databaseUnavailable reports whether the server is unreachable, starting, stopping or full. An interrupted migration
+// can be resumed.
+func databaseUnavailable(err error) bool {
 	var (
 		errno  syscall.Errno
 		lookup *net.DNSError

@@ -14,8 +14,8 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-// migrateBeside runs migrate up until ctx ends, and returns what it prints and what waits for its exit code.
-func migrateBeside(ctx context.Context, database string) (out *buffer, code func() int) {
+// migrateInBackground runs migrate up until ctx ends. It returns the output and a function that waits for the exit code.
+func migrateInBackground(ctx context.Context, database string) (out *buffer, code func() int) {
 	out = &buffer{}
 	ended := make(chan int, 1)
 	p := Process{
@@ -35,13 +35,13 @@ func TestMigrateUpIsStoppedWhileItWaits(t *testing.T) {
 	t.Parallel()
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
-	out, code := migrateBeside(ctx, "postgres://u:p@127.0.0.1:1/x")
-	until(t, "it says what it waits for", waits(out))
+	out, code := migrateInBackground(ctx, "postgres://u:p@127.0.0.1:1/x")
+	until(t, "it logs what it is waiting for", waits(out))
 	stop()
 	require.Equal(t, exitFailed, code(), out.String())
 }
 
-// It has to be right at the first time: nobody learns of the grants from a pod that is not ready.
+// This must work on the first try, because an unready pod is a poor way to learn about missing grants.
 func TestInstallationWithARoleOfItsOwnIsReadyAfterMigrateUp(t *testing.T) {
 	t.Parallel()
 	owner := dbtest.NewDatabase(t)

@@ -62,12 +62,12 @@ func post(t *testing.T, base string, header ...string) uuid.UUID {
 		req.Header.Set(header[i], header[i+1])
 	}
 	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
-	answer, err := client.Do(req)
+	resp, err := client.Do(req)
 	require.NoError(t, err)
-	defer func() { _ = answer.Body.Close() }()
-	require.Equal(t, http.StatusCreated, answer.StatusCode)
+	defer func() { _ = resp.Body.Close() }()
+	require.Equal(t, http.StatusCreated, resp.StatusCode)
 	var job struct{ ID uuid.UUID }
-	require.NoError(t, json.NewDecoder(answer.Body).Decode(&job))
+	require.NoError(t, json.NewDecoder(resp.Body).Decode(&job))
 	return job.ID
 }
 

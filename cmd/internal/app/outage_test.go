@@ -21,13 +21,13 @@ func TestWorkerWaitsForItsSchema(t *testing.T) {
 	p := launch(t, settings.RoleWorker, environ...)
 	var code int
 	var body string
-	until(t, "it says what is missing", func() bool {
+	until(t, "it reports what is missing", func() bool {
 		code, body = p.get("/readyz")
 		return code == http.StatusServiceUnavailable && strings.Contains(body, "schema")
 	})
 	code, _ = p.get("/health")
 	require.Equal(t, http.StatusOK, code)
-	until(t, "it says what to do", func() bool {
+	until(t, "it suggests a fix", func() bool {
 		return strings.Contains(p.stdout(), `"worker.schema_unfit"`) && strings.Contains(p.stdout(), "notifyq-worker migrate up")
 	})
 
@@ -43,7 +43,7 @@ func TestWorkerWaitsForItsSchema(t *testing.T) {
 	require.Zero(t, p.end())
 }
 
-// A database that is away must not keep a process from ending.
+// An unavailable database must not block shutdown.
 func TestWorkerEndsWithoutItsDatabase(t *testing.T) {
 	t.Parallel()
 	p := launch(t, settings.RoleWorker, "DATABASE_URL=postgres://canary:canary@127.0.0.1:1/canary")

@@ -133,7 +133,7 @@ func (p *running) code() int {
 	return p.cmd.ProcessState.ExitCode()
 }
 
-// get asks the process. 0 is no answer.
+// get sends a GET request to the process. Status 0 means no response.
 func (p *running) get(path string, header ...string) (int, string) {
 	p.t.Helper()
 	ctx, cancel := context.WithTimeout(p.t.Context(), patience)
@@ -144,14 +144,14 @@ func (p *running) get(path string, header ...string) (int, string) {
 		req.Header.Set(header[i], header[i+1])
 	}
 	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
-	answer, err := client.Do(req)
+	resp, err := client.Do(req)
 	if err != nil {
 		return 0, err.Error()
 	}
-	defer func() { _ = answer.Body.Close() }()
-	body, err := io.ReadAll(answer.Body)
+	defer func() { _ = resp.Body.Close() }()
+	body, err := io.ReadAll(resp.Body)
 	require.NoError(p.t, err)
-	return answer.StatusCode, string(body)
+	return resp.StatusCode, string(body)
 }
 
 // until waits for another process to have done something.

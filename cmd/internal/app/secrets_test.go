@@ -23,23 +23,23 @@ import (
 	"github.com/notifyq/notifyq/metrics"
 )
 
-// screen is all that a process prints. It calls told with each line of the log.
+// screen captures a process's output. It calls onLog for each log line.
 type screen struct {
-	mu   sync.Mutex
-	text bytes.Buffer
-	told func(msg, address string)
+	mu    sync.Mutex
+	text  bytes.Buffer
+	onLog func(msg, address string)
 }
 
 func (s *screen) Write(p []byte) (int, error) {
 	s.mu.Lock()
 	_, _ = s.text.Write(p)
 	s.mu.Unlock()
-	if s.told != nil && bytes.Contains(p, []byte(`msg="waiting for the database"`)) { // a command's log is no JSON
-		s.told("migrate.waits", "")
+	if s.onLog != nil && bytes.Contains(p, []byte(`msg="waiting for the database"`)) { // a command's log is no JSON
+		s.onLog("migrate.waits", "")
 	}
 	var line struct{ Msg, Address string }
-	if s.told != nil && json.Unmarshal(p, &line) == nil {
-		s.told(line.Msg, line.Address)
+	if s.onLog != nil && json.Unmarshal(p, &line) == nil {
+		s.onLog(line.Msg, line.Address)
 	}
 	return len(p), nil
 }
@@ -57,7 +57,7 @@ func run(t *testing.T, role settings.Role, environ []string, args ...string) (st
 	defer cancel()
 	out := &screen{}
 	var asked sync.WaitGroup
-	out.told = func(msg, address string) {
+	out.onLog = func(msg, address string) {
 		switch msg {
 		case "process.started":
 			asked.Go(func() { ask(ctx, address) })
@@ -92,8 +92,8 @@ func ask(ctx context.Context, address string) {
 		if method == http.MethodGet {
 			r.Body = http.NoBody
 		}
-		if answer, err := client.Do(r); err == nil {
-			_ = answer.Body.Close()
+		if resp, err := client.Do(r); err == nil {
+			_ = resp.Body.Close()
 		}
 	}
 }
@@ -158,7 +158,7 @@ func TestSampleThatFailsIsLoggedWithoutTheServersWords(t *testing.T) {
 	out := &screen{}
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	out.told = func(msg, _ string) {
+	out.onLog = func(msg, _ string) {
 		if msg == "metrics.sample_failed" {
 			cancel()
 		}

@@ -15,8 +15,8 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-// gateway is an endpoint of the http provider that holds deliveries until it is told to answer.
-func gateway(t *testing.T) (url string, arrived <-chan string, answer func()) {
+// gateway starts an endpoint for the http provider that blocks deliveries until respond is called.
+func gateway(t *testing.T) (url string, arrived <-chan string, respond func()) {
 	bodies, release := make(chan string, 10), make(chan struct{})
 	released := false
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -30,24 +30,24 @@ func gateway(t *testing.T) (url string, arrived <-chan string, answer func()) {
 		w.Header().Set("Content-Type", "application/json")
 		_, _ = io.WriteString(w, `{"id":"gateway-1"}`)
 	}))
-	answer = func() {
+	respond = func() {
 		if !released {
 			released = true
 			close(release)
 		}
 	}
 	t.Cleanup(func() {
-		answer()
+		respond()
 		server.CloseClientConnections()
 		server.Close()
 	})
-	return server.URL + "/canary", bodies, answer
+	return server.URL + "/canary", bodies, respond
 }
 
-func TestWorkerDrainsWhileProbesAreAnswered(t *testing.T) {
+func TestWorkerServesProbesWhileDraining(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
-	url, arrived, answer := gateway(t)
+	url, arrived, respond := gateway(t)
 	p := launch(t, settings.RoleWorker, append(fast(db), "PROVIDER=http", "PROVIDER_URL="+url)...)
 	client := newClient(t, db)
 	id := schedule(t, client, canaryRecipient)
@@ -64,7 +64,7 @@ func TestWorkerDrainsWhileProbesAreAnswered(t *testing.T) {
 		code, _ = p.get(path)
 		require.Equal(t, http.StatusOK, code, path)
 	}
-	answer()
+	respond()
 	require.Zero(t, p.code())
 	require.Equal(t, "gateway-1", ends(t, client, id, notifyq.StatusSent).ProviderID)
 	requireNoCanary(t, p)
@@ -101,7 +101,7 @@ func TestWorkerThatDoesNotDrainInTimeFails(t *testing.T) {
 	requireNoCanary(t, p)
 }
 
-// A balancer that keeps a connection open, and has said nothing on it yet.
+// Simulates a load balancer that has opened a connection but sent nothing on it.
 func TestSilentConnectionDoesNotMakeADrainedWorkerFail(t *testing.T) {
 	t.Parallel()
 	p := launch(t, settings.RoleWorker, fast(dbtest.New(t))...)
@@ -116,8 +116,8 @@ func TestSilentConnectionDoesNotMakeADrainedWorkerFail(t *testing.T) {
 	require.Contains(t, p.stdout(), "process.stopped")
 }
 
-// An API has nothing to drain, and its port is closed first. What listens to probes alone has to be told before: preStop.
-func TestAPITakesNoConnectionsOnceItIsToldToStop(t *testing.T) {
+// An API has no jobs to drain and closes its port first. A load balancer that relies on probes needs a preStop delay.
+func TestAPIRefusesConnectionsDuringShutdown(t *testing.T) {
 	t.Parallel()
 	p := launch(t, settings.RoleAPI, fast(dbtest.New(t))...)
 	dialer := &net.Dialer{}

@@ -21,8 +21,8 @@ type strayLog struct {
 }
 
 type strayKind struct {
-	lines int
-	told  time.Time
+	lines    int
+	loggedAt time.Time
 }
 
 func newStrayLog(logger *slog.Logger) *strayLog {
@@ -37,14 +37,14 @@ func (s *strayLog) Write(b []byte) (int, error) {
 	if strings.Contains(string(b), "Unsolicited response received on idle HTTP channel") {
 		name = "unsolicited_response"
 	}
-	if lines, tell := s.count(name); tell {
+	if lines, shouldLog := s.count(name); shouldLog {
 		s.logger.Warn("process.stray_output", "kind", name, "lines", lines)
 	}
 	return len(b), nil
 }
 
 // count returns the number of lines of a kind, and whether to log it now.
-func (s *strayLog) count(name string) (lines int, tell bool) {
+func (s *strayLog) count(name string) (lines int, shouldLog bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	kind := s.kinds[name]
@@ -53,9 +53,9 @@ func (s *strayLog) count(name string) (lines int, tell bool) {
 		s.kinds[name] = kind
 	}
 	kind.lines++
-	if !kind.told.IsZero() && time.Since(kind.told) < strayEvery {
+	if !kind.loggedAt.IsZero() && time.Since(kind.loggedAt) < strayEvery {
 		return kind.lines, false
 	}
-	kind.told = time.Now()
+	kind.loggedAt = time.Now()
 	return kind.lines, true
 }

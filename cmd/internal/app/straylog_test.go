@@ -21,7 +21,7 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-// echo answers every request with a 204, which has no body, and then sends the request's own all the same.
+// echo responds to every request with a 204, which allows no body, and then writes the request body anyway.
 func echo(t *testing.T) (url string) {
 	t.Helper()
 	listener, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
@@ -51,7 +51,7 @@ func echo(t *testing.T) (url string) {
 }
 
 // net/http itself prints what comes on a connection that waits for nothing. It must not be the recipient and the payload.
-func TestWhatIsSentAfterAnAnswerIsNotPrinted(t *testing.T) {
+func TestDataAfterAResponseIsNotPrinted(t *testing.T) {
 	t.Parallel()
 	for name, environ := range map[string]func(url string) []string{
 		"by a provider": func(url string) []string { return []string{"PROVIDER=http", "PROVIDER_URL=" + url} },
@@ -75,26 +75,26 @@ func TestWhatIsSentAfterAnAnswerIsNotPrinted(t *testing.T) {
 	}
 }
 
-func TestStrayOutputIsCountedAndSaidOnceAMinute(t *testing.T) {
+func TestStrayOutputIsCountedAndLoggedOnceAMinute(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var out bytes.Buffer
 		stray := log.New(newStrayLog(NewLogger(&out, slog.LevelInfo)), "", log.LstdFlags)
-		said := func() string {
+		readLog := func() string {
 			defer out.Reset()
 			return out.String()
 		}
 		stray.Print("Unsolicited response received on idle HTTP channel starting with \"canary\"; err=<nil>")
-		require.Contains(t, said(), `"kind":"unsolicited_response","lines":1`)
+		require.Contains(t, readLog(), `"kind":"unsolicited_response","lines":1`)
 		for range 1000 {
 			stray.Print("Unsolicited response received on idle HTTP channel starting with \"canary\"; err=<nil>")
 		}
-		require.Empty(t, said())
+		require.Empty(t, readLog())
 		stray.Print("canary\ncanary")
-		require.Contains(t, said(), `"level":"WARN","msg":"process.stray_output","kind":"other","lines":1`)
+		require.Contains(t, readLog(), `"level":"WARN","msg":"process.stray_output","kind":"other","lines":1`)
 		time.Sleep(time.Minute)
 		stray.Print("Unsolicited response received on idle HTTP channel starting with \"canary\"; err=<nil>")
-		line := said()
+		line := readLog()
 		require.Contains(t, line, `"kind":"unsolicited_response","lines":1002`)
 		require.Equal(t, 1, strings.Count(line, "\n"))
 		require.NotContains(t, line, "canary")

@@ -42,7 +42,7 @@ func TestSystemProcessesWaitForAFreeConnection(t *testing.T) {
 	db := server.New(t)
 	release := server.Occupy(t)
 	api, worker := launch(t, settings.RoleAPI, fast(db)...), launch(t, settings.RoleWorker, fast(db)...)
-	until(t, "the worker says what it waits for", func() bool {
+	until(t, "the worker reports what it is waiting for", func() bool {
 		return strings.Count(worker.stdout(), `"worker.database_away"`) > 2 && strings.Contains(worker.stdout(), "53300")
 	})
 	for _, p := range []*running{api, worker} {
@@ -69,7 +69,7 @@ func TestSystemAPIReadsFromReplicaWhilePrimaryIsDown(t *testing.T) {
 	standby.CatchUp(t)
 	server.Stop(t)
 
-	until(t, "it says that the primary is away", func() bool {
+	until(t, "it reports that the primary is unavailable", func() bool {
 		code, body := p.get("/readyz")
 		require.Equal(t, http.StatusOK, code, body)
 		return strings.Contains(body, `"impaired":["database"]`)
@@ -80,7 +80,7 @@ func TestSystemAPIReadsFromReplicaWhilePrimaryIsDown(t *testing.T) {
 		require.Regexp(t, `^(\d+\.\d{3}|unknown)$`, header.Get("Replica-Age"), path)
 	}
 	code, header, _ := exchange(t, http.MethodGet, base+"/notifications/"+uuid.NewString(), "")
-	require.Equal(t, http.StatusServiceUnavailable, code, "nobody knows")
+	require.Equal(t, http.StatusServiceUnavailable, code, "the state is unknown")
 	require.Empty(t, header.Get("Replica-Age"))
 	code, _, _ = exchange(t, http.MethodPost, base+"/notifications", `{"idempotencyKey":"k","recipient":"r","channel":"SMS","payload":1}`,
 		"Content-Type", "application/json")
@@ -91,8 +91,8 @@ func TestSystemAPIReadsFromReplicaWhilePrimaryIsDown(t *testing.T) {
 		require.Equal(t, http.StatusOK, code)
 		return strings.Contains(body, `"pending":1`)
 	})
-	_, told := p.get("/metrics")
-	require.Contains(t, told, failures+"0\n")
+	_, scraped := p.get("/metrics")
+	require.Contains(t, scraped, failures+"0\n")
 
 	server.Restart(t)
 	until(t, "it is whole again", func() bool {
@@ -139,8 +139,8 @@ func TestSystemMigrateUpWaitsForDatabase(t *testing.T) {
 	server := dbtest.NewServer(t)
 	db := server.New(t)
 	server.Stop(t)
-	out, code := migrateBeside(t.Context(), db.URL)
-	until(t, "it says what it waits for", waits(out))
+	out, code := migrateInBackground(t.Context(), db.URL)
+	until(t, "it logs what it is waiting for", waits(out))
 	server.Restart(t)
 	require.Zero(t, code(), out.String())
 	require.Contains(t, out.String(), "schema notifyq: version 0 -> ")

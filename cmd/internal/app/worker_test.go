@@ -63,7 +63,7 @@ func requireNoCanary(t *testing.T, p *running) {
 	}
 }
 
-func TestWorkerDeliversWithTheMockTellsTheWebhookAndEndsCleanly(t *testing.T) {
+func TestWorkerDeliversWithMockSendsWebhookAndExitsCleanly(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
 	receiver, err := demo.NewReceiver(db.Pool, demo.ReceiverConfig{Schema: db.Schema, Secrets: []string{canarySecret}})
@@ -126,7 +126,7 @@ func TestTraceGoesOnOverTheQueue(t *testing.T) {
 	require.Equal(t, trace, <-traces)
 }
 
-func TestAPIRunsBesideWorkers(t *testing.T) {
+func TestAPIRunsAlongsideWorkers(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
 	api := launch(t, settings.RoleAPI, append(fast(db), "DEMO=true")...)

@@ -38,7 +38,7 @@ type service struct {
 	DependsOn       map[string]struct{ Condition string } `yaml:"depends_on"`
 }
 
-// ours tells the services that run the image.
+// ours reports whether the service runs the notifyq image.
 func (s service) ours() bool { return s.Image == "notifyq:local" }
 
 func compose(t *testing.T) composeFile {
@@ -120,7 +120,7 @@ func TestComposeSettingsAreTakenByTheBinaries(t *testing.T) {
 	require.Equal(t, 3, keys)
 }
 
-// What the head of the file says to paste has to be a key of the API.
+// The key shown in the file's header must be one that the API accepts.
 func TestComposeShowsAKeyThatWorks(t *testing.T) {
 	t.Parallel()
 	text := read(t, "compose.yaml")

@@ -57,7 +57,7 @@ func TestImageIsStaticNotRootAndStopsByItself(t *testing.T) {
 	require.Equal(t, []string{"/notifyq-api", "healthcheck", "/livez"}, command)
 }
 
-// The linker says nothing of a variable that is not there.
+// The linker silently ignores a variable that does not exist.
 func TestImageSetsTheVersionThatTheBinariesPrint(t *testing.T) {
 	t.Parallel()
 	flag := regexp.MustCompile(`-X github\.com/notifyq/notifyq/([a-z/]+)\.([a-zA-Z]+)=\$VERSION`)

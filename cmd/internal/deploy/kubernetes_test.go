@@ -132,7 +132,7 @@ func TestKubernetesHasEverything(t *testing.T) {
 	require.Greater(t, found["Deployment/notifyq-worker"].Spec.Replicas, 1)
 }
 
-func TestKubernetesPodsMayDoNothingBesideTheirWork(t *testing.T) {
+func TestKubernetesPodsHaveLeastPrivilege(t *testing.T) {
 	t.Parallel()
 	for name, m := range manifests(t) {
 		if m.Spec.Template == nil {

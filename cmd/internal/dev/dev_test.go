@@ -105,7 +105,7 @@ func schedule(t *testing.T, db *dbtest.DB) notifyq.Job {
 	return made.Job
 }
 
-// The mock provider would mark as sent what nobody got.
+// The mock provider would mark real jobs as sent without delivering them.
 func TestWorkOfAnotherSystemIsNotTouched(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
@@ -163,10 +163,10 @@ func TestEveryAddressIncludesItsOwn(t *testing.T) {
 	req.Header.Set("Content-Type", "application/json")
 	req.Header.Set("Authorization", "Bearer "+key)
 	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
-	answer, err := client.Do(req)
+	resp, err := client.Do(req)
 	require.NoError(t, err)
-	require.NoError(t, answer.Body.Close())
-	require.Equal(t, http.StatusCreated, answer.StatusCode)
+	require.NoError(t, resp.Body.Close())
+	require.Equal(t, http.StatusCreated, resp.StatusCode)
 	r.shows(t, "demo.received") // over its own webhook
 	require.NoError(t, r.end(t))
 }
@@ -188,7 +188,7 @@ func TestOwnAddressCanBeCalled(t *testing.T) {
 	}
 }
 
-func TestScreenSaysWhatIsTrue(t *testing.T) {
+func TestWelcomeScreenMatchesSettings(t *testing.T) {
 	t.Parallel()
 	const base = "http://127.0.0.1:3000"
 	var w bytes.Buffer

@@ -22,7 +22,7 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// mailbox is an SMTP server that takes mail of whoever has its token.
+// mailbox is an SMTP server that accepts mail from any client with its token.
 type mailbox struct {
 	token string
 	mails atomic.Int32
@@ -130,7 +130,7 @@ func TestMailGoesOutWithATokenThatIsKept(t *testing.T) {
 	}
 }
 
-// A token that lacks a right is good for an hour, and whoever gives the right doesn't want to wait for that.
+// A token that lacks a permission is valid for an hour. Granting the permission should take effect sooner.
 func TestTokenIsRenewedEarlyAndOutlivesItsServer(t *testing.T) {
 	t.Parallel()
 	responses := []string{`{"access_token":"first","expires_in":3600}`, `{"access_token":"second","expires_in":3600}`, "down"}
@@ -162,7 +162,7 @@ func TestTokenErrorHasReasonButNoSecret(t *testing.T) {
 		status        int
 		body          string
 		misconfigured bool
-		told          string
+		wantErr       string
 	}{
 		"wrong secret":    {401, `{"error":"invalid_client","error_description":"canary-secret-0123"}`, true, "returned status 401: invalid_client"},
 		"an echo":         {400, `{"error":"canary-secret-0123"}`, true, "returned status 400"},
@@ -186,7 +186,7 @@ func TestTokenErrorHasReasonButNoSecret(t *testing.T) {
 			_, err := p.Deliver(t.Context(), mail())
 			require.Equal(t, c.misconfigured, notifyq.IsMisconfigured(err), "%v", err)
 			require.Equal(t, !c.misconfigured, notifyq.IsUnavailable(err), "%v", err)
-			require.ErrorContains(t, err, c.told)
+			require.ErrorContains(t, err, c.wantErr)
 			require.NotContains(t, err.Error(), "canary")
 			require.EqualValues(t, 1, asked.Load(), "the secret goes to one place, once")
 		})

@@ -25,7 +25,7 @@ var fakes = map[string]struct {
 	response string
 	secret   func(r *http.Request) string
 	want     string
-	id       string // of the message; empty: told
+	id       string // expected message ID; empty means "told"
 	// given replaces settings by others, which may need the server's address.
 	given func(url string) map[string]string
 	// recipient and payload are what the vendor takes, where it is not what others of its channel do.

@@ -24,13 +24,13 @@ func commands(t *testing.T) surface {
 	found := make(surface)
 	for _, role := range []settings.Role{settings.RoleAPI, settings.RoleWorker} {
 		run := func(args ...string) string {
-			var said strings.Builder
-			p := app.Process{Role: role, Args: args, Environ: []string{"PORT=" + address.Port()}, Stdout: &said, Stderr: &said}
+			var output strings.Builder
+			p := app.Process{Role: role, Args: args, Environ: []string{"PORT=" + address.Port()}, Stdout: &output, Stderr: &output}
 			if role == settings.RoleAPI {
 				p.Dev = func(context.Context, app.Development) error { return nil }
 			}
 			app.Main(p)
-			return said.String()
+			return output.String()
 		}
 		call := regexp.MustCompile(`(?m)^  (notifyq-\S+(?: \S+)*)  +\S`)
 		for _, line := range call.FindAllStringSubmatch(run("-help"), -1) {

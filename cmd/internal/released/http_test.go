@@ -55,9 +55,9 @@ type schema struct {
 	Maximum, MaxLength, MaxItems *float64
 }
 
-// routes are the methods and paths of both binaries, but for the files of the docs page, and, as the API's own document
-// describes them, the parameters and JSON members of requests and the JSON members of answers. All errors of a route count
-// as one answer, "problem".
+// routes returns the methods and paths of both binaries, except the docs page's files. It adds the request parameters and
+// the JSON members of requests and responses from the OpenAPI document. All errors of a route count as one response,
+// "problem".
 func routes(t *testing.T) surface {
 	found := make(surface)
 	patterns, err := standalone.Patterns()
@@ -108,11 +108,11 @@ func workerRoutes(t *testing.T, patterns []string) (served []string) {
 		r, err := http.NewRequestWithContext(ctx, method, "http://"+listener.Addr().String()+path, http.NoBody)
 		require.NoError(t, err)
 		r.Close = true
-		answer, err := http.DefaultClient.Do(r)
+		resp, err := http.DefaultClient.Do(r)
 		require.NoError(t, err)
-		_, _ = io.Copy(io.Discard, answer.Body)
-		require.NoError(t, answer.Body.Close())
-		if answer.StatusCode != http.StatusNotFound {
+		_, _ = io.Copy(io.Discard, resp.Body)
+		require.NoError(t, resp.Body.Close())
+		if resp.StatusCode != http.StatusNotFound {
 			served = append(served, pattern)
 		}
 	}
@@ -132,14 +132,14 @@ func (d *document) addOperation(found surface, route string, op *operation) {
 			d.addRequest(found, route+" body", content.Schema, op.RequestBody.Required)
 		}
 	}
-	for status, answer := range op.Responses {
+	for status, resp := range op.Responses {
 		name := route + " " + status
 		if code, err := strconv.Atoi(status); err != nil || code >= http.StatusBadRequest {
 			name = route + " problem"
 		}
-		for kind, content := range answer.Content {
+		for kind, content := range resp.Content {
 			found.add(name, kind)
-			d.addAnswer(found, name, content.Schema, true)
+			d.addResponse(found, name, content.Schema, true)
 		}
 	}
 }
@@ -202,7 +202,7 @@ func (d *document) addRequest(found surface, name string, s *schema, required bo
 	}
 }
 
-func (d *document) addAnswer(found surface, name string, s *schema, always bool) {
+func (d *document) addResponse(found surface, name string, s *schema, always bool) {
 	s = d.resolved(s)
 	kind, nullable := s.kind()
 	found.add(name, kind)
@@ -213,9 +213,9 @@ func (d *document) addAnswer(found surface, name string, s *schema, always bool)
 		found.add(name, "optional")
 	}
 	for member, inner := range s.Properties {
-		d.addAnswer(found, name+"."+member, inner, slices.Contains(s.Required, member))
+		d.addResponse(found, name+"."+member, inner, slices.Contains(s.Required, member))
 	}
 	if s.Items != nil {
-		d.addAnswer(found, name+"[]", s.Items, true)
+		d.addResponse(found, name+"[]", s.Items, true)
 	}
 }

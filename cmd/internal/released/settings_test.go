@@ -33,7 +33,7 @@ func settingNames(t *testing.T) surface {
 	return found
 }
 
-// formWords are the limits of numbers and the words of a choice. Other forms are told for people.
+// formWords extracts a number's limits or a choice's values. Other forms are free text and are ignored.
 func formWords(form string) (words []string) {
 	if limits := regexp.MustCompile(`^([0-9.]+) to ([0-9.]+)`).FindStringSubmatch(form); limits != nil {
 		return []string{"from " + limits[1], "to " + limits[2]}

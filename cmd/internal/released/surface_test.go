@@ -16,8 +16,8 @@ import (
 // These are limits, which must not get narrower:
 //
 //	required         it has to be given
-//	optional         a member of an answer may be absent
-//	nullable         a member of an answer may be null
+//	optional         a response member may be absent
+//	nullable         a response member may be null
 //	from N, to N     the least and the most; of texts and lists their length
 //	takes X          one of the values that are taken; without any, all are
 type surface map[string][]string
@@ -84,7 +84,7 @@ func (s surface) brokenBy(today surface) []string {
 	return found
 }
 
-// hasOwner tells whether that is there of which name is a part. What is no part belongs to the program.
+// hasOwner reports whether the parent of name exists. A top-level name belongs to the program.
 func (s surface) hasOwner(name string) bool {
 	end := strings.LastIndexAny(name, " .")
 	if end < 0 {

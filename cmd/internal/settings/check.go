@@ -47,7 +47,7 @@ func (c *checker) check() {
 	if c.whole("MAX_RETRY_DELAY_MS", "BASE_RETRY_DELAY_MS") && s.MaxRetryDelay < s.BaseRetryDelay {
 		c.add("MAX_RETRY_DELAY_MS", "must be at least BASE_RETRY_DELAY_MS")
 	}
-	if c.o.answers() && c.o.Dev && c.whole("HOST", "API_KEYS") { // else the database may have keys
+	if c.o.servesAPI() && c.o.Dev && c.whole("HOST", "API_KEYS") { // else the database may have keys
 		if err := auth.RequireKeys(s.Host, s.APIKeys); err != nil {
 			c.problems = append(c.problems, err)
 		}

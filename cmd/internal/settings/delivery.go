@@ -296,15 +296,15 @@ func (c *checker) checkVendor(v *vendors.Vendor, by string) {
 
 // checkLanes validates per-channel settings against the worker's.
 func (c *checker) checkLanes() {
-	told := make(map[string]bool)
+	seen := make(map[string]bool)
 	for _, channel := range c.s.Channels {
 		own, name := c.s.Own[channel], channelSetting(channel)
-		if told[name] {
+		if seen[name] {
 			continue
 		}
-		told[name] = true
+		seen[name] = true
 		c.checkLimits(name, own.Limits)
-		if c.o.answers() && c.whole("API_MEMORY_MB") && own.PayloadLimit >= c.s.APIMemoryMB<<20/2 {
+		if c.o.servesAPI() && c.whole("API_MEMORY_MB") && own.PayloadLimit >= c.s.APIMemoryMB<<20/2 {
 			c.add(name+"_MAX_PAYLOAD_BYTES", "must be less than half of API_MEMORY_MB")
 		}
 	}

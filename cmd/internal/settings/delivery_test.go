@@ -13,7 +13,7 @@ import (
 
 const resend = " RESEND_API_KEY=canary RESEND_FROM=a@b.example"
 
-func TestEachChannelHasSomebodyWhoDelivers(t *testing.T) {
+func TestEachChannelHasAProvider(t *testing.T) {
 	t.Parallel()
 	worker, api, dev := Options{Role: RoleWorker}, Options{Role: RoleAPI}, Options{Role: RoleAPI, Dev: true}
 	for _, c := range []struct {

@@ -173,8 +173,8 @@ func (o Options) reads(group string) bool {
 // delivers reports whether the process runs a worker.
 func (o Options) delivers() bool { return o.Role == RoleWorker || o.Dev }
 
-// answers reports whether the process runs the API.
-func (o Options) answers() bool { return o.Role == RoleAPI }
+// servesAPI reports whether the process runs the API.
+func (o Options) servesAPI() bool { return o.Role == RoleAPI }
 
 // Load parses name=value entries in the format of os.Environ. The first entry for a name wins, and an empty value
 // counts as unset. The error has one line per problem, which names the variable and the rule but never the value.

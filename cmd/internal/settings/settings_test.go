@@ -170,7 +170,7 @@ func TestBadValueIsNamedAndNotShown(t *testing.T) {
 }
 
 // What is not used today is tomorrow, and is printed at the start.
-func TestEverySettingIsCheckedWhoeverNeedsIt(t *testing.T) {
+func TestEverySettingIsCheckedInEveryRole(t *testing.T) {
 	t.Parallel()
 	for _, row := range table(&Settings{}) {
 		for _, o := range []Options{{Role: RoleAPI}, {Role: RoleWorker}, {Role: RoleAPI, Dev: true}} {
@@ -197,7 +197,7 @@ func TestAllProblemsComeAtOnce(t *testing.T) {
 	}, named)
 }
 
-// Raising one of two must not break the rule between them where the other was left alone.
+// Raising one of two related settings must not violate their constraint while the other has its default.
 func TestDefaultsFollowWhatIsSet(t *testing.T) {
 	t.Parallel()
 	for environ, want := range map[string][4]int{
@@ -217,7 +217,7 @@ func TestDefaultsFollowWhatIsSet(t *testing.T) {
 	}
 }
 
-// A mail that is given up before its server has answered is sent again.
+// A mail that times out before the server replies is sent again.
 func TestMailHasAsLongAsItsServerMayTake(t *testing.T) {
 	t.Parallel()
 	mail := []string{databaseEnv, "PROVIDER=smtp", "SMTP_URL=smtp://h", "SMTP_FROM=a@b.example", "JOB_VISIBILITY_TIMEOUT_SECONDS=5"}
