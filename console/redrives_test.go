@@ -71,10 +71,10 @@ func TestRedriveIsPausedResumedAndCancelled(t *testing.T) {
 	require.Contains(t, b.get(at), ">running<")
 	status, _ := b.post(at+"/pause", nil)
 	require.Equal(t, http.StatusBadRequest, status)
-	for _, step := range []struct{ do, says string }{{"pause", "Redrive paused."}, {"resume", "Redrive resumed."}, {"cancel", "Redrive cancelled."}} {
+	for _, step := range []struct{ do, message string }{{"pause", "Redrive paused."}, {"resume", "Redrive resumed."}, {"cancel", "Redrive cancelled."}} {
 		status, body := b.post(at+"/"+step.do, url.Values{"reason": {"to " + step.do}})
 		require.Equal(t, http.StatusOK, status)
-		require.Contains(t, body, step.says)
+		require.Contains(t, body, step.message)
 		require.Contains(t, body, "by ann: “to "+step.do+"”")
 	}
 	status, body := b.post(at+"/resume", url.Values{"reason": {"late"}})
@@ -91,7 +91,7 @@ func TestRedriveFormShowsFieldErrors(t *testing.T) {
 	t.Parallel()
 	b := open(t, console.Options{RequireReason: true})
 	b.refused("", 1)
-	for field, c := range map[string]struct{ typed, says string }{
+	for field, c := range map[string]struct{ typed, message string }{
 		"Status":    {"SENT", "Select a status"},
 		"Channel":   {"e mail", "starting with a letter."},
 		"Since":     {"yesterday", "Use the format"},
@@ -101,7 +101,7 @@ func TestRedriveFormShowsFieldErrors(t *testing.T) {
 		for _, path := range []string{"redrives/new", "redrives"} {
 			status, body := b.post(path, choice(field, c.typed, "reason", "it is fixed"))
 			require.Equal(t, http.StatusBadRequest, status, field)
-			require.Contains(t, body, c.says)
+			require.Contains(t, body, c.message)
 			require.NotContains(t, body, "<button>Redrive ")
 			if field != "Status" {
 				require.Contains(t, body, `value="`+c.typed+`" aria-invalid="true"`)

@@ -27,7 +27,7 @@ func withConsole(t *testing.T, change func(*standalone.Config)) *server {
 	return s
 }
 
-func (s *server) signIn(t *testing.T, key, to string) answered {
+func (s *server) signIn(t *testing.T, key, to string) testResponse {
 	t.Helper()
 	form := url.Values{"key": {key}, "to": {to}}
 	return s.post(t, "/console/signin", form.Encode(), "Content-Type", "application/x-www-form-urlencoded", "Sec-Fetch-Site", "same-origin")

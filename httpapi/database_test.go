@@ -29,7 +29,7 @@ func TestDeepestPayloadNeedsLittleOfTheServersStack(t *testing.T) {
 	}
 }
 
-// A server that has no connection left (53300) is one that is away: come back later.
+// A server that is out of connections (53300) counts as unavailable, so the caller should retry.
 func TestConnectionLimitReturns503(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)

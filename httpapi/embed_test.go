@@ -131,7 +131,7 @@ func TestEmbeddedHandlerWorksUnderAPrefix(t *testing.T) {
 func TestCrossOriginChangesRequireABearerToken(t *testing.T) {
 	t.Parallel()
 	s := embed(t)
-	pause := func(site, authorization string) answered {
+	pause := func(site, authorization string) testResponse {
 		return s.post(t, "/channels/SMS/pause", "", "X-User", "admin", "Sec-Fetch-Site", site, "Authorization", authorization)
 	}
 	pause("cross-site", "").requireProblem(t, http.StatusForbidden, "cross_origin")

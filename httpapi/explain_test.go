@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestExplainTellsWhoPausedAChannel(t *testing.T) {
+func TestExplainReportsWhoPausedAChannel(t *testing.T) {
 	t.Parallel()
 	s := serve(t, manyKeys(t))
 	id := s.schedule(t, body(), bearer(acmeAll)...)["id"].(string)
@@ -33,7 +33,7 @@ func TestExplainTellsWhoPausedAChannel(t *testing.T) {
 	require.EqualValues(t, 1, channel["due"])
 }
 
-// Whoever may see every tenant finds a key in each.
+// A caller with access to all tenants finds the key in each of them.
 func TestKeyIsFoundInEveryTenant(t *testing.T) {
 	t.Parallel()
 	s := serve(t, manyKeys(t))

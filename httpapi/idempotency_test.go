@@ -123,18 +123,18 @@ func TestParallelRequestsUnderOneKeyMakeOneJob(t *testing.T) {
 	db := serve(t, nil)
 	servers := []*server{db, serveOn(t, db.db, nil)}
 	const requests = 50
-	answers := make([]answered, requests)
+	responses := make([]testResponse, requests)
 	var wg sync.WaitGroup
 	for i := range requests {
 		wg.Go(func() {
 			recipient := strconv.Quote("r" + strconv.Itoa(i%2))
-			answers[i] = servers[i/2%2].post(t, "/notifications", body("recipient", recipient))
+			responses[i] = servers[i/2%2].post(t, "/notifications", body("recipient", recipient))
 		})
 	}
 	wg.Wait()
 	counts := map[int]int{}
 	ids := map[any]bool{}
-	for _, a := range answers {
+	for _, a := range responses {
 		counts[a.status]++
 		if a.status < 300 {
 			ids[a.object(t)["id"]] = true
@@ -153,13 +153,13 @@ func TestParallelRequestsUnderAnotherDefaultIsolation(t *testing.T) {
 	strict := poolOf(t, cfg)
 	other := serveOn(t, withPool(s.db, strict), nil)
 	var wg sync.WaitGroup
-	answers := make([]answered, 30)
-	for i := range answers {
-		wg.Go(func() { answers[i] = other.post(t, "/notifications", body()) })
+	responses := make([]testResponse, 30)
+	for i := range responses {
+		wg.Go(func() { responses[i] = other.post(t, "/notifications", body()) })
 	}
 	wg.Wait()
 	counts := map[int]int{}
-	for _, a := range answers {
+	for _, a := range responses {
 		counts[a.status]++
 	}
 	require.Equal(t, map[int]int{http.StatusCreated: 1, http.StatusOK: 29}, counts)

@@ -280,7 +280,7 @@ func TestBatchesThatAreNoneAreRefused(t *testing.T) {
 	require.JSONEq(t, `{"results":[]}`, s.post(t, "/notifications/batch", `{"notifications":[]}`).body)
 }
 
-func TestBatchAnswersEachAtItsPlace(t *testing.T) {
+func TestBatchResultsKeepRequestOrder(t *testing.T) {
 	t.Parallel()
 	s := serve(t, nil)
 	first := s.schedule(t, body("idempotencyKey", `"there"`))

@@ -58,7 +58,7 @@ func TestOtherSpellingsAreTheSameRequest(t *testing.T) {
 }
 
 // Names that differ only in case can be two channels. Then each is only what it is called.
-func TestChannelsThatDifferInCaseAreToldApart(t *testing.T) {
+func TestChannelsThatDifferInCaseAreDistinct(t *testing.T) {
 	t.Parallel()
 	s := serve(t, func(c *standalone.Config) { c.Channels = []notifyq.Channel{"EMAIL", "email", "WhatsApp", "SMS"} })
 	for name, want := range map[string]string{

@@ -10,7 +10,7 @@ import (
 )
 
 // ask sends a request without a body, under another name of the server.
-func (s *server) ask(t *testing.T, method, target, host string, headers ...string) answered {
+func (s *server) ask(t *testing.T, method, target, host string, headers ...string) testResponse {
 	t.Helper()
 	r, err := http.NewRequestWithContext(t.Context(), method, s.url+target, nil)
 	require.NoError(t, err)
@@ -44,7 +44,7 @@ func TestPageOfAnotherSiteCannotOperateWithoutKeys(t *testing.T) {
 	}
 }
 
-// A name that somebody else made to lead here: the browser takes the page for one of this server.
+// DNS rebinding: the browser treats a page from another host name that resolves here as same-origin.
 func TestOtherNamesOfTheMachineAreRefusedWithoutKeys(t *testing.T) {
 	t.Parallel()
 	s := serve(t, nil)

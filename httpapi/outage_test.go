@@ -25,7 +25,7 @@ func everyCall(id string) []string {
 	}
 }
 
-func (s *server) call(t *testing.T, c string) answered {
+func (s *server) call(t *testing.T, c string) testResponse {
 	t.Helper()
 	method, target := split(c)
 	text := ""
@@ -41,7 +41,7 @@ func (s *server) call(t *testing.T, c string) answered {
 }
 
 // A server that swallows what it is sent: the wait ends with the request's time.
-func TestDatabaseThatDoesNotAnswerIsNotWaitedFor(t *testing.T) {
+func TestUnresponsiveDatabaseTimesOut(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
 	silent := listenSilently(t)
@@ -117,7 +117,7 @@ func TestLockedTableIsNotWaitedForLong(t *testing.T) {
 	require.Equal(t, 1, s.stored(t))
 }
 
-// The owner's guard holds for the API, too: it says so, and goes on answering what is read.
+// The API respects default_transaction_read_only: writes fail with an explanation, and reads still work.
 func TestGuardedDatabaseIsNotWrittenTo(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
@@ -138,7 +138,7 @@ func TestGuardedDatabaseIsNotWrittenTo(t *testing.T) {
 	require.Equal(t, 1, open.stored(t))
 }
 
-// Those who have no turn yet when the time is over must not be told that it is their key's fault.
+// Requests that time out waiting for a concurrency slot during an outage must not be blamed on their key's quota.
 func TestOutageReturns503InsteadOf429(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)

@@ -9,7 +9,7 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-// A mistake of this program does not go away with another try, and who reads the log is not to look for a network.
+// Retrying does not fix a bug in this program, and the log must not suggest a network problem.
 func TestRowThatCannotBeReadIsNoUnavailableDatabase(t *testing.T) {
 	t.Parallel()
 	s := serve(t, nil)
@@ -36,7 +36,7 @@ func TestMissingSchemaReturns503(t *testing.T) {
 	missing := *dbtest.New(t)
 	missing.Schema = "no_such_schema"
 	s := serveOn(t, &missing, nil)
-	for _, a := range []answered{s.post(t, "/notifications", body()), s.get(t, "/notifications")} {
+	for _, a := range []testResponse{s.post(t, "/notifications", body()), s.get(t, "/notifications")} {
 		p := a.requireProblem(t, http.StatusServiceUnavailable, "database_unavailable")
 		require.Contains(t, p.Detail, "schema")
 		require.NotContains(t, p.Detail, "is unavailable")

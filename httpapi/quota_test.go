@@ -44,9 +44,9 @@ func batchOf(bytes int) string {
 	return `{"notifications":[` + strings.Repeat(one+",", bytes/len(one)) + one + `]}`
 }
 
-// held is requests of the greedy tenant that don't end before the test. Each tells once what became of it.
+// held is a set of the greedy tenant's requests that block until the test ends. Each reports its outcome once.
 type held struct {
-	became chan int // the status of its answer, or stuck
+	became chan int // the response status, or stuck
 	over   chan struct{}
 	all    sync.WaitGroup
 }
@@ -75,7 +75,7 @@ func (s *server) hold(t *testing.T, count int, target, text string) *held {
 	return h
 }
 
-// count waits until something has become of all, and tells how often it was what.
+// count waits for every request's outcome and returns the number of each.
 func (h *held) count() map[int]int {
 	count := map[int]int{}
 	for range cap(h.became) / 2 {
@@ -130,7 +130,7 @@ func TestBodiesThatDoNotEndTakeNoMoreThanAShare(t *testing.T) {
 	s.schedule(t, text, by(neighbour)...)
 }
 
-func TestAnswersThatAreNotReadTakeNoMoreThanAShare(t *testing.T) {
+func TestUnreadResponsesStayWithinQuota(t *testing.T) {
 	t.Parallel()
 	s := serveBoth(t, func(c *standalone.Config) { c.MaxMemoryBytes = 16 << 20 })
 	for _, key := range []string{greedy, neighbour} {

@@ -34,7 +34,7 @@ func TestChangesNeedAReasonWhereTheServerAsksForOne(t *testing.T) {
 			"/notifications/cancel-by-key":     `"idempotencyKey":"k",`,
 			"/recipients/erase":                `"recipient":"r",`, "/notifications/cancel": `"until":"2020-01-01T00:00:00Z",`,
 		}[e.Path]
-		because := func(reason string) answered {
+		because := func(reason string) testResponse {
 			query, text := "", `{`+required+`"reason":"`+reason+`"}`
 			if !e.HasBody {
 				query, text = "?reason="+url.QueryEscape(reason), ""

@@ -31,7 +31,7 @@ func (s *server) missing(t *testing.T, name string) (count int) {
 	return count
 }
 
-// All at once would not fit into the time of a request, and what was done would not be told.
+// Redriving everything at once would exceed the request timeout, and the progress would go unreported.
 func TestReceiverWithALargeBacklogIsEnabledInSeveralRequests(t *testing.T) {
 	t.Parallel()
 	s := serve(t, nil)

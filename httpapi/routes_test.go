@@ -194,8 +194,8 @@ func (c *cell) prepare(t *testing.T, s *server, i int) {
 
 const nobodysID = "01890000-0000-7000-8000-000000000001"
 
-// ask sends the request under an id that is always the same, so that answers can be.
-func (c *cell) ask(t *testing.T, s *server) answered {
+// ask sends the request with a fixed request ID, so that responses can be compared.
+func (c *cell) ask(t *testing.T, s *server) testResponse {
 	t.Helper()
 	one := body("idempotencyKey", `"{key}"`, "recipient", `"{recipient}"`)
 	text := map[string]string{
@@ -255,7 +255,7 @@ func everyRoute(t *testing.T, s *server) {
 	}
 	s.deliver(t)
 	codes := map[string]string{"401": "unauthorized", "403": "missing_scope", "403*": "tenant_key", "404": "not_found"}
-	answers := map[string]answered{}
+	responses := map[string]testResponse{}
 	prepared := s.post(t, "/notifications/cancel", `{"dryRun":true}`, bearer(allSystem)...).object(t)["until"].(string)
 	for _, c := range all {
 		c.prepared = prepared
@@ -269,15 +269,15 @@ func everyRoute(t *testing.T, s *server) {
 			c.method = http.MethodHead
 			require.Equal(t, a.status, c.ask(t, s).status, "HEAD for %s", name)
 		}
-		answers[name+c.job] = a
+		responses[name+c.job] = a
 		if c.job != "none" || a.status == http.StatusCreated {
 			continue
 		}
 		if c.key != "system" {
-			require.Equal(t, a, answers[name+"theirs"], "%s: another tenant's job shows", name)
+			require.Equal(t, a, responses[name+"theirs"], "%s: another tenant's job shows", name)
 		}
 		if a.status < 300 || a.status == http.StatusNotFound {
-			require.NotEqual(t, a, answers[name+"own"], "%s: its own job does not show", name)
+			require.NotEqual(t, a, responses[name+"own"], "%s: its own job does not show", name)
 		}
 	}
 }
@@ -309,7 +309,7 @@ func TestEveryRouteIsInTheTableOfKeys(t *testing.T) {
 	require.Empty(t, known, "rows without a route")
 }
 
-// Whoever asks, and whatever the id: it is the path that lacks them.
+// The result depends only on the path, not on the caller or the ID.
 func TestMethodsThatAPathLacksAreRefusedToAllAlike(t *testing.T) {
 	t.Parallel()
 	s := serve(t, func(c *standalone.Config) { manyKeys(t)(c); everything(c) })
@@ -324,7 +324,7 @@ func TestMethodsThatAPathLacksAreRefusedToAllAlike(t *testing.T) {
 			if _, served := mux.Handler(httptest.NewRequest(method, path, nil)); served != "" {
 				continue
 			}
-			var first *answered
+			var first *testResponse
 			for key := range keyNamed {
 				for _, job := range []string{id, nobodysID} {
 					c := cell{method: method, route: path, key: key, names: strings.NewReplacer("{id}", job)}

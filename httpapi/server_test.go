@@ -81,15 +81,15 @@ func serveOn(t *testing.T, db *dbtest.DB, change func(*standalone.Config)) *serv
 	return s
 }
 
-// answered is an answer read to its end.
-type answered struct {
+// testResponse is a response whose body has been read.
+type testResponse struct {
 	status int
 	header http.Header
 	body   string
 }
 
 // do sends a request. Headers are name and value by turns; a body is JSON unless they say otherwise.
-func (s *server) do(t *testing.T, method, target, body string, headers ...string) answered {
+func (s *server) do(t *testing.T, method, target, body string, headers ...string) testResponse {
 	t.Helper()
 	r, err := http.NewRequestWithContext(t.Context(), method, s.url+target, strings.NewReader(body))
 	require.NoError(t, err)
@@ -106,22 +106,22 @@ func (s *server) do(t *testing.T, method, target, body string, headers ...string
 	return s.send(t, r)
 }
 
-func (s *server) send(t *testing.T, r *http.Request) answered {
+func (s *server) send(t *testing.T, r *http.Request) testResponse {
 	t.Helper()
 	response, err := s.http.Do(r)
 	require.NoError(t, err)
 	defer response.Body.Close()
 	b, err := io.ReadAll(response.Body)
 	require.NoError(t, err)
-	return answered{response.StatusCode, response.Header, string(b)}
+	return testResponse{response.StatusCode, response.Header, string(b)}
 }
 
-func (s *server) get(t *testing.T, target string, headers ...string) answered {
+func (s *server) get(t *testing.T, target string, headers ...string) testResponse {
 	t.Helper()
 	return s.do(t, http.MethodGet, target, "", headers...)
 }
 
-func (s *server) post(t *testing.T, target, body string, headers ...string) answered {
+func (s *server) post(t *testing.T, target, body string, headers ...string) testResponse {
 	t.Helper()
 	return s.do(t, http.MethodPost, target, body, headers...)
 }
@@ -141,15 +141,15 @@ func (s *server) stored(t *testing.T) (count int) {
 	return count
 }
 
-func (a answered) object(t *testing.T) map[string]any {
+func (a testResponse) object(t *testing.T) map[string]any {
 	t.Helper()
 	var object map[string]any
 	require.NoError(t, json.Unmarshal([]byte(a.body), &object), a.body)
 	return object
 }
 
-// requireProblem fails unless the answer is a problem of the form that all have.
-func (a answered) requireProblem(t *testing.T, status int, code string) httpserver.Problem {
+// requireProblem fails the test unless the response is a problem in the standard format.
+func (a testResponse) requireProblem(t *testing.T, status int, code string) httpserver.Problem {
 	t.Helper()
 	require.Equal(t, status, a.status, a.body)
 	require.Equal(t, "application/problem+json", a.header.Get("Content-Type"))
@@ -167,8 +167,8 @@ func (a answered) requireProblem(t *testing.T, status int, code string) httpserv
 	return p
 }
 
-// requireFault fails unless the answer is a 400 about one field.
-func (a answered) requireFault(t *testing.T, field string) {
+// requireFault fails the test unless the response is a 400 about one field.
+func (a testResponse) requireFault(t *testing.T, field string) {
 	t.Helper()
 	require.Equal(t, http.StatusBadRequest, a.status, a.body)
 	p := a.requireProblem(t, http.StatusBadRequest, a.object(t)["code"].(string))

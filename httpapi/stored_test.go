@@ -23,7 +23,7 @@ func storedKeys(keys func(*standalone.Config)) func(*standalone.Config) {
 	}
 }
 
-// ring is one over what the test says, which each look finds at once.
+// ring is a fake key store whose reads return the test's current values immediately.
 type ring struct {
 	mu    sync.Mutex
 	known auth.Known
@@ -36,22 +36,22 @@ func (r *ring) read(context.Context) (auth.Known, error) {
 	return r.known, r.err
 }
 
-func TestNobodyGetsInWithoutAKeyOnceOneWasStored(t *testing.T) {
+func TestKeyIsRequiredOnceOneWasStored(t *testing.T) {
 	t.Parallel()
 	const keyOfSettings = "of-settings-0123456789"
-	away := errors.New("away")
+	errDown := errors.New("away")
 	for name, c := range map[string]struct {
 		known       auth.Known
 		err         error
 		set, public bool // a key in the settings, an address that others reach
-		none, wrong int  // what a request gets without a key, and with one that nobody knows
+		none, wrong int  // statuses for a request without a key and with an unknown key
 	}{
 		"none is stored":                      {none: 200, wrong: 200},
 		"one is revoked":                      {known: auth.Known{Ever: true}, none: 401, wrong: 401},
-		"nobody can tell":                     {err: away, none: 503, wrong: 503},
+		"keys are unreadable":                 {err: errDown, none: 503, wrong: 503},
 		"none is stored, and others can call": {public: true, none: 401, wrong: 401},
 		"the settings have one":               {set: true, none: 401, wrong: 401},
-		"they have, and nobody can tell":      {set: true, err: away, none: 401, wrong: 503},
+		"keys are set, and unreadable":        {set: true, err: errDown, none: 401, wrong: 503},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -12,7 +12,7 @@ import (
 func TestSuppressionCSVStaysWithinTheTenant(t *testing.T) {
 	t.Parallel()
 	s := serve(t, func(c *standalone.Config) { manyKeys(t)(c); c.RequireReason = true })
-	upload := func(query, file string) answered {
+	upload := func(query, file string) testResponse {
 		return s.post(t, "/suppressions/import?"+query, file, append(bearer(acmeAll), "Content-Type", "text/csv")...)
 	}
 	const file = "Email;Type\r\nj\xf6rg@example.com;Hard bounce\r\nbob@example.com;Soft bounce\r\n"

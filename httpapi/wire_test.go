@@ -56,7 +56,7 @@ func TestHeadIsGetWithoutABody(t *testing.T) {
 	}
 }
 
-func TestEveryAnswerHasItsHeaders(t *testing.T) {
+func TestEveryResponseHasItsHeaders(t *testing.T) {
 	t.Parallel()
 	s := serve(t, nil)
 	for _, target := range []string{"/notifications", "/nope", "/notifications/x", "/openapi.json", "/docs", "/docs/swagger-ui.css"} {
@@ -74,7 +74,7 @@ func TestEveryAnswerHasItsHeaders(t *testing.T) {
 	}
 }
 
-// raw sends bytes and returns the status of the answer.
+// raw sends bytes and returns the response status.
 func (s *server) raw(t *testing.T, sent string) int {
 	t.Helper()
 	conn, err := (&net.Dialer{}).DialContext(t.Context(), "tcp", strings.TrimPrefix(s.url, "http://"))
@@ -109,7 +109,7 @@ func TestBodyLimitsHoldWhateverIsAnnounced(t *testing.T) {
 	require.Zero(t, s.stored(t))
 }
 
-// A body that never ends is answered, and its connection closed, after little more than the limit.
+// An endless body gets a response, and its connection is closed, shortly after the size limit.
 func TestEndlessChunksAreRefused(t *testing.T) {
 	t.Parallel()
 	s := serve(t, nil)
@@ -157,8 +157,8 @@ func TestAnnouncedBodiesThatDoNotCome(t *testing.T) {
 	require.Equal(t, http.StatusContinue, s.raw(t, head+"Content-Length: "+length+"\r\nExpect: 100-continue\r\n\r\n"+body()))
 }
 
-// A body that trickles ends with the server's patience, and in an answer.
-func TestBodyThatTakesTooLongIsAnswered(t *testing.T) {
+// A slow body hits the read timeout and still gets a response.
+func TestSlowBodyGetsAResponse(t *testing.T) {
 	t.Parallel()
 	s := serve(t, nil)
 	handler, err := standalone.New(standalone.Config{Config: httpapi.Config{Client: s.client}})
@@ -187,9 +187,9 @@ func TestPipelinedRequestsAreAnsweredInOrder(t *testing.T) {
 	}
 	_, err = io.WriteString(conn, sent.String())
 	require.NoError(t, err)
-	answers := bufio.NewReader(conn)
+	responses := bufio.NewReader(conn)
 	for i := range 10 {
-		response, err := http.ReadResponse(answers, nil)
+		response, err := http.ReadResponse(responses, nil)
 		require.NoError(t, err)
 		_, _ = io.Copy(io.Discard, response.Body)
 		response.Body.Close()

@@ -34,7 +34,7 @@ func TestChannelsAreShown(t *testing.T) {
 	}
 }
 
-// A replica answers for the queue while the primary, which alone knows the channels, is away.
+// While the primary is unavailable, a replica serves the queue metrics. Channel states are read only from the primary.
 func TestChannelMetricsAreOmittedWhenUnavailable(t *testing.T) {
 	t.Parallel()
 	m := newMetrics(t, Config{

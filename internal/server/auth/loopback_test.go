@@ -9,7 +9,7 @@ import (
 )
 
 // A page's owner can make any name with a dot lead to the loopback, and no label alone.
-func TestWithoutKeysTheServerIsCalledByNamesThatNobodyOwns(t *testing.T) {
+func TestWithoutKeysOnlyUnregistrableHostsAreAccepted(t *testing.T) {
 	t.Parallel()
 	called := func(host string) error {
 		r := httptest.NewRequest(http.MethodGet, "/", nil)

@@ -23,10 +23,10 @@ const (
 	renewAfter = 2 * time.Second
 	// waitAfter is the age at which a request waits for the refresh.
 	waitAfter = 5 * time.Second
-	// lookPause is the minimum interval between refreshes, even for unknown keys.
-	lookPause = time.Second
-	// lookTimeout bounds a refresh.
-	lookTimeout = 3 * time.Second
+	// refreshPause is the minimum interval between refreshes, even for unknown keys.
+	refreshPause = time.Second
+	// refreshTimeout bounds a refresh.
+	refreshTimeout = 3 * time.Second
 	// heldFor is how long cached keys stay valid while the database is unavailable, so that replica reads continue. It
 	// is bounded because a key may be revoked while only this process is disconnected.
 	heldFor = time.Hour
@@ -42,13 +42,13 @@ type Known struct {
 type Ring struct {
 	read func(ctx context.Context) (Known, error)
 
-	mu       sync.Mutex
-	known    *Known        // nil before the first successful refresh
-	seen     time.Time     // start of the last successful refresh
-	began    time.Time     // start of the last refresh
-	failed   error         // error of the last completed refresh
-	failedAt time.Time     // when it ended
-	looking  chan struct{} // closed when the running refresh ends; nil if there is none
+	mu         sync.Mutex
+	known      *Known        // nil before the first successful refresh
+	seen       time.Time     // start of the last successful refresh
+	began      time.Time     // start of the last refresh
+	failed     error         // error of the last completed refresh
+	failedAt   time.Time     // when it ended
+	refreshing chan struct{} // closed when the running refresh ends; nil if there is none
 }
 
 // NewRing returns a Ring that calls read in a new goroutine for each refresh.
@@ -63,7 +63,7 @@ func (r *Ring) Find(ctx context.Context, presented string) (Key, error) {
 	known, err := r.at(ctx, waitAfter)
 	key, found := known.find(presented)
 	if !found && presented != "" {
-		known, err = r.at(ctx, lookPause)
+		known, err = r.at(ctx, refreshPause)
 		key, found = known.find(presented)
 	}
 	switch {
@@ -96,14 +96,14 @@ func (k *Known) find(presented string) (Key, bool) {
 func (r *Ring) at(ctx context.Context, most time.Duration) (*Known, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.age() >= min(most, renewAfter) && r.looking == nil && time.Since(r.began) >= lookPause {
-		r.look() //nolint:contextcheck // others wait for it too
+	if r.age() >= min(most, renewAfter) && r.refreshing == nil && time.Since(r.began) >= refreshPause {
+		r.refresh() //nolint:contextcheck // others wait for it too
 	}
-	away := r.failed != nil && time.Since(r.failedAt) < waitAfter
-	if looking := r.looking; looking != nil && r.age() >= most && (r.known == nil || !away) {
+	failing := r.failed != nil && time.Since(r.failedAt) < waitAfter
+	if refreshing := r.refreshing; refreshing != nil && r.age() >= most && (r.known == nil || !failing) {
 		r.mu.Unlock()
 		select {
-		case <-looking:
+		case <-refreshing:
 		case <-ctx.Done():
 		}
 		r.mu.Lock()
@@ -128,11 +128,11 @@ func (r *Ring) age() time.Duration {
 	return time.Since(r.seen)
 }
 
-func (r *Ring) look() {
+func (r *Ring) refresh() {
 	began, done := time.Now(), make(chan struct{})
-	r.began, r.looking = began, done
+	r.began, r.refreshing = began, done
 	go func() {
-		ctx, cancel := context.WithTimeout(context.Background(), lookTimeout)
+		ctx, cancel := context.WithTimeout(context.Background(), refreshTimeout)
 		defer cancel()
 		known, err := r.read(ctx)
 		r.mu.Lock()
@@ -140,7 +140,7 @@ func (r *Ring) look() {
 		if r.failed, r.failedAt = err, time.Now(); err == nil {
 			r.known, r.seen = &known, began
 		}
-		r.looking = nil
+		r.refreshing = nil
 		close(done)
 	}()
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// table stands for the database.
+// table is a fake database.
 type table struct {
 	mu    sync.Mutex // a look may go on while a test changes it
 	known Known
@@ -24,10 +24,10 @@ type table struct {
 func (d *table) read(ctx context.Context) (Known, error) {
 	d.mu.Lock()
 	d.looks++
-	answer := time.After(d.takes)
+	elapsed := time.After(d.takes)
 	d.mu.Unlock()
 	select {
-	case <-answer:
+	case <-elapsed:
 		d.mu.Lock()
 		defer d.mu.Unlock()
 		return d.known, d.err
@@ -45,8 +45,8 @@ func (d *table) store(secrets ...string) {
 	}
 }
 
-// answers sets how it answers from now on.
-func (d *table) answers(err error, takes time.Duration) {
+// respondWith sets the error and latency of future reads.
+func (d *table) respondWith(err error, takes time.Duration) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.err, d.takes = err, takes
@@ -88,7 +88,7 @@ func TestStoredKeyOpensWithinASecondAndClosesWithinFive(t *testing.T) {
 		}
 		require.ErrorIs(t, err, ErrUnknownKey)
 		_, err = r.Find(t.Context(), "")
-		require.ErrorIs(t, err, ErrUnknownKey, "nobody gets in without a key any more")
+		require.ErrorIs(t, err, ErrUnknownKey, "a key is now required")
 
 		d.store("bob")
 		time.Sleep(time.Second)
@@ -121,17 +121,17 @@ func TestGuessingAsksTheDatabaseOnceASecond(t *testing.T) {
 
 func TestKnownKeysHoldForAnHourWithoutTheDatabase(t *testing.T) {
 	inBubble(t, func(t *testing.T, d *table, r *Ring) {
-		away := errors.New("away")
-		d.answers(away, 0)
+		errDown := errors.New("away")
+		d.respondWith(errDown, 0)
 		_, err := r.Find(t.Context(), "ann")
-		require.ErrorIs(t, err, away, "nothing is known yet")
+		require.ErrorIs(t, err, errDown, "nothing is known yet")
 		d.store("ann")
-		d.answers(nil, 0)
+		d.respondWith(nil, 0)
 		time.Sleep(time.Second)
 		_, err = r.Find(t.Context(), "ann")
 		require.NoError(t, err)
 
-		d.answers(away, time.Minute) // it does not even refuse
+		d.respondWith(errDown, time.Minute) // it does not even refuse
 		began, slowest := time.Now(), time.Duration(0)
 		for time.Since(began) < heldFor-time.Minute {
 			asked := time.Now()
@@ -140,7 +140,7 @@ func TestKnownKeysHoldForAnHourWithoutTheDatabase(t *testing.T) {
 			slowest = max(slowest, time.Since(asked))
 			time.Sleep(time.Second)
 		}
-		require.LessOrEqual(t, slowest, lookTimeout)
+		require.LessOrEqual(t, slowest, refreshTimeout)
 		_, err = r.Find(t.Context(), "bob")
 		require.ErrorIs(t, err, context.DeadlineExceeded, "it may have been stored since")
 		_, err = r.Find(t.Context(), "")
@@ -152,25 +152,25 @@ func TestKnownKeysHoldForAnHourWithoutTheDatabase(t *testing.T) {
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 
 		d.store()
-		d.answers(nil, 0)
-		time.Sleep(2 * lookTimeout)
+		d.respondWith(nil, 0)
+		time.Sleep(2 * refreshTimeout)
 		_, err = r.Find(t.Context(), "ann")
 		require.ErrorIs(t, err, ErrUnknownKey)
 	})
 }
 
-// The last look failed, and nobody came since.
+// The last refresh failed, and no request has arrived since.
 func TestRevokedKeyDoesNotOutliveAnOutage(t *testing.T) {
 	inBubble(t, func(t *testing.T, d *table, r *Ring) {
 		d.store("ann")
 		_, err := r.Find(t.Context(), "ann")
 		require.NoError(t, err)
-		d.answers(errors.New("away"), 0)
+		d.respondWith(errors.New("away"), 0)
 		time.Sleep(waitAfter)
 		_, err = r.Find(t.Context(), "ann")
 		require.NoError(t, err)
 		d.store()
-		d.answers(nil, 0)
+		d.respondWith(nil, 0)
 		time.Sleep(waitAfter)
 		_, err = r.Find(t.Context(), "ann")
 		require.ErrorIs(t, err, ErrUnknownKey)

@@ -109,7 +109,7 @@ func (s *state) reason() string { return strings.Join(s.reasons, "; ") }
 
 // state runs the checks and logs any change.
 func (c *Checker) state(ctx context.Context) (s state) {
-	database, replica, answered := c.servers(ctx)
+	database, replica, completed := c.servers(ctx)
 	fail := s.fail
 	if replica.fit { // stay in the load balancer, because reads still work
 		fail = s.impair
@@ -130,25 +130,25 @@ func (c *Checker) state(ctx context.Context) (s state) {
 	if c.draining.Load() {
 		s.fail(CheckDraining, "the process is shutting down")
 	}
-	if answered {
-		c.tell(s)
+	if completed {
+		c.logChange(s)
 	}
 	return s
 }
 
 // servers checks both servers concurrently, so that their timeouts do not add up.
-func (c *Checker) servers(ctx context.Context) (database, replica found, answered bool) {
-	var beside sync.WaitGroup
+func (c *Checker) servers(ctx context.Context) (database, replica found, completed bool) {
+	var wg sync.WaitGroup
 	if c.replica != nil {
-		beside.Go(func() { replica, _ = c.replica.at(ctx) })
+		wg.Go(func() { replica, _ = c.replica.at(ctx) })
 	}
-	database, answered = c.look.at(ctx)
-	beside.Wait()
-	return database, replica, answered
+	database, completed = c.look.at(ctx)
+	wg.Wait()
+	return database, replica, completed
 }
 
-// tell logs a readiness change, except during shutdown, which the worker logs in more detail.
-func (c *Checker) tell(s state) {
+// logChange logs a readiness change, except during shutdown, which the worker logs in more detail.
+func (c *Checker) logChange(s state) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := strings.Join(append(slices.Clone(s.failing), s.impaired...), ",")

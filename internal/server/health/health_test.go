@@ -31,7 +31,7 @@ func get(h http.Handler, path string) (int, string) {
 	return w.Code, strings.TrimSpace(w.Body.String())
 }
 
-// forget makes the next probe ask, as if the last answer had grown old.
+// forget expires the cached result, so that the next probe queries the database.
 func (c *Checker) forget() {
 	c.look.mu.Lock()
 	defer c.look.mu.Unlock()
@@ -43,7 +43,7 @@ const (
 	down = `{"status":"error","info":{},"error":{"database":{"status":"down"}},"details":{"database":{"status":"down"}}}`
 )
 
-func TestOutageIsToldAndSurvived(t *testing.T) {
+func TestOutageIsReportedAndSurvived(t *testing.T) {
 	t.Parallel()
 	server := dbtest.NewServer(t)
 	db := server.New(t)
@@ -107,7 +107,7 @@ func TestSchemaThatIsMissingIsNotReadyUntilItIsThere(t *testing.T) {
 	require.Equal(t, `{"status":"unready","failing":["schema"],"reason":"schema notifyq does not exist; run the migrations"}`, body)
 	require.Contains(t, logs.String(), `run="notifyq-api migrate up"`)
 	code, _ = get(c, "/health")
-	require.Equal(t, http.StatusOK, code, "the database answers")
+	require.Equal(t, http.StatusOK, code, "the database responds")
 
 	_, err = migrate.Up(t.Context(), pool, migrate.Options{})
 	require.NoError(t, err)
@@ -165,7 +165,7 @@ func TestLoopsAndDraining(t *testing.T) {
 	}
 }
 
-func TestAnswersAreNotKept(t *testing.T) {
+func TestResponsesAreNotCacheable(t *testing.T) {
 	t.Parallel()
 	c := New(Config{Database: Server{Pool: &fake{}}})
 	w := httptest.NewRecorder()
@@ -273,17 +273,17 @@ func TestHangingDatabaseIsDown(t *testing.T) {
 	})
 }
 
-func TestWatchTellsWithoutProbes(t *testing.T) {
+func TestWatchLogsWithoutProbes(t *testing.T) {
 	t.Parallel()
-	told := make(chan string, 1)
-	c := New(Config{Database: Server{Pool: &fake{err: errors.New("canary")}}, Logger: slog.New(slog.NewTextHandler(lines(told), nil))})
+	logged := make(chan string, 1)
+	c := New(Config{Database: Server{Pool: &fake{err: errors.New("canary")}}, Logger: slog.New(slog.NewTextHandler(lines(logged), nil))})
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan struct{})
 	go func() {
 		c.Watch(ctx)
 		close(ended)
 	}()
-	line := <-told
+	line := <-logged
 	require.Contains(t, line, "health.not_ready")
 	require.NotContains(t, line, "canary")
 	cancel()

@@ -48,9 +48,9 @@ func (l *look) at(ctx context.Context) (found, bool) {
 }
 
 func (l *look) run(done chan struct{}) {
-	answer := l.ask()
+	result := l.ask()
 	l.mu.Lock()
-	l.last, l.askedAt, l.pending = answer, time.Now(), nil
+	l.last, l.askedAt, l.pending = result, time.Now(), nil
 	l.mu.Unlock()
 	close(done)
 }

@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// awayAfter is the response time after which a server counts as unavailable. It matches the request timeout.
-	awayAfter = 5 * time.Second
+	// unavailableAfter is the response time after which a server counts as unavailable. It matches the request timeout.
+	unavailableAfter = 5 * time.Second
 	// schemaKeptFor is how long a successful schema check is cached while the server responds. On a busy server, it
 	// costs many times more than the other checks.
 	schemaKeptFor = 30 * time.Second
@@ -98,7 +98,7 @@ func (s *server) ask() found {
 // request pool, which may still work if the server is full or the dedicated connection's host is gone.
 func (s *server) state() (db Database, standby, guarded bool, err error) {
 	ask := func(db Database) error {
-		ctx, cancel := context.WithTimeout(context.Background(), awayAfter)
+		ctx, cancel := context.WithTimeout(context.Background(), unavailableAfter)
 		defer cancel()
 		return db.QueryRow(ctx, stateSQL).Scan(&standby, &guarded)
 	}
@@ -119,7 +119,7 @@ func (s *server) checkSchema(db Database) found {
 	if time.Now().Before(s.fitUntil) {
 		return found{up: true, fit: true}
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), awayAfter)
+	ctx, cancel := context.WithTimeout(context.Background(), unavailableAfter)
 	defer cancel()
 	_, err := schema.Check(ctx, db, s.schema)
 	var unfit *schema.Error
@@ -128,9 +128,9 @@ func (s *server) checkSchema(db Database) found {
 		s.fitUntil = time.Now().Add(schemaKeptFor)
 		return found{up: true, fit: true}
 	case errors.As(err, &unfit):
-		told := *unfit
-		told.Role = "in the database URL" // probes are unauthenticated
-		return found{up: true, reason: told.Error(), unfit: unfit}
+		redacted := *unfit
+		redacted.Role = "in the database URL" // probes are unauthenticated
+		return found{up: true, reason: redacted.Error(), unfit: unfit}
 	default: // the server failed after the first query
 		return found{reason: store.Describe(err)}
 	}

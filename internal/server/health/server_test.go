@@ -100,22 +100,22 @@ func TestGuardedDatabaseIsNotReadyUntilTheGuardIsLifted(t *testing.T) {
 }
 
 // What was known stands while a busy server takes its time.
-func TestAnswerStandsUntilTheNextOneComes(t *testing.T) {
+func TestResultIsKeptUntilTheNextArrives(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		answers := make(chan found, 1)
-		l := newLook(func() found { return <-answers })
-		answers <- found{up: true, fit: true}
-		known, answered := l.at(t.Context())
-		require.True(t, answered && known.up)
+		results := make(chan found, 1)
+		l := newLook(func() found { return <-results })
+		results <- found{up: true, fit: true}
+		known, completed := l.at(t.Context())
+		require.True(t, completed && known.up)
 		l.askedAt = time.Time{}
-		known, answered = l.at(t.Context())
-		require.True(t, answered && known.up)
+		known, completed = l.at(t.Context())
+		require.True(t, completed && known.up)
 		pending := l.pending
-		answers <- found{reason: "away"}
+		results <- found{reason: "away"}
 		<-pending
-		known, answered = l.at(t.Context())
-		require.True(t, answered && !known.up)
+		known, completed = l.at(t.Context())
+		require.True(t, completed && !known.up)
 	})
 }
 

@@ -15,7 +15,7 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-// A former primary answers everything that is read, and can't take a notification.
+// A demoted primary serves reads but cannot store a notification.
 func TestSystemStandbyIsNotReadyUntilPromoted(t *testing.T) {
 	t.Parallel()
 	server := dbtest.NewServer(t)

@@ -92,10 +92,10 @@ type crowd struct {
 	most   int
 	logger *slog.Logger // nil is silent
 
-	mu      sync.Mutex
-	all     map[net.Conn]*list.Element // nil for those that are being served
-	waiting list.List                  // of net.Conn, the longest first
-	told    time.Time                  // when an eviction was last logged
+	mu       sync.Mutex
+	all      map[net.Conn]*list.Element // nil for those that are being served
+	waiting  list.List                  // of net.Conn, the longest first
+	loggedAt time.Time                  // when an eviction was last logged
 }
 
 func newCrowd(most int, logger *slog.Logger) *crowd {
@@ -167,8 +167,8 @@ func (c *crowd) makeRoom() {
 		longest := c.waiting.Remove(c.waiting.Front()).(net.Conn)
 		delete(c.all, longest)
 		_ = longest.Close() // the server notices by itself
-		if c.logger != nil && time.Since(c.told) > time.Minute {
-			c.told = time.Now()
+		if c.logger != nil && time.Since(c.loggedAt) > time.Minute {
+			c.loggedAt = time.Now()
 			c.logger.Warn("http.connections_full", "connections", c.most)
 		}
 	}

@@ -15,15 +15,15 @@ import (
 
 const request = "GET / HTTP/1.1\r\nHost: x\r\n\r\n"
 
-// answer is the status of the next answer on a connection, read to its end.
-func answer(t *testing.T, conn net.Conn) int {
+// readStatus reads the next response on a connection and returns its status.
+func readStatus(t *testing.T, conn net.Conn) int {
 	t.Helper()
-	status, _ := lastAnswer(t, conn)
+	status, _ := readResponse(t, conn)
 	return status
 }
 
-// lastAnswer is answer, and tells whether the server has said that it ends the connection.
-func lastAnswer(t *testing.T, conn net.Conn) (status int, last bool) {
+// readResponse is like readStatus, and also reports whether the server announced that it will close the connection.
+func readResponse(t *testing.T, conn net.Conn) (status int, last bool) {
 	t.Helper()
 	response, err := http.ReadResponse(bufio.NewReader(conn), nil)
 	require.NoError(t, err)
@@ -63,7 +63,7 @@ func (s *slowConn) Write(b []byte) (int, error) {
 	return n, os.ErrDeadlineExceeded
 }
 
-func TestClientThatIsSlowGetsItsWholeAnswer(t *testing.T) {
+func TestSlowClientGetsTheWholeResponse(t *testing.T) {
 	t.Parallel()
 	c := &conn{Conn: &slowConn{room: 1005}, stall: time.Hour}
 	n, err := c.Write(make([]byte, 1000))
@@ -97,7 +97,7 @@ func TestWhoWaitsForARequestMakesRoom(t *testing.T) {
 	for range 2 {
 		_, err = io.WriteString(idle, request)
 		require.NoError(t, err)
-		require.Equal(t, http.StatusOK, answer(t, idle))
+		require.Equal(t, http.StatusOK, readStatus(t, idle))
 	}
 	closed := make(chan struct{})
 	go func() {
@@ -107,7 +107,7 @@ func TestWhoWaitsForARequestMakesRoom(t *testing.T) {
 		}
 	}()
 	comes := s.dial(t)
-	for waiting := true; waiting; { // the server learns a moment after its answer that a connection is idle
+	for waiting := true; waiting; { // the server marks a connection idle shortly after responding
 		select {
 		case <-closed:
 			waiting = false
@@ -117,20 +117,20 @@ func TestWhoWaitsForARequestMakesRoom(t *testing.T) {
 	}
 	_, err = io.WriteString(comes, request)
 	require.NoError(t, err)
-	require.Equal(t, http.StatusOK, answer(t, comes))
+	require.Equal(t, http.StatusOK, readStatus(t, comes))
 	close(finish)
-	require.Equal(t, http.StatusOK, answer(t, busy))
+	require.Equal(t, http.StatusOK, readStatus(t, busy))
 }
 
 // A connection that is closed later may have a request on its way.
-func TestConnectionsEndWithTheirAnswersWhileThereIsLittleRoom(t *testing.T) {
+func TestConnectionsCloseAfterResponseNearTheLimit(t *testing.T) {
 	t.Parallel()
 	s := run(t, Wrap(nil, http.HandlerFunc(NotFound)).ServeHTTP, Config{MaxConnections: 5})
 	first := s.dial(t)
 	for range 2 {
 		_, err := io.WriteString(first, request)
 		require.NoError(t, err)
-		require.Equal(t, http.StatusNotFound, answer(t, first))
+		require.Equal(t, http.StatusNotFound, readStatus(t, first))
 	}
 	for range 3 {
 		s.dial(t)
@@ -139,13 +139,13 @@ func TestConnectionsEndWithTheirAnswersWhileThereIsLittleRoom(t *testing.T) {
 		_, err := io.WriteString(first, request)
 		require.NoError(t, err)
 		var status int
-		status, last = lastAnswer(t, first)
+		status, last = readResponse(t, first)
 		require.Equal(t, http.StatusNotFound, status)
 	}
 	_, _ = io.Copy(io.Discard, first)
 }
 
-func TestAnswerThatEndsItsConnectionIsSentAtOnceAndMakesRoom(t *testing.T) {
+func TestClosingResponseIsSentAtOnceAndFreesItsSlot(t *testing.T) {
 	t.Parallel()
 	s := run(t, Wrap(nil, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodPost {
@@ -156,8 +156,8 @@ func TestAnswerThatEndsItsConnectionIsSentAtOnceAndMakesRoom(t *testing.T) {
 	refused := s.dial(t)
 	_, err := io.WriteString(refused, "POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 100\r\n\r\nx")
 	require.NoError(t, err)
-	require.Equal(t, http.StatusNotFound, answer(t, refused))
-	require.Eventually(t, func() bool { // who comes before the server knows that the answer is sent, is closed
+	require.Equal(t, http.StatusNotFound, readStatus(t, refused))
+	require.Eventually(t, func() bool { // a new connection is closed until the server has registered that the response was sent
 		got, err := s.get(t)
 		return err == nil && got.status == http.StatusOK
 	}, time.Minute, time.Millisecond)
@@ -170,6 +170,6 @@ func TestRefusalsDoNotWaitForBodies(t *testing.T) {
 	conn := s.dial(t)
 	_, err := io.WriteString(conn, "POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 100\r\n\r\nx")
 	require.NoError(t, err)
-	require.Equal(t, http.StatusNotFound, answer(t, conn))
+	require.Equal(t, http.StatusNotFound, readStatus(t, conn))
 	_, _ = io.Copy(io.Discard, conn)
 }

@@ -61,14 +61,14 @@ func withSecurityHeaders(next http.Handler) http.Handler {
 // and the value's type, because the value may be sensitive.
 func withRecovery(logger *slog.Logger, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		answered := &Recorder{ResponseWriter: w}
-		defer answerPanic(logger, answered, r)
-		next.ServeHTTP(answered, r)
+		recorder := &Recorder{ResponseWriter: w}
+		defer recoverPanic(logger, recorder, r)
+		next.ServeHTTP(recorder, r)
 	})
 }
 
-// answerPanic recovers from a panic. It must be deferred directly.
-func answerPanic(logger *slog.Logger, w *Recorder, r *http.Request) {
+// recoverPanic recovers from a panic. It must be deferred directly.
+func recoverPanic(logger *slog.Logger, w *Recorder, r *http.Request) {
 	reason := recover()
 	if reason == nil {
 		return

@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// wrapped serves one request and returns the answer and what was logged.
+// wrapped serves one request and returns the response and the log lines.
 func wrapped(t *testing.T, h http.HandlerFunc, r *http.Request) (w *httptest.ResponseRecorder, lines []map[string]any) {
 	t.Helper()
 	var logs bytes.Buffer
@@ -156,7 +156,7 @@ func TestHandlerMayReachItsWriter(t *testing.T) {
 	require.True(t, w.Flushed)
 }
 
-func TestRoutesAnswerWithProblems(t *testing.T) {
+func TestRoutesRespondWithProblems(t *testing.T) {
 	t.Parallel()
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /a/{id}", func(w http.ResponseWriter, r *http.Request) { _, _ = w.Write([]byte(r.PathValue("id"))) })

@@ -46,9 +46,9 @@ func routed(ctx context.Context, pattern string) {
 // separately.
 func withLogLine(logger *slog.Logger, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		l := line{logger: logger, begun: time.Now(), answered: Recorder{ResponseWriter: w}}
+		l := line{logger: logger, begun: time.Now(), recorder: Recorder{ResponseWriter: w}}
 		defer l.write(r)
-		next.ServeHTTP(&l.answered, r.WithContext(context.WithValue(r.Context(), entryKey{}, &l.entry)))
+		next.ServeHTTP(&l.recorder, r.WithContext(context.WithValue(r.Context(), entryKey{}, &l.entry)))
 		l.returned = true
 	})
 }
@@ -58,7 +58,7 @@ type line struct {
 	entry
 	logger   *slog.Logger
 	begun    time.Time
-	answered Recorder
+	recorder Recorder
 	returned bool // the handler returned without panicking
 }
 
@@ -66,10 +66,10 @@ func (l *line) status() int {
 	switch {
 	case !l.returned:
 		return http.StatusInternalServerError // aborted, regardless of any status already sent
-	case l.answered.Status == 0:
+	case l.recorder.Status == 0:
 		return http.StatusOK
 	default:
-		return l.answered.Status
+		return l.recorder.Status
 	}
 }
 

@@ -56,7 +56,7 @@ func (s *running) get(t *testing.T) (got, error) {
 	return got{response.StatusCode, response.Close}, err
 }
 
-// got is an answer.
+// got summarizes a response.
 type got struct {
 	status int
 	closes bool // its connection
@@ -80,13 +80,13 @@ func TestRunningRequestsEndInTheirTime(t *testing.T) {
 			w.WriteHeader(http.StatusInternalServerError)
 		}
 	}, Config{})
-	answered := make(chan got, 1)
+	responses := make(chan got, 1)
 	go func() {
-		answer, err := s.get(t)
+		resp, err := s.get(t)
 		if err != nil {
 			t.Error(err)
 		}
-		answered <- answer
+		responses <- resp
 	}()
 	<-begun
 	s.stop()
@@ -103,7 +103,7 @@ func TestRunningRequestsEndInTheirTime(t *testing.T) {
 	default:
 	}
 	close(finish)
-	require.Equal(t, got{http.StatusOK, true}, <-answered, "under a context that the stop did not end")
+	require.Equal(t, got{http.StatusOK, true}, <-responses, "under a context that the stop did not end")
 	require.NoError(t, <-s.ended)
 }
 
@@ -114,7 +114,7 @@ func TestRequestsThatDoNotEndAreCutOff(t *testing.T) {
 	s := run(t, func(_ http.ResponseWriter, r *http.Request) {
 		close(begun)
 		<-r.Context().Done()
-		<-over // or its answer could be there before the connection is cut
+		<-over // otherwise the response could arrive before the connection is closed
 	}, Config{Grace: time.Millisecond})
 	failed := make(chan error, 1)
 	go func() {
@@ -167,7 +167,7 @@ func TestSlowClientsAreLetGo(t *testing.T) {
 	_, _ = io.Copy(io.Discard, idle)
 }
 
-// Google Cloud's keep them for 600 s, which nobody can change. AWS has 60 s unless it is set.
+// Google Cloud's load balancers keep idle connections for a fixed 600 s. AWS defaults to 60 s.
 func TestIdleConnectionsAreKeptLongerThanByBalancers(t *testing.T) {
 	t.Parallel()
 	require.Greater(t, Config{}.server(http.NotFoundHandler(), t.Context()).IdleTimeout, 600*time.Second)
@@ -185,9 +185,9 @@ func TestThousandIdleConnectionsDoNotDisturb(t *testing.T) {
 		}
 	}
 	for range 20 {
-		answer, err := s.get(t)
+		resp, err := s.get(t)
 		require.NoError(t, err)
-		require.Equal(t, http.StatusOK, answer.status)
+		require.Equal(t, http.StatusOK, resp.status)
 	}
 	for _, conn := range conns {
 		conn.Close()

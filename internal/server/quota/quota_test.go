@@ -114,7 +114,7 @@ func TestKeyThatHasItsShareWaitsAndOthersPass(t *testing.T) {
 	})
 }
 
-// Who waits in vain behind many of its own key is told so, also when none of them has anything at that moment.
+// A caller that times out while others with its key are queued gets ErrShare, even if that key holds no capacity.
 func TestLongLineOfAKeyIsItsOwn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		total := New(1)

@@ -23,12 +23,12 @@ func FuzzAccept(f *testing.F) {
 			q := quality(parameters)
 			require.True(t, q >= 0 && q <= 1, "%v", q)
 		}
-		answer := prefersJSON([]string{accept})
-		require.Equal(t, answer, prefersJSON(parts))
+		wantsJSON := prefersJSON([]string{accept})
+		require.Equal(t, wantsJSON, prefersJSON(parts))
 		slices.Reverse(parts)
-		require.Equal(t, answer, prefersJSON(parts))
+		require.Equal(t, wantsJSON, prefersJSON(parts))
 		if !strings.Contains(strings.ToLower(accept), "application/json") {
-			require.False(t, answer)
+			require.False(t, wantsJSON)
 		}
 		require.True(t, prefersJSON([]string{accept, "application/json"}), "nothing is wanted more")
 		require.False(t, prefersJSON([]string{strings.ReplaceAll(accept, "/", ""), "text/plain", "application/json;q=0.9"}))

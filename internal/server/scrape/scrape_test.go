@@ -78,7 +78,7 @@ func get(m *Handler, accept string) *httptest.ResponseRecorder {
 	return w
 }
 
-// Whoever is refused gets the one form of an error, as from every other route.
+// Errors use the same problem format as every other route.
 func TestRefusalsAreProblems(t *testing.T) {
 	t.Parallel()
 	hold, begun := make(chan struct{}), make(chan struct{}, maxScrapes)

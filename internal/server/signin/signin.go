@@ -32,8 +32,8 @@ type Config struct {
 	Logger        *slog.Logger
 }
 
-// Nobody is the quota key for sign-in requests. No API key has this name.
-const Nobody = ""
+// AnonymousKey is the quota key for sign-in requests. No API key has this name.
+const AnonymousKey = ""
 
 type handler struct {
 	cfg   Config
@@ -199,7 +199,7 @@ const (
 
 // signIn handles the submitted form.
 func (h *handler) signIn(w http.ResponseWriter, r *http.Request) {
-	err := h.cfg.Share(w, r, Nobody, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	err := h.cfg.Share(w, r, AnonymousKey, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		control := http.NewResponseController(w)
 		_ = control.SetReadDeadline(time.Now().Add(formTime)) // on failure, the server's timeout applies
 		r.Body = http.MaxBytesReader(w, r.Body, maxForm)
