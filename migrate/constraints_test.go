@@ -10,7 +10,7 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-// The database says the same of a channel's name as the library, byte by byte.
+// The database and the library must accept exactly the same channel names.
 func TestChannelsOfTheDatabaseAreThoseOfTheLibrary(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)

@@ -19,7 +19,7 @@ const ternLock = 9628173550095224
 
 const waiting = "waiting for another migration"
 
-// A migrator that was killed, or lost its connection, has its lock taken away by the server.
+// The server releases the lock of a migrator that was killed or lost its connection.
 func TestDeadHolderFreesTheLock(t *testing.T) {
 	t.Parallel()
 	pool := open(t, dbtest.NewDatabase(t))

@@ -71,7 +71,7 @@ func TestSecondRunChangesNothing(t *testing.T) {
 	require.Equal(t, before, fingerprint(t, pool))
 }
 
-func TestStatusTellsWhatIsApplied(t *testing.T) {
+func TestStatusReportsAppliedMigrations(t *testing.T) {
 	t.Parallel()
 	pool := open(t, dbtest.NewDatabase(t))
 	state, err := migrate.Status(t.Context(), pool, migrate.Options{})
@@ -91,7 +91,7 @@ func TestStatusTellsWhatIsApplied(t *testing.T) {
 	}
 }
 
-func TestSchemaOfALaterReleaseIsLeftAlone(t *testing.T) {
+func TestSchemaOfALaterReleaseIsNotModified(t *testing.T) {
 	t.Parallel()
 	pool := open(t, dbtest.NewDatabase(t)) // of its own: the fingerprint is the whole database's
 	log := &logged{}

@@ -135,7 +135,7 @@ func TestMissingRightIsNamedWithItsTable(t *testing.T) {
 	}
 }
 
-func TestValidateTellsWhatIsMissing(t *testing.T) {
+func TestValidateReportsWhatIsMissing(t *testing.T) {
 	t.Parallel()
 	pool := open(t, dbtest.NewDatabase(t))
 	validate := func() error { return migrate.Validate(t.Context(), pool, migrate.Options{}) }
@@ -185,7 +185,7 @@ func TestValidateWorksInEveryQueryMode(t *testing.T) {
 	}
 }
 
-// What a role or a database sets by default decides nothing, and a schema of the same names in the way is left alone.
+// Role and database defaults have no effect, and another schema with the same object names is not modified.
 func TestHostileRoleSettingsDecideNothing(t *testing.T) {
 	t.Parallel()
 	for name, set := range map[string]string{
@@ -218,7 +218,7 @@ func TestHostileRoleSettingsDecideNothing(t *testing.T) {
 			require.NoError(t, err)
 			require.Equal(t, migrate.Result{From: 0, To: schema.Version}, result)
 			require.Equal(t, before, count(t, admin, decoys))
-			if strings.HasPrefix(set, "search_path") { // the others are the caller's own trouble
+			if strings.HasPrefix(set, "search_path") { // the other settings are the caller's responsibility
 				admin = pool
 			}
 			require.NoError(t, migrate.Validate(t.Context(), admin, migrate.Options{}))

@@ -100,7 +100,7 @@ func TestStepsThatHaveRunChangeNothing(t *testing.T) {
 	require.Equal(t, 1, count(t, pool, "select count(*) from notifyq.claim_marks"))
 }
 
-// A build that was killed, or whose caller gave up, leaves an index that serves nobody.
+// A killed or cancelled build leaves an invalid index.
 func TestIndexWhoseBuildFailedIsBuiltAgain(t *testing.T) {
 	t.Parallel()
 	pool := atVersion(t, lastInOneTransaction)
@@ -116,7 +116,7 @@ func TestIndexWhoseBuildFailedIsBuiltAgain(t *testing.T) {
 	log := &logged{}
 	wait := background(t, pool, migrate.Options{Logger: log.logger()})
 	waitUntil(t, "the build waits", func() bool { return count(t, pool, "select count(*) "+builder) == 1 })
-	waitUntil(t, "it says so", func() bool { return log.count("an index is being built") > 0 })
+	waitUntil(t, "the build is logged", func() bool { return log.count("an index is being built") > 0 })
 	exec(t, pool, "select pg_terminate_backend(pid) %s", builder)
 	require.Error(t, wait())
 	require.Equal(t, 1, count(t, pool, unfinished))

@@ -9,9 +9,9 @@ import (
 	"github.com/notifyq/notifyq/internal/store/schema"
 )
 
-// Foreign tells whether a schema has unfinished work, jobs or events, and no table of a demo receiver, so that the work is
-// not a demo's. A schema that is not there, or not whole, has none.
-// Errors are the database's own, which can quote more than may be logged.
+// Foreign reports whether a schema has unfinished jobs or events that do not belong to a demo, which it assumes if the demo
+// receiver's table is missing. It returns false for a missing or incomplete schema.
+// Database errors are returned unredacted and may not be safe to log.
 func Foreign(ctx context.Context, pool *pgxpool.Pool, name string) (bool, error) {
 	if !schema.ValidName(name) {
 		return false, &schema.Error{Problem: schema.NameInvalid, Schema: name}
@@ -28,7 +28,7 @@ func Foreign(ctx context.Context, pool *pgxpool.Pool, name string) (bool, error)
 	return false, nil
 }
 
-// exists is false for a question about a table or a schema that is not there.
+// exists runs a boolean query. It returns false if the schema, table or column does not exist.
 func exists(ctx context.Context, pool *pgxpool.Pool, sql string) (found bool, err error) {
 	err = pool.QueryRow(ctx, sql).Scan(&found)
 	switch store.Code(err) {

@@ -18,7 +18,7 @@ import (
 	"github.com/notifyq/notifyq/internal/store/schema"
 )
 
-// refusedPrefix begins the recipients that the mock provider refuses for good.
+// refusedPrefix marks recipients that the mock provider rejects permanently.
 const refusedPrefix = "invalid"
 
 // SQLSTATEs of Deliver's first statement and of Setup.
@@ -28,11 +28,11 @@ const (
 	codeInsufficientRights = "42501"
 )
 
-// Provider is a notifyq.Provider that sends nothing. It does what a provider with idempotency keys does: it keeps the
-// delivery keys that it accepted in a table, so that all workers together deliver a key once, and answers a repeated one
-// with the same provider id. It keeps nothing else of a notification.
+// Provider is a notifyq.Provider that sends nothing. Like a provider with idempotency keys, it stores accepted delivery
+// keys in a table, so each key is delivered once across all workers and a repeat returns the same provider ID. It stores
+// nothing else from a notification.
 //
-// Recipients that begin with "invalid" are refused for good. The first call makes the table, if it is not there.
+// Recipients that begin with "invalid" are rejected permanently. The first call creates the table if needed.
 type Provider struct {
 	// Accepted, if set, is called for every accepted attempt.
 	Accepted func(notifyq.Delivery)
@@ -44,21 +44,21 @@ type Provider struct {
 	sql         providerStatements
 }
 
-// ProviderConfig is what NewProvider needs beside a pool.
+// ProviderConfig configures NewProvider.
 type ProviderConfig struct {
-	Schema string // where the table is, or will be
-	// FailureRate is the part of the attempts, 0 to 1, that fail transiently before anything is accepted.
+	Schema string // schema of the provider's table
+	// FailureRate is the fraction of attempts, 0 to 1, that fail transiently before anything is accepted.
 	FailureRate float64
-	Logger      *slog.Logger // nil is silent
+	Logger      *slog.Logger // nil disables logging
 }
 
-// ProviderStats counts since the table was made.
+// ProviderStats holds totals since the table was created.
 type ProviderStats struct {
 	Deliveries int64 // keys
 	Repeats    int64 // accepted attempts beyond the first of a key
 }
 
-// NewProvider touches nothing.
+// NewProvider returns a Provider without querying the database.
 func NewProvider(pool *pgxpool.Pool, cfg ProviderConfig) (*Provider, error) {
 	if !schema.ValidName(cfg.Schema) {
 		return nil, &schema.Error{Problem: schema.NameInvalid, Schema: cfg.Schema}
@@ -88,7 +88,7 @@ func renderProvider(name string) providerStatements {
 			last_repeated_at timestamptz,
 			repeats          bigint not null default 0
 		)`,
-		// One statement: of two attempts with one key exactly one delivers, and both get the id of that one.
+		// A single statement, so that exactly one of two attempts with the same key delivers and both get its ID.
 		accept: `insert into ` + table + ` as d (delivery_key, provider_id) values ($1, $2)
 			on conflict (delivery_key) do update set repeats = d.repeats + 1, last_repeated_at = excluded.delivered_at
 			returning provider_id, repeats`,
@@ -96,7 +96,7 @@ func renderProvider(name string) providerStatements {
 	}
 }
 
-// Setup creates the table, unless it is there. The schema must exist. Deliver calls it where the table is missing.
+// Setup creates the table if needed. The schema must exist. Deliver calls Setup if the table is missing.
 func (p *Provider) Setup(ctx context.Context) error {
 	if err := p.setup(ctx); err != nil {
 		return fmt.Errorf("create the mock provider's table: %s", store.Describe(err))
@@ -125,8 +125,8 @@ func (p *Provider) Stats(ctx context.Context) (stats ProviderStats, err error) {
 // Deduplicates returns true, because accepted delivery keys are stored.
 func (*Provider) Deduplicates() bool { return true }
 
-// Deliver accepts, refuses a recipient that begins with "invalid" for good, or fails transiently: at the failure rate, and
-// while the database is away. A role that may not create the missing table is a misconfiguration.
+// Deliver permanently rejects recipients that begin with "invalid". It fails transiently at the failure rate and while the
+// database is unavailable. If the role cannot create the missing table, it reports a misconfiguration.
 func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
 	if strings.HasPrefix(d.Recipient, refusedPrefix) {
 		return notifyq.Receipt{}, notifyq.Permanent(errors.New("mock provider: the recipient is invalid"))

@@ -44,7 +44,7 @@ func TestKeyIsDeliveredOnceByAllWorkersTogether(t *testing.T) {
 		group.Go(func() {
 			again, err := second.Deliver(t.Context(), d)
 			if err != nil || again != receipt {
-				t.Errorf("the same key was answered %v, %v", again, err)
+				t.Errorf("the same key returned %v, %v", again, err)
 			}
 		})
 	}
@@ -120,8 +120,8 @@ func TestMockWithoutDatabase(t *testing.T) {
 	require.NotContains(t, logs.String(), "canary")
 }
 
-// A role with rights on notifyq's tables only can't make the mock's. That is for an operator to mend, and must not use up
-// attempts; where the table has been made by another role, it is enough.
+// A role with privileges only on notifyq's tables cannot create the mock's table. An operator must fix that, so it must not
+// use up attempts. The role is sufficient once another role has created the table.
 func TestRoleThatMayNotCreateTheMocksTable(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)

@@ -24,19 +24,19 @@ import (
 )
 
 const (
-	// maxBodyBytes has room for the largest event, 1 MiB.
+	// maxBodyBytes fits the largest event, 1 MiB.
 	maxBodyBytes = 1<<20 + 4<<10
-	// tolerance is how far the clocks of sender and receiver may be apart.
+	// tolerance is the allowed clock skew between sender and receiver.
 	tolerance = 5 * time.Minute
-	// databaseTimeout is less than senders wait for an answer.
+	// databaseTimeout is shorter than the senders' response timeout.
 	databaseTimeout = 5 * time.Second
-	retryAfter      = "5" // seconds, while the database is away
+	retryAfter      = "5" // seconds, while the database is unavailable
 
 	headerEventID = "X-Webhook-Event-Id"
 )
 
-// Receiver is an http.Handler for the POSTs of a webhook. It does what a receiver has to do: it checks the signature,
-// keeps the ids of events, and answers a repeated one with a 2xx without acting on it again. It keeps no bodies.
+// Receiver is an http.Handler for webhook requests. It verifies the signature, stores event IDs, and acknowledges a
+// duplicate with a 2xx without processing it again. It does not store bodies.
 type Receiver struct {
 	pool   *pgxpool.Pool
 	keys   []signature.Key
@@ -45,23 +45,23 @@ type Receiver struct {
 	sql    statements
 }
 
-// ReceiverConfig is what NewReceiver needs beside a pool.
+// ReceiverConfig configures NewReceiver.
 type ReceiverConfig struct {
-	Schema string // where the table is, or will be
-	// Secrets are those of the sender, one of which must have signed a request. With none everything is taken.
+	Schema string // schema of the receiver's table
+	// Secrets are the sender's signing secrets; a request must match one. If empty, signatures are not checked.
 	Secrets []string
-	Logger  *slog.Logger // nil is silent
-	// Refuse writes a refusal in the form of the server that the receiver is part of. Nil: by RFC 9457.
+	Logger  *slog.Logger // nil disables logging
+	// Refuse writes an error response in the host server's format. Nil uses RFC 9457.
 	Refuse func(w http.ResponseWriter, r *http.Request, status int, detail string)
 }
 
-// ReceiverStats counts since the table was made.
+// ReceiverStats holds totals since the table was created.
 type ReceiverStats struct {
 	Events       int64 // ids
 	Redeliveries int64 // requests beyond the first of an id
 }
 
-// NewReceiver touches nothing. Setup has to be called before the first request.
+// NewReceiver returns a Receiver without querying the database. Call Setup before the first request.
 func NewReceiver(pool *pgxpool.Pool, cfg ReceiverConfig) (*Receiver, error) {
 	if !schema.ValidName(cfg.Schema) {
 		return nil, &schema.Error{Problem: schema.NameInvalid, Schema: cfg.Schema}
@@ -83,13 +83,13 @@ func NewReceiver(pool *pgxpool.Pool, cfg ReceiverConfig) (*Receiver, error) {
 	return r, nil
 }
 
-// statements are the texts for one schema.
+// statements holds the SQL for one schema.
 type statements struct{ lock, create, record, stats string }
 
 func render(name string) statements {
 	table := schema.Quote(name) + ".demo_webhook_events"
 	return statements{
-		// Two that find no table and create it at once would meet in the catalog, where IF NOT EXISTS does not look.
+		// Concurrent creators would conflict in the catalog, which IF NOT EXISTS does not prevent.
 		lock: `select pg_advisory_xact_lock(hashtextextended('notifyq demo', 0))`,
 		create: `create table if not exists ` + table + ` (
 			event_id         uuid primary key,
@@ -97,7 +97,7 @@ func render(name string) statements {
 			last_received_at timestamptz not null default now(),
 			redeliveries     bigint not null default 0
 		)`,
-		// One statement: of two requests with one id exactly one is the first, whatever else happens.
+		// A single statement, so that exactly one of two requests with the same ID is the first.
 		record: `insert into ` + table + ` as e (event_id) values ($1)
 			on conflict (event_id) do update set redeliveries = e.redeliveries + 1, last_received_at = excluded.last_received_at
 			returning redeliveries`,
@@ -105,7 +105,7 @@ func render(name string) statements {
 	}
 }
 
-// Setup creates the table, unless it is there. The schema must exist.
+// Setup creates the table if needed. The schema must exist.
 func (r *Receiver) Setup(ctx context.Context) error {
 	err := pgx.BeginFunc(ctx, r.pool, func(tx pgx.Tx) error {
 		if _, err := tx.Exec(ctx, r.sql.lock); err != nil {
@@ -128,8 +128,8 @@ func (r *Receiver) Stats(ctx context.Context) (stats ReceiverStats, err error) {
 	return stats, nil
 }
 
-// ServeHTTP answers 200 with {"duplicate": bool, "redeliveries": n}, or with a problem: 400, 401, 405, 413, 415, and 503
-// while the database is away.
+// ServeHTTP responds with 200 and {"duplicate": bool, "redeliveries": n}, or with a problem: 400, 401, 405, 413, 415, or
+// 503 while the database is unavailable.
 func (r *Receiver) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	id, refused := r.accept(w, req)
 	if refused != nil {
@@ -186,7 +186,7 @@ func (r *Receiver) verify(header http.Header, body []byte) error {
 	}, time.Now(), tolerance)
 }
 
-// eventID takes the id from either header. Of the two only the first is signed, so they have to agree.
+// eventID reads the ID from either header. Only the first is signed, so they must agree.
 func eventID(header http.Header) (uuid.UUID, *problem) {
 	signed, plain := header.Get(signature.HeaderID), header.Get(headerEventID)
 	switch {
@@ -198,7 +198,7 @@ func eventID(header http.Header) (uuid.UUID, *problem) {
 		return uuid.Nil, &problem{http.StatusBadRequest, "webhook-id and X-Webhook-Event-Id must be equal"}
 	}
 	id, err := uuid.Parse(signed)
-	if err != nil || len(signed) != len(id.String()) { // Parse knows spellings in braces and as URNs too
+	if err != nil || len(signed) != len(id.String()) { // Parse also accepts the braced and URN forms
 		return uuid.Nil, &problem{http.StatusBadRequest, "the event's id must be a UUID"}
 	}
 	return id, nil
@@ -211,7 +211,7 @@ func (r *Receiver) record(ctx context.Context, id uuid.UUID) (redeliveries int64
 	return redeliveries, err
 }
 
-// problem is a refusal. It repeats nothing of the request.
+// problem is an error response. It never quotes the request.
 type problem struct {
 	status int
 	detail string

@@ -67,7 +67,7 @@ func header(name, value string) func(*http.Request) {
 	}
 }
 
-func answer(r http.Handler, req *http.Request) *httptest.ResponseRecorder {
+func serveRequest(r http.Handler, req *http.Request) *httptest.ResponseRecorder {
 	w := httptest.NewRecorder()
 	r.ServeHTTP(w, req)
 	return w
@@ -84,7 +84,7 @@ func TestRepeatedEventsAreCountedAndAcknowledged(t *testing.T) {
 		{first, `{"duplicate":true,"redeliveries":2}`},
 		{strings.ToUpper(first), `{"duplicate":true,"redeliveries":3}`},
 	} {
-		w := answer(r, post(c.id, "{}"))
+		w := serveRequest(r, post(c.id, "{}"))
 		require.Equal(t, http.StatusOK, w.Code)
 		require.Equal(t, "application/json", w.Header().Get("Content-Type"))
 		require.Equal(t, c.want+"\n", w.Body.String())
@@ -104,7 +104,7 @@ func TestOneOfManyAtOnceIsTheFirst(t *testing.T) {
 	for range 50 {
 		group.Go(func() {
 			var got struct{ Redeliveries int64 }
-			w := answer(r, post(id, "{}"))
+			w := serveRequest(r, post(id, "{}"))
 			mu.Lock()
 			defer mu.Unlock()
 			if json.Unmarshal(w.Body.Bytes(), &got) == nil && w.Code == http.StatusOK {
@@ -144,7 +144,7 @@ func TestRefusals(t *testing.T) {
 		"a UUID as URN":        {post("urn:uuid:"+id, "{}"), 400},
 		"a body that breaks":   {post(id, "", func(r *http.Request) { r.Body = io.NopCloser(&broken{}) }), 400},
 	} {
-		w := answer(r, c.req)
+		w := serveRequest(r, c.req)
 		require.Equal(t, c.want, w.Code, what)
 		require.Equal(t, "application/problem+json", w.Header().Get("Content-Type"), what)
 		var problem struct{ Status int }
@@ -159,7 +159,7 @@ func TestRefusals(t *testing.T) {
 		"a charset":               post(id, "{}", header("Content-Type", "Application/JSON; charset=utf-8")),
 		"the largest event":       post(id, `"`+strings.Repeat("x", 1<<20-2)+`"`),
 	} {
-		require.Equal(t, http.StatusOK, answer(r, req).Code, what)
+		require.Equal(t, http.StatusOK, serveRequest(r, req).Code, what)
 	}
 }
 
@@ -180,19 +180,19 @@ func TestSignatureIsChecked(t *testing.T) {
 		"another id":        post(id, body, signed(t, now, body, secretNew), header("webhook-id", uuid.NewString())),
 		"only the plain id": post(id, body, signed(t, now, body, secretNew), header("webhook-id", "")),
 	} {
-		require.Equal(t, http.StatusUnauthorized, answer(r, req).Code, what)
+		require.Equal(t, http.StatusUnauthorized, serveRequest(r, req).Code, what)
 	}
 	require.Equal(t, http.StatusBadRequest,
-		answer(r, post(id, body, signed(t, now, body, secretNew), header("X-Webhook-Event-Id", uuid.NewString()))).Code)
+		serveRequest(r, post(id, body, signed(t, now, body, secretNew), header("X-Webhook-Event-Id", uuid.NewString()))).Code)
 	stats, err := r.Stats(t.Context())
 	require.NoError(t, err)
 	require.Zero(t, stats)
 	for _, secrets := range [][]string{{secretOld}, {secretNew}, {secretNew, secretOld}} {
-		require.Equal(t, http.StatusOK, answer(r, post(id, body, signed(t, now, body, secrets...))).Code)
+		require.Equal(t, http.StatusOK, serveRequest(r, post(id, body, signed(t, now, body, secrets...))).Code)
 	}
 }
 
-func TestDatabaseAway(t *testing.T) {
+func TestDatabaseUnavailable(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
 	var logs bytes.Buffer
@@ -200,11 +200,11 @@ func TestDatabaseAway(t *testing.T) {
 		Schema: db.Schema, Logger: slog.New(slog.NewTextHandler(&logs, nil)),
 	})
 	require.NoError(t, err)
-	require.Equal(t, http.StatusServiceUnavailable, answer(r, post(uuid.NewString(), `"canary"`)).Code, "no table yet")
+	require.Equal(t, http.StatusServiceUnavailable, serveRequest(r, post(uuid.NewString(), `"canary"`)).Code, "no table yet")
 	require.NoError(t, r.Setup(t.Context()))
-	require.Equal(t, http.StatusOK, answer(r, post(uuid.NewString(), `"canary"`)).Code)
+	require.Equal(t, http.StatusOK, serveRequest(r, post(uuid.NewString(), `"canary"`)).Code)
 	db.Pool.Close()
-	w := answer(r, post(uuid.NewString(), `"canary"`))
+	w := serveRequest(r, post(uuid.NewString(), `"canary"`))
 	require.Equal(t, http.StatusServiceUnavailable, w.Code)
 	require.Equal(t, "5", w.Header().Get("Retry-After"))
 	_, err = r.Stats(t.Context())
@@ -227,7 +227,7 @@ func TestSetupByManyAtOnce(t *testing.T) {
 	for range 8 {
 		require.NoError(t, <-failures)
 	}
-	require.Equal(t, http.StatusOK, answer(r, post(uuid.NewString(), "{}")).Code)
+	require.Equal(t, http.StatusOK, serveRequest(r, post(uuid.NewString(), "{}")).Code)
 	require.NoError(t, r.Setup(t.Context()))
 	stats, err := r.Stats(t.Context())
 	require.NoError(t, err)

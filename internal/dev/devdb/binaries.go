@@ -16,8 +16,8 @@ func binaryGlobs() []string {
 	return []string{"/usr/lib/postgresql/*/bin", "/usr/pgsql-*/bin"}
 }
 
-// localBinaries lists the folders that hold a server, the most wanted first: PATH, the packages' folders from the
-// newest version down, and where pg_config points.
+// localBinaries lists the directories with server binaries in order of preference: PATH, package directories from newest
+// to oldest, and the one that pg_config reports.
 func localBinaries(ctx context.Context) []string {
 	var found []string
 	add := func(folder string) {
@@ -26,7 +26,7 @@ func localBinaries(ctx context.Context) []string {
 		}
 	}
 	if path, err := exec.LookPath("postgres"); err == nil {
-		// Through the link, if it is one: the server finds its files from where it really is.
+		// Resolve symlinks, because the server locates its files relative to its real path.
 		if real, err := filepath.EvalSymlinks(path); err == nil {
 			add(filepath.Dir(real))
 		}

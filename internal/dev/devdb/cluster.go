@@ -23,10 +23,10 @@ const (
 	// readyTimeout covers a crash recovery on a slow disk.
 	readyTimeout = time.Minute
 	readyPoll    = 10 * time.Millisecond
-	// portTries bounds how often another process may take the port between our look and the server's bind.
+	// portTries limits the retries when another process takes the port between our check and the server's bind.
 	portTries = 10
-	// The children of a server that was killed need a moment to notice, and the next one waits for them: 5 s at most. Those of
-	// PostgreSQL 14 may not notice at all if they had only begun to start: after a second they are ended.
+	// The children of a killed server take a moment to exit, and the next server waits up to 5 s for them. On PostgreSQL 14,
+	// children that were still starting may never exit, so they are killed after a second.
 	leftoverTries    = 100
 	leftoverPause    = 50 * time.Millisecond
 	leftoverPatience = 20 // tries
@@ -55,7 +55,7 @@ func newCluster(ctx context.Context, bin string, cfg Config) (*cluster, error) {
 	return c.create(ctx, cfg.Dir, c.initialize)
 }
 
-// create gives the cluster a folder in parent, has its data made, and starts it.
+// create makes the cluster's directory in parent, initializes its data, and starts it.
 func (c *cluster) create(ctx context.Context, parent string, makeData func(context.Context) error) (_ *cluster, err error) {
 	if c.account, err = serverAccount(); err != nil {
 		return nil, err
@@ -82,7 +82,7 @@ func (c *cluster) create(ctx context.Context, parent string, makeData func(conte
 	return c, err
 }
 
-// serverSettings go on the command line, where they are stronger than what initdb wrote.
+// serverSettings go on the command line, where they override what initdb wrote.
 func serverSettings(cfg Config) map[string]string {
 	settings := map[string]string{
 		"listen_addresses": "127.0.0.1",
@@ -99,14 +99,14 @@ func serverSettings(cfg Config) map[string]string {
 	return settings
 }
 
-// initialize makes the data folder. Loopback is open to every user of the machine, so that connections need the
-// password, which initdb reads from a file: arguments are visible to all.
+// initialize creates the data directory. Any local user can reach loopback, so connections require a password. initdb
+// reads it from a file, because arguments are visible to all users.
 func (c *cluster) initialize(ctx context.Context) error {
 	passwordFile := filepath.Join(c.folder.path, "password")
 	if err := c.folder.write("password", c.password); err != nil {
 		return err
 	}
-	defer func() { _ = os.Remove(passwordFile) }() // if not here, then with the folder
+	defer func() { _ = os.Remove(passwordFile) }() // on failure, it is removed with the directory
 	return c.run(ctx, c.command(ctx, "initdb", append(initdbArgs(), "-D", c.data(), "--pwfile="+passwordFile)...))
 }
 
@@ -128,7 +128,7 @@ func (c *cluster) run(ctx context.Context, cmd *exec.Cmd) error {
 	return nil
 }
 
-// start runs the server, if it does not run, and returns when it accepts connections.
+// start starts the server if it is down, and returns when it accepts connections.
 func (c *cluster) start(ctx context.Context) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -156,8 +156,8 @@ func (c *cluster) launch(ctx context.Context) (*process, error) {
 	for _, name := range slices.Sorted(maps.Keys(c.settings)) {
 		args = append(args, "-c", name+"="+c.settings[name])
 	}
-	said := len(c.log())
-	// Not ended by ctx: the server outlives its start.
+	logOffset := len(c.log())
+	// The server must outlive ctx.
 	p, err := startProcess(c.command(context.WithoutCancel(ctx), "postgres", args...), c.logPath())
 	if err != nil {
 		return nil, err
@@ -168,7 +168,7 @@ func (c *cluster) launch(ctx context.Context) (*process, error) {
 		return p, nil
 	case !p.ended():
 		err = errors.Join(err, p.stop(immediateShutdown))
-	case strings.Contains(c.log()[said:], "is still in use"):
+	case strings.Contains(c.log()[logOffset:], "is still in use"):
 		err = fmt.Errorf("%w: %w", errLeftovers, err)
 	case !portFree(c.port):
 		err = fmt.Errorf("%w: %w", errPortTaken, err)
@@ -206,7 +206,7 @@ func (c *cluster) ready(pid int) bool {
 	return len(lines) >= 8 && strings.TrimSpace(lines[0]) == strconv.Itoa(pid) && strings.TrimSpace(lines[7]) == "ready"
 }
 
-// halt ends the server, if it runs, and keeps its data.
+// halt stops the server if it is running, and keeps its data.
 func (c *cluster) halt(how shutdown) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -238,8 +238,8 @@ func (c *cluster) url() string {
 func (c *cluster) data() string    { return filepath.Join(c.folder.path, "data") }
 func (c *cluster) logPath() string { return filepath.Join(c.folder.path, "server.log") }
 
-// command prepares a program of the server. Of the environment it gets PATH only: PGDATA, PGPORT and the like would
-// change what it does, and messages are to be in English.
+// command prepares a PostgreSQL program. It inherits only PATH, because variables such as PGDATA and PGPORT would change
+// its behaviour, and its messages must be in English.
 func (c *cluster) command(ctx context.Context, name string, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, filepath.Join(c.bin, executable(name)), args...)
 	cmd.Dir = c.folder.path
@@ -248,7 +248,7 @@ func (c *cluster) command(ctx context.Context, name string, args ...string) *exe
 	return cmd
 }
 
-// log is what the server said so far.
+// log returns the server's output so far.
 func (c *cluster) log() string {
 	text, err := os.ReadFile(c.logPath())
 	if err != nil {
@@ -257,7 +257,7 @@ func (c *cluster) log() string {
 	return string(text)
 }
 
-// logTail is the end of it, for errors.
+// logTail returns the end of the log, for error messages.
 func (c *cluster) logTail() string {
 	const limit = 2 << 10
 	text := c.log()

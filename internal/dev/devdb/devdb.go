@@ -17,38 +17,38 @@ import (
 	"sync"
 )
 
-// ErrNotOurs is the answer to Shutdown, Crash, Start and Restart of a server that Start did not start from local binaries.
+// ErrNotOurs is returned by Shutdown, Crash, Start and Restart for a server that was not started from local binaries.
 var ErrNotOurs = errors.New("devdb: only a server started from local binaries can be stopped and restarted")
 
-// Config says where a database may come from. The zero value is a private cluster from local binaries.
+// Config selects the source of the database. The zero value is a private cluster from local binaries.
 type Config struct {
-	// URL is a server to use as it is. Empty means none.
+	// URL optionally names an existing server, which is used unchanged.
 	URL string
 	// Fast gives up surviving a crash of the machine for speed: fsync, synchronous_commit and full_page_writes are
 	// off. An immediate stop may then lose the last commits, too, unless Settings turns synchronous_commit on again.
 	// The result of initdb is cached in the user's cache directory, under notifyq/initdb. For tests only.
 	Fast bool
-	// Settings are server settings such as max_connections, stronger than those of Fast.
+	// Settings are server settings such as max_connections. They override those of Fast.
 	Settings map[string]string
 	// Fallbacks are tried in their order when no local binaries work.
 	Fallbacks []Fallback
-	// Dir is the folder in which the cluster gets a temporary one of its own. Empty means the system's. The user that
-	// the server runs as must be able to enter it.
+	// Dir is the parent of the cluster's temporary directory; empty means the system default. It must be accessible to
+	// the user that the server runs as.
 	Dir string
-	// Log hears what was started. Nil discards it.
+	// Log records what was started. Nil disables logging.
 	Log *slog.Logger
 
-	// binaries overrides where binaries are looked for, so that tests can look nowhere.
+	// binaries overrides the search for binaries, so that tests can simulate having none.
 	binaries func(context.Context) []string
 	// cache overrides the user's cache directory in tests.
 	cache string
 }
 
-// Fallback is another way to a database. It has one of the two functions.
+// Fallback is an alternative source of a database. Set either Start or Binaries.
 type Fallback struct {
 	// Name is for the error that lists what was tried.
 	Name string
-	// Start returns the URL of a superuser's connection, and what stops the server.
+	// Start returns a superuser connection URL and a function that stops the server.
 	Start func(context.Context) (url string, stop func() error, err error)
 	// Binaries returns a folder with initdb and postgres, from which a private cluster is started as from local ones.
 	Binaries func(context.Context) (folder string, err error)
@@ -80,7 +80,7 @@ type Server struct {
 	stopErr error
 }
 
-// Start returns a server that is ready, or an error that lists what was tried. The end of ctx ends the start, not a
+// Start returns a ready server, or an error that lists what was tried. Cancelling ctx aborts startup but does not stop a
 // server that has started.
 func Start(ctx context.Context, cfg Config) (*Server, error) {
 	if cfg.URL != "" {
@@ -144,14 +144,14 @@ func startCluster(ctx context.Context, bin string, cfg Config) (*Server, error) 
 // URL is a superuser's connection string. It holds the password.
 func (s *Server) URL() string { return s.url }
 
-// Stop ends the server and removes its data. Further calls return what the first returned.
+// Stop stops the server and removes its data. Later calls return the first call's result.
 func (s *Server) Stop() error {
 	s.once.Do(func() { s.stopErr = s.stop() })
 	return s.stopErr
 }
 
-// Shutdown ends the server in good order (connections are cut, what they committed is kept) and keeps its data for
-// Start. It does nothing to a server that is down.
+// Shutdown stops the server cleanly, closing its connections, and keeps committed data for Start. It does nothing if the
+// server is down.
 func (s *Server) Shutdown() error {
 	if s.cluster == nil {
 		return ErrNotOurs
@@ -159,8 +159,8 @@ func (s *Server) Shutdown() error {
 	return s.cluster.halt(fastShutdown)
 }
 
-// Crash ends the server as if it had been killed, so that Start has to recover from the log. It does nothing to a
-// server that is down.
+// Crash stops the server as if it had been killed, so Start must run crash recovery. It does nothing if the server is
+// down.
 func (s *Server) Crash() error {
 	if s.cluster == nil {
 		return ErrNotOurs
@@ -168,7 +168,7 @@ func (s *Server) Crash() error {
 	return s.cluster.halt(immediateShutdown)
 }
 
-// Start starts a server that is down again, on the same port and with the same data. It does nothing to one that runs.
+// Start restarts a stopped server on the same port with the same data. It does nothing if the server is running.
 func (s *Server) Start(ctx context.Context) error {
 	if s.cluster == nil {
 		return ErrNotOurs

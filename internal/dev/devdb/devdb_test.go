@@ -68,7 +68,7 @@ func TestServerIsAsConfigured(t *testing.T) {
 			t.Errorf("%s is %q, %v; want %q", name, got, err, want)
 		}
 	}
-	var collation string // no setting tells it since PostgreSQL 16
+	var collation string // not available as a setting since PostgreSQL 16
 	err := conn.QueryRow(t.Context(), "select datcollate from pg_database where datname = current_database()").Scan(&collation)
 	if err != nil || collation != "C" {
 		t.Errorf("the collation is %q, %v; want C", collation, err)
@@ -99,14 +99,14 @@ func TestCommittedRowSurvivesCrash(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, halt := range map[string]func() error{"crash": s.Crash, "shutdown": s.Shutdown} {
-		for range 2 { // twice, because a server that is down is left alone
+		for range 2 { // twice, because stopping a stopped server is a no-op
 			if err := halt(); err != nil {
 				t.Fatalf("%s: %v", name, err)
 			}
 		}
 		if c, err := pgx.Connect(t.Context(), url); err == nil {
 			_ = c.Close(t.Context())
-			t.Fatalf("%s: the server still answers", name)
+			t.Fatalf("%s: the server still responds", name)
 		}
 		for range 2 {
 			if err := s.Start(t.Context()); err != nil {
@@ -127,7 +127,7 @@ func TestCommittedRowSurvivesCrash(t *testing.T) {
 	connect(t, url)
 }
 
-func TestPortTakenByAnotherProcessIsToldApart(t *testing.T) {
+func TestPortTakenByAnotherProcessIsDetected(t *testing.T) {
 	t.Parallel()
 	s := start(t, Config{})
 	if err := s.Shutdown(); err != nil {
@@ -181,7 +181,7 @@ func TestErrorListsWhatWasTried(t *testing.T) {
 	wantText(t, err, "initdb and postgres not found on PATH", "/usr/lib/postgresql", "pg_config", "no engine", "provide a database URL")
 }
 
-func TestServerThatRefusesASettingSaysWhy(t *testing.T) {
+func TestRejectedSettingIsExplained(t *testing.T) {
 	t.Parallel()
 	dir := publicDir(t)
 	_, err := Start(t.Context(), Config{Dir: dir, Settings: map[string]string{"max_connections": "none"}})

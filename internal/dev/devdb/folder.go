@@ -14,8 +14,8 @@ const (
 	lockName      = "lock"
 )
 
-// folder is the temporary folder of one cluster. Its owner holds a lock on a file in it for as long as it lives: unlike
-// a process id, the lock is never taken over by another process, and it can be asked from another container.
+// folder is a cluster's temporary directory. The owning process holds a file lock in it until it exits. Unlike a PID, the
+// lock is never reused by another process, and it can be checked from another container.
 type folder struct {
 	path    string
 	lock    *os.File

@@ -9,7 +9,7 @@ import (
 	"syscall"
 )
 
-// lockFolder makes the lock file and locks it before it gets its name, so that nobody sees it unlocked.
+// lockFolder creates and locks the lock file before renaming it into place, so that it is never visible unlocked.
 func lockFolder(path string) (*os.File, error) {
 	unnamed := filepath.Join(path, "locking")
 	f, err := os.OpenFile(unnamed, os.O_CREATE|os.O_EXCL|os.O_RDWR, 0o600)
@@ -25,8 +25,8 @@ func lockFolder(path string) (*os.File, error) {
 	return f, nil
 }
 
-// folderIsStale reports whether the owner of a folder is gone. The temporary folder is everybody's: a link or a pipe in
-// place of the lock file must neither lead elsewhere nor block.
+// folderIsStale reports whether a folder's owner has exited. The temporary directory is world-writable, so this must not
+// follow a symlink or block on a pipe in place of the lock file.
 func folderIsStale(path string) bool {
 	f, err := os.OpenFile(filepath.Join(path, lockName), os.O_RDONLY|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0)
 	if err != nil {

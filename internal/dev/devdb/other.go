@@ -19,7 +19,7 @@ func (a *account) own(string) error { return nil }
 
 func processAttributes(*account) *syscall.SysProcAttr { return nil }
 
-// askToEnd has pg_ctl do it, which knows how to signal a server on this system.
+// askToEnd uses pg_ctl, which knows how to signal a server on this system.
 func askToEnd(cmd *exec.Cmd, how shutdown) error {
 	mode := "fast"
 	if how == immediateShutdown {
@@ -33,7 +33,7 @@ func askToEnd(cmd *exec.Cmd, how shutdown) error {
 
 func killGroup(cmd *exec.Cmd) error { return cmd.Process.Kill() }
 
-// lockFolder can't be done here, so that no folder is ever taken for stale.
+// lockFolder is not supported on this system, so no folder is ever considered stale.
 func lockFolder(path string) (*os.File, error) { return os.Create(filepath.Join(path, lockName)) }
 
 func folderIsStale(string) bool { return false }

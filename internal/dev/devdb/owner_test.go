@@ -42,7 +42,7 @@ func startOwner(t *testing.T, dir string) *exec.Cmd {
 	}
 	var word string
 	if _, err := fmt.Fscan(out, &word); err != nil || word != "ready" {
-		t.Fatalf("the owner said %q: %v", word, err)
+		t.Fatalf("the owner printed %q: %v", word, err)
 	}
 	return cmd
 }

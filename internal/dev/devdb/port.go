@@ -10,9 +10,9 @@ import (
 
 var errPortTaken = errors.New("the port is in use by another process")
 
-// Ports come from below the ranges that systems take the ports of outgoing connections from (32768 and up on Linux,
-// 49152 and up elsewhere). In such a range a client that dials a stopped server's port again and again is sooner or
-// later given that very port for its own end: it then talks to itself, and the server can't start.
+// Ports are chosen below the ephemeral range (32768 and up on Linux, 49152 and up elsewhere). Within that range, a client
+// that keeps dialing a stopped server eventually gets the server's port as its source port. It then connects to itself,
+// and the server cannot start.
 const (
 	lowestPort  = 15_000
 	highestPort = 32_000
@@ -28,7 +28,7 @@ func freePort() (int, error) {
 	return 0, errors.New("no free port on 127.0.0.1")
 }
 
-//nolint:contextcheck // it asks the kernel, which answers at once
+//nolint:contextcheck // the system call does not block
 func portFree(port int) bool {
 	var listen net.ListenConfig
 	l, err := listen.Listen(context.Background(), "tcp4", net.JoinHostPort("127.0.0.1", strconv.Itoa(port)))

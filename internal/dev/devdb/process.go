@@ -8,26 +8,26 @@ import (
 	"time"
 )
 
-// shutdown is how a server is asked to end.
+// shutdown is a PostgreSQL shutdown mode.
 type shutdown int
 
 const (
-	fastShutdown      shutdown = iota // cut the connections, write everything, end
-	immediateShutdown                 // end now, and recover at the next start
+	fastShutdown      shutdown = iota // close connections, flush and exit
+	immediateShutdown                 // exit now and recover at the next start
 )
 
-// stopTimeout is how long a server may take to end before it is ended harder.
+// stopTimeout is how long to wait for a shutdown before escalating.
 const stopTimeout = 10 * time.Second
 
-// process is a program that was started, until it has ended.
+// process is a started child process.
 type process struct {
 	cmd  *exec.Cmd
 	done chan struct{}
 	err  error // of the program, once done is closed
 }
 
-// startProcess runs cmd with its output appended to a file. Linux tells the program when the thread that started it
-// ends, not when the process does, so that the goroutine keeps its thread until the program has ended.
+// startProcess runs cmd with its output appended to a file. Linux sends the parent-death signal when the starting thread
+// exits, not the process, so the goroutine stays locked to its thread until the child has exited.
 func startProcess(cmd *exec.Cmd, logPath string) (*process, error) {
 	log, err := os.OpenFile(logPath, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
@@ -72,7 +72,7 @@ func (p *process) wait() error {
 	return p.err
 }
 
-// stop ends a server as asked, and harder if it does not end: that a server is gone matters more than how.
+// stop shuts the server down in the given mode and escalates on timeout, because the server must not be left running.
 func (p *process) stop(how shutdown) error {
 	if how == fastShutdown && p.end(fastShutdown) {
 		return nil
@@ -87,9 +87,9 @@ func (p *process) stop(how shutdown) error {
 	return nil
 }
 
-// end asks, and reports whether the server ended in time.
+// end requests a shutdown and reports whether the server exited in time.
 func (p *process) end(how shutdown) bool {
-	// An error is that of a process that has ended, or one that can't be asked; either way the clock decides.
+	// An error means that the process has exited or cannot be signalled. The timeout covers both.
 	_ = askToEnd(p.cmd, how)
 	timeout := time.NewTimer(stopTimeout)
 	defer timeout.Stop()

@@ -7,19 +7,19 @@ import (
 	"syscall"
 )
 
-// processAttributes has the kernel end the server when this process dies. Its own process group keeps Ctrl-C in a
-// terminal from ending it before those who use it have drained.
+// processAttributes makes the kernel stop the server when this process dies. A separate process group keeps Ctrl-C from
+// stopping the server before its clients have drained.
 func processAttributes(who *account) *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: true, Credential: who.credential(), Pdeathsig: syscall.SIGQUIT}
 }
 
-// endLeftovers ends every process of a server that is gone: they work in its data folder.
+// endLeftovers kills the remaining processes of a dead server, identified by their working directory.
 func endLeftovers(data string) {
 	links, _ := filepath.Glob("/proc/[0-9]*/cwd")
 	for _, link := range links {
 		pid, _ := strconv.Atoi(filepath.Base(filepath.Dir(link)))
 		if dir, err := os.Readlink(link); err == nil && dir == data && pid > 0 {
-			_ = syscall.Kill(pid, syscall.SIGKILL) // or it has ended
+			_ = syscall.Kill(pid, syscall.SIGKILL) // it may have exited already
 		}
 	}
 }

@@ -4,8 +4,8 @@ package devdb
 
 import "syscall"
 
-// processAttributes give the server its own process group, which keeps Ctrl-C in a terminal from ending it before those
-// who use it have drained.
+// processAttributes gives the server its own process group, which keeps Ctrl-C from stopping it before its clients have
+// drained.
 func processAttributes(who *account) *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: true, Credential: who.credential()}
 }

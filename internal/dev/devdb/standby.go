@@ -8,9 +8,9 @@ import (
 	"strconv"
 )
 
-// Standby starts a hot standby that streams from this server, which has to run. It is a server like any other, with the same
-// password, and has to be stopped before this one. The name is what synchronous_standby_names calls it by: lower-case
-// letters, digits and underscores.
+// Standby starts a hot standby that streams from this server, which must be running. The standby has the same password
+// and must be stopped first. name identifies it in synchronous_standby_names and may contain lower-case letters, digits
+// and underscores.
 func (s *Server) Standby(ctx context.Context, name string) (*Server, error) {
 	if s.cluster == nil {
 		return nil, ErrNotOurs
@@ -24,7 +24,7 @@ func (s *Server) Standby(ctx context.Context, name string) (*Server, error) {
 	return &Server{url: c.url(), cluster: c, stop: c.remove}, nil
 }
 
-// copy takes the data of the primary, and makes a slot there, so that a standby that was down for long still finds its log.
+// copy clones the primary's data and creates a replication slot, so that the standby can catch up after a long outage.
 func (c *cluster) copy(ctx context.Context, primary *cluster, name string) error {
 	source := fmt.Sprintf("host=127.0.0.1 port=%s user=%s application_name=%s sslmode=disable", strconv.Itoa(primary.port), superuser, name)
 	cmd := c.command(ctx, "pg_basebackup", "-D", c.data(), "-d", source, "--write-recovery-conf", "--checkpoint=fast", "--no-sync",

@@ -17,7 +17,7 @@ type account struct {
 	uid, gid int
 }
 
-// serverAccount is another user's if this process is root's, because PostgreSQL refuses to run as root.
+// serverAccount returns another user if this process runs as root, because PostgreSQL refuses to run as root.
 func serverAccount() (*account, error) {
 	if os.Geteuid() != 0 {
 		return nil, nil
@@ -44,7 +44,7 @@ func (a *account) credential() *syscall.Credential {
 	return &syscall.Credential{Uid: uint32(a.uid), Gid: uint32(a.gid)}
 }
 
-// own gives a file to the account.
+// own makes the account the owner of a file.
 func (a *account) own(path string) error {
 	if a == nil {
 		return nil
@@ -52,7 +52,7 @@ func (a *account) own(path string) error {
 	return os.Chown(path, a.uid, a.gid)
 }
 
-// askToEnd sends the signal by which a server knows how to end.
+// askToEnd sends the signal for a shutdown mode.
 func askToEnd(cmd *exec.Cmd, how shutdown) error {
 	if how == immediateShutdown {
 		return cmd.Process.Signal(syscall.SIGQUIT)
@@ -60,5 +60,5 @@ func askToEnd(cmd *exec.Cmd, how shutdown) error {
 	return cmd.Process.Signal(syscall.SIGINT)
 }
 
-// killGroup ends a program and what it started.
+// killGroup kills a process and its children.
 func killGroup(cmd *exec.Cmd) error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
