@@ -25,19 +25,19 @@ func (p *Publisher) Start(_ context.Context, e notifyq.Event) (notifyq.Pending, 
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.events = append(p.events, e)
-	return answered{p, e}, nil
+	return pendingResult{p, e}, nil
 }
 
-type answered struct {
+type pendingResult struct {
 	p *Publisher
 	e notifyq.Event
 }
 
-func (a answered) Wait(context.Context) error {
-	if a.p.Answer == nil {
+func (r pendingResult) Wait(context.Context) error {
+	if r.p.Answer == nil {
 		return nil
 	}
-	return a.p.Answer(a.e)
+	return r.p.Answer(r.e)
 }
 
 // Events returns a copy of the recorded events, including failed attempts.

@@ -116,12 +116,12 @@ func (h *httpHarness) Requests() []Request {
 func (h *httpHarness) Behave(b Behaviour) bool {
 	h.mu.Lock()
 	h.now, h.variant = b, nil
-	away := h.server == nil
+	stopped := h.server == nil
 	h.mu.Unlock()
 	switch {
 	case b == Away:
 		h.stop()
-	case away:
+	case stopped:
 		ln, err := listen(h.address)
 		if err != nil {
 			h.t.Errorf("cannot restart the test server: %v", err)
@@ -141,7 +141,7 @@ func (h *httpHarness) respondWith(b Behaviour, response HTTPAnswer) {
 
 func (h *httpHarness) serve(ln net.Listener) {
 	server := &http.Server{
-		Handler: http.HandlerFunc(h.answer), ErrorLog: log.New(io.Discard, "", 0), ReadHeaderTimeout: time.Minute,
+		Handler: http.HandlerFunc(h.serveHTTP), ErrorLog: log.New(io.Discard, "", 0), ReadHeaderTimeout: time.Minute,
 	}
 	done := make(chan struct{})
 	h.mu.Lock()
@@ -187,12 +187,12 @@ func (h *httpHarness) record(r *http.Request, body []byte) (Behaviour, HTTPAnswe
 	}
 }
 
-func (h *httpHarness) answer(w http.ResponseWriter, r *http.Request) {
+func (h *httpHarness) serveHTTP(w http.ResponseWriter, r *http.Request) {
 	body, err := io.ReadAll(r.Body)
 	if err != nil {
 		return
 	}
-	now, answer := h.record(r, body)
+	now, response := h.record(r, body)
 	switch now {
 	case Silent:
 		<-r.Context().Done()
@@ -207,9 +207,9 @@ func (h *httpHarness) answer(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Retry-After", "7")
 	case Accepts, Rejects, Bars:
 	}
-	for name, values := range answer.Header {
+	for name, values := range response.Header {
 		w.Header()[name] = values
 	}
-	w.WriteHeader(answer.Status)
-	_, _ = io.WriteString(w, answer.Body)
+	w.WriteHeader(response.Status)
+	_, _ = io.WriteString(w, response.Body)
 }

@@ -25,7 +25,7 @@ func providerChecks() []providerCheck {
 		{"LostAnswerIsAmbiguous", checkErrorClass(Cuts, "notifyq.Ambiguous", notifyq.IsAmbiguous)},
 		{"RedirectIsNotFollowed", checkErrorClass(Redirects, "notifyq.Misconfigured", notifyq.IsMisconfigured)},
 		{"SilenceIsAmbiguousAndEndsWithTheContext", checkProviderSilent},
-		{"AwayIsNotSent", checkProviderAway},
+		{"AwayIsNotSent", checkProviderUnavailable},
 		{"EndedContextSendsNothing", checkProviderEnded},
 		{"HundredAtOnceArriveOnceEach", checkProviderHundred},
 		{"LargeTextArrivesWholeOrNotAtAll", checkProviderLarge},
@@ -117,7 +117,7 @@ func checkProviderSilent(tr *providerTrial) {
 	tr.expectAccepted(a.again())
 }
 
-func checkProviderAway(tr *providerTrial) {
+func checkProviderUnavailable(tr *providerTrial) {
 	tr.expectAccepted(tr.notification(""))
 	tr.Behave(Away)
 	a := tr.notification("")

@@ -98,7 +98,7 @@ func (p *reference) post(ctx context.Context, m any) error {
 		return notifyq.NotSent(err)
 	}
 	req, _ := http.NewRequestWithContext(ctx, http.MethodPost, p.url, strings.NewReader(string(body)))
-	answer, err := p.client.Do(req)
+	resp, err := p.client.Do(req)
 	var dial *net.OpError
 	if errors.As(err, &dial) && dial.Op == "dial" {
 		return notifyq.Unavailable(errors.New("away"))
@@ -106,18 +106,18 @@ func (p *reference) post(ctx context.Context, m any) error {
 	if err != nil {
 		return notifyq.Ambiguous(errors.New("no answer"))
 	}
-	defer func() { _ = answer.Body.Close() }()
-	told := notifyq.WithCode(errors.New(answer.Status), answer.Status[:3])
-	switch answer.StatusCode {
+	defer func() { _ = resp.Body.Close() }()
+	statusErr := notifyq.WithCode(errors.New(resp.Status), resp.Status[:3])
+	switch resp.StatusCode {
 	case 200:
 		return nil
 	case 307, 401, 402:
-		return notifyq.Misconfigured(told)
+		return notifyq.Misconfigured(statusErr)
 	case 429:
-		wait, _ := time.ParseDuration(answer.Header.Get("Retry-After") + "s")
-		return notifyq.RetryAfter(told, wait)
+		wait, _ := time.ParseDuration(resp.Header.Get("Retry-After") + "s")
+		return notifyq.RetryAfter(statusErr, wait)
 	default:
-		return notifyq.Permanent(told)
+		return notifyq.Permanent(statusErr)
 	}
 }
 
@@ -226,7 +226,7 @@ func brokenProviders() map[string]struct {
 			defer copy(d.Payload, "x")
 			return p.send(ctx, d)
 		}),
-		"sends to somebody else": delivers("AcceptedTextArrivesWhole", func(p *reference, ctx context.Context, d notifyq.Delivery) error {
+		"sends to the wrong recipient": delivers("AcceptedTextArrivesWhole", func(p *reference, ctx context.Context, d notifyq.Delivery) error {
 			d.Recipient = "bob"
 			return p.send(ctx, d)
 		}),
@@ -239,13 +239,13 @@ func brokenProviders() map[string]struct {
 		"repeats a refusal by itself": delivers("RefusalIsPermanent", again(notifyq.IsPermanent)),
 		"does not mark refusals":      delivers("RefusalIsPermanent", remarks(notifyq.IsPermanent, plain)),
 		"overlooks refusals":          delivers("RefusalIsPermanent", remarks(notifyq.IsPermanent, ignored)),
-		"tells the recipient": delivers("RefusalIsPermanent", remarks(notifyq.IsPermanent, func(err error, d notifyq.Delivery) error {
+		"leaks the recipient": delivers("RefusalIsPermanent", remarks(notifyq.IsPermanent, func(err error, d notifyq.Delivery) error {
 			return notifyq.Permanent(fmt.Errorf("%w: %s", err, d.Recipient))
 		})),
-		"tells the payload": delivers("BarredAccountIsMisconfigured", remarks(notifyq.IsMisconfigured, func(err error, d notifyq.Delivery) error {
+		"leaks the payload": delivers("BarredAccountIsMisconfigured", remarks(notifyq.IsMisconfigured, func(err error, d notifyq.Delivery) error {
 			return notifyq.Misconfigured(fmt.Errorf("%w: %s", err, d.Payload))
 		})),
-		"tells the URL": delivers("LostAnswerIsAmbiguous", func(p *reference, ctx context.Context, d notifyq.Delivery) error {
+		"leaks the URL": delivers("LostAnswerIsAmbiguous", func(p *reference, ctx context.Context, d notifyq.Delivery) error {
 			err := p.send(ctx, d)
 			if notifyq.IsAmbiguous(err) {
 				return notifyq.Ambiguous(errors.New(p.url))
@@ -259,21 +259,21 @@ func brokenProviders() map[string]struct {
 		"blames the notification for the account": delivers("BarredAccountIsMisconfigured", remarks(notifyq.IsMisconfigured, func(err error, _ notifyq.Delivery) error {
 			return notifyq.Permanent(err)
 		})),
-		"takes a lost answer for not sent": delivers("LostAnswerIsAmbiguous", remarks(notifyq.IsAmbiguous, func(err error, _ notifyq.Delivery) error {
+		"treats a lost response as not sent": delivers("LostAnswerIsAmbiguous", remarks(notifyq.IsAmbiguous, func(err error, _ notifyq.Delivery) error {
 			return notifyq.NotSent(plain(err, notifyq.Delivery{}))
 		})),
-		"does not mark a lost answer":         delivers("LostAnswerIsAmbiguous", remarks(notifyq.IsAmbiguous, plain)),
-		"repeats by itself without an answer": delivers("LostAnswerIsAmbiguous", again(notifyq.IsAmbiguous)),
-		"follows redirects":                   {func(p *reference) { p.client.CheckRedirect = nil }, "RedirectIsNotFollowed"},
-		"takes silence for consent":           delivers("SilenceIsAmbiguousAndEndsWithTheContext", remarks(notifyq.IsAmbiguous, ignored)),
+		"does not mark a lost response": delivers("LostAnswerIsAmbiguous", remarks(notifyq.IsAmbiguous, plain)),
+		"retries after a lost response": delivers("LostAnswerIsAmbiguous", again(notifyq.IsAmbiguous)),
+		"follows redirects":             {func(p *reference) { p.client.CheckRedirect = nil }, "RedirectIsNotFollowed"},
+		"takes silence for consent":     delivers("SilenceIsAmbiguousAndEndsWithTheContext", remarks(notifyq.IsAmbiguous, ignored)),
 		"takes silence for not sent": delivers("SilenceIsAmbiguousAndEndsWithTheContext", remarks(notifyq.IsAmbiguous, func(err error, _ notifyq.Delivery) error {
 			return notifyq.NotSent(plain(err, notifyq.Delivery{}))
 		})),
 		"ignores the context": delivers("SilenceIsAmbiguousAndEndsWithTheContext", func(p *reference, ctx context.Context, d notifyq.Delivery) error {
 			return p.send(context.WithoutCancel(ctx), d)
 		}),
-		"does not mark that the service is away": delivers("AwayIsNotSent", remarks(notifyq.IsUnavailable, plain)),
-		"overlooks that the service is away":     delivers("AwayIsNotSent", remarks(notifyq.IsUnavailable, ignored)),
+		"does not mark an outage": delivers("AwayIsNotSent", remarks(notifyq.IsUnavailable, plain)),
+		"ignores an outage":       delivers("AwayIsNotSent", remarks(notifyq.IsUnavailable, ignored)),
 		"sends under an ended context": delivers("EndedContextSendsNothing", func(p *reference, ctx context.Context, d notifyq.Delivery) error {
 			if err := p.send(context.WithoutCancel(ctx), d); err != nil {
 				return err

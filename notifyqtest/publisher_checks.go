@@ -22,7 +22,7 @@ func publisherChecks() []publisherCheck {
 		{"SilenceEndsWithTheContext", checkSilent},
 		{"CancelledContextIsNoAcknowledgement", checkCancelled},
 		{"RefusalIsRejected", checkRejected},
-		{"AwayIsAnErrorAndEnds", checkAway},
+		{"AwayIsAnErrorAndEnds", checkUnavailable},
 		{"LostConnectionIsAnErrorAndEnds", checkLost},
 		{"EndedContextSendsNothing", checkEnded},
 		{"HundredAtOnceArriveOnceEach", checkHundred},
@@ -152,13 +152,13 @@ func checkRejected(tr *trial) {
 	tr.deliver(uglyEvent())
 }
 
-func checkAway(tr *trial) {
+func checkUnavailable(tr *trial) {
 	tr.deliver(uglyEvent())
 	tr.Behave(Away)
 	e := uglyEvent()
-	ctx, cancel := tr.within(tr.limits.away)
+	ctx, cancel := tr.within(tr.limits.unavailable)
 	defer cancel()
-	tr.judgeAway(tr.send(ctx, e))
+	tr.judgeUnavailable(tr.send(ctx, e))
 	tr.Behave(Accepts)
 	tr.deliverAgain(e)
 }
@@ -167,7 +167,7 @@ func checkLost(tr *trial) {
 	tr.deliver(uglyEvent())
 	tr.Behave(Silent)
 	e := uglyEvent()
-	ctx, cancel := tr.within(tr.limits.away)
+	ctx, cancel := tr.within(tr.limits.unavailable)
 	defer cancel()
 	pending, err := tr.start(ctx, e)
 	if err != nil {
@@ -175,12 +175,12 @@ func checkLost(tr *trial) {
 		return
 	}
 	tr.Behave(Away)
-	tr.judgeAway(tr.wait(ctx, e, pending))
+	tr.judgeUnavailable(tr.wait(ctx, e, pending))
 	tr.Behave(Accepts)
 	tr.deliverAgain(e)
 }
 
-func (tr *trial) judgeAway(err error) {
+func (tr *trial) judgeUnavailable(err error) {
 	switch {
 	case err == nil:
 		tr.faultf("Wait returned nil although the receiver is unavailable")

@@ -22,7 +22,7 @@ type memory struct {
 	mu       sync.Mutex
 	now      Behaviour
 	received []notifyq.Event
-	cut      chan struct{} // closed when the receiver goes away
+	cut      chan struct{} // closed when the receiver becomes unavailable
 }
 
 var errLost = errors.New("connection lost")
@@ -53,35 +53,35 @@ func (m *memory) Start(ctx context.Context, e notifyq.Event) (notifyq.Pending, e
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	answer := make(chan error, 1)
+	result := make(chan error, 1)
 	switch m.now {
 	case Accepts:
 		e.Body = bytes.Clone(e.Body)
 		m.received = append(m.received, e)
-		answer <- nil
+		result <- nil
 	case Rejects:
-		answer <- notifyq.Rejected(errors.New("no"))
+		result <- notifyq.Rejected(errors.New("no"))
 	case Away:
 		return nil, notifyq.Unavailable(errors.New("connection refused"))
 	default: // Silent
 	}
-	return memoryPending{answer, m.cut}, nil
+	return memoryPending{result, m.cut}, nil
 }
 
-// memoryPending is settled by the answer, by the loss of the connection, or by its context.
+// memoryPending completes when it gets a result, the connection is lost, or its context ends.
 type memoryPending struct {
-	answer <-chan error
+	result <-chan error
 	cut    <-chan struct{}
 }
 
 func (p memoryPending) Wait(ctx context.Context) error {
 	select {
-	case err := <-p.answer:
+	case err := <-p.result:
 		return err
 	default:
 	}
 	select {
-	case err := <-p.answer:
+	case err := <-p.result:
 		return err
 	case <-p.cut:
 		return errLost
@@ -125,14 +125,14 @@ type waitFunc func(ctx context.Context) error
 
 func (f waitFunc) Wait(ctx context.Context) error { return f(ctx) }
 
-// hurried is patient for receivers that answer at once.
+// hurried returns short limits, for receivers that respond immediately.
 func hurried() limits {
 	const short = 100 * time.Millisecond
-	return limits{start: short, late: short, accept: 2 * time.Second, silence: short / 2, away: short, recover: 2 * short}
+	return limits{start: short, late: short, accept: 2 * time.Second, silence: short / 2, unavailable: short, recover: 2 * short}
 }
 
-// answers changes what Start and Wait return.
-func answers(change func(m *memory, e notifyq.Event, err error) error) *broken {
+// mapErrors changes what Start and Wait return.
+func mapErrors(change func(m *memory, e notifyq.Event, err error) error) *broken {
 	return &broken{start: func(m *memory, ctx context.Context, e notifyq.Event) (notifyq.Pending, error) {
 		p, err := m.Start(ctx, e)
 		if err != nil {
@@ -153,7 +153,7 @@ func sends(change func(m *memory, e *notifyq.Event)) *broken {
 	}}
 }
 
-// hang is a Wait that ends only when the receiver goes away once more, which the tests make it do at their end.
+// hang returns a Pending that blocks until the receiver next becomes unavailable, which happens at the end of each test.
 func (m *memory) hang() notifyq.Pending {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -183,7 +183,7 @@ func brokenPublishers() map[string]struct {
 		"cuts the body at NUL": {sends(func(_ *memory, e *notifyq.Event) {
 			e.Body, _, _ = bytes.Cut(e.Body, []byte{0})
 		}), "AcceptedEventArrivesUnchanged"},
-		"mends the body": {sends(func(_ *memory, e *notifyq.Event) {
+		"rewrites the body": {sends(func(_ *memory, e *notifyq.Event) {
 			e.Body = bytes.ToValidUTF8(e.Body, nil)
 		}), "AcceptedEventArrivesUnchanged"},
 		"trims the body": {sends(func(_ *memory, e *notifyq.Event) {
@@ -222,25 +222,25 @@ func brokenPublishers() map[string]struct {
 			p, err := m.Start(ctx, e)
 			return waitFunc(func(ctx context.Context) error { return p.Wait(context.WithoutCancel(ctx)) }), err
 		}}, "SilenceEndsWithTheContext"},
-		"takes silence for consent": {answers(func(_ *memory, _ notifyq.Event, err error) error {
+		"takes silence for consent": {mapErrors(func(_ *memory, _ notifyq.Event, err error) error {
 			if errors.Is(err, context.DeadlineExceeded) {
 				return nil
 			}
 			return err
 		}), "SilenceEndsWithTheContext"},
-		"takes silence for not sent": {answers(func(_ *memory, _ notifyq.Event, err error) error {
+		"takes silence for not sent": {mapErrors(func(_ *memory, _ notifyq.Event, err error) error {
 			if errors.Is(err, context.DeadlineExceeded) {
 				return notifyq.NotSent(err)
 			}
 			return err
 		}), "SilenceEndsWithTheContext"},
-		"takes silence for a refusal": {answers(func(_ *memory, _ notifyq.Event, err error) error {
+		"takes silence for a refusal": {mapErrors(func(_ *memory, _ notifyq.Event, err error) error {
 			if errors.Is(err, context.DeadlineExceeded) {
 				return notifyq.Rejected(err)
 			}
 			return err
 		}), "SilenceEndsWithTheContext"},
-		"parks after silence": {answers(func(_ *memory, _ notifyq.Event, err error) error {
+		"parks after silence": {mapErrors(func(_ *memory, _ notifyq.Event, err error) error {
 			if errors.Is(err, context.DeadlineExceeded) {
 				return notifyq.Permanent(err)
 			}
@@ -255,51 +255,51 @@ func brokenPublishers() map[string]struct {
 				return nil
 			}), err
 		}}, "CancelledContextIsNoAcknowledgement"},
-		"takes a cancelled Wait for an acknowledgement": {answers(func(_ *memory, _ notifyq.Event, err error) error {
+		"takes a cancelled Wait for an acknowledgement": {mapErrors(func(_ *memory, _ notifyq.Event, err error) error {
 			if errors.Is(err, context.Canceled) {
 				return nil
 			}
 			return err
 		}), "CancelledContextIsNoAcknowledgement"},
-		"does not mark refusals": {answers(func(_ *memory, _ notifyq.Event, err error) error {
+		"does not mark refusals": {mapErrors(func(_ *memory, _ notifyq.Event, err error) error {
 			if notifyq.IsRejected(err) {
 				return errors.New("no")
 			}
 			return err
 		}), "RefusalIsRejected"},
-		"overlooks refusals": {answers(func(_ *memory, _ notifyq.Event, err error) error {
+		"overlooks refusals": {mapErrors(func(_ *memory, _ notifyq.Event, err error) error {
 			if notifyq.IsRejected(err) {
 				return nil
 			}
 			return err
 		}), "RefusalIsRejected"},
-		"overlooks that the receiver is away": {answers(func(_ *memory, _ notifyq.Event, err error) error {
+		"ignores an outage": {mapErrors(func(_ *memory, _ notifyq.Event, err error) error {
 			if notifyq.IsUnavailable(err) {
 				return nil
 			}
 			return err
 		}), "AwayIsAnErrorAndEnds"},
-		"parks when the receiver is away": {answers(func(_ *memory, _ notifyq.Event, err error) error {
+		"parks during an outage": {mapErrors(func(_ *memory, _ notifyq.Event, err error) error {
 			if notifyq.IsUnavailable(err) {
 				return notifyq.Permanent(err)
 			}
 			return err
 		}), "AwayIsAnErrorAndEnds"},
-		"hangs when the receiver is away": {&broken{start: func(m *memory, ctx context.Context, e notifyq.Event) (notifyq.Pending, error) {
+		"hangs during an outage": {&broken{start: func(m *memory, ctx context.Context, e notifyq.Event) (notifyq.Pending, error) {
 			p, err := m.Start(ctx, e)
 			if notifyq.IsUnavailable(err) {
 				return m.hang(), nil
 			}
 			return p, err
 		}}, "AwayIsAnErrorAndEnds"},
-		"never comes back": {onceAway(), "AwayIsAnErrorAndEnds"},
-		"takes a lost connection for an acknowledgement": {answers(func(_ *memory, _ notifyq.Event, err error) error {
+		"never comes back": {neverReconnects(), "AwayIsAnErrorAndEnds"},
+		"takes a lost connection for an acknowledgement": {mapErrors(func(_ *memory, _ notifyq.Event, err error) error {
 			if errors.Is(err, errLost) {
 				return nil
 			}
 			return err
 		}), "LostConnectionIsAnErrorAndEnds"},
-		"takes a lost connection for a refusal": {answers(func(_ *memory, _ notifyq.Event, err error) error {
+		"takes a lost connection for a refusal": {mapErrors(func(_ *memory, _ notifyq.Event, err error) error {
 			if errors.Is(err, errLost) {
 				return notifyq.Rejected(err)
 			}
@@ -314,7 +314,7 @@ func brokenPublishers() map[string]struct {
 				return p.Wait(waiting)
 			}), err
 		}}, "EndedContextSendsNothing"},
-		"does not mark what was not sent": {answers(func(_ *memory, _ notifyq.Event, err error) error {
+		"does not mark what was not sent": {mapErrors(func(_ *memory, _ notifyq.Event, err error) error {
 			if notifyq.IsNotSent(err) {
 				return errors.New("ended")
 			}
@@ -330,7 +330,7 @@ func brokenPublishers() map[string]struct {
 				panic("too long")
 			}
 		}), "PoisonHarmsNobody"},
-		"panics in Wait": {answers(func(_ *memory, e notifyq.Event, err error) error {
+		"panics in Wait": {mapErrors(func(_ *memory, e notifyq.Event, err error) error {
 			if e.Topic == "*" {
 				panic("wildcard")
 			}
@@ -346,13 +346,13 @@ func brokenPublishers() map[string]struct {
 			return m.Start(ctx, e)
 		}}, "PoisonHarmsNobody"},
 		"lets poison stop the others": {poisoned(), "PoisonHarmsNobody"},
-		"tells the body": {answers(func(_ *memory, e notifyq.Event, err error) error {
+		"leaks the body": {mapErrors(func(_ *memory, e notifyq.Event, err error) error {
 			if err != nil {
 				return fmt.Errorf("%w: %s", err, e.Body)
 			}
 			return nil
 		}), "RefusalIsRejected"},
-		"tells the key": {answers(func(_ *memory, e notifyq.Event, err error) error {
+		"leaks the key": {mapErrors(func(_ *memory, e notifyq.Event, err error) error {
 			if err != nil {
 				return fmt.Errorf("%w: %s", err, e.Key)
 			}
@@ -370,8 +370,8 @@ func brokenPublishers() map[string]struct {
 	}
 }
 
-// onceAway never sends again after its receiver was away.
-func onceAway() *broken {
+// neverReconnects stops sending for good once its receiver has been unavailable.
+func neverReconnects() *broken {
 	var mu sync.Mutex
 	var dead error
 	return &broken{start: func(m *memory, ctx context.Context, e notifyq.Event) (notifyq.Pending, error) {

@@ -22,18 +22,18 @@ const maxFaults = 10
 
 // limits holds the suite's timeouts.
 type limits struct {
-	start   time.Duration // Start, which only begins
-	late    time.Duration // a Wait, after its context has ended
-	accept  time.Duration // an acknowledgement
-	silence time.Duration // how long to wait for a silent receiver
-	away    time.Duration // deadline of an attempt while the receiver is unavailable
-	recover time.Duration // until a publisher delivers again
+	start       time.Duration // Start, which only begins
+	late        time.Duration // a Wait, after its context has ended
+	accept      time.Duration // an acknowledgement
+	silence     time.Duration // how long to wait for a silent receiver
+	unavailable time.Duration // deadline of an attempt while the receiver is unavailable
+	recover     time.Duration // until a publisher delivers again
 }
 
 func patient() limits {
 	return limits{
 		start: 5 * time.Second, late: 5 * time.Second, accept: 30 * time.Second,
-		silence: 500 * time.Millisecond, away: 2 * time.Second, recover: 30 * time.Second,
+		silence: 500 * time.Millisecond, unavailable: 2 * time.Second, recover: 30 * time.Second,
 	}
 }
 
@@ -157,7 +157,7 @@ func (tr *trial) deliverAgain(e event) {
 	defer cancel()
 	for {
 		e = e.again()
-		ctx, done := context.WithTimeout(over, tr.limits.away)
+		ctx, done := context.WithTimeout(over, tr.limits.unavailable)
 		err := tr.send(ctx, e)
 		done()
 		if err == nil {

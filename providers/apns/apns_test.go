@@ -210,7 +210,7 @@ func TestRequestOverHTTP2(t *testing.T) {
 	require.EqualError(t, err, "apns: recipient must be a device token in hexadecimal")
 }
 
-// Two workers have the same token at any time, and nobody's is younger than 5 or older than 35 minutes.
+// Two workers always have the same token, and it is between 5 and 35 minutes old.
 func TestTokenIsSharedAndRenewed(t *testing.T) {
 	t.Parallel()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)

@@ -187,10 +187,10 @@ func TestTokenServerThatRefuses(t *testing.T) {
 	service := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("a request without a token") }))
 	defer service.Close()
 	for _, c := range []struct {
-		status int
-		body   string
-		is     func(error) bool
-		told   string
+		status  int
+		body    string
+		is      func(error) bool
+		wantErr string
 	}{
 		{400, `{"error":"invalid_grant","error_description":"canary"}`, notifyq.IsMisconfigured, "fcm: the token server returned status 400: invalid_grant"},
 		{302, ``, notifyq.IsMisconfigured, "fcm: the token server returned status 302"},
@@ -209,8 +209,8 @@ func TestTokenServerThatRefuses(t *testing.T) {
 		})(service.URL)
 		require.NoError(t, err)
 		_, err = p.Deliver(t.Context(), notification("Hi"))
-		require.EqualError(t, err, c.told)
-		require.True(t, c.is(err), c.told)
+		require.EqualError(t, err, c.wantErr)
+		require.True(t, c.is(err), c.wantErr)
 	}
 }
 

@@ -105,9 +105,9 @@ func TestResponsesByStatus(t *testing.T) {
 				return
 			}
 			requireNothingPersonal(t, err)
-			var told *StatusError
-			require.ErrorAs(t, err, &told)
-			require.Equal(t, status, told.Status)
+			var statusErr *StatusError
+			require.ErrorAs(t, err, &statusErr)
+			require.Equal(t, status, statusErr.Status)
 		})
 	}
 }

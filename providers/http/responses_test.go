@@ -48,7 +48,7 @@ func TestEachResponseHasItsOutcome(t *testing.T) {
 	require.Len(t, covered, len(responses), "a row without an example, or one that an earlier row hides")
 }
 
-// classOrSlowed tells a response that asks for fewer calls from one that is only to be repeated.
+// classOrSlowed distinguishes a throttling response from one that is only retried.
 func classOrSlowed(err error) string {
 	if err != nil && notifyq.IsTransient(err) && !notifyq.IsRejected(err) {
 		return "throttled"

@@ -39,7 +39,7 @@ func endpoint(t *testing.T, handler http.HandlerFunc, change ...func(*Config)) (
 	return p, server
 }
 
-// raw is a server that speaks no HTTP but what talk says, and then hangs up.
+// raw starts a TCP server that runs talk on a connection and then closes it.
 func raw(t *testing.T, talk func(net.Conn)) string {
 	listener, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	require.NoError(t, err)

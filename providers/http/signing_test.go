@@ -17,7 +17,7 @@ func secret(letter string) string {
 	return "whsec_" + base64.StdEncoding.EncodeToString([]byte(strings.Repeat(letter, 12)))
 }
 
-// Whoever has one of the secrets can check a request, with our function or with the standard's own library.
+// Any one of the secrets verifies a request, with our function or with the standard's reference library.
 func TestRequestsAreSigned(t *testing.T) {
 	t.Parallel()
 	type seen struct {

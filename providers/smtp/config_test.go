@@ -88,7 +88,7 @@ func TestDefaults(t *testing.T) {
 	p = newProvider(t, Config{Host: "mail.example.com", From: testFrom, TLSConfig: own})
 	require.Equal(t, "other.example", p.tls.ServerName)
 	require.EqualValues(t, tls.VersionTLS12, p.tls.MinVersion)
-	require.Zero(t, own.MinVersion, "the caller's is left alone")
+	require.Zero(t, own.MinVersion, "the caller's config is not modified")
 }
 
 func TestParseURL(t *testing.T) {

@@ -179,8 +179,8 @@ var steps = []struct{ step, class string }{
 	{"QUIT", "sent"},
 }
 
-// atStep is a provider for a script and a delivery that gets stuck at the step: where nobody reads the content, it must
-// not fit the buffers between client and server.
+// atStep returns a provider for a script and a delivery that blocks at the step. If the server does not read the content,
+// the content must exceed the socket buffers.
 func atStep(t *testing.T, step string, cfg Config) (*Provider, notifyq.Delivery) {
 	if step == "QUIT" {
 		cfg.IdleTimeout = -1
@@ -318,7 +318,7 @@ func TestNoServer(t *testing.T) {
 	require.ErrorIs(t, err, context.Canceled)
 }
 
-// Nobody may take it for a mail that might have been sent.
+// The error must not be ambiguous, because the mail cannot have been sent.
 func TestWhatBreaksBeforeTheDotWasNotSent(t *testing.T) {
 	t.Parallel()
 	for step, inMessage := range map[string]bool{"connect": false, "EHLO": false, "MAIL": true, "RCPT": true, "DATA": true, "content": true} {

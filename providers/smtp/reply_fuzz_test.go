@@ -12,8 +12,8 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// FuzzReply reads what a server sends as the session does. A refusal gets exactly one class, a final one only if its code says so, and its error
-// is one line that holds neither password nor recipient.
+// FuzzReply parses server replies as the session does. A rejection has exactly one class, which is permanent only if its
+// code is. Its error is a single line without the password or recipient.
 func FuzzReply(f *testing.F) {
 	stages := []stage{stageGreeting, stageEHLO, stageSTARTTLS, stageAUTH, stageMAIL, stageRCPT, stageDATA, stageDot}
 	for _, text := range []string{

@@ -10,11 +10,11 @@ import (
 	"testing"
 )
 
-// script is a server that misbehaves where it is told to. Steps are "connect", the verbs, "content" (after the 354,
-// before anything of the message is read) and "." (the whole message is read).
+// script is a server that misbehaves at configured steps. Steps are "connect", the verbs, "content" (after the 354,
+// before any of the message is read) and "." (after the whole message is read).
 type script struct {
 	replies map[string]string // without the last line end; the defaults accept
-	hangAt  string            // says nothing more
+	hangAt  string            // stops responding
 	closeAt string            // closes instead of replying
 
 	// override replaces a reply unless it returns "". It may return hangUp or silence.

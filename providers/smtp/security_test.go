@@ -67,7 +67,7 @@ func TestConnectionLostUnderTLS(t *testing.T) {
 		_, err := newProvider(t, cfg).Deliver(t.Context(), delivery(t))
 		requireClass(t, c.class, err)
 	}
-	// The dot is inside a record that was cut: nobody can have read it.
+	// The dot is inside a truncated record, so the server cannot have read it.
 	s := (&script{}).start(t)
 	cfg := s.config()
 	cfg.Port, cfg.TLS, cfg.TLSConfig = tlsFront(t, s, certificate), TLSImplicit, &tls.Config{RootCAs: roots}

@@ -222,7 +222,7 @@ func TestRequest(t *testing.T) {
 	require.Regexp(t, `^[A-Za-z0-9_-]{32}$`, r.Header.Get("Topic"))
 }
 
-// An endpoint comes from a browser, or from somebody who says so.
+// Endpoints are untrusted input: any client can claim to be a browser.
 func TestEndpointsOutsideThePublicInternet(t *testing.T) {
 	t.Parallel()
 	server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("it was connected to") }))

@@ -10,7 +10,7 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// FuzzServers: what is taken names a host in each of its parts, and a refusal tells nothing of it.
+// FuzzServers checks that each part of an accepted value names a host, and that errors do not quote the value.
 func FuzzServers(f *testing.F) {
 	for _, list := range []string{"", "a", "a:4222, tls://u:p@b", "nats://", "a,", "http://s@a", "nats://u:sec%ret@a", "nats://u:s@a:b", "[::1]:4222", "://a"} {
 		f.Add(list)

@@ -72,11 +72,11 @@ func TestSecretsStayInside(t *testing.T) {
 	require.NoError(t, err)
 	_, err = p.Start(t.Context(), event())
 	requireClass(t, "unavailable", err)
-	said := fmt.Sprintf("%v %+v %#v %s %v %s", cfg, cfg, &cfg, p, err, <-logged)
-	require.Contains(t, said, "nats.not_connected")
+	printed := fmt.Sprintf("%v %+v %#v %s %v %s", cfg, cfg, &cfg, p, err, <-logged)
+	require.Contains(t, printed, "nats.not_connected")
 	p.Close()
 	for _, secret := range []string{"relay", "s3cret", "t0ken"} {
-		require.NotContains(t, said, secret)
+		require.NotContains(t, printed, secret)
 	}
 	require.Equal(t, "nats://"+b.srv.Addr().String()+",tls://"+b.srv.Addr().String(), cfg.LogValue().String())
 }

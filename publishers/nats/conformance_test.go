@@ -13,7 +13,7 @@ import (
 	"github.com/notifyq/notifyq/notifyqtest"
 )
 
-// harness is a publisher whose stream refuses, and whose proxy is silent or away.
+// harness is a publisher whose stream can reject events, and whose proxy can be silent or unavailable.
 type harness struct {
 	*broker
 	proxy     *proxy

@@ -185,7 +185,7 @@ func TestServerThatReadsNothing(t *testing.T) {
 	t.Parallel()
 	b, px := between(t)
 	p := connect(t, px.url(), func(c *Config) { c.Options = append(c.Options, natsgo.FlusherTimeout(silence)) })
-	px.beDeaf(true)
+	px.stallReads(true)
 	var sent []notifyq.Event
 	var started []notifyq.Pending
 	for {
@@ -203,7 +203,7 @@ func TestServerThatReadsNothing(t *testing.T) {
 		requireClass(t, "unknown", wait(t, pending))
 	}
 
-	px.beDeaf(false)
+	px.stallReads(false)
 	for _, e := range sent {
 		publishSoon(t, p, e)
 	}

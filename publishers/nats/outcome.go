@@ -29,7 +29,7 @@ func startError(err error, limit func() int64) error {
 	case errors.Is(err, jetstream.ErrTooManyStalledMsgs):
 		return notifyq.NotSent(err)
 	case errors.Is(err, natsgo.ErrReconnectBufExceeded), // no buffer: there is no connection now
-		errors.Is(err, natsgo.ErrHeadersNotSupported), // that's what one says that was never connected
+		errors.Is(err, natsgo.ErrHeadersNotSupported), // returned by a client that has never connected
 		errors.Is(err, natsgo.ErrConnectionClosed),
 		errors.Is(err, natsgo.ErrConnectionDraining),
 		errors.Is(err, natsgo.ErrInvalidConnection):

@@ -118,8 +118,8 @@ func TestOverTheServersLimitIsPermanent(t *testing.T) {
 	b.requireStored(e, fits)
 }
 
-// The server does not announce a lower limit to those who are connected. It cuts off whoever breaks it, and the client
-// then closes for good.
+// The server does not announce a lowered limit to connected clients. It disconnects a client that exceeds it, and that
+// client then closes permanently.
 func TestLimitLoweredLive(t *testing.T) {
 	t.Parallel()
 	b := startBroker(t)

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// proxy stands between a publisher and a broker. It can keep back what either says, and cut.
+// proxy sits between a publisher and a broker. It can stall either direction and close connections.
 type proxy struct {
 	t       *testing.T
 	target  string
@@ -18,8 +18,8 @@ type proxy struct {
 	mu      sync.Mutex
 	changed *sync.Cond
 	silent  bool // withholds responses from the broker
-	deaf    bool // does not read what the publisher sends
-	away    bool
+	stalled bool // does not read what the publisher sends
+	down    bool
 	conns   map[net.Conn]net.Conn // the client's side to the broker's
 }
 
@@ -54,7 +54,7 @@ func (p *proxy) accept() {
 		}
 		broker, err := net.Dial("tcp", p.target)
 		p.mu.Lock()
-		if err != nil || p.away {
+		if err != nil || p.down {
 			_ = client.Close()
 			if err == nil {
 				_ = broker.Close()
@@ -64,7 +64,7 @@ func (p *proxy) accept() {
 		}
 		p.conns[client] = broker
 		p.mu.Unlock()
-		p.wg.Go(func() { p.forward(client, client, broker, &p.deaf) })
+		p.wg.Go(func() { p.forward(client, client, broker, &p.stalled) })
 		p.wg.Go(func() { p.forward(client, broker, client, &p.silent) })
 	}
 }
@@ -99,21 +99,21 @@ func (p *proxy) end(client net.Conn) {
 	}
 }
 
-func (p *proxy) beDeaf(deaf bool) {
+func (p *proxy) stallReads(stalled bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.deaf = deaf
+	p.stalled = stalled
 	p.changed.Broadcast()
 }
 
-// be changes the behaviour: responses are withheld while silent, connections are refused and cut while away.
-func (p *proxy) be(silent, away bool) {
+// be changes the behaviour: responses are withheld while silent, and connections are refused and closed while down.
+func (p *proxy) be(silent, down bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if away {
+	if down {
 		p.cutLocked() // with what was kept back
 	}
-	p.silent, p.away = silent, away
+	p.silent, p.down = silent, down
 	p.changed.Broadcast()
 }
 

@@ -114,7 +114,7 @@ func TestConcurrentPublishersDoNotMix(t *testing.T) {
 
 func TestPoisonIsPermanentAndNotSent(t *testing.T) {
 	t.Parallel()
-	// Nobody listens: what is poison is so without a broker.
+	// Poison events are detected without a broker.
 	p := connect(t, "nats://127.0.0.1:1", offline)
 	for _, topic := range []string{
 		"", ".", "a.", ".a", "a..b", "a b", "a\tb", "a\r\nPUB x 0", "a\x00b", "a\x7fb", "a\u0085b", "a\u00a0b", "a\u2028b",

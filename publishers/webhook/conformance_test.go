@@ -117,7 +117,7 @@ func (h *harness) handle(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusUnprocessableEntity)
 		_, _ = io.WriteString(w, "bad: "+r.Header.Get(headerKey)+"\n")
 		_, _ = w.Write(body)
-	default: // Silent and Away: what else there is belongs to providers
+	default: // Silent and Away; the other behaviours apply only to providers
 		<-r.Context().Done()
 		panic(http.ErrAbortHandler)
 	}

@@ -18,7 +18,7 @@ import (
 	"github.com/notifyq/notifyq/internal/wire/httpclient"
 )
 
-// forms are hosts that lead to this machine, to private networks or to nobody.
+// forms are hosts that point to this machine, to private networks or nowhere.
 var forms = []string{
 	"http://127.0.0.1/", "http://[::1]/", "http://[::ffff:127.0.0.1]/", "http://[::ffff:169.254.169.254]/",
 	"http://0.0.0.0/", "http://[::]/", "http://2130706433/", "http://0x7f.1/", "http://0177.0.0.1/", "http://127.1/",
@@ -113,8 +113,8 @@ func dnsResponse(query []byte, lookup func(name string) netip.Addr) []byte {
 	return response
 }
 
-// What New can't see is caught when the name has been resolved, and so is what it would have seen. All names lead to this test's own server,
-// so that nobody else hears of it if the guard fails: its table of addresses has a test of its own.
+// The dialer checks resolved addresses, including those that New would reject. All names resolve to this test's server,
+// so a failing guard contacts no other host. The address table has its own test.
 func TestNoConnectionToRefusedAddresses(t *testing.T) {
 	t.Parallel()
 	target, conns := rawServer(t, responding(func(c net.Conn) { _, _ = c.Write([]byte("HTTP/1.1 200 OK\r\n\r\n")) }))
@@ -132,7 +132,7 @@ func TestNoConnectionToRefusedAddresses(t *testing.T) {
 		require.NoError(t, err)
 		err = send(t, p, newEvent("x"))
 		requireNotSent(t, err)
-		if !strings.Contains(err.Error(), "no such host") { // what a resolver says to some numbers
+		if !strings.Contains(err.Error(), "no such host") { // a resolver's error for some numeric forms
 			require.EqualError(t, err, "webhook: no connection: the address is not allowed", host)
 			refused++
 		}

@@ -280,7 +280,7 @@ func TestNoConnection(t *testing.T) {
 	require.ErrorIs(t, err, context.Canceled)
 }
 
-// goAway is what an HTTP/2 server says that takes no more streams after the given one.
+// goAway returns an HTTP/2 GOAWAY frame that refuses streams after last.
 func goAway(last uint32) []byte {
 	settings := []byte{0, 0, 0, 4, 0, 0, 0, 0, 0}
 	frame := append(settings, 0, 0, 8, 7, 0, 0, 0, 0, 0)
@@ -288,7 +288,7 @@ func goAway(last uint32) []byte {
 	return binary.BigEndian.AppendUint32(frame, 0)
 }
 
-// awaitHeaders reads what an HTTP/2 client says until its first request has come.
+// awaitHeaders reads from an HTTP/2 client until its first request arrives.
 func awaitHeaders(c io.Reader) {
 	_, err := io.ReadFull(c, make([]byte, 24)) // the preface
 	for header := make([]byte, 9); err == nil; {
@@ -302,7 +302,7 @@ func awaitHeaders(c io.Reader) {
 	}
 }
 
-// firstBy is a listener whose first connection goes to a function. The others go to whoever accepts them.
+// firstBy is a listener that passes its first connection to a function. Accept returns the others.
 type firstBy struct {
 	net.Listener
 	first func(net.Conn)

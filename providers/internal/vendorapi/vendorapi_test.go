@@ -34,20 +34,20 @@ func TestEndpointDemandsTLSOutsideOfTheMachine(t *testing.T) {
 	}
 }
 
-// A code that may be a part of the notification is only told if the table has it.
+// A code that could contain notification data is reported only if it is in the table.
 func TestCodesOfRefusals(t *testing.T) {
 	t.Parallel()
 	api := New("vendor", Responses{
 		{Status: "400", Codes: "21211, 300", Outcome: Misconfigured}, {Status: Others, Outcome: Permanent},
 	}, func(_ http.Header, body []byte) (id, code string) { return "", string(body) })
 	d := notifyq.Delivery{Recipient: "+1555300404", Payload: []byte(`{"text":"your code is 482913, ann"}`), Tenant: "acme"}
-	for code, told := range map[string]string{
+	for code, suffix := range map[string]string{
 		"300": ": 300", "21211": ": 21211", "404": "", "482913": "", "21610": ": 21610", "ann": "", "acme": "", "no_number": ": no_number",
 		"two words": "", "+1555300404": "", "": "", "a\nb": "", "1234567": "",
 	} {
 		response := Reply{Status: 400, Body: []byte(code)}
 		_, err := api.Classify(response, d, time.Now())
-		require.EqualError(t, err, "vendor: 400 Bad Request"+told, code)
+		require.EqualError(t, err, "vendor: 400 Bad Request"+suffix, code)
 		require.Equal(t, code == "300" || code == "21211", notifyq.IsMisconfigured(err), code)
 	}
 }
