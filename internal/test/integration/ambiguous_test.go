@@ -13,22 +13,22 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// What each way to end a call means under the two policies.
+// Covers each way a call can end, under both policies.
 func TestPolicyDecidesWhatFollowsAnUnknownOutcome(t *testing.T) {
 	t.Parallel()
-	answer := func(err error) func(context.Context) error {
+	returns := func(err error) func(context.Context) error {
 		return func(context.Context) error { return err }
 	}
 	for name, c := range map[string]struct {
 		class string
 		first func(ctx context.Context) error
-		known bool // that it was not accepted
+		known bool // whether the message is known not to have been accepted
 	}{
-		"ambiguous": {"ambiguous", answer(notifyq.Ambiguous(errNo)), false},
+		"ambiguous": {"ambiguous", returns(notifyq.Ambiguous(errNo)), false},
 		"timeout":   {"timeout", func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }, false},
 		"panic":     {"panic", func(context.Context) error { panic("oh") }, false},
 		"exit":      {"panic", func(context.Context) error { runtime.Goexit(); return nil }, false},
-		"transient": {"transient", answer(errNo), true},
+		"transient": {"transient", returns(errNo), true},
 		// The call was cut off, but the provider knows that nothing was written.
 		"marked timeout": {"transient", func(ctx context.Context) error {
 			<-ctx.Done()
@@ -68,7 +68,7 @@ func TestPolicyDecidesWhatFollowsAnUnknownOutcome(t *testing.T) {
 func TestAbandonedCallOfAParkedJobIsNotRepeated(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
-	c, answers := deaf()
+	c, results := ignoringContext()
 	id := b.schedule(parked)
 	cfg := b.config(c)
 	cfg.Lease = 2 * time.Second
@@ -76,7 +76,7 @@ func TestAbandonedCallOfAParkedJobIsNotRepeated(t *testing.T) {
 	b.start(cfg)
 	job := b.await(id, notifyq.StatusDeadLettered)
 	require.Equal(t, notifyq.ReasonAmbiguous, job.Reason)
-	answerAll(t, answers, 1, nil)
+	respondAll(t, results, 1, nil)
 	require.Equal(t, job, b.job(id))
 }
 
@@ -88,7 +88,7 @@ func TestPermanentRefusalIsKnownUnderEitherPolicy(t *testing.T) {
 	require.Equal(t, notifyq.ReasonRefused, b.await(id, notifyq.StatusFailed).Reason)
 }
 
-// A worker that dies may have begun the call or not. started_at, written before it, tells.
+// A crashed worker may or may not have begun the call. started_at, written before the call, distinguishes the two.
 func TestRecoveryParksOnlyCallsThatHadBegun(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -131,7 +131,7 @@ func TestStartIsWrittenBeforeTheCallOfAParkedJob(t *testing.T) {
 	b.await(id, notifyq.StatusSent)
 }
 
-// The mark is fenced like everything else: who has lost the claim does not start.
+// The write of started_at is fenced too: a worker that has lost the claim cannot start.
 func TestParkedJobThatWasLostIsNotStarted(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)

@@ -17,7 +17,7 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// lines is a file in memory.
+// lines is an in-memory file.
 type lines struct {
 	mu sync.Mutex
 	b  bytes.Buffer
@@ -41,7 +41,7 @@ func (l *lines) read(t *testing.T) (jobs []map[string]any) {
 	return jobs
 }
 
-// endedLongAgo makes a job that was sent, a dead letter and one that was erased, in this order.
+// endedLongAgo creates a sent job, a dead letter and an erased job, in that order.
 func (b *bundle) endedLongAgo() (ids []uuid.UUID) {
 	b.t.Helper()
 	dead := b.schedule(withAttempts(2))
@@ -90,7 +90,7 @@ func TestWhatRetentionRemovesIsArchivedAsLines(t *testing.T) {
 	require.NotNil(t, erased["erasedAt"])
 }
 
-// What an archive writes in the deletion's transaction stands or falls with it.
+// What an archive writes in the deletion's transaction commits or rolls back with it.
 func TestNothingIsDeletedThatTheArchiveDidNotTake(t *testing.T) {
 	t.Parallel()
 	for name, refuse := range map[string]func() error{
@@ -116,9 +116,9 @@ func TestNothingIsDeletedThatTheArchiveDidNotTake(t *testing.T) {
 				return errors.Join(archive(ctx, tx, jobs), refuse())
 			}
 			w := b.start(cfg)
-			said := b.logs.await(t, "housekeeping.prune_failed").attrs["error"]
-			require.Contains(t, said, "not archived: ")
-			require.NotContains(t, said, "canary")
+			logged := b.logs.await(t, "housekeeping.prune_failed").attrs["error"]
+			require.Contains(t, logged, "not archived: ")
+			require.NotContains(t, logged, "canary")
 			require.NoError(t, w.stop())
 			require.EqualValues(t, 3, one[int64](b, `select count(*) from @notifications`))
 			require.Zero(t, one[int64](b, `select count(*) from @my_archive`))

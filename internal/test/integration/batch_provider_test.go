@@ -28,7 +28,7 @@ func (f batcher) DeliverBatch(ctx context.Context, batch []notifyq.Delivery) []n
 	return f(ctx, batch)
 }
 
-// numbered spreads jobs over so many recipients.
+// numbered spreads jobs over the given number of recipients.
 func numbered(recipients int) func(*notifyq.Notification) {
 	i := 0
 	return func(n *notifyq.Notification) {

@@ -20,13 +20,13 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-// patience bounds every wait for something that has to happen. No test measures it.
+// patience is the timeout for anything that must eventually happen. No test measures it.
 const patience = 2 * time.Minute
 
-// poll is how often a wait looks where nothing gives a signal.
+// poll is the polling interval for waits that have no signal.
 const poll = 30 * time.Millisecond
 
-// bundle is what a test needs: a schema of its own, a client on it, and the log of all that works there.
+// bundle is a test's fixture: its own schema, a client, and the log of everything that runs on the schema.
 type bundle struct {
 	*dbtest.DB
 	t      testing.TB
@@ -52,10 +52,10 @@ func bundleOn(t testing.TB, db *dbtest.DB) *bundle {
 	return b
 }
 
-// fewAttempts is the budget of jobs that name none, so that what fails again and again ends within a test.
+// fewAttempts is the default attempt limit, so that a job that keeps failing ends within a test.
 const fewAttempts = 4
 
-// newClient is another client on the bundle's schema.
+// newClient returns another client on the bundle's schema.
 func (b *bundle) newClient(pool *pgxpool.Pool, cfg notifyq.ClientConfig) *notifyq.Client {
 	cfg.MaxAttempts = cmp.Or(cfg.MaxAttempts, fewAttempts)
 	b.t.Helper()
@@ -65,10 +65,10 @@ func (b *bundle) newClient(pool *pgxpool.Pool, cfg notifyq.ClientConfig) *notify
 	return client
 }
 
-// sql fills in the schema: '@' stands before a name of notifyq's.
+// sql replaces each '@' with the schema prefix.
 func (b *bundle) sql(text string) string { return strings.ReplaceAll(text, "@", b.Schema+".") }
 
-// exec runs one statement and tells how many rows it touched.
+// exec runs one statement and returns the number of rows affected.
 func (b *bundle) exec(text string, args ...any) int64 {
 	b.t.Helper()
 	tag, err := b.Fixture(b.t.Context(), b.sql(text), args...)
@@ -91,7 +91,7 @@ func (b *bundle) count(from string, args ...any) int {
 	return one[int](b, "select count(*) from "+from, args...)
 }
 
-// inTx runs do in a transaction of its caller's and commits it.
+// inTx runs do in a caller-owned transaction and commits it.
 func (b *bundle) inTx(isolation pgx.TxIsoLevel, do func(tx pgx.Tx)) {
 	b.t.Helper()
 	tx, err := b.Pool.BeginTx(b.t.Context(), pgx.TxOptions{IsoLevel: isolation})
@@ -112,8 +112,8 @@ func (b *bundle) awaitLock() {
 	}, patience, poll)
 }
 
-// sabotage lets an operation on a table fail with a SQLSTATE for rows that meet a condition, until mend.
-func (b *bundle) sabotage(table, operation, condition, code string) (mend func()) {
+// sabotage makes an operation on a table fail with a SQLSTATE for rows that meet a condition, until fix is called.
+func (b *bundle) sabotage(table, operation, condition, code string) (fix func()) {
 	b.t.Helper()
 	name := fmt.Sprintf("sabotage_%d", b.keys.Add(1))
 	b.exec(fmt.Sprintf(`create function @%s() returns trigger language plpgsql as
@@ -126,7 +126,7 @@ func (b *bundle) sabotage(table, operation, condition, code string) (mend func()
 	}
 }
 
-// requireInvalid wants an error that names the field and holds nothing of what was given.
+// requireInvalid requires an InvalidError that names the field and a rule.
 func requireInvalid(t *testing.T, err error, field string) {
 	t.Helper()
 	require.ErrorIs(t, err, notifyq.ErrInvalid)
@@ -136,7 +136,7 @@ func requireInvalid(t *testing.T, err error, field string) {
 	require.NotEmpty(t, broken.Rule)
 }
 
-// together calls do n times at once and returns when all have returned.
+// together runs n concurrent calls of do and waits for them.
 func together(n int, do func(i int)) {
 	var wg sync.WaitGroup
 	start := make(chan struct{})
@@ -150,7 +150,7 @@ func together(n int, do func(i int)) {
 	wg.Wait()
 }
 
-// everyCall is each call of the client that asks the database something.
+// everyCall returns each client call that queries the database.
 func everyCall(c *notifyq.Client, id uuid.UUID) map[string]func(ctx context.Context) error {
 	op := notifyq.Operation{}
 	return map[string]func(ctx context.Context) error{

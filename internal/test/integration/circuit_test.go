@@ -14,10 +14,10 @@ import (
 	"github.com/notifyq/notifyq/internal/engine/testmode"
 )
 
-// patiently lets a job be tried until time is up, as jobs are by default.
+// patiently retries a job until its retry time runs out, which is the production default.
 var patiently = withAttempts(notifyq.MaxAttemptsLimit)
 
-// gateway is a provider that fails until it is back, and counts its calls.
+// gateway is a provider that fails until it recovers, and counts its calls.
 type gateway struct {
 	back  atomic.Bool
 	calls atomic.Int64
@@ -59,8 +59,8 @@ func TestWorkersTakeTurnsAtProbingAnUnavailableProvider(t *testing.T) {
 	require.Eventually(t, func() bool { return b.count(`@channel_states where doubted_at is not null`) == 0 }, patience, poll)
 }
 
-// A wrong password on one machine is no outage.
-func TestWorkerThatFailsAloneStopsNobodyElse(t *testing.T) {
+// A wrong password on one machine is not an outage.
+func TestWorkerThatFailsAloneStopsNoOther(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	broken, fine := newGateway(), newGateway()
@@ -79,7 +79,7 @@ func TestWorkerThatFailsAloneStopsNobodyElse(t *testing.T) {
 	require.Empty(t, b.logs.matching("provider.stopped", nil))
 }
 
-// Several workers together keep to a rate that they share, which one alone would use up.
+// Workers together stay within a shared rate that one of them alone could use up.
 func TestWorkersShareARate(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -99,7 +99,7 @@ func TestWorkersShareARate(t *testing.T) {
 	requireOnce(t, c, ids)
 }
 
-// What a refusal of the repetition means is not known if the first request may have got through.
+// A rejected retry is ambiguous if the first request may have been accepted.
 func TestRefusalAfterAnUnknownOutcomeIsAmbiguous(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -114,8 +114,8 @@ func TestRefusalAfterAnUnknownOutcomeIsAmbiguous(t *testing.T) {
 	require.Equal(t, 2, job.AttemptCount)
 }
 
-// A try is over when the next one is due, and so is a call from before the doubt, whatever they wait for.
-func TestCallsThatHangHoldUpNoTry(t *testing.T) {
+// Neither a hanging probe nor a hanging call from before the circuit opened delays the next probe.
+func TestHangingCallsDoNotBlockProbes(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	var calls atomic.Int64
@@ -127,7 +127,7 @@ func TestCallsThatHangHoldUpNoTry(t *testing.T) {
 			<-release
 			return nil
 		case n < 12:
-			time.Sleep(200 * time.Millisecond) // or all fail within a second, which may be chance
+			time.Sleep(200 * time.Millisecond) // a burst of failures within one second does not open the circuit
 			return errors.New("503")
 		default:
 			return nil
@@ -140,7 +140,7 @@ func TestCallsThatHangHoldUpNoTry(t *testing.T) {
 	b.awaitCount(notifyq.StatusSent, len(ids))
 }
 
-// When an account is out of credit, notifications that have failed often before are not to blame for that.
+// Jobs that have often failed before are not blamed when the account runs out of credit.
 func TestAccountThatBreaksFailsNoNotification(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -156,13 +156,13 @@ func TestAccountThatBreaksFailsNoNotification(t *testing.T) {
 		}
 		return notifyq.Misconfigured(errors.New("402"))
 	}))
-	cfg.Retry = notifyq.RetryPolicy{} // or they are refused six times in the second before there is a doubt
+	cfg.Retry = notifyq.RetryPolicy{} // otherwise they are rejected six times in the second before the circuit opens
 	b.start(cfg)
 	require.Eventually(t, func() bool { return calls.Load() > 130 && b.count(`@notification_queue where status = 1`) == 0 }, patience, poll)
 	require.Zero(t, b.count(`@notification_outcomes where status <> 2`))
 }
 
-// Those that come first may be the ones that a provider refuses. It is tried with others, too.
+// The provider may reject just the jobs at the head of the queue, so probes use other jobs too.
 func TestRefusedUrgentJobsHoldUpNoOthers(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)

@@ -15,11 +15,11 @@ var notOnCitus = map[string][]string{
 	"DateStyle must be ISO":               {"TestEveryCallersTransactionIsServedAlike"},
 	"errors do not name their constraint": {"TestNoErrorAndNoLogHoldsWhatIsPersonal", "TestNoErrorAndNoLogHoldsWhatIsInAnEvent"},
 	"the ctid fast path is off": {
-		"TestRecordFindsRowsThatAreNotWhereTheirClaimsLeftThem", "TestRecordCountsThoseFoundByPlaceApart",
-		"TestRecordByPlaceIsFencedByTheToken", "TestRecordThatFailsInItsSecondPartTellsSo",
+		"TestRecordFindsRowsThatAreNotWhereTheirClaimsLeftThem", "TestRecordCountsCTIDHitsSeparately",
+		"TestRecordByCTIDIsFencedByTheToken", "TestRecordReportsAFailureOfItsSecondStatement",
 	},
 	"the test reads the statistics or lock waits of the wrong server": {
-		"TestStatsTellOfAHeldSnapshot", "TestHeldSnapshotDoesNotMakeClaimsWalkTheDead", "TestErasureReadsEachJobAFewTimes",
+		"TestStatsReportAHeldSnapshot", "TestHeldSnapshotDoesNotMakeClaimsWalkTheDead", "TestErasureReadsEachJobAFewTimes",
 		"TestContentLoadThatBlocksAndFailsUsesNoAttempt", "TestTransactionEndsWithItsLastCaller",
 		"TestStoppingWorkerGivesBackWhatIsBeingHandedOver",
 	},

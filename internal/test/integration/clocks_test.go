@@ -12,7 +12,7 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-// Two workers whose clocks are an hour wrong do what they would do otherwise. Every time that counts is the database's.
+// Workers whose clocks are off by an hour behave normally, because only the database's clock matters.
 func TestWorkersWhoseClocksAreAnHourOffWorkAsOthers(t *testing.T) {
 	t.Parallel()
 	for name, ahead := range map[string]time.Duration{"behind": time.Hour, "ahead": -time.Hour} {
@@ -54,7 +54,7 @@ func TestWorkersWhoseClocksAreAnHourOffWorkAsOthers(t *testing.T) {
 	}
 }
 
-// A probe must not find a worker dead, nor alive, because a clock was set.
+// A clock change must not affect whether a probe considers a worker alive.
 func TestLastPollIsDatedByTheMonotonicClock(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)

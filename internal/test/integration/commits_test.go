@@ -19,14 +19,14 @@ func (b *bundle) notification(key string) notifyq.Notification {
 	}
 }
 
-// scheduleAtOnce makes one call for each notification, at the same time, behind transactions that are held up until all
+// scheduleAtOnce makes one concurrent call per notification, queued behind transactions that are blocked until all
 // calls have begun.
 func (b *bundle) scheduleAtOnce(ns ...notifyq.Notification) ([]notifyq.Scheduled, []error) {
 	b.t.Helper()
 	blocked, release := b.block("notifications", "insert", "new.idempotency_key like 'plug%'")
-	answers, errs := make([]notifyq.Scheduled, len(ns)), make([]error, len(ns))
+	results, errs := make([]notifyq.Scheduled, len(ns)), make([]error, len(ns))
 	var all, begun sync.WaitGroup
-	for i := range 2 { // as many as run at once
+	for i := range 2 { // the number of concurrent transactions
 		all.Go(func() {
 			_, err := b.client.Schedule(b.t.Context(), b.notification(fmt.Sprintf("plug-%d", i)))
 			require.NoError(b.t, err)
@@ -37,17 +37,17 @@ func (b *bundle) scheduleAtOnce(ns ...notifyq.Notification) ([]notifyq.Scheduled
 		begun.Add(1)
 		all.Go(func() {
 			begun.Done()
-			answers[i], errs[i] = b.client.Schedule(b.t.Context(), ns[i])
+			results[i], errs[i] = b.client.Schedule(b.t.Context(), ns[i])
 		})
 	}
 	begun.Wait()
-	time.Sleep(20 * time.Millisecond) // for those that have begun and are not in the queue yet; nothing depends on it
+	time.Sleep(20 * time.Millisecond) // lets started calls reach the queue; correctness does not depend on it
 	release()
 	all.Wait()
-	return answers, errs
+	return results, errs
 }
 
-func TestCallsAtOnceShareTransactionsAndAreAnsweredEach(t *testing.T) {
+func TestConcurrentCallsShareTransactionsAndGetTheirOwnResults(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	var ns []notifyq.Notification
@@ -57,18 +57,18 @@ func TestCallsAtOnceShareTransactionsAndAreAnsweredEach(t *testing.T) {
 	again, other, late := b.notification("k-0"), b.notification("k-1"), b.notification("late")
 	other.Recipient = "somebody else"
 	late.SendAt = time.Now().Add(400 * 24 * time.Hour)
-	answers, errs := b.scheduleAtOnce(append(ns, again, other, late)...)
+	results, errs := b.scheduleAtOnce(append(ns, again, other, late)...)
 	for i, n := range ns {
 		if i == 1 {
-			continue // who of the two was first has it
+			continue // whichever of the two came first holds the key
 		}
 		require.NoError(t, errs[i])
-		require.Equal(t, n.IdempotencyKey, answers[i].Job.IdempotencyKey)
-		require.Equal(t, answers[i].ID, b.job(answers[i].ID).ID)
+		require.Equal(t, n.IdempotencyKey, results[i].Job.IdempotencyKey)
+		require.Equal(t, results[i].ID, b.job(results[i].ID).ID)
 	}
 	require.NoError(t, errs[100])
-	require.Equal(t, answers[0].ID, answers[100].ID)
-	require.NotEqual(t, answers[0].Replayed, answers[100].Replayed)
+	require.Equal(t, results[0].ID, results[100].ID)
+	require.NotEqual(t, results[0].Replayed, results[100].Replayed)
 	refused := errs[1]
 	if refused == nil {
 		refused = errs[101]
@@ -79,7 +79,7 @@ func TestCallsAtOnceShareTransactionsAndAreAnsweredEach(t *testing.T) {
 	require.Less(t, one[int](b, `select count(distinct xmin::text)::int from @notifications where idempotency_key like 'k-%'`), 20)
 }
 
-// A key that somebody's open transaction holds keeps its own caller waiting and nobody else.
+// A key held by an open transaction blocks only the call that uses it.
 func TestKeyOfAnOpenTransactionHoldsUpNoOtherCall(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -106,7 +106,7 @@ func TestKeyOfAnOpenTransactionHoldsUpNoOtherCall(t *testing.T) {
 	wg.Wait()
 }
 
-// As many as groups run at once, and more.
+// Holds more keys than there are concurrent group commits.
 func TestKeysOfOpenTransactionsHoldUpNoOtherCall(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -131,7 +131,7 @@ func TestKeysOfOpenTransactionsHoldUpNoOtherCall(t *testing.T) {
 	wg.Wait()
 }
 
-func TestCallThatCannotBeStoredSinksNoOther(t *testing.T) {
+func TestUnstorableCallFailsNoOther(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	b.sabotage("notifications", "insert", "new.idempotency_key = 'bad'", "22000")
@@ -147,7 +147,7 @@ func TestCallThatCannotBeStoredSinksNoOther(t *testing.T) {
 	require.NotContains(t, errs[30].Error(), "canary")
 }
 
-func TestCallerThatLeavesTakesNobodyAlong(t *testing.T) {
+func TestCancelledCallerFailsNoOther(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	blocked, release := b.block("notifications", "insert", "new.idempotency_key like 'plug%'")
@@ -177,7 +177,7 @@ func TestCallerThatLeavesTakesNobodyAlong(t *testing.T) {
 	require.ErrorIs(t, err, notifyq.ErrNotFound, "it had not begun")
 }
 
-// Without a caller there is nothing to wait for.
+// A shared transaction stops waiting once all its callers have left.
 func TestTransactionEndsWithItsLastCaller(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)

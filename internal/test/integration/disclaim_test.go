@@ -15,7 +15,7 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-// A claim that was committed and whose answer was lost costs no attempt, and nobody waits for its lease.
+// A committed claim whose response was lost costs no attempt, and its jobs do not wait for the lease to expire.
 func TestJobsWhoseClaimWasLostAreDeliveredAtOnce(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -24,7 +24,7 @@ func TestJobsWhoseClaimWasLostAreDeliveredAtOnce(t *testing.T) {
 	c := accepting()
 	cfg := b.config(c)
 	cfg.ID = "the unlucky one"
-	proxy.LoseAnswer(cfg.ID) // its first claim has the name
+	proxy.LoseAnswer(cfg.ID) // the first claim contains the worker's name
 	b.behind(proxy).start(cfg)
 	b.awaitCount(notifyq.StatusSent, len(ids))
 	requireOnce(t, c, ids)
@@ -49,7 +49,7 @@ func TestEventsWhoseClaimWasLostArePublishedAtOnce(t *testing.T) {
 	require.Zero(t, one[int](b, `select max(failure_count) from @outbox_events`))
 }
 
-// pooled is b by way of a PgBouncer and a proxy behind that.
+// pooled returns b connected through PgBouncer, with a proxy between PgBouncer and the server.
 func (b *bundle) pooled(t *testing.T, proxy *dbtest.Proxy) *bundle {
 	t.Helper()
 	return b.through(openPool(t, dbtest.NewPooler(t, proxy.URL(), 2), func(cfg *pgxpool.Config) {
@@ -57,7 +57,7 @@ func (b *bundle) pooled(t *testing.T, proxy *dbtest.Proxy) *bundle {
 	}))
 }
 
-// PgBouncer loses its server and tells that with a code of its own (08P01), as if the server had refused.
+// PgBouncer reports a lost server connection with its own code (08P01), which looks like an error from the server.
 func TestJobsWhoseClaimWasLostBehindPgBouncerAreDeliveredAtOnce(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -73,8 +73,8 @@ func TestJobsWhoseClaimWasLostBehindPgBouncerAreDeliveredAtOnce(t *testing.T) {
 	require.Equal(t, "database error 08P01", b.logs.await(t, "worker.poll_failed").attrs["error"])
 }
 
-// What is written between a claim and its delivery holds nothing up, either, when its answer is lost. The first that names the
-// job is that.
+// Losing the response to the write between claim and delivery causes no delay either. That write is the first statement
+// that contains the job's ID.
 func TestJobWhoseStartWasLostIsDeliveredAtOnce(t *testing.T) {
 	t.Parallel()
 	for name, limits := range map[string][]notifyq.RateLimit{
@@ -89,7 +89,7 @@ func TestJobWhoseStartWasLostIsDeliveredAtOnce(t *testing.T) {
 			proxy.LoseAnswer(string(id[:]))
 			c := accepting()
 			cfg := b.config(c)
-			cfg.RateLimits, cfg.BatchSize = limits, 1 // another claim would name the job as the place to go on from
+			cfg.RateLimits, cfg.BatchSize = limits, 1 // another claim would contain the job's ID as its cursor
 			b.behind(proxy).start(cfg)
 			require.Equal(t, 1, b.await(id, notifyq.StatusSent).AttemptCount)
 			requireOnce(t, c, []uuid.UUID{id})
@@ -98,8 +98,8 @@ func TestJobWhoseStartWasLostIsDeliveredAtOnce(t *testing.T) {
 	}
 }
 
-// Outcomes that were written all the same are no claims that somebody else has taken.
-func TestOutcomeWhoseAnswerWasLostIsNoLostClaim(t *testing.T) {
+// Outcomes that were committed despite a lost response must not count as lost claims.
+func TestOutcomeWithALostResponseIsNotALostClaim(t *testing.T) {
 	t.Parallel()
 	for name, way := range map[string]func(*bundle, *testing.T, *dbtest.Proxy) *bundle{
 		"directly":          func(b *bundle, _ *testing.T, proxy *dbtest.Proxy) *bundle { return b.behind(proxy) },
@@ -110,7 +110,7 @@ func TestOutcomeWhoseAnswerWasLostIsNoLostClaim(t *testing.T) {
 			b := newBundle(t)
 			id := b.schedule()
 			proxy := dbtest.NewProxy(t, b.URL)
-			proxy.LoseAnswer("p-" + id.String()) // what the provider calls it
+			proxy.LoseAnswer("p-" + id.String()) // the provider ID
 			cfg := b.config(accepting())
 			cfg.PollOnly = true
 			w := way(b, t, proxy).start(cfg)
@@ -122,8 +122,8 @@ func TestOutcomeWhoseAnswerWasLostIsNoLostClaim(t *testing.T) {
 	}
 }
 
-// What a lost claim took comes back behind the mark that it left, and is looked for there without a poll.
-func TestWhatALostClaimTookIsLookedForBehindItsMark(t *testing.T) {
+// Jobs released from a lost claim are behind the claim cursor, and are found there without a poll.
+func TestJobsOfALostClaimAreFoundBehindTheCursor(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	ids := b.scheduleMany(200)
@@ -142,7 +142,7 @@ func TestWhatALostClaimTookIsLookedForBehindItsMark(t *testing.T) {
 	requireOnce(t, c, ids)
 }
 
-// A stop looks for what a claim took that it still had to wait for.
+// Shutdown releases the jobs of a claim that was still running and whose response is lost.
 func TestStopGivesBackWhatALostClaimTook(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)

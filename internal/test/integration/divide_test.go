@@ -25,7 +25,7 @@ func TestATenantIsTakenOutOfASchema(t *testing.T) {
 	stays, goes := b.scheduleMany(5, of("acme")), b.scheduleMany(5, of("bolt"))
 	none := b.schedule()
 	c := newCourier(nil)
-	c.answer = func(_ context.Context, d notifyq.Delivery) error {
+	c.respond = func(_ context.Context, d notifyq.Delivery) error {
 		if d.Attempt == 1 {
 			return errNo // which leaves a row in notification_attempts
 		}

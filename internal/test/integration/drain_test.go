@@ -12,7 +12,7 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// block holds up an operation on a table for rows that meet a condition, until release. begun waits until one is held up.
+// block stalls an operation on a table for rows that meet a condition, until release. begun waits until one is stalled.
 func (b *bundle) block(table, operation, condition string) (begun, release func()) {
 	b.t.Helper()
 	tx, err := b.Storage().Begin(b.t.Context())
@@ -48,7 +48,7 @@ func TestIdleWorkerStopsCleanly(t *testing.T) {
 	b.logs.await(t, "worker.drained")
 }
 
-// The answer of the claim that was under way is awaited, and what it brought goes back.
+// Shutdown waits for a running claim and releases its jobs.
 func TestStopDuringAClaimStrandsNothing(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -69,7 +69,7 @@ func TestStopDuringAClaimStrandsNothing(t *testing.T) {
 	}
 }
 
-// Section 15: a run of recovery that is in progress is waited for.
+// Section 15: shutdown waits for a running recovery.
 func TestStopDuringARecoveryLetsItFinish(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -90,14 +90,14 @@ func TestStopDuringARecoveryLetsItFinish(t *testing.T) {
 func TestNothingIsClaimedAfterAStop(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
-	c, answers := held()
+	c, results := held()
 	first := b.schedule()
 	w := b.run(c)
 	c.next(t)
 	w.cancel()
 	b.logs.await(t, "worker.draining")
 	late := b.schedule() // wakes the worker, which could deliver nine more
-	answerAll(t, answers, 1, nil)
+	respondAll(t, results, 1, nil)
 	require.NoError(t, w.drain())
 	require.Equal(t, notifyq.StatusSent, b.job(first).Status)
 	require.Equal(t, notifyq.StatusPending, b.job(late).Status)
@@ -105,7 +105,7 @@ func TestNothingIsClaimedAfterAStop(t *testing.T) {
 	require.Len(t, c.all(), 1)
 }
 
-// The drain first waits for what is under way in the database. What ends meanwhile makes room for nobody.
+// Shutdown first waits for running statements. Slots that become free meanwhile are not refilled.
 func TestNothingStartsAfterAStop(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -114,7 +114,7 @@ func TestNothingStartsAfterAStop(t *testing.T) {
 	b.expireLeases(crashed)
 	begun, release := b.block("notification_attempts", "insert", "new.class = 'lease_expired'")
 	ids := b.scheduleMany(2)
-	c, answers := held()
+	c, results := held()
 	cfg := b.config(c)
 	cfg.Concurrency = 1
 	w := b.start(cfg)
@@ -122,7 +122,7 @@ func TestNothingStartsAfterAStop(t *testing.T) {
 	running := c.next(t).Key
 	w.cancel()
 	b.logs.await(t, "worker.draining")
-	answerAll(t, answers, 1, nil)
+	respondAll(t, results, 1, nil)
 	b.await(running, notifyq.StatusSent)
 	release()
 	require.NoError(t, w.drain())
@@ -139,7 +139,7 @@ func TestStopDoesNotCancelWhatRuns(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	c := newCourier(nil)
-	c.answer = func(ctx context.Context, _ notifyq.Delivery) error {
+	c.respond = func(ctx context.Context, _ notifyq.Delivery) error {
 		b.logs.await(t, "worker.draining")
 		return ctx.Err()
 	}
@@ -150,7 +150,7 @@ func TestStopDoesNotCancelWhatRuns(t *testing.T) {
 	require.Equal(t, notifyq.StatusSent, b.job(id).Status)
 }
 
-// A stop may come from anywhere, also from a provider.
+// Shutdown can be triggered from anywhere, even from a provider.
 func TestStopFromInsideAProvider(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -168,10 +168,10 @@ func TestStopFromInsideAProvider(t *testing.T) {
 	require.Equal(t, notifyq.StatusSent, b.job(id).Status)
 }
 
-func TestRunReturnsInTimeFromADeafProviderAndNamesTheJob(t *testing.T) {
+func TestRunReturnsInTimeFromAHungProviderAndNamesTheJob(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
-	c, answers := deaf()
+	c, results := ignoringContext()
 	id := b.schedule()
 	cfg := b.config(c)
 	cfg.ShutdownTimeout = 50 * time.Millisecond
@@ -182,8 +182,8 @@ func TestRunReturnsInTimeFromADeafProviderAndNamesTheJob(t *testing.T) {
 	require.ErrorContains(t, err, id.String())
 	before := b.job(id)
 	require.Equal(t, notifyq.StatusProcessing, before.Status, "it is left to its lease")
-	answerAll(t, answers, 1, nil)
-	require.Equal(t, before, b.job(id), "what it says now is worth nothing")
+	respondAll(t, results, 1, nil)
+	require.Equal(t, before, b.job(id), "the late result is ignored")
 
 	b.expireLeases(id)
 	next := accepting()
@@ -212,21 +212,21 @@ func TestDeliveryIsCancelledAtTheEndOfTheShutdownTimeout(t *testing.T) {
 	require.Equal(t, notifyq.StatusProcessing, b.job(id).Status)
 }
 
-// The provider has answered, and the record is not committed yet.
+// The provider has returned, but the outcome is not committed yet.
 func TestStopWaitsForOutcomesToBeWritten(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
-	c, answers := held()
+	c, results := held()
 	id := b.schedule()
 	cfg := b.config(c)
-	cfg.ShutdownTimeout = 0 // what is written may still take two seconds
+	cfg.ShutdownTimeout = 0 // pending writes still get two seconds
 	w := b.start(cfg)
 	c.next(t)
 	tx, err := b.Pool.Begin(t.Context())
 	require.NoError(t, err)
 	_, err = tx.Exec(t.Context(), b.sql(`select from @notification_queue where id = $1 for update`), id)
 	require.NoError(t, err)
-	answerAll(t, answers, 1, nil)
+	respondAll(t, results, 1, nil)
 	b.awaitLock() // the record waits for the row
 	w.cancel()
 	b.logs.await(t, "worker.draining")
@@ -238,7 +238,7 @@ func TestStopWaitsForOutcomesToBeWritten(t *testing.T) {
 func TestRunReturnsInTimeWhenOutcomesCannotBeWritten(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
-	mend := b.sabotage("notification_outcomes", "insert", "true", "53100")
+	fix := b.sabotage("notification_outcomes", "insert", "true", "53100")
 	id := b.schedule()
 	c := accepting()
 	cfg := b.config(c)
@@ -248,7 +248,7 @@ func TestRunReturnsInTimeWhenOutcomesCannotBeWritten(t *testing.T) {
 	err := w.drain()
 	require.ErrorIs(t, err, notifyq.ErrDrainTimeout)
 	require.ErrorContains(t, err, "1 outcomes not recorded")
-	mend()
+	fix()
 	b.expireLeases(id)
 	b.run(c)
 	b.await(id, notifyq.StatusSent)
@@ -256,10 +256,10 @@ func TestRunReturnsInTimeWhenOutcomesCannotBeWritten(t *testing.T) {
 }
 
 // An unresponsive database must not delay shutdown, although each call may take a quarter of the lease.
-func TestRunReturnsInTimeFromADatabaseThatDoesNotAnswer(t *testing.T) {
+func TestRunReturnsInTimeFromAnUnresponsiveDatabase(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
-	c, answers := held()
+	c, results := held()
 	id := b.schedule()
 	cfg := b.config(c)
 	cfg.ShutdownTimeout, cfg.Lease = 50*time.Millisecond, time.Hour
@@ -269,7 +269,7 @@ func TestRunReturnsInTimeFromADatabaseThatDoesNotAnswer(t *testing.T) {
 	require.NoError(t, err)
 	_, err = tx.Exec(t.Context(), b.sql(`lock table @notification_queue in access exclusive mode`))
 	require.NoError(t, err)
-	answerAll(t, answers, 1, nil)
+	respondAll(t, results, 1, nil)
 	err = w.drain() // returns while the table is still locked
 	require.NoError(t, tx.Rollback(t.Context()))
 	require.ErrorIs(t, err, notifyq.ErrDrainTimeout)

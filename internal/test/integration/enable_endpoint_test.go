@@ -11,7 +11,7 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-func TestEndpointsTellHowEachReceiverIs(t *testing.T) {
+func TestEndpointsReportEachReceiversState(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	list, err := b.client.Endpoints(t.Context())
@@ -47,7 +47,7 @@ func TestEnablingAnEndpointBringsBackWhatItMissed(t *testing.T) {
 	held := b.park(3, "a", notifyq.ParkedDisabled)
 	exhausted, refused := b.park(2, "a", notifyq.ParkedExhausted), b.park(2, "a", notifyq.ParkedRefused)
 	b.parkedAgo("119 minutes", exhausted[0])
-	b.parkedAgo("120 minutes 30 seconds", exhausted[1]) // just before a relay told that the endpoint fails
+	b.parkedAgo("120 minutes 30 seconds", exhausted[1]) // just before a relay marked the endpoint as failing
 	older := b.park(2, "a", notifyq.ParkedExhausted)
 	b.parkedAgo("125 minutes", older...)
 	others := append(b.park(2, "b", notifyq.ParkedDisabled), b.park(2, "", notifyq.ParkedExhausted)...)
@@ -89,7 +89,7 @@ func TestEnablingWithinALimitGoesOnWhereItEnded(t *testing.T) {
 	require.Equal(t, 400, b.enable(p), "what it missed while it failed is still known")
 	require.ElementsMatch(t, ids, b.back())
 	require.Zero(t, b.enable(p))
-	later := b.park(1, "a", notifyq.ParkedExhausted) // the endpoint does not fail
+	later := b.park(1, "a", notifyq.ParkedExhausted) // the endpoint is not failing
 	require.Zero(t, b.enable(p))
 	require.NotContains(t, b.back(), later[0])
 	for _, limit := range []int{-1, 1_000_001} {
@@ -125,7 +125,7 @@ func TestEnablingAnEndpointCanBeRepeatedAfterAnError(t *testing.T) {
 	require.Zero(t, b.enable(notifyq.EnableParams{Name: "a"}), "it has missed nothing more")
 }
 
-// An endpoint was enabled, the call ended in an error, and it has begun to fail again before the next one.
+// The first call enables the endpoint but returns an error, and the endpoint starts failing again before the retry.
 func TestEnablingAnEndpointBringsBackWhatWasHeldBeforeItFailedAgain(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)

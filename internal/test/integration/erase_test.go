@@ -23,7 +23,7 @@ func (b *bundle) scheduleSecret(key string, change func(n *notifyq.Notification)
 	return b.scheduled(n).ID
 }
 
-// requireNothingPersonal looks through every row of the schema.
+// requireNothingPersonal searches every row of the schema for personal data.
 func (b *bundle) requireNothingPersonal() {
 	b.t.Helper()
 	for _, table := range []string{
@@ -96,13 +96,13 @@ func TestAnErasedKeyIsNotSentAgain(t *testing.T) {
 	require.Zero(t, b.count("@notification_queue"))
 }
 
-func TestErasureTellsOfJobsInFlight(t *testing.T) {
+func TestErasureReportsJobsInFlight(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
-	called, answer := make(chan struct{}), make(chan struct{})
+	called, respond := make(chan struct{}), make(chan struct{})
 	w := b.run(provider(func(notifyq.Delivery) error {
 		close(called)
-		<-answer
+		<-respond
 		return notifyq.Permanent(fmt.Errorf("canary: %s", secret))
 	}))
 	id := b.scheduleSecret("k", nil)
@@ -114,7 +114,7 @@ func TestErasureTellsOfJobsInFlight(t *testing.T) {
 	require.Equal(t, notifyq.Erased{Cancelled: 1, Erased: 1, InFlight: 1}, erased)
 	require.Equal(t, secret, b.job(id).Recipient, "the delivery goes on undisturbed")
 
-	close(answer)
+	close(respond)
 	b.await(id, notifyq.StatusFailed)
 	require.NoError(t, w.stop())
 	erased, err = b.client.EraseRecipient(t.Context(), secret)
@@ -124,8 +124,8 @@ func TestErasureTellsOfJobsInFlight(t *testing.T) {
 	require.NotContains(t, b.logs.written(), "canary")
 }
 
-// A job that ends between the last batch and the count is not erased, and must not go unmentioned.
-func TestErasureTellsOfJobsThatJustEnded(t *testing.T) {
+// A job that ends between the last batch and the count is not erased, and must be reported.
+func TestErasureReportsJobsThatJustEnded(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	id := b.scheduleSecret("k", nil)
@@ -151,8 +151,8 @@ func TestErasureGoesThroughMoreThanOneBatch(t *testing.T) {
 	require.Equal(t, notifyq.Erased{Cancelled: 590, Erased: 1690, InFlight: 10}, erased)
 }
 
-// Both lock the job and look again: it is redriven and not erased, or erased and not redriven. The invariants say so
-// when the test is over.
+// Both lock the job and recheck it, so it is either redriven or erased, never both. The invariant check at the end of
+// the test verifies this.
 func TestErasureAgainstRedriveHasOneWinner(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -181,7 +181,7 @@ func TestErasureAgainstRedriveHasOneWinner(t *testing.T) {
 	}
 }
 
-// The two orders of the race, held open by a transaction.
+// Forces each order of the race with an open transaction.
 func TestARedriveWaitsForAnErasure(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)

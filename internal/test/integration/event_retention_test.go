@@ -10,13 +10,12 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// eventHistory is what event retention finds: the old events may go, the others must stay.
+// eventHistory is the fixture for event retention: old events may be deleted, and the others must stay.
 type eventHistory struct {
 	old, kept []uuid.UUID
 }
 
-// eventHistory stores events of jobs and of a service's own that were made long ago. None of them is due, so that a
-// relay leaves alone what is pending.
+// eventHistory stores old job events and application events. None is due, so a relay does not touch the pending ones.
 func (b *bundle) eventHistory() (h eventHistory) {
 	b.t.Helper()
 	const each = 5
@@ -41,8 +40,8 @@ func (b *bundle) eventHistory() (h eventHistory) {
 	groups := [][]uuid.UUID{
 		one[[]uuid.UUID](b, `select array_agg(id) from @outbox_events`),
 		random(func(*uuid.UUID) {}),
-		random(func(id *uuid.UUID) { id[0] = 0x00 }), // as if of 1970
-		random(func(id *uuid.UUID) { id[0] = 0xff }), // as if of a time to come
+		random(func(id *uuid.UUID) { id[0] = 0x00 }), // looks like an ID from 1970
+		random(func(id *uuid.UUID) { id[0] = 0xff }), // looks like an ID from the future
 	}
 	b.exec(`update @outbox_events set created_at = now() - interval '40 days', next_attempt_at = now() + interval '1 day'`)
 	for _, ids := range groups {
@@ -71,7 +70,7 @@ func (b *bundle) awaitOnlyOldEventsGone(h eventHistory) {
 	require.Subset(b.t, []string{"events", "own events"}, tables)
 }
 
-// What was published goes after its time, what was not never does, whatever its id seems to say.
+// Published events are deleted after the retention period. Unpublished ones never are, whatever time their IDs suggest.
 func TestWorkerRemovesOnlyEventsThatWerePublishedLongAgo(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -90,7 +89,7 @@ func TestRelayRemovesOnlyEventsThatWerePublishedLongAgo(t *testing.T) {
 	b.awaitOnlyOldEventsGone(h)
 }
 
-// A worker with a publisher prunes once, not beside its own relay.
+// A worker with a publisher prunes once: its embedded relay does not prune as well.
 func TestWorkerWithARelayRemovesOnlyEventsThatWerePublishedLongAgo(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -101,7 +100,7 @@ func TestWorkerWithARelayRemovesOnlyEventsThatWerePublishedLongAgo(t *testing.T)
 	b.awaitOnlyOldEventsGone(h)
 }
 
-// More than one step of each table, with what is kept in between.
+// Needs several batches per table, with retained rows interleaved.
 func TestEventRetentionGoesOnUntilAllIsDone(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -118,7 +117,7 @@ func TestEventRetentionGoesOnUntilAllIsDone(t *testing.T) {
 	require.ElementsMatch(t, kept, one[[]uuid.UUID](b, `select array_agg(id) from @outbox_events`))
 }
 
-// What is pruned while a relay is down is none of what it has to send.
+// Pruning while a relay is down deletes nothing that it still has to send.
 func TestARelayFindsAllItHasToSendAfterPruning(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -140,7 +139,7 @@ func TestARelayFindsAllItHasToSendAfterPruning(t *testing.T) {
 	require.ElementsMatch(t, pending, sent)
 }
 
-// Parked events are evidence: only a setting of their own removes them, and only the old ones.
+// Parked events are evidence: only a separate setting deletes them, and only the old ones.
 func TestParkedEventsGoByAgeWhereThatIsAskedFor(t *testing.T) {
 	t.Parallel()
 	for name, start := range map[string]func(b *bundle){

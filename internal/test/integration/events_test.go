@@ -12,7 +12,7 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// everyEnd brings jobs to each of their ends, by every way there is, and returns them.
+// everyEnd takes jobs to each final status by every possible path, and returns them.
 func everyEnd(b *bundle, recordEvents bool) map[string]uuid.UUID {
 	b.t.Helper()
 	run := func(p notifyq.Provider) func() {
@@ -111,13 +111,13 @@ func TestEventsOfARedriveAreTheNextGeneration(t *testing.T) {
 		ids[e.ID] = true
 		rounds[e.Job] = append(rounds[e.Job], e.Round)
 	}
-	require.Len(t, ids, len(events), "a receiver tells them apart")
+	require.Len(t, ids, len(events), "event IDs are unique")
 	for _, id := range redriven {
 		require.Equal(t, []int32{0, 1}, rounds[id])
 	}
 }
 
-// The statement of recovery writes status and event together, or neither.
+// Recovery writes the status and the event atomically.
 func TestRecoveryDeadLettersOnlyWithTheEvent(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -130,11 +130,11 @@ func TestRecoveryDeadLettersOnlyWithTheEvent(t *testing.T) {
 			require.NoError(t, err)
 		}
 	}
-	mend := b.sabotage("outbox_events", "insert", "true", "53100")
+	fix := b.sabotage("outbox_events", "insert", "true", "53100")
 	_, err := b.store.Recover(t.Context(), b.Pool, 10, true)
 	require.Error(t, err)
 	require.Equal(t, notifyq.StatusProcessing, b.job(id).Status)
-	mend()
+	fix()
 	_, err = b.store.Recover(t.Context(), b.Pool, 10, true)
 	require.NoError(t, err)
 	require.Equal(t, notifyq.StatusDeadLettered, b.job(id).Status)

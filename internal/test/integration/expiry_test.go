@@ -10,7 +10,7 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// expire lets the time of waiting jobs be over.
+// expire makes waiting jobs expire.
 func (b *bundle) expire(ids ...uuid.UUID) {
 	b.t.Helper()
 	for _, id := range ids {
@@ -66,21 +66,21 @@ func TestExpiredJobIsNotClaimed(t *testing.T) {
 	require.Empty(t, b.crash(1))
 }
 
-// Its time may be over between the claim and the start.
+// A job can expire between its claim and its start.
 func TestJobThatExpiresWhileItWaitsInMemoryIsNotDelivered(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
-	c, answers := held()
+	c, results := held()
 	cfg := b.config(c)
 	cfg.Concurrency, cfg.BatchSize, cfg.RecordEvents = 1, 2, true
 	first := b.schedule(withPriority(notifyq.PriorityHigh))
 	b.start(cfg)
 	c.next(t)
-	expires := time.Now().Add(3 * time.Second) // enough for a claim by a worker that runs already
+	expires := time.Now().Add(3 * time.Second) // long enough for a running worker to claim it
 	second := b.schedule(func(n *notifyq.Notification) { n.ExpiresAt = expires })
 	b.awaitJob(second, func(j notifyq.Job) bool { return j.Status == notifyq.StatusProcessing })
 	require.Eventually(t, func() bool { return one[bool](b, `select now() > $1`, expires) }, patience, poll)
-	answerAll(t, answers, 1, nil)
+	respondAll(t, results, 1, nil)
 	b.await(first, notifyq.StatusSent)
 	job := b.await(second, notifyq.StatusFailed)
 	require.Equal(t, notifyq.ReasonExpired, job.Reason)
@@ -92,7 +92,7 @@ func TestJobThatExpiresWhileItWaitsInMemoryIsNotDelivered(t *testing.T) {
 func TestDeliveryThatRunsIsNotExpired(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
-	c, answers := held()
+	c, results := held()
 	id := b.schedule(expiring)
 	b.run(c)
 	c.next(t)
@@ -100,6 +100,6 @@ func TestDeliveryThatRunsIsNotExpired(t *testing.T) {
 	over, err := b.store.Expire(t.Context(), b.Pool, 10, false)
 	require.NoError(t, err)
 	require.Empty(t, over)
-	answerAll(t, answers, 1, nil)
+	respondAll(t, results, 1, nil)
 	b.await(id, notifyq.StatusSent)
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// causes are the codes of a job's explanation, once the first is want.
+// causes returns the codes of a job's explanation, once the first is want.
 func (b *bundle) causes(id uuid.UUID, want notifyq.CauseCode) (codes []notifyq.CauseCode, first notifyq.Cause) {
 	b.t.Helper()
 	require.Eventually(b.t, func() bool {
@@ -30,7 +30,7 @@ func (b *bundle) causes(id uuid.UUID, want notifyq.CauseCode) (codes []notifyq.C
 
 var operator = notifyq.Operation{Actor: "ann", Reason: "the provider moves"}
 
-func TestExplainTellsWhatHoldsAJobBack(t *testing.T) {
+func TestExplainReportsWhatDelaysAJob(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	id := b.schedule()
@@ -62,10 +62,10 @@ func TestExplainTellsWhatHoldsAJobBack(t *testing.T) {
 	b.CheckInvariants(t)
 }
 
-func TestExplainTellsWhoHasAJobAndWhetherThatWorkerLives(t *testing.T) {
+func TestExplainReportsTheOwningWorkerAndItsLiveness(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
-	slow, answers := held()
+	slow, results := held()
 	cfg := b.config(slow)
 	cfg.ID = "slowpoke"
 	b.start(cfg)
@@ -73,10 +73,10 @@ func TestExplainTellsWhoHasAJobAndWhetherThatWorkerLives(t *testing.T) {
 	slow.next(t)
 	_, has := b.causes(id, notifyq.CauseDelivering)
 	require.Equal(t, "slowpoke", has.By)
-	answerAll(t, answers, 1, nil)
+	respondAll(t, results, 1, nil)
 	b.causes(id, notifyq.CauseSent)
 
-	// Another one dies with its claims.
+	// Another worker crashes while it holds claims.
 	b.exec(`insert into @workers (id, lock_key, beats, draining, name, version, channels, left_alone, left_until, left_for)
 		values (gen_random_uuid(), 1, false, false, 'w', '', '{EMAIL}', '{}', '{}', '{}')`)
 	lost := b.schedule(onChannel("OTHER"))
@@ -86,22 +86,22 @@ func TestExplainTellsWhoHasAJobAndWhetherThatWorkerLives(t *testing.T) {
 	require.WithinDuration(t, time.Now().Add(time.Hour), gone.Until, time.Minute)
 }
 
-func TestExplainTellsOfTheProviderTheLimitAndTheNextTry(t *testing.T) {
+func TestExplainReportsTheProviderTheLimitAndTheNextAttempt(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	cfg := b.config(failing(notifyq.Misconfigured(errors.New("535 wrong password"))))
 	b.start(cfg)
 	id := b.schedule(patiently)
-	var away notifyq.Cause
+	var circuitOpen notifyq.Cause
 	require.Eventually(t, func() bool {
 		why, err := b.client.Explain(t.Context(), id)
 		require.NoError(t, err)
 		for _, c := range why.Causes {
 			if c.Code == notifyq.CauseProviderLeftAlone {
-				away = c
+				circuitOpen = c
 			}
 		}
-		return away.JobID == id
+		return circuitOpen.JobID == id
 	}, patience, poll)
 	require.Equal(t, "535 wrong password", b.job(id).LastError)
 
@@ -124,7 +124,7 @@ func TestExplainTellsOfTheProviderTheLimitAndTheNextTry(t *testing.T) {
 	require.Contains(t, retry.Text, "1 of 3 attempts failed")
 }
 
-func TestExplainTellsWhatEndedAJob(t *testing.T) {
+func TestExplainReportsWhatEndedAJob(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	cancelled := b.schedule()
@@ -150,8 +150,8 @@ func (b *bundle) endedAs(status notifyq.Status, reason string) uuid.UUID {
 	return id
 }
 
-// A tenant learns nothing of others, and no names.
-func TestExplainTellsATenantOnlyOfItself(t *testing.T) {
+// A tenant sees no names and nothing about other tenants.
+func TestExplainShowsATenantOnlyItsOwnData(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	of := func(tenant string) func(n *notifyq.Notification) {

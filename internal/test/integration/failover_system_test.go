@@ -17,7 +17,7 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-// pair is a primary and its synchronous standby, and what clients are told to connect to.
+// pair is a primary, its synchronous standby, and the address that clients connect to.
 type pair struct {
 	old, next *dbtest.Server
 	url       string
@@ -57,8 +57,8 @@ var failovers = map[string]func(t *testing.T, old, next *dbtest.Server) pair{
 	},
 }
 
-// After a failover all goes on by itself, nothing that was accepted is missing, and no call has to be made twice because of a connection
-// that was left.
+// After a failover, work resumes without intervention, no accepted job is lost, and no call has to be repeated because
+// of a stale connection.
 func TestSystemFailoverLosesNoJob(t *testing.T) {
 	t.Parallel()
 	for name, prepare := range failovers {
@@ -79,7 +79,7 @@ func TestSystemFailoverLosesNoJob(t *testing.T) {
 			require.Eventually(t, func() bool { return b.count(`@notification_outcomes`) >= 20 }, patience, poll)
 
 			p.failOver(t)
-			b.answersAgain()
+			b.awaitWritable()
 			for range 5 {
 				require.NoError(t, b.client.PauseChannel(t.Context(), "SMS", notifyq.Operation{}))
 				require.NoError(t, b.client.ResumeChannel(t.Context(), "SMS", notifyq.Operation{}))
@@ -96,20 +96,20 @@ func TestSystemFailoverLosesNoJob(t *testing.T) {
 	}
 }
 
-// A worker has three connections. When all of them lead into nothing, it renews its leases on new ones, before they are over.
+// A worker has three connections. If all of them hang, it renews its leases on new ones before they expire.
 func TestSystemLeasesAreRenewedOnNewConnections(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	host := dbtest.NewProxy(t, b.URL)
 	address := dbtest.NewProxy(t, host.URL())
-	c, answers := held()
+	c, results := held()
 	cfg := b.config(c)
 	cfg.Client, cfg.Lease = nil, 20*time.Second
 	cfg.Providers["EMAIL"] = notifyq.ProviderConfig{Provider: c, Timeout: patience}
 	id := b.schedule()
 	b.behind(address).start(cfg)
 	c.next(t)
-	b.start(cfg) // which takes over what is not renewed
+	b.start(cfg) // recovers any job whose lease is not renewed
 	until := func() time.Time {
 		return one[time.Time](b, `select leased_until from @notification_queue where id = $1`, id)
 	}
@@ -119,13 +119,13 @@ func TestSystemLeasesAreRenewedOnNewConnections(t *testing.T) {
 	address.Lead(t, b.URL)
 	last := until().Add(cfg.Lease)
 	require.Eventually(t, func() bool { return until().After(last) }, patience, poll)
-	answerAll(t, answers, 1, nil)
+	respondAll(t, results, 1, nil)
 	b.await(id, notifyq.StatusSent)
 	require.Len(t, c.all(), 1)
 }
 
-// answersAgain waits for the first call that writes.
-func (b *bundle) answersAgain() {
+// awaitWritable waits until a write succeeds.
+func (b *bundle) awaitWritable() {
 	b.t.Helper()
 	began := time.Now()
 	require.Eventually(b.t, func() bool {
@@ -136,7 +136,7 @@ func (b *bundle) answersAgain() {
 	b.t.Logf("answers after %s", time.Since(began))
 }
 
-// scheduleAllTheTime repeats each call until it is accepted, as callers do. stop returns what was.
+// scheduleAllTheTime retries each call until it is accepted, as callers do. stop returns the accepted jobs.
 func (b *bundle) scheduleAllTheTime() (stop func() []uuid.UUID) {
 	var mu sync.Mutex
 	var ids []uuid.UUID
@@ -154,7 +154,7 @@ func (b *bundle) scheduleAllTheTime() (stop func() []uuid.UUID) {
 						mu.Lock()
 						ids = append(ids, s.ID)
 						mu.Unlock()
-						time.Sleep(poll) // or there would be more than a test can work off
+						time.Sleep(poll) // limits the backlog to what the test can drain
 						break
 					}
 				}

@@ -29,7 +29,7 @@ func TestCrashBeforeTheClaimIsCommittedLeavesTheJobToAnother(t *testing.T) {
 		update @notification_queue set status = 1, attempt_count = 1, claim_token = $1, locked_by = 'dying', locked_at = now(),
 		       leased_until = now() + interval '1 hour', first_attempt_at = now()`), uuid.New())
 	require.NoError(t, err)
-	require.NoError(t, conn.Conn().PgConn().Conn().Close()) // no goodbye: the process is gone
+	require.NoError(t, conn.Conn().PgConn().Conn().Close()) // no clean disconnect, as in a crash
 	conn.Release()
 
 	b.run(accepting())
@@ -46,7 +46,7 @@ func TestCrashAfterTheClaimCostsAnAttemptAndALease(t *testing.T) {
 	c := accepting()
 	b.run(c)
 	b.await(b.schedule(), notifyq.StatusSent)
-	require.Equal(t, notifyq.StatusProcessing, b.job(id).Status, "while the lease runs nobody touches it")
+	require.Equal(t, notifyq.StatusProcessing, b.job(id).Status, "not recovered before the lease expires")
 	b.expireLeases(id)
 	job := b.await(id, notifyq.StatusSent)
 	require.Equal(t, 2, job.AttemptCount)
@@ -107,7 +107,7 @@ func TestCrashOnTheReconciliationAttemptDeadLettersWithItsEvent(t *testing.T) {
 func TestErrorBeforeTheCallCostsNoAttempt(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
-	mend := b.sabotage("notification_queue", "update", "new.started_at is not null and old.started_at is null", "53100")
+	fix := b.sabotage("notification_queue", "update", "new.started_at is not null and old.started_at is null", "53100")
 	id := b.schedule(parked, withAttempts(1))
 	c := accepting()
 	b.run(c)
@@ -115,7 +115,7 @@ func TestErrorBeforeTheCallCostsNoAttempt(t *testing.T) {
 	entry := b.logs.awaitJob(t, "job.released", id)
 	require.Equal(t, "error before the provider call", entry.attrs["why"])
 	require.Empty(t, c.all())
-	mend()
+	fix()
 	job := b.await(id, notifyq.StatusSent)
 	require.Equal(t, 1, job.AttemptCount)
 	require.Equal(t, 1, c.next(t).Attempt)
@@ -126,10 +126,10 @@ func TestErrorBeforeTheCallCostsNoAttempt(t *testing.T) {
 func TestJobReclaimedWhileItWaitedIsSkipped(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
-	c, answers := held()
+	c, results := held()
 	cfg := b.config(c)
 	cfg.ID, cfg.Concurrency, cfg.BatchSize, cfg.RecoveryInterval = "first", 1, 2, time.Hour
-	// By its own clock the lease is soon too short for another delivery, so the start has to ask.
+	// By the worker's clock, the lease is soon too short for another delivery, so the start must check with the database.
 	cfg.Lease = patience
 	cfg.Providers["EMAIL"] = notifyq.ProviderConfig{Provider: c, Timeout: patience - 100*time.Millisecond}
 	ids := b.scheduleMany(2)
@@ -148,7 +148,7 @@ func TestJobReclaimedWhileItWaitedIsSkipped(t *testing.T) {
 	b.expireLeases(waits)
 	b.await(waits, notifyq.StatusSent)
 	<-time.After(100 * time.Millisecond) // a start needs all but 75 ms of the lease
-	answerAll(t, answers, 1, nil)
+	respondAll(t, results, 1, nil)
 	b.logs.awaitJob(t, "job.claim_lost", waits)
 	require.Equal(t, 1, c.times()[running])
 	require.Zero(t, c.times()[waits])
@@ -177,7 +177,7 @@ func TestTransientFailureIsTriedAgainAfterABackoff(t *testing.T) {
 	require.Equal(t, "no", attempts[0].Error)
 }
 
-// The same row: a provider that asks for time gets it, if that is longer than the backoff.
+// The same row: a provider's RetryAfter applies if it is longer than the backoff.
 func TestProviderMayAskForMoreTimeThanTheBackoff(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -185,7 +185,7 @@ func TestProviderMayAskForMoreTimeThanTheBackoff(t *testing.T) {
 		b.schedule(): 2 * time.Hour, b.schedule(): time.Minute, b.schedule(): 1000 * time.Hour,
 	}
 	c := newCourier(nil)
-	c.answer = func(_ context.Context, d notifyq.Delivery) error { return notifyq.RetryAfter(errNo, asked[d.Key]) }
+	c.respond = func(_ context.Context, d notifyq.Delivery) error { return notifyq.RetryAfter(errNo, asked[d.Key]) }
 	cfg := b.config(c)
 	cfg.Retry = notifyq.RetryPolicy{BaseDelay: time.Hour, MaxDelay: time.Hour}
 	b.start(cfg)
@@ -263,10 +263,10 @@ func TestCrashAfterAcceptanceResendsUnderTheSameKey(t *testing.T) {
 	b := newBundle(t)
 	id := b.schedule(withAttempts(1))
 	claims := b.crash(1)
-	accepted := map[uuid.UUID]bool{claims[0].ID: true} // the provider has it, and the worker is gone
+	accepted := map[uuid.UUID]bool{claims[0].ID: true} // the provider accepted it before the worker crashed
 	logical := len(accepted)
 	c := newCourier(nil)
-	c.answer = func(_ context.Context, d notifyq.Delivery) error {
+	c.respond = func(_ context.Context, d notifyq.Delivery) error {
 		if !accepted[d.Key] {
 			logical++
 		}
@@ -278,14 +278,14 @@ func TestCrashAfterAcceptanceResendsUnderTheSameKey(t *testing.T) {
 	require.Equal(t, 1, logical)
 }
 
-// Row "A slow worker finishes after its job was reclaimed": its update is rejected; the new owner's result stands. The
-// four ways in which it may come; late is what the slow worker's provider says, and new what the new owner's says.
+// Row "A slow worker finishes after its job was reclaimed": its update is rejected; the new owner's result stands. In
+// each of the four cases, late is the result of the slow worker's call and owner that of the new owner's.
 func TestLateWorkerCannotOverwriteTheNewOwner(t *testing.T) {
 	t.Parallel()
 	refuse := notifyq.Permanent(errNo)
 	for name, c := range map[string]struct {
 		late, owner error
-		before      bool // the late one returns while the owner is still at it
+		before      bool // the late call returns while the owner's is still running
 	}{
 		"it succeeds while the owner works":       {late: nil, owner: refuse, before: true},
 		"it fails while the owner works":          {late: refuse, owner: nil, before: true},
@@ -295,8 +295,8 @@ func TestLateWorkerCannotOverwriteTheNewOwner(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			b := newBundle(t)
-			slow, late := deaf()
-			owner, answer := deaf()
+			slow, late := ignoringContext()
+			owner, ownerResults := ignoringContext()
 			id := b.schedule()
 			cfg := b.config(slow)
 			cfg.ID, cfg.BatchSize, cfg.Concurrency, cfg.RecordEvents = "slow", 1, 1, true
@@ -309,31 +309,31 @@ func TestLateWorkerCannotOverwriteTheNewOwner(t *testing.T) {
 			owner.next(t)
 
 			if c.before {
-				answerAll(t, late, 1, c.late)
+				respondAll(t, late, 1, c.late)
 				b.logs.awaitJob(t, "job.claim_lost", id)
 				require.Equal(t, "owner", b.job(id).LockedBy)
-				answerAll(t, answer, 1, c.owner)
+				respondAll(t, ownerResults, 1, c.owner)
 			} else {
-				answerAll(t, answer, 1, c.owner)
+				respondAll(t, ownerResults, 1, c.owner)
 			}
 			want := notifyq.StatusSent
 			if c.owner != nil {
-				want = notifyq.StatusDeadLettered // the refusal says nothing of the late one
+				want = notifyq.StatusDeadLettered // the rejection does not reveal the late call's outcome
 			}
 			job := b.await(id, want)
 			if !c.before {
-				answerAll(t, late, 1, c.late)
+				respondAll(t, late, 1, c.late)
 				b.logs.awaitJob(t, "job.claim_lost", id)
 			}
 			require.Equal(t, job, b.job(id), "nothing of it changes")
 			require.Equal(t, 2, job.AttemptCount)
-			require.Equal(t, "lease_expired", b.attempts(id)[0].Class, "the history tells what became of the late one")
+			require.Equal(t, "lease_expired", b.attempts(id)[0].Class, "the history records the late attempt")
 			require.Len(t, b.events(), 1)
 		})
 	}
 }
 
-// The control of the row above: without the token the late worker overwrites the new owner's claim.
+// Control for the row above: without the token, the late worker overwrites the new owner's claim.
 func TestNaiveCompletionOverwritesTheNewOwner(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -372,7 +372,7 @@ func TestNaiveCompletionOverwritesTheNewOwner(t *testing.T) {
 func TestNoStatusWithoutItsEvent(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
-	mend := b.sabotage("outbox_events", "insert", "true", "53100")
+	fix := b.sabotage("outbox_events", "insert", "true", "53100")
 	id := b.schedule()
 	c := accepting()
 	cfg := b.config(c)
@@ -380,7 +380,7 @@ func TestNoStatusWithoutItsEvent(t *testing.T) {
 	b.start(cfg)
 	b.logs.await(t, "worker.record_failed")
 	require.Equal(t, notifyq.StatusProcessing, b.job(id).Status)
-	mend()
+	fix()
 	b.await(id, notifyq.StatusSent)
 	require.Len(t, b.events(), 1)
 	require.Len(t, c.all(), 1)
@@ -451,12 +451,12 @@ func TestRedrivenJobThatDiesAgainHasASecondEvent(t *testing.T) {
 func TestClaimsThatFailAreTriedAgain(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
-	mend := b.sabotage("notification_queue", "update", "new.status = 1", "57014")
+	fix := b.sabotage("notification_queue", "update", "new.status = 1", "57014")
 	id := b.schedule()
 	b.run(accepting())
 	entry := b.logs.await(t, "worker.poll_failed")
 	require.Equal(t, "database error 57014", entry.attrs["error"])
-	mend()
+	fix()
 	b.logs.await(t, "worker.poll_recovered")
 	require.Equal(t, 1, b.await(id, notifyq.StatusSent).AttemptCount)
 }
@@ -465,7 +465,7 @@ func TestClaimsThatFailAreTriedAgain(t *testing.T) {
 func TestStopFinishesWhatRunsAndReleasesTheRest(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
-	c, answers := held()
+	c, results := held()
 	cfg := b.config(c)
 	cfg.Concurrency, cfg.BatchSize = 2, 10
 	ids := b.scheduleMany(6)
@@ -474,7 +474,7 @@ func TestStopFinishesWhatRunsAndReleasesTheRest(t *testing.T) {
 	b.awaitCount(notifyq.StatusProcessing, len(ids))
 	w.cancel()
 	b.awaitCount(notifyq.StatusPending, len(ids)-len(running)) // while the others still run
-	answerAll(t, answers, 2, nil)
+	respondAll(t, results, 2, nil)
 	require.NoError(t, w.drain())
 	require.Len(t, c.all(), 2)
 	for _, id := range ids {

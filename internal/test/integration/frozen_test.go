@@ -13,27 +13,28 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// recipientLock is the advisory lock under which a recipient of the empty tenant is admitted.
+// recipientLock returns the advisory lock for admitting a recipient of the empty tenant.
 func recipientLock(recipient string) int64 {
 	sum := sha256.Sum256(append(make([]byte, 8), recipient...))
 	return int64(binary.BigEndian.Uint64(sum[:8]))
 }
 
-// stripeOf is the advisory lock that an admission shares with others; first admissions, by the thousand, take it alone.
+// stripeOf returns the striped advisory lock that admissions take in shared mode. Bulk first admissions take it
+// exclusively.
 func stripeOf(schema string, recipient int64) (class, stripe int32) {
 	h := fnv.New32a()
 	_, _ = h.Write([]byte("notifyq limit\x00" + schema))
 	return int32(h.Sum32()), int32(uint64(recipient) % 64)
 }
 
-// claimTurn is the advisory lock under which a channel's jobs are claimed.
+// claimTurn returns the advisory lock that serializes a channel's claims.
 func claimTurn(schema, channel string) int64 {
 	h := fnv.New64a()
 	_, _ = h.Write([]byte("notifyq claim\x00" + schema + "\x00" + channel))
 	return int64(h.Sum64())
 }
 
-// A process that is frozen in the middle of an admission holds the locks of its recipients. It holds up nobody else.
+// A process that freezes during an admission holds its recipients' locks. It must not block other recipients.
 func TestFrozenAdmissionHoldsUpOnlyItsRecipients(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -64,8 +65,8 @@ func TestFrozenAdmissionHoldsUpOnlyItsRecipients(t *testing.T) {
 	}
 }
 
-// A process that is frozen in the middle of a claim holds the turn of its channels. The others go on without theirs.
-func TestFrozenClaimHoldsUpNobody(t *testing.T) {
+// A process that freezes during a claim holds its channels' claim locks. Other workers proceed without the lock.
+func TestFrozenClaimBlocksNoOtherWorker(t *testing.T) {
 	t.Parallel()
 	for _, lease := range []time.Duration{time.Minute, 4 * time.Second} {
 		t.Run(lease.String(), func(t *testing.T) {
@@ -95,7 +96,7 @@ func testFrozenClaim(t *testing.T, lease time.Duration) {
 	b.awaitCount(notifyq.StatusSent, len(ids)+len(more))
 	requireOnce(t, c, append(ids, more...))
 
-	// What commits late is still looked for: the wait for the turn was no part of a look from the beginning.
+	// A late commit is still found: waiting for the lock does not count as part of a full scan.
 	late, err := b.Pool.Begin(t.Context())
 	require.NoError(t, err)
 	job, err := b.client.ScheduleTx(t.Context(), late, notifyq.Notification{
@@ -108,7 +109,7 @@ func testFrozenClaim(t *testing.T, lease time.Duration) {
 	b.await(job.ID, notifyq.StatusSent)
 }
 
-// What the limit sends back leaves places, which are filled at once and not a batch a poll: others wait behind it.
+// Slots freed by rate-limited jobs are refilled at once, not one batch per poll, because other jobs wait behind them.
 func TestBacklogOverItsLimitIsPutAsideWithoutWaitingForPolls(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)

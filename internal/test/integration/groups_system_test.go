@@ -16,7 +16,7 @@ import (
 )
 
 // NOTIFYQ_TEST_GROUP_SIZE sets the size of the group and enables the limits on elapsed time, which need a quiet machine.
-func TestSystemStoppingALargeGroupDelaysNobodyElse(t *testing.T) {
+func TestSystemStoppingALargeGroupDelaysNoOtherJob(t *testing.T) {
 	t.Parallel()
 	given := os.Getenv("NOTIFYQ_TEST_GROUP_SIZE")
 	size, err := strconv.Atoi(cmp.Or(given, "10000"))

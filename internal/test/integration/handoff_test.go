@@ -14,7 +14,7 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-// takes starts a worker that looks by itself once, and waits until it takes what the client schedules.
+// takes starts a worker that polls only once, and waits until it accepts handoffs from the client.
 func (b *bundle) takes(c *courier, edit ...func(*notifyq.WorkerConfig)) *runningWorker {
 	b.t.Helper()
 	cfg := b.config(c)
@@ -32,7 +32,7 @@ func (b *bundle) takes(c *courier, edit ...func(*notifyq.WorkerConfig)) *running
 	}
 }
 
-// took tells whether a job's first attempt began in the statement that stored it.
+// took reports whether a job's first attempt began in the statement that stored it.
 func (c *courier) took(job notifyq.Job) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -90,7 +90,7 @@ func TestHandoffLeavesWhatMayNotStart(t *testing.T) {
 	require.Len(t, c.times(), delivered+2)
 }
 
-// Another process may have a place.
+// Another process may have a free slot.
 func TestNothingIsHandedToAFullWorker(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -113,7 +113,7 @@ func TestNothingIsHandedToAFullWorker(t *testing.T) {
 	require.False(t, c.took(b.job(next)))
 }
 
-// The worker could not record what is stored elsewhere.
+// The worker could not record the outcome of a job that is stored elsewhere.
 func TestJobsOfAnotherPoolAreNotHandedOver(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -127,7 +127,7 @@ func TestJobsOfAnotherPoolAreNotHandedOver(t *testing.T) {
 	}
 }
 
-// A worker that stops waits for what is being stored for it, and gives it back.
+// A stopping worker waits for a handoff in progress and releases the job.
 func TestStoppingWorkerGivesBackWhatIsBeingHandedOver(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -156,7 +156,7 @@ func TestStoppingWorkerGivesBackWhatIsBeingHandedOver(t *testing.T) {
 	require.Zero(t, job.AttemptCount)
 }
 
-// awaitWaiterOf waits until somebody waits for the backend with this pid.
+// awaitWaiterOf waits until a session is blocked by the backend with this pid.
 func (b *bundle) awaitWaiterOf(pid uint32) {
 	b.t.Helper()
 	require.Eventually(b.t, func() bool {
@@ -164,7 +164,7 @@ func (b *bundle) awaitWaiterOf(pid uint32) {
 	}, patience, poll)
 }
 
-// The commit happened and its answer was lost. The caller has an error, and nobody knows of the claim.
+// The commit succeeds but its response is lost. The caller gets an error, and no worker knows of the claim.
 func TestJobWhoseHandoffWasLostDoesNotWaitForItsLease(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)

@@ -25,8 +25,8 @@ func TestSystemRoleMayForceJITAndParallelPlans(t *testing.T) {
 	}, pgx.QueryExecModeCacheStatement)
 }
 
-// What an administrator may have set for our role, for the sake of others or by mistake, and what must not matter. Groups
-// that can't get in each other's way stand together.
+// Settings that an administrator may have put on our role, for other applications or by mistake. None may change
+// behavior. Groups that do not interfere with each other are combined.
 var hostile = map[string]settings{
 	"serializable":          {"default_transaction_isolation": "serializable", "default_transaction_deferrable": "on"},
 	"repeatable read":       {"default_transaction_isolation": "repeatable read"},

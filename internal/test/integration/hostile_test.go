@@ -51,10 +51,10 @@ func liveAsRole(t *testing.T, set settings, mode pgx.QueryExecMode) {
 	b.liveThroughEverything(pool)
 }
 
-// role is somebody who may work with the bundle's schema.
+// role is a database role with access to the bundle's schema.
 type role struct{ name, password string }
 
-// newRole makes one with settings of its own.
+// newRole creates a role with the given settings.
 func (b *bundle) newRole(set settings) role {
 	b.t.Helper()
 	r := role{name: "role_" + b.Schema, password: rand.Text()}
@@ -87,7 +87,7 @@ func (b *bundle) poolOf(r role, edit ...func(cfg *pgxpool.Config)) *pgxpool.Pool
 	return openPool(b.t, u.String(), edit...)
 }
 
-// Our own reading and writing must not change how the caller's goes on.
+// The library's statements must not change the format settings of the caller's transaction.
 func TestACallersTransactionKeepsItsFormats(t *testing.T) {
 	t.Parallel()
 	for _, mode := range queryModes {
@@ -120,7 +120,7 @@ func TestACallersTransactionKeepsItsFormats(t *testing.T) {
 	}
 }
 
-// Under another encoding "é" would be stored as "Ã©", and come back as it was sent: nobody would notice but the recipient.
+// Under another encoding, "é" would be stored as "Ã©" but read back unchanged, so only the recipient would notice.
 func TestAnotherClientEncodingIsRefused(t *testing.T) {
 	t.Parallel()
 	for _, mode := range queryModes {
@@ -147,7 +147,7 @@ func TestDatabaseThatIsNotUTF8IsRefused(t *testing.T) {
 	}
 }
 
-// The simple protocol quotes values for new strings, so pgx refuses to use it with old ones.
+// The simple protocol quotes values for standard-conforming strings, so pgx refuses to use it without them.
 func TestSimpleProtocolWithOldStringsIsRefused(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -158,7 +158,7 @@ func TestSimpleProtocolWithOldStringsIsRefused(t *testing.T) {
 	require.ErrorContains(t, b.runWorker(pool), "standard_conforming_strings")
 }
 
-// requireRefused wants neither a client nor a worker to get anywhere on this pool, and to say why.
+// requireRefused requires both a client and a worker to fail on this pool with an error that explains why.
 func (b *bundle) requireRefused(pool *pgxpool.Pool, why string) {
 	b.t.Helper()
 	client := b.newClient(pool, notifyq.ClientConfig{})
@@ -176,7 +176,7 @@ func (b *bundle) requireRefused(pool *pgxpool.Pool, why string) {
 	}
 }
 
-// runWorker returns what a worker ends with that is not stopped.
+// runWorker runs a worker without stopping it and returns its error.
 func (b *bundle) runWorker(pool *pgxpool.Pool) error {
 	b.t.Helper()
 	worker, err := notifyq.NewWorker(pool, notifyq.WorkerConfig{

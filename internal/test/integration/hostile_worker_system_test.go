@@ -12,13 +12,13 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-// A failover, or an administrator, leaves the worker with a server that can only be read for a while. What ended meanwhile is
-// kept, nothing is sent twice, and events go on, too.
+// A failover or an administrator makes the server read-only for a while. Outcomes from that period are kept, nothing is
+// sent twice, and events resume too.
 func TestSystemWorkerSurvivesReadOnlyPeriod(t *testing.T) {
 	t.Parallel()
 	server := dbtest.NewServer(t)
 	b := bundleOn(t, server.New(t))
-	c, answers := held()
+	c, results := held()
 	cfg := b.config(c)
 	cfg.Concurrency, cfg.Publisher = 10, acknowledging()
 	ids := b.scheduleMany(30)
@@ -28,7 +28,7 @@ func TestSystemWorkerSurvivesReadOnlyPeriod(t *testing.T) {
 	}
 
 	server.Demote(t)
-	answerAll(t, answers, cfg.Concurrency/2, nil)
+	respondAll(t, results, cfg.Concurrency/2, nil)
 	refused := func(e logEntry) bool {
 		return e.attrs["error"] == "the server is a standby, which can't write (database error 25006)"
 	}
@@ -39,7 +39,7 @@ func TestSystemWorkerSurvivesReadOnlyPeriod(t *testing.T) {
 	require.Error(t, err)
 
 	server.Promote(t)
-	close(answers)
+	close(results)
 	require.Eventually(t, func() bool {
 		s, err := b.client.Schedule(t.Context(), late)
 		if err == nil && !s.Replayed {
@@ -54,12 +54,12 @@ func TestSystemWorkerSurvivesReadOnlyPeriod(t *testing.T) {
 	}, patience, poll)
 }
 
-// A worker wants three connections, and others may leave it one. That must not be the one that it listens on.
+// A worker needs three connections, but only one may be available. It must not use that one for LISTEN.
 func TestSystemListenerReleasesTheLastConnection(t *testing.T) {
 	t.Parallel()
 	server := dbtest.NewServer(t, "max_connections", "25")
 	b := bundleOn(t, server.New(t))
-	b = b.through(b.newPool(func(cfg *pgxpool.Config) { cfg.MaxConns = 1 })) // or the test would take the worker's
+	b = b.through(b.newPool(func(cfg *pgxpool.Config) { cfg.MaxConns = 1 })) // otherwise the test would take the worker's connection
 	name := "worker of " + b.Schema
 	c := accepting()
 	cfg := b.config(c)
@@ -76,7 +76,7 @@ func TestSystemListenerReleasesTheLastConnection(t *testing.T) {
 		b.exec(`select pg_terminate_backend(pid, 1000) from pg_stat_activity
 			where application_name = $1 and query not like 'listen%' and query not like '-- ping%'`, name)
 		server.Occupy(t)
-		// One that starts has no name yet, and may be the worker's.
+		// A backend that is still starting has no name yet, and may be the worker's.
 		return one[bool](b, `select count(*) = 25 and count(*) filter (where application_name = $1) = 1
 			and bool_and(coalesce(state, 'starting') <> 'starting') from pg_stat_activity where backend_type = 'client backend'`, name)
 	}, patience, poll)

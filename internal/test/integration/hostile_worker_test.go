@@ -7,7 +7,7 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// Timeouts that are meant for people's queries must not end a claim each time that it is tried.
+// Timeouts meant for interactive queries must not abort every claim.
 func TestShortTimeoutsOfTheRoleHoldUpNoWorker(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)

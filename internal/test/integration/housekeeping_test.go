@@ -11,8 +11,7 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// age moves a job and all that belongs to it into the past, its id too, which is made of the time. finished says how long
-// ago it ended.
+// age moves a job and its related rows into the past, including its time-based ID. finished is how long ago it ended.
 func (b *bundle) age(id uuid.UUID, created, finished time.Duration) (aged uuid.UUID) {
 	b.t.Helper()
 	aged = agedID(id, created)
@@ -25,7 +24,7 @@ func (b *bundle) age(id uuid.UUID, created, finished time.Duration) (aged uuid.U
 	return aged
 }
 
-// agedID is the id that would have been made so long before.
+// agedID returns the ID as it would be had it been generated that much earlier.
 func agedID(id uuid.UUID, by time.Duration) uuid.UUID {
 	ms := binary.BigEndian.Uint64(id[:8])>>16 - uint64(by.Milliseconds())
 	binary.BigEndian.PutUint64(id[:8], ms<<16|binary.BigEndian.Uint64(id[:8])&0xffff)
@@ -73,7 +72,7 @@ func TestRetentionRemovesWhatEndedLongAgoWithItsAttempts(t *testing.T) {
 	require.False(t, again.Replayed)
 }
 
-// What counts is when it ended, not when it was made.
+// Retention counts from when a job ended, not from when it was created.
 func TestRetentionKeepsWhatIsYoungOrUnfinished(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -109,7 +108,7 @@ func TestRetentionKeepsWhatIsYoungOrUnfinished(t *testing.T) {
 	require.Len(t, b.attempts(kept["dead a second ago"]), 1)
 }
 
-// More than one batch, with what is kept in between.
+// Needs several batches, with retained rows interleaved.
 func TestRetentionGoesOnUntilAllIsDone(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -176,6 +175,6 @@ func TestEventRetentionRemovesOnlyWhatWasPublishedLongAgo(t *testing.T) {
 	for _, e := range b.events() {
 		left = append(left, e.Job)
 	}
-	require.ElementsMatch(t, ids[1:], left, "the job stays, and so does an event that nobody has seen")
+	require.ElementsMatch(t, ids[1:], left, "the job and an unpublished event are kept")
 	require.True(t, b.exists(ids[0]))
 }

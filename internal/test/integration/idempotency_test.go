@@ -40,19 +40,19 @@ func TestTwoBodiesRacingForOneKeyOneWins(t *testing.T) {
 	b := newBundle(t)
 	for round := range 5 {
 		key := fmt.Sprint(round)
-		type answer struct {
+		type result struct {
 			scheduled notifyq.Scheduled
 			err       error
 		}
-		answers := make([]answer, 50)
-		together(len(answers), func(i int) {
+		results := make([]result, 50)
+		together(len(results), func(i int) {
 			n := email(key)
 			n.Recipient = fmt.Sprintf("%d@example.test", i%2)
-			answers[i].scheduled, answers[i].err = b.client.Schedule(t.Context(), n)
+			results[i].scheduled, results[i].err = b.client.Schedule(t.Context(), n)
 		})
 		winner := one[string](b, `select recipient from @notification_jobs where idempotency_key = $1`, key)
 		created := 0
-		for i, a := range answers {
+		for i, a := range results {
 			if fmt.Sprintf("%d@example.test", i%2) != winner {
 				require.ErrorIs(t, a.err, notifyq.ErrKeyReused)
 				continue
@@ -160,14 +160,14 @@ var schedulers = map[string]func(t *testing.T, b *bundle, c *notifyq.Client, n n
 		return s, err
 	},
 	"ScheduleMany": func(t *testing.T, _ *bundle, c *notifyq.Client, n notifyq.Notification) (notifyq.Scheduled, error) {
-		answers, err := c.ScheduleMany(t.Context(), []notifyq.Notification{email("between-" + n.IdempotencyKey), n})
+		results, err := c.ScheduleMany(t.Context(), []notifyq.Notification{email("between-" + n.IdempotencyKey), n})
 		require.NoError(t, err)
-		return answers[1], answers[1].Err
+		return results[1], results[1].Err
 	},
 }
 
-// Two clients with different settings run side by side while a deployment rolls. What a request leaves out is not what it
-// asks for, so it is the same request to both.
+// Clients with different defaults run side by side during a rolling deployment. Omitted fields are not part of a
+// request, so both see the same request.
 func TestSameRequestIsTheSameJobUnderOtherDefaults(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -212,7 +212,7 @@ func TestSameRequestIsTheSameJobUnderOtherDefaults(t *testing.T) {
 	}
 }
 
-// What is asked for stays what the first request asked for, whatever became of the job's budget since.
+// A replay is compared with the original request, even if the job's attempt limit has changed since.
 func TestSameRequestIsTheSameJobAfterARedriveUnderOtherDefaults(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -230,7 +230,7 @@ func TestSameRequestIsTheSameJobAfterARedriveUnderOtherDefaults(t *testing.T) {
 	require.Equal(t, first.ID, again.ID)
 }
 
-// Within one batch the first of a key is the job, and the others are compared with it as with any.
+// Within a batch, the first item with a key creates the job. Later ones are compared with it like any replay.
 func TestDuplicatesInOneBatch(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -242,28 +242,28 @@ func TestDuplicatesInOneBatch(t *testing.T) {
 		"ScheduleMany": func(ns []notifyq.Notification) ([]notifyq.Scheduled, error) {
 			return b.client.ScheduleMany(t.Context(), ns)
 		},
-		"ScheduleManyTx": func(ns []notifyq.Notification) (answers []notifyq.Scheduled, err error) {
-			b.inTx(pgx.ReadCommitted, func(tx pgx.Tx) { answers, err = b.client.ScheduleManyTx(t.Context(), tx, ns) })
-			return answers, err
+		"ScheduleManyTx": func(ns []notifyq.Notification) (results []notifyq.Scheduled, err error) {
+			b.inTx(pgx.ReadCommitted, func(tx pgx.Tx) { results, err = b.client.ScheduleManyTx(t.Context(), tx, ns) })
+			return results, err
 		},
 	} {
 		ns := []notifyq.Notification{named, email("k"), other, named}
 		for i := range ns {
 			ns[i].IdempotencyKey = name
 		}
-		answers, err := many(ns)
+		results, err := many(ns)
 		require.NoError(t, err)
-		require.False(t, answers[0].Replayed)
-		require.ErrorIs(t, answers[2].Err, notifyq.ErrKeyReused)
+		require.False(t, results[0].Replayed)
+		require.ErrorIs(t, results[2].Err, notifyq.ErrKeyReused)
 		for _, i := range []int{1, 3} {
-			require.NoError(t, answers[i].Err, i)
-			require.True(t, answers[i].Replayed)
-			require.Equal(t, answers[0].Job, answers[i].Job)
+			require.NoError(t, results[i].Err, i)
+			require.True(t, results[i].Replayed)
+			require.Equal(t, results[0].Job, results[i].Job)
 		}
 	}
 }
 
-func TestReplayTellsTheJobAsItIsNow(t *testing.T) {
+func TestReplayReturnsTheCurrentJob(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	first := b.scheduled(email("k"))
@@ -277,7 +277,7 @@ func TestReplayTellsTheJobAsItIsNow(t *testing.T) {
 	require.Equal(t, b.job(first.ID), again.Job)
 }
 
-func TestReplayIsAnsweredWhenItsTimesHaveGoneBy(t *testing.T) {
+func TestReplaySucceedsAfterItsTimesHavePassed(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	n := email("k")
@@ -290,7 +290,7 @@ func TestReplayIsAnsweredWhenItsTimesHaveGoneBy(t *testing.T) {
 	require.Equal(t, first.ID, again.ID)
 	n.Recipient = "v@example.test"
 	_, err := b.client.Schedule(t.Context(), n)
-	require.ErrorIs(t, err, notifyq.ErrKeyReused, "another request is one also when it is invalid by now")
+	require.ErrorIs(t, err, notifyq.ErrKeyReused, "a different request conflicts even if it is now invalid")
 	require.EqualError(t, err, notifyq.ErrKeyReused.Error(), "which is not the database's fault")
 	n.IdempotencyKey = "fresh"
 	_, err = b.client.Schedule(t.Context(), n)
@@ -334,7 +334,8 @@ func TestAKeyIsFreeAgainOnceItsJobIsRemoved(t *testing.T) {
 	require.NotEqual(t, first.ID, second.ID)
 }
 
-// The holder of a key goes between the insert that met it and the read-back: the item is inserted after all.
+// If the job that holds a key is deleted between the conflicting insert and the read-back, the item is inserted after
+// all.
 func TestAKeyFreedInTheMiddleOfAScheduleIsTaken(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)

@@ -11,7 +11,7 @@ import (
 
 const module = "github.com/notifyq/notifyq"
 
-// imported is what the code of this module, tests aside, imports of others, by package. What those need is their business.
+// imported returns the direct external imports of this module's non-test code, by package.
 func imported(t *testing.T, patterns ...string) map[string][]string {
 	t.Helper()
 	format := `{{if not .Standard}}{{.ImportPath}}{{range .Imports}} {{.}}{{end}}{{end}}`
@@ -35,7 +35,7 @@ func imported(t *testing.T, patterns ...string) map[string][]string {
 
 func within(path, parent string) bool { return path == parent || strings.HasPrefix(path, parent+"/") }
 
-// Whoever imports the library gets pgx and nothing else that is large or that they might have in another version.
+// Importing the library pulls in pgx, and nothing else that is large or likely to cause a version conflict.
 func TestLibraryNeedsLittleBesidePgx(t *testing.T) {
 	t.Parallel()
 	found := imported(t, "-deps", module)
@@ -49,7 +49,8 @@ func TestLibraryNeedsLittleBesidePgx(t *testing.T) {
 	}
 }
 
-// Services that migrate by another tool, or in another process, carry no tern. Their tests may, for notifyqtest.NewSchema.
+// Services that migrate with another tool or in another process do not link tern. Their tests may, for
+// notifyqtest.NewSchema.
 func TestOnlyMigrateBringsTern(t *testing.T) {
 	t.Parallel()
 	require.Contains(t, imported(t, module+"/migrate"), "github.com/notifyq/notifyq/migrate")

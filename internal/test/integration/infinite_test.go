@@ -16,10 +16,10 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-// infinite are the times that PostgreSQL has and Go has not. Nothing of ours writes them, but people do.
+// infinite lists timestamps that PostgreSQL supports and Go does not. notifyq never writes them, but people do.
 var infinite = []string{"infinity", "-infinity", "20000-01-01", "0044-03-15 BC"}
 
-// timeColumns are those of all tables.
+// timeColumns returns the timestamp columns of all tables.
 func (b *bundle) timeColumns() (columns [][2]string) {
 	b.t.Helper()
 	for _, name := range one[[]string](b, `select array_agg(table_name || ' ' || column_name order by table_name, ordinal_position)
@@ -31,7 +31,7 @@ func (b *bundle) timeColumns() (columns [][2]string) {
 	return columns
 }
 
-// allowed runs a statement unless a constraint is against it, and tells whether it changed something.
+// allowed runs a statement, tolerating constraint violations, and reports whether it changed anything.
 func (b *bundle) allowed(statement string, args ...any) bool {
 	b.t.Helper()
 	tag, err := b.Pool.Exec(b.t.Context(), b.sql(statement), args...)
@@ -122,7 +122,7 @@ func readWithTime(t *testing.T, value string, separately bool) {
 	require.Greater(t, changed, 30, "constraints rejected the value in too many columns")
 }
 
-// readEverything gets what can be got, and writes it as the API does.
+// readEverything makes every read and encodes the results as the API does.
 func (b *bundle) readEverything(what string, ids []uuid.UUID) {
 	t, ctx := b.t, b.t.Context()
 	t.Helper()
@@ -196,7 +196,7 @@ func (b *bundle) readEverything(what string, ids []uuid.UUID) {
 	check(survey, err)
 }
 
-// Whoever wrote the time meant one row, and the others have to go on.
+// A bad timestamp in one row must not block the others.
 func TestOutOfRangeTimestampBlocksNoOtherRow(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -211,7 +211,7 @@ func TestOutOfRangeTimestampBlocksNoOtherRow(t *testing.T) {
 				id := b.schedule(expiring, func(n *notifyq.Notification) { n.Recipient = fmt.Sprintf("%d@example.test", len(victims)) })
 				b.exec(`update @notification_queue set tried_since = now(), first_attempt_at = now(), last_redriven_at = now(), redrive_count = 1 where id = $1`, id)
 				b.exec(`insert into @rate_limit_reservations (job_id, limit_key, reserved_at, channel, booked) values ($1, $1, now() - interval '1 minute', 'EMAIL', true)`, id)
-				if column == "expires_at" { // both tables have it, and agree
+				if column == "expires_at" { // both tables have the column, and must agree
 					if b.allowed(`update @notifications set expires_at = $2::text::timestamptz where id = $1`, id, value) {
 						b.exec(`update @notification_queue set expires_at = $2::text::timestamptz where id = $1`, id, value)
 					}
@@ -251,7 +251,7 @@ func TestOutOfRangeTimestampBlocksNoOtherRow(t *testing.T) {
 	require.NotContains(t, b.logs.written(), "do not match")
 }
 
-// A date of no meaning but "never" is further away than Go can count nanoseconds.
+// A date that stands for "never" is too far in the future for Go to count in nanoseconds.
 func TestAJobThatExpiresInAnotherAgeIsDelivered(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -261,7 +261,8 @@ func TestAJobThatExpiresInAnotherAgeIsDelivered(t *testing.T) {
 	require.Equal(t, 9999, job.ExpiresAt.Year())
 }
 
-// Paced calls go on where the last one ends, and an endpoint is asked for what it has missed since a time that is then taken out.
+// A paced redrive starts where the previous one ends, and enabling an endpoint reads and clears missed_since. Both must
+// tolerate an infinite value.
 func TestInfiniteTimestampIsIgnoredByRedrives(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)

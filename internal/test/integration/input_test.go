@@ -13,7 +13,7 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// doors are all the ways in; a rule that holds at one of them holds at all.
+// doors lists every entry point. A validation rule must apply to all of them.
 func (b *bundle) doors() map[string]func(n notifyq.Notification) error {
 	return map[string]func(n notifyq.Notification) error{
 		"Schedule": func(n notifyq.Notification) error {
@@ -21,10 +21,10 @@ func (b *bundle) doors() map[string]func(n notifyq.Notification) error {
 			return err
 		},
 		"ScheduleMany": func(n notifyq.Notification) error {
-			answers, err := b.client.ScheduleMany(b.t.Context(), []notifyq.Notification{email("valid"), n})
+			results, err := b.client.ScheduleMany(b.t.Context(), []notifyq.Notification{email("valid"), n})
 			require.NoError(b.t, err)
-			require.NoError(b.t, answers[0].Err)
-			return answers[1].Err
+			require.NoError(b.t, results[0].Err)
+			return results[1].Err
 		},
 		"ScheduleTx": func(n notifyq.Notification) (err error) {
 			b.inTx(pgx.ReadCommitted, func(tx pgx.Tx) { _, err = b.client.ScheduleTx(b.t.Context(), tx, n) })
@@ -32,10 +32,10 @@ func (b *bundle) doors() map[string]func(n notifyq.Notification) error {
 		},
 		"ScheduleManyTx": func(n notifyq.Notification) (err error) {
 			b.inTx(pgx.ReadCommitted, func(tx pgx.Tx) {
-				answers, many := b.client.ScheduleManyTx(b.t.Context(), tx, []notifyq.Notification{email("valid"), n})
+				results, many := b.client.ScheduleManyTx(b.t.Context(), tx, []notifyq.Notification{email("valid"), n})
 				require.NoError(b.t, many)
-				require.NoError(b.t, answers[0].Err)
-				err = answers[1].Err
+				require.NoError(b.t, results[0].Err)
+				err = results[1].Err
 			})
 			return err
 		},
@@ -122,7 +122,7 @@ func TestInvalidInputIsRefusedAtEveryDoor(t *testing.T) {
 		},
 		"ExpiresAt": {
 			expiresAt(time.Date(0, 1, 1, 0, 0, 0, 0, time.UTC)),
-			expiresAt(time.Date(9999, 12, 31, 23, 59, 59, 999_999_900, time.UTC)), // it would be stored as of the year 10000
+			expiresAt(time.Date(9999, 12, 31, 23, 59, 59, 999_999_900, time.UTC)), // would be rounded to the year 10000
 			expiresAt(time.Unix(0, 0)),
 		},
 	} {

@@ -12,14 +12,14 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// email is the smallest valid notification.
+// email returns the smallest valid notification.
 func email(key string) notifyq.Notification {
 	return notifyq.Notification{
 		IdempotencyKey: key, Recipient: "u@example.test", Channel: notifyq.ChannelEmail, Payload: []byte(`{}`),
 	}
 }
 
-// emails are n of them.
+// emails returns n minimal notifications.
 func emails(prefix string, n int) []notifyq.Notification {
 	ns := make([]notifyq.Notification, n)
 	for i := range ns {
@@ -56,7 +56,7 @@ func (b *bundle) scheduleMany(n int, edit ...func(*notifyq.Notification)) []uuid
 	return ids
 }
 
-// scheduled stores n and returns the answer.
+// scheduled stores n and returns the result.
 func (b *bundle) scheduled(n notifyq.Notification) notifyq.Scheduled {
 	b.t.Helper()
 	scheduled, err := b.client.Schedule(b.t.Context(), n)
@@ -67,10 +67,10 @@ func (b *bundle) scheduled(n notifyq.Notification) notifyq.Scheduled {
 // scheduleAll stores ns, every one of which must be new, and returns their ids in order.
 func (b *bundle) scheduleAll(ns []notifyq.Notification) []uuid.UUID {
 	b.t.Helper()
-	answers, err := b.client.ScheduleMany(b.t.Context(), ns)
+	results, err := b.client.ScheduleMany(b.t.Context(), ns)
 	require.NoError(b.t, err)
-	ids := make([]uuid.UUID, len(answers))
-	for i, a := range answers {
+	ids := make([]uuid.UUID, len(results))
+	for i, a := range results {
 		require.NoError(b.t, a.Err)
 		require.False(b.t, a.Replayed)
 		ids[i] = a.ID
@@ -129,7 +129,7 @@ func (b *bundle) awaitJob(id uuid.UUID, ok func(notifyq.Job) bool) notifyq.Job {
 	return job
 }
 
-// awaitCount waits until so many jobs are in the given state.
+// awaitCount waits until n jobs are in the given state.
 func (b *bundle) awaitCount(status notifyq.Status, n int) {
 	b.t.Helper()
 	var last int64
@@ -140,7 +140,7 @@ func (b *bundle) awaitCount(status notifyq.Status, n int) {
 	}, patience, poll, "%d jobs %s", n, status)
 }
 
-// hold brings waiting jobs into a worker's hands, without a worker.
+// hold marks waiting jobs as claimed, without a worker.
 func (b *bundle) hold(ids ...uuid.UUID) {
 	b.t.Helper()
 	b.exec(`update @notification_queue set status = 1, attempt_count = 1, claim_token = gen_random_uuid(), locked_by = 'w',
@@ -154,7 +154,7 @@ func (b *bundle) letGo(ids ...uuid.UUID) {
 		locked_at = null, leased_until = null, first_attempt_at = null where id = any($1)`, ids)
 }
 
-// end brings live jobs to an end, without a worker.
+// end moves live jobs to a final status, without a worker.
 func (b *bundle) end(status notifyq.Status, reason string, ids ...uuid.UUID) {
 	b.t.Helper()
 	number := map[notifyq.Status]int{
@@ -171,20 +171,20 @@ func (b *bundle) end(status notifyq.Status, reason string, ids ...uuid.UUID) {
 			reconciliation_granted, nullif($3, ''), 'personal', 'provider-id' from gone`, ids, number, reason, attempts)
 }
 
-// expireLeases lets the claims of jobs run out.
+// expireLeases expires the jobs' leases.
 func (b *bundle) expireLeases(ids ...uuid.UUID) {
 	b.t.Helper()
 	n := b.exec(`update @notification_queue set leased_until = now() - interval '1 second' where id = any($1) and status = 1`, ids)
 	require.EqualValues(b.t, len(ids), n, "every one of them must be claimed")
 }
 
-// crashedClaim is a claim whose worker is gone.
+// crashedClaim is a claim whose worker has crashed.
 type crashedClaim struct {
 	store.Claimed
 	token uuid.UUID
 }
 
-// crash claims up to n jobs of EMAIL as a worker that dies with them. Their leases are live.
+// crash claims up to n EMAIL jobs for a worker that then crashes. Their leases have not expired.
 func (b *bundle) crash(n int) []crashedClaim {
 	b.t.Helper()
 	token := uuid.New()

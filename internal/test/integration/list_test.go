@@ -41,7 +41,7 @@ func walk(t testing.TB, client *notifyq.Client, p notifyq.ListParams, between fu
 	}
 }
 
-// newestFirst are the ids of the jobs for which keep holds.
+// newestFirst returns the IDs of the jobs that satisfy keep.
 func newestFirst(jobs []notifyq.Job, keep func(j notifyq.Job) bool) []uuid.UUID {
 	var ids []uuid.UUID
 	for _, job := range slices.Backward(jobs) {
@@ -52,7 +52,7 @@ func newestFirst(jobs []notifyq.Job, keep func(j notifyq.Job) bool) []uuid.UUID 
 	return ids
 }
 
-// zoo is a few jobs of every tenant, recipient, channel and status, oldest first.
+// zoo creates a few jobs of every tenant, recipient, channel and status, oldest first.
 func (b *bundle) zoo() []notifyq.Job {
 	b.t.Helper()
 	var batch []notifyq.Notification
@@ -114,7 +114,7 @@ func TestListByEveryCombinationOfFilters(t *testing.T) {
 	page, err := b.client.List(t.Context(), notifyq.ListParams{Limit: 1000})
 	require.NoError(t, err)
 	slices.Reverse(jobs)
-	require.Equal(t, jobs, page.Jobs, "a list tells all that Get tells")
+	require.Equal(t, jobs, page.Jobs, "List returns the same fields as Get")
 	require.Empty(t, page.Next)
 }
 
@@ -132,8 +132,8 @@ func TestListWithoutALimitGivesFifty(t *testing.T) {
 	require.Empty(t, page.Next)
 }
 
-// One batch gives all its jobs the same created_at. While they are listed, others come, and some are claimed, sent and
-// cancelled: each that matches all the time is there exactly once.
+// All jobs of a batch have the same created_at. While they are listed, jobs are added, claimed, sent and cancelled.
+// Each job that matches throughout must appear exactly once.
 func TestListMissesAndRepeatsNothingWhileJobsChange(t *testing.T) {
 	t.Parallel()
 	for _, limit := range []int{1, 7, 1000} {
@@ -261,7 +261,8 @@ func TestProviderIDSearchIsPagedButAnUnknownRecipientIsNot(t *testing.T) {
 	}
 }
 
-// A page in which nothing matched must go on where it ended, also when what it read has left the index meanwhile.
+// After a page with no matches, the next one resumes where it ended, even if the scanned rows have since left the
+// index.
 func TestListGoesOnWhereAnEmptyPageEnded(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -362,7 +363,7 @@ func TestListMatchesRecipientsLiterally(t *testing.T) {
 	}
 }
 
-func TestAttemptsTellEveryGeneration(t *testing.T) {
+func TestAttemptsListEveryGeneration(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	n := email("k")

@@ -23,13 +23,13 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-// elsewhere is the schema as another process sees it: another pool, another client, nothing shared in memory.
+// elsewhere returns the schema as another process sees it, with its own pool and client and no shared memory.
 func (b *bundle) elsewhere() *bundle {
 	b.t.Helper()
 	return b.through(b.newPool())
 }
 
-// listening runs a worker that would poll an hour later, and waits until it hears.
+// listening runs a worker that polls once an hour, and waits until it is listening.
 func (b *bundle) listening(p notifyq.Provider, edit ...func(*notifyq.WorkerConfig)) *notifyq.Worker {
 	b.t.Helper()
 	cfg := b.config(p)
@@ -44,7 +44,7 @@ func (b *bundle) listening(p notifyq.Provider, edit ...func(*notifyq.WorkerConfi
 	return worker
 }
 
-// listeningRelay is the same of a relay.
+// listeningRelay is like listening, for a relay.
 func (b *bundle) listeningRelay(p notifyq.Publisher) *runningRelay {
 	b.t.Helper()
 	r := b.relay(p, func(cfg *notifyq.RelayConfig) { cfg.PollInterval = time.Hour })
@@ -52,7 +52,7 @@ func (b *bundle) listeningRelay(p notifyq.Publisher) *runningRelay {
 	return r
 }
 
-// scheduleQuietly commits a job of which nobody is told.
+// scheduleQuietly commits a job without notifying any worker.
 func (b *bundle) scheduleQuietly() (id uuid.UUID) {
 	b.t.Helper()
 	require.NoError(b.t, pgx.BeginFunc(b.t.Context(), b.Pool, func(tx pgx.Tx) error {
@@ -72,7 +72,7 @@ func TestJobOfAnotherProcessStartsWithoutWaitingForAPoll(t *testing.T) {
 	for range 3 {
 		b.await(there.schedule(), notifyq.StatusSent)
 	}
-	refused := newBundle(t) // another schema's worker is none of ours
+	refused := newBundle(t) // a worker of another schema does not count
 	id := refused.scheduleQuietly()
 	b.await(there.schedule(), notifyq.StatusSent)
 	require.Equal(t, notifyq.StatusPending, refused.job(id).Status)
@@ -160,7 +160,7 @@ func TestListenerOfAWorkerServesItsRelayToo(t *testing.T) {
 	}
 }
 
-func TestTransactionThatIsRolledBackWakesNobody(t *testing.T) {
+func TestRolledBackTransactionWakesNoWorker(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	conn, err := pgx.Connect(t.Context(), b.URL)
@@ -186,7 +186,7 @@ func TestTransactionThatIsRolledBackWakesNobody(t *testing.T) {
 	require.ErrorIs(t, b.client.WakeTx(t.Context(), tx), pgx.ErrTxClosed)
 }
 
-// heard lists what was told about the bundle's schema, up to a last kind.
+// heard returns the kinds of notification received for the bundle's schema, up to and including last.
 func (b *bundle) heard(conn *pgx.Conn, last string) (kinds []string) {
 	b.t.Helper()
 	ctx, cancel := context.WithTimeout(b.t.Context(), patience)
@@ -209,7 +209,7 @@ func TestJobScheduledWhileTheListenerWasLostIsFoundAtItsReturn(t *testing.T) {
 	here := b.through(b.newPool(with("application_name", name)))
 	there := b.elsewhere()
 	worker := here.listening(accepting())
-	b.await(there.schedule(), notifyq.StatusSent) // its first looks are over
+	b.await(there.schedule(), notifyq.StatusSent) // its initial polls are done
 	for range 3 {
 		id := there.scheduleQuietly()
 		n := b.exec(`select pg_terminate_backend(pid) from pg_stat_activity where application_name = $1 and query ~ '^(listen |-- ping)'`, name)
@@ -222,7 +222,7 @@ func TestJobScheduledWhileTheListenerWasLostIsFoundAtItsReturn(t *testing.T) {
 	require.Equal(t, "database error 57P01", b.logs.await(t, "listener.lost").attrs["error"])
 }
 
-// muffled is a connection through a pooler that has the server's notifications for somebody else.
+// muffled simulates a pooler that passes the server's notifications to another client.
 type muffled struct {
 	net.Conn
 	part, whole []byte // of messages
@@ -257,7 +257,7 @@ func TestWorkerPollsWhenNotificationsAreLost(t *testing.T) {
 	name := "deaf-" + b.Schema
 	pool := b.newPool(func(cfg *pgxpool.Config) {
 		cfg.ConnConfig.RuntimeParams["application_name"] = name
-		cfg.ConnConfig.TLSConfig, cfg.ConnConfig.Fallbacks = nil, nil // it reads the messages, and nothing before them
+		cfg.ConnConfig.TLSConfig, cfg.ConnConfig.Fallbacks = nil, nil // muffled parses protocol messages, so no TLS negotiation may precede them
 		dial := cfg.ConnConfig.DialFunc
 		cfg.ConnConfig.DialFunc = func(ctx context.Context, network, address string) (net.Conn, error) {
 			conn, err := dial(ctx, network, address)
@@ -308,14 +308,14 @@ func TestStormOfNotificationsLeadsToFewClaims(t *testing.T) {
 	before, began := counted.n.Load(), time.Now()
 	require.Positive(t, before)
 	b.exec(`do $$ begin for i in 1..10000 loop perform pg_notify('notifyq', '` + b.Schema + ` jobs'); commit; end loop; end $$`)
-	b.await(b.elsewhere().schedule(), notifyq.StatusSent) // is not lost among them
+	b.await(b.elsewhere().schedule(), notifyq.StatusSent) // the job is not missed among the notifications
 	made := counted.n.Load() - before
 	t.Logf("%d claims in %v", made, time.Since(began))
 	require.Positive(t, made)
 	require.LessOrEqual(t, made, int64(time.Since(began)/(10*time.Millisecond))+5)
 }
 
-// The connection to listen on is made as those of the pool, whose hooks bring credentials and settings.
+// The listener connects through the pool's hooks, which supply credentials and settings.
 func TestListenerConnectsAsThePoolDoes(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -343,7 +343,7 @@ func TestListenerConnectsAsThePoolDoes(t *testing.T) {
 	b.await(b.elsewhere().schedule(), notifyq.StatusSent)
 }
 
-// A hook of the pool's that does not end must not keep Run.
+// A pool hook that hangs must not keep Run from returning.
 func TestStopDoesNotWaitForAListenerThatConnects(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -387,7 +387,7 @@ func TestPollOnlyOpensNoConnectionToListenOn(t *testing.T) {
 	require.NoError(t, err)
 	b.startRun(worker.Run)
 	r := here.relay(acknowledging(), func(cfg *notifyq.RelayConfig) { cfg.PollOnly = true })
-	for range 5 { // it is there as soon as the worker has claimed, in the other tests
+	for range 5 { // in the other tests, the listener has connected by the first claim
 		b.await(b.elsewhere().schedule(), notifyq.StatusSent)
 		require.Zero(t, listeners())
 	}
@@ -399,12 +399,12 @@ func TestPollOnlyOpensNoConnectionToListenOn(t *testing.T) {
 	requireInvalid(t, err, "Relay")
 }
 
-// Transaction ids run out, and each is a record in the WAL: a worker that only waits takes none.
+// Transaction IDs are finite and each adds a WAL record, so an idle worker must use none.
 func TestListeningWorkerTakesNoTransactionIDs(t *testing.T) {
 	t.Parallel()
 	server := dbtest.NewServer(t)
 	b := bundleOn(t, server.New(t))
-	b.exec(`alter system set autovacuum = off`) // which takes some too
+	b.exec(`alter system set autovacuum = off`) // autovacuum uses transaction IDs too
 	b.exec(`select pg_reload_conf()`)
 	require.Eventually(t, func() bool { return one[string](b, `show autovacuum`) == "off" }, patience, poll)
 	next := func() string { return one[string](b, `select pg_snapshot_xmax(pg_current_snapshot())::text`) }

@@ -13,7 +13,7 @@ import (
 // claimAll claims what is due, under one token.
 func (b *bundle) claimAll(n int) ([]store.Claimed, uuid.UUID) {
 	b.t.Helper()
-	b.store.SetHints(store.HintsOn) // or rows have no place, with NOTIFYQ_TEST_HINTS=off
+	b.store.SetHints(store.HintsOn) // otherwise rows have no ctid under NOTIFYQ_TEST_HINTS=off
 	token := uuid.New()
 	probes := []store.Range{{Priority: 3, Limit: n}, {Priority: 2, Limit: n}, {Priority: 1, Limit: n}}
 	jobs, err := b.store.Claim(b.t.Context(), b.Pool, store.Claimant{Worker: "w", Token: token, Lease: time.Minute},
@@ -23,7 +23,7 @@ func (b *bundle) claimAll(n int) ([]store.Claimed, uuid.UUID) {
 	return jobs, token
 }
 
-// Where a claim left its row is only a hint: whatever stands there, the right row is ended, and no other.
+// The ctid from a claim is only a hint: whatever row is there now, only the right row is updated.
 func TestRecordFindsRowsThatAreNotWhereTheirClaimsLeftThem(t *testing.T) {
 	t.Parallel()
 	for name, mislead := range map[string]func(b *bundle, jobs []store.Claimed){
@@ -64,9 +64,8 @@ func TestRecordFindsRowsThatAreNotWhereTheirClaimsLeftThem(t *testing.T) {
 	}
 }
 
-// A job whose place is known and wrong, beside one whose place is unknown: the one that is found by id first is not taken
-// for the other.
-func TestRecordCountsThoseFoundByPlaceApart(t *testing.T) {
+// One job has a wrong ctid and another has none. The two are found by ID and must not be confused.
+func TestRecordCountsCTIDHitsSeparately(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	b.scheduleMany(3)
@@ -82,7 +81,7 @@ func TestRecordCountsThoseFoundByPlaceApart(t *testing.T) {
 	require.Len(t, done, 3)
 }
 
-func TestRecordByPlaceIsFencedByTheToken(t *testing.T) {
+func TestRecordByCTIDIsFencedByTheToken(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	b.scheduleMany(2)
@@ -95,8 +94,8 @@ func TestRecordByPlaceIsFencedByTheToken(t *testing.T) {
 	require.Equal(t, 1, one[int](b, `select count(*)::int from @notification_queue`))
 }
 
-// What was written by place before the second statement failed is not lost, and what it was to write is tried again.
-func TestRecordThatFailsInItsSecondPartTellsSo(t *testing.T) {
+// If the second statement fails, the rows already written by ctid are kept and the rest are retried.
+func TestRecordReportsAFailureOfItsSecondStatement(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	b.scheduleMany(2)

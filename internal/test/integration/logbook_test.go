@@ -13,13 +13,13 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// logBook keeps what was logged and lets a test wait for it.
+// logBook records log entries and lets a test wait for them.
 type logBook struct {
 	mu      sync.Mutex
 	entries []logEntry
 	text    bytes.Buffer
 	json    slog.Handler
-	added   chan struct{} // closed with every entry
+	added   chan struct{} // closed whenever an entry is added
 }
 
 type logEntry struct {
@@ -79,7 +79,7 @@ func (l *logBook) awaitMatch(t testing.TB, event string, ok func(logEntry) bool)
 	}
 }
 
-// written is everything as JSON lines.
+// written returns all entries as JSON lines.
 func (l *logBook) written() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -15,13 +15,13 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// Section 17: each event tells which worker, job and attempt, and how long it took.
+// Section 17: each event includes the worker, job, attempt and duration.
 func TestEventsOfAJobAreLoggedWithTheirAttributes(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	var sent, refused, dead uuid.UUID
 	c := newCourier(nil)
-	c.answer = func(_ context.Context, d notifyq.Delivery) error {
+	c.respond = func(_ context.Context, d notifyq.Delivery) error {
 		switch d.Key {
 		case refused:
 			return notifyq.Permanent(errNo)
@@ -42,7 +42,7 @@ func TestEventsOfAJobAreLoggedWithTheirAttributes(t *testing.T) {
 		attempt int
 		level   slog.Level
 	}{
-		{"job.sent", sent, 1, slog.LevelDebug}, // at 40,000 a second it would be the load
+		{"job.sent", sent, 1, slog.LevelDebug}, // too costly at 40,000 a second
 		{"job.fail", refused, 1, slog.LevelWarn},
 		{"job.retry", dead, 1, slog.LevelInfo},
 		{"job.dead_letter", dead, 2, slog.LevelWarn},
@@ -64,7 +64,7 @@ func TestEventsOfAJobAreLoggedWithTheirAttributes(t *testing.T) {
 func TestRecoveryAndLossAreLogged(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
-	c, answers := held()
+	c, results := held()
 	cfg := b.config(c)
 	cfg.ID, cfg.Concurrency, cfg.BatchSize = "late", 1, 1
 	id := b.schedule(withAttempts(1))
@@ -74,7 +74,7 @@ func TestRecoveryAndLossAreLogged(t *testing.T) {
 	recovered := b.logs.await(t, "jobs.recovered")
 	require.EqualValues(t, 1, recovered.attrs["requeued"])
 	require.EqualValues(t, 0, recovered.attrs["deadLettered"])
-	answerAll(t, answers, 1, nil)
+	respondAll(t, results, 1, nil)
 	lost := b.logs.awaitJob(t, "job.claim_lost", id)
 	require.Equal(t, "late", lost.attrs["workerId"])
 	require.EqualValues(t, 1, lost.attrs["attempt"])
@@ -83,7 +83,7 @@ func TestRecoveryAndLossAreLogged(t *testing.T) {
 	dead := b.logs.awaitJob(t, "job.dead_letter", id)
 	require.Equal(t, notifyq.ReasonLeaseExpired, dead.attrs["reason"])
 	require.EqualValues(t, 2, dead.attrs["attempt"])
-	answerAll(t, answers, 1, nil)
+	respondAll(t, results, 1, nil)
 }
 
 func TestUnreachableDatabaseIsLoggedWithoutItsPassword(t *testing.T) {
@@ -143,7 +143,7 @@ func TestLogsHoldNothingPersonal(t *testing.T) {
 		return notifyq.Receipt{ProviderID: canary}, nil
 	})
 	// Database errors quote the row.
-	mend := []func(){
+	fix := []func(){
 		b.sabotage("notification_outcomes", "insert", "new.status = 2", "53100"),
 		b.sabotage("notification_attempts", "insert", "new.class = 'permanent' and new.error is not null", "22001"),
 		b.sabotage("notification_queue", "update", "new.status = 1 and new.attempt_count = 1", "57014"),
@@ -154,9 +154,9 @@ func TestLogsHoldNothingPersonal(t *testing.T) {
 	cfg.Providers["SMS"] = cfg.Providers["EMAIL"]
 	w := b.start(cfg)
 	b.logs.await(t, "worker.poll_failed")
-	mend[2]()
+	fix[2]()
 	b.logs.await(t, "worker.record_failed")
-	mend[0]()
+	fix[0]()
 	for id := range jobs {
 		b.awaitJob(id, func(j notifyq.Job) bool { return j.Status.Terminal() })
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-func TestScheduleSaysThatTheMigrationsAreMissing(t *testing.T) {
+func TestScheduleReportsMissingMigrations(t *testing.T) {
 	t.Parallel()
 	client, err := notifyq.NewClient(dbtest.New(t).Pool, notifyq.ClientConfig{Schema: "nowhere"})
 	require.NoError(t, err)

@@ -16,8 +16,8 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-// The model is what the state machine and the fence say of each job; the store is what it is compared with, as a whole,
-// after each of any steps in any order.
+// The model gives each job's expected state under the state machine and fencing rules. The whole store is compared with
+// it after each step of a random sequence.
 
 // modelRow is one job, as modelSQL reads it.
 type modelRow struct {
@@ -26,7 +26,7 @@ type modelRow struct {
 	Max      int16
 	Granted  bool
 	Redrives int32
-	Token    uuid.UUID // the live one
+	Token    uuid.UUID // the current token
 	Reason   string
 	Error    string
 	Provider string
@@ -50,7 +50,7 @@ const modelSQL = `
 type modelJob struct {
 	modelRow
 	parked    bool
-	asked     int16 // max attempts as asked for
+	asked     int16 // the requested max attempts
 	due       bool
 	begun     bool // started_at
 	leaseOver bool
@@ -58,12 +58,12 @@ type modelJob struct {
 	events    int
 }
 
-// modelClaim is what some worker believes to hold, rightly or not.
+// modelClaim is a claim that a worker believes it holds, rightly or not.
 type modelClaim struct {
 	id       uuid.UUID
 	token    uuid.UUID
 	last     bool  // it was the job's last attempt when it was claimed
-	redrives int32 // of the job, then
+	redrives int32 // the job's count at the time of the claim
 }
 
 const leaseGone = "the claim expired before an outcome was recorded"
@@ -349,7 +349,7 @@ func (m *model) settle(r *rapid.T) {
 	}
 	done, err := m.b.store.Record(m.ctx, m.b.Pool, batch)
 	require.NoError(r, err)
-	require.ElementsMatch(r, live, done, "who has lost the claim changes nothing, and is told")
+	require.ElementsMatch(r, live, done, "only live claims are applied and reported")
 }
 
 func (m *model) deferClaim(r *rapid.T) {

@@ -22,7 +22,7 @@ var queryModes = []pgx.QueryExecMode{
 	pgx.QueryExecModeExec, pgx.QueryExecModeSimpleProtocol,
 }
 
-// A pooler in transaction mode dictates the query mode, so that everything has to work in each.
+// A pooler in transaction mode dictates the query mode, so everything must work in every mode.
 func TestEveryQueryModeWorks(t *testing.T) {
 	t.Parallel()
 	for _, mode := range queryModes {
@@ -57,10 +57,10 @@ func (b *bundle) liveThroughEverything(pool *pgxpool.Pool) {
 	require.NoError(b.t, err)
 	require.Equal(b.t, []notifyq.Job{job}, page.Jobs)
 
-	answers, err := b.client.ScheduleMany(ctx, emails("many", 30))
+	results, err := b.client.ScheduleMany(ctx, emails("many", 30))
 	require.NoError(b.t, err)
-	ids := make([]uuid.UUID, len(answers))
-	for i, a := range answers {
+	ids := make([]uuid.UUID, len(results))
+	for i, a := range results {
 		require.NoError(b.t, a.Err)
 		ids[i] = a.ID
 	}
@@ -127,7 +127,7 @@ func (b *bundle) liveThroughEverything(pool *pgxpool.Pool) {
 	require.NoError(b.t, err)
 	require.Equal(b.t, notifyq.Redriven{Retried: 1}, done)
 	for i, what := range map[int]string{1: "cancel  ", 2: "redrive  ", 3: "redrive_many ann "} {
-		require.Equal(b.t, []string{what}, b.told(b.client, ids[i]))
+		require.Equal(b.t, []string{what}, b.auditTrail(b.client, ids[i]))
 	}
 	events, err := b.client.JobEvents(ctx, ids[3])
 	require.NoError(b.t, err)
@@ -135,7 +135,7 @@ func (b *bundle) liveThroughEverything(pool *pgxpool.Pool) {
 	shown, err := b.client.Reveal(ctx, first.ID, notifyq.Operation{Actor: "o'a", Reason: `\"`})
 	require.NoError(b.t, err)
 	require.Equal(b.t, string(n.Payload), string(shown.Payload))
-	require.Equal(b.t, []string{`reveal o'a \"`}, b.told(b.client, first.ID))
+	require.Equal(b.t, []string{`reveal o'a \"`}, b.auditTrail(b.client, first.ID))
 	stats, err := b.client.Stats(ctx)
 	require.NoError(b.t, err)
 	require.Equal(b.t, map[notifyq.Status]int64{
@@ -150,7 +150,7 @@ func (b *bundle) liveThroughEverything(pool *pgxpool.Pool) {
 	}
 }
 
-// The schema's tables, and no look-alikes, whatever search_path says.
+// Statements use the schema's tables, not others of the same name, regardless of search_path.
 func TestSearchPathDoesNotMatter(t *testing.T) {
 	t.Parallel()
 	for name, path := range map[string]func(decoy string) string{

@@ -13,7 +13,8 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// For the empty tenant there is no index, so its pages may read others' jobs. Their cursors say when it was, but not to the moment.
+// The empty tenant has no index, so its pages may scan other tenants' jobs. Cursors then reveal only an approximate
+// time.
 func TestSystemDefaultTenantCursorRevealsNoOtherJob(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -48,7 +49,7 @@ func TestSystemDefaultTenantCursorRevealsNoOtherJob(t *testing.T) {
 	}
 }
 
-// A recipient may have got much mail of which one failed, or may be one of many whose mail did.
+// A recipient may have one failure among many mails, or be one of many recipients with failures.
 func TestSystemRedriveOfARecipientFindsOneAmongMany(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -74,7 +75,7 @@ func TestSystemRedriveOfARecipientFindsOneAmongMany(t *testing.T) {
 	}
 }
 
-// cursorID is the id in a cursor.
+// cursorID returns the ID in a cursor.
 func cursorID(t *testing.T, cursor string) uuid.UUID {
 	t.Helper()
 	raw, err := base64.RawURLEncoding.DecodeString(cursor)

@@ -13,7 +13,7 @@ import (
 
 // Tenants share the tables here, and one of them has more jobs than a page reads.
 
-// crowd gives a tenant that many jobs to u@example.test, of which half have failed.
+// crowd gives a tenant the given number of jobs to u@example.test, half of them failed.
 func (b *bundle) crowd(tenant string, jobs int) {
 	b.t.Helper()
 	for from := 0; from < jobs; from += 9000 {
@@ -25,8 +25,8 @@ func (b *bundle) crowd(tenant string, jobs int) {
 	}
 }
 
-// An answer about a tenant's own jobs neither names nor counts another one's: not the time of their last mail to the same address either.
-func TestListsTellNothingOfOtherTenants(t *testing.T) {
+// A tenant's results must not name or count another tenant's jobs, or reveal when it last mailed the same address.
+func TestListsRevealNothingAboutOtherTenants(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	b.crowd("crowd", 12_000)
@@ -55,7 +55,7 @@ func TestListsTellNothingOfOtherTenants(t *testing.T) {
 	require.False(t, stats.Estimated)
 }
 
-// Each batch of an erasure goes on where the one before ended. It reads a job some six times.
+// Each batch of an erasure resumes where the previous one ended. It reads a job about six times.
 func TestErasureReadsEachJobAFewTimes(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -70,7 +70,7 @@ func TestErasureReadsEachJobAFewTimes(t *testing.T) {
 	erased, err := b.newClient(pool, notifyq.ClientConfig{}).EraseRecipient(t.Context(), "u@example.test")
 	require.NoError(t, err)
 	require.Equal(t, notifyq.Erased{Erased: jobs}, erased)
-	pool.Close() // a session tells what it read at its end
+	pool.Close() // a session flushes its statistics when it ends
 	require.Eventually(t, func() bool {
 		return b.count(`pg_stat_activity where application_name = $1`, b.Schema) == 0 && read() > before+jobs
 	}, patience, poll)

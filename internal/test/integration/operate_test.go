@@ -36,10 +36,10 @@ func TestCancelEndsAPendingJobOnce(t *testing.T) {
 	require.NoError(t, err, "it is safe to repeat")
 	require.Equal(t, job, again)
 	require.Equal(t, []string{"cancel ann wrong text " + id.String()}, b.operations())
-	require.Zero(t, b.count("@outbox_events"), "whoever cancelled it knows")
+	require.Zero(t, b.count("@outbox_events"), "cancelling writes no event")
 }
 
-// operations are the rows of the audit table, oldest first.
+// operations returns the rows of the audit table, oldest first.
 func (b *bundle) operations() []string {
 	b.t.Helper()
 	return one[[]string](b, `select coalesce(array_agg(concat_ws(' ', what, nullif(tenant, ''), channel, nullif(actor, ''),
@@ -64,7 +64,7 @@ func TestCancelRefusesWhatIsNoLongerPending(t *testing.T) {
 	require.Empty(t, b.operations())
 }
 
-// A worker hands the job back between the statement that could not cancel it and the one that reads it.
+// A worker releases the job between the failed cancel statement and the one that reads the job.
 func TestCancelNeverRefusesAPendingJob(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -88,7 +88,7 @@ func TestCancelTxFollowsItsTransaction(t *testing.T) {
 	require.Equal(t, notifyq.StatusCancelled, job.Status)
 	require.Equal(t, notifyq.StatusPending, b.job(ids[0]).Status)
 
-	// A worker passes by the row that the transaction holds, and comes back to it when that rolled back.
+	// A worker skips the row that the transaction has locked, and claims it after the rollback.
 	delivered := make(chan uuid.UUID, len(ids))
 	w := b.run(provider(func(d notifyq.Delivery) error {
 		delivered <- d.Key
@@ -265,7 +265,7 @@ func TestConcurrentRedrivesOfOneJobHaveOneWinner(t *testing.T) {
 	require.Equal(t, 1, b.job(id).RedriveCount)
 }
 
-// dead are n dead-lettered jobs, oldest first.
+// dead creates n dead-lettered jobs, oldest first.
 func (b *bundle) dead(prefix string, n int, change func(i int, n *notifyq.Notification)) []uuid.UUID {
 	b.t.Helper()
 	ns := emails(prefix, n)
@@ -279,7 +279,7 @@ func (b *bundle) dead(prefix string, n int, change func(i int, n *notifyq.Notifi
 	return ids
 }
 
-// redriven are the ids of the jobs that were, in the order of their due times.
+// redriven returns the IDs of the redriven jobs, ordered by due time.
 func (b *bundle) redriven() []uuid.UUID {
 	b.t.Helper()
 	return one[[]uuid.UUID](b, `select coalesce(array_agg(id order by next_attempt_at, id), '{}') from @notification_queue where redrive_count > 0`)
@@ -485,7 +485,7 @@ func TestErrorsOfTheDatabaseAreDescribedNotQuoted(t *testing.T) {
 	}
 }
 
-// jobInEachState makes one job of every state, by the worker's and the operators' own means.
+// jobInEachState creates one job in every state, through the worker and the operator calls.
 func jobInEachState(b *bundle) map[notifyq.Status]uuid.UUID {
 	jobs := map[notifyq.Status]uuid.UUID{}
 	jobs[notifyq.StatusSent] = b.schedule()

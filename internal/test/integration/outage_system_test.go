@@ -16,44 +16,44 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-// On a server of its own.
+// Uses a private server.
 func TestSystemWorkerSurvivesDatabaseRestart(t *testing.T) {
 	t.Parallel()
 	server := dbtest.NewServer(t)
 	b := bundleOn(t, server.New(t))
-	c, answers := held()
+	c, results := held()
 	cfg := b.config(c)
 	cfg.Concurrency = 20
 
-	// The database is not there when the worker starts.
+	// The database is down when the worker starts.
 	first := b.schedule()
 	server.Stop(t)
 	w := b.start(cfg)
 	b.logs.await(t, "worker.database_away")
 	server.Restart(t)
 	c.next(t)
-	answerAll(t, answers, 1, nil)
+	respondAll(t, results, 1, nil)
 	b.await(first, notifyq.StatusSent)
 
-	// It crashes while deliveries run and comes back within their lease: what ended meanwhile is kept and written.
+	// It crashes during deliveries and returns within their lease: outcomes from the outage are kept and written.
 	ids := b.scheduleMany(20)
 	for range ids {
 		c.next(t)
 	}
 	server.Crash(t)
-	answerAll(t, answers, len(ids)/2, nil)
+	respondAll(t, results, len(ids)/2, nil)
 	b.logs.await(t, "worker.record_failed")
 	server.Restart(t)
-	answerAll(t, answers, len(ids)/2, nil)
+	respondAll(t, results, len(ids)/2, nil)
 	b.awaitCount(notifyq.StatusSent, len(ids)+1)
 	requireOnce(t, c, append(ids, first))
 	b.logs.await(t, "worker.record_recovered")
 	require.NoError(t, w.stop())
 	require.Empty(t, b.logs.matching("jobs.recovered", nil))
 
-	// It stays away for longer than the leases: whoever comes first, the outcome or recovery, has it, and a repetition
-	// goes under the same key.
-	c, answers = held()
+	// It stays down for longer than the leases. Either the outcome or recovery wins, and a repeated delivery uses the
+	// same key.
+	c, results = held()
 	cfg = b.config(c)
 	cfg.Concurrency, cfg.Lease = 20, time.Second
 	cfg.Providers["EMAIL"] = notifyq.ProviderConfig{Provider: c, Timeout: 900 * time.Millisecond}
@@ -63,7 +63,7 @@ func TestSystemWorkerSurvivesDatabaseRestart(t *testing.T) {
 		c.next(t)
 	}
 	server.Stop(t)
-	close(answers)
+	close(results)
 	<-time.After(1200 * time.Millisecond) // the lease
 	server.Restart(t)
 	for _, id := range ids {
@@ -72,13 +72,13 @@ func TestSystemWorkerSurvivesDatabaseRestart(t *testing.T) {
 	}
 }
 
-// Packets vanish, and no connection is cut. A call gets a quarter of the lease; after that the worker knows, and what it
-// holds is still its own when there is an answer again.
+// Packets are dropped, but no connection is closed. A call times out after a quarter of the lease, so the worker
+// notices and still holds its claims when the database responds again.
 func TestSystemWorkerSurvivesNetworkBlackHole(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	proxy := dbtest.NewProxy(t, b.URL)
-	c, answers := held()
+	c, results := held()
 	cfg := b.config(c)
 	cfg.Lease = 12 * time.Second
 	ids := b.scheduleMany(1)
@@ -86,7 +86,7 @@ func TestSystemWorkerSurvivesNetworkBlackHole(t *testing.T) {
 	c.next(t)
 
 	lighten := proxy.Darken()
-	close(answers)
+	close(results)
 	b.logs.await(t, "worker.poll_failed")
 	b.logs.await(t, "worker.record_failed")
 	require.Equal(t, 1, b.count(`@notification_queue where leased_until > now()`), "the worker notices before the lease expires")
@@ -98,8 +98,8 @@ func TestSystemWorkerSurvivesNetworkBlackHole(t *testing.T) {
 	requireOnce(t, c, ids)
 }
 
-// A connection that is asked for while packets vanish is never made. The worker has two, and pgx alone would wait for
-// each of them for two minutes, whatever the network does meanwhile.
+// A dial that starts while packets are dropped never completes. The worker has two connections, and pgx by itself would
+// wait two minutes for each, even if the network recovers.
 func TestSystemHungDialTimesOut(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)

@@ -58,15 +58,14 @@ func TestRefusedCredentialsAreNotWaitedFor(t *testing.T) {
 	require.NotErrorIs(t, err, notifyq.ErrSchema)
 }
 
-// What was delivered and can't be recorded is kept under its lease, nothing more is claimed, and nothing is sent
-// again.
+// A delivered job whose outcome cannot be recorded keeps its lease. Nothing more is claimed, and nothing is sent again.
 func TestOutcomesThatCannotBeWrittenAreKept(t *testing.T) {
 	t.Parallel()
 	for _, code := range []string{"53100", "57014", "40P01", "40001"} {
 		t.Run(code, func(t *testing.T) {
 			t.Parallel()
 			b := newBundle(t)
-			mend := b.sabotage("notification_outcomes", "insert", "true", code)
+			fix := b.sabotage("notification_outcomes", "insert", "true", code)
 			ids := b.scheduleMany(3)
 			c := accepting()
 			cfg := b.config(c)
@@ -82,14 +81,14 @@ func TestOutcomesThatCannotBeWrittenAreKept(t *testing.T) {
 				return one[time.Time](b, `select min(leased_until) from @notification_queue where status = 1`)
 			}
 			first := leases()
-			require.Eventually(t, func() bool { // longer than the lease, which is renewed all the time
+			require.Eventually(t, func() bool { // longer than the lease, which keeps being renewed
 				return one[bool](b, `select now() > $1`, first) && one[bool](b, `select now() < $1`, leases())
 			}, patience, poll)
 			later := b.schedule()
 			renewed := leases()
 			require.Eventually(t, func() bool { return leases().After(renewed) }, patience, poll)
 			require.Equal(t, notifyq.StatusPending, b.job(later).Status, "claiming pauses")
-			mend()
+			fix()
 			b.awaitCount(notifyq.StatusSent, len(ids)+1)
 			requireOnce(t, c, append(ids, later))
 			b.logs.await(t, "worker.record_recovered")
@@ -107,12 +106,12 @@ func (b *bundle) blockRecords(id uuid.UUID) (release func()) {
 	return func() { require.NoError(b.t, tx.Rollback(b.t.Context())) }
 }
 
-// A batch is written as a whole. A row that can't be stored must not sink the others.
+// A batch is written atomically. A row that cannot be stored must not fail the others.
 func TestRowThatCannotBeStoredDoesNotSinkItsBatch(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		condition string
-		mends     bool // without its text it can be stored
+		fixable   bool // the row can be stored without its text
 	}{
 		"because of its text": {"new.id = '%s' and new.provider_id is not null", true},
 		"whatever it says":    {"new.id = '%s'", false},
@@ -120,34 +119,34 @@ func TestRowThatCannotBeStoredDoesNotSinkItsBatch(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			b := newBundle(t)
-			p, answers := held()
+			p, results := held()
 			cfg := b.config(p)
 			cfg.Concurrency = 8
 			ids := b.scheduleMany(8)
 			bad := ids[5]
-			mend := b.sabotage("notification_outcomes", "insert", fmt.Sprintf(c.condition, bad), "22001")
+			fix := b.sabotage("notification_outcomes", "insert", fmt.Sprintf(c.condition, bad), "22001")
 			b.start(cfg)
 			for range ids {
 				p.next(t)
 			}
-			// Every row of theirs is held until all have answered, so that they are in few batches.
+			// All their rows are locked until every call has returned, so that the outcomes form few batches.
 			release := b.blockRecords(ids[0])
-			answerAll(t, answers, len(ids), nil)
+			respondAll(t, results, len(ids), nil)
 			release()
 			for _, id := range ids {
 				if id != bad {
 					require.NotEmpty(t, b.await(id, notifyq.StatusSent).ProviderID)
 				}
 			}
-			if c.mends {
+			if c.fixable {
 				require.Empty(t, b.await(bad, notifyq.StatusSent).ProviderID)
 			} else {
 				b.logs.awaitJob(t, "worker.record_refused", bad)
 				require.Equal(t, notifyq.StatusProcessing, b.job(bad).Status, "it is left to its lease")
-				mend()
+				fix()
 				b.expireLeases(bad)
 				p.next(t)
-				answerAll(t, answers, 1, nil)
+				respondAll(t, results, 1, nil)
 				b.await(bad, notifyq.StatusSent)
 			}
 		})
@@ -181,7 +180,7 @@ func TestIsolationLevelOfTheRoleDoesNotMatter(t *testing.T) {
 	}
 }
 
-// Claims, records, recovery, bulk redrives and cancels take the same rows all the time.
+// Claims, outcome writes, recovery, bulk redrives and cancels constantly compete for the same rows.
 func TestBulkWorkAndClaimsDoNotDeadlock(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -238,8 +237,8 @@ func TestBulkWorkAndClaimsDoNotDeadlock(t *testing.T) {
 	}
 }
 
-// While a snapshot is held nobody can clean up what was claimed, and a claim that walked it each time would read the
-// square of the jobs. The index's own count of entries read tells.
+// A held snapshot prevents the cleanup of claimed rows, so claims that rescanned them would take quadratic time. The
+// index's count of entries read detects that.
 func TestHeldSnapshotDoesNotMakeClaimsWalkTheDead(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -256,7 +255,7 @@ func TestHeldSnapshotDoesNotMakeClaimsWalkTheDead(t *testing.T) {
 	require.Eventually(t, func() bool { // not by Stats, which reads that index too
 		return one[int64](b, `select count(*) from @notification_outcomes`) == jobs
 	}, patience, 10*poll)
-	require.NoError(t, w.stop()) // which makes its connections report what they counted
+	require.NoError(t, w.stop()) // makes its connections flush their statistics
 	var read int64
 	require.Eventually(t, func() bool {
 		read = one[int64](b, `select idx_tup_read from pg_stat_user_indexes where schemaname = $1 and indexrelname = 'notification_queue_due'`, b.Schema)
@@ -266,7 +265,7 @@ func TestHeldSnapshotDoesNotMakeClaimsWalkTheDead(t *testing.T) {
 	require.Less(t, read, int64(jobs/batch*jobs/2/4), "a quarter of the square")
 }
 
-func TestStatsTellOfAHeldSnapshot(t *testing.T) {
+func TestStatsReportAHeldSnapshot(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	old, err := b.Pool.BeginTx(t.Context(), pgx.TxOptions{IsoLevel: pgx.RepeatableRead})
@@ -279,7 +278,7 @@ func TestStatsTellOfAHeldSnapshot(t *testing.T) {
 		_, err := b.client.Cancel(t.Context(), id, notifyq.Operation{})
 		require.NoError(t, err)
 	}
-	require.Eventually(t, func() bool { // the server counts with some delay
+	require.Eventually(t, func() bool { // the server's statistics lag
 		stats, err := b.client.Stats(t.Context())
 		require.NoError(t, err)
 		return stats.SnapshotAge >= jobs && stats.DeadRows >= jobs

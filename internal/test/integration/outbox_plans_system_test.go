@@ -17,7 +17,7 @@ import (
 	"github.com/notifyq/notifyq/migrate"
 )
 
-// planTracer explains each query of the outbox just before it runs, on its connection, and so with all that was set there.
+// planTracer explains each outbox query just before it runs, on the same connection and so with the same settings.
 type planTracer struct {
 	mu    sync.Mutex
 	plans []dbtest.Plan
@@ -49,9 +49,9 @@ func (p *planTracer) all(t *testing.T) []dbtest.Plan {
 	return p.plans
 }
 
-// drainedOutbox is an outbox that was drained, vacuumed and filled again before the next ANALYZE: half of it is pending, a
-// quarter published, and a quarter parked, of which one in a hundred for the endpoint 'few'. What was left tells the
-// planner that there is next to nothing, and that all of it belongs to one endpoint.
+// drainedOutbox creates an outbox that was drained, vacuumed and refilled before the next ANALYZE. Half is pending, a
+// quarter published and a quarter parked, 1% of that for the endpoint 'few'. The stale statistics describe a nearly
+// empty table with a single endpoint.
 func drainedOutbox(t *testing.T) (url string) {
 	t.Helper()
 	url = dbtest.NewDatabase(t)
@@ -76,8 +76,7 @@ func drainedOutbox(t *testing.T) (url string) {
 	return url
 }
 
-// What operators ask for is found by its index, however much there is of everything else, and however little the planner
-// knows of it.
+// Operator queries use their indexes, however many other rows there are and however stale the statistics.
 func TestSystemEventRedrivesUseOutboxIndexes(t *testing.T) {
 	t.Parallel()
 	url := drainedOutbox(t)

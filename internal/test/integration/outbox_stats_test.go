@@ -17,7 +17,7 @@ func (b *bundle) outbox() notifyq.OutboxStats {
 	return stats.Outbox
 }
 
-// pending stores n events that are due, were made some time ago, and have failed so often.
+// pending stores n due events with the given age and failure count.
 func (b *bundle) pending(n int, made string, failures int) []uuid.UUID {
 	b.t.Helper()
 	return one[[]uuid.UUID](b, `with made as (
@@ -27,7 +27,7 @@ func (b *bundle) pending(n int, made string, failures int) []uuid.UUID {
 		select array_agg(id order by id) from made`, n, made, failures)
 }
 
-// sinceTime wants a duration to be the age of what a query returns, by the database's clock.
+// sinceTime requires a duration to match the age, by the database's clock, of the time that a query returns.
 func (b *bundle) sinceTime(read func() time.Duration, query string, args ...any) {
 	b.t.Helper()
 	age := func() time.Duration {
@@ -139,7 +139,7 @@ func TestOldestPendingCountsWhateverAnEventWaitsFor(t *testing.T) {
 	}
 }
 
-// A redrive at a pace spreads events that were made long ago over the time to come.
+// A paced redrive spreads old events over the future.
 func TestOldestPendingCountsWhatWasRedriven(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)

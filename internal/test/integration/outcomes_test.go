@@ -9,7 +9,7 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// total adds up what Outcomes tells of a channel: a test may run over the end of a minute.
+// total sums a channel's Outcomes, because a test may cross a minute boundary.
 func (b *bundle) total(channel notifyq.Channel) (all notifyq.Outcomes) {
 	b.t.Helper()
 	steps, err := b.client.Outcomes(b.t.Context(), notifyq.OutcomesParams{Channel: channel})
@@ -25,12 +25,12 @@ func (b *bundle) total(channel notifyq.Channel) (all notifyq.Outcomes) {
 	return all
 }
 
-// What a worker has counted is written by its end, and another one's is added.
-func TestOutcomesTellHowDeliveriesEndedAndHowLateTheyStarted(t *testing.T) {
+// A worker writes its counts before it exits, and another worker's counts are added to them.
+func TestOutcomesReportResultsAndStartDelays(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
-	answers := map[string]error{`"permanent"`: notifyq.Permanent(errNo), `"never"`: errNo}
-	p := provider(func(d notifyq.Delivery) error { return answers[string(d.Payload)] })
+	results := map[string]error{`"permanent"`: notifyq.Permanent(errNo), `"never"`: errNo}
+	p := provider(func(d notifyq.Delivery) error { return results[string(d.Payload)] })
 	payload := func(text string) func(*notifyq.Notification) {
 		return func(n *notifyq.Notification) { n.Payload = []byte(`"` + text + `"`) }
 	}

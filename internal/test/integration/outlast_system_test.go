@@ -14,7 +14,7 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-// Nobody can renew the lease, so the job will be another worker's. The call ends before.
+// The lease cannot be renewed, so another worker will get the job. The call must end before that.
 func TestSystemDeliveryIsCancelledBeforeUnrenewableLeaseExpires(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -49,25 +49,25 @@ func TestSystemDeliveryIsCancelledBeforeUnrenewableLeaseExpires(t *testing.T) {
 	require.Equal(t, 1, second.times()[id])
 	lighten()
 	require.NoError(t, first.stop())
-	require.Equal(t, job, b.job(id), "what the first one tells comes too late")
+	require.Equal(t, job, b.job(id), "the first worker's late result is ignored")
 	require.Equal(t, 1, c.times()[id])
 }
 
-// A mail server may take ten minutes for the final dot. Whoever asks again meanwhile sends the mail twice.
+// A mail server may take ten minutes to acknowledge the final dot. A retry in that time would send the mail twice.
 func TestSystemDeliveryThatOutlastsItsLeaseIsMadeOnce(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	ids := []uuid.UUID{b.schedule(), b.schedule(parked)}
-	c, answers := held()
+	c, results := held()
 	b.start(b.outlasting(c, "first", 3*time.Second, time.Minute))
 	for range ids {
 		c.next(t)
 	}
 	second := accepting()
-	b.start(b.outlasting(second, "second", 3*time.Second, time.Minute)) // it recovers all the time
+	b.start(b.outlasting(second, "second", 3*time.Second, time.Minute)) // runs recovery continuously
 	claimed := one[time.Time](b, `select min(locked_at) from @notification_queue`)
 	require.Eventually(t, func() bool { return one[bool](b, `select now() > $1::timestamptz + interval '7 seconds'`, claimed) }, patience, poll)
-	answerAll(t, answers, len(ids), nil)
+	respondAll(t, results, len(ids), nil)
 	for _, id := range ids {
 		require.Equal(t, 1, b.await(id, notifyq.StatusSent).AttemptCount)
 	}

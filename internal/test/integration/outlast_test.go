@@ -9,7 +9,7 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// outlasting is a worker whose deliveries may take longer than its lease.
+// outlasting configures a worker whose deliveries may take longer than its lease.
 func (b *bundle) outlasting(p notifyq.Provider, id string, lease, timeout time.Duration) notifyq.WorkerConfig {
 	cfg := b.config(p)
 	cfg.ID, cfg.Lease = id, lease
@@ -21,7 +21,7 @@ func TestHungDeliveryIsGivenUpAtItsTimeoutHoweverShortTheLease(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	id := b.schedule(withAttempts(1))
-	c, answers := deaf()
+	c, results := ignoringContext()
 	timeout := 2500 * time.Millisecond
 	b.start(b.outlasting(c, "first", time.Second, timeout))
 	entry := b.logs.awaitJob(t, "provider.stuck", id)
@@ -30,5 +30,5 @@ func TestHungDeliveryIsGivenUpAtItsTimeoutHoweverShortTheLease(t *testing.T) {
 	attempts := b.attempts(id)
 	require.Len(t, attempts, 1)
 	require.Equal(t, "timeout", attempts[0].Class, "it had its lease until then")
-	answerAll(t, answers, 1, nil)
+	respondAll(t, results, 1, nil)
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// park stores n parked events of a service's own and returns them in the order of the list.
+// park stores n parked application events and returns them in list order.
 func (b *bundle) park(n int, endpoint string, reason notifyq.ParkedReason) []uuid.UUID {
 	b.t.Helper()
 	return one[[]uuid.UUID](b, `with made as (
@@ -25,7 +25,7 @@ func (b *bundle) park(n int, endpoint string, reason notifyq.ParkedReason) []uui
 		select array_agg(id order by id) from made`, n, string(reason), endpoint)
 }
 
-// unparked are three events that are none of ListParked's: one that is due, one that is claimed and one that is published.
+// unparked stores three events that ListParked must omit: one due, one claimed and one published.
 func (b *bundle) unparked() []uuid.UUID {
 	b.t.Helper()
 	ids := b.park(3, "a", notifyq.ParkedExhausted)
@@ -163,7 +163,7 @@ func TestListParkedRefusesWrongParameters(t *testing.T) {
 			{Cursor: encoded + "A"},
 			{Cursor: encoded + "=="},
 			{Cursor: encoded[:8] + "\n" + encoded[8:]},
-			{Cursor: encoded[:21] + "_"}, // the same bytes, and bits that no encoder leaves
+			{Cursor: encoded[:21] + "_"}, // the same bytes, with non-canonical trailing bits
 			{Cursor: base64.StdEncoding.EncodeToString(id[:])},
 			{Cursor: base64.RawURLEncoding.EncodeToString(id[:15])},
 			{Cursor: base64.RawURLEncoding.EncodeToString(append(id[:], 0))},
@@ -180,7 +180,7 @@ func TestListParkedRefusesWrongParameters(t *testing.T) {
 	}
 }
 
-// outboxCalls is each call of the client about the whole outbox.
+// outboxCalls returns each client call that covers the whole outbox.
 func outboxCalls(c *notifyq.Client, id uuid.UUID, op notifyq.Operation) map[string]func(ctx context.Context) error {
 	return map[string]func(ctx context.Context) error{
 		"ListParked":   func(ctx context.Context) error { _, err := c.ListParked(ctx, notifyq.ParkedParams{}); return err },
@@ -197,7 +197,7 @@ func outboxCalls(c *notifyq.Client, id uuid.UUID, op notifyq.Operation) map[stri
 	}
 }
 
-func TestTheOutboxIsNoTenants(t *testing.T) {
+func TestOutboxBelongsToNoTenant(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	id := b.park(1, "a", notifyq.ParkedDisabled)[0]
@@ -214,14 +214,14 @@ func TestTheOutboxIsNoTenants(t *testing.T) {
 	require.Zero(t, b.count("@operations"))
 }
 
-// outboxText is all that an operator may change, for comparison.
+// outboxText returns everything that an operator may change, for comparison.
 func (b *bundle) outboxText() string {
 	b.t.Helper()
 	return one[string](b, `select coalesce((select string_agg(e::text, E'\n' order by id) from @outbox_events e), '')
 		|| coalesce((select string_agg(w::text, E'\n' order by name) from @webhook_endpoints w), '')`)
 }
 
-// What is personal stands in the events, and each call is made so that it works, is refused, and fails in the database.
+// The events contain personal data. Each call is made to succeed, to be rejected, and to fail in the database.
 func TestNoErrorAndNoLogHoldsWhatIsInAnEvent(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)

@@ -12,7 +12,7 @@ import (
 	"github.com/notifyq/notifyq/providers/resend"
 )
 
-// What the provider does not take is refused at the door, unless it was stored before anybody knew the provider.
+// A payload that the provider would reject fails at scheduling, unless it was stored before the provider was known.
 func TestPayloadsAreCheckedByTheProviderOfTheirChannel(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -38,7 +38,7 @@ func TestPayloadsAreCheckedByTheProviderOfTheirChannel(t *testing.T) {
 		requireInvalid(t, many[0].Err, "Payload.subject")
 		require.NoError(t, many[1].Err)
 		require.EqualError(t, many[2].Err, "notifyq: invalid Payload: must be shorter")
-		require.NoError(t, many[3].Err, "nobody knows the provider of PUSH")
+		require.NoError(t, many[3].Err, "no provider is registered for PUSH")
 		require.True(t, many[4].Replayed)
 	})
 	require.Equal(t, 3, b.count("@notifications"))

@@ -16,9 +16,9 @@ import (
 	"github.com/notifyq/notifyq/migrate"
 )
 
-// PgBouncer in transaction mode, with two connections for the client, the worker, its relay and its listener together. Left
-// out is what pgx does not promise there: named statements, and a description that is used in a second round trip, which
-// another server may answer.
+// PgBouncer runs in transaction mode, with two connections shared by the client, worker, relay and listener. The test
+// omits the modes that pgx does not support there: named statements, and a description used in a second round trip,
+// which may reach another server connection.
 func TestEverythingWorksThroughPgBouncer(t *testing.T) {
 	t.Parallel()
 	for _, mode := range []pgx.QueryExecMode{pgx.QueryExecModeCacheDescribe, pgx.QueryExecModeExec, pgx.QueryExecModeSimpleProtocol} {
@@ -50,7 +50,7 @@ func TestWorkerBehindPgBouncerFallsBackToPolling(t *testing.T) {
 	b.await(b.scheduled(email("k")).ID, notifyq.StatusSent)
 }
 
-// pgx prepares statements by default, which the next transaction's connection does not know.
+// By default pgx prepares statements, which do not exist on the next transaction's connection.
 func TestPreparedStatementsThroughPgBouncerAreExplained(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)

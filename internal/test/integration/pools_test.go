@@ -35,7 +35,7 @@ func openPool(t testing.TB, url string, edit ...func(cfg *pgxpool.Config)) *pgxp
 	return pool
 }
 
-// with sets run-time parameters, as pairs, of a pool's connections.
+// with sets run-time parameters, given as name-value pairs, on a pool's connections.
 func with(parameters ...string) func(cfg *pgxpool.Config) {
 	return func(cfg *pgxpool.Config) {
 		for i := 0; i < len(parameters); i += 2 {
@@ -44,7 +44,7 @@ func with(parameters ...string) func(cfg *pgxpool.Config) {
 	}
 }
 
-// through lets the worker and the client of b use another pool to the same schema.
+// through makes b's worker and client use another pool on the same schema.
 func (b *bundle) through(pool *pgxpool.Pool) *bundle {
 	b.t.Helper()
 	other := &bundle{DB: &dbtest.DB{Pool: pool, Schema: b.Schema, URL: b.URL}, t: b.t, store: b.store, logs: b.logs}
@@ -54,13 +54,13 @@ func (b *bundle) through(pool *pgxpool.Pool) *bundle {
 	return other
 }
 
-// behind is b by way of a proxy.
+// behind returns b connected through a proxy.
 func (b *bundle) behind(proxy *dbtest.Proxy) *bundle {
 	b.t.Helper()
 	return b.through(openPool(b.t, proxy.URL()))
 }
 
-// hookedPool is a pool that does something once, after the first statement that contains the given text.
+// hookedPool returns a pool that runs a callback once, after the first statement that contains the given text.
 func (b *bundle) hookedPool(text string, do func()) *pgxpool.Pool {
 	b.t.Helper()
 	return b.newPool(func(cfg *pgxpool.Config) { cfg.ConnConfig.Tracer = &hook{text: text, do: sync.OnceFunc(do)} })

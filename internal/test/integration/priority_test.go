@@ -31,7 +31,7 @@ func TestHigherPriorityGoesFirst(t *testing.T) {
 	require.Equal(t, append(append(high, normal...), low...), got, "and among equals the one that was due first")
 }
 
-// What comes back from a dead worker keeps its priority.
+// A job recovered from a crashed worker keeps its priority.
 func TestRecoveredHighPriorityGoesBeforeFreshLow(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -41,7 +41,7 @@ func TestRecoveredHighPriorityGoesBeforeFreshLow(t *testing.T) {
 	b.expireLeases(high...)
 	_, err := b.store.Recover(t.Context(), b.Pool, 100, false)
 	require.NoError(t, err)
-	c, answers := held()
+	c, results := held()
 	cfg := b.config(c)
 	cfg.Concurrency, cfg.BatchSize, cfg.DisableHighPrioritySlot = 5, 5, true
 	b.start(cfg)
@@ -50,7 +50,7 @@ func TestRecoveredHighPriorityGoesBeforeFreshLow(t *testing.T) {
 		first = append(first, c.next(t).Key)
 	}
 	require.ElementsMatch(t, high, first)
-	close(answers)
+	close(results)
 }
 
 // endless keeps 200 HIGH jobs due at any time and counts what is delivered of each priority.
@@ -133,7 +133,7 @@ func TestLowPriorityShareMovesTheRestUnderEndlessHighPriority(t *testing.T) {
 func TestHangingProviderHoldsUpOnlyItsChannel(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
-	sms, answers := held()
+	sms, results := held()
 	email := accepting()
 	cfg := b.config(email)
 	cfg.Concurrency, cfg.BatchSize = 4, 20
@@ -147,14 +147,14 @@ func TestHangingProviderHoldsUpOnlyItsChannel(t *testing.T) {
 	b.awaitCount(notifyq.StatusSent, len(emails))
 	requireOnce(t, email, emails)
 	require.Len(t, sms.all(), 3)
-	close(answers)
+	close(results)
 	b.awaitCount(notifyq.StatusSent, len(emails)+100)
 }
 
 func TestPausedChannelIsNotClaimedUntilItResumes(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
-	sms, answers := held()
+	sms, results := held()
 	cfg := b.config(accepting())
 	cfg.Providers["SMS"] = notifyq.ProviderConfig{Provider: sms}
 	running := b.schedule(onChannel("SMS"))
@@ -165,20 +165,20 @@ func TestPausedChannelIsNotClaimedUntilItResumes(t *testing.T) {
 	b.await(b.schedule(), notifyq.StatusSent)
 	b.await(b.schedule(), notifyq.StatusSent)
 	require.Equal(t, notifyq.StatusPending, b.job(paused).Status)
-	answerAll(t, answers, 1, nil)
-	b.await(running, notifyq.StatusSent) // what was claimed goes on
+	respondAll(t, results, 1, nil)
+	b.await(running, notifyq.StatusSent) // jobs already claimed continue
 	require.Equal(t, notifyq.StatusPending, b.job(paused).Status)
 	require.NoError(t, b.client.ResumeChannel(t.Context(), "SMS", notifyq.Operation{Actor: "a"}))
 	sms.next(t)
-	answerAll(t, answers, 1, nil)
+	respondAll(t, results, 1, nil)
 	b.await(paused, notifyq.StatusSent)
 }
 
-// Each channel has a part of its own, which two others that hang can't take, whatever priorities wait in them.
+// Each channel has a reserved share that two hanging channels cannot take, whatever their jobs' priorities.
 func TestHangingChannelsCannotTakeWhatIsSetAsideForOthers(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
-	stuck, answers := held()
+	stuck, results := held()
 	email := accepting()
 	cfg := b.config(email)
 	cfg.Concurrency, cfg.BatchSize = 4, 20
@@ -196,7 +196,7 @@ func TestHangingChannelsCannotTakeWhatIsSetAsideForOthers(t *testing.T) {
 	b.awaitCount(notifyq.StatusSent, len(emails))
 	requireOnce(t, email, emails)
 	require.Len(t, stuck.all(), 3)
-	close(answers)
+	close(results)
 	b.awaitCount(notifyq.StatusSent, len(emails)+300)
 }
 
@@ -224,7 +224,7 @@ func TestLowPriorityShareDoesNotGrowWithTheChannels(t *testing.T) {
 	require.Positive(t, low)
 }
 
-// A batch that is being worked off slowly does not keep an urgent job out until half of it is done.
+// An urgent job does not have to wait until half of a slow batch is done.
 func TestUrgentJobNeedNotWaitForHalfABatch(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)

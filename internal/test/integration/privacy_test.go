@@ -11,8 +11,8 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// What is personal is planted wherever a caller can put it, and each call is made so that it works, is refused, and
-// fails in the database.
+// Personal data is planted wherever a caller can put it. Each call is made to succeed, to be rejected, and to fail
+// in the database.
 func TestNoErrorAndNoLogHoldsWhatIsPersonal(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -46,10 +46,10 @@ func TestNoErrorAndNoLogHoldsWhatIsPersonal(t *testing.T) {
 		} {
 			n := personal("other")
 			change(&n)
-			answers, err := b.client.ScheduleMany(ctx, []notifyq.Notification{n})
+			results, err := b.client.ScheduleMany(ctx, []notifyq.Notification{n})
 			saw(err)
 			if err == nil {
-				saw(answers[0].Err)
+				saw(results[0].Err)
 			}
 		}
 		_, err = b.client.GetByKey(ctx, "canary-key-unknown")

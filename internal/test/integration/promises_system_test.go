@@ -15,11 +15,11 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-// moment is how long a call gets that must not succeed.
+// moment is the timeout for a call that must not succeed.
 const moment = 500 * time.Millisecond
 
-// standbyAway makes every commit wait for a standby that there is not. back ends that.
-func (b *bundle) standbyAway() (back func()) {
+// stallCommits makes every commit wait for a standby that does not exist, until back is called.
+func (b *bundle) stallCommits() (back func()) {
 	b.t.Helper()
 	waits := func() bool {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(b.t.Context()), moment)
@@ -40,7 +40,7 @@ func (b *bundle) standbyAway() (back func()) {
 	return func() { set("") }
 }
 
-// Whoever repeats a call that no standby has confirmed must not be told that it was accepted: after a failover the job does not exist.
+// A retry of a call that no standby has confirmed must not succeed, because a failover would lose the job.
 func TestSystemUnreplicatedCommitIsNotAcknowledged(t *testing.T) {
 	t.Parallel()
 	server := dbtest.NewServer(t)
@@ -49,7 +49,7 @@ func TestSystemUnreplicatedCommitIsNotAcknowledged(t *testing.T) {
 	cancelled := b.schedule()
 	_, err := b.client.Cancel(t.Context(), cancelled, notifyq.Operation{})
 	require.NoError(t, err)
-	back := b.standbyAway()
+	back := b.stallCommits()
 	hasty := b.client
 	calls := map[string]func(ctx context.Context) error{
 		"Schedule": func(ctx context.Context) error {
@@ -91,12 +91,12 @@ func TestSystemUnreplicatedCommitIsNotAcknowledged(t *testing.T) {
 	require.Equal(t, known.ID, again.ID)
 }
 
-// PostgreSQL answers that a commit is done when somebody cancels its wait for a standby.
+// PostgreSQL reports a commit as successful when its wait for a standby is cancelled.
 func TestSystemCancelledStandbyWaitIsAnError(t *testing.T) {
 	t.Parallel()
 	server := dbtest.NewServer(t)
 	b := bundleOn(t, server.New(t))
-	back := b.standbyAway()
+	back := b.stallCommits()
 	client := b.newClient(b.newPool(notifyq.TendPool), notifyq.ClientConfig{})
 	done := make(chan error, 1)
 	go func() {
@@ -113,13 +113,13 @@ func TestSystemCancelledStandbyWaitIsAnError(t *testing.T) {
 	require.True(t, again.Replayed)
 }
 
-// A statement_timeout that ends while a commit waits for a standby makes the server answer that it is done.
+// The server also reports success if statement_timeout expires while a commit waits for a standby.
 func TestSystemStatementTimeoutDoesNotEndStandbyWait(t *testing.T) {
 	t.Parallel()
 	server := dbtest.NewServer(t)
 	b := bundleOn(t, server.New(t))
 	id := b.schedule()
-	b.standbyAway()
+	b.stallCommits()
 	hasty := b.newClient(b.newPool(with("statement_timeout", "2s")), notifyq.ClientConfig{})
 	for name, call := range map[string]func(ctx context.Context) error{
 		"Schedule": func(ctx context.Context) error {
@@ -138,7 +138,7 @@ func TestSystemStatementTimeoutDoesNotEndStandbyWait(t *testing.T) {
 	}
 }
 
-// What was accepted is there after a crash, also where the role's commits need not be.
+// An accepted job survives a crash, even if the role's commits are asynchronous.
 func TestSystemAcceptedJobSurvivesCrashWithAsynchronousCommit(t *testing.T) {
 	t.Parallel()
 	server := dbtest.NewServer(t, "synchronous_commit", "off", "wal_writer_delay", "10s", "bgwriter_delay", "10s")
@@ -156,8 +156,8 @@ func TestSystemAcceptedJobSurvivesCrashWithAsynchronousCommit(t *testing.T) {
 	require.Equal(t, 1, b.count(`@channel_states where paused_at is not null`))
 }
 
-// A guarded database is left as it is, and whoever wants to write is told. When the guard is lifted everything goes on, on the same
-// connections where it was the server's, and on new ones where it was the role's.
+// A read-only database is not modified, and writes return an error. Once it is writable, work resumes: on the same
+// connections if the setting was the server's, and on new ones if it was the role's.
 func TestSystemReadOnlyDefaultIsRespected(t *testing.T) {
 	t.Parallel()
 	for name, guard := range map[string]struct{ set, lift string }{
@@ -186,7 +186,7 @@ func TestSystemReadOnlyDefaultIsRespected(t *testing.T) {
 
 			do(guard.set)
 			_, err = owner.Exec(t.Context(), `select pg_terminate_backend(pid) from pg_stat_activity where pid <> pg_backend_pid() and backend_type = 'client backend'`)
-			require.NoError(t, err) // or sessions go on as they began
+			require.NoError(t, err) // existing sessions keep their initial settings
 			b.Pool.Reset()
 			b.logs.awaitMatch(t, "worker.poll_failed", func(e logEntry) bool {
 				return e.attrs["error"] == "the database is read-only because of default_transaction_read_only (database error 25006)"
@@ -211,13 +211,13 @@ func TestSystemReadOnlyDefaultIsRespected(t *testing.T) {
 	}
 }
 
-// A listener that waits is not idle as a forgotten session is.
+// idle_session_timeout must not end a waiting listener.
 func TestSystemListenerSurvivesIdleSessionTimeout(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	short := b.through(b.newPool(with("idle_session_timeout", "3s")))
 	worker := short.listening(accepting(), func(cfg *notifyq.WorkerConfig) { cfg.PollInterval = time.Minute })
-	for range 2 { // sessions that wait as long are ended
+	for range 2 { // sessions that are idle for as long are terminated
 		conn, err := pgx.ConnectConfig(t.Context(), short.Pool.Config().ConnConfig)
 		require.NoError(t, err)
 		_, err = conn.WaitForNotification(t.Context())

@@ -9,9 +9,9 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// What was promised must hold on databases that somebody else has set up.
+// The guarantees must hold on databases that others have configured.
 
-// A caller's transaction is the caller's: what it commits by stays, and so does every value that says more than off.
+// A caller's transaction keeps its own synchronous_commit. In the library's transactions, only off is raised.
 func TestCommitsKeepWhatIsAskedOfThem(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -34,7 +34,7 @@ func TestCommitsKeepWhatIsAskedOfThem(t *testing.T) {
 	}
 }
 
-// A short statement_timeout of the role leaves time for a piece of the work, and the rest is done by the next call.
+// With a short statement_timeout on the role, each call does part of the work and the next call continues.
 func TestBulkWorkFitsIntoAShortStatementTimeout(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -53,7 +53,8 @@ func TestBulkWorkFitsIntoAShortStatementTimeout(t *testing.T) {
 	require.Equal(t, len(ids), retried)
 }
 
-// Claims of a channel take turns. Who waits for one is in a transaction, and must not lose its session for that.
+// A channel's claims are serialized. A worker waits for the lock inside a transaction, and must not lose its
+// session for that.
 func TestTransactionTimeoutOfTheRoleEndsNoWorker(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -65,7 +66,7 @@ func TestTransactionTimeoutOfTheRoleEndsNoWorker(t *testing.T) {
 	b.exec(`create function @slow() returns trigger language plpgsql as $$begin perform pg_sleep(0.005); return new; end$$`)
 	b.exec(`create trigger slow before update on @notification_queue for each row
 		when (new.status = 1 and old.status = 0) execute function @slow()`)
-	ids := b.scheduleMany(100) // half a second's claim
+	ids := b.scheduleMany(100) // the claim takes half a second
 	for range 3 {
 		short.start(short.config(c))
 	}

@@ -16,7 +16,7 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// explosive is an error that can't even be printed.
+// explosive is an error that panics when printed.
 type explosive struct{}
 
 func (explosive) Error() string { panic("no text") }
@@ -34,7 +34,7 @@ func TestProviderThatMisbehavesCostsAnAttemptAndNothingElse(t *testing.T) {
 		first func() error
 	}{
 		"panics":                         {"panic", func() error { panic("oh") }},
-		"panics with nil":                {"panic", func() error { panic(nil) }}, //nolint:govet // that is the case
+		"panics with nil":                {"panic", func() error { panic(nil) }}, //nolint:govet // the case under test
 		"panics with an error":           {"panic", func() error { panic(errNo) }},
 		"panics with what can't print":   {"panic", func() error { panic(explosive{}) }},
 		"dereferences nil":               {"panic", func() error { var p *typed; return errors.New(p.text) }},
@@ -56,7 +56,7 @@ func TestProviderThatMisbehavesCostsAnAttemptAndNothingElse(t *testing.T) {
 				}
 				return nil
 			}))
-			cfg.Concurrency = 1 // a lost permit would be the end
+			cfg.Concurrency = 1 // a leaked permit would stall the worker
 			b.start(cfg)
 			job := b.await(ids[0], notifyq.StatusSent)
 			require.Equal(t, 2, job.AttemptCount)
@@ -70,7 +70,7 @@ func TestTextsOfAProviderAreMadeStorable(t *testing.T) {
 	t.Parallel()
 	huge := strings.Repeat("é", 1<<19)
 	hostile := "a\x00b\xff\xfec" + huge
-	for name, answer := range map[string]func() (notifyq.Receipt, error){
+	for name, respond := range map[string]func() (notifyq.Receipt, error){
 		"error": func() (notifyq.Receipt, error) { return notifyq.Receipt{}, errors.New(hostile) },
 		"panic": func() (notifyq.Receipt, error) { panic(hostile) },
 		"id":    func() (notifyq.Receipt, error) { return notifyq.Receipt{ProviderID: hostile}, nil },
@@ -79,7 +79,7 @@ func TestTextsOfAProviderAreMadeStorable(t *testing.T) {
 			t.Parallel()
 			b := newBundle(t)
 			id := b.schedule(withAttempts(1))
-			b.run(notifyq.ProviderFunc(func(context.Context, notifyq.Delivery) (notifyq.Receipt, error) { return answer() }))
+			b.run(notifyq.ProviderFunc(func(context.Context, notifyq.Delivery) (notifyq.Receipt, error) { return respond() }))
 			job := b.awaitJob(id, func(j notifyq.Job) bool { return j.Status.Terminal() })
 			text, limit := job.LastError, 2048
 			if name == "id" {
@@ -96,15 +96,14 @@ func TestTextsOfAProviderAreMadeStorable(t *testing.T) {
 	}
 }
 
-// The row moves on after the timeout and a grace, the permit is given to another, and what the call says late is
-// worth nothing.
-func TestDeafProviderIsAbandoned(t *testing.T) {
+// After the timeout and a grace period, the job moves on, the permit is reused, and the call's late result is ignored.
+func TestProviderThatIgnoresItsContextIsAbandoned(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	ids := b.scheduleMany(3)
 	late := make(chan error)
 	c := newCourier(nil)
-	c.answer = func(_ context.Context, d notifyq.Delivery) error {
+	c.respond = func(_ context.Context, d notifyq.Delivery) error {
 		if d.Key == ids[0] && d.Attempt == 1 {
 			return <-late
 		}
@@ -122,18 +121,18 @@ func TestDeafProviderIsAbandoned(t *testing.T) {
 	job := b.job(ids[0])
 	require.Equal(t, 2, job.AttemptCount)
 	require.Equal(t, "timeout", b.failedAttempts(ids[0])[0].Class)
-	answerAll(t, late, 1, notifyq.Permanent(errNo))
+	respondAll(t, late, 1, notifyq.Permanent(errNo))
 	b.await(b.schedule(), notifyq.StatusSent)
 	require.Equal(t, job, b.job(ids[0]))
 }
 
-// A channel whose provider never returns stops taking jobs, keeps none, and takes part again when its calls
-// come back. The other channel does not notice.
-func TestChannelThatLosesItsCallsIsLeftAloneAndKeepsNoJobs(t *testing.T) {
+// A channel whose provider never returns stops claiming, holds no jobs, and resumes when its calls return. The other
+// channel is unaffected.
+func TestChannelWithAbandonedCallsStopsClaimingAndHoldsNoJobs(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	const runLimit, abandoned = 1, 4
-	c, answers := deaf()
+	c, results := ignoringContext()
 	cfg := b.config(c)
 	cfg.Concurrency, cfg.Lease = 2, 2*time.Second // each channel leaves the other one permit
 	cfg.Retry = notifyq.RetryPolicy{BaseDelay: time.Hour, MaxDelay: time.Hour}
@@ -152,11 +151,11 @@ func TestChannelThatLosesItsCallsIsLeftAloneAndKeepsNoJobs(t *testing.T) {
 	require.Len(t, c.all(), abandoned)
 
 	for range abandoned {
-		answerAll(t, answers, 1, errNo) // the lost calls come back
+		respondAll(t, results, 1, errNo) // the abandoned calls return
 	}
 	go func() {
 		for range len(ids) - abandoned {
-			answers <- nil
+			results <- nil
 		}
 	}()
 	b.awaitCount(notifyq.StatusSent, len(ids)-abandoned+1)
@@ -215,11 +214,11 @@ func TestKeyIsTheJobsIDInEveryAttempt(t *testing.T) {
 	require.Equal(t, map[uuid.UUID]int{id: 4}, c.times())
 }
 
-// A release that is nobody's fault says nothing, so what was known of the job stays.
+// An ordinary release has no error of its own, so the job keeps its last error.
 func TestOrdinaryReleaseLeavesTheLastErrorAlone(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
-	c, answers := held()
+	c, results := held()
 	cfg := b.config(c)
 	cfg.Concurrency = 1
 	b.schedule()
@@ -232,11 +231,11 @@ func TestOrdinaryReleaseLeavesTheLastErrorAlone(t *testing.T) {
 	job := b.await(waiting, notifyq.StatusPending)
 	require.Equal(t, "as before", job.LastError)
 	require.Zero(t, job.AttemptCount)
-	answerAll(t, answers, 1, nil)
+	respondAll(t, results, 1, nil)
 	require.NoError(t, w.drain())
 }
 
-// Through the worker: late attempts wait within the cap, and two that fail together do not return together.
+// End to end: late attempts wait no longer than the cap, and two jobs that fail together are not retried together.
 func TestLateAttemptsWaitForAtMostTheCap(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)

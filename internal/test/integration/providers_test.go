@@ -14,16 +14,16 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// provider makes one of a function that has no use for a context.
+// provider adapts a function that needs no context.
 func provider(deliver func(d notifyq.Delivery) error) notifyq.ProviderFunc {
 	return func(_ context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
 		return notifyq.Receipt{}, deliver(d)
 	}
 }
 
-// courier is a provider that remembers its calls and answers as it was told.
+// courier is a mock provider that records its calls and returns the result of respond.
 type courier struct {
-	answer  func(ctx context.Context, d notifyq.Delivery) error
+	respond func(ctx context.Context, d notifyq.Delivery) error
 	started chan notifyq.Delivery
 	blocks  bool // until the test responds
 
@@ -31,8 +31,8 @@ type courier struct {
 	calls []notifyq.Delivery
 }
 
-func newCourier(answer func(ctx context.Context, d notifyq.Delivery) error) *courier {
-	return &courier{answer: answer, started: make(chan notifyq.Delivery, 10_000)}
+func newCourier(respond func(ctx context.Context, d notifyq.Delivery) error) *courier {
+	return &courier{respond: respond, started: make(chan notifyq.Delivery, 10_000)}
 }
 
 // accepting accepts everything.
@@ -40,32 +40,32 @@ func accepting() *courier {
 	return newCourier(func(context.Context, notifyq.Delivery) error { return nil })
 }
 
-// failing answers the same every time.
+// failing always returns err.
 func failing(err error) *courier {
 	return newCourier(func(context.Context, notifyq.Delivery) error { return err })
 }
 
-// held answers with what is sent into the channel, or with the end of its context.
-func held() (c *courier, answers chan error) {
-	answers = make(chan error)
+// held blocks each call until it receives a result from the channel or its context ends.
+func held() (c *courier, results chan error) {
+	results = make(chan error)
 	c = newCourier(func(ctx context.Context, _ notifyq.Delivery) error {
 		select {
-		case err := <-answers:
+		case err := <-results:
 			return err
 		case <-ctx.Done():
 			return ctx.Err()
 		}
 	})
 	c.blocks = true
-	return c, answers
+	return c, results
 }
 
-// deaf ignores its context and returns only when it gets an answer. The test must give as many as there were calls.
-func deaf() (c *courier, answers chan error) {
-	answers = make(chan error)
-	c = newCourier(func(context.Context, notifyq.Delivery) error { return <-answers })
+// ignoringContext is like held, but ignores cancellation. The test must send one result per call.
+func ignoringContext() (c *courier, results chan error) {
+	results = make(chan error)
+	c = newCourier(func(context.Context, notifyq.Delivery) error { return <-results })
 	c.blocks = true
-	return c, answers
+	return c, results
 }
 
 // Deliver implements Provider.
@@ -74,7 +74,7 @@ func (c *courier) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Rece
 	c.calls = append(c.calls, d)
 	c.mu.Unlock()
 	c.started <- d
-	if err := c.answer(ctx, d); err != nil {
+	if err := c.respond(ctx, d); err != nil {
 		return notifyq.Receipt{}, err
 	}
 	return notifyq.Receipt{ProviderID: "p-" + d.Key.String()}, nil
@@ -98,7 +98,7 @@ func (c *courier) all() []notifyq.Delivery {
 	return slices.Clone(c.calls)
 }
 
-// times tells how often each job was handed over.
+// times returns the number of calls for each job.
 func (c *courier) times() map[uuid.UUID]int {
 	times := make(map[uuid.UUID]int)
 	for _, d := range c.all() {
@@ -116,19 +116,19 @@ func requireOnce(t testing.TB, c *courier, ids []uuid.UUID) {
 	}
 }
 
-// answerAll gives n answers.
-func answerAll(t testing.TB, answers chan<- error, n int, err error) {
+// respondAll makes n blocked calls return err.
+func respondAll(t testing.TB, results chan<- error, n int, err error) {
 	t.Helper()
 	for range n {
 		select {
-		case answers <- err:
+		case results <- err:
 		case <-time.After(patience):
-			require.FailNow(t, "nobody waits for an answer")
+			require.FailNow(t, "no call is waiting for a result")
 		}
 	}
 }
 
-// One notification that a provider refuses as a matter of its settings, with a 403 say, must not stop those that it takes.
+// One notification that fails with a configuration error, such as a 403, must not stop those that the provider accepts.
 func TestRefusalOfOneAmongManyIsItsOwnFailure(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)

@@ -28,7 +28,7 @@ func TestPublishTxStoresTheEventWithTheTransaction(t *testing.T) {
 		made, err = b.client.PublishTx(t.Context(), tx, notifyq.Event{Topic: "order.shipped", Body: []byte("x")})
 		require.NoError(t, err)
 		require.Equal(t, uuid.Version(7), made.Version())
-		require.Zero(t, b.count("@outbox_events"), "nobody sees it before the commit")
+		require.Zero(t, b.count("@outbox_events"), "not visible before the commit")
 	})
 	require.Equal(t, body, one[[]byte](b, `select body from @outbox_events where id = $1 and topic = 'order.paid' and key = 'customer-7'
 		and created_at > now() - interval '1 hour' and next_attempt_at = created_at and failure_count = 0`, given))

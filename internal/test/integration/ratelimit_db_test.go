@@ -22,15 +22,15 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// limitRun is workers under a rate limit, and a provider that remembers when which delivery began.
+// limitRun runs rate-limited workers with a provider that records when each delivery began.
 type limitRun struct {
 	*bundle
 	began time.Time
 
-	mu     sync.Mutex
-	starts []limitStart
-	news   chan struct{}
-	fail   func(d notifyq.Delivery) error // what comes of a delivery
+	mu      sync.Mutex
+	starts  []limitStart
+	updates chan struct{}
+	fail    func(d notifyq.Delivery) error // the result of a delivery
 }
 
 type limitStart struct {
@@ -43,7 +43,7 @@ type limitStart struct {
 func newLimitRun(t *testing.T) *limitRun {
 	t.Helper()
 	return &limitRun{
-		bundle: newBundle(t), began: time.Now(), news: make(chan struct{}, 1),
+		bundle: newBundle(t), began: time.Now(), updates: make(chan struct{}, 1),
 		fail: func(notifyq.Delivery) error { return nil },
 	}
 }
@@ -54,13 +54,13 @@ func (r *limitRun) deliver(_ context.Context, d notifyq.Delivery) (notifyq.Recei
 	r.starts = append(r.starts, limitStart{d.Key, d.Recipient, d.Attempt, at})
 	r.mu.Unlock()
 	select {
-	case r.news <- struct{}{}:
+	case r.updates <- struct{}{}:
 	default:
 	}
 	return notifyq.Receipt{}, r.fail(d)
 }
 
-// work starts n workers under limits and returns what stops them.
+// work starts n workers under limits and returns a function that stops them.
 func (r *limitRun) work(n int, cfg notifyq.WorkerConfig, limits ...notifyq.RateLimit) (stop func()) {
 	r.t.Helper()
 	cfg.RateLimits = limits
@@ -94,7 +94,7 @@ func (r *limitRun) started() []limitStart {
 	return slices.Clone(r.starts)
 }
 
-// await returns the starts as soon as enough says so of them.
+// await returns the starts once they satisfy enough.
 func (r *limitRun) await(enough func(starts []limitStart) bool) []limitStart {
 	r.t.Helper()
 	deadline := time.After(patience)
@@ -103,7 +103,7 @@ func (r *limitRun) await(enough func(starts []limitStart) bool) []limitStart {
 			return starts
 		}
 		select {
-		case <-r.news:
+		case <-r.updates:
 		case <-deadline:
 			require.FailNow(r.t, "too few deliveries", "%d", len(r.started()))
 		}
@@ -115,7 +115,7 @@ func (r *limitRun) awaitStarts(n int) []limitStart {
 	return r.await(func(starts []limitStart) bool { return len(starts) >= n })
 }
 
-// awaitCount waits until so many rows are there.
+// awaitCount waits until n rows match.
 func (r *limitRun) awaitCount(n int, from string, args ...any) {
 	r.t.Helper()
 	deadline := time.Now().Add(patience)
@@ -127,7 +127,7 @@ func (r *limitRun) awaitCount(n int, from string, args ...any) {
 	}
 }
 
-// firsts are the first attempts, by time.
+// firsts returns the first attempts, ordered by time.
 func firsts(starts []limitStart) []limitStart {
 	var out []limitStart
 	seen := make(map[uuid.UUID]bool)
@@ -177,7 +177,7 @@ func TestRateLimitHoldsOverTenWorkers(t *testing.T) {
 	r.awaitCount(35, limitUntouched) // no attempt is used up
 	stop()
 	require.Len(t, r.started(), 5)
-	// Each of the others has a moment of its own, five in a window.
+	// Each remaining job has its own booked time, five per window.
 	require.Equal(t, 7, r.count(`(select from @rate_limit_reservations where booked
 		group by round(extract(epoch from reserved_at) / 3600.05) having count(*) = 5) w`))
 	require.Equal(t, 35, r.count("@notification_queue q join @rate_limit_reservations s on s.job_id = q.id and s.reserved_at = q.next_attempt_at"))
@@ -251,7 +251,7 @@ func TestRateLimitCountsWhatFailed(t *testing.T) {
 	require.Len(t, r.started(), 2)
 }
 
-// takeSlot delivers a notification to the hot recipient, whose key reserve goes by.
+// takeSlot delivers a notification to the hot recipient, which stores the key that reserve uses.
 func (r *limitRun) takeSlot(limit notifyq.RateLimit) {
 	r.t.Helper()
 	r.scheduleAll(mails("earlier", "hot@example.test", 1))
@@ -263,7 +263,7 @@ func (r *limitRun) takeSlot(limit notifyq.RateLimit) {
 // reserve puts a job into a window as if a worker had admitted it.
 func (r *limitRun) reserve(job uuid.UUID, ago string) {
 	r.t.Helper()
-	// The key is taken from a reservation of the recipient: it is a hash.
+	// The key is a hash, so it is copied from one of the recipient's reservations.
 	r.exec(`insert into @rate_limit_reservations (job_id, limit_key, reserved_at, channel)
 		select $1, limit_key, now() - $2::interval, channel from @rate_limit_reservations limit 1
 		on conflict (job_id) do update set reserved_at = excluded.reserved_at, booked = false`, job, ago)
@@ -275,7 +275,7 @@ func TestRateLimitRecoveryKeepsTheSlotOfADeadWorker(t *testing.T) {
 	limit := notifyq.RateLimit{Max: 2, Window: time.Hour}
 	r.takeSlot(limit)
 	ids := r.scheduleAll(mails("m", "hot@example.test", 2))
-	// A worker claimed the second, was admitted, and died.
+	// A worker claimed and admitted the second job, then crashed.
 	r.reserve(ids[1], "10 minutes")
 	r.exec(`update @notification_queue set status = 1, attempt_count = 1, first_attempt_at = now() - interval '10 minutes',
 		claim_token = gen_random_uuid(), locked_by = 'dead', locked_at = now() - interval '10 minutes', leased_until = now() - interval '1 minute'
@@ -287,12 +287,13 @@ func TestRateLimitRecoveryKeepsTheSlotOfADeadWorker(t *testing.T) {
 	require.Len(t, starts, 2)
 	require.Equal(t, ids[1], starts[1].job)
 	require.Equal(t, 2, starts[1].attempt)
-	// The dead worker may not have come to the call. So the place is kept and the time is not, or the next would follow too soon.
+	// The crashed worker may not have made the call. The slot is kept but its time is updated, or the next job would
+	// follow too soon.
 	require.Equal(t, 1, r.count("@rate_limit_reservations where job_id = $1 and not booked and reserved_at > now() - interval '1 minute'", ids[1]))
 }
 
-// Whoever was admitted, handed back and then given up has used no slot.
-func TestRateLimitForgetsWhoNeverStarted(t *testing.T) {
+// A job that was admitted, released and then ended has used no slot.
+func TestRateLimitIgnoresJobsThatNeverStarted(t *testing.T) {
 	t.Parallel()
 	r := newLimitRun(t)
 	limit := notifyq.RateLimit{Max: 1, Window: time.Hour}
@@ -304,7 +305,7 @@ func TestRateLimitForgetsWhoNeverStarted(t *testing.T) {
 	r.reserve(ids[1], "1 minute")
 	r.reserve(ids[2], "1 minute")
 
-	// One expired on a worker's board.
+	// One expires while a worker holds it.
 	token := uuid.New()
 	r.exec(`update @notification_queue set status = 1, attempt_count = 1, first_attempt_at = now(), claim_token = $2, locked_by = 'w',
 		locked_at = now(), leased_until = now() + interval '1 minute' where id = $1`, ids[2], token)
@@ -322,7 +323,7 @@ func TestRateLimitForgetsWhoNeverStarted(t *testing.T) {
 	require.Equal(t, 1, r.count("@rate_limit_reservations"))
 }
 
-// A claim that was handed back before its delivery began has used no slot: the time that counts is the later one.
+// A claim that was released before its delivery began has used no slot: the later start is the one that counts.
 func TestRateLimitCountsTheStartOfAJobThatWasHandedBack(t *testing.T) {
 	t.Parallel()
 	r := newLimitRun(t)
@@ -362,7 +363,7 @@ func TestRateLimitGoesByTenantRecipientAndChannel(t *testing.T) {
 		_, err := c.Schedule(t.Context(), n)
 		require.NoError(t, err)
 	}
-	for i := range 2 { // of each pair, one goes
+	for i := range 2 { // one of each pair is sent
 		schedule(r.client, fmt.Sprint("a", i), "", "u@example.test", "EMAIL")
 		schedule(r.client, fmt.Sprint("b", i), "t1", "u@example.test", "EMAIL")
 		schedule(r.client, fmt.Sprint("c", i), "t2", "u@example.test", "EMAIL")
@@ -406,7 +407,7 @@ func TestRateLimitBookedMomentsComeFreeAgain(t *testing.T) {
 	_, at := next(email("after the cancel"))
 	require.Equal(t, atSecond, at, "which may be one that was given up")
 
-	// One whose turn would come too late takes none, and ends.
+	// A job whose slot would come too late books none, and ends.
 	late := email("late")
 	late.ExpiresAt = time.Now().Add(30 * time.Minute)
 	expiring, due := next(late)
@@ -415,7 +416,7 @@ func TestRateLimitBookedMomentsComeFreeAgain(t *testing.T) {
 	r.exec("update @notification_queue set expires_at = now() where id = $1", expiring)
 	r.awaitCount(1, "@notification_outcomes where id = $1 and reason = 'expired'", expiring)
 
-	// One that booked, was late, and would now come too late, gives its moment back.
+	// A job that missed its booked slot and would expire before the next one releases its booking.
 	ends := email("ends")
 	ends.ExpiresAt = time.Now().Add(24 * time.Hour)
 	ending, at := next(ends)
@@ -430,7 +431,7 @@ func TestRateLimitBookedMomentsComeFreeAgain(t *testing.T) {
 	require.Equal(t, 1, r.count("@notification_queue where id = $1 and next_attempt_at > expires_at", ending))
 }
 
-// countClaims makes the schema remember each claim.
+// countClaims makes the schema record each claim.
 func (r *limitRun) countClaims() {
 	r.t.Helper()
 	r.exec(`create table @claims (id uuid, at timestamptz)`)
@@ -441,12 +442,13 @@ func (r *limitRun) countClaims() {
 }
 
 // A hot recipient's backlog is deferred, is claimed no more often than necessary, and delays no other recipient.
-func TestRateLimitHotRecipientDelaysNobody(t *testing.T) {
+func TestRateLimitHotRecipientDelaysNoOther(t *testing.T) {
 	t.Parallel()
 	hotRecipient(t, 2_000, 200, notifyq.RateLimit{Max: 5, Window: time.Second}, 15)
 }
 
-// hotRecipient has others delivered while the backlog of one is put aside, and goes on until more of that are sent.
+// hotRecipient delivers to other recipients while one recipient's backlog is deferred, and runs until more of that
+// backlog is sent.
 func hotRecipient(t *testing.T, hot, others int, limit notifyq.RateLimit, more int) {
 	r := newLimitRun(t)
 	r.countClaims()
@@ -480,7 +482,7 @@ func hotRecipient(t *testing.T, hot, others int, limit notifyq.RateLimit, more i
 	require.Equal(t, others, r.count("@claims c join @notifications n on n.id = c.id where n.recipient <> $1", "hot@example.test"))
 }
 
-// slowConn makes each round trip take long.
+// slowConn delays each round trip.
 type slowConn struct {
 	net.Conn
 	by time.Duration
@@ -491,8 +493,9 @@ func (c slowConn) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
-// Jobs that follow each other fast are admitted before they have a slot. One that then has to wait for longer asks again: it must
-// not be counted at a time at which it did not start. The test runs alone, because a slow worker admits nothing ahead.
+// Jobs in quick succession are admitted before they have a worker slot. One that then waits longer is admitted again,
+// so that it is not counted at a time when it did not start. The test is not parallel, because a slow worker admits
+// nothing ahead.
 func TestRateLimitCountsTheStartOfAJobThatWasAdmittedAhead(t *testing.T) {
 	const jobs, slots, hold = 1500, 4, time.Second
 	r := newLimitRun(t)
@@ -544,7 +547,7 @@ func TestRateLimitCountsTheStartOfAJobThatWasAdmittedAhead(t *testing.T) {
 	}
 }
 
-// A database that is too far away for an admission to be fresh at the start still gets limited jobs delivered.
+// Rate-limited jobs are still delivered when database latency makes every admission stale by the time of the start.
 func TestRateLimitWorksWithASlowDatabase(t *testing.T) {
 	t.Parallel()
 	r := newLimitRun(t)

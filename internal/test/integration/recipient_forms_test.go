@@ -12,7 +12,7 @@ import (
 	"github.com/notifyq/notifyq/recipients"
 )
 
-// spellings are those of one recipient of a channel that differ in their normal forms.
+// spellings returns, per channel, spellings of one recipient that have different normal forms.
 func spellings() map[notifyq.Channel][]string {
 	return map[notifyq.Channel][]string{
 		notifyq.ChannelEmail: {"ann.lee@example.test", "Ann.Lee@Example.Test", "ANN.LEE@EXAMPLE.TEST", " ann.lee\u200b@Example.test"},
@@ -26,7 +26,7 @@ func (b *bundle) readsRecipients() {
 	b.client = b.newClient(b.Pool, notifyq.ClientConfig{RecipientKey: recipients.Keys(recipients.Config{Country: "DE"})})
 }
 
-// A service that switches this on has jobs with the keys of before, and maybe some of the first release.
+// A service that enables this has jobs with the previous keys, and possibly jobs from the first release.
 func TestSpellingsFromBeforeAreFound(t *testing.T) {
 	t.Parallel()
 	for channel, forms := range spellings() {
@@ -67,7 +67,7 @@ func TestSpellingsFromBeforeAreFound(t *testing.T) {
 	}
 }
 
-// Push tokens and ids differ by case, also where one of them looks like the other.
+// Push tokens and IDs are case-sensitive, even where one looks like the other.
 func TestIdsThatDifferByCaseStayApart(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)

@@ -13,7 +13,7 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// pasted are forms of one recipient of a channel, the normal one first. The last ones are those that the first release took, too.
+// pasted lists forms of one recipient per channel, the normal one first. The first release also accepted the last ones.
 func pasted() map[notifyq.Channel][]string {
 	return map[notifyq.Channel][]string{
 		notifyq.ChannelEmail: {
@@ -33,7 +33,7 @@ func to(channel notifyq.Channel, recipient, key string) notifyq.Notification {
 	return n
 }
 
-// storedByTheRelease makes a job as the first release would have: with the recipient as it was given.
+// storedByTheRelease stores a job as the first release did, with the recipient as given.
 func (b *bundle) storedByTheRelease(n notifyq.Notification) uuid.UUID {
 	b.t.Helper()
 	given := n.Recipient
@@ -123,7 +123,7 @@ func TestWhatTheReleaseStoredAsPastedIsFound(t *testing.T) {
 	}
 }
 
-// What the first release accepted stays accepted, although nobody may ask for it anew.
+// A recipient that the first release accepted can still be replayed, although new requests with it are rejected.
 func TestRefusedRecipientsOfTheReleaseAreReplayed(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -144,7 +144,7 @@ func TestRefusedRecipientsOfTheReleaseAreReplayed(t *testing.T) {
 	require.Equal(t, notifyq.Erased{Cancelled: 1, Erased: 1}, erased)
 }
 
-// Two ids may be the same as phone numbers, and are two people's elsewhere.
+// Two IDs can be equal as phone numbers but belong to different people on another channel.
 func TestOneChannelsFormDoesNotReachAnothers(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)

@@ -42,7 +42,7 @@ func TestRecoveryLeavesLiveLeasesAlone(t *testing.T) {
 	require.Equal(t, before, b.job(id))
 }
 
-// A row that is just being recorded or renewed is locked. Without SKIP LOCKED this waits for ever.
+// A row is locked while it is being recorded or renewed. Without SKIP LOCKED, this blocks forever.
 func TestRecoveryPassesOverLockedJobs(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -92,7 +92,7 @@ func TestRecoveriesAtOnceShareTheJobs(t *testing.T) {
 	}
 }
 
-// Every crash uses up an attempt, so what crashes every worker ends.
+// Every crash uses an attempt, so a job that crashes every worker eventually ends.
 func TestJobThatCrashesEveryWorkerEnds(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -125,12 +125,12 @@ func TestRecoveryNeedsNoProviderOfTheChannel(t *testing.T) {
 	require.EqualValues(t, 1, entry.attrs["requeued"])
 }
 
-// Jobs that wait long in memory are not taken from a worker that lives.
+// Jobs that wait in memory for long are not taken from a live worker.
 func TestWaitingJobsKeepTheirLease(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	ids := b.scheduleMany(4)
-	c, answers := held()
+	c, results := held()
 	cfg := b.config(c)
 	cfg.Lease, cfg.Concurrency, cfg.BatchSize = 1500*time.Millisecond, 1, 4
 	cfg.Providers["EMAIL"] = notifyq.ProviderConfig{Provider: c, Timeout: 1400 * time.Millisecond}
@@ -139,12 +139,12 @@ func TestWaitingJobsKeepTheirLease(t *testing.T) {
 	claimed := one[time.Time](b, `select max(leased_until) from @notification_queue`)
 	other := b.config(accepting())
 	other.Providers = map[notifyq.Channel]notifyq.ProviderConfig{"SMS": {Provider: accepting()}}
-	b.start(other) // it recovers all the time
-	// Each of the jobs that wait is renewed; the one that runs is not, since it began with a lease that outlasts it.
+	b.start(other) // runs recovery continuously
+	// The waiting jobs' leases are renewed. The running job's is not, because it outlasts the call.
 	require.Eventually(t, func() bool {
 		return one[int64](b, `select count(*) from @notification_queue where leased_until > $1`, claimed) == 3
 	}, patience, poll)
-	close(answers)
+	close(results)
 	b.awaitCount(notifyq.StatusSent, len(ids))
 	for _, id := range ids {
 		for _, a := range b.failedAttempts(id) {

@@ -17,7 +17,8 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// endpoint makes a receiver known that fails since one time ago and is disabled since another; empty: it does not, it is not.
+// endpoint stores an endpoint that has been failing and disabled for the given intervals. An empty interval means
+// that it is not.
 func (b *bundle) endpoint(name, failing, disabled string) {
 	b.t.Helper()
 	b.exec(`insert into @webhook_endpoints (name, target, failures, failing_since, disabled_at, reason)
@@ -25,26 +26,26 @@ func (b *bundle) endpoint(name, failing, disabled string) {
 			case when $3 <> '' then 'failing' end)`, name, failing, disabled)
 }
 
-// parkedAgo moves the time when events were parked.
+// parkedAgo backdates the time when events were parked.
 func (b *bundle) parkedAgo(ago string, ids ...uuid.UUID) {
 	b.t.Helper()
 	b.exec(`update @outbox_events set parked_at = now() - $2::text::interval where id = any($1)`, ids, ago)
 }
 
-// back are the events that were brought back, by the time when they are due.
+// back returns the redriven events, ordered by due time.
 func (b *bundle) back() []uuid.UUID {
 	b.t.Helper()
 	return one[[]uuid.UUID](b, `select coalesce(array_agg(id order by next_attempt_at, id), '{}') from @outbox_events
 		where parked_at is null and failure_count = 0 and published_at is null and last_error = 'rejected: 500'`)
 }
 
-// due are the times when they are, in the order of their ids.
+// due returns the events' due times, ordered by ID.
 func (b *bundle) due(ids []uuid.UUID) []time.Time {
 	b.t.Helper()
 	return one[[]time.Time](b, `select array_agg(next_attempt_at order by id) from @outbox_events where id = any($1)`, ids)
 }
 
-// outboxOperations are the rows of the audit table about events, oldest first.
+// outboxOperations returns the audit rows about events, oldest first.
 func (b *bundle) outboxOperations() []string {
 	b.t.Helper()
 	return one[[]string](b, `select coalesce(array_agg(concat_ws(' ', what, endpoint, event_id, actor, reason, affected) order by id), '{}')
@@ -178,7 +179,7 @@ func TestConcurrentRedrivesShareTheEvents(t *testing.T) {
 	require.EqualValues(t, 50, one[int64](b, `select sum(affected) from @operations`))
 }
 
-func TestARedriveOfEventsPassesByWhatSomebodyHolds(t *testing.T) {
+func TestEventRedriveSkipsLockedEvents(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	ids := b.park(4, "a", notifyq.ParkedExhausted)
@@ -195,7 +196,7 @@ func TestARedriveOfEventsPassesByWhatSomebodyHolds(t *testing.T) {
 	require.NoError(t, tx.Rollback(t.Context()))
 }
 
-// requirePaced wants times a fixed distance apart.
+// requirePaced requires evenly spaced times.
 func requirePaced(t *testing.T, due []time.Time, every time.Duration) {
 	t.Helper()
 	for i := range due {

@@ -15,7 +15,7 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// redriver is a worker that serves no channel of the tests' jobs: what it redrives stays in the queue.
+// redriver is a worker that serves none of the tests' channels, so redriven jobs stay in the queue.
 func (b *bundle) redriver() *runningWorker {
 	b.t.Helper()
 	cfg := b.config(nil)
@@ -138,7 +138,7 @@ func TestStartRedriveRefusesWrongParameters(t *testing.T) {
 	require.Zero(t, b.count("@redrives"))
 }
 
-// Each job comes back once, whatever the workers do to each other.
+// Each job is redriven once, however the workers interleave.
 func TestWorkersShareRedrives(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -156,12 +156,12 @@ func TestWorkersShareRedrives(t *testing.T) {
 	require.Equal(t, len(ids), b.count("@notification_queue where redrive_count = 1"))
 }
 
-// The worker's connection breaks while a step is under way, for good: another one goes on where the last step ended.
+// A worker loses its connection permanently during a step. Another resumes where the last completed step ended.
 func TestAnotherWorkerGoesOnWithARedrive(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	ids := b.dead("k", 700, nil)
-	// The second step waits for a lock of ours when it puts the first job back.
+	// The second step blocks on the test's lock when it requeues its first job.
 	gate, err := b.Storage().Begin(t.Context())
 	require.NoError(t, err)
 	_, err = gate.Exec(t.Context(), `select pg_advisory_xact_lock(hashtext($1))`, b.Schema)
@@ -202,13 +202,13 @@ func TestPacedRedriveKeepsTheRestOutOfTheQueue(t *testing.T) {
 	// No worker delivers here, and a redrive waits for its overdue jobs unless they have changed since.
 	touchJobs := func() { b.exec(`update @notification_queue set updated_at = now()`) }
 	touchJobs()
-	// The time comes near.
+	// Advance the time by five seconds.
 	b.exec(`update @redrives set not_before = not_before - interval '5 seconds'`)
 	b.exec(`update @notification_queue set next_attempt_at = next_attempt_at - interval '5 seconds'`)
 	r = b.awaitRedrive(r.ID, func(now notifyq.Redrive) bool { return now.Done > r.Done })
 	require.LessOrEqual(t, r.Done, 10)
 
-	// Nobody takes more of one that is paused, or goes on with one that is cancelled.
+	// No worker continues a paused or cancelled redrive.
 	paused, err := b.client.PauseRedrive(t.Context(), r.ID, notifyq.Operation{Actor: "bob", Reason: "too early"})
 	require.NoError(t, err)
 	require.Equal(t, notifyq.RedrivePaused, paused.State)
@@ -245,7 +245,7 @@ func TestWhatFailsAgainIsNotRedrivenTwice(t *testing.T) {
 	b := newBundle(t)
 	ids := b.scheduleAll(emails("k", 1100))
 	b.end(notifyq.StatusFailed, notifyq.ReasonRefused, ids...)
-	held, err := b.Pool.Begin(t.Context()) // so that it begins from the front again
+	held, err := b.Pool.Begin(t.Context()) // makes it restart from the beginning
 	require.NoError(t, err)
 	defer func() { _ = held.Rollback(context.WithoutCancel(t.Context())) }()
 	_, err = held.Exec(t.Context(), b.sql(`select from @notification_outcomes where id = $1 for update`), ids[700])
@@ -255,7 +255,7 @@ func TestWhatFailsAgainIsNotRedrivenTwice(t *testing.T) {
 	require.Equal(t, 1099, b.awaitRedrive(r.ID, func(r notifyq.Redrive) bool { return r.Done >= 1099 }).Done)
 	b.awaitCount(notifyq.StatusFailed, 1100)
 	require.NoError(t, held.Rollback(t.Context()))
-	require.Equal(t, 1100, b.awaitRedrive(r.ID, isDone).Done, "what somebody held is not forgotten")
+	require.Equal(t, 1100, b.awaitRedrive(r.ID, isDone).Done, "locked jobs are not missed")
 	b.awaitCount(notifyq.StatusFailed, 1100)
 	require.Equal(t, 1100, b.count("@notification_outcomes where redrive_count = 1"))
 }
@@ -388,7 +388,7 @@ func TestRedriveWorksInEveryQueryMode(t *testing.T) {
 	}
 }
 
-// oldRedrives starts three, of which one ended long ago, one just now, and one goes on. It returns the first.
+// oldRedrives starts three redrives: one ended long ago, one just ended and one is running. It returns the first.
 func (b *bundle) oldRedrives() (old uuid.UUID) {
 	b.t.Helper()
 	var ids []uuid.UUID
@@ -417,7 +417,7 @@ func TestRetentionRemovesRedrivesThatEndedLongAgo(t *testing.T) {
 	require.Equal(t, 2, b.count("@redrives"))
 }
 
-// The grants of an installation may be older than the retention of redrives.
+// An installation's grants may predate the retention of redrives.
 func TestWorkerThatMayNotRemoveRedrivesGoesOn(t *testing.T) {
 	t.Parallel()
 	b := limitedBundle(t)

@@ -10,7 +10,7 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// A stop in each phase of an event. Every one of them ends without a claim.
+// These tests stop the relay in each phase of an event. None may leave a claim behind.
 
 func (b *bundle) noEventIsClaimed() {
 	b.t.Helper()
@@ -70,7 +70,7 @@ func TestStopWaitsForAcknowledgementsAndRecordsThem(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	ids := b.publish(3)
-	p, answers := heldBack()
+	p, results := heldBack()
 	r := b.relay(p)
 	for range ids {
 		b.next(p)
@@ -79,8 +79,8 @@ func TestStopWaitsForAcknowledgementsAndRecordsThem(t *testing.T) {
 	b.logs.await(t, "relay.draining")
 	late := b.publish(1)[0]
 	b.client.Wake()
-	answerAll(t, answers, 2, nil)
-	answerAll(t, answers, 1, errSend)
+	respondAll(t, results, 2, nil)
+	respondAll(t, results, 1, errSend)
 	require.NoError(t, r.stop())
 	require.Equal(t, 2, one[int](b, `select count(*)::int from @outbox_events where published_at is not null`))
 	require.Equal(t, 1, one[int](b, `select max(failure_count) from @outbox_events`), "a failure in time is a failure")
@@ -136,19 +136,19 @@ func TestStopHandsBackWhatIsUnacknowledgedAtTheDeadline(t *testing.T) {
 	require.Equal(t, 1, next.sent(ids[0])[0].Attempt)
 }
 
-// After the acknowledgement and before the mark: of one that is being written, and of one behind it.
+// Stops after the acknowledgement but before it is recorded, with one write in progress and one queued.
 func TestStopWaitsForTheMark(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	ids := b.publish(2)
 	blocked, release := b.block("outbox_events", "update", "new.published_at is not null")
-	p, answers := heldBack()
+	p, results := heldBack()
 	r := b.relay(p)
 	b.next(p)
 	b.next(p)
-	answerAll(t, answers, 1, nil)
+	respondAll(t, results, 1, nil)
 	blocked()
-	answerAll(t, answers, 1, nil)
+	respondAll(t, results, 1, nil)
 	r.cancel()
 	b.logs.await(t, "relay.draining")
 	release()
@@ -158,8 +158,8 @@ func TestStopWaitsForTheMark(t *testing.T) {
 	require.Equal(t, 2, p.count())
 }
 
-// A publisher that ignores its context does not keep the process.
-func TestStopLeavesADeafPublisherBehind(t *testing.T) {
+// A publisher that ignores its context does not block shutdown.
+func TestStopAbandonsAHungPublisher(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	id := b.publish(1)[0]
@@ -174,7 +174,7 @@ func TestStopLeavesADeafPublisherBehind(t *testing.T) {
 	b.noEventIsClaimed()
 }
 
-// A relay that is stopped before its database is there has nothing to say.
+// Run fails with ErrSchema if the schema is missing, and cannot be called again.
 func TestRelayStopsWhileItWaitsForItsSchema(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)

@@ -14,7 +14,7 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// A receiver that says 410 gets nothing more until somebody enables it, and then what it missed.
+// An endpoint that returns 410 receives nothing until an operator enables it, and then receives what it missed.
 func TestGoneReceiverIsDisabledAndMissesNothing(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -70,7 +70,7 @@ func TestReceiverThatOnlyFailsIsDisabledAfterAWhile(t *testing.T) {
 	require.Equal(t, len(given)+len(last)+len(held), n, "what was held, and what was given up since it began to fail")
 }
 
-// What was known of the old address does not hold for the new one.
+// The old address's state does not carry over to the new one.
 func TestReceiverWithANewAddressStartsOver(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -90,7 +90,7 @@ func TestReceiverWithANewAddressStartsOver(t *testing.T) {
 	require.Equal(t, 1, old.count())
 }
 
-// One receiver that hangs takes its own places and nobody else's.
+// A hanging receiver occupies only its own slots.
 func TestHangingReceiverHoldsUpNoOther(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -140,7 +140,7 @@ func TestRecoveredReceiverIsKnownAsSuch(t *testing.T) {
 	require.Equal(t, []notifyq.EndpointStatus{{Name: "shop"}}, list)
 }
 
-// A publisher's Endpoint is as much the publisher's as its Start.
+// A publisher's Endpoint method can misbehave just as its Start can.
 func TestEndpointThatMisbehavesCostsItsOwnEventsOnly(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)

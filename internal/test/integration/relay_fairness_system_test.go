@@ -23,11 +23,11 @@ func TestSystemOpenEndpointCircuitSendsOneProbeAtATime(t *testing.T) {
 			t.Parallel()
 			b := newBundle(t)
 			var back atomic.Bool
-			p := awayUntil(&back, notifyq.Rejected(errSend))
+			p := downUntil(&back, notifyq.Rejected(errSend))
 			ids := b.publish(20)
 			b.relay(publisher(p))
 			last, e := b.next(p), b.next(p)
-			for e.AttemptedAt.Sub(last.AttemptedAt) < 3*time.Second { // until then all are sent again and again
+			for e.AttemptedAt.Sub(last.AttemptedAt) < 3*time.Second { // until then, all events are retried repeatedly
 				last, e = e, b.next(p)
 			}
 			b.awaitEvent(e.ID, func(row eventRow) bool { return row.Failures == e.Attempt })

@@ -17,7 +17,8 @@ func byTopic(p *post) hub {
 	return hub{p, func(e notifyq.Event) notifyq.Endpoint { return notifyq.Endpoint{Name: e.Topic} }}
 }
 
-// defaults are a relay's own, but for sends that may hang for longer than any test: who waits for them waits in vain.
+// defaults restores the relay's defaults, except that a send may hang for longer than any test, so waiting for one
+// fails the test.
 func defaults(cfg *notifyq.RelayConfig) {
 	*cfg = notifyq.RelayConfig{
 		Publisher: cfg.Publisher, Schema: cfg.Schema, Client: cfg.Client, Logger: cfg.Logger, Timeout: time.Hour, ShutdownTimeout: time.Millisecond,
@@ -30,7 +31,7 @@ func (b *bundle) backlog(n int, topic string) {
 	b.exec(`insert into @outbox_events (id, topic, key, body) select gen_random_uuid(), $2, '', 'x' from generate_series(1, $1::int) i`, n, topic)
 }
 
-// The relay does not know whose events come next, and has to get past all those of a receiver that hangs.
+// The relay does not know which endpoint the next events are for, and must get past all those of a hanging receiver.
 func TestBacklogOfAHangingReceiverHoldsUpNoOther(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -57,8 +58,8 @@ func TestBacklogOfAHangingReceiverHoldsUpNoOther(t *testing.T) {
 	require.Zero(t, one[int](b, `select count(*)::int from @outbox_events where topic = 'hangs' and failure_count > 0`))
 }
 
-// awayUntil is a receiver that fails in one way until it is back.
-func awayUntil(back *atomic.Bool, err error) *post {
+// downUntil returns a receiver that fails with err until back is set.
+func downUntil(back *atomic.Bool, err error) *post {
 	return newPost(func(context.Context, notifyq.Event) error {
 		if back.Load() {
 			return nil
@@ -67,12 +68,12 @@ func awayUntil(back *atomic.Bool, err error) *post {
 	})
 }
 
-// Seven minutes away cost a webhook's event three of its ten attempts.
-func TestReceiverThatIsAwayForMinutesLosesNothing(t *testing.T) {
+// A seven-minute outage costs a webhook event three of its ten attempts.
+func TestReceiverThatIsDownForMinutesLosesNothing(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	var back atomic.Bool
-	p := awayUntil(&back, notifyq.NotSent(errSend))
+	p := downUntil(&back, notifyq.NotSent(errSend))
 	ids := b.publish(2)
 	b.relay(at(p, notifyq.Endpoint{Name: "shop", MaxAttempts: webhook.DefaultMaxAttempts, Schedule: notifyq.ScheduleWebhooks}), defaults)
 	pass := func(d time.Duration) {

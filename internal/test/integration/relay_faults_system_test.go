@@ -95,7 +95,7 @@ func (in *inbox) counts() (distinct, total int) {
 	return len(in.times), in.total
 }
 
-// waitFor waits until so many came in, or so many different ones.
+// waitFor waits for the given number of events, in total or distinct.
 func (in *inbox) waitFor(t *testing.T, total, distinct int) {
 	t.Helper()
 	for deadline := time.After(patience); ; {
@@ -110,7 +110,7 @@ func (in *inbox) waitFor(t *testing.T, total, distinct int) {
 	}
 }
 
-// Kills lose nothing, and repeat what was not recorded, under the same ids.
+// Killing a relay loses nothing. Unrecorded events are sent again with the same IDs.
 func TestSystemKilledRelaysLoseNoEvent(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -139,7 +139,7 @@ func TestSystemKilledRelaysLoseNoEvent(t *testing.T) {
 		require.Less(t, kills, 100)
 	}
 	require.GreaterOrEqual(t, kills, 8)
-	b.relay(poster(server.URL)) // for what the last one had received and not recorded
+	b.relay(poster(server.URL)) // resends what the last relay had delivered but not recorded
 	require.Eventually(t, func() bool {
 		return one[int](b, `select count(*)::int from @outbox_events where published_at is null`) == 0
 	}, patience, poll)
@@ -164,14 +164,14 @@ func (b *bundle) relayProcess(receiver string) *exec.Cmd {
 	return cmd
 }
 
-// For the relay: what was acknowledged during an outage is kept, and recorded when it is over.
+// A relay keeps acknowledgements received during a database outage and records them afterwards.
 func TestSystemRelaySurvivesDatabaseRestart(t *testing.T) {
 	t.Parallel()
 	server := dbtest.NewServer(t)
 	b := bundleOn(t, server.New(t))
 	ids := b.publish(5)
 	server.Stop(t)
-	p, answers := heldBack()
+	p, results := heldBack()
 	b.relay(p)
 	b.logs.await(t, "relay.database_away")
 	server.Restart(t)
@@ -179,7 +179,7 @@ func TestSystemRelaySurvivesDatabaseRestart(t *testing.T) {
 		b.next(p)
 	}
 	server.Crash(t)
-	answerAll(t, answers, 5, nil)
+	respondAll(t, results, 5, nil)
 	b.logs.await(t, "relay.record_failed")
 	b.logs.await(t, "relay.poll_failed")
 	server.Restart(t)
@@ -189,6 +189,6 @@ func TestSystemRelaySurvivesDatabaseRestart(t *testing.T) {
 	b.logs.await(t, "relay.record_recovered")
 	more := b.publish(1)
 	b.next(p)
-	answerAll(t, answers, 1, nil)
+	respondAll(t, results, 1, nil)
 	b.awaitPublished(more...)
 }

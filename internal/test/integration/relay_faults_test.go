@@ -12,7 +12,7 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-// Who wakes a relay does so once: a claim that failed must not forget it until the next poll.
+// A relay is woken only once, so a failed claim must be retried before the next poll.
 func TestWakeUpOutlivesAClaimThatFails(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -21,20 +21,20 @@ func TestWakeUpOutlivesAClaimThatFails(t *testing.T) {
 	first := b.publish(1)
 	b.client.Wake()
 	b.awaitPublished(first...)
-	mend := b.sabotage("outbox_events", "update", "new.claim_token is not null", "53100")
+	fix := b.sabotage("outbox_events", "update", "new.claim_token is not null", "53100")
 	ids := b.publish(1)
 	b.client.Wake()
 	b.logs.await(t, "relay.poll_failed")
-	mend()
+	fix()
 	b.awaitPublished(ids...)
 }
 
-// A failure that can't be recorded for a while is neither lost nor counted twice.
+// A failure that temporarily cannot be recorded is neither lost nor counted twice.
 func TestFailureThatCannotBeRecordedSurvives(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	id := b.publish(1)[0]
-	mend := b.sabotage("outbox_events", "update", "new.failure_count > old.failure_count", "53100")
+	fix := b.sabotage("outbox_events", "update", "new.failure_count > old.failure_count", "53100")
 	p := newPost(func(_ context.Context, e notifyq.Event) error {
 		if e.Attempt == 1 {
 			return errSend
@@ -44,13 +44,13 @@ func TestFailureThatCannotBeRecordedSurvives(t *testing.T) {
 	b.relay(p)
 	b.logs.await(t, "relay.record_failed")
 	require.Equal(t, 1, p.count())
-	mend()
+	fix()
 	b.awaitPublished(id)
 	require.Equal(t, 2, p.count())
 	require.Equal(t, 1, b.event(id).Failures)
 }
 
-// A text that the database refuses must not sink the batch.
+// Error text that the database rejects must not fail the batch.
 func TestEventErrorThatCannotBeStoredIsLeftOut(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -69,7 +69,7 @@ func TestEventErrorThatCannotBeStoredIsLeftOut(t *testing.T) {
 	require.Empty(t, e.LastError)
 }
 
-// What commits behind the mark is looked for without a poll, also when the next look from the beginning has to wait a while.
+// An event that commits behind the cursor is found without a poll, even if the next full scan is delayed.
 func TestRelayLooksBehindItsMarkWithoutAPoll(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -85,11 +85,11 @@ func TestRelayLooksBehindItsMarkWithoutAPoll(t *testing.T) {
 	first := b.publish(1)[0]
 	far.client.Wake()
 	published(first)
-	<-time.After(time.Second) // then the next look is one from the beginning
+	<-time.After(time.Second) // so that the next scan is a full scan
 	lighten := proxy.Darken()
 	slow := b.publish(1)[0]
 	far.client.Wake()
-	time.AfterFunc(300*time.Millisecond, lighten) // the look takes that long, and the next one may follow after nine times as much
+	time.AfterFunc(300*time.Millisecond, lighten) // the scan takes this long, and the next may wait nine times as long
 	published(slow)
 	late := uuid.New()
 	b.exec(`insert into @outbox_events (id, topic, key, body, next_attempt_at) values ($1, 'late', '', 'x', now() - interval '1 minute')`, late)

@@ -101,7 +101,7 @@ func TestEndpointIsSentItsDeferredBacklogByAnotherRelay(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	var back atomic.Bool
-	p := awayUntil(&back, notifyq.RetryAfter(notifyq.Rejected(errSend), time.Second))
+	p := downUntil(&back, notifyq.RetryAfter(notifyq.Rejected(errSend), time.Second))
 	ids := b.publish(300)
 	first := b.relay(byTopic(p))
 	require.Eventually(t, func() bool {

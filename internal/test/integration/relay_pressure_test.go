@@ -11,7 +11,7 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// Sends that hang take their own permits; the others turn over without waiting for polls.
+// Hanging sends hold only their own permits. The other permits are reused without waiting for a poll.
 func TestHangingSendsLeaveTheOtherSlotsTheirPace(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -30,13 +30,13 @@ func TestHangingSendsLeaveTheOtherSlotsTheirPace(t *testing.T) {
 	b.awaitPublished(hanging...)
 }
 
-// A receiver with fewer permits than the relay has is kept busy, and events that were sent away come back in time.
-func TestReceiverWithFewPlacesIsKeptBusy(t *testing.T) {
+// A receiver with fewer permits than the relay is kept busy, and deferred events are retried in time.
+func TestReceiverWithFewSlotsIsKeptBusy(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	ids := b.publish(100, withTopic("narrow"))
 	p := newPost(func(context.Context, notifyq.Event) error {
-		time.Sleep(5 * time.Millisecond) // so long a send takes
+		time.Sleep(5 * time.Millisecond) // the duration of a send
 		return nil
 	})
 	b.relay(hub{p, func(e notifyq.Event) notifyq.Endpoint {
@@ -53,14 +53,14 @@ func TestLockedEventHoldsUpNoOther(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	ids := b.publish(40)
-	p, answers := heldBack()
+	p, results := heldBack()
 	b.relay(p)
 	first := b.next(p).ID
 	tx, err := b.Pool.Begin(t.Context())
 	require.NoError(t, err)
 	_, err = tx.Exec(t.Context(), b.sql(`select from @outbox_events where id = $1 for update`), first)
 	require.NoError(t, err)
-	answerAll(t, answers, len(ids), nil)
+	respondAll(t, results, len(ids), nil)
 	require.Eventually(t, func() bool {
 		return one[int](b, `select count(*)::int from @outbox_events where published_at is null`) == 1
 	}, patience, poll)
@@ -73,7 +73,7 @@ func TestLockedEventHoldsUpNoOther(t *testing.T) {
 func TestLockedJobHoldsUpNoOther(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
-	c, answers := held()
+	c, results := held()
 	cfg := b.config(c)
 	cfg.Concurrency = 10
 	ids := b.scheduleMany(10)
@@ -82,13 +82,13 @@ func TestLockedJobHoldsUpNoOther(t *testing.T) {
 		c.next(t)
 	}
 	release := b.blockRecords(ids[0])
-	answerAll(t, answers, len(ids), nil)
+	respondAll(t, results, len(ids), nil)
 	b.awaitCount(notifyq.StatusSent, len(ids)-1)
 	release()
 	b.awaitCount(notifyq.StatusSent, len(ids))
 }
 
-// An event that kills its relay never has a result, and its attempts end all the same.
+// An event that crashes its relay never has a result, but still runs out of attempts.
 func TestEventWhoseClaimsRunOutIsParkedUnsentInTheEnd(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -103,8 +103,8 @@ func TestEventWhoseClaimsRunOutIsParkedUnsentInTheEnd(t *testing.T) {
 	require.Zero(t, p.count())
 }
 
-// What was sent before an outage tells nothing of its end.
-func TestOldAnswersDoNotEndThePause(t *testing.T) {
+// The success of a send from before an outage does not show that the outage is over.
+func TestOldResponsesDoNotEndThePause(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	old := b.publish(3, withTopic("old"))
@@ -116,10 +116,10 @@ func TestOldAnswersDoNotEndThePause(t *testing.T) {
 		}
 		return nil
 	})
-	var away atomic.Bool
+	var down atomic.Bool
 	p.begin = func(_ context.Context, e notifyq.Event) error {
 		first := e.Topic == "old" && e.Attempt == 1 // it may begin only now
-		if away.Load() && !first {
+		if down.Load() && !first {
 			return notifyq.Unavailable(errSend)
 		}
 		return nil
@@ -128,7 +128,7 @@ func TestOldAnswersDoNotEndThePause(t *testing.T) {
 	for range old {
 		b.next(p)
 	}
-	away.Store(true)
+	down.Store(true)
 	b.publish(1)
 	b.logs.await(t, "relay.publisher_unavailable")
 	close(fail)
@@ -136,13 +136,13 @@ func TestOldAnswersDoNotEndThePause(t *testing.T) {
 		b.awaitEvent(id, func(e eventRow) bool { return e.Failures == 1 })
 	}
 	require.Empty(t, b.logs.matching("relay.publisher_available", nil))
-	away.Store(false)
+	down.Store(false)
 	b.awaitPublished(old...)
 	b.logs.await(t, "relay.publisher_available")
 }
 
-// A publisher that never comes back costs a bounded number of goroutines, and then the relay stops claiming.
-func TestDeafPublisherCostsABoundedNumberOfSends(t *testing.T) {
+// A publisher that never returns costs a bounded number of goroutines, after which the relay stops claiming.
+func TestHungPublisherCostsABoundedNumberOfSends(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	b.publish(100)
@@ -163,7 +163,7 @@ func TestDeafPublisherCostsABoundedNumberOfSends(t *testing.T) {
 	b.awaitPublished(more...)
 }
 
-// Relays of an old and a new configuration side by side: each has its own address, and what is known of it.
+// Relays with an old and a new configuration run side by side. Each has its own address and endpoint state.
 func TestTwoAddressesOfOneReceiverDoNotDisturbEachOther(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)

@@ -22,26 +22,26 @@ func TestEventIsPublishedOnlyAfterItsAcknowledgement(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	id := b.publish(1)[0]
-	p, answers := heldBack()
+	p, results := heldBack()
 	b.relay(p)
 	require.Equal(t, id, b.next(p).ID)
 	e := b.event(id)
 	require.True(t, e.Claimed)
 	require.False(t, e.Published)
 
-	answerAll(t, answers, 1, errSend)
+	respondAll(t, results, 1, errSend)
 	b.next(p) // again
 	e = b.event(id)
 	require.False(t, e.Published, "a rejected acknowledgement publishes nothing")
 	require.Equal(t, 1, e.Failures)
 	require.Equal(t, "unknown: it did not work", e.LastError)
 
-	answerAll(t, answers, 1, nil)
+	respondAll(t, results, 1, nil)
 	b.awaitPublished(id)
 	require.Len(t, p.sent(id), 2)
 }
 
-// The receiver recognizes a repetition by the id.
+// The receiver detects a duplicate by its ID.
 func TestEveryAttemptCarriesTheSameIDAndBytes(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -67,12 +67,12 @@ func TestEveryAttemptCarriesTheSameIDAndBytes(t *testing.T) {
 	require.Equal(t, 4, p.count())
 }
 
-// An event has one owner until its end is written.
+// An event has one owner until its outcome is written.
 func TestTwoRelaysNeverSendOneEventAtOnce(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	ids := b.publish(10)
-	first, answers := heldBack()
+	first, results := heldBack()
 	b.relay(first)
 	for range ids {
 		b.next(first)
@@ -82,33 +82,33 @@ func TestTwoRelaysNeverSendOneEventAtOnce(t *testing.T) {
 	others := b.publish(20)
 	b.awaitPublished(others...)
 	require.Equal(t, len(others), second.count(), "the other relay has sent what was free, and nothing of the first one's")
-	answerAll(t, answers, len(ids), nil)
+	respondAll(t, results, len(ids), nil)
 	b.awaitPublished(ids...)
 	require.Equal(t, len(ids), first.count())
 }
 
-// A claim is renewed for as long as its end can't be written.
+// A claim is renewed for as long as its outcome cannot be written.
 func TestLeaseIsRenewedWhileTheAcknowledgementCannotBeRecorded(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	id := b.publish(1)[0]
-	mend := b.sabotage("outbox_events", "update", "new.published_at is not null", "53100")
+	fix := b.sabotage("outbox_events", "update", "new.published_at is not null", "53100")
 	p := acknowledging()
 	short := func(cfg *notifyq.RelayConfig) { cfg.Timeout, cfg.Lease = 100*time.Millisecond, time.Second }
 	b.relay(p, short)
 	b.next(p)
-	b.relay(p, short) // would take it over
+	b.relay(p, short) // would take over an expired claim
 	first := one[time.Time](b, `select next_attempt_at from @outbox_events where id = $1`, id)
 	require.Eventually(t, func() bool {
 		return one[time.Time](b, `select next_attempt_at from @outbox_events where id = $1`, id).Sub(first) > 2*time.Second
 	}, patience, poll, "for longer than a lease or two")
-	mend()
+	fix()
 	b.awaitPublished(id)
 	require.Equal(t, 1, p.count())
 	require.Zero(t, b.event(id).Failures, "what was delivered has not failed")
 }
 
-// What fails waits for itself.
+// A failing event delays only itself.
 func TestPoisonEventsStopNoOther(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -247,31 +247,31 @@ func TestBrokerRelayNeverGivesUpByDefaultButForWhatIsHopeless(t *testing.T) {
 	require.False(t, b.awaitEvent(stubborn, func(e eventRow) bool { return e.Failures > 30 }).Parked)
 }
 
-// What was sent by a relay that lost its claim is not recorded by it, whatever it heard.
+// A relay that has lost its claim does not record the send, whatever its result.
 func TestLateRelayCannotEndTheClaimOfAnother(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	id := b.publish(1)[0]
-	slow, slowAnswers := heldBack()
-	first := b.relay(slow, func(cfg *notifyq.RelayConfig) { cfg.PollInterval, cfg.PollOnly = time.Hour, true }) // or it would take it again
+	slow, slowResults := heldBack()
+	first := b.relay(slow, func(cfg *notifyq.RelayConfig) { cfg.PollInterval, cfg.PollOnly = time.Hour, true }) // or it would reclaim it
 	b.next(slow)
 	b.expireEventLeases(id)
-	other, otherAnswers := heldBack()
+	other, otherResults := heldBack()
 	second := b.relay(other)
 	require.Equal(t, 2, b.next(other).Attempt, "a claim that ran out counts")
 
-	answerAll(t, slowAnswers, 1, nil)
+	respondAll(t, slowResults, 1, nil)
 	b.logs.awaitMatch(t, "event.claim_lost", func(e logEntry) bool { return e.attrs["eventId"] == id })
 	e := b.event(id)
 	require.False(t, e.Published)
 	require.True(t, e.Claimed)
 	require.EqualValues(t, 1, first.relay.Stats().LeaseLost)
-	answerAll(t, otherAnswers, 1, nil)
+	respondAll(t, otherResults, 1, nil)
 	b.awaitPublished(id)
 	require.Zero(t, second.relay.Stats().LeaseLost)
 }
 
-// State decides, not the order of ids or times.
+// An event's state decides whether it is sent, not the order of IDs or times.
 func TestEventThatCommitsLateIsPublished(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -291,18 +291,18 @@ func TestRelayNeverHoldsMoreThanItCanSend(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	ids := b.publish(40)
-	p, answers := heldBack()
+	p, results := heldBack()
 	b.relay(p, func(cfg *notifyq.RelayConfig) { cfg.Concurrency = 4 })
 	for range 4 {
 		b.next(p)
 	}
 	require.Equal(t, 4, one[int](b, `select count(*)::int from @outbox_events where claim_token is not null`))
 	for range 36 {
-		answerAll(t, answers, 1, nil)
+		respondAll(t, results, 1, nil)
 		b.next(p)
 		require.LessOrEqual(t, one[int](b, `select count(*)::int from @outbox_events where claim_token is not null`), 4)
 	}
-	answerAll(t, answers, 4, nil)
+	respondAll(t, results, 4, nil)
 	b.awaitPublished(ids...)
 }
 
@@ -311,25 +311,25 @@ func TestRelayHoldsABoundedAmountOfBodies(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	ids := b.publish(80, func(e *notifyq.Event) { e.Body = make([]byte, notifyq.MaxEventBodyBytes) })
-	p, answers := heldBack()
+	p, results := heldBack()
 	b.relay(p, func(cfg *notifyq.RelayConfig) { cfg.Concurrency = 1000 })
 	for range 64 {
 		b.next(p)
 	}
-	b.awaitPublished(b.publishSmall(answers, len(ids))...)
+	b.awaitPublished(b.publishSmall(results, len(ids))...)
 	require.Equal(t, 81, p.count())
 }
 
-// publishSmall adds an event, answers for all, and tells that at most 64 MiB were out at once.
-func (b *bundle) publishSmall(answers chan error, big int) []uuid.UUID {
+// publishSmall adds an event, acknowledges all sends, and checks that at most 64 MiB were in flight at once.
+func (b *bundle) publishSmall(results chan error, big int) []uuid.UUID {
 	b.t.Helper()
 	require.Equal(b.t, 64, one[int](b, `select count(*)::int from @outbox_events where claim_token is not null`))
 	ids := b.publish(1)
-	answerAll(b.t, answers, big+1, nil)
+	respondAll(b.t, results, big+1, nil)
 	return ids
 }
 
-// An outage is no event's fault.
+// An outage does not count against any event.
 func TestUnavailablePublisherPausesTheRelayAndCountsNothing(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -351,7 +351,7 @@ func TestUnavailablePublisherPausesTheRelayAndCountsNothing(t *testing.T) {
 	}
 	require.Equal(t, 0, one[int](b, `select max(failure_count) from @outbox_events`))
 	tried := p.count()
-	require.Less(t, tried, len(ids), "one at a time tries whether it is back")
+	require.Less(t, tried, len(ids), "only one probe at a time")
 	close(up)
 	b.awaitPublished(ids...)
 	b.logs.await(t, "relay.publisher_available")

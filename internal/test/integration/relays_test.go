@@ -15,18 +15,18 @@ import (
 	"github.com/notifyq/notifyq/internal/engine/testmode"
 )
 
-// post is a publisher that remembers its calls and answers as it was told.
+// post is a mock publisher that records its calls and returns the result of respond.
 type post struct {
-	begin  func(ctx context.Context, e notifyq.Event) error // nil: begins
-	answer func(ctx context.Context, e notifyq.Event) error // what Wait returns
+	begin   func(ctx context.Context, e notifyq.Event) error // if nil, Start succeeds
+	respond func(ctx context.Context, e notifyq.Event) error // what Wait returns
 
 	started chan notifyq.Event
 	mu      sync.Mutex
 	calls   []notifyq.Event
 }
 
-func newPost(answer func(ctx context.Context, e notifyq.Event) error) *post {
-	return &post{answer: answer, started: make(chan notifyq.Event, 100_000)}
+func newPost(respond func(ctx context.Context, e notifyq.Event) error) *post {
+	return &post{respond: respond, started: make(chan notifyq.Event, 100_000)}
 }
 
 // acknowledging acknowledges everything.
@@ -34,17 +34,17 @@ func acknowledging() *post {
 	return newPost(func(context.Context, notifyq.Event) error { return nil })
 }
 
-// heldBack acknowledges when it is told to, with what it is told.
+// heldBack blocks each acknowledgement until it receives a result from the channel.
 func heldBack() (*post, chan error) {
-	answers := make(chan error)
+	results := make(chan error)
 	return newPost(func(ctx context.Context, _ notifyq.Event) error {
 		select {
-		case err := <-answers:
+		case err := <-results:
 			return err
 		case <-ctx.Done():
 			return ctx.Err()
 		}
-	}), answers
+	}), results
 }
 
 func (p *post) Start(ctx context.Context, e notifyq.Event) (notifyq.Pending, error) {
@@ -58,7 +58,7 @@ func (p *post) Start(ctx context.Context, e notifyq.Event) (notifyq.Pending, err
 			return nil, err
 		}
 	}
-	return waiting(func(ctx context.Context) error { return p.answer(ctx, e) }), nil
+	return waiting(func(ctx context.Context) error { return p.respond(ctx, e) }), nil
 }
 
 type waiting func(ctx context.Context) error
@@ -109,7 +109,8 @@ func at(p *post, ep notifyq.Endpoint) hub {
 	return hub{p, func(notifyq.Event) notifyq.Endpoint { return ep }}
 }
 
-// relayConfig is a relay whose lease, twice the Timeout, never runs out in a test, unless the test says so.
+// relayConfig configures a relay whose lease, twice the Timeout, does not expire during a test unless the test changes
+// it.
 func (b *bundle) relayConfig(p notifyq.Publisher) notifyq.RelayConfig {
 	cfg := notifyq.RelayConfig{
 		Publisher: p, Schema: b.Schema, Client: b.client, Logger: b.logs.logger(),
@@ -121,7 +122,7 @@ func (b *bundle) relayConfig(p notifyq.Publisher) notifyq.RelayConfig {
 	return cfg
 }
 
-// relay runs a relay until the test is over, which then fails if it did not drain cleanly.
+// relay runs a relay until the test ends, and fails the test if it does not drain cleanly.
 func (b *bundle) relay(p notifyq.Publisher, edit ...func(*notifyq.RelayConfig)) *runningRelay {
 	b.t.Helper()
 	cfg := b.relayConfig(p)
@@ -138,7 +139,7 @@ type runningRelay struct {
 	relay *notifyq.Relay
 }
 
-// publish commits n events of a service's own and returns their ids, in their order.
+// publish commits n application events and returns their IDs in order.
 func (b *bundle) publish(n int, edit ...func(*notifyq.Event)) []uuid.UUID {
 	b.t.Helper()
 	ids := make([]uuid.UUID, n)
@@ -186,7 +187,7 @@ func (b *bundle) event(id uuid.UUID) eventRow {
 	return e
 }
 
-// awaitEvent waits until an event is as a test wants it.
+// awaitEvent waits until an event meets a condition.
 func (b *bundle) awaitEvent(id uuid.UUID, ok func(eventRow) bool) eventRow {
 	b.t.Helper()
 	var e eventRow
@@ -207,7 +208,7 @@ func (b *bundle) awaitPublished(ids ...uuid.UUID) {
 	}, patience, poll, "not published: %s", strings.Join(left, ", "))
 }
 
-// expireEventLeases lets claims run out.
+// expireEventLeases expires the events' leases.
 func (b *bundle) expireEventLeases(ids ...uuid.UUID) {
 	b.t.Helper()
 	n := b.exec(`update @outbox_events set next_attempt_at = now() - interval '1 second' where id = any($1) and claim_token is not null`, ids)

@@ -229,7 +229,7 @@ func (r *released) replay(jobs map[uuid.UUID]notifyq.Job) {
 	}
 }
 
-// finish lets a worker and a relay do what is left, and accounts for every job and every event.
+// finish lets a worker and a relay complete the remaining work, and accounts for every job and event.
 func (r *released) finish(before map[uuid.UUID]notifyq.Job) {
 	r.t.Helper()
 	ctx, op := r.t.Context(), notifyq.Operation{Actor: "test"}

@@ -14,14 +14,14 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// forLooks reads for long enough that the servers are asked several times how far they are.
+// forLooks repeats read for long enough to span several checks of the replication lag.
 func forLooks(read func()) {
 	for began := time.Now(); time.Since(began) < 3*time.Second; time.Sleep(poll) {
 		read()
 	}
 }
 
-// Without the primary, what a standby can't run fails.
+// With the primary down, any read that a standby cannot run fails.
 func TestSystemEveryReadWorksWithoutThePrimary(t *testing.T) {
 	t.Parallel()
 	r := newReplicated(t)
@@ -54,11 +54,11 @@ func TestSystemEveryReadWorksWithoutThePrimary(t *testing.T) {
 		}
 		stats, err := client.Stats(t.Context())
 		require.NoError(t, err)
-		require.EqualValues(t, -1, stats.DeadRows, "nobody knows")
+		require.EqualValues(t, -1, stats.DeadRows, "unknown")
 		_, err = client.ForTenant("").Stats(t.Context())
 		require.NoError(t, err)
 		_, err = client.Get(t.Context(), uuid.New())
-		require.NotErrorIs(t, err, notifyq.ErrNotFound, "nobody knows")
+		require.NotErrorIs(t, err, notifyq.ErrNotFound, "unknown")
 		require.Error(t, err)
 	}
 }
@@ -78,15 +78,15 @@ func TestSystemReadsFallBackToPrimaryWhileReplicaIsDown(t *testing.T) {
 	require.Len(t, r.logs.matching("reads.replica_back", nil), 1)
 }
 
-// An answer that lacks what was committed at a time says that it is at least that old.
+// A result that misses a commit reports an age at least as old as that commit.
 func TestSystemReadAgeBoundsReplicaLag(t *testing.T) {
 	t.Parallel()
 	r := newReplicated(t)
 	read := func() (jobs int, age time.Duration) {
-		ctx, told := notifyq.WithReadAge(t.Context())
+		ctx, readAge := notifyq.WithReadAge(t.Context())
 		page, err := r.client.List(ctx, notifyq.ListParams{})
 		require.NoError(t, err)
-		age, known := told.Max()
+		age, known := readAge.Max()
 		if !known {
 			age = -1
 		}
@@ -112,7 +112,7 @@ func TestSystemReadAgeBoundsReplicaLag(t *testing.T) {
 	}, patience, poll)
 }
 
-// A former standby that was promoted while its primary lives on has a past of its own.
+// A standby that is promoted while its primary keeps running has a diverging history.
 func TestSystemPromotedReplicaIsNotUsed(t *testing.T) {
 	t.Parallel()
 	r := newReplicated(t)

@@ -42,7 +42,7 @@ func (r *replicated) replicaPool(edit func(cfg *pgxpool.Config)) *pgxpool.Pool {
 	return pool
 }
 
-// asked makes a call and tells whether the replica answered it.
+// asked makes a call and reports whether the replica served it.
 func asked(t *testing.T, call func(ctx context.Context) error) (replica bool) {
 	t.Helper()
 	ctx, age := notifyq.WithReadAge(t.Context())
@@ -50,7 +50,7 @@ func asked(t *testing.T, call func(ctx context.Context) error) (replica bool) {
 	return age.FromReplica()
 }
 
-func TestReplicaAnswersForWhatItHasAndThePrimaryForTheRest(t *testing.T) {
+func TestReplicaServesWhatItHasAndThePrimaryTheRest(t *testing.T) {
 	t.Parallel()
 	r := newReplicated(t)
 	old := r.schedule()

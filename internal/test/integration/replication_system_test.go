@@ -46,7 +46,7 @@ func TestSystemLogicalSwitchoverLosesNothing(t *testing.T) {
 		require.Equal(t, contents(old, table), contents(b, table), table)
 	}
 	b.exec(`drop subscription notifyq`)
-	b.keys.Store(old.keys.Load()) // or it would ask for the same jobs again
+	b.keys.Store(old.keys.Load()) // otherwise it would reuse the same idempotency keys
 
 	b.exec(`update @notification_queue set next_attempt_at = now()`)
 	b.runEverything()

@@ -9,7 +9,7 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-// Where a publication has a table, PostgreSQL changes no row of it that has no key.
+// PostgreSQL refuses to change rows of a published table that has no key.
 func TestEverythingGoesOnWhereAPublicationHasAllTables(t *testing.T) {
 	t.Parallel()
 	b := bundleOn(t, dbtest.NewServer(t, "wal_level", "logical").New(t))
@@ -23,7 +23,7 @@ func TestEverythingGoesOnWhereAPublicationHasAllTables(t *testing.T) {
 	require.NotContains(t, b.logs.written(), "55000")
 }
 
-// Logical replication copies no sequence, so that after a switch-over they all begin anew.
+// Logical replication does not copy sequences, so they all restart after a switchover.
 func TestOperatorsGoOnAfterSequencesWereLost(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)

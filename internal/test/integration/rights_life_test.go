@@ -15,7 +15,7 @@ import (
 	"github.com/notifyq/notifyq/migrate"
 )
 
-// limitedBundle is a bundle whose every call is made by a role with the grants and nothing else.
+// limitedBundle returns a bundle whose calls use a role that has only the required grants.
 func limitedBundle(t *testing.T) *bundle {
 	t.Helper()
 	db := dbtest.New(t)
@@ -38,7 +38,7 @@ func limitedBundle(t *testing.T) *bundle {
 	return bundleOn(t, &limited)
 }
 
-// internal/store sees to it that no grant is idle.
+// internal/store checks that every grant is needed.
 func TestRoleWithTheGrantsRunsEverything(t *testing.T) {
 	t.Parallel()
 	b := limitedBundle(t)
@@ -46,14 +46,14 @@ func TestRoleWithTheGrantsRunsEverything(t *testing.T) {
 	b.requireNothingDenied()
 }
 
-// runEverything leads jobs through their whole lives, with all that an operator can do with them.
+// runEverything takes jobs through their whole life cycle, including every operator action.
 func (b *bundle) runEverything() {
 	t := b.t
 	t.Helper()
 	ctx := t.Context()
 	by := notifyq.Operation{Actor: "operator", Reason: "test"}
 	c := newCourier(nil)
-	c.answer = func(_ context.Context, d notifyq.Delivery) error {
+	c.respond = func(_ context.Context, d notifyq.Delivery) error {
 		switch d.Recipient {
 		case "refused@example.test":
 			return notifyq.Permanent(errNo)
@@ -111,7 +111,7 @@ func (b *bundle) runEverything() {
 	require.NoError(t, migrate.Validate(ctx, b.Pool, migrate.Options{Schema: b.Schema}))
 }
 
-// requireNothingDenied: what a loop is refused it only logs.
+// requireNothingDenied checks the log, because background loops only log permission errors.
 func (b *bundle) requireNothingDenied() {
 	b.t.Helper()
 	require.NotContains(b.t, b.logs.written(), "42501")

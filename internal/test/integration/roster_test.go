@@ -25,7 +25,7 @@ func (b *bundle) workers(ok func(w notifyq.KnownWorker) bool) (w notifyq.KnownWo
 	return w
 }
 
-// A worker costs nothing while nothing changes, and its death is seen at once.
+// An idle worker costs nothing, and its crash is detected at once.
 func TestWorkerIsKnownByItsConnection(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -41,7 +41,7 @@ func TestWorkerIsKnownByItsConnection(t *testing.T) {
 	require.Eventually(t, func() bool { return b.count(`@workers where not beats`) == 1 }, patience, poll)
 	written := one[time.Time](b, `select seen_at from @workers`)
 
-	// Its session ends, and it says so by writing again, and then has another one.
+	// When its session ends, it falls back to written heartbeats and then opens a new session.
 	b.exec(`select pg_terminate_backend(l.pid) from pg_locks l join @workers w on l.objid::bigint = w.lock_key & 4294967295
 		where l.locktype = 'advisory' and l.classid::bigint = w.lock_key >> 32`)
 	require.Eventually(t, func() bool { return b.count(`@workers where not beats and seen_at > $1`, written) == 1 }, patience, poll)
@@ -65,7 +65,7 @@ func TestWorkerWithoutAConnectionOfItsOwnBeats(t *testing.T) {
 	require.False(t, known[0].Alive)
 }
 
-// What a killed worker leaves is noticed, shown for a day, and removed.
+// A killed worker's record is detected, shown for a day, and then removed.
 func TestWorkersThatAreGoneAreRemoved(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -82,7 +82,7 @@ func TestWorkersThatAreGoneAreRemoved(t *testing.T) {
 	require.Equal(t, "today", one[string](b, `select name from @workers`))
 }
 
-func TestChannelStatesTellWhoServesThem(t *testing.T) {
+func TestChannelStatesReportTheirWorkers(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	b.run(accepting())

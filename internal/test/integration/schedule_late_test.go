@@ -11,7 +11,8 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// What was in the future when it was asked for, and is in the past when it is stored, is due and not lost.
+// A time that was in the future at the call but has passed when the job is stored makes the job due. The job is not
+// lost.
 func TestScheduleOfAMomentThatPassesMeanwhileIsDue(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)

@@ -19,7 +19,7 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-func TestScheduleAnswersTheJobAsItIsStored(t *testing.T) {
+func TestScheduleReturnsTheStoredJob(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	sendAt := time.Now().Add(time.Hour).In(time.FixedZone("", 5400)).Truncate(time.Second)
@@ -254,7 +254,7 @@ func TestScheduleTxConflictLeavesAReadCommittedTransactionUsable(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	b.inTx(pgx.ReadCommitted, func(tx pgx.Tx) {
-		_, err := tx.Exec(t.Context(), `select 1`) // the snapshots of its statements are its own
+		_, err := tx.Exec(t.Context(), `select 1`) // each statement takes its own snapshot
 		require.NoError(t, err)
 		first := b.scheduled(email("taken"))
 
@@ -293,7 +293,7 @@ func TestScheduleTxAtRepeatableReadShows40001(t *testing.T) {
 	}
 }
 
-func TestScheduleTxOnAFinishedTransactionSaysSo(t *testing.T) {
+func TestScheduleTxReportsAFinishedTransaction(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	tx, err := b.Pool.Begin(t.Context())
@@ -339,7 +339,7 @@ func TestScheduleUnderEveryDefaultIsolation(t *testing.T) {
 			})
 			require.EqualValues(t, 3, created.Load())
 			require.EqualValues(t, 27, replayed.Load())
-			// The operator's calls meet each other too.
+			// Operator calls can conflict with each other too.
 			ids := b.scheduleAll(emails("dead", 20))
 			b.end(notifyq.StatusDeadLettered, notifyq.ReasonExhausted, ids...)
 			var retried atomic.Int64
@@ -360,7 +360,7 @@ func TestScheduleUnderEveryDefaultIsolation(t *testing.T) {
 	}
 }
 
-func TestScheduleManyAnswersEachAtItsPlace(t *testing.T) {
+func TestScheduleManyReturnsResultsInRequestOrder(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	taken := b.scheduled(email("taken"))
@@ -387,28 +387,28 @@ func TestScheduleManyAnswersEachAtItsPlace(t *testing.T) {
 		n("m", nil), // 11 new
 	}
 
-	answers, err := b.client.ScheduleMany(t.Context(), batch)
+	results, err := b.client.ScheduleMany(t.Context(), batch)
 
 	require.NoError(t, err)
-	require.Len(t, answers, len(batch))
+	require.Len(t, results, len(batch))
 	for i, field := range map[int]string{1: "IdempotencyKey", 8: "Payload", 9: "SendAt", 10: "ExpiresAt"} {
-		requireInvalid(t, answers[i].Err, field)
-		require.Zero(t, answers[i].ID)
+		requireInvalid(t, results[i].Err, field)
+		require.Zero(t, results[i].ID)
 	}
 	for _, i := range []int{3, 7} {
-		require.ErrorIs(t, answers[i].Err, notifyq.ErrKeyReused)
-		require.Zero(t, answers[i].ID, "who holds the key is nobody's business")
+		require.ErrorIs(t, results[i].Err, notifyq.ErrKeyReused)
+		require.Zero(t, results[i].ID, "the conflicting job's ID is not revealed")
 	}
 	for _, i := range []int{0, 4, 5, 11} {
-		require.NoError(t, answers[i].Err)
-		require.False(t, answers[i].Replayed)
-		require.Equal(t, batch[i].IdempotencyKey, answers[i].Job.IdempotencyKey)
-		require.Equal(t, b.job(answers[i].ID), answers[i].Job)
+		require.NoError(t, results[i].Err)
+		require.False(t, results[i].Replayed)
+		require.Equal(t, batch[i].IdempotencyKey, results[i].Job.IdempotencyKey)
+		require.Equal(t, b.job(results[i].ID), results[i].Job)
 	}
-	for i, first := range map[int]notifyq.Scheduled{2: taken, 6: answers[4]} {
-		require.True(t, answers[i].Replayed)
-		require.Equal(t, first.ID, answers[i].ID)
-		require.Equal(t, first.Job, answers[i].Job)
+	for i, first := range map[int]notifyq.Scheduled{2: taken, 6: results[4]} {
+		require.True(t, results[i].Replayed)
+		require.Equal(t, first.ID, results[i].ID)
+		require.Equal(t, first.Job, results[i].Job)
 	}
 	require.Equal(t, 5, b.count("@notification_jobs"))
 }
@@ -443,12 +443,12 @@ func TestScheduleManyTakesTenThousandAndNoMore(t *testing.T) {
 func TestScheduleManyOfNothing(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
-	answers, err := b.client.ScheduleMany(t.Context(), nil)
+	results, err := b.client.ScheduleMany(t.Context(), nil)
 	require.NoError(t, err)
-	require.Empty(t, answers)
-	answers, err = b.client.ScheduleMany(t.Context(), []notifyq.Notification{{}})
+	require.Empty(t, results)
+	results, err = b.client.ScheduleMany(t.Context(), []notifyq.Notification{{}})
 	require.NoError(t, err)
-	require.ErrorIs(t, answers[0].Err, notifyq.ErrInvalid)
+	require.ErrorIs(t, results[0].Err, notifyq.ErrInvalid)
 }
 
 func TestIDsAreUUIDv7OfTheDatabaseClock(t *testing.T) {
@@ -480,10 +480,10 @@ func TestScheduleManyInOppositeOrderNeverDeadlocks(t *testing.T) {
 			if i%2 == 1 {
 				mine = backwards
 			}
-			// In transactions, where nothing repeats the statement when it is the victim of a deadlock.
+			// Uses callers' transactions, where a deadlock victim is not retried.
 			err := pgx.BeginFunc(t.Context(), b.Pool, func(tx pgx.Tx) error {
-				answers, err := b.client.ScheduleManyTx(t.Context(), tx, mine)
-				for _, a := range answers {
+				results, err := b.client.ScheduleManyTx(t.Context(), tx, mine)
+				for _, a := range results {
 					err = errors.Join(err, a.Err)
 					if !a.Replayed {
 						stored.Add(1)
@@ -546,7 +546,7 @@ func TestClientRefusesAWrongConfiguration(t *testing.T) {
 	}
 }
 
-// A transaction that is nil by mistake would leave a job that nobody can roll back.
+// Accepting an accidentally nil transaction would store a job that cannot be rolled back.
 func TestNoTransactionIsRefused(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)

@@ -8,7 +8,8 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// A bulk redrive and an erasure look for jobs first, and change them in a transaction of its own. What happened in between counts.
+// A bulk redrive or an erasure finds jobs first and changes them in a separate transaction. It must respect
+// changes made in between.
 
 func TestRedriveLeavesWhatWasErasedSinceItWasFound(t *testing.T) {
 	t.Parallel()

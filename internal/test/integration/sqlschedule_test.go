@@ -14,15 +14,15 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// answered is a row of the function schedule.
-type answered struct {
+// scheduleRow is a row returned by the SQL function schedule.
+type scheduleRow struct {
 	ID       uuid.NullUUID
 	Replayed sql.NullBool
 	Error    sql.NullString
 	Detail   sql.NullString
 }
 
-func (a answered) String() string {
+func (a scheduleRow) String() string {
 	argument, _, _ := strings.Cut(a.Detail.String, ":")
 	switch {
 	case a.Error.String == "key_reused":
@@ -36,7 +36,7 @@ func (a answered) String() string {
 	}
 }
 
-func scheduleInSQL(b *bundle, tx pgx.Tx, n notifyq.Notification) answered {
+func scheduleInSQL(b *bundle, tx pgx.Tx, n notifyq.Notification) scheduleRow {
 	b.t.Helper()
 	orNull := func(given bool, value any) any {
 		if !given {
@@ -49,12 +49,12 @@ func scheduleInSQL(b *bundle, tx pgx.Tx, n notifyq.Notification) answered {
 		orNull(!n.ExpiresAt.IsZero(), n.ExpiresAt), orNull(n.Priority != 0, int(n.Priority)), orNull(n.MaxAttempts != 0, n.MaxAttempts),
 		orNull(n.OnAmbiguous != "", string(n.OnAmbiguous)), n.Tenant)
 	require.NoError(b.t, err)
-	answer, err := pgx.CollectExactlyOneRow(rows, pgx.RowToStructByPos[answered])
+	result, err := pgx.CollectExactlyOneRow(rows, pgx.RowToStructByPos[scheduleRow])
 	require.NoError(b.t, err, "%+v", n)
-	return answer
+	return result
 }
 
-// What the function stores, the library takes for its own request, and the other way round.
+// The library treats a job stored by the SQL function as a replay of its own request, and vice versa.
 func TestScheduleInSQLIsTheLibrarysSchedule(t *testing.T) {
 	t.Parallel()
 	b := limitedBundle(t)
@@ -64,29 +64,29 @@ func TestScheduleInSQLIsTheLibrarysSchedule(t *testing.T) {
 		for _, c := range callersCases(now) {
 			outcomes := make([]string, len(c.ns))
 			for i, n := range c.ns {
-				n.SendAt, n.Delay = n.SendAt.Add(999).Truncate(time.Microsecond), n.Delay.Truncate(time.Microsecond) // what PostgreSQL has
+				n.SendAt, n.Delay = n.SendAt.Add(999).Truncate(time.Microsecond), n.Delay.Truncate(time.Microsecond) // PostgreSQL's precision
 				if c.ns[i].SendAt.IsZero() {
 					n.SendAt = time.Time{}
 				}
-				if c.name == "replay, written otherwise" { // it does not bring recipients into their normal form
+				if c.name == "replay, written otherwise" { // the function does not normalize recipients
 					require.Equal(t, "recipient", scheduleInSQL(b, tx, n).String())
 					n.Recipient = "u@example.test"
 				}
-				answer := scheduleInSQL(b, tx, n)
+				result := scheduleInSQL(b, tx, n)
 				outcomes[i] = map[string]string{
 					"idempotency_key": "IdempotencyKey", "payload": "Payload", "send_at": "SendAt", "expires_at": "ExpiresAt",
-				}[answer.String()]
+				}[result.String()]
 				if outcomes[i] == "" {
-					outcomes[i] = answer.String()
+					outcomes[i] = result.String()
 				}
 				again, err := client.ScheduleTx(t.Context(), tx, n)
-				if answer.Error.Valid {
+				if result.Error.Valid {
 					require.Error(t, err, c.name)
 					continue
 				}
 				require.NoError(t, err, c.name)
 				require.True(t, again.Replayed)
-				require.Equal(t, answer.ID.UUID, again.ID)
+				require.Equal(t, result.ID.UUID, again.ID)
 			}
 			require.Equal(t, c.want, strings.Join(outcomes, ", "), c.name)
 		}
@@ -112,20 +112,20 @@ func TestPayloadsOfSQLHaveTheLibrarysFingerprint(t *testing.T) {
 			n := email(uuid.NewString())
 			n.Payload, n.MaxAttempts = json.RawMessage(payload), 3
 			n.Recipient = `"o\'k"+ann@example.test`
-			answer := scheduleInSQL(b, tx, n)
+			result := scheduleInSQL(b, tx, n)
 			again, err := b.client.ScheduleTx(t.Context(), tx, n)
 			short := payload[:min(len(payload), 80)]
 			if err != nil {
-				require.Equal(t, "payload", answer.String(), "%q %v", short, err)
+				require.Equal(t, "payload", result.String(), "%q %v", short, err)
 				continue
 			}
-			require.Equal(t, "new", answer.String(), "%q %+v", short, answer)
+			require.Equal(t, "new", result.String(), "%q %+v", short, result)
 			require.True(t, again.Replayed, short)
 		}
 	})
 }
 
-// No argument ends the caller's transaction, and none gets through that the library refuses.
+// No argument aborts the caller's transaction, and none is accepted that the library rejects.
 func TestScheduleInSQLRefusesWhatTheLibraryRefuses(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -165,7 +165,7 @@ func TestScheduleInSQLRefusesWhatTheLibraryRefuses(t *testing.T) {
 	require.Zero(t, b.count("@notifications"))
 }
 
-// What matters of a job that was erased is that it is not sent again.
+// An erased job must not be sent again.
 func TestScheduleInSQLFindsAnErasedJob(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -174,9 +174,9 @@ func TestScheduleInSQLFindsAnErasedJob(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, 1, erased.Erased)
 	b.inTx(pgx.ReadCommitted, func(tx pgx.Tx) {
-		answer := scheduleInSQL(b, tx, email("k"))
-		require.Equal(t, "replay", answer.String())
-		require.Equal(t, id, answer.ID.UUID)
+		result := scheduleInSQL(b, tx, email("k"))
+		require.Equal(t, "replay", result.String())
+		require.Equal(t, id, result.ID.UUID)
 	})
 }
 
@@ -188,10 +188,10 @@ func TestScheduleInSQLWaitsForAKeyThatIsNotCommitted(t *testing.T) {
 		_, err := first.schedule(email("k"))
 		require.NoError(t, err)
 		b.inTx(pgx.ReadCommitted, func(tx pgx.Tx) {
-			answer := make(chan answered, 1)
+			result := make(chan scheduleRow, 1)
 			go func() {
-				defer close(answer)
-				answer <- scheduleInSQL(b, tx, email("k"))
+				defer close(result)
+				result <- scheduleInSQL(b, tx, email("k"))
 			}()
 			b.awaitLock()
 			if committed {
@@ -199,7 +199,7 @@ func TestScheduleInSQLWaitsForAKeyThatIsNotCommitted(t *testing.T) {
 			} else {
 				require.NoError(t, first.rollback())
 			}
-			require.Equal(t, committed, (<-answer).Replayed.Bool)
+			require.Equal(t, committed, (<-result).Replayed.Bool)
 		})
 		require.Equal(t, 1, b.count("@notifications"))
 	}

@@ -20,7 +20,7 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-// callersTx is a caller's transaction, by whatever it was begun.
+// callersTx is a caller's transaction from any driver.
 type callersTx struct {
 	schedule         func(ns ...notifyq.Notification) ([]notifyq.Scheduled, error)
 	cancel           func(id uuid.UUID) (notifyq.Job, error)
@@ -99,7 +99,7 @@ func beginSQL(driver string, parameters ...string) func(b *bundle, client *notif
 	}
 }
 
-// beginnings are the ways to a transaction. The first is what the others have to equal.
+// beginnings lists the ways to begin a transaction. The first is the reference for the others.
 var beginnings = []struct {
 	name  string
 	begin func(b *bundle, client *notifyq.Client, options string) callersTx
@@ -113,7 +113,7 @@ var beginnings = []struct {
 	{"lib/pq, binary_parameters", beginSQL("postgres", "binary_parameters=yes")},
 }
 
-// callersCases are batches that meet one transaction after the other. Keys are shared between them.
+// callersCases are batches scheduled in order in one transaction. They share keys.
 func callersCases(now time.Time) []struct {
 	name string
 	ns   []notifyq.Notification
@@ -180,22 +180,22 @@ func outcome(s notifyq.Scheduled) string {
 	}
 }
 
-// odd are formats that a session may have, and no driver expects.
+// odd holds valid session formats that no driver expects.
 const odd = `set local datestyle = 'German'; set local bytea_output = 'escape'; set local array_nulls = off; set local timezone = 'Asia/Kathmandu'`
 
-// However a transaction was begun, the same calls have the same answers and leave the same rows.
+// However a transaction was begun, the same calls return the same results and leave the same rows.
 func TestEveryCallersTransactionIsServedAlike(t *testing.T) {
 	t.Parallel()
 	now := time.Now().UTC().Truncate(time.Microsecond)
-	told := func(t *testing.T, way int, options string) []string {
+	transcript := func(t *testing.T, way int, options string) []string {
 		return throughCallersTx(t, now, func(b *bundle, c *notifyq.Client) callersTx { return beginnings[way].begin(b, c, options) })
 	}
-	want := told(t, 0, "")
+	want := transcript(t, 0, "")
 	for i, way := range beginnings {
 		for name, options := range map[string]string{"": "", ", odd formats": odd} {
 			t.Run(way.name+name, func(t *testing.T) {
 				t.Parallel()
-				got := told(t, i, options)
+				got := transcript(t, i, options)
 				require.Len(t, got, len(want))
 				for line := range want {
 					require.Equal(t, want[line], got[line])
@@ -205,14 +205,14 @@ func TestEveryCallersTransactionIsServedAlike(t *testing.T) {
 	}
 }
 
-// throughCallersTx makes every call and tells what came of it, without what is different each time.
-func throughCallersTx(t *testing.T, now time.Time, begin func(b *bundle, c *notifyq.Client) callersTx) (told []string) {
+// throughCallersTx makes every call and returns a transcript, omitting values that vary between runs.
+func throughCallersTx(t *testing.T, now time.Time, begin func(b *bundle, c *notifyq.Client) callersTx) (transcript []string) {
 	b := newBundle(t)
 	client := b.newClient(b.Pool, notifyq.ClientConfig{
 		RecipientKey: func(_ notifyq.Channel, r string) string { return strings.ToLower(r) },
 		TraceContext: func(context.Context) string { return `00-'"-01` },
 	})
-	tell := func(format string, args ...any) { told = append(told, fmt.Sprintf(format, args...)) }
+	note := func(format string, args ...any) { transcript = append(transcript, fmt.Sprintf(format, args...)) }
 	lost := begin(b, client)
 	_, err := lost.schedule(email("lost"))
 	require.NoError(t, err)
@@ -223,10 +223,10 @@ func throughCallersTx(t *testing.T, now time.Time, begin func(b *bundle, c *noti
 	var ids []uuid.UUID
 	tx := begin(b, client)
 	for _, c := range callersCases(now) {
-		answers, err := tx.schedule(c.ns...)
+		results, err := tx.schedule(c.ns...)
 		require.NoError(t, err, c.name)
-		outcomes := make([]string, len(answers))
-		for i, a := range answers {
+		outcomes := make([]string, len(results))
+		for i, a := range results {
 			outcomes[i] = outcome(a)
 			if a.Err == nil {
 				ids = append(ids, a.ID)
@@ -235,21 +235,21 @@ func throughCallersTx(t *testing.T, now time.Time, begin func(b *bundle, c *noti
 				j := a.Job
 				delay := j.ScheduledAt.Sub(j.CreatedAt).Round(time.Hour / 2)
 				if c.ns[i].Delay == 0 && !c.ns[i].SendAt.IsZero() {
-					tell("%s scheduled at %v", j.IdempotencyKey, j.ScheduledAt)
+					note("%s scheduled at %v", j.IdempotencyKey, j.ScheduledAt)
 				}
 				require.Equal(t, j.CreatedAt, j.UpdatedAt)
 				j.ID, j.CreatedAt, j.UpdatedAt, j.ScheduledAt, j.NextAttemptAt = uuid.Nil, time.Time{}, time.Time{}, time.Time{}, time.Time{}
-				tell("%+v after %v", j, delay)
+				note("%+v after %v", j, delay)
 			}
 		}
 		require.Equal(t, c.want, strings.Join(outcomes, ", "), c.name)
 	}
 	job, err := tx.cancel(ids[0])
-	tell("cancelled: %s %v", job.Status, err)
+	note("cancelled: %s %v", job.Status, err)
 	job, err = tx.cancel(ids[0])
-	tell("again: %s %v", job.Status, err)
+	note("again: %s %v", job.Status, err)
 	_, err = tx.cancel(uuid.Nil)
-	tell("unknown: %v", err)
+	note("unknown: %v", err)
 	event := uuid.NewSHA1(uuid.Nil, []byte("event"))
 	id, err := tx.publish(notifyq.Event{ID: event, Topic: "order.paid", Key: `k'"`, Body: []byte("\x00'\\\xff?")})
 	require.NoError(t, err)
@@ -264,14 +264,14 @@ func throughCallersTx(t *testing.T, now time.Time, begin func(b *bundle, c *noti
 	for _, row := range one[[]string](b, `select array_agg(concat_ws('|', tenant, idempotency_key, encode(request_fingerprint, 'hex'),
 		recipient, recipient_key, channel, payload::text, priority, max_attempts, on_ambiguous, trace_context, extract(epoch from expires_at)) order by tenant, idempotency_key)
 		from @notifications`) {
-		tell("%s", row)
+		note("%s", row)
 	}
-	tell("%s", one[string](b, `select string_agg(concat_ws('|', topic, key, encode(body, 'hex')), ' ' order by body) from @outbox_events`))
-	tell("%s", one[string](b, `select string_agg(concat_ws('|', what, actor, reason), ' ') from @operations`))
-	return told
+	note("%s", one[string](b, `select string_agg(concat_ws('|', topic, key, encode(body, 'hex')), ' ' order by body) from @outbox_events`))
+	note("%s", one[string](b, `select string_agg(concat_ws('|', what, actor, reason), ' ') from @operations`))
+	return transcript
 }
 
-// What a caller relies on after a call: the session as it was, and a transaction that goes on.
+// After a call, the session is unchanged and the transaction is still usable.
 func TestScheduleSQLTxLeavesTheSessionAsItWas(t *testing.T) {
 	t.Parallel()
 	for _, driver := range []string{"pgx", "postgres"} {
@@ -298,14 +298,14 @@ func TestScheduleSQLTxLeavesTheSessionAsItWas(t *testing.T) {
 	}
 }
 
-// Without a transaction nobody could roll back what was stored.
+// Without a transaction, the caller could not roll back what was stored.
 func TestWhatHasNoTransactionIsRefused(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	ctx := t.Context()
 	for _, driver := range []string{"pgx", "postgres"} {
 		db := b.openSQL(driver)
-		db.SetMaxOpenConns(1) // so that all statements meet one session
+		db.SetMaxOpenConns(1) // so that all statements use one session
 		conn, err := db.Conn(ctx)
 		require.NoError(t, err)
 		for _, tx := range []notifyq.SQLTx{nil, (*sql.Tx)(nil), conn} {
@@ -330,12 +330,12 @@ func TestWhatHasNoTransactionIsRefused(t *testing.T) {
 	require.Zero(t, b.count("@notifications")+b.count("@outbox_events"))
 }
 
-// Errors of the database can be told apart as those of pgx can, whatever the driver, and stay the driver's, too.
+// With any driver, database errors can be inspected as pgx errors can, and still unwrap to the driver's error.
 func TestErrorsOverDatabaseSQLHaveTheirCode(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
-	mend := b.sabotage("notifications", "insert", "true", "42501")
-	defer mend()
+	fix := b.sabotage("notifications", "insert", "true", "42501")
+	defer fix()
 	for _, driver := range []string{"pgx", "postgres"} {
 		tx, err := b.openSQL(driver).BeginTx(t.Context(), nil)
 		require.NoError(t, err)
@@ -351,7 +351,7 @@ func TestErrorsOverDatabaseSQLHaveTheirCode(t *testing.T) {
 	}
 }
 
-// Whoever meets a key that another transaction has not committed yet waits for it, and goes on with what comes of it.
+// A call that conflicts with an uncommitted key waits for that transaction and continues according to its outcome.
 func TestCallersTransactionsWaitForEachOthersKeys(t *testing.T) {
 	t.Parallel()
 	for _, way := range beginnings[:6] {
@@ -362,10 +362,10 @@ func TestCallersTransactionsWaitForEachOthersKeys(t *testing.T) {
 				first, second := beginPgx(b, b.client, ""), way.begin(b, b.client, "")
 				_, err := first.schedule(email("k"))
 				require.NoError(t, err)
-				answers, failed := make(chan []notifyq.Scheduled, 1), make(chan error, 1)
+				results, failed := make(chan []notifyq.Scheduled, 1), make(chan error, 1)
 				go func() {
 					a, err := second.schedule(email("k"))
-					answers <- a
+					results <- a
 					failed <- err
 				}()
 				b.awaitLock()
@@ -374,7 +374,7 @@ func TestCallersTransactionsWaitForEachOthersKeys(t *testing.T) {
 				} else {
 					require.NoError(t, first.rollback())
 				}
-				require.Equal(t, committed, (<-answers)[0].Replayed)
+				require.Equal(t, committed, (<-results)[0].Replayed)
 				require.NoError(t, <-failed)
 				_, err = second.schedule(email("another"))
 				require.NoError(t, err)
@@ -385,7 +385,8 @@ func TestCallersTransactionsWaitForEachOthersKeys(t *testing.T) {
 	}
 }
 
-// Libraries put something around a *sql.Tx, whose statements are prepared then. Of a name, the next transaction's connection may know another one.
+// Libraries wrap *sql.Tx, and statements are then prepared. Behind a pooler, the next transaction's connection may have
+// a different statement of the same name.
 func TestScheduleSQLTxWorksThroughPgBouncer(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)

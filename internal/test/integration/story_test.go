@@ -11,8 +11,8 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// told is what operators did to a job, in words.
-func (b *bundle) told(c *notifyq.Client, id uuid.UUID) (words []string) {
+// auditTrail returns the operator actions on a job as text.
+func (b *bundle) auditTrail(c *notifyq.Client, id uuid.UUID) (words []string) {
 	b.t.Helper()
 	done, err := c.Operations(b.t.Context(), id)
 	require.NoError(b.t, err)
@@ -28,48 +28,48 @@ func by(actor, reason string) notifyq.Operation {
 	return notifyq.Operation{Actor: actor, Reason: reason}
 }
 
-func TestOperationsTellWhoDidWhatToAJob(t *testing.T) {
+func TestOperationsReportWhoDidWhatToAJob(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	ids := b.dead("k", 3, func(_ int, n *notifyq.Notification) { n.Tenant = "shop" })
 	id := ids[0]
-	require.Empty(t, b.told(b.client, id))
+	require.Empty(t, b.auditTrail(b.client, id))
 	_, err := b.client.Redrive(t.Context(), id, by("ann", "mended"))
 	require.NoError(t, err)
 	_, err = b.client.Reveal(t.Context(), id, by("bob", "a customer asks"))
 	require.NoError(t, err)
 	_, err = b.client.Cancel(t.Context(), id, by("eve", "too late"))
 	require.NoError(t, err)
-	require.Equal(t, []string{"redrive ann mended", "reveal bob a customer asks", "cancel eve too late"}, b.told(b.client, id))
-	require.Equal(t, []string{"redrive  ", "reveal  ", "cancel  "}, b.told(b.client.ForTenant("shop"), id))
+	require.Equal(t, []string{"redrive ann mended", "reveal bob a customer asks", "cancel eve too late"}, b.auditTrail(b.client, id))
+	require.Equal(t, []string{"redrive  ", "reveal  ", "cancel  "}, b.auditTrail(b.client.ForTenant("shop"), id))
 	_, err = b.client.ForTenant("others").Operations(t.Context(), id)
 	require.ErrorIs(t, err, notifyq.ErrNotFound)
-	require.Empty(t, b.told(b.client, ids[1]), "it is another job")
+	require.Empty(t, b.auditTrail(b.client, ids[1]), "it is another job")
 }
 
-// A redrive of many leaves one row for all of them.
-func TestOperationsTellOfTheLastRedriveOfMany(t *testing.T) {
+// A bulk redrive writes one audit row for all its jobs.
+func TestOperationsIncludeTheLastBulkRedrive(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	ids := b.dead("k", 3, nil)
 	_, err := b.client.RedriveMany(t.Context(), notifyq.RedriveParams{Operation: by("ann", "back up")})
 	require.NoError(t, err)
 	for _, id := range ids {
-		require.Equal(t, []string{"redrive_many ann back up"}, b.told(b.client, id))
+		require.Equal(t, []string{"redrive_many ann back up"}, b.auditTrail(b.client, id))
 	}
 	b.end(notifyq.StatusDeadLettered, notifyq.ReasonExhausted, ids...)
 	b.redriver()
 	r := b.startRedrive(notifyq.StartRedriveParams{Operation: by("bob", "again")})
 	b.awaitRedrive(r.ID, func(r notifyq.Redrive) bool { return r.State == notifyq.RedriveDone })
-	require.Equal(t, []string{"redrive_many bob again"}, b.told(b.client, ids[0]))
+	require.Equal(t, []string{"redrive_many bob again"}, b.auditTrail(b.client, ids[0]))
 
 	b.end(notifyq.StatusDeadLettered, notifyq.ReasonExhausted, ids...)
 	_, err = b.client.Redrive(t.Context(), ids[0], by("eve", "alone"))
 	require.NoError(t, err)
-	require.Equal(t, []string{"redrive eve alone"}, b.told(b.client, ids[0]))
+	require.Equal(t, []string{"redrive eve alone"}, b.auditTrail(b.client, ids[0]))
 
 	b.exec(`delete from @operations where what = 'redrive_many'`)
-	require.Equal(t, []string{"redrive_many  "}, b.told(b.client, ids[1]), "no name is better than a wrong one")
+	require.Equal(t, []string{"redrive_many  "}, b.auditTrail(b.client, ids[1]), "no name is better than a wrong one")
 }
 
 func TestOperationsAreTheLatestHundred(t *testing.T) {
@@ -82,13 +82,13 @@ func TestOperationsAreTheLatestHundred(t *testing.T) {
 		_, err := b.client.Reveal(t.Context(), id, by("bob", fmt.Sprint(i)))
 		require.NoError(t, err)
 	}
-	told := b.told(b.client, id)
-	require.Len(t, told, 100)
-	require.Equal(t, "reveal bob 1", told[0])
-	require.Equal(t, "reveal bob 100", told[99])
+	trail := b.auditTrail(b.client, id)
+	require.Len(t, trail, 100)
+	require.Equal(t, "reveal bob 1", trail[0])
+	require.Equal(t, "reveal bob 100", trail[99])
 }
 
-func TestJobEventsTellOfEachEnd(t *testing.T) {
+func TestJobEventsReportEachOutcome(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	id := b.schedule(func(n *notifyq.Notification) { n.Tenant = "shop" })
@@ -191,7 +191,7 @@ func TestRevealKeepsWhoLookedAndWhy(t *testing.T) {
 	require.NotContains(t, b.logs.written(), "canary")
 }
 
-// The row may fail when it is written, and as late as in the commit.
+// Writing the audit row can fail at the insert or as late as the commit.
 func TestRevealShowsNothingThatItCannotNote(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -205,9 +205,9 @@ func TestRevealShowsNothingThatItCannotNote(t *testing.T) {
 		require.Empty(t, b.operations())
 		require.NotContains(t, b.logs.written(), "job.revealed")
 	}
-	mend := b.sabotage("operations", "insert", "true", "P0001")
+	fix := b.sabotage("operations", "insert", "true", "P0001")
 	refused()
-	mend()
+	fix()
 	b.exec(`create function @late() returns trigger language plpgsql as $$begin raise exception 'canary-detail'; end$$`)
 	b.exec(`create constraint trigger late after insert on @operations deferrable initially deferred for each row execute function @late()`)
 	refused()

@@ -117,7 +117,7 @@ func TestReportOfAnInvalidAddressSuppressesWithoutSettling(t *testing.T) {
 	require.Equal(t, 1, b.count(`@suppressions where expires_at < now() + interval '2 hours'`))
 }
 
-func TestReportOfAMalformedAddressSuppressesNobody(t *testing.T) {
+func TestReportOfAMalformedAddressSuppressesNothing(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	for _, address := range []string{"a@example.test, b@example.test", strings.Repeat("x", 3000)} {

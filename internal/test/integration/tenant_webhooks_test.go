@@ -198,7 +198,7 @@ func TestTenantWebhooksAndTheOperatorsEndpointAreIndependent(t *testing.T) {
 	w := h.worker(func(c *notifyq.WorkerConfig) { c.Publisher = operator })
 	h.scheduleMany(20, func(n *notifyq.Notification) { n.Tenant = "acme" })
 	h.awaitLog(notifyq.WebhookPublished, 20)
-	answerAll(t, responses, 20, nil)
+	respondAll(t, responses, 20, nil)
 	require.Less(t, len(h.received("hang")), 20)
 	require.ErrorIs(t, w.drain(), notifyq.ErrDrainTimeout)
 	require.Equal(t, 20, h.count("@outbox_events where published_at is not null"))

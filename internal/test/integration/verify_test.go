@@ -24,7 +24,7 @@ const (
 	webhookTestID      = "0197b3a2-0000-7000-8000-000000000001"
 )
 
-// verifySigned is the header of a request that was signed at that time.
+// verifySigned returns the headers of a request signed at the given time.
 func verifySigned(t testing.TB, at time.Time, body string, secrets ...string) http.Header {
 	keys, err := signature.ParseSecrets(secrets)
 	require.NoError(t, err)
@@ -124,7 +124,7 @@ func TestVerifyWebhookTakesAnySpellingOfHeaders(t *testing.T) {
 		require.NoError(t, err)
 	}
 	header := verifySigned(t, time.Now(), "b", webhookSecretNew, webhookSecretOld)
-	header["Webhook-Signature"] = strings.Fields(header.Get("webhook-signature")) // a line each
+	header["Webhook-Signature"] = strings.Fields(header.Get("webhook-signature")) // one header line per signature
 	_, err := notifyq.VerifyWebhook(header, []byte("b"), []string{webhookSecretOld}, 0)
 	require.NoError(t, err)
 }
@@ -163,7 +163,7 @@ func FuzzVerifyWebhook(f *testing.F) {
 
 func ExampleVerifyWebhook() {
 	secrets := []string{webhookSecretNew, webhookSecretOld}
-	seen := map[string]bool{} // a table, in earnest
+	seen := map[string]bool{} // use a table in production
 
 	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, 2<<20))
@@ -185,6 +185,6 @@ func ExampleVerifyWebhook() {
 		}
 	})
 	request := httptest.NewRequest(http.MethodPost, "/webhooks", strings.NewReader("{}"))
-	handler.ServeHTTP(httptest.NewRecorder(), request) // nobody signed this one
+	handler.ServeHTTP(httptest.NewRecorder(), request) // this one is unsigned
 	// Output:
 }

@@ -13,13 +13,13 @@ import (
 func TestWorkerCountsWhatItDid(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
-	answers := map[string]error{`"permanent"`: notifyq.Permanent(errNo), `"never"`: errNo}
+	results := map[string]error{`"permanent"`: notifyq.Permanent(errNo), `"never"`: errNo}
 	hold := make(chan struct{})
 	p := newCourier(func(ctx context.Context, d notifyq.Delivery) error {
 		if string(d.Payload) == `"hold"` {
 			<-hold
 		}
-		return answers[string(d.Payload)]
+		return results[string(d.Payload)]
 	})
 	payload := func(text string) func(*notifyq.Notification) {
 		return func(n *notifyq.Notification) { n.Payload = []byte(`"` + text + `"`) }

@@ -19,7 +19,7 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// errNo is what a provider says.
+// errNo is a generic provider error.
 var errNo = errors.New("no")
 
 func TestTenWorkersDeliverEachJobOnce(t *testing.T) {
@@ -63,7 +63,7 @@ func TestProviderGetsWhatWasAskedUnderOneKey(t *testing.T) {
 	b.awaitJob(id, func(j notifyq.Job) bool { return j.Status == notifyq.StatusDeadLettered && j.RedriveCount == 1 })
 }
 
-func TestSentJobTellsWhatTheProviderCalledIt(t *testing.T) {
+func TestSentJobHasItsProviderID(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	id := b.schedule()
@@ -76,7 +76,7 @@ func TestSentJobTellsWhatTheProviderCalledIt(t *testing.T) {
 	require.Zero(t, job.LockedBy)
 }
 
-// The provider asks the database's clock.
+// The provider reads the database's clock.
 func TestNoJobIsDeliveredOrHeldBeforeItIsDue(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -119,10 +119,10 @@ func TestSchedulingWakesAWorkerThatWouldPollMuchLater(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	cfg := b.config(accepting())
-	cfg.PollInterval, cfg.PollOnly = time.Hour, true // the client tells it directly
+	cfg.PollInterval, cfg.PollOnly = time.Hour, true // the client wakes it directly
 	b.start(cfg)
 	b.logs.await(t, "worker.started")
-	b.await(b.schedule(), notifyq.StatusSent) // may still be found by the first look
+	b.await(b.schedule(), notifyq.StatusSent) // may still be found by the first poll
 	b.await(b.schedule(), notifyq.StatusSent)
 }
 
@@ -136,7 +136,7 @@ func TestJobWithoutAWakeIsFoundByPolling(t *testing.T) {
 	b.await(b.schedule(), notifyq.StatusSent)
 }
 
-// A row that commits behind the claimer's mark must not wait until the backlog before it has gone.
+// A row that commits behind the claim cursor must not wait until the backlog is drained.
 func TestJobBehindTheMarkIsFoundWhileTheBacklogLasts(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -172,30 +172,30 @@ func TestJobThatIsBeingDeliveredIsNotCancelled(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	id := b.schedule(withAttempts(2))
-	c, answers := held()
+	c, results := held()
 	b.run(c)
 	c.next(t)
 	job, err := b.client.Cancel(t.Context(), id, notifyq.Operation{})
 	require.ErrorIs(t, err, notifyq.ErrNotCancellable)
 	require.Equal(t, notifyq.StatusProcessing, job.Status)
-	answerAll(t, answers, 1, errNo) // the job follows its own outcome
+	respondAll(t, results, 1, errNo) // the job follows its own outcome
 	c.next(t)
-	answerAll(t, answers, 1, nil)
+	respondAll(t, results, 1, nil)
 	b.await(id, notifyq.StatusSent)
 }
 
-// A connection for a lease and for records must be there whatever the service does with its pool.
+// The worker must have connections for leases and outcomes, whatever the service does with its pool.
 func TestExhaustedPoolOfTheServiceDoesNotHoldUpTheWorker(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
-	c, answers := held()
+	c, results := held()
 	cfg := b.config(c)
 	cfg.Lease, cfg.Concurrency, cfg.BatchSize = 1200*time.Millisecond, 1, 4
 	cfg.Providers["EMAIL"] = notifyq.ProviderConfig{Provider: c, Timeout: time.Minute}
 	ids := b.scheduleMany(4)
 	b.start(cfg)
 	c.next(t)
-	// A connection outside the pool looks on.
+	// Observe from a connection outside the pool.
 	conn, err := pgx.Connect(t.Context(), b.URL)
 	require.NoError(t, err)
 	defer conn.Close(context.Background())
@@ -211,7 +211,7 @@ func TestExhaustedPoolOfTheServiceDoesNotHoldUpTheWorker(t *testing.T) {
 	}
 	before := leases()
 	require.Eventually(t, func() bool { return leases().After(before) }, patience, poll, "waiting jobs' leases are renewed")
-	close(answers)
+	close(results)
 	require.Eventually(t, func() bool {
 		var n int
 		err := conn.QueryRow(t.Context(), b.sql(`select count(*) from @notification_outcomes where status = 2`)).Scan(&n)
@@ -219,7 +219,7 @@ func TestExhaustedPoolOfTheServiceDoesNotHoldUpTheWorker(t *testing.T) {
 	}, patience, poll)
 }
 
-// While nobody gets at the queue, everything that the worker does at the same time wants a connection.
+// While the queue is locked, each of the worker's concurrent activities needs a connection.
 func TestWorkerOpensNoMoreConnectionsThanPromised(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
@@ -238,7 +238,7 @@ func TestWorkerOpensNoMoreConnectionsThanPromised(t *testing.T) {
 	}
 }
 
-// spendConnections runs a worker that wants every connection that it may have, and no more.
+// spendConnections runs a worker that needs exactly its maximum number of connections.
 func (b *bundle) spendConnections(promised int, edit func(cfg *notifyq.WorkerConfig)) {
 	t := b.t
 	t.Helper()
@@ -251,7 +251,7 @@ func (b *bundle) spendConnections(promised int, edit func(cfg *notifyq.WorkerCon
 		}
 		return n
 	}
-	c, answers := held()
+	c, results := held()
 	cfg := counted.config(c)
 	cfg.Client, cfg.Concurrency, cfg.BatchSize, cfg.Lease = nil, 2, 20, time.Second
 	cfg.Providers["EMAIL"] = notifyq.ProviderConfig{Provider: c, Timeout: 900 * time.Millisecond}
@@ -269,7 +269,7 @@ func (b *bundle) spendConnections(promised int, edit func(cfg *notifyq.WorkerCon
 		_, err = tx.Exec(t.Context(), b.sql(`lock table @notification_queue, @outbox_events in access exclusive mode`))
 		require.NoError(t, err)
 		select {
-		case answers <- nil:
+		case results <- nil:
 		case <-time.After(time.Second): // the calls timed out before the lock was taken
 			require.NoError(t, tx.Rollback(t.Context()))
 			tx, ids = nil, append(ids, b.scheduleMany(8, parked)...)
@@ -280,13 +280,13 @@ func (b *bundle) spendConnections(promised int, edit func(cfg *notifyq.WorkerCon
 		}
 	}
 	most := 0
-	for began := time.Now(); time.Since(began) < 700*time.Millisecond; time.Sleep(10 * time.Millisecond) { // no call times out in that
+	for began := time.Now(); time.Since(began) < 700*time.Millisecond; time.Sleep(10 * time.Millisecond) { // too short for a call to time out
 		most = max(most, count())
 	}
 	require.Equal(t, promised, most)
 	require.NoError(t, tx.Rollback(t.Context()))
-	close(answers)
-	for _, id := range ids { // what the lock held up for too long is parked
+	close(results)
+	for _, id := range ids { // jobs that the lock delayed for too long are parked
 		b.awaitJob(id, func(j notifyq.Job) bool { return j.Status.Terminal() })
 	}
 	require.NoError(t, w.stop())
@@ -362,7 +362,7 @@ func TestWorkerRefusesWhatItCannotKeep(t *testing.T) {
 		"Archive":           func(c *notifyq.WorkerConfig) { c.Archive = notifyq.JSONLines(io.Discard) },
 		"EventRetention":    func(c *notifyq.WorkerConfig) { c.EventRetention = time.Second },
 		"Providers":         func(c *notifyq.WorkerConfig) { c.Providers = nil },
-		// However short the Lease, which is renewed.
+		// The limit does not depend on Lease, which is renewed.
 		"Providers[EMAIL].Timeout":       email(func(p *notifyq.ProviderConfig) { p.Timeout = time.Hour + 1 }),
 		"Providers[EMAIL].Provider":      email(func(p *notifyq.ProviderConfig) { p.Provider = nil }),
 		"Providers[EMAIL].Concurrency":   email(func(p *notifyq.ProviderConfig) { p.Concurrency = 11 }),
@@ -381,7 +381,7 @@ func TestWorkerRefusesWhatItCannotKeep(t *testing.T) {
 	require.ErrorIs(t, err, notifyq.ErrInvalid)
 }
 
-// The control of the claim: what reads and then updates without a lock hands one job to several workers. The test below
+// Control for the claim: reading and then updating without a lock gives one job to several workers. The test below
 // drives the real statement in the same way.
 func TestNaiveClaimHandsOneJobToSeveralWorkers(t *testing.T) {
 	t.Parallel()
@@ -396,7 +396,7 @@ func TestNaiveClaimHandsOneJobToSeveralWorkers(t *testing.T) {
 			rows, err := b.Pool.Query(t.Context(), b.sql(`select id from @notification_queue where status = 0 limit 5`))
 			ids, collectErr := pgx.CollectRows(rows, pgx.RowTo[uuid.UUID])
 			read.Done()
-			read.Wait() // everybody has read before anybody writes
+			read.Wait() // all reads finish before the first write
 			if err != nil || collectErr != nil {
 				return
 			}
@@ -478,7 +478,7 @@ func TestClaimPassesOverLockedJobs(t *testing.T) {
 	require.ElementsMatch(t, ids[2:], claimed)
 }
 
-// A pod that restarts under its old name vouches for nothing the old one held.
+// A pod that restarts under the same name does not renew its predecessor's leases.
 func TestWorkerDoesNotKeepAliveWhatItsNamesakeHeld(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -502,8 +502,8 @@ func TestWorkerDoesNotKeepAliveWhatItsNamesakeHeld(t *testing.T) {
 func TestWorkersOfOneNameDoNotShareClaims(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
-	first, late := deaf()
-	second, answer := deaf()
+	first, late := ignoringContext()
+	second, ownerResults := ignoringContext()
 	id := b.schedule()
 	for _, c := range []*courier{first, second} {
 		cfg := b.config(c)
@@ -514,10 +514,10 @@ func TestWorkersOfOneNameDoNotShareClaims(t *testing.T) {
 		}
 		c.next(t)
 	}
-	answerAll(t, late, 1, notifyq.Permanent(errNo))
+	respondAll(t, late, 1, notifyq.Permanent(errNo))
 	b.logs.awaitJob(t, "job.claim_lost", id)
 	require.Equal(t, notifyq.StatusProcessing, b.job(id).Status)
-	answerAll(t, answer, 1, nil)
+	respondAll(t, ownerResults, 1, nil)
 	b.await(id, notifyq.StatusSent)
 	require.Len(t, b.failedAttempts(id), 1, "the one that expired")
 }

@@ -11,18 +11,18 @@ import (
 	"github.com/notifyq/notifyq/internal/engine/testmode"
 )
 
-// config is a worker of channel EMAIL whose lease never runs out in a test, unless the test says so.
+// config configures an EMAIL worker whose lease does not expire during a test unless the test changes it.
 func (b *bundle) config(p notifyq.Provider) notifyq.WorkerConfig {
 	cfg := notifyq.WorkerConfig{
 		Schema: b.Schema, Client: b.client, Logger: b.logs.logger(),
 		Providers:        map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelEmail: {Provider: p}},
-		PollInterval:     50 * time.Millisecond, // with a dozen of them at once it is most of what the tests cost
+		PollInterval:     50 * time.Millisecond, // with a dozen workers, polling is most of the tests' cost
 		Lease:            time.Minute,
 		RecoveryInterval: 100 * time.Millisecond,
 		ShutdownTimeout:  patience,
 		Retry:            notifyq.RetryPolicy{BaseDelay: time.Millisecond, MaxDelay: 2 * time.Millisecond},
 	}
-	if c, ok := p.(*courier); ok && c.blocks { // or what the worker holds would depend on how fast the test runs
+	if c, ok := p.(*courier); ok && c.blocks { // otherwise what the worker holds would depend on timing
 		testmode.Set(&cfg, testmode.Options{KeepPrefetched: true})
 	}
 	return cfg
@@ -37,7 +37,7 @@ type runningWorker struct {
 	asked  bool
 }
 
-// start runs a worker until the test is over, which then fails if it did not drain cleanly.
+// start runs a worker until the test ends, and fails the test if it does not drain cleanly.
 func (b *bundle) start(cfg notifyq.WorkerConfig) *runningWorker {
 	b.t.Helper()
 	worker, err := notifyq.NewWorker(b.Pool, cfg)
@@ -79,7 +79,7 @@ func (w *runningWorker) stop() error {
 	}
 }
 
-// drain stops the worker and returns what Run returned, for the test to judge.
+// drain stops the worker and returns Run's error for the test to check.
 func (w *runningWorker) drain() error {
 	w.asked = true
 	return w.stop()
