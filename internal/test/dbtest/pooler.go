@@ -128,5 +128,5 @@ func awaitPooler(t testing.TB, address string) {
 		}
 		time.Sleep(25 * time.Millisecond)
 	}
-	t.Fatalf("dbtest: PgBouncer does not answer: %v", err)
+	t.Fatalf("dbtest: PgBouncer does not respond: %v", err)
 }

@@ -144,12 +144,12 @@ func (s *Server) exec(t testing.TB, sql string) {
 }
 
 // await polls until the query returns true.
-func (s *Server) await(t testing.TB, question string, args ...any) {
+func (s *Server) await(t testing.TB, query string, args ...any) {
 	t.Helper()
-	s.connected(t, question, func(ctx context.Context, conn *pgx.Conn) error {
+	s.connected(t, query, func(ctx context.Context, conn *pgx.Conn) error {
 		for {
-			var answer bool
-			if err := conn.QueryRow(ctx, question, args...).Scan(&answer); err != nil || answer {
+			var done bool
+			if err := conn.QueryRow(ctx, query, args...).Scan(&done); err != nil || done {
 				return err
 			}
 			time.Sleep(awaitPause)

@@ -19,7 +19,7 @@ func (s *Server) Standby(t testing.TB) *Server {
 	name := uniqueName("standby")
 	server, err := s.server.Standby(t.Context(), name)
 	if errors.Is(err, fs.ErrNotExist) {
-		t.Skipf("needs pg_basebackup beside the server's programs: %v", err)
+		t.Skipf("needs pg_basebackup in the server's bin directory: %v", err)
 	}
 	if err != nil {
 		t.Fatalf("dbtest: %v", err)

@@ -36,7 +36,7 @@ func TestAPNs(t *testing.T) {
 	theirs.HTTPClient = r.client()
 	device := strings.Repeat("0a1b", 16)
 
-	accepted := answer{Status: 200, Header: map[string][]string{"Apns-Id": {key.String()}}}
+	accepted := response{Status: 200, Header: map[string][]string{"Apns-Id": {key.String()}}}
 	for shown, message := range map[string]*apns2.Notification{
 		`"title":"Hi","body":"Grüße",`: {
 			PushType: apns2.PushTypeAlert, Payload: payload.NewPayload().AlertTitle("Hi").AlertBody("Grüße"),
@@ -53,12 +53,12 @@ func TestAPNs(t *testing.T) {
 			require.True(t, receipt.Sent())
 			id = receipt.ApnsID
 		})
-		got, told := r.deliver(ours, device, `{`+shown+`"data":{"order":"17"},"collapseId":"order-17","ttl":3600}`, accepted)
+		got, outcome := r.deliver(ours, device, `{`+shown+`"data":{"order":"17"},"collapseId":"order-17","ttl":3600}`, accepted)
 		same(t, want, got, "Apns-Topic", "Apns-Push-Type", "Apns-Id", "Apns-Collapse-Id")
 		require.Equal(t, want.Header.Get("Apns-Priority"), got.Header.Get("Apns-Priority"))
 		require.InDelta(t, seconds(t, want), seconds(t, got), 60)
 		require.Equal(t, apns.DefaultURL, "https://"+want.Host)
-		require.Equal(t, id, told)
+		require.Equal(t, id, outcome)
 		for _, r := range []request{want, got} {
 			bearer, found := strings.CutPrefix(r.Header.Get("Authorization"), "bearer ")
 			require.True(t, found)
@@ -68,15 +68,15 @@ func TestAPNs(t *testing.T) {
 		}
 	}
 
-	failed := answer{Status: 410, Body: `{"reason":"Unregistered","timestamp":1454948015990}`}
+	failed := response{Status: 410, Body: `{"reason":"Unregistered","timestamp":1454948015990}`}
 	var reason string
 	r.sent(failed, func() {
 		receipt, err := theirs.PushWithContext(t.Context(), &apns2.Notification{DeviceToken: device, Payload: payload.NewPayload()})
 		require.NoError(t, err)
 		reason = receipt.Reason
 	})
-	_, told := r.deliver(ours, device, `{"body":"Hi"}`, failed)
-	require.Equal(t, "apns: 410 Gone: "+reason, told)
+	_, outcome := r.deliver(ours, device, `{"body":"Hi"}`, failed)
+	require.Equal(t, "apns: 410 Gone: "+reason, outcome)
 }
 
 func seconds(t *testing.T, r request) int {

@@ -10,7 +10,7 @@ import (
 var copied = `{"cc":"cc@example.test","bcc":"bcc@example.test",` + templated[1:]
 
 // deliverTwice sends a batch of two equal emails and returns the request.
-func (r *recorder) deliverTwice(p notifyq.BatchProvider, payload string, a answer) request {
+func (r *recorder) deliverTwice(p notifyq.BatchProvider, payload string, a response) request {
 	d := notifyq.Delivery{Key: key, Recipient: "ann@example.test", Payload: []byte(payload)}
 	return r.sent(a, func() {
 		for _, result := range p.DeliverBatch(r.t.Context(), []notifyq.Delivery{d, d}) {

@@ -68,9 +68,9 @@ func TestFCM(t *testing.T) {
 	r := record(t)
 	ours, err := fcm.New(fcm.Config{ServiceAccount: string(account), URL: r.URL})
 	require.NoError(t, err)
-	got, told := r.deliver(ours, "dev1", `{"title":"Hi","body":"Grüße","data":{"order":"17"},"collapseId":"order-17","ttl":60,
-		"fcm":{"android":{"priority":"high"}}}`, answer{Status: 200, Body: `{"name":"projects/shop/messages/0:15"}`})
-	require.Equal(t, "projects/shop/messages/0:15", told)
+	got, outcome := r.deliver(ours, "dev1", `{"title":"Hi","body":"Grüße","data":{"order":"17"},"collapseId":"order-17","ttl":60,
+		"fcm":{"android":{"priority":"high"}}}`, response{Status: 200, Body: `{"name":"projects/shop/messages/0:15"}`})
+	require.Equal(t, "projects/shop/messages/0:15", outcome)
 	require.Equal(t, "POST /v1/projects/shop/messages:send", got.Method+" "+got.Path)
 	require.Equal(t, "Bearer t0ken", got.Header.Get("Authorization"))
 	google.check(t, "message", schema{Ref: "SendMessageRequest"}, members(t, got))
@@ -94,7 +94,7 @@ func (d discovery) check(t *testing.T, name string, s schema, value any) {
 		require.Equal(t, "string", s.Type, name)
 		require.True(t, s.Enum == nil || slices.Contains(s.Enum, strings.ToUpper(value)), "%s is %s, and not one of %v", name, value, s.Enum)
 	default:
-		t.Fatalf("%s has a type that is not expected: %T", name, value)
+		t.Fatalf("%s has unexpected type %T", name, value)
 	}
 }
 

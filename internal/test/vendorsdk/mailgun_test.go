@@ -31,7 +31,7 @@ func TestMailgun(t *testing.T) {
 	filled.SetTemplate("welcome")
 	require.NoError(t, filled.AddTemplateVariable("name", "Ann"))
 
-	accepted := answer{Status: 200, Body: `{"id":"<20111114174239.25659.5817@samples.mailgun.org>","message":"Queued. Thank you."}`}
+	accepted := response{Status: 200, Body: `{"id":"<20111114174239.25659.5817@samples.mailgun.org>","message":"Queued. Thank you."}`}
 	for payload, m := range map[string]*client.Message{mail: whole, copied: filled} {
 		require.NoError(t, m.AddVariable("notifyq", key.String()))
 		var id string
@@ -39,11 +39,11 @@ func TestMailgun(t *testing.T) {
 			_, id, err = theirs.Send(t.Context(), m)
 			require.NoError(t, err)
 		})
-		got, told := r.deliver(ours, "ann@example.test", payload, accepted)
+		got, outcome := r.deliver(ours, "ann@example.test", payload, accepted)
 		// Mailgun accepts template variables under either name.
 		want.Body = []byte(strings.Replace(string(want.Body), "h:X-Mailgun-Variables", "t:variables", 1))
 		same(t, want, got, "Authorization")
 		require.Equal(t, mailgun.DefaultURL, "https://"+want.Host)
-		require.Equal(t, strings.Trim(id, "<>"), told)
+		require.Equal(t, strings.Trim(id, "<>"), outcome)
 	}
 }

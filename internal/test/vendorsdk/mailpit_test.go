@@ -73,11 +73,11 @@ func freeAddress(t *testing.T) *net.TCPAddr {
 
 func get(t *testing.T, url string) []byte {
 	t.Helper()
-	answer, err := http.Get(url)
+	resp, err := http.Get(url)
 	require.NoError(t, err)
-	defer func() { _ = answer.Body.Close() }()
-	body, err := io.ReadAll(answer.Body)
+	defer func() { _ = resp.Body.Close() }()
+	body, err := io.ReadAll(resp.Body)
 	require.NoError(t, err)
-	require.Equal(t, http.StatusOK, answer.StatusCode, string(body))
+	require.Equal(t, http.StatusOK, resp.StatusCode, string(body))
 	return body
 }

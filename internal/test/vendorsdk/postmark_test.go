@@ -29,7 +29,7 @@ func TestPostmark(t *testing.T) {
 		From: from, To: "ann@example.test", MessageStream: "orders", Metadata: map[string]any{"notifyq": key.String()},
 		TemplateAlias: "welcome", TemplateModel: map[string]any{"name": "Ann"},
 	}
-	accepted := answer{Status: 200, Body: `{"To":"ann@example.test","MessageID":"b7bc2f4a","ErrorCode":0,"Message":"OK"}`}
+	accepted := response{Status: 200, Body: `{"To":"ann@example.test","MessageID":"b7bc2f4a","ErrorCode":0,"Message":"OK"}`}
 	for payload, send := range map[string]func() (client.EmailResponse, error){
 		mail:      func() (client.EmailResponse, error) { return theirs.SendEmail(t.Context(), whole) },
 		templated: func() (client.EmailResponse, error) { return theirs.SendTemplatedEmail(t.Context(), filled) },
@@ -40,13 +40,13 @@ func TestPostmark(t *testing.T) {
 			require.NoError(t, err)
 			id = receipt.MessageID
 		})
-		got, told := r.deliver(ours, "ann@example.test", payload, accepted)
+		got, outcome := r.deliver(ours, "ann@example.test", payload, accepted)
 		same(t, want, got, "X-Postmark-Server-Token", "Content-Type")
 		require.Equal(t, postmark.DefaultURL, "https://"+want.Host)
-		require.Equal(t, id, told)
+		require.Equal(t, id, outcome)
 	}
 
-	batch := answer{Status: 200, Body: "[" + accepted.Body + "," + accepted.Body + "]"}
+	batch := response{Status: 200, Body: "[" + accepted.Body + "," + accepted.Body + "]"}
 	filled.Cc, filled.Bcc = "cc@example.test", "bcc@example.test"
 	same(t, r.sent(batch, func() {
 		_, err := theirs.SendTemplatedEmailBatch(t.Context(), []client.TemplatedEmail{filled, filled})
@@ -57,12 +57,12 @@ func TestPostmark(t *testing.T) {
 		require.NoError(t, err)
 	}), r.deliverTwice(ours, mail, batch))
 
-	failed := answer{Status: 422, Body: `{"ErrorCode":406,"Message":"You tried to send to a recipient that has been marked as inactive."}`}
+	failed := response{Status: 422, Body: `{"ErrorCode":406,"Message":"You tried to send to a recipient that has been marked as inactive."}`}
 	var refused client.APIError
 	r.sent(failed, func() {
 		_, err := theirs.SendEmail(t.Context(), whole)
 		require.ErrorAs(t, err, &refused)
 	})
-	_, told := r.deliver(ours, "ann@example.test", mail, failed)
-	require.Equal(t, "postmark: 422 Unprocessable Entity: "+strconv.FormatInt(refused.ErrorCode, 10)+": "+refused.Message, told)
+	_, outcome := r.deliver(ours, "ann@example.test", mail, failed)
+	require.Equal(t, "postmark: 422 Unprocessable Entity: "+strconv.FormatInt(refused.ErrorCode, 10)+": "+refused.Message, outcome)
 }

@@ -27,8 +27,8 @@ type request struct {
 	Body               []byte
 }
 
-// answer is a canned response.
-type answer struct {
+// response is a canned HTTP response.
+type response struct {
 	Status int
 	Header http.Header
 	Body   string
@@ -36,16 +36,16 @@ type answer struct {
 
 // recorder stands in for every vendor: it records requests and returns the test's canned responses.
 type recorder struct {
-	t        *testing.T
-	URL      string
-	address  string
-	requests chan request
-	answers  chan answer
+	t         *testing.T
+	URL       string
+	address   string
+	requests  chan request
+	responses chan response
 }
 
 func record(t *testing.T) *recorder {
 	t.Helper()
-	r := &recorder{t: t, requests: make(chan request, 1), answers: make(chan answer, 1)}
+	r := &recorder{t: t, requests: make(chan request, 1), responses: make(chan response, 1)}
 	server := httptest.NewServer(r)
 	t.Cleanup(server.Close)
 	r.URL, r.address = server.URL, server.Listener.Addr().String()
@@ -55,7 +55,7 @@ func record(t *testing.T) *recorder {
 func (r *recorder) ServeHTTP(w http.ResponseWriter, got *http.Request) {
 	body, _ := io.ReadAll(got.Body)
 	r.requests <- request{got.Host, got.Method, got.URL.EscapedPath(), got.Header, body}
-	a := <-r.answers
+	a := <-r.responses
 	for name, values := range a.Header {
 		w.Header()[name] = values
 	}
@@ -88,9 +88,9 @@ func (d detour) RoundTrip(req *http.Request) (*http.Response, error) {
 }
 
 // sent calls send, responds with a, and returns the recorded request.
-func (r *recorder) sent(a answer, send func()) request {
+func (r *recorder) sent(a response, send func()) request {
 	r.t.Helper()
-	r.answers <- a
+	r.responses <- a
 	send()
 	select {
 	case sent := <-r.requests:
@@ -112,17 +112,17 @@ const (
 )
 
 // deliver sends a payload through our provider. It returns the request, and the provider ID or error text.
-func (r *recorder) deliver(p notifyq.Provider, recipient, payload string, a answer) (request, string) {
+func (r *recorder) deliver(p notifyq.Provider, recipient, payload string, a response) (request, string) {
 	r.t.Helper()
-	var told string
+	var outcome string
 	sent := r.sent(a, func() {
 		receipt, err := p.Deliver(r.t.Context(), notifyq.Delivery{Key: key, Recipient: recipient, Payload: []byte(payload), Attempt: 1})
-		told = receipt.ProviderID
+		outcome = receipt.ProviderID
 		if err != nil {
-			told = err.Error()
+			outcome = err.Error()
 		}
 	})
-	return sent, told
+	return sent, outcome
 }
 
 // same compares two requests' methods, paths, body members and the named headers.
@@ -172,7 +172,7 @@ func members(t *testing.T, r request) any {
 			}
 		}
 	default:
-		t.Fatalf("a body of the type %q", kind)
+		t.Fatalf("unexpected content type %q", kind)
 	}
 	return filled(all)
 }

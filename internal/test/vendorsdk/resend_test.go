@@ -29,7 +29,7 @@ func TestResend(t *testing.T) {
 	}
 	filled.Subject = "for SMTP"
 	filled.Template = &client.EmailTemplate{Id: "welcome", Variables: map[string]any{"name": "Ann"}}
-	accepted := answer{Status: 200, Body: `{"id":"49a3999c"}`}
+	accepted := response{Status: 200, Body: `{"id":"49a3999c"}`}
 	for payload, message := range map[string]client.SendEmailRequest{mail: whole, templated: filled} {
 		var id string
 		want := r.sent(accepted, func() {
@@ -37,14 +37,14 @@ func TestResend(t *testing.T) {
 			require.NoError(t, err)
 			id = receipt.Id
 		})
-		got, told := r.deliver(ours, "ann@example.test", payload, accepted)
+		got, outcome := r.deliver(ours, "ann@example.test", payload, accepted)
 		want.Body = bytes.ReplaceAll(want.Body, []byte("[104,105]"), []byte(`"aGk="`)) // Resend accepts byte arrays or base64
 		same(t, want, got, "Authorization", "Content-Type", "Idempotency-Key")
 		require.Equal(t, resend.DefaultURL, "https://"+want.Host)
-		require.Equal(t, id, told)
+		require.Equal(t, id, outcome)
 	}
 
-	batch := answer{Status: 200, Body: `{"data":[{"id":"a"},{"id":"b"}]}`}
+	batch := response{Status: 200, Body: `{"data":[{"id":"a"},{"id":"b"}]}`}
 	filled.Cc, filled.Bcc = []string{"cc@example.test"}, []string{"bcc@example.test"}
 	same(t, r.sent(batch, func() {
 		options := &client.BatchSendEmailOptions{BatchValidation: "permissive"}
@@ -52,15 +52,15 @@ func TestResend(t *testing.T) {
 		require.NoError(t, err)
 	}), r.deliverTwice(ours, copied, batch), "Authorization", "X-Batch-Validation")
 
-	failed := answer{Status: 422, Body: `{"statusCode":422,"name":"validation_error","message":"No such thing"}`}
+	failed := response{Status: 422, Body: `{"statusCode":422,"name":"validation_error","message":"No such thing"}`}
 	r.sent(failed, func() {
 		_, err := theirs.Emails.Send(&whole)
 		require.ErrorContains(t, err, "No such thing")
 	})
-	_, told := r.deliver(ours, "ann@example.test", mail, failed)
-	require.Equal(t, "resend: 422 Unprocessable Entity: validation_error: No such thing", told)
+	_, outcome := r.deliver(ours, "ann@example.test", mail, failed)
+	require.Equal(t, "resend: 422 Unprocessable Entity: validation_error: No such thing", outcome)
 
-	failed = answer{Status: 429, Header: http.Header{"Retry-After": {"3"}}, Body: `{"statusCode":429,"name":"rate_limit_exceeded","message":"Slow down"}`}
+	failed = response{Status: 429, Header: http.Header{"Retry-After": {"3"}}, Body: `{"statusCode":429,"name":"rate_limit_exceeded","message":"Slow down"}`}
 	r.sent(failed, func() {
 		_, err := theirs.Emails.Send(&whole)
 		var limited *client.RateLimitError

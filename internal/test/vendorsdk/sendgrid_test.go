@@ -39,7 +39,7 @@ func TestSendGrid(t *testing.T) {
 	filled.SetTemplateID("welcome")
 	person.SetDynamicTemplateData("name", "Ann")
 
-	accepted := answer{Status: 202, Header: http.Header{"X-Message-Id": {"14c5d75ce93"}}}
+	accepted := response{Status: 202, Header: http.Header{"X-Message-Id": {"14c5d75ce93"}}}
 	for payload, m := range map[string]*message.SGMailV3{mail: whole, copied: filled} {
 		var id string
 		want := r.sent(accepted, func() {
@@ -49,9 +49,9 @@ func TestSendGrid(t *testing.T) {
 			require.NoError(t, err)
 			id = http.Header(receipt.Headers).Get("X-Message-Id")
 		})
-		got, told := r.deliver(ours, "ann@example.test", payload, accepted)
+		got, outcome := r.deliver(ours, "ann@example.test", payload, accepted)
 		same(t, want, got, "Authorization", "Content-Type")
 		require.Equal(t, sendgrid.DefaultURL, "https://"+want.Host)
-		require.Equal(t, id, told)
+		require.Equal(t, id, outcome)
 	}
 }

@@ -25,8 +25,8 @@ func TestSES(t *testing.T) {
 		Destination: &types.Destination{ToAddresses: []string{"ann@example.test"}}, ConfigurationSetName: aws.String("shop"),
 		EmailTags: []types.MessageTag{{Name: aws.String("notifyq"), Value: aws.String(key.String())}},
 	}
-	accepted := answer{Status: 200, Body: `{"MessageId":"010701852f"}`}
-	compare := func(content *types.EmailContent, got request, told string) {
+	accepted := response{Status: 200, Body: `{"MessageId":"010701852f"}`}
+	compare := func(content *types.EmailContent, got request, outcome string) {
 		message := common
 		message.Content = content
 		if content.Template != nil {
@@ -40,20 +40,20 @@ func TestSES(t *testing.T) {
 		})
 		same(t, want, got, "Content-Type", "X-Amz-Security-Token")
 		require.Equal(t, "email."+region+".amazonaws.com", want.Host)
-		require.Equal(t, id, told)
+		require.Equal(t, id, outcome)
 		signed(t, "ses", want)
 		signed(t, "ses", got)
 	}
 
-	got, told := r.deliver(ours, "ann@example.test", mail, accepted)
+	got, outcome := r.deliver(ours, "ann@example.test", mail, accepted)
 	var sent struct {
 		Content struct{ Raw struct{ Data []byte } }
 	}
 	require.NoError(t, json.Unmarshal(got.Body, &sent))
-	compare(&types.EmailContent{Raw: &types.RawMessage{Data: sent.Content.Raw.Data}}, got, told)
+	compare(&types.EmailContent{Raw: &types.RawMessage{Data: sent.Content.Raw.Data}}, got, outcome)
 	readable(t, sent.Content.Raw.Data)
 
-	got, told = r.deliver(ours, "ann@example.test", `{"template":{"id":"welcome","variables":{"name":"Ann"}},"headers":{"X-Order":"7"},
+	got, outcome = r.deliver(ours, "ann@example.test", `{"template":{"id":"welcome","variables":{"name":"Ann"}},"headers":{"X-Order":"7"},
 		"attachments":[{"name":"b.png","type":"image/png","content":"aGk=","contentId":"logo"}]}`, accepted)
 	compare(&types.EmailContent{Template: &types.Template{
 		TemplateName: aws.String("welcome"), TemplateData: aws.String(`{"name":"Ann"}`),
@@ -62,9 +62,9 @@ func TestSES(t *testing.T) {
 			FileName: aws.String("b.png"), ContentType: aws.String("image/png"), RawContent: []byte("hi"), ContentId: aws.String("logo"),
 			ContentDisposition: types.AttachmentContentDispositionInline, ContentTransferEncoding: types.AttachmentContentTransferEncodingBase64,
 		}},
-	}}, got, told)
+	}}, got, outcome)
 
-	for _, failed := range []answer{ // AWS names the error in a header or the body, sometimes with a prefix
+	for _, failed := range []response{ // AWS names the error in a header or the body, sometimes with a prefix
 		{Status: 400, Header: http.Header{"X-Amzn-Errortype": {"SendingPausedException:http://internal.amazon.com/coral/"}}, Body: `{"message":"Paused"}`},
 		{Status: 400, Body: `{"__type":"com.amazonaws.sesv2#SendingPausedException","message":"Paused"}`},
 		{Status: 400, Body: `{"code":"SendingPausedException","message":"Paused"}`},
@@ -74,7 +74,7 @@ func TestSES(t *testing.T) {
 			var paused *types.SendingPausedException
 			require.ErrorAs(t, err, &paused)
 		})
-		_, told = r.deliver(ours, "ann@example.test", mail, failed)
-		require.Equal(t, "ses: 400 Bad Request: SendingPausedException: Paused", told)
+		_, outcome = r.deliver(ours, "ann@example.test", mail, failed)
+		require.Equal(t, "ses: 400 Bad Request: SendingPausedException: Paused", outcome)
 	}
 }

@@ -28,16 +28,16 @@ func TestSlack(t *testing.T) {
 		return ts, err
 	}
 
-	accepted := answer{Status: 200, Body: `{"ok":true,"channel":"C123ABC456","ts":"1503435956.000247"}`}
+	accepted := response{Status: 200, Body: `{"ok":true,"channel":"C123ABC456","ts":"1503435956.000247"}`}
 	var ts string
 	want := r.sent(accepted, func() {
 		ts, err = post()
 		require.NoError(t, err)
 	})
-	got, told := r.deliver(ours, "C123ABC456", slackMessage, accepted)
+	got, outcome := r.deliver(ours, "C123ABC456", slackMessage, accepted)
 	require.Equal(t, want.Method+" "+want.Path, got.Method+" "+got.Path)
 	require.Equal(t, slack.DefaultURL, "https://"+want.Host+"/api")
-	require.Equal(t, ts, told)
+	require.Equal(t, ts, outcome)
 
 	// The client sends a form that contains the token and JSON, while our provider sends JSON. Slack accepts both.
 	form := members(t, want).(map[string]any)
@@ -50,16 +50,16 @@ func TestSlack(t *testing.T) {
 	}
 	require.Equal(t, form, members(t, got))
 
-	failed := answer{Status: 200, Body: `{"ok":false,"error":"channel_not_found"}`}
+	failed := response{Status: 200, Body: `{"ok":false,"error":"channel_not_found"}`}
 	var refused client.SlackErrorResponse
 	r.sent(failed, func() {
 		_, err := post()
 		require.ErrorAs(t, err, &refused)
 	})
-	_, told = r.deliver(ours, "C123ABC456", slackMessage, failed)
-	require.Equal(t, "slack: 200 OK: "+refused.Err, told)
+	_, outcome = r.deliver(ours, "C123ABC456", slackMessage, failed)
+	require.Equal(t, "slack: 200 OK: "+refused.Err, outcome)
 
-	r.sent(answer{Status: 429, Header: http.Header{"Retry-After": {"30"}}, Body: `{"ok":false,"error":"ratelimited"}`}, func() {
+	r.sent(response{Status: 429, Header: http.Header{"Retry-After": {"30"}}, Body: `{"ok":false,"error":"ratelimited"}`}, func() {
 		_, err := post()
 		var limited *client.RateLimitedError
 		require.ErrorAs(t, err, &limited)
@@ -72,14 +72,14 @@ func TestSlackWebhook(t *testing.T) {
 	r := record(t)
 	ours, err := slack.New(slack.Config{WebhookURL: r.URL + "/services/T0/B0/x"})
 	require.NoError(t, err)
-	accepted := answer{Status: 200, Body: "ok"}
+	accepted := response{Status: 200, Body: "ok"}
 	want := r.sent(accepted, func() {
 		require.NoError(t, client.PostWebhookCustomHTTPContext(t.Context(), "https://hooks.slack.com/services/T0/B0/x", r.client(), &client.WebhookMessage{
 			Text: "Grüße & more", Blocks: &client.Blocks{BlockSet: []client.Block{client.NewDividerBlock()}},
 		}))
 	})
-	got, told := r.deliver(ours, "", slackMessage, accepted)
-	require.Empty(t, told)
+	got, outcome := r.deliver(ours, "", slackMessage, accepted)
+	require.Empty(t, outcome)
 	for _, name := range []string{"replace_original", "delete_original"} { // only for command responses; false by default
 		want.Body = bytes.Replace(want.Body, []byte(`,"`+name+`":false`), nil, 1)
 	}

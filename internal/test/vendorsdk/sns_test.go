@@ -26,7 +26,7 @@ func TestSNS(t *testing.T) {
 	}
 	const payload = `{"text":"Grüße & more"}`
 
-	accepted := answer{Status: 200, Body: `<PublishResponse xmlns="https://sns.amazonaws.com/doc/2010-03-31/"><PublishResult>
+	accepted := response{Status: 200, Body: `<PublishResponse xmlns="https://sns.amazonaws.com/doc/2010-03-31/"><PublishResult>
 		<MessageId>567910cd</MessageId></PublishResult><ResponseMetadata><RequestId>d74b8436</RequestId></ResponseMetadata></PublishResponse>`}
 	var id string
 	want := r.sent(accepted, func() {
@@ -34,14 +34,14 @@ func TestSNS(t *testing.T) {
 		require.NoError(t, err)
 		id = *receipt.MessageId
 	})
-	got, told := r.deliver(ours, "+15550199", payload, accepted)
+	got, outcome := r.deliver(ours, "+15550199", payload, accepted)
 	same(t, want, got, "Content-Type", "X-Amz-Security-Token")
 	require.Equal(t, "sns."+region+".amazonaws.com", want.Host)
-	require.Equal(t, id, told)
+	require.Equal(t, id, outcome)
 	signed(t, "sns", want)
 	signed(t, "sns", got)
 
-	failed := answer{Status: 400, Body: `<ErrorResponse xmlns="http://sns.amazonaws.com/doc/2010-03-31/"><Error><Type>Sender</Type>
+	failed := response{Status: 400, Body: `<ErrorResponse xmlns="http://sns.amazonaws.com/doc/2010-03-31/"><Error><Type>Sender</Type>
 		<Code>InvalidParameter</Code><Message>Invalid parameter: PhoneNumber</Message></Error><RequestId>d74b8436</RequestId></ErrorResponse>`}
 	r.sent(failed, func() {
 		_, err := theirs.Publish(t.Context(), &message)
@@ -49,6 +49,6 @@ func TestSNS(t *testing.T) {
 		require.ErrorAs(t, err, &invalid)
 		require.Equal(t, "Invalid parameter: PhoneNumber", invalid.ErrorMessage())
 	})
-	_, told = r.deliver(ours, "+15550199", payload, failed)
-	require.Equal(t, "sns: 400 Bad Request: InvalidParameter: Invalid parameter: PhoneNumber", told)
+	_, outcome = r.deliver(ours, "+15550199", payload, failed)
+	require.Equal(t, "sns: 400 Bad Request: InvalidParameter: Invalid parameter: PhoneNumber", outcome)
 }

@@ -27,24 +27,24 @@ func TestTwilio(t *testing.T) {
 		SetStatusCallback("https://shop.example/sms?notifyq=" + key.String())
 	const payload = `{"text":"Grüße & more"}`
 
-	accepted := answer{Status: 201, Body: `{"sid":"SM0a1b","status":"queued","error_code":null}`}
+	accepted := response{Status: 201, Body: `{"sid":"SM0a1b","status":"queued","error_code":null}`}
 	var id string
 	want := r.sent(accepted, func() {
 		receipt, err := theirs.CreateMessage(message)
 		require.NoError(t, err)
 		id = *receipt.Sid
 	})
-	got, told := r.deliver(ours, "+15550199", payload, accepted)
+	got, outcome := r.deliver(ours, "+15550199", payload, accepted)
 	same(t, want, got, "Authorization", "Content-Type")
 	require.Equal(t, twilio.DefaultURL, "https://"+want.Host)
-	require.Equal(t, id, told)
+	require.Equal(t, id, outcome)
 
-	failed := answer{Status: 400, Body: `{"code":21211,"message":"Invalid 'To' Phone Number","more_info":"https://www.twilio.com/docs/errors/21211","status":400}`}
+	failed := response{Status: 400, Body: `{"code":21211,"message":"Invalid 'To' Phone Number","more_info":"https://www.twilio.com/docs/errors/21211","status":400}`}
 	var refused *client.TwilioRestError
 	r.sent(failed, func() {
 		_, err := theirs.CreateMessage(message)
 		require.ErrorAs(t, err, &refused)
 	})
-	_, told = r.deliver(ours, "+15550199", payload, failed)
-	require.Equal(t, "twilio: 400 Bad Request: "+strconv.Itoa(refused.Code)+": "+refused.Message, told)
+	_, outcome = r.deliver(ours, "+15550199", payload, failed)
+	require.Equal(t, "twilio: 400 Bad Request: "+strconv.Itoa(refused.Code)+": "+refused.Message, outcome)
 }

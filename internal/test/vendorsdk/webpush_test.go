@@ -36,17 +36,17 @@ func TestWebPush(t *testing.T) {
 	require.NoError(t, err)
 	secret := []byte("sixteen bytes 12")
 	keys := client.Keys{P256dh: base64.RawURLEncoding.EncodeToString(browser.PublicKey().Bytes()), Auth: base64.RawURLEncoding.EncodeToString(secret)}
-	accepted := answer{Status: 201}
-	got, told := r.deliver(ours, r.URL+"/push/1", `{"title":"Hi","body":"Grüße","ttl":60,
+	accepted := response{Status: 201}
+	got, outcome := r.deliver(ours, r.URL+"/push/1", `{"title":"Hi","body":"Grüße","ttl":60,
 		"subscription":{"keys":{"p256dh":"`+keys.P256dh+`","auth":"`+keys.Auth+`"}}}`, accepted)
-	require.Empty(t, told)
+	require.Empty(t, outcome)
 	want := r.sent(accepted, func() {
-		answer, err := client.SendNotificationWithContext(t.Context(), []byte(`{"title":"Hi","body":"Grüße","data":{"notifyq":"`+key.String()+`"}}`),
+		resp, err := client.SendNotificationWithContext(t.Context(), []byte(`{"title":"Hi","body":"Grüße","data":{"notifyq":"`+key.String()+`"}}`),
 			&client.Subscription{Endpoint: r.URL + "/push/1", Keys: keys}, &client.Options{
 				HTTPClient: r.client(), Subscriber: "ops@shop.example", TTL: 60, Topic: got.Header.Get("Topic"), VAPIDPublicKey: public, VAPIDPrivateKey: private,
 			})
 		require.NoError(t, err)
-		require.NoError(t, answer.Body.Close())
+		require.NoError(t, resp.Body.Close())
 	})
 	require.Equal(t, want.Method+" "+want.Path, got.Method+" "+got.Path)
 	for _, name := range []string{"Content-Encoding", "Content-Type", "Ttl", "Topic"} {
