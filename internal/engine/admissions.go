@@ -34,10 +34,10 @@ func (s *starter) admit(ctx context.Context, asked []*Job) (admitted []*Job, err
 	if len(asked) == 0 {
 		return nil, nil
 	}
-	answers, deferred, err := s.ask(ctx, asked, canStart)
+	decisions, deferred, err := s.ask(ctx, asked, canStart)
 	if store.IsBusy(err) {
 		if asked, canStart, err = s.postponeBusy(ctx, asked, canStart); err == nil && len(asked) > 0 {
-			answers, deferred, err = s.ask(ctx, asked, canStart)
+			decisions, deferred, err = s.ask(ctx, asked, canStart)
 		}
 	}
 	if err != nil {
@@ -49,10 +49,10 @@ func (s *starter) admit(ctx context.Context, asked []*Job) (admitted []*Job, err
 	}
 	for i, j := range asked {
 		switch {
-		case answers[i].OverQuota:
-			s.stopOverQuota(j, i < canStart, answers[i])
-		case !answers[i].Admitted:
-			s.takeOffDeferred(j, i < canStart, answers[i].At, deferred)
+		case decisions[i].OverQuota:
+			s.stopOverQuota(j, i < canStart, decisions[i])
+		case !decisions[i].Admitted:
+			s.takeOffDeferred(j, i < canStart, decisions[i].At, deferred)
 		case i < canStart:
 			admitted = append(admitted, j)
 		}
@@ -62,7 +62,7 @@ func (s *starter) admit(ctx context.Context, asked []*Job) (admitted []*Job, err
 
 // ask runs one admission and sets the rate limit slots of admitted jobs. jobs[:canStart] are ready to start. A job that
 // is not admitted, over its quota or in deferred has lost its claim.
-func (s *starter) ask(ctx context.Context, jobs []*Job, canStart int) (answers []ratelimit.Answer, deferred []uuid.UUID, err error) {
+func (s *starter) ask(ctx context.Context, jobs []*Job, canStart int) (decisions []ratelimit.Decision, deferred []uuid.UUID, err error) {
 	asks, locks, readings := s.questions(jobs, canStart)
 	ctx, cancel := s.e.call(ctx)
 	defer cancel()
@@ -70,8 +70,8 @@ func (s *starter) ask(ctx context.Context, jobs []*Job, canStart int) (answers [
 	deferred, err = s.e.cfg.Store.AdmitWith(ctx, s.e.cfg.AdmitPool, locks, readings, ids(jobs), &usage,
 		func(now, sent time.Time, reserved []store.Reservation) (reserve []store.Reservation, deferrals []store.Deferral) {
 			s.asked = sent
-			answers = s.limits.Decide(now, reserved, asks, usage.Found...)
-			for i, a := range answers {
+			decisions = s.limits.Decide(now, reserved, asks, usage.Found...)
+			for i, a := range decisions {
 				if a.Use != nil {
 					a.Use.Token = jobs[i].Token
 					usage.Take = append(usage.Take, *a.Use)
@@ -86,12 +86,12 @@ func (s *starter) ask(ctx context.Context, jobs []*Job, canStart int) (answers [
 					jobs[i].admittedAt = sent.Add(a.At.Sub(now))
 				}
 			}
-			s.wakeClaimer(now, reserved, answers)
+			s.wakeClaimer(now, reserved, decisions)
 			slices.SortFunc(deferrals, func(a, b store.Deferral) int { return slices.Compare(a.ID[:], b.ID[:]) })
 			slices.SortFunc(reserve, func(a, b store.Reservation) int { return slices.Compare(a.JobID[:], b.JobID[:]) })
 			return reserve, deferrals
 		})
-	return answers, deferred, err
+	return decisions, deferred, err
 }
 
 // questions builds the rate limit requests for jobs, with their recipients' lock keys and reservation queries.
@@ -128,7 +128,7 @@ func lockOf(key uuid.UUID) int64 { return int64(binary.BigEndian.Uint64(key[:8])
 
 // wakeClaimer schedules claims for the newly deferred jobs and for each recipient's next booking. Old bookings, and
 // bookings by offline workers, would otherwise wait for a poll and delay the jobs behind them.
-func (s *starter) wakeClaimer(now time.Time, reserved []store.Reservation, answers []ratelimit.Answer) {
+func (s *starter) wakeClaimer(now time.Time, reserved []store.Reservation, decisions []ratelimit.Decision) {
 	next := make(map[uuid.UUID]time.Time)
 	for _, r := range reserved {
 		if t := next[r.Key]; r.Booked && r.At.After(now) && (t.IsZero() || r.At.Before(t)) {
@@ -136,7 +136,7 @@ func (s *starter) wakeClaimer(now time.Time, reserved []store.Reservation, answe
 		}
 	}
 	times := slices.Collect(maps.Values(next))
-	for _, a := range answers {
+	for _, a := range decisions {
 		if !a.Admitted && !a.Drop {
 			times = append(times, a.At)
 		}

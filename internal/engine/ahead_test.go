@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// limitedBoard has one permit and, in each channel, waiting jobs of each priority, of which so many have started a moment ago.
+// limitedBoard has one slot and, in each channel, waiting jobs of each priority. startsAMoment sets the recent throughput.
 func limitedBoard(now time.Time, startsAMoment int, channels ...string) (b *board, waiting []*Job) {
 	var lanes []LaneConfig
 	for _, c := range channels {
@@ -27,8 +27,8 @@ func limitedBoard(now time.Time, startsAMoment int, channels ...string) (b *boar
 	return b, waiting
 }
 
-// A slack of 40 ms and a window of 100: half of the slack is a fifth of the pace.
-func TestAdmissionsAreAskedForAheadAtTheChannelsPace(t *testing.T) {
+// With a slack of 40 ms and a window of 100 ms, a fifth of a window's jobs start within half of the slack.
+func TestAdmissionsAheadFollowChannelThroughput(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
 	b, waiting := limitedBoard(now, 10, "A")
@@ -42,7 +42,7 @@ func TestAdmissionsAreAskedForAheadAtTheChannelsPace(t *testing.T) {
 	require.Equal(t, int16(3), b.startingSoon(9, now)[1].Priority, "of one recipient's jobs the urgent one is asked about")
 }
 
-func TestNobodyAsksAheadWhoWouldStartTooLate(t *testing.T) {
+func TestJobsThatWouldStartTooLateAreNotAdmittedAhead(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
 	b, _ := limitedBoard(now, 4, "A")
@@ -53,7 +53,7 @@ func TestNobodyAsksAheadWhoWouldStartTooLate(t *testing.T) {
 	require.Empty(t, b.startingSoon(9, now), "and so they are with two that run")
 }
 
-// What was tried before may have a slot that is still good, and what must not be repeated has to be marked.
+// A retry may still have a valid rate limit slot, and an at-most-once job must be marked as started first.
 func TestOnlyFirstAttemptsAskAhead(t *testing.T) {
 	t.Parallel()
 	now := time.Now()

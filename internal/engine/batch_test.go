@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestBatchFollowsThePace(t *testing.T) {
+func TestBatchFollowsThroughput(t *testing.T) {
 	t.Parallel()
 	b := newBoard(Config{
 		Lanes: []LaneConfig{{Channel: "A", Concurrency: 10}, {Channel: "B", Concurrency: 10}}, Concurrency: 10, BatchSize: 100, BatchMost: 10_000,

@@ -66,7 +66,7 @@ func TestChannelsOfOnePriorityTakeTurns(t *testing.T) {
 	require.Equal(t, "ABABAB", got)
 }
 
-// No channel takes all of the batch or all of the permits, however many there are.
+// No channel takes the whole batch or all slots, however many there are.
 func TestChannelLeavesRoomForTheOthers(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ lanes, concurrency, batch int }{{1, 10, 100}, {2, 10, 100}, {3, 4, 20}, {5, 5, 5}, {4, 1, 1}} {
@@ -110,12 +110,12 @@ func TestOnlyProbesPassAnOpenCircuit(t *testing.T) {
 	require.Empty(t, b.put([]*Job{probe}, now))
 }
 
-// The monotonic clock may stand still while the machine sleeps, the wall clock may be set back.
+// The monotonic clock may stop while the machine is suspended, and the wall clock may be set back.
 func TestElapsedTakesTheClockThatHasRunFurther(t *testing.T) {
 	t.Parallel()
 	var clock *timing.Clock
 	from := time.Now()
-	slept := from.Round(0).Add(time.Hour) // without a monotonic part: the wall says an hour
+	slept := from.Round(0).Add(time.Hour) // no monotonic reading: an hour has passed on the wall clock
 	require.Equal(t, time.Hour, clock.Elapsed(from, slept))
 	to := from.Add(time.Minute)
 	require.Equal(t, time.Minute, clock.Elapsed(from, to))

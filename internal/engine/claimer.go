@@ -50,7 +50,7 @@ type queue interface {
 	ReserveStarts(ctx context.Context, pool *pgxpool.Pool, want store.Starts) (time.Duration, bool, error)
 }
 
-// turnlessFor is how long claims skip the channel's lock after waiting for it in vain. A worker that is frozen in the
+// turnlessFor is how long claims skip the channel's lock after a wait for it timed out. A worker that is frozen in the
 // middle of a claim tends to stay frozen.
 const turnlessFor = 30 * time.Second
 

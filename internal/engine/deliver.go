@@ -51,7 +51,7 @@ func (e *Engine) next(j *Job) *Job {
 // attempt calls the provider and converts a panic to a result. If the provider exits the goroutine, a deferred call
 // concludes the job and starts a new runner.
 //
-//nolint:contextcheck // a delivery outlives whoever starts it: it runs under e.deliveries
+//nolint:contextcheck // a delivery outlives its caller: it runs under e.deliveries
 func (e *Engine) attempt(j *Job) (r Result) {
 	ctx := newDeliveryContext(e.lifetime(j), j.deadline)
 	returned := false

@@ -10,7 +10,7 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// quietBoard has two permits and room for ten jobs for channels A and B, and has found nothing due.
+// quietBoard has two slots and room for ten jobs for channels A and B, and has found nothing due.
 func quietBoard() *board {
 	b := boardOf(2, 10, LaneConfig{Channel: "A"}, LaneConfig{Channel: "B"})
 	b.claimed(b.plan(time.Now(), true), nil, store.Turn{}, time.Now())
@@ -66,7 +66,7 @@ func TestAStartIsPromisedBehindAMomentsWork(t *testing.T) {
 	require.Empty(t, b.reserve(map[string]int{"A": 1}, began.Add(2*rateWindow)), "nothing has passed of late")
 }
 
-// Jobs that are handed off keep the board full, and a full board asks for no more; but an urgent job may be due.
+// Handoffs can keep the board full, which would stop claims although an urgent job may be due.
 func TestAClaimIsMadeEachMomentHoweverFullTheBoardIs(t *testing.T) {
 	t.Parallel()
 	b := boardOf(1, 10, LaneConfig{Channel: "A"})

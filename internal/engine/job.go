@@ -56,13 +56,13 @@ type Job struct {
 
 // newJobs builds jobs from claimed rows. sent is when the claim was sent.
 func newJobs(rows []store.Claimed, by store.Claimant, sent time.Time) []*Job {
-	answered := time.Now()
+	received := time.Now()
 	all := make([]Job, len(rows))
 	jobs := make([]*Job, len(rows))
 	for i := range rows {
 		j := &all[i]
 		j.Claimed, j.Token, j.traits = &rows[i], by.Token, breaker.TraitsOf(rows[i].Tenant, rows[i].Recipient)
-		j.claimedAt, j.leaseFrom, j.leaseFor, j.expiresAfter = answered, sent, by.Lease, j.ExpiresIn
+		j.claimedAt, j.leaseFrom, j.leaseFor, j.expiresAfter = received, sent, by.Lease, j.ExpiresIn
 		j.packed = newPacked(&rows[i])
 		jobs[i] = j
 	}

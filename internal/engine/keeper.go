@@ -53,7 +53,7 @@ func (k *keeper) loop(ctx context.Context) {
 				k.e.log.Warn("worker.renew_failed", "jobs", len(due), "error", store.Describe(err))
 				break
 			}
-			k.e.board.answered(due[:n], renewed)
+			k.e.board.confirmLeases(due[:n], renewed)
 			due = due[n:]
 		}
 	}

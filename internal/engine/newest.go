@@ -61,7 +61,7 @@ func (l *lane) pickNewest(f *flow, newestFirst []store.Candidate, now time.Time)
 func (b *board) blockedFlow(l *lane, now time.Time) (best *flow, priority int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if !l.anyBreaker(func(k *breaker.Breaker) bool { return k.Restricted() || k.AnyTroubled(now) }) {
+	if !l.anyBreaker(func(k *breaker.Breaker) bool { return k.Restricted() || k.AnyFailedRecently(now) }) {
 		return nil, 0
 	}
 	for p := high; p >= low && best == nil; p-- {
@@ -71,7 +71,7 @@ func (b *board) blockedFlow(l *lane, now time.Time) (best *flow, priority int) {
 					continue
 				}
 				gate := l.flowGate(f.traits, f.Flow, p, now)
-				failing := f.skimmed > 0 || gate.Futile || gate.via.breaker.Troubled(t.name, now)
+				failing := f.skimmed > 0 || gate.Futile || gate.via.breaker.FailedRecently(t.name, now)
 				if failing && !l.limits.Held(t.name, l.Channel, int16(p), now) && !gate.Open && (!gate.Futile || !now.Before(l.sync.bypassAt)) {
 					best, priority = f, p
 				}

@@ -25,9 +25,9 @@ func leaseToStart(lease time.Duration, lc LaneConfig) time.Duration {
 // extension is the state of a delivery that may outlast its lease. The keeper renews the lease, and the watchdog
 // cancels the delivery if renewal fails. It is guarded by the board's lock.
 type extension struct {
-	end      context.CancelCauseFunc
-	endedAt  time.Time // zero unless the watchdog cancelled the delivery
-	answerBy time.Time // deadline to confirm a lease that only the wall clock shows as expired
+	end       context.CancelCauseFunc
+	endedAt   time.Time // zero unless the watchdog cancelled the delivery
+	confirmBy time.Time // deadline to confirm a lease that only the wall clock shows as expired
 }
 
 // lifetime returns the parent context for the delivery of one job or batch.
@@ -96,24 +96,24 @@ func (j *Job) runsOut(now time.Time) (over, uncertain bool) {
 	x, margin := j.extension, j.lane.margin
 	switch {
 	case j.leaseLeft(now) >= margin:
-		x.answerBy = time.Time{}
+		x.confirmBy = time.Time{}
 		return false, false
 	case j.leaseFor-now.Sub(j.leaseFrom) < margin:
 		return true, false
-	case x.answerBy.IsZero():
-		x.answerBy = now.Add(margin)
+	case x.confirmBy.IsZero():
+		x.confirmBy = now.Add(margin)
 		return false, true
 	}
-	return !now.Before(x.answerBy), false
+	return !now.Before(x.confirmBy), false
 }
 
-// answered records the result of a renewal. An uncertain lease that was not renewed is lost.
-func (b *board) answered(jobs []*Job, renewed map[*Job]bool) {
+// confirmLeases records the result of a renewal. An uncertain lease that was not renewed is lost.
+func (b *board) confirmLeases(jobs []*Job, renewed map[*Job]bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, j := range jobs {
-		if x := j.extension; x != nil && !x.answerBy.IsZero() && !renewed[j] {
-			x.answerBy = time.Now()
+		if x := j.extension; x != nil && !x.confirmBy.IsZero() && !renewed[j] {
+			x.confirmBy = time.Now()
 		}
 	}
 }

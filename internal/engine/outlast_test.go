@@ -48,12 +48,12 @@ func TestLongDeliveryEndsBeforeItsLeaseDoes(t *testing.T) {
 	cut := now.Add(18*time.Second + time.Millisecond)
 	over, ask := b.runningOut(cut)
 	require.Equal(t, []*Job{j}, over)
-	require.False(t, ask, "the monotonic clock leaves no doubt")
+	require.False(t, ask, "the monotonic clock is conclusive")
 	over, _ = b.runningOut(cut.Add(time.Second))
 	require.Empty(t, over, "once is enough")
 
 	require.Empty(t, b.overdue(cut.Add(500*time.Millisecond), grace))
-	require.Equal(t, []*Job{j}, b.overdue(cut.Add(501*time.Millisecond), grace), "a call that runs on is given up before the lease ends")
+	require.Equal(t, []*Job{j}, b.overdue(cut.Add(501*time.Millisecond), grace), "a call that runs on is abandoned before the lease ends")
 }
 
 func TestLongDeliveryIsGivenUpAfterItsTimeout(t *testing.T) {
@@ -65,18 +65,18 @@ func TestLongDeliveryIsGivenUpAfterItsTimeout(t *testing.T) {
 	require.Equal(t, []*Job{j}, b.overdue(now.Add(60*time.Second+501*time.Millisecond), grace))
 }
 
-// The wall clock may have been set, or the machine has slept and another worker has the job. The database knows.
+// Either the wall clock was changed, or the machine was suspended and lost the job. Only the database can decide.
 func TestWallClockAloneEndsNoDelivery(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
-		answer func(b *board, j *Job, now time.Time)
-		after  time.Duration
-		over   bool
+		respond func(b *board, j *Job, now time.Time)
+		after   time.Duration
+		over    bool
 	}{
-		"renewed":           {func(b *board, j *Job, now time.Time) { b.renewed([]*Job{j}, []time.Duration{0}, now, j.leaseFor) }, 2 * time.Second, false},
-		"lost":              {func(b *board, j *Job, _ time.Time) { b.answered([]*Job{j}, nil) }, 50 * time.Millisecond, true},
-		"no answer so far":  {func(*board, *Job, time.Time) {}, 999 * time.Millisecond, false},
-		"no answer in time": {func(*board, *Job, time.Time) {}, time.Second, true},
+		"renewed":             {func(b *board, j *Job, now time.Time) { b.renewed([]*Job{j}, []time.Duration{0}, now, j.leaseFor) }, 2 * time.Second, false},
+		"lost":                {func(b *board, j *Job, _ time.Time) { b.confirmLeases([]*Job{j}, nil) }, 50 * time.Millisecond, true},
+		"no response yet":     {func(*board, *Job, time.Time) {}, 999 * time.Millisecond, false},
+		"no response in time": {func(*board, *Job, time.Time) {}, time.Second, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -88,7 +88,7 @@ func TestWallClockAloneEndsNoDelivery(t *testing.T) {
 			require.Empty(t, over)
 			require.True(t, ask)
 			require.True(t, j.needsRenewal(now))
-			c.answer(b, j, now)
+			c.respond(b, j, now)
 			over, ask = b.runningOut(now.Add(c.after))
 			require.Equal(t, c.over, len(over) == 1)
 			require.False(t, ask, "it was asked")

@@ -25,7 +25,7 @@ func (j *Job) quota(canStart bool, now time.Time) *ratelimit.Quota {
 }
 
 // stopOverQuota cancels or requeues a job that its category's limits refused.
-func (s *starter) stopOverQuota(j *Job, canStart bool, a ratelimit.Answer) {
+func (s *starter) stopOverQuota(j *Job, canStart bool, a ratelimit.Decision) {
 	if canStart {
 		s.tenants.refund(j)
 		s.e.board.finishStarting(j)

@@ -45,7 +45,7 @@ const (
 func newRecorder(e *Engine) *recorder {
 	r := &recorder{e: e}
 	r.Writer = writeback.New(writeback.Config[outcome]{
-		Write: r.write, Done: r.done, Strip: stripped, Unstorable: r.unstorable, Failed: r.writeFailed, Answered: r.answered,
+		Write: r.write, Done: r.done, Strip: stripped, Unstorable: r.unstorable, Failed: r.writeFailed, Responded: r.responded,
 		Random: e.cfg.Random,
 	})
 	return r
@@ -72,7 +72,7 @@ func (r *recorder) writeFailed(jobs int, err error, wait time.Duration) {
 	r.e.log.Warn("worker.record_failed", "jobs", jobs, "error", store.Describe(err), "retryInMs", wait.Milliseconds())
 }
 
-func (r *recorder) answered(jobs, failures int) {
+func (r *recorder) responded(jobs, failures int) {
 	if failures > 0 {
 		r.e.log.Info("worker.record_recovered", "jobs", jobs)
 	}

@@ -165,7 +165,7 @@ func (s *starter) prepare(ctx context.Context, jobs []*Job) bool {
 }
 
 // startLimited starts the jobs that the rate limit admits.
-func (s *starter) startLimited(ctx context.Context, limited []*Job) (answered bool) {
+func (s *starter) startLimited(ctx context.Context, limited []*Job) (ok bool) {
 	for len(limited) > 0 {
 		if ctx.Err() != nil {
 			s.abort(limited, "shutdown")
@@ -184,7 +184,7 @@ func (s *starter) startLimited(ctx context.Context, limited []*Job) (answered bo
 	return true
 }
 
-func (s *starter) failed(jobs []*Job, err error) (answered bool) {
+func (s *starter) failed(jobs []*Job, err error) (ok bool) {
 	s.e.log.Warn("worker.start_failed", "jobs", len(jobs), "error", store.Describe(err))
 	s.abort(jobs, "error before the provider call")
 	return false

@@ -12,9 +12,9 @@ import (
 type tallies [store.StatusDeadLettered + 1]tally
 
 type tally struct {
-	count, late, most atomic.Int64 // late and most are in microseconds; tell resets the maximum
+	count, late, most atomic.Int64 // late and most are in microseconds; take resets the maximum
 
-	toldCount, toldLate int64 // totals at the previous call to tell
+	takenCount, takenLate int64 // totals at the previous call to take
 }
 
 // count records a delivery's outcome. It ignores claims that ended without a delivery.
@@ -36,19 +36,19 @@ func (t *tally) add(late int64) {
 	t.late.Add(late)
 	for most := t.most.Load(); late > most && !t.most.CompareAndSwap(most, late); most = t.most.Load() {
 	}
-	t.count.Add(1) // must come last; see tell
+	t.count.Add(1) // must come last; see take
 }
 
-// tell returns any counts since the previous call. The delay may include one delivery that only the next call counts.
-func (t *tally) tell() (news store.Tally, ok bool) {
+// take returns any counts since the previous call. The delay may include one delivery that only the next call counts.
+func (t *tally) take() (delta store.Tally, ok bool) {
 	count := t.count.Load()
-	if count == t.toldCount {
-		return news, false
+	if count == t.takenCount {
+		return delta, false
 	}
 	late := t.late.Load()
-	news = store.Tally{Count: count - t.toldCount, Late: late - t.toldLate, MostLate: t.most.Swap(0)}
-	t.toldCount, t.toldLate = count, late
-	return news, true
+	delta = store.Tally{Count: count - t.takenCount, Late: late - t.takenLate, MostLate: t.most.Swap(0)}
+	t.takenCount, t.takenLate = count, late
+	return delta, true
 }
 
 // Deliveries holds a channel's totals since the worker started.
@@ -75,15 +75,15 @@ func lateness(was, since time.Duration) time.Duration {
 }
 
 // Tallies returns the counts since the previous call. It is not safe for concurrent use.
-func (e *Engine) Tallies() (news []store.Tally) {
+func (e *Engine) Tallies() (delta []store.Tally) {
 	for _, l := range e.cfg.Lanes {
 		all := &e.board.byChannel[l.Channel].tallies
 		for status := range all {
-			if t, ok := all[status].tell(); ok {
+			if t, ok := all[status].take(); ok {
 				t.Channel, t.Status = l.Channel, int16(status)
-				news = append(news, t)
+				delta = append(delta, t)
 			}
 		}
 	}
-	return news
+	return delta
 }

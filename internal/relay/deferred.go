@@ -49,7 +49,7 @@ func (p *endpoints) resumeLoop(ctx context.Context) {
 // resume makes one pass over the endpoints that have deferred events, and reports whether there were any.
 func (p *endpoints) resume(ctx context.Context) (found bool, err error) {
 	var backlogs []store.EventBacklog
-	err = p.r.chore(ctx, func(ctx context.Context) (err error) {
+	err = p.r.taskCall(ctx, func(ctx context.Context) (err error) {
 		backlogs, err = p.r.cfg.Store.EventBacklogs(ctx, p.r.cfg.Pool)
 		return err
 	})
@@ -64,7 +64,7 @@ func (p *endpoints) resume(ctx context.Context) (found bool, err error) {
 		if n == 0 {
 			continue
 		}
-		err = p.r.chore(ctx, func(ctx context.Context) error {
+		err = p.r.taskCall(ctx, func(ctx context.Context) error {
 			return p.r.cfg.Store.ResumeEvents(ctx, p.r.cfg.Pool, b.Endpoint, n, probe)
 		})
 		if err != nil {

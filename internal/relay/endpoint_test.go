@@ -9,8 +9,8 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// What is held for an endpoint comes back a while after it was enabled, by whatever clock the database wrote that down.
-func TestEndpointSettlesDownWhateverTheDatabasesClockSays(t *testing.T) {
+// Held events are redriven a while after their endpoint was enabled, regardless of the database's clock.
+func TestEndpointSettlesRegardlessOfDatabaseClock(t *testing.T) {
 	t.Parallel()
 	for _, ahead := range []time.Duration{-time.Hour, 0, time.Hour} {
 		var e endpoint

@@ -137,11 +137,11 @@ func (p *endpoints) report(ctx context.Context) error {
 }
 
 func (p *endpoints) reportOne(ctx context.Context, ep *endpoint) error {
-	seen, news := ep.takeReport(time.Now())
-	if !news {
+	seen, changed := ep.takeReport(time.Now())
+	if !changed {
 		return nil
 	}
-	return p.r.chore(ctx, func(ctx context.Context) error {
+	return p.r.taskCall(ctx, func(ctx context.Context) error {
 		known, found, err := p.r.cfg.Store.ReportEndpoint(ctx, p.r.cfg.Pool, seen)
 		if err != nil {
 			ep.restoreReport(seen)
@@ -165,7 +165,7 @@ func (p *endpoints) refresh(ctx context.Context) error {
 			byKey[keys[i]] = ep
 		}
 		list = list[n:]
-		err := p.r.chore(ctx, func(ctx context.Context) error {
+		err := p.r.taskCall(ctx, func(ctx context.Context) error {
 			rows, err := p.r.cfg.Store.Endpoints(ctx, p.r.cfg.Pool, keys)
 			for _, row := range rows {
 				p.update(byKey[row.EndpointKey], row)
@@ -192,7 +192,7 @@ func (p *endpoints) redriveHeld(ctx context.Context) error {
 		return nil
 	}
 	var names []string
-	err := p.r.chore(ctx, func(ctx context.Context) (err error) {
+	err := p.r.taskCall(ctx, func(ctx context.Context) (err error) {
 		names, err = p.r.cfg.Store.Held(ctx, p.r.cfg.Pool, enabled)
 		return err
 	})
@@ -209,7 +209,7 @@ func (p *endpoints) redriveHeldFor(ctx context.Context, name string) error {
 	scope := store.ParkedFilter{Endpoint: name, Reason: "disabled"}
 	for ctx.Err() == nil {
 		var back int
-		err := p.r.chore(ctx, func(ctx context.Context) error {
+		err := p.r.taskCall(ctx, func(ctx context.Context) error {
 			return store.InTx(ctx, p.r.cfg.Pool, func(q store.Querier) (err error) {
 				back, scope.After, err = p.r.cfg.Store.RedriveEvents(ctx, q, scope, batch, 0, store.By{Actor: p.r.cfg.ID, Reason: "the endpoint is enabled"})
 				return err

@@ -9,7 +9,7 @@ import (
 	"github.com/notifyq/notifyq/internal/base/timing"
 )
 
-// A wall clock that was put forward makes the relay ask for a longer lease, and nothing else.
+// A forward jump of the wall clock only triggers a lease renewal.
 func TestStepOfTheClockMakesNoSendOverdue(t *testing.T) {
 	t.Parallel()
 	clock := &timing.Clock{}

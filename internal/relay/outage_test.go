@@ -94,7 +94,7 @@ func (sim *simulation) runFor(d time.Duration) {
 	sim.now = end
 }
 
-// due is what happens to an event that has been claimed.
+// due processes a claimed event.
 func (sim *simulation) due(e *Event) {
 	e.Due.At = sim.now
 	verdict, wait := sim.ep.takePermit(e, sim.now)
@@ -127,7 +127,7 @@ func (sim *simulation) due(e *Event) {
 // The backlog of a seven-minute outage is published within 30 s of its end, and no event uses up its ten attempts.
 func TestEndpointRecoversFromAnOutage(t *testing.T) {
 	t.Parallel()
-	const away = 7 * time.Minute
+	const downtime = 7 * time.Minute
 	for name, test := range map[string]struct {
 		takes   time.Duration
 		backlog int
@@ -139,7 +139,7 @@ func TestEndpointRecoversFromAnOutage(t *testing.T) {
 			t.Parallel()
 			sim := newSimulation(500)
 			sim.send = func(*Event) (time.Duration, Class) {
-				if sim.now.Sub(sim.began) < away {
+				if sim.now.Sub(sim.began) < downtime {
 					return test.takes, Unknown
 				}
 				return 10 * time.Millisecond, Accepted
@@ -147,11 +147,11 @@ func TestEndpointRecoversFromAnOutage(t *testing.T) {
 			for range test.backlog {
 				sim.in(0, func() { sim.due(sim.event()) })
 			}
-			for i := range int(away / time.Second) {
+			for i := range int(downtime / time.Second) {
 				sim.in(time.Duration(i)*time.Second, func() { sim.due(sim.event()) })
 			}
-			events := test.backlog + int(away/time.Second)
-			sim.runFor(away)
+			events := test.backlog + int(downtime/time.Second)
+			sim.runFor(downtime)
 			require.Zero(t, sim.published)
 			require.Less(t, sim.releases, 4*events)
 			sim.runFor(30 * time.Second)
@@ -282,7 +282,7 @@ func TestLateTimeoutsDoNotReopenTheCircuit(t *testing.T) {
 	require.False(t, sim.ep.circuit.open)
 }
 
-// permits takes all that there are.
+// permits takes all available permits.
 func (sim *simulation) permits(now time.Time) (n int) {
 	for {
 		if verdict, _ := sim.ep.takePermit(&Event{}, now); verdict != permitGranted {
@@ -302,16 +302,16 @@ func TestSendsAreSharedByWhatIsFree(t *testing.T) {
 		return &simulation{ep: &endpoint{sends: shared, sendTime: usualSendTime}}
 	}
 	hangs := meet()
-	require.Equal(t, most/3+1, hangs.permits(now), "nobody knows yet whether it answers")
+	require.Equal(t, most/3+1, hangs.permits(now), "it is not known to respond yet")
 	for range 20 {
-		require.NotZero(t, meet().permits(now), "one that comes finds room, however many hang")
+		require.NotZero(t, meet().permits(now), "a new endpoint finds room, however many hang")
 	}
 
 	shared.taken.Store(0)
 	shared.receivers.Store(0)
 	quick := meet()
 	quick.ep.observe(&Event{}, Result{Class: Accepted}, now)
-	require.Equal(t, most, quick.permits(now), "nobody else wants any")
+	require.Equal(t, most, quick.permits(now), "no other endpoint needs permits")
 	quick.ep.returnPermit(now.Add(-time.Hour), now)
 	verdict, _ := quick.ep.takePermit(&Event{}, now)
 	require.Equal(t, permitGranted, verdict, "a slow one gets them too")

@@ -48,7 +48,7 @@ type counters struct {
 func newRecorder(r *Relay) *recorder {
 	rec := &recorder{r: r}
 	rec.Writer = writeback.New(writeback.Config[outcome]{
-		Write: rec.write, Done: rec.done, Strip: stripped, Unstorable: rec.unstorable, Failed: rec.writeFailed, Answered: rec.answered,
+		Write: rec.write, Done: rec.done, Strip: stripped, Unstorable: rec.unstorable, Failed: rec.writeFailed, Responded: rec.responded,
 		Random: r.cfg.Random,
 	})
 	return rec
@@ -69,7 +69,7 @@ func (rec *recorder) writeFailed(events int, err error, wait time.Duration) {
 	rec.r.log.Warn("relay.record_failed", "events", events, "error", store.Describe(err), "retryInMs", wait.Milliseconds())
 }
 
-func (rec *recorder) answered(events, failures int) {
+func (rec *recorder) responded(events, failures int) {
 	if failures > 0 {
 		rec.r.log.Info("relay.record_recovered", "events", events)
 	}

@@ -174,7 +174,7 @@ func (r *Relay) Run(ctx context.Context) (stuck, unrecorded int) {
 	r.sends, r.calls = sends, calls
 	back, stopBack := context.WithCancel(context.WithoutCancel(ctx)) // for loops that must outlive the sends
 	defer stopBack()
-	var behind, front, chores errgroup.Group
+	var behind, front, periodic errgroup.Group
 	run := func(g *errgroup.Group, ctx context.Context, loop func(context.Context)) {
 		g.Go(func() error { loop(ctx); return nil })
 	}
@@ -184,11 +184,11 @@ func (r *Relay) Run(ctx context.Context) (stuck, unrecorded int) {
 	run(&behind, back, r.lost.Loop)
 	run(&front, ctx, r.claimer.loop)
 	if !r.cfg.Tenants {
-		run(&chores, ctx, r.sampleLoop)
+		run(&periodic, ctx, r.sampleLoop)
 	}
-	run(&chores, ctx, r.endpoints.loop)
-	run(&chores, ctx, r.endpoints.resumeLoop)
-	run(&chores, ctx, r.maintain)
+	run(&periodic, ctx, r.endpoints.loop)
+	run(&periodic, ctx, r.endpoints.resumeLoop)
+	run(&periodic, ctx, r.maintain)
 
 	r.log.Info("relay.started", "concurrency", r.cfg.Concurrency, "connections", r.cfg.Connections)
 	<-ctx.Done()
@@ -202,7 +202,7 @@ func (r *Relay) Run(ctx context.Context) (stuck, unrecorded int) {
 	stuck = r.awaitSends(deadline)
 	endSends(r.cfg.GivenUp)
 	unrecorded = r.recorder.Drain(deadline.Add(recordGrace))
-	_ = chores.Wait()
+	_ = periodic.Wait()
 	// The last sends may have changed their endpoints' state.
 	if err := r.endpoints.report(calls); err != nil {
 		r.log.Warn("relay.endpoints_failed", "error", store.Describe(err))
@@ -241,20 +241,20 @@ func (r *Relay) call(ctx context.Context) (context.Context, context.CancelFunc) 
 	return call, func() { stop(); cancel() }
 }
 
-// choreTimeout bounds a maintenance call, which must scan past the dead entries that an old snapshot keeps.
-const choreTimeout = 10 * time.Second
+// taskTimeout bounds a maintenance call, which must scan past the dead entries that an old snapshot keeps.
+const taskTimeout = 10 * time.Second
 
-// chore runs a maintenance call in the background. It is cancelled with ctx.
-func (r *Relay) chore(ctx context.Context, call func(ctx context.Context) error) error {
+// taskCall runs a maintenance call in the background. It is cancelled with ctx.
+func (r *Relay) taskCall(ctx context.Context, call func(ctx context.Context) error) error {
 	return r.BackgroundCall(ctx, func(ctx context.Context) error {
-		ctx, cancel := context.WithTimeout(ctx, choreTimeout)
+		ctx, cancel := context.WithTimeout(ctx, taskTimeout)
 		defer cancel()
 		return call(ctx)
 	})
 }
 
 func (r *Relay) maintain(ctx context.Context) {
-	db := maintenance.Database{Store: r.cfg.Store, Pool: r.cfg.Pool, Logger: r.log, Call: r.chore}
+	db := maintenance.Database{Store: r.cfg.Store, Pool: r.cfg.Pool, Logger: r.log, Call: r.taskCall}
 	tasks := r.cfg.Tasks
 	if tasks == nil {
 		tasks = retention.Policy{Events: r.cfg.Retention, ParkedEvents: r.cfg.ParkedRetention}.Tasks

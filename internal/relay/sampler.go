@@ -44,7 +44,7 @@ func (r *Relay) sampleLoop(ctx context.Context) {
 			return
 		}
 		var outbox store.Outbox
-		err := r.chore(ctx, func(ctx context.Context) (err error) {
+		err := r.taskCall(ctx, func(ctx context.Context) (err error) {
 			outbox, err = r.cfg.Store.Outbox(ctx, r.cfg.Pool, r.cfg.Thresholds)
 			return err
 		})

@@ -62,7 +62,7 @@ func (r *Relay) start(e *Event) bool {
 // takeEndpointPermit acquires a permit for e's endpoint, or ends the claim if it cannot. ep is nil if the event has no
 // endpoint.
 //
-//nolint:contextcheck // a send outlives the stop: it runs under r.sends
+//nolint:contextcheck // a send outlives the start of shutdown: it runs under r.sends
 func (r *Relay) takeEndpointPermit(e *Event) (ep *endpoint, ok bool) {
 	if r.cfg.Endpoint == nil {
 		return nil, true
@@ -107,7 +107,7 @@ func (r *Relay) maxAttempts(ep *endpoint) int {
 
 // attempt calls the publisher.
 //
-//nolint:contextcheck // a send outlives the stop: it runs under r.sends
+//nolint:contextcheck // a send outlives the start of shutdown: it runs under r.sends
 func (r *Relay) attempt(e *Event) Result {
 	ctx, cancel := context.WithDeadline(r.sends, e.deadline)
 	defer cancel()
@@ -154,7 +154,7 @@ func (r *Relay) decide(e *Event, result Result) {
 		r.record(release(e, result.RetryAfter, "skipped"))
 		return
 	}
-	if answered := result.Class == Accepted || result.Class == Rejected || result.Class == Gone; answered && r.inFlight.resume(e.startedAt) {
+	if responded := result.Class == Accepted || result.Class == Rejected || result.Class == Gone; responded && r.inFlight.resume(e.startedAt) {
 		r.log.Info("relay.publisher_available")
 	}
 	if ep != nil {
@@ -206,7 +206,7 @@ func (r *Relay) pause(e *Event) {
 
 // disable disables the endpoint and then parks the event.
 //
-//nolint:contextcheck // a send outlives the stop: it runs under r.sends
+//nolint:contextcheck // a send outlives the start of shutdown: it runs under r.sends
 func (r *Relay) disable(e *Event, ep *endpoint) {
 	if err := r.endpoints.reportOne(r.sends, ep); err != nil {
 		r.record(release(e, time.Second, "endpoint gone"))

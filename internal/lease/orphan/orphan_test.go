@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// looks is a database that counts, by token, how often it is asked. It answers from a time on.
+// looks is a fake database that counts the checks of each token. It is unavailable until from.
 type looks struct {
 	mu    sync.Mutex
 	times map[uuid.UUID]int
@@ -35,7 +35,7 @@ func (l *looks) disclaim(_ context.Context, lost []Claim) error {
 	return nil
 }
 
-// start runs a queue that has lost n claims, on a clock that moves when nothing else can.
+// start runs a queue with n orphaned claims, on synctest's clock.
 func (l *looks) start(t *testing.T, n int) (stop func()) {
 	t.Helper()
 	l.times = map[uuid.UUID]int{}
@@ -66,8 +66,8 @@ func (l *looks) require(t *testing.T, claims, times int) {
 	}
 }
 
-// However many there are, none waits for another.
-func TestLostClaimsAreLookedForTogether(t *testing.T) {
+// Claims are checked in one batch, so none waits for another.
+func TestOrphanedClaimsAreCheckedInOneBatch(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		l := &looks{}
@@ -96,8 +96,8 @@ func TestLostClaimsOutliveAnOutage(t *testing.T) {
 	})
 }
 
-// A stop does not leave them to their leases.
-func TestStopLooksOnceMore(t *testing.T) {
+// Shutdown releases orphaned claims instead of leaving them to lease expiry.
+func TestShutdownChecksOnceMore(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		l := &looks{from: time.Now().Add(time.Minute)}
@@ -111,7 +111,7 @@ func TestStopLooksOnceMore(t *testing.T) {
 	})
 }
 
-func TestOnlyWhatMayBeCommittedIsLookedFor(t *testing.T) {
+func TestOnlyPossiblyCommittedClaimsAreChecked(t *testing.T) {
 	t.Parallel()
 	q := New(Config{})
 	q.Failed(Claim{Token: uuid.New()}, &pgconn.PgError{Severity: "ERROR", Code: "57014"})

@@ -50,10 +50,10 @@ type Config[T any] struct {
 	Strip func(item *T) bool
 	// Unstorable is called when a row is dropped because the database rejects it even after Strip.
 	Unstorable func(item *T, cause error)
-	// Failed is called when a write will be retried after wait. Answered is called when the database responds, with the
+	// Failed is called when a write will be retried after wait. Responded is called when the database responds, with the
 	// number of preceding failures.
-	Failed   func(items int, cause error, wait time.Duration)
-	Answered func(items, failures int)
+	Failed    func(items int, cause error, wait time.Duration)
+	Responded func(items, failures int)
 	// Random is uniform in [0, 1).
 	Random func() float64
 }
@@ -70,8 +70,8 @@ type Writer[T any] struct {
 	mu      sync.Mutex
 	batches [][]T // all but the last are full
 	spare   []T   // an empty batch to reuse
-	retries []T // due for retry, one at a time
-	pending int // queued, waiting for their retry and being written
+	retries []T   // due for retry, one at a time
+	pending int   // queued, waiting for their retry and being written
 	empty   chan struct{}
 	signal  chan struct{}
 }
@@ -190,12 +190,12 @@ func (w *Writer[T]) write(ctx context.Context, batch []T, uncertain bool) {
 		uncertain = uncertain || (err != nil && store.InPart(err))
 		switch {
 		case err == nil:
-			w.cfg.Answered(len(batch), failures)
+			w.cfg.Responded(len(batch), failures)
 			w.cfg.Done(batch, written, uncertain)
 			w.finished(len(batch))
 			return
 		case store.IsRowError(err):
-			w.cfg.Answered(len(batch), 0)
+			w.cfg.Responded(len(batch), 0)
 			w.split(ctx, batch, uncertain, err)
 			return
 		case store.MayRepeat(err) && failures < 3:

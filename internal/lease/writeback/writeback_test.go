@@ -29,8 +29,8 @@ func TestBacklogIsWrittenInOrderInFullBatches(t *testing.T) {
 				written, sizes = append(written, batch...), append(sizes, len(batch))
 				return Written{}, nil
 			},
-			Done:     func([]int, Written, bool) {},
-			Answered: func(int, int) {},
+			Done:      func([]int, Written, bool) {},
+			Responded: func(int, int) {},
 		})
 		add(1)
 		go w.Loop(t.Context())

@@ -53,8 +53,8 @@ type Breaker struct {
 	sweptAt    time.Time
 	events     []Event
 
-	troubles   int // failures since the last success
-	troubledAt time.Time
+	failStreak int // failures since the last success
+	streakAt   time.Time
 
 	unthrottledAt time.Time // of the last success outside any lowered rate
 	restUntil     time.Time // the latest of any throttle
@@ -67,13 +67,13 @@ type Breaker struct {
 // state is what is known about one scope.
 type state struct {
 	store.Scope
-	circuit    circuit
-	throttle   throttle
-	slowness   slowness
-	timeouts   timeouts
-	troubledAt time.Time // see Troubled
-	listed     bool      // in Breaker.restricted
-	touched    time.Time // by a bad call
+	circuit  circuit
+	throttle throttle
+	slowness slowness
+	timeouts timeouts
+	streakAt time.Time // see FailedRecently
+	listed   bool      // in Breaker.restricted
+	touched  time.Time // by a bad call
 }
 
 // Call is a provider call.

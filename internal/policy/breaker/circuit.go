@@ -93,7 +93,7 @@ func (c *circuit) holds(priority int) bool {
 // Succeeded records a successful call.
 func (b *Breaker) Succeeded(c *Call) {
 	b.successes.add(c)
-	b.troubles = 0
+	b.failStreak = 0
 	b.fleet.succeeded(c)
 	throttled := false
 	for s := range b.known(c.Traits) {
@@ -133,7 +133,7 @@ func (b *Breaker) Failed(c *Call, f Failure) (v Verdict) {
 	if f.Cause == Misconfigured {
 		v.Blamed = b.successes.blame(c, &f) && (held == nil || held.Kind < store.ScopeTenant)
 	}
-	b.noteTrouble(c)
+	b.noteFailure(c)
 	suspects := b.suspects(c, f.Scope)
 	if f.Cause == Throttled {
 		b.throttled(suspects, c, &f)

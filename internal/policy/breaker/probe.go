@@ -112,22 +112,22 @@ func (b *Breaker) Probed(scope store.Scope, now time.Time) {
 	}
 }
 
-// troubledFor outlasts the successes of a few healthy jobs.
-const troubledFor = 30 * time.Second
+// recentFor outlasts the successes of a few healthy jobs.
+const recentFor = 30 * time.Second
 
-// noteTrouble records a failed call, whatever its scope.
-func (b *Breaker) noteTrouble(c *Call) {
-	if b.troubles++; b.troubles >= spread && !b.cfg.Disabled {
-		b.troubledAt, b.suspects(c, store.ScopeTenant)[0].troubledAt = c.Ended, c.Ended
+// noteFailure records a failed call, whatever its scope.
+func (b *Breaker) noteFailure(c *Call) {
+	if b.failStreak++; b.failStreak >= spread && !b.cfg.Disabled {
+		b.streakAt, b.suspects(c, store.ScopeTenant)[0].streakAt = c.Ended, c.Ended
 	}
 }
 
-// AnyTroubled reports whether Troubled is true of any tenant.
-func (b *Breaker) AnyTroubled(now time.Time) bool { return now.Sub(b.troubledAt) < troubledFor }
+// AnyFailedRecently reports whether FailedRecently is true for any tenant.
+func (b *Breaker) AnyFailedRecently(now time.Time) bool { return now.Sub(b.streakAt) < recentFor }
 
-// Troubled reports whether a tenant recently had part in a run of failed calls. The front of its queue may then be
-// a broken campaign, even if no circuit is open.
-func (b *Breaker) Troubled(tenant string, now time.Time) bool {
+// FailedRecently reports whether a tenant was recently part of a run of failed calls. The front of its queue may then be a
+// broken campaign, even if no circuit is open.
+func (b *Breaker) FailedRecently(tenant string, now time.Time) bool {
 	s := b.scopes[store.Scope{Kind: store.ScopeTenant, Tenant: tenant}]
-	return s != nil && now.Sub(s.troubledAt) < troubledFor
+	return s != nil && now.Sub(s.streakAt) < recentFor
 }

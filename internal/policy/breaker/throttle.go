@@ -135,7 +135,7 @@ func (b *Breaker) throttled(suspects []*state, c *Call, f *Failure) {
 		s.noteRefusal(c)
 		t.consecutive++
 		places := throttledPlaces
-		if b.troubles < t.consecutive && t.refusals.calls >= 2*t.passed {
+		if b.failStreak < t.consecutive && t.refusals.calls >= 2*t.passed {
 			places = fewPlaces
 		}
 		// Under a wider rate, every scope sees an occasional refusal.

@@ -11,13 +11,13 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// gateway is a provider that takes only so much: it answers a call that began at one moment and ended at another.
+// gateway is a provider with limited capacity. take starts a call and release ends it.
 type gateway interface {
 	take(now time.Time) (ok bool)
 	release()
 }
 
-// bucket takes so many a second, and as many at once after a rest.
+// bucket is a token bucket with a burst of one second.
 type bucket struct {
 	perSecond, tokens float64
 	at                time.Time
@@ -34,7 +34,7 @@ func (g *bucket) take(now time.Time) bool {
 }
 func (*bucket) release() {}
 
-// window takes so many in each whole second.
+// window is a fixed-window limit per second.
 type window struct {
 	perSecond, taken int
 	second           int64
@@ -49,7 +49,7 @@ func (g *window) take(now time.Time) bool {
 }
 func (*window) release() {}
 
-// lines takes so many at once.
+// lines is a concurrency limit.
 type lines struct{ most, busy int }
 
 func (g *lines) take(time.Time) bool {
@@ -67,8 +67,8 @@ type call struct {
 	ok   bool
 }
 
-// deliverTo has workers with an endless backlog call g for some minutes of a simulated clock, each call taking lasts, and returns
-// how many a second were accepted and refused in the last of them.
+// deliverTo simulates workers with an endless backlog that call g for four minutes. Each call takes lasts. It returns
+// the accepted and refused calls per second, after a warm-up.
 func deliverTo(g gateway, workers int, lasts time.Duration, most int) (accepted, refused float64) {
 	const (
 		tick   = 5 * time.Millisecond

@@ -38,9 +38,9 @@ func (a *admission) ask(ctx context.Context, job uuid.UUID, lock int64, reached 
 			if reached != nil {
 				reached(existing)
 			}
-			answer := a.limits.Decide(now, existing, asks)[0]
-			if admitted = answer.Admitted; admitted {
-				reserve = append(reserve, *answer.Reserve)
+			decision := a.limits.Decide(now, existing, asks)[0]
+			if admitted = decision.Admitted; admitted {
+				reserve = append(reserve, *decision.Reserve)
 			}
 			return reserve, send
 		})

@@ -110,7 +110,7 @@ func TestOneOfManyFirstAdmissionsAtOnceSucceeds(t *testing.T) {
 }
 
 // No job of a recipient may be admitted between a full admission's read and its write.
-func TestFirstAdmissionsWaitForWhoDecides(t *testing.T) {
+func TestFirstAdmissionsWaitForFullAdmission(t *testing.T) {
 	t.Parallel()
 	a := newAdmission(t, Limit{Max: 1, Window: time.Hour})
 	key := a.limits.Key("", "u@example.test")

@@ -67,10 +67,10 @@ func (g *ledger) buildFirm() {
 }
 
 // decide admits or defers one job. own is the job's reservation, or nil.
-func (g *ledger) decide(a *Ask, own *store.Reservation) Answer {
+func (g *ledger) decide(a *Ask, own *store.Reservation) Decision {
 	delivered := own != nil && !own.Booked && !a.Unstarted // or may have been
 	if delivered && !a.Recount && g.windowsWith(own) == len(g.linesOf(a.Channel)) {
-		return Answer{Admitted: true} // a retry keeps its slot
+		return Decision{Admitted: true} // a retry keeps its slot
 	}
 	counts := delivered && g.windowsWith(own) > 0
 	if own != nil {
@@ -87,7 +87,7 @@ func (g *ledger) decide(a *Ask, own *store.Reservation) Answer {
 		return g.deferTo(slot, a, own, counts)
 	case !a.CanStart:
 		g.restore(own)
-		return Answer{Admitted: true} // checked again, and given a slot, when it can start
+		return Decision{Admitted: true} // checked again, and given a slot, when it can start
 	default:
 		return g.reserve(a, slot+leadOf(a.StartsIn).Microseconds(), false)
 	}
@@ -199,28 +199,28 @@ func (g *ledger) freeSlot(channel string, slot int64) int64 {
 
 // deferTo defers a job to a later slot. Its own reservation must already be removed. counts means that this reservation
 // may have led to a delivery and is still within a window.
-func (g *ledger) deferTo(slot int64, a *Ask, own *store.Reservation, counts bool) Answer {
+func (g *ledger) deferTo(slot int64, a *Ask, own *store.Reservation, counts bool) Decision {
 	switch {
 	case counts:
 		// A job has only one reservation, so a booking would erase the record of that delivery.
 		g.restore(own)
-		return Answer{At: time.UnixMicro(slot)}
+		return Decision{At: time.UnixMicro(slot)}
 	case a.ExpiresIn > 0 && slot >= g.now+a.ExpiresIn.Microseconds():
 		// The job expires before the slot, so it loses any booking but keeps an admission. It is due a second after its
 		// expiry, or a slightly slow clock could let it be claimed again.
 		if own != nil && !own.Booked {
 			g.restore(own)
 		}
-		return Answer{At: time.UnixMicro(g.now + (a.ExpiresIn + time.Second).Microseconds())}
+		return Decision{At: time.UnixMicro(g.now + (a.ExpiresIn + time.Second).Microseconds())}
 	default:
 		return g.reserve(a, slot, true)
 	}
 }
 
-func (g *ledger) reserve(a *Ask, slot int64, booked bool) Answer {
+func (g *ledger) reserve(a *Ask, slot int64, booked bool) Decision {
 	g.insert(a.Channel, entry{slot, a.JobID, booked, a.Urgent})
 	r := &store.Reservation{JobID: a.JobID, Key: a.Key, Channel: a.Channel, At: time.UnixMicro(slot), Booked: booked, Urgent: booked && a.Urgent}
-	return Answer{Admitted: !booked, At: r.At, Reserve: r}
+	return Decision{Admitted: !booked, At: r.At, Reserve: r}
 }
 
 // restore reinserts a job's reservation, if any.

@@ -97,29 +97,29 @@ func newUsage(found []store.Usage) usage {
 }
 
 // decide applies a job's quota and, only if that has room, the worker's limits. The job takes both slots or neither.
-func (used usage) decide(now time.Time, a *Ask, g *ledger, own *store.Reservation) (answer Answer) {
+func (used usage) decide(now time.Time, a *Ask, g *ledger, own *store.Reservation) (decision Decision) {
 	slot := a.Quota.Usage(a.JobID, a.Key, a.Channel)
 	for _, l := range a.Quota.Limits {
 		if at := l.opensAt(used[slot.Key], a.JobID); at.After(now) {
-			answer.OverQuota, answer.Drop = true, answer.Drop || l.Drop
-			if at.After(answer.At) {
-				answer.At = at
+			decision.OverQuota, decision.Drop = true, decision.Drop || l.Drop
+			if at.After(decision.At) {
+				decision.At = at
 			}
 		}
 	}
-	if answer.OverQuota {
-		return answer
+	if decision.OverQuota {
+		return decision
 	}
-	if answer.Admitted = true; len(g.linesOf(a.Channel)) > 0 {
-		answer = g.decide(a, own)
+	if decision.Admitted = true; len(g.linesOf(a.Channel)) > 0 {
+		decision = g.decide(a, own)
 	}
-	if answer.Admitted && a.CanStart {
-		slot.At, answer.Use = now.Add(leadOf(a.StartsIn)), slot // never before the slot under the worker's limits
+	if decision.Admitted && a.CanStart {
+		slot.At, decision.Use = now.Add(leadOf(a.StartsIn)), slot // never before the slot under the worker's limits
 		others := slices.DeleteFunc(used[slot.Key], func(u store.Usage) bool { return u.JobID == a.JobID })
 		i, _ := slices.BinarySearchFunc(others, *slot, newestFirst)
 		used[slot.Key] = slices.Insert(others, i, *slot)
 	}
-	return answer
+	return decision
 }
 
 // opensAt returns the time from which the window has fewer than Max slots of other jobs.

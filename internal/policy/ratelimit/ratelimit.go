@@ -107,8 +107,8 @@ type Ask struct {
 	Quota      *Quota        // nil if no category limit applies
 }
 
-// Answer is the decision for one job: start, keep waiting in memory, or defer.
-type Answer struct {
+// Decision is the result for one job: start, keep waiting in memory, or defer.
+type Decision struct {
 	Admitted bool
 	// At is an admitted job's slot or a deferred job's due time. An admitted job must start within Slack of it or be
 	// checked again. Zero means that it may start at any time.
@@ -123,7 +123,7 @@ type Answer struct {
 
 // Decide processes urgent asks and then the others, each in order. now is the database's time. reserved holds the rows
 // that Readings selects and the jobs' own reservations, in any order. found holds the rows that UsageReadings selects.
-func (l *Limits) Decide(now time.Time, reserved []store.Reservation, asks []Ask, found ...store.Usage) []Answer {
+func (l *Limits) Decide(now time.Time, reserved []store.Reservation, asks []Ask, found ...store.Usage) []Decision {
 	ledgers := make(map[uuid.UUID]*ledger)                   // by recipient
 	own := make(map[uuid.UUID]*store.Reservation, len(asks)) // by job
 	for i := range asks {
@@ -134,7 +134,7 @@ func (l *Limits) Decide(now time.Time, reserved []store.Reservation, asks []Ask,
 	}
 	enter(reserved, ledgers, own)
 	used := newUsage(found)
-	answers := make([]Answer, len(asks))
+	decisions := make([]Decision, len(asks))
 	for _, urgent := range []bool{true, false} {
 		for i := range asks {
 			a := &asks[i]
@@ -146,13 +146,13 @@ func (l *Limits) Decide(now time.Time, reserved []store.Reservation, asks []Ask,
 				r = nil // the recipient's key has changed
 			}
 			if a.Quota != nil {
-				answers[i] = used.decide(now, a, ledgers[a.Key], r)
+				decisions[i] = used.decide(now, a, ledgers[a.Key], r)
 			} else {
-				answers[i] = ledgers[a.Key].decide(a, r)
+				decisions[i] = ledgers[a.Key].decide(a, r)
 			}
 		}
 	}
-	return answers
+	return decisions
 }
 
 // enter loads reservations into their recipients' ledgers, and the requesting jobs' reservations into own.

@@ -74,15 +74,15 @@ func askOf(job int, channel string) Ask {
 	return Ask{JobID: jobID(job), Key: uuid.Max, Channel: channel, CanStart: true, StartsIn: 10 * time.Millisecond}
 }
 
-func (r *recipient) ask(now int, asks ...Ask) (answers []string) {
+func (r *recipient) ask(now int, asks ...Ask) (decisions []string) {
 	for _, a := range r.limits.Decide(timeAt(now), r.table, asks) {
-		answers = append(answers, inWords(a))
+		decisions = append(decisions, inWords(a))
 	}
-	return answers
+	return decisions
 }
 
 // inWords describes a decision: its result, its time and what it writes.
-func inWords(a Answer) string {
+func inWords(a Decision) string {
 	ms := func(t time.Time) int64 { return t.Sub(timeAt(0)).Milliseconds() }
 	written := "writes nothing"
 	if a.Reserve != nil {
@@ -321,14 +321,14 @@ func TestRateLimitBooksBehindWhatItDoesNotRead(t *testing.T) {
 	}
 	existing := s.existing(now, []Ask{askOf(5000, "A")})
 	require.Less(t, len(existing), nearRead+10)
-	answers := l.Decide(now, existing, []Ask{askOf(5000, "A"), askOf(5001, "A")})
-	require.Equal(t, "back until 2100000, books 2100000", inWords(answers[0]))
-	require.Equal(t, "back until 2101050, books 2101050", inWords(answers[1]))
+	decisions := l.Decide(now, existing, []Ask{askOf(5000, "A"), askOf(5001, "A")})
+	require.Equal(t, "back until 2100000, books 2100000", inWords(decisions[0]))
+	require.Equal(t, "back until 2101050, books 2101050", inWords(decisions[1]))
 
 	delete(s.table, jobID(300)) // a gap that is read
-	answers = l.Decide(now, s.existing(now, []Ask{askOf(5000, "A")}), []Ask{askOf(5000, "A"), askOf(5001, "A")})
-	require.Equal(t, "back until 315000, books 315000", inWords(answers[0]))
-	require.Equal(t, "back until 2100000, books 2100000", inWords(answers[1]))
+	decisions = l.Decide(now, s.existing(now, []Ask{askOf(5000, "A")}), []Ask{askOf(5000, "A"), askOf(5001, "A")})
+	require.Equal(t, "back until 315000, books 315000", inWords(decisions[0]))
+	require.Equal(t, "back until 2100000, books 2100000", inWords(decisions[1]))
 }
 
 // smallRules are rules with windows of some microseconds, so that a reference can try every slot.
