@@ -86,22 +86,22 @@ func TestAPIKeyHoldsUntilItIsReplacedAndRevoked(t *testing.T) {
 	require.False(t, taken, "a revoked key's name is free")
 }
 
-func TestOneCurrentKeyIsLeftByAllWhoReplaceIt(t *testing.T) {
+func TestConcurrentRotationsLeaveOneCurrentKey(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
 	keys := NewAPIKeys(db.Schema)
 	_, _, err := keys.Create(t.Context(), db.Pool, APIKey{Hash: hashOf(1), Name: "ann", Scopes: []string{"read"}}, 0)
 	require.NoError(t, err)
-	var beside sync.WaitGroup
+	var wg sync.WaitGroup
 	for i := range 8 {
-		beside.Go(func() {
+		wg.Go(func() {
 			_, _, found, err := keys.Replace(t.Context(), db.Pool, "ann", hashOf(byte(10+i)), time.Hour)
 			if err != nil || !found {
 				t.Errorf("%v, found: %t", err, found)
 			}
 		})
 	}
-	beside.Wait()
+	wg.Wait()
 	all, _, err := keys.Holding(t.Context(), db.Pool)
 	require.NoError(t, err)
 	require.Len(t, all, 9)
@@ -116,7 +116,7 @@ func TestOneCurrentKeyIsLeftByAllWhoReplaceIt(t *testing.T) {
 	require.Equal(t, 1, current)
 }
 
-// What somebody has written by hand.
+// An operator may write 'infinity' by hand.
 func TestAPIKeyMayLastForever(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)

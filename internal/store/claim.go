@@ -200,8 +200,8 @@ var (
 	}
 )
 
-// seldom decodes the last column, which packs rarely set fields.
-func (j *Claimed) seldom(facts []int64) {
+// decodeRare decodes the last column, which packs rarely set fields.
+func (j *Claimed) decodeRare(facts []int64) {
 	if len(facts) == 0 {
 		return
 	}
@@ -316,7 +316,7 @@ func collectClaimed(rows pgx.Rows, lanes []Lane) ([]Claimed, error) {
 		row.Tenant, row.TraceContext, row.Subqueue = tenant.String, trace.String, subqueue.String
 		row.Channel, row.RecipientKey = coalesce(channel, lanes[0].Channel), coalesce(key, row.Recipient)
 		row.Priority, row.AttemptCount, row.MaxAttempts = int16(counts>>32), int16(counts>>16), int16(counts) //nolint:gosec // three smallints
-		row.seldom(facts)
+		row.decodeRare(facts)
 		jobs = append(jobs, row)
 	}
 	return jobs, rows.Err()

@@ -37,7 +37,7 @@ func TestErrorsThatLeaveACommitOpen(t *testing.T) {
 	}
 }
 
-// A server that is told to stop may say so in the place of what would have ended the answer to a commit.
+// During shutdown, a server's error can replace the end of its response to a commit.
 func TestServerThatStopsMayHaveCommitted(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
@@ -66,7 +66,7 @@ func TestServerThatStopsMayHaveCommitted(t *testing.T) {
 	require.Equal(t, 1, n)
 }
 
-// What has no connection has sent nothing, and is logged as what it is.
+// Without a connection nothing was sent, and the log shows the connection error.
 func TestPoolWithoutAConnectionHasSentNothing(t *testing.T) {
 	t.Parallel()
 	cfg, err := pgxpool.ParseConfig("postgres://u@127.0.0.1:1/d")

@@ -18,8 +18,8 @@ import (
 const (
 	// restedFor is the idle time after which a connection is pinged before use.
 	restedFor = time.Second
-	// answerWithin is the ping timeout.
-	answerWithin = 3 * time.Second
+	// pingTimeout is the ping timeout.
+	pingTimeout = 3 * time.Second
 )
 
 // tended is the state of a pool configured by Tend.
@@ -46,7 +46,7 @@ func Tend(cfg *pgxpool.Config) {
 		cfg.ShouldPing = func(ctx context.Context, p pgxpool.ShouldPingParams) bool {
 			return ctx.Value(checks{}) == nil && p.IdleDuration > restedFor // pgx's default, for direct users of the pool
 		}
-		cfg.PingTimeout = cmp.Or(cfg.PingTimeout, answerWithin)
+		cfg.PingTimeout = cmp.Or(cfg.PingTimeout, pingTimeout)
 	}
 	cfg.AfterConnect = func(ctx context.Context, conn *pgx.Conn) error {
 		if connected != nil { // may be this same hook, if the configuration was copied
@@ -88,7 +88,7 @@ func onConn(ctx context.Context, pool *pgxpool.Pool, do func(conn *pgx.Conn) err
 	switch {
 	case NewConnectionMayWrite(err):
 		pool.Reset() // the other connections use the same server and would fail too
-	case conn.Conn().IsClosed() && time.Since(began) > answerWithin:
+	case conn.Conn().IsClosed() && time.Since(began) > pingTimeout:
 		forgetIdle(ctx, pool, began)
 	}
 	return err
@@ -119,7 +119,7 @@ func isThere(ctx context.Context, conn *pgx.Conn) bool {
 	if l == nil || time.Since(l.used) < restedFor {
 		return true
 	}
-	ctx, cancel := context.WithTimeout(ctx, answerWithin)
+	ctx, cancel := context.WithTimeout(ctx, pingTimeout)
 	defer cancel()
 	return conn.Ping(ctx) == nil
 }
@@ -161,7 +161,7 @@ func forget(ctx context.Context, conn *pgxpool.Conn) bool {
 	}
 	go func() {
 		defer pool.forgotten.Add(-1)
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), answerWithin)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), pingTimeout)
 		defer cancel()
 		_ = gone.Close(ctx)
 		<-gone.PgConn().CleanupDone()

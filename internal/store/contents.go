@@ -123,23 +123,23 @@ func NeedsSteps(jobs []NewJob) bool {
 // InsertInSteps is like Insert for a batch that NeedsSteps. Contents are written first, so that a caller that
 // commits despite an error cannot store a job without them. It returns content.ErrMissing if a referenced content has
 // been deleted.
-func (s *Store) InsertInSteps(ctx context.Context, tx Querier, jobs []NewJob, answerIndexes []int) ([]Inserted, error) {
+func (s *Store) InsertInSteps(ctx context.Context, tx Querier, jobs []NewJob, resultIndexes []int) ([]Inserted, error) {
 	added, err := s.addContents(ctx, tx, jobs)
 	if err != nil {
 		return nil, err
 	}
-	inserted, err := s.Insert(ctx, tx, jobs, answerIndexes)
+	inserted, err := s.Insert(ctx, tx, jobs, resultIndexes)
 	if err != nil {
 		return nil, err
 	}
-	if err := s.addSensitive(ctx, tx, jobs, answerIndexes, inserted); err != nil {
+	if err := s.addSensitive(ctx, tx, jobs, resultIndexes, inserted); err != nil {
 		return nil, err
 	}
-	if err := s.addFallbacks(ctx, tx, jobs, answerIndexes, inserted); err != nil {
+	if err := s.addFallbacks(ctx, tx, jobs, resultIndexes, inserted); err != nil {
 		return nil, err
 	}
 	for i, packed := range packedPayloads(jobs) {
-		if inserted[answerIndexes[i]].ID != uuid.Nil {
+		if inserted[resultIndexes[i]].ID != uuid.Nil {
 			for hash := range packed.Own {
 				delete(added, hash)
 			}

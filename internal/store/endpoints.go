@@ -83,7 +83,7 @@ type EndpointReport struct {
 	Succeeded    bool          // at least once
 	Failures     int64         // after the last success
 	FailingFor   time.Duration // time since the first failure
-	Gone         bool          // it asked for no more
+	Gone         bool          // the receiver no longer accepts events
 	DisableAfter time.Duration // duration of continuous failure; 0 means never
 }
 

@@ -13,7 +13,7 @@ import (
 
 func at(name, target string) EndpointKey { return EndpointKey{Name: name, Target: target} }
 
-// receiver is at(…) for tests of a single one.
+// receiver is the endpoint for tests that need only one.
 var receiver = at("a", "x")
 
 func (b *outboxBundle) meet(keys ...EndpointKey) []Endpoint {
@@ -39,29 +39,29 @@ func (b *outboxBundle) report(r EndpointReport) Endpoint {
 	e, found, err := b.store.ReportEndpoint(b.t.Context(), b.Pool, r)
 	require.NoError(b.t, err)
 	require.True(b.t, found)
-	require.Equal(b.t, e, b.endpoint(r.EndpointKey), "what comes back is what is kept")
+	require.Equal(b.t, e, b.endpoint(r.EndpointKey), "the returned state matches the stored state")
 	return e
 }
 
-// failingFor lets the receivers fail since some time ago.
+// failingFor marks all endpoints as failing for d.
 func (b *outboxBundle) failingFor(d time.Duration) {
 	b.t.Helper()
 	b.exec(`update @webhook_endpoints set failing_since = statement_timestamp() - $1::bigint * interval '1 microsecond',
 		failures = greatest(failures, 1)`, d.Microseconds())
 }
 
-func TestAReceiverThatIsMetIsKnownAndEnabled(t *testing.T) {
+func TestRegisteredEndpointIsEnabled(t *testing.T) {
 	t.Parallel()
 	b := newOutboxBundle(t)
 	_, found, err := b.store.ReportEndpoint(t.Context(), b.Pool, EndpointReport{EndpointKey: receiver, Failures: 1, Gone: true})
 	require.NoError(t, err)
-	require.False(t, found, "nobody has met it")
+	require.False(t, found, "it is not registered")
 	require.Empty(t, must(b.store.Endpoints(t.Context(), b.Pool, []EndpointKey{receiver})))
 
 	require.Equal(t, []Endpoint{{EndpointKey: receiver}}, b.meet(receiver, receiver))
 	require.Equal(t, Endpoint{EndpointKey: receiver}, b.report(EndpointReport{DisableAfter: time.Nanosecond}))
 	disabled := b.report(EndpointReport{Failures: 2, Gone: true})
-	require.Equal(t, []Endpoint{disabled}, b.meet(receiver), "meeting it again changes nothing")
+	require.Equal(t, []Endpoint{disabled}, b.meet(receiver), "registering it again changes nothing")
 }
 
 func must[T any](v T, err error) T {
@@ -93,7 +93,7 @@ func TestRelaysMeetReceiversAtOnce(t *testing.T) {
 	wg.Wait()
 }
 
-func TestTheFirstFailureTellsSinceWhenAReceiverFails(t *testing.T) {
+func TestFirstFailureSetsFailingSince(t *testing.T) {
 	t.Parallel()
 	b := newOutboxBundle(t)
 	b.meet(receiver)
@@ -112,12 +112,12 @@ func TestFailuresAddUpUntilASuccess(t *testing.T) {
 	require.EqualValues(t, 5, e.Failures)
 	require.Equal(t, first.FailingSince, e.FailingSince, "it fails since the first")
 	e = b.report(EndpointReport{})
-	require.EqualValues(t, 5, e.Failures, "no news change nothing")
+	require.EqualValues(t, 5, e.Failures, "an empty report changes nothing")
 	require.Equal(t, first.FailingSince, e.FailingSince)
 
 	before := b.now()
 	e = b.report(EndpointReport{Failures: 1, FailingFor: time.Hour})
-	between(t, before, e.FailingSince, b.now(), -time.Hour) // another relay has seen an earlier one
+	between(t, before, e.FailingSince, b.now(), -time.Hour) // another relay saw an earlier failure
 
 	before = b.now()
 	e = b.report(EndpointReport{Succeeded: true, Failures: 1, FailingFor: time.Second})
@@ -235,14 +235,14 @@ func TestWhatRelaysReportAtOnceAddsUp(t *testing.T) {
 	require.NotZero(t, e.FailingSince)
 }
 
-// Each of them alone has not seen the receiver fail for long enough.
+// No single relay has seen the endpoint fail for long enough.
 func TestAReceiverIsDisabledByWhatRelaysSawTogether(t *testing.T) {
 	t.Parallel()
 	b := newOutboxBundle(t)
 	b.meet(receiver)
 	first := b.report(EndpointReport{Failures: 1, FailingFor: time.Minute, DisableAfter: time.Hour})
 	b.failingFor(61 * time.Minute)
-	e := b.report(EndpointReport{Failures: 1, DisableAfter: time.Hour}) // another, which has just begun
+	e := b.report(EndpointReport{Failures: 1, DisableAfter: time.Hour}) // a second relay that has just started
 	require.Equal(t, "failing", e.Reason)
 	require.EqualValues(t, 2, e.Failures)
 	require.Zero(t, first.DisabledAt)
@@ -285,7 +285,7 @@ func TestEnablingAReceiverForgetsItsFailuresAtEveryTarget(t *testing.T) {
 		where what = 'enable_endpoint' and endpoint = 'a' and actor = 'ann' and reason = 'mended'`))
 }
 
-func TestEnablingAReceiverTellsSinceWhenItMissesEventsUntilTheyAreBack(t *testing.T) {
+func TestEnableEndpointReturnsMissedPeriodUntilRedriven(t *testing.T) {
 	t.Parallel()
 	b := newOutboxBundle(t)
 	b.meet(receiver)
@@ -315,38 +315,38 @@ func TestEnablingAReceiverTellsSinceWhenItMissesEventsUntilTheyAreBack(t *testin
 	require.Equal(t, disabled.DisabledAt, since, "it was disabled before it failed")
 }
 
-func TestEnablingsOfAReceiverAtOnceAreToldTheSame(t *testing.T) {
+func TestConcurrentEnablesReturnTheSameTime(t *testing.T) {
 	t.Parallel()
 	b := newOutboxBundle(t)
 	b.meet(receiver, at("a", "old"))
 	disabled := b.report(EndpointReport{Gone: true})
 	b.report(EndpointReport{EndpointKey: at("a", "old"), Failures: 1})
-	told := make([]time.Time, 4)
-	errs := make([]error, len(told))
+	missedSince := make([]time.Time, 4)
+	errs := make([]error, len(missedSince))
 	tx, err := b.Pool.Begin(t.Context())
 	require.NoError(t, err)
 	defer func() { _ = tx.Rollback(context.WithoutCancel(t.Context())) }()
 	_, err = tx.Exec(t.Context(), b.sql(`select from @webhook_endpoints for update`))
 	require.NoError(t, err)
 	var wg sync.WaitGroup
-	for i := range told {
+	for i := range missedSince {
 		wg.Go(func() {
 			errs[i] = InTx(t.Context(), b.Pool, func(q Querier) (err error) {
-				told[i], _, err = b.store.EnableEndpoint(t.Context(), q, "a", By{})
+				missedSince[i], _, err = b.store.EnableEndpoint(t.Context(), q, "a", By{})
 				return err
 			})
 		})
 	}
-	b.awaitLocks(len(told))
+	b.awaitLocks(len(missedSince))
 	require.NoError(t, tx.Rollback(t.Context()))
 	wg.Wait()
-	for i, since := range told {
+	for i, since := range missedSince {
 		require.NoError(t, errs[i])
 		require.Equal(t, disabled.DisabledAt, since)
 	}
 }
 
-func TestReceiversAreListedByNameWhereTheyWereMetLast(t *testing.T) {
+func TestEndpointsAreListedByNameWithLatestTarget(t *testing.T) {
 	t.Parallel()
 	b := newOutboxBundle(t)
 	listed := func(limit int) (out []EndpointKey) {
@@ -373,8 +373,8 @@ func TestReceiversAreListedByNameWhereTheyWereMetLast(t *testing.T) {
 	require.Equal(t, gone, list[1])
 }
 
-// held are the endpoints of a list for which something has been held for a while.
-func TestHeldTellsForWhomEventsHaveBeenHeldForAWhile(t *testing.T) {
+// Held returns the listed endpoints whose events have been parked as disabled for some time.
+func TestHeldReturnsEndpointsWithOldHeldEvents(t *testing.T) {
 	t.Parallel()
 	b := newOutboxBundle(t)
 	ids := b.publish(4, 1)

@@ -68,8 +68,7 @@ func redriveArgs(endpoint string) []any {
 	return append(parkedArgs(endpoint), planBatch, micros(time.Second), "actor", "reason")
 }
 
-// endpointPlans are about the parked events of one endpoint, or of some. One that has few must not cost a walk over those of
-// all others.
+// endpointPlans cover the parked events of given endpoints. An endpoint with few events must not scan those of the others.
 func (p *planTables) endpointPlans(name string) map[string]planned {
 	index := []string{"outbox_events_parked_endpoint"}
 	bounds := map[string]string{index[0]: "ROW(endpoint, id) > ROW("}

@@ -16,7 +16,7 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-// outboxBundle is a schema of a test's own with what the tests of events ask of it.
+// outboxBundle is a per-test schema with helpers for event tests.
 type outboxBundle struct {
 	*dbtest.DB
 	t     *testing.T
@@ -53,7 +53,7 @@ func (b *outboxBundle) now() time.Time {
 	return got(b, pgx.RowTo[time.Time], `select clock_timestamp()`)
 }
 
-// publish stores n events with a body of some bytes. They are due one after another, in the order in which they come back.
+// publish stores n events with bodies of the given size. They are due in the order of the returned IDs.
 func (b *outboxBundle) publish(n, bytes int) []uuid.UUID {
 	b.t.Helper()
 	ids := make([]uuid.UUID, n)
@@ -65,7 +65,7 @@ func (b *outboxBundle) publish(n, bytes int) []uuid.UUID {
 	return ids
 }
 
-// eventRow is all of an event that a statement may change.
+// eventRow holds the mutable columns of an event.
 type eventRow struct {
 	Next                              time.Time
 	Published, Parked                 *time.Time
@@ -114,7 +114,7 @@ func (b *outboxBundle) expireClaims() {
 	b.exec(`update @outbox_events set next_attempt_at = statement_timestamp() - interval '1 second' where claim_token is not null`)
 }
 
-// outboxPatience bounds every wait for something that has to happen.
+// outboxPatience bounds every wait for an expected event.
 const outboxPatience = 20 * time.Second
 
 // awaitLocks returns when n statements on the schema wait for a lock.
@@ -128,7 +128,7 @@ func (b *outboxBundle) awaitLocks(n int) {
 	}, outboxPatience, 5*time.Millisecond, "%d statements wait", n)
 }
 
-// between wants a time that a statement wrote as its own plus d.
+// between requires at to be d later than some time between before and after.
 func between(t *testing.T, before, at, after time.Time, d time.Duration) {
 	t.Helper()
 	require.False(t, at.Before(before.Add(d)), "%v is before %v", at, before.Add(d))
@@ -177,7 +177,7 @@ func (b *outboxBundle) endings() map[string]func(id, token uuid.UUID) []uuid.UUI
 
 var offKey = EndpointKey{Name: "off", Target: "x"}
 
-// disable makes receivers known and disables them.
+// disable registers endpoints and disables them.
 func (b *outboxBundle) disable(keys ...EndpointKey) {
 	b.t.Helper()
 	b.meet(keys...)
@@ -223,7 +223,7 @@ func TestNoStatementChangesAnEventWithoutItsToken(t *testing.T) {
 	}
 }
 
-// An expired claim that nobody has taken over is still worth something: what was acknowledged need not be sent again.
+// An expired claim that no other relay has taken over can still be recorded, which avoids sending its event again.
 func TestAnExpiredClaimCanStillBeRecorded(t *testing.T) {
 	t.Parallel()
 	b := newOutboxBundle(t)
@@ -264,7 +264,7 @@ func TestClaimsAtOnceShareTheEvents(t *testing.T) {
 	require.ElementsMatch(t, ids, all)
 }
 
-func TestAClaimPassesByWhatSomebodyHolds(t *testing.T) {
+func TestClaimSkipsLockedEvents(t *testing.T) {
 	t.Parallel()
 	b := newOutboxBundle(t)
 	ids := b.publish(4, 1)
@@ -288,7 +288,7 @@ func TestAClaimPassesByWhatSomebodyHolds(t *testing.T) {
 	require.Equal(t, ids[:2], idsOf(events))
 }
 
-func TestAClaimTellsAllOfAnEvent(t *testing.T) {
+func TestClaimReturnsAllEventFields(t *testing.T) {
 	t.Parallel()
 	b := newOutboxBundle(t)
 	id, err := b.store.Publish(t.Context(), b.Pool, uuid.Nil, "", "order.paid", "customer 7", []byte("\x00\xff body"))
@@ -312,8 +312,8 @@ func TestAClaimTellsAllOfAnEvent(t *testing.T) {
 	require.EqualValues(t, 5, row.Failures)
 }
 
-// An event's id is made here for what was sent, and by the schema for all else.
-func TestAnEventHasOneIDWhoeverMakesIt(t *testing.T) {
+// Go computes the event ID for sent jobs, and SQL for all others.
+func TestEventIDIsTheSameInGoAndSQL(t *testing.T) {
 	t.Parallel()
 	b := newOutboxBundle(t)
 	for range 100 {
@@ -392,7 +392,7 @@ func TestAClaimEndsWhereBodiesAddUpToTooMuch(t *testing.T) {
 	require.Equal(t, small[:2], idsOf(b.claim(lease(), Mark{}, 2, 1000)), "and the limit holds too")
 }
 
-func TestAMarkTellsEventsOfOneTimeApart(t *testing.T) {
+func TestMarkDistinguishesEventsWithEqualTimes(t *testing.T) {
 	t.Parallel()
 	b := newOutboxBundle(t)
 	ids := b.publish(10, 1)
@@ -409,9 +409,8 @@ func TestAMarkTellsEventsOfOneTimeApart(t *testing.T) {
 	}
 }
 
-// What commits late stands before the mark, and a look from the beginning finds it. A rollback leaves no gap to
-// wait for.
-func TestWhatCommitsLateIsBehindNoMarkForGood(t *testing.T) {
+// An event that commits late lands before the mark, where a full scan finds it. A rollback leaves no gap to wait for.
+func TestFullScanFindsEventsThatCommitLate(t *testing.T) {
 	t.Parallel()
 	b := newOutboxBundle(t)
 	begin := func() (pgx.Tx, uuid.UUID) {

@@ -2,7 +2,7 @@ package store
 
 import "time"
 
-// explainPlans answer whoever asks why one job waits, among millions.
+// explainPlans find why one job among millions is waiting.
 func (p *planTables) explainPlans() map[string]planned {
 	id := pgUUID(p.ids()[0])
 	reads := []string{

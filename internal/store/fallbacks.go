@@ -64,9 +64,9 @@ select job, @add_fallback(job, after_us, channel, recipient, recipient_key, body
   from (select {unnested}) f`, fallbackColumns.parts(1)...)
 
 // addFallbacks stores the fallbacks of the jobs that were inserted, and sets their FallbackID.
-func (s *Store) addFallbacks(ctx context.Context, tx Querier, jobs []NewJob, answerIndexes []int, inserted []Inserted) error {
+func (s *Store) addFallbacks(ctx context.Context, tx Querier, jobs []NewJob, resultIndexes []int, inserted []Inserted) error {
 	var fallbacks []fallbackRow
-	for i, index := range answerIndexes {
+	for i, index := range resultIndexes {
 		if id := inserted[index].ID; jobs[i].Fallback != nil && id != uuid.Nil {
 			fallbacks = append(fallbacks, fallbackRow{jobs[i].Fallback, id})
 		}
@@ -77,7 +77,7 @@ func (s *Store) addFallbacks(ctx context.Context, tx Querier, jobs []NewJob, ans
 	return query(ctx, tx, s.sql(addFallbacksSQL), fallbackColumns.args(fallbacks), func(rows pgx.Rows) error {
 		var primary, fallback uuid.UUID
 		_, err := pgx.ForEachRow(rows, []any{&primary, &fallback}, func() error {
-			inserted[answerIndex(primary)].FallbackID = fallback
+			inserted[resultIndex(primary)].FallbackID = fallback
 			return nil
 		})
 		return err

@@ -12,7 +12,7 @@ import (
 	"github.com/notifyq/notifyq/migrate"
 )
 
-// A table access method of another name is all that tells an engine such as OrioleDB from PostgreSQL.
+// Only the name of its table access method distinguishes an engine such as OrioleDB from PostgreSQL.
 func TestClaimsDoWithoutLocationsWhereAnotherEngineKeepsTheRows(t *testing.T) {
 	t.Parallel()
 	url := dbtest.NewDatabase(t)

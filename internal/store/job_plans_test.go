@@ -6,7 +6,7 @@ import (
 	"github.com/google/uuid"
 )
 
-// claimPlans make and keep claims.
+// claimPlans create and renew claims.
 func (p *planTables) claimPlans() map[string]planned {
 	claims := p.claims()
 	lease := append(claims.args(), micros(time.Minute))
@@ -66,21 +66,21 @@ func (p *planTables) recordPlans() map[string]planned {
 // schedulePlans run in callers' transactions.
 func (p *planTables) schedulePlans() map[string]planned {
 	var jobs, held []NewJob
-	var answerIndexes []int
+	var resultIndexes []int
 	for i := range planBatch {
 		held = append(held, NewJob{Key: key(1000 + i)})
 		jobs = append(jobs, NewJob{
 			Key: "new " + key(1000+i), Recipient: "r", RecipientKey: "r", Channel: "EMAIL", Payload: []byte("{}"), Fingerprint: []byte("f"),
 			Priority: 2, MaxAttempts: 1,
 		})
-		answerIndexes = append(answerIndexes, i)
+		resultIndexes = append(resultIndexes, i)
 	}
 	handoff := Handoff{Claimant: Claimant{Worker: "w", Token: uuid.New(), Lease: time.Minute}, Channels: []string{"EMAIL"}}
 	// channel_states has one row per channel.
 	rules := []string{"Seq Scan on channel_states", "suppressions_address", "tenant_endpoints_pkey", "tenant_limits_pkey"}
 	return map[string]planned{
-		"insert":    {sql: p.store.sql(insertSQL), args: insertArgs(jobs, answerIndexes, Handoff{}), free: true, reads: []string{"tenant_limits_pkey"}},
-		"hand over": {sql: p.store.sql(insertHandedOffSQL), args: insertArgs(jobs, answerIndexes, handoff), free: true, reads: rules},
+		"insert":    {sql: p.store.sql(insertSQL), args: insertArgs(jobs, resultIndexes, Handoff{}), free: true, reads: []string{"tenant_limits_pkey"}},
+		"hand over": {sql: p.store.sql(insertHandedOffSQL), args: insertArgs(jobs, resultIndexes, handoff), free: true, reads: rules},
 		"read back": {sql: p.store.sql(readBackSQL), args: readBackArgs(held), free: true, reads: []string{"notifications_idempotency"}},
 	}
 }
@@ -106,7 +106,7 @@ func (p *planTables) readPlans() map[string]planned {
 	}
 }
 
-// housekeepingPlans are run by every worker now and then.
+// housekeepingPlans are run periodically by every worker.
 func (p *planTables) housekeepingPlans() map[string]planned {
 	from := []any{pgUUID(uuid.Nil), micros(time.Hour), planBatch}
 	bounds := func(index, bound string) map[string]string { return map[string]string{index: bound} }

@@ -13,8 +13,8 @@ import (
 // eventID is event_id() of the schema: the job's UUIDv7 with version 8 and, in place of its 12 sub-millisecond bits, the status
 // (2 bits) and the redrive count (10 bits).
 func eventID(job uuid.UUID, status int16, redrives int32) uuid.UUID {
-	told := uint16(status-StatusSent)<<10 | uint16(redrives) //nolint:gosec // a CHECK bounds both
-	job[6], job[7] = 0x80|byte(told>>8), byte(told)
+	bits := uint16(status-StatusSent)<<10 | uint16(redrives) //nolint:gosec // a CHECK bounds both
+	job[6], job[7] = 0x80|byte(bits>>8), byte(bits)
 	return job
 }
 

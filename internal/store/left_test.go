@@ -10,7 +10,7 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-// Where the role's statement_timeout leaves no time for a single row, counting ends all the same, and says that there may be more.
+// If statement_timeout is too short for a single row, counting still ends and reports that rows may remain.
 func TestCountingEndsWhereNoRowFits(t *testing.T) {
 	t.Parallel()
 	cfg := dbtest.New(t).Pool.Config()

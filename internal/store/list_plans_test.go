@@ -7,7 +7,7 @@ import (
 	"github.com/google/uuid"
 )
 
-// listPlans are all kinds of filters, behind a cursor, which is part of the walk's condition.
+// listPlans cover every filter. The cursor must be part of the index condition.
 func (p *planTables) listPlans() map[string]planned {
 	all := map[string]planned{}
 	for _, f := range allFilters() {
@@ -65,7 +65,7 @@ func (p *planTables) listPlan(f Filter, before uuid.UUID) planned {
 	return planned{sql: sql, args: args, most: most, walks: true, walk: filterIndex(f)}
 }
 
-// filterIndex is the one to walk for a filter.
+// filterIndex returns the index that a filter must scan.
 func filterIndex(f Filter) string {
 	named := hasName(f.Tenant)
 	switch {

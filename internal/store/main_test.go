@@ -8,7 +8,7 @@ import (
 
 // notOnCitus lists the tests that cannot pass on a distributed schema, by reason.
 var notOnCitus = map[string][]string{
-	"transaction settings do not reach the nodes":  {"TestARecordingGivesUpOnARowThatSomebodyHolds"},
+	"transaction settings do not reach the nodes":  {"TestRecordingTimesOutOnLockedRow"},
 	"the ctid fast path is off":                    {"TestHintsCanBeForced"},
 	"the test reads the waits of the wrong server": {"TestEnablingAnEndpointWaitsForWhatIsBeingHeldForIt"},
 	"statements have no generic plans":             {"TestGrantsAreWhatTheStatementsNeedAndNoMore"},

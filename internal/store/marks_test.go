@@ -10,7 +10,7 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-// marking is a queue of which two workers claim.
+// marking is a queue that two workers claim from.
 type marking struct {
 	*dbtest.DB
 	t     *testing.T
@@ -24,7 +24,7 @@ func newMarking(t *testing.T) *marking {
 	return &marking{DB: db, t: t, store: New(db.Schema, Guards{}), start: time.Now().Add(-time.Hour).UTC().Truncate(time.Second)}
 }
 
-// due schedules a job that has been due since so many seconds after the start.
+// due schedules a job that became due the given number of seconds after the start.
 func (m *marking) due(second int) {
 	m.t.Helper()
 	job := NewJob{
@@ -34,7 +34,7 @@ func (m *marking) due(second int) {
 	_, err := m.store.InsertCommitted(m.t.Context(), m.Pool, []NewJob{job}, []int{0}, Handoff{}, 0)
 	require.NoError(m.t, err)
 	_, err = m.Pool.Exec(m.t.Context(), "update "+m.Schema+".notification_queue set next_attempt_at = $1 where next_attempt_at > $2",
-		m.at(second), time.Now().Add(-time.Minute)) // the insert makes it the time of the call
+		m.at(second), time.Now().Add(-time.Minute)) // the insert sets a past due time to the current time
 	require.NoError(m.t, err)
 }
 
@@ -68,7 +68,7 @@ func (m *marking) seconds(jobs []Claimed) (seconds []int) {
 	return seconds
 }
 
-// What others have claimed lies behind a worker's own mark, and is not walked through: a job that comes in there shows it.
+// A claim skips the range that other workers have claimed. A job inserted into that range shows it.
 func TestClaimGoesOnWhereTheLastOneEnded(t *testing.T) {
 	t.Parallel()
 	m := newMarking(t)
@@ -77,11 +77,11 @@ func TestClaimGoesOnWhereTheLastOneEnded(t *testing.T) {
 	}
 	require.ElementsMatch(t, []int{10, 11, 12}, m.claim(0, 3))
 	m.due(5)
-	require.ElementsMatch(t, []int{13}, m.claim(1, 1), "it has walked through what the other one took")
-	require.ElementsMatch(t, []int{5, 14}, m.claim(0, 2), "a look from the beginning passes over nothing")
+	require.ElementsMatch(t, []int{13}, m.claim(1, 1), "the claim rescanned the range of the previous one")
+	require.ElementsMatch(t, []int{5, 14}, m.claim(0, 2), "a full scan skips nothing")
 }
 
-// What a worker has found since is nearer than what others told before.
+// A worker's own newer mark takes precedence over the marks that others stored earlier.
 func TestNewerMarkOfAWorkersOwnCounts(t *testing.T) {
 	t.Parallel()
 	m := newMarking(t)
@@ -92,7 +92,7 @@ func TestNewerMarkOfAWorkersOwnCounts(t *testing.T) {
 	require.ElementsMatch(t, []int{12}, m.claimFrom(12, 0, 1))
 }
 
-// By the order of the turns, however long a claim has waited for a connection.
+// Marks are ordered by the channel lock, however long a claim waited for a connection.
 func TestOnlyMarksSinceTheLastTurnAreFollowed(t *testing.T) {
 	t.Parallel()
 	m := newMarking(t)
@@ -138,7 +138,7 @@ func TestOldMarksAreNotFollowed(t *testing.T) {
 	require.ElementsMatch(t, []int{6}, m.claim(1, 1), "the server's clock went back")
 }
 
-// A queue that is kept empty pays for no marks, and old ones go.
+// A queue that stays empty writes no marks, and old marks are deleted.
 func TestMarksAreFewAndGo(t *testing.T) {
 	t.Parallel()
 	m := newMarking(t)
@@ -149,7 +149,7 @@ func TestMarksAreFewAndGo(t *testing.T) {
 	m.due(10)
 	m.due(11)
 	require.Len(t, m.claim(0, 3), 2)
-	require.Zero(t, count(), "nothing was left, so there was nothing to tell")
+	require.Zero(t, count(), "a claim below its limit stores no mark")
 	m.due(12)
 	require.Len(t, m.claim(0, 1), 1)
 	prune := func() int {

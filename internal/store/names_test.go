@@ -10,7 +10,7 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-// The view notification_jobs has the words for the numbers that the tables store. It is asked about one job of each state.
+// The view notification_jobs maps stored numbers to names. The test reads one job in each state.
 func TestNumbersHaveTheNamesOfTheSchema(t *testing.T) {
 	t.Parallel()
 	const (

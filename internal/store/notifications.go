@@ -140,9 +140,9 @@ func registerInsert(c columns[NewJob], handedOff, committing string) statement {
 
 const dueNow = `(f.channel = any(array(select channel from open_channels)) and f.scheduled_at = f.created_at)`
 
-// Insert stores jobs in a caller's transaction. The result for jobs[i] is at answerIndexes[i], which must be below
+// Insert stores jobs in a caller's transaction. The result for jobs[i] is at resultIndexes[i], which must be below
 // 2^14. jobs must be sorted by (tenant, key). A batch's IDs ascend in result order.
-func (s *Store) Insert(ctx context.Context, q Querier, jobs []NewJob, answerIndexes []int) ([]Inserted, error) {
+func (s *Store) Insert(ctx context.Context, q Querier, jobs []NewJob, resultIndexes []int) ([]Inserted, error) {
 	if err := s.Detect(ctx, q); err != nil {
 		return nil, err
 	}
@@ -151,8 +151,8 @@ func (s *Store) Insert(ctx context.Context, q Querier, jobs []NewJob, answerInde
 	if AnyGated(jobs) {
 		sql = s.sql(insertGatedSQL)
 	}
-	err := query(ctx, q, sql, insertArgs(jobs, answerIndexes, Handoff{}), func(rows pgx.Rows) (err error) {
-		out, err = collectInserted(rows, jobs, answerIndexes)
+	err := query(ctx, q, sql, insertArgs(jobs, resultIndexes, Handoff{}), func(rows pgx.Rows) (err error) {
+		out, err = collectInserted(rows, jobs, resultIndexes)
 		return err
 	})
 	return out, err
@@ -160,7 +160,7 @@ func (s *Store) Insert(ctx context.Context, q Querier, jobs []NewJob, answerInde
 
 // InsertCommitted is like Insert, but commits its own transaction in one round trip and supports handoff. A nonzero
 // lockWait bounds the wait for another transaction's uncommitted key.
-func (s *Store) InsertCommitted(ctx context.Context, pool *pgxpool.Pool, jobs []NewJob, answerIndexes []int, handoff Handoff, lockWait time.Duration) ([]Inserted, error) {
+func (s *Store) InsertCommitted(ctx context.Context, pool *pgxpool.Pool, jobs []NewJob, resultIndexes []int, handoff Handoff, lockWait time.Duration) ([]Inserted, error) {
 	if err := s.Detect(ctx, pool); err != nil {
 		return nil, err
 	}
@@ -175,8 +175,8 @@ func (s *Store) InsertCommitted(ctx context.Context, pool *pgxpool.Pool, jobs []
 		} else if len(handoff.Channels) > 0 {
 			sql = s.sql(insertHandedOffSQL)
 		}
-		b.Queue(sql, insertArgs(jobs, answerIndexes, handoff)...).Query(func(rows pgx.Rows) (err error) {
-			out, err = collectInserted(rows, jobs, answerIndexes)
+		b.Queue(sql, insertArgs(jobs, resultIndexes, handoff)...).Query(func(rows pgx.Rows) (err error) {
+			out, err = collectInserted(rows, jobs, resultIndexes)
 			return err
 		})
 	})
@@ -206,7 +206,7 @@ var newJobColumns = slices.Concat(uniformJobColumns, columns[NewJob]{
 	{"trace_context", "text", sparse(func(j *NewJob) pgtype.Text { return optional(j.TraceContext) })},
 })
 
-func insertArgs(jobs []NewJob, answerIndexes []int, handoff Handoff) []any {
+func insertArgs(jobs []NewJob, resultIndexes []int, handoff Handoff) []any {
 	token := pgUUID(handoff.Token)
 	token.Valid = len(handoff.Channels) > 0
 	c := newJobColumns
@@ -215,7 +215,7 @@ func insertArgs(jobs []NewJob, answerIndexes []int, handoff Handoff) []any {
 	}
 	return c.args(jobs,
 		append([]string{}, handoff.Channels...), token, handoff.Worker, micros(handoff.Lease),
-		idTails(answerIndexes),
+		idTails(resultIndexes),
 		sparse(func(j *NewJob) pgtype.Timestamptz { return optionalTime(j.SendAt) })(jobs),
 		sparse(func(j *NewJob) pgtype.Int8 { return optionalInt(micros(j.Delay)) })(jobs),
 		jobs[0].LimitsChecked,
@@ -223,10 +223,10 @@ func insertArgs(jobs []NewJob, answerIndexes []int, handoff Handoff) []any {
 }
 
 // idTails generates the idTail of each new job.
-func idTails(answerIndexes []int) any {
-	random := make([]byte, 6*len(answerIndexes))
+func idTails(resultIndexes []int) any {
+	random := make([]byte, 6*len(resultIndexes))
 	_, _ = rand.Read(random) // never fails
-	return column(answerIndexes, func(index *int) pgtype.Text {
+	return column(resultIndexes, func(index *int) pgtype.Text {
 		tail := idTail(*index, random[:6])
 		random = random[6:]
 		return text(tail)
@@ -272,25 +272,25 @@ func idTail(index int, random []byte) string {
 	return hex.EncodeToString(tail[:])
 }
 
-// answerIndex extracts the result index from a new job's ID.
-func answerIndex(id uuid.UUID) int { return int(id[8]&0x3f)<<8 | int(id[9]) }
+// resultIndex extracts the result index from a new job's ID.
+func resultIndex(id uuid.UUID) int { return int(id[8]&0x3f)<<8 | int(id[9]) }
 
-func collectInserted(rows pgx.Rows, jobs []NewJob, answerIndexes []int) ([]Inserted, error) {
+func collectInserted(rows pgx.Rows, jobs []NewJob, resultIndexes []int) ([]Inserted, error) {
 	var created time.Time
 	var rules Rules
 	var stored, handedOff pgtype.FlatArray[pgtype.UUID]
 	if _, err := pgx.ForEachRow(rows, []any{&created, &stored, &handedOff, &rules, nil}, func() error { return nil }); err != nil {
 		return nil, err
 	}
-	out := make([]Inserted, slices.Max(answerIndexes)+1)
+	out := make([]Inserted, slices.Max(resultIndexes)+1)
 	for _, id := range stored {
-		out[answerIndex(id.Bytes)] = Inserted{ID: id.Bytes, CreatedAt: created}
+		out[resultIndex(id.Bytes)] = Inserted{ID: id.Bytes, CreatedAt: created}
 	}
 	for _, id := range handedOff {
-		r := &out[answerIndex(id.Bytes)]
+		r := &out[resultIndex(id.Bytes)]
 		r.HandedOff, r.Rules = true, rules
 	}
-	for i, index := range answerIndexes {
+	for i, index := range resultIndexes {
 		if r := &out[index]; r.ID != uuid.Nil {
 			r.ScheduledAt = jobs[i].dueAt(r.CreatedAt)
 			r.NextAttemptAt = r.ScheduledAt

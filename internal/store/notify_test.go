@@ -11,8 +11,8 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-// Each outcome tells of an event, and what is sent to a process wakes it: those that publish nothing are left alone.
-func TestOnlyWhoAsksIsToldOfEvents(t *testing.T) {
+// Every outcome announces an event and every notification wakes a process, so processes without a relay must not listen.
+func TestOnlyEventListenersAreNotifiedOfEvents(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
 	s := New(db.Schema, Guards{})

@@ -18,7 +18,7 @@ const (
 	slotByID    = "rate_limit_reservations_pkey"
 )
 
-// operatorPlans are asked for by people, and pinned all the same: what they ask for may be one job of millions.
+// operatorPlans run only on request, but are pinned too, because they may select one job among millions.
 func (p *planTables) operatorPlans() map[string]planned {
 	none := (*string)(nil)
 	id, by := pgUUID(anID), []any{"actor", "reason"}
@@ -41,7 +41,7 @@ func (p *planTables) operatorPlans() map[string]planned {
 	return all
 }
 
-// planTenants are all of them, the empty one, and one with few jobs.
+// planTenants covers all tenants, the empty tenant and a tenant with few jobs.
 func planTenants() []*string {
 	none, rare := "", "rare"
 	return []*string{nil, &none, &rare}
@@ -54,7 +54,7 @@ func tenantName(tenant *string) string {
 	return fmt.Sprintf("tenant %q", *tenant)
 }
 
-// recipientPlans are about some jobs of a tenant that has nearly half of all: they end where the recipient's do.
+// recipientPlans must read only the recipient's jobs, although its tenant has nearly half of all jobs.
 func (p *planTables) recipientPlans() map[string]planned {
 	many, recipient, index := "many", "u1000", "notifications_tenant_recipient"
 	e := Erasure{Of: RecipientKey{Key: recipient}, Tenant: &many}
@@ -68,7 +68,7 @@ func (p *planTables) recipientPlans() map[string]planned {
 	}
 }
 
-// tenantPlans are those of what is asked for one tenant, or for all. A tenant's own index is walked where there is one.
+// tenantPlans cover queries for one tenant or all. They must use a tenant index where one exists.
 func (p *planTables) tenantPlans(tenant *string) map[string]planned {
 	recipient, ended, latest := "notifications_recipient_key", "notification_outcomes_status", jobByID
 	if tenant != nil {

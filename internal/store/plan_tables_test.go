@@ -16,18 +16,18 @@ import (
 	"github.com/notifyq/notifyq/migrate"
 )
 
-// planTables are tables in a state in which statements are explained.
+// planTables holds the tables against which statements are explained.
 type planTables struct {
 	pool  *pgxpool.Pool
 	store *Store
 	token uuid.UUID
-	// What is claimed by token.
+	// The jobs and events claimed with token.
 	jobs   []Claimed
 	events []uuid.UUID
 	filled int // by how many rows
 	// Where the claim of jobs and that of events begin.
 	low, lowEvent Mark
-	little        bool // there is next to nothing, or so the planner thinks
+	little        bool // the tables are nearly empty, or their statistics say so
 }
 
 const (
@@ -37,8 +37,7 @@ const (
 
 func newPlanTables(t *testing.T) *planTables {
 	t.Helper()
-	// A database of its own: snapshots of other tests would keep the vacuum from what was deleted, and one that is held
-	// here would keep others'.
+	// A dedicated database, because other tests' snapshots would block vacuum here, and a snapshot held here would block theirs.
 	pool, err := pgxpool.New(t.Context(), dbtest.NewDatabase(t))
 	require.NoError(t, err)
 	t.Cleanup(pool.Close)
@@ -47,7 +46,7 @@ func newPlanTables(t *testing.T) *planTables {
 	p := &planTables{pool: pool, store: New("notifyq", Guards{Cancel: []int16{0}, Redrive: []int16{3, 4}}), token: uuid.New()}
 	p.store.detected.Store(true) // the plans are PostgreSQL's, even if the server looks like Citus
 	for _, table := range planTableNames() {
-		p.exec(t, "alter table @"+table+" set (autovacuum_enabled = off)") // what the planner knows is said here
+		p.exec(t, "alter table @"+table+" set (autovacuum_enabled = off)") // the tests control the statistics
 	}
 	return p
 }
@@ -70,12 +69,12 @@ func (p *planTables) analyze(t *testing.T) {
 	p.exec(t, "analyze")
 }
 
-// planID makes the id of row i, from a month ago on, in order.
+// planID generates the ID of row i. IDs ascend from a month ago.
 const planID = `(lpad(to_hex((extract(epoch from current_date - 30) * 1000)::bigint + i / 10), 12, '0') || '7' || lpad(to_hex(i % 4096), 3, '0')
 	|| '8' || right(md5(i::text), 15))::uuid`
 
-// Rows $1 to $2 of as many jobs. The even ones are live and the odd ones ended. One in 50 is of tenant 'rare', and as many
-// have recipient 'hot'.
+// fillTables returns the inserts for jobs $1 to $2. Even jobs are unfinished and odd ones finished. One in 50 belongs
+// to tenant 'rare', and as many have recipient 'hot'.
 func fillTables() map[string]string {
 	const (
 		tenant  = ` case when i % 100 < 2 then 'rare' when i % 100 < 40 then 'many' else '' end`
@@ -95,7 +94,8 @@ func fillTables() map[string]string {
 		"outcomes": `insert into @notification_outcomes (id, tenant, status, finished_at, first_attempt_at, attempt_count, max_attempts, reason)
 			select ` + planID + `,` + tenant + `,` + ended + `, now() - interval '20 days', now(), 1, 4, 'x'
 			  from generate_series($1::int + 1, $2::int, 2) i`,
-		// Of a service's own, one in ten: pending, of which half have failed, or parked, few for the endpoint 'few', or published.
+		// One in ten is an application event. Events are pending (some with failures), parked (a few for endpoint
+		// 'few') or published.
 		"outbox": `insert into @outbox_events (id, job_id, status, redrive_count, attempt_count, topic, key, body, failure_count, created_at, next_attempt_at,
 			                                  published_at, parked_at, parked_reason, endpoint)
 			select case when own then ` + planID + ` else @event_id(` + planID + `, 2::smallint, 0) end,
@@ -117,7 +117,7 @@ func fillTables() map[string]string {
 			select gen_random_uuid(), 'other-' || i, 'crm', '', '', '{}', '' from generate_series($1::int, $2::int, 100) i`,
 		"suppressions": `insert into @suppressions (id, address_hash, created_at, tenant, channel, category, reason)
 			select gen_random_uuid(), hashint4extended(i, 0), now(), '', 'EMAIL', '', 'stop' from generate_series($1::int, $2::int, 100) i`,
-		// Of two weeks.
+		// Two weeks of rows.
 		"minutes": `insert into @outcome_minutes (minute, worker, outcome, channel, count, late_total, late_most)
 			select date_trunc('minute', now()) - i % 20000 * interval '1 min', gen_random_uuid(), 2, 'EMAIL', 1, '1 s', '1 s'
 			  from generate_series($1::int, $2::int, 100) i`,
@@ -126,8 +126,7 @@ func fillTables() map[string]string {
 	}
 }
 
-// fill adds twice as many jobs, so that rows are live and as many ended, and as many events. Each table is filled by a
-// connection of its own.
+// fill adds the given number of unfinished jobs, of finished jobs and of events. It fills the tables concurrently.
 func (p *planTables) fill(t *testing.T, rows int) {
 	t.Helper()
 	from := p.filled
@@ -146,7 +145,7 @@ func (p *planTables) fill(t *testing.T, rows int) {
 	require.NoError(t, all.Wait())
 }
 
-// fillEmpty is fill for many rows: it makes the indexes that are no constraints when the rows are there, in half the time.
+// fillEmpty is like fill, but rebuilds the non-constraint indexes afterwards, which halves the time for many rows.
 func (p *planTables) fillEmpty(t *testing.T, rows int) {
 	t.Helper()
 	found, err := p.pool.Query(t.Context(), `select indexdef from pg_indexes
@@ -168,7 +167,7 @@ func (p *planTables) fillEmpty(t *testing.T, rows int) {
 	require.NoError(t, all.Wait())
 }
 
-// drain leaves the last rows of each table, and of the outbox such as are parked, and no trace of the others.
+// drain deletes all but the last jobs and parked events, and vacuums the tables.
 func (p *planTables) drain(t *testing.T, left int) {
 	t.Helper()
 	p.exec(t, "delete from @outbox_events where id not in (select id from @outbox_events where endpoint = 'many' order by ctid desc limit $1)", left)
@@ -180,7 +179,7 @@ func (p *planTables) drain(t *testing.T, left int) {
 	p.exec(t, "vacuum analyze")
 }
 
-// hold keeps a snapshot to the end of the test.
+// hold keeps a snapshot open until the test ends.
 func (p *planTables) hold(t *testing.T) {
 	t.Helper()
 	tx, err := p.pool.BeginTx(t.Context(), pgx.TxOptions{IsoLevel: pgx.RepeatableRead})
@@ -190,8 +189,8 @@ func (p *planTables) hold(t *testing.T) {
 	require.NoError(t, tx.QueryRow(t.Context(), "select count(*) from notifyq.notification_queue").Scan(&n))
 }
 
-// bury fills the queue, of which a tenth is claimed, and the outbox, a third as much, and deletes everything. Claims begin
-// behind that.
+// bury creates dead rows: it fills the queue (a tenth claimed) and the outbox (a third as many), and deletes
+// everything. Claims start after those rows.
 func (p *planTables) bury(t *testing.T, rows int) {
 	t.Helper()
 	fill := fillTables()
@@ -205,7 +204,7 @@ func (p *planTables) bury(t *testing.T, rows int) {
 	p.exec(t, "delete from @outbox_events")
 }
 
-// last is the end of a table, in the order of claims.
+// last returns a table's last position in claim order.
 func (p *planTables) last(t *testing.T, table string) (m Mark) {
 	t.Helper()
 	sql := "select next_attempt_at, id from notifyq." + table + " order by next_attempt_at desc, id desc limit 1"
@@ -213,7 +212,7 @@ func (p *planTables) last(t *testing.T, table string) (m Mark) {
 	return m
 }
 
-// claim takes jobs, whose claims are over at once for those who look at the time, and events.
+// claim claims jobs and events, and expires the jobs' leases.
 func (p *planTables) claim(t *testing.T) {
 	t.Helper()
 	lease := Claimant{"w", p.token, time.Hour}
@@ -231,7 +230,7 @@ func (p *planTables) claim(t *testing.T) {
 	p.locate(t)
 }
 
-// locate finds out where the rows of claims stand now.
+// locate refreshes the ctids of the claimed jobs.
 func (p *planTables) locate(t *testing.T) {
 	t.Helper()
 	for i := range p.jobs {
@@ -240,7 +239,7 @@ func (p *planTables) locate(t *testing.T) {
 	}
 }
 
-// makeUpClaims is for tables that have nothing to claim.
+// makeUpClaims creates fake claims for empty tables.
 func (p *planTables) makeUpClaims() {
 	for i := range planBatch {
 		p.jobs = append(p.jobs, Claimed{ID: uuid.New(), Location: RowLocation{BlockNumber: uint32(i), OffsetNumber: 1, Valid: true}})

@@ -11,39 +11,38 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-// planned is a statement, and what has to be so about its plan.
+// planned is a statement and the requirements on its plan.
 type planned struct {
 	sql  string
 	args []any
-	// free is left to the planner: it also runs in callers' transactions, where nothing is pinned. Reading all of a small table is
-	// right then, and to a planner that knows of next to nothing a lookup by primary key costs more than all of the table:
-	// there is no text that could help.
+	// free means that the plan is not pinned, because the statement also runs in callers' transactions. It is not checked
+	// on tables that seem nearly empty, where the planner prefers a sequential scan however the query is written.
 	free bool
 	// hashed runs after hashedSQL, and merged after mergedSQL.
 	hashed, merged bool
-	// reads are the indexes by which it reads tables, and nothing else does. There may be others to choose from.
+	// reads lists exactly the indexes that the plan must use.
 	reads []string
-	// bounds are what the conditions of indexes must have: where a walk begins or ends.
+	// bounds maps an index to text that its index condition must contain.
 	bounds map[string]string
-	walk   string // instead of both, for a list: the index
-	sorts  int    // of what comes out of tables
-	most   int    // rows that a scan looks at; 0: twice the batch
-	walks  bool   // it reads what a held snapshot keeps, too
-	pages  int    // that it reads at most; 0: as many as that takes
+	walk   string // for a list, the index to scan; replaces reads and bounds
+	sorts  int    // sorts of table rows
+	most   int    // maximum rows per scan; 0: twice the batch
+	walks  bool   // it also reads the dead rows that a held snapshot keeps
+	pages  int    // maximum pages read; 0: no limit of its own
 }
 
 const (
 	planBatch = 100
-	// Some dozens for each row that is found, moved and indexed. A walk over the table for each takes 10 times as many.
+	// A few dozen pages to find, update and index each row. A table scan per row takes ten times as many.
 	planPages = planBatch * 60
 
 	placeScan = "Tid Scan on notification_queue"
 )
 
-// The ways to plan a statement: for the values of its parameters, and without them. PostgreSQL takes one of both.
+// planModes lists custom and generic plans, because PostgreSQL may choose either.
 func planModes() []string { return []string{"force_custom_plan", "force_generic_plan"} }
 
-// check explains statements as they run, one after another: they lock what they change until they are rolled back.
+// check explains statements sequentially, because each locks the rows that it changes until its rollback.
 func (p *planTables) check(t *testing.T, stage string, statements map[string]planned) {
 	t.Helper()
 	for name, s := range statements {
@@ -84,7 +83,7 @@ func (p *planTables) requireIndexes(t *testing.T, s planned, plan dbtest.Plan) {
 	}
 }
 
-// requireWalk wants a list to walk one index from its cursor on, and to look everything else up, by whatever index.
+// requireWalk requires a list to scan one index from its cursor, and to read everything else by ID through any index.
 func requireWalk(t *testing.T, plan dbtest.Plan, index string) {
 	t.Helper()
 	walks := 0
@@ -137,7 +136,7 @@ func (p *planTables) explain(t *testing.T, s planned, mode string) dbtest.Plan {
 	return plan
 }
 
-// all are the statements that run again and again, whatever the tables hold.
+// all returns the frequently run statements, whose plans must hold for any table contents.
 func (p *planTables) all() map[string]map[string]planned {
 	return map[string]map[string]planned{
 		"claims": p.claimPlans(), "flows": p.flowPlans(), "recording": p.recordPlans(), "limits": p.limitPlans(), "schedule": p.schedulePlans(),
@@ -179,8 +178,8 @@ func (p *planTables) checkFilled(t *testing.T, rows int) {
 	p.checkAll(t, "analyzed")
 }
 
-// A burst after a drain must not cost a walk over the queue for each row: a claim of 1,000 took 39 s that way. The planner
-// thinks that there is nothing, or what was left, and that it belongs to one endpoint.
+// A burst after a drain must not scan the queue for each row: a claim of 1,000 took 39 s that way. The statistics show
+// only the remaining rows, if any, which all belong to one endpoint.
 func TestPlansOnTablesThatWereDrained(t *testing.T) {
 	t.Parallel()
 	checkDrained(t, smallRows, 1)
@@ -198,7 +197,7 @@ func checkDrained(t *testing.T, rows, left int) {
 	p.checkAll(t, "analyzed")
 }
 
-// Rows that are gone stay in the way as long as anybody may still see them.
+// Dead rows stay in the indexes as long as any snapshot can see them.
 func TestPlansUnderAHeldSnapshot(t *testing.T) {
 	t.Parallel()
 	checkHeldSnapshot(t, smallRows)
@@ -217,7 +216,7 @@ func checkHeldSnapshot(t *testing.T, dead int) {
 	p.checkAll(t, "analyzed")
 }
 
-// Controls: what would make these tests blind.
+// A control: the tests above would miss generic plans if plan_cache_mode had no effect.
 func TestPlansAreMadeWithoutTheParametersToo(t *testing.T) {
 	t.Parallel()
 	p := newPlanTables(t)

@@ -12,7 +12,7 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-// A former primary answers reads as ever. Every write to it tells that it is one.
+// A demoted primary still serves reads. Every write must report that it is read-only.
 func TestEveryWriteToAStandbyIsReadOnly(t *testing.T) {
 	t.Parallel()
 	server := dbtest.NewServer(t)

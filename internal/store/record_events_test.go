@@ -138,7 +138,7 @@ func TestAnEventIsHeldOnlyForAnEndpointThatIsDisabled(t *testing.T) {
 	}
 }
 
-// enable is what an operator does: first the endpoint, then what was held for it.
+// enable is the operator's first step; bringBack then redrives the held events.
 func (b *outboxBundle) enable(ctx context.Context, q Querier, name string) error {
 	_, _, err := b.store.EnableEndpoint(ctx, q, name, By{})
 	return err
@@ -149,7 +149,7 @@ func (b *outboxBundle) bringBack(ctx context.Context, q Querier, name string) er
 	return err
 }
 
-// hold records in the background that an event is held, as often as somebody's lock is in the way.
+// hold parks an event for a disabled endpoint in the background, and retries after lock timeouts.
 func (b *outboxBundle) hold(id, token uuid.UUID) (recorded chan error) {
 	recorded = make(chan error, 1)
 	ctx := context.WithoutCancel(b.t.Context())
@@ -181,11 +181,11 @@ func TestAnEventIsNotHeldForAnEndpointThatIsBeingEnabled(t *testing.T) {
 	require.NoError(t, tx.Commit(t.Context()))
 	require.NoError(t, <-recorded)
 	row := b.row(id)
-	require.Nil(t, row.Parked, "nobody would bring it back")
+	require.Nil(t, row.Parked, "a parked event would never be redriven")
 	require.Nil(t, row.Token)
 }
 
-// The recording is kept between its endpoint and its event, and the enabling finds it there.
+// The recording is blocked between locking its endpoint and updating its event when the endpoint is enabled.
 func TestEnablingAnEndpointWaitsForWhatIsBeingHeldForIt(t *testing.T) {
 	t.Parallel()
 	b := newOutboxBundle(t)
@@ -215,13 +215,13 @@ func TestEnablingAnEndpointWaitsForWhatIsBeingHeldForIt(t *testing.T) {
 	b.exec(`insert into @gate default values`)
 	require.NoError(t, <-recorded)
 	require.NoError(t, <-enabled)
-	require.Nil(t, b.row(id).Parked, "it was brought back")
+	require.Nil(t, b.row(id).Parked, "it was redriven")
 	events, _ := b.take(1)
 	require.Equal(t, []uuid.UUID{id}, idsOf(events))
 }
 
-// Who holds one of the rows for long is nobody of ours.
-func TestARecordingGivesUpOnARowThatSomebodyHolds(t *testing.T) {
+// Only a session outside notifyq would lock one of these rows for long.
+func TestRecordingTimesOutOnLockedRow(t *testing.T) {
 	t.Parallel()
 	b := newOutboxBundle(t)
 	ids := b.publish(2, 1)

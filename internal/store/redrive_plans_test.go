@@ -6,7 +6,7 @@ import (
 	"github.com/google/uuid"
 )
 
-// redrivePlans are those of redrives of any number, and of what tells why jobs failed.
+// redrivePlans cover background redrives and the failure summary.
 func (p *planTables) redrivePlans(tenant *string) map[string]planned {
 	ended, none := "notification_outcomes_status", (*string)(nil)
 	if tenant != nil {

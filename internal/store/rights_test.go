@@ -15,8 +15,8 @@ import (
 	"github.com/notifyq/notifyq/migrate"
 )
 
-// Every statement is explained as a role that has the grants and nothing else, which checks its rights without a row. With
-// all of them every statement may run, and each of them is missed by some.
+// Every statement is explained as a role that has only the grants, which checks its privileges without needing rows.
+// The grants must allow every statement, and each grant must be needed by at least one.
 func TestGrantsAreWhatTheStatementsNeedAndNoMore(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
@@ -43,20 +43,19 @@ func TestGrantsAreWhatTheStatementsNeedAndNoMore(t *testing.T) {
 	}
 	for _, right := range grantedRights(db.Schema) {
 		alter("revoke %s from %s", right)
-		assert.NotEmpty(t, denied(t, conn, params), "nobody needs %s", right)
+		assert.NotEmpty(t, denied(t, conn, params), "no statement needs %s", right)
 		alter("grant %s to %s", right)
 	}
 	require.Empty(t, denied(t, conn, params))
 }
 
-// textsOf is every statement of the store. A list's text is made of its filter; these read no other
-// tables.
+// textsOf returns every statement of the store. A list's text depends on its filter, but other filters read no other tables.
 func textsOf(s *Store) map[string]string {
 	texts := map[string]string{}
 	for i, text := range s.texts {
 		texts[fmt.Sprint(i)] = text
 	}
-	keys := NewAPIKeys(s.schema) // who has the grants may read them, and nothing more
+	keys := NewAPIKeys(s.schema) // the grants allow only reading them
 	texts["holdingKeys"], texts["anyKey"], texts["listKeys"] = keys.hold, keys.any, keys.list
 	sessions := NewConsoleSessions(nil, s.schema)
 	texts["readSeal"], texts["makeSeal"] = sessions.read, sessions.make
@@ -92,7 +91,7 @@ func connectAs(t *testing.T, db *dbtest.DB, role string) *pgx.Conn {
 	return conn
 }
 
-// prepareAll returns, for each statement, how it is explained.
+// prepareAll prepares the statements and returns the EXPLAIN command for each.
 func prepareAll(t *testing.T, conn *pgx.Conn, statements map[string]string) map[string]string {
 	t.Helper()
 	explained := map[string]string{}

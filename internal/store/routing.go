@@ -2,8 +2,8 @@ package store
 
 import "strings"
 
-// Routing says which of a channel's providers a job goes to. The zero value means the usual order. It is stored as the end
-// of the job's subqueue, so jobs that wait for one provider form flows of their own and block no others.
+// Routing selects which of a channel's providers a job goes to. The zero value means the usual order. It is stored as
+// the suffix of the job's subqueue, so jobs that wait for one provider form their own flows and block no others.
 type Routing struct {
 	Provider string
 	// Pinned means that the provider may have accepted the job, so no other may be called. Otherwise it is only tried first.

@@ -38,10 +38,10 @@ update @notification_queue q set sensitive_payload = p.payload
  where q.id = any(array[p.id])`)
 
 // addSensitive stores the payloads of the sensitive jobs that were inserted.
-func (s *Store) addSensitive(ctx context.Context, tx Querier, jobs []NewJob, answerIndexes []int, inserted []Inserted) (err error) {
+func (s *Store) addSensitive(ctx context.Context, tx Querier, jobs []NewJob, resultIndexes []int, inserted []Inserted) (err error) {
 	var ids []uuid.UUID
 	var payloads []json.RawMessage
-	for i, index := range answerIndexes {
+	for i, index := range resultIndexes {
 		if id := inserted[index].ID; jobs[i].Sensitive && id != uuid.Nil {
 			ids, payloads = append(ids, id), append(payloads, jobs[i].Payload)
 		}

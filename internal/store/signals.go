@@ -77,7 +77,7 @@ const Settled = "!"
 // ResumeBatch is the most jobs that one call of ResumeJobs changes.
 const ResumeBatch = 1000
 
-// 'status + 0' keeps the planner away from the index of due jobs.
+// 'status + 0' stops the planner from using the index of due jobs.
 var resumeJobsSQL = register(`
 with waiting as materialized (
     select q.id, statement_timestamp() as now

@@ -88,16 +88,16 @@ func (q *sqlQuerier) Exec(ctx context.Context, text string, args ...any) (pgconn
 }
 
 func (q *sqlQuerier) Query(ctx context.Context, text string, args ...any) (pgx.Rows, error) {
-	answer, err := q.ask(ctx, text, args)
+	result, err := q.ask(ctx, text, args)
 	if err != nil {
 		return nil, err
 	}
-	return &tableRows{of: answer}, nil
+	return &tableRows{of: result}, nil
 }
 
 func (q *sqlQuerier) QueryRow(ctx context.Context, text string, args ...any) pgx.Row {
-	answer, err := q.ask(ctx, text, args)
-	return firstRow{answer, err}
+	result, err := q.ask(ctx, text, args)
+	return firstRow{result, err}
 }
 
 func (q *sqlQuerier) ask(ctx context.Context, text string, args []any) (*table, error) {
@@ -108,8 +108,8 @@ func (q *sqlQuerier) ask(ctx context.Context, text string, args []any) (*table, 
 }
 
 func (q *sqlQuerier) read(ctx context.Context, text string, targets ...any) error {
-	answer, err := q.run(ctx, text)
-	return firstRow{answer, err}.Scan(targets...)
+	result, err := q.run(ctx, text)
+	return firstRow{result, err}.Scan(targets...)
 }
 
 // run executes a statement and buffers its rows, because some drivers allow only one active statement.

@@ -47,8 +47,8 @@ func (s *Store) Operations(ctx context.Context, pool *pgxpool.Pool, id uuid.UUID
 	if err != nil || !ok {
 		return nil, false, err
 	}
-	told := func(o Operation) bool { return o.What == "redrive" && o.At.Equal(job.LastRedrivenAt) }
-	if !job.LastRedrivenAt.IsZero() && !slices.ContainsFunc(done, told) {
+	isLastRedrive := func(o Operation) bool { return o.What == "redrive" && o.At.Equal(job.LastRedrivenAt) }
+	if !job.LastRedrivenAt.IsZero() && !slices.ContainsFunc(done, isLastRedrive) {
 		by, _, err := s.bulkOperation(ctx, pool, "redrive_many", job.LastRedrivenAt)
 		if err != nil {
 			return nil, false, err

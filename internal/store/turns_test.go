@@ -15,7 +15,7 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-// Two claims at once would lock each other's rows, on which their records then wait.
+// Concurrent claims would lock each other's rows, which blocks the recording of outcomes.
 func TestClaimsOfOneChannelTakeTurns(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
@@ -44,7 +44,7 @@ func TestClaimsOfOneChannelTakeTurns(t *testing.T) {
 	require.Greater(t, turn.Waited, longer)
 }
 
-func TestClaimSaysThatItsTurnDoesNotCome(t *testing.T) {
+func TestClaimReportsChannelLockTimeout(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
 	s, pool := New(db.Schema, Guards{}), db.Pool
@@ -57,8 +57,8 @@ func TestClaimSaysThatItsTurnDoesNotCome(t *testing.T) {
 	require.NoError(t, err)
 }
 
-// lock_timeout holds for each lock anew. Who waits for six channels in turn must not wait six times as long.
-func TestPatienceIsForAllTurnsTogether(t *testing.T) {
+// lock_timeout applies to each lock separately. A claim on six channels must not wait six times as long.
+func TestLockTimeoutCoversAllChannelsTogether(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
 	s, pool := New(db.Schema, Guards{}), db.Pool
@@ -77,7 +77,7 @@ func TestPatienceIsForAllTurnsTogether(t *testing.T) {
 		_, _, err := s.ClaimInTurn(ctx, pool, claimant(), lanes...)
 		done <- err
 	}()
-	for { // each is given up when it has been waited for, but not for too long
+	for { // release each lock after a wait that is shorter than the timeout
 		select {
 		case err := <-done:
 			require.True(t, IsBusy(err), err)

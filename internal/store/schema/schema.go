@@ -13,20 +13,20 @@ import (
 
 const (
 	// Version is the number of the last migration. The code runs with any schema of at least this version: migrations
-	// only add, so that the workers of the previous release go on while a new one migrates.
+	// are additive, so that workers of the previous release keep running during an upgrade.
 	Version = 29
-	// Default is the name of the schema where none is given.
+	// Default is the default schema name.
 	Default = "notifyq"
-	// VersionTable is the table, in the schema, whose only row is the version.
+	// VersionTable is the table whose only row holds the schema version.
 	VersionTable = "schema_version"
-	// apiKeys is the table of the API's keys.
+	// apiKeys is the table of API keys.
 	apiKeys = "api_keys"
-	// redrives is the table of redrives of any number.
+	// redrives is the table of background redrives.
 	redrives = "redrives"
 	// consoleSeals and consoleSignouts hold the console's cookie secret and its ended sessions.
 	consoleSeals    = "console_seals"
 	consoleSignouts = "console_signouts"
-	// maxNameBytes is NAMEDATALEN less one. PostgreSQL would cut a longer name silently.
+	// maxNameBytes is NAMEDATALEN minus one. PostgreSQL silently truncates longer names.
 	maxNameBytes = 63
 )
 
@@ -44,9 +44,8 @@ func Tables() []string {
 	}
 }
 
-// Rights lists what the code does with one of the tables. What an operator asked for is written and never changed, and
-// nothing takes a channel or an endpoint out of its table. Keys are made by who may migrate, so that no program that is reachable from
-// outside can make one.
+// Rights lists the privileges that the code needs on a table. The audit log is append-only, and channels and endpoints
+// are never deleted. Only the migration role creates API keys, so that no externally reachable program can create one.
 func Rights(table string) []string {
 	switch table {
 	case apiKeys:
@@ -62,8 +61,9 @@ func Rights(table string) []string {
 	}
 }
 
-// rights are those without which nothing works, in parallel. The API alone reads its keys and the console's seals, and says so if it can't: a
-// worker's role needs no right on them. A role whose grants are older than the retention of redrives works as before, and keeps them.
+// rights returns the privileges required at startup, as parallel slices. Workers need none on API keys or console
+// sessions; the API reports its own errors for those. A role whose grants predate redrive retention still works, but
+// cannot delete old redrives.
 func rights() (tables, privileges []string) {
 	for _, table := range Tables() {
 		if table == apiKeys || table == consoleSeals || table == consoleSignouts {
@@ -79,7 +79,7 @@ func rights() (tables, privileges []string) {
 	return tables, privileges
 }
 
-// Views lists the views for those who look into the database.
+// Views lists the views for inspecting the database.
 func Views() []string { return []string{"notification_jobs"} }
 
 // Functions lists the functions that the code calls.
@@ -99,8 +99,7 @@ func ServiceFunctions() []string {
 	}
 }
 
-// ValidName reports whether a schema may have this name: [a-z_][a-z0-9_]*, at most 63 bytes, and not one of those that
-// PostgreSQL keeps for itself.
+// ValidName reports whether name is a valid schema name: [a-z_][a-z0-9_]*, at most 63 bytes, and not reserved by PostgreSQL.
 func ValidName(name string) bool {
 	if name == "" || len(name) > maxNameBytes || strings.HasPrefix(name, "pg_") || name == "information_schema" {
 		return false
@@ -116,7 +115,7 @@ func ValidName(name string) bool {
 	return true
 }
 
-// Quote makes an identifier of a name. Valid names need it too: "order" is one.
+// Quote quotes an identifier. Valid names need quoting too, because they can be keywords such as "order".
 func Quote(name string) string { return pgx.Identifier{name}.Sanitize() }
 
 // Querier is a pool, a connection or a transaction.
@@ -137,8 +136,8 @@ func Check(ctx context.Context, db Querier, name string) (version int, err error
 	return version, checkObjects(ctx, db, name)
 }
 
-// Installed returns the version of the schema, and an *Error if there is none that the role can read, or if the
-// database can't hold every text.
+// Installed returns the schema version. It returns an *Error if the role cannot read the version, or if the encoding is
+// not UTF-8.
 func Installed(ctx context.Context, db Querier, name string) (version int, err error) {
 	if !ValidName(name) {
 		return 0, &Error{Problem: NameInvalid, Schema: name}
@@ -163,7 +162,7 @@ func Installed(ctx context.Context, db Querier, name string) (version int, err e
 	case !p.mayRead:
 		return 0, &Error{Problem: RightMissing, Schema: name, Role: p.role, Right: "SELECT", Object: VersionTable}
 	}
-	// Empty only if someone emptied it; tern then starts from 0.
+	// The table is empty only after a manual change; tern then starts from 0.
 	sql := fmt.Sprintf("select coalesce(max(version), 0) from %s.%s", Quote(name), VersionTable)
 	if err := db.QueryRow(ctx, sql).Scan(&version); err != nil {
 		return 0, fmt.Errorf("read the schema's version: %w", err)
@@ -171,13 +170,13 @@ func Installed(ctx context.Context, db Querier, name string) (version int, err e
 	return version, nil
 }
 
-// premises is what has to hold before the version can be read. The catalogs answer without any right on the schema.
-type premises struct {
+// preconditions must hold before the version can be read. Reading the catalogs needs no privilege on the schema.
+type preconditions struct {
 	encoding, clientEncoding, role               string
 	schemaExists, mayUse, versionExists, mayRead bool
 }
 
-func lookUp(ctx context.Context, db Querier, name string) (p premises, err error) {
+func lookUp(ctx context.Context, db Querier, name string) (p preconditions, err error) {
 	const sql = `
 		select pg_catalog.pg_encoding_to_char(d.encoding), pg_catalog.current_setting('client_encoding'), current_user::text, n.oid is not null,
 		       coalesce(pg_catalog.has_schema_privilege(n.oid, 'USAGE'), false), c.oid is not null,
@@ -194,7 +193,7 @@ func lookUp(ctx context.Context, db Querier, name string) (p premises, err error
 	return p, nil
 }
 
-// checkObjects names the first object that is missing, or on which the role lacks a right.
+// checkObjects reports the first object that is missing, or on which the role lacks a privilege.
 func checkObjects(ctx context.Context, db Querier, name string) error {
 	const sql = `
 		with wanted (name, privilege) as (
@@ -240,7 +239,7 @@ func checkObjects(ctx context.Context, db Querier, name string) error {
 	return e
 }
 
-// Unlogged lists the tables that a crash of the server would empty, and that no standby has.
+// Unlogged lists the unlogged tables, which a server crash empties and standbys do not receive.
 func Unlogged(ctx context.Context, db Querier, name string) (tables []string, err error) {
 	const sql = `
 		select pg_catalog.array_agg(c.relname::text order by c.relname)

@@ -32,7 +32,7 @@ func TestQuote(t *testing.T) {
 	}
 }
 
-func TestErrorsAreErrUnfitAndTellTheirProblem(t *testing.T) {
+func TestErrorsMatchErrUnfitAndDescribeTheirProblem(t *testing.T) {
 	t.Parallel()
 	for problem := NameInvalid; problem <= ObjectMissing; problem++ {
 		err := fmt.Errorf("wrapped: %w", &Error{Problem: problem, Schema: "s", Object: "o", Right: "r", Role: "u"})
@@ -45,8 +45,8 @@ func TestErrorsAreErrUnfitAndTellTheirProblem(t *testing.T) {
 	}
 }
 
-// FuzzName: a name that is taken is of the documented form, needs no quotes inside an identifier, and one that is not is
-// refused with its rule and without reaching the database.
+// FuzzName checks that an accepted name has the documented form and needs no escaping in an identifier, and that any
+// other name is rejected with its rule before the database is queried.
 func FuzzName(f *testing.F) {
 	for _, name := range []string{
 		"notifyq", "order", "_", "a\"; drop schema public; --", "A", "1a", "a.b", "a\x00", "pg_temp", "information_schema",

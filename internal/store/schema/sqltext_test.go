@@ -15,14 +15,14 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// sqlText finds the beginning of a statement in a text of the sources.
+// sqlText matches a string literal that starts an SQL statement.
 var sqlText = regexp.MustCompile(`(?is)^[\s(]*(with\s+\w+ as|select\s|insert\s+into|update\s+\S+\s+(\w+\s+)?set|delete\s+from|` +
 	`(create|drop|alter)\s+(table|schema|role|index|function|view|database)|grant\s|revoke\s|set\s+(local\s|\w+\s*(=|to))|listen\s|notify\s)`)
 
 const walks = "walks through indexes, of which all parts are constants"
 
-// joined lists, by file, how often SQL is put together of parts, and by what it is safe. Whatever is not listed has
-// to be one constant with parameters.
+// joined lists, by file, how often SQL is built from parts and why that is safe. All other SQL must be a constant with
+// parameters.
 var joined = map[string]struct {
 	times int
 	why   string
@@ -61,11 +61,10 @@ var joined = map[string]struct {
 	"cmd/internal/app/migrate.go":          {1, "it is printed"},
 }
 
-// runsNowhere are the folders of what is shown, measured and tested with.
+// runsNowhere lists the directories of examples, benchmarks and test support.
 var runsNowhere = map[string]bool{"examples": true, "internal/test/browser": true, "internal/test/bench": true, "internal/test/faults": true, "internal/test/dbtest": true, "testdata": true}
 
-// SQL is made of constants and of names that one function has quoted: everywhere else a text that begins a statement is
-// neither added to, nor formatted.
+// SQL is built only from constants and from names that Quote has quoted. No other statement may be concatenated or formatted.
 func TestSQLIsPutTogetherInFewPlaces(t *testing.T) {
 	t.Parallel()
 	found := map[string][]string{}
@@ -106,7 +105,7 @@ func TestSQLIsPutTogetherInFewPlaces(t *testing.T) {
 	}
 }
 
-// joinsSQL tells an addition or a call for a text whose first part is SQL, and one of whose others is no constant's text.
+// joinsSQL reports whether n is a concatenation or call that combines SQL with a part that is not constant.
 func joinsSQL(n ast.Node) bool {
 	switch n := n.(type) {
 	case *ast.BinaryExpr:
@@ -136,7 +135,7 @@ func anySQL(args []ast.Expr) bool {
 	return false
 }
 
-// isSQL knows texts by how they begin, and the store's constants by their names.
+// isSQL recognizes literals by their first words, and the store's constants by their names.
 func isSQL(e ast.Expr) bool {
 	switch e := e.(type) {
 	case *ast.BasicLit:
@@ -159,7 +158,7 @@ func leftmost(e ast.Expr) ast.Expr {
 	}
 }
 
-// constantSum tells a sum of texts and of names that are constants here: those of columns.
+// constantSum reports whether e concatenates only literals and known constants, such as column lists.
 func constantSum(e ast.Expr) bool {
 	switch e := e.(type) {
 	case *ast.BinaryExpr:
