@@ -15,9 +15,9 @@ import (
 
 func TestMain(m *testing.M) { dbtest.Main(m) }
 
-// While commits hang, calls time out one after the other and take their connections with them. Others are to be had, and a listener that
-// gave its own up would be away for half a minute.
-func TestListenerIsNotNeededWhereConnectionsAreToBeHad(t *testing.T) {
+// While commits hang, calls time out and close their connections. The server still accepts new ones, so the listener
+// must keep its own. Releasing it would stop notifications for half a minute.
+func TestListenerKeepsItsConnectionWhileOthersAreAvailable(t *testing.T) {
 	t.Parallel()
 	cfg := dbtest.New(t).Pool.Config()
 	var full atomic.Bool
@@ -42,5 +42,5 @@ func TestListenerIsNotNeededWhereConnectionsAreToBeHad(t *testing.T) {
 	_, err = pool.Acquire(t.Context())
 	require.Error(t, err)
 	require.True(t, needed())
-	require.False(t, needed(), "nobody has tried since")
+	require.False(t, needed(), "no connection attempt since the previous call")
 }

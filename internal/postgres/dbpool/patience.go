@@ -12,10 +12,10 @@ import (
 // These timeouts distinguish an unreachable host from a busy server. Both are slow to accept a connection, but timing
 // out too early on a busy server makes it repeat work, which dominates its load when a fleet starts.
 const (
-	dialTimeout = 5 * time.Second  // until the host accepts a connection
-	firstWord   = 4 * time.Second  // until the server on it says its first word; twice as long after each time that it said none
-	lastWord    = 16 * time.Second // upper limit of the first-response timeout
-	letIn       = 30 * time.Second // until login completes
+	dialTimeout        = 5 * time.Second  // until the host accepts a connection
+	minResponseTimeout = 4 * time.Second  // until the server's first response; doubles after each consecutive timeout
+	maxResponseTimeout = 16 * time.Second // upper limit of the first-response timeout
+	loginTimeout       = 30 * time.Second // until login completes
 )
 
 // Patient sets connection timeouts unless the service has configured its own.
@@ -23,7 +23,7 @@ func Patient(cfg *pgx.ConnConfig) {
 	if cfg.ConnectTimeout != 0 {
 		return
 	}
-	cfg.ConnectTimeout = letIn
+	cfg.ConnectTimeout = loginTimeout
 	dial, silent := cfg.DialFunc, new(atomic.Int32)
 	cfg.DialFunc = func(ctx context.Context, network, address string) (net.Conn, error) {
 		ctx, cancel := context.WithTimeout(ctx, dialTimeout)
@@ -32,22 +32,22 @@ func Patient(cfg *pgx.ConnConfig) {
 		if err != nil {
 			return nil, err
 		}
-		patience := min(firstWord<<min(silent.Load(), 8), lastWord)
-		return &greeted{Conn: conn, silent: silent, hangUp: time.AfterFunc(patience, func() {
+		timeout := min(minResponseTimeout<<min(silent.Load(), 8), maxResponseTimeout)
+		return &watchedConn{Conn: conn, silent: silent, hangUp: time.AfterFunc(timeout, func() {
 			silent.Add(1)
 			_ = conn.Close()
 		})}, nil
 	}
 }
 
-// greeted is a connection that closes if the server never responds.
-type greeted struct {
+// watchedConn is a connection that closes if the server never responds.
+type watchedConn struct {
 	net.Conn
 	silent *atomic.Int32 // consecutive connections without a response
-	hangUp *time.Timer   // nil once something was said; reads come one after the other
+	hangUp *time.Timer   // nil after the first response; needs no lock, because reads are sequential
 }
 
-func (c *greeted) Read(b []byte) (n int, err error) {
+func (c *watchedConn) Read(b []byte) (n int, err error) {
 	n, err = c.Conn.Read(b)
 	if c.hangUp != nil && (n > 0 || err != nil) {
 		c.hangUp.Stop()

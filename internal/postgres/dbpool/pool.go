@@ -54,21 +54,21 @@ func Within(d time.Duration, do func()) {
 }
 
 // AwaitSchema waits until the database responds, and checks the schema. It returns errors that retrying cannot fix: a
-// *schema.Error, a statement mismatch (see store.IsMisfit), an unsupported pooler or a rejected login. away names the
-// event to log while the database is unavailable.
-func AwaitSchema(ctx context.Context, pool *pgxpool.Pool, s *store.Store, log *slog.Logger, away string) error {
+// *schema.Error, a statement mismatch (see store.IsMisfit), an unsupported pooler or a rejected login. It logs
+// retryEvent while the database is unavailable.
+func AwaitSchema(ctx context.Context, pool *pgxpool.Pool, s *store.Store, log *slog.Logger, retryEvent string) error {
 	limit := 15 * time.Second
 	for tries := 1; ; tries++ {
 		version, err := checkSchema(ctx, pool, s, limit)
 		switch {
 		case err == nil:
-			tell(ctx, pool, s.Schema(), log, version)
+			logWarnings(ctx, pool, s.Schema(), log, version)
 			return nil
 		case isFinal(err):
 			return err
 		}
 		wait := timing.Backoff(tries, rand.Float64())
-		log.Warn(away, "error", store.Describe(err), "retryInMs", wait.Milliseconds())
+		log.Warn(retryEvent, "error", store.Describe(err), "retryInMs", wait.Milliseconds())
 		if timing.Sleep(ctx, wait); ctx.Err() != nil {
 			return ctx.Err()
 		}
@@ -76,8 +76,8 @@ func AwaitSchema(ctx context.Context, pool *pgxpool.Pool, s *store.Store, log *s
 	}
 }
 
-// tell logs unusual properties of a compatible schema.
-func tell(ctx context.Context, pool *pgxpool.Pool, name string, log *slog.Logger, version int) {
+// logWarnings logs unusual properties of a compatible schema.
+func logWarnings(ctx context.Context, pool *pgxpool.Pool, name string, log *slog.Logger, version int) {
 	if version > schema.Version {
 		log.Warn("schema.ahead", "found", version, "known", schema.Version)
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-// What psql takes and the server does not know has to get as far as a query.
+// Parameters that psql accepts but the server does not know must not prevent a query.
 func TestParametersOfPsqlLeadToAConnection(t *testing.T) {
 	t.Parallel()
 	url := dbtest.NewDatabase(t)
@@ -50,16 +50,16 @@ func roleOf(t *testing.T, url string) string {
 	return cfg.ConnConfig.User
 }
 
-func ask(t *testing.T, cfg *pgxpool.Config, sql string) (answer string) {
+func ask(t *testing.T, cfg *pgxpool.Config, sql string) (result string) {
 	t.Helper()
 	conn, err := pgx.ConnectConfig(t.Context(), cfg.ConnConfig)
 	require.NoError(t, err)
 	defer func() { require.NoError(t, conn.Close(t.Context())) }()
-	require.NoError(t, conn.QueryRow(t.Context(), sql).Scan(&answer))
-	return answer
+	require.NoError(t, conn.QueryRow(t.Context(), sql).Scan(&result))
+	return result
 }
 
-// Each is what somebody pasted, and can mean only one thing.
+// Each is a common copy-and-paste mistake with only one possible meaning.
 func TestWhatSurroundsAPastedStringIsTakenOff(t *testing.T) {
 	t.Parallel()
 	const url = "postgres://u:canary@h:5433/shop?application_name=a"
@@ -78,7 +78,7 @@ func TestWhatSurroundsAPastedStringIsTakenOff(t *testing.T) {
 			[...]any{c.Host, c.Port, c.User, c.Password, c.Database, c.RuntimeParams["application_name"]}, "%q", text)
 		require.Len(t, c.RuntimeParams, 1, "%q", text)
 	}
-	cfg, err := dsn.Parse(`host=h password=canary\ `) // a blank that belongs to it
+	cfg, err := dsn.Parse(`host=h password=canary\ `) // the space is part of the value
 	require.NoError(t, err)
 	require.Equal(t, "canary ", cfg.ConnConfig.Password)
 }
@@ -131,7 +131,7 @@ func TestWhatCannotBeKeptIsRefusedByItsName(t *testing.T) {
 	}
 }
 
-func TestTextThatIsNoConnectionStringIsToldWhy(t *testing.T) {
+func TestInvalidConnectionStringIsExplained(t *testing.T) {
 	t.Parallel()
 	for text, words := range map[string]string{
 		"": "must not be blank", " \n": "must not be blank", `""`: "must not be blank", "\ufeff": "must not be blank",

@@ -11,7 +11,7 @@ import (
 	"github.com/notifyq/notifyq/internal/postgres/dsn"
 )
 
-// The socket is asked, since that is where these count.
+// The options are read from the socket, where they take effect.
 func TestKeepalivesReachTheSocket(t *testing.T) {
 	t.Parallel()
 	listener, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")

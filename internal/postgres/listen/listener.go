@@ -45,7 +45,7 @@ type Times struct {
 	Needed   time.Duration // interval between calls to Config.Needed. Default 5 s
 	Check    time.Duration // interval between pings. Default 30 s
 	Retry    time.Duration // maximum reconnect backoff. Default 30 s
-	Deaf     time.Duration // wait after a failed self-test. Default 10 min
+	Retest   time.Duration // wait after a failed self-test. Default 10 min
 }
 
 func (t Times) withDefaults() Times {
@@ -54,7 +54,7 @@ func (t Times) withDefaults() Times {
 	t.Needed = cmp.Or(t.Needed, 5*time.Second)
 	t.Check = cmp.Or(t.Check, 30*time.Second)
 	t.Retry = cmp.Or(t.Retry, 30*time.Second)
-	t.Deaf = cmp.Or(t.Deaf, 10*time.Minute)
+	t.Retest = cmp.Or(t.Retest, 10*time.Minute)
 	return t
 }
 
@@ -63,19 +63,19 @@ type Listener struct {
 	cfg       Config
 	wake      map[string]*Throttle
 	listening atomic.Bool
-	trouble   trouble // the last problem logged
+	problem   problem // the last problem logged
 }
 
-type trouble uint8
+type problem uint8
 
 const (
-	none trouble = iota
+	none problem = iota
 	lost
-	deaf
+	selfTestFailed
 )
 
-// errDeaf means that the self-test failed.
-var errDeaf = errors.New("the LISTEN connection receives no notifications")
+// errSelfTest means that the self-test failed.
+var errSelfTest = errors.New("the LISTEN connection receives no notifications")
 
 // errNeeded means that the loops need the connection. They take precedence, because listening only reduces latency.
 var errNeeded = errors.New("the server has no free connections, so the listener released its own")
@@ -113,39 +113,39 @@ func (l *Listener) Run(ctx context.Context) {
 		failures++
 		wait := timing.BackoffTo(l.cfg.Times.Retry, failures, l.cfg.Random())
 		switch {
-		case errors.Is(err, errDeaf):
-			wait = timing.Jitter(l.cfg.Times.Deaf, l.cfg.Random())
+		case errors.Is(err, errSelfTest):
+			wait = timing.Jitter(l.cfg.Times.Retest, l.cfg.Random())
 		case errors.Is(err, errNeeded):
 			wait = timing.Jitter(l.cfg.Times.Retry, l.cfg.Random()) // let the loops connect first
 		}
-		l.tell(err, wait)
+		l.logFailure(err, wait)
 		timing.Sleep(ctx, wait)
 	}
 }
 
-// tell logs why listening failed, once per problem.
-func (l *Listener) tell(err error, wait time.Duration) {
+// logFailure logs why listening failed, once per problem.
+func (l *Listener) logFailure(err error, wait time.Duration) {
 	switch {
-	case !errors.Is(err, errDeaf):
-		if l.trouble == none {
-			l.trouble = lost
+	case !errors.Is(err, errSelfTest):
+		if l.problem == none {
+			l.problem = lost
 			why := store.Describe(err)
 			if errors.Is(err, errNeeded) {
 				why = errNeeded.Error()
 			}
 			l.cfg.Logger.Warn("listener.lost", "error", why, "retryInMs", wait.Milliseconds())
 		}
-	case l.trouble != deaf:
-		l.trouble = deaf
+	case l.problem != selfTestFailed:
+		l.problem = selfTestFailed
 		l.cfg.Logger.Warn("listener.deaf", "meanwhile", "only polling is used", "retryInMs", wait.Milliseconds())
 	}
 }
 
-// heard records that notifications are arriving.
-func (l *Listener) heard() {
+// markListening records that notifications are arriving.
+func (l *Listener) markListening() {
 	l.listening.Store(true)
-	if l.trouble != none {
-		l.trouble = none
+	if l.problem != none {
+		l.problem = none
 		l.cfg.Logger.Info("listener.back")
 	}
 }

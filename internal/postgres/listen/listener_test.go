@@ -22,14 +22,14 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-// ear is a listener under test, with what it logs and whom it wakes.
-type ear struct {
+// fixture is a listener under test, with its log events and wake-ups.
+type fixture struct {
 	*dbtest.DB
 	t     *testing.T
 	cfg   listen.Config
 	l     *listen.Listener
 	store *store.Store
-	jobs  chan bool // a wake each
+	jobs  chan bool // one value per wake-up
 	wakes atomic.Int64
 	stop  func()
 
@@ -37,9 +37,9 @@ type ear struct {
 	events []string
 }
 
-func newEar(t *testing.T) *ear {
+func newFixture(t *testing.T) *fixture {
 	t.Helper()
-	e := &ear{DB: dbtest.New(t), t: t, jobs: make(chan bool, 100_000)}
+	e := &fixture{DB: dbtest.New(t), t: t, jobs: make(chan bool, 100_000)}
 	e.store = store.New(e.Schema, store.Guards{})
 	e.cfg = listen.Config{
 		Store: e.store, Logger: slog.New(e), Connect: e.connect,
@@ -51,12 +51,12 @@ func newEar(t *testing.T) *ear {
 	return e
 }
 
-func (e *ear) connect(ctx context.Context) (*pgx.Conn, error) {
+func (e *fixture) connect(ctx context.Context) (*pgx.Conn, error) {
 	return pgx.ConnectConfig(ctx, e.Pool.Config().ConnConfig)
 }
 
 // start listens until the test is over, or stop is called.
-func (e *ear) start() {
+func (e *fixture) start() {
 	e.t.Helper()
 	ctx, cancel := context.WithCancel(context.WithoutCancel(e.t.Context()))
 	done := make(chan bool)
@@ -66,34 +66,34 @@ func (e *ear) start() {
 	e.t.Cleanup(e.stop)
 }
 
-// listens starts and waits until it hears, and for the wake that goes with it.
-func (e *ear) listens() {
+// listens starts the listener, and waits for its self-test and its first wake-up.
+func (e *fixture) listens() {
 	e.t.Helper()
 	e.start()
 	e.awaitListening(true)
-	await(e.t, e.jobs, "it wakes nobody at its start")
+	await(e.t, e.jobs, "no wake-up at startup")
 }
 
-func (e *ear) awaitListening(want bool) {
+func (e *fixture) awaitListening(want bool) {
 	e.t.Helper()
 	require.Eventually(e.t, func() bool { return e.l.Listening() == want }, patience, time.Millisecond)
 }
 
-// tell sends a kind of work of the own schema.
-func (e *ear) tell(kind string) {
+// notify announces a kind of work in the fixture's schema.
+func (e *fixture) notify(kind string) {
 	e.t.Helper()
 	require.NoError(e.t, e.store.Notify(e.t.Context(), e.Pool, kind))
 }
 
-// shout sends any payload.
-func (e *ear) shout(payload string) {
+// notifyRaw sends an arbitrary payload.
+func (e *fixture) notifyRaw(payload string) {
 	e.t.Helper()
 	_, err := e.Pool.Exec(e.t.Context(), `select pg_notify('notifyq', $1)`, payload)
 	require.NoError(e.t, err)
 }
 
-// backends are the connections that have listened last.
-func (e *ear) backends(ctx context.Context) (pids []uint32) {
+// backends returns the PIDs of the listener's connections.
+func (e *fixture) backends(ctx context.Context) (pids []uint32) {
 	rows, err := e.Pool.Query(ctx, `select pid from pg_stat_activity where application_name = $1`, e.name())
 	require.NoError(e.t, err)
 	pids, err = pgx.CollectRows(rows, pgx.RowTo[uint32])
@@ -101,31 +101,31 @@ func (e *ear) backends(ctx context.Context) (pids []uint32) {
 	return pids
 }
 
-// name tells the connections of this listener from all others.
-func (e *ear) name() string { return "ear-" + e.Schema }
+// name is the application_name that identifies this listener's connections.
+func (e *fixture) name() string { return "ear-" + e.Schema }
 
-func (e *ear) named() *pgx.ConnConfig {
+func (e *fixture) named() *pgx.ConnConfig {
 	cfg := e.Pool.Config().ConnConfig
 	cfg.RuntimeParams["application_name"] = e.name()
 	return cfg
 }
 
-func (e *ear) count(event string) int {
+func (e *fixture) count(event string) int {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return len(slices.DeleteFunc(slices.Clone(e.events), func(s string) bool { return !strings.HasPrefix(s, event+" ") }))
 }
 
-func (e *ear) awaitLog(event string) {
+func (e *fixture) awaitLog(event string) {
 	e.t.Helper()
 	require.Eventually(e.t, func() bool { return e.count(event) > 0 }, patience, time.Millisecond, event)
 }
 
-func (e *ear) Enabled(context.Context, slog.Level) bool { return true }
-func (e *ear) WithAttrs([]slog.Attr) slog.Handler       { return e }
-func (e *ear) WithGroup(string) slog.Handler            { return e }
+func (e *fixture) Enabled(context.Context, slog.Level) bool { return true }
+func (e *fixture) WithAttrs([]slog.Attr) slog.Handler       { return e }
+func (e *fixture) WithGroup(string) slog.Handler            { return e }
 
-func (e *ear) Handle(_ context.Context, r slog.Record) error {
+func (e *fixture) Handle(_ context.Context, r slog.Record) error {
 	line := r.Message + " "
 	r.Attrs(func(a slog.Attr) bool { line += a.String() + " "; return true })
 	e.mu.Lock()
@@ -136,7 +136,7 @@ func (e *ear) Handle(_ context.Context, r slog.Record) error {
 
 func TestListenerWakesForItsOwnSchemaAndKindsOnly(t *testing.T) {
 	t.Parallel()
-	e := newEar(t)
+	e := newFixture(t)
 	e.listens()
 	before := e.wakes.Load()
 	for _, payload := range []string{
@@ -144,17 +144,17 @@ func TestListenerWakesForItsOwnSchemaAndKindsOnly(t *testing.T) {
 		e.Schema + " events", e.Schema + "2 jobs", "x" + e.Schema + " jobs", e.Schema + " test " + strings.Repeat("A", 26),
 		strings.Repeat("\u00e9", 3999), e.Schema + " " + strings.Repeat("j", 7900), "\x01\x02 jobs", "notifyq jobs",
 	} {
-		e.shout(payload)
+		e.notifyRaw(payload)
 	}
-	e.shout(e.Schema + " events") // what follows has been passed by
-	e.tell(store.KindJobs)
-	await(t, e.jobs, "it does not hear")
+	e.notifyRaw(e.Schema + " events") // handled before the next notification
+	e.notify(store.KindJobs)
+	await(t, e.jobs, "no notification")
 	e.stop()
 	require.Equal(t, before+1, e.wakes.Load())
 	require.Empty(t, e.events)
 }
 
-// The schema's name can fill an identifier, and be the beginning of another.
+// A schema name can fill an identifier, or be a prefix of another.
 func TestPayloadsOfSchemasAreApart(t *testing.T) {
 	t.Parallel()
 	long := store.New(strings.Repeat("s", 63), store.Guards{})
@@ -165,15 +165,15 @@ func TestPayloadsOfSchemasAreApart(t *testing.T) {
 	require.False(t, ours)
 }
 
-func TestStormWakesAtAPaceAndOnceMoreAfterItsEnd(t *testing.T) {
+func TestNotificationStormIsThrottledAndEndsWithAWakeUp(t *testing.T) {
 	t.Parallel()
-	e := newEar(t)
-	var told atomic.Int64 // what was sent before a wake began
+	e := newFixture(t)
+	var sent atomic.Int64 // 1 once the storm has been sent
 	last := make(chan bool, 100_000)
 	e.cfg.Wake[store.KindJobs] = func() {
 		e.wakes.Add(1)
 		e.jobs <- true
-		if told.Load() == 1 {
+		if sent.Load() == 1 {
 			last <- true
 		}
 	}
@@ -182,16 +182,16 @@ func TestStormWakesAtAPaceAndOnceMoreAfterItsEnd(t *testing.T) {
 	_, err := e.Pool.Exec(t.Context(), fmt.Sprintf(
 		`do $$ begin for i in 1..10000 loop perform pg_notify('notifyq', '%s jobs'); commit; end loop; end $$`, e.Schema))
 	require.NoError(t, err)
-	told.Store(1)
-	e.tell(store.KindJobs)
-	await(t, last, "what came last wakes nobody")
+	sent.Store(1)
+	e.notify(store.KindJobs)
+	await(t, last, "no wake-up for the last notification")
 	e.stop()
 	require.LessOrEqual(t, e.wakes.Load(), int64(time.Since(began)/(10*time.Millisecond))+3)
 }
 
-func TestLostListenerIsMadeAnewAndWakesForWhatItMissed(t *testing.T) {
+func TestListenerReconnectsAndWakesForMissedWork(t *testing.T) {
 	t.Parallel()
-	e := newEar(t)
+	e := newFixture(t)
 	e.cfg.Connect = func(ctx context.Context) (*pgx.Conn, error) { return pgx.ConnectConfig(ctx, e.named()) }
 	e.listens()
 	for range 3 {
@@ -199,18 +199,18 @@ func TestLostListenerIsMadeAnewAndWakesForWhatItMissed(t *testing.T) {
 		require.Len(t, pids, 1)
 		_, err := e.Pool.Exec(t.Context(), `select pg_terminate_backend($1::int)`, pids[0])
 		require.NoError(t, err)
-		await(t, e.jobs, "it wakes nobody at its return")
+		await(t, e.jobs, "no wake-up after reconnecting")
 		require.Eventually(t, func() bool { return e.count("listener.back") == e.count("listener.lost") && e.l.Listening() }, patience, time.Millisecond)
-		e.tell(store.KindJobs)
-		await(t, e.jobs, "it does not hear any more")
+		e.notify(store.KindJobs)
+		await(t, e.jobs, "no notification after reconnecting")
 	}
 	require.Equal(t, 3, e.count("listener.lost"))
 	require.Equal(t, 3, e.count("listener.back"))
 }
 
-func TestListenerThatCannotConnectSaysSoOnceAndGoesOn(t *testing.T) {
+func TestListenerLogsConnectFailureOnceAndRetries(t *testing.T) {
 	t.Parallel()
-	e := newEar(t)
+	e := newFixture(t)
 	var tries atomic.Int64
 	e.cfg.Times.Retry = 10 * time.Millisecond
 	e.cfg.Connect = func(ctx context.Context) (*pgx.Conn, error) {
@@ -225,9 +225,9 @@ func TestListenerThatCannotConnectSaysSoOnceAndGoesOn(t *testing.T) {
 	require.NotContains(t, fmt.Sprint(e.events), "canary")
 }
 
-func TestSelfTestThatCannotBeSentIsNotTakenForDeafness(t *testing.T) {
+func TestSelfTestSendErrorCountsAsLostConnection(t *testing.T) {
 	t.Parallel()
-	e := newEar(t)
+	e := newFixture(t)
 	send := e.cfg.Send
 	var tries atomic.Int64
 	e.cfg.Send = func(ctx context.Context, kind string) error {
@@ -241,9 +241,9 @@ func TestSelfTestThatCannotBeSentIsNotTakenForDeafness(t *testing.T) {
 	require.Zero(t, e.count("listener.deaf"))
 }
 
-func TestConnectionThatDiesDuringTheSelfTestIsNotTakenForDeafness(t *testing.T) {
+func TestDeadConnectionDuringSelfTestCountsAsLost(t *testing.T) {
 	t.Parallel()
-	e := newEar(t)
+	e := newFixture(t)
 	e.cfg.Times.Patience = time.Millisecond
 	e.cfg.Send = func(context.Context, string) error { return nil } // the notification is lost
 	e.cfg.Ping = func(context.Context, *pgx.Conn) error { return context.DeadlineExceeded }
@@ -252,7 +252,7 @@ func TestConnectionThatDiesDuringTheSelfTestIsNotTakenForDeafness(t *testing.T) 
 	require.Zero(t, e.count("listener.deaf"))
 }
 
-// muteConn lets nothing through to the server once it is muted, as a network that swallows packets.
+// muteConn discards writes once it is muted, like a network that drops packets.
 type muteConn struct {
 	net.Conn
 	muted  *atomic.Bool
@@ -269,8 +269,8 @@ func (c muteConn) Write(p []byte) (int, error) {
 
 func TestConnectionThatDiedWithoutASignIsNoticed(t *testing.T) {
 	t.Parallel()
-	e := newEar(t)
-	e.cfg.Times.Check, e.cfg.Times.Patience, e.cfg.Times.Deaf = 20*time.Millisecond, time.Second, time.Millisecond
+	e := newFixture(t)
+	e.cfg.Times.Check, e.cfg.Times.Patience, e.cfg.Times.Retest = 20*time.Millisecond, time.Second, time.Millisecond
 	var muted atomic.Bool
 	var writes atomic.Int64
 	e.cfg.Connect = func(ctx context.Context) (*pgx.Conn, error) {
@@ -292,22 +292,22 @@ func TestConnectionThatDiedWithoutASignIsNoticed(t *testing.T) {
 	muted.Store(true)
 	e.awaitLog("listener.lost")
 	e.awaitLog("listener.back")
-	await(t, e.jobs, "it wakes nobody at its return")
-	e.tell(store.KindJobs)
-	await(t, e.jobs, "it does not hear any more")
+	await(t, e.jobs, "no wake-up after reconnecting")
+	e.notify(store.KindJobs)
+	await(t, e.jobs, "no notification after reconnecting")
 }
 
-// A LISTEN in another database is one that nobody can reach, as one behind a pooler in transaction mode.
-func TestDeafListenerHangsUpAndSaysSoOnce(t *testing.T) {
+// A LISTEN in another database receives nothing, like one behind a pooler in transaction mode.
+func TestFailedSelfTestClosesConnectionAndLogsOnce(t *testing.T) {
 	t.Parallel()
-	e := newEar(t)
+	e := newFixture(t)
 	elsewhere, err := pgx.ParseConfig(dbtest.NewDatabase(t))
 	require.NoError(t, err)
 	elsewhere.RuntimeParams["application_name"] = e.name()
 	var last *pgx.Conn
 	var fixed atomic.Bool
 	again := make(chan bool, 1000)
-	e.cfg.Times.Patience, e.cfg.Times.Deaf = 100*time.Millisecond, 50*time.Millisecond
+	e.cfg.Times.Patience, e.cfg.Times.Retest = 100*time.Millisecond, 50*time.Millisecond
 	e.cfg.Ping = func(ctx context.Context, conn *pgx.Conn) error { return conn.Ping(context.WithoutCancel(ctx)) } // may exceed Patience
 	e.cfg.Connect = func(ctx context.Context) (*pgx.Conn, error) {
 		again <- true
@@ -334,9 +334,9 @@ func TestDeafListenerHangsUpAndSaysSoOnce(t *testing.T) {
 	require.Zero(t, e.count("listener.lost"))
 }
 
-func TestWorkToldDuringTheSelfTestIsHeard(t *testing.T) {
+func TestNotificationDuringSelfTestIsReceived(t *testing.T) {
 	t.Parallel()
-	e := newEar(t)
+	e := newFixture(t)
 	testing := make(chan bool)
 	e.cfg.Send = func(ctx context.Context, _ string) error {
 		close(testing)
@@ -345,9 +345,9 @@ func TestWorkToldDuringTheSelfTestIsHeard(t *testing.T) {
 	}
 	e.start()
 	await(t, testing, "there is no self-test")
-	await(t, e.jobs, "it wakes nobody at its start")
-	e.tell(store.KindJobs)
-	await(t, e.jobs, "it does not hear yet")
+	await(t, e.jobs, "no wake-up at startup")
+	e.notify(store.KindJobs)
+	await(t, e.jobs, "no notification during the self-test")
 	require.False(t, e.l.Listening())
 }
 
@@ -356,29 +356,29 @@ func TestListenerStopsInEveryState(t *testing.T) {
 	until := func(c chan bool) func(ctx context.Context) error {
 		return func(ctx context.Context) error { close(c); <-ctx.Done(); return ctx.Err() }
 	}
-	for name, change := range map[string]func(e *ear, reached chan bool){
-		"connecting": func(e *ear, reached chan bool) {
+	for name, change := range map[string]func(e *fixture, reached chan bool){
+		"connecting": func(e *fixture, reached chan bool) {
 			e.cfg.Connect = func(ctx context.Context) (*pgx.Conn, error) { return nil, until(reached)(ctx) }
 		},
-		"sending the self-test": func(e *ear, reached chan bool) {
+		"sending the self-test": func(e *fixture, reached chan bool) {
 			e.cfg.Send = func(ctx context.Context, _ string) error { return until(reached)(ctx) }
 		},
-		"waiting for the self-test": func(e *ear, reached chan bool) {
+		"waiting for the self-test": func(e *fixture, reached chan bool) {
 			e.cfg.Send = func(context.Context, string) error { close(reached); return nil }
 		},
-		"listening": func(e *ear, reached chan bool) {
+		"listening": func(e *fixture, reached chan bool) {
 			send := e.cfg.Send
 			e.cfg.Send = func(ctx context.Context, kind string) error { close(reached); return send(ctx, kind) }
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			e := newEar(t)
+			e := newFixture(t)
 			reached := make(chan bool)
 			e.cfg.Times = listen.Times{Connect: time.Hour, Patience: time.Hour, Needed: time.Hour, Check: time.Hour} // no timeout can end Run
 			change(e, reached)
 			e.start()
-			await(t, reached, "it does not come to that")
+			await(t, reached, "the state was not reached")
 			e.stop()
 			require.False(t, e.l.Listening())
 			require.Empty(t, e.events, "shutdown is not logged as a lost connection")

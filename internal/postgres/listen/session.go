@@ -29,12 +29,12 @@ func (l *Listener) session(ctx context.Context) error {
 		wake.Trigger() // earlier notifications were missed
 	}
 	switch err := l.selfTest(ctx, conn); {
-	case errors.Is(err, errDeaf): // a dead connection is silent too, but must be replaced promptly
+	case errors.Is(err, errSelfTest): // a dead connection is silent too, but must be replaced promptly
 		return cmp.Or(l.ping(ctx, conn), err)
 	case err != nil:
 		return err
 	}
-	l.heard() // a direct session, not a pooled one
+	l.markListening() // a direct session, not a pooled one
 	setup, cancel := context.WithTimeout(ctx, l.cfg.Times.Connect)
 	defer cancel()
 	if l.cfg.Settled != nil {
@@ -111,10 +111,10 @@ func (l *Listener) selfTest(ctx context.Context, conn *pgx.Conn) error {
 			return
 		}
 		timing.Sleep(ctx, l.cfg.Times.Patience)
-		end(errDeaf)
+		end(errSelfTest)
 	})
 	for {
-		kind, err := l.hear(ctx, conn)
+		kind, err := l.receive(ctx, conn)
 		switch {
 		case kind == test:
 			return nil
@@ -131,7 +131,7 @@ func (l *Listener) next(ctx context.Context, conn *pgx.Conn) error {
 	interval, cancel := context.WithTimeout(ctx, l.cfg.Times.Check)
 	defer cancel()
 	for {
-		_, err := l.hear(interval, conn)
+		_, err := l.receive(interval, conn)
 		switch {
 		case err == nil:
 		case ctx.Err() != nil, conn.IsClosed(), !pgconn.Timeout(err):
@@ -151,13 +151,13 @@ func (l *Listener) ping(ctx context.Context, conn *pgx.Conn) error {
 	return conn.Ping(ctx)
 }
 
-// hear waits for one notification and wakes the matching loop.
-func (l *Listener) hear(ctx context.Context, conn *pgx.Conn) (kind string, err error) {
-	told, err := conn.WaitForNotification(ctx)
+// receive waits for one notification and wakes the matching loop.
+func (l *Listener) receive(ctx context.Context, conn *pgx.Conn) (kind string, err error) {
+	notification, err := conn.WaitForNotification(ctx)
 	if err != nil {
 		return "", err
 	}
-	kind, ours := l.cfg.Store.NotifiedKind(told.Payload)
+	kind, ours := l.cfg.Store.NotifiedKind(notification.Payload)
 	if !ours {
 		return "", nil
 	}

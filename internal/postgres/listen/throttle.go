@@ -39,11 +39,11 @@ type notifier struct {
 
 // NewNotifier returns a Throttle that notifies other processes of one kind of work.
 func NewNotifier(kind string, log *slog.Logger, send func(ctx context.Context, kind string) error) *Throttle {
-	return NewThrottle((&notifier{kind: kind, log: log, send: send}).tell)
+	return NewThrottle((&notifier{kind: kind, log: log, send: send}).notify)
 }
 
-// tell sends one notification on behalf of many callers, so it uses none of their contexts.
-func (n *notifier) tell() {
+// notify sends one notification on behalf of many callers, so it uses none of their contexts.
+func (n *notifier) notify() {
 	ctx, cancel := context.WithTimeout(context.Background(), sendTimeout)
 	defer cancel()
 	if err := n.send(ctx, n.kind); err != nil {

@@ -15,7 +15,7 @@ import (
 	"github.com/notifyq/notifyq/internal/postgres/listen"
 )
 
-// patience bounds every wait for something that has to happen. No test measures it.
+// patience bounds every wait for an expected event. No test measures it.
 const patience = 2 * time.Minute
 
 func await[T any](t *testing.T, c <-chan T, what string) T {
@@ -29,7 +29,7 @@ func await[T any](t *testing.T, c <-chan T, what string) T {
 	}
 }
 
-// What is asked for while it is being done may not have been seen by that: it is done once more, and only once.
+// A run may miss work that arrives while it is running, so any number of triggers cause exactly one more run.
 func TestThrottleRunsOnceMoreForWhatCameMeanwhile(t *testing.T) {
 	t.Parallel()
 	began, goOn := make(chan bool), make(chan bool)
@@ -40,12 +40,12 @@ func TestThrottleRunsOnceMoreForWhatCameMeanwhile(t *testing.T) {
 		p.Trigger()
 	}
 	goOn <- true
-	await(t, began, "what was asked for meanwhile is not done")
+	await(t, began, "no second run after triggers during the first")
 	goOn <- true
-	p.Wait() // or it would be waiting for somebody to see a third begin
+	p.Wait() // a third run would block here
 
 	p.Trigger()
-	await(t, began, "it has stopped for good")
+	await(t, began, "no run after an idle period")
 	goOn <- true
 	p.Wait()
 }

@@ -46,13 +46,13 @@ type Reads struct {
 	log              *slog.Logger
 	maxBehind        time.Duration
 
-	mu       sync.Mutex
-	bound    bound
-	lookedAt time.Time
-	looking  chan struct{} // closed when the running check ends
-	away     bool          // the standby: reads go to the primary until a look finds it again
-	answered int           // reads, by the standby
-	told     bool          // that it is away
+	mu          sync.Mutex
+	bound       bound
+	lookedAt    time.Time
+	looking     chan struct{} // closed when the running check ends
+	unavailable bool          // reads go to the primary until a check of the standby succeeds
+	served      int           // reads served by the standby
+	logged      bool          // the standby's outage was logged
 }
 
 // New returns a Reads without querying either server. If standby is nil, all reads use the primary.
@@ -70,8 +70,8 @@ func (r *Reads) Do(ctx context.Context, limit time.Duration, ask func(ctx contex
 		return err
 	}
 	r.look(ctx)
-	standby, away := r.server()
-	if away {
+	standby, unavailable := r.server()
+	if unavailable {
 		_, err := ask(ctx, primary)
 		if err == nil || ctx.Err() != nil {
 			return err
@@ -98,44 +98,44 @@ func (r *Reads) try(
 	if complete, err = ask(within, standby); store.MayRepeat(err) {
 		complete, err = ask(within, standby)
 	}
-	if ctx.Err() == nil && !innocent(err) {
-		r.heard(err)
+	if ctx.Err() == nil && !isBenign(err) {
+		r.recordRead(err)
 	}
 	return complete, err
 }
 
-// innocent reports whether err does not indicate an unhealthy standby: a conflict, a query error, or a slow read, which
+// isBenign reports whether err does not indicate an unhealthy standby: a conflict, a query error, or a slow read, which
 // is left to the next check.
-func innocent(err error) bool {
+func isBenign(err error) bool {
 	return store.MayRepeat(err) || store.IsDataError(err) || store.TookTooLong(err) || errors.Is(err, context.DeadlineExceeded)
 }
 
-func (r *Reads) server() (standby Server, away bool) {
+func (r *Reads) server() (standby Server, unavailable bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return Server{Pool: r.standby, Standby: true, AsOf: r.bound.asOf}, r.away
+	return Server{Pool: r.standby, Standby: true, AsOf: r.bound.asOf}, r.unavailable
 }
 
-// heard records the result of a read.
-func (r *Reads) heard(err error) {
+// recordRead records the result of a read.
+func (r *Reads) recordRead(err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if err != nil {
-		r.leave(reasonOf(err))
+		r.markUnavailable(reasonOf(err))
 		return
 	}
-	r.answered++
-	if r.told {
-		r.told = false
+	r.served++
+	if r.logged {
+		r.logged = false
 		r.log.Info("reads.replica_back")
 	}
 }
 
-// leave redirects reads to the primary. The caller must hold the lock.
-func (r *Reads) leave(reason string) {
-	r.away = true
-	if !r.told {
-		r.told = true
+// markUnavailable redirects reads to the primary. The caller must hold the lock.
+func (r *Reads) markUnavailable(reason string) {
+	r.unavailable = true
+	if !r.logged {
+		r.logged = true
 		r.log.Warn("reads.replica_away", "reason", reason)
 	}
 }
@@ -167,7 +167,7 @@ func (r *Reads) run(ctx context.Context, done chan struct{}) {
 	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
 	defer cancel()
 	r.mu.Lock()
-	answered := r.answered
+	served := r.served
 	r.mu.Unlock()
 	err := r.compare(ctx)
 	r.mu.Lock()
@@ -175,9 +175,9 @@ func (r *Reads) run(ctx context.Context, done chan struct{}) {
 	r.looking, r.lookedAt = nil, time.Now()
 	switch {
 	case err == nil:
-		r.away = false
-	case unfit(err) || r.answered == answered: // otherwise the standby is only busy
-		r.leave(reasonOf(err))
+		r.unavailable = false
+	case unfit(err) || r.served == served: // otherwise the standby is only busy
+		r.markUnavailable(reasonOf(err))
 	}
 }
 

@@ -42,7 +42,7 @@ func TestBoundIsTheLatestMomentThatWasReplayed(t *testing.T) {
 	require.Equal(t, at(9999), b.asOf)
 }
 
-// What a standby replays may be in the way of a read, which is cancelled then.
+// WAL replay on a standby cancels conflicting reads.
 func TestRecoveryConflictIsRetriedOnceThenFallsBackToPrimary(t *testing.T) {
 	t.Parallel()
 	server := dbtest.NewServer(t, "max_standby_streaming_delay", "0")
@@ -79,7 +79,7 @@ func TestRecoveryConflictIsRetriedOnceThenFallsBackToPrimary(t *testing.T) {
 	}
 }
 
-// Its replication may be broken, which nobody would see from its answers.
+// The standby's replication may be broken, which its query results would not show.
 func TestLaggingStandbyIsSkippedWhilePrimaryIsUp(t *testing.T) {
 	t.Parallel()
 	server := dbtest.NewServer(t)
@@ -99,10 +99,10 @@ func TestLaggingStandbyIsSkippedWhilePrimaryIsUp(t *testing.T) {
 	require.NoError(t, r.compare(t.Context()))
 	replica.Lag(t)
 	server.Stop(t)
-	require.NoError(t, r.compare(t.Context()), "there is no other")
+	require.NoError(t, r.compare(t.Context()), "a lagging standby is used while the primary is down")
 }
 
-// Under load there is always a read that was answered meanwhile.
+// Under load, some read always succeeds during the check.
 func TestNonStandbyIsSkippedUnderLoad(t *testing.T) {
 	t.Parallel()
 	primary := dbtest.New(t).Pool
@@ -113,18 +113,18 @@ func TestNonStandbyIsSkippedUnderLoad(t *testing.T) {
 		r.run(t.Context(), make(chan struct{}))
 	}()
 	for done := false; !done; {
-		r.heard(nil)
+		r.recordRead(nil)
 		select {
 		case <-looked:
 			done = true
 		default:
 		}
 	}
-	_, away := r.server()
-	require.True(t, away)
+	_, unavailable := r.server()
+	require.True(t, unavailable)
 }
 
-// A hung server must not cost each read its limit, and a read that takes long is no server that hangs.
+// A hung server must not cost each read its timeout, but one slow read does not show that the server is hung.
 func TestSlowReadFallsBackToPrimaryAndKeepsTheStandby(t *testing.T) {
 	t.Parallel()
 	server := dbtest.NewServer(t)
@@ -145,6 +145,6 @@ func TestSlowReadFallsBackToPrimaryAndKeepsTheStandby(t *testing.T) {
 	})
 	require.NoError(t, err)
 	require.Equal(t, []bool{true, false}, asked)
-	_, away := r.server()
-	require.False(t, away)
+	_, unavailable := r.server()
+	require.False(t, unavailable)
 }
