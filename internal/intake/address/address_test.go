@@ -22,7 +22,7 @@ func TestRecipientsLoseWhatCameAlong(t *testing.T) {
 		{email, "ann@example.com\u200e", "ann@example.com"},
 		{email, "ann@\u0646\u0627\u0645\u0647\u200c\u0627\u06cc.example", "ann@\u0646\u0627\u0645\u0647\u200c\u0627\u06cc.example"},
 		{email, " Ann Lee <ann\u200b@example.com > ", "Ann Lee <ann@example.com>"},
-		// What only the provider can tell.
+		// Only the provider can validate these.
 		{email, "customer-17", "customer-17"},
 		{email, " r+1 &% ", "r+1 &%"},
 		{email, `"ann lee"@example.com`, `"ann lee"@example.com`},
@@ -85,7 +85,7 @@ func TestANumberIsDialledInSeveralWays(t *testing.T) {
 	}
 }
 
-// Without the mark it would be another address than the one that was seen.
+// Removing the mark would give a different address from the one that the user saw.
 func TestATextThatIsTurnedRoundIsNotTakenForAnAddress(t *testing.T) {
 	t.Parallel()
 	for _, channel := range []string{email, sms, "PUSH"} {
@@ -94,13 +94,13 @@ func TestATextThatIsTurnedRoundIsNotTakenForAnAddress(t *testing.T) {
 	}
 }
 
-func TestTheUsualRecipientCostsNoMemory(t *testing.T) { // not in parallel: it counts what all do
+func TestTheUsualRecipientCostsNoMemory(t *testing.T) { // not parallel: the count covers all goroutines
 	for channel, recipient := range map[string]string{email: "ann.lee@example.com", sms: "+4930123456", "PUSH": "fcm:Ab_1-c"} {
 		require.Zero(t, testing.AllocsPerRun(100, func() { Clean(channel, recipient) }), channel)
 	}
 }
 
-// FuzzClean: only characters that are known to be dropped are gone, in their order, and what is clean stays as it is.
+// FuzzClean checks that Clean removes only the documented characters, keeps the order and is idempotent.
 func FuzzClean(f *testing.F) {
 	for _, seed := range []string{"ann @example.com", "\ufeff+49 (0)30-1", "A <a\u00ad@b >", "\u202d(+1) ( 0 )2\u202c", "@", "\xff ", "<", "0)(0(0)"} {
 		for _, channel := range []string{email, sms, "PUSH"} {

@@ -25,7 +25,7 @@ func (b *batch) updateJobs(ctx context.Context) error {
 		case rank(state) > rank(r.job.State):
 			r.job.State, r.job.StateAt = state, r.At
 			changed[r.JobID] = *r.job
-		case r.Kind != bounced || r.job.Erased: // the report is outdated or repeated, but a hard bounce is always news
+		case r.Kind != bounced || r.job.Erased: // the report is outdated or repeated, but a hard bounce always gets an event
 			continue
 		}
 		events = append(events, r.event(state))

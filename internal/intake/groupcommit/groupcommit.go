@@ -32,7 +32,7 @@ type Call[Q, A any] struct {
 	Err    error
 
 	done  chan struct{}
-	gone  bool   // its caller has not waited; under the lock
+	gone  bool   // its caller has stopped waiting; guarded by the lock
 	leave func() // detaches the caller from its batch; nil until batched; guarded by the lock
 }
 
@@ -54,9 +54,9 @@ type Group[Q, A any] struct {
 
 // Do returns the result, or the context's error as soon as ctx ends. A batch is cancelled when all its callers have
 // returned.
-func (g *Group[Q, A]) Do(ctx context.Context, ask Q) (answer A, err error) {
+func (g *Group[Q, A]) Do(ctx context.Context, ask Q) (result A, err error) {
 	if err := ctx.Err(); err != nil {
-		return answer, err
+		return result, err
 	}
 	call := &Call[Q, A]{Ask: ask, done: make(chan struct{})}
 	g.mu.Lock()
@@ -77,7 +77,7 @@ func (g *Group[Q, A]) Do(ctx context.Context, ask Q) (answer A, err error) {
 	if leave != nil {
 		leave()
 	}
-	return answer, ctx.Err()
+	return result, ctx.Err()
 }
 
 // runAll runs a batch and then further batches, until take returns none.
@@ -100,17 +100,17 @@ func (g *Group[Q, A]) runAll(ctx context.Context, calls []*Call[Q, A]) {
 // gather yields briefly so that the previous batch's callers can join the next batch.
 func (g *Group[Q, A]) gather() {
 	const (
-		looks = 100                    // in vain, before nobody is expected any more: some 20 µs
-		most  = 100 * time.Microsecond // on busy processors, each yield waits for every runnable goroutine
+		maxIdle = 100                    // consecutive yields without a new call; about 20 µs
+		most    = 100 * time.Microsecond // on busy processors, each yield waits for every runnable goroutine
 	)
 	came := 0
-	for vain, began := 0, time.Now(); vain < looks && time.Since(began) < most; vain++ {
+	for idle, began := 0, time.Now(); idle < maxIdle && time.Since(began) < most; idle++ {
 		runtime.Gosched()
 		g.mu.Lock()
 		waiting := len(g.waiting)
 		g.mu.Unlock()
 		if waiting > came {
-			came, vain = waiting, 0
+			came, idle = waiting, 0
 		}
 	}
 }

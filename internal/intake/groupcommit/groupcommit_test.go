@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// recorder runs groups, each as soon as it may, and remembers what went together.
+// recorder runs each batch when its gate allows, and records the batches.
 type recorder struct {
 	Group[int, int]
 	mu       sync.Mutex
@@ -50,21 +50,21 @@ func (r *recorder) run(ctx context.Context, calls []*Call[int, int]) (separate [
 	return nil
 }
 
-// went is what has gone together so far.
+// went returns the batches so far.
 func (r *recorder) went() [][]int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return slices.Clone(r.groups)
 }
 
-// start makes the calls in order, each in a goroutine, and returns when all that can happen has.
+// start makes the calls in order, each in a goroutine, and returns when all goroutines are blocked.
 func (r *recorder) start(ctx context.Context, asks ...int) *sync.WaitGroup {
 	var wg sync.WaitGroup
 	for _, ask := range asks {
 		wg.Go(func() {
-			answer, err := r.Do(ctx, ask)
-			if err == nil && answer != 10*ask {
-				panic("an answer of another call")
+			result, err := r.Do(ctx, ask)
+			if err == nil && result != 10*ask {
+				panic("received another call's result")
 			}
 		})
 		synctest.Wait()
@@ -95,7 +95,7 @@ func TestFewCallsWaitForTheGroupThatIsUnderWay(t *testing.T) {
 		calls := r.start(t.Context(), 1, 2, 3, 4)
 		r.gate <- struct{}{}
 		synctest.Wait()
-		r.gate <- struct{}{} // for whoever has waited longest: the other of the first two
+		r.gate <- struct{}{} // releases the longest waiter: the other of the first two
 		synctest.Wait()
 		few := r.start(t.Context(), 5, 6)
 		require.Equal(t, [][]int{{1}, {2}, {3, 4}}, r.went())
@@ -132,7 +132,7 @@ func TestGroupsAreBounded(t *testing.T) {
 		synctest.Wait()
 		many := make([]int, maxCalls+3)
 		calls = r.start(t.Context(), many...)
-		synctest.Wait() // all of them have come before the first goes
+		synctest.Wait() // all calls are queued before the first batch is released
 		close(r.gate)
 		calls.Wait()
 		var sizes []int
@@ -168,11 +168,11 @@ func TestCallerMayLeaveAtAnyTime(t *testing.T) {
 		close(r.gate)
 		stay.Wait()
 		stay2.Wait()
-		require.Equal(t, [][]int{{1}, {2}, {4}}, r.went(), "who left before it began is not in it")
+		require.Equal(t, [][]int{{1}, {2}, {4}}, r.went(), "a call cancelled before its batch starts is excluded")
 	})
 }
 
-func TestWhoStaysIsNotLeftBehindThoseWhoWent(t *testing.T) {
+func TestCancelledCallersDoNotBlockRemainingCallers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRecorder()
 		first := r.start(t.Context(), 1, 2)
@@ -205,14 +205,13 @@ func TestGroupEndsWithItsLastCaller(t *testing.T) {
 	})
 }
 
-// To look around for those that come again takes no time where processors are idle. Where they are not, each look is a turn of
-// everybody else's.
+// Yielding to returning callers is free on idle processors. On busy ones, each yield waits for every runnable goroutine.
 func TestBusyProcessorsHoldUpNoGroup(t *testing.T) {
 	const busy, callers, patience = 8, 8, 15 * time.Second
 	r := newRecorder()
 	close(r.gate)
 	r.Run = func(ctx context.Context, calls []*Call[int, int]) []*Call[int, int] {
-		time.Sleep(time.Millisecond) // as a database would, so that others come meanwhile
+		time.Sleep(time.Millisecond) // database latency, during which other calls arrive
 		return r.run(ctx, calls)
 	}
 	ctx, stop := context.WithTimeout(t.Context(), patience)
@@ -220,15 +219,15 @@ func TestBusyProcessorsHoldUpNoGroup(t *testing.T) {
 	var computing, calling sync.WaitGroup
 	for range busy {
 		computing.Go(func() {
-			for ctx.Err() == nil { //nolint:revive // that is what it does
+			for ctx.Err() == nil { //nolint:revive // the busy loop is intended
 			}
 		})
 	}
 	for i := range callers {
 		calling.Go(func() {
 			for range 3 {
-				if answer, err := r.Do(ctx, i); err != nil || answer != 10*i {
-					t.Errorf("%d after %v", answer, err)
+				if result, err := r.Do(ctx, i); err != nil || result != 10*i {
+					t.Errorf("%d after %v", result, err)
 				}
 			}
 		})

@@ -18,13 +18,13 @@ import (
 
 func TestMain(m *testing.M) { dbtest.Main(m) }
 
-// fixture is a Writer on a schema of its own, and what it is told next.
+// fixture is a Writer with its own schema, and the tallies that it reads next.
 type fixture struct {
 	*Writer
-	db    *dbtest.DB
-	log   bytes.Buffer
-	news  []store.Tally
-	calls int
+	db      *dbtest.DB
+	log     bytes.Buffer
+	tallies []store.Tally
+	calls   int
 }
 
 func newFixture(t *testing.T, pool func(db *dbtest.DB) *pgxpool.Pool) *fixture {
@@ -37,9 +37,9 @@ func newFixture(t *testing.T, pool func(db *dbtest.DB) *pgxpool.Pool) *fixture {
 			return call(ctx)
 		},
 		Tallies: func() []store.Tally {
-			news := f.news
-			f.news = nil
-			return news
+			tallies := f.tallies
+			f.tallies = nil
+			return tallies
 		},
 	})
 	return f
@@ -57,7 +57,7 @@ func newFixtureBehindAProxy(t *testing.T) (f *fixture, proxy *dbtest.Proxy) {
 	return f, proxy
 }
 
-// sum is all that was written, over however many minutes, and the most late of it.
+// sum returns the totals and the maximum delay over all minutes.
 func (f *fixture) sum(t *testing.T) (count, late, most int) {
 	t.Helper()
 	require.NoError(t, f.db.Pool.QueryRow(t.Context(), `select coalesce(sum(count), 0), coalesce(extract(epoch from sum(late_total)), 0)::int,
@@ -78,7 +78,7 @@ func TestWhatCouldNotBeWrittenComesWithTheNext(t *testing.T) {
 	_, err = lock.Exec(t.Context(), `lock table `+f.db.Schema+`.outcome_minutes`)
 	require.NoError(t, err)
 	for range 2 {
-		f.news = []store.Tally{sent(2, 10, 7)}
+		f.tallies = []store.Tally{sent(2, 10, 7)}
 		written := make(chan error)
 		go func() { written <- f.write(t.Context()) }()
 		require.Eventually(t, func() bool {
@@ -92,24 +92,24 @@ func TestWhatCouldNotBeWrittenComesWithTheNext(t *testing.T) {
 		f.complain(err)
 	}
 	require.NoError(t, lock.Rollback(t.Context()))
-	f.news = []store.Tally{sent(1, 1, 1), {Channel: "SMS", Status: store.StatusPending, Count: 1}}
+	f.tallies = []store.Tally{sent(1, 1, 1), {Channel: "SMS", Status: store.StatusPending, Count: 1}}
 	require.NoError(t, f.write(t.Context()))
 	count, late, most := f.sum(t)
 	require.Equal(t, []int{6, 21, 7}, []int{count, late, most})
 	require.Equal(t, 1, strings.Count(f.log.String(), "worker.uncounted"), f.log.String())
 
-	f.news = []store.Tally{sent(1, 1, 1)}
+	f.tallies = []store.Tally{sent(1, 1, 1)}
 	require.NoError(t, f.write(t.Context()), "in the same minute, most likely")
 	count, late, most = f.sum(t)
 	require.Equal(t, []int{7, 22, 7}, []int{count, late, most})
 }
 
-// Nobody can tell whether it was written. So it counts twice, and the worker goes on.
-func TestALostAnswerCountsTwice(t *testing.T) {
+// The worker cannot know whether the write committed, so it repeats it.
+func TestLostResponseCountsTwice(t *testing.T) {
 	t.Parallel()
 	f, proxy := newFixtureBehindAProxy(t)
 	proxy.LoseAnswer("EMAIL")
-	f.news = []store.Tally{sent(2, 2, 1)}
+	f.tallies = []store.Tally{sent(2, 2, 1)}
 	require.Error(t, f.write(t.Context()))
 	require.NoError(t, f.write(t.Context()))
 	count, _, _ := f.sum(t)
@@ -119,10 +119,10 @@ func TestALostAnswerCountsTwice(t *testing.T) {
 func TestTheEndDoesNotWaitForADatabaseThatIsSilent(t *testing.T) {
 	t.Parallel()
 	f, proxy := newFixtureBehindAProxy(t)
-	f.news = []store.Tally{sent(1, 1, 1)}
+	f.tallies = []store.Tally{sent(1, 1, 1)}
 	require.NoError(t, f.write(t.Context()))
 	defer proxy.Darken()()
-	f.news = []store.Tally{sent(1, 1, 1)}
+	f.tallies = []store.Tally{sent(1, 1, 1)}
 	ctx, stop := context.WithCancel(t.Context())
 	stop()
 	f.Run(ctx)

@@ -10,12 +10,12 @@ import (
 // ErrAddress is returned for a blocked address. It reveals nothing about the address.
 var ErrAddress = errors.New("the address is not allowed")
 
-// global6 is where public IPv6 addresses are. Loopback, mapped, private, link-local, site-local and
-// multicast ones are all outside.
+// global6 contains all public IPv6 addresses. It excludes loopback, mapped, private, link-local, site-local and
+// multicast addresses.
 var global6 = netip.MustParsePrefix("2000::/3")
 
-// special holds what is not the public internet, from the IANA registries of special-purpose addresses. The predicates of
-// net/netip miss half of it: 100.64.0.1 and 2002:7f00:1:: count as global there.
+// special lists the non-public ranges, from the IANA registries of special-purpose addresses. The predicates of
+// net/netip miss half of them: they treat 100.64.0.1 and 2002:7f00:1:: as global.
 var special = []netip.Prefix{
 	netip.MustParsePrefix("0.0.0.0/8"),        // this network; 0.0.0.0 connects to the machine itself
 	netip.MustParsePrefix("10.0.0.0/8"),       // private
@@ -39,10 +39,10 @@ var special = []netip.Prefix{
 	netip.MustParsePrefix("3fff::/20"),        // documentation
 }
 
-// nat64 is where translators reach IPv4 from networks that have only IPv6 (RFC 6052): the address is in the last four bytes.
+// nat64 is the prefix through which IPv6-only networks reach IPv4 (RFC 6052). The last four bytes are the IPv4 address.
 var nat64 = netip.MustParsePrefix("64:ff9b::/96")
 
-// translated is the IPv4 address behind one of those, or the address itself.
+// translated returns the IPv4 address in a NAT64 address. It returns any other address unchanged.
 func translated(addr netip.Addr) netip.Addr {
 	if !nat64.Contains(addr) {
 		return addr
@@ -57,7 +57,7 @@ type Guard struct {
 	Allow []netip.Prefix
 }
 
-// Allows reports whether an address is public, or an exception of the operator's.
+// Allows reports whether an address is public or in g.Allow.
 func (g Guard) Allows(addr netip.Addr) bool {
 	addr = addr.Unmap().WithZone("")
 	if !addr.IsValid() {

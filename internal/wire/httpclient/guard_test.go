@@ -49,7 +49,7 @@ func TestGuardFailsClosed(t *testing.T) {
 	require.NoError(t, Guard{}.Control(t.Context(), "tcp6", "[2606:4700::1111]:443", nil))
 }
 
-// The dialer asks for each address, so a name that leads elsewhere than it did is no way past.
+// The dialer checks each resolved address, so DNS rebinding cannot bypass the guard.
 func TestDialerAsksTheGuard(t *testing.T) {
 	t.Parallel()
 	listener, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")

@@ -19,8 +19,8 @@ import (
 // transport can still write after returning on cancellation.
 type SendTracker struct{ begun atomic.Bool }
 
-// Watch makes the transport report to p. It starts over with every connection: the transport asks for another one only
-// when the one before did not take the request.
+// Watch makes the transport report to p. Each connection attempt resets p, because the transport requests another
+// connection only if the previous one did not accept the request.
 func (p *SendTracker) Watch(ctx context.Context) context.Context {
 	return httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
 		GetConn: func(string) { p.begun.Store(false) },
@@ -89,7 +89,7 @@ func untrusted(err error) error {
 	}
 }
 
-// BrokenTLSRule is the rule that a TLS setting breaks for a URL, or empty. Nil is the default.
+// BrokenTLSRule returns the rule that a TLS configuration violates for a URL, or "". A nil configuration is the default.
 func BrokenTLSRule(url string, cfg *tls.Config) string {
 	switch {
 	case cfg == nil:
@@ -103,7 +103,7 @@ func BrokenTLSRule(url string, cfg *tls.Config) string {
 	}
 }
 
-// TLS is the configuration to shake hands with: a copy of cfg, which may be nil, that allows nothing below TLS 1.2.
+// TLS returns a copy of cfg, which may be nil, that requires at least TLS 1.2.
 func TLS(cfg *tls.Config) *tls.Config {
 	if cfg == nil {
 		return &tls.Config{MinVersion: tls.VersionTLS12}

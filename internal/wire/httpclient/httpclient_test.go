@@ -14,6 +14,6 @@ func TestTLSVersion(t *testing.T) {
 	got := TLS(own)
 	require.EqualValues(t, tls.VersionTLS12, got.MinVersion)
 	require.Equal(t, "x", got.ServerName)
-	require.Zero(t, own.MinVersion, "the caller's is left alone")
+	require.Zero(t, own.MinVersion, "the caller's configuration is not modified")
 	require.EqualValues(t, tls.VersionTLS13, TLS(&tls.Config{MinVersion: tls.VersionTLS13}).MinVersion)
 }

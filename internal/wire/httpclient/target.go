@@ -16,7 +16,7 @@ var badPorts = []uint16{
 	6000, 6566, 6665, 6666, 6667, 6668, 6669, 6679, 6697, 10080,
 }
 
-// maxURLBytes is what servers and proxies between them take.
+// maxURLBytes is a length that common servers and proxies accept.
 const maxURLBytes = 2048
 
 // Target parses an allowed URL, or returns the rule it violates. It checks IP literals and local names; Control
@@ -64,7 +64,7 @@ func (g Guard) brokenHostRule(host string) string {
 		switch {
 		case !g.Allows(addr):
 			return refused
-		case addr.Zone() != "" && !isHostname(addr.Zone()): // net/http would find that out, for each event anew
+		case addr.Zone() != "" && !isHostname(addr.Zone()): // otherwise net/http would reject it for every event
 			return "must have a zone of letters, digits, '-', '_' and '.'"
 		}
 		return ""
@@ -83,7 +83,7 @@ func (g Guard) brokenHostRule(host string) string {
 			return refused
 		}
 	case last == "internal", last == "local", strings.HasSuffix(strings.Join(labels, "."), "home.arpa"):
-		// Names that exist in private networks only, metadata.google.internal among them.
+		// These names exist only in private networks, for example metadata.google.internal.
 		if len(g.Allow) == 0 {
 			return refused
 		}
@@ -91,7 +91,7 @@ func (g Guard) brokenHostRule(host string) string {
 	return ""
 }
 
-// isNumber reports whether a last label makes an address of a host, by the URL standard.
+// isNumber reports whether a host with this last label is an IP address according to the URL standard.
 func isNumber(label string) bool {
 	digits, base := label, 10
 	if rest, ok := strings.CutPrefix(label, "0x"); ok {
@@ -106,7 +106,7 @@ func isNumber(label string) bool {
 	}) < 0
 }
 
-// isHostname is wider than DNS: container networks have names with underscores.
+// isHostname accepts more than DNS does, because names in container networks can contain underscores.
 func isHostname(host string) bool {
 	if len(host) > 253 {
 		return false

@@ -79,7 +79,7 @@ func isAtext(b byte) bool {
 func ASCIIDomain(domain string) (string, error) {
 	ascii := domain
 	if !IsASCII(domain) {
-		// The mapping below drops what is invisible: exam<U+200B>ple would go to example.
+		// The mapping below drops invisible characters: exam<U+200B>ple would become example.
 		for _, r := range domain {
 			if r >= utf8.RuneSelf && !unicode.In(r, unicode.L, unicode.M, unicode.N) {
 				return "", errDomain

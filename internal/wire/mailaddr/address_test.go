@@ -30,7 +30,7 @@ func TestAddresses(t *testing.T) {
 	}
 }
 
-// FuzzAddress holds whatever is accepted to what the wire and the header need.
+// FuzzAddress checks that every accepted address is safe in SMTP commands and headers.
 func FuzzAddress(f *testing.F) {
 	for _, seed := range []string{"u@example.test", `"a b"@example.test`, "用户@例え.テスト", "u@example.test\r\nDATA", "a@b@c"} {
 		f.Add(seed)

@@ -55,7 +55,7 @@ func TestRetryAfter(t *testing.T) {
 	}
 }
 
-func TestDateIsByTheClockOfWhoSentIt(t *testing.T) {
+func TestDateIsRelativeToTheSendersClock(t *testing.T) {
 	t.Parallel()
 	header := http.Header{"Retry-After": {"Wed, 21 Oct 2026 07:28:30 GMT"}, "Date": {"Wed, 21 Oct 2026 07:28:00 GMT"}}
 	for _, ahead := range []time.Duration{-time.Hour, 0, time.Hour} {

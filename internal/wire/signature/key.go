@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// SecretPrefix is what the text form of a secret may begin with.
+// SecretPrefix is the optional prefix of a secret's text form.
 const SecretPrefix = "whsec_"
 
 // Sizes of a secret, in bytes.
@@ -16,16 +16,16 @@ const (
 	MaxSecretBytes = 64
 )
 
-// maxSecrets bounds what a rotation can hold. Every signature is sent, and computed by each receiver.
+// maxSecrets limits the secrets in use during a rotation. Each adds a signature to send and for receivers to verify.
 const maxSecrets = 10
 
-// Key is a secret, decoded. It does not print.
+// Key is a decoded secret. It is redacted when formatted.
 type Key struct{ raw []byte }
 
 // Format prints no byte of the key, whatever the verb.
 func (k Key) Format(f fmt.State, _ rune) { _, _ = f.Write([]byte("[key]")) }
 
-// ParseSecrets decodes secrets, keeping their order. The error names the rule that is broken and never the value.
+// ParseSecrets decodes secrets, keeping their order. Its errors state the violated rule and never contain the value.
 func ParseSecrets(secrets []string) ([]Key, error) {
 	if len(secrets) == 0 {
 		return nil, errors.New("must contain at least one secret")
@@ -45,7 +45,7 @@ func ParseSecrets(secrets []string) ([]Key, error) {
 }
 
 func parseSecret(secret string) (Key, error) {
-	// What was read from a file ends in a newline.
+	// A secret read from a file ends in a newline.
 	encoded := strings.TrimPrefix(strings.TrimSpace(secret), SecretPrefix)
 	if encoded == "" {
 		return Key{}, errors.New("must not contain an empty secret")

@@ -12,17 +12,17 @@ import (
 	"time"
 )
 
-// Names of the headers, spelled as the standard does.
+// Header names, as spelled in the standard.
 const (
 	HeaderID        = "webhook-id"
 	HeaderTimestamp = "webhook-timestamp"
 	HeaderSignature = "webhook-signature"
 )
 
-// version is what a signature of this scheme begins with.
+// version is the prefix of this scheme's signatures.
 const version = "v1,"
 
-// Sign returns the value of the signature header: a signature a key, in their order. The time counts in whole seconds.
+// Sign returns the value of the signature header: one signature per key, in order. The time is truncated to seconds.
 func Sign(keys []Key, id string, at time.Time, body []byte) string {
 	timestamp := strconv.FormatInt(at.Unix(), 10)
 	signatures := make([]string, len(keys))
@@ -40,8 +40,8 @@ type Message struct {
 	Body       []byte
 }
 
-// Verify checks that the message was signed with one of the keys, at a time that is at most tolerance before or after
-// now. The error names the rule that is broken and nothing that was received.
+// Verify checks that the message was signed with one of the keys, within tolerance of now. Its errors state the
+// violated rule and never contain received data.
 func Verify(keys []Key, m Message, now time.Time, tolerance time.Duration) error {
 	switch {
 	case m.ID == "":
@@ -51,14 +51,14 @@ func Verify(keys []Key, m Message, now time.Time, tolerance time.Duration) error
 	case m.Signatures == "":
 		return errors.New(HeaderSignature + " is missing")
 	case strings.Contains(m.ID, "."):
-		// Else "a.1" at 2 and "a" at 1 with a body that begins with "2." are the same signed text.
+		// Otherwise ID "a.1" at time 2, and ID "a" at time 1 with a body that starts with "2.", would sign the same text.
 		return errors.New(HeaderID + " must not contain a dot")
 	}
 	at, ok := parseTimestamp(m.Timestamp)
 	if !ok {
 		return errors.New(HeaderTimestamp + " must be a Unix timestamp in seconds")
 	}
-	// The signature comes before the time: only its owner learns how far their clock is off.
+	// The signature is checked first, so that only a sender with a valid key learns about clock skew.
 	if !matches(keys, m) {
 		return errors.New("no signature matches")
 	}
@@ -71,7 +71,7 @@ func Verify(keys []Key, m Message, now time.Time, tolerance time.Duration) error
 	return nil
 }
 
-// parseTimestamp takes one spelling only. Twelve digits reach the year 33658.
+// parseTimestamp accepts only the canonical form. Twelve digits reach the year 33658.
 func parseTimestamp(text string) (time.Time, bool) {
 	seconds, err := strconv.ParseInt(text, 10, 64)
 	if err != nil || seconds < 0 || len(text) > 12 || strconv.FormatInt(seconds, 10) != text {
@@ -80,7 +80,7 @@ func parseTimestamp(text string) (time.Time, bool) {
 	return time.Unix(seconds, 0), true
 }
 
-// matches compares every signature with every key, in a time that does not depend on where one matches.
+// matches compares every signature with every key. Its duration does not depend on which one matches.
 func matches(keys []Key, m Message) bool {
 	sums := make([][]byte, len(keys))
 	for i, key := range keys {

@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// The standard's own vector, and what must not pass for it.
+// The standard's test vector, and variants that must be rejected.
 const (
 	vectorSecret    = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"
 	vectorID        = "msg_p5jXN8AQM9LWM0D4loKWxJek"
@@ -98,7 +98,7 @@ func TestEveryPartIsSigned(t *testing.T) {
 	require.Error(t, Verify(nil, vector(), time.Unix(vectorTime, 0), time.Minute))
 }
 
-// One text must not be two messages.
+// Two different messages must not have the same signed text.
 func TestPartsCannotBeShifted(t *testing.T) {
 	t.Parallel()
 	keys, at := keysOf(t, vectorSecret), time.Unix(1000, 0)
@@ -130,13 +130,13 @@ func TestTolerance(t *testing.T) {
 		}
 		require.EqualError(t, err, c.want)
 	}
-	// Who can't sign learns nothing of the clock.
+	// A sender without a valid key learns nothing about the clock.
 	m := vector()
 	m.Signatures = vectorBad
 	require.EqualError(t, Verify(keysOf(t, vectorSecret), m, at.Add(time.Hour), tolerance), "no signature matches")
 }
 
-// otherSecrets are n that have nothing to do with the vector.
+// otherSecrets returns n secrets that are unrelated to the test vector.
 func otherSecrets(n int) []string {
 	secrets := make([]string, n)
 	for i := range secrets {
@@ -206,7 +206,7 @@ func FuzzParseSecrets(f *testing.F) {
 			}
 			return
 		}
-		// What is taken is the canonical text of its bytes, and nothing else is.
+		// Only the canonical encoding of a secret is accepted.
 		require.Equal(t, strings.TrimPrefix(strings.TrimSpace(secret), SecretPrefix), base64.StdEncoding.EncodeToString(keys[0].raw))
 		require.GreaterOrEqual(t, len(keys[0].raw), MinSecretBytes)
 		require.LessOrEqual(t, len(keys[0].raw), MaxSecretBytes)

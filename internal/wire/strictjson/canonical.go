@@ -30,7 +30,7 @@ type canonizer struct {
 	scratch []byte
 }
 
-// token skips white space and is the first byte after it.
+// token skips white space and returns the next byte.
 func (c *canonizer) token() byte {
 	for isSpace(c.in[c.pos]) {
 		c.pos++
@@ -51,7 +51,7 @@ func (c *canonizer) value() {
 	}
 }
 
-// literal copies a number or a word: all up to a delimiter.
+// literal copies a number or keyword, up to the next delimiter.
 func (c *canonizer) literal() {
 	start := c.pos
 	for c.pos < len(c.in) && !isSpace(c.in[c.pos]) && c.in[c.pos] != ',' && c.in[c.pos] != ']' && c.in[c.pos] != '}' {
@@ -126,7 +126,7 @@ func (c *canonizer) sort(members []member) {
 	}
 }
 
-// text copies a string and returns what it stands for: a piece of the input if there are no escapes.
+// text copies a string and returns its unescaped content, which aliases the input if there are no escapes.
 func (c *canonizer) text() []byte {
 	c.pos++
 	start, escaped := c.pos, false
@@ -150,7 +150,7 @@ func (c *canonizer) text() []byte {
 	return content
 }
 
-// appendQuoted appends content as a string in its one spelling.
+// appendQuoted appends content as a string in canonical form.
 func appendQuoted(dst, content []byte) []byte {
 	const hex = "0123456789abcdef"
 	dst = append(dst, '"')

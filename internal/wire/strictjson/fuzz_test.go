@@ -97,8 +97,8 @@ func requireReason(t *testing.T, input []byte, err error) {
 	}
 }
 
-// FuzzCanonical holds the canonical form against what encoding/json makes of two inputs: equal exactly when the values
-// are, the same after a change of order, white space and escapes, and stable.
+// FuzzCanonical compares the canonical form with encoding/json's decoding of two inputs. The forms must be equal
+// exactly when the values are, independent of member order, white space and escapes, and idempotent.
 func FuzzCanonical(f *testing.F) {
 	f.Fuzz(func(t *testing.T, a, b []byte, seed uint64) {
 		if Check(a, fuzzLimits) != nil {
@@ -150,7 +150,7 @@ func decode(t *testing.T, input []byte) any {
 	return value
 }
 
-// node is a value as encoding/json's tokens tell it, with duplicates and the order of members kept.
+// node is a value built from encoding/json's tokens, which preserves duplicates and member order.
 type node struct {
 	scalar   json.Token // or a delimiter
 	names    []string

@@ -6,8 +6,8 @@ import (
 	"unicode/utf8"
 )
 
-// nameSet is the unescaped names of one object. Up to fewNames they are compared with each other and cost no
-// allocation, which covers nearly every object there is; beyond that a map keeps the time linear.
+// nameSet holds the unescaped member names of one object. Up to fewNames, which covers nearly every object, it uses a
+// linear search and does not allocate. Beyond that, a map keeps the total time linear.
 type nameSet struct {
 	few   [fewNames][]byte
 	count int
@@ -16,7 +16,7 @@ type nameSet struct {
 
 const fewNames = 16
 
-// add reports whether name was not there yet.
+// add reports whether name is new.
 func (s *nameSet) add(name []byte) bool {
 	if s.many != nil {
 		return s.addToMany(name)
@@ -46,7 +46,7 @@ func (s *nameSet) addToMany(name []byte) bool {
 	return true
 }
 
-// appendUnescaped appends what the inside of a checked string stands for.
+// appendUnescaped appends the unescaped content of a validated string.
 func appendUnescaped(dst, raw []byte) []byte {
 	for len(raw) > 0 {
 		plainUntil := bytes.IndexByte(raw, '\\')
@@ -61,7 +61,7 @@ func appendUnescaped(dst, raw []byte) []byte {
 	return dst
 }
 
-// unescape is the character that the checked escape at the start of raw stands for, and the length of the escape.
+// unescape decodes the validated escape at the start of raw, and returns the character and the escape's length.
 func unescape(raw []byte) (rune, int) {
 	switch raw[1] {
 	case 'b':

@@ -22,10 +22,10 @@ type Limits struct {
 	MaxDepth int
 }
 
-// DefaultMaxDepth is the depth of a payload. A body that carries payloads needs room for its own levels besides.
+// DefaultMaxDepth is the depth limit of a payload. A body that contains payloads must add its own levels.
 const DefaultMaxDepth = 64
 
-// The rules that don't depend on Limits, as an Error gives them.
+// Values of Error.Rule that do not depend on Limits.
 const (
 	RuleEmpty     = "must not be empty"
 	RuleSyntax    = "must be valid JSON"
@@ -38,13 +38,12 @@ const (
 	RuleNumber    = "must not contain numbers outside a double's range"
 )
 
-// Error is the first rule that the input breaks. It holds nothing of the input, no member names either: both are
-// personal.
+// Error describes the first rule that the input violates. It contains no input, not even member names, because either
+// may be personal data.
 type Error struct {
 	// Rule is a sentence without its subject, the same for every input that breaks it.
 	Rule string
-	// Offset is the byte at which the rule was seen to be broken, counted from 0; the length of the input if it ends
-	// too early.
+	// Offset is the zero-based byte offset at which the violation was detected, or the input's length if it is truncated.
 	Offset int
 }
 
@@ -83,7 +82,7 @@ func Check(b []byte, limits Limits) error {
 	return nil
 }
 
-// checker walks the input once. Its methods start at pos and leave it behind what they read. The recursion is bounded
+// checker scans the input once. Its methods start at pos and advance it past what they read. The recursion is bounded
 // by maxDepth.
 type checker struct {
 	b        []byte
@@ -100,7 +99,7 @@ func (c *checker) fail(rule string, at int) error {
 	return &Error{Rule: rule, Offset: at}
 }
 
-// peek is the next byte, or 0, which no rule allows between tokens, at the end.
+// peek returns the next byte. At the end it returns 0, which is never valid between tokens.
 func (c *checker) peek() byte {
 	if c.pos < len(c.b) {
 		return c.b[c.pos]
@@ -278,8 +277,7 @@ func (c *checker) digits() []byte {
 	return c.b[start:c.pos]
 }
 
-// exponentCap keeps an exponent within 32 bits and is beyond what digits can make up for, unless there are 100 MB of
-// them.
+// exponentCap keeps an exponent within 32 bits. Offsetting a larger exponent would take 100 MB of digits.
 const exponentCap = 100_000_000
 
 func (c *checker) exponent() (int, error) {
@@ -305,8 +303,8 @@ func (c *checker) exponent() (int, error) {
 	return exponent, nil
 }
 
-// inRange looks for the first digit that counts: with it at 10^307 or below a number fits, at 10^309 or above it
-// doesn't, and between them strconv decides.
+// inRange finds the first significant digit. At 10^307 or below the number fits, at 10^309 or above it does not, and in
+// between strconv decides.
 func inRange(whole, fraction []byte, exponent int, literal []byte) bool {
 	position := exponent + len(whole) - 1
 	if whole[0] == '0' {

@@ -187,7 +187,7 @@ func TestCheckRefuses(t *testing.T) {
 	}
 }
 
-// A body that ends anywhere but at its end is refused, and never panics.
+// A truncated body is rejected without a panic.
 func TestCheckRefusesEveryPrefix(t *testing.T) {
 	t.Parallel()
 	whole := `{"a":[1.5e+3,"\ud83d\ude00\n",true,false,null],"b":{"c":"é"}}`

@@ -3,7 +3,7 @@ package traceparent
 
 import "regexp"
 
-// Header is the name that it travels under in HTTP.
+// Header is the HTTP header name.
 const Header = "Traceparent"
 
 var form = regexp.MustCompile(`^[0-9a-f]{2}-[0-9a-f]{32}-[0-9a-f]{16}-[0-9a-f]{2}$`)
