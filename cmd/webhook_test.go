@@ -1,4 +1,4 @@
-// Package cmd_test holds what takes several modules to show.
+// Package cmd_test holds tests that span several modules.
 package cmd_test
 
 import (
@@ -25,18 +25,18 @@ import (
 
 func TestMain(m *testing.M) { dbtest.Main(m) }
 
-// secretOf makes a valid one of a letter.
+// secretOf builds a valid secret from a letter.
 func secretOf(letter string) string {
 	return "whsec_" + base64.StdEncoding.EncodeToString([]byte(strings.Repeat(letter, 32)))
 }
 
-// seen is what a receiver got.
+// seen is a received request.
 type seen struct {
 	id, body, timestamp string
 }
 
-// Through the relay, over a socket. Every attempt of an event, and what follows its redrive, has the same
-// id and the same bytes, signed anew.
+// Uses the relay and a real socket. Every attempt of an event, even after a redrive, has the same
+// id and bytes and a new signature.
 func TestRelayedEventIsTheSameOnEveryAttempt(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
@@ -121,7 +121,7 @@ func TestRelayedEventIsTheSameOnEveryAttempt(t *testing.T) {
 }
 
 // A relay whose clock is an hour wrong signs with the right time, or every receiver would refuse what it sends.
-func TestWebhooksAreSignedByTheDatabasesClock(t *testing.T) {
+func TestWebhooksAreSignedWithDatabaseTime(t *testing.T) {
 	t.Parallel()
 	for _, ahead := range []time.Duration{-time.Hour, time.Hour} {
 		db := dbtest.NewAhead(t, ahead)

@@ -71,7 +71,7 @@ func TestSystemKeysEnforceScopesAndTenant(t *testing.T) {
 	}
 }
 
-// The command lines that do not serve.
+// Covers the subcommands and flags that exit without serving.
 func TestSystemCommandLines(t *testing.T) {
 	begin(t)
 	s := assemble(t, 1)

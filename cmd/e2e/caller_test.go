@@ -16,7 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// caller asks a process over HTTP, with an API key unless it is empty.
+// caller is an HTTP client for one process. Its API key may be empty.
 type caller struct {
 	t    *testing.T
 	base string
@@ -24,14 +24,14 @@ type caller struct {
 	http *http.Client
 }
 
-// as is a caller of the API.
+// as returns an API caller with a key.
 func (s *system) as(key string) *caller {
 	c := s.probe(s.api)
 	c.key = key
 	return c
 }
 
-// probe is a caller without a key, of any process.
+// probe returns a keyless caller for any process.
 func (s *system) probe(p *process) *caller { return newCaller(s.t, p.base()) }
 
 func newCaller(t *testing.T, base string) *caller {
@@ -48,7 +48,7 @@ type httpResponse struct {
 	body   string
 }
 
-// try sends a request whose failure the test wants to see. Headers are name and value by turns.
+// try sends a request that may fail. Headers alternate between name and value.
 func (c *caller) try(method, target, body string, headers ...string) (httpResponse, error) {
 	r, err := http.NewRequestWithContext(c.t.Context(), method, c.base+target, strings.NewReader(body))
 	if err != nil {
@@ -118,7 +118,7 @@ func (a httpResponse) into(target any) {
 	require.NoError(a.t, json.Unmarshal([]byte(a.body), target), a.body)
 }
 
-// job is one as the API shows it.
+// job is a job in an API response.
 type job struct {
 	ID, Status, Tenant, Recipient, Channel, Priority                string
 	AttemptCount, MaxAttempts, RedriveCount                         int
@@ -138,7 +138,7 @@ type page struct {
 	NextCursor *string
 }
 
-// notification is the body of a request, for EMAIL and with the recipient as its key unless other members are given.
+// notification returns a request body. By default the channel is EMAIL and the idempotency key is the recipient.
 func notification(recipient string, members ...string) string {
 	members = append([]string{fmt.Sprintf(`"recipient":%q`, recipient)}, members...)
 	for name, value := range map[string]string{
@@ -173,7 +173,7 @@ func (c *caller) ends(id, status string) (j job) {
 	return j
 }
 
-// attempt is one as the API shows it.
+// attempt is an attempt in an API response.
 type attempt struct {
 	RedriveCount, Number int
 	Class                string

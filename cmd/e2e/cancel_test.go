@@ -12,12 +12,12 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Cancel against claim: a job is cancelled and never delivered, or delivered and the cancel refused.
+// When a cancel races with a claim, the job is either cancelled and never delivered, or delivered and the cancel fails.
 func TestSystemCancelAndClaimNeverBothWin(t *testing.T) {
 	begin(t)
 	gateway, receiver := newGateway(t), newReceiver(t)
 	settings := append(gateway.settings(), receiver.settings()...)
-	// Claims of two at a time, so that both sides meet in the middle and not at the first claim.
+	// Claim two jobs at a time, so that cancels and claims meet in the middle of the queue.
 	s := assemble(t, 3, append(settings, "WORKER_CONCURRENCY=2", "WORKER_BATCH_SIZE=2")...)
 	c := s.as(shop)
 	items := make([]string, 120)
@@ -27,7 +27,7 @@ func TestSystemCancelAndClaimNeverBothWin(t *testing.T) {
 	jobs := c.batch(`{"notifications":[` + strings.Join(items, ",") + `]}`)
 	responses := make([]httpResponse, len(jobs))
 	var callers sync.WaitGroup
-	for part := range 6 { // from the end, while the workers come from the beginning
+	for part := range 6 { // cancel from the back while the workers claim from the front
 		callers.Go(func() {
 			for i := len(jobs) - 1 - part; i >= 0; i -= 6 {
 				var err error
@@ -61,7 +61,7 @@ func TestSystemCancelAndClaimNeverBothWin(t *testing.T) {
 	}
 }
 
-// Both ends of the race, one at a time.
+// Force each outcome of the race.
 func TestSystemOnlyPendingJobsAreCancelled(t *testing.T) {
 	begin(t)
 	gateway := newGateway(t)

@@ -36,7 +36,7 @@ func (o *output) String() string {
 	return o.text.String()
 }
 
-// With nothing set up, not even a database: what -dev prints can be pasted, the walkthrough passes, and after Ctrl-C
+// Without any setup or database, the commands that -dev prints work, the walkthrough passes, and after Ctrl-C
 // nothing is left.
 func TestSystemDevModeStartsAndCleansUp(t *testing.T) {
 	begin(t)
@@ -64,7 +64,7 @@ func TestSystemDevModeStartsAndCleansUp(t *testing.T) {
 		_ = cmd.Wait()
 	}()
 	t.Cleanup(func() {
-		_ = cmd.Process.Kill() // it has ended, unless the test has failed
+		_ = cmd.Process.Kill() // already exited unless the test failed
 		<-ended
 	})
 	ready := regexp.MustCompile(`(?m)^  curl -sS (http://\S+)/readyz$`)

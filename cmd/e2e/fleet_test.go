@@ -15,10 +15,10 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-// fleet is how many workers start at once. NOTIFYQ_TEST_FLEET names another number.
+// fleet is how many workers start at once. NOTIFYQ_TEST_FLEET overrides it.
 const fleet = 20
 
-// Workers that start in the same second, as after a deployment, all get to work, also where the server is slow to let them in.
+// Workers that start together, as after a deployment, all come up, even if the database is slow to accept connections.
 func TestSystemWorkersStartConcurrently(t *testing.T) {
 	begin(t)
 	n := fleet
@@ -27,7 +27,7 @@ func TestSystemWorkersStartConcurrently(t *testing.T) {
 		n, err = strconv.Atoi(given)
 		require.NoError(t, err)
 	}
-	folder := binaries.DirWithoutRace(t) // what counts is the server
+	folder := binaries.DirWithoutRace(t) // the database is under test
 	for name, through := range map[string]func(t *testing.T, url string) string{
 		"directly": func(_ *testing.T, url string) string { return url },
 		"through PgBouncer": func(t *testing.T, url string) string {

@@ -49,7 +49,7 @@ func TestSystemIdleMemoryUse(t *testing.T) {
 	}
 }
 
-// memoryOf is what a process holds of the machine's memory, in bytes: VmRSS now, and VmHWM at most so far.
+// memoryOf returns a process's current (VmRSS) and peak (VmHWM) resident memory in bytes.
 func memoryOf(t *testing.T, p *process, which string) int {
 	t.Helper()
 	status, err := os.ReadFile(filepath.Join("/proc", strconv.Itoa(p.cmd.Process.Pid), "status"))

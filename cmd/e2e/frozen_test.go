@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Frozen in mid-delivery, for longer than its lease, which it would have renewed. Once it goes on, its call ends: another worker
+// A worker is frozen mid-delivery until its lease expires. When it resumes, it cancels its call, and another worker
 // delivers.
 func TestSystemFrozenWorkerCancelsLostDeliveries(t *testing.T) {
 	begin(t)
@@ -22,7 +22,7 @@ func TestSystemFrozenWorkerCancelsLostDeliveries(t *testing.T) {
 	gateway.awaits("ann", 1)
 	signal := func(sig syscall.Signal) { require.NoError(t, frozen.cmd.Process.Signal(sig)) }
 	signal(syscall.SIGSTOP)
-	defer signal(syscall.SIGCONT) // or it could not be stopped
+	defer signal(syscall.SIGCONT) // a frozen process cannot shut down
 	s.worker()
 	gateway.awaits("ann", 2)
 	require.Zero(t, frozen.logged("job.cut_off", ann.ID))

@@ -22,7 +22,7 @@ type gateway struct {
 	holds map[string]chan struct{} // by recipient: closed to unblock its calls
 }
 
-// delivery is one call.
+// delivery is one gateway call.
 type delivery struct {
 	DeliveryKey, Recipient, Channel string
 	Attempt                         int
@@ -38,7 +38,7 @@ func newGateway(t *testing.T) *gateway {
 	return g
 }
 
-// settings let workers deliver to it.
+// settings point workers at the gateway.
 func (g *gateway) settings() []string { return []string{"PROVIDER=http", "PROVIDER_URL=" + g.url} }
 
 func (g *gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -104,7 +104,7 @@ func (g *gateway) release(recipient string) {
 	delete(g.holds, recipient)
 }
 
-// seen is every call for a recipient, in order. No recipient is all.
+// seen returns a recipient's calls in order, or all calls if it is empty.
 func (g *gateway) seen(recipient string) (calls []delivery) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -116,7 +116,7 @@ func (g *gateway) seen(recipient string) (calls []delivery) {
 	return calls
 }
 
-// awaits returns when calls for a recipient have come.
+// awaits waits for that many calls for a recipient.
 func (g *gateway) awaits(recipient string, calls int) {
 	g.t.Helper()
 	until(g.t, "the gateway is called for "+recipient, func() bool { return len(g.seen(recipient)) >= calls })

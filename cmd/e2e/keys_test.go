@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// keys runs notifyq-api keys, and returns what it gives out: a key, alone.
+// keys runs notifyq-api keys and returns its output, which is only the key.
 func (s *system) keys(args ...string) string {
 	s.t.Helper()
 	var out, errs bytes.Buffer

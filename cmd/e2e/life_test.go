@@ -59,7 +59,7 @@ func TestSystemNotificationsAreDeliveredOnceAndReported(t *testing.T) {
 	})
 }
 
-// What is due later waits, and what was due before does not.
+// Future jobs wait; overdue jobs do not.
 func TestSystemFutureNotificationsWait(t *testing.T) {
 	begin(t)
 	gateway := newGateway(t)
@@ -84,7 +84,7 @@ func TestSystemFutureNotificationsWait(t *testing.T) {
 	require.Len(t, gateway.seen(""), 2)
 }
 
-// A batch is stored as far as it is valid, and a list has every job once.
+// The valid items of a batch are stored, and a list returns each job once.
 func TestSystemBatchesAndLists(t *testing.T) {
 	begin(t)
 	gateway := newGateway(t)
@@ -150,7 +150,7 @@ func (c *caller) batch(body string) []result {
 	return list.Results
 }
 
-// All alike at once make one job; of two that differ one is stored, and the other refused.
+// Identical concurrent requests create one job; of two that differ, one is rejected.
 func TestSystemConcurrentRequestsUnderOneKey(t *testing.T) {
 	begin(t)
 	gateway := newGateway(t)

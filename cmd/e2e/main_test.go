@@ -37,7 +37,7 @@ func binary(t *testing.T, name string) string {
 	return filepath.Join(binaries.Dir(t), name)
 }
 
-// until waits for another process to have done something.
+// until waits for a condition that depends on another process.
 func until(t *testing.T, what string, done func() bool) {
 	t.Helper()
 	for deadline := time.Now().Add(patience); !done(); time.Sleep(10 * time.Millisecond) {

@@ -82,7 +82,7 @@ func TestSystemNoisyTenantDoesNotFailOthers(t *testing.T) {
 	})
 }
 
-// fillFailed gives a tenant jobs that have failed, one a millisecond. Every other one is for ann, to whom the neighbour writes, too.
+// fillFailed inserts failed jobs for a tenant, 1 ms apart. Every second one is for ann, who is also the neighbour's recipient.
 func fillFailed(t *testing.T, db *dbtest.DB, tenant string, jobs int) {
 	t.Helper()
 	_, err := db.Pool.Exec(t.Context(), strings.ReplaceAll(`
@@ -113,8 +113,8 @@ func deployedMemoryLimit(t *testing.T) string {
 	return string(found[1])
 }
 
-// container is a cgroup in which the kernel ends what takes more memory than it may. It goes after the processes that are started
-// from now on.
+// container creates a cgroup whose processes are OOM-killed above the memory limit. It is removed after any processes
+// started later.
 func container(t *testing.T, bytes int) (take func(*process)) {
 	t.Helper()
 	group := filepath.Join("/sys/fs/cgroup/memory", "notifyq-"+strconv.Itoa(os.Getpid()))
@@ -128,7 +128,7 @@ func container(t *testing.T, bytes int) (take func(*process)) {
 	return func(p *process) { write("cgroup.procs", p.cmd.Process.Pid) }
 }
 
-// neighbour is a tenant's client that asks for little, at a steady pace.
+// neighbour is another tenant's client with a light, steady load.
 type neighbour struct {
 	*caller
 	mu       sync.Mutex

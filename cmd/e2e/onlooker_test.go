@@ -18,8 +18,8 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-// onlooker reads what everybody can who is on the machine or in the database: the command lines of our processes and of the
-// server's, and in pg_stat_activity the statements and the names of connections.
+// onlooker collects what any user of the host or database can see: the command lines of our processes and of
+// PostgreSQL's, and the queries and application names in pg_stat_activity.
 type onlooker struct {
 	db    *dbtest.DB
 	texts map[string]struct{}
@@ -38,7 +38,7 @@ func (o *onlooker) look(ctx context.Context, processes []*process) error {
 	var pid int
 	var text *string
 	_, err = pgx.ForEachRow(rows, []any{&pid, &text}, func() error {
-		pids = append(pids, pid) // which is another machine's if the server is
+		pids = append(pids, pid) // not a local pid if the server is remote
 		if text != nil {
 			o.texts[*text] = struct{}{}
 		}
@@ -51,7 +51,7 @@ func (o *onlooker) look(ctx context.Context, processes []*process) error {
 	return err
 }
 
-// watch looks again and again until the function it returns is called, which returns all that was seen.
+// watch polls until the returned function is called, which returns everything collected.
 func (o *onlooker) watch(t *testing.T, processes []*process) (seen func() string) {
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
@@ -76,8 +76,8 @@ func (o *onlooker) watch(t *testing.T, processes []*process) (seen func() string
 	}
 }
 
-// Nothing of a notification and no secret shows to onlookers while it is scheduled, delivered, tried again, listed, cancelled and
-// published. The control is the simple protocol, which has values in the texts of its statements: there it does show.
+// Onlookers see no secrets or notification data while a job is scheduled, delivered, retried, listed, cancelled and
+// published. The control case is the simple protocol, which inlines values in the query text and so does expose them.
 func TestSystemSensitiveDataDoesNotLeak(t *testing.T) {
 	begin(t)
 	for mode, shows := range map[string]bool{"": false, "simple_protocol": true} {
@@ -112,7 +112,7 @@ func TestSystemSensitiveDataDoesNotLeak(t *testing.T) {
 	}
 }
 
-// liveThrough has a word in every recipient, key and payload.
+// liveThrough runs jobs with word in every recipient, key and payload.
 func liveThrough(s *system, gateway *gateway, word string) {
 	s.t.Helper()
 	c := s.as(shop)

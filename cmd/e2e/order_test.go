@@ -12,15 +12,15 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// One worker delivers one job at a time. It claims all that are due and has to begin with the right one, or claims one
-// after the other.
+// One worker delivers one job at a time. Priority order must hold whether it claims all due jobs at once or one
+// by one.
 func TestSystemPausedChannelKeepsItsJobsAndTheHighestPriorityGoesFirst(t *testing.T) {
 	begin(t)
 	t.Run("of many claimed", func(t *testing.T) { requirePriorityOrder(t, "WORKER_BATCH_SIZE=100") })
 	t.Run("of many due", func(t *testing.T) { requirePriorityOrder(t, "WORKER_BATCH_SIZE=1") })
 }
 
-// requirePriorityOrder pauses a channel while its jobs come in, so that they are all due when the worker gets to choose.
+// requirePriorityOrder pauses a channel while it schedules jobs, so that all are due at the first claim.
 func requirePriorityOrder(t *testing.T, setting string) {
 	gateway := newGateway(t)
 	s := assemble(t, 1, append(gateway.settings(), "WORKER_CONCURRENCY=1", setting)...)
@@ -31,7 +31,7 @@ func requirePriorityOrder(t *testing.T, setting string) {
 	for i, priority := range []string{"LOW", "NORMAL", "HIGH", "LOW", "NORMAL", "HIGH"} {
 		waiting = append(waiting, c.schedule(fmt.Sprintf("%s-%d", priority, i), fmt.Sprintf(`"priority":%q`, priority)))
 	}
-	for i := range 3 { // in a round of claims later than the one before
+	for i := range 3 { // each needs a later claim round
 		c.ends(c.schedule(fmt.Sprintf("other-%d", i), `"channel":"SMS"`).ID, "SENT")
 	}
 	for _, j := range waiting {
@@ -81,7 +81,7 @@ func TestSystemRecipientOverTheLimitIsDeferred(t *testing.T) {
 	require.Len(t, gateway.seen("busy"), 3)
 }
 
-// Deferred jobs have their turn, whatever it takes, and never more of them in a window than the limit.
+// Every deferred job is eventually sent, and no window exceeds the limit.
 func TestSystemDeferredJobsAreSent(t *testing.T) {
 	begin(t)
 	gateway := newGateway(t)

@@ -38,7 +38,7 @@ func TestSystemProcessesWorkThroughPgBouncer(t *testing.T) {
 	during := c.schedule("during")
 	gateway.awaits("during", 1)
 	pooler.Kill()
-	for range 4 { // DATABASE_POOL_MAX: each finds out that one connection is broken
+	for range 4 { // DATABASE_POOL_MAX: each iteration finds one broken connection
 		c.get("/notifications").refused(http.StatusServiceUnavailable, "database_unavailable")
 	}
 	pooler.Start(t)

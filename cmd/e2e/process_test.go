@@ -20,7 +20,7 @@ import (
 	"github.com/notifyq/notifyq/internal/test/cloudtest"
 )
 
-// process is one of the binaries at work.
+// process is a running binary.
 type process struct {
 	t      *testing.T
 	name   string
@@ -34,7 +34,7 @@ type process struct {
 	stderr  bytes.Buffer
 }
 
-// line is one of its log.
+// line is one log entry.
 type line struct {
 	Msg, Address, JobID string
 	text                string
@@ -59,7 +59,7 @@ func launchFile(t *testing.T, path string, environ []string) *process {
 	return p
 }
 
-// listens waits until it can be asked.
+// listens waits for the listener.
 func (p *process) listens() {
 	p.t.Helper()
 	until(p.t, p.name+" listens", func() bool { return p.hasExited() || p.base() != "" })
@@ -94,7 +94,7 @@ func (p *process) hasExited() bool {
 	}
 }
 
-// base is where it is asked, or nothing.
+// base returns the base URL, if known.
 func (p *process) base() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -126,20 +126,20 @@ func (p *process) log() string {
 	return text.String()
 }
 
-// terminate asks it to stop, once: a second signal would end it at once.
+// terminate requests a graceful shutdown, only once: a second signal forces an exit.
 func (p *process) terminate() {
 	p.t.Helper()
 	require.NoError(p.t, p.cmd.Process.Signal(syscall.SIGTERM))
 }
 
-// stopping has it asked, and waits until it knows.
+// stopping waits for a requested shutdown to begin.
 func (p *process) stopping() {
 	p.t.Helper()
 	p.terminate()
 	until(p.t, p.name+" is stopping", func() bool { return p.logged("process.stopping", "") == 1 })
 }
 
-// code waits for its end.
+// code waits for the exit code.
 func (p *process) code() int {
 	p.t.Helper()
 	select {
@@ -155,7 +155,7 @@ func (p *process) code() int {
 func requireEndOf(t *testing.T, processes []*process) {
 	for _, p := range processes {
 		if t.Failed() {
-			_ = p.cmd.Process.Kill() // it may wait for something that the test held back
+			_ = p.cmd.Process.Kill() // it may be blocked on something that the test holds
 		} else if !p.hasExited() && p.logged("process.stopping", "") == 0 {
 			_ = p.cmd.Process.Signal(syscall.SIGTERM)
 		}

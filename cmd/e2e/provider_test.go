@@ -39,7 +39,7 @@ func TestSystemProviderIncidentsLoseNoMessage(t *testing.T) {
 	days.Wait()
 }
 
-// mails schedules so many and returns their ids.
+// mails schedules emails and returns their ids.
 func (c *caller) mails(count int) (ids []string) {
 	c.t.Helper()
 	items := make([]string, count)
@@ -52,7 +52,7 @@ func (c *caller) mails(count int) (ids []string) {
 	return ids
 }
 
-// sends waits until these jobs have ended, and fails unless all are SENT. It looks into the logs, since to ask again and again
+// sends waits for these jobs to finish and requires that all are SENT. It reads the logs, because polling the API
 // would keep a processor busy.
 func (s *system) sends(ids ...string) {
 	s.t.Helper()
@@ -98,7 +98,7 @@ func gatewayLimitsRate(t *testing.T) {
 	s.sends(s.as(shop).mails(40)...)
 }
 
-// 403 may be about the account. While others are accepted it is about the one that is refused.
+// A 403 may mean an account problem, but while other jobs succeed it fails only that job.
 func gatewayRefusesOne(t *testing.T) {
 	gateway := newGateway(t)
 	s := assemble(t, 1, gateway.settings()...)
@@ -130,7 +130,7 @@ func gatewayWantsAnotherTry(t *testing.T) {
 	s.sends(ids...)
 }
 
-// Microsoft 365 allows three.
+// Microsoft 365 allows three sessions.
 func mailServerLimitsSessions(t *testing.T) {
 	free := make(chan struct{}, 3)
 	s := assemble(t, 1, newMailServer(t, func(step string) string {
@@ -160,7 +160,7 @@ func mailServerGreylists(t *testing.T) {
 	s.sends(s.as(shop).mails(1)...)
 }
 
-// RFC 5321 gives it ten minutes. The last release waited for 10 s, and then sent the mail again.
+// RFC 5321 allows the server ten minutes. Timing out sooner would send the mail twice.
 func mailServerTakesItsTime(t *testing.T) {
 	var taken atomic.Int32
 	s := assemble(t, 1, newMailServer(t, func(step string) string {

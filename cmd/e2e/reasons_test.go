@@ -27,7 +27,7 @@ func TestSystemExplainReportsEachCause(t *testing.T) {
 	brief := s.launch("notifyq-worker", append(receiver.settings(), "CHANNELS=BRIEF", "JOB_VISIBILITY_TIMEOUT_SECONDS=1")...)
 	narrow.listens()
 	brief.listens()
-	// held is a job that a worker has until it is killed.
+	// held returns a job that a worker holds until it is killed.
 	held := func(channel string) job {
 		gateway.hold(channel)
 		j := c.schedule(channel, on(channel))
@@ -36,12 +36,12 @@ func TestSystemExplainReportsEachCause(t *testing.T) {
 	}
 	var first, second, late job
 	const (
-		when  = `\S*( \S+)? \(\d+ (s|min) ago\)` // with the date, if that is another one
+		when  = `\S*( \S+)? \(\d+ (s|min) ago\)` // includes the date if it is not today
 		later = `\S*( \S+)? \(in \d+ (s|min)\)`
 		ops   = `key:\w+`
 	)
 	for _, r := range []struct {
-		code    string // of the API; one that begins with event or receiver stands in the second line, behind what ended the job
+		code    string // the API's cause code; event and receiver causes are on the second line, after the job's outcome
 		arrange func() job
 		line    string
 	}{
@@ -126,7 +126,7 @@ func TestSystemExplainReportsEachCause(t *testing.T) {
 			return late
 		}, `PENDING: the job expired at ` + when + ` before it could be sent\. The next maintenance run .+ as failed\. Schedule a new notification if it is still needed\.`},
 		{"worker_gone", func() job {
-			return second // whose claim ran out before that job expired
+			return second // its lease expired before the previous case's job did
 		}, `PROCESSING: worker \S+ claimed the job at ` + when + ` but recorded no result before the lease expired\. The next maintenance.+\. No running worker is registered for the BRIEF channel\. Start one\.`},
 	} {
 		j := r.arrange()

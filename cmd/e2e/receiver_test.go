@@ -20,7 +20,7 @@ import (
 type receiver struct {
 	t       *testing.T
 	url     string
-	secrets []string // of the sender, the newest first; the receiver knows the last one only
+	secrets []string // the sender's, newest first; the receiver knows only the last
 
 	mu     sync.Mutex
 	events []event // in the order of their first arrival
@@ -28,7 +28,7 @@ type receiver struct {
 	holds  chan struct{}
 }
 
-// event is one as it arrived first.
+// event is an event as first received.
 type event struct {
 	EventID, JobID, Status string
 	AttemptCount           int
@@ -49,7 +49,7 @@ func secretOf(word string) string {
 	return "whsec_" + base64.StdEncoding.EncodeToString([]byte(strings.Repeat(word, 12)))
 }
 
-// settings let workers send to it.
+// settings point workers at the receiver.
 func (r *receiver) settings() []string {
 	return []string{
 		"WEBHOOK_URL=" + r.url, "WEBHOOK_SECRET=" + strings.Join(r.secrets, ","), "WEBHOOK_ALLOW_CIDRS=127.0.0.0/8",
@@ -122,7 +122,7 @@ func (r *receiver) hold() (release func()) {
 	return release
 }
 
-// of is what arrived about a job.
+// of returns a job's events.
 func (r *receiver) of(jobID string) (events []event) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -134,7 +134,7 @@ func (r *receiver) of(jobID string) (events []event) {
 	return events
 }
 
-// awaits returns the events about a job when there are so many.
+// awaits waits for that many events about a job and returns them.
 func (r *receiver) awaits(jobID string, count int) (events []event) {
 	r.t.Helper()
 	until(r.t, "events of job "+jobID+" are received", func() bool {

@@ -27,7 +27,7 @@ func TestSystemRecipientNormalizationAppliesToNewJobs(t *testing.T) {
 		again := together.post("/notifications", notification(forms[0], in)).want(http.StatusOK).job()
 		require.Equal(t, old.ID, again.ID, "a request from before is known")
 
-		sent := together.ends(together.schedule(forms[1], in).ID, "SENT") // the limit counts what was stored before by its old form
+		sent := together.ends(together.schedule(forms[1], in).ID, "SENT") // the limit counts earlier jobs under their old recipient form
 		held := together.schedule(forms[2], in)
 		until(t, "the limit holds "+held.ID, func() bool {
 			next := together.job(held.ID).NextAttemptAt

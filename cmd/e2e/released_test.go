@@ -53,7 +53,7 @@ func newRolling(t *testing.T, commit string) *rolling {
 	return r
 }
 
-// migrateUp runs the command of one of the versions.
+// migrateUp runs one version's migrate up.
 func migrateUp(t *testing.T, api string, db *dbtest.DB) {
 	t.Helper()
 	command := exec.CommandContext(t.Context(), api, "migrate", "up")
@@ -78,7 +78,7 @@ func (r *rolling) schedule(c *caller, recipient string, members ...string) job {
 	return j
 }
 
-// both has two jobs delivered at the same time, one by each worker, and returns them once they have begun.
+// both starts two concurrent deliveries, one on each worker, and returns their jobs.
 func (r *rolling) both(c *caller, name string) (pair []job) {
 	r.t.Helper()
 	for _, recipient := range []string{name + "-1", name + "-2"} {
@@ -149,7 +149,7 @@ func testRollingUpgrade(t *testing.T, commit string) {
 // takesOver kills one of the two workers in mid-delivery. The other one finishes its job.
 func (r *rolling) takesOver(c *caller, victim *process) {
 	r.t.Helper()
-	r.published() // or an event of the victim's would wait for the end of its lease
+	r.published() // otherwise an event claimed by the victim would wait for its lease to expire
 	pair := r.both(c, "killed-"+strings.TrimPrefix(victim.base(), "http://"))
 	victim.kill()
 	r.letGo(pair)

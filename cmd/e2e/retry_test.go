@@ -98,7 +98,7 @@ func TestSystemDeadLettersAreRedriven(t *testing.T) {
 	require.Equal(t, 2, reasons)
 }
 
-// The mock provider and the demo receiver, whose state is in the database: all workers together deliver each once.
+// The mock provider and demo receiver keep their state in the database, so each job is delivered once across all workers.
 func TestSystemMockProviderAndDemoReceiver(t *testing.T) {
 	begin(t)
 	receiver := newReceiver(t) // for its secrets

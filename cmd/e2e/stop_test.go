@@ -46,7 +46,7 @@ func TestSystemShutdownFinishesDeliveries(t *testing.T) {
 	require.False(t, first.hasExited())
 	gateway.release("held")
 	require.Zero(t, first.code())
-	sent := c.job(held.ID) // recorded before the end
+	sent := c.job(held.ID) // recorded before exit
 	require.Equal(t, "SENT", sent.Status)
 	require.Equal(t, 1, sent.AttemptCount)
 	require.Len(t, gateway.seen("held"), 1)
@@ -74,7 +74,7 @@ func TestSystemShutdownFinishesWebhooks(t *testing.T) {
 	require.NoError(t, s.db.Pool.QueryRow(t.Context(),
 		"select count(*) from "+s.table("outbox_events")+" where published_at is not null").Scan(&recorded))
 	require.Equal(t, 1, recorded, "before the end")
-	receiver.awaits(c.ends(c.schedule("next").ID, "SENT").ID, 1) // by the second, which had its chance at both
+	receiver.awaits(c.ends(c.schedule("next").ID, "SENT").ID, 1) // sent by the second worker, which could have sent both
 	require.Equal(t, 1, receiver.of(reported.ID)[0].times)
 }
 

@@ -12,13 +12,13 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-// The API's keys, by what they may do.
+// API keys, by scope.
 const (
-	shop       = "shop-0123456789abcdef"        // a tenant's, for everything
+	shop       = "shop-0123456789abcdef"        // a tenant key with all scopes
 	shopNext   = "shop-next-0123456789abcdef"   // the same tenant's next key; both are valid during rotation
 	shopWriter = "shop-writer-0123456789abcdef" // schedules only
 	shopReader = "shop-reader-0123456789abcdef" // reads only
-	rival      = "rival-0123456789abcdef"       // another tenant's, for everything
+	rival      = "rival-0123456789abcdef"       // another tenant's, with all scopes
 	owner      = "owner-0123456789abcdef"       // the whole system's
 )
 
@@ -36,7 +36,7 @@ type system struct {
 	processes []*process
 }
 
-// assemble starts an API and workers on a database of the test's own. Settings are NAME=value; what is not set is quick.
+// assemble starts an API and workers on a private database. Settings are NAME=value and override fast defaults.
 // When the test is over all processes are stopped, before the database's invariants are checked.
 func assemble(t *testing.T, workers int, settings ...string) *system {
 	t.Helper()
@@ -48,7 +48,7 @@ func assemble(t *testing.T, workers int, settings ...string) *system {
 func assembleOn(t *testing.T, db *dbtest.DB, workers int, settings ...string) *system {
 	t.Helper()
 	s := &system{t: t, db: db}
-	// Of a name that is there twice the last one counts.
+	// For a repeated name, the last value wins.
 	s.environ = append([]string{
 		"DATABASE_URL=" + db.URL, "DATABASE_SCHEMA=" + db.Schema, "DATABASE_POOL_MAX=4", "PORT=0", "LOG_LEVEL=debug",
 		"API_KEYS=" + apiKeys, "WORKER_POLL_INTERVAL_MS=50", "WEBHOOK_POLL_INTERVAL_MS=50", "RECOVERY_INTERVAL_MS=200",
@@ -65,7 +65,7 @@ func assembleOn(t *testing.T, db *dbtest.DB, workers int, settings ...string) *s
 	return s
 }
 
-// worker starts one more, with settings that may differ from the others'.
+// worker starts another worker with its own settings.
 func (s *system) worker(settings ...string) *process {
 	s.t.Helper()
 	p := s.start("notifyq-worker", settings...)

@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// value is a sample of Prometheus's text, 0 if it is not there.
+// value returns a sample from Prometheus text, or 0 if it is absent.
 func value(t *testing.T, text, series string) float64 {
 	t.Helper()
 	found := regexp.MustCompile(`(?m)^` + regexp.QuoteMeta(series) + ` (\S+)$`).FindStringSubmatch(text)
@@ -23,7 +23,7 @@ func value(t *testing.T, text, series string) float64 {
 	return number
 }
 
-// What operators look at, over all processes.
+// Covers monitoring across all processes.
 func TestSystemProbesAndMetrics(t *testing.T) {
 	begin(t)
 	gateway := newGateway(t)

@@ -10,8 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// The receiver stores an event and then fails to say so: it comes again, the same to the byte, and is known by its id. The
-// job has nothing to do with it.
+// The receiver stores an event but fails to acknowledge it. The event is resent with the same bytes and id, and the
+// job is unaffected.
 func TestSystemEventsAreRepeatedUnderOneID(t *testing.T) {
 	begin(t)
 	receiver := newReceiver(t)
@@ -32,7 +32,7 @@ func TestSystemEventsAreRepeatedUnderOneID(t *testing.T) {
 		events[0].Timestamp.Format("2006-01-02T15:04:05.000Z")+`"}`, events[0].body)
 }
 
-// metrics is the JSON form.
+// metrics is the JSON response.
 func (s *system) metrics() (m struct {
 	Jobs            struct{ Pending, Processing, Sent, Failed, DeadLettered, Cancelled int }
 	QueueLagSeconds float64
@@ -49,7 +49,7 @@ func (s *system) metrics() (m struct {
 func TestSystemReceiverThatIsGoneIsDisabledUntilEnabled(t *testing.T) {
 	begin(t)
 	receiver := newReceiver(t)
-	s := assemble(t, 1, receiver.settings()...) // of several each would learn it from the table in its own time
+	s := assemble(t, 1, receiver.settings()...) // one worker: several would each see the change at a different time
 	c, all := s.as(shop), s.as(owner)
 	receiver.fail(http.StatusGone)
 	first := c.ends(c.schedule("first").ID, "SENT")

@@ -16,10 +16,10 @@ import (
 	"time"
 )
 
-// slowBatches are of the largest size.
+// slowBatches have the maximum size.
 const slowBatches = 4
 
-// wild is the tenant shop, whose clients have gone wild: by mistake, not by malice.
+// wild simulates buggy, not malicious, clients of the tenant shop.
 type wild struct {
 	base    string
 	running sync.WaitGroup
@@ -29,21 +29,21 @@ type wild struct {
 
 	mu        sync.Mutex
 	responses map[string]int // by habit and status
-	faults    map[string]int // refusals that are none of 429 and 503, or do not say when to come again
+	faults    map[string]int // rejections that are not 429 or 503, or lack Retry-After
 }
 
-// habit is what some of its clients do again and again.
+// habit is a request that some clients repeat.
 type habit struct {
 	name, key      string
 	clients        int
 	method, target string
 	length         int64
 	body           func(ctx context.Context) io.Reader
-	holds          bool // they keep their connections for nothing
+	holds          bool // the clients tie up their connections
 }
 
-// habits are those of the tenant's programs. Each has a key, and a bug: with one key for all, the API might refuse one for what another
-// holds, and not be tried by it.
+// habits returns the tenant's buggy programs. Each has its own key: with a shared key, one could use up the quota and keep
+// the others from loading the API.
 func (w *wild) habits(stalled int) []habit {
 	one, many := sized("one", 128<<10), batch("many", 8<<20, 1_000)
 	retry := `{"status":"FAILED","recipient":"nobody"}`
@@ -72,7 +72,7 @@ func (w *wild) habits(stalled int) []habit {
 	}
 }
 
-// goWild begins all at once, and returns when all are there.
+// goWild starts all clients and waits until they are active.
 func goWild(t *testing.T, base string, stalled int) *wild {
 	t.Helper()
 	ctx, stop := context.WithCancel(t.Context())
@@ -91,13 +91,13 @@ func goWild(t *testing.T, base string, stalled int) *wild {
 	return w
 }
 
-// end lets go of everything.
+// end stops all clients.
 func (w *wild) end() {
 	w.stop()
 	w.running.Wait()
 }
 
-// live goes on until ctx ends.
+// live loops until ctx ends.
 func (w *wild) live(ctx context.Context, h *habit) {
 	client := http.Client{Transport: &http.Transport{
 		DisableKeepAlives: true,
@@ -115,7 +115,7 @@ func (w *wild) live(ctx context.Context, h *habit) {
 	for ctx.Err() == nil {
 		next, served := w.ask(ctx, &client, h, target)
 		if target = next; !served {
-			// Refused, a habit comes 50 times a second at most: it is not the machine that is tried.
+			// Limit a rejected habit to 50 requests a second, so that the test does not just saturate the CPU.
 			select {
 			case <-time.After(time.Duration(h.clients) * 20 * time.Millisecond):
 			case <-ctx.Done():
@@ -124,7 +124,7 @@ func (w *wild) live(ctx context.Context, h *habit) {
 	}
 }
 
-// ask sends one request, and returns what to ask for next: the page behind, if there is one.
+// ask sends one request and returns the next target, which is the next page if any.
 func (w *wild) ask(ctx context.Context, client *http.Client, h *habit, target string) (next string, served bool) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -134,7 +134,7 @@ func (w *wild) ask(ctx context.Context, client *http.Client, h *habit, target st
 	}
 	r, err := http.NewRequestWithContext(ctx, h.method, w.base+target, body)
 	if err != nil {
-		panic(err) // the habits are written here
+		panic(err) // the test defines these requests
 	}
 	r.ContentLength = h.length
 	r.Header.Set("Authorization", "Bearer "+h.key)
@@ -144,7 +144,7 @@ func (w *wild) ask(ctx context.Context, client *http.Client, h *habit, target st
 	resp, err := client.Do(r)
 	if err != nil {
 		if ctx.Err() == nil {
-			w.note(h.name+": cut off", false) // as clients are that take long to send a head, which they may on a busy machine
+			w.note(h.name+": cut off", false) // the server drops clients that send headers slowly, which can happen on a busy machine
 		}
 		return h.target, false
 	}
@@ -179,7 +179,7 @@ func (w *wild) note(what string, fault bool) {
 	}
 }
 
-// batch has so many notifications of the same size, and together at most so many bytes.
+// batch returns a batch of equally sized notifications within a total byte limit.
 func batch(key string, bytes, count int) string {
 	all := make([]string, count)
 	for i := range all {
@@ -188,7 +188,7 @@ func batch(key string, bytes, count int) string {
 	return `{"notifications":[` + strings.Join(all, ",") + `]}`
 }
 
-// sized is a notification of so many bytes.
+// sized returns a notification of a given size.
 func sized(key string, bytes int) string {
 	of := func(payload int) string {
 		return notification("ann", fmt.Sprintf(`"idempotencyKey":%q`, key), `"payload":"`+strings.Repeat("x", payload)+`"`)
@@ -196,7 +196,7 @@ func sized(key string, bytes int) string {
 	return of(bytes - len(of(0)))
 }
 
-// silence is where a body stops without an end.
+// silence is a reader that blocks until ctx ends.
 type silence struct{ ctx context.Context }
 
 func (s silence) Read([]byte) (int, error) {
@@ -204,8 +204,8 @@ func (s silence) Read([]byte) (int, error) {
 	return 0, s.ctx.Err()
 }
 
-// slowly is a body whose end takes ten seconds. It settles after the first of them, when the API has the rest in memory, or when it is
-// refused.
+// slowly is a body whose tail takes ten seconds. It counts as settled after one second, when the API has buffered the rest, or when it is
+// rejected.
 type slowly struct {
 	text   *strings.Reader
 	settle func()

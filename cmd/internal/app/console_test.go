@@ -14,7 +14,7 @@ import (
 )
 
 // Behind a balancer each request may reach another process.
-func TestCookieOfTheConsoleOpensEveryProcessThatHasOne(t *testing.T) {
+func TestConsoleCookieWorksAcrossProcesses(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
 	process := func(more ...string) http.Handler {

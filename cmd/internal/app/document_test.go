@@ -18,7 +18,7 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-// openNode runs an API, with everything that it can have, in this process.
+// openNode runs an in-process API with every feature enabled.
 func openNode(t *testing.T, environ ...string) (base string) {
 	t.Helper()
 	environ = append(environ, "PORT=0", "DEMO=true", "WEBHOOK_SECRET="+canarySecret)
@@ -76,7 +76,7 @@ func (p paths) check(t *testing.T, base, method, path, body string, header ...st
 	status, got, text := exchange(t, method, base+target, body, header...)
 	known := slices.Collect(maps.Keys(p[path][strings.ToLower(method)].Responses))
 	require.Contains(t, known, strconv.Itoa(status), method+" "+path+text)
-	probe := slices.Contains([]string{"GET /health", "GET /livez", "GET /readyz"}, http.MethodGet+" "+path) // whose bodies are what orchestrators know
+	probe := slices.Contains([]string{"GET /health", "GET /livez", "GET /readyz"}, http.MethodGet+" "+path) // probes have their own error body format
 	if status < http.StatusBadRequest || probe {
 		return status
 	}
@@ -91,7 +91,7 @@ func (p paths) check(t *testing.T, base, method, path, body string, header ...st
 }
 
 // Routes mounted alongside the API also match the document, and every route is counted under its own name.
-func TestDocumentHoldsForTheWholeProcess(t *testing.T) {
+func TestOpenAPIDocumentCoversTheWholeProcess(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
 	base := openNode(t, fast(db)...)
@@ -114,13 +114,13 @@ func TestDocumentHoldsForTheWholeProcess(t *testing.T) {
 	_, _, text := exchange(t, http.MethodGet, base+"/metrics", "")
 	require.NotContains(t, text, `route="other"`)
 	for path := range document {
-		if path != "/metrics" { // this scrape is its first
+		if path != "/metrics" { // not counted until this scrape ends
 			require.Contains(t, text, `route="`+path+`"`)
 		}
 	}
 }
 
-func TestDocumentHoldsWithoutADatabase(t *testing.T) {
+func TestResponsesMatchOpenAPIWhenDatabaseIsDown(t *testing.T) {
 	t.Parallel()
 	base := openNode(t, "DATABASE_URL=postgres://nobody@127.0.0.1:1/x")
 	document := documented(t, base)

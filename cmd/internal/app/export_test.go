@@ -2,5 +2,5 @@ package app
 
 import "context"
 
-// Run is what Main does, without signals.
+// Run is Main without signal handling.
 func (p Process) Run(ctx context.Context) int { return p.main(ctx) }

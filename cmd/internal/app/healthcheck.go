@@ -14,7 +14,7 @@ import (
 	"github.com/notifyq/notifyq/cmd/internal/settings"
 )
 
-// healthcheckTimeout is longer than the process waits for its database.
+// healthcheckTimeout exceeds the server's own database check timeout.
 const healthcheckTimeout = 3 * time.Second
 
 // healthcheck probes the local process, for container images that have no HTTP client.

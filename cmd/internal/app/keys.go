@@ -63,7 +63,7 @@ var keyCommands = map[string]keyCommand{
 	"revoke": {help: revokeHelp, run: (*keyTool).revoke, flags: func(*flag.FlagSet, *keyArgs) {}},
 }
 
-// lasting reads a duration, which may be given in days.
+// lasting parses a duration, which may be given in days.
 func lasting(into *time.Duration, least, most string) func(text string) error {
 	return func(text string) error {
 		d, err := parseLasting(text)
@@ -116,7 +116,7 @@ func (p Process) misusedKeys(what string, err error) int {
 	return exitSettings
 }
 
-// parse takes flags before and after the name.
+// parse accepts flags before and after the name.
 func (c *keyCommand) parse(a *keyArgs, args []string) error {
 	flags := flag.NewFlagSet("", flag.ContinueOnError)
 	flags.SetOutput(io.Discard) // the caller prints errors

@@ -27,7 +27,7 @@ func keysCommand(t *testing.T, environ []string, args ...string) (stdout, stderr
 	return out.String(), errs.String(), code
 }
 
-func TestKeysAreMadeRotatedRevokedAndListed(t *testing.T) {
+func TestKeysCreateRotateRevokeAndList(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
 	environ := []string{"DATABASE_URL=" + db.URL, "DATABASE_SCHEMA=" + db.Schema, "PORT=wrong, and not its business"}
@@ -76,7 +76,7 @@ func TestKeysAreMadeRotatedRevokedAndListed(t *testing.T) {
 	require.NotContains(t, out, "notifyq_")
 }
 
-func TestBadArgumentsOfKeysAreNamed(t *testing.T) {
+func TestKeysCommandReportsInvalidArguments(t *testing.T) {
 	t.Parallel()
 	for line, want := range map[string]string{
 		"": "expected keys create, list, rotate or revoke", "drop": "expected keys", "-x": "expected keys",
@@ -102,8 +102,8 @@ func TestBadArgumentsOfKeysAreNamed(t *testing.T) {
 	require.Equal(t, exitSettings, code, "a worker has none")
 }
 
-// The role of the programs reads keys, and can't make one.
-func TestKeysAreMadeByWhoMigrates(t *testing.T) {
+// The runtime role can read keys but not create them.
+func TestCreatingKeysRequiresMigrationRole(t *testing.T) {
 	t.Parallel()
 	url := dbtest.NewDatabase(t)
 	environ := []string{"DATABASE_URL=" + url}
@@ -139,7 +139,7 @@ func TestKeysAreMadeByWhoMigrates(t *testing.T) {
 	require.Zero(t, code, errOut)
 }
 
-func TestServerForOthersStartsOnlyWithAKey(t *testing.T) {
+func TestPublicListenerRequiresAKey(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
 	environ := []string{"DATABASE_URL=" + db.URL, "DATABASE_SCHEMA=" + db.Schema, "HOST=0.0.0.0", "PORT=0"}

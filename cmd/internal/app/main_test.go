@@ -15,7 +15,7 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-// buffer is written to by many.
+// buffer is safe for concurrent writes.
 type buffer struct {
 	mu sync.Mutex
 	b  bytes.Buffer
@@ -44,7 +44,7 @@ func command(t *testing.T, environ []string, args ...string) (string, int) {
 
 func TestMigratePrintsWhatItDid(t *testing.T) {
 	t.Parallel()
-	url := dbtest.NewDatabase(t) + "\n" // as echo writes it into a file
+	url := dbtest.NewDatabase(t) + "\n" // a trailing newline, as echo adds
 	environ := []string{"DATABASE_URL=" + url, "DATABASE_SCHEMA=mine", "PORT=wrong, and not its business"}
 	out, code := command(t, environ, "migrate", "status")
 	require.Zero(t, code, out)
@@ -84,7 +84,7 @@ func TestCommandLines(t *testing.T) {
 	}
 }
 
-// It writes to a database that is in the environment, perhaps for something else.
+// -dev writes to the database in the environment, which may be meant for something else.
 func TestHelpExplainsHowDevUsesTheDatabase(t *testing.T) {
 	t.Parallel()
 	var out strings.Builder
@@ -95,7 +95,7 @@ func TestHelpExplainsHowDevUsesTheDatabase(t *testing.T) {
 	require.NotContains(t, out.String(), "-dev uses")
 }
 
-func TestEverySettingIsInTheHelpOnceAndWithItsDefault(t *testing.T) {
+func TestHelpListsEachSettingOnceWithItsDefault(t *testing.T) {
 	t.Parallel()
 	out, _ := command(t, nil, "-help")
 	for name, fallback := range map[string]string{
@@ -115,7 +115,7 @@ func TestEverySettingIsInTheHelpOnceAndWithItsDefault(t *testing.T) {
 }
 
 // Waiting would not help.
-func TestWorkerEndsIfTheDatabaseRefuses(t *testing.T) {
+func TestWorkerExitsIfDatabaseRejectsIt(t *testing.T) {
 	t.Parallel()
 	url := dbtest.NewDatabase(t)
 	url = url[:strings.LastIndex(url, "/")] + "/nowhere"

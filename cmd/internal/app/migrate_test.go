@@ -31,7 +31,7 @@ func waits(out *buffer) func() bool {
 	}
 }
 
-func TestMigrateUpIsStoppedWhileItWaits(t *testing.T) {
+func TestMigrateUpCanBeInterruptedWhileWaiting(t *testing.T) {
 	t.Parallel()
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
@@ -42,7 +42,7 @@ func TestMigrateUpIsStoppedWhileItWaits(t *testing.T) {
 }
 
 // This must work on the first try, because an unready pod is a poor way to learn about missing grants.
-func TestInstallationWithARoleOfItsOwnIsReadyAfterMigrateUp(t *testing.T) {
+func TestSeparateRuntimeRoleIsReadyAfterMigrateUp(t *testing.T) {
 	t.Parallel()
 	owner := dbtest.NewDatabase(t)
 	admin, err := pgxpool.New(t.Context(), owner)

@@ -37,7 +37,7 @@ type NodeConfig struct {
 	Name     string
 	Settings settings.Settings
 	Logger   *slog.Logger
-	// API serves the routes of the API, and not only those of health and metrics.
+	// API serves the API routes in addition to health and metrics.
 	API bool
 	// Worker delivers.
 	Worker bool
@@ -50,7 +50,7 @@ type Node struct {
 	cfg     NodeConfig
 	log     *slog.Logger
 	pool    *pgxpool.Pool
-	pools   []*pgxpool.Pool // all that are to be closed
+	pools   []*pgxpool.Pool // every pool to close
 	client  *notifyq.Client
 	keys    *auth.Ring // nil without the API
 	worker  *worker    // nil without
@@ -206,7 +206,7 @@ func (n *Node) routes() (http.Handler, error) {
 	return httpserver.LabelDisabled(patterns, api), nil
 }
 
-// Listen opens the port of the settings.
+// Listen opens the configured port.
 func (n *Node) Listen(ctx context.Context) (net.Listener, error) {
 	s := n.cfg.Settings
 	return httpserver.Listen(ctx, net.JoinHostPort(s.Host, strconv.Itoa(s.Port)))
@@ -224,7 +224,7 @@ func (n *Node) Run(ctx context.Context, ln net.Listener) error {
 		n.log.InfoContext(ctx, "process.stopping", "name", n.cfg.Name)
 	})()
 
-	// Each of the three may fail, and then the others end too.
+	// If any of the three fails, the others stop too.
 	work, stopWork := context.WithCancel(ctx)
 	defer stopWork()
 	serve, stopServing := context.WithCancel(context.WithoutCancel(ctx))

@@ -21,8 +21,8 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-// One process with everything in it, as -dev runs it: its worker posts events to its own receiver.
-func TestNodeWithEverythingInIt(t *testing.T) {
+// All components in one process, as with -dev: the worker posts events to the node's own receiver.
+func TestNodeRunsAllComponents(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
 	listener, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
@@ -71,7 +71,7 @@ func post(t *testing.T, base string, header ...string) uuid.UUID {
 	return job.ID
 }
 
-func TestRecipientsAreKeyedAsTheSettingsSay(t *testing.T) {
+func TestRecipientKeysFollowSettings(t *testing.T) {
 	t.Parallel()
 	for environ, want := range map[string]string{
 		"": "", "RECIPIENT_FORMS=apart": "", "RECIPIENT_FORMS=together": "ann+x@h.example 0171 1234567",
@@ -88,8 +88,8 @@ func TestRecipientsAreKeyedAsTheSettingsSay(t *testing.T) {
 	}
 }
 
-// A server that can't go on ends the worker too.
-func TestNodeEndsWithItsListener(t *testing.T) {
+// A failed HTTP server stops the worker too.
+func TestNodeStopsWhenListenerFails(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
 	s, err := settings.Load(append(fast(db), "PORT=0", "PROVIDER=mock"), settings.Options{Role: settings.RoleWorker})
@@ -104,7 +104,7 @@ func TestNodeEndsWithItsListener(t *testing.T) {
 	require.ErrorContains(t, node.Run(t.Context(), listener), "serve HTTP")
 }
 
-func TestPortThatIsTakenIsNamed(t *testing.T) {
+func TestPortInUseIsReported(t *testing.T) {
 	t.Parallel()
 	taken, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	require.NoError(t, err)
@@ -117,7 +117,7 @@ func TestPortThatIsTakenIsNamed(t *testing.T) {
 	require.NotContains(t, out, "canary")
 }
 
-func TestHealthcheckAsksTheProcessNextDoor(t *testing.T) {
+func TestHealthcheckProbesLocalProcess(t *testing.T) {
 	t.Parallel()
 	p := launch(t, settings.RoleWorker, "DATABASE_URL=postgres://nobody@127.0.0.1:1/x", "HOST=0.0.0.0")
 	_, port, err := net.SplitHostPort(p.address)
@@ -132,7 +132,7 @@ func TestHealthcheckAsksTheProcessNextDoor(t *testing.T) {
 	require.Equal(t, "localhost", Reachable("localhost"))
 }
 
-func TestLogHoldsNothingOfTheDatabaseOrANotification(t *testing.T) {
+func TestLogOmitsDatabaseAndNotificationData(t *testing.T) {
 	t.Parallel()
 	out := &buffer{}
 	log := NewLogger(out, slog.LevelInfo)
@@ -147,7 +147,7 @@ func TestLogHoldsNothingOfTheDatabaseOrANotification(t *testing.T) {
 	require.Contains(t, out.String(), "harmless")
 }
 
-func TestErrorsOfTheDatabaseAreExplained(t *testing.T) {
+func TestDatabaseErrorsAreExplained(t *testing.T) {
 	t.Parallel()
 	for code, want := range map[string]string{
 		"28P01": "DATABASE_URL: the server rejected the user name or password (28P01)",

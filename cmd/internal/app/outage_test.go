@@ -44,7 +44,7 @@ func TestWorkerWaitsForItsSchema(t *testing.T) {
 }
 
 // An unavailable database must not block shutdown.
-func TestWorkerEndsWithoutItsDatabase(t *testing.T) {
+func TestWorkerStopsWhileDatabaseIsDown(t *testing.T) {
 	t.Parallel()
 	p := launch(t, settings.RoleWorker, "DATABASE_URL=postgres://canary:canary@127.0.0.1:1/canary")
 	code, body := p.get("/readyz")

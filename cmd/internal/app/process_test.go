@@ -22,10 +22,10 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-// patience is for what other processes do. Nothing that passes waits for its end.
+// patience is the timeout for other processes. Only failing tests reach it.
 const patience = 2 * time.Minute
 
-// runAs, in the environment, makes the test binary one of ours.
+// runAs is the variable that makes the test binary act as a notifyq binary.
 const runAs = "NOTIFYQ_TEST_RUN_AS"
 
 func TestMain(m *testing.M) {
@@ -37,7 +37,7 @@ func TestMain(m *testing.M) {
 	dbtest.Main(m)
 }
 
-// running is a process at work.
+// running is a started process.
 type running struct {
 	t       *testing.T
 	cmd     *exec.Cmd
@@ -154,7 +154,7 @@ func (p *running) get(path string, header ...string) (int, string) {
 	return resp.StatusCode, string(body)
 }
 
-// until waits for another process to have done something.
+// until waits for a condition that depends on another process.
 func until(t *testing.T, what string, done func() bool) {
 	t.Helper()
 	require.Eventually(t, done, patience, 20*time.Millisecond, what)

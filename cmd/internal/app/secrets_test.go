@@ -34,7 +34,7 @@ func (s *screen) Write(p []byte) (int, error) {
 	s.mu.Lock()
 	_, _ = s.text.Write(p)
 	s.mu.Unlock()
-	if s.onLog != nil && bytes.Contains(p, []byte(`msg="waiting for the database"`)) { // a command's log is no JSON
+	if s.onLog != nil && bytes.Contains(p, []byte(`msg="waiting for the database"`)) { // subcommands log text, not JSON
 		s.onLog("migrate.waits", "")
 	}
 	var line struct{ Msg, Address string }
@@ -50,7 +50,7 @@ func (s *screen) String() string {
 	return s.text.String()
 }
 
-// run runs a binary with a command line until it ends, or until it has found that there is no such database.
+// run runs a binary until it exits or finds that the database does not exist.
 func run(t *testing.T, role settings.Role, environ []string, args ...string) (string, int) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
@@ -75,7 +75,7 @@ func run(t *testing.T, role settings.Role, environ []string, args ...string) (st
 	return out.String(), code
 }
 
-// ask makes an API look for its database in all the ways that it has. The last one ends it: see run.
+// ask triggers every kind of database access in the API. The last request stops it: see run.
 func ask(ctx context.Context, address string) {
 	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: time.Minute}
 	for _, target := range []string{
@@ -98,7 +98,7 @@ func ask(ctx context.Context, address string) {
 	}
 }
 
-// Every form in which a password comes, right and wrong, and every process and command that connects.
+// Covers every password format, valid and invalid, in every process and command that connects.
 func TestNoFormOfDatabaseURLIsEverPrinted(t *testing.T) {
 	t.Parallel()
 	server := strings.Replace(dbtest.NewDatabase(t), "postgres://", "", 1)
@@ -131,13 +131,13 @@ func TestNoFormOfDatabaseURLIsEverPrinted(t *testing.T) {
 		}{
 			{settings.RoleWorker, "migrate up"},
 			{settings.RoleWorker, "migrate status"},
-			{settings.RoleWorker, ""}, // wrong settings, a refusal, or an end in good order
+			{settings.RoleWorker, ""}, // invalid settings, a rejection, or a clean exit
 			{settings.RoleAPI, ""},
 			{settings.RoleAPI, "-dev"},
 		} {
 			out, code := run(t, c.role, environ, strings.Fields(c.args)...)
 			require.NotEmpty(t, out, url)
-			for _, word := range []string{"canary", "nobody", "nowhere"} { // errors of connections hold users and databases too
+			for _, word := range []string{"canary", "nobody", "nowhere"} { // connection errors also contain user and database names
 				require.NotContains(t, out, word, "%s %s %s", c.role, c.args, url)
 			}
 			require.True(t, c.args == "" || code != 0, "%s: %s", c.args, url)
@@ -145,15 +145,15 @@ func TestNoFormOfDatabaseURLIsEverPrinted(t *testing.T) {
 	}
 }
 
-// refused is a source of metrics whose database quotes values.
+// refused is a metrics source whose errors quote values.
 type refused struct{ metrics.Source }
 
 func (refused) Stats(context.Context) (notifyq.Stats, error) {
 	return notifyq.Stats{}, fmt.Errorf("stats: %w", &pgconn.PgError{Code: "23505", Message: "canary", Detail: "canary"})
 }
 
-// The logger takes out the server's words, which it can only if it gets an error and not its text.
-func TestSampleThatFailsIsLoggedWithoutTheServersWords(t *testing.T) {
+// The logger can redact PostgreSQL's message only if it is given the error, not a string.
+func TestFailedSampleIsLoggedWithoutServerMessage(t *testing.T) {
 	t.Parallel()
 	out := &screen{}
 	ctx, cancel := context.WithCancel(t.Context())

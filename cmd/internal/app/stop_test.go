@@ -70,7 +70,7 @@ func TestWorkerServesProbesWhileDraining(t *testing.T) {
 	requireNoCanary(t, p)
 }
 
-func TestSecondSignalEndsItAtOnce(t *testing.T) {
+func TestSecondSignalForcesExit(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
 	url, arrived, _ := gateway(t)
@@ -102,14 +102,14 @@ func TestWorkerThatDoesNotDrainInTimeFails(t *testing.T) {
 }
 
 // Simulates a load balancer that has opened a connection but sent nothing on it.
-func TestSilentConnectionDoesNotMakeADrainedWorkerFail(t *testing.T) {
+func TestIdleConnectionDoesNotFailShutdown(t *testing.T) {
 	t.Parallel()
 	p := launch(t, settings.RoleWorker, fast(dbtest.New(t))...)
 	dialer := &net.Dialer{}
 	connection, err := dialer.DialContext(t.Context(), "tcp", p.address)
 	require.NoError(t, err)
 	defer func() { _ = connection.Close() }()
-	code, _ := p.get("/livez") // which was accepted after it
+	code, _ := p.get("/livez") // accepted after the idle one
 	require.Equal(t, 200, code)
 	require.Zero(t, p.end())
 	require.Contains(t, p.stdout(), "process.probes_cut_off")
@@ -126,7 +126,7 @@ func TestAPIRefusesConnectionsDuringShutdown(t *testing.T) {
 	defer func() { _ = connection.Close() }()
 	code, _ := p.get("/livez")
 	require.Equal(t, 200, code)
-	require.NoError(t, p.cmd.Process.Signal(syscall.SIGTERM)) // the silent connection keeps it up for a while
+	require.NoError(t, p.cmd.Process.Signal(syscall.SIGTERM)) // the idle connection delays the exit
 	until(t, "the port is closed", func() bool { code, _ := p.get("/readyz"); return code == 0 })
 	require.NoError(t, connection.Close())
 	require.Zero(t, p.code())

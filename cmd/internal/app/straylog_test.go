@@ -50,7 +50,7 @@ func echo(t *testing.T) (url string) {
 	return "http://" + listener.Addr().String()
 }
 
-// net/http itself prints what comes on a connection that waits for nothing. It must not be the recipient and the payload.
+// net/http logs unsolicited data on an idle connection, which must not expose the recipient or payload.
 func TestDataAfterAResponseIsNotPrinted(t *testing.T) {
 	t.Parallel()
 	for name, environ := range map[string]func(url string) []string{

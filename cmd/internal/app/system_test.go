@@ -35,7 +35,7 @@ func TestSystemAPIWaitsForDatabase(t *testing.T) {
 	requireNoCanary(t, p)
 }
 
-// A server without a connection to spare is waited for, too, and not in a hurry.
+// The process also waits, with backoff, for a server with no free connections.
 func TestSystemProcessesWaitForAFreeConnection(t *testing.T) {
 	t.Parallel()
 	server := dbtest.NewServer(t, "max_connections", "25")
@@ -133,7 +133,7 @@ func TestSystemWorkerSurvivesDatabaseOutage(t *testing.T) {
 	requireNoCanary(t, p)
 }
 
-// A Job that is started with its database must not use up its tries meanwhile.
+// A Kubernetes Job started with its database must not use up its retries.
 func TestSystemMigrateUpWaitsForDatabase(t *testing.T) {
 	t.Parallel()
 	server := dbtest.NewServer(t)

@@ -38,7 +38,7 @@ type worker struct {
 	current   atomic.Pointer[notifyq.Worker]
 }
 
-// newWorker checks everything that running it will need.
+// newWorker validates everything that the worker needs to run.
 func newWorker(s settings.Settings, pool *pgxpool.Pool, client *notifyq.Client, collector *metrics.Collector, log *slog.Logger) (*worker, error) {
 	providers, err := provider.New(s, pool, log)
 	if err != nil {

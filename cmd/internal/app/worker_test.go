@@ -22,7 +22,7 @@ const (
 	canarySecret    = "whsec_Y2FuYXJ5LWNhbmFyeS1jYW5hcnktY2FuYXJ5LTEyMzQ=" // canary-canary-…
 )
 
-// fast are settings by which a test does not wait for a poll.
+// fast returns settings that keep tests from waiting for polls.
 func fast(db *dbtest.DB) []string {
 	return []string{
 		"DATABASE_URL=" + db.URL, "DATABASE_SCHEMA=" + db.Schema, "WORKER_POLL_INTERVAL_MS=20", "LOG_LEVEL=debug",
@@ -111,7 +111,7 @@ func TestWorkerDeliversWithMockSendsWebhookAndExitsCleanly(t *testing.T) {
 }
 
 // The trace of a POST arrives at the provider's endpoint.
-func TestTraceGoesOnOverTheQueue(t *testing.T) {
+func TestTracePropagatesThroughTheQueue(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
 	traces := make(chan string, 2)

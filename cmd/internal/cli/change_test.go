@@ -132,7 +132,7 @@ func TestInterruptedRedriveShowsHowToContinue(t *testing.T) {
 	require.Contains(t, got.err, "the redrive failed: a job can't be changed. To continue: notifyq redrives resume r1")
 }
 
-func TestRedriveByAnOlderAPI(t *testing.T) {
+func TestRedriveFallsBackOnOlderAPI(t *testing.T) {
 	t.Parallel()
 	api := newFake(t, map[string]string{"POST /notifications/retry": `{"retried":1000,"remaining":500}`})
 	api.then("POST /notifications/retry", `{"retried":500,"remaining":3}`)

@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestCheckIsALineForMonitoringSystems(t *testing.T) {
+func TestCheckPrintsOneLineForMonitoring(t *testing.T) {
 	t.Parallel()
 	const (
 		sms = `{"channels":[{"channel":"SMS","due":7,"waitSeconds":720.5}],

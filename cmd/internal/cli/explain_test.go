@@ -98,7 +98,7 @@ func TestExplainPrintsMainCauseFirst(t *testing.T) {
 	}
 }
 
-func TestOtherCausesFollowWithTheErrorOfTheJobThatTheyName(t *testing.T) {
+func TestExplainListsOtherCausesWithTheirJobsError(t *testing.T) {
 	t.Parallel()
 	api := explained(t, aJob(jobID, "PENDING"),
 		`{"code":"no_known_worker","text":"No known worker serves the channel SMS.","do":"Start one."},
@@ -172,7 +172,7 @@ func TestSearchTriesOtherSpellings(t *testing.T) {
 	require.Contains(t, api.requests()[0], `"query":"Ann@Example.com"`)
 }
 
-func TestBlanksNeedQuotes(t *testing.T) {
+func TestArgumentWithSpacesNeedsQuotes(t *testing.T) {
 	t.Parallel()
 	got := newFake(t, nil).run(t, "explain", "Ann", "Lee,", "4", "Main", "Street")
 	require.Equal(t, exitUsage, got.code)

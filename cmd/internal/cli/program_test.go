@@ -55,7 +55,7 @@ func TestRejectedKeyErrorNamesItsSource(t *testing.T) {
 	require.NotContains(t, got.err, "wrong key")
 }
 
-// The key must not follow to another server.
+// A redirect could leak the key.
 func TestRedirectsAreNotFollowed(t *testing.T) {
 	t.Parallel()
 	c, err := newClient("http://127.0.0.1:1", "", func(string) string { return "" })
@@ -86,7 +86,6 @@ func TestFlagsMayFollowArguments(t *testing.T) {
 	require.Contains(t, api.requests()[0], `"query":"-17"`)
 }
 
-// An example that is pasted must work.
 func TestEveryCommandHasHelpWithAnExampleThatWorks(t *testing.T) {
 	t.Parallel()
 	for _, c := range commands() {
@@ -147,7 +146,7 @@ func flagsOf(c *command) *flag.FlagSet {
 	return flags
 }
 
-// splitArgs knows double quotes.
+// splitArgs handles double quotes.
 func splitArgs(line string) (args []string) {
 	for i, part := range strings.Split(line, `"`) {
 		if i%2 == 1 {

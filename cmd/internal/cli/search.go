@@ -167,7 +167,7 @@ func hasSpellings(recipient string) bool {
 // isID reports whether text has the format of a job ID.
 func isID(text string) bool {
 	_, err := uuid.Parse(text)
-	return err == nil && len(text) == len(uuid.UUID{}.String()) // it would also take braces, urn:uuid: and bare digits
+	return err == nil && len(text) == len(uuid.UUID{}.String()) // uuid.Parse also accepts braces, urn:uuid: and no hyphens
 }
 
 // spelling prints a note if the job matched a different spelling of the search term.

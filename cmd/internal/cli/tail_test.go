@@ -17,7 +17,7 @@ func TestTailPrintsEachFailureOnce(t *testing.T) {
 	api := newFake(t, map[string]string{"POST /notifications/search": page(b, a)})
 	for _, response := range []string{
 		page(c, b, a), `{"status":503,"code":"x","detail":"The database is unavailable."}`,
-		page(b, failed("a", "03:04:00"), failed("old", "02:00:00")), // a was redriven and failed again, and that let an old one into sight
+		page(b, failed("a", "03:04:00"), failed("old", "02:00:00")), // a was redriven and failed again, which moved an old job onto the page
 		page(b),
 	} {
 		api.then("POST /notifications/search", response)

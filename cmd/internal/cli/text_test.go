@@ -9,14 +9,14 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// hostile would colour, move and turn what follows it, and break the line.
+// hostile has terminal escapes, bidi controls and a line break.
 const hostile = "a\x1b]0;title\x07\x1b[31mb\u009b2Jc\u202ed\r\ne\u2066\u200ff"
 
 func TestUntrustedTextIsEscaped(t *testing.T) {
 	t.Parallel()
 	text, err := json.Marshal(hostile)
 	require.NoError(t, err)
-	// As strict an encoder as there is leaves these to the reader.
+	// JSON encoding does not protect the terminal from these.
 	job := aJob(jobID, "FAILED", `"lastError":`+string(text), `"reason":`+string(text), `"providerId":`+string(text))
 	job = strings.NewReplacer(`"ann@example.com"`, string(text), `"SMS"`, string(text), `"k"`, string(text)).Replace(job)
 	api := explained(t, job, `{"code":"cancelled","text":`+string(text)+`,"by":`+string(text)+`,"reason":`+string(text)+`}`)
@@ -64,7 +64,7 @@ func TestTablesFitTheTerminal(t *testing.T) {
 	require.Contains(t, api.run(t, "list").out, long, "a file has no width")
 }
 
-func TestWordsCanBePasted(t *testing.T) {
+func TestArgumentsAreShellQuoted(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]string{
 		"ann+1@example.com": "ann+1@example.com", "Ann Lee": "'Ann Lee'", "$(id)": "'$(id)'", "it's": `'it'\''s'`,

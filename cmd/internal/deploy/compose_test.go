@@ -15,7 +15,7 @@ import (
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 )
 
-// spare is what a process has to have beyond its drain: see notifyq.WorkerConfig.
+// spare is the shutdown time needed after the drain: see notifyq.WorkerConfig.
 const spare = 5 * time.Second
 
 type composeFile struct {
@@ -49,7 +49,7 @@ func compose(t *testing.T) composeFile {
 	return file
 }
 
-// interpolated puts in the defaults of variables.
+// interpolated expands variables to their defaults.
 func interpolated(text string) string {
 	return regexp.MustCompile(`\$\{[A-Z_]+:-([^}]*)\}`).ReplaceAllString(text, "$1")
 }
@@ -93,7 +93,7 @@ func TestComposePublishesOnLoopbackOnly(t *testing.T) {
 	require.Empty(t, services["worker"].Ports)
 }
 
-func TestComposeSettingsAreTakenByTheBinaries(t *testing.T) {
+func TestComposeSettingsAreValid(t *testing.T) {
 	t.Parallel()
 	keys := 0
 	for name, s := range compose(t).Services {

@@ -37,7 +37,7 @@ func last(t *testing.T, kind string) string {
 	return found
 }
 
-func TestImageIsStaticNotRootAndStopsByItself(t *testing.T) {
+func TestImageIsStaticNonRootAndReceivesSignals(t *testing.T) {
 	t.Parallel()
 	require.Equal(t, "scratch", last(t, "FROM"))
 	require.Regexp(t, `^[1-9]\d*:[1-9]\d*$`, last(t, "USER"))
@@ -74,7 +74,7 @@ func TestImageSetsTheVersionThatTheBinariesPrint(t *testing.T) {
 	t.Fatalf("%s declares no string variable %s", found[1], found[2])
 }
 
-func TestImageIsBuiltByTheGoOfTheModule(t *testing.T) {
+func TestImageUsesTheModulesGoVersion(t *testing.T) {
 	t.Parallel()
 	wanted := regexp.MustCompile(`(?m)^go (\d+\.\d+)`).FindStringSubmatch(read(t, "go.mod"))
 	require.Len(t, wanted, 2)

@@ -87,7 +87,7 @@ func manifests(t *testing.T) map[string]manifest {
 	}
 }
 
-// secrets are what stands in for them, by name and key.
+// secrets are fake Secret values, by name and key.
 var secrets = map[string]string{
 	"notifyq-database/url":          "postgres://u:p@db/notifyq?sslmode=verify-full",
 	"notifyq-migration/url":         "postgres://u:p@db/notifyq?sslmode=verify-full",
@@ -112,7 +112,7 @@ func environment(t *testing.T, c container) map[string]string {
 	return env
 }
 
-func TestKubernetesHasEverything(t *testing.T) {
+func TestKubernetesManifestsAreComplete(t *testing.T) {
 	t.Parallel()
 	found := manifests(t)
 	for _, name := range []string{
@@ -154,7 +154,7 @@ func TestKubernetesPodsHaveLeastPrivilege(t *testing.T) {
 	}
 }
 
-func TestKubernetesSettingsAndGraceFitTheBinaries(t *testing.T) {
+func TestKubernetesSettingsAndGracePeriodAreValid(t *testing.T) {
 	t.Parallel()
 	for name, m := range manifests(t) {
 		if m.Spec.Template == nil {

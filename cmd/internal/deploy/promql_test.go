@@ -11,15 +11,15 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Labels that a scrape adds, metrics that it makes, and labels of ours whose values depend on what is asked.
+// Labels and metrics that Prometheus adds, and our labels whose values depend on the requests.
 var (
 	labelsOfPrometheus  = []string{"job", "instance", "namespace"}
 	metricsOfPrometheus = []string{"up"}
 	openLabels          = []string{"route", "code", "method"}
 )
 
-// The patterns know as much of PromQL as alerts and dashboard need, so that no parser has to be among the dependencies. What
-// else there is matches nothing, or is taken for a metric that nothing exports: it fails.
+// These patterns cover only the PromQL that the alerts and dashboard use, to avoid depending on a parser. Other syntax
+// matches nothing or is read as an unknown metric, so the test fails.
 var (
 	matcherPattern = regexp.MustCompile(`([a-z_]+)(=~|!~|!=|=)"([^"\\]*)"`)
 	tokenPattern   = regexp.MustCompile(`^(?:` + strings.Join([]string{
@@ -61,12 +61,12 @@ func scan(expr string) (selected []selector, grouped []string, err error) {
 	return selected, grouped, nil
 }
 
-// withVariables puts something in the place of what Grafana does.
+// withVariables substitutes values for Grafana's variables.
 func withVariables(expr string) string {
 	return strings.NewReplacer("$__rate_interval", "5m", "$namespace", ".*").Replace(expr)
 }
 
-// check finds the metrics, labels and values in an expression that nothing exports. Its syntax is promtool's business.
+// check finds the metrics, labels and values in an expression that nothing exports. promtool checks the syntax.
 func (r registry) check(expr string) (used []string, err error) {
 	selected, grouped, err := scan(withVariables(expr))
 	if err != nil {
@@ -118,7 +118,7 @@ func (r registry) checkSelector(s selector) error {
 	return nil
 }
 
-func TestNamesThatNothingExportsAreFound(t *testing.T) {
+func TestCheckFindsUnknownMetricsAndLabels(t *testing.T) {
 	t.Parallel()
 	exported := registry{"x_total": {"state": {"a", "b"}}, "y": {}}
 	used, err := exported.check(`sum by (job, state) (rate(x_total{state=~"a|b",job="j"}[5m])) > 0.5 and on (job) y == 1`)

@@ -24,7 +24,7 @@ import (
 	"github.com/notifyq/notifyq/notifyqtest"
 )
 
-// registry is what a scrape brings: values of labels by metric and label. The parts of a histogram count as metrics.
+// registry holds scraped label values, by metric and label. Each series of a histogram counts as a metric.
 type registry map[string]map[string][]string
 
 var (

@@ -14,7 +14,7 @@ import (
 	"github.com/notifyq/notifyq/migrate"
 )
 
-// openDatabase takes the server at url, or starts one from local binaries, or from downloaded ones.
+// openDatabase uses the server at url, or starts one from local or downloaded binaries.
 func openDatabase(ctx context.Context, url string) (*devdb.Server, error) {
 	return devdb.Start(ctx, devdb.Config{URL: url, Fallbacks: []devdb.Fallback{{
 		Name: "download",

@@ -21,7 +21,7 @@ import (
 // logs to d.Stderr.
 func Run(ctx context.Context, d app.Development) error {
 	s, show := d.Settings, screen{d.Stdout}
-	// The port first: if it is taken, there is no need to start a database.
+	// Listen first: if the port is in use, there is no need to start a database.
 	listener, err := httpserver.Listen(ctx, net.JoinHostPort(s.Host, strconv.Itoa(s.Port)))
 	if err != nil {
 		return err
@@ -63,7 +63,7 @@ func serve(ctx context.Context, d app.Development, s settings.Settings, listener
 
 // ownAddress returns the address at which the process can reach itself, because a wildcard address cannot be dialled.
 func ownAddress(host string, listening net.Addr) netip.AddrPort {
-	address := netip.MustParseAddrPort(listening.String()) // TCP listeners have no others
+	address := netip.MustParseAddrPort(listening.String()) // always valid for a TCP listener
 	ip := address.Addr().Unmap().WithZone("")
 	if ip.IsUnspecified() {
 		if set, err := netip.ParseAddr(host); err == nil {

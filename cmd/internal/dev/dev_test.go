@@ -24,7 +24,7 @@ func TestMain(m *testing.M) { dbtest.Main(m) }
 
 const patience = 2 * time.Minute
 
-// output is written by what runs and read by a test.
+// output is written by -dev and read by a test.
 type output struct {
 	mu   sync.Mutex
 	text bytes.Buffer
@@ -42,7 +42,7 @@ func (o *output) String() string {
 	return o.text.String()
 }
 
-// running is a -dev at work.
+// running is a started -dev.
 type running struct {
 	screen, log output
 	stop        context.CancelFunc
@@ -106,7 +106,7 @@ func schedule(t *testing.T, db *dbtest.DB) notifyq.Job {
 }
 
 // The mock provider would mark real jobs as sent without delivering them.
-func TestWorkOfAnotherSystemIsNotTouched(t *testing.T) {
+func TestDevRefusesAnotherSystemsJobs(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
 	job := schedule(t, db)
@@ -125,7 +125,7 @@ func TestWorkOfAnotherSystemIsNotTouched(t *testing.T) {
 	require.NotContains(t, r.screen.String(), "was deleted")
 }
 
-func TestDatabaseThatIsGivenIsNamedAndKept(t *testing.T) {
+func TestProvidedDatabaseIsNamedAndKept(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
 	r := run(t, db)
@@ -138,7 +138,7 @@ func TestDatabaseThatIsGivenIsNamedAndKept(t *testing.T) {
 	require.Contains(t, r.screen.String(), "data remains")
 	require.NotContains(t, r.screen.String(), "was deleted")
 
-	job := schedule(t, db) // what a run left unfinished, the next one finishes
+	job := schedule(t, db) // the next run finishes leftover jobs
 	again := run(t, db)
 	again.shows(t, "notifyq is running")
 	require.Eventually(t, func() bool {
@@ -148,7 +148,7 @@ func TestDatabaseThatIsGivenIsNamedAndKept(t *testing.T) {
 	require.NoError(t, again.end(t))
 }
 
-func TestEveryAddressIncludesItsOwn(t *testing.T) {
+func TestWildcardHostPrintsReachableAddress(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
 	const key = "dev-key-0123456789"

@@ -19,7 +19,7 @@ const serverVersion = embedded.V17
 // download fetches and caches the PostgreSQL binaries. A failure leaves no files behind; cancellation leaves at most
 // the files being written.
 type download struct {
-	cache      string // the folder to keep them in
+	cache      string // the download directory
 	repository string // Maven repository URL; empty means the default
 }
 

@@ -18,12 +18,12 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// serverArchive has programs that do nothing, packed as the real ones are.
+// serverArchive returns stub programs, packaged like the real ones.
 //
 //go:embed testdata/server.txz
 var serverArchive []byte
 
-// repository is one of Maven that has a server.
+// repository starts a fake Maven repository.
 func repository(t *testing.T) (url string, asked *atomic.Int64) {
 	t.Helper()
 	var jar bytes.Buffer
@@ -86,7 +86,7 @@ func TestDownloadThatFailsLeavesNothing(t *testing.T) {
 	require.Empty(t, names(t, scratch))
 }
 
-func TestDownloadIsNotWaitedForAfterCtrlC(t *testing.T) {
+func TestCtrlCInterruptsDownload(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
 	ctx, cancel := context.WithCancel(t.Context())
 	silent := make(chan struct{})

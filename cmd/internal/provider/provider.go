@@ -20,7 +20,7 @@ import (
 type Set struct {
 	// Channels is for notifyq.WorkerConfig.
 	Channels map[notifyq.Channel]notifyq.ProviderConfig
-	// Unserved are the channels of the settings that no provider serves. Their jobs wait for another worker.
+	// Unserved are the configured channels that have no provider. Their jobs wait for another worker.
 	Unserved []notifyq.Channel
 
 	made []notifyq.Provider

@@ -54,7 +54,7 @@ func TestMockServesEveryChannel(t *testing.T) {
 	require.True(t, notifyq.IsTransient(err))
 }
 
-func TestSMTPServesEmailAndLeavesTheOthers(t *testing.T) {
+func TestSMTPServesOnlyEmail(t *testing.T) {
 	t.Parallel()
 	listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	require.NoError(t, err)
@@ -94,7 +94,7 @@ func TestHTTPPostsToTheURL(t *testing.T) {
 	require.Equal(t, key.String(), receipt.ProviderID)
 }
 
-// Load has checked all of this; what gets past it names the setting and shows nothing.
+// Load already validates these. Errors that it misses still name the setting and omit its value.
 func TestBrokenSettingsAreNamed(t *testing.T) {
 	t.Parallel()
 	for name, s := range map[string]settings.Settings{

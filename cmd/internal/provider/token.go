@@ -26,7 +26,7 @@ const (
 	tokenTimeout = 10 * time.Second
 )
 
-// tokens gets access tokens for SMTP by OAuth 2 and keeps the last.
+// tokens fetches and caches OAuth 2 access tokens for SMTP.
 type tokens struct {
 	cfg    clientcredentials.Config
 	client *http.Client
@@ -44,7 +44,7 @@ func newTokens(s settings.Settings) *tokens {
 		client: &http.Client{
 			Timeout:   tokenTimeout,
 			Transport: &http.Transport{Proxy: proxy(s), TLSClientConfig: httpclient.TLS(nil), DisableKeepAlives: true},
-			// A redirect would take the secret elsewhere.
+			// A redirect could leak the secret.
 			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		},
 		lock: make(chan struct{}, 1),

@@ -81,7 +81,7 @@ func (l *letter) Data(r io.Reader) error {
 	return err
 }
 
-// mailer is the provider that the settings of a mailbox and of a token server make.
+// mailer builds a provider from mailbox and token server settings.
 func mailer(t *testing.T, mailbox, tokens string, more ...string) notifyq.Provider {
 	set, err := New(load(t, append(more,
 		"PROVIDER=smtp", "SMTP_URL=smtp://mailer%40shop.example@"+mailbox, "SMTP_FROM=mailer@shop.example",
@@ -101,7 +101,7 @@ func responding(t *testing.T, response http.HandlerFunc) string {
 	return server.URL
 }
 
-func TestMailGoesOutWithATokenThatIsKept(t *testing.T) {
+func TestMailIsSentWithCachedToken(t *testing.T) {
 	t.Parallel()
 	for more, want := range map[string]url.Values{
 		"SMTP_TOKEN_SCOPE=https://outlook.example/.default": {
@@ -131,7 +131,7 @@ func TestMailGoesOutWithATokenThatIsKept(t *testing.T) {
 }
 
 // A token that lacks a permission is valid for an hour. Granting the permission should take effect sooner.
-func TestTokenIsRenewedEarlyAndOutlivesItsServer(t *testing.T) {
+func TestTokenIsRenewedEarlyAndReusedDuringOutage(t *testing.T) {
 	t.Parallel()
 	responses := []string{`{"access_token":"first","expires_in":3600}`, `{"access_token":"second","expires_in":3600}`, "down"}
 	asked := 0

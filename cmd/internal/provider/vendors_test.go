@@ -26,9 +26,9 @@ var fakes = map[string]struct {
 	secret   func(r *http.Request) string
 	want     string
 	id       string // expected message ID; empty means "told"
-	// given replaces settings by others, which may need the server's address.
+	// given overrides settings, which may need the server's address.
 	given func(url string) map[string]string
-	// recipient and payload are what the vendor takes, where it is not what others of its channel do.
+	// recipient and payload override the channel's defaults for this vendor.
 	recipient, payload string
 }{
 	"resend":   {response: `{"id":"told"}`, secret: header("Authorization"), want: "Bearer re_0123456789"},
@@ -46,7 +46,7 @@ var fakes = map[string]struct {
 		response: `{"ok":true,"result":{"message_id":7}}`, id: "7",
 		secret: func(r *http.Request) string { return r.URL.Path }, want: "/bot123456:ABC-DEF0123456789/sendMessage",
 	},
-	"fcm": { // Google gives the token, by the address in the service account's file
+	"fcm": { // the token comes from the URL in the service account file
 		response: `{"name":"told","access_token":"granted","expires_in":3600}`, secret: header("Authorization"), want: "Bearer granted",
 		given: func(url string) map[string]string {
 			account := vendors.Find("fcm").Settings[0].Valid()
@@ -79,7 +79,7 @@ func signer(r *http.Request) string {
 	return by
 }
 
-// token is the head of a signed one.
+// token extracts a JWT's header.
 func token(before string) func(*http.Request) string {
 	return func(r *http.Request) string {
 		signed, _ := strings.CutPrefix(r.Header.Get("Authorization"), before)
@@ -150,7 +150,7 @@ func testEveryVendor(t *testing.T, noProxy string, wantProxy bool) {
 	}
 }
 
-func TestChannelsHaveTheirOwn(t *testing.T) {
+func TestPerChannelProviderSettings(t *testing.T) {
 	t.Parallel()
 	set, err := New(load(
 		t, "CHANNELS=EMAIL,SMS,news.weekly,FAX", "PROVIDER=http", "PROVIDER_URL=http://127.0.0.1:1/", "PROVIDER_EMAIL=resend",

@@ -6,7 +6,7 @@ import (
 	"strconv"
 )
 
-// keys are those of attributes as slog takes them: a text and its value, what slog.String and the like make, or a list of
+// keys returns the attribute keys in slog arguments: key-value pairs, calls such as slog.String, or a slice of
 // either in a variable of f.
 func (f function) keys(args []ast.Expr) (found []string) {
 	for i := 0; i < len(args); i++ {
@@ -37,7 +37,7 @@ func (f function) keys(args []ast.Expr) (found []string) {
 	return found
 }
 
-// keysOfLogger are those that a logger was given by With, within f.
+// keysOfLogger returns the keys added to a logger by With within f.
 func (f function) keysOfLogger(e ast.Expr) (found []string) {
 	switch e := e.(type) {
 	case *ast.CallExpr:

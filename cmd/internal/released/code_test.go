@@ -14,16 +14,16 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// function is one of the product, with the folder of its package.
+// function is a production function and its package directory.
 type function struct {
 	*ast.FuncDecl
 	folder string
 }
 
-// functions are all of them. They know texts as far as the ways go by which this code passes the names of its events.
+// functions is every such function. It resolves strings only in the ways that this code passes event names.
 type functions []function
 
-// readCode leaves out tests and what is not for users.
+// readCode skips tests and code that is not shipped.
 func readCode(t *testing.T) (all functions) {
 	root, err := filepath.Abs("../../..")
 	require.NoError(t, err)
@@ -57,8 +57,8 @@ func readCode(t *testing.T) (all functions) {
 	return all
 }
 
-// texts are those that an expression within f can stand for: a literal, a sum, a variable of f, a field that is set by its
-// name, or a parameter, which callers give. depth ends what goes in circles.
+// texts returns the strings that an expression in f can evaluate to: a literal, a concatenation, a local variable, a keyed
+// field, or a parameter. depth limits recursion.
 func (all functions) texts(f function, e ast.Expr, depth int) (found []string) {
 	if depth > 4 {
 		return nil
@@ -91,7 +91,7 @@ func (all functions) texts(f function, e ast.Expr, depth int) (found []string) {
 	return found
 }
 
-// given are the texts that callers pass as an argument.
+// given returns the strings that callers pass as an argument.
 func (all functions) given(f function, at, depth int) (found []string) {
 	for _, caller := range all {
 		if caller.folder != f.folder && !f.Name.IsExported() {
@@ -118,7 +118,7 @@ func calledName(call *ast.CallExpr) string {
 	}
 }
 
-// parameter is the place of a parameter, or -1.
+// parameter returns a parameter's index, or -1.
 func (f function) parameter(name string) int {
 	at := 0
 	for _, field := range f.Type.Params.List {
@@ -132,7 +132,7 @@ func (f function) parameter(name string) int {
 	return -1
 }
 
-// assigned is what a variable is set to.
+// assigned returns a variable's values.
 func (f function) assigned(name string) (values []ast.Expr) {
 	ast.Inspect(f.Body, func(n ast.Node) bool {
 		if a, is := n.(*ast.AssignStmt); is && len(a.Lhs) == len(a.Rhs) {
@@ -147,7 +147,7 @@ func (f function) assigned(name string) (values []ast.Expr) {
 	return values
 }
 
-// fields is what fields of a name are set to in composite literals.
+// fields returns the values of a named field in composite literals.
 func (f function) fields(name string) (values []ast.Expr) {
 	ast.Inspect(f.Body, func(n ast.Node) bool {
 		if pair, is := n.(*ast.KeyValueExpr); is {

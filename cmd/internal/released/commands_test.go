@@ -15,7 +15,7 @@ import (
 	"github.com/notifyq/notifyq/cmd/internal/settings"
 )
 
-// commands are the flags and subcommands that the help of the binaries names, each of which is tried.
+// commands returns the flags and subcommands listed in the binaries' help, and runs each one.
 func commands(t *testing.T) surface {
 	healthy := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer healthy.Close()

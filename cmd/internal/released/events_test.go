@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// events are the names of what is logged, such as job.sent, with the keys of their attributes, wherever they are logged.
-// What is logged in a sentence is for people. The keys of "*" are those of whole loggers: of a worker's and of a relay's.
+// events returns the log event names, such as job.sent, with the attribute keys from all call sites. Free-text messages
+// are not part of the contract. "*" holds the keys set on the worker's and the relay's loggers.
 func events(t *testing.T) surface {
 	found := make(surface)
 	form := regexp.MustCompile(`^[a-z]+\.[a-z_]+$`)
@@ -41,7 +41,7 @@ func events(t *testing.T) surface {
 	return found
 }
 
-// messageAt is which argument of a method of slog.Logger is the message, or -1.
+// messageAt returns the index of a slog.Logger method's message, or -1.
 func messageAt(method string) int {
 	switch method {
 	case "Debug", "Info", "Warn", "Error":

@@ -90,7 +90,7 @@ func documented(t *testing.T) (d document) {
 	return d
 }
 
-// workerRoutes are those of the patterns that a worker serves. It has no database meanwhile.
+// workerRoutes returns the patterns that a worker serves. It needs no database.
 func workerRoutes(t *testing.T, patterns []string) (served []string) {
 	s, err := settings.Load([]string{"DATABASE_URL=host=" + t.TempDir(), "PORT=0", "PROVIDER=mock"}, settings.Options{Role: settings.RoleWorker})
 	require.NoError(t, err)
@@ -151,7 +151,7 @@ func (d *document) resolved(s *schema) *schema {
 	return s
 }
 
-// kind is the format or the type, and whether null may stand for it.
+// kind returns the format or type, and whether it is nullable.
 func (s *schema) kind() (name string, nullable bool) {
 	names, several := s.Type.([]any)
 	if !several {

@@ -18,7 +18,7 @@ import (
 	"github.com/notifyq/notifyq/metrics"
 )
 
-// stats has something of everything.
+// stats is a stub source that makes every metric appear.
 type stats struct{}
 
 func (stats) ChannelStates(context.Context) ([]notifyq.ChannelState, error) {
@@ -33,8 +33,8 @@ func (stats) Stats(context.Context) (notifyq.Stats, error) {
 	return notifyq.Stats{Outbox: notifyq.OutboxStats{Failing: map[int]int64{1: 1}}}, nil
 }
 
-// metricNames are notifyq's own, with their type and labels; those of the Go runtime and the process are Prometheus'. The
-// labels are one word: who sums or joins a metric stumbles over a new one, too.
+// metricNames returns notifyq's metrics with their types and labels, without the Go runtime and process metrics. The
+// labels are compared as one value, because adding a label also breaks sums and joins.
 func metricNames(t *testing.T) surface {
 	found := make(surface)
 	kinds := make(map[string]string)
@@ -66,7 +66,7 @@ func metricNames(t *testing.T) surface {
 	return found
 }
 
-// scraped is what a process exports that is API and worker in one.
+// scraped returns the metrics of a combined API and worker process.
 func scraped(t *testing.T) string {
 	pool, err := pgxpool.New(t.Context(), "host="+t.TempDir()) // it is never connected
 	require.NoError(t, err)

@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// surface is what users can hold on to: by name, the words that say how it is. Most words are promises, which must stay.
+// surface is the public contract: a list of words describing each name. Most words are guarantees and must not be removed.
 // These are limits, which must not get narrower:
 //
 //	required         it has to be given
@@ -22,7 +22,7 @@ import (
 //	takes X          one of the values that are taken; without any, all are
 type surface map[string][]string
 
-// add notes words about a name.
+// add records words for a name.
 func (s surface) add(name string, words ...string) {
 	for _, word := range words {
 		if !slices.Contains(s[name], word) {
@@ -34,7 +34,7 @@ func (s surface) add(name string, words ...string) {
 	}
 }
 
-// String is a line a name, sorted.
+// String returns one sorted line per name.
 func (s surface) String() string {
 	var text strings.Builder
 	for _, name := range slices.Sorted(maps.Keys(s)) {
@@ -60,7 +60,7 @@ func parse(text string) surface {
 	return s
 }
 
-// brokenBy is what users of s miss, or stumble over, in what there is today. With what is gone, its parts are.
+// brokenBy returns the breaking changes from s to today. A removed name also covers its parts.
 func (s surface) brokenBy(today surface) []string {
 	var found []string
 	for name, words := range s {
@@ -143,7 +143,7 @@ func limit(words []string, kind string, none float64) float64 {
 	return none
 }
 
-func TestAdditionsPassAndBreaksDoNot(t *testing.T) {
+func TestOnlyBreakingChangesAreReported(t *testing.T) {
 	t.Parallel()
 	released := parse("POST /a\nPOST /a body: object\nPOST /a body.b: from 1, string, to 9\nPOST /a body.c: takes X, takes Y\n")
 	for change, want := range map[string]string{

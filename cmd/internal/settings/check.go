@@ -108,7 +108,7 @@ func (c *checker) checkWebhook() {
 	switch {
 	case urlGiven && !secretGiven:
 		c.add("WEBHOOK_SECRET", "is required with WEBHOOK_URL so that the receiver can authenticate events")
-	case secretGiven && !urlGiven && !c.o.Dev: // the demo receiver of -dev takes it
+	case secretGiven && !urlGiven && !c.o.Dev: // -dev's demo receiver uses it
 		c.add("WEBHOOK_URL", "is required with WEBHOOK_SECRET")
 	}
 	if !urlGiven || !c.whole("WEBHOOK_URL", "WEBHOOK_ALLOW_CIDRS") {
@@ -120,7 +120,7 @@ func (c *checker) checkWebhook() {
 	}
 }
 
-// need adds a problem if a setting that is needed was not given.
+// need adds a problem if a required setting is missing.
 func (c *checker) need(needed bool, name, rule string) {
 	if needed && c.given[name] == "" {
 		c.add(name, rule)

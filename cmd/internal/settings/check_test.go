@@ -8,7 +8,7 @@ import (
 )
 
 // The mock would mark real mail as SENT.
-func TestWorkerDeliversByAccidentWithNoMock(t *testing.T) {
+func TestWorkerNeverDefaultsToMockProvider(t *testing.T) {
 	t.Parallel()
 	_, err := Load([]string{databaseEnv}, Options{Role: RoleWorker})
 	require.EqualError(t, err, "PROVIDER: is required: use smtp, http, a vendor listed by -help, or mock (which delivers nothing)")
@@ -19,16 +19,16 @@ func TestWorkerDeliversByAccidentWithNoMock(t *testing.T) {
 	}
 }
 
-// oauth is mail with tokens, but for the server.
+// oauth is SMTP OAuth 2 settings without SMTP_URL.
 const oauth = " PROVIDER=smtp SMTP_FROM=a@b.example SMTP_TOKEN_URL=https://h/token SMTP_CLIENT_ID=canary SMTP_CLIENT_SECRET=canary0123456789"
 
-func TestSettingsThatGoTogether(t *testing.T) {
+func TestSettingCombinations(t *testing.T) {
 	t.Parallel()
 	worker, api, dev := Options{Role: RoleWorker}, Options{Role: RoleAPI}, Options{Role: RoleAPI, Dev: true}
 	for _, c := range []struct {
 		environ string
 		o       Options
-		problem string // its beginning; empty for none
+		problem string // expected prefix, or empty
 	}{
 		{"", worker, "DATABASE_URL: is required"},
 		{"", api, "DATABASE_URL: is required"},
@@ -41,7 +41,7 @@ func TestSettingsThatGoTogether(t *testing.T) {
 		{databaseEnv + " WORKER_CONCURRENCY=20 WORKER_BATCH_SIZE=19", worker, "WORKER_BATCH_SIZE: must be at least WORKER_CONCURRENCY; leave it unset to adapt to throughput"},
 		{databaseEnv + " BASE_RETRY_DELAY_MS=2 MAX_RETRY_DELAY_MS=1", worker, "MAX_RETRY_DELAY_MS: must be at least"},
 		{databaseEnv + " PROVIDER=http", worker, "PROVIDER_URL: is required"},
-		{databaseEnv + " PROVIDER=http", api, ""}, // the API needs no secret of the worker's
+		{databaseEnv + " PROVIDER=http", api, ""}, // the API needs no worker secrets
 		{"PROVIDER=http", dev, "PROVIDER_URL: is required"},
 		{databaseEnv + " PROVIDER=smtp SMTP_FROM=a@b.example", worker, "SMTP_URL: is required"},
 		{databaseEnv + " PROVIDER=smtp SMTP_URL=smtp://h", worker, "SMTP_FROM: is required"},

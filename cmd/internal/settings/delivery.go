@@ -54,7 +54,7 @@ func providers() []string {
 	return names
 }
 
-// homeOf is the channel that a provider is for, or empty if it delivers anything.
+// homeOf returns a provider's channel, or empty if it serves any channel.
 func homeOf(provider string) notifyq.Channel {
 	if provider == ProviderSMTP {
 		return notifyq.ChannelEmail
@@ -118,7 +118,7 @@ func channelSetting(channel notifyq.Channel) string {
 	return "PROVIDER_" + strings.NewReplacer(".", "_", "-", "_").Replace(strings.ToUpper(string(channel)))
 }
 
-// ownRows are the settings of one channel, by the name that channelSetting gives.
+// ownRows returns one channel's settings, named by channelSetting.
 func ownRows(name string, own *Own) []setting {
 	rows := group(
 		groupProvider,

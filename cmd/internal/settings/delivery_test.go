@@ -19,14 +19,14 @@ func TestEachChannelHasAProvider(t *testing.T) {
 	for _, c := range []struct {
 		environ string
 		o       Options
-		problem string // its beginning; empty for none
+		problem string // expected prefix, or empty
 	}{
 		{"PROVIDER=resend" + resend, worker, ""}, // SMS and PUSH are left to other workers, as with smtp
 		{"PROVIDER=resend CHANNELS=SMS" + resend, worker, "CHANNELS: must include EMAIL with PROVIDER=resend"},
 		{"CHANNELS=EMAIL PROVIDER_EMAIL=resend" + resend, worker, ""},
 		{"CHANNELS=EMAIL,PUSH PROVIDER_EMAIL=resend" + resend, worker, "PROVIDER_PUSH: is required: CHANNELS includes PUSH"},
 		{"CHANNELS=EMAIL,PUSH PROVIDER_EMAIL=resend" + resend, api, ""},
-		{"CHANNELS=EMAIL,PUSH PROVIDER_EMAIL=resend" + resend, dev, ""}, // the mock has the rest
+		{"CHANNELS=EMAIL,PUSH PROVIDER_EMAIL=resend" + resend, dev, ""}, // the mock serves the rest
 		{"CHANNELS=EMAIL,PUSH PROVIDER=mock PROVIDER_EMAIL=resend" + resend, worker, ""},
 		{"CHANNELS=EMAIL,x.fax PROVIDER=resend PROVIDER_EMAIL=mock" + resend, worker, "PROVIDER_X_FAX: is required"},
 		{"CHANNELS=SMS PROVIDER_SMS=resend" + resend, worker, "PROVIDER_SMS: must not be resend, which delivers EMAIL"},
@@ -54,7 +54,7 @@ func TestEachChannelHasAProvider(t *testing.T) {
 	}
 }
 
-func TestEveryVendorsSettingIsNamedAndNotShown(t *testing.T) {
+func TestVendorSettingErrorsOmitTheValue(t *testing.T) {
 	t.Parallel()
 	for _, v := range vendors.All() {
 		for _, s := range v.Settings {
@@ -73,7 +73,7 @@ func TestEveryVendorsSettingIsNamedAndNotShown(t *testing.T) {
 				require.NotContains(t, err.Error(), "\n", "one problem")
 				require.NotContains(t, err.Error(), "canary")
 
-				// Another program may have the name for something else.
+				// Another program may use the same variable name.
 				environ[1] = "PROVIDER=mock"
 				got, err = Load(environ, Options{Role: RoleWorker})
 				require.NoError(t, err)
@@ -105,7 +105,7 @@ func TestVendorsSecretsAreNotPrinted(t *testing.T) {
 	}
 }
 
-// Mail takes longer than a text message, whichever of the two PROVIDER is.
+// Email gets a longer timeout than SMS, whichever one PROVIDER names.
 func TestTimeoutSuitsTheProviderOfTheChannel(t *testing.T) {
 	t.Parallel()
 	mail := []string{databaseEnv, "CHANNELS=EMAIL,SMS", "SMTP_URL=smtp://h", "SMTP_FROM=a@b.example"}
@@ -123,7 +123,7 @@ func TestTimeoutSuitsTheProviderOfTheChannel(t *testing.T) {
 }
 
 // Workers with different CHANNELS may share an environment.
-func TestProviderOfAnotherWorkersChannelIsNoMistake(t *testing.T) {
+func TestProviderForUnservedChannelIsAllowed(t *testing.T) {
 	t.Parallel()
 	s, err := Load([]string{
 		databaseEnv, "CHANNELS=EMAIL", "PROVIDER_EMAIL=mock", "PROVIDER_SMS=twilio", "PROVIDER_SMS_TIMEOUT_MS=5", "PROVIDER_EMIAL=ses",

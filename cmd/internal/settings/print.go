@@ -22,7 +22,7 @@ func (s Settings) Format(f fmt.State, _ rune) { _, _ = f.Write([]byte(s.String()
 // LogValue returns the contents of String as attributes.
 func (s Settings) LogValue() slog.Value { return slog.GroupValue(s.attrs()...) }
 
-// MarshalJSON is String.
+// MarshalJSON encodes String.
 func (s Settings) MarshalJSON() ([]byte, error) { return json.Marshal(s.String()) }
 
 func (s Settings) attrs() []slog.Attr {

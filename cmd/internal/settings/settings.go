@@ -27,7 +27,7 @@ type Settings struct {
 	DatabasePoolMax int
 
 	Host     string
-	Port     int // 0 takes any free port
+	Port     int // 0 picks a free port
 	LogLevel slog.Level
 	APIKeys  []auth.Key
 	Docs     bool
@@ -128,7 +128,7 @@ const (
 const (
 	FormsApart    = "apart"
 	FormsTogether = "together"
-	FormsAliases  = "aliases" // together, and aliases too
+	FormsAliases  = "aliases" // like together, plus aliases
 )
 
 // Role identifies the binary. Both binaries validate every value, but each requires only the settings it uses, so
@@ -144,7 +144,7 @@ const (
 // Options determines which settings are required.
 type Options struct {
 	Role Role
-	// Dev is the system in one process, with a database of its own: it needs no DATABASE_URL.
+	// Dev runs the whole system in one process with its own database, so DATABASE_URL is optional.
 	Dev bool
 	// Only, if set, restricts loading to one part of the settings.
 	Only Part
@@ -152,10 +152,10 @@ type Options struct {
 	Channel notifyq.Channel
 }
 
-// Part is a part of the settings.
+// Part is a subset of the settings.
 type Part string
 
-// The parts that a command may need alone.
+// The parts that a command can load separately.
 const (
 	PartDatabase Part = groupDatabase // with DATABASE_URL
 	PartSchema   Part = "Schema"      // the same without it

@@ -81,7 +81,7 @@ func TestEverySettingReachesItsField(t *testing.T) {
 	}, s)
 }
 
-func TestBadValueIsNamedAndNotShown(t *testing.T) {
+func TestInvalidValueErrorNamesSettingButNotValue(t *testing.T) {
 	t.Parallel()
 	for name, values := range map[string][]string{
 		"DATABASE_URL":      {"canary", " ", "postgres://u:canary@h:port/x", "mysql://canary@h/x", "host=h sslmode=canary"},
@@ -169,7 +169,7 @@ func TestBadValueIsNamedAndNotShown(t *testing.T) {
 	require.Len(t, names, 78)
 }
 
-// What is not used today is tomorrow, and is printed at the start.
+// A setting that this role ignores may be used later, and is logged at startup.
 func TestEverySettingIsCheckedInEveryRole(t *testing.T) {
 	t.Parallel()
 	for _, row := range table(&Settings{}) {
@@ -183,7 +183,7 @@ func TestEverySettingIsCheckedInEveryRole(t *testing.T) {
 	}
 }
 
-func TestAllProblemsComeAtOnce(t *testing.T) {
+func TestAllProblemsAreReportedTogether(t *testing.T) {
 	t.Parallel()
 	environ := []string{"PORT=canary", "DEMO=canary", "PROVIDER=smtp", "CHANNELS=SMS", "WEBHOOK_SECRET=canary"}
 	_, err := Load(environ, Options{Role: RoleWorker})
@@ -198,7 +198,7 @@ func TestAllProblemsComeAtOnce(t *testing.T) {
 }
 
 // Raising one of two related settings must not violate their constraint while the other has its default.
-func TestDefaultsFollowWhatIsSet(t *testing.T) {
+func TestDefaultsDependOnOtherSettings(t *testing.T) {
 	t.Parallel()
 	for environ, want := range map[string][4]int{
 		"WORKER_CONCURRENCY=500":                    {500, 0, 1000, 3_600_000},
@@ -218,7 +218,7 @@ func TestDefaultsFollowWhatIsSet(t *testing.T) {
 }
 
 // A mail that times out before the server replies is sent again.
-func TestMailHasAsLongAsItsServerMayTake(t *testing.T) {
+func TestSMTPGetsALongerDefaultTimeout(t *testing.T) {
 	t.Parallel()
 	mail := []string{databaseEnv, "PROVIDER=smtp", "SMTP_URL=smtp://h", "SMTP_FROM=a@b.example", "JOB_VISIBILITY_TIMEOUT_SECONDS=5"}
 	s, err := Load(mail, Options{Role: RoleWorker})
@@ -229,7 +229,7 @@ func TestMailHasAsLongAsItsServerMayTake(t *testing.T) {
 	require.Equal(t, 10*time.Second, s.ProviderTimeout)
 }
 
-func TestFirstOfARepeatedNameCounts(t *testing.T) {
+func TestFirstValueOfRepeatedNameWins(t *testing.T) {
 	t.Parallel()
 	s, err := Load([]string{databaseEnv, "PORT=1", "PORT=2", "PROVIDER=mock"}, Options{Role: RoleWorker})
 	require.NoError(t, err)

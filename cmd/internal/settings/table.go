@@ -173,7 +173,7 @@ func providerRows(s *Settings) []setting {
 	)...)
 }
 
-// groupOf is the heading over a provider's own settings.
+// groupOf returns the heading for a provider's settings.
 func groupOf(provider string) string { return groupProvider + " " + provider }
 
 // everything returns the table plus the per-channel and vendor settings.

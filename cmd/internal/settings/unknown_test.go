@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestMistypedNamesAreWarnedOf(t *testing.T) {
+func TestMistypedNamesProduceWarnings(t *testing.T) {
 	t.Parallel()
 	s, err := Load([]string{
 		databaseEnv, "WORKER_CONCURENCY=canary", "database_url=canary", "DATABSE_POOL_MAX=1", "WEBHOOK_RETRIES=canary", "SMTP_URI=x",

@@ -29,13 +29,13 @@ import (
 type value struct {
 	form string
 	read func(text string) error
-	show func() string // empty for what is not set
+	show func() string // returns empty if unset
 }
 
 // maxDigits keeps numbers within an int64.
 const maxDigits = 18
 
-// whole reads decimal digits and nothing else: no sign, no blank, no separator.
+// whole parses decimal digits only: no sign, space or separator.
 func whole(into *int, least, most int64) value {
 	rule := fmt.Sprintf("must be a whole number from %d to %d", least, most)
 	return value{fmt.Sprintf("%d to %d", least, most), func(text string) error {

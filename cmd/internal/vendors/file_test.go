@@ -9,15 +9,15 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// What people have is a file, or what became of its text on the way into an environment.
+// A key arrives as a file, or as text that was mangled on its way into the environment.
 func TestKeysComeFromFilesAndFromText(t *testing.T) {
 	t.Parallel()
 	pretty := strings.NewReplacer("{", "{\n  ", `",`, "\",\n  ", "}", "\n}\n").Replace(sampleAccount())
 	texts := map[string][]string{
 		"FCM_SERVICE_ACCOUNT": {
 			sampleAccount(), pretty, "\n" + pretty, strings.ReplaceAll(pretty, "\n", "\r\n"),
-			strings.ReplaceAll(pretty, "\n", `\n`),                  // the whole on one line
-			strings.ReplaceAll(pretty, `\n`, "\n"),                  // a tool has read \n in the key
+			strings.ReplaceAll(pretty, "\n", `\n`),                  // everything on one line
+			strings.ReplaceAll(pretty, `\n`, "\n"),                  // a tool expanded \n in the key
 			strings.ReplaceAll(sampleAccount(), `\n`, "\r\n") + " ", // on Windows
 		},
 		"APNS_KEY": {
@@ -41,7 +41,7 @@ func TestKeysComeFromFilesAndFromText(t *testing.T) {
 	}
 }
 
-func TestFileThatIsNoneIsNotShown(t *testing.T) {
+func TestInvalidKeyFileErrorOmitsPathAndContent(t *testing.T) {
 	t.Parallel()
 	folder := filepath.Join(t.TempDir(), "canary")
 	require.NoError(t, os.Mkdir(folder, 0o700))

@@ -7,8 +7,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Examples are printed, and stand in for the other settings where one is checked.
-func TestExamplesAreTaken(t *testing.T) {
+// Examples are printed, and fill in the other settings while one is validated.
+func TestExamplesAreValid(t *testing.T) {
 	t.Parallel()
 	known := make(map[string]string)
 	for _, v := range All() {
@@ -31,7 +31,7 @@ func TestExamplesAreTaken(t *testing.T) {
 	}
 }
 
-func TestAmazonGetsTheWholeKey(t *testing.T) {
+func TestAWSCredentialsIncludeSessionToken(t *testing.T) {
 	t.Parallel()
 	id, secret, session, err := Values{"AWS_ACCESS_KEY_ID": "a", "AWS_SECRET_ACCESS_KEY": "b", "AWS_SESSION_TOKEN": "c"}.amazon()(t.Context())
 	require.NoError(t, err)
