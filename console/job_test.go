@@ -163,7 +163,7 @@ func TestSearchByKeyPrefix(t *testing.T) {
 	require.Contains(t, page, "<code>"+invoice.ID.String()+"</code>")
 }
 
-func TestNumberIsFoundHoweverItIsWritten(t *testing.T) {
+func TestPhoneNumberIsFoundInAnyFormat(t *testing.T) {
 	t.Parallel()
 	b := open(t, console.Options{})
 	made, err := b.client.Schedule(t.Context(), notifyq.Notification{
@@ -180,7 +180,7 @@ func TestInvalidReasonStaysInForm(t *testing.T) {
 	t.Parallel()
 	b := open(t, console.Options{})
 	at := "jobs/" + b.scheduleEmail("k", "ann@example.com").ID.String()
-	long := strings.Repeat("長", 200) // as long as the field takes, and too many bytes
+	long := strings.Repeat("長", 200) // within the field's length, but too many bytes
 	status, page := b.post(at+"/cancel", url.Values{"reason": {long}})
 	require.Equal(t, http.StatusBadRequest, status)
 	require.Contains(t, page, `<form class="card" method="post">`, "to the same address")

@@ -32,12 +32,12 @@ type browser struct {
 	server *httptest.Server
 }
 
-// operator may do everything.
+// operator has every permission.
 func operator(*http.Request) (console.Viewer, error) {
 	return console.Viewer{Actor: "ann", MayOperate: true}, nil
 }
 
-// open serves a console behind a prefix, to an operator unless o has another viewer.
+// open serves a console under a prefix, as an operator unless o sets another viewer.
 func open(t *testing.T, o console.Options) *browser {
 	t.Helper()
 	b := &browser{t: t, db: dbtest.New(t)}

@@ -118,7 +118,7 @@ func TestRedriveFormShowsFieldErrors(t *testing.T) {
 	require.Empty(t, b.started())
 }
 
-func TestTenantRedrivesItsOwn(t *testing.T) {
+func TestTenantRedrivesOnlyItsOwnJobs(t *testing.T) {
 	t.Parallel()
 	b := open(t, console.Options{Viewer: of("acme")})
 	others := b.refused("", 2)

@@ -29,7 +29,7 @@ func manyKeys(t *testing.T) func(*standalone.Config) {
 
 func bearer(key string) []string { return []string{"Authorization", "Bearer " + key} }
 
-func TestOnlyKnownKeysAreLetIn(t *testing.T) {
+func TestOnlyKnownKeysAreAccepted(t *testing.T) {
 	t.Parallel()
 	s := serve(t, manyKeys(t))
 	for _, header := range []string{

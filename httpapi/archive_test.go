@@ -12,7 +12,7 @@ import (
 )
 
 // A program that decodes the API's jobs can also decode archived jobs.
-func TestArchivedJobsAreAsTheAPIShowsThem(t *testing.T) {
+func TestArchivedJobsMatchAPIFormat(t *testing.T) {
 	t.Parallel()
 	at := time.Date(2026, 1, 2, 3, 4, 5, 678_000, time.UTC)
 	full := notifyq.Job{

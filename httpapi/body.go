@@ -100,7 +100,7 @@ func unsupported(detail, header, taken string) error {
 	}
 }
 
-// readAll reads at most maxBytes, whatever length was announced. Memory is taken as bytes arrive.
+// readAll reads at most maxBytes, regardless of Content-Length. It allocates as bytes arrive.
 func readAll(w http.ResponseWriter, r *http.Request, maxBytes int64, q *requestQuota) ([]byte, error) {
 	if r.ContentLength > maxBytes {
 		return nil, tooLarge(maxBytes)

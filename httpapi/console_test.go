@@ -13,7 +13,7 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-// withConsole has the console, and an http.Client that keeps cookies.
+// withConsole enables the console and gives the client a cookie jar.
 func withConsole(t *testing.T, change func(*standalone.Config)) *server {
 	t.Helper()
 	db := dbtest.New(t)
@@ -33,7 +33,7 @@ func (s *server) signIn(t *testing.T, key, to string) testResponse {
 	return s.post(t, "/console/signin", form.Encode(), "Content-Type", "application/x-www-form-urlencoded", "Sec-Fetch-Site", "same-origin")
 }
 
-func TestConsoleIsServedToWhoHasAKey(t *testing.T) {
+func TestConsoleRequiresAKey(t *testing.T) {
 	t.Parallel()
 	s := withConsole(t, manyKeys(t))
 	require.Contains(t, s.get(t, "/console").body, `name="key"`)
@@ -55,7 +55,7 @@ func TestConsoleIsServedToWhoHasAKey(t *testing.T) {
 	require.NotContains(t, s.get(t, "/openapi.json").body, "/console")
 }
 
-func TestConsoleIsAbsentUnlessItIsAskedFor(t *testing.T) {
+func TestConsoleIsOffByDefault(t *testing.T) {
 	t.Parallel()
 	s := serve(t, nil)
 	for _, path := range []string{"/console", "/console/", "/console/signin", "/console/assets/style.css"} {

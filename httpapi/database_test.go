@@ -13,9 +13,9 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-// PostgreSQL parses what is stored with a recursion of its own; the limit of 64 levels fits into the least stack that
+// PostgreSQL parses JSON recursively. The limit of 64 levels must fit in the smallest stack that
 // a role can be given.
-func TestDeepestPayloadNeedsLittleOfTheServersStack(t *testing.T) {
+func TestDeepestPayloadFitsSmallestServerStack(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
 	cfg := db.Pool.Config().Copy()
@@ -61,7 +61,6 @@ func TestConnectionLimitReturns503(t *testing.T) {
 	require.Contains(t, s.logs.String(), "53300")
 }
 
-// An id is a number, however it is spelt: in lower case and in upper case.
 func TestIDMayBeInUpperCase(t *testing.T) {
 	t.Parallel()
 	s := serve(t, nil)

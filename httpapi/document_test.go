@@ -141,7 +141,6 @@ func TestDocumentedExamplesAreAccepted(t *testing.T) {
 	require.Equal(t, 28, tried)
 }
 
-// The job has exactly the members of the contract.
 func TestJobHasTheDocumentedMembers(t *testing.T) {
 	t.Parallel()
 	s := serve(t, nil)
@@ -199,7 +198,7 @@ func TestResponsesMatchSchemas(t *testing.T) {
 	fits("Problem", s.do(t, http.MethodDelete, "/notifications/"+failed, "").body)
 }
 
-func TestDocsPageLoadsNothingFromElsewhere(t *testing.T) {
+func TestDocsPageLoadsNoExternalResources(t *testing.T) {
 	t.Parallel()
 	s := serve(t, nil)
 	index := s.get(t, "/docs")

@@ -39,11 +39,11 @@ type endpoint struct {
 	serve          func(ctx context.Context, c *call) (reply, error)
 }
 
-// success documents one way in which an endpoint succeeds.
+// success documents one successful response.
 type success struct {
 	status  int
 	doc     string
-	body    any // of the type that is sent
+	body    any // a value of the response type
 	headers map[string]string
 }
 
@@ -74,7 +74,7 @@ type reply struct {
 func (c *call) pathID() (uuid.UUID, error) {
 	text := c.request.PathValue("id")
 	id, err := uuid.Parse(text)
-	if err != nil || len(text) != len(uuid.UUID{}.String()) { // it would also take braces, urn:uuid: and bare digits
+	if err != nil || len(text) != len(uuid.UUID{}.String()) { // uuid.Parse also accepts braces, urn:uuid: and no hyphens
 		return uuid.Nil, invalidRequest("id", "must be a UUID")
 	}
 	return id, nil
@@ -85,7 +85,7 @@ func (c *call) operation(reason string) notifyq.Operation {
 	return notifyq.Operation{Actor: c.actor, Reason: reason}
 }
 
-// add makes an endpoint reachable and documents it.
+// add registers an endpoint and documents it.
 func (a *api) add(e endpoint) {
 	e.requiresReason = a.cfg.RequireReason && e.changes() && e.takesReason()
 	op := a.document(e)
@@ -195,7 +195,7 @@ func (done *reply) encode() {
 	if err := encoder.Encode(done.body); err != nil {
 		panic(err) // the bodies are structs of strings, numbers and times
 	}
-	done.encoded.Truncate(done.encoded.Len() - 1) // the encoder's line end
+	done.encoded.Truncate(done.encoded.Len() - 1) // drop the trailing newline
 	done.body = nil
 }
 

@@ -47,7 +47,7 @@ func TestKeyIsFoundInEveryTenant(t *testing.T) {
 	}
 }
 
-func TestSearchTakesWhatTheListTakes(t *testing.T) {
+func TestSearchAcceptsListFilters(t *testing.T) {
 	t.Parallel()
 	s := serve(t, nil)
 	for _, key := range []string{`"1"`, `"2"`, `"3"`} {

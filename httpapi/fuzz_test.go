@@ -23,7 +23,7 @@ func seeds(f *testing.F) {
 	}
 }
 
-// FuzzMembers compares the walk over an object with encoding/json.
+// FuzzMembers compares members with encoding/json.
 func FuzzMembers(f *testing.F) {
 	seeds(f)
 	f.Fuzz(func(t *testing.T, text []byte) {
@@ -52,7 +52,7 @@ func FuzzMembers(f *testing.F) {
 	})
 }
 
-// FuzzDecode holds every decoder to what encoding/json reads, where both read something.
+// FuzzDecode compares every decoder with encoding/json on input that both accept.
 func FuzzDecode(f *testing.F) {
 	seeds(f)
 	a := &api{cfg: Config{Channels: []notifyq.Channel{"EMAIL"}}}
@@ -92,7 +92,7 @@ func FuzzDecode(f *testing.F) {
 
 func spelled(word, given string) bool { return strings.EqualFold(word, strings.TrimSpace(given)) }
 
-// FuzzQuery: what is accepted has only what is known, once, and not empty.
+// FuzzQuery checks that accepted parameters are known, unique and non-empty.
 func FuzzQuery(f *testing.F) {
 	for _, raw := range []string{"", "limit=5&cursor=x", "limit=+5", "a;b", "%zz", "recipient=%ff", "status=&status="} {
 		f.Add(raw)
@@ -118,7 +118,7 @@ func FuzzQuery(f *testing.F) {
 	})
 }
 
-// FuzzTime: what is accepted survives a round trip.
+// FuzzTime checks that accepted times round-trip.
 func FuzzTime(f *testing.F) {
 	f.Add("2030-01-31T09:30:00.123456789+02:00")
 	f.Fuzz(func(t *testing.T, text string) {

@@ -14,7 +14,7 @@ import (
 	"github.com/notifyq/notifyq/internal/server/standalone"
 )
 
-func TestSameRequestIsReplayedAndAnotherIsAConflict(t *testing.T) {
+func TestSameRequestIsReplayedAndDifferentOneConflicts(t *testing.T) {
 	t.Parallel()
 	s := serve(t, nil)
 	sendAt := time.Now().Add(time.Hour).UTC().Truncate(time.Second)
@@ -99,8 +99,8 @@ func TestDelayedRequestIsReplayedLater(t *testing.T) {
 	s.post(t, "/notifications", body("delaySeconds", "61")).requireProblem(t, http.StatusConflict, "idempotency_key_reused")
 }
 
-// Keys and recipients are compared byte by byte, here as in lists. Blanks around a recipient are not part of it.
-func TestSpellingsAreNotFolded(t *testing.T) {
+// Keys and recipients are compared byte for byte, as in lists. Whitespace around a recipient is trimmed.
+func TestKeysAndRecipientsAreComparedExactly(t *testing.T) {
 	t.Parallel()
 	s := serve(t, nil)
 	for i, pair := range [][2]string{

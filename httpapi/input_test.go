@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// What is refused as JSON, before anybody looks at members. None of it stores anything.
+// These bodies are rejected before field validation, and nothing is stored.
 func TestBodiesThatAreNotStrictJSONAreRefused(t *testing.T) {
 	t.Parallel()
 	s := serve(t, nil)
@@ -69,8 +69,8 @@ func TestBodiesThatAreNotStrictJSONAreRefused(t *testing.T) {
 	require.Zero(t, s.stored(t))
 }
 
-// What is JSON and no notification.
-func TestNotificationsThatBreakARuleAreRefused(t *testing.T) {
+// Valid JSON, but invalid notifications.
+func TestInvalidNotificationsAreRejected(t *testing.T) {
 	t.Parallel()
 	s := serve(t, nil)
 	deep := func(levels int) string { return strings.Repeat("[", levels) + strings.Repeat("]", levels) }
@@ -167,7 +167,7 @@ func TestRequiredMembersMustNotBeNull(t *testing.T) {
 	require.Contains(t, batch.body, `{"field":"recipient","rule":"must not be null"}`)
 }
 
-func TestKelvinSignIsNoK(t *testing.T) {
+func TestKelvinSignDoesNotMatchK(t *testing.T) {
 	t.Parallel()
 	s := serve(t, nil)
 	a := s.post(t, "/notifications", `{"idempotency`+"\u212a"+`ey":"c07",`+body("idempotencyKey", "")[1:])
@@ -176,7 +176,7 @@ func TestKelvinSignIsNoK(t *testing.T) {
 	require.Zero(t, s.stored(t))
 }
 
-func TestEveryBrokenRuleOfTheDoorIsNamed(t *testing.T) {
+func TestEveryInvalidFieldIsReported(t *testing.T) {
 	t.Parallel()
 	s := serve(t, nil)
 	p := s.post(t, "/notifications", `{"recipient":1,"priority":"x","delaySeconds":1.5,"zzz":0}`).
@@ -188,7 +188,7 @@ func TestEveryBrokenRuleOfTheDoorIsNamed(t *testing.T) {
 	require.ElementsMatch(t, []string{"recipient", "priority", "delaySeconds", "body", "idempotencyKey", "channel", "payload"}, fields)
 }
 
-// What must not be refused, and is kept byte by byte.
+// These payloads must be accepted and stored byte for byte.
 func TestPayloadsAreKeptAsSent(t *testing.T) {
 	t.Parallel()
 	s := serve(t, nil)
@@ -224,7 +224,7 @@ func TestPayloadsAreKeptAsSent(t *testing.T) {
 	}
 }
 
-func TestEscapedNamesAreTheNamesTheyStandFor(t *testing.T) {
+func TestEscapedMemberNamesAreDecoded(t *testing.T) {
 	t.Parallel()
 	s := serve(t, nil)
 	job := s.schedule(t, `{"\u0069dempotencyKey":"k","recip\u0069ent":"u@\u0065xample.test","channel":"EMAIL","payload":1}`+"\n\n\n")
@@ -264,7 +264,7 @@ func TestContentTypesThatAreNotJSONAreRefused(t *testing.T) {
 	}
 }
 
-func TestBatchesThatAreNoneAreRefused(t *testing.T) {
+func TestMalformedBatchesAreRejected(t *testing.T) {
 	t.Parallel()
 	s := serve(t, nil)
 	for text, field := range map[string]string{

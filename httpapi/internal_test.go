@@ -13,7 +13,7 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// The types that document bodies are not those that read them. Every member must be known, and nothing else.
+// Bodies are documented and decoded by different types, which must have exactly the same members.
 func TestDecodersMatchDocumentedFields(t *testing.T) {
 	t.Parallel()
 	a := newAPI(Config{Client: new(notifyq.Client)})
@@ -112,7 +112,7 @@ func TestSQLStateDeterminesStatus(t *testing.T) {
 	}
 }
 
-// Who looks has the share of their key, and what others have is left to them.
+// A console user shares their key's quota and does not affect other keys.
 func TestConsoleSharesTheActorsQuota(t *testing.T) {
 	t.Parallel()
 	a := newAPI(Config{Client: new(notifyq.Client), MaxRequests: 4})

@@ -22,7 +22,7 @@ type page struct {
 	link       string
 }
 
-// list reads a page. Parameters are name and value by turns.
+// list reads a page. Parameters alternate between name and value.
 func (s *server) list(t *testing.T, params ...string) page {
 	t.Helper()
 	query := url.Values{}
@@ -47,7 +47,7 @@ func (s *server) page(t *testing.T, target string) (p page) {
 	return p
 }
 
-// fill makes jobs that share their times, three recipients and two channels.
+// fill creates jobs with equal timestamps, three recipients and two channels.
 func (s *server) fill(t *testing.T, count int, headers ...string) {
 	t.Helper()
 	items := make([]string, count)
@@ -59,7 +59,7 @@ func (s *server) fill(t *testing.T, count int, headers ...string) {
 	require.Equal(t, http.StatusOK, a.status, a.body)
 }
 
-func TestWalkByLinksMeetsEveryJobOnceWhileOthersCome(t *testing.T) {
+func TestPaginationReturnsEachJobOnceDuringInserts(t *testing.T) {
 	t.Parallel()
 	s := serve(t, nil)
 	s.fill(t, 300)
@@ -109,7 +109,7 @@ func TestRecipientsAreTakenLiterally(t *testing.T) {
 	}
 }
 
-func TestQueriesThatBreakARuleAreRefused(t *testing.T) {
+func TestInvalidQueriesAreRejected(t *testing.T) {
 	t.Parallel()
 	s := serve(t, nil)
 	s.fill(t, 10)
@@ -146,7 +146,7 @@ func TestQueriesThatBreakARuleAreRefused(t *testing.T) {
 	require.Equal(t, 10, s.stored(t))
 }
 
-func TestJobOfAKey(t *testing.T) {
+func TestFindJobByIdempotencyKey(t *testing.T) {
 	t.Parallel()
 	s := serve(t, nil)
 	job := s.schedule(t, body("idempotencyKey", `"a b+c"`))

@@ -19,7 +19,7 @@ func normalize[T ~string](text string, known []T) T {
 		return T(bare)
 	}
 	same := func(word T) bool {
-		return len(word) == len(bare) && strings.EqualFold(string(word), bare) // or a Kelvin sign would be a K
+		return len(word) == len(bare) && strings.EqualFold(string(word), bare) // the length check keeps a Kelvin sign from matching K
 	}
 	first := slices.IndexFunc(known, same)
 	if first < 0 || slices.ContainsFunc(known[first+1:], same) {

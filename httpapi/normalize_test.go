@@ -17,7 +17,7 @@ import (
 
 // The first request and its stored form come from testdata/released/313f372/data.sql. A caller that repeats it may now
 // encode it differently.
-func TestOtherSpellingsAreTheSameRequest(t *testing.T) {
+func TestAlternativeSpellingsAreTheSameRequest(t *testing.T) {
 	t.Parallel()
 	s := serve(t, nil)
 	const released = "d57b31eb501b7921122af32135dd2bb38991c164711adcdbd4b91f79d455ab57"
@@ -57,7 +57,7 @@ func TestOtherSpellingsAreTheSameRequest(t *testing.T) {
 	require.Equal(t, 2, s.stored(t))
 }
 
-// Names that differ only in case can be two channels. Then each is only what it is called.
+// If two channels differ only in case, each must be named exactly.
 func TestChannelsThatDifferInCaseAreDistinct(t *testing.T) {
 	t.Parallel()
 	s := serve(t, func(c *standalone.Config) { c.Channels = []notifyq.Channel{"EMAIL", "email", "WhatsApp", "SMS"} })

@@ -39,7 +39,7 @@ func (w withKey) RoundTrip(r *http.Request) (*http.Response, error) {
 	return w.next.RoundTrip(r)
 }
 
-// byName is a provider that does what the recipient's name begins with.
+// byName is a provider whose result depends on the recipient's prefix.
 type byName struct{}
 
 func (byName) Deliver(_ context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
@@ -53,7 +53,7 @@ func (byName) Deliver(_ context.Context, d notifyq.Delivery) (notifyq.Receipt, e
 	}
 }
 
-// deliver runs what is due to its end.
+// deliver runs all due jobs to completion.
 func (s *server) deliver(t *testing.T) {
 	t.Helper()
 	require.NoError(t, notifyqtest.RunDue(t.Context(), s.db.Pool, notifyq.WorkerConfig{
@@ -67,7 +67,7 @@ func (s *server) made(t *testing.T, key, recipient string, more ...string) strin
 	return s.schedule(t, body(changes...))["id"].(string)
 }
 
-func TestJobsLifeOverHTTP(t *testing.T) {
+func TestJobLifecycleOverHTTP(t *testing.T) {
 	t.Parallel()
 	s := serve(t, nil)
 	sent := s.made(t, "1", "ok@example.test")
@@ -114,7 +114,7 @@ func TestJobsLifeOverHTTP(t *testing.T) {
 	require.NotNil(t, a.object(t)["lastRedrivenAt"])
 }
 
-func TestManyAreRetriedOldestFirst(t *testing.T) {
+func TestBulkRetryTakesOldestFirst(t *testing.T) {
 	t.Parallel()
 	s := serve(t, nil)
 	for i := range 5 {
@@ -143,7 +143,7 @@ func TestManyAreRetriedOldestFirst(t *testing.T) {
 	}
 }
 
-func TestOperationsOnNothing(t *testing.T) {
+func TestOperationsOnUnknownIDs(t *testing.T) {
 	t.Parallel()
 	s := serve(t, nil)
 	for _, id := range []string{

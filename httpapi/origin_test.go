@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// ask sends a request without a body, under another name of the server.
+// ask sends a request with no body and a custom Host header.
 func (s *server) ask(t *testing.T, method, target, host string, headers ...string) testResponse {
 	t.Helper()
 	r, err := http.NewRequestWithContext(t.Context(), method, s.url+target, nil)
@@ -21,7 +21,7 @@ func (s *server) ask(t *testing.T, method, target, host string, headers ...strin
 	return s.send(t, r)
 }
 
-func TestPageOfAnotherSiteCannotOperateWithoutKeys(t *testing.T) {
+func TestKeylessServerRejectsCrossSiteRequests(t *testing.T) {
 	t.Parallel()
 	s := serve(t, nil)
 	host := strings.TrimPrefix(s.url, "http://")
@@ -45,7 +45,7 @@ func TestPageOfAnotherSiteCannotOperateWithoutKeys(t *testing.T) {
 }
 
 // DNS rebinding: the browser treats a page from another host name that resolves here as same-origin.
-func TestOtherNamesOfTheMachineAreRefusedWithoutKeys(t *testing.T) {
+func TestKeylessServerRejectsOtherHostNames(t *testing.T) {
 	t.Parallel()
 	s := serve(t, nil)
 	for _, host := range []string{
@@ -64,16 +64,16 @@ func TestOtherNamesOfTheMachineAreRefusedWithoutKeys(t *testing.T) {
 	}
 }
 
-// A key is what no other site has, and servers with keys have names.
-func TestServersWithKeysHaveAnyNameAndAnyCaller(t *testing.T) {
+// Other sites do not have the key, and such servers have real host names.
+func TestServerWithKeysAcceptsAnyHostAndOrigin(t *testing.T) {
 	t.Parallel()
 	s := serve(t, manyKeys(t))
 	headers := append(bearer(allSystem), "Origin", "https://console.example", "Sec-Fetch-Site", "cross-site")
 	require.Equal(t, http.StatusOK, s.ask(t, http.MethodPost, "/channels/EMAIL/pause", "notify.example", headers...).status)
 }
 
-// A form is what a page can send anywhere without being asked.
-func TestTypeOfAnEmptyBodyIsCheckedIfItIsGiven(t *testing.T) {
+// A page can post a form to any origin without a preflight.
+func TestContentTypeOfEmptyBodyIsCheckedIfPresent(t *testing.T) {
 	t.Parallel()
 	s := serve(t, nil)
 	const pause = "/channels/EMAIL/pause"

@@ -40,7 +40,7 @@ func (s *server) call(t *testing.T, c string) testResponse {
 	return s.do(t, method, target, text)
 }
 
-// A server that swallows what it is sent: the wait ends with the request's time.
+// If the database never responds, the request timeout ends the wait.
 func TestUnresponsiveDatabaseTimesOut(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
@@ -84,7 +84,7 @@ func listenSilently(t *testing.T) string {
 	return ln.Addr().String()
 }
 
-func TestPoolThatIsExhaustedIsNotWaitedForLong(t *testing.T) {
+func TestExhaustedPoolTimesOut(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
 	s := serveOn(t, db, nil)
@@ -102,7 +102,7 @@ func TestPoolThatIsExhaustedIsNotWaitedForLong(t *testing.T) {
 	s.schedule(t, body())
 }
 
-func TestLockedTableIsNotWaitedForLong(t *testing.T) {
+func TestLockedTableTimesOut(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
 	s := serveOn(t, db, nil)
@@ -118,7 +118,7 @@ func TestLockedTableIsNotWaitedForLong(t *testing.T) {
 }
 
 // The API respects default_transaction_read_only: writes fail with an explanation, and reads still work.
-func TestGuardedDatabaseIsNotWrittenTo(t *testing.T) {
+func TestReadOnlyDatabaseRejectsWrites(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
 	open := serveOn(t, db, nil)

@@ -18,7 +18,7 @@ func poolOf(t *testing.T, cfg *pgxpool.Config) *pgxpool.Pool {
 	return pool
 }
 
-// withPool is db by another pool.
+// withPool returns db with another pool.
 func withPool(db *dbtest.DB, pool *pgxpool.Pool) *dbtest.DB {
 	other := *db
 	other.Pool = pool

@@ -11,7 +11,7 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-// What a client submits stands in no log line, and in no error: not in its body, nor in its headers.
+// Submitted data must not appear in logs, or in the body or headers of an error response.
 func TestNothingSubmittedGetsIntoLogsAndErrors(t *testing.T) {
 	t.Parallel()
 	server := dbtest.NewServer(t)
@@ -54,7 +54,7 @@ func TestNothingSubmittedGetsIntoLogsAndErrors(t *testing.T) {
 				method, target := split(c[0])
 				a := s.do(t, method, target, c[1], "Authorization", "Bearer "+key, "X-Request-ID", "not safe CANARY", "User-Agent", canary, "Cookie", "c=CANARY")
 				if a.status < 300 {
-					continue // a job names its recipient to who may read it
+					continue // an authorized read returns the recipient
 				}
 				require.NotContains(t, a.body, canary, c[0])
 				for name, values := range a.header {
@@ -68,7 +68,7 @@ func TestNothingSubmittedGetsIntoLogsAndErrors(t *testing.T) {
 	s.post(t, "/notifications", body(canary, "1"), bearer("key-CANARY-0123456789")...).requireFault(t, "body")
 	require.Equal(t, http.StatusOK, s.get(t, "/notifications?recipient="+url.QueryEscape("r-CANARY"), bearer("key-CANARY-0123456789")...).status)
 	require.Equal(t, 2, s.stored(t), "acme's and the empty tenant's")
-	// A constraint of the database whose error quotes the row.
+	// A constraint violation whose error quotes the row.
 	_, err := s.db.Pool.Exec(t.Context(), "alter table "+s.db.Schema+".notifications add constraint c check (recipient <> 'x-CANARY')")
 	require.NoError(t, err)
 	s.post(t, "/notifications", body("recipient", `"x-CANARY"`), bearer("key-CANARY-0123456789")...).

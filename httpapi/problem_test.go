@@ -10,7 +10,7 @@ import (
 )
 
 // Retrying does not fix a bug in this program, and the log must not suggest a network problem.
-func TestRowThatCannotBeReadIsNoUnavailableDatabase(t *testing.T) {
+func TestUnreadableRowIsNotReportedAsOutage(t *testing.T) {
 	t.Parallel()
 	s := serve(t, nil)
 	id := s.schedule(t, body())["id"].(string)

@@ -27,7 +27,7 @@ type quotas struct {
 	requests *quota.Total // concurrent requests
 	memory   *quota.Total // for bodies and responses
 	storing  *quota.Total // memory for batches being stored
-	database *quota.Total // connections, for calls that have one each
+	database *quota.Total // connections, for calls that each hold one
 }
 
 func newQuotas(cfg *Config) quotas {

@@ -18,14 +18,14 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-// Two tenants: one that takes what it can get, and its neighbour.
+// Two tenants: a greedy one and its neighbour.
 const (
 	greedy    = "greedy-key-0123456"
 	neighbour = "neighbour-key-0123"
 	bothKeys  = greedy + ":greedy:schedule+read+operate," + neighbour + ":neighbour:schedule+read+operate"
 )
 
-// by is the header of a key's request.
+// by returns a key's request header.
 func by(key string) []string { return []string{"Authorization", "Bearer " + key} }
 
 func serveBoth(t *testing.T, change func(*standalone.Config)) *server {
@@ -51,7 +51,7 @@ type held struct {
 	all    sync.WaitGroup
 }
 
-// stuck is a request whose body does not end.
+// stuck is a request whose body never ends.
 const stuck = 0
 
 func (s *server) hold(t *testing.T, count int, target, text string) *held {
@@ -99,7 +99,7 @@ func (e *endless) Read(p []byte) (int, error) {
 	return 0, io.ErrUnexpectedEOF
 }
 
-// unread is a client that does not read what it asked for.
+// unread is a client that does not read its response.
 type unread struct {
 	*httptest.ResponseRecorder
 	in *held
@@ -118,7 +118,7 @@ func (u *unread) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-func TestBodiesThatDoNotEndTakeNoMoreThanAShare(t *testing.T) {
+func TestStalledBodiesStayWithinQuota(t *testing.T) {
 	t.Parallel()
 	s := serveBoth(t, func(c *standalone.Config) { c.MaxMemoryBytes = 1 << 20 })
 	text := body("payload", `"`+strings.Repeat("x", 60<<10)+`"`)
@@ -145,7 +145,7 @@ func TestUnreadResponsesStayWithinQuota(t *testing.T) {
 	require.Equal(t, http.StatusOK, s.get(t, list, by(neighbour)...).status)
 }
 
-func TestSlowBatchesDoNotKeepOthersOut(t *testing.T) {
+func TestSlowBatchesDoNotStarveOthers(t *testing.T) {
 	t.Parallel()
 	s := serveBoth(t, nil)
 	became := s.hold(t, 4, "POST /notifications/batch", batchOf(httpapi.MaxBatchBytes-100<<10)).count()
@@ -154,7 +154,7 @@ func TestSlowBatchesDoNotKeepOthersOut(t *testing.T) {
 	require.Equal(t, http.StatusOK, a.status, a.body)
 }
 
-// A lock makes the calls slow. Those that have no turn yet are seen nowhere, so the neighbour comes more than once.
+// A lock slows the calls. Calls waiting for a slot cannot be observed, so the neighbour sends several requests.
 func TestSlowCallsDoNotTakeAllConnections(t *testing.T) {
 	t.Parallel()
 	s := serveBoth(t, nil)
@@ -182,7 +182,7 @@ func TestSlowCallsDoNotTakeAllConnections(t *testing.T) {
 	}
 }
 
-func TestKeyHasNoMoreThanItsShareOfRequests(t *testing.T) {
+func TestConcurrentRequestsAreLimitedPerKey(t *testing.T) {
 	t.Parallel()
 	s := serveBoth(t, func(c *standalone.Config) { c.MaxRequests = 4; everything(c) })
 	became := s.hold(t, 3, "POST /notifications", "{").count()
@@ -194,8 +194,8 @@ func TestKeyHasNoMoreThanItsShareOfRequests(t *testing.T) {
 	}
 }
 
-// What anybody does at once with the settings as they are, however slow the machine is.
-func TestManyCallsOfAKeyAtOnceJustWork(t *testing.T) {
+// Ordinary concurrency must work with the default limits, even on a slow machine.
+func TestConcurrentCallsSucceedWithDefaultLimits(t *testing.T) {
 	t.Parallel()
 	s := serveBoth(t, func(c *standalone.Config) { c.Timeout = time.Minute })
 	s.fill(t, 1000, by(greedy)...)

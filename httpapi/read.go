@@ -181,7 +181,7 @@ func newPage(jobs []notifyq.Job, next string) pageBody {
 	return body
 }
 
-// onlyFilter is the rule of idempotencyKey.
+// onlyFilter is the error for idempotencyKey.
 const onlyFilter = "must be the only filter"
 
 // find lists the jobs with an idempotency key, at most one per tenant.

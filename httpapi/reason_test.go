@@ -12,7 +12,7 @@ import (
 	"github.com/notifyq/notifyq/internal/server/standalone"
 )
 
-func TestChangesNeedAReasonWhereTheServerAsksForOne(t *testing.T) {
+func TestChangesNeedAReasonWhenConfigured(t *testing.T) {
 	t.Parallel()
 	s := serve(t, func(c *standalone.Config) { manyKeys(t)(c); c.RequireReason = true })
 	asked := 0

@@ -9,7 +9,7 @@ import (
 	"github.com/notifyq/notifyq/httpapi"
 )
 
-// miss makes a receiver that is disabled and has missed this many events.
+// miss creates a disabled receiver that has missed this many events.
 func (s *server) miss(t *testing.T, name string, events int) {
 	t.Helper()
 	for _, sql := range []string{
@@ -23,7 +23,7 @@ func (s *server) miss(t *testing.T, name string, events int) {
 	}
 }
 
-// missing counts what a receiver still misses.
+// missing counts a receiver's missed events.
 func (s *server) missing(t *testing.T, name string) (count int) {
 	t.Helper()
 	require.NoError(t, s.db.Pool.QueryRow(t.Context(),

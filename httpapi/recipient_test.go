@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestPastedRecipientsAreStoredClean(t *testing.T) {
+func TestPastedRecipientsAreCleaned(t *testing.T) {
 	t.Parallel()
 	s := serve(t, nil)
 	for pasted, want := range map[string]struct{ channel, recipient string }{
@@ -24,7 +24,7 @@ func TestPastedRecipientsAreStoredClean(t *testing.T) {
 	}
 }
 
-func TestRecipientsThatBreakTheRuleOfTheirChannelAreRefused(t *testing.T) {
+func TestRecipientsInvalidForTheirChannelAreRejected(t *testing.T) {
 	t.Parallel()
 	s := serve(t, nil)
 	for recipient, channel := range map[string]string{

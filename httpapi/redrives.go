@@ -29,7 +29,7 @@ type startRedriveBody struct {
 	ErrorContains string    `json:"errorContains,omitempty" minLength:"1" maxLength:"300" doc:"Filter by part of the error pattern, or by error code, in any case"`
 }
 
-// redriveBody is a redrive as it is sent.
+// redriveBody is a redrive in a response.
 type redriveBody struct {
 	_         struct{}  `additionalProperties:"true"`
 	ID        *string   `json:"id" format:"uuid" doc:"Null for a dry run"`

@@ -12,8 +12,8 @@ import (
 	"github.com/notifyq/notifyq/internal/server/standalone"
 )
 
-// access is what each key gets on each route: about a job of its own tenant, one of another tenant, and none. 403* is the refusal
-// of what only a key of the whole system may do. The keys with one scope are acme's. Jobs have failed, but for those to cancel.
+// access is each key's status on each route, for its own tenant's job, another tenant's, or none. 403* means that the route
+// needs a system-wide key. The single-scope keys belong to acme. Jobs are FAILED, except those to be cancelled.
 const access = `
 route                                          job     nobody unknown schedule read operate acme other empty system
 POST   /notifications                          own     401    401     200      403  403     200  200   200   200
@@ -141,7 +141,7 @@ GET    /docs/swagger-ui-bundle.js              -       200    200     200      2
 GET    /docs/favicon-32x32.png                 -       200    200     200      200  200     200  200   200   200
 `
 
-// keyNamed are the columns: the key, one of its tenant that may schedule, and one of another tenant.
+// keyNamed maps a column to its key, a scheduling key of the same tenant, and another tenant's key.
 var keyNamed = map[string]struct{ key, own, theirs string }{
 	"nobody":   {"", acmeAll, otherAll},
 	"unknown":  {"unknown-key-0123456789", acmeAll, otherAll},
@@ -154,12 +154,12 @@ var keyNamed = map[string]struct{ key, own, theirs string }{
 	"system":   {allSystem, allSystem, acmeAll},
 }
 
-// cell is one of the table, and the request that it is about.
+// cell is one table entry and its request.
 type cell struct {
 	method, route, job, key string
 	want                    string
 	prepared                string            // a time after the creation of all jobs
-	names                   *strings.Replacer // what stands in for the names in braces
+	names                   *strings.Replacer // fills in the placeholders in braces
 }
 
 func cells() (all []cell) {
@@ -174,7 +174,7 @@ func cells() (all []cell) {
 	return all
 }
 
-// prepare makes the job that the cell is about, or the redrive.
+// prepare creates the cell's job or redrive.
 func (c *cell) prepare(t *testing.T, s *server, i int) {
 	t.Helper()
 	id, key, recipient := nobodysID, "k"+strconv.Itoa(i), "invalid"+strconv.Itoa(i)
@@ -186,7 +186,7 @@ func (c *cell) prepare(t *testing.T, s *server, i int) {
 		id = s.schedule(t, text, bearer(by)...)["id"].(string)
 		if strings.HasPrefix(c.route, "/redrives/") {
 			id = s.do(t, http.MethodPost, "/redrives", "", bearer(by)...).object(t)["id"].(string)
-			s.do(t, http.MethodPost, "/redrives/"+id+"/pause", "", bearer(by)...) // so that it does not end before it is asked for
+			s.do(t, http.MethodPost, "/redrives/"+id+"/pause", "", bearer(by)...) // so that it does not finish before the request
 		}
 	}
 	c.names = strings.NewReplacer("{id}", id, "{key}", key, "{recipient}", recipient, "{channel}", "EMAIL", "{name}", "x", "{category}", "news", "{group}", "news", "{tenant}", "other")
@@ -235,7 +235,7 @@ func (c *cell) ask(t *testing.T, s *server) testResponse {
 	return a
 }
 
-func TestEveryRouteGivesEachKeyItsOwnAndNothingElse(t *testing.T) {
+func TestEveryRouteEnforcesScopesAndTenants(t *testing.T) {
 	t.Parallel()
 	for kind, keys := range map[string]func(*standalone.Config){"of the settings": manyKeys(t), "stored": storedKeys(manyKeys(t))} {
 		t.Run(kind, func(t *testing.T) {
@@ -282,7 +282,7 @@ func everyRoute(t *testing.T, s *server) {
 	}
 }
 
-func TestEveryRouteIsInTheTableOfKeys(t *testing.T) {
+func TestAccessTableCoversEveryRoute(t *testing.T) {
 	t.Parallel()
 	known := map[string]bool{}
 	for _, c := range cells() {
@@ -293,7 +293,7 @@ func TestEveryRouteIsInTheTableOfKeys(t *testing.T) {
 	require.NoError(t, err)
 	for _, pattern := range patterns {
 		if strings.Contains(pattern, " /console") {
-			continue // it is for people, who have a cookie: see console_test.go
+			continue // the console uses cookies: see console_test.go
 		}
 		if strings.Contains(pattern, " /unsubscribe/") {
 			continue // the token is the credential: see package unsubscribe
@@ -310,7 +310,7 @@ func TestEveryRouteIsInTheTableOfKeys(t *testing.T) {
 }
 
 // The result depends only on the path, not on the caller or the ID.
-func TestMethodsThatAPathLacksAreRefusedToAllAlike(t *testing.T) {
+func TestUnsupportedMethodsAreRejectedForEveryKey(t *testing.T) {
 	t.Parallel()
 	s := serve(t, func(c *standalone.Config) { manyKeys(t)(c); everything(c) })
 	mux := http.NewServeMux()

@@ -25,7 +25,7 @@ import (
 	"github.com/notifyq/notifyq/internal/test/webhooktest"
 )
 
-// server is an API on a real socket over a database of the test's own.
+// server is an API on a real socket with a private database.
 type server struct {
 	db     *dbtest.DB
 	client *notifyq.Client
@@ -35,7 +35,7 @@ type server struct {
 	serves *standalone.Handler
 }
 
-// logs is what was logged.
+// logs captures log output.
 type logs struct {
 	mu   sync.Mutex
 	text bytes.Buffer
@@ -68,7 +68,7 @@ func serveOn(t *testing.T, db *dbtest.DB, change func(*standalone.Config)) *serv
 	cfg := standalone.Config{Docs: true, Config: httpapi.Config{
 		Client: s.client, Logger: logger,
 		Channels: []notifyq.Channel{notifyq.ChannelEmail, notifyq.ChannelSMS, notifyq.ChannelPush},
-		Timeout:  time.Minute, // which the tests of an outage make shorter: a busy machine is none
+		Timeout:  time.Minute, // generous for busy machines; outage tests shorten it
 	}}
 	if change != nil {
 		change(&cfg)
@@ -88,7 +88,7 @@ type testResponse struct {
 	body   string
 }
 
-// do sends a request. Headers are name and value by turns; a body is JSON unless they say otherwise.
+// do sends a request. Headers alternate between name and value; the content type defaults to JSON.
 func (s *server) do(t *testing.T, method, target, body string, headers ...string) testResponse {
 	t.Helper()
 	r, err := http.NewRequestWithContext(t.Context(), method, s.url+target, strings.NewReader(body))
@@ -134,7 +134,7 @@ func (s *server) schedule(t *testing.T, body string, headers ...string) map[stri
 	return a.object(t)
 }
 
-// stored counts what there is.
+// stored counts stored jobs.
 func (s *server) stored(t *testing.T) (count int) {
 	t.Helper()
 	require.NoError(t, s.db.Pool.QueryRow(t.Context(), "select count(*) from "+s.db.Schema+".notifications").Scan(&count))

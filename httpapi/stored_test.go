@@ -14,7 +14,7 @@ import (
 	"github.com/notifyq/notifyq/internal/server/standalone"
 )
 
-// storedKeys has the keys that keys would set in the database instead.
+// storedKeys moves the keys that keys configures into the database.
 func storedKeys(keys func(*standalone.Config)) func(*standalone.Config) {
 	return func(c *standalone.Config) {
 		keys(c)
@@ -43,7 +43,7 @@ func TestKeyIsRequiredOnceOneWasStored(t *testing.T) {
 	for name, c := range map[string]struct {
 		known       auth.Known
 		err         error
-		set, public bool // a key in the settings, an address that others reach
+		set, public bool // a key is configured; the address is public
 		none, wrong int  // statuses for a request without a key and with an unknown key
 	}{
 		"none is stored":                      {none: 200, wrong: 200},

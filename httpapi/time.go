@@ -31,7 +31,7 @@ func parseTime(text string) (time.Time, bool) {
 	return t, err == nil && !t.IsZero()
 }
 
-// timestamp is a time as it is sent: UTC, with the six digits that the database has. The zero time is null.
+// timestamp is a time in a response: UTC, with the database's microsecond precision. The zero time is null.
 type timestamp time.Time
 
 const timestampLayout = `"2006-01-02T15:04:05.000000Z"`

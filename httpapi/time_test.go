@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestTimesThatCouldMeanAnotherMomentAreRefused(t *testing.T) {
+func TestAmbiguousTimesAreRejected(t *testing.T) {
 	t.Parallel()
 	s := serve(t, nil)
 	for _, value := range []string{
@@ -27,7 +27,7 @@ func TestTimesThatCouldMeanAnotherMomentAreRefused(t *testing.T) {
 	require.Zero(t, s.stored(t))
 }
 
-func TestTimesComeBackAsTheSameInstantAndNeverEarlier(t *testing.T) {
+func TestTimesRoundTripAndNeverRoundDown(t *testing.T) {
 	t.Parallel()
 	s := serve(t, nil)
 	day := time.Now().UTC().AddDate(0, 0, 30).Format(time.DateOnly)
@@ -55,7 +55,7 @@ func TestTimesComeBackAsTheSameInstantAndNeverEarlier(t *testing.T) {
 	}
 }
 
-func TestPastIsNow(t *testing.T) {
+func TestPastTimeIsDueImmediately(t *testing.T) {
 	t.Parallel()
 	s := serve(t, nil)
 	for i, past := range []time.Duration{50 * time.Millisecond, time.Second, time.Hour, 10 * 365 * 24 * time.Hour} {
@@ -99,7 +99,7 @@ func TestHorizonAndExpiry(t *testing.T) {
 	require.True(t, at(t, job, "expiresAt").After(at(t, job, "scheduledAt")))
 }
 
-// at is a time of a job.
+// at parses a job's time field.
 func at(t *testing.T, job map[string]any, name string) time.Time {
 	t.Helper()
 	require.Regexp(t, `^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{6}Z$`, job[name])

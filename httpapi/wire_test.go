@@ -19,7 +19,7 @@ import (
 	"github.com/notifyq/notifyq/internal/server/standalone"
 )
 
-func TestUnknownRoutesAndMethodsAreProblems(t *testing.T) {
+func TestUnknownRoutesAndMethodsReturnProblemDetails(t *testing.T) {
 	t.Parallel()
 	s := serve(t, nil)
 	for _, c := range []string{
@@ -87,7 +87,7 @@ func (s *server) raw(t *testing.T, sent string) int {
 	return response.StatusCode
 }
 
-func TestBodyLimitsHoldWhateverIsAnnounced(t *testing.T) {
+func TestBodyLimitsApplyRegardlessOfContentLength(t *testing.T) {
 	t.Parallel()
 	s := serve(t, nil)
 	for target, limit := range map[string]int{
@@ -96,7 +96,7 @@ func TestBodyLimitsHoldWhateverIsAnnounced(t *testing.T) {
 		padded := func(size int) string { return "{" + strings.Repeat(" ", size-2) + "}" }
 		for size, status := range map[int]int{limit: http.StatusBadRequest, limit + 1: http.StatusRequestEntityTooLarge} {
 			if target != "/notifications" && target != "/notifications/batch" && size == limit {
-				continue // {} is all right there
+				continue // {} is valid there
 			}
 			require.Equal(t, status, s.post(t, target, padded(size)).status)
 			r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, s.url+target, io.NopCloser(strings.NewReader(padded(size))))
@@ -141,7 +141,7 @@ func TestEndlessChunksAreRefused(t *testing.T) {
 	require.Zero(t, s.stored(t))
 }
 
-func TestAnnouncedBodiesThatDoNotCome(t *testing.T) {
+func TestBodyFramingIsValidated(t *testing.T) {
 	t.Parallel()
 	s := serve(t, nil)
 	head := "POST /notifications HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\n"
@@ -174,7 +174,7 @@ func TestSlowBodyGetsAResponse(t *testing.T) {
 	require.Zero(t, s.stored(t))
 }
 
-func TestPipelinedRequestsAreAnsweredInOrder(t *testing.T) {
+func TestPipelinedResponsesAreInOrder(t *testing.T) {
 	t.Parallel()
 	s := serve(t, nil)
 	conn, err := (&net.Dialer{}).DialContext(t.Context(), "tcp", strings.TrimPrefix(s.url, "http://"))
@@ -198,8 +198,8 @@ func TestPipelinedRequestsAreAnsweredInOrder(t *testing.T) {
 	}
 }
 
-// Who leaves in the middle has stored all or nothing, and nothing of it is a server's error.
-func TestClientThatLeavesIsNoError(t *testing.T) {
+// A client that disconnects mid-request stores all or nothing, and causes no server error.
+func TestClientDisconnectIsNotAServerError(t *testing.T) {
 	t.Parallel()
 	s := serve(t, nil)
 	for i := range 20 {

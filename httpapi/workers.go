@@ -9,7 +9,7 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// workerBody is a worker as it is sent.
+// workerBody is a worker in a response.
 type workerBody struct {
 	_            struct{}        `additionalProperties:"true"`
 	Name         string          `json:"name" doc:"The worker's ID, as shown in attempts and logs"`

@@ -11,7 +11,7 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-func TestChannelsAreShown(t *testing.T) {
+func TestChannelMetricsAreExported(t *testing.T) {
 	t.Parallel()
 	m := newMetrics(t, Config{
 		Client: &source{stats: sampleStats(), channels: func(context.Context) ([]notifyq.ChannelState, error) {

@@ -72,7 +72,7 @@ func newMetrics(t *testing.T, cfg Config) *Collector {
 	return m
 }
 
-func TestNamesAreByConvention(t *testing.T) {
+func TestNamesFollowPrometheusConventions(t *testing.T) {
 	t.Parallel()
 	pool, err := pgxpool.New(t.Context(), "host="+t.TempDir()) // never connects
 	require.NoError(t, err)

@@ -10,7 +10,7 @@ import (
 	"github.com/notifyq/notifyq/internal/server/sampler"
 )
 
-// statusLabels are the values of the label status, in Prometheus' spelling.
+// statusLabels are the values of the status label, in Prometheus style.
 var statusLabels = map[notifyq.Status]string{
 	notifyq.StatusPending: "pending", notifyq.StatusProcessing: "processing", notifyq.StatusSent: "sent",
 	notifyq.StatusFailed: "failed", notifyq.StatusDeadLettered: "dead_lettered", notifyq.StatusCancelled: "cancelled",
@@ -20,7 +20,7 @@ func desc(name, help string, labels ...string) *prometheus.Desc {
 	return prometheus.NewDesc("notifyq_"+name, help, labels, nil)
 }
 
-// gauge and counter are values read at this moment.
+// gauge and counter report values read at scrape time.
 func gauge(d *prometheus.Desc, v float64, labels ...string) prometheus.Metric {
 	return prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, labels...)
 }

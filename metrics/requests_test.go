@@ -14,7 +14,7 @@ import (
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 )
 
-// However many ids, methods and paths clients think of, the labels stay few.
+// Label cardinality must not grow with the ids, methods and paths that clients send.
 func TestRequestLabelsAreBounded(t *testing.T) {
 	t.Parallel()
 	m := newMetrics(t, Config{Client: &source{}})

@@ -10,7 +10,7 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-func TestWorkerIsShown(t *testing.T) {
+func TestWorkerMetricsAreExported(t *testing.T) {
 	t.Parallel()
 	m := newMetrics(t, Config{Client: &source{}})
 	stats := func() notifyq.WorkerStats {
