@@ -15,8 +15,8 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// FuzzNotification: what is accepted obeys the documented bounds and is accepted again with the same fingerprint; what is
-// refused is refused with the name of a field and without a word of what was given.
+// FuzzNotification checks that accepted input is within the documented bounds and has a stable fingerprint, and that a
+// rejection names the field without quoting the input.
 func FuzzNotification(f *testing.F) {
 	f.Add("order-1", "ann@example.test", "EMAIL", "acme", []byte(`{"subject":"hi"}`))
 	f.Add("k\x00", "ann\r\nBcc: eve@example.test", "EMAIL", "", []byte(`{"a":1,"a":2}`))
@@ -34,7 +34,7 @@ func FuzzNotification(f *testing.F) {
 			require.NotEmpty(t, refused.Field)
 			require.NotEmpty(t, refused.Rule)
 			for _, given := range []string{key, recipient, tenant, string(payload)} {
-				if len(given) > 40 { // shorter ones may be words of the rule
+				if len(given) > 40 { // shorter input may match the error's own text
 					require.NotContains(t, err.Error(), given)
 				}
 			}
@@ -91,7 +91,7 @@ func FuzzCursor(f *testing.F) {
 	})
 }
 
-// FuzzParkedCursor: one that is taken is what a page gives out for that event, so that no two of them mean the same.
+// FuzzParkedCursor checks that only the canonical cursor of an event is accepted.
 func FuzzParkedCursor(f *testing.F) {
 	good := sealParkedCursor(uuid.MustParse("0198c5f2-0000-7000-8000-000000000001"))
 	for _, text := range []string{"", good, good + "\n", good[:20] + "\r\n" + good[20:], good + "=", good[:21] + "B", "canary@example.test"} {
@@ -115,8 +115,8 @@ func FuzzParkedCursor(f *testing.F) {
 	})
 }
 
-// A call that shares its transaction with others may be stored after its caller has given up, and used its buffer again.
-func TestWhoHasLeftMayUseItsPayloadAgain(t *testing.T) {
+// A call in a shared transaction may be stored after its caller has returned and reused the buffer.
+func TestCallerMayReusePayloadAfterCancellation(t *testing.T) {
 	t.Parallel()
 	pool, err := pgxpool.New(t.Context(), "host=127.0.0.1 port=1") // nothing connects
 	require.NoError(t, err)

@@ -21,8 +21,8 @@ import (
 	"github.com/notifyq/notifyq/notifyqtest"
 )
 
-// A step of the wall clock by more than a job has left does not end it. Here it comes while the job waits in memory.
-func TestStepOfTheClockExpiresNothing(t *testing.T) {
+// A wall clock jump past a job's expiry does not expire it. Here the jump happens while the job waits in memory.
+func TestClockJumpDoesNotExpireJobs(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	clock := &timing.Clock{}
@@ -41,7 +41,7 @@ func TestStepOfTheClockExpiresNothing(t *testing.T) {
 }
 
 // Time spent waiting for the claim lock must not be charged to the job, whose remaining time is read at the claim.
-func TestWaitForAClaimsTurnExpiresNothing(t *testing.T) {
+func TestClaimLockWaitDoesNotExpireJobs(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	clock := &timing.Clock{}
@@ -56,13 +56,13 @@ func TestWaitForAClaimsTurnExpiresNothing(t *testing.T) {
 		return one[bool](b, `select exists (select from pg_locks where locktype = 'advisory' and not granted
 			and (classid::bigint << 32 | objid::bigint) = $1)`, claimTurn(b.Schema, "EMAIL"))
 	}, patience, poll)
-	clock.Step(time.Hour) // instead of seconds, of a job that has seconds
+	clock.Step(time.Hour) // simulates a long wait for the lock
 	require.NoError(t, other.Rollback(t.Context()))
 	require.Equal(t, 1, b.await(id, notifyq.StatusSent).AttemptCount)
 }
 
-// Nor does a step end the deliveries that run. They are asked about, since it may have been a sleep, and go on.
-func TestStepOfTheClockAbandonsNoDelivery(t *testing.T) {
+// A jump may have been a suspend, so running deliveries have their leases checked, and then continue.
+func TestClockJumpDoesNotAbandonDeliveries(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	clock := &timing.Clock{}
@@ -70,7 +70,7 @@ func TestStepOfTheClockAbandonsNoDelivery(t *testing.T) {
 	late := make(chan error)
 	ignoresContext := notifyq.ProviderFunc(func(context.Context, notifyq.Delivery) (notifyq.Receipt, error) { return notifyq.Receipt{}, <-late })
 	cfg := b.config(c)
-	cfg.Lease = 16 * time.Second // it is looked at every 2 s
+	cfg.Lease = 16 * time.Second // checked every 2 s
 	cfg.Providers["EMAIL"] = notifyq.ProviderConfig{Provider: c, Timeout: 14 * time.Second}
 	cfg.Providers["SMS"] = notifyq.ProviderConfig{Provider: ignoresContext, Timeout: 50 * time.Millisecond}
 	ids := b.schedule(3)
@@ -84,7 +84,7 @@ func TestStepOfTheClockAbandonsNoDelivery(t *testing.T) {
 	before := leases()
 	clock.Step(time.Hour)
 	other := b.schedule(1, sms, once)[0]
-	b.awaitLogged("provider.stuck", 1) // the watchdog has looked
+	b.awaitLogged("provider.stuck", 1) // the watchdog has run
 	late <- nil
 	require.Eventually(t, func() bool { return leases().After(before) }, patience, poll)
 	c.respond(t, len(ids), nil)
@@ -97,8 +97,8 @@ func TestStepOfTheClockAbandonsNoDelivery(t *testing.T) {
 	require.Equal(t, other.String(), stuck[0]["jobId"])
 }
 
-// Nor those that may outlast their lease, which end without one.
-func TestStepOfTheClockEndsNoLongDelivery(t *testing.T) {
+// Long deliveries are cancelled only if they lose their lease.
+func TestClockJumpDoesNotCancelLongDeliveries(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	clock := &timing.Clock{}
@@ -118,8 +118,8 @@ func TestStepOfTheClockEndsNoLongDelivery(t *testing.T) {
 	require.Empty(t, b.logged("job.cut_off"))
 }
 
-// A machine that slept for longer than the lease looks the same from inside. Its job is another worker's by now.
-func TestLongDeliveryWhoseJobWasLostInASleepEndsAtOnce(t *testing.T) {
+// A suspend longer than the lease looks like a clock jump, but another worker has claimed the job.
+func TestLongDeliveryIsCancelledIfLeaseWasLostDuringSuspend(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	clock := &timing.Clock{}
@@ -156,7 +156,7 @@ func TestLongDeliveryWhoseJobWasLostInASleepEndsAtOnce(t *testing.T) {
 	require.Equal(t, 2, b.await(id, notifyq.StatusSent).AttemptCount)
 }
 
-// publish commits n events of a service's own.
+// publish commits n application events.
 func (b *bundle) publish(n int) {
 	b.t.Helper()
 	err := pgx.BeginFunc(b.t.Context(), b.Pool, func(tx pgx.Tx) (err error) {
@@ -181,8 +181,7 @@ func (b *bundle) relay(cfg notifyq.RelayConfig) {
 	b.run(relay.Run)
 }
 
-// The same for a relay.
-func TestStepOfTheClockAbandonsNoEvent(t *testing.T) {
+func TestClockJumpDoesNotAbandonEvents(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	clock := &timing.Clock{}
@@ -206,7 +205,7 @@ func TestStepOfTheClockAbandonsNoEvent(t *testing.T) {
 
 const day = 24 * time.Hour
 
-// shop always fails, which it may for five days.
+// shop always fails, and is disabled after five days.
 type shop struct{ courier }
 
 func (shop) Endpoint(notifyq.Event) notifyq.Endpoint {
@@ -222,8 +221,8 @@ func (s shop) Start(_ context.Context, e notifyq.Event) (notifyq.Pending, error)
 // Wait implements Pending.
 func (shop) Wait(context.Context) error { return notifyq.Rejected(errNo) }
 
-// A receiver that failed once, before a step, has not failed for all that time.
-func TestStepOfTheClockDisablesNoEndpoint(t *testing.T) {
+// A jump after one failure must not count as time spent failing.
+func TestClockJumpDoesNotDisableEndpoints(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	clock := &timing.Clock{}
@@ -231,7 +230,7 @@ func TestStepOfTheClockDisablesNoEndpoint(t *testing.T) {
 	b.publish(1)
 	b.relay(notifyq.RelayConfig{Publisher: p}.WithClock(clock))
 	p.next(t)
-	p.next(t) // the first failure is noted
+	p.next(t) // the first failure is recorded
 	clock.Step(6 * day)
 	b.awaitLogged("endpoint.failing", 1)
 	list, err := b.client.Endpoints(t.Context())
@@ -263,7 +262,7 @@ func (u *untilFixed) Deliver(context.Context, notifyq.Delivery) (notifyq.Receipt
 	return notifyq.Receipt{}, notifyq.Misconfigured(errNo)
 }
 
-func TestMisconfiguredProviderIsPausedForLongerAndLonger(t *testing.T) {
+func TestMisconfiguredProviderPauseGrows(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	p := &untilFixed{}
@@ -277,7 +276,7 @@ func TestMisconfiguredProviderIsPausedForLongerAndLonger(t *testing.T) {
 	b.awaitLogged("provider.misconfigured", pauses)
 	calls, took := p.calls.Load(), time.Since(began)
 	p.fixed.Store(true)
-	for _, id := range ids { // it comes back by itself
+	for _, id := range ids { // it resumes automatically
 		require.Equal(t, 1, b.await(id, notifyq.StatusSent).AttemptCount, "misconfiguration uses no attempts")
 	}
 	// A slow probe can outlast a pause, so the log may skip one. A doubled pause is the first plus all that have passed.
@@ -323,7 +322,7 @@ func TestJobRecordsMisconfigurationError(t *testing.T) {
 	require.NotContains(t, fmt.Sprint(b.logged("")), "revoked")
 }
 
-func TestMisconfiguredProviderKeepsNoJobsFromOtherWorkers(t *testing.T) {
+func TestMisconfiguredProviderLeavesJobsToOtherWorkers(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	cfg := b.config(&untilFixed{}).WithFirstPause(time.Hour)
@@ -358,7 +357,7 @@ func TestMisconfiguredChannelDoesNotPauseAnother(t *testing.T) {
 }
 
 // Any other result of a probe, even an ordinary failure, closes the circuit of a misconfigured provider.
-func TestChannelRunsAsBeforeOnceAProbeGetsThrough(t *testing.T) {
+func TestChannelRecoversAfterSuccessfulProbe(t *testing.T) {
 	t.Parallel()
 	for name, result := range map[string]error{"accepted": nil, "failed": errNo} {
 		t.Run(name, func(t *testing.T) {

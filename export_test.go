@@ -7,7 +7,7 @@ import (
 	"github.com/notifyq/notifyq/internal/engine/testmode"
 )
 
-// What the tests of the worker see of the inside.
+// Internals exposed to the worker tests.
 
 // WithFirstPause shortens the first pause of a misconfigured provider.
 func (cfg WorkerConfig) WithFirstPause(d time.Duration) WorkerConfig {
@@ -39,10 +39,10 @@ func StatusFromNumber(n int16) Status { return statusFromNumber(n) }
 // WorkersMay and OperatorsMay report whether a transition table allows from → to.
 func WorkersMay(from, to Status) bool { return allows(automaticTransitions, from, to) }
 
-// OperatorsMay is the same for what a person may ask for.
+// OperatorsMay is WorkersMay for operator transitions.
 func OperatorsMay(from, to Status) bool { return allows(operatorTransitions, from, to) }
 
-// allows goes through sourcesOf, which is what the guards in SQL are made of.
+// allows uses sourcesOf, from which the SQL guards are built.
 func allows(table map[Status][]Status, from, to Status) bool {
 	number, _ := from.number()
 	for _, source := range sourcesOf(table, to) {

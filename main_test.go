@@ -23,7 +23,7 @@ import (
 
 func TestMain(m *testing.M) { dbtest.Main(m) }
 
-// patience bounds every wait for something that has to happen, and poll is how often a wait looks.
+// patience is the timeout of every wait, and poll is the polling interval.
 const (
 	patience = 2 * time.Minute
 	poll     = 5 * time.Millisecond
@@ -56,14 +56,14 @@ func (b *bundle) logger() *slog.Logger {
 	return slog.New(slog.NewJSONHandler(b, &slog.HandlerOptions{Level: slog.LevelDebug}))
 }
 
-// Write takes what is logged.
+// Write captures log output.
 func (b *bundle) Write(line []byte) (int, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.log.Write(line)
 }
 
-// logged lists the entries of an event, in order, or of all if it is empty.
+// logged returns an event's log entries in order, or all entries if it is empty.
 func (b *bundle) logged(event string) (found []map[string]any) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -101,7 +101,7 @@ func (b *bundle) start(cfg notifyq.WorkerConfig) {
 	b.run(worker.Run)
 }
 
-// run runs a worker or a relay until the test is over, which fails if it did not drain cleanly.
+// run runs a worker or a relay until the test ends, and requires a clean drain.
 func (b *bundle) run(run func(ctx context.Context) error) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(b.t.Context()))
 	ended := make(chan error, 1)
@@ -145,7 +145,7 @@ func (b *bundle) await(id uuid.UUID, status notifyq.Status) (job notifyq.Job) {
 	return job
 }
 
-// one reads a single value. '@' stands before a name of notifyq's.
+// one queries a single value. '@' expands to the schema prefix.
 func one[T any](b *bundle, text string, args ...any) T {
 	b.t.Helper()
 	rows, err := b.Pool.Query(b.t.Context(), strings.ReplaceAll(text, "@", b.Schema+"."), args...)

@@ -9,19 +9,19 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// found is a state that was reached, and how.
+// found is a reached state and the step to it.
 type found struct {
 	world  world
-	before int // index of the state before; -1: the first
+	before int // index of the previous state, or -1
 	by     action
 }
 
-// exploration is everything that can be reached, breadth first, so that every trace is a shortest one.
+// exploration holds every reachable state, found breadth first so that traces are as short as possible.
 type exploration struct {
 	protocol *protocol
 	states   []found
 	index    map[world]int
-	backward [][]int32 // for each state, those that lead to it by themselves
+	backward [][]int32 // each state's predecessors, without operator steps
 	names    map[string]bool
 }
 
@@ -44,7 +44,7 @@ func (p *protocol) explore(promise string) (e *exploration, broken string, trace
 				return
 			}
 			at := e.reach(to, i, by)
-			if by.who != operator { // jobs must come to an end without one
+			if by.who != operator { // jobs must finish without an operator
 				e.backward[at] = append(e.backward[at], int32(i))
 			}
 		})
@@ -77,7 +77,7 @@ func (e *exploration) trace(at int) (actions []action) {
 	return actions
 }
 
-// stuck is the nearest state from which nothing leads to the end of all jobs, or -1.
+// stuck returns the nearest state from which the jobs cannot all finish, or -1.
 func (e *exploration) stuck() int {
 	ends := make([]bool, len(e.states))
 	var look []int
@@ -98,7 +98,7 @@ func (e *exploration) stuck() int {
 	return slices.Index(ends, false)
 }
 
-// breaks names the promise that a step has broken, or none.
+// breaks returns the invariant that a step violated, if any.
 func (p *protocol) breaks(by action, from, to *world) string {
 	for j := range p.jobs {
 		job := &to.jobs[j]
@@ -148,7 +148,7 @@ func (p *protocol) wrong(job *modelledJob) string {
 	}
 }
 
-// claimsWrong is what holds between a job and those who believe to hold it.
+// claimsWrong returns the violated invariant, if any, between a job and its claims.
 func (w *world) claimsWrong(j int8) string {
 	job, believers, owners := w.jobs[j], 0, 0
 	for _, c := range w.workers {
@@ -188,7 +188,7 @@ var modelled = map[string]size{
 	"two jobs":                        {jobs: 2, attempts: 1},
 }
 
-func TestProtocolKeepsItsPromisesInEveryInterleaving(t *testing.T) {
+func TestProtocolInvariantsHoldInEveryInterleaving(t *testing.T) {
 	t.Parallel()
 	for name, s := range modelled {
 		t.Run(name, func(t *testing.T) {
@@ -201,7 +201,7 @@ func TestProtocolKeepsItsPromisesInEveryInterleaving(t *testing.T) {
 	}
 }
 
-// requireEverythingHappened fails if some step or some end was never taken: a promise about nothing is easily kept.
+// requireEverythingHappened fails if a step or outcome was never reached, since invariants would then hold vacuously.
 func (e *exploration) requireEverythingHappened(t *testing.T) {
 	t.Helper()
 	names := []string{
@@ -227,7 +227,7 @@ func (e *exploration) requireEverythingHappened(t *testing.T) {
 }
 
 // Removing any one safeguard must violate an invariant. Each case lists the shortest counterexample.
-func TestProtocolBreaksWithoutEachOfItsParts(t *testing.T) {
+func TestProtocolNeedsEverySafeguard(t *testing.T) {
 	t.Parallel()
 	one := size{jobs: 1, attempts: 2}
 	redriven := size{jobs: 1, attempts: 1, redrives: 1}

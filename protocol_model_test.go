@@ -5,13 +5,13 @@ import (
 	"slices"
 )
 
-// The protocol of a job as a machine of a few small states, so that every interleaving can be walked through, which no
-// database can do: two workers that crash and are late, a housekeeper, and an operator. States and guards are those of
-// statemachine.go; the rest is what the comments of the statements in internal/store promise. A statement that finds rows and
-// then writes them is two steps here, with a row lock in between. Tokens are never used twice, so all that matters of one is
-// whether it is still the row's: claim.live. Time is what may happen at any moment: a lease ends.
+// A small state machine that models the job protocol, so that every interleaving can be explored, which a real database
+// does not allow. The actors are two workers that may crash or stall, a housekeeper and an operator. States and guards come
+// from statemachine.go; the rest follows the comments on the statements in internal/store. A statement that selects rows and
+// then updates them is two steps, with a row lock in between. Tokens are never reused, so the model tracks only whether one
+// is current: claim.live. Time is modelled by letting a lease expire at any step.
 
-// protocol is what is explored, and which of its parts is missing.
+// protocol is the model to explore, with any injected faults.
 type protocol struct {
 	size
 	faults
@@ -19,22 +19,22 @@ type protocol struct {
 	claimFrom, cancelFrom, redriveFrom []int16
 }
 
-// size bounds it. Each bound is enough for every kind of step, and every two of them in both orders.
+// size bounds the model. Each bound allows every kind of step, and every pair of steps in both orders.
 type size struct {
 	jobs, attempts, redrives int8
 	parks                    bool // the jobs' policy for unknown outcomes
 }
 
-// faults are parts taken out. The zero value has them all.
+// faults disable safeguards. The zero value disables none.
 type faults struct {
-	noRecordFence  bool // records name the id and no token
-	noRenewFence   bool // renewals do
+	noRecordFence  bool // recording an outcome ignores the token
+	noRenewFence   bool // renewal ignores the token
 	noClaimLock    bool // a claim reads and then writes, without FOR UPDATE SKIP LOCKED in between
-	noRecoverLock  bool // recovery does
-	noCancelGuard  bool // cancelling takes what it finds in the queue
-	noStartFence   bool // a call begins without a look at the lease
-	noRedriveGuard bool // redriving takes whatever has ended
-	noStartMark    bool // of a job that parks, a call begins without a word in its row
+	noRecoverLock  bool // likewise for recovery
+	noCancelGuard  bool // cancelling ignores the job's status
+	noStartFence   bool // a call starts without checking the lease
+	noRedriveGuard bool // redriving accepts any finished job
+	noStartMark    bool // the start of a call is not recorded for a job that parks
 	noLastAttempt  bool // a retry is recorded although the attempts are used up
 	noGrantMark    bool // recovery forgets that it granted one attempt more
 	noRefundFence  bool // a release after the call refunds the attempt, too
@@ -56,18 +56,18 @@ type modelledJob struct {
 	begun                   bool // started_at
 	lockedBy                int8 // the transaction that holds the row, by worker (1, 2), housekeeper or operator
 
-	// Of this generation, which a redrive ends.
+	// Per generation; a redrive starts a new one.
 	calls, accepted, lapses int8
 	ends, events            int8
 	cancelled               bool // ever
 }
 
-// claim is what one worker knows. Its knowledge may be old.
+// claim is one worker's view, which may be stale.
 type claim struct {
 	stage stage
 	job   int8
 	live  bool // its token is the one in the row
-	over  bool // by its own clock, which is never behind the database's
+	over  bool // expired by the worker's clock, which never lags the database's
 
 	generation int8
 }
@@ -76,20 +76,20 @@ type stage int8
 
 const (
 	idle      stage = iota
-	choosing        // its statement has found the row and not yet written
+	choosing        // the row is selected but not yet updated
 	held            // the claim was committed
-	marked          // and, of a job that parks, that its call begins
-	calling         // the provider was asked
-	accepting       // and accepted
-	refusing        // or refused for good
-	breaking        // or failed for now
+	marked          // the call's start was recorded, for a job that parks
+	calling         // the provider was called
+	accepting       // the provider accepted
+	refusing        // it failed permanently
+	breaking        // it failed transiently
 )
 
-// world is a state of everything, and comparable.
+// world is the complete, comparable model state.
 type world struct {
 	jobs     [2]modelledJob
 	workers  [crew]claim
-	recovers int8 // the job that the housekeeper's statement has found, plus one
+	recovers int8 // the job that the housekeeper selected, plus one
 }
 
 func newProtocol(s size, f faults) *protocol {
@@ -117,7 +117,7 @@ func (p *protocol) over(w *world) bool {
 	return true
 }
 
-// action is one step, by name, who and on what.
+// action is one step: its name, actor and job.
 type action struct {
 	name string
 	who  int8
@@ -137,7 +137,7 @@ func (a action) String() string {
 	return fmt.Sprintf("%s: %s, job %d", who, a.name, a.job+1)
 }
 
-// next calls yield with every step that is possible in w, and where it leads.
+// next yields every step possible in w and the resulting state.
 func (p *protocol) next(w world, yield func(action, world)) {
 	for i := range int8(crew) {
 		p.workerSteps(w, i, yield)
@@ -158,7 +158,7 @@ func (p *protocol) workerSteps(w world, i int8, yield func(action, world)) {
 	}
 	if me.stage != idle {
 		end := "crash"
-		if me.over && !me.live { // or give up what is lost or recorded: what is known then is gone either way
+		if me.over && !me.live { // dropping a lost or recorded claim has the same effect as a crash
 			end = "let go"
 		}
 		do(end, func(_ *world, me *claim, job *modelledJob) {
@@ -197,7 +197,7 @@ func (p *protocol) workerSteps(w world, i int8, yield func(action, world)) {
 	case calling:
 		do("the provider accepts", func(_ *world, me *claim, job *modelledJob) {
 			me.stage = accepting
-			if me.generation == job.redrives { // what an older one sent is accounted for there
+			if me.generation == job.redrives { // an older generation's sends do not count here
 				job.accepted++
 			}
 		})
@@ -218,7 +218,7 @@ func (p *protocol) workerSteps(w world, i int8, yield func(action, world)) {
 	}
 }
 
-// call begins a call, with as much of the lease left as a call takes.
+// call starts a provider call if enough of the lease remains.
 func (p *protocol) call(me claim, do func(string, func(*world, *claim, *modelledJob))) {
 	if !me.over || p.noStartFence {
 		do("call the provider", func(_ *world, me *claim, job *modelledJob) {
@@ -258,7 +258,7 @@ func mine(c claim, job modelledJob, noFence bool) bool {
 func (p *protocol) settle(w world, i int8, name string, yield func(action, world)) {
 	me, job := w.workers[i], w.jobs[w.workers[i].job]
 	if !mine(me, job, p.noRecordFence) || job.lockedBy != noActor {
-		return // lost, and forgotten; or it waits
+		return // the claim is lost, or the row is locked
 	}
 	after := w
 	row := &after.jobs[me.job]
@@ -287,7 +287,7 @@ func (p *protocol) leaseSteps(w world, j int8, yield func(action, world)) {
 	}
 	for _, c := range w.workers {
 		if c.stage >= held && c.job == j && c.live && !c.over {
-			return // a holder's clock is never behind
+			return // a holder's clock never lags
 		}
 	}
 	w.jobs[j].leaseOver = true
@@ -333,7 +333,7 @@ func (p *protocol) recovered(w *world, j int8) {
 func (p *protocol) operatorSteps(w world, j int8, yield func(action, world)) {
 	job := w.jobs[j]
 	if job.lockedBy != noActor {
-		return // it waits, and looks again
+		return // blocked by the row lock
 	}
 	if slices.Contains(p.cancelFrom, int16(job.status)) || p.noCancelGuard && job.status < sent {
 		after := w
@@ -359,7 +359,7 @@ func (j *modelledJob) end(status int8) {
 	}
 }
 
-// disown lets every token that is out for a job be an old one.
+// disown invalidates every outstanding token for a job.
 func (w *world) disown(job int8) {
 	for i := range w.workers {
 		if c := &w.workers[i]; c.stage >= held && c.job == job {

@@ -11,7 +11,7 @@ func TestRateLimitValidate(t *testing.T) {
 	t.Parallel()
 	for name, tc := range map[string]struct {
 		limit RateLimit
-		field string // of the error; empty: none
+		field string // the invalid field, if any
 	}{
 		"least":            {RateLimit{Max: 1, Window: time.Second}, ""},
 		"most":             {RateLimit{Max: 10_000, Window: 31 * 24 * time.Hour, Channel: "SMS"}, ""},

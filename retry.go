@@ -83,7 +83,7 @@ const (
 //
 // Recovery follows the same rule in SQL, with two exceptions: a job whose worker died in its last attempt gets one more,
 // because that attempt may never have started, and GiveUpAfter is checked only by the next attempt.
-// TestRecoveryFollowsTheRuleOfRetries compares the two.
+// TestRecoveryMatchesRetryPolicy compares the two.
 func (p RetryPolicy) decide(j *engine.Job, r engine.Result, tried time.Duration, random float64) engine.Decision {
 	unknown := r.Class == engine.ClassAmbiguous || r.Class == engine.ClassTimeout || r.Class == engine.ClassPanic
 	refused := r.Class == engine.ClassPermanent || (r.Class == engine.ClassMisconfigured && j.Blamed+1 >= blamedAttempts)

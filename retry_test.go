@@ -26,7 +26,7 @@ func after(class engine.Class, park bool, attempt, attempts int16) (Status, stri
 	return statusFromNumber(d.Status), d.Reason
 }
 
-func TestWhatAnAttemptLeadsTo(t *testing.T) {
+func TestRetryDecisionForEachResult(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		class             engine.Class
@@ -67,7 +67,7 @@ func TestRepeatedlyBlamedJobFails(t *testing.T) {
 }
 
 // In an outage a notification is tried every two minutes, and should not run out of attempts.
-func TestTimeEndsTheAttemptsAndNotTheirNumber(t *testing.T) {
+func TestOutageRetriesAreLimitedByTimeNotAttempts(t *testing.T) {
 	t.Parallel()
 	for _, days := range []int{1, 3, 20} {
 		policy := RetryPolicy{GiveUpAfter: time.Duration(days) * 24 * time.Hour}.withDefaults()
@@ -85,7 +85,7 @@ func TestTimeEndsTheAttemptsAndNotTheirNumber(t *testing.T) {
 	}
 }
 
-// lostClaim is a job whose worker died, with all that the statement that recovers it looks at.
+// lostClaim is a job whose worker died, with every field that the recovery statement reads.
 type lostClaim struct {
 	park, started, granted bool
 	attempt, attempts      int16
@@ -110,7 +110,7 @@ func (c lostClaim) byTheRule() (Status, string) {
 	}
 }
 
-func TestRecoveryFollowsTheRuleOfRetries(t *testing.T) {
+func TestRecoveryMatchesRetryPolicy(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
 	client, err := NewClient(db.Pool, ClientConfig{Schema: db.Schema})
@@ -199,7 +199,7 @@ func TestRetryDelayNeverOverflows(t *testing.T) {
 	}
 }
 
-func TestProviderErrorsKeepTheirMark(t *testing.T) {
+func TestProviderErrorsKeepTheirClass(t *testing.T) {
 	t.Parallel()
 	base := errors.New("base")
 	marks := map[string]error{
@@ -221,7 +221,7 @@ func TestProviderErrorsKeepTheirMark(t *testing.T) {
 	require.True(t, IsPermanent(Permanent(Ambiguous(base))), "the outer mark counts")
 }
 
-func TestMarkingNoErrorStaysNoError(t *testing.T) {
+func TestMarkingNilErrorReturnsNil(t *testing.T) {
 	t.Parallel()
 	require.NoError(t, Permanent(nil))
 	require.NoError(t, RetryAfter(nil, time.Minute))
@@ -230,8 +230,8 @@ func TestMarkingNoErrorStaysNoError(t *testing.T) {
 	require.False(t, IsTransient(nil))
 }
 
-// The defaults bridge an outage of most of a day, quickly at first and without haste later.
-func TestTimeEndsTheAttemptsOfAJobThatNamesNoNumber(t *testing.T) {
+// The defaults cover an outage of almost a day, with short delays first and longer ones later.
+func TestGiveUpAfterAppliesWithDefaultMaxAttempts(t *testing.T) {
 	t.Parallel()
 	p := RetryPolicy{}.withDefaults()
 	random := rand.New(rand.NewPCG(1, 2))
@@ -254,7 +254,7 @@ func TestTimeEndsTheAttemptsOfAJobThatNamesNoNumber(t *testing.T) {
 	}
 }
 
-func TestTimeDoesNotEndACountedBudget(t *testing.T) {
+func TestGiveUpAfterIsIgnoredWithExplicitMaxAttempts(t *testing.T) {
 	t.Parallel()
 	p := RetryPolicy{}.withDefaults()
 	j := &engine.Job{Claimed: &store.Claimed{AttemptCount: 3, MaxAttempts: 4}}

@@ -8,7 +8,7 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// Rows are from, columns to, in the order of Statuses. a: workers by themselves, o: operators.
+// Rows are source states, columns are targets, in the order of Statuses. a: automatic, o: operator.
 var transitions = map[notifyq.Status]string{
 	notifyq.StatusPending:      ".a.a.o",
 	notifyq.StatusProcessing:   "a.aaaa",
@@ -18,7 +18,7 @@ var transitions = map[notifyq.Status]string{
 	notifyq.StatusCancelled:    "......",
 }
 
-func TestEveryPairOfStates(t *testing.T) {
+func TestTransitionTable(t *testing.T) {
 	t.Parallel()
 	require.Len(t, transitions, len(notifyq.Statuses()))
 	for _, from := range notifyq.Statuses() {
@@ -30,7 +30,7 @@ func TestEveryPairOfStates(t *testing.T) {
 	}
 }
 
-func TestNothingLeavesATerminalStateByItself(t *testing.T) {
+func TestTerminalStatesHaveNoAutomaticTransitions(t *testing.T) {
 	t.Parallel()
 	for _, s := range notifyq.Statuses() {
 		terminal := s != notifyq.StatusPending && s != notifyq.StatusProcessing

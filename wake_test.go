@@ -17,7 +17,7 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-// passer is a stranger who listens.
+// passer is an outside LISTEN session.
 type passer struct {
 	t      *testing.T
 	db     *dbtest.DB
@@ -160,7 +160,7 @@ func TestManyCallsShareANotification(t *testing.T) {
 	require.LessOrEqual(t, notified, most)
 }
 
-// Neither a pooler's query mode nor what the role's transactions are like keeps anybody from telling.
+// Wake-ups work regardless of the pooler's query mode and the role's transaction defaults.
 func TestWakeUpWorksInEveryModeAndForEveryRole(t *testing.T) {
 	t.Parallel()
 	type change = func(cfg *pgxpool.Config)
@@ -197,8 +197,8 @@ func TestWakeUpWorksInEveryModeAndForEveryRole(t *testing.T) {
 	}
 }
 
-// The lock of a NOTIFY is held until its commit is done. One that waited for a standby would hold up everybody on the server
-// who notifies.
+// NOTIFY holds its lock until the commit completes, so waiting for a standby would block every other NOTIFY on the
+// server.
 func TestWakeUpDoesNotWaitForStandby(t *testing.T) {
 	t.Parallel()
 	server := dbtest.NewServer(t)
@@ -221,8 +221,8 @@ func TestWakeUpDoesNotWaitForStandby(t *testing.T) {
 	require.Equal(t, []string{"jobs"}, p.notified())
 }
 
-// What makes jobs due wakes the workers that were given the client, once it is committed; nothing else does.
-func TestTheClientWakesWorkersForWhatIsDue(t *testing.T) {
+// Only calls that make jobs due wake the workers that share the client, and only after the commit.
+func TestClientWakesWorkersForDueJobs(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
 	c, err := NewClient(db.Pool, ClientConfig{Schema: db.Schema})

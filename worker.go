@@ -213,7 +213,7 @@ func (w *Worker) work(ctx context.Context, own *pgxpool.Pool) error {
 	return fmt.Errorf("%w: %d deliveries still running (%s), %d outcomes not recorded", ErrDrainTimeout, len(stuck), strings.Join(names, ", "), unrecorded)
 }
 
-// backgroundCall makes a call that must not take the connections of leases and outcomes.
+// backgroundCall makes a call that must not use connections reserved for leases and outcomes.
 func (w *Worker) backgroundCall(ctx context.Context, call func(ctx context.Context) error) error {
 	return w.engine.Load().BackgroundCall(ctx, call)
 }
