@@ -30,7 +30,7 @@ func checkCitusUpgrades(t *testing.T, versions []int) {
 	}
 }
 
-// What Citus refuses. PostgreSQL prepares single statements only.
+// Citus rejects combined statements. Prepare checks for them, since it accepts only a single statement.
 func TestCitusGetsEachStatementAlone(t *testing.T) {
 	t.Parallel()
 	conn, err := open(t, dbtest.NewDatabase(t)).Acquire(t.Context())

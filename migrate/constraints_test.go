@@ -11,7 +11,7 @@ import (
 )
 
 // The database and the library must accept exactly the same channel names.
-func TestChannelsOfTheDatabaseAreThoseOfTheLibrary(t *testing.T) {
+func TestDatabaseChannelsMatchLibrary(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
 	names := map[string]bool{

@@ -41,7 +41,7 @@ func UpToOnCitus(ctx context.Context, pool *pgxpool.Pool, name string, version i
 	})
 }
 
-// CitusStatements are those that make the schema notifyq there.
+// CitusStatements returns the statements that create the notifyq schema on Citus.
 func CitusStatements(ctx context.Context) (statements []string, err error) {
 	all, err := migrations(ctx, "notifyq")
 	for _, m := range all {

@@ -82,7 +82,7 @@ func TestSchemaPackageKnowsEveryTable(t *testing.T) {
 	require.ElementsMatch(t, schema.Views(), relations("v"))
 }
 
-// As psql -1 -f does: all of it in one message, with a transaction around it.
+// Like psql -1 -f: the whole script in one message, inside a transaction.
 func TestSQLMakesASchemaThatUpAndValidateAccept(t *testing.T) {
 	t.Parallel()
 	url := dbtest.NewDatabase(t)
@@ -127,7 +127,7 @@ func TestSQLAndUpMakeTheSameSchema(t *testing.T) {
 	require.Equal(t, want, got)
 }
 
-func TestDownRemovesEverythingAndUpMakesItAgain(t *testing.T) {
+func TestDownRemovesEverythingAndUpRecreatesIt(t *testing.T) {
 	t.Parallel()
 	url := dbtest.NewDatabase(t)
 	pool := open(t, url)

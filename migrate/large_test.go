@@ -38,7 +38,7 @@ func TestSystemLargeOutboxIsMigratedDuringWrites(t *testing.T) {
 		       case when i %% 100 = 0 then 'disabled' end, case when i %% 100 = 0 then 'receiver-' || i %% 7 end
 		  from generate_series(1, %d) i`, rows)
 	exec(t, pool, "vacuum analyze notifyq.outbox_events")
-	exec(t, pool, "checkpoint") // what filling it has left to write is not the migration's
+	exec(t, pool, "checkpoint") // keeps the setup's writes out of the migration's time
 	table := func() int {
 		return count(t, pool, "select pg_relation_filenode('notifyq.outbox_events')::bigint")
 	}

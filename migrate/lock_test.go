@@ -14,7 +14,7 @@ import (
 	"github.com/notifyq/notifyq/migrate"
 )
 
-// ternLock is the key of every tern.
+// ternLock is the advisory lock key that tern always uses.
 const ternLock = 9628173550095224
 
 const waiting = "waiting for another migration"
@@ -32,7 +32,7 @@ func TestDeadHolderFreesTheLock(t *testing.T) {
 	require.NoError(t, migrate.Validate(t.Context(), pool, migrate.Options{}))
 }
 
-func TestWaitingForAPausedHolderHasALimit(t *testing.T) {
+func TestWaitForPausedLockHolderTimesOut(t *testing.T) {
 	t.Parallel()
 	pool := open(t, dbtest.NewDatabase(t))
 	hold(t, pool, migrate.LockKey(schema.Default))
@@ -48,8 +48,8 @@ func TestWaitingForAPausedHolderHasALimit(t *testing.T) {
 	require.NoError(t, err)
 }
 
-// The host calls Up inside a migration of its own, on another connection: tern alone would wait for ever.
-func TestHostThatHoldsTernsLockIsNotWaitedForForEver(t *testing.T) {
+// The host calls Up inside its own migration, on another connection: tern alone would block forever.
+func TestUpDoesNotBlockForeverWhenHostHoldsTernLock(t *testing.T) {
 	t.Parallel()
 	pool := open(t, dbtest.NewDatabase(t))
 	holder := hold(t, pool, ternLock)
@@ -69,7 +69,7 @@ func TestHostThatHoldsTernsLockIsNotWaitedForForEver(t *testing.T) {
 	require.NoError(t, err, "where nothing is to do no lock is needed")
 }
 
-// A statement that waits for a lock has a snapshot, for which CREATE INDEX CONCURRENTLY of the holder waits in turn.
+// A statement waiting for a lock holds a snapshot, which would block the lock holder's CREATE INDEX CONCURRENTLY.
 func TestHolderCanBuildAnIndexConcurrentlyWhileOthersWait(t *testing.T) {
 	t.Parallel()
 	pool := open(t, dbtest.NewDatabase(t))
@@ -91,7 +91,7 @@ func TestHolderCanBuildAnIndexConcurrentlyWhileOthersWait(t *testing.T) {
 	}
 }
 
-// What was half done is undone by the server, and the next Up does it all.
+// The server rolls back the partial migration, and the next Up reruns it.
 func TestMigratorKilledInsideAMigrationLeavesNothingBroken(t *testing.T) {
 	t.Parallel()
 	pool := open(t, dbtest.NewDatabase(t))
@@ -136,7 +136,7 @@ func TestMigratorKilledInsideAMigrationLeavesNothingBroken(t *testing.T) {
 	require.Equal(t, migrate.Result{From: 0, To: schema.Version}, result)
 }
 
-// session is a connection of the test's own.
+// session opens a dedicated connection.
 func session(t *testing.T, pool *pgxpool.Pool) *pgx.Conn {
 	t.Helper()
 	conn, err := pgx.ConnectConfig(t.Context(), pool.Config().ConnConfig)
@@ -145,7 +145,7 @@ func session(t *testing.T, pool *pgxpool.Pool) *pgx.Conn {
 	return conn
 }
 
-// hold takes an advisory lock in a session of its own and returns the session's backend.
+// hold takes an advisory lock in a new session and returns its backend PID.
 func hold(t *testing.T, pool *pgxpool.Pool, key int64) (backend uint32) {
 	t.Helper()
 	conn := session(t, pool)

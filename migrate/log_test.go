@@ -7,7 +7,7 @@ import (
 	"sync"
 )
 
-// logged remembers what was logged.
+// logged records log output.
 type logged struct {
 	mu    sync.Mutex
 	lines []string
@@ -26,7 +26,7 @@ func (l *logged) count(text string) (n int) {
 	return n
 }
 
-// Enabled is part of slog.Handler, as are the others.
+// Enabled and the methods below implement slog.Handler.
 func (l *logged) Enabled(context.Context, slog.Level) bool { return true }
 
 func (l *logged) Handle(_ context.Context, r slog.Record) error {

@@ -93,7 +93,7 @@ func TestStatusReportsAppliedMigrations(t *testing.T) {
 
 func TestSchemaOfALaterReleaseIsNotModified(t *testing.T) {
 	t.Parallel()
-	pool := open(t, dbtest.NewDatabase(t)) // of its own: the fingerprint is the whole database's
+	pool := open(t, dbtest.NewDatabase(t)) // not shared: the fingerprint covers the whole database
 	log := &logged{}
 	opts := migrate.Options{Logger: log.logger()}
 	_, err := migrate.Up(t.Context(), pool, opts)
@@ -111,7 +111,7 @@ func TestSchemaOfALaterReleaseIsNotModified(t *testing.T) {
 }
 
 // The host may run tern too, whose version table has the same name.
-func TestForeignVersionTableIsNotTakenForOurs(t *testing.T) {
+func TestHostsVersionTableIsIgnored(t *testing.T) {
 	t.Parallel()
 	pool := open(t, dbtest.NewDatabase(t))
 	exec(t, pool, "create table public.schema_version (version int4 primary key); insert into public.schema_version values (57)")
@@ -189,7 +189,7 @@ func TestFrozenDatabaseIsNotMigrated(t *testing.T) {
 	require.ErrorContains(t, err, "read-only")
 }
 
-// fingerprint changes with every change to the catalogs' rows of the schemas, and to the version's row.
+// fingerprint changes whenever the schemas' catalog rows or the version row change.
 func fingerprint(t *testing.T, pool *pgxpool.Pool) string {
 	t.Helper()
 	var text string
@@ -209,7 +209,7 @@ func fingerprint(t *testing.T, pool *pgxpool.Pool) string {
 	return text
 }
 
-// open is a pool that is closed with the test.
+// open returns a pool that closes when the test ends.
 func open(t *testing.T, url string) *pgxpool.Pool {
 	t.Helper()
 	pool, err := pgxpool.New(t.Context(), url)
@@ -243,7 +243,7 @@ func waitUntil(t *testing.T, what string, ok func() bool) {
 	require.Eventually(t, ok, 45*time.Second, 5*time.Millisecond, what)
 }
 
-// background runs Up and returns what waits for its error.
+// background starts Up and returns a function that waits for it.
 func background(t *testing.T, pool *pgxpool.Pool, opts migrate.Options) (wait func() error) {
 	t.Helper()
 	done := make(chan error, 1)

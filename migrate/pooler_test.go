@@ -23,7 +23,7 @@ func TestPoolerThatRefusesStartupParametersIsRecognised(t *testing.T) {
 		if _, found := m.Parameters["lock_timeout"]; !found {
 			return true
 		}
-		// The words of PgBouncer.
+		// PgBouncer's message.
 		server.Send(&pgproto3.ErrorResponse{
 			Severity: "FATAL", Code: "08P01", Message: "unsupported startup parameter: lock_timeout",
 		})
@@ -53,7 +53,7 @@ func TestPoolerThatIgnoresStartupParametersIsRecognised(t *testing.T) {
 	require.Zero(t, count(t, open(t, direct), "select count(*) from pg_namespace where nspname = 'notifyq'"))
 }
 
-// A service whose passwords live for minutes sets them in BeforeConnect.
+// A service with short-lived passwords sets them in BeforeConnect.
 func TestUpAsksForAFreshPassword(t *testing.T) {
 	t.Parallel()
 	cfg, err := pgxpool.ParseConfig(dbtest.NewDatabase(t))
@@ -71,8 +71,8 @@ func TestUpAsksForAFreshPassword(t *testing.T) {
 	require.NoError(t, err)
 }
 
-// through puts a proxy before a server that shows each start-up message to edit, which returns whether to go on, and
-// returns the URL that leads through it.
+// through starts a proxy to the server and returns its URL. The proxy passes each startup message to edit, which
+// returns whether to continue.
 func through(t *testing.T, address string, edit func(*pgproto3.Backend, *pgproto3.StartupMessage) bool) string {
 	t.Helper()
 	u, err := url.Parse(address)
@@ -100,7 +100,7 @@ func proxy(client net.Conn, address string, edit func(*pgproto3.Backend, *pgprot
 	first, err := backend.ReceiveStartupMessage()
 	startup, ok := first.(*pgproto3.StartupMessage)
 	if err != nil || !ok {
-		return // a CancelRequest, say, which these tests need not pass on
+		return // for example a CancelRequest, which need not be forwarded
 	}
 	if !edit(backend, startup) {
 		_ = backend.Flush()

@@ -18,7 +18,7 @@ import (
 
 const rolePassword = "hunter2-canary"
 
-func TestRoleThatMayNotCreateLeavesNothingHalfMade(t *testing.T) {
+func TestRoleWithoutCreateLeavesNoPartialSchema(t *testing.T) {
 	t.Parallel()
 	admin, role, pool := withRole(t)
 	err := upError(t, pool, migrate.Options{})
@@ -49,7 +49,7 @@ func TestRoleWithGrantsWorksAndCreatesNothing(t *testing.T) {
 	admin, role, pool := withRole(t)
 	_, err := migrate.Up(t.Context(), admin, migrate.Options{})
 	require.NoError(t, err)
-	// What PUBLIC has by default must not be what makes it work.
+	// The test must not depend on PUBLIC's default privileges.
 	exec(t, admin, "revoke execute on all functions in schema notifyq from public")
 	grants, err := migrate.Grants("", role)
 	require.NoError(t, err)
@@ -63,7 +63,7 @@ func TestRoleWithGrantsWorksAndCreatesNothing(t *testing.T) {
 	require.Equal(t, migrate.Result{From: schema.Version, To: schema.Version}, result)
 	require.Equal(t, before, fingerprint(t, admin))
 
-	// An identity column needs no right on its sequence.
+	// An identity column needs no privilege on its sequence.
 	exec(t, pool, "insert into notifyq.operations (what, actor, reason) values ('erase', 'test', 'test')")
 	for _, forbidden := range []string{
 		"update notifyq.schema_version set version = 0", "drop table notifyq.operations",
@@ -75,7 +75,7 @@ func TestRoleWithGrantsWorksAndCreatesNothing(t *testing.T) {
 	}
 }
 
-// Several at once, as the pods of a roll-out do, and again where the schema is up to date: an installation may lack the grants alone.
+// Runs concurrently, as in a rollout, and again on an up-to-date schema, where only the grants may be missing.
 func TestUpGrants(t *testing.T) {
 	t.Parallel()
 	admin, role, pool := withRole(t)
@@ -106,7 +106,7 @@ func TestUpMigratesNothingForARoleThatDoesNotExist(t *testing.T) {
 	require.Zero(t, count(t, pool, "select count(*) from pg_namespace where nspname = 'notifyq'"))
 }
 
-func TestMissingRightIsNamedWithItsTable(t *testing.T) {
+func TestMissingPrivilegeErrorNamesTable(t *testing.T) {
 	t.Parallel()
 	admin, role, pool := withRole(t)
 	_, err := migrate.Up(t.Context(), admin, migrate.Options{})
@@ -153,8 +153,8 @@ func TestValidateReportsWhatIsMissing(t *testing.T) {
 	require.ErrorContains(t, validate(), "notifyq.webhook_endpoints does not exist")
 }
 
-// Its redrives stay where they are, and all else goes on.
-func TestRoleWhoseGrantsKeepRedrivesWorks(t *testing.T) {
+// Old redrives are not pruned, but everything else works.
+func TestValidateAcceptsRoleWithoutDeleteOnRedrives(t *testing.T) {
 	t.Parallel()
 	admin, role, pool := withRole(t)
 	_, err := migrate.Up(t.Context(), admin, migrate.Options{GrantTo: role})
@@ -163,7 +163,7 @@ func TestRoleWhoseGrantsKeepRedrivesWorks(t *testing.T) {
 	require.NoError(t, migrate.Validate(t.Context(), pool, migrate.Options{}))
 }
 
-// Validate asks through the caller's pool, which may be behind PgBouncer and in any of pgx's modes.
+// Validate queries through the caller's pool, which may be behind PgBouncer and in any of pgx's modes.
 func TestValidateWorksInEveryQueryMode(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
@@ -186,7 +186,7 @@ func TestValidateWorksInEveryQueryMode(t *testing.T) {
 }
 
 // Role and database defaults have no effect, and another schema with the same object names is not modified.
-func TestHostileRoleSettingsDecideNothing(t *testing.T) {
+func TestHostileRoleSettingsHaveNoEffect(t *testing.T) {
 	t.Parallel()
 	for name, set := range map[string]string{
 		"other path":   "search_path = 'other', 'public'",
@@ -226,7 +226,7 @@ func TestHostileRoleSettingsDecideNothing(t *testing.T) {
 	}
 }
 
-func TestErrorsHoldNoPassword(t *testing.T) {
+func TestErrorsContainNoPassword(t *testing.T) {
 	t.Parallel()
 	_, _, pool := withRole(t)
 	noServer := "postgres://app:" + rolePassword + "@127.0.0.1:1/db"
@@ -240,7 +240,7 @@ func TestErrorsHoldNoPassword(t *testing.T) {
 	}
 }
 
-// withRole makes an empty database and a role that has no rights there but to connect.
+// withRole creates an empty database and a role that may only connect to it.
 func withRole(t *testing.T) (admin *pgxpool.Pool, role string, pool *pgxpool.Pool) {
 	t.Helper()
 	address := dbtest.NewDatabase(t)

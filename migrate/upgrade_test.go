@@ -22,7 +22,7 @@ const lastInOneTransaction = 3
 // beforeVacuumSettings is the schema version before 011_vacuum.sql.
 const beforeVacuumSettings = 10
 
-// definitions is everything that a migration leaves behind.
+// definitions lists everything that migrations create.
 const definitions = `
 	select string_agg(x.line, e'\n' order by x.line)
 	  from (select concat_ws(' ', c.relname, a.attnum, a.attname, a.atttypid::regtype, a.attcollation, a.attnotnull, a.attidentity) as line
@@ -37,7 +37,7 @@ const definitions = `
 	          from pg_constraint o join pg_namespace n on n.oid = o.connamespace
 	         where n.nspname = 'notifyq') x`
 
-// files are the storage of tables and indexes, which changes when one is written anew.
+// files identifies the storage of tables and indexes, which changes on a rewrite.
 const files = `
 	select string_agg(c.relname || ' ' || pg_relation_filenode(c.oid), e'\n' order by c.relname)
 	  from pg_class c join pg_namespace n on n.oid = c.relnamespace
@@ -64,7 +64,7 @@ func checkUpgrades(t *testing.T, versions []int) {
 	}
 }
 
-// Without one a table's rows can't be changed where a publication has it, and some tools copy no such table at all.
+// A table in a publication can't be updated without a key, and some tools do not copy such tables.
 func TestEveryTableHasAKey(t *testing.T) {
 	t.Parallel()
 	pool := atVersion(t, schema.Version)
@@ -75,8 +75,8 @@ func TestEveryTableHasAKey(t *testing.T) {
 		   and (c.relreplident <> 'd' or not exists (select from pg_index i where i.indrelid = c.oid and i.indisprimary))`))
 }
 
-// The order of any other collation is the operating system's, and may change under an index.
-func TestEveryIndexOfTextsIsOrderedByBytes(t *testing.T) {
+// Other collations depend on the operating system, whose changes can corrupt an index.
+func TestEveryTextIndexUsesByteOrder(t *testing.T) {
 	t.Parallel()
 	pool := atVersion(t, schema.Version)
 	const others = `
@@ -88,7 +88,7 @@ func TestEveryIndexOfTextsIsOrderedByBytes(t *testing.T) {
 }
 
 // A process may be killed after the last step and before the version is written.
-func TestStepsThatHaveRunChangeNothing(t *testing.T) {
+func TestStepsAreIdempotent(t *testing.T) {
 	t.Parallel()
 	pool := atVersion(t, schema.Version)
 	exec(t, pool, "insert into notifyq.claim_marks (channel, priority, next_attempt_at, id) values ('EMAIL', 1, now(), gen_random_uuid())")
@@ -105,7 +105,7 @@ func TestIndexWhoseBuildFailedIsBuiltAgain(t *testing.T) {
 	t.Parallel()
 	pool := atVersion(t, lastInOneTransaction)
 	exec(t, pool, "create table public.other ()")
-	reader := session(t, pool) // a build waits for every snapshot that is older
+	reader := session(t, pool) // an index build waits for all older snapshots
 	tx, err := reader.BeginTx(t.Context(), pgx.TxOptions{IsoLevel: pgx.RepeatableRead})
 	require.NoError(t, err)
 	_, err = tx.Exec(t.Context(), "select from public.other")
@@ -162,8 +162,8 @@ func TestWaitingMigrationDoesNotBlockWorkers(t *testing.T) {
 	require.NoError(t, wait())
 }
 
-// Where an index was in another order than people looked in, a receiver was written again when it was met.
-func TestReceiversThatWereWrittenTwiceBecomeOne(t *testing.T) {
+// After a collation change, index lookups could miss a receiver, which was then inserted again.
+func TestDuplicateReceiversAreMerged(t *testing.T) {
 	t.Parallel()
 	pool := atVersion(t, lastInOneTransaction)
 	exec(t, pool, `
@@ -189,7 +189,7 @@ func TestUpgradeTruncatesBloatedClaimMarks(t *testing.T) {
 	require.Zero(t, count(t, pool, "select count(*) from notifyq.claim_marks"))
 }
 
-func TestViewThatKeepsAMigrationFromAColumnIsNamed(t *testing.T) {
+func TestErrorNamesViewThatBlocksMigration(t *testing.T) {
 	t.Parallel()
 	pool := atVersion(t, lastInOneTransaction)
 	exec(t, pool, "create view public.receivers as select name from notifyq.webhook_endpoints")
@@ -199,7 +199,7 @@ func TestViewThatKeepsAMigrationFromAColumnIsNamed(t *testing.T) {
 	require.NoError(t, err)
 }
 
-// atVersion is a database with the schema of some version, 0 being none.
+// atVersion returns a database at the given schema version; 0 is empty.
 func atVersion(t *testing.T, version int) *pgxpool.Pool {
 	t.Helper()
 	url := dbtest.NewDatabase(t)
@@ -211,7 +211,7 @@ func atVersion(t *testing.T, version int) *pgxpool.Pool {
 	return pool
 }
 
-// upTo are the statements that make the schema of some version.
+// upTo returns the statements that create a schema version.
 func upTo(t *testing.T, version int) string {
 	t.Helper()
 	end := fmt.Sprintf("update \"notifyq\".schema_version set version = %d;", version)
@@ -233,7 +233,7 @@ func text(t *testing.T, pool *pgxpool.Pool, sql string) (s string) {
 	return s
 }
 
-func TestVacuumSettingsOfTheirOwnersStay(t *testing.T) {
+func TestCustomVacuumSettingsArePreserved(t *testing.T) {
 	t.Parallel()
 	const options = `select array_to_string(reloptions, ' ') from pg_class where oid = 'notifyq.notifications'::regclass`
 	require.Equal(t, "autovacuum_vacuum_cost_limit=2000", text(t, atVersion(t, schema.Version), options))
@@ -251,7 +251,7 @@ func TestVacuumSettingsOfTheirOwnersStay(t *testing.T) {
 	require.Zero(t, count(t, pool, "select count(*) from pg_class where oid = 'notifyq.notifications'::regclass and reloptions is not null"))
 }
 
-// A vacuum by hand, which holds the same lock, may take hours on a long history.
+// A manual VACUUM holds the same lock and may take hours on a large table.
 func TestVacuumSettingsDoNotWaitForAVacuum(t *testing.T) {
 	t.Parallel()
 	pool := atVersion(t, beforeVacuumSettings)

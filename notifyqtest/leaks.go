@@ -28,7 +28,7 @@ func leaksWithin(timeout time.Duration, f func()) string {
 	}
 }
 
-// goroutinesOf is the part of the goroutine profile that bears the mark.
+// goroutinesOf returns the goroutine profile entries with the given label.
 func goroutinesOf(mark string) string {
 	var profile strings.Builder
 	if err := pprof.Lookup("goroutine").WriteTo(&profile, 1); err != nil {

@@ -17,7 +17,7 @@ import (
 
 func TestMain(m *testing.M) { dbtest.Main(m) }
 
-func TestRunDueRunsEverythingToItsEndInOrder(t *testing.T) {
+func TestRunDueCompletesAllJobsInOrder(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
@@ -75,8 +75,8 @@ func TestRunDueRunsEverythingToItsEndInOrder(t *testing.T) {
 	require.Empty(t, provider.To("later"))
 }
 
-// A provider that never accepts is no outage here, and a day of retries is over at once.
-func TestRunDueGivesUpWhatAlwaysFails(t *testing.T) {
+// A provider that always fails does not count as an outage here, and a day of retries runs at once.
+func TestRunDueDeadLettersJobThatAlwaysFails(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -101,7 +101,7 @@ func TestRunDueGivesUpWhatAlwaysFails(t *testing.T) {
 	require.InDelta(t, 43, page.Jobs[0].AttemptCount, 3)
 }
 
-func TestRunDuePublishesWhatBecameOfIt(t *testing.T) {
+func TestRunDuePublishesOutcomeEvents(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
@@ -133,7 +133,7 @@ func TestRunDuePublishesWhatBecameOfIt(t *testing.T) {
 	require.Len(t, publisher.Events(), 6)
 }
 
-func TestRunDueEndsWithItsContext(t *testing.T) {
+func TestRunDueStopsWhenContextEnds(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
 	client, err := notifyq.NewClient(db.Pool, notifyq.ClientConfig{Schema: db.Schema})

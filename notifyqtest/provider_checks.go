@@ -63,7 +63,7 @@ func checkProviderAccepts(tr *providerTrial) {
 // the same key.
 func checkErrorClass(b Behaviour, want string, is func(error) bool) func(*providerTrial) {
 	return func(tr *providerTrial) {
-		tr.expectAccepted(tr.notification("")) // a connection is there
+		tr.expectAccepted(tr.notification("")) // opens a connection
 		if !tr.Behave(b) {
 			if b != Redirects && b != Defers {
 				tr.faultf("invalid harness: Behave must support the behaviour %v", b)
@@ -104,7 +104,7 @@ func checkProviderSilent(tr *providerTrial) {
 	err := tr.deliver(ctx, a)
 	cancel()
 	waiting.Wait()
-	unmarked := notifyq.IsTransient(err) && !notifyq.IsNotSent(err) && !notifyq.IsRejected(err) // which counts as ambiguous by then
+	unmarked := notifyq.IsTransient(err) && !notifyq.IsNotSent(err) && !notifyq.IsRejected(err) // treated as ambiguous at this point
 	switch {
 	case errors.Is(err, errStuck):
 	case err == nil:
@@ -150,7 +150,7 @@ func checkProviderEnded(tr *providerTrial) {
 	case !notifyq.IsNotSent(err):
 		tr.faultf("Deliver with an already cancelled context: want notifyq.NotSent or Unavailable, got: %w", err)
 	}
-	tr.expectAccepted(tr.notification("")) // whatever was sent before has arrived
+	tr.expectAccepted(tr.notification("")) // earlier requests have arrived by now
 	tr.expectRequests(a, 0)
 }
 

@@ -21,7 +21,7 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// reference is a provider that keeps the contract, and a place to break it.
+// reference is a conforming provider with hooks to break it.
 type reference struct {
 	url     string
 	client  http.Client
@@ -165,7 +165,7 @@ func TestReferenceProvider(t *testing.T) {
 
 type deliverFunc = func(p *reference, ctx context.Context, d notifyq.Delivery) error
 
-// remarks changes the error of a provider that keeps the contract.
+// remarks changes the error that a conforming provider returns.
 func remarks(when func(error) bool, mark func(error, notifyq.Delivery) error) deliverFunc {
 	return func(p *reference, ctx context.Context, d notifyq.Delivery) error {
 		err := p.send(ctx, d)

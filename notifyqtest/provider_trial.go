@@ -82,7 +82,7 @@ func (tr *providerTrial) expectAccepted(a attempt) {
 	tr.expectRequests(a, before+1)
 }
 
-// expectRequests wants n requests for a notification, each under its key.
+// expectRequests expects n requests for a notification, each with its key.
 func (tr *providerTrial) expectRequests(a attempt, n int) {
 	got := tr.requests(a)
 	if len(got) != n {

@@ -69,7 +69,7 @@ func checkRepeated(tr *trial) {
 }
 
 func checkSilent(tr *trial) {
-	tr.deliver(uglyEvent()) // the connection is there
+	tr.deliver(uglyEvent()) // opens a connection
 	tr.Behave(Silent)
 	e := uglyEvent()
 	ctx, cancel := tr.within(tr.limits.silence)
@@ -97,7 +97,7 @@ func checkCancelled(tr *trial) {
 	for _, c := range []struct {
 		what         string
 		before, then Behaviour
-		wait         context.Context // nil for one that lasts
+		wait         context.Context // nil for one that does not end
 	}{
 		{"a context cancelled after Start", Silent, Silent, nil},
 		{"a context cancelled after Start", Silent, Accepts, nil},
@@ -200,7 +200,7 @@ func checkEnded(tr *trial) {
 	case !notifyq.IsNotSent(err):
 		tr.faultf("Start with an already cancelled context: want notifyq.NotSent, got: %w", err)
 	}
-	tr.deliver(uglyEvent()) // whatever was sent before has arrived
+	tr.deliver(uglyEvent()) // earlier events have arrived by now
 	if len(tr.copies(e)) > 0 {
 		tr.faultf("Start sent an event although its context was already cancelled")
 	}

@@ -17,7 +17,7 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// memory is a publisher and a receiver without anything between them: the contract and nothing else.
+// memory is a minimal in-memory publisher and receiver that meets the contract.
 type memory struct {
 	mu       sync.Mutex
 	now      Behaviour
@@ -404,7 +404,7 @@ func mixing() *broken {
 	}}
 }
 
-// poisoned refuses everything behind an event without a topic.
+// poisoned rejects every event after one without a topic.
 func poisoned() *broken {
 	var mu sync.Mutex
 	var stopped bool
@@ -456,7 +456,7 @@ func TestLeaksAreFound(t *testing.T) {
 	t.Parallel()
 	stop := make(chan struct{})
 	left := leaksWithin(20*time.Millisecond, func() {
-		go func() { // a child of one that has ended
+		go func() { // outlives its parent goroutine
 			go func() { <-stop }()
 		}()
 	})

@@ -22,7 +22,7 @@ const maxFaults = 10
 
 // limits holds the suite's timeouts.
 type limits struct {
-	start       time.Duration // Start, which only begins
+	start       time.Duration // for Start to return
 	late        time.Duration // a Wait, after its context has ended
 	accept      time.Duration // an acknowledgement
 	silence     time.Duration // how long to wait for a silent receiver
@@ -62,7 +62,7 @@ func (f *faults) faultf(format string, args ...any) {
 	}
 }
 
-// joined is nil if there are none.
+// joined returns the faults as one error, or nil.
 func (f *faults) joined() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -85,13 +85,13 @@ func newEvent(topic, key string, body []byte) event {
 	}
 }
 
-// uglyEvent has what encoders, trimmers and line readers trip over.
+// uglyEvent has content that breaks encoders, trimmers and line readers.
 func uglyEvent() event {
 	body := []byte(canary + "\x00\xff\xfe\r\n \u2028\u2029<&> é\u0301 \U0001F600 {\"b\":1.0,  \"a\":1e2}\r\n\r\n.\r\n\x00")
 	return newEvent("test.event", "key-"+canary, body)
 }
 
-// again is e for its next attempt.
+// again returns e for its next attempt.
 func (e event) again() event {
 	e.Body = bytes.Clone(e.want)
 	e.Attempt++
@@ -245,5 +245,5 @@ func call[T any](ended <-chan struct{}, late time.Duration, f func() (T, error))
 	}
 }
 
-// head is as much of a text as a test's output should show.
+// head truncates a text for test output.
 func head(text []byte) []byte { return text[:min(len(text), 100)] }

@@ -91,7 +91,7 @@ var _ notifyq.Provider = (*Provider)(nil)
 var (
 	idForm    = regexp.MustCompile(`^[A-Z0-9]{10}$`)
 	topicForm = regexp.MustCompile(`^[A-Za-z0-9.-]{1,255}$`)
-	// deviceForm leaves the length open, as Apple does.
+	// deviceForm allows any length, as Apple does.
 	deviceForm = regexp.MustCompile(`^[0-9a-fA-F]{16,200}$`)
 )
 

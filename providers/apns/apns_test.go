@@ -127,7 +127,7 @@ func overHTTP2(t *testing.T, server *httptest.Server) *Provider {
 	return p
 }
 
-// Apple allows a connection one request at a time until it has seen a good token. The transport makes more connections then.
+// Apple allows one stream per connection until it has seen a valid token, so the transport opens more connections.
 func TestConcurrentDeliveriesWithOneStreamPerConnection(t *testing.T) {
 	t.Parallel()
 	var requests atomic.Int64
@@ -151,7 +151,7 @@ func TestConcurrentDeliveriesWithOneStreamPerConnection(t *testing.T) {
 	require.EqualValues(t, 21, requests.Load())
 }
 
-// The transport repeats some requests by itself. One attempt is to be one request.
+// The transport retries some requests itself, but one attempt must be one request.
 func TestLostResponseOverHTTP2(t *testing.T) {
 	t.Parallel()
 	var requests atomic.Int64
@@ -169,7 +169,7 @@ func TestLostResponseOverHTTP2(t *testing.T) {
 	require.EqualValues(t, 2, requests.Load())
 }
 
-// Apple speaks HTTP/2 and nothing else.
+// Apple supports only HTTP/2.
 func TestRequestOverHTTP2(t *testing.T) {
 	t.Parallel()
 	requests, bodies := make(chan *http.Request, 1), make(chan string, 1)

@@ -41,7 +41,7 @@ import (
 const (
 	// DefaultURL is the base URL of the FCM API.
 	DefaultURL = "https://fcm.googleapis.com"
-	// maxBytes is FCM's limit for what the device gets.
+	// maxBytes is FCM's payload size limit.
 	maxBytes = 4096
 )
 
@@ -134,7 +134,7 @@ func message(d notifyq.Delivery) (map[string]any, error) {
 		m["notification"] = shown
 		android["notification"] = map[string]any{"tag": p.Collapse(key)}
 	}
-	if p.CollapseID != "" { // FCM keeps four of them for a device, too few for delivery keys
+	if p.CollapseID != "" { // FCM keeps four per device, too few for delivery keys
 		android["collapse_key"] = p.CollapseID
 	}
 	if err := payload.Merge(m, "fcm", p.FCM); err != nil {
@@ -171,7 +171,7 @@ func size(value any) int {
 	}
 }
 
-// read prefers FCM's own code to the one that all of Google's APIs share.
+// read prefers FCM's error code to the generic Google API one.
 func read(_ http.Header, body []byte) (id, code string) {
 	var found struct {
 		Name  string

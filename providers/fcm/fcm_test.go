@@ -49,7 +49,7 @@ func serviceAccount(change map[string]string) string {
 	return string(text)
 }
 
-// opener makes providers that get their tokens from a server of the test's, which hands them out in a row.
+// opener creates providers that get sequential tokens from a test server.
 func opener(t *testing.T) func(url string) (notifyq.Provider, error) {
 	var given atomic.Int64
 	return openerWith(t, func(w http.ResponseWriter, r *http.Request) {
@@ -168,7 +168,7 @@ func TestRequest(t *testing.T) {
 		"android":{"priority":"high","collapse_key":"c","ttl":"0s","notification":{"tag":"c"}},
 		"apns":{"headers":{"apns-collapse-id":"c","apns-expiration":"0"}},"webpush":{"headers":{"TTL":"0"}}}}`, <-bodies)
 
-	// What is only for the app shows nothing, and a token that is refused is replaced.
+	// A data-only message displays nothing, and a rejected token is replaced.
 	d.Payload, status = []byte(`{"data":{"order":"17"}}`), http.StatusUnauthorized
 	for range 2 {
 		_, err = p.Deliver(t.Context(), d)

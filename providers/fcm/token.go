@@ -37,7 +37,7 @@ type account struct {
 
 var projectForm = regexp.MustCompile(`^[a-z0-9.:-]{1,64}$`)
 
-// parseAccount returns errors that show nothing of the file.
+// parseAccount's errors never quote the file.
 func parseAccount(api *vendorapi.API, text string) (account, error) {
 	var a account
 	if json.Unmarshal([]byte(text), &a) != nil || a.ClientEmail == "" || !projectForm.MatchString(a.ProjectID) {

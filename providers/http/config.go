@@ -27,7 +27,7 @@ const (
 	DefaultMaxIdle        = 100
 )
 
-// maxURLBytes is what servers and proxies between them take.
+// maxURLBytes is what servers and proxies commonly accept.
 const maxURLBytes = 2048
 
 // Config configures a Provider. Only URL is required. Printing a Config omits the headers and the URL's credentials,
@@ -125,7 +125,7 @@ var reserved = []string{
 // signed are the headers of a signature.
 var signed = []string{signature.HeaderID, signature.HeaderTimestamp, signature.HeaderSignature}
 
-// validate returns the first broken rule, but for those of URL.
+// validate returns the first invalid field. It does not check URL.
 func (c Config) validate() error {
 	switch {
 	case c.UserAgent != "" && !headerSafe(c.UserAgent):

@@ -23,7 +23,7 @@ import (
 	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
 
-func TestRequestIsTheContract(t *testing.T) {
+func TestRequestMatchesContract(t *testing.T) {
 	t.Parallel()
 	type seen struct {
 		body   string
@@ -90,7 +90,7 @@ func TestResponsesByStatus(t *testing.T) {
 				if r.RequestURI != canaryPath {
 					followed = true
 				}
-				// An echo of everything that the request held.
+				// Echoes the whole request.
 				body, _ := io.ReadAll(r.Body)
 				w.Header().Set("Location", "/elsewhere")
 				w.WriteHeader(status)
@@ -134,7 +134,7 @@ func TestProviderIDOfAResponse(t *testing.T) {
 	}
 }
 
-func TestCodeOfARefusal(t *testing.T) {
+func TestErrorCodeOfRejection(t *testing.T) {
 	t.Parallel()
 	for code, want := range map[string]string{
 		"invalid_number": "http provider: 422 Unprocessable Entity: invalid_number",
@@ -224,7 +224,7 @@ func TestMalformedResponseIsAmbiguous(t *testing.T) {
 	}
 }
 
-func TestWithoutConnectionNothingWasSent(t *testing.T) {
+func TestConnectFailureIsNotSent(t *testing.T) {
 	t.Parallel()
 	noTLS := httptest.NewServer(http.NotFoundHandler())
 	defer noTLS.Close()
@@ -251,7 +251,7 @@ func TestWithoutConnectionNothingWasSent(t *testing.T) {
 	noTLS.CloseClientConnections()
 }
 
-func TestTimeoutInConnectingSentNothing(t *testing.T) {
+func TestConnectTimeoutIsNotSent(t *testing.T) {
 	t.Parallel()
 	p := provider(t, "https://canary.test")
 	arrived := make(chan struct{})
@@ -288,7 +288,7 @@ func TestCertificateThatDoesNotVerifyIsMisconfigured(t *testing.T) {
 	trusting.CloseIdleConnections()
 }
 
-func TestConnectionsAreUsedAgain(t *testing.T) {
+func TestConnectionsAreReused(t *testing.T) {
 	t.Parallel()
 	var mu sync.Mutex
 	connections := map[string]bool{}
@@ -307,7 +307,7 @@ func TestConnectionsAreUsedAgain(t *testing.T) {
 	require.Len(t, connections, 1)
 }
 
-// An endpoint that accepts and then sends for ever has accepted.
+// A success status counts even if the body never ends.
 func TestEndlessResponseIsCutOff(t *testing.T) {
 	t.Parallel()
 	p, _ := endpoint(t, func(w http.ResponseWriter, r *http.Request) {

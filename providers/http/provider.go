@@ -19,7 +19,7 @@ import (
 	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
 
-// name is how errors begin.
+// name is the prefix of errors.
 const name = "http provider"
 
 // Provider posts notifications to one endpoint. It is safe for concurrent use.
@@ -100,7 +100,7 @@ func (p *Provider) Format(f fmt.State, _ rune) { _, _ = f.Write([]byte(p.name)) 
 // LogValue implements slog.LogValuer and returns the same text as String.
 func (p *Provider) LogValue() slog.Value { return slog.StringValue(p.name) }
 
-// request makes the request of one attempt.
+// request builds the request for one attempt.
 func (p *Provider) request(ctx context.Context, d notifyq.Delivery) (*http.Request, error) {
 	text, err := body(d)
 	if err != nil {
@@ -128,7 +128,7 @@ func (p *Provider) request(ctx context.Context, d notifyq.Delivery) (*http.Reque
 	return req, nil
 }
 
-// sign writes to the map as it is, to keep the standard's spelling over HTTP/1.1 too.
+// sign writes to the map directly, to keep the standard's header case over HTTP/1.1.
 func (p *Provider) sign(header http.Header, id string, body []byte) {
 	now := time.Now()
 	header[signature.HeaderID] = []string{id}
@@ -136,7 +136,7 @@ func (p *Provider) sign(header http.Header, id string, body []byte) {
 	header[signature.HeaderSignature] = []string{signature.Sign(p.keys, id, now, body)}
 }
 
-// body is the JSON of an attempt. The payload is put in as it is: an encoder would rewrite it.
+// body returns an attempt's JSON. The payload is inserted verbatim: an encoder would rewrite it.
 func body(d notifyq.Delivery) ([]byte, error) {
 	payload := d.Payload
 	if len(payload) == 0 {

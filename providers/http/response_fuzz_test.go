@@ -11,8 +11,8 @@ import (
 	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
 
-// FuzzResponse: every response has exactly one class, read twice the same, and an error that holds nothing of
-// the notification and nothing that is not a code's form.
+// FuzzResponse: every response has exactly one class, deterministically, and its error contains no
+// notification data and no malformed code.
 func FuzzResponse(f *testing.F) {
 	for _, body := range []string{
 		`{"id":"m-1"}`, `{"id":12345678901234567890}`, `{"code":"ann@example.test"}`, `{"code":"ann"}`, `{"code":"rate.limited"}`,

@@ -13,7 +13,7 @@ import (
 	"github.com/notifyq/notifyq/providers/internal/vendorapi/vendortest"
 )
 
-// One status of each that a row lists, in the first attempt and in the second.
+// Tries each status that a row lists, on the first and the second attempt.
 func TestEachResponseHasItsOutcome(t *testing.T) {
 	t.Parallel()
 	covered := map[int]bool{}

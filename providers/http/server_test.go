@@ -22,7 +22,7 @@ const (
 	canaryPath      = "/canary-path?token=canary-token"
 )
 
-// endpoint is a server, and a provider that posts to it. Both end with the test.
+// endpoint starts a server and a provider that posts to it. Both close with the test.
 func endpoint(t *testing.T, handler http.HandlerFunc, change ...func(*Config)) (*Provider, *httptest.Server) {
 	server := httptest.NewServer(handler)
 	cfg := Config{URL: server.URL + canaryPath}

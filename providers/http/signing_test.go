@@ -45,7 +45,7 @@ func TestRequestsAreSigned(t *testing.T) {
 	require.ErrorIs(t, err, notifyq.ErrWebhookSignature)
 }
 
-func TestSecretsThatCanNotSign(t *testing.T) {
+func TestInvalidSigningSecretsAreRejected(t *testing.T) {
 	t.Parallel()
 	own := http.Header{"Webhook-Id": {"1"}}
 	_, err := New(Config{URL: "https://gateway.example", Header: own})

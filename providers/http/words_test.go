@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestErrorHasTheEndpointsWords(t *testing.T) {
+func TestErrorIncludesEndpointMessage(t *testing.T) {
 	t.Parallel()
 	p, _ := endpoint(t, func(w http.ResponseWriter, _ *http.Request) {
 		w.WriteHeader(http.StatusBadRequest)
@@ -18,8 +18,8 @@ func TestErrorHasTheEndpointsWords(t *testing.T) {
 	require.EqualError(t, err, "http provider: 400 Bad Request: sender_unknown: The sender is not verified")
 }
 
-// An endpoint's words are read by people who may not know what opens it.
-func TestErrorRepeatsNoSecret(t *testing.T) {
+// People who may read errors must not learn the endpoint's credentials.
+func TestErrorContainsNoSecret(t *testing.T) {
 	t.Parallel()
 	p, _ := endpoint(t, func(w http.ResponseWriter, r *http.Request) {
 		user, password, _ := r.BasicAuth()

@@ -15,7 +15,7 @@ const (
 	errorCodes = "[errors](https://resend.com/docs/api-reference/errors)"
 	rateLimits = "[limits](https://resend.com/docs/api-reference/rate-limit)"
 	keys       = "[idempotency keys](https://resend.com/docs/dashboard/emails/idempotency-keys)"
-	// forgotten is when the next attempt, an hour later at most, may find that Resend has forgotten the key.
+	// forgotten is the age at which the key may expire before the next attempt, up to an hour later.
 	forgotten = 23 * time.Hour
 )
 

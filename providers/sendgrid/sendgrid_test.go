@@ -90,7 +90,7 @@ func TestResponses(t *testing.T) {
 	vendortest.Documented(t, "sendgrid.md", "SendGrid", responses)
 }
 
-func TestWaitIsUntilTheLimitStartsAnew(t *testing.T) {
+func TestRetryDelayLastsUntilRateLimitReset(t *testing.T) {
 	t.Parallel()
 	now := time.Unix(1_700_000_000, 0)
 	for _, c := range []struct {

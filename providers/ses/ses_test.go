@@ -38,7 +38,7 @@ func notification(text string) notifyq.Delivery {
 	return notifyq.Delivery{Recipient: notifyqtest.Canary + "@example.test", Channel: notifyq.ChannelEmail, Payload: payload}
 }
 
-// text is what the recipient of a message without attachments reads.
+// text returns the body text of a message without attachments.
 func text(whole []byte) string {
 	m, err := mail.ReadMessage(bytes.NewReader(whole))
 	if err != nil {
@@ -201,7 +201,7 @@ func TestRequest(t *testing.T) {
 	require.JSONEq(t, `{`+common+`,"Content":{}}`, string(rest))
 }
 
-func TestAddressesHaveToBeASCIIBeforeTheAt(t *testing.T) {
+func TestLocalPartMustBeASCII(t *testing.T) {
 	t.Parallel()
 	server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("unexpected request") }))
 	defer server.Close()

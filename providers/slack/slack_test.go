@@ -64,7 +64,7 @@ func TestResponses(t *testing.T) {
 	vendortest.Responses(t, vendorapi.New("slack", responses, read), open, notification("Hi"), []vendortest.Recorded{
 		{Status: 200, Body: `{"ok":true,"channel":"C123ABC456","ts":"1503435956.000247"}`, Outcome: vendorapi.Accepted, Want: "1503435956.000247"},
 		{Status: 200, Body: "ok", Outcome: vendorapi.Accepted},
-		{ // which repeats a long message, and is cut
+		{ // echoes a long message, so is truncated
 			Status: 200, Body: `{"ok":true,"channel":"C0","ts":"1503435956.000247","message":{"text":"` + strings.Repeat(`\u0436`, vendorapi.MaxResponseBytes/6) + `"}}`,
 			Outcome: vendorapi.Accepted, Want: "1503435956.000247",
 		},

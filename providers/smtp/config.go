@@ -132,7 +132,7 @@ func (c Config) addr() string {
 	return net.JoinHostPort(c.Host, strconv.Itoa(port))
 }
 
-// tlsConfig is the configuration to shake hands with, nil for none. It is shared by all connections, read only.
+// tlsConfig returns the TLS configuration, or nil. All connections share it, read-only.
 func (c Config) tlsConfig() *tls.Config {
 	if c.mode() == TLSNone {
 		return nil
@@ -150,7 +150,7 @@ func (c Config) tlsConfig() *tls.Config {
 	return tlsConfig
 }
 
-// validate returns the first broken rule. From, and what defaults to its domain, is sender's business.
+// validate returns the first invalid field. sender checks From and the fields that default to its domain.
 func (c Config) validate() error {
 	switch {
 	case c.Host == "":
@@ -221,7 +221,7 @@ func isLoopback(host string) bool {
 	return strings.EqualFold(host, "localhost") || net.ParseIP(host).IsLoopback()
 }
 
-// isHostname is wider than a mail domain: container networks have names with underscores.
+// isHostname accepts more than mail domains: container hostnames may have underscores.
 func isHostname(host string) bool {
 	if len(host) > mailaddr.MaxDomainBytes {
 		return false

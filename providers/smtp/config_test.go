@@ -115,7 +115,7 @@ func TestParseURL(t *testing.T) {
 	}
 }
 
-func TestURLMayLeaveThePasswordToTokens(t *testing.T) {
+func TestURLMayOmitPasswordWithTokens(t *testing.T) {
 	t.Parallel()
 	cfg, err := ParseURL("smtp://mailer%40shop.example@mail.example.com:587")
 	require.NoError(t, err)

@@ -48,7 +48,7 @@ func TestMessageArrivesAsWritten(t *testing.T) {
 	require.NotContains(t, got.data, "go-mail")
 }
 
-func TestMessageIDStaysOverAttempts(t *testing.T) {
+func TestMessageIDIsStableAcrossAttempts(t *testing.T) {
 	t.Parallel()
 	s := (&script{closeAt: "."}).start(t)
 	again := startServer(t, nil)
@@ -75,7 +75,7 @@ func TestMessageIDStaysOverAttempts(t *testing.T) {
 	require.Contains(t, first.Header.Get("Message-ID"), d.Key.String())
 }
 
-func TestTextSurvives(t *testing.T) {
+func TestTextRoundTrips(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, nil)
 	p := newProvider(t, s.config())
@@ -103,7 +103,7 @@ func TestTextSurvives(t *testing.T) {
 			m := all[len(all)-1].parse(t)
 			require.Equal(t, "Grüße 😀 <a&b>", m.subject)
 			got := m.text + m.html
-			// Carriage returns are line ends in text; mail knows one kind.
+			// A carriage return counts as a line ending; mail has only CRLF.
 			want := strings.ReplaceAll(strings.ReplaceAll(text, "\r\n", "\n"), "\r", "\n")
 			require.Equal(t, strings.TrimSuffix(want, "\n"), strings.TrimSuffix(got, "\n"), "%s as %s", name, member)
 		}
@@ -114,7 +114,7 @@ func TestTextSurvives(t *testing.T) {
 	}
 }
 
-func TestSubjectSurvives(t *testing.T) {
+func TestSubjectRoundTrips(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, nil)
 	p := newProvider(t, s.config())

@@ -88,7 +88,7 @@ func (s *session) credentials(ctx context.Context) (smtp.Auth, error) {
 	return nil, notifyq.Misconfigured(errNoAuth)
 }
 
-// withoutToken keeps the text of an error that was marked for notifyq. Any other may hold a secret.
+// withoutToken keeps only errors that were classified for notifyq. Others may contain a secret.
 func withoutToken(err error) error {
 	if notifyq.IsMisconfigured(err) || notifyq.IsUnavailable(err) {
 		return err

@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestHeadersOfAPayloadGoOut(t *testing.T) {
+func TestPayloadHeadersAreSent(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, nil)
 	d := delivery(t)
@@ -21,7 +21,7 @@ func TestHeadersOfAPayloadGoOut(t *testing.T) {
 	require.Equal(t, []string{"List-Unsubscribe=One-Click"}, header["List-Unsubscribe-Post"])
 }
 
-// Some servers and readers take a header whose first line is empty for one without a value.
+// Some servers and clients treat a header whose first line is empty as having no value.
 func TestNoHeaderHasAnEmptyFirstLine(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, nil)

@@ -85,7 +85,7 @@ func TestReplyDecidesOutcome(t *testing.T) {
 		{".", "550 The from address does not match a verified Sender Identity. Mail cannot be sent", "misconfigured"},
 		{"RCPT", "432 4.3.2 Concurrent connections limit exceeded", "transient"},
 		{".", "250 ", "sent"},
-		{".", "250", "ambiguous"}, // the reader below wants the space
+		{".", "250", "ambiguous"}, // the reply parser requires the space
 		{".", "250-2.0.0 ok\r\n250 queued", "sent"},
 		{".", "251 will forward", "sent"},
 		{".", "354 what?", "ambiguous"},
@@ -117,7 +117,7 @@ func TestReplyDecidesOutcome(t *testing.T) {
 	}
 }
 
-func TestProviderIDIsWhatTheServerCallsTheMessage(t *testing.T) {
+func TestProviderIDIsServerQueueID(t *testing.T) {
 	t.Parallel()
 	for reply, want := range map[string]string{
 		"2.0.0 Ok: queued as 4WzXk21b8zQ":   "4WzXk21b8zQ",
@@ -264,7 +264,7 @@ func TestServerClosesConnection(t *testing.T) {
 	}
 }
 
-// cutConn fails in the write that holds the dot, after handing on some of it.
+// cutConn fails partway through the write that contains the final dot.
 type cutConn struct {
 	net.Conn
 	keep int // bytes of the dot's line that still go out
@@ -319,7 +319,7 @@ func TestNoServer(t *testing.T) {
 }
 
 // The error must not be ambiguous, because the mail cannot have been sent.
-func TestWhatBreaksBeforeTheDotWasNotSent(t *testing.T) {
+func TestFailureBeforeFinalDotIsNotSent(t *testing.T) {
 	t.Parallel()
 	for step, inMessage := range map[string]bool{"connect": false, "EHLO": false, "MAIL": true, "RCPT": true, "DATA": true, "content": true} {
 		s := (&script{closeAt: step}).start(t)

@@ -38,7 +38,7 @@ func FuzzPayload(f *testing.F) {
 		}
 		require.True(t, json.Valid(raw))
 		rendered := render.Message("id@shop.example", content)
-		if len(content.Attachments) > 0 { // what follows reads messages without
+		if len(content.Attachments) > 0 { // the checks below assume no attachments
 			requireAttached(t, rendered, content)
 			return
 		}
@@ -57,7 +57,7 @@ func FuzzPayload(f *testing.F) {
 	})
 }
 
-func TestAttachmentsGoOut(t *testing.T) {
+func TestAttachmentsAreSent(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, nil)
 	d := delivery(t)
@@ -89,7 +89,7 @@ func TestAttachmentsGoOut(t *testing.T) {
 	}, found)
 }
 
-// requireAttached reads a message as mail programs do: it has the texts and the files of its payload, and nothing else.
+// requireAttached parses a message and checks that it has exactly its payload's texts and files.
 func requireAttached(t *testing.T, rendered []byte, content email.Message) {
 	m, err := mail.ReadMessage(bytes.NewReader(rendered))
 	require.NoError(t, err)
@@ -120,7 +120,7 @@ func requireAttached(t *testing.T, rendered []byte, content email.Message) {
 	require.Equal(t, min(len(content.Text), 1)+min(len(content.HTML), 1), texts)
 }
 
-// leaves goes through the parts of a message that hold no parts.
+// leaves visits a message's non-multipart parts.
 func leaves(t *testing.T, header textproto.MIMEHeader, body io.Reader, do func(textproto.MIMEHeader, []byte)) {
 	kind, params, err := mime.ParseMediaType(header.Get("Content-Type"))
 	require.NoError(t, err)
@@ -145,7 +145,7 @@ func leaves(t *testing.T, header textproto.MIMEHeader, body io.Reader, do func(t
 	do(header, decoded)
 }
 
-// FuzzAttachmentName: a reader gets the file under the name that it was given.
+// FuzzAttachmentName: file names round-trip.
 func FuzzAttachmentName(f *testing.F) {
 	for _, name := range []string{"a.pdf", "Rechnung für März.pdf", "=?utf-8?q?x?=", " a  b ", "a;b=c.pdf", "%41'.pdf", strings.Repeat("发", 66)} {
 		f.Add(name)

@@ -59,7 +59,7 @@ func New(cfg Config) (*Provider, error) {
 	p.cfg.ConnectTimeout = durationOr(cfg.ConnectTimeout, DefaultConnectTimeout)
 	p.cfg.CommandTimeout = durationOr(cfg.CommandTimeout, DefaultCommandTimeout)
 	p.cfg.DataTimeout = durationOr(cfg.DataTimeout, DefaultDataTimeout)
-	// Only these two know the password from here on, and functions print as addresses.
+	// Only these two closures keep the password, and functions print as addresses.
 	p.auth, p.conceal = authOf(cfg), concealerOf(cfg)
 	p.cfg.Password = ""
 	p.pool = &pool{idleTimeout: cmp.Or(cfg.IdleTimeout, defaultIdleTimeout)}

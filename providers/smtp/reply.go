@@ -96,7 +96,7 @@ func queueID(reply string) string {
 	return ""
 }
 
-// replyError is the reply inside err, or nil if the server gave none. clean removes what must not be kept.
+// replyError returns the server's reply in err, or nil. clean redacts sensitive text.
 func replyError(at stage, err error, clean func(string) string) *ReplyError {
 	var reply *textproto.Error
 	if !errors.As(err, &reply) {

@@ -27,7 +27,7 @@ type moment string
 
 const (
 	beforeMail moment = "before MAIL"
-	toMail     moment = "in reply to MAIL" // which names only the configured sender, unless the recipient made it ask for SMTPUTF8
+	toMail     moment = "in reply to MAIL" // which has only the configured sender, unless the recipient requires SMTPUTF8
 	afterMail  moment = "after MAIL"       // only in the table; matches every later reply
 	afterDot   moment = "after the message body"
 )
@@ -39,7 +39,7 @@ const (
 type response struct {
 	code     string // codes, or classes such as 4yz. Empty is 4yz and 5yz
 	moment   moment
-	enhanced string   // x.7.28, or x.2.z for all that begin so
+	enhanced string   // x.7.28, or x.2.z to match a prefix
 	texts    []string // parts of the text, in lower case
 	outcome
 	scope  notifyq.Scope // only if every matching reply proves it
@@ -69,7 +69,7 @@ var responses = []response{
 	// A sending limit that ends by itself. It is also reported in reply to AUTH, as 535.
 	{texts: []string{"account is on probation", "account will be enabled in"}, outcome: throttled, scope: notifyq.ScopeProvider, source: mailgun},
 
-	// The account: its quota, its credit, its sender, or that it is blocked.
+	// Account problems: quota, credit, sender or suspension.
 	{texts: []string{
 		"daily message quota exceeded", "sending paused for this account", "sending suspended for this account",
 	}, outcome: misconfigured, scope: notifyq.ScopeProvider, source: amazonSES},

@@ -20,7 +20,7 @@ import (
 
 const probation = "554 Your account is on probation and domains are limited to 100 messages / hour. Account will be enabled in 341 seconds"
 
-// examples are replies as the sources of the table quote them, or as servers gave them, and what they mean.
+// examples are replies from the table's sources or from real servers, with their outcomes.
 var examples = []struct {
 	step, reply string
 	outcome
@@ -68,7 +68,7 @@ var examples = []struct {
 	{".", "550 5.7.60 Client does not have permissions to send as this sender", misconfigured, ""},
 	{".", "550 5.7.501 Access denied, spam abuse detected", misconfigured, ""},
 	{".", "550 5.7.705 Access denied, tenant has exceeded threshold", misconfigured, notifyq.ScopeProvider},
-	{".", "550 5.7.12 Sender was not authenticated by organization", permanent, ""}, // the recipient takes mail of colleagues only
+	{".", "550 5.7.12 Sender was not authenticated by organization", permanent, ""}, // the recipient accepts only internal mail
 	{".", "550 5.7.515 Access denied, sending domain does not meet the required authentication level", misconfigured, ""},
 
 	// SendGrid and Postmark
@@ -249,7 +249,7 @@ func TestDocumentationHasTheTableOfResponses(t *testing.T) {
 	require.True(t, strings.Contains(string(page), "\n"+table.String()+"\n"), "docs/providers/smtp.md lacks this table:\n%s", &table)
 }
 
-// inWords is what the row asks for.
+// inWords describes what the row matches.
 func (a response) inWords() string {
 	words := a.code
 	if words == "" {

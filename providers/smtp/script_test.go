@@ -28,7 +28,7 @@ type script struct {
 
 	mu       sync.Mutex
 	heard    []string // commands
-	messages []string // complete ones, before undoing the dots
+	messages []string // complete messages, still dot-stuffed
 }
 
 const hangUp, silence = "hang up", "silence"
@@ -167,7 +167,7 @@ func (s *script) received() []string {
 	return append([]string(nil), s.messages...)
 }
 
-// verbs are the first words heard.
+// verbs returns the commands received.
 func (s *script) verbs() []string {
 	var verbs []string
 	for _, line := range s.commands() {

@@ -94,7 +94,7 @@ func (c *cutRecord) Write(p []byte) (int, error) {
 	return n, net.ErrClosed
 }
 
-// tlsFront puts TLS before a script and returns its port.
+// tlsFront puts a TLS proxy in front of a script and returns its port.
 func tlsFront(t *testing.T, s *script, certificate tls.Certificate) int {
 	t.Helper()
 	ln := tls.NewListener(listen(t), &tls.Config{Certificates: []tls.Certificate{certificate}})
@@ -117,7 +117,7 @@ func tlsFront(t *testing.T, s *script, certificate tls.Certificate) int {
 	return ln.Addr().(*net.TCPAddr).Port
 }
 
-func TestNothingInClearWithoutStartTLS(t *testing.T) {
+func TestNoPlaintextIsSentWithoutStartTLS(t *testing.T) {
 	t.Parallel()
 	s := (&script{replies: map[string]string{"EHLO": "250-script\r\n250 AUTH PLAIN LOGIN"}}).start(t)
 	cfg := s.config()

@@ -43,7 +43,7 @@ type received struct {
 	data           string
 }
 
-// server is a real SMTP server that keeps what it gets. The hooks may refuse.
+// server is a real SMTP server that records messages. Hooks may reject them.
 type server struct {
 	host string
 	port int
@@ -52,7 +52,7 @@ type server struct {
 	onCommand      func(*gosmtp.Conn) error // runs before MAIL
 	onMail, onRcpt func(address string) error
 	onData         func() error
-	onMessage      func(*serverSession) error // has the message in now
+	onMessage      func(*serverSession) error // called after the message is read
 
 	mu       sync.Mutex
 	messages []received
@@ -130,7 +130,7 @@ func newCertificate(t *testing.T) (tls.Certificate, *x509.CertPool) {
 	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}, roots
 }
 
-// config is for this server, in clear.
+// config returns a plaintext Config for this server.
 func (s *server) config() Config { return Config{Host: s.host, Port: s.port, From: testFrom} }
 
 func (s *server) all() []received {
@@ -221,7 +221,7 @@ func (s *serverSession) Data(r io.Reader) error {
 func (s *serverSession) Reset()        { s.now = received{user: s.now.user} }
 func (s *serverSession) Logout() error { return nil }
 
-// parts is a message as a mail program reads it.
+// parts is a parsed message.
 type parts struct {
 	header     mail.Header
 	subject    string

@@ -162,7 +162,7 @@ func (s sender) request(ctx context.Context, d notifyq.Delivery) (*http.Request,
 	if err != nil {
 		return nil, err
 	}
-	req.Header.Del("Accept") // what SNS documents is XML
+	req.Header.Del("Accept") // SNS documents only XML
 	req.Header.Set("Amz-Sdk-Invocation-Id", d.Key.String())
 	return req, s.signer.Sign(ctx, req)
 }

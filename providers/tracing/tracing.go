@@ -135,7 +135,7 @@ func (t *traced) start(ctx context.Context, d notifyq.Delivery) (context.Context
 	return t.tracer.Start(ctx, "process notifyq."+strings.ToLower(string(d.Channel)), options...)
 }
 
-// class is how the provider marked its error.
+// class returns the error's class.
 func class(err error) string {
 	switch {
 	case notifyq.IsPermanent(err):

@@ -147,7 +147,7 @@ func (c Config) request(ctx context.Context, d notifyq.Delivery) (*http.Request,
 	return req, nil
 }
 
-// statusURL leaves the query that is there as it is.
+// statusURL preserves the existing query.
 func (c Config) statusURL(key string) string {
 	u, _ := url.Parse(c.StatusURL) // New has parsed it
 	if u.RawQuery != "" {

@@ -42,7 +42,7 @@ import (
 const (
 	// DefaultURL is the base URL of the Vonage SMS API.
 	DefaultURL = "https://rest.nexmo.com"
-	// maxCharacters is what resellers name. Vonage documents no limit, and refuses what it finds too long.
+	// maxCharacters is the limit that resellers give. Vonage documents none, but rejects texts that are too long.
 	maxCharacters = 3600
 	// maxStatusURLBytes is Vonage's limit for the callback parameter.
 	maxStatusURLBytes = 100
@@ -140,7 +140,7 @@ func (c Config) request(ctx context.Context, d notifyq.Delivery) (*http.Request,
 	return req, nil
 }
 
-// gsm are the characters that fit into a text of 160: https://developer.vonage.com/messaging/sms/guides/concatenation-and-encoding.
+// gsm is the GSM character set (160 per SMS): https://developer.vonage.com/messaging/sms/guides/concatenation-and-encoding.
 const gsm = "\n\r !\"#$%&'()*+,-./0123456789:;<=>?@ABCDEFGHIJKLMNOPQRSTUVWXYZ[\\]^_abcdefghijklmnopqrstuvwxyz{|}~" +
 	"¡£¤¥§¿ÄÅÆÇÉÑÖØÜßàäåæèéìñòöøùüΓΔΘΛΞΠΣΦΨΩ€"
 

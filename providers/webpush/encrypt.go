@@ -15,9 +15,9 @@ import (
 const (
 	// maxBytes is the body size that every push service must accept (RFC 8030, 7.2).
 	maxBytes = 4096
-	// headBytes are the salt, the record's size, and the length and bytes of the public key.
+	// headBytes is the header size: salt, record size, key length and public key.
 	headBytes = 16 + 4 + 1 + 65
-	// maxPlain leaves room for the head, the delimiter and the tag.
+	// maxPlain leaves room for the header, delimiter and tag.
 	maxPlain = maxBytes - headBytes - 1 - 16
 	// lastRecord ends the text of the only record (RFC 8188, 2).
 	lastRecord = 2
@@ -51,7 +51,7 @@ func seal(plain []byte, browser *ecdh.PublicKey, auth []byte, own *ecdh.PrivateK
 	return cipher.Seal(body, nonce, append(slices.Clone(plain), lastRecord), nil), nil
 }
 
-// cipherOf derives key and nonce from what both sides know (RFC 8291, 3.4).
+// cipherOf derives the key and nonce from the shared secrets (RFC 8291, 3.4).
 func cipherOf(shared, auth, salt, browser, server []byte) (cipher.AEAD, []byte, error) {
 	material, err := hkdf.Key(sha256.New, shared, auth, "WebPush: info\x00"+string(browser)+string(server), 32)
 	if err != nil {

@@ -13,7 +13,7 @@ import (
 	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
 
-// subscription is what a browser makes of its PushSubscription in JSON.
+// subscription is a browser's PushSubscription in JSON.
 type subscription struct {
 	endpoint string // empty if it is the recipient
 	key      *ecdh.PublicKey
@@ -50,7 +50,7 @@ func parseSubscription(raw json.RawMessage) (subscription, error) {
 	return s, nil
 }
 
-// anywhere leaves out what depends on the operator's AllowCIDRs: Check does not know them.
+// anywhere allows every address, because Check does not know the operator's AllowCIDRs.
 var anywhere = httpclient.Guard{Allow: []netip.Prefix{netip.MustParsePrefix("0.0.0.0/0"), netip.MustParsePrefix("::/0")}}
 
 // target parses an endpoint, or returns the rule that it breaks.

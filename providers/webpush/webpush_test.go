@@ -51,7 +51,7 @@ func bytesOf(text string) []byte {
 	return raw
 }
 
-func TestEncryptionAgainstTheExampleOfTheRFC(t *testing.T) {
+func TestEncryptionMatchesRFCExample(t *testing.T) {
 	t.Parallel()
 	browser, err := ecdh.P256().NewPublicKey(bytesOf(browserPublic))
 	require.NoError(t, err)
@@ -237,7 +237,7 @@ func TestEndpointsOutsideThePublicInternet(t *testing.T) {
 	require.True(t, notifyq.IsPermanent(err))
 	require.EqualError(t, err, "webpush: the subscription's endpoint must point to the public internet, or to a range in AllowCIDRs")
 
-	// What only shows when a name is resolved: the dialer asks, too.
+	// The dialer also checks addresses, after DNS resolution.
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, server.URL, http.NoBody)
 	require.NoError(t, err)
 	_, err = p.api.Transport.RoundTrip(req) //nolint:bodyclose // there is no response

@@ -80,7 +80,7 @@ func (c Config) validate() error {
 	return nil
 }
 
-// parseServers reads a list of servers as the client does. Its errors show nothing of them.
+// parseServers parses a server list as the client does. Its errors never quote it.
 func parseServers(list string) ([]*url.URL, error) {
 	if list == "" {
 		return nil, invalid("URL", "is required")

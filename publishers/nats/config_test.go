@@ -60,7 +60,7 @@ func TestFaultyOptionIsAnError(t *testing.T) {
 	require.NotContains(t, err.Error(), "secret")
 }
 
-func TestSecretsStayInside(t *testing.T) {
+func TestSecretsAreNotExposed(t *testing.T) {
 	t.Parallel()
 	b := startBroker(t, func(o *server.Options) { o.Username, o.Password = "relay", "right" })
 	logged := make(logChannel, 100)
@@ -81,7 +81,7 @@ func TestSecretsStayInside(t *testing.T) {
 	require.Equal(t, "nats://"+b.srv.Addr().String()+",tls://"+b.srv.Addr().String(), cfg.LogValue().String())
 }
 
-func TestOptionsCannotUndoTheRules(t *testing.T) {
+func TestOptionsCannotOverrideRequiredSettings(t *testing.T) {
 	t.Parallel()
 	b, px := between(t)
 	var called atomic.Int32

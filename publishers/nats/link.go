@@ -14,7 +14,7 @@ import (
 
 const (
 	connectionName = "notifyq"
-	// writeTimeout bounds how long a server that reads nothing holds up Start. The client's own is a minute.
+	// writeTimeout bounds how long a stalled server blocks Start. The client's default is a minute.
 	writeTimeout = 5 * time.Second
 	// A silent connection is dropped after two to three intervals. The client's default is 2 min.
 	pingInterval = 20 * time.Second
@@ -25,17 +25,17 @@ const (
 
 var errNotConnected = errors.New("nats: not connected")
 
-// link is one connection of the client, and the futures of what was sent over it.
+// link is one client connection and its pending acknowledgements.
 type link struct {
 	conn *natsgo.Conn
 	js   jetstream.JetStream
 	log  *slog.Logger
 
-	// up is kept here because the client holds its lock while it looks up names and dials: to ask it would hang.
+	// up is cached because the client holds its lock while it resolves and dials, so asking it would block.
 	up    atomic.Bool
 	cause atomic.Pointer[error] // why it is not up, if that is known
 	dead  chan struct{}         // closed when the client has closed the connection for good
-	lost  chan struct{}         // closed when nothing more comes from it
+	lost  chan struct{}         // closed when no more acknowledgements can arrive
 }
 
 // dial opens a connection. If no server responds, it returns and keeps connecting in the background.
@@ -63,7 +63,7 @@ func dial(cfg Config, inFlight int) (*link, error) {
 	return l, nil
 }
 
-// close ends the connection, once. What is pending hears of it from us: the client leaves it to its timeout.
+// close closes the connection; call it once. It fails pending publishes, which the client would let time out.
 func (l *link) close() {
 	l.up.Store(false)
 	close(l.lost)
@@ -81,13 +81,13 @@ func (l *link) defaults() []natsgo.Option {
 	}
 }
 
-// rules are what a relay needs of a connection.
+// rules sets the options that a relay requires.
 func (l *link) rules(o *natsgo.Options) error {
-	o.ReconnectBufSize = -1 // what is buffered goes out after it was reported as failed, or never
+	o.ReconnectBufSize = -1 // buffered messages could be sent after being reported as failed
 	o.AllowReconnect, o.MaxReconnect = true, -1
 	o.RetryOnFailedConnect = true
-	o.IgnoreAuthErrorAbort = true    // else two refusals in a row, as in a rotation of credentials, are the end
-	o.ReconnectOnFlusherError = true // else what a failed write swallowed is noticed by its timeout only
+	o.IgnoreAuthErrorAbort = true    // or two auth errors in a row, as in a credential rotation, are fatal
+	o.ReconnectOnFlusherError = true // or a failed write is detected only by a timeout
 
 	connected, reconnected, disconnected := o.ConnectedCB, o.ReconnectedCB, o.DisconnectedErrCB
 	failed, closed := o.ReconnectErrCB, o.ClosedCB
@@ -110,10 +110,10 @@ func (l *link) disconnected(err error) {
 	l.failed(err)
 }
 
-// failed keeps and logs why there is no connection, once for all attempts that fail in the same way.
+// failed records and logs a connection error, once for consecutive identical failures.
 func (l *link) failed(err error) {
 	if err == nil {
-		return // disconnected by ourselves
+		return // we closed the connection
 	}
 	err = plain(err)
 	if last := l.cause.Swap(&err); last == nil || (*last).Error() != err.Error() {

@@ -22,7 +22,7 @@ const (
 // bytes, above which the server disconnects.
 const MaxSubjectBytes = 512
 
-// The rules of a message. Their texts hold nothing of the event.
+// Validation errors. They contain no event data.
 var (
 	errSubjectLength   = errors.New("the subject must be 1 to 512 bytes")
 	errSubjectToken    = errors.New("the subject must not have leading, trailing or consecutive dots")
@@ -33,14 +33,14 @@ var (
 	errKeyHeader       = errors.New("the key must be UTF-8 without control characters or surrounding spaces")
 )
 
-// message is what is sent for an event.
+// message builds the message for an event.
 func (p *Publisher) message(e notifyq.Event) (*natsgo.Msg, error) {
 	subject := p.cfg.SubjectPrefix + p.cfg.Subject(e)
 	if err := checkSubject(subject); err != nil {
 		return nil, err
 	}
-	// Published to $JS.API.STREAM.DELETE.x, a topic would be a command. Only the operator may aim at such subjects, by the
-	// prefix: "$KV.bucket." is a use of it.
+	// A topic such as $JS.API.STREAM.DELETE.x would be a command. Only the operator's prefix may select such subjects,
+	// for example "$KV.bucket.".
 	if isReserved(subject) && !isReserved(p.cfg.SubjectPrefix) {
 		return nil, errSubjectReserved
 	}
@@ -63,8 +63,8 @@ func (p *Publisher) message(e notifyq.Event) (*natsgo.Msg, error) {
 	return &natsgo.Msg{Subject: subject, Header: header, Data: e.Body}, nil
 }
 
-// checkSubject is stricter than the client, which looks for white space only, and than the server, which takes what it
-// is given unless it is pedantic.
+// checkSubject is stricter than the client, which rejects only white space, and the server, which accepts anything
+// unless in pedantic mode.
 func checkSubject(subject string) error {
 	if subject == "" || len(subject) > MaxSubjectBytes {
 		return errSubjectLength
@@ -92,7 +92,7 @@ func isReserved(subject string) bool {
 	return strings.HasPrefix(subject, "$") || strings.HasPrefix(subject, "_INBOX.")
 }
 
-// isHeaderSafe holds for what arrives as it was sent: the client trims the ends of a header and turns line ends into
+// isHeaderSafe reports whether s arrives unchanged: the client trims header values and turns line endings into
 // spaces.
 func isHeaderSafe(s string) bool {
 	return utf8.ValidString(s) && !strings.ContainsFunc(s, unicode.IsControl) && strings.Trim(s, " ") == s

@@ -34,7 +34,7 @@ func TestBrokerDownAtStart(t *testing.T) {
 	b.requireStored(e)
 }
 
-func TestBrokerGoneInMidFlightAndBack(t *testing.T) {
+func TestBrokerRestartDuringPublish(t *testing.T) {
 	t.Parallel()
 	b, px := between(t)
 	p := connect(t, px.url())
@@ -98,7 +98,7 @@ func TestNothingIsBufferedWhileDisconnected(t *testing.T) {
 	b.requireStored(e)
 }
 
-// requireUnavailableBelow asks the client without our own look at the connection first, which can come too early.
+// requireUnavailableBelow calls the client directly, bypassing our connection check, which can be stale.
 func requireUnavailableBelow(t *testing.T, p *Publisher) {
 	t.Helper()
 	msg, err := p.message(event())
@@ -108,8 +108,8 @@ func requireUnavailableBelow(t *testing.T, p *Publisher) {
 	requireClass(t, "unavailable", startError(err, l.conn.MaxPayload))
 }
 
-// The client closes for good over a complaint it does not know, and leaves what is pending to its timeout.
-func TestConnectionThatTheClientGaveUpIsReplaced(t *testing.T) {
+// On an unknown server error the client closes permanently and lets pending publishes time out.
+func TestConnectionClosedByClientIsReplaced(t *testing.T) {
 	t.Parallel()
 	b, px := between(t)
 	p := connect(t, px.url())
@@ -180,7 +180,7 @@ func (d *stuckDialer) Dial(string, string) (net.Conn, error) {
 	return nil, io.ErrUnexpectedEOF
 }
 
-// A write that fails takes everything that was to be written with it.
+// A failed write loses every message buffered with it.
 func TestServerThatReadsNothing(t *testing.T) {
 	t.Parallel()
 	b, px := between(t)
@@ -210,7 +210,7 @@ func TestServerThatReadsNothing(t *testing.T) {
 	b.requireStored(sent...)
 }
 
-func TestCloseEndsWhatIsPending(t *testing.T) {
+func TestCloseFailsPendingPublishes(t *testing.T) {
 	t.Parallel()
 	b, px := between(t)
 	p := connect(t, px.url())

@@ -20,7 +20,7 @@ var (
 	errNoAck       = errors.New("nats: timed out waiting for an acknowledgement")
 )
 
-// startError gives an error of handing a message to the client its class.
+// startError classifies an error from passing a message to the client.
 func startError(err error, limit func() int64) error {
 	switch {
 	case errors.Is(err, natsgo.ErrMaxPayload):
@@ -28,7 +28,7 @@ func startError(err error, limit func() int64) error {
 			fmt.Errorf("%w: the message and its headers exceed the server's limit of %d bytes", err, limit())))
 	case errors.Is(err, jetstream.ErrTooManyStalledMsgs):
 		return notifyq.NotSent(err)
-	case errors.Is(err, natsgo.ErrReconnectBufExceeded), // no buffer: there is no connection now
+	case errors.Is(err, natsgo.ErrReconnectBufExceeded), // buffering is off, so this means disconnected
 		errors.Is(err, natsgo.ErrHeadersNotSupported), // returned by a client that has never connected
 		errors.Is(err, natsgo.ErrConnectionClosed),
 		errors.Is(err, natsgo.ErrConnectionDraining),
@@ -54,7 +54,7 @@ func ackError(err error) error {
 	return err // disconnected or invalid acknowledgement: the message may be stored
 }
 
-// pending is a message whose acknowledgement is to come.
+// pending is a message awaiting its acknowledgement.
 type pending struct {
 	future jetstream.PubAckFuture
 	lost   <-chan struct{} // closed when the connection is gone
@@ -91,7 +91,7 @@ func (p *pending) accepted(ack *jetstream.PubAck) error {
 	return nil
 }
 
-// plain takes hosts and addresses out of a network error.
+// plain removes hosts and addresses from a network error.
 func plain(err error) error {
 	var lookup *net.DNSError
 	if errors.As(err, &lookup) {

@@ -52,7 +52,7 @@ func TestOnlyAStreamAcknowledges(t *testing.T) {
 	}
 }
 
-func TestAnotherStreamThanExpectedIsRejected(t *testing.T) {
+func TestUnexpectedStreamIsRejected(t *testing.T) {
 	t.Parallel()
 	b := startBroker(t)
 	p := connect(t, b.url(), func(c *Config) { c.Stream = "ANOTHER" })
@@ -165,7 +165,7 @@ func TestAckTimeoutIsUnknown(t *testing.T) {
 	b.requireStored(e)
 }
 
-func TestEndOfWaitIsUnknown(t *testing.T) {
+func TestCancelledWaitHasUnknownOutcome(t *testing.T) {
 	t.Parallel()
 	b, px := between(t)
 	p := connect(t, px.url())
@@ -185,7 +185,7 @@ func TestEndOfWaitIsUnknown(t *testing.T) {
 }
 
 // An acknowledgement counts even if the context has ended by then.
-func TestAckBeatsTheEndOfTheContext(t *testing.T) {
+func TestAckTakesPrecedenceOverEndedContext(t *testing.T) {
 	t.Parallel()
 	b := startBroker(t)
 	p := connect(t, b.url())
@@ -198,7 +198,7 @@ func TestAckBeatsTheEndOfTheContext(t *testing.T) {
 	}
 }
 
-// The acknowledgement of an attempt that was given up comes while another event is on its way.
+// An abandoned attempt's acknowledgement arrives while another event is in flight.
 func TestLateAckDoesNotMatchAnotherEvent(t *testing.T) {
 	t.Parallel()
 	b, px := between(t)
@@ -219,7 +219,7 @@ func TestLateAckDoesNotMatchAnotherEvent(t *testing.T) {
 	for _, pending := range started {
 		requireClass(t, "unknown", wait(t, pending))
 	}
-	publishSoon(t, p, event()) // what came late has been read by now
+	publishSoon(t, p, event()) // the late acknowledgement has been read by now
 }
 
 func TestEndedContextSendsNothing(t *testing.T) {

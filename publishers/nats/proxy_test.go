@@ -38,7 +38,7 @@ func startProxy(t *testing.T, target string) *proxy {
 	return p
 }
 
-// between starts a broker and a proxy before it.
+// between starts a broker behind a proxy.
 func between(t *testing.T) (*broker, *proxy) {
 	b := startBroker(t)
 	return b, startProxy(t, b.srv.Addr().String())
@@ -81,7 +81,7 @@ func (p *proxy) forward(client, from, to net.Conn, held *bool) {
 		for *held && p.conns[client] != nil {
 			p.changed.Wait()
 		}
-		_, err = to.Write(buffer[:n]) // under the lock, so that a change holds from when it is made
+		_, err = to.Write(buffer[:n]) // under the lock, so that a change takes effect immediately
 		p.mu.Unlock()
 		if err != nil {
 			return
@@ -111,7 +111,7 @@ func (p *proxy) be(silent, down bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if down {
-		p.cutLocked() // with what was kept back
+		p.cutLocked() // drops the withheld data
 	}
 	p.silent, p.down = silent, down
 	p.changed.Broadcast()
@@ -131,7 +131,7 @@ func (p *proxy) cutLocked() {
 	p.changed.Broadcast()
 }
 
-// say writes to the publisher in the broker's name. The broker must be quiet.
+// say writes to the publisher as if from the broker, which must be idle.
 func (p *proxy) say(line string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -36,7 +36,7 @@ func TestMessageCarriesTheEvent(t *testing.T) {
 	}, stored[0].Header)
 }
 
-func TestSubjectOfAnEventsOwn(t *testing.T) {
+func TestCustomSubjectPerEvent(t *testing.T) {
 	t.Parallel()
 	b := startBroker(t)
 	p := connect(t, b.url(), func(c *Config) {
@@ -67,7 +67,7 @@ func TestDuplicateIsSuccess(t *testing.T) {
 	b.requireStored(e)
 }
 
-// The client's own limit of acknowledgements waited for is 4,000.
+// The client's default limit is 4,000 pending acknowledgements.
 func TestThousandsOfEventsInFlight(t *testing.T) {
 	t.Parallel()
 	b, px := between(t)
@@ -100,7 +100,7 @@ func TestConcurrentPublishersDoNotMix(t *testing.T) {
 			if err == nil {
 				err = pending.Wait(context.Background())
 			}
-			// No acknowledgement of another event's gets here.
+			// Each event must get its own acknowledgement.
 			if i%2 == 0 && !notifyq.IsRejected(err) || i%2 == 1 && err != nil {
 				t.Errorf("%s: %v", all[i].Topic, err)
 			}
@@ -136,7 +136,7 @@ func TestPoisonIsPermanentAndNotSent(t *testing.T) {
 	requireClass(t, "unavailable", err)
 }
 
-func TestTopicThatIsNoHeaderIsPermanent(t *testing.T) {
+func TestTopicInvalidAsHeaderIsPermanent(t *testing.T) {
 	t.Parallel()
 	p := connect(t, "nats://127.0.0.1:1", offline, func(c *Config) {
 		c.Subject = func(notifyq.Event) string { return testTopic }
@@ -158,7 +158,7 @@ func TestLongestSubjectPasses(t *testing.T) {
 	b.requireStored(e)
 }
 
-// Only the prefix, which is the operator's, leads to subjects of the server's own.
+// Only the operator's prefix can select the server's reserved subjects.
 func TestPrefixMayBeReserved(t *testing.T) {
 	t.Parallel()
 	b := startBroker(t)

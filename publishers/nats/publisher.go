@@ -117,7 +117,7 @@ func (p *Publisher) keep(l *link) {
 	}
 }
 
-// redial returns the successor of l, or nil if the publisher is closed first.
+// redial returns a replacement for l, or nil if the publisher is closed first.
 func (p *Publisher) redial(l *link) *link {
 	pause := time.NewTicker(max(l.conn.Opts.ReconnectWait, time.Millisecond))
 	defer pause.Stop()

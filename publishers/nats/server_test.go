@@ -19,13 +19,13 @@ import (
 const (
 	testStream = "EVENTS"
 	testTopic  = "test.event"
-	// patience is for what has to happen; nothing waits for it to pass.
+	// patience is the timeout for things that must happen.
 	patience = 2 * time.Minute
-	// silence is how long something is given that must not happen.
+	// silence is how long to watch for things that must not happen.
 	silence = 50 * time.Millisecond
 )
 
-// broker is a NATS server inside the test, and a connection of the test's own that sees what is really stored.
+// broker is an in-process NATS server, with a separate connection to inspect what it stores.
 type broker struct {
 	t    *testing.T
 	opts *server.Options
@@ -61,7 +61,7 @@ func (b *broker) start() {
 	require.NoError(b.t, err)
 	b.srv.Start()
 	require.True(b.t, b.srv.ReadyForConnections(patience))
-	b.opts.Port = b.srv.Addr().(*net.TCPAddr).Port // so that it comes back where it was
+	b.opts.Port = b.srv.Addr().(*net.TCPAddr).Port // restart on the same port
 	user, password := b.opts.Username, b.opts.Password
 	if len(b.opts.Users) > 0 {
 		user, password = b.opts.Users[0].Username, b.opts.Users[0].Password
@@ -97,7 +97,7 @@ func (b *broker) createStream(cfg jetstream.StreamConfig) {
 	require.NoError(b.t, err)
 }
 
-// stored is what the stream holds behind a sequence number.
+// stored returns the stream's messages after a sequence number.
 func (b *broker) stored(after uint64) []*jetstream.RawStreamMsg {
 	b.t.Helper()
 	stream, err := b.js.Stream(context.Background(), testStream)
@@ -124,12 +124,12 @@ func (b *broker) requireStored(events ...notifyq.Event) {
 	require.ElementsMatch(b.t, want, got)
 }
 
-// quick makes a publisher come back soon.
+// quick shortens the reconnect delay.
 func quick() []natsgo.Option {
 	return []natsgo.Option{natsgo.ReconnectWait(5 * time.Millisecond), natsgo.ReconnectJitter(0, 0)}
 }
 
-// connect makes a publisher that waits a minute for acknowledgements: what ends sooner was noticed.
+// connect creates a publisher with a one-minute ack timeout, so an earlier failure is not a timeout.
 func connect(t *testing.T, url string, change ...func(*Config)) *Publisher {
 	t.Helper()
 	cfg := Config{URL: url, Options: quick(), AckTimeout: time.Minute, Logger: discard()}
@@ -154,7 +154,7 @@ func events(n int) []notifyq.Event {
 	return all
 }
 
-// start begins what has to begin.
+// start starts publishing the events and requires success.
 func start(t *testing.T, p *Publisher, all ...notifyq.Event) []notifyq.Pending {
 	t.Helper()
 	var started []notifyq.Pending

@@ -85,7 +85,7 @@ func (c Config) LogValue() slog.Value { return slog.StringValue(c.String()) }
 
 func (c Config) name() string { return cmp.Or(c.Name, DefaultName) }
 
-// withDefaults is c as it is used.
+// withDefaults returns c with defaults filled in.
 func (c Config) withDefaults() Config {
 	c.Name = c.name()
 	c.ContentType = cmp.Or(c.ContentType, DefaultContentType)
@@ -100,7 +100,7 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// validate returns the first broken rule, but for those of URL and Secrets.
+// validate returns the first invalid field. It does not check URL or Secrets.
 func (c Config) validate() error {
 	switch {
 	case len(c.Name) > 255:

@@ -41,7 +41,7 @@ func TestDefaults(t *testing.T) {
 	require.Zero(t, p.Endpoint(newEvent("x")).DisableAfter)
 }
 
-func TestTargetIsTheURLs(t *testing.T) {
+func TestTargetDependsOnlyOnURL(t *testing.T) {
 	t.Parallel()
 	target := func(url string, change ...func(*Config)) string {
 		return newPublisher(t, url, change...).Endpoint(newEvent("x")).Target

@@ -18,7 +18,7 @@ import (
 	"github.com/notifyq/notifyq/notifyqtest"
 )
 
-// harness is a server that can be switched off, at an address that stays.
+// harness is a server that can be stopped and restarted at the same address.
 type harness struct {
 	t         *testing.T
 	publisher *Publisher
@@ -113,7 +113,7 @@ func (h *harness) handle(w http.ResponseWriter, r *http.Request) {
 		h.received = append(h.received, notifyq.Event{
 			ID: uuid.MustParse(r.Header.Get("webhook-id")), Topic: r.Header.Get(headerTopic), Key: r.Header.Get(headerKey), Body: body,
 		})
-	case notifyqtest.Rejects: // and repeats all it knows, as some do
+	case notifyqtest.Rejects: // and echoes the request, as some receivers do
 		w.WriteHeader(http.StatusUnprocessableEntity)
 		_, _ = io.WriteString(w, "bad: "+r.Header.Get(headerKey)+"\n")
 		_, _ = w.Write(body)

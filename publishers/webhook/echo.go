@@ -7,10 +7,10 @@ import (
 )
 
 const (
-	// echoBytes is from which length on a common part counts as a repetition. Eight bytes are fewer than a phone number
-	// or most addresses have, and can be compared as one number.
+	// echoBytes is the shortest match that counts as an echo. Eight bytes are shorter than a phone number
+	// or most addresses, and can be compared as one integer.
 	echoBytes = 8
-	// shortEchoBytes is the same for sources that are shorter as a whole.
+	// shortEchoBytes is the minimum for sources shorter than echoBytes.
 	shortEchoBytes = 4
 
 	echoMark = "[…]"

@@ -50,7 +50,7 @@ func TestNewRejectsUnsafeTargets(t *testing.T) {
 	}
 }
 
-func TestTargetsThatAreTaken(t *testing.T) {
+func TestAllowedTargets(t *testing.T) {
 	t.Parallel()
 	for _, raw := range []string{
 		"https://shop.example", "http://shop.example/", "HTTPS://Shop.Example:8443/hook?token=x", "https://shop.example./",
@@ -140,7 +140,7 @@ func TestNoConnectionToRefusedAddresses(t *testing.T) {
 	require.Zero(t, conns.Load())
 	require.GreaterOrEqual(t, refused, 10)
 
-	// The same, with the operator's leave.
+	// The same address, allowed by the operator.
 	p := newPublisher(t, "http://innocent.test:"+at.Port())
 	p.dialer.Resolver = resolver
 	require.NoError(t, send(t, p, newEvent("x")))
@@ -163,7 +163,7 @@ func TestGuardDoesNotRevealOpenPorts(t *testing.T) {
 	require.Equal(t, texts[0], texts[1])
 }
 
-// A name may lead to a public address when it is looked at, and elsewhere a moment later.
+// DNS rebinding: a name may resolve to a public address when checked, and to another one later.
 func TestEveryConnectionIsGuarded(t *testing.T) {
 	t.Parallel()
 	target, conns := rawServer(t, responding(func(c net.Conn) {
@@ -189,7 +189,7 @@ func TestEveryConnectionIsGuarded(t *testing.T) {
 	require.EqualValues(t, 1, conns.Load())
 }
 
-// The environment's proxy would connect in our place, past the guard.
+// A proxy from the environment would bypass the guard.
 func TestNoProxyFromTheEnvironment(t *testing.T) {
 	proxy, asked := rawServer(t, responding(func(net.Conn) {}))
 	t.Setenv("HTTP_PROXY", proxy)

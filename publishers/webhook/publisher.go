@@ -141,15 +141,15 @@ func (p *Publisher) post(req *http.Request, w *httpclient.SendTracker, e notifyq
 	}
 	refusal := p.refusal(response, e, time.Now())
 	_ = response.Body.Close()
-	// The connection is idle by now, if it can be used again at all. To close it by itself could hit a request that has
-	// taken it a moment ago, and to close all that are idle hits some that are under way, too.
+	// The connection is idle by now, if reusable. Closing it directly could break a request that has just
+	// taken it, and closing all idle connections can also break requests in flight.
 	if !p.shared && p.inFlight.Load() == 1 {
 		p.transport.CloseIdleConnections()
 	}
 	return refusal
 }
 
-// attempt is one request on its way.
+// attempt is one request in flight.
 type attempt struct {
 	cancel context.CancelFunc
 	done   chan error

@@ -11,7 +11,7 @@ import (
 	"github.com/notifyq/notifyq/internal/wire/signature"
 )
 
-// Names of the headers that the standard does not have.
+// Headers that the standard does not define.
 const (
 	headerEventID = "X-Webhook-Event-Id"
 	headerTopic   = "X-Webhook-Topic"
@@ -20,7 +20,7 @@ const (
 
 var errTopic = errors.New("webhook: the topic is not a valid header value")
 
-// request makes the request of one attempt. It copies the body: the transport may still read from it when the attempt
+// request builds the request for one attempt. It copies the body: the transport may still read it when the attempt
 // is over.
 func (p *Publisher) request(ctx context.Context, e notifyq.Event) (*http.Request, error) {
 	if !headerSafe(e.Topic) {
@@ -36,8 +36,8 @@ func (p *Publisher) request(ctx context.Context, e notifyq.Event) (*http.Request
 		"User-Agent":   {p.cfg.UserAgent},
 		headerEventID:  {id},
 		headerTopic:    {e.Topic},
-		// Written to the map as they are, these three keep the standard's spelling over HTTP/1.1 too, for receivers
-		// that take it to the letter.
+		// Writing to the map directly keeps the standard's header case over HTTP/1.1, for receivers
+		// that are case-sensitive.
 		signature.HeaderID:        {id},
 		signature.HeaderTimestamp: {strconv.FormatInt(e.AttemptedAt.Unix(), 10)},
 		signature.HeaderSignature: {signature.Sign(p.keys, id, e.AttemptedAt, e.Body)},

@@ -51,7 +51,7 @@ func drain(body io.Reader) { _, _ = io.Copy(io.Discard, io.LimitReader(body, max
 // refusal reads a response that is not a 2xx and gives it its class.
 func (p *Publisher) refusal(response *http.Response, e notifyq.Event, now time.Time) error {
 	found := &AnswerError{Status: response.StatusCode}
-	if response.StatusCode != http.StatusSwitchingProtocols { // which has no body, but the connection
+	if response.StatusCode != http.StatusSwitchingProtocols { // whose body is the connection
 		found.Text = p.text(response.Body, e)
 	}
 	var err error
@@ -71,7 +71,7 @@ func (p *Publisher) refusal(response *http.Response, e notifyq.Event, now time.T
 
 // text returns the sanitized and redacted response body.
 func (p *Publisher) text(body io.Reader, e notifyq.Event) string {
-	raw, _ := io.ReadAll(io.LimitReader(body, maxTextBytes)) // what came before an error is better than nothing
+	raw, _ := io.ReadAll(io.LimitReader(body, maxTextBytes)) // keep what was read before an error
 	repeated := append([][]byte{e.Body, []byte(e.Key)}, p.private...)
 	text := strings.ToValidUTF8(withoutEchoes(raw, repeated...), "\uFFFD")
 	text = strings.Join(strings.Fields(text), " ")
@@ -81,7 +81,7 @@ func (p *Publisher) text(body io.Reader, e notifyq.Event) string {
 		}
 		return r
 	}, text)
-	return cut(text, maxTextBytes) // a replacement may be longer than what it stands for
+	return cut(text, maxTextBytes) // a replacement may be longer than the original
 }
 
 // cut shortens a valid text to at most maxBytes.

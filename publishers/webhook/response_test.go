@@ -171,7 +171,7 @@ func TestResponsesAreNotDecompressed(t *testing.T) {
 }
 
 // The server here quotes the request.
-func TestErrorsRepeatNothingOfTheEvent(t *testing.T) {
+func TestErrorsContainNoEventData(t *testing.T) {
 	t.Parallel()
 	const canary = "+49-151-2345678"
 	s := newSink(t, nil, func(w http.ResponseWriter, r *http.Request) {
@@ -264,7 +264,7 @@ func TestConnectionIsNotUsedAgainAfterABadResponse(t *testing.T) {
 	}
 }
 
-// What others have under way at that moment is not disturbed, and nothing is sent twice.
+// Other requests in flight are unaffected, and nothing is sent twice.
 func TestBadResponsesDoNotAffectOtherRequests(t *testing.T) {
 	t.Parallel()
 	s := newSink(t, nil, func(w http.ResponseWriter, r *http.Request) {

@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// The space around a value is the transport's to take off.
+// The transport trims white space around the value.
 func TestRetryAfterOnTheWire(t *testing.T) {
 	t.Parallel()
 	for line, want := range map[string]time.Duration{

@@ -28,14 +28,14 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// secret makes a valid one of a letter.
+// secret builds a valid secret from a letter.
 func secret(letter string) string {
 	return "whsec_" + base64.StdEncoding.EncodeToString([]byte(strings.Repeat(letter, 32)))
 }
 
 var loopback = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8"), netip.MustParsePrefix("::1/128")}
 
-// newPublisher is one that may send to this machine.
+// newPublisher returns one that may send to loopback.
 func newPublisher(t testing.TB, url string, change ...func(*Config)) *Publisher {
 	cfg := Config{URL: url, Secrets: []string{secret("a")}, AllowCIDRs: loopback}
 	for _, f := range change {
@@ -63,14 +63,14 @@ func send(t testing.TB, p *Publisher, e notifyq.Event) error {
 	return pending.Wait(t.Context())
 }
 
-// request is one that a sink got.
+// request is a request that a sink received.
 type request struct {
 	*http.Request
 	body []byte
 	at   time.Time
 }
 
-// sink is an HTTP server that keeps what it gets.
+// sink is an HTTP server that records requests.
 type sink struct {
 	url    string
 	server *http.Server
@@ -135,7 +135,7 @@ func listen(t testing.TB) net.Listener {
 	return ln
 }
 
-// rawServer talks to every connection by hand. Its connections are closed with the test, or when talk returns.
+// rawServer passes each TCP connection to talk, and closes it when talk returns or the test ends.
 func rawServer(t testing.TB, talk func(net.Conn)) (url string, conns *atomic.Int64) {
 	ln := listen(t)
 	conns = &atomic.Int64{}
@@ -163,7 +163,7 @@ func rawServer(t testing.TB, talk func(net.Conn)) (url string, conns *atomic.Int
 	return "http://" + ln.Addr().String() + "/hook", conns
 }
 
-// readRequest takes one whole request off a connection, as it came.
+// readRequest reads one raw request from a connection.
 func readRequest(c net.Conn) []byte {
 	var raw []byte
 	part := make([]byte, 4096)
@@ -195,7 +195,7 @@ func responding(talk func(net.Conn)) func(net.Conn) {
 	}
 }
 
-// certificate makes one that is its own authority, and a client's configuration that trusts it.
+// certificate returns a self-signed certificate and a client configuration that trusts it.
 func certificate(t testing.TB, change ...func(*x509.Certificate)) (server, client *tls.Config) {
 	template := &x509.Certificate{
 		SerialNumber: big.NewInt(1), NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour),

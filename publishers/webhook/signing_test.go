@@ -64,7 +64,7 @@ func TestEveryAttemptSendsTheSameBytesUnderAFreshSignature(t *testing.T) {
 	}
 }
 
-func TestRequestIsTheAttempts(t *testing.T) {
+func TestRequestDependsOnlyOnAttempt(t *testing.T) {
 	t.Parallel()
 	p := newPublisher(t, "http://127.0.0.1:9999/")
 	e := newEvent("{}")
@@ -80,7 +80,7 @@ func TestRequestIsTheAttempts(t *testing.T) {
 	require.NotEqual(t, one["webhook-signature"], two["webhook-signature"])
 	require.Equal(t, one["webhook-id"], two["webhook-id"])
 
-	copy(e.Body, "!!") // after Wait it is the caller's again, and the transport may not be done
+	copy(e.Body, "!!") // the caller may reuse it after Wait, while the transport still reads
 	body, err := io.ReadAll(first.Body)
 	require.NoError(t, err)
 	require.Equal(t, "{}", string(body))
@@ -170,7 +170,7 @@ func TestConfiguredHeaders(t *testing.T) {
 	require.NotContains(t, got.Header, "Accept-Encoding")
 }
 
-func TestTopicsThatAreNoHeaderArePermanent(t *testing.T) {
+func TestTopicsInvalidAsHeadersArePermanent(t *testing.T) {
 	t.Parallel()
 	s := newSink(t, nil, status(http.StatusOK))
 	p := newPublisher(t, s.url)

@@ -20,7 +20,7 @@ import (
 
 const short = 200 * time.Millisecond
 
-// drip writes a byte now and then until the other side has gone.
+// drip writes a byte at intervals until the peer disconnects.
 func drip(c io.Writer, text string) {
 	for i := 0; ; i++ {
 		if _, err := c.Write([]byte{text[i%len(text)]}); err != nil {
@@ -30,7 +30,7 @@ func drip(c io.Writer, text string) {
 	}
 }
 
-// flood writes at full speed until the other side has gone, and at most 10 GB.
+// flood writes at full speed until the peer disconnects, up to 10 GB.
 func flood(c io.Writer, text string, written *atomic.Int64) {
 	part := []byte(strings.Repeat(text, 1+(64<<10)/len(text)))
 	for written.Load() < 10<<30 {
@@ -244,7 +244,7 @@ func TestWaitEndsTheRequest(t *testing.T) {
 	require.ErrorIs(t, err, context.Canceled)
 	<-gone
 
-	// What had no connection yet was not sent, and Wait knows.
+	// Wait reports a request that had no connection yet as not sent.
 	hanging, _ := rawServer(t, func(c net.Conn) { _, _ = io.Copy(io.Discard, c) })
 	pending, err = newPublisher(t, strings.Replace(hanging, "http:", "https:", 1)).Start(t.Context(), newEvent("x"))
 	require.NoError(t, err)
@@ -330,7 +330,7 @@ func TestGoAway(t *testing.T) {
 	t.Parallel()
 	for what, c := range map[string]struct {
 		last uint32 // stream that is taken
-		stay bool   // for other connections
+		stay bool   // keeps accepting connections
 	}{
 		"before the request":           {0, true},
 		"before the request, for good": {0, false},
@@ -372,7 +372,7 @@ func TestGoAway(t *testing.T) {
 				require.Zero(t, served.Load())
 				return
 			}
-			// A stream that was not taken was not seen: the transport goes elsewhere with it.
+			// The server did not process the stream, so the transport retries on a new connection.
 			if !c.stay {
 				requireNotSent(t, err)
 				return

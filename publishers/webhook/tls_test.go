@@ -37,7 +37,7 @@ func TestServersThatAreNotTrusted(t *testing.T) {
 	old.MinVersion, old.MaxVersion = tls.VersionTLS10, tls.VersionTLS11
 	clientAuth := good.Clone()
 	clientAuth.ClientAuth = tls.RequireAndVerifyClientCert
-	clientAuth.MaxVersion = tls.VersionTLS12 // 1.3 asks when the handshake is over for the client
+	clientAuth.MaxVersion = tls.VersionTLS12 // in 1.3 the client's handshake ends before the rejection
 	for want, c := range map[string]struct{ server, client *tls.Config }{
 		"the certificate is signed by an unknown authority":       {good, nil},
 		"the certificate does not match the host name":            {other, trustingOther},

@@ -30,8 +30,8 @@ func newTransport(cfg Config, dialer *net.Dialer) *http.Transport {
 		MaxIdleConnsPerHost:    cfg.Concurrency,
 		IdleConnTimeout:        idleConnTimeout,
 		MaxResponseHeaderBytes: maxHeaderBytes,
-		// Without pings a connection whose other end has vanished would be given to one request after another until TCP
-		// gives up, which takes a quarter of an hour. HTTP/1.1 has the problem once, as a timeout ends its connection.
+		// Without pings, a dead connection would be reused for request after request until TCP times out,
+		// after about 15 minutes. With HTTP/1.1 only one request fails, because a timeout closes its connection.
 		HTTP2: &http.HTTP2Config{SendPingTimeout: cfg.ConnectTimeout, PingTimeout: cfg.ConnectTimeout},
 	}
 }

@@ -24,7 +24,7 @@ func Endpoint(prefix, region string) string {
 
 const commonErrors = "[common errors](https://docs.aws.amazon.com/ses/latest/APIReference/CommonErrors.html)"
 
-// Rows that the tables of all services have.
+// Response rows shared by all AWS services.
 var (
 	BadCredentials = vendorapi.Response{
 		Status: "400, 403", Codes: "IncompleteSignature, InvalidSignatureException, SignatureDoesNotMatch, InvalidClientTokenId, " +

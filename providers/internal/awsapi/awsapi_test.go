@@ -16,7 +16,7 @@ import (
 
 // The requests and signatures of Amazon's test suite for Signature Version 4:
 // https://docs.aws.amazon.com/general/latest/gr/signature-v4-test-suite.html
-func TestSignaturesAreThoseOfAmazonsExamples(t *testing.T) {
+func TestSignaturesMatchAmazonExamples(t *testing.T) {
 	t.Parallel()
 	const session = "AQoDYXdzEPT//////////wEXAMPLEtc764bNrC9SAPBSM22wDOk4x4HIZ8j4FZTwdQWLWsKWHGBuFqwAeMicRXmxfpSPfIeoIYRqTflfKD8YUuwthAx7mSEI/" +
 		"qkPpKPi/kMcGdQrmGdeehM4IC1NtBmUpp2wUE8phUZampKsburEDy0KPkyQDYwT7WZ0wq5VSXDvp75YU9HFvlRd8Tx6q6fE8YQcHNVXAkiY9q6d+xo0rKwT38xVqr7ZD0u0iPPkUL64lI" +

@@ -30,7 +30,7 @@ func TestHeadersThatAreRefused(t *testing.T) {
 	require.NoError(t, err)
 }
 
-// Jobs that were stored before there were attachments and templates are sent as they were.
+// Jobs stored before attachments and templates existed are sent unchanged.
 func TestLegacySMTPJobsIgnoreMembersOfOtherChannels(t *testing.T) {
 	t.Parallel()
 	for _, other := range []string{
@@ -46,7 +46,7 @@ func TestLegacySMTPJobsIgnoreMembersOfOtherChannels(t *testing.T) {
 	}
 }
 
-func TestRulesNameTheirField(t *testing.T) {
+func TestValidationErrorsNameTheField(t *testing.T) {
 	t.Parallel()
 	for payload, want := range map[string][2]string{
 		`[]`:                                {"Payload", "payload: must be one JSON object"},

@@ -15,7 +15,7 @@ import (
 	"math/big"
 )
 
-// ParseKey reads a private key of the curve P-256 in PEM. Its errors say what is wrong, and show nothing of the key.
+// ParseKey reads a P-256 private key in PEM. Its errors never quote the key.
 func ParseKey(text string) (*ecdsa.PrivateKey, error) {
 	block, _ := pem.Decode([]byte(text))
 	if block == nil {

@@ -19,7 +19,7 @@ func TestTokenVerifies(t *testing.T) {
 	t.Parallel()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	require.NoError(t, err)
-	for n := range 50 { // some have an R or an S with a zero in front
+	for n := range 50 { // some have a leading zero in R or S
 		token, err := Token(key, map[string]any{"alg": "ES256"}, map[string]any{"n": n})
 		require.NoError(t, err)
 		again, err := Token(key, map[string]any{"alg": "ES256"}, map[string]any{"n": n})

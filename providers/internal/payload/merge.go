@@ -5,8 +5,8 @@ import (
 	"encoding/json"
 )
 
-// Merge puts a vendor's own members, which the payload holds in the object called name, into what is sent. An object is merged
-// into the one that is there, and everything else replaces it. Numbers stay as they are written.
+// Merge merges vendor-specific members, from the payload's object called name, into the request. Objects are merged;
+// other values replace existing ones. Numbers are kept verbatim.
 func Merge(into map[string]any, name string, own json.RawMessage) error {
 	if len(own) == 0 || string(own) == "null" {
 		return nil
@@ -32,7 +32,7 @@ func merge(into, from map[string]any) {
 	}
 }
 
-// MergeFrom is Merge for a whole payload: name is the member that holds the vendor's own.
+// MergeFrom is Merge for a whole payload: name is the vendor-specific member.
 func MergeFrom(into map[string]any, name string, whole json.RawMessage) error {
 	return EachMember(whole, func(member string, value json.RawMessage) error {
 		if member != name {

@@ -11,7 +11,7 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// brokenRule is a *notifyq.InvalidError in the words of a job's last error.
+// brokenRule formats a *notifyq.InvalidError as a job's last error.
 type brokenRule struct{ *notifyq.InvalidError }
 
 func (e brokenRule) Error() string {
@@ -21,7 +21,7 @@ func (e brokenRule) Error() string {
 
 func (e brokenRule) Unwrap() error { return e.InvalidError }
 
-// Invalid names a member of the payload, or none for the whole, and the rule that it breaks. It never holds a value.
+// Invalid is the error for a payload member ("" for the whole payload) that breaks a rule. It never contains a value.
 func Invalid(member, rule string) error {
 	return brokenRule{&notifyq.InvalidError{Field: strings.TrimSuffix("Payload."+member, "."), Rule: rule}}
 }
@@ -34,14 +34,14 @@ func Wrap(err error) error {
 	return err
 }
 
-// The rules of a payload as a whole.
+// Rules for the payload as a whole.
 var (
 	ErrForm      = Invalid("", "must be one JSON object")
 	ErrDuplicate = Invalid("", "must not repeat a member")
 )
 
-// EachMember goes through the members of a JSON object, exactly as spelt: encoding/json alone would take "Subject" for
-// "subject", and the last of two.
+// EachMember iterates over a JSON object's members exactly as spelt: encoding/json would match "Subject" to
+// "subject" and keep the last duplicate.
 func EachMember(raw json.RawMessage, do func(name string, value json.RawMessage) error) error {
 	dec := json.NewDecoder(bytes.NewReader(raw))
 	if token, err := dec.Token(); err != nil || token != json.Delim('{') {
@@ -53,7 +53,7 @@ func EachMember(raw json.RawMessage, do func(name string, value json.RawMessage)
 		if err != nil {
 			return ErrForm
 		}
-		name, _ := token.(string) // a member's name can be nothing else
+		name, _ := token.(string) // member names are always strings
 		if seen[name] {
 			return ErrDuplicate
 		}

@@ -30,7 +30,7 @@ func Parse(raw json.RawMessage, vendor string) (Payload, error) {
 	return Payload{p}, nil
 }
 
-// DataWith is the data for the app, and the delivery key.
+// DataWith returns the app data plus the delivery key.
 func (p Payload) DataWith(key string) map[string]any {
 	data := map[string]any{Key: key}
 	for name, value := range p.Data {
@@ -39,7 +39,7 @@ func (p Payload) DataWith(key string) map[string]any {
 	return data
 }
 
-// Shown is what the device shows: title and body, without what is empty.
+// Shown returns the title and body, omitting empty ones.
 func (p Payload) Shown() map[string]any {
 	shown := map[string]any{}
 	if p.Title != "" {
@@ -51,10 +51,10 @@ func (p Payload) Shown() map[string]any {
 	return shown
 }
 
-// Collapse is the CollapseID, or else the delivery key: then only a repetition of the same notification replaces it.
+// Collapse returns the CollapseID, or else the delivery key, so that only a duplicate replaces the notification.
 func (p Payload) Collapse(key string) string { return cmp.Or(p.CollapseID, key) }
 
-// Expiration is when a message with a TTL ends, as APNs wants it: 0 is now or never.
+// Expiration returns the expiry time in APNs format: 0 means deliver now or drop.
 func Expiration(ttl time.Duration, now time.Time) string {
 	if ttl == 0 {
 		return "0"

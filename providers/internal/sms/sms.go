@@ -22,7 +22,7 @@ func Parse(raw json.RawMessage, maxCharacters int) (string, error) {
 	return m.Text, payload.Wrap(err)
 }
 
-// number is the form of E.164.
+// number matches E.164.
 var number = regexp.MustCompile(`^\+[1-9][0-9]{5,14}$`)
 
 // CheckNumber checks that recipient is an E.164 number.
@@ -33,7 +33,7 @@ func CheckNumber(recipient string) error {
 	return nil
 }
 
-// Of is what a vendor is asked to send; the recipient stays as it is.
+// Of validates the recipient and returns the text to send.
 func Of(d notifyq.Delivery, maxCharacters int) (text string, err error) {
 	if err := CheckNumber(d.Recipient); err != nil {
 		return "", err

@@ -10,7 +10,7 @@ import (
 	"strings"
 )
 
-// PostJSON is a request with value as its body. Equal values make equal bodies: vendors compare them under one key.
+// PostJSON builds a request with value as its body. Encoding is deterministic: vendors compare bodies under one key.
 func PostJSON(ctx context.Context, url string, value any) (*http.Request, error) {
 	body, err := JSON(value)
 	if err != nil {
@@ -19,7 +19,7 @@ func PostJSON(ctx context.Context, url string, value any) (*http.Request, error)
 	return Post(ctx, url, "application/json", bytes.NewReader(body))
 }
 
-// JSON leaves &, < and > as they are: with the escapes that HTML wants, each would take six bytes of a vendor's limit.
+// JSON does not escape &, < and >: each escape would use six bytes of a vendor's size limit.
 func JSON(value any) ([]byte, error) {
 	var b bytes.Buffer
 	encoder := json.NewEncoder(&b)
@@ -28,7 +28,7 @@ func JSON(value any) ([]byte, error) {
 	return bytes.TrimSuffix(b.Bytes(), []byte("\n")), err
 }
 
-// PostForm is a request with a form, encoded already, as its body.
+// PostForm builds a request whose body is an encoded form.
 func PostForm(ctx context.Context, url, form string) (*http.Request, error) {
 	return Post(ctx, url, "application/x-www-form-urlencoded", strings.NewReader(form))
 }
@@ -45,6 +45,6 @@ func Post(ctx context.Context, url, contentType string, body io.Reader) (*http.R
 	return req, nil
 }
 
-// SetKey sends an idempotency key. The name is in lower case because the transport looks for the usual spelling: it repeats such a
-// request by itself when a kept connection ends before the response, and one attempt is to be one request.
+// SetKey sets an idempotency key. The name is lower case because the transport retries requests with the canonical header
+// when a reused connection closes before the response, and one attempt must be one request.
 func SetKey(req *http.Request, key string) { req.Header["idempotency-key"] = []string{key} }

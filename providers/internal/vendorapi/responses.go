@@ -40,7 +40,7 @@ type Response struct {
 	Status string
 	// Codes is a comma-separated list of vendor error codes. Empty matches any code.
 	Codes string
-	// Later is for the second or a later attempt only.
+	// Later restricts the row to retries.
 	Later bool
 	// After restricts the row to attempts at least this long after the first, when the idempotency key may have
 	// expired.

@@ -19,7 +19,7 @@ import (
 	"github.com/notifyq/notifyq/internal/wire/httpclient"
 )
 
-func TestEndpointDemandsTLSOutsideOfTheMachine(t *testing.T) {
+func TestEndpointRequiresTLSExceptOnLoopback(t *testing.T) {
 	t.Parallel()
 	api := New("vendor", nil, nil)
 	for given, want := range map[string]string{
@@ -35,7 +35,7 @@ func TestEndpointDemandsTLSOutsideOfTheMachine(t *testing.T) {
 }
 
 // A code that could contain notification data is reported only if it is in the table.
-func TestCodesOfRefusals(t *testing.T) {
+func TestErrorCodesOfRejections(t *testing.T) {
 	t.Parallel()
 	api := New("vendor", Responses{
 		{Status: "400", Codes: "21211, 300", Outcome: Misconfigured}, {Status: Others, Outcome: Permanent},
@@ -52,7 +52,7 @@ func TestCodesOfRefusals(t *testing.T) {
 	}
 }
 
-func TestOutcomeOfWhatCanNotBeBuilt(t *testing.T) {
+func TestOutcomeOfRequestBuildErrors(t *testing.T) {
 	t.Parallel()
 	api := New("vendor", nil, nil)
 	for _, c := range []struct {
@@ -71,8 +71,8 @@ func TestOutcomeOfWhatCanNotBeBuilt(t *testing.T) {
 	}
 }
 
-// A request for a token goes out under the same context, and is not the notification.
-func TestWhatEndsAfterItsTokenIsNotSent(t *testing.T) {
+// A token request uses the same context, but must not count as sending the notification.
+func TestCancellationAfterTokenRequestIsNotSent(t *testing.T) {
 	t.Parallel()
 	server := httptest.NewServer(http.NotFoundHandler())
 	defer server.Close()
@@ -129,7 +129,7 @@ func TestBuildErrorLeaksNothing(t *testing.T) {
 	require.EqualError(t, err, "cannot build the request")
 }
 
-func TestWaitThatTheBodyAsksFor(t *testing.T) {
+func TestRetryDelayFromResponseBody(t *testing.T) {
 	t.Parallel()
 	api := New("vendor", Responses{{Status: Others, Outcome: Throttled}}, func(http.Header, []byte) (id, code string) { return "", "" })
 	api.WaitInBody = func(body []byte) time.Duration { return time.Duration(len(body)) * time.Hour }
@@ -141,7 +141,7 @@ func TestWaitThatTheBodyAsksFor(t *testing.T) {
 	}
 }
 
-func TestGuardedAddressIsTheRecipientsFault(t *testing.T) {
+func TestBlockedAddressIsRecipientError(t *testing.T) {
 	t.Parallel()
 	server := httptest.NewServer(http.NotFoundHandler())
 	defer server.Close()

@@ -10,7 +10,7 @@ import (
 	"github.com/notifyq/notifyq/internal/wire/mailaddr"
 )
 
-// FuzzEncodeHeader: a reader gets back what was written.
+// FuzzEncodeHeader: encoded headers round-trip.
 func FuzzEncodeHeader(f *testing.F) {
 	for _, seed := range []string{"plain", "Grüße", "=?UTF-8?Q?x?=", "  a  ", strings.Repeat("x", 100), strings.Repeat("😀", 30)} {
 		f.Add(seed)
