@@ -123,7 +123,7 @@ func (s *starter) questions(jobs []*Job, canStart int) (asks []ratelimit.Ask, lo
 	return asks, slices.Compact(locks), readings
 }
 
-// lockOf is the advisory lock of a recipient.
+// lockOf returns a recipient's advisory lock key.
 func lockOf(key uuid.UUID) int64 { return int64(binary.BigEndian.Uint64(key[:8])) }
 
 // wakeClaimer schedules claims for the newly deferred jobs and for each recipient's next booking. Old bookings, and

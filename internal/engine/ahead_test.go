@@ -54,7 +54,7 @@ func TestJobsThatWouldStartTooLateAreNotAdmittedAhead(t *testing.T) {
 }
 
 // A retry may still have a valid rate limit slot, and an at-most-once job must be marked as started first.
-func TestOnlyFirstAttemptsAskAhead(t *testing.T) {
+func TestOnlyFirstAttemptsAreAdmittedEarly(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
 	b, waiting := limitedBoard(now, 100, "A")

@@ -37,7 +37,7 @@ func TestBatchFollowsThroughput(t *testing.T) {
 	require.Equal(t, 100, b.batch)
 }
 
-func TestBatchThatWasSetStaysAsItIs(t *testing.T) {
+func TestConfiguredBatchSizeIsFixed(t *testing.T) {
 	t.Parallel()
 	b := newBoard(Config{
 		Lanes: []LaneConfig{{Channel: "A", Concurrency: 10}}, Concurrency: 10, BatchSize: 100,

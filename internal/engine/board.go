@@ -37,7 +37,7 @@ type board struct {
 
 	promised int           // room reserved for handoffs and the current claim
 	handoffs int           // in progress
-	settled  chan struct{} // closed when the board drains and no handoff is under way
+	settled  chan struct{} // closed when draining and no handoff is in progress
 }
 
 func newBoard(cfg Config) *board {
@@ -163,7 +163,7 @@ func (b *board) callReturned(j *Job) {
 	b.nudge()
 }
 
-// giveUp forgets a running job at the end of a drain.
+// giveUp abandons a running job at the end of a drain.
 func (b *board) giveUp(j *Job) {
 	b.mu.Lock()
 	b.returnSlot(j)
@@ -171,7 +171,7 @@ func (b *board) giveUp(j *Job) {
 	b.mu.Unlock()
 }
 
-// recorded takes jobs off the board.
+// recorded removes jobs from the board.
 func (b *board) recorded(jobs []outcome) {
 	b.mu.Lock()
 	for i := range jobs {

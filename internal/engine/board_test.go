@@ -37,7 +37,7 @@ func jobOf(channel string, priority int16) *Job {
 	return j
 }
 
-func TestHighPriorityOvertakesWhatWaitsInMemory(t *testing.T) {
+func TestHighPriorityOvertakesPrefetchedJobs(t *testing.T) {
 	t.Parallel()
 	b := boardOf(1, 10, LaneConfig{Channel: "A"}, LaneConfig{Channel: "B"})
 	low, normal, high := jobOf("A", 1), jobOf("B", 2), jobOf("A", 3)
@@ -50,7 +50,7 @@ func TestHighPriorityOvertakesWhatWaitsInMemory(t *testing.T) {
 	require.Equal(t, []*Job{high, normal, low}, got)
 }
 
-func TestChannelsOfOnePriorityTakeTurns(t *testing.T) {
+func TestChannelsOfEqualPriorityAlternate(t *testing.T) {
 	t.Parallel()
 	b := boardOf(1, 20, LaneConfig{Channel: "A"}, LaneConfig{Channel: "B"})
 	for range 3 {
@@ -111,7 +111,7 @@ func TestOnlyProbesPassAnOpenCircuit(t *testing.T) {
 }
 
 // The monotonic clock may stop while the machine is suspended, and the wall clock may be set back.
-func TestElapsedTakesTheClockThatHasRunFurther(t *testing.T) {
+func TestElapsedUsesClockThatAdvancedMore(t *testing.T) {
 	t.Parallel()
 	var clock *timing.Clock
 	from := time.Now()
@@ -125,7 +125,7 @@ func TestElapsedTakesTheClockThatHasRunFurther(t *testing.T) {
 	require.True(t, j.needsStarter(slept), "after a sleep the lease is not to be trusted")
 }
 
-func TestJobThatMayNotBeRepeatedIsMarkedBeforeItStarts(t *testing.T) {
+func TestAtMostOnceJobIsMarkedBeforeItStarts(t *testing.T) {
 	t.Parallel()
 	j := jobOf("A", 2)
 	j.lane = &lane{}
@@ -135,7 +135,7 @@ func TestJobThatMayNotBeRepeatedIsMarkedBeforeItStarts(t *testing.T) {
 	require.False(t, j.needsStarter(time.Now()))
 }
 
-func TestAdmissionIsGoodForItsSlack(t *testing.T) {
+func TestAdmissionExpiresAfterSlack(t *testing.T) {
 	t.Parallel()
 	j := jobOf("A", 2)
 	j.lane = &lane{slack: 40 * time.Millisecond}
@@ -146,14 +146,14 @@ func TestAdmissionIsGoodForItsSlack(t *testing.T) {
 	require.True(t, j.needsStarter(now.Add(41*time.Millisecond)))
 }
 
-func TestOnlyOneMaySettleAJob(t *testing.T) {
+func TestJobIsSettledOnlyOnce(t *testing.T) {
 	t.Parallel()
 	j := jobOf("A", 2)
 	require.True(t, j.settle())
 	require.False(t, j.settle())
 }
 
-func TestFifoGivesBackWhatItGot(t *testing.T) {
+func TestFifoReturnsItemsInOrder(t *testing.T) {
 	t.Parallel()
 	var f fifo
 	a, b, c := jobOf("A", 2), jobOf("A", 2), jobOf("A", 2)
@@ -169,7 +169,7 @@ func TestFifoGivesBackWhatItGot(t *testing.T) {
 	require.Zero(t, f.head, "and the memory too")
 }
 
-func TestPacerSpacesStartsAndSavesNextToNothingUp(t *testing.T) {
+func TestPacerSpacesStartsWithMinimalBurst(t *testing.T) {
 	t.Parallel()
 	p := pacer{rate: 10}
 	now := time.Now()

@@ -77,7 +77,7 @@ func (e *Engine) Outages() (outages []store.LeftAlone) {
 	return outages
 }
 
-// count notes how a claim ended.
+// count records a claim's outcome.
 func (c *counters) count(o *outcome) {
 	switch o.kind {
 	case sent:

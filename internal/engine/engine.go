@@ -109,7 +109,7 @@ type Config struct {
 type LaneConfig struct {
 	Channel       string
 	Timeout       time.Duration // of the longest delivery
-	Outlasts      bool          // Timeout is too long for a lease to cover it: the lease is renewed meanwhile
+	Outlasts      bool          // Timeout exceeds what a lease covers, so the lease is renewed during delivery
 	Concurrency   int
 	RatePerSecond float64 // 0: no limit
 	RateShared    bool    // with all other workers
@@ -141,7 +141,7 @@ type Engine struct {
 	calls context.Context
 	// callTimeout bounds every database call except maintenance.
 	callTimeout time.Duration
-	// background lets one background call run at a time, so that a connection is always left to claims and outcomes.
+	// background allows one background call at a time, which leaves a connection for claims and outcomes.
 	background *semaphore.Weighted
 	// runningTask cancels the running maintenance statement; nil if there is none.
 	runningTask atomic.Pointer[context.CancelFunc]

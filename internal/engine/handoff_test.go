@@ -17,7 +17,7 @@ func quietBoard() *board {
 	return b
 }
 
-func TestAStartIsPromisedWhereNothingComesBefore(t *testing.T) {
+func TestHandoffIsReservedOnlyIfNoJobIsAhead(t *testing.T) {
 	t.Parallel()
 	for name, change := range map[string]func(b *board, l *lane){
 		"there may be due jobs": func(_ *board, l *lane) { l.wake() },
@@ -46,7 +46,7 @@ func TestAStartIsPromisedWhereNothingComesBefore(t *testing.T) {
 	require.Equal(t, map[string]int{"A": 1}, quietBoard().reserve(map[string]int{"A": 1, "C": 1}, time.Now()))
 }
 
-func TestAStartIsPromisedBehindAMomentsWork(t *testing.T) {
+func TestHandoffIsReservedBehindShortBacklog(t *testing.T) {
 	t.Parallel()
 	b := quietBoard()
 	a, began := b.byChannel["A"], time.Now()
@@ -67,7 +67,7 @@ func TestAStartIsPromisedBehindAMomentsWork(t *testing.T) {
 }
 
 // Handoffs can keep the board full, which would stop claims although an urgent job may be due.
-func TestAClaimIsMadeEachMomentHoweverFullTheBoardIs(t *testing.T) {
+func TestClaimsRunPeriodicallyWhenBoardIsFull(t *testing.T) {
 	t.Parallel()
 	b := boardOf(1, 10, LaneConfig{Channel: "A"})
 	now := time.Now()
@@ -83,7 +83,7 @@ func TestAClaimIsMadeEachMomentHoweverFullTheBoardIs(t *testing.T) {
 	require.NotEmpty(t, b.plan(now.Add(rateWindow), true))
 }
 
-func TestPromisedPlacesAreTaken(t *testing.T) {
+func TestReservedSlotsCountAgainstCapacity(t *testing.T) {
 	t.Parallel()
 	b := quietBoard()
 	a, now := b.byChannel["A"], time.Now()
@@ -104,7 +104,7 @@ func TestPromisedPlacesAreTaken(t *testing.T) {
 	require.True(t, direct)
 }
 
-func TestADrainKnowsWhenTheLastHandoffHasEnded(t *testing.T) {
+func TestDrainWaitsForLastHandoff(t *testing.T) {
 	t.Parallel()
 	b := quietBoard()
 	room := map[string]int{"A": 1}

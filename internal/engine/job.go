@@ -27,7 +27,7 @@ type Job struct {
 	dueFor       time.Duration // how long it had been due at claimedAt
 	leaseFrom    time.Time     // before the claim or the last renewal was sent
 	leaseFor     time.Duration
-	expiresAfter time.Duration // from leaseFrom on; see store.Renewed
+	expiresAfter time.Duration // measured from leaseFrom; see store.Renewed
 
 	state      jobState
 	group      *group // while it waits
@@ -49,7 +49,7 @@ type Job struct {
 
 	startedAt time.Time
 	deadline  time.Time
-	extension *extension // nil unless it runs and may outlast its lease
+	extension *extension // nil unless running and may outlast its lease
 	settled   atomic.Bool
 	moved     atomic.Bool // its row was written since the claim
 }

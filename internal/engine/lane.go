@@ -36,7 +36,7 @@ type lane struct {
 	slots     []*Job // starting and running
 	slow      int    // slots taken by slow calls
 	waiting   int
-	claimed   int    // on the board, or promised
+	claimed   int    // on the board, or reserved
 	checking  []*Job // claimed, but still at the gate, highest priority first; see checkInBackground
 	handedOff int    // room promised to handoffs
 	abandoned int    // calls that ignored their context and have not returned

@@ -56,7 +56,7 @@ func TestLongDeliveryEndsBeforeItsLeaseDoes(t *testing.T) {
 	require.Equal(t, []*Job{j}, b.overdue(cut.Add(501*time.Millisecond), grace), "a call that runs on is abandoned before the lease ends")
 }
 
-func TestLongDeliveryIsGivenUpAfterItsTimeout(t *testing.T) {
+func TestLongDeliveryIsAbandonedAfterTimeout(t *testing.T) {
 	t.Parallel()
 	grace := func(l *lane) time.Duration { return l.margin / 2 }
 	b, j, now := longDelivery(nil)
@@ -66,7 +66,7 @@ func TestLongDeliveryIsGivenUpAfterItsTimeout(t *testing.T) {
 }
 
 // Either the wall clock was changed, or the machine was suspended and lost the job. Only the database can decide.
-func TestWallClockAloneEndsNoDelivery(t *testing.T) {
+func TestWallClockJumpEndsNoDelivery(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		respond func(b *board, j *Job, now time.Time)
@@ -96,7 +96,7 @@ func TestWallClockAloneEndsNoDelivery(t *testing.T) {
 	}
 }
 
-// A lease covers a delivery from its start to the end of its grace, or there is time for renewals.
+// Either a lease covers a delivery and its grace period, or there is time for renewals.
 func TestLeaseLeavesRoomToEndADelivery(t *testing.T) {
 	t.Parallel()
 	for _, lease := range []time.Duration{time.Second, 5 * time.Minute, 24 * time.Hour} {
@@ -115,7 +115,7 @@ func TestLeaseLeavesRoomToEndADelivery(t *testing.T) {
 	}
 }
 
-func TestEndOfALongDeliveryHasItsCause(t *testing.T) {
+func TestLongDeliveryCancellationHasCause(t *testing.T) {
 	t.Parallel()
 	b, j, _ := longDelivery(nil)
 	e := &Engine{board: b, deliveries: t.Context()}

@@ -8,7 +8,7 @@ const rateWindow = 100 * time.Millisecond
 // rateCounter estimates the current throughput per window.
 type rateCounter struct {
 	since          time.Time // start of the current window
-	current, total int       // so far in this window; in the whole one before
+	current, total int       // counts in this window and the previous one
 }
 
 func (c *rateCounter) add(now time.Time) {

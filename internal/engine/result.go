@@ -38,7 +38,7 @@ func (r *Result) withholdTexts(gateWarning string) {
 	}
 }
 
-// recorded is the class of an attempt that counts.
+// recorded returns the class to store for a counted attempt.
 func (r *Result) recorded() Class {
 	switch r.Class {
 	case ClassMisconfigured:

@@ -21,7 +21,7 @@ func newShare(cfg Config, lc LaneConfig) share {
 	return s
 }
 
-// unusedShare is how much of its own part of the batch a lane has not claimed.
+// unusedShare is the unclaimed part of a lane's share of the batch.
 func (l *lane) unusedShare() int { return max(0, l.share.claimLeast-l.claimed) }
 
 // divide offers each lane that may have due jobs its own part of the batch. The rest is offered to the lanes with a

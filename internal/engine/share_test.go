@@ -10,8 +10,8 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// With less room than channels nothing can be set aside, but each has its turn.
-func TestChannelsTakeTurnsWhereThereIsNoPlaceForAll(t *testing.T) {
+// With fewer slots than channels none can be reserved, but every channel is served.
+func TestChannelsAlternateWhenSlotsAreFewerThanChannels(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ batch, lanes int }{{1, 2}, {1, 3}, {2, 3}, {2, 5}, {4, 5}, {5, 5}, {4, 9}} {
 		t.Run(fmt.Sprintf("%d of %d", c.batch, c.lanes), func(t *testing.T) {

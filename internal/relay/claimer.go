@@ -20,9 +20,9 @@ type claimer struct {
 	short     bool       // the last claim returned fewer events than requested
 	look      timing.FullLook
 	failures  int
-	retryAt   time.Time      // after a failure, the next claim
+	retryAt   time.Time      // time of the next claim after a failure
 	roomAlarm timing.Alarm   // when there may be room again
-	dueAlarm  timing.Alarm   // when events that this relay released or that failed here fall due
+	dueAlarm  timing.Alarm   // when events that this relay released or failed become due
 	dueTimes  chan time.Time // times to add to dueAlarm
 }
 

@@ -29,7 +29,7 @@ type endpoint struct {
 	enabledAt  time.Time     // when this relay saw it re-enabled; zero if never
 	active     int           // concurrent sends
 	sendTime   time.Duration // a moving average
-	movedAt    time.Time     // when a send ended, or the first of the active ones began
+	movedAt    time.Time     // when a send last ended, or the first active one began
 	turnAfter  time.Time     // when the last event released without a permit is due
 	yieldUntil time.Time     // until then, new events leave their turns to deferred ones
 	circuit    circuit

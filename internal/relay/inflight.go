@@ -63,12 +63,12 @@ type inFlight struct {
 	kick     chan struct{} // capacity 1; wakes the claimer
 	busy     chan struct{} // capacity 1; signals that a send is running
 
-	want      bool      // there may be due events that no claim has looked for
+	want      bool      // there may be unclaimed due events
 	more      bool      // the last claim reached its limit
 	claimedAt time.Time // when it ended
 	abandoned int       // abandoned sends that have not returned
 
-	pauses       int // in a row, since the publisher was last available
+	pauses       int // consecutive, since the publisher was last available
 	firstPauseAt time.Time
 	pausedUntil  time.Time
 }

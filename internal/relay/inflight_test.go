@@ -10,7 +10,7 @@ import (
 )
 
 // A forward jump of the wall clock only triggers a lease renewal.
-func TestStepOfTheClockMakesNoSendOverdue(t *testing.T) {
+func TestClockJumpMakesNoSendOverdue(t *testing.T) {
 	t.Parallel()
 	clock := &timing.Clock{}
 	s := newInFlight(1, clock)

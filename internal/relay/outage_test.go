@@ -292,7 +292,7 @@ func (sim *simulation) permits(now time.Time) (n int) {
 	}
 }
 
-func TestSendsAreSharedByWhatIsFree(t *testing.T) {
+func TestSendSlotsAreSharedByFreeCapacity(t *testing.T) {
 	t.Parallel()
 	const most = 500
 	now := time.Now()

@@ -102,7 +102,7 @@ func (rec *recorder) write(ctx context.Context, batch []outcome) (writeback.Writ
 	return writeback.NewWritten(done, len(batch)), nil
 }
 
-// done takes a written batch out of flight, counts its outcomes and logs them.
+// done removes a written batch from inFlight, and counts and logs its outcomes.
 func (rec *recorder) done(batch []outcome, written writeback.Written, uncertain bool) {
 	events := make([]*Event, len(batch))
 	for i := range batch {

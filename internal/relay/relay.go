@@ -88,7 +88,7 @@ type Config struct {
 	Clock *timing.Clock
 	// Thresholds are the failure counts by which metrics group pending events.
 	Thresholds []int32
-	// MaxPause bounds the pauses of a publisher that is unavailable.
+	// MaxPause bounds the backoff while the publisher is unavailable.
 	MaxPause time.Duration
 	// EndpointSync is how often endpoint state is written and read. The default is 5 s.
 	EndpointSync time.Duration

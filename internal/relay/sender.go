@@ -225,7 +225,7 @@ func release(e *Event, delay time.Duration, why string) outcome {
 	return outcome{event: e, kind: released, delay: delay, why: why}
 }
 
-// endUnsent ends the claim of an event that was not sent, unless the drain has.
+// endUnsent ends the claim of an unsent event, unless the drain already did.
 func (r *Relay) endUnsent(e *Event, o outcome) {
 	if e.settle() {
 		r.record(o)

@@ -59,8 +59,8 @@ const busyKeysSQL = `select k from unnest($1::bigint[]) k where not pg_try_advis
 // count reduces the result to one row.
 var lockKeysSQL = register(`select count(pg_advisory_xact_lock(k)), ` + noHurrySQL + ` from unnest($1::bigint[]) k`)
 
-// A second statement, whose snapshot is newer than the locks: read in the same statement, the snapshot would precede the
-// lock, and two admissions would both see the last slot free. The first row is the clock. Each part walks
+// A separate statement, so that its snapshot is taken after the locks; otherwise two admissions could both see
+// the last slot free. The first row is the clock. Each part scans
 // rate_limit_reservations_key from an end of its range and stops at its limit, whatever the recipient has booked.
 // Admissions and urgent bookings are read separately, so that other bookings cannot hide them.
 var reservationsSQL = register(`

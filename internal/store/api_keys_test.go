@@ -13,7 +13,7 @@ import (
 
 func hashOf(b byte) []byte { return bytes.Repeat([]byte{b}, 32) }
 
-func TestAPIKeyHoldsUntilItIsReplacedAndRevoked(t *testing.T) {
+func TestAPIKeyIsValidUntilReplacedAndRevoked(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
 	keys := NewAPIKeys(db.Schema)

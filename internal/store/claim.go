@@ -67,7 +67,7 @@ type Claimed struct {
 	Paced                                    bool // a rate-limited background redrive requeued it
 	Recovered                                bool // it is unknown whether the last attempt started
 	MayBeDelivered                           bool // an earlier attempt's outcome is unknown
-	Blamed                                   int  // attempts whose failure was the job's own while others were served; 0 before the sixth
+	Blamed                                   int  // job-specific failures while other jobs succeeded; 0 before the sixth attempt
 	NextAttemptAt, FirstAttemptAt            time.Time
 	ExpiresIn                                time.Duration // 0: never
 	TriedFor                                 time.Duration // since the first attempt of this redrive generation began; 0 for that attempt

@@ -15,7 +15,7 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-func TestErrorsThatLeaveACommitOpen(t *testing.T) {
+func TestErrorsThatLeaveCommitOutcomeUnknown(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		err  error

@@ -71,7 +71,7 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-func TestRelaysMeetReceiversAtOnce(t *testing.T) {
+func TestRelaysRegisterReceiversConcurrently(t *testing.T) {
 	t.Parallel()
 	b := newOutboxBundle(t)
 	var keys, turned []EndpointKey
@@ -127,7 +127,7 @@ func TestFailuresAddUpUntilASuccess(t *testing.T) {
 	require.Equal(t, Endpoint{EndpointKey: receiver}, b.report(EndpointReport{Succeeded: true}))
 }
 
-func TestAReceiverIsDisabledAfterNothingButFailures(t *testing.T) {
+func TestReceiverIsDisabledAfterContinuousFailures(t *testing.T) {
 	t.Parallel()
 	b := newOutboxBundle(t)
 	b.meet(receiver)
@@ -172,7 +172,7 @@ func TestAReceiverThatIsGoneIsDisabledAtOnce(t *testing.T) {
 	}
 }
 
-func TestADisabledReceiverStaysSoWhateverIsReported(t *testing.T) {
+func TestDisabledReceiverIgnoresLaterReports(t *testing.T) {
 	t.Parallel()
 	for _, reason := range []string{"gone", "failing"} {
 		b := newOutboxBundle(t)
@@ -196,7 +196,7 @@ func TestADisabledReceiverStaysSoWhateverIsReported(t *testing.T) {
 	}
 }
 
-func TestAReceiverWithAnotherTargetStartsOver(t *testing.T) {
+func TestChangedTargetResetsReceiver(t *testing.T) {
 	t.Parallel()
 	for _, old := range []EndpointReport{{}, {Failures: 7, FailingFor: 2 * time.Hour}, {Failures: 7, Gone: true}} {
 		b := newOutboxBundle(t)
@@ -214,7 +214,7 @@ func TestAReceiverWithAnotherTargetStartsOver(t *testing.T) {
 	}
 }
 
-func TestWhatRelaysReportAtOnceAddsUp(t *testing.T) {
+func TestConcurrentRelayReportsAddUp(t *testing.T) {
 	t.Parallel()
 	b := newOutboxBundle(t)
 	b.meet(receiver)
@@ -236,7 +236,7 @@ func TestWhatRelaysReportAtOnceAddsUp(t *testing.T) {
 }
 
 // No single relay has seen the endpoint fail for long enough.
-func TestAReceiverIsDisabledByWhatRelaysSawTogether(t *testing.T) {
+func TestReceiverIsDisabledByCombinedRelayReports(t *testing.T) {
 	t.Parallel()
 	b := newOutboxBundle(t)
 	b.meet(receiver)
@@ -260,7 +260,7 @@ func (b *outboxBundle) enabled(name string) (since time.Time, found bool) {
 	return since, found
 }
 
-func TestEnablingAReceiverForgetsItsFailuresAtEveryTarget(t *testing.T) {
+func TestEnablingReceiverResetsFailuresOfAllTargets(t *testing.T) {
 	t.Parallel()
 	b := newOutboxBundle(t)
 	_, found := b.enabled("a")

@@ -6,7 +6,7 @@ import (
 	"github.com/google/uuid"
 )
 
-// eventPlans are the statements of the relay, and of operators on all parked events.
+// eventPlans are the relay's statements and the bulk operations on parked events.
 func (p *planTables) eventPlans() map[string]planned {
 	claims := claimsOf(p.token, p.events...)
 	key := []string{"outbox_events_pkey"}

@@ -134,7 +134,7 @@ func scanEvent(row pgx.CollectableRow) (ClaimedEvent, error) {
 	return e, err
 }
 
-// lowAt is the time of a mark, or the beginning.
+// lowAt returns a mark's time, or -infinity.
 func lowAt(m Mark) pgtype.Timestamptz {
 	if !m.At.After(farPast) {
 		return pgtype.Timestamptz{InfinityModifier: pgtype.NegativeInfinity, Valid: true}
@@ -170,7 +170,7 @@ type EventFailed struct {
 	Uncounted               bool // it was not sent this time
 }
 
-// EventReleased is a claim that is given back without a failure. A disabled endpoint parks the event until it is enabled;
+// EventReleased is a claim released without a failure. A disabled endpoint parks the event until it is enabled;
 // if it has been enabled meanwhile, the event is due after Delay like any other.
 type EventReleased struct {
 	ID, Token uuid.UUID
@@ -230,7 +230,7 @@ func (s *Store) RecordEvents(ctx context.Context, pool *pgxpool.Pool, batch *Eve
 	slices.SortFunc(batch.Released, func(a, b EventReleased) int { return bytes.Compare(a.ID[:], b.ID[:]) })
 	done := make([]uuid.UUID, 0, batch.Published.Len()+len(batch.Failed)+len(batch.Released))
 	err := recording(ctx, pool, func(b *pgx.Batch) {
-		if len(batch.Released) > 0 { // first: it locks endpoints, which come before events
+		if len(batch.Released) > 0 { // first, because endpoints are locked before events
 			b.Queue(s.sql(eventReleasedSQL), releasedArgs(batch.Released)...).Query(collectIDs(&done))
 		}
 		if batch.Published.Len() > 0 {

@@ -149,7 +149,7 @@ func claimsOf(token uuid.UUID, ids ...uuid.UUID) (c Claims) {
 	return c
 }
 
-// endings are the statements that end or prolong a claim; each returns the ids that it changed.
+// endings are the statements that end or renew a claim; each returns the ids that it changed.
 func (b *outboxBundle) endings() map[string]func(id, token uuid.UUID) []uuid.UUID {
 	return map[string]func(id, token uuid.UUID) []uuid.UUID{
 		"renewed": func(id, token uuid.UUID) []uuid.UUID {
@@ -237,7 +237,7 @@ func TestAnExpiredClaimCanStillBeRecorded(t *testing.T) {
 	}
 }
 
-func TestClaimsAtOnceShareTheEvents(t *testing.T) {
+func TestConcurrentClaimsShareTheEvents(t *testing.T) {
 	t.Parallel()
 	b := newOutboxBundle(t)
 	ids := b.publish(120, 1)
@@ -325,7 +325,7 @@ func TestEventIDIsTheSameInGoAndSQL(t *testing.T) {
 	}
 }
 
-func TestOnlyWhatIsDueIsClaimed(t *testing.T) {
+func TestOnlyDueEventsAreClaimed(t *testing.T) {
 	t.Parallel()
 	b := newOutboxBundle(t)
 	ids := b.publish(5, 1)
@@ -338,7 +338,7 @@ func TestOnlyWhatIsDueIsClaimed(t *testing.T) {
 	require.Equal(t, ids[4:], idsOf(events))
 }
 
-func TestTheLeaseOfAnEventIsWhenItIsDueAgain(t *testing.T) {
+func TestEventIsDueAgainWhenLeaseExpires(t *testing.T) {
 	t.Parallel()
 	b := newOutboxBundle(t)
 	id, token := b.publish(1, 1)[0], uuid.New()
@@ -353,7 +353,7 @@ func TestTheLeaseOfAnEventIsWhenItIsDueAgain(t *testing.T) {
 	between(t, before, b.row(id).Next, b.now(), 3*time.Hour)
 }
 
-func TestAClaimThatRanOutCountsAsAFailure(t *testing.T) {
+func TestExpiredClaimCountsAsFailure(t *testing.T) {
 	t.Parallel()
 	b := newOutboxBundle(t)
 	id := b.publish(1, 1)[0]
@@ -377,7 +377,7 @@ func TestAClaimThatRanOutCountsAsAFailure(t *testing.T) {
 	require.EqualValues(t, 3, events[0].Failures, "what was handed back did not run out")
 }
 
-func TestAClaimEndsWhereBodiesAddUpToTooMuch(t *testing.T) {
+func TestClaimStopsAtTotalBodySizeLimit(t *testing.T) {
 	t.Parallel()
 	b := newOutboxBundle(t)
 	ids := b.publish(5, 400)

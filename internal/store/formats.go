@@ -44,7 +44,7 @@ func fitEncodings(server, client string) error {
 	}
 }
 
-// open queues the beginning of a transaction.
+// open queues the statements that begin a transaction.
 func open(b *pgx.Batch, conn *pgx.Conn, begin string, first prelude) {
 	is, sql := traitsOf(conn), first.before17
 	if is.since17 {

@@ -13,7 +13,7 @@ import (
 )
 
 // Only the name of its table access method distinguishes an engine such as OrioleDB from PostgreSQL.
-func TestClaimsDoWithoutLocationsWhereAnotherEngineKeepsTheRows(t *testing.T) {
+func TestClaimsOmitRowLocationsOnOtherStorageEngines(t *testing.T) {
 	t.Parallel()
 	url := dbtest.NewDatabase(t)
 	admin, err := pgxpool.New(t.Context(), url)
@@ -46,7 +46,7 @@ func TestHintsCanBeForced(t *testing.T) {
 	for hints, located := range map[Hints]bool{HintsOn: true, HintsOff: false} {
 		s := New(db.Schema, Guards{})
 		s.SetHints(hints)
-		_, err := s.Engine(t.Context(), db.Pool) // which changes nothing
+		_, err := s.Engine(t.Context(), db.Pool) // must not override the setting
 		require.NoError(t, err)
 		require.Equal(t, located, claimOne(t, s, db.Pool).Location.Valid)
 	}

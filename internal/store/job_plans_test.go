@@ -42,7 +42,7 @@ func (p *planTables) claimPlans() map[string]planned {
 	}
 }
 
-// recordPlans end claims.
+// recordPlans are the statements that end claims.
 func (p *planTables) recordPlans() map[string]planned {
 	batch := &Batch{Worker: "w", Events: true}
 	for _, j := range p.jobs {

@@ -11,7 +11,7 @@ import (
 )
 
 // If statement_timeout is too short for a single row, counting still ends and reports that rows may remain.
-func TestCountingEndsWhereNoRowFits(t *testing.T) {
+func TestCountingEndsWhenSingleRowTimesOut(t *testing.T) {
 	t.Parallel()
 	cfg := dbtest.New(t).Pool.Config()
 	cfg.ConnConfig.RuntimeParams["statement_timeout"] = "50ms"

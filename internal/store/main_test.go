@@ -10,8 +10,8 @@ import (
 var notOnCitus = map[string][]string{
 	"transaction settings do not reach the nodes":  {"TestRecordingTimesOutOnLockedRow"},
 	"the ctid fast path is off":                    {"TestHintsCanBeForced"},
-	"the test reads the waits of the wrong server": {"TestEnablingAnEndpointWaitsForWhatIsBeingHeldForIt"},
-	"statements have no generic plans":             {"TestGrantsAreWhatTheStatementsNeedAndNoMore"},
+	"the test reads the waits of the wrong server": {"TestEnablingEndpointWaitsForConcurrentHold"},
+	"statements have no generic plans":             {"TestGrantsAreExactlyWhatStatementsNeed"},
 }
 
 func TestMain(m *testing.M) {

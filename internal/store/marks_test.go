@@ -40,7 +40,7 @@ func (m *marking) due(second int) {
 
 func (m *marking) at(second int) time.Time { return m.start.Add(time.Duration(second) * time.Second) }
 
-// claim takes up to limit jobs from an old mark on and returns their seconds. 0 is the beginning.
+// claim takes up to limit jobs, starting at an old mark (0 for none), and returns their due seconds.
 func (m *marking) claim(from, limit int) (seconds []int) {
 	m.t.Helper()
 	return m.claimFrom(from, time.Hour, limit)
@@ -69,7 +69,7 @@ func (m *marking) seconds(jobs []Claimed) (seconds []int) {
 }
 
 // A claim skips the range that other workers have claimed. A job inserted into that range shows it.
-func TestClaimGoesOnWhereTheLastOneEnded(t *testing.T) {
+func TestClaimResumesWhereLastOneEnded(t *testing.T) {
 	t.Parallel()
 	m := newMarking(t)
 	for second := 10; second <= 15; second++ {
@@ -82,7 +82,7 @@ func TestClaimGoesOnWhereTheLastOneEnded(t *testing.T) {
 }
 
 // A worker's own newer mark takes precedence over the marks that others stored earlier.
-func TestNewerMarkOfAWorkersOwnCounts(t *testing.T) {
+func TestWorkersOwnNewerMarkTakesPrecedence(t *testing.T) {
 	t.Parallel()
 	m := newMarking(t)
 	for second := 10; second <= 13; second++ {
@@ -93,7 +93,7 @@ func TestNewerMarkOfAWorkersOwnCounts(t *testing.T) {
 }
 
 // Marks are ordered by the channel lock, however long a claim waited for a connection.
-func TestOnlyMarksSinceTheLastTurnAreFollowed(t *testing.T) {
+func TestOnlyMarksSinceLastLockAreFollowed(t *testing.T) {
 	t.Parallel()
 	m := newMarking(t)
 	for second := 10; second <= 14; second++ {
@@ -139,7 +139,7 @@ func TestOldMarksAreNotFollowed(t *testing.T) {
 }
 
 // A queue that stays empty writes no marks, and old marks are deleted.
-func TestMarksAreFewAndGo(t *testing.T) {
+func TestMarksAreBoundedAndPruned(t *testing.T) {
 	t.Parallel()
 	m := newMarking(t)
 	count := func() (n int) {

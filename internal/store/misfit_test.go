@@ -13,7 +13,7 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-func TestMisfitsAreNoBrokenConnections(t *testing.T) {
+func TestScanErrorsAreNotConnectionErrors(t *testing.T) {
 	t.Parallel()
 	pool := dbtest.New(t).Pool
 	var number int

@@ -11,7 +11,7 @@ import (
 )
 
 // The view notification_jobs maps stored numbers to names. The test reads one job in each state.
-func TestNumbersHaveTheNamesOfTheSchema(t *testing.T) {
+func TestEnumNamesMatchSchema(t *testing.T) {
 	t.Parallel()
 	const (
 		asked = `

@@ -48,7 +48,7 @@ type NewJob struct {
 // Fault is a validation failure that depends on the database's clock.
 type Fault int16
 
-// The faults; 0 is none.
+// Fault values; 0 is none.
 const (
 	FaultHorizon Fault = 1
 	FaultExpiry  Fault = 2
@@ -370,7 +370,7 @@ func (s *Store) ReadBack(ctx context.Context, q Querier, jobs []NewJob) ([]Exist
 	return existing, err
 }
 
-// Witness writes into a transaction that has only read; see witnessSQL.
+// Witness makes a write in a transaction that has only read; see witnessSQL.
 func (*Store) Witness(ctx context.Context, q Querier) error {
 	_, err := q.Exec(ctx, `select `+witnessSQL)
 	return err

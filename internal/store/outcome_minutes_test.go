@@ -9,7 +9,7 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-// An idle system writes nothing, and its housekeeping goes on.
+// Maintenance keeps running on an idle system, and must not write.
 func TestPruningNoOutcomesTakesNoTransactionID(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)

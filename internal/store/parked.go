@@ -24,7 +24,7 @@ type ParkedEvent struct {
 type ParkedFilter struct {
 	Endpoint, Reason string
 	Since            time.Time // parked at or after
-	OrHeld           bool      // or held for their endpoint, whenever
+	OrHeld           bool      // or held for their endpoint, at any time
 	After            uuid.UUID // exclusive lower bound on the ID
 }
 

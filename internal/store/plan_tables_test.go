@@ -25,7 +25,7 @@ type planTables struct {
 	jobs   []Claimed
 	events []uuid.UUID
 	filled int // by how many rows
-	// Where the claim of jobs and that of events begin.
+	// Start positions of job and event claims.
 	low, lowEvent Mark
 	little        bool // the tables are nearly empty, or their statistics say so
 }

@@ -217,7 +217,7 @@ func checkHeldSnapshot(t *testing.T, dead int) {
 }
 
 // A control: the tests above would miss generic plans if plan_cache_mode had no effect.
-func TestPlansAreMadeWithoutTheParametersToo(t *testing.T) {
+func TestPlansAreAlsoMadeWithoutParameters(t *testing.T) {
 	t.Parallel()
 	p := newPlanTables(t)
 	p.makeUpClaims()

@@ -13,7 +13,7 @@ import (
 )
 
 // A demoted primary still serves reads. Every write must report that it is read-only.
-func TestEveryWriteToAStandbyIsReadOnly(t *testing.T) {
+func TestEveryWriteToStandbyFailsAsReadOnly(t *testing.T) {
 	t.Parallel()
 	server := dbtest.NewServer(t)
 	db := server.New(t)

@@ -16,7 +16,7 @@ import (
 // Sent is a claim whose delivery was accepted.
 type Sent struct {
 	ID, Token    uuid.UUID
-	RedriveCount int32 // as claimed: the event's id follows from it
+	RedriveCount int32 // as claimed; determines the event's id
 	ProviderID   string
 	Warning      string
 	Location     RowLocation // where the claim left its row; not Valid: unknown
@@ -32,7 +32,7 @@ type Ended struct {
 	StartedAgo, Lasted   time.Duration
 }
 
-// Retried is a claim that goes back to wait after an attempt that counts.
+// Retried is a claim that is requeued after a counted attempt.
 type Retried struct {
 	ID, Token          uuid.UUID
 	Delay              time.Duration
@@ -66,7 +66,7 @@ type Batch struct {
 	Unused Claims
 	// Fallbacks lists the fallbacks of those jobs. A sent job that has one must have no Location.
 	Fallbacks []uuid.UUID
-	// Worker is kept with the attempts; Events writes an event with each outcome.
+	// Worker is stored with the attempts; Events writes an event with each outcome.
 	Worker string
 	Events bool
 	// Webhooks also writes the outcomes' deliveries for tenants' endpoints.
@@ -225,7 +225,7 @@ func (s *Store) Record(ctx context.Context, pool *pgxpool.Pool, batch *Batch) ([
 		if len(batch.Fallbacks) > 0 {
 			b.Queue(s.sql(settleFallbacksSQL), uuids(batch.Fallbacks), false)
 		}
-		if len(located) > 0 { // last: it changes how the transaction joins
+		if len(located) > 0 { // last, because it changes the transaction's join settings
 			b.Queue(hashedSQL)
 			b.Queue(s.sql(sentSQL), locatedArgs(located, batch.Events)...).Query(collectArray(&found))
 		}

@@ -30,7 +30,7 @@ func TestAPublishedEventIsDone(t *testing.T) {
 	require.Equal(t, ids[2:], idsOf(events))
 }
 
-func TestAFailedEventCountsItAndWaits(t *testing.T) {
+func TestFailedEventCountsFailureAndWaits(t *testing.T) {
 	t.Parallel()
 	b := newOutboxBundle(t)
 	id := b.publish(1, 1)[0]
@@ -46,7 +46,7 @@ func TestAFailedEventCountsItAndWaits(t *testing.T) {
 	require.Empty(t, events)
 }
 
-func TestAnEventThatWasNotSentIsGivenUpWithoutAFailure(t *testing.T) {
+func TestUnsentEventIsParkedWithoutFailure(t *testing.T) {
 	t.Parallel()
 	b := newOutboxBundle(t)
 	id := b.publish(1, 1)[0]
@@ -59,7 +59,7 @@ func TestAnEventThatWasNotSentIsGivenUpWithoutAFailure(t *testing.T) {
 	require.Equal(t, "exhausted", *row.Reason)
 }
 
-func TestAnEventIsGivenUpWithItsReason(t *testing.T) {
+func TestEventIsParkedWithReason(t *testing.T) {
 	t.Parallel()
 	b := newOutboxBundle(t)
 	for _, reason := range []string{"exhausted", "refused"} {
@@ -86,7 +86,7 @@ func TestAnEventIsGivenUpWithItsReason(t *testing.T) {
 	require.Equal(t, claimed, b.row(id))
 }
 
-func TestAReleasedEventIsAsItWas(t *testing.T) {
+func TestReleasedEventIsUnchanged(t *testing.T) {
 	t.Parallel()
 	b := newOutboxBundle(t)
 	id := b.publish(1, 1)[0]
@@ -186,7 +186,7 @@ func TestAnEventIsNotHeldForAnEndpointThatIsBeingEnabled(t *testing.T) {
 }
 
 // The recording is blocked between locking its endpoint and updating its event when the endpoint is enabled.
-func TestEnablingAnEndpointWaitsForWhatIsBeingHeldForIt(t *testing.T) {
+func TestEnablingEndpointWaitsForConcurrentHold(t *testing.T) {
 	t.Parallel()
 	b := newOutboxBundle(t)
 	b.disable(offKey)
@@ -241,7 +241,7 @@ func TestRecordingTimesOutOnLockedRow(t *testing.T) {
 	require.Equal(t, ids[:1], b.record(EventBatch{Published: claimsOf(token, ids[0])}))
 }
 
-func TestABatchOfEventsIsRecordedWhollyOrNotAtAll(t *testing.T) {
+func TestEventBatchIsRecordedAtomically(t *testing.T) {
 	t.Parallel()
 	b := newOutboxBundle(t)
 	b.disable(offKey)
@@ -269,7 +269,7 @@ func TestABatchOfEventsIsRecordedWhollyOrNotAtAll(t *testing.T) {
 	require.Equal(t, 4, got(b, pgx.RowTo[int], `select count(*) from @outbox_events where claim_token is null`))
 }
 
-func TestAnEmptyBatchOfEventsIsNothing(t *testing.T) {
+func TestEmptyEventBatchIsNoOp(t *testing.T) {
 	t.Parallel()
 	b := newOutboxBundle(t)
 	require.Empty(t, b.record(EventBatch{}))

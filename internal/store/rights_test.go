@@ -17,7 +17,7 @@ import (
 
 // Every statement is explained as a role that has only the grants, which checks its privileges without needing rows.
 // The grants must allow every statement, and each grant must be needed by at least one.
-func TestGrantsAreWhatTheStatementsNeedAndNoMore(t *testing.T) {
+func TestGrantsAreExactlyWhatStatementsNeed(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
 	statements := textsOf(New(db.Schema, Guards{Cancel: []int16{0}, Redrive: []int16{3, 4}}))
@@ -84,7 +84,7 @@ func connectAs(t *testing.T, db *dbtest.DB, role string) *pgx.Conn {
 	t.Helper()
 	cfg := db.Pool.Config().ConnConfig
 	cfg.RuntimeParams["role"] = role
-	cfg.RuntimeParams["plan_cache_mode"] = "force_generic_plan" // a NULL would let the planner leave out all of it
+	cfg.RuntimeParams["plan_cache_mode"] = "force_generic_plan" // a NULL would let the planner skip the whole statement
 	conn, err := pgx.ConnectConfig(t.Context(), cfg)
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = conn.Close(context.WithoutCancel(t.Context())) })

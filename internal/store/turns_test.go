@@ -16,7 +16,7 @@ import (
 )
 
 // Concurrent claims would lock each other's rows, which blocks the recording of outcomes.
-func TestClaimsOfOneChannelTakeTurns(t *testing.T) {
+func TestClaimsOfOneChannelAreSerialized(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
 	s, pool := New(db.Schema, Guards{}), db.Pool
@@ -49,7 +49,7 @@ func TestClaimReportsChannelLockTimeout(t *testing.T) {
 	db := dbtest.New(t)
 	s, pool := New(db.Schema, Guards{}), db.Pool
 	takeTurn(t, s, pool, "EMAIL")
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second) // less than it would wait for otherwise
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second) // shorter than the lock wait
 	defer cancel()
 	_, _, err := s.ClaimInTurn(ctx, pool, claimant(), turnLane("EMAIL"))
 	require.True(t, IsBusy(err), err)
@@ -69,7 +69,7 @@ func TestLockTimeoutCoversAllChannelsTogether(t *testing.T) {
 		held[s.turnKey(channel)] = takeTurn(t, s, pool, channel)
 	}
 	keys := slices.Sorted(maps.Keys(held))
-	const most = 3 * time.Second // of which a claim waits for a third
+	const most = 3 * time.Second // a claim waits a third of this
 	ctx, cancel := context.WithTimeout(t.Context(), most)
 	defer cancel()
 	done := make(chan error, 1)

@@ -89,7 +89,7 @@ var (
 	lookout = prelude{pinSQL + `, ` + noHurrySQL, pinSQL + `, ` + noHurrySQL + endlessSQL}
 )
 
-// lockTimeoutSQL bounds the waits for locks in a transaction, in milliseconds (55P03).
+// lockTimeoutSQL sets the transaction's lock timeout, in milliseconds (55P03).
 const lockTimeoutSQL = `select set_config('lock_timeout', $1, true)`
 
 // lock_timeout applies to each lock separately. hurrySQL limits the total wait (57014). noHurrySQL, in the statement

@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestErrorsThatDifferInNumbersIDsAndAddressesAreOfOneKind(t *testing.T) {
+func TestKindIgnoresNumbersIDsAndAddresses(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]string{
 		"":                          "",

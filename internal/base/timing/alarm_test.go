@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestAlarmRingsAtTheNearestTimes(t *testing.T) {
+func TestAlarmFiresAtEarliestTimes(t *testing.T) {
 	t.Parallel()
 	var a Alarm
 	now := time.Now()

@@ -17,7 +17,7 @@ func TestDatabaseBackoffIsBoundedAndNeverZero(t *testing.T) {
 	}
 }
 
-func TestFullLooksTakeATenthOfTheTimeAtMost(t *testing.T) {
+func TestFullScansTakeAtMostATenthOfTheTime(t *testing.T) {
 	t.Parallel()
 	var f timing.FullLook
 	require.True(t, f.Due(time.Now(), false), "the first claim is one")

@@ -24,7 +24,7 @@ const (
 )
 
 const (
-	// blanks are the characters of the class Zs.
+	// blanks are the characters of Unicode category Zs.
 	blanks = " \u00a0\u1680\u2000\u2001\u2002\u2003\u2004\u2005\u2006\u2007\u2008\u2009\u200a\u202f\u205f\u3000"
 	// unseen lists zero-width characters: soft hyphen, vowel separator, zero-width space and joiners, invisible
 	// operators and byte order mark.

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestRecipientsLoseWhatCameAlong(t *testing.T) {
+func TestCleanRemovesStrayCharacters(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ channel, given, want string }{
 		{email, "ann@example.com", "ann@example.com"},
@@ -56,7 +56,7 @@ func TestRecipientsLoseWhatCameAlong(t *testing.T) {
 	}
 }
 
-func TestRecipientsThatBreakTheChannelsRuleAreRefused(t *testing.T) {
+func TestRecipientsInvalidForChannelAreRejected(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ channel, given, rule string }{
 		{email, "ann lee@example.com", ruleBlank},
@@ -77,7 +77,7 @@ func TestRecipientsThatBreakTheChannelsRuleAreRefused(t *testing.T) {
 	}
 }
 
-func TestANumberIsDialledInSeveralWays(t *testing.T) {
+func TestDialledReturnsVariantsOfNumber(t *testing.T) {
 	t.Parallel()
 	require.Subset(t, Dialled("+4930123456"), []string{"4930123456", "004930123456", "030123456", "30123456", "+49030123456"})
 	for _, other := range []string{"", "+", "+49", "4930123456", "+49(0)30123456", "+493012345678901234", "ann@example.com"} {
@@ -86,7 +86,7 @@ func TestANumberIsDialledInSeveralWays(t *testing.T) {
 }
 
 // Removing the mark would give a different address from the one that the user saw.
-func TestATextThatIsTurnedRoundIsNotTakenForAnAddress(t *testing.T) {
+func TestCleanKeepsRightToLeftOverride(t *testing.T) {
 	t.Parallel()
 	for _, channel := range []string{email, sms, "PUSH"} {
 		clean, _ := Clean(channel, "\u202emoc.elpmaxe@nna")
@@ -94,7 +94,7 @@ func TestATextThatIsTurnedRoundIsNotTakenForAnAddress(t *testing.T) {
 	}
 }
 
-func TestTheUsualRecipientCostsNoMemory(t *testing.T) { // not parallel: the count covers all goroutines
+func TestTypicalRecipientDoesNotAllocate(t *testing.T) { // not parallel: the count covers all goroutines
 	for channel, recipient := range map[string]string{email: "ann.lee@example.com", sms: "+4930123456", "PUSH": "fcm:Ab_1-c"} {
 		require.Zero(t, testing.AllocsPerRun(100, func() { Clean(channel, recipient) }), channel)
 	}

@@ -72,7 +72,7 @@ func (r *recorder) start(ctx context.Context, asks ...int) *sync.WaitGroup {
 	return &wg
 }
 
-func TestCallsThatComeWhileOthersRunGoTogether(t *testing.T) {
+func TestCallsArrivingDuringARunAreGrouped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRecorder()
 		calls := r.start(t.Context(), 1, 2, 3, 4, 5)
@@ -89,7 +89,7 @@ func TestCallsThatComeWhileOthersRunGoTogether(t *testing.T) {
 	})
 }
 
-func TestFewCallsWaitForTheGroupThatIsUnderWay(t *testing.T) {
+func TestSmallGroupWaitsForRunningGroup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRecorder()
 		calls := r.start(t.Context(), 1, 2, 3, 4)
@@ -143,7 +143,7 @@ func TestGroupsAreBounded(t *testing.T) {
 	})
 }
 
-func TestCallsThatCannotGoTogetherGoAlone(t *testing.T) {
+func TestUngroupableCallsRunAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRecorder()
 		r.separate = true
@@ -154,7 +154,7 @@ func TestCallsThatCannotGoTogetherGoAlone(t *testing.T) {
 	})
 }
 
-func TestCallerMayLeaveAtAnyTime(t *testing.T) {
+func TestCallerMayCancelAtAnyTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRecorder()
 		stay := r.start(t.Context(), 1, 2)
@@ -206,7 +206,7 @@ func TestGroupEndsWithItsLastCaller(t *testing.T) {
 }
 
 // Yielding to returning callers is free on idle processors. On busy ones, each yield waits for every runnable goroutine.
-func TestBusyProcessorsHoldUpNoGroup(t *testing.T) {
+func TestBusyProcessorsDoNotDelayGroups(t *testing.T) {
 	const busy, callers, patience = 8, 8, 15 * time.Second
 	r := newRecorder()
 	close(r.gate)

@@ -71,7 +71,7 @@ type Writer[T any] struct {
 	batches [][]T // all but the last are full
 	spare   []T   // an empty batch to reuse
 	retries []T   // due for retry, one at a time
-	pending int   // queued, waiting for their retry and being written
+	pending int   // queued, awaiting retry or being written
 	empty   chan struct{}
 	signal  chan struct{}
 }

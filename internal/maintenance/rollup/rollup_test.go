@@ -69,7 +69,7 @@ func sent(count, late, most int64) store.Tally {
 	return store.Tally{Channel: "EMAIL", Status: store.StatusSent, Count: count, Late: late * 1e6, MostLate: most * 1e6}
 }
 
-func TestWhatCouldNotBeWrittenComesWithTheNext(t *testing.T) {
+func TestFailedWriteIsIncludedInNextWrite(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, func(db *dbtest.DB) *pgxpool.Pool { return db.Pool })
 	lock, err := f.db.Pool.Begin(t.Context())
@@ -116,7 +116,7 @@ func TestLostResponseCountsTwice(t *testing.T) {
 	require.Equal(t, 4, count)
 }
 
-func TestTheEndDoesNotWaitForADatabaseThatIsSilent(t *testing.T) {
+func TestShutdownDoesNotWaitForUnresponsiveDatabase(t *testing.T) {
 	t.Parallel()
 	f, proxy := newFixtureBehindAProxy(t)
 	f.tallies = []store.Tally{sent(1, 1, 1)}
@@ -129,7 +129,7 @@ func TestTheEndDoesNotWaitForADatabaseThatIsSilent(t *testing.T) {
 	require.NotEmpty(t, f.kept)
 }
 
-func TestNothingIsWrittenWhereNothingHappened(t *testing.T) {
+func TestNothingIsWrittenWhenIdle(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, func(db *dbtest.DB) *pgxpool.Pool { return db.Pool })
 	require.NoError(t, f.write(t.Context()))

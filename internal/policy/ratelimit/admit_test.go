@@ -183,7 +183,7 @@ func TestRateLimitReadsFewRowsAndEveryAdmission(t *testing.T) {
 	require.False(t, admitted)
 }
 
-// The store reads exactly what the simulation of the other tests reads.
+// The store must return the same rows as the simulation that other tests use.
 func TestRateLimitSimulationReadsLikeTheStore(t *testing.T) {
 	t.Parallel()
 	a := newAdmission(t, Limit{Max: 2, Window: time.Minute}, Limit{Max: 3, Window: 2 * time.Minute, Channel: "SMS"})

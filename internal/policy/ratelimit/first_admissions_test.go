@@ -73,7 +73,7 @@ func TestFirstAdmissionsNeedAnEmptyLongestWindow(t *testing.T) {
 
 // Each job would be admitted on its own. A trigger blocks inserts until all five sessions wait: for the recipient's lock or,
 // if that lock were missing, in their inserts.
-func TestOneOfManyFirstAdmissionsAtOnceSucceeds(t *testing.T) {
+func TestOneOfManyConcurrentFirstAdmissionsSucceeds(t *testing.T) {
 	t.Parallel()
 	a := newAdmission(t, Limit{Max: 3, Window: time.Hour})
 	holder, err := a.db.Pool.Begin(t.Context())

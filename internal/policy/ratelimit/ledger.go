@@ -103,7 +103,7 @@ func (g *ledger) windowsWith(own *store.Reservation) (n int) {
 	return n
 }
 
-// linesOf lists the lines that count channel.
+// linesOf returns the lines that apply to channel.
 func (g *ledger) linesOf(channel string) []*line {
 	var lines []*line
 	for i := range g.lines {

@@ -161,7 +161,7 @@ func enter(reserved []store.Reservation, ledgers map[uuid.UUID]*ledger, own map[
 	for i := range reserved {
 		r := &reserved[i]
 		if _, twice := seen[r.JobID]; twice {
-			continue // several readings found it
+			continue // returned by more than one range
 		}
 		seen[r.JobID] = struct{}{}
 		if g := ledgers[r.Key]; g != nil {
@@ -189,7 +189,7 @@ func (l *Limits) Readings(key uuid.UUID) []store.Reading {
 	return readings
 }
 
-// near is how many of the next bookings are read.
+// near is how many upcoming bookings are read.
 func (r rule) near() int { return r.max + nearRead }
 
 // First returns the parameters of the fast path. If a recipient has no reservation within window, the longest of all

@@ -25,7 +25,7 @@ func TestRateLimitAppliesByChannel(t *testing.T) {
 	require.True(t, all.Applies("EMAIL"))
 }
 
-func TestRateLimitKeyTellsTenantsAndRecipientsApart(t *testing.T) {
+func TestRateLimitKeyDistinguishesTenantsAndRecipients(t *testing.T) {
 	t.Parallel()
 	l := New([]Limit{{Max: 1, Window: time.Second}})
 	keys := make(map[uuid.UUID]string)
@@ -310,7 +310,7 @@ func TestRateLimitKeepsOtherRecipientsApart(t *testing.T) {
 }
 
 // The range after the last booking that was read must not be treated as free.
-func TestRateLimitBooksBehindWhatItDoesNotRead(t *testing.T) {
+func TestRateLimitBooksAfterUnreadBookings(t *testing.T) {
 	t.Parallel()
 	l := New([]Limit{{Max: 1, Window: time.Second}})
 	now := timeAt(0)
@@ -331,7 +331,7 @@ func TestRateLimitBooksBehindWhatItDoesNotRead(t *testing.T) {
 	require.Equal(t, "back until 2100000, books 2100000", inWords(decisions[1]))
 }
 
-// smallRules are rules with windows of some microseconds, so that a reference can try every slot.
+// smallRules have microsecond windows, so that a reference implementation can try every slot.
 func smallRules(t *rapid.T) []rule {
 	return rapid.SliceOfN(rapid.Custom(func(t *rapid.T) rule {
 		return rule{
@@ -431,7 +431,7 @@ func TestRateLimitFindsTheEarliestSlot(t *testing.T) {
 	})
 }
 
-func TestRateLimitBookingsBreakNoWindow(t *testing.T) {
+func TestRateLimitBookingsExceedNoLimit(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		l := &Limits{smallRules(t)}
@@ -453,7 +453,7 @@ func TestRateLimitBookingsBreakNoWindow(t *testing.T) {
 					t.Fatalf("%+v: max+1 in %d: %+v", r, least, table)
 				}
 			}
-			// Go on with some bookings cancelled.
+			// Continue with some bookings cancelled.
 			table = slices.DeleteFunc(table, func(r store.Reservation) bool { return r.Booked && rapid.IntRange(0, 4).Draw(t, "cancel") == 0 })
 			now = now.Add(time.Duration(rapid.IntRange(0, 30).Draw(t, "pass")) * time.Microsecond)
 			for i := range table {
@@ -465,7 +465,7 @@ func TestRateLimitBookingsBreakNoWindow(t *testing.T) {
 
 // For any request and state, an admission never exceeds a limit, a booking is never in the past, and a job that cannot
 // start takes no slot.
-func TestRateLimitAdmitsOnlyWhatMayGo(t *testing.T) {
+func TestRateLimitAdmitsOnlyWithinLimits(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		rules, table := smallRules(t), smallTable(t)

@@ -123,7 +123,7 @@ func (s *simulation) ask(jobs []*simJob) {
 	}
 }
 
-// start begins a delivery, or asks again if that is too late.
+// start begins a delivery, or requests a new admission if it is too late.
 func (s *simulation) start(j *simJob) {
 	if !j.slot.IsZero() && time.UnixMicro(s.now).Sub(j.slot) > Slack {
 		j.late = true
@@ -224,7 +224,7 @@ func (s *simulation) shortest(r rule) time.Duration {
 
 // Provider calls stay within every limit despite late claims and starts, retries, released claims and slow admissions,
 // with several windows, channels, recipients and priorities.
-func TestRateLimitStartsKeepEveryWindow(t *testing.T) {
+func TestRateLimitStartsRespectEveryWindow(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		var configured []Limit
@@ -386,7 +386,7 @@ func TestRateLimitClaimsStayBoundedAfterALongOutage(t *testing.T) {
 	require.LessOrEqual(t, total, 4*len(s.jobs))
 }
 
-func TestRateLimitLowersLive(t *testing.T) {
+func TestRateLimitCanBeLoweredAtRuntime(t *testing.T) {
 	t.Parallel()
 	s := newSimulation(New([]Limit{{Max: 5, Window: 10 * time.Second}}))
 	s.add(300, uuid.Max, "A")

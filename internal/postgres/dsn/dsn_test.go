@@ -14,7 +14,7 @@ import (
 )
 
 // Parameters that psql accepts but the server does not know must not prevent a query.
-func TestParametersOfPsqlLeadToAConnection(t *testing.T) {
+func TestPsqlParametersConnect(t *testing.T) {
 	t.Parallel()
 	url := dbtest.NewDatabase(t)
 	for _, parameter := range []string{
@@ -60,7 +60,7 @@ func ask(t *testing.T, cfg *pgxpool.Config, sql string) (result string) {
 }
 
 // Each is a common copy-and-paste mistake with only one possible meaning.
-func TestWhatSurroundsAPastedStringIsTakenOff(t *testing.T) {
+func TestPastedStringIsTrimmed(t *testing.T) {
 	t.Parallel()
 	const url = "postgres://u:canary@h:5433/shop?application_name=a"
 	for _, text := range []string{
@@ -83,7 +83,7 @@ func TestWhatSurroundsAPastedStringIsTakenOff(t *testing.T) {
 	require.Equal(t, "canary ", cfg.ConnConfig.Password)
 }
 
-func TestWhatCannotBeKeptIsRefusedByItsName(t *testing.T) {
+func TestUnsupportedParameterIsRejectedByName(t *testing.T) {
 	t.Parallel()
 	for query, words := range map[string]string{
 		"gssencmode=require":               "parameter gssencmode must be disable or prefer",
@@ -154,7 +154,7 @@ func TestInvalidConnectionStringIsExplained(t *testing.T) {
 	}
 }
 
-func TestParametersOfTheClientAreKept(t *testing.T) {
+func TestClientParametersAreApplied(t *testing.T) {
 	t.Parallel()
 	cfg, err := dsn.Parse("postgres://h/x?sslmode=prefer&ssl_min_protocol_version=TLSv1.3&fallback_application_name=b")
 	require.NoError(t, err)

@@ -155,7 +155,7 @@ func TestListenerWakesForItsOwnSchemaAndKindsOnly(t *testing.T) {
 }
 
 // A schema name can fill an identifier, or be a prefix of another.
-func TestPayloadsOfSchemasAreApart(t *testing.T) {
+func TestPayloadsDifferBetweenSchemas(t *testing.T) {
 	t.Parallel()
 	long := store.New(strings.Repeat("s", 63), store.Guards{})
 	kind, ours := long.NotifiedKind(strings.Repeat("s", 63) + " jobs")
@@ -267,7 +267,7 @@ func (c muteConn) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
-func TestConnectionThatDiedWithoutASignIsNoticed(t *testing.T) {
+func TestSilentlyDroppedConnectionIsDetected(t *testing.T) {
 	t.Parallel()
 	e := newFixture(t)
 	e.cfg.Times.Check, e.cfg.Times.Patience, e.cfg.Times.Retest = 20*time.Millisecond, time.Second, time.Millisecond

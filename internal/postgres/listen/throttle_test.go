@@ -30,7 +30,7 @@ func await[T any](t *testing.T, c <-chan T, what string) T {
 }
 
 // A run may miss work that arrives while it is running, so any number of triggers cause exactly one more run.
-func TestThrottleRunsOnceMoreForWhatCameMeanwhile(t *testing.T) {
+func TestThrottleRunsOnceMoreForCallsMadeMeanwhile(t *testing.T) {
 	t.Parallel()
 	began, goOn := make(chan bool), make(chan bool)
 	p := listen.NewThrottle(func() { began <- true; <-goOn })
@@ -64,7 +64,7 @@ func TestThrottleRunsOncePerInterval(t *testing.T) {
 	})
 }
 
-func TestFailedNotifyIsLoggedForDebuggingOnly(t *testing.T) {
+func TestFailedNotifyIsLoggedAtDebugLevel(t *testing.T) {
 	t.Parallel()
 	var log bytes.Buffer
 	logger := slog.New(slog.NewJSONHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug}))

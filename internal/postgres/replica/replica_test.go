@@ -16,7 +16,7 @@ import (
 
 func TestMain(m *testing.M) { dbtest.Main(m) }
 
-func TestBoundIsTheLatestMomentThatWasReplayed(t *testing.T) {
+func TestBoundIsLatestReplayedTime(t *testing.T) {
 	t.Parallel()
 	var b bound
 	begun := time.Now()

@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestCommandNamesWhatTheShellMayNotHave(t *testing.T) {
+func TestCommandIncludesRequiredEnvironment(t *testing.T) {
 	t.Parallel()
 	for want, e := range map[string]Error{
 		"up":                       {Problem: Outdated, Schema: Default},

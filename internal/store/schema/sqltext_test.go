@@ -65,7 +65,7 @@ var joined = map[string]struct {
 var runsNowhere = map[string]bool{"examples": true, "internal/test/browser": true, "internal/test/bench": true, "internal/test/faults": true, "internal/test/dbtest": true, "testdata": true}
 
 // SQL is built only from constants and from names that Quote has quoted. No other statement may be concatenated or formatted.
-func TestSQLIsPutTogetherInFewPlaces(t *testing.T) {
+func TestDynamicSQLIsBuiltInFewPlaces(t *testing.T) {
 	t.Parallel()
 	found := map[string][]string{}
 	root := os.DirFS("../../..")
