@@ -1,4 +1,4 @@
 package demo
 
-// Roll replaces the dice of the failure rate.
+// Roll replaces the random source for failures.
 func (p *Provider) Roll(dice func() float64) { p.random = dice }

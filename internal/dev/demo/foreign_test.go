@@ -10,7 +10,7 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-func TestUnfinishedWorkOfNoDemoIsForeign(t *testing.T) {
+func TestForeignDetectsUnfinishedNonDemoWork(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
 	foreign := func(schema string) bool {

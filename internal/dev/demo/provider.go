@@ -55,7 +55,7 @@ type ProviderConfig struct {
 // ProviderStats holds totals since the table was created.
 type ProviderStats struct {
 	Deliveries int64 // keys
-	Repeats    int64 // accepted attempts beyond the first of a key
+	Repeats    int64 // duplicate accepted attempts
 }
 
 // NewProvider returns a Provider without querying the database.
@@ -114,7 +114,7 @@ func (p *Provider) setup(ctx context.Context) error {
 	})
 }
 
-// Stats counts what was delivered.
+// Stats counts the deliveries.
 func (p *Provider) Stats(ctx context.Context) (stats ProviderStats, err error) {
 	if err := p.pool.QueryRow(ctx, p.sql.stats).Scan(&stats.Deliveries, &stats.Repeats); err != nil {
 		return stats, fmt.Errorf("count the mock provider's deliveries: %s", store.Describe(err))

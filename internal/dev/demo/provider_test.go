@@ -57,7 +57,7 @@ func TestKeyIsDeliveredOnceByAllWorkersTogether(t *testing.T) {
 	require.Equal(t, demo.ProviderStats{Deliveries: 2, Repeats: 20}, stats)
 }
 
-func TestInvalidRecipientIsRefusedForGood(t *testing.T) {
+func TestInvalidRecipientFailsPermanently(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
 	p := newProvider(t, db, 0)
@@ -122,7 +122,7 @@ func TestMockWithoutDatabase(t *testing.T) {
 
 // A role with privileges only on notifyq's tables cannot create the mock's table. An operator must fix that, so it must not
 // use up attempts. The role is sufficient once another role has created the table.
-func TestRoleThatMayNotCreateTheMocksTable(t *testing.T) {
+func TestMockWithRoleThatCannotCreateItsTable(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
 	role := "r_" + db.Schema

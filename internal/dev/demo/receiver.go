@@ -58,7 +58,7 @@ type ReceiverConfig struct {
 // ReceiverStats holds totals since the table was created.
 type ReceiverStats struct {
 	Events       int64 // ids
-	Redeliveries int64 // requests beyond the first of an id
+	Redeliveries int64 // duplicate requests
 }
 
 // NewReceiver returns a Receiver without querying the database. Call Setup before the first request.
@@ -120,7 +120,7 @@ func (r *Receiver) Setup(ctx context.Context) error {
 	return nil
 }
 
-// Stats counts what was received.
+// Stats counts the received events.
 func (r *Receiver) Stats(ctx context.Context) (stats ReceiverStats, err error) {
 	if err := r.pool.QueryRow(ctx, r.sql.stats).Scan(&stats.Events, &stats.Redeliveries); err != nil {
 		return stats, fmt.Errorf("count the demo receiver's events: %s", store.Describe(err))
@@ -173,7 +173,7 @@ func (r *Receiver) accept(w http.ResponseWriter, req *http.Request) (uuid.UUID, 
 	return eventID(req.Header)
 }
 
-// verify does what notifyq.VerifyWebhook does; this package is below it.
+// verify duplicates the check in notifyq.VerifyWebhook.
 func (r *Receiver) verify(header http.Header, body []byte) error {
 	if r.keys == nil {
 		return nil
@@ -224,7 +224,7 @@ func writeProblem(w http.ResponseWriter, _ *http.Request, status int, detail str
 }
 
 func writeJSON(w http.ResponseWriter, contentType string, status int, body map[string]any) {
-	text, _ := json.Marshal(body) // strings, numbers and booleans
+	text, _ := json.Marshal(body) // cannot fail for scalars
 	w.Header().Set("Content-Type", contentType)
 	w.WriteHeader(status)
 	_, _ = w.Write(append(text, '\n'))

@@ -37,7 +37,7 @@ func newReceiver(t *testing.T, db *dbtest.DB, secrets ...string) *demo.Receiver 
 	return r
 }
 
-// post is a request that is right but for what change does to it.
+// post builds a valid request and applies change to it.
 func post(id, body string, change ...func(*http.Request)) *http.Request {
 	req := httptest.NewRequest(http.MethodPost, "/webhooks/mock", strings.NewReader(body))
 	req.Header.Set("Content-Type", "application/json")
@@ -94,7 +94,7 @@ func TestRepeatedEventsAreCountedAndAcknowledged(t *testing.T) {
 	require.Equal(t, demo.ReceiverStats{Events: 2, Redeliveries: 3}, stats)
 }
 
-func TestOneOfManyAtOnceIsTheFirst(t *testing.T) {
+func TestOnlyOneConcurrentDuplicateCountsAsFirst(t *testing.T) {
 	t.Parallel()
 	r := newReceiver(t, dbtest.New(t))
 	id := uuid.NewString()
@@ -215,7 +215,7 @@ func TestDatabaseUnavailable(t *testing.T) {
 	require.NotContains(t, logs.String(), "canary")
 }
 
-func TestSetupByManyAtOnce(t *testing.T) {
+func TestConcurrentSetup(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
 	r, err := demo.NewReceiver(db.Pool, demo.ReceiverConfig{Schema: db.Schema})

@@ -33,7 +33,7 @@ func localBinaries(ctx context.Context) []string {
 		add(filepath.Dir(path))
 	}
 	for _, glob := range binaryGlobs() {
-		folders, _ := filepath.Glob(glob) // the only error is of a malformed pattern
+		folders, _ := filepath.Glob(glob) // fails only on a malformed pattern
 		slices.SortFunc(folders, func(a, b string) int { return majorVersion(b) - majorVersion(a) })
 		for _, folder := range folders {
 			add(folder)

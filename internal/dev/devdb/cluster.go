@@ -114,9 +114,9 @@ func initdbArgs() []string {
 	return []string{"-U", superuser, "-A", "scram-sha-256", "-E", "UTF8", "--locale=C", "-N"}
 }
 
-// run waits for a program that makes the data folder.
+// run runs a program that creates the data folder.
 func (c *cluster) run(ctx context.Context, cmd *exec.Cmd) error {
-	// Its children would go on writing to a folder that is being removed.
+	// Otherwise its children keep writing to the folder during removal.
 	cmd.Cancel = func() error { return killGroup(cmd) }
 	p, err := startProcess(cmd, c.logPath())
 	if err != nil {
@@ -195,8 +195,7 @@ func (c *cluster) awaitReady(ctx context.Context, p *process) error {
 	}
 }
 
-// ready reads postmaster.pid, whose first line is the process and whose eighth is its state. The file of an earlier,
-// killed process may still be there.
+// ready reads postmaster.pid: line 1 is the PID and line 8 the status. The file may be left over from a killed process.
 func (c *cluster) ready(pid int) bool {
 	text, err := os.ReadFile(filepath.Join(c.data(), "postmaster.pid"))
 	if err != nil {

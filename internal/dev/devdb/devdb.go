@@ -24,7 +24,7 @@ var ErrNotOurs = errors.New("devdb: only a server started from local binaries ca
 type Config struct {
 	// URL optionally names an existing server, which is used unchanged.
 	URL string
-	// Fast gives up surviving a crash of the machine for speed: fsync, synchronous_commit and full_page_writes are
+	// Fast trades crash safety for speed: fsync, synchronous_commit and full_page_writes are
 	// off. An immediate stop may then lose the last commits, too, unless Settings turns synchronous_commit on again.
 	// The result of initdb is cached in the user's cache directory, under notifyq/initdb. For tests only.
 	Fast bool
@@ -46,7 +46,7 @@ type Config struct {
 
 // Fallback is an alternative source of a database. Set either Start or Binaries.
 type Fallback struct {
-	// Name is for the error that lists what was tried.
+	// Name identifies the fallback in errors.
 	Name string
 	// Start returns a superuser connection URL and a function that stops the server.
 	Start func(context.Context) (url string, stop func() error, err error)
@@ -184,7 +184,7 @@ func (s *Server) Restart(ctx context.Context) error {
 	return s.Start(ctx)
 }
 
-// attempts remembers what was tried and why it failed.
+// attempts collects the error of each failed attempt.
 type attempts []error
 
 func (a *attempts) add(what string, err error) { *a = append(*a, fmt.Errorf("%s: %w", what, err)) }

@@ -31,7 +31,7 @@ func TestStopLeavesNoProcessAndNoFolder(t *testing.T) {
 	if !processRuns(pid) {
 		t.Fatalf("no process %d while the server should run", pid)
 	}
-	// A connection that is open must not keep it from ending.
+	// An open connection must not block shutdown.
 	connect(t, s.URL())
 	for range 2 {
 		if err := s.Stop(); err != nil {
@@ -59,7 +59,7 @@ func TestServerIsAsConfigured(t *testing.T) {
 		"unix_socket_directories": "",
 		"fsync":                   "off",
 		"full_page_writes":        "off",
-		"synchronous_commit":      "on", // Settings are stronger than Fast
+		"synchronous_commit":      "on", // Settings override Fast
 		"max_connections":         "37",
 		"password_encryption":     "scram-sha-256",
 	} {
@@ -75,7 +75,7 @@ func TestServerIsAsConfigured(t *testing.T) {
 	}
 }
 
-func TestNoOneConnectsWithoutThePassword(t *testing.T) {
+func TestServerRequiresPassword(t *testing.T) {
 	t.Parallel()
 	cfg, err := pgx.ParseConfig(start(t, Config{}).URL())
 	if err != nil {
@@ -149,7 +149,7 @@ func TestPortTakenByAnotherProcessIsDetected(t *testing.T) {
 	}
 }
 
-func TestURLIsUsedAsItIs(t *testing.T) {
+func TestConfiguredURLIsUsedUnchanged(t *testing.T) {
 	t.Parallel()
 	dir := publicDir(t)
 	s := start(t, Config{URL: "postgres://elsewhere/db", Dir: dir})
@@ -214,11 +214,11 @@ func TestFallbackIsUsedAndStoppedOnce(t *testing.T) {
 	if stopped != 1 {
 		t.Errorf("stopped %d times", stopped)
 	}
-	s.stopErr = nil // expected; the cleanup looks at it
+	s.stopErr = nil // expected; the cleanup checks it
 }
 
-// A server from binaries that were not here before is a cluster like any other: it stops, starts and leaves nothing.
-func TestFallbackOfBinariesIsAClusterOfOurs(t *testing.T) {
+// The cluster must stop, restart and clean up like one from local binaries.
+func TestFallbackBinariesStartAPrivateCluster(t *testing.T) {
 	t.Parallel()
 	local := localBinaries(t.Context())
 	if len(local) == 0 {
@@ -297,7 +297,7 @@ func start(t *testing.T, cfg Config) *Server {
 	return s
 }
 
-// publicDir is a temporary folder that the server's user can enter. That of t.TempDir belongs to root alone.
+// publicDir is a temporary folder that the server's user can enter, unlike t.TempDir under root.
 func publicDir(t *testing.T) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "devdbtest-")
@@ -377,7 +377,7 @@ func anyProcessIn(dir string) bool {
 	return false
 }
 
-// processRuns looks at the state: the dead may linger as zombies, which can still be signalled.
+// processRuns checks the process state, because a zombie can still be signalled.
 func processRuns(pid int) bool {
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {

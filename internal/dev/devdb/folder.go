@@ -49,7 +49,7 @@ func (f *folder) write(name, text string) error {
 	return f.account.own(path)
 }
 
-// remove tries more than once: a server's processes that were killed may still be writing.
+// remove retries, because killed server processes may still be writing.
 func (f *folder) remove() error {
 	var err error
 	for range 10 {

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestKilledOwnerTakesItsServerAlong(t *testing.T) {
+func TestServerExitsWhenOwnerIsKilled(t *testing.T) {
 	t.Parallel()
 	dir := publicDir(t)
 	owner := startOwner(t, dir)
@@ -28,7 +28,7 @@ func TestKilledOwnerTakesItsServerAlong(t *testing.T) {
 	connect(t, s.URL())
 }
 
-// A test may kill the server behind our back, as the kernel does when memory runs out.
+// The server may be killed externally, for example by the OOM killer.
 func TestServerThatWasKilledStartsAgain(t *testing.T) {
 	t.Parallel()
 	dir := publicDir(t)
@@ -46,7 +46,7 @@ func TestServerThatWasKilledStartsAgain(t *testing.T) {
 	}
 }
 
-// A terminal's Ctrl-C goes to the process group: those who use the server get to drain before it ends.
+// Ctrl-C signals the whole process group, and clients must drain before the server stops.
 func TestServerHasAProcessGroupOfItsOwn(t *testing.T) {
 	t.Parallel()
 	dir := publicDir(t)

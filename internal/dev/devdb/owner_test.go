@@ -10,8 +10,7 @@ import (
 	"time"
 )
 
-// ownerDir, in the environment, makes the test binary a process that starts a server in that folder and waits for its
-// own end.
+// ownerDir is an environment variable that makes the test binary start a server in that folder and block.
 const ownerDir = "NOTIFYQ_DEVDB_OWNER_DIR"
 
 func beOwner(dir string) {
@@ -20,11 +19,11 @@ func beOwner(dir string) {
 		os.Exit(1)
 	}
 	fmt.Println("ready")
-	_, _ = io.Copy(io.Discard, os.Stdin) // ends if the test does
+	_, _ = io.Copy(io.Discard, os.Stdin) // until the test exits
 	os.Exit(0)
 }
 
-// startOwner runs such a process until its server is ready.
+// startOwner starts that process and waits for its server.
 func startOwner(t *testing.T, dir string) *exec.Cmd {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), os.Args[0])

@@ -23,7 +23,7 @@ const stopTimeout = 10 * time.Second
 type process struct {
 	cmd  *exec.Cmd
 	done chan struct{}
-	err  error // of the program, once done is closed
+	err  error // exit error, set once done is closed
 }
 
 // startProcess runs cmd with its output appended to a file. Linux sends the parent-death signal when the starting thread

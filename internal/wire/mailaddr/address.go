@@ -10,7 +10,7 @@ import (
 	"golang.org/x/net/idna"
 )
 
-// Limits of RFC 5321, section 4.5.3.1: a path of 256 with its angle brackets.
+// Limits from RFC 5321, section 4.5.3.1: a path is 256 bytes including angle brackets.
 const (
 	maxAddressBytes = 254
 	maxLocalBytes   = 64

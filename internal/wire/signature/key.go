@@ -22,7 +22,7 @@ const maxSecrets = 10
 // Key is a decoded secret. It is redacted when formatted.
 type Key struct{ raw []byte }
 
-// Format prints no byte of the key, whatever the verb.
+// Format redacts the key for every verb.
 func (k Key) Format(f fmt.State, _ rune) { _, _ = f.Write([]byte("[key]")) }
 
 // ParseSecrets decodes secrets, keeping their order. Its errors state the violated rule and never contain the value.

@@ -56,7 +56,7 @@ func TestSignatureLists(t *testing.T) {
 		vectorBad, "v1,", "v1", "v1,=", ",", "v2" + vectorSignature[2:], "V1" + vectorSignature[2:], vectorSignature[3:],
 		strings.ReplaceAll(vectorSignature, ",", ", "), vectorSignature[:len(vectorSignature)-1], vectorSignature + "=",
 		"x" + vectorSignature, vectorSignature[:20], strings.ReplaceAll(vectorSignature, "/", "_"),
-		strings.TrimSuffix(vectorSignature, "OE=") + "OF=", // other bits behind the last byte
+		strings.TrimSuffix(vectorSignature, "OE=") + "OF=", // non-zero padding bits
 	} {
 		m := vector()
 		m.Signatures = list

@@ -14,8 +14,8 @@ import (
 //   - strings escape only what must be: the quote, the backslash, and control characters in their shortest way;
 //   - numbers stay as they were written, so that 1.0 differs from 1 and 1e2 from 100.
 //
-// The canonical form is itself accepted by Check, within the same limit of depth. Sorting copies a member once for
-// every object around it, so that the time is linear for any given depth, but for the sorting of names.
+// Check accepts the canonical form with the same depth limit. Sorting copies a member once per enclosing object, so
+// for a fixed depth the time is linear, apart from sorting the names.
 func AppendCanonical(dst, b []byte) []byte {
 	c := canonizer{in: b, out: dst}
 	c.value()

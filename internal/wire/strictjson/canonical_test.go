@@ -63,7 +63,7 @@ func TestCanonicalDistinguishesRequests(t *testing.T) {
 	}
 }
 
-// Objects beyond the members that are kept on the stack, at several levels at once.
+// Nested objects with more members than fit on the stack.
 func TestCanonicalOfWideObjects(t *testing.T) {
 	t.Parallel()
 	wide := func(inner string) string {

@@ -14,7 +14,7 @@ import (
 
 // Limits bound what Check accepts.
 type Limits struct {
-	// MaxBytes is the length of the input, white space around the value included. Zero means no limit.
+	// MaxBytes limits the input length, including surrounding white space. Zero means no limit.
 	MaxBytes int
 	// MaxDepth is how deep values may be nested. The root is depth 1, whether scalar, array or object, and each array
 	// or object inside another adds one: 1, [] and [1] have depth 1, [[]] has depth 2. Zero means DefaultMaxDepth.
@@ -219,7 +219,7 @@ func (c *checker) tooDeep() error {
 	return c.fail("must be nested at most "+strconv.Itoa(c.maxDepth)+" deep", c.pos)
 }
 
-// next reads what follows an element: a comma, after which there is more, or end.
+// next reads the comma or the end byte that follows an element.
 func (c *checker) next(end byte) (more bool, err error) {
 	c.space()
 	switch c.peek() {
@@ -352,7 +352,7 @@ func (c *checker) text() (escaped bool, err error) {
 	return false, c.fail(RuleSyntax, c.pos)
 }
 
-// escape reads one escape, or the two that make up a character outside the basic plane.
+// escape reads one escape, or a surrogate pair.
 func (c *checker) escape() error {
 	start := c.pos
 	c.pos++

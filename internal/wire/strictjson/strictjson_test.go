@@ -222,7 +222,7 @@ func TestZeroLimitsAreTheDocumentedOnes(t *testing.T) {
 	}
 }
 
-func TestErrorHoldsNothingOfTheInput(t *testing.T) {
+func TestErrorDoesNotQuoteTheInput(t *testing.T) {
 	t.Parallel()
 	const canary = "canary"
 	for _, input := range []string{

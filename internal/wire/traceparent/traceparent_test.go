@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestOnlyItsFormIsValid(t *testing.T) {
+func TestValidAcceptsOnlyWellFormedValues(t *testing.T) {
 	t.Parallel()
 	const trace = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 	for text, want := range map[string]bool{
@@ -19,7 +19,7 @@ func TestOnlyItsFormIsValid(t *testing.T) {
 	}
 }
 
-// FuzzValid compares the form with the fields it is made of.
+// FuzzValid compares Valid with a field-by-field check.
 func FuzzValid(f *testing.F) {
 	for _, text := range []string{
 		"00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01", "00-0AF7651916CD43DD8448EB211C80319C-b7ad6b7169203331-01",
