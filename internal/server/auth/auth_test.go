@@ -29,7 +29,7 @@ func TestKeysAreParsed(t *testing.T) {
 	}
 }
 
-func TestKeysThatAreNoneAreRefusedWithoutBeingShown(t *testing.T) {
+func TestMalformedKeysAreRejectedWithoutBeingEchoed(t *testing.T) {
 	t.Parallel()
 	const good = "good-key-0123456:acme:read"
 	for _, bad := range []string{

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// Challenge is the WWW-Authenticate of a 401.
+// Challenge is the WWW-Authenticate header of a 401.
 const Challenge = `Bearer realm="notifyq"`
 
 // Presented returns the request's bearer token, or "" unless there is exactly one. Only the Authorization header is

@@ -16,7 +16,7 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// Scope is a kind of call.
+// Scope is a permission of a key.
 type Scope string
 
 // The scopes.

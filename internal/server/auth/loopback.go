@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// Why RequireLoopback refuses a request.
+// Errors returned by RequireLoopback.
 var (
 	ErrCrossOrigin = errors.New("cross-origin browser request")
 	ErrUnknownHost = errors.New("the Host header does not name this machine")

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A page's owner can make any name with a dot lead to the loopback, and no label alone.
+// DNS rebinding can point any dotted name at the loopback, but not a single label.
 func TestWithoutKeysOnlyUnregistrableHostsAreAccepted(t *testing.T) {
 	t.Parallel()
 	called := func(host string) error {

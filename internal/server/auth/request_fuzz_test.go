@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// FuzzHost: what is let through is an address of the loopback or a label alone, as another reader of it sees it.
+// FuzzHost checks with a second parser that an accepted host is a loopback address or a single label.
 func FuzzHost(f *testing.F) {
 	for _, host := range []string{
 		"localhost:3000", "127.0.0.1", "[::1]:3000", "[::ffff:127.0.0.1]", "my_service:3000", "", ":3000", "x.evil.example:3000", "x.",
@@ -36,7 +36,7 @@ func FuzzHost(f *testing.F) {
 	})
 }
 
-// FuzzPresented: a key is found where it was presented, and nothing else is taken for one.
+// FuzzPresented checks that the presented key, and nothing else, is extracted.
 func FuzzPresented(f *testing.F) {
 	for _, given := range []string{"", "Bearer", "Bearer ", "bearer  key", "Basic a2V5", "Bearer key, Bearer other", "Bearer\tkey", "\u212Aey x"} {
 		f.Add(given)

@@ -97,7 +97,7 @@ func (r *Ring) at(ctx context.Context, most time.Duration) (*Known, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.age() >= min(most, renewAfter) && r.refreshing == nil && time.Since(r.began) >= refreshPause {
-		r.refresh() //nolint:contextcheck // others wait for it too
+		r.refresh() //nolint:contextcheck // shared with other callers
 	}
 	failing := r.failed != nil && time.Since(r.failedAt) < waitAfter
 	if refreshing := r.refreshing; refreshing != nil && r.age() >= most && (r.known == nil || !failing) {

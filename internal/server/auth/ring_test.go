@@ -14,7 +14,7 @@ import (
 
 // table is a fake database.
 type table struct {
-	mu    sync.Mutex // a look may go on while a test changes it
+	mu    sync.Mutex // a load may race with the test's changes
 	known Known
 	err   error
 	takes time.Duration
@@ -52,7 +52,7 @@ func (d *table) respondWith(err error, takes time.Duration) {
 	d.err, d.takes = err, takes
 }
 
-// counted is how many looks there were since it was asked last.
+// counted returns the number of loads since its last call.
 func (d *table) counted() (looks int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -69,7 +69,7 @@ func inBubble(t *testing.T, test func(t *testing.T, d *table, r *Ring)) {
 	})
 }
 
-func TestStoredKeyOpensWithinASecondAndClosesWithinFive(t *testing.T) {
+func TestStoredKeyWorksWithinASecondAndIsRevokedWithinFive(t *testing.T) {
 	inBubble(t, func(t *testing.T, d *table, r *Ring) {
 		_, err := r.Find(t.Context(), "ann")
 		require.ErrorIs(t, err, ErrNoKeys)
@@ -82,7 +82,7 @@ func TestStoredKeyOpensWithinASecondAndClosesWithinFive(t *testing.T) {
 		require.False(t, key.Allows(ScopeOperate))
 
 		d.store()
-		for range 50 { // requests that come all the time
+		for range 50 { // steady traffic
 			time.Sleep(100 * time.Millisecond)
 			_, err = r.Find(t.Context(), "ann")
 		}
@@ -95,13 +95,13 @@ func TestStoredKeyOpensWithinASecondAndClosesWithinFive(t *testing.T) {
 		_, err = r.Find(t.Context(), "bob")
 		require.NoError(t, err)
 		d.store()
-		time.Sleep(time.Hour / 2) // without a request: the next one waits for what holds
+		time.Sleep(time.Hour / 2) // idle, so the next request waits for a refresh
 		_, err = r.Find(t.Context(), "bob")
 		require.ErrorIs(t, err, ErrUnknownKey)
 	})
 }
 
-func TestGuessingAsksTheDatabaseOnceASecond(t *testing.T) {
+func TestUnknownKeysQueryTheDatabaseOnceASecond(t *testing.T) {
 	inBubble(t, func(t *testing.T, d *table, r *Ring) {
 		d.store("ann")
 		for i := range 10_000 {
@@ -119,7 +119,7 @@ func TestGuessingAsksTheDatabaseOnceASecond(t *testing.T) {
 	})
 }
 
-func TestKnownKeysHoldForAnHourWithoutTheDatabase(t *testing.T) {
+func TestCachedKeysWorkForAnHourWithoutTheDatabase(t *testing.T) {
 	inBubble(t, func(t *testing.T, d *table, r *Ring) {
 		errDown := errors.New("away")
 		d.respondWith(errDown, 0)
@@ -131,7 +131,7 @@ func TestKnownKeysHoldForAnHourWithoutTheDatabase(t *testing.T) {
 		_, err = r.Find(t.Context(), "ann")
 		require.NoError(t, err)
 
-		d.respondWith(errDown, time.Minute) // it does not even refuse
+		d.respondWith(errDown, time.Minute) // hangs before it fails
 		began, slowest := time.Now(), time.Duration(0)
 		for time.Since(began) < heldFor-time.Minute {
 			asked := time.Now()
@@ -177,7 +177,7 @@ func TestRevokedKeyDoesNotOutliveAnOutage(t *testing.T) {
 	})
 }
 
-func TestKeyEndsWhenItExpires(t *testing.T) {
+func TestExpiredKeyIsRejected(t *testing.T) {
 	inBubble(t, func(t *testing.T, d *table, r *Ring) {
 		d.known = Known{Ever: true, Keys: []Key{Stored("ann", "", []string{"read"}, Hash("ann"), time.Now().Add(time.Second))}}
 		_, err := r.Find(t.Context(), "ann")
@@ -188,7 +188,7 @@ func TestKeyEndsWhenItExpires(t *testing.T) {
 	})
 }
 
-func TestNamesOfKeysStandAnywhere(t *testing.T) {
+func TestKeyNameAndSecretFormats(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"ann", "a", "0", "ann.smith-2_x", "deadbeef"} {
 		require.NoError(t, CheckName(name), name)

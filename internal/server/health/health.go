@@ -39,14 +39,14 @@ const (
 	CheckDraining = "draining"
 )
 
-// Config needs a Database.
+// Config requires Database.
 type Config struct {
 	Database Server
 	// Replica, if set, serves reads. The process is ready if either server is available.
 	Replica Server
-	// Schema is the one to look for. Default "notifyq".
+	// Schema is the schema to check. Default "notifyq".
 	Schema string
-	// Beating reports whether the loops of this process work. Nil means that there are none.
+	// Beating reports whether the process's background loops are alive. Nil if it has none.
 	Beating func() bool
 	// MigrateCommand is the command that the log suggests for a missing or outdated schema.
 	MigrateCommand string
@@ -64,7 +64,7 @@ type Checker struct {
 	replica  *look // nil without
 
 	mu      sync.Mutex
-	failing string // of the last readiness that was logged
+	failing string // failing checks as last logged
 	known   bool
 }
 

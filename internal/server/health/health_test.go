@@ -78,8 +78,8 @@ func TestOutageIsReportedAndSurvived(t *testing.T) {
 	require.Equal(t, 2, strings.Count(logs.String(), "health.ready"))
 }
 
-// Where the URL leads to another server by now, or has several, a connection to the standby would keep the process unready.
-func TestConnectionsToAStandbyAreGivenUp(t *testing.T) {
+// If the URL now resolves to another server, or lists several, a standby connection would keep the process unready.
+func TestConnectionsToAStandbyAreClosed(t *testing.T) {
 	t.Parallel()
 	db := &fake{standby: true}
 	c := New(Config{Database: Server{Pool: db}})
@@ -93,7 +93,7 @@ func TestConnectionsToAStandbyAreGivenUp(t *testing.T) {
 	require.Zero(t, guarded.resets.Load(), "they can be read on")
 }
 
-func TestSchemaThatIsMissingIsNotReadyUntilItIsThere(t *testing.T) {
+func TestNotReadyUntilSchemaExists(t *testing.T) {
 	t.Parallel()
 	pool, err := pgxpool.New(t.Context(), dbtest.NewDatabase(t))
 	require.NoError(t, err)
@@ -115,8 +115,8 @@ func TestSchemaThatIsMissingIsNotReadyUntilItIsThere(t *testing.T) {
 	require.Empty(t, c.state(t.Context()).failing)
 }
 
-// The migrations have nothing left to do there.
-func TestMissingRightNamesTheGrants(t *testing.T) {
+// Running the migrations again would not help.
+func TestMissingPrivilegeErrorMentionsGrants(t *testing.T) {
 	t.Parallel()
 	url := dbtest.NewDatabase(t)
 	admin, err := pgxpool.New(t.Context(), url)
@@ -125,7 +125,7 @@ func TestMissingRightNamesTheGrants(t *testing.T) {
 	_, err = migrate.Up(t.Context(), admin, migrate.Options{})
 	require.NoError(t, err)
 	cfg := admin.Config()
-	cfg.ConnConfig.RuntimeParams["role"] = "pg_monitor" // one that every server has
+	cfg.ConnConfig.RuntimeParams["role"] = "pg_monitor" // a built-in role
 	pool, err := pgxpool.NewWithConfig(t.Context(), cfg)
 	require.NoError(t, err)
 	defer pool.Close()
@@ -177,7 +177,7 @@ func TestResponsesAreNotCacheable(t *testing.T) {
 	require.True(t, json.Valid([]byte(body)))
 }
 
-// fake is a database that hangs until it is let go, fails, or is a standby. It has no schema.
+// fake is a database that hangs until released, fails, or is a standby. It has no schema.
 type fake struct {
 	looks   atomic.Int32
 	resets  atomic.Int32
@@ -220,8 +220,8 @@ func (r row) Scan(into ...any) error {
 	return r.err
 }
 
-// A hundred probes at once are one question, and those after them within the second ask nothing.
-func TestProbesShareAQuestion(t *testing.T) {
+// A hundred concurrent probes run one query, and its result is cached for a second.
+func TestConcurrentProbesShareOneQuery(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		db := &fake{arrived: make(chan struct{}, 100), release: make(chan struct{}), err: errors.New("canary")}
@@ -242,8 +242,7 @@ func TestProbesShareAQuestion(t *testing.T) {
 	})
 }
 
-// A probe whose client has left must not end the question of the others.
-func TestProbeThatLeavesDoesNotEndTheQuestion(t *testing.T) {
+func TestCancelledProbeDoesNotCancelSharedQuery(t *testing.T) {
 	t.Parallel()
 	db := &fake{arrived: make(chan struct{}, 1), release: make(chan struct{}), err: errors.New("down")}
 	c := New(Config{Database: Server{Pool: db}})
@@ -260,7 +259,7 @@ func TestProbeThatLeavesDoesNotEndTheQuestion(t *testing.T) {
 	require.EqualValues(t, 1, db.looks.Load())
 }
 
-// A database that swallows everything is down within the time, and not for ever.
+// An unresponsive database is reported down within the timeout, and can recover.
 func TestHangingDatabaseIsDown(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -44,7 +44,7 @@ func (q question) Scan(into ...any) error { return q(into...) }
 
 // Server holds the pools for one database server.
 type Server struct {
-	// Pool is what requests use.
+	// Pool serves requests.
 	Pool Database
 	// Own is a dedicated pool for health checks, because requests can exhaust Pool. If it is nil, Pool is used.
 	Own Database

@@ -16,7 +16,7 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-// ownServer is how a process asks its server.
+// ownServer builds a Server as the binaries do.
 func ownServer(t *testing.T, pool *pgxpool.Pool) Server {
 	t.Helper()
 	own, err := dbpool.OwnPool(t.Context(), pool, 1)
@@ -25,7 +25,7 @@ func ownServer(t *testing.T, pool *pgxpool.Pool) Server {
 	return Server{Pool: Pool{pool}, Own: Pool{own}}
 }
 
-// hold takes every connection that a pool has left, as requests do under load, until the test ends.
+// hold exhausts a pool until the test ends, as requests do under load.
 func hold(t *testing.T, pool *pgxpool.Pool) {
 	t.Helper()
 	for range pool.Config().MaxConns - pool.Stat().AcquiredConns() {
@@ -35,7 +35,7 @@ func hold(t *testing.T, pool *pgxpool.Pool) {
 	}
 }
 
-func TestRequestsThatTakeEveryConnectionDoNotMakeTheProcessUnready(t *testing.T) {
+func TestExhaustedPoolDoesNotFailReadiness(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
 	c := New(Config{Database: ownServer(t, db.Pool), Schema: db.Schema})
@@ -46,8 +46,8 @@ func TestRequestsThatTakeEveryConnectionDoNotMakeTheProcessUnready(t *testing.T)
 	require.Equal(t, http.StatusOK, code, body)
 }
 
-// As by idle_session_timeout, or by a pooler.
-func TestConnectionThatTheServerEndedIsOpenedAgain(t *testing.T) {
+// Simulates idle_session_timeout or a pooler.
+func TestTerminatedConnectionIsReopened(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
 	server := ownServer(t, db.Pool)
@@ -65,8 +65,8 @@ func TestConnectionThatTheServerEndedIsOpenedAgain(t *testing.T) {
 	require.Equal(t, found{up: true, fit: true}, c.look.ask())
 }
 
-// Operators freeze a database so, and providers one whose disk is full. What it holds can still be read.
-func TestGuardedDatabaseIsNotReadyUntilTheGuardIsLifted(t *testing.T) {
+// Operators make a database read-only to freeze it, and hosts do when its disk is full. Reads still work.
+func TestReadOnlyDatabaseIsNotReadyUntilWritable(t *testing.T) {
 	t.Parallel()
 	server := dbtest.NewServer(t)
 	db := server.New(t)
@@ -83,7 +83,7 @@ func TestGuardedDatabaseIsNotReadyUntilTheGuardIsLifted(t *testing.T) {
 	}
 
 	alter(`alter database postgres set default_transaction_read_only = on`)
-	asked.Own.Reset() // what was open before may write, until the operator ends it
+	asked.Own.Reset() // existing sessions stay writable until closed
 	db.Pool.Reset()
 	c.forget()
 	code, body := get(c, "/readyz")
@@ -91,7 +91,7 @@ func TestGuardedDatabaseIsNotReadyUntilTheGuardIsLifted(t *testing.T) {
 	require.Equal(t, `{"status":"unready","failing":["database"],`+
 		`"reason":"the database is read-only: default_transaction_read_only is on"}`, body)
 
-	alter(`alter database postgres reset default_transaction_read_only`) // which leaves a guarded session in the pool
+	alter(`alter database postgres reset default_transaction_read_only`) // leaves a read-only session in the pool
 	c.forget()
 	require.Empty(t, c.state(t.Context()).failing)
 	var guarded bool
@@ -99,7 +99,7 @@ func TestGuardedDatabaseIsNotReadyUntilTheGuardIsLifted(t *testing.T) {
 	require.False(t, guarded)
 }
 
-// What was known stands while a busy server takes its time.
+// The previous result is served while a busy server responds.
 func TestResultIsKeptUntilTheNextArrives(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -119,7 +119,7 @@ func TestResultIsKeptUntilTheNextArrives(t *testing.T) {
 	})
 }
 
-// counted counts what it is asked.
+// counted counts queries.
 type counted struct {
 	Database
 	asked atomic.Int32
@@ -130,7 +130,7 @@ func (c *counted) QueryRow(ctx context.Context, sql string, args ...any) pgx.Row
 	return c.Database.QueryRow(ctx, sql, args...)
 }
 
-func TestSchemaThatFitsIsNotLookedOverEachTime(t *testing.T) {
+func TestSuccessfulSchemaCheckIsCached(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
 	asked := &counted{Database: db.Pool}

@@ -93,8 +93,8 @@ type crowd struct {
 	logger *slog.Logger // nil is silent
 
 	mu       sync.Mutex
-	all      map[net.Conn]*list.Element // nil for those that are being served
-	waiting  list.List                  // of net.Conn, the longest first
+	all      map[net.Conn]*list.Element // nil while serving a request
+	waiting  list.List                  // of net.Conn, longest idle first
 	loggedAt time.Time                  // when an eviction was last logged
 }
 
@@ -115,7 +115,7 @@ func (c *crowd) changed(conn net.Conn, state http.ConnState) {
 	defer c.mu.Unlock()
 	waited, known := c.all[conn]
 	if !known && state != http.StateNew {
-		return // it was closed to make room
+		return // already evicted
 	}
 	if waited != nil {
 		c.waiting.Remove(waited)

@@ -33,7 +33,7 @@ func readResponse(t *testing.T, conn net.Conn) (status int, last bool) {
 	return response.StatusCode, response.Close
 }
 
-func TestClientThatTakesNothingIsCutOff(t *testing.T) {
+func TestClientThatStopsReadingIsDisconnected(t *testing.T) {
 	t.Parallel()
 	failed := make(chan error, 1)
 	s := run(t, func(w http.ResponseWriter, _ *http.Request) {
@@ -46,7 +46,7 @@ func TestClientThatTakesNothingIsCutOff(t *testing.T) {
 	require.Error(t, <-failed)
 }
 
-// slowConn takes a few bytes until each deadline, and no more than room.
+// slowConn accepts a few bytes per deadline, up to room in total.
 type slowConn struct {
 	net.Conn
 	room int
@@ -80,7 +80,7 @@ func TestSlowClientGetsTheWholeResponse(t *testing.T) {
 	require.Equal(t, 3, n)
 }
 
-func TestWhoWaitsForARequestMakesRoom(t *testing.T) {
+func TestIdleConnectionsAreEvictedAtTheLimit(t *testing.T) {
 	t.Parallel()
 	begun, finish := make(chan struct{}), make(chan struct{})
 	s := run(t, func(_ http.ResponseWriter, r *http.Request) {
@@ -122,7 +122,7 @@ func TestWhoWaitsForARequestMakesRoom(t *testing.T) {
 	require.Equal(t, http.StatusOK, readStatus(t, busy))
 }
 
-// A connection that is closed later may have a request on its way.
+// Closing a connection later could drop a request in flight.
 func TestConnectionsCloseAfterResponseNearTheLimit(t *testing.T) {
 	t.Parallel()
 	s := run(t, Wrap(nil, http.HandlerFunc(NotFound)).ServeHTTP, Config{MaxConnections: 5})
@@ -163,7 +163,7 @@ func TestClosingResponseIsSentAtOnceAndFreesItsSlot(t *testing.T) {
 	}, time.Minute, time.Millisecond)
 }
 
-// The server would wait for the whole time that a body may take.
+// Otherwise the server would wait for the full body timeout.
 func TestRefusalsDoNotWaitForBodies(t *testing.T) {
 	t.Parallel()
 	s := run(t, Wrap(nil, http.HandlerFunc(NotFound)).ServeHTTP, Config{ReadTimeout: time.Hour})

@@ -73,7 +73,7 @@ func recoverPanic(logger *slog.Logger, w *Recorder, r *http.Request) {
 	if reason == nil {
 		return
 	}
-	if reason == http.ErrAbortHandler { //nolint:errorlint // it is panicked with as it is
+	if reason == http.ErrAbortHandler { //nolint:errorlint // the panic value is never wrapped
 		panic(reason)
 	}
 	logger.ErrorContext(r.Context(), "http.panic", "requestId", RequestID(r.Context()),

@@ -57,7 +57,7 @@ func TestRequestIDs(t *testing.T) {
 	require.Len(t, w.Header().Get("X-Request-ID"), 36)
 }
 
-func TestEveryRequestIsOneLine(t *testing.T) {
+func TestEveryRequestLogsOneLine(t *testing.T) {
 	t.Parallel()
 	for status, level := range map[int]string{200: "INFO", 201: "INFO", 304: "INFO", 400: "WARN", 404: "WARN", 499: "WARN", 500: "ERROR", 503: "ERROR"} {
 		_, lines := wrapped(t, func(w http.ResponseWriter, r *http.Request) {
@@ -78,7 +78,7 @@ func TestEveryRequestIsOneLine(t *testing.T) {
 	require.Equal(t, "OTHER", lines[0]["method"])
 }
 
-// What stands in a path can be anything: clients put keys and addresses there by mistake.
+// A path can contain anything: clients put keys and addresses there by mistake.
 func TestPathIsLoggedAsItsRouteWithIDs(t *testing.T) {
 	t.Parallel()
 	mux := http.NewServeMux()
@@ -106,7 +106,7 @@ func TestPathIsLoggedAsItsRouteWithIDs(t *testing.T) {
 	require.Equal(t, "/panics/"+id, lines[1]["path"])
 }
 
-func TestProbesAreLoggedOnlyIfTheyBreak(t *testing.T) {
+func TestProbesAreLoggedOnlyOnInternalError(t *testing.T) {
 	t.Parallel()
 	for _, target := range []string{"/health", "/livez", "/readyz", "/metrics"} {
 		_, lines := wrapped(t, func(http.ResponseWriter, *http.Request) {}, get(target))
@@ -118,7 +118,7 @@ func TestProbesAreLoggedOnlyIfTheyBreak(t *testing.T) {
 	}
 }
 
-func TestPanicsBecomeProblemsWithoutWhatWasPanickedWith(t *testing.T) {
+func TestPanicReturnsProblemWithoutPanicValue(t *testing.T) {
 	t.Parallel()
 	for _, reason := range []any{"SECRET", errors.New("SECRET"), []string{"SECRET"}} {
 		w, lines := wrapped(t, func(w http.ResponseWriter, _ *http.Request) {
@@ -146,7 +146,7 @@ func TestPanicsBecomeProblemsWithoutWhatWasPanickedWith(t *testing.T) {
 	require.EqualValues(t, 500, lines[0]["status"])
 }
 
-func TestHandlerMayReachItsWriter(t *testing.T) {
+func TestHandlerCanReachUnderlyingWriter(t *testing.T) {
 	t.Parallel()
 	w, _ := wrapped(t, func(w http.ResponseWriter, _ *http.Request) {
 		if err := http.NewResponseController(w).Flush(); err != nil {

@@ -16,7 +16,7 @@ const StatusClientGone = 499
 
 // entry collects a request's details for its log line.
 type entry struct {
-	route string // the pattern that serves it, if there is one
+	route string // the matched pattern, if any
 	code  string // of the problem
 	cause string
 }

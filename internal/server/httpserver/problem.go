@@ -31,7 +31,7 @@ type Problem struct {
 	CurrentStatus string `json:"currentStatus,omitempty" doc:"The job's current status, if that caused a conflict" example:"SENT"`
 }
 
-// FieldError is one broken rule.
+// FieldError is a validation error.
 type FieldError struct {
 	_     struct{} `additionalProperties:"true"`
 	Field string   `json:"field" doc:"The name of the field or parameter, or body or query if the error applies to the whole" example:"recipient"`

@@ -8,7 +8,7 @@ type Recorder struct {
 	Status int // 0 is none yet
 }
 
-// WriteHeader passes a status on.
+// WriteHeader records and sends the status.
 func (r *Recorder) WriteHeader(status int) {
 	if r.Status == 0 && status >= http.StatusOK { // a 1xx status is not final
 		r.Status = status

@@ -7,7 +7,7 @@ import (
 	"github.com/google/uuid"
 )
 
-// HeaderRequestID carries the request id both ways.
+// HeaderRequestID is the request and response header for the request id.
 const HeaderRequestID = "X-Request-ID"
 
 const maxRequestIDBytes = 128

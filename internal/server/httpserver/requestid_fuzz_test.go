@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// FuzzRequestID: a caller's id is echoed as it is if it can do no harm in a log or a header, and replaced if not.
+// FuzzRequestID checks that a caller's id is echoed if it is safe in logs and headers, and replaced otherwise.
 func FuzzRequestID(f *testing.F) {
 	for _, id := range []string{"a-1", "", "a b", "a\r\nSet-Cookie: x=y", strings.Repeat("a", 129), "é", "a\x00", "%s", "{}"} {
 		f.Add(id)

@@ -70,7 +70,7 @@ func (s *running) dial(t *testing.T) net.Conn {
 	return conn
 }
 
-func TestRunningRequestsEndInTheirTime(t *testing.T) {
+func TestShutdownWaitsForRunningRequests(t *testing.T) {
 	t.Parallel()
 	begun, finish := make(chan struct{}), make(chan struct{})
 	s := run(t, func(w http.ResponseWriter, r *http.Request) {
@@ -107,7 +107,7 @@ func TestRunningRequestsEndInTheirTime(t *testing.T) {
 	require.NoError(t, <-s.ended)
 }
 
-func TestRequestsThatDoNotEndAreCutOff(t *testing.T) {
+func TestShutdownAbortsRequestsAfterTimeout(t *testing.T) {
 	t.Parallel()
 	begun, over := make(chan struct{}), make(chan struct{})
 	defer close(over)
@@ -127,7 +127,7 @@ func TestRequestsThatDoNotEndAreCutOff(t *testing.T) {
 	require.Error(t, <-failed)
 }
 
-func TestIdleConnectionsDoNotHoldUpTheStop(t *testing.T) {
+func TestIdleConnectionsDoNotDelayShutdown(t *testing.T) {
 	t.Parallel()
 	s := run(t, func(http.ResponseWriter, *http.Request) {}, Config{})
 	_, err := s.get(t) // and keeps its connection
@@ -136,7 +136,7 @@ func TestIdleConnectionsDoNotHoldUpTheStop(t *testing.T) {
 	require.NoError(t, <-s.ended)
 }
 
-func TestSlowClientsAreLetGo(t *testing.T) {
+func TestSlowClientsAreDisconnected(t *testing.T) {
 	t.Parallel()
 	const limit = 50 * time.Millisecond
 	read := make(chan error, 1)
@@ -146,7 +146,7 @@ func TestSlowClientsAreLetGo(t *testing.T) {
 	}, Config{ReadHeaderTimeout: limit, ReadTimeout: 2 * limit, IdleTimeout: limit})
 
 	head := s.dial(t)
-	for _, b := range []byte("GET / HTTP/1.1\r\nX: ") { // a byte at a time, and no end
+	for _, b := range []byte("GET / HTTP/1.1\r\nX: ") { // a byte at a time, never completed
 		if _, err := head.Write([]byte{b}); err != nil {
 			break
 		}
@@ -168,12 +168,12 @@ func TestSlowClientsAreLetGo(t *testing.T) {
 }
 
 // Google Cloud's load balancers keep idle connections for a fixed 600 s. AWS defaults to 60 s.
-func TestIdleConnectionsAreKeptLongerThanByBalancers(t *testing.T) {
+func TestIdleTimeoutExceedsThatOfLoadBalancers(t *testing.T) {
 	t.Parallel()
 	require.Greater(t, Config{}.server(http.NotFoundHandler(), t.Context()).IdleTimeout, 600*time.Second)
 }
 
-func TestThousandIdleConnectionsDoNotDisturb(t *testing.T) {
+func TestThousandIdleConnectionsDoNotBlockRequests(t *testing.T) {
 	t.Parallel()
 	s := run(t, func(http.ResponseWriter, *http.Request) {}, Config{Grace: time.Minute})
 	conns := make([]net.Conn, 1000)
@@ -194,7 +194,7 @@ func TestThousandIdleConnectionsDoNotDisturb(t *testing.T) {
 	}
 }
 
-func TestHeadsThatAreTooLargeAreRefused(t *testing.T) {
+func TestOversizedHeadersAreRejected(t *testing.T) {
 	t.Parallel()
 	s := run(t, func(http.ResponseWriter, *http.Request) {}, Config{})
 	conn := s.dial(t)
@@ -219,7 +219,7 @@ func TestListenErrorsNameTheSetting(t *testing.T) {
 	}
 }
 
-func TestServingThatFailsIsAnError(t *testing.T) {
+func TestServeFailureIsReturned(t *testing.T) {
 	t.Parallel()
 	ln, err := Listen(t.Context(), "127.0.0.1:0")
 	require.NoError(t, err)

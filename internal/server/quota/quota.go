@@ -11,7 +11,7 @@ import (
 
 // Errors for a rejected request.
 var (
-	// ErrShare means that the key has its share already.
+	// ErrShare means that the key has used up its share.
 	ErrShare = errors.New("quota: the caller's share is exhausted")
 	// ErrFull means that other keys hold all the capacity, which they took when fewer keys were competing.
 	ErrFull = errors.New("quota: no capacity left")
@@ -103,7 +103,7 @@ func (p *Part) Wait(ctx context.Context, n int64) error {
 	return nil
 }
 
-// Release gives everything back.
+// Release frees all that p holds.
 func (p *Part) Release() {
 	if p.held == 0 {
 		return

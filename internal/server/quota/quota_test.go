@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// fill takes one after the other until it is refused.
+// fill takes one unit at a time until Take fails.
 func fill(t *Total, key string) (taken int, err error) {
 	for p := t.Part(key); ; taken++ {
 		if err = p.Take(1); err != nil {
@@ -18,7 +18,7 @@ func fill(t *Total, key string) (taken int, err error) {
 	}
 }
 
-func TestKeysShareAndWhoComesNextFindsRoom(t *testing.T) {
+func TestEachKeyLeavesCapacityForTheNext(t *testing.T) {
 	t.Parallel()
 	total := New(100)
 	for i, want := range []int{50, 25, 12, 6} {
@@ -33,7 +33,7 @@ func TestKeysShareAndWhoComesNextFindsRoom(t *testing.T) {
 	require.ErrorIs(t, total.Part("new").Take(50), ErrFull)
 }
 
-func TestWhatIsReleasedIsThereForOthers(t *testing.T) {
+func TestReleasedCapacityIsAvailableToOtherKeys(t *testing.T) {
 	t.Parallel()
 	total := New(10)
 	first, second := total.Part("a"), total.Part("a")
@@ -50,7 +50,7 @@ func TestWhatIsReleasedIsThereForOthers(t *testing.T) {
 	require.Empty(t, total.held)
 }
 
-func TestSmallestTotalServesEverybodyInTurn(t *testing.T) {
+func TestTotalOfOneServesKeysRoundRobin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		total := New(1)
 		q := &queue{total: total, served: make(chan string, 10)}
@@ -66,7 +66,7 @@ func TestSmallestTotalServesEverybodyInTurn(t *testing.T) {
 	})
 }
 
-// queue is of calls that hold one until the next can have it, and are named by their key and a digit.
+// queue runs calls that each take one unit and release it for the next. Each is named by its key and a digit.
 type queue struct {
 	total  *Total
 	served chan string
@@ -92,7 +92,7 @@ func (q *queue) order() (names []string) {
 	return names
 }
 
-func TestKeyThatHasItsShareWaitsAndOthersPass(t *testing.T) {
+func TestKeyAtItsShareWaitsWithoutBlockingOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		total := New(6)
 		var slow []*Part
@@ -115,7 +115,7 @@ func TestKeyThatHasItsShareWaitsAndOthersPass(t *testing.T) {
 }
 
 // A caller that times out while others with its key are queued gets ErrShare, even if that key holds no capacity.
-func TestLongLineOfAKeyIsItsOwn(t *testing.T) {
+func TestWaitReturnsErrShareWhileKeyHasOtherWaiters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		total := New(1)
 		require.NoError(t, total.Part("other").Take(1))
@@ -132,7 +132,7 @@ func TestLongLineOfAKeyIsItsOwn(t *testing.T) {
 	})
 }
 
-func TestLargeCallIsNotPassedForEver(t *testing.T) {
+func TestLargeCallIsNotStarved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		total := New(10)
 		small, large, late := total.Part("small"), total.Part("large"), total.Part("late")
@@ -149,7 +149,7 @@ func TestLargeCallIsNotPassedForEver(t *testing.T) {
 	})
 }
 
-func TestWhoNoLongerWaitsIsNotInTheWay(t *testing.T) {
+func TestCancelledWaiterDoesNotBlockOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		total := New(4)
 		holder := total.Part("a")
@@ -176,7 +176,7 @@ func TestWhoNoLongerWaitsIsNotInTheWay(t *testing.T) {
 	})
 }
 
-func TestTurnsAreDividedAmongThoseWhoAsk(t *testing.T) {
+func TestSlotsAreDividedAmongActiveKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		total := NewTurns(5, 1)
 		wait := func(key string) (*Part, chan error) {

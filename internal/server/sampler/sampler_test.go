@@ -22,7 +22,7 @@ func TestPauseGrowsWithSampleDuration(t *testing.T) {
 	}
 }
 
-// slow is a source on a clock that moves when nothing else can.
+// slow is a slow source for use with synctest's clock.
 type slow struct {
 	took time.Duration
 	busy time.Duration
@@ -34,7 +34,7 @@ func (s *slow) Stats(context.Context) (notifyq.Stats, error) {
 	return notifyq.Stats{}, nil
 }
 
-// However many read the JSON, and however the samples' cost lies to the limits.
+// The bound holds for any number of readers and any sample cost.
 func TestFreshLimitsDatabaseLoad(t *testing.T) {
 	t.Parallel()
 	for _, took := range []time.Duration{
@@ -63,15 +63,15 @@ func TestFreshLimitsDatabaseLoad(t *testing.T) {
 	}
 }
 
-// A cheap sample is worth waiting for: the reader sees what was done before the question.
-func TestReaderOfJSONGetsANewSampleWithinItsPatience(t *testing.T) {
+// A cheap sample is worth waiting for: the reader sees all changes made before its request.
+func TestJSONReaderWaitsForANewSampleIfItIsCheap(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s := For(&slow{took: cheap}, slog.New(slog.DiscardHandler))
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		go s.Run(ctx)
-		time.Sleep(cheap + time.Millisecond) // the worst moment: the rest has just begun
+		time.Sleep(cheap + time.Millisecond) // worst case: the pause has just begun
 		asked := time.Now()
 		sample := s.Fresh(ctx)
 		require.False(t, sample.At.Before(asked))

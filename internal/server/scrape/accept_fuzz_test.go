@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// FuzzAccept: JSON is for who names it, and neither the order of what is wanted nor its division into headers matters.
+// FuzzAccept checks that JSON is served only if named, regardless of order or how values are split across headers.
 func FuzzAccept(f *testing.F) {
 	for _, accept := range []string{
 		"", "*/*", "application/json", "Application/JSON; charset=utf-8", "text/plain;q=0.1,application/json;q=0.2", "application/json;q=NaN",

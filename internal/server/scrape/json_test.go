@@ -16,12 +16,12 @@ import (
 	"github.com/notifyq/notifyq/metrics"
 )
 
-func TestJSONIsTheContract(t *testing.T) {
+func TestJSONMatchesTheContract(t *testing.T) {
 	t.Parallel()
 	src := &source{stats: sampleStats()}
 	m := newMetrics(t, metrics.Config{Client: src})
 	m.sampler.Take(t.Context())
-	lastSample(m).Took = time.Hour // a costly one is not repeated
+	lastSample(m).Took = time.Hour // an expensive sample is reused
 	resp := get(m, "application/json")
 	require.Equal(t, http.StatusOK, resp.Code)
 	require.Equal(t, "application/json", resp.Header().Get("Content-Type"))
@@ -82,7 +82,7 @@ func TestJSONServesLastSampleForAMinute(t *testing.T) {
 
 	src.set(sampleStats(), nil)
 	m.sampler.Take(t.Context())
-	lastSample(m).Took = time.Hour // one that is not repeated
+	lastSample(m).Took = time.Hour // so the sample is reused
 	require.Equal(t, http.StatusOK, get(m, "application/json").Code)
 }
 

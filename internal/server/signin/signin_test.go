@@ -79,7 +79,7 @@ func (s *site) revoke(t *testing.T) {
 	s.Door.Stored = auth.NewRing(s.known)
 }
 
-// process is one more that serves the console, at /x/y of its host.
+// process starts another console server, mounted at /x/y.
 func (s *site) process(t *testing.T) *httptest.Server {
 	t.Helper()
 	mux := http.NewServeMux()
@@ -89,7 +89,7 @@ func (s *site) process(t *testing.T) *httptest.Server {
 	return server
 }
 
-// browser keeps cookies as browsers do, by their paths.
+// browser is a client with a path-aware cookie jar.
 type browser struct {
 	*site
 	http *http.Client
@@ -104,7 +104,7 @@ func (s *site) browser(t *testing.T) *browser {
 
 type response struct {
 	status     int
-	path, body string // of the page where it ended
+	path, body string // of the final page
 	header     http.Header
 }
 
@@ -145,7 +145,7 @@ func (b *browser) cookies(t *testing.T, path string) []*http.Cookie {
 	return b.http.Jar.Cookies(at)
 }
 
-// has puts a session into the browser.
+// has sets the browser's session cookie.
 func (b *browser) has(t *testing.T, s session) {
 	t.Helper()
 	box := newSeal(b.Sessions.Secret)
@@ -178,7 +178,7 @@ func TestSignInReturnsToRequestedPage(t *testing.T) {
 	require.Contains(t, b.send(t, http.MethodPost, "channels/SMS/pause", nil).body, "Nothing was changed")
 }
 
-func TestCookieIsForTheServerAlone(t *testing.T) {
+func TestCookieIsOpaqueHTTPOnlyAndSameSite(t *testing.T) {
 	t.Parallel()
 	b := open(t).browser(t)
 	b.http.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
@@ -215,7 +215,7 @@ func TestRevokedKeyEndsItsSessions(t *testing.T) {
 	require.Contains(t, a.body, `value="channels/EMAIL/pause"`, "which leads back to the channels")
 }
 
-func TestEveryProcessOpensTheCookie(t *testing.T) {
+func TestEveryProcessAcceptsTheCookie(t *testing.T) {
 	t.Parallel()
 	b := open(t).browser(t)
 	b.signIn(t, operator, "")
@@ -223,7 +223,7 @@ func TestEveryProcessOpensTheCookie(t *testing.T) {
 	require.Equal(t, "/x/y/channels", b.get(t, "channels").path)
 }
 
-func TestSessionEndsUnlessItIsUsed(t *testing.T) {
+func TestIdleSessionExpires(t *testing.T) {
 	t.Parallel()
 	s, now := open(t), time.Now()
 	for name, c := range map[string]struct {
@@ -270,7 +270,7 @@ func TestOtherSitesCanNeitherSignInNorOut(t *testing.T) {
 	require.Equal(t, "/x/y/", b.get(t, "").path, "still signed in")
 }
 
-// Browsers keep a strict cookie back then, until a page of the console itself asks.
+// Browsers withhold a SameSite=Strict cookie until a console page makes the request.
 func TestCrossSiteLinkReloadsToSendCookie(t *testing.T) {
 	t.Parallel()
 	b := open(t).browser(t)
@@ -331,7 +331,7 @@ func TestLoopbackIsAllowedWithoutKeys(t *testing.T) {
 	require.Equal(t, http.StatusForbidden, w.Code)
 }
 
-func TestSigningInLeadsToTheConsoleOnly(t *testing.T) {
+func TestSignInRedirectsOnlyWithinTheConsole(t *testing.T) {
 	t.Parallel()
 	for to, want := range map[string]string{
 		"": "", "jobs/1": "jobs/1", "find?q=a%26b": "find?q=a%26b", "a%2Fb": "a%2Fb", "a:b": "a:b",

@@ -39,7 +39,7 @@ func launch(t *testing.T, path string, environ ...string) (address string) {
 		var line struct{ Msg, Address string }
 		if json.Unmarshal(lines.Bytes(), &line) == nil && line.Msg == "process.started" {
 			go func() {
-				for lines.Scan() { // or it could write no more
+				for lines.Scan() { // drain, or the process blocks
 				}
 			}()
 			return line.Address

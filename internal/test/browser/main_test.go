@@ -24,7 +24,7 @@ func TestMain(m *testing.M) { dbtest.Main(m) }
 var chromium struct {
 	mu   sync.Mutex
 	tabs int
-	ctx  context.Context //nolint:containedctx // the browser lives in it
+	ctx  context.Context //nolint:containedctx // owns the browser
 	end  func()
 	err  error
 }
@@ -75,7 +75,7 @@ func openTab(t *testing.T, expected ...string) context.Context {
 			t.Errorf("the page says on its console: %s: %s", message.Type, message.Text)
 		}
 	})
-	limited, cancel := context.WithTimeout(tab, 6*time.Minute) // nothing that passes waits for it
+	limited, cancel := context.WithTimeout(tab, 6*time.Minute) // reached only by failing tests
 	t.Cleanup(cancel)
 	return limited
 }
@@ -93,13 +93,13 @@ func serveIncident(t *testing.T) (m *incident, base string) {
 }
 
 // do fails the test unless all steps work.
-func do(t *testing.T, tab context.Context, steps ...chromedp.Action[chromedp.Void]) { //nolint:revive // the test comes first everywhere here
+func do(t *testing.T, tab context.Context, steps ...chromedp.Action[chromedp.Void]) { //nolint:revive // t comes first in test helpers
 	t.Helper()
 	require.NoError(t, chromedp.Do(tab, steps...))
 }
 
-// got is what an action finds.
-func got[T any](t *testing.T, tab context.Context, a chromedp.Action[T]) T { //nolint:revive // the test comes first everywhere here
+// got runs an action and returns its result.
+func got[T any](t *testing.T, tab context.Context, a chromedp.Action[T]) T { //nolint:revive // t comes first in test helpers
 	t.Helper()
 	found, err := chromedp.Run(tab, a)
 	require.NoError(t, err)

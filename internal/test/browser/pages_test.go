@@ -17,7 +17,7 @@ const violations = `axe.run({iframes: false, runOnly: ['wcag2a', 'wcag2aa', 'wca
 	r => r.violations.map(v => v.id + ': ' + v.help + ': ' + v.nodes.map(n => n.html).join(' ')))`
 
 // checkAccessible checks the open page in both color schemes, one of them on a narrow screen.
-func checkAccessible(t *testing.T, tab context.Context) { //nolint:revive // the test comes first everywhere here
+func checkAccessible(t *testing.T, tab context.Context) { //nolint:revive // t comes first in test helpers
 	t.Helper()
 	rules, err := os.ReadFile(os.Getenv("NOTIFYQ_TEST_AXE"))
 	if err != nil && os.Getenv("CI") == "" {

@@ -16,7 +16,7 @@ import (
 
 // takePictures writes each page as PAGE-SCHEME-WIDTH.png, or the first screen of those that are named.
 func takePictures(ctx context.Context, base, folder, only string, m *incident) error {
-	if err := os.MkdirAll(folder, 0o755); err != nil { //nolint:gosec // pictures for everybody
+	if err := os.MkdirAll(folder, 0o755); err != nil { //nolint:gosec // screenshots are public
 		return err
 	}
 	ctx, end := openBrowser(ctx)
@@ -41,7 +41,7 @@ func takePictures(ctx context.Context, base, folder, only string, m *incident) e
 				if err != nil {
 					return fmt.Errorf("%s: %w", name, err)
 				}
-				if err := os.WriteFile(filepath.Join(folder, file+".png"), picture, 0o644); err != nil { //nolint:gosec // pictures for everybody
+				if err := os.WriteFile(filepath.Join(folder, file+".png"), picture, 0o644); err != nil { //nolint:gosec // screenshots are public
 					return err
 				}
 			}
@@ -145,5 +145,5 @@ func openBrowser(ctx context.Context) (browser context.Context, end func()) {
 	return browser, func() { closeTab(); stop() }
 }
 
-// startLimit is for machines where others work, too: a first start takes up to 17 s there.
+// startLimit allows for busy machines, where a cold start takes up to 17 s.
 const startLimit = 60 * time.Second

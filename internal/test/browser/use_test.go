@@ -22,8 +22,8 @@ func press(keys ...string) chromedp.Action[chromedp.Void] {
 
 const focused = `(document.activeElement.innerText || document.activeElement.getAttribute('aria-label') || document.activeElement.name || '').trim()`
 
-// tabTo goes on by the tab key until something has the focus.
-func tabTo(t *testing.T, tab context.Context, name string) { //nolint:revive // the test comes first everywhere here
+// tabTo presses Tab until the named element has the focus.
+func tabTo(t *testing.T, tab context.Context, name string) { //nolint:revive // t comes first in test helpers
 	t.Helper()
 	for range 60 {
 		do(t, tab, press(kb.Tab))

@@ -57,7 +57,7 @@ func TestBrokenInvariantFailsTheTest(t *testing.T) {
 	execute(t, db, "delete from %s.notifications") // otherwise this test would fail too
 }
 
-func TestConnectionThatIsNotGivenBackFailsTheTest(t *testing.T) {
+func TestLeakedConnectionFailsTheTest(t *testing.T) {
 	t.Parallel()
 	db := New(t)
 	conn, err := db.Pool.Acquire(t.Context())
@@ -68,7 +68,7 @@ func TestConnectionThatIsNotGivenBackFailsTheTest(t *testing.T) {
 	conn.Release()
 }
 
-func TestDatabaseIsEmptyAndAsAskedFor(t *testing.T) {
+func TestDatabaseIsEmptyAndHasRequestedOptions(t *testing.T) {
 	t.Parallel()
 	var address string
 	t.Run("inner", func(t *testing.T) {
@@ -87,7 +87,7 @@ func TestDatabaseIsEmptyAndAsAskedFor(t *testing.T) {
 	require.ErrorContains(t, err, "does not exist")
 }
 
-func TestServerOfItsOwnKeepsWhatWasCommitted(t *testing.T) {
+func TestPrivateServerKeepsCommittedData(t *testing.T) {
 	t.Parallel()
 	server := NewServer(t)
 	db := server.New(t)
@@ -115,7 +115,7 @@ func TestChild(t *testing.T) {
 	}
 }
 
-func TestGoroutineThatIsLeftFailsTheBinary(t *testing.T) {
+func TestLeakedGoroutineFailsTheBinary(t *testing.T) {
 	t.Parallel()
 	out, err := child(t, "leak")
 	require.Error(t, err)
@@ -133,7 +133,7 @@ func TestNoServerIsStartedForTestsThatNeedNone(t *testing.T) {
 	require.NotContains(t, out, "canary")
 }
 
-func TestServerOfAnotherVersionThanWantedFailsTheTests(t *testing.T) {
+func TestWrongServerVersionFailsTheTests(t *testing.T) {
 	t.Parallel()
 	out, err := child(t, "use", "NOTIFYQ_TEST_POSTGRES_MAJOR=9")
 	require.Error(t, err)

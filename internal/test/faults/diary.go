@@ -32,7 +32,7 @@ type diary struct {
 	Jobs, Sent int
 	Lasted     time.Duration
 	Calls      int           // during the incident
-	First      time.Duration // from its end to the first delivery
+	First      time.Duration // from the incident's end to the first delivery
 	AfterEnd   int           // calls in the second after its end
 	AfterFirst int           // calls in the second after that delivery
 	Before     int           // calls in the busiest second before the incident

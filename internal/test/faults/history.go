@@ -23,7 +23,7 @@ const machineBusy kind = "machine busy"
 type disturbance struct {
 	who      string
 	what     kind
-	from, to time.Time // to is zero while it lasts
+	from, to time.Time // to is zero while ongoing
 }
 
 // loss is an unclean exit of a process, which may have had unrecorded results.

@@ -58,7 +58,7 @@ func TestLedgerChecksTheBoundOnUnansweredCalls(t *testing.T) {
 	}
 }
 
-func TestLedgerFindsFullWindows(t *testing.T) {
+func TestLedgerDetectsRateLimitViolations(t *testing.T) {
 	t.Parallel()
 	five := [][]call{{at(0, 0)}, {at(10, 0)}, {at(20, 1)}, {at(30, 0)}, {at(40, 0)}}
 	frozen := func(who string) *disturbance {
@@ -85,7 +85,7 @@ func TestLedgerFindsFullWindows(t *testing.T) {
 	}
 }
 
-func TestLedgerMissesDeferrals(t *testing.T) {
+func TestLedgerDetectsMissingDeferrals(t *testing.T) {
 	t.Parallel()
 	var calls [][]call
 	for i := range int64(2*limitMax + 1) {
@@ -100,7 +100,7 @@ func TestLedgerMissesDeferrals(t *testing.T) {
 	require.Len(t, r.Violations["limit"], 1)
 }
 
-func TestLedgerKnowsWhoHadNoTimeToWrite(t *testing.T) {
+func TestLedgerExcusesWorkersThatCouldNotRecord(t *testing.T) {
 	t.Parallel()
 	moment := func(ms int) time.Time { return at(int64(ms), 0).time() }
 	for name, c := range map[string]struct {

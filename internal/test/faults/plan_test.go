@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestPlanFollowsFromItsSeed(t *testing.T) {
+func TestPlanIsDeterminedBySeed(t *testing.T) {
 	t.Parallel()
 	plan := makePlan(7, 200, time.Minute)
 	require.Equal(t, plan, makePlan(7, 200, time.Minute))
@@ -27,7 +27,7 @@ func TestPlanFollowsFromItsSeed(t *testing.T) {
 }
 
 // Failover kinds rotate, and do not change the rest of the plan.
-func TestFailoversArePlannedBesideTheRest(t *testing.T) {
+func TestFailoversArePlannedInAdditionToOtherFaults(t *testing.T) {
 	t.Parallel()
 	c := config{Seed: 7, Faults: 20, For: time.Minute}
 	rest := c.plan()
@@ -49,7 +49,7 @@ func TestFailoversArePlannedBesideTheRest(t *testing.T) {
 	}
 }
 
-func TestTemperFollowsFromItsSeed(t *testing.T) {
+func TestProviderBehaviourIsDeterminedBySeed(t *testing.T) {
 	t.Parallel()
 	one, same := newTemper(1, providerMoods()), newTemper(1, providerMoods())
 	leave := one.take(losing)

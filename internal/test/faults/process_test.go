@@ -25,7 +25,7 @@ func script(t *testing.T, task string) *process {
 const forever = "while :; do sleep 0.01; done"
 
 // A planned fault must not hide that the process had already exited on its own, or that it failed without a cause.
-func TestEndThatNobodyAskedForIsNoticed(t *testing.T) {
+func TestUnexpectedExitIsDetected(t *testing.T) {
 	t.Parallel()
 	for name, disturb := range map[string]func(*process){
 		"killed":  func(p *process) { require.NoError(t, p.kill(t.Context(), 0)) },
@@ -41,7 +41,7 @@ func TestEndThatNobodyAskedForIsNoticed(t *testing.T) {
 	}
 }
 
-func TestOnlyTheLastEndHasToBeClean(t *testing.T) {
+func TestOnlyTheLastExitMustBeClean(t *testing.T) {
 	t.Parallel()
 	p := script(t, "trap 'exit 1' TERM\n"+forever)
 	require.NoError(t, p.restart(t.Context(), 0))

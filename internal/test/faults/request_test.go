@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestRequestsFollowFromTheirSeed(t *testing.T) {
+func TestRequestsAreDeterminedBySeed(t *testing.T) {
 	t.Parallel()
 	timeless := func(r request) request {
 		r.SendAt, r.ExpiresAt = time.Time{}, time.Time{}

@@ -33,7 +33,7 @@ type rogue struct {
 
 	mu       sync.Mutex
 	stop     context.CancelFunc
-	client   *notifyq.Client // on the worker's own pool
+	client   *notifyq.Client // uses the worker's pool
 	ended    chan error
 	deaf     sync.WaitGroup // calls that ignore their context
 	problems []string

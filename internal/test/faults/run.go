@@ -59,7 +59,7 @@ type config struct {
 	// Binaries is a directory of prebuilt binaries. If it is empty, the run builds them.
 	Binaries string
 	Out      io.Writer
-	Every    time.Duration // between two lines of progress
+	Every    time.Duration // interval between progress lines
 }
 
 // system holds the components of a run.

@@ -14,7 +14,7 @@ import (
 )
 
 // Covers each way a call can end, under both policies.
-func TestPolicyDecidesWhatFollowsAnUnknownOutcome(t *testing.T) {
+func TestPolicyDecidesHowAmbiguousOutcomeIsHandled(t *testing.T) {
 	t.Parallel()
 	returns := func(err error) func(context.Context) error {
 		return func(context.Context) error { return err }
@@ -29,7 +29,7 @@ func TestPolicyDecidesWhatFollowsAnUnknownOutcome(t *testing.T) {
 		"panic":     {"panic", func(context.Context) error { panic("oh") }, false},
 		"exit":      {"panic", func(context.Context) error { runtime.Goexit(); return nil }, false},
 		"transient": {"transient", returns(errNo), true},
-		// The call was cut off, but the provider knows that nothing was written.
+		// The call timed out, but the provider knows that nothing was written.
 		"marked timeout": {"transient", func(ctx context.Context) error {
 			<-ctx.Done()
 			return notifyq.RetryAfter(ctx.Err(), time.Millisecond)
@@ -80,7 +80,7 @@ func TestAbandonedCallOfAParkedJobIsNotRepeated(t *testing.T) {
 	require.Equal(t, job, b.job(id))
 }
 
-func TestPermanentRefusalIsKnownUnderEitherPolicy(t *testing.T) {
+func TestPermanentFailureIsUnambiguousUnderEitherPolicy(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	id := b.schedule(parked)
@@ -132,7 +132,7 @@ func TestStartIsWrittenBeforeTheCallOfAParkedJob(t *testing.T) {
 }
 
 // The write of started_at is fenced too: a worker that has lost the claim cannot start.
-func TestParkedJobThatWasLostIsNotStarted(t *testing.T) {
+func TestParkedJobIsNotStartedAfterLeaseIsLost(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	id := b.schedule(parked)

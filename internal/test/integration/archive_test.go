@@ -59,7 +59,7 @@ func (b *bundle) endedLongAgo() (ids []uuid.UUID) {
 	return []uuid.UUID{b.age(sent, 43*day, 31*day), b.age(dead, 42*day, 31*day), b.age(erased, 41*day, 31*day)}
 }
 
-func TestWhatRetentionRemovesIsArchivedAsLines(t *testing.T) {
+func TestRetentionArchivesRemovedRowsAsJSONLines(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	ids := b.endedLongAgo()
@@ -91,7 +91,7 @@ func TestWhatRetentionRemovesIsArchivedAsLines(t *testing.T) {
 }
 
 // What an archive writes in the deletion's transaction commits or rolls back with it.
-func TestNothingIsDeletedThatTheArchiveDidNotTake(t *testing.T) {
+func TestNothingIsDeletedUnlessArchived(t *testing.T) {
 	t.Parallel()
 	for name, refuse := range map[string]func() error{
 		"it fails":  func() error { return errors.New("the disk is full") },

@@ -141,7 +141,7 @@ func TestHangingCallsDoNotBlockProbes(t *testing.T) {
 }
 
 // Jobs that have often failed before are not blamed when the account runs out of credit.
-func TestAccountThatBreaksFailsNoNotification(t *testing.T) {
+func TestBrokenProviderAccountFailsNoNotification(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	b.scheduleMany(1000, patiently)
@@ -163,7 +163,7 @@ func TestAccountThatBreaksFailsNoNotification(t *testing.T) {
 }
 
 // The provider may reject just the jobs at the head of the queue, so probes use other jobs too.
-func TestRefusedUrgentJobsHoldUpNoOthers(t *testing.T) {
+func TestRefusedUrgentJobsDoNotBlockOthers(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	refused := make(map[uuid.UUID]bool)

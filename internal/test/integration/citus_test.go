@@ -3,28 +3,28 @@ package integration
 // notOnCitus lists the tests that cannot pass on a distributed schema, by reason.
 var notOnCitus = map[string][]string{
 	"transaction settings do not reach the nodes": {
-		"TestLockedEventHoldsUpNoOther", "TestLockedJobHoldsUpNoOther", "TestCommitsKeepWhatIsAskedOfThem",
-		"TestKeysOfOpenTransactionsHoldUpNoOtherCall",
+		"TestLockedEventDoesNotBlockOthers", "TestLockedJobDoesNotBlockOthers", "TestCommitsAreDurableAndKeepCallerSettings",
+		"TestManyUncommittedKeysDoNotBlockOtherCalls",
 	},
 	"a node takes its snapshot when the transaction first reaches it": {
 		"TestScheduleTxAtRepeatableReadShows40001", "TestReplacementWithAnOldSnapshotFailsToSerialize",
 	},
 	"workers use heartbeats instead of session locks": {
-		"TestWorkerIsKnownByItsConnection", "TestHealthDatesFrozenAndKilledWorkers", "TestIdleWorkerSendsHeartbeatsWithoutWriting",
+		"TestWorkerLivenessUsesASessionLock", "TestHealthDatesFrozenAndKilledWorkers", "TestIdleWorkerSendsHeartbeatsWithoutWriting",
 	},
-	"DateStyle must be ISO":               {"TestEveryCallersTransactionIsServedAlike"},
-	"errors do not name their constraint": {"TestNoErrorAndNoLogHoldsWhatIsPersonal", "TestNoErrorAndNoLogHoldsWhatIsInAnEvent"},
+	"DateStyle must be ISO":               {"TestAllTransactionTypesBehaveTheSame"},
+	"errors do not name their constraint": {"TestErrorsAndLogsContainNoPersonalData", "TestErrorsAndLogsContainNoEventContent"},
 	"the ctid fast path is off": {
-		"TestRecordFindsRowsThatAreNotWhereTheirClaimsLeftThem", "TestRecordCountsCTIDHitsSeparately",
+		"TestRecordFindsRowsThatMovedSinceTheClaim", "TestRecordFallsBackToIDForWrongOrMissingCTID",
 		"TestRecordByCTIDIsFencedByTheToken", "TestRecordReportsAFailureOfItsSecondStatement",
 	},
 	"the test reads the statistics or lock waits of the wrong server": {
-		"TestStatsReportAHeldSnapshot", "TestHeldSnapshotDoesNotMakeClaimsWalkTheDead", "TestErasureReadsEachJobAFewTimes",
-		"TestContentLoadThatBlocksAndFailsUsesNoAttempt", "TestTransactionEndsWithItsLastCaller",
-		"TestStoppingWorkerGivesBackWhatIsBeingHandedOver",
+		"TestStatsReportAHeldSnapshot", "TestHeldSnapshotDoesNotMakeClaimsScanDeadRows", "TestErasureReadsEachJobAFewTimes",
+		"TestContentLoadThatBlocksAndFailsUsesNoAttempt", "TestGroupCommitIsAbortedWhenLastCallerCancels",
+		"TestShutdownReleasesJobsDuringHandoff",
 	},
 	"the test's own SQL is not supported": {
-		"TestOperatorsGoOnAfterSequencesWereLost", "TestDocumentedTriggerWorksForARoleWithoutGrants",
+		"TestOperationsWorkAfterSequencesAreReset", "TestDocumentedTriggerWorksForARoleWithoutGrants",
 		"TestInfiniteTimestampIsIgnoredByRedrives",
 	},
 }

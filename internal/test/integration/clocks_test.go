@@ -13,7 +13,7 @@ import (
 )
 
 // Workers whose clocks are off by an hour behave normally, because only the database's clock matters.
-func TestWorkersWhoseClocksAreAnHourOffWorkAsOthers(t *testing.T) {
+func TestWorkersTolerateAnHourOfClockSkew(t *testing.T) {
 	t.Parallel()
 	for name, ahead := range map[string]time.Duration{"behind": time.Hour, "ahead": -time.Hour} {
 		t.Run(name, func(t *testing.T) {

@@ -80,7 +80,7 @@ func TestConcurrentCallsShareTransactionsAndGetTheirOwnResults(t *testing.T) {
 }
 
 // A key held by an open transaction blocks only the call that uses it.
-func TestKeyOfAnOpenTransactionHoldsUpNoOtherCall(t *testing.T) {
+func TestUncommittedKeyDoesNotBlockOtherCalls(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	tx, err := b.Pool.Begin(t.Context())
@@ -107,7 +107,7 @@ func TestKeyOfAnOpenTransactionHoldsUpNoOtherCall(t *testing.T) {
 }
 
 // Holds more keys than there are concurrent group commits.
-func TestKeysOfOpenTransactionsHoldUpNoOtherCall(t *testing.T) {
+func TestManyUncommittedKeysDoNotBlockOtherCalls(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	tx, err := b.Pool.Begin(t.Context())
@@ -178,7 +178,7 @@ func TestCancelledCallerFailsNoOther(t *testing.T) {
 }
 
 // A shared transaction stops waiting once all its callers have left.
-func TestTransactionEndsWithItsLastCaller(t *testing.T) {
+func TestGroupCommitIsAbortedWhenLastCallerCancels(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	tx, err := b.Pool.BeginTx(t.Context(), pgx.TxOptions{})

@@ -143,7 +143,7 @@ func TestJobsOfALostClaimAreFoundBehindTheCursor(t *testing.T) {
 }
 
 // Shutdown releases the jobs of a claim that was still running and whose response is lost.
-func TestStopGivesBackWhatALostClaimTook(t *testing.T) {
+func TestShutdownReleasesOrphanedClaims(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	id := b.schedule()

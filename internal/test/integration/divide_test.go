@@ -16,7 +16,7 @@ import (
 )
 
 // Runs the script that docs/guides/scale.md uses to split a schema.
-func TestATenantIsTakenOutOfASchema(t *testing.T) {
+func TestTenantCanBeMovedOutOfASchema(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	of := func(tenant string) func(*notifyq.Notification) {

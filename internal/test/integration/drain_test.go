@@ -49,7 +49,7 @@ func TestIdleWorkerStopsCleanly(t *testing.T) {
 }
 
 // Shutdown waits for a running claim and releases its jobs.
-func TestStopDuringAClaimStrandsNothing(t *testing.T) {
+func TestShutdownDuringClaimStrandsNoJobs(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	begun, release := b.block("notification_queue", "update", "new.status = 1")
@@ -70,7 +70,7 @@ func TestStopDuringAClaimStrandsNothing(t *testing.T) {
 }
 
 // Section 15: shutdown waits for a running recovery.
-func TestStopDuringARecoveryLetsItFinish(t *testing.T) {
+func TestShutdownLetsRecoveryFinish(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	id := b.schedule()
@@ -87,7 +87,7 @@ func TestStopDuringARecoveryLetsItFinish(t *testing.T) {
 	require.Equal(t, 1, b.job(id).AttemptCount)
 }
 
-func TestNothingIsClaimedAfterAStop(t *testing.T) {
+func TestNothingIsClaimedAfterShutdownBegins(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	c, results := held()
@@ -106,7 +106,7 @@ func TestNothingIsClaimedAfterAStop(t *testing.T) {
 }
 
 // Shutdown first waits for running statements. Slots that become free meanwhile are not refilled.
-func TestNothingStartsAfterAStop(t *testing.T) {
+func TestNothingStartsAfterShutdownBegins(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	crashed := b.schedule()
@@ -135,7 +135,7 @@ func TestNothingStartsAfterAStop(t *testing.T) {
 	}
 }
 
-func TestStopDoesNotCancelWhatRuns(t *testing.T) {
+func TestShutdownDoesNotCancelRunningDeliveries(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	c := newCourier(nil)
@@ -151,7 +151,7 @@ func TestStopDoesNotCancelWhatRuns(t *testing.T) {
 }
 
 // Shutdown can be triggered from anywhere, even from a provider.
-func TestStopFromInsideAProvider(t *testing.T) {
+func TestShutdownFromInsideAProvider(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	id := b.schedule()
@@ -213,7 +213,7 @@ func TestDeliveryIsCancelledAtTheEndOfTheShutdownTimeout(t *testing.T) {
 }
 
 // The provider has returned, but the outcome is not committed yet.
-func TestStopWaitsForOutcomesToBeWritten(t *testing.T) {
+func TestShutdownWaitsForOutcomesToBeWritten(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	c, results := held()

@@ -39,7 +39,7 @@ func (b *bundle) enable(p notifyq.EnableParams) int {
 	return n
 }
 
-func TestEnablingAnEndpointBringsBackWhatItMissed(t *testing.T) {
+func TestEnableEndpointRedrivesMissedEvents(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	b.endpoint("a", "2 hours", "1 hour")
@@ -65,7 +65,7 @@ func TestEnablingAnEndpointBringsBackWhatItMissed(t *testing.T) {
 	require.NotZero(t, list[1].DisabledAt)
 }
 
-func TestEnablingAnEndpointThatIsEnabledBringsBackWhatIsStillHeld(t *testing.T) {
+func TestEnableEndpointRedrivesHeldEventsIfAlreadyEnabled(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	b.endpoint("a", "", "")
@@ -78,7 +78,7 @@ func TestEnablingAnEndpointThatIsEnabledBringsBackWhatIsStillHeld(t *testing.T) 
 	require.Equal(t, 2, b.count("@outbox_events where parked_at is not null"))
 }
 
-func TestEnablingWithinALimitGoesOnWhereItEnded(t *testing.T) {
+func TestEnableEndpointWithLimitResumesOnNextCall(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	b.endpoint("a", "2 hours", "1 hour")
@@ -126,7 +126,7 @@ func TestEnablingAnEndpointCanBeRepeatedAfterAnError(t *testing.T) {
 }
 
 // The first call enables the endpoint but returns an error, and the endpoint starts failing again before the retry.
-func TestEnablingAnEndpointBringsBackWhatWasHeldBeforeItFailedAgain(t *testing.T) {
+func TestEnableEndpointRedrivesEventsHeldBeforeLatestFailure(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	b.endpoint("a", "1 minute", "")
@@ -136,7 +136,7 @@ func TestEnablingAnEndpointBringsBackWhatWasHeldBeforeItFailedAgain(t *testing.T
 	require.ElementsMatch(t, held, b.back())
 }
 
-func TestWhatAnEndpointMissedComesBackAtItsPace(t *testing.T) {
+func TestMissedEventsAreRedrivenAtTheRequestedRate(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	b.endpoint("a", "2 hours", "1 hour")
@@ -150,7 +150,7 @@ func TestWhatAnEndpointMissedComesBackAtItsPace(t *testing.T) {
 	require.EqualValues(t, len(ids), one[int64](b, `select sum(affected) from @operations where what = 'redrive_events'`))
 }
 
-func TestEnablingsOfOneEndpointAtOnceBringBackEachEventOnce(t *testing.T) {
+func TestConcurrentEnableEndpointRedrivesEachEventOnce(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	b.endpoint("a", "2 hours", "1 hour")

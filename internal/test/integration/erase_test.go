@@ -34,7 +34,7 @@ func (b *bundle) requireNothingPersonal() {
 	}
 }
 
-func TestErasureLeavesNothingPersonal(t *testing.T) {
+func TestErasureLeavesNoPersonalData(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	waiting := b.scheduleSecret("waiting", func(n *notifyq.Notification) { n.Delay = time.Hour })

@@ -101,7 +101,7 @@ func TestWorkerWithARelayRemovesOnlyEventsThatWerePublishedLongAgo(t *testing.T)
 }
 
 // Needs several batches per table, with retained rows interleaved.
-func TestEventRetentionGoesOnUntilAllIsDone(t *testing.T) {
+func TestEventRetentionContinuesUntilDone(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	b.exec(`insert into @outbox_events (id, topic, key, body, published_at, next_attempt_at)
@@ -118,7 +118,7 @@ func TestEventRetentionGoesOnUntilAllIsDone(t *testing.T) {
 }
 
 // Pruning while a relay is down deletes nothing that it still has to send.
-func TestARelayFindsAllItHasToSendAfterPruning(t *testing.T) {
+func TestRelayFindsAllPendingEventsAfterRetention(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	h := b.eventHistory()
@@ -140,7 +140,7 @@ func TestARelayFindsAllItHasToSendAfterPruning(t *testing.T) {
 }
 
 // Parked events are evidence: only a separate setting deletes them, and only the old ones.
-func TestParkedEventsGoByAgeWhereThatIsAskedFor(t *testing.T) {
+func TestParkedEventsAreRemovedByAgeIfConfigured(t *testing.T) {
 	t.Parallel()
 	for name, start := range map[string]func(b *bundle){
 		"by a worker": func(b *bundle) {

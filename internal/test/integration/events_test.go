@@ -55,7 +55,7 @@ func everyEnd(b *bundle, recordEvents bool) map[string]uuid.UUID {
 	return ends
 }
 
-func TestEveryEndHasOneEventWithTheSpecifiedBody(t *testing.T) {
+func TestEveryFinalStatusWritesOneEventWithTheSpecifiedBody(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	ends := everyEnd(b, true)
@@ -80,7 +80,7 @@ func TestEveryEndHasOneEventWithTheSpecifiedBody(t *testing.T) {
 	}
 }
 
-func TestNoEventIsWrittenUnlessAskedFor(t *testing.T) {
+func TestNoEventIsWrittenUnlessEnabled(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	everyEnd(b, false)

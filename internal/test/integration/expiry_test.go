@@ -89,7 +89,7 @@ func TestJobThatExpiresWhileItWaitsInMemoryIsNotDelivered(t *testing.T) {
 	require.Len(t, b.events(), 2)
 }
 
-func TestDeliveryThatRunsIsNotExpired(t *testing.T) {
+func TestRunningDeliveryIsNotExpired(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	c, results := held()

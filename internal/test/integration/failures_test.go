@@ -13,8 +13,8 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// One test for each row of the specification's failure matrix (section 16) that concerns the worker. The rows of the
-// API, of webhooks and of rate limits are tested where those are.
+// One test for each worker row of the specification's failure matrix (section 16). The API, webhook and rate limit rows
+// are tested with those features.
 
 // Row "Worker crashes before claiming": job stays PENDING; another worker takes it.
 func TestCrashBeforeTheClaimIsCommittedLeavesTheJobToAnother(t *testing.T) {
@@ -59,7 +59,7 @@ func TestCrashAfterTheClaimCostsAnAttemptAndALease(t *testing.T) {
 }
 
 // Row "Worker crashes on the final attempt": one reconciliation attempt with the same key: SENT.
-func TestCrashOnTheLastAttemptGetsOneMore(t *testing.T) {
+func TestCrashOnLastAttemptGetsAReconciliationAttempt(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	id := b.schedule(withAttempts(1))
@@ -178,7 +178,7 @@ func TestTransientFailureIsTriedAgainAfterABackoff(t *testing.T) {
 }
 
 // The same row: a provider's RetryAfter applies if it is longer than the backoff.
-func TestProviderMayAskForMoreTimeThanTheBackoff(t *testing.T) {
+func TestProviderCanRequestLongerDelayThanBackoff(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	asked := map[uuid.UUID]time.Duration{
@@ -238,7 +238,7 @@ func TestJobIsDeadLetteredAfterItsLastAttempt(t *testing.T) {
 }
 
 // Row "Provider hangs": timed out, retried.
-func TestHangingProviderIsCutOffAndTheJobTriedAgain(t *testing.T) {
+func TestHangingProviderTimesOutAndJobIsRetried(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	id := b.schedule()
@@ -369,7 +369,7 @@ func TestNaiveCompletionOverwritesTheNewOwner(t *testing.T) {
 }
 
 // Row "Worker crashes between status change and webhook": the event is written with the status, or neither is.
-func TestNoStatusWithoutItsEvent(t *testing.T) {
+func TestStatusAndEventAreWrittenAtomically(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	fix := b.sabotage("outbox_events", "insert", "true", "53100")
@@ -427,7 +427,7 @@ func TestCancelAndClaimHaveOneWinner(t *testing.T) {
 }
 
 // Row "A redriven job dead-letters again": a second event.
-func TestRedrivenJobThatDiesAgainHasASecondEvent(t *testing.T) {
+func TestRedrivenJobThatDeadLettersAgainHasASecondEvent(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	id := b.schedule(withAttempts(1))
@@ -462,7 +462,7 @@ func TestClaimsThatFailAreTriedAgain(t *testing.T) {
 }
 
 // Row "Worker receives SIGTERM": running jobs finish; unstarted jobs are released at once. More in drain_test.go.
-func TestStopFinishesWhatRunsAndReleasesTheRest(t *testing.T) {
+func TestShutdownFinishesRunningJobsAndReleasesTheRest(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	c, results := held()

@@ -35,7 +35,7 @@ func claimTurn(schema, channel string) int64 {
 }
 
 // A process that freezes during an admission holds its recipients' locks. It must not block other recipients.
-func TestFrozenAdmissionHoldsUpOnlyItsRecipients(t *testing.T) {
+func TestFrozenAdmissionBlocksOnlyItsRecipients(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	frozen, err := b.Pool.Begin(t.Context())
@@ -110,7 +110,7 @@ func testFrozenClaim(t *testing.T, lease time.Duration) {
 }
 
 // Slots freed by rate-limited jobs are refilled at once, not one batch per poll, because other jobs wait behind them.
-func TestBacklogOverItsLimitIsPutAsideWithoutWaitingForPolls(t *testing.T) {
+func TestRateLimitedBacklogIsDeferredWithoutWaitingForPolls(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	c := accepting()

@@ -57,7 +57,7 @@ func TestScheduledJobsAreHandedToAWorkerOfTheProcess(t *testing.T) {
 	require.Equal(t, n, one[int](b, `select count(*)::int from @outbox_events`))
 }
 
-func TestHandoffLeavesWhatMayNotStart(t *testing.T) {
+func TestHandoffSkipsJobsThatCannotStart(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	c := accepting()
@@ -128,7 +128,7 @@ func TestJobsOfAnotherPoolAreNotHandedOver(t *testing.T) {
 }
 
 // A stopping worker waits for a handoff in progress and releases the job.
-func TestStoppingWorkerGivesBackWhatIsBeingHandedOver(t *testing.T) {
+func TestShutdownReleasesJobsDuringHandoff(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	w := b.takes(accepting())

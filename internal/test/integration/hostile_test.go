@@ -148,7 +148,7 @@ func TestDatabaseThatIsNotUTF8IsRefused(t *testing.T) {
 }
 
 // The simple protocol quotes values for standard-conforming strings, so pgx refuses to use it without them.
-func TestSimpleProtocolWithOldStringsIsRefused(t *testing.T) {
+func TestSimpleProtocolRequiresStandardConformingStrings(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	pool := b.newPool(func(cfg *pgxpool.Config) {

@@ -72,7 +72,7 @@ func TestSystemListenerReleasesTheLastConnection(t *testing.T) {
 	require.Eventually(t, func() bool { return worker.Stats().Listening }, patience, poll)
 
 	server.Occupy(t)
-	require.Eventually(t, func() bool { // the worker is quick, too
+	require.Eventually(t, func() bool { // the worker may reconnect first
 		b.exec(`select pg_terminate_backend(pid, 1000) from pg_stat_activity
 			where application_name = $1 and query not like 'listen%' and query not like '-- ping%'`, name)
 		server.Occupy(t)

@@ -8,7 +8,7 @@ import (
 )
 
 // Timeouts meant for interactive queries must not abort every claim.
-func TestShortTimeoutsOfTheRoleHoldUpNoWorker(t *testing.T) {
+func TestShortRoleTimeoutsDoNotStallWorkers(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	short := b.through(b.newPool(with(
@@ -17,7 +17,7 @@ func TestShortTimeoutsOfTheRoleHoldUpNoWorker(t *testing.T) {
 	cfg := short.config(c)
 	cfg.Concurrency, cfg.BatchSize, cfg.Publisher = 50, 1000, acknowledging()
 	cfg.RateLimits = []notifyq.RateLimit{{Max: 10_000, Window: time.Hour}}
-	// A claim of all of them takes nearly half a second, on any machine.
+	// Claiming all jobs takes nearly half a second on any machine.
 	b.exec(`create function @slow() returns trigger language plpgsql as $$begin perform pg_sleep(0.002); return new; end$$`)
 	b.exec(`create trigger slow before update on @notification_queue for each row
 		when (new.status = 1 and old.status = 0) execute function @slow()`)

@@ -41,7 +41,7 @@ const (
 	retention = 30 * day
 )
 
-func TestRetentionRemovesWhatEndedLongAgoWithItsAttempts(t *testing.T) {
+func TestRetentionRemovesOldJobsAndTheirAttempts(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	dead := b.schedule(withAttempts(2))
@@ -73,7 +73,7 @@ func TestRetentionRemovesWhatEndedLongAgoWithItsAttempts(t *testing.T) {
 }
 
 // Retention counts from when a job ended, not from when it was created.
-func TestRetentionKeepsWhatIsYoungOrUnfinished(t *testing.T) {
+func TestRetentionKeepsRecentAndUnfinishedJobs(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	kept := map[string]uuid.UUID{}
@@ -109,7 +109,7 @@ func TestRetentionKeepsWhatIsYoungOrUnfinished(t *testing.T) {
 }
 
 // Needs several batches, with retained rows interleaved.
-func TestRetentionGoesOnUntilAllIsDone(t *testing.T) {
+func TestRetentionContinuesUntilDone(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	b.exec(`with id as (
@@ -152,7 +152,7 @@ func TestNothingIsRemovedByDefault(t *testing.T) {
 	require.Len(t, b.events(), 1)
 }
 
-func TestEventRetentionRemovesOnlyWhatWasPublishedLongAgo(t *testing.T) {
+func TestEventRetentionRemovesOnlyOldPublishedEvents(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	ids := b.scheduleMany(3)

@@ -336,7 +336,7 @@ func TestAKeyIsFreeAgainOnceItsJobIsRemoved(t *testing.T) {
 
 // If the job that holds a key is deleted between the conflicting insert and the read-back, the item is inserted after
 // all.
-func TestAKeyFreedInTheMiddleOfAScheduleIsTaken(t *testing.T) {
+func TestKeyFreedDuringScheduleIsReused(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	first := b.scheduled(email("k"))

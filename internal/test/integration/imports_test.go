@@ -36,7 +36,7 @@ func imported(t *testing.T, patterns ...string) map[string][]string {
 func within(path, parent string) bool { return path == parent || strings.HasPrefix(path, parent+"/") }
 
 // Importing the library pulls in pgx, and nothing else that is large or likely to cause a version conflict.
-func TestLibraryNeedsLittleBesidePgx(t *testing.T) {
+func TestLibraryHasFewDependenciesOtherThanPgx(t *testing.T) {
 	t.Parallel()
 	found := imported(t, "-deps", module)
 	require.NotEmpty(t, found)
@@ -51,7 +51,7 @@ func TestLibraryNeedsLittleBesidePgx(t *testing.T) {
 
 // Services that migrate with another tool or in another process do not link tern. Their tests may, for
 // notifyqtest.NewSchema.
-func TestOnlyMigrateBringsTern(t *testing.T) {
+func TestOnlyMigrateImportsTern(t *testing.T) {
 	t.Parallel()
 	require.Contains(t, imported(t, module+"/migrate"), "github.com/notifyq/notifyq/migrate")
 	args := []string{"-deps", module}

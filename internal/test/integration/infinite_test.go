@@ -252,7 +252,7 @@ func TestOutOfRangeTimestampBlocksNoOtherRow(t *testing.T) {
 }
 
 // A date that stands for "never" is too far in the future for Go to count in nanoseconds.
-func TestAJobThatExpiresInAnotherAgeIsDelivered(t *testing.T) {
+func TestJobThatExpiresInYear9999IsDelivered(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	id := b.schedule(func(n *notifyq.Notification) { n.ExpiresAt = time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC) })

@@ -42,7 +42,7 @@ func (b *bundle) doors() map[string]func(n notifyq.Notification) error {
 	}
 }
 
-func TestInvalidInputIsRefusedAtEveryDoor(t *testing.T) {
+func TestInvalidInputIsRejectedAtEveryEntryPoint(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	type change = func(n *notifyq.Notification)
@@ -142,7 +142,7 @@ func TestInvalidInputIsRefusedAtEveryDoor(t *testing.T) {
 	require.Equal(t, 1, b.count("@notifications"), "only the valid one of the batches")
 }
 
-func TestTheLimitsThemselvesAreValid(t *testing.T) {
+func TestInputExactlyAtTheLimitsIsValid(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	deep := strings.Repeat("[", notifyq.MaxPayloadDepth) + strings.Repeat("]", notifyq.MaxPayloadDepth)
@@ -191,7 +191,7 @@ func TestRecipientsAreKeptAsGiven(t *testing.T) {
 	}
 }
 
-func TestRecipientKeyMakesOneOfSeveralSpellings(t *testing.T) {
+func TestRecipientKeyNormalizesSpellings(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	client := b.newClient(b.Pool, notifyq.ClientConfig{

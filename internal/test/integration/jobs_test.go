@@ -106,7 +106,7 @@ func (b *bundle) attempts(id uuid.UUID) []notifyq.Attempt {
 	return attempts
 }
 
-// failedAttempts leaves out the attempt that ended in SENT.
+// failedAttempts omits the attempt that ended in SENT.
 func (b *bundle) failedAttempts(id uuid.UUID) []notifyq.Attempt {
 	b.t.Helper()
 	return slices.DeleteFunc(b.attempts(id), func(a notifyq.Attempt) bool { return a.Class == "sent" })

@@ -189,7 +189,7 @@ func TestListPageMayBeShortAndOnlyAnEmptyCursorEnds(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	wanted := b.scheduled(notifyq.Notification{IdempotencyKey: "first", Recipient: "r", Channel: "SMS", Payload: []byte(`1`)}).ID
-	for i := range 2 { // more than one page reads
+	for i := range 2 { // more rows than one page scans
 		b.scheduleAll(emails(fmt.Sprint(i), 6000))
 	}
 	for _, p := range []notifyq.ListParams{
@@ -263,7 +263,7 @@ func TestProviderIDSearchIsPagedButAnUnknownRecipientIsNot(t *testing.T) {
 
 // After a page with no matches, the next one resumes where it ended, even if the scanned rows have since left the
 // index.
-func TestListGoesOnWhereAnEmptyPageEnded(t *testing.T) {
+func TestListContinuesAfterAnEmptyPage(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	sms := email("hidden")
@@ -278,7 +278,7 @@ func TestListGoesOnWhereAnEmptyPageEnded(t *testing.T) {
 	require.Equal(t, []uuid.UUID{wanted}, got)
 }
 
-func TestListGoesOnBehindAJobThatIsGone(t *testing.T) {
+func TestListContinuesAfterADeletedJob(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	ids := b.scheduleAll(emails("k", 10))
@@ -292,7 +292,7 @@ func TestListGoesOnBehindAJobThatIsGone(t *testing.T) {
 	require.Equal(t, ids[4], page.Jobs[0].ID)
 }
 
-func TestListRefusesACursorThatIsNotItsOwn(t *testing.T) {
+func TestListRejectsForeignCursor(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	b.zoo()

@@ -202,7 +202,7 @@ func (b *bundle) heard(conn *pgx.Conn, last string) (kinds []string) {
 	}
 }
 
-func TestJobScheduledWhileTheListenerWasLostIsFoundAtItsReturn(t *testing.T) {
+func TestJobScheduledDuringListenerOutageIsFoundOnReconnect(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	name := "lost-" + b.Schema
@@ -344,7 +344,7 @@ func TestListenerConnectsAsThePoolDoes(t *testing.T) {
 }
 
 // A pool hook that hangs must not keep Run from returning.
-func TestStopDoesNotWaitForAListenerThatConnects(t *testing.T) {
+func TestShutdownDoesNotWaitForListenerToConnect(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	var left atomic.Int64

@@ -24,7 +24,7 @@ func (b *bundle) claimAll(n int) ([]store.Claimed, uuid.UUID) {
 }
 
 // The ctid from a claim is only a hint: whatever row is there now, only the right row is updated.
-func TestRecordFindsRowsThatAreNotWhereTheirClaimsLeftThem(t *testing.T) {
+func TestRecordFindsRowsThatMovedSinceTheClaim(t *testing.T) {
 	t.Parallel()
 	for name, mislead := range map[string]func(b *bundle, jobs []store.Claimed){
 		"another job of the claim is there": func(_ *bundle, jobs []store.Claimed) { jobs[0].Location = jobs[3].Location },
@@ -65,7 +65,7 @@ func TestRecordFindsRowsThatAreNotWhereTheirClaimsLeftThem(t *testing.T) {
 }
 
 // One job has a wrong ctid and another has none. The two are found by ID and must not be confused.
-func TestRecordCountsCTIDHitsSeparately(t *testing.T) {
+func TestRecordFallsBackToIDForWrongOrMissingCTID(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	b.scheduleMany(3)

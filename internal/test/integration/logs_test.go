@@ -103,7 +103,7 @@ func TestUnreachableDatabaseIsLoggedWithoutItsPassword(t *testing.T) {
 	require.NotContains(t, b.logs.written(), "canary")
 }
 
-func TestLogsHoldNothingPersonal(t *testing.T) {
+func TestLogsContainNoPersonalData(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	const canary = "canary"

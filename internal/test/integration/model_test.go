@@ -170,7 +170,7 @@ func (m *model) job(r *rapid.T) (uuid.UUID, *modelJob) {
 	return id, m.jobs[id]
 }
 
-// held draws some of the claims that were ever made, each job at most once.
+// held draws a sample of all past claims, at most one per job.
 func (m *model) held(r *rapid.T) []modelClaim {
 	if len(m.claims) == 0 {
 		r.Skip("nobody has claimed")

@@ -181,7 +181,7 @@ func TestSearchPathDoesNotMatter(t *testing.T) {
 	}
 }
 
-func TestTwoSchemasInOneDatabaseAreApart(t *testing.T) {
+func TestTwoSchemasInOneDatabaseAreIndependent(t *testing.T) {
 	t.Parallel()
 	one, two := newBundle(t), newBundle(t)
 	id := one.scheduled(email("k")).ID
@@ -212,7 +212,7 @@ func TestASchemaMayBeNamedLikeAKeyword(t *testing.T) {
 	}
 }
 
-func TestAMissingRightIsASchemaError(t *testing.T) {
+func TestMissingPrivilegeIsASchemaError(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	role := "role_" + b.Schema

@@ -11,7 +11,7 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// Tenants share the tables here, and one of them has more jobs than a page reads.
+// Tenants share the tables here, and one has more jobs than a page scans.
 
 // crowd gives a tenant the given number of jobs to u@example.test, half of them failed.
 func (b *bundle) crowd(tenant string, jobs int) {

@@ -46,7 +46,7 @@ func (b *bundle) operations() []string {
 		nullif(reason, ''), job_id, case when affected <> 1 then affected end) order by id), '{}') from @operations`)
 }
 
-func TestCancelRefusesWhatIsNoLongerPending(t *testing.T) {
+func TestCancelRejectsNonPendingJobs(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	ids := b.scheduleAll(emails("k", 4))
@@ -209,7 +209,7 @@ func TestRedriveStartsAJobOver(t *testing.T) {
 	require.Equal(t, 2, job.RedriveCount)
 }
 
-func TestRedriveRefusesEverythingElse(t *testing.T) {
+func TestRedriveRejectsIneligibleJobs(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	expiring := email("expired while it was dead")
@@ -396,7 +396,7 @@ func TestConcurrentBulkRedrivesShareTheJobs(t *testing.T) {
 	require.EqualValues(t, 50, one[int64](b, `select sum(affected) from @operations`))
 }
 
-func TestPacedRedriveSpacesTheDueTimes(t *testing.T) {
+func TestRateLimitedRedriveSpacesDueTimes(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	ids := b.dead("k", 25, nil)
@@ -415,7 +415,7 @@ func TestPacedRedriveSpacesTheDueTimes(t *testing.T) {
 	first := one[time.Time](b, `select min(last_redriven_at) from @notification_queue`)
 	require.True(t, first.Equal(due[0]), "the first is due now")
 
-	// Neither another tenant's pace nor an unpaced call waits for it.
+	// Other tenants' redrives and unthrottled calls are not delayed.
 	done, err := b.client.ForTenant("acme").RedriveMany(t.Context(), notifyq.RedriveParams{PerSecond: 1})
 	require.NoError(t, err)
 	require.Equal(t, 1, done.Retried)
@@ -425,7 +425,7 @@ func TestPacedRedriveSpacesTheDueTimes(t *testing.T) {
 	require.Equal(t, 7, b.count("@notification_queue where next_attempt_at = last_redriven_at"))
 }
 
-func TestAPauseHoldsItsChannelOnly(t *testing.T) {
+func TestPauseAffectsOnlyItsChannel(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	op := notifyq.Operation{Actor: "ann", Reason: "bounces"}
@@ -465,7 +465,7 @@ func TestAPauseHoldsItsChannelOnly(t *testing.T) {
 	}
 }
 
-func TestErrorsOfTheDatabaseAreDescribedNotQuoted(t *testing.T) {
+func TestDatabaseErrorsAreSanitized(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	pool := b.newPool()
@@ -514,7 +514,7 @@ func jobInEachState(b *bundle) map[notifyq.Status]uuid.UUID {
 	return jobs
 }
 
-func TestOperatorsReachOnlyWhatTheStateMachineAllows(t *testing.T) {
+func TestOperationsFollowTheStateMachine(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	jobs := jobInEachState(b)

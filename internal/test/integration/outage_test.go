@@ -17,7 +17,7 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-func TestTerminatedBackendsCostNoJobAndNoRepetition(t *testing.T) {
+func TestTerminatedBackendsCauseNoLossOrDuplicates(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	name := "victim-" + b.Schema
@@ -40,7 +40,7 @@ func TestTerminatedBackendsCostNoJobAndNoRepetition(t *testing.T) {
 	requireOnce(t, c, ids)
 }
 
-func TestRefusedCredentialsAreNotWaitedFor(t *testing.T) {
+func TestRejectedCredentialsFailFast(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	cfg, err := pgxpool.ParseConfig(b.URL)
@@ -96,7 +96,7 @@ func TestOutcomesThatCannotBeWrittenAreKept(t *testing.T) {
 	}
 }
 
-// blockRecords holds the row of a job that is being delivered, so that outcomes pile up behind its record.
+// blockRecords locks the row of a running job, so that outcomes queue up behind its write.
 func (b *bundle) blockRecords(id uuid.UUID) (release func()) {
 	b.t.Helper()
 	tx, err := b.Pool.Begin(b.t.Context())
@@ -107,7 +107,7 @@ func (b *bundle) blockRecords(id uuid.UUID) (release func()) {
 }
 
 // A batch is written atomically. A row that cannot be stored must not fail the others.
-func TestRowThatCannotBeStoredDoesNotSinkItsBatch(t *testing.T) {
+func TestUnstorableRowDoesNotFailItsBatch(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		condition string
@@ -239,7 +239,7 @@ func TestBulkWorkAndClaimsDoNotDeadlock(t *testing.T) {
 
 // A held snapshot prevents the cleanup of claimed rows, so claims that rescanned them would take quadratic time. The
 // index's count of entries read detects that.
-func TestHeldSnapshotDoesNotMakeClaimsWalkTheDead(t *testing.T) {
+func TestHeldSnapshotDoesNotMakeClaimsScanDeadRows(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	const jobs, batch = 3000, 20

@@ -46,7 +46,7 @@ func TestStatsOfAnEmptyOutboxAreZero(t *testing.T) {
 	require.Equal(t, notifyq.OutboxStats{Failing: map[int]int64{1: 0, 3: 0, 10: 0}}, b.outbox())
 }
 
-func TestStatsCountEventsByWhatBecameOfThem(t *testing.T) {
+func TestStatsCountEventsByState(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	for _, failures := range []int{0, 0, 1, 2, 3, 9, 10, 11} {
@@ -89,7 +89,7 @@ func TestATenantSeesNothingOfTheOutbox(t *testing.T) {
 	}
 }
 
-func TestOldestDueIsWhatHasWaitedLongestToBeClaimed(t *testing.T) {
+func TestOldestDueIsTheLongestWaitingClaimableEvent(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	due := func() time.Duration { return b.outbox().OldestDue }
@@ -114,7 +114,7 @@ func TestOldestDueIsWhatHasWaitedLongestToBeClaimed(t *testing.T) {
 }
 
 // Each of these is older than what is due, and all but the first one wait for something.
-func TestOldestPendingCountsWhateverAnEventWaitsFor(t *testing.T) {
+func TestOldestPendingIncludesEventsThatAreNotDue(t *testing.T) {
 	t.Parallel()
 	for name, change := range map[string]string{
 		"due":                 `next_attempt_at = created_at`,
@@ -140,7 +140,7 @@ func TestOldestPendingCountsWhateverAnEventWaitsFor(t *testing.T) {
 }
 
 // A paced redrive spreads old events over the future.
-func TestOldestPendingCountsWhatWasRedriven(t *testing.T) {
+func TestOldestPendingIncludesRedrivenEvents(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	ids := b.park(3, "a", notifyq.ParkedExhausted)

@@ -56,7 +56,6 @@ func TestOutcomesReportResultsAndStartDelays(t *testing.T) {
 	require.Zero(t, b.total(notifyq.ChannelSMS).Sent)
 }
 
-// A job that this process hands to its own worker is not late.
 func TestAHandedOffJobIsNotLate(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -70,7 +69,7 @@ func TestAHandedOffJobIsNotLate(t *testing.T) {
 	require.Less(t, all.MostLate, time.Minute)
 }
 
-func TestAnIdleWorkerCountsNothingAndRemovesWhatIsOld(t *testing.T) {
+func TestIdleWorkerCountsNothingAndRemovesOldRollups(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	b.exec(`insert into @outcome_minutes (minute, worker, outcome, channel, count, late_total, late_most)
@@ -81,7 +80,7 @@ func TestAnIdleWorkerCountsNothingAndRemovesWhatIsOld(t *testing.T) {
 	require.Equal(t, 1, b.count(`@outcome_minutes`))
 }
 
-func TestOutcomesComeInSteps(t *testing.T) {
+func TestOutcomesAreAggregatedByStep(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	b.exec(`insert into @outcome_minutes (minute, worker, outcome, channel, count, late_total, late_most)
@@ -99,7 +98,7 @@ func TestOutcomesComeInSteps(t *testing.T) {
 	}, steps)
 }
 
-func TestOutcomesNameWhatIsWrong(t *testing.T) {
+func TestOutcomesReportInvalidParameters(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	now := time.Now()

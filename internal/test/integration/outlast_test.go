@@ -17,7 +17,7 @@ func (b *bundle) outlasting(p notifyq.Provider, id string, lease, timeout time.D
 	return cfg
 }
 
-func TestHungDeliveryIsGivenUpAtItsTimeoutHoweverShortTheLease(t *testing.T) {
+func TestHungDeliveryRunsUntilItsTimeoutDespiteShortLease(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	id := b.schedule(withAttempts(1))

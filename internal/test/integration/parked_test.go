@@ -107,7 +107,7 @@ func TestNoParkedEventIsListedTwiceWhileTheListChanges(t *testing.T) {
 	require.Equal(t, slices.DeleteFunc(ids, func(id uuid.UUID) bool { return id == ids[7] }), got)
 }
 
-func TestAParkedEventIsListedWithAllThatIsKnown(t *testing.T) {
+func TestParkedEventIsListedWithAllFields(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	own := b.park(1, "a", notifyq.ParkedExhausted)[0]
@@ -222,7 +222,7 @@ func (b *bundle) outboxText() string {
 }
 
 // The events contain personal data. Each call is made to succeed, to be rejected, and to fail in the database.
-func TestNoErrorAndNoLogHoldsWhatIsInAnEvent(t *testing.T) {
+func TestErrorsAndLogsContainNoEventContent(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	var errs []error
@@ -267,7 +267,7 @@ func TestNoErrorAndNoLogHoldsWhatIsInAnEvent(t *testing.T) {
 	b.exec(`alter table @outbox_events drop constraint broken`)
 }
 
-func TestErrorsOfTheOutboxAreDescribedNotQuoted(t *testing.T) {
+func TestOutboxErrorsAreSanitized(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	unreachable := openPool(t, "postgres://canary-user:canary-word@127.0.0.1:1/canary-db?connect_timeout=1")

@@ -104,7 +104,7 @@ func (e *endless) config(share float64) notifyq.WorkerConfig {
 	return cfg
 }
 
-func TestEndlessHighPriorityHoldsUpTheRest(t *testing.T) {
+func TestEndlessHighPriorityStarvesLowerPriorities(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	e := newEndless(b)
@@ -116,7 +116,7 @@ func TestEndlessHighPriorityHoldsUpTheRest(t *testing.T) {
 	require.NoError(t, w.stop())
 }
 
-func TestLowPriorityShareMovesTheRestUnderEndlessHighPriority(t *testing.T) {
+func TestLowPrioritySharePreventsStarvation(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	e := newEndless(b)
@@ -130,7 +130,7 @@ func TestLowPriorityShareMovesTheRestUnderEndlessHighPriority(t *testing.T) {
 	require.NoError(t, w.stop())
 }
 
-func TestHangingProviderHoldsUpOnlyItsChannel(t *testing.T) {
+func TestHangingProviderBlocksOnlyItsChannel(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	sms, results := held()
@@ -175,7 +175,7 @@ func TestPausedChannelIsNotClaimedUntilItResumes(t *testing.T) {
 }
 
 // Each channel has a reserved share that two hanging channels cannot take, whatever their jobs' priorities.
-func TestHangingChannelsCannotTakeWhatIsSetAsideForOthers(t *testing.T) {
+func TestHangingChannelsCannotTakeSlotsReservedForOthers(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	stuck, results := held()

@@ -13,7 +13,7 @@ import (
 
 // Personal data is planted wherever a caller can put it. Each call is made to succeed, to be rejected, and to fail
 // in the database.
-func TestNoErrorAndNoLogHoldsWhatIsPersonal(t *testing.T) {
+func TestErrorsAndLogsContainNoPersonalData(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	var errs []error

@@ -12,7 +12,7 @@ import (
 // The guarantees must hold on databases that others have configured.
 
 // A caller's transaction keeps its own synchronous_commit. In the library's transactions, only off is raised.
-func TestCommitsKeepWhatIsAskedOfThem(t *testing.T) {
+func TestCommitsAreDurableAndKeepCallerSettings(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	b.exec(`create table @seen (value text)`)
@@ -55,7 +55,7 @@ func TestBulkWorkFitsIntoAShortStatementTimeout(t *testing.T) {
 
 // A channel's claims are serialized. A worker waits for the lock inside a transaction, and must not lose its
 // session for that.
-func TestTransactionTimeoutOfTheRoleEndsNoWorker(t *testing.T) {
+func TestRoleTransactionTimeoutDoesNotStopWorker(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	if one[int](b, `select current_setting('server_version_num')::int / 10000`) < 17 {

@@ -21,7 +21,7 @@ type explosive struct{}
 
 func (explosive) Error() string { panic("no text") }
 
-// typed is an error type whose nil pointer some code returns.
+// typed is an error type for testing typed nil pointers.
 type typed struct{ text string }
 
 func (e *typed) Error() string { return e.text }
@@ -66,7 +66,7 @@ func TestProviderThatMisbehavesCostsAnAttemptAndNothingElse(t *testing.T) {
 	}
 }
 
-func TestTextsOfAProviderAreMadeStorable(t *testing.T) {
+func TestProviderStringsAreSanitizedForStorage(t *testing.T) {
 	t.Parallel()
 	huge := strings.Repeat("é", 1<<19)
 	hostile := "a\x00b\xff\xfec" + huge
@@ -134,7 +134,7 @@ func TestChannelWithAbandonedCallsStopsClaimingAndHoldsNoJobs(t *testing.T) {
 	const runLimit, abandoned = 1, 4
 	c, results := ignoringContext()
 	cfg := b.config(c)
-	cfg.Concurrency, cfg.Lease = 2, 2*time.Second // each channel leaves the other one permit
+	cfg.Concurrency, cfg.Lease = 2, 2*time.Second // each channel leaves one slot for the other
 	cfg.Retry = notifyq.RetryPolicy{BaseDelay: time.Hour, MaxDelay: time.Hour}
 	cfg.Providers["EMAIL"] = notifyq.ProviderConfig{Provider: c, Timeout: 20 * time.Millisecond, Concurrency: runLimit}
 	cfg.Providers["SMS"] = notifyq.ProviderConfig{Provider: accepting(), Timeout: time.Second}
@@ -161,7 +161,7 @@ func TestChannelWithAbandonedCallsStopsClaimingAndHoldsNoJobs(t *testing.T) {
 	b.awaitCount(notifyq.StatusSent, len(ids)-abandoned+1)
 }
 
-func TestChannelRunsNoMoreAtOnceThanItMay(t *testing.T) {
+func TestChannelRespectsItsConcurrencyLimit(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	var now, most atomic.Int64
@@ -215,7 +215,7 @@ func TestKeyIsTheJobsIDInEveryAttempt(t *testing.T) {
 }
 
 // An ordinary release has no error of its own, so the job keeps its last error.
-func TestOrdinaryReleaseLeavesTheLastErrorAlone(t *testing.T) {
+func TestOrdinaryReleaseKeepsTheLastError(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	c, results := held()
@@ -236,7 +236,7 @@ func TestOrdinaryReleaseLeavesTheLastErrorAlone(t *testing.T) {
 }
 
 // End to end: late attempts wait no longer than the cap, and two jobs that fail together are not retried together.
-func TestLateAttemptsWaitForAtMostTheCap(t *testing.T) {
+func TestBackoffOfLateAttemptsIsCapped(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	ids := b.scheduleMany(9, withAttempts(1000), func(n *notifyq.Notification) { n.Delay = time.Hour })

@@ -35,7 +35,7 @@ func newCourier(respond func(ctx context.Context, d notifyq.Delivery) error) *co
 	return &courier{respond: respond, started: make(chan notifyq.Delivery, 10_000)}
 }
 
-// accepting accepts everything.
+// accepting returns a provider that always succeeds.
 func accepting() *courier {
 	return newCourier(func(context.Context, notifyq.Delivery) error { return nil })
 }
@@ -129,7 +129,7 @@ func respondAll(t testing.TB, results chan<- error, n int, err error) {
 }
 
 // One notification that fails with a configuration error, such as a 403, must not stop those that the provider accepts.
-func TestRefusalOfOneAmongManyIsItsOwnFailure(t *testing.T) {
+func TestIsolatedRefusalFailsOnlyThatJob(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	cfg := b.config(provider(func(d notifyq.Delivery) error {

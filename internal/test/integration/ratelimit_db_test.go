@@ -141,7 +141,7 @@ func firsts(starts []limitStart) []limitStart {
 	return out
 }
 
-// requireWindow slides a window over every start.
+// requireWindow checks the limit in every sliding window.
 func requireWindow(t *testing.T, starts []limitStart, most int, window time.Duration) {
 	t.Helper()
 	starts = firsts(starts)
@@ -240,7 +240,7 @@ func TestRateLimitRetryKeepsItsSlot(t *testing.T) {
 	require.Equal(t, []uuid.UUID{first, first}, []uuid.UUID{starts[0].job, starts[1].job})
 }
 
-func TestRateLimitCountsWhatFailed(t *testing.T) {
+func TestRateLimitCountsFailedAttempts(t *testing.T) {
 	t.Parallel()
 	r := newLimitRun(t)
 	r.fail = func(notifyq.Delivery) error { return notifyq.Permanent(errors.New("no such address")) }
@@ -336,7 +336,7 @@ func TestRateLimitCountsTheStartOfAJobThatWasHandedBack(t *testing.T) {
 	require.Equal(t, 1, r.count("@rate_limit_reservations where job_id = $1 and not booked and reserved_at > now() - interval '1 minute'", job))
 }
 
-func TestRateLimitChangedLiveHoldsAtOnce(t *testing.T) {
+func TestRateLimitChangeAppliesImmediately(t *testing.T) {
 	t.Parallel()
 	r := newLimitRun(t)
 	r.scheduleAll(mails("m", "hot@example.test", 12))
@@ -351,7 +351,7 @@ func TestRateLimitChangedLiveHoldsAtOnce(t *testing.T) {
 	require.GreaterOrEqual(t, starts[before].at-starts[before-2].at, time.Second, "what went before the change counts")
 }
 
-func TestRateLimitGoesByTenantRecipientAndChannel(t *testing.T) {
+func TestRateLimitIsPerTenantRecipientAndChannel(t *testing.T) {
 	t.Parallel()
 	r := newLimitRun(t)
 	folded := r.newClient(r.Pool, notifyq.ClientConfig{
@@ -377,7 +377,7 @@ func TestRateLimitGoesByTenantRecipientAndChannel(t *testing.T) {
 	require.Zero(t, r.count("@rate_limit_reservations where channel = 'SMS'"))
 }
 
-func TestRateLimitBookedMomentsComeFreeAgain(t *testing.T) {
+func TestRateLimitReusesFreedReservations(t *testing.T) {
 	t.Parallel()
 	r := newLimitRun(t)
 	r.work(1, notifyq.WorkerConfig{}, notifyq.RateLimit{Max: 1, Window: time.Hour})

@@ -25,7 +25,7 @@ func (c *statementCounter) TraceQueryStart(ctx context.Context, _ *pgx.Conn, _ p
 
 func (*statementCounter) TraceQueryEnd(context.Context, *pgx.Conn, pgx.TraceQueryEndData) {}
 
-func TestReadsAtOnceShareStatementsAndEachKeepsToItsTenant(t *testing.T) {
+func TestConcurrentReadsAreBatchedAndStayTenantScoped(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
 	statements := &statementCounter{}

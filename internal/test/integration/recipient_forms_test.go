@@ -27,7 +27,7 @@ func (b *bundle) readsRecipients() {
 }
 
 // A service that enables this has jobs with the previous keys, and possibly jobs from the first release.
-func TestSpellingsFromBeforeAreFound(t *testing.T) {
+func TestLegacyRecipientSpellingsAreFound(t *testing.T) {
 	t.Parallel()
 	for channel, forms := range spellings() {
 		t.Run(string(channel), func(t *testing.T) {

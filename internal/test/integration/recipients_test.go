@@ -85,7 +85,7 @@ func TestPastedFormsAreOneRecipient(t *testing.T) {
 	}
 }
 
-func TestWhatTheReleaseStoredAsPastedIsFound(t *testing.T) {
+func TestUnnormalizedRecipientsOfEarlierReleaseAreFound(t *testing.T) {
 	t.Parallel()
 	for channel, forms := range pasted() {
 		t.Run(string(channel), func(t *testing.T) {
@@ -124,7 +124,7 @@ func TestWhatTheReleaseStoredAsPastedIsFound(t *testing.T) {
 }
 
 // A recipient that the first release accepted can still be replayed, although new requests with it are rejected.
-func TestRefusedRecipientsOfTheReleaseAreReplayed(t *testing.T) {
+func TestNowInvalidRecipientsOfEarlierReleaseAreReplayed(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	const recipient = " ann lee@example.test"
@@ -145,7 +145,7 @@ func TestRefusedRecipientsOfTheReleaseAreReplayed(t *testing.T) {
 }
 
 // Two IDs can be equal as phone numbers but belong to different people on another channel.
-func TestOneChannelsFormDoesNotReachAnothers(t *testing.T) {
+func TestRecipientNormalizationDoesNotCrossChannels(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	kept := b.scheduled(to(notifyq.ChannelPush, "4711815", "push")).ID

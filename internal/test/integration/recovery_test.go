@@ -12,7 +12,7 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-func TestRecoveredJobIsDueNowAndFree(t *testing.T) {
+func TestRecoveredJobIsDueNowAndUnclaimed(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	id := b.schedule()
@@ -30,7 +30,7 @@ func TestRecoveredJobIsDueNowAndFree(t *testing.T) {
 	require.NotEmpty(t, job.LastError)
 }
 
-func TestRecoveryLeavesLiveLeasesAlone(t *testing.T) {
+func TestRecoverySkipsLiveLeases(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	id := b.schedule()
@@ -43,7 +43,7 @@ func TestRecoveryLeavesLiveLeasesAlone(t *testing.T) {
 }
 
 // A row is locked while it is being recorded or renewed. Without SKIP LOCKED, this blocks forever.
-func TestRecoveryPassesOverLockedJobs(t *testing.T) {
+func TestRecoverySkipsLockedJobs(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	ids := b.scheduleMany(3)
@@ -61,7 +61,7 @@ func TestRecoveryPassesOverLockedJobs(t *testing.T) {
 	require.ElementsMatch(t, ids[1:], r.Requeued)
 }
 
-func TestRecoveriesAtOnceShareTheJobs(t *testing.T) {
+func TestConcurrentRecoveriesShareTheJobs(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	ids := b.scheduleMany(60)

@@ -204,7 +204,7 @@ func requirePaced(t *testing.T, due []time.Time, every time.Duration) {
 	}
 }
 
-func TestAPacedRedriveOfEventsGoesOnWhereTheOneBeforeEnds(t *testing.T) {
+func TestRateLimitedEventRedriveQueuesBehindThePreviousOne(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	ids, other := b.park(25, "a", notifyq.ParkedDisabled), b.park(3, "b", notifyq.ParkedExhausted)
@@ -218,7 +218,7 @@ func TestAPacedRedriveOfEventsGoesOnWhereTheOneBeforeEnds(t *testing.T) {
 	requirePaced(t, b.due(ids[:20]), 2*time.Second)
 	require.False(t, b.due(ids[:1])[0].Before(before), "the first is due now")
 
-	// Neither another endpoint's pace nor an unpaced call waits for it.
+	// Other endpoints' redrives and unthrottled calls are not delayed.
 	now := func() time.Time { return one[time.Time](b, `select clock_timestamp()`) }
 	_, err := b.client.RedriveEvents(t.Context(), notifyq.RedriveEventsParams{Endpoint: "b", PerSecond: 0.001, Limit: 2})
 	require.NoError(t, err)
@@ -231,7 +231,7 @@ func TestAPacedRedriveOfEventsGoesOnWhereTheOneBeforeEnds(t *testing.T) {
 	}
 }
 
-func TestPacedRedrivesAtOnceKeepOnePace(t *testing.T) {
+func TestConcurrentEventRedrivesShareOneRateLimit(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	ids := b.park(40, "a", notifyq.ParkedDisabled)

@@ -45,7 +45,7 @@ func (b *bundle) awaitRedrive(id uuid.UUID, is func(r notifyq.Redrive) bool) (r 
 
 func isDone(r notifyq.Redrive) bool { return r.State == notifyq.RedriveDone }
 
-func TestRedriveOfAnyNumberTakesAllThatHadEnded(t *testing.T) {
+func TestBackgroundRedriveTakesAllJobsThatHadEnded(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	ids := b.dead("k", 1300, nil)
@@ -69,7 +69,7 @@ func TestRedriveOfAnyNumberTakesAllThatHadEnded(t *testing.T) {
 	require.Equal(t, []notifyq.Redrive{r}, all)
 }
 
-func TestRedriveOfAnyNumberIsNarrowedByEachFilter(t *testing.T) {
+func TestBackgroundRedriveIsNarrowedByEachFilter(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	ids := b.dead("k", 12, func(i int, n *notifyq.Notification) {
@@ -157,7 +157,7 @@ func TestWorkersShareRedrives(t *testing.T) {
 }
 
 // A worker loses its connection permanently during a step. Another resumes where the last completed step ended.
-func TestAnotherWorkerGoesOnWithARedrive(t *testing.T) {
+func TestAnotherWorkerResumesARedrive(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	ids := b.dead("k", 700, nil)
@@ -187,7 +187,7 @@ func TestAnotherWorkerGoesOnWithARedrive(t *testing.T) {
 	require.EqualValues(t, 700, one[int64](b, `select sum(affected) from @operations`))
 }
 
-func TestPacedRedriveKeepsTheRestOutOfTheQueue(t *testing.T) {
+func TestRateLimitedRedriveEnqueuesJobsGradually(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	b.dead("k", 40, nil)
@@ -240,7 +240,7 @@ func TestPacedRedriveKeepsTheRestOutOfTheQueue(t *testing.T) {
 	require.ErrorIs(t, err, notifyq.ErrRedriveOver)
 }
 
-func TestWhatFailsAgainIsNotRedrivenTwice(t *testing.T) {
+func TestJobThatFailsAgainIsNotRedrivenTwice(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	ids := b.scheduleAll(emails("k", 1100))
@@ -260,7 +260,7 @@ func TestWhatFailsAgainIsNotRedrivenTwice(t *testing.T) {
 	require.Equal(t, 1100, b.count("@notification_outcomes where redrive_count = 1"))
 }
 
-func TestRedriveStopsAtAJobThatCannotGoBack(t *testing.T) {
+func TestRedriveStopsAtAJobThatCannotBeRequeued(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	ids := b.dead("k", 9, nil)
@@ -276,7 +276,7 @@ func TestRedriveStopsAtAJobThatCannotGoBack(t *testing.T) {
 	require.Equal(t, 8, b.awaitRedrive(r.ID, isDone).Done)
 }
 
-func TestTenantsRedriveTheirOwn(t *testing.T) {
+func TestTenantsRedriveOnlyTheirOwnJobs(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	ids := b.dead("k", 6, func(i int, n *notifyq.Notification) { n.Tenant = []string{"", "acme", "beta"}[i%3] })
@@ -342,7 +342,7 @@ func TestErasureEndsRedrivesOfTheRecipient(t *testing.T) {
 	require.Zero(t, b.count("@redrives r where strpos(r::text, 'example.test') > 0"))
 }
 
-// A step takes as much as the role's statement_timeout allows.
+// The batch size adapts to the role's statement_timeout.
 func TestRedriveFitsIntoAShortStatementTimeout(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -418,7 +418,7 @@ func TestRetentionRemovesRedrivesThatEndedLongAgo(t *testing.T) {
 }
 
 // An installation's grants may predate the retention of redrives.
-func TestWorkerThatMayNotRemoveRedrivesGoesOn(t *testing.T) {
+func TestWorkerRunsWithoutPrivilegeToDeleteRedrives(t *testing.T) {
 	t.Parallel()
 	b := limitedBundle(t)
 	b.oldRedrives()

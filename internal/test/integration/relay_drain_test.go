@@ -17,7 +17,7 @@ func (b *bundle) noEventIsClaimed() {
 	require.Zero(b.t, one[int](b, `select count(*)::int from @outbox_events where claim_token is not null`))
 }
 
-func TestStopDuringTheClaimReleasesWhatItBrings(t *testing.T) {
+func TestRelayShutdownDuringClaimReleasesClaimedEvents(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	ids := b.publish(5)
@@ -41,7 +41,7 @@ func TestStopDuringTheClaimReleasesWhatItBrings(t *testing.T) {
 	b.awaitPublished(ids...)
 }
 
-func TestStopBeforeTheStartReleasesAtOnce(t *testing.T) {
+func TestRelayShutdownReleasesUnstartedEventsImmediately(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	ids := b.publish(3)
@@ -66,7 +66,7 @@ func TestStopBeforeTheStartReleasesAtOnce(t *testing.T) {
 	b.awaitPublished(ids...)
 }
 
-func TestStopWaitsForAcknowledgementsAndRecordsThem(t *testing.T) {
+func TestRelayShutdownWaitsForAcknowledgementsAndRecordsThem(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	ids := b.publish(3)
@@ -88,7 +88,7 @@ func TestStopWaitsForAcknowledgementsAndRecordsThem(t *testing.T) {
 	b.noEventIsClaimed()
 }
 
-func TestSendIsNotCancelledByTheStop(t *testing.T) {
+func TestRelayShutdownDoesNotCancelSends(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	id := b.publish(1)[0]
@@ -106,7 +106,7 @@ func TestSendIsNotCancelledByTheStop(t *testing.T) {
 	require.True(t, b.event(id).Published)
 }
 
-func TestStopHandsBackWhatIsUnacknowledgedAtTheDeadline(t *testing.T) {
+func TestRelayShutdownReleasesUnacknowledgedEventsAtDeadline(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	ids := b.publish(2)
@@ -137,7 +137,7 @@ func TestStopHandsBackWhatIsUnacknowledgedAtTheDeadline(t *testing.T) {
 }
 
 // Stops after the acknowledgement but before it is recorded, with one write in progress and one queued.
-func TestStopWaitsForTheMark(t *testing.T) {
+func TestRelayShutdownWaitsUntilEventsAreMarkedPublished(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	ids := b.publish(2)
@@ -175,7 +175,7 @@ func TestStopAbandonsAHungPublisher(t *testing.T) {
 }
 
 // Run fails with ErrSchema if the schema is missing, and cannot be called again.
-func TestRelayStopsWhileItWaitsForItsSchema(t *testing.T) {
+func TestRelayRunFailsOnMissingSchemaAndCannotRunAgain(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	cfg := b.relayConfig(acknowledging())

@@ -91,7 +91,7 @@ func TestReceiverWithANewAddressStartsOver(t *testing.T) {
 }
 
 // A hanging receiver occupies only its own slots.
-func TestHangingReceiverHoldsUpNoOther(t *testing.T) {
+func TestHangingReceiverDoesNotBlockOthers(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	p := newPost(func(ctx context.Context, e notifyq.Event) error {
@@ -118,7 +118,7 @@ func TestHangingReceiverHoldsUpNoOther(t *testing.T) {
 	require.LessOrEqual(t, tried, 3)
 }
 
-func TestRecoveredReceiverIsKnownAsSuch(t *testing.T) {
+func TestEndpointRecoveryIsLoggedAndClearsItsStatus(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	var fail atomic.Bool
@@ -141,7 +141,7 @@ func TestRecoveredReceiverIsKnownAsSuch(t *testing.T) {
 }
 
 // A publisher's Endpoint method can misbehave just as its Start can.
-func TestEndpointThatMisbehavesCostsItsOwnEventsOnly(t *testing.T) {
+func TestMisbehavingEndpointAffectsOnlyItsOwnEvents(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	p := acknowledging()

@@ -32,7 +32,7 @@ func (b *bundle) backlog(n int, topic string) {
 }
 
 // The relay does not know which endpoint the next events are for, and must get past all those of a hanging receiver.
-func TestBacklogOfAHangingReceiverHoldsUpNoOther(t *testing.T) {
+func TestBacklogOfAHangingReceiverDoesNotBlockOthers(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	p := newPost(func(ctx context.Context, e notifyq.Event) error {
@@ -49,7 +49,7 @@ func TestBacklogOfAHangingReceiverHoldsUpNoOther(t *testing.T) {
 	b.backlog(1_000, "fails")
 	b.relay(byTopic(p), defaults).asked = true
 	b.next(p)
-	for range 2 { // while the backlog is new, and when it has been seen
+	for range 2 { // before and after the relay has seen the backlog
 		healthy := b.publish(100, withTopic("healthy"))
 		b.client.Wake()
 		b.awaitPublished(healthy...)

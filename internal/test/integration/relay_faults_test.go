@@ -13,7 +13,7 @@ import (
 )
 
 // A relay is woken only once, so a failed claim must be retried before the next poll.
-func TestWakeUpOutlivesAClaimThatFails(t *testing.T) {
+func TestWakeUpIsNotLostWhenAClaimFails(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	p := acknowledging()
@@ -30,7 +30,7 @@ func TestWakeUpOutlivesAClaimThatFails(t *testing.T) {
 }
 
 // A failure that temporarily cannot be recorded is neither lost nor counted twice.
-func TestFailureThatCannotBeRecordedSurvives(t *testing.T) {
+func TestSendFailureIsKeptUntilItCanBeRecorded(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	id := b.publish(1)[0]
@@ -70,7 +70,7 @@ func TestEventErrorThatCannotBeStoredIsLeftOut(t *testing.T) {
 }
 
 // An event that commits behind the cursor is found without a poll, even if the next full scan is delayed.
-func TestRelayLooksBehindItsMarkWithoutAPoll(t *testing.T) {
+func TestRelayRescansBehindItsCursorWithoutAPoll(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	proxy := dbtest.NewProxy(t, b.URL)

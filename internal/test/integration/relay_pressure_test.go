@@ -12,7 +12,7 @@ import (
 )
 
 // Hanging sends hold only their own permits. The other permits are reused without waiting for a poll.
-func TestHangingSendsLeaveTheOtherSlotsTheirPace(t *testing.T) {
+func TestHangingSendsDoNotSlowOtherSlots(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	hanging := b.publish(7, withTopic("hang"))
@@ -49,7 +49,7 @@ func TestReceiverWithFewSlotsIsKeptBusy(t *testing.T) {
 }
 
 // A lock on one event's row does not block other events.
-func TestLockedEventHoldsUpNoOther(t *testing.T) {
+func TestLockedEventDoesNotBlockOthers(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	ids := b.publish(40)
@@ -70,7 +70,7 @@ func TestLockedEventHoldsUpNoOther(t *testing.T) {
 }
 
 // The same for a job.
-func TestLockedJobHoldsUpNoOther(t *testing.T) {
+func TestLockedJobDoesNotBlockOthers(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	c, results := held()
@@ -89,7 +89,7 @@ func TestLockedJobHoldsUpNoOther(t *testing.T) {
 }
 
 // An event that crashes its relay never has a result, but still runs out of attempts.
-func TestEventWhoseClaimsRunOutIsParkedUnsentInTheEnd(t *testing.T) {
+func TestEventWhoseLastLeaseExpiredIsParkedUnsent(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	id := b.publish(1)[0]

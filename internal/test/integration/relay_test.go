@@ -17,7 +17,6 @@ import (
 
 var errSend = errors.New("it did not work")
 
-// Published means acknowledged.
 func TestEventIsPublishedOnlyAfterItsAcknowledgement(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -109,7 +108,7 @@ func TestLeaseIsRenewedWhileTheAcknowledgementCannotBeRecorded(t *testing.T) {
 }
 
 // A failing event delays only itself.
-func TestPoisonEventsStopNoOther(t *testing.T) {
+func TestPoisonEventsDoNotBlockOthers(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	poison := map[string]uuid.UUID{}
@@ -161,18 +160,18 @@ func TestPoisonEventsStopNoOther(t *testing.T) {
 	require.NotContains(t, b.logs.written(), "canary")
 }
 
-// nothing returns neither a Pending nor an error for a topic of that name.
+// nothing returns a nil Pending and a nil error for the topic "nothing".
 type nothing struct{ *post }
 
 func (n nothing) Start(ctx context.Context, e notifyq.Event) (notifyq.Pending, error) {
 	pending, err := n.post.Start(ctx, e)
 	if e.Topic == "nothing" {
-		return nil, nil //nolint:nilnil // which is the fault
+		return nil, nil //nolint:nilnil // the fault under test
 	}
 	return pending, err
 }
 
-func TestBackoffIsTheOneOfJobsAndNeverLessThanAskedFor(t *testing.T) {
+func TestEventBackoffMatchesJobsAndRespectsRetryAfter(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	own, asked := b.publish(1, withTopic("own"))[0], b.publish(1, withTopic("asked"))[0]
@@ -230,7 +229,7 @@ func TestEventIsParkedAfterItsAttemptsAndRedrivenUnderItsID(t *testing.T) {
 	require.Equal(t, 1, calls[3].Attempt, "a fresh budget")
 }
 
-func TestBrokerRelayNeverGivesUpByDefaultButForWhatIsHopeless(t *testing.T) {
+func TestBrokerRelayParksOnlyPermanentFailuresByDefault(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	hopeless, stubborn := b.publish(1, withTopic("hopeless"))[0], b.publish(1)[0]
@@ -372,7 +371,7 @@ func TestCommitAndWakePublishWithoutWaitingForAPoll(t *testing.T) {
 	}
 }
 
-func TestWorkerWithAPublisherPublishesWhatBecameOfItsJobs(t *testing.T) {
+func TestWorkerWithAPublisherPublishesJobOutcomes(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	p := acknowledging()

@@ -29,7 +29,7 @@ func newPost(respond func(ctx context.Context, e notifyq.Event) error) *post {
 	return &post{respond: respond, started: make(chan notifyq.Event, 100_000)}
 }
 
-// acknowledging acknowledges everything.
+// acknowledging returns a publisher that always succeeds.
 func acknowledging() *post {
 	return newPost(func(context.Context, notifyq.Event) error { return nil })
 }
@@ -96,7 +96,7 @@ func (b *bundle) next(p *post) notifyq.Event {
 	}
 }
 
-// hub is a post whose receivers are endpoints.
+// hub is a test publisher with endpoints.
 type hub struct {
 	*post
 	endpoint func(e notifyq.Event) notifyq.Endpoint

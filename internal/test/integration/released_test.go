@@ -104,7 +104,7 @@ var releasedRows = map[string]string{
 	"a disabled endpoint":          `@webhook_endpoints where disabled_at is not null`,
 }
 
-// released is a schema as a release left it.
+// released is a schema from an earlier release.
 type released struct {
 	*bundle
 	columns map[string]string // the release's columns, by table

@@ -10,7 +10,7 @@ import (
 )
 
 // PostgreSQL refuses to change rows of a published table that has no key.
-func TestEverythingGoesOnWhereAPublicationHasAllTables(t *testing.T) {
+func TestEverythingWorksWithAPublicationForAllTables(t *testing.T) {
 	t.Parallel()
 	b := bundleOn(t, dbtest.NewServer(t, "wal_level", "logical").New(t))
 	b.exec(`create publication everything for all tables`)
@@ -24,7 +24,7 @@ func TestEverythingGoesOnWhereAPublicationHasAllTables(t *testing.T) {
 }
 
 // Logical replication does not copy sequences, so they all restart after a switchover.
-func TestOperatorsGoOnAfterSequencesWereLost(t *testing.T) {
+func TestOperationsWorkAfterSequencesAreReset(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	b.exec(`insert into @operations (what, actor, reason) select 'erase', 'an earlier release', '' from generate_series(1, 100)`)

@@ -26,7 +26,7 @@ func (b *bundle) workers(ok func(w notifyq.KnownWorker) bool) (w notifyq.KnownWo
 }
 
 // An idle worker costs nothing, and its crash is detected at once.
-func TestWorkerIsKnownByItsConnection(t *testing.T) {
+func TestWorkerLivenessUsesASessionLock(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	cfg := b.config(accepting())
@@ -51,7 +51,7 @@ func TestWorkerIsKnownByItsConnection(t *testing.T) {
 	require.Zero(t, b.count(`@workers`))
 }
 
-func TestWorkerWithoutAConnectionOfItsOwnBeats(t *testing.T) {
+func TestWorkerWithoutDedicatedConnectionWritesHeartbeats(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	cfg := b.config(accepting())

@@ -13,7 +13,7 @@ import (
 
 // A time that was in the future at the call but has passed when the job is stored makes the job due. The job is not
 // lost.
-func TestScheduleOfAMomentThatPassesMeanwhileIsDue(t *testing.T) {
+func TestJobIsDueIfSendAtPassesDuringSchedule(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	n := email("late")

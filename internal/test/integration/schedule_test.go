@@ -233,7 +233,7 @@ func TestScheduleTxFollowsItsSavepoint(t *testing.T) {
 		`select array_agg(idempotency_key order by id) from @notification_jobs`))
 }
 
-func TestScheduleTxReplaysWhatItScheduledItself(t *testing.T) {
+func TestScheduleTxReplaysJobOfTheSameTransaction(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	for _, isolation := range []pgx.TxIsoLevel{pgx.ReadCommitted, pgx.RepeatableRead, pgx.Serializable} {
@@ -421,7 +421,7 @@ func TestScheduleManyTakesTenThousandAndNoMore(t *testing.T) {
 	requireInvalid(t, err, "Notifications")
 	require.Zero(t, b.count("@notifications"))
 
-	for i := range batch { // the keys' order is not the batch's
+	for i := range batch { // shuffle the key order
 		batch[i].IdempotencyKey = fmt.Sprint((i * 7919) % len(batch))
 	}
 	ids := b.scheduleAll(batch[:notifyq.MaxBatch])
@@ -440,7 +440,7 @@ func TestScheduleManyTakesTenThousandAndNoMore(t *testing.T) {
 	}
 }
 
-func TestScheduleManyOfNothing(t *testing.T) {
+func TestScheduleManyWithEmptyBatch(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	results, err := b.client.ScheduleMany(t.Context(), nil)
@@ -547,7 +547,7 @@ func TestClientRefusesAWrongConfiguration(t *testing.T) {
 }
 
 // Accepting an accidentally nil transaction would store a job that cannot be rolled back.
-func TestNoTransactionIsRefused(t *testing.T) {
+func TestNilTransactionIsRejected(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	n := notifyq.Notification{IdempotencyKey: "k", Recipient: "u@example.test", Channel: notifyq.ChannelEmail, Payload: []byte(`{}`)}

@@ -11,7 +11,7 @@ import (
 // A bulk redrive or an erasure finds jobs first and changes them in a separate transaction. It must respect
 // changes made in between.
 
-func TestRedriveLeavesWhatWasErasedSinceItWasFound(t *testing.T) {
+func TestRedriveSkipsJobsErasedAfterTheSearch(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	ids := b.scheduleAll(emails("k", 3))
@@ -28,7 +28,7 @@ func TestRedriveLeavesWhatWasErasedSinceItWasFound(t *testing.T) {
 	require.Zero(t, b.count("@notification_queue"))
 }
 
-func TestRedriveLeavesWhatWasRedrivenSinceItWasFound(t *testing.T) {
+func TestRedriveSkipsJobsRedrivenAfterTheSearch(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	ids := b.scheduleAll(emails("k", 3))
@@ -47,7 +47,7 @@ func TestRedriveLeavesWhatWasRedrivenSinceItWasFound(t *testing.T) {
 	require.Equal(t, 2, b.count("@notification_queue"))
 }
 
-func TestErasureLeavesWhatWasClaimedSinceItWasFound(t *testing.T) {
+func TestErasureSkipsJobsClaimedAfterTheSearch(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	b.scheduleAll(emails("k", 3))

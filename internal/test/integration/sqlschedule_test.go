@@ -55,7 +55,7 @@ func scheduleInSQL(b *bundle, tx pgx.Tx, n notifyq.Notification) scheduleRow {
 }
 
 // The library treats a job stored by the SQL function as a replay of its own request, and vice versa.
-func TestScheduleInSQLIsTheLibrarysSchedule(t *testing.T) {
+func TestScheduleInSQLMatchesTheLibrary(t *testing.T) {
 	t.Parallel()
 	b := limitedBundle(t)
 	client := b.newClient(b.Pool, notifyq.ClientConfig{MaxAttempts: notifyq.DefaultMaxAttempts})

@@ -184,7 +184,7 @@ func outcome(s notifyq.Scheduled) string {
 const odd = `set local datestyle = 'German'; set local bytea_output = 'escape'; set local array_nulls = off; set local timezone = 'Asia/Kathmandu'`
 
 // However a transaction was begun, the same calls return the same results and leave the same rows.
-func TestEveryCallersTransactionIsServedAlike(t *testing.T) {
+func TestAllTransactionTypesBehaveTheSame(t *testing.T) {
 	t.Parallel()
 	now := time.Now().UTC().Truncate(time.Microsecond)
 	transcript := func(t *testing.T, way int, options string) []string {
@@ -299,7 +299,7 @@ func TestScheduleSQLTxLeavesTheSessionAsItWas(t *testing.T) {
 }
 
 // Without a transaction, the caller could not roll back what was stored.
-func TestWhatHasNoTransactionIsRefused(t *testing.T) {
+func TestScheduleSQLTxRequiresATransaction(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	ctx := t.Context()

@@ -140,7 +140,7 @@ func TestJobEventsReportEachOutcome(t *testing.T) {
 	require.ErrorIs(t, err, notifyq.ErrNotFound)
 }
 
-func TestJobEventsAreThoseOfTheLatestHundredEnds(t *testing.T) {
+func TestJobEventsCoverTheLatestHundredOutcomes(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	id := b.endedAs(notifyq.StatusDeadLettered, notifyq.ReasonExhausted)
@@ -154,7 +154,7 @@ func TestJobEventsAreThoseOfTheLatestHundredEnds(t *testing.T) {
 	require.Equal(t, 999, events[98].RedriveCount)
 }
 
-func TestRevealKeepsWhoLookedAndWhy(t *testing.T) {
+func TestRevealRecordsActorAndReason(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	id := b.scheduleSecret("k", func(n *notifyq.Notification) { n.Tenant = "shop" })
@@ -192,7 +192,7 @@ func TestRevealKeepsWhoLookedAndWhy(t *testing.T) {
 }
 
 // Writing the audit row can fail at the insert or as late as the commit.
-func TestRevealShowsNothingThatItCannotNote(t *testing.T) {
+func TestRevealReturnsNothingIfAuditWriteFails(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	id := b.scheduleSecret("k", nil)

@@ -41,7 +41,7 @@ func TestATenantSchedulesOnlyForItself(t *testing.T) {
 	require.Equal(t, 3, b.count("@notifications"))
 }
 
-func TestAnotherTenantsJobsDoNotExist(t *testing.T) {
+func TestAnotherTenantsJobsAreNotFound(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	theirs := email("theirs")
@@ -114,7 +114,7 @@ func TestATenantMayNotPauseAChannel(t *testing.T) {
 	require.Zero(t, b.count("@channel_states"))
 }
 
-func TestAWrongTenantBreaksEveryCall(t *testing.T) {
+func TestInvalidTenantFailsEveryCall(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	id := b.scheduled(email("k")).ID

@@ -10,7 +10,7 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-func TestWorkerCountsWhatItDid(t *testing.T) {
+func TestWorkerStatsCountItsActivity(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	results := map[string]error{`"permanent"`: notifyq.Permanent(errNo), `"never"`: errNo}

@@ -37,7 +37,7 @@ func TestTenWorkersDeliverEachJobOnce(t *testing.T) {
 	requireOnce(t, c, ids)
 }
 
-func TestProviderGetsWhatWasAskedUnderOneKey(t *testing.T) {
+func TestProviderGetsScheduledContentUnderOneKey(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	id := b.schedule(func(n *notifyq.Notification) {
@@ -137,7 +137,7 @@ func TestJobWithoutAWakeIsFoundByPolling(t *testing.T) {
 }
 
 // A row that commits behind the claim cursor must not wait until the backlog is drained.
-func TestJobBehindTheMarkIsFoundWhileTheBacklogLasts(t *testing.T) {
+func TestJobBehindTheCursorIsFoundDuringABacklog(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	late := b.schedule(func(n *notifyq.Notification) { n.Delay = time.Hour })
@@ -178,14 +178,14 @@ func TestJobThatIsBeingDeliveredIsNotCancelled(t *testing.T) {
 	job, err := b.client.Cancel(t.Context(), id, notifyq.Operation{})
 	require.ErrorIs(t, err, notifyq.ErrNotCancellable)
 	require.Equal(t, notifyq.StatusProcessing, job.Status)
-	respondAll(t, results, 1, errNo) // the job follows its own outcome
+	respondAll(t, results, 1, errNo) // the attempt's outcome still applies
 	c.next(t)
 	respondAll(t, results, 1, nil)
 	b.await(id, notifyq.StatusSent)
 }
 
 // The worker must have connections for leases and outcomes, whatever the service does with its pool.
-func TestExhaustedPoolOfTheServiceDoesNotHoldUpTheWorker(t *testing.T) {
+func TestExhaustedServicePoolDoesNotBlockTheWorker(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	c, results := held()
@@ -329,7 +329,7 @@ func TestRunRefusesADatabaseWithoutTheSchema(t *testing.T) {
 	require.ErrorIs(t, worker.Run(t.Context()), notifyq.ErrSchema)
 }
 
-func TestWorkerRefusesWhatItCannotKeep(t *testing.T) {
+func TestWorkerRejectsInvalidConfig(t *testing.T) {
 	t.Parallel()
 	pool, err := pgxpool.New(t.Context(), "postgres://nobody@127.0.0.1:1/none")
 	require.NoError(t, err)
@@ -457,7 +457,7 @@ func TestClaimHandsEachJobToOneWorker(t *testing.T) {
 }
 
 // Without SKIP LOCKED the claim waits for the other transaction, which never ends here.
-func TestClaimPassesOverLockedJobs(t *testing.T) {
+func TestClaimSkipsLockedJobs(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	ids := b.scheduleMany(4)
@@ -479,7 +479,7 @@ func TestClaimPassesOverLockedJobs(t *testing.T) {
 }
 
 // A pod that restarts under the same name does not renew its predecessor's leases.
-func TestWorkerDoesNotKeepAliveWhatItsNamesakeHeld(t *testing.T) {
+func TestWorkerDoesNotRenewLeasesOfEarlierWorkerWithSameName(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	id := b.schedule()
