@@ -50,7 +50,7 @@ func TestGuardFailsClosed(t *testing.T) {
 }
 
 // The dialer checks each resolved address, so DNS rebinding cannot bypass the guard.
-func TestDialerAsksTheGuard(t *testing.T) {
+func TestDialerChecksTheGuard(t *testing.T) {
 	t.Parallel()
 	listener, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	require.NoError(t, err)
