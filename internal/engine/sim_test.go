@@ -26,11 +26,11 @@ func TestGeneratedDays(t *testing.T) {
 	simulateDays(t, *simSeed, *simDays)
 }
 
-// Throttling in fleets of slow workers, invoices behind a broken campaign, hangs with two slots or a shared rate, and
-// RetryAfter for a whole tenant or provider.
+// Throttling in fleets of slow workers, invoices behind a broken campaign, hangs with two slots or a shared rate,
+// RetryAfter for a whole scope, and a tenant that hangs on only some calls.
 func TestDifficultDays(t *testing.T) {
 	t.Parallel()
-	for _, seed := range []uint64{5190, 4731, 2029, 2667, 1935, 2575, 6666, 1728, 4892} {
+	for _, seed := range []uint64{5190, 4731, 2029, 2667, 1935, 2575, 6666, 1728, 4892, 5992, 6300} {
 		simulateDays(t, seed, 1)
 	}
 }

@@ -123,7 +123,9 @@ func (b *Breaker) close(s *state, c *Call) {
 		k.falseAlarms, k.ramp = 0, ramp{since: c.Ended}
 	}
 	b.fleet.close(s.Scope)
-	b.forgiveDebts(s, c.Ended)
+	if c.Started.After(k.openedAt) { // an earlier call suggests that only some calls hang
+		b.forgiveDebts(s, c.Ended)
+	}
 	b.emit(Closed, s, 0)
 }
 
@@ -212,9 +214,8 @@ func (b *Breaker) shouldOpen(s *state, c *Call, f *Failure) bool {
 	case f.Cause == Throttled:
 		return e.calls >= calls && lasted >= minThrottled && len(e.jobs) >= spread
 	case f.Wait > 0 && f.Scope == 0:
-		// RetryAfter is usually about one job, unless other scopes succeed meanwhile or a whole tenant keeps getting it.
-		if !sparse && (s.Kind < store.ScopeTenant || lasted < minThrottled) {
-			calls *= 10
+		if !sparse && lasted < minThrottled {
+			calls *= 10 // a brief run of RetryAfter is usually about single jobs
 		}
 	case sparse:
 		calls = sparseOpenAfter << s.circuit.falseAlarms
