@@ -13,17 +13,12 @@ import (
 // because its admissions are the easier ones to undo: a quota reservation ends with its claim, and a token can be refunded.
 type tenantAdmissions struct {
 	s           *starter
-	refunds     map[string]int // by tenant; returned with its next admission
-	refundsFrom time.Time
+	refunds     tenant.Refunds
 	compactedAt time.Time
 }
 
-const (
-	// refundWithin is how long an unused token can be returned. A later refund would allow a burst.
-	refundWithin = time.Second
-	// compactEvery keeps the usage log short while quota checks read it.
-	compactEvery = time.Second
-)
+// compactEvery keeps the usage log short while quota checks read it.
+const compactEvery = time.Second
 
 func (j *Job) needsTenantAdmission() bool {
 	return j.Tenant != "" && !j.metered && tenant.Metered(j.lane.limits.Of(j.Tenant), j.Channel)
@@ -77,12 +72,7 @@ func (t *tenantAdmissions) ask(ctx context.Context, jobs []*Job) error {
 	var now time.Time
 	err := e.cfg.Store.AdmitTenants(ctx, e.cfg.AdmitPool, state, func() store.QuotaChanges {
 		now = time.Now()
-		refunds := t.recentRefunds(now)
-		changes := tenant.Decide(state, requests, refunds, e.cfg.Random())
-		for name := range state.Rates {
-			delete(refunds, name)
-		}
-		return changes
+		return tenant.Decide(state, requests, t.refunds.Take(state, now), e.cfg.Random())
 	})
 	if err != nil {
 		return err
@@ -141,16 +131,9 @@ func (t *tenantAdmissions) holdBusy(ctx context.Context, jobs []*Job) error {
 func (t *tenantAdmissions) refund(j *Job) {
 	if limits := j.lane.limits.Of(j.Tenant); j.metered && limits != nil && limits.Rate > 0 {
 		now := time.Now()
-		t.recentRefunds(now)[j.Tenant]++
+		t.refunds.Add(j.Tenant, limits.Rate, now)
 		t.hold(limits, high, now)
 	}
-}
-
-func (t *tenantAdmissions) recentRefunds(now time.Time) map[string]int {
-	if len(t.refunds) == 0 || now.Sub(t.refundsFrom) > refundWithin {
-		t.refunds, t.refundsFrom = make(map[string]int), now
-	}
-	return t.refunds
 }
 
 // restartFlow makes the next claim from j's flow start at the beginning, where it finds promoted jobs.

@@ -160,7 +160,11 @@ func TestQuotaAndRateAreNotUsedByDroppedJobs(t *testing.T) {
 	b.scheduleMany(3, ownedBy("acme"), asNews)
 	ids := b.scheduleMany(2, ownedBy("acme"))
 	b.run(accepting())
-	b.await(ids[0], notifyq.StatusSent)
+	b.awaitCount(notifyq.StatusSent, 2)
+	if b.job(ids[1]).Status == notifyq.StatusSent { // either can be first
+		ids[0], ids[1] = ids[1], ids[0]
+	}
+	require.Equal(t, notifyq.StatusSent, b.job(ids[0]).Status)
 	b.awaitDelay(ids[1], notifyq.CauseTenantQuota)
 }
 
