@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"testing/iotest"
 	"time"
 
@@ -114,14 +115,16 @@ func TestOneProviderCannotUseAllMemory(t *testing.T) {
 
 func TestLargeBatchSurvivesUnusableEvents(t *testing.T) {
 	t.Parallel()
-	event := strings.Trim(samples["sendgrid"], "[]\r\n") + ","
-	n := 768<<10/len(event) + 1
-	f := newFixture(testSecret)
-	batch := "[" + strings.Repeat(event, n) + `{"event":"new"},{"event":"bounce"},{"event":"dropped","email":"a\u0000b"}]`
-	require.JSONEq(t, fmt.Sprintf(`{"stored":%d,"duplicates":0,"skipped":3}`, n), f.expect(t, http.StatusOK, signed("sendgrid", batch)))
-	require.Equal(t, 3, f.skipped)
-	tooMany := "[" + strings.Repeat(`{"event":"x"},`, notifyq.MaxReports) + `{"event":"x"}]`
-	require.Contains(t, f.expect(t, http.StatusBadRequest, signed("sendgrid", tooMany)), "at most 10000")
+	synctest.Test(t, func(t *testing.T) { // its clock stands still, so slow parsing cannot reach recordTimeout
+		event := strings.Trim(samples["sendgrid"], "[]\r\n") + ","
+		n := 768<<10/len(event) + 1
+		f := newFixture(testSecret)
+		batch := "[" + strings.Repeat(event, n) + `{"event":"new"},{"event":"bounce"},{"event":"dropped","email":"a\u0000b"}]`
+		require.JSONEq(t, fmt.Sprintf(`{"stored":%d,"duplicates":0,"skipped":3}`, n), f.expect(t, http.StatusOK, signed("sendgrid", batch)))
+		require.Equal(t, 3, f.skipped)
+		tooMany := "[" + strings.Repeat(`{"event":"x"},`, notifyq.MaxReports) + `{"event":"x"}]`
+		require.Contains(t, f.expect(t, http.StatusBadRequest, signed("sendgrid", tooMany)), "at most 10000")
+	})
 }
 
 func TestTwilioSignatureCoversThePublicURL(t *testing.T) {
