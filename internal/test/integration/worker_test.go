@@ -262,29 +262,32 @@ func (b *bundle) spendConnections(promised int, edit func(cfg *notifyq.WorkerCon
 	w := b.startRun(worker.Run)
 	c.next(t)
 	require.Eventually(t, func() bool { return worker.Stats().Listening != cfg.PollOnly }, patience, poll)
-	var tx pgx.Tx
-	for tx == nil {
-		tx, err = b.Pool.Begin(t.Context())
-		require.NoError(t, err)
-		_, err = tx.Exec(t.Context(), b.sql(`lock table @notification_queue, @outbox_events in access exclusive mode`))
-		require.NoError(t, err)
-		select {
-		case results <- nil:
-		case <-time.After(time.Second): // the calls timed out before the lock was taken
-			require.NoError(t, tx.Rollback(t.Context()))
-			tx, ids = nil, append(ids, b.scheduleMany(8, parked)...)
+	// On a busy machine, the calls can time out before the lock is taken, or a connection can open too late to be counted.
+	most := 0
+	for deadline := time.Now().Add(patience); most < promised && time.Now().Before(deadline); {
+		require.NoError(t, pgx.BeginFunc(t.Context(), b.Pool, func(tx pgx.Tx) error {
+			if _, err := tx.Exec(t.Context(), b.sql(`lock table @notification_queue, @outbox_events in access exclusive mode`)); err != nil {
+				return err
+			}
+			select {
+			case results <- nil:
+			case <-time.After(time.Second):
+				return nil
+			}
+			for began := time.Now(); time.Since(began) < 700*time.Millisecond; time.Sleep(10 * time.Millisecond) { // too short for a call to time out
+				most = max(most, count())
+			}
+			return nil
+		}))
+		if most < promised {
+			ids = append(ids, b.scheduleMany(8, parked)...)
 			for len(c.started) > 0 {
 				c.next(t)
 			}
 			c.next(t)
 		}
 	}
-	most := 0
-	for began := time.Now(); time.Since(began) < 700*time.Millisecond; time.Sleep(10 * time.Millisecond) { // too short for a call to time out
-		most = max(most, count())
-	}
 	require.Equal(t, promised, most)
-	require.NoError(t, tx.Rollback(t.Context()))
 	close(results)
 	for _, id := range ids { // jobs that the lock delayed for too long are parked
 		b.awaitJob(id, func(j notifyq.Job) bool { return j.Status.Terminal() })
