@@ -14,7 +14,7 @@ import (
 const (
 	// Version is the number of the last migration. The code runs with any schema of at least this version: migrations
 	// are additive, so that workers of the previous release keep running during an upgrade.
-	Version = 34
+	Version = 35
 	// Default is the default schema name.
 	Default = "notifyq"
 	// VersionTable is the table whose only row holds the schema version.
@@ -90,7 +90,7 @@ func Functions() []string { return []string{"event_id"} }
 func ServiceFunctions() []string {
 	return []string{
 		"schedule", "wake", "canonical_payload", "request_fingerprint",
-		"schedule_json", "enqueue", "request_member", "clean_recipient", "parse_recipient", "quote_text", "record_erasure",
+		"schedule_json", "enqueue", "request_member", "clean_recipient", "parse_recipient", "quote_text", "record_erasure", "reason_terms",
 		"decode_request", "resolve_recipient", "is_time_zone", "check_job", "job_fingerprint",
 		"store_content", "payload_limit", "pack_payload", "payload_references", "split_payload",
 		"sensitive_placeholder", "add_fallback", "settle_fallbacks", "decide_fallbacks", "fallback_verdict",

@@ -71,6 +71,7 @@ func children() map[string]func(context.Context, task) (figures, error) {
 		"notifyq http":      loadHTTP,
 		"notifyq costs":     costsNotifyq,
 		"notifyq lists":     measureLists,
+		"notifyq erase":     measureErasures,
 		"notifyq reports":   measureReports,
 		"notifyq campaign":  measureCampaign,
 		"notifyq group":     measureStoppedGroup,

@@ -76,6 +76,7 @@ func names(all []measurement) []string {
 func measurements(o options) []measurement {
 	return slices.Concat(drains(o), bigDrains(o), schedules(o), lives(o), smtpCampaigns(o), isolation(o), []measurement{
 		gated(o), suppressed(o), untuned(o), abreast(o), lists(o), deliveryReports(o), batchedCampaign(o),
+		erasures(o),
 	})
 }
 
