@@ -162,6 +162,10 @@ const (
 	readCap       = 5000
 	readCapShared = 20_000
 	readCapLookup = 1000 // see needsLookups
+	// The rows of one status, tenant or group can each be on a page of their own, which may have to come from disk. A page
+	// ends only between statements, so these scans have lower limits.
+	readCapScattered       = 500
+	readCapScatteredLookup = 200
 )
 
 // Scans one index in order, looks up each ID's rows and stops when the page is full. OFFSET 0 forces individual
@@ -314,18 +318,29 @@ func (p Page) cut(limit int) Page {
 	return Page{Jobs: p.Jobs[:limit], Last: p.Jobs[limit-1].ID, More: true}
 }
 
+// readCap returns how many entries one statement may scan, unless a page needs more.
+func (f Filter) readCap(w indexScan, exact bool) int {
+	// Search and erasure judge a recipient by its first page, so that must not be short.
+	scattered := len(w.columns) > 0 && f.RecipientKey == nil
+	switch {
+	case w.shared:
+		return readCapShared
+	case exact:
+		return 0
+	case scattered && f.needsLookups(w):
+		return readCapScatteredLookup
+	case scattered:
+		return readCapScattered
+	case f.needsLookups(w):
+		return readCapLookup
+	}
+	return readCap
+}
+
 // listOne runs one statement of scan. It scans fewer entries if statement_timeout is too short.
 func (s *Store) listOne(ctx context.Context, pool *pgxpool.Pool, f Filter, before uuid.UUID, limit int) (page Page, err error) {
 	w, exact := f.indexScan()
-	read := limit + 1
-	switch {
-	case w.shared:
-		read = max(readCapShared, read)
-	case !exact && f.needsLookups(w):
-		read = max(readCapLookup, read)
-	case !exact:
-		read = max(readCap, read)
-	}
+	read := max(limit+1, f.readCap(w, exact))
 	for {
 		sql, args := s.list(f, w, before, read, limit)
 		err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
