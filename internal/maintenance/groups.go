@@ -13,7 +13,7 @@ const sweepRetry = time.Second
 // sweepGroups advances each cancellation or resumption of a large group by one batch.
 func (q Queue) sweepGroups(ctx context.Context) time.Duration {
 	var groups []store.GroupKey
-	q.repeat(ctx, "worker.group_failed", func(ctx context.Context) (_ int, err error) {
+	q.repeat(ctx, "worker.group_failed", func(ctx context.Context, _ int) (_ int, err error) {
 		groups, err = q.Store.SweepingGroups(ctx, q.Pool)
 		return 0, err
 	})
@@ -22,7 +22,7 @@ func (q Queue) sweepGroups(ctx context.Context) time.Duration {
 	}
 	began, more := time.Now(), false
 	for _, g := range groups {
-		q.repeat(ctx, "worker.group_failed", func(ctx context.Context) (int, error) {
+		q.repeat(ctx, "worker.group_failed", func(ctx context.Context, _ int) (int, error) {
 			done, err := q.Store.SweepGroup(ctx, q.Pool, g)
 			q.Changed(Changes{Resumed: done.Resumed})
 			more = more || done.More

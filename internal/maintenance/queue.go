@@ -11,8 +11,12 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// batch is the most rows that one statement changes.
-const batch = 500
+// A task's first statement changes up to batch rows, and each further one twice as many, up to maxBatch. While an old
+// snapshot keeps the index entries of the changed rows, every statement reads them again, so large work needs few statements.
+const (
+	batch    = 500
+	maxBatch = 8000
+)
 
 // Call runs one database call under the caller's timeout and connection budget.
 type Call func(ctx context.Context, call func(ctx context.Context) error) error
@@ -70,8 +74,8 @@ func (q Queue) Tasks() []Task {
 // recover ends expired claims.
 func (q Queue) recover(ctx context.Context) time.Duration {
 	var done Changes
-	q.repeat(ctx, "worker.recovery_failed", func(ctx context.Context) (int, error) {
-		r, err := q.Store.Recover(ctx, q.Pool, batch, q.Events)
+	q.repeat(ctx, "worker.recovery_failed", func(ctx context.Context, limit int) (int, error) {
+		r, err := q.Store.Recover(ctx, q.Pool, limit, q.Events)
 		done.Requeued += len(r.Requeued)
 		done.DeadLettered += len(r.DeadLettered)
 		for _, d := range r.DeadLettered {
@@ -88,8 +92,8 @@ func (q Queue) recover(ctx context.Context) time.Duration {
 
 // expire fails pending jobs that are past their expiry.
 func (q Queue) expire(ctx context.Context) time.Duration {
-	q.repeat(ctx, "worker.expiry_failed", func(ctx context.Context) (int, error) {
-		expired, err := q.Store.Expire(ctx, q.Pool, batch, q.Events)
+	q.repeat(ctx, "worker.expiry_failed", func(ctx context.Context, limit int) (int, error) {
+		expired, err := q.Store.Expire(ctx, q.Pool, limit, q.Events)
 		q.Changed(Changes{Expired: len(expired)})
 		for _, id := range expired {
 			q.Logger.Warn("job.fail", "jobId", id, "reason", "expired")
@@ -104,7 +108,7 @@ func (q Queue) sweepWorkers() func(context.Context) time.Duration {
 	var last time.Time
 	return func(ctx context.Context) time.Duration {
 		var overdue bool
-		q.repeat(ctx, "worker.sweep_failed", func(ctx context.Context) (_ int, err error) {
+		q.repeat(ctx, "worker.sweep_failed", func(ctx context.Context, _ int) (_ int, err error) {
 			began, previous := time.Now(), time.Duration(0)
 			if !last.IsZero() {
 				previous = began.Sub(last)
@@ -123,19 +127,21 @@ func (q Queue) sweepWorkers() func(context.Context) time.Duration {
 
 func (q Queue) prune(failure string, remove func(context.Context, *pgxpool.Pool, int) (int, error)) func(context.Context) time.Duration {
 	return func(ctx context.Context) time.Duration {
-		q.repeat(ctx, failure, func(ctx context.Context) (int, error) { return remove(ctx, q.Pool, batch) })
+		q.repeat(ctx, failure, func(ctx context.Context, limit int) (int, error) { return remove(ctx, q.Pool, limit) })
 		return Idle
 	}
 }
 
-// repeat runs a statement until it changes less than a full batch or fails.
-func (q Queue) repeat(ctx context.Context, failure string, statement func(ctx context.Context) (rows int, err error)) {
-	for rows := batch; rows == batch && ctx.Err() == nil; {
+// repeat runs a statement until it changes fewer rows than its limit or fails.
+func (q Queue) repeat(ctx context.Context, failure string, statement func(ctx context.Context, limit int) (rows int, err error)) {
+	for limit, more := batch, true; more && ctx.Err() == nil; {
 		timing.Sleep(ctx, q.OutageDelay())
-		err := q.Call(ctx, func(call context.Context) (err error) {
-			if ctx.Err() == nil && q.OutageDelay() <= 0 { // either may have changed while the call was queued
-				rows, err = statement(call)
+		err := q.Call(ctx, func(call context.Context) error {
+			if ctx.Err() != nil || q.OutageDelay() > 0 { // either may have changed while the call was queued
+				return nil
 			}
+			rows, err := statement(call, limit)
+			more, limit = rows == limit, min(2*limit, maxBatch)
 			return err
 		})
 		if err != nil {

@@ -18,6 +18,10 @@ const (
 	requestBatch = 1000
 	// requestPause follows each pass that found work, so that a busy worker does not run a transaction for every job.
 	requestPause = 20 * time.Millisecond
+	// An old snapshot keeps the index entries of finished work, and each pass must read past them. The pause after a pass
+	// is searchRest times as long as that takes, up to maxSearchRest.
+	searchRest    = 9
+	maxSearchRest = 10 * time.Second
 	// lockedRetry is the wait after finding a request locked.
 	lockedRetry = 200 * time.Millisecond
 	// requestTimeout limits a call. It is long for the same reason as the engine's limit on the other tasks.
@@ -55,21 +59,40 @@ func (r RequestEvents) Start(ctx context.Context) error {
 
 // Run writes events until ctx ends.
 func (r RequestEvents) Run(ctx context.Context) {
+	var pace searchPace
+	step := func(ctx context.Context) time.Duration {
+		next, searched := r.pass(ctx)
+		timing.Sleep(ctx, pace.rest(searched)) // regardless of wakes
+		return next
+	}
 	// The other workers remove the option unless this one looks at it regularly.
-	Run(ctx, []Task{{Name: "request events", Every: min(r.Every, store.RequestEventsGrace/6), Step: r.Step, Wake: r.Wake}}, rand.Float64)
+	Run(ctx, []Task{{Name: "request events", Every: min(r.Every, store.RequestEventsGrace/6), Step: step, Wake: r.Wake}}, rand.Float64)
+}
+
+// searchPace limits the share of time that a repeated search takes.
+type searchPace struct{ previous time.Duration }
+
+// rest returns the pause after a search. It ignores a single slow search, and the time that requestPause allows for.
+func (p *searchPace) rest(took time.Duration) time.Duration {
+	usual := min(took, p.previous)
+	p.previous = took
+	return min(max(0, searchRest*usual-requestPause), maxSearchRest)
 }
 
 // Step makes one pass over the finished jobs.
 func (r RequestEvents) Step(ctx context.Context) time.Duration {
-	next := Idle
-	for after := uuid.Nil; ctx.Err() == nil; {
-		done, err := r.publish(ctx, after)
-		if err != nil {
-			r.complain(ctx, err)
-			timing.Sleep(ctx, min(r.Every, time.Second)) // regardless of wakes
-			return Idle
-		}
-		if done.Events > 0 {
+	next, _ := r.pass(ctx)
+	return next
+}
+
+// pass begins with a read, so that an idle worker writes nothing. It also returns how long that took.
+func (r RequestEvents) pass(ctx context.Context) (next, searched time.Duration) {
+	next, began := Idle, time.Now()
+	state, err := r.search(ctx)
+	searched = time.Since(began)
+	for err == nil && state.Waiting && ctx.Err() == nil {
+		var done store.RequestBatch
+		if done, err = r.publish(ctx, state.After); done.Events > 0 {
 			r.Written()
 		}
 		switch {
@@ -78,27 +101,31 @@ func (r RequestEvents) Step(ctx context.Context) time.Duration {
 		case done.Skipped:
 			next = min(next, lockedRetry)
 		}
-		if after = done.Next; after == uuid.Nil {
-			if done.Events > 0 {
-				timing.Sleep(ctx, requestPause)
-			}
-			break
+		if state.After, state.Waiting = done.Next, done.Next != uuid.Nil; !state.Waiting && done.Events > 0 {
+			timing.Sleep(ctx, requestPause)
 		}
 	}
-	return next
+	if err != nil {
+		r.complain(ctx, err)
+		timing.Sleep(ctx, min(r.Every, time.Second)) // regardless of wakes
+		return Idle, 0
+	}
+	return next, searched
 }
 
-// publish begins with a read, so that an idle worker writes nothing.
+func (r RequestEvents) search(ctx context.Context) (store.RequestBacklog, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	state, err := r.Store.RequestEventsState(ctx, r.Pool, requestBatch)
+	if err == nil && !state.Started {
+		err = r.Store.StartRequestEvents(ctx, r.Pool)
+	}
+	return state, err
+}
+
 func (r RequestEvents) publish(ctx context.Context, after uuid.UUID) (store.RequestBatch, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	started, waiting, err := r.Store.RequestEventsState(ctx, r.Pool)
-	if err == nil && !started {
-		err = r.Store.StartRequestEvents(ctx, r.Pool)
-	}
-	if err != nil || !waiting {
-		return store.RequestBatch{}, err
-	}
 	return r.Store.PublishRequestEvents(ctx, r.Pool, after, requestBatch, r.Outbox)
 }
 
@@ -111,8 +138,8 @@ func (r RequestEvents) complain(ctx context.Context, err error) {
 // expireRequestEvents turns request events off once no worker has published them for store.RequestEventsGrace. It then
 // deletes the jobs that were listed for them.
 func (q Queue) expireRequestEvents(ctx context.Context) {
-	q.repeat(ctx, "worker.request_events_failed", func(ctx context.Context) (int, error) {
-		stopped, deleted, err := q.Store.ExpireRequestEvents(ctx, q.Pool, batch)
+	q.repeat(ctx, "worker.request_events_failed", func(ctx context.Context, limit int) (int, error) {
+		stopped, deleted, err := q.Store.ExpireRequestEvents(ctx, q.Pool, limit)
 		if stopped {
 			q.Logger.Warn("worker.request_events_stopped", "graceMs", store.RequestEventsGrace.Milliseconds())
 		}

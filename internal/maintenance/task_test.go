@@ -29,3 +29,28 @@ func TestTaskRunsAtItsIntervalOnRequestAndWhenWoken(t *testing.T) {
 		require.Equal(t, []float64{0, 1, 11, 15, 25}, ranAt)
 	})
 }
+
+func TestLargeWorkTakesFewStatements(t *testing.T) {
+	t.Parallel()
+	q := Queue{OutageDelay: func() time.Duration { return 0 }}
+	q.Call = func(ctx context.Context, call func(context.Context) error) error { return call(ctx) }
+	left := 30_000
+	var limits []int
+	q.repeat(t.Context(), "", func(_ context.Context, limit int) (int, error) {
+		rows := min(left, limit)
+		left, limits = left-rows, append(limits, limit)
+		return rows, nil
+	})
+	require.Equal(t, []int{500, 1000, 2000, 4000, 8000, 8000, 8000}, limits)
+}
+
+func TestOnlyRepeatedlySlowSearchesRest(t *testing.T) {
+	t.Parallel()
+	const ms = time.Millisecond
+	var pace searchPace
+	for _, c := range []struct{ took, rest time.Duration }{
+		{ms, 0}, {ms, 0}, {time.Second, 0}, {ms, 0}, {100 * ms, 0}, {100 * ms, 880 * ms}, {time.Minute, 880 * ms}, {time.Minute, 10 * time.Second}, {ms, 0},
+	} {
+		require.Equal(t, c.rest, pace.rest(c.took))
+	}
+}

@@ -9,7 +9,6 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/jackc/pgx/v5/pgxpool"
 )
@@ -308,22 +307,18 @@ func (s *Store) ReplayDeliveries(ctx context.Context, q Querier, deliveries []Lo
 
 var pruneDeliveriesSQL = register(`
 with mine as materialized (
-    select e.id from @webhook_deliveries e
-     where coalesce(e.published_at, e.parked_at) < statement_timestamp() - $1::bigint * interval '1 microsecond'
-     order by coalesce(e.published_at, e.parked_at) limit $2 for update skip locked
+    select e.id, coalesce(e.published_at, e.parked_at) as ended_at from @webhook_deliveries e
+     where coalesce(e.published_at, e.parked_at) >= $1::timestamptz
+       and coalesce(e.published_at, e.parked_at) < statement_timestamp() - $2::bigint * interval '1 microsecond'
+     order by coalesce(e.published_at, e.parked_at) limit $3 for update skip locked
+), gone as (
+    delete from @webhook_deliveries e using mine where e.id = any(array[mine.id]) returning e.id
 )
-delete from @webhook_deliveries e using mine where e.id = any(array[mine.id])`)
+select (select count(*) from gone), (select max(ended_at) from mine)`)
 
-// PruneDeliveries deletes up to limit deliveries that were published or parked more than keep ago. It needs no cursor.
-func (s *Store) PruneDeliveries(ctx context.Context, pool *pgxpool.Pool, _ uuid.UUID, keep time.Duration, limit int) (Pruned, error) {
-	var n int
-	err := pinnedAsync(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(pruneDeliveriesSQL), micros(keep), limit).Exec(func(tag pgconn.CommandTag) error {
-			n = int(tag.RowsAffected())
-			return nil
-		})
-	})
-	return Pruned{Read: n, Deleted: n}, err
+// PruneDeliveries is like PruneOwnEvents, for deliveries that were published or parked more than keep ago.
+func (s *Store) PruneDeliveries(ctx context.Context, pool *pgxpool.Pool, from time.Time, keep time.Duration, limit int) (deleted int, last time.Time, err error) {
+	return pruneFrom(ctx, pool, s.sql(pruneDeliveriesSQL), from, keep, limit)
 }
 
 var deliveryLagSQL = register(`

@@ -30,7 +30,7 @@ func TestSystemPlansOfRequests(t *testing.T) {
 	sql, request := p.store.sql, []string{notifications, "notification_outcomes_pkey", "notification_attempts_pkey"}
 	plans := map[string]planned{
 		"read":   {sql: sql(requestsSQL), args: []any{uuids(ids)}, reads: request, sorts: 1},
-		"state":  {sql: sql(requestEventsStateSQL), reads: []string{finished, "worker_options_pkey"}},
+		"state":  {sql: sql(requestEventsStateSQL), args: []any{planBatch}, reads: []string{finished, "worker_options_pkey"}},
 		"lock":   {sql: sql(lockRequestsSQL), args: []any{uuids(ids)}, reads: []string{notifications}},
 		"change": {sql: sql(changeOutcomesSQL), args: []any{uuids(ids)}, reads: request, sorts: 1},
 		"delete": {sql: sql(deleteFinishedSQL), args: finishedColumns.args(jobs), reads: []string{finished}},

@@ -94,12 +94,13 @@ func scanReport(row pgx.CollectableRow) (r Report, err error) {
 	return r, err
 }
 
-var beginReportsSQL = register(`select statement_timestamp(), (select true from pg_advisory_xact_lock(hashtextextended('@ reports', 0)) where $1)`)
+var beginReportsSQL = register(`
+select statement_timestamp(), ` + rulesSQL + `, (select true from pg_advisory_xact_lock(hashtextextended('@ reports', 0)) where $1)`)
 
-// BeginReports returns the database's time. Transactions that set serial run one at a time.
-func (s *Store) BeginReports(ctx context.Context, tx Querier, serial bool) (now time.Time, err error) {
-	err = tx.QueryRow(ctx, s.sql(beginReportsSQL), serial).Scan(&now, nil)
-	return now, err
+// BeginReports returns the database's time and the rules in use. Transactions that set serial run one at a time.
+func (s *Store) BeginReports(ctx context.Context, tx Querier, serial bool) (now time.Time, rules Rules, err error) {
+	err = tx.QueryRow(ctx, s.sql(beginReportsSQL), serial).Scan(&now, &rules, nil)
+	return now, rules, err
 }
 
 var insertReportsSQL = register(`
@@ -162,7 +163,7 @@ with x as materialized (
                - least(greatest(r.received_at, statement_timestamp() - case when r.channel is null then 5 else 300 end * interval '1 second'),
                        statement_timestamp())) as next
       from @delivery_reports r
-     where r.recheck_at <= statement_timestamp()
+     where r.recheck_at between $2::timestamptz and statement_timestamp()
      order by r.recheck_at limit $1 for update skip locked
 )
 update @delivery_reports r set recheck_at = x.next from x where ` + sameReportSQL + `
@@ -175,10 +176,10 @@ type Rechecks struct {
 	Active  bool // a report has arrived in this hour or the last
 }
 
-// ClaimRechecks returns reports whose recheck is due, and schedules their next one.
-func (s *Store) ClaimRechecks(ctx context.Context, pool *pgxpool.Pool, limit int) (due Rechecks, err error) {
+// ClaimRechecks returns reports whose recheck became due at from or later, and schedules their next one.
+func (s *Store) ClaimRechecks(ctx context.Context, pool *pgxpool.Pool, from time.Time, limit int) (due Rechecks, err error) {
 	err = pinnedAsync(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(claimRechecksSQL), limit).Query(func(rows pgx.Rows) (err error) {
+		b.Queue(s.sql(claimRechecksSQL), limit, lowAt(Mark{At: from})).Query(func(rows pgx.Rows) (err error) {
 			due.Reports, err = pgx.CollectRows(rows, scanReport)
 			return err
 		})
@@ -218,20 +219,22 @@ type ReportedJob struct {
 	ID                      uuid.UUID
 	Recipient, RecipientKey string
 	Sensitive, Erased       bool
+	HasFallback             bool
 	State                   string
 	StateAt                 time.Time
 }
 
 var lockReportedJobsSQL = register(`
 select n.id, n.tenant, n.channel, n.idempotency_key, coalesce(n.group_name, ''), coalesce(n.category, ''),
-       n.recipient, n.recipient_key, n.sensitive is true, n.erased_at is not null, coalesce(n.delivery_state, '')
+       n.recipient, n.recipient_key, n.sensitive is true, n.erased_at is not null, n.fallback_id is not null,
+       coalesce(n.delivery_state, '')
   from @notifications n where n.id = any($1::uuid[]) order by n.id for no key update`)
 
 // LockReportedJobs reads jobs, and locks them against erasure and other reports.
 func (s *Store) LockReportedJobs(ctx context.Context, tx Querier, ids []uuid.UUID) ([]ReportedJob, error) {
 	return collect(ctx, tx, s.sql(lockReportedJobsSQL), []any{uuids(ids)}, func(row pgx.CollectableRow) (j ReportedJob, err error) {
 		err = row.Scan(&j.ID, &j.Tenant, &j.Channel, &j.IdempotencyKey, &j.Group, &j.Category, &j.Recipient, &j.RecipientKey,
-			&j.Sensitive, &j.Erased, &j.State)
+			&j.Sensitive, &j.Erased, &j.HasFallback, &j.State)
 		if j.Erased {
 			j.IdempotencyKey = "" // it may contain the address
 		}

@@ -118,7 +118,7 @@ var (
 	clearOverdueMarksSQL  = register(`delete from @worker_options w where ` + isOverdueMarkSQL)
 	requestEventsStateSQL = register(`
 select ` + requestEventsOnSQL + ` and not exists (select from @worker_options w where ` + isOverdueMarkSQL + `),
-       ` + firstFinishedSQL + ` is not null`)
+       (array(select f.job_id from @finished_jobs f order by f.job_id limit $1))[1]`)
 )
 
 // StartRequestEvents stores the option, and restarts its grace period.
@@ -129,18 +129,28 @@ func (s *Store) StartRequestEvents(ctx context.Context, pool *pgxpool.Pool) erro
 	})
 }
 
-// RequestEventsState reports whether StartRequestEvents would change nothing, and whether jobs await their events.
-func (s *Store) RequestEventsState(ctx context.Context, pool *pgxpool.Pool) (started, waiting bool, err error) {
+// RequestBacklog is the result of RequestEventsState.
+type RequestBacklog struct {
+	Started bool      // StartRequestEvents would change nothing
+	Waiting bool      // jobs await their events
+	After   uuid.UUID // lower than the IDs of those jobs
+}
+
+// RequestEventsState looks for up to limit jobs that await their events, so it takes as long as the search of a batch.
+func (s *Store) RequestEventsState(ctx context.Context, pool *pgxpool.Pool, limit int) (state RequestBacklog, err error) {
+	var first pgtype.UUID
 	err = workerRead(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(requestEventsStateSQL)).QueryRow(func(row pgx.Row) error { return row.Scan(&started, &waiting) })
+		b.Queue(s.sql(requestEventsStateSQL), limit).QueryRow(func(row pgx.Row) error { return row.Scan(&state.Started, &first) })
 	})
-	return started, waiting, err
+	state.Waiting = first.Valid
+	copy(state.After[:], first.Bytes[:6]) // its time, without the version that follows
+	return state, err
 }
 
 // RequestEventsDue reports whether a worker with the option has anything to do.
 func (s *Store) RequestEventsDue(ctx context.Context, pool *pgxpool.Pool) (bool, error) {
-	started, waiting, err := s.RequestEventsState(ctx, pool)
-	return !started || waiting, err
+	state, err := s.RequestEventsState(ctx, pool, 1)
+	return !state.Started || state.Waiting, err
 }
 
 var (

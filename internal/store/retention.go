@@ -31,7 +31,10 @@ type Pruned struct {
 // A request's jobs stay while they are needed for its outcome. A primary or an item stays while its carrier, the fallback
 // or digest, is in the queue or can be redriven, and while the event for either is still to be written. A carrier is deleted with the last of
 // its requests or later. Those have lower IDs, so they are in the same batch or an earlier one.
-const oldJobsSQL = `
+//
+// An archive reads the jobs in a later statement. This one's snapshot could predate the lock and expose data that was erased
+// in between. Erasure locks the same rows.
+var takeOldSQL = register(`
 with walk as materialized (
     select o.id, o.finished_at < statement_timestamp() - $2::bigint * interval '1 microsecond' as old
       from @notification_outcomes o
@@ -57,16 +60,19 @@ with walk as materialized (
                select from @notifications r where r.id = e.fallback_for and r.id not in (select id from ended) offset 0))
        and (e.digest_size is null or not exists (
                select from @notifications r where r.digest_id = e.id and r.id not in (select id from ended) offset 0))
-)`
+)
+select (select count(*) from walk), (select max(id::text)::uuid from walk), array(select mine.id from mine order by mine.id)`)
 
-// PruneJobs scans up to limit jobs after the given ID and deletes each one that finished more than keep ago.
-func (s *Store) PruneJobs(ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, keep time.Duration, limit int) (Pruned, error) {
-	return s.ArchiveJobs(ctx, pool, after, keep, limit, nil)
-}
-
-// deleteNotificationsSQL deletes the notifications in "mine" and copies their details to their unpublished events, whose
-// bodies must not change. A job's event IDs differ only in status and redrive count, so they can be enumerated.
-const deleteNotificationsSQL = `asked as (
+// Unpublished events get a copy of their notification's details, because their bodies must not change. A job's event IDs
+// differ only in status and redrive count, so they can be enumerated.
+var deleteOldSQL = register(`
+with mine as materialized (
+    select o.id, o.status, o.redrive_count, o.reason from unnest($1::uuid[]) x (id) join @notification_outcomes o on o.id = any(array[x.id])
+), outcome as (
+    delete from @notification_outcomes o using mine where o.id = any(array[mine.id]) returning o.id
+), attempt as (
+    delete from @notification_attempts a using mine where a.id = any(array[mine.id])
+), ` + deleteJobReportsSQL + `, asked as (
     delete from @notifications n using mine where n.id = any(array[mine.id])
     returning n.id, n.tenant, n.channel, coalesce(n.masked_key, n.idempotency_key) as idempotency_key, n.group_name, n.category,
               n.recipient_key, ` + addressHashSQL + ` as address_hash, mine.status, mine.redrive_count,
@@ -80,7 +86,48 @@ const deleteNotificationsSQL = `asked as (
              where s.status = n.status or n.redrive_count > 0 or n.reported
             offset 0) n
      where e.id = any(array[n.event]) and coalesce(e.published_at, 'infinity') = 'infinity'
-)`
+)
+select count(*) from outcome`)
+
+// PruneJobs scans up to limit jobs after the given ID and deletes each one that finished more than keep ago. The commit is
+// asynchronous.
+func (s *Store) PruneJobs(ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, keep time.Duration, limit int) (done Pruned, err error) {
+	err = onConn(ctx, pool, func(conn *pgx.Conn) error {
+		var ids []pgtype.UUID
+		take, remove := &pgx.Batch{}, &pgx.Batch{}
+		open(take, conn, beginSQL, pinnedAsyncPrelude)
+		s.queueTakeOld(take, after, keep, limit, &done, &ids)
+		if err := conn.SendBatch(ctx, take).Close(); err != nil {
+			return rollBack(ctx, conn, err)
+		}
+		s.queueDeleteOld(remove, ids, keep, &done)
+		remove.Queue(`commit`)
+		if err := conn.SendBatch(ctx, remove).Close(); err != nil {
+			return rollBack(ctx, conn, err)
+		}
+		return nil
+	})
+	return done, err
+}
+
+func (s *Store) queueTakeOld(b *pgx.Batch, after uuid.UUID, keep time.Duration, limit int, done *Pruned, ids *[]pgtype.UUID) {
+	b.Queue(s.sql(takeOldSQL), pgUUID(after), micros(keep), limit).QueryRow(func(row pgx.Row) error {
+		var last pgtype.UUID
+		err := row.Scan(&done.Read, &last, ids)
+		done.Last = last.Bytes
+		return err
+	})
+}
+
+func (s *Store) queueDeleteOld(b *pgx.Batch, ids []pgtype.UUID, keep time.Duration, done *Pruned) {
+	if len(ids) == 0 {
+		return
+	}
+	if keep < OwnerRetention {
+		b.Queue(s.sql(keepOwnersSQL), ids)
+	}
+	b.Queue(s.sql(deleteOldSQL), ids).QueryRow(func(row pgx.Row) error { return row.Scan(&done.Deleted) })
+}
 
 // Archived is a job about to be deleted, with its related data.
 type Archived struct {
@@ -98,11 +145,6 @@ func (e *ArchiveError) Error() string { return "not archived: " + e.Err.Error() 
 
 func (e *ArchiveError) Unwrap() error { return e.Err }
 
-// Jobs are read by a separate statement after locking. A single statement's snapshot could predate the lock and expose
-// data that was erased in between. Erasure locks the same rows.
-var takeOldSQL = register(oldJobsSQL + `
-select (select count(*) from walk), (select max(id::text)::uuid from walk), array(select mine.id from mine order by mine.id)`)
-
 var archivedSQL = register(`
 select` + jobColumns + `, ` + visiblePayloadSQL + `
   from unnest($1::uuid[]) x (id)
@@ -116,64 +158,47 @@ select ` + attemptColumnsSQL + `, a.id
   from unnest($1::uuid[]) x (id)
   join @notification_attempts a on a.id = any(array[x.id])`)
 
-var deleteOldSQL = register(`
-with mine as materialized (
-    select o.id, o.status, o.redrive_count, o.reason from unnest($1::uuid[]) x (id) join @notification_outcomes o on o.id = any(array[x.id])
-), outcome as (
-    delete from @notification_outcomes o using mine where o.id = any(array[mine.id]) returning o.id
-), attempt as (
-    delete from @notification_attempts a using mine where a.id = any(array[mine.id])
-), ` + deleteJobReportsSQL + `, ` + deleteNotificationsSQL + `
-select count(*) from outcome`)
-
-// ArchiveJobs is like PruneJobs, but first passes the jobs to take, unless it is nil, in the same transaction. Nothing is
-// deleted if take fails.
+// ArchiveJobs is like PruneJobs, but first passes the jobs to take in the same transaction, whose commit is durable. Nothing
+// is deleted if take fails.
 func (s *Store) ArchiveJobs(ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, keep time.Duration, limit int,
 	take func(tx pgx.Tx, jobs []Archived) error,
 ) (done Pruned, err error) {
 	err = InTx(ctx, pool, func(q Querier) error {
-		var last pgtype.UUID
+		tx, ok := q.(pgx.Tx)
+		if !ok {
+			return fmt.Errorf("%T is not a transaction", q)
+		}
 		var ids []pgtype.UUID
-		err := q.QueryRow(ctx, s.sql(takeOldSQL), pgUUID(after), micros(keep), limit).Scan(&done.Read, &last, &ids)
-		done.Last = last.Bytes
-		if err != nil || len(ids) == 0 {
+		lock, remove := &pgx.Batch{}, &pgx.Batch{}
+		s.queueTakeOld(lock, after, keep, limit, &done, &ids)
+		if err := tx.SendBatch(ctx, lock).Close(); err != nil || len(ids) == 0 {
 			return err
 		}
-		if take != nil {
-			n, err := s.archive(ctx, q, ids, take)
-			if err != nil {
-				return err
-			}
-			if n < len(ids) { // the next batch continues after the last job that fits
-				ids, done.Read, done.Last = ids[:n], limit, ids[n-1].Bytes
-			}
+		n, err := s.archive(ctx, tx, ids, take)
+		if err != nil {
+			return err
 		}
-		if keep < OwnerRetention {
-			if _, err := q.Exec(ctx, s.sql(keepOwnersSQL), ids); err != nil {
-				return err
-			}
+		if n < len(ids) { // the next batch continues after the last job that fits
+			ids, done.Read, done.Last = ids[:n], limit, ids[n-1].Bytes
 		}
-		return q.QueryRow(ctx, s.sql(deleteOldSQL), ids).Scan(&done.Deleted)
+		s.queueDeleteOld(remove, ids, keep, &done)
+		return tx.SendBatch(ctx, remove).Close()
 	})
 	return done, err
 }
 
 // archive passes the first n of the locked jobs to take.
-func (s *Store) archive(ctx context.Context, q Querier, ids []pgtype.UUID, take func(pgx.Tx, []Archived) error) (n int, err error) {
-	jobs, err := s.archived(ctx, q, ids)
+func (s *Store) archive(ctx context.Context, tx pgx.Tx, ids []pgtype.UUID, take func(pgx.Tx, []Archived) error) (n int, err error) {
+	jobs, err := s.archived(ctx, tx, ids)
 	if err != nil {
 		return 0, err
 	}
-	fit, err := s.unpackArchived(ctx, q, jobs)
+	fit, err := s.unpackArchived(ctx, tx, jobs)
 	if err != nil {
 		return 0, err
 	}
 	if n = len(ids); fit < len(jobs) {
 		n = slices.Index(ids, pgUUID(jobs[fit-1].Job.ID)) + 1
-	}
-	tx, ok := q.(pgx.Tx)
-	if !ok {
-		return 0, fmt.Errorf("%T is not a transaction", q)
 	}
 	if err := take(tx, jobs[:fit]); err != nil {
 		return 0, &ArchiveError{err}
@@ -319,12 +344,21 @@ select (select count(*) from gone), (select max(published_at) from mine)`)
 
 // PruneOwnEvents is PruneEvents for a service's own events. It starts at from and returns the next cursor as last.
 func (s *Store) PruneOwnEvents(ctx context.Context, pool *pgxpool.Pool, from time.Time, keep time.Duration, limit int) (deleted int, last time.Time, err error) {
+	return pruneFrom(ctx, pool, s.sql(pruneOwnEventsSQL), from, keep, limit)
+}
+
+// pruneFrom runs a deletion that scans an index on a time. The cursor skips the entries of the rows that are already
+// deleted, which an old snapshot keeps.
+func pruneFrom(ctx context.Context, pool *pgxpool.Pool, sql string, from time.Time, keep time.Duration, limit int) (deleted int, last time.Time, err error) {
 	err = pinnedAsync(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(pruneOwnEventsSQL), lowAt(Mark{At: from}), micros(keep), limit).QueryRow(func(row pgx.Row) error {
+		b.Queue(sql, lowAt(Mark{At: from}), micros(keep), limit).QueryRow(func(row pgx.Row) error {
 			return row.Scan(&deleted, timeScanner{&last})
 		})
 	})
-	return deleted, last, err
+	if err != nil || deleted == 0 {
+		return 0, from, err
+	}
+	return deleted, last, nil
 }
 
 // The recheck of reserved_at is written so that it cannot use an index. PostgreSQL 18 would otherwise skip-scan all of

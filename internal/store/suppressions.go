@@ -565,15 +565,15 @@ func (s *Store) eraseHashes(ctx context.Context, q Querier, hashes []int64, tena
 
 var pruneSuppressionsSQL = register(`
 with expired as materialized (
-    select s.id from @suppressions s where s.expires_at < statement_timestamp() - $1::bigint * interval '1 microsecond'
-     order by s.expires_at limit $2 for update skip locked
+    select s.id, s.expires_at from @suppressions s
+     where s.expires_at >= $1::timestamptz and s.expires_at < statement_timestamp() - $2::bigint * interval '1 microsecond'
+     order by s.expires_at limit $3 for update skip locked
+), gone as (
+    delete from @suppressions s using expired where s.id = any(array[expired.id]) returning s.id
 )
-delete from @suppressions s using expired where s.id = any(array[expired.id])
-returning s.id`)
+select (select count(*) from gone), (select max(expires_at) from expired)`)
 
-// PruneSuppressions deletes up to limit entries that expired more than keep ago.
-func (s *Store) PruneSuppressions(ctx context.Context, pool *pgxpool.Pool, _ uuid.UUID, keep time.Duration, limit int) (Pruned, error) {
-	var ids []uuid.UUID
-	err := pinnedAsync(ctx, pool, func(b *pgx.Batch) { b.Queue(s.sql(pruneSuppressionsSQL), micros(keep), limit).Query(collectIDs(&ids)) })
-	return Pruned{Read: len(ids), Deleted: len(ids)}, err
+// PruneSuppressions is like PruneOwnEvents, for entries that expired more than keep ago.
+func (s *Store) PruneSuppressions(ctx context.Context, pool *pgxpool.Pool, from time.Time, keep time.Duration, limit int) (deleted int, last time.Time, err error) {
+	return pruneFrom(ctx, pool, s.sql(pruneSuppressionsSQL), from, keep, limit)
 }

@@ -13,13 +13,32 @@ import (
 const (
 	recheckEvery = time.Second
 	recheckBatch = 1000
+	// recheckLookBack allows for reports that commit late or are locked. Even later ones wait for up to recheckRestart.
+	recheckLookBack = 10 * time.Second
+	recheckRestart  = 30 * time.Second
 	// matchFor is how long an unmatched report waits for its job's outcome.
 	matchFor = 10 * time.Minute
 )
 
+// recheckCursor is where the search for due rechecks starts. An old snapshot keeps an index entry for every earlier recheck,
+// so only one search in each interval reads them all.
+type recheckCursor struct{ from, restartedAt time.Time }
+
+// advance follows a search at the database's time now that left no due recheck behind.
+func (c *recheckCursor) advance(now time.Time, interval time.Duration) {
+	if c.from.IsZero() {
+		c.restartedAt = now
+	}
+	c.from = now.Add(-recheckLookBack)
+	if now.Sub(c.restartedAt).Abs() >= interval {
+		c.from = time.Time{}
+	}
+}
+
 // Task rechecks the reports that arrived before their job's outcome was recorded. Its first step also stores Events.
 func (c Check) Task(db maintenance.Database, _ func()) maintenance.Task {
 	announced := false
+	var cursor recheckCursor
 	return maintenance.Task{Name: "report rechecks", Every: c.Every, Step: func(ctx context.Context) time.Duration {
 		var due store.Rechecks
 		err := db.Call(ctx, func(ctx context.Context) (err error) {
@@ -29,8 +48,14 @@ func (c Check) Task(db maintenance.Database, _ func()) maintenance.Task {
 				}
 				announced = true
 			}
-			if due, err = c.Store.ClaimRechecks(ctx, c.Pool, recheckBatch); err != nil || len(due.Reports) == 0 {
+			if due, err = c.Store.ClaimRechecks(ctx, c.Pool, cursor.from, recheckBatch); err != nil {
 				return err
+			}
+			if len(due.Reports) < recheckBatch {
+				cursor.advance(due.Now, min(c.Every, recheckRestart))
+			}
+			if len(due.Reports) == 0 {
+				return nil
 			}
 			return c.recheck(ctx, due)
 		})

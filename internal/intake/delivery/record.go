@@ -16,7 +16,8 @@ type batch struct {
 	store   *store.Store
 	tx      store.Querier
 	reports []*Report
-	changed []uuid.UUID // the jobs whose effect or delivery state may have changed
+	changed []uuid.UUID // the jobs whose effect or delivery state may have changed, and that may have fallbacks
+	rules   store.Rules
 }
 
 func newBatch(s *store.Store, tx store.Querier, reports []Report) *batch {
@@ -47,13 +48,13 @@ func Record(ctx context.Context, s *store.Store, tx store.Querier, reports []Rep
 
 // conclude applies what depends on the stored reports: drops, and the decisions on fallbacks.
 func (b *batch) conclude(ctx context.Context) error {
-	var drops []uuid.UUID
+	drops := make(map[uuid.UUID]bool)
 	for _, r := range b.reports {
-		if r.disproves() && !slices.Contains(drops, r.JobID) {
-			drops = append(drops, r.JobID)
+		if r.disproves() {
+			drops[r.JobID] = true
 		}
 	}
-	if err := b.store.DropAttempts(ctx, b.tx, drops); err != nil {
+	if err := b.store.DropAttempts(ctx, b.tx, slices.Collect(maps.Keys(drops))); err != nil {
 		return err
 	}
 	return b.store.SettleFallbacksOf(ctx, b.tx, b.changed...)
@@ -61,7 +62,8 @@ func (b *batch) conclude(ctx context.Context) error {
 
 // begin sets keys and times. ReceivedAt follows the order of the batch, to break ties.
 func (b *batch) begin(ctx context.Context) error {
-	now, err := b.store.BeginReports(ctx, b.tx, slices.ContainsFunc(b.reports, (*Report).isReversible))
+	now, rules, err := b.store.BeginReports(ctx, b.tx, slices.ContainsFunc(b.reports, (*Report).isReversible))
+	b.rules = rules
 	for i, r := range b.reports {
 		if r.rematch {
 			continue

@@ -20,7 +20,9 @@ func (b *batch) updateJobs(ctx context.Context) error {
 		if r.job == nil || state == "" || r.Result != Stored {
 			continue
 		}
-		b.changed = append(b.changed, r.JobID)
+		if r.job.HasFallback {
+			b.changed = append(b.changed, r.JobID)
+		}
 		switch {
 		case r.copy:
 		case rank(state) > rank(r.job.State):
@@ -29,7 +31,9 @@ func (b *batch) updateJobs(ctx context.Context) error {
 		case r.Kind != bounced || r.job.Erased: // the report is outdated or repeated, but a hard bounce always gets an event
 			continue
 		}
-		events = append(events, r.event(state))
+		if r.Events || b.rules.Has(store.RuleWebhookEndpoints) {
+			events = append(events, r.event(state))
+		}
 	}
 	if err := b.store.SetDeliveryStates(ctx, b.tx, slices.Collect(maps.Values(changed))); err != nil {
 		return err

@@ -41,10 +41,10 @@ func (p Policy) Tasks(db maintenance.Database) (tasks []maintenance.Task) {
 		{db: db, table: "category usage", keep: time.Minute, prune: db.Store.PruneUsage},
 		{db: db, table: "reports", keep: p.Jobs, prune: db.Store.PruneReports},
 		{db: db, table: "job owners", keep: store.OwnerRetention, prune: db.Store.PruneOwners},
-		{db: db, table: "suppressions", keep: time.Minute, prune: db.Store.PruneSuppressions},
+		{db: db, table: "suppressions", keep: time.Minute, prune: byTime(db.Store.PruneSuppressions)},
 		{db: db, table: "redrives", keep: p.Jobs, prune: db.Store.PruneRedrives},
 		{db: db, table: "events", keep: p.Events, prune: db.Store.PruneEvents},
-		{db: db, table: "own events", keep: p.Events, prune: pruneOwnEvents(db.Store)},
+		{db: db, table: "own events", keep: p.Events, prune: byTime(db.Store.PruneOwnEvents)},
 		{db: db, table: "parked events", keep: p.ParkedEvents, prune: db.Store.PruneParked},
 	} {
 		if s.keep > 0 {
@@ -57,7 +57,7 @@ func (p Policy) Tasks(db maintenance.Database) (tasks []maintenance.Task) {
 
 // Deliveries returns the task that deletes tenants' finished webhook deliveries.
 func Deliveries(db maintenance.Database, keep time.Duration) maintenance.Task {
-	s := &scan{db: db, table: "webhook deliveries", keep: keep, prune: db.Store.PruneDeliveries}
+	s := &scan{db: db, table: "webhook deliveries", keep: keep, prune: byTime(db.Store.PruneDeliveries)}
 	return maintenance.Task{Name: "retention of " + s.table, Every: every, Step: s.step}
 }
 
@@ -72,14 +72,17 @@ func (p Policy) archive(s *store.Store) pruneFunc {
 	}
 }
 
-// pruneOwnEvents scans by publication time, because a service's own event ids need not be time-ordered.
-func pruneOwnEvents(s *store.Store) pruneFunc {
+// timedPruneFunc deletes up to limit rows that are older than keep, in order of time, and returns where to continue.
+type timedPruneFunc func(ctx context.Context, pool *pgxpool.Pool, from time.Time, keep time.Duration, limit int) (int, time.Time, error)
+
+// byTime keeps the cursor of a table whose ids are not ordered by time. It restarts whenever the scan does.
+func byTime(prune timedPruneFunc) pruneFunc {
 	var from time.Time
 	return func(ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, keep time.Duration, limit int) (done store.Pruned, err error) {
 		if after == uuid.Nil {
 			from = time.Time{}
 		}
-		done.Deleted, from, err = s.PruneOwnEvents(ctx, pool, from, keep, limit)
+		done.Deleted, from, err = prune(ctx, pool, from, keep, limit)
 		done.Read, done.Last = done.Deleted, uuid.Max
 		return done, err
 	}

@@ -268,3 +268,14 @@ func (c *matchingStatements) TraceQueryStart(ctx context.Context, _ *pgx.Conn, q
 }
 
 func (*matchingStatements) TraceQueryEnd(context.Context, *pgx.Conn, pgx.TraceQueryEndData) {}
+
+func TestReportsRunNoStatementsForUnusedFeatures(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	for _, text := range []string{"webhook_deliveries", "select n.fallback_id"} {
+		client := b.newClient(b.hookedPool(text, func() { t.Errorf("a statement has %q", text) }), notifyq.ClientConfig{})
+		done, err := client.RecordReports(t.Context(), []notifyq.Report{reportOf(b.sentToAnn(), notifyq.ReportDelivered)})
+		require.NoError(t, err)
+		require.Equal(t, 1, done.Stored)
+	}
+}

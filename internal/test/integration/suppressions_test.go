@@ -98,9 +98,9 @@ func TestSuppressionCoversItsScope(t *testing.T) {
 		require.Equal(t, c.blocked, b.job(ids[i]).Reason == notifyq.ReasonSuppressed, "case %d", i)
 	}
 	require.Equal(t, "manual", b.awaitPolicyCause(ids[0], notifyq.CauseSuppressed).ErrorCode)
-	pruned, err := b.store.PruneSuppressions(t.Context(), b.Pool, uuid.Nil, 0, 100)
+	pruned, _, err := b.store.PruneSuppressions(t.Context(), b.Pool, time.Time{}, 0, 100)
 	require.NoError(t, err)
-	require.Equal(t, 1, pruned.Deleted)
+	require.Equal(t, 1, pruned)
 }
 
 // Claims this large are checked in the background.
