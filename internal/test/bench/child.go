@@ -23,6 +23,10 @@ type task struct {
 	PayloadBytes int           `json:",omitempty"` // 0: a short payload
 	Tenant       string        `json:",omitempty"` // the owner of all jobs
 	Tenants      int           `json:",omitempty"` // if set, jobs are spread evenly over this many tenants
+	TenantLimits bool          `json:",omitempty"` // the tenants have limits that are never reached
+	Apart        bool          `json:",omitempty"` // the worker does not share the client, as in another process
+	Wake         bool          `json:",omitempty"` // call Wake after each commit
+	Idle         time.Duration `json:",omitempty"` // the pause before the first job
 	Limited      bool          `json:",omitempty"` // apply a per-recipient rate limit; recipients are distinct
 	Gated        bool          `json:",omitempty"` // jobs have a group and a category
 	CategoryMax  int           `json:",omitempty"` // the category's hourly limit per recipient; 0: none
@@ -42,7 +46,7 @@ type task struct {
 	// Worker settings. 0 selects the high-throughput value.
 	Concurrency int `json:",omitempty"`
 	BatchSize   int `json:",omitempty"`
-	// Untuned uses the adaptive batch size. Delivering is the duration of each delivery.
+	// Untuned uses the adaptive batch size, or River's default fetch settings. Delivering is the duration of each delivery.
 	Untuned    bool          `json:",omitempty"`
 	Delivering time.Duration `json:",omitempty"`
 
@@ -59,32 +63,35 @@ const childArg = "child"
 // children maps task names to their implementations.
 func children() map[string]func(context.Context, task) (figures, error) {
 	return map[string]func(context.Context, task) (figures, error){
-		"notifyq drain":     drainNotifyq,
-		"notifyq worker":    workNotifyq,
-		"notifyq past":      makePast,
-		"notifyq schedule":  scheduleNotifyq,
-		"notifyq latency":   latencyNotifyq,
-		"notifyq sustained": sustainedNotifyq,
-		"notifyq idle":      idleNotifyq,
-		"notifyq smtp":      smtpNotifyq,
-		"plain smtp":        smtpPlain,
-		"notifyq http":      loadHTTP,
-		"notifyq costs":     costsNotifyq,
-		"notifyq lists":     measureLists,
-		"notifyq erase":     measureErasures,
-		"notifyq reports":   measureReports,
-		"notifyq campaign":  measureCampaign,
-		"notifyq group":     measureStoppedGroup,
-		"notifyq paused":    measurePausedTenant,
-		"notifyq webhooks":  measureWebhooks,
-		"notifyq digests":   measureDigests,
-		"notifyq waiters":   measureWaiters,
-		"notifyq contents":  measureReferences,
-		"river drain":       drainRiver,
-		"river schedule":    scheduleRiver,
-		"river latency":     latencyRiver,
-		"graphile drain":    drainGraphile,
-		"floor drain":       drainFloor,
+		"notifyq drain":       drainNotifyq,
+		"notifyq worker":      workNotifyq,
+		"notifyq past":        makePast,
+		"notifyq schedule":    scheduleNotifyq,
+		"notifyq latency":     latencyNotifyq,
+		"notifyq sustained":   sustainedNotifyq,
+		"notifyq idle":        idleNotifyq,
+		"notifyq smtp":        smtpNotifyq,
+		"plain smtp":          smtpPlain,
+		"notifyq http":        loadHTTP,
+		"notifyq costs":       costsNotifyq,
+		"notifyq lists":       measureLists,
+		"notifyq erase":       measureErasures,
+		"notifyq reports":     measureReports,
+		"notifyq campaign":    measureCampaign,
+		"notifyq group":       measureStoppedGroup,
+		"notifyq paused":      measurePausedTenant,
+		"notifyq webhooks":    measureWebhooks,
+		"notifyq digests":     measureDigests,
+		"notifyq waiters":     measureWaiters,
+		"notifyq contents":    measureReferences,
+		"river drain":         drainRiver,
+		"river schedule":      scheduleRiver,
+		"river latency":       latencyRiver,
+		"graphile drain":      drainGraphile,
+		"floor drain":         drainFloor,
+		"notifyq commit":      commitNotifyq,
+		"river commit":        commitRiver,
+		"interleaved enqueue": enqueueInterleaved,
 	}
 }
 

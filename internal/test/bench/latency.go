@@ -33,10 +33,30 @@ func (s *stopwatch) start(i int) {
 func (s *stopwatch) stop(i int) {
 	now := time.Now()
 	s.mu.Lock()
-	if i >= s.warming {
-		s.took = append(s.took, now.Sub(s.asked[i]))
+	if asked, ok := s.asked[i]; ok && i >= s.warming {
+		s.took = append(s.took, now.Sub(asked))
 	}
 	delete(s.asked, i)
+	s.mu.Unlock()
+}
+
+// wait returns when every timed job has been delivered.
+func (s *stopwatch) wait(ctx context.Context) error {
+	for ctx.Err() == nil {
+		s.mu.Lock()
+		left := len(s.asked)
+		s.mu.Unlock()
+		if left == 0 {
+			break
+		}
+		time.Sleep(time.Millisecond)
+	}
+	return ctx.Err()
+}
+
+func (s *stopwatch) reset() {
+	s.mu.Lock()
+	s.took = nil
 	s.mu.Unlock()
 }
 

@@ -74,8 +74,8 @@ func names(all []measurement) []string {
 
 // measurements returns all measurements in the order in which they run.
 func measurements(o options) []measurement {
-	return slices.Concat(drains(o), bigDrains(o), schedules(o), lives(o), smtpCampaigns(o), isolation(o), featureBursts(o), []measurement{
-		gated(o), suppressed(o), untuned(o), abreast(o), lists(o), deliveryReports(o), batchedCampaign(o),
+	return slices.Concat(inTransactions(o), drains(o), bigDrains(o), schedules(o), lives(o), smtpCampaigns(o), isolation(o), featureBursts(o), []measurement{
+		gated(o), realisticDrain(o), suppressed(o), untuned(o), abreast(o), lists(o), deliveryReports(o), batchedCampaign(o),
 		erasures(o),
 	})
 }

@@ -58,10 +58,14 @@ func notification(t task, i int) notifyq.Notification {
 	if t.Tenants > 0 {
 		t.Tenant = fmt.Sprintf("tenant-%d", i%t.Tenants)
 	}
-	return notifyq.Notification{
+	n := notifyq.Notification{
 		Tenant: t.Tenant, IdempotencyKey: fmt.Sprintf("key-%d", i), Recipient: fmt.Sprintf("user%d@example.test", i),
-		Channel: notifyq.ChannelEmail, Payload: []byte(fmt.Sprintf(`{"subject":"hi","body":%q}`, bodyText(t))),
+		Channel: notifyq.ChannelEmail, Payload: []byte(`{"subject":"hi","body":"` + bodyText(t) + `"}`),
 	}
+	if t.Gated {
+		n.Group, n.Category, n.TimeZone = "campaign", "marketing", "Europe/Berlin"
+	}
+	return n
 }
 
 func bodyText(t task) string {
@@ -80,11 +84,6 @@ func (q *queue) fill(ctx context.Context, t task, from int, edits ...func(*notif
 			ns[j] = notification(t, from+i+j)
 			for _, edit := range edits {
 				edit(&ns[j])
-			}
-		}
-		if t.Gated {
-			if err := q.gate(ctx, t, ns); err != nil {
-				return err
 			}
 		}
 		many, err := q.client.ScheduleMany(ctx, ns)
@@ -168,7 +167,7 @@ func drainNotifyq(ctx context.Context, t task) (figures, error) {
 	if err := q.fill(ctx, t, 0); err != nil {
 		return nil, err
 	}
-	if err := q.fillSuppressions(ctx, t.Suppressions); err != nil {
+	if err := q.setRules(ctx, t); err != nil {
 		return nil, err
 	}
 	m, err := settle(ctx, q.pool, t, "notifyq.notification_queue")

@@ -1,0 +1,56 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/notifyq/notifyq"
+)
+
+// realistic gives a task 100 tenants with rate, quota and backlog limits that are never reached. Its jobs also have a group,
+// a category with quiet hours, a recipient limit and a suppression list.
+func realistic(t *task) {
+	t.Tenants, t.TenantLimits, t.Gated, t.Limited, t.Suppressions = 100, true, true, true, 10_000
+}
+
+func realisticDrain(o options) measurement {
+	drain := drainer(o.n(200_000, 1_000))
+	return measurement{
+		name: "realistic", what: "drain of 100 tenants' jobs with limits, a policy, a group and a suppression list", figure: "jobs/s",
+		contenders: []contender{drain("realistic", "notifyq drain", realistic), drain("plain", "notifyq drain", nil)},
+		yardstick:  "plain",
+		targets:    []target{{to: "plain", atLeast: 0.3}},
+	}
+}
+
+// setRules stores the suppressions, policy and tenant limits of a task.
+func (q *queue) setRules(ctx context.Context, t task) error {
+	if err := q.fillSuppressions(ctx, t.Suppressions); err != nil {
+		return err
+	}
+	if t.Gated {
+		if err := q.setPolicy(ctx, t); err != nil {
+			return err
+		}
+	}
+	limits := notifyq.TenantLimits{
+		RatePerSecond: 10_000, Backlog: 1_000_000, Quotas: map[notifyq.Channel]notifyq.Quota{notifyq.ChannelEmail: {Daily: 1_000_000}},
+	}
+	for i := 0; t.TenantLimits && i < t.Tenants; i++ {
+		if err := q.client.Limits().Set(ctx, fmt.Sprintf("tenant-%d", i), limits, notifyq.Operation{}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// setPolicy stores the policy of gated jobs. Its quiet hours are checked for every job, but delay none.
+func (q *queue) setPolicy(ctx context.Context, t task) error {
+	later := time.Now().AddDate(0, 0, 3).Weekday()
+	policy := notifyq.Policy{TimeZone: "UTC", QuietHours: []notifyq.QuietHours{{From: "21:00", Until: "08:00", Days: []time.Weekday{later}}}}
+	if t.CategoryMax > 0 {
+		policy.Limits = []notifyq.CategoryLimit{{Channel: notifyq.ChannelEmail, Max: t.CategoryMax, Window: time.Hour}}
+	}
+	return q.client.Policies().Set(ctx, "marketing", policy, notifyq.Operation{})
+}
