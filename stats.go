@@ -90,7 +90,7 @@ func (c *Client) lagWithoutLimits(ctx context.Context, pool *pgxpool.Pool, lag t
 	if rules, err := c.store.Rules(ctx, pool); err != nil || !rules.Has(store.RuleTenantLimits) {
 		return lag, err
 	}
-	rows, err := c.store.ChannelStates(ctx, pool)
+	rows, err := c.store.ChannelStates(ctx, pool, false)
 	if err != nil {
 		return lag, err
 	}
@@ -100,7 +100,7 @@ func (c *Client) lagWithoutLimits(ctx context.Context, pool *pgxpool.Pool, lag t
 			channels = append(channels, rows[i].Name)
 		}
 	}
-	flows, _, err := diagnose.Reader{Store: c.store, Pool: pool, Tenant: c.tenant}.Backlogs(ctx, channels)
+	flows, err := diagnose.Reader{Store: c.store, Pool: pool, Tenant: c.tenant}.LongestBacklogs(ctx, channels, nil)
 	return diagnose.ReadyLag(flows, nil, lag), err
 }
 

@@ -3,6 +3,7 @@ package diagnose
 import (
 	"cmp"
 	"context"
+	"math"
 	"slices"
 	"time"
 
@@ -22,13 +23,13 @@ type Channel struct {
 
 // Channels returns the state of each channel. A tenant gets its own backlog on the channels that have its pending jobs.
 func (r Reader) Channels(ctx context.Context) ([]Channel, error) {
-	channels, _, err := r.channels(ctx)
+	channels, _, err := r.channels(ctx, false)
 	return channels, err
 }
 
-// channels also returns the waits for tenants' limits that it left out of the lag.
-func (r Reader) channels(ctx context.Context) ([]Channel, []tenant.Wait, error) {
-	rows, err := r.Store.ChannelStates(ctx, r.Pool)
+// channels can also return the waits for tenants' limits that it left out of the lag.
+func (r Reader) channels(ctx context.Context, withWaits bool) ([]Channel, []tenant.Wait, error) {
+	rows, err := r.Store.ChannelStates(ctx, r.Pool, r.Tenant == nil)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -43,7 +44,7 @@ func (r Reader) channels(ctx context.Context) ([]Channel, []tenant.Wait, error) 
 	for i := range rows {
 		channels[i] = Channel{ChannelRow: rows[i], Workers: workersOf(rows[i].Name, workers).running, ReadyLag: rows[i].Lag}
 	}
-	waits, err := r.excludeHeld(ctx, channels)
+	waits, err := r.excludeHeld(ctx, channels, withWaits)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -75,7 +76,7 @@ func (r Reader) tenantChannels(ctx context.Context, rows []store.ChannelRow) (ch
 
 // excludeHeld lowers the ReadyLag of channels on which only some jobs are held back. Jobs that wait for their tenant's
 // limits do not count toward Lag either.
-func (r Reader) excludeHeld(ctx context.Context, channels []Channel) ([]tenant.Wait, error) {
+func (r Reader) excludeHeld(ctx context.Context, channels []Channel, withWaits bool) (waits []tenant.Wait, err error) {
 	if !slices.ContainsFunc(channels, func(c Channel) bool { return c.Due > 0 }) {
 		return nil, nil
 	}
@@ -94,7 +95,12 @@ func (r Reader) excludeHeld(ctx context.Context, channels []Channel) ([]tenant.W
 			names = append(names, c.Name)
 		}
 	}
-	flows, waits, err := r.Backlogs(ctx, names)
+	var flows []store.Backlog
+	if withWaits {
+		flows, waits, err = r.Backlogs(ctx, names)
+	} else {
+		flows, err = r.LongestBacklogs(ctx, names, held)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -130,6 +136,40 @@ func (r Reader) Backlogs(ctx context.Context, channels []string) ([]store.Backlo
 	}
 	waits, err := tenant.ClearHeldLag(ctx, r.Store, r.Pool, flows)
 	return flows, waits, err
+}
+
+// LongestBacklogs is like Backlogs, but omits flows that cannot change a channel's ReadyLag, with or without its held scopes.
+// It reads the limits of only the tenants that it returns.
+func (r Reader) LongestBacklogs(ctx context.Context, channels []string, held map[string]map[store.Scope]bool) ([]store.Backlog, error) {
+	flows, err := r.Store.Backlogs(ctx, r.Pool, channels, r.Tenant)
+	if err != nil {
+		return nil, err
+	}
+	return longestFlows(flows, held, func(some []store.Backlog) error {
+		_, err := tenant.ClearHeldLag(ctx, r.Store, r.Pool, some)
+		return err
+	})
+}
+
+// firstFlows is how many flows longestFlows examines first.
+const firstFlows = 100
+
+// longestFlows passes flows to lowerLag, longest wait first, until the rest have waited no longer than a ready flow of their channel.
+func longestFlows(rest []store.Backlog, held map[string]map[store.Scope]bool, lowerLag func([]store.Backlog) error) (flows []store.Backlog, err error) {
+	slices.SortFunc(rest, func(a, b store.Backlog) int { return cmp.Compare(b.Lag, a.Lag) })
+	ready := map[string]time.Duration{}
+	for len(rest) > 0 {
+		n := min(len(rest), max(firstFlows, 2*len(flows)))
+		if err := lowerLag(rest[:n]); err != nil {
+			return nil, err
+		}
+		for channel, own := range byChannel(rest[:n]) {
+			ready[channel] = max(ready[channel], ReadyLag(own, held[channel], math.MaxInt64))
+		}
+		flows = append(flows, rest[:n]...)
+		rest = slices.DeleteFunc(rest[n:], func(f store.Backlog) bool { return f.Lag <= ready[f.Channel] && !f.Truncated })
+	}
+	return flows, nil
 }
 
 func byChannel(flows []store.Backlog) map[string][]store.Backlog {

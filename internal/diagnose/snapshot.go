@@ -113,7 +113,7 @@ func (r Reader) healthChecks(ctx context.Context, s *snapshot) (others, queue []
 	}
 	return others, []healthCheck{
 		{name: "channels", load: func() (err error) {
-			if s.channels, s.limitWaits, err = r.channels(ctx); err == nil {
+			if s.channels, s.limitWaits, err = r.channels(ctx, true); err == nil {
 				s.policyWaits, err = r.Store.PolicyWaits(ctx, r.Pool, "", maxPolicyWaits)
 			}
 			return err

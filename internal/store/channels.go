@@ -60,8 +60,8 @@ select n.channel, c.paused_at, coalesce(p.actor, ''), coalesce(p.reason, ''), c.
  order by n.channel
  limit 1000`, "{due}", dueJobsSQL(`q.status = {pending} and q.channel = n.channel and q.priority = of.priority`, `$1::int`))
 
-// ChannelStates returns all known channels.
-func (s *Store) ChannelStates(ctx context.Context, pool *pgxpool.Pool) (known []ChannelRow, err error) {
+// ChannelStates returns all known channels. Their report rates are optional, because those read a day of each worker's counts.
+func (s *Store) ChannelStates(ctx context.Context, pool *pgxpool.Pool, withReports bool) (known []ChannelRow, err error) {
 	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(channelStatesSQL), []any{AheadCap + 1, limitedCap}, func(row pgx.CollectableRow) error {
 			var c ChannelRow
@@ -71,7 +71,9 @@ func (s *Store) ChannelStates(ctx context.Context, pool *pgxpool.Pool) (known []
 			known = append(known, c)
 			return err
 		})
-		s.queueReportRates(b, &known)
+		if withReports {
+			s.queueReportRates(b, &known)
+		}
 	})
 	return known, err
 }
