@@ -27,7 +27,7 @@ func invalid(field, rule string) error {
 
 // parsePayload validates the syntax of payload, which the other parsing functions rely on, and calls eachMember.
 func parsePayload(payload []byte, do func(name string, value []byte) error) error {
-	if !json.Valid(payload) || bytes.TrimSpace(payload)[0] != '{' {
+	if !strictjson.Valid(payload) || bytes.TrimSpace(payload)[0] != '{' {
 		return invalid("", "must be one JSON object")
 	}
 	return eachMember("", payload, do)
@@ -58,11 +58,15 @@ func isNull(value []byte) bool { return value[0] == 'n' }
 func isEmptyArray(value []byte) bool { return string(value) == "[]" }
 
 func parseString(field string, value []byte) (string, error) {
-	var s string
-	if value[0] != '"' || json.Unmarshal(value, &s) != nil {
+	if value[0] != '"' {
 		return "", invalid(field, "must be a string")
 	}
-	return s, nil
+	if utf8.Valid(value) {
+		return string(strictjson.Unquote(value)), nil
+	}
+	var s string
+	err := json.Unmarshal(value, &s) // replaces the invalid bytes
+	return s, err
 }
 
 // checkUTF8 validates texts by field name, because encoding/json would silently replace invalid bytes.

@@ -72,7 +72,7 @@ func (s *Senders) Choose(tenant string, from, configured Address) (sender Addres
 // Check returns an error if the tenant's list refuses the sender in an email payload. It checks no other member. Use it
 // to refuse the email when it is scheduled instead of when it is due.
 func (s *Senders) Check(tenant string, payload json.RawMessage) error {
-	if s.list(tenant) == nil || !json.Valid(payload) {
+	if s.list(tenant) == nil || !strictjson.Valid(payload) {
 		return nil
 	}
 	for name, value := range strictjson.Members(payload) {

@@ -86,8 +86,7 @@ func (p *Provider) CloseIdleConnections() { p.pool.closeIdle() }
 // Check validates a payload without sending it. The error wraps a *notifyq.InvalidError that names the field and the
 // rule but omits the value.
 func Check(payload json.RawMessage) error {
-	_, err := email.ParseForSMTP(payload)
-	return err
+	return email.CheckForSMTP(payload)
 }
 
 // String returns the server URL without credentials.

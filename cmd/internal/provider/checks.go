@@ -41,8 +41,11 @@ type checks struct {
 // channelChecks requires a job to pass the checks of every provider that it may use.
 func channelChecks(s settings.Settings, channel notifyq.Channel) checks {
 	var shared checks
+	var kinds []string
 	for _, name := range s.FailoverOf(channel) {
-		shared = shared.and(checksOf(s, settings.KindOf(name)))
+		if kind := settings.KindOf(name); !slices.Contains(kinds, kind) { // providers of one kind have the same checks
+			shared, kinds = shared.and(checksOf(s, kind)), append(kinds, kind)
+		}
 	}
 	tenants, names := s.Own[channel].Tenants, s.ProvidersOf(channel)
 	if tenants == nil {

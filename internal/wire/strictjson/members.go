@@ -73,7 +73,11 @@ func cutValue(b []byte) (value, rest []byte) {
 func closingQuote(b []byte, i int) int {
 	for {
 		i += 1 + bytes.IndexByte(b[i+1:], '"')
-		if backslashes := i - len(bytes.TrimRight(b[:i], `\`)); backslashes%2 == 0 {
+		escaped := false
+		for k := i - 1; b[k] == '\\'; k-- { // the opening quote ends the loop
+			escaped = !escaped
+		}
+		if !escaped {
 			return i
 		}
 	}

@@ -7,7 +7,10 @@ package strictjson
 
 import (
 	"bytes"
+	"encoding/binary"
+	"encoding/json"
 	"fmt"
+	"math/bits"
 	"strconv"
 	"unicode/utf8"
 )
@@ -81,6 +84,9 @@ func Check(b []byte, limits Limits) error {
 	}
 	return nil
 }
+
+// Valid is json.Valid, but much faster for long strings.
+func Valid(b []byte) bool { return Check(b, Limits{}) == nil || json.Valid(b) }
 
 // checker scans the input once. Its methods start at pos and advance it past what they read. The recursion is bounded
 // by maxDepth.
@@ -325,6 +331,7 @@ func inRange(whole, fraction []byte, exponent int, literal []byte) bool {
 func (c *checker) text() (escaped bool, err error) {
 	c.pos++
 	for c.pos < len(c.b) {
+		escaped = c.skipPlain() || escaped
 		b := c.b[c.pos]
 		switch {
 		case b >= ' ' && b < utf8.RuneSelf && b != '"' && b != '\\':
@@ -350,6 +357,28 @@ func (c *checker) text() (escaped bool, err error) {
 		}
 	}
 	return false, c.fail(RuleSyntax, c.pos)
+}
+
+// skipPlain advances over the ASCII text of a string, eight bytes at a time, and reports whether it passed an escape. It
+// leaves rare escapes and the end of the input to its caller.
+func (c *checker) skipPlain() (escaped bool) {
+	const ones, highBits = 0x0101010101010101, 0x8080808080808080
+	b, i := c.b, c.pos
+	for i+10 <= len(b) {
+		w := binary.LittleEndian.Uint64(b[i:])
+		// A subtraction sets the high bit of a byte that is too small. Its borrow can only mark later bytes.
+		special := (w | (w - ones*' ') | ((w ^ ones*'"') - ones) | ((w ^ ones*'\\') - ones)) & highBits
+		if special == 0 {
+			i += 8
+			continue
+		}
+		if i += bits.TrailingZeros64(special) / 8; b[i] != '\\' || (b[i+1] != '"' && b[i+1] != 'n') {
+			break
+		}
+		i, escaped = i+2, true
+	}
+	c.pos = i
+	return escaped
 }
 
 // escape reads one escape, or a surrogate pair.

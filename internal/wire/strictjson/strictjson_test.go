@@ -263,3 +263,16 @@ func wideObject(members int) string {
 func nested(levels int, opening, inner, closing string) string {
 	return strings.Repeat(opening, levels) + inner + strings.Repeat(closing, levels)
 }
+
+func TestEveryByteIsCheckedAtEveryPosition(t *testing.T) {
+	t.Parallel()
+	for b := range 256 {
+		for at := range 20 {
+			text := []byte(`"aaaaaaaaaaaaaaaaaaaa"`)
+			text[1+at] = byte(b)
+			if plain := b >= ' ' && b < 0x80 && b != '"' && b != '\\'; plain != (Check(text, Limits{}) == nil) {
+				t.Fatalf("wrong result for %q", text)
+			}
+		}
+	}
+}

@@ -32,6 +32,20 @@ func ParseForSMTP(raw json.RawMessage) (message.Email, error) {
 	return e, err
 }
 
+// CheckForSMTP returns the error of ParseForSMTP. No rule depends on the text of a body, so it does not decode the bodies.
+func CheckForSMTP(raw json.RawMessage) error {
+	_, err := ParseForSMTP(edited(raw, func(name string, value []byte) []byte {
+		if (name == "html" || name == "text" || name == "body") && value[0] == '"' && len(value) > len(`""`) {
+			return []byte(`"-"`)
+		}
+		return value
+	}))
+	if err != nil {
+		_, err = ParseForSMTP(raw) // editing can merge names that are not valid UTF-8
+	}
+	return err
+}
+
 // ignoredInLegacy reports whether the releases that stored legacy jobs ignored a member.
 func ignoredInLegacy(name string, _ []byte) bool {
 	return name == "from" || name == "cc" || name == "bcc" || name == "reply_to"
@@ -49,12 +63,22 @@ func ignoredInLegacySMTP(name string, value []byte) bool {
 
 // without returns a copy of a JSON object without the members that drop selects. It returns other input unchanged.
 func without(object []byte, drop func(name string, value []byte) bool) []byte {
-	if !json.Valid(object) || bytes.TrimSpace(object)[0] != '{' {
+	return edited(object, func(name string, value []byte) []byte {
+		if drop(name, value) {
+			return nil
+		}
+		return value
+	})
+}
+
+// edited is like without, but replaces each value with the result of edit. nil drops the member.
+func edited(object []byte, edit func(name string, value []byte) []byte) []byte {
+	if !strictjson.Valid(object) || bytes.TrimSpace(object)[0] != '{' {
 		return object
 	}
-	kept := append(make([]byte, 0, len(object)), '{')
+	kept := []byte{'{'}
 	for name, value := range strictjson.Members(object) {
-		if !drop(name, value) {
+		if value = edit(name, value); value != nil {
 			quoted, _ := json.Marshal(name)
 			kept = append(append(kept, quoted...), ':')
 			kept = append(append(kept, value...), ',')
