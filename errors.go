@@ -1,12 +1,15 @@
 package notifyq
 
 import (
+	"context"
 	"database/sql"
 	"errors"
 	"fmt"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/notifyq/notifyq/internal/intake/probe"
+	"github.com/notifyq/notifyq/internal/intake/references"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/store/schema"
 )
@@ -67,6 +70,8 @@ type dbError struct {
 
 func (e *dbError) Error() string {
 	switch {
+	case errors.Is(e.err, references.ErrInterrupted):
+		return "notifyq: " + e.what + ": " + e.err.Error()
 	case !errors.Is(e.err, ErrSchema):
 	case store.Code(e.err) == "42501":
 		return "notifyq: " + e.what + ": the database role lacks a privilege on the schema (" + store.Describe(e.err) + ")"
@@ -77,6 +82,16 @@ func (e *dbError) Error() string {
 }
 
 func (e *dbError) Unwrap() error { return e.err }
+
+func init() {
+	probe.Database = func(ctx context.Context, client probe.Client) error {
+		c := client.(*Client)
+		if c.broken != nil {
+			return c.broken
+		}
+		return c.store.Probe(ctx, c.pool)
+	}
+}
 
 // databaseError maps a database error to this package's errors. Errors that are already mapped pass through.
 func databaseError(what string, err error) error {

@@ -2,7 +2,6 @@ package httpapi
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
 	"net/http"
@@ -131,23 +130,17 @@ func (a *apiHandler) respond(w http.ResponseWriter, r *http.Request, e *endpoint
 	if err == nil || problemFor(err).code != codeUnavailable {
 		a.served.Add(1)
 	}
-	if err != nil || done.sent {
-		return &done, err
+	if err != nil {
+		return nil, a.timeoutError(ctx, err)
+	}
+	if done.sent {
+		return &done, nil
 	}
 	if age.FromReplica() {
 		done.header = append(done.header, [2]string{headerReplicaAge, replicaAge(age)})
 	}
 	done.encode()
 	return &done, q.keep(r.Method, done.encoded.Cap())
-}
-
-// waitError explains why a request got no connection slot. If the database has served no request in the meantime, it
-// is unavailable and the actor's quota is not the cause.
-func (a *apiHandler) waitError(ctx context.Context, served int64, err error) error {
-	if a.served.Load() == served {
-		return cmp.Or(ctx.Err(), err)
-	}
-	return err
 }
 
 // headerReplicaAge is on every response that came from a replica.

@@ -75,6 +75,7 @@ type apiHandler struct {
 	patterns []string // registered in mux
 	quotas   quotas
 	served   atomic.Int64 // requests that the database responded to
+	probe    databaseProbe
 }
 
 // New returns a handler that serves the API at the root path; use [http.StripPrefix] to mount it under a prefix. New

@@ -3,6 +3,8 @@ package references
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"maps"
 	"slices"
 
@@ -18,6 +20,9 @@ const (
 	// Payloads up to smallBytes never wait for the budget. The number of connections bounds them.
 	smallBytes = 256 << 10
 )
+
+// ErrInterrupted wraps the error of a context that ended during validation, rather than in a database call.
+var ErrInterrupted = errors.New("validating the referenced content was interrupted")
 
 // Expander holds a client's memory budget.
 type Expander struct {
@@ -68,12 +73,12 @@ func (r *Reader) AddSizes(ctx context.Context, job *store.NewJob) error {
 // Expand returns the complete payload of a job that passed AddSizes. The budget covers it until the next call.
 func (r *Reader) Expand(ctx context.Context, job *store.NewJob) (payload []byte, err error) {
 	if err := ctx.Err(); err != nil {
-		return nil, err
+		return nil, fmt.Errorf("%w: %w", ErrInterrupted, err)
 	}
 	if need := int64(min(job.Packed.Bytes, budget)); need > max(r.held, smallBytes) {
 		r.Close()
 		if err := r.memory.Acquire(ctx, need); err != nil {
-			return nil, err
+			return nil, fmt.Errorf("%w: %w", ErrInterrupted, err)
 		}
 		r.held = need
 	}
