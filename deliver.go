@@ -69,7 +69,7 @@ func (w *Worker) checks(cfg *engine.Config) gate.Checks {
 	pool, suppressions := cfg.Pool, suppression.Check{Store: w.store, Pool: cfg.AdmitPool, Canonical: address.Canonical, International: w.international}
 	categories := &category.Check{
 		Store: w.store, Pool: pool, Logger: w.cfg.Logger, Advanced: testmode.Get(&w.cfg).Advanced,
-		UnsubscribeURL: w.cfg.UnsubscribeURL, Canonical: w.linkAddress,
+		UnsubscribeURL: w.cfg.UnsubscribeURL, Canonical: w.linkAddress, DisableWaitlists: testmode.Get(&w.cfg).DisableWaitlists,
 	}
 	return gate.Checks{
 		w.reportCheck(pool),

@@ -57,7 +57,9 @@ func RunDue(ctx context.Context, pool *pgxpool.Pool, cfg notifyq.WorkerConfig) e
 	if err != nil {
 		return fmt.Errorf("notifyqtest: read the time: %w", err)
 	}
-	testmode.Set(&cfg, testmode.Options{Advanced: advanced, Retry: skipBackoff(cfg.Retry), DisableBreaker: true, DisableHeartbeat: true})
+	testmode.Set(&cfg, testmode.Options{
+		Advanced: advanced, Retry: skipBackoff(cfg.Retry), DisableBreaker: true, DisableHeartbeat: true, DisableWaitlists: true,
+	})
 	worker, err := notifyq.NewWorker(pool, cfg)
 	if err != nil {
 		return err

@@ -251,6 +251,7 @@ func (s *starter) stopOverQuota(j *Job, canStart bool, a ratelimit.Decision) {
 		j.verdict = gate.Verdict{Action: gate.Cancel, Reason: "category_limit"}
 	} else {
 		delay := time.Until(a.At) - time.Duration(s.e.clockOffset.Load())
+		j.verdict.Quota.NoteRefusal(j.Claimed, a.At)
 		j.verdict = gate.Verdict{Action: gate.Wait, Reason: j.verdict.Quota.WaitsFor, Until: a.At, Delay: delay}
 	}
 	s.e.stop(j)

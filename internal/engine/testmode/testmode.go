@@ -17,6 +17,8 @@ type Options struct {
 	DisableBreaker bool
 	// DisableHeartbeat keeps the worker out of the worker list and the per-minute rollups.
 	DisableHeartbeat bool
+	// DisableWaitlists keeps every job that waits for a category limit due at its next opening.
+	DisableWaitlists bool
 	// SharePool makes a worker use the caller's pool. New sessions would cost a short-lived worker more than its jobs.
 	SharePool bool
 	// Cooldown is the first wait before an open circuit is probed.

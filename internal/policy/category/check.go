@@ -36,6 +36,8 @@ type Check struct {
 	Logger *slog.Logger
 	// Advanced is the simulated time that has passed in a test.
 	Advanced time.Duration
+	// DisableWaitlists is for workers that stop as soon as no job is due, and might not release the next jobs.
+	DisableWaitlists bool
 	// UnsubscribeURL is the base of unsubscribe links.
 	UnsubscribeURL string
 	// Canonical normalizes the address that a link suppresses.
@@ -43,7 +45,8 @@ type Check struct {
 
 	linkKey atomic.Pointer[linkKey]
 
-	used atomic.Bool // a policy was applied since the last step of Task
+	used     atomic.Bool // a policy was applied since the last step of Task
+	refusals refusals
 
 	mu       sync.Mutex
 	cache    map[store.PolicyKey]*Policy
@@ -75,6 +78,9 @@ func (c *Check) Decide(ctx context.Context, now time.Time, jobs []*gate.Job) err
 			}
 			if !v.Until.IsZero() {
 				v.Until = v.Until.Add(-c.Advanced)
+			}
+			if v.Quota != nil && !c.DisableWaitlists {
+				v.Quota.Refused = c.refusals.note
 			}
 			verdicts[k] = v
 			c.used.Store(true)

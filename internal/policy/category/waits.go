@@ -91,7 +91,7 @@ func (w *Sweep) Step(ctx context.Context, s *store.Store, pool *pgxpool.Pool) (w
 	return woken, err
 }
 
-// Task runs a Sweep continuously. It calls wake after it has made jobs due.
+// Task runs a Sweep continuously, and updates the waitlists. It calls wake after it has made jobs due.
 func (c *Check) Task(db maintenance.Database, wake func()) maintenance.Task {
 	var sweep Sweep
 	var usedAt, sweptAt time.Time
@@ -103,12 +103,15 @@ func (c *Check) Task(db maintenance.Database, wake func()) maintenance.Task {
 			return maintenance.Idle
 		}
 		sweptAt = time.Now()
-		var woken int
+		var woken, released int
+		var more bool
 		err := db.Call(ctx, func(ctx context.Context) (err error) {
-			woken, err = sweep.Step(ctx, db.Store, db.Pool)
+			if woken, err = sweep.Step(ctx, db.Store, db.Pool); err == nil && (sweep.found || time.Since(usedAt) <= idleEvery) {
+				released, more, err = c.refusals.updateWaitlists(ctx, db.Store, db.Pool)
+			}
 			return err
 		})
-		if woken > 0 {
+		if woken+released > 0 {
 			wake()
 		}
 		switch {
@@ -116,6 +119,8 @@ func (c *Check) Task(db maintenance.Database, wake func()) maintenance.Task {
 			db.Logger.Warn("policy.sweep_failed", "error", store.Describe(err))
 		case woken == wakeBatch:
 			return 0
+		case more:
+			return scanEvery / 100
 		case sweep.after != "":
 			return scanEvery / 4
 		}

@@ -2,6 +2,7 @@ package ratelimit
 
 import (
 	"crypto/sha256"
+	"math"
 	"slices"
 	"time"
 
@@ -24,6 +25,32 @@ type Quota struct {
 	Category string
 	Limits   []QuotaLimit
 	WaitsFor string // stored with the jobs that wait
+	// Refused, if set, is told of each job that waits for the opening at until.
+	Refused func(q *Quota, job *store.Claimed, until time.Time)
+}
+
+// NoteRefusal calls q.Refused, if it is set.
+func (q *Quota) NoteRefusal(job *store.Claimed, until time.Time) {
+	if q.Refused != nil {
+		q.Refused(q, job, until)
+	}
+}
+
+// MostWithin returns an upper bound on the number of jobs that q admits within d.
+func (q *Quota) MostWithin(d time.Duration) int {
+	most := math.MaxInt
+	for _, l := range q.Limits {
+		most = min(most, l.Max*int(d/l.span()+1))
+	}
+	return most
+}
+
+// TimeFor returns about how long q takes to admit a number of jobs, up to longest.
+func (q *Quota) TimeFor(jobs int, longest time.Duration) (d time.Duration) {
+	for _, l := range q.Limits {
+		d = max(d, min(time.Duration(jobs/max(l.Max, 1)), longest/l.span())*l.span())
+	}
+	return d
 }
 
 // QuotaLimit is a limit in a stored policy.

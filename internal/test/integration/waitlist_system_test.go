@@ -1,0 +1,127 @@
+//go:build system
+
+package integration
+
+import (
+	"testing"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+)
+
+// The jobs on a waitlist are due at least an hour after the next opening.
+const dueAtOpening = `@notification_queue where next_attempt_at < now() + interval '90 minutes'`
+
+// awaitWaitlisted waits until every job has been refused, and at most n are due at the next opening.
+func (b *bundle) awaitWaitlisted(n int) {
+	b.t.Helper()
+	require.Eventually(b.t, func() bool {
+		return b.count(`@notification_queue where waits_for is null or next_attempt_at < now()`) == 0 && b.count(dueAtOpening) <= n
+	}, time.Minute, 20*time.Millisecond)
+}
+
+// reachOpening lets the hour pass for the slots, the checks of waitlists and the jobs ahead of them.
+func (b *bundle) reachOpening() {
+	b.exec(`update @category_usage set used_at = used_at - interval '61 minutes'`)
+	b.exec(`update @notification_queue set next_attempt_at = next_attempt_at - interval '61 minutes' where id in (select id from ` + dueAtOpening + `)`)
+}
+
+func (b *bundle) requireSent(ids ...uuid.UUID) {
+	b.t.Helper()
+	b.awaitCount(notifyq.StatusSent, len(ids))
+	require.Equal(b.t, len(ids), b.count(`@notification_outcomes where id = any($1) and attempt_count = 1`, ids))
+}
+
+func TestSystemWaitlistKeepsOrderAndPriority(t *testing.T) {
+	t.Parallel()
+	const most, batch = 10, 18
+	b := newBundle(t)
+	b.setNews(newsPerHour(most, false))
+	ids := b.scheduleMany(300, asNews)
+	cfg := b.config(accepting())
+	cfg.Concurrency = 1
+	b.start(cfg)
+	for opening := 1; opening <= 4; opening++ {
+		b.requireSent(ids[:opening*most]...)
+		b.awaitWaitlisted(3 * batch)
+		require.Eventually(t, func() bool { return b.count(dueAtOpening) >= most }, time.Minute, 20*time.Millisecond)
+		if opening == 4 {
+			ids[5*most-1] = b.schedule(asNews, func(n *notifyq.Notification) { n.Priority = notifyq.PriorityHigh })
+		}
+		b.awaitPolicyCause(b.schedule(asNews), notifyq.CauseCategoryLimit) // it must not overtake the waitlist
+		b.awaitWaitlisted(3 * batch)
+		b.reachOpening()
+	}
+	b.requireSent(ids[:5*most]...)
+}
+
+func TestSystemWaitlistFillsTheOpeningsOfCancelledAndExpiredJobs(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	b.setNews(newsPerHour(1, false))
+	b.run(accepting())
+	b.run(accepting())
+	first := b.await(b.schedule(asNews), notifyq.StatusSent).ID
+	for range 60 {
+		b.schedule(asNews, func(n *notifyq.Notification) { n.Group = "cancelled" })
+	}
+	b.scheduleAll(expiringNews(300))
+	rest := b.scheduleMany(100, asNews)
+	b.awaitWaitlisted(2 * 2 * 9)
+	require.Zero(t, b.count(dueAtOpening+` and id = any($1)`, rest[40:]))
+
+	_, err := b.client.Group("cancelled").Cancel(t.Context(), operator)
+	require.NoError(t, err)
+	b.exec(`with q as (update @notification_queue set expires_at = now() where expires_at is not null)
+		update @notifications set expires_at = now() where expires_at is not null`)
+	b.exec(`update @category_usage set used_at = now() where limit_key = $1`, uuid.Nil) // as before the opening
+	require.Eventually(t, func() bool { return b.count(dueAtOpening+` and id = $1`, rest[0]) == 1 }, time.Minute, 20*time.Millisecond)
+	b.awaitPolicyCause(rest[0], notifyq.CauseCategoryLimit)
+	require.Zero(t, b.count(`@notification_outcomes where id = any($1)`, rest))
+
+	b.setNews(notifyq.Policy{})
+	b.requireSent(append(rest, first)...)
+	b.exec(`update @category_usage set used_at = now() where limit_key = $1`, uuid.Nil)
+	require.Eventually(t, func() bool { return b.count(`@category_usage where limit_key = $1`, uuid.Nil) == 0 }, time.Minute, 20*time.Millisecond)
+}
+
+func expiringNews(n int) []notifyq.Notification {
+	ns := emails("expiring", n)
+	for i := range ns {
+		asNews(&ns[i])
+		ns[i].ExpiresAt = time.Now().Add(24 * time.Hour)
+	}
+	return ns
+}
+
+func TestSystemFallbackLeavesTheWaitlistWithItsPrimary(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	b.setNews(notifyq.Policy{Limits: []notifyq.CategoryLimit{{Max: 1, Window: time.Hour}}})
+	cfg := b.config(accepting())
+	cfg.Providers["CHAT"] = notifyq.ProviderConfig{Provider: accepting()}
+	b.start(cfg)
+	b.await(b.schedule(asNews), notifyq.StatusSent)
+	b.scheduleMany(18, func(n *notifyq.Notification) { n.Category, n.Group = "news", "ahead" })
+	primary := b.schedule(asNews, func(n *notifyq.Notification) {
+		n.Fallback = &notifyq.Fallback{After: time.Minute, Channel: "CHAT", Recipient: "ann", Payload: []byte(`{}`)}
+	})
+	fallback := b.job(primary).FallbackID
+	awaitDue := func(id uuid.UUID, when string) {
+		require.Eventually(t, func() bool {
+			return b.count(`@notification_queue where id = $1 and next_attempt_at `+when, id) == 1
+		}, time.Minute, 20*time.Millisecond)
+	}
+	awaitDue(primary, `> now() + interval '2 hours'`)
+	b.exec(`update @notification_queue set next_attempt_at = now(), deadline_at = now() where id = $1`, fallback)
+	b.client.Wake()
+	awaitDue(fallback, `> now() + interval '2 hours'`)
+
+	_, err := b.client.Group("ahead").Cancel(t.Context(), operator)
+	require.NoError(t, err)
+	b.exec(`update @category_usage set used_at = now() where limit_key = $1`, uuid.Nil)
+	awaitDue(fallback, `< now() + interval '62 minutes'`)
+}
