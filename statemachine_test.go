@@ -158,7 +158,7 @@ var workerOperations = []jobOperation{
 		return errorOf(c.store.Withdraw(ctx, c.pool, []uuid.UUID{id}, ReasonFallbackUnused))
 	}},
 	{"digest", "", func(ctx context.Context, c *Client, id uuid.UUID) error {
-		return errorOf(c.store.InsertDigest(ctx, c.pool, anyNewJob(), []uuid.UUID{id}))
+		return c.store.InsertDigests(ctx, c.pool, []*store.NewDigest{{Job: *anyNewJob(), Items: []uuid.UUID{id}}})
 	}},
 }
 

@@ -38,9 +38,11 @@ func TestDigestBeingBuiltDoesNotOutliveItsGroup(t *testing.T) {
 			tx, err := w.Pool.Begin(ctx)
 			require.NoError(t, err)
 			defer tx.Rollback(ctx)
-			_, err = s.LockDigest(ctx, tx, b, store.Claims{})
+			_, err = s.LockDigests(ctx, tx, []store.DigestBucket{b}, store.Claims{})
 			require.NoError(t, err)
-			items, err := s.LockDigestItems(ctx, tx, b, 1, 1000)
+			found, err := s.FindDigestItems(ctx, tx, []store.DigestBucket{b}, 1)
+			require.NoError(t, err)
+			items, err := s.LockDigestItems(ctx, tx, []uuid.UUID{found[0].ID})
 			require.NoError(t, err)
 			require.Len(t, items, 1)
 
@@ -50,10 +52,10 @@ func TestDigestBeingBuiltDoesNotOutliveItsGroup(t *testing.T) {
 				const sql = `select exists (select from pg_stat_activity where $1::integer = any(pg_blocking_pids(pid)))`
 				return len(stopped) > 0 || w.Pool.QueryRow(ctx, sql, tx.Conn().PgConn().PID()).Scan(&blocked) == nil && blocked
 			}, time.Minute, 5*time.Millisecond)
-			_, err = s.InsertDigest(ctx, tx, &store.NewJob{
+			err = s.InsertDigests(ctx, tx, []*store.NewDigest{{Items: []uuid.UUID{item}, Job: store.NewJob{
 				Options: store.Options{Group: "news", DigestSize: 1}, Key: "digest", Fingerprint: []byte("digest"), Payload: []byte(`{}`),
 				Channel: b.Channel, Recipient: b.Recipient, RecipientKey: b.RecipientKey, Priority: 2, MaxAttempts: 1,
-			}, []uuid.UUID{item})
+			}}})
 			if store.Code(err) == "55P03" {
 				require.NoError(t, tx.Rollback(ctx))
 			} else {

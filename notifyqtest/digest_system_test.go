@@ -16,6 +16,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/policy/gate"
+	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/notifyqtest"
 )
 
@@ -177,4 +179,22 @@ func TestSystemBuildersAndAdmissionsShareALimit(t *testing.T) {
 			require.Equal(t, notifyq.StatusSent, w.job(job.DigestID).Status)
 		}
 	}
+}
+
+func TestSystemLockedItemDelaysOnlyItsOwnDigest(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	w.scheduleItems(3, ownRecipient)
+	w.advance(time.Hour)
+	tx, err := w.Pool.Begin(t.Context())
+	require.NoError(t, err)
+	defer tx.Rollback(t.Context())
+	jobs, err := w.decideItems(3, nil, func() {
+		_, err := tx.Exec(t.Context(), `select from `+w.Schema+`.notifications where idempotency_key = '1' for update`)
+		require.NoError(t, err)
+	})
+	require.Equal(t, "55P03", store.Code(err))
+	require.Equal(t, gate.Done, jobs[0].Action)
+	require.Equal(t, gate.Verdict{Action: gate.Wait, Reason: store.WaitsForDigest, Delay: time.Second}, jobs[1].Verdict)
+	require.Equal(t, gate.Verdict{Action: gate.Wait, Reason: store.WaitsForDigest}, jobs[2].Verdict)
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -19,6 +20,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/policy/digest"
 	"github.com/notifyq/notifyq/internal/policy/gate"
+	"github.com/notifyq/notifyq/internal/policy/ratelimit"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -197,6 +199,51 @@ func TestInterruptedDigestLosesNoItem(t *testing.T) {
 			w.expectDigests(2*time.Minute, "a b") // the worker crashed, so its lease expires
 		})
 	}
+}
+
+// decideItems claims n due items, runs meanwhile, and takes the items through the gate together.
+func (w *world) decideItems(n int, limits *ratelimit.Limits, meanwhile func()) (jobs []*gate.Job, err error) {
+	s, by := store.New(w.Schema, store.Guards{}), store.Claimant{Worker: "other", Token: uuid.New(), Lease: time.Minute}
+	claimed, err := s.Claim(w.t.Context(), w.Pool, by, store.Lane{Channel: "EMAIL", Limit: n, Ranges: []store.Range{{Priority: 2, Limit: n}}})
+	require.NoError(w.t, err)
+	require.Len(w.t, claimed, n)
+	slices.SortFunc(claimed, func(a, b store.Claimed) int { return slices.Compare(a.ID[:], b.ID[:]) })
+	for i := range claimed {
+		jobs = append(jobs, &gate.Job{Claimed: &claimed[i], Token: by.Token})
+	}
+	meanwhile()
+	return jobs, digest.Check{Store: s, Pool: w.Pool, Limits: limits, Wake: func() {}}.Decide(w.t.Context(), time.Now(), jobs)
+}
+
+func (w *world) number(sql string) (n int) {
+	require.NoError(w.t, w.Pool.QueryRow(w.t.Context(), strings.ReplaceAll(sql, "@", w.Schema+".")).Scan(&n))
+	return n
+}
+
+func ownRecipient(n *notifyq.Notification) { n.Recipient = n.IdempotencyKey + "@example.com" }
+
+func TestDigestsShareATransactionAndPrecedeTheOtherItems(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	w.scheduleItems(80, func(n *notifyq.Notification) { ownRecipient(n); n.Group = n.IdempotencyKey[:1] })
+	w.advance(time.Hour)
+	_, err := w.decideItems(50, ratelimit.New([]ratelimit.Limit{{Max: 1, Window: time.Hour}}), func() {})
+	require.NoError(t, err)
+	require.Equal(t, 1, w.number(`select count(distinct created_at) from @notifications where digest_size = 1`))
+	require.Equal(t, 50, w.number(`select count(*) from @rate_limit_reservations`))
+	require.Equal(t, 50, w.number(`select count(*) from @notifications i join @notifications d on (d.id, d.recipient) = (i.digest_id, i.recipient)`))
+	require.Equal(t, 50, w.number(`select count(n.digest_size) from @notifications n
+		join (select id from @notification_queue order by next_attempt_at, id limit 50) q using (id)`))
+}
+
+func TestOneRecipientsDigestsCountAgainstEachOther(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	w.scheduleItems(3, func(n *notifyq.Notification) { n.Digest.Key = n.IdempotencyKey })
+	w.advance(time.Hour)
+	_, err := w.decideItems(3, ratelimit.New([]ratelimit.Limit{{Max: 1, Window: time.Hour}}), func() {})
+	require.NoError(t, err)
+	require.Equal(t, 1, w.number(`select count(digest_size) from @notifications`))
 }
 
 func TestWorkersBuildOneDigestPerWindow(t *testing.T) {

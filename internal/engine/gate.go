@@ -65,12 +65,23 @@ func (j *Job) stopped() bool { return j.verdict.Action != gate.Pass }
 func (e *Engine) stop(j *Job) {
 	switch j.verdict.Action {
 	case gate.Done:
-		e.jobs.drop(j)
+		if e.jobs.drop(j); !j.verdict.Until.IsZero() {
+			e.jobs.rewindTo(j, j.verdict.Until, time.Now().Add(time.Duration(e.clockOffset.Load())))
+		}
 	case gate.Release:
 		e.record(outcome{job: j, kind: released, why: whySurplus, decision: Decision{Delay: j.verdict.Delay}})
 	default:
 		e.record(outcome{job: j, kind: stopped})
 	}
+}
+
+// rewindTo makes the next claim find the job that has replaced j and is due at the given time. now is by the database's clock.
+func (cj *claimedJobs) rewindTo(j *Job, due, now time.Time) {
+	cj.mu.Lock()
+	defer cj.mu.Unlock()
+	j.NextAttemptAt = due
+	j.channel.rewind(j)
+	j.channel.levels[j.Priority].markedAt = now // or the claim would continue from the shared mark
 }
 
 // withPassed returns the jobs that pass the gate.
@@ -108,7 +119,8 @@ func (ch *channelState) noteStopped(jobs []*Job, now time.Time) {
 		// An item that waits for its digest shows that the claim was already too large.
 		if c.all++; j.stopped() && j.verdict.Action != gate.Release && j.verdict.Reason != store.WaitsForDigest {
 			c.stopped++
-			if ch.stops.advance(now); ch.stops.current < maxStops {
+			// The deliveries of digests already enlarge the batch.
+			if ch.stops.advance(now); ch.stops.current < maxStops && j.verdict.Action != gate.Done {
 				ch.stops.add(now)
 			}
 		}
@@ -157,10 +169,12 @@ func (s *starter) refreshRules(ctx context.Context, jobs []*Job) {
 const overlapFrom = 128
 
 // overlaps reports whether the next claim may begin before jobs have passed the gate. It may not if it depends on which of
-// them wait: in a restricted channel, with a share for low priorities, or with tenant limits.
+// them wait: in a restricted channel, with a share for low priorities, or with tenant limits. Nor may it pass the
+// places of new digests.
 func overlaps(plans []channelPlan, jobs []*Job) bool {
 	return len(jobs) >= overlapFrom && !jobs[0].Rules.Has(store.RuleTenantLimits) &&
-		!slices.ContainsFunc(plans, func(p channelPlan) bool { return p.serial })
+		!slices.ContainsFunc(plans, func(p channelPlan) bool { return p.serial }) &&
+		!slices.ContainsFunc(jobs, func(j *Job) bool { return j.DigestWindow > 0 })
 }
 
 // checkingFrom returns how many of the jobs at the gate have at least the given priority.

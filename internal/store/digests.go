@@ -1,13 +1,17 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgtype"
 )
 
 const (
@@ -37,35 +41,48 @@ type DigestItem struct {
 }
 
 // The worker claims nothing while it waits for a lock, and a frozen worker must not hold one for long.
-var lockDigestSQL = register(`
-select set_config('lock_timeout', '250', true), set_config('idle_in_transaction_session_timeout', '10000', true),
-       ` + noTimeoutSQL + `, pg_advisory_xact_lock(hashtextextended($1, 0))`)
+const digestTimeoutsSQL = `
+select set_config('lock_timeout', '250', true), set_config('idle_in_transaction_session_timeout', '10000', true), ` + noTimeoutSQL
+
+var lockDigestsSQL = register(`
+select count(pg_advisory_xact_lock(k)) from (select hashtextextended(name, 0) as k from unnest($1::text[]) name order by 1) l`)
 
 var heldClaimsSQL = register(`
 select q.id
   from unnest($1::uuid[], $2::uuid[]) as m(id, token)
   join @notification_queue q on q.id = any(array[m.id]) and q.claim_token = m.token`)
 
-// LockDigest serializes the builders of a bucket until tx ends, and returns the claims that are still held. Other items
-// may be in the previous builder's digest. The lock's name must not change, because workers of 0.3.0 take it too.
-func (s *Store) LockDigest(ctx context.Context, tx Querier, b DigestBucket, claims Claims) (held []uuid.UUID, err error) {
-	name := strings.Join([]string{"notifyq digest", s.schema, b.Tenant, b.Channel, b.RecipientKey, b.Category, b.Key}, "\n")
-	if _, err := tx.Exec(ctx, s.sql(lockDigestSQL), name); err != nil {
-		return nil, err
+// LockName is the same for all buckets that can have an item in common. It must not change, because workers of 0.3.0 take
+// the lock too.
+func (b *DigestBucket) LockName() string {
+	return strings.Join([]string{b.Tenant, b.Channel, b.RecipientKey, b.Category, b.Key}, "\n")
+}
+
+// LockDigests serializes the builders of the buckets until tx ends, and returns the claims that are still held. Other items
+// may be in a previous builder's digest.
+func (s *Store) LockDigests(ctx context.Context, tx pgx.Tx, buckets []DigestBucket, claims Claims) (held []uuid.UUID, err error) {
+	names := make([]string, len(buckets))
+	for i := range buckets {
+		names[i] = "notifyq digest\n" + s.schema + "\n" + buckets[i].LockName()
 	}
-	err = queryDirectly(ctx, tx, s.sql(heldClaimsSQL), claims.args(), collectIDs(&held))
+	b := &pgx.Batch{}
+	b.Queue(digestTimeoutsSQL)
+	b.Queue(s.sql(lockDigestsSQL), names)
+	b.Queue(s.sql(heldClaimsSQL), claims.args()...).Query(collectIDs(&held))
+	err = tx.SendBatch(ctx, b).Close()
 	return held, err
 }
 
 // RecipientLock returns the advisory lock of the recipient with the given rate limit key.
 func RecipientLock(key uuid.UUID) int64 { return int64(binary.BigEndian.Uint64(key[:8])) }
 
-// LockDigestRecipient takes the locks of an admission, and then reads what Admit would. Like an admission, it must come
+// LockDigestRecipients takes the locks of an admission, and then reads what Admit would. Like an admission, it must come
 // before the transaction locks any job.
-func (s *Store) LockDigestRecipient(
-	ctx context.Context, tx pgx.Tx, key uuid.UUID, readings []Reading, usage *UsageCheck,
+func (s *Store) LockDigestRecipients(
+	ctx context.Context, tx pgx.Tx, locks []int64, readings []Reading, usage *UsageCheck,
 ) (now time.Time, reserved []Reservation, err error) {
-	b, locks := &pgx.Batch{}, []int64{RecipientLock(key)}
+	b := &pgx.Batch{}
+	slices.Sort(locks)
 	s.queueStripes(b, shareStripesSQL, locks)
 	b.Queue(s.sql(lockKeysSQL), locks)
 	b.Queue(s.sql(reservationsSQL), append(readingArgs(readings), uuids([]uuid.UUID{}))...).Query(func(rows pgx.Rows) (err error) {
@@ -77,73 +94,80 @@ func (s *Store) LockDigestRecipient(
 	return now, reserved, err
 }
 
-// HoldDigestSlots gives a new digest its slots under the rate limits and the category limits. Either may be nil.
-//
-// The digest's ID takes the place of a claim's token, so the category slot outlasts claims that end without a call. See
-// usageSQL for a digest that never gets one.
-func (s *Store) HoldDigestSlots(ctx context.Context, tx pgx.Tx, digest uuid.UUID, r *Reservation, u *Usage) error {
-	b := &pgx.Batch{}
-	if r != nil {
-		r.JobID = digest
-		b.Queue(s.sql(reserveSQL), reserveArgs([]Reservation{*r})...)
-	}
-	if u != nil {
-		u.JobID, u.Token = digest, digest
-		b.Queue(s.sql(takeUsageSQL), usageColumns.args([]Usage{*u})...)
-	}
-	if b.Len() == 0 {
-		return nil
-	}
-	return tx.SendBatch(ctx, b).Close()
-}
-
 // endpointSQL is the Web Push endpoint in the payload of notification n, or empty. The search saves parsing other payloads.
 const endpointSQL = `coalesce(case when strpos(n.payload::text, '"endpoint"') > 0 then n.payload -> 'subscription' ->> 'endpoint' end, '')`
 
 // digestAddress ignores the display name and case of an email address. The recipient key is not enough, because it may
 // identify a person with several addresses.
 func digestAddress(recipient string) string {
-	return strings.ReplaceAll(`case when $4 = 'EMAIL' and strpos({r}, chr(64)) > 0
+	return strings.ReplaceAll(`case when b.channel = 'EMAIL' and strpos({r}, chr(64)) > 0
                     then lower(coalesce(substring({r} from '<([^<>]+)>$'), {r})) else {r} end`, "{r}", recipient)
 }
 
+var digestBucketColumns = columns[DigestBucket]{
+	{"recipient_key", "text", of(func(b *DigestBucket) pgtype.Text { return text(b.RecipientKey) })},
+	{"digest_key", "text", of(func(b *DigestBucket) pgtype.Text { return text(b.Key) })},
+	{"tenant", "text", of(func(b *DigestBucket) pgtype.Text { return text(b.Tenant) })},
+	{"channel", "text", of(func(b *DigestBucket) pgtype.Text { return text(b.Channel) })},
+	{"category", "text", of(func(b *DigestBucket) pgtype.Text { return text(b.Category) })},
+	{"recipient", "text", of(func(b *DigestBucket) pgtype.Text { return text(b.Recipient) })},
+	{"item", "uuid", of(func(b *DigestBucket) pgtype.UUID { return pgUUID(b.Item) })},
+}
+
 // The statement includes items that other workers have claimed, which is safe because an item never reaches a provider.
-// It waits for locked rows, because skipping one would split the window. An item that is held belongs to the digest however
-// long it still waits. Only SendNow makes an item due before scheduled_at, and a hold then keeps that time in refunded_until.
-var digestItemsSQL = register(`
-with oldest as materialized (
-    select x.id, sum(octet_length(x.payload::text)) over (rows unbounded preceding) as bytes
-      from (select n.id, n.payload
-              from @notifications n
-             cross join lateral (
-                 select least(q.next_attempt_at, q.refunded_until) as due, q.cancel_reason from @notification_queue q where q.id = n.id offset 0) q
-             where n.digest_window_us is not null and n.digest_id is null
-               and n.recipient_key = $1 and coalesce(n.digest_key, '') = $2 and n.tenant = $3 and n.channel = $4
-               and coalesce(n.category, '') = $5 and {address} = {wanted_address}
-               and least(n.scheduled_at, q.due) <= statement_timestamp() and n.withdrawn is null
-               and case when q.cancel_reason is null then {endpoint} = coalesce((select {endpoint} from @notifications n where n.id = $9), '') end
-               and (n.expires_at is null or n.expires_at > statement_timestamp())
-               and not exists (select from @groups g
-                                where g.tenant = n.tenant and g.name = n.group_name
-                                  and (g.paused_at is not null or n.id <= g.cancel_through) offset 0)
-             order by n.scheduled_at, n.id
-             limit $7) x
-), mine as materialized (
-    select q.id from @notification_queue q
-     where q.id = any(array(select id from oldest where bytes <= $8)) and q.cancel_reason is null
-     order by q.id
-       for update
+// An item that is held belongs to the digest however long it still waits. Only SendNow makes an item due before
+// scheduled_at, and a hold then keeps that time in refunded_until. The nested loop returns the buckets in order.
+var findDigestItemsSQL = register(`
+select b.position - 1, x.id, x.bytes
+  from unnest({arrays}) with ordinality as b({columns}, position)
+ cross join lateral (
+     select n.id, octet_length(n.payload::text) as bytes
+       from @notifications n
+      cross join lateral (
+          select least(q.next_attempt_at, q.refunded_until) as due, q.cancel_reason from @notification_queue q where q.id = n.id offset 0) q
+      where n.digest_window_us is not null and n.digest_id is null
+        and n.recipient_key = b.recipient_key and coalesce(n.digest_key, '') = b.digest_key and n.tenant = b.tenant and n.channel = b.channel
+        and coalesce(n.category, '') = b.category and (n.recipient = b.recipient or {address} = {wanted_address})
+        and least(n.scheduled_at, q.due) <= statement_timestamp() and n.withdrawn is null
+        and case when q.cancel_reason is null
+                 then n.id = b.item or {endpoint} = coalesce((select {endpoint} from @notifications n where n.id = b.item), '') end
+        and (n.expires_at is null or n.expires_at > statement_timestamp())
+        and not exists (select from @groups g
+                         where g.tenant = n.tenant and g.name = n.group_name
+                           and (g.paused_at is not null or n.id <= g.cancel_through) offset 0)
+      order by n.scheduled_at, n.id
+      limit $1) x
+ limit $1`, append(digestBucketColumns.parts(2),
+	"{address}", digestAddress("n.recipient"), "{wanted_address}", digestAddress("b.recipient"), "{endpoint}", endpointSQL)...)
+
+// FoundItem is an item that may be sent now.
+type FoundItem struct {
+	Bucket int // an index of the buckets
+	ID     uuid.UUID
+	Bytes  int
+}
+
+// FindDigestItems returns up to limit items in total, by bucket and then oldest first.
+func (s *Store) FindDigestItems(ctx context.Context, tx Querier, buckets []DigestBucket, limit int) ([]FoundItem, error) {
+	return collect(ctx, tx, s.sql(findDigestItemsSQL), digestBucketColumns.args(buckets, limit), func(row pgx.CollectableRow) (i FoundItem, err error) {
+		err = row.Scan(&i.Bucket, (*[16]byte)(&i.ID), &i.Bytes)
+		return i, err
+	})
+}
+
+// It waits for locked rows, because skipping one would split the window.
+var lockDigestItemsSQL = register(`
+with mine as materialized (
+    select q.id from @notification_queue q where q.id = any($1::uuid[]) and q.cancel_reason is null order by q.id for update
 )
 select n.id, n.payload, n.recipient, coalesce(n.group_name, ''), coalesce(n.time_zone, ''), coalesce(n.trace_context, ''),
        n.priority, n.max_attempts, n.on_ambiguous & {park} > 0, n.scheduled_at, n.expires_at
-  from mine join @notifications n on n.id = any(array[mine.id])`,
-	"{address}", digestAddress("n.recipient"), "{wanted_address}", digestAddress("$6::text"), "{endpoint}", endpointSQL)
+  from mine join @notifications n on n.id = any(array[mine.id])`)
 
-// LockDigestItems locks the oldest items of a bucket that may be sent now, and returns them in ID order.
-func (s *Store) LockDigestItems(ctx context.Context, tx Querier, b DigestBucket, maxItems, maxBytes int) ([]DigestItem, error) {
-	args := []any{b.RecipientKey, b.Key, b.Tenant, b.Channel, b.Category, b.Recipient, maxItems, maxBytes, pgUUID(b.Item)}
-	return collect(ctx, tx, s.sql(digestItemsSQL), args, func(row pgx.CollectableRow) (i DigestItem, err error) {
-		err = row.Scan(&i.ID, &i.Payload, &i.Recipient, &i.Group, &i.TimeZone, &i.TraceContext,
+// LockDigestItems locks the items that have not been cancelled meanwhile, and returns them in ID order.
+func (s *Store) LockDigestItems(ctx context.Context, tx Querier, ids []uuid.UUID) ([]DigestItem, error) {
+	return collect(ctx, tx, s.sql(lockDigestItemsSQL), []any{uuids(ids)}, func(row pgx.CollectableRow) (i DigestItem, err error) {
+		err = row.Scan((*[16]byte)(&i.ID), &i.Payload, &i.Recipient, &i.Group, &i.TimeZone, &i.TraceContext,
 			&i.Priority, &i.MaxAttempts, &i.Park, timeScanner{&i.ScheduledAt}, timeScanner{&i.ExpiresAt})
 		return i, err
 	})
@@ -163,7 +187,7 @@ func itemEnding(reason string) string {
 
 var endDigestItemsSQL = register(`
 with {end}
-update @notifications n set digest_id = $2 where n.id = any($1::uuid[])`, "{end}", itemEnding(ReasonDigested))
+update @notifications n set digest_id = i.digest from unnest($1::uuid[], $2::uuid[]) as i(id, digest) where n.id = any(array[i.id])`, "{end}", itemEnding(ReasonDigested))
 
 var dropDigestItemsSQL = register(`
 with {end}
@@ -177,27 +201,111 @@ func (s *Store) DropDigestItems(ctx context.Context, tx Querier, items []uuid.UU
 
 // A cancellation or replacement lists the group's jobs under this lock, so it sees either the items or their digest. If it
 // already holds the lock and waits for an item, the builder's lock_timeout ends the deadlock.
-var lockDigestGroupSQL = register(`
-insert into @groups as g (tenant, name) values ($1, $2) on conflict (tenant, name) do update set changed_at = excluded.changed_at
-returning coalesce(g.cancel_through >= any($3::uuid[]), false)`)
+var lockDigestGroupsSQL = register(`
+insert into @groups as g (tenant, name) select unnest($1::text[]), unnest($2::text[])
+on conflict (tenant, name) do update set changed_at = excluded.changed_at
+returning g.tenant, g.name, g.cancel_through`)
 
-// InsertDigest stores a digest, ends its items, which tx must have locked, and returns its ID. It changes no job and
-// returns uuid.Nil if the digest has already expired or its group was cancelled.
-func (s *Store) InsertDigest(ctx context.Context, tx Querier, job *NewJob, items []uuid.UUID) (uuid.UUID, error) {
-	if job.Group != "" {
-		var cancelled bool
-		if err := tx.QueryRow(ctx, s.sql(lockDigestGroupSQL), job.Tenant, job.Group, uuids(items)).Scan(&cancelled); err != nil || cancelled {
-			return uuid.Nil, err
+var placeDigestsSQL = register(`
+update @notification_queue q set next_attempt_at = d.due
+  from unnest($1::uuid[], $2::timestamptz[]) as d(id, due) where q.id = any(array[d.id])`)
+
+// NewDigest is a digest to store.
+type NewDigest struct {
+	Job   NewJob
+	Items []uuid.UUID // in ID order
+	Due   time.Time   // its place in the queue, in the past; zero: now
+	// Reserve and Use are its slots under the rate limits and the category limits. Either may be nil.
+	Reserve *Reservation
+	Use     *Usage
+
+	ID uuid.UUID // set by InsertDigests
+}
+
+// InsertDigests stores digests with their slots, and ends their items, which tx must have locked. It skips a digest that has
+// already expired or whose group was cancelled, and leaves its ID zero.
+func (s *Store) InsertDigests(ctx context.Context, tx Querier, digests []*NewDigest) error {
+	digests, err := s.withLiveGroups(ctx, tx, digests)
+	if err != nil || len(digests) == 0 {
+		return err
+	}
+	jobs, indexes := make([]NewJob, len(digests)), make([]int, len(digests))
+	for i, d := range digests {
+		jobs[i], indexes[i] = d.Job, i // their keys are random, so they need no order
+	}
+	inserted, err := s.InsertInSteps(ctx, tx, jobs, indexes)
+	if err != nil {
+		return err
+	}
+	var items, owners []uuid.UUID
+	for i, d := range digests {
+		if d.ID = inserted[i].ID; d.ID != uuid.Nil {
+			items, owners = append(items, d.Items...), append(owners, slices.Repeat([]uuid.UUID{d.ID}, len(d.Items))...)
 		}
 	}
-	insert := s.Insert
-	if job.Packed != nil {
-		insert = s.InsertInSteps
+	if _, err := tx.Exec(ctx, s.sql(endDigestItemsSQL), uuids(items), uuids(owners)); err != nil {
+		return err
 	}
-	inserted, err := insert(ctx, tx, []NewJob{*job}, []int{0})
-	if err != nil || inserted[0].ID == uuid.Nil {
-		return uuid.Nil, err
+	return s.placeDigests(ctx, tx, slices.DeleteFunc(digests, func(d *NewDigest) bool { return d.ID == uuid.Nil }))
+}
+
+// withLiveGroups locks the digests' groups in order, and returns a copy of digests without those of cancelled groups.
+func (s *Store) withLiveGroups(ctx context.Context, tx Querier, digests []*NewDigest) ([]*NewDigest, error) {
+	through := make(map[GroupKey]uuid.UUID)
+	for _, d := range digests {
+		if d.Job.Group != "" {
+			through[GroupKey{Tenant: d.Job.Tenant, Name: d.Job.Group}] = uuid.Nil
+		}
 	}
-	_, err = tx.Exec(ctx, s.sql(endDigestItemsSQL), uuids(items), pgUUID(inserted[0].ID))
-	return inserted[0].ID, err
+	if len(through) == 0 {
+		return slices.Clone(digests), nil
+	}
+	keys := slices.SortedFunc(maps.Keys(through), func(a, b GroupKey) int { return cmp.Or(cmp.Compare(a.Tenant, b.Tenant), cmp.Compare(a.Name, b.Name)) })
+	err := queryDirectly(ctx, tx, s.sql(lockDigestGroupsSQL), groupArgs(keys), func(rows pgx.Rows) error {
+		var key GroupKey
+		var id pgtype.UUID
+		_, err := pgx.ForEachRow(rows, []any{&key.Tenant, &key.Name, &id}, func() error {
+			through[key] = id.Bytes
+			return nil
+		})
+		return err
+	})
+	return slices.DeleteFunc(slices.Clone(digests), func(d *NewDigest) bool {
+		last := through[GroupKey{Tenant: d.Job.Tenant, Name: d.Job.Group}]
+		return slices.Compare(d.Items[0][:], last[:]) <= 0
+	}), err
+}
+
+// placeDigests gives new digests their due times and slots.
+//
+// A digest's ID takes the place of a claim's token, so the category slot outlasts claims that end without a call. See
+// usageSQL for a digest that never gets one.
+func (s *Store) placeDigests(ctx context.Context, tx Querier, digests []*NewDigest) (err error) {
+	var moved []uuid.UUID
+	var due []time.Time
+	var reserve []Reservation
+	var use []Usage
+	for _, d := range digests {
+		if !d.Due.IsZero() {
+			moved, due = append(moved, d.ID), append(due, d.Due)
+		}
+		if d.Reserve != nil {
+			d.Reserve.JobID = d.ID
+			reserve = append(reserve, *d.Reserve)
+		}
+		if d.Use != nil {
+			d.Use.JobID, d.Use.Token = d.ID, d.ID
+			use = append(use, *d.Use)
+		}
+	}
+	if len(moved) > 0 {
+		_, err = tx.Exec(ctx, s.sql(placeDigestsSQL), uuids(moved), column(due, func(t *time.Time) pgtype.Timestamptz { return optionalTime(*t) }))
+	}
+	if err == nil && len(reserve) > 0 {
+		_, err = tx.Exec(ctx, s.sql(reserveSQL), reserveArgs(reserve)...)
+	}
+	if err == nil && len(use) > 0 {
+		_, err = tx.Exec(ctx, s.sql(takeUsageSQL), usageColumns.args(use)...)
+	}
+	return err
 }

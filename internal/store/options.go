@@ -24,7 +24,7 @@ type Options struct {
 
 	DigestKey    string
 	DigestWindow time.Duration // of an item
-	DigestID     uuid.UUID     // of an item; only InsertDigest writes it
+	DigestID     uuid.UUID     // of an item; only InsertDigests writes it
 	DigestSize   int           // of a digest
 
 	// Only the SQL functions for fallbacks write these.

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -47,11 +48,13 @@ func (p *planTables) digestPlans() map[string]planned {
 	return map[string]planned{
 		"held": {sql: p.store.sql(heldClaimsSQL), args: []any{ids, ids}, reads: []string{"notification_queue_pkey"}},
 		"items": {
-			sql: p.store.sql(digestItemsSQL), args: []any{"ann", "", "acme", "EMAIL", "", "ann", planBatch, 1 << 20, pgUUID(anID)},
+			sql: p.store.sql(findDigestItemsSQL), args: digestBucketColumns.args([]DigestBucket{{RecipientKey: "ann", Channel: "EMAIL"}}, planBatch),
 			reads: []string{"notifications_digest_items", "notifications_pkey", "notification_queue_pkey", "groups_pkey"},
 		},
-		"drop": {sql: p.store.sql(dropDigestItemsSQL), args: []any{ids}, reads: []string{"notification_queue_pkey", "worker_options_pkey"}},
-		"end":  {sql: p.store.sql(endDigestItemsSQL), args: []any{ids, pgUUID(anID)}, reads: []string{"notification_queue_pkey", "notifications_pkey", optionsByName}},
+		"lock":  {sql: p.store.sql(lockDigestItemsSQL), args: []any{ids}, reads: []string{"notification_queue_pkey", "notifications_pkey"}},
+		"place": {sql: p.store.sql(placeDigestsSQL), args: []any{ids, slices.Repeat([]time.Time{time.Now()}, len(ids))}, reads: []string{"notification_queue_pkey"}},
+		"drop":  {sql: p.store.sql(dropDigestItemsSQL), args: []any{ids}, reads: []string{"notification_queue_pkey", "worker_options_pkey"}},
+		"end":   {sql: p.store.sql(endDigestItemsSQL), args: []any{ids, ids}, reads: []string{"notification_queue_pkey", "notifications_pkey", optionsByName}},
 	}
 }
 
@@ -81,18 +84,31 @@ func (p *planTables) checkGroups(t *testing.T) {
 
 func (p *planTables) policyPlans() map[string]planned {
 	const policies, waiting, byJob, byKey = "category_policies_pkey", "notification_queue_policy", "category_usage_pkey", "category_usage_key"
-	ids := uuids(p.ids())
+	ids, now := uuids(p.ids()), time.Now()
 	readings := usageReadingColumns.args([]UsageReading{{Key: hotKey, Window: time.Hour, Latest: 3}})
 	first := firstUsageArgs([]FirstAdmission{{JobID: anID, Channel: "EMAIL", Usage: &Usage{}}}, time.Hour, 0)
 	return map[string]planned{
-		"load":   {sql: p.store.sql(policiesSQL), args: policyKeyColumns.args([]PolicyKey{{Category: "a"}}), reads: []string{policies}},
-		"list":   {sql: p.store.sql(listPoliciesSQL), args: []any{false, "", "", "a", planBatch}, reads: []string{policies}},
-		"waits":  {sql: p.store.sql(policyWaitsSQL), args: []any{"", planBatch}, reads: []string{waiting}},
-		"wake":   {sql: p.store.sql(endPolicyWaitsSQL), args: []any{[]string{"category a"}, planBatch}, reads: []string{"notification_queue_pkey", waiting}},
-		"usage":  {sql: p.store.sql(usageSQL), args: readings, reads: []string{byKey, "notification_outcomes_pkey"}},
-		"return": {sql: p.store.sql(returnUsageSQL), args: []any{ids, ids}, reads: []string{byJob}},
-		"erase":  {sql: p.store.sql(eraseUsageSQL), args: []any{ids}, reads: []string{byJob}},
-		"prune":  {sql: p.store.sql(pruneUsageSQL), args: []any{pgUUID(anID), 1, planBatch}, reads: []string{byJob}},
+		"load":          {sql: p.store.sql(policiesSQL), args: policyKeyColumns.args([]PolicyKey{{Category: "a"}}), reads: []string{policies}},
+		"list":          {sql: p.store.sql(listPoliciesSQL), args: []any{false, "", "", "a", planBatch}, reads: []string{policies}},
+		"waits":         {sql: p.store.sql(policyWaitsSQL), args: []any{"", planBatch}, reads: []string{waiting}},
+		"wake":          {sql: p.store.sql(endPolicyWaitsSQL), args: []any{[]string{"category a"}, planBatch}, reads: []string{"notification_queue_pkey", waiting}},
+		"usage":         {sql: p.store.sql(usageSQL), args: readings, reads: []string{byKey, "notification_outcomes_pkey"}},
+		"return":        {sql: p.store.sql(returnUsageSQL), args: []any{ids, ids}, reads: []string{byJob}},
+		"erase":         {sql: p.store.sql(eraseUsageSQL), args: []any{ids}, reads: []string{byJob}},
+		"prune":         {sql: p.store.sql(pruneUsageSQL), args: []any{pgUUID(anID), 1, planBatch}, reads: []string{byJob}},
+		"join waitlist": {sql: p.store.sql(joinWaitlistSQL), args: []any{pgUUID(anID), ids, "category a"}, reads: []string{byJob, "notification_queue_pkey"}},
+		"due waitlists": {
+			sql: p.store.sql(dueWaitlistsSQL), args: []any{planBatch}, reads: []string{byKey, "notification_queue_pkey", "notification_outcomes_pkey"},
+		},
+		"refill": {
+			sql: p.store.sql(refillSQL), args: []any{pgUUID(anID), now, "EMAIL", 2, now, planBatch, now, now},
+			reads: []string{byJob, "notification_queue_due", "notification_queue_pkey", "notifications_pkey"},
+		},
+		"close waitlist": {
+			sql: p.store.sql(closeWaitlistSQL), args: []any{pgUUID(anID), now, "EMAIL", 2, now},
+			reads: []string{byJob, "notification_queue_due", "notifications_pkey"},
+		},
+		"probe":  {sql: p.store.sql(probeSQL), args: []any{pgUUID(anID)}, reads: []string{"notification_queue_pkey", "notifications_pkey"}},
 		"optout": {sql: p.store.sql(lockRecipientSQL), args: []any{pgUUID(anID)}, reads: []string{"notifications_pkey"}},
 		"admit": {
 			sql: p.store.sql(admitFirstUsageSQL), args: first,

@@ -1,7 +1,7 @@
 // Package digest combines items into digests at the pre-send gate.
 //
 // An item becomes due at the end of its own window, so claiming one closes the window of its whole bucket. One transaction
-// then stores the digest and ends the items. No row represents an open window, so producers take no lock, and an item that
+// then stores the digests of several windows and ends their items. No row represents an open window, so producers take no lock, and an item that
 // commits late is simply part of the next digest.
 //
 // A digest is built only when it may be sent. Until then its items stay pending, so they can still expire or be withdrawn,
@@ -12,12 +12,9 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"fmt"
 	"slices"
 	"time"
 
-	"github.com/google/uuid"
-	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/internal/policy/gate"
@@ -33,8 +30,11 @@ const (
 	maxBytes = 4 << 20 // of the items' payloads
 	// packAbove is the size above which a digest is loaded within the worker's memory budget.
 	packAbove = 64 << 10
-	// buildFor bounds how long digests delay the other jobs of a claim.
-	buildFor   = 200 * time.Millisecond
+	// A transaction closes up to batchWindows windows. It takes more than one only up to batchItems items and maxBytes.
+	batchWindows = 100
+	batchItems   = 250
+	// buildFor bounds how long digests delay the other jobs of a claim. No batch starts later.
+	buildFor   = 15 * time.Millisecond
 	retryAfter = time.Second
 )
 
@@ -56,9 +56,12 @@ func (Check) Applies(job *store.Claimed) bool {
 // window is a bucket with the items that this worker has claimed.
 type window struct {
 	store.DigestBucket
-	jobs  []*gate.Job
-	quota *ratelimit.Quota
-	zones []string // the time zones that are known to be outside quiet hours
+	jobs    []*gate.Job
+	quota   *ratelimit.Quota
+	settled bool     // its items have their final verdicts
+	zones   []string // the time zones that are known to be outside quiet hours
+
+	closing // of the latest transaction
 }
 
 // Decide implements gate.Check.
@@ -76,14 +79,52 @@ func (c Check) Decide(ctx context.Context, now time.Time, jobs []*gate.Job) (fir
 	}
 	defer c.Wake()
 	items, first = c.withinTenantQuotas(ctx, items)
-	began := time.Now()
-	for _, w := range windowsOf(items) {
-		first = cmp.Or(first, c.closeWindow(ctx, now, w))
-		if time.Since(began) > buildFor {
-			break
+	for began, open := time.Now(), windowsOf(items); len(open) > 0 && time.Since(began) <= buildFor; {
+		batch, rest := c.nextBatch(open)
+		err := c.closeWindows(ctx, now, batch)
+		if err != nil && len(batch) > 1 {
+			err = c.closeSeparately(ctx, now, batch)
 		}
+		if err != nil {
+			return cmp.Or(first, err)
+		}
+		open = append(slices.DeleteFunc(batch, func(w *window) bool { return !w.skipped }), rest...)
 	}
 	return first
+}
+
+// nextBatch takes windows that are independent: they share no item, and no limit counts two of them.
+func (c Check) nextBatch(open []*window) (batch, rest []*window) {
+	taken := make(map[string]bool)
+	for i, w := range open {
+		if len(batch) == batchWindows {
+			return batch, append(rest, open[i:]...)
+		}
+		name := w.LockName()
+		if c.limited(w) {
+			name = w.Tenant + "\n" + w.RecipientKey
+		}
+		if taken[name] {
+			rest = append(rest, w)
+		} else {
+			taken[name], batch = true, append(batch, w)
+		}
+	}
+	return batch, rest
+}
+
+// closeSeparately finds the window that made a batch fail, for example because an item is locked. Only that window is
+// delayed, so it is not in the next batch.
+func (c Check) closeSeparately(ctx context.Context, now time.Time, batch []*window) error {
+	for _, w := range batch {
+		if w.settled {
+			continue
+		}
+		if err := c.closeWindows(ctx, now, []*window{w}); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // windowsOf groups items by bucket. It makes them all wait, in case no time is left for their digests.
@@ -106,87 +147,6 @@ func windowsOf(items []*gate.Job) (windows []*window) {
 		j.Verdict = gate.Verdict{Action: gate.Wait, Reason: store.WaitsForDigest}
 	}
 	return windows
-}
-
-// closing is the result of one attempt to close a window. At most one of its fields is set.
-type closing struct {
-	ended []uuid.UUID  // the items that are now in a digest, or were dropped
-	wait  gate.Verdict // of all items, if the digest may not be sent yet
-	zone  *string      // the digest's time zone, if its quiet hours must be checked first
-}
-
-// closeWindow builds or drops one digest, or makes its items wait. Claimed items that it leaves out keep their Wait verdict.
-func (c Check) closeWindow(ctx context.Context, now time.Time, w *window) error {
-	held, result, err := c.tryClose(ctx, w)
-	if err == nil && result.zone != nil {
-		// This needs a connection of its own, so it cannot be part of the transaction.
-		if result.wait, err = c.verdictIn(ctx, now, w, *result.zone); err == nil && result.wait.Action == gate.Pass {
-			w.zones = append(w.zones, *result.zone)
-			held, result, err = c.tryClose(ctx, w)
-		}
-	}
-	for _, j := range w.jobs {
-		switch {
-		case err == nil && (slices.Contains(result.ended, j.ID) || !slices.Contains(held, j.ID)):
-			j.Verdict = gate.Verdict{Action: gate.Done}
-		case err == nil && result.wait.Action == gate.Wait:
-			j.Verdict = result.wait
-		case err != nil || len(result.ended) == 0:
-			j.Delay = retryAfter
-		}
-	}
-	return err
-}
-
-// tryClose runs one transaction. It also returns the claims that were still held at its start.
-func (c Check) tryClose(ctx context.Context, w *window) (held []uuid.UUID, result closing, err error) {
-	var claims store.Claims
-	for _, j := range w.jobs {
-		claims.Add(j.ID, j.Token)
-	}
-	err = store.InTx(ctx, c.Pool, func(q store.Querier) (err error) {
-		tx, ok := q.(pgx.Tx)
-		if !ok {
-			return fmt.Errorf("%T is not a transaction", q)
-		}
-		if held, err = c.Store.LockDigest(ctx, tx, w.DigestBucket, claims); err != nil || len(held) == 0 {
-			return err // a stale claim must not close the next window
-		}
-		result, err = c.closeLocked(ctx, tx, w)
-		return err
-	})
-	return held, result, err
-}
-
-func (c Check) closeLocked(ctx context.Context, tx pgx.Tx, w *window) (closing, error) {
-	admission, wait, err := c.admit(ctx, tx, w)
-	if err != nil || wait.Action == gate.Wait {
-		return closing{wait: wait}, err
-	}
-	items, err := c.Store.LockDigestItems(ctx, tx, w.DigestBucket, maxItems, maxBytes)
-	if err != nil || len(items) == 0 {
-		return closing{}, err
-	}
-	ids := make([]uuid.UUID, len(items))
-	for i := range items {
-		ids[i] = items[i].ID
-	}
-	slices.SortStableFunc(items, func(a, b store.DigestItem) int { return a.ScheduledAt.Compare(b.ScheduledAt) })
-	job := newJob(w.DigestBucket, items)
-	switch {
-	case c.Category != nil && w.Category != "" && !slices.Contains(w.zones, job.TimeZone):
-		return closing{zone: &job.TimeZone}, nil
-	case admission.Drop:
-		return closing{ended: ids}, c.Store.DropDigestItems(ctx, tx, ids)
-	}
-	if err := setPayload(&job, w.DigestBucket, items); err != nil {
-		return closing{}, err
-	}
-	id, err := c.Store.InsertDigest(ctx, tx, &job, ids)
-	if err != nil || id == uuid.Nil {
-		return closing{}, err
-	}
-	return closing{ended: ids}, c.Store.HoldDigestSlots(ctx, tx, id, admission.Reserve, admission.Use)
 }
 
 func setPayload(job *store.NewJob, b store.DigestBucket, items []store.DigestItem) (err error) {

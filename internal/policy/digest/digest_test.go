@@ -38,3 +38,28 @@ func TestDigestInheritsFromItsItems(t *testing.T) {
 	require.Empty(t, job.Group)
 	require.Zero(t, job.ExpiresAt)
 }
+
+func TestBatchSplitsOnlyItsFirstWindow(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		sizes                 []int // of the windows
+		bytes, items, windows int
+	}{
+		"all fit":             {[]int{1, 0, 5, 0}, 1, 6, 4},
+		"too many items":      {[]int{200, 40, 20, 1}, 1, 240, 2},
+		"too many bytes":      {[]int{2, 3, 1}, maxBytes / 4, 2, 1},
+		"the first is large":  {[]int{0, 400, 1}, 1, 400, 2},
+		"the first is full":   {[]int{maxItems, 0}, 1, maxItems, 1},
+		"the first overflows": {[]int{5, 1}, maxBytes / 4, 4, 1},
+		"a later one was cut": {[]int{1, maxItems - 1, 0}, 1, 1, 1},
+	} {
+		var found []store.FoundItem
+		for bucket, n := range c.sizes {
+			for range n {
+				found = append(found, store.FoundItem{Bucket: bucket, Bytes: c.bytes})
+			}
+		}
+		items, windows := fit(found, len(c.sizes))
+		require.Equal(t, []int{c.items, c.windows}, []int{len(items), windows}, name)
+	}
+}

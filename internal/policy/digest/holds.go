@@ -14,33 +14,49 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// admit applies the recipient's limits to the digest of w, and keeps their lock until tx ends. The verdict is Wait unless
-// the digest is admitted or dropped. It needs no item but the claimed ones, so a held bucket is not read again for each.
-func (c Check) admit(ctx context.Context, tx pgx.Tx, w *window) (d ratelimit.Decision, wait gate.Verdict, err error) {
+// limited reports whether a limit of the recipient counts the digest of w.
+func (c Check) limited(w *window) bool {
+	return w.quota != nil || (c.Limits != nil && c.Limits.Applies(w.Channel))
+}
+
+// admit applies the recipients' limits to the windows' digests, and keeps their locks until tx ends. It returns the windows
+// whose digests are admitted or dropped. It needs no item but the claimed ones, so a held bucket is not read again for each.
+func (c Check) admit(ctx context.Context, tx pgx.Tx, open []*window) ([]*window, error) {
 	limits := cmp.Or(c.Limits, &ratelimit.Limits{})
-	if w.quota == nil && !limits.Applies(w.Channel) {
-		return d, wait, nil
+	limited := slices.DeleteFunc(slices.Clone(open), func(w *window) bool { return !c.limited(w) })
+	if len(limited) == 0 {
+		return open, nil
 	}
-	key := limits.Key(w.Tenant, w.RecipientKey)
-	requests := []ratelimit.Request{{
-		JobID: w.Item, Key: key, Channel: w.Channel, High: slices.ContainsFunc(w.jobs, isHigh), CanStart: true, Unstarted: true, Quota: w.quota,
-	}}
+	var requests []ratelimit.Request
+	var locks []int64
+	var readings []store.Reading
+	for _, w := range limited {
+		key := limits.Key(w.Tenant, w.RecipientKey)
+		locks, readings = append(locks, store.RecipientLock(key)), append(readings, limits.Readings(key)...)
+		requests = append(requests, ratelimit.Request{
+			JobID: w.Item, Key: key, Channel: w.Channel, High: slices.ContainsFunc(w.jobs, isHigh), CanStart: true, Unstarted: true, Quota: w.quota,
+		})
+	}
 	usage := store.UsageCheck{Readings: ratelimit.UsageReadings(requests)}
-	now, reserved, err := c.Store.LockDigestRecipient(ctx, tx, key, limits.Readings(key), &usage)
+	now, reserved, err := c.Store.LockDigestRecipients(ctx, tx, locks, readings, &usage)
 	if err != nil {
-		return d, wait, err
+		return nil, err
 	}
-	// Items store no booking. They are treated as if they had missed one, or newer jobs could book every slot ahead of them.
-	missed := store.Reservation{JobID: w.Item, Key: key, Channel: w.Channel, At: now.Add(-time.Minute), Booked: true}
-	d = limits.Decide(now, append(reserved, missed), requests, usage.Found...)[0]
-	if d.Admitted || (d.Drop && d.At.Sub(now) > graceOf(w.quota)) {
-		return d, wait, nil
+	for _, r := range requests {
+		// Items store no booking. They are treated as if they had missed one, or newer jobs could book every slot ahead of them.
+		reserved = append(reserved, store.Reservation{JobID: r.JobID, Key: r.Key, Channel: r.Channel, At: now.Add(-time.Minute), Booked: true})
 	}
-	wait = gate.Verdict{Action: gate.Wait, Reason: store.WaitsForRateLimit, Until: d.At, Delay: d.At.Sub(now)}
-	if d.OverQuota {
-		wait.Reason = w.quota.WaitsFor
+	for i, d := range limits.Decide(now, reserved, requests, usage.Found...) {
+		w := limited[i]
+		if w.admission = d; d.Admitted || (d.Drop && d.At.Sub(now) > graceOf(w.quota)) {
+			continue
+		}
+		w.wait = gate.Verdict{Action: gate.Wait, Reason: store.WaitsForRateLimit, Until: d.At, Delay: d.At.Sub(now)}
+		if d.OverQuota {
+			w.wait.Reason = w.quota.WaitsFor
+		}
 	}
-	return d, wait, nil
+	return slices.DeleteFunc(open, func(w *window) bool { return w.wait.Action == gate.Wait }), nil
 }
 
 func isHigh(j *gate.Job) bool { return j.Priority == store.HighPriority }

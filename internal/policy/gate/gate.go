@@ -51,6 +51,7 @@ type Verdict struct {
 	Code   string // the ErrorCode of a cancelled job
 	Delay  time.Duration
 	// Until, if set, is the exact end of Delay by the database's clock. Jobs with the same value stay in order.
+	// With Done, it is the due time of a job that has taken this job's place in the queue.
 	Until time.Time
 	// Quota, if set on a job that passes, is applied together with the worker's rate limits.
 	Quota *ratelimit.Quota

@@ -35,11 +35,12 @@ func TestRetentionKeepsItemsAndDigestUntilTheOutcomeIsPublished(t *testing.T) {
 		n.Recipient, n.Group, n.Digest = "ann@example.com", "g", &notifyq.Digest{Window: time.Hour}
 	}
 	first, second := b.schedule(inDigest), b.schedule(inDigest)
-	digest, err := b.store.InsertDigest(t.Context(), b.Pool, &store.NewJob{
+	built := &store.NewDigest{Items: []uuid.UUID{first, second}, Job: store.NewJob{
 		Options: store.Options{Group: "g", DigestSize: 2}, Key: "digest", Fingerprint: []byte("digest"), Payload: []byte(`{}`),
 		Channel: "EMAIL", Recipient: "ann@example.com", RecipientKey: "ann@example.com", Priority: 2, MaxAttempts: 1,
-	}, []uuid.UUID{first, second})
-	require.NoError(t, err)
+	}}
+	require.NoError(t, b.store.InsertDigests(t.Context(), b.Pool, []*store.NewDigest{built}))
+	digest := built.ID
 	require.Zero(t, b.pruneAll(uuid.Nil), "the digest is in the queue")
 
 	b.end(notifyq.StatusSent, "", digest)

@@ -1,0 +1,229 @@
+package digest
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
+
+	"github.com/notifyq/notifyq/internal/policy/gate"
+	"github.com/notifyq/notifyq/internal/policy/ratelimit"
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// closing is the result of one attempt to close a window.
+type closing struct {
+	held      []uuid.UUID // the claims that were still held at its start
+	admission ratelimit.Decision
+	items     []store.DigestItem
+	digest    *store.NewDigest
+
+	// At most one of these is set.
+	ended   []uuid.UUID  // the items that are now in a digest, or were dropped
+	wait    gate.Verdict // of all items, if the digest may not be sent yet
+	zone    *string      // the digest's time zone, if its quiet hours must be checked first
+	skipped bool         // the batch was full
+}
+
+// closeWindows builds or drops the digests of a batch, or makes their items wait. Claimed items that it leaves out keep
+// their Wait verdict.
+func (c Check) closeWindows(ctx context.Context, now time.Time, batch []*window) error {
+	open, err := batch, c.tryClose(ctx, batch)
+	if err == nil {
+		if open, err = c.checkZones(ctx, now, batch); err == nil && len(open) > 0 {
+			err = c.tryClose(ctx, open)
+		}
+	}
+	switch {
+	case err == nil:
+		for _, w := range open {
+			w.settle()
+		}
+	case len(batch) == 1:
+		batch[0].delay()
+	}
+	return err
+}
+
+// checkZones settles the windows of a batch, except those whose digests may be sent in a time zone that was not known yet.
+// This needs a connection of its own, so it cannot be part of the transaction.
+func (c Check) checkZones(ctx context.Context, now time.Time, batch []*window) (again []*window, err error) {
+	for _, w := range batch {
+		if w.zone != nil {
+			if w.wait, err = c.verdictIn(ctx, now, w, *w.zone); err != nil {
+				return nil, err
+			}
+			if w.wait.Action == gate.Pass {
+				w.zones, again = append(w.zones, *w.zone), append(again, w)
+				continue
+			}
+		}
+		w.settle()
+	}
+	return again, nil
+}
+
+// settle gives the claimed items their verdicts after a commit.
+func (w *window) settle() {
+	if w.settled = !w.skipped; w.skipped {
+		return
+	}
+	for _, j := range w.jobs {
+		switch {
+		case slices.Contains(w.ended, j.ID) || !slices.Contains(w.held, j.ID):
+			if j.Verdict = (gate.Verdict{Action: gate.Done}); w.digest != nil {
+				j.Until = w.digest.Due
+			}
+		case w.wait.Action == gate.Wait:
+			if j.Verdict = w.wait; w.admission.OverQuota && !w.admission.Drop {
+				w.quota.NoteRefusal(j.Claimed, w.wait.Until)
+			}
+		case len(w.ended) == 0:
+			j.Delay = retryAfter
+		}
+	}
+}
+
+func (w *window) delay() {
+	for _, j := range w.jobs {
+		j.Delay = retryAfter
+	}
+}
+
+// tryClose runs one transaction. The windows' results are valid only if it succeeds.
+func (c Check) tryClose(ctx context.Context, batch []*window) error {
+	return store.InTx(ctx, c.Pool, func(q store.Querier) error {
+		tx, ok := q.(pgx.Tx)
+		if !ok {
+			return fmt.Errorf("%T is not a transaction", q)
+		}
+		open, err := c.lockBuckets(ctx, tx, batch)
+		if err == nil {
+			open, err = c.admit(ctx, tx, open)
+		}
+		if err != nil || len(open) == 0 {
+			return err
+		}
+		if err := c.lockItems(ctx, tx, open); err != nil {
+			return err
+		}
+		return c.build(ctx, tx, open)
+	})
+}
+
+func bucketsOf(windows []*window) []store.DigestBucket {
+	buckets := make([]store.DigestBucket, len(windows))
+	for i, w := range windows {
+		buckets[i] = w.DigestBucket
+	}
+	return buckets
+}
+
+// lockBuckets returns the windows that still have a claim. A stale claim must not close the next window.
+func (c Check) lockBuckets(ctx context.Context, tx pgx.Tx, batch []*window) ([]*window, error) {
+	var claims store.Claims
+	owners := make(map[uuid.UUID]*window)
+	for _, w := range batch {
+		w.closing = closing{}
+		for _, j := range w.jobs {
+			claims.Add(j.ID, j.Token)
+			owners[j.ID] = w
+		}
+	}
+	held, err := c.Store.LockDigests(ctx, tx, bucketsOf(batch), claims)
+	for _, id := range held {
+		owners[id].held = append(owners[id].held, id)
+	}
+	return slices.DeleteFunc(slices.Clone(batch), func(w *window) bool { return len(w.held) == 0 }), err
+}
+
+// lockItems gives the windows their items, and skips the windows that do not fit into the batch.
+func (c Check) lockItems(ctx context.Context, tx pgx.Tx, open []*window) error {
+	found, err := c.Store.FindDigestItems(ctx, tx, bucketsOf(open), maxItems)
+	if err != nil {
+		return err
+	}
+	found, windows := fit(found, len(open))
+	for _, w := range open[windows:] {
+		w.skipped = true
+	}
+	ids, owners := make([]uuid.UUID, len(found)), make(map[uuid.UUID]*window, len(found))
+	for i, item := range found {
+		ids[i], owners[item.ID] = item.ID, open[item.Bucket]
+	}
+	items, err := c.Store.LockDigestItems(ctx, tx, ids)
+	for _, item := range items {
+		owners[item.ID].items = append(owners[item.ID].items, item)
+	}
+	return err
+}
+
+// fit returns the items that one transaction takes, and how many of the windows they cover. The first window with items may
+// overflow into its next digest. Any other is taken whole or not at all.
+func fit(found []store.FoundItem, windows int) ([]store.FoundItem, int) {
+	bytes := 0
+	for i, item := range found {
+		bytes += item.Bytes
+		switch first := item.Bucket == found[0].Bucket; {
+		case first && bytes > maxBytes:
+			return found[:i], item.Bucket + 1
+		case first && i+1 == maxItems:
+			return found, item.Bucket + 1
+		case !first && (i >= batchItems || bytes > maxBytes):
+			return found[:slices.IndexFunc(found, func(o store.FoundItem) bool { return o.Bucket == item.Bucket })], item.Bucket
+		}
+	}
+	return found, windows
+}
+
+// build stores or drops the digests of the windows that have items.
+func (c Check) build(ctx context.Context, tx pgx.Tx, open []*window) error {
+	var digests []*store.NewDigest
+	var dropped []uuid.UUID
+	for _, w := range open {
+		if len(w.items) == 0 {
+			continue
+		}
+		ids := make([]uuid.UUID, len(w.items))
+		for i := range w.items {
+			ids[i] = w.items[i].ID
+		}
+		slices.SortStableFunc(w.items, func(a, b store.DigestItem) int { return a.ScheduledAt.Compare(b.ScheduledAt) })
+		switch job := newJob(w.DigestBucket, w.items); {
+		case c.Category != nil && w.Category != "" && !slices.Contains(w.zones, job.TimeZone):
+			w.zone = new(job.TimeZone)
+		case w.admission.Drop:
+			w.ended, dropped = ids, append(dropped, ids...)
+		default:
+			if err := setPayload(&job, w.DigestBucket, w.items); err != nil {
+				return err
+			}
+			w.digest = &store.NewDigest{Job: job, Items: ids, Due: w.place(job.Priority), Reserve: w.admission.Reserve, Use: w.admission.Use}
+			digests = append(digests, w.digest)
+		}
+	}
+	if len(dropped) > 0 {
+		if err := c.Store.DropDigestItems(ctx, tx, dropped); err != nil {
+			return err
+		}
+	}
+	err := c.Store.InsertDigests(ctx, tx, digests)
+	for _, w := range open {
+		if w.items = nil; w.digest != nil && w.digest.ID != uuid.Nil {
+			w.ended = w.digest.Items
+		}
+	}
+	return err
+}
+
+// place returns the due time that puts a digest where its first claimed item was, ahead of other items with the same due
+// time. A digest with a higher priority is not behind them anyway.
+func (w *window) place(priority int16) time.Time {
+	if first := w.jobs[0]; first.Priority == priority {
+		return first.NextAttemptAt.Add(-time.Microsecond)
+	}
+	return time.Time{}
+}
