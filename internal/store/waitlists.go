@@ -98,19 +98,20 @@ type DueWaitlist struct {
 const dueAheadSQL = `(select q.next_attempt_at from @notification_queue q
          where q.id = {id} and q.status + 0 = {pending} and q.next_attempt_at <> u.keep_until
            and (q.expires_at is null or q.expires_at > statement_timestamp())
-           and (q.next_attempt_at <= statement_timestamp() or starts_with(q.waits_for || '', '` + WaitsForCategory + `')))`
+           and (q.next_attempt_at <= statement_timestamp() or starts_with(q.waits_for || '', '{category}')))`
 
 var dueWaitlistsSQL = register(`
 select u.job_id, split_part(u.channel, ' ', 1), split_part(u.channel, ' ', 2)::smallint, split_part(u.channel, ' ', 3)::int,
        u.claim_token, u.keep_until, statement_timestamp(), u.used_at,
        {first_due}, {last_due},
        coalesce((select q.attempt_count > 0 from @notification_queue q where q.id = u.claim_token),
-                (select o.attempt_count > 0 or o.reason = '`+ReasonDigested+`' from @notification_outcomes o where o.id = u.claim_token), false)
+                (select o.attempt_count > 0 or o.reason = '{digested}' from @notification_outcomes o where o.id = u.claim_token), false)
   from @category_usage u
  where `+isWaitlistSQL+` and u.used_at <= statement_timestamp()
  order by u.limit_key, u.used_at
  limit $1`,
-	"{first_due}", dueAheadSQL, "{id}", `u.claim_token`, "{last_due}", dueAheadSQL, "{id}", `split_part(u.channel, ' ', 4)::uuid`)
+	"{first_due}", dueAheadSQL, "{id}", `u.claim_token`, "{last_due}", dueAheadSQL, "{id}", `split_part(u.channel, ' ', 4)::uuid`,
+	"{category}", WaitsForCategory, "{digested}", ReasonDigested)
 
 // DueWaitlists returns up to limit waitlists whose checks are due.
 func (s *Store) DueWaitlists(ctx context.Context, pool *pgxpool.Pool, limit int) (due []DueWaitlist, err error) {
@@ -140,7 +141,7 @@ var refillSQL = register(`
 with list as materialized (
     select u.job_id from @category_usage u where u.job_id = $1 and (u.used_at = $2) is true for update skip locked
 ), mine as materialized (
-    select q.id ` + onWaitlistSQL + ` and exists (select from list)
+    select q.id `+onWaitlistSQL+` and exists (select from list)
      order by q.next_attempt_at, q.id limit $6 for update skip locked
 ), released as (
     update @notification_queue q set next_attempt_at = $7, updated_at = statement_timestamp() from mine where q.id = any(array[mine.id])
@@ -152,7 +153,7 @@ with list as materialized (
            from @notifications n join @notifications f on f.id = any(array[n.fallback_id]) where n.id = mine.id offset 0) f
      cross join lateral (
          select q.id from @notification_queue q
-          where q.id = f.id and q.waits_for = '` + WaitsForFallback + `' and (q.next_attempt_at > f.due) is true
+          where q.id = f.id and q.waits_for = '{fallback}' and (q.next_attempt_at > f.due) is true
             and (f.fallback_after_us > 0 or q.refunded_until is not null) for update skip locked) q
 ), fallbacks as (
     update @notification_queue q set next_attempt_at = overdue.due from overdue where q.id = any(array[overdue.id])
@@ -163,7 +164,7 @@ with list as materialized (
       from list, (select array_agg(id) as ids, max(id::text collate "C") as last from mine) batch
      where u.job_id = any(array[list.job_id])
 )
-select count(*) from mine`)
+select count(*) from mine`, "{fallback}", WaitsForFallback)
 
 // refillSQL holds the row's lock, so no job can join after this statement's snapshot.
 var closeWaitlistSQL = register(`
