@@ -168,14 +168,14 @@ func (s *starter) refreshRules(ctx context.Context, jobs []*Job) {
 // overlapFrom is the size from which checking and starting a claim's jobs would noticeably delay the next claim.
 const overlapFrom = 128
 
-// overlaps reports whether the next claim may begin before jobs have passed the gate. It may not if it depends on which of
-// them wait: in a restricted channel, with a share for low priorities, or with tenant limits. Nor may it pass the
-// places of new digests.
+// overlaps reports whether jobs pass the gate in checkInBackground, after their claim is accounted for. They may not if that
+// depends on which of them wait: in a restricted channel, with a share for low priorities, or with tenant limits.
 func overlaps(plans []channelPlan, jobs []*Job) bool {
-	return len(jobs) >= overlapFrom && !jobs[0].Rules.Has(store.RuleTenantLimits) &&
-		!slices.ContainsFunc(plans, func(p channelPlan) bool { return p.serial }) &&
-		!slices.ContainsFunc(jobs, func(j *Job) bool { return j.DigestWindow > 0 })
+	return (len(jobs) >= overlapFrom || slices.ContainsFunc(jobs, (*Job).isDigestItem)) && !jobs[0].Rules.Has(store.RuleTenantLimits) &&
+		!slices.ContainsFunc(plans, func(p channelPlan) bool { return p.serial })
 }
+
+func (j *Job) isDigestItem() bool { return j.DigestWindow > 0 }
 
 // checkingFrom returns how many of the jobs at the gate have at least the given priority.
 func (ch *channelState) checkingFrom(priority int) int {
@@ -184,11 +184,39 @@ func (ch *channelState) checkingFrom(priority int) int {
 
 // checkInBackground runs the gate on jobs while the claimer makes its next claim. Their room stays reserved meanwhile. The
 // claimer waits for c.checking before it adds more jobs, so they stay in order, and before it stops.
+//
+// A claim with digest items is checked at once, because the next claim must find their digests. Its other jobs start first.
 func (c *claimer) checkInBackground(ctx context.Context, jobs []*Job) {
-	c.checking.Go(func() {
+	finish := func(jobs []*Job) {
 		c.e.check(ctx, jobs)
 		c.e.releaseSurplus(c.e.jobs.addChecked(time.Now()))
 		c.e.startRunners()
 		c.e.jobs.wakeClaimer()
-	})
+	}
+	if !slices.ContainsFunc(jobs, (*Job).isDigestItem) {
+		c.checking.Go(func() { finish(jobs) })
+		return
+	}
+	c.e.check(ctx, slices.DeleteFunc(slices.Clone(jobs), (*Job).isDigestItem))
+	c.e.releaseSurplus(c.e.jobs.addAllButItems(time.Now()))
+	c.e.startRunners()
+	finish(digestItems(jobs))
+}
+
+func digestItems(jobs []*Job) []*Job {
+	return slices.DeleteFunc(slices.Clone(jobs), func(j *Job) bool { return !j.isDigestItem() })
+}
+
+// addAllButItems is like addChecked, but leaves the digest items at the gate.
+func (cj *claimedJobs) addAllButItems(now time.Time) (surplus []*Job) {
+	cj.mu.Lock()
+	defer cj.mu.Unlock()
+	for _, ch := range cj.channels {
+		if jobs := slices.DeleteFunc(slices.Clone(ch.checking), (*Job).isDigestItem); len(jobs) > 0 {
+			cj.reserveRoom(ch, -len(jobs))
+			ch.checking = digestItems(ch.checking)
+			surplus = append(surplus, cj.add(ch, jobs, now)...)
+		}
+	}
+	return surplus
 }
