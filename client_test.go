@@ -268,8 +268,9 @@ func TestClientWakesOtherProcessesWhenWorkIsDue(t *testing.T) {
 		{"a replay", nil, func() error { _, err := c.Schedule(ctx, email("now")); return err }},
 		{"due later", nil, func() error { _, err := c.Schedule(ctx, later); return err }},
 		{"many", []string{"jobs"}, func() error { _, err := c.ScheduleMany(ctx, []Notification{later, email("many")}); return err }},
-		{"a caller's transaction", nil, func() error {
-			return pgx.BeginFunc(ctx, p.db.Pool, func(tx pgx.Tx) error { _, err := c.ScheduleTx(ctx, tx, email("tx")); return err })
+		{"due later in a caller's transaction", nil, func() error {
+			later.IdempotencyKey = "tx"
+			return pgx.BeginFunc(ctx, p.db.Pool, func(tx pgx.Tx) error { _, err := c.ScheduleTx(ctx, tx, later); return err })
 		}},
 		{"a resumption", []string{"jobs"}, func() error { return c.ResumeChannel(ctx, ChannelEmail, Operation{}) }},
 		{"a redrive", []string{"jobs"}, func() error {
@@ -422,8 +423,8 @@ func TestClientWakesWorkersForDueJobs(t *testing.T) {
 			_, err := c.ScheduleMany(ctx, []Notification{n("later 2", time.Hour), n("now 2", 0)})
 			return err
 		}},
-		{"a caller's transaction", 0, func() error {
-			return pgx.BeginFunc(ctx, db.Pool, func(tx pgx.Tx) error { _, err := c.ScheduleTx(ctx, tx, n("tx", 0)); return err })
+		{"due later in a caller's transaction", 0, func() error {
+			return pgx.BeginFunc(ctx, db.Pool, func(tx pgx.Tx) error { _, err := c.ScheduleTx(ctx, tx, n("tx", time.Hour)); return err })
 		}},
 		{"Wake", 1, func() error { c.Wake(); return nil }},
 		{"Wake of a tenant's client", 1, func() error { acme.Wake(); return nil }},

@@ -61,8 +61,8 @@ func single(many []Scheduled, err error) (Scheduled, error) {
 // abort tx with a serialization failure (SQLSTATE 40001), which is returned to the caller. A new key stays locked until
 // tx ends.
 //
-// Workers find the job at their next poll after the commit. To start delivery sooner, call [Client.Wake] after the
-// commit or [Client.WakeTx] before it.
+// The client notices the commit in the background and wakes the workers. If tx stays open for five more seconds, or the
+// process exits right after the commit, workers find the job at their next poll; see [Client.Wake] and [Client.WakeTx].
 func (c *Client) ScheduleTx(ctx context.Context, tx pgx.Tx, n Notification) (Scheduled, error) {
 	return single(c.ScheduleManyTx(ctx, tx, []Notification{n}))
 }
@@ -104,7 +104,11 @@ func (c *Client) scheduleIn(ctx context.Context, tx callerTx, ns []Notification)
 			if err != nil {
 				return nil, err
 			}
-			return c.allScheduled(b.StoreIn(ctx, q))
+			results, err := b.StoreIn(ctx, q)
+			if err == nil && tx != nil {
+				b.WakeAfterCommit()
+			}
+			return c.allScheduled(results, err)
 		},
 	})
 }

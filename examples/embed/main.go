@@ -138,7 +138,7 @@ func (s *service) placeOrder(ctx context.Context, id, email string) error {
 	if err != nil {
 		return err
 	}
-	err = pgx.BeginFunc(ctx, s.pool, func(tx pgx.Tx) error {
+	return pgx.BeginFunc(ctx, s.pool, func(tx pgx.Tx) error {
 		if _, err := tx.Exec(ctx, `insert into orders values ($1, $2) on conflict do nothing`, id, email); err != nil {
 			return err
 		}
@@ -154,10 +154,6 @@ func (s *service) placeOrder(ctx context.Context, id, email string) error {
 		})
 		return err
 	})
-	if err == nil {
-		s.client.Wake() // otherwise the worker finds the confirmation at its next poll
-	}
-	return err
 }
 
 func (s *service) newWorker() (*notifyq.Worker, error) {

@@ -11,7 +11,6 @@ import (
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/policy/gate"
 	"github.com/notifyq/notifyq/internal/policy/ratelimit"
-	"github.com/notifyq/notifyq/internal/policy/tenant"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -44,7 +43,11 @@ func (j *Job) quota(canStart bool, now time.Time) *ratelimit.Quota {
 // waiting jobs, so that jobs over the limit are deferred immediately instead of taking up room.
 func (s *starter) admit(ctx context.Context, jobs []*Job) (admitted []*Job, err error) {
 	canStart := len(jobs) // jobs[:canStart] are ready to start
-	for _, j := range s.e.jobs.unscreened(ratelimit.MaxRequests - canStart) {
+	screen := ratelimit.MaxRequests - canStart
+	if !slices.ContainsFunc(jobs, func(j *Job) bool { return !j.admissionExpired }) {
+		screen = 0 // nothing suggests that a recipient is near its limit
+	}
+	for _, j := range s.e.jobs.unscreened(screen) {
 		if j.screened = true; j.channel.slack > 0 || j.quota(false, time.Now()) != nil {
 			jobs = append(jobs, j)
 		}
@@ -295,7 +298,13 @@ func (f *fastAdmissions) admit(ctx context.Context, jobs []*Job) (admitted, rest
 		return nil, jobs, err
 	}
 	f.s.admissionSentAt = sent
-	if 4*len(ids) < len(jobs)+len(soon) {
+	tried := len(soon)
+	for _, j := range jobs {
+		if !j.admissionExpired { // such a job has a reservation, so it cannot succeed
+			tried++
+		}
+	}
+	if 4*len(ids) < tried {
 		f.skip = fastPathSkip
 	}
 	first := make(map[uuid.UUID]struct{}, len(ids))
@@ -332,182 +341,4 @@ func (f *fastAdmissions) firstPerRecipient(jobs []*Job) []store.FirstAdmission {
 		}
 	}
 	return requests
-}
-
-// tenantAdmissions applies tenants' rates and quotas to jobs that are about to start. It runs before the recipient's
-// limits, because its admissions are the easier ones to undo: a quota reservation ends with its claim, and a token can
-// be refunded.
-type tenantAdmissions struct {
-	s           *starter
-	refunds     map[takenToken]int // not stored yet
-	compactedAt time.Time
-}
-
-// takenToken identifies the rate tokens of one tenant and admission.
-type takenToken struct {
-	tenant string
-	at     time.Time
-}
-
-// compactEvery keeps the usage log short while quota checks read it.
-const compactEvery = time.Second
-
-func (j *Job) needsTenantAdmission() bool {
-	return j.Tenant != "" && !j.tenantAdmitted && tenant.Metered(j.channel.limits.Of(j.Tenant), j.Channel)
-}
-
-// admit releases the jobs that their tenants' limits refuse, and returns the rest.
-func (t *tenantAdmissions) admit(ctx context.Context, jobs []*Job) ([]*Job, error) {
-	if !slices.ContainsFunc(jobs, (*Job).needsTenantAdmission) {
-		return jobs, nil
-	}
-	err := t.admitOnce(ctx, jobs)
-	if store.IsBusy(err) {
-		if err = t.holdBusy(ctx, jobs); err == nil {
-			err = t.admitOnce(ctx, jobs)
-		}
-	}
-	if err != nil {
-		return jobs, err
-	}
-	return slices.DeleteFunc(jobs, func(j *Job) bool {
-		refused := j.needsTenantAdmission()
-		if refused {
-			t.s.abort([]*Job{j}, whySurplus)
-		}
-		return refused
-	}), nil
-}
-
-// requests returns the jobs that need an admission and are not held, highest priority first.
-func (t *tenantAdmissions) requests(jobs []*Job) (pending []*Job, requests []tenant.Request) {
-	tenants, now := t.s.e.cfg.Tenants, time.Now()
-	for _, j := range slices.SortedStableFunc(slices.Values(jobs), t.s.e.jobs.order) {
-		limits := tenants.Of(j.Tenant)
-		if !j.tenantAdmitted && tenant.Metered(limits, j.Channel) && !tenants.Held(j.Tenant, j.Channel, j.Priority, now) {
-			pending = append(pending, j)
-			requests = append(requests, tenant.Request{Claimed: j.Claimed, Token: j.Token, Limits: limits, High: j.Priority == high})
-		}
-	}
-	return pending, requests
-}
-
-// admitOnce runs one admission. It marks the admitted jobs and holds the tenants of the others.
-func (t *tenantAdmissions) admitOnce(ctx context.Context, jobs []*Job) error {
-	pending, requests := t.requests(jobs)
-	if len(pending) == 0 {
-		return nil
-	}
-	e, state := t.s.e, tenant.StateFor(requests...)
-	ctx, cancel := e.call(ctx)
-	defer cancel()
-	var now time.Time
-	err := e.cfg.Store.AdmitTenants(ctx, e.cfg.AdmitPool, state, func() store.QuotaChanges {
-		now = time.Now()
-		return tenant.Decide(state, requests, e.cfg.Random())
-	})
-	if err != nil {
-		return err
-	}
-	for i, r := range requests {
-		until := now.Add(r.RetryAt.Sub(state.Now))
-		switch {
-		case r.RetryAt.IsZero():
-			if pending[i].tenantAdmitted = true; r.Limits.Rate > 0 {
-				pending[i].tokenTakenAt = state.Now
-			}
-		case r.OverQuota:
-			// Other priorities may have jobs with reservations. The limit on the hold corrects for clock drift.
-			e.cfg.Tenants.Hold(r.Limits, r.Channel, r.Priority, now.Add(min(until.Sub(now), time.Hour)))
-			e.jobs.restartFlow(pending[i])
-		default:
-			t.hold(r.Limits, r.Priority, until)
-		}
-	}
-	if len(state.Quotas) > 0 && now.Sub(t.compactedAt) >= compactEvery {
-		t.compactedAt = now
-		signal(e.usageRead)
-	}
-	return nil
-}
-
-// hold holds a tenant's jobs of the given and lower priorities on all channels, and schedules a claim for the end.
-func (t *tenantAdmissions) hold(limits *store.TenantLimits, priority int16, until time.Time) {
-	for p := int16(low); p <= max(priority, normal); p++ { // NORMAL and LOW resume together, so that NORMAL goes first
-		t.s.e.cfg.Tenants.Hold(limits, "", p, until)
-	}
-	select {
-	case t.s.e.claimer.dueTimes <- until:
-	default:
-	}
-}
-
-// holdBusy holds the tenants whose locks another session has, so that a frozen process does not delay other tenants.
-func (t *tenantAdmissions) holdBusy(ctx context.Context, jobs []*Job) error {
-	e := t.s.e
-	_, requests := t.requests(jobs)
-	locks := make([]int64, len(requests))
-	for i, r := range requests {
-		locks[i] = e.cfg.Store.TenantLock(r.Tenant)
-	}
-	ctx, cancel := e.call(ctx)
-	defer cancel()
-	busy, err := e.cfg.Store.BusyKeys(ctx, e.cfg.Pool, locks)
-	for i, r := range requests {
-		if slices.Contains(busy, locks[i]) {
-			t.hold(r.Limits, high, time.Now().Add(busyWait))
-		}
-	}
-	return err
-}
-
-// refund marks the token of an admitted job that will not start as unused.
-func (t *tenantAdmissions) refund(j *Job) {
-	if j.tokenTakenAt.IsZero() {
-		return
-	}
-	if t.refunds == nil {
-		t.refunds = make(map[takenToken]int)
-	}
-	t.refunds[takenToken{j.Tenant, j.tokenTakenAt}]++
-}
-
-// storeRefunds returns the unused tokens to their tenants' shared buckets, and lets this worker try again at once. It is not
-// retried after an error, because a repeated refund would exceed the rate.
-func (t *tenantAdmissions) storeRefunds(ctx context.Context) {
-	if len(t.refunds) == 0 || ctx.Err() != nil {
-		return
-	}
-	defer clear(t.refunds)
-	e, state := t.s.e, tenant.StateFor()
-	for token := range t.refunds {
-		state.Rates[token.tenant] = &store.RateBucket{}
-	}
-	ctx, cancel := e.call(ctx)
-	defer cancel()
-	err := e.cfg.Store.AdmitTenants(ctx, e.cfg.AdmitPool, state, func() store.QuotaChanges {
-		for token, n := range t.refunds {
-			tenant.Refund(state.Rates[token.tenant], n, token.at)
-		}
-		return store.QuotaChanges{}
-	})
-	if err != nil {
-		e.log.Warn("worker.refund_failed", "tenants", len(state.Rates), "error", store.Describe(err))
-		return
-	}
-	for name := range state.Rates {
-		if limits := e.cfg.Tenants.Of(name); limits != nil {
-			t.hold(limits, high, time.Now())
-		}
-	}
-}
-
-// refreshLimits lets held tenants resume. The gate also refreshes the limits, but only while jobs are being claimed.
-func (c *claimer) refreshLimits(ctx context.Context, ch *channelState) error {
-	if !ch.skippedTenant.Swap(false) {
-		return nil
-	}
-	ctx, cancel := c.e.call(ctx)
-	defer cancel()
-	return ch.limits.Refresh(ctx)
 }

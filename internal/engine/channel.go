@@ -75,6 +75,7 @@ type level struct {
 	skipped  int  // like flow.skipped
 	mark     store.Mark
 	markedAt time.Time // by the database's clock
+	floor    floor
 	flows    flows
 
 	newest     []store.Range // see findNewest

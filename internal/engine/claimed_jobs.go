@@ -27,6 +27,7 @@ type claimedJobs struct {
 	stalled        bool // outcomes can't be written: nothing more is claimed
 	hasLongCalls   bool // some channel's calls may exceed their leases
 	random         func() float64
+	floorsUntil    time.Time // when the levels' floors expire; zero if they have none
 
 	memory      payloadMemory
 	active      int // starting and running
@@ -341,24 +342,38 @@ func (cj *claimedJobs) unscreened(n int) []*Job {
 	if n <= 0 {
 		return nil
 	}
-	jobs := cj.pick(func(j *Job) bool { return j.state == waiting && !j.screened && j.admittedAt.IsZero() })
+	var jobs []*Job
+	cj.mu.Lock()
+	for j := range cj.all {
+		if j.state == waiting && !j.screened && j.admittedAt.IsZero() {
+			jobs = append(jobs, j)
+		}
+	}
+	cj.mu.Unlock()
 	slices.SortFunc(jobs, cj.order)
 	return jobs[:min(n, len(jobs))]
 }
 
 // startingSoon returns up to n waiting jobs that can be admitted in advance. When deliveries take a few milliseconds,
 // one admission per Concurrency jobs would be the bottleneck. An admission is valid for Job.slack, so the jobs
-// must start within half of it at the current throughput.
+// must start within half of it.
+func (cj *claimedJobs) startingSoon(n int, now time.Time) []*Job {
+	return cj.waitingAhead(n, now,
+		func(ch *channelState) time.Duration { return cmp.Or(ch.slack, ratelimit.QuotaSlack) / 2 },
+		func(j *Job) bool { return j.slack() > 0 && j.admittedAt.IsZero() && !j.needsTenantAdmission(now) })
+}
+
+// waitingAhead returns up to n wanted jobs that will start within a time at the current throughput.
 //
 // It skips retries, which may already have a rate limit slot, and jobs that need the database anyway. Both are checked
 // when they are ready to start.
-func (cj *claimedJobs) startingSoon(n int, now time.Time) (jobs []*Job) {
+func (cj *claimedJobs) waitingAhead(n int, now time.Time, within func(*channelState) time.Duration, wanted func(*Job) bool) (jobs []*Job) {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
 	for _, ch := range cj.channels {
-		starts := int(int64(ch.deliveries.perWindow(now)) * int64(cmp.Or(ch.slack, ratelimit.QuotaSlack)/2) / int64(rateWindow))
+		starts := int(int64(ch.deliveries.perWindow(now)) * int64(within(ch)) / int64(rateWindow))
 		if starts < len(ch.slots) {
-			continue // a single delivery takes longer than half the slack
+			continue // a single delivery takes longer
 		}
 		for p := high; p >= low; p-- {
 			queues := ch.levels[p].queues
@@ -368,8 +383,8 @@ func (cj *claimedJobs) startingSoon(n int, now time.Time) (jobs []*Job) {
 				}
 				for _, j := range q.first(min(ceilDiv(starts, len(queues)-i), n-len(jobs))) {
 					starts--
-					if j.slack() > 0 && j.admittedAt.IsZero() && j.AttemptCount == 1 && j.RedriveCount == 0 &&
-						!j.needsCheck(now) && !j.Park && !j.needsPreparing() && !j.needsLeaseCheck(now) && !j.needsTenantAdmission() {
+					if wanted(j) && j.AttemptCount == 1 && j.RedriveCount == 0 &&
+						!j.needsCheck(now) && !j.Park && !j.needsPreparing() && !j.needsLeaseCheck(now) {
 						jobs = append(jobs, j)
 					}
 				}

@@ -19,15 +19,20 @@ import (
 // Each claim continues from a mark, because before it lie the dead index entries of earlier claims, which cannot be removed
 // while any snapshot is older than them. A job that commits late lands before the mark, so a claim also starts from the
 // beginning after one that came back short and at least every second, but for at most a tenth of the time.
+// If that is slow, it starts from a floor instead; see floors.go.
 type claimer struct {
 	e        *Engine
 	queue    queue
 	channels []*channelState
 	alarm    timing.Alarm   // when jobs become due
 	dueTimes chan time.Time // when deferred jobs become due; dropped when full, since polling finds them too
+	woken    chan struct{}  // capacity 1; see Engine.Wake
 	checking sync.WaitGroup // see checkInBackground
 
 	short         bool
+	arrived       int       // the jobs that this round's claim found, if it came back short
+	claimedAt     time.Time // when that claim began
+	slowScanAt    time.Time
 	fullScan      timing.FullLook
 	nextTick      time.Time
 	failures      int
@@ -41,7 +46,7 @@ type claimer struct {
 type queue interface {
 	ClaimWithLock(ctx context.Context, pool *pgxpool.Pool, by store.Claimant, channels ...store.Lane) ([]store.Claimed, store.ClaimLock, error)
 	Record(ctx context.Context, pool *pgxpool.Pool, batch *store.Batch) ([]uuid.UUID, error)
-	Survey(ctx context.Context, pool *pgxpool.Pool, channel string, priority int16, from *store.Flow) (store.Survey, error)
+	Survey(ctx context.Context, pool *pgxpool.Pool, channel string, priority int16, floor time.Time, from *store.Flow) (store.Survey, error)
 	Candidates(ctx context.Context, pool *pgxpool.Pool, channel string, ranges []store.Range) ([]store.Candidate, error)
 	SyncHolds(ctx context.Context, pool *pgxpool.Pool, channel string, c store.HoldChanges) ([]store.Hold, []store.ProbeGrant, error)
 	ResumeJobs(ctx context.Context, pool *pgxpool.Pool, channel string, successes []store.Success) (int, error)
@@ -55,12 +60,15 @@ type queue interface {
 const skipLockFor = 30 * time.Second
 
 func newClaimer(e *Engine) *claimer {
-	return &claimer{e: e, queue: e.cfg.Store, channels: slices.Clone(e.jobs.channels), short: true, dueTimes: make(chan time.Time, 64)}
+	return &claimer{
+		e: e, queue: e.cfg.Store, channels: slices.Clone(e.jobs.channels), short: true,
+		dueTimes: make(chan time.Time, 64), woken: make(chan struct{}, 1),
+	}
 }
 
 func (c *claimer) loop(ctx context.Context) {
-	poll, wake := time.NewTimer(0), time.NewTimer(time.Hour)
-	defer poll.Stop()
+	poll, wake := poller{timer: time.NewTimer(0), at: time.Now()}, time.NewTimer(time.Hour)
+	defer poll.timer.Stop()
 	defer wake.Stop()
 	defer c.checking.Wait()
 	for {
@@ -71,9 +79,12 @@ func (c *claimer) loop(ctx context.Context) {
 		case t := <-c.dueTimes:
 			c.alarm.Set(t)
 			continue
-		case <-poll.C:
+		case <-c.woken:
+			poll.advance(time.Now())
+			continue
+		case <-poll.timer.C:
 			c.e.jobs.requestClaim()
-			poll.Reset(timing.Jitter(c.e.cfg.PollInterval, c.e.cfg.Random()))
+			poll.polled(timing.Jitter(c.e.cfg.PollInterval, c.e.cfg.Random()))
 		case <-c.alarm.Ring():
 			c.alarm.Rang(time.Now())
 			c.e.jobs.requestClaim()
@@ -86,7 +97,46 @@ func (c *claimer) loop(ctx context.Context) {
 		} else {
 			wake.Reset(time.Until(at))
 		}
+		if c.arrived > 0 {
+			poll.expectMore(c.claimedAt, c.arrived)
+			c.arrived = 0
+		}
 	}
+}
+
+// poller decides when to look for new jobs. Wake-ups only advance the next poll, so a stream of jobs is claimed in batches.
+type poller struct {
+	timer *time.Timer
+	at    time.Time // when the timer fires
+	pace  timing.Pace
+}
+
+// advance moves the next poll to t, or as close to it as the pace allows.
+func (p *poller) advance(t time.Time) {
+	if t.Before(p.pace.Next()) {
+		t = p.pace.Next()
+	}
+	if t.Before(p.at) {
+		p.at = t
+		p.timer.Reset(time.Until(t))
+	}
+}
+
+// expectMore polls again soon after a claim has found new jobs, because SQL callers do not announce theirs. Above 1,000 jobs
+// a second, it doubles the interval, which leaves more of a busy database to the producers.
+func (p *poller) expectMore(claimed time.Time, jobs int) {
+	gap := min(time.Duration(jobs)*time.Millisecond, 2*timing.PaceGap)
+	if gap > timing.PaceGap {
+		p.pace.Pause(claimed.Add(gap))
+	}
+	p.advance(claimed.Add(timing.PaceGap))
+}
+
+func (p *poller) polled(next time.Duration) {
+	now := time.Now()
+	p.pace.Take(now)
+	p.at = now.Add(next)
+	p.timer.Reset(next)
 }
 
 // round does the work that is due, with at most one claim. It returns when it has more to do, or zero if only a wake-up
@@ -154,7 +204,9 @@ func (c *claimer) step(ctx context.Context, tick bool) error {
 		c.e.check(ctx, jobs)
 	}
 	surplus, filled := c.e.jobs.addClaimed(plans, jobs, lock, time.Now())
-	if c.short = !filled; c.short && !full {
+	if c.short = !filled; c.short && len(jobs) > 0 {
+		c.arrived, c.claimedAt = len(jobs), now
+	} else if c.short && !full {
 		c.alarm.Set(c.fullScan.Next())
 	}
 	c.e.releaseSurplus(surplus)
@@ -166,7 +218,7 @@ func (c *claimer) survey(ctx context.Context, s survey) error {
 	ctx, cancel := c.e.call(ctx)
 	defer cancel()
 	sent := time.Now()
-	found, err := c.queue.Survey(ctx, c.e.cfg.Pool, s.channel.Channel, int16(s.priority), s.from)
+	found, err := c.queue.Survey(ctx, c.e.cfg.Pool, s.channel.Channel, int16(s.priority), s.floor, s.from)
 	if err != nil {
 		found = store.Survey{} // claim in order of due time, rather than let a survey that always times out stop all claims
 	} else if len(found.Flows) > 0 && c.e.jobs.restricted(s.channel) {
@@ -206,6 +258,9 @@ func (c *claimer) claim(ctx context.Context, plans []channelPlan, full bool) ([]
 	if err != nil {
 		c.e.orphans.Failed(orphan.Claim{Token: by.Token, Sent: sent}, err)
 		return nil, lock, err
+	}
+	if full {
+		c.noteScan(time.Since(sent)-lock.Waited, len(rows), time.Now())
 	}
 	c.e.counts.claimed.Add(int64(len(rows)))
 	jobs := newJobs(rows, by, sent)

@@ -24,6 +24,7 @@
 //
 //	claimer.go       the loop that claims due jobs
 //	flows.go         which flows (a tenant's jobs in one subqueue) have due jobs
+//	floors.go        where claims start while an old snapshot keeps dead index entries
 //	prefetch.go      how many jobs a channel may hold, and which to release
 //	plan.go          how one claim is divided among priorities, tenants and flows
 //	handoff.go       jobs that a client in this process inserts as already claimed
@@ -38,7 +39,8 @@
 //	starter.go       the loop that makes the database calls before a start
 //	gate.go          the pre-send checks
 //	prepare.go       payload loading and the Prepare hook
-//	admission.go     recipient, category and tenant limits
+//	admission.go     recipient and category limits
+//	tenants.go       tenants' rates and quotas
 //
 // Delivering:
 //
@@ -171,6 +173,7 @@ type Engine struct {
 	newRedrive chan struct{}
 	newSweep   chan struct{}
 	usageRead  chan struct{}
+	slowScan   chan struct{}
 	orphans    *orphan.Queue
 	counts     counters
 	// launch starts a call and record queues an outcome. The simulator replaces both.
@@ -210,12 +213,13 @@ func New(cfg Config) *Engine {
 	e.renewer = newLeaseRenewer(e)
 	e.launch, e.record = func(j *Job) { go e.runFrom(j) }, e.recorder.Add
 	e.newRedrive, e.newSweep, e.usageRead = make(chan struct{}, 1), make(chan struct{}, 1), make(chan struct{}, 1)
+	e.slowScan = make(chan struct{}, 1)
 	e.orphans = orphan.New(orphan.Config{Release: e.releaseOrphans, Random: cfg.Random})
 	return e
 }
 
-// Wake looks for due jobs now instead of at the next poll.
-func (e *Engine) Wake() { e.jobs.requestClaim() }
+// Wake looks for due jobs before the next poll: at once, unless it is called all the time; see timing.Pace.
+func (e *Engine) Wake() { signal(e.claimer.woken) }
 
 // BackgroundCall runs a low-priority database call. Only one runs at a time.
 func (e *Engine) BackgroundCall(ctx context.Context, call func(ctx context.Context) error) error {

@@ -154,6 +154,7 @@ func (ch *channelState) needsSurvey(priority int, now time.Time) bool {
 type survey struct {
 	channel  *channelState
 	priority int
+	floor    time.Time
 	from     *store.Flow
 }
 
@@ -166,7 +167,7 @@ func (cj *claimedJobs) surveysDue(now time.Time) (due []survey) {
 				if fs.stale = false; fs.cursor == nil {
 					fs.surveys++
 				}
-				due = append(due, survey{ch, p, fs.cursor})
+				due = append(due, survey{ch, p, ch.levels[p].floor.at, fs.cursor})
 			}
 		}
 	}
@@ -243,6 +244,7 @@ func (ch *channelState) noteRestricted(jobs []*Job, now time.Time) {
 // rewind makes the next claim find a job that was released to its old place.
 func (ch *channelState) rewind(j *Job) {
 	lv, mark := &ch.levels[j.Priority], j.mark().Before()
+	lv.floor.lower(mark.At)
 	f := lv.flows.add(j.flow())
 	if f.mark.After(mark) {
 		f.mark = mark
@@ -260,6 +262,7 @@ func (cj *claimedJobs) restartFlow(j *Job) {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
 	lv := &j.channel.levels[j.Priority]
+	lv.floor.lower(j.NextAttemptAt)
 	lv.mark, lv.flows.add(j.storedFlow()).mark = store.Mark{}, store.Mark{}
 }
 

@@ -42,6 +42,7 @@ type Job struct {
 	startStored      bool      // started_at and the provider are written
 	admittedAt       time.Time // rate limit slot; zero if not admitted or reusing an earlier attempt's
 	tenantAdmitted   bool      // its tenant's rate and quota have admitted it
+	earlyAt          time.Time // when they admitted it while it was waiting; see earlyFor
 	tokenTakenAt     time.Time // when it took a token of its tenant's rate, by the database's clock
 	admissionExpired bool      // its admission expired before it could start
 	screened         bool      // checked against the rate limit while waiting
@@ -123,7 +124,7 @@ func (j *Job) settle() bool { return j.settled.CompareAndSwap(false, true) }
 
 // needsStarter reports whether j needs a database call before it can start.
 func (j *Job) needsStarter(now time.Time) bool {
-	return j.needsPreparing() || j.needsCheck(now) || j.needsTenantAdmission() ||
+	return j.needsPreparing() || j.needsCheck(now) || j.needsTenantAdmission(now) ||
 		(j.slack() > 0 && !j.admitted(now)) || j.needsStoredStart() || j.needsTakeover() || j.batch != nil || j.needsLeaseCheck(now)
 }
 

@@ -16,6 +16,8 @@ const (
 	maxTenantsPerClaim = 200
 	// highExtra is how many HIGH jobs a full channel may claim in search of one that qualifies for the HIGH slot.
 	highExtra = 4
+	// lookBack is how far a claim overlaps the previous one if that came back short. Transactions commit out of order.
+	lookBack = 250 * time.Millisecond
 )
 
 // channelPlan is one channel's part of a claim.
@@ -140,6 +142,7 @@ func (p *channelPlan) add(r store.Range) {
 	if p.full {
 		r.Low, r.LowSince = store.Mark{}, time.Time{}
 	}
+	r.Floor = p.channel.levels[r.Priority].floor.at
 	p.Ranges = append(p.Ranges, r)
 }
 
@@ -353,6 +356,9 @@ func (p *channelPlan) advance(jobs []*Job, lockedAt, now time.Time) (anyFilled b
 		startable := filled
 		if r.Flow == nil {
 			lv.advanceWhole(got, filled, p.full, lockedAt)
+			if p.full && !filled && !lockedAt.IsZero() && !r.Floor.IsZero() && r.Floor.Equal(lv.floor.at) {
+				lv.floor.at = lockedAt.Add(-floorMargin) // the claim has left no job above the floor
+			}
 		} else {
 			f := lv.flows.byName[*r.Flow]
 			startable = filled && !ch.flowTarget(f.traits, f.Flow, priority, now).Restricted
@@ -376,8 +382,10 @@ func (lv *level) advanceWhole(got rangeResult, filled, full bool, lockedAt time.
 			lv.credit = 0
 		}
 	}
-	// A full claim that was cut short may leave more before the old mark.
-	if got.jobs > 0 && ((filled && full) || got.last.After(lv.mark)) {
+	switch {
+	case !filled && !lockedAt.IsZero():
+		lv.mark, lv.markedAt = store.Mark{At: lockedAt.Add(-lookBack)}, lockedAt
+	case got.jobs > 0 && ((filled && full) || got.last.After(lv.mark)): // a full claim that was cut short may leave more before the old mark
 		lv.mark, lv.markedAt = got.last, lockedAt
 	}
 }

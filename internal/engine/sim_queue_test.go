@@ -206,7 +206,7 @@ func (q *simQueue) Record(_ context.Context, _ *pgxpool.Pool, b *store.Batch) ([
 	return nil, nil
 }
 
-func (q *simQueue) Survey(_ context.Context, _ *pgxpool.Pool, channel string, priority int16, _ *store.Flow) (found store.Survey, _ error) {
+func (q *simQueue) Survey(_ context.Context, _ *pgxpool.Pool, channel string, priority int16, _ time.Time, _ *store.Flow) (found store.Survey, _ error) {
 	lv := &q.channels[channel].levels[priority]
 	if len(lv.all.due()) == 0 {
 		return found, nil

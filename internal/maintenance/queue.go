@@ -61,7 +61,7 @@ func (q Queue) Tasks() []Task {
 		{Name: "idle groups", Every: 10 * q.Every, Step: q.prune("worker.forget_failed", q.Store.PruneGroups)},
 		{Name: "claim marks", Every: q.Every, Step: q.prune("worker.unmark_failed", q.Store.PruneMarks)},
 		{Name: "holds", Every: 10 * q.Every, Step: q.prune("worker.forget_failed", q.Store.PruneHolds)},
-		{Name: "usage log", Every: 10 * q.Every, Step: q.prune("worker.forget_failed", q.Store.CompactUsage), Wake: q.UsageRead},
+		{Name: "usage log", Every: 10 * q.Every, Step: q.compactUsage(), Wake: q.UsageRead},
 		{Name: "quota reservations", Every: time.Hour, Step: q.prune("worker.forget_failed", q.Store.PruneQuotaReservations)},
 		{Name: "rollups", Every: 10 * q.Every, Step: q.prune("worker.forget_failed", q.Store.PruneOutcomes)},
 		{Name: "unmatched reports", Every: 10 * q.Every, Step: q.prune("worker.forget_failed", q.Store.PruneUnmatchedReports)},
@@ -123,6 +123,13 @@ func (q Queue) sweepWorkers() func(context.Context) time.Duration {
 		}
 		return Idle
 	}
+}
+
+func (q Queue) compactUsage() func(context.Context) time.Duration {
+	var progress store.UsageCompaction
+	return q.prune("worker.forget_failed", func(ctx context.Context, pool *pgxpool.Pool, limit int) (int, error) {
+		return q.Store.CompactUsage(ctx, pool, &progress, limit)
+	})
 }
 
 func (q Queue) prune(failure string, remove func(context.Context, *pgxpool.Pool, int) (int, error)) func(context.Context) time.Duration {

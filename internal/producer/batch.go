@@ -23,7 +23,7 @@ type Batch struct {
 	indexes  []int          // index of each job's result
 	refused  *Batch         // invalid jobs that may still be replays
 	replaces bool           // some jobs replace their group
-	due      bool           // some jobs are due and were not handed to a worker
+	due      uuid.UUID      // a job that is due and was not handed to a worker, if there is one
 
 	mayWait bool // it has a transaction of its own, so it may wait for other batches
 	locks   []backlogLock
@@ -58,7 +58,7 @@ func (b *Batch) Commit(ctx context.Context) ([]Result, error) {
 	if err := b.store(ctx, nil, 0); err != nil {
 		return nil, err
 	}
-	if b.due {
+	if b.due != uuid.Nil {
 		b.p.cfg.Wake()
 	}
 	return b.results, nil
@@ -75,6 +75,13 @@ func (b *Batch) StoreIn(ctx context.Context, tx store.Querier) ([]Result, error)
 	return b.results, nil
 }
 
+// WakeAfterCommit wakes workers once the transaction of [Batch.StoreIn] has committed, if it stored due jobs.
+func (b *Batch) WakeAfterCommit() {
+	if b.due != uuid.Nil {
+		b.p.commits.watch(b.due)
+	}
+}
+
 // store inserts the batch in tx. If tx is nil, it uses its own transaction and waits up to lockWait for keys locked by
 // other transactions; 0 means no limit.
 //
@@ -88,10 +95,8 @@ func (b *Batch) store(ctx context.Context, tx store.Querier, lockWait time.Durat
 			return err
 		}
 	}
-	if len(b.jobs) > 0 && b.p.isLimited(b.jobs[0].Tenant) { // the first insert would store nothing
-		if err := b.resolveExisting(ctx, tx); err != nil {
-			return err
-		}
+	if err := b.checkLimits(ctx, tx); err != nil {
+		return err
 	}
 	const rounds = 5
 	for range rounds {
@@ -198,7 +203,9 @@ func (b *Batch) resolveInserted(inserted []store.Inserted) {
 			continue
 		}
 		b.results[index] = Result{ID: in.ID, New: &b.jobs[i], Inserted: in}
-		b.due = b.due || (!in.HandedOff && !in.NextAttemptAt.After(in.CreatedAt))
+		if !in.HandedOff && !in.NextAttemptAt.After(in.CreatedAt) {
+			b.due = in.ID
+		}
 	}
 	b.keep(rest)
 }

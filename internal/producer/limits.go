@@ -19,6 +19,40 @@ func (p *Producer) isLimited(tenant string) (ok bool) {
 	return ok
 }
 
+// checkLimits precedes an insert that would store nothing because its tenant has limits. If all jobs clearly fit, it does
+// not matter which of them are replays.
+func (b *Batch) checkLimits(ctx context.Context, tx store.Querier) error {
+	if len(b.jobs) == 0 || !b.p.isLimited(b.jobs[0].Tenant) || tx != nil && b.p.cfg.Store.InsertChecksLimits(b.jobs) {
+		return nil
+	}
+	all := make([]int, len(b.jobs))
+	for i := range all {
+		all[i] = i
+	}
+	limits, err := b.schedulingLimits(ctx, tx, all)
+	if err != nil {
+		return err
+	}
+	for i := range b.jobs {
+		job := &b.jobs[i]
+		if l := limits[job.Tenant]; l == nil || l.Fault(job) != 0 || l.RoomFor(job) <= b.scarceRoom() {
+			return b.resolveExisting(ctx, tx)
+		}
+	}
+	for i := range b.jobs {
+		b.jobs[i].LimitsChecked = true
+	}
+	return nil
+}
+
+// scarceRoom is the room in a backlog up to which the exact amount matters.
+func (b *Batch) scarceRoom() int {
+	if b.mayWait {
+		return nearlyFullBatches * len(b.jobs)
+	}
+	return 2 * len(b.jobs) // with fallbacks
+}
+
 // admit checks the times and backlogs of the jobs at the given positions, whose keys are unused. It keeps the jobs that
 // may be inserted. If a backlog has too little room, the earlier requests get it.
 func (b *Batch) admit(ctx context.Context, tx store.Querier, unused []int, existing []store.ExistingJob) error {
@@ -70,7 +104,7 @@ func (b *Batch) schedulingLimits(ctx context.Context, tx store.Querier, position
 	}
 	slices.Sort(tenants)
 	tenants = slices.Compact(tenants)
-	limits, err := b.p.cfg.Store.SchedulingLimits(ctx, b.querier(tx), tenants)
+	limits, err := b.p.cfg.Store.SchedulingLimits(ctx, b.querier(tx), tenants, b.scarceRoom()+2)
 	for _, tenant := range tenants {
 		if limits[tenant] != nil {
 			b.p.limitedTenants.LoadOrStore(tenant, make(backlogLock, 1))

@@ -44,6 +44,7 @@ type Config struct {
 type Producer struct {
 	cfg        Config
 	references *references.Expander
+	commits    *commitWatcher
 
 	// Concurrent calls share a transaction, because the commit dominates their cost. Tenants with limits have their own,
 	// so that checking the limits does not delay the others.
@@ -77,6 +78,9 @@ const sharedLockWait = 50 * time.Millisecond
 // New returns a Producer. It does not connect to the database.
 func New(cfg Config) *Producer {
 	p := &Producer{cfg: cfg, references: references.New(cfg.Store)}
+	p.commits = &commitWatcher{wake: cfg.Wake, committed: func(ctx context.Context, ids []uuid.UUID) ([]uuid.UUID, error) {
+		return cfg.Store.Committed(ctx, cfg.Pool, ids)
+	}}
 	group := func() *commitGroup {
 		return &commitGroup{Run: p.commitTogether, Alone: p.commitAlone, Size: func(job store.NewJob) int { return len(job.Payload) }}
 	}
@@ -127,7 +131,7 @@ func (p *Producer) commit(ctx context.Context, calls []*commitCall) (failed []*c
 		b.add(call.Request, i)
 	}
 	err = b.store(ctx, nil, sharedLockWait)
-	if b.due {
+	if b.due != uuid.Nil {
 		p.cfg.Wake()
 	}
 	for i, call := range calls {

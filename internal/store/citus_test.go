@@ -62,6 +62,10 @@ func TestCitusRewriteCoversEveryNestedInsert(t *testing.T) {
 			for _, d := range computedDefaults[m[2]] {
 				listed = append(listed, d.column+" "+d.call)
 			}
+			if m[2] == "tenant_usage_log" { // its IDs are random on Citus; see usageIsOrdered
+				require.Len(t, omitted, 1)
+				omitted[0] = regexp.MustCompile(`^id .*gen_random_uuid.*`).ReplaceAllString(omitted[0], "id gen_random_uuid()")
+			}
 			assert.Subset(t, listed, omitted, "computedDefaults of %s", m[2])
 		}
 	}

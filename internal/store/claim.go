@@ -42,7 +42,24 @@ type Range struct {
 	Flow     *Flow // nil: all flows, in order of due time
 	Low      Mark
 	LowSince time.Time // the Turn.At of Low; without a Flow, a newer mark of another worker replaces Low
+	Floor    time.Time // earlier jobs are skipped, even if Low is zero; see OldestDue
 	Limit    int
+}
+
+// low returns where the scan starts.
+func (r *Range) low() Mark {
+	if r.Low.At.Before(r.Floor) {
+		return Mark{At: r.Floor}
+	}
+	return r.Low
+}
+
+// lowSince keeps other workers' marks from replacing the Floor of a scan from the beginning.
+func (r *Range) lowSince() pgtype.Timestamptz {
+	if r.Low.At.IsZero() {
+		return stored(farFuture)
+	}
+	return optionalTime(r.LowSince)
 }
 
 // Claimant holds a claim's owner, token and lease duration. One fencing token per statement is enough, because a
@@ -319,11 +336,11 @@ func claimArgs(by Claimant, lanes []Lane) []any {
 		column(lanes, func(l *Lane) pgtype.Int4 { return int4(l.Limit) }),
 		column(laneNumbers, func(number *int) pgtype.Int4 { return int4(*number) }),
 		column(ranges, (*Range).priority),
-		column(ranges, func(r *Range) pgtype.Timestamptz { return lowAt(r.Low) }),
-		column(ranges, func(r *Range) pgtype.UUID { return pgUUID(r.Low.ID) }),
+		column(ranges, func(r *Range) pgtype.Timestamptz { return lowAt(r.low()) }),
+		column(ranges, func(r *Range) pgtype.UUID { return pgUUID(r.low().ID) }),
 		column(ranges, (*Range).limit),
 		pgUUID(by.Token), by.Worker, micros(by.Lease),
-		column(ranges, func(r *Range) pgtype.Timestamptz { return optionalTime(r.LowSince) }),
+		column(ranges, (*Range).lowSince),
 	}
 	if namesFlows(lanes) {
 		args = append(args, column(ranges, (*Range).tenant), column(ranges, (*Range).subqueue))

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"encoding/json"
 	"math"
 	"strconv"
 	"strings"
@@ -65,12 +66,14 @@ func allAre[Item any, Value comparable](v Value, items []Item, value func(*Item)
 }
 
 // parts returns the placeholder replacements. With first = 3, {columns} becomes "id, token", {arrays} becomes
-// "$3::uuid[], $4::uuid[]" and {unnested} becomes "unnest($3::uuid[]) as id, unnest($4::uuid[]) as token".
+// "$3::uuid[], $4::uuid[]" and {unnested} becomes "unnest($3::uuid[]) as id, unnest($4::uuid[]) as token". {scalars} is like
+// {unnested} for a single item; see scalarArgs.
 func (c columns[Item]) parts(first int) []string {
 	name := func(i int) string { return c[i].name }
 	array := func(i int) string { return "$" + strconv.Itoa(first+i) + "::" + c[i].sqlType + "[]" }
 	unnested := func(i int) string { return "unnest(" + array(i) + ") as " + name(i) }
-	return []string{"{columns}", c.list(name), "{arrays}", c.list(array), "{unnested}", c.list(unnested)}
+	scalar := func(i int) string { return "$" + strconv.Itoa(first+i) + "::" + c[i].sqlType + " as " + name(i) }
+	return []string{"{columns}", c.list(name), "{arrays}", c.list(array), "{unnested}", c.list(unnested), "{scalars}", c.list(scalar)}
 }
 
 func (c columns[Item]) list(each func(i int) string) string {
@@ -86,6 +89,24 @@ func (c columns[Item]) args(items []Item, before ...any) []any {
 	args := append(make([]any, 0, len(before)+len(c)), before...)
 	for i := range c {
 		args = append(args, c[i].values(items))
+	}
+	return args
+}
+
+// scalarArgs is like args for a single item, with each value in place of its array.
+func (c columns[Item]) scalarArgs(item []Item, before ...any) []any {
+	args := c.args(item, before...)
+	for i := len(before); i < len(args); i++ {
+		switch array := args[i].(type) {
+		case [][]byte:
+			args[i] = array[0]
+		case []json.RawMessage:
+			args[i] = string(array[0])
+		case pgtype.ArrayGetter:
+			if args[i] = nil; array.Dimensions()[0].Length > 0 {
+				args[i] = array.Index(0)
+			}
+		}
 	}
 	return args
 }

@@ -5,7 +5,7 @@
 //
 // A job passes through these files:
 //
-//	notifications.go  inserts it, with options.go, contents.go and fallbacks.go
+//	notifications.go  inserts it, with insert_one.go, scheduling_limits.go, options.go, contents.go and fallbacks.go
 //	claim.go          claims it, with flows.go and signals.go
 //	leases.go         renews, releases and recovers the claim
 //	record.go         records the result of an attempt
@@ -14,7 +14,7 @@
 //
 // The other files have one table or concept each:
 //
-//	Pre-send checks  rate_limits, categories, tenant_limits, suppressions, groups, digests, holds, channels
+//	Pre-send checks  rate_limits, categories, tenant_limits, tenant_admissions, suppressions, groups, digests, holds, channels
 //	Reads            jobs, list, recipients, diagnosis, stats, tenant_usage, workers
 //	Operators        operations, redrive, background_redrives, erase, auth
 //	Reports          reports, settle

@@ -54,7 +54,7 @@ var surveySQL = register(`
 with recursive newest as materialized (
     select q.tenant, q.subqueue, q.next_attempt_at
       from @notification_queue q
-     where q.status = {pending} and q.channel = $1 and q.priority = $2 and q.next_attempt_at <= statement_timestamp()
+     where q.status = {pending} and q.channel = $1 and q.priority = $2 and q.next_attempt_at between $7 and statement_timestamp()
        and not exists (select from @channel_states c where c.channel = $1 and c.paused_at is not null)
      order by q.next_attempt_at desc
      limit $3::int
@@ -66,7 +66,7 @@ with recursive newest as materialized (
      cross join lateral (
          select q.tenant, q.subqueue, q.next_attempt_at
            from @notification_queue q
-          where q.locked_at is null and {key} < {walked} and {key} > $1 || chr($2)
+          where q.locked_at is null and {key} < {walked} and {key} > $1 || chr($2) and q.next_attempt_at >= $7
           order by {key} desc, q.next_attempt_at desc
           limit 1) f
      where w.step < $6::int
@@ -77,7 +77,7 @@ select f.tenant, f.subqueue, f.newest, f.step = $6::int
   from (select w.tenant, w.subqueue, w.step,
                case when w.last_at <= statement_timestamp() then w.last_at
                     else (select q.next_attempt_at from @notification_queue q
-                           where q.locked_at is null and {key} = {walked} and q.next_attempt_at <= statement_timestamp()
+                           where q.locked_at is null and {key} = {walked} and q.next_attempt_at between $7 and statement_timestamp()
                            order by q.next_attempt_at desc limit 1) end as newest
           from walk w where w.step > 0 offset 0) f
  where f.newest is not null or f.step = $6::int`, "{key}", flowOf("q"), "{walked}", flowKey("$1", "$2", "w.tenant", "w.subqueue"))
@@ -85,14 +85,15 @@ select f.tenant, f.subqueue, f.newest, f.step = $6::int
 // afterAllFlows sorts after every valid tenant.
 var afterAllFlows = Flow{Tenant: strings.Repeat(string(utf8.MaxRune), 17)}
 
-// Survey finds the flows of a channel and priority that have due jobs. from is nil or an earlier Survey.Next. A flow may
-// be listed twice, and a paused channel has none.
-func (s *Store) Survey(ctx context.Context, pool *pgxpool.Pool, channel string, priority int16, from *Flow) (found Survey, err error) {
+// Survey finds the flows of a channel and priority that have due jobs, ignoring those before floor. from is nil or an
+// earlier Survey.Next. A flow may be listed twice, and a paused channel has none.
+func (s *Store) Survey(ctx context.Context, pool *pgxpool.Pool, channel string, priority int16, floor time.Time, from *Flow) (found Survey, err error) {
 	if from == nil {
 		from = &afterAllFlows
 	}
+	args := []any{channel, priority, surveyJobs, from.Tenant, from.Subqueue, surveyFlows, lowAt(Mark{At: floor})}
 	err = workerRead(ctx, pool, func(b *pgx.Batch) {
-		each(b, s.sql(surveySQL), []any{channel, priority, surveyJobs, from.Tenant, from.Subqueue, surveyFlows}, func(row pgx.CollectableRow) error {
+		each(b, s.sql(surveySQL), args, func(row pgx.CollectableRow) error {
 			var f DueFlow
 			var last bool
 			err := row.Scan(&f.Tenant, &f.Subqueue, timeScanner{&f.Newest}, &last)
@@ -106,6 +107,36 @@ func (s *Store) Survey(ctx context.Context, pool *pgxpool.Pool, channel string, 
 		})
 	})
 	return found, err
+}
+
+// Oldest is a time before which a channel and priority has no job that a claim could take.
+type Oldest struct {
+	Channel  string
+	Priority int16
+	At       time.Time
+}
+
+var oldestDueSQL = register(`
+select c.channel, p.priority, coalesce((
+           select q.next_attempt_at from @notification_queue q
+            where q.status = {pending} and q.channel = c.channel and q.priority = p.priority
+              and q.next_attempt_at < statement_timestamp() - $2::bigint * interval '1 microsecond'
+              and q.attempt_count < q.max_attempts and (q.expires_at is null or q.expires_at > statement_timestamp())
+            order by q.next_attempt_at limit 1), statement_timestamp() - $2::bigint * interval '1 microsecond')
+  from unnest($1::text[]) as c(channel) cross join unnest(array[{low}, {normal}, {high}]::smallint[]) as p(priority)`)
+
+// OldestDue returns the due time of the oldest due job of each channel and priority, or margin ago if that is earlier. It reads
+// the dead index entries before those jobs, so that claims and surveys need not.
+func (s *Store) OldestDue(ctx context.Context, pool *pgxpool.Pool, channels []string, margin time.Duration) (all []Oldest, err error) {
+	err = workerRead(ctx, pool, func(b *pgx.Batch) {
+		each(b, s.sql(oldestDueSQL), []any{channels, micros(margin)}, func(row pgx.CollectableRow) error {
+			var o Oldest
+			err := row.Scan(&o.Channel, &o.Priority, timeScanner{&o.At})
+			all = append(all, o)
+			return err
+		})
+	})
+	return all, err
 }
 
 // Candidate is a due job that could probe an open circuit.

@@ -38,7 +38,7 @@ func checkSurvey(t *testing.T, idleTenants, wantPages int) {
 	b.enqueue(idleTenants, `'later' || i`, `now() + interval '1 day'`)
 	tenants, pages := make(map[string]bool), 0
 	for from := (*Flow)(nil); pages == 0 || from != nil; pages++ {
-		found, err := b.store.Survey(t.Context(), b.Pool, "EMAIL", 2, from)
+		found, err := b.store.Survey(t.Context(), b.Pool, "EMAIL", 2, time.Time{}, from)
 		require.NoError(t, err)
 		for _, f := range found.Flows {
 			tenants[f.Tenant] = true

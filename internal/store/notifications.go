@@ -87,8 +87,7 @@ const faultOf = `case when not {checked} and i.due_at > statement_timestamp() + 
 // settings of our own transactions; a separate statement would add a tenth to the cost of a small one.
 const insertTemplate = `
 with clock as materialized (
-    select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
-      from (select (extract(epoch from statement_timestamp()) * 1000000)::bigint as us) t
+    select prefix from ` + idPrefixSQL + `
 ), fresh as (
     insert into @notifications as n (id, scheduled_at, created_at, legacy, {columns})
     select (c.prefix || i.tail)::uuid, i.due_at, statement_timestamp(), null::boolean, {values}
@@ -120,6 +119,12 @@ with clock as materialized (
 )
 select statement_timestamp(), array_agg(id), array_agg(id) filter (where {handed_off}), (select rules from in_use), {committing} from fresh f`
 
+const idPrefixSQL = `(
+    select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
+      from (select (extract(epoch from statement_timestamp()) * 1000000)::bigint as us) t) p`
+
+const digestWindowSQL = ` + coalesce(digest_window_us, 0) * interval '1 microsecond'`
+
 const insertCommits = `num_nonnulls(` + committingSQL + `)`
 
 var (
@@ -135,7 +140,7 @@ func registerInsert(c columns[NewJob], handedOff, committing string) statement {
 	options, subqueue, window := "", "''", ""
 	if len(c) > len(newJobColumns) { // with options
 		options = ", n.group_name, n.digest_window_us"
-		window = ` + coalesce(digest_window_us, 0) * interval '1 microsecond'`
+		window = digestWindowSQL
 		subqueue = `coalesce(` + groupSubqueuesSQL + ` ->> (tenant || chr(10) || group_name), '')`
 	}
 	rules := `null::integer`
@@ -155,6 +160,9 @@ const dueNow = `(f.channel = any(array(select channel from open_channels)) and f
 func (s *Store) Insert(ctx context.Context, q Querier, jobs []NewJob, resultIndexes []int) ([]Inserted, error) {
 	if err := s.Detect(ctx, q); err != nil {
 		return nil, err
+	}
+	if s.InsertChecksLimits(jobs) {
+		return s.insertOne(ctx, q, jobs, resultIndexes[0])
 	}
 	var out []Inserted
 	sql := s.sql(insertSQL)
@@ -305,15 +313,20 @@ func collectInserted(rows pgx.Rows, jobs []NewJob, resultIndexes []int) ([]Inser
 	}
 	for i, index := range resultIndexes {
 		if r := &out[index]; r.ID != uuid.Nil {
-			r.ScheduledAt = jobs[i].dueAt(r.CreatedAt)
-			r.NextAttemptAt = r.ScheduledAt
-			if r.CreatedAt.After(r.ScheduledAt) {
-				r.NextAttemptAt = r.CreatedAt
-			}
-			r.NextAttemptAt = r.NextAttemptAt.Add(jobs[i].DigestWindow)
+			r.setTimes(&jobs[i])
 		}
 	}
 	return out, nil
+}
+
+// setTimes derives the other times from CreatedAt, as the insert does.
+func (r *Inserted) setTimes(j *NewJob) {
+	r.ScheduledAt = j.dueAt(r.CreatedAt)
+	r.NextAttemptAt = r.ScheduledAt
+	if r.CreatedAt.After(r.ScheduledAt) {
+		r.NextAttemptAt = r.CreatedAt
+	}
+	r.NextAttemptAt = r.NextAttemptAt.Add(j.DigestWindow)
 }
 
 // dueAt returns the due time that insertSQL computes for the given creation time.
@@ -397,64 +410,4 @@ func readBackArgs(jobs []NewJob) []any {
 		column(jobs, func(j *NewJob) pgtype.Int8 { return int8(micros(j.Delay)) }),
 		column(jobs, func(j *NewJob) pgtype.Timestamptz { return optionalTime(j.ExpiresAt) }),
 	}
-}
-
-// SchedulingLimits is what a tenant may schedule at one moment.
-type SchedulingLimits struct {
-	Now     time.Time
-	Horizon time.Duration
-	Room    int // in its backlog
-	Reserve int // the part of Room that only HIGH jobs may use
-}
-
-// RoomFor returns the room that a request may use. If it is positive, the request fits. Its fallback may exceed the backlog
-// limit, but must not take a reserve from HIGH jobs.
-func (l *SchedulingLimits) RoomFor(j *NewJob) int {
-	switch {
-	case l.Reserve == 0 || j.Priority == HighPriority:
-		return l.Room
-	case j.Fallback != nil:
-		return l.Room - l.Reserve - 1
-	}
-	return l.Room - l.Reserve
-}
-
-// noSchedulingLimitsSQL makes an insert store nothing if any of its tenants has limits that the caller must check first.
-// It is evaluated once per statement.
-const noSchedulingLimitsSQL = `not exists (
-           select from @tenant_limits l where l.tenant = any($9::text[]) and (l.backlog > 0 or l.horizon_us > 0))`
-
-var schedulingLimitsSQL = register(`
-select t.tenant, statement_timestamp(), l.horizon_us, l.room, l.reserve
-  from unnest($1::text[]) as t(tenant) cross join lateral @check_request_limits(t.tenant, 0, true) l
- where l.room is not null`)
-
-// SchedulingLimits returns the limits of the given tenants that have a backlog limit or their own horizon.
-func (s *Store) SchedulingLimits(ctx context.Context, q Querier, tenants []string) (map[string]*SchedulingLimits, error) {
-	found := make(map[string]*SchedulingLimits)
-	read := func(rows pgx.Rows) error {
-		var tenant string
-		var now time.Time
-		var horizon, room, reserve int64
-		_, err := pgx.ForEachRow(rows, []any{&tenant, &now, &horizon, &room, &reserve}, func() error {
-			found[tenant] = &SchedulingLimits{Now: now, Horizon: fromMicros(horizon), Room: int(room), Reserve: int(reserve)}
-			return nil
-		})
-		return err
-	}
-	if pool, own := q.(*pgxpool.Pool); own { // it may write a cached count
-		return found, pinnedAsync(ctx, pool, func(b *pgx.Batch) { b.Queue(s.sql(schedulingLimitsSQL), tenants).Query(read) })
-	}
-	return found, query(ctx, q, s.sql(schedulingLimitsSQL), []any{tenants}, read)
-}
-
-// Fault is like faultOf, with the tenant's horizon.
-func (l *SchedulingLimits) Fault(j *NewJob) Fault {
-	switch due := j.dueAt(l.Now); {
-	case due.After(l.Now.Add(l.Horizon)):
-		return FaultHorizon
-	case !j.ExpiresAt.IsZero() && (!j.ExpiresAt.After(due) || !j.ExpiresAt.After(l.Now)):
-		return FaultExpiry
-	}
-	return 0
 }

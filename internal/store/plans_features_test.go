@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq/internal/test/dbtest"
@@ -181,11 +182,13 @@ func (p *planTables) tenantLimitPlans() map[string]planned {
 
 func (p *planTables) usagePlans() map[string]planned {
 	const totals, log, reserved, queue = "tenant_usage_pkey", "tenant_usage_log_pkey", "quota_reservations_pkey", "notification_queue_pkey"
+	const recent = "quota_reservations_recent"
+	quotas := []quotaRead{{QuotaKey: QuotaKey{"a", "EMAIL"}, QuotaUse: &QuotaUse{Jobs: p.ids(), Since: time.Now()}}}
 	return map[string]planned{
 		"all":     {sql: p.store.sql(dailyUsageSQL), args: (&UsageFilter{}).args(planBatch), reads: []string{"tenant_usage_day", log}, sorts: 1},
 		"tenant":  {sql: p.store.sql(dailyUsageOfTenantSQL), args: (&UsageFilter{Tenant: new("a")}).args(planBatch), reads: []string{totals, log}, sorts: 1},
-		"compact": {sql: p.store.sql(compactUsageSQL), args: []any{planBatch}, reads: []string{log}, walks: true, bounds: map[string]string{log: "id = "}},
-		"rate":    {sql: p.store.sql(rateBucketSQL), args: []any{"a"}, reads: []string{"tenant_rates_pkey"}},
+		"compact": {sql: p.store.sql(compactUsageSQL), args: []any{planBatch, "", pgUUID(uuid.Nil), pgUUID(uuid.Nil)}, reads: []string{log}, walks: true, bounds: map[string]string{log: "id = "}},
+		"rate":    {sql: p.store.sql(rateBucketsSQL), args: []any{[]string{"a"}}, reads: []string{"tenant_rates_pkey"}},
 		"promote": {sql: p.store.sql(promoteSQL), args: []any{uuids(p.ids()), time.Now()}, reads: []string{queue}},
 		"prune":   {sql: p.store.sql(pruneQuotaSQL), args: []any{planBatch}, reads: []string{reserved}, walks: true},
 		"release": {
@@ -193,11 +196,12 @@ func (p *planTables) usagePlans() map[string]planned {
 			reads: []string{reserved}, bounds: map[string]string{reserved: "job_id = "},
 		},
 		"quota": {
-			sql: p.store.sql(quotaUseSQL), args: []any{"a", "EMAIL", uuids(p.ids())},
-			reads: []string{totals, log, reserved, queue, "notification_attempts_pkey", "notification_outcomes_pkey"},
+			sql: p.store.sql(quotaUseSQL), args: quotaArgs(quotas, false),
+			reads:  []string{totals, log, reserved, recent, queue, "notification_attempts_pkey", "notification_outcomes_pkey"},
+			bounds: map[string]string{recent: "reserved_at >= ", log: "id >= ", reserved: "job_id = "},
 		},
 		"full quota": {
-			sql: p.store.sql(fullQuotaUseSQL), args: []any{"a", "EMAIL"},
+			sql: p.store.sql(fullQuotaUseSQL), args: quotaArgs(quotas, true),
 			reads: []string{totals, log, reserved, queue, "notification_attempts_pkey", "notification_outcomes_pkey"},
 		},
 	}

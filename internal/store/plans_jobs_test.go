@@ -196,7 +196,7 @@ func (p *planTables) flowPlans() map[string]planned {
 			bounds: map[string]string{flow: "ROW(next_attempt_at, id) > ROW("},
 		},
 		"survey": {
-			sql: p.store.sql(surveySQL), args: []any{"EMAIL", 2, surveyJobs, afterAllFlows.Tenant, "", surveyFlows}, walks: true,
+			sql: p.store.sql(surveySQL), args: []any{"EMAIL", 2, surveyJobs, afterAllFlows.Tenant, "", surveyFlows, lowAt(Mark{})}, walks: true,
 			reads: []string{"channel_states_pkey", due, flow}, bounds: map[string]string{flow: "subqueue) < "},
 		},
 		"candidates": {

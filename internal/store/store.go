@@ -28,6 +28,8 @@ type Store struct {
 	ctidMode atomic.Int32            // CTIDMode
 	secret   atomic.Pointer[Secret]  // see SuppressionsOf
 
+	largeGroups largeGroups
+
 	detected   atomic.Bool              // see Detect
 	citusTexts atomic.Pointer[[]string] // replaces texts on Citus
 }

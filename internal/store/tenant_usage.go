@@ -2,8 +2,11 @@ package store
 
 import (
 	"context"
+	"encoding/binary"
+	"strings"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 )
@@ -74,25 +77,73 @@ func (s *Store) DailyUsage(ctx context.Context, pool *pgxpool.Pool, f UsageFilte
 	return found, err
 }
 
+// An ID in the usage log begins with its time in milliseconds, so readers can skip the dead rows that an old snapshot keeps.
+// Citus cannot compute that default, and gets random IDs.
+func (s *Store) usageIsOrdered() bool { return s.detected.Load() && s.citusTexts.Load() == nil }
+
+// firstUsageID returns the lowest ID of a time.
+func firstUsageID(t time.Time) (id uuid.UUID) {
+	binary.BigEndian.PutUint64(id[:], uint64(max(t.UnixMilli(), 0))<<16)
+	return id
+}
+
+func usageTime(id uuid.UUID) time.Time {
+	return time.UnixMilli(int64(binary.BigEndian.Uint64(id[:]) >> 16))
+}
+
 // Totals are locked in key order, so concurrent workers cannot deadlock.
 var compactUsageSQL = register(`
 with mine as materialized (
-    select l.tenant, l.id from @tenant_usage_log l order by l.tenant, l.id limit $1 for update skip locked
+    select l.tenant, l.id from @tenant_usage_log l where (l.tenant, l.id) > ($2::text, $3::uuid) and l.id >= $4::uuid
+     order by l.tenant, l.id limit $1 for update skip locked
 ), gone as (
     delete from @tenant_usage_log l using mine
      where l.tenant = any(array[mine.tenant]) and l.id = mine.id
-    returning l.tenant, l.day, l.channel, l.sent
+    returning l.id, l.tenant, l.day, l.channel, l.sent
 ), total as (
     insert into @tenant_usage as u (tenant, day, channel, sent)
     select tenant, day, channel, sum(sent) from gone group by tenant, day, channel order by tenant, day, channel
     on conflict (tenant, day, channel) do update set sent = u.sent + excluded.sent
 )
-select count(*) from gone`)
+select count(*), statement_timestamp(), coalesce(max((tenant || chr(1) || id::text) collate "C"), '') from gone`)
+
+// fullCompactionEvery is how often a pass also moves the rows that committed too late for the previous ones.
+const fullCompactionEvery = 5 * time.Minute
+
+// UsageCompaction is the progress of one worker's passes over the usage log. The zero value starts with a full pass.
+type UsageCompaction struct {
+	since, began, fullAt time.Time // by the database's clock
+	tenant               string
+	id                   uuid.UUID
+}
 
 // CompactUsage moves up to limit rows of the usage log into the daily totals. A crash undoes all of the move or none.
-func (s *Store) CompactUsage(ctx context.Context, pool *pgxpool.Pool, limit int) (moved int, err error) {
+func (s *Store) CompactUsage(ctx context.Context, pool *pgxpool.Pool, c *UsageCompaction, limit int) (moved int, err error) {
+	var now time.Time
+	var last string
 	err = pinnedAsync(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(compactUsageSQL), limit).QueryRow(func(row pgx.Row) error { return row.Scan(&moved) })
+		b.Queue(s.sql(compactUsageSQL), limit, c.tenant, pgUUID(c.id), pgUUID(firstUsageID(c.since))).
+			QueryRow(func(row pgx.Row) error { return row.Scan(&moved, &now, &last) })
 	})
-	return moved, err
+	if err != nil {
+		*c = UsageCompaction{}
+		return 0, err
+	}
+	if c.began.IsZero() {
+		c.began = now
+	}
+	if tenant, id, _ := strings.Cut(last, "\x01"); moved == limit {
+		c.tenant = tenant
+		c.id, err = uuid.Parse(id)
+		return moved, err
+	}
+	if c.since.IsZero() {
+		c.fullAt = now
+	}
+	next := UsageCompaction{fullAt: c.fullAt}
+	if s.usageIsOrdered() && now.Sub(c.fullAt).Abs() < fullCompactionEvery {
+		next.since = c.began.Add(-usageMargin)
+	}
+	*c = next
+	return moved, nil
 }

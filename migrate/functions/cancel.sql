@@ -49,10 +49,12 @@ end $$;
 
 -- The subqueue of a group's next job. It must agree with groupSubqueuesSQL in internal/store.
 create or replace function {{.Schema}}.group_subqueue(of_tenant text, of_group text) returns text
-    language plpgsql set search_path = pg_catalog, pg_temp set enable_seqscan = off set enable_bitmapscan = off
+    language plpgsql set search_path = pg_catalog, pg_temp set enable_seqscan = off set enable_sort = off set jit = off
 as $$
 begin
-    perform 1 from {{.Schema}}.notifications n where n.tenant = of_tenant and n.group_name = of_group offset 99 limit 1;
+    -- The order rules out the tenant's index, which looks as good while the table is small.
+    perform 1 from {{.Schema}}.notifications n where n.group_name = any(array[of_group]) and n.tenant = of_tenant
+      order by n.group_name offset 99 limit 1;
     return case when found then '#~' || (hashtext(of_group) & 255) else '' end;
 end $$;
 

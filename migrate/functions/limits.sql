@@ -1,9 +1,9 @@
 -- Tenant limits
 
 
--- Applies scheduling_limits() and the backlog's reserve to one request in enqueue(), like SchedulingLimits.RoomFor. A
--- statement can make any number of requests, so the remaining room is kept in a transaction-local setting. Replays use it
--- up too, so it is counted again before a request is refused. With 0 jobs, it only reads the limits.
+-- Applies a tenant's backlog limit and reserve to one request, like SchedulingLimits.RoomFor. It returns the room that the
+-- request leaves, or nulls if the tenant has no backlog limit or horizon. A statement can make any number of requests, so the
+-- room is kept in a transaction-local setting. Replays use it up too, so it is counted again before a request is refused.
 create or replace function {{.Schema}}.check_request_limits(
     of_tenant text, jobs integer, is_high boolean, out horizon_us bigint, out backlog_full boolean, out room integer, out reserve integer
 )
@@ -14,6 +14,7 @@ declare
     cache_key constant text := concat_ws(' ', '{{.Schema}}', extract(epoch from statement_timestamp()), of_tenant);
     cached constant text[] := nullif(current_setting(setting, true), '');
     exact boolean := false;
+    limits record;
 begin
     if cached[1] = cache_key then
         horizon_us := cached[2];
@@ -24,13 +25,16 @@ begin
     loop
         backlog_full := room < case when is_high or reserve = 0 then 1 else reserve + jobs end;
         exit when exact or not backlog_full;
-        select * into horizon_us, room from {{.Schema}}.scheduling_limits(of_tenant);
-        if room is null then
-            backlog_full := null;
+        select l.horizon_us, l.backlog, l.backlog_reserve, l.updated_at into limits
+          from {{.Schema}}.tenant_limits l where l.tenant = of_tenant and (l.backlog > 0 or l.horizon_us > 0);
+        if not found then
+            select null, null, null, null into horizon_us, backlog_full, room, reserve;
             return;
         end if;
-        reserve := coalesce((select l.backlog_reserve from {{.Schema}}.tenant_limits l
-                              where l.tenant = of_tenant and l.backlog_reserve < l.backlog), 0);
+        horizon_us := coalesce(nullif(limits.horizon_us, 0), 365 * 86400000000);
+        reserve := case when limits.backlog_reserve < limits.backlog then limits.backlog_reserve else 0 end;
+        room := case limits.backlog when 0 then 2147483647
+                else {{.Schema}}.backlog_room_for(of_tenant, limits.backlog, limits.updated_at, reserve + greatest(jobs, 1)) end;
         exact := true;
     end loop;
     if not backlog_full then
@@ -50,7 +54,7 @@ begin
 end $$;
 
 
--- Returns a tenant's horizon and the room in its backlog, or nulls if it has neither limit.
+-- Returns a tenant's horizon and the room in its backlog, or nulls if it has neither limit. Earlier releases call it.
 create or replace function {{.Schema}}.scheduling_limits(of_tenant text, out horizon_us bigint, out room integer)
     language plpgsql
 as $$
@@ -66,41 +70,77 @@ begin
 end $$;
 
 
--- Returns how many more jobs a tenant with a backlog limit may schedule. A count of over 1,000 jobs is reused for a second,
--- plus two seconds per million, and only newer jobs are counted meanwhile.
+-- backlog_room_for() without an underestimate.
 create or replace function {{.Schema}}.backlog_room(of_tenant text, max_jobs integer, changed_at timestamptz) returns integer
-    language plpgsql set search_path = pg_catalog, pg_temp set enable_seqscan = off set enable_bitmapscan = off set jit = off
+    language plpgsql
+as $$
+begin
+    return {{.Schema}}.backlog_room_for(of_tenant, max_jobs, changed_at, 2147483647);
+end $$;
+
+
+-- Returns how many more jobs a tenant with a backlog limit may schedule. A result of at least wanted may be an underestimate.
+--
+-- While a count is reused, only newer jobs are counted. A count of over 1,000 jobs is reused for a second, plus two seconds
+-- per million. A count that an old snapshot makes slow is reused while it leaves enough room. After five seconds one caller
+-- repeats it, and the others reuse it for five more.
+create or replace function {{.Schema}}.backlog_room_for(of_tenant text, max_jobs integer, changed_at timestamptz, wanted integer) returns integer
+    language plpgsql set search_path = pg_catalog, pg_temp set enable_seqscan = off set enable_bitmapscan = off set enable_sort = off set jit = off
 as $$
 declare
     moment constant timestamptz := statement_timestamp();
-    boundary uuid;
+    -- At a higher isolation level, the count may be old and a lock could abort the caller's transaction.
+    may_store constant boolean := current_setting('transaction_isolation') = 'read committed';
+    scanned constant regclass := to_regclass('{{.Schema}}.notification_queue_tenant');
+    cached record;
+    recent boolean;
+    reuse boolean;
+    boundary text;
     older integer;
-    newer integer;
+    jobs integer;
+    entries bigint;
+    is_slow boolean;
     outdated uuid[];
 begin
-    select b.before_id, b.jobs into boundary, older from {{.Schema}}.tenant_backlogs b
-     where b.tenant = of_tenant and b.counted_at between changed_at and moment + interval '1 minute'
-       and b.counted_at > moment - (1000000 + 2 * b.jobs) * interval '1 microsecond'
-     order by b.counted_at desc limit 1;
-    if not found then
-        -- The margin covers concurrent inserts, whose IDs are older than their commits.
-        boundary := rpad(lpad(to_hex((extract(epoch from moment) * 1000)::bigint - 250), 12, '0'), 32, '0');
-        select count(*) into older from (
-            select from {{.Schema}}.notification_queue q
-             where q.tenant = of_tenant and q.tenant <> '' and q.status in (0, 1) and q.id < boundary
-             order by q.status, q.id limit max_jobs) t;
-        -- At a higher isolation level, the count may be old and the deletion could abort the caller's transaction.
-        if older > 1000 and current_setting('transaction_isolation') = 'read committed' then
-            select array_agg(t.id) into outdated
-              from (select b.id from {{.Schema}}.tenant_backlogs b where b.tenant = of_tenant for update skip locked) t;
-            delete from {{.Schema}}.tenant_backlogs b where b.tenant = of_tenant and b.id = any(outdated);
-            insert into {{.Schema}}.tenant_backlogs (id, before_id, counted_at, jobs, tenant)
-            values (gen_random_uuid(), boundary, moment, older, of_tenant);
+    select b.id, b.before_id, b.counted_at, b.jobs, b.slow into cached
+      from {{.Schema}}.tenant_backlogs b where b.tenant = of_tenant order by b.id desc limit 1;
+    if cached.counted_at between changed_at and moment + interval '1 minute' then
+        recent := cached.jobs > 1000 and cached.counted_at > moment - (1000000 + 2 * cached.jobs) * interval '1 microsecond';
+        reuse := recent or cached.slow and cached.counted_at > moment - interval '10 seconds';
+        if reuse and not recent and may_store and cached.counted_at < moment - interval '5 seconds' then
+            perform from {{.Schema}}.tenant_backlogs b where b.tenant = of_tenant and b.id = cached.id for update skip locked;
+            reuse := not found;
         end if;
     end if;
-    select count(*) into newer from (
-        select from {{.Schema}}.notification_queue q
-         where q.tenant = of_tenant and q.tenant <> '' and q.status in (0, 1) and q.id >= boundary
-         order by q.status, q.id limit max_jobs) t;
-    return greatest(max_jobs - older - newer, 0);
+    if reuse then
+        select cached.jobs + count(*) into jobs from (
+            select from {{.Schema}}.notification_queue q
+             where q.tenant = of_tenant and q.tenant <> '' and q.status in (0, 1) and q.id >= cached.before_id
+             order by q.status, q.id limit max_jobs) t;
+        if recent or max_jobs - jobs >= wanted then
+            return greatest(max_jobs - jobs, 0);
+        end if;
+    end if;
+
+    -- The margin covers concurrent inserts, whose IDs are older than their commits.
+    boundary := lpad(to_hex((extract(epoch from moment) * 1000)::bigint - 250), 12, '0');
+    -- A scan marks dead index entries, so a second one reads them again only if a snapshot needs them.
+    for scan in 1..2 loop
+        entries := pg_stat_get_xact_tuples_returned(scanned);
+        select count(*) filter (where t.id < (select rpad(boundary, 32, '0')::uuid)), count(*) into older, jobs from (
+            select q.id from {{.Schema}}.notification_queue q
+             where q.tenant = of_tenant and q.tenant <> '' and q.status in (0, 1)
+             order by q.status, q.id limit max_jobs) t;
+        is_slow := pg_stat_get_xact_tuples_returned(scanned) - entries > 2 * jobs + 200 and may_store and max_jobs - jobs >= wanted;
+        exit when not is_slow;
+    end loop;
+    if may_store and (older > 1000 or is_slow) then
+        select array_agg(t.id) into outdated
+          from (select b.id from {{.Schema}}.tenant_backlogs b where b.tenant = of_tenant for update skip locked) t;
+        delete from {{.Schema}}.tenant_backlogs b where b.tenant = of_tenant and b.id = any(outdated);
+        insert into {{.Schema}}.tenant_backlogs (id, before_id, counted_at, jobs, slow, tenant)
+        values ((boundary || right(replace(gen_random_uuid()::text, '-', ''), 20))::uuid, rpad(boundary, 32, '0')::uuid, moment, older,
+                is_slow, of_tenant);
+    end if;
+    return max_jobs - jobs;
 end $$;

@@ -39,6 +39,32 @@ func CallTimeout(lease time.Duration) time.Duration {
 	return min(max(lease/4, time.Second), 8*time.Second)
 }
 
+// PaceGap is the interval at which a stream of new jobs is announced and claimed. Each of those steps has a fixed cost of
+// several jobs, so the jobs of one interval share it.
+const PaceGap = 35 * time.Millisecond
+
+// paceBurst is how many steps need not wait after a quiet period.
+const paceBurst = 8
+
+// Pace is a token bucket that allows a short burst, and then one step every PaceGap. The zero value is full.
+type Pace struct{ next time.Time }
+
+// Next returns the earliest time for the next step.
+func (p *Pace) Next() time.Time { return p.next }
+
+// Pause allows no step before t, and no burst after it.
+func (p *Pace) Pause(t time.Time) {
+	if t.After(p.next) {
+		p.next = t
+	}
+}
+
+// Take records a step. One that came early does not delay the next by more than PaceGap.
+func (p *Pace) Take(now time.Time) {
+	idle := min(max(now.Sub(p.next), 0), (paceBurst-1)*PaceGap)
+	p.next = now.Add(PaceGap - idle)
+}
+
 // FullLook decides when a claim should scan from the start of the index instead of from its cursor, to find rows that
 // committed late. A full scan is due after a short batch and once a second. It may take at most a tenth of the time,
 // because an old snapshot can keep many dead entries before the cursor.

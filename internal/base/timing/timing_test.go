@@ -58,3 +58,28 @@ func TestFailedFullScanPausesOnlyIfItIsToBlame(t *testing.T) {
 		require.Equal(t, due, f.Due(time.Now().Add(time.Minute), true), claims)
 	}
 }
+
+func TestPaceAllowsABurstAndThenOneStepInEachGap(t *testing.T) {
+	t.Parallel()
+	var p timing.Pace
+	start := time.Now()
+	steps := func(from time.Time, lasting time.Duration) (n int) {
+		for now := from; now.Sub(from) < lasting; now = now.Add(time.Millisecond) {
+			for ; !now.Before(p.Next()); n++ {
+				p.Take(now)
+			}
+		}
+		return n
+	}
+	require.Equal(t, 8, steps(start, timing.PaceGap))
+	require.Equal(t, 100, steps(start.Add(timing.PaceGap), 100*timing.PaceGap))
+	require.Equal(t, 8, steps(start.Add(time.Hour), timing.PaceGap), "an idle hour saves up one burst")
+
+	later := start.Add(2 * time.Hour)
+	for range 100 {
+		p.Take(later)
+	}
+	require.Equal(t, later.Add(timing.PaceGap), p.Next(), "early steps run up no debt")
+	p.Pause(later.Add(time.Second))
+	require.Equal(t, 1, steps(later, time.Second+timing.PaceGap))
+}

@@ -15,6 +15,9 @@ type Request struct {
 	Token  uuid.UUID
 	Limits *store.TenantLimits
 	High   bool
+	// Early marks a job that is still waiting for a slot. It is admitted only if its tenant is far from its limits, so that
+	// it takes nothing from a job that could start sooner.
+	Early bool
 
 	// Decide sets the remaining fields.
 	RetryAt   time.Time // by the database's clock; zero if the job is admitted
@@ -46,8 +49,8 @@ func StateFor(requests ...Request) *store.TenantState {
 	return state
 }
 
-// Decide admits or refuses each request, and updates the rate buckets in state. Requests must be ordered by priority. A job
-// uses both its rate and its quota, or neither.
+// Decide admits or refuses each request, and updates the rate buckets in state. Requests must be ordered by priority, with
+// the early ones last. A job uses both its rate and its quota, or neither.
 func Decide(state *store.TenantState, requests []Request, random float64) (changes store.QuotaChanges) {
 	buckets, quotas := map[string]*bucket{}, map[store.QuotaKey]*quota{}
 	for i := range requests {
@@ -59,7 +62,11 @@ func Decide(state *store.TenantState, requests []Request, random float64) (chang
 		if use := state.Quotas[key]; use != nil && quotas[key] == nil {
 			quotas[key] = newQuota(use, state.Now, &changes)
 		}
-		r.decide(buckets[r.Tenant], quotas[key], random)
+		if b, q := buckets[r.Tenant], quotas[key]; r.Early && (b != nil && !b.ample() || q != nil && !q.ample) {
+			r.RetryAt = state.Now
+		} else {
+			r.decide(b, q, random)
+		}
 	}
 	for _, q := range quotas {
 		q.promote()

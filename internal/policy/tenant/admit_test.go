@@ -163,3 +163,41 @@ func TestRateIsSharedInFullAndPrefersUrgentJobs(t *testing.T) {
 		require.Zero(t, overtook)
 	}
 }
+
+func TestEarlyJobsAreAdmittedOnlyFarFromTheLimits(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		rate        float64
+		daily, sent int64
+		admitted    int // of 1 job that can start and 100 early ones
+	}{
+		"ample":           {rate: 10_000, daily: 10_000, admitted: 101},
+		"a fifth of rate": {rate: 98, admitted: 10},
+		"low rate":        {rate: 1, admitted: 1},
+		"nearly full":     {daily: 10_000, sent: 9_000, admitted: 1},
+	} {
+		limits := &store.TenantLimits{Tenant: "a", Rate: c.rate, Quotas: map[string]store.Quota{"EMAIL": {Daily: c.daily}}}
+		requests := make([]Request, 101)
+		for i := range requests {
+			requests[i] = Request{Claimed: &store.Claimed{ID: uuid.New(), Tenant: "a", Channel: "EMAIL"}, Token: uuid.New(), Limits: limits, Early: i > 0}
+		}
+		state := StateFor(requests...)
+		state.Now = leapNoon
+		for _, use := range state.Quotas {
+			use.Sent = map[store.Day]int64{store.DayOf(leapNoon): c.sent}
+		}
+		changes, admitted := Decide(state, requests, 0), 0
+		for _, r := range requests {
+			if require.False(t, r.OverQuota, name); r.RetryAt.IsZero() {
+				admitted++
+			}
+		}
+		require.Equal(t, c.admitted, admitted, name)
+		if c.daily > 0 {
+			require.Len(t, changes.Insert, admitted, name)
+		}
+		for _, b := range state.Rates {
+			require.Zero(t, b.RetryAt, "%s: other workers must not be told to wait", name)
+		}
+	}
+}

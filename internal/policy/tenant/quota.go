@@ -35,6 +35,7 @@ type quota struct {
 	now      time.Time
 	periods  [2]Period // longest first
 	reserved map[uuid.UUID]*store.QuotaReservation
+	ample    bool // it is far from full
 	changes  *store.QuotaChanges
 	refused  time.Time // the earliest due time of a refused job
 }
@@ -42,7 +43,7 @@ type quota struct {
 func newQuota(use *store.QuotaUse, now time.Time, changes *store.QuotaChanges) *quota {
 	limit, today := use.Limit, store.DayOf(now)
 	first := today.FirstOfMonth()
-	q := &quota{now: now, changes: changes, reserved: make(map[uuid.UUID]*store.QuotaReservation), periods: [2]Period{
+	q := &quota{now: now, ample: use.Ample(now), changes: changes, reserved: make(map[uuid.UUID]*store.QuotaReservation), periods: [2]Period{
 		{Name: "monthly", Limit: limit.Monthly, HighOnly: limit.Reserve, first: first, End: first.Start().AddDate(0, 1, 0)},
 		{Name: "daily", Limit: limit.Daily, HighOnly: limit.Reserve, first: today, End: (today + 1).Start()},
 	}}

@@ -40,6 +40,11 @@ func Refund(b *store.RateBucket, n int, takenAt time.Time) {
 	b.Tokens += max(float64(n)-earned, 0)
 }
 
+// ample reports whether the bucket stays nearly full without a token.
+func (b *bucket) ample() bool {
+	return b.Tokens-1 >= 0.8*(1+b.Rate*burst.Seconds()) && !b.FilledAt.Before(b.HighUntil)
+}
+
 // availableAt returns when the nth next token becomes available.
 func (b *bucket) availableAt(n int) time.Time {
 	return b.FilledAt.Add(time.Duration(max(float64(n)-b.Tokens, 0) / b.Rate * float64(time.Second)))

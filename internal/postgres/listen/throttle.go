@@ -6,11 +6,11 @@ import (
 	"sync"
 	"time"
 
+	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// triggerInterval is the minimum gap between runs. It is much shorter than a poll interval, and limits a process to 100
-// NOTIFY locks or empty claims per second.
+// triggerInterval is the minimum gap between runs. It is much shorter than a poll interval.
 const triggerInterval = 10 * time.Millisecond
 
 // sendTimeout bounds a NOTIFY, which may wait for a connection or for the lock.
@@ -35,15 +35,18 @@ type notifier struct {
 	kind string
 	log  *slog.Logger
 	send func(ctx context.Context, kind string) error
+	pace timing.Pace
 }
 
-// NewNotifier returns a Throttle that notifies other processes of one kind of work.
+// NewNotifier returns a Throttle that notifies other processes of one kind of work, at a timing.Pace.
 func NewNotifier(kind string, log *slog.Logger, send func(ctx context.Context, kind string) error) *Throttle {
 	return NewThrottle((&notifier{kind: kind, log: log, send: send}).notify)
 }
 
 // notify sends one notification on behalf of many callers, so it uses none of their contexts.
 func (n *notifier) notify() {
+	time.Sleep(time.Until(n.pace.Next()))
+	n.pace.Take(time.Now())
 	ctx, cancel := context.WithTimeout(context.Background(), sendTimeout)
 	defer cancel()
 	if err := n.send(ctx, n.kind); err != nil {

@@ -76,6 +76,7 @@ func readWithTime(t *testing.T, value string, separately bool) {
 	b.exec(`insert into @tenant_rates values (1, 0, now(), now(), now(), 'acme')`)
 	b.setNews(quietNights)
 	b.limitTenant("paused", notifyq.TenantLimits{Paused: true})
+	b.exec(`insert into @quota_reservations values ($1, $1, current_date, 0, 1, 'paused', 'EMAIL')`, ids[0])
 	b.exec(`insert into @tenant_backlogs values ($1, $1, now(), 1, 'paused')`, ids[0])
 	b.addSuppression(notifyq.Suppression{Channel: "EMAIL", Address: "gone@example.test", ExpiresAt: time.Now().Add(time.Hour)})
 	b.exec(`update @suppressions set repeated_at = now()`)
@@ -199,7 +200,7 @@ func (b *bundle) readEverything(what string, ids []uuid.UUID) {
 	}
 	outbox, err := b.store.Outbox(ctx, b.Pool, []int32{1})
 	check(outbox, err)
-	survey, err := b.store.Survey(ctx, b.Pool, "EMAIL", 2, nil)
+	survey, err := b.store.Survey(ctx, b.Pool, "EMAIL", 2, time.Time{}, nil)
 	check(survey, err)
 }
 

@@ -51,11 +51,19 @@ func (b *bundle) listeningRelay(p notifyq.Publisher) *runningRelay {
 	return r
 }
 
+// mute returns a client that can schedule only in its callers' transactions, and so cannot wake anyone.
+func (b *bundle) mute() *notifyq.Client {
+	b.t.Helper()
+	pool := b.newPool()
+	pool.Close()
+	return b.newClient(pool, notifyq.ClientConfig{})
+}
+
 // scheduleQuietly commits a job without notifying any worker.
 func (b *bundle) scheduleQuietly() (id uuid.UUID) {
 	b.t.Helper()
 	require.NoError(b.t, pgx.BeginFunc(b.t.Context(), b.Pool, func(tx pgx.Tx) error {
-		scheduled, err := b.client.ScheduleTx(b.t.Context(), tx, email(uuid.NewString()))
+		scheduled, err := b.mute().ScheduleTx(b.t.Context(), tx, email(uuid.NewString()))
 		id = scheduled.ID
 		return err
 	}))
@@ -159,6 +167,26 @@ func TestListenerOfAWorkerServesItsRelayToo(t *testing.T) {
 	}
 }
 
+func TestCommitWakesWorkersWithoutWake(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	b.listening(accepting())
+	cfg := b.Pool.Config()
+	cfg.MaxConns = 1 // the caller must not need a second connection
+	pool, err := pgxpool.NewWithConfig(t.Context(), cfg)
+	require.NoError(t, err)
+	defer pool.Close()
+	client := b.newClient(pool, notifyq.ClientConfig{})
+	for _, tenant := range []string{"", "acme", ""} {
+		var scheduled notifyq.Scheduled
+		require.NoError(t, pgx.BeginFunc(t.Context(), pool, func(tx pgx.Tx) (err error) {
+			scheduled, err = client.ForTenant(tenant).ScheduleTx(t.Context(), tx, email(uuid.NewString()))
+			return err
+		}))
+		b.await(scheduled.ID, notifyq.StatusSent)
+	}
+}
+
 func TestRolledBackTransactionWakesNoWorker(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -169,7 +197,7 @@ func TestRolledBackTransactionWakesNoWorker(t *testing.T) {
 	require.NoError(t, err)
 	wakeAnd := func(end error) error {
 		return pgx.BeginFunc(t.Context(), b.Pool, func(tx pgx.Tx) error {
-			_, err := b.client.ScheduleTx(t.Context(), tx, email("k"))
+			_, err := b.mute().ScheduleTx(t.Context(), tx, email("k"))
 			return errors.Join(err, b.client.WakeTx(t.Context(), tx), b.client.WakeTx(t.Context(), tx), end)
 		})
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/store"
 )
 
 func (b *bundle) meter(rate float64, quota notifyq.Quota) {
@@ -64,7 +65,7 @@ func TestUsageSurvivesCompactionErasureAndRetention(t *testing.T) {
 	b.erased(notifyq.EraseParams{Recipient: "ada@example.test"})
 	_, err := b.store.PruneJobs(t.Context(), b.Pool, uuid.Nil, -time.Second, 10)
 	require.NoError(t, err)
-	_, err = b.store.CompactUsage(t.Context(), b.Pool, 10)
+	_, err = b.store.CompactUsage(t.Context(), b.Pool, new(store.UsageCompaction), 10)
 	require.NoError(t, err)
 	require.Zero(t, b.count("@notifications")+b.count("@tenant_usage_log"))
 	require.Equal(t, want, b.usageOf(b.client, notifyq.UsageParams{}))

@@ -1,0 +1,267 @@
+package engine
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/notifyq/notifyq/internal/policy/tenant"
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// tenantAdmissions applies tenants' rates and quotas to jobs that are about to start. It runs before the recipient's
+// limits, because its admissions are the easier ones to undo: a quota reservation ends with its claim, and a token can
+// be refunded.
+type tenantAdmissions struct {
+	s           *starter
+	refunds     map[takenToken]int // not stored yet
+	compactedAt time.Time
+	since       map[store.QuotaKey]time.Time // see store.QuotaUse
+	sinceReset  time.Time
+	busyUntil   time.Time // until then, no job is admitted early, because its tenant's lock may be the one that timed out
+}
+
+// takenToken identifies the rate tokens of one tenant and admission.
+type takenToken struct {
+	tenant string
+	at     time.Time
+}
+
+const (
+	// compactEvery keeps the usage log short while quota checks read it.
+	compactEvery = time.Second
+	// fullReadEvery is how often each quota is read from the beginning.
+	fullReadEvery = time.Minute
+	// earlyFor is how long the admission of a waiting job is valid. Most of an admission's cost is per tenant, so a fast
+	// worker also admits the jobs that it will start within half of that time.
+	earlyFor = 200 * time.Millisecond
+	// maxEarlyTenants bounds the locks that such jobs add.
+	maxEarlyTenants = 200
+)
+
+func (j *Job) needsTenantAdmission(now time.Time) bool {
+	return j.Tenant != "" && !j.tenantAdmitted && !j.admittedEarly(now) && tenant.Metered(j.channel.limits.Of(j.Tenant), j.Channel)
+}
+
+func (j *Job) admittedEarly(now time.Time) bool {
+	return !j.earlyAt.IsZero() && j.channel.clock.Elapsed(j.earlyAt, now) <= earlyFor
+}
+
+// admit releases the jobs that their tenants' limits refuse, and returns the rest.
+func (t *tenantAdmissions) admit(ctx context.Context, jobs []*Job) ([]*Job, error) {
+	now, needed := time.Now(), false
+	for _, j := range jobs {
+		j.tenantAdmitted = j.tenantAdmitted || j.admittedEarly(now)
+		needed = needed || j.needsTenantAdmission(now)
+	}
+	if !needed {
+		return jobs, nil
+	}
+	err := t.admitOnce(ctx, jobs, time.Now().After(t.busyUntil))
+	if store.IsBusy(err) {
+		t.busyUntil = time.Now().Add(skipLockFor)
+		if err = t.holdBusy(ctx, jobs); err == nil {
+			err = t.admitOnce(ctx, jobs, false)
+		}
+	}
+	if err != nil {
+		return jobs, err
+	}
+	return slices.DeleteFunc(jobs, func(j *Job) bool {
+		refused := j.needsTenantAdmission(now)
+		if refused {
+			t.s.abort([]*Job{j}, whySurplus)
+		}
+		return refused
+	}), nil
+}
+
+// requests returns the jobs that need an admission and are not held, highest priority first.
+func (t *tenantAdmissions) requests(jobs []*Job) (pending []*Job, requests []tenant.Request) {
+	tenants, now := t.s.e.cfg.Tenants, time.Now()
+	for _, j := range slices.SortedStableFunc(slices.Values(jobs), t.s.e.jobs.order) {
+		limits := tenants.Of(j.Tenant)
+		if !j.tenantAdmitted && tenant.Metered(limits, j.Channel) && !tenants.Held(j.Tenant, j.Channel, j.Priority, now) {
+			pending = append(pending, j)
+			requests = append(requests, tenant.Request{Claimed: j.Claimed, Token: j.Token, Limits: limits, High: j.Priority == high})
+		}
+	}
+	return pending, requests
+}
+
+// withEarly adds the waiting jobs that will start soon.
+func (t *tenantAdmissions) withEarly(pending []*Job, requests []tenant.Request) ([]*Job, []tenant.Request) {
+	tenants, now := t.s.e.cfg.Tenants, time.Now()
+	limits := make(map[string]*store.TenantLimits) // a decision needs one version of each tenant's limits
+	for _, r := range requests {
+		limits[r.Tenant] = r.Limits
+	}
+	within := func(*channelState) time.Duration { return earlyFor / 2 }
+	for _, j := range t.s.e.jobs.waitingAhead(2*startBatch, now, within, func(j *Job) bool { return j.needsTenantAdmission(now) }) {
+		if limits[j.Tenant] == nil && len(limits) < maxEarlyTenants {
+			limits[j.Tenant] = tenants.Of(j.Tenant)
+		}
+		if l := limits[j.Tenant]; tenant.Metered(l, j.Channel) && !tenants.Held(j.Tenant, j.Channel, j.Priority, now) {
+			pending = append(pending, j)
+			requests = append(requests, tenant.Request{Claimed: j.Claimed, Token: j.Token, Limits: l, High: j.Priority == high, Early: true})
+		}
+	}
+	return pending, requests
+}
+
+// decide stores the decisions on requests. It returns the state that it has read, and the local time of that reading.
+func (t *tenantAdmissions) decide(ctx context.Context, requests []tenant.Request) (state *store.TenantState, now time.Time, err error) {
+	if time.Since(t.sinceReset) > fullReadEvery {
+		t.since, t.sinceReset = make(map[store.QuotaKey]time.Time), time.Now()
+	}
+	e, state := t.s.e, tenant.StateFor(requests...)
+	for key, use := range state.Quotas {
+		use.Since = t.since[key]
+	}
+	ctx, cancel := e.call(ctx)
+	defer cancel()
+	err = e.cfg.Store.AdmitTenants(ctx, e.cfg.AdmitPool, state, func() store.QuotaChanges {
+		now = time.Now()
+		return tenant.Decide(state, requests, e.cfg.Random())
+	})
+	if err != nil {
+		clear(t.since) // a failover can restore deleted rows
+		return nil, now, err
+	}
+	for key, use := range state.Quotas {
+		t.since[key] = use.NextSince(state.Now)
+	}
+	return state, now, nil
+}
+
+// admitOnce runs one admission. It marks the admitted jobs and holds the tenants of the others.
+func (t *tenantAdmissions) admitOnce(ctx context.Context, jobs []*Job, withEarly bool) error {
+	pending, requests := t.requests(jobs)
+	if len(pending) == 0 {
+		return nil
+	}
+	if withEarly {
+		pending, requests = t.withEarly(pending, requests)
+	}
+	state, now, err := t.decide(ctx, requests)
+	if err != nil {
+		return err
+	}
+	e := t.s.e
+	var early []*Job
+	for i, r := range requests {
+		until := now.Add(r.RetryAt.Sub(state.Now))
+		if r.RetryAt.IsZero() && r.Limits.Rate > 0 {
+			pending[i].tokenTakenAt = state.Now
+		}
+		switch {
+		case r.Early && r.RetryAt.IsZero():
+			early = append(early, pending[i])
+		case r.Early: // it is decided when it has a slot
+		case r.RetryAt.IsZero():
+			pending[i].tenantAdmitted = true
+		case r.OverQuota:
+			// Other priorities may have jobs with reservations. The limit on the hold corrects for clock drift.
+			e.cfg.Tenants.Hold(r.Limits, r.Channel, r.Priority, now.Add(min(until.Sub(now), time.Hour)))
+			e.jobs.restartFlow(pending[i])
+		default:
+			t.hold(r.Limits, r.Priority, until)
+		}
+	}
+	e.jobs.setAdmittedEarly(early, now)
+	if len(state.Quotas) > 0 && now.Sub(t.compactedAt) >= compactEvery {
+		t.compactedAt = now
+		signal(e.usageRead)
+	}
+	return nil
+}
+
+// setAdmittedEarly takes the lock, because runners read the field of waiting jobs.
+func (cj *claimedJobs) setAdmittedEarly(jobs []*Job, at time.Time) {
+	cj.mu.Lock()
+	defer cj.mu.Unlock()
+	for _, j := range jobs {
+		j.earlyAt = at
+	}
+}
+
+// hold holds a tenant's jobs of the given and lower priorities on all channels, and schedules a claim for the end.
+func (t *tenantAdmissions) hold(limits *store.TenantLimits, priority int16, until time.Time) {
+	for p := int16(low); p <= max(priority, normal); p++ { // NORMAL and LOW resume together, so that NORMAL goes first
+		t.s.e.cfg.Tenants.Hold(limits, "", p, until)
+	}
+	select {
+	case t.s.e.claimer.dueTimes <- until:
+	default:
+	}
+}
+
+// holdBusy holds the tenants whose locks another session has, so that a frozen process does not delay other tenants.
+func (t *tenantAdmissions) holdBusy(ctx context.Context, jobs []*Job) error {
+	e := t.s.e
+	_, requests := t.requests(jobs)
+	locks := make([]int64, len(requests))
+	for i, r := range requests {
+		locks[i] = e.cfg.Store.TenantLock(r.Tenant)
+	}
+	ctx, cancel := e.call(ctx)
+	defer cancel()
+	busy, err := e.cfg.Store.BusyKeys(ctx, e.cfg.Pool, locks)
+	for i, r := range requests {
+		if slices.Contains(busy, locks[i]) {
+			t.hold(r.Limits, high, time.Now().Add(busyWait))
+		}
+	}
+	return err
+}
+
+// refund marks the token of an admitted job that will not start as unused.
+func (t *tenantAdmissions) refund(j *Job) {
+	if j.tokenTakenAt.IsZero() {
+		return
+	}
+	if t.refunds == nil {
+		t.refunds = make(map[takenToken]int)
+	}
+	t.refunds[takenToken{j.Tenant, j.tokenTakenAt}]++
+}
+
+// storeRefunds returns the unused tokens to their tenants' shared buckets, and lets this worker try again at once. It is not
+// retried after an error, because a repeated refund would exceed the rate.
+func (t *tenantAdmissions) storeRefunds(ctx context.Context) {
+	if len(t.refunds) == 0 || ctx.Err() != nil {
+		return
+	}
+	defer clear(t.refunds)
+	e, state := t.s.e, tenant.StateFor()
+	for token := range t.refunds {
+		state.Rates[token.tenant] = &store.RateBucket{}
+	}
+	ctx, cancel := e.call(ctx)
+	defer cancel()
+	err := e.cfg.Store.AdmitTenants(ctx, e.cfg.AdmitPool, state, func() store.QuotaChanges {
+		for token, n := range t.refunds {
+			tenant.Refund(state.Rates[token.tenant], n, token.at)
+		}
+		return store.QuotaChanges{}
+	})
+	if err != nil {
+		e.log.Warn("worker.refund_failed", "tenants", len(state.Rates), "error", store.Describe(err))
+		return
+	}
+	for name := range state.Rates {
+		if limits := e.cfg.Tenants.Of(name); limits != nil {
+			t.hold(limits, high, time.Now())
+		}
+	}
+}
+
+// refreshLimits lets held tenants resume. The gate also refreshes the limits, but only while jobs are being claimed.
+func (c *claimer) refreshLimits(ctx context.Context, ch *channelState) error {
+	if !ch.skippedTenant.Swap(false) {
+		return nil
+	}
+	ctx, cancel := c.e.call(ctx)
+	defer cancel()
+	return ch.limits.Refresh(ctx)
+}

@@ -1,0 +1,426 @@
+package store
+
+import (
+	"context"
+	"hash/fnv"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgtype"
+	"github.com/jackc/pgx/v5/pgxpool"
+)
+
+// TenantState holds the current use of some tenants' rates and quotas. The caller adds an entry for each one to read.
+type TenantState struct {
+	Now    time.Time // by the database's clock
+	Rates  map[string]*RateBucket
+	Quotas map[QuotaKey]*QuotaUse
+}
+
+// RateBucket is the token bucket of a tenant's send rate.
+type RateBucket struct {
+	Rate, Tokens float64
+	FilledAt     time.Time
+	RetryAt      time.Time // when the worker that was refused last will try again
+	HighUntil    time.Time // until then, tokens are kept for HIGH jobs
+}
+
+// QuotaKey identifies a quota.
+type QuotaKey struct{ Tenant, Channel string }
+
+// FullQuota is a quota that has no room for HIGH jobs or, if High is false, for the other jobs.
+type FullQuota struct {
+	QuotaKey
+	High bool
+}
+
+// QuotaUse holds what counts against a quota.
+//
+// Two kinds of rows are skipped while the quota has room. Unknown outcomes can leave thousands of idle reservations in a
+// month, so Reservations omits those that do not belong to Jobs. An old snapshot keeps a dead reservation and a dead row of
+// the usage log for every job, so both tables are read only from Since.
+type QuotaUse struct {
+	Limit Quota       // set by the caller
+	Jobs  []uuid.UUID // the jobs to admit; set by the caller
+	Since time.Time   // zero, or NextSince of an earlier admission; set by the caller
+
+	Sent         map[Day]int64 // includes every day of the current month
+	Reservations []QuotaReservation
+	idle         map[Day]int64
+	oldest       time.Time // of the reservations and log rows that were read
+}
+
+const (
+	// usageMargin is how long after its timestamp a row of the usage log may commit. A later one is missed, but its
+	// reservation, if it has one, keeps Since from passing it.
+	usageMargin = time.Second
+	// ampleRoom is the room below which a quota is read in full, and so is exact whatever Since has missed.
+	ampleRoom = 2000
+)
+
+// mayFill reports whether Jobs, the omitted reservations and so many more jobs could fill the quota up to its reserve.
+func (u *QuotaUse) mayFill(today Day, more int) bool {
+	fills := func(limit int64, first Day) bool {
+		used := int64(len(u.Jobs) + len(u.Reservations) + more)
+		for _, counts := range []map[Day]int64{u.Sent, u.idle} {
+			for day, n := range counts {
+				if day >= first {
+					used += n
+				}
+			}
+		}
+		return limit > 0 && used >= limit-u.Limit.Reserve
+	}
+	return fills(u.Limit.Daily, today) || fills(u.Limit.Monthly, today.FirstOfMonth())
+}
+
+// Ample reports whether the quota is far from full.
+func (u *QuotaUse) Ample(now time.Time) bool { return !u.mayFill(DayOf(now), ampleRoom) }
+
+// needsFullRead reports whether the skipped rows could matter. Since is in the future if the server's clock was set back.
+func (u *QuotaUse) needsFullRead(now time.Time) bool {
+	return len(u.idle) > 0 && u.mayFill(DayOf(now), 0) || !u.Since.IsZero() && (!u.Ample(now) || now.Before(u.Since))
+}
+
+// NextSince returns the Since for the next admission, after AdmitTenants has succeeded. Reservations are written under the
+// tenant's lock, so none can appear before it.
+func (u *QuotaUse) NextSince(now time.Time) time.Time {
+	if !u.Ample(now) {
+		return time.Time{}
+	}
+	if !u.oldest.IsZero() && u.oldest.Before(now) {
+		now = u.oldest
+	}
+	return now.Add(-usageMargin)
+}
+
+// QuotaReservation is a job's share of a quota. Whether it still counts is derived from the job, so the statements that
+// end a claim need not release it, and cannot leak it.
+type QuotaReservation struct {
+	QuotaKey
+	JobID uuid.UUID
+	Token uuid.UUID // zero if the reservation is idle: it has outlasted its claim
+	Day   Day
+	// RedriveCount and Attempt identify the first attempt that it covers.
+	RedriveCount int32
+	Attempt      int16
+
+	// The remaining fields are only read.
+	InFlight bool      // the claim still holds the job
+	Unknown  bool      // the claim has ended and the job is not SENT, but a covered attempt may have delivered it
+	ActiveAt time.Time // when the job was claimed or is due; zero if it has finished
+	High     bool      // the job has HIGH priority and has not finished
+}
+
+// QuotaChanges holds the writes of an admission.
+type QuotaChanges struct {
+	Delete, Insert []QuotaReservation
+	Promote        []Promotion
+}
+
+// Promotion moves due jobs ahead in the queue by giving them an earlier due time.
+type Promotion struct {
+	Jobs []uuid.UUID
+	To   time.Time
+}
+
+// The scan runs backwards, because an old snapshot keeps every version of a bucket, and the current one is usually last.
+var rateBucketsSQL = register(`
+select r.* from unnest($1::text[]) as t(tenant)
+ cross join lateral (
+     select r.tenant, r.rate, r.tokens, r.filled_at, r.retry_at, r.urgent_until from @tenant_rates r
+      where r.tenant between t.tenant and t.tenant order by r.tenant desc limit 1) r`)
+
+type tenantBucket struct {
+	tenant string
+	*RateBucket
+}
+
+var rateBucketColumns = columns[tenantBucket]{
+	{"tenant", "text", of(func(r *tenantBucket) pgtype.Text { return text(r.tenant) })},
+	{"rate", "float8", of(func(r *tenantBucket) pgtype.Float8 { return pgtype.Float8{Float64: r.Rate, Valid: true} })},
+	{"tokens", "float8", of(func(r *tenantBucket) pgtype.Float8 { return pgtype.Float8{Float64: r.Tokens, Valid: true} })},
+	{"filled_at", "timestamptz", of(func(r *tenantBucket) pgtype.Timestamptz { return optionalTime(r.FilledAt) })},
+	{"retry_at", "timestamptz", sparse(func(r *tenantBucket) pgtype.Timestamptz { return optionalTime(r.RetryAt) })},
+	{"urgent_until", "timestamptz", sparse(func(r *tenantBucket) pgtype.Timestamptz { return optionalTime(r.HighUntil) })},
+}
+
+var saveRateBucketsSQL = register(`
+insert into @tenant_rates ({columns}) select {unnested}
+on conflict (tenant) do update
+   set rate = excluded.rate, tokens = excluded.tokens, filled_at = excluded.filled_at, retry_at = excluded.retry_at,
+       urgent_until = excluded.urgent_until`, rateBucketColumns.parts(1)...)
+
+// Usage and reservations must be read in one snapshot, because recording a job moves it from one to the other. Each row begins
+// with its quota's position. The last column is the time of a reservation, or the oldest ID in the usage log.
+const quotaUseTemplate = `
+select k.number::int - 1, u.*
+  from unnest($1::text[], $2::text[], $3::timestamptz[], $4::uuid[], $5::int[], $6::int[])
+       with ordinality as k(tenant, channel, since, log_from, first_job, last_job, number)
+ cross join lateral (
+     select u.day - date 'epoch', u.sent, null::uuid, null::uuid, 0, 0::smallint, false, false, null::timestamptz, false, null::timestamptz, null::text
+       from @tenant_usage u
+      where u.tenant = k.tenant and u.day >= (statement_timestamp() at time zone 'UTC')::date - 31 and u.channel = k.channel
+     union all
+     select l.day - date 'epoch', sum(l.sent), null, null, 0, 0::smallint, false, false, null, false, null, min(l.id::text collate "C")
+       from @tenant_usage_log l where l.tenant = k.tenant and l.id >= k.log_from and l.channel = k.channel group by l.day
+     union all
+     select r.day - date 'epoch', 0, r.job_id, r.claim_token, r.redrive_count, r.attempt, coalesce(q.claim_token = r.claim_token, false),
+            q.claim_token is distinct from r.claim_token and (select ` + inDoubtSQL + ` from @notification_attempts a
+              where a.id = r.job_id and ((a.redrive_count, a.number) >= (r.redrive_count, r.attempt) or ` + provenAttemptSQL + `))
+                and not exists (select from @notification_outcomes o where o.id = r.job_id and o.status = {sent} offset 0),
+            coalesce(q.locked_at, q.next_attempt_at), coalesce(q.priority = {high}, false),
+            case when r.claim_token <> ` + idleTokenSQL + ` then r.reserved_at end, null
+       from ({reservations}) r
+       left join lateral (
+           select q.claim_token, q.locked_at, q.next_attempt_at, q.priority from @notification_queue q where q.id = r.job_id offset 0) q on true
+     {idle counts}) u`
+
+const (
+	idleTokenSQL = `'00000000-0000-0000-0000-000000000000'::uuid`
+	ofQuotaSQL   = ` from @quota_reservations r where r.tenant = k.tenant and r.channel = k.channel`
+	idleSQL      = ofQuotaSQL + ` and r.claim_token = ` + idleTokenSQL
+)
+
+var (
+	fullQuotaUseSQL = register(quotaUseTemplate, "{reservations}", `select r.*`+ofQuotaSQL, "{idle counts}", ``)
+	quotaUseSQL     = register(quotaUseTemplate, "{reservations}", `
+           (select r.*`+ofQuotaSQL+` and r.claim_token <> `+idleTokenSQL+` and isfinite(r.reserved_at) and r.reserved_at >= k.since
+             order by r.reserved_at)
+           union all
+           select r.* from (select unnest(($7::uuid[])[k.first_job:k.last_job]) as id where exists (select`+idleSQL+`)) j
+            cross join lateral (select r.*`+idleSQL+` and r.job_id = j.id offset 0) r`,
+		"{idle counts}", `union all
+     select r.day - date 'epoch', count(*), null, `+idleTokenSQL+`, 0, 0::smallint, false, false, null, false, null, null
+     `+idleSQL+` group by r.day`)
+)
+
+// quotaRead is one quota of a statement.
+type quotaRead struct {
+	QuotaKey
+	*QuotaUse
+	firstJob, lastJob int // the positions of Jobs in the statement's array, from 1
+}
+
+func quotaArgs(quotas []quotaRead, full bool) []any {
+	var jobs []uuid.UUID
+	for i := range quotas {
+		q := &quotas[i]
+		q.firstJob, q.lastJob, jobs = len(jobs)+1, len(jobs)+len(q.Jobs), append(jobs, q.Jobs...)
+	}
+	args := []any{
+		column(quotas, func(q *quotaRead) pgtype.Text { return text(q.Tenant) }),
+		column(quotas, func(q *quotaRead) pgtype.Text { return text(q.Channel) }),
+		column(quotas, func(q *quotaRead) pgtype.Timestamptz { return lowAt(Mark{At: q.Since}) }),
+		column(quotas, func(q *quotaRead) pgtype.UUID { return pgUUID(firstUsageID(q.Since)) }),
+		column(quotas, func(q *quotaRead) pgtype.Int4 { return int4(q.firstJob) }),
+		column(quotas, func(q *quotaRead) pgtype.Int4 { return int4(q.lastJob) }),
+	}
+	if full {
+		return args
+	}
+	return append(args, uuids(jobs))
+}
+
+func scanQuotas(quotas []quotaRead, rows pgx.Rows) error {
+	for _, q := range quotas {
+		q.Sent, q.idle, q.Reservations, q.oldest = make(map[Day]int64), make(map[Day]int64), nil, time.Time{}
+	}
+	var (
+		number     int
+		count      int64
+		job, token pgtype.UUID
+		r          QuotaReservation
+		written    time.Time
+		logID      pgtype.Text
+	)
+	targets := []any{
+		&number, (*int32)(&r.Day), &count, &job, &token, &r.RedriveCount, &r.Attempt, &r.InFlight, &r.Unknown,
+		timeScanner{&r.ActiveAt},
+		&r.High,
+		timeScanner{&written},
+		&logID,
+	}
+	_, err := pgx.ForEachRow(rows, targets, func() error {
+		q := quotas[number]
+		switch r.QuotaKey, r.JobID, r.Token = q.QuotaKey, job.Bytes, token.Bytes; {
+		case job.Valid:
+			q.Reservations = append(q.Reservations, r)
+		case token.Valid:
+			q.idle[r.Day] = count
+		default:
+			q.Sent[r.Day] += count
+		}
+		if logID.Valid {
+			written = usageTime(uuid.MustParse(logID.String))
+		}
+		if !written.IsZero() && (q.oldest.IsZero() || written.Before(q.oldest)) {
+			q.oldest = written
+		}
+		return nil
+	})
+	return err
+}
+
+// queueQuotas queues a read of all quotas, or a full read of those that need it. It reports whether there are any.
+func (s *Store) queueQuotas(b *pgx.Batch, state *TenantState, full bool) bool {
+	var quotas []quotaRead
+	for key, use := range state.Quotas {
+		if full && !use.needsFullRead(state.Now) {
+			continue
+		}
+		if full || !s.usageIsOrdered() {
+			use.Since = time.Time{}
+		}
+		quotas = append(quotas, quotaRead{QuotaKey: key, QuotaUse: use})
+	}
+	sql := quotaUseSQL
+	if full {
+		sql = fullQuotaUseSQL
+	}
+	if quotas != nil {
+		b.Queue(s.sql(sql), quotaArgs(quotas, full)...).Query(func(rows pgx.Rows) error { return scanQuotas(quotas, rows) })
+	}
+	return quotas != nil
+}
+
+func (s *Store) queueTenantState(b *pgx.Batch, state *TenantState) {
+	if len(state.Rates) > 0 {
+		each(b, s.sql(rateBucketsSQL), []any{slices.Collect(maps.Keys(state.Rates))}, func(row pgx.CollectableRow) error {
+			var tenant string
+			var r RateBucket
+			err := row.Scan(&tenant, &r.Rate, &r.Tokens, timeScanner{&r.FilledAt}, timeScanner{&r.RetryAt}, timeScanner{&r.HighUntil})
+			if err == nil {
+				*state.Rates[tenant] = r
+			}
+			return err
+		})
+	}
+	s.queueQuotas(b, state, false)
+	b.Queue(`select statement_timestamp()`).QueryRow(func(row pgx.Row) error { return row.Scan(timeScanner{&state.Now}) })
+}
+
+// ReadTenantState fills in state without taking locks.
+func (s *Store) ReadTenantState(ctx context.Context, pool *pgxpool.Pool, state *TenantState) error {
+	if err := pinnedRead(ctx, pool, func(b *pgx.Batch) { s.queueTenantState(b, state) }); err != nil {
+		return err
+	}
+	for _, use := range state.Quotas {
+		if use.needsFullRead(state.Now) {
+			return pinnedRead(ctx, pool, func(b *pgx.Batch) { s.queueQuotas(b, state, true) })
+		}
+	}
+	return nil
+}
+
+var quotaReservationColumns = columns[QuotaReservation]{
+	{"tenant", "text", of(func(r *QuotaReservation) pgtype.Text { return text(r.Tenant) })},
+	{"channel", "text", of(func(r *QuotaReservation) pgtype.Text { return text(r.Channel) })},
+	{"claim_token", "uuid", of(func(r *QuotaReservation) pgtype.UUID { return pgUUID(r.Token) })},
+	{"job_id", "uuid", of(func(r *QuotaReservation) pgtype.UUID { return pgUUID(r.JobID) })},
+	{"day", "int", of(func(r *QuotaReservation) pgtype.Int4 { return int4(int(r.Day)) })},
+	{"redrive_count", "int", of(func(r *QuotaReservation) pgtype.Int4 { return int4(int(r.RedriveCount)) })},
+	{"attempt", "smallint", of(func(r *QuotaReservation) pgtype.Int2 { return int2(r.Attempt) })},
+}
+
+var reserveQuotaSQL = register(`
+insert into @quota_reservations ({columns})
+select r.tenant, r.channel, r.claim_token, r.job_id, date 'epoch' + r.day, r.redrive_count, r.attempt
+  from unnest({arrays}) as r({columns})`, quotaReservationColumns.parts(1)...)
+
+var releaseQuotaSQL = register(`
+delete from @quota_reservations r using unnest({arrays}) as k({columns})
+ where `+sameReservationSQL, quotaReservationColumns.parts(1)...)
+
+const sameReservationSQL = `r.tenant = any(array[k.tenant]) and r.channel = k.channel and r.claim_token = k.claim_token and r.job_id = k.job_id`
+
+// Claimed jobs move too, because they may be waiting in a worker behind the refused jobs. COALESCE keeps the planner from
+// using an index on the due time.
+var promoteSQL = register(`
+with mine as materialized (
+    select q.id
+      from unnest($1::uuid[]) as p(id)
+     cross join lateral (
+         select q.id from @notification_queue q
+          where q.id = p.id and coalesce(q.next_attempt_at) between $2::timestamptz and statement_timestamp()
+            for update skip locked) q
+)
+update @notification_queue q set next_attempt_at = $2 from mine where q.id = any(array[mine.id])`)
+
+// TenantLock returns the key of the advisory lock that serializes a tenant's admissions.
+func (s *Store) TenantLock(tenant string) int64 {
+	h := fnv.New64a()
+	_, _ = h.Write([]byte("notifyq tenant\x00" + s.schema + "\x00" + tenant))
+	return int64(h.Sum64())
+}
+
+// AdmitTenants locks the tenants in state, fills it in and calls decide. It then stores the returned changes and the rate
+// buckets. Its locks and timeouts work like those of Admit.
+func (s *Store) AdmitTenants(ctx context.Context, pool *pgxpool.Pool, state *TenantState, decide func() QuotaChanges) error {
+	var locks []int64
+	for tenant := range state.Rates {
+		locks = append(locks, s.TenantLock(tenant))
+	}
+	for key := range state.Quotas {
+		locks = append(locks, s.TenantLock(key.Tenant))
+	}
+	slices.Sort(locks)
+	locks = slices.Compact(locks)
+	return onConn(ctx, pool, func(conn *pgx.Conn) error {
+		read := &pgx.Batch{}
+		open(read, conn, beginSQL, pinnedPrelude)
+		read.Queue(admissionTimeoutsSQL)
+		read.Queue(s.sql(lockKeysSQL), locks)
+		s.queueTenantState(read, state)
+		err := conn.SendBatch(ctx, read).Close()
+		if read = new(pgx.Batch); err == nil && s.queueQuotas(read, state, true) {
+			err = conn.SendBatch(ctx, read).Close()
+		}
+		if err == nil {
+			err = conn.SendBatch(ctx, s.admissionWrites(state, decide())).Close()
+		}
+		if err != nil {
+			return rollBack(ctx, conn, err)
+		}
+		return committed(ctx, conn)
+	})
+}
+
+func (s *Store) admissionWrites(state *TenantState, c QuotaChanges) *pgx.Batch {
+	b := &pgx.Batch{}
+	var buckets []tenantBucket
+	for tenant, r := range state.Rates {
+		buckets = append(buckets, tenantBucket{tenant, r})
+	}
+	if buckets != nil {
+		b.Queue(s.sql(saveRateBucketsSQL), rateBucketColumns.args(buckets)...)
+	}
+	if len(c.Delete) > 0 {
+		b.Queue(s.sql(releaseQuotaSQL), quotaReservationColumns.args(c.Delete)...)
+	}
+	if len(c.Insert) > 0 {
+		b.Queue(s.sql(reserveQuotaSQL), quotaReservationColumns.args(c.Insert)...)
+	}
+	for _, p := range c.Promote {
+		b.Queue(s.sql(promoteSQL), uuids(p.Jobs), optionalTime(p.To))
+	}
+	b.Queue(`commit`)
+	return b
+}
+
+// Admissions delete obsolete reservations, so this finds only idle ones and the last few of a tenant that has stopped sending.
+var pruneQuotaSQL = register(`
+with k as materialized (
+    select r.tenant, r.channel, r.claim_token, r.job_id from @quota_reservations r
+     where r.day < (statement_timestamp() at time zone 'UTC')::date - 31
+     order by r.tenant, r.channel limit $1 for update skip locked
+)
+delete from @quota_reservations r using k where ` + sameReservationSQL)
+
+// PruneQuotaReservations deletes up to limit reservations that are older than any quota period.
+func (s *Store) PruneQuotaReservations(ctx context.Context, pool *pgxpool.Pool, limit int) (deleted int, err error) {
+	return deleteUpTo(ctx, pool, s.sql(pruneQuotaSQL), limit)
+}
