@@ -73,7 +73,13 @@ func TestSystemWaitlistFillsTheOpeningsOfCancelledAndExpiredJobs(t *testing.T) {
 	b.awaitWaitlisted(2 * 2 * 9)
 	require.Zero(t, b.count(dueAtOpening+` and id = any($1)`, rest[40:]))
 
-	_, err := b.client.Group("cancelled").Cancel(t.Context(), operator)
+	why, err := b.client.Explain(t.Context(), rest[99])
+	require.NoError(t, err)
+	require.Equal(t, notifyq.CauseCategoryLimit, why.Causes[0].Code)
+	require.Contains(t, why.Causes[0].Text, "waits behind the recipient's earlier jobs")
+	require.Zero(t, why.Causes[0].Until)
+
+	_, err = b.client.Group("cancelled").Cancel(t.Context(), operator)
 	require.NoError(t, err)
 	b.exec(`with q as (update @notification_queue set expires_at = now() where expires_at is not null)
 		update @notifications set expires_at = now() where expires_at is not null`)
