@@ -44,6 +44,7 @@ type channelState struct {
 
 	backlog    int // priority at which the last claim left startable jobs behind; 0: none
 	lastClaim  time.Time
+	unbuiltAt  time.Time // when the gate last had no time for a claim's digest items
 	lowFirst   bool      // LOW comes before NORMAL in the next use of LowShare
 	highSeenAt time.Time // when HIGH jobs were last known to be in use
 

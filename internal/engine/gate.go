@@ -116,6 +116,9 @@ func (ch *channelState) noteStopped(jobs []*Job, now time.Time) {
 			extra = &f.skipped
 		}
 		c := counts[extra]
+		if j.verdict.Reason == store.WaitsForDigest && j.verdict.Delay == 0 {
+			ch.unbuiltAt = now
+		}
 		// An item that waits for its digest shows that the claim was already too large.
 		if c.all++; j.stopped() && j.verdict.Action != gate.Release && j.verdict.Reason != store.WaitsForDigest {
 			c.stopped++
@@ -131,6 +134,18 @@ func (ch *channelState) noteStopped(jobs []*Job, now time.Time) {
 			*extra = min(c.stopped, maxSkipped)
 		}
 	}
+}
+
+// digestClaimSize covers the items of one batch of digests, and the digests of the previous batch.
+const digestClaimSize = 250
+
+// claimLimit returns the size of the largest claim. While digest items are returned for lack of time, a large claim would
+// only return more of them, and delay HIGH jobs.
+func (ch *channelState) claimLimit(now time.Time) int {
+	if now.Sub(ch.unbuiltAt) < time.Second {
+		return digestClaimSize
+	}
+	return claimSize
 }
 
 // cachedRules is the starter's last reading of the rules in use.

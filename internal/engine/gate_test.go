@@ -131,3 +131,13 @@ func TestShutdownReleasesJobsAtTheGate(t *testing.T) {
 		require.Len(t, <-released, overlapFrom)
 	})
 }
+
+func TestClaimsShrinkWhileDigestItemsAreReturned(t *testing.T) {
+	t.Parallel()
+	ch, now := &channelState{}, time.Now()
+	item := &Job{Claimed: &store.Claimed{Priority: normal}, verdict: gate.Verdict{Action: gate.Wait, Reason: store.WaitsForDigest}}
+	require.Equal(t, claimSize, ch.claimLimit(now))
+	ch.noteStopped([]*Job{item}, now)
+	require.Equal(t, digestClaimSize, ch.claimLimit(now))
+	require.Equal(t, claimSize, ch.claimLimit(now.Add(time.Second)))
+}

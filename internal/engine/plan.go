@@ -40,7 +40,7 @@ func (cj *claimedJobs) plan(now time.Time, full bool) (plans []channelPlan) {
 	cj.fitBatch(now)
 	cj.divide(func(ch *channelState, limit int) int {
 		p := channelPlan{Lane: store.Lane{Channel: ch.Channel}, channel: ch, full: full, serial: ch.restricted() || cj.lowShare > 0}
-		if cj.planChannel(&p, min(limit, claimSize), now); p.Limit == 0 {
+		if cj.planChannel(&p, min(limit, ch.claimLimit(now)), now); p.Limit == 0 {
 			return 0
 		}
 		p.Signals, ch.lastClaim = ch.sync.readSignals(now), now
