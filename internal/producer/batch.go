@@ -54,6 +54,9 @@ func (b *Batch) add(job store.NewJob, index int) {
 // Commit stores the batch in a transaction of its own. A batch that replaces groups needs [Batch.StoreIn].
 func (b *Batch) Commit(ctx context.Context) ([]Result, error) {
 	b.mayWait = true
+	for i := range b.jobs {
+		b.jobs[i].NeedsLimitsChecked = true
+	}
 	defer b.unlockBacklogs()
 	if err := b.store(ctx, nil, 0); err != nil {
 		return nil, err

@@ -13,7 +13,7 @@ import (
 )
 
 // insertOneTemplate is insertTemplate for one job in a caller's transaction. Starting a statement costs more than inserting a
-// row, so this one has as few parts as possible. Its lookups are in functions, which pin their plans. The caller's session
+// row, so this one has as few parts as possible. Its counts are in functions, which pin their plans. The caller's session
 // could otherwise keep a sequential scan that it chose while a table was small.
 const insertOneTemplate = `
 with i as {materialized} (
@@ -60,7 +60,7 @@ var insertOneSQL = func() map[insertKind]statement {
 // InsertChecksLimits reports whether Insert stores the jobs without LimitsChecked if they are within their tenants' limits.
 // Citus cannot call the necessary function from an insert.
 func (s *Store) InsertChecksLimits(jobs []NewJob) bool {
-	return len(jobs) == 1 && s.citusTexts.Load() == nil
+	return len(jobs) == 1 && !jobs[0].NeedsLimitsChecked && s.citusTexts.Load() == nil
 }
 
 func (s *Store) insertOne(ctx context.Context, q Querier, jobs []NewJob, index int) ([]Inserted, error) {

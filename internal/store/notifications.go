@@ -43,6 +43,8 @@ type NewJob struct {
 	Fallback *NewFallback
 	// LimitsChecked means that the caller has checked the times and SchedulingLimits. It must be the same for a whole batch.
 	LimitsChecked bool
+	// NeedsLimitsChecked keeps the insert from checking them itself, because the caller locks a backlog that is nearly full.
+	NeedsLimitsChecked bool
 }
 
 // Fault is a validation failure that depends on the database's clock.

@@ -147,6 +147,23 @@ func TestProducersShareNoLockOnALargeBacklog(t *testing.T) {
 	require.Eventually(t, func() bool { return one[int](b, "select room from @scheduling_limits('acme')") == 2 }, patience, poll)
 }
 
+// A sensitive job has a transaction to itself, and this client has not seen the tenant's limits yet.
+func TestConcurrentSingleJobsShareTheRoomInABacklog(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	for _, tenant := range []string{"acme", "bolt", "core"} {
+		b.limitTenant(tenant, notifyq.TenantLimits{Backlog: 2})
+		together(8, func(i int) {
+			n := tenantJob(tenant, fmt.Sprint("key", i))
+			n.Sensitive = true
+			if _, err := b.client.Schedule(t.Context(), n); err != nil && !errors.Is(err, notifyq.ErrBacklogFull) {
+				t.Error(err)
+			}
+		})
+	}
+	require.Equal(t, 6, b.count("@notification_queue"))
+}
+
 func TestConcurrentBatchesShareTheRoomInABacklog(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
