@@ -172,6 +172,9 @@ func (g *generator) send(n int) {
 			}
 		}
 		g.current += g.maybe("answers=" + g.answers())
+		if len(g.sent)%2 == 1 { // ScheduleTx has its own insert statement, which must meet every feature
+			g.current += " tx"
+		}
 		g.sent = append(g.sent, newStep("%s", g.current))
 		g.add(g.current)
 	}

@@ -10,8 +10,10 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/postgres/dbpool"
 )
 
 var verbs = map[string]func(*runner, context.Context, step) error{
@@ -99,7 +101,7 @@ func (r *runner) send(ctx context.Context, s step) (err error) {
 			return err
 		}
 	}
-	scheduled, err := r.app.Schedule(ctx, notification(s))
+	scheduled, err := r.schedule(ctx, s)
 	if err != nil {
 		return ignore(err, notifyq.ErrBacklogFull)
 	}
@@ -108,6 +110,20 @@ func (r *runner) send(ctx context.Context, s step) (err error) {
 	}
 	r.requests = append(r.requests, req)
 	return nil
+}
+
+// schedule uses the application's transaction if the step has the argument tx. Like an application, it retries after a deadlock.
+func (r *runner) schedule(ctx context.Context, s step) (scheduled notifyq.Scheduled, err error) {
+	if !s.has("tx") {
+		return r.app.Schedule(ctx, notification(s))
+	}
+	err = dbpool.RetryConflicts(ctx, func() error {
+		return pgx.BeginFunc(ctx, r.db.Pool, func(tx pgx.Tx) (err error) {
+			scheduled, err = r.app.ScheduleTx(ctx, tx, notification(s))
+			return err
+		})
+	})
+	return scheduled, err
 }
 
 // ignore returns nil for the expected errors.
