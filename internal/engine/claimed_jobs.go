@@ -27,7 +27,7 @@ type claimedJobs struct {
 	stalled        bool // outcomes can't be written: nothing more is claimed
 	hasLongCalls   bool // some channel's calls may exceed their leases
 	random         func() float64
-	floorsUntil    time.Time // when the levels' floors expire; zero if they have none
+	hasFloors      bool // see floors.go
 
 	memory      payloadMemory
 	active      int // starting and running

@@ -32,7 +32,6 @@ type claimer struct {
 	short         bool
 	arrived       int       // the jobs that this round's claim found, if it came back short
 	claimedAt     time.Time // when that claim began
-	slowScanAt    time.Time
 	fullScan      timing.FullLook
 	nextTick      time.Time
 	failures      int
@@ -224,6 +223,9 @@ func (c *claimer) survey(ctx context.Context, s survey) error {
 	} else if len(found.Flows) > 0 && c.e.jobs.restricted(s.channel) {
 		c.succeeded() // there may be nothing to claim for a long time
 	}
+	if !s.floor.IsZero() {
+		signal(c.e.searchFloors)
+	}
 	c.e.jobs.applySurvey(s, found, sent, time.Now())
 	return err
 }
@@ -259,9 +261,7 @@ func (c *claimer) claim(ctx context.Context, plans []channelPlan, full bool) ([]
 		c.e.orphans.Failed(orphan.Claim{Token: by.Token, Sent: sent}, err)
 		return nil, lock, err
 	}
-	if full {
-		c.noteScan(time.Since(sent)-lock.Waited, len(rows), time.Now())
-	}
+	c.noteScan(full, time.Since(sent)-lock.Waited, len(rows))
 	c.e.counts.claimed.Add(int64(len(rows)))
 	jobs := newJobs(rows, by, sent)
 	if !lock.At.IsZero() {

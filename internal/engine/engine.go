@@ -162,20 +162,20 @@ type ChannelConfig struct {
 
 // Engine runs one worker.
 type Engine struct {
-	cfg        Config
-	log        *slog.Logger
-	jobs       *claimedJobs
-	claimer    *claimer
-	starter    *starter
-	recorder   *recorder
-	renewer    *leaseRenewer
-	loader     loader
-	newRedrive chan struct{}
-	newSweep   chan struct{}
-	usageRead  chan struct{}
-	slowScan   chan struct{}
-	orphans    *orphan.Queue
-	counts     counters
+	cfg          Config
+	log          *slog.Logger
+	jobs         *claimedJobs
+	claimer      *claimer
+	starter      *starter
+	recorder     *recorder
+	renewer      *leaseRenewer
+	loader       loader
+	newRedrive   chan struct{}
+	newSweep     chan struct{}
+	usageRead    chan struct{}
+	searchFloors chan struct{}
+	orphans      *orphan.Queue
+	counts       counters
 	// launch starts a call and record queues an outcome. The simulator replaces both.
 	launch func(*Job)
 	record func(outcome)
@@ -213,7 +213,7 @@ func New(cfg Config) *Engine {
 	e.renewer = newLeaseRenewer(e)
 	e.launch, e.record = func(j *Job) { go e.runFrom(j) }, e.recorder.Add
 	e.newRedrive, e.newSweep, e.usageRead = make(chan struct{}, 1), make(chan struct{}, 1), make(chan struct{}, 1)
-	e.slowScan = make(chan struct{}, 1)
+	e.searchFloors = make(chan struct{}, 1)
 	e.orphans = orphan.New(orphan.Config{Release: e.releaseOrphans, Random: cfg.Random})
 	return e
 }

@@ -4,13 +4,15 @@ import (
 	"context"
 	"time"
 
+	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/maintenance"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
 // An old snapshot keeps the index entries of every job claimed since it began, and a scan from the beginning must read them
 // all. That would stop the claimer for longer and longer. While such scans are slow, a background task does them instead. It
-// gives each level a floor, which claims and surveys use in place of the beginning.
+// gives each level a floor, which claims and surveys use in place of the beginning. Each use of the floors requests another
+// search, which finds the jobs below them. An idle worker therefore searches only as often as it polls.
 
 const (
 	// slowScan is the duration from which a scan is slow, not counting claimCost for each job that it claims.
@@ -18,8 +20,12 @@ const (
 	claimCost = 50 * time.Microsecond
 	// floorMargin is how late a job can commit and still be above the floor.
 	floorMargin = time.Second
-	// The task takes one part in floorShare of the time. A job below the floor then waits no longer than for a timing.FullLook.
+	// The task takes at most one part in floorShare of the time. A job below the floor waits no longer than for a timing.FullLook.
 	floorShare = 8
+	// floorRetry is the pause after a search that set no floors. Every claim looks slow if the database is far away.
+	floorRetry = 5 * time.Second
+	// floorPatience is the least time that the floors wait for a requested search, which other tasks can delay.
+	floorPatience = time.Second
 )
 
 // floor is a time before which a level had no due job when it was last searched.
@@ -39,34 +45,52 @@ func (f *floor) lower(due time.Time) {
 	}
 }
 
-// noteScan starts the task if a claim from the beginning was slow.
-func (c *claimer) noteScan(took time.Duration, jobs int, now time.Time) {
-	if !c.e.jobs.hasFloors(now) && took >= slowScan+time.Duration(jobs)*claimCost && now.Sub(c.slowScanAt) >= time.Second {
-		c.slowScanAt = now
-		signal(c.e.slowScan)
+// noteScan requests a search after a claim that used the floors, or was slow from the beginning.
+func (c *claimer) noteScan(full bool, took time.Duration, jobs int) {
+	if c.e.jobs.usesFloors() || full && took >= slowScan+time.Duration(jobs)*claimCost {
+		signal(c.e.searchFloors)
 	}
 }
 
-// findFloors is a step of the task.
-func (e *Engine) findFloors(ctx context.Context) time.Duration {
-	channels := e.jobs.beginFloorSearch()
-	var oldest []store.Oldest
-	var took time.Duration
-	err := e.taskCall(ctx, func(ctx context.Context) (err error) {
-		began := time.Now()
-		oldest, err = e.cfg.Store.OldestDue(ctx, e.cfg.Pool, channels, floorMargin)
-		took = time.Since(began)
+// floorSearch is the task that sets the floors.
+type floorSearch struct {
+	jobs       *claimedJobs
+	oldestDue  func(ctx context.Context, channels []string) ([]store.Oldest, time.Duration, error)
+	took, rest time.Duration // of the last search
+}
+
+func (e *Engine) floorTask() maintenance.Task {
+	s := &floorSearch{jobs: e.jobs, oldestDue: e.oldestDue}
+	return maintenance.Task{Name: "claim floors", Every: time.Hour, Step: s.step, Wake: e.searchFloors}
+}
+
+func (e *Engine) oldestDue(ctx context.Context, channels []string) (oldest []store.Oldest, took time.Duration, err error) {
+	err = e.taskCall(ctx, func(ctx context.Context) (err error) {
+		oldest, took, err = e.cfg.Store.OldestDue(ctx, e.cfg.Pool, channels, floorMargin)
 		return err
 	})
-	next := (floorShare - 1) * took
+	return oldest, took, err
+}
+
+// step searches once. It then rests instead of returning a delay, which the next request would cut short.
+func (s *floorSearch) step(ctx context.Context) time.Duration {
+	overdue := time.AfterFunc(s.rest+floorPatience, func() { s.set(nil) })
+	oldest, took, err := s.oldestDue(ctx, s.jobs.beginFloorSearch())
+	overdue.Stop()
+	s.took, s.rest = took, (floorShare-1)*min(took, s.took) // one stalled search must not delay the next
+	rest := s.rest
 	if err != nil || took < slowScan/2 { // the claimer logs errors that matter
-		oldest, next = nil, maintenance.Idle
+		oldest, rest = nil, floorRetry
 	}
-	// The floors expire, because another task may keep this one from running.
-	if e.jobs.setFloors(oldest, time.Now().Add(2*floorShare*took+time.Second)) {
-		e.jobs.requestClaim()
+	s.set(oldest)
+	timing.Sleep(ctx, rest)
+	return maintenance.Idle
+}
+
+func (s *floorSearch) set(oldest []store.Oldest) {
+	if s.jobs.setFloors(oldest) {
+		s.jobs.requestClaim()
 	}
-	return next
 }
 
 func (cj *claimedJobs) beginFloorSearch() (channels []string) {
@@ -82,13 +106,13 @@ func (cj *claimedJobs) beginFloorSearch() (channels []string) {
 }
 
 // setFloors replaces the floors, or removes them if oldest is nil. It reports whether that may have uncovered a job.
-func (cj *claimedJobs) setFloors(oldest []store.Oldest, until time.Time) (lowered bool) {
+func (cj *claimedJobs) setFloors(oldest []store.Oldest) (lowered bool) {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
 	if oldest == nil {
 		return cj.removeFloors()
 	}
-	cj.floorsUntil = until
+	cj.hasFloors = true
 	for _, o := range oldest {
 		f := &cj.byChannel[o.Channel].levels[o.Priority].floor
 		if !f.released.IsZero() && f.released.Before(o.At) {
@@ -100,7 +124,7 @@ func (cj *claimedJobs) setFloors(oldest []store.Oldest, until time.Time) (lowere
 }
 
 func (cj *claimedJobs) removeFloors() (had bool) {
-	had, cj.floorsUntil = !cj.floorsUntil.IsZero(), time.Time{}
+	had, cj.hasFloors = cj.hasFloors, false
 	for _, ch := range cj.channels {
 		for p := low; p <= high; p++ {
 			ch.levels[p].floor.at = time.Time{}
@@ -109,12 +133,8 @@ func (cj *claimedJobs) removeFloors() (had bool) {
 	return had
 }
 
-// hasFloors reports whether floors are in use, and removes them if they have expired.
-func (cj *claimedJobs) hasFloors(now time.Time) bool {
+func (cj *claimedJobs) usesFloors() bool {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
-	if !cj.floorsUntil.IsZero() && now.After(cj.floorsUntil) {
-		cj.removeFloors()
-	}
-	return !cj.floorsUntil.IsZero()
+	return cj.hasFloors
 }

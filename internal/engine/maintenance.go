@@ -33,7 +33,7 @@ func (e *Engine) maintain(ctx context.Context) {
 		Reservations: 2 * e.longestWindow(), Archive: e.cfg.Archive, ArchiveCall: e.archiveCall,
 	}
 	tasks := append(queue.Tasks(), keep.Tasks(db)...)
-	tasks = append(tasks, maintenance.Task{Name: "claim floors", Every: time.Hour, Step: e.findFloors, Wake: e.slowScan})
+	tasks = append(tasks, e.floorTask())
 	for _, check := range e.cfg.Checks {
 		if m, ok := check.(gate.Maintainer); ok {
 			tasks = append(tasks, m.Task(db, e.jobs.requestClaim))

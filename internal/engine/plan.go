@@ -356,7 +356,8 @@ func (p *channelPlan) advance(jobs []*Job, lockedAt, now time.Time) (anyFilled b
 		startable := filled
 		if r.Flow == nil {
 			lv.advanceWhole(got, filled, p.full, lockedAt)
-			if p.full && !filled && !lockedAt.IsZero() && !r.Floor.IsZero() && r.Floor.Equal(lv.floor.at) {
+			// A claim that found nothing proves nothing, because the channel may be paused.
+			if p.full && !filled && got.jobs > 0 && !lockedAt.IsZero() && !r.Floor.IsZero() && r.Floor.Equal(lv.floor.at) {
 				lv.floor.at = lockedAt.Add(-floorMargin) // the claim has left no job above the floor
 			}
 		} else {

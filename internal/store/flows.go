@@ -126,17 +126,26 @@ select c.channel, p.priority, coalesce((
   from unnest($1::text[]) as c(channel) cross join unnest(array[{low}, {normal}, {high}]::smallint[]) as p(priority)`)
 
 // OldestDue returns the due time of the oldest due job of each channel and priority, or margin ago if that is earlier. It reads
-// the dead index entries before those jobs, so that claims and surveys need not.
-func (s *Store) OldestDue(ctx context.Context, pool *pgxpool.Pool, channels []string, margin time.Duration) (all []Oldest, err error) {
+// the dead index entries before those jobs, so that claims and surveys need not. took is measured on the server, so that a slow
+// network does not look like dead entries.
+func (s *Store) OldestDue(
+	ctx context.Context, pool *pgxpool.Pool, channels []string, margin time.Duration,
+) (all []Oldest, took time.Duration, err error) {
+	var began, ended time.Time
 	err = workerRead(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(`select clock_timestamp()`).QueryRow(func(row pgx.Row) error { return row.Scan(timeScanner{&began}) })
 		each(b, s.sql(oldestDueSQL), []any{channels, micros(margin)}, func(row pgx.CollectableRow) error {
 			var o Oldest
 			err := row.Scan(&o.Channel, &o.Priority, timeScanner{&o.At})
 			all = append(all, o)
 			return err
 		})
+		b.Queue(`select clock_timestamp()`).QueryRow(func(row pgx.Row) error { return row.Scan(timeScanner{&ended}) })
 	})
-	return all, err
+	if err != nil {
+		return nil, 0, err
+	}
+	return all, ended.Sub(began), nil
 }
 
 // Candidate is a due job that could probe an open circuit.

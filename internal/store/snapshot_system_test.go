@@ -61,7 +61,10 @@ func TestSystemFloorSkipsTheDeadEntriesOfASnapshot(t *testing.T) {
 	t.Parallel()
 	b := underSnapshot(t)
 	floor := func() time.Time {
-		return must(b.store.OldestDue(t.Context(), b.Pool, []string{"EMAIL"}, time.Second))[1].At
+		oldest, took, err := b.store.OldestDue(t.Context(), b.Pool, []string{"EMAIL"}, time.Second)
+		require.NoError(t, err)
+		require.Positive(t, took)
+		return oldest[1].At
 	}
 	require.WithinDuration(t, b.now(), floor(), time.Minute)
 	b.enqueue(surveyJobs, `'b'`, `now() - interval '10 minutes'`) // late commits
