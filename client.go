@@ -211,8 +211,8 @@ func (c *Client) wholeOutbox() error {
 }
 
 // Wake makes workers and relays check for due work now instead of at their next poll. Call it after committing a
-// transaction that used [Client.PublishTx] or the SQL functions, or that stayed open for seconds after [Client.ScheduleTx].
-// Other methods do this automatically.
+// transaction of your own that made work due, for example with [Client.PublishTx] or the SQL functions. Methods that commit
+// their own transaction do this automatically. So does [Client.ScheduleTx], if the transaction commits within five seconds.
 //
 // Wake does not block. It directly wakes workers and relays configured with this client, and reaches other processes
 // with a NOTIFY on the client's pool. Calls are coalesced. If the NOTIFY fails, polling still finds the work.
