@@ -14,6 +14,7 @@ import (
 	"github.com/danielgtaylor/huma/v2/adapters/humago"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/intake/probe"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 )
 
@@ -75,7 +76,7 @@ type apiHandler struct {
 	patterns []string // registered in mux
 	quotas   quotas
 	served   atomic.Int64 // requests that the database responded to
-	probe    databaseProbe
+	probe    probe.Shared
 }
 
 // New returns a handler that serves the API at the root path; use [http.StripPrefix] to mount it under a prefix. New

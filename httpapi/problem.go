@@ -171,20 +171,7 @@ func fieldError(e *notifyq.InvalidError) httpserver.FieldError {
 // error counts as a connection failure, because pgx has no type for some of those.
 func databaseUnavailable(err error) bool {
 	if code := store.Code(err); code != "" {
-		return store.IsReadOnly(err) || transientState(code)
+		return store.IsReadOnly(err) || store.IsTransientState(code)
 	}
 	return !store.IsMismatch(err)
-}
-
-func transientState(code string) bool {
-	switch code {
-	case "0A000", "25P03", "25P04", "28000", "28P01", "3D000", "40001", "40P01", "55P03": // stale plan, timeout, login rejected, conflict, lock
-		return true
-	}
-	switch code[:min(2, len(code))] {
-	case "08", "53", "57", "58": // connection, resources, operator intervention, system
-		return true
-	default:
-		return false
-	}
 }

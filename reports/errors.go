@@ -24,6 +24,7 @@ var (
 	errIncomplete = &statusError{http.StatusBadRequest, "incomplete_body", "the request body is incomplete"}
 	errSlowBody   = &statusError{http.StatusRequestTimeout, "request_timeout", "timed out reading the request body"}
 	errOverloaded = &statusError{http.StatusServiceUnavailable, "overloaded", "too many reports are being received"}
+	errTimedOut   = &statusError{http.StatusServiceUnavailable, "overloaded", "the reports were not stored in time, although the database responds"}
 	errSignature  = unauthorized("the signature is missing or does not match")
 )
 

@@ -13,11 +13,12 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/intake/probe"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 	"github.com/notifyq/notifyq/internal/server/quota"
 )
 
-// recordTimeout is below the vendors' own timeouts, the shortest of which is about 10 s.
+// recordTimeout plus a probe is below the vendors' own timeouts, the shortest of which is about 10 s.
 const recordTimeout = 8 * time.Second
 
 // source is one provider's webhook protocol.
@@ -53,6 +54,7 @@ type handler struct {
 	client  Recorder
 	sources map[string]source
 	auth    authLog
+	probe   probe.Shared
 	memory  *quota.Total
 	log     *slog.Logger
 	onSkip  func(provider string, events int)
@@ -131,6 +133,9 @@ func (h *handler) record(ctx context.Context, provider string, channel notifyq.C
 	if len(reports) > 0 {
 		var err error
 		if recorded, err = h.client.RecordReports(ctx, reports); err != nil {
+			if client, ok := h.client.(*notifyq.Client); ok && probe.TimedOut(ctx, err) && h.probe.Responds(ctx, client, probe.Timeout) {
+				return result{}, errTimedOut
+			}
 			return result{}, fmt.Errorf("record reports: %w", inRequest(err, positions))
 		}
 	}

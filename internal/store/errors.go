@@ -115,6 +115,20 @@ func IsRowError(err error) bool {
 // may succeed.
 func TookTooLong(err error) bool { return Code(err) == "57014" }
 
+// IsTransientState reports whether an SQLSTATE means that the database cannot serve the request for now.
+func IsTransientState(code string) bool {
+	switch code {
+	case "0A000", "25P03", "25P04", "28000", "28P01", "3D000", "40001", "40P01", "55P03": // stale plan, timeout, login rejected, conflict, lock
+		return true
+	}
+	switch code[:min(2, len(code))] {
+	case "08", "53", "57", "58": // connection, resources, operator intervention, system
+		return true
+	default:
+		return false
+	}
+}
+
 // MayRepeat reports whether the transaction can be retried unchanged, after a conflict or after a migration invalidated
 // a prepared statement.
 func MayRepeat(err error) bool {
