@@ -268,7 +268,7 @@ func describeQuietHours(s *jobState) Cause {
 }
 
 func describeCategoryLimit(s *jobState) Cause {
-	if store.IsWaitlistEnd(s.Job.NextAttemptAt) { // Until stays unset, because the job's turn normally comes earlier
+	if onWaitlist(&s.Job) { // Until stays unset, because the job's turn normally comes earlier
 		return Cause{Text: "The recipient has reached a limit of the " + s.Job.Category + " category. The job waits behind the recipient's " +
 			"earlier jobs, and is checked again by " + formatTime(s.Job.NextAttemptAt) + " at the latest."}
 	}

@@ -103,9 +103,18 @@ func expiringNews(n int) []notifyq.Notification {
 	return ns
 }
 
-func TestSystemFallbackLeavesTheWaitlistWithItsPrimary(t *testing.T) {
-	t.Parallel()
-	b := newBundle(t)
+// awaitDue waits until a job's due time meets a condition.
+func (b *bundle) awaitDue(id uuid.UUID, when string) {
+	b.t.Helper()
+	require.Eventually(b.t, func() bool {
+		return b.count(`@notification_queue where id = $1 and next_attempt_at `+when, id) == 1
+	}, time.Minute, 20*time.Millisecond)
+}
+
+// overdueFallback returns a fallback that waits for its primary, which is on a waitlist behind the group "ahead" and would
+// expire before the waitlist's end.
+func (b *bundle) overdueFallback() uuid.UUID {
+	b.t.Helper()
 	b.setNews(notifyq.Policy{Limits: []notifyq.CategoryLimit{{Max: 1, Window: time.Hour}}})
 	cfg := b.config(accepting())
 	cfg.Providers["CHAT"] = notifyq.ProviderConfig{Provider: accepting()}
@@ -113,21 +122,29 @@ func TestSystemFallbackLeavesTheWaitlistWithItsPrimary(t *testing.T) {
 	b.await(b.schedule(asNews), notifyq.StatusSent)
 	b.scheduleMany(18, func(n *notifyq.Notification) { n.Category, n.Group = "news", "ahead" })
 	primary := b.schedule(asNews, func(n *notifyq.Notification) {
+		n.ExpiresAt = time.Now().Add(10 * time.Hour)
 		n.Fallback = &notifyq.Fallback{After: time.Minute, Channel: "CHAT", Recipient: "ann", Payload: []byte(`{}`)}
 	})
 	fallback := b.job(primary).FallbackID
-	awaitDue := func(id uuid.UUID, when string) {
-		require.Eventually(t, func() bool {
-			return b.count(`@notification_queue where id = $1 and next_attempt_at `+when, id) == 1
-		}, time.Minute, 20*time.Millisecond)
-	}
-	awaitDue(primary, `> now() + interval '2 hours'`)
+	b.awaitDue(primary, `> now() + interval '10 hours'`)
 	b.exec(`update @notification_queue set next_attempt_at = now(), deadline_at = now() where id = $1`, fallback)
 	b.client.Wake()
-	awaitDue(fallback, `> now() + interval '2 hours'`)
+	b.awaitDue(fallback, `> now() + interval '2 hours'`)
+	return fallback
+}
 
-	_, err := b.client.Group("ahead").Cancel(t.Context(), operator)
+func TestSystemFallbackLeavesTheWaitlistWithItsPrimary(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	fallback := b.overdueFallback()
+	why, err := b.client.Explain(t.Context(), fallback)
+	require.NoError(t, err)
+	require.Contains(t, why.Causes[0].Text, "waits behind the recipient's earlier jobs")
+	require.NotContains(t, why.Causes[0].Text, "expire")
+	require.Zero(t, why.Causes[0].Until)
+
+	_, err = b.client.Group("ahead").Cancel(t.Context(), operator)
 	require.NoError(t, err)
 	b.exec(`update @category_usage set used_at = now() where limit_key = $1`, uuid.Nil)
-	awaitDue(fallback, `< now() + interval '62 minutes'`)
+	b.awaitDue(fallback, `< now() + interval '62 minutes'`)
 }
