@@ -128,7 +128,7 @@ with mine as materialized (
     select q.* from unnest($1::text[]) as w(waits_for)
      cross join lateral (
          select q.id, least(q.next_attempt_at, statement_timestamp()) as due from @notification_queue q
-          where ` + waitsForCategorySQL + ` and q.waits_for = w.waits_for
+          where `+waitsForCategorySQL+` and q.waits_for = w.waits_for
           limit $2 for update skip locked) q
      limit $2
 ), woken as (
@@ -136,8 +136,8 @@ with mine as materialized (
        set waits_for = null, next_attempt_at = mine.due, updated_at = statement_timestamp()
       from mine where q.id = any(array[mine.id])
     returning q.id
-)
-select count(*) from woken`)
+), `+fallbacksFollowSQL+`
+select count(*) from woken`, "{fallback}", WaitsForFallback, "{primary_due}", `statement_timestamp()`)
 
 // EndPolicyWaits makes up to limit jobs with the given values of waits_for due, and returns their number.
 func (s *Store) EndPolicyWaits(ctx context.Context, pool *pgxpool.Pool, waits []string, limit int) (n int, err error) {

@@ -89,10 +89,12 @@ func (p *planTables) policyPlans() map[string]planned {
 	readings := usageReadingColumns.args([]UsageReading{{Key: hotKey, Window: time.Hour, Latest: 3}})
 	first := firstUsageArgs([]FirstAdmission{{JobID: anID, Channel: "EMAIL", Usage: &Usage{}}}, time.Hour, 0)
 	return map[string]planned{
-		"load":          {sql: p.store.sql(policiesSQL), args: policyKeyColumns.args([]PolicyKey{{Category: "a"}}), reads: []string{policies}},
-		"list":          {sql: p.store.sql(listPoliciesSQL), args: []any{false, "", "", "a", planBatch}, reads: []string{policies}},
-		"waits":         {sql: p.store.sql(policyWaitsSQL), args: []any{"", planBatch}, reads: []string{waiting}},
-		"wake":          {sql: p.store.sql(endPolicyWaitsSQL), args: []any{[]string{"category a"}, planBatch}, reads: []string{"notification_queue_pkey", waiting}},
+		"load":  {sql: p.store.sql(policiesSQL), args: policyKeyColumns.args([]PolicyKey{{Category: "a"}}), reads: []string{policies}},
+		"list":  {sql: p.store.sql(listPoliciesSQL), args: []any{false, "", "", "a", planBatch}, reads: []string{policies}},
+		"waits": {sql: p.store.sql(policyWaitsSQL), args: []any{"", planBatch}, reads: []string{waiting}},
+		"wake": {
+			sql: p.store.sql(endPolicyWaitsSQL), args: []any{[]string{"category a"}, planBatch}, reads: []string{"notification_queue_pkey", waiting, "notifications_pkey"},
+		},
 		"usage":         {sql: p.store.sql(usageSQL), args: readings, reads: []string{byKey, "notification_outcomes_pkey"}},
 		"return":        {sql: p.store.sql(returnUsageSQL), args: []any{ids, ids}, reads: []string{byJob}},
 		"erase":         {sql: p.store.sql(eraseUsageSQL), args: []any{ids}, reads: []string{byJob}},

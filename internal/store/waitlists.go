@@ -127,16 +127,29 @@ func (s *Store) DueWaitlists(ctx context.Context, pool *pgxpool.Pool, limit int)
 	return due, err
 }
 
-// onWaitlistSQL selects the jobs of waitlist $1. Other waitlists can have the same end.
+// onWaitlistSQL selects the jobs of a waitlist. Other waitlists can have the same end.
 const onWaitlistSQL = `from @notification_queue q
-          where q.status = {pending} and q.channel = $3 and q.priority = $4 and q.next_attempt_at = $5
+          where q.status = {pending} and q.channel = {list_channel} and q.priority = {list_priority} and q.next_attempt_at = {list_end}
             and (q.expires_at is null or q.expires_at > statement_timestamp())
-            and (select ` + waitlistKeySQL + ` from @notifications n where n.id = q.id) = $1`
+            and (select ` + waitlistKeySQL + ` from @notifications n where n.id = q.id) = {list_key}`
+
+// An overdue fallback waits for its primary's due time plus its own delay, so it moves with its primary in mine.
+const fallbacksFollowSQL = `overdue as materialized (
+    select q.id, f.due
+      from mine
+     cross join lateral (
+         select f.id, f.fallback_after_us, {primary_due} + coalesce(f.fallback_after_us, 0) * interval '1 microsecond' as due
+           from @notifications n join @notifications f on f.id = any(array[n.fallback_id]) where n.id = mine.id offset 0) f
+     cross join lateral (
+         select q.id from @notification_queue q
+          where q.id = f.id and q.waits_for = '{fallback}' and (q.next_attempt_at > f.due) is true
+            and (f.fallback_after_us > 0 or q.refunded_until is not null) for update skip locked) q
+), fallbacks as (
+    update @notification_queue q set next_attempt_at = overdue.due from overdue where q.id = any(array[overdue.id])
+)`
 
 // The time of the check is also the row's version, so only one worker acts on each check. IS TRUE keeps the planner from
 // scanning category_usage_key for it.
-//
-// An overdue fallback waits for its primary's due time plus its own delay, so it moves with its primary.
 var refillSQL = register(`
 with list as materialized (
     select u.job_id from @category_usage u where u.job_id = $1 and (u.used_at = $2) is true for update skip locked
@@ -145,31 +158,21 @@ with list as materialized (
      order by q.next_attempt_at, q.id limit $6 for update skip locked
 ), released as (
     update @notification_queue q set next_attempt_at = $7, updated_at = statement_timestamp() from mine where q.id = any(array[mine.id])
-), overdue as materialized (
-    select q.id, f.due
-      from mine
-     cross join lateral (
-         select f.id, f.fallback_after_us, $7::timestamptz + coalesce(f.fallback_after_us, 0) * interval '1 microsecond' as due
-           from @notifications n join @notifications f on f.id = any(array[n.fallback_id]) where n.id = mine.id offset 0) f
-     cross join lateral (
-         select q.id from @notification_queue q
-          where q.id = f.id and q.waits_for = '{fallback}' and (q.next_attempt_at > f.due) is true
-            and (f.fallback_after_us > 0 or q.refunded_until is not null) for update skip locked) q
-), fallbacks as (
-    update @notification_queue q set next_attempt_at = overdue.due from overdue where q.id = any(array[overdue.id])
-), checked as (
+), `+fallbacksFollowSQL+`, checked as (
     update @category_usage u
        set used_at = $8, claim_token = coalesce(batch.ids[1], u.claim_token),
            channel = coalesce(left(u.channel, -36) || batch.last, u.channel)
       from list, (select array_agg(id) as ids, max(id::text collate "C") as last from mine) batch
      where u.job_id = any(array[list.job_id])
 )
-select count(*) from mine`, "{fallback}", WaitsForFallback)
+select count(*) from mine`, "{fallback}", WaitsForFallback, "{primary_due}", `$7::timestamptz`,
+	"{list_key}", `$1`, "{list_channel}", `$3`, "{list_priority}", `$4`, "{list_end}", `$5`)
 
 // refillSQL holds the row's lock, so no job can join after this statement's snapshot.
 var closeWaitlistSQL = register(`
 delete from @category_usage u
- where u.job_id = $1 and (u.used_at = $2) is true and not exists (select ` + onWaitlistSQL + ` offset 0)`)
+ where u.job_id = $1 and (u.used_at = $2) is true and not exists (select `+onWaitlistSQL+` offset 0)`,
+	"{list_key}", `$1`, "{list_channel}", `$3`, "{list_priority}", `$4`, "{list_end}", `$5`)
 
 // Refill is the result of a waitlist's check.
 type Refill struct {

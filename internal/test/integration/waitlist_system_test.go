@@ -148,3 +148,12 @@ func TestSystemFallbackLeavesTheWaitlistWithItsPrimary(t *testing.T) {
 	b.exec(`update @category_usage set used_at = now() where limit_key = $1`, uuid.Nil)
 	b.awaitDue(fallback, `< now() + interval '62 minutes'`)
 }
+
+func TestSystemFallbackFollowsItsPrimaryAfterAPolicyChange(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	fallback := b.overdueFallback()
+	require.NoError(t, b.client.PauseChannel(t.Context(), notifyq.ChannelEmail, operator))
+	b.setNews(notifyq.Policy{})
+	b.awaitDue(fallback, `<= now() + interval '1 minute'`)
+}
