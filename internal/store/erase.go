@@ -181,11 +181,10 @@ func (s *Store) EraseFinished(ctx context.Context, q Querier, e *Erasure, after 
 	if _, err = q.Exec(ctx, s.sql(dropAttemptsSQL), ids); err != nil {
 		return 0, last, err
 	}
-	if _, err = q.Exec(ctx, s.sql(eraseUsageSQL), ids); err != nil {
-		return 0, last, err
-	}
-	if _, err = q.Exec(ctx, s.sql(erasePrimariesSQL), ids); err != nil {
-		return 0, last, err
+	for _, erase := range []statement{eraseUsageSQL, eraseWaitlistsSQL, erasePrimariesSQL} {
+		if _, err = q.Exec(ctx, s.sql(erase), ids); err != nil {
+			return 0, last, err
+		}
 	}
 	if err = s.eraseSubscriptions(ctx, q, ids, e.Tenant); err != nil {
 		return 0, last, err

@@ -107,6 +107,7 @@ func (p *planTables) policyPlans() map[string]planned {
 			sql: p.store.sql(refillSQL), args: []any{pgUUID(anID), now, "EMAIL", 2, now, planBatch, now, now},
 			reads: []string{byJob, "notification_queue_due", "notification_queue_pkey", "notifications_pkey"},
 		},
+		"erase waitlists": {sql: p.store.sql(eraseWaitlistsSQL), args: []any{ids}, reads: []string{byJob, "notification_queue_due", "notifications_pkey"}},
 		"close waitlist": {
 			sql: p.store.sql(closeWaitlistSQL), args: []any{pgUUID(anID), now, "EMAIL", 2, now},
 			reads: []string{byJob, "notification_queue_due", "notifications_pkey"},

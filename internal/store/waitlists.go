@@ -174,6 +174,23 @@ delete from @category_usage u
  where u.job_id = $1 and (u.used_at = $2) is true and not exists (select `+onWaitlistSQL+` offset 0)`,
 	"{list_key}", `$1`, "{list_channel}", `$3`, "{list_priority}", `$4`, "{list_end}", `$5`)
 
+// A waitlist's key is a hash of its recipient, so an erasure deletes the waitlists of jobs $1 that are now empty. It skips one
+// that a worker has changed meanwhile, because that worker checks it.
+var eraseWaitlistsSQL = register(`
+with keys as materialized (
+    select distinct `+waitlistKeySQL+` as id, n.channel, n.priority
+      from @notifications n where n.id = any($1::uuid[]) and n.category is not null
+), mine as materialized (
+    select locked.job_id from keys k
+     cross join lateral (select u.used_at, u.keep_until from @category_usage u where u.job_id = k.id offset 0) w
+     cross join lateral (
+         select u.job_id from @category_usage u
+          where u.job_id = k.id and (u.used_at = w.used_at) is true and not exists (select `+onWaitlistSQL+` offset 0)
+            for update skip locked) locked
+)
+delete from @category_usage u using mine where u.job_id = any(array[mine.job_id])`,
+	"{list_key}", `k.id`, "{list_channel}", `k.channel`, "{list_priority}", `k.priority`, "{list_end}", `w.keep_until`)
+
 // Refill is the result of a waitlist's check.
 type Refill struct {
 	*DueWaitlist

@@ -157,3 +157,27 @@ func TestSystemFallbackFollowsItsPrimaryAfterAPolicyChange(t *testing.T) {
 	b.setNews(notifyq.Policy{})
 	b.awaitDue(fallback, `<= now() + interval '1 minute'`)
 }
+
+func TestSystemErasureDeletesTheWaitlistsThatItEmpties(t *testing.T) {
+	t.Parallel()
+	const waitlists = `@category_usage where limit_key = '00000000-0000-0000-0000-000000000000'`
+	b := newBundle(t)
+	b.setNews(newsPerHour(1, false))
+	byUser, err := notifyq.NewClient(b.Pool, notifyq.ClientConfig{Schema: b.Schema, RecipientKey: func(notifyq.Channel, string) string { return "user:7" }})
+	require.NoError(t, err)
+	for i, n := range emails("news", 60) {
+		n.Category, n.Recipient = "news", []string{"ann@work.example", "ann@home.example"}[i/30]
+		_, err := byUser.Schedule(t.Context(), n)
+		require.NoError(t, err)
+	}
+	b.run(accepting())
+	b.awaitWaitlisted(2 * 9)
+	require.Eventually(t, func() bool { return b.count(waitlists+` and used_at > now() + interval '30 minutes'`) == 1 }, time.Minute, 20*time.Millisecond)
+
+	_, err = b.client.EraseRecipient(t.Context(), "ann@work.example")
+	require.NoError(t, err)
+	require.Equal(t, 1, b.count(waitlists), "the jobs to the other address still need it")
+	_, err = b.client.EraseRecipient(t.Context(), "ann@home.example")
+	require.NoError(t, err)
+	require.Zero(t, b.count(waitlists), "its key is a hash of the recipient")
+}
