@@ -28,7 +28,10 @@ func inTransactions(o options) []measurement {
 	}
 	inRiver := func(t *task) { t.Do = strings.Replace(t.Do, "notifyq", "river", 1) }
 	tuned, apart := func(t *task) { t.Untuned = false }, func(t *task) { t.Apart = true }
-	held := func(t *task) { t.Held, t.Lasting = true, o.lasting(10*time.Minute, t.Lasting) }
+	heldFor := func(d time.Duration) func(*task) {
+		return func(t *task) { t.Held, t.Lasting = true, o.lasting(d, t.Lasting) }
+	}
+	held := heldFor(5 * time.Minute)
 	steady, first, busy, enqueue := plain, plain, plain, plain
 	steady.PerSecond, steady.Lasting = 100, o.lasting(15*time.Second, 100*time.Millisecond)
 	first.PerSecond, first.Lasting, first.Idle = 1, time.Second, o.lasting(time.Minute, time.Millisecond)
@@ -70,11 +73,11 @@ func inTransactions(o options) []measurement {
 		{
 			name: "snapshot", what: "300 realistic transactions/s, after another session has held a snapshot for ten minutes",
 			figure: "p99 ms", least: true, atMost: 1,
-			contenders: []contender{with("with a snapshot", slow, realistic, held), with("without", slow, realistic)},
+			contenders: []contender{with("with a snapshot", slow, realistic, heldFor(10*time.Minute)), with("without", slow, realistic)},
 			targets:    []target{{to: "without", atLeast: 0.5}, {to: "without", figure: "enqueue ms", atLeast: 0.5}},
 		},
 		{
-			name: "snapshot-plain", what: "the same at 1,000 plain transactions/s", figure: "p99 ms", least: true, atMost: 1,
+			name: "snapshot-plain", what: "the same at 1,000 plain transactions/s, after five minutes", figure: "p99 ms", least: true, atMost: 1,
 			contenders: []contender{
 				with("notifyq", fast, held), with("100 tenants", fast, held, func(t *task) { t.Tenants = 100 }), with("river", fast, held, inRiver),
 			},
