@@ -384,9 +384,10 @@ func (lv *level) advanceWhole(got rangeResult, filled, full bool, lockedAt time.
 		}
 	}
 	switch {
+	case got.jobs == 0: // the channel may be paused
 	case !filled && !lockedAt.IsZero():
 		lv.mark, lv.markedAt = store.Mark{At: lockedAt.Add(-lookBack)}, lockedAt
-	case got.jobs > 0 && ((filled && full) || got.last.After(lv.mark)): // a full claim that was cut short may leave more before the old mark
+	case (filled && full) || got.last.After(lv.mark): // a full claim that was cut short may leave more before the old mark
 		lv.mark, lv.markedAt = got.last, lockedAt
 	}
 }

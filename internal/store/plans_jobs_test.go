@@ -76,12 +76,17 @@ func (p *planTables) schedulePlans() map[string]planned {
 		resultIndexes = append(resultIndexes, i)
 	}
 	handoff := Handoff{Claimant: Claimant{Worker: "w", Token: uuid.New(), Lease: time.Minute}, Channels: []string{"EMAIL"}}
+	one := jobs[0]
+	one.Tenant, one.Group = "a", "g"
+	oneSQL, oneArgs := p.store.insertOneStatement([]NewJob{one}, 0)
 	// channel_states has one row per channel.
 	rules := []string{"Seq Scan on channel_states", "suppressions_address", "tenant_endpoints_pkey", "tenant_limits_pkey"}
 	return map[string]planned{
-		"insert":    {sql: p.store.sql(insertSQL), args: insertArgs(jobs, resultIndexes, Handoff{}), free: true, reads: []string{"tenant_limits_pkey"}},
-		"hand over": {sql: p.store.sql(insertHandedOffSQL), args: insertArgs(jobs, resultIndexes, handoff), free: true, reads: rules},
-		"read back": {sql: p.store.sql(readBackSQL), args: readBackArgs(held), free: true, reads: []string{"notifications_idempotency"}},
+		"insert":     {sql: p.store.sql(insertSQL), args: insertArgs(jobs, resultIndexes, Handoff{}), free: true, reads: []string{"tenant_limits_pkey"}},
+		"hand over":  {sql: p.store.sql(insertHandedOffSQL), args: insertArgs(jobs, resultIndexes, handoff), free: true, reads: rules},
+		"insert one": {sql: oneSQL, args: oneArgs, free: true, reads: []string{"tenant_limits_pkey"}},
+		"committed":  {sql: p.store.sql(committedSQL), args: []any{uuids(p.ids())}, reads: []string{"notifications_pkey"}},
+		"read back":  {sql: p.store.sql(readBackSQL), args: readBackArgs(held), free: true, reads: []string{"notifications_idempotency"}},
 	}
 }
 
@@ -198,6 +203,10 @@ func (p *planTables) flowPlans() map[string]planned {
 		"survey": {
 			sql: p.store.sql(surveySQL), args: []any{"EMAIL", 2, surveyJobs, afterAllFlows.Tenant, "", surveyFlows, lowAt(Mark{})}, walks: true,
 			reads: []string{"channel_states_pkey", due, flow}, bounds: map[string]string{flow: "subqueue) < "},
+		},
+		"oldest due": {
+			sql: p.store.sql(oldestDueSQL), args: []any{[]string{"EMAIL"}, 0}, walks: true,
+			reads: []string{due}, bounds: map[string]string{due: "next_attempt_at < "},
 		},
 		"candidates": {
 			sql: p.store.sql(candidatesSQL), args: []any{"EMAIL", []int16{2}, []string{"rare"}, []string{""}, []int32{50}}, walks: true,

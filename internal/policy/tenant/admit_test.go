@@ -172,7 +172,7 @@ func TestEarlyJobsAreAdmittedOnlyFarFromTheLimits(t *testing.T) {
 		admitted    int // of 1 job that can start and 100 early ones
 	}{
 		"ample":           {rate: 10_000, daily: 10_000, admitted: 101},
-		"a fifth of rate": {rate: 98, admitted: 10},
+		"5% of the burst": {rate: 400, admitted: 10},
 		"low rate":        {rate: 1, admitted: 1},
 		"nearly full":     {daily: 10_000, sent: 9_000, admitted: 1},
 	} {

@@ -40,9 +40,10 @@ func Refund(b *store.RateBucket, n int, takenAt time.Time) {
 	b.Tokens += max(float64(n)-earned, 0)
 }
 
-// ample reports whether the bucket stays nearly full without a token.
+// ample reports whether the bucket stays nearly full without a token. Tokens that are taken early can add to a later burst,
+// so they must be few.
 func (b *bucket) ample() bool {
-	return b.Tokens-1 >= 0.8*(1+b.Rate*burst.Seconds()) && !b.FilledAt.Before(b.HighUntil)
+	return b.Tokens-1 >= 0.95*(1+b.Rate*burst.Seconds()) && !b.FilledAt.Before(b.HighUntil)
 }
 
 // availableAt returns when the nth next token becomes available.
