@@ -142,6 +142,13 @@ func TestSystemBacklogCountSkipsTheDeadRowsOfASnapshot(t *testing.T) {
 		require.True(t, stored)
 		require.Less(t, entries, 100)
 	}
+	b.exec(`update @tenant_backlogs set before_id = $1`, pgUUID(uuid.Nil)) // as if the dead rows were newer than the count
+	b.deleteJobs()
+	for _, most := range []int{deadRows + 100, 100, 100, 100} {
+		stored, entries := schedule()
+		require.True(t, stored)
+		require.Less(t, entries, most, "the boundary moves past the dead rows, and the older ones are not counted again")
+	}
 	stored, _ := schedule()
 	require.False(t, stored, "the caller decides about the last room")
 

@@ -82,8 +82,8 @@ end $$;
 -- Returns how many more jobs a tenant with a backlog limit may schedule. A result of at least wanted may be an underestimate.
 --
 -- While a count is reused, only newer jobs are counted. A count of over 1,000 jobs is reused for a second, plus two seconds
--- per million. A count that an old snapshot makes slow is reused while it leaves enough room. After five seconds one caller
--- repeats it, and the others reuse it for five more.
+-- per million. A count that an old snapshot makes slow is reused while it leaves enough room: for 5 s plus a second per 1,000
+-- jobs of room, up to 20 s. Its boundary moves forward meanwhile. One caller then repeats it, and the others get five more seconds.
 create or replace function {{.Schema}}.backlog_room_for(of_tenant text, max_jobs integer, changed_at timestamptz, wanted integer) returns integer
     language plpgsql set search_path = pg_catalog, pg_temp set enable_seqscan = off set enable_bitmapscan = off set enable_sort = off set jit = off
 as $$
@@ -92,55 +92,60 @@ declare
     -- At a higher isolation level, the count may be old and a lock could abort the caller's transaction.
     may_store constant boolean := current_setting('transaction_isolation') = 'read committed';
     scanned constant regclass := to_regclass('{{.Schema}}.notification_queue_tenant');
+    -- The margin covers concurrent inserts, whose IDs are older than their commits.
+    boundary_ms constant bigint := (date_part('epoch', moment) * 1000)::bigint - 250;
+    boundary constant uuid := rpad(lpad(to_hex(boundary_ms), 12, '0'), 32, '0');
     cached record;
     recent boolean;
-    reuse boolean;
-    boundary text;
+    repeat_at timestamptz;
+    reuse boolean := false;
+    first_id uuid;
     older integer;
     jobs integer;
     entries bigint;
     is_slow boolean;
+    confirmed boolean := false;
     outdated uuid[];
 begin
     select b.id, b.before_id, b.counted_at, b.jobs, b.slow into cached
       from {{.Schema}}.tenant_backlogs b where b.tenant = of_tenant order by b.id desc limit 1;
     if cached.counted_at between changed_at and moment + interval '1 minute' then
         recent := cached.jobs > 1000 and cached.counted_at > moment - (1000000 + 2 * cached.jobs) * interval '1 microsecond';
-        reuse := recent or cached.slow and cached.counted_at > moment - interval '10 seconds';
-        if reuse and not recent and may_store and cached.counted_at < moment - interval '5 seconds' then
+        repeat_at := cached.counted_at + (5000 + least(max_jobs - cached.jobs, 15000)) * interval '1 millisecond';
+        reuse := recent or cached.slow is true and moment < repeat_at + interval '5 seconds';
+        if reuse and not recent and may_store and moment >= repeat_at then
             perform from {{.Schema}}.tenant_backlogs b where b.tenant = of_tenant and b.id = cached.id for update skip locked;
             reuse := not found;
         end if;
     end if;
-    if reuse then
-        select cached.jobs + count(*) into jobs from (
-            select from {{.Schema}}.notification_queue q
-             where q.tenant = of_tenant and q.tenant <> '' and q.status in (0, 1) and q.id >= cached.before_id
-             order by q.status, q.id limit max_jobs) t;
-        if recent or max_jobs - jobs >= wanted then
-            return greatest(max_jobs - jobs, 0);
-        end if;
-    end if;
-
-    -- The margin covers concurrent inserts, whose IDs are older than their commits.
-    boundary := lpad(to_hex((extract(epoch from moment) * 1000)::bigint - 250), 12, '0');
-    -- A scan marks dead index entries, so a second one reads them again only if a snapshot needs them.
-    for scan in 1..2 loop
+    loop
+        first_id := case when reuse then cached.before_id else '00000000-0000-0000-0000-000000000000' end;
         entries := pg_stat_get_xact_tuples_returned(scanned);
-        select count(*) filter (where t.id < (select rpad(boundary, 32, '0')::uuid)), count(*) into older, jobs from (
+        select count(*) filter (where t.id < boundary), count(*) into older, jobs from (
             select q.id from {{.Schema}}.notification_queue q
-             where q.tenant = of_tenant and q.tenant <> '' and q.status in (0, 1)
+             where q.tenant = of_tenant and q.tenant <> '' and q.status in (0, 1) and q.id >= first_id
              order by q.status, q.id limit max_jobs) t;
-        is_slow := pg_stat_get_xact_tuples_returned(scanned) - entries > 2 * jobs + 200 and may_store and max_jobs - jobs >= wanted;
-        exit when not is_slow;
+        is_slow := may_store and pg_stat_get_xact_tuples_returned(scanned) - entries > 2 * jobs + 200;
+        if reuse then
+            older := older + cached.jobs;
+            jobs := jobs + cached.jobs;
+            exit when recent or max_jobs - jobs >= wanted;
+            reuse := false;
+        else
+            -- A scan marks dead index entries, so a second one reads them again only if a snapshot needs them.
+            is_slow := is_slow and max_jobs - jobs >= wanted;
+            exit when confirmed or not is_slow;
+            confirmed := true;
+        end if;
     end loop;
-    if may_store and (older > 1000 or is_slow) then
+    if (reuse and is_slow and cached.slow and moment < repeat_at and first_id < rpad(lpad(to_hex(boundary_ms - 250), 12, '0'), 32, '0')::uuid)
+       or (not reuse and may_store and (older > 1000 or is_slow)) then
         select array_agg(t.id) into outdated
           from (select b.id from {{.Schema}}.tenant_backlogs b where b.tenant = of_tenant for update skip locked) t;
         delete from {{.Schema}}.tenant_backlogs b where b.tenant = of_tenant and b.id = any(outdated);
         insert into {{.Schema}}.tenant_backlogs (id, before_id, counted_at, jobs, slow, tenant)
-        values ((boundary || right(replace(gen_random_uuid()::text, '-', ''), 20))::uuid, rpad(boundary, 32, '0')::uuid, moment, older,
-                is_slow, of_tenant);
+        values ((left(boundary::text, 14) || right(gen_random_uuid()::text, 22))::uuid, boundary,
+                case when reuse then cached.counted_at else moment end, older, is_slow, of_tenant);
     end if;
-    return max_jobs - jobs;
+    return greatest(max_jobs - jobs, 0);
 end $$;
