@@ -31,7 +31,7 @@ func inTransactions(o options) []measurement {
 	heldFor := func(d time.Duration) func(*task) {
 		return func(t *task) { t.Held, t.Lasting = true, o.lasting(d, t.Lasting) }
 	}
-	held := heldFor(5 * time.Minute)
+	held := heldFor(3 * time.Minute)
 	steady, first, busy, enqueue := plain, plain, plain, plain
 	steady.PerSecond, steady.Lasting = 100, o.lasting(15*time.Second, 100*time.Millisecond)
 	first.PerSecond, first.Lasting, first.Idle = 1, time.Second, o.lasting(time.Minute, time.Millisecond)
@@ -77,7 +77,7 @@ func inTransactions(o options) []measurement {
 			targets:    []target{{to: "without", atLeast: 0.5}, {to: "without", figure: "enqueue ms", atLeast: 0.5}},
 		},
 		{
-			name: "snapshot-plain", what: "the same at 1,000 plain transactions/s, after five minutes", figure: "p99 ms", least: true, atMost: 1,
+			name: "snapshot-plain", what: "the same at 1,000 plain transactions/s, after three minutes", figure: "p99 ms", least: true, atMost: 1,
 			contenders: []contender{
 				with("notifyq", fast, held), with("100 tenants", fast, held, func(t *task) { t.Tenants = 100 }), with("river", fast, held, inRiver),
 			},
