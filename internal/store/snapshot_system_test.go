@@ -156,4 +156,11 @@ func TestSystemBacklogCountSkipsTheDeadRowsOfASnapshot(t *testing.T) {
 	b.exec(`update @tenant_backlogs set jobs = 4, counted_at = now()`)
 	limits := must(b.store.SchedulingLimits(t.Context(), b.Pool, []string{"a"}, 5))
 	require.Equal(t, 5, limits["a"].Room, "an old count must not refuse a job")
+
+	b.exec(`update @tenant_limits set backlog = 100`)
+	for counted, room := range map[int]int{50: 50, 51: 100} {
+		b.exec(`update @tenant_backlogs set jobs = $1, counted_at = now(), before_id = $2, slow = true`, counted, pgUUID(uuid.Max))
+		limits = must(b.store.SchedulingLimits(t.Context(), b.Pool, []string{"a"}, 1))
+		require.Equal(t, room, limits["a"].Room, "an old count is used only while half of the limit is free")
+	}
 }

@@ -25,9 +25,9 @@ alter table {{.Schema}}.tenant_rates set (fillfactor = 10);
 ---- step: create backlog_room_for() ----
 -- Returns how many more jobs a tenant with a backlog limit may schedule. A result of at least wanted may be an underestimate.
 --
--- While a count is reused, only newer jobs are counted. A count of over 1,000 jobs is reused for a second, plus two seconds
--- per million. A count that an old snapshot makes slow is reused while it leaves enough room: for 5 s plus a second per 1,000
--- jobs of room, up to 20 s. Its boundary moves forward meanwhile. One caller then repeats it, and the others get five more seconds.
+-- While a count is reused, only newer jobs are counted, so it misses jobs that commit late. A count of over 1,000 jobs is reused
+-- for a second, plus two seconds per million. A count that an old snapshot makes slow is reused while half of the limit is free,
+-- for up to 20 s. Its boundary moves forward meanwhile. One caller then repeats it, and the others get five more seconds.
 create or replace function {{.Schema}}.backlog_room_for(of_tenant text, max_jobs integer, changed_at timestamptz, wanted integer) returns integer
     language plpgsql set search_path = pg_catalog, pg_temp set enable_seqscan = off set enable_bitmapscan = off set enable_sort = off set jit = off
 as $$
@@ -39,6 +39,7 @@ declare
     -- The margin covers concurrent inserts, whose IDs are older than their commits.
     boundary_ms constant bigint := (date_part('epoch', moment) * 1000)::bigint - 250;
     boundary constant uuid := rpad(lpad(to_hex(boundary_ms), 12, '0'), 32, '0');
+    margin constant integer := greatest(wanted, max_jobs / 2);
     cached record;
     recent boolean;
     repeat_at timestamptz;
@@ -55,11 +56,14 @@ begin
       from {{.Schema}}.tenant_backlogs b where b.tenant = of_tenant order by b.id desc limit 1;
     if cached.counted_at between changed_at and moment + interval '1 minute' then
         recent := cached.jobs > 1000 and cached.counted_at > moment - (1000000 + 2 * cached.jobs) * interval '1 microsecond';
-        repeat_at := cached.counted_at + (5000 + least(max_jobs - cached.jobs, 15000)) * interval '1 millisecond';
+        -- The hash keeps tenants from repeating their counts at the same moment.
+        repeat_at := cached.counted_at + (5000 + least(max_jobs - cached.jobs, 15000)) * interval '1 millisecond'
+                     * (0.5 + (hashtext(of_tenant || extract(epoch from cached.counted_at)) & 255) / 512.0);
         reuse := recent or cached.slow is true and moment < repeat_at + interval '5 seconds';
         if reuse and not recent and may_store and moment >= repeat_at then
             perform from {{.Schema}}.tenant_backlogs b where b.tenant = of_tenant and b.id = cached.id for update skip locked;
             reuse := not found;
+            confirmed := found;
         end if;
     end if;
     loop
@@ -73,11 +77,11 @@ begin
         if reuse then
             older := older + cached.jobs;
             jobs := jobs + cached.jobs;
-            exit when recent or max_jobs - jobs >= wanted;
+            exit when recent or max_jobs - jobs >= margin;
             reuse := false;
         else
             -- A scan marks dead index entries, so a second one reads them again only if a snapshot needs them.
-            is_slow := is_slow and max_jobs - jobs >= wanted;
+            is_slow := is_slow and max_jobs - jobs >= margin;
             exit when confirmed or not is_slow;
             confirmed := true;
         end if;
