@@ -1,7 +1,6 @@
 package store
 
 import (
-	"encoding/json"
 	"math"
 	"strconv"
 	"strings"
@@ -27,33 +26,46 @@ func column[Item, Value any](items []Item, value func(*Item) Value) pgtype.FlatA
 // adding a column takes one entry and no manual renumbering.
 type columns[Item any] []struct {
 	name, sqlType string
-	values        func(items []Item) any // the parameter
+	values        parameter[Item]
 }
 
-// of adapts column for use in a columns entry.
-func of[Item, Value any](value func(*Item) Value) func([]Item) any {
-	return func(items []Item) any { return column(items, value) }
+// parameter builds a column's argument, for a batch or for a single item.
+type parameter[Item any] struct {
+	array  func(items []Item) any
+	scalar func(item *Item) any
+}
+
+// of sends one element per item.
+func of[Item, Value any](value func(*Item) Value) parameter[Item] {
+	return parameter[Item]{
+		array:  func(items []Item) any { return column(items, value) },
+		scalar: func(item *Item) any { return value(item) },
+	}
 }
 
 // sparse is like of, but sends no elements if all are NULL, because unnest pads a shorter array with NULLs.
-func sparse[Item any, Value comparable](value func(*Item) Value) func([]Item) any {
-	return func(items []Item) any {
+func sparse[Item any, Value comparable](value func(*Item) Value) parameter[Item] {
+	p := of(value)
+	p.array = func(items []Item) any {
 		var null Value
 		if allAre(null, items, value) {
 			items = nil
 		}
 		return column(items, value)
 	}
+	return p
 }
 
 // uniform is like of, but sends one element if all are equal. The statement must replace NULLs with the first element.
-func uniform[Item any, Value comparable](value func(*Item) Value) func([]Item) any {
-	return func(items []Item) any {
+func uniform[Item any, Value comparable](value func(*Item) Value) parameter[Item] {
+	p := of(value)
+	p.array = func(items []Item) any {
 		if allAre(value(&items[0]), items, value) {
 			items = items[:1]
 		}
 		return column(items, value)
 	}
+	return p
 }
 
 func allAre[Item any, Value comparable](v Value, items []Item, value func(*Item) Value) bool {
@@ -88,25 +100,16 @@ func (c columns[Item]) list(each func(i int) string) string {
 func (c columns[Item]) args(items []Item, before ...any) []any {
 	args := append(make([]any, 0, len(before)+len(c)), before...)
 	for i := range c {
-		args = append(args, c[i].values(items))
+		args = append(args, c[i].values.array(items))
 	}
 	return args
 }
 
 // scalarArgs is like args for a single item, with each value in place of its array.
-func (c columns[Item]) scalarArgs(item []Item, before ...any) []any {
-	args := c.args(item, before...)
-	for i := len(before); i < len(args); i++ {
-		switch array := args[i].(type) {
-		case [][]byte:
-			args[i] = array[0]
-		case []json.RawMessage:
-			args[i] = string(array[0])
-		case pgtype.ArrayGetter:
-			if args[i] = nil; array.Dimensions()[0].Length > 0 {
-				args[i] = array.Index(0)
-			}
-		}
+func (c columns[Item]) scalarArgs(item *Item, before ...any) []any {
+	args := append(make([]any, 0, len(before)+len(c)), before...)
+	for i := range c {
+		args = append(args, c[i].values.scalar(item))
 	}
 	return args
 }

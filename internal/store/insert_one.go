@@ -85,7 +85,7 @@ func (s *Store) insertOneStatement(jobs []NewJob, index int) (sql string, args [
 	var random [6]byte
 	_, _ = rand.Read(random[:]) // never fails
 	return s.sql(insertOneSQL[insertKind{j.Tenant != "", j.Gated()}]),
-		c.scalarArgs(jobs, idTail(index, random[:]), optionalTime(j.SendAt), micros(j.Delay), j.LimitsChecked, s.largeGroups.subqueue(j))
+		c.scalarArgs(j, idTail(index, random[:]), optionalTime(j.SendAt), micros(j.Delay), j.LimitsChecked, s.largeGroups.subqueue(j))
 }
 
 // maxLargeGroups bounds the memory of largeGroups.

@@ -218,10 +218,10 @@ const uniformJobValues = `coalesce(tenant, ($9::text[])[1]), coalesce(channel, (
 // newJobColumns lists the notification columns that are copied from every request. Optional ones belong in jobOptions.
 var newJobColumns = slices.Concat(uniformJobColumns, columns[NewJob]{
 	{"idempotency_key", "text", of(func(j *NewJob) pgtype.Text { return text(j.Key) })},
-	{"request_fingerprint", "bytea", fingerprints},
+	{"request_fingerprint", "bytea", parameter[NewJob]{fingerprints, func(j *NewJob) any { return j.Fingerprint }}},
 	{"recipient", "text", of(func(j *NewJob) pgtype.Text { return text(j.Recipient) })},
 	{"recipient_key", "text", of(func(j *NewJob) pgtype.Text { return text(j.RecipientKey) })},
-	{"payload", "json", payloads},
+	{"payload", "json", parameter[NewJob]{payloads, func(j *NewJob) any { return string(j.storedPayload()) }}},
 	{"expires_at", "timestamptz", sparse(func(j *NewJob) pgtype.Timestamptz { return optionalTime(j.ExpiresAt) })},
 	{"trace_context", "text", sparse(func(j *NewJob) pgtype.Text { return optional(j.TraceContext) })},
 })
@@ -239,8 +239,8 @@ func insertArgs(jobs []NewJob, resultIndexes []int, handoff Handoff) []any {
 	return c.args(jobs,
 		append([]string{}, handoff.Channels...), token, handoff.Worker, micros(handoff.Lease),
 		idTails(resultIndexes),
-		sparse(func(j *NewJob) pgtype.Timestamptz { return optionalTime(j.SendAt) })(jobs),
-		sparse(func(j *NewJob) pgtype.Int8 { return optionalInt(micros(j.Delay)) })(jobs),
+		sparse(func(j *NewJob) pgtype.Timestamptz { return optionalTime(j.SendAt) }).array(jobs),
+		sparse(func(j *NewJob) pgtype.Int8 { return optionalInt(micros(j.Delay)) }).array(jobs),
 		jobs[0].LimitsChecked,
 	)
 }

@@ -57,7 +57,7 @@ const commonOptions = 3
 // jobOption is the column of one option. A zero field is stored as NULL.
 type jobOption struct {
 	column, sqlType string
-	values          func(jobs []NewJob) any // the insert's parameter; nil if the insert does not write the column
+	values          parameter[NewJob] // zero if the insert does not write the column
 	scan            func(o *Options, text string) error
 }
 
@@ -104,7 +104,7 @@ func parseStarted(state string) (bool, error) { return state == "started", nil }
 // optionColumns returns the options that the insert writes.
 func optionColumns() (written columns[NewJob]) {
 	for _, o := range jobOptions {
-		if o.values != nil {
+		if o.values.array != nil {
 			written = append(written, columns[NewJob]{{o.column, o.sqlType, o.values}}...)
 		}
 	}

@@ -323,10 +323,10 @@ func sentArgs(all []Sent, events bool) []any {
 	return []any{
 		column(all, func(f *Sent) pgtype.UUID { return pgUUID(f.ID) }),
 		column(all, func(f *Sent) pgtype.UUID { return pgUUID(f.Token) }),
-		sparse(func(f *Sent) pgtype.Text { return optional(f.ProviderID) })(all),
+		sparse(func(f *Sent) pgtype.Text { return optional(f.ProviderID) }).array(all),
 		events,
 		column(all, func(f *Sent) pgtype.UUID { return pgUUID(eventID(f.ID, StatusSent, f.RedriveCount)) }),
-		sparse(func(f *Sent) pgtype.Text { return optional(f.Warning) })(all),
+		sparse(func(f *Sent) pgtype.Text { return optional(f.Warning) }).array(all),
 	}
 }
 
