@@ -23,6 +23,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"maps"
 	"net/http"
 	"strings"
 
@@ -100,6 +101,14 @@ type site struct {
 
 // routes maps patterns to handlers. GET requests never change anything.
 func (s *site) routes() map[string]func(*request) error {
+	routes := s.jobRoutes()
+	maps.Copy(routes, s.controlRoutes())
+	maps.Copy(routes, s.webhookRoutes())
+	return routes
+}
+
+// jobRoutes find jobs and act on them.
+func (s *site) jobRoutes() map[string]func(*request) error {
 	return map[string]func(*request) error{
 		"GET /{$}": s.home,
 
@@ -118,7 +127,24 @@ func (s *site) routes() map[string]func(*request) error {
 		"POST /jobs/{id}/cancel":   operate(s.cancelJob),
 		"POST /jobs/{id}/send-now": operate(s.sendJobNow),
 		"POST /jobs/{id}/erase":    operate(s.eraseJobRecipient),
+		"GET /jobs/{id}/{action}":  redirectUp(1),
 
+		"GET /failures":               s.failures,
+		"GET /redrives":               s.redrives,
+		"GET /redrives/{id}":          s.redrive,
+		"GET /redrives/new":           operate(s.newRedrive),
+		"POST /redrives/new":          operate(s.countRedrive),
+		"POST /redrives":              operate(s.startRedrive),
+		"POST /redrives/{id}/pause":   operate(s.pauseRedrive),
+		"POST /redrives/{id}/resume":  operate(s.resumeRedrive),
+		"POST /redrives/{id}/cancel":  operate(s.cancelRedrive),
+		"GET /redrives/{id}/{action}": redirectUp(1),
+	}
+}
+
+// controlRoutes control what may be sent.
+func (s *site) controlRoutes() map[string]func(*request) error {
+	return map[string]func(*request) error{
 		"GET /groups":          s.group,
 		"POST /groups/pause":   operate(s.pauseGroup),
 		"POST /groups/resume":  operate(s.resumeGroup),
@@ -139,20 +165,16 @@ func (s *site) routes() map[string]func(*request) error {
 		"POST /suppressions/{id}/remove": operate(s.removeSuppression),
 		"GET /suppressions/{id}/remove":  redirectUp(2),
 
-		"GET /channels":                   allTenants(s.channels),
-		"POST /channels/{channel}/pause":  allTenants(operate(s.pauseChannel)),
-		"POST /channels/{channel}/resume": allTenants(operate(s.resumeChannel)),
+		"GET /channels":                    allTenants(s.channels),
+		"POST /channels/{channel}/pause":   allTenants(operate(s.pauseChannel)),
+		"POST /channels/{channel}/resume":  allTenants(operate(s.resumeChannel)),
+		"GET /channels/{channel}/{action}": redirectUp(2),
+	}
+}
 
-		"GET /failures":              s.failures,
-		"GET /redrives":              s.redrives,
-		"GET /redrives/{id}":         s.redrive,
-		"GET /redrives/new":          operate(s.newRedrive),
-		"POST /redrives/new":         operate(s.countRedrive),
-		"POST /redrives":             operate(s.startRedrive),
-		"POST /redrives/{id}/pause":  operate(s.pauseRedrive),
-		"POST /redrives/{id}/resume": operate(s.resumeRedrive),
-		"POST /redrives/{id}/cancel": operate(s.cancelRedrive),
-
+// webhookRoutes manage the endpoints of tenants and of the operator.
+func (s *site) webhookRoutes() map[string]func(*request) error {
+	return map[string]func(*request) error{
 		"GET /webhooks":                 s.webhooks,
 		"POST /webhooks":                operate(s.createWebhook),
 		"GET /webhooks/{name}":          onWebhook(showWebhook),
@@ -171,9 +193,6 @@ func (s *site) routes() map[string]func(*request) error {
 		"POST /receivers/events/resend":      allTenants(operate(s.redriveEvents)),
 		"POST /receivers/events/{id}/resend": allTenants(operate(s.redriveEvent)),
 
-		"GET /jobs/{id}/{action}":           redirectUp(1),
-		"GET /channels/{channel}/{action}":  redirectUp(2),
-		"GET /redrives/{id}/{action}":       redirectUp(1),
 		"GET /receivers/enable":             redirectUp(1),
 		"GET /receivers/events/resend":      redirectUp(1),
 		"GET /receivers/events/{id}/resend": redirectUp(2),
