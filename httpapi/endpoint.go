@@ -28,6 +28,8 @@ type endpoint struct {
 	sharedWithTenants bool
 	// transfer marks an import or export, which streams rows and may take minutes.
 	transfer bool
+	// healthCheck reports every timeout as database_unavailable, which `notifyq check` treats as CRITICAL.
+	healthCheck bool
 	// grouped marks calls that the client batches, so they need no connection slot.
 	grouped        bool
 	requiresReason bool
@@ -116,7 +118,7 @@ func (a *apiHandler) respond(w http.ResponseWriter, r *http.Request, e *endpoint
 	defer cancel()
 	served := a.served.Load()
 	if err := q.acquireSlot(ctx, e, c.body); err != nil {
-		return nil, a.waitError(ctx, served, err)
+		return nil, a.waitError(ctx, served, e.healthCheck, err)
 	}
 	defer q.releaseSlot()
 	if e.transfer {
@@ -131,7 +133,7 @@ func (a *apiHandler) respond(w http.ResponseWriter, r *http.Request, e *endpoint
 		a.served.Add(1)
 	}
 	if err != nil {
-		return nil, a.timeoutError(ctx, err)
+		return nil, a.timeoutError(ctx, e.healthCheck, err)
 	}
 	if done.sent {
 		return &done, nil

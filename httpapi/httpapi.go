@@ -166,7 +166,7 @@ func (a *apiHandler) ServePage(w http.ResponseWriter, r *http.Request, actor str
 		defer cancel()
 		served := a.served.Load()
 		if err := q.database.Wait(ctx, int64(min(pageConnections, max(1, a.cfg.PoolSize/2)))); err != nil {
-			return a.waitError(ctx, served, err)
+			return a.waitError(ctx, served, false, err)
 		}
 	}
 	next.ServeHTTP(&pageWriter{ResponseWriter: w, api: a, held: q}, r)

@@ -21,7 +21,7 @@ func (a *apiHandler) statusEndpoint() endpoint {
 				"level. A check that does not complete is reported as unknown.",
 			Tags: []string{tagHealth},
 		},
-		scope: ScopeRead,
+		scope: ScopeRead, healthCheck: true,
 		query: []parameter{
 			{"lagWarningSeconds", "How long a job can be due before it causes a warning. The default is 60", &huma.Schema{Type: huma.TypeNumber}},
 			{"lagCriticalSeconds", "How long a job can be due before it is critical. The default is 600", &huma.Schema{Type: huma.TypeNumber}},

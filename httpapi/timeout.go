@@ -14,8 +14,8 @@ func (a *apiHandler) databaseResponds(ctx context.Context) bool {
 }
 
 // timeoutError returns err, unless the request ran out of time although the database responds.
-func (a *apiHandler) timeoutError(ctx context.Context, err error) error {
-	if !probe.TimedOut(ctx, err) || problemFor(err).code != codeUnavailable || !a.databaseResponds(ctx) {
+func (a *apiHandler) timeoutError(ctx context.Context, healthCheck bool, err error) error {
+	if healthCheck || !probe.TimedOut(ctx, err) || problemFor(err).code != codeUnavailable || !a.databaseResponds(ctx) {
 		return err
 	}
 	httpserver.Explain(ctx, "the request timed out, but the database responds")
@@ -24,8 +24,8 @@ func (a *apiHandler) timeoutError(ctx context.Context, err error) error {
 
 // waitError explains why a request got no connection slot. The actor's quota is not the cause if the database has served
 // no request in the meantime and does not respond.
-func (a *apiHandler) waitError(ctx context.Context, served int64, err error) error {
-	if errors.Is(ctx.Err(), context.Canceled) || a.served.Load() == served && !a.databaseResponds(ctx) {
+func (a *apiHandler) waitError(ctx context.Context, served int64, healthCheck bool, err error) error {
+	if errors.Is(ctx.Err(), context.Canceled) || a.served.Load() == served && (healthCheck || !a.databaseResponds(ctx)) {
 		return cmp.Or(ctx.Err(), err)
 	}
 	return err

@@ -3,12 +3,17 @@
 package httpapi_test
 
 import (
+	"context"
 	"encoding/json"
 	"net/http"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
@@ -46,4 +51,44 @@ func TestSystemSlowValidationIsNotBlamedOnTheDatabase(t *testing.T) {
 	}
 	s.post(t, requests[3][0], requests[3][1]).requireProblem(t, http.StatusServiceUnavailable, "overloaded")
 	require.Zero(t, s.stored(t))
+}
+
+// stalledReads makes every statement except the probe wait until its deadline.
+type stalledReads struct{ on atomic.Bool }
+
+func (s *stalledReads) TraceQueryStart(ctx context.Context, _ *pgx.Conn, _ pgx.TraceQueryStartData) context.Context {
+	if s.on.Load() {
+		<-ctx.Done()
+	}
+	return ctx
+}
+
+func (s *stalledReads) TraceBatchStart(ctx context.Context, conn *pgx.Conn, data pgx.TraceBatchStartData) context.Context {
+	for _, q := range data.Batch.QueuedQueries {
+		if strings.Contains(q.SQL, "pg_logical_emit_message") {
+			return ctx
+		}
+	}
+	return s.TraceQueryStart(ctx, conn, pgx.TraceQueryStartData{})
+}
+
+func (*stalledReads) TraceQueryEnd(context.Context, *pgx.Conn, pgx.TraceQueryEndData)     {}
+func (*stalledReads) TraceBatchQuery(context.Context, *pgx.Conn, pgx.TraceBatchQueryData) {}
+func (*stalledReads) TraceBatchEnd(context.Context, *pgx.Conn, pgx.TraceBatchEndData)     {}
+
+// Every release of `notifyq check` reports CRITICAL for this code, and UNKNOWN for overloaded.
+func TestSystemHealthTimeoutIsCriticalAlthoughTheDatabaseResponds(t *testing.T) {
+	t.Parallel()
+	db, stalled := dbtest.New(t), new(stalledReads)
+	cfg := db.Pool.Config()
+	cfg.ConnConfig.Tracer = stalled
+	pool, err := pgxpool.NewWithConfig(t.Context(), cfg)
+	require.NoError(t, err)
+	t.Cleanup(pool.Close)
+	client, err := notifyq.NewClient(pool, notifyq.ClientConfig{Schema: db.Schema})
+	require.NoError(t, err)
+	s := serveOn(t, db, func(c *standalone.Config) { c.Client, c.Timeout = client, time.Second })
+	stalled.on.Store(true)
+	defer stalled.on.Store(false)
+	s.get(t, "/status").requireProblem(t, http.StatusServiceUnavailable, "database_unavailable")
 }
