@@ -41,8 +41,8 @@ var jobColumns = `
        n.scheduled_at, q.next_attempt_at, n.expires_at, q.leased_until, o.finished_at,
        coalesce(o.last_redriven_at, q.last_redriven_at), n.erased_at, n.created_at, coalesce(o.finished_at, q.updated_at, n.created_at)`
 
-// IS NOT DISTINCT FROM cannot use an index, which stops the planner from scanning all of a tenant's jobs. As in
-// readBackSQL, the plan is not pinned: if the planner believes that an index is empty, a lookup scans all of it, and it
+// IS NOT DISTINCT FROM cannot use an index, which stops the planner from scanning all of a tenant's jobs. The
+// plan is not pinned: if the planner believes that an index is empty, a lookup scans all of it, and it
 // may scan a whole table until the next ANALYZE.
 var jobsSQL = register(`
 select` + jobColumns + `

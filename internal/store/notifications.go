@@ -167,11 +167,11 @@ func (s *Store) Insert(ctx context.Context, q Querier, jobs []NewJob, resultInde
 		return s.insertOne(ctx, q, jobs, resultIndexes[0])
 	}
 	var out []Inserted
-	sql := s.sql(insertSQL)
-	if AnyGated(jobs) {
-		sql = s.sql(insertGatedSQL)
+	sql, run := s.sql(insertSQL), query
+	if AnyGated(jobs) { // it counts the jobs of groups
+		sql, run = s.sql(insertGatedSQL), queryPinned
 	}
-	err := query(ctx, q, sql, insertArgs(jobs, resultIndexes, Handoff{}), func(rows pgx.Rows) (err error) {
+	err := run(ctx, q, sql, insertArgs(jobs, resultIndexes, Handoff{}), func(rows pgx.Rows) (err error) {
 		out, err = collectInserted(rows, jobs, resultIndexes)
 		return err
 	})
@@ -191,6 +191,7 @@ func (s *Store) InsertCommitted(ctx context.Context, pool *pgxpool.Pool, jobs []
 		}
 		sql := s.sql(insertCommittedSQL)
 		if AnyGated(jobs) {
+			b.Queue(pinSQL)
 			sql = s.sql(insertGatedCommittedSQL)
 		} else if len(handoff.Channels) > 0 {
 			sql = s.sql(insertHandedOffSQL)
@@ -342,18 +343,18 @@ func (j *NewJob) dueAt(created time.Time) time.Time {
 // A separate statement, because the insert's snapshot would not include a concurrently inserted row. A write follows to
 // confirm that the rows found are durable; see durabilityWriteSQL.
 var readBackSQL = register(`
-with taken as materialized (
-    select n.id, n.tenant, n.idempotency_key, n.request_fingerprint, n.recipient, n.max_attempts, n.on_ambiguous
-      from unnest($1::text[], $2::text[]) as i(tenant, idempotency_key)
-      join @notifications n on n.tenant = i.tenant and n.idempotency_key = i.idempotency_key
+with found as materialized (
+    select i.position, n.id, n.request_fingerprint, n.recipient, n.max_attempts, n.on_ambiguous, i.expires_at,
+           coalesce(i.send_at, statement_timestamp() + i.delay_us * interval '1 microsecond') as due_at
+      from unnest($1::text[], $2::text[], $3::timestamptz[], $4::bigint[], $5::timestamptz[]) with ordinality
+           as i(tenant, idempotency_key, send_at, delay_us, expires_at, position)
+      left join lateral (
+          select n.id, n.request_fingerprint, n.recipient, n.max_attempts, n.on_ambiguous from @notifications n
+           where n.tenant = i.tenant and n.idempotency_key = i.idempotency_key offset 0) n on true
 )
-select i.position - 1, n.id, n.request_fingerprint, n.recipient, n.max_attempts, n.on_ambiguous & {park} > 0, {fault},
-       (select `+durabilityWriteSQL+` is null from taken limit 1)
-  from (select i.*, coalesce(i.send_at, statement_timestamp() + i.delay_us * interval '1 microsecond') as due_at
-          from unnest($1::text[], $2::text[], $3::timestamptz[], $4::bigint[], $5::timestamptz[]) with ordinality
-               as i(tenant, idempotency_key, send_at, delay_us, expires_at, position)
-        offset 0) i
-  left join taken n on n.tenant = i.tenant and n.idempotency_key = i.idempotency_key`, "{fault}", faultOf, "{checked}", "false")
+select i.position - 1, i.id, i.request_fingerprint, i.recipient, i.max_attempts, i.on_ambiguous & {park} > 0, {fault},
+       (select `+durabilityWriteSQL+` is null from found where id is not null limit 1)
+  from found i`, "{fault}", faultOf, "{checked}", "false")
 
 // ExistingJob is the job that already has an idempotency key. MaxAttempts and Park are the original request's values
 // with its client's defaults applied, regardless of later changes to the attempt budget.
@@ -392,9 +393,9 @@ func (s *Store) ReadBack(ctx context.Context, q Querier, jobs []NewJob) ([]Exist
 	}
 	pool, own := q.(*pgxpool.Pool)
 	if !own {
-		return existing, query(ctx, q, s.sql(readBackSQL), readBackArgs(jobs), read)
+		return existing, queryPinned(ctx, q, s.sql(readBackSQL), readBackArgs(jobs), read)
 	}
-	err := pipeline(ctx, pool, beginSQL, unpinnedPrelude, func(b *pgx.Batch) { b.Queue(s.sql(readBackSQL), readBackArgs(jobs)...).Query(read) })
+	err := pinned(ctx, pool, func(b *pgx.Batch) { b.Queue(s.sql(readBackSQL), readBackArgs(jobs)...).Query(read) })
 	return existing, err
 }
 

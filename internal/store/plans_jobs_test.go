@@ -86,7 +86,7 @@ func (p *planTables) schedulePlans() map[string]planned {
 		"hand over":  {sql: p.store.sql(insertHandedOffSQL), args: insertArgs(jobs, resultIndexes, handoff), free: true, reads: rules},
 		"insert one": {sql: oneSQL, args: oneArgs, free: true, reads: []string{"tenant_limits_pkey"}},
 		"committed":  {sql: p.store.sql(committedSQL), args: []any{uuids(p.ids())}, reads: []string{"notifications_pkey"}},
-		"read back":  {sql: p.store.sql(readBackSQL), args: readBackArgs(held), free: true, reads: []string{"notifications_idempotency"}},
+		"read back":  {sql: p.store.sql(readBackSQL), args: readBackArgs(held), reads: []string{"notifications_idempotency"}},
 	}
 }
 

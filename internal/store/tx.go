@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/google/uuid"
@@ -52,10 +53,18 @@ const durabilityWriteSQL = `pg_logical_emit_message(true, 'notifyq', '')`
 //
 // Plans do not depend on parameters, so they are generic and cached. Replanning the claim and record statements took a
 // tenth of the server's time at 100 jobs per second. The settings are transaction-local, so they are safe with
-// PgBouncer. They are never applied to a caller's transaction.
+// PgBouncer. A caller's transaction gets them only for one statement; see queryPinned.
 const pinSQL = `select set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
        set_config('enable_hashjoin', 'off', true), set_config('enable_mergejoin', 'off', true), set_config('jit', 'off', true),
        set_config('enable_sort', 'off', true), set_config('enable_incremental_sort', 'off', true), set_config('plan_cache_mode', ` + planModeSQL + `, true)`
+
+// keepPlansSQL and restorePlansSQL preserve the settings that pinSQL changes.
+const (
+	planSettingsSQL = ` from unnest(array['enable_seqscan', 'enable_bitmapscan', 'enable_hashjoin', 'enable_mergejoin', 'jit', 'enable_sort',
+                    'enable_incremental_sort', 'plan_cache_mode']) as s(name)`
+	keepPlansSQL    = `select count(set_config('notifyq.' || name, current_setting(name), true))` + planSettingsSQL
+	restorePlansSQL = `select count(set_config(name, current_setting('notifyq.' || name), true))` + planSettingsSQL
+)
 
 // planModeSQL selects custom plans on Citus, which needs the parameters to route a statement.
 const planModeSQL = `case when ` + isCitusSQL + ` then 'force_custom_plan' else 'force_generic_plan' end`
@@ -283,11 +292,55 @@ func queryDirectly(ctx context.Context, q Querier, sql string, args []any, colle
 
 func queryKeepingFormats(ctx context.Context, q pgx.Tx, sql string, args []any, collect func(rows pgx.Rows) error) error {
 	b := &pgx.Batch{}
+	queueKeepingFormats(b, sql, args, collect)
+	return q.SendBatch(ctx, b).Close()
+}
+
+func queueKeepingFormats(b *pgx.Batch, sql string, args []any, collect func(rows pgx.Rows) error) {
 	b.Queue(keepFormatsSQL)
 	b.Queue(formatsSQL)
 	b.Queue(sql, args...).Query(collect)
 	b.Queue(restoreFormatsSQL)
-	return q.SendBatch(ctx, b).Close()
+}
+
+// queryPinned runs one statement with pinned plans in a caller's transaction, and then restores the caller's settings. The
+// session would otherwise keep a sequential scan that it chose while a table was small, until the next ANALYZE.
+func queryPinned(ctx context.Context, q Querier, sql string, args []any, collect func(rows pgx.Rows) error) error {
+	tx, ok := q.(pgx.Tx)
+	if !ok || tx.Conn() == nil {
+		return queryPinnedInSteps(ctx, q, sql, args, collect)
+	}
+	if err := checkEncoding(tx.Conn()); err != nil {
+		return err
+	}
+	b := &pgx.Batch{}
+	b.Queue(keepPlansSQL)
+	b.Queue(pinSQL)
+	if traitsOf(tx.Conn()).textual {
+		queueKeepingFormats(b, sql, args, collect)
+	} else {
+		b.Queue(sql, args...).Query(collect)
+	}
+	b.Queue(restorePlansSQL)
+	return tx.SendBatch(ctx, b).Close()
+}
+
+// queryPinnedInSteps is queryPinned for transactions that cannot pipeline.
+func queryPinnedInSteps(ctx context.Context, q Querier, sql string, args []any, collect func(rows pgx.Rows) error) error {
+	if _, err := q.Exec(ctx, keepPlansSQL); err != nil {
+		return err
+	}
+	_, err := q.Exec(ctx, pinSQL)
+	if err == nil {
+		err = query(ctx, q, sql, args, collect)
+	}
+	if Code(err) != "" { // the transaction has failed, and its rollback restores the settings
+		return err
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), pingTimeout)
+	defer cancel()
+	_, failed := q.Exec(ctx, restorePlansSQL)
+	return cmp.Or(err, failed)
 }
 
 // each queues a statement and calls take for each row.

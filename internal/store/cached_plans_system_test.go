@@ -1,0 +1,76 @@
+//go:build system
+
+package store
+
+import (
+	"database/sql"
+	"testing"
+
+	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+	"github.com/jackc/pgx/v5/stdlib"
+	"github.com/stretchr/testify/require"
+)
+
+// A session caches a plan after five executions, and keeps it until the next ANALYZE.
+func TestSystemPlansCachedOnAnEmptyTableDoNotScanIt(t *testing.T) {
+	t.Parallel()
+	const rows = 2000
+	p := newPlanTables(t)
+	p.analyze(t)
+	cfg := p.pool.Config()
+	cfg.MaxConns = 1
+	session := must(pgxpool.NewWithConfig(t.Context(), cfg))
+	defer session.Close()
+	db := sql.OpenDB(stdlib.GetConnector(*cfg.ConnConfig))
+	defer db.Close()
+	db.SetMaxOpenConns(1)
+	batch := func() []NewJob {
+		jobs := []NewJob{aJob(), aJob()}
+		jobs[0].Group = uuid.NewString()
+		return jobs
+	}
+	value := func(q Querier, text string) (v string) {
+		require.NoError(t, q.QueryRow(t.Context(), text).Scan(&v))
+		return v
+	}
+	// schedule returns how many rows and index entries it read.
+	schedule := func(q Querier) (read int) {
+		const settings = `select string_agg(setting, ' ' order by name) from pg_settings where category like 'Query Tuning%'`
+		count := func() (n int) {
+			require.NoError(t, q.QueryRow(t.Context(), `select sum(pg_stat_get_xact_tuples_returned(oid))::int from pg_class
+				where relnamespace = 'notifyq'::regnamespace and relname like 'notifications%'`).Scan(&n))
+			return n
+		}
+		must(q.Exec(t.Context(), `set local enable_mergejoin = off`))
+		theirs, before, jobs := value(q, settings), count(), batch()
+		inserted := must(p.store.Insert(t.Context(), q, jobs, []int{0, 1}))
+		require.Equal(t, inserted[1].ID, must(p.store.ReadBack(t.Context(), q, jobs))[1].ID)
+		require.Equal(t, theirs, value(q, settings))
+		return count() - before
+	}
+	round := func() {
+		require.NoError(t, pgx.BeginFunc(t.Context(), session, func(tx pgx.Tx) error {
+			require.Less(t, schedule(tx), rows/4, "pgx")
+			return nil
+		}))
+		tx := must(db.BeginTx(t.Context(), nil))
+		defer tx.Rollback()
+		require.NoError(t, InSQLTx(t.Context(), tx, func(q Querier) error {
+			require.Less(t, schedule(q), rows/4, "database/sql")
+			return nil
+		}))
+		must(p.store.InsertCommitted(t.Context(), session, batch(), []int{0, 1}, Handoff{}, 0))
+	}
+	for range 7 {
+		round()
+	}
+	p.exec(t, fillTables()["notifications"], 1, rows)
+	round()
+
+	var committed string
+	require.NoError(t, session.QueryRow(t.Context(), `select custom_plans::text from pg_prepared_statements where statement = $1`,
+		p.store.sql(insertGatedCommittedSQL)).Scan(&committed))
+	require.Equal(t, "0", committed, "our own transactions pin the plan too")
+}
