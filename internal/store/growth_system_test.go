@@ -133,3 +133,28 @@ func TestSystemCursorsSkipDeadRows(t *testing.T) {
 	p.exec(t, `update @delivery_reports set recheck_at = null`)
 	check(claimRechecksSQL, time.Now().Add(-time.Hour), func(from pgtype.Timestamptz) []any { return []any{planBatch, from} })
 }
+
+func TestSystemReplacementLooksUpAFinishedJobOnce(t *testing.T) {
+	t.Parallel()
+	const history = 2000
+	p := newPlanTables(t)
+	p.analyze(t)
+	p.exec(t, `
+		with jobs as (
+			insert into @notifications (id, tenant, idempotency_key, request_fingerprint, recipient, recipient_key, channel, payload,
+			                            priority, scheduled_at, max_attempts, on_ambiguous, group_name)
+			select `+planID+`, 'a', i, '', 'u', 'u', 'EMAIL', '{}', 2, now(), 4, 2, case i when 1 then 'short' else 'long' end
+			  from generate_series(1, $1) i returning id)
+		insert into @notification_outcomes (id, tenant, status, finished_at, attempt_count, max_attempts, reason)
+		select id, 'a', 5, now(), 0, 4, 'replaced' from jobs`, history)
+	for _, stage := range []string{"statistics of nothing", "analyzed"} {
+		for group, jobs := range map[string]int{"short": 1, "long": history - 1} {
+			read := p.rowsRead(t, []string{"notifications", "notification_outcomes", "notification_queue"}, func(q Querier) error {
+				_, _, err := p.store.ReplaceGroup(t.Context(), q, GroupKey{"a", group}, nil)
+				return err
+			})
+			require.LessOrEqual(t, read, 2*jobs, "%s, %s", stage, group)
+		}
+		p.analyze(t)
+	}
+}

@@ -176,6 +176,29 @@ begin
     return case when found then '#~' || (hashtext(of_group) & 255) else '' end;
 end $$;
 
+---- step: create replace_group() ----
+-- Cancels a group's jobs other than keep. Writing the group's row serializes replacements: the second one sees the first
+-- one's job, or gets a serialization failure above READ COMMITTED.
+create or replace function {{.Schema}}.replace_group(of_tenant text, of_group text, keep uuid[], out cancelled integer, out in_flight integer)
+    language plpgsql set search_path = pg_catalog, pg_temp set enable_seqscan = off set enable_sort = off set jit = off
+as $$
+declare
+    ids uuid[];
+begin
+    insert into {{.Schema}}.groups (tenant, name) values (of_tenant, of_group)
+    on conflict (tenant, name) do update set changed_at = excluded.changed_at;
+
+    -- Sent and cancelled jobs are most of a long history, and cancel_jobs would look up each one three times. The order
+    -- rules out the tenant's index, as in group_subqueue.
+    ids := array((select n.id from {{.Schema}}.notifications n
+                   where n.group_name = any(array[of_group]) and n.tenant = of_tenant
+                     and not exists (select from {{.Schema}}.notification_outcomes o where o.id = n.id and o.status + 0 in (2, 5) offset 0)
+                   order by n.group_name)
+                 except
+                 select unnest(keep));
+    select * into cancelled, in_flight from {{.Schema}}.cancel_jobs(ids, 'replaced');
+end $$;
+
 ---- create above / drop below ----
 
 -- The replaced functions work again only after migrations 026 and 032 have been reapplied.
