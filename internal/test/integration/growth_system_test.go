@@ -32,11 +32,16 @@ func (s *slowFloorSearch) TraceBatchStart(ctx context.Context, conn *pgx.Conn, d
 func TestSystemWorkerWithClaimFloorsSendsAJobThatCommitsMinutesLate(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
-	searches := make(chan struct{}, 1000)
+	searches := make(chan struct{}, 3)
 	pool := b.newPool(func(cfg *pgxpool.Config) {
 		cfg.ConnConfig.Tracer = &slowFloorSearch{hook{
 			text: "as c(channel) cross join unnest(array[", // in oldestDueSQL
-			do:   func() { searches <- struct{}{} },
+			do: func() {
+				select {
+				case searches <- struct{}{}:
+				default:
+				}
+			},
 		}}
 	})
 	worker, err := notifyq.NewWorker(pool, b.config(provider(func(notifyq.Delivery) error { return nil })))
@@ -47,7 +52,7 @@ func TestSystemWorkerWithClaimFloorsSendsAJobThatCommitsMinutesLate(t *testing.T
 		_, err = tx.Exec(t.Context(), b.sql(`update @notification_queue set next_attempt_at = now() - interval '5 minutes'`))
 		require.NoError(t, err)
 		b.startRun(worker.Run)
-		for seen := 0; seen < 3; seen++ { // each use of the floors requests the next search
+		for range cap(searches) { // each use of the floors requests the next search
 			select {
 			case <-searches:
 			case <-time.After(patience):
