@@ -268,9 +268,9 @@ func describeQuietHours(s *jobState) Cause {
 }
 
 func describeCategoryLimit(s *jobState) Cause {
-	if onWaitlist(&s.Job) { // Until stays unset, because the job's turn normally comes earlier
-		return Cause{Text: "The recipient has reached a limit of the " + s.Job.Category + " category. The job waits behind the recipient's " +
-			"earlier jobs, and is checked again by " + formatTime(s.Job.NextAttemptAt) + " at the latest."}
+	if until := s.waitlistOpening; !until.IsZero() {
+		return Cause{Until: until, Text: "The recipient has reached a limit of the " + s.Job.Category + " category. " +
+			"The job waits behind the recipient's earlier jobs, at least until " + formatTime(until) + "."}
 	}
 	return s.deferredByCategory("The recipient has reached a limit")
 }

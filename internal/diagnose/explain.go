@@ -26,6 +26,8 @@ type jobState struct {
 	cancelRequested bool
 	groupPausedAt   time.Time
 
+	waitlistOpening time.Time // set only for a job on a waitlist
+
 	providers []string // that the job's tenant uses; read only if a provider has a hold
 
 	// Set only for a tenant's pending job.
@@ -50,7 +52,7 @@ func (r Reader) Explain(ctx context.Context, id uuid.UUID) (*store.Job, []Cause,
 	return &s.Job, s.explain(), nil
 }
 
-// loadDelays reads the group, holds and tenant limits that can delay an unfinished job.
+// loadDelays reads the group, waitlist, holds and tenant limits that can delay an unfinished job.
 func (r Reader) loadDelays(ctx context.Context, s *jobState) error {
 	job := &s.Job
 	if job.Status > store.StatusProcessing {
@@ -64,6 +66,11 @@ func (r Reader) loadDelays(ctx context.Context, s *jobState) error {
 	s.cancelRequested, s.groupPausedAt = job.Withdrawn != "" || stops.Cancelled(group, job.ID), stops.PausedAt(group)
 	if job.Status != store.StatusPending {
 		return nil
+	}
+	if waitCode(job.WaitsFor) == CauseCategoryLimit && store.IsWaitlistEnd(job.NextAttemptAt) {
+		if s.waitlistOpening, err = r.Store.WaitlistOpening(ctx, r.Pool, job.ID); err != nil {
+			return err
+		}
 	}
 	scopes := slices.Collect(breaker.TraitsOf(job.Tenant, job.Recipient).Scopes)
 	if s.Holds, err = r.Store.HoldsOn(ctx, r.Pool, job.Channel, scopes); err != nil {

@@ -39,17 +39,13 @@ func (s *jobState) relatedIs(outcome string) bool {
 }
 
 // relatedMayBeSent reports whether the related job is in flight, or can become due before it expires. A job that was deferred
-// for its group or is on a waitlist has no meaningful due time.
+// for its group has no meaningful due time.
 func (s *jobState) relatedMayBeSent() bool {
 	j := s.related
 	if j == nil || j.Status != store.StatusPending {
 		return j != nil && j.Status == store.StatusProcessing
 	}
-	return !expiresBy(j, s.Now) && (j.WaitsFor == store.WaitsForGroup || onWaitlist(j) || !expiresBy(j, j.NextAttemptAt))
-}
-
-func onWaitlist(j *store.Job) bool {
-	return waitCode(j.WaitsFor) == CauseCategoryLimit && store.IsWaitlistEnd(j.NextAttemptAt)
+	return !expiresBy(j, s.Now) && (j.WaitsFor == store.WaitsForGroup || !expiresBy(j, j.NextAttemptAt))
 }
 
 func expiresBy(j *store.Job, t time.Time) bool { return !j.ExpiresAt.IsZero() && !j.ExpiresAt.After(t) }
@@ -261,8 +257,6 @@ func describeFallback(s *jobState) Cause {
 		return Cause{Text: text + ", whose attempt is in progress. It is sent if that attempt fails."}
 	case s.due():
 		return Cause{Text: text + ", which has missed its deadline. That job stays pending until the fallback starts."}
-	case postponed && onWaitlist(p): // its own due time follows the waitlist's end
-		return Cause{Text: text + ", which waits behind the recipient's earlier jobs for a limit of the " + job.Category + " category. The fallback waits with it."}
 	case postponed && waitCode(p.WaitsFor) == CauseCategoryLimit:
 		return s.untilNextAttempt(text + ", which waits for a limit of the " + job.Category + " category. The fallback waits with it until")
 	case job.NextAttemptAt.Sub(job.Updated) >= horizon, expiresBy(job, job.NextAttemptAt):

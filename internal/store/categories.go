@@ -123,6 +123,7 @@ func (s *Store) PolicyWaits(ctx context.Context, pool *pgxpool.Pool, after strin
 	return waits, err
 }
 
+// An overdue fallback waits for its primary's due time plus its own delay, so it moves with its primary.
 var endPolicyWaitsSQL = register(`
 with mine as materialized (
     select q.* from unnest($1::text[]) as w(waits_for)
@@ -136,8 +137,20 @@ with mine as materialized (
        set waits_for = null, next_attempt_at = mine.due, updated_at = statement_timestamp()
       from mine where q.id = any(array[mine.id])
     returning q.id
-), `+fallbacksFollowSQL+`
-select count(*) from woken`, "{fallback}", WaitsForFallback, "{primary_due}", `statement_timestamp()`)
+), overdue as materialized (
+    select q.id, f.due
+      from mine
+     cross join lateral (
+         select f.id, f.fallback_after_us, statement_timestamp() + coalesce(f.fallback_after_us, 0) * interval '1 microsecond' as due
+           from @notifications n join @notifications f on f.id = any(array[n.fallback_id]) where n.id = mine.id offset 0) f
+     cross join lateral (
+         select q.id from @notification_queue q
+          where q.id = f.id and q.waits_for = '{fallback}' and (q.next_attempt_at > f.due) is true
+            and (f.fallback_after_us > 0 or q.refunded_until is not null) for update skip locked) q
+), fallbacks as (
+    update @notification_queue q set next_attempt_at = overdue.due from overdue where q.id = any(array[overdue.id])
+)
+select count(*) from woken`, "{fallback}", WaitsForFallback)
 
 // EndPolicyWaits makes up to limit jobs with the given values of waits_for due, and returns their number.
 func (s *Store) EndPolicyWaits(ctx context.Context, pool *pgxpool.Pool, waits []string, limit int) (n int, err error) {

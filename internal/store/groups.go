@@ -219,7 +219,7 @@ type GroupProgress struct {
 	Now, PausedAt time.Time
 	Cancelling    bool
 	Left          int       // unfinished jobs, except fallbacks that wait for their primaries
-	LastDue       time.Time // the latest due time of those jobs
+	LastDue       time.Time // the latest due time of those jobs; for a waitlist, its next opening
 	Recent        int       // jobs that were sent or failed in the last five minutes
 	RecentSince   time.Time // when the first of them finished
 }
@@ -248,7 +248,7 @@ func registerGroupProgress(jobs string) statement {
 var groupProgressSQL = registerGroupProgress(`
 select j.* from (select n.id {members} limit $3::bigint) n
   left join lateral (
-      select q.status, q.next_attempt_at as at, {expected} as expected, false as digested from @notification_queue q where q.id = n.id
+      select q.status, ` + nextCheckSQL + ` as at, {expected} as expected, false as digested from @notification_queue q where q.id = n.id
       union all
       select o.status, o.finished_at, false, {digested} from @notification_outcomes o where o.id = n.id
       limit 1) j on true`)
@@ -261,8 +261,8 @@ with bounds as materialized (
            (select n.id from @notifications n where n.group_name = any(array[$2::text]) and n.tenant = $1
              order by n.group_name, n.id limit 1) as first
 )
-select coalesce(q.status, o.status) as status, coalesce(q.next_attempt_at, o.finished_at) as at, q.id is not null and {expected} as expected,
-       o.digested
+select coalesce(q.status, o.status) as status, coalesce(` + nextCheckSQL + `, o.finished_at) as at,
+       q.id is not null and {expected} as expected, o.digested
   from (select n.id {members}) n
   left join (select q.id, q.status, q.next_attempt_at, q.waits_for from @notification_queue q
               where q.id >= (select first from bounds) order by q.id limit (select most from bounds)) q on q.id = n.id

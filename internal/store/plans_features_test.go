@@ -74,11 +74,11 @@ func (p *planTables) checkGroups(t *testing.T) {
 		"cancel":   {sql: sql(cancelGroupSQL), args: []any{"", "news"}, reads: []string{"groups_pkey", "notifications_group"}},
 		"progress": {
 			sql: sql(groupProgressSQL), args: []any{"many", "k5", denseFrom},
-			reads: []string{"groups_pkey", "notifications_group", "notification_queue_pkey", "notification_outcomes_pkey"},
+			reads: []string{"groups_pkey", "notifications_group", "notification_queue_pkey", "notification_outcomes_pkey", "category_usage_pkey", "notifications_pkey"},
 		},
 		"dense progress": {
 			sql: sql(denseGroupProgressSQL), args: []any{"many", "k5"}, merged: true,
-			reads: []string{"groups_pkey", "notifications_group", "notification_queue_pkey", "notification_outcomes_pkey"},
+			reads: []string{"groups_pkey", "notifications_group", "notification_queue_pkey", "notification_outcomes_pkey", "category_usage_pkey", "notifications_pkey"},
 		},
 	})
 }
@@ -102,6 +102,13 @@ func (p *planTables) policyPlans() map[string]planned {
 		"join waitlist": {sql: p.store.sql(joinWaitlistSQL), args: []any{pgUUID(anID), ids, "category a"}, reads: []string{byJob, "notification_queue_pkey"}},
 		"due waitlists": {
 			sql: p.store.sql(dueWaitlistsSQL), args: []any{planBatch}, reads: []string{byKey, "notification_queue_pkey", "notification_outcomes_pkey"},
+		},
+		"next waitlist check": {sql: p.store.sql(nextWaitlistCheckSQL), reads: []string{byKey}},
+		"waitlist opening": {
+			sql: p.store.sql(waitlistOpeningSQL), args: []any{pgUUID(anID)}, reads: []string{byJob, "notification_queue_pkey", "notifications_pkey"},
+		},
+		"oldest waitlisted": {
+			sql: p.store.sql(oldestWaitlistedSQL), args: []any{ids, 1}, reads: []string{byJob, "notification_queue_due", "notifications_pkey"},
 		},
 		"refill": {
 			sql: p.store.sql(refillSQL), args: []any{pgUUID(anID), now, "EMAIL", 2, now, planBatch, now, now},

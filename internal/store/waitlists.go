@@ -30,13 +30,14 @@ const (
 	waitlistFormat = "%s %d %d %s" // of the column channel
 	isWaitlistSQL  = `u.limit_key = '00000000-0000-0000-0000-000000000000'`
 	// waitlistKeySQL is WaitlistKey for notification n.
-	waitlistKeySQL = `encode(substr(sha256(convert_to(concat_ws(chr(10), n.tenant, n.category, n.recipient_key, coalesce(n.time_zone, ''),
-                                                           n.channel, n.priority), 'UTF8')), 1, 16), 'hex')::uuid`
+	waitlistKeySQL = `encode(substr(sha256(convert_to(concat_ws(chr(10), n.tenant, n.category, n.recipient_key, n.recipient,
+                                                           coalesce(n.time_zone, ''), n.channel, n.priority), 'UTF8')), 1, 16), 'hex')::uuid`
 )
 
-// WaitlistKey identifies the jobs that wait for the same slots and have the same quiet hours and priority.
+// WaitlistKey identifies the jobs that wait for the same slots and have the same quiet hours and priority. It includes the
+// address, so that an open circuit holds either all jobs of a waitlist or none.
 func WaitlistKey(j *Claimed) uuid.UUID {
-	sum := sha256.Sum256(fmt.Appendf(nil, "%s\n%s\n%s\n%s\n%s\n%d", j.Tenant, j.Category, j.RecipientKey, j.TimeZone, j.Channel, j.Priority))
+	sum := sha256.Sum256(fmt.Appendf(nil, "%s\n%s\n%s\n%s\n%s\n%s\n%d", j.Tenant, j.Category, j.RecipientKey, j.Recipient, j.TimeZone, j.Channel, j.Priority))
 	return uuid.UUID(sum[:16])
 }
 
@@ -47,12 +48,34 @@ const waitlistMark = 999_983 * time.Microsecond
 // IsWaitlistEnd reports whether a job that waits for a category limit is on a waitlist, given its due time.
 func IsWaitlistEnd(due time.Time) bool { return time.Duration(due.Nanosecond()) == waitlistMark }
 
-// Workers see different jobs of a waitlist, so it keeps the earliest First.
+// nextCheckSQL is the due time of job q, or the next opening of its limit if the job is on a waitlist. It must agree with
+// IsWaitlistEnd, which spares other jobs the lookups.
+const nextCheckSQL = `coalesce(
+    case when starts_with(q.waits_for, '` + WaitsForCategory + `') and extract(microseconds from q.next_attempt_at)::bigint % 1000000 = 999983 then (
+        select greatest(u.used_at, (select f.next_attempt_at from @notification_queue f
+                                     where f.id = u.claim_token and f.next_attempt_at <> u.keep_until
+                                       and starts_with(f.waits_for || '', '` + WaitsForCategory + `')))
+          from @category_usage u
+         where u.job_id = (select ` + waitlistKeySQL + ` from @notifications n where n.id = q.id) and u.keep_until = q.next_attempt_at) end,
+    q.next_attempt_at)`
+
+var waitlistOpeningSQL = register(`select nullif(` + nextCheckSQL + `, q.next_attempt_at) from @notification_queue q where q.id = $1`)
+
+// WaitlistOpening returns when the next slot opens for a job's waitlist, or zero if the job is not on one.
+func (s *Store) WaitlistOpening(ctx context.Context, pool *pgxpool.Pool, job uuid.UUID) (at time.Time, err error) {
+	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
+		each(b, s.sql(waitlistOpeningSQL), []any{pgUUID(job)}, func(row pgx.CollectableRow) error { return row.Scan(timeScanner{&at}) })
+	})
+	return at, err
+}
+
+// Workers see different jobs of a waitlist, so it keeps the earliest First. A First of uuid.Max keeps Last too.
 var openWaitlistSQL = register(`
 insert into @category_usage as u (job_id, limit_key, claim_token, channel, used_at, keep_until)
 values ($1, '00000000-0000-0000-0000-000000000000', $2, $3, statement_timestamp(), $4)
 on conflict (job_id) do update
-   set claim_token = least(u.claim_token, excluded.claim_token), channel = excluded.channel, used_at = excluded.used_at,
+   set claim_token = least(u.claim_token, excluded.claim_token), used_at = excluded.used_at,
+       channel = case when excluded.claim_token = 'ffffffff-ffff-ffff-ffff-ffffffffffff' then u.channel else excluded.channel end,
        keep_until = case when u.keep_until > excluded.used_at then u.keep_until else excluded.keep_until end`)
 
 // COALESCE keeps the planner from scanning notification_queue_policy.
@@ -75,7 +98,8 @@ type WaitlistJobs struct {
 	WaitsFor string // a job with another value has moved on
 }
 
-// AddToWaitlists creates the waitlists, which must be sorted by key, and adds the jobs that still wait.
+// AddToWaitlists creates the waitlists, which must be sorted by key, adds the jobs that still wait, and makes
+// the waitlists' checks due.
 func (s *Store) AddToWaitlists(ctx context.Context, pool *pgxpool.Pool, all []WaitlistJobs) error {
 	return pinned(ctx, pool, func(b *pgx.Batch) {
 		for _, w := range all {
@@ -90,13 +114,16 @@ func (s *Store) AddToWaitlists(ctx context.Context, pool *pgxpool.Pool, all []Wa
 type DueWaitlist struct {
 	Waitlist
 	Now, CheckAt time.Time
-	// FirstDue and LastDue are zero unless the job is due or waits for its category, ahead of the waitlist.
+	// FirstDue and LastDue are zero unless the job is still ahead of the waitlist; see dueAheadSQL.
 	FirstDue, LastDue time.Time
-	FirstUsedSlot     bool // or may be about to
+	FirstUsedSlot     bool
 }
 
-const dueAheadSQL = `(select q.next_attempt_at from @notification_queue q
-         where q.id = {id} and q.status + 0 = {pending} and q.next_attempt_at <> u.keep_until
+// A job is ahead of its waitlist while it is due or waits for its category. A claim that is under a second old may still be
+// refused, so it counts too. A job with an assigned provider does not, because that provider's circuit may hold only this job.
+const dueAheadSQL = `(select coalesce(q.locked_at, q.next_attempt_at) from @notification_queue q
+         where q.id = {id} and (q.locked_at > statement_timestamp() - interval '1 second') is not false
+           and q.next_attempt_at <> u.keep_until and strpos(q.subqueue, chr(64)) = 0
            and (q.expires_at is null or q.expires_at > statement_timestamp())
            and (q.next_attempt_at <= statement_timestamp() or starts_with(q.waits_for || '', '{category}')))`
 
@@ -112,6 +139,22 @@ select u.job_id, split_part(u.channel, ' ', 1), split_part(u.channel, ' ', 2)::s
  limit $1`,
 	"{first_due}", dueAheadSQL, "{id}", `u.claim_token`, "{last_due}", dueAheadSQL, "{id}", `split_part(u.channel, ' ', 4)::uuid`,
 	"{category}", WaitsForCategory, "{digested}", ReasonDigested)
+
+var nextWaitlistCheckSQL = register(`
+select (extract(epoch from u.used_at - statement_timestamp()) * 1000000)::bigint from @category_usage u
+ where ` + isWaitlistSQL + ` and isfinite(u.used_at) order by u.limit_key, u.used_at limit 1`)
+
+// NextWaitlistCheck returns the time until the earliest check, and whether any waitlist exists.
+func (s *Store) NextWaitlistCheck(ctx context.Context, pool *pgxpool.Pool) (in time.Duration, exists bool, err error) {
+	err = workerRead(ctx, pool, func(b *pgx.Batch) {
+		each(b, s.sql(nextWaitlistCheckSQL), nil, func(row pgx.CollectableRow) error {
+			us, err := pgx.RowTo[int64](row)
+			in, exists = fromMicros(us), true
+			return err
+		})
+	})
+	return in, exists, err
+}
 
 // DueWaitlists returns up to limit waitlists whose checks are due.
 func (s *Store) DueWaitlists(ctx context.Context, pool *pgxpool.Pool, limit int) (due []DueWaitlist, err error) {
@@ -133,20 +176,28 @@ const onWaitlistSQL = `from @notification_queue q
             and (q.expires_at is null or q.expires_at > statement_timestamp())
             and (select ` + waitlistKeySQL + ` from @notifications n where n.id = q.id) = {list_key}`
 
-// An overdue fallback waits for its primary's due time plus its own delay, so it moves with its primary in mine.
-const fallbacksFollowSQL = `overdue as materialized (
-    select q.id, f.due
-      from mine
-     cross join lateral (
-         select f.id, f.fallback_after_us, {primary_due} + coalesce(f.fallback_after_us, 0) * interval '1 microsecond' as due
-           from @notifications n join @notifications f on f.id = any(array[n.fallback_id]) where n.id = mine.id offset 0) f
-     cross join lateral (
-         select q.id from @notification_queue q
-          where q.id = f.id and q.waits_for = '{fallback}' and (q.next_attempt_at > f.due) is true
-            and (f.fallback_after_us > 0 or q.refunded_until is not null) for update skip locked) q
-), fallbacks as (
-    update @notification_queue q set next_attempt_at = overdue.due from overdue where q.id = any(array[overdue.id])
-)`
+var oldestWaitlistedSQL = register(`
+select k.id, q.id from unnest($1::uuid[]) k (id)
+ cross join lateral (
+     select u.channel, u.keep_until from @category_usage u
+      where u.job_id = k.id and (u.used_at <= statement_timestamp() + $2::bigint * interval '1 microsecond') is true
+        and u.keep_until > statement_timestamp() offset 0) w
+ cross join lateral (select q.id `+onWaitlistSQL+` order by q.next_attempt_at, q.id limit 1) q`,
+	"{list_key}", `k.id`, "{list_channel}", `split_part(w.channel, ' ', 1)`, "{list_priority}", `split_part(w.channel, ' ', 2)::smallint`,
+	"{list_end}", `w.keep_until`)
+
+// OldestWaitlisted returns the oldest job of each of the given waitlists whose check is due within a period.
+func (s *Store) OldestWaitlisted(ctx context.Context, pool *pgxpool.Pool, keys []uuid.UUID, within time.Duration) (map[uuid.UUID]uuid.UUID, error) {
+	oldest := make(map[uuid.UUID]uuid.UUID)
+	return oldest, workerRead(ctx, pool, func(b *pgx.Batch) {
+		each(b, s.sql(oldestWaitlistedSQL), []any{uuids(keys), micros(within)}, func(row pgx.CollectableRow) error {
+			var key, job uuid.UUID
+			err := row.Scan(&key, &job)
+			oldest[key] = job
+			return err
+		})
+	})
+}
 
 // The time of the check is also the row's version, so only one worker acts on each check. IS TRUE keeps the planner from
 // scanning category_usage_key for it.
@@ -158,14 +209,14 @@ with list as materialized (
      order by q.next_attempt_at, q.id limit $6 for update skip locked
 ), released as (
     update @notification_queue q set next_attempt_at = $7, updated_at = statement_timestamp() from mine where q.id = any(array[mine.id])
-), `+fallbacksFollowSQL+`, checked as (
+), checked as (
     update @category_usage u
        set used_at = $8, claim_token = coalesce(batch.ids[1], u.claim_token),
            channel = coalesce(left(u.channel, -36) || batch.last, u.channel)
       from list, (select array_agg(id) as ids, max(id::text collate "C") as last from mine) batch
      where u.job_id = any(array[list.job_id])
 )
-select count(*) from mine`, "{fallback}", WaitsForFallback, "{primary_due}", `$7::timestamptz`,
+select count(*) from mine`,
 	"{list_key}", `$1`, "{list_channel}", `$3`, "{list_priority}", `$4`, "{list_end}", `$5`)
 
 // refillSQL holds the row's lock, so no job can join after this statement's snapshot.

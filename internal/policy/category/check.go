@@ -47,6 +47,8 @@ type Check struct {
 
 	used     atomic.Bool // a policy was applied since the last step of Task
 	refusals refusals
+	// waitlistDueSoon is false while no waitlist is near its opening, which saves keepOrder its read.
+	waitlistDueSoon atomic.Bool
 
 	mu       sync.Mutex
 	cache    map[store.PolicyKey]*Policy
@@ -96,7 +98,7 @@ func (c *Check) Decide(ctx context.Context, now time.Time, jobs []*gate.Job) err
 		}
 		j.Verdict = v
 	}
-	return nil
+	return c.keepOrder(ctx, now, jobs)
 }
 
 // jitter is constant for a recipient, whose jobs therefore stay in order.

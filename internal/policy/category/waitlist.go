@@ -8,8 +8,9 @@ import (
 	"time"
 
 	"github.com/google/uuid"
-	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/notifyq/notifyq/internal/maintenance"
+	"github.com/notifyq/notifyq/internal/policy/gate"
 	"github.com/notifyq/notifyq/internal/policy/ratelimit"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -28,7 +29,9 @@ const (
 	// skipBatch replaces a small batch after a job left without a slot, because its neighbors may be stopped too.
 	skipBatch = 250
 	// A waitlist is checked less often while the jobs ahead of it stay due, for example in a paused channel.
-	minCheckGap, maxCheckGap = scanEvery / 2, 10 * time.Second
+	minCheckGap, maxCheckGap = 100 * time.Millisecond, 10 * time.Second
+	// joinWithin is the delay of a job that must not overtake a waitlist. The task moves it to the waitlist meanwhile.
+	joinWithin = 2 * scanEvery
 	// minWaitlistLife also spreads the ends of waitlists, so that few share one.
 	minWaitlistLife, maxWaitlistLife = time.Hour, 365 * 24 * time.Hour
 
@@ -47,6 +50,7 @@ type refusals struct {
 type opening struct {
 	waitlist uuid.UUID
 	at       int64 // in microseconds
+	atGate   bool  // keepOrder noted it, so it has no front
 }
 
 // refused is the jobs that wait for one opening.
@@ -56,13 +60,44 @@ type refused struct {
 	total              int
 	quota              *ratelimit.Quota
 	notedAt            time.Time
+	changed            bool // since the last take
+}
+
+// canWaitlist excludes the jobs that must be checked at every opening. A fallback derives its due time from its primary's. A
+// job with an assigned provider can be held while its neighbors are not, or the reverse.
+func canWaitlist(j *store.Claimed) bool {
+	_, routing := store.SplitSubqueue(j.Subqueue)
+	return j.FallbackID == uuid.Nil && j.FallbackFor == uuid.Nil && routing.Provider == ""
 }
 
 // note implements ratelimit.Quota.Refused.
 func (r *refusals) note(q *ratelimit.Quota, j *store.Claimed, until time.Time) {
-	key := opening{store.WaitlistKey(j), until.UnixMicro()}
+	if !canWaitlist(j) {
+		return
+	}
+	key := opening{waitlist: store.WaitlistKey(j), at: until.UnixMicro()}
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	jobs := r.entry(key, q, j)
+	if i, known := slices.BinarySearchFunc(jobs.front, j.ID, compareIDs); !known {
+		jobs.front = slices.Insert(jobs.front, i, j.ID)
+	}
+	if size := 2 * jobs.Batch; len(jobs.front) > size {
+		jobs.front, jobs.IDs = jobs.front[:size], append(jobs.IDs, jobs.front[size])
+		jobs.First, jobs.Last, jobs.changed = jobs.front[jobs.Batch], jobs.front[size-1], true
+	}
+}
+
+// checkSoon makes the next step check a job's waitlist, and add the jobs in joining to it.
+func (r *refusals) checkSoon(waitlist uuid.UUID, now time.Time, j *gate.Job, joining ...uuid.UUID) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	jobs := r.entry(opening{waitlist: waitlist, at: now.Truncate(idleEvery).UnixMicro(), atGate: true}, j.Quota, j.Claimed)
+	jobs.First, jobs.IDs, jobs.changed = uuid.Max, append(jobs.IDs, joining...), true
+}
+
+// entry counts a job under its opening. The caller holds r.mu.
+func (r *refusals) entry(key opening, q *ratelimit.Quota, j *store.Claimed) *refused {
 	if r.noted++; r.byOpening == nil || r.noted > maxNoted {
 		r.byOpening, r.noted = make(map[opening]*refused), 1
 	}
@@ -73,12 +108,7 @@ func (r *refusals) note(q *ratelimit.Quota, j *store.Claimed, until time.Time) {
 		r.byOpening[key] = jobs
 	}
 	jobs.WaitsFor, jobs.notedAt, jobs.total = q.WaitsFor, time.Now(), jobs.total+1
-	if i, known := slices.BinarySearchFunc(jobs.front, j.ID, compareIDs); !known {
-		jobs.front = slices.Insert(jobs.front, i, j.ID)
-	}
-	if size := 2 * jobs.Batch; len(jobs.front) > size {
-		jobs.front, jobs.IDs = jobs.front[:size], append(jobs.IDs, jobs.front[size])
-	}
+	return jobs
 }
 
 func compareIDs(a, b uuid.UUID) int { return slices.Compare(a[:], b[:]) }
@@ -90,13 +120,12 @@ func (r *refusals) take() (all []store.WaitlistJobs) {
 	r.noted = 0
 	for key, jobs := range r.byOpening {
 		switch {
-		case len(jobs.IDs) > 0 && len(all) < waitlistsPerStep:
-			jobs.First, jobs.Last = jobs.front[jobs.Batch], jobs.front[len(jobs.front)-1]
+		case jobs.changed && len(all) < waitlistsPerStep:
 			// The remaining jobs are claimed once more at the end. By then as many have been sent, so the cost of each is constant.
 			life := jobs.quota.TimeFor(jobs.total, maxWaitlistLife) + minWaitlistLife + rand.N(minWaitlistLife)
 			jobs.End = time.UnixMicro(key.at).Add(life)
-			all, jobs.IDs = append(all, jobs.WaitlistJobs), nil
-		case len(jobs.IDs) == 0 && time.Since(jobs.notedAt) > idleEvery:
+			all, jobs.IDs, jobs.changed = append(all, jobs.WaitlistJobs), nil, false
+		case !jobs.changed && time.Since(jobs.notedAt) > idleEvery:
 			delete(r.byOpening, key)
 			continue
 		}
@@ -106,39 +135,93 @@ func (r *refusals) take() (all []store.WaitlistJobs) {
 	return all
 }
 
-// updateWaitlists adds the noted jobs to their waitlists, and checks the waitlists that are due. It returns the number of
-// released jobs, and whether more work is left.
-func (r *refusals) updateWaitlists(ctx context.Context, s *store.Store, pool *pgxpool.Pool) (released int, more bool, err error) {
-	joining := r.take()
-	if len(joining) > 0 {
-		if err := s.AddToWaitlists(ctx, pool, joining); err != nil {
-			return 0, false, err
+// keepOrder defers the jobs that would overtake an older job on their waitlist. A slot is free for them if the jobs ahead of the
+// waitlist have just been cancelled or stopped.
+func (c *Check) keepOrder(ctx context.Context, now time.Time, jobs []*gate.Job) error {
+	if c.DisableWaitlists || !c.waitlistDueSoon.Load() {
+		return nil
+	}
+	var candidates []*gate.Job
+	var keys []uuid.UUID
+	for _, j := range jobs {
+		// A retry or a digest already has a slot, and a digest's item collects the older items.
+		if j.Action == gate.Pass && j.Quota != nil && canWaitlist(j.Claimed) && j.AttemptCount <= 1 && j.DigestSize == 0 && j.DigestWindow == 0 {
+			candidates, keys = append(candidates, j), append(keys, store.WaitlistKey(j.Claimed))
 		}
 	}
-	due, err := s.DueWaitlists(ctx, pool, waitlistsPerStep)
+	if len(keys) == 0 {
+		return nil
+	}
+	oldest, err := c.Store.OldestWaitlisted(ctx, c.Pool, slices.Compact(slices.Clone(keys)), maxCheckGap)
+	if err != nil {
+		return err
+	}
+	for i, j := range candidates {
+		switch id, ok := oldest[keys[i]]; {
+		case !ok:
+		case compareIDs(id, j.ID) < 0:
+			c.refusals.checkSoon(keys[i], now, j, j.ID)
+			j.Verdict = gate.Verdict{Action: gate.Wait, Reason: j.Quota.WaitsFor, Delay: joinWithin}
+		case now.Sub(j.NextAttemptAt) > refillLead: // a pause has ended, during which the checks became rare
+			c.refusals.checkSoon(keys[i], now, j)
+		}
+	}
+	return nil
+}
+
+// updateWaitlists adds the noted jobs to their waitlists, and checks the waitlists that are due. It returns the number of
+// released jobs, and the time until it has more work.
+func (c *Check) updateWaitlists(ctx context.Context, db maintenance.Database) (released int, next time.Duration, err error) {
+	joining := c.refusals.take()
+	if len(joining) > 0 {
+		if err := db.Store.AddToWaitlists(ctx, db.Pool, joining); err != nil {
+			return 0, 0, err
+		}
+	}
+	next, exists, err := db.Store.NextWaitlistCheck(ctx, db.Pool)
+	if err != nil {
+		return 0, 0, err
+	}
+	if c.waitlistDueSoon.Store(exists && next <= maxCheckGap); !exists {
+		return 0, maintenance.Idle, nil
+	}
+	var due []store.DueWaitlist
+	if next <= 0 {
+		due, err = db.Store.DueWaitlists(ctx, db.Pool, waitlistsPerStep)
+	}
 	if err == nil && len(due) > 0 {
 		refills := make([]store.Refill, len(due))
 		for i := range due {
 			refills[i] = refillOf(&due[i])
 		}
-		released, err = s.RefillFromWaitlists(ctx, pool, refills)
+		released, err = db.Store.RefillFromWaitlists(ctx, db.Pool, refills)
 	}
-	return released, max(len(joining), len(due)) == waitlistsPerStep, err
+	switch {
+	case max(len(joining), len(due)) == waitlistsPerStep:
+		next = scanEvery / 100
+	case next <= 0: // the checks have set new times
+		next = minCheckGap
+	}
+	return released, next, err
 }
 
 // refillOf decides how many jobs a waitlist releases, and when it is checked again.
 func refillOf(w *store.DueWaitlist) store.Refill {
-	r := store.Refill{DueWaitlist: w, Due: w.Now, NextCheck: w.Now.Add(minCheckGap)}
+	r := store.Refill{DueWaitlist: w, Due: w.Now, NextCheck: w.Now.Add(scanEvery)}
 	switch {
 	case !w.End.After(w.Now): // its jobs are due anyway
 		r.NextCheck = w.Now.Add(maxCheckGap)
+	case w.FirstDue.Sub(w.Now) > refillLead+scanEvery:
+		r.NextCheck = w.FirstDue.Add(-refillLead)
+	case w.FirstDue.Sub(w.Now) > scanEvery/2: // the jobs ahead can be cancelled until the opening
+		r.NextCheck = w.FirstDue
+	case w.FirstDue.After(w.Now): // the limit opens too often to check at every opening
 	case !w.FirstDue.IsZero():
-		gap := min(max(w.Now.Sub(w.FirstDue)/10, minCheckGap), maxCheckGap)
-		r.NextCheck = w.Now.Add(max(gap, w.FirstDue.Sub(w.Now)-refillLead))
+		r.NextCheck = w.Now.Add(min(max(w.Now.Sub(w.FirstDue)/4, minCheckGap), maxCheckGap))
 	case w.FirstUsedSlot:
 		r.Jobs = w.Batch
 	default:
-		r.Jobs = max(w.Batch, skipBatch)
+		r.Jobs, r.NextCheck = max(w.Batch, skipBatch), w.Now.Add(minCheckGap)
 	}
 	if w.LastDue.After(w.Now) {
 		r.Due = w.LastDue // jobs with the same due time are claimed in ID order

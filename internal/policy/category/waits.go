@@ -104,10 +104,10 @@ func (c *Check) Task(db maintenance.Database, wake func()) maintenance.Task {
 		}
 		sweptAt = time.Now()
 		var woken, released int
-		var more bool
+		next := maintenance.Idle
 		err := db.Call(ctx, func(ctx context.Context) (err error) {
 			if woken, err = sweep.Step(ctx, db.Store, db.Pool); err == nil && (sweep.found || time.Since(usedAt) <= idleEvery) {
-				released, more, err = c.refusals.updateWaitlists(ctx, db.Store, db.Pool)
+				released, next, err = c.updateWaitlists(ctx, db)
 			}
 			return err
 		})
@@ -117,13 +117,12 @@ func (c *Check) Task(db maintenance.Database, wake func()) maintenance.Task {
 		switch {
 		case err != nil:
 			db.Logger.Warn("policy.sweep_failed", "error", store.Describe(err))
+			return maintenance.Idle
 		case woken == wakeBatch:
 			return 0
-		case more:
-			return scanEvery / 100
 		case sweep.after != "":
-			return scanEvery / 4
+			return min(next, scanEvery/4)
 		}
-		return maintenance.Idle
+		return next
 	}}
 }

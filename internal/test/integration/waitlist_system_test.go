@@ -3,10 +3,14 @@
 package integration
 
 import (
+	"context"
+	"errors"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
@@ -14,6 +18,11 @@ import (
 
 // The jobs on a waitlist are due at least an hour after the next opening.
 const dueAtOpening = `@notification_queue where next_attempt_at < now() + interval '90 minutes'`
+
+const (
+	afterOpening = `> now() + interval '90 minutes'`
+	waitlists    = `@category_usage where limit_key = '00000000-0000-0000-0000-000000000000'`
+)
 
 // awaitWaitlisted waits until every job has been refused, and at most n are due at the next opening.
 func (b *bundle) awaitWaitlisted(n int) {
@@ -23,10 +32,11 @@ func (b *bundle) awaitWaitlisted(n int) {
 	}, time.Minute, 20*time.Millisecond)
 }
 
-// reachOpening lets the hour pass for the slots, the checks of waitlists and the jobs ahead of them.
+// reachOpening lets the hour pass for the slots, the checks of waitlists and the jobs ahead of them. A due time in the
+// past would be behind the worker's claim mark, so newer jobs could be claimed first.
 func (b *bundle) reachOpening() {
-	b.exec(`update @category_usage set used_at = used_at - interval '61 minutes'`)
-	b.exec(`update @notification_queue set next_attempt_at = next_attempt_at - interval '61 minutes' where id in (select id from ` + dueAtOpening + `)`)
+	b.exec(`with slots as (update @category_usage set used_at = used_at - interval '61 minutes')
+		update @notification_queue set next_attempt_at = now() where id in (select id from ` + dueAtOpening + `)`)
 }
 
 func (b *bundle) requireSent(ids ...uuid.UUID) {
@@ -77,7 +87,6 @@ func TestSystemWaitlistFillsTheOpeningsOfCancelledAndExpiredJobs(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, notifyq.CauseCategoryLimit, why.Causes[0].Code)
 	require.Contains(t, why.Causes[0].Text, "waits behind the recipient's earlier jobs")
-	require.Zero(t, why.Causes[0].Until)
 
 	_, err = b.client.Group("cancelled").Cancel(t.Context(), operator)
 	require.NoError(t, err)
@@ -111,8 +120,7 @@ func (b *bundle) awaitDue(id uuid.UUID, when string) {
 	}, time.Minute, 20*time.Millisecond)
 }
 
-// overdueFallback returns a fallback that waits for its primary, which is on a waitlist behind the group "ahead" and would
-// expire before the waitlist's end.
+// overdueFallback returns a fallback that waits for its primary, which is far from its turn.
 func (b *bundle) overdueFallback() uuid.UUID {
 	b.t.Helper()
 	b.setNews(notifyq.Policy{Limits: []notifyq.CategoryLimit{{Max: 1, Window: time.Hour}}})
@@ -120,33 +128,27 @@ func (b *bundle) overdueFallback() uuid.UUID {
 	cfg.Providers["CHAT"] = notifyq.ProviderConfig{Provider: accepting()}
 	b.start(cfg)
 	b.await(b.schedule(asNews), notifyq.StatusSent)
-	b.scheduleMany(18, func(n *notifyq.Notification) { n.Category, n.Group = "news", "ahead" })
+	b.scheduleMany(18, asNews)
 	primary := b.schedule(asNews, func(n *notifyq.Notification) {
 		n.ExpiresAt = time.Now().Add(10 * time.Hour)
-		n.Fallback = &notifyq.Fallback{After: time.Minute, Channel: "CHAT", Recipient: "ann", Payload: []byte(`{}`)}
+		n.Fallback = &notifyq.Fallback{After: 30 * time.Second, Channel: "CHAT", Recipient: "ann", Payload: []byte(`{}`)}
 	})
 	fallback := b.job(primary).FallbackID
-	b.awaitDue(primary, `> now() + interval '10 hours'`)
+	b.awaitDue(b.schedule(asNews), afterOpening)
 	b.exec(`update @notification_queue set next_attempt_at = now(), deadline_at = now() where id = $1`, fallback)
 	b.client.Wake()
-	b.awaitDue(fallback, `> now() + interval '2 hours'`)
+	b.awaitDue(fallback, `> now() + interval '30 minutes'`)
 	return fallback
 }
 
-func TestSystemFallbackLeavesTheWaitlistWithItsPrimary(t *testing.T) {
+func TestSystemWaitlistDoesNotDelayAFallback(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	fallback := b.overdueFallback()
-	why, err := b.client.Explain(t.Context(), fallback)
-	require.NoError(t, err)
-	require.Contains(t, why.Causes[0].Text, "waits behind the recipient's earlier jobs")
-	require.NotContains(t, why.Causes[0].Text, "expire")
-	require.Zero(t, why.Causes[0].Until)
-
-	_, err = b.client.Group("ahead").Cancel(t.Context(), operator)
-	require.NoError(t, err)
-	b.exec(`update @category_usage set used_at = now() where limit_key = $1`, uuid.Nil)
-	b.awaitDue(fallback, `< now() + interval '62 minutes'`)
+	require.Equal(t, 1, b.count(dueAtOpening+` and id = $1`, fallback), "it must be checked at the opening, before it expires")
+	require.NoError(t, b.client.PauseChannel(t.Context(), notifyq.ChannelEmail, operator))
+	b.reachOpening()
+	b.await(fallback, notifyq.StatusSent)
 }
 
 func TestSystemFallbackFollowsItsPrimaryAfterAPolicyChange(t *testing.T) {
@@ -158,25 +160,116 @@ func TestSystemFallbackFollowsItsPrimaryAfterAPolicyChange(t *testing.T) {
 	b.awaitDue(fallback, `<= now() + interval '1 minute'`)
 }
 
-func TestSystemErasureDeletesTheWaitlistsThatItEmpties(t *testing.T) {
+// oneUser schedules jobs for addresses that share a recipient key.
+func (b *bundle) oneUser(each int, addresses ...string) (ids []uuid.UUID) {
+	b.t.Helper()
+	client, err := notifyq.NewClient(b.Pool, notifyq.ClientConfig{Schema: b.Schema, RecipientKey: func(notifyq.Channel, string) string { return "user:7" }})
+	require.NoError(b.t, err)
+	for i, n := range emails("news", each*len(addresses)) {
+		n.Category, n.Recipient = "news", addresses[i/each]
+		job, err := client.Schedule(b.t.Context(), n)
+		require.NoError(b.t, err)
+		ids = append(ids, job.ID)
+	}
+	return ids
+}
+
+func TestSystemHeldDestinationDoesNotStallAnotherAddress(t *testing.T) {
 	t.Parallel()
-	const waitlists = `@category_usage where limit_key = '00000000-0000-0000-0000-000000000000'`
 	b := newBundle(t)
 	b.setNews(newsPerHour(1, false))
-	byUser, err := notifyq.NewClient(b.Pool, notifyq.ClientConfig{Schema: b.Schema, RecipientKey: func(notifyq.Channel, string) string { return "user:7" }})
-	require.NoError(t, err)
-	for i, n := range emails("news", 60) {
-		n.Category, n.Recipient = "news", []string{"ann@work.example", "ann@home.example"}[i/30]
-		_, err := byUser.Schedule(t.Context(), n)
-		require.NoError(t, err)
-	}
-	b.run(accepting())
-	b.awaitWaitlisted(2 * 9)
-	require.Eventually(t, func() bool { return b.count(waitlists+` and used_at > now() + interval '30 minutes'`) == 1 }, time.Minute, 20*time.Millisecond)
+	ids := b.oneUser(30, "ann@work.example", "ann@home.example")
+	cfg := b.config(newCourier(func(_ context.Context, d notifyq.Delivery) error {
+		if strings.HasPrefix(d.Recipient, "failing") {
+			return errors.New("try later")
+		}
+		return nil
+	}))
+	cfg.Concurrency = 1
+	b.start(cfg)
+	b.requireSent(ids[0])
+	b.awaitWaitlisted(2 * 2 * 9)
 
-	_, err = b.client.EraseRecipient(t.Context(), "ann@work.example")
+	// Another worker has opened the circuit and postponed its probes. This one joins it after failures of its own.
+	b.exec(`insert into @holds (channel, open, kind, tenant, destination, recipient, cause, wide, job_id, since, probe_at, retry_at, expires_at)
+		select 'EMAIL', true, 3, '', 'work.example', 0, 'failing', false, $1, now(), later, later, later
+		  from (select now() + interval '1 hour' as later) t`, ids[0])
+	require.Eventually(t, func() bool {
+		b.scheduleMany(5, func(n *notifyq.Notification) { n.Recipient = "failing-" + n.IdempotencyKey + "@work.example" })
+		return b.count(`@notification_queue where subqueue = 'work.example' and last_error is null`) > 0
+	}, time.Minute, 100*time.Millisecond)
+	b.reachOpening()
+	b.requireSent(ids[0], ids[30])
+}
+
+// fullWaitlist fills a limit of one an hour. It returns the sent job, and the jobs behind the group "ahead".
+func (b *bundle) fullWaitlist(ahead int) (sent uuid.UUID, behind []uuid.UUID) {
+	b.t.Helper()
+	b.setNews(newsPerHour(1, false))
+	cfg := b.config(accepting())
+	cfg.Concurrency = 1
+	b.start(cfg)
+	sent = b.await(b.schedule(asNews), notifyq.StatusSent).ID
+	b.scheduleMany(ahead, asNews, func(n *notifyq.Notification) { n.Group = "ahead" })
+	behind = b.scheduleMany(5, asNews, func(n *notifyq.Notification) { n.Group = "behind" })
+	b.awaitWaitlisted(2 * 9)
+	require.Eventually(b.t, func() bool { return b.count(waitlists+` and used_at > now() + interval '30 minutes'`) == 1 }, time.Minute, 20*time.Millisecond)
+	return sent, behind
+}
+
+func TestSystemPausedGroupDoesNotStallAWaitlist(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	sent, behind := b.fullWaitlist(300)
+	require.NoError(t, b.client.Group("ahead").Pause(t.Context(), operator))
+	b.reachOpening()
+	b.requireSent(sent, behind[0])
+}
+
+func TestSystemNewJobDoesNotOvertakeAWaitlist(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	sent, behind := b.fullWaitlist(18)
+	// The worker deletes the empty waitlist, which shows that it has seen how soon the other one is checked.
+	b.exec(`with soon as (update @category_usage set used_at = now() + interval '9 seconds' where limit_key = $1)
+		insert into @category_usage (job_id, limit_key, claim_token, channel, used_at, keep_until)
+		values ($1, $1, $1, 'EMAIL 2 9 ' || $1::uuid, now(), now())`, uuid.Nil)
+	require.Eventually(t, func() bool { return b.count(`@category_usage where job_id = $1`, uuid.Nil) == 0 }, time.Minute, 20*time.Millisecond)
+
+	_, err := b.client.Group("ahead").Cancel(t.Context(), operator)
 	require.NoError(t, err)
-	require.Equal(t, 1, b.count(waitlists), "the jobs to the other address still need it")
+	b.exec(`update @category_usage set used_at = used_at - interval '61 minutes' where job_id = $1`, sent)
+	b.schedule(asNews)
+	b.requireSent(sent, behind[0])
+}
+
+func TestSystemEstimatesUseTheNextOpeningOfAWaitlist(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	_, behind := b.fullWaitlist(18)
+	var opening time.Time
+	require.NoError(t, b.Pool.QueryRow(t.Context(), `select min(next_attempt_at) from `+b.Schema+`.notification_queue`).Scan(&opening))
+
+	progress, err := b.client.Group("behind").Progress(t.Context())
+	require.NoError(t, err)
+	assert.Equal(t, opening.UTC(), progress.EstimatedEnd)
+	why, err := b.client.Explain(t.Context(), behind[0])
+	require.NoError(t, err)
+	assert.Equal(t, opening.UTC(), why.Causes[0].Until.UTC())
+}
+
+func TestSystemErasureDeletesTheWaitlistsThatItEmpties(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	b.setNews(newsPerHour(1, false))
+	b.oneUser(30, "ann@work.example", "ann@home.example")
+	b.run(accepting())
+	b.awaitWaitlisted(2 * 2 * 9)
+	require.Eventually(t, func() bool { return b.count(waitlists+` and used_at > now() + interval '30 minutes'`) == 2 }, time.Minute, 20*time.Millisecond)
+
+	_, err := b.client.EraseRecipient(t.Context(), "ann@work.example")
+	require.NoError(t, err)
+	require.Equal(t, 1, b.count(waitlists), "the other address keeps its own")
 	_, err = b.client.EraseRecipient(t.Context(), "ann@home.example")
 	require.NoError(t, err)
 	require.Zero(t, b.count(waitlists), "its key is a hash of the recipient")
