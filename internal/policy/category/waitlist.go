@@ -195,11 +195,14 @@ func (c *Check) updateWaitlists(ctx context.Context, db maintenance.Database) (r
 			refills[i] = refillOf(&due[i])
 		}
 		released, err = db.Store.RefillFromWaitlists(ctx, db.Pool, refills)
+		if err == nil {
+			next, _, err = db.Store.NextWaitlistCheck(ctx, db.Pool)
+		}
 	}
 	switch {
 	case max(len(joining), len(due)) == waitlistsPerStep:
 		next = scanEvery / 100
-	case next <= 0: // the checks have set new times
+	case next <= 0: // another check is due already, or none is left
 		next = minCheckGap
 	}
 	return released, next, err
@@ -213,7 +216,7 @@ func refillOf(w *store.DueWaitlist) store.Refill {
 		r.NextCheck = w.Now.Add(maxCheckGap)
 	case w.FirstDue.Sub(w.Now) > refillLead+scanEvery:
 		r.NextCheck = w.FirstDue.Add(-refillLead)
-	case w.FirstDue.Sub(w.Now) > scanEvery/2: // the jobs ahead can be cancelled until the opening
+	case w.FirstDue.Sub(w.Now) > refillLead*3/4: // the jobs ahead can be cancelled until the opening
 		r.NextCheck = w.FirstDue
 	case w.FirstDue.After(w.Now): // the limit opens too often to check at every opening
 	case !w.FirstDue.IsZero():

@@ -95,6 +95,7 @@ func (w *Sweep) Step(ctx context.Context, s *store.Store, pool *pgxpool.Pool) (w
 func (c *Check) Task(db maintenance.Database, wake func()) maintenance.Task {
 	var sweep Sweep
 	var usedAt, sweptAt time.Time
+	var unfinished bool
 	return maintenance.Task{Name: "policy changes", Every: scanEvery, Step: func(ctx context.Context) time.Duration {
 		if c.used.Swap(false) || sweep.found {
 			usedAt = time.Now()
@@ -102,11 +103,15 @@ func (c *Check) Task(db maintenance.Database, wake func()) maintenance.Task {
 		if time.Since(usedAt) > idleEvery && time.Since(sweptAt) < idleEvery {
 			return maintenance.Idle
 		}
-		sweptAt = time.Now()
 		var woken, released int
 		next := maintenance.Idle
 		err := db.Call(ctx, func(ctx context.Context) (err error) {
-			if woken, err = sweep.Step(ctx, db.Store, db.Pool); err == nil && (sweep.found || time.Since(usedAt) <= idleEvery) {
+			if unfinished || time.Since(sweptAt) > scanEvery/2 { // waitlists cause further steps
+				sweptAt = time.Now()
+				woken, err = sweep.Step(ctx, db.Store, db.Pool)
+				unfinished = woken == wakeBatch || sweep.after != ""
+			}
+			if err == nil && (sweep.found || time.Since(usedAt) <= idleEvery) {
 				released, next, err = c.updateWaitlists(ctx, db)
 			}
 			return err
