@@ -86,6 +86,7 @@ const (
 	ScopeRead     Scope = "read"     // read jobs, attempts, failures, redrives, channels, holds and workers
 	ScopeReveal   Scope = "reveal"   // read payloads, with an audit log entry
 	ScopeOperate  Scope = "operate"  // change jobs, erase recipients, pause and resume channels, manage webhook endpoints
+	ScopeTenants  Scope = "tenants"  // manage tenants' keys and senders, purge tenants, schedule for any tenant; requires AllTenants
 )
 
 // Identity describes an authenticated caller. The zero value grants nothing. If Authenticate returns an invalid
@@ -121,6 +122,8 @@ func (id *Identity) validate() error {
 		return fmt.Errorf("invalid identity: Tenant must be at most %d bytes without control characters", notifyq.MaxTenantBytes)
 	case id.AllTenants && id.Tenant != "":
 		return errors.New("invalid identity: Tenant must be empty when AllTenants is set")
+	case !id.AllTenants && id.allows(ScopeTenants):
+		return errors.New("invalid identity: ScopeTenants requires AllTenants")
 	}
 	return nil
 }
@@ -129,7 +132,7 @@ func validName(name string, maxBytes int) bool { return len(name) <= maxBytes &&
 
 // changes reports whether the endpoint is an operator action.
 func (e *endpoint) changes() bool {
-	return e.scope == ScopeOperate && e.op.Method != http.MethodGet
+	return (e.scope == ScopeOperate || e.scope == ScopeTenants) && e.op.Method != http.MethodGet
 }
 
 func (e *endpoint) takesReason() bool {

@@ -25,6 +25,7 @@ const (
 	ScopeRead     Scope = "read"     // read jobs and attempts
 	ScopeOperate  Scope = "operate"  // cancel, redrive, pause, enable, erase, reveal
 	ScopeReveal   Scope = "reveal"   // reveal payloads
+	ScopeTenants  Scope = "tenants"  // manage tenants and schedule for them; only with a key for all tenants
 )
 
 // Limits of a key.
@@ -92,6 +93,9 @@ func parseKey(text string) (Key, error) {
 		return Key{}, errors.New("must have a tenant " + wrong)
 	}
 	scopes, err := parseScopes(parts[2])
+	if scopes[ScopeTenants] && tenant != everyTenant {
+		return Key{}, errors.New("must have the tenant * to have the scope tenants")
+	}
 	return Key{hash: sha256.Sum256([]byte(secret)), tenant: tenant, scopes: scopes}, err
 }
 
@@ -120,13 +124,13 @@ func parseScopes(text string) (map[Scope]bool, error) {
 	scopes := make(map[Scope]bool)
 	for name := range strings.SplitSeq(text, "+") {
 		switch scope := Scope(name); scope {
-		case ScopeSchedule, ScopeRead, ScopeOperate, ScopeReveal:
+		case ScopeSchedule, ScopeRead, ScopeOperate, ScopeReveal, ScopeTenants:
 			if scopes[scope] {
 				return nil, fmt.Errorf("has the scope %s twice", scope)
 			}
 			scopes[scope] = true
 		default:
-			return nil, errors.New("must list one or more of the scopes schedule, read, reveal and operate, joined by +")
+			return nil, errors.New("must list one or more of the scopes schedule, read, reveal, operate and tenants, joined by +")
 		}
 	}
 	return scopes, nil

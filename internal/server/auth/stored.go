@@ -22,12 +22,13 @@ func Hash(secret string) []byte {
 	return hash[:]
 }
 
-// Stored builds a key from a database row, valid until the given time. Unknown scopes grant nothing.
+// Stored builds a key from a database row, valid until the given time. Unknown scopes grant nothing, and nor does
+// ScopeTenants in a tenant's key.
 func Stored(name, tenant string, scopes []string, hash []byte, until time.Time) Key {
 	k := Key{name: name, tenant: tenant, scopes: make(map[Scope]bool, len(scopes)), until: until}
 	copy(k.hash[:], hash)
 	for _, scope := range scopes {
-		k.scopes[Scope(scope)] = true
+		k.scopes[Scope(scope)] = Scope(scope) != ScopeTenants || k.WholeSystem()
 	}
 	return k
 }
