@@ -14,6 +14,7 @@ delete from delivery_reports t using gone where t.job_id = gone.id;
 delete from category_usage t using gone where t.job_id = gone.id;
 delete from category_policies where override and (:gone);
 delete from job_owners where :gone;
+delete from bounce_counts where :gone;
 delete from report_rejections where tenant <> '' and (:gone);
 delete from groups where :gone;
 delete from holds where tenant <> '' and (:gone);
