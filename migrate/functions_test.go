@@ -99,11 +99,11 @@ func TestEveryDifferenceInAFunctionIsFound(t *testing.T) {
 	t.Parallel()
 	db, file := dbtest.New(t), functionFiles(t)
 	for _, edit := range [][2]string{
-		{"' jobs') from", "' job') from"},                               // wake: body
-		{"zone_name text) returns", "zone_name text = '') returns"},     // is_time_zone: argument
-		{"language plpgsql security definer", "language plpgsql"},       // record_erasure: attribute
-		{"\n    set enable_sort = off\nas $$", "\nas $$"},               // sweep_group: setting
-		{"{{.Schema}}.request_fingerprint(", "{{.Schema}}.renamed_it("}, // one is missing on each side
+		{"' jobs') from", "' job') from"},                                                        // wake: body
+		{"zone_name text) returns", "zone_name text = '') returns"},                              // is_time_zone: argument
+		{"returns text\n    language plpgsql security definer", "returns text language plpgsql"}, // record_erasure: attribute
+		{"\n    set enable_sort = off\nas $$", "\nas $$"},                                        // sweep_group: setting
+		{"{{.Schema}}.request_fingerprint(", "{{.Schema}}.renamed_it("},                          // one is missing on each side
 	} {
 		require.Equal(t, 1, strings.Count(file, edit[0]), edit[0])
 		file = strings.Replace(file, edit[0], edit[1], 1)

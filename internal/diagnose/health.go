@@ -115,6 +115,7 @@ func (s *snapshot) outdatedProblems() (all []Problem) {
 		{store.RuleSuppressions, s.rules.Has(store.RuleSuppressions), "Suppressions"},
 		{store.RuleTenantLimits, s.rules.Has(store.RuleTenantLimits), "Tenant limits"},
 		{store.RuleWebhookEndpoints, s.rules.Has(store.RuleWebhookEndpoints), "Tenants' webhook endpoints"},
+		{store.RuleSenders, s.rules.Has(store.RuleSenders), "Tenants' stored senders"},
 		{store.RuleRequests, s.optIns.RequestEvents, "Request events"},
 		{store.RuleRequests, s.optIns.QuotaReserves, "Quota reserves"},
 		{store.RuleRequests, s.optIns.FallbackOnUndelivered, "Policies with FallbackOnUndelivered"},

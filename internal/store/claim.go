@@ -99,7 +99,8 @@ type Claimed struct {
 	Resumed                                  bool          // a success has already ended one wait after such a call
 	Subqueue                                 string
 	Location                                 RowLocation
-	Warning                                  string // set by a check that changed Payload
+	Warning                                  string   // set by a check that changed Payload
+	Senders                                  []string // the tenant's stored list of senders, set by a check; nil if it has none
 }
 
 // RowLocation is a queue row's ctid. It saves an index descent until the row is updated or the table is rewritten. It

@@ -16,7 +16,7 @@
 //
 //	Pre-send checks  rate_limits, categories, tenant_limits, tenant_admissions, suppressions, groups, digests, holds, channels
 //	Reads            jobs, list, recipients, diagnosis, stats, tenant_usage, workers
-//	Operators        operations, redrive, background_redrives, erase, auth
+//	Operators        operations, redrive, background_redrives, erase, auth, tenant_keys, tenant_senders
 //	Reports          reports, settle
 //	Events           events, parked_events, endpoints (the operator's); deliveries, tenant_endpoints (the tenants')
 //	Statements       store, columns, index_scan, citus

@@ -16,6 +16,7 @@ func (p *planTables) checkFeatures(t *testing.T) {
 	for name, statements := range map[string]map[string]planned{
 		"digests": p.digestPlans(), "policies": p.policyPlans(), "reports": p.reportPlans(), "suppressions": p.suppressionPlans(),
 		"tenant limits": p.tenantLimitPlans(), "usage": p.usagePlans(),
+		"backends": p.backendPlans(),
 	} {
 		p.check(t, name, statements)
 	}
@@ -187,6 +188,13 @@ func (p *planTables) tenantLimitPlans() map[string]planned {
 			sql: p.store.sql(refundHoldsSQL), args: overdueColumns.args([]Overdue{{ID: anID}}), sorts: 1,
 			reads: []string{"notification_queue_pkey", "notifications_pkey", "channel_states_pkey", "groups_pkey"},
 		},
+	}
+}
+
+func (p *planTables) backendPlans() map[string]planned {
+	return map[string]planned{
+		"senders":     {sql: p.store.sql(sendersSQL), args: []any{[]string{"a"}}, reads: []string{"tenant_senders_pkey"}},
+		"usable keys": {sql: p.store.sql(usableKeysSQL), args: []any{"a"}, reads: []string{"api_keys_tenant"}},
 	}
 }
 

@@ -109,7 +109,8 @@ func fillTables() map[string]string {
 			select gen_random_uuid(), case when i % 10 = 0 then $3::uuid else md5((i % 3000)::text)::uuid end, 'EMAIL',
 			       now() + (i % 1000 - 800) * interval '1 s', i % 1000 > 800
 			  from generate_series($1::int / 20, $2::int / 20) i`,
-		"limits": `insert into @tenant_limits (tenant, updated_at, backlog) select 'other-' || i, now(), 10 from generate_series($1::int, $2::int, 20) i`,
+		"limits":  `insert into @tenant_limits (tenant, updated_at, backlog) select 'other-' || i, now(), 10 from generate_series($1::int, $2::int, 20) i`,
+		"senders": `insert into @tenant_senders select 'other-' || i, array['example.com'] from generate_series($1::int, $2::int, 20) i`,
 		"endpoints": `insert into @tenant_endpoints (id, tenant, name, target, url, topics, secret)
 			select gen_random_uuid(), 'other-' || i, 'crm', '', '', '{}', '' from generate_series($1::int, $2::int, 100) i`,
 		"suppressions": `insert into @suppressions (id, address_hash, created_at, tenant, channel, category, reason)

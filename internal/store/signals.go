@@ -21,6 +21,7 @@ const (
 	RuleWebhookEndpoints
 	// RuleRequests describes workers that know request events, FallbackOnUndelivered and reserves. 0.3.0's workers lack it.
 	RuleRequests
+	RuleSenders
 
 	allRules Rules = 1<<iota - 1
 )
@@ -31,6 +32,7 @@ const rulesSQL = `(select nullif(0
     + coalesce((select 1 from @suppressions r order by r.address_hash limit 1), 0)
     + coalesce((select 2 from @tenant_limits r order by r.tenant limit 1), 0)
     + coalesce((select 4 from @tenant_endpoints r order by r.id limit 1), 0)
+    + coalesce((select 16 from @tenant_senders r order by r.tenant limit 1), 0)
     , 0))`
 
 var readRulesSQL = register(`select ` + rulesSQL)

@@ -14,7 +14,7 @@ import (
 const (
 	// Version is the number of the last migration. The code runs with any schema of at least this version: migrations
 	// are additive, so that workers of the previous release keep running during an upgrade.
-	Version = 38
+	Version = 39
 	// Default is the default schema name.
 	Default = "notifyq"
 	// VersionTable is the table whose only row holds the schema version.
@@ -38,14 +38,15 @@ func Tables() []string {
 		"provider_rates", "contents", "delivery_reports", "report_counts", "worker_options", "category_policies", "category_usage", "groups",
 		"suppressions", "suppression_secret", "job_owners", "report_rejections", "bounce_counts",
 		"tenant_usage", "tenant_usage_log", "quota_reservations", "tenant_rates",
-		"tenant_endpoints", "webhook_deliveries",
+		"tenant_endpoints", "webhook_deliveries", "tenant_senders",
 		"tenant_limits", "tenant_backlogs", "finished_jobs",
 		consoleSeals, consoleSignouts, apiKeys,
 	}
 }
 
 // Rights lists the privileges that the code needs on a table. The audit log is append-only, and channels and endpoints
-// are never deleted. Only the migration role creates API keys, so that no externally reachable program can create one.
+// are never deleted. Only the migration role writes API keys, so that no externally reachable program can create a key for
+// all tenants.
 func Rights(table string) []string {
 	switch table {
 	case apiKeys:

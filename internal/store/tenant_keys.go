@@ -1,0 +1,96 @@
+package store
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/notifyq/notifyq/internal/store/schema"
+)
+
+// ErrKeysNotGranted means that the role may not call change_tenant_key().
+var ErrKeysNotGranted = errors.New("the database role may not change tenants' API keys: run notifyq-api keys grant ROLE as the schema owner")
+
+// The actions of a KeyChange.
+const (
+	CreateKey     = "create"
+	RotateKey     = "rotate"
+	RevokeKey     = "revoke"
+	revokeAllKeys = "revoke_all"
+)
+
+// Results of a KeyChange that changed nothing.
+const (
+	KeyTaken   = "taken"
+	KeyMissing = "missing"
+	KeysFull   = "full"
+)
+
+// KeyChange is a change of one tenant's API key.
+type KeyChange struct {
+	Action   string
+	Key      APIKey        // Tenant and Name; Hash of a new key; Scopes of a created key
+	Duration time.Duration // the lifetime of a created key, or the grace period of a rotation
+	By       By
+}
+
+// It is not registered, because the default grants do not allow it.
+const changeTenantKeySQL = `
+select c.result, c.key_scopes, c.created, c.expires
+  from @change_tenant_key($1::text, $2::text, $3::text, $4::bytea, $5::text[], $6::bigint, $7::text, $8::text) c`
+
+// ChangeTenantKey makes and audits a change. It returns the new key, if there is one.
+func (s *Store) ChangeTenantKey(ctx context.Context, tx Querier, c KeyChange) (key APIKey, result string, err error) {
+	key = APIKey{Tenant: c.Key.Tenant, Name: c.Key.Name}
+	err = tx.QueryRow(ctx, s.expand(changeTenantKeySQL),
+		c.Action, key.Tenant, key.Name, c.Key.Hash, c.Key.Scopes, micros(c.Duration), c.By.Actor, c.By.Reason,
+	).Scan(&result, &key.Scopes, timeScanner{&key.CreatedAt}, timeScanner{&key.ExpiresAt})
+	if Code(err) == "42501" {
+		err = ErrKeysNotGranted
+	}
+	return key, result, err
+}
+
+var tenantKeysSQL = register(`
+select k.name, k.scopes, k.created_at, k.expires_at, k.replaced_at from @api_keys k
+ where k.tenant = $1 and k.revoked_at is null and (k.replaced_at is null or k.expires_at > statement_timestamp())
+ order by k.name, k.created_at desc limit 1000`)
+
+// TenantKeys returns a tenant's keys that are not revoked. It omits replaced keys that have expired.
+func (s *Store) TenantKeys(ctx context.Context, q Querier, tenant string) ([]APIKey, error) {
+	return collect(ctx, q, s.sql(tenantKeysSQL), []any{tenant}, func(row pgx.CollectableRow) (APIKey, error) {
+		k := APIKey{Tenant: tenant}
+		err := row.Scan(&k.Name, &k.Scopes, timeScanner{&k.CreatedAt}, timeScanner{&k.ExpiresAt}, timeScanner{&k.ReplacedAt})
+		return k, err
+	})
+}
+
+const keyRightsSQL = `
+select has_function_privilege($1::text::regproc::oid, 'execute') and not has_function_privilege('public', $1::text::regproc::oid, 'execute'),
+       has_table_privilege($2::text, 'select')`
+
+// RevokeTenantKeys revokes all of a tenant's keys if the role may. Otherwise it returns how many are still usable, or 0 if the
+// role cannot read them. A missing privilege does not abort tx.
+func (s *Store) RevokeTenantKeys(ctx context.Context, tx Querier, tenant string) (left int, err error) {
+	if tenant == "" || tenant == "*" { // these keys belong to the operator
+		return 0, nil
+	}
+	var mayChange, mayRead bool
+	within := schema.Quote(s.schema)
+	if err := tx.QueryRow(ctx, keyRightsSQL, within+".change_tenant_key", within+".api_keys").Scan(&mayChange, &mayRead); err != nil {
+		return 0, err
+	}
+	switch {
+	case mayChange:
+		_, _, err = s.ChangeTenantKey(ctx, tx, KeyChange{Action: revokeAllKeys, Key: APIKey{Tenant: tenant}, By: By{Actor: "notifyq", Reason: "purge"}})
+	case mayRead:
+		err = tx.QueryRow(ctx, s.sql(usableKeysSQL), tenant).Scan(&left)
+	}
+	return left, err
+}
+
+var usableKeysSQL = register(`
+select count(*) from @api_keys k
+ where k.tenant = $1 and k.revoked_at is null and (k.expires_at is null or k.expires_at > statement_timestamp())`)

@@ -1,0 +1,51 @@
+package store
+
+import (
+	"context"
+
+	"github.com/jackc/pgx/v5"
+)
+
+var sendersSQL = register(`select s.tenant, s.senders from @tenant_senders s where s.tenant = any($1::text[])`)
+
+// SendersOfTenants returns the stored lists of allowed senders, by tenant. An empty list is not nil.
+func (s *Store) SendersOfTenants(ctx context.Context, q Querier, tenants []string) (map[string][]string, error) {
+	lists := map[string][]string{}
+	err := query(ctx, q, s.sql(sendersSQL), []any{tenants}, func(rows pgx.Rows) error {
+		var tenant string
+		var senders []string
+		_, err := pgx.ForEachRow(rows, []any{&tenant, &senders}, func() error {
+			lists[tenant] = append([]string{}, senders...)
+			return nil
+		})
+		return err
+	})
+	return lists, err
+}
+
+var (
+	setSendersSQL = register(`
+insert into @tenant_senders (tenant, senders) values ($1, $2::text[]) on conflict (tenant) do update set senders = excluded.senders`)
+	deleteSendersSQL = register(`delete from @tenant_senders s where s.tenant = $1`)
+	auditSendersSQL  = register(`
+insert into @operations (id, what, tenant, actor, reason, affected) overriding system value values ({operation_id}, $1, $2, $3, $4, $5)`)
+)
+
+// SetSenders replaces a tenant's list, which must not be nil, and writes an audit entry.
+func (s *Store) SetSenders(ctx context.Context, tx Querier, tenant string, senders []string, by By) error {
+	_, err := tx.Exec(ctx, s.sql(setSendersSQL), tenant, senders)
+	if err == nil {
+		_, err = tx.Exec(ctx, s.sql(auditSendersSQL), "set_senders", tenant, by.Actor, by.Reason, len(senders))
+	}
+	return err
+}
+
+// DeleteSenders deletes a tenant's list, if it has one, and writes an audit entry.
+func (s *Store) DeleteSenders(ctx context.Context, tx Querier, tenant string, by By) (found bool, err error) {
+	tag, err := tx.Exec(ctx, s.sql(deleteSendersSQL), tenant)
+	if err != nil || tag.RowsAffected() == 0 {
+		return false, err
+	}
+	_, err = tx.Exec(ctx, s.sql(auditSendersSQL), "delete_senders", tenant, by.Actor, by.Reason, 1)
+	return true, err
+}
