@@ -225,3 +225,67 @@ func (c *Client) eraseFinished(ctx context.Context, e *store.Erasure, total *Era
 		total.Erased, after = total.Erased+n, last
 	}
 }
+
+// Purge is the progress of [Client.PurgeTenant].
+type Purge struct {
+	Tenant     string
+	Jobs       int // deleted so far
+	StartedAt  time.Time
+	FinishedAt time.Time // zero while the purge is running
+}
+
+// PurgeTenant permanently deletes a tenant's data, including its unsent jobs and unpublished events. It keeps the tenant's
+// usage, its audit log and keyed hashes of its opt-outs. It returns [ErrNotFound] for an unknown tenant.
+//
+// The call revokes the tenant's stored API keys and pauses the tenant. Workers then do the deleting, which [Client.GetPurge]
+// follows. Until they finish, scheduling for the tenant returns [ErrBacklogFull], and a repeated call returns the same purge.
+func (c *Client) PurgeTenant(ctx context.Context, tenant string, op Operation) (Purge, error) {
+	return perform(ctx, c, ownTx, action[Purge]{
+		name: "purge tenant", op: op, check: c.checkPurged(tenant), wakes: c.redrives,
+		run: func(q store.Querier) (Purge, error) {
+			p, err := c.startPurge(ctx, q, tenant, op)
+			return purgeFromRow(p), err
+		},
+		done: func(Purge) { c.log.Info("tenant.purge_started", "tenant", tenant, "actor", op.Actor) },
+	})
+}
+
+func (c *Client) startPurge(ctx context.Context, q store.Querier, tenant string, op Operation) (p store.Purge, err error) {
+	known, err := c.store.HasTenantData(ctx, q, tenant)
+	if err != nil {
+		return p, err
+	} else if !known {
+		return p, ErrNotFound
+	}
+	limits, err := c.store.LockTenantLimits(ctx, q, tenant)
+	if err != nil {
+		return p, err
+	}
+	if p, err = c.store.Purge(ctx, q, tenant); err != nil || p.Running() {
+		return p, err
+	}
+	return c.store.StartPurge(ctx, q, limits, store.By(op))
+}
+
+// GetPurge returns a tenant's latest purge, or [ErrNotFound].
+func (c *Client) GetPurge(ctx context.Context, tenant string) (Purge, error) {
+	if err := cmp.Or(c.broken, c.checkPurged(tenant)); err != nil {
+		return Purge{}, err
+	}
+	p, err := c.store.Purge(ctx, c.pool, tenant)
+	if err == nil && p.Tenant == "" {
+		return Purge{}, ErrNotFound
+	}
+	return purgeFromRow(p), databaseError("get purge", err)
+}
+
+func (c *Client) checkPurged(tenant string) error {
+	if c.tenant != nil {
+		return invalid("Tenant", "can be purged only by an operator with access to all tenants")
+	}
+	return checkLimitedTenant(tenant)
+}
+
+func purgeFromRow(p store.Purge) Purge {
+	return Purge{Tenant: p.Tenant, Jobs: p.Jobs, StartedAt: utc(p.StartedAt), FinishedAt: utc(p.FinishedAt)}
+}

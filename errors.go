@@ -41,8 +41,8 @@ var (
 // ErrNotPending means that [Client.SendNow] found the job in another status. The current job is returned with the error.
 var ErrNotPending = errors.New("only a pending notification can be sent now")
 
-// ErrBacklogFull means that the tenant has reached [TenantLimits.Backlog]. The notification was not stored and replaced
-// nothing, and the caller's transaction is still usable.
+// ErrBacklogFull means that the tenant has reached [TenantLimits.Backlog] or is being purged. The notification was not stored
+// and replaced nothing, and the caller's transaction is still usable.
 var ErrBacklogFull = errors.New("the tenant's backlog is full")
 
 // InvalidError describes a validation failure. It names the field and the violated rule, but never includes the value,

@@ -164,6 +164,9 @@ func (ls Limits) Update(ctx context.Context, tenant string, change func(*TenantL
 			if err != nil {
 				return StoredLimits{}, err
 			}
+			if purge, err := c.store.Purge(ctx, q, tenant); err != nil || purge.Running() {
+				return StoredLimits{}, cmp.Or(err, invalid("Tenant", "is being purged"))
+			}
 			limits := storedLimits(old).TenantLimits
 			if limits.Quotas == nil {
 				limits.Quotas = map[Channel]Quota{}

@@ -107,6 +107,8 @@ GET    /tenants/{tenant}/limits                -       401    401     403      4
 PUT    /tenants/{tenant}/limits                -       401    401     403      403  403*    403* 403*  403*  200
 PATCH  /tenants/{tenant}/limits                -       401    401     403      403  403*    403* 403*  403*  200
 DELETE /tenants/{tenant}/limits                -       401    401     403      403  403*    403* 403*  403*  200
+POST   /tenants/{tenant}/purge                 -       401    401     403      403  403     403  403   403   403
+GET    /tenants/{tenant}/purge                 -       401    401     403      403  403     403  403   403   403
 POST   /channels/{channel}/pause               -       401    401     403      403  403*    403* 403*  403*  200
 POST   /channels/{channel}/resume              -       401    401     403      403  403*    403* 403*  403*  200
 GET    /webhook-endpoints                      -       401    401     403      403  200     200  200   200   200

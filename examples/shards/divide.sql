@@ -23,6 +23,7 @@ delete from webhook_deliveries where endpoint_id in (select id from tenant_endpo
 delete from tenant_endpoints where :gone;
 delete from tenant_limits where :gone;
 delete from tenant_senders where :gone;
+delete from tenant_purges where :gone;
 delete from tenant_backlogs where :gone;
 delete from suppressions where tenant is not null and (:gone);
 delete from tenant_usage where :gone;

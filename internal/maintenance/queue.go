@@ -41,7 +41,7 @@ type Queue struct {
 	Changed func(Changes)
 	// NewRedrive signals that an operator has started a redrive.
 	NewRedrive <-chan struct{}
-	// NewSweep signals that a large group was cancelled or resumed.
+	// NewSweep signals that a large group was cancelled or resumed, or that a purge has started.
 	NewSweep <-chan struct{}
 	// UsageRead signals that quota checks are reading the usage log.
 	UsageRead <-chan struct{}
@@ -56,7 +56,7 @@ func (q Queue) Tasks() []Task {
 		{Name: "recovery", Every: q.Every, Step: q.recover},
 		{Name: "expiry", Every: q.Every, Step: q.expire},
 		{Name: "redrives", Every: q.Every, Step: q.redrive, Wake: q.NewRedrive},
-		{Name: "group sweeps", Every: q.Every, Step: q.sweepGroups, Wake: q.NewSweep},
+		{Name: "sweeps", Every: q.Every, Step: q.sweep, Wake: q.NewSweep},
 		{Name: "cancellations", Every: 10 * q.Every, Step: q.prune("worker.group_failed", q.Store.CancelMarked)},
 		{Name: "idle groups", Every: 10 * q.Every, Step: q.prune("worker.forget_failed", q.Store.PruneGroups)},
 		{Name: "claim marks", Every: q.Every, Step: q.prune("worker.unmark_failed", q.Store.PruneMarks)},

@@ -105,15 +105,19 @@ func (s *Store) SweepGroup(ctx context.Context, pool *pgxpool.Pool, g GroupKey) 
 
 var sweepingGroupsSQL = register(`select tenant, name from @groups where sweep_after is not null order by changed_at limit 100`)
 
-// SweepingGroups returns the groups that have waited longest for SweepGroup.
-func (s *Store) SweepingGroups(ctx context.Context, pool *pgxpool.Pool) (groups []GroupKey, err error) {
+// Sweeps returns the groups that have waited longest for SweepGroup, and the tenants that have waited longest for ContinuePurge.
+func (s *Store) Sweeps(ctx context.Context, pool *pgxpool.Pool) (groups []GroupKey, purges []string, err error) {
 	err = workerRead(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(sweepingGroupsSQL)).Query(func(rows pgx.Rows) (err error) {
 			groups, err = pgx.CollectRows(rows, pgx.RowToStructByPos[GroupKey])
 			return err
 		})
+		b.Queue(s.sql(runningPurgesSQL)).Query(func(rows pgx.Rows) (err error) {
+			purges, err = pgx.CollectRows(rows, pgx.RowTo[string])
+			return err
+		})
 	})
-	return groups, err
+	return groups, purges, err
 }
 
 // An idle row stays for a day, so that a replacement with an older snapshot still conflicts with it.

@@ -108,6 +108,11 @@ declare
     confirmed boolean := false;
     outdated uuid[];
 begin
+    if max_jobs = 1 then -- a purge sets this limit, so that other tenants skip the lookup
+        if exists (select from {{.Schema}}.tenant_purges p where p.tenant = of_tenant and p.finished_at is null) then
+            return 0;
+        end if;
+    end if;
     select b.id, b.before_id, b.counted_at, b.jobs, b.slow into cached
       from {{.Schema}}.tenant_backlogs b where b.tenant = of_tenant order by b.id desc limit 1;
     if cached.counted_at between changed_at and moment + interval '1 minute' then

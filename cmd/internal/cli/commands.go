@@ -23,7 +23,7 @@ type run func(s *session, ctx context.Context, args []string) error
 func commands() []command {
 	return []command{
 		statusCommand(), explainCommand(), showCommand(), listCommand(), failuresCommand(), tailCommand(),
-		cancelCommand(), sendNowCommand(), revealCommand(), eraseCommand(), groupCommand(),
+		cancelCommand(), sendNowCommand(), revealCommand(), eraseCommand(), purgeCommand(), groupCommand(),
 		redriveCommand(), redrivesCommand(), pauseCommand(), resumeCommand(), enableCommand(), workersCommand(), checkCommand(),
 		sendCommand(), historyCommand(), eventsCommand(), webhooksCommand(), bounceCommand(), usageCommand(), policiesCommand(), limitsCommand(), suppressionsCommand(),
 	}

@@ -41,10 +41,11 @@ func newLive(t *testing.T) *live {
 	client, err := notifyq.NewClient(db.Pool, notifyq.ClientConfig{TenantWebhooks: webhooktest.Config(), Schema: db.Schema, Logger: log})
 	require.NoError(t, err)
 	api, err := httpapi.New(httpapi.Config{Client: client, Logger: log, Authenticate: func(r *http.Request) (httpapi.Identity, error) {
-		return httpapi.Identity{
-			Actor: "ann", AllTenants: r.Header.Get("Authorization") != "Bearer "+tenantKey,
-			Scopes: []httpapi.Scope{httpapi.ScopeSchedule, httpapi.ScopeRead, httpapi.ScopeOperate},
-		}, nil
+		id := httpapi.Identity{Actor: "ann", Scopes: []httpapi.Scope{httpapi.ScopeSchedule, httpapi.ScopeRead, httpapi.ScopeOperate}}
+		if r.Header.Get("Authorization") != "Bearer "+tenantKey {
+			id.AllTenants, id.Scopes = true, append(id.Scopes, httpapi.ScopeTenants)
+		}
+		return id, nil
 	}})
 	require.NoError(t, err)
 	l := &live{fake: &fake{Server: httptest.NewServer(api)}, db: db, client: client}
@@ -257,4 +258,15 @@ func TestExplainMergesDetailsIntoTheAPIsSentences(t *testing.T) {
 		l.exec(t, step[0])
 		require.Regexp(t, step[1], l.run(t, "explain", "k").first())
 	}
+}
+
+func TestPurgeSucceedsOnlyWhenItHasFinished(t *testing.T) {
+	t.Parallel()
+	l := newLive(t)
+	require.Equal(t, exitNotFound, l.run(t, "purge", "acme", "-yes", "-reason", "r").code)
+	_, err := l.client.Schedule(t.Context(), notifyq.Notification{IdempotencyKey: "k", Tenant: "acme", Channel: "EMAIL", Recipient: "a", Payload: []byte("1")})
+	require.NoError(t, err)
+	require.Equal(t, exitRemain, l.run(t, "purge", "acme", "-yes", "-reason", "r").code)
+	l.exec(t, "update @tenant_purges set jobs = 1, finished_at = now()")
+	require.Regexp(t, `^acme was purged at .*, with 1 job\.`, l.ok(t, "purge", "acme", "-show", "-wait"))
 }

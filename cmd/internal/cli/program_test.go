@@ -98,6 +98,7 @@ func TestEveryCommandHasHelpWithAnExampleThatWorks(t *testing.T) {
 			"POST /notifications/" + jobID + "/send-now": `{}`, "POST /notifications/" + jobID + "/reveal": `{"payload":{}}`,
 			"POST /channels/SMS/pause": `{}`, "POST /channels/SMS/resume": `{}`, "GET /policies/marketing": `{}`,
 			"POST /webhook-endpoints/default/enable": `{}`, "POST /reports/smtp": `{}`, "POST /webhook-endpoints": `{}`,
+			"POST /tenants/acme/purge": `{}`, "GET /tenants/acme/purge": `{"state":"done"}`,
 			"PATCH /tenants/acme/limits": `{}`, "POST /suppressions/search": `{"items":[]}`,
 			"POST /notifications": `{}`, "POST /events/retry": `{}`, "GET /notifications/" + jobID + "/history": `{}`,
 		} {

@@ -39,7 +39,7 @@ func Tables() []string {
 		"suppressions", "suppression_secret", "job_owners", "report_rejections", "bounce_counts",
 		"tenant_usage", "tenant_usage_log", "quota_reservations", "tenant_rates",
 		"tenant_endpoints", "webhook_deliveries", "tenant_senders",
-		"tenant_limits", "tenant_backlogs", "finished_jobs",
+		"tenant_limits", "tenant_backlogs", "tenant_purges", "finished_jobs",
 		consoleSeals, consoleSignouts, apiKeys,
 	}
 }
@@ -55,7 +55,7 @@ func Rights(table string) []string {
 		return []string{"SELECT", "INSERT"}
 	case "claim_marks", "worker_options", consoleSignouts:
 		return []string{"SELECT", "INSERT", "DELETE"}
-	case "tenant_limits", "tenant_usage", "tenant_rates", "channel_states", "provider_rates", "webhook_endpoints":
+	case "tenant_limits", "tenant_purges", "tenant_usage", "tenant_rates", "channel_states", "provider_rates", "webhook_endpoints":
 		return []string{"SELECT", "INSERT", "UPDATE"}
 	default:
 		return []string{"SELECT", "INSERT", "UPDATE", "DELETE"}

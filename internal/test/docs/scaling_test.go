@@ -1,6 +1,7 @@
 package docs_test
 
 import (
+	"context"
 	"fmt"
 
 	"github.com/notifyq/notifyq"
@@ -19,3 +20,8 @@ func (c clients) of(tenant string) (*notifyq.Client, error) {
 }
 
 var _ = clients.of
+
+func _(ctx context.Context, client *notifyq.Client) {
+	purge, err := client.PurgeTenant(ctx, "acme", notifyq.Operation{Actor: "ann", Reason: "Contract ended"})
+	use(purge, err)
+}

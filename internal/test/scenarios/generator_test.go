@@ -140,6 +140,9 @@ func generate(seed uint64) script {
 		g.add("advance by=" + g.pick("70s", "70s", "6m", "6m", "20m", "70m", "3h", "9h", "26h"))
 		g.lift(g.IntN(3))
 	}
+	if g.IntN(4) == 0 {
+		g.add(g.pick("", "block", "start") + "\npurge tenant=" + g.pick(tenants...))
+	}
 	return g.script
 }
 

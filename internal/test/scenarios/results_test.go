@@ -31,7 +31,9 @@ func (r *runner) violations(ctx context.Context) (found []violation, err error) 
 	}
 	r.usage = map[usageKey]int{}
 	for _, u := range usage.Items {
-		r.usage[usageKey{u.Tenant, u.Channel}] += int(u.Sent)
+		if u.Tenant != r.purged {
+			r.usage[usageKey{u.Tenant, u.Channel}] += int(u.Sent)
+		}
 	}
 	rows, _ := r.db.Pool.Query(ctx, r.qualify(`select concat_ws(': ', invariant, detail) from @check_invariants()`))
 	broken, err := pgx.CollectRows(rows, pgx.RowTo[string])

@@ -47,6 +47,7 @@ type runner struct {
 	app, operator *notifyq.Client
 	sends         map[string]step // by key
 	fleet         *fleet          // nil between runs
+	purged        string          // a tenant that the ledger has forgotten
 
 	// These require mu.
 	draining bool // providers accept everything

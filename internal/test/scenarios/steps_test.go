@@ -30,6 +30,7 @@ var verbs = map[string]func(*runner, context.Context, step) error{
 	"cancel-by-key": (*runner).cancelByKey,
 	"cancel-group":  (*runner).cancelGroup,
 	"erase":         (*runner).erase,
+	"purge":         (*runner).purge,
 	"redrive":       (*runner).redrive,
 	"redrive-all":   (*runner).redriveAll,
 	"send-now":      (*runner).sendNow,

@@ -141,3 +141,19 @@ type Failures struct {
 	Items    []FailureKind `json:"items" nullable:"false"`
 	LookedAt int           `json:"lookedAt" minimum:"0" doc:"Number of recent failures examined"`
 }
+
+// The states of a Purge.
+const (
+	PurgeRunning = "running"
+	PurgeDone    = "done"
+)
+
+// Purge is the progress of a tenant's purge.
+type Purge struct {
+	_          struct{} `additionalProperties:"true"`
+	Tenant     string   `json:"tenant" example:"acme"`
+	State      string   `json:"state" enum:"running,done"`
+	Jobs       int      `json:"jobs" doc:"The number of jobs that have been deleted"`
+	StartedAt  Time     `json:"startedAt"`
+	FinishedAt Time     `json:"finishedAt" nullable:"true"`
+}

@@ -7,17 +7,18 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// sweepRetry is the wait after a failed batch, or after finding a group locked by another worker.
+// sweepRetry is the wait after a failed batch, or after finding nothing that can advance.
 const sweepRetry = time.Second
 
-// sweepGroups advances each cancellation or resumption of a large group by one batch.
-func (q Queue) sweepGroups(ctx context.Context) time.Duration {
+// sweep advances each purge, and each cancellation or resumption of a large group, by one batch.
+func (q Queue) sweep(ctx context.Context) time.Duration {
 	var groups []store.GroupKey
+	var purges []string
 	q.repeat(ctx, "worker.group_failed", func(ctx context.Context, _ int) (_ int, err error) {
-		groups, err = q.Store.SweepingGroups(ctx, q.Pool)
+		groups, purges, err = q.Store.Sweeps(ctx, q.Pool)
 		return 0, err
 	})
-	if len(groups) == 0 {
+	if len(groups)+len(purges) == 0 {
 		return Idle
 	}
 	began, more := time.Now(), false
@@ -26,6 +27,13 @@ func (q Queue) sweepGroups(ctx context.Context) time.Duration {
 			done, err := q.Store.SweepGroup(ctx, q.Pool, g)
 			q.Changed(Changes{Resumed: done.Resumed})
 			more = more || done.More
+			return 0, err
+		})
+	}
+	for _, tenant := range purges {
+		q.repeat(ctx, "worker.purge_failed", func(ctx context.Context, _ int) (int, error) {
+			advanced, err := q.Store.ContinuePurge(ctx, q.Pool, tenant)
+			more = more || advanced
 			return 0, err
 		})
 	}

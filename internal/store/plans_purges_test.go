@@ -1,0 +1,45 @@
+//go:build system
+
+package store
+
+import (
+	"testing"
+
+	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
+	"github.com/stretchr/testify/require"
+)
+
+func TestSystemPlansOfPurges(t *testing.T) {
+	t.Parallel()
+	p := newPlanTables(t)
+	p.fillEmpty(t, smallRows)
+	p.analyze(t)
+	rows, _ := p.pool.Query(t.Context(), p.store.expand(`select id from @notifications where tenant <> '' limit $1`), planBatch)
+	ids, err := pgx.CollectRows(rows, pgx.RowTo[uuid.UUID])
+	require.NoError(t, err)
+	var tenant string
+	require.NoError(t, p.pool.QueryRow(t.Context(), p.store.expand(`select tenant from @notifications where id = $1`), ids[0]).Scan(&tenant))
+
+	sql := p.store.sql
+	plans := map[string]planned{
+		"lock": {sql: sql(lockPurgedJobsSQL), args: []any{tenant, pgUUID(uuid.Nil), planBatch}, reads: []string{"notifications_tenant"}},
+		"states": {
+			sql: sql(purgeStatesSQL), args: []any{uuids(ids)}, reads: []string{"notification_queue_pkey", "notification_outcomes_pkey", "outbox_events_pkey"},
+		},
+		"jobs": {sql: sql(purgeJobsSQL), args: []any{uuids(ids)}, reads: []string{
+			"notifications_pkey", "notification_attempts_pkey", "delivery_reports_pkey", "rate_limit_reservations_pkey", "category_usage_pkey",
+			"finished_jobs_pkey",
+		}},
+	}
+	reads := map[string][]string{
+		"events": {"outbox_events_pkey"}, "owners": {"job_owners_pkey", "delivery_reports_pkey"}, "reports": {"delivery_reports_pkey"},
+		"endpoints":    {"tenant_endpoints_name", "tenant_endpoints_pkey", "webhook_deliveries_log", "webhook_deliveries_pkey"},
+		"suppressions": {"suppressions_tenant", "suppressions_pkey"}, "contents": {"contents_pkey"}, "redrives": {"redrives_pkey"},
+		"groups": {"groups_pkey"}, "policies": {"category_policies_pkey"},
+	}
+	for _, step := range purgeSteps[1:] {
+		plans[step.name] = planned{sql: sql(step.sql), args: []any{tenant, lowAt(Mark{}), pgUUID(uuid.Nil), planBatch}, reads: reads[step.name]}
+	}
+	p.check(t, "analyzed", plans)
+}

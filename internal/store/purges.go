@@ -1,0 +1,313 @@
+package store
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgtype"
+	"github.com/jackc/pgx/v5/pgxpool"
+)
+
+// A purge deletes a tenant's data in small transactions, each of which stores where the next one continues. Meanwhile the tenant
+// is paused, and its backlog has no room; see backlog_room_for().
+
+// Purge is the state of a tenant's latest purge. It is zero if there is none.
+type Purge struct {
+	Tenant                string
+	Jobs                  int
+	StartedAt, FinishedAt time.Time
+}
+
+// Running reports whether the purge has started and not finished.
+func (p Purge) Running() bool { return p.FinishedAt.IsZero() && !p.StartedAt.IsZero() }
+
+var purgeSQL = register(`select p.tenant, p.jobs, p.started_at, p.finished_at from @tenant_purges p where p.tenant = $1`)
+
+// Purge returns a tenant's latest purge.
+func (s *Store) Purge(ctx context.Context, q Querier, tenant string) (p Purge, err error) {
+	err = q.QueryRow(ctx, s.sql(purgeSQL), tenant).Scan(&p.Tenant, &p.Jobs, timeScanner{&p.StartedAt}, timeScanner{&p.FinishedAt})
+	if errors.Is(err, pgx.ErrNoRows) {
+		return Purge{}, nil
+	}
+	return p, err
+}
+
+// purgeableSQL is true if tenant $1 has rows that a purge deletes and that an index can find.
+const purgeableSQL = `exists (select from @notifications x where x.tenant = $1 and x.tenant <> '')
+    or exists (select from @tenant_endpoints x where x.tenant = $1)
+    or exists (select from @category_policies x where x.override and x.tenant = $1)
+    or exists (select from @groups x where x.tenant = $1)`
+
+var hasTenantDataSQL = register(`
+select ` + purgeableSQL + `
+    or exists (select from @tenant_limits x where x.tenant = $1)
+    or exists (select from @tenant_usage x where x.tenant = $1)
+    or exists (select from @tenant_usage_log x where x.tenant = $1)
+    or exists (select from @suppressions x where x.tenant = $1 and x.tenant <> '')`)
+
+// HasTenantData reports whether the database knows a tenant, apart from its keys.
+func (s *Store) HasTenantData(ctx context.Context, q Querier, tenant string) (found bool, err error) {
+	err = q.QueryRow(ctx, s.sql(hasTenantDataSQL), tenant).Scan(&found)
+	return found, err
+}
+
+var startPurgeSQL = register(`
+insert into @tenant_purges as p (tenant, actor, started_at) values ($1, $2, statement_timestamp())
+on conflict (tenant) do update set actor = excluded.actor, started_at = excluded.started_at, finished_at = null, jobs = 0`)
+
+// StartPurge pauses a tenant, and records and audits its purge. limits is the row that LockTenantLimits has locked.
+func (s *Store) StartPurge(ctx context.Context, tx Querier, limits TenantLimits, by By) (Purge, error) {
+	stopped := TenantLimits{Tenant: limits.Tenant, PausedAt: limits.UpdatedAt, Backlog: 1}
+	if _, err := s.SetTenantLimits(ctx, tx, stopped, "purge_tenant", by); err != nil {
+		return Purge{}, err
+	}
+	if _, err := tx.Exec(ctx, s.sql(startPurgeSQL), limits.Tenant, by.Actor); err != nil {
+		return Purge{}, err
+	}
+	return s.Purge(ctx, tx, limits.Tenant)
+}
+
+var runningPurgesSQL = register(`select p.tenant from @tenant_purges p where p.finished_at is null order by p.started_at limit 10`)
+
+// purgeCursor is where a purge continues.
+type purgeCursor struct {
+	step string
+	at   time.Time
+	id   uuid.UUID
+}
+
+// A purgeStep reads up to limit rows after a cursor, and deletes the tenant's. Its statement takes the tenant, the cursor's
+// time and ID, and the limit. It returns the number of rows read and the last one's time and ID.
+type purgeStep struct {
+	name  string // stored in the cursor
+	sql   statement
+	limit int
+}
+
+// walkTemplate reads a whole table, because no index has its tenant.
+const walkTemplate = `
+with walk as materialized (
+    select x.{id} as id, {mine} as mine from @{table} x where {part}x.{id} > $3::uuid order by x.{id} limit $4
+), gone as (
+    delete from @{table} x using walk where walk.mine and {part}x.{id} = any(array[walk.id])
+){more}
+select count(*), $2::timestamptz, max(id::text)::uuid from walk`
+
+// registerWalk replaces the given placeholders before it applies their defaults.
+func registerWalk(table string, parts ...string) statement {
+	defaults := []string{"{table}", table, "{id}", "id", "{mine}", "x.tenant = $1::text", "{part}", "", "{more}", ""}
+	return register(walkTemplate, append(parts, defaults...)...)
+}
+
+// byTenantTemplate needs no cursor, because it deletes every row that it reads.
+const byTenantTemplate = `
+with walk as materialized (
+    select x.{name} as name from @{table} x where {part}x.tenant = $1 order by x.{name} limit $4
+), gone as (
+    delete from @{table} x using walk where {part}x.tenant = $1 and x.{name} = any(array[walk.name])
+)
+select count(*), $2::timestamptz, $3::uuid from walk`
+
+// An endpoint goes with the last of its deliveries.
+var purgeEndpointsSQL = register(`
+with endpoint as materialized (
+    select w.id from @tenant_endpoints w where w.tenant = $1 order by w.name limit 1
+), walk as materialized (
+    select e.id from @webhook_deliveries e where e.endpoint_id = (select id from endpoint) order by {state} limit $4
+), gone as (
+    delete from @webhook_deliveries e using walk where e.id = any(array[walk.id])
+), done as (
+    delete from @tenant_endpoints w where w.id = (select id from endpoint) and (select count(*) from walk) < $4
+)
+select (select count(*) from endpoint) * $4, $2::timestamptz, $3::uuid`, "{state}", deliveryStateSQL)
+
+// Suppressions are treated as by an erasure: an opt-out must still apply if the tenant returns.
+var purgeSuppressionsSQL = register(`
+with walk as materialized (
+    select s.id, s.created_at, s.reason in ('bounce', 'invalid') as dead from @suppressions s
+     where s.tenant = $1 and s.tenant <> '' and (s.created_at, s.id) > ($2::timestamptz, $3::uuid)
+     order by s.created_at, s.id limit $4
+), gone as (
+    delete from @suppressions s using walk where walk.dead and s.id = any(array[walk.id])
+), kept as (
+    update @suppressions s set address = null, code = null, job_id = null from walk where not walk.dead and s.id = any(array[walk.id])
+)
+select count(*), max(created_at), (array_agg(id order by created_at desc, id desc))[1] from walk`)
+
+const (
+	purgeBatch = 1000
+	walkBatch  = 5000
+	jobsStep   = "jobs"
+)
+
+// Jobs come first, because they create most other rows. Events precede the endpoints that they are copied to.
+var purgeSteps = []purgeStep{
+	{name: jobsStep, limit: purgeBatch},
+	{"events", registerWalk("outbox_events"), walkBatch},
+	{"endpoints", purgeEndpointsSQL, walkBatch},
+	{"owners", registerWalk("job_owners", "{more}", `, reports as (
+    delete from @delivery_reports r using walk where walk.mine and r.job_id = any(array[walk.id])
+)`), walkBatch},
+	{"reports", registerWalk("delivery_reports", "{id}", "key", "{part}", "x.job_id = '"+uuid.Nil.String()+"' and "), walkBatch},
+	{"suppressions", purgeSuppressionsSQL, purgeBatch},
+	{"contents", registerWalk("contents"), 50}, // each can have megabytes
+	{"redrives", registerWalk("redrives", "{mine}", "$1::text in (x.tenant, x.owner)"), walkBatch},
+	{"groups", register(byTenantTemplate, "{table}", "groups", "{name}", "name", "{part}", ""), purgeBatch},
+	{"policies", register(byTenantTemplate, "{table}", "category_policies", "{name}", "category", "{part}", "x.override and "), purgeBatch},
+}
+
+// Nothing is deleted until every worker knows of the pause and has ended the tenant's attempts. Otherwise a fallback could be
+// sent because its primary is gone, and a sent job would be missing from the usage.
+var lockPurgeSQL = register(`
+select p.step, p.after_at, p.after_id, p.actor
+  from @tenant_purges p
+ where p.tenant = $1 and p.finished_at is null and p.started_at < statement_timestamp() - interval '3 seconds'
+   and (p.step <> '` + jobsStep + `' or not exists (
+           select from @notification_queue q where q.status = {processing} and (q.tenant = $1) is true))
+   for update of p skip locked`)
+
+var advancePurgeSQL = register(`
+update @tenant_purges set step = $2, after_at = $3, after_id = $4, jobs = jobs + $5 where tenant = $1`)
+
+// purgeLockTimeout makes a purge lose every conflict, so that it delays nobody.
+const purgeLockTimeout = "200"
+
+// ContinuePurge runs one batch of a purge. It reports whether it did anything, which it does not while the purge waits for
+// attempts, is locked or has finished.
+func (s *Store) ContinuePurge(ctx context.Context, pool *pgxpool.Pool, tenant string) (advanced bool, err error) {
+	err = InTx(ctx, pool, func(tx Querier) error {
+		var c purgeCursor
+		var actor string
+		err := tx.QueryRow(ctx, s.sql(lockPurgeSQL), tenant).Scan(&c.step, timeScanner{&c.at}, (*[16]byte)(&c.id), &actor)
+		if errors.Is(err, pgx.ErrNoRows) {
+			return nil
+		} else if err != nil {
+			return err
+		}
+		if _, err := tx.Exec(ctx, lockTimeoutSQL, purgeLockTimeout); err != nil {
+			return err
+		}
+		advanced = true
+		return s.runPurgeStep(ctx, tx, tenant, c, actor)
+	})
+	return advanced && err == nil, err
+}
+
+func (s *Store) runPurgeStep(ctx context.Context, tx Querier, tenant string, c purgeCursor, actor string) (err error) {
+	i := max(0, slices.IndexFunc(purgeSteps, func(step purgeStep) bool { return step.name == c.step })) // another release may have other steps
+	step, read, jobs := purgeSteps[i], 0, 0
+	if step.name != c.step {
+		c = purgeCursor{step: step.name}
+	}
+	if step.name == jobsStep {
+		jobs, c.id, err = s.purgeJobs(ctx, tx, tenant, c.id, step.limit)
+		read = jobs
+	} else {
+		var last pgtype.UUID
+		err = tx.QueryRow(ctx, s.sql(step.sql), tenant, lowAt(Mark{At: c.at}), pgUUID(c.id), step.limit).Scan(&read, timeScanner{&c.at}, &last)
+		c.id = last.Bytes
+	}
+	if err != nil {
+		return err
+	}
+	if read < step.limit {
+		c = purgeCursor{step: purgeSteps[(i+1)%len(purgeSteps)].name}
+	}
+	if _, err := tx.Exec(ctx, s.sql(advancePurgeSQL), tenant, c.step, optionalTime(c.at), pgUUID(c.id), jobs); err != nil {
+		return err
+	}
+	if i > 0 && c.step == jobsStep {
+		return s.finishPurge(ctx, tx, tenant, actor)
+	}
+	return nil
+}
+
+// The lock keeps reports and request events from adding rows for the jobs.
+var lockPurgedJobsSQL = register(`
+select n.id from @notifications n where n.tenant = any(array[$1::text]) and n.tenant <> '' and n.id > $2 order by n.tenant, n.id limit $3 for update`)
+
+// A job's event IDs differ only in status and redrive count, so they can be enumerated.
+var purgeStatesSQL = register(`
+with queued as (
+    delete from @notification_queue q using unnest($1::uuid[]) x (id) where q.id = any(array[x.id]) returning q.id, q.redrive_count
+), ended as (
+    delete from @notification_outcomes o using unnest($1::uuid[]) x (id) where o.id = any(array[x.id]) returning o.id, o.redrive_count
+), gone as materialized (
+    select * from queued union all select * from ended
+), events as (
+    delete from @outbox_events e
+     using (select @event_id(gone.id, s.status::smallint, r.number) as id
+              from gone, generate_series(0, gone.redrive_count) r (number), generate_series({sent}, {dead_lettered}) s (status) offset 0) x
+     where e.id = any(array[x.id])
+)
+select count(*) from gone`)
+
+var purgeJobsSQL = register(`
+with mine as materialized (
+    select unnest($1::uuid[]) as id
+), attempts as (
+    delete from @notification_attempts a using mine where a.id = any(array[mine.id])
+), ` + deleteJobReportsSQL + `, slots as (
+    delete from @rate_limit_reservations r using mine where r.job_id = any(array[mine.id])
+), used as (
+    delete from @category_usage u using mine where u.job_id = any(array[mine.id])
+), finished as (
+    delete from @finished_jobs f using mine where f.job_id = any(array[mine.id])
+)
+delete from @notifications n using mine where n.id = any(array[mine.id])`)
+
+// purgeJobs deletes up to limit jobs after an ID, and returns their number and the last ID.
+func (s *Store) purgeJobs(ctx context.Context, tx Querier, tenant string, after uuid.UUID, limit int) (int, uuid.UUID, error) {
+	ids, err := collect(ctx, tx, s.sql(lockPurgedJobsSQL), []any{tenant, pgUUID(after), limit}, pgx.RowTo[pgtype.UUID])
+	if err != nil || len(ids) == 0 {
+		return 0, after, err
+	}
+	// A statement misses a job that expires or is redriven while it runs, so it is repeated with a new snapshot.
+	for left, tries := len(ids), 0; left > 0 && tries < 3; tries++ {
+		var deleted int
+		if err := tx.QueryRow(ctx, s.sql(purgeStatesSQL), ids).Scan(&deleted); err != nil {
+			return 0, after, err
+		}
+		left -= deleted
+	}
+	for _, st := range []statement{eraseWaitlistsSQL, purgeJobsSQL} {
+		if _, err := tx.Exec(ctx, s.sql(st), ids); err != nil {
+			return 0, after, err
+		}
+	}
+	return len(ids), ids[len(ids)-1].Bytes, nil
+}
+
+var (
+	purgeRemainsSQL = register(`select ` + purgeableSQL)
+	finishPurgeSQL  = register(`
+with reservations as (
+    delete from @quota_reservations x where x.tenant = $1
+), backlogs as (
+    delete from @tenant_backlogs x where x.tenant = $1
+), holds as (
+    delete from @holds x where x.tenant = $1
+), bounces as (
+    delete from @bounce_counts x where x.tenant = $1
+), rejections as (
+    delete from @report_rejections x where x.tenant = $1
+)
+update @tenant_purges set finished_at = $2 where tenant = $1`)
+)
+
+// finishPurge removes the pause. It does nothing if rows have been added since their step, so that the purge starts again.
+func (s *Store) finishPurge(ctx context.Context, tx Querier, tenant, actor string) error {
+	var remains bool
+	if err := tx.QueryRow(ctx, s.sql(purgeRemainsSQL), tenant).Scan(&remains); err != nil || remains {
+		return err
+	}
+	cleared, err := s.SetTenantLimits(ctx, tx, TenantLimits{Tenant: tenant}, "finish_purge", By{Actor: actor})
+	if err == nil {
+		_, err = tx.Exec(ctx, s.sql(finishPurgeSQL), tenant, cleared.UpdatedAt)
+	}
+	return err
+}

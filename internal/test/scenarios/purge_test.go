@@ -1,0 +1,58 @@
+package scenarios
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/notifyq/notifyq"
+)
+
+// purge must be a script's last step. It checks that the tenant's data is gone, and removes the tenant from the ledger, so that
+// the invariants show whether the others were affected.
+func (r *runner) purge(ctx context.Context, s step) error {
+	tenant := s.text("tenant")
+	if _, err := r.app.PurgeTenant(ctx, tenant, op); err != nil {
+		return ignore(err, notifyq.ErrNotFound)
+	}
+	if err := r.set(ctx, newStep("pause-tenant tenant=%s", tenant)); err != nil {
+		return err
+	}
+	started := r.mark()
+	if err := cmp.Or(r.advance(ctx, newStep("advance by=20m")), r.start(ctx, newStep("start workers=2"))); err != nil { // leases expire
+		return err
+	}
+	for p := (notifyq.Purge{}); p.FinishedAt.IsZero(); time.Sleep(10 * time.Millisecond) {
+		var err error
+		if p, err = r.app.GetPurge(ctx, tenant); err != nil {
+			return err
+		}
+	}
+	if err := r.finishRun(ctx); err != nil {
+		return err
+	}
+	if left, err := r.db.Unpurged(ctx, tenant); err != nil || len(left) > 0 {
+		return cmp.Or(err, fmt.Errorf("the tenant remains in %v", left))
+	}
+	if late := filter(r.calls, func(c *call) bool { return c.Tenant == tenant && started.bindsRun(c.start.run) }); len(late) > 0 {
+		return fmt.Errorf("%s was sent during the purge", late[0].messages[0].Key)
+	}
+	r.forget(tenant)
+	return nil
+}
+
+func (r *runner) forget(tenant string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.purged = tenant
+	r.requests = slices.DeleteFunc(r.requests, func(req *request) bool { return req.text("tenant") == tenant })
+	r.calls = slices.DeleteFunc(r.calls, func(c *call) bool { return c.Tenant == tenant })
+	r.reports = slices.DeleteFunc(r.reports, func(rep *report) bool { return rep.about.Tenant == tenant })
+	for _, s := range slices.Clone(r.settings) {
+		if s.text("tenant") == tenant {
+			r.change(inverse(s))
+		}
+	}
+}
