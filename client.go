@@ -14,6 +14,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/base/keyring"
 	"github.com/notifyq/notifyq/internal/base/timing"
+	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/engine"
 	"github.com/notifyq/notifyq/internal/postgres/dbpool"
 	"github.com/notifyq/notifyq/internal/postgres/listen"
@@ -95,6 +96,7 @@ type Client struct {
 	workers  *engine.LocalWorkers
 	producer *producer.Producer
 	reads    *reads
+	channels *diagnose.ChannelCache
 	reports  *reportCommits
 	servers  *replica.Reads // routes reads to the replica or the primary
 
@@ -155,6 +157,7 @@ func NewClient(pool *pgxpool.Pool, cfg ClientConfig) (*Client, error) {
 		Invalid:      invalid, ErrKeyReused: ErrKeyReused, ErrBacklogFull: ErrBacklogFull,
 	})
 	c.reads, c.reports = newReads(c), newReportCommits(c)
+	c.channels = &diagnose.ChannelCache{}
 	c.servers = replica.New(pool, cfg.Reads, cfg.Logger)
 	return c, nil
 }

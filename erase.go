@@ -33,6 +33,8 @@ type Erased struct {
 	// InFlight is the number of jobs that keep their data because a worker was processing them. They get no further
 	// attempt. If it is not zero, repeat the call after the lease duration.
 	InFlight int
+	// Warning is set if Tenant is probably a mistake; see [Client.WithWarnings]. It is empty for a tenant-scoped client.
+	Warning string
 }
 
 const (
@@ -55,7 +57,7 @@ func (c *Client) EraseRecipient(ctx context.Context, recipient string) (Erased, 
 // recipient is masked in Job.IdempotencyKey.
 //
 // The work runs in small transactions, and the call is safe to repeat after an error. Once a job has changed, Erase
-// spends up to a minute on the audit log even if ctx is cancelled. A zero result means that no jobs matched.
+// spends up to a minute on the audit log even if ctx is cancelled. Zero counts mean that no jobs matched.
 func (c *Client) Erase(ctx context.Context, p EraseParams) (total Erased, err error) {
 	if err := cmp.Or(c.broken, checkOperation(p.Operation)); err != nil {
 		return total, err
@@ -73,6 +75,9 @@ func (c *Client) Erase(ctx context.Context, p EraseParams) (total Erased, err er
 		total, err = c.countErasable(ctx, found.filter())
 	default:
 		total, err = c.eraseAll(ctx, &p, tenant, found)
+	}
+	if err == nil {
+		total.Warning = c.warn(ctx, "erase", c.target(p.Tenant, ""))
 	}
 	return total, databaseError("erase", err)
 }

@@ -1,12 +1,17 @@
 package notifyq
 
 import (
+	"cmp"
 	"context"
+	"slices"
+	"strings"
+	"sync"
 	"time"
 
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq/internal/diagnose"
+	"github.com/notifyq/notifyq/internal/store"
 )
 
 // Explanation describes why a job is in its current state.
@@ -196,4 +201,70 @@ func (c *Client) checkWhole(why string) error {
 		return invalid("Tenant", "must not be set: "+why)
 	}
 	return nil
+}
+
+// WithWarnings returns a context that collects the warnings of operator actions, and a function that returns them as one
+// text, or "". An action gets a warning if it probably missed its target, for example because no job has the tenant that
+// it names. The text is meant for display. Without such a context, warnings are logged as operation.warning.
+//
+// Call it on the client that has the reader's access. Unless c is tenant-scoped, warnings can name any tenant, even those
+// of actions on c.ForTenant. Actions in a caller's transaction are not checked.
+func (c *Client) WithWarnings(ctx context.Context) (_ context.Context, warnings func() string) {
+	list := &warningList{tenant: c.tenant}
+	return context.WithValue(ctx, warningsKey{}, list), func() string {
+		list.mu.Lock()
+		defer list.mu.Unlock()
+		return strings.Join(list.texts, " ")
+	}
+}
+
+type warningsKey struct{}
+
+type warningList struct {
+	tenant *string // of the reader
+	mu     sync.Mutex
+	texts  []string
+}
+
+// warningTimeout limits the checks, which must not delay or fail an action that has succeeded.
+const warningTimeout = time.Second
+
+// warn reports the probable mistakes in an action's target. It returns them if the client's own result may have them.
+func (c *Client) warn(ctx context.Context, action string, t diagnose.Target) string {
+	reader := diagnose.Reader{Store: c.store, Pool: c.pool}
+	list, collected := ctx.Value(warningsKey{}).(*warningList)
+	if collected {
+		reader.Tenant = list.tenant
+	}
+	ctx, cancel := context.WithTimeout(ctx, warningTimeout)
+	defer cancel()
+	found, err := reader.Warnings(ctx, t)
+	if err != nil {
+		c.log.Debug("operation.check_failed", "action", action, "error", store.Describe(err))
+	}
+	text := strings.Join(found, " ")
+	if collected {
+		list.mu.Lock()
+		defer list.mu.Unlock()
+		list.texts = append(list.texts, slices.DeleteFunc(found, func(w string) bool { return slices.Contains(list.texts, w) })...)
+	} else if text != "" {
+		c.log.Warn("operation.warning", "action", action, "warning", text)
+	}
+	if c.tenant != nil {
+		return ""
+	}
+	return text
+}
+
+// target is the target of an action that takes an optional tenant and channel.
+func (c *Client) target(tenant string, channel Channel) diagnose.Target {
+	return diagnose.Target{Tenants: []string{cmp.Or(tenant, c.tenantName())}, Channels: []string{string(channel)}}
+}
+
+func (c *Client) limitsTarget(tenant string, quotas map[Channel]Quota) diagnose.Target {
+	t := c.target(tenant, "")
+	for channel := range quotas {
+		t.Channels = append(t.Channels, string(channel))
+	}
+	return t
 }

@@ -52,6 +52,7 @@ func (c *Client) readTogether(ctx context.Context, calls []*groupcommit.Call[uui
 	}
 	err := c.servers.Do(ctx, readLimit, func(ctx context.Context, from replica.Server) (complete bool, err error) {
 		rows, err := c.store.Jobs(ctx, from.Pool, nil, slices.Collect(maps.Keys(missing))...)
+		c.channels.AddWarnings(ctx, c.store, from.Pool, rows)
 		for i := range rows {
 			found[rows[i].ID] = foundJob{&rows[i], from}
 			delete(missing, rows[i].ID)
@@ -85,6 +86,7 @@ func (c *Client) GetByKey(ctx context.Context, key string) (Job, error) {
 	var rows []store.Job
 	err := c.read(ctx, readLimit, func(ctx context.Context, from replica.Server) (found bool, err error) {
 		rows, err = c.store.JobByKey(ctx, from.Pool, c.tenantName(), key)
+		c.channels.AddWarnings(ctx, c.store, from.Pool, rows)
 		return len(rows) > 0, err
 	})
 	return c.only(rows, err)
@@ -103,6 +105,7 @@ func (c *Client) ListByKey(ctx context.Context, key string) ([]Job, error) {
 		} else {
 			rows, err = c.store.JobsByKey(ctx, from.Pool, key)
 		}
+		c.channels.AddWarnings(ctx, c.store, from.Pool, rows)
 		return len(rows) > 0, err
 	})
 	return c.jobs(rows), databaseError("read", err)
@@ -118,6 +121,7 @@ func (c *Client) ListByKeyPrefix(ctx context.Context, prefix string) ([]Job, err
 	var rows []store.Job
 	err := c.read(ctx, readLimit, func(ctx context.Context, from replica.Server) (found bool, err error) {
 		rows, err = c.findByKeyPrefix(ctx, from.Pool, c.tenant, prefix)
+		c.channels.AddWarnings(ctx, c.store, from.Pool, rows)
 		return len(rows) > 0, err
 	})
 	return c.jobs(rows), databaseError("read", err)

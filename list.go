@@ -88,6 +88,7 @@ func (c *Client) List(ctx context.Context, p ListParams) (Page, error) {
 		if err == nil {
 			rows, err = c.store.List(ctx, from.Pool, resolved, before, p.Limit, listScan)
 			rows.More = rows.More && !isUnknownRecipient(p.Search, resolved)
+			c.channels.AddWarnings(ctx, c.store, from.Pool, rows.Jobs)
 		}
 		return true, err
 	})

@@ -9,6 +9,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
+	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -90,7 +91,14 @@ func (c *Client) cancelFallback(ctx context.Context, q store.Querier, primary *J
 //
 // If the job has failed or bounced, or its fallback is in flight, CancelByKey stops and returns the unfinished fallback instead.
 func (c *Client) CancelByKey(ctx context.Context, key string, op Operation) (job Job, err error) {
-	return c.cancelByKey(ctx, ownTx, key, op)
+	if job, err = c.cancelByKey(ctx, ownTx, key, op); errors.Is(err, ErrNotFound) {
+		t := c.target("", "")
+		if c.tenant == nil {
+			t.NoTenant = "No tenant was given, so only jobs without a tenant were searched. Name the key's tenant."
+		}
+		c.warn(ctx, "cancel", t)
+	}
+	return job, err
 }
 
 // CancelByKeyTx is like [Client.CancelByKey] but runs in tx. The job's row stays locked until tx ends.
@@ -168,6 +176,9 @@ type Cancelled struct {
 	Until time.Time
 	// Next is not empty if more jobs may match. Pass it as Filter.Cursor, with the same filters, to continue.
 	Next string
+	// Warning is set if the filter's tenant or channel is probably a mistake; see [Client.WithWarnings]. It is empty for a
+	// tenant-scoped client.
+	Warning string
 }
 
 // cancelBatch is the maximum number of jobs cancelled per transaction.
@@ -208,7 +219,21 @@ func (c *Client) CancelMany(ctx context.Context, p CancelParams) (done Cancelled
 	if !p.DryRun && done.Count > 0 {
 		c.log.Info("jobs.cancelled", "cancelled", done.Count, "actor", p.Operation.Actor)
 	}
+	if err == nil && p.Filter.Cursor == "" {
+		done.Warning = c.warn(ctx, "cancel", c.cancelTarget(&p.Filter, done.Count))
+	}
 	return done, databaseError("cancel", err)
+}
+
+func (c *Client) cancelTarget(f *ListParams, matched int) diagnose.Target {
+	t := c.target(f.Tenant, f.Channel)
+	if matched > 0 { // cancelling the jobs of a misspelled channel is no mistake
+		t.Channels = nil
+	}
+	if f.Group != "" && f.Tenant == "" && c.tenant == nil {
+		t.NoTenant = "No tenant was given, so the group filter covers only jobs without a tenant. Name the group's tenant, or cancel the group in all tenants."
+	}
+	return t
 }
 
 // cancelFilter validates p and fills in its defaults.
@@ -298,7 +323,10 @@ func (c *Client) setPaused(ctx context.Context, channel Channel, paused bool, op
 			c.restagger(ctx, channel)
 		}
 	}
-	a.done = func(none) { c.log.Info(event, "channel", channel, "actor", op.Actor) }
+	a.done = func(none) {
+		c.log.Info(event, "channel", channel, "actor", op.Actor)
+		c.warn(ctx, "pause or resume", c.target("", channel))
+	}
 	_, err := perform(ctx, c, ownTx, a)
 	return err
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -202,15 +203,35 @@ func (ps Policies) set(ctx context.Context, tx callerTx, name string, p *Policy,
 			}
 			return none{}, ps.c.store.SetPolicy(ctx, q, key, string(text), store.By(op))
 		},
-		done: func(none) { ps.changed(ctx, name, op) },
+		done: func(none) {
+			ps.changed(ctx, name, op)
+			ps.warn(ctx, key, p)
+		},
 	})
 	return err
+}
+
+// warn checks the names in a policy and its key.
+func (ps Policies) warn(ctx context.Context, key store.PolicyKey, p *Policy) {
+	t := ps.c.target("", "")
+	t.Policy = key
+	for _, l := range p.Limits {
+		t.Channels = append(t.Channels, string(l.Channel))
+	}
+	for _, q := range p.QuietHours {
+		t.Channels = append(t.Channels, string(q.Channel))
+	}
+	ps.c.warn(ctx, "change policy", t)
 }
 
 // Delete removes the policy that [Policies.Set] stored, or returns [ErrNotFound]. Deleting an override restores the
 // default. Deleting a default keeps its overrides. Jobs that are waiting for the policy are checked again.
 func (ps Policies) Delete(ctx context.Context, category string, op Operation) error {
-	return ps.delete(ctx, ownTx, category, op)
+	err := ps.delete(ctx, ownTx, category, op)
+	if key, _ := ps.key(category); errors.Is(err, ErrNotFound) {
+		ps.warn(ctx, key, &Policy{})
+	}
+	return err
 }
 
 // DeleteTx is like [Policies.Delete] but runs in tx.

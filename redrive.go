@@ -226,6 +226,10 @@ type Redrive struct {
 	StartedBy Operation
 	// ChangedBy records the last pause, resume or cancellation. It is zero for a tenant-scoped client.
 	ChangedBy Operation
+
+	// Warning is set by [Client.StartRedrive] if Tenant or Channel is probably a mistake; see [Client.WithWarnings]. It is
+	// empty for a tenant-scoped client.
+	Warning string
 }
 
 // RedriveState is the state of a background redrive.
@@ -247,6 +251,14 @@ const countingFor = 2 * time.Second
 // StartRedrive counts the jobs that match p and starts a background redrive, which workers carry out. Use
 // [Client.GetRedrive] to follow its progress.
 func (c *Client) StartRedrive(ctx context.Context, p StartRedriveParams) (Redrive, error) {
+	r, err := c.startRedrive(ctx, p)
+	if err == nil {
+		r.Warning = c.warn(ctx, "start a redrive", c.target(p.Tenant, p.Channel))
+	}
+	return r, err
+}
+
+func (c *Client) startRedrive(ctx context.Context, p StartRedriveParams) (Redrive, error) {
 	r, err := c.newRedrive(ctx, &p)
 	if err != nil {
 		return Redrive{}, err

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"iter"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
+	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/intake/address"
 	"github.com/notifyq/notifyq/internal/policy/optout"
 	"github.com/notifyq/notifyq/internal/store"
@@ -132,7 +134,26 @@ func (ss Suppressions) add(ctx context.Context, tx callerTx, s Suppression, op O
 			stored, err := ss.c.store.Suppression(ctx, q, e.NewID())
 			return listedSuppression(&secret, &stored), err
 		},
+		done: func(Suppression) {
+			var t diagnose.Target
+			ss.addTarget(&t, &s)
+			ss.c.warn(ctx, "add suppression", t)
+		},
 	})
+}
+
+// addTarget adds an entry's tenant and channel to t.
+func (ss Suppressions) addTarget(t *diagnose.Target, s *Suppression) {
+	if s.Tenant == "" && !s.AllTenants && ss.c.tenant == nil {
+		t.NoTenant = "A suppression without a tenant blocks only jobs without a tenant. Name the tenant, or add it for all tenants."
+	}
+	add := func(names *[]string, name string) {
+		if len(*names) < diagnose.MaxTargets && !slices.Contains(*names, name) {
+			*names = append(*names, name)
+		}
+	}
+	add(&t.Tenants, cmp.Or(s.Tenant, ss.c.tenantName()))
+	add(&t.Channels, string(s.Channel))
 }
 
 // AddMany adds any number of entries in one transaction, and returns how many were new or extended. It stores nothing if
@@ -147,9 +168,11 @@ func (ss Suppressions) AddMany(ctx context.Context, entries iter.Seq2[Suppressio
 		return 0, databaseError("add suppressions", err)
 	}
 	var yielded error // the caller's error must not be reported as a database error
+	var target diagnose.Target
 	watched := func(yield func(Suppression, error) bool) {
 		entries(func(s Suppression, err error) bool {
 			yielded = err
+			ss.addTarget(&target, &s)
 			return yield(s, err)
 		})
 	}
@@ -160,6 +183,7 @@ func (ss Suppressions) AddMany(ctx context.Context, entries iter.Seq2[Suppressio
 	if err != nil {
 		return 0, cmp.Or(yielded, databaseError("add suppressions", err))
 	}
+	c.warn(ctx, "add suppressions", target)
 	return added, nil
 }
 
@@ -378,6 +402,11 @@ func (ss Suppressions) remove(ctx context.Context, tx callerTx, f *SuppressionFi
 				return 0, err
 			}
 			return removed, ss.c.store.AuditSuppressions(ctx, q, "remove_suppressions", filter.Tenant, store.By(op), removed)
+		},
+		done: func(removed int) {
+			if removed == 0 { // removing the entry of a misspelled tenant is no mistake
+				ss.c.warn(ctx, "remove suppressions", ss.c.target(f.Tenant, f.Channel))
+			}
 		},
 	})
 }

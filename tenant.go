@@ -181,6 +181,7 @@ func (ls Limits) Update(ctx context.Context, tenant string, change func(*TenantL
 		},
 		done: func(stored StoredLimits) {
 			c.log.Info("tenant.limits_changed", "tenant", tenant, "paused", stored.Paused, "actor", op.Actor)
+			c.warn(ctx, "change limits", c.limitsTarget(tenant, stored.Quotas))
 		},
 	})
 }

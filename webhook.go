@@ -132,6 +132,11 @@ func (ws WebhookEndpoints) Create(ctx context.Context, name string, s WebhookSet
 	if err != nil {
 		return WebhookEndpoint{}, "", err
 	}
+	t := c.target("", "")
+	if c.tenant == nil {
+		t.NoTenant = "No tenant was given, so the endpoint receives only the events of jobs without a tenant."
+	}
+	c.warn(ctx, "create webhook endpoint", t)
 	return created, secret, nil
 }
 

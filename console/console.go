@@ -242,10 +242,12 @@ func (s *site) authenticated(serve func(*request) error) http.HandlerFunc {
 		}
 		ctx, cancel := context.WithTimeout(r.Context(), pageTimeout)
 		defer cancel()
-		req := &request{site: s, w: w, r: r.WithContext(ctx), viewer: viewer, client: s.client}
+		req := &request{site: s, w: w, viewer: viewer, client: s.client}
 		if viewer.Tenant != nil {
 			req.client = s.client.ForTenant(*viewer.Tenant)
 		}
+		ctx, req.warnings = req.client.WithWarnings(ctx)
+		req.r = r.WithContext(ctx)
 		if r.URL.Query().Has("done") { // another process may have made the change
 			s.shared.invalidate()
 		}

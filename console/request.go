@@ -3,6 +3,7 @@ package console
 import (
 	"bytes"
 	"context"
+	"encoding/base64"
 	"net/http"
 	"net/url"
 	"strings"
@@ -26,6 +27,8 @@ type request struct {
 	r      *http.Request
 	viewer Viewer
 	client *notifyq.Client // scoped to the viewer's tenant
+	// warnings returns the warnings of this request's actions. It is nil if the viewer was refused.
+	warnings func() string
 }
 
 func (req *request) ctx() context.Context { return req.r.Context() }
@@ -48,6 +51,7 @@ type view struct {
 	SignOut     string
 	NeedsReason bool // changes require a reason
 	Notice      string
+	Warning     string // the last action probably missed its target
 	Now         time.Time
 	Submitted   url.Values // the posted form
 	Data        any        // specific to the page
@@ -59,7 +63,7 @@ func (req *request) render(status int, page, title string, data any) {
 	shown := view{
 		Title: title, Name: req.options.Name, Root: req.root(), Section: section, Viewer: req.viewer, SignOut: req.options.SignOut,
 		NeedsReason: req.options.RequireReason, Notice: notices[req.r.URL.Query().Get("done")], Now: time.Now(), Data: data,
-		Submitted: req.r.PostForm,
+		Submitted: req.r.PostForm, Warning: req.warning(),
 	}
 	var body bytes.Buffer
 	if err := req.pages[page]().Execute(&body, shown); err != nil {
@@ -106,8 +110,35 @@ var notices = map[string]string{
 	"events-redriven":   "Events redriven (up to 1,000 at a time).",
 }
 
+// warningCookie carries a warning across the redirect that follows an action. In the URL, a crafted link could set the text.
+const warningCookie = "notifyq_warning"
+
+func (req *request) setWarningCookie(text string, maxAge int) {
+	http.SetCookie(req.w, &http.Cookie{
+		Name: warningCookie, Value: base64.RawURLEncoding.EncodeToString([]byte(text)), Path: "/", MaxAge: maxAge,
+		HttpOnly: true, Secure: req.r.TLS != nil, SameSite: http.SameSiteStrictMode,
+	})
+}
+
+// warning returns the warnings of this request, or else those of the action that redirected to it.
+func (req *request) warning() string {
+	if req.warnings == nil {
+		return ""
+	}
+	cookie, err := req.r.Cookie(warningCookie)
+	if err != nil || !req.r.URL.Query().Has("done") || req.warnings() != "" {
+		return req.warnings()
+	}
+	req.setWarningCookie("", -1)
+	text, _ := base64.RawURLEncoding.DecodeString(cookie.Value)
+	return string(text)
+}
+
 // done redirects to a page that shows the given notice.
 func (req *request) done(to, notice string) error {
+	if text := req.warnings(); text != "" {
+		req.setWarningCookie(text, 60)
+	}
 	sign := "?"
 	if strings.Contains(to, "?") {
 		sign = "&"

@@ -2,7 +2,9 @@ package console_test
 
 import (
 	"net/http"
+	"net/http/httptest"
 	"net/url"
+	"strings"
 	"testing"
 	"time"
 
@@ -67,4 +69,22 @@ func TestTenantViewerOnlyReadsItsOwnLimits(t *testing.T) {
 		status, _ = b.post("tenants/"+action+"?name=acme", nil)
 		require.Equal(t, http.StatusForbidden, status)
 	}
+}
+
+func TestActionOnAMisspelledTenantShowsAWarningOnce(t *testing.T) {
+	t.Parallel()
+	b := open(t, console.Options{Viewer: operator})
+	b.schedule(notifyq.Notification{Tenant: "acme", IdempotencyKey: "k", Channel: "EMAIL", Recipient: "u@example.test", Payload: []byte(`{}`)})
+	handler := console.Handler(b.client, console.Options{Viewer: operator})
+	paused, shown := httptest.NewRecorder(), httptest.NewRecorder()
+	handler.ServeHTTP(paused, httptest.NewRequest(http.MethodPost, "/tenants/pause?name=Acme", nil))
+	require.Equal(t, http.StatusSeeOther, paused.Code)
+	next := httptest.NewRequest(http.MethodGet, "/"+strings.TrimPrefix(paused.Header().Get("Location"), "../"), nil)
+	cookie, err := http.ParseSetCookie(paused.Header().Get("Set-Cookie"))
+	require.NoError(t, err)
+	next.AddCookie(cookie)
+	handler.ServeHTTP(shown, next)
+	require.Contains(t, shown.Body.String(), "Did you mean &#34;acme&#34;?")
+	require.NotContains(t, shown.Body.String(), "notice good")
+	require.Contains(t, shown.Header().Get("Set-Cookie"), "Max-Age=0")
 }

@@ -98,6 +98,9 @@ func (a *apiHandler) document(e endpoint) *huma.Operation {
 	op.Responses = map[string]*huma.Response{}
 	for _, s := range e.successes {
 		op.Responses[statusText(s.status)] = a.documentSuccess(s)
+		if e.changes() || e.warns {
+			a.documentWarning(s.body)
+		}
 	}
 	for _, status := range e.allProblems() {
 		op.Responses[statusText(status)] = a.ProblemResponse(status)
@@ -151,6 +154,16 @@ func (a *apiHandler) documentSuccess(s success) *huma.Response {
 		response.Headers[name] = stringHeader(doc)
 	}
 	return response
+}
+
+// documentWarning adds the optional member that reply.encode writes.
+func (a *apiHandler) documentWarning(body any) {
+	schema := a.huma.OpenAPI().Components.Schemas.SchemaFromRef(a.schemaOf(body).Ref)
+	if schema != nil && schema.Properties != nil && schema.Properties["warning"] == nil {
+		schema.Properties["warning"] = &huma.Schema{
+			Type: huma.TypeString, Description: "Present if the request probably missed its target, for example because no job has its tenant",
+		}
+	}
 }
 
 // ProblemResponse documents an error response.

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/danielgtaylor/huma/v2"
@@ -31,7 +32,9 @@ type endpoint struct {
 	// healthCheck reports every timeout as database_unavailable, which `notifyq check` treats as CRITICAL.
 	healthCheck bool
 	// grouped marks calls that the client batches, so they need no connection slot.
-	grouped        bool
+	grouped bool
+	// warns marks a route whose response can have a warning although it is not an operator action.
+	warns          bool
 	requiresReason bool
 	query          []parameter
 	body           *bodyType // nil if the route takes no body
@@ -67,6 +70,7 @@ type reply struct {
 	status  int // 0 is 200
 	body    any
 	header  [][2]string
+	warning string       // with the client's warnings, it becomes the warning member of a body that has none
 	sent    bool         // the endpoint has written the response itself
 	encoded bytes.Buffer // the body, once it is ready to be sent
 }
@@ -128,13 +132,18 @@ func (a *apiHandler) respond(w http.ResponseWriter, r *http.Request, e *endpoint
 		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(transferTimeout)) // a host's writer may not support it
 	}
 	ctx, age := notifyq.WithReadAge(ctx)
+	warnings := func() string { return "" }
+	if e.changes() || e.warns {
+		ctx, warnings = c.client.WithWarnings(ctx)
+	}
 	done, err := e.serve(ctx, c)
 	if err == nil || problemFor(err).code != codeUnavailable {
 		a.served.Add(1)
 	}
 	if err != nil {
-		return nil, a.timeoutError(ctx, e.healthCheck, err)
+		return nil, withWarning(a.timeoutError(ctx, e.healthCheck, err), warnings())
 	}
+	done.warning = strings.TrimSpace(done.warning + " " + warnings())
 	if done.sent {
 		return &done, nil
 	}
@@ -192,6 +201,12 @@ func (done *reply) encode() {
 	}
 	done.encoded.Truncate(done.encoded.Len() - 1) // drop the trailing newline
 	done.body = nil
+	var has struct{ Warning json.RawMessage }
+	if done.warning != "" && json.Unmarshal(done.encoded.Bytes(), &has) == nil && has.Warning == nil {
+		text, _ := json.Marshal(done.warning)
+		done.encoded.Truncate(done.encoded.Len() - 1)
+		done.encoded.WriteString(`,"warning":` + string(text) + "}")
+	}
 }
 
 func (done *reply) send(w http.ResponseWriter) {

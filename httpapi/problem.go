@@ -50,6 +50,17 @@ type problem struct {
 	header [][2]string
 	// current is the job status that caused a conflict.
 	current notifyq.Status
+	warning string
+}
+
+// withWarning adds the client's warnings to the problem for err.
+func withWarning(err error, warning string) error {
+	if warning == "" || !errors.Is(err, notifyq.ErrNotFound) {
+		return err
+	}
+	f := *problemFor(err)
+	f.warning = warning
+	return &f
 }
 
 func (f *problem) Error() string { return f.code }
@@ -78,7 +89,7 @@ func (a *apiHandler) fail(w http.ResponseWriter, r *http.Request, err error) {
 		w.Header().Set(line[0], line[1])
 	}
 	httpserver.WriteProblem(w, r, httpserver.Problem{
-		Status: f.status, Code: f.code, Detail: f.detail, Errors: f.errors, CurrentStatus: string(f.current),
+		Status: f.status, Code: f.code, Detail: f.detail, Errors: f.errors, CurrentStatus: string(f.current), Warning: f.warning,
 	})
 }
 

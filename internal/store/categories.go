@@ -64,14 +64,21 @@ var policyKeyColumns = columns[PolicyKey]{
 	{"category", "text", of(func(k *PolicyKey) pgtype.Text { return text(k.Category) })},
 }
 
+// Every spelling of a name sorts between its upper and lower case. The limit bounds the search for them.
 var policiesSQL = register(`
 select p.* from unnest({arrays}) as k({columns})
  cross join lateral (`+selectPoliciesSQL+`
-     where p.override = k.override and p.tenant = k.tenant and p.category = k.category offset 0) p`, policyKeyColumns.parts(1)...)
+     where p.override = k.override and p.tenant = k.tenant and p.category = k.category
+     union all
+    select * from (`+selectPoliciesSQL+`
+                    where $1::boolean and p.override = k.override and p.tenant = k.tenant
+                      and p.category between upper(k.category collate "C") and lower(k.category collate "C")
+                    order by p.category limit 1000) p
+     where p.category <> k.category and lower(p.category collate "C") = lower(k.category collate "C") offset 0) p`, policyKeyColumns.parts(2)...)
 
-// Policies returns the policies that exist for the keys.
-func (s *Store) Policies(ctx context.Context, pool *pgxpool.Pool, keys []PolicyKey) ([]Policy, error) {
-	return s.readPolicies(ctx, pool, policiesSQL, policyKeyColumns.args(keys)...)
+// Policies returns the policies that exist for the keys. With anyCase, it adds those whose category differs only in case.
+func (s *Store) Policies(ctx context.Context, pool *pgxpool.Pool, keys []PolicyKey, anyCase bool) ([]Policy, error) {
+	return s.readPolicies(ctx, pool, policiesSQL, policyKeyColumns.args(keys, anyCase)...)
 }
 
 var listPoliciesSQL = register(selectPoliciesSQL + `

@@ -90,7 +90,7 @@ func (p *planTables) policyPlans() map[string]planned {
 	readings := usageReadingColumns.args([]UsageReading{{Key: hotKey, Window: time.Hour, Latest: 3}})
 	first := firstUsageArgs([]FirstAdmission{{JobID: anID, Channel: "EMAIL", Usage: &Usage{}}}, time.Hour, 0)
 	return map[string]planned{
-		"load":  {sql: p.store.sql(policiesSQL), args: policyKeyColumns.args([]PolicyKey{{Category: "a"}}), reads: []string{policies}},
+		"load":  {sql: p.store.sql(policiesSQL), args: policyKeyColumns.args([]PolicyKey{{Category: "a"}}, true), reads: []string{policies}},
 		"list":  {sql: p.store.sql(listPoliciesSQL), args: []any{false, "", "", "a", planBatch}, reads: []string{policies}},
 		"waits": {sql: p.store.sql(policyWaitsSQL), args: []any{"", planBatch}, reads: []string{waiting}},
 		"wake": {

@@ -279,6 +279,9 @@ func (p *planTables) healthPlans() map[string]planned {
 			sql: p.store.resultsText(&tenant), args: []any{tenant, planBatch, hour},
 			reads: []string{"notifications_tenant", "notification_queue_pkey", "notification_outcomes_pkey"},
 		},
+		"tenants with jobs":   {sql: p.store.sql(tenantsWithJobsSQL), args: []any{[]string{tenant, "none"}}, reads: []string{"notifications_tenant"}},
+		"tenants with prefix": {sql: p.store.sql(tenantsWithPrefixSQL), args: []any{"", 10}, reads: []string{"notifications_tenant"}},
+		"served channels":     {sql: p.store.sql(servedChannelsSQL), args: []any{10}, reads: []string{"workers_pkey"}},
 		"unblocked": {
 			sql: p.store.sql(unblockedSQL), args: []any{uuids(p.ids()), time.Unix(0, 0), 10}, reads: append(flow, "notifications_pkey"), walks: true,
 		},

@@ -251,7 +251,7 @@ func eraseCommand() command {
 		example: "notifyq erase ann@example.com -dry-run",
 		prepare: func(flags *flag.FlagSet) run {
 			var r api.Erase
-			flags.StringVar(&r.Tenant, "tenant", "", "erase only the jobs of this `tenant`")
+			flags.StringVar(&r.Tenant, "tenant", "", "erase only the jobs of this `tenant`; by default, of all that the key can access")
 			flags.BoolVar(&r.DryRun, "dry-run", false, "count the matching jobs without erasing them")
 			yes := flags.Bool("yes", false, "skip the confirmation prompt")
 			reason := bindReason(flags)

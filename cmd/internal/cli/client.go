@@ -24,6 +24,8 @@ type client struct {
 	keyFrom string // the key's source, for error messages
 	http    *http.Client
 	header  http.Header // of the last response
+	// onWarning receives the warning member of each response that has one.
+	onWarning func(text string)
 }
 
 // Request limits.
@@ -116,7 +118,16 @@ func (c *client) exchange(ctx context.Context, method, path, mediaType string, b
 	if err := json.Unmarshal(text, into); err != nil {
 		return nil, fmt.Errorf("unexpected response from %s%s: check that the URL points to notifyq-api", c.base, path)
 	}
+	c.noteWarning(text)
 	return text, nil
+}
+
+// noteWarning passes on a response's warning. A job's own warning is part of the command's output instead.
+func (c *client) noteWarning(response []byte) {
+	var body struct{ Warning, IdempotencyKey string }
+	if c.onWarning != nil && json.Unmarshal(response, &body) == nil && body.Warning != "" && body.IdempotencyKey == "" {
+		c.onWarning(body.Warning)
+	}
 }
 
 // open sends a request and returns its successful response. The caller must close the body.
@@ -170,6 +181,7 @@ func (c *client) refused(r *http.Request, response *http.Response, text []byte) 
 	kind, _, _ := mime.ParseMediaType(response.Header.Get("Content-Type"))
 	if kind == "application/problem+json" && json.Unmarshal(text, &body) == nil {
 		p.code, p.detail, p.current, p.errors = body.Code, body.Detail, body.CurrentStatus, body.Errors
+		c.noteWarning(text)
 	}
 	return p
 }

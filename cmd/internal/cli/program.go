@@ -164,8 +164,17 @@ func (s *session) connect() (err error) {
 	default:
 		return usageError("-o must be table or json")
 	}
-	s.client, err = newClient(s.url, s.keyFile, s.env)
-	return err
+	if s.client, err = newClient(s.url, s.keyFile, s.env); err != nil {
+		return err
+	}
+	var last string // a command may count first, or poll
+	s.onWarning = func(text string) {
+		if text != last {
+			s.warn("Warning: " + text)
+		}
+		last = text
+	}
+	return nil
 }
 
 // env returns an environment variable. If it is set twice, the last value wins.

@@ -28,7 +28,7 @@ func redriveCommand() command {
 			bindTime(flags, &r.Until, "until", "only jobs that finished before this `time`")
 			flags.StringVar(&r.Error, "error", "", "filter by last `error`, as shown by notifyq failures")
 			flags.StringVar(&r.ErrorContains, "error-contains", "", "filter by `text` within the error, or by error code")
-			flags.StringVar(&r.Tenant, "tenant", "", "filter by `tenant`")
+			flags.StringVar(&r.Tenant, "tenant", "", "filter by `tenant`; by default, all that the key can access")
 			bindTime(flags, &r.CreatedSince, "created-since", "only jobs created since this `time`, as in notifyq list -since")
 			bindTime(flags, &r.CreatedUntil, "created-until", "only jobs created before this `time`")
 			flags.Float64Var(&r.PerSecond, "per-second", 0, "maximum `number` of jobs to redrive per second; 0 means no limit")

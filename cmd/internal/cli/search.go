@@ -42,7 +42,7 @@ var filterFlags = []string{"channel", "tenant", "group", "since", "until", "erro
 // bind registers the filters that list and cancel share.
 func (f *filter) bind(flags *flag.FlagSet) {
 	flags.StringVar(&f.Channel, "channel", "", "filter by `channel`")
-	flags.StringVar(&f.Tenant, "tenant", "", "filter by `tenant`")
+	flags.StringVar(&f.Tenant, "tenant", "", "filter by `tenant`; by default, all that the key can access, but a group or a key to cancel has no tenant")
 	flags.StringVar(&f.Group, "group", "", "filter by one of the tenant's groups, by `name`")
 	bindTime(flags, &f.Since, "since", "only jobs created since this `time`: 2h for two hours ago, or 2026-01-02T03:00:00Z")
 	bindTime(flags, &f.Until, "until", "only jobs created before this `time`")

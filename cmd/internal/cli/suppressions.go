@@ -38,7 +38,7 @@ type suppressionRequest struct {
 
 func (r *suppressionRequest) bind(flags *flag.FlagSet) {
 	flags.StringVar(&r.Channel, "channel", "", "the `channel`; required by add")
-	flags.StringVar(&r.Tenant, "tenant", "", "only this `tenant`")
+	flags.StringVar(&r.Tenant, "tenant", "", "only this `tenant`; without it, add and import cover only jobs without a tenant, and other actions cover all tenants")
 	flags.BoolVar(&r.AllTenants, "all-tenants", false, "add the entry for every tenant")
 	flags.StringVar(&r.Category, "category", "", "only this `category`")
 	flags.StringVar(&r.Type, "type", "", "the `type`: bounce, invalid, complaint, unsubscribe, stop or manual")

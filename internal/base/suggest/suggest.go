@@ -1,6 +1,34 @@
 // Package suggest helps to suggest corrections for misspelled names.
 package suggest
 
+import (
+	"slices"
+	"strings"
+)
+
+// Closest returns the known name that name is most likely a misspelling of, or "". Differences in case do not count. A name
+// of 3 to 5 bytes may have one mistake, and a longer one two.
+func Closest(name string, known []string) (closest string) {
+	name = strings.ToLower(strings.TrimSpace(name))
+	least := min(len(name)/3, 2) + 1
+	for _, candidate := range known {
+		lower := strings.ToLower(candidate)
+		if max(len(name)-len(lower), len(lower)-len(name)) >= least {
+			continue
+		}
+		d := Distance(name, lower)
+		if d == 2 && slices.Equal(sorted(name), sorted(lower)) { // swapped letters are one mistake
+			d = 1
+		}
+		if d < least {
+			closest, least = candidate, d
+		}
+	}
+	return closest
+}
+
+func sorted(s string) []byte { return slices.Sorted(slices.Values([]byte(s))) }
+
 // Distance returns the Levenshtein distance between a and b, in bytes.
 func Distance(a, b string) int {
 	row := make([]int, len(b)+1)

@@ -58,7 +58,7 @@ func Load(ctx context.Context, s *store.Store, pool *pgxpool.Pool, keys []store.
 	for _, k := range keys {
 		found[k], found[store.PolicyKey{Category: k.Category}] = nil, nil
 	}
-	rows, err := s.Policies(ctx, pool, slices.Collect(maps.Keys(found)))
+	rows, err := s.Policies(ctx, pool, slices.Collect(maps.Keys(found)), false)
 	if err != nil {
 		return nil, err
 	}

@@ -29,6 +29,7 @@ type Problem struct {
 	RequestID string       `json:"requestId" doc:"The value of the X-Request-ID response header" example:"r-17"`
 	// CurrentStatus is the status of the job that caused a conflict.
 	CurrentStatus string `json:"currentStatus,omitempty" doc:"The job's current status, if that caused a conflict" example:"SENT"`
+	Warning       string `json:"warning,omitempty" doc:"The probable mistake behind a 404, such as a missing tenant"`
 }
 
 // FieldError is a validation error.

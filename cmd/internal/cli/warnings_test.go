@@ -1,0 +1,52 @@
+package cli
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+)
+
+func TestActionsThatMissTheirTargetWarn(t *testing.T) {
+	t.Parallel()
+	l := newLive(t)
+	require.Empty(t, l.run(t, "suppressions", "add", "bob@example.com", "-reason", "r").err, "nobody uses tenants")
+	for _, tenant := range []string{"acme", "BigCorp", "bolt", "Bolt"} {
+		_, err := l.client.ForTenant(tenant).Schedule(t.Context(), notifyq.Notification{
+			IdempotencyKey: "k", Channel: notifyq.ChannelEmail, Recipient: "ann@example.com", Payload: []byte(`{}`),
+		})
+		require.NoError(t, err)
+	}
+	const acme = `No job has the tenant "Acme", so this affects no existing job. Did you mean "acme"?`
+	for _, c := range []struct {
+		line, warning string
+		code          int
+	}{
+		{"limits pause Acme", acme, exitDone},
+		{"limits set Acme -rate 1", acme, exitDone},
+		{"limits pause bigcorp", `Did you mean "BigCorp"?`, exitDone},
+		{"limits pause acne", `Did you mean "acme"?`, exitDone},
+		{"limits pause zeta", `No job has the tenant "zeta"`, exitDone},
+		{"limits pause Bolt", `but not "bolt"`, exitDone},
+		{"limits pause acme", "", exitDone},
+		{"suppressions add ann@example.com", "blocks only jobs without a tenant", exitDone},
+		{"suppressions add ann@example.com -tenant Acme", acme, exitDone},
+		{"suppressions add ann@example.com -all-tenants", "", exitDone},
+		{"cancel -key k", "only jobs without a tenant were searched", exitNotFound},
+		{"cancel -key k -tenant Acme", acme, exitNotFound},
+		{"cancel -tenant Acme -dry-run", acme, exitDone},
+		{"cancel -group g -dry-run", "covers only jobs without a tenant", exitDone},
+		{"erase ann@example.com -tenant Acme -dry-run", acme, exitDone},
+		{"redrive -tenant Acme -dry-run", acme, exitDone},
+		{"policies delete news -tenant Acme", acme, exitNotFound},
+		{"pause EMIAL", `No worker serves the channel "EMIAL". Did you mean "EMAIL"?`, exitDone},
+	} {
+		got := l.run(t, append(strings.Fields(c.line), "-reason", "r")...)
+		require.Equal(t, c.code, got.code, "%s: %s", c.line, got.err)
+		require.Contains(t, got.err, c.warning, c.line)
+		require.Equal(t, min(len(c.warning), 1), strings.Count(got.err, "Warning: "), "%s: %s", c.line, got.err)
+	}
+	require.Contains(t, l.ok(t, "limits", "pause", "Acme", "-reason", "r", "-o", "json"), `"warning":"No job has`)
+}

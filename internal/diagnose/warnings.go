@@ -1,0 +1,188 @@
+package diagnose
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+	"unicode/utf8"
+
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/notifyq/notifyq/internal/base/suggest"
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+const (
+	// MaxTargets is how many tenants and channels of one action are checked.
+	MaxTargets = 100
+	// maxWarnings limits the warnings about tenants, and those about channels.
+	maxWarnings = 3
+	// maxTenantScan is how many tenants with the same initial are searched for a suggestion.
+	maxTenantScan = 1000
+)
+
+// Target holds the names that an operator action was given. Empty names are ignored.
+type Target struct {
+	Tenants, Channels []string
+	// NoTenant is the warning for an action that reached only jobs without a tenant. It applies if any job has one.
+	NoTenant string
+	// Policy is a policy that was set or not found.
+	Policy store.PolicyKey
+}
+
+// Warnings describes the names in t that are probably mistakes. After an error, it returns the warnings found so far.
+func (r Reader) Warnings(ctx context.Context, t Target) (all []string, err error) {
+	if r.Tenant == nil { // these name other tenants
+		all, err = r.tenantWarnings(ctx, t)
+	}
+	if err == nil && slices.ContainsFunc(t.Channels, func(name string) bool { return name != "" }) {
+		var served []string
+		if served, err = r.Store.ServedChannels(ctx, r.Pool); err == nil {
+			all = append(all, channelWarnings(t.Channels, served)...)
+		}
+	}
+	if err != nil || t.Policy.Category == "" {
+		return all, err
+	}
+	policies, err := r.Store.Policies(ctx, r.Pool, []store.PolicyKey{t.Policy, {Category: t.Policy.Category}}, true)
+	if i := slices.IndexFunc(policies, func(p store.Policy) bool { return p.Category != t.Policy.Category }); i >= 0 {
+		all = append(all, fmt.Sprintf("The category %q has a separate policy, because names are case-sensitive.", policies[i].Category))
+	}
+	return all, err
+}
+
+func (r Reader) tenantWarnings(ctx context.Context, t Target) (all []string, err error) {
+	if t.NoTenant != "" {
+		tenants, err := r.Store.TenantsWithPrefix(ctx, r.Pool, "", 1)
+		if err != nil {
+			return nil, err
+		}
+		if len(tenants) > 0 {
+			all = append(all, t.NoTenant)
+		}
+	}
+	for _, name := range t.Tenants {
+		if name == "" || len(all) == maxWarnings {
+			continue
+		}
+		warning, err := r.tenantWarning(ctx, name)
+		if err != nil {
+			return all, err
+		}
+		if warning != "" {
+			all = append(all, warning)
+		}
+	}
+	return all, nil
+}
+
+// tenantWarning counts only jobs as evidence of a tenant, because the mistaken action itself may have stored other rows.
+func (r Reader) tenantWarning(ctx context.Context, name string) (string, error) {
+	_, size := utf8.DecodeRuneInString(name)
+	upper, lower := strings.ToUpper(name[:size]), strings.ToLower(name[:size])
+	spellings := []string{name, strings.TrimSpace(name), strings.ToLower(name), strings.ToUpper(name), upper + strings.ToLower(name[size:])}
+	known, err := r.Store.TenantsWithJobs(ctx, r.Pool, spellings)
+	if err != nil {
+		return "", err
+	}
+	others := slices.DeleteFunc(slices.Clone(known), func(other string) bool { return other == name })
+	switch {
+	case len(others) == len(known): // name has no jobs
+	case len(others) == 0:
+		return "", nil
+	default:
+		return fmt.Sprintf("This affects the tenant %q, but not %q, which also has jobs.", name, others[0]), nil
+	}
+	for _, initial := range slices.Compact([]string{lower, upper}) {
+		more, err := r.Store.TenantsWithPrefix(ctx, r.Pool, initial, maxTenantScan)
+		if err != nil {
+			return "", err
+		}
+		others = append(others, more...)
+	}
+	return fmt.Sprintf("No job has the tenant %q, so this affects no existing job.", name) + didYouMean(name, others), nil
+}
+
+func didYouMean(name string, known []string) string {
+	if closest := suggest.Closest(name, known); closest != "" && closest != name {
+		return fmt.Sprintf(" Did you mean %q?", closest)
+	}
+	return ""
+}
+
+func channelWarnings(channels, served []string) (all []string) {
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(channels))) {
+		if warning := channelWarning(name, served); warning != "" && len(all) < maxWarnings {
+			all = append(all, warning)
+		}
+	}
+	return all
+}
+
+// channelWarning returns "" for a channel that a worker serves. Without any worker, it recognizes only a standard name in
+// the wrong case.
+func channelWarning(name string, served []string) string {
+	if name == "" || slices.Contains(served, name) {
+		return ""
+	}
+	if len(served) == 0 {
+		if served = []string{strings.ToUpper(name)}; served[0] == name || !slices.Contains([]string{"EMAIL", "SMS", "PUSH"}, served[0]) {
+			return ""
+		}
+	}
+	return fmt.Sprintf("No worker serves the channel %q.", name) + didYouMean(name, served)
+}
+
+// servedChannels is like Store.ServedChannels for workers that are already loaded.
+func servedChannels(workers []store.KnownWorker) (names []string) {
+	for i := range workers {
+		names = append(names, workers[i].Channels...)
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// How long ChannelCache trusts that a channel is served, or is not.
+const (
+	servedFor   = time.Minute
+	unservedFor = time.Second
+)
+
+// ChannelCache remembers which channels workers serve, so that reading a job rarely costs another statement.
+type ChannelCache struct{ latest atomic.Pointer[channelList] }
+
+type channelList struct {
+	names  []string
+	readAt time.Time
+}
+
+// AddWarnings sets the Warning of pending jobs whose channel no worker serves. If it cannot read the workers, it adds none.
+func (c *ChannelCache) AddWarnings(ctx context.Context, s *store.Store, pool *pgxpool.Pool, jobs []store.Job) {
+	list, fresh := c.latest.Load(), false
+	for i := range jobs {
+		job := &jobs[i]
+		if job.Status != store.StatusPending {
+			continue
+		}
+		if !fresh && !list.decides(job.Channel) {
+			names, err := s.ServedChannels(ctx, pool)
+			if err != nil {
+				return
+			}
+			list, fresh = &channelList{names, time.Now()}, true
+			c.latest.Store(list)
+		}
+		job.Warning = channelWarning(job.Channel, list.names)
+	}
+}
+
+func (l *channelList) decides(channel string) bool {
+	if l == nil {
+		return false
+	}
+	age := time.Since(l.readAt)
+	return age < unservedFor || age < servedFor && slices.Contains(l.names, channel)
+}
