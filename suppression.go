@@ -35,7 +35,7 @@ type Suppression struct {
 	// AddressHash is a keyed hash that is set only if Address is empty. It can replace Address when the entry is added
 	// to the same schema again.
 	AddressHash string
-	// Category limits the suppression to one category. Empty means all jobs.
+	// Category limits the suppression to one category, in any case. Empty means all jobs.
 	Category string
 	// Reason defaults to SuppressionManual.
 	Reason SuppressionReason
@@ -171,8 +171,9 @@ func (ss Suppressions) AddMany(ctx context.Context, entries iter.Seq2[Suppressio
 	var target diagnose.Target
 	watched := func(yield func(Suppression, error) bool) {
 		entries(func(s Suppression, err error) bool {
-			yielded = err
-			ss.addTarget(&target, &s)
+			if yielded = err; err == nil {
+				ss.addTarget(&target, &s)
+			}
 			return yield(s, err)
 		})
 	}
@@ -180,10 +181,12 @@ func (ss Suppressions) AddMany(ctx context.Context, entries iter.Seq2[Suppressio
 		added, err = ss.addAll(ctx, q, &secret, watched, op)
 		return err
 	})
+	if err == nil || yielded != nil { // a dry run yields an error to roll back
+		c.warn(ctx, "add suppressions", target)
+	}
 	if err != nil {
 		return 0, cmp.Or(yielded, databaseError("add suppressions", err))
 	}
-	c.warn(ctx, "add suppressions", target)
 	return added, nil
 }
 
@@ -305,7 +308,7 @@ type SuppressionFilter struct {
 	Channel Channel
 	// Address matches in any spelling, and also finds entries whose address was erased.
 	Address  string
-	Category string
+	Category string // matches in any case
 	Reason   SuppressionReason
 	// Since and Until bound Suppression.CreatedAt. Until is exclusive.
 	Since, Until time.Time
@@ -427,7 +430,7 @@ func (ss Suppressions) Subscription(ctx context.Context, token string) (Subscrip
 	if err != nil {
 		return Subscription{}, err
 	}
-	found, err := ss.c.store.ListSuppressions(ctx, ss.c.pool, store.SuppressionFilter{ID: e.NewID()}, store.Mark{}, 1)
+	found, err := ss.c.store.ListSuppressions(ctx, ss.c.pool, optOutsLike(&e), store.Mark{}, 1)
 	return subscriptionOf(&e, len(found) > 0), databaseError("read subscription", err)
 }
 
@@ -475,7 +478,7 @@ func (ss Suppressions) Resubscribe(ctx context.Context, token string) (Subscript
 	return perform(ctx, ss.c, ownTx, action[Subscription]{
 		name: "resubscribe", check: err,
 		run: func(q store.Querier) (Subscription, error) {
-			removal := store.Removal{SuppressionFilter: store.SuppressionFilter{ID: e.NewID()}, Event: ss.c.cfg.ReportEvents}
+			removal := store.Removal{SuppressionFilter: optOutsLike(&e), Event: ss.c.cfg.ReportEvents}
 			_, err := ss.c.store.RemoveSuppressions(ctx, q, removal)
 			return subscriptionOf(&e, false), err
 		},
@@ -497,6 +500,11 @@ func (ss Suppressions) optOut(ctx context.Context, token string) (store.Suppress
 		Hash: t.AddressHash, Tenant: t.Tenant, Channel: t.Channel, Category: t.Category, Reason: store.SuppressUnsubscribe,
 		JobID: t.JobID, JobCategory: t.Category, Automatic: true,
 	}, nil
+}
+
+// optOutsLike selects e, and the entries that differ from it only in the case of their category.
+func optOutsLike(e *store.Suppression) store.SuppressionFilter {
+	return store.SuppressionFilter{Hash: &e.Hash, Tenant: &e.Tenant, Channel: e.Channel, Category: e.Category, Reason: e.Reason}
 }
 
 func subscriptionOf(e *store.Suppression, unsubscribed bool) Subscription {

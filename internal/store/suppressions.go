@@ -73,9 +73,9 @@ func (e *Suppression) StopsFallback(essential bool) bool {
 	return e.Reason == SuppressManual || (!essential && (!e.Undeliverable() || e.MayBeOptOut))
 }
 
-// Concerns reports whether a job of the category caused e.
+// Concerns reports whether a job of the category, in any case, caused e.
 func (e *Suppression) Concerns(category string) bool {
-	return slices.Contains(strings.Fields(e.JobCategory), category)
+	return slices.ContainsFunc(strings.Fields(e.JobCategory), func(c string) bool { return strings.EqualFold(c, category) })
 }
 
 // NewID derives the ID from Hash and the scope.
@@ -365,13 +365,16 @@ func (s *Store) ReadSecret(ctx context.Context, q Querier) (k Secret, err error)
 type SuppressionFilter struct {
 	ID                        uuid.UUID
 	Tenant                    *string
-	Addresses                 []string // canonical
-	Channel, Category, Reason string
+	Addresses                 []string  // canonical
+	Hash                      *int64    // replaces Addresses
+	Channel, Category, Reason string    // Category matches in any case
 	Since, Until              time.Time // of creation; Until is exclusive
 }
 
 // lookup reports whether f names a few rows.
-func (f *SuppressionFilter) lookup() bool { return f.ID != uuid.Nil || len(f.Addresses) > 0 }
+func (f *SuppressionFilter) lookup() bool {
+	return f.ID != uuid.Nil || len(f.Addresses) > 0 || f.Hash != nil
+}
 
 // suppressionSource returns a FROM item named s with the entries that match f, and its arguments. OFFSET 0 keeps a lookup
 // on its own index, where the planner would prefer one that provides the list's order.
@@ -390,6 +393,7 @@ func (s *Store) suppressionSource(ctx context.Context, q Querier, f *Suppression
 		}
 		and(&keys, true, `s.address_hash = any(?::bigint[])`, secret.hashes(f.Addresses))
 	}
+	and(&keys, f.Hash != nil, `s.address_hash = ?::bigint`, f.Hash)
 	and(&keys, f.ID != uuid.Nil, `s.id = ?::uuid`, pgUUID(f.ID))
 	if f.lookup() {
 		keys.WriteString(` offset 0`)
@@ -401,7 +405,7 @@ func (s *Store) suppressionSource(ctx context.Context, q Querier, f *Suppression
 		others.WriteString(` and s.channel <> ''`) // selects suppressions_created
 	}
 	and(&others, f.Channel != "", `s.channel = ?::text`, f.Channel)
-	and(&others, f.Category != "", `s.category = ?::text`, f.Category)
+	and(&others, f.Category != "", `lower(s.category collate "C") = ?::text`, strings.ToLower(f.Category))
 	and(&others, f.Reason != "", `s.reason = ?::text`, f.Reason)
 	and(&others, !f.Since.IsZero(), `s.created_at >= ?::timestamptz`, optionalTime(f.Since))
 	and(&others, !f.Until.IsZero(), `s.created_at < ?::timestamptz`, optionalTime(f.Until))

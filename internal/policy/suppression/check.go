@@ -126,15 +126,17 @@ func (l *list) reason(j *gate.Job, addresses ...string) (reason string, stopsFal
 	return reason, stopsFallback
 }
 
+// blocks ignores the case of categories, so that a misspelled one cannot bypass an opt-out.
 func blocks(e *store.Suppression, j *store.Claimed, essential bool) bool {
-	if e.Channel != j.Channel || (e.Tenant != j.Tenant && !e.AllTenants) || (e.Category != j.Category && e.Category != "") {
+	sameCategory := strings.EqualFold(e.Category, j.Category)
+	if e.Channel != j.Channel || (e.Tenant != j.Tenant && !e.AllTenants) || (!sameCategory && e.Category != "") {
 		return false
 	}
 	switch e.Reason {
 	case store.SuppressBounce, store.SuppressInvalid, store.SuppressUnsubscribe:
 		return !essential
 	case store.SuppressComplaint:
-		return !essential || e.Category == j.Category || e.Concerns(j.Category)
+		return !essential || sameCategory || e.Concerns(j.Category)
 	}
 	return true
 }
