@@ -27,7 +27,8 @@ type Cause struct {
 	// Text describes the cause, and Do suggests an action or is empty. Both are meant for display and may change between
 	// releases; programs should use Code.
 	Text, Do string
-	// Until is when the cause is expected to clear without intervention, or zero if that is unknown.
+	// Until is when the cause is expected to clear without intervention, or zero if that is unknown. If Text says "at
+	// least", it is only a lower bound.
 	Until time.Time
 	// By names the operator, worker or webhook endpoint involved. Reason is the operator's reason or the event's last
 	// error. Both are empty for a client returned by [Client.ForTenant].

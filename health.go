@@ -114,6 +114,12 @@ const (
 	ProblemLinkMissing     ProblemCode = "link_missing"     // jobs were sent with a placeholder instead of an unsubscribe link
 )
 
+// Problems with jobs that were sent, but probably not as intended. Job.Warning has the details.
+const (
+	ProblemPayloadIgnored   ProblemCode = "payload_ignored"   // the provider ignored members of the payload
+	ProblemCategoryMismatch ProblemCode = "category_mismatch" // the category differs from a policy's only in case
+)
+
 // Health checks the queue and reports its problems. It reads from the primary, on two connections, and caches nothing.
 // A check that fails or times out is reported as a problem with the level [HealthUnknown]. If no check completes,
 // Health returns that report together with an error.

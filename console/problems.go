@@ -84,6 +84,8 @@ func problemLink(p *notifyq.Problem, viewer Viewer) string {
 		return "tenants" + tenantQuery(p.Tenant)
 	case notifyq.ProblemPolicyUnusable, notifyq.ProblemLinkMissing:
 		return "policies"
+	case notifyq.ProblemPayloadIgnored, notifyq.ProblemCategoryMismatch:
+		return "jobs/" + p.JobID.String()
 	case notifyq.ProblemRedriveFailed:
 		return "redrives"
 	case notifyq.ProblemEndpointDisabled, notifyq.ProblemEventsParked:

@@ -3,6 +3,7 @@
 // Fill in an [Email], [SMS] or [Push] and call its Payload method to get a value for notifyq.Notification.Payload. The
 // built-in providers read payloads with [ParseEmail], [ParseSMS] and [ParsePush], and a custom provider can do the same.
 // The parsers treat null as absent and ignore unknown top-level members, so one payload can serve several channels.
+// The built-in providers add a warning to the job if a member belongs to no format.
 //
 // Validation errors are of type *notifyq.InvalidError. They name the field, such as "Payload.cc[1]", and the rule, and
 // never contain the value. A provider can have further rules, which its Check function applies.

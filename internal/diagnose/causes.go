@@ -206,15 +206,18 @@ func describeChannelPaused(s *jobState) Cause {
 
 func describeNoWorker(s *jobState) Cause {
 	return Cause{
-		Text:   "No running worker is registered for the " + s.Job.Channel + " channel.",
+		Text:   "No running worker is registered for the " + s.Job.Channel + " channel." + channelHint(s.Job.Channel, s.Workers),
 		Advice: Advice{Do: "Check the channel name, or start a worker with a provider for this channel."},
 	}
 }
 
 func describeTenantRate(s *jobState) Cause {
-	until := s.delay.RateUntil
+	until, waits := s.delay.RateUntil, "The job waits until about"
+	if s.Ahead > store.AheadCap {
+		waits = fmt.Sprintf("More than %d jobs are ahead of this one, so it waits at least until", store.AheadCap)
+	}
 	return Cause{
-		Text:  fmt.Sprintf("The tenant's send rate is limited to %.7g per second. The job waits until about %s.", s.limits.Rate, formatTime(until)),
+		Text:  fmt.Sprintf("The tenant's send rate is limited to %.7g per second. %s %s.", s.limits.Rate, waits, formatTime(until)),
 		Until: until, Advice: Advice{Do: "To send the job sooner, raise the tenant's rate limit."},
 	}
 }
@@ -234,10 +237,15 @@ func describeTenantQuota(s *jobState) Cause {
 	if p.Sent < usable {
 		text += " The quota includes " + count(int(p.Reserved), "job") + " in flight or with an unknown outcome."
 	}
-	if int64(s.Ahead) >= usable {
-		text += " The jobs ahead of this one can fill the next period too."
+	switch {
+	case int64(s.Ahead) >= usable:
+		text += " The jobs ahead of this one can fill the next period too. The job waits at least until "
+	case s.Ahead > store.AheadCap:
+		text += fmt.Sprintf(" More than %d jobs are ahead of this one, so it waits at least until ", store.AheadCap)
+	default:
+		text += " The job waits until "
 	}
-	return Cause{Text: text + " The job waits until " + formatTime(p.End) + ".", Until: p.End, Advice: Advice{Do: do}}
+	return Cause{Text: text + formatTime(p.End) + ".", Until: p.End, Advice: Advice{Do: do}}
 }
 
 func describeBehind(s *jobState) Cause {

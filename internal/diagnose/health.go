@@ -28,7 +28,7 @@ const (
 func (s *snapshot) report() Health {
 	problems := slices.Concat(s.databaseProblems(), s.workerProblems(), s.channelProblems(), s.stalledProblems(),
 		s.limitProblems(), s.policyProblems(), s.eventProblems(), s.webhookProblems(), s.resultProblems(), s.reputationProblems(),
-		s.optOutProblems(), s.redriveProblems(), s.failureProblems())
+		s.optOutProblems(), s.warningProblems(), s.redriveProblems(), s.failureProblems())
 	if s.tenant != nil {
 		problems = problemsForTenant(problems)
 	}
@@ -194,7 +194,13 @@ func (s *snapshot) channelProblem(c *Channel) (p Problem, found bool) {
 		p.Advice = resumeChannel(name)
 	case workers.running == 0 && c.Due > 0 && s.workersKnown():
 		p.Code, p.Level = ProblemNoWorker, LevelCritical
-		p.Text, p.Do = "No running worker is registered for "+name+".", "Start a worker with a provider for this channel."
+		p.Text, p.Do = "No running worker is registered for "+name+"."+channelHint(name, s.workers), "Start a worker with a provider for this channel."
+		if inWrongCase(name, s.workers) {
+			p.Do = rescheduleAdvice
+		}
+	case workers.running == 0 && inWrongCase(name, s.workers): // its jobs are not due yet
+		p.Code, p.Since = ProblemNoWorker, time.Time{}
+		p.Text, p.Do = "No running worker is registered for "+name+"."+channelHint(name, s.workers), rescheduleAdvice
 	case s.tenant == nil && (!c.CircuitOpenedAt.IsZero() || workers.running > 0 && workers.circuits == workers.running):
 		p.Code, p.Since = ProblemCircuitOpen, c.CircuitOpenedAt
 		p.Text, p.JobID = providerFailingText(name), workers.failedJob

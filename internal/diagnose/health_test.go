@@ -135,6 +135,18 @@ var problemCases = map[ProblemCode]struct {
 		func(s *snapshot) { s.results = []store.Results{{Channel: "EMAIL", Sent: 5, Unlinked: 2}} },
 		LevelWarning, withAdvice, "The unsubscribe placeholder was sent as text in 2 recent EMAIL jobs.", "",
 	},
+	ProblemPayloadIgnored: {
+		func(s *snapshot) {
+			s.results = []store.Results{{Channel: "EMAIL", Ignored: store.Warned{Jobs: 2, Warning: store.WarningIgnored + "AnnLee, htlm (did you mean html?)"}}}
+		},
+		LevelWarning, withAdvice, "The provider ignored payload members of 2 recent EMAIL jobs, such as htlm (did you mean html?).", "",
+	},
+	ProblemCategoryMismatch: {
+		func(s *snapshot) {
+			s.results = []store.Results{{Channel: "EMAIL", WrongCategory: store.Warned{Jobs: 1}}}
+		},
+		LevelWarning, withAdvice, "No policy applied, because the category has the wrong case in 1 recent EMAIL job.", "",
+	},
 	ProblemComplaintRate: {
 		func(s *snapshot) { s.channels[0].Reports = store.ReportRates{Sent: 5000, Complained: 3} },
 		LevelWarning, operatorOnly, "The SMS channel's complaint rate over the last day is 0.06%.", "",

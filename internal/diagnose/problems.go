@@ -74,6 +74,8 @@ const (
 	ProblemComplaintRate    ProblemCode = "complaint_rate"
 	ProblemReportsRejected  ProblemCode = "reports_rejected"
 	ProblemLinkMissing      ProblemCode = "link_missing"
+	ProblemPayloadIgnored   ProblemCode = "payload_ignored"
+	ProblemCategoryMismatch ProblemCode = "category_mismatch"
 )
 
 // problemTable says what a tenant may see of each problem. A tenant's snapshot has only its own jobs, redrives and webhook
@@ -97,6 +99,8 @@ var problemTable = map[ProblemCode]visibility{
 	ProblemEventsFailing:    withAdvice,
 	ProblemReportsRejected:  withAdvice,
 	ProblemLinkMissing:      withAdvice,
+	ProblemPayloadIgnored:   withAdvice,
+	ProblemCategoryMismatch: withAdvice,
 
 	ProblemWorkersOffline:  operatorOnly,
 	ProblemWorkersOutdated: operatorOnly,

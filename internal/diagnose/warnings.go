@@ -3,6 +3,7 @@ package diagnose
 import (
 	"context"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -143,6 +144,49 @@ func servedChannels(workers []store.KnownWorker) (names []string) {
 	}
 	slices.Sort(names)
 	return slices.Compact(names)
+}
+
+// channelHint returns a sentence that suggests a registered channel, or "".
+func channelHint(name string, workers []store.KnownWorker) string {
+	if served := servedChannels(workers); !slices.Contains(served, name) {
+		return didYouMean(name, served)
+	}
+	return ""
+}
+
+// inWrongCase reports whether workers are registered for a channel only in another case.
+func inWrongCase(name string, workers []store.KnownWorker) bool {
+	served := servedChannels(workers)
+	return !slices.Contains(served, name) && slices.ContainsFunc(served, func(other string) bool { return strings.EqualFold(name, other) })
+}
+
+const rescheduleAdvice = "Channel names are case-sensitive. Cancel the jobs, and schedule them on the right channel with new keys."
+
+// misspelling matches only names that resemble a known one. Any other name could be personal data.
+var misspelling = regexp.MustCompile(`[\w.-]{1,64} \(did you mean [\w.-]{1,64}\?\)`)
+
+// warningProblems reports the recent jobs that were sent despite a probable mistake.
+func (s *snapshot) warningProblems() (all []Problem) {
+	add := func(code ProblemCode, channel string, w store.Warned, start, text, do string) {
+		if w.Jobs == 0 {
+			return
+		}
+		_, details, _ := strings.Cut(w.Warning, start)
+		details, _, _ = strings.Cut(details, ";")
+		text += " " + count(w.Jobs, "recent "+channel+" job")
+		if names := misspelling.FindAllString(details, maxWarnings); names != nil {
+			text += ", such as " + strings.Join(names, " and ")
+		}
+		all = append(all, Problem{Code: code, Level: LevelWarning, Channel: channel, Count: w.Jobs, JobID: w.Job, Text: text + ".", Advice: Advice{Do: do}})
+	}
+	for i := range s.results {
+		r := &s.results[i]
+		add(ProblemPayloadIgnored, r.Channel, r.Ignored, store.WarningIgnored, "The provider ignored payload members of",
+			"Correct the members that the jobs' warnings name. Start the names of your own members with an underscore.")
+		add(ProblemCategoryMismatch, r.Channel, r.WrongCategory, store.WarningCategory, "No policy applied, because the category has the wrong case in",
+			"Spell the category as in its policy. Until then, the jobs get no quiet hours, limits or unsubscribe links.")
+	}
+	return all
 }
 
 // How long ChannelCache trusts that a channel is served, or is not.

@@ -99,7 +99,7 @@ type Claimed struct {
 	Resumed                                  bool          // a success has already ended one wait after such a call
 	Subqueue                                 string
 	Location                                 RowLocation
-	Warning                                  string   // set by a check that changed Payload
+	Warning                                  string   // set by a check, and stored if the job is sent
 	Senders                                  []string // the tenant's stored list of senders, set by a check; nil if it has none
 }
 

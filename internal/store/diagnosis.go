@@ -227,12 +227,33 @@ func (s *Store) Stalled(ctx context.Context, pool *pgxpool.Pool, tenant *string,
 // WarningNoLink is the warning of a job that was sent with its unsubscribe placeholder.
 const WarningNoLink = "the unsubscribe placeholder was sent as text, because no policy enables links for this job"
 
+// The starts of the warnings about ignored payload members, and about a category that differs from a policy's only in case.
+const (
+	WarningIgnored  = "the provider ignored payload members: "
+	WarningCategory = "no policy applied, because category names are case-sensitive"
+)
+
+// Warned counts the sent jobs with one kind of warning.
+type Warned struct {
+	Jobs    int
+	Job     uuid.UUID // the latest one
+	Warning string    // one of theirs, which may contain personal data
+}
+
+// warnedSQL aggregates the fields of a Warned.
+func warnedSQL(warning string) string {
+	filter := ` filter (where strpos(o.warning, '` + warning + `') > 0)`
+	return `count(*)` + filter + `, coalesce(max(n.id::text collate "C")` + filter + `, '` + uuid.Nil.String() + `')::uuid,
+       coalesce(max(o.warning)` + filter + `, '')`
+}
+
 // Results counts a channel's recent jobs by the result of their last attempt.
 type Results struct {
 	Channel                string
 	Sent, Retrying, Failed int
 	Replaced               int // the failed jobs whose fallbacks have started
 	Unlinked               int // the sent jobs with WarningNoLink
+	Ignored, WrongCategory Warned
 }
 
 // resultsSample is how many of the latest jobs Results examines.
@@ -247,12 +268,14 @@ const irrelevantFailureSQL = `(n.withdrawn is not null
 const supersededSQL = `(n.fallback_id is not null and n.fallback_state is not distinct from 'started')`
 
 // A redriven job keeps its last error, but is not retrying until it fails again.
-const resultsSQL = `
+var resultsSQL = `
 select n.channel, count(*) filter (where o.status = {sent}),
        count(*) filter (where q.last_error is not null and (q.redrive_count = 0 or q.attempt_count > q.status)),
        count(*) filter (where o.status in ({failed}, {dead_lettered})),
        count(*) filter (where o.status in ({failed}, {dead_lettered}) and ` + supersededSQL + `),
-       count(*) filter (where strpos(o.warning, '` + WarningNoLink + `') > 0)
+       count(*) filter (where strpos(o.warning, '` + WarningNoLink + `') > 0),
+       ` + warnedSQL(WarningIgnored) + `,
+       ` + warnedSQL(WarningCategory) + `
   from (select x.id, x.tenant, x.channel, x.withdrawn, x.fallback_id, x.fallback_for, x.fallback_state from {latest} limit $2) n
   left join @notification_queue q on q.id = any(array[n.id])
   left join lateral (select o.status, o.reason, o.warning, o.finished_at from @notification_outcomes o where o.id = n.id offset 0) o
@@ -265,7 +288,9 @@ func (s *Store) Results(ctx context.Context, pool *pgxpool.Pool, tenant *string,
 	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.resultsText(tenant), []any{tenant, resultsSample, micros(window)}, func(row pgx.CollectableRow) error {
 			var r Results
-			err := row.Scan(&r.Channel, &r.Sent, &r.Retrying, &r.Failed, &r.Replaced, &r.Unlinked)
+			err := row.Scan(&r.Channel, &r.Sent, &r.Retrying, &r.Failed, &r.Replaced, &r.Unlinked,
+				&r.Ignored.Jobs, (*[16]byte)(&r.Ignored.Job), &r.Ignored.Warning,
+				&r.WrongCategory.Jobs, (*[16]byte)(&r.WrongCategory.Job), &r.WrongCategory.Warning)
 			all = append(all, r)
 			return err
 		})

@@ -136,7 +136,7 @@ func Check(payload json.RawMessage) error {
 
 // Deliver sends one message to one device. See docs/providers/apns.md for how responses are classified.
 func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
-	return p.api.Deliver(ctx, d)
+	return p.api.DeliverMessage(ctx, d, payload.Push)
 }
 
 // CloseIdleConnections closes idle connections, which otherwise time out after 90 s.

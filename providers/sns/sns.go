@@ -40,6 +40,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/providers/internal/awsapi"
+	"github.com/notifyq/notifyq/providers/internal/payload"
 	"github.com/notifyq/notifyq/providers/internal/sms"
 	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
@@ -126,7 +127,7 @@ func Check(payload json.RawMessage) error {
 
 // Deliver sends one message to one number. See docs/providers/sns.md for how responses are classified.
 func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
-	return p.api.Deliver(ctx, d)
+	return p.api.DeliverMessage(ctx, d, payload.Text)
 }
 
 // CloseIdleConnections closes idle connections, which otherwise time out after 90 s.

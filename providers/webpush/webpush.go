@@ -139,7 +139,7 @@ func Check(payload json.RawMessage) error {
 
 // Deliver sends one message to one browser. See docs/providers/webpush.md for how responses are classified.
 func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
-	receipt, err := p.api.Deliver(ctx, d)
+	receipt, err := p.api.DeliverMessage(ctx, d, payload.Push)
 	if notifyq.ScopeOf(err) == notifyq.ScopeDestination && !recipientIsEndpoint(d) {
 		// The worker derives the destination from the recipient, and would hold back an unrelated mail domain or host.
 		err = notifyq.WithScope(err, notifyq.ScopeRecipient)

@@ -1,3 +1,5 @@
+//go:build system
+
 package cli
 
 import (
@@ -9,10 +11,10 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-func TestActionsThatMissTheirTargetWarn(t *testing.T) {
+func TestSystemActionsThatMissTheirTargetWarn(t *testing.T) {
 	t.Parallel()
 	l := newLive(t)
-	require.Empty(t, l.run(t, "suppressions", "add", "bob@example.com", "-reason", "r").err, "nobody uses tenants")
+	require.Empty(t, l.run(t, "suppressions", "add", "bob@example.com", "-channel", "EMAIL", "-reason", "r").err, "nobody uses tenants")
 	for _, tenant := range []string{"acme", "BigCorp", "bolt", "Bolt"} {
 		_, err := l.client.ForTenant(tenant).Schedule(t.Context(), notifyq.Notification{
 			IdempotencyKey: "k", Channel: notifyq.ChannelEmail, Recipient: "ann@example.com", Payload: []byte(`{}`),
@@ -31,9 +33,9 @@ func TestActionsThatMissTheirTargetWarn(t *testing.T) {
 		{"limits pause zeta", `No job has the tenant "zeta"`, exitDone},
 		{"limits pause Bolt", `but not "bolt"`, exitDone},
 		{"limits pause acme", "", exitDone},
-		{"suppressions add ann@example.com", "blocks only jobs without a tenant", exitDone},
-		{"suppressions add ann@example.com -tenant Acme", acme, exitDone},
-		{"suppressions add ann@example.com -all-tenants", "", exitDone},
+		{"suppressions add ann@example.com -channel EMAIL", "blocks only jobs without a tenant", exitDone},
+		{"suppressions add ann@example.com -channel EMAIL -tenant Acme", acme, exitDone},
+		{"suppressions add ann@example.com -channel EMAIL -all-tenants", "", exitDone},
 		{"cancel -key k", "only jobs without a tenant were searched", exitNotFound},
 		{"cancel -key k -tenant Acme", acme, exitNotFound},
 		{"cancel -tenant Acme -dry-run", acme, exitDone},

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -51,7 +52,7 @@ type Check struct {
 	waitlistDueSoon atomic.Bool
 
 	mu       sync.Mutex
-	cache    map[store.PolicyKey]*Policy
+	cache    map[store.PolicyKey]match
 	cachedAt time.Time // no entry was read earlier
 }
 
@@ -69,7 +70,11 @@ func (c *Check) Decide(ctx context.Context, now time.Time, jobs []*gate.Job) err
 	for _, j := range jobs {
 		k := kind{j.Tenant, j.Category, j.Channel, j.TimeZone}
 		v, known := verdicts[k]
-		p := policies[Key(j.Tenant, j.Category)]
+		found := policies[Key(j.Tenant, j.Category)]
+		if !strings.Contains(j.Warning, found.warning) { // a job can pass the gate twice
+			j.Warning = strings.TrimPrefix(j.Warning+"; "+found.warning, "; ")
+		}
+		p := found.policy
 		if !known && p != nil && !p.Essential {
 			if v, err = p.verdict(j.Claimed, now.Add(c.Advanced)); p.Unsubscribe && c.UnsubscribeURL == "" {
 				err = errNoUnsubscribeURL
@@ -107,12 +112,12 @@ func jitter(recipientKey string) time.Duration {
 }
 
 // policies returns the jobs' policies, and reads the ones that are not cached.
-func (c *Check) policies(ctx context.Context, jobs []*gate.Job) (map[store.PolicyKey]*Policy, error) {
-	found := make(map[store.PolicyKey]*Policy)
+func (c *Check) policies(ctx context.Context, jobs []*gate.Job) (map[store.PolicyKey]match, error) {
+	found := make(map[store.PolicyKey]match)
 	var missing []store.PolicyKey
 	c.mu.Lock()
 	if time.Since(c.cachedAt) > gate.CacheFor {
-		c.cache, c.cachedAt = make(map[store.PolicyKey]*Policy), time.Now()
+		c.cache, c.cachedAt = make(map[store.PolicyKey]match), time.Now()
 	}
 	cache := c.cache // a slow read must not fill a newer cache
 	for _, j := range jobs {
@@ -126,7 +131,7 @@ func (c *Check) policies(ctx context.Context, jobs []*gate.Job) (map[store.Polic
 	if missing == nil {
 		return found, nil
 	}
-	loaded, err := Load(ctx, c.Store, c.Pool, missing)
+	loaded, err := loadMatches(ctx, c.Store, c.Pool, missing)
 	maps.Copy(found, loaded)
 	c.mu.Lock()
 	defer c.mu.Unlock()

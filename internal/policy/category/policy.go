@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
@@ -54,14 +55,48 @@ func Key(tenant, category string) store.PolicyKey {
 
 // Load returns the policy in effect for each key, or nil. An override replaces the default unless that is essential.
 func Load(ctx context.Context, s *store.Store, pool *pgxpool.Pool, keys []store.PolicyKey) (map[store.PolicyKey]*Policy, error) {
-	found := make(map[store.PolicyKey]*Policy)
-	for _, k := range keys {
-		found[k], found[store.PolicyKey{Category: k.Category}] = nil, nil
-	}
-	rows, err := s.Policies(ctx, pool, slices.Collect(maps.Keys(found)), false)
+	rows, err := s.Policies(ctx, pool, withDefaults(keys), false)
 	if err != nil {
 		return nil, err
 	}
+	return inEffect(keys, rows), nil
+}
+
+func withDefaults(keys []store.PolicyKey) []store.PolicyKey {
+	all := make(map[store.PolicyKey]bool)
+	for _, k := range keys {
+		all[k], all[store.PolicyKey{Category: k.Category}] = true, true
+	}
+	return slices.Collect(maps.Keys(all))
+}
+
+// match is the policy in effect for a key. Without one, warning is set if a policy's category differs only in case.
+type match struct {
+	policy  *Policy
+	warning string
+}
+
+// loadMatches is like Load, but also looks for categories in another case.
+func loadMatches(ctx context.Context, s *store.Store, pool *pgxpool.Pool, keys []store.PolicyKey) (map[store.PolicyKey]match, error) {
+	rows, err := s.Policies(ctx, pool, withDefaults(keys), true)
+	if err != nil {
+		return nil, err
+	}
+	found, matches := inEffect(keys, rows), make(map[store.PolicyKey]match)
+	for _, k := range keys {
+		m := match{policy: found[k]}
+		for _, row := range rows {
+			if m.policy == nil && strings.EqualFold(row.Category, k.Category) && (!row.Override || row.Tenant == k.Tenant) {
+				m.warning = store.WarningCategory + ": " + k.Category + " (did you mean " + row.Category + "?)"
+			}
+		}
+		matches[k] = m
+	}
+	return matches, nil
+}
+
+func inEffect(keys []store.PolicyKey, rows []store.Policy) map[store.PolicyKey]*Policy {
+	found := make(map[store.PolicyKey]*Policy)
 	for _, row := range rows {
 		found[row.PolicyKey] = Decode(row)
 	}
@@ -72,5 +107,5 @@ func Load(ctx context.Context, s *store.Store, pool *pgxpool.Pool, keys []store.
 			found[k].Unsubscribe = true // a tenant that only changes its quiet hours must not lose the links
 		}
 	}
-	return found, nil
+	return found
 }

@@ -132,7 +132,7 @@ type Cause struct {
 	Code    string   `json:"code" example:"channel_paused" doc:"Machine-readable cause. Future versions may add codes"`
 	Text    string   `json:"text" doc:"Human-readable description"`
 	Do      Text     `json:"do" doc:"Suggested action"`
-	Until   Time     `json:"until" nullable:"true" doc:"When the cause is expected to clear, if known"`
+	Until   Time     `json:"until" nullable:"true" doc:"When the cause is expected to clear, if known. It is a lower bound if text says at least"`
 	By      Text     `json:"by" doc:"The operator, worker or webhook endpoint responsible. Hidden from keys restricted to a tenant"`
 	Reason  Text     `json:"reason" doc:"The reason recorded with the action"`
 	JobID   Text     `json:"jobId" format:"uuid" doc:"A related job whose lastError shows the underlying error"`

@@ -58,6 +58,9 @@ func Prepare(d notifyq.Delivery, sender Sender, parse Parser) (m Message, err er
 	if !d.Legacy && m.Template == nil && lacksImage(m.Email) {
 		m.Warn("html refers to a cid: image that is not among the attachments")
 	}
+	if ignored := payload.Email.Ignored(d.Payload); ignored != "" && !d.Legacy {
+		m.Warn(ignored)
+	}
 	for i, a := range m.Attachments {
 		m.Attachments[i].Type = mediaType(a, d.Legacy)
 	}
@@ -70,7 +73,7 @@ func PrepareForSMTP(d notifyq.Delivery, sender Sender) (Message, error) {
 		d.Payload = without(d.Payload, ignoredInLegacySMTP)
 	}
 	m, err := Prepare(d, sender, ParseForSMTP)
-	if m.Template != nil {
+	if err == nil && payload.Has(d.Payload, "template") { // ParseForSMTP drops a malformed one
 		m.Warn("template is not supported by SMTP: the payload's subject and body were sent")
 	}
 	return m, err

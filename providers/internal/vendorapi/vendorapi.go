@@ -13,10 +13,12 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/wire/httpclient"
+	"github.com/notifyq/notifyq/providers/internal/payload"
 )
 
 const (
@@ -80,6 +82,15 @@ func (a *API) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt,
 		return notifyq.Receipt{}, err
 	}
 	return a.Classify(reply, d, time.Now())
+}
+
+// DeliverMessage is Deliver for a provider that reads only a format's members. The receipt warns about the others.
+func (a *API) DeliverMessage(ctx context.Context, d notifyq.Delivery, format payload.Format) (notifyq.Receipt, error) {
+	receipt, err := a.Deliver(ctx, d)
+	if err == nil {
+		receipt.Warning = strings.Trim(receipt.Warning+"; "+format.Ignored(d.Payload), "; ")
+	}
+	return receipt, err
 }
 
 // Send sends the request that build returns, and reads up to maxBytes of the response. It returns a classified error if

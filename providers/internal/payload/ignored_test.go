@@ -1,0 +1,45 @@
+package payload
+
+import (
+	"reflect"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/message"
+)
+
+func TestIgnoredNamesMembersThatNoProviderReads(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		format        Format
+		payload, want string
+	}{
+		{Email, ` {"htlm":"x","attachment":[]}`, "htlm (did you mean html?), attachment (did you mean attachments?)"},
+		{Email, `{"CC":"x","orderId":1}`, "CC (did you mean cc?), orderId"},
+		{Email, `{"attachments":[{"name":"a","content":"YQ"},{"text":"x"}]}`, "attachments[1]"},
+		{Email, `{"ann@example.com":1,"14155550100":1,"a\nb":1}`, "3 not shown"},
+		{Email, `{"subject":"s","title":"for push","slack":{},"_own":1,"unset":null}`, ""},
+		{Text, `{"a":1,"b":1,"d":1,"e":1,"f":1,"g":1,"h":1}`, "a, b, d, e, f, 2 not shown"},
+		{Text, `{"text":"x","attachments":[{"text":"x"}]}`, ""},
+		{Push, `{"collapse_id":"x"}`, "collapse_id (did you mean collapseId?)"},
+		{Push, `{"subscription":{"endpiont":"x","Keys":{"auth":"a","salt":"s"}}}`, "subscription.endpiont (did you mean endpoint?), subscription.keys.salt"},
+	} {
+		require.Equal(t, c.want, strings.TrimPrefix(c.format.Ignored([]byte(c.payload)), store.WarningIgnored), c.payload)
+	}
+}
+
+func TestFormatsHaveEveryMemberOfTheirMessages(t *testing.T) {
+	t.Parallel()
+	for kind, format := range map[reflect.Type]Format{
+		reflect.TypeFor[message.Email](): Email, reflect.TypeFor[message.SMS](): Text, reflect.TypeFor[message.Push](): Push,
+	} {
+		for field := range kind.Fields() {
+			if name, _, _ := strings.Cut(field.Tag.Get("json"), ","); name != "" && name != "-" {
+				require.Contains(t, format, name)
+			}
+		}
+	}
+}
