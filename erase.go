@@ -256,11 +256,12 @@ func (c *Client) PurgeTenant(ctx context.Context, tenant string, op Operation) (
 }
 
 func (c *Client) startPurge(ctx context.Context, q store.Querier, tenant string, op Operation) (p store.Purge, err error) {
-	known, err := c.store.HasTenantData(ctx, q, tenant)
-	if err != nil {
-		return p, err
-	} else if !known {
-		return p, ErrNotFound
+	hadKeys, usable, err := c.store.RevokeTenantKeys(ctx, q, tenant, store.By(op))
+	if err != nil || usable > 0 {
+		return p, cmp.Or(err, invalid("Tenant", "has API keys that the database role may not revoke; revoke them with notifyq-api keys revoke"))
+	}
+	if known, err := c.store.HasTenantData(ctx, q, tenant); err != nil || !known && !hadKeys {
+		return p, cmp.Or(err, ErrNotFound)
 	}
 	limits, err := c.store.LockTenantLimits(ctx, q, tenant)
 	if err != nil {

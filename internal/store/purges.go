@@ -45,6 +45,7 @@ const purgeableSQL = `exists (select from @notifications x where x.tenant = $1 a
 var hasTenantDataSQL = register(`
 select ` + purgeableSQL + `
     or exists (select from @tenant_limits x where x.tenant = $1)
+    or exists (select from @tenant_senders x where x.tenant = $1)
     or exists (select from @tenant_usage x where x.tenant = $1)
     or exists (select from @tenant_usage_log x where x.tenant = $1)
     or exists (select from @suppressions x where x.tenant = $1 and x.tenant <> '')`)
@@ -293,6 +294,8 @@ with reservations as (
     delete from @holds x where x.tenant = $1
 ), bounces as (
     delete from @bounce_counts x where x.tenant = $1
+), senders as (
+    delete from @tenant_senders x where x.tenant = $1
 ), rejections as (
     delete from @report_rejections x where x.tenant = $1
 )

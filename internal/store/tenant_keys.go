@@ -71,24 +71,29 @@ const keyRightsSQL = `
 select has_function_privilege($1::text::regproc::oid, 'execute') and not has_function_privilege('public', $1::text::regproc::oid, 'execute'),
        has_table_privilege($2::text, 'select')`
 
-// RevokeTenantKeys revokes all of a tenant's keys if the role may. Otherwise it returns how many are still usable, or 0 if the
-// role cannot read them. A missing privilege does not abort tx.
-func (s *Store) RevokeTenantKeys(ctx context.Context, tx Querier, tenant string) (left int, err error) {
+// RevokeTenantKeys revokes all of a tenant's keys if the role may, and reports whether there were any. Otherwise it returns how
+// many are still usable, or 0 if the role cannot read them. On Citus it commits the revocation, because two roles cannot write
+// to a node in one transaction.
+func (s *Store) RevokeTenantKeys(ctx context.Context, tx Querier, tenant string, by By) (revoked bool, left int, err error) {
 	if tenant == "" || tenant == "*" { // these keys belong to the operator
-		return 0, nil
+		return false, 0, nil
 	}
 	var mayChange, mayRead bool
 	within := schema.Quote(s.schema)
 	if err := tx.QueryRow(ctx, keyRightsSQL, within+".change_tenant_key", within+".api_keys").Scan(&mayChange, &mayRead); err != nil {
-		return 0, err
+		return false, 0, err
 	}
-	switch {
-	case mayChange:
-		_, _, err = s.ChangeTenantKey(ctx, tx, KeyChange{Action: revokeAllKeys, Key: APIKey{Tenant: tenant}, By: By{Actor: "notifyq", Reason: "purge"}})
-	case mayRead:
-		err = tx.QueryRow(ctx, s.sql(usableKeysSQL), tenant).Scan(&left)
+	if !mayChange {
+		if mayRead {
+			err = tx.QueryRow(ctx, s.sql(usableKeysSQL), tenant).Scan(&left)
+		}
+		return false, left, err
 	}
-	return left, err
+	_, result, err := s.ChangeTenantKey(ctx, tx, KeyChange{Action: revokeAllKeys, Key: APIKey{Tenant: tenant}, By: by})
+	if err == nil && s.citusTexts.Load() != nil {
+		_, err = tx.Exec(ctx, `commit and chain`)
+	}
+	return result != KeyMissing, 0, err
 }
 
 var usableKeysSQL = register(`

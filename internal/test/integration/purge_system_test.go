@@ -51,6 +51,8 @@ func (b *bundle) furnish(tenant string, jobs int) {
 		union all select $3, gen_random_uuid(), now(), now(), true, false, 'bounced', 'ses', $2, $1, 'EMAIL'`, tenant, mark, uuid.Nil)
 	b.exec(`insert into @quota_reservations values ($2, $2, current_date, 0, 1, $1, 'EMAIL')`, tenant, ids[3])
 	b.exec(`insert into @category_usage values ($1, $1, $1, now(), now(), 'EMAIL')`, ids[3])
+	b.exec(`insert into @api_keys (hash, name, tenant, scopes) values (sha256($2), $1, $1, '{read}')`, tenant, []byte(tenant))
+	b.exec(`insert into @tenant_senders values ($1, '{example.test}')`, tenant)
 	b.exec(`insert into @report_rejections values ($1, 'ses', now(), now())`, tenant)
 	b.exec(`insert into @tenant_usage values (7, current_date, $1, 'EMAIL')`, tenant)
 }
@@ -85,6 +87,7 @@ func TestSystemPurgeLeavesOnlyWhatTheOperatorMustKeep(t *testing.T) {
 	again, err := b.client.PurgeTenant(ctx, "dune", operator)
 	require.NoError(t, err)
 	require.Equal(t, started, again)
+	require.Equal(t, "bolt", one[string](b, `select string_agg(tenant, ' ') from @api_keys where revoked_at is null`))
 
 	require.NoError(t, b.continuePurge("dune"))
 	require.Equal(t, 1103, b.count("@notifications where tenant = 'dune'"), "it waits for the running attempt")
@@ -108,7 +111,7 @@ func TestSystemPurgeLeavesOnlyWhatTheOperatorMustKeep(t *testing.T) {
 	require.NoError(t, err)
 	require.Empty(t, left, "no personal data remains")
 	after := b.rowCounts()
-	for _, kept := range []string{"operations", "suppressions", "tenant_limits", "tenant_purges", "tenant_usage", "report_counts"} {
+	for _, kept := range []string{"api_keys", "operations", "suppressions", "tenant_limits", "tenant_purges", "tenant_usage", "report_counts"} {
 		before[kept] = after[kept]
 	}
 	require.Equal(t, before, after, "the other tenant keeps its rows")
@@ -169,6 +172,23 @@ func TestSystemPurgeStartsAgainAfterALateCommit(t *testing.T) {
 	require.Equal(t, 1, b.count("@notifications"))
 	require.NoError(t, b.continuePurge("dune"))
 	require.Zero(t, b.count("@notifications"))
+}
+
+func TestSystemPurgeNeedsTheKeysRevoked(t *testing.T) {
+	t.Parallel()
+	b, ctx := newBundle(t), t.Context()
+	b.furnish("dune", 5)
+	service := b.poolOf(b.newRole(nil))
+	client := b.newClient(service, notifyq.ClientConfig{})
+	_, err := client.PurgeTenant(ctx, "dune", operator)
+	require.ErrorContains(t, err, "keys revoke")
+	require.Zero(t, b.count("@tenant_purges"))
+
+	b.exec(`update @api_keys set revoked_at = now()`)
+	_, err = client.PurgeTenant(ctx, "dune", operator)
+	require.NoError(t, err)
+	require.NoError(t, b.through(service).continuePurge("dune"))
+	require.Equal(t, 1, b.count("@tenant_purges where finished_at is not null"))
 }
 
 // The waits are only logged, because they depend on the machine.
