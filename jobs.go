@@ -3,8 +3,11 @@ package notifyq
 import (
 	"cmp"
 	"context"
+	"encoding/binary"
 	"encoding/json"
 	"maps"
+	"math"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -274,6 +277,99 @@ func (c *Client) Operations(ctx context.Context, id uuid.UUID) ([]JobOperation, 
 		}
 	}
 	return done, nil
+}
+
+// AuditEntry is an entry of the audit log.
+type AuditEntry struct {
+	At time.Time
+	// Action names what was done, such as "cancel", "reveal" or "set_limits". Later releases may add values.
+	Action string
+	// Operation holds the actor and the reason, which can contain personal data. It is empty for a client returned by
+	// [Client.ForTenant].
+	Operation
+	// AllTenants reports that the action was not limited to one tenant. Otherwise it applied to Tenant, which is empty for
+	// jobs without a tenant.
+	AllTenants bool
+	Tenant     string
+	// Affected is the number of jobs, events, suppressions or tenants that a bulk action changed.
+	Affected int
+
+	// The remaining fields name the action's subject. Those that do not apply are zero.
+	JobID, EventID            uuid.UUID
+	Channel                   Channel
+	Group, Category, Endpoint string
+	KeyName                   string // of an API key
+}
+
+// AuditParams holds the filters and pagination options for [Client.AuditLog]. An entry must match all filters exactly.
+type AuditParams struct {
+	Tenant string // empty means all entries that the client can see
+	Action string
+	Actor  string // must be empty for a client returned by [Client.ForTenant]
+	Limit  int    // default 50, 1 to 1,000
+	Cursor string // next from the previous page; empty for the first page
+}
+
+var auditAction = regexp.MustCompile(`^[a-z_]{0,40}$`)
+
+var auditCursor = cursorFormat[int64]{
+	first:   math.MaxInt64,
+	marshal: func(id int64) []byte { return binary.BigEndian.AppendUint64(nil, uint64(id)) },
+	unmarshal: func(b []byte) (int64, bool) {
+		if len(b) != 8 {
+			return 0, false
+		}
+		return int64(binary.BigEndian.Uint64(b)), true
+	},
+}
+
+// AuditLog returns one page of the audit log, newest first. Each call examines at most 20,000 entries, so with an Action or
+// an Actor, a page can be short or empty even though more results follow. Continue until next is empty.
+//
+// A client returned by [Client.ForTenant] gets only the entries of its tenant, without actors and reasons. AuditLog reads
+// from the primary.
+func (c *Client) AuditLog(ctx context.Context, p AuditParams) (page []AuditEntry, next string, err error) {
+	if c.broken != nil {
+		return nil, "", c.broken
+	}
+	tenant, badTenant := c.narrow(p.Tenant)
+	before, badCursor := auditCursor.decode(p.Cursor)
+	switch p.Limit = cmp.Or(p.Limit, 50); {
+	case p.Limit < 1 || p.Limit > 1000:
+		err = invalid("Limit", "must be between 1 and 1,000")
+	case !auditAction.MatchString(p.Action):
+		err = invalid("Action", "must be at most 40 lowercase letters and underscores, such as set_limits")
+	case p.Actor != "" && c.tenant != nil: // the results would confirm a guessed name
+		err = invalid("Actor", "can be used only with access to all tenants")
+	}
+	if err := cmp.Or(err, badTenant, badCursor, checkText("Actor", p.Actor, 255)); err != nil {
+		return nil, "", err
+	}
+	rows, last, err := c.store.AuditLog(ctx, c.pool, store.AuditFilter{Tenant: tenant, What: p.Action, Actor: p.Actor}, before, p.Limit)
+	if err != nil {
+		return nil, "", databaseError("read the audit log", err)
+	}
+	for i := range rows {
+		page = append(page, c.auditEntry(&rows[i]))
+	}
+	if last != nil {
+		next = auditCursor.encode(*last)
+	}
+	return page, next, nil
+}
+
+func (c *Client) auditEntry(r *store.AuditEntry) AuditEntry {
+	e := AuditEntry{
+		At: utc(r.At), Action: r.What, AllTenants: r.Tenant == nil, Affected: r.Affected, JobID: r.JobID, EventID: r.EventID,
+		Channel: Channel(r.Channel), Group: r.Group, Category: r.Category, Endpoint: r.Endpoint, KeyName: r.KeyName,
+	}
+	if r.Tenant != nil {
+		e.Tenant = *r.Tenant
+	}
+	if c.tenant == nil { // the actor may not belong to the entry's tenant
+		e.Operation = Operation(r.By)
+	}
+	return e
 }
 
 // JobEvent is an outbox event that reports a job's outcome.

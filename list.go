@@ -291,6 +291,103 @@ func (c *Client) findByIDOrKey(ctx context.Context, server *pgxpool.Pool, tenant
 	return append(jobs, byID...), err
 }
 
+// TenantParams holds the filter and pagination options for [Client.Tenants].
+type TenantParams struct {
+	Tenant string // empty means all tenants that the client can see
+	Limit  int    // default and maximum 100
+	Cursor string // next from the previous page; empty for the first page
+}
+
+// TenantSummary is the current state of one tenant.
+type TenantSummary struct {
+	Tenant string
+	// Backlog is the number of pending and processing jobs. If BacklogCapped is set, the tenant has more than that.
+	Backlog       int
+	BacklogCapped bool
+	// SentToday and SentThisMonth count jobs like [Client.Usage], in UTC. They omit the channels that sent nothing.
+	SentToday, SentThisMonth map[Channel]int64
+	// Limits are the limits in effect.
+	Limits StoredLimits
+}
+
+// backlogBudget is the number of jobs that the tenants of a page share for counting their backlogs.
+const backlogBudget = 1_000_000
+
+// Tenants returns one page of active tenants, in name order. next is empty on the last page. A tenant is active if it has
+// a stored job, its own limits or usage this month. Jobs without a tenant are not included.
+//
+// A backlog of up to 10,000 jobs is always exact. The larger backlogs of a page share a count of 1,000,000 jobs. Tenants
+// reads from the primary.
+func (c *Client) Tenants(ctx context.Context, p TenantParams) (page []TenantSummary, next string, err error) {
+	if c.broken != nil {
+		return nil, "", c.broken
+	}
+	only, badTenant := c.narrow(p.Tenant)
+	after, badCursor := limitsCursor.decode(p.Cursor)
+	limit := cmp.Or(p.Limit, limitsPage)
+	if limit < 1 || limit > limitsPage {
+		return nil, "", invalid("Limit", "must be between 1 and 100")
+	}
+	if err := cmp.Or(badTenant, badCursor); err != nil {
+		return nil, "", err
+	}
+	today := store.DayOf(time.Now())
+	names, err := c.activeTenants(ctx, only, after, limit+1, today)
+	if err != nil || len(names) == 0 {
+		return nil, "", databaseError("list tenants", err)
+	}
+	names, next = cutPage(names, limit, limitsCursor, func(name *string) string { return *name })
+	if page, err = c.summarizeTenants(ctx, names, today); err != nil {
+		return nil, "", databaseError("list tenants", err)
+	}
+	return page, next, nil
+}
+
+// activeTenants returns tenants in order. The first limit of them have no gaps.
+func (c *Client) activeTenants(ctx context.Context, only *string, after string, limit int, today store.Day) ([]string, error) {
+	from := after + "\x01" // the first possible name after it
+	if only != nil {
+		from, limit = max(from, *only), 1
+	}
+	names, err := c.store.ActiveTenants(ctx, c.pool, from, limit, today)
+	if err != nil {
+		return nil, err
+	}
+	limited, err := c.store.ListTenantLimits(ctx, c.pool, only, after, limit)
+	for i := range limited {
+		names = append(names, limited[i].Tenant)
+	}
+	slices.Sort(names)
+	return slices.DeleteFunc(slices.Compact(names), func(name string) bool { return only != nil && name != *only }), err
+}
+
+func (c *Client) summarizeTenants(ctx context.Context, names []string, today store.Day) ([]TenantSummary, error) {
+	backlogs, backlogErr := c.store.TenantBacklogs(ctx, c.pool, names, backlogBudget)
+	usage, usageErr := c.store.MonthUsage(ctx, c.pool, names, today)
+	limits, limitsErr := c.store.LimitsOfTenants(ctx, c.pool, names)
+	if err := cmp.Or(backlogErr, usageErr, limitsErr); err != nil {
+		return nil, err
+	}
+	page, byName := make([]TenantSummary, len(names)), make(map[string]*TenantSummary, len(names))
+	for i, name := range names {
+		page[i] = TenantSummary{
+			Tenant: name, Backlog: backlogs[name].Jobs, BacklogCapped: backlogs[name].Capped, Limits: StoredLimits{Tenant: name},
+			SentToday: map[Channel]int64{}, SentThisMonth: map[Channel]int64{},
+		}
+		byName[name] = &page[i]
+	}
+	for i := range limits {
+		byName[limits[i].Tenant].Limits = storedLimits(limits[i])
+	}
+	for _, u := range usage {
+		t := byName[u.Tenant]
+		if t.SentThisMonth[Channel(u.Channel)] = u.ThisMonth; u.Today > 0 {
+			t.SentToday[Channel(u.Channel)] = u.Today
+		}
+	}
+	return page, nil
+}
+
 // A cursorFormat converts between the key of a page's last row and the cursor of the next page. Callers keep cursors
 // across upgrades, so a released format must not change.
 type cursorFormat[K any] struct {

@@ -8,6 +8,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/notifyq/notifyq/internal/base/mask"
 	"github.com/notifyq/notifyq/internal/intake/address"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -326,4 +327,26 @@ func (s *spellings) latest(ctx context.Context, f store.Filter) (*store.Job, err
 		return nil, err
 	}
 	return &page.Jobs[0], nil
+}
+
+// RecipientTagger returns a function that gives a recipient a tag of four characters, such as "k7f2". Show the tag beside a
+// masked recipient, so that users can tell recipients apart without seeing them.
+//
+// Spellings of one address have the same tag in every process. Two recipients share a tag with a chance of one in a
+// million. The tag is a keyed hash, so it cannot be computed from a guessed address. The key is that of the suppression
+// list, and is created on first use. An empty recipient has an empty tag.
+func (c *Client) RecipientTagger(ctx context.Context) (func(channel Channel, recipient string) string, error) {
+	if c.broken != nil {
+		return nil, c.broken
+	}
+	secret, err := c.store.Secret(ctx, c.pool)
+	if err != nil {
+		return nil, databaseError("read", err)
+	}
+	return func(channel Channel, recipient string) string {
+		if recipient == "" {
+			return ""
+		}
+		return mask.Tag(secret.Hash("tag\x00" + address.Canonical(string(channel), recipient)))
+	}, nil
 }

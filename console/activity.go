@@ -35,16 +35,18 @@ func (j jobRow) Note() string {
 	}
 }
 
-// Problem returns the masked error or warning, or "" if there is none.
+// Problem returns the masked error of an unsent job, or "" if there is none.
 func (j jobRow) Problem() string {
-	switch group := failureGroup(&j.Job); {
-	case j.Status == notifyq.StatusSent:
-		return maskedText(j.Warning)
-	case group == "" || !j.ErasedAt.IsZero():
+	group := failureGroup(&j.Job)
+	if j.Status == notifyq.StatusSent || group == "" || !j.ErasedAt.IsZero() {
 		return ""
-	default:
-		return causeOf(group)
 	}
+	return causeOf(group)
+}
+
+// isBadDelivery reports whether a delivery report shows that a job was not a success.
+func isBadDelivery(state notifyq.DeliveryState) bool {
+	return state == notifyq.DeliveryBounced || state == notifyq.DeliveryComplained || state == notifyq.DeliveryDropped
 }
 
 type jobRows []jobRow

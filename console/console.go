@@ -129,6 +129,8 @@ func (s *site) jobRoutes() map[string]func(*request) error {
 		"POST /jobs/{id}/erase":    operate(s.eraseJobRecipient),
 		"GET /jobs/{id}/{action}":  redirectUp(1),
 
+		"GET /audit": s.audit,
+
 		"GET /failures":               s.failures,
 		"GET /redrives":               s.redrives,
 		"GET /redrives/{id}":          s.redrive,

@@ -20,6 +20,7 @@ import (
 // jobPage is the template data for one job.
 type jobPage struct {
 	notifyq.Job
+	Unmasked  string // the recipient, only for its tag
 	Causes    []shownCause
 	Events    []shownCause // why the job's event is unpublished
 	Timeline  part[[]timelineEntry]
@@ -36,6 +37,27 @@ func (p *jobPage) Redrivable() bool {
 		return false
 	}
 	return hasFailed(p.Status) && p.ErasedAt.IsZero() && p.Reason != notifyq.ReasonExpired && (p.ExpiresAt.IsZero() || p.ExpiresAt.After(time.Now()))
+}
+
+// addDelivery adds the cause for the job's delivery state. For a sent job, it matters more than the provider's acceptance.
+func (p *jobPage) addDelivery(c shownCause) {
+	at := len(p.Causes)
+	if p.Status == notifyq.StatusSent {
+		at = 0
+	}
+	p.Causes = slices.Insert(p.Causes, at, c)
+}
+
+// Tone returns the CSS class of the first cause.
+func (p *jobPage) Tone() string {
+	switch {
+	case p.Status != notifyq.StatusSent:
+	case isBadDelivery(p.DeliveryState):
+		return "bad"
+	case p.Warning != "":
+		return "warn"
+	}
+	return stateClass(p.Status)
 }
 
 // GroupPaused reports whether the job is waiting for its group to be resumed.
@@ -154,12 +176,14 @@ func (req *request) showJob(revealed *notifyq.Revealed) error {
 	if err != nil {
 		return err
 	}
-	page := jobPage{Job: why.Job, Revealed: revealed != nil}
+	page := jobPage{Job: why.Job, Unmasked: why.Job.Recipient, Revealed: revealed != nil}
 	page.Similar = groupURL(page.Status, page.Channel, id, failureGroup(&why.Job))
 	for i := range why.Causes {
 		switch c := req.linked(&why.Causes[i], &why.Job); c.Code {
 		case notifyq.CauseEventWaiting, notifyq.CauseEventParked, notifyq.CauseReceiverDisabled:
 			page.Events = append(page.Events, c)
+		case notifyq.CauseBounced, notifyq.CauseComplained, notifyq.CauseDropped, notifyq.CauseDelivered:
+			page.addDelivery(c)
 		default:
 			page.Causes = append(page.Causes, c)
 		}

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/errorkind"
 	"github.com/notifyq/notifyq/internal/base/mask"
 )
@@ -15,7 +16,7 @@ const dots = mask.Dots
 // may end in a secret.
 var mailbox = regexp.MustCompile(`^[^@:/]+@[^@:/?#]+(\.\pL+)$`)
 
-// maskedRecipient keeps just enough of a recipient to distinguish it from other known recipients.
+// maskedRecipient keeps just enough of a recipient to recognize it.
 func maskedRecipient(recipient string) string {
 	if i := strings.LastIndexByte(recipient, '<'); i >= 0 && strings.HasSuffix(recipient, ">") && mailbox.MatchString(recipient[i+1:len(recipient)-1]) {
 		recipient = recipient[i+1 : len(recipient)-1] // drops the display name
@@ -46,3 +47,26 @@ func lastTwo(text string) int {
 
 // maskedText masks words that contain a digit or an @, except status codes.
 func maskedText(text string) string { return strings.ReplaceAll(errorkind.Of(text), "*", dots) }
+
+// phoneNumber matches nine or more digits with common separators. It also captures a date, which is not masked.
+var phoneNumber = regexp.MustCompile(`(\d{4}-\d\d-\d\d)|[+(]?\b\d(?:[ ()./-]{0,2}\d){8,}\b`)
+
+// maskedReason masks email addresses and phone numbers in an operator's text, and keeps shorter numbers such as ticket IDs.
+func maskedReason(reason string) string {
+	return phoneNumber.ReplaceAllStringFunc(mask.Key(reason, ""), func(found string) string {
+		if phoneNumber.FindStringSubmatch(found)[1] != "" {
+			return found
+		}
+		return dots
+	})
+}
+
+// Tag returns the tag that tells a recipient from others with the same mask, or "" if its key could not be read.
+func (v view) Tag(channel notifyq.Channel, recipient string) string {
+	if tag := v.tagger(); tag.Value != nil {
+		return tag.Value(channel, recipient)
+	}
+	return ""
+}
+
+type tagger = part[func(notifyq.Channel, string) string]

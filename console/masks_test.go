@@ -22,3 +22,15 @@ func TestMaskedRecipientHidesIdentity(t *testing.T) {
 		require.Equal(t, want, maskedRecipient(recipient), recipient)
 	}
 }
+
+func TestMaskedReasonHidesAddressesOnly(t *testing.T) {
+	t.Parallel()
+	for reason, want := range map[string]string{
+		"ann@example.com asked":           "••• asked",
+		"call +49 151 1234-5678 or not":   "call ••• or not",
+		"(202) 555-0199, +15550100":       "•••, •••",
+		"ticket 4711 of 2026-01-02 15:04": "ticket 4711 of 2026-01-02 15:04",
+	} {
+		require.Equal(t, want, maskedReason(reason))
+	}
+}

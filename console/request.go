@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/notifyq/notifyq"
@@ -55,6 +56,8 @@ type view struct {
 	Now         time.Time
 	Submitted   url.Values // the posted form
 	Data        any        // specific to the page
+
+	tagger func() tagger // loads on first use
 }
 
 // render writes a page. Page names appear in the console.page_broken log event, so they must not change.
@@ -64,6 +67,7 @@ func (req *request) render(status int, page, title string, data any) {
 		Title: title, Name: req.options.Name, Root: req.root(), Section: section, Viewer: req.viewer, SignOut: req.options.SignOut,
 		NeedsReason: req.options.RequireReason, Notice: notices[req.r.URL.Query().Get("done")], Now: time.Now(), Data: data,
 		Submitted: req.r.PostForm, Warning: req.warning(),
+		tagger: sync.OnceValue(func() tagger { return loadOne(req.ctx(), req.options.Logger, req.client.RecipientTagger) }),
 	}
 	var body bytes.Buffer
 	if err := req.pages[page]().Execute(&body, shown); err != nil {

@@ -2,7 +2,6 @@ package console
 
 import (
 	"context"
-	"net/http"
 	"net/url"
 	"slices"
 	"time"
@@ -10,20 +9,15 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// tenantsPage is one page of the tenants that have limits.
-type tenantsPage struct {
-	Tenants []notifyq.StoredLimits
-	Next    string
-}
-
 // tenantPage is the template data for one tenant's limits and usage.
 type tenantPage struct {
 	limitsForm
 	Limits  notifyq.StoredLimits
 	Query   string
 	Usage   map[notifyq.Channel]channelUsage
-	Days    []notifyq.DailyUsage // newest first
-	NoUsage bool                 // it could not be read
+	Days    []notifyq.DailyUsage          // newest first
+	Summary part[[]notifyq.TenantSummary] // empty if the tenant is not active
+	NoUsage bool                          // it could not be read
 }
 
 type channelUsage struct {
@@ -50,11 +44,7 @@ func (s *site) tenants(req *request) error {
 	if name != "" {
 		return req.showTenant(name, limitsForm{})
 	}
-	found, next, err := req.client.Limits().List(req.ctx(), req.r.URL.Query().Get("cursor"))
-	if err == nil {
-		req.render(http.StatusOK, "tenants", "Tenants", tenantsPage{found, next})
-	}
-	return err
+	return req.listTenants()
 }
 
 // showTenant renders a tenant's page. Without a submitted form, it fills in the current limits.
@@ -69,7 +59,7 @@ func (req *request) showTenant(name string, form limitsForm) error {
 	page := &tenantPage{limitsForm: form, Limits: limits, Query: tenantQuery(name)}
 	err = page.loadUsage(req.ctx(), req.client)
 	logMissing(req.options.Logger, err)
-	page.NoUsage = err != nil
+	page.NoUsage, page.Summary = err != nil, req.tenantSummary(name)
 	req.render(form.status(), "tenant", "Tenant "+name, page)
 	return nil
 }

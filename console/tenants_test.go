@@ -49,7 +49,7 @@ func TestTenantPageEditsReserves(t *testing.T) {
 	b.post("tenants/limits?name=acme", form)
 	page := b.get("tenants?name=acme")
 	require.Regexp(t, `(?s)HIGH jobs only.*name="BacklogReserve"[^>]* value="4".*name="Reserve0"[^>]* value="2"`, page)
-	require.Regexp(t, `(?s)2 kept for HIGH jobs.*4 kept for HIGH jobs`, b.get("tenants"))
+	require.Regexp(t, `(?s)4 kept for HIGH jobs.*2 kept for HIGH jobs`, b.get("tenants"))
 	form.Set("Backlog", "4")
 	status, page := b.post("tenants/limits?name=acme", form)
 	require.Equal(t, http.StatusBadRequest, status)

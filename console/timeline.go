@@ -49,7 +49,10 @@ func (req *request) timeline(ctx context.Context, job *notifyq.Job, revealed boo
 	cancelled := false
 	for _, d := range done {
 		cancelled = cancelled || d.What == "cancel" || d.What == "cancel_many"
-		all = append(all, timelineEntry{At: d.At, Class: "open", Text: cmp.Or(operationLabels[d.What], d.What), By: by(d.Actor, d.Reason)})
+		if !revealed {
+			d.Reason = maskedReason(d.Reason)
+		}
+		all = append(all, timelineEntry{At: d.At, Class: "open", Text: cmp.Or(operationLabels[d.What], actionLabel(d.What)), By: by(d.Actor, d.Reason)})
 	}
 	all = append(all, finalEntries(job, cancelled)...)
 	for _, r := range reports {
@@ -92,7 +95,11 @@ func finalEntries(job *notifyq.Job, cancelled bool) (all []timelineEntry) {
 			all = append(all, timelineEntry{At: at, Class: class, Text: text})
 		}
 	}
-	add(job.SentAt, "good", "Sent")
+	if isBadDelivery(job.DeliveryState) {
+		add(job.SentAt, "open", "Sent")
+	} else {
+		add(job.SentAt, "good", "Sent")
+	}
 	add(job.FailedAt, "bad", "Failed: "+reasons[job.Reason])
 	add(job.DeadLetteredAt, "bad", "Dead-lettered: "+reasons[job.Reason])
 	if !cancelled {

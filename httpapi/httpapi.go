@@ -116,6 +116,7 @@ func (a *apiHandler) endpoints() []endpoint {
 		a.cancelWithBodyEndpoint(), a.bulkCancelEndpoint(), a.sendNowEndpoint(), a.revealEndpoint(), a.eraseEndpoint(),
 		cancelByKeyEndpoint(), groupProgressEndpoint(), pauseGroupEndpoint(), resumeGroupEndpoint(), cancelGroupEndpoint(),
 		a.channelStatesEndpoint(), a.holdsEndpoint(), a.pauseEndpoint(), a.resumeEndpoint(), a.workersEndpoint(),
+		tenantsEndpoint(), auditEndpoint(),
 		a.receiversEndpoint(), a.enableEndpoint(), a.parkedEventsEndpoint(), a.retryEventEndpoint(), a.retryEventsEndpoint(),
 		a.statusEndpoint(), a.usageEndpoint(), a.historyEndpoint(),
 		a.failuresEndpoint(), a.startRedriveEndpoint(), a.redrivesEndpoint(), a.redriveEndpoint(),

@@ -71,6 +71,8 @@ GET    /groups/{group}                         -       401    401     403      2
 POST   /groups/{group}/resume                  -       401    401     403      403  200     200  200   200   200
 POST   /groups/{group}/cancel                  -       401    401     403      403  200     200  200   200   200
 GET    /usage                                  -       401    401     403      200  403     200  200   200   200
+GET    /tenants                                -       401    401     403      200  403     200  200   200   200
+GET    /audit-log                              -       401    401     403      200  403     200  200   200   200
 GET    /failures                               -       401    401     403      200  403     200  200   200   200
 POST   /redrives                               own     401    401     403      403  200     200  200   200   200
 POST   /redrives                               theirs  401    401     403      403  200     200  200   200   200

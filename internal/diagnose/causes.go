@@ -362,12 +362,18 @@ func describeNotDue(s *jobState) Cause {
 	return s.untilNextAttempt("The job is scheduled for")
 }
 
+// badEndings keep the first cause from reading like a success, because many callers show only that one.
+var badEndings = map[CauseCode]string{
+	CauseBounced: ", but it bounced", CauseDropped: ", but it was dropped", CauseComplained: ", but it was reported as spam",
+}
+
 func describeSent(s *jobState) Cause {
 	at := formatTime(s.Job.FinishedAt)
-	c := Cause{Text: "The provider accepted the notification at " + at + "."}
+	c := Cause{Text: "The provider accepted the notification at " + at}
 	if s.Job.Reason == reasonReported {
-		c.Text = "An attempt had an unknown outcome, and a delivery report confirmed at " + at + " that the notification was sent."
+		c.Text = "An attempt had an unknown outcome, and a delivery report confirmed at " + at + " that the notification was sent"
 	}
+	c.Text += badEndings[CauseCode(s.Job.DeliveryState)] + "."
 	if s.Job.DeliveryState == "" {
 		c.Text += " This does not confirm that it reached the recipient."
 		c.Do = "Search the provider's logs for the provider ID or the job ID."

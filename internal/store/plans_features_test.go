@@ -20,6 +20,7 @@ func (p *planTables) checkFeatures(t *testing.T) {
 	} {
 		p.check(t, name, statements)
 	}
+	p.check(t, "tenants and audit log", p.tenantListPlans())
 	p.checkContents(t)
 	p.checkGroups(t)
 	p.checkAddresses(t)

@@ -24,6 +24,7 @@ func commands() []command {
 	return []command{
 		statusCommand(), explainCommand(), showCommand(), listCommand(), failuresCommand(), tailCommand(),
 		cancelCommand(), sendNowCommand(), revealCommand(), eraseCommand(), purgeCommand(), groupCommand(),
+		tenantsCommand(), auditCommand(),
 		redriveCommand(), redrivesCommand(), pauseCommand(), resumeCommand(), enableCommand(), workersCommand(), checkCommand(),
 		sendCommand(), historyCommand(), eventsCommand(), webhooksCommand(), bounceCommand(), usageCommand(), policiesCommand(), limitsCommand(), suppressionsCommand(),
 	}

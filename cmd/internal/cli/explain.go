@@ -44,7 +44,7 @@ func (s *session) explain(ctx context.Context, args []string) error {
 	for i := range e.Causes {
 		line := s.sentence(ctx, &e.Job, &e.Causes[i])
 		if i == 0 {
-			s.headline(colourOf(e.Job.Status), e.Job.Status, ": "+lower(line))
+			s.headline(colourOf(outcome(&e.Job)), outcome(&e.Job), ": "+lower(line))
 			s.spelling(&f)
 			continue
 		}
@@ -147,7 +147,7 @@ func (s *session) others(f *found) {
 	}
 	byStatus := map[string]int{}
 	for i := range f.others {
-		byStatus[f.others[i].Status]++
+		byStatus[outcome(&f.others[i].Job)]++
 	}
 	var parts []string
 	for status, n := range byStatus {

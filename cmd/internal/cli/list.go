@@ -101,10 +101,13 @@ var jobColumns = []column{
 
 func (s *session) jobRow(j *job) []string {
 	problem := cmp.Or(j.LastError, j.Reason)
-	if j.DeliveryState != "delivered" {
+	if j.Status != "SENT" && j.DeliveryState != "delivered" {
 		problem = cmp.Or(j.DeliveryState, problem)
 	}
-	return []string{j.ID, j.Status, s.ago(j.CreatedAt.Time), j.Channel, j.Recipient, string(problem), j.IdempotencyKey}
+	if problem == "" && j.Warning != "" {
+		problem = "Warning: " + j.Warning
+	}
+	return []string{j.ID, outcome(&j.Job), s.ago(j.CreatedAt.Time), j.Channel, j.Recipient, string(problem), j.IdempotencyKey}
 }
 
 func tailCommand() command {
@@ -211,10 +214,10 @@ func (t *tail) printJob(j *job) error {
 		line += ": " + string(why)
 	}
 	at := j.endedAt().In(t.now().Location()).Format("15:04:05 ")
-	line = plain(line)
+	line, status := plain(line), outcome(&j.Job)
 	if t.width > 0 {
-		line = cut(line, t.width-len(at)-len(j.Status))
+		line = cut(line, t.width-len(at)-len(status))
 	}
-	t.headline(colourOf(j.Status), at+j.Status, line)
+	t.headline(colourOf(status), at+status, line)
 	return nil
 }

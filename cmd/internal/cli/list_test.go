@@ -54,7 +54,11 @@ func TestCommandsShowTheDeliveryState(t *testing.T) {
 	require.NoError(t, err)
 	require.Regexp(t, `delivery\W+bounced`, l.ok(t, "show", "k"))
 	require.Contains(t, l.ok(t, "explain", "k"), "The notification bounced")
-	require.Contains(t, l.ok(t, "list"), "bounced")
+	for _, args := range [][]string{{"list"}, {"show", "k"}, {"explain", "k"}} {
+		require.Contains(t, l.ok(t, args...), "SENT (bounced)", args)
+	}
+	require.Regexp(t, `^SENT \(bounced\): .*, but it bounced\.`, l.ok(t, "explain", "k"))
+	require.Equal(t, red, colourOf("SENT (bounced)"))
 	history := l.ok(t, "history", "k")
 	require.Contains(t, history, `ses reported bounced for ann@example.com: "5.1.1`)
 	require.NotContains(t, history, "\x1b")

@@ -52,7 +52,7 @@ func (s *screen) paint(c colour, text string) string {
 
 func colourOf(status string) colour {
 	switch status {
-	case "FAILED", "DEAD_LETTERED", "failed":
+	case "FAILED", "DEAD_LETTERED", "failed", "SENT (bounced)", "SENT (complained)", "SENT (dropped)":
 		return red
 	case "PENDING", "PROCESSING", "running", "paused":
 		return yellow
@@ -61,6 +61,14 @@ func colourOf(status string) colour {
 	default:
 		return 0
 	}
+}
+
+// outcome returns a job's status. A SENT job with a bad delivery report must not look like a success.
+func outcome(j *api.Job) string {
+	if j.Status == "SENT" && j.DeliveryState != "" && j.DeliveryState != "delivered" {
+		return "SENT (" + string(j.DeliveryState) + ")"
+	}
+	return j.Status
 }
 
 // println prints an escaped line to stdout.

@@ -44,7 +44,7 @@ func (s *session) show(ctx context.Context, args []string) error {
 		whole := bytes.TrimSuffix(bytes.TrimSpace(f.job.raw), []byte("}"))
 		return s.object(append(append(append(whole, `,"attempts":`...), list.Items...), '}'))
 	}
-	s.headline(colourOf(f.job.Status), f.job.Status, "")
+	s.headline(colourOf(outcome(&f.job.Job)), outcome(&f.job.Job), "")
 	s.spelling(&f)
 	s.jobFacts(f.job)
 	if len(attempts.Items) > 0 {

@@ -95,6 +95,8 @@ policies delete | offers -reason r
 limits set | acme -rate 5 -daily EMAIL=10 -monthly EMAIL=100 -reason r
 limits pause | acme -reason r
 limits show | acme
+tenants |
+audit |
 limits |
 limits resume | acme -reason r
 limits delete | acme -reason r

@@ -48,3 +48,9 @@ func Keys(recipient string) func(key string) string {
 		return addresses.ReplaceAllLiteralString(own.ReplaceAllLiteralString(key, Dots), Dots)
 	}
 }
+
+// Tag writes 20 bits of a hash as four characters. The alphabet is Crockford's, which omits letters that look like digits.
+func Tag(hash int64) string {
+	const alphabet = "0123456789abcdefghjkmnpqrstvwxyz"
+	return string([]byte{alphabet[hash&31], alphabet[hash>>5&31], alphabet[hash>>10&31], alphabet[hash>>15&31]})
+}

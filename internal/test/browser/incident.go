@@ -25,9 +25,9 @@ type incident struct {
 	stop    context.CancelFunc
 	working sync.WaitGroup
 
-	refused, deadLettered, waiting, sent, scheduled, erased uuid.UUID // jobs to look at
-	sensitive, digestItem, ofPausedTenant                   uuid.UUID
-	redrive                                                 uuid.UUID
+	refused, deadLettered, waiting, sent, scheduled, erased   uuid.UUID // jobs to look at
+	sensitive, digestItem, ofPausedTenant, bounced, delivered uuid.UUID
+	redrive                                                   uuid.UUID
 }
 
 // begin starts the workers and returns once the failures have occurred.

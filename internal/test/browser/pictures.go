@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
@@ -111,6 +112,14 @@ func (m *incident) scenes() map[string]*scene {
 		"job-paused":        {path: "jobs/" + m.waiting.String()},
 		"job-scheduled":     {path: "jobs/" + m.scheduled.String()},
 		"job-erased":        {path: "jobs/" + m.erased.String()},
+		"job-bounced":       {path: "jobs/" + m.bounced.String()},
+		"job-delivered":     {path: "jobs/" + m.delivered.String()},
+		"job-warning":       {path: "jobs/" + m.sent.String()},
+		"activity-hostile":  {path: "activity?tenant=" + url.QueryEscape(hostileTenant)},
+		"audit":             {path: "audit"},
+		"audit-empty":       {path: "audit?actor=nobody"},
+		"audit-tenant":      {path: "tenant/audit"},
+		"tenant-unknown":    {path: "tenants?name=Retail"},
 		"job-sensitive":     {path: "jobs/" + m.sensitive.String()},
 		"job-digest-item":   {path: "jobs/" + m.digestItem.String()},
 		"groups":            {path: "groups"},

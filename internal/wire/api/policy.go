@@ -86,6 +86,24 @@ type LimitsPage struct {
 	NextCursor Text           `json:"nextCursor" doc:"The cursor of the next page, or null on the last page"`
 }
 
+// TenantSummary is the current state of one tenant.
+type TenantSummary struct {
+	_             struct{}         `additionalProperties:"true"`
+	Tenant        string           `json:"tenant" example:"acme"`
+	Backlog       int              `json:"backlog" minimum:"0" doc:"The number of pending and processing jobs"`
+	BacklogCapped bool             `json:"backlogCapped" doc:"Counting stopped early, and the tenant has more jobs than backlog"`
+	SentToday     map[string]int64 `json:"sentToday" doc:"Jobs sent in the current UTC day, by channel"`
+	SentThisMonth map[string]int64 `json:"sentThisMonth" doc:"Jobs sent in the current UTC month, by channel"`
+	Limits        StoredLimits     `json:"limits"`
+}
+
+// Tenants is one page of tenants.
+type Tenants struct {
+	_          struct{}        `additionalProperties:"true"`
+	Items      []TenantSummary `json:"items" nullable:"false"`
+	NextCursor Text            `json:"nextCursor" doc:"The cursor of the next page, or null on the last page"`
+}
+
 // DailyUsage counts a tenant's sent jobs on one day and channel.
 type DailyUsage struct {
 	_       struct{} `additionalProperties:"true"`

@@ -1,0 +1,69 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"flag"
+	"net/url"
+	"strconv"
+
+	"github.com/notifyq/notifyq/internal/wire/api"
+)
+
+func auditCommand() command {
+	return command{
+		name: "audit", summary: "list the audit log, newest first",
+		more:    "Entries must match every filter. A tenant's key sees only its own entries, without actors and reasons.",
+		example: "notifyq audit -tenant acme -action reveal",
+		prepare: func(flags *flag.FlagSet) run {
+			query := url.Values{}
+			for _, name := range []string{"tenant", "action", "actor"} {
+				flags.Func(name, "filter by `"+name+"`", func(value string) error { query.Set(name, value); return nil })
+			}
+			limit := flags.Int("limit", 50, "maximum `number` of entries to list")
+			return func(s *session, ctx context.Context, args []string) error {
+				switch {
+				case len(args) > 0:
+					return usageError("unexpected argument; did you mean -tenant %s?", args[0])
+				case *limit < 1:
+					return usageError("-limit must be at least 1")
+				}
+				return explainMissingRoute(s.listAudit(ctx, query, *limit))
+			}
+		},
+	}
+}
+
+var auditColumns = []column{
+	{name: "TIME"}, {name: "ACTION"}, {name: "TENANT", minWidth: 12}, {name: "SUBJECT"}, {name: "ACTOR", minWidth: 12}, {name: "REASON", minWidth: 16},
+}
+
+func (s *session) listAudit(ctx context.Context, query url.Values, limit int) error {
+	var found []json.RawMessage
+	for more := true; more && len(found) <= limit; { // one more entry shows whether the list is complete
+		var page items[json.RawMessage]
+		query.Set("limit", strconv.Itoa(min(limit-len(found), maxPage-1)+1))
+		if _, err := s.get(ctx, "/audit-log?"+query.Encode(), &page); err != nil {
+			return err
+		}
+		found, more = append(found, page.Items...), page.NextCursor != ""
+		query.Set("cursor", page.NextCursor)
+	}
+	err := printItems(s, found[:min(limit, len(found))], "No entries found. Filters are case-sensitive.", auditColumns, s.auditRow)
+	if len(found) > limit {
+		s.warn("More entries match. Use a higher -limit to list them.")
+	}
+	return err
+}
+
+func (s *session) auditRow(e *api.AuditEntry) []string {
+	tenant, subject := string(e.Tenant), string(cmp.Or(e.JobID, e.EventID, e.Channel, e.Group, e.Category, e.Endpoint, e.KeyName))
+	if e.AllTenants {
+		tenant = "(all)"
+	}
+	if subject == "" && e.Affected != 1 {
+		subject = number(e.Affected) + " affected"
+	}
+	return []string{s.clock(e.At.Time), e.Action, tenant, subject, string(e.Actor), string(e.Reason)}
+}
