@@ -7,9 +7,11 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 )
 
+// With an equality in the subquery, the planner would search the primary key for a tenant that it expects to be common.
 var tenantsWithJobsSQL = register(`
 select t.name from unnest($1::text[]) as t(name)
- cross join lateral (select from @notifications n where n.tenant = t.name and n.tenant <> '' order by n.tenant, n.id limit 1) n`)
+ cross join lateral (select n.tenant from @notifications n where n.tenant >= t.name and n.tenant <> '' order by n.tenant, n.id limit 1) n
+ where n.tenant = t.name`)
 
 // TenantsWithJobs returns those of the named tenants that have a job.
 func (s *Store) TenantsWithJobs(ctx context.Context, pool *pgxpool.Pool, names []string) ([]string, error) {

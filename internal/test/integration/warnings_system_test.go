@@ -76,7 +76,7 @@ func TestSystemIgnoredPayloadMembersAreReported(t *testing.T) {
 		_, _ = io.WriteString(w, `{"id":"1"}`)
 	}))
 	t.Cleanup(vendor.Close)
-	mail, err := resend.New(resend.Config{APIKey: "re_key", From: "shop@example.test", BaseURL: vendor.URL})
+	mail, err := resend.New(resend.Config{Key: "re_key", From: "shop@example.test", URL: vendor.URL})
 	s.ok(err)
 	chat, err := slack.New(slack.Config{WebhookURL: vendor.URL + "/hook"})
 	s.ok(err)
