@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -102,6 +103,8 @@ type Client struct {
 
 	packer *content.Packer
 	keys   *keyring.Ring // nil without TenantWebhooks
+
+	registrations *atomic.Int32 // running calls of Register
 }
 
 // TendPool configures a connection pool for fast failover. Call it before creating the pool for a [Client]. The client
@@ -150,6 +153,7 @@ func NewClient(pool *pgxpool.Pool, cfg ClientConfig) (*Client, error) {
 	c := &Client{pool: pool, store: newStore(cfg.Schema), cfg: cfg, log: cfg.Logger, ownKeys: ownKeys, keys: keys}
 	c.wakers, c.relays = c.newWakers(store.KindJobs), c.newWakers(store.KindEvents)
 	c.redrives = c.newWakers(store.KindRedrives)
+	c.registrations = new(atomic.Int32)
 	c.packer, c.workers = new(content.Packer), engine.NewLocalWorkers()
 	c.producer = producer.New(producer.Config{
 		Store: c.store, Pool: pool, Workers: c.workers, Wake: c.wakers.wake, Horizon: Horizon,

@@ -3,11 +3,14 @@ package notifyq
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/google/uuid"
 
+	"github.com/notifyq/notifyq/internal/base/registration"
 	"github.com/notifyq/notifyq/internal/diagnose"
+	"github.com/notifyq/notifyq/internal/maintenance/heartbeat"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -120,6 +123,12 @@ const (
 	ProblemCategoryMismatch ProblemCode = "category_mismatch" // the category differs from a policy's only in case
 )
 
+// Problems with the configuration of processes.
+const (
+	ProblemSettingsDiffer   ProblemCode = "settings_differ"   // running processes disagree on a setting; see [Client.Register]
+	ProblemSecretUnreadable ProblemCode = "secret_unreadable" // a worker cannot decrypt the secret of a tenant's webhook endpoint
+)
+
 // Health checks the queue and reports its problems. It reads from the primary, on two connections, and caches nothing.
 // A check that fails or times out is reported as a problem with the level [HealthUnknown]. If no check completes,
 // Health returns that report together with an error.
@@ -134,7 +143,11 @@ func (c *Client) Health(ctx context.Context, p HealthParams) (Health, error) {
 	p.LagWarning = min(cmp.Or(p.LagWarning, time.Minute), p.LagCritical)
 	ctx, cancel := context.WithTimeout(ctx, cmp.Or(p.Timeout, 3*time.Second))
 	defer cancel()
-	report, err := c.diagnose().Health(ctx, diagnose.HealthParams{LagWarning: p.LagWarning, LagCritical: p.LagCritical})
+	params := diagnose.HealthParams{LagWarning: p.LagWarning, LagCritical: p.LagCritical}
+	if c.keys != nil && c.registrations.Load() == 0 {
+		params.Own = []registration.Setting{c.keys.Setting()}
+	}
+	report, err := c.diagnose().Health(ctx, params)
 	h := Health{Level: HealthLevel(report.Level), CheckedAt: utc(report.CheckedAt), Unchecked: report.Unchecked}
 	if report.Channels != nil {
 		h.Channels = channelStates(report.Channels)
@@ -157,6 +170,68 @@ func (p HealthParams) check() error {
 	case p.Timeout < 0:
 		return invalid("Timeout", "must not be negative")
 	}
+	return nil
+}
+
+// Setting is part of a process's configuration that notifyq cannot see, such as a provider's sender address. [Client.Health]
+// reports [ProblemSettingsDiffer] if running processes register different values for one Name and Channel. Processes that
+// do not register the setting are not compared. A process can register 10,000 settings.
+type Setting struct {
+	Name    string  // required; at most 255 bytes
+	Channel Channel // optional
+	// Value is empty for a setting that is not set. Only a short hash is stored, but a hash lets its reader test guesses.
+	// Never pass a password.
+	Value string
+}
+
+func checkSettings(settings []Setting) error {
+	if len(settings) > 10_000 {
+		return invalid("Settings", "must have at most 10,000 entries")
+	}
+	seen := make(map[Setting]bool, len(settings))
+	for i, s := range settings {
+		field := fmt.Sprintf("Settings[%d]", i)
+		err := checkName(field+".Name", s.Name, 255)
+		if s.Channel != "" {
+			err = cmp.Or(err, checkChannel(field+".Channel", s.Channel))
+		}
+		if s.Value = ""; seen[s] {
+			err = invalid(field, "must not repeat a Name and Channel")
+		}
+		if seen[s] = true; err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func fingerprints(settings []Setting) (all []registration.Setting) {
+	for _, s := range settings {
+		all = append(all, registration.New(registration.Key{Name: s.Name, Channel: string(s.Channel)}, s.Value))
+	}
+	return all
+}
+
+// Register lets [Client.Health] compare this client's configuration with that of other processes, until ctx ends. Run it in a
+// goroutine of each process that serves the API. Workers and relays register themselves.
+//
+// It registers OnAmbiguous, MaxAttempts, ReportEvents, TenantWebhooks and the given settings, and renews them every 10 s. It
+// keeps retrying while the database is unavailable. It returns an error only for invalid settings or a client returned by
+// [Client.ForTenant].
+func (c *Client) Register(ctx context.Context, settings ...Setting) error {
+	if err := cmp.Or(c.checkWhole("processes serve all tenants"), checkSettings(settings)); err != nil {
+		return err
+	}
+	all := append(fingerprints(settings), c.keys.Setting(),
+		registration.New(registration.Key{Name: "AMBIGUOUS_POLICY", Field: "OnAmbiguous"}, c.cfg.OnAmbiguous),
+		registration.New(registration.Key{Name: "MAX_RETRIES", Field: "MaxAttempts"}, c.cfg.MaxAttempts),
+		registration.New(registration.Key{Name: "REPORT_EVENTS", Field: "ReportEvents"}, c.cfg.ReportEvents))
+	if t := c.cfg.TenantWebhooks; t != nil {
+		all = append(all, registration.Of(t.Sender)...)
+	}
+	c.registrations.Add(1)
+	defer c.registrations.Add(-1)
+	heartbeat.Process{Store: c.store, Pool: c.pool, Logger: c.log, Row: store.Process{Role: store.RoleAPI, Name: defaultID(), Settings: all}}.Run(ctx)
 	return nil
 }
 

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -14,10 +15,12 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/internal/base/keyring"
+	"github.com/notifyq/notifyq/internal/base/registration"
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/engine/testmode"
 	"github.com/notifyq/notifyq/internal/maintenance"
 	"github.com/notifyq/notifyq/internal/maintenance/endpointsecret"
+	"github.com/notifyq/notifyq/internal/maintenance/heartbeat"
 	"github.com/notifyq/notifyq/internal/maintenance/retention"
 	"github.com/notifyq/notifyq/internal/postgres/dbpool"
 	"github.com/notifyq/notifyq/internal/postgres/listen"
@@ -91,6 +94,7 @@ type Relay struct {
 	engine   atomic.Pointer[relay.Relay]     // nil before Run
 	listener atomic.Pointer[listen.Listener] // nil before Run, and with PollOnly
 	started  atomic.Bool
+	embedded bool // it runs inside a worker, which registers its settings
 	schedule bool // Retry is unset, so Endpoint.Schedule applies
 }
 
@@ -199,11 +203,50 @@ func (r *Relay) run(ctx context.Context, config func(own *pgxpool.Pool) relay.Co
 	if !r.cfg.PollOnly {
 		defer r.listen(ctx, own)()
 	}
+	if !r.embedded && !testmode.Get(&r.cfg).DisableHeartbeat {
+		defer r.register(ctx, own)()
+	}
 	handedBack, unrecorded := e.Run(ctx)
 	if handedBack == 0 && unrecorded == 0 {
 		return nil
 	}
 	return fmt.Errorf("%w: %d unacknowledged events released, %d outcomes not recorded", ErrDrainTimeout, handedBack, unrecorded)
+}
+
+// register keeps the relay's settings registered until ctx ends.
+func (r *Relay) register(ctx context.Context, own *pgxpool.Pool) (wait func()) {
+	settings := append(r.settings(), eventRetentionSettings(r.cfg.EventRetention, r.cfg.ParkedRetention)...)
+	process := heartbeat.Process{
+		Store: r.store, Pool: own, Logger: r.log, Call: r.engine.Load().BackgroundCall,
+		Row: store.Process{Role: store.RoleRelay, Name: r.cfg.ID, Settings: settings},
+	}
+	var running sync.WaitGroup
+	running.Go(func() { process.Run(ctx) })
+	return func() { dbpool.Within(time.Second, running.Wait) }
+}
+
+// settings returns what must match among the relays of the outbox.
+func (r *Relay) settings() []registration.Setting {
+	only := onlyEndpoint(r.cfg.Publisher)
+	all := []registration.Setting{
+		registration.New(registration.Key{Name: "WEBHOOK_EVENT_DETAILS", Field: "EventDetails"}, r.cfg.EventDetails),
+		registration.New(registration.Key{Name: "WEBHOOK_MAX_ATTEMPTS", Field: "MaxAttempts"}, cmp.Or(only.MaxAttempts, r.cfg.MaxAttempts)),
+	}
+	if only.Name != "" { // the target is not secret: webhook_endpoints stores it too
+		all = append(all, registration.New(registration.Key{Name: "WEBHOOK_URL", Field: "Publisher"}, only.Target))
+	}
+	return append(all, registration.Of(r.cfg.Publisher)...)
+}
+
+// eventRetentionSettings omits a zero retention, which leaves deletion to other processes.
+func eventRetentionSettings(published, parked time.Duration) (all []registration.Setting) {
+	if published != 0 {
+		all = append(all, registration.New(registration.Key{Name: "EVENT_RETENTION_DAYS", Field: "EventRetention"}, published))
+	}
+	if parked != 0 {
+		all = append(all, registration.New(registration.Key{Name: "PARKED_EVENT_RETENTION_DAYS", Field: "ParkedRetention"}, parked))
+	}
+	return all
 }
 
 // listen wakes the relay on a NOTIFY from another process.
@@ -450,8 +493,23 @@ func (cfg *WorkerConfig) newTenantRelay(pool *pgxpool.Pool) (t *tenantRelay, err
 	if t.Relay, err = newRelay(pool, r); err != nil {
 		return nil, fmt.Errorf("TenantWebhooks.Relay: %w", err)
 	}
+	t.embedded = true
 	t.store.UseDeliveries()
 	return t, nil
+}
+
+func (t *tenantRelay) retention() time.Duration { return cmp.Or(t.webhooks.Retention, 30*24*time.Hour) }
+
+// settings returns what must match among the processes that use tenants' endpoints. t may be nil.
+func (t *tenantRelay) settings() []registration.Setting {
+	if t == nil {
+		return []registration.Setting{(*keyring.Ring)(nil).Setting()}
+	}
+	return append([]registration.Setting{
+		t.keys.Setting(),
+		registration.New(registration.Key{Name: "TENANT_WEBHOOK_RETENTION_DAYS", Field: "TenantWebhooks.Retention"}, t.retention()),
+		registration.New(registration.Key{Name: "WEBHOOK_MAX_ATTEMPTS", Field: "TenantWebhooks.Relay.MaxAttempts"}, t.cfg.MaxAttempts),
+	}, registration.Of(t.webhooks.Sender)...)
 }
 
 // wake makes the relay poll or, if it has not started, check for endpoints.
@@ -488,7 +546,7 @@ func (t *tenantRelay) engineConfig(own *pgxpool.Pool) relay.Config {
 	cfg := t.Relay.engineConfig(own)
 	cfg.Tenants, cfg.Endpoint, cfg.Publish = true, tenantEndpointOf, t.publish
 	cfg.Tasks = func(db maintenance.Database) []maintenance.Task {
-		tasks := []maintenance.Task{retention.Deliveries(db, cmp.Or(t.webhooks.Retention, 30*24*time.Hour))}
+		tasks := []maintenance.Task{retention.Deliveries(db, t.retention()), endpointsecret.RetryTask(db)}
 		if len(t.webhooks.EncryptionKeys) > 1 {
 			tasks = append(tasks, endpointsecret.ReencryptTask(db, t.keys))
 		}
@@ -514,7 +572,8 @@ func (t *tenantRelay) publish(ctx context.Context, e *relay.Event) relay.Result 
 	if err != nil {
 		// The endpoint is not at fault, and another worker may have the key. The delay grows in case none does.
 		t.log.Error("webhook.secret_unreadable", "endpoint", to.ID)
-		return relay.Result{Class: relay.Skipped, RetryAfter: min(max(e.ClaimedAt.Sub(e.CreatedAt)/4, time.Second), time.Hour)}
+		delay := min(max(e.ClaimedAt.Sub(e.CreatedAt)/4, time.Second), 10*time.Minute)
+		return relay.Result{Class: relay.Skipped, Error: store.SecretUnreadable, RetryAfter: delay}
 	}
 	p, err := t.webhooks.Sender.Publisher(to.URL, secrets)
 	if err != nil {

@@ -320,6 +320,9 @@ func (ws WebhookEndpoints) RotateSecret(ctx context.Context, name string, overla
 			e.PreviousSecret, e.PreviousUntil = e.Secret, e.ReadAt.Add(overlap)
 		}
 		e.Secret = endpointsecret.Seal(ws.c.keys, e, secret)
+		if err := ws.c.store.RetryUnreadable(ctx, q, e.ID); err != nil {
+			return err
+		}
 		return ws.c.store.SaveTenantEndpoint(ctx, q, e)
 	})
 	if err != nil {

@@ -17,6 +17,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/internal/base/buildinfo"
+	"github.com/notifyq/notifyq/internal/base/registration"
 	"github.com/notifyq/notifyq/internal/engine"
 	"github.com/notifyq/notifyq/internal/engine/testmode"
 	"github.com/notifyq/notifyq/internal/maintenance"
@@ -294,9 +295,27 @@ func (w *Worker) backgroundCall(ctx context.Context, call func(ctx context.Conte
 func (w *Worker) newEntry(own *pgxpool.Pool, configs []engine.ChannelConfig) *heartbeat.Entry {
 	return heartbeat.New(heartbeat.Config{
 		Store: w.store, Pool: own, Logger: w.log, Call: w.backgroundCall, Name: w.cfg.ID, Version: buildinfo.Version(), Channels: channelNames(configs),
+		Settings:     w.settings(),
 		OpenCircuits: func() []store.OpenCircuit { return w.engine.Load().Outages() },
 		Claimed:      func() int64 { return w.engine.Load().Counts().Claimed },
 	})
+}
+
+// settings returns what Health compares between processes. It omits settings that affect only this worker's speed.
+func (w *Worker) settings() []registration.Setting {
+	cfg := &w.cfg
+	all := append(fingerprints(cfg.Settings), registration.New(registration.Key{Name: "WEBHOOK_URL", Field: "Publisher or RecordEvents"}, cfg.RecordEvents))
+	for channel, p := range cfg.Providers {
+		all = append(all, cfg.channelSettings(channel, p)...)
+	}
+	if cfg.Retention != 0 { // a worker without it leaves deletion to the others
+		all = append(all, registration.New(registration.Key{Name: "RETENTION_DAYS", Field: "Retention"}, cfg.Retention),
+			registration.New(registration.Key{Name: "ARCHIVE_DIR", Field: "Archive"}, cfg.Archive != nil))
+	}
+	if w.relay != nil {
+		all = append(all, w.relay.settings()...)
+	}
+	return slices.Concat(all, eventRetentionSettings(cfg.EventRetention, cfg.ParkedRetention), w.tenantRelay.settings())
 }
 
 // newRollup returns the writer of the per-minute outcome counts.

@@ -11,10 +11,12 @@ import (
 	"os"
 	"regexp"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/notifyq/notifyq/internal/base/registration"
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/engine/testmode"
 	"github.com/notifyq/notifyq/internal/store/schema"
@@ -153,6 +155,9 @@ type WorkerConfig struct {
 	// ParkedRetention is how long parked events are kept, including those of a disabled endpoint, at least 1 min. A
 	// deleted event cannot be redriven. The default, 0, keeps them forever.
 	ParkedRetention time.Duration
+	// Settings adds to the configuration that [Client.Health] compares between processes. Use it for what is hidden inside a
+	// Provider or a function, such as allowed senders or the table behind Route.ForTenant.
+	Settings []Setting
 
 	byKey     map[providerKey]ProviderConfig
 	batchMost int           // upper bound of the adaptive batch; 0 if BatchSize was set
@@ -203,6 +208,7 @@ func (cfg *WorkerConfig) newRelay(pool *pgxpool.Pool) (*Relay, error) {
 	if err != nil {
 		return nil, fmt.Errorf("Relay: %w", err)
 	}
+	made.embedded = true
 	return made, nil
 }
 
@@ -242,7 +248,7 @@ func (cfg WorkerConfig) withDefaults() (WorkerConfig, error) {
 		}
 	}
 	cfg.applyProviderDefaults()
-	cfg.RateLimits = slices.Clone(cfg.RateLimits)
+	cfg.RateLimits, cfg.Settings = slices.Clone(cfg.RateLimits), slices.Clone(cfg.Settings)
 	cfg.RecordEvents = cfg.RecordEvents || cfg.Publisher != nil
 	return cfg, nil
 }
@@ -318,6 +324,7 @@ func (cfg *WorkerConfig) validate() error {
 		checkDuration("ShutdownTimeout", cfg.ShutdownTimeout, 0, time.Hour),
 		cfg.Retry.validate(),
 		cfg.validateProviders(),
+		checkSettings(cfg.Settings),
 	)
 	for i, limit := range cfg.RateLimits {
 		err = errors.Join(err, limit.validate(i))
@@ -366,6 +373,49 @@ func (cfg *WorkerConfig) validateProvider(field string, p ProviderConfig) error 
 		return cfg.validateRoute(field+".Route", p.Route)
 	}
 	return nil
+}
+
+// channelSettings returns the settings that must match among the workers of one channel.
+func (cfg *WorkerConfig) channelSettings(channel Channel, p ProviderConfig) []registration.Setting {
+	key := func(name, field string) registration.Key {
+		return registration.Key{Name: name, Field: field, Channel: string(channel)}
+	}
+	variable := "PROVIDER_" + strings.NewReplacer(".", "_", "-", "_").Replace(strings.ToUpper(string(channel)))
+	limits := slices.DeleteFunc(slices.Clone(cfg.RateLimits), func(l RateLimit) bool { return l.Channel != "" && l.Channel != channel })
+	var route Route
+	if p.Route != nil {
+		route = *p.Route
+	}
+	var failover, accounts, rates []string
+	for _, m := range route.Failover {
+		failover = append(failover, m.Name)
+	}
+	for _, m := range route.Accounts {
+		accounts = append(accounts, m.Name)
+	}
+	for _, m := range append(p.members(), p) {
+		if m.RateShared {
+			rates = append(rates, fmt.Sprintf("%s=%v", m.Name, m.RatePerSecond))
+		}
+	}
+	if route.ForTenant != nil {
+		accounts = append(accounts, "*") // the function itself cannot be compared
+	}
+	all := []registration.Setting{
+		registration.Unordered(key(variable+"_TENANTS", "Route.ForTenant"), accounts...),
+		registration.New(key(variable+"_ALLOW_DUPLICATES", "Route.AllowDuplicates"), route.AllowDuplicates),
+		registration.Unordered(key(variable+"_RATE_PER_SECOND", "RatePerSecond with RateShared"), rates...),
+		registration.Unordered(key("RATE_LIMIT_MAX, RATE_LIMIT_RESERVE or RATE_LIMIT_WINDOW_SECONDS", "RateLimits"), limits...),
+		registration.New(key("PUBLIC_URL", "UnsubscribeURL"), cfg.UnsubscribeURL),
+		registration.New(key("GIVE_UP_AFTER_HOURS", "Retry.GiveUpAfter"), cfg.Retry.GiveUpAfter),
+		registration.New(key("MAX_UNANSWERED_CALLS", "MaxUnansweredCalls"), cfg.MaxUnansweredCalls),
+		registration.New(key("AUTO_SUPPRESS", "AutoSuppress"), cfg.AutoSuppress),
+		registration.New(key("WorkerConfig.Prepare", ""), cfg.Prepare != nil),
+	}
+	if p.Route != nil { // a single provider has no name
+		all = append(all, registration.New(key(variable, "Route.Failover"), failover...))
+	}
+	return all
 }
 
 // Route gives a channel several providers. Each has a Name and its own circuit breaker, Timeout, Concurrency and rate.

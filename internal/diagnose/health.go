@@ -102,7 +102,7 @@ func (s *snapshot) workerProblems() (all []Problem) {
 	if len(killed) > 0 {
 		all = append(all, offlineProblem(killed, "went offline unexpectedly", "Check the worker logs."))
 	}
-	return append(all, s.outdatedProblems()...)
+	return slices.Concat(all, s.outdatedProblems(), s.settingProblems())
 }
 
 // outdatedProblems reports each feature in use that a running worker ignores.
@@ -517,7 +517,8 @@ func countEvents(n int64, what string) string {
 
 // webhookProblems covers tenants' webhooks. An operator sees whether deliveries are claimed, and a tenant sees its own
 // endpoints, so that one tenant's broken endpoint does not raise a warning for the operator.
-func (s *snapshot) webhookProblems() (all []Problem) {
+func (s *snapshot) webhookProblems() []Problem {
+	all := s.secretProblems()
 	if lag := s.outbox.DeliveryLag; lag >= 2*s.LagWarning {
 		all = append(all, Problem{
 			Code: ProblemEventsLagging, Level: LevelWarning, Since: s.now.Add(-lag), Text: "Deliveries to tenants' webhook endpoints are lagging.",

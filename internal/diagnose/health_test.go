@@ -5,11 +5,13 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/notifyq/notifyq/internal/base/registration"
 	"github.com/notifyq/notifyq/internal/policy/tenant"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -108,6 +110,17 @@ var problemCases = map[ProblemCode]struct {
 		func(s *snapshot) { s.rules = store.RuleSuppressions },
 		LevelWarning, operatorOnly, "Suppressions are ignored by 1 worker of an earlier release: secret-worker.", "",
 	},
+	ProblemSettingsDiffer: {
+		func(s *snapshot) {
+			key := registration.Key{Name: "WEBHOOK_URL"}
+			s.processes = []store.Process{process("w1", registration.New(key, "a")), process("w2", registration.New(key, ""))}
+		},
+		LevelWarning, operatorOnly, "WEBHOOK_URL differs between processes: set on worker w1; not set on worker w2.", "",
+	},
+	ProblemSecretUnreadable: {
+		func(s *snapshot) { s.unreadable = []store.UnreadableEndpoint{{Name: "crm", Deliveries: 2}} },
+		LevelWarning, withoutAdvice, "Deliveries to webhook endpoint crm are waiting, because a worker cannot decrypt its secret.", "",
+	},
 	ProblemCircuitOpen: {
 		func(s *snapshot) { s.channels[0].CircuitOpenedAt = now },
 		LevelWarning, operatorOnly, "The SMS provider is failing. Its circuit is open, so only probes are sent. 2 jobs are due.", "",
@@ -182,7 +195,7 @@ func TestEveryProblemForOperatorsAndTenants(t *testing.T) {
 			}
 			require.Len(t, own, 1)
 			require.Equal(t, p.Advice, own[0].Advice)
-			require.NotContains(t, fmt.Sprint(own), "secret")
+			require.NotContains(t, strings.NewReplacer(string(ProblemSecretUnreadable), "", "its secret", "").Replace(fmt.Sprint(own)), "secret")
 		})
 	}
 }

@@ -76,6 +76,8 @@ const (
 	ProblemLinkMissing      ProblemCode = "link_missing"
 	ProblemPayloadIgnored   ProblemCode = "payload_ignored"
 	ProblemCategoryMismatch ProblemCode = "category_mismatch"
+	ProblemSettingsDiffer   ProblemCode = "settings_differ"
+	ProblemSecretUnreadable ProblemCode = "secret_unreadable"
 )
 
 // problemTable says what a tenant may see of each problem. A tenant's snapshot has only its own jobs, redrives and webhook
@@ -92,6 +94,8 @@ var problemTable = map[ProblemCode]visibility{
 	ProblemTenantLimited:  withoutAdvice,
 	ProblemPolicyUnusable: withoutAdvice,
 
+	ProblemSecretUnreadable: withoutAdvice,
+
 	ProblemChannelFailing:   withAdvice,
 	ProblemJobsFailed:       withAdvice,
 	ProblemRedriveFailed:    withAdvice,
@@ -104,6 +108,7 @@ var problemTable = map[ProblemCode]visibility{
 
 	ProblemWorkersOffline:  operatorOnly,
 	ProblemWorkersOutdated: operatorOnly,
+	ProblemSettingsDiffer:  operatorOnly,
 	ProblemCircuitOpen:     operatorOnly,
 	ProblemFailedOver:      operatorOnly,
 	ProblemEventsLagging:   operatorOnly,

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/notifyq/notifyq/internal/base/registration"
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/policy/tenant"
 	"github.com/notifyq/notifyq/internal/store"
@@ -18,9 +19,11 @@ const (
 	maxPolicyWaits = 5000 // combinations of category, cause and tenant
 )
 
-// HealthParams configures [Reader.Health]. Both fields are required.
+// HealthParams configures [Reader.Health]. Both durations are required.
 type HealthParams struct {
 	LagWarning, LagCritical time.Duration
+	// Own holds settings of the caller that are compared even though it is not registered.
+	Own []registration.Setting
 }
 
 // Health checks the queue. If no check completes, it returns an error together with a report that says so.
@@ -51,6 +54,9 @@ type snapshot struct {
 	stalled   []store.Stalled
 	results   []store.Results
 	rejected  []store.Rejection
+
+	processes  []store.Process // only in the operator's snapshot
+	unreadable []store.UnreadableEndpoint
 
 	requestsOverdue bool
 	policyWaits     []string // in order of category
@@ -107,7 +113,9 @@ func (r Reader) healthChecks(ctx context.Context, s *snapshot) (others, queue []
 		others = append(others, healthCheck{name: "events", load: func() error { return r.checkEvents(ctx, s) }})
 	} else {
 		others = append(others, healthCheck{name: "events", load: func() (err error) {
-			s.webhooks, err = r.Store.EndpointsOfTenant(ctx, r.Pool, *r.Tenant)
+			if s.webhooks, err = r.Store.EndpointsOfTenant(ctx, r.Pool, *r.Tenant); err == nil && len(s.webhooks) > 0 {
+				s.unreadable, err = r.Store.UnreadableEndpoints(ctx, r.Pool, r.Tenant)
+			}
 			return err
 		}})
 	}
@@ -138,6 +146,12 @@ func (r Reader) checkWorkers(ctx context.Context, s *snapshot) (err error) {
 	if err == nil && r.Tenant == nil && len(s.workersWithout(store.RuleRequests)) > 0 {
 		s.optIns, err = r.Store.OptIns(ctx, r.Pool)
 	}
+	if err == nil && r.Tenant == nil {
+		s.processes, err = r.Store.Processes(ctx, r.Pool)
+	}
+	if s.Own != nil {
+		s.processes = append(s.processes, store.Process{Name: "the process that made this report", Settings: s.Own})
+	}
 	return err
 }
 
@@ -146,6 +160,9 @@ func (r Reader) checkEvents(ctx context.Context, s *snapshot) (err error) {
 		return err
 	}
 	if s.outbox, err = r.Store.Outbox(ctx, r.Pool, []int32{repeatedFailures}); err != nil {
+		return err
+	}
+	if s.unreadable, err = r.Store.UnreadableEndpoints(ctx, r.Pool, nil); err != nil {
 		return err
 	}
 	s.requestsOverdue, err = r.Store.RequestEventsOverdue(ctx, r.Pool)

@@ -83,6 +83,10 @@ func (rec *recorder) write(ctx context.Context, batch []outcome) (writeback.Writ
 			}
 			b.Failed = append(b.Failed, f)
 		case released:
+			if o.result.Error != "" { // the delivery log shows why it was skipped
+				b.Failed = append(b.Failed, store.EventFailed{ID: id, Token: token, Delay: o.delay, Error: o.result.Error, Uncounted: true})
+				continue
+			}
 			b.Released = append(b.Released, store.EventReleased{ID: id, Token: token, Delay: o.delay, Disabled: o.disabled, DeferredFor: o.deferredFor})
 		}
 	}

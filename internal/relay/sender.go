@@ -151,7 +151,9 @@ func (r *Relay) decide(e *Event, result Result) {
 		return
 	}
 	if result.Class == Skipped {
-		r.record(release(e, result.RetryAfter, "skipped"))
+		o := release(e, result.RetryAfter, "skipped")
+		o.result = result
+		r.record(o)
 		return
 	}
 	if responded := result.Class == Accepted || result.Class == Rejected || result.Class == Gone; responded && r.inFlight.resume(e.startedAt) {

@@ -326,3 +326,56 @@ select case when isfinite(d.due) then greatest(extract(epoch from statement_time
   from (select (select e.next_attempt_at from @webhook_deliveries e
                  where e.published_at is null and e.parked_at is null and e.next_attempt_at > '-infinity'
                  order by e.next_attempt_at, e.id limit 1) as due offset 0) d`)
+
+// SecretUnreadable is the last error of a delivery whose endpoint's secret a worker could not decrypt. It is part of the
+// predicate of webhook_deliveries_unreadable, so it must not change.
+const SecretUnreadable = "not_sent: no encryption key of the worker decrypts the signing secret"
+
+const unreadableSQL = `e.last_error = '` + SecretUnreadable + `' and num_nonnulls(e.published_at, e.parked_at) = 0`
+
+// UnreadableEndpoint is an endpoint with pending deliveries whose last error is SecretUnreadable.
+type UnreadableEndpoint struct {
+	Tenant, Name string
+	Deliveries   int
+	Since        time.Time
+}
+
+var unreadableEndpointsSQL = register(`
+with waiting as materialized (
+    select e.endpoint_id, e.created_at from @webhook_deliveries e
+     where ` + unreadableSQL + `
+       and ($1::text is null or e.endpoint_id = any(array(select w.id from @tenant_endpoints w where w.tenant = $1)))
+     order by e.endpoint_id, e.created_at limit 10000
+)
+select w.tenant, w.name, d.deliveries, d.since
+  from (select endpoint_id, count(*) as deliveries, min(created_at) as since from waiting group by endpoint_id) d
+ cross join lateral (select w.tenant, w.name from @tenant_endpoints w where w.id = d.endpoint_id offset 0) w
+ order by w.tenant, w.name limit 20`)
+
+// UnreadableEndpoints examines up to 10,000 deliveries and returns up to 20 endpoints. tenant may be nil.
+func (s *Store) UnreadableEndpoints(ctx context.Context, pool *pgxpool.Pool, tenant *string) (all []UnreadableEndpoint, err error) {
+	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
+		each(b, s.sql(unreadableEndpointsSQL), []any{tenant}, func(row pgx.CollectableRow) error {
+			var e UnreadableEndpoint
+			err := row.Scan(&e.Tenant, &e.Name, &e.Deliveries, timeScanner{&e.Since})
+			all = append(all, e)
+			return err
+		})
+	})
+	return all, err
+}
+
+var retryUnreadableSQL = register(`
+with mine as materialized (
+    select e.id from @webhook_deliveries e
+     where ` + unreadableSQL + ` and $1::text in ('', e.endpoint_id) and e.claim_token is null and e.deferred_for is null
+     order by e.endpoint_id, e.created_at limit 1000 for update skip locked
+)
+update @webhook_deliveries e set next_attempt_at = statement_timestamp() from mine where e.id = any(array[mine.id])`)
+
+// RetryUnreadable ends the backoff of up to 1,000 deliveries that wait for a readable secret. An empty endpoint ID selects
+// all endpoints.
+func (s *Store) RetryUnreadable(ctx context.Context, q Querier, endpoint string) error {
+	_, err := q.Exec(ctx, s.sql(retryUnreadableSQL), endpoint)
+	return err
+}

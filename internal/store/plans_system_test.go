@@ -76,16 +76,18 @@ func TestSystemPlansOfDeliveries(t *testing.T) {
 	endpoint, id, ids, start := anID.String(), pgUUID(anID), uuids(p.ids()), lowAt(Mark{})
 	_, forms := p.store.forms(nil, []string{"a"}, []string{" "}, true, 0)
 	plans := map[string]planned{
-		"claim":     {sql: p.store.sql(claimDeliveriesSQL), args: []any{start, id, planBatch, 1, id, "w", 1}, reads: []string{due, key}},
-		"endpoints": {sql: p.store.sql(tenantEndpointsByIDSQL), args: []any{[]string{endpoint}}, reads: []string{byID}},
-		"fan out":   {sql: p.store.sql(fanOutRecordedSQL), args: []any{ids}, reads: []string{"notification_outcomes_pkey", "notifications_pkey", byName}},
-		"log":       {sql: p.store.sql(deliveryLogSQL), args: []any{endpoint, []int32{0, 2}, start, time.Now(), id, 50}, reads: []string{log}, sorts: 1},
-		"lag":       {sql: p.store.sql(deliveryLagSQL), reads: []string{due}},
-		"forms":     {sql: p.store.eventForms("@webhook_deliveries"), args: forms, reads: []string{"webhook_deliveries_recipient"}},
-		"one":       {sql: p.store.sql(loggedDeliverySQL), args: []any{endpoint, []int32{0, 2}, start, time.Now(), id, id}, reads: []string{key}},
-		"replay":    {sql: p.store.sql(replayDeliveriesSQL), args: []any{ids}, reads: []string{key}},
-		"delete":    {sql: p.store.sql(deleteDeliveriesSQL), args: []any{"none"}, reads: []string{log, key}},
-		"prune":     {sql: p.store.sql(pruneDeliveriesSQL), args: []any{start, 1, planBatch}, reads: []string{"webhook_deliveries_ended", key}},
+		"claim":            {sql: p.store.sql(claimDeliveriesSQL), args: []any{start, id, planBatch, 1, id, "w", 1}, reads: []string{due, key}},
+		"endpoints":        {sql: p.store.sql(tenantEndpointsByIDSQL), args: []any{[]string{endpoint}}, reads: []string{byID}},
+		"fan out":          {sql: p.store.sql(fanOutRecordedSQL), args: []any{ids}, reads: []string{"notification_outcomes_pkey", "notifications_pkey", byName}},
+		"log":              {sql: p.store.sql(deliveryLogSQL), args: []any{endpoint, []int32{0, 2}, start, time.Now(), id, 50}, reads: []string{log}, sorts: 1},
+		"lag":              {sql: p.store.sql(deliveryLagSQL), reads: []string{due}},
+		"unreadable":       {sql: p.store.sql(unreadableEndpointsSQL), args: []any{"1"}, reads: []string{"webhook_deliveries_unreadable", byName, byID}, sorts: 1},
+		"retry unreadable": {sql: p.store.sql(retryUnreadableSQL), args: []any{""}, reads: []string{"webhook_deliveries_unreadable", key}},
+		"forms":            {sql: p.store.eventForms("@webhook_deliveries"), args: forms, reads: []string{"webhook_deliveries_recipient"}},
+		"one":              {sql: p.store.sql(loggedDeliverySQL), args: []any{endpoint, []int32{0, 2}, start, time.Now(), id, id}, reads: []string{key}},
+		"replay":           {sql: p.store.sql(replayDeliveriesSQL), args: []any{ids}, reads: []string{key}},
+		"delete":           {sql: p.store.sql(deleteDeliveriesSQL), args: []any{"none"}, reads: []string{log, key}},
+		"prune":            {sql: p.store.sql(pruneDeliveriesSQL), args: []any{start, 1, planBatch}, reads: []string{"webhook_deliveries_ended", key}},
 		"erase by address": {
 			sql: p.store.sql(eraseEventsOfAddress.deliveries), args: []any{"a", "a", nil}, reads: []string{"webhook_deliveries_address", byID},
 		},

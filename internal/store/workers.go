@@ -9,6 +9,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/notifyq/notifyq/internal/base/registration"
 )
 
 // WorkerRow is a worker's self-reported state.
@@ -20,6 +22,7 @@ type WorkerRow struct {
 	Name, Version string
 	Channels      []string
 	OpenCircuits  []OpenCircuit
+	Settings      []registration.Setting // Workers does not read them; see Processes
 }
 
 // OpenCircuit is a channel whose circuit is open on a worker.
@@ -39,8 +42,9 @@ const (
 const offlineRetention = `interval '1 day'`
 
 var writeWorkerSQL = register(`
-insert into @workers as w (id, lock_key, beats, draining, name, version, channels, left_alone, left_until, left_for, known_rules)
-select $1::uuid, $2::bigint, $3::boolean, $4::boolean, $5::text, $6::text, $7::text[], $8::text[], t.until, $10::uuid[], $11::smallint
+insert into @workers as w (id, lock_key, beats, draining, name, version, channels, left_alone, left_until, left_for, known_rules, settings)
+select $1::uuid, $2::bigint, $3::boolean, $4::boolean, $5::text, $6::text, $7::text[], $8::text[], t.until, $10::uuid[], $11::smallint,
+       $12::text::jsonb
   from (select array(select statement_timestamp() + t.us * interval '1 microsecond' from unnest($9::bigint[]) t(us)) as until) t
 on conflict (id) do update
    set beats = excluded.beats, draining = excluded.draining, left_alone = excluded.left_alone, left_until = excluded.left_until,
@@ -58,7 +62,7 @@ func (s *Store) WriteWorker(ctx context.Context, pool *pgxpool.Pool, w *WorkerRo
 	channels := column(w.Channels, func(name *string) pgtype.Text { return text(*name) })
 	return pipeline(ctx, pool, beginSQL, unpinnedPrelude, func(b *pgx.Batch) {
 		b.Queue(s.sql(writeWorkerSQL), pgUUID(w.ID), w.LockKey, w.Beats, w.Draining, w.Name, w.Version, channels,
-			column(w.OpenCircuits, named), column(w.OpenCircuits, pause), column(w.OpenCircuits, job), int16(allRules))
+			column(w.OpenCircuits, named), column(w.OpenCircuits, pause), column(w.OpenCircuits, job), int16(allRules), settingsJSON(w.Settings))
 	})
 }
 

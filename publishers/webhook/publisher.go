@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/registration"
 	"github.com/notifyq/notifyq/internal/wire/httpclient"
 	"github.com/notifyq/notifyq/internal/wire/signature"
 )
@@ -28,7 +29,11 @@ type Publisher struct {
 	transport *http.Transport
 	shared    bool         // the transport belongs to a Sender
 	inFlight  atomic.Int64 // requests
+	settings
 }
+
+// settings holds what the health report compares between processes.
+type settings = registration.Slot
 
 var _ notifyq.EndpointPublisher = (*Publisher)(nil)
 
@@ -55,6 +60,12 @@ func New(cfg Config) (*Publisher, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
+	signatures := make([]string, len(p.keys)) // unlike the secrets' text, they have only one spelling
+	for i := range p.keys {
+		signatures[i] = signature.Sign(p.keys[i:i+1], "settings", time.Unix(0, 0), nil)
+	}
+	p.settings = registration.NewSlot(
+		registration.New(registration.Key{Name: "WEBHOOK_SECRET", Field: "webhook.Config.Secrets", Rule: registration.Overlap}, signatures...))
 	p.dialer = newDialer(p.cfg)
 	p.transport = newTransport(p.cfg, p.dialer)
 	return p, nil

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/registration"
 	"github.com/notifyq/notifyq/internal/wire/httpclient"
 )
 
@@ -28,6 +29,7 @@ type SenderConfig struct {
 type Sender struct {
 	cfg       Config
 	transport *http.Transport
+	settings
 }
 
 var _ notifyq.WebhookSender = (*Sender)(nil)
@@ -44,7 +46,8 @@ func NewSender(cfg SenderConfig) (*Sender, error) {
 	shared.TLS = cfg.TLS
 	transport := newTransport(shared, newDialer(shared))
 	transport.MaxIdleConns, transport.MaxIdleConnsPerHost = maxSharedIdle, maxSharedIdle/4
-	return &Sender{cfg: shared, transport: transport}, nil
+	allowed := registration.Unordered(registration.Key{Name: "TENANT_WEBHOOK_ALLOW_CIDRS", Field: "SenderConfig.AllowCIDRs"}, cfg.AllowCIDRs...)
+	return &Sender{cfg: shared, transport: transport, settings: registration.NewSlot(allowed)}, nil
 }
 
 // Publisher implements [notifyq.WebhookSender].

@@ -6,6 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"log/slog"
 	"os/signal"
 	"strings"
 	"syscall"
@@ -41,7 +42,7 @@ type Development struct {
 }
 
 // name returns the binary's name.
-func (p Process) name() string { return "notifyq-" + string(p.Role) }
+func (p Process) name() string { return p.Role.Binary() }
 
 // Main runs the command and returns its exit code.
 func Main(p Process) int {
@@ -118,14 +119,15 @@ func (p Process) run(ctx context.Context, dev bool) int {
 		return exitSettings
 	}
 	if dev {
-		redirectStray(NewLogger(p.Stderr, s.LogLevel))
+		log := NewLogger(p.Stderr, s.LogLevel)
+		redirectStray(log)
+		warnUnknown(ctx, log, s)
 		return p.ended(p.Dev(ctx, Development{s, p.Stdout, p.Stderr}))
 	}
 	log := NewLogger(p.Stdout, s.LogLevel)
 	redirectStray(log)
-	for _, warning := range s.Warnings {
-		log.WarnContext(ctx, "settings.unknown", "warning", warning)
-	}
+	warnUnknown(ctx, log, s)
+	p.warnIgnored(ctx, log, s)
 	node, err := NewNode(ctx, NodeConfig{
 		Name: p.name(), Settings: s, Logger: log, API: p.Role == settings.RoleAPI, Worker: p.Role == settings.RoleWorker,
 	})
@@ -150,6 +152,26 @@ func (p Process) run(ctx context.Context, dev bool) int {
 		log.InfoContext(ctx, "process.stopped", "name", p.name())
 	}
 	return p.ended(err)
+}
+
+func warnUnknown(ctx context.Context, log *slog.Logger, s settings.Settings) {
+	for _, warning := range s.Warnings {
+		log.WarnContext(ctx, "settings.unknown", "warning", warning)
+	}
+}
+
+// warnIgnored logs the settings that belong to the other binary. They are expected in an environment that both share.
+func (p Process) warnIgnored(ctx context.Context, log *slog.Logger, s settings.Settings) {
+	ignored := s.IgnoredBy(p.Role, p.Environ)
+	if len(ignored.Names) == 0 {
+		return
+	}
+	level := slog.LevelWarn
+	if ignored.Shared {
+		level = slog.LevelInfo
+	}
+	log.Log(ctx, level, "settings.ignored", "warning",
+		fmt.Sprintf("%s does not read %s; only %s does", p.name(), strings.Join(ignored.Names, ", "), ignored.Reader.Binary()))
 }
 
 // ended returns the exit code for err.

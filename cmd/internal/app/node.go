@@ -1,6 +1,7 @@
 package app
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -168,7 +169,9 @@ func (n *Node) routes() (http.Handler, error) {
 		for _, pattern := range []string{"GET /health", "GET /livez", "GET /readyz"} {
 			mux.Handle(pattern, n.health)
 		}
-		mux.Handle("GET /metrics", n.metrics)
+		if n.cfg.Settings.MetricsPort == nil {
+			mux.Handle("GET /metrics", n.metrics)
+		}
 		return httpserver.Wrap(n.log, httpserver.Routes(mux)), nil
 	}
 	s := n.cfg.Settings
@@ -183,7 +186,10 @@ func (n *Node) routes() (http.Handler, error) {
 			MaxMemoryBytes: int64(s.APIMemoryMB) << 20, MaxRequests: s.APIMaxConnections / 4 * 3, PoolSize: s.DatabasePoolMax,
 		},
 		Keys: s.APIKeys, Stored: n.keys, Public: auth.RequireKeys(s.Host, nil) != nil,
-		Docs: s.Docs, Console: n.consoleSessions(), Health: n.health, Metrics: n.metrics, Reports: webhooks,
+		Docs: s.Docs, Console: n.consoleSessions(), Health: n.health, Reports: webhooks,
+	}
+	if s.MetricsPort == nil {
+		cfg.Metrics = n.metrics
 	}
 	if s.Demo {
 		receiver, err := newReceiver(s, n.pool, n.log)
@@ -217,14 +223,19 @@ func (n *Node) Listen(ctx context.Context) (net.Listener, error) {
 // httpserver.ErrGrace. Run closes ln and the pools.
 func (n *Node) Run(ctx context.Context, ln net.Listener) error {
 	defer n.Close()
+	metricsLn, err := n.listenForMetrics(ctx)
+	if err != nil {
+		_ = ln.Close()
+		return err
+	}
 	n.log.InfoContext(ctx, "process.started", "name", n.cfg.Name, "version", Version(), "address", ln.Addr().String(),
-		"settings", n.cfg.Settings)
+		"metricsAddress", cmp.Or(metricsLn, ln).Addr().String(), "settings", n.cfg.Settings)
 	defer context.AfterFunc(ctx, func() {
 		n.health.Drain()
 		n.log.InfoContext(ctx, "process.stopping", "name", n.cfg.Name)
 	})()
 
-	// If any of the three fails, the others stop too.
+	// If the worker or a server fails, the others stop too.
 	work, stopWork := context.WithCancel(ctx)
 	defer stopWork()
 	serve, stopServing := context.WithCancel(context.WithoutCancel(ctx))
@@ -233,15 +244,54 @@ func (n *Node) Run(ctx context.Context, ln net.Listener) error {
 	background.Go(func() { n.metrics.Run(serve) })
 	background.Go(func() { n.health.Watch(serve) })
 	background.Go(func() { n.expectReports(serve) })
-	var served error
+	background.Go(func() { n.register(work) })
+	var served, scraped error
+	if metricsLn != nil {
+		background.Go(func() {
+			scraped = n.serveMetrics(serve, metricsLn)
+			stopWork()
+		})
+	}
 	background.Go(func() {
 		served = n.serve(serve, ln)
 		stopWork()
 	})
 	worked := n.work(work)
+	stopWork()
 	stopServing()
 	background.Wait()
-	return errors.Join(worked, served)
+	return errors.Join(worked, served, scraped)
+}
+
+// register lets the health report compare the API's settings with the workers', until ctx ends.
+func (n *Node) register(ctx context.Context) {
+	if !n.cfg.API {
+		return
+	}
+	if err := n.client.Register(ctx, n.cfg.Settings.Compared(settings.RoleAPI)...); err != nil {
+		n.log.WarnContext(ctx, "process.unregistered", "error", err)
+	}
+}
+
+// listenForMetrics returns nil without METRICS_PORT.
+func (n *Node) listenForMetrics(ctx context.Context) (ln net.Listener, err error) {
+	if address := n.cfg.Settings.MetricsAddress(); address != "" {
+		if ln, err = httpserver.Listen(ctx, address); err != nil {
+			return nil, fmt.Errorf("METRICS_%w", err) // the error starts with HOST or PORT
+		}
+	}
+	return ln, nil
+}
+
+// serveMetrics serves only /metrics, until ctx is cancelled.
+func (n *Node) serveMetrics(ctx context.Context, ln net.Listener) error {
+	mux := http.NewServeMux()
+	mux.Handle("GET /metrics", n.metrics)
+	err := httpserver.Run(ctx, httpserver.Wrap(n.log, httpserver.Routes(mux)), httpserver.Config{Listener: ln, Logger: n.log, Grace: probeGrace})
+	if errors.Is(err, httpserver.ErrGrace) { // an interrupted scrape is not a failure
+		return nil
+	}
+	return err
 }
 
 // work runs the worker, if there is one, until ctx ends.

@@ -50,7 +50,8 @@ running and returns 503.
 notifyq's own transactions override the role's defaults for commit durability, the isolation level, and timeouts that
 could interrupt a commit or a claim. While default_transaction_read_only is on, nothing is written and /readyz reports it.
 
-Settings are read from environment variables. An empty variable counts as unset. Each is listed below with its default.
+Settings are read from environment variables. An empty variable counts as unset. Each is listed below with its default
+and the binary that reads it.
 `)
 	if p.Dev != nil {
 		_, _ = fmt.Fprint(w, `

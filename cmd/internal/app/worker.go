@@ -48,6 +48,7 @@ func newWorker(s settings.Settings, pool *pgxpool.Pool, client *notifyq.Client, 
 	providers.Wrap(collector.InstrumentProvider)
 	w.cfg = workerConfig(s)
 	w.cfg.Providers, w.cfg.Logger, w.cfg.Client = providers.Channels, log, client
+	w.cfg.Settings = s.Compared(settings.RoleWorker)
 	if s.ArchiveDir != "" {
 		if w.cfg.Archive, err = newDirArchive(s.ArchiveDir, time.Now); err != nil {
 			return nil, fmt.Errorf("ARCHIVE_DIR: %w", err)

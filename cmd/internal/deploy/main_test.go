@@ -53,6 +53,7 @@ func load(t *testing.T, role settings.Role, env map[string]string) settings.Sett
 	s, err := settings.Load(environ, settings.Options{Role: role})
 	require.NoError(t, err)
 	require.Empty(t, s.Warnings)
+	require.Empty(t, s.IgnoredBy(role, environ).Names)
 	return s
 }
 

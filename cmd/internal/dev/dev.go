@@ -51,6 +51,7 @@ func Run(ctx context.Context, d app.Development) error {
 func serve(ctx context.Context, d app.Development, s settings.Settings, listener net.Listener) error {
 	address := ownAddress(s.Host, listener.Addr())
 	receive(&s, address)
+	allowTenantWebhooks(&s, listener.Addr())
 	s.PublicURL = cmp.Or(s.PublicURL, "http://"+address.String())
 	node, err := app.NewNode(ctx, app.NodeConfig{
 		Name: "notifyq-api", Settings: s, Logger: app.NewLogger(d.Stderr, s.LogLevel), API: true, Worker: true, Inbox: true,
@@ -88,6 +89,18 @@ func receive(s *settings.Settings, own netip.AddrPort) {
 	s.WebhookURL = "http://" + own.String() + ownWebhook
 	s.WebhookSecrets = []string{"whsec_" + base64.StdEncoding.EncodeToString(secret)}
 	s.WebhookAllowCIDRs = append(s.WebhookAllowCIDRs, netip.PrefixFrom(own.Addr(), own.Addr().BitLen()))
+}
+
+// allowTenantWebhooks lets tenants register endpoints on this machine, unless the settings say otherwise. The key is fixed,
+// so that endpoints in a provided database survive a restart. It protects nothing.
+func allowTenantWebhooks(s *settings.Settings, listening net.Addr) {
+	if len(s.EncryptionKeys) == 0 {
+		s.EncryptionKeys = []string{base64.StdEncoding.EncodeToString([]byte("notifyq -dev: this key is public"))}
+	}
+	// If other machines can reach the API, their requests must not reach this machine's local services.
+	if s.TenantWebhookAllowCIDRs == nil && netip.MustParseAddrPort(listening.String()).Addr().IsLoopback() {
+		s.TenantWebhookAllowCIDRs = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8"), netip.MustParsePrefix("::1/128")}
+	}
 }
 
 // stopped returns nil if Ctrl-C caused the error.

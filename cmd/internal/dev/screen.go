@@ -29,12 +29,15 @@ func (s screen) database(at *pgx.ConnConfig, schema string) {
 // welcome prints example commands. Each is self-contained and succeeds unless API_KEYS is set.
 func (s screen) welcome(set settings.Settings, base string) {
 	s.say("\nnotifyq is running, with %s and %s. Try:\n", deliverer(set), receiver(set, base))
+	metrics := "  curl -sS BASE/metrics -H 'Accept: application/json'\n"
+	if set.MetricsPort != nil {
+		metrics = ""
+	}
 	_, _ = io.WriteString(s.w, strings.ReplaceAll(`  curl -sS BASE/notifications -H 'Content-Type: application/json' -d '{"idempotencyKey":"welcome-1","recipient":"ann@example.com","channel":"EMAIL","payload":{"subject":"Welcome","text":"Hello"}}'
   curl -sS 'BASE/notifications?idempotencyKey=welcome-1'
   curl -sS 'BASE/notifications?status=SENT&limit=5'
   curl -sS BASE/notifications -H 'Content-Type: application/json' -d '{"idempotencyKey":"later-1","recipient":"ann@example.com","channel":"SMS","payload":{"text":"Tomorrow"},"delaySeconds":86400}'
-  curl -sS BASE/metrics -H 'Accept: application/json'
-  curl -sS BASE/readyz
+`+metrics+`  curl -sS BASE/readyz
 `, "BASE", base))
 	if set.NamedBy(settings.ProviderMock) != "" {
 		s.say("\nInbox of the mock provider: %s/inbox", base)

@@ -125,17 +125,17 @@ func ownRows(name string, own *Own) []setting {
 		row(name, "", providerList(&own.Provider),
 			"providers for one channel, in failover order; write the channel name in upper case, with _ in place of . and -"),
 		row(name+"_ALLOW_DUPLICATES", "", unlessZero(&own.AllowDuplicates, boolean(&own.AllowDuplicates)),
-			"also fail over after a call that may have been accepted; recipients can then get two copies"),
+			"also fail over after a call that may have been accepted; recipients can then get two copies").readBy(RoleWorker),
 		row(name+tenantsSuffix, "", tenantProviders(&own.Tenants), "the only provider that each listed tenant may use").keptSecret(),
 		row(name+"_MAX_PAYLOAD_BYTES", "", unlessZero(&own.PayloadLimit, whole(&own.PayloadLimit, notifyq.MaxPayloadBytes, content.MaxBytes)),
-			"largest payload that the API accepts on this channel; defaults to 10 MiB for EMAIL and 64 KiB otherwise"),
+			"largest payload that the API accepts on this channel; defaults to 10 MiB for EMAIL and 64 KiB otherwise").readBy(RoleAPI),
 	)
 	return append(rows, limitRows(name, "channel", &own.Limits)...)
 }
 
 // limitRows returns the limits of a subject, which is a channel or one of its providers.
 func limitRows(name, subject string, l *Limits) []setting {
-	return group(
+	rows := group(
 		groupProvider,
 		row(name+"_TIMEOUT_MS", "", unlessZero(&l.Timeout, millis(&l.Timeout, 1, maxDelayMs)), "overrides PROVIDER_TIMEOUT_MS for this "+subject),
 		row(name+"_CONCURRENCY", "", unlessZero(&l.Concurrency, whole(&l.Concurrency, 1, 10_000)),
@@ -145,6 +145,10 @@ func limitRows(name, subject string, l *Limits) []setting {
 		row(name+"_RATE_SHARED", "", unlessZero(&l.RateShared, boolean(&l.RateShared)),
 			"share the "+subject+"'s rate limit across all workers"),
 	)
+	for i := range rows {
+		rows[i] = rows[i].readBy(RoleWorker)
+	}
+	return rows
 }
 
 // unlessZero hides an unset value.

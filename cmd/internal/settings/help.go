@@ -6,7 +6,7 @@ import (
 	"io"
 )
 
-// Help prints every environment variable with its default, description and allowed values.
+// Help prints every environment variable with its default, the binary that reads it, its description and allowed values.
 func Help(w io.Writer) {
 	rows := everything()
 	names, fallbacks := 0, 0
@@ -21,6 +21,6 @@ func Help(w io.Writer) {
 			_, _ = fmt.Fprintf(w, "\n%s\n", group)
 		}
 		fallback := cmp.Or(row.fallback, "-")
-		_, _ = fmt.Fprintf(w, "  %-*s  %-*s  %s (%s)\n", names, row.name, fallbacks, fallback, row.description(), row.form)
+		_, _ = fmt.Fprintf(w, "  %-*s  %-*s  %-6s  %s (%s)\n", names, row.name, fallbacks, fallback, row.readers(), row.description(), row.form)
 	}
 }

@@ -41,7 +41,7 @@ func referenceTables() string {
 	for _, row := range everything() {
 		if row.group != group {
 			group = row.group
-			fmt.Fprintf(&text, "\n%s\n\n| Variable | Default | Description | Values |\n|---|---|---|---|\n", heading(group))
+			fmt.Fprintf(&text, "\n%s\n\n| Variable | Default | Read by | Description | Values |\n|---|---|---|---|---|\n", heading(group))
 		}
 		fallback := " "
 		if row.fallback != "" {
@@ -51,7 +51,7 @@ func referenceTables() string {
 		if example, ok := strings.CutPrefix(row.form, "such as "); ok {
 			values = "such as `" + example + "`"
 		}
-		fmt.Fprintf(&text, "| `%s` |%s| %s | %s |\n", row.name, fallback, markCode(row.description()), values)
+		fmt.Fprintf(&text, "| `%s` |%s| %s | %s | %s |\n", row.name, fallback, row.readers(), markCode(row.description()), values)
 	}
 	return text.String()
 }

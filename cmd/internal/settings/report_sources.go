@@ -39,7 +39,7 @@ func reportSourceRows(s *Settings) []setting {
 		list("REPORTS_MAILGUN_KEY", "keys", "HTTP webhook signing keys for /reports/mailgun",
 			func(c *reports.Config) *[]string { return &c.MailgunKeys }),
 		list("REPORTS_TWILIO_TOKEN", "tokens", "auth tokens for /reports/twilio; requires PUBLIC_URL, and makes workers request status callbacks",
-			func(c *reports.Config) *[]string { return &c.TwilioTokens }),
+			func(c *reports.Config) *[]string { return &c.TwilioTokens }).readBy(both),
 		list("REPORTS_VONAGE_SECRET", "secrets", "signature secrets for /reports/vonage",
 			func(c *reports.Config) *[]string { return &c.VonageSecrets }),
 		list("REPORTS_SMTP_TOKEN", tokens, "bearer tokens for posting bounce and complaint mail to /reports/smtp",

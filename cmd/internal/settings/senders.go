@@ -30,8 +30,31 @@ func senders(into **message.Senders) value {
 // jobs without a tenant.
 var wrappedList = regexp.MustCompile(`=([^;\r\n]*,)?[ \t]*[\r\n]\s*[^=;\s][^=;\r\n]*([;\r\n]|$)`)
 
-// parseSenders reads lists of the form [TENANT=]ENTRY,ENTRY that are separated by semicolons or line breaks.
 func parseSenders(text string) (*message.Senders, error) {
+	lists, err := splitSenders(text)
+	if err != nil {
+		return nil, err
+	}
+	return message.NewSenders(lists)
+}
+
+// canonicalSenders returns the same text for lists that differ only in order, case or spacing.
+func canonicalSenders(text string) string {
+	lists, _ := splitSenders(text) // parseSenders reports errors
+	if len(lists) == 0 {
+		return ""
+	}
+	for tenant, entries := range lists {
+		for i, entry := range entries {
+			entries[i] = strings.TrimPrefix(strings.TrimPrefix(strings.ToLower(strings.TrimSpace(entry)), "*@"), "@")
+		}
+		lists[tenant] = slices.Compact(slices.Sorted(slices.Values(entries)))
+	}
+	return fmt.Sprintf("%q", lists)
+}
+
+// splitSenders reads lists of the form [TENANT=]ENTRY,ENTRY that are separated by semicolons or line breaks.
+func splitSenders(text string) (map[string][]string, error) {
 	lists := map[string][]string{}
 	text = secrets.Clean(text)
 	if wrappedList.MatchString(text) {
@@ -54,5 +77,5 @@ func parseSenders(text string) (*message.Senders, error) {
 			lists[tenant] = append(lists[tenant], allowed...)
 		}
 	}
-	return message.NewSenders(lists)
+	return lists, nil
 }

@@ -34,6 +34,9 @@ type Settings struct {
 	Console  bool
 	Demo     bool
 
+	MetricsHost string
+	MetricsPort *int // nil serves /metrics on Port
+
 	APIRequireReason bool
 
 	PublicURL      string // without a trailing slash
@@ -116,7 +119,8 @@ type Settings struct {
 	// Warnings lists ignored environment variables, such as mistyped settings.
 	Warnings []string
 
-	more []slog.Attr // printed in addition to the table's settings
+	senderLists string      // EMAIL_SENDERS in a canonical form
+	more        []slog.Attr // printed in addition to the table's settings
 }
 
 // Providers that are not vendor APIs.
@@ -275,6 +279,7 @@ func lookup(environ []string) map[string]string {
 // fillIn derives defaults from related settings, as the library does, so that raising one does not invalidate another.
 func (s *Settings) fillIn(given map[string]string) {
 	set := func(name string) bool { return given[name] != "" }
+	s.senderLists = canonicalSenders(given["EMAIL_SENDERS"])
 	if s.WorkerBatchSize > 0 && !set("WORKER_CONCURRENCY") {
 		s.WorkerConcurrency = min(s.WorkerConcurrency, s.WorkerBatchSize)
 	}

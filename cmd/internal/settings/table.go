@@ -16,6 +16,7 @@ type setting struct {
 	meaning  string
 	secret   bool
 	verbatim bool
+	only     *Role // see reader
 	value
 }
 
@@ -53,12 +54,12 @@ func databaseRows(s *Settings) []setting {
 	return group(
 		groupDatabase,
 		row("DATABASE_URL", "", databaseURL(&s.DatabaseURL), "PostgreSQL connection string; required except with -dev, which starts its own server if this is unset").keptSecret(),
-		row("DATABASE_READ_URL", "", databaseURL(&s.DatabaseReadURL), "connection string of a read replica for notifyq-api").keptSecret(),
+		row("DATABASE_READ_URL", "", databaseURL(&s.DatabaseReadURL), "connection string of a read replica for notifyq-api").keptSecret().readBy(RoleAPI),
 		row("DATABASE_SCHEMA", notifyq.DefaultSchema, schemaName(&s.DatabaseSchema), "schema that contains the notifyq tables"),
 		row("DATABASE_GRANT_TO", "", role(&s.DatabaseGrantTo),
 			"role that migrate up grants privileges to; set it if the API and workers do not use the migration role"),
 		row("DATABASE_HINTS", string(notifyq.HintsAuto), word(&s.DatabaseHints, notifyq.HintsAuto, notifyq.HintsOn, notifyq.HintsOff),
-			"whether workers use the ctid fast path; auto disables it on engines that store rows differently, such as Citus"),
+			"whether workers use the ctid fast path; auto disables it on engines that store rows differently, such as Citus").readBy(RoleWorker),
 		row("DATABASE_POOL_MAX", "10", whole(&s.DatabasePoolMax, 1, 1000),
 			"connection pool size; health checks open 1 more connection and a worker 3, plus 1 with RATE_LIMIT_MAX, 1 with REQUEST_EVENTS, 2 with WEBHOOK_URL and 2 once a tenant has a webhook endpoint"),
 	)
@@ -69,19 +70,21 @@ func httpRows(s *Settings) []setting {
 		groupHTTP,
 		row("HOST", "127.0.0.1", host(&s.Host), "address to listen on; 0.0.0.0 or :: listens on all interfaces"),
 		row("PORT", "3000", whole(&s.Port, 0, 65535), "port to listen on; 0 picks a free port"),
+		row("METRICS_PORT", "", metricsPort(&s.MetricsPort), "port that serves /metrics instead of PORT; 0 picks a free port"),
+		row("METRICS_HOST", "", host(&s.MetricsHost), "address of METRICS_PORT; defaults to HOST"),
 		row("PUBLIC_URL", "", publicURL(&s.PublicURL),
 			"URL of notifyq-api as seen from the internet, for unsubscribe links and delivery reports; set it on workers too"),
 		row("LOG_LEVEL", "info", level(&s.LogLevel), "minimum log level"),
 		row("API_KEYS", "", apiKeys(&s.APIKeys),
-			"API keys, in addition to keys created with notifyq-api keys; without any key the API can only listen on loopback").keptSecret(),
-		row("API_REQUIRE_REASON", "false", boolean(&s.APIRequireReason), "reject operator actions that do not include a reason"),
+			"API keys, in addition to keys created with notifyq-api keys; without any key the API can only listen on loopback").keptSecret().readBy(RoleAPI),
+		row("API_REQUIRE_REASON", "false", boolean(&s.APIRequireReason), "reject operator actions that do not include a reason").readBy(RoleAPI),
 		row("API_MEMORY_MB", "128", whole(&s.APIMemoryMB, 16, 1<<20),
-			"memory limit in MiB for in-flight request and response bodies; one API key can use at most half"),
+			"memory limit in MiB for in-flight request and response bodies; one API key can use at most half").readBy(RoleAPI),
 		row("API_MAX_CONNECTIONS", "4096", whole(&s.APIMaxConnections, 16, 1<<20),
-			"maximum client connections; one API key can use a third, and the longest-idle connection is closed at the limit"),
-		row("DOCS", "true", boolean(&s.Docs), "serve /openapi.json and /docs"),
-		row("CONSOLE", "true", boolean(&s.Console), "serve the web console at /console"),
-		row("DEMO", "false", boolean(&s.Demo), "serve the demo webhook receiver at POST /webhooks/mock"),
+			"maximum client connections; one API key can use a third, and the longest-idle connection is closed at the limit").readBy(RoleAPI),
+		row("DOCS", "true", boolean(&s.Docs), "serve /openapi.json and /docs").readBy(RoleAPI),
+		row("CONSOLE", "true", boolean(&s.Console), "serve the web console at /console").readBy(RoleAPI),
+		row("DEMO", "false", boolean(&s.Demo), "serve the demo webhook receiver at POST /webhooks/mock").readBy(RoleAPI),
 	)
 }
 
@@ -90,14 +93,14 @@ func jobRows(s *Settings) []setting {
 		groupJobs,
 		row("CHANNELS", "EMAIL,SMS,PUSH", channels(&s.Channels), "channels that the API accepts and the worker delivers"),
 		row("MAX_RETRIES", "999", whole(&s.MaxRetries, 0, notifyq.MaxAttemptsLimit-1),
-			"default number of retries after the first attempt; at 999, retries stop after GIVE_UP_AFTER_HOURS"),
+			"default number of retries after the first attempt; at 999, retries stop after GIVE_UP_AFTER_HOURS").readBy(RoleAPI),
 		row("AMBIGUOUS_POLICY", string(notifyq.AmbiguousRetry),
 			word(&s.AmbiguousPolicy, notifyq.AmbiguousRetry, notifyq.AmbiguousPark),
-			"default action when the outcome of a delivery is unknown; park dead-letters the job"),
+			"default action when the outcome of a delivery is unknown; park dead-letters the job").readBy(RoleAPI),
 		row("EMAIL_SENDERS", "", senders(&s.EmailSenders),
 			"addresses and domains allowed as an email's from; semicolons separate lists, and TENANT= starts a tenant's list"),
 		row("RECIPIENT_FORMS", FormsApart, word(&s.RecipientForms, FormsApart, FormsTogether, FormsAliases),
-			"recipient matching in notifyq-api; together ignores email case and phone number formatting, and aliases also ignores +tags"),
+			"recipient matching in notifyq-api; together ignores email case and phone number formatting, and aliases also ignores +tags").readBy(RoleAPI),
 		row("RECIPIENT_COUNTRY", "", country(&s.RecipientCountry), "country of phone numbers without a country code, which the built-in SMS providers then receive in E.164"),
 	)
 }
@@ -150,7 +153,7 @@ func providerRows(s *Settings) []setting {
 		row("PROVIDER", "", word(&s.Provider, providers()...),
 			"default provider; notifyq-worker requires it unless every channel has its own, and -dev defaults to mock, which delivers nothing"),
 		row("PROVIDER_TIMEOUT_MS", "10000", millis(&s.ProviderTimeout, 1, maxDelayMs),
-			"timeout per attempt; the default is 60000 for vendors and 600000 for smtp; above 3600000, JOB_VISIBILITY_TIMEOUT_SECONDS must be longer"),
+			"timeout per attempt; the default is 60000 for vendors and 600000 for smtp; above 3600000, JOB_VISIBILITY_TIMEOUT_SECONDS must be longer").readBy(RoleWorker),
 	)
 	rows = append(rows, proxyRows(s)...)
 	rows = append(rows, group(
@@ -199,7 +202,7 @@ func webhookRows(s *Settings) []setting {
 		row("WEBHOOK_URL", "", webhookURL(&s.WebhookURL),
 			"URL that receives job outcome events; set it on every worker, because a worker without it records no events").keptSecret(),
 		row("WEBHOOK_SECRET", "", webhookSecrets(&s.WebhookSecrets),
-			"webhook signing secrets, newest first").keptSecret(),
+			"webhook signing secrets, newest first; notifyq-api reads them only with DEMO").keptSecret().readBy(both),
 		row("WEBHOOK_POLL_INTERVAL_MS", "1000", millis(&s.WebhookPollInterval, 10, maxHourMs),
 			"how often an idle relay polls for due events"),
 		row("WEBHOOK_TIMEOUT_MS", "15000", millis(&s.WebhookTimeout, 1, maxHourMs), "timeout per webhook request"),
@@ -210,11 +213,11 @@ func webhookRows(s *Settings) []setting {
 		row("WEBHOOK_ALLOW_CIDRS", "", cidrs(&s.WebhookAllowCIDRs),
 			"private networks that are exempt from the SSRF protection of WEBHOOK_URL"),
 		row("TENANT_WEBHOOK_ALLOW_CIDRS", "", cidrs(&s.TenantWebhookAllowCIDRs),
-			"private networks that tenants' webhook endpoints may use; set it for the API and workers"),
+			"private networks that tenants' webhook endpoints may use; set it for the API and workers").readBy(both),
 		row("TENANT_WEBHOOK_RETENTION_DAYS", "30", whole(&s.TenantWebhookRetentionDays, 1, 3650),
 			"days for which tenants' published and parked deliveries can be listed and replayed"),
 		row("ENCRYPTION_KEYS", "", encryptionKeys(&s.EncryptionKeys),
-			"keys that encrypt the secrets of tenants' webhook endpoints, newest first; use the same keys for the API and workers").keptSecret(),
+			"keys that encrypt the secrets of tenants' webhook endpoints, newest first; use the same keys for the API and workers").keptSecret().readBy(both),
 	)
 }
 

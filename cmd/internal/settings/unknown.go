@@ -1,6 +1,7 @@
 package settings
 
 import (
+	"cmp"
 	"fmt"
 	"regexp"
 	"slices"
@@ -24,10 +25,68 @@ const (
 // prefixes are unlikely to be used by other programs.
 var prefixes = []string{"WORKER_", "WEBHOOK_", "RATE_LIMIT_", "MOCK_", "REPORTS_"}
 
+// wrongNames maps names that other programs use to the settings that take their place. It omits the names of required
+// settings, whose absence is an error anyway.
+var wrongNames = func() map[string]string {
+	names := map[string]string{}
+	for setting, wrong := range map[string]string{
+		"SMTP_URL": "SMTP_HOST SMTP_SERVER SMTP_ADDRESS SMTP_PORT SMTP_USER SMTP_USERNAME SMTP_PASS SMTP_PASSWORD SMTP_TLS SMTP_SECURE " +
+			"MAIL_HOST EMAIL_HOST",
+		"SMTP_FROM":                      "SMTP_SENDER MAIL_FROM EMAIL_FROM FROM_EMAIL FROM_ADDRESS",
+		"API_KEYS":                       "API_KEY API_TOKEN API_TOKENS",
+		"WORKER_CONCURRENCY":             "CONCURRENCY MAX_CONCURRENCY WORKERS WORKER_COUNT",
+		"WORKER_BATCH_SIZE":              "BATCH_SIZE",
+		"MAX_RETRIES":                    "MAX_ATTEMPTS RETRIES RETRY_LIMIT",
+		"AMBIGUOUS_POLICY":               "ON_AMBIGUOUS",
+		"EMAIL_SENDERS":                  "SENDERS ALLOWED_SENDERS",
+		"ENCRYPTION_KEYS":                "ENCRYPTION_SECRET",
+		"PUBLIC_URL":                     "BASE_URL EXTERNAL_URL UNSUBSCRIBE_URL",
+		"DATABASE_SCHEMA":                "SCHEMA DB_SCHEMA",
+		"DATABASE_POOL_MAX":              "POOL_SIZE DB_POOL_SIZE DATABASE_POOL_SIZE",
+		"DATABASE_READ_URL":              "DATABASE_REPLICA_URL READ_DATABASE_URL",
+		"HOST":                           "BIND_ADDRESS LISTEN_ADDR LISTEN_ADDRESS",
+		"PORT":                           "HTTP_PORT",
+		"METRICS_PORT":                   "METRICS_ADDR METRICS_ADDRESS PROMETHEUS_PORT",
+		"PROVIDER_EMAIL":                 "EMAIL_PROVIDER",
+		"PROVIDER_SMS":                   "SMS_PROVIDER",
+		"PROVIDER_PUSH":                  "PUSH_PROVIDER",
+		"RATE_LIMIT_MAX":                 "RATE_LIMIT",
+		"WEBHOOK_URL":                    "WEBHOOK WEBHOOK_ENDPOINT",
+		"WEBHOOK_SECRET":                 "WEBHOOK_SIGNING_SECRET",
+		"RETENTION_DAYS":                 "JOB_RETENTION_DAYS",
+		"RECIPIENT_COUNTRY":              "DEFAULT_COUNTRY",
+		"WORKER_POLL_INTERVAL_MS":        "POLL_INTERVAL POLL_INTERVAL_MS",
+		"WORKER_SHUTDOWN_TIMEOUT_MS":     "SHUTDOWN_TIMEOUT SHUTDOWN_TIMEOUT_MS",
+		"JOB_VISIBILITY_TIMEOUT_SECONDS": "VISIBILITY_TIMEOUT VISIBILITY_TIMEOUT_SECONDS",
+	} {
+		for name := range strings.FieldsSeq(wrong) {
+			names[name] = setting
+		}
+	}
+	return names
+}()
+
+var unitSuffix = regexp.MustCompile(`_(MS|SECONDS|MINUTES|HOURS|DAYS|MB)$`)
+
+// misnamed returns the setting that name stands for: by a name from another program, with the prefix NOTIFYQ_, or with a
+// wrong or missing unit.
+func misnamed(name string, rows []setting) string {
+	if setting := wrongNames[name]; setting != "" {
+		return setting
+	}
+	stem := unitSuffix.ReplaceAllString(strings.TrimPrefix(name, "NOTIFYQ_"), "")
+	for i := range rows {
+		if unitSuffix.ReplaceAllString(rows[i].name, "") == stem && rows[i].name != name {
+			return rows[i].name
+		}
+	}
+	return ""
+}
+
 // providerLimit matches a per-provider limit, and captures the channel's setting.
 var providerLimit = regexp.MustCompile(`^(PROVIDER_[A-Z0-9]+)_\w+_(?:TIMEOUT_MS|CONCURRENCY|RATE_PER_SECOND|RATE_SHARED)$`)
 
-// unknownVariables returns warnings for environment variables that look like mistyped settings. It suggests only names
+// unknownVariables returns warnings for environment variables that look like mistyped or misnamed settings. It suggests only names
 // in rows, which excludes unused vendors.
 func unknownVariables(given map[string]string, rows []setting) []string {
 	known := make(map[string]bool, len(rows))
@@ -47,11 +106,15 @@ func unknownVariables(given map[string]string, rows []setting) []string {
 	}
 	var found []string
 	for name := range given {
-		if known[name] || len(name) > maxNameBytes || byKubernetes(name) || strings.HasPrefix(name, "AWS_") {
+		if known[name] || len(name) > maxNameBytes || isServiceLink(given[name]) || strings.HasPrefix(name, "AWS_") {
 			continue
 		}
 		base, isFile := strings.CutSuffix(name, fileSuffix)
-		meant := nearest(base, rows)
+		meant := misnamed(base, rows)
+		if meant == "" && byKubernetes(name) {
+			continue
+		}
+		meant = cmp.Or(meant, nearest(base, rows))
 		if isFile && known[meant+fileSuffix] {
 			meant += fileSuffix
 		}

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/notifyq/notifyq/internal/base/registration"
 	"github.com/notifyq/notifyq/internal/base/secret"
 )
 
@@ -21,7 +22,20 @@ const (
 var ErrNoKey = errors.New("none of the encryption keys can decrypt the value")
 
 // Ring encrypts with its newest key and decrypts with any key. It is safe for concurrent use.
-type Ring struct{ keys []cipher.AEAD }
+type Ring struct {
+	keys    []cipher.AEAD
+	setting registration.Setting
+}
+
+var settingKey = registration.Key{Name: "ENCRYPTION_KEYS", Field: "TenantWebhooks.EncryptionKeys", Rule: registration.Keyring}
+
+// Setting returns the fingerprints of the keys. A nil ring has none.
+func (r *Ring) Setting() registration.Setting {
+	if r == nil {
+		return registration.Setting{Key: settingKey}
+	}
+	return r.setting
+}
 
 // Parse reads keys in standard or URL-safe base64, newest first. It returns nil if there are no keys. Its errors state
 // the rule and never contain a key.
@@ -33,12 +47,14 @@ func Parse(keys []string) (*Ring, error) {
 		return nil, fmt.Errorf("must contain at most %d keys", maxKeys)
 	}
 	r := &Ring{keys: make([]cipher.AEAD, len(keys))}
+	decoded := make([]string, len(keys))
 	for i, text := range keys {
 		text = strings.NewReplacer("-", "+", "_", "/").Replace(strings.TrimRight(secret.Clean(text), "="))
 		key, err := base64.RawStdEncoding.DecodeString(text)
 		if err != nil || len(key) != keyBytes {
 			return nil, fmt.Errorf("key %d must be %d bytes in base64; generate one with: openssl rand -base64 %[2]d", i+1, keyBytes)
 		}
+		decoded[i] = string(key)
 		block, err := aes.NewCipher(key)
 		if err != nil {
 			return nil, err
@@ -47,6 +63,7 @@ func Parse(keys []string) (*Ring, error) {
 			return nil, err
 		}
 	}
+	r.setting = registration.New(settingKey, decoded...)
 	return r, nil
 }
 

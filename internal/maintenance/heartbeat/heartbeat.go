@@ -1,6 +1,7 @@
 // Package heartbeat maintains a worker's row in the workers table, which shows operators the workers of each channel.
 // The row is written when it changes. In between, locks on the LISTEN connection prove liveness without any writes. A
-// worker that is busy or has no such connection also writes its row every 30 seconds.
+// worker that is busy or has no such connection also writes its row every 30 seconds. APIs and standalone relays have a
+// row in the processes table instead.
 package heartbeat
 
 import (
@@ -15,6 +16,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/notifyq/notifyq/internal/base/registration"
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -29,6 +31,7 @@ type Config struct {
 
 	Name, Version string
 	Channels      []string
+	Settings      []registration.Setting
 	// OpenCircuits returns the channels whose circuits are open on this worker.
 	OpenCircuits func() []store.OpenCircuit
 	// Claimed returns the number of jobs claimed so far.
@@ -140,7 +143,7 @@ func (e *Entry) complain(ctx context.Context, err error, failures int) {
 func (e *Entry) row() store.WorkerRow {
 	return store.WorkerRow{
 		ID: e.id, LockKey: e.lockKey, Beats: e.held.Load() == 0, Draining: e.draining.Load(),
-		Name: e.cfg.Name, Version: e.cfg.Version, Channels: e.cfg.Channels, OpenCircuits: e.cfg.OpenCircuits(),
+		Name: e.cfg.Name, Version: e.cfg.Version, Channels: e.cfg.Channels, OpenCircuits: e.cfg.OpenCircuits(), Settings: e.cfg.Settings,
 	}
 }
 

@@ -323,10 +323,19 @@ func TestTenantWebhookWorkerWithTheWrongKeyUsesNoAttempt(t *testing.T) {
 	require.EqualValues(t, 1, h.logs.await(t, "webhook.secrets_reencrypted").attrs["unreadable"])
 	h.logs.await(t, "webhook.secret_unreadable")
 	require.NoError(t, w.stop())
-	require.Zero(t, h.awaitLog(notifyq.WebhookPending, 1)[0].Failures)
+	waiting := h.awaitLog(notifyq.WebhookPending, 1)[0]
+	require.Zero(t, waiting.Failures)
+	require.Contains(t, waiting.LastError, "encryption key")
 	require.Zero(t, h.count("@tenant_endpoints where failures > 0"))
+	problem := h.health(h.client, "critical no_worker", "warning secret_unreadable").Problems[1]
+	require.Equal(t, []string{"acme", "crm"}, []string{problem.Tenant, problem.Endpoint})
+	h.health(h.client.ForTenant("acme"), "warning secret_unreadable")
+	h.health(h.client.ForTenant("other"))
+
+	h.exec(`update @webhook_deliveries set next_attempt_at = now() + interval '1 hour'`) // a worker that starts does not wait
 	h.worker()
 	h.awaitLog(notifyq.WebhookPublished, 1)
+	h.awaitProblems("")
 }
 
 func TestTenantWebhookNeverReceivesApplicationEvents(t *testing.T) {

@@ -1,0 +1,55 @@
+//go:build system
+
+package app
+
+import (
+	"net/http"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/cmd/internal/settings"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
+)
+
+func TestSystemMisplacedSettingsAreReported(t *testing.T) {
+	t.Parallel()
+	db := dbtest.New(t)
+	api := launch(t, settings.RoleAPI, "DATABASE_URL="+db.URL, "DATABASE_SCHEMA="+db.Schema, "RETENTION_DAYS=7",
+		"ENCRYPTION_KEYS="+strings.Repeat("A", 43))
+	require.Regexp(t, `WARN.*notifyq-api does not read RETENTION_DAYS; only notifyq-worker does`, api.stdout())
+	launch(t, settings.RoleWorker, append(fast(db), "ENCRYPTION_KEYS="+strings.Repeat("A", 43))...)
+	odd := launch(t, settings.RoleWorker, append(fast(db), "ENCRYPTION_KEYS="+strings.Repeat("Q", 43), "AMBIGUOUS_POLICY=park",
+		"PROVIDER_SMS_TENANTS=acme=mock", "EMAIL_SENDERS=acme=acme.example", "CONCURRENCY=3")...)
+	require.Regexp(t, `WARN.*notifyq-worker does not read AMBIGUOUS_POLICY; only notifyq-api does`, odd.stdout())
+	require.Regexp(t, `WARN.*CONCURRENCY; did you mean WORKER_CONCURRENCY`, odd.stdout())
+
+	status := func(pattern string) {
+		until(t, pattern, func() bool {
+			_, body := api.get("/status")
+			return regexp.MustCompile(pattern).MatchString(body)
+		})
+	}
+	status(`AMBIGUOUS_POLICY differs.*EMAIL_SENDERS differs.*ENCRYPTION_KEYS .*PROVIDER_SMS_TENANTS differs`)
+	require.Zero(t, odd.end())
+	status(`"problems":\[\]`)
+}
+
+func TestSystemMetricsMoveToTheirOwnPort(t *testing.T) {
+	t.Parallel()
+	db := dbtest.New(t)
+	for _, role := range []settings.Role{settings.RoleAPI, settings.RoleWorker} {
+		p := launch(t, role, append(fast(db), "METRICS_PORT=0")...)
+		code, _ := p.get("/metrics")
+		require.Equal(t, http.StatusNotFound, code)
+		own := &running{t: t, address: regexp.MustCompile(`"metricsAddress":"(.*?)"`).FindStringSubmatch(p.stdout())[1]}
+		code, body := own.get("/metrics")
+		require.Equal(t, http.StatusOK, code)
+		require.Contains(t, body, "notifyq_")
+		code, _ = own.get("/status")
+		require.Equal(t, http.StatusNotFound, code)
+		require.Zero(t, p.end())
+	}
+}

@@ -1,0 +1,94 @@
+package settings
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/notifyq/notifyq"
+)
+
+// Compared returns the settings that the health report compares between processes, in addition to those that the library
+// registers. They include no credential.
+func (s Settings) Compared(role Role) []notifyq.Setting {
+	all := s.apiDefaults(role)
+	for _, channel := range slices.Compact(slices.Sorted(slices.Values(s.Channels))) {
+		if role == RoleWorker && len(s.FailoverOf(channel)) == 0 {
+			continue
+		}
+		values := s.channelValues(channel, role)
+		for _, name := range slices.Sorted(maps.Keys(values)) {
+			if values[name] != "" || role == RoleWorker { // the API only validates with them, so it may lack them
+				all = append(all, notifyq.Setting{Name: name, Channel: channel, Value: values[name]})
+			}
+		}
+	}
+	return all
+}
+
+// apiDefaults returns the settings that only the API applies. A worker that was given one registers it too, so that the
+// report shows if the API lacks it.
+func (s Settings) apiDefaults(role Role) (all []notifyq.Setting) {
+	for _, row := range table(&s) {
+		if !slices.Contains([]string{"AMBIGUOUS_POLICY", "MAX_RETRIES", "RECIPIENT_FORMS", "REPORT_EVENTS"}, row.name) {
+			continue
+		}
+		if value := row.show(); value != row.fallback {
+			all = append(all, notifyq.Setting{Name: row.name, Value: value})
+		} else if role == RoleAPI {
+			all = append(all, notifyq.Setting{Name: row.name})
+		}
+	}
+	return all
+}
+
+// channelValues returns the settings that decide how a channel's messages are sent, by name.
+func (s Settings) channelValues(channel notifyq.Channel, role Role) map[string]string {
+	variable, names := channelSetting(channel), s.ProvidersOf(channel)
+	uses := func(medium notifyq.Channel) bool {
+		return channel == medium || slices.ContainsFunc(names, func(name string) bool { return homeOf(KindOf(name)) == medium })
+	}
+	values := map[string]string{variable: strings.Join(s.FailoverOf(channel), ","), variable + tenantsSuffix: "", "PUBLIC_URL": s.PublicURL}
+	if role == RoleAPI && values[variable] == ProviderMock { // its default
+		delete(values, variable)
+	}
+	if tenants := s.Own[channel].Tenants; tenants != nil {
+		values[variable+tenantsSuffix] = fmt.Sprintf("%q", tenants) // sorted by key
+	}
+	if uses(notifyq.ChannelEmail) {
+		values["EMAIL_SENDERS"] = s.senderLists
+	}
+	if uses(notifyq.ChannelSMS) {
+		values["RECIPIENT_COUNTRY"] = s.RecipientCountry
+	}
+	if role == RoleWorker {
+		for _, name := range names {
+			maps.Copy(values, s.accountValues(name))
+		}
+	}
+	return values
+}
+
+// identity matches the provider settings that choose the sender or the account. Credentials, regions and URLs may differ.
+var identity = regexp.MustCompile(`_(FROM|DOMAIN|ACCOUNT_SID|PROJECT_ID|STREAM|CONFIGURATION_SET|TYPE|TOPIC|DEDUPLICATES)$`)
+
+func (s Settings) accountValues(provider string) map[string]string {
+	own, kind, prefix := s.Account(provider), KindOf(provider), ""
+	if isLabelled(provider) {
+		prefix = strings.ToUpper(strings.TrimSuffix(provider, kind))
+	}
+	values := map[string]string{}
+	for _, row := range append(providerRows(&own), vendorRows(own.Vendors, func(vendor string) bool { return vendor == kind })...) {
+		if row.group == groupOf(kind) && !row.secret && identity.MatchString(row.name) {
+			values[prefix+row.name] = row.show()
+		}
+	}
+	if kind == "twilio" { // without a callback URL, Twilio sends no reports
+		values[prefix+"TWILIO_STATUS_URL or REPORTS_TWILIO_TOKEN"] = strconv.FormatBool(cmp.Or(own.Vendors["TWILIO_STATUS_URL"], own.TwilioStatusURL()) != "")
+	}
+	return values
+}

@@ -1,0 +1,75 @@
+package settings
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/notifyq/notifyq/cmd/internal/vendors"
+)
+
+// both is the reader of a setting that each binary uses.
+const both Role = ""
+
+// Binary returns the name of the role's program.
+func (r Role) Binary() string { return "notifyq-" + string(r) }
+
+// groupReaders has the binary that reads a group's settings, unless readBy says otherwise. The providers' own groups
+// belong to the worker.
+var groupReaders = map[string]Role{
+	groupWorker: RoleWorker, groupWebhook: RoleWorker, groupRetention: RoleWorker, groupReportSources: RoleAPI,
+}
+
+// readBy overrides the reader of the setting's group.
+func (s setting) readBy(r Role) setting {
+	s.only = &r
+	return s
+}
+
+// reader returns the only binary that uses the setting, or both.
+func (s *setting) reader() Role {
+	switch {
+	case s.only != nil:
+		return *s.only
+	case strings.HasPrefix(s.group, groupOf("")):
+		return RoleWorker
+	}
+	return groupReaders[s.group]
+}
+
+// readers names the reader in -help and the reference.
+func (s *setting) readers() string {
+	if s.reader() == both {
+		return "both"
+	}
+	return string(s.reader())
+}
+
+// Ignored lists the settings that only the other binary reads.
+type Ignored struct {
+	Names  []string
+	Reader Role
+	// Shared means that the environment seems to serve both binaries, because it has the other binary's credentials.
+	// That binary reports their absence itself, so they are not in Names.
+	Shared bool
+}
+
+// IgnoredBy returns the variables in environ that have no effect on the role's binary. It omits those that have their
+// default value. s is the result of Load.
+func (s Settings) IgnoredBy(role Role, environ []string) (found Ignored) {
+	given, rows := lookup(environ), table(&s)
+	own, _ := channelRows(&s, rows)
+	for _, row := range slices.Concat(rows, own, vendorRows(vendors.Values{}, func(vendor string) bool { return s.NamedBy(vendor) != "" })) {
+		text := given[row.name]
+		if row.secret && text == "" {
+			text = given[row.name+fileSuffix]
+		}
+		switch reader := row.reader(); {
+		case text == "" || reader == both || reader == role || strings.HasPrefix(row.name, "AWS_"):
+		case row.name == "API_KEYS", row.secret && strings.HasPrefix(row.group, groupOf("")):
+			found.Shared = true
+		case text != row.fallback:
+			found.Names, found.Reader = append(found.Names, row.name), reader
+		}
+	}
+	return found
+}

@@ -1,0 +1,76 @@
+// Package registration describes the settings that processes store in the database for the health report to compare.
+//
+// Only fingerprints are stored. A fingerprint lets its reader test guesses, so passwords and tokens are never registered.
+// The only secrets that are registered are keys, which must be random.
+package registration
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"slices"
+)
+
+// Rule says when processes agree on a setting.
+type Rule string
+
+// The rules. A reader ignores rules that it does not know.
+const (
+	Equal   Rule = ""        // all have the same value
+	Overlap Rule = "overlap" // all have one value in common, as during the rotation of a signing secret
+	Keyring Rule = "keyring" // workers that have keys have the first key of every process
+)
+
+// Key identifies a setting. A setting is compared only among the processes that register its key, so releases can add keys.
+type Key struct {
+	Name    string `json:"name"`              // the environment variable, or the application's name for the setting
+	Field   string `json:"field,omitempty"`   // the Go field; empty for an application's setting
+	Channel string `json:"channel,omitempty"` // empty if the setting affects all channels
+	Rule    Rule   `json:"rule,omitempty"`
+}
+
+// Setting is a stored setting.
+type Setting struct {
+	Key
+	Fingerprints []string `json:"fingerprints,omitempty"` // none if it is not set
+}
+
+// fingerprintBytes is enough to tell a few values apart.
+const fingerprintBytes = 4
+
+// New returns a setting with the fingerprints of values. A zero value counts as not set.
+func New[T comparable](key Key, values ...T) Setting {
+	s := Setting{Key: key}
+	var zero T
+	for _, v := range values {
+		if v != zero {
+			sum := sha256.Sum256(fmt.Appendf(nil, "notifyq setting\x00%s\x00%v", key.Name, v))
+			s.Fingerprints = append(s.Fingerprints, hex.EncodeToString(sum[:fingerprintBytes]))
+		}
+	}
+	return s
+}
+
+// Unordered is like New, for a list whose order and repetitions do not matter.
+func Unordered[T comparable](key Key, values ...T) Setting {
+	s := New(key, values...)
+	slices.Sort(s.Fingerprints)
+	s.Fingerprints = slices.Compact(s.Fingerprints)
+	return s
+}
+
+// Slot lets a public type carry settings without exporting a field or method. Embed it under an unexported alias.
+type Slot struct{ settings *[]Setting }
+
+// NewSlot returns a slot that holds settings.
+func NewSlot(settings ...Setting) Slot { return Slot{&settings} }
+
+func (s Slot) registered() *[]Setting { return s.settings }
+
+// Of returns the settings of a value that embeds a Slot, and nil for any other value.
+func Of[T any](v T) []Setting {
+	if s, ok := any(v).(interface{ registered() *[]Setting }); ok && s.registered() != nil {
+		return *s.registered()
+	}
+	return nil
+}

@@ -1,0 +1,150 @@
+package diagnose
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/notifyq/notifyq/internal/base/registration"
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+const maxSettingProblems = 20
+
+// registered is one process's value of a setting.
+type registered struct {
+	*store.Process
+	fingerprints []string
+}
+
+// settingProblems reports each setting on which running processes disagree, once.
+func (s *snapshot) settingProblems() (all []Problem) {
+	byKey := map[registration.Key][]registered{}
+	for i := range s.processes {
+		for _, setting := range s.processes[i].Settings {
+			byKey[setting.Key] = append(byKey[setting.Key], registered{&s.processes[i], setting.Fingerprints})
+		}
+	}
+	keys := slices.SortedFunc(maps.Keys(byKey), func(a, b registration.Key) int {
+		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Field, b.Field), cmp.Compare(a.Channel, b.Channel))
+	})
+	reported := map[string]bool{}
+	for _, key := range keys {
+		values := byKey[key]
+		how, do := s.disagreement(key.Rule, values)
+		if how == "" || reported[key.Name] || len(all) == maxSettingProblems {
+			continue
+		}
+		reported[key.Name] = true
+		p := Problem{Code: ProblemSettingsDiffer, Level: LevelWarning, Channel: key.Channel, Count: len(values), Text: key.Name}
+		if key.Field != "" {
+			p.Text += " (" + key.Field + " in Go)"
+		}
+		p.Text += " differs between processes: " + how + "."
+		p.Do = do + " If a deployment is changing the setting, this clears when it finishes."
+		all = append(all, p)
+	}
+	return all
+}
+
+// disagreement describes how values break their rule, and what to do. Both are empty if the processes agree.
+func (s *snapshot) disagreement(rule registration.Rule, values []registered) (how, do string) {
+	switch rule {
+	case registration.Equal:
+		if slices.ContainsFunc(values, func(v registered) bool { return !slices.Equal(v.fingerprints, values[0].fingerprints) }) {
+			return describeValues(values), "Give these processes the same value, and restart those that change."
+		}
+	case registration.Overlap:
+		if !slices.ContainsFunc(values[0].fingerprints, func(f string) bool { return len(lacking(values, f)) == 0 }) {
+			return describeValues(values), "Give these processes one secret in common. To rotate it, list the new and the old secret."
+		}
+	case registration.Keyring:
+		return s.missingKey(values), "Give the API and the workers the same keys. Keep every key that has encrypted a secret."
+	}
+	return "", ""
+}
+
+// missingKey finds a key that encrypts and that workers lack. Workers without any key leave tenants' webhooks to the others.
+func (s *snapshot) missingKey(values []registered) string {
+	holders := slices.DeleteFunc(slices.Clone(values), func(v registered) bool { return len(v.fingerprints) == 0 })
+	readers := slices.DeleteFunc(slices.Clone(holders), notWorker)
+	apiHasKeys := slices.ContainsFunc(holders, func(v registered) bool { return v.Role == store.RoleAPI })
+	oldWorker := slices.ContainsFunc(s.processes, func(p store.Process) bool { return p.Settings == nil }) // it may have them
+	if len(readers) == 0 && apiHasKeys && !oldWorker {
+		readers = slices.DeleteFunc(slices.Clone(values), notWorker)
+	}
+	for _, h := range holders {
+		key := h.fingerprints[0]
+		if without := lacking(readers, key); len(without) > 0 {
+			writers := slices.DeleteFunc(holders, func(v registered) bool { return v.fingerprints[0] != key })
+			return processNames(without) + " cannot decrypt the webhook secrets from " + processNames(writers)
+		}
+	}
+	return ""
+}
+
+func notWorker(v registered) bool { return v.Role != store.RoleWorker }
+
+func lacking(values []registered, fingerprint string) []registered {
+	return slices.DeleteFunc(slices.Clone(values), func(v registered) bool { return slices.Contains(v.fingerprints, fingerprint) })
+}
+
+// describeValues names the processes that have each value, starting with the most common value.
+func describeValues(values []registered) string {
+	var groups [][]registered
+	var unset []registered
+	for _, v := range values {
+		switch i := slices.IndexFunc(groups, func(g []registered) bool { return slices.Equal(g[0].fingerprints, v.fingerprints) }); {
+		case len(v.fingerprints) == 0:
+			unset = append(unset, v)
+		case i < 0:
+			groups = append(groups, []registered{v})
+		default:
+			groups[i] = append(groups[i], v)
+		}
+	}
+	slices.SortStableFunc(groups, func(a, b []registered) int { return cmp.Compare(len(b), len(a)) })
+	var parts []string
+	for i, g := range groups[:min(len(groups), maxNamedWorkers)] {
+		switch {
+		case len(groups) == 1:
+			parts = append(parts, "set on "+processNames(g))
+		case i == 0:
+			parts = append(parts, "one value on "+processNames(g))
+		default:
+			parts = append(parts, "another on "+processNames(g))
+		}
+	}
+	if more := len(groups) - maxNamedWorkers; more > 0 {
+		parts = append(parts, count(more, "more value"))
+	}
+	if len(unset) > 0 {
+		parts = append(parts, "not set on "+processNames(unset))
+	}
+	return strings.Join(parts, "; ")
+}
+
+func processNames(values []registered) string {
+	names := make([]string, len(values))
+	for i, v := range values {
+		names[i] = strings.TrimSpace(v.Role + " " + v.Name)
+	}
+	return workerNames(names)
+}
+
+// secretProblems reports tenants' endpoints whose deliveries wait because a worker could not decrypt their secret.
+func (s *snapshot) secretProblems() (all []Problem) {
+	for _, e := range s.unreadable {
+		endpoint := "webhook endpoint " + e.Name
+		if s.tenant == nil && e.Tenant != "" {
+			endpoint += " of tenant " + e.Tenant
+		}
+		all = append(all, Problem{
+			Code: ProblemSecretUnreadable, Level: LevelWarning, Tenant: e.Tenant, Endpoint: e.Name, Count: e.Deliveries, Since: e.Since,
+			Text:   "Deliveries to " + endpoint + " are waiting, because a worker cannot decrypt its secret.",
+			Advice: Advice{Do: "Add the key that encrypted it to the workers' ENCRYPTION_KEYS. If that key is lost, rotate the endpoint's secret."},
+		})
+	}
+	return all
+}
