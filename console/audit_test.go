@@ -83,10 +83,11 @@ func TestBadDeliveryDoesNotLookLikeASuccess(t *testing.T) {
 	}
 	b.deliver(nil)
 	for kind, job := range jobs {
-		_, err := b.client.RecordReports(t.Context(), []notifyq.Report{{Provider: "ses", JobID: job.ID, Kind: kind}})
+		_, err := b.client.RecordReports(t.Context(), []notifyq.Report{{Provider: "ses", JobID: job.ID, Kind: kind, Detail: "refused for zoe@example.com"}})
 		require.NoError(t, err)
 		page := b.get("jobs/" + job.ID.String())
 		require.Regexp(t, `cause bad"><strong>The (notification bounced|recipient reported|provider discarded)`, page, kind)
+		require.Contains(t, page, "Report: <code>refused for •••</code>", kind)
 		require.NotContains(t, page, `good"`, kind)
 		why, err := b.client.Explain(t.Context(), job.ID)
 		require.NoError(t, err)

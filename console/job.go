@@ -2,6 +2,7 @@ package console
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"maps"
@@ -39,13 +40,26 @@ func (p *jobPage) Redrivable() bool {
 	return hasFailed(p.Status) && p.ErasedAt.IsZero() && p.Reason != notifyq.ReasonExpired && (p.ExpiresAt.IsZero() || p.ExpiresAt.After(time.Now()))
 }
 
-// addDelivery adds the cause for the job's delivery state. For a sent job, it matters more than the provider's acceptance.
+// addDelivery adds the cause for the job's delivery state. It replaces the provider's acceptance, unless that cause also
+// describes a fallback.
 func (p *jobPage) addDelivery(c shownCause) {
-	at := len(p.Causes)
-	if p.Status == notifyq.StatusSent {
-		at = 0
+	if p.Status != notifyq.StatusSent {
+		p.Causes = append(p.Causes, c)
+		return
 	}
-	p.Causes = slices.Insert(p.Causes, at, c)
+	p.Causes = slices.DeleteFunc(p.Causes, func(c shownCause) bool { return c.Code == notifyq.CauseSent && p.FallbackID == uuid.Nil })
+	c.Do = "" // the page shows the reports
+	p.Causes = slices.Insert(p.Causes, 0, c)
+}
+
+// ReportDetail returns the provider's explanation of a sent job's bad delivery state, or "".
+func (p *jobPage) ReportDetail() (detail string) {
+	for i := range p.Timeline.Value {
+		if e := &p.Timeline.Value[i]; e.IsOwnReport && e.Class == "bad" && p.Tone() == "bad" && p.Status == notifyq.StatusSent {
+			detail = cmp.Or(e.Detail, e.Code)
+		}
+	}
+	return detail
 }
 
 // Tone returns the CSS class of the first cause.

@@ -20,6 +20,7 @@ type timelineEntry struct {
 	By                     string // the actor and reason
 	Code, Provider, Worker string // of an attempt
 	SameSecond             bool   // as the previous entry, so the time is not repeated
+	IsOwnReport            bool   // a delivery report about the recipient, not about a copy
 }
 
 // timeline returns a job's history, oldest first.
