@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -13,10 +14,12 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/notifyq/notifyq/internal/base/apikey"
 	"github.com/notifyq/notifyq/internal/base/keyring"
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/engine"
+	"github.com/notifyq/notifyq/internal/policy/sender"
 	"github.com/notifyq/notifyq/internal/postgres/dbpool"
 	"github.com/notifyq/notifyq/internal/postgres/listen"
 	"github.com/notifyq/notifyq/internal/postgres/replica"
@@ -59,9 +62,12 @@ type ClientConfig struct {
 	// the form that the provider requires, such as recipients.Email or recipients.E164. The result is stored and
 	// delivered. Errors are handled as for Payloads.
 	Recipients map[Channel]func(recipient string) (string, error)
-	// Validate, if set, checks rules that involve several fields, such as which senders a tenant may use. It runs after
-	// Recipients and Payloads, with defaults applied. Errors are handled as for Payloads.
+	// Validate, if set, checks rules that involve several fields. It runs after Recipients and Payloads, with defaults
+	// applied. Errors are handled as for Payloads.
 	Validate func(n Notification) error
+	// ValidateSender is like Validate and runs after it, but also receives the list that [TenantSenders] stores for the
+	// tenant; see message.Senders.With. stored is nil if there is no list, and may be nil if the payload has no "from".
+	ValidateSender func(n Notification, stored []string) error
 	// PayloadLimits sets the largest payload of each channel in bytes of JSON, from 64 KiB to 40 MiB. The default is
 	// 10 MiB for EMAIL and MaxPayloadBytes for other channels.
 	PayloadLimits map[Channel]int
@@ -100,6 +106,9 @@ type Client struct {
 	channels *diagnose.ChannelCache
 	reports  *reportCommits
 	servers  *replica.Reads // routes reads to the replica or the primary
+
+	senderCache *sender.Cache
+	senders     map[string][]string // stored lists by tenant; set only by withSenders
 
 	packer *content.Packer
 	keys   *keyring.Ring // nil without TenantWebhooks
@@ -154,6 +163,7 @@ func NewClient(pool *pgxpool.Pool, cfg ClientConfig) (*Client, error) {
 	c.wakers, c.relays = c.newWakers(store.KindJobs), c.newWakers(store.KindEvents)
 	c.redrives = c.newWakers(store.KindRedrives)
 	c.registrations = new(atomic.Int32)
+	c.senderCache = &sender.Cache{Store: c.store}
 	c.packer, c.workers = new(content.Packer), engine.NewLocalWorkers()
 	c.producer = producer.New(producer.Config{
 		Store: c.store, Pool: pool, Workers: c.workers, Wake: c.wakers.wake, Horizon: Horizon,
@@ -366,4 +376,119 @@ func (c *Client) read(ctx context.Context, limit time.Duration, query func(ctx c
 		noteAge(ctx, by)
 	}
 	return err
+}
+
+// TenantKeys manages the API keys with which tenants call notifyq-api. It cannot read or change keys for all tenants. Running
+// servers accept a new key within a second, and reject a revoked one within five.
+//
+// Changes return [ErrKeysNotGranted] unless the database role owns the schema or may execute its function change_tenant_key.
+type TenantKeys struct{ c *Client }
+
+// TenantKeys returns a handle for tenants' API keys. It requires a client with access to all tenants.
+func (c *Client) TenantKeys() TenantKeys { return TenantKeys{c} }
+
+// TenantKey describes an API key, without its secret.
+type TenantKey struct {
+	Tenant string
+	// Name identifies the key in logs and in the audit log, and is unique across tenants. It has up to 64 lowercase letters,
+	// digits and ._- characters.
+	Name string
+	// Scopes has one or more of "schedule", "read", "reveal" and "operate".
+	Scopes     []string
+	CreatedAt  time.Time
+	ExpiresAt  time.Time // zero if the key is valid until it is revoked
+	ReplacedAt time.Time // zero unless a rotation has replaced the key
+}
+
+func tenantKey(k *store.APIKey) TenantKey {
+	return TenantKey{
+		Tenant: k.Tenant, Name: k.Name, Scopes: k.Scopes, CreatedAt: utc(k.CreatedAt), ExpiresAt: utc(k.ExpiresAt), ReplacedAt: utc(k.ReplacedAt),
+	}
+}
+
+// Create creates a key and returns its secret, which is not stored. lifetime is from a minute to 3,650 days, or 0 for no
+// expiry. A tenant can have 100 keys. A name stays taken, with [ErrKeyNameTaken], until its key is revoked.
+func (tk TenantKeys) Create(ctx context.Context, tenant, name string, scopes []string, lifetime time.Duration, op Operation) (key TenantKey, secret string, err error) {
+	unknown := func(scope string) bool {
+		return !slices.Contains([]string{"schedule", "read", "reveal", "operate"}, scope)
+	}
+	switch {
+	case len(scopes) == 0 || slices.ContainsFunc(scopes, unknown):
+		err = invalid("Scopes", "must be one or more of schedule, read, reveal and operate")
+	case lifetime != 0 && (lifetime < time.Minute || lifetime > 3650*24*time.Hour):
+		err = invalid("Lifetime", "must be from 1 minute to 3650 days, or 0 for no expiry")
+	}
+	return tk.change(ctx, store.KeyChange{Action: store.CreateKey, Key: store.APIKey{Tenant: tenant, Name: name, Scopes: scopes}, Duration: lifetime}, op, err)
+}
+
+// Rotate replaces a key by one with the same name, scopes and lifetime. Its earlier secrets stay valid for at most grace, which
+// is from 0 to 90 days. It returns [ErrNotFound] if the tenant has no such key.
+func (tk TenantKeys) Rotate(ctx context.Context, tenant, name string, grace time.Duration, op Operation) (key TenantKey, secret string, err error) {
+	if grace < 0 || grace > 90*24*time.Hour {
+		err = invalid("Grace", "must be from 0 to 90 days")
+	}
+	return tk.change(ctx, store.KeyChange{Action: store.RotateKey, Key: store.APIKey{Tenant: tenant, Name: name}, Duration: grace}, op, err)
+}
+
+// Revoke invalidates a key and those that it replaced. It returns [ErrNotFound] if the tenant has no such key.
+func (tk TenantKeys) Revoke(ctx context.Context, tenant, name string, op Operation) error {
+	_, _, err := tk.change(ctx, store.KeyChange{Action: store.RevokeKey, Key: store.APIKey{Tenant: tenant, Name: name}}, op, nil)
+	return err
+}
+
+func (tk TenantKeys) change(ctx context.Context, change store.KeyChange, op Operation, check error) (TenantKey, string, error) {
+	c, secret := tk.c, apikey.NewSecret()
+	if err := apikey.CheckName(change.Key.Name); err != nil {
+		check = invalid("Name", err.Error())
+	}
+	change.Key.Hash, change.By = apikey.Hash(secret), store.By(op)
+	key, err := perform(ctx, c, ownTx, action[TenantKey]{
+		name: change.Action + " key", op: op, check: cmp.Or(c.checkManaged(change.Key.Tenant), check),
+		run: func(q store.Querier) (TenantKey, error) {
+			made, result, err := c.store.ChangeTenantKey(ctx, q, change)
+			switch result {
+			case store.KeyTaken:
+				err = ErrKeyNameTaken
+			case store.KeyMissing:
+				err = ErrNotFound
+			case store.KeysFull:
+				err = invalid("Tenant", "must have fewer than 100 keys; revoke one first")
+			}
+			return tenantKey(&made), err
+		},
+		done: func(k TenantKey) {
+			c.log.Info("tenant.key_changed", "tenant", k.Tenant, "name", k.Name, "action", change.Action, "actor", op.Actor)
+		},
+	})
+	if err != nil {
+		return TenantKey{}, "", err
+	}
+	return key, secret, nil
+}
+
+// List returns up to 1,000 of a tenant's keys in name order. It omits revoked keys, and replaced keys that have expired.
+func (tk TenantKeys) List(ctx context.Context, tenant string) ([]TenantKey, error) {
+	c := tk.c
+	if err := c.checkManaged(tenant); err != nil {
+		return nil, err
+	}
+	rows, err := c.store.TenantKeys(ctx, c.pool, tenant)
+	keys := make([]TenantKey, len(rows))
+	for i := range rows {
+		keys[i] = tenantKey(&rows[i])
+	}
+	return keys, databaseError("list keys", err)
+}
+
+// checkManaged returns an error unless the client may manage the tenant's keys and senders.
+func (c *Client) checkManaged(tenant string) error {
+	switch {
+	case c.broken != nil:
+		return c.broken
+	case c.tenant != nil:
+		return invalid("Tenant", "keys and senders can be managed only with access to all tenants")
+	case tenant == "" || tenant == "*":
+		return invalid("Tenant", "must name one tenant")
+	}
+	return checkText("Tenant", tenant, MaxTenantBytes)
 }

@@ -24,6 +24,7 @@ import (
 	"github.com/notifyq/notifyq/internal/policy/optout"
 	"github.com/notifyq/notifyq/internal/policy/redrive"
 	"github.com/notifyq/notifyq/internal/policy/retrytime"
+	"github.com/notifyq/notifyq/internal/policy/sender"
 	"github.com/notifyq/notifyq/internal/policy/sensitive"
 	"github.com/notifyq/notifyq/internal/policy/suppression"
 	"github.com/notifyq/notifyq/internal/store"
@@ -76,6 +77,7 @@ func (w *Worker) checks(cfg *engine.Config) gate.Checks {
 		group.Check{Store: w.store, Pool: pool},
 		sensitive.Check{},
 		suppressions,
+		sender.Check{Store: w.store, Pool: cfg.AdmitPool},
 		categories,
 		digest.Check{Store: w.store, Pool: pool, Limits: cfg.Limits, Tenants: cfg.Tenants, Category: categories, Wake: func() { w.engine.Load().Wake() }},
 		fallback.Check{Store: w.store, Pool: pool, Suppressions: suppressions, Channels: channelNames(cfg.Channels)},
@@ -239,7 +241,7 @@ func deliveryOf(j *engine.Job) Delivery {
 		Key: j.ID, Attempt: int(j.AttemptCount), FirstAttemptAt: j.FirstAttemptAt.UTC(), Tenant: j.Tenant,
 		Recipient: j.Recipient, Channel: Channel(j.Channel), Payload: j.Payload,
 		Group: j.Group, Category: j.Category, TimeZone: j.TimeZone, Sensitive: j.Sensitive, UnsubscribeURL: j.UnsubscribeURL(),
-		TraceContext: j.TraceContext, Legacy: j.Legacy, Priority: Priority(j.Priority), ExpiresAt: j.ExpiresAt(),
+		TraceContext: j.TraceContext, Senders: j.Senders, Legacy: j.Legacy, Priority: Priority(j.Priority), ExpiresAt: j.ExpiresAt(),
 	}
 }
 

@@ -45,6 +45,14 @@ var ErrNotPending = errors.New("only a pending notification can be sent now")
 // and replaced nothing, and the caller's transaction is still usable.
 var ErrBacklogFull = errors.New("the tenant's backlog is full")
 
+// Errors of [TenantKeys].
+var (
+	// ErrKeyNameTaken means that an API key of any tenant has the name, or that a key for all tenants once had it.
+	ErrKeyNameTaken = errors.New("the name belongs to another API key")
+	// ErrKeysNotGranted means that the database role may not execute the function change_tenant_key.
+	ErrKeysNotGranted = store.ErrKeysNotGranted
+)
+
 // InvalidError describes a validation failure. It names the field and the violated rule, but never includes the value,
 // which may be personal data.
 type InvalidError struct {
@@ -95,7 +103,7 @@ func init() {
 
 // databaseError maps a database error to this package's errors. Errors that are already mapped pass through.
 func databaseError(what string, err error) error {
-	for _, known := range []error{ErrInvalid, ErrKeyReused, ErrNotFound, ErrNotParked, ErrNotCancellable, ErrNotPending, ErrNotRedrivable, ErrRedriveOver, ErrEndpointExists, pgx.ErrTxClosed, sql.ErrTxDone} {
+	for _, known := range []error{ErrInvalid, ErrKeyNameTaken, ErrKeysNotGranted, ErrKeyReused, ErrNotFound, ErrNotParked, ErrNotCancellable, ErrNotPending, ErrNotRedrivable, ErrRedriveOver, ErrEndpointExists, pgx.ErrTxClosed, sql.ErrTxDone} {
 		if errors.Is(err, known) {
 			return err
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/policy/ratelimit"
+	"github.com/notifyq/notifyq/internal/policy/sender"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -332,4 +333,89 @@ var policyCursor = cursorFormat[store.PolicyKey]{
 func storedPolicy(p *category.Policy) (StoredPolicy, error) {
 	r := &p.Row
 	return StoredPolicy{Policy: policyFromRules(&p.Rules), Category: r.Category, Override: r.Override, Tenant: r.Tenant, UpdatedAt: utc(r.UpdatedAt)}, p.Err
+}
+
+// TenantSenders manages the stored lists of addresses and domains that tenants' emails may use as their from. A stored list
+// extends the tenant's list in the provider's message.Senders. A tenant that has either list, even an empty one, is refused
+// every other sender. A change applies to scheduling within a second, and to deliveries within two.
+type TenantSenders struct{ c *Client }
+
+// TenantSenders returns a handle for tenants' allowed senders. It requires a client with access to all tenants.
+func (c *Client) TenantSenders() TenantSenders { return TenantSenders{c} }
+
+// Set replaces a tenant's stored list with up to 100 entries, and returns it in lower case and sorted. An entry is an address,
+// or a domain without its subdomains. An empty or nil list is stored too.
+func (ts TenantSenders) Set(ctx context.Context, tenant string, senders []string, op Operation) ([]string, error) {
+	c := ts.c
+	err := c.checkManaged(tenant)
+	list, field, rule := sender.Normalize(senders)
+	if err == nil && rule != "" {
+		err = invalid(field, rule)
+	}
+	return perform(ctx, c, ownTx, action[[]string]{
+		name: "set senders", op: op, check: err,
+		run: func(q store.Querier) ([]string, error) {
+			return list, c.store.SetSenders(ctx, q, tenant, list, store.By(op))
+		},
+		done: func([]string) { c.sendersChanged(tenant, op) },
+	})
+}
+
+// Get returns a tenant's stored list, or [ErrNotFound] if it has none.
+func (ts TenantSenders) Get(ctx context.Context, tenant string) ([]string, error) {
+	c := ts.c
+	if err := c.checkManaged(tenant); err != nil {
+		return nil, err
+	}
+	lists, err := c.store.SendersOfTenants(ctx, c.pool, []string{tenant})
+	if err == nil && lists[tenant] == nil {
+		err = ErrNotFound
+	}
+	return lists[tenant], databaseError("get senders", err)
+}
+
+// Delete deletes a tenant's stored list, or returns [ErrNotFound]. Unless the provider has a list for the tenant, its emails
+// then come from the configured sender, whatever they request.
+func (ts TenantSenders) Delete(ctx context.Context, tenant string, op Operation) error {
+	c := ts.c
+	_, err := perform(ctx, c, ownTx, action[none]{
+		name: "delete senders", op: op, check: c.checkManaged(tenant),
+		run: func(q store.Querier) (none, error) {
+			found, err := c.store.DeleteSenders(ctx, q, tenant, store.By(op))
+			if err == nil && !found {
+				err = ErrNotFound
+			}
+			return none{}, err
+		},
+		done: func(none) { c.sendersChanged(tenant, op) },
+	})
+	return err
+}
+
+func (c *Client) sendersChanged(tenant string, op Operation) {
+	c.senderCache.Clear()
+	c.log.Info("tenant.senders_changed", "tenant", tenant, "actor", op.Actor)
+}
+
+// withSenders returns a client that has the stored lists which ValidateSender needs for ns.
+func (c *Client) withSenders(ctx context.Context, q store.Querier, ns []Notification) (*Client, error) {
+	if c.cfg.ValidateSender == nil {
+		return c, nil
+	}
+	var tenants []string
+	for i := range ns {
+		n, tenant := &ns[i], cmp.Or(c.tenantName(), ns[i].Tenant)
+		named := tenant != "" && (sender.MayName(n.Payload) || n.Fallback != nil && sender.MayName(n.Fallback.Payload))
+		if named && checkText("Tenant", tenant, MaxTenantBytes) == nil {
+			tenants = append(tenants, tenant)
+		}
+	}
+	if tenants == nil {
+		return c, nil
+	}
+	slices.Sort(tenants)
+	lists, err := c.senderCache.Lists(ctx, q, slices.Compact(tenants))
+	with := *c
+	with.senders = lists
+	return &with, databaseError("schedule", err)
 }

@@ -61,6 +61,9 @@ type Delivery struct {
 	// After WorkerConfig.Prepare, it replaces {{unsubscribe_url}} in Payload. The built-in email providers also send it in
 	// the List-Unsubscribe header.
 	UnsubscribeURL string
+	// Senders is the list that [TenantSenders] stores for the tenant, or nil if there is none. The built-in email providers
+	// apply it; see message.Senders.With. It must not be modified.
+	Senders []string
 	// DigestKey and Items describe a [Digest], oldest item first. They are set only for WorkerConfig.Prepare, and Items is
 	// nil for any other job.
 	DigestKey string

@@ -35,6 +35,10 @@ func (c *Client) Schedule(ctx context.Context, n Notification) (Scheduled, error
 	if large || n.Replace || n.Sensitive || n.Fallback != nil { // these would delay a shared transaction
 		return single(c.ScheduleMany(ctx, []Notification{n}))
 	}
+	c, err := c.withSenders(ctx, c.pool, []Notification{n})
+	if err != nil {
+		return Scheduled{}, err
+	}
 	job, err := c.newJob(n)
 	if err != nil && job.Key != "" { // it may be a replay
 		return single(c.ScheduleMany(ctx, []Notification{n}))
@@ -79,7 +83,7 @@ func (c *Client) ScheduleMany(ctx context.Context, ns []Notification) ([]Schedul
 	if anyReplaces(ns) { // the cancellations must commit with the new jobs
 		return c.scheduleIn(ctx, ownTx, ns)
 	}
-	b, err := c.newBatch(ctx, ns)
+	b, err := c.newBatch(ctx, c.pool, ns)
 	if err != nil {
 		return nil, err
 	}
@@ -100,7 +104,7 @@ func (c *Client) scheduleIn(ctx context.Context, tx callerTx, ns []Notification)
 	return perform(ctx, c, tx, action[[]Scheduled]{
 		name: "schedule", wakes: c.wakers,
 		run: func(q store.Querier) ([]Scheduled, error) {
-			b, err := c.newBatch(ctx, ns)
+			b, err := c.newBatch(ctx, q, ns)
 			if err != nil {
 				return nil, err
 			}
@@ -122,7 +126,7 @@ func anyReplaces(ns []Notification) bool {
 	return false
 }
 
-func (c *Client) newBatch(ctx context.Context, ns []Notification) (*producer.Batch, error) {
+func (c *Client) newBatch(ctx context.Context, q store.Querier, ns []Notification) (*producer.Batch, error) {
 	switch {
 	case c.broken != nil:
 		return nil, c.broken
@@ -138,6 +142,10 @@ func (c *Client) newBatch(ctx context.Context, ns []Notification) (*producer.Bat
 	}
 	if payloads > MaxBatchPayloadBytes {
 		return nil, invalid("Notifications", fmt.Sprintf("must have at most %d bytes of payload in total", MaxBatchPayloadBytes))
+	}
+	c, err := c.withSenders(ctx, q, ns)
+	if err != nil {
+		return nil, err
 	}
 	trace := c.traceContext(ctx)
 	return c.producer.NewBatch(len(ns), func(i int) (store.NewJob, error) {

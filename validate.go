@@ -290,6 +290,11 @@ func (c *Client) validate(n Notification) error {
 			return asInvalid("Notification", err)
 		}
 	}
+	if c.cfg.ValidateSender != nil {
+		if err := c.cfg.ValidateSender(n, c.senders[n.Tenant]); err != nil {
+			return asInvalid("Notification", err)
+		}
+	}
 	return nil
 }
 

@@ -25,17 +25,31 @@ func (a *apiHandler) authorize(c *call, r *http.Request, e *endpoint) error {
 		httpserver.Explain(r.Context(), err.Error())
 		return internalError()
 	}
+	scope, named := e.scope, ""
+	if e.anyTenant && r.URL.RawQuery != "" {
+		named = r.URL.Query().Get("tenant")
+	}
+	if named != "" && id.AllTenants {
+		scope = ScopeTenants
+	}
 	switch {
 	case auth.Presented(r) == "" && new(http.CrossOriginProtection).Check(r) != nil:
 		return forbidden(codeCrossOrigin, "Cross-origin browser requests must use a bearer token.")
-	case !id.allows(e.scope):
-		return forbidden(codeMissingScope, "This request requires the "+string(e.scope)+" scope.")
+	case !id.allows(scope) && scope == ScopeTenants:
+		return forbidden(codeMissingScope, "This request requires the tenants scope, which only a key for all tenants can have.")
+	case !id.allows(scope):
+		return forbidden(codeMissingScope, "This request requires the "+string(scope)+" scope.")
+	case named == "*":
+		return invalidRequest("tenant", "must name one tenant")
 	case !id.AllTenants && (e.allTenants || e.sharedWithTenants && !a.cfg.Client.WebhookEndpoints().Available()):
 		return forbidden(codeTenantKey, "This request requires access to all tenants, but your credentials are restricted to one.")
 	}
 	c.client, c.actor, c.allTenants = a.cfg.Client, id.Actor, id.AllTenants
 	if !id.AllTenants {
 		c.client = c.client.ForTenant(id.Tenant)
+	}
+	if named != "" { // a tenant's caller that names another tenant gets a client that refuses every call
+		c.client = c.client.ForTenant(named)
 	}
 	return nil
 }
@@ -101,7 +115,8 @@ type Identity struct {
 	Tenant string
 
 	// AllTenants grants access to every tenant's jobs and to the routes for channels, holds, workers and the operator's
-	// webhook endpoints, subject to Scopes. Tenant must be empty, and new jobs belong to the default tenant.
+	// webhook endpoints, subject to Scopes. Tenant must be empty, and new jobs belong to the default tenant
+	// unless a caller with ScopeTenants names another.
 	AllTenants bool
 
 	// Scopes lists what the caller may do. A request without the route's scope receives 403.

@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq/httpapi"
+	"github.com/notifyq/notifyq/internal/base/apikey"
 	"github.com/notifyq/notifyq/internal/server/auth"
 	"github.com/notifyq/notifyq/internal/server/standalone"
 	"github.com/notifyq/notifyq/internal/store"
@@ -256,7 +257,7 @@ func TestKeyIsRequiredOnceOneWasStored(t *testing.T) {
 
 func TestRecordShowsTheNameOfAStoredKey(t *testing.T) {
 	t.Parallel()
-	known := auth.Known{Ever: true, Keys: []auth.Key{auth.Stored("ann", "*", []string{"operate", "teleport"}, auth.Hash(acmeAll), time.Time{})}}
+	known := auth.Known{Ever: true, Keys: []auth.Key{auth.Stored("ann", "*", []string{"operate", "teleport"}, apikey.Hash(acmeAll), time.Time{})}}
 	s := serve(t, func(c *standalone.Config) { c.Stored = auth.NewRing((&ring{known: known}).read) })
 	require.Equal(t, http.StatusOK, s.post(t, "/channels/SMS/pause", `{"reason":"broken"}`, bearer(acmeAll)...).status)
 	var actor string
@@ -267,7 +268,10 @@ func TestRecordShowsTheNameOfAStoredKey(t *testing.T) {
 
 func TestChangesNeedAReasonWhenConfigured(t *testing.T) {
 	t.Parallel()
-	s := serve(t, func(c *standalone.Config) { manyKeys(t)(c); c.RequireReason = true })
+	s := serve(t, func(c *standalone.Config) {
+		keys(t, acmeAll+":acme"+allScopes+","+allSystem+":*"+allScopes+"+tenants")(c)
+		c.RequireReason = true
+	})
 	asked := 0
 	for _, e := range httpapi.OperatorActions() {
 		asked++
@@ -275,10 +279,12 @@ func TestChangesNeedAReasonWhenConfigured(t *testing.T) {
 		if e.Path == "/suppressions/import" {
 			continue // not JSON: see TestSuppressionCSVStaysWithinTheTenant
 		}
-		target := strings.NewReplacer("{id}", nobodysID, "{channel}", "EMAIL", "{name}", "x", "{category}", "news", "{tenant}", "acme").Replace(e.Path)
+		target := strings.NewReplacer("{id}", nobodysID, "{channel}", "EMAIL", "{name}", "x", "{category}", "news", "{tenant}", "other").Replace(e.Path)
 		required := map[string]string{
 			"/suppressions":                    `"channel":"EMAIL","address":"r",`,
 			"/tenants/{tenant}/limits":         `"weight":2,`,
+			"/tenants/{tenant}/keys":           `"name":"x","scopes":["read"],`,
+			"/tenants/{tenant}/senders":        `"senders":[],`,
 			"/webhook-endpoints":               `"name":"x","url":"https://example.test",`,
 			"/webhook-endpoints/{name}":        `"events":[],`,
 			"/webhook-endpoints/{name}/replay": `"state":"parked",`,

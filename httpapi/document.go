@@ -26,6 +26,7 @@ const (
 	tagWorkers       = "workers"
 	tagWebhooks      = "webhooks"
 	tagHealth        = "health"
+	tagTenants       = "tenants"
 )
 
 const securityScheme = "apiKey"
@@ -56,6 +57,7 @@ func newDocument() *huma.OpenAPI {
 			{Name: tagNotifications},
 			{Name: tagRedrives},
 			{Name: tagPolicies},
+			{Name: tagTenants},
 			{Name: tagSuppressions},
 			{Name: tagChannels},
 			{Name: tagWorkers},

@@ -105,6 +105,9 @@ func TestDocumentAndRoutesAgree(t *testing.T) {
 		"POST /suppressions/import", "GET /suppressions/export",
 		"GET /tenants/{tenant}/limits", "PUT /tenants/{tenant}/limits", "PATCH /tenants/{tenant}/limits", "DELETE /tenants/{tenant}/limits",
 		"GET /limits",
+		"POST /tenants/{tenant}/keys", "GET /tenants/{tenant}/keys", "POST /tenants/{tenant}/keys/{name}/rotate", "DELETE /tenants/{tenant}/keys/{name}",
+		"PUT /tenants/{tenant}/senders", "GET /tenants/{tenant}/senders", "DELETE /tenants/{tenant}/senders",
+		"POST /tenants/{tenant}/purge", "GET /tenants/{tenant}/purge",
 		"GET /policies", "GET /policies/{category}", "PUT /policies/{category}", "DELETE /policies/{category}",
 		"POST /redrives/{id}/pause", "POST /redrives/{id}/resume", "POST /redrives/{id}/cancel",
 		"GET /status", "GET /notifications/{id}/history", "GET /events/parked", "POST /events/{id}/retry", "POST /events/retry",
@@ -117,11 +120,13 @@ func TestDocumentAndRoutesAgree(t *testing.T) {
 
 func TestDocumentedExamplesAreAccepted(t *testing.T) {
 	t.Parallel()
-	s := serve(t, nil)
+	s, key := serve(t, keys(t, allSystem+":*"+allScopes+"+tenants")), bearer(allSystem)
 	_, err := s.db.Pool.Exec(t.Context(), "insert into "+s.db.Schema+".webhook_endpoints (name, target) values ('x', '')")
 	require.NoError(t, err)
-	s.schedule(t, body("idempotencyKey", `"reminder-17"`))
-	s.post(t, "/webhook-endpoints", `{"name":"x","url":"https://example.test"}`)
+	s.schedule(t, body("idempotencyKey", `"reminder-17"`), key...)
+	s.post(t, "/webhook-endpoints", `{"name":"x","url":"https://example.test"}`, key...)
+	s.post(t, "/tenants/acme/keys", `{"name":"x","scopes":["read"]}`, key...)
+	s.post(t, "/notifications?tenant=gone", body(), key...)
 	tried := 0
 	for path, operations := range s.document(t).Paths {
 		for method, op := range operations {
@@ -130,8 +135,8 @@ func TestDocumentedExamplesAreAccepted(t *testing.T) {
 					continue
 				}
 				tried++
-				target := strings.NewReplacer("{channel}", "EMAIL", "{name}", "x", "{category}", "news").Replace(path)
-				a := s.do(t, strings.ToUpper(method), target, string(content.Example))
+				target := strings.NewReplacer("{channel}", "EMAIL", "{name}", "x", "{category}", "news", "{tenant}/keys", "acme/keys", "{tenant}/purge", "gone/purge").Replace(path)
+				a := s.do(t, strings.ToUpper(method), target, string(content.Example), key...)
 				require.Less(t, a.status, 300, path+a.body)
 				if path == "/notifications/batch" {
 					require.NotContains(t, a.body, "error")
@@ -139,7 +144,7 @@ func TestDocumentedExamplesAreAccepted(t *testing.T) {
 			}
 		}
 	}
-	require.Equal(t, 28, tried)
+	require.Equal(t, 32, tried)
 }
 
 func TestJobHasTheDocumentedMembers(t *testing.T) {

@@ -27,6 +27,8 @@ type endpoint struct {
 	allTenants bool
 	// sharedWithTenants is like allTenants, unless tenants can have webhook endpoints.
 	sharedWithTenants bool
+	// anyTenant lets ScopeTenants name a tenant in the query, in place of scope.
+	anyTenant bool
 	// transfer marks an import or export, which streams rows and may take minutes.
 	transfer bool
 	// healthCheck reports every timeout as database_unavailable, which `notifyq check` treats as CRITICAL.
@@ -93,6 +95,10 @@ func (c *call) operation(reason string) notifyq.Operation {
 // add registers an endpoint and documents it.
 func (a *apiHandler) add(e endpoint) {
 	e.requiresReason = a.cfg.RequireReason && e.changes() && e.takesReason()
+	if e.anyTenant {
+		e.query = append(e.query, parameter{"tenant", "Act as this tenant, which requires the tenants scope instead. Defaults to the key's tenant, " +
+			"or to the default tenant for a key with access to all tenants", &huma.Schema{Type: huma.TypeString}})
+	}
 	op := a.document(e)
 	a.Handle(op, func(w http.ResponseWriter, r *http.Request) {
 		c := &call{request: r}

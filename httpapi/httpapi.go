@@ -77,6 +77,8 @@ type apiHandler struct {
 	quotas   quotas
 	served   atomic.Int64 // requests that the database responded to
 	probe    probe.Shared
+
+	keysChanged func(ctx context.Context) // may be nil
 }
 
 // New returns a handler that serves the API at the root path; use [http.StripPrefix] to mount it under a prefix. New
@@ -120,7 +122,8 @@ func (a *apiHandler) endpoints() []endpoint {
 		a.receiversEndpoint(), a.enableEndpoint(), a.parkedEventsEndpoint(), a.retryEventEndpoint(), a.retryEventsEndpoint(),
 		a.statusEndpoint(), a.usageEndpoint(), a.historyEndpoint(),
 		a.failuresEndpoint(), a.startRedriveEndpoint(), a.redrivesEndpoint(), a.redriveEndpoint(),
-	}, a.changeRedriveEndpoints(), a.policyEndpoints(), webhookEndpoints(), a.suppressionEndpoints(), a.limitEndpoints(), purgeEndpoints())
+	}, a.keyEndpoints(), senderEndpoints(),
+		a.changeRedriveEndpoints(), a.policyEndpoints(), webhookEndpoints(), a.suppressionEndpoints(), a.limitEndpoints(), purgeEndpoints())
 }
 
 // Handle adds an operation to both the mux and the OpenAPI document, so that the two always agree.
@@ -140,6 +143,9 @@ func (a *apiHandler) Handle(op *huma.Operation, serve http.HandlerFunc) {
 
 // OpenAPI returns the document that describes the registered routes.
 func (a *apiHandler) OpenAPI() *huma.OpenAPI { return a.huma.OpenAPI() }
+
+// OnKeysChanged sets a function to call after a request has changed an API key, before the response. Call it before serving.
+func (a *apiHandler) OnKeysChanged(reload func(ctx context.Context)) { a.keysChanged = reload }
 
 // Patterns returns the http.ServeMux patterns of the registered routes.
 func (a *apiHandler) Patterns() []string { return a.patterns }

@@ -127,6 +127,13 @@ func problemFor(err error) *problem {
 		return &problem{status: http.StatusConflict, code: codeNameTaken, detail: "The tenant already has a webhook endpoint with this name."}
 	case errors.Is(err, notifyq.ErrWebhooksNotConfigured):
 		return &problem{status: http.StatusConflict, code: codeNotConfigured, detail: "Tenant webhooks require the operator to set ENCRYPTION_KEYS."}
+	case errors.Is(err, notifyq.ErrKeyNameTaken):
+		return &problem{status: http.StatusConflict, code: codeNameTaken, detail: "The name belongs to another API key. Names are shared by all tenants."}
+	case errors.Is(err, notifyq.ErrKeysNotGranted):
+		return &problem{
+			status: http.StatusConflict, code: codeNotConfigured,
+			detail: "The server's database role may not change API keys. The operator must run notifyq-api keys grant ROLE as the schema owner.",
+		}
 	case errors.Is(err, notifyq.ErrNotParked):
 		return &problem{status: http.StatusConflict, code: codeNotParked, detail: "Only a parked event can be redriven."}
 	case errors.Is(err, notifyq.ErrNotPending):
@@ -163,6 +170,8 @@ func fieldError(e *notifyq.InvalidError) httpserver.FieldError {
 	switch e.Field {
 	case "Delay", "After", "Window", "Horizon", "FallbackOnUndelivered":
 		return httpserver.FieldError{Field: strings.ToLower(e.Field[:1]) + e.Field[1:] + "Seconds", Rule: e.Rule}
+	case "Lifetime", "Grace":
+		return httpserver.FieldError{Field: strings.ToLower(e.Field) + "Seconds", Rule: e.Rule}
 	case "RecipientKey":
 		return httpserver.FieldError{Field: "recipient", Rule: e.Rule}
 	case "URL":

@@ -104,6 +104,13 @@ GET    /policies                               -       401    401     403      2
 DELETE /policies/{category}                    -       401    401     403      403  404     404  404   404   404
 PUT    /policies/{category}                    -       401    401     403      403  200     200  200   200   200
 GET    /policies/{category}                    -       401    401     403      200  403     200  200   200   200
+POST   /tenants/{tenant}/keys                  -       401    401     403      403  403     403  403   403   403
+GET    /tenants/{tenant}/keys                  -       401    401     403      403  403     403  403   403   403
+POST   /tenants/{tenant}/keys/{name}/rotate    -       401    401     403      403  403     403  403   403   403
+DELETE /tenants/{tenant}/keys/{name}           -       401    401     403      403  403     403  403   403   403
+PUT    /tenants/{tenant}/senders               -       401    401     403      403  403     403  403   403   403
+GET    /tenants/{tenant}/senders               -       401    401     403      403  403     403  403   403   403
+DELETE /tenants/{tenant}/senders               -       401    401     403      403  403     403  403   403   403
 GET    /limits                                 -       401    401     403      200  403     200  200   200   200
 GET    /tenants/{tenant}/limits                -       401    401     403      404  403     404  200   404   200
 PUT    /tenants/{tenant}/limits                -       401    401     403      403  403*    403* 403*  403*  200

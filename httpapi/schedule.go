@@ -26,7 +26,7 @@ func (a *apiHandler) scheduleEndpoint() endpoint {
 				"idempotency key returns the same job, so it is safe to retry after any failure.",
 			Tags: []string{tagNotifications},
 		},
-		scope:   ScopeSchedule,
+		scope: ScopeSchedule, anyTenant: true,
 		grouped: true,
 		body: &bodyType{
 			model: api.Notification{}, doc: notificationDocs(), example: notificationExample, maxBytes: a.maxScheduleBytes(),
@@ -73,7 +73,7 @@ func (a *apiHandler) batchEndpoint() endpoint {
 				"order. The status is 200 even if every notification is rejected.",
 			Tags: []string{tagNotifications},
 		},
-		scope: ScopeSchedule,
+		scope: ScopeSchedule, anyTenant: true,
 		body: &bodyType{
 			model: batchBody{}, example: `{"notifications": [` + notificationExample + `]}`,
 			maxBytes: max(maxBatchBytes, a.maxScheduleBytes()), batch: true,
@@ -139,7 +139,7 @@ func (a *apiHandler) storeContentEndpoint() endpoint {
 				"as a job uses it.",
 			Tags: []string{tagNotifications},
 		},
-		scope:     ScopeSchedule,
+		scope: ScopeSchedule, anyTenant: true,
 		body:      &bodyType{model: contentBody{}, example: `{"content": "<p>Our news for May</p>"}`, maxBytes: a.maxScheduleBytes()},
 		successes: []success{{status: http.StatusOK, doc: "The content's ID", body: api.StoredContent{}}},
 		serve:     storeContent,

@@ -20,6 +20,20 @@ func requireField(t *testing.T, field string, err error) {
 	require.NotContains(t, err.Error(), "canary")
 }
 
+func TestStoredSendersExtendTheConfiguredList(t *testing.T) {
+	t.Parallel()
+	configured, err := NewSenders(map[string][]string{"acme": {"old.example"}})
+	require.NoError(t, err)
+	allows := func(s *Senders, tenant string, stored []string, domain string) bool {
+		return s.With(tenant, stored).Check(tenant, []byte(`{"from":"a@`+domain+`"}`)) == nil
+	}
+	require.True(t, allows(configured, "acme", []string{"new.example"}, "new.example"))
+	require.True(t, allows(configured, "acme", []string{}, "old.example"))
+	require.False(t, allows(configured, "acme", nil, "new.example"), "With does not change its receiver")
+	require.False(t, allows(configured, "other", []string{"new.example"}, "old.example"))
+	require.False(t, allows(nil, "acme", []string{}, "new.example"), "an empty list refuses every sender")
+}
+
 func TestAddressForms(t *testing.T) {
 	t.Parallel()
 	a, b := Address{Email: "a@x.test"}, Address{Email: "b@x.test"}

@@ -3,6 +3,7 @@ package message
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"strings"
 
 	"github.com/notifyq/notifyq"
@@ -36,6 +37,20 @@ func NewSenders(lists map[string][]string) (*Senders, error) {
 		}
 	}
 	return s, nil
+}
+
+// With returns the allow-list of one tenant, extended by the list that notifyq.TenantSenders stores for it. The tenant has a
+// list if it has either, even an empty one. Use the result only for that tenant. If stored is nil, With returns s.
+func (s *Senders) With(tenant string, stored []string) *Senders {
+	if stored == nil {
+		return s
+	}
+	list := make(map[string]bool, len(stored))
+	maps.Copy(list, s.list(tenant))
+	for _, entry := range stored {
+		list[strings.ToLower(entry)] = true
+	}
+	return &Senders{lists: map[string]map[string]bool{tenant: list}}
 }
 
 func parseSenderEntry(entry string) (string, error) {

@@ -13,7 +13,7 @@ import (
 
 // APIKeys holds the API key statements for one schema. They are separate from Store, because queue roles may not create
 // keys and workers need not read them.
-type APIKeys struct{ hold, any, list, create, lock, replace, revoke string }
+type APIKeys struct{ hold, any, list, create, lock, replace, revoke, function string }
 
 // NewAPIKeys renders the statements. The schema name must satisfy schema.ValidName.
 func NewAPIKeys(name string) *APIKeys {
@@ -21,6 +21,7 @@ func NewAPIKeys(name string) *APIKeys {
 	return &APIKeys{
 		hold: q(validKeysSQL), any: q(anyKeySQL), list: q(listKeysSQL),
 		create: q(createKeySQL), lock: q(lockKeysTableSQL), replace: q(replaceKeySQL), revoke: q(revokeKeySQL),
+		function: q("@change_tenant_key"),
 	}
 }
 

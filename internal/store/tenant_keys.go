@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/internal/store/schema"
 )
@@ -51,6 +52,26 @@ func (s *Store) ChangeTenantKey(ctx context.Context, tx Querier, c KeyChange) (k
 		err = ErrKeysNotGranted
 	}
 	return key, result, err
+}
+
+// A role that does not own the function gets only a warning from GRANT, so ownership is checked first.
+const mayGrantKeysSQL = `
+select exists (select from pg_roles r where r.rolname::text = $2::text), pg_has_role(p.proowner, 'usage') from pg_proc p where p.oid = $1::text::regproc`
+
+// Grant lets a role call change_tenant_key(), and takes that right from PUBLIC. It returns false if the role does not exist,
+// and ErrKeysNotGranted if the pool's role does not own the function.
+func (s *APIKeys) Grant(ctx context.Context, pool *pgxpool.Pool, role string) (found bool, err error) {
+	var owns bool
+	if err := pool.QueryRow(ctx, mayGrantKeysSQL, s.function, role).Scan(&found, &owns); err != nil || !found {
+		return false, err
+	}
+	if !owns {
+		return true, ErrKeysNotGranted
+	}
+	return true, pipeline(ctx, pool, beginSQL, unpinnedPrelude, func(b *pgx.Batch) {
+		b.Queue("revoke execute on function " + s.function + " from public")
+		b.Queue("grant execute on function " + s.function + " to " + schema.Quote(role))
+	})
 }
 
 var tenantKeysSQL = register(`

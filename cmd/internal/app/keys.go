@@ -6,11 +6,13 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/notifyq/notifyq/cmd/internal/settings"
+	"github.com/notifyq/notifyq/internal/base/apikey"
 	"github.com/notifyq/notifyq/internal/server/auth"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/store/schema"
@@ -31,6 +33,7 @@ type keyArgs struct {
 type keyCommand struct {
 	help     string
 	unnamed  bool // it takes no NAME
+	ofRole   bool // NAME is a database role
 	required []string
 	flags    func(f *flag.FlagSet, a *keyArgs)
 	run      func(k *keyTool, ctx context.Context, a *keyArgs) error
@@ -60,6 +63,7 @@ var keyCommands = map[string]keyCommand{
 		a.grace = day
 		f.Func("grace", "", lasting(&a.grace, "0", "90d"))
 	}},
+	"grant":  {help: grantHelp, ofRole: true, run: (*keyTool).grant, flags: func(*flag.FlagSet, *keyArgs) {}},
 	"revoke": {help: revokeHelp, run: (*keyTool).revoke, flags: func(*flag.FlagSet, *keyArgs) {}},
 }
 
@@ -98,7 +102,7 @@ func (p Process) keys(ctx context.Context, args []string) int {
 		_, _ = io.WriteString(p.Stdout, keysHelp)
 		return exitOK
 	default:
-		return p.misusedKeys("", errors.New("expected keys create, list, rotate or revoke"))
+		return p.misusedKeys("", errors.New("expected keys create, list, rotate, revoke or grant"))
 	}
 	a := &keyArgs{}
 	switch err := command.parse(a, args[1:]); {
@@ -142,13 +146,16 @@ func (c *keyCommand) parse(a *keyArgs, args []string) error {
 		return errors.New("NAME: exactly one is required")
 	}
 	a.name = names[0]
-	if err := auth.CheckName(a.name); err != nil {
+	if err := apikey.CheckName(a.name); err != nil && !c.ofRole {
 		return fmt.Errorf("NAME: %w", err)
 	}
 	for _, name := range c.required {
 		if !given[name] {
 			return fmt.Errorf("-%s: is required", name)
 		}
+	}
+	if slices.Contains(a.scopes, string(auth.ScopeTenants)) && a.tenant != "*" {
+		return errors.New("-scopes: tenants requires -tenant '*'")
 	}
 	return nil
 }

@@ -9,6 +9,7 @@ Usage:
   notifyq-api keys list [-o json]
   notifyq-api keys rotate NAME [-grace TIME]
   notifyq-api keys revoke NAME
+  notifyq-api keys grant ROLE
 
 DATABASE_URL and DATABASE_SCHEMA select the database. All commands except list require the role that runs migrations.
 Run a command with -help for details.
@@ -28,7 +29,7 @@ const createHelp = `notifyq-api keys create generates a key and prints it to sta
 NAME identifies the key in logs and in the audit log. Use up to 64 lowercase letters, digits and ._- characters.
 
   -tenant TENANT  the tenant whose jobs the key can access; '*' for all tenants, or '' for the default tenant
-  -scopes SCOPES  one or more of schedule, read, reveal and operate, joined by +
+  -scopes SCOPES  one or more of schedule, read, reveal, operate and tenants, joined by +; tenants needs -tenant '*'
   -expires TIME   the key's lifetime, such as 90d or 12h (default: valid until revoked)
 `
 
@@ -53,4 +54,10 @@ const revokeHelp = `notifyq-api keys revoke invalidates a key and any older keys
 within five seconds.
 
   notifyq-api keys revoke ann
+`
+
+const grantHelp = `notifyq-api keys grant lets the service's database role create, rotate and revoke tenants' keys, for callers with
+the scope tenants. The role still cannot change keys for all tenants.
+
+  notifyq-api keys grant notifyq_app
 `

@@ -11,7 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/notifyq/notifyq/internal/server/auth"
+	"github.com/notifyq/notifyq/internal/base/apikey"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -41,8 +41,8 @@ func explainKeys(err error) string {
 }
 
 func (k *keyTool) create(ctx context.Context, a *keyArgs) error {
-	secret := auth.NewSecret()
-	key := store.APIKey{Hash: auth.Hash(secret), Name: a.name, Tenant: a.tenant, Scopes: a.scopes}
+	secret := apikey.NewSecret()
+	key := store.APIKey{Hash: apikey.Hash(secret), Name: a.name, Tenant: a.tenant, Scopes: a.scopes}
 	expires, taken, err := k.table.Create(ctx, k.pool, key, a.expires)
 	switch {
 	case err != nil:
@@ -55,8 +55,8 @@ func (k *keyTool) create(ctx context.Context, a *keyArgs) error {
 }
 
 func (k *keyTool) rotate(ctx context.Context, a *keyArgs) error {
-	secret := auth.NewSecret()
-	key, oldUntil, found, err := k.table.Replace(ctx, k.pool, a.name, auth.Hash(secret), a.grace)
+	secret := apikey.NewSecret()
+	key, oldUntil, found, err := k.table.Replace(ctx, k.pool, a.name, apikey.Hash(secret), a.grace)
 	switch {
 	case err != nil:
 		return err
@@ -113,6 +113,19 @@ func (k *keyTool) revoke(ctx context.Context, a *keyArgs) error {
 	default:
 		k.say("%s is revoked. All API servers will reject it within 5 seconds.", a.name)
 	}
+	return nil
+}
+
+func (k *keyTool) grant(ctx context.Context, a *keyArgs) error {
+	switch found, err := k.table.Grant(ctx, k.pool, a.name); {
+	case errors.Is(err, store.ErrKeysNotGranted):
+		return keyRefusal("the role is not allowed to grant this; use the role that runs migrations")
+	case err != nil:
+		return err
+	case !found:
+		return keyRefusal("no database role has this name")
+	}
+	k.say("The role %q can now create, rotate and revoke tenants' keys.", a.name)
 	return nil
 }
 

@@ -79,14 +79,15 @@ func TestKeysCreateRotateRevokeAndList(t *testing.T) {
 func TestKeysCommandReportsInvalidArguments(t *testing.T) {
 	t.Parallel()
 	for line, want := range map[string]string{
-		"": "expected keys create, list, rotate or revoke", "drop": "expected keys", "-x": "expected keys",
+		"": "expected keys create, list, rotate, revoke or grant", "drop": "expected keys", "-x": "expected keys",
 		"create": "NAME: exactly one is required", "create a b -tenant t -scopes read": "NAME: exactly one is required",
 		"create Ann -tenant t -scopes read": "NAME: must contain only lowercase letters", "create ann -scopes read": "-tenant: is required",
 		"create ann -tenant t": "-scopes: is required", "create ann -tenant t -scopes write": "-scopes: must list one or more of the scopes",
 		"create ann -tenant t -scopes read -expires 5s": "-expires: must be a duration from 1m to 3650d", "create ann -expires 9999999d": "-expires: must be",
 		"rotate ann -grace -1h": "-grace: must be a duration from 0 to 90d", "rotate ann -grace x": "-grace: must be", "rotate": "NAME: exactly one is required",
 		"revoke ann -now": "flag provided but not defined", "list ann": "this command takes no name", "list -o yaml": "-o: must be json",
-		"revoke ann": "DATABASE_URL: is required",
+		"create ann -tenant t -scopes tenants": "-scopes: tenants requires -tenant '*'",
+		"revoke ann":                           "DATABASE_URL: is required",
 	} {
 		out, errOut, code := keysCommand(t, nil, strings.Fields(line)...)
 		require.Equal(t, exitSettings, code, line)
@@ -137,6 +138,17 @@ func TestCreatingKeysRequiresMigrationRole(t *testing.T) {
 	require.Contains(t, errOut, "use the role that runs migrations")
 	_, errOut, code = keysCommand(t, environ, "list")
 	require.Zero(t, code, errOut)
+
+	grant := func(environ []string, to string, want int) (granted bool) {
+		_, errOut, code := keysCommand(t, environ, "grant", to)
+		require.Equal(t, want, code, errOut)
+		const sql = "select has_function_privilege($1, 'notifyq.change_tenant_key'::regproc::oid, 'execute')"
+		require.NoError(t, pool.QueryRow(t.Context(), sql, role).Scan(&granted))
+		return granted
+	}
+	require.False(t, grant(environ, role, exitFailed), "a role cannot grant it to itself")
+	require.False(t, grant(p.Environ, "public", exitFailed))
+	require.True(t, grant(p.Environ, role, exitOK))
 }
 
 func TestPublicListenerRequiresAKey(t *testing.T) {

@@ -26,7 +26,7 @@ func commands() []command {
 		cancelCommand(), sendNowCommand(), revealCommand(), eraseCommand(), purgeCommand(), groupCommand(),
 		tenantsCommand(), auditCommand(),
 		redriveCommand(), redrivesCommand(), pauseCommand(), resumeCommand(), enableCommand(), workersCommand(), checkCommand(),
-		sendCommand(), historyCommand(), eventsCommand(), webhooksCommand(), bounceCommand(), usageCommand(), policiesCommand(), limitsCommand(), suppressionsCommand(),
+		sendCommand(), historyCommand(), eventsCommand(), webhooksCommand(), bounceCommand(), usageCommand(), policiesCommand(), limitsCommand(), sendersCommand(), suppressionsCommand(),
 	}
 }
 

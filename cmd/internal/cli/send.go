@@ -9,6 +9,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"net/url"
 	"os"
 	"strings"
 	"time"
@@ -25,6 +26,7 @@ type sendRequest struct {
 	api.Notification
 	Fallback json.RawMessage `json:"fallback,omitempty"` // sent as given, so that the API can reject unknown members
 
+	tenant       string
 	fallbackFlag string
 	window       time.Duration
 }
@@ -54,9 +56,13 @@ func sendCommand() command {
 			bindTime(flags, &r.ExpiresAt, "expires-at", "`time` after which the notification is not delivered")
 			flags.IntVar(&r.MaxAttempts, "max-attempts", 0, "maximum `number` of attempts")
 			flags.StringVar(&r.OnAmbiguous, "on-ambiguous", "", "`policy` for an unknown outcome: retry or park")
+			flags.StringVar(&r.tenant, "tenant", "", "schedule for this `tenant`, with a key that has the scope tenants")
 			r.register(flags)
 			return func(s *session, ctx context.Context, args []string) (err error) {
 				if r.Recipient, err = one(args, "recipient"); err != nil {
+					return err
+				}
+				if err := rejectEmpty(flags, "tenant"); err != nil {
 					return err
 				}
 				if r.DelaySeconds = int64(*delay / time.Second); *delay < 0 || *delay%time.Second != 0 {
@@ -113,7 +119,11 @@ func (s *session) send(ctx context.Context, r *sendRequest) error {
 	}
 	r.IdempotencyKey = cmp.Or(r.IdempotencyKey, "cli-"+rand.Text())
 	var j job
-	raw, err := s.post(ctx, "/notifications", r, &j)
+	path := "/notifications"
+	if r.tenant != "" {
+		path += "?tenant=" + url.QueryEscape(r.tenant)
+	}
+	raw, err := s.post(ctx, path, r, &j)
 	switch {
 	case err != nil && (ctx.Err() != nil || isTemporary(err)):
 		return &hinted{err, []string{"The notification may have been scheduled. To retry without a duplicate, use -key " + r.IdempotencyKey}}

@@ -18,9 +18,17 @@ func WithChecks(s settings.Settings, cfg notifyq.ClientConfig) notifyq.ClientCon
 	cfg.Payloads = map[notifyq.Channel]func(json.RawMessage) error{}
 	cfg.Recipients = map[notifyq.Channel]func(string) (string, error){}
 	validators := map[notifyq.Channel]func(notifyq.Notification) error{}
+	emails := map[notifyq.Channel]func(tenant string) bool{}
 	for _, channel := range s.Channels {
 		c := channelChecks(s, channel)
 		cfg.Payloads[channel], cfg.Recipients[channel], validators[channel] = c.payload, c.recipient, c.notification
+		emails[channel] = c.isEmail
+	}
+	cfg.ValidateSender = func(n notifyq.Notification, stored []string) error {
+		if isEmail := emails[n.Channel]; isEmail == nil || !isEmail(n.Tenant) {
+			return nil
+		}
+		return s.EmailSenders.With(n.Tenant, stored).Check(n.Tenant, n.Payload)
 	}
 	cfg.Validate = func(n notifyq.Notification) error {
 		if validate := validators[n.Channel]; validate != nil {
@@ -36,6 +44,7 @@ type checks struct {
 	payload      func(json.RawMessage) error
 	recipient    func(string) (string, error)
 	notification func(notifyq.Notification) error
+	isEmail      func(tenant string) bool // whether the rules for senders apply
 }
 
 // channelChecks requires a job to pass the checks of every provider that it may use.
@@ -57,6 +66,7 @@ func channelChecks(s settings.Settings, channel notifyq.Channel) checks {
 	}
 	// Only the notification check sees the tenant. Recipients are converted only if all providers use the same form.
 	c := checks{notification: func(n notifyq.Notification) error { return byName[tenants[n.Tenant]].validate(n) }}
+	c.isEmail = func(tenant string) bool { return byName[tenants[tenant]].isEmail != nil }
 	if !slices.ContainsFunc(names, func(name string) bool { return settings.RecipientsOf(name) != settings.RecipientsOf(names[0]) }) {
 		c.recipient = shared.recipient
 	}
@@ -67,6 +77,9 @@ func channelChecks(s settings.Settings, channel notifyq.Channel) checks {
 func (c checks) and(other checks) checks {
 	if c.recipient == nil {
 		c.recipient = other.recipient
+	}
+	if c.isEmail == nil {
+		c.isEmail = other.isEmail
 	}
 	c.payload, c.notification = both(c.payload, other.payload), both(c.notification, other.notification)
 	return c
@@ -102,12 +115,12 @@ func checksOf(s settings.Settings, name string) (c checks) {
 	if name == settings.ProviderSMTP {
 		medium, c.payload = notifyq.ChannelEmail, smtp.Check
 	} else if vendor := vendors.Find(name); vendor != nil {
-		medium, c = vendor.Channel, checks{vendor.Payload, vendor.Recipient, vendor.Notification}
+		medium, c = vendor.Channel, checks{payload: vendor.Payload, recipient: vendor.Recipient, notification: vendor.Notification}
 	}
 	switch medium {
 	case notifyq.ChannelEmail:
 		c.recipient = recipients.Email
-		c.notification = both(c.notification, func(n notifyq.Notification) error { return s.EmailSenders.Check(n.Tenant, n.Payload) })
+		c.isEmail = func(string) bool { return true }
 	case notifyq.ChannelSMS:
 		c.recipient = recipients.E164(recipients.Config{Country: s.RecipientCountry})
 	default:

@@ -34,7 +34,7 @@ func TestSendersApplyAtSchedulingAndDelivery(t *testing.T) {
 			s.Vendors[strings.ToUpper(name)+"_URL"] = server.URL
 		}
 		n := notifyq.Notification{Tenant: "acme", Channel: notifyq.ChannelEmail, Recipient: "a@x.test", Payload: body}
-		require.ErrorContains(t, WithChecks(s, notifyq.ClientConfig{}).Validate(n), "Payload.from", name)
+		require.ErrorContains(t, WithChecks(s, notifyq.ClientConfig{}).ValidateSender(n, nil), "Payload.from", name)
 
 		set, err := New(s, nil, nil)
 		require.NoError(t, err)

@@ -10,6 +10,7 @@ import (
 	"github.com/notifyq/notifyq/cmd/internal/vendors"
 	"github.com/notifyq/notifyq/internal/dev/demo"
 	"github.com/notifyq/notifyq/internal/dev/inbox"
+	"github.com/notifyq/notifyq/message"
 )
 
 // NewInbox returns an inbox that receives the messages of the set's mock providers, and makes them report on test
@@ -31,7 +32,7 @@ func NewInbox(s settings.Settings, set Set, client *notifyq.Client, log *slog.Lo
 func refusals(s settings.Settings, d notifyq.Delivery) (found []inbox.Refusal) {
 	all := true
 	for _, name := range realProviders(d.Channel) {
-		reasons := checksOf(s, name).reasons(d)
+		reasons := checksOf(s, name).reasons(d, s.EmailSenders)
 		all = all && len(reasons) > 0
 		for _, reason := range reasons {
 			i := slices.IndexFunc(found, func(r inbox.Refusal) bool { return r.Reason == reason })
@@ -60,7 +61,7 @@ func realProviders(channel notifyq.Channel) (names []string) {
 }
 
 // reasons returns the distinct errors of the checks that d fails.
-func (c checks) reasons(d notifyq.Delivery) (reasons []string) {
+func (c checks) reasons(d notifyq.Delivery, senders *message.Senders) (reasons []string) {
 	note := func(err error) {
 		if invalid, ok := errors.AsType[*notifyq.InvalidError](err); ok {
 			reasons = append(reasons, invalid.Field+" "+invalid.Rule)
@@ -77,6 +78,9 @@ func (c checks) reasons(d notifyq.Delivery) (reasons []string) {
 	}
 	if c.notification != nil {
 		note(c.notification(notifyq.Notification{Tenant: d.Tenant, Recipient: d.Recipient, Channel: d.Channel, Payload: d.Payload}))
+	}
+	if c.isEmail != nil {
+		note(senders.With(d.Tenant, d.Senders).Check(d.Tenant, d.Payload))
 	}
 	return slices.Compact(reasons)
 }

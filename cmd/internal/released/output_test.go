@@ -100,6 +100,9 @@ audit |
 limits |
 limits resume | acme -reason r
 limits delete | acme -reason r
+senders set | acme acme.example -reason r
+senders show | acme
+senders delete | acme -reason r
 suppressions add | eve@example.com -channel EMAIL -reason r
 suppressions list |
 suppressions remove | eve@example.com -reason r
@@ -125,7 +128,7 @@ func cliOutput(t *testing.T) surface {
 	})
 	require.NoError(t, err)
 	job, event := addFailedJobs(t, db, client)
-	url := serveAPI(t, client)
+	url, backendURL := serveAPI(t, client), serveBackendAPI(t, client)
 	ids := strings.NewReplacer("{job}", job.String(), "{event}", event.String(), "{redrive}", redriveID)
 	input := map[string]string{"bounce": "From: a@example.com\n\nText", "suppressions import": "email\neve@example.com\n"}
 	found := make(surface)
@@ -140,6 +143,9 @@ func cliOutput(t *testing.T) surface {
 		}
 		if name == "bounce" {
 			p.Environ = []string{"NOTIFYQ_API_KEY=" + smtpToken}
+		}
+		if strings.HasPrefix(name, "senders ") {
+			p.Args[3] = backendURL
 		}
 		cli.Main(p) // some commands print their result and then exit with a code other than 0
 		require.NotEmpty(t, out.String(), "%s: %s", args, &problems)
@@ -194,6 +200,17 @@ func serveAPI(t *testing.T, client *notifyq.Client) string {
 		status = w.Code
 	}
 	h, err := standalone.New(standalone.Config{Config: httpapi.Config{Client: client, Timeout: time.Minute}, Metrics: counts, Reports: bounces})
+	require.NoError(t, err)
+	server := httptest.NewServer(h)
+	t.Cleanup(server.Close)
+	return server.URL
+}
+
+// serveBackendAPI returns the URL of an API whose callers have the scope tenants, which keyless mode lacks.
+func serveBackendAPI(t *testing.T, client *notifyq.Client) string {
+	h, err := httpapi.New(httpapi.Config{Client: client, Timeout: time.Minute, Authenticate: func(*http.Request) (httpapi.Identity, error) {
+		return httpapi.Identity{Actor: "backend", AllTenants: true, Scopes: []httpapi.Scope{httpapi.ScopeTenants}}, nil
+	}})
 	require.NoError(t, err)
 	server := httptest.NewServer(h)
 	t.Cleanup(server.Close)

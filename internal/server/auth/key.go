@@ -14,6 +14,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/apikey"
 )
 
 // Scope is a permission of a key.
@@ -47,7 +48,7 @@ type Key struct {
 }
 
 // Anonymous is the caller's name on a server without keys.
-const Anonymous = "anonymous"
+const Anonymous = apikey.Anonymous
 
 // ParseKeys parses API_KEYS, a possibly empty comma-separated list of key:tenant:scope+scope entries. Multiple entries
 // allow rotation.

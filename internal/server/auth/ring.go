@@ -80,6 +80,30 @@ func (r *Ring) Find(ctx context.Context, presented string) (Key, error) {
 	}
 }
 
+// Reload reads the keys now, so that the next request sees a change that this process has made. If the read fails, the
+// regular refreshes catch up.
+func (r *Ring) Reload(ctx context.Context) {
+	if r == nil {
+		return
+	}
+	changed := time.Now()
+	for fresh := false; !fresh && ctx.Err() == nil; {
+		r.mu.Lock()
+		if r.refreshing == nil && r.began.Before(changed) {
+			r.refresh() //nolint:contextcheck // shared with other callers
+		}
+		refreshing := r.refreshing
+		fresh = !r.began.Before(changed)
+		r.mu.Unlock()
+		if refreshing != nil {
+			select {
+			case <-refreshing:
+			case <-ctx.Done():
+			}
+		}
+	}
+}
+
 func (k *Known) find(presented string) (Key, bool) {
 	if k == nil {
 		return Key{}, false

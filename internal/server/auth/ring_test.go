@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/internal/base/apikey"
 )
 
 // table is a fake database.
@@ -41,7 +43,7 @@ func (d *table) store(secrets ...string) {
 	defer d.mu.Unlock()
 	d.known = Known{Ever: true}
 	for _, secret := range secrets {
-		d.known.Keys = append(d.known.Keys, Stored("of-"+secret, "shop", []string{"read"}, Hash(secret), time.Time{}))
+		d.known.Keys = append(d.known.Keys, Stored("of-"+secret, "shop", []string{"read"}, apikey.Hash(secret), time.Time{}))
 	}
 }
 
@@ -179,7 +181,7 @@ func TestRevokedKeyDoesNotOutliveAnOutage(t *testing.T) {
 
 func TestExpiredKeyIsRejected(t *testing.T) {
 	inBubble(t, func(t *testing.T, d *table, r *Ring) {
-		d.known = Known{Ever: true, Keys: []Key{Stored("ann", "", []string{"read"}, Hash("ann"), time.Now().Add(time.Second))}}
+		d.known = Known{Ever: true, Keys: []Key{Stored("ann", "", []string{"read"}, apikey.Hash("ann"), time.Now().Add(time.Second))}}
 		_, err := r.Find(t.Context(), "ann")
 		require.NoError(t, err)
 		time.Sleep(time.Second)
@@ -191,11 +193,11 @@ func TestExpiredKeyIsRejected(t *testing.T) {
 func TestKeyNameAndSecretFormats(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"ann", "a", "0", "ann.smith-2_x", "deadbeef"} {
-		require.NoError(t, CheckName(name), name)
+		require.NoError(t, apikey.CheckName(name), name)
 	}
 	for _, name := range []string{"", "Ann", "-ann", ".", "..", "a b", "a:b", "key:deadbeef", "a/b", "a,b", "ä", "a\n", "anonymous", string(make([]byte, 65))} {
-		require.Error(t, CheckName(name), name)
+		require.Error(t, apikey.CheckName(name), name)
 	}
-	require.NotEqual(t, NewSecret(), NewSecret())
-	require.Regexp(t, `^notifyq_[A-Z2-7]{26}$`, NewSecret())
+	require.NotEqual(t, apikey.NewSecret(), apikey.NewSecret())
+	require.Regexp(t, `^notifyq_[A-Z2-7]{26}$`, apikey.NewSecret())
 }

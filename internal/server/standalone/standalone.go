@@ -3,6 +3,7 @@
 package standalone
 
 import (
+	"context"
 	"net/http"
 
 	"github.com/danielgtaylor/huma/v2"
@@ -41,6 +42,7 @@ type Config struct {
 type extensible interface {
 	http.Handler
 	Handle(op *huma.Operation, serve http.HandlerFunc)
+	OnKeysChanged(reload func(ctx context.Context))
 	OpenAPI() *huma.OpenAPI
 	Patterns() []string
 	ProblemResponse(status int) *huma.Response
@@ -62,6 +64,7 @@ func New(cfg Config) (*Handler, error) {
 		return nil, err
 	}
 	h := &Handler{extensible: api.(extensible), cfg: cfg}
+	h.OnKeysChanged(cfg.Stored.Reload)
 	h.mount()
 	h.addUnsubscribe()
 	if cfg.Reports != nil {

@@ -47,7 +47,7 @@ var joined = map[string]struct {
 	"internal/store/deliveries.go":          {1, "constants"},
 	"internal/store/suppressions.go":        {3, "constants, and constant conditions with numbered parameters"},
 	"internal/store/claim.go":               {1, "lists of constant expressions"},
-	"internal/store/tenant_keys.go":         {1, "expand, which quotes"},
+	"internal/store/tenant_keys.go":         {3, "expand, which quotes, and schema.Quote for a role"},
 	"internal/store/groups.go":              {1, "a constant"},
 	"notifyqtest/schema.go":                 {1, "schema.Quote"},
 	"internal/dev/demo/provider.go":         {3, "schema.Quote"},

@@ -29,6 +29,7 @@ var invariants = []struct {
 	{"pin", unknownCallsPinTheProvider},
 	{"withdrawal", noCallAfterWithdrawal},
 	{"hold", noCallWhileForbidden},
+	{"senders", callsCarryTheirTenantsSenders},
 	{"opt-out", optOutsBlockFallbacks},
 	{"digest", digestsCarryTheirItems},
 	{"usage", usageCountsSentJobs},
@@ -194,6 +195,18 @@ func noCallWhileForbidden(l *ledger, fail failFunc) {
 	for _, c := range l.calls {
 		if why := l.runs[c.start.run].forbids(c.job, c.start.at); why != "" {
 			fail("%v started although the job %s", c, why)
+		}
+	}
+}
+
+func callsCarryTheirTenantsSenders(l *ledger, fail failFunc) {
+	for _, c := range l.calls {
+		stored := func(s settings) bool { return s.find("senders tenant=%s", c.Tenant).exists() }
+		switch r := l.runs[c.start.run]; {
+		case c.Senders == nil && r.always(stored):
+			fail("%v lacks its tenant's senders", c)
+		case c.Senders != nil && (!l.ever(stored) || !slices.Equal(c.Senders, []string{c.Tenant + ".example"})):
+			fail("%v has the senders %v", c, c.Senders)
 		}
 	}
 }

@@ -43,6 +43,7 @@ var verbs = map[string]func(*runner, context.Context, step) error{
 	"quota": (*runner).setLimits, "remove-quota": (*runner).setLimits,
 	"rate": (*runner).setLimits, "remove-rate": (*runner).setLimits,
 	"backlog": (*runner).setLimits, "remove-backlog": (*runner).setLimits,
+	"senders": (*runner).setSenders, "remove-senders": (*runner).setSenders,
 	"policy": (*runner).setPolicy, "remove-policy": (*runner).setPolicy,
 	"suppress": (*runner).suppress, "unsuppress": (*runner).suppress,
 	"limit": (*runner).setRateLimit, "remove-limit": (*runner).setRateLimit,
@@ -53,7 +54,7 @@ var verbs = map[string]func(*runner, context.Context, step) error{
 var inverses = map[string]string{
 	"pause-channel": "resume-channel", "pause-group": "resume-group", "pause-tenant": "resume-tenant",
 	"quota": "remove-quota", "rate": "remove-rate", "backlog": "remove-backlog", "policy": "remove-policy", "limit": "remove-limit",
-	"suppress": "unsuppress", "provider": "repair",
+	"suppress": "unsuppress", "senders": "remove-senders", "provider": "repair",
 }
 
 func inverse(s step) step {
@@ -347,6 +348,16 @@ func (r *runner) setLimits(ctx context.Context, s step) error {
 			l.Paused = s.verb == "pause-tenant"
 		}
 	}, op)
+	return cmp.Or(err, r.set(ctx, s))
+}
+
+// setSenders gives a tenant a list that identifies it.
+func (r *runner) setSenders(ctx context.Context, s step) (err error) {
+	if tenant := s.text("tenant"); s.verb == "senders" {
+		_, err = r.app.TenantSenders().Set(ctx, tenant, []string{tenant + ".example"}, op)
+	} else if err = r.app.TenantSenders().Delete(ctx, tenant, op); errors.Is(err, notifyq.ErrNotFound) {
+		err = nil
+	}
 	return cmp.Or(err, r.set(ctx, s))
 }
 

@@ -48,7 +48,7 @@ func Prepare(d notifyq.Delivery, sender Sender, parse Parser) (m Message, err er
 		return Message{}, err
 	}
 	configured := message.Address{Name: sender.From.Name, Email: sender.From.Address}
-	if m.From, m.Warning, err = sender.Allowed.Choose(d.Tenant, m.From, configured); err != nil {
+	if m.From, m.Warning, err = sender.Allowed.With(d.Tenant, d.Senders).Choose(d.Tenant, m.From, configured); err != nil {
 		return Message{}, payload.Wrap(err)
 	}
 	if d.UnsubscribeURL != "" {

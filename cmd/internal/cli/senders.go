@@ -1,0 +1,67 @@
+package cli
+
+import (
+	"context"
+	"encoding/json"
+	"flag"
+	"net/http"
+	"net/url"
+
+	"github.com/notifyq/notifyq/internal/wire/api"
+)
+
+func sendersCommand() command {
+	return command{
+		name: "senders", args: "show|set|delete TENANT [SENDER...]", summary: "show or change the senders that a tenant's emails may use",
+		more:    "set replaces the stored list with the given addresses and domains. An empty list refuses every sender outside EMAIL_SENDERS.",
+		example: "notifyq senders set acme acme.example billing@pay.example -reason verified",
+		prepare: func(flags *flag.FlagSet) run {
+			reason := bindReason(flags)
+			return func(s *session, ctx context.Context, args []string) error {
+				if len(args) < 2 || args[1] == "" || args[0] != "set" && len(args) > 2 {
+					return usageError("expected an action and one tenant; only set takes senders")
+				}
+				err := explainMissingRoute(s.senders(ctx, args[0], "/tenants/"+url.PathEscape(args[1])+"/senders", args[2:], reason))
+				if hasStatus(err, http.StatusNotFound) {
+					return &failure{exitNotFound, "the tenant has no stored list of senders"}
+				}
+				return err
+			}
+		},
+	}
+}
+
+func (s *session) senders(ctx context.Context, action, path string, senders []string, reason *string) (err error) {
+	var list api.TenantSenders
+	var raw json.RawMessage
+	none := "The stored list is empty."
+	switch action {
+	case "show":
+		raw, err = s.get(ctx, path, &list)
+	case "set":
+		if err = s.needReason(ctx, reason); err == nil {
+			raw, err = s.request(ctx, http.MethodPut, path, struct {
+				Senders []string `json:"senders"`
+				Reason  string   `json:"reason"`
+			}{senders, *reason}, &list)
+		}
+	case "delete":
+		if none, err = "Deleted the stored list.", s.needReason(ctx, reason); err == nil {
+			raw, err = s.request(ctx, http.MethodDelete, path+"?reason="+url.QueryEscape(*reason), nil, &list)
+		}
+	default:
+		return usageError("unknown action %s: expected show, set or delete", action)
+	}
+	switch {
+	case err != nil:
+		return err
+	case s.json:
+		return s.object(raw)
+	case len(list.Senders) == 0:
+		s.println(none)
+	}
+	for _, sender := range list.Senders {
+		s.println(sender)
+	}
+	return nil
+}

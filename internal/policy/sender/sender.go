@@ -1,0 +1,119 @@
+// Package sender provides tenants' stored lists of allowed senders to clients and workers.
+package sender
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/notifyq/notifyq/internal/policy/gate"
+	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/wire/mailaddr"
+)
+
+// MaxEntries limits a list, which workers read for each claim.
+const MaxEntries = 100
+
+// Normalize returns a list as it is stored: not nil, in lower case, sorted and without duplicates. For an invalid list, it
+// returns the field and the rule instead.
+func Normalize(entries []string) (list []string, field, rule string) {
+	if len(entries) > MaxEntries {
+		return nil, "Senders", fmt.Sprintf("must have at most %d entries", MaxEntries)
+	}
+	list = make([]string, len(entries))
+	for i, entry := range entries {
+		entry = strings.TrimPrefix(strings.TrimPrefix(strings.TrimSpace(entry), "*@"), "@")
+		parse := mailaddr.ASCIIDomain
+		if strings.Contains(entry, "@") {
+			parse = mailaddr.Parse
+		}
+		parsed, err := parse(entry)
+		if err != nil {
+			return nil, fmt.Sprintf("Senders[%d]", i), "must be a domain, or an email address without a name"
+		}
+		list[i] = strings.ToLower(parsed)
+	}
+	slices.Sort(list)
+	return slices.Compact(list), "", ""
+}
+
+// MayName reports whether a payload may name a sender. It misses an escaped member name, which is left to the worker.
+func MayName(payload []byte) bool { return bytes.Contains(payload, []byte(`"from"`)) }
+
+// Cache keeps the lists that scheduling has read for gate.CacheFor, so that a burst of requests shares one read.
+type Cache struct {
+	Store   *store.Store
+	current atomic.Pointer[generation]
+}
+
+type generation struct {
+	began time.Time
+	lists sync.Map // tenant to []string
+}
+
+// Clear forgets the lists, including those that are being read.
+func (c *Cache) Clear() { c.current.Store(nil) }
+
+// Lists returns the tenants' lists. A tenant without one has nil.
+func (c *Cache) Lists(ctx context.Context, q store.Querier, tenants []string) (map[string][]string, error) {
+	g := c.current.Load()
+	if g == nil || time.Since(g.began) >= gate.CacheFor {
+		g = &generation{began: time.Now()}
+		c.current.Store(g)
+	}
+	if _, own := q.(*pgxpool.Pool); !own { // a transaction may have an old snapshot, which others must not get
+		return c.Store.SendersOfTenants(ctx, q, tenants)
+	}
+	lists := make(map[string][]string, len(tenants))
+	for _, tenant := range tenants {
+		if list, ok := g.lists.Load(tenant); ok {
+			lists[tenant] = list.([]string)
+		}
+	}
+	if len(lists) == len(tenants) {
+		return lists, nil
+	}
+	lists, err := c.Store.SendersOfTenants(ctx, q, tenants)
+	if err != nil {
+		return nil, err
+	}
+	for _, tenant := range tenants {
+		g.lists.Store(tenant, lists[tenant])
+	}
+	return lists, nil
+}
+
+// Check attaches each job's list at the pre-send gate. It stops no job, because only the provider knows its configured list
+// and sees the final payload.
+type Check struct {
+	Store *store.Store
+	Pool  *pgxpool.Pool
+}
+
+// Applies implements gate.Check.
+func (Check) Applies(job *store.Claimed) bool {
+	return job.Rules.Has(store.RuleSenders) && job.Tenant != ""
+}
+
+// Decide implements gate.Check.
+func (c Check) Decide(ctx context.Context, _ time.Time, jobs []*gate.Job) error {
+	tenants := make([]string, len(jobs))
+	for i, j := range jobs {
+		tenants[i] = j.Tenant
+	}
+	lists, err := c.Store.SendersOfTenants(ctx, c.Pool, slices.Compact(tenants))
+	if err != nil {
+		return err
+	}
+	for _, j := range jobs {
+		j.Senders = lists[j.Tenant]
+	}
+	return nil
+}
