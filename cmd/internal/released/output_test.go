@@ -117,7 +117,8 @@ webhooks deliveries | crm -tenant acme
 webhooks replay | crm -tenant acme -state pending -reason r
 webhooks disable | crm -tenant acme -reason r
 webhooks enable | crm -tenant acme -reason r
-webhooks delete | crm -tenant acme -yes -reason r`
+webhooks delete | crm -tenant acme -yes -reason r
+purge | acme -yes -reason r`
 
 // cliOutput returns the members that each command prints with -o json, against a real API and database. It omits tail,
 // which runs until it is interrupted and prints the same objects as list.
@@ -144,7 +145,7 @@ func cliOutput(t *testing.T) surface {
 		if name == "bounce" {
 			p.Environ = []string{"NOTIFYQ_API_KEY=" + smtpToken}
 		}
-		if strings.HasPrefix(name, "senders ") {
+		if strings.HasPrefix(name, "senders ") || name == "purge" {
 			p.Args[3] = backendURL
 		}
 		cli.Main(p) // some commands print their result and then exit with a code other than 0
