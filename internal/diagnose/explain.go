@@ -44,7 +44,7 @@ func (r Reader) Explain(ctx context.Context, id uuid.UUID) (*store.Job, []Cause,
 	}
 	s := &jobState{Situation: situation}
 	if s.Job.Status == store.StatusPending {
-		s.Job.Warning = channelWarning(s.Job.Channel, servedChannels(s.Workers))
+		s.Job.Warning = jobWarning(s.Job.Channel, servedChannels(s.Workers))
 	}
 	if err := r.loadRequest(ctx, s); err != nil {
 		return nil, nil, err

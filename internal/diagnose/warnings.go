@@ -137,6 +137,14 @@ func channelWarning(name string, served []string) string {
 	return fmt.Sprintf("No worker serves the channel %q.", name) + didYouMean(name, served)
 }
 
+// jobWarning is the warning of a pending job. Before any worker registers, every channel name may be right.
+func jobWarning(channel string, served []string) string {
+	if len(served) == 0 {
+		return ""
+	}
+	return channelWarning(channel, served)
+}
+
 // servedChannels is like Store.ServedChannels for workers that are already loaded.
 func servedChannels(workers []store.KnownWorker) (names []string) {
 	for i := range workers {
@@ -219,7 +227,7 @@ func (c *ChannelCache) AddWarnings(ctx context.Context, s *store.Store, pool *pg
 			list, fresh = &channelList{names, time.Now()}, true
 			c.latest.Store(list)
 		}
-		job.Warning = channelWarning(job.Channel, list.names)
+		job.Warning = jobWarning(job.Channel, list.names)
 	}
 }
 
