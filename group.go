@@ -3,101 +3,169 @@ package notifyq
 import (
 	"cmp"
 	"context"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/notifyq/notifyq/internal/policy/group"
+	"github.com/notifyq/notifyq/internal/postgres/replica"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// Group controls the jobs of one tenant that have the same Notification.Group.
+// Group controls the jobs that have the same Notification.Group, in one tenant or in all.
 type Group struct {
-	c   *Client
-	key store.GroupKey
+	c      *Client
+	target group.Target
+	err    error // an invalid choice of tenants
 }
 
 // Group returns the named group of the client's tenant. A group does not need to be created. An unscoped client
-// addresses the jobs without a tenant; use [Client.ForTenant] for the others.
+// addresses the default tenant; use [Group.InTenant] or [Group.InAllTenants] for the others.
 func (c *Client) Group(name string) Group {
-	return Group{c, store.GroupKey{Tenant: c.tenantName(), Name: name}}
+	key, unscoped := store.GroupKey{Tenant: c.tenantName(), Name: name}, c.tenant == nil
+	return Group{c: c, target: group.Target{GroupKey: key, SeesAll: unscoped, Defaulted: unscoped}}
+}
+
+// InTenant returns the group of the same name in a tenant. The empty name is the default tenant. Unlike with
+// [Client.ForTenant], warnings can name other tenants. A client of another tenant gets [ErrInvalid] from every call.
+func (g Group) InTenant(tenant string) Group {
+	g.target.Tenant, g.target.Defaulted, g.err = tenant, false, g.c.ForTenant(tenant).broken
+	return g
+}
+
+// InAllTenants returns the group of the same name in every tenant, including the default tenant. Each change is one
+// transaction. Its Tx and SQLTx forms return [ErrInvalid], and so does every call of a tenant's client.
+//
+// A pause in all tenants also covers tenants that schedule their first jobs later. It is independent of a tenant's own
+// pause: resuming one leaves the other in force. Cancelling in all tenants ends both.
+func (g Group) InAllTenants() Group {
+	g.target.Tenant, g.target.Defaulted, g.err = store.AllTenants, false, g.c.checkWhole("this group covers all tenants")
+	return g
 }
 
 // GroupCancellation is the result of [Group.Cancel].
 type GroupCancellation struct {
 	Cancelled int // pending jobs that the call cancelled
 	InFlight  int // processing jobs, which may still be sent but get no further attempt
-	// More reports that the counts cover only the group's first 1,000 jobs. Workers cancel the rest in the background.
+	// More reports that the counts cover only a first batch of up to 1,000 jobs. Workers cancel the rest in the background.
 	More bool
+
+	Tenants int    // tenants that have jobs in the group; set only with [Group.InAllTenants]
+	Warning string // as in [GroupPause]
+}
+
+// GroupPause is the result of [Group.SetPaused].
+type GroupPause struct {
+	Paused  bool // true after a resumption if a pause in all tenants remains
+	Tenants int  // tenants that have jobs in the group; set only with [Group.InAllTenants]
+	// Warning says that nothing matched, or that the call did less than you may expect. It suggests a name that differs
+	// only in case. For an unscoped client, it also names other tenants that have the group. Do not parse it.
+	Warning string
+}
+
+// SetPaused is like [Group.Pause] or [Group.Resume], but returns what matched. Those methods only log group.unmatched.
+func (g Group) SetPaused(ctx context.Context, paused bool, op Operation) (GroupPause, error) {
+	change := store.ResumeGroup
+	if paused {
+		change = store.PauseGroup
+	}
+	done, err := g.change(ctx, ownTx, change, op)
+	return GroupPause{Paused: done.paused, Tenants: done.Tenants, Warning: done.Warning}, err
 }
 
 // Pause stops the group's jobs, including jobs that are scheduled later, until the group is resumed or cancelled. No
 // provider call starts more than two seconds after the commit. Paused jobs use no attempts or retry time, but can expire.
 func (g Group) Pause(ctx context.Context, op Operation) error {
-	_, err := g.change(ctx, ownTx, store.PauseGroup, op)
-	return err
+	return g.pauseOrResume(ctx, ownTx, store.PauseGroup, op)
 }
 
 // PauseTx is like [Group.Pause] but runs in tx.
 func (g Group) PauseTx(ctx context.Context, tx pgx.Tx, op Operation) error {
-	_, err := g.change(ctx, pgxTx(tx), store.PauseGroup, op)
-	return err
+	return g.pauseOrResume(ctx, pgxTx(tx), store.PauseGroup, op)
 }
 
 // PauseSQLTx is like [Group.PauseTx] but takes a database/sql transaction.
 func (g Group) PauseSQLTx(ctx context.Context, tx SQLTx, op Operation) error {
-	_, err := g.change(ctx, sqlTx(tx), store.PauseGroup, op)
-	return err
+	return g.pauseOrResume(ctx, sqlTx(tx), store.PauseGroup, op)
 }
 
 // Resume ends a pause. Jobs that are not due yet keep their times. It has no effect if the group is not paused.
 func (g Group) Resume(ctx context.Context, op Operation) error {
-	_, err := g.change(ctx, ownTx, store.ResumeGroup, op)
-	return err
+	return g.pauseOrResume(ctx, ownTx, store.ResumeGroup, op)
 }
 
 // ResumeTx is like [Group.Resume] but runs in tx. Workers start to resume the jobs after the first 1,000 within their
 // RecoveryInterval.
 func (g Group) ResumeTx(ctx context.Context, tx pgx.Tx, op Operation) error {
-	_, err := g.change(ctx, pgxTx(tx), store.ResumeGroup, op)
-	return err
+	return g.pauseOrResume(ctx, pgxTx(tx), store.ResumeGroup, op)
 }
 
 // ResumeSQLTx is like [Group.ResumeTx] but takes a database/sql transaction.
 func (g Group) ResumeSQLTx(ctx context.Context, tx SQLTx, op Operation) error {
-	_, err := g.change(ctx, sqlTx(tx), store.ResumeGroup, op)
-	return err
+	return g.pauseOrResume(ctx, sqlTx(tx), store.ResumeGroup, op)
 }
 
 // Cancel cancels the group's unfinished jobs with [ReasonGroupCancelled], and ends a pause. No provider call starts more
 // than two seconds after the commit. A call in progress is not interrupted, but its job gets no further attempt. Jobs
 // that are scheduled after Cancel returns are sent as usual.
 func (g Group) Cancel(ctx context.Context, op Operation) (GroupCancellation, error) {
-	return g.change(ctx, ownTx, store.CancelGroup, op)
+	return g.cancel(ctx, ownTx, op)
 }
 
 // CancelTx is like [Group.Cancel] but runs in tx. The group and its cancelled jobs stay locked until tx ends.
 func (g Group) CancelTx(ctx context.Context, tx pgx.Tx, op Operation) (GroupCancellation, error) {
-	return g.change(ctx, pgxTx(tx), store.CancelGroup, op)
+	return g.cancel(ctx, pgxTx(tx), op)
 }
 
 // CancelSQLTx is like [Group.CancelTx] but takes a database/sql transaction.
 func (g Group) CancelSQLTx(ctx context.Context, tx SQLTx, op Operation) (GroupCancellation, error) {
-	return g.change(ctx, sqlTx(tx), store.CancelGroup, op)
+	return g.cancel(ctx, sqlTx(tx), op)
 }
 
 func (g Group) check() error {
-	return cmp.Or(g.c.broken, checkName("Group", g.key.Name, maxGroupBytes))
+	return cmp.Or(g.c.broken, g.err, checkName("Group", g.target.Name, maxGroupBytes))
 }
 
-func (g Group) change(ctx context.Context, tx callerTx, change store.GroupAction, op Operation) (GroupCancellation, error) {
-	c := g.c
-	return perform(ctx, c, tx, action[GroupCancellation]{
-		name: "change group", op: op, check: g.check(),
-		run: func(q store.Querier) (GroupCancellation, error) {
-			done, err := c.store.ChangeGroup(ctx, q, g.key, change, store.By(op))
-			return GroupCancellation{Cancelled: done.Cancelled, InFlight: done.InFlight, More: done.More}, err
+// pauseOrResume logs a warning, which its callers cannot return. The text is omitted, because it has names of groups.
+func (g Group) pauseOrResume(ctx context.Context, tx callerTx, change store.GroupAction, op Operation) error {
+	done, err := g.change(ctx, tx, change, op)
+	if done.Warning != "" {
+		g.c.log.Warn("group.unmatched", "action", string(change), "actor", op.Actor,
+			"advice", "Check the group's name and tenant, or use InAllTenants. SetPaused returns the details.")
+	}
+	return err
+}
+
+func (g Group) cancel(ctx context.Context, tx callerTx, op Operation) (GroupCancellation, error) {
+	done, err := g.change(ctx, tx, store.CancelGroup, op)
+	return done.GroupCancellation, err
+}
+
+// groupChange is the result of any change to a group.
+type groupChange struct {
+	GroupCancellation
+	paused bool
+}
+
+func (g Group) change(ctx context.Context, tx callerTx, change store.GroupAction, op Operation) (groupChange, error) {
+	c, check := g.c, g.check()
+	if check == nil && tx != nil && g.target.Tenant == store.AllTenants {
+		check = invalid("tx", "must not be used with InAllTenants, because it would keep every tenant's group locked")
+	}
+	return perform(ctx, c, tx, action[groupChange]{
+		name: "change group", op: op, check: check,
+		run: func(q store.Querier) (groupChange, error) {
+			match, err := group.Find(ctx, c.store, q, g.target)
+			if err != nil {
+				return groupChange{}, err
+			}
+			done, err := c.store.ChangeGroup(ctx, q, g.target.GroupKey, change, store.By(op))
+			return groupChange{GroupCancellation{
+				Cancelled: done.Cancelled, InFlight: done.InFlight, More: done.More, Tenants: match.Tenants, Warning: match.Warning(change),
+			}, change == store.PauseGroup || match.StaysPaused()}, err
 		},
-		done: func(done GroupCancellation) {
+		done: func(done groupChange) {
 			c.log.Info("group.changed", "action", string(change), "actor", op.Actor)
 			if change == store.ResumeGroup {
 				c.wakers.wake()
@@ -121,6 +189,10 @@ type GroupProgress struct {
 	// the group is finished, paused or being cancelled, or if all its jobs are due and none finished recently. It
 	// ignores fallbacks that wait for their primaries.
 	EstimatedEnd time.Time
+
+	PausedInAllTenants bool   // resuming the group in one tenant does not end the pause
+	Tenants            int    // tenants that have jobs in the group; set only with [Group.InAllTenants]
+	Warning            string // as in [GroupPause]; also set with ErrNotFound
 }
 
 // Progress returns the group's progress, or [ErrNotFound] if the group has no jobs and is not paused. It reads every job
@@ -129,7 +201,14 @@ func (g Group) Progress(ctx context.Context) (GroupProgress, error) {
 	if err := g.check(); err != nil {
 		return GroupProgress{}, err
 	}
-	row, err := g.c.store.GroupProgress(ctx, g.c.pool, g.key)
+	match, err := group.Find(ctx, g.c.store, g.c.pool, g.target)
+	if err != nil {
+		return GroupProgress{}, databaseError("group progress", err)
+	}
+	if !match.HasJobs && match.PausedAt.IsZero() {
+		return GroupProgress{Warning: match.Warning("")}, ErrNotFound
+	}
+	row, err := g.c.store.GroupProgress(ctx, g.c.pool, g.target.GroupKey)
 	if err != nil {
 		return GroupProgress{}, databaseError("group progress", err)
 	}
@@ -137,10 +216,8 @@ func (g Group) Progress(ctx context.Context) (GroupProgress, error) {
 	p := GroupProgress{
 		Total: row.Total(), Pending: n[store.StatusPending], Processing: n[store.StatusProcessing], Sent: n[store.StatusSent],
 		Failed: n[store.StatusFailed], DeadLettered: n[store.StatusDeadLettered], Cancelled: n[store.StatusCancelled],
-		Digested: row.Digested, PausedAt: utc(row.PausedAt), Cancelling: row.Cancelling,
-	}
-	if p.Total == 0 && p.PausedAt.IsZero() {
-		return p, ErrNotFound
+		Digested: row.Digested, PausedAt: utc(cmp.Or(match.PausedAt, match.PausedInAllTenantsAt)), Cancelling: row.Cancelling,
+		PausedInAllTenants: !match.PausedInAllTenantsAt.IsZero(), Tenants: match.Tenants, Warning: match.Warning(""),
 	}
 	if row.Left > 0 && p.PausedAt.IsZero() && !p.Cancelling {
 		p.EstimatedEnd = estimateEnd(&row)
@@ -158,4 +235,53 @@ func estimateEnd(p *store.GroupProgress) time.Time {
 		return time.Time{}
 	}
 	return p.Now.Add(wait).UTC()
+}
+
+// ListGroupsParams holds the filters and pagination options for [Client.ListGroups].
+type ListGroupsParams struct {
+	Tenant string // empty for every tenant that the client can see
+	Prefix string // the start of the name, case-sensitive; up to 255 bytes
+	Limit  int    // default 50, 1 to 1,000
+	Cursor string // next from the previous page; empty for the first page
+}
+
+// GroupSummary describes one tenant's group. Use [Group.Progress] to count its jobs.
+type GroupSummary struct {
+	Name, Tenant string
+	LastJobAt    time.Time // when its newest job was created
+	PausedAt     time.Time // zero unless it is paused, in its tenant or in all
+}
+
+var groupCursor = cursorFormat[store.GroupKey]{
+	marshal: func(g store.GroupKey) []byte { return []byte(g.Name + "\n" + g.Tenant) },
+	unmarshal: func(b []byte) (g store.GroupKey, ok bool) {
+		g.Name, g.Tenant, ok = strings.Cut(string(b), "\n")
+		return g, ok && g.Name != "" && cmp.Or(checkText("", g.Name, maxGroupBytes), checkText("", g.Tenant, MaxTenantBytes)) == nil
+	},
+}
+
+// ListGroups returns a page of the groups that have jobs, ordered by name and then by tenant. next is empty on the last
+// page. The cost of a page does not depend on the number of groups or jobs.
+func (c *Client) ListGroups(ctx context.Context, p ListGroupsParams) (page []GroupSummary, next string, err error) {
+	tenant, badTenant := c.narrow(p.Tenant)
+	after, badCursor := groupCursor.decode(p.Cursor)
+	if err := cmp.Or(c.broken, badTenant, checkText("Prefix", p.Prefix, maxGroupBytes), badCursor); err != nil {
+		return nil, "", err
+	}
+	if p.Limit = cmp.Or(p.Limit, 50); p.Limit < 1 || p.Limit > 1000 {
+		return nil, "", invalid("Limit", "must be between 1 and 1,000")
+	}
+	var rows []store.ListedGroup
+	err = c.read(ctx, readLimit, func(ctx context.Context, from replica.Server) (complete bool, err error) {
+		rows, err = c.store.ListGroups(ctx, from.Pool, *cmp.Or(tenant, new(store.AllTenants)), p.Prefix, after, p.Limit+1)
+		return true, err
+	})
+	if err != nil {
+		return nil, "", databaseError("list groups", err)
+	}
+	rows, next = cutPage(rows, p.Limit, groupCursor, func(g *store.ListedGroup) store.GroupKey { return g.GroupKey })
+	for _, g := range rows {
+		page = append(page, GroupSummary{Name: g.Name, Tenant: g.Tenant, LastJobAt: store.TimeOf(g.LastJob), PausedAt: utc(g.PausedAt)})
+	}
+	return page, next, nil
 }

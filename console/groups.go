@@ -1,13 +1,16 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/http"
 	"net/url"
+	"strings"
 	"time"
 
 	"github.com/notifyq/notifyq"
+	grouppolicy "github.com/notifyq/notifyq/internal/policy/group"
 )
 
 const (
@@ -15,17 +18,22 @@ const (
 	progressTimeout = 5 * time.Second
 	// maxRefreshedJobs is the largest group whose page refreshes itself, because counting reads every job.
 	maxRefreshedJobs = 100_000
-	// Groups can number in the millions, so the page lists up to maxRecentGroups groups of the latest recentJobs jobs.
-	recentJobs, maxRecentGroups = 1000, 25
+	// Groups can number in the millions, and are indexed by name. The recent ones come from the latest recentJobs jobs.
+	recentJobs, maxRecentGroups = 1000, 10
 )
 
-// groupPage is the template data for a group, or for the form that opens one.
+// groupPage is the template data for a group, or for the list of groups.
 type groupPage struct {
 	notifyq.GroupProgress
 	Name, Tenant string
+	AllTenants   bool
 	Unavailable  bool // the jobs could not be counted
 
-	Recent part[[]notifyq.Job] // the latest job of each recent group; set only for the form
+	// Set only for the list.
+	Recent part[[]notifyq.Job] // the latest job of each recent group
+	Listed part[[]notifyq.GroupSummary]
+	Next   string // the query of the next page
+	Browse bool   // the list is filtered or past its first page
 }
 
 // groupQuery identifies a group. A path could not hold names such as "..".
@@ -40,21 +48,26 @@ func groupQuery(tenant, name string) string {
 // selectedGroup returns the group that the URL names.
 func (req *request) selectedGroup() (notifyq.Group, *groupPage, error) {
 	query := req.r.URL.Query()
-	page := &groupPage{Name: query.Get("name"), Tenant: query.Get("tenant")}
+	page := &groupPage{Name: query.Get("name"), Tenant: query.Get("tenant"), AllTenants: query.Get("all") == "true"}
 	if own := req.viewer.Tenant; own != nil {
-		if page.Tenant != "" && page.Tenant != *own {
+		if page.AllTenants || page.Tenant != "" && page.Tenant != *own {
 			return notifyq.Group{}, nil, errTenantScoped
 		}
 		page.Tenant = *own
 	}
-	client := req.client
-	if page.Tenant != "" {
-		client = client.ForTenant(page.Tenant)
+	group := req.client.Group(page.Name)
+	switch {
+	case page.AllTenants && page.Tenant != "":
+		return group, nil, &pageError{http.StatusBadRequest, "Choose one tenant or all tenants", "Go back, and clear the tenant or the checkbox."}
+	case page.AllTenants:
+		group = group.InAllTenants()
+	case page.Tenant != "":
+		group = group.InTenant(page.Tenant)
 	}
-	return client.Group(page.Name), page, nil
+	return group, page, nil
 }
 
-// group serves a group's progress. Without the name of an existing group, it serves the form.
+// group serves a group's progress. Without the name of an existing group, it lists the groups that start with the name.
 func (s *site) group(req *request) error {
 	group, page, err := req.selectedGroup()
 	if err != nil {
@@ -64,7 +77,7 @@ func (s *site) group(req *request) error {
 	defer cancel()
 	page.GroupProgress, err = group.Progress(ctx)
 	if errors.Is(err, notifyq.ErrNotFound) || isInvalid(err) {
-		page.Recent = loadOne(req.ctx(), s.options.Logger, req.recentGroups)
+		s.listGroups(req, page)
 		req.render(http.StatusOK, "groups", "Groups", page)
 		return nil
 	}
@@ -72,6 +85,24 @@ func (s *site) group(req *request) error {
 	page.Unavailable = err != nil
 	req.render(http.StatusOK, "group", "Group "+page.Name, page)
 	return nil
+}
+
+func (s *site) listGroups(req *request, page *groupPage) {
+	query := req.r.URL.Query()
+	params := notifyq.ListGroupsParams{Tenant: page.Tenant, Prefix: cmp.Or(query.Get("prefix"), page.Name), Cursor: query.Get("cursor")}
+	if page.Browse = params.Prefix+params.Cursor+query.Get("tenant") != ""; !page.Browse {
+		page.Recent = loadOne(req.ctx(), s.options.Logger, req.recentGroups)
+	}
+	page.Listed = loadOne(req.ctx(), s.options.Logger, func(ctx context.Context) ([]notifyq.GroupSummary, error) {
+		groups, next, err := req.client.ListGroups(ctx, params)
+		if isInvalid(err) { // no group has such a name
+			return nil, nil
+		}
+		if next != "" {
+			page.Next = "?" + url.Values{"tenant": {params.Tenant}, "prefix": {params.Prefix}, "cursor": {next}}.Encode()
+		}
+		return groups, err
+	})
 }
 
 func (req *request) recentGroups(ctx context.Context) (latest []notifyq.Job, err error) {
@@ -86,21 +117,33 @@ func (req *request) recentGroups(ctx context.Context) (latest []notifyq.Job, err
 }
 
 func (s *site) pauseGroup(req *request) error {
-	return req.changeGroup(notifyq.Group.Pause, "group-paused")
+	return req.changeGroup(func(ctx context.Context, g notifyq.Group, op notifyq.Operation) (string, error) {
+		_, err := g.SetPaused(ctx, true, op)
+		return "group-paused", err
+	})
 }
 
 func (s *site) resumeGroup(req *request) error {
-	return req.changeGroup(notifyq.Group.Resume, "group-resumed")
+	return req.changeGroup(func(ctx context.Context, g notifyq.Group, op notifyq.Operation) (string, error) {
+		done, err := g.SetPaused(ctx, false, op)
+		if done.Paused {
+			return "group-held", err
+		}
+		return "group-resumed", err
+	})
 }
 
 func (s *site) cancelGroup(req *request) error {
-	return req.changeGroup(func(g notifyq.Group, ctx context.Context, op notifyq.Operation) error {
-		_, err := g.Cancel(ctx, op)
-		return err
-	}, "group-cancelled")
+	return req.changeGroup(func(ctx context.Context, g notifyq.Group, op notifyq.Operation) (string, error) {
+		done, err := g.Cancel(ctx, op)
+		if done.Cancelled+done.InFlight == 0 && !done.More {
+			return "group-finished", err
+		}
+		return "group-cancelled", err
+	})
 }
 
-func (req *request) changeGroup(change func(notifyq.Group, context.Context, notifyq.Operation) error, notice string) error {
+func (req *request) changeGroup(change func(context.Context, notifyq.Group, notifyq.Operation) (notice string, err error)) error {
 	group, page, err := req.selectedGroup()
 	if err != nil {
 		return err
@@ -109,10 +152,19 @@ func (req *request) changeGroup(change func(notifyq.Group, context.Context, noti
 	if err != nil {
 		return err
 	}
-	if err := change(group, req.ctx(), op); err != nil {
+	notice, err := change(req.ctx(), group, op)
+	if err != nil {
 		return err
 	}
-	return req.done("groups"+groupQuery(page.Tenant, page.Name), notice)
+	return req.done("groups"+page.Query(), notice)
+}
+
+// Query identifies the page's group.
+func (p *groupPage) Query() string {
+	if p.AllTenants {
+		return groupQuery("", p.Name) + "&all=true"
+	}
+	return groupQuery(p.Tenant, p.Name)
 }
 
 // redirectToGroup is like redirectUp but keeps the query, which names the group.
@@ -139,3 +191,8 @@ func (p *groupPage) Jobs() map[notifyq.Status]int {
 
 // heldByGroup reports whether a worker has postponed the job indefinitely because its group is paused.
 func heldByGroup(j *notifyq.Job) bool { return j.Group != "" && j.NextAttemptAt.Year() == 9999 }
+
+// Hint returns the warning without its advice for other interfaces. The page has links instead.
+func (p *groupPage) Hint() string {
+	return strings.Replace(p.Warning, " "+grouppolicy.SelectTenants, "", 1)
+}

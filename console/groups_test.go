@@ -2,6 +2,7 @@ package console_test
 
 import (
 	"errors"
+	"fmt"
 	"html"
 	"net/http"
 	"regexp"
@@ -76,6 +77,46 @@ func TestGroupPageRespectsTheViewer(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, notifyq.StatusPending, other.Status)
 	}
+}
+
+func TestGroupPageReachesAllTenants(t *testing.T) {
+	t.Parallel()
+	b := open(t, console.Options{})
+	for _, tenant := range []string{"acme", "bolt"} {
+		b.schedule(notifyq.Notification{IdempotencyKey: "k", Tenant: tenant, Group: "a&b"})
+	}
+	page := b.get("groups?name=a%26b")
+	require.Contains(t, page, "Other tenants have this group")
+	page = b.follow(page, "Open this group in all tenants")
+	require.Contains(t, page, "0 of 2 jobs finished")
+	_, page = b.post(b.target(page, "groups/pause"), nil)
+	require.Contains(t, b.follow(page, "2 tenants with jobs"), ">Paused</span>")
+	require.NotContains(t, b.get("groups?name=a%26b&tenant=acme"), "Resume group")
+	_, own := b.post("groups/resume?name=a%26b&tenant=acme", nil)
+	require.Contains(t, own, "The group stays paused")
+	_, page = b.post(b.target(page, "groups/cancel"), nil)
+	require.Contains(t, page, "2 of 2 jobs finished")
+}
+
+func TestTenantsGroupsPageHasOnlyItsGroups(t *testing.T) {
+	t.Parallel()
+	b := open(t, acmeViewer(true))
+	jobs := []notifyq.Notification{{Tenant: "bolt", Group: "theirs"}}
+	for i := range 51 {
+		jobs = append(jobs, notifyq.Notification{Tenant: "acme", Group: fmt.Sprintf("own-%02d", i)})
+	}
+	for i := range jobs {
+		n := &jobs[i]
+		n.IdempotencyKey, n.Channel, n.Recipient, n.Payload = n.Group, notifyq.ChannelEmail, "a@example.com", []byte(`{}`)
+	}
+	_, err := b.client.ScheduleMany(t.Context(), jobs)
+	require.NoError(t, err)
+	last := b.follow(b.get("groups"), "Next page")
+	require.Contains(t, last, "own-50")
+	require.NotRegexp(t, "own-49|theirs|all tenants", last)
+	require.NotContains(t, b.get("groups?name=theirs"), "bolt")
+	status, _ := b.post("groups/cancel?name=theirs&all=true", nil)
+	require.Equal(t, http.StatusForbidden, status)
 }
 
 func TestGroupCanBePausedWithoutCounts(t *testing.T) {

@@ -95,6 +95,8 @@ var notices = map[string]string{
 	"redrive-cancelled": "Redrive cancelled. Jobs that were already requeued stay in the queue.",
 	"group-paused":      "Group paused. Attempts that have already started will finish.",
 	"group-resumed":     "Group resumed.",
+	"group-held":        "The group stays paused, because an operator paused it in all tenants.",
+	"group-finished":    "Nothing was cancelled, because the group has no unfinished jobs.",
 	"group-cancelled":   "Group cancelled. Attempts that have already started will finish, but will not be retried.",
 	"limits-saved":      "Limits saved.",
 	"tenant-paused":     "Tenant paused. Attempts that have already started will finish.",

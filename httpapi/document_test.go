@@ -113,7 +113,7 @@ func TestDocumentAndRoutesAgree(t *testing.T) {
 		"GET /status", "GET /notifications/{id}/history", "GET /events/parked", "POST /events/{id}/retry", "POST /events/retry",
 		"POST /notifications/cancel", "POST /notifications/{id}/cancel", "POST /notifications/{id}/send-now",
 		"POST /notifications/{id}/reveal", "POST /recipients/erase",
-		"POST /notifications/cancel-by-key", "GET /groups/{group}", "POST /groups/{group}/pause", "POST /groups/{group}/resume", "POST /groups/{group}/cancel",
+		"POST /notifications/cancel-by-key", "GET /groups", "GET /groups/{group}", "POST /groups/{group}/pause", "POST /groups/{group}/resume", "POST /groups/{group}/cancel",
 	}
 	require.ElementsMatch(t, contract, documented)
 }

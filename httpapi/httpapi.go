@@ -116,7 +116,7 @@ func (a *apiHandler) endpoints() []endpoint {
 		a.listEndpoint(), a.getEndpoint(), a.attemptsEndpoint(), a.explainEndpoint(), a.searchEndpoint(),
 		a.cancelEndpoint(), a.retryEndpoint(), a.bulkRetryEndpoint(),
 		a.cancelWithBodyEndpoint(), a.bulkCancelEndpoint(), a.sendNowEndpoint(), a.revealEndpoint(), a.eraseEndpoint(),
-		cancelByKeyEndpoint(), groupProgressEndpoint(), pauseGroupEndpoint(), resumeGroupEndpoint(), cancelGroupEndpoint(),
+		cancelByKeyEndpoint(), listGroupsEndpoint(), groupProgressEndpoint(), pauseGroupEndpoint(), resumeGroupEndpoint(), cancelGroupEndpoint(),
 		a.channelStatesEndpoint(), a.holdsEndpoint(), a.pauseEndpoint(), a.resumeEndpoint(), a.workersEndpoint(),
 		tenantsEndpoint(), auditEndpoint(),
 		a.receiversEndpoint(), a.enableEndpoint(), a.parkedEventsEndpoint(), a.retryEventEndpoint(), a.retryEventsEndpoint(),

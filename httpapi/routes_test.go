@@ -67,6 +67,7 @@ POST   /notifications/cancel-by-key            own     401    401     403      4
 POST   /notifications/cancel-by-key            theirs  401    401     403      403  404     404  404   404   404
 POST   /notifications/cancel-by-key            none    401    401     403      403  404     404  404   404   404
 POST   /groups/{group}/pause                   -       401    401     403      403  200     200  200   200   200
+GET    /groups                                 -       401    401     403      200  403     200  200   200   200
 GET    /groups/{group}                         -       401    401     403      200  403     200  200   200   200
 POST   /groups/{group}/resume                  -       401    401     403      403  200     200  200   200   200
 POST   /groups/{group}/cancel                  -       401    401     403      403  200     200  200   200   200

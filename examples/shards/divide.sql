@@ -16,7 +16,7 @@ delete from category_policies where override and (:gone);
 delete from job_owners where :gone;
 delete from bounce_counts where :gone;
 delete from report_rejections where tenant <> '' and (:gone);
-delete from groups where :gone;
+delete from groups where tenant <> chr(10) and (:gone); -- keeps pauses in all tenants
 delete from holds where tenant <> '' and (:gone);
 delete from redrives where tenant is not null and (:gone);
 delete from webhook_deliveries where endpoint_id in (select id from tenant_endpoints where :gone);

@@ -190,6 +190,11 @@ func describeGroupPaused(s *jobState) Cause {
 	if !s.groupPaused() {
 		return Cause{Text: "The job's group is being resumed. A worker will make the job due."}
 	}
+	if s.groupPausedInAll {
+		return Cause{Text: "The job's group was paused in all tenants at " + formatTime(s.groupPausedAt) + ".", Advice: Advice{
+			"An operator with access to all tenants must resume or cancel the group.", command(s.Job.Group, "group", "resume", "-all-tenants"),
+		}}
+	}
 	return Cause{Text: "The job's group was paused at " + formatTime(s.groupPausedAt) + ".", Advice: resumeGroup(s.Job.Tenant, s.Job.Group)}
 }
 

@@ -23,8 +23,9 @@ type jobState struct {
 	request store.Request
 
 	// Set only for an unfinished job.
-	cancelRequested bool
-	groupPausedAt   time.Time
+	cancelRequested  bool
+	groupPausedAt    time.Time
+	groupPausedInAll bool // in all tenants
 
 	waitlistOpening time.Time // set only for a job on a waitlist
 
@@ -67,6 +68,7 @@ func (r Reader) loadDelays(ctx context.Context, s *jobState) error {
 		return err
 	}
 	s.cancelRequested, s.groupPausedAt = job.Withdrawn != "" || stops.Cancelled(group, job.ID), stops.PausedAt(group)
+	s.groupPausedInAll = stops.PausedInAllTenants(job.Group)
 	if job.Status != store.StatusPending {
 		return nil
 	}

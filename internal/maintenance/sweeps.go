@@ -21,12 +21,12 @@ func (q Queue) sweep(ctx context.Context) time.Duration {
 	if len(groups)+len(purges) == 0 {
 		return Idle
 	}
-	began, more := time.Now(), false
+	began, more, failed := time.Now(), false, false
 	for _, g := range groups {
 		q.repeat(ctx, "worker.group_failed", func(ctx context.Context, _ int) (int, error) {
 			done, err := q.Store.SweepGroup(ctx, q.Pool, g)
 			q.Changed(Changes{Resumed: done.Resumed})
-			more = more || done.More
+			more, failed = more || done.More, failed || err != nil
 			return 0, err
 		})
 	}
@@ -37,7 +37,7 @@ func (q Queue) sweep(ctx context.Context) time.Duration {
 			return 0, err
 		})
 	}
-	if !more {
+	if !more && (failed || len(groups) < store.MaxSweepingGroups) {
 		return sweepRetry
 	}
 	return time.Since(began) // leave the connection free half of the time

@@ -133,7 +133,7 @@ select b.position - 1, x.id, x.bytes
                  then n.id = b.item or {endpoint} = coalesce((select {endpoint} from @notifications n where n.id = b.item), '') end
         and (n.expires_at is null or n.expires_at > statement_timestamp())
         and not exists (select from @groups g
-                         where g.tenant = n.tenant and g.name = n.group_name
+                         where g.tenant = any(array[n.tenant, chr(10)]) and g.name = n.group_name
                            and (g.paused_at is not null or n.id <= g.cancel_through) offset 0)
       order by n.scheduled_at, n.id
       limit $1) x

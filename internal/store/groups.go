@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"math"
+	"strconv"
 	"strings"
 	"time"
 
@@ -84,6 +85,9 @@ func (w *Swept) scan(row pgx.Row) error {
 
 // ChangeGroup applies and audits an action, and sweeps the first batch of jobs. q must be a transaction.
 func (s *Store) ChangeGroup(ctx context.Context, q Querier, g GroupKey, action GroupAction, by By) (done Swept, err error) {
+	if g.Tenant == AllTenants {
+		return s.changeInAllTenants(ctx, q, g.Name, action, by)
+	}
 	steps := map[GroupAction][]statement{PauseGroup: {pauseGroupSQL}, ResumeGroup: {resumeGroupSQL}, CancelGroup: {lockGroupSQL, cancelGroupSQL}}
 	for _, step := range steps[action] {
 		if _, err := q.Exec(ctx, s.sql(step), g.Tenant, g.Name); err != nil {
@@ -103,7 +107,11 @@ func (s *Store) SweepGroup(ctx context.Context, pool *pgxpool.Pool, g GroupKey) 
 	return done, err
 }
 
-var sweepingGroupsSQL = register(`select tenant, name from @groups where sweep_after is not null order by changed_at limit 100`)
+// MaxSweepingGroups is the most groups that SweepingGroups returns.
+const MaxSweepingGroups = 100
+
+var sweepingGroupsSQL = register(`select tenant, name from @groups where sweep_after is not null order by changed_at limit {limit}`,
+	"{limit}", strconv.Itoa(MaxSweepingGroups))
 
 // Sweeps returns the groups that have waited longest for SweepGroup, and the tenants that have waited longest for ContinuePurge.
 func (s *Store) Sweeps(ctx context.Context, pool *pgxpool.Pool) (groups []GroupKey, purges []string, err error) {
@@ -164,7 +172,8 @@ const WaitsForGroup = "group"
 // starve an operator. If it is not free, the job waits only for its delay.
 const stillPausedSQL = `w.waits_for = '` + WaitsForGroup + `' and exists (
                select from @notifications n
-                cross join lateral (select from @groups g where g.tenant = n.tenant and g.name = n.group_name and g.paused_at is not null
+                cross join lateral (select from @groups g
+                                     where g.tenant = any(array[n.tenant, chr(10)]) and g.name = n.group_name and g.paused_at is not null
                                        for update skip locked) g
                 where n.id = w.id offset 0)`
 
@@ -179,8 +188,18 @@ type groupState struct {
 	cancelThrough uuid.UUID
 }
 
-// PausedAt returns when a group was paused, or zero.
-func (s Stops) PausedAt(g GroupKey) time.Time { return s.groups[g].pausedAt }
+// PausedAt returns when a group was paused in all tenants or else in its own, or zero.
+func (s Stops) PausedAt(g GroupKey) time.Time {
+	if s.PausedInAllTenants(g.Name) {
+		g.Tenant = AllTenants
+	}
+	return s.groups[g].pausedAt
+}
+
+// PausedInAllTenants reports whether a group is paused in all tenants.
+func (s Stops) PausedInAllTenants(name string) bool {
+	return !s.groups[GroupKey{AllTenants, name}].pausedAt.IsZero()
+}
 
 // Cancelled reports whether a job of group g must get no further attempt.
 func (s Stops) Cancelled(g GroupKey, job uuid.UUID) bool {
@@ -191,7 +210,7 @@ func (s Stops) Cancelled(g GroupKey, job uuid.UUID) bool {
 var groupStatesSQL = register(`
 select g.tenant, g.name, g.paused_at, g.cancel_through
   from unnest($1::text[], $2::text[]) as k(tenant, name)
- cross join lateral (select * from @groups g where g.tenant = k.tenant and g.name = k.name offset 0) g`)
+ cross join lateral (select * from @groups g where g.tenant = any(array[k.tenant, chr(10)]) and g.name = k.name offset 0) g`)
 
 var cancelRequestsSQL = register(`select q.id from @notification_queue q where q.cancel_reason is not null and q.id = any($1::uuid[])`)
 
@@ -218,14 +237,14 @@ func (s *Store) Stops(ctx context.Context, pool *pgxpool.Pool, groups []GroupKey
 
 // GroupProgress counts a group's jobs.
 type GroupProgress struct {
-	ByStatus      [StatusCancelled + 1]int
-	Digested      int // cancelled jobs that are items of a digest
-	Now, PausedAt time.Time
-	Cancelling    bool
-	Left          int       // unfinished jobs, except fallbacks that wait for their primaries
-	LastDue       time.Time // the latest due time of those jobs; for a waitlist, its next opening
-	Recent        int       // jobs that were sent or failed in the last five minutes
-	RecentSince   time.Time // when the first of them finished
+	ByStatus    [StatusCancelled + 1]int
+	Digested    int // cancelled jobs that are items of a digest
+	Now         time.Time
+	Cancelling  bool
+	Left        int       // unfinished jobs, except fallbacks that wait for their primaries
+	LastDue     time.Time // the latest due time of those jobs; for a waitlist, its next opening
+	Recent      int       // jobs that were sent or failed in the last five minutes
+	RecentSince time.Time // when the first of them finished
 }
 
 // Counters would make every worker write the same row, so the statements read each job.
@@ -233,29 +252,38 @@ const groupProgressTemplate = `
 select count(*), count(*) filter (where j.status = {pending}), count(*) filter (where j.status = {processing}),
        count(*) filter (where j.status = {sent}), count(*) filter (where j.status = {failed}),
        count(*) filter (where j.status = {dead_lettered}), count(*) filter (where j.status = {cancelled}),
-       statement_timestamp(), (select g.paused_at {group}), exists (select {group} and g.cancel_through is not null),
+       statement_timestamp(), exists (select {group} and g.cancel_through is not null),
        count(*) filter (where j.expected), max(j.at) filter (where j.expected and isfinite(j.at)),
        count(*) filter (where {recent}), min(j.at) filter (where {recent}), count(*) filter (where j.digested)
   from ({jobs}) j`
 
-func registerGroupProgress(jobs string) statement {
+func registerGroupProgress(jobs string, allTenants bool) statement {
+	row, member := `g.tenant = $1`, `n.tenant = $1`
+	if allTenants {
+		row, member = `g.sweep_after is not null`, `$1::text is not null`
+	}
 	return register(groupProgressTemplate, "{jobs}", jobs,
-		"{group}", `from @groups g where g.tenant = $1 and g.name = $2`,
-		"{members}", `from @notifications n where n.tenant = $1 and n.group_name = $2`,
+		"{group}", `from @groups g where {row} and g.name = $2`,
+		"{members}", `from @notifications n where {member} and n.group_name = $2`, "{row}", row, "{member}", member,
 		"{expected}", `q.waits_for is distinct from '`+WaitsForFallback+`'`,
 		// An operator's reason always has a private_reason. Reading digest_id instead would rule out the index-only scan.
 		"{digested}", `o.reason = '`+ReasonDigested+`' and o.private_reason is null`,
 		"{recent}", `j.status between {sent} and {dead_lettered} and j.at > (select statement_timestamp() - interval '5 minutes')`)
 }
 
-// groupProgressSQL looks up at most $3 jobs one by one. Only finished jobs need a second lookup.
-var groupProgressSQL = registerGroupProgress(`
+// groupLookupsSQL looks up at most $3 jobs one by one. Only finished jobs need a second lookup.
+const groupLookupsSQL = `
 select j.* from (select n.id {members} limit $3::bigint) n
   left join lateral (
       select q.status, ` + nextCheckSQL + ` as at, {expected} as expected, false as digested from @notification_queue q where q.id = n.id
       union all
       select o.status, o.finished_at, false, {digested} from @notification_outcomes o where o.id = n.id
-      limit 1) j on true`)
+      limit 1) j on true`
+
+var (
+	groupProgressSQL      = registerGroupProgress(groupLookupsSQL, false)
+	allTenantsProgressSQL = registerGroupProgress(groupLookupsSQL, true)
+)
 
 // A campaign's IDs are close together, so scanning their range takes less than half as long as the lookups. Each scan stops
 // at twice the group's size, which leaves the remaining jobs of a sparse group without a status.
@@ -265,13 +293,13 @@ with bounds as materialized (
            (select n.id from @notifications n where n.group_name = any(array[$2::text]) and n.tenant = $1
              order by n.group_name, n.id limit 1) as first
 )
-select coalesce(q.status, o.status) as status, coalesce(` + nextCheckSQL + `, o.finished_at) as at,
+select coalesce(q.status, o.status) as status, coalesce(`+nextCheckSQL+`, o.finished_at) as at,
        q.id is not null and {expected} as expected, o.digested
   from (select n.id {members}) n
   left join (select q.id, q.status, q.next_attempt_at, q.waits_for from @notification_queue q
               where q.id >= (select first from bounds) order by q.id limit (select most from bounds)) q on q.id = n.id
   left join (select o.id, o.status, o.finished_at, {digested} as digested from @notification_outcomes o
-              where o.id >= (select first from bounds) order by o.id limit (select most from bounds)) o on o.id = n.id`)
+              where o.id >= (select first from bounds) order by o.id limit (select most from bounds)) o on o.id = n.id`, false)
 
 const (
 	// mergedSQL replaces the nested loops of pinSQL with merge joins.
@@ -287,16 +315,20 @@ func (s *Store) GroupProgress(ctx context.Context, pool *pgxpool.Pool, g GroupKe
 	for status := range p.ByStatus {
 		targets = append(targets, &p.ByStatus[status])
 	}
-	targets = append(targets, &p.Now, timeScanner{&p.PausedAt}, &p.Cancelling, &p.Left, timeScanner{&p.LastDue}, &p.Recent, timeScanner{&p.RecentSince},
+	targets = append(targets, &p.Now, &p.Cancelling, &p.Left, timeScanner{&p.LastDue}, &p.Recent, timeScanner{&p.RecentSince},
 		&p.Digested)
 	scan := func(row pgx.Row) error {
 		p = GroupProgress{}
 		return row.Scan(targets...)
 	}
-	lookUp := func(limit int64) error {
-		return pinnedRead(ctx, pool, func(b *pgx.Batch) { b.Queue(s.sql(groupProgressSQL), g.Tenant, g.Name, limit).QueryRow(scan) })
+	lookUp := func(st statement, limit int64) error {
+		return pinnedRead(ctx, pool, func(b *pgx.Batch) { b.Queue(s.sql(st), g.Tenant, g.Name, limit).QueryRow(scan) })
 	}
-	if err = lookUp(denseFrom); err != nil || members < denseFrom {
+	if g.Tenant == AllTenants { // no index has these jobs in ID order, which the scan of a dense group needs
+		err = lookUp(allTenantsProgressSQL, math.MaxInt64)
+		return p, err
+	}
+	if err = lookUp(groupProgressSQL, denseFrom); err != nil || members < denseFrom {
 		return p, err
 	}
 	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
@@ -304,7 +336,7 @@ func (s *Store) GroupProgress(ctx context.Context, pool *pgxpool.Pool, g GroupKe
 		b.Queue(s.sql(denseGroupProgressSQL), g.Tenant, g.Name).QueryRow(scan)
 	})
 	if err == nil && p.Total() < members {
-		err = lookUp(math.MaxInt64)
+		err = lookUp(groupProgressSQL, math.MaxInt64)
 	}
 	return p, err
 }

@@ -67,13 +67,26 @@ func (p *planTables) checkGroups(t *testing.T) {
 	p.exec(t, `insert into @groups (tenant, name) select distinct tenant, group_name from @notifications`)
 	p.analyze(t)
 	sql := p.store.sql
+	both, cases := []string{"groups_pkey", "notifications_group"}, []string{"Nn", "Ee", "Ww", "Ss"}
 	p.check(t, "groups", map[string]planned{
-		"states":   {sql: sql(groupStatesSQL), args: groupArgs([]GroupKey{{Name: "news"}}), reads: []string{"groups_pkey"}},
-		"requests": {sql: sql(cancelRequestsSQL), args: []any{uuids(p.ids())}, reads: []string{"notification_queue_cancelled"}},
-		"marked":   {sql: sql(markedJobsSQL), args: []any{planBatch}, reads: []string{"notification_queue_cancelled"}},
-		"sweeping": {sql: sql(sweepingGroupsSQL), reads: []string{"groups_sweeping"}},
-		"prune":    {sql: sql(pruneGroupsSQL), args: []any{planBatch}, reads: []string{"groups_idle", "groups_pkey"}},
-		"cancel":   {sql: sql(cancelGroupSQL), args: []any{"", "news"}, reads: []string{"groups_pkey", "notifications_group"}},
+		"states":             {sql: sql(groupStatesSQL), args: groupArgs([]GroupKey{{Name: "news"}}), reads: []string{"groups_pkey"}},
+		"requests":           {sql: sql(cancelRequestsSQL), args: []any{uuids(p.ids())}, reads: []string{"notification_queue_cancelled"}},
+		"marked":             {sql: sql(markedJobsSQL), args: []any{planBatch}, reads: []string{"notification_queue_cancelled"}},
+		"sweeping":           {sql: sql(sweepingGroupsSQL), reads: []string{"groups_sweeping"}},
+		"prune":              {sql: sql(pruneGroupsSQL), args: []any{planBatch}, reads: []string{"groups_idle", "groups_pkey"}},
+		"cancel":             {sql: sql(cancelGroupSQL), args: []any{"", "news"}, reads: []string{"groups_pkey", "notifications_group"}},
+		"state":              {sql: sql(groupStateSQL), args: []any{"", "news"}, reads: both},
+		"tenants":            {sql: sql(groupTenantsSQL), args: []any{"news", planBatch}, reads: both},
+		"end pause":          {sql: sql(endPauseInAllTenantsSQL), args: []any{"news"}, reads: []string{"groups_pkey"}},
+		"cancel tenants":     {sql: sql(cancelTenantsSQL), args: []any{[]string{"", "many"}, "news"}, reads: both},
+		"list":               {sql: sql(listGroupsSQL), args: []any{AllTenants, "k9", "", "", 50}, reads: both},
+		"tenant's list":      {sql: sql(listTenantGroupsSQL), args: []any{"", "", "", "", 50}, reads: append([]string{"notifications_tenant_group"}, both...)},
+		"spellings":          {sql: sql(groupSpellingsSQL), args: []any{AllTenants, cases}, reads: []string{"notifications_group"}},
+		"tenant's spellings": {sql: sql(tenantGroupSpellingsSQL), args: []any{"", cases}, reads: []string{"notifications_tenant_group"}},
+		"progress in all tenants": {
+			sql: sql(allTenantsProgressSQL), args: []any{AllTenants, "k5", denseFrom},
+			reads: []string{"groups_sweeping", "notifications_group", "notification_queue_pkey", "notification_outcomes_pkey", "category_usage_pkey", "notifications_pkey"},
+		},
 		"progress": {
 			sql: sql(groupProgressSQL), args: []any{"many", "k5", denseFrom},
 			reads: []string{"groups_pkey", "notifications_group", "notification_queue_pkey", "notification_outcomes_pkey", "category_usage_pkey", "notifications_pkey"},

@@ -1,49 +1,103 @@
 package cli
 
 import (
-	"cmp"
 	"context"
+	"encoding/json"
 	"flag"
 	"fmt"
 	"net/url"
 	"strconv"
+	"strings"
 
 	"github.com/notifyq/notifyq/internal/wire/api"
 )
 
 func groupCommand() command {
 	return command{
-		name: "group", args: "show|pause|resume|cancel NAME", summary: "show a group's progress, or pause, resume or cancel it",
-		more:    "Pausing or cancelling stops new sends within two seconds. Cancelled jobs cannot be redriven.",
+		name: "group", args: "list [PREFIX] | show|pause|resume|cancel NAME", summary: "list groups, show a group's progress, or pause, resume or cancel it",
+		more: "Pausing or cancelling stops new sends within two seconds. Cancelled jobs cannot be redriven.\n" +
+			"With a key for all tenants, list covers every tenant. The other actions cover only the default tenant,\n" +
+			"unless you pass -tenant or -all-tenants.",
 		example: "notifyq group show news-12",
 		prepare: func(flags *flag.FlagSet) run {
 			tenant := flags.String("tenant", "", "the group's `tenant`, if the API key has access to all tenants")
+			all := flags.Bool("all-tenants", false, "address the group in every tenant; requires a key for all tenants")
+			limit := flags.Int("limit", 50, "with list, the `number` of groups to show, up to 1,000")
+			cursor := flags.String("cursor", "", "with list, continue at this `position`")
 			yes := flags.Bool("yes", false, "skip the confirmation prompt")
 			reason := bindReason(flags)
 			return func(s *session, ctx context.Context, args []string) error {
-				if err := rejectEmpty(flags, "tenant"); err != nil || len(args) != 2 || args[1] == "" {
-					return cmp.Or(err, usageError("expected an action and a group name"))
+				switch err := rejectEmpty(flags, "tenant"); {
+				case err != nil:
+					return err
+				case *all && *tenant != "":
+					return usageError("-all-tenants cannot be combined with -tenant")
+				case len(args) > 0 && len(args) <= 2 && args[0] == "list":
+					return s.listGroups(ctx, map[string]string{
+						"tenant": *tenant, "prefix": strings.Join(args[1:], ""), "limit": strconv.Itoa(*limit), "cursor": *cursor,
+					})
+				case len(args) != 2 || args[1] == "":
+					return usageError("expected an action and a group name")
 				}
-				switch action, g := args[0], (groupRef{*tenant, args[1]}); action {
+				switch action, g := args[0], (groupRef{*tenant, args[1], *all}); action {
 				case "show":
 					return s.showGroup(ctx, g)
 				case "pause", "resume", "cancel":
-					if err := s.approve(ctx, "Cancel all unfinished jobs of "+g.name+"?", reason, *yes || action != "cancel"); err != nil {
+					if err := s.approve(ctx, "Cancel all unfinished jobs of "+g.name+g.place()+"?", reason, *yes || action != "cancel"); err != nil {
 						return err
 					}
 					return s.changeGroup(ctx, g, action, *reason)
 				default:
-					return usageError("unknown action %s: expected show, pause, resume or cancel", action)
+					return usageError("unknown action %s: expected list, show, pause, resume or cancel", action)
 				}
 			}
 		},
 	}
 }
 
-type groupRef struct{ tenant, name string }
+type groupRef struct {
+	tenant, name string
+	allTenants   bool
+}
 
 func (g groupRef) path(suffix string) string {
-	return "/groups/" + url.PathEscape(g.name) + suffix + ownerQuery(g.tenant)
+	query := ownerQuery(g.tenant)
+	if g.allTenants {
+		query = "?allTenants=true"
+	}
+	return "/groups/" + url.PathEscape(g.name) + suffix + query
+}
+
+func (g groupRef) place() string {
+	if g.allTenants {
+		return " in all tenants"
+	}
+	return ""
+}
+
+func (s *session) listGroups(ctx context.Context, parameters map[string]string) error {
+	query := url.Values{}
+	for name, value := range parameters {
+		if value != "" {
+			query.Set(name, value)
+		}
+	}
+	var page items[json.RawMessage]
+	if _, err := s.get(ctx, "/groups?"+query.Encode(), &page); err != nil {
+		return explainMissingRoute(err)
+	}
+	header := []column{{name: "GROUP"}, {name: "TENANT"}, {name: "LATEST JOB"}, {name: "PAUSED SINCE"}}
+	err := printItems(s, page.Items, "No groups found.", header, func(g *api.GroupSummary) []string {
+		row := []string{g.Name, string(g.Tenant), s.clock(g.LastJobAt.Time), ""}
+		if !g.PausedAt.IsZero() {
+			row[3] = s.clock(g.PausedAt.Time)
+		}
+		return row
+	})
+	if err == nil && page.NextCursor != "" {
+		s.warn("More groups follow. To list them, repeat the command with -cursor=" + page.NextCursor)
+	}
+	return err
 }
 
 func ownerQuery(tenant string) string {
@@ -63,7 +117,12 @@ func (s *session) showGroup(ctx context.Context, g groupRef) error {
 		return s.object(raw)
 	}
 	line := fmt.Sprintf("%s: %d of %s finished.", g.name, p.Total-p.Pending-p.Processing, count(p.Total, "job"))
+	if p.Tenants > 0 {
+		line = strings.TrimSuffix(line, ".") + " in " + count(p.Tenants, "tenant") + "."
+	}
 	switch {
+	case p.PausedInAllTenants:
+		line += " Paused in all tenants since " + s.clock(p.PausedAt.Time) + "."
 	case !p.PausedAt.IsZero():
 		line += " Paused since " + s.clock(p.PausedAt.Time) + "."
 	case p.Cancelling:
@@ -82,25 +141,27 @@ func (s *session) showGroup(ctx context.Context, g groupRef) error {
 }
 
 func (s *session) changeGroup(ctx context.Context, g groupRef, action, reason string) error {
-	var done api.GroupCancelled
+	var done struct {
+		api.GroupCancelled
+		Paused bool
+	}
 	raw, err := s.post(ctx, g.path("/"+action), api.Reason{Reason: reason}, &done)
 	switch {
 	case err != nil:
 		return explainMissingRoute(err)
 	case s.json:
 		return s.object(raw)
+	case action == "resume" && done.Paused:
+		s.println(g.name + " is still paused.")
 	case action != "cancel":
-		s.println(g.name + " is " + action + "d.")
+		s.println(g.name + " is " + action + "d" + g.place() + ".")
 	case done.More:
-		s.println(g.name + " is cancelled. Workers are updating its jobs.")
+		s.println(g.name + " is cancelled" + g.place() + ". Workers are updating its jobs.")
 	default:
 		s.println(fmt.Sprintf("%s cancelled; %d in flight will get no further attempt.", count(done.Cancelled, "job"), done.InFlight))
 	}
-	if action == "pause" { // any name can be paused, so a typo would go unnoticed
-		var p api.GroupProgress
-		if _, err := s.get(ctx, g.path(""), &p); err == nil && p.Total == 0 {
-			s.warn("The group has no jobs. Check its name and -tenant.")
-		}
+	if done.Tenants > 0 {
+		s.println("It has jobs in " + count(done.Tenants, "tenant") + ".")
 	}
 	return nil
 }

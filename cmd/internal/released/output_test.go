@@ -81,6 +81,7 @@ send | bob@example.com -text hi -key third -group news -category offers -time-zo
 send -replace | bob@example.com -text hi -key fourth -group news -digest-window 1h -digest-key d
 group pause | news -reason r
 group show | news
+group list | news
 group resume | news -reason r
 cancel -key | fourth -reason r
 group cancel | news -yes -reason r

@@ -1,4 +1,4 @@
-// Package group is the pre-send check for paused groups and cancelled jobs.
+// Package group has the pre-send check for paused groups and cancelled jobs, and the warnings of group operations.
 package group
 
 import (

@@ -123,6 +123,7 @@ func (m *incident) scenes() map[string]*scene {
 		"job-sensitive":     {path: "jobs/" + m.sensitive.String()},
 		"job-digest-item":   {path: "jobs/" + m.digestItem.String()},
 		"groups":            {path: "groups"},
+		"group-all-tenants": {path: "groups?name=spring-sale&all=true"},
 		"group-not-found":   {path: "groups?name=unknown"},
 		"group":             {path: "groups?name=spring-sale&tenant=retail"},
 		"group-paused":      {path: "tenant/groups?name=pickup-17", opens: "#actions details:last-child"},

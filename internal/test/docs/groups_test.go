@@ -43,4 +43,10 @@ func pauseCampaign() {
 	fmt.Println(progress.Sent, "of", progress.Total, "sent")
 }
 
-var _ = []any{moveReminder, cancelReminder, pauseCampaign}
+func pauseCampaignInAllTenants() {
+	done, err := client.Group("news-12").InAllTenants().SetPaused(ctx, true, notifyq.Operation{Reason: "broken link"})
+	check(err)
+	fmt.Println(done.Tenants, "tenants", done.Warning)
+}
+
+var _ = []any{moveReminder, cancelReminder, pauseCampaign, pauseCampaignInAllTenants}

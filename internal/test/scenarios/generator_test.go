@@ -80,7 +80,7 @@ var settingSteps = []feature{
 var actionSteps = []feature{
 	func(g *generator) string { return "cancel " + g.job() },
 	func(g *generator) string { return "cancel-by-key key=" + g.request().text("key") },
-	func(g *generator) string { return "cancel-group " + g.group() + g.pick("", "\nredrive-all") },
+	func(g *generator) string { return g.groupStep("cancel-group") + g.pick("", "\nredrive-all") },
 	func(g *generator) string { return "redrive " + g.job() },
 	func(*generator) string { return "redrive-all" },
 	func(g *generator) string { return "send-now " + g.job() },
@@ -262,14 +262,16 @@ func (g *generator) job(preferred ...string) string {
 
 func (g *generator) failingJob() string { return g.job(g.pick("answers", "answers", "fallback")) }
 
-func (g *generator) group() string {
+// groupStep applies a verb to a group, in one tenant or in all.
+func (g *generator) groupStep(verb string) string {
 	r := g.request("group")
-	return "tenant=" + r.text("tenant") + " group=" + cmp.Or(r.text("group"), groups[0])
+	own := verb + " tenant=" + r.text("tenant")
+	return g.pick(own, own, verb+"-all") + " group=" + cmp.Or(r.text("group"), groups[0])
 }
 
 func (g *generator) pause() string {
 	r := g.request(g.pick("answers", "after"))
-	return g.pick("pause-channel channel="+r.text("channel"), "pause-tenant tenant="+cmp.Or(r.text("tenant"), tenants[0]), "pause-group "+g.group())
+	return g.pick("pause-channel channel="+r.text("channel"), "pause-tenant tenant="+cmp.Or(r.text("tenant"), tenants[0]), g.groupStep("pause-group"))
 }
 
 func (g *generator) longPause() string { return g.during(g.pause(), g.pick("20m", "9h", "49h")) }

@@ -259,7 +259,7 @@ func (s step) exists() bool { return s.verb != "" }
 
 func (s settings) paused(j *job) bool {
 	return s.find("pause-channel channel=%s", j.Channel).exists() || s.find("pause-tenant tenant=%s", j.Tenant).exists() ||
-		s.find("pause-group tenant=%s group=%s", j.Tenant, j.Group).exists()
+		s.find("pause-group tenant=%s group=%s", j.Tenant, j.Group).exists() || s.find("pause-group-all group=%s", j.Group).exists()
 }
 
 // policy returns the tenant's override, unless there is none or the default is essential.

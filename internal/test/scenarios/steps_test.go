@@ -37,8 +37,11 @@ var verbs = map[string]func(*runner, context.Context, step) error{
 	"report":        (*runner).report,
 	"reply":         (*runner).reply,
 
+	"cancel-group-all": (*runner).cancelGroupInAllTenants,
+
 	"pause-channel": (*runner).pauseChannel, "resume-channel": (*runner).pauseChannel,
 	"pause-group": (*runner).pauseGroup, "resume-group": (*runner).pauseGroup,
+	"pause-group-all": (*runner).pauseGroup, "resume-group-all": (*runner).pauseGroup,
 	"pause-tenant": (*runner).setLimits, "resume-tenant": (*runner).setLimits,
 	"quota": (*runner).setLimits, "remove-quota": (*runner).setLimits,
 	"rate": (*runner).setLimits, "remove-rate": (*runner).setLimits,
@@ -55,6 +58,7 @@ var inverses = map[string]string{
 	"pause-channel": "resume-channel", "pause-group": "resume-group", "pause-tenant": "resume-tenant",
 	"quota": "remove-quota", "rate": "remove-rate", "backlog": "remove-backlog", "policy": "remove-policy", "limit": "remove-limit",
 	"suppress": "unsuppress", "senders": "remove-senders", "provider": "repair",
+	"pause-group-all": "resume-group-all",
 }
 
 func inverse(s step) step {
@@ -201,6 +205,19 @@ func (r *runner) cancelGroup(ctx context.Context, s step) error {
 	return cmp.Or(err, r.set(ctx, step{"resume-group", s.args}))
 }
 
+func (r *runner) cancelGroupInAllTenants(ctx context.Context, s step) error {
+	_, err := r.app.Group(s.text("group")).InAllTenants().Cancel(ctx, op)
+	var jobs []uuid.UUID
+	for _, req := range r.requests {
+		if req.text("group") == s.text("group") && req.id != uuid.Nil {
+			jobs = append(jobs, req.id, req.fallbackID)
+			err = cmp.Or(err, r.set(ctx, newStep("resume-group tenant=%s group=%s", req.text("tenant"), s.text("group"))))
+		}
+	}
+	r.withdraw(jobs)
+	return cmp.Or(err, r.set(ctx, step{"resume-group-all", s.args}))
+}
+
 // erase uses a client that does not have the application's RecipientKey.
 func (r *runner) erase(ctx context.Context, s step) error {
 	_, err := r.operator.Erase(ctx, notifyq.EraseParams{Recipient: address(s.text("to"), s.text("channel")), Tenant: s.text("tenant"), Operation: op})
@@ -322,11 +339,12 @@ func (r *runner) pauseChannel(ctx context.Context, s step) error {
 }
 
 func (r *runner) pauseGroup(ctx context.Context, s step) error {
-	change := notifyq.Group.Resume
-	if s.verb == "pause-group" {
-		change = notifyq.Group.Pause
+	group := r.client(s).Group(s.text("group"))
+	if s.verb == "pause-group-all" || s.verb == "resume-group-all" {
+		group = r.app.Group(s.text("group")).InAllTenants()
 	}
-	return cmp.Or(change(r.client(s).Group(s.text("group")), ctx, op), r.set(ctx, s))
+	_, err := group.SetPaused(ctx, inverses[s.verb] != "", op)
+	return cmp.Or(err, r.set(ctx, s))
 }
 
 func (r *runner) setLimits(ctx context.Context, s step) error {

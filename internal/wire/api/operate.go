@@ -56,12 +56,18 @@ type GroupProgress struct {
 	Cancelling   bool     `json:"cancelling" doc:"Whether workers are still marking the jobs as cancelled"`
 	PausedAt     Time     `json:"pausedAt" nullable:"true"`
 	EstimatedEnd Time     `json:"estimatedEnd" nullable:"true" doc:"Based on the rate of the last five minutes and the last due time"`
+
+	PausedInAllTenants bool   `json:"pausedInAllTenants,omitempty" doc:"Whether the pause can be ended only with allTenants"`
+	Tenants            int    `json:"tenants,omitempty" minimum:"0" doc:"With allTenants, the number of tenants that have jobs in the group"`
+	Warning            string `json:"warning,omitempty" doc:"Present if nothing matched, or if the request covered less than you may expect"`
 }
 
 // GroupPaused is the result of pausing or resuming a group.
 type GroupPaused struct {
-	_      struct{} `additionalProperties:"true"`
-	Paused bool     `json:"paused"`
+	_       struct{} `additionalProperties:"true"`
+	Paused  bool     `json:"paused" doc:"True after a resumption if a pause in all tenants remains"`
+	Tenants int      `json:"tenants,omitempty" minimum:"0" doc:"With allTenants, the number of tenants that have jobs in the group"`
+	Warning string   `json:"warning,omitempty" doc:"Present if nothing matched, or if the request covered less than you may expect"`
 }
 
 // GroupCancelled is the result of cancelling a group.
@@ -69,7 +75,25 @@ type GroupCancelled struct {
 	_         struct{} `additionalProperties:"true"`
 	Cancelled int      `json:"cancelled" minimum:"0" doc:"Number of pending jobs that this request cancelled"`
 	InFlight  int      `json:"inFlight" minimum:"0" doc:"Number of processing jobs, which may still be sent but get no further attempt"`
-	More      bool     `json:"more" doc:"Whether the counts cover only the first 1,000 jobs. Workers cancel the rest"`
+	More      bool     `json:"more" doc:"Whether the counts cover only a first batch of up to 1,000 jobs. Workers cancel the rest"`
+	Tenants   int      `json:"tenants,omitempty" minimum:"0" doc:"With allTenants, the number of tenants that have jobs in the group"`
+	Warning   string   `json:"warning,omitempty" doc:"Present if nothing matched, or if the request covered less than you may expect"`
+}
+
+// GroupSummary is one tenant's group.
+type GroupSummary struct {
+	_         struct{} `additionalProperties:"true"`
+	Name      string   `json:"name"`
+	Tenant    Text     `json:"tenant" doc:"Null for the default tenant"`
+	LastJobAt Time     `json:"lastJobAt" doc:"When its newest job was created"`
+	PausedAt  Time     `json:"pausedAt" nullable:"true"`
+}
+
+// GroupPage is one page of groups.
+type GroupPage struct {
+	_          struct{}       `additionalProperties:"true"`
+	Items      []GroupSummary `json:"items" nullable:"false"`
+	NextCursor Text           `json:"nextCursor" doc:"The cursor of the next page, or null on the last page"`
 }
 
 // StartRedrive is a request for a background redrive.

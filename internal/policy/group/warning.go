@@ -1,0 +1,132 @@
+package group
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// namesShown is the number of tenants or groups that a warning names.
+const namesShown = 3
+
+// SelectTenants is the advice that follows a list of other tenants.
+const SelectTenants = "Select a tenant or all tenants (Go: InTenant or InAllTenants; HTTP: tenant or allTenants=true; CLI: -tenant or -all-tenants)."
+
+// Target is the group that a caller addressed.
+type Target struct {
+	store.GroupKey
+	// SeesAll means that the caller has access to all tenants. Other callers learn nothing about other tenants.
+	SeesAll bool
+	// Defaulted means that such a caller chose no tenant, and so got the default tenant.
+	Defaulted bool
+}
+
+// Match describes what a target selects.
+type Match struct {
+	store.GroupState
+	// Tenants is the number of tenants with jobs, if the target is all tenants.
+	Tenants int
+
+	target    Target
+	others    []string // some other tenants that have jobs in the group
+	ownPauses []string // if the target is all tenants, those that are also paused alone
+	spellings []string // names that differ only in case
+}
+
+// Find looks up a target. If it has no jobs, Find also looks for what the caller may have meant.
+func Find(ctx context.Context, s *store.Store, q store.Querier, t Target) (m Match, err error) {
+	m.target = t
+	if m.GroupState, err = s.GroupState(ctx, q, t.GroupKey); err != nil {
+		return m, err
+	}
+	var tenants []store.GroupTenant
+	switch {
+	case t.Tenant == store.AllTenants:
+		tenants, err = s.GroupTenants(ctx, q, t.Name, math.MaxInt32)
+		m.Tenants, m.HasJobs = len(tenants), len(tenants) > 0
+	case t.SeesAll && (t.Defaulted || !m.HasJobs):
+		tenants, err = s.GroupTenants(ctx, q, t.Name, namesShown+2)
+	}
+	for _, tenant := range tenants {
+		switch {
+		case t.Tenant != store.AllTenants && tenant.Name != t.Tenant:
+			m.others = append(m.others, tenant.Name)
+		case t.Tenant == store.AllTenants && tenant.Paused:
+			m.ownPauses = append(m.ownPauses, tenant.Name)
+		}
+	}
+	if err != nil || m.HasJobs {
+		return m, err
+	}
+	scope := t.GroupKey
+	if t.SeesAll {
+		scope.Tenant = store.AllTenants
+	}
+	m.spellings, err = s.GroupSpellings(ctx, q, scope)
+	m.spellings = slices.DeleteFunc(m.spellings, func(name string) bool { return name == t.Name })
+	return m, err
+}
+
+// StaysPaused reports whether a pause in all tenants outlasts the resumption of one tenant's jobs.
+func (m *Match) StaysPaused() bool {
+	return m.HasJobs && m.target.Tenant != store.AllTenants && !m.PausedInAllTenantsAt.IsZero()
+}
+
+// Warning says why an action does less than the caller may expect, or is empty. The action is empty for a read.
+func (m *Match) Warning(action store.GroupAction) string {
+	var sentences []string
+	say := func(when bool, sentence string) {
+		if when {
+			sentences = append(sentences, sentence)
+		}
+	}
+	resumes := action == store.ResumeGroup
+	say(!m.HasJobs, "Nothing matched: the group has no jobs"+m.place()+".")
+	say(!m.HasJobs && action == store.PauseGroup, "The pause applies to jobs that are scheduled there later.")
+	say(resumes && m.StaysPaused(), "The group stays paused, because an operator paused it in all tenants. It must be resumed in all tenants.")
+	say(resumes && m.HasJobs && m.PausedAt.IsZero() && !m.StaysPaused(), "Nothing was resumed: the group was not paused"+m.placeOfPause()+".")
+	say(m.HasJobs && m.others != nil, "This covers only the default tenant's jobs.")
+	say(m.others != nil, "Other tenants have this group: "+list(m.others)+". "+SelectTenants)
+	say(m.spellings != nil, "Group names are case-sensitive. Did you mean "+list(m.spellings)+"?")
+	say(m.ownPauses != nil && (resumes || action == ""),
+		"These tenants have their own pause, which must be resumed in each tenant: "+list(m.ownPauses)+".")
+	return strings.Join(sentences, " ")
+}
+
+func (m *Match) place() string {
+	switch t := m.target; {
+	case !t.SeesAll:
+		return ""
+	case t.Tenant == store.AllTenants:
+		return " in any tenant"
+	case t.Tenant == "":
+		return " in the default tenant"
+	default:
+		return fmt.Sprintf(" in tenant %q", t.Tenant)
+	}
+}
+
+func (m *Match) placeOfPause() string {
+	if m.target.Tenant == store.AllTenants {
+		return " in all tenants"
+	}
+	return m.place()
+}
+
+func list(names []string) string {
+	shown := make([]string, min(len(names), namesShown))
+	for i := range shown {
+		if shown[i] = strconv.Quote(names[i]); names[i] == "" {
+			shown[i] = "the default tenant"
+		}
+	}
+	if len(names) > namesShown {
+		return strings.Join(shown, ", ") + " and more"
+	}
+	return strings.Join(shown, ", ")
+}

@@ -1,0 +1,249 @@
+package store
+
+import (
+	"context"
+	"math"
+	"time"
+	"unicode"
+
+	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+)
+
+// AllTenants is the GroupKey.Tenant of a group in all tenants, and chr(10) in SQL. No tenant has a control character. Its row
+// in groups holds only a pause.
+const AllTenants = "\n"
+
+// collectPinned returns the rows of a statement with a pinned plan. With a pool, the statement must be read-only.
+func collectPinned[T any](ctx context.Context, q Querier, sql string, args []any, scan pgx.RowToFunc[T]) (out []T, err error) {
+	take := func(rows pgx.Rows) (err error) {
+		out, err = pgx.CollectRows(rows, scan)
+		return err
+	}
+	if pool, ok := q.(*pgxpool.Pool); ok {
+		err = pinnedRead(ctx, pool, func(b *pgx.Batch) { b.Queue(sql, args...).Query(take) })
+	} else {
+		err = queryPinned(ctx, q, sql, args, take)
+	}
+	return out, err
+}
+
+// GroupState says whether a tenant's group has jobs, and when it was paused.
+type GroupState struct {
+	HasJobs                        bool
+	PausedAt, PausedInAllTenantsAt time.Time
+}
+
+var groupStateSQL = register(`
+select (select n.group_name from @notifications n where n.group_name = any(array[$2::text]) and n.tenant = $1
+         order by n.group_name, n.id limit 1) is not null,
+       (select g.paused_at from @groups g where g.tenant = $1 and g.name = $2),
+       (select g.paused_at from @groups g where g.tenant = chr(10) and g.name = $2)`)
+
+// GroupState reads the state of a group.
+func (s *Store) GroupState(ctx context.Context, q Querier, g GroupKey) (state GroupState, err error) {
+	_, err = collectPinned(ctx, q, s.sql(groupStateSQL), []any{g.Tenant, g.Name}, func(row pgx.CollectableRow) (struct{}, error) {
+		return struct{}{}, row.Scan(&state.HasJobs, timeScanner{&state.PausedAt}, timeScanner{&state.PausedInAllTenantsAt})
+	})
+	return state, err
+}
+
+// GroupTenant is a tenant that has jobs in a group.
+type GroupTenant struct {
+	Name   string
+	Paused bool // by a pause of this tenant alone
+}
+
+// The statements below are skip scans: they take one index lookup for each result, however many jobs it has. Appending chr(1)
+// gives the next possible name.
+var groupTenantsSQL = register(`
+with recursive found (position, tenant, next) as (
+    select 0, '' collate "C", '' collate "C"
+    union all
+    select f.position + 1, n.tenant, n.tenant || chr(1)
+      from found f
+     cross join lateral (select n.tenant from @notifications n where n.group_name = any(array[$1::text]) and n.tenant >= f.next
+                          order by n.group_name, n.tenant limit 1) n
+     where f.position < $2::integer
+)
+select f.tenant, (select g.paused_at from @groups g where g.tenant = f.tenant and g.name = $1) is not null from found f where f.position > 0`)
+
+// GroupTenants returns the first tenants that have jobs in a group, in name order.
+func (s *Store) GroupTenants(ctx context.Context, q Querier, name string, limit int) ([]GroupTenant, error) {
+	return collectPinned(ctx, q, s.sql(groupTenantsSQL), []any{name, limit}, func(row pgx.CollectableRow) (t GroupTenant, err error) {
+		err = row.Scan(&t.Name, &t.Paused)
+		return t, err
+	})
+}
+
+// These find the first group at or after the name {name}: in the tenant $1, or in any tenant, starting with {tenant}.
+const (
+	nextGroupOfTenantSQL = `select n.group_name, n.tenant from @notifications n
+        where octet_length(n.group_name) > 0 and n.tenant = any(array[$1::text]) and n.group_name >= {name}
+        order by n.tenant, n.group_name limit 1`
+	nextGroupSQL = `select n.group_name, n.tenant from @notifications n
+        where $1::text is not null and n.group_name is not null and (n.group_name, n.tenant) >= ({name}, {tenant})
+        order by n.group_name, n.tenant limit 1`
+)
+
+// The search extends the matching prefixes by one character at a time. Each element of $2 holds the cases of a character.
+const groupSpellingsTemplate = `
+with recursive found (length, prefixes) as (
+    select 0, array[''::text]
+    union all
+    select f.length + 1, array(
+               select p.prefix
+                 from (select head || tail as prefix
+                         from unnest(f.prefixes) head, unnest(string_to_array(($2::text[])[f.length + 1], null)) tail) p
+                cross join lateral ({next}) n
+                where starts_with(n.group_name, p.prefix) limit 8)
+      from found f where f.length < cardinality($2::text[]) and cardinality(f.prefixes) > 0
+)
+select p.prefix from found f cross join unnest(f.prefixes) p (prefix) cross join lateral ({next}) n
+ where f.length = cardinality($2::text[]) and n.group_name = p.prefix`
+
+var (
+	groupSpellingsSQL       = register(groupSpellingsTemplate, "{next}", nextGroupSQL, "{name}", "p.prefix", "{tenant}", "''")
+	tenantGroupSpellingsSQL = register(groupSpellingsTemplate, "{next}", nextGroupOfTenantSQL, "{name}", "p.prefix")
+)
+
+// GroupSpellings returns up to eight names of groups with jobs that equal g.Name in any case.
+func (s *Store) GroupSpellings(ctx context.Context, q Querier, g GroupKey) ([]string, error) {
+	var cases []string
+	for _, first := range g.Name {
+		all := []rune{first}
+		for r := unicode.SimpleFold(first); r != first; r = unicode.SimpleFold(r) {
+			all = append(all, r)
+		}
+		cases = append(cases, string(all))
+	}
+	st := tenantGroupSpellingsSQL
+	if g.Tenant == AllTenants {
+		st = groupSpellingsSQL
+	}
+	return collectPinned(ctx, q, s.sql(st), []any{g.Tenant, cases}, pgx.RowTo[string])
+}
+
+const listGroupsTemplate = `
+with recursive found (position, name, tenant) as (
+    select 0, $2::text collate "C", $3::text collate "C"
+    union all
+    select f.position + 1, n.group_name, n.tenant from found f cross join lateral ({next}) n
+     where f.position < $5::integer and starts_with(n.group_name, $4::text)
+)
+select f.tenant, f.name,
+       (select n.id from @notifications n where n.group_name = any(array[f.name]) and n.tenant = f.tenant
+         order by n.group_name desc, n.id desc limit 1),
+       (select min(g.paused_at) from @groups g where g.tenant = any(array[f.tenant, chr(10)]) and g.name = f.name)
+  from found f where f.position > 0`
+
+var (
+	listGroupsSQL = register(listGroupsTemplate, "{next}", nextGroupSQL,
+		"{name}", "f.name", "{tenant}", "f.tenant || case when f.position > 0 then chr(1) else '' end")
+	listTenantGroupsSQL = register(listGroupsTemplate, "{next}", nextGroupOfTenantSQL,
+		"{name}", "f.name || case when f.position > 0 then chr(1) else '' end")
+)
+
+// ListedGroup is a tenant's group that has jobs.
+type ListedGroup struct {
+	GroupKey
+	LastJob  uuid.UUID
+	PausedAt time.Time
+}
+
+// ListGroups returns the groups of a tenant or of AllTenants whose names have a prefix, ordered by name and tenant. after is
+// the last group of the previous page, or zero.
+func (s *Store) ListGroups(ctx context.Context, pool *pgxpool.Pool, tenant, prefix string, after GroupKey, limit int) ([]ListedGroup, error) {
+	st, from := listTenantGroupsSQL, GroupKey{Name: after.Name + "\x01"}
+	if tenant == AllTenants {
+		st, from = listGroupsSQL, GroupKey{Name: after.Name, Tenant: after.Tenant + "\x01"}
+	}
+	if after.Name < prefix {
+		from = GroupKey{Name: prefix}
+	}
+	return collectPinned(ctx, pool, s.sql(st), []any{tenant, from.Name, from.Tenant, prefix, limit}, func(row pgx.CollectableRow) (g ListedGroup, err error) {
+		err = row.Scan(&g.Tenant, &g.Name, (*[16]byte)(&g.LastJob), timeScanner{&g.PausedAt})
+		return g, err
+	})
+}
+
+var endPauseInAllTenantsSQL = register(`
+update @groups set paused_at = null, changed_at = statement_timestamp()
+ where tenant = chr(10) and name = $1 and paused_at is not null returning name`)
+
+// A tenant that has its own pause is swept when that ends.
+var resumeTenantsSQL = register(`
+insert into @groups as g (tenant, name, resumed_at, sweep_after) select unnest($1::text[]), $2::text, statement_timestamp(), '{start}'::uuid
+on conflict (tenant, name) do update set resumed_at = excluded.resumed_at, sweep_after = excluded.sweep_after where g.paused_at is null`,
+	"{start}", uuid.Nil.String())
+
+var lockTenantsSQL = register(`
+insert into @groups (tenant, name) select unnest($1::text[]), $2::text
+on conflict (tenant, name) do update set changed_at = excluded.changed_at`)
+
+// This is cancelGroupSQL for several tenants.
+var cancelTenantsSQL = register(`
+update @groups g
+   set paused_at = null, sweep_after = '{start}',
+       cancel_through = (select n.id from @notifications n where n.group_name = any(array[$2::text]) and n.tenant = g.tenant
+                          order by n.group_name desc, n.id desc limit 1)
+ where g.tenant = any($1::text[]) and g.name = $2`, "{start}", uuid.Nil.String())
+
+var allTenantsOperationSQL = register(`
+insert into @operations (id, what, group_name, actor, reason, affected) overriding system value
+values ({operation_id}, $1, $2, $3, $4, $5)`)
+
+// changeInAllTenants writes one row for a pause, so that it covers tenants that have no jobs yet and waits for no tenant's
+// lock. Resuming and cancelling start a sweep in each tenant.
+func (s *Store) changeInAllTenants(ctx context.Context, tx Querier, name string, action GroupAction, by By) (done Swept, err error) {
+	var ended []string
+	if action == PauseGroup {
+		_, err = tx.Exec(ctx, s.sql(pauseGroupSQL), AllTenants, name)
+	} else { // This lock comes before the list of tenants, because a worker holds it while it defers a job.
+		ended, err = collectPinned(ctx, tx, s.sql(endPauseInAllTenantsSQL), []any{name}, pgx.RowTo[string])
+	}
+	if err != nil {
+		return done, err
+	}
+	found, err := s.GroupTenants(ctx, tx, name, math.MaxInt32)
+	if err != nil {
+		return done, err
+	}
+	tenants := make([]string, len(found))
+	for i := range found {
+		tenants[i] = found[i].Name
+	}
+	var steps []statement
+	switch {
+	case action == CancelGroup:
+		steps = []statement{lockTenantsSQL, cancelTenantsSQL}
+	case len(ended) > 0:
+		steps = []statement{resumeTenantsSQL}
+	}
+	for _, step := range steps {
+		if _, err := collectPinned(ctx, tx, s.sql(step), []any{tenants, name}, pgx.RowTo[string]); err != nil {
+			return done, err
+		}
+	}
+	_, err = tx.Exec(ctx, s.sql(allTenantsOperationSQL), string(action)+"_in_all_tenants", name, by.Actor, by.Reason, len(tenants))
+	if err != nil || steps == nil {
+		return done, err
+	}
+	return s.sweepTenants(ctx, tx, name, tenants)
+}
+
+// sweepTenants divides one batch among the first tenants. Workers sweep the rest.
+func (s *Store) sweepTenants(ctx context.Context, tx Querier, name string, tenants []string) (done Swept, err error) {
+	const inCall = 20
+	first := tenants[:min(len(tenants), inCall)]
+	done.More = len(first) < len(tenants)
+	for _, tenant := range first {
+		var part Swept
+		if err := part.scan(tx.QueryRow(ctx, s.sql(sweepGroupSQL), tenant, name, sweepBatch/len(first))); err != nil {
+			return done, err
+		}
+		done = Swept{done.Cancelled + part.Cancelled, done.InFlight + part.InFlight, done.Resumed + part.Resumed, done.More || part.More}
+	}
+	return done, nil
+}
