@@ -107,6 +107,8 @@ func newAPI(cfg Config) *apiHandler {
 	for _, e := range a.endpoints() {
 		a.add(e)
 	}
+	a.documentCodes()
+	a.documentWebhooks()
 	return a
 }
 

@@ -11,7 +11,7 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// Problem codes, in addition to those in httpserver. Clients depend on them.
+// Problem codes, in addition to those in httpserver. Clients depend on them. List each in problemCodes.
 const (
 	codeInvalidJSON          = "invalid_json"
 	codeInvalidRequest       = "invalid_request"

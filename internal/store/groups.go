@@ -107,7 +107,7 @@ func (s *Store) SweepGroup(ctx context.Context, pool *pgxpool.Pool, g GroupKey) 
 	return done, err
 }
 
-// MaxSweepingGroups is the most groups that SweepingGroups returns.
+// MaxSweepingGroups is the most groups that Sweeps returns.
 const MaxSweepingGroups = 100
 
 var sweepingGroupsSQL = register(`select tenant, name from @groups where sweep_after is not null order by changed_at limit {limit}`,

@@ -1,0 +1,145 @@
+//go:build system
+
+package httpapi_test
+
+import (
+	"context"
+	"encoding/json"
+	"maps"
+	"os"
+	"os/exec"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/webhooktest"
+)
+
+// inbox keeps the bodies that are published to the operator or to tenants, by topic.
+type inbox struct {
+	mu     sync.Mutex
+	bodies map[string][]string
+}
+
+func (in *inbox) Publisher(string, []string) (notifyq.Publisher, error) { return in, nil }
+
+func (in *inbox) Start(_ context.Context, e notifyq.Event) (notifyq.Pending, error) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.bodies[e.Topic] = append(in.bodies[e.Topic], string(e.Body))
+	return in, nil
+}
+
+func (*inbox) Wait(context.Context) error { return nil }
+
+func (in *inbox) await(t *testing.T, topics ...string) map[string][]string {
+	t.Helper()
+	var bodies map[string][]string
+	for _, topic := range topics {
+		require.Eventually(t, func() bool {
+			in.mu.Lock()
+			defer in.mu.Unlock()
+			bodies = maps.Clone(in.bodies)
+			return bodies[topic] != nil
+		}, time.Minute, 10*time.Millisecond, topic)
+	}
+	return bodies
+}
+
+// causeEveryEvent makes a worker publish each topic for the tenant acme.
+func (s *server) causeEveryEvent(t *testing.T, operator, tenant *inbox) {
+	ctx, hooks := t.Context(), webhooktest.Config()
+	hooks.Sender = tenant
+	client, err := notifyq.NewClient(s.db.Pool, notifyq.ClientConfig{Schema: s.db.Schema, TenantWebhooks: hooks, ReportEvents: true})
+	require.NoError(t, err)
+	endpoints := client.ForTenant("acme").WebhookEndpoints()
+	_, _, err = endpoints.Create(ctx, "crm", notifyq.WebhookSettings{URL: "https://example.test"}, notifyq.Operation{})
+	require.NoError(t, err)
+	worker, err := notifyq.NewWorker(s.db.Pool, notifyq.WorkerConfig{
+		Client: client, Publisher: operator, TenantWebhooks: hooks, RequestEvents: true, PollInterval: 50 * time.Millisecond,
+		Providers: map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelEmail: {Provider: byName{}}},
+	})
+	require.NoError(t, err)
+	ended := make(chan error, 1)
+	go func() { ended <- worker.Run(ctx) }()
+	t.Cleanup(func() { require.NoError(t, <-ended) })
+	_, err = endpoints.SendTest(ctx, "crm", notifyq.Operation{})
+	require.NoError(t, err)
+	tenant.await(t, notifyq.TopicWebhookTest)
+
+	send := func(name string) uuid.UUID {
+		job, err := client.Schedule(ctx, notifyq.Notification{
+			Tenant: "acme", Group: "may", Category: "news", IdempotencyKey: name, Recipient: name + "@example.test",
+			Channel: notifyq.ChannelEmail, Payload: []byte(`{}`), MaxAttempts: 1,
+		})
+		require.NoError(t, err)
+		require.Eventually(t, func() bool {
+			j, err := client.Get(ctx, job.ID)
+			return err == nil && j.Status != notifyq.StatusPending && j.Status != notifyq.StatusProcessing
+		}, time.Minute, 10*time.Millisecond)
+		return job.ID
+	}
+	for _, kind := range []notifyq.ReportKind{
+		notifyq.ReportDelivered, notifyq.ReportBounced, notifyq.ReportComplained, notifyq.ReportDropped, notifyq.ReportUnsubscribed,
+	} {
+		_, err = client.RecordReports(ctx, []notifyq.Report{{Provider: "ses", Kind: kind, JobID: send(string(kind)), Code: "5.1.1"}})
+		require.NoError(t, err)
+	}
+	_, err = client.Suppressions().Remove(ctx, notifyq.SuppressionFilter{Tenant: "acme", Address: "unsubscribed@example.test"}, notifyq.Operation{})
+	require.NoError(t, err)
+	send("invalid")
+	send("down")
+}
+
+func TestSystemWebhookBodiesMatchTheDocument(t *testing.T) {
+	t.Parallel()
+	s := serve(t, nil)
+	document := s.serves.OpenAPI()
+	topics := inSources(t, `\bTopic[A-Z]\w* += "([a-z_.]+)"`, "../*.go")
+	require.ElementsMatch(t, topics, slices.Collect(maps.Keys(document.Webhooks)))
+
+	operator, tenant := &inbox{bodies: map[string][]string{}}, &inbox{bodies: map[string][]string{}}
+	s.causeEveryEvent(t, operator, tenant)
+	shared := slices.DeleteFunc(slices.Clone(topics), func(topic string) bool { return topic == notifyq.TopicWebhookTest })
+	for _, received := range []map[string][]string{operator.await(t, shared...), tenant.await(t, topics...)} {
+		for topic, bodies := range received {
+			schema := document.Components.Schemas.SchemaFromRef(document.Webhooks[topic].Post.RequestBody.Content["application/json"].Schema.Ref)
+			for _, body := range bodies {
+				require.Empty(t, schemaErrors(t, document.Components.Schemas, schema, body), body)
+				var members map[string]json.RawMessage
+				require.NoError(t, json.Unmarshal([]byte(body), &members))
+				require.Subset(t, slices.Collect(maps.Keys(schema.Properties)), slices.Collect(maps.Keys(members)), topic)
+			}
+		}
+	}
+}
+
+func TestSystemCurlCommandsOfTheGuidesSucceed(t *testing.T) {
+	t.Parallel()
+	if _, err := exec.LookPath("curl"); err != nil {
+		t.Skip("curl is not installed")
+	}
+	s := serve(t, manyKeys(t))
+	command := regexp.MustCompile(`(?m)^curl "\$NOTIFYQ_URL(?:\\\n|'[^']*'|[^'\n])*`)
+	for guide := range strings.FieldsSeq(`schedule email reminders campaigns categories digests fallback sensitive priorities large-mail
+		find-notifications personal-data suppressions suppression-csv usage`) {
+		text, err := os.ReadFile("../docs/guides/" + guide + ".md")
+		require.NoError(t, err)
+		commands := command.FindAllString(string(text), -1)
+		require.NotEmpty(t, commands, guide)
+		for _, line := range commands {
+			run := exec.CommandContext(t.Context(), "sh", "-c", "curl -q -sS --fail-with-body"+strings.TrimPrefix(line, "curl"))
+			run.Dir, run.Env = t.TempDir(), []string{"PATH=" + os.Getenv("PATH"), "NOTIFYQ_URL=" + s.url, "NOTIFYQ_API_KEY=" + allSystem}
+			require.NoError(t, os.WriteFile(run.Dir+"/bounces.csv", []byte("address,type\ngone@example.com,bounce\n"), 0o600))
+			output, err := run.CombinedOutput()
+			require.NoError(t, err, "%s: %s\n%s", guide, line, output)
+		}
+	}
+}

@@ -1,0 +1,78 @@
+package api
+
+import "time"
+
+// These types document webhook bodies. The bodies are written elsewhere, and a test in httpapi compares the two.
+
+// WebhookCommon has the members of every webhook body.
+type WebhookCommon struct {
+	EventID   string    `json:"eventId" format:"uuid" doc:"The same as the webhook-id header"`
+	Timestamp time.Time `json:"timestamp"`
+}
+
+// WebhookDetails has the attributes by which an event can be routed.
+type WebhookDetails struct {
+	Tenant         string `json:"tenant,omitempty" doc:"Absent for the default tenant"`
+	Channel        string `json:"channel,omitempty" example:"EMAIL"`
+	IdempotencyKey string `json:"idempotencyKey,omitempty" doc:"Erasure masks or removes it"`
+	Group          string `json:"group,omitempty"`
+	Category       string `json:"category,omitempty"`
+	Reason         string `json:"reason,omitempty" doc:"Why the job ended, or the type of the suppression" example:"expired"`
+}
+
+// JobWebhook reports that a job has finished.
+type JobWebhook struct {
+	_ struct{} `additionalProperties:"true"`
+	WebhookCommon
+	JobID        string `json:"jobId" format:"uuid"`
+	Status       string `json:"status" enum:"SENT,FAILED,DEAD_LETTERED"`
+	AttemptCount int    `json:"attemptCount" minimum:"0"`
+	WebhookDetails
+}
+
+// ReportWebhook passes on a delivery report.
+type ReportWebhook struct {
+	_ struct{} `additionalProperties:"true"`
+	WebhookCommon
+	Type          string `json:"type" doc:"The topic" example:"notification.bounced"`
+	JobID         string `json:"jobId" format:"uuid"`
+	DeliveryState string `json:"deliveryState,omitempty" doc:"The job's delivery state after the report" example:"bounced"`
+	Kind          string `json:"kind" doc:"The kind of report" example:"soft_bounced"`
+	Copy          bool   `json:"copy" doc:"Whether the report is about a copy's address instead of the job's recipient"`
+	Provider      string `json:"provider" example:"ses"`
+	Code          string `json:"code,omitempty" doc:"The vendor's status code" example:"5.1.1"`
+	WebhookDetails
+}
+
+// RequestWebhook reports the outcome of an idempotency key.
+type RequestWebhook struct {
+	_ struct{} `additionalProperties:"true"`
+	WebhookCommon
+	Type      string `json:"type" doc:"The topic" example:"request.finished"`
+	JobID     string `json:"jobId" format:"uuid" doc:"The job that you scheduled"`
+	Outcome   string `json:"outcome" enum:"sent,unknown,failed,cancelled"`
+	DecidedBy string `json:"decidedBy" format:"uuid" doc:"The job that the outcome describes: your job, its digest or its fallback"`
+	Sequence  int    `json:"sequence" minimum:"1" doc:"Keep the event with the highest sequence for each jobId"`
+	WebhookDetails
+}
+
+// SuppressionWebhook reports that a suppression was added or removed.
+type SuppressionWebhook struct {
+	_ struct{} `additionalProperties:"true"`
+	WebhookCommon
+	Type          string `json:"type" doc:"The topic" example:"suppression.added"`
+	SuppressionID string `json:"suppressionId" format:"uuid"`
+	Address       string `json:"address,omitempty" doc:"Absent if it was erased"`
+	JobID         string `json:"jobId,omitempty" format:"uuid" doc:"The job that caused the suppression"`
+	Provider      string `json:"provider,omitempty"`
+	Code          string `json:"code,omitempty" doc:"The provider's error code"`
+	WebhookDetails
+}
+
+// TestWebhook is the body of a test event.
+type TestWebhook struct {
+	_ struct{} `additionalProperties:"true"`
+	WebhookCommon
+	Type string `json:"type" doc:"The topic" example:"webhook.test"`
+	WebhookDetails
+}
