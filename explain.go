@@ -209,7 +209,7 @@ func (c *Client) checkWhole(why string) error {
 // it names. The text is meant for display. Without such a context, warnings are logged as operation.warning.
 //
 // Call it on the client that has the reader's access. Unless c is tenant-scoped, warnings can name any tenant, even those
-// of actions on c.ForTenant. Actions in a caller's transaction are not checked.
+// of actions on c.ForTenant. Actions in a caller's transaction are not checked, except those of a [Group].
 func (c *Client) WithWarnings(ctx context.Context) (_ context.Context, warnings func() string) {
 	list := &warningList{tenant: c.tenant}
 	return context.WithValue(ctx, warningsKey{}, list), func() string {
@@ -233,8 +233,7 @@ const warningTimeout = time.Second
 // warn reports the probable mistakes in an action's target. It returns them if the client's own result may have them.
 func (c *Client) warn(ctx context.Context, action string, t diagnose.Target) string {
 	reader := diagnose.Reader{Store: c.store, Pool: c.pool}
-	list, collected := ctx.Value(warningsKey{}).(*warningList)
-	if collected {
+	if list, collected := ctx.Value(warningsKey{}).(*warningList); collected {
 		reader.Tenant = list.tenant
 	}
 	ctx, cancel := context.WithTimeout(ctx, warningTimeout)
@@ -243,16 +242,22 @@ func (c *Client) warn(ctx context.Context, action string, t diagnose.Target) str
 	if err != nil {
 		c.log.Debug("operation.check_failed", "action", action, "error", store.Describe(err))
 	}
+	text := c.reportWarnings(ctx, action, found...)
+	if c.tenant != nil {
+		return ""
+	}
+	return text
+}
+
+// reportWarnings passes warnings to the context's collector, or else logs them. It returns them as one text.
+func (c *Client) reportWarnings(ctx context.Context, action string, found ...string) string {
 	text := strings.Join(found, " ")
-	if collected {
+	if list, collected := ctx.Value(warningsKey{}).(*warningList); collected {
 		list.mu.Lock()
 		defer list.mu.Unlock()
 		list.texts = append(list.texts, slices.DeleteFunc(found, func(w string) bool { return slices.Contains(list.texts, w) })...)
 	} else if text != "" {
 		c.log.Warn("operation.warning", "action", action, "warning", text)
-	}
-	if c.tenant != nil {
-		return ""
 	}
 	return text
 }

@@ -64,7 +64,7 @@ type GroupPause struct {
 	Warning string
 }
 
-// SetPaused is like [Group.Pause] or [Group.Resume], but returns what matched. Those methods only log group.unmatched.
+// SetPaused is like [Group.Pause] or [Group.Resume], but returns what matched. See also [Client.WithWarnings].
 func (g Group) SetPaused(ctx context.Context, paused bool, op Operation) (GroupPause, error) {
 	change := store.ResumeGroup
 	if paused {
@@ -77,33 +77,39 @@ func (g Group) SetPaused(ctx context.Context, paused bool, op Operation) (GroupP
 // Pause stops the group's jobs, including jobs that are scheduled later, until the group is resumed or cancelled. No
 // provider call starts more than two seconds after the commit. Paused jobs use no attempts or retry time, but can expire.
 func (g Group) Pause(ctx context.Context, op Operation) error {
-	return g.pauseOrResume(ctx, ownTx, store.PauseGroup, op)
+	_, err := g.change(ctx, ownTx, store.PauseGroup, op)
+	return err
 }
 
 // PauseTx is like [Group.Pause] but runs in tx.
 func (g Group) PauseTx(ctx context.Context, tx pgx.Tx, op Operation) error {
-	return g.pauseOrResume(ctx, pgxTx(tx), store.PauseGroup, op)
+	_, err := g.change(ctx, pgxTx(tx), store.PauseGroup, op)
+	return err
 }
 
 // PauseSQLTx is like [Group.PauseTx] but takes a database/sql transaction.
 func (g Group) PauseSQLTx(ctx context.Context, tx SQLTx, op Operation) error {
-	return g.pauseOrResume(ctx, sqlTx(tx), store.PauseGroup, op)
+	_, err := g.change(ctx, sqlTx(tx), store.PauseGroup, op)
+	return err
 }
 
 // Resume ends a pause. Jobs that are not due yet keep their times. It has no effect if the group is not paused.
 func (g Group) Resume(ctx context.Context, op Operation) error {
-	return g.pauseOrResume(ctx, ownTx, store.ResumeGroup, op)
+	_, err := g.change(ctx, ownTx, store.ResumeGroup, op)
+	return err
 }
 
 // ResumeTx is like [Group.Resume] but runs in tx. Workers start to resume the jobs after the first 1,000 within their
 // RecoveryInterval.
 func (g Group) ResumeTx(ctx context.Context, tx pgx.Tx, op Operation) error {
-	return g.pauseOrResume(ctx, pgxTx(tx), store.ResumeGroup, op)
+	_, err := g.change(ctx, pgxTx(tx), store.ResumeGroup, op)
+	return err
 }
 
 // ResumeSQLTx is like [Group.ResumeTx] but takes a database/sql transaction.
 func (g Group) ResumeSQLTx(ctx context.Context, tx SQLTx, op Operation) error {
-	return g.pauseOrResume(ctx, sqlTx(tx), store.ResumeGroup, op)
+	_, err := g.change(ctx, sqlTx(tx), store.ResumeGroup, op)
+	return err
 }
 
 // Cancel cancels the group's unfinished jobs with [ReasonGroupCancelled], and ends a pause. No provider call starts more
@@ -127,14 +133,12 @@ func (g Group) check() error {
 	return cmp.Or(g.c.broken, g.err, checkName("Group", g.target.Name, maxGroupBytes))
 }
 
-// pauseOrResume logs a warning, which its callers cannot return. The text is omitted, because it has names of groups.
-func (g Group) pauseOrResume(ctx context.Context, tx callerTx, change store.GroupAction, op Operation) error {
-	done, err := g.change(ctx, tx, change, op)
-	if done.Warning != "" {
-		g.c.log.Warn("group.unmatched", "action", string(change), "actor", op.Actor,
-			"advice", "Check the group's name and tenant, or use InAllTenants. SetPaused returns the details.")
+// find looks up the group. It names other tenants only if both the client and the collector of warnings may see them.
+func (g Group) find(ctx context.Context, q store.Querier) (group.Match, error) {
+	if list, collected := ctx.Value(warningsKey{}).(*warningList); collected && list.tenant != nil {
+		g.target.SeesAll = false
 	}
-	return err
+	return group.Find(ctx, g.c.store, q, g.target)
 }
 
 func (g Group) cancel(ctx context.Context, tx callerTx, op Operation) (GroupCancellation, error) {
@@ -153,10 +157,10 @@ func (g Group) change(ctx context.Context, tx callerTx, change store.GroupAction
 	if check == nil && tx != nil && g.target.Tenant == store.AllTenants {
 		check = invalid("tx", "must not be used with InAllTenants, because it would keep every tenant's group locked")
 	}
-	return perform(ctx, c, tx, action[groupChange]{
+	result, err := perform(ctx, c, tx, action[groupChange]{
 		name: "change group", op: op, check: check,
 		run: func(q store.Querier) (groupChange, error) {
-			match, err := group.Find(ctx, c.store, q, g.target)
+			match, err := g.find(ctx, q)
 			if err != nil {
 				return groupChange{}, err
 			}
@@ -175,6 +179,10 @@ func (g Group) change(ctx context.Context, tx callerTx, change store.GroupAction
 			}
 		},
 	})
+	if result.Warning != "" {
+		c.reportWarnings(ctx, "change group", result.Warning)
+	}
+	return result, err
 }
 
 // GroupProgress counts a group's jobs by status. It excludes jobs that retention has deleted.
@@ -201,7 +209,7 @@ func (g Group) Progress(ctx context.Context) (GroupProgress, error) {
 	if err := g.check(); err != nil {
 		return GroupProgress{}, err
 	}
-	match, err := group.Find(ctx, g.c.store, g.c.pool, g.target)
+	match, err := g.find(ctx, g.c.pool)
 	if err != nil {
 		return GroupProgress{}, databaseError("group progress", err)
 	}
