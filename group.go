@@ -213,12 +213,12 @@ func (g Group) Progress(ctx context.Context) (GroupProgress, error) {
 	if err != nil {
 		return GroupProgress{}, databaseError("group progress", err)
 	}
-	if !match.HasJobs && match.PausedAt.IsZero() {
-		return GroupProgress{Warning: match.Warning("")}, ErrNotFound
-	}
 	row, err := g.c.store.GroupProgress(ctx, g.c.pool, g.target.GroupKey)
 	if err != nil {
 		return GroupProgress{}, databaseError("group progress", err)
+	}
+	if row.Total() == 0 && match.PausedAt.IsZero() {
+		return GroupProgress{Warning: match.Warning("")}, ErrNotFound
 	}
 	n := row.ByStatus
 	p := GroupProgress{
