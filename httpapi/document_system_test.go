@@ -5,6 +5,7 @@ package httpapi_test
 import (
 	"context"
 	"encoding/json"
+	"log/slog"
 	"maps"
 	"os"
 	"os/exec"
@@ -16,6 +17,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
@@ -57,14 +59,15 @@ func (in *inbox) await(t *testing.T, topics ...string) map[string][]string {
 func (s *server) causeEveryEvent(t *testing.T, operator, tenant *inbox) {
 	ctx, hooks := t.Context(), webhooktest.Config()
 	hooks.Sender = tenant
-	client, err := notifyq.NewClient(s.db.Pool, notifyq.ClientConfig{Schema: s.db.Schema, TenantWebhooks: hooks, ReportEvents: true})
+	quiet := slog.New(slog.DiscardHandler)
+	client, err := notifyq.NewClient(s.db.Pool, notifyq.ClientConfig{Schema: s.db.Schema, TenantWebhooks: hooks, ReportEvents: true, Logger: quiet})
 	require.NoError(t, err)
 	endpoints := client.ForTenant("acme").WebhookEndpoints()
 	_, _, err = endpoints.Create(ctx, "crm", notifyq.WebhookSettings{URL: "https://example.test"}, notifyq.Operation{})
 	require.NoError(t, err)
 	worker, err := notifyq.NewWorker(s.db.Pool, notifyq.WorkerConfig{
-		Client: client, Publisher: operator, TenantWebhooks: hooks, RequestEvents: true, PollInterval: 50 * time.Millisecond,
-		Providers: map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelEmail: {Provider: byName{}}},
+		Schema: s.db.Schema, Client: client, Publisher: operator, TenantWebhooks: hooks, RequestEvents: true, PollInterval: 50 * time.Millisecond,
+		Providers: map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelEmail: {Provider: byName{}}}, Logger: quiet,
 	})
 	require.NoError(t, err)
 	ended := make(chan error, 1)
@@ -137,9 +140,10 @@ func TestSystemCurlCommandsOfTheGuidesSucceed(t *testing.T) {
 		for _, line := range commands {
 			run := exec.CommandContext(t.Context(), "sh", "-c", "curl -q -sS --fail-with-body"+strings.TrimPrefix(line, "curl"))
 			run.Dir, run.Env = t.TempDir(), []string{"PATH=" + os.Getenv("PATH"), "NOTIFYQ_URL=" + s.url, "NOTIFYQ_API_KEY=" + allSystem}
+			run.Env = append(run.Env, "CODE_EXPIRES_AT="+time.Now().Add(time.Hour).Format(time.RFC3339))
 			require.NoError(t, os.WriteFile(run.Dir+"/bounces.csv", []byte("address,type\ngone@example.com,bounce\n"), 0o600))
 			output, err := run.CombinedOutput()
-			require.NoError(t, err, "%s: %s\n%s", guide, line, output)
+			assert.NoError(t, err, "%s: %s\n%s", guide, line, output)
 		}
 	}
 }

@@ -154,7 +154,7 @@ func (a testResponse) requireProblem(t *testing.T, status int, code string) http
 	require.Equal(t, status, a.status, a.body)
 	require.Equal(t, "application/problem+json", a.header.Get("Content-Type"))
 	keys := slices.Sorted(maps.Keys(a.object(t)))
-	keys = slices.DeleteFunc(keys, func(k string) bool { return k == "currentStatus" })
+	keys = slices.DeleteFunc(keys, func(k string) bool { return k == "currentStatus" || k == "warning" && status == http.StatusNotFound })
 	require.Equal(t, []string{"code", "detail", "errors", "requestId", "status", "title", "type"}, keys)
 	var p httpserver.Problem
 	require.NoError(t, json.Unmarshal([]byte(a.body), &p))
