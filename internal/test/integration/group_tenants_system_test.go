@@ -31,7 +31,7 @@ func TestSystemGroupIsCancelledInHundredsOfTenants(t *testing.T) {
 
 	p := accepting()
 	cfg := b.config(p)
-	cfg.RecoveryInterval = 50 * time.Millisecond
+	cfg.RecoveryInterval = 100 * time.Millisecond
 	b.start(cfg)
 	b.awaitCount(notifyq.StatusCancelled, 2*tenants)
 	require.Eventually(t, func() bool { return b.count("@groups where sweep_after is not null") == 0 }, patience, poll)
