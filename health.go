@@ -65,6 +65,8 @@ type Problem struct {
 	// The remaining fields identify what is affected, where they apply.
 	Channel  Channel
 	Tenant   string
+	Group    string
+	Category string
 	Endpoint string
 	Status   Status    // as in FailureKind
 	Error    string    // as in FailureKind
@@ -105,9 +107,10 @@ const (
 // ProblemPolicyUnusable means that jobs are deferred because a worker cannot apply their category's policy.
 const ProblemPolicyUnusable ProblemCode = "policy_unusable"
 
-// Problems with the sender's reputation.
+// Problems with the sender's reputation. They name the Tenant, and the Group or Category, whose own rate is too high. A
+// problem about the rest of a channel's reports names only the Channel.
 const (
-	ProblemBounceRate    ProblemCode = "bounce_rate"    // too many of the channel's messages bounce
+	ProblemBounceRate    ProblemCode = "bounce_rate"    // too many messages bounce
 	ProblemComplaintRate ProblemCode = "complaint_rate" // too many recipients report spam
 )
 
@@ -156,6 +159,7 @@ func (c *Client) Health(ctx context.Context, p HealthParams) (Health, error) {
 		h.Problems = append(h.Problems, Problem{
 			Code: ProblemCode(p.Code), Level: HealthLevel(p.Level), Text: p.Text, Do: p.Do, Command: p.Command, Since: utc(p.Since), Count: p.Count,
 			Channel: Channel(p.Channel), Tenant: p.Tenant, Endpoint: p.Endpoint, Status: Status(p.Status), Error: p.Error, JobID: p.JobID,
+			Group: p.Group, Category: p.Category,
 		})
 	}
 	return h, databaseError("health", err)

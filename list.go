@@ -35,6 +35,9 @@ type ListParams struct {
 	// Group selects the jobs of a [Group]. Groups belong to a tenant, so an empty Tenant means the client's tenant or the
 	// default tenant.
 	Group string
+	// Category selects the jobs of a category, and DeliveryState those whose reports have led to that state.
+	Category      string
+	DeliveryState DeliveryState
 	// Since (inclusive) and Until (exclusive) filter by the time the job was created.
 	Since, Until time.Time
 	// Error selects unsent jobs with a similar error. Pass a Job.LastError or a FailureKind.Error.
@@ -133,10 +136,10 @@ func (c *Client) filter(p *ListParams) (f store.Filter, err error) {
 	if f.Error, err = errorFilter(p.Error, p.ErrorContains); err != nil {
 		return f, err
 	}
-	if err := p.cleanSearch(); err != nil {
+	if err := cmp.Or(p.cleanSearch(), p.checkDelivery()); err != nil {
 		return f, err
 	}
-	f.ProviderID, f.Group = p.ProviderID, p.Group
+	f.ProviderID, f.Group, f.Category, f.DeliveryState = p.ProviderID, p.Group, p.Category, string(p.DeliveryState)
 	if f.Tenant, err = c.narrow(p.Tenant); err == nil && p.Group != "" {
 		f.Tenant, err = cmp.Or(f.Tenant, new("")), checkName("Group", p.Group, maxGroupBytes)
 	}
@@ -146,6 +149,16 @@ func (c *Client) filter(p *ListParams) (f store.Filter, err error) {
 	key := c.recipientKey(p.Channel, p.Recipient)
 	f.RecipientKey = &key // part of the cursor checksum
 	return f, nil
+}
+
+func (p *ListParams) checkDelivery() error {
+	if !slices.Contains([]DeliveryState{"", DeliveryDelivered, DeliveryBounced, DeliveryComplained, DeliveryDropped}, p.DeliveryState) {
+		return invalid("DeliveryState", "must be delivered, bounced, complained or dropped")
+	}
+	if p.Category == "" {
+		return nil
+	}
+	return checkChannel("Category", Channel(p.Category))
 }
 
 func period(sinceField, untilField string, since, until time.Time) (store.Period, error) {
@@ -203,6 +216,9 @@ func (p *ListParams) cursorSum(f store.Filter, b []byte) []byte {
 	// Unused filters add nothing, so cursors stay valid across releases.
 	if f.Created != (store.Period{}) || p.Error+p.ErrorContains+p.ProviderID+p.Search+p.Group != "" {
 		h.Write(fmt.Appendf(nil, "%d %d %q %q %q %q", p.Since.UnixMicro(), p.Until.UnixMicro(), f.Error, p.ProviderID, p.Search, p.Group))
+	}
+	if f.Category+f.DeliveryState != "" {
+		h.Write(fmt.Appendf(nil, "%q %q", f.Category, f.DeliveryState))
 	}
 	return h.Sum(nil)[:8]
 }

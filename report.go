@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -302,4 +303,115 @@ func (c *Client) RecordReportAuth(ctx context.Context, provider string, authenti
 		},
 	})
 	return err
+}
+
+// DeliverabilityParams selects the jobs that [Client.Deliverability] counts. The zero value counts all jobs visible to the
+// client.
+type DeliverabilityParams struct {
+	// An empty filter matches all jobs. Without Tenant, Group therefore selects the groups of that name in all tenants.
+	Tenant, Group, Category string
+	Channel                 Channel
+	// Since (inclusive) and Until (exclusive) filter by the time the job was created.
+	Since, Until time.Time
+	// Each tenant and channel is counted separately. ByGroup and ByCategory also separate its groups and categories.
+	ByGroup, ByCategory bool
+	Cursor              string // DeliverabilityPage.Next from the previous page; empty for the first page
+}
+
+// DeliverabilityCounts counts sent jobs. A job counts once, under its current [DeliveryState].
+type DeliverabilityCounts struct {
+	Tenant  string
+	Channel Channel
+	// Group and Category are set only with ByGroup and ByCategory. They are empty for the jobs that have none.
+	Group, Category string
+	// Sent is the number of jobs that are SENT, or that were reported as delivered, bounced or complained.
+	Sent                                    int
+	Delivered, Bounced, Complained, Dropped int
+	// HardBounced is the part of Bounced whose address is invalid. It omits erased jobs, whose reports are deleted.
+	HardBounced int
+}
+
+// BounceRate returns the share of sent jobs that had a hard bounce, from 0 to 1.
+func (c DeliverabilityCounts) BounceRate() float64 {
+	return float64(c.HardBounced) / float64(max(c.Sent, 1))
+}
+
+// ComplaintRate returns the share of sent jobs that were reported as spam, from 0 to 1.
+func (c DeliverabilityCounts) ComplaintRate() float64 {
+	return float64(c.Complained) / float64(max(c.Sent, 1))
+}
+
+// DeliverabilityPage holds the counts of one range of jobs.
+type DeliverabilityPage struct {
+	Items []DeliverabilityCounts // fewer than 10,000, with the most hard bounces and complaints first
+	// Next is empty if every matching job has been counted. Otherwise, continue with it and add up the pages.
+	Next string
+	// ScannedTo is the creation time that the count has reached. It is zero on the last page, and for a group in all tenants.
+	ScannedTo time.Time
+}
+
+// deliverabilityScan is how long one page counts.
+const deliverabilityScan = time.Second
+
+// Deliverability counts delivered, bounced and complained jobs. It reads the jobs that retention has not deleted, newest
+// first, for about a second. Reports about a cc or bcc, and those without a job, are not counted.
+func (c *Client) Deliverability(ctx context.Context, p DeliverabilityParams) (page DeliverabilityPage, err error) {
+	f, err := c.deliveryFilter(&p)
+	if err != nil {
+		return page, err
+	}
+	before, err := deliveryCursor.decode(p.Cursor)
+	if err != nil {
+		return page, err
+	}
+	var found store.DeliveryPage
+	err = c.read(ctx, readLimit, func(ctx context.Context, from replica.Server) (complete bool, err error) {
+		found, err = c.store.CountDeliveries(ctx, from.Pool, f, before, deliverabilityScan)
+		return true, err
+	})
+	if err != nil {
+		return page, databaseError("deliverability", err)
+	}
+	for _, s := range slices.SortedFunc(maps.Keys(found.Counts), store.Source.Compare) {
+		n := found.Counts[s]
+		page.Items = append(page.Items, DeliverabilityCounts{
+			Tenant: s.Tenant, Channel: Channel(s.Channel), Group: s.Group, Category: s.Category, Sent: n.Sent, Delivered: n.Delivered,
+			Bounced: n.Bounced, Complained: n.Complained, Dropped: n.Dropped, HardBounced: n.HardBounced,
+		})
+	}
+	slices.SortStableFunc(page.Items, func(a, b DeliverabilityCounts) int {
+		return cmp.Or(b.HardBounced+b.Complained-a.HardBounced-a.Complained, b.Sent-a.Sent)
+	})
+	if found.More {
+		if page.Next = deliveryCursor.encode(found.Last); f.Tenant != nil || f.Group == nil {
+			page.ScannedTo = store.TimeOf(found.Last.ID)
+		}
+	}
+	return page, nil
+}
+
+func (c *Client) deliveryFilter(p *DeliverabilityParams) (store.CountFilter, error) {
+	list, err := c.filter(&ListParams{Tenant: p.Tenant, Group: p.Group, Category: p.Category, Channel: p.Channel, Since: p.Since, Until: p.Until})
+	f := store.CountFilter{Tenant: c.tenant, Channel: list.Channel, Created: list.Created, ByGroup: p.ByGroup, ByCategory: p.ByCategory}
+	if p.Tenant != "" {
+		f.Tenant = &p.Tenant
+	}
+	if p.Group != "" {
+		f.Group = &p.Group
+	}
+	if p.Category != "" {
+		f.Category = &p.Category
+	}
+	return f, err
+}
+
+var deliveryCursor = cursorFormat[store.DeliveryMark]{
+	marshal: func(m store.DeliveryMark) []byte { return append(m.ID[:], m.Tenant...) },
+	unmarshal: func(b []byte) (m store.DeliveryMark, ok bool) {
+		if len(b) < len(m.ID) {
+			return m, false
+		}
+		m = store.DeliveryMark{ID: uuid.UUID(b), Tenant: string(b[len(m.ID):])}
+		return m, m.ID != uuid.Nil && checkText("", m.Tenant, MaxTenantBytes) == nil
+	},
 }

@@ -131,6 +131,7 @@ func (s *site) jobRoutes() map[string]func(*request) error {
 
 		"GET /audit": s.audit,
 
+		"GET /deliverability":         s.deliverability,
 		"GET /failures":               s.failures,
 		"GET /redrives":               s.redrives,
 		"GET /redrives/{id}":          s.redrive,

@@ -12,7 +12,7 @@ import (
 )
 
 // filterFields are the parameters that select jobs. "like" is a failureToken.
-var filterFields = []string{"status", "channel", "tenant", "group", "error", "since", "until", "like"}
+var filterFields = []string{"status", "channel", "tenant", "group", "category", "deliveryState", "error", "since", "until", "like"}
 
 // filter is the selection of the activity list, as entered and as parsed.
 type filter struct {
@@ -32,6 +32,7 @@ func parseFilter(values url.Values) *filter {
 	f.Params = notifyq.ListParams{
 		Status: notifyq.Status(strings.ToUpper(f.text("status"))), Channel: notifyq.Channel(f.text("channel")), Tenant: f.Get("tenant"),
 		ErrorContains: errorPattern(f.text("error")), Since: f.time("since"), Until: f.time("until"), Group: f.Get("group"),
+		Category: f.text("category"), DeliveryState: notifyq.DeliveryState(strings.ToLower(f.text("deliveryState"))),
 	}
 	return f
 }
@@ -65,7 +66,7 @@ func hasFailed(s notifyq.Status) bool {
 // recordInvalid attaches a validation error to its input. It returns any other error unchanged.
 func (f *filter) recordInvalid(err error) error {
 	if invalid, ok := errors.AsType[*notifyq.InvalidError](err); ok {
-		if name := strings.ToLower(strings.TrimSuffix(invalid.Field, "Contains")); f.Has(name) {
+		if name := strings.ToLower(invalid.Field[:1]) + strings.TrimSuffix(invalid.Field[1:], "Contains"); f.Has(name) {
 			f.Errors[name] = rules[invalid.Field]
 			return nil
 		}
@@ -85,6 +86,11 @@ func (f *filter) URL(page string, pairs ...string) string {
 		}
 	}
 	return strings.TrimSuffix(page+"?"+query.Encode(), "?")
+}
+
+// Redrivable reports whether a bulk redrive can select the same jobs. It has no filter for a group, category or delivery state.
+func (f *filter) Redrivable() bool {
+	return hasFailed(f.Params.Status) && f.Params.Group == "" && f.Params.Category == "" && f.Params.DeliveryState == ""
 }
 
 // RedriveForm returns the values of the bulk redrive form that select the same jobs.

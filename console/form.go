@@ -79,6 +79,8 @@ func (f formData) operation(req *request) notifyq.Operation {
 var rules = map[string]string{
 	"Status":        "Select a status from the list.",
 	"Channel":       "Use up to 64 letters, digits, “_”, “.” and “-”, starting with a letter.",
+	"Category":      "Use up to 64 letters, digits, “_”, “.” and “-”, starting with a letter.",
+	"DeliveryState": "Select a delivery state from the list.",
 	"Since":         "Enter a valid time.",
 	"Until":         "The end time must be after the start time.",
 	"CreatedSince":  "Enter a valid time.",

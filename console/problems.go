@@ -76,7 +76,9 @@ func problemLink(p *notifyq.Problem, viewer Viewer) string {
 		return ""
 	case notifyq.ProblemJobsFailed:
 		return groupURL(p.Status, p.Channel, p.JobID, p.Error)
-	case notifyq.ProblemChannelFailing, notifyq.ProblemBounceRate, notifyq.ProblemComplaintRate:
+	case notifyq.ProblemBounceRate, notifyq.ProblemComplaintRate:
+		return reputationLink(p)
+	case notifyq.ProblemChannelFailing:
 		return activityURL("", p.Channel)
 	case notifyq.ProblemJobsStalled:
 		return activityURL(notifyq.StatusProcessing, p.Channel)

@@ -99,7 +99,7 @@ func TestDocumentAndRoutesAgree(t *testing.T) {
 		"POST /channels/{channel}/resume", "GET /webhook-endpoints", "POST /webhook-endpoints/{name}/enable", "GET /health", "GET /livez",
 		"GET /readyz", "GET /metrics", "POST /webhooks/mock", "POST /contents",
 		"GET /notifications/{id}/explain", "POST /notifications/search", "GET /channels", "GET /workers", "GET /holds",
-		"GET /usage", "GET /failures", "POST /redrives", "GET /redrives", "GET /redrives/{id}",
+		"GET /usage", "GET /deliverability", "GET /failures", "POST /redrives", "GET /redrives", "GET /redrives/{id}",
 		"GET /tenants", "GET /audit-log",
 		"GET /suppressions", "POST /suppressions", "POST /suppressions/search", "POST /suppressions/remove", "DELETE /suppressions/{id}",
 		"POST /suppressions/import", "GET /suppressions/export",

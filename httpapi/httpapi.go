@@ -122,7 +122,7 @@ func (a *apiHandler) endpoints() []endpoint {
 		a.channelStatesEndpoint(), a.holdsEndpoint(), a.pauseEndpoint(), a.resumeEndpoint(), a.workersEndpoint(),
 		tenantsEndpoint(), auditEndpoint(),
 		a.receiversEndpoint(), a.enableEndpoint(), a.parkedEventsEndpoint(), a.retryEventEndpoint(), a.retryEventsEndpoint(),
-		a.statusEndpoint(), a.usageEndpoint(), a.historyEndpoint(),
+		a.statusEndpoint(), a.usageEndpoint(), a.deliverabilityEndpoint(), a.historyEndpoint(),
 		a.failuresEndpoint(), a.startRedriveEndpoint(), a.redrivesEndpoint(), a.redriveEndpoint(),
 	}, a.keyEndpoints(), senderEndpoints(),
 		a.changeRedriveEndpoints(), a.policyEndpoints(), webhookEndpoints(), a.suppressionEndpoints(), a.limitEndpoints(), purgeEndpoints())

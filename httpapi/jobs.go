@@ -95,18 +95,16 @@ var statuses = []notifyq.Status{
 
 func listParameters() []parameter {
 	const least, most = 1.0, float64(maxLimit)
-	values := make([]any, len(statuses))
-	for i, status := range statuses {
-		values[i] = string(status)
-	}
 	text := &huma.Schema{Type: huma.TypeString}
 	moment := &huma.Schema{Type: huma.TypeString, Format: "date-time"}
 	return []parameter{
-		{"status", "Filter by status", &huma.Schema{Type: huma.TypeString, Enum: values}},
+		{"status", "Filter by status", enumOf(statuses...)},
 		{"recipient", "Filter by recipient", text},
 		{"channel", "Filter by channel", text},
 		{"tenant", "Filter by tenant", text},
 		{"group", "Filter by one of the tenant's groups", text},
+		{"category", "Filter by category", text},
+		{"deliveryState", "Filter by delivery state", enumOf(deliveryStates...)},
 		{"since", "Include only jobs created at or after this time", moment},
 		{"until", "Include only jobs created before this time", moment},
 		{"error", "Filter by error pattern, as returned by GET /failures", text},
@@ -141,6 +139,7 @@ func (a *apiHandler) list(ctx context.Context, c *call) (reply, error) {
 		Channel: a.channel(c.query.Get("channel")), Limit: limit, Cursor: c.query.Get("cursor"),
 		Tenant: c.query.Get("tenant"), Since: since, Until: until, ProviderID: c.query.Get("providerId"),
 		Error: c.query.Get("error"), ErrorContains: c.query.Get("errorContains"), Group: c.query.Get("group"),
+		Category: c.query.Get("category"), DeliveryState: normalize(c.query.Get("deliveryState"), deliveryStates),
 	})
 	done := reply{body: page}
 	if page.NextCursor != "" {
@@ -264,6 +263,10 @@ func (a *apiHandler) decodeFilter(d *decoder, p *notifyq.ListParams, name, value
 		p.Recipient = d.filter(field, value)
 	case "group":
 		p.Group = d.filter(field, value)
+	case "category":
+		p.Category = d.filter(field, value)
+	case "deliveryState":
+		p.DeliveryState = word(d, field, value, deliveryStates...)
 	case "since":
 		p.Since = d.time(field, value)
 	case "until":

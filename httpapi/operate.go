@@ -233,6 +233,8 @@ type bulkCancelBody struct {
 	Tenant        string    `json:"tenant,omitempty" minLength:"1" maxLength:"64" doc:"Filter by tenant"`
 	Group         string    `json:"group,omitempty" minLength:"1" maxLength:"255" doc:"Filter by one of the tenant's groups"`
 	Recipient     string    `json:"recipient,omitempty" minLength:"1" maxLength:"2048" doc:"Filter by recipient, as it was scheduled"`
+	Category      string    `json:"category,omitempty" minLength:"1" maxLength:"64" doc:"Filter by category"`
+	DeliveryState string    `json:"deliveryState,omitempty" enum:"delivered,bounced,complained,dropped" doc:"Filter by delivery state"`
 	Since         time.Time `json:"since,omitempty" doc:"Include only jobs created at or after this time"`
 	Until         time.Time `json:"until,omitempty" doc:"Include only jobs created before this time"`
 	Error         string    `json:"error,omitempty" minLength:"1" doc:"Filter by error pattern. Accepts a job's lastError or an error from GET /failures"`

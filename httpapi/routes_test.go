@@ -74,6 +74,7 @@ POST   /groups/{group}/cancel                  -       401    401     403      4
 GET    /usage                                  -       401    401     403      200  403     200  200   200   200
 GET    /tenants                                -       401    401     403      200  403     200  200   200   200
 GET    /audit-log                              -       401    401     403      200  403     200  200   200   200
+GET    /deliverability                         -       401    401     403      200  403     200  200   200   200
 GET    /failures                               -       401    401     403      200  403     200  200   200   200
 POST   /redrives                               own     401    401     403      403  200     200  200   200   200
 POST   /redrives                               theirs  401    401     403      403  200     200  200   200   200

@@ -63,6 +63,7 @@ func newQueueStatusBody(h *notifyq.Health) api.QueueStatus {
 			Code: string(p.Code), Level: string(p.Level), Text: p.Text, Do: p.Do, Command: api.Text(p.Command), Since: api.At(p.Since),
 			Count: p.Count, Channel: api.Text(p.Channel), Tenant: api.Text(p.Tenant), Endpoint: api.Text(p.Endpoint),
 			Status: api.Text(p.Status), Error: api.Text(p.Error), JobID: api.OptionalID(p.JobID),
+			Group: api.Text(p.Group), Category: api.Text(p.Category),
 		}
 	}
 	return body

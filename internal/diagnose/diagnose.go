@@ -81,15 +81,12 @@ func resumeChannel(channel string) Advice {
 }
 
 func resumeTenant(tenant string) Advice {
-	return Advice{"Resume the tenant when the pause is no longer needed.", command(tenant, "limits", "resume")}
+	return Advice{"Resume the tenant when the pause is no longer needed.", pathCommand(tenant, "limits", "resume")}
 }
 
 func resumeGroup(tenant, group string) Advice {
-	words := []string{"group", "resume"}
-	if tenant != "" {
-		words = append(words, "-tenant", tenant)
-	}
-	return Advice{"Resume or cancel the group.", command(group, words...)}
+	words := append([]string{"group", "resume"}, option("tenant", tenant)...)
+	return Advice{"Resume or cancel the group.", pathCommand(group, words...)}
 }
 
 func enableEndpoint(endpoint string) Advice {
@@ -103,6 +100,30 @@ func command(name string, words ...string) string {
 		line = append(line, "--")
 	}
 	return shell.Join(append(line, name)...)
+}
+
+// pathCommand is command for a name that the CLI puts in a URL's path. It is empty if the API would not route that path.
+func pathCommand(name string, words ...string) string {
+	if segments := "/" + name + "/"; name == "/" || strings.Contains(segments, "/./") || strings.Contains(segments, "/../") {
+		return ""
+	}
+	return command(name, words...)
+}
+
+// flagWith returns a flag and its value. The CLI would take a separate "--" for the end of the flags.
+func flagWith(name, value string) []string {
+	if value == "--" {
+		return []string{"-" + name + "=" + value}
+	}
+	return []string{"-" + name, value}
+}
+
+// option is like flagWith, but omits an empty value.
+func option(name, value string) []string {
+	if value == "" {
+		return nil
+	}
+	return flagWith(name, value)
 }
 
 // formatTime formats a time for Cause.Text. The CLI and the console match this format to show local times.

@@ -327,38 +327,6 @@ func (s *snapshot) resultProblems() (all []Problem) {
 	return all
 }
 
-// reputationProblems uses the thresholds of the alert rules. They are below the rates at which vendors review an account:
-// 5% for bounces and 0.1% for complaints.
-func (s *snapshot) reputationProblems() (all []Problem) {
-	for i := range s.channels {
-		channel, rates := s.channels[i].Name, s.channels[i].Reports
-		for _, rule := range []struct {
-			code              ProblemCode
-			name, advice      string
-			count, least      int
-			warning, critical float64
-		}{
-			{ProblemBounceRate, "bounce", "Find the source of the invalid addresses", rates.Bounced, 10, 0.02, 0.04},
-			{ProblemComplaintRate, "complaint", "Pause the campaign that causes the complaints", rates.Complained, 3, 0.0005, 0.0008},
-		} {
-			rate := float64(rule.count) / float64(max(rates.Sent, 1))
-			if rule.count < rule.least || rate < rule.warning {
-				continue
-			}
-			p := Problem{
-				Code: rule.code, Level: LevelWarning, Channel: channel, Count: rule.count,
-				Text:   fmt.Sprintf("The %s channel's %s rate over the last day is %.2f%%.", channel, rule.name, 100*rate),
-				Advice: Advice{Do: rule.advice + " before the vendor suspends the account."},
-			}
-			if rate >= rule.critical {
-				p.Level = LevelCritical
-			}
-			all = append(all, p)
-		}
-	}
-	return all
-}
-
 // optOutProblems finds the faults that keep recipients' opt-outs from arriving.
 func (s *snapshot) optOutProblems() (all []Problem) {
 	for _, r := range s.rejected {
@@ -453,7 +421,8 @@ func failureProblem(kind failureKind, rows []*store.FailureRow) Problem {
 	if others > 0 {
 		p.Do += " The redrive also requeues " + count(others, "job") + " with a fallback or primary, but sends only one job of each pair."
 	}
-	p.Command = shell.Join("notifyq", "redrive", "-status", kind.Status, "-channel", kind.Channel, "-since", since.Format(time.RFC3339), "-error", kind.Error)
+	p.Command = shell.Join(append([]string{"notifyq", "redrive", "-status", kind.Status, "-channel", kind.Channel, "-since", since.Format(time.RFC3339)},
+		flagWith("error", kind.Error)...)...)
 	return p
 }
 
@@ -531,7 +500,7 @@ func (s *snapshot) webhookProblems() []Problem {
 		switch disabled := !e.DisabledAt.IsZero(); {
 		case disabled && e.Reason != disabledManually:
 			p.Code, p.Since, p.Text = ProblemEndpointDisabled, e.DisabledAt, endpointDisabledText(e.Name)
-			p.Do, p.Command = "Enable the endpoint once it has recovered.", shell.Join("notifyq", "webhooks", "enable", e.Name)
+			p.Do, p.Command = "Enable the endpoint once it has recovered.", command(e.Name, "webhooks", "enable")
 		case !disabled && e.Failures >= repeatedFailures:
 			p.Code, p.Since, p.Do = ProblemEventsFailing, e.FailingSince, "Check the errors in its delivery log."
 			p.Text = endpointFailingText(e.Name, e.Failures)

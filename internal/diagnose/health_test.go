@@ -137,8 +137,9 @@ var problemCases = map[ProblemCode]struct {
 		LevelWarning, operatorOnly, "2 parked events will not be retried.", "notifyq events redrive -all",
 	},
 	ProblemBounceRate: {
-		func(s *snapshot) { s.channels[0].Reports = store.ReportRates{Sent: 250, Bounced: 10} },
-		LevelCritical, operatorOnly, "The SMS channel's bounce rate over the last day is 4.00%.", "",
+		func(s *snapshot) { s.reputations = []store.Reputation{groupRates("acme", "spring", 250, 10, 0)} },
+		LevelCritical, withAdvice, `SMS jobs of tenant "acme" in group "spring" have a bounce rate of 4.00%: 10 of 250 sent.`,
+		"notifyq group pause -tenant acme spring",
 	},
 	ProblemReportsRejected: {
 		func(s *snapshot) { s.rejected = []store.Rejection{{Provider: "postmark"}} },
@@ -161,8 +162,9 @@ var problemCases = map[ProblemCode]struct {
 		LevelWarning, withAdvice, "No policy applied, because the category has the wrong case in 1 recent EMAIL job.", "",
 	},
 	ProblemComplaintRate: {
-		func(s *snapshot) { s.channels[0].Reports = store.ReportRates{Sent: 5000, Complained: 3} },
-		LevelWarning, operatorOnly, "The SMS channel's complaint rate over the last day is 0.06%.", "",
+		func(s *snapshot) { s.reputations = []store.Reputation{groupRates("acme", "spring", 5000, 0, 3)} },
+		LevelWarning, withAdvice, `SMS jobs of tenant "acme" in group "spring" have a complaint rate of 0.06%: 3 of 5000 sent.`,
+		"notifyq group pause -tenant acme spring",
 	},
 }
 

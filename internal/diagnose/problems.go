@@ -26,6 +26,7 @@ type Problem struct {
 	Count int
 
 	Channel, Tenant, Endpoint, Status, Error string
+	Group, Category                          string
 	JobID                                    uuid.UUID
 }
 
@@ -102,6 +103,8 @@ var problemTable = map[ProblemCode]visibility{
 	ProblemEndpointDisabled: withAdvice,
 	ProblemEventsFailing:    withAdvice,
 	ProblemReportsRejected:  withAdvice,
+	ProblemBounceRate:       withAdvice,
+	ProblemComplaintRate:    withAdvice,
 	ProblemLinkMissing:      withAdvice,
 	ProblemPayloadIgnored:   withAdvice,
 	ProblemCategoryMismatch: withAdvice,
@@ -113,8 +116,6 @@ var problemTable = map[ProblemCode]visibility{
 	ProblemFailedOver:      operatorOnly,
 	ProblemEventsLagging:   operatorOnly,
 	ProblemEventsParked:    operatorOnly,
-	ProblemBounceRate:      operatorOnly,
-	ProblemComplaintRate:   operatorOnly,
 }
 
 func problemsForTenant(problems []Problem) (visible []Problem) {

@@ -59,6 +59,7 @@ type snapshot struct {
 	unreadable []store.UnreadableEndpoint
 
 	requestsOverdue bool
+	reputations     []store.Reputation
 	policyWaits     []string // in order of category
 	limitWaits      []tenant.Wait
 }
@@ -133,6 +134,9 @@ func (r Reader) healthChecks(ctx context.Context, s *snapshot) (others, queue []
 		{name: "deliveries", load: func() (err error) {
 			if s.results, err = r.Store.Results(ctx, r.Pool, r.Tenant, recentWindow); err == nil {
 				s.rejected, err = r.Store.Rejections(ctx, r.Pool, r.Tenant)
+			}
+			if err == nil {
+				s.reputations, err = r.Store.Reputations(ctx, r.Pool, r.Tenant, fewestBounces, fewestComplaints)
 			}
 			return err
 		}},

@@ -66,6 +66,7 @@ func (q Queue) Tasks() []Task {
 		{Name: "rollups", Every: 10 * q.Every, Step: q.prune("worker.forget_failed", q.Store.PruneOutcomes)},
 		{Name: "unmatched reports", Every: 10 * q.Every, Step: q.prune("worker.forget_failed", q.Store.PruneUnmatchedReports)},
 		{Name: "report counts", Every: 10 * q.Every, Step: q.prune("worker.forget_failed", q.Store.PruneReportCounts)},
+		{Name: "bounce counts", Every: time.Hour, Step: q.prune("worker.forget_failed", q.Store.PruneBounceCounts)},
 		{Name: "report rejections", Every: time.Hour, Step: q.prune("worker.forget_failed", q.Store.PruneRejections)},
 		{Name: "offline workers", Every: min(10*q.Every, store.HeartbeatInterval/2), Step: q.sweepWorkers()},
 	}

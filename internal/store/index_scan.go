@@ -89,6 +89,14 @@ func jobsOf(tenant *string, tenantParameter string) indexScan {
 	return indexScan{table: "@notifications", shared: tenant != nil}
 }
 
+// jobsIn scans a tenant's group.
+func jobsIn(groupParameter, tenantParameter string) indexScan {
+	return indexScan{
+		table: "@notifications", columns: []string{"group_name", "tenant"}, values: []string{groupParameter, tenantParameter},
+		only: []string{"group_name is not null"},
+	}
+}
+
 // jobsTo is like jobsOf, for one recipient.
 func jobsTo(tenant *string, tenantParameter, keyParameter string) indexScan {
 	w := indexScan{

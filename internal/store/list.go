@@ -30,6 +30,8 @@ type Filter struct {
 	Error         ErrorFilter
 	ProviderID    string
 	Group         string // requires Tenant
+	Category      string
+	DeliveryState string
 	// Found holds jobs of the tenant that a search has already read. If it is not empty, only these jobs and the jobs of
 	// RecipientKeys and Addresses can match.
 	Found []Job
@@ -42,8 +44,12 @@ func (f Filter) matches(j *Job) bool {
 	return (f.Status == nil || *f.Status == j.Status) && (f.Channel == nil || *f.Channel == j.Channel) &&
 		(f.Group == "" || f.Group == j.Group) && f.Created.contains(j.ID) && f.Error.matches(j.failure()) &&
 		(f.Error == ErrorFilter{} || j.Status != StatusSent || f.Status != nil) &&
+		(f.Category == "" || f.Category == j.Category) && (f.DeliveryState == "" || f.DeliveryState == j.DeliveryState) &&
 		(f.ProviderID == "" || slices.Contains(f.providerIDs(), j.ProviderID))
 }
+
+// byJobRow reports whether f has a filter that no index covers and only the table of notifications can check.
+func (f Filter) byJobRow() bool { return f.Category != "" || f.DeliveryState != "" }
 
 // providerIDs returns ProviderID with and without angle brackets, because mail logs show message IDs in both ways.
 func (f Filter) providerIDs() []string {
@@ -189,6 +195,7 @@ with job as materialized (
             and ($6::smallint is null or coalesce(o.status, q.status) = $6) and ($7::text is null or n.channel = $7)
             and ($8::text is null or concat(o.last_error, q.last_error, o.error_code, q.error_code, o.reason, o.warning) collate "C" ilike $8)
             and ($9::text[] is null or o.provider_id = any($9)) and ($10::text is null or n.group_name is not distinct from $10)
+            and ($11::text is null or n.category = $11) and ($12::text is null or n.delivery_state = $12)
          offset 0) found
      where page.candidate
      order by {order}
@@ -207,12 +214,8 @@ func (f Filter) indexScan() (w indexScan, exact bool) {
 	case f.RecipientKey != nil:
 		w, exact = jobsTo(f.Tenant, tenant, recipient), f.Status == nil && f.Group == ""
 	case f.Group != "":
-		w = indexScan{
-			table: "@notifications", columns: []string{"group_name", "tenant"}, values: []string{group, tenant},
-			only: []string{"group_name is not null"},
-		}
-		exact = f.Status == nil
-	case f.Status == nil, *f.Status == StatusSent && (hasName(f.Tenant) || f.ProviderID == "" && (f.Tenant != nil || f.Channel != nil)):
+		w, exact = jobsIn(group, tenant), f.Status == nil
+	case f.Status == nil, *f.Status == StatusSent && (hasName(f.Tenant) || f.ProviderID == "" && (f.Tenant != nil || f.Channel != nil || f.byJobRow())):
 		w, exact = jobsOf(f.Tenant, tenant), f.Status == nil
 	case *f.Status == StatusSent:
 		w = indexScan{table: "@notification_outcomes", shared: f.Tenant != nil}
@@ -228,7 +231,7 @@ func (f Filter) indexScan() (w indexScan, exact bool) {
 	default:
 		w, exact = indexScan{table: "@notification_queue", only: []string{"status = {processing}"}, shared: f.Tenant != nil}, true
 	}
-	return w, exact && !w.shared && f.Channel == nil && f.Error == ErrorFilter{} && f.ProviderID == ""
+	return w, exact && !w.shared && f.Channel == nil && f.Error == ErrorFilter{} && f.ProviderID == "" && !f.byJobRow()
 }
 
 // candidate returns the conditions that the scanned table can check by itself, which saves three lookups for each entry
@@ -243,6 +246,8 @@ func (f Filter) candidate(w indexScan) string {
 	}
 	add(w.shared, "x.tenant = $4::text")
 	add(f.Channel != nil && !outcomes, "x.channel = $7::text")
+	add(f.Category != "" && w.table == "@notifications", "x.category = $11::text")
+	add(f.DeliveryState != "" && w.table == "@notifications", "x.delivery_state = $12::text")
 	add(f.Error != ErrorFilter{} && queue, `concat(x.last_error, x.error_code) collate "C" ilike $8::text`)
 	add(f.Error != ErrorFilter{} && outcomes, `concat(x.last_error, x.error_code, x.reason, x.warning) collate "C" ilike $8::text`)
 	add(f.ProviderID != "" && outcomes, "x.provider_id = any($9::text[])")
@@ -252,9 +257,9 @@ func (f Filter) candidate(w indexScan) string {
 // needsLookups reports whether candidate lacks one of f's conditions, so that every entry may cost three lookups.
 func (f Filter) needsLookups(w indexScan) bool {
 	if w.table == "@notifications" || f.byAddress {
-		return f.Status != nil || f.Error != ErrorFilter{} || f.ProviderID != ""
+		return f.Status != nil || f.Error != ErrorFilter{} || f.ProviderID != "" || f.byAddress && f.byJobRow()
 	}
-	return w.table == "@notification_outcomes" && f.Channel != nil
+	return w.table == "@notification_outcomes" && f.Channel != nil || f.byJobRow()
 }
 
 // List returns up to limit jobs older than before. Pass uuid.Max for the first page. It stops scanning after about the
@@ -385,7 +390,7 @@ func (p Page) coarseCursor(before uuid.UUID) uuid.UUID {
 func (s *Store) list(f Filter, w indexScan, before uuid.UUID, read, limit int) (sql string, args []any) {
 	return s.listText(w, f.candidate(w)), []any{
 		pgUUID(before), read, limit + 1, f.Tenant, f.RecipientKey, f.Status, f.Channel, optional(f.Error.like()), f.providerIDs(),
-		optional(f.Group),
+		optional(f.Group), optional(f.Category), optional(f.DeliveryState),
 	}
 }
 

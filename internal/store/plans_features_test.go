@@ -15,7 +15,7 @@ import (
 func (p *planTables) checkFeatures(t *testing.T) {
 	for name, statements := range map[string]map[string]planned{
 		"digests": p.digestPlans(), "policies": p.policyPlans(), "reports": p.reportPlans(), "suppressions": p.suppressionPlans(),
-		"tenant limits": p.tenantLimitPlans(), "usage": p.usagePlans(),
+		"tenant limits": p.tenantLimitPlans(), "usage": p.usagePlans(), "deliverability": p.deliverabilityPlans(),
 		"backends": p.backendPlans(),
 	} {
 		p.check(t, name, statements)
@@ -91,6 +91,8 @@ func (p *planTables) checkGroups(t *testing.T) {
 			sql: sql(groupProgressSQL), args: []any{"many", "k5", denseFrom},
 			reads: []string{"groups_pkey", "notifications_group", "notification_queue_pkey", "notification_outcomes_pkey", "category_usage_pkey", "notifications_pkey"},
 		},
+		"deliveries":                p.deliveryPlan(CountFilter{Tenant: new(""), Group: new("news")}, "notifications_group"),
+		"deliveries of all tenants": p.deliveryPlan(CountFilter{Group: new("news")}, "notifications_group"),
 		"dense progress": {
 			sql: sql(denseGroupProgressSQL), args: []any{"many", "k5"}, merged: true,
 			reads: []string{"groups_pkey", "notifications_group", "notification_queue_pkey", "notification_outcomes_pkey", "category_usage_pkey", "notifications_pkey"},
@@ -175,6 +177,29 @@ func (p *planTables) reportPlans() map[string]planned {
 		"erase":        plan(eraseReportsSQL, []any{texts, "t"}, job, byJob, byAddress),
 		"unmatched":    plan(pruneUnmatchedReportsSQL, []any{planBatch}, byJob, "delivery_reports_unmatched"),
 		"prune":        plan(pruneReportsSQL, []any{pgUUID(anID), 1, planBatch}, job, byJob),
+	}
+}
+
+func (p *planTables) deliveryPlan(f CountFilter, index string) planned {
+	return planned{
+		sql: p.store.sql(f.scan().older), args: f.args(DeliveryMark{afterAllTenants, uuid.Max}, planBatch),
+		reads: []string{index, "notification_outcomes_pkey", "delivery_reports_pkey"},
+	}
+}
+
+func (p *planTables) deliverabilityPlans() map[string]planned {
+	newer := p.deliveryPlan(CountFilter{Tenant: new("rare")}, "notifications_tenant")
+	newer.sql = p.store.sql(tenantDeliveries.newer)
+	scopes := func(s statement, tenant *string, index string) planned {
+		return planned{sql: p.store.sql(s), args: []any{tenant, 1, 1, planBatch, planBatch}, reads: []string{index, "tenant_usage_pkey"}}
+	}
+	return map[string]planned{
+		"all":              p.deliveryPlan(CountFilter{}, "notifications_pkey"),
+		"tenant":           p.deliveryPlan(CountFilter{Tenant: new("rare")}, "notifications_tenant"),
+		"newer":            newer,
+		"scopes":           scopes(bouncingScopesSQL, nil, "bounce_counts_hour"),
+		"scopes of tenant": scopes(bouncingScopesOfTenantSQL, new("a"), "bounce_counts_pkey"),
+		"prune":            {sql: p.store.sql(pruneBounceCountsSQL), args: []any{planBatch}, reads: []string{"bounce_counts_hour", "bounce_counts_pkey"}},
 	}
 }
 

@@ -22,7 +22,7 @@ type run func(s *session, ctx context.Context, args []string) error
 
 func commands() []command {
 	return []command{
-		statusCommand(), explainCommand(), showCommand(), listCommand(), failuresCommand(), tailCommand(),
+		statusCommand(), explainCommand(), showCommand(), listCommand(), failuresCommand(), deliverabilityCommand(), tailCommand(),
 		cancelCommand(), sendNowCommand(), revealCommand(), eraseCommand(), purgeCommand(), groupCommand(),
 		tenantsCommand(), auditCommand(),
 		redriveCommand(), redrivesCommand(), pauseCommand(), resumeCommand(), enableCommand(), workersCommand(), checkCommand(),

@@ -37,13 +37,15 @@ func (j *job) endedAt() time.Time {
 type filter api.Search
 
 // filterFlags are the flags that bind registers.
-var filterFlags = []string{"channel", "tenant", "group", "since", "until", "error", "error-contains"}
+var filterFlags = []string{"channel", "tenant", "group", "category", "delivery-state", "since", "until", "error", "error-contains"}
 
 // bind registers the filters that list and cancel share.
 func (f *filter) bind(flags *flag.FlagSet) {
 	flags.StringVar(&f.Channel, "channel", "", "filter by `channel`")
 	flags.StringVar(&f.Tenant, "tenant", "", "filter by `tenant`; by default, all that the key can access, but a group or a key to cancel has no tenant")
 	flags.StringVar(&f.Group, "group", "", "filter by one of the tenant's groups, by `name`")
+	flags.StringVar(&f.Category, "category", "", "filter by `category`")
+	flags.StringVar(&f.DeliveryState, "delivery-state", "", "filter by delivery `state`: delivered, bounced, complained or dropped")
 	bindTime(flags, &f.Since, "since", "only jobs created since this `time`: 2h for two hours ago, or 2026-01-02T03:00:00Z")
 	bindTime(flags, &f.Until, "until", "only jobs created before this `time`")
 	flags.StringVar(&f.Error, "error", "", "filter by last `error`, as shown by notifyq failures")

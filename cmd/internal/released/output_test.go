@@ -47,6 +47,7 @@ insert into @workers (id, lock_key, beats, draining, name, version, channels, le
 values (gen_random_uuid(), 1, true, false, 'w', '', '{EMAIL}', '{EMAIL}', array[now() + interval '1 hour'], array[gen_random_uuid()], now() + interval '1 hour');
 insert into @holds (channel, open, kind, tenant, destination, recipient, cause, wide, job_id, since, probe_at, retry_at, expires_at)
 values ('EMAIL', true, 5, '', '', 0, 'failing', true, gen_random_uuid(), now(), now(), now(), now() + interval '1 hour');
+update @notifications set delivery_state = 'complained', delivery_state_at = now() where idempotency_key = 'second';
 insert into @tenant_usage (sent, day, tenant, channel) values (1, '2026-01-02', 'acme', 'EMAIL');
 insert into @redrives (id, status, per_second, total, more, actor, reason, state, failure)
 values ('` + redriveID + `', 4, 0, 1, false, 'ann', 'fixed', 'failed', 'x')`
@@ -61,6 +62,7 @@ explain | first
 show | first
 history | first
 list |
+deliverability |
 usage | -month 2026-01
 bounce |
 events |

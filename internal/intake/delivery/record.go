@@ -34,7 +34,7 @@ func newBatch(s *store.Store, tx store.Querier, reports []Report) *batch {
 // notifications, reports, suppressions, counts, fallbacks.
 func Record(ctx context.Context, s *store.Store, tx store.Querier, reports []Report) error {
 	b := newBatch(s, tx, reports)
-	steps := []func(context.Context) error{b.begin, b.settle, b.match, b.attach, b.insert, b.suppress, b.updateJobs, b.count}
+	steps := []func(context.Context) error{b.begin, b.settle, b.match, b.attach, b.insert, b.suppress, b.updateJobs, b.countBounces, b.count}
 	for _, step := range steps {
 		if len(b.reports) == 0 {
 			break
@@ -133,6 +133,26 @@ func (b *batch) insert(ctx context.Context) error {
 	// A rematched duplicate must still narrow its suppression.
 	b.reports = slices.DeleteFunc(b.reports, func(r *Report) bool { return r.Result == Duplicate && !r.rematch })
 	return err
+}
+
+// countBounces notes whose jobs had a hard bounce or a complaint, so that Health knows which rates to check.
+func (b *batch) countBounces(ctx context.Context) error {
+	counts := make(map[store.Source]store.BounceCounts)
+	for _, r := range b.reports {
+		if r.job == nil || r.copy || r.Result != Stored || r.Kind != bounced && r.Kind != complained {
+			continue
+		}
+		source := store.Source{Tenant: r.job.Tenant, Channel: r.job.Channel, Group: r.job.Group, Category: r.job.Category}
+		c := counts[source]
+		if c.Source = source; r.Kind == bounced {
+			c.Bounced++
+		} else {
+			c.Complained++
+		}
+		c.Include(r.JobID)
+		counts[source] = c
+	}
+	return b.store.CountBounces(ctx, b.tx, slices.Collect(maps.Values(counts)))
 }
 
 // count updates the rates. Like the vendors' rates, they exclude soft bounces.

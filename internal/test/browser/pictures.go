@@ -141,6 +141,7 @@ func (m *incident) scenes() map[string]*scene {
 		"tenants":           {path: "tenants"},
 		"tenant":            {path: "tenants?name=retail"},
 		"channels":          {path: "channels", opens: "#channels"},
+		"deliverability":    {path: "deliverability?by=group"},
 		"failures":          {path: "failures"},
 		"redrive-new":       {path: "redrives/new" + like},
 		"redrive-preview":   {path: "activity" + like, presses: "#jobs button", comes: "main form[action$=redrives]"},

@@ -14,7 +14,9 @@ type violation struct{ invariant, detail string }
 func (v violation) String() string { return v.invariant + ": " + v.detail }
 
 // mayResolve reports whether maintenance can still correct the result.
-func (v violation) mayResolve() bool { return v.invariant == "outcome" || v.invariant == "usage" }
+func (v violation) mayResolve() bool {
+	return slices.Contains([]string{"outcome", "usage", "deliverability"}, v.invariant)
+}
 
 type failFunc func(format string, values ...any)
 
@@ -33,6 +35,7 @@ var invariants = []struct {
 	{"opt-out", optOutsBlockFallbacks},
 	{"digest", digestsCarryTheirItems},
 	{"usage", usageCountsSentJobs},
+	{"deliverability", deliverabilityCountsReportedJobs},
 	{"quota", quotasHold},
 	{"limit", windowsHold},
 	{"backlog", backlogsHold},

@@ -36,9 +36,10 @@ type ledger struct {
 	lostClaims []uuid.UUID
 
 	// The results are read at the end.
-	jobs     []*job
-	outcomes map[string]string // by key
-	usage    map[usageKey]int
+	jobs       []*job
+	outcomes   map[string]string // by key
+	usage      map[usageKey]int
+	deliveries []notifyq.DeliverabilityCounts
 }
 
 type moment struct {

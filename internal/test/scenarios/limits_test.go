@@ -26,6 +26,51 @@ func usageCountsSentJobs(l *ledger, fail failFunc) {
 	}
 }
 
+// Deliverability counts each acknowledged job, and each job with a delivery, bounce or complaint, once. A cancelled job that
+// another report proves is not SENT, so it may be missing. An erased job's bounce may no longer count as hard.
+func deliverabilityCountsReportedJobs(l *ledger, fail failFunc) {
+	type key struct{ tenant, channel, group, category, count string }
+	got, least, most := map[key]int{}, map[key]int{}, map[key]int{}
+	for _, c := range l.deliveries {
+		for name, n := range map[string]int{
+			"sent": c.Sent, "delivered": c.Delivered, "bounced": c.HardBounced, "any bounce": c.Bounced, "complained": c.Complained, "dropped": c.Dropped,
+		} {
+			got[key{c.Tenant, string(c.Channel), c.Group, c.Category, name}] += n
+		}
+	}
+	for _, j := range filter(l.jobs, (*job).sent) {
+		add := func(name string, certain bool) {
+			k := key{j.Tenant, j.channel(), j.Group, j.Category, name}
+			got[k] += 0
+			if most[k]++; certain {
+				least[k]++
+			}
+		}
+		counted := j.Status == notifyq.StatusSent
+		for _, r := range j.reports { // a script reports each job at most once
+			switch r.kind {
+			case notifyq.ReportDelivered, notifyq.ReportComplained:
+				counted = true
+				add(string(r.kind), true)
+			case notifyq.ReportBounced, notifyq.ReportSoftBounced:
+				counted = true
+				if add("any bounce", true); r.kind == notifyq.ReportBounced {
+					add("bounced", j.ErasedAt.IsZero())
+				}
+			case notifyq.ReportDropped:
+				add("dropped", counted)
+			default:
+			}
+		}
+		add("sent", counted || j.called((*call).acknowledged))
+	}
+	for k, n := range got {
+		if n < least[k] || n > most[k] {
+			fail("%v is %d, want %d to %d", k, n, least[k], most[k])
+		}
+	}
+}
+
 // exceeds reports whether c goes over a limit, given the earlier calls that count against it. Only HIGH jobs may use the
 // reserve. A HIGH job in the same run may have been admitted later than c, although it was called first.
 func exceeds(limit step, c *call, earlier []*call) bool {

@@ -35,6 +35,9 @@ func (r *runner) violations(ctx context.Context) (found []violation, err error) 
 			r.usage[usageKey{u.Tenant, u.Channel}] += int(u.Sent)
 		}
 	}
+	if r.deliveries, err = r.readDeliveries(ctx); err != nil {
+		return nil, err
+	}
 	rows, _ := r.db.Pool.Query(ctx, r.qualify(`select concat_ws(': ', invariant, detail) from @check_invariants()`))
 	broken, err := pgx.CollectRows(rows, pgx.RowTo[string])
 	if err != nil {
@@ -49,6 +52,15 @@ func (r *runner) violations(ctx context.Context) (found []violation, err error) 
 		return nil, err
 	}
 	return append(found, r.ledger.check()...), nil
+}
+
+func (r *runner) readDeliveries(ctx context.Context) (all []notifyq.DeliverabilityCounts, err error) {
+	for p := (notifyq.DeliverabilityParams{ByGroup: true, ByCategory: true}); ; {
+		page, err := r.app.Deliverability(ctx, p)
+		if all, p.Cursor = append(all, page.Items...), page.Next; page.Next == "" {
+			return all, err
+		}
+	}
 }
 
 // readOutcomes returns the outcome in each key's latest request.finished event.

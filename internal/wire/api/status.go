@@ -22,6 +22,8 @@ type QueueProblem struct {
 	Count    int      `json:"count" minimum:"0" doc:"Number of affected jobs, events, workers or holds; 0 if they were not counted"`
 	Channel  Text     `json:"channel"`
 	Tenant   Text     `json:"tenant"`
+	Group    Text     `json:"group"`
+	Category Text     `json:"category"`
 	Endpoint Text     `json:"endpoint"`
 	Status   Text     `json:"status" doc:"The status of a group of failed jobs"`
 	Error    Text     `json:"error" doc:"The error pattern of a group of failed jobs"`

@@ -1,0 +1,80 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/notifyq/notifyq"
+)
+
+const (
+	// deliverabilityDays is the period that the page counts unless a group or a time is given.
+	deliverabilityDays    = 7
+	maxDeliverabilityRows = 200
+)
+
+type deliverabilityPage struct {
+	*filter
+	By      string
+	Counts  part[notifyq.DeliverabilityPage]
+	Omitted int
+}
+
+// deliverability serves the counts of delivered, bounced and complained jobs.
+func (s *site) deliverability(req *request) error {
+	query := req.r.URL.Query()
+	for _, name := range []string{"status", "error", "like", "deliveryState"} { // only the activity list has these filters
+		query.Del(name)
+	}
+	if query.Get("group")+query.Get("since")+query.Get("until") == "" {
+		query.Set("since", time.Now().UTC().AddDate(0, 0, -deliverabilityDays).Format("2006-01-02T15:04"))
+	}
+	page := deliverabilityPage{filter: parseFilter(query), By: "tenant"}
+	page.Params.Cursor = query.Get("cursor")
+	if by := query.Get("by"); by == "group" || by == "category" {
+		page.By = by
+	}
+	if p := page.Params; len(page.Errors) == 0 {
+		var err error
+		page.Counts, err = readPart(req.ctx(), func(ctx context.Context) (notifyq.DeliverabilityPage, error) {
+			return req.client.Deliverability(ctx, notifyq.DeliverabilityParams{
+				Tenant: p.Tenant, Channel: p.Channel, Group: p.Group, Category: p.Category, Since: p.Since, Until: p.Until,
+				ByGroup: page.By == "group", ByCategory: page.By == "category", Cursor: p.Cursor,
+			})
+		})
+		if err := page.recordInvalid(err); err != nil {
+			return err
+		}
+	}
+	if items := page.Counts.Value.Items; len(items) > maxDeliverabilityRows {
+		page.Counts.Value.Items, page.Omitted = items[:maxDeliverabilityRows], len(items)-maxDeliverabilityRows
+	}
+	req.render(page.status(), "deliverability", "Deliverability", page)
+	return nil
+}
+
+// Jobs returns the URL of a row's jobs that have a delivery state. It is empty if the activity list cannot select them.
+func (p deliverabilityPage) Jobs(c notifyq.DeliverabilityCounts, state string) string {
+	group, category := cmp.Or(c.Group, p.Params.Group), cmp.Or(c.Category, p.Params.Category)
+	if p.By == "group" && group == "" || p.By == "category" && category == "" {
+		return ""
+	}
+	return p.URL("activity", "deliveryState", state, "tenant", c.Tenant, "channel", string(c.Channel), "group", group, "category", category)
+}
+
+// Percent formats a rate.
+func (deliverabilityPage) Percent(rate float64) string { return fmt.Sprintf("%.2f%%", 100*rate) }
+
+// reputationLink returns the counts behind a bounce or complaint alarm.
+func reputationLink(p *notifyq.Problem) string {
+	by := "tenant"
+	switch {
+	case p.Category != "":
+		by = "category"
+	case p.Tenant+p.Group != "":
+		by = "group"
+	}
+	return new(filter).URL("deliverability", "by", by, "tenant", p.Tenant, "channel", string(p.Channel), "group", p.Group, "category", p.Category)
+}

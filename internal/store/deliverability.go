@@ -1,0 +1,337 @@
+package store
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"time"
+	"unicode"
+
+	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgtype"
+	"github.com/jackc/pgx/v5/pgxpool"
+)
+
+// Source says whose jobs are counted.
+type Source struct{ Tenant, Channel, Group, Category string }
+
+// Compare orders sources by their fields.
+func (s Source) Compare(other Source) int {
+	return cmp.Or(cmp.Compare(s.Tenant, other.Tenant), cmp.Compare(s.Channel, other.Channel), cmp.Compare(s.Group, other.Group),
+		cmp.Compare(s.Category, other.Category))
+}
+
+// DeliveryCounts counts sent jobs by delivery state. The fields are documented on notifyq.DeliverabilityCounts.
+type DeliveryCounts struct {
+	Sent, Delivered, Bounced, HardBounced, Complained, Dropped int
+}
+
+// Plus returns the sum of two counts.
+func (c DeliveryCounts) Plus(d DeliveryCounts) DeliveryCounts {
+	return DeliveryCounts{
+		c.Sent + d.Sent, c.Delivered + d.Delivered, c.Bounced + d.Bounced, c.HardBounced + d.HardBounced,
+		c.Complained + d.Complained, c.Dropped + d.Dropped,
+	}
+}
+
+// CountFilter selects the jobs to count. A nil field matches all jobs, and an empty one the jobs that have no such name.
+type CountFilter struct {
+	Tenant, Channel, Group, Category *string
+	Created                          Period
+	ByGroup, ByCategory              bool
+}
+
+// acrossTenants reports whether the scan is ordered by tenant first, and not by creation time alone.
+func (f *CountFilter) acrossTenants() bool { return f.Tenant == nil && hasName(f.Group) }
+
+// DeliveryMark is a position in a count. Tenant is set only for a group in all tenants.
+type DeliveryMark struct {
+	Tenant string
+	ID     uuid.UUID
+}
+
+// Counters of sent jobs would slow down every job, so the statement reads the jobs of one index range. A state other than
+// dropped proves that a job was sent. Every row repeats the last entry of a full page and the last entry that matched, and
+// a placeholder row carries them if no job is counted.
+const countDeliveriesTemplate = `
+with page as materialized (
+    select x.id, x.tenant, x.channel, coalesce(x.group_name, '') as group_name, coalesce(x.category, '') as category,
+           coalesce(x.delivery_state, '') as state
+      from @notifications x where {bounds} order by {order} limit $2::integer
+), job as materialized (
+    select * from page p
+     where ($3::text is null or p.tenant = $3) and ($4::text is null or p.group_name = $4) and ($5::text is null or p.category = $5)
+       and ($6::text is null or p.channel = $6) and p.id >= $7::uuid and p.id < $8::uuid
+), counts as materialized (
+    select j.tenant, j.channel, case when $10::boolean then j.group_name else '' end, case when $11::boolean then j.category else '' end,
+           count(*), count(*) filter (where j.state = 'delivered'), count(*) filter (where j.state = 'bounced'),
+           count(*) filter (where j.state = 'bounced' and exists (
+               select from @delivery_reports r where r.job_id = j.id and r.kind = 'bounced' and r.address is null offset 0)),
+           count(*) filter (where j.state = 'complained'), count(*) filter (where j.state = 'dropped')
+      from job j
+     where j.state not in ('', 'dropped') or (select o.status from @notification_outcomes o where o.id = j.id) = {sent}
+     group by 1, 2, 3, 4
+)
+select last.*, (select (array_agg(j.id))[count(*)::integer] from job j), counts.*
+  from (select coalesce((array_agg(p.tenant))[$2], $9::text), (array_agg(p.id))[$2] from page p) last
+  left join counts on true`
+
+// deliveryScan holds the statements that count the jobs before and after an ID.
+type deliveryScan struct{ older, newer statement }
+
+func registerDeliveryScan(w indexScan) deliveryScan {
+	return deliveryScan{
+		older: register(countDeliveriesTemplate, "{bounds}", w.older("x", "$1::uuid"), "{order}", w.newestFirst("x")),
+		newer: register(countDeliveriesTemplate, "{bounds}", w.newer("x", "$1::uuid"), "{order}", w.order("x")),
+	}
+}
+
+var (
+	allDeliveries    = registerDeliveryScan(jobsOf(nil, ""))
+	tenantDeliveries = registerDeliveryScan(jobsOf(new("any"), "$3::text"))
+	groupDeliveries  = registerDeliveryScan(jobsIn("$4::text", "$3::text"))
+
+	groupDeliveriesOfAllSQL = register(countDeliveriesTemplate,
+		"{bounds}", `x.group_name = any(array[$4::text]) and (x.tenant, x.id) < ($9::text, $1::uuid) and x.group_name is not null`,
+		"{order}", `x.group_name desc, x.tenant desc, x.id desc`)
+)
+
+func (f *CountFilter) scan() deliveryScan {
+	switch {
+	case f.acrossTenants():
+		return deliveryScan{older: groupDeliveriesOfAllSQL}
+	case hasName(f.Group):
+		return groupDeliveries
+	case hasName(f.Tenant):
+		return tenantDeliveries
+	}
+	return allDeliveries
+}
+
+func (f *CountFilter) args(from DeliveryMark, entries int) []any {
+	return []any{
+		pgUUID(from.ID), entries, f.Tenant, f.Group, f.Category, f.Channel, pgUUID(f.Created.start()), pgUUID(f.Created.end()),
+		from.Tenant, f.ByGroup, f.ByCategory,
+	}
+}
+
+// DeliveryPage holds the counts of a range of jobs. If More is true, the next range starts at Last.
+type DeliveryPage struct {
+	Counts map[Source]DeliveryCounts
+	Last   DeliveryMark
+	More   bool
+
+	lastMatch uuid.UUID
+}
+
+// add reads a row of countDeliveriesTemplate.
+func (p *DeliveryPage) add(row pgx.CollectableRow) error {
+	var last, lastMatch pgtype.UUID
+	var s Source
+	var c DeliveryCounts
+	counts := []any{&s.Tenant, &s.Channel, &s.Group, &s.Category, &c.Sent, &c.Delivered, &c.Bounced, &c.HardBounced, &c.Complained, &c.Dropped}
+	if row.RawValues()[3] == nil {
+		clear(counts) // pgx skips nil destinations
+	}
+	err := row.Scan(append([]any{&p.Last.Tenant, &last, &lastMatch}, counts...)...)
+	if p.Last.ID, p.More = last.Bytes, last.Valid; lastMatch.Valid {
+		p.lastMatch = lastMatch.Bytes
+	}
+	if c.Sent > 0 {
+		p.Counts[s] = p.Counts[s].Plus(c)
+	}
+	return err
+}
+
+// afterAllTenants sorts after every tenant's name.
+var afterAllTenants = strings.Repeat(string(unicode.MaxRune), 17)
+
+// CountDeliveries counts the jobs before a mark, newest first. Pass the zero mark for the first page. It stops after about
+// the given time, or once it has searchBatch sources.
+func (s *Store) CountDeliveries(ctx context.Context, pool *pgxpool.Pool, f CountFilter, before DeliveryMark, within time.Duration) (DeliveryPage, error) {
+	if before == (DeliveryMark{}) {
+		before = DeliveryMark{afterAllTenants, f.Created.end()}
+	}
+	page := DeliveryPage{Counts: map[Source]DeliveryCounts{}, Last: before, More: true, lastMatch: before.ID}
+	for entries, began := searchBatch, time.Now(); page.More && len(page.Counts) < searchBatch; {
+		// The counts are materialized, so a statement that times out has added no row.
+		err := pinnedRead(ctx, pool, func(b *pgx.Batch) { each(b, s.sql(f.scan().older), f.args(page.Last, entries), page.add) })
+		if TookTooLong(err) && entries > 1 && ctx.Err() == nil {
+			entries = max(1, entries/10)
+			continue
+		} else if err != nil {
+			return DeliveryPage{}, err
+		}
+		page.More = page.More && (f.acrossTenants() || !isOlder(page.Last.ID, f.Created.start()))
+		if time.Since(began) >= within {
+			break
+		}
+	}
+	if !f.acrossTenants() {
+		page.Last.Tenant = ""
+	}
+	if f.Tenant != nil && f.scan() == allDeliveries { // Last may be another tenant's job
+		page.Last.ID = Page{Last: page.Last.ID}.coarseCursor(page.lastMatch)
+	}
+	return page, nil
+}
+
+// BounceCounts counts the hard bounces and complaints of one source.
+type BounceCounts struct {
+	Source
+	FirstJob, LastJob   uuid.UUID
+	Bounced, Complained int
+}
+
+// Include extends the range of job IDs.
+func (c *BounceCounts) Include(job uuid.UUID) {
+	if c.FirstJob == uuid.Nil || isOlder(job, c.FirstJob) {
+		c.FirstJob = job
+	}
+	if isOlder(c.LastJob, job) {
+		c.LastJob = job
+	}
+}
+
+var bounceCountColumns = columns[BounceCounts]{
+	{"tenant", "text", of(func(c *BounceCounts) pgtype.Text { return text(c.Tenant) })},
+	{"channel", "text", of(func(c *BounceCounts) pgtype.Text { return text(c.Channel) })},
+	{"group_name", "text", of(func(c *BounceCounts) pgtype.Text { return text(c.Group) })},
+	{"category", "text", of(func(c *BounceCounts) pgtype.Text { return text(c.Category) })},
+	{"first_job", "uuid", of(func(c *BounceCounts) pgtype.UUID { return pgUUID(c.FirstJob) })},
+	{"last_job", "uuid", of(func(c *BounceCounts) pgtype.UUID { return pgUUID(c.LastJob) })},
+	{"bounced", "integer", of(func(c *BounceCounts) pgtype.Int4 { return int4(c.Bounced) })},
+	{"complained", "integer", of(func(c *BounceCounts) pgtype.Int4 { return int4(c.Complained) })},
+}
+
+var countBouncesSQL = register(`
+insert into @bounce_counts as c (hour, shard, {columns}) select `+thisHourSQL+`, $1::smallint, {unnested}
+on conflict (tenant, hour, channel, group_name, category, shard) do update
+   set first_job = least(c.first_job, excluded.first_job), last_job = greatest(c.last_job, excluded.last_job),
+       bounced = c.bounced + excluded.bounced, complained = c.complained + excluded.complained`, bounceCountColumns.parts(2)...)
+
+// CountBounces adds to this hour's counts. Sources must be distinct. The rows are shared, so call it late in a transaction.
+func (s *Store) CountBounces(ctx context.Context, tx Querier, counts []BounceCounts) error {
+	if len(counts) == 0 {
+		return nil
+	}
+	slices.SortFunc(counts, func(a, b BounceCounts) int { return a.Compare(b.Source) })
+	_, err := tx.Exec(ctx, s.sql(countBouncesSQL), bounceCountColumns.args(counts, rand.IntN(reportCountShards))...)
+	return err
+}
+
+var pruneBounceCountsSQL = register(`
+with old as materialized (
+    select c.tenant, c.hour, c.channel, c.group_name, c.category, c.shard from @bounce_counts c
+     where c.hour < ` + thisHourSQL + ` - 24 and c.shard >= 0 order by c.hour limit $1 for update skip locked
+)
+delete from @bounce_counts c using old
+ where c.tenant = any(array[old.tenant]) and c.hour = old.hour and c.channel = old.channel and c.group_name = old.group_name
+   and c.category = old.category and c.shard = old.shard`)
+
+// PruneBounceCounts deletes up to limit counts that are older than a day.
+func (s *Store) PruneBounceCounts(ctx context.Context, pool *pgxpool.Pool, limit int) (int, error) {
+	return deleteUpTo(ctx, pool, s.sql(pruneBounceCountsSQL), limit)
+}
+
+// Limits on the work of Reputations.
+const (
+	maxBounceRows  = 50_000
+	maxReputations = 300
+	// reputationReads is the number of jobs read in all, and maxReputationReads the most for one scope.
+	reputationReads    = 60_000
+	maxReputationReads = 20_000
+)
+
+// The scopes are a group, a category, the jobs with neither, and the whole tenant. A wider scope is omitted if a narrower
+// one has all of its reports. The tenant's usage gives a lower bound of each rate, which ranks the scopes.
+const bouncingScopesTemplate = `
+with recent as materialized (
+    select c.*, case when c.category <> '' or c.group_name = '' then c.category end as kind
+      from @bounce_counts c where {filter} and c.hour >= ` + thisHourSQL + ` - 24 order by {order} limit $4
+), scopes as materialized (
+    select r.tenant, r.channel, r.group_name, r.kind, min(r.first_job::text collate "C")::uuid as first_job,
+           max(r.last_job::text collate "C")::uuid as last_job, sum(r.bounced) as bounced, sum(r.complained) as complained
+      from recent r
+     group by grouping sets ((r.tenant, r.channel, r.group_name), (r.tenant, r.channel, r.kind), (r.tenant, r.channel))
+    having (sum(r.bounced) >= $2::bigint or sum(r.complained) >= $3::bigint)
+       and case grouping(r.group_name, r.kind)
+           when 1 then max(r.group_name) <> ''
+           when 2 then max(r.kind) is not null and (min(r.group_name) <> max(r.group_name) or max(r.group_name) = '')
+           else min(r.group_name) <> max(r.group_name) or min(r.category) <> max(r.category) end
+)
+select s.tenant, s.channel, s.group_name, s.kind, s.first_job, s.last_job, s.complained
+  from scopes s
+ order by (s.bounced + 40 * s.complained)::float8 / greatest(s.bounced + s.complained, (
+              select sum(u.sent) from @tenant_usage u
+               where u.tenant = s.tenant and u.day >= date 'epoch' + (` + thisHourSQL + ` / 24 - 1) and u.channel = s.channel)) desc,
+          s.bounced desc, s.tenant
+ limit $5`
+
+var (
+	bouncingScopesSQL         = register(bouncingScopesTemplate, "{filter}", `$1::text is null and c.shard >= 0`, "{order}", `c.hour desc`)
+	bouncingScopesOfTenantSQL = register(bouncingScopesTemplate, "{filter}", `c.tenant = any(array[$1::text])`, "{order}", `c.tenant desc, c.hour desc`)
+)
+
+// Reputation holds the counts of a scope that has had bounces or complaints in the last day.
+type Reputation struct {
+	CountFilter // Tenant and Channel are set
+	DeliveryCounts
+	Sampled          bool // the scope has more jobs than were read
+	RecentComplaints int  // all of the last day, whether their jobs were read or not
+
+	lastJob uuid.UUID
+}
+
+func scanReputation(row pgx.CollectableRow) (r Reputation, err error) {
+	var first uuid.UUID
+	err = row.Scan(&r.Tenant, &r.Channel, &r.Group, &r.Category, &first, &r.lastJob, &r.RecentComplaints)
+	if r.Category != nil && *r.Category == "" {
+		r.Group = new("")
+	}
+	r.Created.Since = TimeOf(first).Add(-24 * time.Hour)
+	return r, err
+}
+
+// Reputations counts the jobs of the scopes that have had at least the given number of bounces or complaints. It reads the
+// jobs around the newest one that was reported, because a campaign's newer jobs may all be pending.
+func (s *Store) Reputations(ctx context.Context, pool *pgxpool.Pool, tenant *string, bounces, complaints int) (all []Reputation, err error) {
+	sql := bouncingScopesSQL
+	if tenant != nil {
+		sql = bouncingScopesOfTenantSQL
+	}
+	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(sql), tenant, bounces, complaints, maxBounceRows, maxReputations).Query(func(rows pgx.Rows) (err error) {
+			all, err = pgx.CollectRows(rows, scanReputation)
+			return err
+		})
+	})
+	if err != nil || len(all) == 0 {
+		return nil, err
+	}
+	entries := min(reputationReads/len(all), maxReputationReads) / 2
+	older, newer := make([]DeliveryPage, len(all)), make([]DeliveryPage, len(all))
+	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
+		for i := range all {
+			from := DeliveryMark{ID: all[i].lastJob} // both scans exclude their start, so move it off the job
+			binary.BigEndian.PutUint64(from.ID[8:], binary.BigEndian.Uint64(from.ID[8:])+1)
+			older[i].Counts, newer[i].Counts = map[Source]DeliveryCounts{}, map[Source]DeliveryCounts{}
+			each(b, s.sql(all[i].scan().older), all[i].args(from, entries), older[i].add)
+			each(b, s.sql(all[i].scan().newer), all[i].args(from, entries), newer[i].add)
+		}
+	})
+	if err != nil {
+		return nil, err
+	}
+	for i := range all {
+		r := &all[i]
+		source := Source{Tenant: *r.Tenant, Channel: *r.Channel}
+		r.DeliveryCounts = older[i].Counts[source].Plus(newer[i].Counts[source])
+		r.Sampled = newer[i].More || older[i].More && r.Created.contains(older[i].Last.ID)
+	}
+	return all, nil
+}
