@@ -45,6 +45,10 @@ var ErrNotPending = errors.New("only a pending notification can be sent now")
 // and replaced nothing, and the caller's transaction is still usable.
 var ErrBacklogFull = errors.New("the tenant's backlog is full")
 
+// ErrCapReached means that the tenant has reached one of its [Caps], which the error's text names. Nothing was stored, and the
+// caller's transaction is still usable.
+var ErrCapReached = store.ErrCapReached
+
 // Errors of [TenantKeys].
 var (
 	// ErrKeyNameTaken means that an API key of any tenant has the name, or that a key for all tenants once had it.
@@ -103,7 +107,7 @@ func init() {
 
 // databaseError maps a database error to this package's errors. Errors that are already mapped pass through.
 func databaseError(what string, err error) error {
-	for _, known := range []error{ErrInvalid, ErrKeyNameTaken, ErrKeysNotGranted, ErrKeyReused, ErrNotFound, ErrNotParked, ErrNotCancellable, ErrNotPending, ErrNotRedrivable, ErrRedriveOver, ErrEndpointExists, pgx.ErrTxClosed, sql.ErrTxDone} {
+	for _, known := range []error{ErrInvalid, ErrKeyNameTaken, ErrKeysNotGranted, ErrKeyReused, ErrNotFound, ErrNotParked, ErrNotCancellable, ErrNotPending, ErrNotRedrivable, ErrRedriveOver, ErrEndpointExists, ErrCapReached, pgx.ErrTxClosed, sql.ErrTxDone} {
 		if errors.Is(err, known) {
 			return err
 		}

@@ -268,7 +268,10 @@ func (c *Client) target(tenant string, channel Channel) diagnose.Target {
 }
 
 func (c *Client) limitsTarget(tenant string, quotas map[Channel]Quota) diagnose.Target {
-	t := c.target(tenant, "")
+	var t diagnose.Target
+	if tenant != store.DefaultLimits {
+		t = c.target(tenant, "")
+	}
 	for channel := range quotas {
 		t.Channels = append(t.Channels, string(channel))
 	}

@@ -164,7 +164,15 @@ func (g Group) change(ctx context.Context, tx callerTx, change store.GroupAction
 			if err != nil {
 				return groupChange{}, err
 			}
-			done, err := c.store.ChangeGroup(ctx, q, g.target.GroupKey, change, store.By(op))
+			var capped []string
+			if change == store.PauseGroup && g.target.Tenant != store.AllTenants { // no tenant's cap may stop the operator
+				capped = []string{g.target.Tenant}
+			}
+			var done store.Swept
+			err = c.store.WithinCap(ctx, q, store.CapPausedGroups, capped, func() (err error) {
+				done, err = c.store.ChangeGroup(ctx, q, g.target.GroupKey, change, store.By(op))
+				return err
+			})
 			return groupChange{GroupCancellation{
 				Cancelled: done.Cancelled, InFlight: done.InFlight, More: done.More, Tenants: match.Tenants, Warning: match.Warning(change),
 			}, change == store.PauseGroup || match.StaysPaused()}, err

@@ -380,20 +380,18 @@ func (c *Client) activeTenants(ctx context.Context, only *string, after string, 
 func (c *Client) summarizeTenants(ctx context.Context, names []string, today store.Day) ([]TenantSummary, error) {
 	backlogs, backlogErr := c.store.TenantBacklogs(ctx, c.pool, names, backlogBudget)
 	usage, usageErr := c.store.MonthUsage(ctx, c.pool, names, today)
-	limits, limitsErr := c.store.LimitsOfTenants(ctx, c.pool, names)
+	limits, limitsErr := c.store.OwnLimits(ctx, c.pool, names...)
 	if err := cmp.Or(backlogErr, usageErr, limitsErr); err != nil {
 		return nil, err
 	}
 	page, byName := make([]TenantSummary, len(names)), make(map[string]*TenantSummary, len(names))
 	for i, name := range names {
 		page[i] = TenantSummary{
-			Tenant: name, Backlog: backlogs[name].Jobs, BacklogCapped: backlogs[name].Capped, Limits: StoredLimits{Tenant: name},
+			Tenant: name, Backlog: backlogs[name].Jobs, BacklogCapped: backlogs[name].Capped,
+			Limits:    storedLimits(*cmp.Or(limits[name], &store.TenantLimits{Tenant: name}), limits[store.DefaultLimits]),
 			SentToday: map[Channel]int64{}, SentThisMonth: map[Channel]int64{},
 		}
 		byName[name] = &page[i]
-	}
-	for i := range limits {
-		byName[limits[i].Tenant].Limits = storedLimits(limits[i])
 	}
 	for _, u := range usage {
 		t := byName[u.Tenant]

@@ -202,7 +202,9 @@ func (ps Policies) set(ctx context.Context, tx callerTx, name string, p *Policy,
 			if err != nil {
 				return none{}, err
 			}
-			return none{}, ps.c.store.SetPolicy(ctx, q, key, string(text), store.By(op))
+			return none{}, ps.c.store.WithinCap(ctx, q, store.CapPolicies, []string{key.Tenant}, func() error {
+				return ps.c.store.SetPolicy(ctx, q, key, string(text), store.By(op))
+			})
 		},
 		done: func(none) {
 			ps.changed(ctx, name, op)

@@ -273,7 +273,11 @@ func (c *Client) startRedrive(ctx context.Context, p StartRedriveParams) (Redriv
 	return perform(ctx, c, ownTx, action[Redrive]{
 		name: "start a redrive", op: p.Operation,
 		run: func(q store.Querier) (Redrive, error) {
-			started, err := c.store.StartRedrive(ctx, q, &r)
+			var started store.Redrive
+			err := c.store.WithinCap(ctx, q, store.CapRedrives, []string{c.tenantName()}, func() (err error) {
+				started, err = c.store.StartRedrive(ctx, q, &r)
+				return err
+			})
 			return c.redriveFromRow(&started), err
 		},
 		done: func(r Redrive) {

@@ -198,7 +198,7 @@ func (ss Suppressions) addAll(
 ) (added int, err error) {
 	var batch []store.Suppression
 	flush := func() error {
-		n, err := ss.c.store.AddSuppressions(ctx, q, batch)
+		n, err := ss.addWithinCap(ctx, q, batch)
 		added, batch = added+n, batch[:0]
 		return err
 	}
@@ -227,6 +227,21 @@ func (ss Suppressions) addAll(
 		return 0, err
 	}
 	return added, ss.c.store.AuditSuppressions(ctx, q, "add_suppressions", tenant, store.By(op), added)
+}
+
+// addWithinCap ignores the cap for a batch without manual entries, so that an opt-out never even waits for it.
+func (ss Suppressions) addWithinCap(ctx context.Context, q store.Querier, batch []store.Suppression) (added int, err error) {
+	var tenants []string
+	for i := range batch {
+		if e := &batch[i]; e.Reason == string(SuppressionManual) && !e.AllTenants {
+			tenants = append(tenants, e.Tenant)
+		}
+	}
+	err = ss.c.store.WithinCap(ctx, q, store.CapSuppressions, tenants, func() (err error) {
+		added, err = ss.c.store.AddSuppressions(ctx, q, batch)
+		return err
+	})
+	return added, err
 }
 
 // entry validates s and returns its stored form.

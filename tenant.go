@@ -12,7 +12,8 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// TenantLimits restricts what one tenant can schedule and send. The zero value of a field means no limit, or the default.
+// TenantLimits restricts what one tenant can schedule, store and send. A field that is zero takes its value from the default
+// limits; see [Limits.UpdateDefaults]. If it is zero there too, there is no limit, or the standard horizon or weight.
 //
 // Jobs that wait for a pause, rate or quota keep their order and use no attempts or retry time, but can still expire.
 type TenantLimits struct {
@@ -33,6 +34,24 @@ type TenantLimits struct {
 	Weight int
 	// Paused stops sending. The tenant can still schedule jobs.
 	Paused bool
+	// CountCopies makes quotas count each distinct cc and bcc address as well as the recipient. Usage still counts jobs.
+	CountCopies bool
+	// Caps limits what the tenant stores.
+	Caps Caps
+	// Exempt lists up to 400 default limits that do not apply to the tenant, by their names in the HTTP API. Examples are
+	// "backlog", "contentBytes", "countCopies" and "quotas.EMAIL.daily". The tenant's own values still apply.
+	Exempt []string
+}
+
+// Caps limits what a tenant stores. Each can be up to 1,000,000,000,000,000. A call that would add more returns
+// [ErrCapReached]. Lowering a cap deletes nothing, and a replay or a change of an existing item always succeeds.
+type Caps struct {
+	ContentBytes     int64 // from [Client.StoreContent] and from payloads over 64 KiB
+	Policies         int64 // overrides of category policies
+	PausedGroups     int64
+	Redrives         int64 // background redrives that the tenant started, until retention deletes them
+	Suppressions     int64 // entries with the reason [SuppressionManual]; opt-outs and bounces are never refused
+	WebhookEndpoints int64
 }
 
 // Quota limits the notifications sent on one channel per UTC day and calendar month. Zero means no limit, and the maximum
@@ -45,8 +64,7 @@ type Quota struct {
 }
 
 func (q Quota) validReserve() bool {
-	smallest := min(cmp.Or(q.Daily, q.Monthly), cmp.Or(q.Monthly, q.Daily))
-	return q.Reserve == 0 || q.Reserve > 0 && q.Reserve < smallest
+	return q.Reserve == 0 || q.Reserve > 0 && q.Reserve < store.Quota(q).Smallest()
 }
 
 func (l *TenantLimits) check() error {
@@ -79,6 +97,40 @@ func (l *TenantLimits) check() error {
 	if channels > 100 {
 		return invalid("Quotas", "must have at most 100 channels")
 	}
+	return l.checkOptions()
+}
+
+func (l *TenantLimits) checkOptions() error {
+	const maxCap, maxExempt = 1_000_000_000_000_000, 400
+	caps := store.Caps(l.Caps)
+	for _, name := range store.AllCaps() {
+		if n := *caps.Of(name); n < 0 || n > maxCap {
+			return invalid(strings.ToUpper(string(name[:1]))+string(name[1:]), fmt.Sprintf("must be between 1 and %d, or 0 for no cap", int64(maxCap)))
+		}
+	}
+	if len(l.Exempt) > maxExempt || slices.ContainsFunc(l.Exempt, func(name string) bool { return !isLimitName(name) }) {
+		return invalid("Exempt", "must have at most 400 names of limits, such as backlog, contentBytes or quotas.EMAIL.daily")
+	}
+	return nil
+}
+
+func isLimitName(name string) bool {
+	if quota, ok := strings.CutPrefix(name, "quotas."); ok {
+		i := strings.LastIndexByte(quota, '.')
+		return i > 0 && checkChannel("", Channel(quota[:i])) == nil && slices.Contains([]string{"daily", "monthly", "reserve"}, quota[i+1:])
+	}
+	return slices.Contains([]string{"ratePerSecond", "backlog", "backlogReserve", "horizonSeconds", "weight", "countCopies"}, name) ||
+		slices.Contains(store.AllCaps(), store.Cap(name))
+}
+
+// checkDefaults rejects the fields that have a meaning only for one tenant.
+func (l *TenantLimits) checkDefaults() error {
+	switch {
+	case l.Paused:
+		return invalid("Paused", "must not be set in the default limits; pause a tenant or a channel")
+	case len(l.Exempt) > 0:
+		return invalid("Exempt", "must not be set in the default limits")
+	}
 	return nil
 }
 
@@ -98,6 +150,9 @@ func (l *TenantLimits) replacing(old store.TenantLimits) store.TenantLimits {
 	row := store.TenantLimits{
 		Tenant: old.Tenant, Rate: l.RatePerSecond, Backlog: l.Backlog, BacklogReserve: l.BacklogReserve, Horizon: l.Horizon, Weight: l.Weight,
 		Quotas: make(map[string]store.Quota, len(l.Quotas)),
+		LimitOptions: store.LimitOptions{
+			Caps: store.Caps(l.Caps), CountCopies: l.CountCopies, Exempt: slices.Compact(slices.Sorted(slices.Values(l.Exempt))),
+		},
 	}
 	for channel, q := range l.Quotas {
 		if q != (Quota{}) {
@@ -110,10 +165,17 @@ func (l *TenantLimits) replacing(old store.TenantLimits) store.TenantLimits {
 	return row
 }
 
-func storedLimits(row store.TenantLimits) StoredLimits {
+// storedLimits describes a tenant's row. defaults may be nil.
+func storedLimits(row store.TenantLimits, defaults *store.TenantLimits) StoredLimits {
+	effective := limitsFromRow(row.Inherit(defaults))
+	effective.Exempt = nil
+	return StoredLimits{TenantLimits: limitsFromRow(row), Effective: effective, Tenant: row.Tenant, PausedAt: utc(row.PausedAt), UpdatedAt: utc(row.UpdatedAt)}
+}
+
+func limitsFromRow(row store.TenantLimits) TenantLimits {
 	l := TenantLimits{
 		RatePerSecond: row.Rate, Backlog: row.Backlog, BacklogReserve: row.BacklogReserve, Horizon: row.Horizon, Weight: row.Weight,
-		Paused: row.Paused(),
+		Paused: row.Paused(), CountCopies: row.CountCopies, Caps: Caps(row.Caps), Exempt: slices.Clone(row.Exempt),
 	}
 	if len(row.Quotas) > 0 {
 		l.Quotas = make(map[Channel]Quota, len(row.Quotas))
@@ -121,7 +183,7 @@ func storedLimits(row store.TenantLimits) StoredLimits {
 	for channel, q := range row.Quotas {
 		l.Quotas[Channel(channel)] = Quota(q)
 	}
-	return StoredLimits{TenantLimits: l, Tenant: row.Tenant, PausedAt: utc(row.PausedAt), UpdatedAt: utc(row.UpdatedAt)}
+	return l
 }
 
 // Limits manages the stored limits of tenants. A change applies immediately to new jobs, and within two seconds to jobs
@@ -133,10 +195,11 @@ func (c *Client) Limits() Limits { return Limits{c} }
 
 // StoredLimits is the current limits of one tenant.
 type StoredLimits struct {
-	TenantLimits
-	Tenant    string
-	PausedAt  time.Time // zero if the tenant is not paused
-	UpdatedAt time.Time // zero if limits were never set
+	TenantLimits              // the tenant's own
+	Effective    TenantLimits // with the defaults applied; Exempt is nil
+	Tenant       string
+	PausedAt     time.Time // zero if the tenant is not paused
+	UpdatedAt    time.Time // zero if limits were never set
 }
 
 // Set replaces all of a tenant's limits, including Paused. The zero TenantLimits removes them.
@@ -149,9 +212,23 @@ func (ls Limits) Set(ctx context.Context, tenant string, limits TenantLimits, op
 // whose Quotas map is not nil. change must not block, and may be called more than once. Removing a limit also removes
 // its reserve.
 func (ls Limits) Update(ctx context.Context, tenant string, change func(*TenantLimits), op Operation) (StoredLimits, error) {
-	c, err := ls.c, checkLimitedTenant(tenant)
+	if err := checkLimitedTenant(tenant); err != nil {
+		return StoredLimits{}, cmp.Or(ls.c.broken, err)
+	}
+	return ls.update(ctx, tenant, change, op)
+}
+
+// UpdateDefaults is like Update for the default limits. Each field applies to every tenant, including a new one, that has
+// no value of its own and is not exempt. Each tenant gets the whole amount. Jobs without a tenant have no limits.
+// Paused and Exempt must not be set.
+func (ls Limits) UpdateDefaults(ctx context.Context, change func(*TenantLimits), op Operation) (StoredLimits, error) {
+	return ls.update(ctx, store.DefaultLimits, change, op)
+}
+
+func (ls Limits) update(ctx context.Context, tenant string, change func(*TenantLimits), op Operation) (StoredLimits, error) {
+	c := ls.c
+	var err error
 	switch {
-	case err != nil:
 	case c.tenant != nil:
 		err = invalid("Tenant", "limits can be changed only by an operator with access to all tenants")
 	case change == nil:
@@ -167,7 +244,7 @@ func (ls Limits) Update(ctx context.Context, tenant string, change func(*TenantL
 			if purge, err := c.store.Purge(ctx, q, tenant); err != nil || purge.Running() {
 				return StoredLimits{}, cmp.Or(err, invalid("Tenant", "is being purged"))
 			}
-			limits := storedLimits(old).TenantLimits
+			limits := limitsFromRow(old)
 			if limits.Quotas == nil {
 				limits.Quotas = map[Channel]Quota{}
 			}
@@ -176,14 +253,31 @@ func (ls Limits) Update(ctx context.Context, tenant string, change func(*TenantL
 			if err := limits.check(); err != nil {
 				return StoredLimits{}, err
 			}
-			stored, err := c.store.SetTenantLimits(ctx, q, limits.replacing(old), limitsOperation(old.Paused(), limits.Paused), store.By(op))
-			return storedLimits(stored), err
+			if err := limits.checkDefaults(); err != nil && tenant == store.DefaultLimits {
+				return StoredLimits{}, err
+			}
+			return ls.replace(ctx, q, old, &limits, op)
 		},
 		done: func(stored StoredLimits) {
 			c.log.Info("tenant.limits_changed", "tenant", tenant, "paused", stored.Paused, "actor", op.Actor)
 			c.warn(ctx, "change limits", c.limitsTarget(tenant, stored.Quotas))
 		},
 	})
+}
+
+// replace stores limits in place of a locked row.
+func (ls Limits) replace(ctx context.Context, q store.Querier, old store.TenantLimits, limits *TenantLimits, op Operation) (StoredLimits, error) {
+	s := ls.c.store
+	stored, err := s.SetTenantLimits(ctx, q, limits.replacing(old), limitsOperation(old.Paused(), limits.Paused), store.By(op))
+	if err != nil {
+		return StoredLimits{}, err
+	}
+	own, err := s.OwnLimits(ctx, q)
+	defaults := own[store.DefaultLimits]
+	if err == nil && !limits.Paused && old.Inherit(defaults).CountCopies {
+		err = s.RecheckQuotaWaits(ctx, q, old.Tenant)
+	}
+	return storedLimits(stored, defaults), err
 }
 
 // limitsOperation names a change in the audit log.
@@ -197,7 +291,7 @@ func limitsOperation(wasPaused, paused bool) string {
 	return "resume_tenant"
 }
 
-// Get returns a tenant's limits, which are zero if it has none. A tenant-scoped client gets [ErrNotFound] for other tenants.
+// Get returns a tenant's own and effective limits, also if it is new. A tenant-scoped client gets [ErrNotFound] for other tenants.
 func (ls Limits) Get(ctx context.Context, tenant string) (StoredLimits, error) {
 	c := ls.c
 	if err := cmp.Or(c.broken, checkLimitedTenant(tenant)); err != nil {
@@ -206,8 +300,21 @@ func (ls Limits) Get(ctx context.Context, tenant string) (StoredLimits, error) {
 	if c.tenant != nil && *c.tenant != tenant {
 		return StoredLimits{}, ErrNotFound
 	}
-	row, err := c.store.TenantLimits(ctx, c.pool, tenant)
-	return storedLimits(row), databaseError("get limits", err)
+	return ls.get(ctx, tenant)
+}
+
+// Defaults returns the default limits, with an empty Tenant. A tenant-scoped client gets [ErrNotFound].
+func (ls Limits) Defaults(ctx context.Context) (StoredLimits, error) {
+	if c := ls.c; c.broken != nil || c.tenant != nil {
+		return StoredLimits{}, cmp.Or(c.broken, ErrNotFound)
+	}
+	return ls.get(ctx, store.DefaultLimits)
+}
+
+func (ls Limits) get(ctx context.Context, tenant string) (StoredLimits, error) {
+	own, err := ls.c.store.OwnLimits(ctx, ls.c.pool, tenant)
+	row := cmp.Or(own[tenant], &store.TenantLimits{Tenant: tenant})
+	return storedLimits(*row, own[store.DefaultLimits]), databaseError("get limits", err)
 }
 
 const limitsPage = 100
@@ -217,8 +324,8 @@ var limitsCursor = cursorFormat[string]{
 	unmarshal: func(b []byte) (string, bool) { return string(b), checkLimitedTenant(string(b)) == nil },
 }
 
-// List returns up to 100 tenants that have limits, in name order. Pass an empty cursor for the first page, and next for
-// the following one. next is empty on the last page.
+// List returns up to 100 tenants that have limits of their own, in name order. Pass an empty cursor for the first page, and
+// next for the following one. next is empty on the last page.
 func (ls Limits) List(ctx context.Context, cursor string) (page []StoredLimits, next string, err error) {
 	c := ls.c
 	after, err := limitsCursor.decode(cursor)
@@ -226,9 +333,13 @@ func (ls Limits) List(ctx context.Context, cursor string) (page []StoredLimits, 
 		return nil, "", err
 	}
 	rows, err := c.store.ListTenantLimits(ctx, c.pool, c.tenant, after, limitsPage+1)
+	if err != nil {
+		return nil, "", databaseError("list limits", err)
+	}
+	own, err := c.store.OwnLimits(ctx, c.pool)
 	rows, next = cutPage(rows, limitsPage, limitsCursor, func(r *store.TenantLimits) string { return r.Tenant })
 	for _, row := range rows {
-		page = append(page, storedLimits(row))
+		page = append(page, storedLimits(row, own[store.DefaultLimits]))
 	}
 	return page, next, databaseError("list limits", err)
 }

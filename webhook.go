@@ -152,7 +152,9 @@ func (ws WebhookEndpoints) insert(ctx context.Context, q store.Querier, e *store
 	case len(others) >= maxTenantEndpoints:
 		return invalid("Tenant", fmt.Sprintf("must not have more than %d webhook endpoints", maxTenantEndpoints))
 	}
-	return ws.c.store.InsertTenantEndpoint(ctx, q, e)
+	return ws.c.store.WithinCap(ctx, q, store.CapWebhookEndpoints, []string{e.Tenant}, func() error {
+		return ws.c.store.InsertTenantEndpoint(ctx, q, e)
+	})
 }
 
 // Get returns an endpoint.

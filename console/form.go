@@ -97,7 +97,11 @@ var rules = map[string]string{
 	"Quotas":        "Use up to 100 valid channel names, and quotas from 1 to 1,000,000,000,000. A reserve must be less than each quota in its row.",
 
 	"BacklogReserve": "Enter a whole number that is less than the backlog.",
+	"Exempt":         "Enter names of limits, such as backlog, contentBytes or quotas.EMAIL.daily.",
+	"ContentBytes":   capRule, "Policies": capRule, "PausedGroups": capRule, "Redrives": capRule, "Suppressions": capRule, "WebhookEndpoints": capRule,
 }
+
+const capRule = "Enter a whole number up to 1,000,000,000,000,000."
 
 // recordInvalid attaches a validation error to its field. It returns any other error unchanged.
 func (f formData) recordInvalid(err error) error {

@@ -30,6 +30,12 @@ func newLimitsForm(l notifyq.TenantLimits) limitsForm {
 	set("BacklogReserve", float64(l.BacklogReserve))
 	set("Horizon", l.Horizon.Seconds()/secondsPerDay)
 	set("Weight", float64(l.Weight))
+	for _, c := range capFields(&l.Caps) {
+		set(c.Name, float64(*c.Value))
+	}
+	if f.Set("Exempt", strings.Join(l.Exempt, ", ")); l.CountCopies {
+		f.Set("CountCopies", "on")
+	}
 	for i, channel := range append(slices.Sorted(maps.Keys(l.Quotas)), "") {
 		row := strconv.Itoa(i)
 		f.Set("Channel"+row, string(channel))
@@ -39,6 +45,28 @@ func newLimitsForm(l notifyq.TenantLimits) limitsForm {
 	}
 	return f
 }
+
+type capField struct {
+	Name, Label string
+	Value       *int64
+}
+
+func capFields(c *notifyq.Caps) []capField {
+	return []capField{
+		{"ContentBytes", "Content bytes", &c.ContentBytes},
+		{"Policies", "Policy overrides", &c.Policies},
+		{"PausedGroups", "Paused groups", &c.PausedGroups},
+		{"Redrives", "Stored redrives", &c.Redrives},
+		{"Suppressions", "Manual suppressions", &c.Suppressions},
+		{"WebhookEndpoints", "Webhook endpoints", &c.WebhookEndpoints},
+	}
+}
+
+// CapFields returns the caps in the order of the form.
+func (limitsForm) CapFields(c notifyq.Caps) []capField { return capFields(&c) }
+
+// Amount returns the cap, or 0.
+func (c capField) Amount() int64 { return *c.Value }
 
 // QuotaRows returns the row numbers.
 func (f limitsForm) QuotaRows() (rows []string) {
@@ -53,6 +81,10 @@ func (f limitsForm) limits() notifyq.TenantLimits {
 		RatePerSecond: f.decimal("RatePerSecond", math.MaxInt32), Quotas: map[notifyq.Channel]notifyq.Quota{},
 		Backlog: int(f.integer("Backlog", 32)), BacklogReserve: int(f.integer("BacklogReserve", 32)), Weight: int(f.integer("Weight", 32)),
 	}
+	for _, c := range capFields(&l.Caps) {
+		*c.Value = f.integer(c.Name, 64)
+	}
+	l.CountCopies, l.Exempt = f.Has("CountCopies"), strings.Fields(strings.ReplaceAll(f.Get("Exempt"), ",", " "))
 	if days := f.decimal("Horizon", math.MaxInt16); days > 0 {
 		l.Horizon = time.Duration(max(math.Round(days*secondsPerDay), 1)) * time.Second
 	}

@@ -19,11 +19,11 @@ type tenantRow struct{ notifyq.TenantSummary }
 // Usage returns the channels that have usage this month or a quota.
 func (t tenantRow) Usage() map[notifyq.Channel]channelUsage {
 	usage := make(map[notifyq.Channel]channelUsage)
-	for channel, quota := range t.Limits.Quotas {
+	for channel, quota := range t.Limits.Effective.Quotas {
 		usage[channel] = channelUsage{Quota: quota}
 	}
 	for channel, sent := range t.SentThisMonth {
-		usage[channel] = channelUsage{Quota: t.Limits.Quotas[channel], Today: t.SentToday[channel], ThisMonth: sent}
+		usage[channel] = channelUsage{Quota: t.Limits.Effective.Quotas[channel], Today: t.SentToday[channel], ThisMonth: sent}
 	}
 	return usage
 }
@@ -39,7 +39,9 @@ func (t tenantRow) QuotaUsed() bool {
 }
 
 // BacklogFull reports whether the tenant's new jobs are refused.
-func (t tenantRow) BacklogFull() bool { return t.Limits.Backlog > 0 && t.Backlog >= t.Limits.Backlog }
+func (t tenantRow) BacklogFull() bool {
+	return t.Limits.Effective.Backlog > 0 && t.Backlog >= t.Limits.Effective.Backlog
+}
 
 // tenantsPerPage keeps the page short, although a tenant can take several lines.
 const tenantsPerPage = 50

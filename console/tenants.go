@@ -80,7 +80,7 @@ func (p *tenantPage) loadUsage(ctx context.Context, client *notifyq.Client) erro
 	}
 	slices.SortStableFunc(p.Days, func(x, y notifyq.DailyUsage) int { return y.Day.Compare(x.Day) })
 	p.Usage = make(map[notifyq.Channel]channelUsage)
-	for channel, quota := range p.Limits.Quotas {
+	for channel, quota := range p.Limits.Effective.Quotas {
 		p.Usage[channel] = channelUsage{Quota: quota}
 	}
 	for _, d := range p.Days {

@@ -46,7 +46,7 @@ func (a *apiHandler) authorize(c *call, r *http.Request, e *endpoint) error {
 	}
 	c.client, c.actor, c.allTenants = a.cfg.Client, id.Actor, id.AllTenants
 	if !id.AllTenants {
-		c.client = c.client.ForTenant(id.Tenant)
+		c.client, c.tenant = c.client.ForTenant(id.Tenant), id.Tenant
 	}
 	if named != "" { // a tenant's caller that names another tenant gets a client that refuses every call
 		c.client = c.client.ForTenant(named)

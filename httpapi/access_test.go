@@ -282,6 +282,7 @@ func TestChangesNeedAReasonWhenConfigured(t *testing.T) {
 		target := strings.NewReplacer("{id}", nobodysID, "{channel}", "EMAIL", "{name}", "x", "{category}", "news", "{tenant}", "other").Replace(e.Path)
 		required := map[string]string{
 			"/suppressions":                    `"channel":"EMAIL","address":"r",`,
+			"/limits/defaults":                 `"weight":2,`,
 			"/tenants/{tenant}/limits":         `"weight":2,`,
 			"/tenants/{tenant}/keys":           `"name":"x","scopes":["read"],`,
 			"/tenants/{tenant}/senders":        `"senders":[],`,

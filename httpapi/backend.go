@@ -56,7 +56,9 @@ func senderEndpoints() []endpoint {
 		id: "set-tenant-senders", method: http.MethodPut, path: "/senders", summary: "Replace a tenant's allowed senders", serve: setSenders,
 		description: "The tenant's emails may use these senders and those that EMAIL_SENDERS lists for it. Any other from is refused, " +
 			"even if the list is empty.",
-		body:     &bodyType{model: setSendersBody{}, example: `{"senders": ["acme.example", "billing@pay.example"]}`, maxBytes: maxBodyBytes},
+		body: &bodyType{
+			model: setSendersBody{}, response: api.TenantSenders{}, example: `{"senders": ["acme.example", "billing@pay.example"]}`, maxBytes: maxBodyBytes,
+		},
 		required: []string{"senders"}, success: list,
 	}, backendRoute{
 		id: "get-tenant-senders", method: http.MethodGet, path: "/senders", summary: "Get a tenant's allowed senders", serve: getSenders,
@@ -128,6 +130,9 @@ func (b *backendRoute) read(c *call) (*backendRequest, error) {
 		return r, nil
 	}
 	d := decoder{whole: "body", required: b.required, model: reflect.New(reflect.TypeOf(b.body.model)).Interface()}
+	if b.body.response != nil {
+		d.response = reflect.New(reflect.TypeOf(b.body.response)).Interface()
+	}
 	if !d.object(c.body) {
 		return nil, d.err()
 	}

@@ -29,6 +29,7 @@ var problemCodes = []struct {
 	{http.StatusConflict, codeNotCancellable, "The job cannot be cancelled in its current status."},
 	{http.StatusConflict, codeNotRedrivable, "The job cannot be redriven."},
 	{http.StatusConflict, codeNotPending, "The job is not pending."},
+	{http.StatusConflict, codeCapReached, "The request would exceed a cap on what the tenant stores."},
 	{http.StatusConflict, codeNameTaken, "The name is already in use."},
 	{http.StatusConflict, codeNotConfigured, "The operator has not set up this feature."},
 	{http.StatusConflict, codeNotParked, "The event is pending or published."},

@@ -20,6 +20,7 @@ type decoder struct {
 	whole    string   // the object's name in errors: body or notification
 	required []string // members that can't be left out
 	model    any      // a nil pointer to the type that documents them
+	response any      // if set, a nil pointer to the resource's GET response, whose other members are ignored
 	broken   []httpserver.FieldError
 }
 
@@ -34,11 +35,11 @@ func (d *decoder) err() error {
 	return invalidFields(d.broken)
 }
 
-// members yields an object's members, except for optional members that are null.
+// members yields an object's members, except for optional members that are null, and read-only ones.
 func (d *decoder) members(object []byte) iter.Seq2[[]byte, []byte] {
 	return func(yield func(name, value []byte) bool) {
 		for name, value := range members(object) {
-			if value[0] == 'n' && d.optional(string(name)) {
+			if value[0] == 'n' && d.optional(string(name)) || d.readOnly(string(name)) {
 				continue
 			}
 			if !yield(name, value) {
@@ -50,6 +51,23 @@ func (d *decoder) members(object []byte) iter.Seq2[[]byte, []byte] {
 
 func (d *decoder) optional(name string) bool {
 	return !slices.Contains(d.required, name) && slices.Contains(memberNames(d.model), name)
+}
+
+func (d *decoder) readOnly(name string) bool {
+	// Any response can have a warning, so generated types have that member.
+	return d.response != nil && (name == "warning" || slices.Contains(memberNames(d.response), name)) && !slices.Contains(memberNames(d.model), name)
+}
+
+// identifies checks a read-only member that names the resource, so that the body of one resource cannot change another.
+func (d *decoder) identifies(object []byte, field, want, hint string) {
+	if object[0] != '{' {
+		return
+	}
+	for name, value := range members(object) {
+		if string(name) == field && value[0] != 'n' && (value[0] != '"' || string(unescaped(value)) != want) {
+			d.fault(field, "must be omitted or match the request's "+field+hint)
+		}
+	}
 }
 
 // unknown reports the first unknown member. Reporting all of them would let a small request cause a large response.
@@ -236,11 +254,18 @@ func wholeNumber(text string) (int64, bool) {
 }
 
 // memberNames returns the JSON names of a body type's fields.
-func memberNames(model any) (names []string) {
-	t := reflect.TypeOf(model).Elem()
+func memberNames(model any) []string {
+	return appendMemberNames(nil, reflect.TypeOf(model).Elem())
+}
+
+func appendMemberNames(names []string, t reflect.Type) []string {
 	for i := range t.NumField() {
-		name, _, _ := strings.Cut(t.Field(i).Tag.Get("json"), ",")
-		names = append(names, name)
+		field := t.Field(i)
+		if name, _, _ := strings.Cut(field.Tag.Get("json"), ","); name != "" {
+			names = append(names, name)
+		} else if field.Anonymous {
+			names = appendMemberNames(names, field.Type)
+		}
 	}
 	return names
 }

@@ -120,6 +120,9 @@ func (a *apiHandler) documentBody(t *bodyType) *huma.RequestBody {
 		schema.Properties[name].Description = doc
 	}
 	documentOptional(a.huma.OpenAPI().Components.Schemas, schema)
+	if t.response != nil {
+		a.documentReadOnly(schema, t.response)
+	}
 	return &huma.RequestBody{
 		Required: !t.optional,
 		Content: map[string]*huma.MediaType{
@@ -139,8 +142,24 @@ func (e *endpoint) allProblems() []int {
 			http.StatusUnsupportedMediaType)
 	}
 	statuses = append(statuses, e.problems...)
+	if slices.Contains(cappedOperations, e.op.OperationID) {
+		statuses = append(statuses, http.StatusConflict)
+	}
 	slices.Sort(statuses)
-	return statuses
+	return slices.Compact(statuses)
+}
+
+// documentReadOnly adds a response's other members to a request's schema, so that a validating client can send it back.
+func (a *apiHandler) documentReadOnly(request *huma.Schema, response any) {
+	a.documentWarning(response)
+	for name, property := range a.huma.OpenAPI().Components.Schemas.SchemaFromRef(a.schemaOf(response).Ref).Properties {
+		if request.Properties[name] == nil && name != "secret" {
+			readOnly := *property
+			readOnly.ReadOnly, readOnly.Nullable = true, property.Ref == ""
+			request.Properties[name] = &readOnly
+		}
+	}
+	request.PrecomputeMessages()
 }
 
 func (a *apiHandler) documentSuccess(s success) *huma.Response {

@@ -104,7 +104,7 @@ func TestDocumentAndRoutesAgree(t *testing.T) {
 		"GET /suppressions", "POST /suppressions", "POST /suppressions/search", "POST /suppressions/remove", "DELETE /suppressions/{id}",
 		"POST /suppressions/import", "GET /suppressions/export",
 		"GET /tenants/{tenant}/limits", "PUT /tenants/{tenant}/limits", "PATCH /tenants/{tenant}/limits", "DELETE /tenants/{tenant}/limits",
-		"GET /limits",
+		"GET /limits", "GET /limits/defaults", "PUT /limits/defaults", "PATCH /limits/defaults", "DELETE /limits/defaults",
 		"POST /tenants/{tenant}/keys", "GET /tenants/{tenant}/keys", "POST /tenants/{tenant}/keys/{name}/rotate", "DELETE /tenants/{tenant}/keys/{name}",
 		"PUT /tenants/{tenant}/senders", "GET /tenants/{tenant}/senders", "DELETE /tenants/{tenant}/senders",
 		"POST /tenants/{tenant}/purge", "GET /tenants/{tenant}/purge",
@@ -144,7 +144,7 @@ func TestDocumentedExamplesAreAccepted(t *testing.T) {
 			}
 		}
 	}
-	require.Equal(t, 32, tried)
+	require.Equal(t, 34, tried)
 }
 
 func TestJobHasTheDocumentedMembers(t *testing.T) {

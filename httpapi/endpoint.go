@@ -63,6 +63,8 @@ type call struct {
 	response http.ResponseWriter // set only for a transfer
 	// allTenants means that the caller is not restricted to a tenant.
 	allTenants bool
+	// tenant is the one that the caller is restricted to.
+	tenant string
 	// checkItems means that the body is a well-formed batch, but not strict JSON.
 	checkItems bool
 }

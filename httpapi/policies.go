@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -48,7 +49,7 @@ func (a *apiHandler) policyEndpoints() []endpoint {
 		},
 		scope:     ScopeOperate,
 		query:     []parameter{tenant},
-		body:      &bodyType{model: api.Policy{}, example: policyExample, maxBytes: maxBodyBytes},
+		body:      &bodyType{model: api.Policy{}, response: api.StoredPolicy{}, example: policyExample, maxBytes: maxBodyBytes},
 		successes: []success{{status: http.StatusOK, doc: "The policy now in effect", body: api.StoredPolicy{}}},
 		serve:     a.setPolicy,
 	}, {
@@ -87,7 +88,12 @@ func getPolicy(ctx context.Context, c *call) (reply, error) {
 
 func (a *apiHandler) setPolicy(ctx context.Context, c *call) (reply, error) {
 	p, reason, err := a.decodePolicy(c.body)
-	if err == nil {
+	if err != nil { // the stored policy may name channels that only other servers have
+		if stored, readErr := c.policies().Get(ctx, c.request.PathValue("category")); readErr == nil {
+			p, reason, err = a.decodePolicy(c.body, policyChannels(&stored.Policy)...)
+		}
+	}
+	if err = cmp.Or(err, c.checkPolicyIdentity()); err == nil {
 		err = c.policies().Set(ctx, c.request.PathValue("category"), p, c.operation(reason))
 	}
 	if e, ok := errors.AsType[*notifyq.InvalidError](err); ok {
@@ -135,8 +141,45 @@ func encodePolicy(p *notifyq.StoredPolicy) api.StoredPolicy {
 	return body
 }
 
-func (a *apiHandler) decodePolicy(body []byte) (p notifyq.Policy, reason string, err error) {
-	d := decoder{whole: "body", model: (*api.Policy)(nil)}
+// checkPolicyIdentity accepts a null tenant anywhere, so that a default policy can be the start of an override.
+func (c *call) checkPolicyIdentity() error {
+	tenant := cmp.Or(c.query.Get("tenant"), c.tenant)
+	if c.actsAsOperator() {
+		tenant = "\x00" // matches no tenant, not even the empty one
+	}
+	var d decoder
+	d.identifies(c.body, "category", c.request.PathValue("category"), "")
+	d.identifies(c.body, "tenant", tenant, "; to change a tenant's override, add the tenant parameter")
+	return d.err()
+}
+
+func policyChannels(p *notifyq.Policy) (channels []notifyq.Channel) {
+	for _, l := range p.Limits {
+		channels = append(channels, l.Channel)
+	}
+	for _, q := range p.QuietHours {
+		channels = append(channels, q.Channel)
+	}
+	return channels
+}
+
+// ruleDecoder decodes the parts of policies and limits that name a channel.
+type ruleDecoder struct {
+	api    *apiHandler
+	stored []notifyq.Channel // those that the resource already names
+}
+
+// channel reports whether a name is known, because a misspelled one would silently disable its rule.
+func (r ruleDecoder) channel(name string) (channel notifyq.Channel, known bool) {
+	if slices.Contains(r.stored, notifyq.Channel(name)) {
+		return notifyq.Channel(name), true
+	}
+	channel = r.api.channel(name)
+	return channel, r.api.serves(channel)
+}
+
+func (a *apiHandler) decodePolicy(body []byte, stored ...notifyq.Channel) (p notifyq.Policy, reason string, err error) {
+	d, r := decoder{whole: "body", model: (*api.Policy)(nil), response: (*api.StoredPolicy)(nil)}, ruleDecoder{a, stored}
 	if !d.object(body) {
 		return p, "", d.err()
 	}
@@ -147,9 +190,9 @@ func (a *apiHandler) decodePolicy(body []byte) (p notifyq.Policy, reason string,
 		case "unsubscribe":
 			p.Unsubscribe = d.boolean(field, value)
 		case "limits":
-			p.Limits = decodeObjects[api.CategoryLimit](&d, field, value, a.decodeCategoryLimit)
+			p.Limits = decodeObjects[api.CategoryLimit](&d, field, value, r.decodeCategoryLimit)
 		case "quietHours":
-			p.QuietHours = decodeObjects[api.QuietHours](&d, field, value, a.decodeQuietHours)
+			p.QuietHours = decodeObjects[api.QuietHours](&d, field, value, r.decodeQuietHours)
 		case "timeZone":
 			p.TimeZone = d.text(field, value)
 		case "fallbackOnUndeliveredSeconds":
@@ -180,7 +223,7 @@ func decodeObjects[Model, T any](d *decoder, field string, array []byte, decode 
 	return items
 }
 
-func (a *apiHandler) decodeCategoryLimit(d *decoder, object []byte) (l notifyq.CategoryLimit) {
+func (r ruleDecoder) decodeCategoryLimit(d *decoder, object []byte) (l notifyq.CategoryLimit) {
 	const maxWindowSeconds = 31 * 24 * 60 * 60
 	for name, value := range d.members(object) {
 		switch field := d.whole + "." + string(name); string(name) {
@@ -189,7 +232,7 @@ func (a *apiHandler) decodeCategoryLimit(d *decoder, object []byte) (l notifyq.C
 		case "windowSeconds":
 			l.Window = time.Duration(d.count(field, value, maxWindowSeconds)) * time.Second
 		case "channel":
-			l.Channel = a.decodePolicyChannel(d, field, value)
+			l.Channel = r.decodePolicyChannel(d, field, value)
 		case "drop":
 			l.Drop = d.boolean(field, value)
 		default:
@@ -202,7 +245,7 @@ func (a *apiHandler) decodeCategoryLimit(d *decoder, object []byte) (l notifyq.C
 	return l
 }
 
-func (a *apiHandler) decodeQuietHours(d *decoder, object []byte) (q notifyq.QuietHours) {
+func (r ruleDecoder) decodeQuietHours(d *decoder, object []byte) (q notifyq.QuietHours) {
 	for name, value := range d.members(object) {
 		switch field := d.whole + "." + string(name); string(name) {
 		case "from":
@@ -214,7 +257,7 @@ func (a *apiHandler) decodeQuietHours(d *decoder, object []byte) (q notifyq.Quie
 				d.fault(field, `must be an array of one or more days, such as ["saturday", "sunday"]`)
 			}
 		case "channel":
-			q.Channel = a.decodePolicyChannel(d, field, value)
+			q.Channel = r.decodePolicyChannel(d, field, value)
 		default:
 			d.unknown(name)
 		}
@@ -237,10 +280,9 @@ func decodeDays(array []byte) (days []time.Weekday) {
 	return days
 }
 
-// decodePolicyChannel rejects unknown channels, because a misspelled name would silently disable the rule.
-func (a *apiHandler) decodePolicyChannel(d *decoder, field string, value []byte) notifyq.Channel {
-	channel := a.channel(d.filter(field, value))
-	if channel != "" && !a.serves(channel) {
+func (r ruleDecoder) decodePolicyChannel(d *decoder, field string, value []byte) notifyq.Channel {
+	channel, known := r.channel(d.filter(field, value))
+	if channel != "" && !known {
 		d.fault(field, "must be one of this server's channels")
 	}
 	return channel

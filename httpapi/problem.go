@@ -36,6 +36,7 @@ const (
 	codeOverloaded           = "overloaded"
 	codeTooManyRequests      = "too_many_requests"
 	codeBacklogFull          = "backlog_full"
+	codeCapReached           = "cap_reached"
 )
 
 // retryAfter is the Retry-After value during an outage or for a full backlog, in seconds.
@@ -97,6 +98,7 @@ func (a *apiHandler) fail(w http.ResponseWriter, r *http.Request, err error) {
 func problemFor(err error) *problem {
 	var known *problem
 	var invalid *notifyq.InvalidError
+	var capped *store.CapError
 	switch {
 	case errors.As(err, &known):
 		return known
@@ -110,6 +112,10 @@ func problemFor(err error) *problem {
 		return &problem{
 			status: http.StatusTooManyRequests, code: codeBacklogFull, header: [][2]string{{"Retry-After", retryAfter}},
 			detail: "The tenant has reached its limit of unfinished notifications. Nothing was stored.",
+		}
+	case errors.As(err, &capped):
+		return &problem{
+			status: http.StatusConflict, code: codeCapReached, detail: "The request would exceed the tenant's " + string(capped.Cap) + " cap. Nothing was stored.",
 		}
 	case errors.Is(err, notifyq.ErrNotFound):
 		return &problem{status: http.StatusNotFound, code: httpserver.CodeNotFound, detail: "The requested resource does not exist."}

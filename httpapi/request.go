@@ -30,6 +30,7 @@ const (
 // bodyType describes an endpoint's request body.
 type bodyType struct {
 	model    any               // a value of the type that documents it
+	response any               // if set, a value of the resource's GET response, which is also a valid body
 	doc      map[string]string // field descriptions too long for struct tags
 	example  string
 	maxBytes int64

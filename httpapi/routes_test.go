@@ -114,6 +114,10 @@ PUT    /tenants/{tenant}/senders               -       401    401     403      4
 GET    /tenants/{tenant}/senders               -       401    401     403      403  403     403  403   403   403
 DELETE /tenants/{tenant}/senders               -       401    401     403      403  403     403  403   403   403
 GET    /limits                                 -       401    401     403      200  403     200  200   200   200
+GET    /limits/defaults                        -       401    401     403      403* 403     403* 403*  403*  200
+PUT    /limits/defaults                        -       401    401     403      403  403*    403* 403*  403*  200
+PATCH  /limits/defaults                        -       401    401     403      403  403*    403* 403*  403*  200
+DELETE /limits/defaults                        -       401    401     403      403  403*    403* 403*  403*  200
 GET    /tenants/{tenant}/limits                -       401    401     403      404  403     404  200   404   200
 PUT    /tenants/{tenant}/limits                -       401    401     403      403  403*    403* 403*  403*  200
 PATCH  /tenants/{tenant}/limits                -       401    401     403      403  403*    403* 403*  403*  200
@@ -218,6 +222,7 @@ func (c *cell) ask(t *testing.T, s *server) testResponse {
 		"/suppressions/search":       `{}`,
 		"/suppressions/remove":       `{"address":"gone"}`,
 		"/policies/{category}":       `{}`,
+		"/limits/defaults":           `{}`,
 		"/tenants/{tenant}/limits":   `{}`,
 		"/notifications/batch":       `{"notifications":[` + one + `]}`,
 		"/notifications/retry":       `{"status":"FAILED","recipient":"{recipient}"}`,

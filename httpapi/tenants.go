@@ -3,18 +3,25 @@ package httpapi
 import (
 	"cmp"
 	"context"
+	"maps"
 	"math"
 	"net/http"
 	"net/url"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/api"
 )
 
 const limitsExample = `{"ratePerSecond": 50, "quotas": {"EMAIL": {"daily": 10000}}, "backlog": 100000}`
+
+// cappedOperations can return cap_reached.
+var cappedOperations = []string{"store-content", "set-policy", "pause-group", "start-redrive", "add-suppression", "import-suppressions"}
 
 func (a *apiHandler) limitEndpoints() []endpoint {
 	text := &huma.Schema{Type: huma.TypeString}
@@ -24,30 +31,54 @@ func (a *apiHandler) limitEndpoints() []endpoint {
 		}
 	}
 	current := []success{{status: http.StatusOK, doc: "The tenant's current limits", body: api.StoredLimits{}}}
-	body := &bodyType{model: tenantLimitsBody{}, example: limitsExample, maxBytes: maxBodyBytes}
-	return []endpoint{{
+	body := &bodyType{model: tenantLimitsBody{}, response: api.StoredLimits{}, example: limitsExample, maxBytes: maxBodyBytes}
+	return append(a.defaultLimitEndpoints(body), []endpoint{{
 		op: huma.Operation{
 			OperationID: "list-limits", Method: http.MethodGet, Path: "/limits", Summary: "List tenant limits", Tags: []string{tagPolicies},
-			Description: "Returns up to 100 tenants that have limits, in name order. A tenant's key sees only its own limits.",
+			Description: "Returns up to 100 tenants that have limits of their own, in name order. A tenant's key sees only its own limits.",
 		},
 		scope:     ScopeRead,
 		query:     []parameter{{"cursor", "The nextCursor of the previous page", text}},
 		successes: []success{{status: http.StatusOK, doc: "A page of limits", body: api.LimitsPage{}}},
 		serve:     listLimits,
 	}, {
-		op:    op("get-limits", http.MethodGet, "Get a tenant's limits", "All values are zero if the tenant has no limits."),
+		op:    op("get-limits", http.MethodGet, "Get a tenant's limits", "Returns the tenant's own limits, where 0 means that the default applies, and its effective limits."),
 		scope: ScopeRead, successes: current, problems: []int{http.StatusNotFound}, serve: getLimits,
 	}, {
-		op:    op("set-limits", http.MethodPut, "Replace a tenant's limits", "Omitted limits are removed, including a pause."),
+		op:    op("set-limits", http.MethodPut, "Replace a tenant's limits", "Omitted limits are removed, including a pause. A GET response is a valid body."),
 		scope: ScopeOperate, allTenants: true, body: body, successes: current, serve: a.changeLimits,
 	}, {
 		op:    op("update-limits", http.MethodPatch, "Change some of a tenant's limits", "Omitted and null values stay unchanged, and 0 removes a limit with its reserve."),
 		scope: ScopeOperate, allTenants: true, body: body, successes: current, serve: a.changeLimits,
 	}, {
 		op:    op("delete-limits", http.MethodDelete, "Remove a tenant's limits", "Also resumes a paused tenant."),
-		query: []parameter{{"reason", "The reason, recorded in the audit log with the caller's name. At most 255 bytes", text}},
+		query: limitsReason(),
 		scope: ScopeOperate, allTenants: true, successes: current, serve: deleteLimits,
-	}}
+	}}...)
+}
+
+// defaultLimitEndpoints share their handlers with the limits of a tenant. Their path has no tenant.
+func (a *apiHandler) defaultLimitEndpoints(body *bodyType) []endpoint {
+	route := func(verb, method, summary, description string, serve func(context.Context, *call) (reply, error)) endpoint {
+		return endpoint{
+			op: huma.Operation{
+				OperationID: verb + "-default-limits", Method: method, Path: "/limits/defaults", Summary: summary, Description: description,
+				Tags: []string{tagPolicies},
+			},
+			scope: ScopeOperate, allTenants: true, serve: serve,
+			successes: []success{{status: http.StatusOK, doc: "The current default limits", body: api.StoredLimits{}}},
+		}
+	}
+	get := route("get", http.MethodGet, "Get the default limits", "Each applies to every tenant that has no value of its own and is not exempt.", getLimits)
+	set := route("set", http.MethodPut, "Replace the default limits", "Omitted limits are removed. paused and exempt must not be set.", a.changeLimits)
+	update := route("update", http.MethodPatch, "Change some default limits", "Omitted and null values stay unchanged, and 0 removes a limit.", a.changeLimits)
+	remove := route("delete", http.MethodDelete, "Remove the default limits", "Tenants keep their own limits.", deleteLimits)
+	get.scope, set.body, update.body, remove.query = ScopeRead, body, body, limitsReason()
+	return []endpoint{get, set, update, remove}
+}
+
+func limitsReason() []parameter {
+	return []parameter{{"reason", "The reason, recorded in the audit log with the caller's name. At most 255 bytes", &huma.Schema{Type: huma.TypeString}}}
 }
 
 func listLimits(ctx context.Context, c *call) (reply, error) {
@@ -60,21 +91,37 @@ func listLimits(ctx context.Context, c *call) (reply, error) {
 }
 
 func getLimits(ctx context.Context, c *call) (reply, error) {
-	l, err := c.client.Limits().Get(ctx, c.request.PathValue("tenant"))
+	l, err := c.limits(ctx)
 	return reply{body: encodeLimits(&l)}, err
+}
+
+func (c *call) limits(ctx context.Context) (notifyq.StoredLimits, error) {
+	if tenant := c.request.PathValue("tenant"); tenant != "" {
+		return c.client.Limits().Get(ctx, tenant)
+	}
+	return c.client.Limits().Defaults(ctx)
 }
 
 func (a *apiHandler) changeLimits(ctx context.Context, c *call) (reply, error) {
 	given := notifyq.TenantLimits{Quotas: map[notifyq.Channel]notifyq.Quota{}}
+	var channels []notifyq.Channel
 	reason, err := a.decodeLimits(c.body, &given)
-	if err != nil {
+	if err != nil { // the stored quotas may name channels that only other servers have
+		if stored, readErr := c.limits(ctx); readErr == nil {
+			channels = slices.Collect(maps.Keys(stored.Effective.Quotas))
+			reason, err = a.decodeLimits(c.body, &given, channels...)
+		}
+	}
+	var d decoder
+	d.identifies(c.body, "tenant", c.request.PathValue("tenant"), "")
+	if err := cmp.Or(err, d.err()); err != nil {
 		return reply{}, err
 	}
 	return c.updateLimits(ctx, reason, func(l *notifyq.TenantLimits) {
 		if c.request.Method == http.MethodPut {
 			*l = given
 		} else {
-			_, _ = a.decodeLimits(c.body, l) // validated above
+			_, _ = a.decodeLimits(c.body, l, channels...) // validated above
 		}
 	})
 }
@@ -84,7 +131,11 @@ func deleteLimits(ctx context.Context, c *call) (reply, error) {
 }
 
 func (c *call) updateLimits(ctx context.Context, reason string, change func(*notifyq.TenantLimits)) (reply, error) {
-	l, err := c.client.Limits().Update(ctx, c.request.PathValue("tenant"), change, c.operation(reason))
+	if tenant := c.request.PathValue("tenant"); tenant != "" {
+		l, err := c.client.Limits().Update(ctx, tenant, change, c.operation(reason))
+		return reply{body: encodeLimits(&l)}, err
+	}
+	l, err := c.client.Limits().UpdateDefaults(ctx, change, c.operation(reason))
 	return reply{body: encodeLimits(&l)}, err
 }
 
@@ -96,24 +147,39 @@ type tenantLimitsBody struct {
 	HorizonSeconds int                  `json:"horizonSeconds,omitempty" minimum:"0" maximum:"315360000" doc:"How far ahead a job can be scheduled. Defaults to 365 days"`
 	Weight         int                  `json:"weight,omitempty" minimum:"0" maximum:"100" doc:"The share of sending relative to other busy tenants. Defaults to 1"`
 	Paused         bool                 `json:"paused,omitempty" doc:"Stop sending. The tenant can still schedule jobs"`
+	CountCopies    bool                 `json:"countCopies,omitempty" doc:"Make quotas count each cc and bcc address"`
+	Exempt         []string             `json:"exempt,omitempty" maxItems:"400" doc:"The default limits that do not apply, such as backlog or quotas.EMAIL.daily. Replaces the list"`
 	Reason         string               `json:"reason,omitempty" maxLength:"255" doc:"The reason, recorded in the audit log with the caller's name"`
+
+	ContentBytes     int64 `json:"contentBytes,omitempty" minimum:"0" maximum:"1000000000000000" doc:"The cap on bytes of shared content and large payloads"`
+	Policies         int64 `json:"policies,omitempty" minimum:"0" maximum:"1000000000000000" doc:"The cap on policy overrides"`
+	PausedGroups     int64 `json:"pausedGroups,omitempty" minimum:"0" maximum:"1000000000000000" doc:"The cap on paused groups"`
+	Redrives         int64 `json:"redrives,omitempty" minimum:"0" maximum:"1000000000000000" doc:"The cap on stored redrives, including those that have ended"`
+	Suppressions     int64 `json:"suppressions,omitempty" minimum:"0" maximum:"1000000000000000" doc:"The cap on suppressions of the type manual"`
+	WebhookEndpoints int64 `json:"webhookEndpoints,omitempty" minimum:"0" maximum:"1000000000000000" doc:"The cap on webhook endpoints"`
 }
 
 func encodeLimits(l *notifyq.StoredLimits) api.StoredLimits {
-	body := api.StoredLimits{
-		Tenant: l.Tenant, RatePerSecond: l.RatePerSecond, Quotas: map[string]api.Quota{}, Backlog: l.Backlog, BacklogReserve: l.BacklogReserve,
-		HorizonSeconds: int(l.Horizon / time.Second), Weight: l.Weight, Paused: l.Paused,
-		PausedAt: api.At(l.PausedAt), UpdatedAt: api.At(l.UpdatedAt),
+	return api.StoredLimits{
+		Tenant: l.Tenant, LimitValues: limitValues(&l.TenantLimits), Exempt: l.Exempt, Effective: new(limitValues(&l.Effective)),
+		Paused: l.Paused, PausedAt: api.At(l.PausedAt), UpdatedAt: api.At(l.UpdatedAt),
+	}
+}
+
+func limitValues(l *notifyq.TenantLimits) api.LimitValues {
+	values := api.LimitValues{
+		RatePerSecond: l.RatePerSecond, Quotas: map[string]api.Quota{}, Backlog: l.Backlog, BacklogReserve: l.BacklogReserve,
+		HorizonSeconds: int(l.Horizon / time.Second), Weight: l.Weight, CountCopies: l.CountCopies, Caps: api.Caps(l.Caps),
 	}
 	for channel, q := range l.Quotas {
-		body.Quotas[string(channel)] = api.Quota(q)
+		values.Quotas[string(channel)] = api.Quota(q)
 	}
-	return body
+	return values
 }
 
 // decodeLimits overwrites the fields of l that the body contains.
-func (a *apiHandler) decodeLimits(body []byte, l *notifyq.TenantLimits) (reason string, err error) {
-	d := decoder{whole: "body", model: (*tenantLimitsBody)(nil)}
+func (a *apiHandler) decodeLimits(body []byte, l *notifyq.TenantLimits, stored ...notifyq.Channel) (reason string, err error) {
+	d, r := decoder{whole: "body", model: (*tenantLimitsBody)(nil), response: (*api.StoredLimits)(nil)}, ruleDecoder{a, stored}
 	if !d.object(body) {
 		return "", d.err()
 	}
@@ -123,7 +189,7 @@ func (a *apiHandler) decodeLimits(body []byte, l *notifyq.TenantLimits) (reason 
 		case "ratePerSecond":
 			l.RatePerSecond = d.number(field, value)
 		case "quotas":
-			a.decodeQuotas(&d, value, l.Quotas)
+			r.decodeQuotas(&d, value, l.Quotas)
 		case "backlog":
 			l.Backlog = clamped(field, value)
 		case "backlogReserve":
@@ -134,24 +200,52 @@ func (a *apiHandler) decodeLimits(body []byte, l *notifyq.TenantLimits) (reason 
 			l.Weight = clamped(field, value)
 		case "paused":
 			l.Paused = d.boolean(field, value)
+		case "countCopies":
+			l.CountCopies = d.boolean(field, value)
+		case "exempt":
+			l.Exempt = r.decodeExempt(&d, value)
 		case "reason":
 			reason = d.text(field, value)
 		default:
-			d.unknown(name)
+			if most := (*store.Caps)(&l.Caps).Of(store.Cap(field)); most != nil {
+				*most = d.integer(field, value)
+			} else {
+				d.unknown(name)
+			}
 		}
 	}
 	return reason, d.err()
 }
 
-// decodeQuotas rejects unknown channels, because a quota with a misspelled name would silently have no effect.
-func (a *apiHandler) decodeQuotas(d *decoder, object []byte, quotas map[notifyq.Channel]notifyq.Quota) {
+// decodeExempt spells channels as quotas do. An unknown one is allowed, because an exemption can precede its default.
+func (r ruleDecoder) decodeExempt(d *decoder, array []byte) (names []string) {
+	const rule = "must be an array of strings"
+	if !d.is(array[0] == '[', "exempt", array, rule) {
+		return nil
+	}
+	for value := range elements(array) {
+		if !d.is(value[0] == '"', "exempt", value, rule) {
+			return nil
+		}
+		name := string(unescaped(value))
+		if quota, ok := strings.CutPrefix(name, "quotas."); ok && strings.Contains(quota, ".") {
+			period := strings.LastIndexByte(quota, '.')
+			channel, _ := r.channel(quota[:period])
+			name = "quotas." + string(channel) + quota[period:]
+		}
+		names = append(names, name)
+	}
+	return names
+}
+
+func (r ruleDecoder) decodeQuotas(d *decoder, object []byte, quotas map[notifyq.Channel]notifyq.Quota) {
 	if !d.is(object[0] == '{', "quotas", object, "must be an object with a member for each channel") {
 		return
 	}
 	seen := map[notifyq.Channel]bool{}
 	for name, value := range members(object) {
-		channel := a.channel(string(name))
-		if !a.serves(channel) || seen[channel] {
+		channel, known := r.channel(string(name))
+		if !known || seen[channel] {
 			d.fault("quotas", "must name only this server's channels, each at most once")
 			return
 		}

@@ -2,6 +2,7 @@ package httpapi_test
 
 import (
 	"net/http"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -28,6 +29,9 @@ func TestTenantLimitsOverHTTP(t *testing.T) {
 	require.Equal(t, map[string]any{
 		"tenant": "acme", "ratePerSecond": 0.5, "backlog": 1.0, "backlogReserve": 0.0, "horizonSeconds": 63072000.0, "weight": 0.0, "paused": false, "pausedAt": nil,
 		"quotas": map[string]any{"SMS": map[string]any{"daily": 5.0, "monthly": 9.0}}, "updatedAt": stored["updatedAt"],
+		"effective": map[string]any{
+			"ratePerSecond": 0.5, "backlog": 1.0, "backlogReserve": 0.0, "horizonSeconds": 63072000.0, "weight": 0.0, "quotas": stored["quotas"],
+		},
 	}, stored)
 	require.Equal(t, []any{stored}, s.get(t, "/limits", acme...).object(t)["items"])
 	require.Equal(t, http.StatusNotFound, s.get(t, "/tenants/bolt/limits", acme...).status)
@@ -83,5 +87,56 @@ func TestUsageOverHTTP(t *testing.T) {
 		r := s.get(t, "/usage?"+query)
 		require.Equal(t, http.StatusBadRequest, r.status)
 		require.Contains(t, string(r.body), `"field":"`+field+`"`)
+	}
+}
+
+func TestResourcesAcceptTheirOwnResponse(t *testing.T) {
+	t.Parallel()
+	s := serve(t, nil)
+	fax := map[notifyq.Channel]notifyq.Quota{"FAX": {Daily: 1}} // another server's channel
+	require.NoError(t, s.client.Limits().Set(t.Context(), "acme", notifyq.TenantLimits{Quotas: fax, Paused: true}, notifyq.Operation{}))
+	s.do(t, http.MethodPatch, "/tenants/acme/limits", `{"exempt":["quotas.sms.daily"],"policies":3}`)
+	s.do(t, http.MethodPut, "/limits/defaults", `{"backlog":9,"quotas":{"SMS":{"daily":5}},"countCopies":true}`)
+	s.do(t, http.MethodPut, "/policies/news", `{"limits":[{"max":1,"windowSeconds":60}]}`)
+	s.do(t, http.MethodPut, "/policies/news?tenant=acme", `{"quietHours":[{"from":"21:00","until":"08:00"}],"timeZone":"UTC"}`)
+	s.post(t, hooksPath+"?tenant=acme", crmHook)
+	s.post(t, hooksPath, crmHook)
+	for _, c := range []struct{ method, path, other, field string }{
+		{http.MethodPut, "/tenants/acme/limits", "/tenants/bolt/limits", "tenant"},
+		{http.MethodPatch, "/tenants/acme/limits", "/limits/defaults", "tenant"},
+		{http.MethodPut, "/limits/defaults", "/tenants/acme/limits", "tenant"},
+		{http.MethodPut, "/policies/news", "/policies/offers", "category"},
+		{http.MethodPut, "/policies/news?tenant=acme", "/policies/news", "tenant"},
+		{http.MethodPatch, hooksPath + "/crm?tenant=acme", hooksPath + "/crm", "tenant"},
+	} {
+		before := s.get(t, c.path)
+		text := string(before.body)
+		written := s.do(t, c.method, c.path, text)
+		require.Equal(t, http.StatusOK, written.status, string(written.body))
+		want, got := before.object(t), written.object(t)
+		want["updatedAt"], got["updatedAt"], want["warning"], got["warning"] = nil, nil, nil, nil
+		require.Equal(t, want, got)
+		s.do(t, c.method, c.path, `{"updatedat":null,`+text[1:]).requireFault(t, "body")
+		other := s.do(t, c.method, c.other, strings.ReplaceAll(text, "FAX", "EMAIL"))
+		require.Equal(t, http.StatusBadRequest, other.status)
+		require.Contains(t, string(other.body), `"field":"`+c.field+`"`)
+	}
+	require.Equal(t, http.StatusOK, s.do(t, http.MethodPut, "/tenants/bolt/limits", `{"tenant":null,"warning":null,"effective":null,"exempt":null,"policies":null}`).status)
+	s.do(t, http.MethodPatch, hooksPath+"/crm", `{"secret":"mine"}`).requireFault(t, "secret")
+	acme := s.get(t, "/tenants/acme/limits").object(t)
+	require.Equal(t, 0.0, acme["backlog"])
+	require.Subset(t, acme["effective"], map[string]any{"backlog": 9.0, "policies": 3.0, "quotas": acme["quotas"]})
+}
+
+func TestCapsOverHTTP(t *testing.T) {
+	t.Parallel()
+	s, acme := serve(t, manyKeys(t)), bearer(acmeAll)
+	s.do(t, http.MethodPut, "/limits/defaults", `{"webhookEndpoints":1,"pausedGroups":1}`, bearer(allSystem)...)
+	require.Equal(t, http.StatusCreated, s.post(t, hooksPath, crmHook, acme...).status)
+	s.post(t, hooksPath, strings.Replace(crmHook, "crm", "erp", 1), acme...).requireProblem(t, http.StatusConflict, "cap_reached")
+	require.Equal(t, http.StatusOK, s.post(t, "/groups/a/pause", "", acme...).status)
+	s.post(t, "/groups/b/pause", "", acme...).requireProblem(t, http.StatusConflict, "cap_reached")
+	for text, field := range map[string]string{`{"contentBytes":-1}`: "contentBytes", `{"exempt":["rate"]}`: "exempt", `{"exempt":[1]}`: "exempt"} {
+		s.do(t, http.MethodPatch, "/tenants/acme/limits", text, bearer(allSystem)...).requireFault(t, field)
 	}
 }

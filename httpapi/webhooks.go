@@ -39,7 +39,7 @@ func webhookEndpoints() (all []endpoint) {
 	}, {
 		id: "update-webhook-endpoint", method: http.MethodPatch, path: "/{name}", summary: "Update a webhook endpoint", serve: updateWebhook,
 		description: "Fields that are absent keep their values.", success: one,
-		body: &bodyType{model: updateWebhookBody{}, example: `{"events": ["notification.failed"]}`, maxBytes: maxBodyBytes},
+		body: &bodyType{model: updateWebhookBody{}, response: api.Receiver{}, example: `{"events": ["notification.failed"]}`, maxBytes: maxBodyBytes},
 	}, {
 		id: "delete-webhook-endpoint", method: http.MethodDelete, path: "/{name}", summary: "Delete a webhook endpoint", serve: deleteWebhook,
 		description: "Also deletes the delivery log. Pending deliveries are not sent.",
@@ -111,6 +111,9 @@ func (w webhookRoute) read(c *call) (r *webhookRequest, err error) {
 	}
 	if w.body != nil && len(c.body) > 0 && d.object(c.body) {
 		d.model = reflect.New(reflect.TypeOf(w.body.model)).Interface()
+		if w.body.response != nil {
+			d.response, r.body = (*api.Receiver)(nil), c.body
+		}
 		r.decode(d, c.body)
 	}
 	return r, d.err()
@@ -144,6 +147,22 @@ func getWebhook(ctx context.Context, r *webhookRequest) (reply, error) {
 }
 
 func updateWebhook(ctx context.Context, r *webhookRequest) (reply, error) {
+	e, err := r.endpoints.Get(ctx, r.name)
+	if err != nil {
+		return reply{}, err
+	}
+	var d decoder
+	d.identifies(r.body, "id", e.ID, "")
+	d.identifies(r.body, "name", e.Name, "; an endpoint cannot be renamed")
+	d.identifies(r.body, "tenant", e.Tenant, "")
+	for name, value := range members(r.body) {
+		if string(name) == "secret" && value[0] != 'n' && string(value) != `""` { // ignoring it would break the receiver's checks
+			d.fault("secret", "must be omitted; to change the secret, rotate it")
+		}
+	}
+	if err := d.err(); err != nil {
+		return reply{}, err
+	}
 	return webhookReply(r.endpoints.Update(ctx, r.name, r.settings, r.op))
 }
 
@@ -349,6 +368,7 @@ type webhookRequest struct {
 	filter    notifyq.WebhookDeliveryFilter
 	overlap   time.Duration
 	op        notifyq.Operation
+	body      []byte // of an update
 }
 
 // decode reads the members that d's model declares.

@@ -94,7 +94,7 @@ func skipBackoff(p notifyq.RetryPolicy) func(engine.RetryPolicy) engine.RetryPol
 
 // dueJobs returns zero if no job can make progress. It reads the quotas again, because a failed attempt can free one.
 func dueJobs(ctx context.Context, queue *store.Store, pool *pgxpool.Pool, channels []string) (int, error) {
-	limits, _, err := queue.ChangedTenantLimits(ctx, pool, time.Time{})
+	limits, err := queue.LimitsOfQueuedTenants(ctx, pool)
 	if err != nil {
 		return 0, err
 	}

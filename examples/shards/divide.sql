@@ -21,7 +21,7 @@ delete from holds where tenant <> '' and (:gone);
 delete from redrives where tenant is not null and (:gone);
 delete from webhook_deliveries where endpoint_id in (select id from tenant_endpoints where :gone);
 delete from tenant_endpoints where :gone;
-delete from tenant_limits where :gone;
+delete from tenant_limits where tenant <> '' and (:gone);
 delete from tenant_senders where :gone;
 delete from tenant_purges where :gone;
 delete from tenant_backlogs where :gone;

@@ -227,7 +227,18 @@ func describeTenantRate(s *jobState) Cause {
 	}
 }
 
+func describeCopies(s *jobState) Cause {
+	text := "The job has more to, cc and bcc addresses than are left of the tenant's " + s.Job.Channel + " quota. It waits until they fit."
+	if s.Job.WaitsFor == store.WaitsForLargerQuota {
+		text = "The job has more to, cc and bcc addresses than the tenant's whole " + s.Job.Channel + " quota allows. It cannot be sent until the quota is raised."
+	}
+	return Cause{Text: text, Advice: Advice{Do: "Raise the tenant's quota, or cancel the job and schedule it with fewer copies."}}
+}
+
 func describeTenantQuota(s *jobState) Cause {
+	if s.waitsForCopies() {
+		return describeCopies(s)
+	}
 	p := s.delay.Quota
 	text, usable := fmt.Sprintf("The tenant has used its %s %s quota of %d", p.Name, s.Job.Channel, p.Limit), p.Limit
 	do := "To send the job sooner, raise the tenant's quota."

@@ -228,12 +228,21 @@ func (s *jobState) withTenantLimits(causes []Cause) []Cause {
 	}
 	switch quota := s.delay.Quota; {
 	case s.expired():
+	case s.waitsForCopies():
+		causes = slices.DeleteFunc(causes, func(c Cause) bool { return c.Code == CauseNotDue || c.Code == CauseRetry })
+		return append(withoutQueuePosition(causes), s.cause(CauseTenantQuota))
 	case quota != nil && s.Job.NextAttemptAt.Before(quota.End):
 		return append(withoutQueuePosition(causes), s.cutShort(s.cause(CauseTenantQuota)))
 	case !s.delay.RateUntil.IsZero() && !s.limits.Paused() && s.due():
 		return append(withoutQueuePosition(causes), s.cutShort(s.cause(CauseTenantRate)))
 	}
 	return causes
+}
+
+// waitsForCopies reports whether the job was postponed because its cc and bcc addresses did not fit into a quota.
+func (s *jobState) waitsForCopies() bool {
+	waits := s.Job.WaitsFor == store.WaitsForLargerQuota || s.Job.WaitsFor == store.WaitsForQuota && s.delay.Quota == nil
+	return waits && tenant.CountsCopies(&s.limits, s.Job.Channel)
 }
 
 // withoutQueuePosition is for a job that a pause or a limit keeps from being claimed, wherever it is in the queue.

@@ -118,6 +118,7 @@ func (s *snapshot) outdatedProblems() (all []Problem) {
 		{store.RuleSenders, s.rules.Has(store.RuleSenders), "Tenants' stored senders"},
 		{store.RuleRequests, s.optIns.RequestEvents, "Request events"},
 		{store.RuleRequests, s.optIns.QuotaReserves, "Quota reserves"},
+		{store.RuleRequests, s.optIns.DefaultsOrCopies, "Default limits and countCopies"},
 		{store.RuleRequests, s.optIns.FallbackOnUndelivered, "Policies with FallbackOnUndelivered"},
 	} {
 		if names := s.workersWithout(feature.rule); feature.used && len(names) > 0 {
@@ -263,6 +264,13 @@ func (s *snapshot) stalledProblems() (all []Problem) {
 
 // limitProblems reports the longest waits, once for each pause, rate limit and quota.
 func (s *snapshot) limitProblems() (all []Problem) {
+	for _, o := range s.oversized[:min(len(s.oversized), maxLimitProblems/2)] {
+		all = append(all, Problem{
+			Code: ProblemTenantLimited, Level: LevelWarning, Tenant: o.Tenant, Channel: o.Channel, Count: o.Jobs,
+			Text:   "Tenant " + o.Tenant + " has " + count(o.Jobs, "job") + " with more addresses than its whole " + o.Channel + " quota allows.",
+			Advice: Advice{Do: "Raise the quota, or cancel the jobs. They cannot be sent otherwise."},
+		})
+	}
 	for _, w := range slices.SortedStableFunc(slices.Values(s.limitWaits), func(a, b tenant.Wait) int { return cmp.Compare(b.For, a.For) }) {
 		if w.For == 0 || w.For < s.LagWarning && !w.Paused || len(all) == maxLimitProblems {
 			continue

@@ -62,6 +62,7 @@ type snapshot struct {
 	reputations     []store.Reputation
 	policyWaits     []string // in order of category
 	limitWaits      []tenant.Wait
+	oversized       []store.OversizedJobs
 }
 
 // healthCheck loads one part of a snapshot.
@@ -125,6 +126,9 @@ func (r Reader) healthChecks(ctx context.Context, s *snapshot) (others, queue []
 			if s.channels, s.limitWaits, err = r.channels(ctx, true); err == nil {
 				s.policyWaits, err = r.Store.PolicyWaits(ctx, r.Pool, "", maxPolicyWaits)
 			}
+			if err == nil {
+				s.oversized, err = r.oversizedJobs(ctx, s.channels)
+			}
 			return err
 		}},
 		{name: "leases", load: func() (err error) {
@@ -141,6 +145,14 @@ func (r Reader) healthChecks(ctx context.Context, s *snapshot) (others, queue []
 			return err
 		}},
 	}
+}
+
+func (r Reader) oversizedJobs(ctx context.Context, channels []Channel) ([]store.OversizedJobs, error) {
+	names := make([]string, len(channels))
+	for i := range channels {
+		names[i] = channels[i].Name
+	}
+	return r.Store.OversizedJobs(ctx, r.Pool, names, r.Tenant)
 }
 
 func (r Reader) checkWorkers(ctx context.Context, s *snapshot) (err error) {

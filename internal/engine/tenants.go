@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/notifyq/notifyq/internal/policy/gate"
 	"github.com/notifyq/notifyq/internal/policy/tenant"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -68,6 +69,11 @@ func (t *tenantAdmissions) admit(ctx context.Context, jobs []*Job) ([]*Job, erro
 		return jobs, err
 	}
 	return slices.DeleteFunc(jobs, func(j *Job) bool {
+		if j.stopped() {
+			t.s.e.jobs.finishStarting(j)
+			t.s.e.stop(j)
+			return true
+		}
 		refused := j.needsTenantAdmission(now)
 		if refused {
 			t.s.abort([]*Job{j}, whySurplus)
@@ -82,14 +88,17 @@ func (t *tenantAdmissions) requests(jobs []*Job) (pending []*Job, requests []ten
 	for _, j := range slices.SortedStableFunc(slices.Values(jobs), t.s.e.jobs.order) {
 		limits := tenants.Of(j.Tenant)
 		if !j.tenantAdmitted && tenant.Metered(limits, j.Channel) && !tenants.Held(j.Tenant, j.Channel, j.Priority, now) {
-			pending = append(pending, j)
-			requests = append(requests, tenant.Request{Claimed: j.Claimed, Token: j.Token, Limits: limits, High: j.Priority == high})
+			r := tenant.Request{Claimed: j.Claimed, Token: j.Token, Limits: limits, High: j.Priority == high}
+			if tenant.CountsCopies(limits, j.Channel) {
+				r.Copies = tenant.Copies(j.Claimed)
+			}
+			pending, requests = append(pending, j), append(requests, r)
 		}
 	}
 	return pending, requests
 }
 
-// withEarly adds the waiting jobs that will start soon.
+// withEarly adds the waiting jobs that will start soon. Their payloads are not final, so their copies cannot be counted.
 func (t *tenantAdmissions) withEarly(pending []*Job, requests []tenant.Request) ([]*Job, []tenant.Request) {
 	tenants, now := t.s.e.cfg.Tenants, time.Now()
 	limits := make(map[string]*store.TenantLimits) // a decision needs one version of each tenant's limits
@@ -101,7 +110,8 @@ func (t *tenantAdmissions) withEarly(pending []*Job, requests []tenant.Request) 
 		if limits[j.Tenant] == nil && len(limits) < maxEarlyTenants {
 			limits[j.Tenant] = tenants.Of(j.Tenant)
 		}
-		if l := limits[j.Tenant]; tenant.Metered(l, j.Channel) && !tenants.Held(j.Tenant, j.Channel, j.Priority, now) {
+		if l := limits[j.Tenant]; tenant.Metered(l, j.Channel) && !tenant.CountsCopies(l, j.Channel) &&
+			!tenants.Held(j.Tenant, j.Channel, j.Priority, now) {
 			pending = append(pending, j)
 			requests = append(requests, tenant.Request{Claimed: j.Claimed, Token: j.Token, Limits: l, High: j.Priority == high, Early: true})
 		}
@@ -160,6 +170,11 @@ func (t *tenantAdmissions) admitOnce(ctx context.Context, jobs []*Job, withEarly
 		case r.Early: // it is decided when it has a slot
 		case r.RetryAt.IsZero():
 			pending[i].tenantAdmitted = true
+		case r.WaitsFor != "":
+			pending[i].verdict = gate.Verdict{Action: gate.Wait, Reason: r.WaitsFor, Delay: r.RetryAt.Sub(state.Now)}
+			if r.WaitsFor == store.WaitsForLargerQuota {
+				e.log.Warn("worker.job_exceeds_quota", "jobId", r.ID, "tenant", r.Tenant, "channel", r.Channel, "addresses", 1+r.Copies)
+			}
 		case r.OverQuota:
 			// Other priorities may have jobs with reservations. The limit on the hold corrects for clock drift.
 			e.cfg.Tenants.Hold(r.Limits, r.Channel, r.Priority, now.Add(min(until.Sub(now), time.Hour)))

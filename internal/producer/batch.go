@@ -185,7 +185,11 @@ func (b *Batch) insertCommitted(ctx context.Context, to store.Handoff, lockWait 
 // the worker's memory budget.
 func (b *Batch) insertInSteps(ctx context.Context, tx store.Querier) (inserted []store.Inserted, err error) {
 	insert := func(tx store.Querier) (err error) {
-		inserted, err = b.p.cfg.Store.InsertInSteps(ctx, tx, b.jobs, b.indexes)
+		fit, err := b.withinCaps(ctx, tx)
+		if inserted = nil; err == nil && len(fit.jobs) > 0 {
+			inserted, err = b.p.cfg.Store.InsertInSteps(ctx, tx, fit.jobs, fit.indexes)
+		}
+		inserted = append(inserted, make([]store.Inserted, len(b.results)-len(inserted))...)
 		return b.p.explainMissing("Payload", err)
 	}
 	if tx == nil {

@@ -73,6 +73,9 @@ func (b *Batch) admit(ctx context.Context, tx store.Querier, unused []int, exist
 		switch result.Err = b.p.timeError(job, existing[i].Fault, l); {
 		case result.Err != nil:
 			continue
+		case job.OverCap:
+			result.Err = &store.CapError{Cap: store.CapContentBytes}
+			continue
 		case l == nil || counted[key]:
 		case l.RoomFor(job) <= 0:
 			result.Err = b.p.cfg.ErrBacklogFull
@@ -113,6 +116,22 @@ func (b *Batch) schedulingLimits(ctx context.Context, tx store.Querier, position
 		}
 	}
 	return limits, err
+}
+
+// withinCaps returns the jobs whose contents their tenants may store. The others are refused by admit, unless they are replays.
+func (b *Batch) withinCaps(ctx context.Context, tx store.Querier) (*Batch, error) {
+	byRequest := make([]*store.NewJob, len(b.results))
+	for i, index := range b.indexes {
+		byRequest[index] = &b.jobs[i]
+	}
+	err := b.p.cfg.Store.MarkOverCap(ctx, tx, slices.DeleteFunc(byRequest, func(j *store.NewJob) bool { return j == nil }))
+	fit := &Batch{}
+	for i, index := range b.indexes {
+		if !b.jobs[i].OverCap {
+			fit.add(b.jobs[i], index)
+		}
+	}
+	return fit, err
 }
 
 // backlogLock keeps a client's concurrent batches from each using the same room in a tenant's backlog.

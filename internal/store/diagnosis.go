@@ -331,7 +331,7 @@ func (s *Store) tenantProvidersText(tenant string) string {
 }
 
 // OptIns lists the features in use that need workers with RuleRequests.
-type OptIns struct{ RequestEvents, QuotaReserves, FallbackOnUndelivered bool }
+type OptIns struct{ DefaultsOrCopies, RequestEvents, QuotaReserves, FallbackOnUndelivered bool }
 
 var optInsSQL = register(`
 select ` + requestEventsOnSQL + `,
@@ -341,6 +341,9 @@ select ` + requestEventsOnSQL + `,
 func (s *Store) OptIns(ctx context.Context, q Querier) (o OptIns, err error) {
 	if err = q.QueryRow(ctx, s.sql(optInsSQL)).Scan(&o.RequestEvents, &o.FallbackOnUndelivered); err == nil {
 		o.QuotaReserves, err = s.HasQuotaReserves(ctx, q)
+	}
+	if err == nil {
+		err = q.QueryRow(ctx, s.sql(newerLimitsSQL)).Scan(&o.DefaultsOrCopies)
 	}
 	return o, err
 }

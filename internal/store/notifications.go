@@ -45,6 +45,8 @@ type NewJob struct {
 	LimitsChecked bool
 	// NeedsLimitsChecked keeps the insert from checking them itself, because the caller locks a backlog that is nearly full.
 	NeedsLimitsChecked bool
+	// OverCap means that the job must not be inserted; see MarkOverCap.
+	OverCap bool
 }
 
 // Fault is a validation failure that depends on the database's clock.

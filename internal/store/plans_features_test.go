@@ -171,6 +171,7 @@ func (p *planTables) reportPlans() map[string]planned {
 		"deadline":     plan(moveDeadlineSQL, []any{pgUUID(anID)}, job, live),
 		"list":         plan(reportsSQL, []any{ids}, byJob),
 		"about":        plan(reportsAboutSQL, []any{texts, texts}, job, byAddress),
+		"newer":        {sql: p.store.sql(newerLimitsSQL), reads: []string{"tenant_limits_pkey"}, most: 500},
 		"recheck":      plan(claimRechecksSQL, []any{planBatch, lowAt(Mark{})}, byJob, "delivery_reports_recheck"),
 		"end":          plan(endRechecksSQL, keys, byJob),
 		"delete":       plan(deleteReportsSQL, keys, byJob),
@@ -223,6 +224,11 @@ func (p *planTables) tenantLimitPlans() map[string]planned {
 		"changes": {sql: p.store.sql(changedTenantLimitsSQL), args: []any{time.Now()}, reads: []string{"tenant_limits_updated"}},
 		// Health reads every row, but only while a worker of an earlier release runs.
 		"reserves": {sql: p.store.sql(quotaReservesSQL), reads: []string{"tenant_limits_pkey"}, most: 500},
+		"recheck":  {sql: p.store.sql(recheckQuotaWaitsSQL), args: []any{"a"}, reads: []string{"notification_queue_tenant", "notification_queue_pkey"}},
+		"oversized": {
+			sql: p.store.sql(oversizedJobsSQL), args: []any{[]string{"EMAIL"}, nil}, reads: []string{"tenant_limits_pkey", "notification_queue_due"},
+			sorts: 1, most: 500,
+		},
 		"refund": {
 			sql: p.store.sql(refundHoldsSQL), args: overdueColumns.args([]Overdue{{ID: anID}}), sorts: 1,
 			reads: []string{"notification_queue_pkey", "notifications_pkey", "channel_states_pkey", "groups_pkey"},

@@ -29,16 +29,22 @@ func (l *SchedulingLimits) RoomFor(j *NewJob) int {
 }
 
 // noSchedulingLimitsSQL makes an insert store nothing if any of its tenants has limits that the caller must check first.
-// It is evaluated once per statement.
+// It is evaluated once per statement. The row of the default limits counts only if a job has a tenant.
 const noSchedulingLimitsSQL = `not exists (
-           select from @tenant_limits l where l.tenant = any($9::text[]) and (l.backlog > 0 or l.horizon_us > 0))`
-
-// withinLimitsSQL is like noSchedulingLimitsSQL for one job i, but lets it pass if it clearly fits, even with a fallback.
-const withinLimitsSQL = `not exists (
            select from @tenant_limits l
-            where l.tenant = i.tenant
-              and (l.horizon_us > 0 and i.due_at > statement_timestamp() + l.horizon_us * interval '1 microsecond'
-                   or l.backlog > 0 and @backlog_room_for(l.tenant, l.backlog, l.updated_at, {wanted}) < {wanted}))`
+            where l.tenant = any(array_append($9::text[], '')) and '' <> any($9::text[]) and (l.backlog > 0 or l.horizon_us > 0))`
+
+// withinLimitsSQL is like noSchedulingLimitsSQL for one job i of a tenant, but lets it pass if it clearly fits, even with a
+// fallback. If there are default limits, their row comes first, and check_request_limits() merges both.
+const withinLimitsSQL = `(
+           select case when l.tenant = '' then (
+                      select c.backlog_full or i.due_at > statement_timestamp() + c.horizon_us * interval '1 microsecond'
+                        from @check_request_limits(i.tenant, 2, false) c)
+                  else l.horizon_us > 0 and i.due_at > statement_timestamp() + l.horizon_us * interval '1 microsecond'
+                       or l.backlog > 0 and @backlog_room_for(l.tenant, l.backlog, l.updated_at, {wanted}) < {wanted} end
+             from @tenant_limits l
+            where l.tenant = any(array['', i.tenant]) and (l.backlog > 0 or l.horizon_us > 0)
+            order by l.tenant limit 1) is not true`
 
 var schedulingLimitsSQL = register(`
 select t.tenant, statement_timestamp(), l.horizon_us, l.room + case when l.backlog_full then 0 else $2::int end, l.reserve

@@ -96,6 +96,17 @@ select statement_timestamp(), exists (select from pg_tables where schemaname = $
 	return now, fromMicros(sum), err
 }
 
+var queuedTenantsSQL = register(`select distinct q.tenant from @notification_queue q`)
+
+// LimitsOfQueuedTenants returns the effective limits of the tenants that have jobs. It scans the whole queue, so use it only in tests.
+func (s *Store) LimitsOfQueuedTenants(ctx context.Context, q Querier) ([]TenantLimits, error) {
+	tenants, err := collect(ctx, q, s.sql(queuedTenantsSQL), nil, pgx.RowTo[string])
+	if err != nil {
+		return nil, err
+	}
+	return s.LimitsOfTenants(ctx, q, tenants)
+}
+
 var dueSoonSQL = register(`
 select count(*)
   from @notification_queue q

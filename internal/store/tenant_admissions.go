@@ -46,6 +46,10 @@ type QuotaUse struct {
 	Limit Quota       // set by the caller
 	Jobs  []uuid.UUID // the jobs to admit; set by the caller
 	Since time.Time   // zero, or NextSince of an earlier admission; set by the caller
+	// CountCopies makes all counts include the jobs' cc and bcc addresses, and Copies is the number that Jobs have. The
+	// caller sets both.
+	CountCopies bool
+	Copies      int64
 
 	Sent         map[Day]int64 // includes every day of the current month
 	Reservations []QuotaReservation
@@ -64,7 +68,10 @@ const (
 // mayFill reports whether Jobs, the omitted reservations and so many more jobs could fill the quota up to its reserve.
 func (u *QuotaUse) mayFill(today Day, more int) bool {
 	fills := func(limit int64, first Day) bool {
-		used := int64(len(u.Jobs) + len(u.Reservations) + more)
+		used := int64(len(u.Jobs)+len(u.Reservations)+more) + u.Copies
+		for i := range u.Reservations {
+			used += u.Reservations[i].Copies
+		}
 		for _, counts := range []map[Day]int64{u.Sent, u.idle} {
 			for day, n := range counts {
 				if day >= first {
@@ -107,8 +114,12 @@ type QuotaReservation struct {
 	// RedriveCount and Attempt identify the first attempt that it covers.
 	RedriveCount int32
 	Attempt      int16
+	// Copies is the number of further addresses that it covers. Recording a job counts only the job, so the admission that
+	// deletes the reservation adds them to the usage.
+	Copies int64
 
 	// The remaining fields are only read.
+	SentOn   Day       // set if it has copies and the job was sent, or if retention has deleted the job and its outcome
 	InFlight bool      // the claim still holds the job
 	Unknown  bool      // the claim has ended and the job is not SENT, but a covered attempt may have delivered it
 	ActiveAt time.Time // when the job was claimed or is due; zero if it has finished
@@ -119,6 +130,7 @@ type QuotaReservation struct {
 type QuotaChanges struct {
 	Delete, Insert []QuotaReservation
 	Promote        []Promotion
+	SentCopies     []QuotaReservation // deleted reservations whose Copies become usage on their Day
 }
 
 // Promotion moves due jobs ahead in the queue by giving them an earlier due time.
@@ -155,20 +167,23 @@ on conflict (tenant) do update
        urgent_until = excluded.urgent_until`, rateBucketColumns.parts(1)...)
 
 // Usage and reservations must be read in one snapshot, because recording a job moves it from one to the other. Each row begins
-// with its quota's position. The last column is the time of a reservation, or the oldest ID in the usage log.
+// with its quota's position. The last two columns are the time of a reservation and the oldest ID in the usage log.
 const quotaUseTemplate = `
 select k.number::int - 1, u.*
   from unnest($1::text[], $2::text[], $3::timestamptz[], $4::uuid[], $5::int[], $6::int[])
        with ordinality as k(tenant, channel, since, log_from, first_job, last_job, number)
  cross join lateral (
-     select u.day - date 'epoch', u.sent, null::uuid, null::uuid, 0, 0::smallint, false, false, null::timestamptz, false, null::timestamptz, null::text
+     select u.day - date 'epoch', u.sent, u.copies, 0, null::uuid, null::uuid, 0, 0::smallint, false, false, null::timestamptz, false,
+            null::timestamptz, null::text
        from @tenant_usage u
       where u.tenant = k.tenant and u.day >= (statement_timestamp() at time zone 'UTC')::date - 31 and u.channel = k.channel
      union all
-     select l.day - date 'epoch', sum(l.sent), null, null, 0, 0::smallint, false, false, null, false, null, min(l.id::text collate "C")
+     select l.day - date 'epoch', sum(l.sent), sum(l.copies), 0, null, null, 0, 0::smallint, false, false, null, false, null,
+            min(l.id::text collate "C")
        from @tenant_usage_log l where l.tenant = k.tenant and l.id >= k.log_from and l.channel = k.channel group by l.day
      union all
-     select r.day - date 'epoch', 0, r.job_id, r.claim_token, r.redrive_count, r.attempt, coalesce(q.claim_token = r.claim_token, false),
+     select r.day - date 'epoch', 0, r.copies, case when r.copies > 0 then ` + sentOnSQL + ` else 0 end,
+            r.job_id, r.claim_token, r.redrive_count, r.attempt, coalesce(q.claim_token = r.claim_token, false),
             q.claim_token is distinct from r.claim_token and (select ` + inDoubtSQL + ` from @notification_attempts a
               where a.id = r.job_id and ((a.redrive_count, a.number) >= (r.redrive_count, r.attempt) or ` + provenAttemptSQL + `))
                 and not exists (select from @notification_outcomes o where o.id = r.job_id and o.status = {sent} offset 0),
@@ -178,6 +193,14 @@ select k.number::int - 1, u.*
        left join lateral (
            select q.claim_token, q.locked_at, q.next_attempt_at, q.priority from @notification_queue q where q.id = r.job_id offset 0) q on true
      {idle counts}) u`
+
+// sentOnSQL is QuotaReservation.SentOn of reservation r, whose job's queue row is q.
+const sentOnSQL = `coalesce(
+                (select greatest(r.day, (o.finished_at at time zone 'UTC')::date) from @notification_outcomes o
+                  where o.id = r.job_id and o.status + 0 = {sent}),
+                case when exists (select from @notification_attempts a where a.id = r.job_id and ` + provenAttemptSQL + ` offset 0)
+                       or q.priority is null and not exists (select from @notification_outcomes o where o.id = r.job_id offset 0)
+                     then r.day end, date 'epoch') - date 'epoch'`
 
 const (
 	idleTokenSQL = `'00000000-0000-0000-0000-000000000000'::uuid`
@@ -194,7 +217,7 @@ var (
            select r.* from (select unnest(($7::uuid[])[k.first_job:k.last_job]) as id where exists (select`+idleSQL+`)) j
             cross join lateral (select r.*`+idleSQL+` and r.job_id = j.id offset 0) r`,
 		"{idle counts}", `union all
-     select r.day - date 'epoch', count(*), null, `+idleTokenSQL+`, 0, 0::smallint, false, false, null, false, null, null
+     select r.day - date 'epoch', count(*), sum(r.copies), 0, null, `+idleTokenSQL+`, 0, 0::smallint, false, false, null, false, null, null
      `+idleSQL+` group by r.day`)
 )
 
@@ -238,7 +261,8 @@ func scanQuotas(quotas []quotaRead, rows pgx.Rows) error {
 		logID      pgtype.Text
 	)
 	targets := []any{
-		&number, (*int32)(&r.Day), &count, &job, &token, &r.RedriveCount, &r.Attempt, &r.InFlight, &r.Unknown,
+		&number, (*int32)(&r.Day), &count, &r.Copies, (*int32)(&r.SentOn),
+		&job, &token, &r.RedriveCount, &r.Attempt, &r.InFlight, &r.Unknown,
 		timeScanner{&r.ActiveAt},
 		&r.High,
 		timeScanner{&written},
@@ -246,6 +270,11 @@ func scanQuotas(quotas []quotaRead, rows pgx.Rows) error {
 	}
 	_, err := pgx.ForEachRow(rows, targets, func() error {
 		q := quotas[number]
+		if q.CountCopies {
+			count += r.Copies
+		} else {
+			r.Copies = 0
+		}
 		switch r.QuotaKey, r.JobID, r.Token = q.QuotaKey, job.Bytes, token.Bytes; {
 		case job.Valid:
 			q.Reservations = append(q.Reservations, r)
@@ -324,12 +353,18 @@ var quotaReservationColumns = columns[QuotaReservation]{
 	{"day", "int", of(func(r *QuotaReservation) pgtype.Int4 { return int4(int(r.Day)) })},
 	{"redrive_count", "int", of(func(r *QuotaReservation) pgtype.Int4 { return int4(int(r.RedriveCount)) })},
 	{"attempt", "smallint", of(func(r *QuotaReservation) pgtype.Int2 { return int2(r.Attempt) })},
+	{"copies", "int", of(func(r *QuotaReservation) pgtype.Int4 { return int4(int(r.Copies)) })},
 }
 
 var reserveQuotaSQL = register(`
 insert into @quota_reservations ({columns})
-select r.tenant, r.channel, r.claim_token, r.job_id, date 'epoch' + r.day, r.redrive_count, r.attempt
+select r.tenant, r.channel, r.claim_token, r.job_id, date 'epoch' + r.day, r.redrive_count, r.attempt, r.copies
   from unnest({arrays}) as r({columns})`, quotaReservationColumns.parts(1)...)
+
+var countCopiesSQL = register(`
+insert into @tenant_usage_log (tenant, channel, day, sent, copies)
+select r.tenant, r.channel, date 'epoch' + r.day, 0, sum(r.copies) from unnest({arrays}) as r({columns}) group by r.tenant, r.channel, r.day`,
+	quotaReservationColumns.parts(1)...)
 
 var releaseQuotaSQL = register(`
 delete from @quota_reservations r using unnest({arrays}) as k({columns})
@@ -403,6 +438,9 @@ func (s *Store) admissionWrites(state *TenantState, c QuotaChanges) *pgx.Batch {
 	}
 	if len(c.Insert) > 0 {
 		b.Queue(s.sql(reserveQuotaSQL), quotaReservationColumns.args(c.Insert)...)
+	}
+	if len(c.SentCopies) > 0 {
+		b.Queue(s.sql(countCopiesSQL), quotaReservationColumns.args(c.SentCopies)...)
 	}
 	for _, p := range c.Promote {
 		b.Queue(s.sql(promoteSQL), uuids(p.Jobs), optionalTime(p.To))

@@ -1,8 +1,11 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -12,8 +15,12 @@ import (
 // HighPriority is the stored priority of the jobs that may use reserves.
 const HighPriority = 3
 
-// TenantLimits is a tenant's stored limits. A zero field means no limit, or the default horizon or weight.
+// DefaultLimits is the Tenant of the row that holds the default limits. Jobs without a tenant have no limits of their own.
+const DefaultLimits = ""
+
+// TenantLimits is a tenant's stored limits. A zero field is not set.
 type TenantLimits struct {
+	LimitOptions
 	Tenant              string
 	Rate                float64          // per second
 	Quotas              map[string]Quota // by channel
@@ -23,12 +30,66 @@ type TenantLimits struct {
 	PausedAt, UpdatedAt time.Time
 }
 
+// LimitOptions is the JSON in tenant_limits.options.
+type LimitOptions struct {
+	Caps
+	CountCopies bool     `json:"countCopies,omitempty"`
+	Exempt      []string `json:"exempt,omitempty"` // the defaults that do not apply, by their names in the HTTP API
+}
+
+// inherited returns own if it is set, or else the default unless the tenant is exempt from it.
+func inherited[T comparable](l *TenantLimits, name string, own, byDefault T) T {
+	if slices.Contains(l.Exempt, name) {
+		return own
+	}
+	return cmp.Or(own, byDefault)
+}
+
+// Inherit returns a tenant's effective limits. An inherited reserve applies only if it is less than its limit.
+// check_request_limits() and cap_room() do the same.
+func (l *TenantLimits) Inherit(defaults *TenantLimits) TenantLimits {
+	e := *l
+	if defaults == nil {
+		return e
+	}
+	if defaults.UpdatedAt.After(e.UpdatedAt) {
+		e.UpdatedAt = defaults.UpdatedAt
+	}
+	e.Rate = inherited(l, "ratePerSecond", l.Rate, defaults.Rate)
+	e.Backlog = inherited(l, "backlog", l.Backlog, defaults.Backlog)
+	if e.BacklogReserve = inherited(l, "backlogReserve", l.BacklogReserve, defaults.BacklogReserve); e.BacklogReserve >= e.Backlog {
+		e.BacklogReserve = 0
+	}
+	e.Horizon = inherited(l, "horizonSeconds", l.Horizon, defaults.Horizon)
+	e.Weight = inherited(l, "weight", l.Weight, defaults.Weight)
+	e.CountCopies = inherited(l, "countCopies", l.CountCopies, defaults.CountCopies)
+	for _, c := range AllCaps() {
+		*e.Of(c) = inherited(l, string(c), *e.Of(c), *defaults.Of(c))
+	}
+	e.Quotas = make(map[string]Quota, len(l.Quotas)+len(defaults.Quotas))
+	maps.Copy(e.Quotas, l.Quotas)
+	for channel, d := range defaults.Quotas {
+		q, name := l.Quotas[channel], "quotas."+channel
+		q.Daily, q.Monthly = inherited(l, name+".daily", q.Daily, d.Daily), inherited(l, name+".monthly", q.Monthly, d.Monthly)
+		if q.Reserve = inherited(l, name+".reserve", q.Reserve, d.Reserve); q.Reserve >= q.Smallest() {
+			q.Reserve = 0
+		}
+		if q != (Quota{}) {
+			e.Quotas[channel] = q
+		}
+	}
+	return e
+}
+
 // Quota limits a tenant's deliveries on one channel.
 type Quota struct {
 	Daily   int64 `json:"daily,omitempty"`
 	Monthly int64 `json:"monthly,omitempty"`
 	Reserve int64 `json:"reserve,omitempty"`
 }
+
+// Smallest returns the lower of the limits that are set, or 0.
+func (q Quota) Smallest() int64 { return min(cmp.Or(q.Daily, q.Monthly), cmp.Or(q.Monthly, q.Daily)) }
 
 // Paused reports whether the tenant is paused.
 func (l *TenantLimits) Paused() bool { return !l.PausedAt.IsZero() }
@@ -41,12 +102,18 @@ func (l *TenantLimits) MayHold(channel string) bool {
 // Release 0.3.0 changes a backlog limit without its reserve, so a reserve that is not below the limit is ignored.
 // check_request_limits() does the same.
 const tenantLimitColumnsSQL = `l.tenant, l.rate, l.quotas::text, l.backlog,
-       case when l.backlog_reserve < l.backlog then l.backlog_reserve else 0 end, l.weight, l.horizon_us, l.paused_at, l.updated_at`
+       case when l.backlog_reserve < l.backlog then l.backlog_reserve else 0 end, l.weight, l.horizon_us, l.paused_at, l.updated_at,
+       l.options::text`
 
 func scanTenantLimits(row pgx.CollectableRow) (l TenantLimits, err error) {
 	var quotas string
+	var options []byte
 	var horizon int64
-	err = row.Scan(&l.Tenant, &l.Rate, &quotas, &l.Backlog, &l.BacklogReserve, &l.Weight, &horizon, timeScanner{&l.PausedAt}, timeScanner{&l.UpdatedAt})
+	err = row.Scan(&l.Tenant, &l.Rate, &quotas, &l.Backlog, &l.BacklogReserve, &l.Weight, &horizon,
+		timeScanner{&l.PausedAt}, timeScanner{&l.UpdatedAt}, &options)
+	if err == nil && options != nil {
+		err = json.Unmarshal(options, &l.LimitOptions)
+	}
 	if l.Horizon = fromMicros(horizon); err == nil && quotas != "{}" {
 		err = json.Unmarshal([]byte(quotas), &l.Quotas)
 	}
@@ -55,12 +122,28 @@ func scanTenantLimits(row pgx.CollectableRow) (l TenantLimits, err error) {
 
 var tenantLimitsSQL = register(`select ` + tenantLimitColumnsSQL + ` from @tenant_limits l where l.tenant = any($1::text[])`)
 
-// LimitsOfTenants returns the stored limits of the given tenants.
-func (s *Store) LimitsOfTenants(ctx context.Context, q Querier, tenants []string) ([]TenantLimits, error) {
-	return collect(ctx, q, s.sql(tenantLimitsSQL), []any{tenants}, scanTenantLimits)
+// OwnLimits returns the stored rows of the given tenants and of DefaultLimits, by tenant.
+func (s *Store) OwnLimits(ctx context.Context, q Querier, tenants ...string) (map[string]*TenantLimits, error) {
+	rows, err := collect(ctx, q, s.sql(tenantLimitsSQL), []any{append([]string{DefaultLimits}, tenants...)}, scanTenantLimits)
+	own := make(map[string]*TenantLimits, len(rows))
+	for i := range rows {
+		own[rows[i].Tenant] = &rows[i]
+	}
+	return own, err
 }
 
-// TenantLimits returns a tenant's limits, which are zero if none are stored.
+// LimitsOfTenants returns the effective limits of the given tenants. It omits those to which no row applies.
+func (s *Store) LimitsOfTenants(ctx context.Context, q Querier, tenants []string) (effective []TenantLimits, err error) {
+	own, err := s.OwnLimits(ctx, q, tenants...)
+	for _, tenant := range distinct(tenants) {
+		if defaults := own[DefaultLimits]; tenant != "" && (own[tenant] != nil || defaults != nil) {
+			effective = append(effective, cmp.Or(own[tenant], &TenantLimits{Tenant: tenant}).Inherit(defaults))
+		}
+	}
+	return effective, err
+}
+
+// TenantLimits returns a tenant's effective limits.
 func (s *Store) TenantLimits(ctx context.Context, q Querier, tenant string) (TenantLimits, error) {
 	found, err := s.LimitsOfTenants(ctx, q, []string{tenant})
 	if len(found) == 0 {
@@ -72,7 +155,8 @@ func (s *Store) TenantLimits(ctx context.Context, q Querier, tenant string) (Ten
 var listTenantLimitsSQL = register(`
 select ` + tenantLimitColumnsSQL + ` from @tenant_limits l
  where l.tenant > $1 and l.tenant between coalesce($3::text, '') and coalesce($3::text, repeat(chr(1114111), 17))
-   and (l.paused_at is not null or l.quotas <> jsonb_build_object() or greatest(l.rate, l.backlog, l.weight, l.horizon_us) > 0)
+   and (l.paused_at is not null or l.quotas <> jsonb_build_object() or greatest(l.rate, l.backlog, l.weight, l.horizon_us) > 0
+        or l.options is not null)
  order by l.tenant limit $2`)
 
 // ListTenantLimits returns up to limit tenants that have limits, in name order. A nil tenant means all tenants.
@@ -95,13 +179,18 @@ func (s *Store) ChangedTenantLimits(ctx context.Context, pool *pgxpool.Pool, sin
 }
 
 var quotaReservesSQL = register(`
-select exists (select from @tenant_limits l where l.tenant > '' and jsonb_path_exists(l.quotas, '$.*.reserve'))`)
+select exists (select from @tenant_limits l where l.tenant >= '' and jsonb_path_exists(l.quotas, '$.*.reserve'))`)
 
 // HasQuotaReserves reports whether any quota has a reserve. It may read every tenant's limits.
 func (s *Store) HasQuotaReserves(ctx context.Context, q Querier) (found bool, err error) {
 	err = q.QueryRow(ctx, s.sql(quotaReservesSQL)).Scan(&found)
 	return found, err
 }
+
+var newerLimitsSQL = register(`
+select exists (select from @tenant_limits l
+                where l.tenant >= '' and (l.options -> 'countCopies' is not null
+                   or l.tenant = '' and (l.quotas <> jsonb_build_object() or greatest(l.rate, l.weight) > 0)))`)
 
 var lockTenantLimitsSQL = register(`
 insert into @tenant_limits as l (tenant, updated_at) values ($1, statement_timestamp())
@@ -121,11 +210,11 @@ var (
 	setTenantLimitsSQL = register(`
 update @tenant_limits l
    set rate = $2, quotas = $3::text::jsonb, backlog = $4, weight = $5, horizon_us = $6, paused_at = $7, backlog_reserve = $8,
-       updated_at = statement_timestamp()
+       options = nullif($9::text::jsonb, jsonb_build_object()), updated_at = statement_timestamp()
  where l.tenant = $1
 returning ` + tenantLimitColumnsSQL)
 	auditTenantLimitsSQL = register(`
-insert into @operations (id, what, tenant, actor, reason) overriding system value select {operation_id}, $1::text, $2::text, $3::text, $4::text`)
+insert into @operations (id, what, tenant, actor, reason) overriding system value select {operation_id}, $1::text, nullif($2::text, ''), $3::text, $4::text`)
 )
 
 // SetTenantLimits replaces the row that LockTenantLimits locked, and writes an audit entry for the named operation.
@@ -137,11 +226,66 @@ func (s *Store) SetTenantLimits(ctx context.Context, tx Querier, l TenantLimits,
 	if err != nil {
 		return l, err
 	}
-	args := []any{l.Tenant, l.Rate, string(quotas), l.Backlog, l.Weight, micros(l.Horizon), optionalTime(l.PausedAt), l.BacklogReserve}
+	options, err := json.Marshal(l.LimitOptions)
+	if err != nil {
+		return l, err
+	}
+	args := []any{l.Tenant, l.Rate, string(quotas), l.Backlog, l.Weight, micros(l.Horizon), optionalTime(l.PausedAt), l.BacklogReserve, string(options)}
 	stored, err := collect(ctx, tx, s.sql(setTenantLimitsSQL), args, scanTenantLimits)
 	if err != nil {
 		return l, err
 	}
 	_, err = tx.Exec(ctx, s.sql(auditTenantLimitsSQL), operation, l.Tenant, by.Actor, by.Reason)
 	return stored[0], err
+}
+
+// The waits of a job whose addresses do not fit into a quota that has room for smaller jobs.
+const (
+	WaitsForQuota       = "quota"        // they fit once the period ends
+	WaitsForLargerQuota = "larger_quota" // they exceed the whole quota
+)
+
+var recheckQuotaWaitsSQL = register(`
+with mine as materialized (
+    select q.id from @notification_queue q
+     where q.tenant = $1 and q.tenant <> '' and q.status = {pending} and q.waits_for in ('` + WaitsForQuota + `', '` + WaitsForLargerQuota + `')
+       and coalesce(q.next_attempt_at) > statement_timestamp()
+     limit 1000 for update skip locked
+)
+update @notification_queue q set next_attempt_at = statement_timestamp() from mine where q.id = any(array[mine.id])`)
+
+// RecheckQuotaWaits makes up to 1,000 of a tenant's jobs due that wait because of their copies. The others are due within minutes.
+func (s *Store) RecheckQuotaWaits(ctx context.Context, tx Querier, tenant string) error {
+	_, err := tx.Exec(ctx, s.sql(recheckQuotaWaitsSQL), tenant)
+	return err
+}
+
+// Such a job is checked every five minutes, so it is near the front of the jobs that are not due.
+var oversizedJobsSQL = register(`
+select q.tenant, c.channel, count(*)
+  from unnest($1::text[]) c (channel) cross join generate_series(1, {high}) p (priority)
+ cross join lateral (
+     select q.tenant, q.waits_for from @notification_queue q
+      where q.status = {pending} and q.channel = c.channel and q.priority = p.priority::smallint
+        and q.next_attempt_at between statement_timestamp() and statement_timestamp() + interval '5 minutes'
+      order by q.next_attempt_at limit 10000) q
+ where q.waits_for = '` + WaitsForLargerQuota + `' and q.tenant = coalesce($2::text, q.tenant)
+   and exists (select from @tenant_limits l where l.tenant >= '' and l.options -> 'countCopies' is not null)
+ group by q.tenant, c.channel`)
+
+// OversizedJobs counts the jobs that have more addresses than their whole quota.
+type OversizedJobs struct {
+	Tenant, Channel string
+	Jobs            int
+}
+
+// OversizedJobs searches the next 10,000 jobs of each channel and priority. A nil tenant means all tenants.
+func (s *Store) OversizedJobs(ctx context.Context, pool *pgxpool.Pool, channels []string, tenant *string) (found []OversizedJobs, err error) {
+	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(oversizedJobsSQL), channels, tenant).Query(func(rows pgx.Rows) (err error) {
+			found, err = pgx.CollectRows(rows, pgx.RowToStructByPos[OversizedJobs])
+			return err
+		})
+	})
+	return found, err
 }

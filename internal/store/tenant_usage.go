@@ -50,7 +50,8 @@ select u.day - date 'epoch', u.tenant, u.channel, sum(u.sent)::bigint
  order by u.day, u.tenant, u.channel
  limit $7`
 
-const usageFilterSQL = ` and ($2::text = '' or u.channel = $2) and u.day between date 'epoch' + $3::int and date 'epoch' + $6::int
+// A row that has only copies is not usage.
+const usageFilterSQL = ` and u.sent > 0 and ($2::text = '' or u.channel = $2) and u.day between date 'epoch' + $3::int and date 'epoch' + $6::int
            and (u.day, u.tenant, u.channel) > (date 'epoch' + $3::int, $4::text, $5::text)`
 
 var (
@@ -99,11 +100,11 @@ with mine as materialized (
 ), gone as (
     delete from @tenant_usage_log l using mine
      where l.tenant = any(array[mine.tenant]) and l.id = mine.id
-    returning l.id, l.tenant, l.day, l.channel, l.sent
+    returning l.id, l.tenant, l.day, l.channel, l.sent, l.copies
 ), total as (
-    insert into @tenant_usage as u (tenant, day, channel, sent)
-    select tenant, day, channel, sum(sent) from gone group by tenant, day, channel order by tenant, day, channel
-    on conflict (tenant, day, channel) do update set sent = u.sent + excluded.sent
+    insert into @tenant_usage as u (tenant, day, channel, sent, copies)
+    select tenant, day, channel, sum(sent), sum(copies) from gone group by tenant, day, channel order by tenant, day, channel
+    on conflict (tenant, day, channel) do update set sent = u.sent + excluded.sent, copies = u.copies + excluded.copies
 )
 select count(*), statement_timestamp(), coalesce(max((tenant || chr(1) || id::text) collate "C"), '') from gone`)
 

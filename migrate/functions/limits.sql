@@ -25,9 +25,17 @@ begin
     loop
         backlog_full := room < case when is_high or reserve = 0 then 1 else reserve + jobs end;
         exit when exact or not backlog_full;
-        select l.horizon_us, l.backlog, l.backlog_reserve, l.updated_at into limits
-          from {{.Schema}}.tenant_limits l where l.tenant = of_tenant and (l.backlog > 0 or l.horizon_us > 0);
-        if not found then
+        -- Mirrors TenantLimits.Inherit. A tenant that is exempt from the defaults gets a row too, because inserts do not check that.
+        select coalesce(nullif(o.horizon_us, 0), case when (o.options -> 'exempt' ? 'horizonSeconds') is not true then d.horizon_us end, 0) as horizon_us,
+               coalesce(nullif(o.backlog, 0), case when (o.options -> 'exempt' ? 'backlog') is not true then d.backlog end, 0) as backlog,
+               coalesce(case when o.backlog_reserve < o.backlog then nullif(o.backlog_reserve, 0) end,
+                        case when (o.options -> 'exempt' ? 'backlogReserve') is not true then d.backlog_reserve end) as backlog_reserve,
+               greatest(o.updated_at, d.updated_at) as updated_at, greatest(o.backlog, o.horizon_us, d.backlog, d.horizon_us) > 0 as is_limited
+          into limits
+          from (select) t
+          left join {{.Schema}}.tenant_limits o on o.tenant = of_tenant
+          left join {{.Schema}}.tenant_limits d on d.tenant = '';
+        if limits.is_limited is not true or of_tenant = '' then
             select null, null, null, null into horizon_us, backlog_full, room, reserve;
             return;
         end if;
@@ -157,4 +165,37 @@ begin
                 case when reuse then cached.counted_at else moment end, older, is_slow, of_tenant);
     end if;
     return greatest(max_jobs - jobs, 0);
+end $$;
+
+
+-- Returns how much more of a resource a tenant may store, which is negative above the cap, or null if it has no cap. With a
+-- cap, other callers wait until the transaction ends, so that they count what it stores.
+create or replace function {{.Schema}}.cap_room(of_tenant text, cap text) returns bigint
+    language plpgsql set search_path = pg_catalog, pg_temp set enable_seqscan = off set jit = off
+as $$
+declare
+    most bigint;
+    used bigint;
+begin
+    select l.options ->> cap into most from {{.Schema}}.tenant_limits l
+     where l.tenant = any(array[of_tenant, '']) and (l.options ? cap or l.options -> 'exempt' ? cap) order by l.tenant desc limit 1;
+    if most is null or of_tenant = '' then
+        return null;
+    end if;
+    perform pg_advisory_xact_lock(hashtextextended(concat_ws(' ', 'notifyq cap', '{{.Schema}}', cap, of_tenant), 0));
+    case cap
+    when 'contentBytes' then
+        select sum(octet_length(c.data)) into used from {{.Schema}}.contents c where c.tenant = of_tenant and c.tenant <> '';
+    when 'policies' then
+        select count(*) into used from {{.Schema}}.category_policies p where p.override and p.tenant = of_tenant;
+    when 'pausedGroups' then
+        select count(*) into used from {{.Schema}}.groups g where g.tenant = of_tenant and g.paused_at is not null;
+    when 'redrives' then
+        select count(*) into used from {{.Schema}}.redrives r where r.owner = of_tenant and r.owner <> '';
+    when 'suppressions' then
+        select count(*) into used from {{.Schema}}.suppressions s where s.tenant = of_tenant and s.tenant <> '' and s.reason = 'manual';
+    when 'webhookEndpoints' then
+        select count(*) into used from {{.Schema}}.tenant_endpoints e where e.tenant = of_tenant;
+    end case;
+    return most - coalesce(used, 0);
 end $$;

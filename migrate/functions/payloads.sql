@@ -24,6 +24,7 @@ declare
     digest text := encode(sha256(convert_to(t || chr(10) || encoded, 'UTF8')), 'hex');
     needed timestamptz := statement_timestamp() + interval '24 hours';
     stored uuid;
+    room bigint;
 begin
     if coalesce(octet_length(content), 0) not between 1 and 41943040 then
         raise invalid_parameter_value using message = 'content: must be 1 to 41943040 bytes';
@@ -31,7 +32,15 @@ begin
         raise invalid_parameter_value using message = 'tenant: must be at most 64 bytes, without control characters';
     end if;
     select c.id into stored from {{.Schema}}.contents c where c.hash = digest and c.tenant = t limit 1 for key share;
-    if stored is null then
+    if stored is null and t <> '' then
+        room := {{.Schema}}.cap_room(t, 'contentBytes');
+    end if;
+    if room is not null then -- the transaction that cap_room() waited for may have stored it
+        select c.id into stored from {{.Schema}}.contents c where c.hash = digest and c.tenant = t limit 1 for key share;
+    end if;
+    if stored is null and octet_length(encoded) > room then
+        raise sqlstate 'NQ002' using message = 'tenant: has reached its contentBytes cap';
+    elsif stored is null then
         insert into {{.Schema}}.contents (keep_until, tenant, hash, data) values (needed + interval '1 hour', t, digest, encoded);
     else
         update {{.Schema}}.contents c set keep_until = needed + interval '1 hour'

@@ -146,6 +146,9 @@ declare
     time_fault text;
     horizon_us bigint;
     backlog_full boolean;
+    fallback_packed json;
+    new_bytes bigint;
+    over_cap boolean;
     fingerprint bytea;
     flags integer;
     job_priority integer;
@@ -162,6 +165,7 @@ begin
         fallback_expiry := fallback ->> 'expires_at';
         fallback_checked := {{.Schema}}.check_job(job || fallback, fallback_body);
         fallback_canonical := fallback_checked.canonical;
+        fallback_packed := fallback_checked.packed;
         rejection := coalesce(rejection, 'fallback.' || fallback_checked.rejection);
         detail := case
             when fallback_after < 0 then 'fallback.afterSeconds: must not be negative'
@@ -181,6 +185,16 @@ begin
     if job_tenant <> '' then
         select l.horizon_us, l.backlog_full into horizon_us, backlog_full
           from {{.Schema}}.check_request_limits(job_tenant, 1 + num_nonnulls(fallback), job_priority = 3) l;
+    end if;
+    if job_tenant <> '' and is_sensitive is not true and coalesce(checked.packed, fallback_packed) is not null then
+        select sum((m ->> 'bytes')::bigint - (select sum(octet_length(t)) from json_array_elements_text(m -> 'texts') t)) into new_bytes
+          from unnest(array[checked.packed, fallback_packed]) m;
+        select new_bytes - coalesce(sum(c.size), 0) into new_bytes
+          from unnest(array[checked.packed, fallback_packed]) m, json_array_elements_text(m -> 'contents') h,
+               lateral (select octet_length(c.data) as size from {{.Schema}}.contents c where c.hash = h limit 1) c;
+        if new_bytes > 0 then
+            over_cap := new_bytes > {{.Schema}}.cap_room(job_tenant, 'contentBytes');
+        end if;
     end if;
     horizon_us := coalesce(horizon_us, 365 * 86400000000);
     time_fault := case
@@ -209,7 +223,7 @@ begin
     -- Retention can delete a conflicting job between the insert and the lookup. The inserts use VALUES, because Citus
     -- fails in PL/pgSQL if an INSERT ... SELECT with RETURNING skips a row.
     for round in 1 .. 5 loop
-        if rejection is null and time_fault is null and backlog_full is not true then
+        if rejection is null and time_fault is null and backlog_full is not true and over_cap is not true then
             insert into {{.Schema}}.notifications as n (id, tenant, idempotency_key, request_fingerprint, recipient, recipient_key, channel,
                 payload, priority, scheduled_at, expires_at, max_attempts, on_ambiguous, created_at, legacy,
                 group_name, category, time_zone, sensitive, digest_key, digest_window_us)
@@ -272,6 +286,9 @@ begin
         if detail is null and backlog_full then
             error := 'backlog_full';
             detail := 'tenant: has reached its backlog limit';
+        elsif detail is null and over_cap then
+            error := 'cap_reached';
+            detail := 'tenant: has reached its contentBytes cap';
         end if;
         if detail is not null then
             return;

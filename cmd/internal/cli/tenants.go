@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -15,26 +16,33 @@ import (
 	"strings"
 	"time"
 
+	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/api"
 )
 
 func limitsCommand() command {
 	return command{
 		name: "limits", args: "[show|set|pause|resume|delete TENANT]", summary: "list or change tenants' limits, or pause a tenant",
-		more:    "set changes only the given limits, and 0 removes one with its reserve. delete removes all limits, including a pause.",
+		more: "set changes only the given limits, and 0 removes one with its reserve. delete removes all limits, including a pause. " +
+			"A tenant gets the default for each limit that it does not set. Listed and shown limits include the defaults.",
 		example: "notifyq limits set acme -rate 50 -daily EMAIL=10000 -reason upgrade",
 		prepare: func(flags *flag.FlagSet) run {
 			change, reason := bindLimits(flags), bindReason(flags)
+			defaults := flags.Bool("defaults", false, "show, set or delete the default limits, instead of one tenant's")
 			return func(s *session, ctx context.Context, args []string) error {
 				switch {
 				case (len(args) > 0 && args[0] == "set") != change.given:
 					return usageError("set needs at least one limit, and other actions take none")
+				case *defaults && (len(args) != 1 || args[0] == "pause" || args[0] == "resume"):
+					return usageError("-defaults needs show, set or delete, and takes no tenant")
+				case *defaults:
+					return s.limitsAction(ctx, args[0], "", change, reason)
 				case len(args) == 0:
 					return explainMissingRoute(s.listLimits(ctx))
 				case len(args) != 2 || args[1] == "":
 					return usageError("expected an action and one tenant")
 				case args[1] == "*" && (args[0] == "set" || args[0] == "pause"): // it means all tenants in API_KEYS
-					return usageError("limits apply to one tenant, and * is not a wildcard")
+					return usageError("limits apply to one tenant, and * is not a wildcard; use -defaults")
 				}
 				return s.limitsAction(ctx, args[0], args[1], change, reason)
 			}
@@ -46,11 +54,19 @@ type storedLimits api.StoredLimits
 
 var limitColumns = []column{{name: "TENANT"}, {name: "STATE"}, {name: "RATE"}, {name: "BACKLOG"}, {name: "HORIZON"}, {name: "WEIGHT"}, {name: "QUOTAS"}}
 
+// effective falls back on the tenant's own limits, because the API of 0.3.0 has no defaults.
+func (l *storedLimits) effective() *api.LimitValues { return cmp.Or(l.Effective, &l.LimitValues) }
+
 func (l *storedLimits) cells() []string {
-	state, rate, backlog, horizon := "active", "unlimited", "unlimited", "365d"
+	state := "active"
 	if l.Paused {
 		state = "paused"
 	}
+	return append([]string{l.Tenant, state}, limitCells(l.effective())...)
+}
+
+func limitCells(l *api.LimitValues) []string {
+	rate, backlog, horizon := "unlimited", "unlimited", "365d"
 	if l.RatePerSecond > 0 {
 		rate = strconv.FormatFloat(l.RatePerSecond, 'f', -1, 64) + "/s"
 	}
@@ -62,10 +78,10 @@ func (l *storedLimits) cells() []string {
 	} else if l.HorizonSeconds > 0 {
 		horizon = strconv.Itoa(l.HorizonSeconds/secondsPerDay) + "d"
 	}
-	return []string{l.Tenant, state, rate, backlog, horizon, strconv.Itoa(max(l.Weight, 1)), l.quotas()}
+	return []string{rate, backlog, horizon, strconv.Itoa(max(l.Weight, 1)), quotasText(l)}
 }
 
-func (l *storedLimits) quotas() string {
+func quotasText(l *api.LimitValues) string {
 	var all []string
 	for _, channel := range slices.Sorted(maps.Keys(l.Quotas)) {
 		q := l.Quotas[channel]
@@ -79,7 +95,39 @@ func (l *storedLimits) quotas() string {
 	if len(all) == 0 {
 		return "none"
 	}
+	if l.CountCopies {
+		all = append(all, "counting copies")
+	}
 	return strings.Join(all, ", ")
+}
+
+func capsText(l *api.LimitValues) string {
+	var all []string
+	for _, name := range store.AllCaps() {
+		if most := *(*store.Caps)(&l.Caps).Of(name); most > 0 {
+			all = append(all, fmt.Sprintf("%s %d", name, most))
+		}
+	}
+	return cmp.Or(strings.Join(all, ", "), "none")
+}
+
+// facts returns the effective limits as labels and values, and marks those that come from the defaults.
+func (l *storedLimits) facts() []string {
+	facts := []string{"Tenant", l.Tenant, "State", l.cells()[1]}
+	if l.Tenant == "" {
+		facts = []string{"Tenant", "all (default limits)"}
+	}
+	own := append(limitCells(&l.LimitValues), capsText(&l.LimitValues))
+	for i, value := range append(limitCells(l.effective()), capsText(l.effective())) {
+		if value != own[i] {
+			value += " (with defaults; own: " + own[i] + ")"
+		}
+		facts = append(facts, [...]string{"Rate", "Backlog", "Horizon", "Weight", "Quotas", "Caps"}[i], value)
+	}
+	if len(l.Exempt) > 0 {
+		facts = append(facts, "Exempt from", strings.Join(l.Exempt, ", "))
+	}
+	return facts
 }
 
 func reserveNote(reserve int64) string {
@@ -94,11 +142,14 @@ func (s *session) listLimits(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return printItems(s, all, "No tenant has limits.", limitColumns, (*storedLimits).cells)
+	return printItems(s, all, "No tenant has limits. For the default limits, run: notifyq limits show -defaults", limitColumns, (*storedLimits).cells)
 }
 
 func (s *session) limitsAction(ctx context.Context, action, tenant string, change *limitsChange, reason *string) (err error) {
 	path := "/tenants/" + url.PathEscape(tenant) + "/limits"
+	if tenant == "" {
+		path = "/limits/defaults"
+	}
 	var l storedLimits
 	var raw json.RawMessage
 	switch action {
@@ -125,8 +176,7 @@ func (s *session) limitsAction(ctx context.Context, action, tenant string, chang
 	case s.json:
 		return s.object(raw)
 	}
-	c := l.cells()
-	s.facts("Tenant", c[0], "State", c[1], "Rate", c[2], "Backlog", c[3], "Horizon", c[4], "Weight", c[5], "Quotas", c[6])
+	s.facts(l.facts()...)
 	return nil
 }
 
@@ -142,6 +192,15 @@ type limitsChange struct {
 	Weight  *int64                      `json:"weight,omitempty"`
 	Paused  *bool                       `json:"paused,omitempty"`
 	Reason  string                      `json:"reason"`
+
+	CountCopies      *bool     `json:"countCopies,omitempty"`
+	Exempt           *[]string `json:"exempt,omitempty"`
+	ContentBytes     *int64    `json:"contentBytes,omitempty"`
+	Policies         *int64    `json:"policies,omitempty"`
+	PausedGroups     *int64    `json:"pausedGroups,omitempty"`
+	Redrives         *int64    `json:"redrives,omitempty"`
+	Suppressions     *int64    `json:"suppressions,omitempty"`
+	WebhookEndpoints *int64    `json:"webhookEndpoints,omitempty"`
 
 	given bool // a flag has set a limit
 }
@@ -168,6 +227,23 @@ func bindLimits(flags *flag.FlagSet) *limitsChange {
 	bind("backlog-reserve", "`number` of jobs in the backlog that are kept for HIGH jobs", "a whole number", integer(&c.Reserve))
 	bind("weight", "relative `share` of sending, from 1 to 100", "a whole number", integer(&c.Weight))
 	bind("horizon", "how far ahead jobs can be scheduled, as a `duration` such as 730d", "a duration such as 12h or 730d", c.setHorizon)
+	bind("content-bytes", "maximum `number` of bytes of stored content", "a whole number", integer(&c.ContentBytes))
+	bind("policies", "maximum `number` of policy overrides", "a whole number", integer(&c.Policies))
+	bind("paused-groups", "maximum `number` of paused groups", "a whole number", integer(&c.PausedGroups))
+	bind("redrives", "maximum `number` of stored redrives", "a whole number", integer(&c.Redrives))
+	bind("suppressions", "maximum `number` of manual suppressions", "a whole number", integer(&c.Suppressions))
+	bind("webhook-endpoints", "maximum `number` of webhook endpoints", "a whole number", integer(&c.WebhookEndpoints))
+	bind("exempt", "comma-separated `names` of the defaults that do not apply, such as backlog; replaces the list", "names", func(text string) bool {
+		c.Exempt = new(append([]string{}, strings.Fields(strings.ReplaceAll(text, ",", " "))...))
+		return true
+	})
+	flags.BoolFunc("count-copies", "make quotas count each cc and bcc address; -count-copies=false stops that", func(text string) error {
+		on, err := strconv.ParseBool(text)
+		if c.given, c.CountCopies = true, &on; err != nil {
+			return errors.New("must be true or false")
+		}
+		return nil
+	})
 	for member, what := range map[string]string{"daily": "daily quota", "monthly": "monthly quota", "reserve": "part of a quota kept for HIGH jobs,"} {
 		bind(member, what+" as `CHANNEL=N`; can be repeated", "CHANNEL=N, such as SMS=1000", func(text string) bool {
 			return c.setQuota(member, text)

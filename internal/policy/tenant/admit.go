@@ -2,10 +2,13 @@ package tenant
 
 import (
 	"cmp"
+	"net/mail"
+	"strings"
 	"time"
 
 	"github.com/google/uuid"
 
+	"github.com/notifyq/notifyq/internal/policy/suppression"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -18,10 +21,14 @@ type Request struct {
 	// Early marks a job that is still waiting for a slot. It is admitted only if its tenant is far from its limits, so that
 	// it takes nothing from a job that could start sooner.
 	Early bool
+	// Copies is the number of the job's further addresses, if its quota counts them.
+	Copies int64
 
 	// Decide sets the remaining fields.
 	RetryAt   time.Time // by the database's clock; zero if the job is admitted
 	OverQuota bool      // the quota refused the job, not the rate
+	// WaitsFor is set if the quota has room for smaller jobs. Only this job waits, and its tenant is not held.
+	WaitsFor string
 }
 
 func (r *Request) quotaKey() store.QuotaKey {
@@ -33,6 +40,28 @@ func Metered(l *store.TenantLimits, channel string) bool {
 	return l != nil && (l.Rate > 0 || l.Quotas[channel] != store.Quota{})
 }
 
+// CountsCopies reports whether the admission of a tenant's jobs on a channel depends on their payloads.
+func CountsCopies(l *store.TenantLimits, channel string) bool {
+	return l != nil && l.CountCopies && l.Quotas[channel] != store.Quota{}
+}
+
+// Copies returns the number of a job's distinct cc and bcc addresses, other than its recipient.
+func Copies(job *store.Claimed) int64 {
+	mailbox := func(address string) string {
+		if parsed, err := mail.ParseAddress(address); err == nil {
+			address = parsed.Address
+		}
+		return strings.ToLower(strings.TrimSpace(address))
+	}
+	seen := map[string]bool{mailbox(job.Recipient): true}
+	for _, address := range suppression.Copies(job.Payload) {
+		if strings.Contains(address, "@") { // on other channels, cc can be a country code
+			seen[mailbox(address)] = true
+		}
+	}
+	return int64(len(seen) - 1)
+}
+
 // StateFor returns the empty state that must be read to decide the requests.
 func StateFor(requests ...Request) *store.TenantState {
 	state := &store.TenantState{Rates: map[string]*store.RateBucket{}, Quotas: map[store.QuotaKey]*store.QuotaUse{}}
@@ -41,8 +70,8 @@ func StateFor(requests ...Request) *store.TenantState {
 			state.Rates[r.Tenant] = &store.RateBucket{}
 		}
 		if limit := r.Limits.Quotas[r.Channel]; limit != (store.Quota{}) {
-			use := cmp.Or(state.Quotas[r.quotaKey()], &store.QuotaUse{Limit: limit})
-			use.Jobs = append(use.Jobs, r.ID)
+			use := cmp.Or(state.Quotas[r.quotaKey()], &store.QuotaUse{Limit: limit, CountCopies: r.Limits.CountCopies})
+			use.Jobs, use.Copies = append(use.Jobs, r.ID), use.Copies+r.Copies
 			state.Quotas[r.quotaKey()] = use
 		}
 	}
@@ -77,6 +106,9 @@ func Decide(state *store.TenantState, requests []Request, random float64) (chang
 
 func (r *Request) decide(b *bucket, q *quota, random float64) {
 	if q != nil {
+		if r.RetryAt, r.WaitsFor = q.postpone(r); r.WaitsFor != "" {
+			return
+		}
 		if p := q.full(r.ID, r.High); p != nil {
 			r.RetryAt, r.OverQuota = q.refuse(r, p), true
 			return

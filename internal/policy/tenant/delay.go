@@ -55,7 +55,7 @@ func readState(ctx context.Context, s *store.Store, pool *pgxpool.Pool, limits [
 			state.Rates[l.Tenant] = &store.RateBucket{}
 		}
 		for channel, limit := range l.Quotas {
-			state.Quotas[store.QuotaKey{Tenant: l.Tenant, Channel: channel}] = &store.QuotaUse{Limit: limit}
+			state.Quotas[store.QuotaKey{Tenant: l.Tenant, Channel: channel}] = &store.QuotaUse{Limit: limit, CountCopies: l.CountCopies}
 		}
 	}
 	if len(state.Rates)+len(state.Quotas) == 0 {

@@ -8,6 +8,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -32,13 +33,15 @@ type Limits struct {
 	readAt, reloadedAt time.Time
 	since              time.Time // by the database's clock
 
-	tenants sync.Map // tenant name to *entry
+	defaults atomic.Pointer[store.TenantLimits]
+	tenants  sync.Map // tenant name to *entry
 }
 
-// entry is one version of a tenant's limits. A new version has no holds.
+// entry is one version of a tenant's effective limits. A new version has no holds.
 type entry struct {
 	store.TenantLimits
-	heldUntil sync.Map // scope to time.Time
+	own, defaults *store.TenantLimits // what they were made from
+	heldUntil     sync.Map            // scope to time.Time
 }
 
 type scope struct {
@@ -50,12 +53,25 @@ func (ls *Limits) entry(tenant string) *entry {
 	if ls == nil || tenant == "" {
 		return nil
 	}
-	found, _ := ls.tenants.Load(tenant)
-	e, _ := found.(*entry)
-	return e
+	for {
+		found, _ := ls.tenants.Load(tenant)
+		e, _ := found.(*entry)
+		switch defaults := ls.defaults.Load(); {
+		case e == nil && defaults == nil, e != nil && e.defaults == defaults:
+			return e
+		case e == nil:
+			ls.tenants.LoadOrStore(tenant, newEntry(&store.TenantLimits{Tenant: tenant}, defaults))
+		default:
+			ls.tenants.CompareAndSwap(tenant, e, newEntry(e.own, defaults))
+		}
+	}
 }
 
-// Of returns a tenant's limits, or nil. The caller must not modify them.
+func newEntry(own, defaults *store.TenantLimits) *entry {
+	return &entry{TenantLimits: own.Inherit(defaults), own: own, defaults: defaults}
+}
+
+// Of returns a tenant's effective limits, or nil. The caller must not modify them.
 func (ls *Limits) Of(tenant string) *store.TenantLimits {
 	if e := ls.entry(tenant); e != nil {
 		return &e.TenantLimits
@@ -130,18 +146,23 @@ func (ls *Limits) refreshFor(ctx context.Context, jobs []*gate.Job) error {
 	if len(tenants) == 0 {
 		return nil
 	}
-	current, err := ls.Store.LimitsOfTenants(ctx, ls.Pool, slices.Compact(tenants))
-	if err == nil {
-		ls.Put(current...)
+	current, err := ls.Store.OwnLimits(ctx, ls.Pool, slices.Compact(tenants)...)
+	for _, l := range current {
+		ls.Put(*l)
 	}
 	return err
 }
 
-// Put adds limits to the copy.
+// Put adds stored rows to the copy.
 func (ls *Limits) Put(limits ...store.TenantLimits) {
 	for _, l := range limits {
-		if e := ls.entry(l.Tenant); e == nil || !e.UpdatedAt.Equal(l.UpdatedAt) {
-			ls.tenants.Store(l.Tenant, &entry{TenantLimits: l})
+		defaults := ls.defaults.Load()
+		if l.Tenant == store.DefaultLimits {
+			if defaults == nil || !defaults.UpdatedAt.Equal(l.UpdatedAt) {
+				ls.defaults.Store(&l)
+			}
+		} else if e := ls.entry(l.Tenant); e == nil || !e.own.UpdatedAt.Equal(l.UpdatedAt) {
+			ls.tenants.Store(l.Tenant, newEntry(&l, defaults))
 		}
 	}
 }
@@ -150,6 +171,9 @@ func (ls *Limits) keepOnly(all []store.TenantLimits) {
 	exists := make(map[string]bool, len(all))
 	for i := range all {
 		exists[all[i].Tenant] = true
+	}
+	if !exists[store.DefaultLimits] {
+		ls.defaults.Store(nil)
 	}
 	for tenant := range ls.tenants.Range {
 		if !exists[tenant.(string)] {

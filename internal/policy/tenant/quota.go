@@ -15,6 +15,9 @@ const (
 	maxRecheck    = 10 * time.Second
 )
 
+// copiesRecheck bounds the wait of a job whose copies do not fit, because the quota may be raised.
+const copiesRecheck = 5 * time.Minute
+
 // Period is the current day or month of a quota.
 type Period struct {
 	Name                  string // "daily" or "monthly"
@@ -28,6 +31,13 @@ type Period struct {
 // counts includes every job in flight, because a call that began in the previous period is recorded in this one.
 func (p *Period) counts(r *store.QuotaReservation) bool {
 	return r != nil && (r.InFlight || (r.Unknown && r.Day >= p.first))
+}
+
+func (p *Period) units(r *store.QuotaReservation) int64 {
+	if !p.counts(r) {
+		return 0
+	}
+	return 1 + r.Copies
 }
 
 // quota applies one channel's quota at one instant.
@@ -47,59 +57,99 @@ func newQuota(use *store.QuotaUse, now time.Time, changes *store.QuotaChanges) *
 		{Name: "monthly", Limit: limit.Monthly, HighOnly: limit.Reserve, first: first, End: first.Start().AddDate(0, 1, 0)},
 		{Name: "daily", Limit: limit.Daily, HighOnly: limit.Reserve, first: today, End: (today + 1).Start()},
 	}}
-	for i := range q.periods {
-		for day, sent := range use.Sent {
-			if day >= q.periods[i].first {
-				q.periods[i].Sent += sent
-			}
-		}
+	for day, sent := range use.Sent {
+		q.addSent(day, sent)
 	}
 	for _, r := range use.Reservations {
 		if q.periods[0].counts(&r) {
 			q.put(&r)
-		} else {
-			changes.Delete = append(changes.Delete, r)
+			continue
+		}
+		changes.Delete = append(changes.Delete, r)
+		if r.Copies > 0 && r.SentOn != 0 {
+			r.Day = r.SentOn
+			changes.SentCopies = append(changes.SentCopies, r)
+			q.addSent(r.Day, r.Copies)
 		}
 	}
 	return q
 }
 
+func (q *quota) addSent(day store.Day, sent int64) {
+	for i := range q.periods {
+		if day >= q.periods[i].first {
+			q.periods[i].Sent += sent
+		}
+	}
+}
+
 func (q *quota) put(r *store.QuotaReservation) {
 	for i := range q.periods {
-		if p := &q.periods[i]; p.counts(r) && !p.counts(q.reserved[r.JobID]) {
-			p.Reserved++
-		}
+		p := &q.periods[i]
+		p.Reserved += p.units(r) - p.units(q.reserved[r.JobID])
 	}
 	q.reserved[r.JobID] = r
 }
 
 // full returns the longest period that has no room for a job, or nil. A job's own reservation does not count against it.
 // Such a job needs no further unit, so it can retry even after HIGH jobs have used their reserve.
-func (q *quota) full(job uuid.UUID, high bool) *Period {
+func (q *quota) full(job uuid.UUID, high bool) *Period { return q.without(1, job, high) }
+
+// without is like full for a job that needs the given number of units.
+func (q *quota) without(units int64, job uuid.UUID, high bool) *Period {
 	for i := range q.periods {
 		p := &q.periods[i]
-		used := p.Sent + p.Reserved
-		if p.counts(q.reserved[job]) {
-			used--
-		} else if !high {
+		own := p.units(q.reserved[job])
+		used := p.Sent + p.Reserved - own
+		if own < units && !high {
 			used += p.HighOnly
 		}
-		if p.Limit > 0 && used >= p.Limit {
+		if p.Limit > 0 && used+units > p.Limit {
 			return p
 		}
 	}
 	return nil
 }
 
+// postpone returns until when and for what a job must wait because of its copies, or zeros. Holding its tenant instead would
+// block the smaller jobs behind it.
+func (q *quota) postpone(r *Request) (until time.Time, waitsFor string) {
+	units := 1 + r.Copies
+	p := q.without(units, r.ID, r.High)
+	if p == nil || r.Copies == 0 {
+		return time.Time{}, ""
+	}
+	usable := func(p *Period) int64 {
+		if r.High {
+			return p.Limit
+		}
+		return p.Limit - p.HighOnly
+	}
+	for i := range q.periods {
+		if p := &q.periods[i]; p.Limit > 0 && units > usable(p) {
+			return q.now.Add(copiesRecheck), store.WaitsForLargerQuota
+		}
+	}
+	wait := copiesRecheck
+	switch {
+	case q.full(r.ID, r.High) != nil:
+		return time.Time{}, ""
+	case p.Sent+units <= usable(p): // reservations may be released
+		wait = maxRecheck
+	}
+	return q.now.Add(min(wait, p.End.Sub(q.now))), store.WaitsForQuota
+}
+
 func (q *quota) reserve(r *Request) {
 	next := store.QuotaReservation{
 		QuotaKey: r.quotaKey(), JobID: r.ID, Token: r.Token, Day: store.DayOf(q.now), RedriveCount: r.RedriveCount, Attempt: r.AttemptCount,
-		InFlight: true, ActiveAt: q.now, High: r.High,
+		InFlight: true, ActiveAt: q.now, High: r.High, Copies: r.Copies,
 	}
 	if old := q.reserved[r.ID]; old != nil {
-		if old.InFlight {
+		if old.InFlight && old.Copies >= r.Copies {
 			return
 		}
+		next.Copies = max(next.Copies, old.Copies)
 		next.RedriveCount, next.Attempt = old.RedriveCount, old.Attempt // the earlier outcome stays unknown
 		q.changes.Delete = append(q.changes.Delete, *old)
 	}

@@ -62,6 +62,7 @@ var settingSteps = []feature{
 	},
 	func(g *generator) string { return "senders tenant=" + g.pick(tenants...) },
 	func(g *generator) string { return "rate tenant=" + g.pick(tenants...) },
+	func(*generator) string { return "defaults" },
 	func(g *generator) string {
 		return "backlog tenant=" + g.pick(tenants...) + g.pick(" max=4", " max=8", " max=6 reserve=3")
 	},

@@ -47,6 +47,7 @@ var verbs = map[string]func(*runner, context.Context, step) error{
 	"rate": (*runner).setLimits, "remove-rate": (*runner).setLimits,
 	"backlog": (*runner).setLimits, "remove-backlog": (*runner).setLimits,
 	"senders": (*runner).setSenders, "remove-senders": (*runner).setSenders,
+	"defaults": (*runner).setDefaults, "remove-defaults": (*runner).setDefaults,
 	"policy": (*runner).setPolicy, "remove-policy": (*runner).setPolicy,
 	"suppress": (*runner).suppress, "unsuppress": (*runner).suppress,
 	"limit": (*runner).setRateLimit, "remove-limit": (*runner).setRateLimit,
@@ -58,7 +59,7 @@ var inverses = map[string]string{
 	"pause-channel": "resume-channel", "pause-group": "resume-group", "pause-tenant": "resume-tenant",
 	"quota": "remove-quota", "rate": "remove-rate", "backlog": "remove-backlog", "policy": "remove-policy", "limit": "remove-limit",
 	"suppress": "unsuppress", "senders": "remove-senders", "provider": "repair",
-	"pause-group-all": "resume-group-all",
+	"pause-group-all": "resume-group-all", "defaults": "remove-defaults",
 }
 
 func inverse(s step) step {
@@ -376,6 +377,17 @@ func (r *runner) setSenders(ctx context.Context, s step) (err error) {
 	} else if err = r.app.TenantSenders().Delete(ctx, tenant, op); errors.Is(err, notifyq.ErrNotFound) {
 		err = nil
 	}
+	return cmp.Or(err, r.set(ctx, s))
+}
+
+// setDefaults sets limits that no script reaches. Every tenant's jobs are then admitted and counted, and its own limits must hold.
+func (r *runner) setDefaults(ctx context.Context, s step) error {
+	_, err := r.app.Limits().UpdateDefaults(ctx, func(l *notifyq.TenantLimits) {
+		if *l = (notifyq.TenantLimits{}); s.verb == "defaults" {
+			quotas := map[notifyq.Channel]notifyq.Quota{notifyq.ChannelEmail: {Daily: 1000}, notifyq.ChannelSMS: {Monthly: 1000}}
+			*l = notifyq.TenantLimits{Quotas: quotas, CountCopies: true, Backlog: 1000, Caps: notifyq.Caps{ContentBytes: 1 << 30, PausedGroups: 100}}
+		}
+	}, op)
 	return cmp.Or(err, r.set(ctx, s))
 }
 

@@ -64,19 +64,39 @@ type Quota struct {
 	Reserve int64 `json:"reserve,omitempty" minimum:"0" maximum:"999999999999" doc:"How many notifications of each period are kept for HIGH jobs. Less than daily and monthly"`
 }
 
-// StoredLimits holds a tenant's limits.
-type StoredLimits struct {
+// Caps limits what a tenant stores.
+type Caps struct {
+	ContentBytes     int64 `json:"contentBytes,omitempty" minimum:"0" maximum:"1000000000000000" doc:"The cap on bytes of shared content and large payloads"`
+	Policies         int64 `json:"policies,omitempty" minimum:"0" maximum:"1000000000000000" doc:"The cap on policy overrides"`
+	PausedGroups     int64 `json:"pausedGroups,omitempty" minimum:"0" maximum:"1000000000000000" doc:"The cap on paused groups"`
+	Redrives         int64 `json:"redrives,omitempty" minimum:"0" maximum:"1000000000000000" doc:"The cap on stored redrives, including those that have ended"`
+	Suppressions     int64 `json:"suppressions,omitempty" minimum:"0" maximum:"1000000000000000" doc:"The cap on suppressions of the type manual"`
+	WebhookEndpoints int64 `json:"webhookEndpoints,omitempty" minimum:"0" maximum:"1000000000000000" doc:"The cap on webhook endpoints"`
+}
+
+// LimitValues holds the limits that can have a default.
+type LimitValues struct {
 	_              struct{}         `additionalProperties:"true"`
-	Tenant         string           `json:"tenant" example:"acme"`
 	RatePerSecond  float64          `json:"ratePerSecond" doc:"0 means no limit"`
 	Quotas         map[string]Quota `json:"quotas"`
 	Backlog        int              `json:"backlog" doc:"0 means no limit"`
 	BacklogReserve int              `json:"backlogReserve" doc:"The part of the backlog that is kept for HIGH jobs"`
-	HorizonSeconds int              `json:"horizonSeconds" doc:"0 means the default of 365 days"`
-	Weight         int              `json:"weight" doc:"0 means the default of 1"`
-	Paused         bool             `json:"paused"`
-	PausedAt       Time             `json:"pausedAt" nullable:"true"`
-	UpdatedAt      Time             `json:"updatedAt" nullable:"true"`
+	HorizonSeconds int              `json:"horizonSeconds" doc:"0 means 365 days"`
+	Weight         int              `json:"weight" doc:"0 means 1"`
+	CountCopies    bool             `json:"countCopies,omitempty" doc:"Quotas count each cc and bcc address"`
+	Caps
+}
+
+// StoredLimits holds a tenant's own limits, or the default limits.
+type StoredLimits struct {
+	_      struct{} `additionalProperties:"true"`
+	Tenant string   `json:"tenant" example:"acme" doc:"Empty for the default limits"`
+	LimitValues
+	Exempt    []string     `json:"exempt,omitempty" doc:"The default limits that do not apply to the tenant"`
+	Effective *LimitValues `json:"effective,omitempty" doc:"The limits that apply: the tenant's own, and the defaults for those that are 0. Always present"`
+	Paused    bool         `json:"paused"`
+	PausedAt  Time         `json:"pausedAt" nullable:"true"`
+	UpdatedAt Time         `json:"updatedAt" nullable:"true"`
 }
 
 // LimitsPage is one page of tenants' limits.

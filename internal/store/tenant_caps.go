@@ -1,0 +1,165 @@
+package store
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+)
+
+// Caps limits what a tenant stores. cap_room() counts each resource.
+type Caps struct {
+	ContentBytes     int64 `json:"contentBytes,omitempty"`
+	Policies         int64 `json:"policies,omitempty"`
+	PausedGroups     int64 `json:"pausedGroups,omitempty"`
+	Redrives         int64 `json:"redrives,omitempty"`
+	Suppressions     int64 `json:"suppressions,omitempty"`
+	WebhookEndpoints int64 `json:"webhookEndpoints,omitempty"`
+}
+
+// Cap names a field of Caps, as in JSON.
+type Cap string
+
+// The caps.
+const (
+	CapContentBytes     Cap = "contentBytes"
+	CapPolicies         Cap = "policies"
+	CapPausedGroups     Cap = "pausedGroups"
+	CapRedrives         Cap = "redrives"
+	CapSuppressions     Cap = "suppressions"
+	CapWebhookEndpoints Cap = "webhookEndpoints"
+)
+
+// AllCaps lists the caps in the order of their fields.
+func AllCaps() []Cap {
+	return []Cap{CapContentBytes, CapPolicies, CapPausedGroups, CapRedrives, CapSuppressions, CapWebhookEndpoints}
+}
+
+// Of returns the field of a cap, or nil if the name is unknown.
+func (c *Caps) Of(name Cap) *int64 {
+	if i := slices.Index(AllCaps(), name); i >= 0 {
+		return [...]*int64{&c.ContentBytes, &c.Policies, &c.PausedGroups, &c.Redrives, &c.Suppressions, &c.WebhookEndpoints}[i]
+	}
+	return nil
+}
+
+// ErrCapReached matches every *CapError.
+var ErrCapReached = errors.New("the tenant has reached a cap on what it stores")
+
+// CapError means that a write was refused, and changed nothing.
+type CapError struct{ Cap Cap }
+
+func (e *CapError) Error() string { return "the tenant has reached its " + string(e.Cap) + " cap" }
+
+// Is reports whether target is ErrCapReached.
+func (e *CapError) Is(target error) bool { return target == ErrCapReached }
+
+var capRoomSQL = register(`select @cap_room($1::text, $2::text)`)
+
+// capRooms locks a cap of those tenants that have it, in name order, and returns the room of each.
+func (s *Store) capRooms(ctx context.Context, tx Querier, name Cap, tenants []string) (map[string]int64, error) {
+	if !slices.ContainsFunc(tenants, func(tenant string) bool { return tenant != "" }) {
+		return nil, nil
+	}
+	limits, err := s.LimitsOfTenants(ctx, tx, distinct(tenants))
+	if err != nil {
+		return nil, err
+	}
+	rooms := map[string]int64{}
+	for _, l := range limits {
+		if *l.Of(name) == 0 {
+			continue
+		}
+		var room *int64
+		if err := tx.QueryRow(ctx, s.sql(capRoomSQL), l.Tenant, string(name)).Scan(&room); err != nil {
+			return nil, err
+		}
+		if room != nil {
+			rooms[l.Tenant] = *room
+		}
+	}
+	return rooms, nil
+}
+
+// WithinCap calls write, and undoes it if it has added to what one of the tenants stores and left it above the cap. A replay or
+// a change of an existing item therefore always passes. The transaction stays usable after a *CapError.
+func (s *Store) WithinCap(ctx context.Context, tx Querier, name Cap, tenants []string, write func() error) error {
+	before, err := s.capRooms(ctx, tx, name, tenants)
+	if err != nil {
+		return err
+	}
+	if len(before) == 0 {
+		return write()
+	}
+	if _, err := tx.Exec(ctx, `savepoint notifyq_cap`); err != nil {
+		return err
+	}
+	if err := write(); err != nil {
+		return err
+	}
+	after, err := s.capRooms(ctx, tx, name, slices.Collect(maps.Keys(before)))
+	if err != nil {
+		return err
+	}
+	var refusal error
+	for tenant, room := range after {
+		if room < min(before[tenant], 0) {
+			refusal = &CapError{name}
+		}
+	}
+	if refusal != nil {
+		if _, err := tx.Exec(ctx, `rollback to savepoint notifyq_cap`); err != nil {
+			return err
+		}
+	}
+	_, err = tx.Exec(ctx, `release savepoint notifyq_cap`)
+	return cmp.Or(err, refusal)
+}
+
+// MarkOverCap sets OverCap on the jobs whose new contents do not fit into their tenant's cap. Earlier jobs get the room.
+func (s *Store) MarkOverCap(ctx context.Context, tx Querier, jobs []*NewJob) error {
+	var tenants, hashes []string
+	for _, j := range jobs {
+		for hash := range j.ownContents() {
+			if j.Tenant != "" {
+				tenants, hashes = append(tenants, j.Tenant), append(hashes, hash)
+			}
+		}
+	}
+	rooms, err := s.capRooms(ctx, tx, CapContentBytes, tenants)
+	if err != nil || len(rooms) == 0 {
+		return err
+	}
+	stored := map[string]bool{}
+	if err := query(ctx, tx, s.sql(shareContentsSQL), []any{distinct(hashes)}, byHash(stored)); err != nil {
+		return err
+	}
+	for _, j := range jobs {
+		room, capped := rooms[j.Tenant]
+		own, added := j.ownContents(), int64(0)
+		for hash, data := range own {
+			if !stored[hash] {
+				added += int64(len(data))
+			}
+		}
+		if j.OverCap = capped && added > max(room, 0); capped && !j.OverCap {
+			rooms[j.Tenant] -= added
+			for hash := range own {
+				stored[hash] = true
+			}
+		}
+	}
+	return nil
+}
+
+// ownContents returns the contents that a job and its fallback bring with them, by hash.
+func (j *NewJob) ownContents() map[string][]byte {
+	own := map[string][]byte{}
+	for part := range j.WithFallback {
+		if part.Packed != nil {
+			maps.Copy(own, part.Packed.Own)
+		}
+	}
+	return own
+}
