@@ -226,8 +226,8 @@ func (p *planTables) tenantLimitPlans() map[string]planned {
 		"reserves": {sql: p.store.sql(quotaReservesSQL), reads: []string{"tenant_limits_pkey"}, most: 500},
 		"recheck":  {sql: p.store.sql(recheckQuotaWaitsSQL), args: []any{"a"}, reads: []string{"notification_queue_tenant", "notification_queue_pkey"}},
 		"oversized": {
-			sql: p.store.sql(oversizedJobsSQL), args: []any{[]string{"EMAIL"}, nil}, reads: []string{"tenant_limits_pkey", "notification_queue_due"},
-			sorts: 1, most: 500,
+			sql: p.store.sql(oversizedJobsSQL), args: []any{[]string{"EMAIL"}, nil}, reads: []string{"tenant_limits_copies", "notification_queue_due"},
+			sorts: 1,
 		},
 		"refund": {
 			sql: p.store.sql(refundHoldsSQL), args: overdueColumns.args([]Overdue{{ID: anID}}), sorts: 1,

@@ -270,8 +270,8 @@ select q.tenant, c.channel, count(*)
         and q.next_attempt_at between statement_timestamp() and statement_timestamp() + interval '5 minutes'
       order by q.next_attempt_at limit 10000) q
  where q.waits_for = '` + WaitsForLargerQuota + `' and q.tenant = coalesce($2::text, q.tenant)
-   and exists (select from @tenant_limits l where l.tenant >= '' and l.options -> 'countCopies' is not null)
- group by q.tenant, c.channel`)
+   and exists (select from @tenant_limits l where l.options -> 'countCopies' is not null)
+ group by q.tenant, c.channel order by q.tenant, c.channel`)
 
 // OversizedJobs counts the jobs that have more addresses than their whole quota.
 type OversizedJobs struct {

@@ -18,6 +18,10 @@ alter table {{.Schema}}.tenant_usage_log add column if not exists copies integer
 ---- step: add copies to usage ----
 alter table {{.Schema}}.tenant_usage add column if not exists copies bigint not null default 0;
 
+---- step: index limits that count copies ----
+-- Health asks whether there are any.
+create index concurrently if not exists tenant_limits_copies on {{.Schema}}.tenant_limits (tenant) where options -> 'countCopies' is not null;
+
 ---- step: index contents by tenant ----
 create index concurrently if not exists contents_tenant on {{.Schema}}.contents (tenant) where tenant <> '';
 
@@ -352,7 +356,7 @@ end $$;
 
 -- The replaced functions work again only after migrations 015, 032 and 036 have been reapplied.
 drop function {{.Schema}}.cap_room;
-drop index {{.Schema}}.contents_tenant, {{.Schema}}.redrives_owner;
+drop index {{.Schema}}.tenant_limits_copies, {{.Schema}}.contents_tenant, {{.Schema}}.redrives_owner;
 delete from {{.Schema}}.tenant_limits where tenant = '';
 alter table {{.Schema}}.tenant_usage drop column copies;
 alter table {{.Schema}}.tenant_usage_log drop column copies;
