@@ -472,7 +472,7 @@ func clientMethods(t *testing.T, c *Client, pgxTx pgx.Tx, sqlTx SQLTx, each func
 				}
 				args, takesTx = append(args, arg), takesTx || in == reflect.TypeFor[pgx.Tx]() || in == reflect.TypeFor[SQLTx]()
 			}
-			if len(args) == 0 || value.Type().In(0) != reflect.TypeFor[context.Context]() {
+			if len(args) == 0 || value.Type().In(0) != reflect.TypeFor[context.Context]() || method.Name == "WithWarnings" { // it cannot fail
 				continue
 			}
 			each(receiver.Type().String()+"."+method.Name, takesTx, func() error {

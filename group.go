@@ -165,7 +165,7 @@ func (g Group) change(ctx context.Context, tx callerTx, change store.GroupAction
 				return groupChange{}, err
 			}
 			var capped []string
-			if change == store.PauseGroup && g.target.Tenant != store.AllTenants { // no tenant's cap may stop the operator
+			if change == store.PauseGroup && c.tenant != nil { // no tenant's cap may stop the operator
 				capped = []string{g.target.Tenant}
 			}
 			var done store.Swept

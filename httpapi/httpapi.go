@@ -125,7 +125,7 @@ func (a *apiHandler) endpoints() []endpoint {
 		a.statusEndpoint(), a.usageEndpoint(), a.deliverabilityEndpoint(), a.historyEndpoint(),
 		a.failuresEndpoint(), a.startRedriveEndpoint(), a.redrivesEndpoint(), a.redriveEndpoint(),
 	}, a.keyEndpoints(), senderEndpoints(),
-		a.changeRedriveEndpoints(), a.policyEndpoints(), webhookEndpoints(), a.suppressionEndpoints(), a.limitEndpoints(), purgeEndpoints())
+		a.changeRedriveEndpoints(), a.policyEndpoints(), webhookEndpoints(), a.suppressionEndpoints(), a.limitEndpoints(), a.purgeEndpoints())
 }
 
 // Handle adds an operation to both the mux and the OpenAPI document, so that the two always agree.

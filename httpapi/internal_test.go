@@ -53,6 +53,13 @@ func TestDecodersMatchDocumentedFields(t *testing.T) {
 			return d.err()
 		}
 	}
+	for _, model := range []any{createKeyBody{}, rotateKeyBody{}, setSendersBody{}} {
+		read[reflect.TypeOf(model).Name()] = func(s string) error {
+			route := backendRoute{body: &bodyType{model: model}}
+			_, err := route.read(&call{request: new(http.Request), body: []byte(s)})
+			return err
+		}
+	}
 	seen := map[string]bool{}
 	for _, e := range a.endpoints() {
 		if e.body == nil || e.body.isCSV() {

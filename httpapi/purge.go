@@ -10,7 +10,7 @@ import (
 	"github.com/notifyq/notifyq/internal/wire/api"
 )
 
-func purgeEndpoints() []endpoint {
+func (a *apiHandler) purgeEndpoints() []endpoint {
 	op := func(id, method, summary, description string) huma.Operation {
 		return huma.Operation{
 			OperationID: id, Method: method, Path: "/tenants/{tenant}/purge", Summary: summary, Description: description, Tags: []string{tagPolicies},
@@ -22,7 +22,7 @@ func purgeEndpoints() []endpoint {
 				"of opt-outs. Repeating the request returns the running purge."),
 		scope: ScopeTenants, allTenants: true, body: reasonOnly(), problems: []int{http.StatusNotFound},
 		successes: []success{{status: http.StatusAccepted, doc: "The running purge", body: api.Purge{}}},
-		serve:     purgeTenant,
+		serve:     a.purgeTenant,
 	}, {
 		op:    op("get-purge", http.MethodGet, "Get a tenant's purge", "Returns the progress of the tenant's latest purge."),
 		scope: ScopeTenants, allTenants: true, problems: []int{http.StatusNotFound},
@@ -31,13 +31,13 @@ func purgeEndpoints() []endpoint {
 	}}
 }
 
-func purgeTenant(ctx context.Context, c *call) (reply, error) {
+func (a *apiHandler) purgeTenant(ctx context.Context, c *call) (reply, error) {
 	reason, err := decodeReason(c.body)
 	if err != nil {
 		return reply{}, err
 	}
 	p, err := c.client.PurgeTenant(ctx, c.request.PathValue("tenant"), c.operation(reason))
-	return reply{status: http.StatusAccepted, body: encodePurge(p)}, err
+	return reply{status: http.StatusAccepted, body: encodePurge(p)}, a.afterKeyChange(ctx, err)
 }
 
 func getPurge(ctx context.Context, c *call) (reply, error) {

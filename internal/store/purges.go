@@ -94,14 +94,15 @@ const walkTemplate = `
 with walk as materialized (
     select x.{id} as id, {mine} as mine from @{table} x where {part}x.{id} > $3::uuid order by x.{id} limit $4
 ), gone as (
-    delete from @{table} x using walk where walk.mine and {part}x.{id} = any(array[walk.id])
-){more}
+    {delete}
+)
 select count(*), $2::timestamptz, max(id::text)::uuid from walk`
 
 // registerWalk replaces the given placeholders before it applies their defaults.
 func registerWalk(table string, parts ...string) statement {
-	defaults := []string{"{table}", table, "{id}", "id", "{mine}", "x.tenant = $1::text", "{part}", "", "{more}", ""}
-	return register(walkTemplate, append(parts, defaults...)...)
+	const deleteSQL = `delete from @{table} x using walk where walk.mine and {part}x.{id} = any(array[walk.id])`
+	parts = append(parts, "{table}", table, "{id}", "id", "{mine}", "x.tenant = $1::text", "{part}", "")
+	return register(walkTemplate, slices.Concat(parts, []string{"{delete}", deleteSQL}, parts)...)
 }
 
 // byTenantTemplate needs no cursor, because it deletes every row that it reads.
@@ -150,9 +151,7 @@ var purgeSteps = []purgeStep{
 	{name: jobsStep, limit: purgeBatch},
 	{"events", registerWalk("outbox_events"), walkBatch},
 	{"endpoints", purgeEndpointsSQL, walkBatch},
-	{"owners", registerWalk("job_owners", "{more}", `, reports as (
-    delete from @delivery_reports r using walk where walk.mine and r.job_id = any(array[walk.id])
-)`), walkBatch},
+	{"owners", registerWalk("job_owners", "{delete}", `delete from @delivery_reports r using walk where walk.mine and r.job_id = any(array[walk.id])`), walkBatch},
 	{"reports", registerWalk("delivery_reports", "{id}", "key", "{part}", "x.job_id = '"+uuid.Nil.String()+"' and "), walkBatch},
 	{"suppressions", purgeSuppressionsSQL, purgeBatch},
 	{"contents", registerWalk("contents"), 50}, // each can have megabytes
@@ -162,14 +161,15 @@ var purgeSteps = []purgeStep{
 }
 
 // Nothing is deleted until every worker knows of the pause and has ended the tenant's attempts. Otherwise a fallback could be
-// sent because its primary is gone, and a sent job would be missing from the usage.
+// sent because its primary is gone, and a sent job would be missing from the usage. The delay also outlasts
+// the API's cache of revoked keys.
 var lockPurgeSQL = register(`
 select p.step, p.after_at, p.after_id, p.actor
   from @tenant_purges p
- where p.tenant = $1 and p.finished_at is null and p.started_at < statement_timestamp() - interval '3 seconds'
-   and (p.step <> '` + jobsStep + `' or not exists (
+ where p.tenant = $1 and p.finished_at is null and p.started_at < statement_timestamp() - interval '6 seconds'
+   and (p.step <> '{first_step}' or not exists (
            select from @notification_queue q where q.status = {processing} and (q.tenant = $1) is true))
-   for update of p skip locked`)
+   for update of p skip locked`, "{first_step}", jobsStep)
 
 var advancePurgeSQL = register(`
 update @tenant_purges set step = $2, after_at = $3, after_id = $4, jobs = jobs + $5 where tenant = $1`)
@@ -265,6 +265,10 @@ delete from @notifications n using mine where n.id = any(array[mine.id])`)
 func (s *Store) purgeJobs(ctx context.Context, tx Querier, tenant string, after uuid.UUID, limit int) (int, uuid.UUID, error) {
 	ids, err := collect(ctx, tx, s.sql(lockPurgedJobsSQL), []any{tenant, pgUUID(after), limit}, pgx.RowTo[pgtype.UUID])
 	if err != nil || len(ids) == 0 {
+		return 0, after, err
+	}
+	// Without its owner, a late complaint would suppress the address for all tenants.
+	if _, err := tx.Exec(ctx, s.sql(keepOwnersSQL), ids); err != nil {
 		return 0, after, err
 	}
 	// A statement misses a job that expires or is redriven while it runs, so it is repeated with a new snapshot.

@@ -55,7 +55,7 @@ func (s *keysStage) change(action, tenant, name string, scopes ...string) (strin
 }
 
 func (s *keysStage) left(tenant string) int {
-	left, err := s.store.RevokeTenantKeys(s.Context(), s.tx, tenant)
+	_, left, err := s.store.RevokeTenantKeys(s.Context(), s.tx, tenant, By{})
 	require.NoError(s, err)
 	return left
 }

@@ -93,8 +93,8 @@ func TestEveryCommandHasHelpWithAnExampleThatWorks(t *testing.T) {
 		for route, response := range map[string]string{
 			"POST /notifications/search": page(aJob(jobID, "PENDING")), "GET /notifications/" + jobID + "/attempts": `{"items":[]}`,
 			"GET /status": healthy, "GET /workers": `{"items":[]}`, "GET /webhook-endpoints": `{"items":[]}`,
-			"GET /deliverability": `{"items":[]}`,
-"GET /usage": `{"items":[]}`, "GET /failures": `{"items":[]}`, "GET /redrives": `{"items":[]}`, "POST /redrives": `{"total":1}`,
+			"GET /deliverability": `{"items":[]}`, "GET /tenants": `{"items":[{"tenant":"acme"}]}`, "GET /audit-log": `{"items":[]}`,
+			"GET /usage": `{"items":[]}`, "GET /failures": `{"items":[]}`, "GET /redrives": `{"items":[]}`, "POST /redrives": `{"total":1}`,
 			"POST /notifications/cancel": `{}`, "POST /recipients/erase": `{}`, "GET /groups/news-12": `{}`,
 			"POST /notifications/" + jobID + "/send-now": `{}`, "POST /notifications/" + jobID + "/reveal": `{"payload":{}}`,
 			"POST /channels/SMS/pause": `{}`, "POST /channels/SMS/resume": `{}`, "GET /policies/marketing": `{}`,

@@ -44,10 +44,11 @@ func tenantRow(t *api.TenantSummary) []string {
 	if t.BacklogCapped {
 		backlog += "+"
 	}
+	limits := (*storedLimits)(&t.Limits).effective()
 	return []string{
-		t.Tenant, state, backlog + ofLimit(int64(t.Limits.Backlog)),
-		sentByChannel(t.SentToday, t.Limits.Quotas, func(q api.Quota) int64 { return q.Daily }),
-		sentByChannel(t.SentThisMonth, t.Limits.Quotas, func(q api.Quota) int64 { return q.Monthly }),
+		t.Tenant, state, backlog + ofLimit(int64(limits.Backlog)),
+		sentByChannel(t.SentToday, limits.Quotas, func(q api.Quota) int64 { return q.Daily }),
+		sentByChannel(t.SentThisMonth, limits.Quotas, func(q api.Quota) int64 { return q.Monthly }),
 	}
 }
 

@@ -9,7 +9,7 @@ import (
 
 // keptByPurge lists the tables in which a purged tenant's name may remain. The guide on purging gives the reasons.
 var keptByPurge = []string{
-	"api_keys", "operations", "suppressions", "tenant_limits", "tenant_purges", "tenant_rates", "tenant_usage", "tenant_usage_log",
+	"api_keys", "job_owners", "operations", "suppressions", "tenant_limits", "tenant_purges", "tenant_rates", "tenant_usage", "tenant_usage_log",
 }
 
 // TablesWith returns the tables in which a row contains text. It reads every table, so that a new one cannot be forgotten.

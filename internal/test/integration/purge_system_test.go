@@ -111,10 +111,11 @@ func TestSystemPurgeLeavesOnlyWhatTheOperatorMustKeep(t *testing.T) {
 	require.NoError(t, err)
 	require.Empty(t, left, "no personal data remains")
 	after := b.rowCounts()
-	for _, kept := range []string{"api_keys", "operations", "suppressions", "tenant_limits", "tenant_purges", "tenant_usage", "report_counts"} {
+	for _, kept := range []string{"api_keys", "job_owners", "operations", "suppressions", "tenant_limits", "tenant_purges", "tenant_usage", "report_counts"} {
 		before[kept] = after[kept]
 	}
 	require.Equal(t, before, after, "the other tenant keeps its rows")
+	require.Equal(t, 4, b.count("@job_owners where tenant = 'dune'"), "late reports still belong to the tenant")
 	require.Equal(t, 1, b.count("@tenant_usage where tenant = 'dune' and sent = 7"))
 	require.Equal(t, 2, b.count("@operations where tenant = 'dune' and what like '%purge%' and actor = $1", operator.Actor))
 	require.Zero(t, b.count("@suppressions where tenant = 'dune' and reason = 'bounce'"))
@@ -212,7 +213,7 @@ func TestSystemPurgeBesideLoginCodes(t *testing.T) {
 	cfg.Client, cfg.PollInterval = nil, 0 // as in another process
 	purge, err := b.client.PurgeTenant(ctx, "dune", operator)
 	require.NoError(t, err)
-	b.exec(`update @tenant_purges set started_at = started_at - interval '3 seconds'`)
+	b.exec(`update @tenant_purges set started_at = started_at - interval '1 minute'`)
 	b.start(cfg)
 	var longest time.Duration
 	for began := time.Now(); purge.FinishedAt.IsZero(); time.Sleep(100 * time.Millisecond) {
