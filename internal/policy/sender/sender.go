@@ -15,7 +15,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/policy/gate"
 	"github.com/notifyq/notifyq/internal/store"
-	"github.com/notifyq/notifyq/internal/wire/mailaddr"
+	"github.com/notifyq/notifyq/internal/wire/mailsyntax"
 )
 
 // MaxEntries limits a list, which workers read for each claim.
@@ -30,13 +30,12 @@ func Normalize(entries []string) (list []string, field, rule string) {
 	list = make([]string, len(entries))
 	for i, entry := range entries {
 		entry = strings.TrimPrefix(strings.TrimPrefix(strings.TrimSpace(entry), "*@"), "@")
-		parse := mailaddr.ASCIIDomain
+		parsed, err := mailsyntax.Domain(entry)
 		if strings.Contains(entry, "@") {
-			parse = mailaddr.Parse
+			parsed, err = mailsyntax.Parse(entry, mailsyntax.Domain)
 		}
-		parsed, err := parse(entry)
 		if err != nil {
-			return nil, fmt.Sprintf("Senders[%d]", i), "must be a domain, or an email address without a name"
+			return nil, fmt.Sprintf("Senders[%d]", i), "must be a domain, or an email address without a name; write an international domain in its xn-- form"
 		}
 		list[i] = strings.ToLower(parsed)
 	}

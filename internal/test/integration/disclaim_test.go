@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/engine/testmode"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
@@ -42,7 +43,10 @@ func TestEventsWhoseClaimWasLostArePublishedAtOnce(t *testing.T) {
 	proxy := dbtest.NewProxy(t, b.URL)
 	p := acknowledging()
 	proxy.LoseAnswer("the unlucky one")
-	b.behind(proxy).relay(p, func(cfg *notifyq.RelayConfig) { cfg.ID, cfg.MaxAttempts = "the unlucky one", 1 })
+	b.behind(proxy).relay(p, func(cfg *notifyq.RelayConfig) {
+		cfg.ID, cfg.MaxAttempts = "the unlucky one", 1
+		testmode.Set(cfg, testmode.Options{DisableHeartbeat: true}) // its registration has the name too
+	})
 	b.awaitPublished(ids...)
 	require.Equal(t, len(ids), p.count())
 	require.EqualValues(t, len(ids), b.logs.await(t, "events.disclaimed").attrs["events"])

@@ -1,0 +1,102 @@
+// Package mailsyntax has the rules of package mailaddr that need no IDNA tables, which the root package must not link.
+package mailsyntax
+
+import (
+	"errors"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+)
+
+// Limits from RFC 5321, section 4.5.3.1: a path is 256 bytes including angle brackets.
+const (
+	maxAddressBytes = 254
+	maxLocalBytes   = 64
+	// MaxDomainBytes is the maximum length of a domain.
+	MaxDomainBytes = 253
+	maxLabelBytes  = 63
+)
+
+var (
+	errAddressForm   = errors.New("must be a plain address, local@domain")
+	errAddressLength = errors.New("must be at most 254 bytes, 64 of them before the @")
+	errAddressLocal  = errors.New("has invalid characters before the @")
+	// ErrDomain means that a domain is invalid.
+	ErrDomain = errors.New("has no valid domain")
+)
+
+// Parse validates a bare address and returns it with the domain that parseDomain returns. It is stricter than RFC 5321: quoted local parts
+// can smuggle ESMTP parameters (CVE-2025-59937), and real mailboxes do not need them.
+func Parse(s string, parseDomain func(string) (string, error)) (string, error) {
+	local, domain, found := strings.Cut(s, "@")
+	if !found || local == "" || domain == "" || !utf8.ValidString(s) {
+		return "", errAddressForm
+	}
+	if len(local) > maxLocalBytes || len(s) > maxAddressBytes {
+		return "", errAddressLength
+	}
+	if !isDotAtom(local) {
+		return "", errAddressLocal
+	}
+	ascii, err := parseDomain(domain)
+	if err != nil {
+		return "", err
+	}
+	a := local + "@" + ascii
+	if len(a) > maxAddressBytes {
+		return "", errAddressLength
+	}
+	return a, nil
+}
+
+// isDotAtom reports whether local is an RFC 5322 dot-atom, extended by RFC 6532 to non-ASCII letters, marks, digits and
+// symbols. It excludes invisible characters and U+FFFD, which indicates a decoding error.
+func isDotAtom(local string) bool {
+	if local[0] == '.' || local[len(local)-1] == '.' || strings.Contains(local, "..") {
+		return false
+	}
+	for _, r := range local {
+		if r < utf8.RuneSelf {
+			if !isAtext(byte(r)) && r != '.' {
+				return false
+			}
+			continue
+		}
+		if !unicode.In(r, unicode.L, unicode.M, unicode.N, unicode.S) || r == utf8.RuneError {
+			return false
+		}
+	}
+	return true
+}
+
+func isAtext(b byte) bool {
+	return 'a' <= b && b <= 'z' || 'A' <= b && b <= 'Z' || '0' <= b && b <= '9' ||
+		strings.IndexByte("!#$%&'*+-/=?^_`{|}~", b) >= 0
+}
+
+// Domain validates a domain in ASCII form, and returns it unchanged.
+func Domain(ascii string) (string, error) {
+	if ascii == "" || len(ascii) > MaxDomainBytes {
+		return "", ErrDomain
+	}
+	for label := range strings.SplitSeq(ascii, ".") {
+		if !isLabel(label) {
+			return "", ErrDomain
+		}
+	}
+	return ascii, nil
+}
+
+// isLabel reports whether label consists of letters, digits and inner hyphens.
+func isLabel(label string) bool {
+	if label == "" || len(label) > maxLabelBytes || label[0] == '-' || label[len(label)-1] == '-' {
+		return false
+	}
+	for i := range len(label) {
+		b := label[i]
+		if !('a' <= b && b <= 'z' || 'A' <= b && b <= 'Z' || '0' <= b && b <= '9' || b == '-') {
+			return false
+		}
+	}
+	return true
+}
