@@ -1,6 +1,7 @@
 package store
 
 import (
+	"slices"
 	"time"
 
 	"github.com/google/uuid"
@@ -79,10 +80,12 @@ func (p *planTables) schedulePlans() map[string]planned {
 	one := jobs[0]
 	one.Tenant, one.Group = "a", "g"
 	oneSQL, oneArgs := p.store.insertOneStatement([]NewJob{one}, 0)
+	owned := slices.Clone(jobs) // without a tenant, a custom plan reads no limits at all
+	owned[0].Tenant = "a"
 	// channel_states has one row per channel.
 	rules := []string{"Seq Scan on channel_states", "suppressions_address", "tenant_endpoints_pkey", "tenant_limits_pkey", "tenant_senders_pkey"}
 	return map[string]planned{
-		"insert":     {sql: p.store.sql(insertSQL), args: insertArgs(jobs, resultIndexes, Handoff{}), free: true, reads: []string{"tenant_limits_pkey"}},
+		"insert":     {sql: p.store.sql(insertSQL), args: insertArgs(owned, resultIndexes, Handoff{}), free: true, reads: []string{"tenant_limits_pkey"}},
 		"hand over":  {sql: p.store.sql(insertHandedOffSQL), args: insertArgs(jobs, resultIndexes, handoff), free: true, reads: rules},
 		"insert one": {sql: oneSQL, args: oneArgs, free: true, reads: []string{"tenant_limits_pkey"}},
 		"committed":  {sql: p.store.sql(committedSQL), args: []any{uuids(p.ids())}, reads: []string{"notifications_pkey"}},

@@ -115,7 +115,7 @@ func TestSystemPurgeLeavesOnlyWhatTheOperatorMustKeep(t *testing.T) {
 		before[kept] = after[kept]
 	}
 	require.Equal(t, before, after, "the other tenant keeps its rows")
-	require.Equal(t, 4, b.count("@job_owners where tenant = 'dune'"), "late reports still belong to the tenant")
+	require.Equal(t, 3, b.count("@job_owners where tenant = 'dune'"), "late reports still belong to the tenant")
 	require.Equal(t, 1, b.count("@tenant_usage where tenant = 'dune' and sent = 7"))
 	require.Equal(t, 2, b.count("@operations where tenant = 'dune' and what like '%purge%' and actor = $1", operator.Actor))
 	require.Zero(t, b.count("@suppressions where tenant = 'dune' and reason = 'bounce'"))

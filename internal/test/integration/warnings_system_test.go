@@ -54,7 +54,7 @@ func TestSystemJobOnAnUnservedChannelHasAWarning(t *testing.T) {
 	s.awaitEnd(s.request())
 	id := s.request(func(n *notifyq.Notification) { n.Channel = "email" })
 	const want = `No worker serves the channel "email". Did you mean "EMAIL"?`
-	require.Equal(t, want, s.job(id).Warning)
+	s.awaitJob(id, func(j notifyq.Job) bool { return j.Warning == want }) // once the worker has registered
 	page, err := s.client.List(t.Context(), notifyq.ListParams{Channel: "email"})
 	s.ok(err)
 	require.Equal(t, want, page.Jobs[0].Warning)
