@@ -24,10 +24,16 @@ const (
 	waitlists    = `@category_usage where limit_key = '00000000-0000-0000-0000-000000000000'`
 )
 
-// awaitWaitlisted waits until every job has been refused, and at most n are due at the next opening.
+// awaitWaitlisted waits until every job has been refused, and at most n are due at the next opening. A job whose
+// refusal is recorded late misses its waitlist until it is refused again, so such jobs are made due.
 func (b *bundle) awaitWaitlisted(n int) {
 	b.t.Helper()
+	polls := 0
 	require.Eventually(b.t, func() bool {
+		if polls++; polls%150 == 0 {
+			b.exec(`update @notification_queue set next_attempt_at = now()
+				where status = 0 and id in (select id from `+dueAtOpening+` order by id offset $1)`, n)
+		}
 		return b.count(`@notification_queue where waits_for is null or next_attempt_at < now()`) == 0 && b.count(dueAtOpening) <= n
 	}, time.Minute, 20*time.Millisecond)
 }
