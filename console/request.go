@@ -67,7 +67,7 @@ func (req *request) render(status int, page, title string, data any) {
 		Title: title, Name: req.options.Name, Root: req.root(), Section: section, Viewer: req.viewer, SignOut: req.options.SignOut,
 		NeedsReason: req.options.RequireReason, Notice: notices[req.r.URL.Query().Get("done")], Now: time.Now(), Data: data,
 		Submitted: req.r.PostForm, Warning: req.warning(),
-		tagger: sync.OnceValue(func() tagger { return loadOne(req.ctx(), req.options.Logger, req.client.RecipientTagger) }),
+		tagger: sync.OnceValue(req.loadTagger),
 	}
 	var body bytes.Buffer
 	if err := req.pages[page]().Execute(&body, shown); err != nil {
@@ -80,6 +80,10 @@ func (req *request) render(status int, page, title string, data any) {
 	if req.r.Method != http.MethodHead {
 		_, _ = body.WriteTo(req.w)
 	}
+}
+
+func (req *request) loadTagger() tagger {
+	return loadOne(req.ctx(), req.options.Logger, req.client.RecipientTagger)
 }
 
 // notices holds the confirmation messages. URLs carry only the key, so a crafted link cannot inject text.
