@@ -48,7 +48,7 @@ func TestDocumentListsEveryErrorCodeAndAllowsNewOnes(t *testing.T) {
 	known := registry.Map()["ProblemCode"]
 	used := inSources(t, `(?:\b[cC]ode(?:[A-Z]\w*)? *[=:] |statusError\{http\.\w+, )"([a-z_]+)"`,
 		"*.go", "../internal/server/*/*.go", "../reports/errors.go", "../reports/body.go", "../cmd/internal/app/receiver.go")
-	require.ElementsMatch(t, used, known.Enum, "update problemCodes in codes.go")
+	require.ElementsMatch(t, used, known.Enum, "update problemCodes in problem.go")
 
 	var described []string
 	for _, row := range inSources(t, "(?m)^\\| ([45]\\d\\d \\| [^|]+) \\|", "../docs/reference/http-api.md") {

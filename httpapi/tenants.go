@@ -322,3 +322,90 @@ func readDate(query url.Values, name string) (time.Time, error) {
 	}
 	return date, nil
 }
+
+func tenantsEndpoint() endpoint {
+	text := &huma.Schema{Type: huma.TypeString}
+	return endpoint{
+		op: huma.Operation{
+			OperationID: "list-tenants", Method: http.MethodGet, Path: "/tenants", Summary: "List active tenants", Tags: []string{tagPolicies},
+			Description: "Returns the tenants that have a stored job, their own limits or usage this month, in name order. " +
+				"Each has its backlog, its usage and the limits in effect. A tenant's key sees only its own tenant.",
+		},
+		scope: ScopeRead,
+		query: []parameter{
+			{"tenant", "Return only this tenant", text},
+			{"limit", "The page size, from 1 to 100. The default is 100", &huma.Schema{Type: huma.TypeInteger}},
+			{"cursor", "The nextCursor of the previous page", text},
+		},
+		successes: []success{{status: http.StatusOK, doc: "A page of tenants", body: api.Tenants{}}},
+		serve:     listTenants,
+	}
+}
+
+func listTenants(ctx context.Context, c *call) (reply, error) {
+	limit, err := readLimit(c.query)
+	if err != nil {
+		return reply{}, invalidRequest("limit", "must be between 1 and 100")
+	}
+	page, next, err := c.client.Tenants(ctx, notifyq.TenantParams{Tenant: c.query.Get("tenant"), Limit: limit, Cursor: c.query.Get("cursor")})
+	body := api.Tenants{Items: make([]api.TenantSummary, len(page)), NextCursor: api.Text(next)}
+	for i := range page {
+		t := &page[i]
+		body.Items[i] = api.TenantSummary{
+			Tenant: t.Tenant, Backlog: t.Backlog, BacklogCapped: t.BacklogCapped, Limits: encodeLimits(&t.Limits),
+			SentToday: encodeSent(t.SentToday), SentThisMonth: encodeSent(t.SentThisMonth),
+		}
+	}
+	return reply{body: body}, err
+}
+
+func encodeSent(sent map[notifyq.Channel]int64) map[string]int64 {
+	encoded := make(map[string]int64, len(sent))
+	for channel, n := range sent {
+		encoded[string(channel)] = n
+	}
+	return encoded
+}
+
+func (a *apiHandler) purgeEndpoints() []endpoint {
+	op := func(id, method, summary, description string) huma.Operation {
+		return huma.Operation{
+			OperationID: id, Method: method, Path: "/tenants/{tenant}/purge", Summary: summary, Description: description, Tags: []string{tagPolicies},
+		}
+	}
+	return []endpoint{{
+		op: op("purge-tenant", http.MethodPost, "Purge a tenant",
+			"Revokes the tenant's keys and stops its jobs. Workers then permanently delete its data, except usage, the audit log and hashes "+
+				"of opt-outs. Repeating the request returns the running purge."),
+		scope: ScopeTenants, allTenants: true, body: reasonOnly(), problems: []int{http.StatusNotFound},
+		successes: []success{{status: http.StatusAccepted, doc: "The running purge", body: api.Purge{}}},
+		serve:     a.purgeTenant,
+	}, {
+		op:    op("get-purge", http.MethodGet, "Get a tenant's purge", "Returns the progress of the tenant's latest purge."),
+		scope: ScopeTenants, allTenants: true, problems: []int{http.StatusNotFound},
+		successes: []success{{status: http.StatusOK, doc: "The purge", body: api.Purge{}}},
+		serve:     getPurge,
+	}}
+}
+
+func (a *apiHandler) purgeTenant(ctx context.Context, c *call) (reply, error) {
+	reason, err := decodeReason(c.body)
+	if err != nil {
+		return reply{}, err
+	}
+	p, err := c.client.PurgeTenant(ctx, c.request.PathValue("tenant"), c.operation(reason))
+	return reply{status: http.StatusAccepted, body: encodePurge(p)}, a.afterKeyChange(ctx, err)
+}
+
+func getPurge(ctx context.Context, c *call) (reply, error) {
+	p, err := c.client.GetPurge(ctx, c.request.PathValue("tenant"))
+	return reply{body: encodePurge(p)}, err
+}
+
+func encodePurge(p notifyq.Purge) api.Purge {
+	body := api.Purge{Tenant: p.Tenant, State: api.PurgeDone, Jobs: p.Jobs, StartedAt: api.At(p.StartedAt), FinishedAt: api.At(p.FinishedAt)}
+	if p.FinishedAt.IsZero() {
+		body.State = api.PurgeRunning
+	}
+	return body
+}

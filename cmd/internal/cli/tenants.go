@@ -337,3 +337,119 @@ func (s *session) listUsage(ctx context.Context, query url.Values) error {
 		return []string{u.Day, u.Tenant, u.Channel, number(int(u.Sent))}
 	})
 }
+
+func tenantsCommand() command {
+	return command{
+		name: "tenants", summary: "list active tenants with their backlogs, usage and quotas",
+		more:    "A tenant is active if it has a stored job, its own limits or usage this month. Days and months are in UTC.",
+		example: "notifyq tenants -tenant acme",
+		prepare: func(flags *flag.FlagSet) run {
+			query := url.Values{}
+			flags.Func("tenant", "show only this `tenant`", func(value string) error { query.Set("tenant", value); return nil })
+			return func(s *session, ctx context.Context, args []string) error {
+				if len(args) > 0 {
+					return usageError("unexpected argument; did you mean -tenant %s?", args[0])
+				}
+				found, err := s.allPages(ctx, "/tenants", query)
+				if err != nil {
+					return explainMissingRoute(err)
+				}
+				return printItems(s, found, "No active tenants found. Names are case-sensitive.", tenantColumns, tenantRow)
+			}
+		},
+	}
+}
+
+var tenantColumns = []column{{name: "TENANT"}, {name: "STATE"}, {name: "BACKLOG"}, {name: "SENT TODAY", minWidth: 16}, {name: "SENT THIS MONTH", minWidth: 16}}
+
+func tenantRow(t *api.TenantSummary) []string {
+	state, backlog := "active", number(t.Backlog)
+	if t.Limits.Paused {
+		state = "paused"
+	}
+	if t.BacklogCapped {
+		backlog += "+"
+	}
+	limits := (*storedLimits)(&t.Limits).effective()
+	return []string{
+		t.Tenant, state, backlog + ofLimit(int64(limits.Backlog)),
+		sentByChannel(t.SentToday, limits.Quotas, func(q api.Quota) int64 { return q.Daily }),
+		sentByChannel(t.SentThisMonth, limits.Quotas, func(q api.Quota) int64 { return q.Monthly }),
+	}
+}
+
+// sentByChannel lists the channels that have usage or a quota in one period.
+func sentByChannel(sent map[string]int64, quotas map[string]api.Quota, period func(api.Quota) int64) string {
+	channels := slices.AppendSeq(slices.Collect(maps.Keys(sent)), maps.Keys(quotas))
+	slices.Sort(channels)
+	var all []string
+	for _, channel := range slices.Compact(channels) {
+		if n, quota := sent[channel], period(quotas[channel]); n > 0 || quota > 0 {
+			all = append(all, channel+" "+number(int(n))+ofLimit(quota))
+		}
+	}
+	return cmp.Or(strings.Join(all, "; "), "0")
+}
+
+func ofLimit(limit int64) string {
+	if limit <= 0 {
+		return ""
+	}
+	return " of " + number(int(limit))
+}
+
+func purgeCommand() command {
+	return command{
+		name: "purge", args: "TENANT", summary: "permanently delete a tenant's data",
+		more: "Revokes the tenant's keys and stops its jobs. Workers then delete everything except usage, the audit log and hashes of\n" +
+			"opt-outs. The command exits with 5 while the purge is running. It needs the tenants scope.",
+		example: "notifyq purge acme -yes -wait -reason \"Contract ended\"",
+		prepare: func(flags *flag.FlagSet) run {
+			show := flags.Bool("show", false, "show the latest purge instead of starting one")
+			follow := flags.Bool("wait", false, "wait until the purge has finished")
+			yes := flags.Bool("yes", false, "skip the confirmation prompt")
+			reason := bindReason(flags)
+			return func(s *session, ctx context.Context, args []string) error {
+				tenant, err := one(args, "tenant")
+				if err != nil {
+					return err
+				}
+				path := "/tenants/" + url.PathEscape(tenant) + "/purge"
+				if !*show {
+					if err := s.approve(ctx, "Permanently delete all data of "+tenant+", including unsent jobs?", reason, *yes); err != nil {
+						return err
+					}
+					if _, err := s.post(ctx, path, api.Reason{Reason: *reason}, new(api.Purge)); err != nil {
+						return err
+					}
+				}
+				return s.showPurge(ctx, path, *follow)
+			}
+		},
+	}
+}
+
+func (s *session) showPurge(ctx context.Context, path string, follow bool) (err error) {
+	var p api.Purge
+	var raw json.RawMessage
+	for {
+		if raw, err = s.get(ctx, path, &p); err != nil {
+			return err
+		}
+		if p.State == api.PurgeDone || !follow {
+			break
+		}
+		if !wait(ctx, time.Second) {
+			return errors.New("stopped waiting; the purge continues")
+		}
+	}
+	if s.json {
+		err = s.object(raw)
+	} else if p.State == api.PurgeDone {
+		s.println(p.Tenant + " was purged at " + s.clock(p.FinishedAt.Time) + ", with " + count(p.Jobs, "job") + ".")
+	}
+	if err == nil && p.State != api.PurgeDone {
+		return &failure{exitRemain, "the purge is running, and workers have deleted " + count(p.Jobs, "job") + "; follow it with -show -wait"}
+	}
+	return err
+}

@@ -1,6 +1,7 @@
 package settings
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -83,6 +84,16 @@ func (c *checker) checkProvider() {
 		c.need(true, "SMTP_URL", "is required with "+by)
 		c.need(true, "SMTP_FROM", "is required with "+by)
 		c.checkTokens()
+	}
+}
+
+func (c *checker) checkMetrics() {
+	switch s := c.s; {
+	case !c.whole("METRICS_PORT", "PORT"):
+	case s.MetricsPort == nil && s.MetricsHost != "":
+		c.s.Warnings = append(c.s.Warnings, "METRICS_HOST is ignored because METRICS_PORT is not set")
+	case s.MetricsPort != nil && s.Port != 0 && *s.MetricsPort == s.Port && cmp.Or(s.MetricsHost, s.Host) == s.Host:
+		c.add("METRICS_PORT", "must differ from PORT; leave it unset to serve /metrics on PORT")
 	}
 }
 

@@ -3,10 +3,13 @@
 package settings
 
 import (
+	"cmp"
 	"errors"
 	"log/slog"
+	"net"
 	"net/netip"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -294,4 +297,12 @@ func (s *Settings) fillIn(given map[string]string) {
 	} else if !set("BASE_RETRY_DELAY_MS") {
 		s.BaseRetryDelay = min(s.BaseRetryDelay, s.MaxRetryDelay)
 	}
+}
+
+// MetricsAddress returns the address that serves /metrics, or "" if the main port does.
+func (s Settings) MetricsAddress() string {
+	if s.MetricsPort == nil {
+		return ""
+	}
+	return net.JoinHostPort(cmp.Or(s.MetricsHost, s.Host), strconv.Itoa(*s.MetricsPort))
 }

@@ -430,3 +430,23 @@ func commas[T any](list []T) string {
 	}
 	return strings.Join(texts, ",")
 }
+
+// metricsPort reads METRICS_PORT. It ignores the URL that Kubernetes puts there for a Service named "metrics".
+func metricsPort(into **int) value {
+	var port int
+	number := whole(&port, 0, 65535)
+	return value{number.form, func(text string) error {
+		if isServiceLink(text) {
+			return nil
+		}
+		*into = &port
+		return number.read(text)
+	}, func() string {
+		if *into == nil {
+			return ""
+		}
+		return strconv.Itoa(**into)
+	}}
+}
+
+func isServiceLink(text string) bool { return strings.HasPrefix(text, "tcp://") }
