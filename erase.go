@@ -33,8 +33,6 @@ type Erased struct {
 	// InFlight is the number of jobs that keep their data because a worker was processing them. They get no further
 	// attempt. If it is not zero, repeat the call after the lease duration.
 	InFlight int
-	// Warning is set if Tenant is probably a mistake; see [Client.WithWarnings]. It is empty for a tenant-scoped client.
-	Warning string
 }
 
 const (
@@ -77,7 +75,7 @@ func (c *Client) Erase(ctx context.Context, p EraseParams) (total Erased, err er
 		total, err = c.eraseAll(ctx, &p, tenant, found)
 	}
 	if err == nil {
-		total.Warning = c.warn(ctx, "erase", c.target(p.Tenant, ""))
+		c.warn(ctx, "erase", c.target(p.Tenant, ""))
 	}
 	return total, databaseError("erase", err)
 }

@@ -230,8 +230,8 @@ type warningList struct {
 // warningTimeout limits the checks, which must not delay or fail an action that has succeeded.
 const warningTimeout = time.Second
 
-// warn reports the probable mistakes in an action's target. It returns them if the client's own result may have them.
-func (c *Client) warn(ctx context.Context, action string, t diagnose.Target) string {
+// warn reports the probable mistakes in an action's target.
+func (c *Client) warn(ctx context.Context, action string, t diagnose.Target) {
 	reader := diagnose.Reader{Store: c.store, Pool: c.pool}
 	if list, collected := ctx.Value(warningsKey{}).(*warningList); collected {
 		reader.Tenant = list.tenant
@@ -242,24 +242,18 @@ func (c *Client) warn(ctx context.Context, action string, t diagnose.Target) str
 	if err != nil {
 		c.log.Debug("operation.check_failed", "action", action, "error", store.Describe(err))
 	}
-	text := c.reportWarnings(ctx, action, found...)
-	if c.tenant != nil {
-		return ""
-	}
-	return text
+	c.reportWarnings(ctx, action, found...)
 }
 
-// reportWarnings passes warnings to the context's collector, or else logs them. It returns them as one text.
-func (c *Client) reportWarnings(ctx context.Context, action string, found ...string) string {
-	text := strings.Join(found, " ")
+// reportWarnings passes warnings to the context's collector, or else logs them.
+func (c *Client) reportWarnings(ctx context.Context, action string, found ...string) {
 	if list, collected := ctx.Value(warningsKey{}).(*warningList); collected {
 		list.mu.Lock()
 		defer list.mu.Unlock()
 		list.texts = append(list.texts, slices.DeleteFunc(found, func(w string) bool { return slices.Contains(list.texts, w) })...)
-	} else if text != "" {
-		c.log.Warn("operation.warning", "action", action, "warning", text)
+	} else if len(found) > 0 {
+		c.log.Warn("operation.warning", "action", action, "warning", strings.Join(found, " "))
 	}
-	return text
 }
 
 // target is the target of an action that takes an optional tenant and channel.

@@ -176,9 +176,6 @@ type Cancelled struct {
 	Until time.Time
 	// Next is not empty if more jobs may match. Pass it as Filter.Cursor, with the same filters, to continue.
 	Next string
-	// Warning is set if the filter's tenant or channel is probably a mistake; see [Client.WithWarnings]. It is empty for a
-	// tenant-scoped client.
-	Warning string
 }
 
 // cancelBatch is the maximum number of jobs cancelled per transaction.
@@ -220,7 +217,7 @@ func (c *Client) CancelMany(ctx context.Context, p CancelParams) (done Cancelled
 		c.log.Info("jobs.cancelled", "cancelled", done.Count, "actor", p.Operation.Actor)
 	}
 	if err == nil && p.Filter.Cursor == "" {
-		done.Warning = c.warn(ctx, "cancel", c.cancelTarget(&p.Filter, done.Count))
+		c.warn(ctx, "cancel", c.cancelTarget(&p.Filter, done.Count))
 	}
 	return done, databaseError("cancel", err)
 }

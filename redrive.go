@@ -226,10 +226,6 @@ type Redrive struct {
 	StartedBy Operation
 	// ChangedBy records the last pause, resume or cancellation. It is zero for a tenant-scoped client.
 	ChangedBy Operation
-
-	// Warning is set by [Client.StartRedrive] if Tenant or Channel is probably a mistake; see [Client.WithWarnings]. It is
-	// empty for a tenant-scoped client.
-	Warning string
 }
 
 // RedriveState is the state of a background redrive.
@@ -253,7 +249,7 @@ const countingFor = 2 * time.Second
 func (c *Client) StartRedrive(ctx context.Context, p StartRedriveParams) (Redrive, error) {
 	r, err := c.startRedrive(ctx, p)
 	if err == nil {
-		r.Warning = c.warn(ctx, "start a redrive", c.target(p.Tenant, p.Channel))
+		c.warn(ctx, "start a redrive", c.target(p.Tenant, p.Channel))
 	}
 	return r, err
 }

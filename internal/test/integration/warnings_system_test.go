@@ -26,14 +26,13 @@ func TestSystemWarningsNameTenantsOnlyToOperators(t *testing.T) {
 	const hint = `Did you mean "shop"?`
 	misspelled, erase := s.client.ForTenant("Shop"), notifyq.EraseParams{Recipient: annMail, Tenant: "Shop"}
 
-	erased, err := s.client.Erase(t.Context(), erase)
-	s.ok(err)
-	require.Contains(t, erased.Warning, hint)
+	ctx, warnings := s.client.WithWarnings(t.Context())
+	s.ok(errorOf(s.client.Erase(ctx, erase)))
+	require.Contains(t, warnings(), hint)
 
-	ctx, warnings := misspelled.WithWarnings(t.Context())
-	erased, err = misspelled.Erase(ctx, erase)
-	s.ok(err)
-	require.Empty(t, erased.Warning+warnings())
+	ctx, warnings = misspelled.WithWarnings(t.Context())
+	s.ok(errorOf(misspelled.Erase(ctx, erase)))
+	require.Empty(t, warnings())
 
 	ctx, warnings = s.client.WithWarnings(t.Context())
 	s.ok(misspelled.Policies().Set(ctx, "news", notifyq.Policy{}, operator))
