@@ -42,9 +42,10 @@ var writeProcessSQL = register(`
 insert into @processes (id, role, name, settings) values ($1::uuid, $2::text, $3::text, $4::text::jsonb)
 on conflict (id) do update set seen_at = excluded.seen_at`)
 
+// Killed processes' rows go soon after they stop counting, so that a crash loop cannot grow the table. It needs no index.
 var pruneProcessesSQL = register(`
 with old as materialized (
-    select p.id from @processes p where p.seen_at < statement_timestamp() - ` + offlineRetention + ` limit 100 for update skip locked
+    select p.id from @processes p where p.seen_at < statement_timestamp() - 2 * ` + processTTL + ` limit 100 for update skip locked
 )
 delete from @processes p using old where p.id = any(array[old.id])`)
 

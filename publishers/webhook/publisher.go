@@ -65,7 +65,7 @@ func New(cfg Config) (*Publisher, error) {
 		signatures[i] = signature.Sign(p.keys[i:i+1], "settings", time.Unix(0, 0), nil)
 	}
 	p.settings = registration.NewSlot(
-		registration.New(registration.Key{Name: "WEBHOOK_SECRET", Field: "webhook.Config.Secrets", Rule: registration.Overlap}, signatures...))
+		registration.Secret(registration.Key{Name: "WEBHOOK_SECRET", Field: "webhook.Config.Secrets", Rule: registration.Overlap}, signatures...))
 	p.dialer = newDialer(p.cfg)
 	p.transport = newTransport(p.cfg, p.dialer)
 	return p, nil

@@ -24,7 +24,7 @@ var ErrNoKey = errors.New("none of the encryption keys can decrypt the value")
 // Ring encrypts with its newest key and decrypts with any key. It is safe for concurrent use.
 type Ring struct {
 	keys    []cipher.AEAD
-	setting registration.Setting
+	setting func() registration.Setting
 }
 
 var settingKey = registration.Key{Name: "ENCRYPTION_KEYS", Field: "TenantWebhooks.EncryptionKeys", Rule: registration.Keyring}
@@ -34,7 +34,7 @@ func (r *Ring) Setting() registration.Setting {
 	if r == nil {
 		return registration.Setting{Key: settingKey}
 	}
-	return r.setting
+	return r.setting()
 }
 
 // Parse reads keys in standard or URL-safe base64, newest first. It returns nil if there are no keys. Its errors state
@@ -63,7 +63,7 @@ func Parse(keys []string) (*Ring, error) {
 			return nil, err
 		}
 	}
-	r.setting = registration.New(settingKey, decoded...)
+	r.setting = registration.Secret(settingKey, decoded...)
 	return r, nil
 }
 

@@ -1,14 +1,16 @@
 // Package registration describes the settings that processes store in the database for the health report to compare.
 //
 // Only fingerprints are stored. A fingerprint lets its reader test guesses, so passwords and tokens are never registered.
-// The only secrets that are registered are keys, which must be random.
+// The only secrets that are registered are keys, with [Secret].
 package registration
 
 import (
+	"crypto/pbkdf2"
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
 	"slices"
+	"sync"
 )
 
 // Rule says when processes agree on a setting.
@@ -59,18 +61,38 @@ func Unordered[T comparable](key Key, values ...T) Setting {
 	return s
 }
 
-// Slot lets a public type carry settings without exporting a field or method. Embed it under an unexported alias.
-type Slot struct{ settings *[]Setting }
+// A guess at a secret costs milliseconds, and one wrong guess in 65,536 matches too. Secrets that differ go unnoticed with
+// the same chance.
+const (
+	secretIterations = 100_000
+	secretBytes      = 2
+)
 
-// NewSlot returns a slot that holds settings.
-func NewSlot(settings ...Setting) Slot { return Slot{&settings} }
+// Secret is like New, for values that must stay secret. The hash is slow, so the result computes it once, on first use.
+func Secret(key Key, values ...string) func() Setting {
+	return sync.OnceValue(func() Setting {
+		s := Setting{Key: key}
+		for _, v := range values {
+			// It fails only for a short salt or key in FIPS mode.
+			sum, _ := pbkdf2.Key(sha256.New, v, []byte("notifyq setting\x00"+key.Name), secretIterations, sha256.Size)
+			s.Fingerprints = append(s.Fingerprints, hex.EncodeToString(sum[:secretBytes]))
+		}
+		return s
+	})
+}
 
-func (s Slot) registered() *[]Setting { return s.settings }
+// Slot lets a public type carry a setting without exporting a field or method. Embed it under an unexported alias.
+type Slot struct{ setting func() Setting }
+
+// NewSlot returns a slot that holds a setting.
+func NewSlot(setting func() Setting) Slot { return Slot{setting} }
+
+func (s Slot) registered() func() Setting { return s.setting }
 
 // Of returns the settings of a value that embeds a Slot, and nil for any other value.
 func Of[T any](v T) []Setting {
-	if s, ok := any(v).(interface{ registered() *[]Setting }); ok && s.registered() != nil {
-		return *s.registered()
+	if s, ok := any(v).(interface{ registered() func() Setting }); ok && s.registered() != nil {
+		return []Setting{s.registered()()}
 	}
 	return nil
 }

@@ -86,6 +86,8 @@ func TestHealthComparesTheAPIWithWorkers(t *testing.T) {
 	h.exec(`insert into @processes select id, now(), now() - interval '1 minute', 'API', 'killed', '[{"name": "AUTO_SUPPRESS",
 		"field": "AutoSuppress", "channel": "EMAIL", "fingerprints": ["0"]}]' from @workers`)
 	h.health(h.client)
+	h.startRun(func(ctx context.Context) error { return h.client.Register(ctx) })
+	require.Eventually(t, func() bool { return h.count("@processes where name = 'killed'") == 0 }, patience, poll)
 
 	requireInvalid(t, api.Register(t.Context(), notifyq.Setting{}), "Settings[0].Name")
 	requireInvalid(t, api.Register(t.Context(), notifyq.Setting{Name: "a"}, notifyq.Setting{Name: "a", Value: "b"}), "Settings[1]")
