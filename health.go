@@ -122,7 +122,7 @@ const (
 
 // Problems with jobs that were sent, but probably not as intended. Job.Warning has the details.
 const (
-	ProblemPayloadIgnored   ProblemCode = "payload_ignored"   // the provider ignored members of the payload
+	ProblemPayloadIgnored   ProblemCode = "payload_ignored"   // the provider ignored a misspelled member of the payload
 	ProblemCategoryMismatch ProblemCode = "category_mismatch" // the category differs from a policy's only in case
 )
 

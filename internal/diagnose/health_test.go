@@ -153,7 +153,7 @@ var problemCases = map[ProblemCode]struct {
 		func(s *snapshot) {
 			s.results = []store.Results{{Channel: "EMAIL", Ignored: store.Warned{Jobs: 2, Warning: store.WarningIgnored + "AnnLee, htlm (did you mean html?)"}}}
 		},
-		LevelWarning, withAdvice, "The provider ignored payload members of 2 recent EMAIL jobs, such as htlm (did you mean html?).", "",
+		LevelWarning, withAdvice, "The provider ignored misspelled payload members of 2 recent EMAIL jobs, such as htlm (did you mean html?).", "",
 	},
 	ProblemCategoryMismatch: {
 		func(s *snapshot) {

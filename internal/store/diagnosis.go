@@ -2,6 +2,7 @@ package store
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	"github.com/google/uuid"
@@ -233,7 +234,10 @@ const (
 	WarningCategory = "no policy applied, because category names are case-sensitive"
 )
 
-// Warned counts the sent jobs with one kind of warning.
+// WarningHint follows a misspelled name in those warnings.
+const WarningHint = " (did you mean "
+
+// Warned counts the sent jobs with one kind of warning that names a misspelling.
 type Warned struct {
 	Jobs    int
 	Job     uuid.UUID // the latest one
@@ -242,7 +246,7 @@ type Warned struct {
 
 // warnedSQL aggregates the fields of a Warned.
 func warnedSQL(warning string) string {
-	filter := ` filter (where strpos(o.warning, '` + warning + `') > 0)`
+	filter := ` filter (where o.warning ~ '` + warning + `[^;]*` + strings.Replace(WarningHint, "(", "[(]", 1) + `')`
 	return `count(*)` + filter + `, coalesce(max(n.id::text collate "C")` + filter + `, '` + uuid.Nil.String() + `')::uuid,
        coalesce(max(o.warning)` + filter + `, '')`
 }

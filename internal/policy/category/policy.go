@@ -87,7 +87,7 @@ func loadMatches(ctx context.Context, s *store.Store, pool *pgxpool.Pool, keys [
 		m := match{policy: found[k]}
 		for _, row := range rows {
 			if m.policy == nil && strings.EqualFold(row.Category, k.Category) && (!row.Override || row.Tenant == k.Tenant) {
-				m.warning = store.WarningCategory + ": " + k.Category + " (did you mean " + row.Category + "?)"
+				m.warning = store.WarningCategory + ": " + k.Category + store.WarningHint + row.Category + "?)"
 			}
 		}
 		matches[k] = m

@@ -82,6 +82,13 @@ func TestSystemIgnoredPayloadMembersAreReported(t *testing.T) {
 	t.Cleanup(mail.CloseIdleConnections)
 	t.Cleanup(chat.CloseIdleConnections)
 	s.cfg.Providers = map[notifyq.Channel]notifyq.ProviderConfig{"EMAIL": {Provider: mail}, "CHAT": {Provider: chat}}
+	custom := s.request(func(n *notifyq.Notification) {
+		n.Payload = json.RawMessage(`{"subject":"s","text":"t","orderId":1,"templateId":2}`)
+	})
+	s.after(0)
+	require.Contains(t, s.job(custom).Warning, "orderId, templateId")
+	require.Empty(t, s.problems(s.client, notifyq.ProblemPayloadIgnored), "an application's own members must not fail a health check")
+
 	id := s.request(func(n *notifyq.Notification) {
 		n.Payload = json.RawMessage(`{"subject":"s","text":"t","htlm":"h","AnnLee":1}`)
 	})

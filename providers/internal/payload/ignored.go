@@ -1,7 +1,6 @@
 package payload
 
 import (
-	"cmp"
 	"fmt"
 	"regexp"
 	"slices"
@@ -37,7 +36,7 @@ func (f Format) Ignored(payload []byte) string {
 	for name, value := range strictjson.Members(payload) {
 		switch {
 		case !slices.Contains(anyFormat, name):
-			found.add("", name, value, f)
+			found.add("", name, value, f.misspelled(name, payload))
 		case !slices.Contains(f, name):
 		case name == "subscription":
 			found.addNested("subscription.", value, "endpoint", "expirationTime", "keys")
@@ -45,39 +44,73 @@ func (f Format) Ignored(payload []byte) string {
 			found.addChatAttachments(value)
 		}
 	}
-	if found.others > 0 {
-		found.named = append(found.named, fmt.Sprintf("%d not shown", found.others))
+	all := append(found.misspelled, found.custom...)
+	named := all[:min(len(all), maxNamed)]
+	if others := len(all) - len(named) + found.unnamed; others > 0 {
+		named = append(named, fmt.Sprintf("%d not shown", others))
 	}
-	if found.named == nil {
+	if len(named) == 0 {
 		return ""
 	}
-	return store.WarningIgnored + strings.Join(found.named, ", ")
+	return store.WarningIgnored + strings.Join(named, ", ")
+}
+
+// misspelled returns the member that name was probably meant to be, or "". A match raises a health problem, so an
+// application's own members, such as "date" or "templateId", must not match. Neither must one beside the known member.
+func (f Format) misspelled(name string, object []byte) string {
+	if !identifier.MatchString(name) { // it could be very long
+		return ""
+	}
+	given := stem(name)
+	for _, member := range f {
+		if isTypo(given, stem(member)) && !Has(object, member) {
+			return member
+		}
+	}
+	return ""
+}
+
+var separators = strings.NewReplacer("_", "", "-", "")
+
+func stem(name string) string {
+	return strings.TrimSuffix(separators.Replace(strings.ToLower(name)), "s")
+}
+
+// isTypo accepts one mistake. In a short name, a replaced letter usually makes another word.
+func isTypo(given, known string) bool {
+	switch {
+	case given == known:
+		return true
+	case len(known) < 4:
+		return false
+	case len(given) != len(known) || len(known) > 5:
+		if suggest.Distance(given, known) == 1 {
+			return true
+		}
+	}
+	for i := 1; i < len(known); i++ {
+		if given == known[:i-1]+known[i:i+1]+known[i-1:i]+known[i+1:] {
+			return true
+		}
+	}
+	return false
 }
 
 type ignored struct {
-	named  []string
-	others int
+	misspelled, custom []string
+	unnamed            int
 }
 
-func (found *ignored) add(path, name string, value []byte, known []string) {
+func (found *ignored) add(path, name string, value []byte, meant string) {
 	switch {
 	case value[0] == 'n', strings.HasPrefix(name, "_"): // null, or marked as the application's own
 	case !identifier.MatchString(name):
-		found.others++
+		found.unnamed++
+	case meant != "":
+		found.misspelled = append(found.misspelled, path+name+store.WarningHint+meant+"?)")
 	default:
-		if meant := cmp.Or(suggest.Closest(name, known), suggest.Closest(name, anyFormat)); meant != "" && meant != name {
-			name += " (did you mean " + meant + "?)"
-		}
-		found.name(path + name)
+		found.custom = append(found.custom, path+name)
 	}
-}
-
-func (found *ignored) name(text string) {
-	if len(found.named) == maxNamed {
-		found.others++
-		return
-	}
-	found.named = append(found.named, text)
 }
 
 // addNested checks a Web Push subscription, which is parsed regardless of case. Other objects refuse unknown members, or pass
@@ -88,7 +121,7 @@ func (found *ignored) addNested(path string, object []byte, known ...string) {
 	}
 	for name, value := range strictjson.Members(object) {
 		if !slices.ContainsFunc(known, func(k string) bool { return strings.EqualFold(k, name) }) {
-			found.add(path, name, value, known)
+			found.add(path, name, value, Format(known).misspelled(name, object))
 		} else if strings.EqualFold(name, "keys") {
 			found.addNested(path+"keys.", value, "p256dh", "auth")
 		}
@@ -99,7 +132,7 @@ func (found *ignored) addNested(path string, object []byte, known ...string) {
 func (found *ignored) addChatAttachments(array []byte) {
 	for i, object := range strictjson.Elements(array) {
 		if object[0] == '{' && !Has(object, "content") {
-			found.name(fmt.Sprintf("attachments[%d]", i))
+			found.custom = append(found.custom, fmt.Sprintf("attachments[%d]", i))
 		}
 	}
 }

@@ -19,6 +19,11 @@ func TestIgnoredNamesMembersThatNoProviderReads(t *testing.T) {
 	}{
 		{Email, ` {"htlm":"x","attachment":[]}`, "htlm (did you mean html?), attachment (did you mean attachments?)"},
 		{Email, `{"CC":"x","orderId":1}`, "CC (did you mean cc?), orderId"},
+		{Email, `{"attachement":[],"reply-to":"x","subjekt":"x"}`, "attachement (did you mean attachments?), reply-to (did you mean replyTo?), subjekt (did you mean subject?)"},
+		{Email, `{"templateId":1,"date":1,"test":1,"acc":1,"attachmentId":1}`, "templateId, date, test, acc, attachmentId"},
+		{Email, `{"from":"a@example.com","form":"contact"}`, "form"},
+		{Push, `{"date":1,"tel":1}`, "date, tel"},
+		{Email, `{"a":1,"b":1,"d":1,"e":1,"f":1,"htlm":1}`, "htlm (did you mean html?), a, b, d, e, 1 not shown"},
 		{Email, `{"attachments":[{"name":"a","content":"YQ"},{"text":"x"}]}`, "attachments[1]"},
 		{Email, `{"ann@example.com":1,"14155550100":1,"a\nb":1}`, "3 not shown"},
 		{Email, `{"subject":"s","title":"for push","slack":{},"_own":1,"unset":null}`, ""},
