@@ -149,7 +149,7 @@ func (g Group) cancel(ctx context.Context, tx callerTx, op Operation) (GroupCanc
 // groupChange is the result of any change to a group.
 type groupChange struct {
 	GroupCancellation
-	paused bool
+	paused, suspect bool
 }
 
 func (g Group) change(ctx context.Context, tx callerTx, change store.GroupAction, op Operation) (groupChange, error) {
@@ -175,7 +175,7 @@ func (g Group) change(ctx context.Context, tx callerTx, change store.GroupAction
 			})
 			return groupChange{GroupCancellation{
 				Cancelled: done.Cancelled, InFlight: done.InFlight, More: done.More, Tenants: match.Tenants, Warning: match.Warning(change),
-			}, change == store.PauseGroup || match.StaysPaused()}, err
+			}, change == store.PauseGroup || match.StaysPaused(), match.Suspect()}, err
 		},
 		done: func(done groupChange) {
 			c.log.Info("group.changed", "action", string(change), "actor", op.Actor)
@@ -187,7 +187,9 @@ func (g Group) change(ctx context.Context, tx callerTx, change store.GroupAction
 			}
 		},
 	})
-	if result.Warning != "" {
+	// Programs routinely cancel groups that may be gone. The result has that warning, so the log needs only probable mistakes.
+	routine := change == store.CancelGroup && !result.suspect && ctx.Value(warningsKey{}) == nil
+	if result.Warning != "" && !routine {
 		c.reportWarnings(ctx, "change group", result.Warning)
 	}
 	return result, err

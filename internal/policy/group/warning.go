@@ -77,6 +77,9 @@ func (m *Match) StaysPaused() bool {
 	return m.HasJobs && m.target.Tenant != store.AllTenants && !m.PausedInAllTenantsAt.IsZero()
 }
 
+// Suspect reports whether the caller probably meant other jobs. Otherwise, a group without jobs may just be finished and deleted.
+func (m *Match) Suspect() bool { return m.others != nil || m.spellings != nil }
+
 // Warning says why an action does less than the caller may expect, or is empty. The action is empty for a read.
 func (m *Match) Warning(action store.GroupAction) string {
 	var sentences []string

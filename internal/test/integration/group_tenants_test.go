@@ -137,3 +137,15 @@ func TestGroupsAreListedInPages(t *testing.T) {
 		require.ErrorIs(t, err, notifyq.ErrInvalid)
 	}
 }
+
+func TestCancellingAGroupThatIsGoneLogsOnlyProbableMistakes(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	b.scheduleIn("", "news")
+	b.cancelGroup("news")
+	require.Empty(t, b.cancelGroup("news").Warning, "a finished group still has its jobs")
+	require.Contains(t, b.cancelGroup("deleted").Warning, "Nothing matched")
+	require.NotContains(t, b.logs.written(), "operation.warning")
+	b.cancelGroup("News")
+	require.Contains(t, b.logs.written(), "operation.warning")
+}
