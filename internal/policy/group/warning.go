@@ -78,7 +78,7 @@ func (m *Match) StaysPaused() bool {
 }
 
 // Suspect reports whether the caller probably meant other jobs. Otherwise, a group without jobs may just be finished and deleted.
-func (m *Match) Suspect() bool { return m.others != nil || m.spellings != nil }
+func (m *Match) Suspect() bool { return m.others != nil || len(m.spellings) > 0 }
 
 // Warning says why an action does less than the caller may expect, or is empty. The action is empty for a read.
 func (m *Match) Warning(action store.GroupAction) string {
@@ -95,7 +95,7 @@ func (m *Match) Warning(action store.GroupAction) string {
 	say(resumes && m.HasJobs && m.PausedAt.IsZero() && !m.StaysPaused(), "Nothing was resumed: the group was not paused"+m.placeOfPause()+".")
 	say(m.HasJobs && m.others != nil, "This covers only the default tenant's jobs.")
 	say(m.others != nil, "Other tenants have this group: "+list(m.others)+". "+SelectTenants)
-	say(m.spellings != nil, "Group names are case-sensitive. Did you mean "+list(m.spellings)+"?")
+	say(len(m.spellings) > 0, "Group names are case-sensitive. Did you mean "+list(m.spellings)+"?")
 	say(m.ownPauses != nil && (resumes || action == ""),
 		"These tenants have their own pause, which must be resumed in each tenant: "+list(m.ownPauses)+".")
 	return strings.Join(sentences, " ")

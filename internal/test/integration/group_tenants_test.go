@@ -144,7 +144,7 @@ func TestCancellingAGroupThatIsGoneLogsOnlyProbableMistakes(t *testing.T) {
 	b.scheduleIn("", "news")
 	b.cancelGroup("news")
 	require.Empty(t, b.cancelGroup("news").Warning, "a finished group still has its jobs")
-	require.Contains(t, b.cancelGroup("deleted").Warning, "Nothing matched")
+	require.Equal(t, "Nothing matched: the group has no jobs in the default tenant.", b.cancelGroup("deleted").Warning)
 	require.NotContains(t, b.logs.written(), "operation.warning")
 	b.cancelGroup("News")
 	require.Contains(t, b.logs.written(), "operation.warning")
