@@ -103,10 +103,11 @@ func gatewayRefusesOne(t *testing.T) {
 	gateway := newGateway(t)
 	s := assemble(t, 1, gateway.settings()...)
 	c := s.as(shop)
-	s.sends(c.schedule("first").ID)
+	s.sends(c.schedule("first@shop.example").ID) // another destination works, however late the mails below start
 	gateway.plan("refused", slices.Repeat([]int{http.StatusForbidden}, 100)...)
 	refused := c.schedule("refused")
-	gateway.awaits("refused", 1)
+	// Only a success after the first refusal was recorded blames the job. The second call shows that it was.
+	gateway.awaits("refused", 2)
 	s.sends(c.mails(20)...)
 	require.Zero(t, s.logged("provider.misconfigured", ""), "the provider is not reported as misconfigured")
 	require.Equal(t, 6, c.ends(refused.ID, "FAILED").AttemptCount)
