@@ -10,6 +10,7 @@ import (
 	"path"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -85,7 +86,12 @@ func TestSystemIgnoredPayloadMembersAreReported(t *testing.T) {
 	custom := s.request(func(n *notifyq.Notification) {
 		n.Payload = json.RawMessage(`{"subject":"s","text":"t","orderId":1,"templateId":2}`)
 	})
-	s.after(0)
+	item := s.request(func(n *notifyq.Notification) {
+		n.Payload, n.Digest = json.RawMessage(`{"subject":"s","text":"t"}`), &notifyq.Digest{Window: time.Minute}
+	})
+	s.after(time.Minute)
+	s.expectJob(s.job(item).DigestID, "SENT")
+	require.Empty(t, s.job(s.job(item).DigestID).Warning)
 	require.Contains(t, s.job(custom).Warning, "orderId, templateId")
 	require.Empty(t, s.problems(s.client, notifyq.ProblemPayloadIgnored), "an application's own members must not fail a health check")
 

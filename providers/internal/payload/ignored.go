@@ -20,7 +20,8 @@ var (
 	Push  = Format{"title", "body", "text", "data", "collapseId", "ttl", "subscription", "fcm", "apns", "webpush"}
 	Text  = Format{"text", "body", "slack", "telegram"}
 
-	anyFormat = slices.Concat(Email, Push, Text)
+	// notifyq itself adds "digest" to a digest's summary.
+	anyFormat = slices.Concat(Email, Push, Text, Format{"digest"})
 )
 
 // maxNamed is how many ignored members a warning names.
