@@ -218,7 +218,7 @@ func describeNoWorker(s *jobState) Cause {
 
 func describeTenantRate(s *jobState) Cause {
 	until, waits := s.delay.RateUntil, "The job waits until about"
-	if s.Ahead > store.AheadCap {
+	if s.turn.capped {
 		waits = fmt.Sprintf("More than %d jobs are ahead of this one, so it waits at least until", store.AheadCap)
 	}
 	return Cause{
@@ -254,9 +254,9 @@ func describeTenantQuota(s *jobState) Cause {
 		text += " The quota includes " + count(int(p.Reserved), "job") + " in flight or with an unknown outcome."
 	}
 	switch {
-	case int64(s.Ahead) >= usable:
+	case int64(s.turn.inChannel) >= usable:
 		text += " The jobs ahead of this one can fill the next period too. The job waits at least until "
-	case s.Ahead > store.AheadCap:
+	case s.turn.inChannel > store.AheadCap:
 		text += fmt.Sprintf(" More than %d jobs are ahead of this one, so it waits at least until ", store.AheadCap)
 	default:
 		text += " The job waits until "

@@ -34,6 +34,7 @@ type jobState struct {
 	// Set only for a tenant's pending job.
 	limits store.TenantLimits
 	delay  tenant.Delay
+	turn   turn
 }
 
 // Explain returns a job and the causes of its state, most important first. The job is nil if it does not exist or belongs
@@ -90,8 +91,47 @@ func (r Reader) loadDelays(ctx context.Context, s *jobState) error {
 	if s.limits, err = r.Store.TenantLimits(ctx, r.Pool, job.Tenant); err != nil {
 		return err
 	}
-	s.delay, err = tenant.JobDelay(ctx, r.Store, r.Pool, &s.limits, job, s.Ahead)
+	if tenant.Metered(&s.limits, job.Channel) && s.due() {
+		if s.turn, err = r.turnOf(ctx, s); err != nil {
+			return err
+		}
+	}
+	s.delay, err = tenant.JobDelay(ctx, r.Store, r.Pool, &s.limits, job, s.turn.inTenant)
 	return err
+}
+
+// turn estimates how many of a tenant's jobs start before a due job. They share its rate, and on one channel its quota.
+type turn struct {
+	inTenant, inChannel int
+	capped              bool // the counts are lower bounds
+}
+
+func (r Reader) turnOf(ctx context.Context, s *jobState) (t turn, err error) {
+	job, at := &s.Job, s.Situation
+	if !s.ForTenant { // Ahead includes other tenants' jobs
+		if at, _, err = r.Store.Situation(ctx, r.Pool, job.ID, &job.Tenant); err != nil {
+			return t, err
+		}
+	}
+	others := slices.DeleteFunc(servedChannels(s.Workers), func(name string) bool { return name == job.Channel })
+	flows, err := r.Store.Backlogs(ctx, r.Pool, append(others, job.Channel), &job.Tenant)
+	t = turn{at.Ahead, at.Ahead, at.Ahead > store.AheadCap}
+	for _, f := range flows {
+		sameChannel, ahead := f.Channel == job.Channel, f.Due
+		switch {
+		case f.Priority < job.Priority:
+			continue
+		case sameChannel && f.Priority > job.Priority && f.Subqueue == "", sameChannel && f.Priority == job.Priority && f.Subqueue == at.Subqueue:
+			continue // Ahead has counted them
+		case f.Priority == job.Priority: // flows take turns
+			ahead = min(ahead, at.Ahead)
+		}
+		t.inTenant, t.capped = t.inTenant+ahead, t.capped || ahead > store.AheadCap
+		if sameChannel {
+			t.inChannel += ahead
+		}
+	}
+	return t, err
 }
 
 // explain returns the causes of the job's state, most important first.

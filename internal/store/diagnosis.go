@@ -23,6 +23,7 @@ type Situation struct {
 	CircuitOpenedAt, ProbeAt time.Time // when a wide circuit opened, and its next probe
 	SlotAt                   time.Time // the booked rate limit slot
 	Ahead                    int       // due jobs of a higher priority or earlier in the same flow, up to AheadCap+1
+	Subqueue                 string
 
 	ScopedCircuits bool      // the holds table has a circuit for the channel, possibly an expired one
 	Holds          []HoldRow // on the job's scopes; the caller reads them with HoldsOn
@@ -78,7 +79,7 @@ select statement_timestamp(), j.locked_at, c.paused_at, coalesce(p.actor, ''), c
                  limit $2) x
          where j.status = {pending} and j.next_attempt_at <= statement_timestamp()),
        exists (select from @holds h where h.channel = j.channel and h.open offset 0),
-       coalesce(case when j.resume_on is not null then j.unanswered end, 0), coalesce(j.resume_on <> '', false)
+       coalesce(case when j.resume_on is not null then j.unanswered end, 0), coalesce(j.resume_on <> '', false), coalesce(j.subqueue, '')
   from (select) one
   left join job j on true
   left join @channel_states c on c.channel = any(array[j.channel])
@@ -125,7 +126,7 @@ func (s *Store) Situation(ctx context.Context, pool *pgxpool.Pool, id uuid.UUID,
 		each(b, sql, args, func(row pgx.CollectableRow) error {
 			return row.Scan(&at.Now, timeScanner{&at.LockedAt}, timeScanner{&at.PausedAt}, &at.PausedBy.Actor, &at.PausedBy.Reason,
 				timeScanner{&at.CircuitOpenedAt}, timeScanner{&at.ProbeAt}, timeScanner{&at.SlotAt}, &at.Ahead,
-				&at.ScopedCircuits, &at.Unanswered, &at.Resumable)
+				&at.ScopedCircuits, &at.Unanswered, &at.Resumable, &at.Subqueue)
 		})
 		each(b, s.sql(lastUnknownSQL), []any{pgUUID(id)}, func(row pgx.CollectableRow) error {
 			return row.Scan(&at.LastUnknown, &at.Proven, &at.InDoubt)

@@ -181,3 +181,28 @@ func TestSystemEstimateBeyondTheCountSaysAtLeast(t *testing.T) {
 	require.Contains(t, rate(lasts[0]), "until about")
 	require.Contains(t, rate(lasts[10]), "at least until")
 }
+
+func TestSystemEstimateCountsAllJobsThatShareTheRate(t *testing.T) {
+	t.Parallel()
+	s := newStage(t)
+	s.exec(`insert into @workers (id, lock_key, beats, draining, name, version, channels, left_alone, left_until, left_for, seen_at)
+		values (gen_random_uuid(), 1, true, false, 'w', '', '{EMAIL,SMS}', '{}', '{}', '{}', now() + interval '1 hour')`)
+	const rate = 0.01
+	s.limitTenant("shop", notifyq.TenantLimits{RatePerSecond: rate})
+	sms := func(p notifyq.Priority) requestEdit {
+		return func(n *notifyq.Notification) { n.Channel, n.Recipient, n.Priority = "SMS", "+14155550123", p }
+	}
+	s.requests(100)
+	last := s.job(s.request())
+	s.requests(300, sms(notifyq.PriorityNormal)) // 100 of them take turns with the emails
+	s.requests(30, sms(notifyq.PriorityHigh))
+	s.requests(50, sms(notifyq.PriorityLow))
+	s.requests(70, func(n *notifyq.Notification) { n.Tenant, n.Priority = "other", notifyq.PriorityHigh })
+	for _, c := range []*notifyq.Client{s.client, s.client.ForTenant("shop")} {
+		why, err := c.Explain(t.Context(), last.ID)
+		s.ok(err)
+		cause := why.Causes[len(why.Causes)-1]
+		require.Equal(t, notifyq.CauseTenantRate, cause.Code)
+		require.InDelta(t, 230, cause.Until.Sub(last.CreatedAt).Seconds()*rate, 10)
+	}
+}
