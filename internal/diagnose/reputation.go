@@ -71,8 +71,12 @@ func (r *reputationRule) alarms(scopes []store.Reputation) (all []Problem) {
 		p, percent, high := r.judge(*scope.Channel, scope.DeliveryCounts)
 		key, w := sender{*scope.Tenant, p.Channel}, width(&scope)
 		counts, left := explained[key], p.Count
-		for _, n := range counts[:w] {
-			left -= n
+		if w > 0 { // the alarms of groups say nothing about jobs without a group
+			grouped, _, _ := r.judge(p.Channel, scope.InGroups)
+			left -= min(counts[0], grouped.Count)
+		}
+		if w > 1 {
+			left -= counts[1]
 		}
 		if !high || left < r.least || scope.Sampled && p.Count < min(fewestSampled, scope.RecentComplaints) {
 			continue

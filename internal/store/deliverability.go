@@ -255,7 +255,9 @@ with recent as materialized (
       from @bounce_counts c where {filter} and c.hour >= ` + thisHourSQL + ` - 24 order by {order} limit $4
 ), scopes as materialized (
     select r.tenant, r.channel, r.group_name, r.kind, min(r.first_job::text collate "C")::uuid as first_job,
-           max(r.last_job::text collate "C")::uuid as last_job, sum(r.bounced) as bounced, sum(r.complained) as complained
+           max(r.last_job::text collate "C")::uuid as last_job, sum(r.bounced) as bounced, sum(r.complained) as complained,
+           sum(r.bounced * (r.group_name <> '')::integer) as group_bounces,
+           sum(r.complained * (r.group_name <> '')::integer) as group_complaints
       from recent r
      group by grouping sets ((r.tenant, r.channel, r.group_name), (r.tenant, r.channel, r.kind), (r.tenant, r.channel))
     having (sum(r.bounced) >= $2::bigint or sum(r.complained) >= $3::bigint)
@@ -264,7 +266,7 @@ with recent as materialized (
            when 2 then max(r.kind) is not null and (min(r.group_name) <> max(r.group_name) or max(r.group_name) = '')
            else min(r.group_name) <> max(r.group_name) or min(r.category) <> max(r.category) end
 )
-select s.tenant, s.channel, s.group_name, s.kind, s.first_job, s.last_job, s.complained
+select s.tenant, s.channel, s.group_name, s.kind, s.first_job, s.last_job, s.complained, s.group_bounces, s.group_complaints
   from scopes s
  order by (s.bounced + 40 * s.complained)::float8 / greatest(s.bounced + s.complained, (
               select sum(u.sent) from @tenant_usage u
@@ -283,13 +285,15 @@ type Reputation struct {
 	DeliveryCounts
 	Sampled          bool // the scope has more jobs than were read
 	RecentComplaints int  // all of the last day, whether their jobs were read or not
+	// InGroups counts the last day's hard bounces and complaints whose jobs have a group.
+	InGroups DeliveryCounts
 
 	lastJob uuid.UUID
 }
 
 func scanReputation(row pgx.CollectableRow) (r Reputation, err error) {
 	var first uuid.UUID
-	err = row.Scan(&r.Tenant, &r.Channel, &r.Group, &r.Category, &first, &r.lastJob, &r.RecentComplaints)
+	err = row.Scan(&r.Tenant, &r.Channel, &r.Group, &r.Category, &first, &r.lastJob, &r.RecentComplaints, &r.InGroups.HardBounced, &r.InGroups.Complained)
 	if r.Category != nil && *r.Category == "" {
 		r.Group = new("")
 	}

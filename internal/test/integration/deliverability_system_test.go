@@ -151,3 +151,16 @@ func TestSystemAlarmsSurviveOtherTraffic(t *testing.T) {
 	require.NoError(t, err)
 	require.Zero(t, b.count("@bounce_counts"))
 }
+
+func TestSystemAlarmOfAGroupDoesNotHideOtherJobs(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	b.reportEach(notifyq.ReportBounced, b.sentMail(63, mailOf("acme", "spring", "news"))[:14]...)
+	b.reportEach(notifyq.ReportBounced, b.sentMail(30, mailOf("acme", "", "invites"))[:12]...)
+	b.sentMail(1000, mailOf("acme", "", "receipts"))
+	b.sentMail(1000, mailOf("acme", "", "receipts"))
+	require.Equal(t, []string{
+		`EMAIL jobs of tenant "acme" in group "spring" have a bounce rate of 22.22%: 14 of 63 sent.`,
+		`EMAIL jobs of tenant "acme" in category "invites" have a bounce rate of 40.00%: 12 of 30 sent.`,
+	}, b.alarms(b.client))
+}
