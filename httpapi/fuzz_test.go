@@ -68,7 +68,7 @@ func FuzzDecode(f *testing.F) {
 		value := bytes.Trim(text, " \t\r\n")
 		_, _ = decodeBatch(value)
 		_, _ = decodeBulkRetry(value)
-		_, _ = a.decodeBulkCancel(value)
+		_, _, _ = a.decodeBulkCancel(value)
 		_, _, _ = a.decodeSearch(value)
 		_, _ = decodeErase(value)
 		_, _ = decodeEnable(value)

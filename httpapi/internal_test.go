@@ -31,7 +31,7 @@ func TestDecodersMatchDocumentedFields(t *testing.T) {
 		"Enable":           func(s string) error { _, err := decodeEnable([]byte(s)); return err },
 		"Reason":           func(s string) error { _, err := decodeReason([]byte(s)); return err },
 		"batchBody":        func(s string) error { _, err := decodeBatch([]byte(s)); return err },
-		"bulkCancelBody":   func(s string) error { _, err := a.decodeBulkCancel([]byte(s)); return err },
+		"bulkCancelBody":   func(s string) error { _, _, err := a.decodeBulkCancel([]byte(s)); return err },
 		"contentBody":      func(s string) error { _, err := decodeContent([]byte(s)); return err },
 		"Policy":           func(s string) error { _, _, err := a.decodePolicy([]byte(s)); return err },
 		"CancelByKey":      func(s string) error { _, err := decodeCancelByKey([]byte(s)); return err },

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/danielgtaylor/huma/v2"
@@ -258,7 +259,10 @@ func (a *apiHandler) bulkCancelEndpoint() endpoint {
 		body:      &bodyType{model: bulkCancelBody{}, example: `{"channel": "EMAIL", "dryRun": true}`, maxBytes: maxBodyBytes},
 		successes: []success{{status: http.StatusOK, doc: "The number of jobs", body: api.BulkCancelled{}}},
 		serve: func(ctx context.Context, c *call) (reply, error) {
-			params, err := a.decodeBulkCancel(c.body)
+			params, spelled, err := a.decodeBulkCancel(c.body)
+			if err == nil {
+				err = checkChannelSpelling(ctx, c.client, &params.Filter, spelled)
+			}
 			if err != nil {
 				return reply{}, err
 			}
@@ -269,13 +273,40 @@ func (a *apiHandler) bulkCancelEndpoint() endpoint {
 	}
 }
 
-func (a *apiHandler) decodeBulkCancel(body []byte) (p notifyq.CancelParams, err error) {
+// spellingPages bounds the search of checkChannelSpelling to about two seconds.
+const spellingPages = 20
+
+// checkChannelSpelling refuses "email" for EMAIL while jobs wait on a channel of exactly that name. The caller probably
+// means those jobs, and would cancel all the correct ones instead.
+func checkChannelSpelling(ctx context.Context, client *notifyq.Client, f *notifyq.ListParams, spelled notifyq.Channel) error {
+	if spelled == f.Channel || f.Cursor != "" {
+		return nil
+	}
+	exact := notifyq.ListParams{Status: notifyq.StatusPending, Channel: spelled, Tenant: f.Tenant, Limit: 1}
+	for range spellingPages {
+		page, err := client.List(ctx, exact)
+		if len(page.Jobs) > 0 {
+			return invalidRequest("channel", "matches two channels, because jobs are pending on one with exactly this spelling; write "+
+				string(f.Channel)+", or cancel the other jobs by ID, in the console or in Go")
+		}
+		if exact.Cursor = page.Next; err != nil || page.Next == "" {
+			return err
+		}
+	}
+	return nil
+}
+
+// decodeBulkCancel also returns the channel as the caller spelled it.
+func (a *apiHandler) decodeBulkCancel(body []byte) (p notifyq.CancelParams, spelled notifyq.Channel, err error) {
 	d := decoder{whole: "body", model: (*bulkCancelBody)(nil)}
 	if !d.object(body) {
-		return p, d.err()
+		return p, "", d.err()
 	}
 	for name, value := range d.members(body) {
 		switch field := string(name); field {
+		case "channel":
+			text := d.filter(field, value)
+			p.Filter.Channel, spelled = a.channel(text), notifyq.Channel(strings.TrimSpace(text))
 		case "reason":
 			p.Operation.Reason = d.text(field, value)
 		case "dryRun":
@@ -287,7 +318,7 @@ func (a *apiHandler) decodeBulkCancel(body []byte) (p notifyq.CancelParams, err 
 	if d.err() == nil && !p.DryRun && p.Filter.Until.IsZero() { // an empty object must not cancel the whole queue
 		d.fault("until", "is required unless dryRun is true; a dry run returns the value to use")
 	}
-	return p, d.err()
+	return p, spelled, d.err()
 }
 
 type revealBody struct {

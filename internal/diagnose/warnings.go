@@ -168,7 +168,7 @@ func inWrongCase(name string, workers []store.KnownWorker) bool {
 	return !slices.Contains(served, name) && slices.ContainsFunc(served, func(other string) bool { return strings.EqualFold(name, other) })
 }
 
-const rescheduleAdvice = "Channel names are case-sensitive. Cancel the jobs, and schedule them on the right channel with new keys."
+const rescheduleAdvice = "Channel names are case-sensitive. Cancel the jobs by ID, in the console or in Go, and schedule them on the right channel with new keys."
 
 // misspelling matches only names that resemble a known one. Any other name could be personal data.
 var misspelling = regexp.MustCompile(`[\w.-]{1,64} \(did you mean [\w.-]{1,64}\?\)`)

@@ -52,3 +52,22 @@ func TestSystemActionsThatMissTheirTargetWarn(t *testing.T) {
 	}
 	require.Contains(t, l.ok(t, "limits", "pause", "Acme", "-reason", "r", "-o", "json"), `"warning":"No job has`)
 }
+
+func TestSystemCancellingAMisspelledChannelSparesTheCorrectOne(t *testing.T) {
+	t.Parallel()
+	l := newLive(t)
+	schedule := func(channel notifyq.Channel) {
+		_, err := l.client.Schedule(t.Context(), notifyq.Notification{
+			IdempotencyKey: string(channel), Channel: channel, Recipient: "ann@example.com", Payload: []byte(`{}`),
+		})
+		require.NoError(t, err)
+	}
+	schedule("EMAIL")
+	schedule("email")
+	got := l.run(t, "cancel", "-channel", "email", "-yes", "-reason", "r")
+	require.Equal(t, exitUsage, got.code)
+	require.Contains(t, got.err, "matches two channels")
+
+	l.ok(t, "cancel", "-key", "email", "-reason", "r")
+	require.Contains(t, l.ok(t, "cancel", "-channel", "email", "-yes", "-reason", "r"), "1 job cancelled")
+}
