@@ -99,7 +99,10 @@ func (s *session) sentence(ctx context.Context, j *api.Job, c *api.Cause) string
 	if !c.Until.IsZero() && !timeOfAPI.MatchString(c.Text) {
 		text += ". Expected to clear at " + s.clock(c.Until.Time)
 	}
-	return strings.TrimSpace(text + ". " + do)
+	if !strings.HasSuffix(text, "?") {
+		text += "."
+	}
+	return strings.TrimSpace(text + " " + do)
 }
 
 const providerAdvice = "Check your provider credentials and account, then the provider's status page."
