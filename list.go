@@ -105,6 +105,9 @@ func (c *Client) List(ctx context.Context, p ListParams) (Page, error) {
 	if rows.More {
 		page.Next, page.ScannedTo = p.listCursor(filter).encode(rows.Last), store.TimeOf(rows.Last)
 	}
+	if p.Group != "" && len(page.Jobs) == 0 && p.Cursor+page.Next == "" && ctx.Value(warningsKey{}) != nil { // a read logs no warning
+		c.warn(ctx, "list", c.filterTarget(&p, 0))
+	}
 	return page, nil
 }
 

@@ -217,18 +217,20 @@ func (c *Client) CancelMany(ctx context.Context, p CancelParams) (done Cancelled
 		c.log.Info("jobs.cancelled", "cancelled", done.Count, "actor", p.Operation.Actor)
 	}
 	if err == nil && p.Filter.Cursor == "" {
-		c.warn(ctx, "cancel", c.cancelTarget(&p.Filter, done.Count))
+		c.warn(ctx, "cancel", c.filterTarget(&p.Filter, done.Count))
 	}
 	return done, databaseError("cancel", err)
 }
 
-func (c *Client) cancelTarget(f *ListParams, matched int) diagnose.Target {
+func (c *Client) filterTarget(f *ListParams, matched int) diagnose.Target {
 	t := c.target(f.Tenant, f.Channel)
 	if matched > 0 { // cancelling the jobs of a misspelled channel is no mistake
 		t.Channels = nil
+	} else {
+		t.Group = store.GroupKey{Tenant: t.Tenants[0], Name: f.Group}
 	}
 	if f.Group != "" && f.Tenant == "" && c.tenant == nil {
-		t.NoTenant = "No tenant was given, so the group filter covers only jobs without a tenant. Name the group's tenant, or cancel the group in all tenants."
+		t.NoTenant = "No tenant was given, so the group filter covers only jobs without a tenant. Name the group's tenant. Group operations can also act in all tenants."
 	}
 	return t
 }

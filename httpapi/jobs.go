@@ -84,7 +84,7 @@ func (a *apiHandler) listEndpoint() endpoint {
 				"Link": `The URL of the next page, with rel="next". Absent on the last page`, headerReplicaAge: replicaAgeDoc,
 			},
 		}},
-		serve: a.list,
+		serve: a.list, warns: true,
 	}
 }
 
@@ -207,6 +207,7 @@ func (a *apiHandler) searchEndpoint() endpoint {
 			Tags: []string{tagNotifications},
 		},
 		scope: ScopeRead,
+		warns: true,
 		body:  &bodyType{model: api.Search{}, example: `{"query": "ann@example.com"}`, maxBytes: maxBodyBytes},
 		successes: []success{{
 			status: http.StatusOK, doc: "A page of jobs", body: api.Page{}, headers: fromReplica(),

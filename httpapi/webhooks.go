@@ -100,6 +100,9 @@ func (w webhookRoute) endpoint() endpoint {
 
 func (w webhookRoute) read(c *call) (r *webhookRequest, err error) {
 	r = &webhookRequest{endpoints: c.webhooks(), name: c.request.PathValue("name"), overlap: 24 * time.Hour, op: c.operation(c.query.Get("reason"))}
+	if w.path == "" && !c.query.Has("tenant") { // Create also uses the default tenant, and warns that none was chosen
+		r.endpoints = c.client.WebhookEndpoints()
+	}
 	if r.filter.Limit, err = readLimit(c.query); err != nil {
 		return nil, err
 	}

@@ -32,6 +32,8 @@ type Target struct {
 	NoTenant string
 	// Policy is a policy that was set or not found.
 	Policy store.PolicyKey
+	// Group is the group of a filter that matched nothing.
+	Group store.GroupKey
 }
 
 // Warnings describes the names in t that are probably mistakes. After an error, it returns the warnings found so far.
@@ -43,6 +45,12 @@ func (r Reader) Warnings(ctx context.Context, t Target) (all []string, err error
 		var served []string
 		if served, err = r.Store.ServedChannels(ctx, r.Pool); err == nil {
 			all = append(all, channelWarnings(t.Channels, served)...)
+		}
+	}
+	if err == nil && t.Group.Name != "" {
+		var names []string
+		if names, err = r.Store.GroupSpellings(ctx, r.Pool, t.Group); len(names) > 0 && !slices.Contains(names, t.Group.Name) {
+			all = append(all, fmt.Sprintf("Group names are case-sensitive. Did you mean %q?", names[0]))
 		}
 	}
 	if err != nil || t.Policy.Category == "" {

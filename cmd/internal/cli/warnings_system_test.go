@@ -3,12 +3,16 @@
 package cli
 
 import (
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/httpapi"
 )
 
 func TestSystemActionsThatMissTheirTargetWarn(t *testing.T) {
@@ -17,7 +21,7 @@ func TestSystemActionsThatMissTheirTargetWarn(t *testing.T) {
 	require.Empty(t, l.run(t, "suppressions", "add", "bob@example.com", "-channel", "EMAIL", "-reason", "r").err, "nobody uses tenants")
 	for _, tenant := range []string{"acme", "BigCorp", "bolt", "Bolt"} {
 		_, err := l.client.ForTenant(tenant).Schedule(t.Context(), notifyq.Notification{
-			IdempotencyKey: "k", Channel: notifyq.ChannelEmail, Recipient: "ann@example.com", Payload: []byte(`{}`),
+			IdempotencyKey: "k", Group: "spring", Channel: notifyq.ChannelEmail, Recipient: "ann@example.com", Payload: []byte(`{}`),
 		})
 		require.NoError(t, err)
 	}
@@ -40,9 +44,13 @@ func TestSystemActionsThatMissTheirTargetWarn(t *testing.T) {
 		{"cancel -key k -tenant Acme", acme, exitNotFound},
 		{"cancel -tenant Acme -dry-run", acme, exitDone},
 		{"cancel -group g -dry-run", "covers only jobs without a tenant", exitDone},
+		{"cancel -group Spring -tenant acme -dry-run", `Did you mean "spring"?`, exitDone},
+		{"cancel -group spring -tenant acme -category none -dry-run", "", exitDone},
 		{"erase ann@example.com -tenant Acme -dry-run", acme, exitDone},
 		{"redrive -tenant Acme -dry-run", acme, exitDone},
 		{"policies delete news -tenant Acme", acme, exitNotFound},
+		{"webhooks create a -to https://example.test/a", "only the events of jobs without a tenant", exitDone},
+		{"webhooks create a -to https://example.test/a -tenant acme", "", exitDone},
 		{"pause EMIAL", `No worker serves the channel "EMIAL". Did you mean "EMAIL"?`, exitDone},
 	} {
 		got := l.run(t, append(strings.Fields(c.line), "-reason", "r")...)
@@ -50,12 +58,24 @@ func TestSystemActionsThatMissTheirTargetWarn(t *testing.T) {
 		require.Contains(t, got.err, c.warning, c.line)
 		require.Equal(t, min(len(c.warning), 1), strings.Count(got.err, "Warning: "), "%s: %s", c.line, got.err)
 	}
+	require.Contains(t, l.run(t, "list", "-group", "spring").err, "covers only jobs without a tenant")
+	require.Contains(t, l.run(t, "list", "-group", "Spring", "-tenant", "acme").err, `Did you mean "spring"?`)
+	require.NotContains(t, l.run(t, "list", "-group", "spring", "-tenant", "acme", "-status", "SENT").err, "Warning")
 	require.Contains(t, l.ok(t, "limits", "pause", "Acme", "-reason", "r", "-o", "json"), `"warning":"No job has`)
 }
 
 func TestSystemCancellingAMisspelledChannelSparesTheCorrectOne(t *testing.T) {
 	t.Parallel()
 	l := newLive(t)
+	api, err := httpapi.New(httpapi.Config{
+		Client: l.client, Channels: []notifyq.Channel{"EMAIL"}, Logger: slog.New(slog.DiscardHandler),
+		Authenticate: func(*http.Request) (httpapi.Identity, error) {
+			return httpapi.Identity{Actor: "ann", AllTenants: true, Scopes: []httpapi.Scope{httpapi.ScopeRead, httpapi.ScopeOperate}}, nil
+		},
+	})
+	require.NoError(t, err)
+	l.Server = httptest.NewServer(api)
+	t.Cleanup(l.Close)
 	schedule := func(channel notifyq.Channel) {
 		_, err := l.client.Schedule(t.Context(), notifyq.Notification{
 			IdempotencyKey: string(channel), Channel: channel, Recipient: "ann@example.com", Payload: []byte(`{}`),
