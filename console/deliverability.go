@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/diagnose"
 )
 
 const (
@@ -64,8 +65,14 @@ func (p deliverabilityPage) Jobs(c notifyq.DeliverabilityCounts, state string) s
 	return p.URL("activity", "deliveryState", state, "tenant", c.Tenant, "channel", string(c.Channel), "group", group, "category", category)
 }
 
-// Percent formats a rate.
-func (deliverabilityPage) Percent(rate float64) string { return fmt.Sprintf("%.2f%%", 100*rate) }
+// shownRate is a percentage, with a tone if it is high.
+type shownRate struct{ Text, Tone string }
+
+// Rate describes the rate that an alarm watches.
+func (deliverabilityPage) Rate(alarm diagnose.ProblemCode, rate float64) shownRate {
+	tones := map[diagnose.Level]string{diagnose.LevelWarning: "warn", diagnose.LevelCritical: "bad"}
+	return shownRate{fmt.Sprintf("%.2f%%", 100*rate), tones[diagnose.RateLevel(alarm, rate)]}
+}
 
 // reputationLink returns the counts behind a bounce or complaint alarm.
 func reputationLink(p *notifyq.Problem) string {

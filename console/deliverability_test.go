@@ -21,7 +21,7 @@ func TestDeliverabilityLeadsToTheBouncedJobs(t *testing.T) {
 	require.NoError(t, err)
 	for _, by := range []string{"tenant", "group", "category"} {
 		page := b.get("deliverability?by=" + by)
-		require.Contains(t, page, "50.00%")
+		require.Regexp(t, `(?s)"tag bad">50.00%<.*"Complaints">0.00%<`, page)
 		require.NotContains(t, page, "<blink>")
 		list := b.follow(page, "1</a>")
 		require.Contains(t, list, bounced.ID.String())

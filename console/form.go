@@ -37,11 +37,11 @@ func (f formData) status() int {
 }
 
 // input is the template data for a labelled form field.
-type input struct{ Type, Name, Label, Value, Error string }
+type input struct{ Type, Name, Label, Value, Error, Placeholder string }
 
 // Input returns a field with its submitted value and validation error.
 func (f formData) Input(kind, name, label string) input {
-	return input{kind, name, label, f.Get(name), f.Errors[name]}
+	return input{Type: kind, Name: name, Label: label, Value: f.Get(name), Error: f.Errors[name]}
 }
 
 // time parses a datetime-local input as UTC.

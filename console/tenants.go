@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"net/url"
@@ -19,6 +20,20 @@ type tenantPage struct {
 	Days    []notifyq.DailyUsage          // newest first
 	Summary part[[]notifyq.TenantSummary] // empty if the tenant is not active
 	NoUsage bool                          // it could not be read
+}
+
+// Input returns a field of the form. An empty one shows the limit that the tenant inherits.
+func (p *tenantPage) Input(kind, name, label string) input {
+	field, applied := p.limitsForm.Input(kind, name, label), p.Limits.Effective
+	applied.Horizon, applied.Weight = cmp.Or(applied.Horizon, notifyq.Horizon), max(applied.Weight, 1)
+	applied.Quotas = map[notifyq.Channel]notifyq.Quota{}
+	for channel := range p.Limits.Quotas { // the rows of the form
+		applied.Quotas[channel] = p.Limits.Effective.Quotas[channel]
+	}
+	if value := newLimitsForm(applied).Get(name); value != "" && newLimitsForm(p.Limits.TenantLimits).Get(name) == "" {
+		field.Placeholder = value + " (default)"
+	}
+	return field
 }
 
 type channelUsage struct {

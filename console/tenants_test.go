@@ -56,6 +56,20 @@ func TestTenantPageEditsReserves(t *testing.T) {
 	require.Contains(t, page, "less than the backlog")
 }
 
+func TestLimitsFormShowsInheritedLimitsWithoutStoringThem(t *testing.T) {
+	t.Parallel()
+	b := open(t, console.Options{Viewer: operator})
+	_, err := b.client.Limits().UpdateDefaults(t.Context(), func(l *notifyq.TenantLimits) {
+		l.Backlog, l.Quotas = 9, map[notifyq.Channel]notifyq.Quota{"EMAIL": {Daily: 1}, "SMS": {Monthly: 8}}
+	}, notifyq.Operation{})
+	require.NoError(t, err)
+	own := notifyq.TenantLimits{Quotas: map[notifyq.Channel]notifyq.Quota{"SMS": {Daily: 5}}}
+	require.NoError(t, b.client.Limits().Set(t.Context(), "acme", own, notifyq.Operation{}))
+	page := b.get("tenants?name=acme")
+	require.Contains(t, page, "<dt>SMS quota</dt><dd>5 a day, 8 a month")
+	require.Regexp(t, `(?s)"Backlog"[^>]* value="" placeholder="9 \(default\)".*"Daily0"[^>]* value="5">.*"Monthly0"[^>]* value="" placeholder="8 `, page)
+}
+
 func TestTenantViewerOnlyReadsItsOwnLimits(t *testing.T) {
 	t.Parallel()
 	b := open(t, acmeViewer(true))

@@ -32,17 +32,27 @@ var reputationRules = []reputationRule{
 	{ProblemComplaintRate, "complaint", "complained", "check that the recipients opted in", fewestComplaints, 0.0005, 0.0008},
 }
 
+// RateLevel returns the level that a bounce or complaint rate reaches, however few reports it has.
+func RateLevel(code ProblemCode, rate float64) Level {
+	r := &reputationRules[slices.IndexFunc(reputationRules, func(r reputationRule) bool { return r.code == code })]
+	switch {
+	case rate >= r.critical:
+		return LevelCritical
+	case rate >= r.warning:
+		return LevelWarning
+	}
+	return LevelOK
+}
+
 // judge returns a problem without text, and whether the rate is high enough to report it.
 func (r *reputationRule) judge(channel string, c store.DeliveryCounts) (p Problem, percent float64, high bool) {
-	p = Problem{Code: r.code, Level: LevelWarning, Channel: channel, Count: c.HardBounced}
+	p = Problem{Code: r.code, Channel: channel, Count: c.HardBounced}
 	if r.code == ProblemComplaintRate {
 		p.Count = c.Complained
 	}
 	rate := float64(p.Count) / float64(max(c.Sent, 1))
-	if rate >= r.critical {
-		p.Level = LevelCritical
-	}
-	return p, 100 * rate, p.Count >= r.least && rate >= r.warning
+	p.Level = RateLevel(r.code, rate)
+	return p, 100 * rate, p.Count >= r.least && p.Level != LevelOK
 }
 
 // reputationProblems judges each group, category and tenant by its own jobs, so that other traffic cannot dilute its rate.

@@ -51,11 +51,16 @@ func (m *incident) seedEndpoints(ctx context.Context) error {
 	return nil
 }
 
-// seedLimits adds a paused tenant with due jobs, and a tenant with every kind of limit.
+// seedLimits adds default limits, a paused tenant with due jobs, and a tenant with every kind of limit.
 func (m *incident) seedLimits(ctx context.Context) error {
 	op := notifyq.Operation{Actor: "ops", Reason: "unpaid invoice"}
 	quotas := map[notifyq.Channel]notifyq.Quota{notifyq.ChannelEmail: {Daily: 1}, notifyq.ChannelPush: {Daily: 2000, Monthly: 25_000}}
-	err := errors.Join(
+	_, err := m.client.Limits().UpdateDefaults(ctx, func(l *notifyq.TenantLimits) {
+		l.Backlog, l.Caps = 100_000, notifyq.Caps{ContentBytes: 100_000_000, WebhookEndpoints: 10}
+		l.Quotas = map[notifyq.Channel]notifyq.Quota{notifyq.ChannelEmail: {Monthly: 1_000_000}}
+	}, notifyq.Operation{Actor: "ops", Reason: "standard plan"})
+	err = errors.Join(
+		err,
 		m.client.Limits().Set(ctx, "outlet", notifyq.TenantLimits{Paused: true}, op),
 		m.client.Limits().Set(ctx, longTenant, notifyq.TenantLimits{RatePerSecond: 0.5, Horizon: 730 * 24 * time.Hour, Quotas: quotas}, op),
 	)
