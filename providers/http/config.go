@@ -17,6 +17,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/wire/httpclient"
 	"github.com/notifyq/notifyq/internal/wire/signature"
+	"github.com/notifyq/notifyq/message"
 	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
 
@@ -57,6 +58,9 @@ type Config struct {
 	// Transport replaces the default HTTP transport, for example to use a proxy. It must not retry requests.
 	// ConnectTimeout and MaxIdle do not apply to it, and TLS must be nil.
 	Transport http.RoundTripper `json:"-"`
+	// Senders extends the lists that notifyq.TenantSenders stores. If a tenant has a stored list, an EMAIL payload with an
+	// unlisted from fails permanently. Other payloads reach the gateway unchecked.
+	Senders *message.Senders `json:"-"`
 }
 
 // String returns the scheme and host of the URL.

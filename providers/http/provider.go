@@ -16,6 +16,8 @@ import (
 	"github.com/notifyq/notifyq/internal/wire/httpclient"
 	"github.com/notifyq/notifyq/internal/wire/signature"
 	"github.com/notifyq/notifyq/internal/wire/traceparent"
+	"github.com/notifyq/notifyq/message"
+	"github.com/notifyq/notifyq/providers/internal/payload"
 	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
 
@@ -29,6 +31,8 @@ type Provider struct {
 	header http.Header
 	keys   []signature.Key // none if requests are not signed
 	api    *vendorapi.API
+
+	senders *message.Senders
 }
 
 var _ notifyq.Provider = (*Provider)(nil)
@@ -50,7 +54,7 @@ func New(cfg Config) (*Provider, error) {
 		}
 	}
 	cfg = cfg.withDefaults()
-	p := &Provider{keys: keys, name: cfg.String(), url: target, header: http.Header{}, api: &vendorapi.API{
+	p := &Provider{keys: keys, name: cfg.String(), url: target, header: http.Header{}, senders: cfg.Senders, api: &vendorapi.API{
 		Name: name, Responses: responses, Read: read, Message: vendorapi.ErrorMessage, Refused: statusError,
 		Transport: httpclient.NewTransport(cfg.ConnectTimeout, cfg.MaxIdle, cfg.TLS),
 	}}
@@ -102,6 +106,11 @@ func (p *Provider) LogValue() slog.Value { return slog.StringValue(p.name) }
 
 // request builds the request for one attempt.
 func (p *Provider) request(ctx context.Context, d notifyq.Delivery) (*http.Request, error) {
+	if d.Senders != nil && d.Channel == notifyq.ChannelEmail {
+		if err := p.senders.With(d.Tenant, d.Senders).Check(d.Tenant, d.Payload); err != nil {
+			return nil, payload.Wrap(err)
+		}
+	}
 	text, err := body(d)
 	if err != nil {
 		return nil, err

@@ -25,7 +25,8 @@ func WithChecks(s settings.Settings, cfg notifyq.ClientConfig) notifyq.ClientCon
 		emails[channel] = c.isEmail
 	}
 	cfg.ValidateSender = func(n notifyq.Notification, stored []string) error {
-		if isEmail := emails[n.Channel]; isEmail == nil || !isEmail(n.Tenant) {
+		listed := stored != nil && n.Channel == notifyq.ChannelEmail // also with a gateway, or if only the workers name the provider
+		if isEmail := emails[n.Channel]; !listed && (isEmail == nil || !isEmail(n.Tenant)) {
 			return nil
 		}
 		return s.EmailSenders.With(n.Tenant, stored).Check(n.Tenant, n.Payload)

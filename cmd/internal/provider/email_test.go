@@ -46,3 +46,46 @@ func TestSendersApplyAtSchedulingAndDelivery(t *testing.T) {
 		}
 	}
 }
+
+func TestStoredSendersApplyWithAGateway(t *testing.T) {
+	t.Parallel()
+	gateway := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	defer gateway.Close()
+	senders, err := message.NewSenders(map[string][]string{"acme": {"old.test"}})
+	require.NoError(t, err)
+	withoutProvider := settings.Settings{Channels: []notifyq.Channel{notifyq.ChannelEmail, notifyq.ChannelSMS}, EmailSenders: senders}
+	s := withoutProvider
+	s.Provider, s.ProviderURL = settings.ProviderHTTP, gateway.URL
+	set, err := New(s, nil, nil)
+	require.NoError(t, err)
+	const unlisted = `{"from":"a@other.test"}`
+	for _, c := range []struct {
+		channel notifyq.Channel
+		payload string
+		stored  []string
+		refused bool
+	}{
+		{"EMAIL", unlisted, []string{"new.test"}, true},
+		{"EMAIL", unlisted, []string{}, true},
+		{"EMAIL", unlisted, nil, false},
+		{"EMAIL", `{"from":"a@new.test"}`, []string{"new.test"}, false},
+		{"EMAIL", `{"from":"a@old.test"}`, []string{}, false},
+		{"EMAIL", `["from", 1]`, []string{}, false},
+		{"EMAIL", `"from"`, []string{}, false},
+		{"EMAIL", `1`, []string{}, false},
+		{"SMS", `{"from":"Acme"}`, []string{}, false},
+	} {
+		n := notifyq.Notification{Tenant: "acme", Channel: c.channel, Recipient: "a@x.test", Payload: []byte(c.payload)}
+		for _, api := range []settings.Settings{s, withoutProvider} {
+			require.Equal(t, c.refused, WithChecks(api, notifyq.ClientConfig{}).ValidateSender(n, c.stored) != nil, c)
+		}
+		_, err := set.Channels[c.channel].Provider.Deliver(t.Context(), notifyq.Delivery{
+			Key: uuid.New(), Tenant: n.Tenant, Channel: n.Channel, Recipient: n.Recipient, Payload: n.Payload, Senders: c.stored,
+		})
+		if c.refused {
+			require.ErrorContains(t, err, "from is not on the allow-list", c)
+		} else {
+			require.NoError(t, err, c)
+		}
+	}
+}

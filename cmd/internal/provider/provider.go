@@ -131,7 +131,9 @@ func newProvider(name string, s settings.Settings, pool *pgxpool.Pool, logger *s
 		}
 		return mail, nil
 	case settings.ProviderHTTP:
-		gateway, err := httpprovider.New(httpprovider.Config{URL: s.ProviderURL, MaxIdle: s.WorkerConcurrency, Transport: Transport(s)})
+		gateway, err := httpprovider.New(httpprovider.Config{
+			URL: s.ProviderURL, MaxIdle: s.WorkerConcurrency, Transport: Transport(s), Senders: s.EmailSenders,
+		})
 		if err != nil {
 			return nil, fmt.Errorf("PROVIDER_URL: %w", err)
 		}
