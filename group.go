@@ -38,7 +38,8 @@ func (g Group) InTenant(tenant string) Group {
 // transaction. Its Tx and SQLTx forms return [ErrInvalid], and so does every call of a tenant's client.
 //
 // A pause in all tenants also covers tenants that schedule their first jobs later. It is independent of a tenant's own
-// pause: resuming one leaves the other in force. Cancelling in all tenants ends both.
+// pause: resuming one leaves the other in force. Cancelling in all tenants ends both, except the own pause of a
+// tenant that has no jobs in the group.
 func (g Group) InAllTenants() Group {
 	g.target.Tenant, g.target.Defaulted, g.err = store.AllTenants, false, g.c.checkWhole("this group covers all tenants")
 	return g

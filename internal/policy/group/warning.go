@@ -72,9 +72,9 @@ func Find(ctx context.Context, s *store.Store, q store.Querier, t Target) (m Mat
 	return m, err
 }
 
-// StaysPaused reports whether a pause in all tenants outlasts the resumption of one tenant's jobs.
+// StaysPaused reports whether a pause in all tenants outlasts the resumption in one tenant. A tenant without jobs must not learn of the group.
 func (m *Match) StaysPaused() bool {
-	return m.HasJobs && m.target.Tenant != store.AllTenants && !m.PausedInAllTenantsAt.IsZero()
+	return (m.HasJobs || m.target.SeesAll) && m.target.Tenant != store.AllTenants && !m.PausedInAllTenantsAt.IsZero()
 }
 
 // Suspect reports whether the caller probably meant other jobs. Otherwise, a group without jobs may just be finished and deleted.

@@ -44,6 +44,8 @@ func TestPauseInAllTenantsCoversLaterTenantsAndKeepsTheirOwnPauses(t *testing.T)
 	require.Equal(t, 1, progress.Pending)
 	_, err = b.client.ForTenant("dune").Group("news").Progress(t.Context())
 	require.ErrorIs(t, err, notifyq.ErrNotFound, "a tenant without jobs must not learn of the group")
+	require.False(t, b.setPaused(b.client.ForTenant("dune").Group("news"), false).Paused)
+	require.True(t, b.setPaused(all.InTenant("dune"), false).Paused, "the operator sees that its later jobs would wait")
 
 	require.Contains(t, b.setPaused(all, false).Warning, `own pause, which must be resumed in each tenant: "bolt"`)
 	b.await(first, notifyq.StatusSent)
