@@ -120,6 +120,8 @@ func (s *snapshot) outdatedProblems() (all []Problem) {
 		{store.RuleRequests, s.optIns.QuotaReserves, "Quota reserves"},
 		{store.RuleRequests, s.optIns.DefaultsOrCopies, "Default limits and countCopies"},
 		{store.RuleRequests, s.optIns.FallbackOnUndelivered, "Policies with FallbackOnUndelivered"},
+		{store.RuleRequests, s.optIns.GroupPauses, "Pauses of a group in all tenants"},
+		{store.RuleRequests, s.optIns.Purges, "Purges of tenants"},
 	} {
 		if names := s.workersWithout(feature.rule); feature.used && len(names) > 0 {
 			all = append(all, Problem{

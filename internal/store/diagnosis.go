@@ -336,15 +336,17 @@ func (s *Store) tenantProvidersText(tenant string) string {
 }
 
 // OptIns lists the features in use that need workers with RuleRequests.
-type OptIns struct{ DefaultsOrCopies, RequestEvents, QuotaReserves, FallbackOnUndelivered bool }
+type OptIns struct{ DefaultsOrCopies, RequestEvents, QuotaReserves, FallbackOnUndelivered, GroupPauses, Purges bool }
 
 var optInsSQL = register(`
 select ` + requestEventsOnSQL + `,
-       exists (select from @category_policies c where c.rules -> 'fallbackOnUndeliveredSeconds' is not null)`)
+       exists (select from @category_policies c where c.rules -> 'fallbackOnUndeliveredSeconds' is not null),
+       exists (select from @groups g where g.tenant = chr(10) and g.paused_at is not null),
+       exists (select from @tenant_purges p where p.finished_at is null)`)
 
 // OptIns may read every policy and every tenant's limits.
 func (s *Store) OptIns(ctx context.Context, q Querier) (o OptIns, err error) {
-	if err = q.QueryRow(ctx, s.sql(optInsSQL)).Scan(&o.RequestEvents, &o.FallbackOnUndelivered); err == nil {
+	if err = q.QueryRow(ctx, s.sql(optInsSQL)).Scan(&o.RequestEvents, &o.FallbackOnUndelivered, &o.GroupPauses, &o.Purges); err == nil {
 		o.QuotaReserves, err = s.HasQuotaReserves(ctx, q)
 	}
 	if err == nil {

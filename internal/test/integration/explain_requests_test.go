@@ -206,9 +206,15 @@ func TestHealthNamesWorkersThatIgnoreAnOptIn(t *testing.T) {
 	b.exec(`insert into @worker_options (name) values ('request_events')`)
 	b.limitTenant("acme", notifyq.TenantLimits{Quotas: map[notifyq.Channel]notifyq.Quota{"EMAIL": {Daily: 5, Reserve: 1}}})
 	b.setNews(notifyq.Policy{FallbackOnUndelivered: time.Minute})
+	b.setPaused(b.client.Group("news").InAllTenants(), true)
+	b.limitTenant("dune", notifyq.TenantLimits{Weight: 2})
+	_, err := b.client.PurgeTenant(t.Context(), "dune", operator)
+	require.NoError(t, err)
 	const outdated = "warning workers_outdated"
-	problems := b.health(b.client, outdated, outdated, outdated).Problems
-	for i, feature := range []string{"Request events", "Quota reserves", "Policies with FallbackOnUndelivered"} {
+	problems := b.health(b.client, outdated, outdated, outdated, outdated, outdated).Problems
+	for i, feature := range []string{
+		"Request events", "Quota reserves", "Policies with FallbackOnUndelivered", "Pauses of a group in all tenants", "Purges of tenants",
+	} {
 		require.Equal(t, feature+" are ignored by 1 worker of an earlier release: old.", problems[i].Text)
 	}
 	b.health(b.client.ForTenant("acme"))
