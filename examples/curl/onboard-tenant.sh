@@ -8,7 +8,7 @@
 #
 #     BACKEND_KEY    a key for all tenants with the scopes tenants and operate
 #     REPORTS_TOKEN  the API's REPORTS_GENERIC_TOKEN, with which the script plays the vendor that reports the bounce
-#     HOOK_URL       a URL that accepts the tenant's webhooks
+#     HOOK_URL       a URL that accepts the tenant's webhooks; a local one needs TENANT_WEBHOOK_ALLOW_CIDRS on the API and worker
 #
 # The API needs REPORT_EVENTS=true, and both it and a worker need ENCRYPTION_KEYS. The email goes to nobody@example.com, so use
 # a test provider. Each run creates and purges a new tenant.
