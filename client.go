@@ -451,6 +451,8 @@ func (tk TenantKeys) change(ctx context.Context, change store.KeyChange, op Oper
 				err = ErrKeyNameTaken
 			case store.KeyMissing:
 				err = ErrNotFound
+			case store.KeysPurged:
+				err = purgingError()
 			case store.KeysFull:
 				err = invalid("Tenant", "must have fewer than 100 keys; revoke one first")
 			}

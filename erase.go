@@ -3,6 +3,7 @@ package notifyq
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"strings"
 	"time"
@@ -243,7 +244,7 @@ type Purge struct {
 // The call revokes the tenant's stored API keys and pauses the tenant. Workers then do the deleting, which [Client.GetPurge]
 // follows. Until they finish, scheduling for the tenant returns [ErrBacklogFull], and a repeated call returns the same purge.
 func (c *Client) PurgeTenant(ctx context.Context, tenant string, op Operation) (Purge, error) {
-	return perform(ctx, c, ownTx, action[Purge]{
+	started, err := perform(ctx, c, ownTx, action[Purge]{
 		name: "purge tenant", op: op, check: c.checkPurged(tenant), wakes: c.redrives,
 		run: func(q store.Querier) (Purge, error) {
 			p, err := c.startPurge(ctx, q, tenant, op)
@@ -251,6 +252,10 @@ func (c *Client) PurgeTenant(ctx context.Context, tenant string, op Operation) (
 		},
 		done: func(Purge) { c.log.Info("tenant.purge_started", "tenant", tenant, "actor", op.Actor) },
 	})
+	if err == nil && started.Jobs == 0 || errors.Is(err, ErrNotFound) { // an earlier mistake may have stored rows for a misspelled tenant
+		c.warn(ctx, "purge tenant", c.target(tenant, ""))
+	}
+	return started, err
 }
 
 func (c *Client) startPurge(ctx context.Context, q store.Querier, tenant string, op Operation) (p store.Purge, err error) {
@@ -289,6 +294,20 @@ func (c *Client) checkPurged(tenant string) error {
 	}
 	return checkLimitedTenant(tenant)
 }
+
+// checkNotPurging refuses a setting that a running purge would delete.
+func (c *Client) checkNotPurging(ctx context.Context, q store.Querier, tenant string) error {
+	if tenant == "" {
+		return nil
+	}
+	p, err := c.store.Purge(ctx, q, tenant)
+	if p.Running() {
+		return purgingError()
+	}
+	return err
+}
+
+func purgingError() error { return invalid("Tenant", "is being purged") }
 
 func purgeFromRow(p store.Purge) Purge {
 	return Purge{Tenant: p.Tenant, Jobs: p.Jobs, StartedAt: utc(p.StartedAt), FinishedAt: utc(p.FinishedAt)}

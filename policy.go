@@ -199,7 +199,7 @@ func (ps Policies) set(ctx context.Context, tx callerTx, name string, p *Policy,
 		name: "change policy", op: op, check: cmp.Or(keyErr, err),
 		run: func(q store.Querier) (none, error) {
 			text, err := json.Marshal(rules)
-			if err != nil {
+			if err := cmp.Or(err, ps.c.checkNotPurging(ctx, q, key.Tenant)); err != nil {
 				return none{}, err
 			}
 			return none{}, ps.c.store.WithinCap(ctx, q, store.CapPolicies, []string{key.Tenant}, func() error {
@@ -357,6 +357,9 @@ func (ts TenantSenders) Set(ctx context.Context, tenant string, senders []string
 	return perform(ctx, c, ownTx, action[[]string]{
 		name: "set senders", op: op, check: err,
 		run: func(q store.Querier) ([]string, error) {
+			if err := c.checkNotPurging(ctx, q, tenant); err != nil {
+				return nil, err
+			}
 			return list, c.store.SetSenders(ctx, q, tenant, list, store.By(op))
 		},
 		done: func([]string) { c.sendersChanged(tenant, op) },

@@ -241,8 +241,8 @@ func (ls Limits) update(ctx context.Context, tenant string, change func(*TenantL
 			if err != nil {
 				return StoredLimits{}, err
 			}
-			if purge, err := c.store.Purge(ctx, q, tenant); err != nil || purge.Running() {
-				return StoredLimits{}, cmp.Or(err, invalid("Tenant", "is being purged"))
+			if err := c.checkNotPurging(ctx, q, tenant); err != nil {
+				return StoredLimits{}, err
 			}
 			limits := limitsFromRow(old)
 			if limits.Quotas == nil {

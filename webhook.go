@@ -141,7 +141,7 @@ func (ws WebhookEndpoints) Create(ctx context.Context, name string, s WebhookSet
 }
 
 func (ws WebhookEndpoints) insert(ctx context.Context, q store.Querier, e *store.TenantEndpoint) error {
-	if err := ws.c.store.LockEndpointCreation(ctx, q, e.Tenant); err != nil {
+	if err := cmp.Or(ws.c.store.LockEndpointCreation(ctx, q, e.Tenant), ws.c.checkNotPurging(ctx, q, e.Tenant)); err != nil {
 		return err
 	}
 	switch others, err := ws.c.store.EndpointsOfTenant(ctx, q, e.Tenant); {

@@ -199,6 +199,9 @@ func describeGroupPaused(s *jobState) Cause {
 }
 
 func describeTenantPaused(s *jobState) Cause {
+	if s.purge.Running() {
+		return Cause{Text: "A purge of the tenant started at " + formatTime(s.purge.StartedAt) + ". The job will be deleted without being sent."}
+	}
 	return Cause{Text: "The tenant was paused at " + formatTime(s.limits.PausedAt) + ".", Advice: resumeTenant(s.Job.Tenant)}
 }
 

@@ -35,6 +35,7 @@ type jobState struct {
 	limits store.TenantLimits
 	delay  tenant.Delay
 	turn   turn
+	purge  store.Purge // read only if the tenant is paused
 }
 
 // Explain returns a job and the causes of its state, most important first. The job is nil if it does not exist or belongs
@@ -93,6 +94,11 @@ func (r Reader) loadDelays(ctx context.Context, s *jobState) error {
 	}
 	if tenant.Metered(&s.limits, job.Channel) && s.due() {
 		if s.turn, err = r.turnOf(ctx, s); err != nil {
+			return err
+		}
+	}
+	if s.limits.Paused() {
+		if s.purge, err = r.Store.Purge(ctx, r.Pool, job.Tenant); err != nil {
 			return err
 		}
 	}

@@ -124,6 +124,9 @@ func (r Reader) healthChecks(ctx context.Context, s *snapshot) (others, queue []
 	return others, []healthCheck{
 		{name: "channels", load: func() (err error) {
 			if s.channels, s.limitWaits, err = r.channels(ctx, true); err == nil {
+				s.limitWaits, err = r.withoutPurges(ctx, s.limitWaits)
+			}
+			if err == nil {
 				s.policyWaits, err = r.Store.PolicyWaits(ctx, r.Pool, "", maxPolicyWaits)
 			}
 			if err == nil {
@@ -145,6 +148,15 @@ func (r Reader) healthChecks(ctx context.Context, s *snapshot) (others, queue []
 			return err
 		}},
 	}
+}
+
+// withoutPurges drops the waits of tenants that are being purged, because their pause cannot be ended.
+func (r Reader) withoutPurges(ctx context.Context, waits []tenant.Wait) ([]tenant.Wait, error) {
+	if !slices.ContainsFunc(waits, func(w tenant.Wait) bool { return w.Paused }) {
+		return waits, nil
+	}
+	purging, err := r.Store.PurgingTenants(ctx, r.Pool)
+	return slices.DeleteFunc(waits, func(w tenant.Wait) bool { return slices.Contains(purging, w.Tenant) }), err
 }
 
 func (r Reader) oversizedJobs(ctx context.Context, channels []Channel) ([]store.OversizedJobs, error) {

@@ -33,6 +33,13 @@ func (s *Store) TenantsWithPrefix(ctx context.Context, pool *pgxpool.Pool, prefi
 	return s.readNames(ctx, pool, tenantsWithPrefixSQL, prefix, limit)
 }
 
+var purgingTenantsSQL = register(`select p.tenant from @tenant_purges p where p.finished_at is null order by p.started_at limit 1000`)
+
+// PurgingTenants returns the tenants of the oldest running purges.
+func (s *Store) PurgingTenants(ctx context.Context, pool *pgxpool.Pool) ([]string, error) {
+	return s.readNames(ctx, pool, purgingTenantsSQL)
+}
+
 var servedChannelsSQL = register(`
 select distinct c.name from (select w.channels from @workers w order by w.id limit $1) w, unnest(w.channels) as c(name)`)
 

@@ -35,7 +35,7 @@ func TestSystemPlansOfPurges(t *testing.T) {
 	reads := map[string][]string{
 		"events": {"outbox_events_pkey"}, "owners": {"job_owners_pkey", "delivery_reports_pkey"}, "reports": {"delivery_reports_pkey"},
 		"endpoints":    {"tenant_endpoints_name", "tenant_endpoints_pkey", "webhook_deliveries_log", "webhook_deliveries_pkey"},
-		"suppressions": {"suppressions_tenant", "suppressions_pkey"}, "contents": {"contents_pkey"}, "redrives": {"redrives_pkey"},
+		"suppressions": {"suppressions_tenant", "suppressions_pkey"}, "contents": {"contents_tenant", "contents_pkey"}, "redrives": {"redrives_pkey"},
 		"groups": {"groups_pkey"}, "policies": {"category_policies_pkey"},
 	}
 	for _, step := range purgeSteps[1:] {

@@ -40,6 +40,8 @@ func (s *Store) Purge(ctx context.Context, q Querier, tenant string) (p Purge, e
 const purgeableSQL = `exists (select from @notifications x where x.tenant = $1 and x.tenant <> '')
     or exists (select from @tenant_endpoints x where x.tenant = $1)
     or exists (select from @category_policies x where x.override and x.tenant = $1)
+    or exists (select from @contents x where x.tenant = $1 and x.tenant <> '')
+    or exists (select from @redrives x where x.owner = $1 and x.owner <> '')
     or exists (select from @groups x where x.tenant = $1)`
 
 var hasTenantDataSQL = register(`
@@ -114,6 +116,14 @@ with walk as materialized (
 )
 select count(*), $2::timestamptz, $3::uuid from walk`
 
+var purgeContentsSQL = register(`
+with walk as materialized (
+    select x.id from @contents x where x.tenant = any(array[$1::text]) and x.tenant <> '' order by x.tenant limit $4
+), gone as (
+    delete from @contents x using walk where x.id = any(array[walk.id])
+)
+select count(*), $2::timestamptz, $3::uuid from walk`)
+
 // An endpoint goes with the last of its deliveries.
 var purgeEndpointsSQL = register(`
 with endpoint as materialized (
@@ -154,7 +164,7 @@ var purgeSteps = []purgeStep{
 	{"owners", registerWalk("job_owners", "{delete}", `delete from @delivery_reports r using walk where walk.mine and r.job_id = any(array[walk.id])`), walkBatch},
 	{"reports", registerWalk("delivery_reports", "{id}", "key", "{part}", "x.job_id = '"+uuid.Nil.String()+"' and "), walkBatch},
 	{"suppressions", purgeSuppressionsSQL, purgeBatch},
-	{"contents", registerWalk("contents"), 50}, // each can have megabytes
+	{"contents", purgeContentsSQL, 50}, // each can have megabytes
 	{"redrives", registerWalk("redrives", "{mine}", "$1::text in (x.tenant, x.owner)"), walkBatch},
 	{"groups", register(byTenantTemplate, "{table}", "groups", "{name}", "name", "{part}", ""), purgeBatch},
 	{"policies", register(byTenantTemplate, "{table}", "category_policies", "{name}", "category", "{part}", "x.override and "), purgeBatch},

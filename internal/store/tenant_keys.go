@@ -27,6 +27,7 @@ const (
 	KeyTaken   = "taken"
 	KeyMissing = "missing"
 	KeysFull   = "full"
+	KeysPurged = "purging"
 )
 
 // KeyChange is a change of one tenant's API key.

@@ -5,7 +5,7 @@
 -- all tenants, takes no name that such a key ever had, and never stores the scope tenants. Every change is audited.
 --
 -- action is create, rotate, revoke or revoke_all. duration_us is the lifetime of a created key, with 0 for no expiry, or the
--- grace period of a rotation. result is done, taken, missing or full.
+-- grace period of a rotation. result is done, taken, missing, full or purging.
 create or replace function {{.Schema}}.change_tenant_key(
     action text, of_tenant text, named text, new_hash bytea, new_scopes text[], duration_us bigint, by_actor text, for_reason text,
     out result text, out changed integer, out key_scopes text[], out created timestamptz, out expires timestamptz)
@@ -38,7 +38,10 @@ begin
     changed := 0;
 
     if action = 'create' then
-        if exists (select from {{.Schema}}.api_keys k where k.tenant = '*' and k.name = named)
+        if exists (select from {{.Schema}}.tenant_purges p where p.tenant = of_tenant and p.finished_at is null) then
+            result := 'purging'; -- the key would outlive the purge, which revokes keys only at its start
+            return;
+        elsif exists (select from {{.Schema}}.api_keys k where k.tenant = '*' and k.name = named)
            or exists (select from {{.Schema}}.api_keys k where k.name = named and k.replaced_at is null and k.revoked_at is null) then
             result := 'taken';
             return;
