@@ -182,7 +182,7 @@ func (l *ledger) endedEarly(j *job) bool {
 // mayBeLimited reports whether anything other than a pause or quiet hours can have delayed the job.
 func (l *ledger) mayBeLimited(j *job) bool {
 	return l.setup.has("breaker") || j.has("prepare") || l.lostClaim(j) || l.ever(func(s settings) bool {
-		return len(s.all("limit")) > 0 || s.policy(j).has("max") || s.find("quota tenant=%s channel=%s", j.Tenant, j.Channel).exists()
+		return len(s.all("limit")) > 0 || s.policy(j).has("max") || s.quota(j.Tenant, j.Channel).exists()
 	})
 }
 

@@ -62,7 +62,7 @@ var settingSteps = []feature{
 	},
 	func(g *generator) string { return "senders tenant=" + g.pick(tenants...) },
 	func(g *generator) string { return "rate tenant=" + g.pick(tenants...) },
-	func(*generator) string { return "defaults" },
+	(*generator).defaults,
 	func(g *generator) string {
 		return "backlog tenant=" + g.pick(tenants...) + g.pick(" max=4", " max=8", " max=6 reserve=3")
 	},
@@ -273,6 +273,21 @@ func (g *generator) groupStep(verb string) string {
 func (g *generator) pause() string {
 	r := g.request(g.pick("answers", "after"))
 	return g.pick("pause-channel channel="+r.text("channel"), "pause-tenant tenant="+cmp.Or(r.text("tenant"), tenants[0]), g.groupStep("pause-group"))
+}
+
+// defaults draws default limits. With a cap, a tenant then tries to store more than it allows.
+func (g *generator) defaults() string {
+	text := "defaults" + g.pick("", " daily-email=2", " daily-email=3") + g.maybe("backlog=6")
+	if g.IntN(2) == 0 {
+		return text
+	}
+	text += " cap=1"
+	for range 3 {
+		text += "\n" + g.pick(
+			"suppress "+g.recipient()+" reason="+g.pick("manual", "manual", "stop"),
+			"policy tenant=acme category="+g.pick(categories...)+" "+g.quietHours())
+	}
+	return text
 }
 
 func (g *generator) longPause() string { return g.during(g.pause(), g.pick("20m", "9h", "49h")) }

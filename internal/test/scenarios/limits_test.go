@@ -71,6 +71,33 @@ func deliverabilityCountsReportedJobs(l *ledger, fail failFunc) {
 	}
 }
 
+// quota returns the tenant's own quota, or else the default one.
+func (s settings) quota(tenant string, channel notifyq.Channel) step {
+	own := s.find("quota tenant=%s channel=%s", tenant, channel)
+	if daily := s.find("defaults").text("daily-email"); !own.exists() && daily != "" && tenant != "" && channel == notifyq.ChannelEmail {
+		return newStep("quota max=%s", daily)
+	}
+	return own
+}
+
+// backlog returns the tenant's own backlog limit, or else the default one.
+func (s settings) backlog(tenant string) step {
+	own := s.find("backlog tenant=%s", tenant)
+	if most := s.find("defaults").text("backlog"); !own.exists() && most != "" && tenant != "" {
+		return newStep("backlog max=%s", most)
+	}
+	return own
+}
+
+// exceedsCap reports whether a step adds a policy or a manual suppression for which its tenant has no room.
+func (s settings) exceedsCap(added step) bool {
+	counts := func(st step) bool {
+		return st.has("tenant") && st.text("tenant") == added.text("tenant") && (st.verb == "policy" || st.text("reason") == "manual")
+	}
+	stored, most := filter(s.all(added.verb), counts), s.find("defaults").number("cap")
+	return most > 0 && counts(added) && len(stored) >= most && !slices.ContainsFunc(stored, added.sameTarget)
+}
+
 // exceeds reports whether c goes over a limit, given the earlier calls that count against it. Only HIGH jobs may use the
 // reserve. A HIGH job in the same run may have been admitted later than c, although it was called first.
 func exceeds(limit step, c *call, earlier []*call) bool {
@@ -93,7 +120,7 @@ func samePeriod(quota step, earlier, later time.Time) bool {
 // Sent jobs and jobs in doubt never exceed a quota. A new quota also counts the jobs that were sent earlier in its period.
 func quotasHold(l *ledger, fail failFunc) {
 	for i, c := range l.calls {
-		quota := func(s settings) step { return s.find("quota tenant=%s channel=%s", c.Tenant, c.Channel) }
+		quota := func(s settings) step { return s.quota(c.Tenant, c.Channel) }
 		counted := filter(l.calls[:i], func(e *call) bool {
 			return e.Tenant == c.Tenant && e.Channel == c.Channel &&
 				l.runs[c.start.run].always(func(s settings) bool { return samePeriod(quota(s), l.runs[e.start.run].start.at, c.start.at) })
@@ -151,7 +178,7 @@ func backlogsHold(l *ledger, fail failFunc) {
 	for _, r := range l.requests {
 		var limit step
 		for _, h := range filter(l.history, func(h settingsAt) bool { return h.since.seq < r.begin.seq }) {
-			limit = h.find("backlog tenant=%s", r.text("tenant"))
+			limit = h.backlog(r.text("tenant"))
 		}
 		room := limit.number("max")
 		if r.text("priority") != "high" {

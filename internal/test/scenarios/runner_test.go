@@ -233,7 +233,7 @@ func (r *runner) finishRun(ctx context.Context) (err error) {
 		return nil
 	}
 	polls := patiently
-	if !r.draining && (r.setup.has("breaker") || len(r.current().all("quota")) > 0) {
+	if !r.draining && (r.setup.has("breaker") || len(r.current().all("quota")) > 0 || r.current().find("defaults").has("daily-email")) {
 		polls = briefly
 	}
 	wasBlocked := f.blocked

@@ -103,7 +103,7 @@ func notification(s step) notifyq.Notification {
 
 func (r *runner) send(ctx context.Context, s step) (err error) {
 	req := &request{action: action{s, r.mark()}, key: s.text("key")}
-	if !req.begin.running && r.current().find("backlog tenant=%s", s.text("tenant")).exists() {
+	if !req.begin.running && r.current().backlog(s.text("tenant")).exists() {
 		if req.backlog, err = r.count(ctx, `@notification_queue where tenant = $1`, s.text("tenant")); err != nil {
 			return err
 		}
@@ -380,14 +380,30 @@ func (r *runner) setSenders(ctx context.Context, s step) (err error) {
 	return cmp.Or(err, r.set(ctx, s))
 }
 
-// setDefaults sets limits that no script reaches. Every tenant's jobs are then admitted and counted, and its own limits must hold.
+// setDefaults sets the limits that its step names, and others that no script reaches. Every tenant's jobs are then admitted
+// and counted, and its own limits must hold.
 func (r *runner) setDefaults(ctx context.Context, s step) error {
 	_, err := r.app.Limits().UpdateDefaults(ctx, func(l *notifyq.TenantLimits) {
 		if *l = (notifyq.TenantLimits{}); s.verb == "defaults" {
-			quotas := map[notifyq.Channel]notifyq.Quota{notifyq.ChannelEmail: {Daily: 1000}, notifyq.ChannelSMS: {Monthly: 1000}}
-			*l = notifyq.TenantLimits{Quotas: quotas, CountCopies: true, Backlog: 1000, Caps: notifyq.Caps{ContentBytes: 1 << 30, PausedGroups: 100}}
+			daily, most := int64(cmp.Or(s.number("daily-email"), 1000)), int64(s.number("cap"))
+			*l = notifyq.TenantLimits{
+				Quotas:      map[notifyq.Channel]notifyq.Quota{notifyq.ChannelEmail: {Daily: daily}, notifyq.ChannelSMS: {Monthly: 1000}},
+				CountCopies: true, Backlog: cmp.Or(s.number("backlog"), 1000),
+				Caps: notifyq.Caps{ContentBytes: 1 << 30, PausedGroups: 100, Policies: most, Suppressions: most},
+			}
 		}
 	}, op)
+	return cmp.Or(err, r.set(ctx, s))
+}
+
+// setWithinCap records a policy or suppression. err must be a refusal exactly if the ledger has no room for it.
+func (r *runner) setWithinCap(ctx context.Context, s step, err error) error {
+	switch full := r.current().exceedsCap(s); {
+	case full && err == nil:
+		return errors.New("it was accepted above the cap")
+	case full:
+		return ignore(err, notifyq.ErrCapReached)
+	}
 	return cmp.Or(err, r.set(ctx, s))
 }
 
@@ -403,7 +419,7 @@ func (r *runner) setPolicy(ctx context.Context, s step) error {
 	if s.has("max") {
 		p.Limits = []notifyq.CategoryLimit{{Max: s.number("max"), Window: s.duration("window"), Channel: notifyq.Channel(s.text("limit-on")), Drop: s.has("drop")}}
 	}
-	return cmp.Or(policies.Set(ctx, s.text("category"), p, op), r.set(ctx, s))
+	return r.setWithinCap(ctx, s, policies.Set(ctx, s.text("category"), p, op))
 }
 
 func (r *runner) suppress(ctx context.Context, s step) (err error) {
@@ -411,7 +427,7 @@ func (r *runner) suppress(ctx context.Context, s step) (err error) {
 	if s.verb == "suppress" {
 		entry := notifyq.Suppression{Channel: channel, Address: to, Category: s.text("category"), Reason: notifyq.SuppressionReason(s.text("reason"))}
 		_, err = list.Add(ctx, entry, op)
-		return cmp.Or(err, r.set(ctx, s))
+		return r.setWithinCap(ctx, s, err)
 	}
 	entries, _, err := list.List(ctx, notifyq.SuppressionFilter{Channel: channel, Address: to}, 0, "")
 	for _, e := range entries {
