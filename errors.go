@@ -45,8 +45,8 @@ var ErrNotPending = errors.New("only a pending notification can be sent now")
 // and replaced nothing, and the caller's transaction is still usable.
 var ErrBacklogFull = errors.New("the tenant's backlog is full")
 
-// ErrCapReached means that the tenant has reached one of its [Caps], which the error's text names. Nothing was stored, and the
-// caller's transaction is still usable.
+// ErrCapReached means that the tenant has reached one of its [Caps], which the error's text names. The caller's transaction is
+// still usable. Nothing was stored, except by [Suppressions.AddMany], which stores the entries that fit.
 var ErrCapReached = store.ErrCapReached
 
 // Errors of [TenantKeys].

@@ -18,6 +18,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/base/errorkind"
 	"github.com/notifyq/notifyq/internal/intake/address"
+	tenantpolicy "github.com/notifyq/notifyq/internal/policy/tenant"
 	"github.com/notifyq/notifyq/internal/postgres/replica"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -325,6 +326,9 @@ type TenantSummary struct {
 	BacklogCapped bool
 	// SentToday and SentThisMonth count jobs like [Client.Usage], in UTC. They omit the channels that sent nothing.
 	SentToday, SentThisMonth map[Channel]int64
+	// QuotaUsedToday and QuotaUsedThisMonth are what counts against each channel's quota. They add the jobs in flight, the jobs
+	// with unknown outcomes and, with [TenantLimits.CountCopies], the cc and bcc addresses. They omit the channels without a quota.
+	QuotaUsedToday, QuotaUsedThisMonth map[Channel]int64
 	// Limits are the limits in effect.
 	Limits StoredLimits
 }
@@ -388,11 +392,15 @@ func (c *Client) summarizeTenants(ctx context.Context, names []string, today sto
 		return nil, err
 	}
 	page, byName := make([]TenantSummary, len(names)), make(map[string]*TenantSummary, len(names))
+	effective := make([]store.TenantLimits, len(names))
 	for i, name := range names {
+		own, defaults := cmp.Or(limits[name], &store.TenantLimits{Tenant: name}), limits[store.DefaultLimits]
+		effective[i] = own.Inherit(defaults)
 		page[i] = TenantSummary{
 			Tenant: name, Backlog: backlogs[name].Jobs, BacklogCapped: backlogs[name].Capped,
-			Limits:    storedLimits(*cmp.Or(limits[name], &store.TenantLimits{Tenant: name}), limits[store.DefaultLimits]),
+			Limits:    storedLimits(*own, defaults),
 			SentToday: map[Channel]int64{}, SentThisMonth: map[Channel]int64{},
+			QuotaUsedToday: map[Channel]int64{}, QuotaUsedThisMonth: map[Channel]int64{},
 		}
 		byName[name] = &page[i]
 	}
@@ -402,7 +410,12 @@ func (c *Client) summarizeTenants(ctx context.Context, names []string, today sto
 			t.SentToday[Channel(u.Channel)] = u.Today
 		}
 	}
-	return page, nil
+	quotas, err := tenantpolicy.QuotasUsed(ctx, c.store, c.pool, effective)
+	for key, used := range quotas {
+		t, channel := byName[key.Tenant], Channel(key.Channel)
+		t.QuotaUsedToday[channel], t.QuotaUsedThisMonth[channel] = used.Today, used.ThisMonth
+	}
+	return page, err
 }
 
 // A cursorFormat converts between the key of a page's last row and the cursor of the next page. Callers keep cursors

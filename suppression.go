@@ -125,8 +125,9 @@ func (ss Suppressions) add(ctx context.Context, tx callerTx, s Suppression, op O
 			if err != nil {
 				return Suppression{}, err
 			}
-			if _, err := ss.addAll(ctx, q, &secret, func(yield func(Suppression, error) bool) { yield(s, nil) }, op); err != nil {
-				return Suppression{}, err
+			_, refused, err := ss.addAll(ctx, q, &secret, func(yield func(Suppression, error) bool) { yield(s, nil) }, op)
+			if err != nil || refused > 0 {
+				return Suppression{}, cmp.Or[error](err, &store.CapError{Cap: store.CapSuppressions})
 			}
 			if e.Address != "" {
 				e.Hash = secret.Hash(e.Address)
@@ -158,6 +159,8 @@ func (ss Suppressions) addTarget(t *diagnose.Target, s *Suppression) {
 
 // AddMany adds any number of entries in one transaction, and returns how many were new or extended. It stores nothing if
 // entries yields an error or an invalid entry. An [InvalidError] refers to the entry that was yielded last.
+//
+// If some manual entries do not fit into [Caps.Suppressions], it stores all the other entries and returns [ErrCapReached].
 func (ss Suppressions) AddMany(ctx context.Context, entries iter.Seq2[Suppression, error], op Operation) (added int, err error) {
 	c := ss.c
 	if err := cmp.Or(c.broken, checkOperation(op)); err != nil {
@@ -169,6 +172,7 @@ func (ss Suppressions) AddMany(ctx context.Context, entries iter.Seq2[Suppressio
 	}
 	var yielded error // the caller's error must not be reported as a database error
 	var target diagnose.Target
+	var refused int
 	watched := func(yield func(Suppression, error) bool) {
 		entries(func(s Suppression, err error) bool {
 			if yielded = err; err == nil {
@@ -178,14 +182,20 @@ func (ss Suppressions) AddMany(ctx context.Context, entries iter.Seq2[Suppressio
 		})
 	}
 	err = store.InTx(ctx, c.pool, func(q store.Querier) (err error) { // not retried, because entries may be single-use
-		added, err = ss.addAll(ctx, q, &secret, watched, op)
+		added, refused, err = ss.addAll(ctx, q, &secret, watched, op)
 		return err
 	})
 	if err == nil || yielded != nil { // a dry run yields an error to roll back
 		c.warn(ctx, "add suppressions", target)
 	}
-	if err != nil {
+	if yielded != nil && refused > 0 {
+		c.reportWarnings(ctx, "add suppressions", fmt.Sprintf("The tenant's suppressions cap has no room for %d of the manual entries.", refused))
+	}
+	switch {
+	case err != nil:
 		return 0, cmp.Or(yielded, databaseError("add suppressions", err))
+	case refused > 0:
+		return added, &store.CapError{Cap: store.CapSuppressions, Refused: refused}
 	}
 	return added, nil
 }
@@ -193,24 +203,38 @@ func (ss Suppressions) AddMany(ctx context.Context, entries iter.Seq2[Suppressio
 // suppressionBatch is the number of entries per statement.
 const suppressionBatch = 5000
 
+// addAll skips the entries that do not fit into the cap, and counts them in refused.
 func (ss Suppressions) addAll(
 	ctx context.Context, q store.Querier, secret *store.Secret, entries iter.Seq2[Suppression, error], op Operation,
-) (added int, err error) {
+) (added, refused int, err error) {
 	var batch []store.Suppression
+	applyCap := func() (err error) {
+		all := len(batch)
+		batch, err = ss.c.store.SuppressionsWithinCap(ctx, q, ss.c.tenantName(), secret, batch) // an operator's client has no cap
+		refused += all - len(batch)
+		return err
+	}
 	flush := func() error {
-		n, err := ss.addWithinCap(ctx, q, batch)
+		if err := applyCap(); err != nil {
+			return err
+		}
+		n, err := ss.c.store.AddSuppressions(ctx, q, batch)
 		added, batch = added+n, batch[:0]
 		return err
 	}
 	var tenant *string // for the audit log, if all entries have the same
 	first := true
 	for s, yielded := range entries {
+		if yielded != nil {
+			_ = applyCap() // a dry run ends here, and warns about the cap
+			return 0, refused, yielded
+		}
 		e, err := ss.entry(&s)
-		if err := cmp.Or(yielded, err); err != nil {
-			return 0, err
+		if err != nil {
+			return 0, 0, err
 		}
 		if e.Address == "" && s.AddressHash != formatAddressHash(secret, e.Hash) {
-			return 0, invalid("AddressHash", "must come from this schema's suppression list")
+			return 0, 0, invalid("AddressHash", "must come from this schema's suppression list")
 		}
 		if first && !e.AllTenants {
 			tenant = new(e.Tenant)
@@ -219,29 +243,14 @@ func (ss Suppressions) addAll(
 		}
 		if first, batch = false, append(batch, e); len(batch) == suppressionBatch {
 			if err := flush(); err != nil {
-				return 0, err
+				return 0, 0, err
 			}
 		}
 	}
 	if err := flush(); err != nil || added == 0 {
-		return 0, err
+		return 0, refused, err
 	}
-	return added, ss.c.store.AuditSuppressions(ctx, q, "add_suppressions", tenant, store.By(op), added)
-}
-
-// addWithinCap ignores the cap for a batch without manual entries, so that an opt-out never even waits for it.
-func (ss Suppressions) addWithinCap(ctx context.Context, q store.Querier, batch []store.Suppression) (added int, err error) {
-	var tenants []string
-	for i := range batch {
-		if e := &batch[i]; e.Reason == string(SuppressionManual) && !e.AllTenants {
-			tenants = append(tenants, e.Tenant)
-		}
-	}
-	err = ss.c.store.WithinCap(ctx, q, store.CapSuppressions, tenants, func() (err error) {
-		added, err = ss.c.store.AddSuppressions(ctx, q, batch)
-		return err
-	})
-	return added, err
+	return added, refused, ss.c.store.AuditSuppressions(ctx, q, "add_suppressions", tenant, store.By(op), added)
 }
 
 // entry validates s and returns its stored form.

@@ -45,12 +45,14 @@ type TenantLimits struct {
 
 // Caps limits what a tenant stores. Each can be up to 1,000,000,000,000,000. A call that would add more returns
 // [ErrCapReached]. Lowering a cap deletes nothing, and a replay or a change of an existing item always succeeds.
+//
+// PausedGroups and Suppressions never refuse a client with access to all tenants, so an operator can always stop mail.
 type Caps struct {
 	ContentBytes     int64 // from [Client.StoreContent] and from payloads over 64 KiB
 	Policies         int64 // overrides of category policies
 	PausedGroups     int64
-	Redrives         int64 // background redrives that the tenant started, until retention deletes them
-	Suppressions     int64 // entries with the reason [SuppressionManual]; opt-outs and bounces are never refused
+	Redrives         int64 // background redrives that the tenant started, until they are done or cancelled
+	Suppressions     int64 // unexpired entries with the reason [SuppressionManual]; opt-outs and bounces are never refused
 	WebhookEndpoints int64
 }
 
@@ -274,7 +276,8 @@ func (ls Limits) replace(ctx context.Context, q store.Querier, old store.TenantL
 	}
 	own, err := s.OwnLimits(ctx, q)
 	defaults := own[store.DefaultLimits]
-	if err == nil && !limits.Paused && old.Inherit(defaults).CountCopies {
+	// A tenant with its own CountCopies can wait for a default quota.
+	if err == nil && !limits.Paused && (old.Tenant == store.DefaultLimits || old.Inherit(defaults).CountCopies) {
 		err = s.RecheckQuotaWaits(ctx, q, old.Tenant)
 	}
 	return storedLimits(stored, defaults), err

@@ -56,7 +56,7 @@ func capFields(c *notifyq.Caps) []capField {
 		{"ContentBytes", "Content bytes", &c.ContentBytes},
 		{"Policies", "Policy overrides", &c.Policies},
 		{"PausedGroups", "Paused groups", &c.PausedGroups},
-		{"Redrives", "Stored redrives", &c.Redrives},
+		{"Redrives", "Unfinished redrives", &c.Redrives},
 		{"Suppressions", "Manual suppressions", &c.Suppressions},
 		{"WebhookEndpoints", "Webhook endpoints", &c.WebhookEndpoints},
 	}

@@ -38,12 +38,33 @@ func (p *tenantPage) Input(kind, name, label string) input {
 
 type channelUsage struct {
 	notifyq.Quota
-	Today, ThisMonth, LastMonth int64
+	Today, ThisMonth, LastMonth int64 // sent jobs
+	usedToday, usedThisMonth    int64 // what counts against the quota
+}
+
+// periodUsage is the template data for a channel's usage in a day or month.
+type periodUsage struct{ Sent, Used, Quota int64 }
+
+// Day returns today's usage.
+func (u channelUsage) Day() periodUsage {
+	return periodUsage{u.Today, max(u.Today, u.usedToday), u.Daily}
+}
+
+// Month returns this month's usage.
+func (u channelUsage) Month() periodUsage {
+	return periodUsage{u.ThisMonth, max(u.ThisMonth, u.usedThisMonth), u.Monthly}
+}
+
+func addQuotaUse(usage map[notifyq.Channel]channelUsage, t *notifyq.TenantSummary) {
+	for channel, u := range usage {
+		u.usedToday, u.usedThisMonth = t.QuotaUsedToday[channel], t.QuotaUsedThisMonth[channel]
+		usage[channel] = u
+	}
 }
 
 // AtMostLeft reports whether the daily or monthly quota has room for at most n more notifications.
 func (u channelUsage) AtMostLeft(n int64) bool {
-	return u.Daily > 0 && u.Daily-u.Today <= n || u.Monthly > 0 && u.Monthly-u.ThisMonth <= n
+	return u.Daily > 0 && u.Daily-u.Day().Used <= n || u.Monthly > 0 && u.Monthly-u.Month().Used <= n
 }
 
 func tenantQuery(name string) string { return "?name=" + url.QueryEscape(name) }
@@ -76,6 +97,9 @@ func (req *request) showTenant(name string, form limitsForm) error {
 	err = page.loadUsage(req.ctx(), req.client)
 	logMissing(req.options.Logger, err)
 	page.NoUsage, page.Summary = err != nil, req.tenantSummary(name)
+	for i := range page.Summary.Value {
+		addQuotaUse(page.Usage, &page.Summary.Value[i])
+	}
 	req.render(form.status(), "tenant", "Tenant "+name, page)
 	return nil
 }
@@ -173,6 +197,7 @@ func (t tenantRow) Usage() map[notifyq.Channel]channelUsage {
 	for channel, sent := range t.SentThisMonth {
 		usage[channel] = channelUsage{Quota: t.Limits.Effective.Quotas[channel], Today: t.SentToday[channel], ThisMonth: sent}
 	}
+	addQuotaUse(usage, &t.TenantSummary)
 	return usage
 }
 

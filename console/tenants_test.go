@@ -102,3 +102,40 @@ func TestActionOnAMisspelledTenantShowsAWarningOnce(t *testing.T) {
 	require.NotContains(t, shown.Body.String(), "notice good")
 	require.Contains(t, shown.Header().Get("Set-Cookie"), "Max-Age=0")
 }
+
+func TestTenantPageEditsCapsAndExemptions(t *testing.T) {
+	t.Parallel()
+	b := open(t, console.Options{Viewer: operator})
+	b.post("tenants/limits?name=acme", url.Values{
+		"CountCopies": {"on"}, "Exempt": {"weight, backlog"}, "ContentBytes": {"1"}, "Policies": {"2"}, "PausedGroups": {"3"}, "Redrives": {"4"},
+		"Suppressions": {"5"}, "WebhookEndpoints": {"6"},
+	})
+	for field, bad := range map[string]string{"Policies": "-1", "ContentBytes": "1 MB", "Redrives": "1000000000000001", "Exempt": "backlogs"} {
+		status, page := b.post("tenants/limits?name=acme", url.Values{field: {bad}})
+		require.Equal(t, http.StatusBadRequest, status, field)
+		require.Contains(t, page, `<strong class="bad">`, field)
+	}
+	stored, err := b.client.Limits().Get(t.Context(), "acme")
+	require.NoError(t, err)
+	require.Equal(t, notifyq.TenantLimits{
+		CountCopies: true, Exempt: []string{"backlog", "weight"},
+		Caps: notifyq.Caps{ContentBytes: 1, Policies: 2, PausedGroups: 3, Redrives: 4, Suppressions: 5, WebhookEndpoints: 6},
+	}, stored.TenantLimits)
+	require.Regexp(t, `(?s)name="CountCopies" checked.*name="Redrives"[^>]* value="4".*value="backlog, weight".*At most 6`, b.get("tenants?name=acme"))
+}
+
+func TestTenantPagesShowAQuotaThatCopiesHaveFilled(t *testing.T) {
+	t.Parallel()
+	b := open(t, console.Options{Viewer: operator})
+	_, err := b.client.Limits().UpdateDefaults(t.Context(), func(l *notifyq.TenantLimits) {
+		l.CountCopies, l.Quotas["EMAIL"] = true, notifyq.Quota{Monthly: 3}
+	}, notifyq.Operation{})
+	require.NoError(t, err)
+	b.schedule(notifyq.Notification{
+		Tenant: "acme", IdempotencyKey: "k", Channel: "EMAIL", Recipient: "u@example.test", Payload: []byte(`{"cc":["a@example.test","b@example.test"]}`),
+	})
+	b.deliver(nil)
+	for _, path := range []string{"tenants", "tenants?name=acme"} {
+		require.Regexp(t, `(?s)Quota used.*1 \(quota: 3 of 3\)`, b.get(path))
+	}
+}

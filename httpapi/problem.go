@@ -117,9 +117,7 @@ func problemFor(err error) *problem {
 			detail: "The tenant has reached its limit of unfinished notifications. Nothing was stored.",
 		}
 	case errors.As(err, &capped):
-		return &problem{
-			status: http.StatusConflict, code: codeCapReached, detail: "The request would exceed the tenant's " + string(capped.Cap) + " cap. Nothing was stored.",
-		}
+		return capProblem(capped)
 	case errors.Is(err, notifyq.ErrNotFound):
 		return &problem{status: http.StatusNotFound, code: httpserver.CodeNotFound, detail: "The requested resource does not exist."}
 	case errors.Is(err, notifyq.ErrNotCancellable):
@@ -256,4 +254,12 @@ func (a *apiHandler) documentCodes() {
 		code.AnyOf = []*huma.Schema{{Ref: "#/components/schemas/ProblemCode"}, {Type: huma.TypeString}}
 		code.Extensions = map[string]any{"x-go-type": "string"} // oapi-codegen would generate a union
 	}
+}
+
+func capProblem(e *store.CapError) *problem {
+	detail := "The request would exceed the tenant's " + string(e.Cap) + " cap. Nothing was stored."
+	if e.Refused > 0 {
+		detail = fmt.Sprintf("The tenant's suppressions cap has no room for %d of the manual entries. All other entries were stored.", e.Refused)
+	}
+	return &problem{status: http.StatusConflict, code: codeCapReached, detail: detail}
 }

@@ -258,8 +258,9 @@ func (a *apiHandler) importSuppressionsEndpoint() endpoint {
 	return endpoint{
 		op: huma.Operation{
 			OperationID: "import-suppressions", Method: http.MethodPost, Path: "/suppressions/import", Summary: "Import suppressions from CSV",
-			Description: "Adds the rows of a CSV file of up to 32 MiB. If any row is invalid, nothing is stored. The request is safe to repeat.",
-			Tags:        []string{tagSuppressions},
+			Description: "Adds the rows of a CSV file of up to 32 MiB. If any row is invalid, nothing is stored. The request is safe to repeat. " +
+				"If some manual entries do not fit into the tenant's cap, all other entries are stored, and the response is cap_reached.",
+			Tags: []string{tagSuppressions},
 		},
 		scope: ScopeOperate, transfer: true,
 		query: []parameter{
@@ -315,6 +316,9 @@ func (a *apiHandler) importSuppressions(ctx context.Context, c *call) (reply, er
 	client := c.client
 	if c.query.Has("tenant") {
 		client = client.ForTenant(c.query.Get("tenant"))
+	}
+	if c.allTenants {
+		ctx = store.WithoutCaps(ctx)
 	}
 	r, err := suppressioncsv.Import(ctx, client, bytes.NewReader(c.body), o)
 	return reply{body: api.ImportedSuppressions{Rows: r.Rows, Added: r.Added, Skipped: r.Skipped, Undated: r.Undated}}, err

@@ -354,6 +354,7 @@ func listTenants(ctx context.Context, c *call) (reply, error) {
 		body.Items[i] = api.TenantSummary{
 			Tenant: t.Tenant, Backlog: t.Backlog, BacklogCapped: t.BacklogCapped, Limits: encodeLimits(&t.Limits),
 			SentToday: encodeSent(t.SentToday), SentThisMonth: encodeSent(t.SentThisMonth),
+			QuotaUsedToday: encodeSent(t.QuotaUsedToday), QuotaUsedThisMonth: encodeSent(t.QuotaUsedThisMonth),
 		}
 	}
 	return reply{body: body}, err

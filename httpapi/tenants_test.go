@@ -136,7 +136,36 @@ func TestCapsOverHTTP(t *testing.T) {
 	s.post(t, hooksPath, strings.Replace(crmHook, "crm", "erp", 1), acme...).requireProblem(t, http.StatusConflict, "cap_reached")
 	require.Equal(t, http.StatusOK, s.post(t, "/groups/a/pause", "", acme...).status)
 	s.post(t, "/groups/b/pause", "", acme...).requireProblem(t, http.StatusConflict, "cap_reached")
+	require.Equal(t, http.StatusOK, s.post(t, "/groups/b/pause?tenant=acme", "", bearer(allSystem)...).status)
 	for text, field := range map[string]string{`{"contentBytes":-1}`: "contentBytes", `{"exempt":["rate"]}`: "exempt", `{"exempt":[1]}`: "exempt"} {
 		s.do(t, http.MethodPatch, "/tenants/acme/limits", text, bearer(allSystem)...).requireFault(t, field)
 	}
+}
+
+func TestImportOverTheCapStoresItsOptOuts(t *testing.T) {
+	t.Parallel()
+	s := serve(t, manyKeys(t))
+	s.do(t, http.MethodPut, "/limits/defaults", `{"suppressions":1}`, bearer(allSystem)...)
+	upload := func(key, query string) testResponse {
+		const file = "address,type\na@example.com,manual\nb@example.com,manual\nc@example.com,unsubscribe\n"
+		return s.post(t, "/suppressions/import?tenant=acme"+query, file, append(bearer(key), "Content-Type", "text/csv")...)
+	}
+	require.Contains(t, upload(acmeAll, "&dryRun=true").object(t)["warning"], "no room for 1 of the manual entries")
+	refused := upload(acmeAll, "").requireProblem(t, http.StatusConflict, "cap_reached")
+	require.Contains(t, refused.Detail, "no room for 1 of the manual entries. All other entries were stored.")
+	stored := s.get(t, "/suppressions", bearer(acmeAll)...)
+	require.Len(t, stored.object(t)["items"], 2)
+	require.Contains(t, stored.body, "c@example.com")
+
+	const entry = `{"tenant":"acme","channel":"EMAIL","address":"d@example.com"}`
+	require.Contains(t, s.post(t, "/suppressions", entry, bearer(acmeAll)...).requireProblem(t, http.StatusConflict, "cap_reached").Detail, "Nothing was stored")
+	require.Equal(t, http.StatusOK, s.post(t, "/suppressions", entry, bearer(allSystem)...).status)
+	require.Equal(t, 1.0, upload(allSystem, "").object(t)["added"])
+}
+
+func TestTenantListShowsWhatQuotasCount(t *testing.T) {
+	t.Parallel()
+	s := serve(t, nil)
+	s.do(t, http.MethodPut, "/tenants/acme/limits", `{"quotas":{"SMS":{"daily":5}}}`)
+	require.Contains(t, s.get(t, "/tenants").body, `"quotaUsedToday":{"SMS":0},"quotaUsedThisMonth":{"SMS":0}`)
 }

@@ -59,7 +59,8 @@ var errDryRun = errors.New("dry run")
 
 // Import adds the rows of a CSV file in one transaction, and is safe to repeat. It streams the file, so only the size of a
 // row is limited, to 64 KiB. If any row is invalid, Import stores nothing and returns a *notifyq.InvalidError whose Field
-// names the line.
+// names the line. If some manual rows do not fit into the tenant's cap, Import stores all other rows, and returns its Result
+// with notifyq.ErrCapReached.
 func Import(ctx context.Context, client *notifyq.Client, r io.Reader, o Options) (Result, error) {
 	if err := o.check(); err != nil {
 		return Result{}, err
@@ -69,11 +70,13 @@ func Import(ctx context.Context, client *notifyq.Client, r io.Reader, o Options)
 		return Result{}, atLine(0, err)
 	}
 	added, err := client.Suppressions().AddMany(ctx, f.entries, o.Operation)
-	if err != nil && !errors.Is(err, errDryRun) {
-		return Result{}, atLine(f.rows.Line, err)
+	switch f.result.Added = added; {
+	case errors.Is(err, errDryRun):
+		return f.result, nil
+	case err == nil, errors.Is(err, notifyq.ErrCapReached):
+		return f.result, err
 	}
-	f.result.Added = added
-	return f.result, nil
+	return Result{}, atLine(f.rows.Line, err)
 }
 
 func (o *Options) check() error {

@@ -28,7 +28,7 @@ var storeContentSQL = register(`select @store_content($1::text, $2::text)`)
 func (s *Store) StoreContent(ctx context.Context, q Querier, tenant, text string) (hash string, err error) {
 	err = q.QueryRow(ctx, s.sql(storeContentSQL), text, tenant).Scan(&hash)
 	if Code(err) == "NQ002" {
-		return "", &CapError{CapContentBytes}
+		return "", &CapError{Cap: CapContentBytes}
 	}
 	return hash, err
 }

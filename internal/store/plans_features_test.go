@@ -208,6 +208,7 @@ func (p *planTables) suppressionPlans() map[string]planned {
 	hashes, byAddress := []int64{1, 2}, []string{"suppressions_address"}
 	return map[string]planned{
 		"look up":        {sql: p.store.sql(suppressionsOfSQL), args: []any{hashes}, reads: byAddress},
+		"unexpired":      {sql: p.store.sql(unexpiredSuppressionsSQL), args: []any{uuids(p.ids())}, reads: []string{"suppressions_pkey"}},
 		"repeat":         {sql: p.store.sql(repeatOptOutsSQL), args: repeatedOptOutColumns.args([]Suppression{{}}), reads: []string{"suppressions_pkey"}},
 		"erase bounces":  {sql: p.store.sql(eraseUndeliverableSQL), args: []any{hashes, "a"}, reads: byAddress},
 		"erase opt-outs": {sql: p.store.sql(eraseOptOutsSQL), args: []any{hashes, "a"}, reads: byAddress},
@@ -224,7 +225,7 @@ func (p *planTables) tenantLimitPlans() map[string]planned {
 		"changes": {sql: p.store.sql(changedTenantLimitsSQL), args: []any{time.Now()}, reads: []string{"tenant_limits_updated"}},
 		// Health reads every row, but only while a worker of an earlier release runs.
 		"reserves": {sql: p.store.sql(quotaReservesSQL), reads: []string{"tenant_limits_pkey"}, most: 500},
-		"recheck":  {sql: p.store.sql(recheckQuotaWaitsSQL), args: []any{"a"}, reads: []string{"notification_queue_tenant", "notification_queue_pkey"}},
+		"recheck":  {sql: p.store.sql(recheckQuotaWaitsSQL), args: []any{"a"}, reads: []string{"notification_queue_due", "notification_queue_pkey"}},
 		"oversized": {
 			sql: p.store.sql(oversizedJobsSQL), args: []any{[]string{"EMAIL"}, nil}, reads: []string{"tenant_limits_copies", "notification_queue_due"},
 			sorts: 1,
@@ -262,6 +263,10 @@ func (p *planTables) usagePlans() map[string]planned {
 			sql: p.store.sql(quotaUseSQL), args: quotaArgs(quotas, false),
 			reads:  []string{totals, log, reserved, recent, queue, "notification_attempts_pkey", "notification_outcomes_pkey"},
 			bounds: map[string]string{recent: "reserved_at >= ", log: "id >= ", reserved: "job_id = "},
+		},
+		"unsent copies": {
+			sql: p.store.sql(releaseUnsentCopiesSQL), args: []any{uuids(p.ids())},
+			reads: []string{"tenant_limits_copies", reserved, "notifications_pkey", "notification_attempts_pkey", "notification_outcomes_pkey"},
 		},
 		"full quota": {
 			sql: p.store.sql(fullQuotaUseSQL), args: quotaArgs(quotas, true),

@@ -126,6 +126,7 @@ func (s *Store) queueDeleteOld(b *pgx.Batch, ids []pgtype.UUID, keep time.Durati
 	if keep < OwnerRetention {
 		b.Queue(s.sql(keepOwnersSQL), ids)
 	}
+	b.Queue(s.sql(releaseUnsentCopiesSQL), ids)
 	b.Queue(s.sql(deleteOldSQL), ids).QueryRow(func(row pgx.Row) error { return row.Scan(&done.Deleted) })
 }
 

@@ -84,6 +84,14 @@ func (e *Suppression) NewID() uuid.UUID {
 	return uuid.NewHash(sha256.New(), uuid.Nil, name, 8)
 }
 
+// identify sets Hash and ID.
+func (e *Suppression) identify(secret *Secret) {
+	if e.Address != "" {
+		e.Hash = secret.Hash(e.Address)
+	}
+	e.ID = e.NewID()
+}
+
 var suppressionColumns = columns[Suppression]{
 	{"id", "uuid", of(func(e *Suppression) pgtype.UUID { return pgUUID(e.ID) })},
 	{"address_hash", "bigint", of(func(e *Suppression) pgtype.Int8 { return int8(e.Hash) })},
@@ -188,10 +196,7 @@ func bySuppressionID(a, b Suppression) int { return bytes.Compare(a.ID[:], b.ID[
 func storable(secret *Secret, entries []Suppression) []Suppression {
 	kept := make([]Suppression, 0, len(entries))
 	for i := range entries {
-		if entries[i].Address != "" {
-			entries[i].Hash = secret.Hash(entries[i].Address)
-		}
-		entries[i].ID = entries[i].NewID()
+		entries[i].identify(secret)
 		e := entries[i]
 		if e.Erased || e.HashOnly {
 			e.Address, e.Code, e.JobID = "", "", uuid.Nil

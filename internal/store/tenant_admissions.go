@@ -72,16 +72,24 @@ func (u *QuotaUse) mayFill(today Day, more int) bool {
 		for i := range u.Reservations {
 			used += u.Reservations[i].Copies
 		}
-		for _, counts := range []map[Day]int64{u.Sent, u.idle} {
-			for day, n := range counts {
-				if day >= first {
-					used += n
-				}
+		for day, n := range u.Sent {
+			if day >= first {
+				used += n
 			}
 		}
-		return limit > 0 && used >= limit-u.Limit.Reserve
+		return limit > 0 && used+u.IdleSince(first) >= limit-u.Limit.Reserve
 	}
 	return fills(u.Limit.Daily, today) || fills(u.Limit.Monthly, today.FirstOfMonth())
+}
+
+// IdleSince returns the units, from a day on, of the reservations that Reservations omits.
+func (u *QuotaUse) IdleSince(first Day) (units int64) {
+	for day, n := range u.idle {
+		if day >= first {
+			units += n
+		}
+	}
+	return units
 }
 
 // Ample reports whether the quota is far from full.
@@ -119,7 +127,7 @@ type QuotaReservation struct {
 	Copies int64
 
 	// The remaining fields are only read.
-	SentOn   Day       // set if it has copies and the job was sent, or if retention has deleted the job and its outcome
+	SentOn   Day       // set if it has copies and the job was sent; see releaseUnsentCopiesSQL for a deleted job
 	InFlight bool      // the claim still holds the job
 	Unknown  bool      // the claim has ended and the job is not SENT, but a covered attempt may have delivered it
 	ActiveAt time.Time // when the job was claimed or is due; zero if it has finished
@@ -448,6 +456,23 @@ func (s *Store) admissionWrites(state *TenantState, c QuotaChanges) *pgx.Batch {
 	b.Queue(`commit`)
 	return b
 }
+
+// Retention runs this before it deletes jobs. A reservation with copies that outlives its job therefore belongs to a sent one.
+var releaseUnsentCopiesSQL = register(`
+with unsent as materialized (
+    select n.tenant, n.channel, array_agg(n.id) as jobs
+      from unnest($1::uuid[]) x (id)
+     cross join lateral (select from @notification_outcomes o where o.id = x.id and o.status + 0 <> {sent} offset 0) o
+     cross join lateral (select n.id, n.tenant, n.channel from @notifications n where n.id = x.id offset 0) n
+     where exists (select from @tenant_limits l where l.options -> 'countCopies' is not null)
+       and not exists (select from @notification_attempts a where a.id = x.id and ` + provenAttemptSQL + ` offset 0)
+     group by n.tenant, n.channel
+), k as materialized (
+    select r.* from unsent k
+     cross join lateral (select r.tenant, r.channel, r.claim_token, r.job_id` + ofQuotaSQL + ` and r.job_id = any(k.jobs) and r.copies > 0
+                            for update skip locked) r
+)
+delete from @quota_reservations r using k where ` + sameReservationSQL)
 
 // Admissions delete obsolete reservations, so this finds only idle ones and the last few of a tenant that has stopped sending.
 var pruneQuotaSQL = register(`

@@ -4,8 +4,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
+
+	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
 )
 
 // Caps limits what a tenant stores. cap_room() counts each resource.
@@ -47,19 +51,35 @@ func (c *Caps) Of(name Cap) *int64 {
 // ErrCapReached matches every *CapError.
 var ErrCapReached = errors.New("the tenant has reached a cap on what it stores")
 
-// CapError means that a write was refused, and changed nothing.
-type CapError struct{ Cap Cap }
+// CapError means that a write was refused. It changed nothing, unless Refused is set.
+type CapError struct {
+	Cap     Cap
+	Refused int // the manual entries of an import that did not fit; its other entries were stored
+}
 
-func (e *CapError) Error() string { return "the tenant has reached its " + string(e.Cap) + " cap" }
+func (e *CapError) Error() string {
+	text := "the tenant has reached its " + string(e.Cap) + " cap"
+	if e.Refused > 0 {
+		text += fmt.Sprintf(": %d of the manual entries did not fit, and all other entries were stored", e.Refused)
+	}
+	return text
+}
 
 // Is reports whether target is ErrCapReached.
 func (e *CapError) Is(target error) bool { return target == ErrCapReached }
+
+type withoutCapsKey struct{}
+
+// WithoutCaps returns a context for an operator's call through a tenant's client, to which that tenant's caps do not apply.
+func WithoutCaps(ctx context.Context) context.Context {
+	return context.WithValue(ctx, withoutCapsKey{}, true)
+}
 
 var capRoomSQL = register(`select @cap_room($1::text, $2::text)`)
 
 // capRooms locks a cap of those tenants that have it, in name order, and returns the room of each.
 func (s *Store) capRooms(ctx context.Context, tx Querier, name Cap, tenants []string) (map[string]int64, error) {
-	if !slices.ContainsFunc(tenants, func(tenant string) bool { return tenant != "" }) {
+	if ctx.Value(withoutCapsKey{}) != nil || !slices.ContainsFunc(tenants, func(tenant string) bool { return tenant != "" }) {
 		return nil, nil
 	}
 	limits, err := s.LimitsOfTenants(ctx, tx, distinct(tenants))
@@ -105,7 +125,7 @@ func (s *Store) WithinCap(ctx context.Context, tx Querier, name Cap, tenants []s
 	var refusal error
 	for tenant, room := range after {
 		if room < min(before[tenant], 0) {
-			refusal = &CapError{name}
+			refusal = &CapError{Cap: name}
 		}
 	}
 	if refusal != nil {
@@ -115,6 +135,47 @@ func (s *Store) WithinCap(ctx context.Context, tx Querier, name Cap, tenants []s
 	}
 	_, err = tx.Exec(ctx, `release savepoint notifyq_cap`)
 	return cmp.Or(err, refusal)
+}
+
+var unexpiredSuppressionsSQL = register(`
+select s.id from unnest($1::uuid[]) x (id) join @suppressions s on s.id = any(array[x.id])
+ where coalesce(s.expires_at, 'infinity') > statement_timestamp()`)
+
+// SuppressionsWithinCap removes the new manual entries that do not fit into a tenant's cap. Earlier entries get the room. Without
+// manual entries it takes no lock, so an opt-out never waits for the cap.
+func (s *Store) SuppressionsWithinCap(ctx context.Context, tx Querier, tenant string, secret *Secret, entries []Suppression) ([]Suppression, error) {
+	if !slices.ContainsFunc(entries, func(e Suppression) bool { return e.Reason == SuppressManual }) {
+		return entries, nil
+	}
+	rooms, err := s.capRooms(ctx, tx, CapSuppressions, []string{tenant})
+	room, capped := rooms[tenant]
+	if !capped || room >= int64(len(entries)) {
+		return entries, err
+	}
+	ids := make([]uuid.UUID, len(entries))
+	for i := range entries {
+		entries[i].identify(secret)
+		ids[i] = entries[i].ID
+	}
+	found, err := collect(ctx, tx, s.sql(unexpiredSuppressionsSQL), []any{uuids(ids)}, pgx.RowTo[[16]byte])
+	if err != nil {
+		return entries, err
+	}
+	stored := make(map[uuid.UUID]bool, len(found))
+	for _, id := range found {
+		stored[id] = true
+	}
+	fit := entries[:0]
+	for _, e := range entries {
+		if e.Reason == SuppressManual && !stored[e.ID] {
+			if room <= 0 {
+				continue
+			}
+			room, stored[e.ID] = room-1, true
+		}
+		fit = append(fit, e)
+	}
+	return fit, nil
 }
 
 // MarkOverCap sets OverCap on the jobs whose new contents do not fit into their tenant's cap. Earlier jobs get the room.

@@ -245,16 +245,30 @@ const (
 	WaitsForLargerQuota = "larger_quota" // they exceed the whole quota
 )
 
+// A job that waits for its copies is due within five minutes, so only the jobs that are due by then are searched.
 var recheckQuotaWaitsSQL = register(`
-with mine as materialized (
-    select q.id from @notification_queue q
-     where q.tenant = $1 and q.tenant <> '' and q.status = {pending} and q.waits_for in ('` + WaitsForQuota + `', '` + WaitsForLargerQuota + `')
-       and coalesce(q.next_attempt_at) > statement_timestamp()
-     limit 1000 for update skip locked
+with recursive live (channel) as (
+    (select q.channel from @notification_queue q where q.status = {pending} order by q.channel limit 1)
+    union all
+    select (select q.channel from @notification_queue q where q.status = {pending} and q.channel > l.channel order by q.channel limit 1)
+      from live l where l.channel is not null
+), mine as materialized (
+    select q.id from live c cross join generate_series(1, {high}) p (priority)
+     cross join lateral (
+         select q.id, q.tenant, q.waits_for from @notification_queue q
+          where q.status = {pending} and q.channel = c.channel and q.priority = p.priority::smallint
+            and q.next_attempt_at between statement_timestamp() and statement_timestamp() + interval '5 minutes'
+          order by q.next_attempt_at limit 100000) soon
+     cross join lateral (
+         select q.id from @notification_queue q where q.id = soon.id and q.status + 0 = {pending} and q.waits_for = soon.waits_for
+            for update skip locked) q
+     where soon.waits_for in ('` + WaitsForQuota + `', '` + WaitsForLargerQuota + `') and $1::text in ('', soon.tenant)
+     limit 10000
 )
 update @notification_queue q set next_attempt_at = statement_timestamp() from mine where q.id = any(array[mine.id])`)
 
-// RecheckQuotaWaits makes up to 1,000 of a tenant's jobs due that wait because of their copies. The others are due within minutes.
+// RecheckQuotaWaits makes up to 10,000 jobs due that wait because of their copies. The others are due within minutes.
+// DefaultLimits means all tenants.
 func (s *Store) RecheckQuotaWaits(ctx context.Context, tx Querier, tenant string) error {
 	_, err := tx.Exec(ctx, s.sql(recheckQuotaWaitsSQL), tenant)
 	return err

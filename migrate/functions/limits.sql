@@ -191,9 +191,10 @@ begin
     when 'pausedGroups' then
         select count(*) into used from {{.Schema}}.groups g where g.tenant = of_tenant and g.paused_at is not null;
     when 'redrives' then
-        select count(*) into used from {{.Schema}}.redrives r where r.owner = of_tenant and r.owner <> '';
+        select count(*) into used from {{.Schema}}.redrives r where r.owner = of_tenant and r.owner <> '' and r.ended_at is null;
     when 'suppressions' then
-        select count(*) into used from {{.Schema}}.suppressions s where s.tenant = of_tenant and s.tenant <> '' and s.reason = 'manual';
+        select count(*) into used from {{.Schema}}.suppressions s
+         where s.tenant = of_tenant and s.tenant <> '' and s.reason = 'manual' and coalesce(s.expires_at, 'infinity') > statement_timestamp();
     when 'webhookEndpoints' then
         select count(*) into used from {{.Schema}}.tenant_endpoints e where e.tenant = of_tenant;
     end case;

@@ -230,7 +230,7 @@ func bindLimits(flags *flag.FlagSet) *limitsChange {
 	bind("content-bytes", "maximum `number` of bytes of stored content", "a whole number", integer(&c.ContentBytes))
 	bind("policies", "maximum `number` of policy overrides", "a whole number", integer(&c.Policies))
 	bind("paused-groups", "maximum `number` of paused groups", "a whole number", integer(&c.PausedGroups))
-	bind("redrives", "maximum `number` of stored redrives", "a whole number", integer(&c.Redrives))
+	bind("redrives", "maximum `number` of unfinished redrives", "a whole number", integer(&c.Redrives))
 	bind("suppressions", "maximum `number` of manual suppressions", "a whole number", integer(&c.Suppressions))
 	bind("webhook-endpoints", "maximum `number` of webhook endpoints", "a whole number", integer(&c.WebhookEndpoints))
 	bind("exempt", "comma-separated `names` of the defaults that do not apply, such as backlog; replaces the list", "names", func(text string) bool {
@@ -373,18 +373,21 @@ func tenantRow(t *api.TenantSummary) []string {
 	limits := (*storedLimits)(&t.Limits).effective()
 	return []string{
 		t.Tenant, state, backlog + ofLimit(int64(limits.Backlog)),
-		sentByChannel(t.SentToday, limits.Quotas, func(q api.Quota) int64 { return q.Daily }),
-		sentByChannel(t.SentThisMonth, limits.Quotas, func(q api.Quota) int64 { return q.Monthly }),
+		sentByChannel(t.SentToday, t.QuotaUsedToday, limits.Quotas, func(q api.Quota) int64 { return q.Daily }),
+		sentByChannel(t.SentThisMonth, t.QuotaUsedThisMonth, limits.Quotas, func(q api.Quota) int64 { return q.Monthly }),
 	}
 }
 
 // sentByChannel lists the channels that have usage or a quota in one period.
-func sentByChannel(sent map[string]int64, quotas map[string]api.Quota, period func(api.Quota) int64) string {
+func sentByChannel(sent, used map[string]int64, quotas map[string]api.Quota, period func(api.Quota) int64) string {
 	channels := slices.AppendSeq(slices.Collect(maps.Keys(sent)), maps.Keys(quotas))
 	slices.Sort(channels)
 	var all []string
 	for _, channel := range slices.Compact(channels) {
-		if n, quota := sent[channel], period(quotas[channel]); n > 0 || quota > 0 {
+		switch n, quota := sent[channel], period(quotas[channel]); {
+		case quota > 0 && used[channel] > n:
+			all = append(all, channel+" "+number(int(n))+" (quota: "+number(int(used[channel]))+ofLimit(quota)+")")
+		case n > 0 || quota > 0:
 			all = append(all, channel+" "+number(int(n))+ofLimit(quota))
 		}
 	}

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -45,4 +46,29 @@ func TestUsageCommandReadsEveryPageOfAMonth(t *testing.T) {
 	require.Equal(t, "cursor=c&from=2028-02-01&to=2028-02-29", api.query)
 	require.Contains(t, api.run(t, "usage", "-month", "May").err, "-month must be")
 	require.Contains(t, api.run(t, "usage", "-month", "2028-02", "-to", "2028-02-03").err, "cannot be combined")
+}
+
+// copiesSQL gives acme one sent job with six copies.
+const copiesSQL = `insert into @tenant_usage (tenant, channel, day, sent, copies) values ('acme', 'EMAIL', (now() at time zone 'UTC')::date, 1, 6)`
+
+func TestLimitsSetsCapsDefaultsAndExemptions(t *testing.T) {
+	t.Parallel()
+	l := newLive(t)
+	l.ok(t, "limits", "set", "-defaults", "-backlog", "9", "-daily", "EMAIL=7", "-count-copies", "-content-bytes", "1", "-policies", "2",
+		"-paused-groups", "3", "-redrives", "4", "-suppressions", "5", "-webhook-endpoints", "6", "-reason", "r")
+	require.Contains(t, l.ok(t, "limits", "show", "-defaults"), "contentBytes 1, policies 2, pausedGroups 3, redrives 4, suppressions 5, webhookEndpoints 6")
+	l.exec(t, copiesSQL)
+	require.Regexp(t, `acme +active +0 of 9 +EMAIL 1 \(quota: 7 of 7\) +EMAIL 1\n`, l.ok(t, "tenants"))
+
+	shown := l.ok(t, "limits", "set", "acme", "-policies", "8", "-exempt", "backlog, countCopies", "-reason", "r")
+	require.Regexp(t, `(?s)contentBytes 1, policies 8.*Exempt from:? +backlog, countCopies`, shown)
+	require.Regexp(t, `acme +active +0 +EMAIL 1 of 7 `, l.ok(t, "tenants"))
+	require.NotContains(t, l.ok(t, "limits", "set", "acme", "-exempt", "", "-reason", "r"), "Exempt")
+	require.NotContains(t, l.ok(t, "limits", "set", "-defaults", "-count-copies=false", "-reason", "r"), "counting copies")
+
+	for _, bad := range []string{"acme -policies=-1", "acme -redrives=1.5", "acme -exempt=backlogs", "acme -count-copies=maybe", "-defaults -exempt=backlog", "acme -defaults -backlog=1"} {
+		require.Equal(t, exitUsage, l.run(t, append([]string{"limits", "set", "-reason", "r"}, strings.Fields(bad)...)...).code, bad)
+	}
+	l.ok(t, "limits", "delete", "-defaults", "-reason", "r")
+	require.Regexp(t, `Caps:? +policies 8\n`, l.ok(t, "limits", "show", "acme"))
 }

@@ -48,6 +48,24 @@ func FullQuotas(ctx context.Context, s *store.Store, pool *pgxpool.Pool, limits 
 	return fullQuotas(state), nil
 }
 
+// Used is the number of units that count against a quota.
+type Used struct{ Today, ThisMonth int64 }
+
+// QuotasUsed counts as an admission does, so it includes copies and reservations.
+func QuotasUsed(ctx context.Context, s *store.Store, pool *pgxpool.Pool, limits []store.TenantLimits) (map[store.QuotaKey]Used, error) {
+	state, err := readState(ctx, s, pool, limits)
+	if err != nil {
+		return nil, err
+	}
+	used := make(map[store.QuotaKey]Used, len(state.Quotas))
+	for key, use := range state.Quotas {
+		units := func(p Period) int64 { return p.Sent + p.Reserved + use.IdleSince(p.first) }
+		periods := newQuota(use, state.Now, &store.QuotaChanges{}).periods
+		used[key] = Used{ThisMonth: units(periods[0]), Today: units(periods[1])}
+	}
+	return used, nil
+}
+
 func readState(ctx context.Context, s *store.Store, pool *pgxpool.Pool, limits []store.TenantLimits) (*store.TenantState, error) {
 	state := StateFor()
 	for _, l := range limits {

@@ -148,3 +148,71 @@ func TestContentCapRefusesOnlyNewLargePayloads(t *testing.T) {
 	require.Equal(t, "stored", inSQL(large("bolt", "3", "a")))
 	require.Equal(t, "replayed", b.schedulingPaths()["single"](large("acme", "z", "a")))
 }
+
+func TestSuppressionsCapRefusesOnlyATenantsNewManualEntries(t *testing.T) {
+	t.Parallel()
+	b, ctx := newBundle(t), t.Context()
+	b.limitByDefault(notifyq.TenantLimits{Caps: notifyq.Caps{Suppressions: 2}})
+	acme := b.client.ForTenant("acme")
+	add := func(c *notifyq.Client, entries ...string) (int, error) {
+		return c.Suppressions().AddMany(ctx, func(yield func(notifyq.Suppression, error) bool) {
+			for _, e := range entries {
+				name, reason, _ := strings.Cut(e, ":")
+				yield(notifyq.Suppression{Tenant: "acme", Channel: "EMAIL", Address: name + "@x.test", Reason: notifyq.SuppressionReason(reason)}, nil)
+			}
+		}, operator)
+	}
+	stored := func() string {
+		return one[string](b, `select string_agg(left(address, 1), ' ' order by address) from @suppressions`)
+	}
+	added, err := add(acme, "a", "a", "b:bounce", "c", "d", "e:unsubscribe", "f", "g:stop", "h:complaint", "c")
+	require.ErrorIs(t, err, notifyq.ErrCapReached)
+	require.ErrorContains(t, err, "2 of the manual entries did not fit")
+	require.Equal(t, 6, added)
+	require.Equal(t, "a b c e g h", stored())
+	_, err = add(acme, "a", "c", "i:invalid")
+	require.NoError(t, err, "the manual entries exist")
+
+	b.exec(`update @suppressions set expires_at = now() - interval '1 s' where address like 'a%'`)
+	_, err = add(acme, "j", "a")
+	require.ErrorContains(t, err, "1 of the manual entries", "an expired entry leaves room, and needs room again")
+
+	_, err = add(b.client, "k", "l")
+	require.NoError(t, err)
+	_, err = b.client.Suppressions().Add(ctx, notifyq.Suppression{Tenant: "acme", Channel: "EMAIL", Address: "m@x.test"}, operator)
+	require.NoError(t, err)
+	require.Equal(t, "a b c e g h i j k l m", stored())
+}
+
+func TestEndedRedrivesLeaveRoomUnderTheCap(t *testing.T) {
+	t.Parallel()
+	b, ctx := newBundle(t), t.Context()
+	b.limitTenant("acme", notifyq.TenantLimits{Caps: notifyq.Caps{Redrives: 1}})
+	acme, params := b.client.ForTenant("acme"), notifyq.StartRedriveParams{Status: notifyq.StatusFailed, Operation: operator}
+	first, err := acme.StartRedrive(ctx, params)
+	require.NoError(t, err)
+	_, err = acme.PauseRedrive(ctx, first.ID, operator)
+	require.NoError(t, err)
+	_, err = acme.StartRedrive(ctx, params)
+	require.ErrorIs(t, err, notifyq.ErrCapReached)
+	_, err = acme.CancelRedrive(ctx, first.ID, operator)
+	require.NoError(t, err)
+	second, err := acme.StartRedrive(ctx, params)
+	require.NoError(t, err)
+	_, err = b.store.StepRedrive(ctx, b.Pool, second.ID, 100)
+	require.NoError(t, err)
+	_, err = acme.StartRedrive(ctx, params)
+	require.NoError(t, err, "the second one is done")
+}
+
+func TestPausedGroupsCapDoesNotStopAnOperator(t *testing.T) {
+	t.Parallel()
+	b, ctx := newBundle(t), t.Context()
+	b.limitTenant("acme", notifyq.TenantLimits{Caps: notifyq.Caps{PausedGroups: 1}})
+	acme := b.client.ForTenant("acme")
+	require.NoError(t, acme.Group("a").Pause(ctx, operator))
+	require.ErrorIs(t, acme.Group("b").InTenant("acme").Pause(ctx, operator), notifyq.ErrCapReached)
+	require.NoError(t, b.client.Group("b").InTenant("acme").Pause(ctx, operator))
+	require.NoError(t, b.client.Group("c").InAllTenants().Pause(ctx, operator))
+	require.Equal(t, 3, b.count("@groups where paused_at is not null"))
+}

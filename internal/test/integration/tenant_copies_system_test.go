@@ -10,10 +10,13 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
+	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/notifyqtest"
 )
 
 // withBcc repeats the recipient, who gets the email once.
@@ -65,4 +68,110 @@ func TestSystemQuotaCountsCopies(t *testing.T) {
 	b.await(oversized, notifyq.StatusSent)
 	b.await(pair, notifyq.StatusSent)
 	b.awaitDelay(b.schedule(acme), notifyq.CauseTenantQuota)
+}
+
+// countingCopies returns a bundle in which acme's daily quota counts copies.
+func countingCopies(t *testing.T, daily int64) *bundle {
+	b, _ := bundleAtMidnight(t)
+	b.limitTenant("acme", notifyq.TenantLimits{Quotas: emailQuota(notifyq.Quota{Daily: daily}), CountCopies: true})
+	return b
+}
+
+func (b *bundle) sendDue(cfg notifyq.WorkerConfig) {
+	b.t.Helper()
+	require.NoError(b.t, notifyqtest.RunDue(b.t.Context(), b.Pool, cfg))
+}
+
+// requireQuotaUsed checks the tenant list's figures for acme.
+func (b *bundle) requireQuotaUsed(sent, used int64) {
+	b.t.Helper()
+	page, _, err := b.client.Tenants(b.t.Context(), notifyq.TenantParams{Tenant: "acme"})
+	require.NoError(b.t, err)
+	s := page[0]
+	require.Equal(b.t, []int64{sent, used, used}, []int64{s.SentThisMonth["EMAIL"], s.QuotaUsedToday["EMAIL"], s.QuotaUsedThisMonth["EMAIL"]})
+}
+
+func TestSystemRetentionKeepsOnlyTheCopiesOfSentJobs(t *testing.T) {
+	t.Parallel()
+	b, acme := countingCopies(t, 10), ownedBy("acme")
+	refusing := b.config(failing(notifyq.Permanent(errors.New("refused"))))
+	b.schedule(acme, withBcc(2, ""))
+	b.sendDue(b.config(accepting()))
+	require.Equal(t, 1, b.pruneAll(uuid.Nil))
+	b.requireQuotaUsed(1, 3)
+
+	b.schedule(acme, withBcc(5, ""))
+	b.sendDue(refusing)
+	require.Equal(t, 1, b.pruneAll(uuid.Nil))
+	b.requireQuotaUsed(1, 3)
+
+	b.schedule(acme, withBcc(6, ""))
+	b.sendDue(b.config(accepting()))
+	b.requireQuotaUsed(2, 10)
+}
+
+func TestSystemUnknownOutcomesKeepTheirCopies(t *testing.T) {
+	t.Parallel()
+	b, acme := countingCopies(t, 10), ownedBy("acme")
+	parked := b.scheduleMany(2, acme, withBcc(3, ""), func(n *notifyq.Notification) { n.OnAmbiguous = notifyq.AmbiguousPark })
+	b.sendDue(b.config(failing(notifyq.Ambiguous(errors.New("lost response")))))
+	b.requireQuotaUsed(0, 8)
+
+	tooLarge := b.schedule(acme, withBcc(2, ""))
+	b.schedule(acme)
+	b.sendDue(b.config(accepting()))
+	b.requireQuotaUsed(1, 9)
+	_, err := b.client.Cancel(t.Context(), tooLarge, operator)
+	require.NoError(t, err, "it is still pending")
+
+	_, err = b.client.Redrive(t.Context(), parked[0], operator)
+	require.NoError(t, err)
+	b.sendDue(b.config(accepting()))
+	b.requireQuotaUsed(2, 9) // it used the units that it had kept
+
+	require.Equal(t, 4, b.pruneAll(uuid.Nil))
+	b.requireQuotaUsed(2, 5)
+}
+
+func TestSystemFailoverCountsCopiesOnce(t *testing.T) {
+	t.Parallel()
+	b := countingCopies(t, 4)
+	id := b.schedule(ownedBy("acme"), withBcc(3, ""))
+	b.start(b.routed(failover(returning("a", notifyq.Unavailable(errors.New("down"))), returning("b", nil))))
+	require.Equal(t, "b", b.await(id, notifyq.StatusSent).Provider)
+	b.requireQuotaUsed(1, 4)
+}
+
+func TestSystemDigestCountsOnlyTheCopiesThatItSends(t *testing.T) {
+	t.Parallel()
+	b := countingCopies(t, 3)
+	items := b.scheduleMany(2, addressed("acme", "u@example.test"), withBcc(5, ""), func(n *notifyq.Notification) {
+		n.Digest = &notifyq.Digest{Window: time.Hour}
+	})
+	b.exec(`update @notification_queue set next_attempt_at = now()`)
+	cfg := b.config(accepting())
+	cfg.Prepare = func(_ context.Context, d *notifyq.Delivery) error {
+		d.Payload = []byte(`{"text":"digest","cc":["boss@example.test"]}`)
+		return nil
+	}
+	b.start(cfg)
+	b.await(b.await(items[0], notifyq.StatusCancelled).DigestID, notifyq.StatusSent)
+	b.requireQuotaUsed(1, 2)
+}
+
+func TestSystemRaisingADefaultQuotaRechecksWaitingJobs(t *testing.T) {
+	t.Parallel()
+	b, _ := bundleAtMidnight(t)
+	b.limitByDefault(notifyq.TenantLimits{Quotas: emailQuota(notifyq.Quota{Daily: 2})})
+	for _, tenant := range []string{"acme", "bolt"} {
+		b.limitTenant(tenant, notifyq.TenantLimits{CountCopies: true})
+		b.schedule(ownedBy(tenant), withBcc(2, ""))
+	}
+	b.schedule(ownedBy("acme"), func(n *notifyq.Notification) { n.Delay = 4 * time.Minute })
+	c := accepting()
+	b.sendDue(b.config(c))
+	require.Empty(t, c.all())
+	b.limitByDefault(notifyq.TenantLimits{Quotas: emailQuota(notifyq.Quota{Daily: 5})})
+	b.sendDue(b.config(c))
+	require.Len(t, c.all(), 2)
 }

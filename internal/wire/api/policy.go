@@ -69,7 +69,7 @@ type Caps struct {
 	ContentBytes     int64 `json:"contentBytes,omitempty" minimum:"0" maximum:"1000000000000000" doc:"The cap on bytes of shared content and large payloads"`
 	Policies         int64 `json:"policies,omitempty" minimum:"0" maximum:"1000000000000000" doc:"The cap on policy overrides"`
 	PausedGroups     int64 `json:"pausedGroups,omitempty" minimum:"0" maximum:"1000000000000000" doc:"The cap on paused groups"`
-	Redrives         int64 `json:"redrives,omitempty" minimum:"0" maximum:"1000000000000000" doc:"The cap on stored redrives, including those that have ended"`
+	Redrives         int64 `json:"redrives,omitempty" minimum:"0" maximum:"1000000000000000" doc:"The cap on redrives that are not done or cancelled"`
 	Suppressions     int64 `json:"suppressions,omitempty" minimum:"0" maximum:"1000000000000000" doc:"The cap on suppressions of the type manual"`
 	WebhookEndpoints int64 `json:"webhookEndpoints,omitempty" minimum:"0" maximum:"1000000000000000" doc:"The cap on webhook endpoints"`
 }
@@ -115,6 +115,9 @@ type TenantSummary struct {
 	SentToday     map[string]int64 `json:"sentToday" doc:"Jobs sent in the current UTC day, by channel"`
 	SentThisMonth map[string]int64 `json:"sentThisMonth" doc:"Jobs sent in the current UTC month, by channel"`
 	Limits        StoredLimits     `json:"limits"`
+
+	QuotaUsedToday     map[string]int64 `json:"quotaUsedToday" doc:"What counts against each channel's quota today: sent jobs, jobs in flight, unknown outcomes and, with countCopies, cc and bcc addresses"`
+	QuotaUsedThisMonth map[string]int64 `json:"quotaUsedThisMonth" doc:"Like quotaUsedToday, for the current UTC month"`
 }
 
 // Tenants is one page of tenants.
