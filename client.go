@@ -452,7 +452,7 @@ func (tk TenantKeys) change(ctx context.Context, change store.KeyChange, op Oper
 			case store.KeyMissing:
 				err = ErrNotFound
 			case store.KeysPurged:
-				err = purgingError()
+				err = ErrTenantPurging
 			case store.KeysFull:
 				err = invalid("Tenant", "must have fewer than 100 keys; revoke one first")
 			}

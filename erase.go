@@ -242,7 +242,10 @@ type Purge struct {
 // usage, its audit log and keyed hashes of its opt-outs. It returns [ErrNotFound] for an unknown tenant.
 //
 // The call revokes the tenant's stored API keys and pauses the tenant. Workers then do the deleting, which [Client.GetPurge]
-// follows. Until they finish, scheduling for the tenant returns [ErrBacklogFull], and a repeated call returns the same purge.
+// follows. Until they finish, scheduling for the tenant returns [ErrTenantPurging], and a repeated call returns the same purge.
+//
+// If the database role may not revoke keys, the tenant must have no usable key. A role that cannot read the keys either gets
+// [ErrKeysNotGranted].
 func (c *Client) PurgeTenant(ctx context.Context, tenant string, op Operation) (Purge, error) {
 	started, err := perform(ctx, c, ownTx, action[Purge]{
 		name: "purge tenant", op: op, check: c.checkPurged(tenant), wakes: c.redrives,
@@ -263,7 +266,7 @@ func (c *Client) startPurge(ctx context.Context, q store.Querier, tenant string,
 	if err != nil || usable > 0 {
 		return p, cmp.Or(err, invalid("Tenant", "has API keys that the database role may not revoke; revoke them with notifyq-api keys revoke"))
 	}
-	if known, err := c.store.HasTenantData(ctx, q, tenant); err != nil || !known && !hadKeys {
+	if data, err := c.store.TenantData(ctx, q, tenant); err != nil || data[tenant] == 0 && !hadKeys {
 		return p, cmp.Or(err, ErrNotFound)
 	}
 	limits, err := c.store.LockTenantLimits(ctx, q, tenant)
@@ -294,20 +297,6 @@ func (c *Client) checkPurged(tenant string) error {
 	}
 	return checkLimitedTenant(tenant)
 }
-
-// checkNotPurging refuses a setting that a running purge would delete.
-func (c *Client) checkNotPurging(ctx context.Context, q store.Querier, tenant string) error {
-	if tenant == "" {
-		return nil
-	}
-	p, err := c.store.Purge(ctx, q, tenant)
-	if p.Running() {
-		return purgingError()
-	}
-	return err
-}
-
-func purgingError() error { return invalid("Tenant", "is being purged") }
 
 func purgeFromRow(p store.Purge) Purge {
 	return Purge{Tenant: p.Tenant, Jobs: p.Jobs, StartedAt: utc(p.StartedAt), FinishedAt: utc(p.FinishedAt)}

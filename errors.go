@@ -41,13 +41,17 @@ var (
 // ErrNotPending means that [Client.SendNow] found the job in another status. The current job is returned with the error.
 var ErrNotPending = errors.New("only a pending notification can be sent now")
 
-// ErrBacklogFull means that the tenant has reached [TenantLimits.Backlog] or is being purged. The notification was not stored
+// ErrBacklogFull means that the tenant has reached [TenantLimits.Backlog]. The notification was not stored
 // and replaced nothing, and the caller's transaction is still usable.
 var ErrBacklogFull = errors.New("the tenant's backlog is full")
 
 // ErrCapReached means that the tenant has reached one of its [Caps], which the error's text names. The caller's transaction is
 // still usable. Nothing was stored, except by [Suppressions.AddMany], which stores the entries that fit.
 var ErrCapReached = store.ErrCapReached
+
+// ErrTenantPurging means that [Client.PurgeTenant] is deleting the tenant, so the call should not be retried. Nothing was stored,
+// and the caller's transaction is still usable.
+var ErrTenantPurging = store.ErrTenantPurging
 
 // Errors of [TenantKeys].
 var (
@@ -107,7 +111,7 @@ func init() {
 
 // databaseError maps a database error to this package's errors. Errors that are already mapped pass through.
 func databaseError(what string, err error) error {
-	for _, known := range []error{ErrInvalid, ErrKeyNameTaken, ErrKeysNotGranted, ErrKeyReused, ErrNotFound, ErrNotParked, ErrNotCancellable, ErrNotPending, ErrNotRedrivable, ErrRedriveOver, ErrEndpointExists, ErrCapReached, pgx.ErrTxClosed, sql.ErrTxDone} {
+	for _, known := range []error{ErrInvalid, ErrKeyNameTaken, ErrKeysNotGranted, ErrKeyReused, ErrNotFound, ErrNotParked, ErrNotCancellable, ErrNotPending, ErrNotRedrivable, ErrRedriveOver, ErrEndpointExists, ErrCapReached, ErrTenantPurging, pgx.ErrTxClosed, sql.ErrTxDone} {
 		if errors.Is(err, known) {
 			return err
 		}

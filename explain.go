@@ -266,6 +266,7 @@ func (c *Client) limitsTarget(tenant string, quotas map[Channel]Quota) diagnose.
 	if tenant != store.DefaultLimits {
 		t = c.target(tenant, "")
 	}
+	t.Stored = store.HasLimits
 	for channel := range quotas {
 		t.Channels = append(t.Channels, string(channel))
 	}

@@ -217,7 +217,8 @@ type Scheduled struct {
 	// job.
 	Replayed bool
 	Job      Job
-	// Err is set by ScheduleMany if the item was not stored. It is an *InvalidError, ErrKeyReused, ErrBacklogFull or ErrCapReached.
+	// Err is set by ScheduleMany if the item was not stored. It is an *InvalidError, ErrKeyReused, ErrBacklogFull,
+	// ErrCapReached or ErrTenantPurging.
 	Err error
 	// Replaced counts the pending jobs that Notification.Replace cancelled, and InFlight the processing jobs, which may
 	// still be sent. In a batch, they are set on each group's first new item with Replace.

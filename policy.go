@@ -199,7 +199,7 @@ func (ps Policies) set(ctx context.Context, tx callerTx, name string, p *Policy,
 		name: "change policy", op: op, check: cmp.Or(keyErr, err),
 		run: func(q store.Querier) (none, error) {
 			text, err := json.Marshal(rules)
-			if err := cmp.Or(err, ps.c.checkNotPurging(ctx, q, key.Tenant)); err != nil {
+			if err != nil {
 				return none{}, err
 			}
 			return none{}, ps.c.store.WithinCap(ctx, q, store.CapPolicies, []string{key.Tenant}, func() error {
@@ -217,7 +217,7 @@ func (ps Policies) set(ctx context.Context, tx callerTx, name string, p *Policy,
 // warn checks the names in a policy and its key.
 func (ps Policies) warn(ctx context.Context, key store.PolicyKey, p *Policy) {
 	t := ps.c.target("", "")
-	t.Policy = key
+	t.Policy, t.Stored = key, store.HasPolicies
 	for _, l := range p.Limits {
 		t.Channels = append(t.Channels, string(l.Channel))
 	}
@@ -357,7 +357,7 @@ func (ts TenantSenders) Set(ctx context.Context, tenant string, senders []string
 	return perform(ctx, c, ownTx, action[[]string]{
 		name: "set senders", op: op, check: err,
 		run: func(q store.Querier) ([]string, error) {
-			if err := c.checkNotPurging(ctx, q, tenant); err != nil {
+			if err := c.store.CheckNotPurging(ctx, q, tenant); err != nil {
 				return nil, err
 			}
 			return list, c.store.SetSenders(ctx, q, tenant, list, store.By(op))

@@ -85,6 +85,7 @@ type RecordedReports struct {
 	Stored     int
 	Duplicates int
 	// Ignored counts unauthenticated reports that did not match a job, and reports about another tenant's job.
+	// It also counts the reports of a purged tenant, unless they change an opt-out.
 	Ignored int
 	// Settled counts the jobs that became SENT.
 	Settled int

@@ -24,9 +24,9 @@ import (
 // Schedule enqueues one notification and returns after it is committed. Concurrent calls may share a transaction. A job
 // that is already due may be delivered before Schedule returns.
 //
-// If the request is rejected, Schedule stores nothing and returns an [*InvalidError], [ErrKeyReused] or
-// [ErrBacklogFull]. After any other error, the job may or may not have been stored, and it is safe to repeat
-// the call.
+// If the request is rejected, Schedule stores nothing and returns an [*InvalidError], [ErrKeyReused], [ErrBacklogFull],
+// [ErrCapReached] or [ErrTenantPurging]. After any other error, the job may or may not have been stored, and it is safe
+// to repeat the call.
 func (c *Client) Schedule(ctx context.Context, n Notification) (Scheduled, error) {
 	if c.broken != nil {
 		return Scheduled{}, c.broken
@@ -219,7 +219,12 @@ func (c *Client) StoreContent(ctx context.Context, text string) (id string, err 
 	}
 	return perform(ctx, c, ownTx, action[string]{
 		name: "store content",
-		run:  func(q store.Querier) (string, error) { return c.store.StoreContent(ctx, q, c.tenantName(), text) },
+		run: func(q store.Querier) (string, error) {
+			if err := c.store.CheckNotPurging(ctx, q, c.tenantName()); err != nil {
+				return "", err
+			}
+			return c.store.StoreContent(ctx, q, c.tenantName(), text)
+		},
 	})
 }
 

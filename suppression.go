@@ -153,6 +153,7 @@ func (ss Suppressions) addTarget(t *diagnose.Target, s *Suppression) {
 			*names = append(*names, name)
 		}
 	}
+	t.Stored = store.HasSuppressions
 	add(&t.Tenants, cmp.Or(s.Tenant, ss.c.tenantName()))
 	add(&t.Channels, string(s.Channel))
 }

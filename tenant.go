@@ -243,7 +243,7 @@ func (ls Limits) update(ctx context.Context, tenant string, change func(*TenantL
 			if err != nil {
 				return StoredLimits{}, err
 			}
-			if err := c.checkNotPurging(ctx, q, tenant); err != nil {
+			if err := c.store.CheckNotPurging(ctx, q, tenant); err != nil {
 				return StoredLimits{}, err
 			}
 			limits := limitsFromRow(old)

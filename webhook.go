@@ -133,6 +133,7 @@ func (ws WebhookEndpoints) Create(ctx context.Context, name string, s WebhookSet
 		return WebhookEndpoint{}, "", err
 	}
 	t := c.target("", "")
+	t.Stored = store.HasEndpoints
 	if c.tenant == nil {
 		t.NoTenant = "No tenant was given, so the endpoint receives only the events of jobs without a tenant."
 	}
@@ -141,7 +142,7 @@ func (ws WebhookEndpoints) Create(ctx context.Context, name string, s WebhookSet
 }
 
 func (ws WebhookEndpoints) insert(ctx context.Context, q store.Querier, e *store.TenantEndpoint) error {
-	if err := cmp.Or(ws.c.store.LockEndpointCreation(ctx, q, e.Tenant), ws.c.checkNotPurging(ctx, q, e.Tenant)); err != nil {
+	if err := ws.c.store.LockEndpointCreation(ctx, q, e.Tenant); err != nil {
 		return err
 	}
 	switch others, err := ws.c.store.EndpointsOfTenant(ctx, q, e.Tenant); {

@@ -59,7 +59,7 @@ func senderEndpoints() []endpoint {
 		body: &bodyType{
 			model: setSendersBody{}, response: api.TenantSenders{}, example: `{"senders": ["acme.example", "billing@pay.example"]}`, maxBytes: maxBodyBytes,
 		},
-		required: []string{"senders"}, success: list,
+		required: []string{"senders"}, problems: []int{http.StatusConflict}, success: list,
 	}, backendRoute{
 		id: "get-tenant-senders", method: http.MethodGet, path: "/senders", summary: "Get a tenant's allowed senders", serve: getSenders,
 		description: "Returns the stored list, without the entries of EMAIL_SENDERS.", problems: []int{http.StatusNotFound}, success: list,

@@ -153,3 +153,21 @@ func TestOnlyAKeyForAllTenantsHasTheScopeTenants(t *testing.T) {
 	}
 	keyless.schedule(t, body())
 }
+
+func TestPurgeEndsATenantsAccessAtOnce(t *testing.T) {
+	t.Parallel()
+	s := serveBackend(t, backendKeys)
+	const create = `{"name":"acme-app","scopes":["read"]}`
+	key := bearer(s.backend(t, http.StatusCreated, "POST", "/tenants/acme/keys", create).object(t)["secret"].(string))
+	require.Equal(t, http.StatusOK, s.get(t, "/notifications", key...).status, "the key is now cached")
+	s.backend(t, http.StatusAccepted, "POST", "/tenants/acme/purge", "")
+	require.Equal(t, http.StatusUnauthorized, s.get(t, "/notifications", key...).status)
+
+	refused := s.post(t, "/notifications?tenant=acme", body(), bearer(backendKey)...)
+	refused.requireProblem(t, http.StatusConflict, "tenant_purging")
+	require.Empty(t, refused.header.Get("Retry-After"))
+	require.Contains(t, s.backend(t, http.StatusOK, "POST", "/notifications/batch?tenant=acme", `{"notifications":[`+body()+`]}`).body, "tenant_purging")
+	s.post(t, "/tenants/acme/keys", create, bearer(backendKey)...).requireProblem(t, http.StatusConflict, "tenant_purging")
+	s.do(t, "PUT", "/tenants/acme/senders", `{"senders":[]}`, bearer(backendKey)...).requireProblem(t, http.StatusConflict, "tenant_purging")
+	s.do(t, "PUT", "/tenants/acme/limits", `{}`, bearer(allSystem)...).requireProblem(t, http.StatusConflict, "tenant_purging")
+}

@@ -39,6 +39,7 @@ const (
 	codeOverloaded           = "overloaded"
 	codeTooManyRequests      = "too_many_requests"
 	codeBacklogFull          = "backlog_full"
+	codeTenantPurging        = "tenant_purging"
 	codeCapReached           = "cap_reached"
 )
 
@@ -116,6 +117,8 @@ func problemFor(err error) *problem {
 			status: http.StatusTooManyRequests, code: codeBacklogFull, header: [][2]string{{"Retry-After", retryAfter}},
 			detail: "The tenant has reached its limit of unfinished notifications. Nothing was stored.",
 		}
+	case errors.Is(err, notifyq.ErrTenantPurging):
+		return &problem{status: http.StatusConflict, code: codeTenantPurging, detail: "The tenant is being purged. Nothing was stored."}
 	case errors.As(err, &capped):
 		return capProblem(capped)
 	case errors.Is(err, notifyq.ErrNotFound):
@@ -224,6 +227,7 @@ var problemCodes = []struct {
 	{http.StatusConflict, codeNotRedrivable, "The job cannot be redriven."},
 	{http.StatusConflict, codeNotPending, "The job is not pending."},
 	{http.StatusConflict, codeCapReached, "The request would exceed a cap on what the tenant stores."},
+	{http.StatusConflict, codeTenantPurging, "The tenant is being purged. Do not retry."},
 	{http.StatusConflict, codeNameTaken, "The name is already in use."},
 	{http.StatusConflict, codeNotConfigured, "The operator has not set up this feature."},
 	{http.StatusConflict, codeNotParked, "The event is pending or published."},

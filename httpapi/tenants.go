@@ -46,14 +46,14 @@ func (a *apiHandler) limitEndpoints() []endpoint {
 		scope: ScopeRead, successes: current, problems: []int{http.StatusNotFound}, serve: getLimits,
 	}, {
 		op:    op("set-limits", http.MethodPut, "Replace a tenant's limits", "Omitted limits are removed, including a pause. A GET response is a valid body."),
-		scope: ScopeOperate, allTenants: true, body: body, successes: current, serve: a.changeLimits,
+		scope: ScopeOperate, allTenants: true, body: body, successes: current, problems: []int{http.StatusConflict}, serve: a.changeLimits,
 	}, {
 		op:    op("update-limits", http.MethodPatch, "Change some of a tenant's limits", "Omitted and null values stay unchanged, and 0 removes a limit with its reserve."),
-		scope: ScopeOperate, allTenants: true, body: body, successes: current, serve: a.changeLimits,
+		scope: ScopeOperate, allTenants: true, body: body, successes: current, problems: []int{http.StatusConflict}, serve: a.changeLimits,
 	}, {
 		op:    op("delete-limits", http.MethodDelete, "Remove a tenant's limits", "Also resumes a paused tenant."),
 		query: limitsReason(),
-		scope: ScopeOperate, allTenants: true, successes: current, serve: deleteLimits,
+		scope: ScopeOperate, allTenants: true, successes: current, problems: []int{http.StatusConflict}, serve: deleteLimits,
 	}}...)
 }
 
@@ -378,7 +378,7 @@ func (a *apiHandler) purgeEndpoints() []endpoint {
 		op: op("purge-tenant", http.MethodPost, "Purge a tenant",
 			"Revokes the tenant's keys and stops its jobs. Workers then permanently delete its data, except usage, the audit log and hashes "+
 				"of opt-outs. Repeating the request returns the running purge."),
-		scope: ScopeTenants, allTenants: true, body: reasonOnly(), problems: []int{http.StatusNotFound},
+		scope: ScopeTenants, allTenants: true, body: reasonOnly(), problems: []int{http.StatusNotFound, http.StatusConflict},
 		successes: []success{{status: http.StatusAccepted, doc: "The running purge", body: api.Purge{}}},
 		serve:     a.purgeTenant,
 	}, {

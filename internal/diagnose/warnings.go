@@ -30,6 +30,8 @@ type Target struct {
 	Tenants, Channels []string
 	// NoTenant is the warning for an action that reached only jobs without a tenant. It applies if any job has one.
 	NoTenant string
+	// Stored is the kind of data that the action stores, which therefore does not show that a tenant exists.
+	Stored store.TenantData
 	// Policy is a policy that was set or not found.
 	Policy store.PolicyKey
 	// Group is the group of a filter that matched nothing.
@@ -77,7 +79,7 @@ func (r Reader) tenantWarnings(ctx context.Context, t Target) (all []string, err
 		if name == "" || len(all) == maxWarnings {
 			continue
 		}
-		warning, err := r.tenantWarning(ctx, name)
+		warning, err := r.tenantWarning(ctx, name, t.Stored)
 		if err != nil {
 			return all, err
 		}
@@ -88,22 +90,22 @@ func (r Reader) tenantWarnings(ctx context.Context, t Target) (all []string, err
 	return all, nil
 }
 
-// tenantWarning counts only jobs as evidence of a tenant, because the mistaken action itself may have stored other rows.
-func (r Reader) tenantWarning(ctx context.Context, name string) (string, error) {
+// tenantWarning accepts a tenant without jobs only if no other spelling has any, because its data may stem from an earlier mistake.
+func (r Reader) tenantWarning(ctx context.Context, name string, ignored store.TenantData) (string, error) {
 	_, size := utf8.DecodeRuneInString(name)
 	upper, lower := strings.ToUpper(name[:size]), strings.ToLower(name[:size])
 	spellings := []string{name, strings.TrimSpace(name), strings.ToLower(name), strings.ToUpper(name), upper + strings.ToLower(name[size:])}
-	known, err := r.Store.TenantsWithJobs(ctx, r.Pool, spellings)
+	data, err := r.Store.TenantData(ctx, r.Pool, spellings...)
 	if err != nil {
 		return "", err
 	}
-	others := slices.DeleteFunc(slices.Clone(known), func(other string) bool { return other == name })
+	others := slices.DeleteFunc(spellings, func(other string) bool { return other == name || data[other]&^ignored == 0 })
+	rival := slices.IndexFunc(others, func(other string) bool { return data[other]&store.HasJobs != 0 })
 	switch {
-	case len(others) == len(known): // name has no jobs
-	case len(others) == 0:
+	case rival < 0 && data[name]&^ignored != 0:
 		return "", nil
-	default:
-		return fmt.Sprintf("This affects the tenant %q, but not %q, which also has jobs.", name, others[0]), nil
+	case data[name]&store.HasJobs != 0:
+		return fmt.Sprintf("This affects the tenant %q, but not %q, which also has jobs.", name, others[rival]), nil
 	}
 	for _, initial := range slices.Compact([]string{lower, upper}) {
 		more, err := r.Store.TenantsWithPrefix(ctx, r.Pool, initial, maxTenantScan)

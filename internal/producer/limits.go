@@ -78,7 +78,9 @@ func (b *Batch) admit(ctx context.Context, tx store.Querier, unused []int, exist
 			continue
 		case l == nil || counted[key]:
 		case l.RoomFor(job) <= 0:
-			result.Err = b.p.cfg.ErrBacklogFull
+			if result.Err = b.p.cfg.ErrBacklogFull; l.Purging {
+				result.Err = store.ErrTenantPurging
+			}
 			full.add(*job, b.indexes[i])
 			continue
 		default:

@@ -5,17 +5,74 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/notifyq/notifyq/internal/store/schema"
 )
 
-// With an equality in the subquery, the planner would search the primary key for a tenant that it expects to be common.
-var tenantsWithJobsSQL = register(`
-select t.name from unnest($1::text[]) as t(name)
- cross join lateral (select n.tenant from @notifications n where n.tenant >= t.name and n.tenant <> '' order by n.tenant, n.id limit 1) n
- where n.tenant = t.name`)
+// TenantData is a set of kinds of data. A tenant exists if it has any.
+type TenantData int
 
-// TenantsWithJobs returns those of the named tenants that have a job.
-func (s *Store) TenantsWithJobs(ctx context.Context, pool *pgxpool.Pool, names []string) ([]string, error) {
-	return s.readNames(ctx, pool, tenantsWithJobsSQL, names)
+// The kinds. Each has a term in tenantDataTemplate.
+const (
+	HasJobs TenantData = 1 << iota
+	HasLimits
+	HasSuppressions
+	HasPolicies
+	HasEndpoints
+	hasGroups
+	hasContents
+	hasRedrives
+	hasOther // keys, senders, usage or a purge
+)
+
+// With an equality on notifications, the planner would search the primary key for a tenant that it expects to be common.
+const tenantDataTemplate = `
+select t.name,
+       coalesce((select (x.tenant = t.name)::int from @notifications x
+                  where x.tenant >= t.name and x.tenant <> '' order by x.tenant, x.id limit 1), 0)
+     + coalesce((select 2 from @tenant_limits l where l.tenant = t.name and ` + hasLimitsSQL + `), 0)
+     + coalesce((select 4 from @suppressions x where x.tenant = t.name and x.tenant <> '' limit 1), 0)
+     + coalesce((select 8 from @category_policies x where x.override and x.tenant = t.name limit 1), 0)
+     + coalesce((select 16 from @tenant_endpoints x where x.tenant = t.name limit 1), 0)
+     + coalesce((select 32 from @groups x where x.tenant = t.name limit 1), 0)
+     + coalesce((select 64 from @contents x where x.tenant = t.name and x.tenant <> '' limit 1), 0)
+     + coalesce((select 128 from @redrives x where x.owner = t.name and x.owner <> '' limit 1), 0)
+     + coalesce({keys}
+                (select 256 from @tenant_senders x where x.tenant = t.name),
+                (select 256 from @tenant_usage x where x.tenant = t.name limit 1),
+                (select 256 from @tenant_usage_log x where x.tenant = t.name limit 1),
+                (select 256 from @tenant_purges x where x.tenant = t.name), 0)
+  from unnest($1::text[]) as t(name)`
+
+var (
+	tenantDataSQL            = register(tenantDataTemplate, "{keys}", `(select 256 from @api_keys x where x.tenant = t.name and x.tenant <> '*' limit 1),`)
+	tenantDataWithoutKeysSQL = register(tenantDataTemplate, "{keys}", "")
+)
+
+// TenantData returns what each of the tenants has stored. It ignores API keys if the role may not read them.
+func (s *Store) TenantData(ctx context.Context, q Querier, tenants ...string) (map[string]TenantData, error) {
+	var seesKeys bool
+	if err := q.QueryRow(ctx, `select has_table_privilege($1::text, 'select')`, schema.Quote(s.schema)+".api_keys").Scan(&seesKeys); err != nil {
+		return nil, err
+	}
+	sql := s.sql(tenantDataWithoutKeysSQL)
+	if seesKeys {
+		sql = s.sql(tenantDataSQL)
+	}
+	found := make(map[string]TenantData, len(tenants))
+	read := func(rows pgx.Rows) error {
+		var name string
+		var data int
+		_, err := pgx.ForEachRow(rows, []any{&name, &data}, func() error {
+			found[name] = TenantData(data)
+			return nil
+		})
+		return err
+	}
+	if pool, own := q.(*pgxpool.Pool); own {
+		return found, pinnedRead(ctx, pool, func(b *pgx.Batch) { b.Queue(sql, tenants).Query(read) })
+	}
+	return found, queryPinned(ctx, q, sql, []any{tenants}, read)
 }
 
 // Takes one index descent per tenant, however many jobs it has.

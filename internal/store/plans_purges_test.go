@@ -23,7 +23,9 @@ func TestSystemPlansOfPurges(t *testing.T) {
 
 	sql := p.store.sql
 	plans := map[string]planned{
-		"lock": {sql: sql(lockPurgedJobsSQL), args: []any{tenant, pgUUID(uuid.Nil), planBatch}, reads: []string{"notifications_tenant"}},
+		"lock":        {sql: sql(lockPurgedJobsSQL), args: []any{tenant, pgUUID(uuid.Nil), planBatch}, reads: []string{"notifications_tenant"}},
+		"purges":      {sql: sql(purgesSQL), args: []any{[]string{tenant}}, reads: []string{"tenant_purges_pkey"}},
+		"keep owners": {sql: sql(keepUnfinishedOwnersSQL), args: []any{uuids(ids)}, reads: []string{"notification_queue_pkey", "notifications_pkey"}},
 		"states": {
 			sql: sql(purgeStatesSQL), args: []any{uuids(ids)}, reads: []string{"notification_queue_pkey", "notification_outcomes_pkey", "outbox_events_pkey"},
 		},
@@ -34,7 +36,7 @@ func TestSystemPlansOfPurges(t *testing.T) {
 	}
 	reads := map[string][]string{
 		"events": {"outbox_events_pkey"}, "owners": {"job_owners_pkey", "delivery_reports_pkey"}, "reports": {"delivery_reports_pkey"},
-		"endpoints":    {"tenant_endpoints_name", "tenant_endpoints_pkey", "webhook_deliveries_log", "webhook_deliveries_pkey"},
+		"endpoints": {"tenant_endpoints_name"}, "deliveries": {"tenant_endpoints_pkey", "webhook_deliveries_pkey"},
 		"suppressions": {"suppressions_tenant", "suppressions_pkey"}, "contents": {"contents_tenant", "contents_pkey"}, "redrives": {"redrives_pkey"},
 		"groups": {"groups_pkey"}, "policies": {"category_policies_pkey"},
 	}

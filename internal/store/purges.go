@@ -25,37 +25,38 @@ type Purge struct {
 // Running reports whether the purge has started and not finished.
 func (p Purge) Running() bool { return p.FinishedAt.IsZero() && !p.StartedAt.IsZero() }
 
-var purgeSQL = register(`select p.tenant, p.jobs, p.started_at, p.finished_at from @tenant_purges p where p.tenant = $1`)
+// ErrTenantPurging means that a write was refused, because a purge would delete it.
+var ErrTenantPurging = errors.New("the tenant is being purged")
 
-// Purge returns a tenant's latest purge.
-func (s *Store) Purge(ctx context.Context, q Querier, tenant string) (p Purge, err error) {
-	err = q.QueryRow(ctx, s.sql(purgeSQL), tenant).Scan(&p.Tenant, &p.Jobs, timeScanner{&p.StartedAt}, timeScanner{&p.FinishedAt})
-	if errors.Is(err, pgx.ErrNoRows) {
-		return Purge{}, nil
+var purgesSQL = register(`select p.tenant, p.jobs, p.started_at, p.finished_at from @tenant_purges p where p.tenant = any($1::text[])`)
+
+// Purges returns the latest purge of each of the tenants that has one. It runs no statement for the empty tenant.
+func (s *Store) Purges(ctx context.Context, q Querier, tenants ...string) ([]Purge, error) {
+	if !slices.ContainsFunc(tenants, func(tenant string) bool { return tenant != "" }) {
+		return nil, nil
 	}
-	return p, err
+	return collect(ctx, q, s.sql(purgesSQL), []any{distinct(tenants)}, func(row pgx.CollectableRow) (p Purge, err error) {
+		err = row.Scan(&p.Tenant, &p.Jobs, timeScanner{&p.StartedAt}, timeScanner{&p.FinishedAt})
+		return p, err
+	})
 }
 
-// purgeableSQL is true if tenant $1 has rows that a purge deletes and that an index can find.
-const purgeableSQL = `exists (select from @notifications x where x.tenant = $1 and x.tenant <> '')
-    or exists (select from @tenant_endpoints x where x.tenant = $1)
-    or exists (select from @category_policies x where x.override and x.tenant = $1)
-    or exists (select from @contents x where x.tenant = $1 and x.tenant <> '')
-    or exists (select from @redrives x where x.owner = $1 and x.owner <> '')
-    or exists (select from @groups x where x.tenant = $1)`
+// Purge returns a tenant's latest purge.
+func (s *Store) Purge(ctx context.Context, q Querier, tenant string) (Purge, error) {
+	found, err := s.Purges(ctx, q, tenant)
+	if len(found) == 0 {
+		return Purge{}, err
+	}
+	return found[0], err
+}
 
-var hasTenantDataSQL = register(`
-select ` + purgeableSQL + `
-    or exists (select from @tenant_limits x where x.tenant = $1)
-    or exists (select from @tenant_senders x where x.tenant = $1)
-    or exists (select from @tenant_usage x where x.tenant = $1)
-    or exists (select from @tenant_usage_log x where x.tenant = $1)
-    or exists (select from @suppressions x where x.tenant = $1 and x.tenant <> '')`)
-
-// HasTenantData reports whether the database knows a tenant, apart from its keys.
-func (s *Store) HasTenantData(ctx context.Context, q Querier, tenant string) (found bool, err error) {
-	err = q.QueryRow(ctx, s.sql(hasTenantDataSQL), tenant).Scan(&found)
-	return found, err
+// CheckNotPurging returns ErrTenantPurging if one of the tenants is being purged.
+func (s *Store) CheckNotPurging(ctx context.Context, q Querier, tenants ...string) error {
+	found, err := s.Purges(ctx, q, tenants...)
+	if slices.ContainsFunc(found, Purge.Running) {
+		return ErrTenantPurging
+	}
+	return err
 }
 
 var startPurgeSQL = register(`
@@ -124,18 +125,13 @@ with walk as materialized (
 )
 select count(*), $2::timestamptz, $3::uuid from walk`)
 
-// An endpoint goes with the last of its deliveries.
-var purgeEndpointsSQL = register(`
-with endpoint as materialized (
-    select w.id from @tenant_endpoints w where w.tenant = $1 order by w.name limit 1
-), walk as materialized (
-    select e.id from @webhook_deliveries e where e.endpoint_id = (select id from endpoint) order by {state} limit $4
-), gone as (
-    delete from @webhook_deliveries e using walk where e.id = any(array[walk.id])
-), done as (
-    delete from @tenant_endpoints w where w.id = (select id from endpoint) and (select count(*) from walk) < $4
-)
-select (select count(*) from endpoint) * $4, $2::timestamptz, $3::uuid`, "{state}", deliveryStateSQL)
+// A delivery does not name its tenant, so this takes those of every deleted endpoint. Nobody can read or send them.
+var purgeDeliveriesSQL = registerWalk("webhook_deliveries",
+	"{mine}", `$1::text <> '' and not exists (select from @tenant_endpoints w where w.id = x.endpoint_id offset 0)`)
+
+// An unmatched report also belongs to the tenants that it may be about, because its last recheck suppresses its address for them.
+var purgeUnmatchedReportsSQL = registerWalk("delivery_reports", "{id}", "key", "{part}", "x.job_id = '"+uuid.Nil.String()+"' and ",
+	"{mine}", `x.tenant = $1::text or $1::text = any(string_to_array(x.likely_tenants, chr(10)))`)
 
 // Suppressions are treated as by an erasure: an opt-out must still apply if the tenant returns.
 var purgeSuppressionsSQL = register(`
@@ -160,9 +156,10 @@ const (
 var purgeSteps = []purgeStep{
 	{name: jobsStep, limit: purgeBatch},
 	{"events", registerWalk("outbox_events"), walkBatch},
-	{"endpoints", purgeEndpointsSQL, walkBatch},
+	{"endpoints", register(byTenantTemplate, "{table}", "tenant_endpoints", "{name}", "name", "{part}", ""), purgeBatch},
+	{"deliveries", purgeDeliveriesSQL, walkBatch},
 	{"owners", registerWalk("job_owners", "{delete}", `delete from @delivery_reports r using walk where walk.mine and r.job_id = any(array[walk.id])`), walkBatch},
-	{"reports", registerWalk("delivery_reports", "{id}", "key", "{part}", "x.job_id = '"+uuid.Nil.String()+"' and "), walkBatch},
+	{"reports", purgeUnmatchedReportsSQL, walkBatch},
 	{"suppressions", purgeSuppressionsSQL, purgeBatch},
 	{"contents", purgeContentsSQL, 50}, // each can have megabytes
 	{"redrives", registerWalk("redrives", "{mine}", "$1::text in (x.tenant, x.owner)"), walkBatch},
@@ -271,6 +268,9 @@ with mine as materialized (
 )
 delete from @notifications n using mine where n.id = any(array[mine.id])`)
 
+// A job that waits for a retry may have been sent by an ambiguous attempt.
+var keepUnfinishedOwnersSQL = register(keepOwnersTemplate, "@notification_outcomes", "@notification_queue", "o.finished_at", "o.updated_at")
+
 // purgeJobs deletes up to limit jobs after an ID, and returns their number and the last ID.
 func (s *Store) purgeJobs(ctx context.Context, tx Querier, tenant string, after uuid.UUID, limit int) (int, uuid.UUID, error) {
 	ids, err := collect(ctx, tx, s.sql(lockPurgedJobsSQL), []any{tenant, pgUUID(after), limit}, pgx.RowTo[pgtype.UUID])
@@ -278,8 +278,10 @@ func (s *Store) purgeJobs(ctx context.Context, tx Querier, tenant string, after 
 		return 0, after, err
 	}
 	// Without its owner, a late complaint would suppress the address for all tenants.
-	if _, err := tx.Exec(ctx, s.sql(keepOwnersSQL), ids); err != nil {
-		return 0, after, err
+	for _, st := range []statement{keepUnfinishedOwnersSQL, keepOwnersSQL} {
+		if _, err := tx.Exec(ctx, s.sql(st), ids); err != nil {
+			return 0, after, err
+		}
 	}
 	// A statement misses a job that expires or is redriven while it runs, so it is repeated with a new snapshot.
 	for left, tries := len(ids), 0; left > 0 && tries < 3; tries++ {
@@ -297,9 +299,7 @@ func (s *Store) purgeJobs(ctx context.Context, tx Querier, tenant string, after 
 	return len(ids), ids[len(ids)-1].Bytes, nil
 }
 
-var (
-	purgeRemainsSQL = register(`select ` + purgeableSQL)
-	finishPurgeSQL  = register(`
+var finishPurgeSQL = register(`
 with reservations as (
     delete from @quota_reservations x where x.tenant = $1
 ), backlogs as (
@@ -314,12 +314,11 @@ with reservations as (
     delete from @report_rejections x where x.tenant = $1
 )
 update @tenant_purges set finished_at = $2 where tenant = $1`)
-)
 
 // finishPurge removes the pause. It does nothing if rows have been added since their step, so that the purge starts again.
 func (s *Store) finishPurge(ctx context.Context, tx Querier, tenant, actor string) error {
-	var remains bool
-	if err := tx.QueryRow(ctx, s.sql(purgeRemainsSQL), tenant).Scan(&remains); err != nil || remains {
+	const deleted = HasJobs | HasPolicies | HasEndpoints | hasGroups | hasContents | hasRedrives
+	if data, err := s.TenantData(ctx, tx, tenant); err != nil || data[tenant]&deleted != 0 {
 		return err
 	}
 	cleared, err := s.SetTenantLimits(ctx, tx, TenantLimits{Tenant: tenant}, "finish_purge", By{Actor: actor})

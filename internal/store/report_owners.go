@@ -43,6 +43,7 @@ func (s *Store) FindMessages(ctx context.Context, tx Querier, providerIDs, recip
 type Owner struct {
 	JobID                     uuid.UUID
 	Tenant, Channel, Category string
+	FinishedAt                time.Time // zero while the job exists
 }
 
 // OwnerRetention is how long after a job has finished its Owner is kept.
@@ -50,23 +51,28 @@ const OwnerRetention = 90 * 24 * time.Hour
 
 // Nobody reports a job that was never attempted. This is not part of the deletion, because Citus would run each of its CTEs
 // separately.
-var keepOwnersSQL = register(`
+const keepOwnersTemplate = `
 insert into @job_owners (id, finished_at, tenant, channel, category)
 select n.id, o.finished_at, n.tenant, n.channel, n.category
   from unnest($1::uuid[]) x (id)
   join @notifications n on n.id = any(array[x.id])
   join @notification_outcomes o on o.id = any(array[x.id])
  where (n.tenant <> '' or n.category is not null) and (o.attempt_count > 0 or o.redrive_count > 0)
-on conflict do nothing`)
+on conflict do nothing`
 
-var ownersSQL = register(`select w.id, w.tenant, w.channel, coalesce(w.category, '') from @job_owners w where w.id = any($1::uuid[])`)
+var keepOwnersSQL = register(keepOwnersTemplate)
+
+var ownersSQL = register(`select w.id, w.tenant, w.channel, coalesce(w.category, ''), w.finished_at from @job_owners w where w.id = any($1::uuid[])`)
 
 // Owners returns the owners of those jobs that retention has deleted.
 func (s *Store) Owners(ctx context.Context, q Querier, jobs []uuid.UUID) ([]Owner, error) {
 	if len(jobs) == 0 {
 		return nil, nil
 	}
-	return collect(ctx, q, s.sql(ownersSQL), []any{uuids(jobs)}, pgx.RowToStructByPos[Owner])
+	return collect(ctx, q, s.sql(ownersSQL), []any{uuids(jobs)}, func(row pgx.CollectableRow) (o Owner, err error) {
+		err = row.Scan(&o.JobID, &o.Tenant, &o.Channel, &o.Category, timeScanner{&o.FinishedAt})
+		return o, err
+	})
 }
 
 var pruneOwnersSQL = register(`

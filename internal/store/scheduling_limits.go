@@ -12,8 +12,9 @@ import (
 type SchedulingLimits struct {
 	Now     time.Time
 	Horizon time.Duration
-	Room    int // in its backlog
-	Reserve int // the part of Room that only HIGH jobs may use
+	Room    int  // in its backlog
+	Reserve int  // the part of Room that only HIGH jobs may use
+	Purging bool // the tenant is being purged, so there is no room
 }
 
 // RoomFor returns the room that a request may use. If it is positive, the request fits. Its fallback may exceed the backlog
@@ -60,7 +61,7 @@ func (s *Store) SchedulingLimits(ctx context.Context, q Querier, tenants []strin
 		var now time.Time
 		var horizon, room, reserve int64
 		_, err := pgx.ForEachRow(rows, []any{&tenant, &now, &horizon, &room, &reserve}, func() error {
-			found[tenant] = &SchedulingLimits{Now: now, Horizon: fromMicros(horizon), Room: int(room), Reserve: int(reserve)}
+			found[tenant] = &SchedulingLimits{Now: now, Horizon: fromMicros(horizon), Room: int(room), Reserve: int(reserve), Purging: room < 0}
 			return nil
 		})
 		return err

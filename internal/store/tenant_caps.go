@@ -103,8 +103,12 @@ func (s *Store) capRooms(ctx context.Context, tx Querier, name Cap, tenants []st
 }
 
 // WithinCap calls write, and undoes it if it has added to what one of the tenants stores and left it above the cap. A replay or
-// a change of an existing item therefore always passes. The transaction stays usable after a *CapError.
+// a change of an existing item therefore always passes. It refuses tenants that are being purged. The transaction
+// stays usable after a *CapError or ErrTenantPurging.
 func (s *Store) WithinCap(ctx context.Context, tx Querier, name Cap, tenants []string, write func() error) error {
+	if err := s.CheckNotPurging(ctx, tx, tenants...); err != nil {
+		return err
+	}
 	before, err := s.capRooms(ctx, tx, name, tenants)
 	if err != nil {
 		return err

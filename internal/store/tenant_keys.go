@@ -94,8 +94,8 @@ select has_function_privilege($1::text::regproc::oid, 'execute') and not has_fun
        has_table_privilege($2::text, 'select')`
 
 // RevokeTenantKeys revokes all of a tenant's keys if the role may, and reports whether there were any. Otherwise it returns how
-// many are still usable, or 0 if the role cannot read them. On Citus it commits the revocation, because two roles cannot write
-// to a node in one transaction.
+// many are still usable, or ErrKeysNotGranted if the role cannot read them. On Citus it commits the revocation, because two
+// roles cannot write to a node in one transaction.
 func (s *Store) RevokeTenantKeys(ctx context.Context, tx Querier, tenant string, by By) (revoked bool, left int, err error) {
 	if tenant == "" || tenant == "*" { // these keys belong to the operator
 		return false, 0, nil
@@ -106,9 +106,10 @@ func (s *Store) RevokeTenantKeys(ctx context.Context, tx Querier, tenant string,
 		return false, 0, err
 	}
 	if !mayChange {
-		if mayRead {
-			err = tx.QueryRow(ctx, s.sql(usableKeysSQL), tenant).Scan(&left)
+		if !mayRead {
+			return false, 0, ErrKeysNotGranted
 		}
+		err = tx.QueryRow(ctx, s.sql(usableKeysSQL), tenant).Scan(&left)
 		return false, left, err
 	}
 	_, result, err := s.ChangeTenantKey(ctx, tx, KeyChange{Action: revokeAllKeys, Key: APIKey{Tenant: tenant}, By: by})

@@ -74,7 +74,8 @@ func TestChangingTenantsKeysIsOptIn(t *testing.T) {
 	require.Equal(t, 1, s.left("acme"))
 
 	s.exec(`reset role; revoke execute on function @change_tenant_key from public; revoke select on @api_keys from {role}; set local role {role}`)
-	require.Zero(t, s.left("acme"), "the role cannot count them")
+	_, _, err = s.store.RevokeTenantKeys(t.Context(), s.tx, "acme", By{})
+	require.ErrorIs(t, err, ErrKeysNotGranted, "the role cannot count them")
 
 	s.exec(`reset role; grant execute on function @change_tenant_key to {role}; set local role {role}`)
 	require.Zero(t, s.left("acme")+s.left("*"))

@@ -152,11 +152,14 @@ func (s *Store) TenantLimits(ctx context.Context, q Querier, tenant string) (Ten
 	return found[0], err
 }
 
+// hasLimitsSQL is false for the row that remains when a tenant's limits are removed.
+const hasLimitsSQL = `(l.paused_at is not null or l.quotas <> jsonb_build_object() or greatest(l.rate, l.backlog, l.weight, l.horizon_us) > 0
+        or l.options is not null)`
+
 var listTenantLimitsSQL = register(`
 select ` + tenantLimitColumnsSQL + ` from @tenant_limits l
  where l.tenant > $1 and l.tenant between coalesce($3::text, '') and coalesce($3::text, repeat(chr(1114111), 17))
-   and (l.paused_at is not null or l.quotas <> jsonb_build_object() or greatest(l.rate, l.backlog, l.weight, l.horizon_us) > 0
-        or l.options is not null)
+   and ` + hasLimitsSQL + `
  order by l.tenant limit $2`)
 
 // ListTenantLimits returns up to limit tenants that have limits, in name order. A nil tenant means all tenants.

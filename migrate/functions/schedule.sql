@@ -146,6 +146,7 @@ declare
     time_fault text;
     horizon_us bigint;
     backlog_full boolean;
+    room integer;
     fallback_packed json;
     new_bytes bigint;
     over_cap boolean;
@@ -183,7 +184,7 @@ begin
         statement_timestamp() + coalesce(job ->> 'delay', '0')::numeric::bigint * interval '1 microsecond');
     job_priority := coalesce(job ->> 'priority', '2');
     if job_tenant <> '' then
-        select l.horizon_us, l.backlog_full into horizon_us, backlog_full
+        select l.horizon_us, l.backlog_full, l.room into horizon_us, backlog_full, room
           from {{.Schema}}.check_request_limits(job_tenant, 1 + num_nonnulls(fallback), job_priority = 3) l;
     end if;
     if job_tenant <> '' and is_sensitive is not true and coalesce(checked.packed, fallback_packed) is not null then
@@ -283,7 +284,10 @@ begin
             return;
         end if;
         detail := coalesce(rejection, time_fault);
-        if detail is null and backlog_full then
+        if detail is null and backlog_full and room < 0 then
+            error := 'tenant_purging';
+            detail := 'tenant: is being purged';
+        elsif detail is null and backlog_full then
             error := 'backlog_full';
             detail := 'tenant: has reached its backlog limit';
         elsif detail is null and over_cap then

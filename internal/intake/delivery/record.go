@@ -34,7 +34,7 @@ func newBatch(s *store.Store, tx store.Querier, reports []Report) *batch {
 // notifications, reports, suppressions, counts, fallbacks.
 func Record(ctx context.Context, s *store.Store, tx store.Querier, reports []Report) error {
 	b := newBatch(s, tx, reports)
-	steps := []func(context.Context) error{b.begin, b.settle, b.match, b.attach, b.insert, b.suppress, b.updateJobs, b.countBounces, b.count}
+	steps := []func(context.Context) error{b.begin, b.settle, b.match, b.attach, b.markPurged, b.insert, b.suppress, b.updateJobs, b.countBounces, b.count}
 	for _, step := range steps {
 		if len(b.reports) == 0 {
 			break
@@ -118,13 +118,14 @@ func (b *batch) settle(ctx context.Context) error {
 
 // insert stores the reports and removes the duplicates from the batch.
 func (b *batch) insert(ctx context.Context) error {
-	rows := make([]store.Report, len(b.reports))
-	for i, r := range b.reports {
+	stored := slices.DeleteFunc(slices.Clone(b.reports), func(r *Report) bool { return r.purged })
+	rows := make([]store.Report, len(stored))
+	for i, r := range stored {
 		rows[i] = r.row()
 		r.Key = rows[i].Key
 	}
 	inserted, err := b.store.InsertReports(ctx, b.tx, rows)
-	for _, r := range b.reports {
+	for _, r := range stored {
 		if !inserted[r.ReportID] {
 			r.Result = Duplicate
 		}

@@ -24,6 +24,7 @@ type Report struct {
 	owner     *store.Owner       // nil if unmatched, unless retention has deleted its job
 	national  string             // its job's canonical recipient, if that is a national phone number
 	erased    bool               // it names an erased job
+	purged    bool               // its tenant's purge has deleted what it is about, so it gets no row
 	named     bool               // it had a JobID, so it is about our own mail
 	guessed   []string           // LikelyTenants as they were stored
 	abandoned bool               // its rechecks have ended without a match

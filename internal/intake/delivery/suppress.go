@@ -104,7 +104,7 @@ func (r *Report) onArrival() *Report {
 func (r *Report) suppressions(reason string) []store.Suppression {
 	e := store.Suppression{
 		Channel: r.Channel, Address: r.Address, Reason: reason, Provider: r.Provider, Code: r.Code, Source: source(&r.Report),
-		JobID: r.JobID, CreatedAt: r.At, Automatic: true, Event: r.Events, Erased: r.job != nil && r.job.Erased,
+		JobID: r.JobID, CreatedAt: r.At, Automatic: true, Event: r.Events, Erased: r.purged || r.job != nil && r.job.Erased,
 	}
 	if e.Undeliverable() && r.SuppressFor > 0 {
 		e.ExpiresAt = r.ReceivedAt.Add(r.SuppressFor)

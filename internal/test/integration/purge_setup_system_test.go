@@ -15,7 +15,7 @@ func TestSystemPurgeFindsATenantThatHasOnlyContents(t *testing.T) {
 	t.Parallel()
 	b, ctx := newBundle(t), t.Context()
 	upload := func(tenant string) {
-		_, err := b.client.ForTenant(tenant).StoreContent(ctx, "of-"+tenant)
+		_, err := b.store.StoreContent(ctx, b.Pool, tenant, "of-"+tenant) // as in SQL, which a purge does not refuse
 		require.NoError(t, err)
 	}
 	upload("bolt")
@@ -54,7 +54,7 @@ func TestSystemPurgeRefusesToSetUpItsTenant(t *testing.T) {
 	_, err = client.PurgeTenant(ctx, "dune", operator)
 	require.NoError(t, err)
 	for what, err := range setUp("dune") {
-		require.ErrorContains(t, err, "being purged", what)
+		require.ErrorIs(t, err, notifyq.ErrTenantPurging, what)
 	}
 	for what, err := range setUp("bolt") {
 		require.NoError(t, err, what)

@@ -80,6 +80,10 @@ func TestSystemPurgeLeavesOnlyWhatTheOperatorMustKeep(t *testing.T) {
 	b.furnish("bolt", 10)
 	before := b.rowCounts()
 	b.furnish("dune", 1100)
+	b.exec(`insert into @webhook_deliveries (id, event_id, endpoint_id, created_at, next_attempt_at, topic, key, body)
+		values (gen_random_uuid(), gen_random_uuid(), 'deleted', now(), now(), 't', 'of-dune', '')`)
+	b.exec(`insert into @delivery_reports (job_id, key, occurred_at, received_at, authenticated, events, kind, provider, address, channel, likely_tenants)
+		values ($1, gen_random_uuid(), now(), now(), true, false, 'bounced', 'ses', 'of-dune', 'EMAIL', 'dune')`, uuid.Nil)
 	running := b.schedule(ownedBy("dune"))
 	b.hold(running)
 	started, err := b.client.PurgeTenant(ctx, "dune", operator)
@@ -140,12 +144,33 @@ func TestSystemPurgeAcceptsNoJobThatItWouldDelete(t *testing.T) {
 	_, err = b.client.PurgeTenant(ctx, "dune", operator)
 	require.NoError(t, err)
 
-	requireInvalid(t, b.client.Limits().Set(ctx, "dune", notifyq.TenantLimits{}, operator), "Tenant")
+	dune := b.client.ForTenant("dune")
+	_, _, keyErr := b.client.TenantKeys().Create(ctx, "dune", "app", []string{"read"}, 0, operator)
+	optOut := notifyq.Suppression{Channel: "EMAIL", Address: "a@example.test", Reason: notifyq.SuppressionUnsubscribe}
+	for name, err := range map[string]error{
+		"key":         keyErr,
+		"limits":      b.client.Limits().Set(ctx, "dune", notifyq.TenantLimits{}, operator),
+		"senders":     errorOf(b.client.TenantSenders().Set(ctx, "dune", []string{"example.test"}, operator)),
+		"content":     errorOf(dune.StoreContent(ctx, "text")),
+		"policy":      dune.Policies().Set(ctx, "news", quietNights, operator),
+		"group":       dune.Group("g").Pause(ctx, operator),
+		"suppression": errorOf(dune.Suppressions().Add(ctx, notifyq.Suppression{Channel: "EMAIL", Address: optOut.Address}, operator)),
+	} {
+		require.ErrorIs(t, err, notifyq.ErrTenantPurging, name)
+	}
+	require.NoError(t, errorOf(dune.Suppressions().Add(ctx, optOut, operator)))
+	require.LessOrEqual(t, one[int](b, `select room from @scheduling_limits('dune')`), 0, "0.3.0 sees a full backlog")
 	for path, schedule := range b.schedulingPaths() {
 		n := email(path)
 		n.Tenant, n.Priority = "dune", notifyq.PriorityHigh
-		require.Equal(t, "backlog_full", schedule(n), path)
+		require.Equal(t, "tenant_purging", schedule(n), path)
 	}
+	b.limitTenant("bolt", notifyq.TenantLimits{Backlog: 1, Paused: true})
+	first, second := tenantJob("bolt", "1"), tenantJob("bolt", "2")
+	first.Fallback = &notifyq.Fallback{Channel: "SMS", Recipient: "+491710000007", Payload: []byte(`{}`)}
+	results, err := b.client.ScheduleMany(ctx, []notifyq.Notification{first, second})
+	require.NoError(t, err)
+	require.ErrorIs(t, results[1].Err, notifyq.ErrBacklogFull, "an overfull backlog is no purge")
 
 	b.exec(`update @tenant_purges set started_at = started_at - interval '1 minute'`)
 	b.start(b.config(provider(func(notifyq.Delivery) error { return nil })))
@@ -179,17 +204,97 @@ func TestSystemPurgeNeedsTheKeysRevoked(t *testing.T) {
 	t.Parallel()
 	b, ctx := newBundle(t), t.Context()
 	b.furnish("dune", 5)
-	service := b.poolOf(b.newRole(nil))
+	role := b.newRole(nil)
+	service := b.poolOf(role)
 	client := b.newClient(service, notifyq.ClientConfig{})
+	b.exec(`revoke select on @api_keys from ` + role.name)
 	_, err := client.PurgeTenant(ctx, "dune", operator)
+	require.ErrorIs(t, err, notifyq.ErrKeysNotGranted)
+	b.exec(`grant select on @api_keys to ` + role.name)
+	_, err = client.PurgeTenant(ctx, "dune", operator)
 	require.ErrorContains(t, err, "keys revoke")
 	require.Zero(t, b.count("@tenant_purges"))
 
 	b.exec(`update @api_keys set revoked_at = now()`)
 	_, err = client.PurgeTenant(ctx, "dune", operator)
 	require.NoError(t, err)
+	b.exec(`revoke select on @api_keys from ` + role.name) // workers need no access to keys
 	require.NoError(t, b.through(service).continuePurge("dune"))
 	require.Equal(t, 1, b.count("@tenant_purges where finished_at is not null"))
+
+	b.exec(`grant execute on function @change_tenant_key to ` + role.name)
+	_, _, err = client.TenantKeys().Create(ctx, "bolt", "app", []string{"read"}, 0, operator)
+	require.NoError(t, err)
+	require.NoError(t, errorOf(client.PurgeTenant(ctx, "bolt", operator)))
+	require.Zero(t, b.count("@api_keys where revoked_at is null"))
+}
+
+func TestSystemLateReportsStoreNoAddressOfAPurgedTenant(t *testing.T) {
+	t.Parallel()
+	b, ctx := newBundle(t), t.Context()
+	b.client = b.newClient(b.Pool, notifyq.ClientConfig{ReportEvents: true})
+	ids := b.scheduleMany(3, ownedBy("dune"))
+	b.end(notifyq.StatusSent, "", ids[0], ids[1])
+	b.exec(`update @notification_queue set attempt_count = 1, first_attempt_at = now()`) // the third waits for a retry
+	require.NoError(t, errorOf(b.client.PurgeTenant(ctx, "dune", operator)))
+	require.NoError(t, b.continuePurge("dune"))
+	expectNoAddress := func() {
+		t.Helper()
+		left, err := b.TablesWith(ctx, "of-dune")
+		require.NoError(t, err)
+		require.Empty(t, left)
+	}
+	toOwnWebhook := func(r notifyq.Report) {
+		t.Helper()
+		require.NoError(t, errorOf(b.client.ForTenant("dune").RecordReports(ctx, []notifyq.Report{r})))
+	}
+
+	require.Equal(t, notifyq.RecordedReports{Stored: 2, Ignored: 1}, b.recordReports(
+		reportAbout(ids[0], notifyq.ReportBounced, "ann-of-dune@example.test"),
+		reportAbout(ids[1], notifyq.ReportComplained, "bob-of-dune@example.test"),
+		reportAbout(ids[2], notifyq.ReportComplained, "cy-of-dune@example.test"),
+	))
+	toOwnWebhook(reportAbout(uuid.Nil, notifyq.ReportUnsubscribed, "di-of-dune@example.test"))
+	expectNoAddress()
+	left, err := b.Unpurged(ctx, "dune")
+	require.NoError(t, err)
+	require.Empty(t, left)
+	require.Equal(t, "dune dune dune", one[string](b, `select string_agg(coalesce(tenant, 'all'), ' ') from @suppressions`))
+
+	returned := b.schedule(ownedBy("dune"), func(n *notifyq.Notification) { n.Recipient = "new@example.test" })
+	b.end(notifyq.StatusSent, "", returned)
+	b.recordReports(reportAbout(ids[0], notifyq.ReportComplained, "ann-of-dune@example.test"), reportOf(returned, notifyq.ReportBounced))
+	toOwnWebhook(reportAbout(uuid.Nil, notifyq.ReportBounced, "other@example.test"))
+	expectNoAddress()
+	require.Equal(t, 2, b.count("@suppressions where address is not null"), "a tenant that has returned gets its reports")
+}
+
+func TestSystemTenantWithoutJobsExistsByItsOtherData(t *testing.T) {
+	t.Parallel()
+	b, ctx := newBundle(t), t.Context()
+	setLimits := func(tenant string) string {
+		ctx, warnings := b.client.WithWarnings(ctx)
+		require.NoError(t, b.client.Limits().Set(ctx, tenant, notifyq.TenantLimits{Weight: 2}, operator))
+		return warnings()
+	}
+	_, _, keyErr := b.client.TenantKeys().Create(ctx, "keyed", "app", []string{"read"}, 0, operator)
+	tenants := map[string]error{
+		"keyed":   keyErr,
+		"sender":  errorOf(b.client.TenantSenders().Set(ctx, "sender", []string{"example.test"}, operator)),
+		"content": errorOf(b.client.ForTenant("content").StoreContent(ctx, "text")),
+		"policy":  b.client.ForTenant("policy").Policies().Set(ctx, "news", quietNights, operator),
+	}
+	require.Contains(t, setLimits("Keyed"), `Did you mean "keyed"?`)
+	require.Contains(t, setLimits("Keyed"), `Did you mean "keyed"?`, "the mistake does not create a tenant")
+	require.Empty(t, setLimits("keyed"))
+	require.NoError(t, b.client.Limits().Set(ctx, "Keyed", notifyq.TenantLimits{}, operator))
+	require.ErrorIs(t, errorOf(b.client.PurgeTenant(ctx, "Keyed", operator)), notifyq.ErrNotFound)
+	for tenant, err := range tenants {
+		require.NoError(t, err)
+		require.Empty(t, setLimits(tenant), tenant)
+		require.NoError(t, b.client.Limits().Set(ctx, tenant, notifyq.TenantLimits{}, operator))
+		require.NoError(t, errorOf(b.client.PurgeTenant(ctx, tenant, operator)), tenant)
+	}
 }
 
 // The waits are only logged, because they depend on the machine.
@@ -216,7 +321,11 @@ func TestSystemPurgeBesideLoginCodes(t *testing.T) {
 	b.exec(`update @tenant_purges set started_at = started_at - interval '1 minute'`)
 	b.start(cfg)
 	var longest time.Duration
+	deadline := time.Now().Add(patience + time.Duration(jobs)*time.Millisecond)
 	for began := time.Now(); purge.FinishedAt.IsZero(); time.Sleep(100 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatalf("the purge has not finished, and has deleted %d jobs", purge.Jobs)
+		}
 		asked := time.Now()
 		b.schedule(ownedBy("bolt"), func(n *notifyq.Notification) { n.Priority = notifyq.PriorityHigh })
 		select {

@@ -1,0 +1,52 @@
+package delivery
+
+import (
+	"context"
+	"slices"
+
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// markPurged keeps late reports from storing data that a purge has deleted. It removes them from the batch, except those
+// that change an opt-out, which must still apply if the tenant returns.
+func (b *batch) markPurged(ctx context.Context) error {
+	if !b.rules.Has(store.RuleTenantLimits) { // every purge leaves a row of limits
+		return nil
+	}
+	var tenants []string
+	for _, r := range b.reports {
+		if r.job == nil && r.tenant() != nil {
+			tenants = append(tenants, *r.tenant())
+		}
+	}
+	purges, err := b.store.Purges(ctx, b.tx, tenants...)
+	if err != nil {
+		return err
+	}
+	for _, p := range purges {
+		data, err := b.store.TenantData(ctx, b.tx, p.Tenant)
+		if err != nil {
+			return err
+		}
+		returned := !p.Running() && data[p.Tenant]&store.HasJobs != 0
+		for _, r := range b.reports {
+			if r.job == nil && r.tenant() != nil && *r.tenant() == p.Tenant {
+				r.purged = !returned || r.owner != nil && !r.owner.FinishedAt.IsZero() && r.owner.FinishedAt.Before(p.FinishedAt)
+			}
+		}
+	}
+	b.reports = slices.DeleteFunc(b.reports, (*Report).dropIfPurged)
+	return nil
+}
+
+// dropIfPurged reports whether the report needs no further work.
+func (r *Report) dropIfPurged() bool {
+	if !r.purged {
+		return false
+	}
+	r.Events, r.counted = false, true // without its row, a duplicate would be counted again
+	if r.Kind != complained && !r.isReversible() {
+		r.Result = Ignored
+	}
+	return r.Result == Ignored
+}
