@@ -15,6 +15,7 @@ import (
 // notOnCitus lists the tests that cannot pass on a distributed schema, by reason.
 var notOnCitus = map[string][]string{
 	"transaction settings do not reach the nodes":  {"TestRecordingTimesOutOnLockedRow"},
+	"two roles cannot write in one transaction":    {"TestChangingTenantsKeysIsOptIn"},
 	"the ctid fast path is off":                    {"TestCTIDFastPathCanBeForced"},
 	"the test reads the waits of the wrong server": {"TestEnablingEndpointWaitsForConcurrentHold"},
 	"statements have no generic plans":             {"TestGrantsAreExactlyWhatStatementsNeed"},

@@ -43,6 +43,7 @@ declare
     moment timestamptz;
     ends timestamptz;
     lifetime interval;
+    audited text := action || '_key';
 begin
     -- A dump that is restored without privileges lets everybody execute every function.
     if has_function_privilege('public', '{{.Schema}}.change_tenant_key'::regproc::oid, 'execute') then
@@ -107,10 +108,13 @@ begin
         created := moment;
         changed := 1;
     end if;
+    if action = 'revoke_all' then -- Citus cannot evaluate a simple CASE in VALUES
+        audited := 'revoke_key';
+        named := null;
+    end if;
     insert into {{.Schema}}.operations (id, what, tenant, key_name, actor, reason, affected) overriding system value
     values (((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047),
-            case action when 'revoke_all' then 'revoke_key' else action || '_key' end, of_tenant,
-            case when action <> 'revoke_all' then named end, by_actor, for_reason, changed);
+            audited, of_tenant, named, by_actor, for_reason, changed);
     result := 'done';
 end $$;
 

@@ -22,7 +22,7 @@ func TestSystemPurgeFindsATenantThatHasOnlyContents(t *testing.T) {
 	upload("dune")
 	_, err := b.client.PurgeTenant(ctx, "dune", operator)
 	require.NoError(t, err)
-	b.exec(`update @tenant_purges set started_at = started_at - interval '1 minute'`)
+	b.exec(`update @tenant_purges set started_at = now() - interval '1 minute'`)
 	for b.count("@contents") > 1 {
 		advanced, err := b.store.ContinuePurge(ctx, b.Pool, "dune")
 		require.NoError(t, err)

@@ -67,7 +67,7 @@ func (b *bundle) rowCounts() map[string]int {
 
 // continuePurge runs batches until one does nothing, as if the pause were old enough.
 func (b *bundle) continuePurge(tenant string) (err error) {
-	b.exec(`update @tenant_purges set started_at = started_at - interval '1 minute'`)
+	b.exec(`update @tenant_purges set started_at = now() - interval '1 minute'`)
 	for advanced := true; advanced; {
 		advanced, err = b.store.ContinuePurge(b.t.Context(), b.Pool, tenant)
 	}
@@ -172,7 +172,7 @@ func TestSystemPurgeAcceptsNoJobThatItWouldDelete(t *testing.T) {
 	require.NoError(t, err)
 	require.ErrorIs(t, results[1].Err, notifyq.ErrBacklogFull, "an overfull backlog is no purge")
 
-	b.exec(`update @tenant_purges set started_at = started_at - interval '1 minute'`)
+	b.exec(`update @tenant_purges set started_at = now() - interval '1 minute'`)
 	b.start(b.config(provider(func(notifyq.Delivery) error { return nil })))
 	require.Eventually(t, func() bool {
 		p, err := b.client.GetPurge(ctx, "dune")
@@ -191,7 +191,7 @@ func TestSystemPurgeStartsAgainAfterALateCommit(t *testing.T) {
 	b.schedule(ownedBy("dune"))
 	_, err = b.client.PurgeTenant(ctx, "dune", operator)
 	require.NoError(t, err)
-	b.exec(`update @tenant_purges set started_at = started_at - interval '1 minute'`)
+	b.exec(`update @tenant_purges set started_at = now() - interval '1 minute'`)
 	_, err = b.store.ContinuePurge(ctx, b.Pool, "dune")
 	require.NoError(t, err)
 	require.NoError(t, tx.Commit(ctx))
@@ -318,7 +318,7 @@ func TestSystemPurgeBesideLoginCodes(t *testing.T) {
 	cfg.Client, cfg.PollInterval = nil, 0 // as in another process
 	purge, err := b.client.PurgeTenant(ctx, "dune", operator)
 	require.NoError(t, err)
-	b.exec(`update @tenant_purges set started_at = started_at - interval '1 minute'`)
+	b.exec(`update @tenant_purges set started_at = now() - interval '1 minute'`)
 	b.start(cfg)
 	var longest time.Duration
 	deadline := time.Now().Add(patience + time.Duration(jobs)*time.Millisecond)
