@@ -148,6 +148,12 @@ func (ss Suppressions) addTarget(t *diagnose.Target, s *Suppression) {
 	if s.Tenant == "" && !s.AllTenants && ss.c.tenant == nil {
 		t.NoTenant = "A suppression without a tenant blocks only jobs without a tenant. Name the tenant, or add it for all tenants."
 	}
+	switch isEmail := strings.Contains(s.Address, "@"); {
+	case s.Channel == ChannelSMS && isEmail:
+		t.Evident = "An email address was suppressed on SMS, which blocks no email."
+	case s.Channel == ChannelEmail && !isEmail && strings.HasPrefix(s.Address, "+"):
+		t.Evident = "A phone number was suppressed on EMAIL, which blocks no SMS."
+	}
 	add := func(names *[]string, name string) {
 		if len(*names) < diagnose.MaxTargets && !slices.Contains(*names, name) {
 			*names = append(*names, name)

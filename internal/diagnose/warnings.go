@@ -34,6 +34,8 @@ type Target struct {
 	Stored store.TenantData
 	// Policy is a policy that was set or not found.
 	Policy store.PolicyKey
+	// Evident is a warning that needs no lookup, and that every caller may see.
+	Evident string
 	// Group is the group of a filter that matched nothing.
 	Group store.GroupKey
 }
@@ -42,6 +44,9 @@ type Target struct {
 func (r Reader) Warnings(ctx context.Context, t Target) (all []string, err error) {
 	if r.Tenant == nil { // these name other tenants
 		all, err = r.tenantWarnings(ctx, t)
+	}
+	if t.Evident != "" {
+		all = append(all, t.Evident)
 	}
 	if err == nil && slices.ContainsFunc(t.Channels, func(name string) bool { return name != "" }) {
 		var served []string

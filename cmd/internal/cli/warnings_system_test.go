@@ -40,6 +40,8 @@ func TestSystemActionsThatMissTheirTargetWarn(t *testing.T) {
 		{"suppressions add ann@example.com -channel EMAIL", "blocks only jobs without a tenant", exitDone},
 		{"suppressions add ann@example.com -channel EMAIL -tenant Acme", acme, exitDone},
 		{"suppressions add ann@example.com -channel EMAIL -all-tenants", "", exitDone},
+		{"suppressions add ann@example.com -channel SMS -all-tenants", "blocks no email", exitDone},
+		{"suppressions add +14155550123 -channel EMAIL -all-tenants", "blocks no SMS", exitDone},
 		{"cancel -key k", "only jobs without a tenant were searched", exitNotFound},
 		{"cancel -key k -tenant Acme", acme, exitNotFound},
 		{"cancel -tenant Acme -dry-run", acme, exitDone},
