@@ -460,6 +460,9 @@ func (tk TenantKeys) change(ctx context.Context, change store.KeyChange, op Oper
 		},
 		done: func(k TenantKey) {
 			c.log.Info("tenant.key_changed", "tenant", k.Tenant, "name", k.Name, "action", change.Action, "actor", op.Actor)
+			if change.Action == store.CreateKey {
+				c.warn(ctx, "create key", c.target(k.Tenant, ""))
+			}
 		},
 	})
 	if err != nil {

@@ -362,7 +362,10 @@ func (ts TenantSenders) Set(ctx context.Context, tenant string, senders []string
 			}
 			return list, c.store.SetSenders(ctx, q, tenant, list, store.By(op))
 		},
-		done: func([]string) { c.sendersChanged(tenant, op) },
+		done: func([]string) {
+			c.sendersChanged(tenant, op)
+			c.warn(ctx, "set senders", c.target(tenant, ""))
+		},
 	})
 }
 

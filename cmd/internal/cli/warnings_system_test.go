@@ -53,12 +53,20 @@ func TestSystemActionsThatMissTheirTargetWarn(t *testing.T) {
 		{"policies delete news -tenant Acme", acme, exitNotFound},
 		{"webhooks create a -to https://example.test/a", "only the events of jobs without a tenant", exitDone},
 		{"webhooks create a -to https://example.test/a -tenant acme", "", exitDone},
+		{"senders set Acme a.example", acme, exitDone},
+		{"senders set fresh a.example", "", exitDone},
 		{"pause EMIAL", `No worker serves the channel "EMIAL". Did you mean "EMAIL"?`, exitDone},
 	} {
 		got := l.run(t, append(strings.Fields(c.line), "-reason", "r")...)
 		require.Equal(t, c.code, got.code, "%s: %s", c.line, got.err)
 		require.Contains(t, got.err, c.warning, c.line)
 		require.Equal(t, min(len(c.warning), 1), strings.Count(got.err, "Warning: "), "%s: %s", c.line, got.err)
+	}
+	for tenant, want := range map[string]string{"Acme": acme, "new": ""} {
+		ctx, warnings := l.client.WithWarnings(t.Context())
+		_, _, err := l.client.TenantKeys().Create(ctx, tenant, "key-"+strings.ToLower(tenant), []string{"read"}, 0, notifyq.Operation{Actor: "ann"})
+		require.NoError(t, err)
+		require.Equal(t, want, warnings())
 	}
 	require.Contains(t, l.run(t, "list", "-group", "spring").err, "covers only jobs without a tenant")
 	require.Contains(t, l.run(t, "list", "-group", "Spring", "-tenant", "acme").err, `Did you mean "spring"?`)
