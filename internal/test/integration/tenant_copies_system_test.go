@@ -64,6 +64,9 @@ func TestSystemQuotaCountsCopies(t *testing.T) {
 
 	b.limitByDefault(notifyq.TenantLimits{Quotas: emailQuota(notifyq.Quota{Daily: 8}), CountCopies: true})
 	b.await(last, notifyq.StatusSent)
+	require.Eventually(t, func() bool { // a change of limits does not reach a job that a worker is deferring
+		return b.count("@notification_queue where status = 1 or id = $1 and next_attempt_at <= now()", oversized) == 0
+	}, patience, 10*time.Millisecond)
 	b.limitTenant("acme", notifyq.TenantLimits{Quotas: emailQuota(notifyq.Quota{Daily: 8 + 2 + 50})})
 	b.await(oversized, notifyq.StatusSent)
 	b.await(pair, notifyq.StatusSent)
