@@ -151,6 +151,9 @@ func (s *Store) SuppressionsWithinCap(ctx context.Context, tx Querier, tenant st
 	if !slices.ContainsFunc(entries, func(e Suppression) bool { return e.Reason == SuppressManual }) {
 		return entries, nil
 	}
+	if err := s.CheckNotPurging(ctx, tx, tenant); err != nil {
+		return nil, err
+	}
 	rooms, err := s.capRooms(ctx, tx, CapSuppressions, []string{tenant})
 	room, capped := rooms[tenant]
 	if !capped || room >= int64(len(entries)) {
