@@ -49,7 +49,7 @@ func TestDigestBeingBuiltDoesNotOutliveItsGroup(t *testing.T) {
 			stopped := make(chan error, 1)
 			go func() { stopped <- stop(w, item) }()
 			require.Eventually(t, func() (blocked bool) {
-				const sql = `select exists (select from pg_stat_activity where $1::integer = any(pg_blocking_pids(pid)))`
+				const sql = `select exists (select from pg_stat_activity where $1::integer = any(pg_blocking_pids(pid)) and wait_event <> 'virtualxid')`
 				return len(stopped) > 0 || w.Pool.QueryRow(ctx, sql, tx.Conn().PgConn().PID()).Scan(&blocked) == nil && blocked
 			}, time.Minute, 5*time.Millisecond)
 			err = s.InsertDigests(ctx, tx, []*store.NewDigest{{Items: []uuid.UUID{item}, Job: store.NewJob{

@@ -100,7 +100,8 @@ func TestOneOfManyConcurrentFirstAdmissionsSucceeds(t *testing.T) {
 	require.Eventually(t, func() bool {
 		var waiting int
 		err := a.db.Pool.QueryRow(t.Context(), `with recursive waits (pid) as (
-			select $1::int union select w.pid from pg_stat_activity w join waits on waits.pid = any(pg_blocking_pids(w.pid)))
+			select $1::int union select w.pid from pg_stat_activity w join waits on waits.pid = any(pg_blocking_pids(w.pid))
+			where w.wait_event <> 'virtualxid')
 			select count(*) - 1 from waits`, holder.Conn().PgConn().PID()).Scan(&waiting)
 		return err == nil && waiting == 5
 	}, 20*time.Second, 5*time.Millisecond)

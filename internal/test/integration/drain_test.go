@@ -28,13 +28,15 @@ func (b *bundle) block(table, operation, condition string) (begun, release func(
 	}
 }
 
-// awaitBlocked waits until n connections wait for a transaction.
+// awaitBlocked waits until n connections wait for a lock that a transaction holds. Another test's concurrent index build
+// waits for the transaction's end instead, and does not count.
 func (b *bundle) awaitBlocked(tx pgx.Tx, n int) {
 	b.t.Helper()
 	pid := tx.Conn().PgConn().PID()
 	require.Eventually(b.t, func() bool {
 		var blocked int
-		err := b.Storage().QueryRow(b.t.Context(), `select count(*) from pg_stat_activity where $1 = any(pg_blocking_pids(pid))`, pid).Scan(&blocked)
+		err := b.Storage().QueryRow(b.t.Context(), `select count(*) from pg_stat_activity
+			where $1 = any(pg_blocking_pids(pid)) and wait_event <> 'virtualxid'`, pid).Scan(&blocked)
 		return err == nil && blocked >= n
 	}, patience, poll)
 }

@@ -160,7 +160,8 @@ func TestShutdownReleasesJobsDuringHandoff(t *testing.T) {
 func (b *bundle) awaitWaiterOf(pid uint32) {
 	b.t.Helper()
 	require.Eventually(b.t, func() bool {
-		return one[bool](b, `select exists (select from pg_stat_activity where $1::int = any(pg_blocking_pids(pid)))`, pid)
+		return one[bool](b, `select exists (select from pg_stat_activity
+			where $1::int = any(pg_blocking_pids(pid)) and wait_event <> 'virtualxid')`, pid)
 	}, patience, poll)
 }
 
