@@ -121,7 +121,7 @@ func TestTenantPageEditsCapsAndExemptions(t *testing.T) {
 		CountCopies: true, Exempt: []string{"backlog", "weight"},
 		Caps: notifyq.Caps{ContentBytes: 1, Policies: 2, PausedGroups: 3, Redrives: 4, Suppressions: 5, WebhookEndpoints: 6},
 	}, stored.TenantLimits)
-	require.Regexp(t, `(?s)name="CountCopies" checked.*name="Redrives"[^>]* value="4".*value="backlog, weight".*At most 6`, b.get("tenants?name=acme"))
+	require.Regexp(t, `(?s)At most 6.*name="CountCopies" checked.*name="Redrives"[^>]* value="4".*value="backlog, weight"`, b.get("tenants?name=acme"))
 }
 
 func TestTenantPagesShowAQuotaThatCopiesHaveFilled(t *testing.T) {

@@ -34,7 +34,7 @@ var joined = map[string]struct {
 	"internal/store/failures.go":            {1, walks},
 	"internal/store/requests.go":            {1, "constants"},
 	"internal/store/processes.go":           {1, "constants"},
-	"internal/store/tenant_limits.go":       {2, "constants"},
+	"internal/store/tenant_limits.go":       {1, "constants"},
 	"internal/store/erase.go":               {1, walks},
 	"internal/store/recipients.go":          {4, walks},
 	"internal/store/channels.go":            {1, walks},
