@@ -144,6 +144,7 @@ const (
 	ReasonCancelRequested = "cancel_requested" // CANCELLED: by CancelByKey, while the job was in flight
 	ReasonFallbackStarted = "fallback_started" // CANCELLED: the job was still pending at its fallback's deadline
 	ReasonFallbackUnused  = "fallback_unused"  // CANCELLED: the job is a fallback that was not needed
+	ReasonUnreachable     = "unreachable"      // CANCELLED: by WorkerConfig.Resolve; ErrorCode says why
 )
 
 // Job is the current state of a notification, without its payload. It corresponds to a row of the notification_jobs

@@ -335,3 +335,37 @@ func (e *snoozeError) Error() string { return "snoozed until " + e.until.UTC().F
 type skipError struct{ reason string }
 
 func (e *skipError) Error() string { return "skipped: " + e.reason }
+
+// Target is a job with a [Notification.User], as [WorkerConfig.Resolve] sees it. The hook may change Recipient, TimeZone,
+// UnsubscribeURL and Unreachable. A target that it leaves unchanged is sent as it was scheduled.
+type Target struct {
+	ID             uuid.UUID
+	Tenant         string
+	User           string
+	Category       string
+	Channel        Channel
+	IdempotencyKey string
+	// Essential is true if the category's policy is Essential. Users' preferences must not stop such a job.
+	Essential bool
+
+	// Recipient is the job's address. Setting another one moves the job there, and every check then runs again. A sensitive
+	// job, or one with an attempt whose outcome is unknown, is cancelled with [UnreachableAddressChanged] instead.
+	Recipient string
+	// TimeZone is the IANA zone for quiet hours. A change applies to this attempt, and is not stored.
+	TimeZone string
+	// UnsubscribeURL, if set, replaces the link of a category that has Policy.Unsubscribe. It must be an HTTP or HTTPS URL
+	// of at most 900 bytes, and should be the same for every attempt.
+	UnsubscribeURL string
+	// Unreachable, if set, cancels the job with [ReasonUnreachable] and becomes its ErrorCode. It has 1 to 64 letters,
+	// digits, underscores, dots or hyphens. Every code except [UnreachableNoContact] also cancels the job's fallback.
+	Unreachable string
+}
+
+// Codes for [Target].Unreachable. An application may also use its own.
+const (
+	UnreachableNoContact  = "no_contact" // the user has no address on this channel, so the fallback starts
+	UnreachablePreference = "preference" // the user has turned these notifications off
+	UnreachableErased     = "erased"     // the user no longer exists
+	// UnreachableAddressChanged is set by the worker, for a job that cannot move to the user's new address.
+	UnreachableAddressChanged = "address_changed"
+)

@@ -118,6 +118,12 @@ type WorkerConfig struct {
 	// a [Permanent] one fails the job. Prepare occupies a delivery slot, has a timeout as long as the provider's, and must be
 	// safe for concurrent use. It can run without an attempt following, so it should have no side effects.
 	Prepare func(ctx context.Context, d *Delivery) error
+	// Resolve, if set, checks jobs with a [Notification.User] against the user's current address, time zone and preferences.
+	// It runs before every attempt, ahead of suppression and quiet hours, and needs a Client. One call has at most 1,000
+	// targets, which may belong to several tenants, and a timeout of 5 s. After an error, or without this hook, such jobs
+	// wait and use no attempt. Other jobs are not delayed. Resolve must be safe for concurrent use. It can run without an
+	// attempt following, so it should have no side effects.
+	Resolve func(ctx context.Context, targets []*Target) error
 	// UnsubscribeURL is the public URL of unsubscribe.Handler, such as "https://example.com/unsubscribe", at most 300 bytes.
 	// Use the same value on all workers. Without it, jobs whose category has Policy.Unsubscribe wait.
 	UnsubscribeURL string
