@@ -239,7 +239,7 @@ func finalDelivery(j *engine.Job) Delivery {
 func deliveryOf(j *engine.Job) Delivery {
 	return Delivery{
 		Key: j.ID, Attempt: int(j.AttemptCount), FirstAttemptAt: j.FirstAttemptAt.UTC(), Tenant: j.Tenant,
-		Recipient: j.Recipient, Channel: Channel(j.Channel), Payload: j.Payload,
+		User: j.User, Recipient: j.Recipient, Channel: Channel(j.Channel), Payload: j.Payload,
 		Group: j.Group, Category: j.Category, TimeZone: j.TimeZone, Sensitive: j.Sensitive, UnsubscribeURL: j.UnsubscribeURL(),
 		TraceContext: j.TraceContext, Senders: j.Senders, Legacy: j.Legacy, Priority: Priority(j.Priority), ExpiresAt: j.ExpiresAt(),
 	}

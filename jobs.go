@@ -186,7 +186,7 @@ func jobFromRow(r *store.Job) Job {
 		AttemptCount: int(r.AttemptCount), MaxAttempts: int(r.MaxAttempts),
 		LastError: r.LastError, Reason: r.Reason, ProviderID: r.ProviderID, LockedBy: r.LockedBy, LeasedUntil: utc(r.LeasedUntil),
 		ErrorCode: r.ErrorCode, Provider: r.Provider, Warning: r.Warning,
-		Group: r.Group, Category: r.Category, TimeZone: r.TimeZone, Sensitive: r.Sensitive,
+		Group: r.Group, Category: r.Category, TimeZone: r.TimeZone, Sensitive: r.Sensitive, User: r.User,
 		FallbackID: r.FallbackID, FallbackFor: r.FallbackFor, FallbackStarted: r.FallbackStarted,
 		Digest: Digest{Key: r.DigestKey, Window: r.DigestWindow}, DigestID: r.DigestID, DigestSize: r.DigestSize,
 		DeliveryState: DeliveryState(r.DeliveryState), DeliveryStateAt: utc(r.DeliveryStateAt),

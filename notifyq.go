@@ -18,6 +18,7 @@ const (
 	MaxPayloadDepth        = 64       // the top-level value has depth 1
 	MaxChannelBytes        = 64
 	MaxTenantBytes         = 64
+	MaxUserBytes           = 255
 	MaxAttemptsLimit       = 1000
 	MaxBatch               = 10_000   // notifications per ScheduleMany call
 	MaxBatchPayloadBytes   = 64 << 20 // total payload size per ScheduleMany call
@@ -105,6 +106,10 @@ type Notification struct {
 	// Tenant identifies the customer in a multi-tenant application. A client returned by Client.ForTenant sets it
 	// automatically.
 	Tenant string
+	// User optionally identifies the person behind Recipient within the tenant. It is an opaque ID of up to 255 bytes
+	// without control characters, and is compared byte for byte. Jobs can be listed, cancelled and erased by user.
+	// A job with a user is sent only by a worker that has WorkerConfig.Resolve.
+	User string
 	// MaxAttempts is the number of attempts after which the job is dead-lettered, from 1 to 1,000. It defaults to
 	// ClientConfig.MaxAttempts.
 	MaxAttempts int
@@ -184,6 +189,7 @@ type Job struct {
 	UpdatedAt                 time.Time
 	Group, Category, TimeZone string
 	Sensitive                 bool
+	User                      string // empty once the job is erased
 	// FallbackID identifies the job's [Fallback], and FallbackFor a fallback's primary. Otherwise they are uuid.Nil.
 	FallbackID, FallbackFor uuid.UUID
 	// FallbackStarted is set on both jobs once the fallback has taken the primary's place.

@@ -57,6 +57,7 @@ type Delivery struct {
 	// These are the values that the job was scheduled with.
 	Group, Category, TimeZone string
 	Sensitive                 bool
+	User                      string
 	// UnsubscribeURL is the recipient's opt-out link if the category has Policy.Unsubscribe. It is the same in every attempt.
 	// After WorkerConfig.Prepare, it replaces {{unsubscribe_url}} in Payload. The built-in email providers also send it in
 	// the List-Unsubscribe header.

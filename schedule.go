@@ -179,7 +179,7 @@ func (c *Client) scheduled(r *producer.Result) Scheduled {
 
 func freshJob(n *store.NewJob, in store.Inserted) Job {
 	return Job{
-		Group: n.Group, Category: n.Category, TimeZone: n.TimeZone, Sensitive: n.Sensitive,
+		Group: n.Group, Category: n.Category, TimeZone: n.TimeZone, Sensitive: n.Sensitive, User: n.User,
 		Digest: Digest{Key: n.DigestKey, Window: n.DigestWindow},
 		ID:     in.ID, Status: StatusPending, Tenant: n.Tenant, IdempotencyKey: n.Key, Recipient: n.Recipient,
 		Channel: Channel(n.Channel), Priority: Priority(n.Priority), MaxAttempts: int(n.MaxAttempts),
@@ -258,8 +258,8 @@ func checkPayloadLimits(limits map[Channel]int) (err error) {
 }
 
 // Fallback is a second message, which is sent if a notification (the primary) fails or misses a deadline. It is stored
-// as a separate job, and inherits the primary's tenant, priority, attempt limit, OnAmbiguous, group, category, time zone
-// and Sensitive.
+// as a separate job, and inherits the primary's tenant, priority, attempt limit, OnAmbiguous, user, group, category, time
+// zone and Sensitive.
 //
 // It is cancelled if the primary is sent or cancelled, or if its recipient has opted out. The recipient can get both only
 // after an attempt with an unknown outcome, which [AmbiguousPark] rules out, or with [Policy.FallbackOnUndelivered].
@@ -278,7 +278,7 @@ type Fallback struct {
 }
 
 // Digest makes a notification an item of a summary. When the first item's window ends, a worker combines the items with
-// the same tenant, channel, recipient address, category and key into a new job, the digest, and ends them with
+// the same tenant, user, channel, recipient address, category and key into a new job, the digest, and ends them with
 // [ReasonDigested].
 //
 // A digest holds up to 1,000 items or 4 MiB; further items go into the next one. It is sent as a plain-text list unless

@@ -177,7 +177,13 @@ const maxGroupBytes = 255
 
 // options validates and returns the fields that the pre-send gate acts on.
 func (n *Notification) options() (store.Options, error) {
-	o := store.Options{Group: n.Group, Category: n.Category, TimeZone: n.TimeZone, Sensitive: n.Sensitive}
+	o := store.Options{
+		Group: n.Group, Category: n.Category, TimeZone: n.TimeZone, Sensitive: n.Sensitive,
+		User: n.User, Templated: content.IsTemplate(n.Payload),
+	}
+	if err := checkOptionalUser(n.User); err != nil {
+		return o, err
+	}
 	if n.Replace && n.Group == "" {
 		return o, invalid("Replace", "requires a group")
 	}
@@ -256,6 +262,23 @@ func (c *Client) validatorFor(n Notification) func(payload []byte) error {
 	}
 }
 
+// NormalizeRecipient returns a recipient as [Client.Schedule] would store it on a channel, after ClientConfig.Recipients.
+// It returns an [*InvalidError] if Schedule would reject the channel or the recipient.
+func (c *Client) NormalizeRecipient(channel Channel, recipient string) (string, error) {
+	clean, broken := address.Clean(string(channel), recipient)
+	if err := cmp.Or(c.broken, checkChannel("Channel", channel), checkRecipient("Recipient", channel, clean)); err != nil {
+		return "", err
+	}
+	if broken != "" {
+		return "", invalid("Recipient", broken)
+	}
+	converted, err := c.convertRecipient(channel, clean)
+	if err != nil {
+		return "", err
+	}
+	return converted, nil
+}
+
 // convertRecipient returns a normalized recipient in the form that the channel's provider requires. If the provider
 // would reject the recipient, it is returned unchanged with an error.
 func (c *Client) convertRecipient(channel Channel, recipient string) (string, error) {
@@ -308,6 +331,13 @@ func asInvalid(field string, err error) error {
 		return invalid(field, known.Rule)
 	}
 	return known
+}
+
+func checkOptionalUser(user string) error {
+	if user == "" {
+		return nil
+	}
+	return checkName("User", user, MaxUserBytes)
 }
 
 // checkOptionalName validates a channel or category that may be empty.

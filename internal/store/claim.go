@@ -160,6 +160,7 @@ update @notification_queue q
    set status = {processing}, attempt_count = q.attempt_count + 1, claim_token = $8, locked_by = $9,
        locked_at = statement_timestamp(), leased_until = statement_timestamp() + $10::bigint * interval '1 microsecond',
        feature_claim = case when q.on_ambiguous >= {gated} then $8::uuid end, waits_for = null,
+       guarded_claim = case when q.on_ambiguous & {guarded} > 0 then $8::uuid end,
        first_attempt_at = {first}, updated_at = statement_timestamp()
   from @notifications n
  where {found} and n.id = coalesce(q.id)
@@ -254,7 +255,7 @@ var claimFacts = [factCount]string{
 }
 
 // hasFactsSQL must be true whenever decodeFacts would set a field. Otherwise the array is NULL.
-const hasFactsSQL = `q.attempt_count > 1 or q.redrive_count > 0 or n.on_ambiguous & ~{gated} > 0 or q.expires_at is not null
+const hasFactsSQL = `q.attempt_count > 1 or q.redrive_count > 0 or n.on_ambiguous & ({park} | {packed}) > 0 or q.expires_at is not null
                     or q.last_error is not null or q.tried_since is not null or n.legacy or q.cancel_reason is not null`
 
 func (j *Claimed) decodeFacts(facts []int64) {

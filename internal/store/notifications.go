@@ -287,6 +287,11 @@ func (j *NewJob) policy() int16 {
 	if j.Gated() {
 		policy |= gatedFlag
 	}
+	if j.Guarded() && j.Packed != nil {
+		policy |= guardedFlag
+	} else if j.Guarded() {
+		policy |= unpackedGuardedFlag
+	}
 	return policy
 }
 

@@ -14,6 +14,14 @@ import (
 // migration 015.
 const gatedFlag int16 = 2
 
+// guardedFlag is added to on_ambiguous if a job has a user or a template, so that 0.3.0 cannot claim it. That release takes
+// any value from 4 for a packed job, so other jobs get unpackedGuardedFlag, which is the same bit with a negative sign.
+// Test on_ambiguous for options with a mask, never by comparison.
+const (
+	guardedFlag         int16 = 8
+	unpackedGuardedFlag       = -guardedFlag
+)
+
 // Options are the attributes of a job that the pre-send gate acts on. Jobs without any are inserted, claimed and read by
 // statements or expressions that leave them out.
 type Options struct {
@@ -21,6 +29,8 @@ type Options struct {
 	Category  string
 	TimeZone  string
 	Sensitive bool
+	User      string
+	Templated bool // the payload, or that of a digest's item, names a template; see content.IsTemplate
 
 	DigestKey    string
 	DigestWindow time.Duration // of an item
@@ -49,6 +59,8 @@ var jobOptions = []jobOption{
 	durationOption("digest_window_us", func(o *Options) *time.Duration { return &o.DigestWindow }),
 	intOption("digest_size", func(o *Options) *int { return &o.DigestSize }),
 	readOnlyOption("withdrawn", parseText, func(o *Options) *string { return &o.Withdrawn }),
+	textOption("user_id", func(o *Options) *string { return &o.User }),
+	boolOption("templated", func(o *Options) *bool { return &o.Templated }),
 }
 
 // commonOptions is the number of leading jobOptions that campaigns set. optionsSQL omits the rest if they are all NULL.
@@ -112,7 +124,7 @@ func optionColumns() (written columns[NewJob]) {
 }
 
 // optionsSQL reads the Options of notification n as one text, with a line for each of jobOptions. It is NULL for a job
-// without options. One column is cheaper than twelve; see claimTemplate.
+// without options. One column is cheaper than many; see claimTemplate.
 var optionsSQL = func() string {
 	var names, lines []string
 	for _, o := range jobOptions {
@@ -151,6 +163,9 @@ func (o optionsScanner) Scan(src any) error {
 
 // Gated reports whether any option is set.
 func (o *Options) Gated() bool { return *o != Options{} }
+
+// Guarded reports whether the job has a user or a template; see guardedFlag.
+func (o *Options) Guarded() bool { return o.User != "" || o.Templated }
 
 // Superseded reports whether the job's fallback has taken its place.
 func (o *Options) Superseded() bool { return o.FallbackStarted && o.FallbackID != uuid.Nil }

@@ -126,6 +126,7 @@ var named = [...]struct {
 	{"park", ambiguousPark},
 	{"gated", gatedFlag},
 	{"packed", packedFlag},
+	{"guarded", guardedFlag},
 	{"low", 1},
 	{"normal", 2},
 	{"high", 3},

@@ -112,7 +112,7 @@ func appendTime(b []byte, name string, t time.Time) []byte {
 
 // appendOptions adds only the options that are set, so that the fingerprints of earlier releases stay valid.
 func appendOptions(b []byte, n *store.NewJob) []byte {
-	for _, o := range [][2]string{{`,"group":`, n.Group}, {`,"category":`, n.Category}, {`,"timeZone":`, n.TimeZone}} {
+	for _, o := range [][2]string{{`,"group":`, n.Group}, {`,"category":`, n.Category}, {`,"timeZone":`, n.TimeZone}, {`,"user":`, n.User}} {
 		if o[1] != "" {
 			b = appendQuoted(append(b, o[0]...), o[1])
 		}

@@ -1,0 +1,40 @@
+package content
+
+import (
+	"bytes"
+	"encoding/json"
+
+	"github.com/notifyq/notifyq/internal/wire/strictjson"
+)
+
+// TemplateMember is the top-level member of a payload that a worker must render before sending it.
+const TemplateMember = "$notifyqTemplate"
+
+// IsTemplate reports whether payload is a JSON object with the member TemplateMember, however its name is escaped.
+// References need not be expanded first, because they only stand for strings.
+func IsTemplate(payload []byte) bool {
+	if !bytes.Contains(payload, []byte(TemplateMember)) && !mayEscapeMember(payload) || !json.Valid(payload) {
+		return false
+	}
+	for name := range strictjson.Members(payload) {
+		if name == TemplateMember {
+			return true
+		}
+	}
+	return false
+}
+
+// mayEscapeMember reports whether payload may have an escaped character of TemplateMember. Encoders do not escape those,
+// so ordinary payloads are never parsed.
+func mayEscapeMember(payload []byte) bool {
+	for {
+		_, rest, _ := bytes.Cut(payload, []byte(`\u00`))
+		if len(rest) < 2 {
+			return false
+		}
+		if rest[0] == '6' || rest[0] == '7' || string(rest[:2]) == "24" || string(rest[:2]) == "54" {
+			return true
+		}
+		payload = rest
+	}
+}
