@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/intake/probe"
 	"github.com/notifyq/notifyq/internal/intake/references"
 	"github.com/notifyq/notifyq/internal/store"
@@ -100,6 +101,14 @@ func (e *dbError) Error() string {
 func (e *dbError) Unwrap() error { return e.err }
 
 func init() {
+	core.Of = func(client core.Client) core.Parts {
+		c := client.(*Client)
+		return core.Parts{
+			Store: c.store, Log: c.log, Scoped: c.tenant != nil, DatabaseError: databaseError, CheckText: checkText, CheckName: checkName,
+			CheckChannel: func(field, name string) error { return checkChannel(field, Channel(name)) },
+			Canonical:    func(channel, recipient string) string { return c.suppressionAddress(Channel(channel), recipient) },
+		}
+	}
 	probe.Database = func(ctx context.Context, client probe.Client) error {
 		c := client.(*Client)
 		if c.broken != nil {

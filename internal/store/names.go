@@ -23,6 +23,7 @@ const (
 	hasContents
 	hasRedrives
 	hasOther // keys, senders, usage or a purge
+	hasUsers
 )
 
 // With an equality on notifications, the planner would search the primary key for a tenant that it expects to be common.
@@ -37,6 +38,7 @@ select t.name,
      + coalesce((select 32 from @groups x where x.tenant = t.name limit 1), 0)
      + coalesce((select 64 from @contents x where x.tenant = t.name and x.tenant <> '' limit 1), 0)
      + coalesce((select 128 from @redrives x where x.owner = t.name and x.owner <> '' limit 1), 0)
+     + coalesce((select 512 from @users x where x.tenant = t.name limit 1), 0)
      + coalesce({keys}
                 (select 256 from @tenant_senders x where x.tenant = t.name),
                 (select 256 from @tenant_usage x where x.tenant = t.name limit 1),

@@ -117,6 +117,17 @@ with walk as materialized (
 )
 select count(*), $2::timestamptz, $3::uuid from walk`
 
+// byUserTemplate is byTenantTemplate for a primary key of several columns. It deletes the range that ends at the last row read.
+const byUserTemplate = `
+with walk as materialized (
+    select {key} from @{table} x where x.tenant = $1 order by {key} limit $4
+), gone as (
+    delete from @{table} x
+     where x.tenant = $1 and ({key}) <= (select {found} from walk w order by ({found}) desc limit 1)
+       and x.ref <= (select max(w.ref::text)::uuid from walk w)
+)
+select count(*), $2::timestamptz, $3::uuid from walk`
+
 var purgeContentsSQL = register(`
 with walk as materialized (
     select x.id from @contents x where x.tenant = any(array[$1::text]) and x.tenant <> '' order by x.tenant limit $4
@@ -165,6 +176,11 @@ var purgeSteps = []purgeStep{
 	{"redrives", registerWalk("redrives", "{mine}", "$1::text in (x.tenant, x.owner)"), walkBatch},
 	{"groups", register(byTenantTemplate, "{table}", "groups", "{name}", "name", "{part}", ""), purgeBatch},
 	{"policies", register(byTenantTemplate, "{table}", "category_policies", "{name}", "category", "{part}", "x.override and "), purgeBatch},
+	// Users precede their rows, because every writer of those rows locks the user.
+	{"users", register(byTenantTemplate, "{table}", "users", "{name}", "id", "{part}", ""), purgeBatch},
+	{"contacts", register(byUserTemplate, "{table}", "user_contacts", "{key}", "x.ref, x.channel, x.canonical", "{found}", "w.ref, w.channel, w.canonical"), purgeBatch},
+	{"preferences", register(byUserTemplate, "{table}", "user_preferences", "{key}", "x.ref, x.category, x.channel", "{found}", "w.ref, w.category, w.channel"), purgeBatch},
+	{"notices", register(byUserTemplate, "{table}", "user_notices", "{key}", "x.ref, x.key", "{found}", "w.ref, w.key"), purgeBatch},
 }
 
 // Nothing is deleted until every worker knows of the pause and has ended the tenant's attempts. Otherwise a fallback could be
@@ -317,7 +333,7 @@ update @tenant_purges set finished_at = $2 where tenant = $1`)
 
 // finishPurge removes the pause. It does nothing if rows have been added since their step, so that the purge starts again.
 func (s *Store) finishPurge(ctx context.Context, tx Querier, tenant, actor string) error {
-	const deleted = HasJobs | HasPolicies | HasEndpoints | hasGroups | hasContents | hasRedrives
+	const deleted = HasJobs | HasPolicies | HasEndpoints | hasGroups | hasContents | hasRedrives | hasUsers
 	if data, err := s.TenantData(ctx, tx, tenant); err != nil || data[tenant]&deleted != 0 {
 		return err
 	}

@@ -67,6 +67,13 @@ func textsOf(s *Store) map[string]string {
 	texts["lockBacklogs"] = s.expand(`select id from @tenant_backlogs for update skip locked`)
 	texts["deleteBacklogs"] = s.expand(`delete from @tenant_backlogs`)
 	texts["addBacklog"] = s.expand(`insert into @tenant_backlogs (id) values ($1)`)
+	// Package users has its own statements, and tests them with the grants.
+	for table, column := range map[string]string{
+		"users": "id", "user_contacts": "channel", "user_preferences": "channel", "user_categories": "name", "user_notices": "key",
+	} {
+		texts["add_"+table] = s.expand(`insert into @{table} ({column}) values ($1)`, "{table}", table, "{column}", column)
+		texts["change_"+table] = s.expand(`update @{table} set {column} = {column}`, "{table}", table, "{column}", column)
+	}
 	return texts
 }
 

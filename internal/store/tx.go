@@ -325,6 +325,14 @@ func queryPinned(ctx context.Context, q Querier, sql string, args []any, collect
 	return tx.SendBatch(ctx, b).Close()
 }
 
+// Query runs another package's statement with pinned plans. On a pool, the statement must be read-only.
+func Query(ctx context.Context, q Querier, sql string, args []any, collect func(rows pgx.Rows) error) error {
+	if pool, ok := q.(*pgxpool.Pool); ok {
+		return pinnedRead(ctx, pool, func(b *pgx.Batch) { b.Queue(sql, args...).Query(collect) })
+	}
+	return queryPinned(ctx, q, sql, args, collect)
+}
+
 // queryPinnedInSteps is queryPinned for transactions that cannot pipeline.
 func queryPinnedInSteps(ctx context.Context, q Querier, sql string, args []any, collect func(rows pgx.Rows) error) error {
 	if _, err := q.Exec(ctx, keepPlansSQL); err != nil {

@@ -14,7 +14,7 @@ import (
 const (
 	// Version is the number of the last migration. The code runs with any schema of at least this version: migrations
 	// are additive, so that workers of the previous release keep running during an upgrade.
-	Version = 44
+	Version = 45
 	// Default is the default schema name.
 	Default = "notifyq"
 	// VersionTable is the table whose only row holds the schema version.
@@ -40,6 +40,7 @@ func Tables() []string {
 		"tenant_usage", "tenant_usage_log", "quota_reservations", "tenant_rates",
 		"tenant_endpoints", "webhook_deliveries", "tenant_senders",
 		"tenant_limits", "tenant_backlogs", "tenant_purges", "finished_jobs",
+		"users", "user_contacts", "user_preferences", "user_categories", "user_notices",
 		consoleSeals, consoleSignouts, apiKeys,
 	}
 }
@@ -55,7 +56,7 @@ func Rights(table string) []string {
 		return []string{"SELECT", "INSERT"}
 	case "claim_marks", "worker_options", consoleSignouts:
 		return []string{"SELECT", "INSERT", "DELETE"}
-	case "tenant_limits", "tenant_purges", "tenant_usage", "tenant_rates", "channel_states", "provider_rates", "webhook_endpoints":
+	case "tenant_limits", "tenant_purges", "tenant_usage", "tenant_rates", "channel_states", "provider_rates", "webhook_endpoints", "user_categories":
 		return []string{"SELECT", "INSERT", "UPDATE"}
 	default:
 		return []string{"SELECT", "INSERT", "UPDATE", "DELETE"}

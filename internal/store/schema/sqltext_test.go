@@ -51,6 +51,7 @@ var joined = map[string]struct {
 	"internal/store/claim.go":               {1, "lists of constant expressions"},
 	"internal/store/tenant_keys.go":         {3, "expand, which quotes, and schema.Quote for a role"},
 	"internal/store/groups.go":              {1, "a constant"},
+	"users/client.go":                       {1, "schema.Quote"},
 	"notifyqtest/schema.go":                 {1, "schema.Quote"},
 	"internal/dev/demo/provider.go":         {3, "schema.Quote"},
 	"internal/dev/demo/receiver.go":         {3, "schema.Quote"},

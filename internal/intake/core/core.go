@@ -1,0 +1,30 @@
+// Package core gives package users a client's rules and schema without adding to the public API.
+package core
+
+import (
+	"log/slog"
+
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// Client is a *notifyq.Client, which this package cannot import.
+type Client interface{ Wake() }
+
+// Parts are the parts of a client that package users shares.
+type Parts struct {
+	Store  *store.Store
+	Log    *slog.Logger
+	Scoped bool // the client came from ForTenant
+
+	// DatabaseError maps an error to one that is safe to log. Errors of the root package pass through.
+	DatabaseError func(what string, err error) error
+	// CheckText rejects long text and control characters. CheckName also rejects blank text.
+	CheckText, CheckName func(field, value string, maxBytes int) error
+	// CheckChannel validates the name of a channel or category.
+	CheckChannel func(field, name string) error
+	// Canonical returns the form of a recipient that the suppression list uses.
+	Canonical func(channel, recipient string) string
+}
+
+// Of returns a client's parts. The root package sets it during initialization.
+var Of func(client Client) Parts

@@ -1,0 +1,92 @@
+-- The tables of package users. They stay empty in a program that does not use it.
+
+---- step: create users ----
+-- ref is random, and stands for the user in other tables and in links. secret signs the user's tokens and links.
+create table if not exists {{.Schema}}.users (
+    ref       uuid    not null,
+    erasing   boolean not null default false,
+    tenant    text collate "C" not null,
+    id        text collate "C" not null,
+    name      text    not null,
+    locale    text    not null,
+    time_zone text    not null,
+    secret    bytea   not null,
+    primary key (tenant, id)
+);
+create unique index if not exists users_ref on {{.Schema}}.users (ref);
+
+---- step: create user_contacts ----
+-- Addresses and devices. A row with removed_at is a past one, which is kept for erasure. canonical is the same for all spellings.
+create table if not exists {{.Schema}}.user_contacts (
+    ref           uuid        not null,
+    registered_at timestamptz not null,
+    removed_at    timestamptz,
+    device        boolean     not null,
+    tenant        text collate "C" not null,
+    channel       text collate "C" not null,
+    canonical     text collate "C" not null,
+    address       text collate "C" not null,
+    subscription  text,
+    primary key (tenant, ref, channel, canonical)
+);
+create index if not exists user_contacts_address on {{.Schema}}.user_contacts (canonical);
+create unique index if not exists user_contacts_owner on {{.Schema}}.user_contacts (channel, canonical, tenant) where device and removed_at is null;
+
+---- step: create user_preferences ----
+create table if not exists {{.Schema}}.user_preferences (
+    ref        uuid        not null,
+    changed_at timestamptz not null,
+    enabled    boolean     not null,
+    tenant     text collate "C" not null,
+    category   text collate "C" not null,
+    channel    text collate "C" not null,
+    primary key (tenant, ref, category, channel)
+);
+
+---- step: create user_categories ----
+-- Categories are shared by all tenants.
+create table if not exists {{.Schema}}.user_categories (
+    name       text collate "C" primary key,
+    definition jsonb not null
+);
+
+---- step: create user_notices ----
+-- One row for each notice and user, by which a repeat is recognized. A row with content is also an inbox item.
+-- id is a UUIDv7, so it orders the inbox. Retention counts from due_at, when the notice's last job is due.
+create table if not exists {{.Schema}}.user_notices (
+    ref         uuid        not null,
+    id          uuid        not null,
+    created_at  timestamptz not null,
+    due_at      timestamptz not null,
+    seen_at     timestamptz,
+    read_at     timestamptz,
+    archived_at timestamptz,
+    tenant      text collate "C" not null,
+    key         text collate "C" not null,
+    category    text collate "C" not null,
+    fingerprint bytea       not null,
+    content     jsonb,
+    primary key (tenant, ref, key)
+);
+create index if not exists user_notices_item on {{.Schema}}.user_notices (ref, id) where content is not null;
+create index if not exists user_notices_inbox on {{.Schema}}.user_notices (ref, id) where content is not null and archived_at is null;
+create index if not exists user_notices_unread on {{.Schema}}.user_notices (ref, id) where content is not null and archived_at is null and read_at is null;
+create index if not exists user_notices_archived on {{.Schema}}.user_notices (ref, id) where content is not null and archived_at is not null;
+create index if not exists user_notices_due on {{.Schema}}.user_notices (due_at);
+
+---- step: grant the tables of users ----
+-- Privileges follow those on suppressions, which also holds addresses, so that an upgrade needs no new grants.
+do $$
+declare g record;
+begin
+    for g in select a.privilege_type, a.grantee::regrole as grantee, t.name
+               from pg_class c, aclexplode(c.relacl) a,
+                    unnest(array['users', 'user_contacts', 'user_preferences', 'user_categories', 'user_notices']) t (name)
+              where c.oid = '{{.Schema}}.suppressions'::regclass and a.grantee not in (0, c.relowner) loop
+        execute format('grant %s on {{.Schema}}.%I to %s', g.privilege_type, g.name, g.grantee);
+    end loop;
+end $$;
+
+---- create above / drop below ----
+
+drop table {{.Schema}}.user_notices, {{.Schema}}.user_categories, {{.Schema}}.user_preferences, {{.Schema}}.user_contacts, {{.Schema}}.users;

@@ -1,0 +1,178 @@
+package users
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// Inbox is the channel of a user's inbox. It creates an item instead of a job.
+const Inbox notifyq.Channel = "INBOX"
+
+const (
+	maxCategories = 200
+	maxVia        = 8
+)
+
+// Category is a kind of notice, and the channels on which it is sent. The [notifyq.Policy] with the same name applies to its jobs.
+type Category struct {
+	// Title is shown on the preference page. It has at most 255 bytes, and defaults to the name.
+	Title string
+	// Via has 1 to 8 channels.
+	Via []Via
+}
+
+// Via is one channel of a [Category].
+type Via struct {
+	// Channel may be [Inbox]. It also covers the channels that extend its name with a dot: PUSH covers PUSH.ios.
+	Channel notifyq.Channel
+	// Fallback is used instead if the user has no contact on Channel, or if the job fails or is still pending after
+	// FallbackAfter; see [notifyq.Fallback].
+	Fallback      notifyq.Channel
+	FallbackAfter time.Duration
+	// Delay postpones the job by up to 90 days.
+	Delay time.Duration
+	// Digest collects notices for this long, from 1 second to 90 days, and sends them as one; see [notifyq.Digest].
+	Digest time.Duration
+	// OptIn turns the channel off until the user turns it on.
+	OptIn bool
+	// UnlessRead cancels the job if the user has read the notice's inbox item.
+	UnlessRead bool
+}
+
+// covers reports whether channel is general or one of its subchannels.
+func covers(general, channel notifyq.Channel) bool {
+	rest, ok := strings.CutPrefix(string(channel), string(general))
+	return ok && general != "" && (rest == "" || rest[0] == '.')
+}
+
+// via returns the entry that sends on channel, or else the one that falls back to it. It returns nil if there is none.
+func (cat *Category) via(channel notifyq.Channel) *Via {
+	i := slices.IndexFunc(cat.Via, func(v Via) bool { return covers(v.Channel, channel) })
+	if i < 0 {
+		i = slices.IndexFunc(cat.Via, func(v Via) bool { return covers(v.Fallback, channel) })
+	}
+	if i < 0 {
+		return nil
+	}
+	return &cat.Via[i]
+}
+
+func (c *Client) checkCategory(name string, cat *Category) error {
+	if err := cmp.Or(c.core.CheckChannel("Name", name), c.core.CheckText("Title", cat.Title, 255)); err != nil {
+		return err
+	}
+	if len(cat.Via) == 0 || len(cat.Via) > maxVia {
+		return invalid("Via", fmt.Sprintf("must have 1 to %d entries", maxVia))
+	}
+	var used []notifyq.Channel
+	for i, v := range cat.Via {
+		field := fmt.Sprintf("Via[%d].", i)
+		if err := c.checkVia(field, v, cat.via(Inbox) != nil); err != nil {
+			return err
+		}
+		for j, channel := range []notifyq.Channel{v.Channel, v.Fallback} {
+			if slices.ContainsFunc(used, func(u notifyq.Channel) bool { return covers(u, channel) || covers(channel, u) }) {
+				return invalid(field+[]string{"Channel", "Fallback"}[j], "must not overlap another channel or fallback of the category")
+			}
+			used = append(used, channel)
+		}
+	}
+	return nil
+}
+
+func (c *Client) checkVia(field string, v Via, hasInbox bool) error {
+	err := c.core.CheckChannel(field+"Channel", string(v.Channel))
+	if v.Fallback != "" {
+		err = cmp.Or(err, c.core.CheckChannel(field+"Fallback", string(v.Fallback)))
+	}
+	switch {
+	case err != nil:
+		return err
+	case covers(Inbox, v.Channel) && v != Via{Channel: Inbox, OptIn: v.OptIn}:
+		return invalid(field+"Channel", "INBOX takes no subchannel, and no option except OptIn")
+	case covers(Inbox, v.Fallback):
+		return invalid(field+"Fallback", "must not be INBOX")
+	case v.Delay < 0 || v.Delay > 90*day:
+		return invalid(field+"Delay", "must be from 0 to 90 days")
+	case v.Digest != 0 && (v.Digest < time.Second || v.Digest > 90*day):
+		return invalid(field+"Digest", "must be from 1 second to 90 days")
+	case v.Digest != 0 && v.Fallback != "":
+		return invalid(field+"Fallback", "cannot be combined with Digest")
+	case v.FallbackAfter != 0 && v.Fallback == "":
+		return invalid(field+"FallbackAfter", "requires a Fallback")
+	case v.FallbackAfter < 0 || v.FallbackAfter > notifyq.Horizon:
+		return invalid(field+"FallbackAfter", "must be from 0 to 365 days")
+	case v.UnlessRead && !hasInbox:
+		return invalid(field+"UnlessRead", "requires the channel INBOX in the category")
+	}
+	return nil
+}
+
+const (
+	// The lock makes the count exact.
+	lockCategoriesSQL = `select pg_advisory_xact_lock(hashtextextended('notifyq categories ' || $1::text, 0))::text`
+	setCategorySQL    = `
+insert into @user_categories (name, definition) values ($1, $2::text::jsonb) on conflict (name) do update set definition = excluded.definition`
+	categoriesSQL = `select c.name, c.definition::text from @user_categories c order by c.name`
+	categorySQL   = `select c.name, c.definition::text from @user_categories c where c.name = $1`
+)
+
+// SetCategory declares or replaces a category for all tenants, so a client from [Client.ForTenant] cannot call it. The name has
+// the syntax of a channel name, and there can be 200. Waiting jobs keep their channels and times.
+func (c *Client) SetCategory(ctx context.Context, name string, cat Category) error {
+	if c.scoped {
+		return invalid("Tenant", "categories are shared, so they can be set only with access to all tenants")
+	}
+	if err := c.checkCategory(name, &cat); err != nil {
+		return err
+	}
+	definition, _ := json.Marshal(cat) // it has only strings, numbers and booleans
+	return c.write(ctx, "set category", func(q store.Querier) error {
+		if err := c.exec(ctx, q, lockCategoriesSQL, c.prefix); err != nil {
+			return err
+		}
+		all, err := c.categories(ctx, q, categoriesSQL)
+		if err != nil {
+			return err
+		}
+		for other := range all {
+			if other != name && strings.EqualFold(other, name) { // unsubscribes ignore the case
+				return invalid("Name", "must differ from other categories in more than case")
+			}
+		}
+		if _, exists := all[name]; !exists && len(all) >= maxCategories {
+			return invalid("Name", fmt.Sprintf("must be an existing category, because there are already %d", maxCategories))
+		}
+		return c.exec(ctx, q, setCategorySQL, name, string(definition))
+	})
+}
+
+// Categories returns all categories by name.
+func (c *Client) Categories(ctx context.Context) (all map[string]Category, err error) {
+	err = c.read(ctx, "list categories", func(q store.Querier) (err error) {
+		all, err = c.categories(ctx, q, categoriesSQL)
+		return err
+	})
+	return all, err
+}
+
+// categories runs categoriesSQL or categorySQL.
+func (c *Client) categories(ctx context.Context, q store.Querier, sql string, args ...any) (map[string]Category, error) {
+	all := map[string]Category{}
+	var name, definition string
+	err := c.query(ctx, q, sql, args, []any{&name, &definition}, func() error {
+		var cat Category
+		err := json.Unmarshal([]byte(definition), &cat)
+		all[name] = cat
+		return err
+	})
+	return all, err
+}

@@ -1,0 +1,207 @@
+// Package users sends notifications to people instead of addresses. It stores their addresses, devices, preferences and
+// inboxes, and [Client.Notify] expands one event to a job for each user, channel and device.
+//
+// Every method can run in the application's transaction; see [Client.In]. Workers need [Client.Attach].
+package users
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"reflect"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/intake/core"
+	"github.com/notifyq/notifyq/internal/postgres/dbpool"
+	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/store/schema"
+)
+
+// Config configures a [Client]. The zero value is ready to use. The schema and the logger are those of the queue's client.
+type Config struct {
+	// URL is the public address at which [Client.Handler] is served. Unsubscribe links need it.
+	URL string
+	// Retention is how long inbox items are kept, and repeated notices are recognized, after their last job is due. It is
+	// from one day to ten years, and defaults to 90 days.
+	Retention time.Duration
+}
+
+// Client manages users and notifies them. It is safe for concurrent use, unless it came from [Client.In] or [Client.InSQL].
+//
+// Its methods return the errors of package notifyq, such as [notifyq.ErrInvalid] and [notifyq.ErrNotFound].
+type Client struct {
+	pool   *pgxpool.Pool
+	root   *notifyq.Client // for all tenants
+	queue  *notifyq.Client // for tenant
+	core   core.Parts
+	cfg    Config
+	prefix string // the quoted schema and a dot
+
+	tenant string
+	scoped bool          // it came from ForTenant
+	tx     pgx.Tx        // from In
+	sqlTx  notifyq.SQLTx // from InSQL
+	broken error         // from ForTenant, In or InSQL; returned by every call
+}
+
+const day = 24 * time.Hour
+
+// New validates cfg and returns a client for users without a tenant. It does not connect to the database. queue must use the
+// same database as pool, and must not be scoped to a tenant.
+func New(pool *pgxpool.Pool, queue *notifyq.Client, cfg Config) (*Client, error) {
+	cfg.Retention = cmp.Or(cfg.Retention, 90*day)
+	switch {
+	case pool == nil:
+		return nil, invalid("pool", "must not be nil")
+	case queue == nil:
+		return nil, invalid("queue", "must not be nil")
+	case cfg.Retention < day || cfg.Retention > 3660*day:
+		return nil, invalid("Retention", "must be from one day to ten years")
+	}
+	parts := core.Of(queue)
+	if parts.Scoped {
+		return nil, invalid("queue", "must not be scoped to a tenant; call ForTenant on the users client instead")
+	}
+	return &Client{
+		pool: pool, root: queue, queue: queue.ForTenant(""), core: parts, cfg: cfg, prefix: schema.Quote(parts.Store.Schema()) + ".",
+	}, nil
+}
+
+// ForTenant returns a client for a tenant's users. The same ID in two tenants names two users. If the name is invalid, or c is
+// already scoped to another tenant, every call on the result fails with [notifyq.ErrInvalid].
+func (c *Client) ForTenant(tenant string) *Client {
+	scoped := *c
+	scoped.tenant, scoped.scoped, scoped.queue = tenant, true, c.root.ForTenant(tenant)
+	scoped.broken = cmp.Or(c.broken, c.core.CheckText("Tenant", tenant, notifyq.MaxTenantBytes))
+	if c.scoped && c.tenant != tenant {
+		scoped.broken = invalid("Tenant", "must match the client's tenant")
+	}
+	return &scoped
+}
+
+// In returns a client that reads and writes in tx. A call that is refused changes nothing, and leaves tx usable.
+func (c *Client) In(tx pgx.Tx) *Client {
+	in := *c
+	in.tx, in.sqlTx, in.broken = tx, nil, cmp.Or(c.broken, checkTx(reflect.ValueOf(tx)))
+	return &in
+}
+
+// InSQL is like [Client.In] but takes a database/sql transaction.
+func (c *Client) InSQL(tx notifyq.SQLTx) *Client {
+	in := *c
+	in.tx, in.sqlTx, in.broken = nil, tx, cmp.Or(c.broken, checkTx(reflect.ValueOf(tx)))
+	return &in
+}
+
+func checkTx(tx reflect.Value) error {
+	if !tx.IsValid() || tx.Kind() == reflect.Pointer && tx.IsNil() {
+		return invalid("tx", "must not be nil")
+	}
+	return nil
+}
+
+// joined reports whether the client uses the caller's transaction.
+func (c *Client) joined() bool { return c.tx != nil || c.sqlTx != nil }
+
+// read runs do in the caller's transaction, or else on the pool, where it cannot write. what prefixes database errors.
+func (c *Client) read(ctx context.Context, what string, do func(q store.Querier) error) (err error) {
+	switch {
+	case c.broken != nil:
+		return c.broken
+	case c.tx != nil:
+		err = do(c.tx)
+	case c.sqlTx != nil:
+		err = store.InSQLTx(ctx, c.sqlTx, do)
+	default:
+		err = do(c.pool)
+	}
+	if errors.Is(err, store.ErrNoTransaction) {
+		return invalid("tx", "must be an open transaction")
+	}
+	return c.mapError(what, err)
+}
+
+// write runs do atomically: under a savepoint of the caller's transaction, or else in its own, which is repeated after a conflict.
+// It refuses a tenant that is being purged.
+func (c *Client) write(ctx context.Context, what string, do func(q store.Querier) error) error {
+	return c.atomically(ctx, what, func(q store.Querier) error {
+		if err := c.core.Store.CheckNotPurging(ctx, q, c.tenant); err != nil {
+			return err
+		}
+		return do(q)
+	})
+}
+
+// atomically is write without the check for a purge.
+func (c *Client) atomically(ctx context.Context, what string, do func(q store.Querier) error) error {
+	if c.broken != nil || c.joined() {
+		return c.read(ctx, what, func(q store.Querier) error { return inSavepoint(ctx, q, do) })
+	}
+	return c.mapError(what, dbpool.InTx(ctx, c.pool, c.core.Store, do))
+}
+
+func inSavepoint(ctx context.Context, q store.Querier, do func(q store.Querier) error) error {
+	if _, err := q.Exec(ctx, `savepoint notifyq_users`); err != nil {
+		return err
+	}
+	err := do(q)
+	// The caller may commit after ctx has ended, so the savepoint must be resolved regardless.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
+	defer cancel()
+	if err != nil {
+		if _, failed := q.Exec(ctx, `rollback to savepoint notifyq_users`); failed != nil {
+			return err
+		}
+	}
+	_, failed := q.Exec(ctx, `release savepoint notifyq_users`)
+	return cmp.Or(err, failed)
+}
+
+func (c *Client) mapError(what string, err error) error {
+	if errors.Is(err, notifyq.ErrBacklogFull) {
+		return err
+	}
+	return c.core.DatabaseError(what, err)
+}
+
+// query runs a statement with pinned plans. For each row, it scans into targets and calls each, which may be nil.
+// An @ in the statement stands for the schema.
+func (c *Client) query(ctx context.Context, q store.Querier, sql string, args, targets []any, each func() error) error {
+	if each == nil {
+		each = func() error { return nil }
+	}
+	return store.Query(ctx, q, c.qualify(sql), args, func(rows pgx.Rows) error {
+		_, err := pgx.ForEachRow(rows, targets, each)
+		return err
+	})
+}
+
+// exec is query for a statement whose rows are not needed.
+func (c *Client) exec(ctx context.Context, q store.Querier, sql string, args ...any) error {
+	return store.Query(ctx, q, c.qualify(sql), args, func(rows pgx.Rows) error {
+		rows.Close()
+		return rows.Err()
+	})
+}
+
+func (c *Client) qualify(sql string) string { return strings.ReplaceAll(sql, "@", c.prefix) }
+
+func invalid(field, rule string) error { return &notifyq.InvalidError{Field: field, Rule: rule} }
+
+func tooMany(field string, most int) error {
+	return invalid(field, fmt.Sprintf("must have at most %d entries", most))
+}
+
+// renamed returns a validation error under another field's name.
+func renamed(field string, err error) error {
+	if broken, ok := errors.AsType[*notifyq.InvalidError](err); ok {
+		return invalid(field, broken.Rule)
+	}
+	return err
+}
