@@ -15,12 +15,16 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// EraseParams selects the recipient for [Client.Erase].
+// EraseParams selects the recipient or the user for [Client.Erase].
 type EraseParams struct {
 	// Recipient matches the same spellings as ListParams.Search, but never an idempotency key or job ID. A national
 	// phone number is rejected if it matches numbers in several countries.
 	Recipient string
-	// Tenant limits the erasure to one tenant. By default it covers all jobs visible to the client.
+	// User selects the jobs of a Notification.User instead, whatever their recipients. Other jobs to those recipients are
+	// kept, and so are the suppressions, holds and unmatched reports of a recipient that such a job has.
+	User string
+	// Tenant limits the erasure to one tenant. By default, a Recipient is erased in all tenants visible to the client, and a
+	// User in the client's tenant or the default tenant.
 	Tenant string
 	// DryRun counts the matching jobs without changing them.
 	DryRun    bool
@@ -47,13 +51,13 @@ func (c *Client) EraseRecipient(ctx context.Context, recipient string) (Erased, 
 }
 
 // Erase removes a recipient's personal data (PII), for example to fulfil a GDPR erasure request. It cancels pending jobs
-// and clears the recipient, payload, errors, warning and provider ID of finished jobs. It also removes the recipient from
-// operators' reasons, and deletes any [Hold] on it. Neither the jobs nor their fallbacks are retried, or can be redriven.
+// and clears the recipient, user, payload, errors, warning and provider ID of finished jobs. It also removes the recipient
+// from operators' reasons, and deletes any [Hold] on it. Neither the jobs nor their fallbacks are retried, or can be redriven.
 //
 // A [Suppression] for a dead address is deleted. Any other keeps only a keyed hash, so an opt-out still applies.
 //
 // Statuses and events are kept. Idempotency keys stay in the database, so that a repeated request sends nothing, but the
-// recipient is masked in Job.IdempotencyKey.
+// recipient and the user are masked in Job.IdempotencyKey.
 //
 // The work runs in small transactions, and the call is safe to repeat after an error. Once a job has changed, Erase
 // spends up to a minute on the audit log even if ctx is cancelled. Zero counts mean that no jobs matched.
@@ -65,20 +69,30 @@ func (c *Client) Erase(ctx context.Context, p EraseParams) (total Erased, err er
 	if err != nil {
 		return total, err
 	}
-	found, err := c.findSpellings(ctx, c.pool, tenant, p.Recipient, 0)
-	switch {
-	case err != nil:
-	case len(found.numbers) > 1:
-		err = invalid("Recipient", "matches phone numbers in several countries; use the international format, starting with +")
-	case p.DryRun:
-		total, err = c.countErasable(ctx, found.filter())
-	default:
-		total, err = c.eraseAll(ctx, &p, tenant, found)
+	if p.User != "" {
+		total, err = c.eraseByUser(ctx, &p, cmp.Or(tenant, new("")))
+	} else {
+		total, err = c.eraseByRecipient(ctx, &p, tenant)
 	}
-	if err == nil {
+	if err == nil && total == (Erased{}) {
+		c.warn(ctx, "erase", c.filterTarget(&ListParams{Tenant: p.Tenant, User: p.User}, 0))
+	} else if err == nil {
 		c.warn(ctx, "erase", c.target(p.Tenant, ""))
 	}
 	return total, databaseError("erase", err)
+}
+
+func (c *Client) eraseByRecipient(ctx context.Context, p *EraseParams, tenant *string) (Erased, error) {
+	found, err := c.findSpellings(ctx, c.pool, tenant, p.Recipient, 0)
+	switch {
+	case err != nil:
+		return Erased{}, err
+	case len(found.numbers) > 1:
+		return Erased{}, invalid("Recipient", "matches phone numbers in several countries; use the international format, starting with +")
+	case p.DryRun:
+		return c.countErasable(ctx, found.filter())
+	}
+	return c.eraseSpellings(ctx, p, tenant, found)
 }
 
 func (c *Client) countErasable(ctx context.Context, f store.Filter) (total Erased, err error) {
@@ -101,16 +115,66 @@ func (c *Client) countErasable(ctx context.Context, f store.Filter) (total Erase
 	return total, nil
 }
 
-func (c *Client) eraseAll(ctx context.Context, p *EraseParams, tenant *string, found *spellings) (total Erased, err error) {
-	recipients := append([]string{p.Recipient}, found.numbers...)
-	addresses := eventAddresses(recipients, found.addresses)
+func (c *Client) eraseByUser(ctx context.Context, p *EraseParams, tenant *string) (total Erased, err error) {
+	if p.Recipient != "" {
+		return total, invalid("User", "must not be combined with a recipient")
+	}
+	if err := checkOptionalUser(p.User); err != nil {
+		return total, err
+	}
+	if p.DryRun {
+		return c.countErasable(ctx, store.Filter{Tenant: tenant, User: p.User})
+	}
+	all := []store.Erasure{{Of: store.RecipientKey{Key: p.User}, Tenant: tenant, ByUser: true}}
+	return c.eraseAll(ctx, p, all, func(ctx context.Context, q store.Querier, total *Erased) error {
+		unshared, err := c.store.UnsharedRecipients(ctx, q, &all[0])
+		if err == nil {
+			err = c.eraseAddresses(ctx, q, unshared, tenant)
+		}
+		if err == nil {
+			total.InFlight, err = c.store.EraseEnd(ctx, q, all, nil, tenant)
+		}
+		if err != nil {
+			return err
+		}
+		spellings := append([]string{p.User}, writtenAs(all[0].Recipients())...)
+		return c.store.RecordErasure(ctx, q, spellings, tenant, store.By(p.Operation), total.Erased)
+	})
+}
+
+func (c *Client) eraseSpellings(ctx context.Context, p *EraseParams, tenant *string, found *spellings) (Erased, error) {
+	typed := append([]string{p.Recipient}, found.numbers...)
 	all := make([]store.Erasure, len(found.keys)+len(found.addresses))
 	for i, key := range slices.Concat(found.keys, found.addresses) {
 		all[i] = store.Erasure{Of: key, Tenant: tenant, ByAddress: i >= len(found.keys)}
-		if err == nil {
-			err = c.erase(ctx, &all[i], &total)
+	}
+	return c.eraseAll(ctx, p, all, func(ctx context.Context, q store.Querier, total *Erased) (err error) {
+		recipients := slices.Clone(typed)
+		for i := range all {
+			recipients = append(recipients, all[i].Recipients()...)
 		}
-		recipients = append(recipients, all[i].Recipients()...)
+		if err := c.eraseAddresses(ctx, q, recipients, tenant); err != nil {
+			return err
+		}
+		// Vendors report a national number in international form, whose country no job shows.
+		if total.Erased > 0 && len(found.numbers) == 0 && address.IsNational(p.Recipient) {
+			if err := c.store.EraseSuppressions(ctx, q, address.Internationals(address.Number(p.Recipient)), tenant); err != nil {
+				return err
+			}
+		}
+		if total.InFlight, err = c.store.EraseEnd(ctx, q, all, eventAddresses(typed, found.addresses), tenant); err != nil {
+			return err
+		}
+		return c.store.RecordErasure(ctx, q, writtenAs(recipients), tenant, store.By(p.Operation), total.Erased)
+	})
+}
+
+// eraseAll erases jobs, and then runs finish in a transaction for the other data.
+func (c *Client) eraseAll(
+	ctx context.Context, p *EraseParams, all []store.Erasure, finish func(context.Context, store.Querier, *Erased) error,
+) (total Erased, err error) {
+	for i := 0; i < len(all) && err == nil; i++ {
+		err = c.erase(ctx, &all[i], &total)
 	}
 	if total != (Erased{}) { // an interrupted erasure is audited too, and a repeat could not find the erased spellings
 		var cancel context.CancelFunc
@@ -119,34 +183,28 @@ func (c *Client) eraseAll(ctx context.Context, p *EraseParams, tenant *string, f
 	} else if err != nil {
 		return total, err
 	}
-	err = cmp.Or(err, c.inTx(ctx, func(q store.Querier) (err error) {
-		for _, recipient := range recipients {
-			if err := c.store.EraseReports(ctx, q, c.suppressionAddresses(recipient), tenant); err != nil {
-				return err
-			}
-			if err := c.store.EraseHolds(ctx, q, breaker.TraitsOf("", recipient).Recipient, tenant); err != nil {
-				return err
-			}
-			if err := c.store.EraseSuppressions(ctx, q, c.suppressionAddresses(recipient), tenant); err != nil {
-				return err
-			}
-		}
-		// Vendors report a national number in international form, whose country no job shows.
-		if total.Erased > 0 && len(found.numbers) == 0 && address.IsNational(p.Recipient) {
-			if err := c.store.EraseSuppressions(ctx, q, address.Internationals(address.Number(p.Recipient)), tenant); err != nil {
-				return err
-			}
-		}
-		if total.InFlight, err = c.store.EraseEnd(ctx, q, all, addresses, tenant); err != nil {
-			return err
-		}
-		return c.store.RecordErasure(ctx, q, writtenAs(recipients), tenant, store.By(p.Operation), total.Erased)
-	}))
+	err = cmp.Or(err, c.inTx(ctx, func(q store.Querier) error { return finish(ctx, q, &total) }))
 	if err == nil {
 		c.log.Info("recipient.erased", "cancelled", total.Cancelled, "erased", total.Erased, "inFlight", total.InFlight,
 			"actor", p.Operation.Actor)
 	}
 	return total, err
+}
+
+// eraseAddresses erases the data that belongs to an address and not to a job.
+func (c *Client) eraseAddresses(ctx context.Context, q store.Querier, recipients []string, tenant *string) error {
+	for _, recipient := range recipients {
+		if err := c.store.EraseReports(ctx, q, c.suppressionAddresses(recipient), tenant); err != nil {
+			return err
+		}
+		if err := c.store.EraseHolds(ctx, q, breaker.TraitsOf("", recipient).Recipient, tenant); err != nil {
+			return err
+		}
+		if err := c.store.EraseSuppressions(ctx, q, c.suppressionAddresses(recipient), tenant); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // eventAddresses adds the usual spellings of the recipients to the stored addresses, because an event can outlive its job.

@@ -33,9 +33,9 @@ type ListParams struct {
 	Limit     int    // default 50, 1 to 1,000
 	Cursor    string // Page.Next from the previous page; empty for the first page
 
-	// Group selects the jobs of a [Group]. Groups belong to a tenant, so an empty Tenant means the client's tenant or the
-	// default tenant.
-	Group string
+	// Group selects the jobs of a [Group], and User those of a Notification.User. Both belong to a tenant, so an empty Tenant
+	// means the client's tenant or the default tenant.
+	Group, User string
 	// Category selects the jobs of a category, and DeliveryState those whose reports have led to that state.
 	Category      string
 	DeliveryState DeliveryState
@@ -49,10 +49,10 @@ type ListParams struct {
 	ErrorContains string
 	// ProviderID selects jobs by the provider's message ID. These IDs are not indexed, so finding an old job takes many pages.
 	ProviderID string
-	// Search selects jobs by ID, idempotency key or recipient. An email address matches in any case and with any display
-	// name, and a phone number matches in national and international format. If nothing matches, Search is tried as a key
-	// prefix, for up to 50 jobs, and then as a ProviderID. Text that looks like a recipient is compared only with the
-	// provider IDs of recent jobs. Search cannot be combined with Recipient or ProviderID.
+	// Search selects jobs by ID, idempotency key, user or recipient. A user matches in up to 50 tenants. An email address
+	// matches in any case and with any display name, and a phone number matches in national and international format. If
+	// nothing matches, Search is tried as a key prefix, for up to 50 jobs, and then as a ProviderID. Text that looks like a
+	// recipient is compared only with the provider IDs of recent jobs. Search cannot be combined with Recipient or ProviderID.
 	Search string
 }
 
@@ -106,7 +106,7 @@ func (c *Client) List(ctx context.Context, p ListParams) (Page, error) {
 	if rows.More {
 		page.Next, page.ScannedTo = p.listCursor(filter).encode(rows.Last), store.TimeOf(rows.Last)
 	}
-	if p.Group != "" && len(page.Jobs) == 0 && p.Cursor+page.Next == "" && ctx.Value(warningsKey{}) != nil { // a read logs no warning
+	if p.Group+p.User != "" && len(page.Jobs) == 0 && p.Cursor+page.Next == "" && ctx.Value(warningsKey{}) != nil { // a read logs no warning
 		c.warn(ctx, "list", c.filterTarget(&p, 0))
 	}
 	return page, nil
@@ -140,12 +140,15 @@ func (c *Client) filter(p *ListParams) (f store.Filter, err error) {
 	if f.Error, err = errorFilter(p.Error, p.ErrorContains); err != nil {
 		return f, err
 	}
-	if err := cmp.Or(p.cleanSearch(), p.checkDelivery()); err != nil {
+	if err := cmp.Or(p.cleanSearch(), p.checkDelivery(), checkOptionalUser(p.User)); err != nil {
 		return f, err
 	}
 	f.ProviderID, f.Group, f.Category, f.DeliveryState = p.ProviderID, p.Group, p.Category, string(p.DeliveryState)
 	if f.Tenant, err = c.narrow(p.Tenant); err == nil && p.Group != "" {
 		f.Tenant, err = cmp.Or(f.Tenant, new("")), checkName("Group", p.Group, maxGroupBytes)
+	}
+	if f.User = p.User; f.User != "" {
+		f.Tenant = cmp.Or(f.Tenant, new(""))
 	}
 	if err != nil || p.Recipient == "" {
 		return f, err
@@ -224,6 +227,9 @@ func (p *ListParams) cursorSum(f store.Filter, b []byte) []byte {
 	if f.Category+f.DeliveryState != "" {
 		h.Write(fmt.Appendf(nil, "%q %q", f.Category, f.DeliveryState))
 	}
+	if f.User != "" {
+		h.Write(fmt.Appendf(nil, "user %q", f.User))
+	}
 	return h.Sum(nil)[:8]
 }
 
@@ -265,9 +271,15 @@ func isUnknownRecipient(search string, resolved store.Filter) bool {
 	return resolved.ProviderID != "" && plainRecipient.MatchString(search)
 }
 
+// maxSearchedUsers limits a search for a user ID that many tenants have.
+const maxSearchedUsers = 50
+
 // search sets the fields of f that select the results for text.
 func (c *Client) search(ctx context.Context, server *pgxpool.Pool, text string, f *store.Filter) (err error) {
 	if f.Found, err = c.findByIDOrKey(ctx, server, f.Tenant, text); err != nil {
+		return err
+	}
+	if f.FoundUsers, err = c.store.FindUsers(ctx, server, f.Tenant, text, maxSearchedUsers); err != nil {
 		return err
 	}
 	switch found, err := c.findSpellings(ctx, server, f.Tenant, text, formsListed); {
@@ -280,10 +292,10 @@ func (c *Client) search(ctx context.Context, server *pgxpool.Pool, text string, 
 			return err
 		}
 	}
-	if len(f.Found) == 0 {
-		f.Found, err = c.findByKeyPrefix(ctx, server, f.Tenant, text)
+	if len(f.Found)+len(f.FoundUsers) > 0 {
+		return nil
 	}
-	if len(f.Found) == 0 {
+	if f.Found, err = c.findByKeyPrefix(ctx, server, f.Tenant, text); len(f.Found) == 0 {
 		f.ProviderID = text
 	}
 	return err

@@ -229,7 +229,11 @@ func (c *Client) filterTarget(f *ListParams, matched int) diagnose.Target {
 	} else {
 		t.Group = store.GroupKey{Tenant: t.Tenants[0], Name: f.Group}
 	}
-	if f.Group != "" && f.Tenant == "" && c.tenant == nil {
+	switch {
+	case f.Tenant != "" || c.tenant != nil:
+	case f.User != "":
+		t.NoTenant = "No tenant was given, so only jobs without a tenant were searched for the user. Name the user's tenant."
+	case f.Group != "":
 		t.NoTenant = "No tenant was given, so the group filter covers only jobs without a tenant. Name the group's tenant. Group operations can also act in all tenants."
 	}
 	return t

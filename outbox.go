@@ -50,6 +50,7 @@ type Event struct {
 	Tenant         string
 	Channel        Channel
 	IdempotencyKey string // masked or empty after the recipient is erased
+	User           string // empty after an erasure
 	Group          string
 	Category       string
 	Reason         string // the job's Reason when the event was written

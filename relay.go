@@ -45,7 +45,7 @@ type RelayConfig struct {
 	Client *Client
 	// PollOnly disables LISTEN and saves one connection; see WorkerConfig.PollOnly.
 	PollOnly bool
-	// EventDetails adds the job's tenant, channel, idempotency key, group, category and reason to the bodies of job events.
+	// EventDetails adds the job's tenant, channel, idempotency key, user, group, category and reason to the bodies of job events.
 	// An event keeps the format of its first attempt. The fields of [Event] are set regardless.
 	EventDetails bool
 
@@ -328,7 +328,7 @@ func eventOf(e *relay.Event) Event {
 	out := Event{
 		ID: e.ID, Topic: e.Topic, Key: e.Key, Body: e.Body, CreatedAt: utc(e.CreatedAt), Attempt: int(e.Failures) + 1,
 		AttemptedAt: utc(e.AttemptedAt()), Tenant: e.Tenant, Channel: Channel(e.Channel), IdempotencyKey: e.IdempotencyKey,
-		Group: e.Group, Category: e.Category, Reason: e.Reason,
+		User: e.User, Group: e.Group, Category: e.Category, Reason: e.Reason,
 	}
 	if e.JobID != uuid.Nil {
 		out.Topic, out.Key = topicOf(e.Status), e.JobID.String()

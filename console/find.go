@@ -27,7 +27,7 @@ func (s *site) searchForm(req *request) error {
 	return nil
 }
 
-// find searches by job ID, idempotency key, recipient or provider ID.
+// find searches by job ID, idempotency key, recipient, user or provider ID.
 func (s *site) find(req *request) error {
 	if err := req.form(); err != nil {
 		return err

@@ -207,6 +207,7 @@ func (req *request) showJob(revealed *notifyq.Revealed) error {
 	} else {
 		page.Recipient, page.LastError, page.IdempotencyKey = maskedRecipient(page.Recipient), maskedText(page.LastError), mask.Key(page.IdempotencyKey, why.Job.Recipient)
 		page.Warning, page.Digest.Key = maskedText(page.Warning), mask.Key(page.Digest.Key, why.Job.Recipient)
+		page.User = mask.Key(page.User, why.Job.Recipient)
 	}
 	page.Timeline = loadOne(req.ctx(), req.options.Logger, func(ctx context.Context) ([]timelineEntry, error) {
 		return req.timeline(ctx, &why.Job, revealed != nil)

@@ -57,3 +57,14 @@ func TestJobPageLinksToFallbackAndDigest(t *testing.T) {
 	require.NoError(t, err)
 	require.Contains(t, b.get(b.target(b.get("jobs/"+item.ID.String()), "jobs/"+item.DigestID.String())), "1 item")
 }
+
+func TestJobIsFoundByItsUser(t *testing.T) {
+	t.Parallel()
+	b := open(t, acmeViewer(true))
+	b.schedule(notifyq.Notification{IdempotencyKey: "k", Tenant: "acme", User: "<u1>"})
+	_, page := b.post("find", url.Values{"q": {"<u1>"}})
+	require.Contains(t, page, "<dt>User</dt><dd><code>&lt;u1&gt;</code>")
+
+	job := b.schedule(notifyq.Notification{IdempotencyKey: "address", Tenant: "acme", User: "bob@example.com"})
+	require.NotContains(t, b.get("jobs/"+job.ID.String()), "bob@example.com")
+}

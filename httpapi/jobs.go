@@ -103,6 +103,7 @@ func listParameters() []parameter {
 		{"channel", "Filter by channel", text},
 		{"tenant", "Filter by tenant", text},
 		{"group", "Filter by one of the tenant's groups", text},
+		{"user", "Filter by one of the tenant's users", text},
 		{"category", "Filter by category", text},
 		{"deliveryState", "Filter by delivery state", enumOf(deliveryStates...)},
 		{"since", "Include only jobs created at or after this time", moment},
@@ -139,7 +140,7 @@ func (a *apiHandler) list(ctx context.Context, c *call) (reply, error) {
 		Channel: a.channel(c.query.Get("channel")), Limit: limit, Cursor: c.query.Get("cursor"),
 		Tenant: c.query.Get("tenant"), Since: since, Until: until, ProviderID: c.query.Get("providerId"),
 		Error: c.query.Get("error"), ErrorContains: c.query.Get("errorContains"), Group: c.query.Get("group"),
-		Category: c.query.Get("category"), DeliveryState: normalize(c.query.Get("deliveryState"), deliveryStates),
+		User: c.query.Get("user"), Category: c.query.Get("category"), DeliveryState: normalize(c.query.Get("deliveryState"), deliveryStates),
 	})
 	done := reply{body: page}
 	if page.NextCursor != "" {
@@ -264,6 +265,8 @@ func (a *apiHandler) decodeFilter(d *decoder, p *notifyq.ListParams, name, value
 		p.Recipient = d.filter(field, value)
 	case "group":
 		p.Group = d.filter(field, value)
+	case "user":
+		p.User = d.filter(field, value)
 	case "category":
 		p.Category = d.filter(field, value)
 	case "deliveryState":

@@ -33,6 +33,8 @@ func notificationDocs() map[string]string {
 		"expiresAt":    "The time after which the notification is no longer delivered. Must be later than the earliest delivery time",
 		"maxAttempts":  "The maximum number of delivery attempts. Defaults to the server's setting",
 		"onAmbiguous":  "How to handle an attempt whose outcome is unknown. Defaults to the server's setting",
+		"user": "An opaque ID of the person behind the recipient, by which the tenant's jobs can be listed, cancelled and erased. Must be " +
+			"at most 255 bytes, not blank and free of control characters. The job waits for a worker that can resolve users",
 		"group": "Names a set of the tenant's jobs that can be replaced, paused or cancelled together. Must be at most 255 bytes, " +
 			"not blank and free of control characters. Do not include personal data",
 		"replace": "Cancels the group's unfinished jobs from earlier requests. Requires group and a new idempotency key; " +
@@ -42,8 +44,8 @@ func notificationDocs() map[string]string {
 		"timeZone":  "The recipient's IANA time zone, for quiet hours. Defaults to the policy's time zone",
 		"sensitive": "If true, the payload is never revealed or archived, and is erased when the job ends. The job cannot be redriven",
 		"fallback":  "A second message, which is sent if this notification fails or misses a deadline",
-		"digest": "Collects this notification into one summary per recipient, channel, category and key. The payload must be " +
-			"at most 64 KiB and reference no content. Cannot be combined with sensitive or fallback",
+		"digest": "Collects this notification into one summary per user, recipient, channel, category and key. The payload " +
+			"must be at most 64 KiB and reference no content. Cannot be combined with sensitive or fallback",
 	}
 }
 
@@ -222,6 +224,8 @@ func refusedResult(err error) resultBody {
 // option decodes a member that the pre-send gate acts on, and reports whether name is one.
 func (d *notificationDecoder) option(name string, value []byte) bool {
 	switch name {
+	case "user":
+		d.n.User = d.text(name, value)
 	case "group":
 		d.n.Group = d.text(name, value)
 	case "replace":

@@ -233,6 +233,7 @@ type bulkCancelBody struct {
 	Channel       string    `json:"channel,omitempty" minLength:"1" doc:"Filter by channel"`
 	Tenant        string    `json:"tenant,omitempty" minLength:"1" maxLength:"64" doc:"Filter by tenant"`
 	Group         string    `json:"group,omitempty" minLength:"1" maxLength:"255" doc:"Filter by one of the tenant's groups"`
+	User          string    `json:"user,omitempty" minLength:"1" maxLength:"255" doc:"Filter by one of the tenant's users"`
 	Recipient     string    `json:"recipient,omitempty" minLength:"1" maxLength:"2048" doc:"Filter by recipient, as it was scheduled"`
 	Category      string    `json:"category,omitempty" minLength:"1" maxLength:"64" doc:"Filter by category"`
 	DeliveryState string    `json:"deliveryState,omitempty" enum:"delivered,bounced,complained,dropped" doc:"Filter by delivery state"`
@@ -353,7 +354,7 @@ func (a *apiHandler) eraseEndpoint() endpoint {
 		op: huma.Operation{
 			OperationID: "erase-recipient", Method: http.MethodPost, Path: "/recipients/erase", Summary: "Erase a recipient",
 			Description: "Cancels the recipient's pending jobs, permanently removes personal data from all of the recipient's jobs, and " +
-				"removes the address from operators' reasons. The request is safe to repeat.",
+				"removes the address from operators' reasons. With user, it erases that user's jobs instead. The request is safe to repeat.",
 			Tags: []string{tagNotifications},
 		},
 		scope:     ScopeOperate,
@@ -380,6 +381,8 @@ func decodeErase(body []byte) (p notifyq.EraseParams, err error) {
 		switch field := string(name); field {
 		case "recipient":
 			p.Recipient = d.filter(field, value)
+		case "user":
+			p.User = d.filter(field, value)
 		case "tenant":
 			p.Tenant = d.filter(field, value)
 		case "reason":

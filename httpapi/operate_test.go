@@ -245,6 +245,24 @@ func TestListAndSearchTakeTheSameFilters(t *testing.T) {
 	s.post(t, "/notifications/search", `{"query":" "}`).requireFault(t, "query")
 }
 
+func TestJobsAreFilteredAndErasedByUser(t *testing.T) {
+	t.Parallel()
+	s := serve(t, nil)
+	require.Equal(t, "u1", s.schedule(t, body("user", `"u1"`))["user"])
+	require.Nil(t, s.schedule(t, body("idempotencyKey", `"other"`))["user"])
+	listed := s.get(t, "/notifications?user=u1")
+	require.Len(t, listed.object(t)["items"], 1)
+	require.Equal(t, listed.body, s.post(t, "/notifications/search", `{"user":"u1"}`).body)
+	require.Equal(t, listed.body, s.post(t, "/notifications/search", `{"query":"u1"}`).body)
+	require.EqualValues(t, 1, s.post(t, "/notifications/cancel", `{"user":"u1","dryRun":true}`).object(t)["count"])
+
+	s.post(t, "/notifications/cancel", `{"user":"","dryRun":true}`).requireFault(t, "user")
+	s.post(t, "/recipients/erase", `{"user":"u1","recipient":"ann@example.com"}`).requireFault(t, "user")
+	s.post(t, "/recipients/erase", `{}`).requireFault(t, "recipient")
+	require.EqualValues(t, 1, s.post(t, "/recipients/erase", `{"user":"u1"}`).object(t)["erased"])
+	require.Empty(t, s.get(t, "/notifications?user=u1").object(t)["items"])
+}
+
 func TestBulkCancelNeedsACountFirst(t *testing.T) {
 	t.Parallel()
 	s := serve(t, nil)

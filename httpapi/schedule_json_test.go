@@ -117,6 +117,8 @@ func memberCases() map[string][]string {
 		"maxAttempts":    numbers,
 		"payload": {
 			`{"b":[1.50,null],"aa":"\u00e9\ud83d\ude00<\n"}`, `"text"`, "12345678901234567890123",
+			`{"$notifyqTemplate":null}`, `{"\u0024notifyqTemplate":{}}`, `{"a":{"$notifyqTemplate":{}}}`, `["$notifyqTemplate"]`,
+			`{"$notifyqTemplate":{"data":"` + strings.Repeat("x", 100_000) + `"}}`,
 			strings.Repeat("[", 65) + strings.Repeat("]", 65), `{"html":"` + strings.Repeat("x", 100_000) + `"}`,
 		},
 		"recipient": jsonStrings(
@@ -127,6 +129,7 @@ func memberCases() map[string][]string {
 			"a\nb", " ", strings.Repeat("a", 321), strings.Repeat("a", 65)+"@example.test", "a@"+strings.Repeat("b", 64),
 		),
 		"group":     jsonStrings("", " ", "booking/17 ", `"a\b"`, "é\u00a0👩\u200d💻", "a\n", "a\u202e", strings.Repeat("a", 255), strings.Repeat("é", 128)),
+		"user":      append(jsonStrings("", " ", "u/17 ", `"a\b"`, "é\u00a0", "a\n", "a\u202e", strings.Repeat("a", 255), strings.Repeat("é", 128)), "17"),
 		"replace":   {"false", `"true"`, "1"},
 		"sensitive": {"false", `"true"`, "1"},
 		"category":  jsonStrings("", "News.v2_a-b", " news", "news\n", "2fa", "é", strings.Repeat("a", 64), strings.Repeat("a", 65)),
@@ -136,6 +139,7 @@ func memberCases() map[string][]string {
 		),
 		"fallback": {
 			fallback(), fallback("after", "1"), fallback("fallback", fallback()), fallback("expiresAt", times[0]), `"SMS"`,
+			fallback("payload", `{"$notifyqTemplate":{}}`),
 			fallback("payload", `"`+strings.Repeat("x", 65_535)+`"`), fallback("payload", `{"$contentRef":"`+strings.Repeat("0", 64)+`"}`),
 		},
 		"digest": {`{"windowSeconds":60}`, `{"window":60}`, "60"},
@@ -256,6 +260,9 @@ func TestScheduleJSONMatchesHTTPForCombinedOptions(t *testing.T) {
 	large, shared := `{"html":"`+strings.Repeat("x", 70_000)+`"}`, fmt.Sprintf(`{"text":{"$contentRef":%q}}`, content)
 	options := [][]string{
 		{"group", `"g"`, "category", `"c"`, "timeZone", `"UTC"`, "onAmbiguous", `"park"`, "delaySeconds", "60"},
+		{"user", `"ann"`},
+		{"payload", `{"$notifyqTemplate":{}}`},
+		{"fallback", body("idempotencyKey", "", "payload", `{"$notifyqTemplate":`+large+`}`)},
 		{"sensitive", "true"},
 		{"digest", `{"windowSeconds":60}`},
 		{"payload", large},
@@ -304,6 +311,7 @@ func TestOptionsReplayAcrossGoHTTPAndSQL(t *testing.T) {
 			},
 			[]string{"replace", "true", "category", `"c"`, "timeZone", `"Asia/Tokyo"`, "sensitive", "true", "fallback", fallback("afterSeconds", "60")},
 		},
+		{notifyq.Notification{Group: "g", TimeZone: "UTC", User: "é/1"}, []string{"timeZone", `"UTC"`, "user", `"é/1"`}},
 		{notifyq.Notification{Group: "g", Digest: &notifyq.Digest{Key: "é", Window: time.Hour}}, []string{"digest", `{"key":"é","windowSeconds":3600}`}},
 	} {
 		c.n.Channel, c.n.Recipient, c.n.Payload = "EMAIL", "ann@example.test", payload

@@ -137,6 +137,30 @@ func TestSystemRollingUpgrade(t *testing.T) {
 	r.account(today)
 }
 
+// The latest release's worker would ignore the user's preferences, and its redrive copies only the columns that it knows.
+func TestSystemReleasedBinariesCannotSendAUsersJob(t *testing.T) {
+	begin(t)
+	r := newRolling(t)
+	migrateUp(t, binary(t, "notifyq-api"), r.db)
+	today := r.as(shop)
+	until(t, "the new API is ready", func() bool { return r.probe(r.api).get("/readyz").status == http.StatusOK })
+	j := today.schedule("ann", `"user":"u1"`)
+	today.delete("/notifications/" + j.ID).want(http.StatusOK)
+	_, err := r.db.Pool.Exec(t.Context(), "update "+r.table("notification_outcomes")+" set status = 3, reason = 'refused'")
+	require.NoError(t, err)
+
+	before := newCaller(t, r.released("notifyq-api").base())
+	before.key = shop
+	before.post("/notifications/"+j.ID+"/retry", "").want(http.StatusOK)
+	old := r.released("notifyq-worker")
+	until(t, "the claim is rejected", func() bool { return strings.Contains(old.log(), "job_needs_newer_worker") })
+	require.Equal(t, "PENDING", today.job(j.ID).Status)
+	require.Empty(t, r.gateway.seen("ann"))
+
+	before.delete("/notifications/" + j.ID).want(http.StatusOK)
+	before.ends(before.schedule("bob").ID, "SENT")
+}
+
 // takesOver kills one of the two workers in mid-delivery. The other one finishes its job.
 func (r *rolling) takesOver(c *caller, victim *process) {
 	r.t.Helper()

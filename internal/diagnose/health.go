@@ -102,7 +102,7 @@ func (s *snapshot) workerProblems() (all []Problem) {
 	if len(killed) > 0 {
 		all = append(all, offlineProblem(killed, "went offline unexpectedly", "Check the worker logs."))
 	}
-	return slices.Concat(all, s.outdatedProblems(), s.settingProblems())
+	return slices.Concat(all, s.outdatedProblems(), s.blockedWorkers(), s.settingProblems())
 }
 
 // outdatedProblems reports each feature in use that a running worker ignores.
@@ -131,6 +131,25 @@ func (s *snapshot) outdatedProblems() (all []Problem) {
 		}
 	}
 	return all
+}
+
+// blockedWorkers reports the running workers whose claims the database rejects because of a job with a user or a template.
+func (s *snapshot) blockedWorkers() []Problem {
+	var names []string
+	guarded := func(channel string) bool { return slices.Contains(s.guardedChannels, channel) }
+	for i := range s.workers {
+		if w := &s.workers[i]; w.Alive && !w.KnownRules.Has(store.RuleRequests) && slices.ContainsFunc(w.Channels, guarded) {
+			names = append(names, w.Name)
+		}
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	return []Problem{{
+		Code: ProblemWorkersOutdated, Level: LevelWarning, Count: len(names),
+		Text:   "Jobs with a user or a template block " + count(len(names), "worker") + " of an earlier release: " + workerNames(names) + ".",
+		Advice: Advice{Do: "Upgrade these workers. Their claims fail while such a job is due."},
+	}}
 }
 
 // workersWithout names the running workers that do not know a rule.

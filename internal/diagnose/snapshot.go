@@ -62,6 +62,7 @@ type snapshot struct {
 	reputations     []store.Reputation
 	policyWaits     []string // in order of category
 	limitWaits      []tenant.Wait
+	guardedChannels []string // only in the operator's snapshot
 	oversized       []store.OversizedJobs
 }
 
@@ -136,6 +137,9 @@ func (r Reader) healthChecks(ctx context.Context, s *snapshot) (others, queue []
 		}},
 		{name: "leases", load: func() (err error) {
 			s.stalled, err = r.Store.Stalled(ctx, r.Pool, r.Tenant, s.LagWarning, s.LagCritical)
+			if err == nil && r.Tenant == nil {
+				s.guardedChannels, err = r.Store.GuardedChannels(ctx, r.Pool)
+			}
 			return err
 		}},
 		{name: "deliveries", load: func() (err error) {

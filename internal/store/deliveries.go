@@ -30,16 +30,16 @@ const subscribersSQL = `
 
 const fanOutJobsTemplate = `
     insert into @webhook_deliveries (id, event_id, endpoint_id, created_at, next_attempt_at, topic, job_id, status, attempt_count, reason,
-                                     channel, idempotency_key, group_name, category, recipient_key, address_hash)
+                                     channel, idempotency_key, group_name, category, user_id, recipient_key, address_hash)
     select {id}, v.event, w.id, statement_timestamp(), statement_timestamp(), v.topic, v.id, v.status, v.attempt_count, v.reason,
-           n.channel, n.idempotency_key, n.group_name, n.category, n.recipient_key, n.address_hash
+           n.channel, n.idempotency_key, n.group_name, n.category, n.user_id, n.recipient_key, n.address_hash
       from (select id, tenant, attempt_count, {status}::smallint as status, {reason}::text as reason,
                    @event_id(id, {status}::smallint, redrive_count) as event,
                    case {status} when {sent} then 'notification.sent' when {failed} then 'notification.failed'
                         else 'notification.dead_lettered' end as topic
               from gone where {status} <> {cancelled}) v` + subscribersSQL + `
      cross join lateral (
-         select n.channel, coalesce(n.masked_key, n.idempotency_key) as idempotency_key, n.group_name, n.category,
+         select n.channel, coalesce(n.masked_key, n.idempotency_key) as idempotency_key, n.group_name, n.category, n.user_id,
                 nullif(n.recipient_key, '') as recipient_key, ` + addressHashSQL + ` as address_hash
            from @notifications n where n.id = v.id and w.id is not null offset 0) n
     on conflict do nothing
@@ -92,9 +92,9 @@ with matched as materialized (
     select v.*, w.id as endpoint_id from `+hashedEventsSQL+` v{subscribers}
 ), deliveries as (
     insert into @webhook_deliveries (id, event_id, endpoint_id, created_at, next_attempt_at, topic, key, body, job_id, reason,
-                                     channel, idempotency_key, group_name, category, recipient_key, address_hash)
+                                     channel, idempotency_key, group_name, category, user_id, recipient_key, address_hash)
     select {id}, id, endpoint_id, statement_timestamp(), statement_timestamp(), topic, key, convert_to(body, 'UTF8'), job_id, reason,
-           channel, idempotency_key, group_name, category, recipient_key, address_hash
+           channel, idempotency_key, group_name, category, user_id, recipient_key, address_hash
       from matched
 )
 select`,
@@ -157,7 +157,7 @@ update @webhook_deliveries e
 returning e.id, e.event_id, e.endpoint_id, e.job_id, coalesce(e.status, 0), coalesce(e.attempt_count, 0), e.topic,
           coalesce(e.key, e.job_id::text), e.body, e.created_at, f.now, e.failure_count, f.next_attempt_at,
           coalesce(e.channel, ''), coalesce(e.idempotency_key, ''), coalesce(e.group_name, ''), coalesce(e.category, ''),
-          coalesce(e.reason, '')`)
+          coalesce(e.user_id, ''), coalesce(e.reason, '')`)
 
 // ClaimedDelivery is the part of a ClaimedEvent that only a delivery to a tenant's endpoint has.
 type ClaimedDelivery struct {
@@ -200,7 +200,8 @@ func scanDelivery(row pgx.CollectableRow) (ClaimedEvent, error) {
 	var job pgtype.UUID
 	var status, attempts int16
 	err := row.Scan(&e.ID, &e.Delivery.EventID, &e.Delivery.endpointID, &job, &status, &attempts, &e.Topic, &e.Key, &e.Body,
-		timeScanner{&e.CreatedAt}, &e.ClaimedAt, &e.Failures, timeScanner{&e.Due.At}, &e.Channel, &e.IdempotencyKey, &e.Group, &e.Category, &e.Reason)
+		timeScanner{&e.CreatedAt}, &e.ClaimedAt, &e.Failures, timeScanner{&e.Due.At},
+		&e.Channel, &e.IdempotencyKey, &e.Group, &e.Category, &e.User, &e.Reason)
 	e.Due.ID = e.ID
 	if err == nil && status != 0 {
 		e.Body = eventBody(e.Delivery.EventID, job.Bytes, status, attempts, e.CreatedAt)

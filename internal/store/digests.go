@@ -25,7 +25,7 @@ const (
 
 // DigestBucket selects the items that belong together.
 type DigestBucket struct {
-	Tenant, Channel, Recipient, RecipientKey, Category, Key string
+	Tenant, User, Channel, Recipient, RecipientKey, Category, Key string
 	// Item is one of the items. The others have the same Web Push endpoint, or none if it has none.
 	Item uuid.UUID
 }
@@ -36,7 +36,7 @@ type DigestItem struct {
 	Payload                                  []byte
 	Recipient, Group, TimeZone, TraceContext string
 	Priority, MaxAttempts                    int16
-	Park                                     bool
+	Park, Templated                          bool
 	ScheduledAt, ExpiresAt                   time.Time
 }
 
@@ -111,6 +111,7 @@ var digestBucketColumns = columns[DigestBucket]{
 	{"channel", "text", of(func(b *DigestBucket) pgtype.Text { return text(b.Channel) })},
 	{"category", "text", of(func(b *DigestBucket) pgtype.Text { return text(b.Category) })},
 	{"recipient", "text", of(func(b *DigestBucket) pgtype.Text { return text(b.Recipient) })},
+	{"user_id", "text", of(func(b *DigestBucket) pgtype.Text { return text(b.User) })},
 	{"item", "uuid", of(func(b *DigestBucket) pgtype.UUID { return pgUUID(b.Item) })},
 }
 
@@ -128,7 +129,7 @@ select b.position - 1, x.id, x.bytes
       where n.digest_window_us is not null and n.digest_id is null
         and n.recipient_key = b.recipient_key and coalesce(n.digest_key, '') = b.digest_key and n.tenant = b.tenant and n.channel = b.channel
         and coalesce(n.category, '') = b.category and (n.recipient = b.recipient or {address} = {wanted_address})
-        and least(n.scheduled_at, q.due) <= statement_timestamp() and n.withdrawn is null
+        and coalesce(n.user_id, '') = b.user_id and least(n.scheduled_at, q.due) <= statement_timestamp() and n.withdrawn is null
         and case when q.cancel_reason is null
                  then n.id = b.item or {endpoint} = coalesce((select {endpoint} from @notifications n where n.id = b.item), '') end
         and (n.expires_at is null or n.expires_at > statement_timestamp())
@@ -161,14 +162,14 @@ with mine as materialized (
     select q.id from @notification_queue q where q.id = any($1::uuid[]) and q.cancel_reason is null order by q.id for update
 )
 select n.id, n.payload, n.recipient, coalesce(n.group_name, ''), coalesce(n.time_zone, ''), coalesce(n.trace_context, ''),
-       n.priority, n.max_attempts, n.on_ambiguous & {park} > 0, n.scheduled_at, n.expires_at
+       n.priority, n.max_attempts, n.on_ambiguous & {park} > 0, n.templated is true, n.scheduled_at, n.expires_at
   from mine join @notifications n on n.id = any(array[mine.id])`)
 
 // LockDigestItems locks the items that have not been cancelled meanwhile, and returns them in ID order.
 func (s *Store) LockDigestItems(ctx context.Context, tx Querier, ids []uuid.UUID) ([]DigestItem, error) {
 	return collect(ctx, tx, s.sql(lockDigestItemsSQL), []any{uuids(ids)}, func(row pgx.CollectableRow) (i DigestItem, err error) {
 		err = row.Scan((*[16]byte)(&i.ID), &i.Payload, &i.Recipient, &i.Group, &i.TimeZone, &i.TraceContext,
-			&i.Priority, &i.MaxAttempts, &i.Park, timeScanner{&i.ScheduledAt}, timeScanner{&i.ExpiresAt})
+			&i.Priority, &i.MaxAttempts, &i.Park, &i.Templated, timeScanner{&i.ScheduledAt}, timeScanner{&i.ExpiresAt})
 		return i, err
 	})
 }
@@ -185,9 +186,11 @@ func itemEnding(reason string) string {
 	}.ctes()
 }
 
+// An item loses guardedFlag, which tells the constraint notifications_on_ambiguous that this release built its digest.
 var endDigestItemsSQL = register(`
 with {end}
-update @notifications n set digest_id = i.digest from unnest($1::uuid[], $2::uuid[]) as i(id, digest) where n.id = any(array[i.id])`, "{end}", itemEnding(ReasonDigested))
+update @notifications n set digest_id = i.digest, on_ambiguous = n.on_ambiguous & ({guarded} - 1)
+  from unnest($1::uuid[], $2::uuid[]) as i(id, digest) where n.id = any(array[i.id])`, "{end}", itemEnding(ReasonDigested))
 
 var dropDigestItemsSQL = register(`
 with {end}

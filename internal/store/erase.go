@@ -34,7 +34,7 @@ select (select count(*) from page), (select max(id::text)::uuid from page),
 
 // Reports and request events lock the notification briefly, also just after the erasure has cancelled it. That lock is awaited.
 const lockFinishedSQL = `
-select o.id, x.idempotency_key, x.recipient, x.recipient_key
+select o.id, coalesce(x.masked_key, x.idempotency_key), x.recipient, x.recipient_key, coalesce(x.user_id, '')
   from @notification_outcomes o, {jobs} and o.id = any(array[x.id])
  order by {order}
  limit $5
@@ -52,7 +52,7 @@ with mine as materialized (
     delete from @rate_limit_reservations r using mine where r.job_id = any(array[mine.id])
 ), ` + deleteJobReportsSQL + `, erased as (
     update @notifications n
-       set recipient = '', recipient_key = '', payload = 'null', request_fingerprint = '', trace_context = null,
+       set recipient = '', recipient_key = '', payload = 'null', request_fingerprint = '', trace_context = null, user_id = null,
            masked_key = nullif(($2::text[])[array_position($1::uuid[], n.id)], n.idempotency_key), erased_at = statement_timestamp()
       from mine where n.id = any(array[mine.id])
     returning n.id
@@ -75,7 +75,7 @@ type eventErasure struct{ outbox, deliveries statement }
 
 // A deleted endpoint's tenant is unknown, so its deliveries are erased for any tenant.
 func newEventErasure(events, deliveries string) eventErasure {
-	const set = `set idempotency_key = null, recipient_key = null, address_hash = null`
+	const set = `set idempotency_key = null, recipient_key = null, address_hash = null, user_id = null`
 	return eventErasure{
 		outbox: register(`
 update @outbox_events e {set}
@@ -95,6 +95,7 @@ const (
 var (
 	eraseEventsOfKey     = newEventErasure(`e.recipient_key = $1`, `e.recipient_key = $1`)
 	eraseEventsOfAddress = newEventErasure(hasAddressHashSQL, hasAddressHashSQL)
+	eraseEventsOfUser    = newEventErasure(`e.user_id = $1`, `e.user_id = $1`)
 	// Earlier releases write no hash. Their events are found by the key, which other addresses may share, so those of the
 	// remaining jobs are left alone.
 	eraseEventsWithoutHash = newEventErasure(
@@ -110,30 +111,44 @@ func (s *Store) eraseEvents(ctx context.Context, q Querier, which eventErasure, 
 	return err
 }
 
-// Erasure selects the jobs with one recipient key, in one tenant or all.
+// Erasure selects the jobs with one recipient key or user, in one tenant or all.
 type Erasure struct {
 	Of     RecipientKey
 	Tenant *string
 	// ByAddress means that Of is an address, and selects the jobs to it that have another key.
 	ByAddress bool
+	// ByUser means that Of.Key is a user. It requires Tenant.
+	ByUser bool
 
-	masks map[string]func(key string) string // by recipient
-	keys  map[string]bool                    // of the jobs that were erased
+	masks map[string]func(key string) string // by recipient or user
+	keys  map[string][]string                // the recipients of the jobs that were erased, by key
 }
 
 // Recipients returns the distinct recipients of the jobs that were erased.
-func (e *Erasure) Recipients() []string { return slices.Sorted(maps.Keys(e.masks)) }
+func (e *Erasure) Recipients() []string { return e.recipientsOf(slices.Collect(maps.Keys(e.keys))) }
+
+func (e *Erasure) recipientsOf(keys []string) (recipients []string) {
+	for _, key := range keys {
+		recipients = append(recipients, e.keys[key]...)
+	}
+	return distinct(recipients)
+}
 
 // note remembers a job that is being erased, and returns its masked idempotency key.
-func (e *Erasure) note(key, recipient, recipientKey string) string {
+func (e *Erasure) note(key, recipient, recipientKey, user string) string {
 	if e.masks == nil {
-		e.masks, e.keys = map[string]func(string) string{}, map[string]bool{}
+		e.masks, e.keys = map[string]func(string) string{}, map[string][]string{}
 	}
-	e.keys[recipientKey] = true
-	if e.masks[recipient] == nil {
-		e.masks[recipient] = mask.Keys(recipient)
+	if recipient != "" && !slices.Contains(e.keys[recipientKey], recipient) { // an erasure by 0.3.0 leaves only the user
+		e.keys[recipientKey] = append(e.keys[recipientKey], recipient)
 	}
-	return e.masks[recipient](key)
+	for _, personal := range []string{recipient, user} {
+		if e.masks[personal] == nil {
+			e.masks[personal] = mask.Keys(personal)
+		}
+		key = e.masks[personal](key)
+	}
+	return key
 }
 
 // text renders a statement that scans the jobs after an ID.
@@ -141,6 +156,8 @@ func (e *Erasure) text(s *Store, sql, after string) string {
 	w := jobsTo(e.Tenant, "$2", "$1")
 	if e.ByAddress {
 		w = jobsAt(e.Tenant, "$2", "$1")
+	} else if e.ByUser {
+		w = jobsFor("$1", "$2")
 	}
 	const filters = ` and ($2::text is null or x.tenant is not distinct from $2) and ($3::text is null or x.channel = $3)`
 	return s.expand(sql, "{jobs}", w.table+" x where "+w.newer("x", after)+filters, "{order}", w.order("x"))
@@ -166,9 +183,9 @@ func (s *Store) EraseFinished(ctx context.Context, q Querier, e *Erasure, after 
 	}
 	var maskedKeys []string
 	ids, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (id pgtype.UUID, err error) {
-		var key, recipient, recipientKey string
-		err = row.Scan(&id, &key, &recipient, &recipientKey)
-		maskedKeys = append(maskedKeys, e.note(key, recipient, recipientKey))
+		var key, recipient, recipientKey, user string
+		err = row.Scan(&id, &key, &recipient, &recipientKey, &user)
+		maskedKeys = append(maskedKeys, e.note(key, recipient, recipientKey, user))
 		return id, err
 	})
 	if err != nil || len(ids) == 0 {
@@ -241,15 +258,32 @@ func (s *Store) EraseEnd(ctx context.Context, q Querier, of []Erasure, addresses
 
 // eraseEventsOf erases the events that have the keys of e's jobs. It returns the keys that no other address still uses.
 func (s *Store) eraseEventsOf(ctx context.Context, q Querier, e *Erasure) (keys []string, err error) {
-	if !e.ByAddress {
-		return []string{e.Of.Key}, s.eraseEvents(ctx, q, eraseEventsOfKey, e)
-	}
-	for _, key := range slices.Sorted(maps.Keys(e.keys)) {
-		shared := &Erasure{Of: RecipientKey{Key: key}, Tenant: e.Tenant}
-		if err := s.eraseEvents(ctx, q, eraseEventsWithoutHash, shared); err != nil {
+	switch {
+	case e.ByUser:
+		if err := s.eraseEvents(ctx, q, eraseEventsOfUser, e); err != nil {
 			return nil, err
 		}
-		others, err := s.unerased(ctx, q, shared, new(1))
+	case e.ByAddress:
+		for _, key := range slices.Sorted(maps.Keys(e.keys)) {
+			if err := s.eraseEvents(ctx, q, eraseEventsWithoutHash, &Erasure{Of: RecipientKey{Key: key}, Tenant: e.Tenant}); err != nil {
+				return nil, err
+			}
+		}
+	default:
+		return []string{e.Of.Key}, s.eraseEvents(ctx, q, eraseEventsOfKey, e)
+	}
+	return s.unsharedKeys(ctx, q, e)
+}
+
+// UnsharedRecipients is like e.Recipients, but omits those whose key a remaining job has.
+func (s *Store) UnsharedRecipients(ctx context.Context, q Querier, e *Erasure) ([]string, error) {
+	keys, err := s.unsharedKeys(ctx, q, e)
+	return e.recipientsOf(keys), err
+}
+
+func (s *Store) unsharedKeys(ctx context.Context, q Querier, e *Erasure) (keys []string, err error) {
+	for _, key := range slices.Sorted(maps.Keys(e.keys)) {
+		others, err := s.unerased(ctx, q, &Erasure{Of: RecipientKey{Key: key}, Tenant: e.Tenant}, new(1))
 		if err != nil {
 			return nil, err
 		}

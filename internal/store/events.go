@@ -57,6 +57,7 @@ type EventDetails struct {
 	Tenant         string `json:"tenant,omitempty"`
 	Channel        string `json:"channel,omitempty"`
 	IdempotencyKey string `json:"idempotencyKey,omitempty"`
+	User           string `json:"user,omitempty"`
 	Group          string `json:"group,omitempty"`
 	Category       string `json:"category,omitempty"`
 	Reason         string `json:"reason,omitempty"`
@@ -92,6 +93,7 @@ var detailedEventColumns = columns[DetailedEvent]{
 	{"idempotency_key", "text", of(func(e *DetailedEvent) pgtype.Text { return optional(e.IdempotencyKey) })},
 	{"group_name", "text", of(func(e *DetailedEvent) pgtype.Text { return optional(e.Group) })},
 	{"category", "text", of(func(e *DetailedEvent) pgtype.Text { return optional(e.Category) })},
+	{"user_id", "text", of(func(e *DetailedEvent) pgtype.Text { return optional(e.User) })},
 	{"recipient_key", "text", of(func(e *DetailedEvent) pgtype.Text { return optional(e.RecipientKey) })},
 }
 
@@ -111,7 +113,8 @@ func hashedEventArgs(events []DetailedEvent) []any {
 var publishDetailedSQL = register(`
 with hashed as materialized `+hashedEventsSQL+`
 insert into @outbox_events ({columns}, reason, address_hash)
-select id, topic, key, convert_to(body, 'UTF8'), tenant, channel, idempotency_key, group_name, category, recipient_key, reason, address_hash
+select id, topic, key, convert_to(body, 'UTF8'), tenant, channel, idempotency_key, group_name, category, user_id, recipient_key,
+       reason, address_hash
   from hashed`, detailedEventColumns.parts(3)...)
 
 // PublishJobEvents writes events for tenants' endpoints and, if they are meant for it, to the outbox.
@@ -151,12 +154,12 @@ type ClaimedEvent struct {
 const claimEventsTemplate = `
 with due as materialized (
     select e.id, e.next_attempt_at, coalesce(octet_length(e.body), 0) as size,
-           n.tenant, n.channel, n.idempotency_key, n.group_name, n.category,
+           n.tenant, n.channel, n.idempotency_key, n.group_name, n.category, n.user_id,
            case when e.detailed is null and e.reason is null and e.status <> {sent} then (
                select o.reason from @notification_outcomes o where o.id = e.job_id and o.redrive_count = e.redrive_count) end as reason
       from @outbox_events e
       left join lateral (
-          select n.tenant, n.channel, coalesce(n.masked_key, n.idempotency_key) as idempotency_key, n.group_name, n.category
+          select n.tenant, n.channel, coalesce(n.masked_key, n.idempotency_key) as idempotency_key, n.group_name, n.category, n.user_id
             from @notifications n where n.id = e.job_id offset 0) n on true
      where e.published_at is null and e.parked_at is null
        and (e.next_attempt_at, e.id) > ($1::timestamptz, $2::uuid) and e.next_attempt_at <= statement_timestamp()
@@ -180,7 +183,8 @@ update @outbox_events e
 returning e.id, e.job_id, e.status, e.attempt_count, e.topic, e.key, e.body, e.created_at, f.now, e.failure_count,
           f.next_attempt_at, case when e.job_id is null then e.channel is not null else e.detailed end,
           coalesce(f.tenant, e.tenant, ''), coalesce(f.channel, e.channel, ''), coalesce(f.idempotency_key, e.idempotency_key, ''),
-          coalesce(f.group_name, e.group_name, ''), coalesce(f.category, e.category, ''), coalesce(e.reason, '')`
+          coalesce(f.group_name, e.group_name, ''), coalesce(f.category, e.category, ''), coalesce(f.user_id, e.user_id, ''),
+          coalesce(e.reason, '')`
 
 var (
 	claimEventsSQL      = register(claimEventsTemplate, "{direction}", "asc")
@@ -217,7 +221,7 @@ func scanEvent(row pgx.CollectableRow) (ClaimedEvent, error) {
 	var topic, key pgtype.Text
 	var detailed bool
 	err := row.Scan(&e.ID, &job, &status, &attempts, &topic, &key, &e.Body, timeScanner{&e.CreatedAt}, &e.ClaimedAt, &e.Failures, timeScanner{&e.Due.At},
-		&detailed, &e.Tenant, &e.Channel, &e.IdempotencyKey, &e.Group, &e.Category, &e.Reason)
+		&detailed, &e.Tenant, &e.Channel, &e.IdempotencyKey, &e.Group, &e.Category, &e.User, &e.Reason)
 	e.JobID, e.Status, e.Topic, e.Key, e.Due.ID = job.Bytes, status.Int16, topic.String, key.String, e.ID
 	if err == nil && job.Valid {
 		e.Body = eventBody(e.ID, e.JobID, e.Status, attempts.Int16, e.CreatedAt)

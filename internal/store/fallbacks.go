@@ -8,6 +8,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/notifyq/notifyq/internal/wire/content"
 )
 
 // A fallback is a pending job that is due at its deadline. The SQL function decide_fallbacks chooses between it and its
@@ -39,10 +41,13 @@ type fallbackRow struct {
 }
 
 func (f *fallbackRow) body() pgtype.Text {
-	if f.Packed != nil && !f.Sensitive { // it is already in contents
-		return pgtype.Text{}
+	switch {
+	case f.Packed == nil || f.Sensitive:
+		return text(string(f.Payload))
+	case f.Templated: // the payload is already in contents, and add_fallback only looks for this member
+		return text(`{"` + content.TemplateMember + `":null}`)
 	}
-	return text(string(f.Payload))
+	return pgtype.Text{}
 }
 
 func (f *fallbackRow) manifest() pgtype.Text {

@@ -97,6 +97,14 @@ func jobsIn(groupParameter, tenantParameter string) indexScan {
 	}
 }
 
+// jobsFor scans the jobs of a tenant's user.
+func jobsFor(userParameter, tenantParameter string) indexScan {
+	return indexScan{
+		table: "@notifications", columns: []string{"user_id", "tenant"}, values: []string{userParameter, tenantParameter},
+		only: []string{"user_id is not null"},
+	}
+}
+
 // jobsTo is like jobsOf, for one recipient.
 func jobsTo(tenant *string, tenantParameter, keyParameter string) indexScan {
 	w := indexScan{

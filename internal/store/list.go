@@ -29,12 +29,13 @@ type Filter struct {
 	Created       Period
 	Error         ErrorFilter
 	ProviderID    string
-	Group         string // requires Tenant
+	Group, User   string // require Tenant
 	Category      string
 	DeliveryState string
 	// Found holds jobs of the tenant that a search has already read. If it is not empty, only these jobs and the jobs of
-	// RecipientKeys and Addresses can match.
-	Found []Job
+	// RecipientKeys, Addresses and FoundUsers can match.
+	Found      []Job
+	FoundUsers []UserKey
 
 	byAddress bool // RecipientKey is one of Addresses
 }
@@ -42,7 +43,7 @@ type Filter struct {
 // matches checks all filters except the tenant and recipient.
 func (f Filter) matches(j *Job) bool {
 	return (f.Status == nil || *f.Status == j.Status) && (f.Channel == nil || *f.Channel == j.Channel) &&
-		(f.Group == "" || f.Group == j.Group) && f.Created.contains(j.ID) && f.Error.matches(j.failure()) &&
+		(f.Group == "" || f.Group == j.Group) && (f.User == "" || f.User == j.User) && f.Created.contains(j.ID) && f.Error.matches(j.failure()) &&
 		(f.Error == ErrorFilter{} || j.Status != StatusSent || f.Status != nil) &&
 		(f.Category == "" || f.Category == j.Category) && (f.DeliveryState == "" || f.DeliveryState == j.DeliveryState) &&
 		(f.ProviderID == "" || slices.Contains(f.providerIDs(), j.ProviderID))
@@ -63,7 +64,13 @@ func (f Filter) providerIDs() []string {
 // parts splits f into filters that each scan one index range.
 func (f Filter) parts() (parts []Filter) {
 	switch {
-	case len(f.RecipientKeys)+len(f.Addresses)+len(f.Found) > 0:
+	case len(f.RecipientKeys)+len(f.Addresses)+len(f.Found)+len(f.FoundUsers) > 0:
+		for _, user := range f.FoundUsers {
+			if part := f; f.User == "" || f.User == user.ID {
+				part.Tenant, part.User = &user.Tenant, user.ID
+				parts = append(parts, part)
+			}
+		}
 		for i, key := range slices.Concat(f.RecipientKeys, f.Addresses) {
 			part := f
 			part.RecipientKey, part.byAddress = &key.Key, i >= len(f.RecipientKeys)
@@ -196,6 +203,7 @@ with job as materialized (
             and ($8::text is null or concat(o.last_error, q.last_error, o.error_code, q.error_code, o.reason, o.warning) collate "C" ilike $8)
             and ($9::text[] is null or o.provider_id = any($9)) and ($10::text is null or n.group_name is not distinct from $10)
             and ($11::text is null or n.category = $11) and ($12::text is null or n.delivery_state = $12)
+            and ($13::text is null or n.user_id is not distinct from $13)
          offset 0) found
      where page.candidate
      order by {order}
@@ -207,12 +215,14 @@ select case when (select count(*) from job) < $3 then (select x.id from {walk} o
 
 // indexScan picks the most selective index. exact reports whether it covers the whole filter.
 func (f Filter) indexScan() (w indexScan, exact bool) {
-	const tenant, recipient, status, group = "$4", "$5", "$6", "$10"
+	const tenant, recipient, status, group, user = "$4", "$5", "$6", "$10", "$13"
 	switch {
 	case f.byAddress:
-		w, exact = jobsAt(f.Tenant, tenant, recipient), f.Status == nil && f.Group == ""
+		w, exact = jobsAt(f.Tenant, tenant, recipient), f.Status == nil && f.Group+f.User == ""
 	case f.RecipientKey != nil:
-		w, exact = jobsTo(f.Tenant, tenant, recipient), f.Status == nil && f.Group == ""
+		w, exact = jobsTo(f.Tenant, tenant, recipient), f.Status == nil && f.Group+f.User == ""
+	case f.User != "":
+		w, exact = jobsFor(user, tenant), f.Status == nil && f.Group == ""
 	case f.Group != "":
 		w, exact = jobsIn(group, tenant), f.Status == nil
 	case f.Status == nil, *f.Status == StatusSent && (hasName(f.Tenant) || f.ProviderID == "" && (f.Tenant != nil || f.Channel != nil || f.byJobRow())):
@@ -390,7 +400,7 @@ func (p Page) coarseCursor(before uuid.UUID) uuid.UUID {
 func (s *Store) list(f Filter, w indexScan, before uuid.UUID, read, limit int) (sql string, args []any) {
 	return s.listText(w, f.candidate(w)), []any{
 		pgUUID(before), read, limit + 1, f.Tenant, f.RecipientKey, f.Status, f.Channel, optional(f.Error.like()), f.providerIDs(),
-		optional(f.Group), optional(f.Category), optional(f.DeliveryState),
+		optional(f.Group), optional(f.Category), optional(f.DeliveryState), optional(f.User),
 	}
 }
 

@@ -34,7 +34,8 @@ func TestOptionsSurviveInsertReadAndClaim(t *testing.T) {
 		id := b.insert(job)
 		// Other statements write the read-only options.
 		b.exec(`update @notifications set fallback_state = case when $1 then 'started' end, fallback_id = nullif($2::uuid, $5::uuid),
-			fallback_for = nullif($3::uuid, $5::uuid), digest_id = nullif($4::uuid, $5::uuid), withdrawn = nullif($6, '')`,
+			fallback_for = nullif($3::uuid, $5::uuid), digest_id = nullif($4::uuid, $5::uuid), withdrawn = nullif($6, ''),
+			on_ambiguous = on_ambiguous & 7`,
 			want.FallbackStarted, want.FallbackID, want.FallbackFor, want.DigestID, uuid.Nil, want.Withdrawn)
 		b.exec(`update @notification_queue set next_attempt_at = now()`)
 

@@ -47,3 +47,34 @@ func (p *planTables) checkAddresses(t *testing.T) {
 		},
 	})
 }
+
+// checkUsers gives half of the jobs one user, which makes a tenant's index look like a cheap way to find a user's jobs.
+func (p *planTables) checkUsers(t *testing.T) {
+	const index = "notifications_user"
+	p.exec(t, `update @notifications set user_id = case when idempotency_key ~ '[0-4]$' then 'admin' else recipient_key end`)
+	p.exec(t, `update @outbox_events set user_id = id::text where failure_count > 0`)
+	p.analyze(t)
+	for _, tenant := range []*string{new(""), new("rare"), new("many")} {
+		e := Erasure{Of: RecipientKey{Key: "u101"}, Tenant: tenant, ByUser: true}
+		batch := e.args(pgUUID(uuid.Nil), planBatch)
+		list := p.listPlan(Filter{Tenant: tenant, User: "u101"}, uuid.Max)
+		list.indexScan = index
+		p.check(t, "users of "+tenantName(tenant), map[string]planned{
+			"list":              list,
+			"find":              {sql: p.store.sql(findUsersSQL), args: []any{"admin", tenant, 5}, reads: []string{index}, pages: 50},
+			"find withdrawable": {sql: e.text(p.store, findWithdrawableSQL, "$4"), args: batch, reads: []string{index, outcomeByID}, pages: 100},
+			"lock finished":     {sql: e.text(p.store, lockFinishedSQL, "$4"), args: batch, reads: []string{index, outcomeByID}, pages: 100},
+			"unerased":          {sql: e.text(p.store, unerasedSQL, firstID), args: e.args(nil), reads: []string{index}, pages: 50},
+		})
+	}
+	p.exec(t, `insert into @workers (id, lock_key, beats, draining, name, version, channels, left_alone, left_until, left_for)
+		values (gen_random_uuid(), 1, true, false, 'old', '', '{EMAIL}', '{}', '{}', '{}')`)
+	p.check(t, "users", map[string]planned{
+		"find":   {sql: p.store.sql(findUsersSQL), args: []any{"admin", nil, 5}, reads: []string{index}, pages: 50},
+		"outbox": {sql: p.store.sql(eraseEventsOfUser.outbox), args: []any{"u101", "many", nil}, reads: []string{"outbox_events_user"}},
+		"guarded channels": {
+			sql: p.store.sql(guardedChannelsSQL), args: []any{int16(RuleRequests), planBatch}, walks: true,
+			reads: []string{"notification_queue_due", "Seq Scan on workers"},
+		},
+	})
+}

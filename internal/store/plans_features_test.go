@@ -24,6 +24,7 @@ func (p *planTables) checkFeatures(t *testing.T) {
 	p.checkContents(t)
 	p.checkGroups(t)
 	p.checkAddresses(t)
+	p.checkUsers(t)
 }
 
 func (p *planTables) checkContents(t *testing.T) {

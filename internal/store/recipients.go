@@ -173,3 +173,29 @@ func otherCase(r rune) rune {
 	}
 	return unicode.ToUpper(r)
 }
+
+// UserKey identifies a user.
+type UserKey struct{ Tenant, ID string }
+
+// Each step descends notifications_user to the next tenant. See indexScan for '= any'.
+var findUsersSQL = register(`
+with recursive found (tenant) as (
+    select (select n.tenant from @notifications n
+             where n.user_id = any(array[$1::text]) and n.tenant >= coalesce($2::text, '') order by n.user_id, n.tenant limit 1)
+    union all
+    select (select n.tenant from @notifications n
+             where n.user_id = any(array[$1::text]) and n.tenant > f.tenant order by n.user_id, n.tenant limit 1)
+      from found f where f.tenant is not null and $2::text is null
+)
+select f.tenant, $1::text from found f where f.tenant = coalesce($2::text, f.tenant) limit $3`)
+
+// FindUsers returns up to limit users that have an ID and a job. A nil tenant means all tenants.
+func (s *Store) FindUsers(ctx context.Context, pool *pgxpool.Pool, tenant *string, id string, limit int) (users []UserKey, err error) {
+	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(findUsersSQL), id, tenant, limit).Query(func(rows pgx.Rows) (err error) {
+			users, err = pgx.CollectRows(rows, pgx.RowToStructByPos[UserKey])
+			return err
+		})
+	})
+	return users, err
+}

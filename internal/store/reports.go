@@ -225,7 +225,7 @@ type ReportedJob struct {
 }
 
 var lockReportedJobsSQL = register(`
-select n.id, n.tenant, n.channel, n.idempotency_key, coalesce(n.group_name, ''), coalesce(n.category, ''),
+select n.id, n.tenant, n.channel, n.idempotency_key, coalesce(n.group_name, ''), coalesce(n.category, ''), coalesce(n.user_id, ''),
        n.recipient, n.recipient_key, n.sensitive is true, n.erased_at is not null, n.fallback_id is not null,
        coalesce(n.delivery_state, '')
   from @notifications n where n.id = any($1::uuid[]) order by n.id for no key update`)
@@ -233,7 +233,7 @@ select n.id, n.tenant, n.channel, n.idempotency_key, coalesce(n.group_name, ''),
 // LockReportedJobs reads jobs, and locks them against erasure and other reports.
 func (s *Store) LockReportedJobs(ctx context.Context, tx Querier, ids []uuid.UUID) ([]ReportedJob, error) {
 	return collect(ctx, tx, s.sql(lockReportedJobsSQL), []any{uuids(ids)}, func(row pgx.CollectableRow) (j ReportedJob, err error) {
-		err = row.Scan(&j.ID, &j.Tenant, &j.Channel, &j.IdempotencyKey, &j.Group, &j.Category, &j.Recipient, &j.RecipientKey,
+		err = row.Scan(&j.ID, &j.Tenant, &j.Channel, &j.IdempotencyKey, &j.Group, &j.Category, &j.User, &j.Recipient, &j.RecipientKey,
 			&j.Sensitive, &j.Erased, &j.HasFallback, &j.State)
 		if j.Erased {
 			j.IdempotencyKey = "" // it may contain the address

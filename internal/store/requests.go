@@ -235,7 +235,8 @@ with changed as materialized (
 update @notifications n set request_outcome = c.outcome, request_sequence = coalesce(n.request_sequence, 0) + 1
   from changed c where n.id = any(array[c.id]) and coalesce(n.request_outcome, '') not in (c.outcome, '` + RequestSent + `')
 returning n.id, c.outcome, c.decided_by, n.request_sequence, c.now, c.reason, n.tenant, n.channel,
-          coalesce(n.masked_key, n.idempotency_key), coalesce(n.group_name, ''), coalesce(n.category, ''), n.recipient_key`)
+          coalesce(n.masked_key, n.idempotency_key), coalesce(n.group_name, ''), coalesce(n.category, ''), coalesce(n.user_id, ''),
+          n.recipient_key`)
 
 var finishedColumns = columns[finishedJob]{
 	{"job_id", "uuid", of(func(f *finishedJob) pgtype.UUID { return pgUUID(f.ID) })},
@@ -260,7 +261,7 @@ func scanRequestEvent(row pgx.CollectableRow) (e DetailedEvent, err error) {
 	body := requestEventBody{EventID: uuid.Must(uuid.NewV7()), Type: TopicRequestFinished}
 	var at time.Time
 	err = row.Scan(&body.JobID, &body.Outcome, &body.DecidedBy, &body.Sequence, timeScanner{&at}, &e.Reason, &e.Tenant, &e.Channel,
-		&e.IdempotencyKey, &e.Group, &e.Category, &e.RecipientKey)
+		&e.IdempotencyKey, &e.Group, &e.Category, &e.User, &e.RecipientKey)
 	body.Timestamp = at.UTC().Format("2006-01-02T15:04:05.000Z")
 	e.ID, e.Topic, e.JobID, e.Key = body.EventID, body.Type, body.JobID, body.JobID.String()
 	e.Body, _ = json.Marshal(body) // these types always encode

@@ -75,12 +75,12 @@ with mine as materialized (
 ), ` + deleteJobReportsSQL + `, asked as (
     delete from @notifications n using mine where n.id = any(array[mine.id])
     returning n.id, n.tenant, n.channel, coalesce(n.masked_key, n.idempotency_key) as idempotency_key, n.group_name, n.category,
-              n.recipient_key, ` + addressHashSQL + ` as address_hash, mine.status, mine.redrive_count,
+              n.user_id, n.recipient_key, ` + addressHashSQL + ` as address_hash, mine.status, mine.redrive_count,
               mine.reason = 'reported' as reported
 ), detached as (
     update @outbox_events e
        set tenant = n.tenant, channel = n.channel, idempotency_key = n.idempotency_key, group_name = n.group_name,
-           category = n.category, recipient_key = nullif(n.recipient_key, ''), address_hash = n.address_hash
+           category = n.category, user_id = n.user_id, recipient_key = nullif(n.recipient_key, ''), address_hash = n.address_hash
       from (select n.*, @event_id(n.id, s.status::smallint, r.number) as event
               from asked n, generate_series(0, n.redrive_count) r(number), generate_series({sent}, {dead_lettered}) s(status)
              where s.status = n.status or n.redrive_count > 0 or n.reported

@@ -208,3 +208,31 @@ func scanWorker(row pgx.CollectableRow) (w KnownWorker, err error) {
 	}
 	return w, err
 }
+
+// guardedSample is how many jobs of each channel and priority GuardedChannels reads.
+const guardedSample = 1000
+
+// The queue is read only while a worker of 0.3.0 or earlier is registered.
+var guardedChannelsSQL = register(`
+select c.channel
+  from (select distinct unnest(w.channels) as channel from @workers w
+         where w.gone_at is null and coalesce(w.known_rules, 0) & $1::smallint = 0) c
+ where exists (
+     select from unnest('{1,2,3}'::smallint[]) p (priority)
+      cross join lateral (
+          select q.on_ambiguous from @notification_queue q
+           where q.status = {pending} and q.channel = c.channel and q.priority = p.priority
+           order by q.next_attempt_at, q.id
+           limit $2) q
+      where q.on_ambiguous & {guarded} > 0 offset 0)`)
+
+// GuardedChannels returns the channels of earlier releases' workers whose next jobs include one with a user or a template.
+func (s *Store) GuardedChannels(ctx context.Context, pool *pgxpool.Pool) (channels []string, err error) {
+	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(guardedChannelsSQL), int16(RuleRequests), guardedSample).Query(func(rows pgx.Rows) (err error) {
+			channels, err = pgx.CollectRows(rows, pgx.RowTo[string])
+			return err
+		})
+	})
+	return channels, err
+}

@@ -14,6 +14,7 @@ declare
     queued record;
     flags smallint;
     stored json := coalesce(manifest, body);
+    is_template constant boolean := nullif(body -> '$notifyqTemplate' is not null, false);
     deadline timestamptz;
 begin
     update {{.Schema}}.notification_queue q set on_ambiguous = q.on_ambiguous | 2 where q.id = job
@@ -22,6 +23,9 @@ begin
     returning n.* into strict p;
 
     flags := (p.on_ambiguous & 3) + 4 * (manifest is not null)::integer;
+    if p.user_id is not null or is_template then
+        flags := flags + case when manifest is null then -8 else 8 end;
+    end if;
     expiry := coalesce(expiry, p.expires_at);
     deadline := least(queued.next_attempt_at + coalesce(nullif(after_us, 0) * interval '1 microsecond', interval '8760 hours'), p.expires_at);
     if p.sensitive then
@@ -32,10 +36,10 @@ begin
 
     insert into {{.Schema}}.notifications (id, tenant, idempotency_key, request_fingerprint, recipient, recipient_key, channel, payload,
                 priority, scheduled_at, expires_at, max_attempts, on_ambiguous, trace_context, created_at, legacy,
-                group_name, category, time_zone, sensitive, fallback_for, fallback_after_us)
+                group_name, category, time_zone, sensitive, fallback_for, fallback_after_us, user_id, templated)
     values (new_id, p.tenant, 'fallback:' || job, decode('00', 'hex'), to_recipient, to_recipient_key, to_channel, stored,
             p.priority, p.scheduled_at, expiry, p.max_attempts, flags, p.trace_context, p.created_at, null,
-            p.group_name, p.category, p.time_zone, p.sensitive, job, after_us);
+            p.group_name, p.category, p.time_zone, p.sensitive, job, after_us, p.user_id, is_template);
     insert into {{.Schema}}.notification_queue (id, tenant, channel, priority, next_attempt_at, expires_at, max_attempts, on_ambiguous,
                 updated_at, subqueue, waits_for, sensitive_payload, deadline_at)
     values (new_id, p.tenant, to_channel, p.priority, deadline, expiry, p.max_attempts, flags, p.created_at, queued.subqueue,

@@ -9,11 +9,12 @@ declare
     fallback constant jsonb := job -> 'fallback';
     options text;
 begin
-    if job ?| array['group', 'category', 'time_zone', 'sensitive', 'fallback', 'digest'] then
+    if job ?| array['group', 'category', 'time_zone', 'user', 'sensitive', 'fallback', 'digest'] then
         options := concat(
             ',"group":' || {{.Schema}}.quote_text(nullif(job ->> 'group', '')),
             ',"category":' || {{.Schema}}.quote_text(nullif(job ->> 'category', '')),
             ',"timeZone":' || {{.Schema}}.quote_text(nullif(job ->> 'time_zone', '')),
+            ',"user":' || {{.Schema}}.quote_text(nullif(job ->> 'user', '')),
             ',"sensitive":' || nullif(job ->> 'sensitive', 'false'),
             ',"replace":' || nullif(job ->> 'replace', 'false'),
             case when job ? 'fallback' then concat(

@@ -30,6 +30,7 @@ declare
         "sensitive":      ["sensitive", "boolean"],
         "fallback":       ["fallback"],
         "digest":         ["digest"],
+        "user":           ["user", "text"],
         "tenant":         ["tenant", "text"],
         "recipientKey":   ["recipient_key", "text"]
     }';
@@ -131,6 +132,7 @@ declare
     job_group constant text := nullif(job ->> 'group', '');
     job_category constant text := nullif(job ->> 'category', '');
     job_zone constant text := nullif(job ->> 'time_zone', '');
+    job_user constant text := nullif(job ->> 'user', '');
     is_sensitive constant boolean := nullif(job ->> 'sensitive', 'false');
     window_us constant bigint := job #>> '{digest,window}';
     fallback constant jsonb := job -> 'fallback';
@@ -151,6 +153,7 @@ declare
     new_bytes bigint;
     over_cap boolean;
     fingerprint bytea;
+    is_template boolean;
     flags integer;
     job_priority integer;
     attempts integer;
@@ -206,10 +209,16 @@ begin
         when expiry <= greatest(due_at, statement_timestamp()) then 'expires_at: must be after the due time'
     end;
     fingerprint := {{.Schema}}.job_fingerprint(job, checked.canonical, fallback_canonical);
-    -- on_ambiguous: 1 parks, 2 has options, 4 is packed.
+    if strpos(checked.canonical, '"$notifyqTemplate":') > 0 then
+        is_template := nullif(checked.canonical::json -> '$notifyqTemplate' is not null, false);
+    end if;
+    -- on_ambiguous: 1 parks, 2 has options, 4 is packed, and 8 or -8 has a user or a template.
     flags := (job @> '{"on_ambiguous": "park"}')::integer
-        + 2 * (num_nonnulls(job_group, job_category, job_zone, is_sensitive, window_us) > 0)::integer
+        + 2 * (num_nonnulls(job_group, job_category, job_zone, is_sensitive, window_us, job_user, is_template) > 0)::integer
         + 4 * (checked.packed is not null)::integer;
+    if job_user is not null or is_template then
+        flags := flags + case when checked.packed is null then -8 else 8 end;
+    end if;
     attempts := coalesce(job ->> 'max_attempts', '1000');
     if is_sensitive then
         sensitive_body := checked.body::json;
@@ -227,12 +236,12 @@ begin
         if rejection is null and time_fault is null and backlog_full is not true and over_cap is not true then
             insert into {{.Schema}}.notifications as n (id, tenant, idempotency_key, request_fingerprint, recipient, recipient_key, channel,
                 payload, priority, scheduled_at, expires_at, max_attempts, on_ambiguous, created_at, legacy,
-                group_name, category, time_zone, sensitive, digest_key, digest_window_us)
+                group_name, category, time_zone, sensitive, digest_key, digest_window_us, user_id, templated)
             values ((lpad(to_hex(now_us / 1000), 12, '0') || to_hex(28672 + (now_us % 1000) * 4096 / 1000) || '8000'
                     || right(gen_random_uuid()::text, 12))::uuid,
                     job_tenant, job_key, fingerprint, job_recipient, coalesce(job ->> 'recipient_key', job_recipient), job_channel,
                     stored, job_priority, due_at, expiry, attempts, flags, statement_timestamp(), null,
-                    job_group, job_category, job_zone, is_sensitive, nullif(job #>> '{digest,key}', ''), window_us)
+                    job_group, job_category, job_zone, is_sensitive, nullif(job #>> '{digest,key}', ''), window_us, job_user, is_template)
             on conflict (tenant, idempotency_key) do nothing
             returning n.id into id;
             if id is not null then
@@ -387,8 +396,11 @@ begin
         return;
     end if;
     needs_packing := octet_length(body) > 65536 or strpos(body, '"$contentRef"') > 0;
-    if job ?| array['group', 'replace', 'category', 'time_zone', 'digest'] then
+    if job ?| array['user', 'group', 'replace', 'category', 'time_zone', 'digest'] then
         detail := case
+            when octet_length(job ->> 'user') > 255 then 'user: must be at most 255 bytes'
+            when job ->> 'user' ~ controls then 'user: must not contain control characters'
+            when nullif(job ->> 'user', '') ~ blank then 'user: must not be empty or blank'
             when job -> 'replace' = 'true' and coalesce(job ->> 'group', '') = '' then 'replace: requires a group'
             when octet_length(job ->> 'group') > 255 then 'group: must be at most 255 bytes'
             when job ->> 'group' ~ controls then 'group: must not contain control characters'

@@ -247,17 +247,23 @@ func eraseCommand() command {
 	return command{
 		name: "erase", args: "ADDRESS", summary: "erase a recipient's personal data",
 		more: "Cancels the recipient's pending jobs and permanently removes personal data from all of their jobs, under every\n" +
-			"spelling that a search finds. The command counts the jobs first and is safe to repeat.",
+			"spelling that a search finds. The command counts the jobs first and is safe to repeat.\n" +
+			"With -user instead of an address, it erases that user's jobs, whatever their recipients.",
 		example: "notifyq erase ann@example.com -dry-run",
 		prepare: func(flags *flag.FlagSet) run {
 			var r api.Erase
-			flags.StringVar(&r.Tenant, "tenant", "", "erase only the jobs of this `tenant`; by default, of all that the key can access")
+			flags.StringVar(&r.Tenant, "tenant", "", "erase only the jobs of this `tenant`; by default, of all that the key can access, but a user has no tenant")
+			flags.StringVar(&r.User, "user", "", "erase the jobs of one of the tenant's users, by `ID`")
 			flags.BoolVar(&r.DryRun, "dry-run", false, "count the matching jobs without erasing them")
 			yes := flags.Bool("yes", false, "skip the confirmation prompt")
 			reason := bindReason(flags)
 			return func(s *session, ctx context.Context, args []string) (err error) {
-				r.Recipient, err = one(args, "recipient")
-				if err := cmp.Or(err, rejectEmpty(flags, "tenant")); err != nil {
+				if r.User == "" {
+					r.Recipient, err = one(args, "recipient")
+				} else if len(args) > 0 {
+					err = usageError("-user cannot be combined with a recipient")
+				}
+				if err := cmp.Or(rejectEmpty(flags, "user"), err, rejectEmpty(flags, "tenant")); err != nil {
 					return err
 				}
 				return s.erase(ctx, r, reason, *yes)
@@ -270,7 +276,7 @@ func eraseCommand() command {
 func (s *session) erase(ctx context.Context, r api.Erase, reason *string, yes bool) (err error) {
 	var result api.Erased
 	if !r.DryRun && !yes {
-		if _, err := s.post(ctx, "/recipients/erase", api.Erase{Recipient: r.Recipient, Tenant: r.Tenant, DryRun: true}, &result); err != nil {
+		if _, err := s.post(ctx, "/recipients/erase", api.Erase{Recipient: r.Recipient, User: r.User, Tenant: r.Tenant, DryRun: true}, &result); err != nil {
 			return explainMissingRoute(err)
 		}
 	}

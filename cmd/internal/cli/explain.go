@@ -15,8 +15,8 @@ import (
 func explainCommand() command {
 	return command{
 		name: "explain", args: "ID|ADDRESS|KEY", summary: "explain why a notification has not arrived",
-		more: "Takes a job ID, recipient, idempotency key or provider ID; quote it if it contains spaces. If several jobs match, the latest\n" +
-			"is used. The first line shows the main cause, followed by any other causes and the job's details.",
+		more: "Takes a job ID, recipient, user, idempotency key or provider ID; quote it if it contains spaces. If several jobs match, the\n" +
+			"latest is used. The first line shows the main cause, followed by any other causes and the job's details.",
 		example: "notifyq explain ann@example.com",
 		prepare: func(*flag.FlagSet) run { return (*session).explain },
 	}

@@ -20,7 +20,7 @@ func listCommand() command {
 			flags.StringVar(&f.Recipient, "recipient", "", "filter by recipient `address`, in any spelling")
 			flags.StringVar(&f.Status, "status", "", "filter by `status`: PENDING, PROCESSING, SENT, FAILED, DEAD_LETTERED or CANCELLED")
 			f.bind(flags)
-			flags.StringVar(&f.Query, "search", "", "search for `text`: a job ID, recipient, idempotency key, key prefix or provider ID")
+			flags.StringVar(&f.Query, "search", "", "search for `text`: a job ID, recipient, user, idempotency key, key prefix or provider ID")
 			flags.StringVar(&f.ProviderID, "provider-id", "", "filter by the provider's message `ID`")
 			flags.StringVar(&f.IdempotencyKey, "key", "", "filter by idempotency `key`")
 			limit := flags.Int("limit", 50, "maximum `number` of jobs to list")

@@ -84,3 +84,17 @@ func TestListAndCancelFilterByGroup(t *testing.T) {
 	require.NotContains(t, l.ok(t, "list", "-group", "news"), "bob")
 	require.Contains(t, l.ok(t, "cancel", "-group", "news", "-dry-run"), "1 pending job would")
 }
+
+func TestJobsAreSentFoundAndErasedByUser(t *testing.T) {
+	t.Parallel()
+	l := newLive(t)
+	l.ok(t, "send", "ann@example.com", "-text", "hi", "-user", "u1", "-key", "u1-welcome")
+	l.ok(t, "send", "bob@example.com", "-text", "hi")
+	require.NotContains(t, l.ok(t, "list", "-user", "u1"), "bob")
+	require.Regexp(t, `user +u1\s+recipient +ann`, l.ok(t, "explain", "u1"))
+	require.Contains(t, l.ok(t, "cancel", "-user", "u1", "-dry-run"), "1 pending job would")
+	for _, bad := range [][]string{{"erase", "-user", "u1", "bob@example.com"}, {"erase", "-user", "", "bob@example.com"}, {"cancel", "-user", ""}} {
+		require.Equal(t, exitUsage, l.run(t, bad...).code, bad)
+	}
+	require.Contains(t, l.ok(t, "erase", "-user", "u1", "-yes", "-reason", "request"), "1 job erased")
+}

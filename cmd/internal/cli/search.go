@@ -37,12 +37,13 @@ func (j *job) endedAt() time.Time {
 type filter api.Search
 
 // filterFlags are the flags that bind registers.
-var filterFlags = []string{"channel", "tenant", "group", "category", "delivery-state", "since", "until", "error", "error-contains"}
+var filterFlags = []string{"channel", "tenant", "user", "group", "category", "delivery-state", "since", "until", "error", "error-contains"}
 
 // bind registers the filters that list and cancel share.
 func (f *filter) bind(flags *flag.FlagSet) {
 	flags.StringVar(&f.Channel, "channel", "", "filter by `channel`")
-	flags.StringVar(&f.Tenant, "tenant", "", "filter by `tenant`; by default, all that the key can access, but a group or a key to cancel has no tenant")
+	flags.StringVar(&f.Tenant, "tenant", "", "filter by `tenant`; by default, all that the key can access, but a user, a group or a key to cancel has no tenant")
+	flags.StringVar(&f.User, "user", "", "filter by one of the tenant's users, by `ID`")
 	flags.StringVar(&f.Group, "group", "", "filter by one of the tenant's groups, by `name`")
 	flags.StringVar(&f.Category, "category", "", "filter by `category`")
 	flags.StringVar(&f.DeliveryState, "delivery-state", "", "filter by delivery `state`: delivered, bounced, complained or dropped")
@@ -111,7 +112,7 @@ type found struct {
 // maxOthers limits how many matches are counted.
 const maxOthers = 100
 
-// find returns the latest job with the given ID, recipient, idempotency key or provider ID.
+// find returns the latest job with the given ID, recipient, user, idempotency key or provider ID.
 func (s *session) find(ctx context.Context, given string) (f found, err error) {
 	given = strings.TrimSpace(given)
 	what := "recipient, idempotency key or provider ID"
@@ -162,7 +163,7 @@ func (s *session) findBy(ctx context.Context, f *found, by filter) (err error) {
 // onlyKeyPrefix reports whether a search found j only by the start of its idempotency key.
 func onlyKeyPrefix(j *job, given string) bool {
 	rest, ok := strings.CutPrefix(j.IdempotencyKey, given)
-	return ok && rest != "" && !address.Same(j.Recipient, given)
+	return ok && rest != "" && string(j.User) != given && !address.Same(j.Recipient, given)
 }
 
 func hasSpellings(recipient string) bool {

@@ -146,6 +146,7 @@ func (s *session) send(ctx context.Context, r *sendRequest) error {
 }
 
 func (r *sendRequest) register(flags *flag.FlagSet) {
+	flags.StringVar(&r.User, "user", "", "`ID` of the job's user")
 	flags.StringVar(&r.Group, "group", "", "`name` of the job's group")
 	flags.BoolVar(&r.Replace, "replace", false, "cancel the group's earlier unfinished jobs")
 	flags.StringVar(&r.Category, "category", "", "`name` of the category whose policy applies")
@@ -162,6 +163,8 @@ func (r *sendRequest) complete(s *session) (err error) {
 	switch {
 	case !utf8.ValidString(r.Group) || !utf8.ValidString(r.Digest.Key):
 		return usageError("-group and -digest-key must be UTF-8")
+	case !utf8.ValidString(r.User):
+		return usageError("-user must be UTF-8")
 	case r.window < 0 || r.window%time.Second != 0:
 		return usageError("-digest-window must be a whole number of seconds and not negative")
 	case r.Digest.Key != "" && r.window == 0:

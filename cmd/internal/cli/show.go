@@ -81,7 +81,8 @@ func (s *session) jobFacts(j *job) {
 		attempts += fmt.Sprintf("; redriven %s, most recently at %s", count(j.RedriveCount, "time"), s.exact(j.LastRedrivenAt.Time))
 	}
 	facts := []string{
-		"id", j.ID, "tenant", j.Tenant, "key", j.IdempotencyKey, "recipient", j.Recipient, "channel", j.Channel, "priority", j.Priority,
+		"id", j.ID, "tenant", j.Tenant, "key", j.IdempotencyKey, "user", string(j.User),
+		"recipient", j.Recipient, "channel", j.Channel, "priority", j.Priority,
 		"created", s.exact(j.CreatedAt.Time), "due", due, "next attempt", next, "expires", s.exact(j.ExpiresAt.Time),
 		"finished", s.exact(j.endedAt()), "attempts", attempts, "last error", string(j.LastError), "error code", string(j.ErrorCode),
 		"warning", string(j.Warning), "reason", string(j.Reason), "provider", string(j.Provider), "provider id", string(j.ProviderID), "delivery", string(j.DeliveryState),

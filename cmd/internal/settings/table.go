@@ -209,7 +209,7 @@ func webhookRows(s *Settings) []setting {
 		row("WEBHOOK_MAX_ATTEMPTS", "10", whole(&s.WebhookMaxAttempts, 1, notifyq.MaxAttemptsLimit),
 			"number of failed attempts after which an event is parked"),
 		row("WEBHOOK_EVENT_DETAILS", "false", boolean(&s.WebhookEventDetails),
-			"add the job's tenant, channel, idempotency key, group, category and reason to webhook bodies"),
+			"add the job's tenant, channel, idempotency key, user, group, category and reason to webhook bodies"),
 		row("WEBHOOK_ALLOW_CIDRS", "", cidrs(&s.WebhookAllowCIDRs),
 			"private networks that are exempt from the SSRF protection of WEBHOOK_URL"),
 		row("TENANT_WEBHOOK_ALLOW_CIDRS", "", cidrs(&s.TenantWebhookAllowCIDRs),

@@ -137,6 +137,7 @@ func windowsOf(items []*gate.Job) (windows []*window) {
 	for _, j := range items {
 		k := key{store.DigestBucket{
 			Tenant: j.Tenant, Channel: j.Channel, Recipient: j.Recipient, RecipientKey: j.RecipientKey, Category: j.Category, Key: j.DigestKey,
+			User: j.User,
 		}, suppression.Endpoint(j.Payload)}
 		w := byKey[k]
 		if w == nil {
@@ -164,7 +165,7 @@ func setPayload(job *store.NewJob, b store.DigestBucket, items []store.DigestIte
 func newJob(b store.DigestBucket, items []store.DigestItem) store.NewJob {
 	newest := &items[len(items)-1]
 	job := store.NewJob{
-		Options: store.Options{Group: newest.Group, Category: b.Category, DigestKey: b.Key, DigestSize: len(items)},
+		Options: store.Options{Group: newest.Group, Category: b.Category, DigestKey: b.Key, DigestSize: len(items), User: b.User},
 		Tenant:  b.Tenant, Channel: b.Channel, Recipient: newest.Recipient, RecipientKey: b.RecipientKey,
 		TraceContext: newest.TraceContext, ExpiresAt: newest.ExpiresAt,
 		Key: "digest:" + rand.Text(), Fingerprint: []byte("digest"), // no request matches it
@@ -174,6 +175,7 @@ func newJob(b store.DigestBucket, items []store.DigestItem) store.NewJob {
 		item := &items[i]
 		job.Priority, job.MaxAttempts = max(job.Priority, item.Priority), max(job.MaxAttempts, item.MaxAttempts)
 		job.Park, job.TimeZone = job.Park || item.Park, cmp.Or(item.TimeZone, job.TimeZone)
+		job.Templated = job.Templated || item.Templated
 		if item.Group != job.Group {
 			job.Group = ""
 		}

@@ -15,6 +15,7 @@ type WebhookDetails struct {
 	Tenant         string `json:"tenant,omitempty" doc:"Absent for the default tenant"`
 	Channel        string `json:"channel,omitempty" example:"EMAIL"`
 	IdempotencyKey string `json:"idempotencyKey,omitempty" doc:"Erasure masks or removes it"`
+	User           string `json:"user,omitempty" doc:"Erasure removes it"`
 	Group          string `json:"group,omitempty"`
 	Category       string `json:"category,omitempty"`
 	Reason         string `json:"reason,omitempty" doc:"Why the job ended, or the type of the suppression" example:"expired"`

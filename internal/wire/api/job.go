@@ -36,6 +36,7 @@ type Job struct {
 	CreatedAt      Time     `json:"createdAt"`
 	UpdatedAt      Time     `json:"updatedAt"`
 
+	User            Text       `json:"user" doc:"Null if the job has no user or was erased"`
 	Group           Text       `json:"group"`
 	Category        Text       `json:"category"`
 	TimeZone        Text       `json:"timeZone"`
@@ -106,6 +107,7 @@ type Search struct {
 	Channel        string   `json:"channel,omitempty" minLength:"1" doc:"Filter by channel"`
 	Tenant         string   `json:"tenant,omitempty" minLength:"1" maxLength:"64" doc:"Filter by tenant"`
 	Group          string   `json:"group,omitempty" minLength:"1" maxLength:"255" doc:"Filter by one of the tenant's groups"`
+	User           string   `json:"user,omitempty" minLength:"1" maxLength:"255" doc:"Filter by one of the tenant's users"`
 	Recipient      string   `json:"recipient,omitempty" minLength:"1" maxLength:"2048" doc:"Filter by recipient, as it was scheduled"`
 	Category       string   `json:"category,omitempty" minLength:"1" maxLength:"64" doc:"Filter by category"`
 	DeliveryState  string   `json:"deliveryState,omitempty" enum:"delivered,bounced,complained,dropped" doc:"Filter by delivery state"`
@@ -114,7 +116,7 @@ type Search struct {
 	Error          string   `json:"error,omitempty" minLength:"1" doc:"Filter by error pattern. Accepts a job's lastError or an error from GET /failures"`
 	ErrorContains  string   `json:"errorContains,omitempty" minLength:"1" maxLength:"300" doc:"Filter by part of the error pattern, or by error code, in any case"`
 	Cursor         string   `json:"cursor,omitempty" doc:"The nextCursor of the previous response. The filters must be the same"`
-	Query          string   `json:"query,omitempty" minLength:"1" maxLength:"2048" doc:"A job ID, an idempotency key or any spelling of a recipient. If nothing matches, it is tried as a key prefix and then as a provider's message ID"`
+	Query          string   `json:"query,omitempty" minLength:"1" maxLength:"2048" doc:"A job ID, an idempotency key, a user or any spelling of a recipient. If nothing matches, it is tried as a key prefix and then as a provider's message ID"`
 	Status         string   `json:"status,omitempty" enum:"PENDING,PROCESSING,SENT,FAILED,DEAD_LETTERED,CANCELLED"`
 	ProviderID     string   `json:"providerId,omitempty" minLength:"1" maxLength:"2048" doc:"Filter by the provider's message ID"`
 	IdempotencyKey string   `json:"idempotencyKey,omitempty" minLength:"1" maxLength:"255" doc:"Cannot be combined with other filters"`

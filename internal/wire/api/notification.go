@@ -12,6 +12,7 @@ type Notification struct {
 	ExpiresAt      TimeText `json:"expiresAt,omitempty" example:"2030-02-01T00:00:00Z"`
 	MaxAttempts    int      `json:"maxAttempts,omitempty" minimum:"1" maximum:"1000"`
 	OnAmbiguous    string   `json:"onAmbiguous,omitempty" enum:"retry,park"`
+	User           string   `json:"user,omitempty" maxLength:"255"`
 	Group          string   `json:"group,omitempty" maxLength:"255" example:"booking-17"`
 	Replace        bool     `json:"replace,omitempty"`
 	Category       string   `json:"category,omitempty" maxLength:"64" example:"reminders"`

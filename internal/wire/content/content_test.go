@@ -74,3 +74,24 @@ func FuzzPack(f *testing.F) {
 		}
 	})
 }
+
+func TestIsTemplateFindsOnlyTheTopLevelMember(t *testing.T) {
+	t.Parallel()
+	for payload, want := range map[string]bool{
+		`{"$notifyqTemplate":{"name":"a"}}`:              true,
+		` { "a" : [1, "}"], "$notifyqTemplate" : null }`: true,
+		`{"\u003c":1,"\u0024notifyqTemplate":{}}`:        true,
+		`{"$notifyq\u0054emplate":{}}`:                   true,
+		`{"$\u006eotifyqTemplate":{}}`:                   true,
+		`{"a":{"$notifyqTemplate":{}}}`:                  false,
+		`{"a":"\"$notifyqTemplate\":"}`:                  false,
+		`{"$notifyqTemplates":{}}`:                       false,
+		`{"$notifyqtemplate":{}}`:                        false,
+		`["$notifyqTemplate"]`:                           false,
+		`{"$notifyqTemplate`:                             false,
+		`"\u00`:                                          false,
+		``:                                               false,
+	} {
+		require.Equal(t, want, IsTemplate([]byte(payload)), payload)
+	}
+}
