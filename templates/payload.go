@@ -1,0 +1,213 @@
+package templates
+
+import (
+	"bytes"
+	"encoding/json"
+	"maps"
+	"regexp"
+	"slices"
+	"strconv"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/wire/content"
+	"github.com/notifyq/notifyq/internal/wire/strictjson"
+)
+
+var (
+	validName   = regexp.MustCompile(`^[\w-][\w.-]*(/[\w-][\w.-]*)*$`)
+	validLocale = regexp.MustCompile(`^[\w-]{0,64}$`)
+)
+
+const (
+	maxNameBytes = 255
+	nameRule     = "must be 1 to 255 letters, digits, '_', '-' and '.', with '/' between directories"
+	localeRule   = `must be a language tag of at most 64 bytes, such as "de-CH"`
+)
+
+// Payload returns the payload of a job that is rendered from the named template. The locale may be empty. data must encode
+// as a JSON object, or be nil; templates see its JSON names.
+//
+// The result is {"$notifyqTemplate":{"name":…,"locale":…,"data":…}}. Other top-level members that you add to it, such as
+// attachments, are kept when it is rendered.
+func Payload(name, locale string, data any) (json.RawMessage, error) {
+	variables, err := marshal(data)
+	if err != nil {
+		return nil, invalid("data", "cannot be encoded as JSON: "+err.Error())
+	}
+	reference := members{"name": quote(name), "data": variables}
+	if locale != "" {
+		reference["locale"] = quote(locale)
+	}
+	payload := members{content.TemplateMember: reference.encode()}.encode()
+	if _, err := parsePayload(payload); err != nil {
+		return nil, err
+	}
+	return payload, nil
+}
+
+// WithUser returns a copy of a templated payload in which templates see id and name as .User.ID and .User.Name.
+func WithUser(payload json.RawMessage, id, name string) (json.RawMessage, error) {
+	if _, err := parsePayload(payload); err != nil {
+		return nil, err
+	}
+	all := membersOf(payload)
+	reference := membersOf(all[content.TemplateMember])
+	reference["user"] = members{"id": quote(id), "name": quote(name)}.encode()
+	all[content.TemplateMember] = reference.encode()
+	return all.encode(), nil
+}
+
+type user struct{ ID, Name string }
+
+// templated is a parsed payload.
+type templated struct {
+	name, locale string
+	data         []byte // a JSON object, or nil
+	user         user
+	kept         members // the payload's other members
+}
+
+func invalid(member, rule string) error {
+	return &notifyq.InvalidError{Field: "Payload." + content.TemplateMember + "." + member, Rule: rule}
+}
+
+// parsePayload accepts any bytes, because SQL can schedule a job without validation.
+func parsePayload(payload []byte) (m templated, err error) {
+	if strictjson.Valid(payload) {
+		m.kept = membersOf(payload)
+	}
+	reference := m.kept[content.TemplateMember]
+	if !isObject(reference) {
+		return m, &notifyq.InvalidError{Field: "Payload." + content.TemplateMember, Rule: "must be a JSON object with a name"}
+	}
+	delete(m.kept, content.TemplateMember)
+	for name, value := range strictjson.Members(reference) {
+		if err := m.parseMember(name, value); err != nil {
+			return m, err
+		}
+	}
+	switch {
+	case len(m.name) > maxNameBytes || !validName.MatchString(m.name):
+		return m, invalid("name", nameRule)
+	case !validLocale.MatchString(m.locale):
+		return m, invalid("locale", localeRule)
+	}
+	return m, nil
+}
+
+func (m *templated) parseMember(name string, value []byte) error {
+	switch {
+	case string(value) == "null", name == "data" && string(value) == "[]": // PHP encodes an empty map as []
+	case name == "name" && value[0] == '"':
+		m.name = text(value)
+	case name == "locale" && value[0] == '"':
+		m.locale = text(value)
+	case name == "name", name == "locale":
+		return invalid(name, "must be a string")
+	case name == "data" && isObject(value):
+		m.data = value
+	case name == "data":
+		return invalid(name, "must be a JSON object")
+	case name == "user":
+		if json.Unmarshal(value, &m.user) != nil {
+			return invalid(name, "must be a JSON object with the strings id and name")
+		}
+	default:
+		return &notifyq.InvalidError{Field: "Payload." + content.TemplateMember, Rule: "must contain only name, locale, data and user"}
+	}
+	return nil
+}
+
+// variables decodes a valid JSON value. Unlike encoding/json, it never rounds a number.
+func variables(value []byte) any {
+	switch value[0] {
+	case '{':
+		object := map[string]any{}
+		for name, member := range strictjson.Members(value) {
+			object[name] = variables(member)
+		}
+		return object
+	case '[':
+		list := []any{}
+		for _, element := range strictjson.Elements(value) {
+			list = append(list, variables(element))
+		}
+		return list
+	case '"':
+		return text(value)
+	case 't', 'f':
+		return value[0] == 't'
+	case 'n':
+		return nil
+	}
+	if n, err := strconv.Atoi(string(value)); err == nil {
+		return n
+	}
+	return json.Number(value)
+}
+
+// members is a JSON object whose values are valid JSON.
+type members map[string][]byte
+
+// membersOf returns no members for valid JSON that is not an object.
+func membersOf(object []byte) members { return maps.Collect(strictjson.Members(object)) }
+
+func isObject(value []byte) bool { return len(value) > 0 && value[0] == '{' }
+
+// text returns the content of a JSON string, or "" for any other value.
+func text(value []byte) string {
+	if len(value) == 0 || value[0] != '"' {
+		return ""
+	}
+	return string(strictjson.Unquote(value))
+}
+
+// with returns m and the members of other, which take precedence. Objects that both have, such as headers, are merged.
+func (m members) with(other members) members {
+	all := make(members, len(m)+len(other))
+	maps.Copy(all, m)
+	for name, value := range other {
+		switch {
+		case isObject(value) && isObject(m[name]):
+			all[name] = membersOf(m[name]).with(membersOf(value)).encode()
+		case string(value) != "null" || m[name] == nil:
+			all[name] = value
+		}
+	}
+	return all
+}
+
+// encode sorts the members, so that every attempt has the same payload.
+func (m members) encode() []byte {
+	object := []byte{'{'}
+	for i, name := range slices.Sorted(maps.Keys(m)) {
+		if i > 0 {
+			object = append(object, ',')
+		}
+		object = append(append(append(object, quote(name)...), ':'), m[name]...)
+	}
+	return append(object, '}')
+}
+
+// payload is the last step of rendering. It is the only one that writes the unsubscribe placeholder.
+func (m members) payload() json.RawMessage {
+	return bytes.ReplaceAll(m.encode(), []byte(noLink), []byte("{{unsubscribe_url}}"))
+}
+
+// hidePlaceholder respells JSON without changing its meaning, so that the worker finds no unsubscribe placeholder in it.
+func hidePlaceholder(value []byte) []byte {
+	return bytes.ReplaceAll(value, []byte("unsubscribe_url"), []byte(`unsubscribe\u005furl`))
+}
+
+func quote(s string) []byte {
+	quoted, _ := marshal(s) // a string cannot fail
+	return hidePlaceholder(quoted)
+}
+
+func marshal(value any) ([]byte, error) {
+	var out bytes.Buffer
+	encoder := json.NewEncoder(&out)
+	encoder.SetEscapeHTML(false)
+	err := encoder.Encode(value)
+	return bytes.TrimSpace(out.Bytes()), err
+}

@@ -1,0 +1,175 @@
+// Package templates renders notifications from Go templates, with the escaping that each part of a message needs.
+//
+// A job stores only a template's name, a locale and variables; see [Payload]. [Set.Attach] makes a client refuse jobs that
+// cannot be rendered, and [Set.Prepare] renders them in a worker. The template "mention" has one file for each channel and
+// locale, such as mention/email.tmpl, mention/email.de.tmpl and mention/sms.tmpl. docs/guides/templates.md describes them.
+//
+// Templates are code: they cannot be interrupted, so never load them from users.
+package templates
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"maps"
+	"sync"
+	"time"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/wire/content"
+)
+
+const (
+	// reloadEvery keeps a large batch from reading the files once for each job.
+	reloadEvery = 250 * time.Millisecond
+	// retryAfter is how long a job waits after a worker could not render it.
+	retryAfter = time.Minute
+)
+
+// Config configures a [Set].
+type Config struct {
+	// FS has a directory for each template, and the layouts. It is required. Use fs.Sub to remove an embed.FS's prefix.
+	FS fs.FS
+	// Locale is tried after a job's own locale, and before the files that name no locale.
+	Locale string
+	// Funcs adds functions, as in text/template. Their results must depend only on their arguments.
+	Funcs map[string]any
+	// Reload picks up changed files, for development. While a file is broken, nothing is rendered.
+	Reload bool
+	// Logger reports the jobs that Prepare cannot render. The default is slog.Default.
+	Logger *slog.Logger
+}
+
+// Set is a set of parsed templates. It is safe for concurrent use.
+type Set struct {
+	cfg Config
+
+	mu      sync.Mutex
+	library *library
+	err     error // of the latest reload
+	readAt  time.Time
+}
+
+// New parses every file. Its error names the file and line of the first mistake.
+func New(cfg Config) (*Set, error) {
+	if cfg.FS == nil {
+		return nil, &notifyq.InvalidError{Field: "FS", Rule: "is required"}
+	}
+	if !validLocale.MatchString(cfg.Locale) {
+		return nil, &notifyq.InvalidError{Field: "Locale", Rule: localeRule}
+	}
+	if cfg.Logger == nil {
+		cfg.Logger = slog.Default()
+	}
+	s := &Set{cfg: cfg}
+	if _, err := s.current(); err != nil {
+		return nil, fmt.Errorf("templates: %w", err)
+	}
+	return s, nil
+}
+
+// current returns the parsed files, and first reloads them if that is due.
+func (s *Set) current() (*library, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.library != nil && (!s.cfg.Reload || time.Since(s.readAt) < reloadEvery) {
+		return s.library, s.err
+	}
+	sources := map[string]string{}
+	s.err, s.readAt = readSources(s.cfg.FS, ".", sources), time.Now()
+	if s.err == nil && (s.library == nil || !maps.Equal(sources, s.library.sources)) {
+		var loaded *library
+		if loaded, s.err = load(s.cfg, sources); s.err == nil {
+			s.library = loaded
+		}
+	}
+	return s.library, s.err
+}
+
+// Attach makes a client refuse a job whose template, file or variable is missing. This covers every channel, fallbacks and
+// digest items. The validators in cfg then see rendered payloads, so set them first.
+func (s *Set) Attach(cfg *notifyq.ClientConfig) {
+	cfg.Payloads = maps.Clone(cfg.Payloads)
+	for channel, validate := range cfg.Payloads {
+		cfg.Payloads[channel] = s.Check(channel, validate)
+	}
+	validate := cfg.Validate
+	cfg.Validate = func(n notifyq.Notification) (err error) {
+		if n.Payload, err = s.Render(n); err != nil || validate == nil {
+			return err
+		}
+		return validate(n)
+	}
+}
+
+// Check returns a validator for ClientConfig.Payloads. It renders a templated payload and passes the result to validate,
+// which may be nil. [Set.Attach] applies it to every channel.
+func (s *Set) Check(channel notifyq.Channel, validate func(json.RawMessage) error) func(json.RawMessage) error {
+	return func(payload json.RawMessage) error {
+		rendered, err := s.Render(notifyq.Notification{Channel: channel, Payload: payload})
+		if err != nil || validate == nil {
+			return err
+		}
+		return validate(rendered)
+	}
+}
+
+// Render returns n's payload as it would be sent without an unsubscribe link. It reads n's Channel, Payload, TimeZone and
+// Digest, and returns a payload without a template unchanged. It also verifies that the template works with a link, and in
+// a digest if n is an item. Every error is a *notifyq.InvalidError, and contains no variable's value.
+//
+// Results are cached, so a batch of jobs with the same variables is rendered once.
+func (s *Set) Render(n notifyq.Notification) (json.RawMessage, error) {
+	if !content.IsTemplate(n.Payload) {
+		return n.Payload, nil
+	}
+	m, err := parsePayload(n.Payload)
+	if err != nil {
+		return nil, err
+	}
+	l, err := s.current()
+	var rendered members
+	if err == nil {
+		rendered, err = l.check(n, m)
+	}
+	if err != nil {
+		return nil, &notifyq.InvalidError{Field: "Payload", Rule: "cannot be rendered: " + err.Error()}
+	}
+	return rendered.with(m.kept).payload(), nil
+}
+
+// Prepare is a WorkerConfig.Prepare hook. It renders templated payloads and digests, and leaves other jobs unchanged. If it
+// cannot render a job, it logs the reason and returns an error that keeps the job pending without using an attempt.
+func (s *Set) Prepare(ctx context.Context, d *notifyq.Delivery) error {
+	err := s.prepare(d)
+	if err == nil {
+		return nil
+	}
+	s.cfg.Logger.WarnContext(ctx, "template.render_failed", "jobId", d.Key, "channel", d.Channel, "error", err.Error())
+	return errors.Join(err, notifyq.Snooze(time.Now().Add(retryAfter)))
+}
+
+func (s *Set) prepare(d *notifyq.Delivery) error {
+	digest := isSummary(d)
+	if !digest && !content.IsTemplate(d.Payload) {
+		return nil
+	}
+	l, err := s.current()
+	if err != nil {
+		return err
+	}
+	j := &job{library: l, channel: d.Channel, zone: d.TimeZone, link: link(d.UnsubscribeURL)}
+	var rendered members
+	if digest {
+		rendered, err = j.digest(d.DigestKey, d.Items)
+	} else {
+		rendered, err = j.single(d.Payload, d.FirstAttemptAt)
+	}
+	if err == nil && rendered != nil {
+		d.Payload = rendered.payload()
+	}
+	return err
+}
