@@ -26,6 +26,7 @@ import (
 	"github.com/notifyq/notifyq/internal/server/standalone"
 	"github.com/notifyq/notifyq/metrics"
 	"github.com/notifyq/notifyq/recipients"
+	"github.com/notifyq/notifyq/templates"
 )
 
 // probeGrace is how long probes and scrapes may finish after a worker has drained. With 2 s to record outcomes and 1 s
@@ -42,7 +43,7 @@ type NodeConfig struct {
 	API bool
 	// Worker delivers.
 	Worker bool
-	// Inbox serves the messages of the mock provider at /inbox. It needs API and Worker.
+	// Inbox serves the messages of the mock provider at /inbox. It needs API and Worker. It also reloads and previews templates.
 	Inbox bool
 }
 
@@ -58,6 +59,8 @@ type Node struct {
 	health  *health.Checker
 	metrics *scrape.Handler
 	handler http.Handler
+
+	templates *templates.Set // nil without TEMPLATES_DIR
 }
 
 // NewNode does not connect to the database. Call Close if Run is never called.
@@ -84,7 +87,10 @@ func (n *Node) assemble(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	n.client, err = notifyq.NewClient(n.pool, provider.WithChecks(s, notifyq.ClientConfig{
+	if n.templates, err = n.loadTemplates(); err != nil {
+		return err
+	}
+	n.client, err = notifyq.NewClient(n.pool, n.withChecks(notifyq.ClientConfig{
 		Reads:  replica,
 		Schema: s.DatabaseSchema, Logger: n.log, MaxAttempts: s.MaxRetries + 1, OnAmbiguous: s.AmbiguousPolicy,
 		Channels: s.Channels, PayloadLimits: s.PayloadLimits(), ReportEvents: s.ReportEvents,
@@ -110,7 +116,7 @@ func (n *Node) assemble(ctx context.Context) (err error) {
 		return err
 	}
 	if n.cfg.Worker {
-		if n.worker, err = newWorker(s, n.pool, n.client, n.metrics.Collector, n.log); err != nil {
+		if n.worker, err = newWorker(s, n.pool, n.client, n.templates, n.metrics.Collector, n.log); err != nil {
 			return err
 		}
 		checks.Beating = n.worker.beating

@@ -55,6 +55,7 @@ type Settings struct {
 	RecipientForms   string // one of the Forms constants
 	RecipientCountry string
 	EmailSenders     *message.Senders // nil without allow-lists
+	TemplatesDir     string
 
 	WorkerConcurrency     int
 	WorkerPayloadMemoryMB int

@@ -102,6 +102,8 @@ func jobRows(s *Settings) []setting {
 		row("RECIPIENT_FORMS", FormsApart, word(&s.RecipientForms, FormsApart, FormsTogether, FormsAliases),
 			"recipient matching in notifyq-api; together ignores email case and phone number formatting, and aliases also ignores +tags").readBy(RoleAPI),
 		row("RECIPIENT_COUNTRY", "", country(&s.RecipientCountry), "country of phone numbers without a country code, which the built-in SMS providers then receive in E.164"),
+		row("TEMPLATES_DIR", "", directory(&s.TemplatesDir),
+			"directory of templates, with which the API checks templated payloads and the worker renders them"),
 	)
 }
 

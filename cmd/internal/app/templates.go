@@ -1,0 +1,49 @@
+package app
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/cmd/internal/provider"
+	"github.com/notifyq/notifyq/internal/wire/content"
+	"github.com/notifyq/notifyq/templates"
+)
+
+// loadTemplates returns nil without TEMPLATES_DIR.
+func (n *Node) loadTemplates() (*templates.Set, error) {
+	dir := n.cfg.Settings.TemplatesDir
+	if dir == "" {
+		return nil, nil
+	}
+	if info, err := os.Stat(dir); err != nil || !info.IsDir() {
+		return nil, fmt.Errorf("TEMPLATES_DIR: %s is not a readable directory", dir)
+	}
+	set, err := templates.New(templates.Config{FS: os.DirFS(dir), Reload: n.cfg.Inbox, Logger: n.log})
+	if err != nil {
+		return nil, fmt.Errorf("TEMPLATES_DIR: %w", err)
+	}
+	return set, nil
+}
+
+// withChecks adds the providers' validators to cfg, and makes them see rendered payloads.
+func (n *Node) withChecks(cfg notifyq.ClientConfig) notifyq.ClientConfig {
+	cfg = provider.WithChecks(n.cfg.Settings, cfg)
+	if n.templates != nil {
+		n.templates.Attach(&cfg)
+		return cfg
+	}
+	for channel, validate := range cfg.Payloads {
+		cfg.Payloads[channel] = func(payload json.RawMessage) error {
+			if content.IsTemplate(payload) {
+				return &notifyq.InvalidError{Field: "Payload", Rule: "names a template, but the API has no TEMPLATES_DIR"}
+			}
+			if validate == nil {
+				return nil
+			}
+			return validate(payload)
+		}
+	}
+	return cfg
+}
