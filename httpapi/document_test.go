@@ -152,7 +152,7 @@ func TestJobHasTheDocumentedMembers(t *testing.T) {
 	s := serve(t, nil)
 	want := strings.Fields(`id status tenant idempotencyKey recipient channel priority scheduledAt nextAttemptAt expiresAt attemptCount
 		maxAttempts lastError reason providerId sentAt failedAt deadLetteredAt cancelledAt redriveCount lastRedrivenAt createdAt updatedAt
-		errorCode provider warning group category timeZone sensitive fallbackId fallbackFor fallbackStarted digest digestId digestSize
+		errorCode provider warning user group category timeZone sensitive fallbackId fallbackFor fallbackStarted digest digestId digestSize
 		deliveryState deliveryStateAt`)
 	slices.Sort(want)
 	job := s.schedule(t, body())

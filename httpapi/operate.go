@@ -373,7 +373,7 @@ func (a *apiHandler) eraseEndpoint() endpoint {
 }
 
 func decodeErase(body []byte) (p notifyq.EraseParams, err error) {
-	d := decoder{whole: "body", model: (*api.Erase)(nil), required: []string{"recipient"}}
+	d := decoder{whole: "body", model: (*api.Erase)(nil)}
 	if !d.object(body) {
 		return p, d.err()
 	}

@@ -73,7 +73,7 @@ func (p *planTables) checkUsers(t *testing.T) {
 		"find":   {sql: p.store.sql(findUsersSQL), args: []any{"admin", nil, 5}, reads: []string{index}, pages: 50},
 		"outbox": {sql: p.store.sql(eraseEventsOfUser.outbox), args: []any{"u101", "many", nil}, reads: []string{"outbox_events_user"}},
 		"guarded channels": {
-			sql: p.store.sql(guardedChannelsSQL), args: []any{int16(RuleRequests), planBatch}, walks: true,
+			sql: p.store.sql(guardedChannelsSQL), args: []any{int16(RuleRequests), planBatch}, walks: true, most: 3 * planBatch,
 			reads: []string{"notification_queue_due", "Seq Scan on workers"},
 		},
 	})

@@ -218,7 +218,7 @@ select c.channel
   from (select distinct unnest(w.channels) as channel from @workers w
          where w.gone_at is null and coalesce(w.known_rules, 0) & $1::smallint = 0) c
  where exists (
-     select from unnest('{1,2,3}'::smallint[]) p (priority)
+     select from generate_series(1, 3) p (priority)
       cross join lateral (
           select q.on_ambiguous from @notification_queue q
            where q.status = {pending} and q.channel = c.channel and q.priority = p.priority
