@@ -6,12 +6,14 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/url"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/engine"
 	"github.com/notifyq/notifyq/internal/engine/testmode"
 	"github.com/notifyq/notifyq/internal/intake/address"
@@ -23,11 +25,13 @@ import (
 	"github.com/notifyq/notifyq/internal/policy/group"
 	"github.com/notifyq/notifyq/internal/policy/optout"
 	"github.com/notifyq/notifyq/internal/policy/redrive"
+	"github.com/notifyq/notifyq/internal/policy/resolve"
 	"github.com/notifyq/notifyq/internal/policy/retrytime"
 	"github.com/notifyq/notifyq/internal/policy/sender"
 	"github.com/notifyq/notifyq/internal/policy/sensitive"
 	"github.com/notifyq/notifyq/internal/policy/suppression"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/wire/content"
 )
 
 // prepare calls the Prepare hook.
@@ -42,6 +46,8 @@ func (w *Worker) prepare(ctx context.Context, j *engine.Job) engine.Prepared {
 	var snooze *snoozeError
 	var skip *skipError
 	switch {
+	case errors.Is(err, content.ErrUnrendered):
+		return engine.Prepared{Verdict: w.hooks.Unrendered(ctx, j.Claimed)}
 	case errors.As(err, &snooze):
 		delay := min(max(time.Until(snooze.until), time.Second), Horizon)
 		return engine.Prepared{Verdict: gate.Verdict{Action: gate.Wait, Reason: store.WaitsForSnooze, Delay: delay}}
@@ -52,6 +58,8 @@ func (w *Worker) prepare(ctx context.Context, j *engine.Job) engine.Prepared {
 	case err != nil:
 	case d.Recipient != given.Recipient || d.Channel != given.Channel || d.Tenant != given.Tenant || d.Key != given.Key:
 		err = Permanent(errors.New("the hook must change only the payload")) // limits were applied to the stored values
+	case content.IsTemplate(d.Payload), j.Templated && j.DigestSize > 0 && digest.HasTemplates(d.Payload):
+		return engine.Prepared{Verdict: w.hooks.Unrendered(ctx, j.Claimed)}
 	default:
 		return engine.Prepared{Payload: d.Payload}
 	}
@@ -65,6 +73,69 @@ func (w *Worker) prepare(ctx context.Context, j *engine.Job) engine.Prepared {
 	return engine.Prepared{Failure: &r}
 }
 
+// resolve calls the Resolve hook, and validates its results.
+func (w *Worker) resolve(ctx context.Context, jobs []resolve.Target) error {
+	targets, given := make([]Target, len(jobs)), make([]*Target, len(jobs))
+	for i := range jobs {
+		j := &jobs[i].Job
+		targets[i], given[i] = Target{
+			ID: j.ID, Tenant: j.Tenant, User: j.User, Category: j.Category, Channel: Channel(j.Channel), IdempotencyKey: j.IdempotencyKey,
+			Essential: jobs[i].Essential, Recipient: j.Recipient, TimeZone: j.TimeZone,
+		}, &targets[i]
+	}
+	if err := w.cfg.Resolve(ctx, given); err != nil {
+		return err
+	}
+	for i := range jobs {
+		jobs[i].Invalid = w.applyTarget(&jobs[i], &targets[i])
+	}
+	return nil
+}
+
+// applyTarget copies the hook's result to r, and returns the name of an invalid field or "".
+func (w *Worker) applyTarget(r *resolve.Target, t *Target) string {
+	if r.TimeZone = t.TimeZone; t.TimeZone != r.Job.TimeZone && t.TimeZone != "" && timing.Zone(t.TimeZone) == nil {
+		r.TimeZone, r.InvalidZone = r.Job.TimeZone, true
+	}
+	switch r.Unreachable, r.UnsubscribeURL = t.Unreachable, t.UnsubscribeURL; {
+	case t.Unreachable != "" && !isCode(t.Unreachable):
+		return "Unreachable"
+	case t.Unreachable != "":
+		return ""
+	case r.HasLink && t.UnsubscribeURL != "" && !isLink(t.UnsubscribeURL):
+		return "UnsubscribeURL"
+	case t.Recipient == r.Job.Recipient:
+		return ""
+	}
+	c, channel := w.cfg.Client, Channel(r.Job.Channel)
+	recipient, err := c.NormalizeRecipient(channel, t.Recipient)
+	if err != nil {
+		return "Recipient"
+	}
+	if address.Canonical(r.Job.Channel, recipient) == address.Canonical(r.Job.Channel, c.bareRecipient(channel, r.Job.Recipient)) {
+		return "" // another spelling or display name is no reason to move or cancel the job
+	}
+	r.Recipient, r.RecipientKey = recipient, c.cfg.RecipientKey(channel, address.Bare(recipient))
+	if checkRecipient("RecipientKey", channel, r.RecipientKey) != nil {
+		return "Recipient"
+	}
+	return ""
+}
+
+func isCode(code string) bool {
+	return len(code) <= 64 && strings.Trim(code, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_.-") == ""
+}
+
+// maxLinkBytes keeps a List-Unsubscribe header within every vendor's limit.
+const maxLinkBytes = 800
+
+// isLink reports whether link is a web address that can replace a placeholder in JSON, HTML and a header.
+func isLink(link string) bool {
+	unsafe := func(r rune) bool { return r <= ' ' || r > '~' || strings.ContainsRune(`"'<>\`, r) }
+	u, err := url.Parse(link)
+	return err == nil && (u.Scheme == "https" || u.Scheme == "http") && u.Host != "" && len(link) <= maxLinkBytes && !strings.ContainsFunc(link, unsafe)
+}
+
 // checks returns the stored rules of the pre-send gate, in the order in which they apply.
 func (w *Worker) checks(cfg *engine.Config) gate.Checks {
 	pool, suppressions := cfg.Pool, suppression.Check{Store: w.store, Pool: cfg.AdmitPool, Canonical: address.Canonical, International: w.international}
@@ -72,16 +143,18 @@ func (w *Worker) checks(cfg *engine.Config) gate.Checks {
 		Store: w.store, Pool: pool, Logger: w.cfg.Logger, Advanced: testmode.Get(&w.cfg).Advanced,
 		UnsubscribeURL: w.cfg.UnsubscribeURL, Canonical: w.linkAddress, DisableWaitlists: testmode.Get(&w.cfg).DisableWaitlists,
 	}
+	w.hooks.Categories, w.hooks.Canonical = categories, address.Canonical
 	return gate.Checks{
 		w.reportCheck(pool),
 		group.Check{Store: w.store, Pool: pool},
 		sensitive.Check{},
+		w.hooks,
 		suppressions,
 		sender.Check{Store: w.store, Pool: cfg.AdmitPool},
 		categories,
 		digest.Check{Store: w.store, Pool: pool, Limits: cfg.Limits, Tenants: cfg.Tenants, Category: categories, Wake: func() { w.engine.Load().Wake() }},
 		fallback.Check{Store: w.store, Pool: pool, Suppressions: suppressions, Channels: channelNames(cfg.Channels)},
-		retrytime.Check{Store: w.store, Pool: pool, Tenants: cfg.Tenants},
+		retrytime.Check{Store: w.store, Pool: pool, Tenants: cfg.Tenants, Hooks: w.hooks},
 		redrive.Check{Store: w.store, Pool: pool},
 	}
 }

@@ -54,6 +54,12 @@ const (
 	CausePolicyUnusable CauseCode = "policy_unusable"    // a worker lacks the time zone or UnsubscribeURL, or the policy is malformed
 )
 
+// Causes for jobs that wait for a hook. Either no worker of the channel has it, or it has failed.
+const (
+	CauseUnresolved CauseCode = "unresolved" // the job has a user, and waits for WorkerConfig.Resolve
+	CauseUnrendered CauseCode = "unrendered" // the job has a template, and waits for a WorkerConfig.Prepare that renders it
+)
+
 // Causes that concern delivery reports. A delivery state follows the cause of the job's status.
 const (
 	CauseAwaitingReport CauseCode = "awaiting_report" // a retry waits for a report about an unknown outcome

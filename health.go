@@ -107,6 +107,12 @@ const (
 // ProblemPolicyUnusable means that jobs are deferred because a worker cannot apply their category's policy.
 const ProblemPolicyUnusable ProblemCode = "policy_unusable"
 
+// Problems of jobs that wait for a hook. They are critical if no worker of the Channel has it.
+const (
+	ProblemUnresolved ProblemCode = "jobs_unresolved" // jobs with a user wait for WorkerConfig.Resolve
+	ProblemUnrendered ProblemCode = "jobs_unrendered" // jobs with a template wait for a WorkerConfig.Prepare that renders them
+)
+
 // Problems with the sender's reputation. They name the Tenant, and the Group or Category, whose own rate is too high. A
 // problem about the rest of a channel's reports names only the Channel.
 const (

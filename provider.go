@@ -338,7 +338,10 @@ type skipError struct{ reason string }
 func (e *skipError) Error() string { return "skipped: " + e.reason }
 
 // Target is a job with a [Notification.User], as [WorkerConfig.Resolve] sees it. The hook may change Recipient, TimeZone,
-// UnsubscribeURL and Unreachable. A target that it leaves unchanged is sent as it was scheduled.
+// UnsubscribeURL and Unreachable. A target that it leaves unchanged is sent as it was scheduled. An
+// unknown TimeZone is logged and ignored. After any other invalid value, the job waits.
+//
+// A digest is a target in place of its items. An item is one only if its category has quiet hours, and only its TimeZone is used.
 type Target struct {
 	ID             uuid.UUID
 	Tenant         string
@@ -355,10 +358,12 @@ type Target struct {
 	// TimeZone is the IANA zone for quiet hours. A change applies to this attempt, and is not stored.
 	TimeZone string
 	// UnsubscribeURL, if set, replaces the link of a category that has Policy.Unsubscribe. It must be an HTTP or HTTPS URL
-	// of at most 900 bytes, and should be the same for every attempt.
+	// of at most 800 bytes with no character that JSON or HTML would escape, except "&". It should
+	// be the same for every attempt.
 	UnsubscribeURL string
 	// Unreachable, if set, cancels the job with [ReasonUnreachable] and becomes its ErrorCode. It has 1 to 64 letters,
-	// digits, underscores, dots or hyphens. Every code except [UnreachableNoContact] also cancels the job's fallback.
+	// digits, underscores, dots or hyphens. The job's fallback starts after [UnreachableNoContact] and
+	// [UnreachableAddressChanged]. Any other code cancels it too.
 	Unreachable string
 }
 

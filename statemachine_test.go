@@ -142,6 +142,9 @@ var workerOperations = []jobOperation{
 		}
 		return errorOf(c.store.Admit(ctx, c.pool, nil, nil, []uuid.UUID{id}, decide))
 	}},
+	{"move", "", func(ctx context.Context, c *Client, id uuid.UUID) error {
+		return errorOf(c.store.MoveJobs(ctx, c.pool, []store.Move{{Job: &store.Claimed{ID: id}, Token: id, Recipient: "new", RecipientKey: "new"}}))
+	}},
 	{"release of orphaned claims", "", func(ctx context.Context, c *Client, id uuid.UUID) error {
 		return errorOf(c.store.ReleaseOrphans(ctx, c.pool, []uuid.UUID{id}))
 	}},

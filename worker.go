@@ -24,6 +24,7 @@ import (
 	"github.com/notifyq/notifyq/internal/maintenance/heartbeat"
 	"github.com/notifyq/notifyq/internal/maintenance/rollup"
 	"github.com/notifyq/notifyq/internal/policy/breaker"
+	"github.com/notifyq/notifyq/internal/policy/resolve"
 	"github.com/notifyq/notifyq/internal/policy/tenant"
 	"github.com/notifyq/notifyq/internal/postgres/dbpool"
 	"github.com/notifyq/notifyq/internal/postgres/listen"
@@ -43,6 +44,7 @@ type Worker struct {
 	store       *store.Store
 	log         *slog.Logger
 	retry       engine.RetryPolicy
+	hooks       *resolve.Check                  // nil before Run
 	relay       *Relay                          // nil without a Publisher
 	tenantRelay *tenantRelay                    // nil without TenantWebhooks
 	engine      atomic.Pointer[engine.Engine]   // nil before Run
@@ -205,7 +207,7 @@ func (w *Worker) work(ctx context.Context, own *pgxpool.Pool) error {
 		return nil // stopped before it started
 	}
 	cfg.Checks = w.checks(&cfg)
-	entry := w.newEntry(own, cfg.Channels)
+	entry := w.newEntry(&cfg)
 	cfg.CircuitChanged = entry.Changed
 	e := engine.New(cfg)
 	w.engine.Store(e)
@@ -292,9 +294,10 @@ func (w *Worker) backgroundCall(ctx context.Context, call func(ctx context.Conte
 }
 
 // newEntry returns the worker's row in the worker list.
-func (w *Worker) newEntry(own *pgxpool.Pool, configs []engine.ChannelConfig) *heartbeat.Entry {
+func (w *Worker) newEntry(cfg *engine.Config) *heartbeat.Entry {
 	return heartbeat.New(heartbeat.Config{
-		Store: w.store, Pool: own, Logger: w.log, Call: w.backgroundCall, Name: w.cfg.ID, Version: buildinfo.Version(), Channels: channelNames(configs),
+		Store: w.store, Pool: cfg.Pool, Logger: w.log, Call: w.backgroundCall, Name: w.cfg.ID, Version: buildinfo.Version(),
+		Channels: channelNames(cfg.Channels), Hooks: cfg.Hooks(),
 		Settings:     w.settings(),
 		OpenCircuits: func() []store.OpenCircuit { return w.engine.Load().Outages() },
 		Claimed:      func() int64 { return w.engine.Load().Counts().Claimed },
@@ -364,7 +367,7 @@ func (w *Worker) engineConfig(own *pgxpool.Pool, events *listen.Throttle) engine
 		ShutdownTimeout: w.cfg.ShutdownTimeout, Retention: w.cfg.Retention, EventRetention: w.cfg.EventRetention,
 		ParkedRetention: w.cfg.ParkedRetention,
 		Events:          w.cfg.RecordEvents, Deliver: w.deliver, DeliverBatch: w.deliverBatch, Decide: w.retry, Limits: newLimits(w.cfg.RateLimits),
-		HighSlot: !w.cfg.DisableHighPrioritySlot, KeepPrefetched: test.KeepPrefetched,
+		HighSlot: !w.cfg.DisableHighPrioritySlot, KeepPrefetched: test.KeepPrefetched, QuickHook: test.QuickHook,
 		CancelCause: ErrLeaseLost, Clean: cleanError, Random: rand.Float64,
 		Cooldown: breaker.Cooldown{First: cooldown, Max: max(breaker.DefaultCooldown.Max, cooldown)},
 		Clock:    w.cfg.clock, DisableBreaker: test.DisableBreaker, RecoveryGrace: test.RecoveryGrace,
@@ -377,6 +380,14 @@ func (w *Worker) engineConfig(own *pgxpool.Pool, events *listen.Throttle) engine
 	if w.cfg.Prepare != nil {
 		cfg.Prepare = w.prepare
 	}
+	w.hooks = &resolve.Check{
+		Store: w.store, Pool: own, Logger: w.log, Hook: w.resolve, StartedAt: time.Now(),
+		Timeout: min(resolve.MaxTimeout, w.cfg.Lease/2), // leases are not renewed meanwhile
+	}
+	if w.cfg.Resolve != nil {
+		cfg.Resolve = w.hooks.Resolve
+	}
+	w.hooks.Hooks = cfg.Hooks()
 	cfg.Recorded = func() { w.eventsWritten(events) }
 	for channel, p := range w.cfg.Providers {
 		cfg.Channels = append(cfg.Channels, w.channelConfig(channel, p))

@@ -120,9 +120,9 @@ type WorkerConfig struct {
 	Prepare func(ctx context.Context, d *Delivery) error
 	// Resolve, if set, checks jobs with a [Notification.User] against the user's current address, time zone and preferences.
 	// It runs before every attempt, ahead of suppression and quiet hours, and needs a Client. One call has at most 1,000
-	// targets, which may belong to several tenants, and a timeout of 5 s. After an error, or without this hook, such jobs
-	// wait and use no attempt. Other jobs are not delayed. Resolve must be safe for concurrent use. It can run without an
-	// attempt following, so it should have no side effects.
+	// targets, which may belong to several tenants, and a timeout of 5 s or half the Lease. After an error, or without this
+	// hook, such jobs wait and use no attempt. Other jobs are not delayed. Resolve must be safe for concurrent use. It can
+	// run without an attempt following, so it should have no side effects.
 	Resolve func(ctx context.Context, targets []*Target) error
 	// UnsubscribeURL is the public URL of unsubscribe.Handler, such as "https://example.com/unsubscribe", at most 300 bytes.
 	// Use the same value on all workers. Without it, jobs whose category has Policy.Unsubscribe wait.
@@ -317,6 +317,8 @@ func (cfg *WorkerConfig) validate() error {
 		return invalid("ParkedRetention", "must be 0 or at least 1m")
 	case cfg.Client != nil && cfg.Client.cfg.Schema != cfg.Schema:
 		return invalid("Client", "must use the same schema as the worker")
+	case cfg.Resolve != nil && cfg.Client == nil:
+		return invalid("Resolve", "must not be set without a Client, which normalizes new addresses")
 	case cfg.DatabaseHints != HintsAuto && cfg.DatabaseHints != HintsOn && cfg.DatabaseHints != HintsOff:
 		return invalid("DatabaseHints", `must be "auto", "on" or "off"`)
 	case cfg.Publisher == nil && cfg.Relay != RelayConfig{}:
@@ -417,6 +419,7 @@ func (cfg *WorkerConfig) channelSettings(channel Channel, p ProviderConfig) []re
 		registration.New(key("MAX_UNANSWERED_CALLS", "MaxUnansweredCalls"), cfg.MaxUnansweredCalls),
 		registration.New(key("AUTO_SUPPRESS", "AutoSuppress"), cfg.AutoSuppress),
 		registration.New(key("WorkerConfig.Prepare", ""), cfg.Prepare != nil),
+		registration.New(key("WorkerConfig.Resolve", ""), cfg.Resolve != nil),
 	}
 	if p.Route != nil { // a single provider has no name
 		all = append(all, registration.New(key(variable, "Route.Failover"), failover...))

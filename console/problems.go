@@ -80,6 +80,8 @@ func problemLink(p *notifyq.Problem, viewer Viewer) string {
 		return reputationLink(p)
 	case notifyq.ProblemChannelFailing:
 		return activityURL("", p.Channel)
+	case notifyq.ProblemUnresolved, notifyq.ProblemUnrendered:
+		return activityURL(notifyq.StatusPending, p.Channel)
 	case notifyq.ProblemJobsStalled:
 		return activityURL(notifyq.StatusProcessing, p.Channel)
 	case notifyq.ProblemTenantPaused, notifyq.ProblemTenantLimited:

@@ -31,7 +31,8 @@ const (
 // provider or a rate limit postpones it. A job without MaxAttempts gets as many attempts as fit into
 // cfg.Retry.GiveUpAfter, about 40 by default. Jobs scheduled for later wait until they expire or [Advance] makes them
 // due. If cfg.Publisher is set, due events are published too, including those from PublishTx. The jobs of a tenant that
-// is paused or over its quota stay pending.
+// is paused or over its quota stay pending. So do jobs with a user unless cfg.Resolve succeeds, and templated jobs unless
+// cfg.Prepare renders them.
 //
 // RunDue overrides Concurrency, BatchSize, PollInterval and RecoveryInterval, and discards logs if Logger is nil. Give ctx
 // a deadline: jobs stay due as long as their provider returns Misconfigured.
@@ -59,6 +60,7 @@ func RunDue(ctx context.Context, pool *pgxpool.Pool, cfg notifyq.WorkerConfig) e
 	}
 	testmode.Set(&cfg, testmode.Options{
 		Advanced: advanced, Retry: skipBackoff(cfg.Retry), DisableBreaker: true, DisableHeartbeat: true, DisableWaitlists: true,
+		QuickHook: time.Hour,
 	})
 	worker, err := notifyq.NewWorker(pool, cfg)
 	if err != nil {
@@ -93,7 +95,7 @@ func skipBackoff(p notifyq.RetryPolicy) func(engine.RetryPolicy) engine.RetryPol
 }
 
 // dueJobs returns zero if no job can make progress. It reads the quotas again, because a failed attempt can free one.
-func dueJobs(ctx context.Context, queue *store.Store, pool *pgxpool.Pool, channels []string) (int, error) {
+func dueJobs(ctx context.Context, queue *store.Store, pool *pgxpool.Pool, channels []string, hooks store.Hooks) (int, error) {
 	limits, err := queue.LimitsOfQueuedTenants(ctx, pool)
 	if err != nil {
 		return 0, err
@@ -102,7 +104,7 @@ func dueJobs(ctx context.Context, queue *store.Store, pool *pgxpool.Pool, channe
 	if err != nil {
 		return 0, err
 	}
-	if left, err := queue.DueSoon(ctx, pool, channels, soon, full); err != nil || left > 0 || len(full) == 0 {
+	if left, err := queue.DueSoon(ctx, pool, channels, soon, full, hooks); err != nil || left > 0 || len(full) == 0 {
 		return left, err
 	}
 	stillFull, err := tenant.FullQuotas(ctx, queue, pool, limits)
@@ -110,7 +112,7 @@ func dueJobs(ctx context.Context, queue *store.Store, pool *pgxpool.Pool, channe
 		return 0, err
 	}
 	full = slices.DeleteFunc(full, func(k store.FullQuota) bool { return !slices.Contains(stillFull, k) })
-	return queue.DueSoon(ctx, pool, channels, soon, full)
+	return queue.DueSoon(ctx, pool, channels, soon, full, hooks)
 }
 
 // awaitQuiet returns when nothing is due and nothing is being delivered or published.
@@ -120,10 +122,17 @@ func awaitQuiet(ctx context.Context, pool *pgxpool.Pool, cfg notifyq.WorkerConfi
 	for channel := range cfg.Providers {
 		channels = append(channels, string(channel))
 	}
+	var hooks store.Hooks
+	if cfg.Resolve != nil {
+		hooks |= store.HookResolve
+	}
+	if cfg.Prepare != nil {
+		hooks |= store.HookPrepare
+	}
 	ticker := time.NewTicker(pollEvery)
 	defer ticker.Stop()
 	for {
-		left, err := dueJobs(ctx, queue, pool, channels)
+		left, err := dueJobs(ctx, queue, pool, channels, hooks)
 		if err == nil && left == 0 && cfg.RequestEvents {
 			var due bool
 			if due, err = queue.RequestEventsDue(ctx, pool); due {

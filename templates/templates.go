@@ -25,8 +25,6 @@ import (
 const (
 	// reloadEvery keeps a large batch from reading the files once for each job.
 	reloadEvery = 250 * time.Millisecond
-	// retryAfter is how long a job waits after a worker could not render it.
-	retryAfter = time.Minute
 )
 
 // Config configures a [Set].
@@ -149,7 +147,7 @@ func (s *Set) Prepare(ctx context.Context, d *notifyq.Delivery) error {
 		return nil
 	}
 	s.cfg.Logger.WarnContext(ctx, "template.render_failed", "jobId", d.Key, "channel", d.Channel, "error", err.Error())
-	return errors.Join(err, notifyq.Snooze(time.Now().Add(retryAfter)))
+	return errors.Join(err, content.ErrUnrendered)
 }
 
 func (s *Set) prepare(d *notifyq.Delivery) error {

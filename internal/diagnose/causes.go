@@ -48,6 +48,8 @@ const (
 	CauseQuietHours       CauseCode = "quiet_hours"
 	CauseCategoryLimit    CauseCode = "category_limit"
 	CausePolicyUnusable   CauseCode = "policy_unusable"
+	CauseUnresolved       CauseCode = "unresolved"
+	CauseUnrendered       CauseCode = "unrendered"
 	CauseDigestWindow     CauseCode = "digest_window"
 	CauseDigested         CauseCode = "digested"
 	CauseAwaitingReport   CauseCode = "awaiting_report"
@@ -96,6 +98,8 @@ var causeTable = map[CauseCode]causeRow{
 	CauseCategoryLimit:  {withAdvice, describeCategoryLimit},
 	CausePolicyUnusable: {withoutAdvice, describePolicyUnusable},
 	CauseNoPolicy:       {withoutAdvice, describeNoPolicy},
+	CauseUnresolved:     {withoutAdvice, describeUnresolved},
+	CauseUnrendered:     {withoutAdvice, describeUnrendered},
 	CauseSnoozed:        {withAdvice, describeSnoozed},
 	CauseAwaitingReport: {withAdvice, describeAwaitingReport},
 	CauseDigestWindow:   {withAdvice, describeDigestWindow},
@@ -457,6 +461,8 @@ func describeCancelled(s *jobState) Cause {
 	switch {
 	case job.Reason == reasonErased:
 		c.Text = "The job was cancelled at " + at + " because its recipient's data was erased."
+	case s.unreachable():
+		c.Text = "The job was cancelled at " + at + " because " + whyUnreachable(job.ErrorCode) + " (" + job.ErrorCode + ")."
 	case job.Reason == reasonCategoryLimit && job.Category != "":
 		c.Text = "The job was dropped at " + at + " because the recipient had reached a limit of the " + job.Category + " category."
 	}

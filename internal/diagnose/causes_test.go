@@ -212,6 +212,14 @@ var operatorCauses = map[CauseCode]causeCase{
 		waitingFor("category news unusable 1 acme"), "The worker could not apply the policy of the news category. The job is deferred until {later}.",
 		"Search the workers' logs for policy.unusable. A worker may lack time zone data or the URL for unsubscribe links.", "",
 	},
+	CauseUnresolved: {
+		func(s *jobState) { s.Job.User = "ann" }, "No running worker of the SMS channel has the Resolve hook, which jobs with a user need.",
+		"Set WorkerConfig.Resolve, or start the workers with USERS=true.", "",
+	},
+	CauseUnrendered: {
+		waitingFor(store.WaitsForTemplate), "A worker's Prepare hook did not render the job's template. The next try is at {later}.",
+		"Give every worker of the channel the same templates. Look for job.unrendered in their logs.", "",
+	},
 	CauseNoPolicy: {
 		waitingFor(store.WaitsForPolicy), "The worker could not read the rules that apply to this job, and tries again every second.",
 		"Look for worker.gate_failed in the worker's log.", "",

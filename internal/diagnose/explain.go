@@ -192,8 +192,12 @@ func (s *jobState) pendingCauses() (causes []Cause) {
 		causes = append(causes, s.cause(CauseNoWorker))
 	}
 	causes = append(causes, s.holdCauses()...)
-	switch {
+	switch hook := s.hookCode(); {
 	case s.expired(): // its position in the queue no longer matters
+	case hook != "" && (s.due() || s.Job.WaitsFor == store.WaitsForResolve || s.Job.WaitsFor == store.WaitsForTemplate):
+		causes = append(causes, s.cause(hook))
+	case hook != "":
+		causes = append(causes, s.cause(hook), s.cutShort(s.cause(s.notDueCode())))
 	case !s.due():
 		causes = append(causes, s.cutShort(s.cause(s.notDueCode())))
 	case len(causes) > 0 && s.Job.WaitsFor == store.WaitsForFallback && s.primaryIs(store.StatusPending):

@@ -27,7 +27,8 @@ const (
 
 func (s *snapshot) report() Health {
 	problems := slices.Concat(s.databaseProblems(), s.workerProblems(), s.channelProblems(), s.stalledProblems(),
-		s.limitProblems(), s.policyProblems(), s.eventProblems(), s.webhookProblems(), s.resultProblems(), s.reputationProblems(),
+		s.limitProblems(), s.policyProblems(), s.hookProblems(), s.eventProblems(),
+		s.webhookProblems(), s.resultProblems(), s.reputationProblems(),
 		s.optOutProblems(), s.warningProblems(), s.redriveProblems(), s.failureProblems())
 	if s.tenant != nil {
 		problems = problemsForTenant(problems)

@@ -77,6 +77,14 @@ var problemCases = map[ProblemCode]struct {
 		func(s *snapshot) { s.policyWaits = []string{"category news unusable 1 acme"} },
 		LevelWarning, withoutAdvice, "Jobs of the news category are not being sent, because a worker cannot apply its policy.", "",
 	},
+	ProblemUnresolved: {
+		func(s *snapshot) { s.hookWaits = []hookWait{{channel: "SMS", hook: store.HookResolve}} },
+		LevelWarning, withoutAdvice, "SMS jobs with a user are waiting, because the Resolve hook fails or returns invalid results.", "",
+	},
+	ProblemUnrendered: {
+		func(s *snapshot) { s.hookWaits = []hookWait{{channel: "SMS", hook: store.HookPrepare, missing: true}} },
+		LevelCritical, withoutAdvice, "No running worker of the SMS channel can render templates.", "",
+	},
 	ProblemChannelFailing: {
 		func(s *snapshot) { s.results = []store.Results{{Channel: "SMS", Failed: 1, Retrying: 2, Sent: 2}} },
 		LevelWarning, withAdvice, "Most recent SMS jobs were not sent: 1 failed, 2 retrying, 2 sent.", "",

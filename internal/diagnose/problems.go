@@ -71,6 +71,8 @@ const (
 	ProblemTenantPaused     ProblemCode = "tenant_paused"
 	ProblemTenantLimited    ProblemCode = "tenant_limited"
 	ProblemPolicyUnusable   ProblemCode = "policy_unusable"
+	ProblemUnresolved       ProblemCode = "jobs_unresolved"
+	ProblemUnrendered       ProblemCode = "jobs_unrendered"
 	ProblemBounceRate       ProblemCode = "bounce_rate"
 	ProblemComplaintRate    ProblemCode = "complaint_rate"
 	ProblemReportsRejected  ProblemCode = "reports_rejected"
@@ -94,6 +96,8 @@ var problemTable = map[ProblemCode]visibility{
 	ProblemTenantPaused:   withoutAdvice,
 	ProblemTenantLimited:  withoutAdvice,
 	ProblemPolicyUnusable: withoutAdvice,
+	ProblemUnresolved:     withoutAdvice,
+	ProblemUnrendered:     withoutAdvice,
 
 	ProblemSecretUnreadable: withoutAdvice,
 

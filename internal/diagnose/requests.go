@@ -221,6 +221,8 @@ func (s *jobState) withPrimary(c Cause) Cause {
 		return c.prefixed(s.fallbackFor() + ".")
 	case unused && (refusedForOptOut(p) || p.Reason == store.ReasonSuppressed):
 		progress, c.Advice = "was not sent because its recipient may have opted out", s.checkRelated()
+	case unused && p.Reason == store.ReasonUnreachable && p.ErrorCode != "":
+		progress, c.Advice = "was cancelled because "+whyUnreachable(p.ErrorCode), Advice{}
 	case unused, job.Reason == reasonExpired, job.Status == store.StatusPending:
 		c.Advice = s.checkRelated()
 	}

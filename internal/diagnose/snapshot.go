@@ -63,6 +63,7 @@ type snapshot struct {
 	policyWaits     []string // in order of category
 	limitWaits      []tenant.Wait
 	guardedChannels []string // only in the operator's snapshot
+	hookWaits       []hookWait
 	oversized       []store.OversizedJobs
 }
 
@@ -129,6 +130,9 @@ func (r Reader) healthChecks(ctx context.Context, s *snapshot) (others, queue []
 			}
 			if err == nil {
 				s.policyWaits, err = r.Store.PolicyWaits(ctx, r.Pool, "", maxPolicyWaits)
+			}
+			if err == nil {
+				s.hookWaits, err = r.hookWaits(ctx, s.channels)
 			}
 			if err == nil {
 				s.oversized, err = r.oversizedJobs(ctx, s.channels)

@@ -30,6 +30,7 @@ type channelState struct {
 	checks    gate.Checks
 	limits    *tenant.Limits
 	prepares  bool
+	hooks     store.Hooks
 
 	levels    [high + 1]level // by priority
 	tenants   map[string]*tenantLoad
@@ -78,6 +79,7 @@ type level struct {
 	markedAt time.Time // by the database's clock
 	floor    floor
 	flows    flows
+	hooks    hookState
 
 	newest     []store.Range // see findNewest
 	tookNewest bool
@@ -111,6 +113,7 @@ func newChannelState(cfg Config, cc ChannelConfig) *channelState {
 		checks:        cfg.Checks,
 		limits:        cfg.Tenants,
 		prepares:      cfg.Prepare != nil,
+		hooks:         cfg.Hooks(),
 		tenants:       make(map[string]*tenantLoad),
 		sendRate:      rateLimiter{rate: cc.RatePerSecond, shared: cc.RateShared},
 	}

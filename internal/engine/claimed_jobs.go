@@ -37,6 +37,7 @@ type claimedJobs struct {
 	rateLimited chan struct{} // capacity 1; signals that a job is waiting for a send rate
 	idle        chan struct{} // closed when draining and no job is active
 
+	hookCalls    []*hookCall   // not started yet
 	reservedRoom int           // room reserved for handoffs and the current claim
 	handoffs     int           // in progress
 	handoffsDone chan struct{} // closed when draining and no handoff is in progress
@@ -101,7 +102,7 @@ func (cj *claimedJobs) restricted(ch *channelState) bool {
 func (cj *claimedJobs) add(ch *channelState, jobs []*Job, now time.Time) (surplus []*Job) {
 	for _, j := range jobs {
 		cj.all[j] = struct{}{}
-		if ch.Route != nil {
+		if j.markHooks(); ch.Route != nil {
 			ch.checkRouting(j, now)
 			ch.checkRetryAfter(j, now)
 		}

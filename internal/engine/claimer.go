@@ -29,6 +29,8 @@ type claimer struct {
 	woken    chan struct{}  // capacity 1; see Engine.Wake
 	checking sync.WaitGroup // see checkInBackground
 
+	resolving sync.WaitGroup // see startHookCalls
+
 	short         bool
 	arrived       int       // the jobs that this round's claim found, if it came back short
 	claimedAt     time.Time // when that claim began
@@ -70,6 +72,7 @@ func (c *claimer) loop(ctx context.Context) {
 	defer poll.timer.Stop()
 	defer wake.Stop()
 	defer c.checking.Wait()
+	defer c.resolving.Wait()
 	for {
 		select {
 		case <-ctx.Done():
@@ -203,6 +206,7 @@ func (c *claimer) step(ctx context.Context, tick bool) error {
 		c.e.check(ctx, jobs)
 	}
 	surplus, filled := c.e.jobs.addClaimed(plans, jobs, lock, time.Now())
+	c.startHookCalls(ctx)
 	if c.short = !filled; c.short && len(jobs) > 0 {
 		c.arrived, c.claimedAt = len(jobs), now
 	} else if c.short && !full {
@@ -269,6 +273,7 @@ func (c *claimer) claim(ctx context.Context, plans []channelPlan, full bool) ([]
 		c.e.clockOffset.Store(int64(c.dbTime.Sub(c.localTime)))
 	}
 	for _, j := range jobs {
+		j.unresolved = j.User != "" && c.e.cfg.Hooks().Has(j.Hooks())
 		j.dueFor = startDelay(c.dbTime.Sub(j.NextAttemptAt), j.claimedAt.Sub(c.localTime))
 	}
 	slices.SortFunc(jobs, c.e.jobs.order)

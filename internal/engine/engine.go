@@ -38,6 +38,7 @@
 //	probes.go        choosing the jobs that test open circuits
 //	starter.go       the loop that makes the database calls before a start
 //	gate.go          the pre-send checks
+//	hooks.go         the Resolve hook, and flows that wait for a hook
 //	prepare.go       payload loading and the Prepare hook
 //	admission.go     recipient and category limits
 //	tenants.go       tenants' rates and quotas
@@ -61,6 +62,7 @@
 package engine
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -124,6 +126,9 @@ type Config struct {
 	// Checks and Prepare, which may be nil, make up the pre-send gate.
 	Checks  gate.Checks
 	Prepare func(ctx context.Context, job *Job) Prepared
+	// Resolve, which may be nil, returns a result for each job with a user. It must return when ctx is done, and well within a lease.
+	Resolve   func(ctx context.Context, jobs []*store.Claimed) []gate.Resolution
+	QuickHook time.Duration // 0 except in tests; see quickHook
 	// Tenants, which may be nil, runs before Checks, so that they see only jobs that are not held.
 	Tenants *tenant.Limits
 	// CircuitChanged is called after Outages may have changed.
@@ -200,6 +205,7 @@ func New(cfg Config) *Engine {
 	if cfg.Tenants != nil {
 		cfg.Checks = append(gate.Checks{cfg.Tenants}, cfg.Checks...)
 	}
+	cfg.QuickHook = cmp.Or(cfg.QuickHook, quickHook)
 	e := &Engine{
 		cfg:         cfg,
 		log:         cfg.Logger.With("workerId", cfg.ID),

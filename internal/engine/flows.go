@@ -138,9 +138,11 @@ func (fs *flows) sweep(survey int) {
 // byFlow reports whether a priority is claimed flow by flow. Otherwise it is claimed in order of due time, which is
 // cheaper.
 func (ch *channelState) byFlow(priority int) bool {
-	n := ch.levels[priority].flows.len()
-	return n > 1 || (n == 1 && (ch.restricted() || ch.hasLimitedTenant(priority)))
+	fs := &ch.levels[priority].flows
+	return fs.len() > 1 || (fs.len() == 1 && (ch.restricted() || ch.hasLimitedTenant(priority) || fs.first().Hooks() != 0))
 }
+
+func (fs *flows) first() *flow { return fs.round.Front().Value.(*tenantFlows).flows[0] }
 
 func (ch *channelState) needsSurvey(priority int, now time.Time) bool {
 	lv := &ch.levels[priority]
@@ -332,7 +334,7 @@ func (cj *claimedJobs) blockedFlow(ch *channelState, now time.Time) (best *flow,
 				target := ch.flowTarget(f.traits, f.Flow, p, now)
 				failing := f.skipped > 0 || target.Ineffective || target.provider.breaker.FailedRecently(t.name, now)
 				blocked := target.Open || (target.Ineffective && now.Before(ch.sync.bypassAt))
-				if failing && !blocked && !ch.limits.Held(t.name, ch.Channel, int16(p), now) {
+				if failing && !blocked && ch.hooksReady(f.Hooks(), p, now) && !ch.limits.Held(t.name, ch.Channel, int16(p), now) {
 					best, priority = f, p
 				}
 			}

@@ -12,7 +12,7 @@ import (
 
 // needsCheck reports whether j must pass the gate, or pass it again, before it starts.
 func (j *Job) needsCheck(now time.Time) bool {
-	return j.verdictOutdated(now) && (j.rulesOutdated(now) || j.channel.checks.Apply(j.Claimed))
+	return j.resolutionOutdated(now) || j.verdictOutdated(now) && (j.rulesOutdated(now) || j.channel.checks.Apply(j.Claimed))
 }
 
 // verdictOutdated is always true after an unknown outcome, because a report can arrive at any moment.
@@ -23,7 +23,7 @@ func (j *Job) verdictOutdated(now time.Time) bool {
 // takeRecheck reports whether j's verdict became too old while it was starting, for example in a frozen process. It does so
 // only once, or a slow database would keep the job from ever starting.
 func (j *Job) takeRecheck(now time.Time) bool {
-	if j.rechecked || now.Sub(j.checkedAt) <= gate.MaxAge || !j.channel.checks.Apply(j.Claimed) {
+	if j.rechecked || (now.Sub(j.checkedAt) <= gate.MaxAge && !j.resolutionOutdated(now)) || !j.channel.checks.Apply(j.Claimed) {
 		return false
 	}
 	j.rechecked = true
@@ -36,11 +36,11 @@ func (e *Engine) check(ctx context.Context, jobs []*Job) {
 	var claims []gate.Job
 	now := time.Now()
 	for _, j := range jobs {
-		if !j.verdictOutdated(now) {
+		if j.unresolved || !j.verdictOutdated(now) {
 			continue
 		}
 		if j.checkedAt = now; e.cfg.Checks.Apply(j.Claimed) {
-			checked, claims = append(checked, j), append(claims, gate.Job{Claimed: j.Claimed, Token: j.Token})
+			checked, claims = append(checked, j), append(claims, gate.Job{Claimed: j.Claimed, Token: j.Token, Resolved: j.resolution})
 		}
 	}
 	if len(checked) == 0 {
@@ -86,6 +86,7 @@ func (cj *claimedJobs) rewindTo(j *Job, due, now time.Time) {
 
 // withPassed returns the jobs that pass the gate.
 func (s *starter) withPassed(ctx context.Context, jobs []*Job) []*Job {
+	jobs = s.withResolved(jobs)
 	s.refreshRules(ctx, jobs)
 	s.e.check(ctx, jobs)
 	return slices.DeleteFunc(jobs, func(j *Job) bool {
@@ -184,10 +185,11 @@ func (s *starter) refreshRules(ctx context.Context, jobs []*Job) {
 const overlapFrom = 128
 
 // overlaps reports whether jobs pass the gate in checkInBackground, after their claim is accounted for. They may not if that
-// depends on which of them wait: in a restricted channel, with a share for low priorities, or with tenant limits.
+// depends on which of them wait: in a restricted channel, with a share for low priorities, or with tenant limits. Jobs with
+// a user pass it after their hook instead.
 func overlaps(plans []channelPlan, jobs []*Job) bool {
 	return (len(jobs) >= overlapFrom || slices.ContainsFunc(jobs, (*Job).isDigestItem)) && !jobs[0].Rules.Has(store.RuleTenantLimits) &&
-		!slices.ContainsFunc(plans, func(p channelPlan) bool { return p.serial })
+		!slices.ContainsFunc(plans, func(p channelPlan) bool { return p.serial }) && !slices.ContainsFunc(jobs, (*Job).isUnresolved)
 }
 
 func (j *Job) isDigestItem() bool { return j.DigestWindow > 0 }

@@ -51,6 +51,11 @@ type Job struct {
 	verdict          gate.Verdict
 	preparing        bool
 
+	unresolved    bool // it must go to the Resolve hook before the gate
+	resolvedAgain bool // the starter has just had it resolved
+	resolution    *gate.Resolution
+	resolvedAt    time.Time
+
 	startedAt time.Time
 	deadline  time.Time
 	longCall  *longCall // nil unless it is running and may exceed its lease

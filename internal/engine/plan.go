@@ -217,7 +217,7 @@ func (a *allowance) target(f *flow) providerTarget {
 
 func (a *allowance) allows(f *flow) bool {
 	target := a.target(f)
-	if a.now.Before(f.pausedUntil) || (target.Slow && a.slow <= 0) {
+	if a.now.Before(f.pausedUntil) || (target.Slow && a.slow <= 0) || !a.allowsHooks(f) {
 		return false
 	}
 	return !target.Restricted || a.budget(target.provider).Left(f.traits, a.priority) > 0
@@ -265,6 +265,9 @@ func (cj *claimedJobs) addClaimed(plans []channelPlan, jobs []*Job, lock store.C
 		own := ofChannel(jobs, p.Channel)
 		cj.reserveRoom(p.channel, -p.Limit)
 		switch {
+		case p.probe != nil && slices.ContainsFunc(own, (*Job).isUnresolved): // only the gate can tell which one may probe
+			cj.addHookCall(&hookCall{channel: p.channel, jobs: own, probe: p.probe})
+			continue
 		case p.probe != nil:
 			p.probe.assign(p.channel, own, now)
 		case p.newest:
@@ -282,7 +285,7 @@ func (cj *claimedJobs) addClaimed(plans []channelPlan, jobs []*Job, lock store.C
 			cj.reserveRoom(p.channel, len(own))
 			continue
 		}
-		surplus = append(surplus, cj.add(p.channel, own, now)...)
+		surplus = append(surplus, cj.add(p.channel, cj.takeUnresolved(p.channel, own, now), now)...)
 	}
 	return surplus, filled
 }

@@ -172,7 +172,7 @@ func (cj *claimedJobs) allowance(ch *channelState, priority int, now time.Time) 
 	free := cj.obtainableSlots(ch, priority, now)
 	a := &allowance{channel: ch, priority: priority, now: now, slow: ch.slowRoom(priority, free, now) * ch.perCall()}
 	a.want = min(free+ch.turnover(free, now), ch.sendRate.within(horizon, now)) * ch.perCall()
-	a.room = a.want - ch.checkingFrom(priority)
+	a.room = a.want - ch.checkingFrom(priority) - ch.resolvingFrom(priority)
 	for p := priority; p <= high; p++ {
 		for _, q := range ch.levels[p].queues {
 			target := ch.targetOf(q.front(), now)
@@ -224,8 +224,9 @@ func (cj *claimedJobs) enqueue(ch *channelState, jobs []*Job, now time.Time) (su
 			if allowances[j.Priority] == nil {
 				allowances[j.Priority] = cj.allowance(ch, int(j.Priority), now)
 			}
-			if scope := ch.restrictedScope(j, target, now); len(scope) > len(j.scope()) || (scope != "" && store.IsGroupSubqueue(j.scope())) {
-				j.moveTo = j.routing().Subqueue(scope)
+			old, hooks := store.SplitScope(j.scope())
+			if scope := ch.restrictedScope(j, target, now); len(scope) > len(old) || (scope != "" && store.IsGroupSubqueue(old)) {
+				j.moveTo = j.routing().Subqueue(hooks.Mark(scope))
 			}
 			fits = fits && allowances[j.Priority].take(j.traits, target, 1) == 1
 		}
@@ -281,7 +282,7 @@ func (cj *claimedJobs) tick(now time.Time) (surplus []*Job) {
 		}
 		surplus = append(surplus, cj.recheck(ch, now)...)
 		surplus = append(surplus, ch.takeWhile(func(j *Job) bool {
-			return (now.Sub(j.claimedAt) >= maxWait && !cj.keepPrefetched) || ch.limits.Held(j.Tenant, ch.Channel, j.Priority, now)
+			return (now.Sub(cmp.Or(j.resolvedAt, j.claimedAt)) >= maxWait && !cj.keepPrefetched) || ch.limits.Held(j.Tenant, ch.Channel, j.Priority, now)
 		})...)
 	}
 	return surplus

@@ -74,6 +74,9 @@ func (e *Engine) runHook(j *Job) bool {
 	switch now := time.Now(); {
 	case p.Failure == nil:
 		j.verdict = p.Verdict
+		e.jobs.mu.Lock()
+		j.channel.noteFailure(j, now)
+		e.jobs.mu.Unlock()
 		e.stop(j)
 	case e.loader.ctx.Err() != nil:
 		e.release([]*Job{j}, "shutdown")

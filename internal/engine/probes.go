@@ -61,12 +61,13 @@ func (ch *channelState) heldFlows(p *provider, now time.Time) map[store.Scope][]
 		for t := range fs.tenants {
 			for _, f := range t.flows {
 				scope, ok := p.breaker.OpenScope(f.traits, priority)
-				if !ok || !ch.waitsFor(p, f, priority, now) || ch.limits.Held(t.name, ch.Channel, int16(priority), now) {
+				if !ok || !ch.waitsFor(p, f, priority, now) || ch.limits.Held(t.name, ch.Channel, int16(priority), now) ||
+					!ch.hooksReady(f.Hooks(), priority, now) {
 					continue
 				}
 				add(scope, f)
 				// The newest jobs are still in the main flow while claims skip past its restricted jobs.
-				if main := fs.byName[store.Flow{Tenant: t.name}]; main != nil && main.skipped > 0 && scope.Kind < store.ScopeTenant {
+				if main := fs.byName[store.Flow{Tenant: t.name, Subqueue: f.Hooks().Mark("")}]; main != nil && main.skipped > 0 && scope.Kind < store.ScopeTenant {
 					add(scope, main)
 				}
 			}

@@ -77,6 +77,7 @@ type Claimed struct {
 	Tenant, Channel, Recipient, RecipientKey string
 	Payload                                  []byte
 	TraceContext                             string
+	IdempotencyKey                           string // only of a job with a user
 	Priority, AttemptCount, MaxAttempts      int16
 	Rules                                    Rules
 	RedriveCount                             int32
@@ -167,6 +168,7 @@ update @notification_queue q
 returning q.id, nullif(n.tenant, ''), nullif(n.channel, ($1::text[])[1]), n.recipient, nullif(n.recipient_key, n.recipient),
           ` + claimedPayloadSQL + `, (n.priority::bigint << 32) + (q.attempt_count::bigint << 16) + q.max_attempts,
           q.next_attempt_at, q.first_attempt_at, n.trace_context, {location}, nullif(q.subqueue, ''),
+          case when n.user_id is not null then n.idempotency_key end,
           ` + optionsSQL + `, ` + rulesSQL + ` as rules,
           case when ` + hasFactsSQL + ` then array[` + strings.Join(claimFacts[:], ", ") + `]::bigint[] end`
 
@@ -360,6 +362,7 @@ func collectClaimed(rows pgx.Rows, lanes []Lane) ([]Claimed, error) {
 		jobs                                  []Claimed
 		row                                   Claimed
 		tenant, channel, key, trace, subqueue pgtype.Text
+		userKey                               pgtype.Text
 		counts                                int64
 		facts                                 []int64
 	)
@@ -367,7 +370,7 @@ func collectClaimed(rows pgx.Rows, lanes []Lane) ([]Claimed, error) {
 		(*[16]byte)(&row.ID), &tenant, &channel, &row.Recipient, &key, &row.Payload, &counts,
 		timeScanner{&row.NextAttemptAt},
 		timeScanner{&row.FirstAttemptAt},
-		&trace, &row.Location, &subqueue,
+		&trace, &row.Location, &subqueue, &userKey,
 		optionsScanner{&row.Options},
 		&row.Rules, &facts,
 	}
@@ -379,7 +382,7 @@ func collectClaimed(rows pgx.Rows, lanes []Lane) ([]Claimed, error) {
 		if err := rows.Scan(targets...); err != nil {
 			return nil, err
 		}
-		row.Tenant, row.TraceContext, row.Subqueue = tenant.String, trace.String, subqueue.String
+		row.Tenant, row.TraceContext, row.Subqueue, row.IdempotencyKey = tenant.String, trace.String, subqueue.String, userKey.String
 		row.Channel, row.RecipientKey = coalesce(channel, lanes[0].Channel), coalesce(key, row.Recipient)
 		row.Priority, row.AttemptCount, row.MaxAttempts = int16(counts>>32), int16(counts>>16), int16(counts) //nolint:gosec // three smallints
 		row.decodeFacts(facts)

@@ -47,7 +47,7 @@ var insertOneSQL = func() map[insertKind]statement {
 			c, parts = gatedJobColumns, []string{
 				"{materialized}", "materialized", // the group is counted before the insert
 				"{subqueue}", `coalesce($5::text, @group_subqueue(j.tenant, j.group_name))`,
-				"{its subqueue}", `(select subqueue from i)`, "{options}", ", n.digest_window_us", "{window}", digestWindowSQL,
+				"{its subqueue}", `(select subqueue || ` + hookMarksSQL + ` from i n)`, "{options}", ", n.digest_window_us", "{window}", digestWindowSQL,
 			}
 		}
 		all[kind] = register(insertOneTemplate, slices.Concat(parts, c.parts(6), []string{
@@ -109,7 +109,7 @@ func (g *largeGroups) subqueue(j *NewJob) pgtype.Text {
 }
 
 func (g *largeGroups) note(j *NewJob, subqueue string) {
-	if subqueue == "" {
+	if subqueue, _ = SplitScope(subqueue); subqueue == "" {
 		return
 	}
 	g.mu.Lock()

@@ -276,6 +276,7 @@ with over as materialized (
                  join @notification_outcomes o on o.id = any(array[n.fallback_for])
                 where n.id = q.id and n.fallback_state is distinct from 'started' and coalesce(p.delivery_state, '') not in ('bounced', 'dropped')
                   and (o.status + 0 = {sent} or o.status + 0 = {cancelled} and o.reason is distinct from 'suppressed'
+                       and (o.reason = '`+ReasonUnreachable+`' and o.error_code in ('`+CodeNoContact+`', '`+CodeAddressChanged+`')) is not true
                        or o.reason = 'ambiguous' and n.on_ambiguous & {park} > 0) offset 0
            ) then 'fallback_unused' end) as cancelled
       from @notification_queue q

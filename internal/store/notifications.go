@@ -119,7 +119,7 @@ with clock as materialized (
            case handed_off when 1 then created_at end,
            case handed_off when 1 then created_at + $4::bigint * interval '1 microsecond' end, case handed_off when 1 then created_at end,
            {subqueue}
-      from (select f.*, {handed_off}::int::smallint as handed_off from fresh f offset 0) f
+      from (select f.*, {handed_off}::int::smallint as handed_off from fresh f offset 0) n
 )
 select statement_timestamp(), array_agg(id), array_agg(id) filter (where {handed_off}), (select rules from in_use), {committing} from fresh f`
 
@@ -143,9 +143,9 @@ var (
 func registerInsert(c columns[NewJob], handedOff, committing string) statement {
 	options, subqueue, window := "", "''", ""
 	if len(c) > len(newJobColumns) { // with options
-		options = ", n.group_name, n.digest_window_us"
+		options = ", n.group_name, n.digest_window_us, n.user_id, n.templated"
 		window = digestWindowSQL
-		subqueue = `coalesce(` + groupSubqueuesSQL + ` ->> (tenant || chr(10) || group_name), '')`
+		subqueue = `coalesce(` + groupSubqueuesSQL + ` ->> (tenant || chr(10) || group_name), '') || ` + hookMarksSQL
 	}
 	rules := `null::integer`
 	if handedOff == dueNow {

@@ -46,7 +46,9 @@ func (p *planTables) claimPlans() map[string]planned {
 // recordPlans are the statements that end claims.
 func (p *planTables) recordPlans() map[string]planned {
 	batch := &Batch{Worker: "w", Events: true}
+	var moves []Move
 	for _, j := range p.jobs {
+		moves = append(moves, Move{Job: &j, Token: p.token, Recipient: "new", RecipientKey: "new", From: "old"})
 		batch.Sent = append(batch.Sent, Sent{ID: j.ID, Token: p.token, Location: j.Location})
 		batch.Ended = append(batch.Ended, Ended{ID: j.ID, Token: p.token, Status: 4, Reason: "exhausted", Class: "transient"})
 		batch.Retried = append(batch.Retried, Retried{ID: j.ID, Token: p.token, Class: "transient"})
@@ -61,6 +63,10 @@ func (p *planTables) recordPlans() map[string]planned {
 		"ended":      {sql: p.store.sql(endedSQL), args: endedArgs(batch), reads: []string{key, "rate_limit_reservations_pkey", optionsByName}},
 		"retry":      {sql: p.store.sql(retrySQL), args: retryArgs(batch), reads: []string{key}},
 		"release":    {sql: p.store.sql(releaseSQL), args: releaseArgs(batch.Released), reads: []string{key}},
+		"move": {
+			sql: p.store.sql(moveSQL), args: moveColumns.args(moves),
+			reads: []string{key, jobByID, "rate_limit_reservations_pkey", "category_usage_pkey", "delivery_reports_pkey"},
+		},
 	}
 }
 

@@ -274,6 +274,10 @@ func (p *planTables) healthPlans() map[string]planned {
 			sql: p.store.sql(backlogsSQL), args: []any{[]string{"EMAIL"}, tenant, tenant, 10, 10}, reads: append(flow, jobByID, outcomeByID), walks: true,
 			bounds: map[string]string{flow[0]: "subqueue) = "},
 		},
+		"hook waits": {
+			sql: p.store.sql(hookWaitsSQL), args: []any{[]string{"EMAIL"}, []int16{2}, []string{"a"}, []string{resolveMark}, hour, hookWaitSample},
+			reads: flow, walks: true,
+		},
 		"stalled": {sql: p.store.sql(stalledSQL), args: []any{nil, hour, hour}, reads: []string{"notification_queue_processing"}, walks: true},
 		"results": {
 			sql: p.store.resultsText(&tenant), args: []any{tenant, planBatch, hour},
@@ -282,7 +286,7 @@ func (p *planTables) healthPlans() map[string]planned {
 		"tenant data": {sql: p.store.sql(tenantDataSQL), args: []any{[]string{tenant, "none"}}, reads: []string{
 			"notifications_tenant", "tenant_limits_pkey", "suppressions_tenant", "category_policies_pkey", "tenant_endpoints_name", "groups_pkey",
 			"contents_tenant", "redrives_owner", "api_keys_tenant", "tenant_senders_pkey",
-			"tenant_usage_pkey", "tenant_usage_log_pkey", "tenant_purges_pkey",
+			"tenant_usage_pkey", "tenant_usage_log_pkey", "tenant_purges_pkey", "users_pkey",
 		}},
 		"tenants with prefix": {sql: p.store.sql(tenantsWithPrefixSQL), args: []any{"", 10}, reads: []string{"notifications_tenant"}},
 		"served channels":     {sql: p.store.sql(servedChannelsSQL), args: []any{10}, reads: []string{"workers_pkey"}},

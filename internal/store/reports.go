@@ -220,6 +220,8 @@ type ReportedJob struct {
 	Recipient, RecipientKey string
 	Sensitive, Erased       bool
 	HasFallback             bool
+	TriedElsewhere          bool   // it had an attempt before it moved to Recipient
+	ProviderID              string // set only if it has moved
 	State                   string
 	StateAt                 time.Time
 }
@@ -227,14 +229,16 @@ type ReportedJob struct {
 var lockReportedJobsSQL = register(`
 select n.id, n.tenant, n.channel, n.idempotency_key, coalesce(n.group_name, ''), coalesce(n.category, ''), coalesce(n.user_id, ''),
        n.recipient, n.recipient_key, n.sensitive is true, n.erased_at is not null, n.fallback_id is not null,
-       coalesce(n.delivery_state, '')
+       coalesce(n.delivery_state, ''),
+       n.moved_at is not null and exists (select from @notification_attempts a where a.id = n.id and a.started_at < n.moved_at offset 0),
+       coalesce((select o.provider_id from @notification_outcomes o where o.id = n.id and n.moved_at is not null), '')
   from @notifications n where n.id = any($1::uuid[]) order by n.id for no key update`)
 
 // LockReportedJobs reads jobs, and locks them against erasure and other reports.
 func (s *Store) LockReportedJobs(ctx context.Context, tx Querier, ids []uuid.UUID) ([]ReportedJob, error) {
 	return collect(ctx, tx, s.sql(lockReportedJobsSQL), []any{uuids(ids)}, func(row pgx.CollectableRow) (j ReportedJob, err error) {
 		err = row.Scan(&j.ID, &j.Tenant, &j.Channel, &j.IdempotencyKey, &j.Group, &j.Category, &j.User, &j.Recipient, &j.RecipientKey,
-			&j.Sensitive, &j.Erased, &j.HasFallback, &j.State)
+			&j.Sensitive, &j.Erased, &j.HasFallback, &j.State, &j.TriedElsewhere, &j.ProviderID)
 		if j.Erased {
 			j.IdempotencyKey = "" // it may contain the address
 		}

@@ -13,7 +13,7 @@ import (
 // Overdue is a claim on a retry that starts later than its backoff required.
 type Overdue struct {
 	ID, Token   uuid.UUID
-	TenantUntil time.Time // the end of a hold by its tenant's limits, or zero
+	TenantUntil time.Time // the end of a hold by its tenant's limits or a hook, or zero
 }
 
 var overdueColumns = columns[Overdue]{

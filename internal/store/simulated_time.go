@@ -116,20 +116,22 @@ select count(*)
            and not exists (select from @notifications n join @notification_queue p on p.id = n.fallback_for where n.id = q.id))
    and not exists (select from @channel_states c where c.channel = q.channel and c.paused_at is not null)
    and (q.status = {processing} or q.channel || ' ' || (q.priority = {high})::text || ' ' || q.tenant <> all($3::text[])
-        and not exists (select from @tenant_limits l where l.tenant = q.tenant and l.paused_at is not null))
+        and not exists (select from @tenant_limits l where l.tenant = q.tenant and l.paused_at is not null)
+        and ($4::boolean or strpos(q.subqueue, '` + resolveMark + `') = 0) and ($5::boolean or strpos(q.subqueue, '` + prepareMark + `') = 0))
     or q.status = {pending} and q.expires_at <= statement_timestamp()
     or exists (select from @groups g where g.sweep_after is not null)`)
 
 // DueSoon counts the channels' jobs that are claimed or due within d, and the jobs that expiry or a group's sweep may
 // still change. That includes a fallback that waits a second because its primary was locked while it ended.
-// It omits paused tenants and the given full quotas. It scans the whole queue, so use it only in tests.
-func (s *Store) DueSoon(ctx context.Context, q Querier, channels []string, d time.Duration, full []FullQuota) (int, error) {
+// It omits paused tenants, the given full quotas, and jobs that need other hooks. It scans the whole queue, so use
+// it only in tests.
+func (s *Store) DueSoon(ctx context.Context, q Querier, channels []string, d time.Duration, full []FullQuota, hooks Hooks) (int, error) {
 	keys := make([]string, len(full))
 	for i, k := range full {
 		keys[i] = k.Channel + " " + strconv.FormatBool(k.High) + " " + k.Tenant
 	}
 	var n int
-	err := q.QueryRow(ctx, s.sql(dueSoonSQL), channels, micros(d), keys).Scan(&n)
+	err := q.QueryRow(ctx, s.sql(dueSoonSQL), channels, micros(d), keys, hooks.Has(HookResolve), hooks.Has(HookPrepare)).Scan(&n)
 	return n, err
 }
 

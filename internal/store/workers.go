@@ -22,6 +22,7 @@ type WorkerRow struct {
 	Name, Version string
 	Channels      []string
 	OpenCircuits  []OpenCircuit
+	Hooks         Hooks
 	Settings      []registration.Setting // Workers does not read them; see Processes
 }
 
@@ -62,7 +63,8 @@ func (s *Store) WriteWorker(ctx context.Context, pool *pgxpool.Pool, w *WorkerRo
 	channels := column(w.Channels, func(name *string) pgtype.Text { return text(*name) })
 	return pipeline(ctx, pool, beginSQL, unpinnedPrelude, func(b *pgx.Batch) {
 		b.Queue(s.sql(writeWorkerSQL), pgUUID(w.ID), w.LockKey, w.Beats, w.Draining, w.Name, w.Version, channels,
-			column(w.OpenCircuits, named), column(w.OpenCircuits, pause), column(w.OpenCircuits, job), int16(allRules), settingsJSON(w.Settings))
+			column(w.OpenCircuits, named), column(w.OpenCircuits, pause), column(w.OpenCircuits, job), int16(allRules)|int16(w.Hooks)<<hooksShift,
+			settingsJSON(w.Settings))
 	})
 }
 
@@ -201,6 +203,7 @@ func scanWorker(row pgx.CollectableRow) (w KnownWorker, err error) {
 	var jobs []pgtype.UUID
 	err = row.Scan((*[16]byte)(&w.ID), &w.Name, &w.Version, &w.Draining, &w.Channels, timeScanner{&w.StartedAt}, &w.Alive, timeScanner{&w.GoneAt},
 		&left, &ends, &jobs, &w.Connected, &w.Beats, timeScanner{&w.SeenAt}, &w.KnownRules)
+	w.Hooks = Hooks(w.KnownRules >> hooksShift) //nolint:gosec // three bits
 	for i := range left {
 		l := OpenCircuit{Channel: left[i], Job: jobs[i].Bytes}
 		_ = timeScanner{&l.Until}.ScanTimestamptz(ends[i])

@@ -26,6 +26,7 @@ begin
     if p.user_id is not null or is_template then
         flags := flags + case when manifest is null then -8 else 8 end;
     end if;
+    queued.subqueue := concat(replace(queued.subqueue, '#~t', ''), case when is_template then '#~t' end); -- see hookMarksSQL in internal/store
     expiry := coalesce(expiry, p.expires_at);
     deadline := least(queued.next_attempt_at + coalesce(nullif(after_us, 0) * interval '1 microsecond', interval '8760 hours'), p.expires_at);
     if p.sensitive then
@@ -99,7 +100,8 @@ begin
         return;
     end if;
     select n.fallback_state is not distinct from 'started' into started from {{.Schema}}.notifications n where n.id = fallback;
-    if not started and (p.id is null or ended.status = 5 and ended.reason is distinct from 'suppressed') then
+    if not started and (p.id is null or ended.status = 5 and ended.reason is distinct from 'suppressed'
+                        and (ended.reason = 'unreachable' and ended.error_code in ('no_contact', 'address_changed')) is not true) then
         return;
     end if;
 
@@ -124,8 +126,8 @@ begin
         told.dropped_at := null; -- it was about an earlier attempt
     end if;
     undelivered_at := least(told.bounced_at, case when told.arrived is not true then least(told.soft_bounced_at, told.dropped_at) end);
-    opt_out := coalesce(case when ended.status = 5 and not started then coalesce(ended.error_code, 'manual') end, tried.opt_out,
-                        case when told.opted_out then 'complaint' end);
+    opt_out := coalesce(case when ended.status = 5 and ended.reason = 'suppressed' and not started then coalesce(ended.error_code, 'manual') end,
+                        tried.opt_out, case when told.opted_out then 'complaint' end);
     if f.category is not null and (accepted or opt_out is not null) then -- mirrors category.Load
         select c.rules into rules from {{.Schema}}.category_policies c
          where c.override in (false, true) and c.tenant in ('', f.tenant) and c.category = f.category and (c.tenant = f.tenant or not c.override)

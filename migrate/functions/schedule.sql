@@ -229,6 +229,9 @@ begin
     if job_group is not null then
         job_subqueue := {{.Schema}}.group_subqueue(job_tenant, job_group);
     end if;
+    if job_user is not null or is_template then -- mirrors hookMarksSQL in internal/store
+        job_subqueue := concat(job_subqueue, case when job_user is not null then '#~u' end, case when is_template then '#~t' end);
+    end if;
 
     -- Retention can delete a conflicting job between the insert and the lookup. The inserts use VALUES, because Citus
     -- fails in PL/pgSQL if an INSERT ... SELECT with RETURNING skips a row.

@@ -28,6 +28,10 @@ alter table {{.Schema}}.outbox_events add column if not exists user_id text coll
 ---- step: add the user to webhook deliveries ----
 alter table {{.Schema}}.webhook_deliveries add column if not exists user_id text collate "C";
 
+---- step: add moved_at ----
+-- When a worker last gave the job its user's new address.
+alter table {{.Schema}}.notifications add column if not exists moved_at timestamptz;
+
 ---- step: build notifications_user ----
 create index concurrently if not exists notifications_user on {{.Schema}}.notifications (user_id, tenant, id) where user_id is not null;
 
@@ -211,6 +215,7 @@ begin
     if p.user_id is not null or is_template then
         flags := flags + case when manifest is null then -8 else 8 end;
     end if;
+    queued.subqueue := concat(replace(queued.subqueue, '#~t', ''), case when is_template then '#~t' end); -- see hookMarksSQL in internal/store
     expiry := coalesce(expiry, p.expires_at);
     deadline := least(queued.next_attempt_at + coalesce(nullif(after_us, 0) * interval '1 microsecond', interval '8760 hours'), p.expires_at);
     if p.sensitive then
@@ -230,6 +235,111 @@ begin
     values (new_id, p.tenant, to_channel, p.priority, deadline, expiry, p.max_attempts, flags, p.created_at, queued.subqueue,
             'fallback', body, deadline);
     return new_id;
+end $$;
+
+---- step: create fallback_verdict() ----
+-- Locks a primary and then its fallback, and returns what the fallback should do. It changes nothing. The verdicts are:
+--
+--   unused     it must not be sent
+--   locked     another transaction holds the primary
+--   wait       it is undecided, until the given time if that is set
+--   in_flight  the primary is claimed
+--   pending    the primary is pending, so the deadline decides
+--   needed     the primary has failed, was not delivered, or was replaced by this fallback
+create or replace function {{.Schema}}.fallback_verdict(fallback uuid, out verdict text, out until timestamptz, out displaces boolean)
+    language plpgsql set search_path = pg_catalog, pg_temp set enable_seqscan = off set enable_bitmapscan = off set jit = off
+as $$
+declare
+    moment constant timestamptz := statement_timestamp();
+    f record;
+    p record;
+    live record;
+    ended record;
+    tried record;
+    told record;
+    cancelled text;
+    started boolean;
+    accepted boolean;
+    accepted_at timestamptz;
+    undelivered_at timestamptz;
+    opt_out text;
+    rules jsonb;
+begin
+    select n.fallback_for, n.tenant, n.category, n.expires_at, n.on_ambiguous & 1 = 1 as park into f
+      from {{.Schema}}.notifications n where n.id = fallback;
+    select q.status, q.cancel_reason, q.expires_at into live
+      from {{.Schema}}.notification_queue q where q.id = f.fallback_for for update skip locked;
+    select o.status, o.reason, o.error_code, o.finished_at, o.redrive_count into ended
+      from {{.Schema}}.notification_outcomes o where o.id = f.fallback_for for update skip locked;
+    select n.id, n.withdrawn into p from {{.Schema}}.notifications n where n.id = f.fallback_for;
+    -- An expired primary cannot be claimed, and fails with its event.
+    displaces := (live.status = 0 and coalesce(live.expires_at > moment, true)) is true;
+    if p.id is not null and live.status is null and ended.status is null then
+        verdict := 'locked';
+        return;
+    end if;
+
+    verdict := 'wait';
+    select q.cancel_reason into cancelled from {{.Schema}}.notification_queue q where q.id = fallback for update;
+    if not found then
+        return;
+    end if;
+    verdict := 'unused';
+    if coalesce(cancelled, live.cancel_reason, p.withdrawn) is not null then
+        return;
+    end if;
+    select n.fallback_state is not distinct from 'started' into started from {{.Schema}}.notifications n where n.id = fallback;
+    if not started and (p.id is null or ended.status = 5 and ended.reason is distinct from 'suppressed'
+                        and (ended.reason = 'unreachable' and ended.error_code in ('no_contact', 'address_changed')) is not true) then
+        return;
+    end if;
+
+    select bool_or(a.effect = 'sent') as proven, bool_or(a.effect in ('unknown', 'dropped')) as unclear,
+           max(a.opt_out) filter (where a.redrive_count = ended.redrive_count) as opt_out
+      into tried from {{.Schema}}.notification_attempts a where a.id = f.fallback_for;
+    accepted := (ended.status = 2 or tried.proven or f.park and ended.reason = 'ambiguous') is true;
+    -- A report that anyone could have forged counts only after the acceptance, when it changes no status. An address is stored
+    -- only for a cc or bcc.
+    select min(r.received_at) filter (where r.proves) as proven_at, max(r.occurred_at) filter (where r.proves) as last_proof,
+           bool_or(r.own and r.kind in ('delivered', 'complained', 'unsubscribed')) as arrived,
+           min(r.occurred_at) filter (where r.own and r.kind = 'bounced') as bounced_at,
+           min(r.occurred_at) filter (where r.own and r.kind = 'soft_bounced') as soft_bounced_at,
+           min(r.occurred_at) filter (where r.own and r.kind = 'dropped') as dropped_at, bool_or(r.own and r.may_be_opt_out) as opted_out
+      into told
+      from (select r.*, coalesce(r.address, '') = '' as own,
+                   r.authenticated and r.kind not in ('accepted', 'dropped', 'stopped', 'restarted') as proves
+              from {{.Schema}}.delivery_reports r where r.job_id = f.fallback_for and (r.authenticated or accepted)) r;
+    accepted := accepted or (tried.unclear and told.proven_at is not null) is true; -- a proof during a claim is settled later
+    accepted_at := case when ended.status = 2 then ended.finished_at else greatest(ended.finished_at, told.proven_at) end;
+    if tried.unclear and told.dropped_at < greatest(told.last_proof, case when ended.status = 2 and ended.reason is null then accepted_at end) then
+        told.dropped_at := null; -- it was about an earlier attempt
+    end if;
+    undelivered_at := least(told.bounced_at, case when told.arrived is not true then least(told.soft_bounced_at, told.dropped_at) end);
+    opt_out := coalesce(case when ended.status = 5 and ended.reason = 'suppressed' and not started then coalesce(ended.error_code, 'manual') end,
+                        tried.opt_out, case when told.opted_out then 'complaint' end);
+    if f.category is not null and (accepted or opt_out is not null) then -- mirrors category.Load
+        select c.rules into rules from {{.Schema}}.category_policies c
+         where c.override in (false, true) and c.tenant in ('', f.tenant) and c.category = f.category and (c.tenant = f.tenant or not c.override)
+         order by c.rules @> '{"essential": true}' desc, c.override desc limit 1;
+    end if;
+
+    -- Mirrors Suppression.StopsFallback in internal/store.
+    if opt_out = 'manual' or opt_out not in ('bounce', 'invalid') and (rules @> '{"essential": true}') is not true then
+        return;
+    elsif accepted then
+        until := accepted_at + case jsonb_typeof(rules -> 'fallbackOnUndeliveredSeconds')
+            when 'number' then least((rules -> 'fallbackOnUndeliveredSeconds')::numeric, 1e8) else 0 end * interval '1 second';
+        if undelivered_at <= until or started and undelivered_at is not null then
+            verdict := case when live.status = 1 then 'in_flight' else 'needed' end;
+        elsif told.arrived is not true and moment < least(until, f.expires_at) and until > accepted_at then
+            verdict := 'wait';
+        end if;
+    else
+        verdict := case when live.status = 1 then 'in_flight' when live.status = 0 and not started and undelivered_at is null then 'pending' else 'needed' end;
+    end if;
+    if verdict <> 'unused' and f.expires_at <= moment then
+        select 'wait', null into verdict, until;
+    end if;
 end $$;
 
 ---- step: create enqueue() ----
@@ -351,6 +461,9 @@ begin
     end if;
     if job_group is not null then
         job_subqueue := {{.Schema}}.group_subqueue(job_tenant, job_group);
+    end if;
+    if job_user is not null or is_template then -- mirrors hookMarksSQL in internal/store
+        job_subqueue := concat(job_subqueue, case when job_user is not null then '#~u' end, case when is_template then '#~t' end);
     end if;
 
     -- Retention can delete a conflicting job between the insert and the lookup. The inserts use VALUES, because Citus
@@ -520,5 +633,6 @@ alter table {{.Schema}}.notification_queue
 alter table {{.Schema}}.notifications
     drop column user_id,
     drop column templated,
+    drop column moved_at,
     drop constraint notifications_on_ambiguous,
     add constraint notifications_on_ambiguous check (on_ambiguous between 0 and 7) not valid;

@@ -25,6 +25,8 @@ type Options struct {
 	Cooldown time.Duration
 	// KeepPrefetched never releases a job because calls are slow, for tests that block their provider.
 	KeepPrefetched bool
+	// QuickHook is how long jobs at the Resolve hook keep lower priorities from overtaking them.
+	QuickHook time.Duration
 	// RecoveryGrace is how long recovery waits after a database outage.
 	RecoveryGrace time.Duration
 	// Advanced is added to the time by which quiet hours apply.

@@ -183,6 +183,9 @@ func (r *Report) attach(job *store.ReportedJob, owner *store.Owner) {
 // resolveAddress decides which of the job's addresses the report is about. A national number takes its international form if
 // that is known, because replies and other jobs use it.
 func (r *Report) resolveAddress(job *store.ReportedJob) {
+	if job.TriedElsewhere && r.Address == "" && (r.ProviderID == "" || r.ProviderID != job.ProviderID) {
+		return // it may be about the job's old address, so it suppresses none
+	}
 	recipient := address.Canonical(job.Channel, job.Recipient)
 	if r.Authenticated && address.IsNational(job.Recipient) {
 		if r.Address == "" && r.International != nil {
@@ -197,7 +200,7 @@ func (r *Report) resolveAddress(job *store.ReportedJob) {
 		r.Address = recipient
 	}
 	// If the recipient is a user ID that the provider resolves, an authenticated report names its address.
-	r.copy = r.Address != recipient && (!r.Authenticated || strings.Contains(recipient, "@"))
+	r.copy = r.Address != recipient && (!r.Authenticated || strings.Contains(recipient, "@") || job.TriedElsewhere)
 }
 
 // hasOtherCause reports whether a bounce of a mailbox or number indicates a block, a full mailbox or a server fault. Other

@@ -31,6 +31,7 @@ type Config struct {
 
 	Name, Version string
 	Channels      []string
+	Hooks         store.Hooks
 	Settings      []registration.Setting
 	// OpenCircuits returns the channels whose circuits are open on this worker.
 	OpenCircuits func() []store.OpenCircuit
@@ -144,6 +145,7 @@ func (e *Entry) row() store.WorkerRow {
 	return store.WorkerRow{
 		ID: e.id, LockKey: e.lockKey, Beats: e.held.Load() == 0, Draining: e.draining.Load(),
 		Name: e.cfg.Name, Version: e.cfg.Version, Channels: e.cfg.Channels, OpenCircuits: e.cfg.OpenCircuits(), Settings: e.cfg.Settings,
+		Hooks: e.cfg.Hooks,
 	}
 }
 

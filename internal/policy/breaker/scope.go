@@ -29,6 +29,7 @@ func TraitsOf(tenant, recipient string) Traits {
 func TraitsOfFlow(f store.Flow) Traits {
 	t := Traits{Tenant: f.Tenant}
 	scope, _ := store.SplitSubqueue(f.Subqueue)
+	scope, _ = store.SplitScope(scope)
 	destination, recipient, ok := strings.Cut(scope, "#")
 	if t.Destination = destination; ok {
 		t.Recipient, _ = strconv.ParseInt(recipient, 36, 64)

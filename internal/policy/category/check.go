@@ -65,10 +65,13 @@ func (c *Check) Decide(ctx context.Context, now time.Time, jobs []*gate.Job) err
 	if err != nil {
 		return err
 	}
-	type kind struct{ tenant, category, channel, zone string }
+	type kind struct {
+		tenant, category, channel, zone string
+		needsLink                       bool
+	}
 	verdicts := make(map[kind]gate.Verdict)
 	for _, j := range jobs {
-		k := kind{j.Tenant, j.Category, j.Channel, j.TimeZone}
+		k := kind{j.Tenant, j.Category, j.Channel, j.TimeZone, needsLink(j)}
 		v, known := verdicts[k]
 		found := policies[Key(j.Tenant, j.Category)]
 		if !strings.Contains(j.Warning, found.warning) { // a job can pass the gate twice
@@ -76,7 +79,7 @@ func (c *Check) Decide(ctx context.Context, now time.Time, jobs []*gate.Job) err
 		}
 		p := found.policy
 		if !known && p != nil && !p.Essential {
-			if v, err = p.verdict(j.Claimed, now.Add(c.Advanced)); p.Unsubscribe && c.UnsubscribeURL == "" {
+			if v, err = p.verdict(j.Claimed, now.Add(c.Advanced)); p.Unsubscribe && k.needsLink && c.UnsubscribeURL == "" {
 				err = errNoUnsubscribeURL
 			}
 			if err != nil {
@@ -97,7 +100,7 @@ func (c *Check) Decide(ctx context.Context, now time.Time, jobs []*gate.Job) err
 			v.Delay = v.Until.Sub(now)
 		}
 		if p != nil && p.Unsubscribe && v.Action == gate.Pass {
-			if v.UnsubscribeURL, err = c.unsubscribeURL(ctx, j.Claimed); err != nil {
+			if v.UnsubscribeURL, err = c.unsubscribeURL(ctx, j); err != nil {
 				return err
 			}
 		}
@@ -109,6 +112,27 @@ func (c *Check) Decide(ctx context.Context, now time.Time, jobs []*gate.Job) err
 // jitter is constant for a recipient, whose jobs therefore stay in order.
 func jitter(recipientKey string) time.Duration {
 	return time.Duration(crc32.ChecksumIEEE([]byte(recipientKey))) * time.Millisecond % MaxJitter
+}
+
+// Policies returns the policy of each job, or nil if it has none.
+func (c *Check) Policies(ctx context.Context, jobs []*store.Claimed) ([]*Policy, error) {
+	var categorized []*gate.Job
+	for _, j := range jobs {
+		if c.Applies(j) {
+			categorized = append(categorized, &gate.Job{Claimed: j})
+		}
+	}
+	found, err := c.policies(ctx, categorized)
+	policies := make([]*Policy, len(jobs))
+	for i, j := range jobs {
+		policies[i] = found[Key(j.Tenant, j.Category)].policy
+	}
+	return policies, err
+}
+
+// HasQuietHours reports whether p, which may be nil, has quiet hours on a channel.
+func (p *Policy) HasQuietHours(channel string) bool {
+	return p != nil && slices.ContainsFunc(p.QuietHours, func(q Period) bool { return q.covers(channel) })
 }
 
 // policies returns the jobs' policies, and reads the ones that are not cached.
@@ -141,7 +165,7 @@ func (c *Check) policies(ctx context.Context, jobs []*gate.Job) (map[store.Polic
 
 // verdict depends only on the job's tenant, channel and time zone.
 func (p *Policy) verdict(j *store.Claimed, now time.Time) (v gate.Verdict, err error) {
-	if slices.ContainsFunc(p.QuietHours, func(q Period) bool { return q.covers(j.Channel) }) {
+	if p.HasQuietHours(j.Channel) {
 		name := cmp.Or(j.TimeZone, p.TimeZone)
 		zone := timing.Zone(name)
 		if zone == nil {

@@ -19,8 +19,16 @@ type linkKey struct {
 	readAt time.Time
 }
 
+// needsLink reports whether the worker must make the job's link. The Resolve hook may supply it, also for an item's digest.
+func needsLink(j *gate.Job) bool {
+	return j.Resolved == nil || (j.Resolved.UnsubscribeURL == "" && j.DigestWindow == 0)
+}
+
 // unsubscribeURL returns the job's link.
-func (c *Check) unsubscribeURL(ctx context.Context, j *store.Claimed) (string, error) {
+func (c *Check) unsubscribeURL(ctx context.Context, j *gate.Job) (string, error) {
+	if !needsLink(j) {
+		return j.Resolved.UnsubscribeURL, nil
+	}
 	key := c.linkKey.Load()
 	if key == nil || time.Since(key.readAt) > gate.MaxAge {
 		secret, err := c.Store.Secret(ctx, c.Pool)

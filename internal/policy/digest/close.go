@@ -193,7 +193,7 @@ func (c Check) build(ctx context.Context, tx pgx.Tx, open []*window) error {
 		}
 		slices.SortStableFunc(w.items, func(a, b store.DigestItem) int { return a.ScheduledAt.Compare(b.ScheduledAt) })
 		switch job := newJob(w.DigestBucket, w.items); {
-		case c.Category != nil && w.Category != "" && !slices.Contains(w.zones, job.TimeZone):
+		case c.Category != nil && w.Category != "" && w.User == "" && !slices.Contains(w.zones, job.TimeZone): // a user has one zone
 			w.zone = new(job.TimeZone)
 		case w.admission.Drop:
 			w.ended, dropped = ids, append(dropped, ids...)

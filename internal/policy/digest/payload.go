@@ -14,6 +14,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/policy/optout"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/wire/content"
 )
 
 // Item is an item in a digest's payload.
@@ -52,6 +53,13 @@ func Items(stored []byte) ([]Item, error) {
 	var p payload
 	err := json.Unmarshal(stored, &p)
 	return p.Digest.Items, err
+}
+
+// HasTemplates reports whether payload is a digest's, with an item that names a template.
+func HasTemplates(payload []byte) bool {
+	var p struct{ Digest struct{ Items []Item } }
+	_ = json.Unmarshal(payload, &p) // Prepare may have produced any other value
+	return slices.ContainsFunc(p.Digest.Items, func(item Item) bool { return content.IsTemplate(item.Payload) })
 }
 
 // render returns a digest's payload: a plain summary and the items, which are sorted oldest first.

@@ -40,8 +40,17 @@ type Maintainer interface {
 // Job is a claim at the gate.
 type Job struct {
 	*store.Claimed
-	Token uuid.UUID
+	Token    uuid.UUID
+	Resolved *Resolution // nil unless the Resolve hook has seen the job
 	Verdict
+}
+
+// Resolution is the Resolve hook's result for a job with a user.
+type Resolution struct {
+	Verdict                 Verdict
+	Recipient, RecipientKey string // set only if the job must move
+	TimeZone                string
+	UnsubscribeURL          string
 }
 
 // Verdict is what happens to a job. The zero value lets it pass.

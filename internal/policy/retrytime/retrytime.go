@@ -1,5 +1,5 @@
 // Package retrytime is the pre-send check that keeps deliberate holds from using a job's retry time. Pauses, quotas, limits,
-// quiet hours and snoozes are holds. Outages, open circuits and lag are not.
+// quiet hours, snoozes and waits for a hook are holds. Outages, open circuits and lag are not.
 package retrytime
 
 import (
@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/internal/policy/gate"
+	"github.com/notifyq/notifyq/internal/policy/resolve"
 	"github.com/notifyq/notifyq/internal/policy/tenant"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -21,6 +22,7 @@ type Check struct {
 	Store   *store.Store
 	Pool    *pgxpool.Pool
 	Tenants *tenant.Limits
+	Hooks   *resolve.Check
 }
 
 // Applies reports whether the job is a retry that is later than its backoff required.
@@ -33,6 +35,9 @@ func (c Check) Decide(ctx context.Context, now time.Time, jobs []*gate.Job) erro
 	overdue := make([]store.Overdue, len(jobs))
 	for i, j := range jobs {
 		overdue[i] = store.Overdue{ID: j.ID, Token: j.Token, TenantUntil: c.Tenants.DelayedUntil(j.Claimed, now)}
+		if until := c.Hooks.DelayedUntil(j.Claimed, now); until.After(overdue[i].TenantUntil) {
+			overdue[i].TenantUntil = until
+		}
 	}
 	refunds, err := c.Store.RefundHolds(ctx, c.Pool, overdue)
 	if err != nil {

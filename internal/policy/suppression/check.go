@@ -23,8 +23,10 @@ type Check struct {
 	International func(channel, address string) string
 }
 
-// Applies implements gate.Check.
-func (Check) Applies(job *store.Claimed) bool { return job.Rules.Has(store.RuleSuppressions) }
+// Applies implements gate.Check. A user's digest item is exempt, because its digest may go to another address.
+func (Check) Applies(job *store.Claimed) bool {
+	return job.Rules.Has(store.RuleSuppressions) && (job.User == "" || job.DigestWindow == 0)
+}
 
 // span locates a job's addresses in the lookup: the forms of its recipient from start, and the rest from copies.
 type span struct{ start, copies, end int }

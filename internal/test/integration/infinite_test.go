@@ -64,6 +64,7 @@ func readWithTime(t *testing.T, value string, separately bool) {
 	_, err := b.client.EraseRecipient(t.Context(), "nobody@example.test")
 	require.NoError(t, err)
 	b.exec(`update @operations set paced_until = now()`)
+	b.exec(`update @notifications set moved_at = now()`)
 	b.exec(`insert into @rate_limit_reservations (job_id, limit_key, reserved_at, channel) values ($1, $1, now(), 'EMAIL')`, ids[0])
 	b.exec(`insert into @claim_marks (channel, priority, next_attempt_at, id) values ('EMAIL', 1, now(), $1)`, ids[0])
 	b.exec(`insert into @channel_states values ('PUSH', now(), now(), now(), 'w', 1, now(), now(), now())`)

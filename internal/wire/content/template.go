@@ -3,12 +3,16 @@ package content
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
 
 // TemplateMember is the top-level member of a payload that a worker must render before sending it.
 const TemplateMember = "$notifyqTemplate"
+
+// ErrUnrendered is wrapped by a Prepare hook that cannot render a template. The job then waits for a worker that can.
+var ErrUnrendered = errors.New("the template was not rendered")
 
 // IsTemplate reports whether payload is a JSON object with the member TemplateMember, however its name is escaped.
 // References need not be expanded first, because they only stand for strings.

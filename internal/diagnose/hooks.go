@@ -1,0 +1,157 @@
+package diagnose
+
+import (
+	"context"
+	"slices"
+
+	"github.com/google/uuid"
+
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// maxHookFlows limits the flows that a health check searches for the failures of a hook.
+const maxHookFlows = 200
+
+// missingHook returns a hook that keeps all of a channel's running workers from sending a job that needs the given ones, or 0.
+func missingHook(need store.Hooks, channel string, workers []store.KnownWorker) (missing store.Hooks) {
+	for i := range workers {
+		switch w := &workers[i]; {
+		case !w.Alive || w.Draining || !slices.Contains(w.Channels, channel):
+		case w.Hooks.Has(need):
+			return 0
+		case w.Hooks.Has(need & store.HookResolve):
+			missing = store.HookPrepare
+		case missing == 0:
+			missing = store.HookResolve
+		}
+	}
+	return missing
+}
+
+func (s *jobState) missingHook() store.Hooks {
+	return missingHook(s.Job.Hooks(), s.Job.Channel, s.Workers)
+}
+
+// hookCode returns the cause for a pending job that waits for a hook, or "".
+func (s *jobState) hookCode() CauseCode {
+	switch missing := s.missingHook(); {
+	case missing == store.HookResolve, missing == 0 && s.Job.WaitsFor == store.WaitsForResolve:
+		return CauseUnresolved
+	case missing == store.HookPrepare, s.Job.WaitsFor == store.WaitsForTemplate:
+		return CauseUnrendered
+	}
+	return ""
+}
+
+var (
+	checkResolve = Advice{Do: "Look for worker.resolve_failed and job.resolve_invalid in the workers' logs."}
+	checkPrepare = Advice{Do: "Give every worker of the channel the same templates. Look for job.unrendered in their logs."}
+)
+
+func describeMissingHook(hook store.Hooks, channel string) (string, Advice) {
+	text := "No running worker of the " + channel + " channel "
+	if hook == store.HookResolve {
+		return text + "has the Resolve hook, which jobs with a user need.", Advice{Do: "Set WorkerConfig.Resolve, or start the workers with USERS=true."}
+	}
+	return text + "can render templates.", Advice{Do: "Render them in WorkerConfig.Prepare, or start the workers with TEMPLATES_DIR."}
+}
+
+func (s *jobState) describeHook(failure string, advice Advice) (c Cause) {
+	switch missing := s.missingHook(); {
+	case missing != 0:
+		c.Text, c.Advice = describeMissingHook(missing, s.Job.Channel)
+		return c
+	case s.due():
+		c.Text = failure + " The job is due for another try."
+	default:
+		c = s.untilNextAttempt(failure + " The next try is at")
+	}
+	c.Advice = advice
+	return c
+}
+
+func describeUnresolved(s *jobState) Cause {
+	return s.describeHook("The Resolve hook failed, returned an invalid result, or changed the job's address twice within seconds.", checkResolve)
+}
+
+func describeUnrendered(s *jobState) Cause {
+	return s.describeHook("A worker's Prepare hook did not render the job's template.", checkPrepare)
+}
+
+// unreachable tells the Resolve hook's cancellation from an operator's with the same text.
+func (s *jobState) unreachable() bool {
+	return s.Job.Reason == store.ReasonUnreachable && s.Job.ErrorCode != "" && s.What != "cancel"
+}
+
+func whyUnreachable(code string) string {
+	switch code {
+	case store.CodeNoContact:
+		return "its user has no address on this channel"
+	case store.CodeAddressChanged:
+		return "its user's address has changed, and it is sensitive or may have been sent to the old one"
+	case "preference":
+		return "its user has turned these notifications off"
+	case "erased":
+		return "its user no longer exists"
+	}
+	return "the Resolve hook found its user unreachable"
+}
+
+// hookWait is a hook for which jobs of a channel wait.
+type hookWait struct {
+	channel string
+	hook    store.Hooks
+	missing bool
+	job     uuid.UUID // for which it failed
+}
+
+// hookWaits reads only the channels on which jobs can be waiting for a hook: some are due, or a hook may have postponed them.
+func (r Reader) hookWaits(ctx context.Context, channels []Channel) (waits []hookWait, err error) {
+	workers, err := r.Store.Workers(ctx, r.Pool)
+	if err != nil {
+		return nil, err
+	}
+	hooked := slices.ContainsFunc(workers, func(w store.KnownWorker) bool { return w.Alive && w.Hooks != 0 })
+	var names []string
+	for i := range channels {
+		if hooked || channels[i].Due > 0 {
+			names = append(names, channels[i].Name)
+		}
+	}
+	flows, err := r.Store.Backlogs(ctx, r.Pool, names, r.Tenant)
+	flows = slices.DeleteFunc(flows, func(f store.Backlog) bool {
+		missing := missingHook(f.Hooks(), f.Channel, workers)
+		if w := (hookWait{channel: f.Channel, hook: missing, missing: true}); missing != 0 && f.Lag > 0 && !slices.Contains(waits, w) {
+			waits = append(waits, w)
+		}
+		return f.Hooks() == 0 || missing != 0
+	})
+	if err != nil || len(flows) == 0 {
+		return waits, err
+	}
+	failed, err := r.Store.HookWaits(ctx, r.Pool, flows[:min(len(flows), maxHookFlows)])
+	for _, f := range failed {
+		w := hookWait{channel: f.Channel, hook: store.HookResolve, job: f.Job}
+		if f.WaitsFor == store.WaitsForTemplate {
+			w.hook = store.HookPrepare
+		}
+		waits = append(waits, w)
+	}
+	return waits, err
+}
+
+func (s *snapshot) hookProblems() (all []Problem) {
+	for _, w := range s.hookWaits {
+		p := Problem{Code: ProblemUnresolved, Level: LevelWarning, Channel: w.channel, JobID: w.job}
+		p.Text, p.Advice = w.channel+" jobs with a user are waiting, because the Resolve hook fails or returns invalid results.", checkResolve
+		if w.hook == store.HookPrepare {
+			p.Code, p.Text, p.Advice = ProblemUnrendered, w.channel+" jobs are waiting, because a worker cannot render their templates.", checkPrepare
+		}
+		if w.missing {
+			p.Level = LevelCritical
+			p.Text, p.Advice = describeMissingHook(w.hook, w.channel)
+		}
+		all = append(all, p)
+	}
+	return all
+}

@@ -1,0 +1,253 @@
+package engine
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/notifyq/notifyq/internal/policy/gate"
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// A claim's jobs with a user go to the Resolve hook on a goroutine of their own, pass the gate there, and then join the waiting
+// jobs. They are stored in flows of their own, which claims skip while a hook is missing, busy or failing.
+
+const (
+	maxTargets = 1000 // of one call
+	// maxHookCalls bounds the concurrent calls for one channel and priority.
+	maxHookCalls = 4
+	// quickHook is how long jobs at the hook keep their room in the batch. That keeps lower priorities from taking it, but a
+	// slow hook must not keep it from other jobs.
+	quickHook = 50 * time.Millisecond
+	// Each job that a hook fails pauses the flows that need that hook, so that a backlog does not spin.
+	pausePerFailure = 10 * time.Millisecond
+	maxHookPause    = time.Second
+)
+
+// hookState is one level's use of the hooks.
+type hookState struct {
+	calls                int
+	reserved, unreserved int  // jobs at the Resolve hook, with and without room in the batch
+	slow                 bool // the last call took longer than quickHook
+	resolveAt, prepareAt time.Time
+}
+
+// hookCall is claimed jobs of one channel and priority on their way through the Resolve hook and the gate.
+type hookCall struct {
+	channel  *channelState
+	jobs     []*Job
+	probe    *probe // if they were claimed for one
+	reserved bool
+}
+
+func (c *hookCall) state() *hookState { return &c.channel.levels[c.jobs[0].Priority].hooks }
+
+// Hooks returns the hooks that are set.
+func (cfg *Config) Hooks() (h store.Hooks) {
+	if cfg.Resolve != nil {
+		h |= store.HookResolve
+	}
+	if cfg.Prepare != nil {
+		h |= store.HookPrepare
+	}
+	return h
+}
+
+// hooksReady reports whether ch can take jobs that need the given hooks now.
+func (ch *channelState) hooksReady(need store.Hooks, priority int, now time.Time) bool {
+	h := &ch.levels[priority].hooks
+	return ch.hooks.Has(need) && (!need.Has(store.HookResolve) || (h.calls < maxHookCalls && !now.Before(h.resolveAt))) &&
+		(!need.Has(store.HookPrepare) || !now.Before(h.prepareAt))
+}
+
+// allowsHooks also limits the jobs at a slow hook, because they all need room when it returns.
+func (a *allowance) allowsHooks(f *flow) bool {
+	need, ch := f.Hooks(), a.channel
+	return ch.hooksReady(need, a.priority, a.now) &&
+		(!need.Has(store.HookResolve) || 2*ch.levels[a.priority].hooks.unreserved <= min(a.want, ch.share.maxClaimed))
+}
+
+// resolvingFrom returns how many jobs of at least the given priority are about to return from the hook.
+func (ch *channelState) resolvingFrom(priority int) (n int) {
+	for p := priority; p <= high; p++ {
+		n += ch.levels[p].hooks.reserved
+	}
+	return n
+}
+
+// noteFailure pauses the flows that need a hook, if that hook has just stopped j. The caller holds the lock.
+func (ch *channelState) noteFailure(j *Job, now time.Time) {
+	h := &ch.levels[j.Priority].hooks
+	extend := func(until time.Time) time.Time {
+		return now.Add(min(max(until.Sub(now), 0)+pausePerFailure, maxHookPause))
+	}
+	switch j.verdict.Reason {
+	case store.WaitsForResolve:
+		h.resolveAt = extend(h.resolveAt)
+	case store.WaitsForTemplate:
+		h.prepareAt = extend(h.prepareAt)
+	}
+}
+
+func (j *Job) isUnresolved() bool { return j.unresolved }
+
+// markHooks moves j to the flow for its hooks, if it was stored elsewhere.
+func (j *Job) markHooks() {
+	if need := j.Hooks(); need != 0 && j.flow().Hooks() != need {
+		scope, _ := store.SplitScope(j.scope())
+		j.moveTo = j.routing().Subqueue(need.Mark(scope))
+	}
+}
+
+// takeUnresolved queues hook calls for a claim's jobs, which are sorted by priority, and returns the others. If the hook is not
+// ready, those include its jobs, to be released. The caller holds the lock.
+func (cj *claimedJobs) takeUnresolved(ch *channelState, jobs []*Job, now time.Time) (rest []*Job) {
+	if !slices.ContainsFunc(jobs, (*Job).isUnresolved) {
+		return jobs
+	}
+	var taken [high + 1][]*Job
+	for _, j := range jobs {
+		if j.unresolved && ch.hooksReady(j.Hooks(), int(j.Priority), now) {
+			taken[j.Priority] = append(taken[j.Priority], j)
+			continue
+		}
+		if rest = append(rest, j); j.unresolved {
+			j.verdict.Action = gate.Release
+		}
+	}
+	for p := high; p >= low; p-- {
+		for some := range slices.Chunk(taken[p], maxTargets) {
+			cj.addHookCall(&hookCall{channel: ch, jobs: some})
+		}
+	}
+	return rest
+}
+
+func (cj *claimedJobs) addHookCall(c *hookCall) {
+	h := c.state()
+	h.calls++
+	h.unreserved += len(c.jobs)
+	cj.setReserved(c, !h.slow)
+	cj.hookCalls = append(cj.hookCalls, c)
+}
+
+func (cj *claimedJobs) setReserved(c *hookCall, reserved bool) {
+	if c.reserved == reserved {
+		return
+	}
+	h, n := c.state(), len(c.jobs)
+	if c.reserved = reserved; !reserved {
+		n = -n
+	}
+	h.reserved, h.unreserved = h.reserved+n, h.unreserved-n
+	cj.reserveRoom(c.channel, n)
+}
+
+// startHookCalls starts the calls that the last claim has queued. Only the claimer uses that list.
+func (c *claimer) startHookCalls(ctx context.Context) {
+	for _, call := range c.e.jobs.hookCalls {
+		c.resolving.Go(func() { c.e.runHookCall(ctx, call) })
+	}
+	c.e.jobs.hookCalls = nil
+}
+
+func (e *Engine) runHookCall(ctx context.Context, c *hookCall) {
+	slowed := make(chan struct{})
+	timer := time.AfterFunc(e.cfg.QuickHook, func() {
+		defer close(slowed)
+		e.jobs.noteSlowHook(c)
+	})
+	e.resolve(ctx, c.jobs)
+	e.check(ctx, c.jobs)
+	for _, j := range c.jobs {
+		j.checkedAt = j.claimedAt // the gate knew only the rules that were in use then
+	}
+	quick := timer.Stop()
+	if !quick {
+		<-slowed
+	}
+	e.releaseSurplus(e.jobs.endHookCall(c, quick, time.Now()))
+	e.startRunners()
+	e.jobs.wakeClaimer()
+}
+
+func (cj *claimedJobs) noteSlowHook(c *hookCall) {
+	cj.mu.Lock()
+	c.state().slow = true
+	cj.setReserved(c, false)
+	cj.mu.Unlock()
+	cj.wakeClaimer()
+}
+
+// endHookCall adds the jobs of a call, and returns those to release.
+func (cj *claimedJobs) endHookCall(c *hookCall, quick bool, now time.Time) (surplus []*Job) {
+	cj.mu.Lock()
+	defer cj.mu.Unlock()
+	cj.setReserved(c, false)
+	h := c.state()
+	h.calls, h.unreserved, h.slow = h.calls-1, h.unreserved-len(c.jobs), !quick
+	for _, j := range c.jobs {
+		c.channel.noteFailure(j, now)
+	}
+	if c.probe != nil {
+		c.probe.assign(c.channel, c.jobs, now)
+	}
+	return cj.add(c.channel, c.jobs, now)
+}
+
+// resolve calls the hook for the unresolved jobs, which have one priority. The age of a result counts from its return, or a slow
+// hook would keep its jobs from ever starting.
+func (e *Engine) resolve(ctx context.Context, jobs []*Job) {
+	jobs = slices.DeleteFunc(slices.Clone(jobs), func(j *Job) bool { return !j.unresolved })
+	for some := range slices.Chunk(jobs, maxTargets) {
+		rows := make([]*store.Claimed, len(some))
+		for i, j := range some {
+			rows[i] = j.Claimed
+		}
+		results, now := e.cfg.Resolve(ctx, rows), time.Now()
+		for i, j := range some {
+			j.unresolved, j.resolution, j.resolvedAt, j.checkedAt = false, &results[i], now, time.Time{}
+		}
+	}
+}
+
+func (j *Job) resolutionOutdated(now time.Time) bool {
+	return j.resolution != nil && now.Sub(j.resolvedAt) > gate.MaxAge
+}
+
+// withResolved returns the jobs that need no new call of the hook. The others, which are rare, keep their slots and return to
+// the starter afterwards. Releasing them would never end if Prepare is slow. The jobs of a batch stay together.
+func (s *starter) withResolved(jobs []*Job) []*Job {
+	now := time.Now()
+	var outdated []*Job
+	for _, j := range jobs {
+		if j.unresolved = j.resolutionOutdated(now) && !j.resolvedAgain; j.unresolved {
+			outdated = append(outdated, j)
+		}
+		j.resolvedAgain = false
+	}
+	if outdated == nil {
+		return jobs
+	}
+	var byPriority [high + 1][]*Job
+	jobs = slices.DeleteFunc(jobs, func(j *Job) bool {
+		if j.resolvedAgain = slices.ContainsFunc(outdated, func(o *Job) bool { return o == j || (o.batch != nil && o.batch == j.batch) }); j.resolvedAgain {
+			j.unresolved, byPriority[j.Priority] = j.resolution != nil, append(byPriority[j.Priority], j)
+		}
+		return j.resolvedAgain
+	})
+	for _, some := range byPriority {
+		if some != nil {
+			go s.resolveAgain(some)
+		}
+	}
+	return jobs
+}
+
+//nolint:contextcheck // see Engine.prepare
+func (s *starter) resolveAgain(jobs []*Job) {
+	s.e.jobs.setPreparing(jobs, true)
+	s.e.resolve(s.e.loader.ctx, jobs)
+	s.e.jobs.setPreparing(jobs, false)
+	s.enqueue(jobs...)
+}

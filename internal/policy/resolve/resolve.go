@@ -1,0 +1,256 @@
+// Package resolve is the pre-send check for jobs that need the application's hooks: Resolve for a user, and Prepare for a
+// template.
+//
+// The gate must not wait for the application. The engine therefore calls Check.Resolve on a goroutine of its own, and the
+// gate only applies the result.
+package resolve
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"runtime/debug"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/notifyq/notifyq/internal/policy/category"
+	"github.com/notifyq/notifyq/internal/policy/gate"
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+const (
+	// MaxTimeout limits one call of the hook.
+	MaxTimeout = 5 * time.Second
+	// maxRunning bounds the calls of one priority, including those that ignored their context and were abandoned.
+	maxRunning = 256
+	// After a failure, jobs wait between one and three times retryAfter. That separates them from a job that fails its batch.
+	retryAfter = time.Second
+	// An unrendered job waits longer with each minute of its age, up to maxSlowdown times.
+	maxSlowdown = 20
+	// invalidFor is how long a job waits after an invalid result.
+	invalidFor = 30 * time.Second
+	// logEvery limits each event that is about a single job.
+	logEvery = 10 * time.Second
+)
+
+// Target is a job as the hook sees it, and the hook's result.
+type Target struct {
+	Job       store.Claimed // a copy, because the hook may be abandoned
+	Essential bool
+	HasLink   bool // its category has unsubscribe links
+
+	gate.Resolution        // without a Verdict
+	Unreachable     string // the error code
+	Invalid         string // the field that the hook set to an invalid value
+	InvalidZone     bool   // the job keeps its own, because a bad zone must not stop a login code
+}
+
+// Check implements gate.Check. It must precede the checks that depend on the address or the time zone.
+type Check struct {
+	Store      *store.Store
+	Pool       *pgxpool.Pool
+	Logger     *slog.Logger
+	Categories *category.Check
+	Canonical  func(channel, address string) string
+	Hooks      store.Hooks // that the worker has
+	// Hook fills in the targets' results. It may panic, exit its goroutine or ignore ctx.
+	Hook      func(ctx context.Context, targets []Target) error
+	Timeout   time.Duration
+	StartedAt time.Time
+
+	running                   [store.HighPriority + 1]atomic.Int32
+	failedAt                  atomic.Pointer[time.Time]
+	invalidLog, unrenderedLog atomic.Pointer[time.Time]
+}
+
+// Resolve returns the result for each of the jobs, which have a user and the same priority. It returns as soon as ctx is done.
+func (c *Check) Resolve(ctx context.Context, jobs []*store.Claimed) []gate.Resolution {
+	call, cancel := context.WithTimeout(ctx, c.Timeout)
+	defer cancel()
+	results := make([]gate.Resolution, len(jobs))
+	policies, err := c.Categories.Policies(call, jobs)
+	if err != nil {
+		if ctx.Err() == nil {
+			c.Logger.Warn("worker.gate_failed", "jobs", len(jobs), "error", store.Describe(err))
+		}
+		return slices.Repeat([]gate.Resolution{{Verdict: c.wait(ctx, store.WaitsForPolicy)}}, len(jobs))
+	}
+	targets, positions := make([]Target, 0, len(jobs)), make([]int, 0, len(jobs))
+	for i, j := range jobs {
+		// The digest is resolved in place of its items. They need only the time zone, because they wait in quiet hours.
+		if results[i].TimeZone = j.TimeZone; j.DigestWindow == 0 || policies[i].HasQuietHours(j.Channel) {
+			p := policies[i]
+			targets = append(targets, Target{Job: *j, Essential: p != nil && p.Essential, HasLink: p != nil && p.Unsubscribe})
+			positions = append(positions, i)
+		}
+	}
+	if len(targets) == 0 {
+		return results
+	}
+	if err = c.call(call, targets); err != nil && ctx.Err() == nil {
+		c.logFailure(err, len(positions))
+	}
+	for n, i := range positions {
+		if err != nil {
+			results[i].Verdict = c.wait(ctx, store.WaitsForResolve)
+		} else {
+			results[i] = c.resultOf(&targets[n])
+		}
+	}
+	return results
+}
+
+var (
+	errCrashed = errors.New("panic")
+	errStuck   = errors.New("stuck")
+)
+
+// call runs the hook. After an error, the hook may still be using the targets.
+func (c *Check) call(ctx context.Context, targets []Target) error {
+	running := &c.running[targets[0].Job.Priority]
+	if running.Add(1) > maxRunning {
+		running.Add(-1)
+		return errStuck
+	}
+	done := make(chan error, 1)
+	go func() {
+		err := errCrashed
+		defer func() {
+			if panicked := recover(); panicked != nil {
+				c.Logger.Error("provider.hook_panicked", "channel", targets[0].Job.Channel, "hook", "Resolve",
+					"panicType", fmt.Sprintf("%T", panicked), "stack", string(debug.Stack()))
+			}
+			running.Add(-1)
+			done <- err
+		}()
+		err = c.Hook(ctx, targets)
+	}()
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// logFailure omits the error's text, which could name a user or an address.
+func (c *Check) logFailure(err error, jobs int) {
+	cause := "error"
+	switch {
+	case errors.Is(err, errCrashed), errors.Is(err, errStuck):
+		cause = err.Error()
+	case errors.Is(err, context.DeadlineExceeded):
+		cause = "timeout"
+	}
+	c.Logger.Warn("worker.resolve_failed", "jobs", jobs, "cause", cause, "errorType", fmt.Sprintf("%T", err), "sqlState", store.Code(err))
+}
+
+// wait returns the verdict after a failure. During a shutdown, the job keeps its place.
+func (c *Check) wait(ctx context.Context, reason string) gate.Verdict {
+	if errors.Is(ctx.Err(), context.Canceled) {
+		return gate.Verdict{Action: gate.Release}
+	}
+	c.failedAt.Store(new(time.Now()))
+	return gate.Verdict{Action: gate.Wait, Reason: reason, Delay: retryAfter + rand.N(2*retryAfter)}
+}
+
+func (c *Check) resultOf(t *Target) gate.Resolution {
+	j, r := &t.Job, t.Resolution
+	if (t.Invalid != "" || t.InvalidZone) && logNow(&c.invalidLog) {
+		c.Logger.Error("job.resolve_invalid", "jobId", j.ID, "channel", j.Channel, "field", cmp.Or(t.Invalid, "TimeZone"))
+	}
+	switch {
+	case j.DigestWindow > 0:
+		return gate.Resolution{TimeZone: r.TimeZone}
+	case t.Invalid != "":
+		return gate.Resolution{Verdict: gate.Verdict{Action: gate.Wait, Reason: store.WaitsForResolve, Delay: invalidFor}}
+	case t.Unreachable != "":
+		r.Verdict = gate.Verdict{Action: gate.Cancel, Reason: store.ReasonUnreachable, Code: t.Unreachable}
+	case r.Recipient != "" && !canMove(j):
+		r.Verdict = gate.Verdict{Action: gate.Cancel, Reason: store.ReasonUnreachable, Code: store.CodeAddressChanged}
+	}
+	return r
+}
+
+// canMove keeps a code from verifying another address, and a delivery key from naming two recipients. A fallback that has not
+// started has had no call, even if its claim was lost.
+func canMove(j *store.Claimed) bool {
+	return !j.Sensitive && (!j.Provable && !j.Recovered || j.FallbackFor != uuid.Nil && !j.FallbackStarted)
+}
+
+// Unrendered returns the verdict on a job whose payload is still a template after Prepare. Another worker may render it.
+func (c *Check) Unrendered(ctx context.Context, j *store.Claimed) gate.Verdict {
+	if logNow(&c.unrenderedLog) {
+		c.Logger.Warn("job.unrendered", "jobId", j.ID, "channel", j.Channel)
+	}
+	v := c.wait(ctx, store.WaitsForTemplate)
+	age := time.Since(time.Unix(j.ID.Time().UnixTime()))
+	v.Delay *= min(max(age/time.Minute, 1), maxSlowdown)
+	return v
+}
+
+func logNow(last *atomic.Pointer[time.Time]) bool {
+	at := last.Load()
+	return (at == nil || time.Since(*at) >= logEvery) && last.CompareAndSwap(at, new(time.Now()))
+}
+
+// DelayedUntil returns until when a missing or failing hook may have held a job, or zero. Workers skip the job's flow
+// meanwhile, which leaves no trace in its row. now is by the database's clock.
+func (c *Check) DelayedUntil(job *store.Claimed, now time.Time) time.Time {
+	if job.Hooks() == 0 {
+		return time.Time{}
+	}
+	if at := c.failedAt.Load(); at != nil {
+		return now.Add(-time.Since(*at))
+	}
+	return now.Add(-time.Since(c.StartedAt))
+}
+
+// Applies implements gate.Check.
+func (c *Check) Applies(job *store.Claimed) bool {
+	return job.User != "" || (job.Templated && !c.Hooks.Has(store.HookPrepare))
+}
+
+// Decide applies the results of Resolve. A job without one needs a hook that this worker lacks, so it is left to the others.
+func (c *Check) Decide(ctx context.Context, _ time.Time, jobs []*gate.Job) error {
+	var moves []store.Move
+	for _, j := range jobs {
+		switch r := j.Resolved; {
+		case r == nil:
+			j.Verdict = gate.Verdict{Action: gate.Release}
+		case r.Verdict.Action != gate.Pass:
+			j.Verdict = r.Verdict
+		case r.Recipient != "":
+			moves = append(moves, store.Move{
+				Job: j.Claimed, Token: j.Token, Recipient: r.Recipient, RecipientKey: r.RecipientKey, From: c.Canonical(j.Channel, j.Recipient),
+			})
+		default:
+			j.TimeZone = r.TimeZone
+		}
+	}
+	if len(moves) == 0 {
+		return nil
+	}
+	moved, err := c.Store.MoveJobs(ctx, c.Pool, moves)
+	if err != nil {
+		return err
+	}
+	for _, j := range jobs {
+		switch {
+		case j.Action != gate.Pass || j.Resolved.Recipient == "":
+		case slices.Contains(moved, j.ID):
+			c.Logger.Debug("job.moved", "jobId", j.ID, "channel", j.Channel)
+			j.Verdict = gate.Verdict{Action: gate.Done, Until: j.NextAttemptAt}
+		default: // it was cancelled meanwhile, and its next claim ends it
+			j.Verdict = gate.Verdict{Action: gate.Release, Delay: time.Millisecond}
+		}
+	}
+	return nil
+}
