@@ -121,11 +121,16 @@ func plural(count any, one, other string) (string, error) {
 	return other, nil
 }
 
-func truncate(characters int, s string) string {
-	if runes := []rune(s); len(runes) > characters {
-		return string(runes[:max(characters-1, 0)]) + "…"
+// truncate also accepts a digest item's rendered text. If it cuts that, the rest is escaped, because its markup may be broken.
+func truncate(characters int, value any) (any, error) {
+	v := reflect.ValueOf(value)
+	if v.Kind() != reflect.String {
+		return nil, problem("needs a string")
 	}
-	return s
+	if runes := []rune(v.String()); len(runes) > characters {
+		return string(runes[:max(characters-1, 0)]) + "…", nil
+	}
+	return value, nil
 }
 
 // printf fails where fmt would print an error, such as %!f(int=10), into a customer's message.

@@ -218,9 +218,9 @@ func (l *library) check(n notifyq.Notification, m templated) (members, error) {
 		j.link = "https://example.com/unsubscribe"
 		_, err = f.render(f.parts, v)
 	}
-	if err == nil && j.usedItems && key.item {
-		v.items = []*view{v, v}
-		_, err = f.render(f.parts, v)
+	if err == nil && key.item {
+		item := notifyq.DigestItem{ScheduledAt: now, Payload: n.Payload}
+		_, err = j.digest("", []notifyq.DigestItem{item, item})
 	}
 	if err != nil {
 		return nil, err

@@ -10,7 +10,6 @@ package templates
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io/fs"
 	"log/slog"
@@ -25,6 +24,9 @@ import (
 const (
 	// reloadEvery keeps a large batch from reading the files once for each job.
 	reloadEvery = 250 * time.Millisecond
+	// logEvery keeps a campaign that cannot be rendered from flooding the log.
+	logEvery  = time.Minute
+	maxLogged = 1000
 )
 
 // Config configures a [Set].
@@ -49,6 +51,7 @@ type Set struct {
 	library *library
 	err     error // of the latest reload
 	readAt  time.Time
+	logged  map[string]time.Time // by error
 }
 
 // New parses every file. Its error names the file and line of the first mistake.
@@ -146,8 +149,23 @@ func (s *Set) Prepare(ctx context.Context, d *notifyq.Delivery) error {
 	if err == nil {
 		return nil
 	}
-	s.cfg.Logger.WarnContext(ctx, "template.render_failed", "jobId", d.Key, "channel", d.Channel, "error", err.Error())
-	return errors.Join(err, content.ErrUnrendered)
+	if s.shouldLog(err.Error()) {
+		s.cfg.Logger.WarnContext(ctx, "template.render_failed", "jobId", d.Key, "channel", d.Channel, "error", err.Error())
+	}
+	return fmt.Errorf("%w: %w", content.ErrUnrendered, err)
+}
+
+func (s *Set) shouldLog(reason string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if time.Since(s.logged[reason]) < logEvery {
+		return false
+	}
+	if s.logged == nil || len(s.logged) >= maxLogged {
+		s.logged = map[string]time.Time{}
+	}
+	s.logged[reason] = time.Now()
+	return true
 }
 
 func (s *Set) prepare(d *notifyq.Delivery) error {

@@ -43,6 +43,9 @@ func (s screen) welcome(set settings.Settings, base string) {
 		s.say("\nInbox of the mock provider: %s/inbox", base)
 		s.say("Send to bounce@example.com or complaint@example.com to simulate a delivery report.")
 	}
+	if set.TemplatesDir != "" {
+		s.say("\nTemplate previews: %s/inbox?template", base)
+	}
 	if set.Console {
 		s.say("\nWeb console: %s/console/", base)
 	}

@@ -3,6 +3,7 @@ package provider
 import (
 	"errors"
 	"log/slog"
+	"os"
 	"slices"
 
 	"github.com/notifyq/notifyq"
@@ -17,6 +18,9 @@ import (
 // addresses. Call it before they are used.
 func NewInbox(s settings.Settings, set Set, client *notifyq.Client, log *slog.Logger) *inbox.Inbox {
 	in := &inbox.Inbox{Console: s.Console, Check: func(d notifyq.Delivery) []inbox.Refusal { return refusals(s, d) }}
+	if s.TemplatesDir != "" {
+		in.Templates = os.DirFS(s.TemplatesDir)
+	}
 	for _, p := range set.made {
 		if mock, ok := p.(*demo.Provider); ok {
 			mock.Accepted = func(d notifyq.Delivery) {

@@ -15,7 +15,11 @@ import (
 // Compared returns the settings that the health report compares between processes, in addition to those that the library
 // registers. They include no credential.
 func (s Settings) Compared(role Role) []notifyq.Setting {
-	all := s.apiDefaults(role)
+	templates := notifyq.Setting{Name: "TEMPLATES_DIR"}
+	if s.TemplatesDir != "" {
+		templates.Value = "set" // the path may differ between machines
+	}
+	all := append(s.apiDefaults(role), templates)
 	for _, channel := range slices.Compact(slices.Sorted(slices.Values(s.Channels))) {
 		if role == RoleWorker && len(s.FailoverOf(channel)) == 0 {
 			continue

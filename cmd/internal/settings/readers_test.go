@@ -75,6 +75,8 @@ func TestComparedSettingsDifferOnlyIfMessagesWould(t *testing.T) {
 		{RoleWorker, "AMBIGUOUS_POLICY=park", "", ""},
 		{RoleAPI, "AMBIGUOUS_POLICY=park", "", "AMBIGUOUS_POLICY"},
 		{RoleAPI, "", "AMBIGUOUS_POLICY=park", ""},
+		{RoleAPI, "", "TEMPLATES_DIR=/a", "TEMPLATES_DIR"},
+		{RoleAPI, "TEMPLATES_DIR=/b", "TEMPLATES_DIR=/a", ""},
 		{RoleAPI, smtp + "SMTP_FROM=a@a.example EMAIL_SENDERS=a.example", "", ""},
 		{RoleAPI, "", "EMAIL_SENDERS=a.example", "EMAIL_SENDERS"},
 	} {

@@ -3,6 +3,7 @@ package inbox
 
 import (
 	"bytes"
+	"io/fs"
 	"slices"
 	"sync"
 	"time"
@@ -30,6 +31,8 @@ type Inbox struct {
 	Check func(notifyq.Delivery) []Refusal
 	// Console enables links to the console's job pages.
 	Console bool
+	// Templates, if set, is a directory of templates to preview.
+	Templates fs.FS
 
 	mu      sync.Mutex
 	entries []*entry // newest first

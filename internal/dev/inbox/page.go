@@ -29,12 +29,16 @@ type page struct {
 	Payload  string
 	Console  bool
 	Nonce    string
+
+	HasTemplates bool
+	Preview      *preview // nil on the page of messages
 }
 
 // ServeHTTP serves the inbox without authenticating the caller. The query parameter id selects a message, attachment
-// downloads one of its files, and list returns only the list, which the page polls.
+// downloads one of its files, and list returns only the list, which the page polls. The parameter template previews a
+// template instead.
 func (in *Inbox) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	p := page{Entries: in.list(), Console: in.Console, Nonce: rand.Text()}
+	p := page{Entries: in.list(), Console: in.Console, Nonce: rand.Text(), HasTemplates: in.Templates != nil}
 	h := w.Header()
 	h.Set("Content-Security-Policy", policy+"; script-src 'nonce-"+p.Nonce+"'")
 	h.Set("X-Content-Type-Options", "nosniff")
@@ -49,6 +53,9 @@ func (in *Inbox) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		p.Selected = p.Entries[i]
 	}
 	switch {
+	case query.Has("template") && p.HasTemplates:
+		p.showPreview(r.Context(), in.Templates, query.Get("template"), query.Has("digest"))
+		p.render(w, "previews")
 	case query.Has("list"):
 		p.render(w, "list")
 	case p.Selected == nil:

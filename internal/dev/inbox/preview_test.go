@@ -1,0 +1,47 @@
+package inbox
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"testing"
+	"testing/fstest"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestPreviewShowsEveryFileInASandbox(t *testing.T) {
+	t.Parallel()
+	dir := fstest.MapFS{}
+	for name, source := range map[string]string{
+		"layout.tmpl":          `{{define "html"}}{{template "content" .}}<script>alert(1)</script>{{end}}`,
+		"a/email.tmpl":         `{{define "subject"}}{{len .Items}} for {{.Data.who}}{{end}}{{define "html"}}<p>Hi</p>{{end}}`,
+		"a/email.de.tmpl":      `{{define "subject"}}Hallo {{.Locale}}{{end}}{{define "text"}}t{{end}}`,
+		"a/push.ios.tmpl":      `Pushed to {{.User.Name}}`,
+		"a/sample.json":        `{"who":"<Ben>"}`,
+		"b/sms.tmpl":           `{{.Data.code}}`,
+		"digest/email.de.tmpl": `{{define "subject"}}Neu{{end}}{{define "text"}}{{range .Items}}{{.Text}}{{end}}{{end}}`,
+	} {
+		dir[name] = &fstest.MapFile{Data: []byte(source)}
+	}
+	in := &Inbox{Templates: dir}
+	get := func(query string) string {
+		w := httptest.NewRecorder()
+		in.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/inbox"+query, nil))
+		require.NotContains(t, w.Body.String(), "<script>alert")
+		return w.Body.String()
+	}
+	for query, want := range map[string]string{
+		"":                               `href="\?template"`,
+		"?template":                      `(?s)b/sms.tmpl.*Hallo de`,
+		"?template=a/email.tmpl":         `(?s)1 for &lt;Ben&gt;.*<iframe class="mail-preview" sandbox `,
+		"?template=a/email.tmpl&digest":  `3 for &lt;Ben&gt;`,
+		"?template=a/push.ios.tmpl":      `class="bubble".*Pushed to Ann`,
+		"?template=b/sms.tmpl":           `b/sms.tmpl:1:\d+: .Data.code is missing`,
+		"?template=digest/email.de.tmpl": `(?s)Neu.*The text of the item`,
+		"?template=a/sample.json":        `Template not found`,
+	} {
+		require.Regexp(t, want, get(query))
+	}
+	dir["b/sms.tmpl"].Data = []byte("\n{{")
+	require.Contains(t, get("?template"), "b/sms.tmpl:2")
+}

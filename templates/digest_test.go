@@ -1,0 +1,98 @@
+package templates_test
+
+import (
+	"encoding/json"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/message"
+)
+
+const summary = `{"subject":"default","text":"default","digest":{}}`
+
+func digest(channel notifyq.Channel, payloads ...[]byte) *notifyq.Delivery {
+	d := &notifyq.Delivery{Channel: channel, Payload: []byte(summary), UnsubscribeURL: optOut}
+	for _, p := range payloads {
+		d.Items = append(d.Items, notifyq.DigestItem{Payload: p})
+	}
+	return d
+}
+
+func TestDigestsKeepEveryItem(t *testing.T) {
+	t.Parallel()
+	sources := []string{
+		"layout.tmpl", `«html:<body>{{template "content" .}}</body>»`,
+		"list/email.tmpl", `«subject:{{len .Items}} on {{.Data.v}}»«text:{{range .Items}}{{.Data.v}};{{end}}»`,
+		"one/email.tmpl", `«subject:{{.Data.v}}»«text:t {{.Data.v}}»«html:<i>{{.Data.v}}</i>»`,
+	}
+	const file = `"attachments":[{"name":"a.pdf","content":"YQ=="}]`
+	invoice := []byte(`{"subject":"Invoice","html":"<a href=\"{{unsubscribe_url}}\">9</a>","cc":"c@example.com",` + file + `}`)
+	invoiceHTML := `<a href=\"` + optOut + `\">9</a>`
+	item := func(name, v string, kept ...string) []byte { return payload(name, "", `{"v":"`+v+`"}`, kept...) }
+	for name, c := range map[string]struct {
+		items [][]byte
+		want  string
+	}{
+		"a template with .Items": {
+			[][]byte{item("list", "a", file), item("list", "b", file, `"from":"f@example.com","cc":"c@example.com"`)},
+			`{"subject":"2 on b","text":"a;b;","from":"f@example.com",` + file + `}`,
+		},
+		"one item":       {[][]byte{item("one", "a")}, `{"subject":"a","text":"t a","html":"<body><i>a</i></body>"}`},
+		"one plain item": {[][]byte{invoice}, `{"subject":"Invoice","html":"` + invoiceHTML + `","cc":"c@example.com",` + file + `}`},
+		"a template without .Items": {
+			[][]byte{item("one", "<"), item("one", "{{unsubscribe_url}}")},
+			`{"subject":"2 new notifications","text":"<\n\nt <\n\n---\n\n{{unsubscribe_url}}\n\nt {{unsubscribe_url}}",
+			"html":"<body><h2>&lt;</h2><i>&lt;</i><hr><h2>{{unsubscribe_url}}</h2><i>{{unsubscribe_url}}</i></body>"}`,
+		},
+		"mixed items": {
+			[][]byte{invoice, item("list", "<")},
+			`{"subject":"2 new notifications",` + file + `,"html":"<body><h2>Invoice</h2>` + invoiceHTML +
+				`<hr><h2>1 on &lt;</h2><p style=\"white-space:pre-wrap\">&lt;;</p></body>"}`,
+		},
+		"items for another hook": {[][]byte{[]byte(`{"author":"Ben"}`), []byte(`7`)}, summary},
+	} {
+		require.JSONEq(t, c.want, send(t, load(t, sources...), *digest("EMAIL", c.items...)), name)
+	}
+
+	own := load(t, append(sources, "digest/email.de.tmpl", `«subject:Neu»«html:{{range .Items}}{{.Subject}}{{.HTML}}{{end}}»`)...)
+	require.JSONEq(t, `{"subject":"Neu","html":"<body>&lt;<i>&lt;</i>Invoice`+invoiceHTML+`</body>",`+file+`}`,
+		send(t, own, *digest("EMAIL", payload("one", "de", `{"v":"<"}`), invoice)))
+	require.ErrorContains(t, own.Prepare(t.Context(), digest("EMAIL", invoice, item("new", ""))), `"new" does not exist`)
+
+	broken := load(t, append(sources, "digest/email.tmpl", `«subject:{{range .Items}}{{truncate 9 .Text}}{{.Data.title}}{{end}}»`)...)
+	n := notifyq.Notification{Channel: "EMAIL", Payload: item("one", "a")}
+	_, err := broken.Render(n)
+	require.NoError(t, err)
+	n.Digest = &notifyq.Digest{}
+	_, err = broken.Render(n)
+	require.ErrorContains(t, err, ".Data.title is missing")
+
+	rendered := digest("EMAIL", invoice)
+	rendered.Payload = []byte(`{"text":"from an earlier hook"}`)
+	require.Equal(t, string(rendered.Payload), send(t, own, *rendered))
+}
+
+func TestShortDigestsFitTheirChannel(t *testing.T) {
+	t.Parallel()
+	set := load(t, "t/push.tmpl", "«title:T»«body:{{.Data.v}}»", "t/telegram.tmpl", "<b>{{.Data.v}}</b>")
+	long := strings.Repeat("a", 400)
+	item := payload("t", "", `{"v":"`+long+`"}`, `"subscription":{"endpoint":"https://push.example"}`)
+	got := send(t, set, *digest("PUSH.web", slices.Repeat([][]byte{item}, 5)...))
+	push, err := message.ParsePush([]byte(got))
+	require.NoError(t, err)
+	require.Equal(t, strings.Repeat("T: "+long+"\n", 3)+"and 2 more", push.Body)
+	require.NotEmpty(t, push.Subscription)
+	var all struct {
+		Digest struct{ Items []notifyq.DigestItem }
+	}
+	require.NoError(t, json.Unmarshal([]byte(got), &all))
+	require.Len(t, all.Digest.Items, 5)
+	require.NotContains(t, got, "$notifyqTemplate")
+
+	got = send(t, set, *digest("TELEGRAM", payload("t", "", `{"v":"<"}`), []byte(`{"text":"<i>"}`)))
+	require.Contains(t, got, `"telegram":{"parse_mode":"HTML"},"text":"<b>&lt;</b>\n&lt;i&gt;"`)
+}
