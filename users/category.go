@@ -65,6 +65,18 @@ func (cat *Category) via(channel notifyq.Channel) *Via {
 	return &cat.Via[i]
 }
 
+// channelFor returns the channel or fallback of the category that covers channel, or "". Preferences are stored under it.
+func (cat *Category) channelFor(channel notifyq.Channel) notifyq.Channel {
+	switch v := cat.via(channel); {
+	case v == nil:
+		return ""
+	case covers(v.Channel, channel):
+		return v.Channel
+	default:
+		return v.Fallback
+	}
+}
+
 func (c *Client) checkCategory(name string, cat *Category) error {
 	if err := cmp.Or(c.core.CheckChannel("Name", name), c.core.CheckText("Title", cat.Title, 255)); err != nil {
 		return err
@@ -117,8 +129,6 @@ func (c *Client) checkVia(field string, v Via, hasInbox bool) error {
 }
 
 const (
-	// The lock makes the count exact.
-	lockCategoriesSQL = `select pg_advisory_xact_lock(hashtextextended('notifyq categories ' || $1::text, 0))::text`
 	setCategorySQL    = `
 insert into @user_categories (name, definition) values ($1, $2::text::jsonb) on conflict (name) do update set definition = excluded.definition`
 	categoriesSQL = `select c.name, c.definition::text from @user_categories c order by c.name`
@@ -136,7 +146,7 @@ func (c *Client) SetCategory(ctx context.Context, name string, cat Category) err
 	}
 	definition, _ := json.Marshal(cat) // it has only strings, numbers and booleans
 	return c.write(ctx, "set category", func(q store.Querier) error {
-		if err := c.exec(ctx, q, lockCategoriesSQL, c.prefix); err != nil {
+		if err := c.lock(ctx, q, "categories"); err != nil { // for an exact count
 			return err
 		}
 		all, err := c.categories(ctx, q, categoriesSQL)

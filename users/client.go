@@ -1,16 +1,18 @@
 // Package users sends notifications to people instead of addresses. It stores their addresses, devices, preferences and
 // inboxes, and [Client.Notify] expands one event to a job for each user, channel and device.
 //
-// Every method can run in the application's transaction; see [Client.In]. Workers need [Client.Attach].
+// Writes can join the application's transaction; see [Client.In]. Workers need [Client.Attach].
 package users
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"reflect"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -21,6 +23,7 @@ import (
 	"github.com/notifyq/notifyq/internal/postgres/dbpool"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/store/schema"
+	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
 
 // Config configures a [Client]. The zero value is ready to use. The schema and the logger are those of the queue's client.
@@ -42,6 +45,8 @@ type Client struct {
 	core   core.Parts
 	cfg    Config
 	prefix string // the quoted schema and a dot
+
+	sweptAt *atomic.Pointer[time.Time] // see removeDeadDevices
 
 	tenant string
 	scoped bool          // it came from ForTenant
@@ -70,6 +75,7 @@ func New(pool *pgxpool.Pool, queue *notifyq.Client, cfg Config) (*Client, error)
 	}
 	return &Client{
 		pool: pool, root: queue, queue: queue.ForTenant(""), core: parts, cfg: cfg, prefix: schema.Quote(parts.Store.Schema()) + ".",
+		sweptAt: new(atomic.Pointer[time.Time]),
 	}, nil
 }
 
@@ -190,12 +196,30 @@ func (c *Client) exec(ctx context.Context, q store.Querier, sql string, args ...
 	})
 }
 
+// lock waits for the other transactions that have locked the same name in the tenant.
+func (c *Client) lock(ctx context.Context, q store.Querier, name ...string) error {
+	key := strings.Join(append([]string{"notifyq users", c.prefix, c.tenant}, name...), "\n")
+	return c.exec(ctx, q, `select pg_advisory_xact_lock(hashtextextended($1::text, 0))::text`, key)
+}
+
 func (c *Client) qualify(sql string) string { return strings.ReplaceAll(sql, "@", c.prefix) }
 
 func invalid(field, rule string) error { return &notifyq.InvalidError{Field: field, Rule: rule} }
 
 func tooMany(field string, most int) error {
 	return invalid(field, fmt.Sprintf("must have at most %d entries", most))
+}
+
+// checkObject validates a JSON object. Its depth leaves room for the levels that a payload adds.
+func checkObject(field string, object []byte, maxBytes int) error {
+	err := strictjson.Check(object, strictjson.Limits{MaxBytes: maxBytes, MaxDepth: 32})
+	if broken, ok := errors.AsType[*strictjson.Error](err); ok {
+		return invalid(field, broken.Rule)
+	}
+	if err == nil && bytes.TrimSpace(object)[0] != '{' {
+		return invalid(field, "must be a JSON object")
+	}
+	return err
 }
 
 // renamed returns a validation error under another field's name.

@@ -1,37 +1,198 @@
 package users
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
+	"time"
+
+	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/store"
 )
+
+const maxDevices = 20
 
 // Device is an app installation or browser that receives push notifications.
 type Device struct {
 	// Channel is where its jobs are scheduled, such as PUSH or PUSH.ios.
 	Channel notifyq.Channel
-	// Token is the device token. It may be empty if there is a Subscription.
+	// Token is the device token. With a Subscription, it defaults to the endpoint.
 	Token string
 	// Subscription is a browser's Web Push subscription, of at most 4 KiB. It is added to each payload as "subscription".
 	Subscription json.RawMessage
 }
 
-// AddDevice registers a device.
-func (c *Client) AddDevice(ctx context.Context, id string, d Device) error {
-	return errors.ErrUnsupported
+// checkDevice validates d and returns its row.
+func (c *Client) checkDevice(id string, d Device) (contact, error) {
+	if err := cmp.Or(c.broken, c.checkID("ID", id), c.checkContactChannel("Channel", d.Channel)); err != nil {
+		return contact{}, err
+	}
+	if d.Channel == notifyq.ChannelEmail || d.Channel == notifyq.ChannelSMS {
+		return contact{}, invalid("Channel", "must not be EMAIL or SMS; set those in the user's addresses")
+	}
+	var subscription []byte
+	if len(d.Subscription) > 0 && string(d.Subscription) != "null" {
+		// Only these members are kept, because the browser's text becomes part of payloads.
+		var s struct {
+			Endpoint string `json:"endpoint"`
+			Keys     struct {
+				P256dh string `json:"p256dh"`
+				Auth   string `json:"auth"`
+			} `json:"keys"`
+		}
+		if err := checkObject("Subscription", d.Subscription, 4<<10); err != nil {
+			return contact{}, err
+		}
+		switch err := json.Unmarshal(d.Subscription, &s); {
+		case err != nil || s.Endpoint == "" || s.Keys.P256dh == "" || s.Keys.Auth == "":
+			return contact{}, invalid("Subscription", "must be a browser's PushSubscription, with endpoint, keys.p256dh and keys.auth")
+		case d.Token != "" && d.Token != s.Endpoint:
+			return contact{}, invalid("Token", "must be empty or equal the subscription's endpoint")
+		}
+		d.Token = s.Endpoint
+		subscription, _ = json.Marshal(s) // it has only strings
+	}
+	device, err := c.contactOf(d.Channel, d.Token)
+	if subscription != nil {
+		device.subscription, err = string(subscription), renamed("Subscription", err)
+	} else {
+		err = renamed("Token", err)
+	}
+	return device, err
 }
 
-// RemoveDevice removes a device.
+const (
+	releaseTokenSQL = `
+update @user_contacts c set removed_at = statement_timestamp(), subscription = null
+ where c.channel = $3 and c.canonical = $4 and c.tenant = any(array[$1::text]) and c.device and c.removed_at is null and c.ref <> $2::uuid`
+
+	dropOldestDevicesSQL = `
+with old as materialized (
+    select c.channel, c.canonical from @user_contacts c
+     where c.tenant = $1 and c.ref = $2::uuid and c.device and c.removed_at is null order by c.registered_at desc offset $3
+)
+update @user_contacts c set removed_at = statement_timestamp(), subscription = null from old
+ where c.tenant = $1 and c.ref = $2::uuid and c.channel = any(array[old.channel]) and c.canonical = any(array[old.canonical])`
+
+	removeDeviceSQL = `
+update @user_contacts c set removed_at = statement_timestamp(), subscription = null
+ where c.tenant = $1 and c.ref = $2::uuid and c.channel = $3 and c.canonical = $4 and c.device
+returning true`
+)
+
+// AddDevice registers a device for an existing user, and may be called whenever the app starts. A user has up to 20 devices,
+// and a further one replaces the least recently registered.
+//
+// A token belongs to one user of a tenant. If another user had it, that user's waiting jobs for it are cancelled.
+// The call also removes the token's suppression with [notifyq.SuppressionInvalid].
+func (c *Client) AddDevice(ctx context.Context, id string, d Device) error {
+	device, err := c.checkDevice(id, d)
+	if err != nil {
+		return err
+	}
+	channel := string(d.Channel)
+	return c.write(ctx, "add device", func(q store.Querier) error {
+		locked, err := c.lockUser(ctx, q, id)
+		if err != nil {
+			return err
+		}
+		if err := c.lock(ctx, q, "device", channel, device.canonical); err != nil { // two users may register it at once
+			return err
+		}
+		ref := locked.String()
+		var row columns
+		row.add(ref, channel, device.canonical, device.address, device.subscription)
+		for _, step := range []struct {
+			sql  string
+			args []any
+		}{
+			{releaseTokenSQL, []any{c.tenant, ref, channel, device.canonical}},
+			{addContactsSQL, row.args(c.tenant, true)},
+			{dropOldestDevicesSQL, []any{c.tenant, ref, maxDevices}},
+			{forgetContactsSQL, []any{c.tenant, true, []string{ref}, maxPastContacts}},
+		} {
+			if err := c.exec(ctx, q, step.sql, step.args...); err != nil {
+				return err
+			}
+		}
+		_, err = c.core.Store.RemoveSuppressions(ctx, q, store.Removal{SuppressionFilter: store.SuppressionFilter{
+			Tenant: &c.tenant, Addresses: []string{device.canonical}, Channel: channel, Reason: store.SuppressInvalid,
+		}})
+		return err
+	})
+}
+
+// RemoveDevice removes a device, for example when the user signs out. Its waiting jobs are cancelled when they become due.
+// The call is safe to repeat. It returns [notifyq.ErrNotFound] if the user is unknown or never had the device.
 func (c *Client) RemoveDevice(ctx context.Context, id string, d Device) error {
-	return errors.ErrUnsupported
+	device, err := c.checkDevice(id, d)
+	if err != nil {
+		return err
+	}
+	return c.write(ctx, "remove device", func(q store.Querier) error {
+		ref, err := c.lockUser(ctx, q, id)
+		var found bool
+		if err == nil {
+			err = c.query(ctx, q, removeDeviceSQL, []any{c.tenant, ref.String(), string(d.Channel), device.canonical}, []any{&found}, nil)
+		}
+		if err == nil && !found {
+			return notifyq.ErrNotFound
+		}
+		return err
+	})
 }
 
 // Devices returns a user's devices, the most recently registered first, or [notifyq.ErrNotFound].
-func (c *Client) Devices(ctx context.Context, id string) ([]Device, error) {
-	return nil, errors.ErrUnsupported
+func (c *Client) Devices(ctx context.Context, id string) (devices []Device, err error) {
+	_, contacts, err := c.get(ctx, id)
+	for _, found := range contacts {
+		if !found.device {
+			continue
+		}
+		d := Device{Channel: found.channel, Token: found.address}
+		if found.subscription != "" {
+			d.Subscription = json.RawMessage(found.subscription)
+		}
+		devices = append(devices, d)
+	}
+	return devices, err
 }
 
+// A device that was registered after its entry is alive, even if the entry is for all tenants and so was not removed.
+const removeDeadDevicesSQL = `
+with walk as materialized (
+    select s.id, s.created_at, s.reason, s.tenant, s.channel, s.address from @suppressions s
+     where s.channel <> '' and (s.created_at, s.id) > ($1::timestamptz, $2::uuid) order by s.created_at, s.id limit $3
+), dead as (
+    update @user_contacts c set removed_at = statement_timestamp(), subscription = null from walk
+     where walk.reason = 'invalid' and c.channel = any(array[walk.channel]) and c.canonical = any(array[walk.address])
+       and c.device and c.removed_at is null and coalesce(walk.tenant, c.tenant) = c.tenant and c.registered_at < walk.created_at
+)
+select count(*) over (), walk.created_at, walk.id from walk order by walk.created_at desc, walk.id desc limit 1`
+
 // removeDeadDevices removes, in all tenants, the devices that a provider has reported as invalid. Run calls it about once a minute.
-func (c *Client) removeDeadDevices(ctx context.Context) error { return nil }
+//
+// The first call reads a week of suppressions. Later calls start an hour before the previous one, because a report may be
+// recorded some time after the date that it gives its entry.
+func (c *Client) removeDeadDevices(ctx context.Context) error {
+	const batch = 5000
+	started := time.Now()
+	at, id := started.Add(-7*day), uuid.Nil
+	if previous := c.sweptAt.Load(); previous != nil {
+		at = previous.Add(-time.Hour)
+	}
+	for read := batch; read == batch; {
+		args := []any{at, id.String(), batch}
+		err := c.atomically(ctx, "remove dead devices", func(q store.Querier) error {
+			read = 0
+			return c.query(ctx, q, removeDeadDevicesSQL, args, []any{&read, &at, &id}, nil)
+		})
+		if err != nil {
+			return err
+		}
+	}
+	c.sweptAt.Store(&started)
+	return nil
+}

@@ -1,13 +1,136 @@
 package users
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/store"
 )
 
-// Erase removes a user and their personal data.
-func (c *Client) Erase(ctx context.Context, id string, op notifyq.Operation) (notifyq.Erased, error) {
-	return notifyq.Erased{}, errors.ErrUnsupported
+const (
+	// This lock conflicts with that of lockUser, so it waits for the transactions that write the user's rows.
+	lockForErasureSQL = `select u.ref from @users u where u.tenant = $1 and u.id = $2 for update`
+	startErasureSQL   = `
+with removed as (
+    update @user_contacts c set removed_at = statement_timestamp(), subscription = null
+     where c.tenant = $1 and c.ref = $2::uuid and c.removed_at is null
+), forgotten as (
+    delete from @user_preferences p where p.tenant = $1 and p.ref = $2::uuid
+)
+update @users u set erasing = true, name = '', locale = '', time_zone = '', secret = decode($3::text, 'hex') where u.ref = $2::uuid`
+
+	eraseNoticesSQL = `
+with walk as materialized (
+    select n.key from @user_notices n where n.tenant = $1 and n.ref = $2::uuid order by n.key limit $3
+), gone as (
+    delete from @user_notices n using walk where n.tenant = $1 and n.ref = $2::uuid and n.key = any(array[walk.key])
+)
+select count(*) from walk`
+
+	unsharedAddressesSQL = `
+select c.address from @user_contacts c
+ where c.tenant = $1 and c.ref = $2::uuid and not exists (
+           select from (select o.tenant, o.removed_at from @user_contacts o where o.canonical = c.canonical offset 0) o
+            where o.tenant = c.tenant and o.removed_at is null)`
+
+	finishErasureSQL = `
+with contacts as (
+    delete from @user_contacts c where c.tenant = $1 and c.ref = $2::uuid
+)
+delete from @users u where u.ref = $2::uuid`
+)
+
+// Erase removes a user with their contacts, preferences and inbox, and revokes their tokens and links. It erases the user's jobs
+// as [notifyq.Client.Erase] does. It then erases each current and past address, which covers jobs without a user, unless
+// another user has that address or a job to it. Each of these steps is recorded in the audit log.
+//
+// The work takes several transactions, so a client from [Client.In] or [Client.InSQL] cannot call it. It first waits for open
+// transactions that have notified or changed the user. After an error, or if InFlight is not zero, repeat the call. Until it
+// finishes, the user counts as unknown and [Client.Put] refuses the ID. An unknown user is not an error.
+func (c *Client) Erase(ctx context.Context, id string, op notifyq.Operation) (total notifyq.Erased, err error) {
+	err = cmp.Or(c.broken, c.checkID("ID", id), c.core.CheckText("Actor", op.Actor, 255), c.core.CheckText("Reason", op.Reason, 255))
+	if err != nil {
+		return total, err
+	}
+	if c.joined() {
+		return total, invalid("tx", "cannot be used to erase a user, which takes several transactions")
+	}
+	var ref string
+	err = c.atomically(ctx, "erase user", func(q store.Querier) error {
+		ref = ""
+		if err := c.query(ctx, q, lockForErasureSQL, []any{c.tenant, id}, []any{&ref}, nil); err != nil || ref == "" {
+			return err
+		}
+		return c.exec(ctx, q, startErasureSQL, c.tenant, ref, newSecret())
+	})
+	if err != nil {
+		return total, err
+	}
+	if total, err = c.queue.Erase(ctx, notifyq.EraseParams{User: id, Operation: op}); err != nil || ref == "" {
+		return total, err
+	}
+	if err := c.eraseNotices(ctx, ref); err != nil {
+		return total, err
+	}
+	if err := c.eraseAddresses(ctx, id, ref, op, &total); err != nil || total.InFlight > 0 { // a repeat needs the addresses
+		return total, err
+	}
+	return total, c.atomically(ctx, "erase user", func(q store.Querier) error { return c.exec(ctx, q, finishErasureSQL, c.tenant, ref) })
+}
+
+func (c *Client) eraseNotices(ctx context.Context, ref string) (err error) {
+	const batch = 1000
+	for deleted := batch; deleted == batch && err == nil; {
+		err = c.atomically(ctx, "erase user", func(q store.Querier) error {
+			return c.query(ctx, q, eraseNoticesSQL, []any{c.tenant, ref, batch}, []any{&deleted}, nil)
+		})
+	}
+	return err
+}
+
+// eraseAddresses erases the addresses that belong to nobody else, and adds the counts to total.
+func (c *Client) eraseAddresses(ctx context.Context, id, ref string, op notifyq.Operation, total *notifyq.Erased) error {
+	var addresses []string
+	err := c.read(ctx, "erase user", func(q store.Querier) error {
+		var address string
+		return c.query(ctx, q, unsharedAddressesSQL, []any{c.tenant, ref}, []any{&address}, func() error {
+			addresses = append(addresses, address)
+			return nil
+		})
+	})
+	if err != nil {
+		return err
+	}
+	slices.Sort(addresses)
+	for _, address := range slices.Compact(addresses) {
+		shared, err := c.hasOthersJobs(ctx, id, address)
+		var erased notifyq.Erased
+		if err == nil && !shared {
+			erased, err = c.queue.Erase(ctx, notifyq.EraseParams{Recipient: address, Operation: op})
+		}
+		total.Cancelled, total.Erased = total.Cancelled+erased.Cancelled, total.Erased+erased.Erased
+		total.InFlight = max(total.InFlight, erased.InFlight) // the user's own are counted again by their address
+		// A national number is refused if it matches several countries, so it is shared too.
+		if err != nil && !errors.Is(err, notifyq.ErrInvalid) {
+			return err
+		}
+	}
+	return nil
+}
+
+// hasOthersJobs reports whether erasing an address would erase a job of another user. That user may have had the address
+// earlier, or may have a spelling with the same ClientConfig.RecipientKey.
+func (c *Client) hasOthersJobs(ctx context.Context, id, address string) (bool, error) {
+	for p := (notifyq.ListParams{Search: address, Limit: 500}); ; {
+		page, err := c.queue.List(ctx, p)
+		if err != nil || slices.ContainsFunc(page.Jobs, func(j notifyq.Job) bool { return j.User != "" && j.User != id }) {
+			return true, err
+		}
+		if p.After = page.Next; p.After == "" {
+			return false, nil
+		}
+	}
 }

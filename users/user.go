@@ -1,13 +1,27 @@
 package users
 
 import (
+	"cmp"
 	"context"
-	"errors"
+	"crypto/rand"
+	"encoding/hex"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
 
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/store"
+)
+
+const (
+	maxUsers        = 1000 // in one call
+	maxAddresses    = 16
+	maxPastContacts = 50 // of each kind, for each user
 )
 
 // User is a person who receives notices.
@@ -20,18 +34,288 @@ type User struct {
 	Locale string
 	// TimeZone is an IANA time zone, for quiet hours and Notice.Local.
 	TimeZone string
-	// Addresses has at most one address for each of up to 16 channels. Devices are added by [Client.AddDevice].
+	// Addresses has at most one address for each of up to 16 channels. An empty one is ignored.
+	// Devices are added by [Client.AddDevice].
 	Addresses map[notifyq.Channel]string
 }
 
-func (c *Client) checkID(field, id string) error { return c.core.CheckName(field, id, 255) }
+func (c *Client) checkID(field, id string) error { return c.core.CheckName(field, id, notifyq.MaxUserBytes) }
 
-// Put creates or replaces up to 1,000 users, all or none.
-func (c *Client) Put(ctx context.Context, users ...User) error { return errors.ErrUnsupported }
+var languageTag = regexp.MustCompile(`^[A-Za-z]{2,8}([-_][A-Za-z0-9]{1,8})*$`)
 
-// Get returns a user, or [notifyq.ErrNotFound].
+// A contact is a row of user_contacts.
+type contact struct {
+	channel                          notifyq.Channel
+	address, canonical, subscription string
+	device                           bool
+}
+
+// checkUser validates u, and returns its normalized addresses. field prefixes the names in errors.
+func (c *Client) checkUser(field string, u *User) (addresses []contact, err error) {
+	switch err := cmp.Or(c.checkID(field+"ID", u.ID), c.core.CheckText(field+"Name", u.Name, 255)); {
+	case err != nil:
+		return nil, err
+	case u.Locale != "" && (len(u.Locale) > 35 || !languageTag.MatchString(u.Locale)):
+		return nil, invalid(field+"Locale", `must be a language tag of at most 35 bytes, such as "de-CH"`)
+	case u.TimeZone != "" && timing.Zone(u.TimeZone) == nil:
+		return nil, invalid(field+"TimeZone", `must be an IANA time zone, such as "Europe/Berlin"`)
+	case len(u.Addresses) > maxAddresses:
+		return nil, tooMany(field+"Addresses", maxAddresses)
+	}
+	for _, channel := range slices.Sorted(maps.Keys(u.Addresses)) {
+		if err := c.checkContactChannel(field+"Addresses", channel); err != nil {
+			return nil, err
+		}
+		if u.Addresses[channel] == "" {
+			continue
+		}
+		address, err := c.contactOf(channel, u.Addresses[channel])
+		if err != nil {
+			return nil, renamed(fmt.Sprintf("%sAddresses[%s]", field, channel), err)
+		}
+		addresses = append(addresses, address)
+	}
+	return addresses, nil
+}
+
+func (c *Client) checkContactChannel(field string, channel notifyq.Channel) error {
+	if covers(Inbox, channel) {
+		return invalid(field, "must not name the channel INBOX, which every user has")
+	}
+	return c.core.CheckChannel(field, string(channel))
+}
+
+func (c *Client) contactOf(channel notifyq.Channel, recipient string) (contact, error) {
+	address, err := c.queue.NormalizeRecipient(channel, recipient)
+	if err != nil {
+		return contact{}, err
+	}
+	return contact{channel: channel, address: address, canonical: c.core.Canonical(string(channel), address)}, nil
+}
+
+const putUsersSQL = `
+insert into @users as u (tenant, id, name, locale, time_zone, ref, secret)
+select $1::text, x.id, x.name, x.locale, x.zone, x.ref::uuid, decode(x.secret, 'hex')
+  from unnest($2::text[], $3::text[], $4::text[], $5::text[], $6::text[], $7::text[]) x (id, name, locale, zone, ref, secret)
+on conflict (tenant, id) do update set name = excluded.name, locale = excluded.locale, time_zone = excluded.time_zone where not u.erasing
+returning u.id, u.ref`
+
+// Put creates or replaces up to 1,000 users, all or none. It removes the addresses that a user no longer lists, and keeps
+// devices, preferences and the inbox. Waiting jobs follow a changed address, and so does an unsubscribe.
+func (c *Client) Put(ctx context.Context, users ...User) error {
+	if len(users) > maxUsers {
+		return tooMany("Users", maxUsers)
+	}
+	field := func(i int) string {
+		if len(users) == 1 {
+			return ""
+		}
+		return fmt.Sprintf("Users[%d].", i)
+	}
+	positions, addresses := make(map[string]int, len(users)), make([][]contact, len(users))
+	for i := range users {
+		if _, repeated := positions[users[i].ID]; repeated {
+			return invalid(field(i)+"ID", "must not occur twice")
+		}
+		found, err := c.checkUser(field(i), &users[i])
+		if err != nil {
+			return cmp.Or(c.broken, err)
+		}
+		positions[users[i].ID], addresses[i] = i, found
+	}
+	var rows columns
+	for _, id := range slices.Sorted(maps.Keys(positions)) { // the order of the locks
+		u := &users[positions[id]]
+		rows.add(id, u.Name, u.Locale, u.TimeZone, uuid.NewString(), newSecret())
+	}
+	return c.write(ctx, "put users", func(q store.Querier) error {
+		if len(users) == 0 {
+			return nil
+		}
+		refs := make([]string, len(users))
+		var id, ref string
+		err := c.query(ctx, q, putUsersSQL, rows.args(c.tenant), []any{&id, &ref}, func() error {
+			refs[positions[id]] = ref
+			return nil
+		})
+		if i := slices.Index(refs, ""); err != nil || i >= 0 {
+			return cmp.Or(err, invalid(field(i)+"ID", "must not name a user who is being erased; repeat the erasure to finish it"))
+		}
+		return c.setAddresses(ctx, q, refs, addresses)
+	})
+}
+
+// newSecret returns a user's secret in hexadecimal.
+func newSecret() string {
+	var secret [32]byte
+	_, _ = rand.Read(secret[:]) // never fails
+	return hex.EncodeToString(secret[:])
+}
+
+const (
+	addressesSQL = `
+select x.n, c.channel, c.address, c.canonical
+  from unnest($2::text[]) with ordinality x (ref, n)
+ cross join lateral (select * from @user_contacts c
+                      where c.tenant = $1 and c.ref = x.ref::uuid and not c.device and c.removed_at is null offset 0) c`
+
+	removeAddressesSQL = `
+update @user_contacts c set removed_at = statement_timestamp()
+  from unnest($2::text[], $3::text[], $4::text[]) x (ref, channel, canonical)
+ where c.tenant = $1 and c.ref = any(array[x.ref::uuid]) and c.channel = any(array[x.channel]) and c.canonical = any(array[x.canonical])`
+
+	addContactsSQL = `
+insert into @user_contacts (tenant, device, ref, channel, canonical, address, subscription, registered_at)
+select $1::text, $2::boolean, x.ref::uuid, x.channel, x.canonical, x.address, nullif(x.subscription, ''), statement_timestamp()
+  from unnest($3::text[], $4::text[], $5::text[], $6::text[], $7::text[]) x (ref, channel, canonical, address, subscription)
+on conflict (tenant, ref, channel, canonical) do update
+   set device = excluded.device, address = excluded.address, subscription = excluded.subscription,
+       registered_at = excluded.registered_at, removed_at = null
+returning 1`
+
+	// Addresses and devices are counted separately, so that refreshed tokens cannot push out a past address.
+	forgetContactsSQL = `
+with old as materialized (
+    select c.ref, c.channel, c.canonical
+      from unnest($3::text[]) x (ref)
+     cross join lateral (select * from @user_contacts c
+                          where c.tenant = $1 and c.ref = x.ref::uuid and c.device = $2 and c.removed_at is not null
+                          order by c.removed_at desc offset $4) c
+)
+delete from @user_contacts c using old
+ where c.tenant = $1 and c.ref = any(array[old.ref]) and c.channel = any(array[old.channel]) and c.canonical = any(array[old.canonical])
+   and c.removed_at is not null`
+)
+
+// setAddresses makes wanted[i] the addresses of the locked user refs[i].
+func (c *Client) setAddresses(ctx context.Context, q store.Querier, refs []string, wanted [][]contact) error {
+	current := make([][]contact, len(refs))
+	var n int
+	var row contact
+	err := c.query(ctx, q, addressesSQL, []any{c.tenant, refs}, []any{&n, &row.channel, &row.address, &row.canonical}, func() error {
+		current[n-1] = append(current[n-1], row)
+		return nil
+	})
+	var added, removed columns
+	for i, ref := range refs {
+		for _, a := range wanted[i] {
+			if !slices.Contains(current[i], a) {
+				added.add(ref, string(a.channel), a.canonical, a.address, "")
+			}
+		}
+		for _, a := range current[i] {
+			if !slices.ContainsFunc(wanted[i], func(w contact) bool { return w.channel == a.channel && w.canonical == a.canonical }) {
+				removed.add(ref, string(a.channel), a.canonical)
+			}
+		}
+	}
+	if err == nil && added != nil {
+		err = c.exec(ctx, q, addContactsSQL, added.args(c.tenant, false)...)
+	}
+	if err != nil || removed == nil {
+		return err
+	}
+	if err := c.exec(ctx, q, removeAddressesSQL, removed.args(c.tenant)...); err != nil {
+		return err
+	}
+	if err := c.keepUnsubscribes(ctx, q, removed[0], removed[1], removed[2]); err != nil {
+		return err
+	}
+	return c.exec(ctx, q, forgetContactsSQL, c.tenant, false, removed[0], maxPastContacts)
+}
+
+const unsubscribesSQL = `
+select x.ref, x.channel, s.category
+  from unnest($2::text[], $3::text[], $4::bigint[]) x (ref, channel, hash)
+ cross join lateral (select * from @suppressions s where s.address_hash = x.hash offset 0) s
+ where s.channel = x.channel and s.reason = 'unsubscribe' and coalesce(s.tenant, $1) = $1
+   and coalesce(s.expires_at, 'infinity') > statement_timestamp()`
+
+const optOutSQL = `
+insert into @user_preferences as p (tenant, ref, category, channel, enabled, changed_at)
+select distinct $1::text, x.ref::uuid, x.category, x.channel, false, statement_timestamp()
+  from unnest($2::text[], $3::text[], $4::text[]) x (ref, category, channel)
+on conflict (tenant, ref, category, channel) do update set enabled = false, changed_at = excluded.changed_at where p.enabled
+returning 1`
+
+// keepUnsubscribes turns the unsubscribe entries of removed addresses into preferences. Copying them to the new address
+// would let a user silence somebody else.
+func (c *Client) keepUnsubscribes(ctx context.Context, q store.Querier, refs, channels, addresses []string) error {
+	secret, err := c.core.Store.ReadSecret(ctx, q)
+	if err != nil || secret == (store.Secret{}) {
+		return err
+	}
+	hashes := make([]int64, len(addresses))
+	for i, address := range addresses {
+		hashes[i] = secret.Hash(address)
+	}
+	all, err := c.categories(ctx, q, categoriesSQL)
+	if err != nil {
+		return err
+	}
+	var off columns
+	var ref, category string
+	var channel notifyq.Channel
+	err = c.query(ctx, q, unsubscribesSQL, []any{c.tenant, refs, channels, hashes}, []any{&ref, &channel, &category}, func() error {
+		for name, cat := range all {
+			if general := cat.channelFor(channel); general != "" && (category == "" || strings.EqualFold(category, name)) {
+				off.add(ref, name, string(general))
+			}
+		}
+		return nil
+	})
+	if err != nil || off == nil {
+		return err
+	}
+	return c.exec(ctx, q, optOutSQL, off.args(c.tenant)...)
+}
+
+const userSQL = `
+select u.name, u.locale, u.time_zone, ` + contactsSQL + ` from @users u where u.tenant = $1 and u.id = $2 and not u.erasing`
+
+// contactsSQL lists the current contacts of the user u, newest first, for parseContacts.
+const contactsSQL = `array(select concat_ws(chr(9), c.channel, c.device::text, c.address, coalesce(c.subscription, ''))
+               from @user_contacts c where c.tenant = u.tenant and c.ref = u.ref and c.removed_at is null
+              order by c.registered_at desc, c.channel)`
+
+func parseContacts(lines []string) []contact {
+	contacts := make([]contact, len(lines))
+	for i, line := range lines {
+		fields := strings.SplitN(line, "\t", 4)
+		contacts[i] = contact{channel: notifyq.Channel(fields[0]), device: fields[1] == "true", address: fields[2], subscription: fields[3]}
+	}
+	return contacts
+}
+
+// Get returns a user, or [notifyq.ErrNotFound]. The addresses are normalized.
 func (c *Client) Get(ctx context.Context, id string) (User, error) {
-	return User{}, errors.ErrUnsupported
+	u, contacts, err := c.get(ctx, id)
+	for _, a := range contacts {
+		if !a.device {
+			if u.Addresses == nil {
+				u.Addresses = map[notifyq.Channel]string{}
+			}
+			u.Addresses[a.channel] = a.address
+		}
+	}
+	return u, err
+}
+
+func (c *Client) get(ctx context.Context, id string) (u User, contacts []contact, err error) {
+	if err := c.checkID("ID", id); err != nil {
+		return u, nil, err
+	}
+	var lines []string
+	err = c.read(ctx, "get user", func(q store.Querier) error {
+		return c.query(ctx, q, userSQL, []any{c.tenant, id}, []any{&u.Name, &u.Locale, &u.TimeZone, &lines}, func() error {
+			u.ID = id
+			return nil
+		})
+	})
+	if err != nil || u.ID == "" {
+		return User{}, nil, cmp.Or(err, notifyq.ErrNotFound)
+	}
+	return u, parseContacts(lines), nil
 }
 
 // Every writer of a user's rows locks the user first, so that an erasure waits for it and leaves no row behind.
@@ -44,4 +328,24 @@ func (c *Client) lockUser(ctx context.Context, q store.Querier, id string) (ref 
 		err = notifyq.ErrNotFound
 	}
 	return ref, err
+}
+
+// columns holds rows as one array for each column, for unnest. Text suits every driver and query mode.
+type columns [][]string
+
+func (cs *columns) add(row ...string) {
+	if *cs == nil {
+		*cs = make(columns, len(row))
+	}
+	for i, value := range row {
+		(*cs)[i] = append((*cs)[i], value)
+	}
+}
+
+// args returns first, followed by the arrays.
+func (cs columns) args(first ...any) []any {
+	for _, column := range cs {
+		first = append(first, column)
+	}
+	return first
 }
