@@ -24,12 +24,15 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/store/schema"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
+	"github.com/notifyq/notifyq/templates"
 )
 
 // Config configures a [Client]. The zero value is ready to use. The schema and the logger are those of the queue's client.
 type Config struct {
 	// URL is the public address at which [Client.Handler] is served. Unsubscribe links need it.
 	URL string
+	// Templates renders notices. Without it, Notice.Extra holds the payloads.
+	Templates *templates.Set
 	// Retention is how long inbox items are kept, and repeated notices are recognized, after their last job is due. It is
 	// from one day to ten years, and defaults to 90 days.
 	Retention time.Duration

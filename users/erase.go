@@ -129,7 +129,7 @@ func (c *Client) hasOthersJobs(ctx context.Context, id, address string) (bool, e
 		if err != nil || slices.ContainsFunc(page.Jobs, func(j notifyq.Job) bool { return j.User != "" && j.User != id }) {
 			return true, err
 		}
-		if p.After = page.Next; p.After == "" {
+		if p.Cursor = page.Next; p.Cursor == "" || len(page.Jobs) == 0 { // without a match, it goes on to scan provider IDs
 			return false, nil
 		}
 	}

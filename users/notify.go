@@ -1,16 +1,30 @@
 package users
 
 import (
+	"cmp"
 	"context"
+	"crypto/sha256"
 	"encoding/json"
-	"errors"
 	"fmt"
+	"maps"
+	"slices"
+	"strconv"
 	"strings"
 	"time"
 
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/timing"
+	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/wire/content"
+	"github.com/notifyq/notifyq/internal/wire/strictjson"
+	"github.com/notifyq/notifyq/templates"
+)
+
+const (
+	maxKeyBytes  = 180      // leaves room for the rest of a job's key
+	maxDataBytes = 60 << 10 // leaves room for the rest of a payload
 )
 
 // Notice is an event that users are told about.
@@ -33,7 +47,8 @@ type Notice struct {
 	// Local reads the date and clock of SendAt and ExpiresAt in each user's time zone. A user without one gets them unchanged.
 	Local bool
 
-	// The remaining fields are those of [notifyq.Notification]. A sensitive notice creates no inbox item.
+	// The remaining fields are those of [notifyq.Notification]. An inbox item appears at once, so its category refuses a future
+	// SendAt. A sensitive notice creates no inbox item, and joins no digest. Replace applies only to the first call with Key.
 	SendAt, ExpiresAt  time.Time
 	Priority           notifyq.Priority
 	Group              string
@@ -50,23 +65,156 @@ type Result struct {
 	Unreached []string
 }
 
-// Notify stores a notice's jobs and inbox items, all or none.
+// Notify stores a notice's jobs and inbox items, all or none. Each user gets a job for each address and device that the
+// category's channels cover, unless they have turned the channel off.
+//
+// The call is safe to repeat within Config.Retention, whatever has changed since. It returns [notifyq.ErrKeyReused] if one of
+// the users got a different notice with the same key. It also returns the refusals of [notifyq.Client.Schedule].
 func (c *Client) Notify(ctx context.Context, n Notice) (Result, error) {
-	return Result{}, errors.ErrUnsupported
+	if err := cmp.Or(c.broken, c.checkNotice(&n)); err != nil {
+		return Result{}, err
+	}
+	fingerprint := n.fingerprint()
+	var f *fanOut
+	err := c.write(ctx, "notify", func(q store.Querier) error {
+		f = &fanOut{c: c, q: q, n: &n, fingerprint: fingerprint}
+		return f.run(ctx)
+	})
+	if err != nil {
+		return Result{}, err
+	}
+	if !c.joined() && len(f.jobIDs) > 0 {
+		c.queue.Wake()
+	}
+	return f.result(ctx), nil
 }
+
+// checkNotice validates n and applies its defaults. It does not rely on the checks of jobs, because there may be none.
+func (c *Client) checkNotice(n *Notice) error {
+	n.Template, n.Priority = cmp.Or(n.Template, n.Category), cmp.Or(n.Priority, notifyq.PriorityNormal)
+	if len(n.Data) == 0 || string(n.Data) == "null" {
+		n.Data = json.RawMessage(`{}`)
+	}
+	_, badName := templates.Payload(n.Template, "", nil)
+	err := cmp.Or(c.core.CheckName("Key", n.Key, maxKeyBytes), c.core.CheckChannel("Category", n.Category), renamed("Template", badName),
+		c.core.CheckText("DigestKey", n.DigestKey, maxKeyBytes), checkObject("Data", n.Data, maxDataBytes), c.checkExtra(n), n.checkTimes())
+	if n.Group != "" {
+		err = cmp.Or(err, c.core.CheckName("Group", n.Group, 255))
+	}
+	switch {
+	case err != nil:
+		return err
+	case len(n.To) == 0 || len(n.To) > maxUsers:
+		return invalid("To", fmt.Sprintf("must have 1 to %d users", maxUsers))
+	case n.Priority < notifyq.PriorityLow || n.Priority > notifyq.PriorityHigh:
+		return invalid("Priority", "must be low (1), normal (2) or high (3)")
+	case n.Replace && n.Group == "":
+		return invalid("Replace", "requires a group")
+	case c.cfg.Templates == nil && (n.Template != n.Category || string(n.Data) != `{}`):
+		return invalid("Data", "and Template require templates; without them, put each channel's payload in Extra")
+	}
+	for i, id := range n.To {
+		if err := c.checkID("To", id); err != nil {
+			return renamed(fmt.Sprintf("To[%d]", i), err)
+		}
+	}
+	return nil
+}
+
+func (c *Client) checkExtra(n *Notice) error {
+	if len(n.Extra) > maxAddresses {
+		return tooMany("Extra", maxAddresses)
+	}
+	for _, channel := range slices.Sorted(maps.Keys(n.Extra)) {
+		if err := c.core.CheckChannel("Extra", string(channel)); err != nil {
+			return err
+		}
+		field := fmt.Sprintf("Extra[%s]", channel)
+		if err := checkObject(field, n.Extra[channel], c.queue.PayloadLimit(channel)); err != nil {
+			return err
+		}
+		if content.IsTemplate(n.Extra[channel]) {
+			return invalid(field, "must not name a template; use Template and Data")
+		}
+	}
+	return nil
+}
+
+func (n *Notice) checkTimes() error {
+	sendAt, expiresAt := n.timesIn("UTC")
+	switch {
+	case sendAt.Year() < 1 || sendAt.Year() > 9998:
+		return invalid("SendAt", "must be between the years 1 and 9998")
+	case expiresAt.Year() < 1 || expiresAt.Year() > 9999:
+		return invalid("ExpiresAt", "must be between the years 1 and 9999")
+	case n.Local && n.SendAt.IsZero() && n.ExpiresAt.IsZero():
+		return invalid("Local", "requires a time to send at or to expire at")
+	case !expiresAt.IsZero() && !expiresAt.After(sendAt):
+		return invalid("ExpiresAt", "must be after the time to send")
+	}
+	return nil
+}
+
+// timesIn returns SendAt and ExpiresAt for a user in a time zone, which may be empty.
+func (n *Notice) timesIn(name string) (sendAt, expiresAt time.Time) {
+	if n.Local && name != "" {
+		if zone := timing.Zone(name); zone != nil {
+			return onClockOf(zone, n.SendAt), onClockOf(zone, n.ExpiresAt)
+		}
+	}
+	return n.SendAt.UTC(), n.ExpiresAt.UTC()
+}
+
+// onClockOf returns when the clocks of zone show t's date and time. If they show it twice, that is the first time. If they
+// skip it, it is as long after the change as t is after the start of the gap. time.Date guarantees neither.
+func onClockOf(zone *time.Location, t time.Time) time.Time {
+	if t.IsZero() {
+		return t
+	}
+	offset := func(t time.Time) time.Duration {
+		_, seconds := t.Zone()
+		return time.Duration(seconds) * time.Second
+	}
+	clock := t.UTC().Add(offset(t))
+	before, after := offset(clock.Add(-day).In(zone)), offset(clock.Add(day).In(zone))
+	if offset(clock.Add(-before).In(zone)) != before && offset(clock.Add(-after).In(zone)) == after {
+		return clock.Add(-after)
+	}
+	return clock.Add(-before)
+}
+
+// fingerprint identifies a valid notice apart from its audience. It omits sensitive contents, because a short code could be
+// recovered from a hash. It is stored, so its input must not change between releases.
+func (n *Notice) fingerprint() []byte {
+	sendAt, expiresAt := n.timesIn("UTC")
+	text := fmt.Appendf(nil, "%q %q %q %q %d %d %d %t %t %t", n.Category, n.Template, n.Group, n.DigestKey,
+		sendAt.UnixMicro(), expiresAt.UnixMicro(), int(n.Priority), n.Local, n.Sensitive, n.Replace)
+	if !n.Sensitive {
+		text = strictjson.AppendCanonical(text, n.Data)
+		for _, channel := range slices.Sorted(maps.Keys(n.Extra)) {
+			text = strictjson.AppendCanonical(append(text, channel...), n.Extra[channel])
+		}
+	}
+	sum := sha256.Sum256(text)
+	return sum[:16]
+}
+
+// keyInfix separates a notice's key from the rest of a job's, and keeps the jobs of "a" apart from those of "a/b".
+const keyInfix = "/notice:"
 
 // jobKey returns the idempotency key of a notice's job for one user. notice is user_notices.id.
 func jobKey(key string, notice uuid.UUID, number int) string {
-	return fmt.Sprintf("%s/%s/%d", key, notice, number)
+	return key + keyInfix + notice.String() + "/" + strconv.Itoa(number)
 }
 
 // noticeOf returns the user_notices.id in a job's idempotency key, or uuid.Nil if Notify did not create the job.
 func noticeOf(key string) uuid.UUID {
-	parts := strings.Split(key, "/")
-	if len(parts) < 3 {
+	i := strings.LastIndex(key, keyInfix)
+	if i < 0 {
 		return uuid.Nil
 	}
-	id, err := uuid.Parse(parts[len(parts)-2])
+	text, _, _ := strings.Cut(key[i+len(keyInfix):], "/")
+	id, err := uuid.Parse(text)
 	if err != nil {
 		return uuid.Nil
 	}

@@ -1,0 +1,395 @@
+package users
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/binary"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// A fanOut is one transaction of Notify. Its number of statements does not depend on the number of users, until the jobs
+// exceed one batch.
+type fanOut struct {
+	c           *Client
+	q           store.Querier
+	n           *Notice
+	fingerprint []byte
+
+	now       time.Time // by the database clock
+	category  Category
+	essential bool
+	known     map[string]*addressee
+	fresh     []*addressee // those who have not had the notice, in the order of their IDs
+	reused    bool         // somebody had a different notice with the key
+	payloads  payloads
+
+	jobIDs, fallbackIDs []uuid.UUID
+	rejected            int // contacts that the client's validators refused
+}
+
+// An addressee is a known user of a notice.
+type addressee struct {
+	User
+	ref         string
+	contacts    []contact // newest first
+	preferences choices
+	replayed    bool
+
+	notice            uuid.UUID
+	sendAt, expiresAt time.Time
+	dueAt             time.Time
+	item              []byte // for the inbox
+	jobs              []plannedJob
+	reached           bool
+}
+
+// A plannedJob has no payload yet, so that only one batch of payloads is in memory.
+type plannedJob struct {
+	to                *addressee
+	via               *Via
+	number            int
+	contact, fallback *contact
+}
+
+func (f *fanOut) run(ctx context.Context) error {
+	if err := f.load(ctx); err != nil || len(f.fresh) == 0 {
+		return err
+	}
+	f.payloads = payloads{notice: f.n, set: f.c.cfg.Templates}
+	if err := f.checkTimes(); err != nil {
+		return err
+	}
+	for _, a := range f.fresh {
+		if err := f.plan(a); err != nil {
+			return err
+		}
+	}
+	if err := f.record(ctx); err != nil || len(f.fresh) == 0 {
+		return err
+	}
+	replaces, err := f.replaces(ctx)
+	if err == nil {
+		err = f.schedule(ctx)
+	}
+	if err == nil && replaces { // only now are the jobs of all batches known
+		keep := append(append([]uuid.UUID{}, f.jobIDs...), f.fallbackIDs...)
+		_, _, err = f.c.core.Store.ReplaceGroup(ctx, f.q, store.GroupKey{Tenant: f.c.tenant, Name: f.n.Group}, keep)
+	}
+	return err
+}
+
+const (
+	noticeCategorySQL = `select statement_timestamp(), c.definition::text, ESSENTIAL from @user_categories c where c.name = $2`
+
+	addresseesSQL = `
+select u.id, u.ref, u.name, u.locale, u.time_zone, ` + contactsSQL + `, PREFERENCES,
+       (select n.fingerprint from @user_notices n where n.tenant = u.tenant and n.ref = u.ref and n.key = $3)
+  from unnest($2::text[]) x (id)
+ cross join lateral (select * from @users u where u.tenant = $1 and u.id = x.id and not u.erasing for key share) u`
+)
+
+// load reads the category and locks the users.
+func (f *fanOut) load(ctx context.Context) error {
+	c := f.c
+	var definition string
+	err := c.query(ctx, f.q, noticeCategorySQL, []any{c.tenant, f.n.Category}, []any{&f.now, &definition, &f.essential}, func() error {
+		return f.category.decode(definition)
+	})
+	if err != nil || definition == "" {
+		return cmp.Or(err, invalid("Category", "must be declared before it is used"))
+	}
+	f.known = make(map[string]*addressee, len(f.n.To))
+	var row addressee
+	var contacts []string
+	var earlier []byte
+	targets := []any{&row.ID, &row.ref, &row.Name, &row.Locale, &row.TimeZone, &contacts, &row.preferences, &earlier}
+	ids := slices.Compact(slices.Sorted(slices.Values(f.n.To)))
+	err = c.query(ctx, f.q, addresseesSQL, []any{c.tenant, ids, f.n.Key, f.n.Category}, targets, func() error {
+		a := row
+		a.contacts, a.replayed, f.known[a.ID] = parseContacts(contacts), earlier != nil, &a
+		if !a.replayed {
+			f.fresh = append(f.fresh, &a)
+		} else if !bytes.Equal(earlier, f.fingerprint) {
+			f.reused = true // an error here would skip the statements that restore the caller's settings
+		}
+		return nil
+	})
+	if err == nil && f.reused {
+		return notifyq.ErrKeyReused
+	}
+	return err
+}
+
+// checkTimes applies the rules that a replay is exempt from, because they depend on the clock or the category.
+func (f *fanOut) checkTimes() error {
+	n := f.n
+	switch {
+	case !n.Local && !n.ExpiresAt.IsZero() && !n.ExpiresAt.After(f.now):
+		return invalid("ExpiresAt", "must be in the future")
+	case n.Sensitive || f.category.via(Inbox) == nil || n.SendAt.IsZero():
+	case n.Local || n.SendAt.After(f.now.Add(time.Minute)): // the caller's clock may be ahead
+		return invalid("SendAt", "cannot be used with a category that has the channel INBOX, whose items appear at once")
+	}
+	return nil
+}
+
+// plan chooses a user's jobs and renders the inbox item.
+func (f *fanOut) plan(a *addressee) (err error) {
+	a.notice, a.dueAt = noticeID(f.now), f.now
+	if a.sendAt, a.expiresAt = f.n.timesIn(a.TimeZone); !a.sendAt.After(f.now) {
+		a.sendAt = time.Time{}
+	}
+	for i := range f.category.Via {
+		switch via := &f.category.Via[i]; {
+		case via.Channel != Inbox:
+			f.planJobs(a, via)
+		case !f.n.Sensitive && f.allows(a, Inbox):
+			a.item, err = f.payloads.item(&a.User)
+			a.reached = true
+		}
+	}
+	return err
+}
+
+func (f *fanOut) allows(a *addressee, channel notifyq.Channel) bool {
+	return ALLOWS
+}
+
+func (f *fanOut) planJobs(a *addressee, via *Via) {
+	due := cmp.Or(a.sendAt, f.now).Add(via.Delay)
+	// One channel's delay or one user's zone must not make the whole notice invalid.
+	if (f.n.Local || via.Delay > 0) && !a.expiresAt.IsZero() && !a.expiresAt.After(due.Add(expiryMargin)) {
+		return
+	}
+	// A job that waits is stored even if its channel is off, because the preference at that time decides.
+	immediate := due.Equal(f.now) && via.Digest == 0
+	if immediate && !f.allows(a, via.Channel) {
+		return
+	}
+	contacts, fallbacks := a.on(via.Channel), a.on(via.Fallback)
+	if len(contacts) == 0 && f.allows(a, via.Channel) && (!immediate || f.allows(a, via.Fallback)) {
+		contacts, fallbacks = fallbacks, nil
+	}
+	for i, to := range contacts {
+		job := plannedJob{to: a, via: via, number: len(a.jobs), contact: to}
+		if i == 0 && len(fallbacks) > 0 { // otherwise each device would start a fallback
+			job.fallback = fallbacks[0]
+		}
+		a.jobs = append(a.jobs, job)
+	}
+	if last := due.Add(via.Digest + via.FallbackAfter); len(contacts) > 0 && last.After(a.dueAt) {
+		a.dueAt = last
+	}
+}
+
+// expiryMargin covers the time between planning a job and storing it.
+const expiryMargin = 10 * time.Second
+
+// on returns the contacts that a category's channel covers, newest first.
+func (a *addressee) on(channel notifyq.Channel) (found []*contact) {
+	for i := range a.contacts {
+		if covers(channel, a.contacts[i].channel) {
+			found = append(found, &a.contacts[i])
+		}
+	}
+	return found
+}
+
+// noticeID returns a UUIDv7 with the database's time in microseconds, so that the inbox's order does not depend on callers' clocks.
+func noticeID(now time.Time) uuid.UUID {
+	id, micros := uuid.New(), uint64(now.UnixMicro())
+	binary.BigEndian.PutUint64(id[:], micros/1000<<16|0x7000|micros%1000<<2)
+	return id
+}
+
+const (
+	// A conflict waits for the other transaction, so of concurrent repeats only one stores jobs.
+	recordNoticesSQL = `
+insert into @user_notices (tenant, key, category, fingerprint, created_at, ref, id, due_at, content)
+select $1::text, $2::text, $3::text, $4::bytea, $5::timestamptz, x.ref::uuid, x.id::uuid, x.due_at::timestamptz, nullif(x.content, '')::jsonb
+  from unnest($6::text[], $7::text[], $8::text[], $9::text[]) x (ref, id, due_at, content)
+on conflict (tenant, ref, key) do nothing
+returning ref`
+
+	keyReusedSQL = `
+select true from unnest($2::text[]) x (ref)
+ cross join lateral (select n.fingerprint from @user_notices n where n.tenant = $1 and n.ref = x.ref::uuid and n.key = $3 offset 0) n
+ where n.fingerprint <> $4 limit 1`
+)
+
+// record stores the replay records and inbox items. It drops the users whom a concurrent call has notified.
+func (f *fanOut) record(ctx context.Context) error {
+	c := f.c
+	var rows columns
+	lost := make(map[string]bool, len(f.fresh))
+	for _, a := range f.fresh {
+		rows.add(a.ref, a.notice.String(), a.dueAt.UTC().Format(time.RFC3339Nano), string(a.item))
+		lost[a.ref] = true
+	}
+	var ref string
+	err := c.query(ctx, f.q, recordNoticesSQL, rows.args(c.tenant, f.n.Key, f.n.Category, f.fingerprint, f.now), []any{&ref}, func() error {
+		delete(lost, ref)
+		return nil
+	})
+	if err != nil || len(lost) == 0 {
+		return err
+	}
+	f.fresh = slices.DeleteFunc(f.fresh, func(a *addressee) bool {
+		a.replayed = lost[a.ref]
+		return a.replayed
+	})
+	err = c.query(ctx, f.q, keyReusedSQL, []any{c.tenant, slices.Collect(maps.Keys(lost)), f.n.Key, f.fingerprint}, []any{&f.reused}, nil)
+	if err == nil && f.reused {
+		return notifyq.ErrKeyReused
+	}
+	return err
+}
+
+const hasJobsSQL = `
+select n.tenant = $1 from (select n.tenant from @notifications n
+                            where n.idempotency_key > $2::text and n.idempotency_key < $2::text || '~' offset 0) n
+ where n.tenant = $1 limit 1`
+
+// replaces reports whether the call must cancel its group's earlier jobs. A further page or a partial replay must not,
+// because it would cancel the notice's own jobs.
+func (f *fanOut) replaces(ctx context.Context) (bool, error) {
+	if !f.n.Replace || len(f.fresh) < len(f.known) {
+		return false, nil
+	}
+	var started bool
+	err := f.c.lock(ctx, f.q, "replace", f.n.Key)
+	if err == nil {
+		err = f.c.query(ctx, f.q, hasJobsSQL, []any{f.c.tenant, f.n.Key + keyInfix}, []any{&started}, nil)
+	}
+	return !started, err
+}
+
+// maxBatchBytes bounds the payloads of one batch, including shared strings. The last job may exceed it.
+const maxBatchBytes = 16 << 20
+
+func (f *fanOut) schedule(ctx context.Context) error {
+	var waiting []plannedJob
+	for _, a := range f.fresh {
+		waiting = append(waiting, a.jobs...)
+	}
+	if len(f.fresh) >= minSharers && !f.n.Sensitive {
+		f.payloads.share = func(text string) (string, error) { return f.c.core.Store.StoreContent(ctx, f.q, f.c.tenant, text) }
+	}
+	for len(waiting) > 0 {
+		batch := make([]notifyq.Notification, 0, min(len(waiting), notifyq.MaxBatch))
+		for size := 0; len(batch) < cap(batch) && size < maxBatchBytes; {
+			n, expanded, err := f.notification(&waiting[len(batch)])
+			if err != nil {
+				return err
+			}
+			batch, size = append(batch, n), size+expanded
+		}
+		results, err := f.store(ctx, batch)
+		if err != nil {
+			return err
+		}
+		for i := range results {
+			instead, err := f.accept(waiting[i], &results[i])
+			if err != nil {
+				return err
+			}
+			waiting = append(waiting, instead...)
+		}
+		waiting = waiting[len(batch):]
+	}
+	return nil
+}
+
+// notification returns a job's request, and the size of its payloads with their shared strings.
+func (f *fanOut) notification(j *plannedJob) (n notifyq.Notification, size int, err error) {
+	a, via := j.to, j.via
+	n = notifyq.Notification{
+		IdempotencyKey: jobKey(f.n.Key, a.notice, j.number), User: a.ID, Channel: j.contact.channel, Recipient: j.contact.address,
+		Category: f.n.Category, Group: f.n.Group, Priority: f.n.Priority, Sensitive: f.n.Sensitive,
+		TimeZone: a.TimeZone, Delay: via.Delay, ExpiresAt: a.expiresAt,
+	}
+	if !a.sendAt.IsZero() {
+		n.SendAt, n.Delay = a.sendAt.Add(via.Delay), 0
+	}
+	if via.Digest > 0 && !f.n.Sensitive {
+		n.Digest = &notifyq.Digest{Key: f.n.DigestKey, Window: via.Digest}
+	}
+	if n.Payload, size, err = f.payloads.of(&a.User, j.contact, n.Digest); err != nil || j.fallback == nil {
+		return n, size, err
+	}
+	payload, more, err := f.payloads.of(&a.User, j.fallback, nil)
+	n.Fallback = &notifyq.Fallback{After: via.FallbackAfter, Channel: j.fallback.channel, Recipient: j.fallback.address, Payload: payload}
+	return n, size + more, err
+}
+
+func (f *fanOut) store(ctx context.Context, batch []notifyq.Notification) ([]notifyq.Scheduled, error) {
+	if tx, ok := f.q.(pgx.Tx); ok {
+		return f.c.queue.ScheduleManyTx(ctx, tx, batch)
+	}
+	return f.c.queue.ScheduleManySQLTx(ctx, f.c.sqlTx, batch)
+}
+
+// accept records a job's result. If only a contact was refused, it returns the job to store instead, if any: one user's
+// address must not keep a notice from everybody else.
+func (f *fanOut) accept(j plannedJob, s *notifyq.Scheduled) (instead []plannedJob, err error) {
+	if s.Err == nil {
+		j.to.reached, f.jobIDs = true, append(f.jobIDs, s.ID)
+		if j.fallback != nil {
+			f.fallbackIDs = append(f.fallbackIDs, s.Job.FallbackID)
+		}
+		return nil, nil
+	}
+	broken, ok := errors.AsType[*notifyq.InvalidError](s.Err)
+	if !ok {
+		return nil, s.Err
+	}
+	field, inFallback := strings.CutPrefix(broken.Field, "Fallback.")
+	refused := j.contact
+	if inFallback {
+		refused = j.fallback
+	}
+	if field != "Recipient" && (!refused.device || !strings.Contains(field+broken.Rule, "subscription")) {
+		return nil, invalid(field, broken.Rule+" (channel "+string(refused.channel)+")")
+	}
+	if f.rejected++; j.fallback == nil {
+		return nil, nil
+	}
+	if !inFallback {
+		j.contact = j.fallback
+	}
+	j.fallback = nil
+	return []plannedJob{j}, nil
+}
+
+// result lists the users in the order of Notice.To, and logs those who point to a mistake.
+func (f *fanOut) result(ctx context.Context) Result {
+	r, listed, unknown := Result{Jobs: f.jobIDs}, make(map[string]bool, len(f.n.To)), 0
+	for _, id := range f.n.To {
+		switch a := f.known[id]; {
+		case listed[id]:
+		case a == nil:
+			r.Unreached, unknown = append(r.Unreached, id), unknown+1
+		case a.replayed:
+			r.Replayed = append(r.Replayed, id)
+		case !a.reached:
+			r.Unreached = append(r.Unreached, id)
+		}
+		listed[id] = true
+	}
+	if unknown > 0 || f.rejected > 0 {
+		f.c.core.Log.WarnContext(ctx, "notice.unreached", "tenant", f.c.tenant, "category", f.n.Category, "unknownUsers", unknown,
+			"invalidContacts", f.rejected)
+	}
+	return r
+}
