@@ -55,6 +55,7 @@ func (c *Client) EraseRecipient(ctx context.Context, recipient string) (Erased, 
 // from operators' reasons, and deletes any [Hold] on it. Neither the jobs nor their fallbacks are retried, or can be redriven.
 //
 // A [Suppression] for a dead address is deleted. Any other keeps only a keyed hash, so an opt-out still applies.
+// Once nothing is in flight, a Recipient is also removed from the contacts in package users.
 //
 // Statuses and events are kept. Idempotency keys stay in the database, so that a repeated request sends nothing, but the
 // recipient and the user are masked in Job.IdempotencyKey.
@@ -164,6 +165,11 @@ func (c *Client) eraseSpellings(ctx context.Context, p *EraseParams, tenant *str
 		}
 		if total.InFlight, err = c.store.EraseEnd(ctx, q, all, eventAddresses(typed, found.addresses), tenant); err != nil {
 			return err
+		}
+		for i := 0; i < len(recipients) && total.InFlight == 0; i++ { // package users needs the address to repeat its erasure
+			if err := c.store.EraseContacts(ctx, q, c.suppressionAddresses(recipients[i]), tenant); err != nil {
+				return err
+			}
 		}
 		return c.store.RecordErasure(ctx, q, writtenAs(recipients), tenant, store.By(p.Operation), total.Erased)
 	})

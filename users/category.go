@@ -65,18 +65,6 @@ func (cat *Category) via(channel notifyq.Channel) *Via {
 	return &cat.Via[i]
 }
 
-// channelFor returns the channel or fallback of the category that covers channel, or "". Preferences are stored under it.
-func (cat *Category) channelFor(channel notifyq.Channel) notifyq.Channel {
-	switch v := cat.via(channel); {
-	case v == nil:
-		return ""
-	case covers(v.Channel, channel):
-		return v.Channel
-	default:
-		return v.Fallback
-	}
-}
-
 func (c *Client) checkCategory(name string, cat *Category) error {
 	if err := cmp.Or(c.core.CheckChannel("Name", name), c.core.CheckText("Title", cat.Title, 255)); err != nil {
 		return err

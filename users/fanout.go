@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/binary"
+	"encoding/json"
 	"errors"
 	"maps"
 	"slices"
@@ -29,6 +30,7 @@ type fanOut struct {
 	now       time.Time // by the database clock
 	category  Category
 	essential bool
+	chosen map[uuid.UUID]choices // by ref
 	known     map[string]*addressee
 	fresh     []*addressee // those who have not had the notice, in the order of their IDs
 	reused    bool         // somebody had a different notice with the key
@@ -41,9 +43,8 @@ type fanOut struct {
 // An addressee is a known user of a notice.
 type addressee struct {
 	User
-	ref         string
+	ref         uuid.UUID
 	contacts    []contact // newest first
-	preferences choices
 	replayed    bool
 
 	notice            uuid.UUID
@@ -70,6 +71,9 @@ func (f *fanOut) run(ctx context.Context) error {
 	if err := f.checkTimes(); err != nil {
 		return err
 	}
+	if err := f.loadChoices(ctx); err != nil {
+		return err
+	}
 	for _, a := range f.fresh {
 		if err := f.plan(a); err != nil {
 			return err
@@ -90,10 +94,11 @@ func (f *fanOut) run(ctx context.Context) error {
 }
 
 const (
-	noticeCategorySQL = `select statement_timestamp(), c.definition::text, ESSENTIAL from @user_categories c where c.name = $2`
+	noticeCategorySQL = `
+select statement_timestamp(), c.definition::text, exists (` + essentialNamesSQL + `) from @user_categories c where c.name = any($1::text[])`
 
 	addresseesSQL = `
-select u.id, u.ref, u.name, u.locale, u.time_zone, ` + contactsSQL + `, PREFERENCES,
+select u.id, u.ref, u.name, u.locale, u.time_zone, ` + contactsSQL + `,
        (select n.fingerprint from @user_notices n where n.tenant = u.tenant and n.ref = u.ref and n.key = $3)
   from unnest($2::text[]) x (id)
  cross join lateral (select * from @users u where u.tenant = $1 and u.id = x.id and not u.erasing for key share) u`
@@ -103,8 +108,8 @@ select u.id, u.ref, u.name, u.locale, u.time_zone, ` + contactsSQL + `, PREFEREN
 func (f *fanOut) load(ctx context.Context) error {
 	c := f.c
 	var definition string
-	err := c.query(ctx, f.q, noticeCategorySQL, []any{c.tenant, f.n.Category}, []any{&f.now, &definition, &f.essential}, func() error {
-		return f.category.decode(definition)
+	err := c.query(ctx, f.q, noticeCategorySQL, []any{[]string{f.n.Category}}, []any{&f.now, &definition, &f.essential}, func() error {
+		return json.Unmarshal([]byte(definition), &f.category)
 	})
 	if err != nil || definition == "" {
 		return cmp.Or(err, invalid("Category", "must be declared before it is used"))
@@ -113,21 +118,33 @@ func (f *fanOut) load(ctx context.Context) error {
 	var row addressee
 	var contacts []string
 	var earlier []byte
-	targets := []any{&row.ID, &row.ref, &row.Name, &row.Locale, &row.TimeZone, &contacts, &row.preferences, &earlier}
+	targets := []any{&row.ID, &row.ref, &row.Name, &row.Locale, &row.TimeZone, &contacts, &earlier}
 	ids := slices.Compact(slices.Sorted(slices.Values(f.n.To)))
-	err = c.query(ctx, f.q, addresseesSQL, []any{c.tenant, ids, f.n.Key, f.n.Category}, targets, func() error {
+	err = c.query(ctx, f.q, addresseesSQL, []any{c.tenant, ids, f.n.Key}, targets, func() error {
 		a := row
 		a.contacts, a.replayed, f.known[a.ID] = parseContacts(contacts), earlier != nil, &a
 		if !a.replayed {
 			f.fresh = append(f.fresh, &a)
 		} else if !bytes.Equal(earlier, f.fingerprint) {
-			f.reused = true // an error here would skip the statements that restore the caller's settings
+			f.reused = true
 		}
 		return nil
 	})
 	if err == nil && f.reused {
 		return notifyq.ErrKeyReused
 	}
+	return err
+}
+
+func (f *fanOut) loadChoices(ctx context.Context) (err error) {
+	if f.essential {
+		return nil
+	}
+	refs := make([]uuid.UUID, len(f.fresh))
+	for i, a := range f.fresh {
+		refs[i] = a.ref
+	}
+	f.chosen, err = f.c.loadChoices(ctx, f.q, refs...)
 	return err
 }
 
@@ -163,7 +180,7 @@ func (f *fanOut) plan(a *addressee) (err error) {
 }
 
 func (f *fanOut) allows(a *addressee, channel notifyq.Channel) bool {
-	return ALLOWS
+	return f.essential || f.chosen[a.ref].allow(f.n.Category, f.category.via(channel), channel)
 }
 
 func (f *fanOut) planJobs(a *addressee, via *Via) {
@@ -178,7 +195,7 @@ func (f *fanOut) planJobs(a *addressee, via *Via) {
 		return
 	}
 	contacts, fallbacks := a.on(via.Channel), a.on(via.Fallback)
-	if len(contacts) == 0 && f.allows(a, via.Channel) && (!immediate || f.allows(a, via.Fallback)) {
+	if len(contacts) == 0 && (!immediate || f.allows(a, via.Fallback)) {
 		contacts, fallbacks = fallbacks, nil
 	}
 	for i, to := range contacts {
@@ -234,8 +251,8 @@ func (f *fanOut) record(ctx context.Context) error {
 	var rows columns
 	lost := make(map[string]bool, len(f.fresh))
 	for _, a := range f.fresh {
-		rows.add(a.ref, a.notice.String(), a.dueAt.UTC().Format(time.RFC3339Nano), string(a.item))
-		lost[a.ref] = true
+		rows.add(a.ref.String(), a.notice.String(), a.dueAt.UTC().Format(time.RFC3339Nano), string(a.item))
+		lost[a.ref.String()] = true
 	}
 	var ref string
 	err := c.query(ctx, f.q, recordNoticesSQL, rows.args(c.tenant, f.n.Key, f.n.Category, f.fingerprint, f.now), []any{&ref}, func() error {
@@ -246,7 +263,7 @@ func (f *fanOut) record(ctx context.Context) error {
 		return err
 	}
 	f.fresh = slices.DeleteFunc(f.fresh, func(a *addressee) bool {
-		a.replayed = lost[a.ref]
+		a.replayed = lost[a.ref.String()]
 		return a.replayed
 	})
 	err = c.query(ctx, f.q, keyReusedSQL, []any{c.tenant, slices.Collect(maps.Keys(lost)), f.n.Key, f.fingerprint}, []any{&f.reused}, nil)
@@ -257,7 +274,7 @@ func (f *fanOut) record(ctx context.Context) error {
 }
 
 const hasJobsSQL = `
-select n.tenant = $1 from (select n.tenant from @notifications n
+select true from (select n.tenant from @notifications n
                             where n.idempotency_key > $2::text and n.idempotency_key < $2::text || '~' offset 0) n
  where n.tenant = $1 limit 1`
 

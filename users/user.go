@@ -218,56 +218,7 @@ func (c *Client) setAddresses(ctx context.Context, q store.Querier, refs []strin
 	if err := c.exec(ctx, q, removeAddressesSQL, removed.args(c.tenant)...); err != nil {
 		return err
 	}
-	if err := c.keepUnsubscribes(ctx, q, removed[0], removed[1], removed[2]); err != nil {
-		return err
-	}
 	return c.exec(ctx, q, forgetContactsSQL, c.tenant, false, removed[0], maxPastContacts)
-}
-
-const unsubscribesSQL = `
-select x.ref, x.channel, s.category
-  from unnest($2::text[], $3::text[], $4::bigint[]) x (ref, channel, hash)
- cross join lateral (select * from @suppressions s where s.address_hash = x.hash offset 0) s
- where s.channel = x.channel and s.reason = 'unsubscribe' and coalesce(s.tenant, $1) = $1
-   and coalesce(s.expires_at, 'infinity') > statement_timestamp()`
-
-const optOutSQL = `
-insert into @user_preferences as p (tenant, ref, category, channel, enabled, changed_at)
-select distinct $1::text, x.ref::uuid, x.category, x.channel, false, statement_timestamp()
-  from unnest($2::text[], $3::text[], $4::text[]) x (ref, category, channel)
-on conflict (tenant, ref, category, channel) do update set enabled = false, changed_at = excluded.changed_at where p.enabled
-returning 1`
-
-// keepUnsubscribes turns the unsubscribe entries of removed addresses into preferences. Copying them to the new address
-// would let a user silence somebody else.
-func (c *Client) keepUnsubscribes(ctx context.Context, q store.Querier, refs, channels, addresses []string) error {
-	secret, err := c.core.Store.ReadSecret(ctx, q)
-	if err != nil || secret == (store.Secret{}) {
-		return err
-	}
-	hashes := make([]int64, len(addresses))
-	for i, address := range addresses {
-		hashes[i] = secret.Hash(address)
-	}
-	all, err := c.categories(ctx, q, categoriesSQL)
-	if err != nil {
-		return err
-	}
-	var off columns
-	var ref, category string
-	var channel notifyq.Channel
-	err = c.query(ctx, q, unsubscribesSQL, []any{c.tenant, refs, channels, hashes}, []any{&ref, &channel, &category}, func() error {
-		for name, cat := range all {
-			if general := cat.channelFor(channel); general != "" && (category == "" || strings.EqualFold(category, name)) {
-				off.add(ref, name, string(general))
-			}
-		}
-		return nil
-	})
-	if err != nil || off == nil {
-		return err
-	}
-	return c.exec(ctx, q, optOutSQL, off.args(c.tenant)...)
 }
 
 const userSQL = `

@@ -24,6 +24,7 @@ func TestSystemPlansOfPurges(t *testing.T) {
 	sql := p.store.sql
 	plans := map[string]planned{
 		"lock":        {sql: sql(lockPurgedJobsSQL), args: []any{tenant, pgUUID(uuid.Nil), planBatch}, reads: []string{"notifications_tenant"}},
+		"erase contacts": {sql: sql(eraseContactsSQL), args: []any{[]string{"a"}, tenant}, reads: []string{"user_contacts_address"}},
 		"purges":      {sql: sql(purgesSQL), args: []any{[]string{tenant}}, reads: []string{"tenant_purges_pkey"}},
 		"keep owners": {sql: sql(keepUnfinishedOwnersSQL), args: []any{uuids(ids)}, reads: []string{"notification_queue_pkey", "notifications_pkey"}},
 		"states": {
@@ -39,6 +40,7 @@ func TestSystemPlansOfPurges(t *testing.T) {
 		"endpoints": {"tenant_endpoints_name"}, "deliveries": {"tenant_endpoints_pkey", "webhook_deliveries_pkey"},
 		"suppressions": {"suppressions_tenant", "suppressions_pkey"}, "contents": {"contents_tenant", "contents_pkey"}, "redrives": {"redrives_pkey"},
 		"groups": {"groups_pkey"}, "policies": {"category_policies_pkey"},
+		"users": {"users_pkey"}, "contacts": {"user_contacts_pkey"}, "preferences": {"user_preferences_pkey"}, "notices": {"user_notices_pkey"},
 	}
 	for _, step := range purgeSteps[1:] {
 		plans[step.name] = planned{sql: sql(step.sql), args: []any{tenant, lowAt(Mark{}), pgUUID(uuid.Nil), planBatch}, reads: reads[step.name]}

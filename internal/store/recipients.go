@@ -199,3 +199,11 @@ func (s *Store) FindUsers(ctx context.Context, pool *pgxpool.Pool, tenant *strin
 	})
 	return users, err
 }
+
+var eraseContactsSQL = register(`delete from @user_contacts c where c.canonical = any($1::text[]) and coalesce(c.tenant = $2::text, true)`)
+
+// EraseContacts removes canonical addresses from the users that have or had them.
+func (s *Store) EraseContacts(ctx context.Context, q Querier, addresses []string, tenant *string) error {
+	_, err := q.Exec(ctx, s.sql(eraseContactsSQL), addresses, tenant)
+	return err
+}

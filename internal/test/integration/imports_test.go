@@ -70,3 +70,14 @@ func TestOnlyMigrateImportsTern(t *testing.T) {
 		}
 	}
 }
+
+// A program that does not import the optional packages must not pay for them.
+func TestCoreLinksNeitherUsersNorTemplates(t *testing.T) {
+	t.Parallel()
+	out, err := exec.CommandContext(t.Context(), "go", "list", "-deps", module, module+"/httpapi", module+"/providers/...").Output()
+	require.NoError(t, err)
+	require.Contains(t, string(out), module+"/providers/smtp\n")
+	for _, path := range strings.Fields(string(out)) {
+		require.False(t, within(path, module+"/users") || within(path, module+"/templates"), "%s must not be linked", path)
+	}
+}
