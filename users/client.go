@@ -36,18 +36,21 @@ type Config struct {
 	// Retention is how long inbox items are kept, and repeated notices are recognized, after their last job is due. It is
 	// from one day to ten years, and defaults to 90 days.
 	Retention time.Duration
+	// Origins lists up to 100 other sites, such as "https://app.example.com", whose scripts may call [Client.Handler]. "*" allows all.
+	Origins []string
 }
 
 // Client manages users and notifies them. It is safe for concurrent use, unless it came from [Client.In] or [Client.InSQL].
 //
 // Its methods return the errors of package notifyq, such as [notifyq.ErrInvalid] and [notifyq.ErrNotFound].
 type Client struct {
-	pool   *pgxpool.Pool
-	root   *notifyq.Client // for all tenants
-	queue  *notifyq.Client // for tenant
-	core   core.Parts
-	cfg    Config
-	prefix string // the quoted schema and a dot
+	pool    *pgxpool.Pool
+	root    *notifyq.Client // for all tenants
+	queue   *notifyq.Client // for tenant
+	core    core.Parts
+	cfg     Config
+	prefix  string // the quoted schema and a dot
+	streams *hub
 
 	sweptAt *atomic.Pointer[time.Time] // see removeDeadDevices
 
@@ -72,6 +75,9 @@ func New(pool *pgxpool.Pool, queue *notifyq.Client, cfg Config) (*Client, error)
 	case cfg.Retention < day || cfg.Retention > 3660*day:
 		return nil, invalid("Retention", "must be from one day to ten years")
 	}
+	if err := cfg.checkHandler(); err != nil {
+		return nil, err
+	}
 	parts := core.Of(queue)
 	if parts.Scoped {
 		return nil, invalid("queue", "must not be scoped to a tenant; call ForTenant on the users client instead")
@@ -79,6 +85,7 @@ func New(pool *pgxpool.Pool, queue *notifyq.Client, cfg Config) (*Client, error)
 	return &Client{
 		pool: pool, root: queue, queue: queue.ForTenant(""), core: parts, cfg: cfg, prefix: schema.Quote(parts.Store.Schema()) + ".",
 		sweptAt: new(atomic.Pointer[time.Time]),
+		streams: newHub(),
 	}, nil
 }
 

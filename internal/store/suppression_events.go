@@ -60,6 +60,21 @@ insert into @outbox_events (id, topic, key, body, tenant, channel, category, rea
 select id, topic, key, convert_to(body, 'UTF8'), tenant, channel, category, reason, recipient_key
   from (select {unnested}) e`, suppressionEventColumns.parts(1)...)
 
+// AnnounceOptOuts writes the events of entries without storing them. They stand for users' preferences.
+func (s *Store) AnnounceOptOuts(ctx context.Context, q Querier, topic string, entries []Suppression) error {
+	if len(entries) == 0 {
+		return nil
+	}
+	if err := s.Detect(ctx, q); err != nil { // q may be the caller's transaction
+		return err
+	}
+	secret, err := s.Secret(ctx, q)
+	if err != nil {
+		return err
+	}
+	return s.writeSuppressionEvents(ctx, q, topic, storable(&secret, entries))
+}
+
 // writeSuppressionEvents writes the events that entries ask for. Tenants' endpoints also get the events of their automatic
 // entries, but not of an entry for all tenants or a guessed one, which may be about another tenant's recipient.
 func (s *Store) writeSuppressionEvents(ctx context.Context, q Querier, topic string, entries []Suppression) error {

@@ -288,6 +288,25 @@ func (s *Store) SuppressionsOf(ctx context.Context, pool *pgxpool.Pool, addresse
 	if err != nil || len(found) == 0 {
 		return nil, err
 	}
+	return suppressionsByAddress(found, addresses, hashes), nil
+}
+
+// ReadSuppressions is like SuppressionsOf, but can run in a transaction.
+func (s *Store) ReadSuppressions(ctx context.Context, q Querier, addresses []string) (map[string][]Suppression, error) {
+	if len(addresses) == 0 {
+		return nil, nil
+	}
+	secret, err := s.ReadSecret(ctx, q)
+	if err != nil || secret == (Secret{}) {
+		return nil, err
+	}
+	var found []Suppression
+	hashes := secret.hashes(addresses)
+	err = Query(ctx, q, s.sql(suppressionsOfSQL), []any{hashes}, collectSuppressions(&found))
+	return suppressionsByAddress(found, addresses, hashes), err
+}
+
+func suppressionsByAddress(found []Suppression, addresses []string, hashes []int64) map[string][]Suppression {
 	byHash, byAddress := make(map[int64][]Suppression), make(map[string][]Suppression)
 	for _, e := range found {
 		byHash[e.Hash] = append(byHash[e.Hash], e)
@@ -297,7 +316,7 @@ func (s *Store) SuppressionsOf(ctx context.Context, pool *pgxpool.Pool, addresse
 			byAddress[addresses[i]] = entries
 		}
 	}
-	return byAddress, nil
+	return byAddress
 }
 
 var auditSuppressionsSQL = register(`

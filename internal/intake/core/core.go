@@ -15,6 +15,8 @@ type Parts struct {
 	Store  *store.Store
 	Log    *slog.Logger
 	Scoped bool // the client came from ForTenant
+	// ReportEvents is ClientConfig.ReportEvents.
+	ReportEvents bool
 
 	// DatabaseError maps an error to one that is safe to log. Errors of the root package pass through.
 	DatabaseError func(what string, err error) error

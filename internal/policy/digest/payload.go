@@ -62,6 +62,15 @@ func HasTemplates(payload []byte) bool {
 	return slices.ContainsFunc(p.Digest.Items, func(item Item) bool { return content.IsTemplate(item.Payload) })
 }
 
+// Rewrite returns the payload of a digest that has only the given items, of which there must be at least one.
+func Rewrite(channel, key string, items []Item) ([]byte, error) {
+	stored := make([]store.DigestItem, len(items))
+	for i, item := range items {
+		stored[i] = store.DigestItem{ID: item.ID, ScheduledAt: item.ScheduledAt, Payload: item.Payload}
+	}
+	return render(store.DigestBucket{Channel: channel, Key: key}, stored)
+}
+
 // render returns a digest's payload: a plain summary and the items, which are sorted oldest first.
 func render(b store.DigestBucket, items []store.DigestItem) ([]byte, error) {
 	title, limit := fmt.Sprintf("%d new notifications", len(items)), shortLimits

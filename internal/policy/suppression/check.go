@@ -120,7 +120,7 @@ func (l *list) reason(j *gate.Job, addresses ...string) (reason string, stopsFal
 		for _, e := range l.entries[address] {
 			p := l.policies[category.Key(j.Tenant, j.Category)]
 			essential := p != nil && p.Essential
-			if stops := e.StopsFallback(essential); blocks(&e, j.Claimed, essential) && (reason == "" || stops) {
+			if stops := e.StopsFallback(essential); Blocks(&e, j.Claimed, essential) && (reason == "" || stops) {
 				reason, stopsFallback = e.Reason, stops
 			}
 		}
@@ -128,8 +128,8 @@ func (l *list) reason(j *gate.Job, addresses ...string) (reason string, stopsFal
 	return reason, stopsFallback
 }
 
-// blocks ignores the case of categories, so that a misspelled one cannot bypass an opt-out.
-func blocks(e *store.Suppression, j *store.Claimed, essential bool) bool {
+// Blocks reports whether e stops j. It ignores the case of categories, so that a misspelled one cannot bypass an opt-out.
+func Blocks(e *store.Suppression, j *store.Claimed, essential bool) bool {
 	sameCategory := strings.EqualFold(e.Category, j.Category)
 	if e.Channel != j.Channel || (e.Tenant != j.Tenant && !e.AllTenants) || (!sameCategory && e.Category != "") {
 		return false

@@ -15,3 +15,12 @@ func Evictable(ctx context.Context) (done func()) {
 		}
 	}
 }
+
+// Uncounted exempts the request's connection from the connection limit, and closes it after the response. It is for streams,
+// which have their own limit and would otherwise leave no room for other requests.
+func Uncounted(w http.ResponseWriter, r *http.Request) {
+	if p, ok := r.Context().Value(crowdKey{}).(place); ok {
+		w.Header().Set("Connection", "close")
+		p.in.changed(p.conn, http.StateHijacked)
+	}
+}

@@ -1,0 +1,379 @@
+package users
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"mime"
+	"net/http"
+	"net/url"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/google/uuid"
+	"golang.org/x/sync/semaphore"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/server/httpserver"
+	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/wire/baseurl"
+	"github.com/notifyq/notifyq/internal/wire/strictjson"
+)
+
+const (
+	requestTimeout = 5 * time.Second
+	markTimeout    = 30 * time.Second // marking all items may change very many rows
+	maxBodyBytes   = 128 << 10
+	maxOrigins     = 100
+	// linkConnections keeps link scanners from taking the whole pool after a large mailing.
+	linkConnections = 3
+)
+
+// checkHandler validates and normalizes URL and Origins.
+func (cfg *Config) checkHandler() (err error) {
+	if cfg.URL != "" {
+		if cfg.URL, err = baseurl.Parse(cfg.URL); err != nil {
+			return invalid("URL", err.Error())
+		}
+	}
+	if cfg.Origins = slices.Clone(cfg.Origins); len(cfg.Origins) > maxOrigins {
+		return tooMany("Origins", maxOrigins)
+	}
+	for i, origin := range cfg.Origins {
+		u, err := url.Parse(origin)
+		valid := err == nil && u.Host != "" && origin == u.Scheme+"://"+strings.ToLower(u.Host) && !strings.Contains(origin, "*")
+		if origin != "*" && (!valid || len(origin) > baseurl.MaxBytes) {
+			return invalid(fmt.Sprintf("Origins[%d]", i), `must be "*" or a lower-case origin without a path, such as "https://app.example.com"`)
+		}
+	}
+	return nil
+}
+
+// Handler serves users' browsers and apps. Mount it at /me/, or below a prefix with [http.StripPrefix]:
+//
+//	GET       /me/inbox        a page of the inbox
+//	POST      /me/inbox/mark   mark items
+//	GET       /me/stream       the inbox's counts, as server-sent events
+//	GET,PATCH /me/preferences
+//	GET,POST  /me/page/{link}  the preference page and one-click unsubscribe (RFC 8058)
+//
+// The page's link is its only credential, and the other routes take a [Client.Token] as a bearer token. Do not put the handler
+// behind authentication or CSRF protection. It serves all tenants, unless c came from [Client.ForTenant].
+//
+// A stream ends when its token expires, its user is erased, or [http.Server.Shutdown] is called. A process allows 10,000
+// streams, and 20 for each user.
+func (c *Client) Handler() http.Handler {
+	base := *c
+	base.tx, base.sqlTx = nil, nil
+	// Half of the pool stays free for the application, even when every client reconnects at once.
+	tokens := semaphore.NewWeighted(int64(max(c.pool.Config().MaxConns/2, 1)))
+	h := &handler{c: &base, tokens: tokens, links: semaphore.NewWeighted(linkConnections)}
+	mux := http.NewServeMux()
+	mux.Handle("GET /me/inbox", h.withToken(h.inbox))
+	mux.Handle("POST /me/inbox/mark", h.withToken(h.mark))
+	mux.Handle("GET /me/stream", h.withToken(h.stream))
+	mux.Handle("GET /me/preferences", h.withToken(h.preferences))
+	mux.Handle("PATCH /me/preferences", h.withToken(h.setPreferences))
+	for _, path := range []string{"/me/inbox", "/me/inbox/mark", "/me/stream", "/me/preferences"} {
+		mux.HandleFunc("OPTIONS "+path, h.preflight)
+	}
+	mux.HandleFunc("GET /me/page/{link}", h.page)
+	mux.HandleFunc("POST /me/page/{link}", h.page)
+	return httpserver.Routes(mux)
+}
+
+type handler struct {
+	c             *Client
+	tokens, links *semaphore.Weighted // limit the database connections of each kind of request
+}
+
+// session is the user of an authenticated request.
+type session struct {
+	signer
+	c      *Client // for the user's tenant
+	expiry time.Time
+}
+
+// refusal is an error with its HTTP response. Its code is one of package httpapi's.
+type refusal struct {
+	status       int
+	code, detail string
+}
+
+func (r *refusal) Error() string { return r.detail }
+
+var errUnauthorized = &refusal{http.StatusUnauthorized, "unauthorized", "The token is missing, invalid or expired."}
+
+// limited runs do with a timeout, and with one of the connections that limit allows.
+func limited(ctx context.Context, limit *semaphore.Weighted, timeout time.Duration, do func(ctx context.Context) error) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	if limit.Acquire(ctx, 1) != nil {
+		return &refusal{http.StatusServiceUnavailable, "overloaded", "The server has no free capacity. Try again."}
+	}
+	defer limit.Release(1)
+	return do(ctx)
+}
+
+func (h *handler) authenticate(ctx context.Context, limit *semaphore.Weighted, cr credential) (s session, err error) {
+	err = limited(ctx, limit, requestTimeout, func(ctx context.Context) (err error) {
+		s.signer, err = h.c.verify(ctx, cr)
+		return err
+	})
+	s.c = h.c.ForTenant(s.tenant)
+	return s, err
+}
+
+func (h *handler) withToken(serve func(http.ResponseWriter, *http.Request, session) error) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		h.allowOrigin(w, r)
+		w.Header().Set("Cache-Control", "no-store")
+		w.Header().Set("X-Content-Type-Options", "nosniff")
+		scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
+		cr, ok := parseCredential(kindToken, token)
+		if !ok || !strings.EqualFold(scheme, "Bearer") || !time.Now().Before(cr.expiry()) {
+			h.fail(w, r, errUnauthorized)
+			return
+		}
+		s, err := h.authenticate(r.Context(), h.tokens, cr)
+		if s.expiry = cr.expiry(); err == nil {
+			err = serve(w, r, s)
+		}
+		if err != nil {
+			h.fail(w, r, err)
+		}
+	}
+}
+
+// allowOrigin needs no protection against CSRF, because browsers do not add tokens by themselves.
+func (h *handler) allowOrigin(w http.ResponseWriter, r *http.Request) bool {
+	w.Header().Add("Vary", "Origin")
+	origin := r.Header.Get("Origin")
+	if origin == "" || !slices.Contains(h.c.cfg.Origins, origin) && !slices.Contains(h.c.cfg.Origins, "*") {
+		return false
+	}
+	w.Header().Set("Access-Control-Allow-Origin", origin)
+	w.Header().Set("Access-Control-Expose-Headers", "Retry-After")
+	return true
+}
+
+func (h *handler) preflight(w http.ResponseWriter, r *http.Request) {
+	if !h.allowOrigin(w, r) {
+		h.fail(w, r, &refusal{http.StatusForbidden, "cross_origin", "The request's origin is not one of the configured origins."})
+		return
+	}
+	w.Header().Set("Access-Control-Allow-Methods", "GET, POST, PATCH")
+	w.Header().Set("Access-Control-Allow-Headers", "Authorization, Content-Type, Last-Event-ID")
+	w.Header().Set("Access-Control-Max-Age", "7200")
+	w.WriteHeader(http.StatusNoContent)
+}
+
+func (h *handler) fail(w http.ResponseWriter, r *http.Request, err error) {
+	if r.Context().Err() != nil {
+		w.WriteHeader(httpserver.StatusClientGone)
+		return
+	}
+	p := h.problem(r.Context(), err)
+	switch p.Status {
+	case http.StatusUnauthorized:
+		w.Header().Set("WWW-Authenticate", "Bearer")
+	case http.StatusTooManyRequests, http.StatusServiceUnavailable:
+		w.Header().Set("Retry-After", "5")
+	}
+	httpserver.WriteProblem(w, r, p)
+}
+
+// problem returns the response for err, and logs err if it is the server's fault.
+func (h *handler) problem(ctx context.Context, err error) httpserver.Problem {
+	if errors.Is(err, notifyq.ErrNotFound) { // the user was erased
+		err = errUnauthorized
+	}
+	if known, ok := errors.AsType[*refusal](err); ok {
+		return httpserver.Problem{Status: known.status, Code: known.code, Detail: known.detail}
+	}
+	if broken, ok := errors.AsType[*notifyq.InvalidError](err); ok {
+		rules := []httpserver.FieldError{{Field: jsonName(broken.Field), Rule: broken.Rule}}
+		return httpserver.Problem{Status: http.StatusBadRequest, Code: "invalid_request", Detail: "The request is invalid.", Errors: rules}
+	}
+	if ctx.Err() == nil {
+		h.c.core.Log.ErrorContext(ctx, "users.request_failed", "error", err)
+	}
+	code := store.Code(err)
+	if errors.Is(err, notifyq.ErrSchema) || store.IsReadOnly(err) || code != "" && store.IsTransientState(code) || code == "" && !store.IsMismatch(err) {
+		return httpserver.Problem{Status: http.StatusServiceUnavailable, Code: "database_unavailable", Detail: "The database is unavailable. Try again."}
+	}
+	return httpserver.Problem{Status: http.StatusInternalServerError, Code: httpserver.CodeInternal, Detail: "An internal error occurred."}
+}
+
+// jsonName turns a field such as Preferences[0].Channel into its name in a request.
+func jsonName(field string) string {
+	parts := strings.Split(strings.Replace(field, "IDs", "ids", 1), ".")
+	for i, part := range parts {
+		parts[i] = strings.ToLower(part[:1]) + part[1:]
+	}
+	return strings.Join(parts, ".")
+}
+
+func readBody(w http.ResponseWriter, r *http.Request, maxBytes int64) ([]byte, error) {
+	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBytes))
+	switch _, large := errors.AsType[*http.MaxBytesError](err); {
+	case large:
+		return nil, &refusal{http.StatusRequestEntityTooLarge, "body_too_large", fmt.Sprintf("The request body must be at most %d bytes.", maxBytes)}
+	case errors.Is(err, os.ErrDeadlineExceeded):
+		return nil, &refusal{http.StatusRequestTimeout, "request_timeout", "Timed out reading the request body."}
+	case err != nil:
+		return nil, &refusal{http.StatusBadRequest, "incomplete_body", "The request body is incomplete."}
+	}
+	return body, nil
+}
+
+// member is a member of a JSON object, and the rule that its value breaks if it cannot be decoded.
+type member struct {
+	name string
+	into any
+	rule string
+}
+
+// readObject decodes a request body that has only the given members.
+func readObject(w http.ResponseWriter, r *http.Request, members ...member) error {
+	mediaType, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type"))
+	if mediaType != "application/json" || !strings.EqualFold(cmp.Or(r.Header.Get("Content-Encoding"), "identity"), "identity") {
+		return &refusal{http.StatusUnsupportedMediaType, "unsupported_media_type", "The request body must be uncompressed JSON, sent with Content-Type: application/json."}
+	}
+	body, err := readBody(w, r, maxBodyBytes)
+	if err != nil {
+		return err
+	}
+	if broken, ok := errors.AsType[*strictjson.Error](strictjson.Check(body, strictjson.Limits{})); ok {
+		return &refusal{http.StatusBadRequest, "invalid_json", "The request body " + broken.Rule + "."}
+	}
+	return decodeObject("", body, members)
+}
+
+// decodeObject's errors never repeat the input. prefix is the object's path and a dot, or empty for the body.
+func decodeObject(prefix string, object []byte, members []member) error {
+	for name, value := range strictjson.Members(object) {
+		i := slices.IndexFunc(members, func(m member) bool { return m.name == name })
+		if i < 0 {
+			var names []string
+			for _, m := range members {
+				names = append(names, m.name)
+			}
+			return invalid(cmp.Or(strings.TrimSuffix(prefix, "."), "body"), "must have only these members: "+strings.Join(names, ", "))
+		}
+		if m := members[i]; m.into != nil && json.Unmarshal(value, m.into) != nil {
+			return invalid(prefix+m.name, m.rule)
+		}
+	}
+	return nil
+}
+
+// respond writes the result of a database call as JSON.
+func respond[T any](h *handler, w http.ResponseWriter, r *http.Request, timeout time.Duration, call func(context.Context) (T, error)) error {
+	var result T
+	err := limited(r.Context(), h.tokens, timeout, func(ctx context.Context) (err error) {
+		result, err = call(ctx)
+		return err
+	})
+	if err == nil {
+		w.Header().Set("Content-Type", "application/json")
+		_ = json.NewEncoder(w).Encode(result) // fails only if the client has disconnected
+	}
+	return err
+}
+
+func inboxParams(rawQuery string) (p InboxParams, err error) {
+	query, err := url.ParseQuery(rawQuery)
+	if err != nil {
+		return p, invalid("query", "must be a valid query string")
+	}
+	for name, values := range query {
+		switch value := values[0]; {
+		case !slices.Contains([]string{"cursor", "limit", "unread", "archived"}, name):
+			return p, invalid("query", "must have only these parameters: cursor, limit, unread, archived")
+		case len(values) > 1:
+			return p, invalid(name, "must not be repeated")
+		case name == "limit":
+			if p.Limit, err = strconv.Atoi(value); err != nil || p.Limit == 0 {
+				return p, invalid(name, "must be between 1 and 100")
+			}
+		case name != "cursor" && value != "true" && value != "false":
+			return p, invalid(name, "must be true or false")
+		}
+	}
+	p.Cursor, p.Unread, p.Archived = query.Get("cursor"), query.Get("unread") == "true", query.Get("archived") == "true"
+	return p, nil
+}
+
+func (h *handler) inbox(w http.ResponseWriter, r *http.Request, s session) error {
+	p, err := inboxParams(r.URL.RawQuery)
+	if err != nil {
+		return err
+	}
+	return respond(h, w, r, requestTimeout, func(ctx context.Context) (InboxPage, error) { return s.c.Inbox(ctx, s.id, p) })
+}
+
+func (h *handler) mark(w http.ResponseWriter, r *http.Request, s session) error {
+	var state State
+	var ids []uuid.UUID
+	var upTo string
+	err := readObject(w, r, member{"state", &state, "must be a string"}, member{"ids", &ids, "must be an array of item IDs"},
+		member{"upTo", &upTo, "must be a string"})
+	if err != nil {
+		return err
+	}
+	type marked struct {
+		Changed int `json:"changed"`
+	}
+	return respond(h, w, r, markTimeout, func(ctx context.Context) (marked, error) {
+		changed, err := s.c.Mark(ctx, s.id, state, Selection{IDs: ids, UpTo: upTo})
+		return marked{changed}, err
+	})
+}
+
+type preferenceList struct {
+	Preferences []Preference `json:"preferences"`
+}
+
+func (h *handler) preferences(w http.ResponseWriter, r *http.Request, s session) error {
+	return respond(h, w, r, requestTimeout, func(ctx context.Context) (preferenceList, error) {
+		list, err := s.c.Preferences(ctx, s.id)
+		return preferenceList{list}, err
+	})
+}
+
+func (h *handler) setPreferences(w http.ResponseWriter, r *http.Request, s session) error {
+	var objects []json.RawMessage
+	if err := readObject(w, r, member{"preferences", &objects, "must be an array"}); err != nil {
+		return err
+	}
+	changes := make([]Preference, len(objects))
+	for i, object := range objects {
+		var enabled *bool
+		prefix := fmt.Sprintf("preferences[%d].", i)
+		err := decodeObject(prefix, object, []member{
+			{"category", &changes[i].Category, "must be a string"},
+			{"channel", &changes[i].Channel, "must be a string"},
+			{"enabled", &enabled, "must be true or false"},
+			// A client may send back an entry of the response.
+			{name: "title"},
+			{name: "essential"},
+			{name: "fallbackFor"},
+			{name: "blocked"},
+		})
+		if err != nil || enabled == nil {
+			return cmp.Or(err, invalid(prefix+"enabled", "is required"))
+		}
+		changes[i].Enabled = *enabled
+	}
+	return respond(h, w, r, requestTimeout, func(ctx context.Context) (preferenceList, error) {
+		list, err := s.c.SetPreferences(ctx, s.id, changes...)
+		return preferenceList{list}, err
+	})
+}

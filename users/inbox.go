@@ -1,0 +1,385 @@
+package users
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/base64"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5/pgtype"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/policy/digest"
+	"github.com/notifyq/notifyq/internal/policy/gate"
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// Values of user_notices.state. Each implies the ones before it.
+const (
+	stateUnseen int16 = iota
+	stateSeen
+	stateRead
+	stateArchived
+)
+
+const (
+	// maxCount caps the counts, so that their cost does not grow with the inbox.
+	maxCount     = 100
+	maxPageItems = 100
+	maxMarkedIDs = 1000
+)
+
+// Item is an entry of a user's inbox. Its texts are plain text, and must be escaped for display.
+type Item struct {
+	ID        uuid.UUID `json:"id"`
+	Category  string    `json:"category"`
+	Title     string    `json:"title"`
+	Body      string    `json:"body"`
+	URL       string    `json:"url"`
+	CreatedAt time.Time `json:"createdAt"`
+	// An archived item is also read, and a read item is also seen.
+	Seen     bool `json:"seen"`
+	Read     bool `json:"read"`
+	Archived bool `json:"archived"`
+}
+
+// InboxParams selects a page of [Client.Inbox]. The zero value selects the 20 newest items that are not archived.
+type InboxParams struct {
+	// Unread selects only unread items, and Archived only archived ones. At most one may be set.
+	Unread, Archived bool
+	// Limit is at most 100.
+	Limit int
+	// Cursor is the NextCursor of the previous page.
+	Cursor string
+}
+
+// InboxPage is a page of items, newest first.
+type InboxPage struct {
+	Items []Item `json:"items"`
+	// NextCursor is empty on the last page.
+	NextCursor string `json:"nextCursor,omitempty"`
+	// Unread and Unseen count the whole inbox, but stop at 100.
+	Unread int `json:"unread"`
+	Unseen int `json:"unseen"`
+	// UpTo stands for the inbox as it was when the page was read; see [Selection]. It is set only on the first page, and not
+	// for archived items.
+	UpTo string `json:"upTo,omitempty"`
+}
+
+// State is what [Client.Mark] sets.
+type State string
+
+// States of an item.
+const (
+	Seen     State = "seen"     // it was displayed in a list
+	Read     State = "read"     // it was opened
+	Archived State = "archived" // it is hidden, and counts as read
+	Unread   State = "unread"   // reverses Read and Archived, but the item stays seen
+)
+
+// Selection selects the items to mark. Exactly one field must be set.
+type Selection struct {
+	// IDs has at most 1,000 entries.
+	IDs []uuid.UUID
+	// UpTo is the InboxPage.UpTo of the page that the user saw. It selects all items except those that have arrived since.
+	UpTo string
+}
+
+// One snapshot supplies the page and the newest items of each unread state. Each state is a range of the index.
+const inboxSQL = `
+select true, p.id, p.state, p.category, p.created_at,
+       coalesce(p.content ->> 'title', ''), coalesce(p.content ->> 'body', ''), coalesce(p.content ->> 'url', '')
+  from (select n.* from unnest($2::smallint[]) s (state)
+         cross join lateral (select n.id, n.state, n.category, n.created_at, n.content from @user_notices n
+                              where n.ref = $1::uuid and n.state = s.state and n.id < $3::uuid and n.content is not null
+                              order by n.id desc limit $4) n
+         order by n.id desc limit $4) p
+union all
+select false, n.id, n.state, '', null, '', '', ''
+  from unnest('{0,1}'::smallint[]) s (state)
+ cross join lateral (select n.id, n.state from @user_notices n
+                      where n.ref = $1::uuid and n.state = s.state and n.content is not null order by n.id desc limit $5) n`
+
+// check returns the states that p selects, and the ID before which its page starts.
+func (p *InboxParams) check() (states []int16, before uuid.UUID, err error) {
+	states, before = []int16{stateUnseen, stateSeen, stateRead}, uuid.Max
+	if p.Cursor != "" {
+		ids := decodeIDs(p.Cursor, 1, 1)
+		if ids == nil {
+			return nil, before, invalid("Cursor", "must come from a previous page")
+		}
+		before = ids[0]
+	}
+	switch p.Limit = cmp.Or(p.Limit, 20); {
+	case p.Limit < 1 || p.Limit > maxPageItems:
+		return nil, before, invalid("Limit", "must be between 1 and 100")
+	case p.Unread && p.Archived:
+		return nil, before, invalid("Archived", "must not be combined with unread, because archived items are read")
+	case p.Unread:
+		states = states[:stateRead]
+	case p.Archived:
+		states = []int16{stateArchived}
+	}
+	return states, before, nil
+}
+
+// Inbox returns a page of a user's inbox and its counts, or [notifyq.ErrNotFound].
+func (c *Client) Inbox(ctx context.Context, id string, p InboxParams) (InboxPage, error) {
+	states, before, err := p.check()
+	if err != nil {
+		return InboxPage{}, err
+	}
+	page := InboxPage{Items: []Item{}}
+	var unread []uuid.UUID
+	err = c.readUser(ctx, "list inbox", id, func(q store.Querier, u signer) error {
+		var item Item
+		var listed bool
+		var state int16
+		var created pgtype.Timestamptz
+		targets := []any{&listed, &item.ID, &state, &item.Category, &created, &item.Title, &item.Body, &item.URL}
+		return c.query(ctx, q, inboxSQL, []any{u.ref, states, before, p.Limit + 1, maxCount}, targets, func() error {
+			if listed {
+				item.CreatedAt, item.Seen, item.Read, item.Archived = created.Time.UTC(), state >= stateSeen, state >= stateRead, state == stateArchived
+				page.Items = append(page.Items, item)
+			} else if unread = append(unread, item.ID); state == stateUnseen {
+				page.Unseen++
+			}
+			return nil
+		})
+	})
+	if err != nil {
+		return InboxPage{}, err
+	}
+	slices.SortFunc(page.Items, func(a, b Item) int { return newestFirst(a.ID, b.ID) })
+	slices.SortFunc(unread, newestFirst)
+	if page.Unread = min(len(unread), maxCount); len(page.Items) > p.Limit {
+		page.Items, page.NextCursor = page.Items[:p.Limit], encodeIDs(page.Items[p.Limit-1].ID)
+	}
+	if p.Cursor == "" && !p.Archived {
+		var newest uuid.UUID
+		if len(page.Items) > 0 {
+			newest = page.Items[0].ID
+		}
+		page.UpTo = encodeIDs(append([]uuid.UUID{newest}, unread[:page.Unread]...)...)
+	}
+	return page, nil
+}
+
+func newestFirst(a, b uuid.UUID) int { return bytes.Compare(b[:], a[:]) }
+
+func encodeIDs(ids ...uuid.UUID) string {
+	var raw []byte
+	for _, id := range ids {
+		raw = append(raw, id[:]...)
+	}
+	return base64.RawURLEncoding.EncodeToString(raw)
+}
+
+// decodeIDs returns nil unless text has from least to most IDs.
+func decodeIDs(text string, least, most int) (ids []uuid.UUID) {
+	const size = len(uuid.UUID{})
+	if len(text) > base64.RawURLEncoding.EncodedLen(most*size) {
+		return nil
+	}
+	raw, err := base64.RawURLEncoding.DecodeString(text)
+	if err != nil || len(raw) < least*size || len(raw)%size != 0 {
+		return nil
+	}
+	for id := range slices.Chunk(raw, size) {
+		ids = append(ids, uuid.UUID(id))
+	}
+	return ids
+}
+
+const (
+	markSQL = `
+with changed as (
+    update @user_notices n set state = $2::smallint, read_at = coalesce(n.read_at, case when $2::smallint >= 2 then t.now end)
+      from (select statement_timestamp() as now offset 0) t
+     where n.ref = $1::uuid and n.state = any($3::smallint[]) and n.content is not null and `
+	markedSQL    = ` returning 1) select count(*) from changed`
+	markIDsSQL   = markSQL + `n.id = any($4::text[]::uuid[])` + markedSQL
+	markOlderSQL = markSQL + `n.id <= $4::uuid` + markedSQL
+)
+
+// marking is the set of items that a call changes.
+type marking struct {
+	to   int16
+	from []int16
+	ids  []uuid.UUID
+	// All unread items up to unreadUpTo are included, and all read items up to readUpTo.
+	unreadUpTo, readUpTo uuid.UUID
+}
+
+// An ID is assigned before its transaction commits, so a late item can be older than those displayed. UpTo therefore lists the
+// newest item and then each unread item that was counted. Only below a full count does it stand for a range.
+func newMarking(state State, s Selection) (m marking, err error) {
+	switch state {
+	case Seen:
+		m.to, m.from = stateSeen, []int16{stateUnseen}
+	case Read:
+		m.to, m.from = stateRead, []int16{stateUnseen, stateSeen}
+	case Archived:
+		m.to, m.from = stateArchived, []int16{stateUnseen, stateSeen, stateRead}
+	case Unread:
+		m.to, m.from = stateSeen, []int16{stateRead, stateArchived}
+	default:
+		return m, invalid("State", "must be seen, read, unread or archived")
+	}
+	listed := decodeIDs(s.UpTo, 1, 1+maxCount)
+	switch m.ids = s.IDs; {
+	case (len(s.IDs) == 0) == (s.UpTo == ""):
+		return m, invalid("IDs", "must be set if, and only if, upTo is not")
+	case len(s.IDs) > maxMarkedIDs:
+		return m, tooMany("IDs", maxMarkedIDs)
+	case s.UpTo == "":
+		return m, nil
+	case listed == nil:
+		return m, invalid("UpTo", "must come from the first page of the inbox")
+	case state == Unread:
+		return m, invalid("UpTo", "cannot mark items as unread")
+	}
+	if m.ids = listed[1:]; len(m.ids) == maxCount {
+		m.unreadUpTo = m.ids[maxCount-1]
+	}
+	if state == Archived {
+		m.readUpTo = listed[0]
+	}
+	return m, nil
+}
+
+// Mark changes the state of a user's items, and returns how many changed. It skips unknown IDs, and items that already have the
+// state or one that implies it. An unknown user causes [notifyq.ErrNotFound].
+func (c *Client) Mark(ctx context.Context, id string, state State, s Selection) (changed int, err error) {
+	m, err := newMarking(state, s)
+	if err := cmp.Or(c.checkID("ID", id), err); err != nil {
+		return 0, err
+	}
+	err = c.atomically(ctx, "mark items", func(q store.Querier) error {
+		changed = 0
+		ref, err := c.lockUser(ctx, q, id)
+		mark := func(needed bool, sql string, args ...any) {
+			var n int
+			if needed && err == nil {
+				err = c.query(ctx, q, sql, append([]any{ref, m.to}, args...), []any{&n}, nil)
+			}
+			changed += n
+		}
+		mark(len(m.ids) > 0, markIDsSQL, m.from, uuid.UUIDs(m.ids).Strings())
+		mark(m.unreadUpTo != uuid.Nil, markOlderSQL, m.from, m.unreadUpTo)
+		mark(m.readUpTo != uuid.Nil, markOlderSQL, []int16{stateRead}, m.readUpTo)
+		return err
+	})
+	if err != nil {
+		return 0, err
+	}
+	return changed, nil
+}
+
+// unlessRead is the Prepare step for Via.UnlessRead.
+type unlessRead struct {
+	c     *Client
+	cache atomic.Pointer[cachedCategories] // spares other jobs a query
+}
+
+type cachedCategories struct {
+	all    map[string]Category
+	readAt time.Time
+}
+
+// prepare cancels a job whose inbox item has been read, and removes such items from a digest. It must run before rendering.
+func (u *unlessRead) prepare(ctx context.Context, d *notifyq.Delivery) error {
+	if d.User == "" || d.Category == "" {
+		return nil
+	}
+	var readAt map[uuid.UUID]time.Time
+	err := u.c.read(ctx, "check for read items", func(q store.Querier) error {
+		applies, err := u.applies(ctx, q, d)
+		if applies {
+			readAt, err = u.c.readJobs(ctx, q, d)
+		}
+		return err
+	})
+	switch {
+	case err != nil:
+		return err
+	case len(readAt) >= max(len(d.Items), 1):
+		return notifyq.Skip("read")
+	case len(readAt) == 0:
+		return nil
+	}
+	// Later reads are ignored, because vendors require the same content in every attempt.
+	d.Items = slices.DeleteFunc(slices.Clone(d.Items), func(item notifyq.DigestItem) bool {
+		at, read := readAt[item.ID]
+		return read && at.Before(d.FirstAttemptAt)
+	})
+	items := make([]digest.Item, len(d.Items))
+	for i, item := range d.Items {
+		items[i] = digest.Item(item)
+	}
+	d.Payload, err = digest.Rewrite(string(d.Channel), d.DigestKey, items)
+	return err
+}
+
+func (u *unlessRead) applies(ctx context.Context, q store.Querier, d *notifyq.Delivery) (bool, error) {
+	cached := u.cache.Load()
+	if cached == nil || time.Since(cached.readAt) > gate.CacheFor {
+		all, err := u.c.categories(ctx, q, categoriesSQL)
+		if err != nil {
+			return false, err
+		}
+		cached = &cachedCategories{all, time.Now()}
+		u.cache.Store(cached)
+	}
+	cat := cached.all[d.Category]
+	via := cat.via(d.Channel)
+	return via != nil && via.UnlessRead, nil
+}
+
+const (
+	// A fallback belongs to the notice of its primary.
+	noticeKeysSQL = `
+select j.id, coalesce((select p.idempotency_key from @notifications p where p.id = j.fallback_for), j.idempotency_key, '')
+  from @notifications j where j.id = any($1::text[]::uuid[])`
+	readNoticesSQL = `
+select n.id, n.read_at from @users u
+ cross join lateral (select n.id, n.read_at from @user_notices n
+                      where n.ref = u.ref and n.state = any('{1,2,3}'::smallint[]) and n.id = any($3::text[]::uuid[]) and n.content is not null
+                     offset 0) n
+ where u.tenant = $1 and u.id = $2 and n.read_at is not null`
+)
+
+// readJobs returns when the inbox item of d, or of each item of a digest, was first read. It omits the others.
+func (c *Client) readJobs(ctx context.Context, q store.Querier, d *notifyq.Delivery) (map[uuid.UUID]time.Time, error) {
+	var ids, notices []string
+	for _, item := range d.Items {
+		ids = append(ids, item.ID.String())
+	}
+	if ids == nil {
+		ids = []string{d.Key.String()}
+	}
+	var id uuid.UUID
+	var key string
+	jobs := map[uuid.UUID][]uuid.UUID{} // by notice
+	err := c.query(ctx, q, noticeKeysSQL, []any{ids}, []any{&id, &key}, func() error {
+		notice := noticeOf(key)
+		jobs[notice], notices = append(jobs[notice], id), append(notices, notice.String())
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	var at pgtype.Timestamptz
+	readAt := map[uuid.UUID]time.Time{}
+	err = c.query(ctx, q, readNoticesSQL, []any{d.Tenant, d.User, notices}, []any{&id, &at}, func() error {
+		for _, job := range jobs[id] {
+			readAt[job] = at.Time
+		}
+		return nil
+	})
+	return readAt, err
+}

@@ -1,0 +1,70 @@
+package users
+
+import (
+	"context"
+	"time"
+
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+const (
+	pruneBatch = 1000
+	// prunePause separates the batches of a backlog, to leave the database to other work.
+	prunePause    = 50 * time.Millisecond
+	maintainEvery = time.Minute
+)
+
+// Run deletes notices and inbox items after Config.Retention, and removes dead devices, in all tenants. Any number of processes
+// may call it. It logs database errors and retries, and returns nil when ctx is done.
+func (c *Client) Run(ctx context.Context) error {
+	switch {
+	case c.broken != nil:
+		return c.broken
+	case c.scoped || c.joined():
+		return invalid("Client", "must be the one that New returned")
+	}
+	report := func(task string, err error) {
+		if err != nil && ctx.Err() == nil {
+			c.core.Log.WarnContext(ctx, "users.task_failed", "task", task, "error", err)
+		}
+	}
+	var devicesAt time.Time
+	for {
+		deleted, err := c.pruneNotices(ctx)
+		report("retention", err)
+		if time.Since(devicesAt) >= maintainEvery {
+			devicesAt = time.Now()
+			report("devices", c.removeDeadDevices(ctx))
+		}
+		pause := maintainEvery
+		if deleted == pruneBatch {
+			pause = prunePause
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(pause):
+		}
+	}
+}
+
+const pruneNoticesSQL = `
+with old as materialized (
+    select n.tenant, n.ref, n.key from @user_notices n
+     where n.due_at < statement_timestamp() - $1::bigint * interval '1 microsecond'
+     order by n.due_at limit $2 for update skip locked
+), gone as (
+    delete from @user_notices n using old
+     where n.tenant = any(array[old.tenant]) and n.ref = any(array[old.ref]) and n.key = any(array[old.key]) returning 1
+)
+select count(*) from gone`
+
+// pruneNotices deletes one batch.
+func (c *Client) pruneNotices(ctx context.Context) (deleted int, err error) {
+	ctx, cancel := context.WithTimeout(ctx, maintainEvery)
+	defer cancel()
+	err = c.atomically(ctx, "delete old notices", func(q store.Querier) error {
+		return c.query(ctx, q, pruneNoticesSQL, []any{c.cfg.Retention.Microseconds(), pruneBatch}, []any{&deleted}, nil)
+	})
+	return deleted, err
+}

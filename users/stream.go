@@ -1,0 +1,236 @@
+package users
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"maps"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/notifyq/notifyq/internal/server/httpserver"
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// Limits of open streams in one process.
+const (
+	maxUserStreams = 20
+	maxStreams     = 10_000
+)
+
+// hub shares one query per second among a process's streams. It polls because NOTIFY would serialize the commits of all
+// transactions that call Notify, and does not work through a pooler.
+type hub struct {
+	pollEvery, heartbeatEvery, writeTimeout time.Duration
+
+	mu      sync.Mutex
+	users   map[uuid.UUID][]*listener
+	open    int
+	stop    context.CancelFunc // ends the poller; nil while no stream is open
+	servers map[*http.Server]context.Context
+}
+
+func newHub() *hub {
+	return &hub{
+		pollEvery: time.Second, heartbeatEvery: 20 * time.Second, writeTimeout: 10 * time.Second,
+		users: map[uuid.UUID][]*listener{}, servers: map[*http.Server]context.Context{},
+	}
+}
+
+// summary is the state of an inbox. It is absolute, so a client that misses one loses nothing.
+type summary struct {
+	Unread   int       `json:"unread"`
+	Unseen   int       `json:"unseen"`
+	NewestID uuid.UUID `json:"newestId,omitzero"`
+
+	checksum int64 // of the counted items; it reveals a late commit that changes neither NewestID nor a capped count
+	exists   bool
+}
+
+// listener is one stream. It holds only the latest summary, so a slow client cannot delay the others.
+type listener struct {
+	latest chan summary
+	last   *summary
+}
+
+// join adds a stream, and starts the poller for the first one.
+func (h *hub) join(ctx context.Context, c *Client, ref uuid.UUID) (*listener, error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	switch {
+	case len(h.users[ref]) >= maxUserStreams:
+		return nil, &refusal{status: http.StatusTooManyRequests, code: "too_many_requests", detail: "The user has too many open streams."}
+	case h.open >= maxStreams:
+		return nil, &refusal{status: http.StatusServiceUnavailable, code: "overloaded", detail: "The server has too many open streams."}
+	}
+	l := &listener{latest: make(chan summary, 1)}
+	h.users[ref] = append(h.users[ref], l)
+	if h.open++; h.stop == nil {
+		ctx, h.stop = context.WithCancel(context.WithoutCancel(ctx))
+		go h.poll(ctx, c)
+	}
+	return l, nil
+}
+
+func (h *hub) leave(ref uuid.UUID, l *listener) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.users[ref] = slices.DeleteFunc(h.users[ref], func(other *listener) bool { return other == l }); len(h.users[ref]) == 0 {
+		delete(h.users, ref)
+	}
+	if h.open--; h.open == 0 {
+		h.stop()
+		h.stop = nil
+	}
+}
+
+// shutdown returns a channel that is closed when the request's server shuts down, which would otherwise wait for streams.
+func (h *hub) shutdown(r *http.Request) <-chan struct{} {
+	server, ok := r.Context().Value(http.ServerContextKey).(*http.Server)
+	if !ok {
+		return nil
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.servers[server] == nil {
+		ctx, cancel := context.WithCancel(context.Background())
+		h.servers[server] = ctx
+		server.RegisterOnShutdown(cancel)
+	}
+	return h.servers[server].Done()
+}
+
+// poll keeps streams open during an outage, so that their clients do not all reconnect.
+func (h *hub) poll(ctx context.Context, c *Client) {
+	ticker := time.NewTicker(h.pollEvery)
+	defer ticker.Stop()
+	for failing := false; ; {
+		h.mu.Lock()
+		refs := slices.Collect(maps.Keys(h.users))
+		h.mu.Unlock()
+		found, err := c.summaries(ctx, refs)
+		if err == nil {
+			h.publish(ctx, refs, found)
+		} else if !failing && ctx.Err() == nil {
+			c.core.Log.WarnContext(ctx, "users.task_failed", "task", "streams", "error", err)
+		}
+		failing = err != nil
+		select {
+		case <-ctx.Done():
+			return
+		case <-ticker.C:
+		}
+	}
+}
+
+func (h *hub) publish(ctx context.Context, refs []uuid.UUID, found map[uuid.UUID]summary) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if ctx.Err() != nil { // a newer poller may have published a later state
+		return
+	}
+	for _, ref := range refs {
+		s := found[ref]
+		for _, l := range h.users[ref] {
+			if l.last != nil && *l.last == s {
+				continue
+			}
+			select {
+			case <-l.latest:
+			default:
+			}
+			l.last = &s
+			l.latest <- s
+		}
+	}
+}
+
+// It reads the current state instead of the items after an ID, because an item can commit later than newer ones.
+const summariesSQL = `
+select u.ref, unseen.count + seen.count, unseen.count, coalesce(unseen.sum, 0) + coalesce(seen.sum, 0),
+       greatest(unseen.newest, seen.newest,
+                (select n.id from @user_notices n where n.ref = u.ref and n.state = 2 and n.content is not null order by n.id desc limit 1))
+  from @users u
+ cross join lateral (
+    select count(*), sum(uuid_hash(n.id)), (array_agg(n.id))[1] as newest
+      from (select n.id from @user_notices n where n.ref = u.ref and n.state = 0 and n.content is not null order by n.id desc limit $2) n) unseen
+ cross join lateral (
+    select count(*), sum(uuid_hash(n.id)), (array_agg(n.id))[1] as newest
+      from (select n.id from @user_notices n where n.ref = u.ref and n.state = 1 and n.content is not null order by n.id desc limit $2) n) seen
+ where u.ref = any($1::text[]::uuid[]) and not u.erasing`
+
+// summaries omits erased users.
+func (c *Client) summaries(ctx context.Context, refs []uuid.UUID) (map[uuid.UUID]summary, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	found := make(map[uuid.UUID]summary, len(refs))
+	err := c.read(ctx, "poll inboxes", func(q store.Querier) error {
+		var ref uuid.UUID
+		var s summary
+		targets := []any{&ref, &s.Unread, &s.Unseen, &s.checksum, &s.NewestID}
+		return c.query(ctx, q, summariesSQL, []any{uuid.UUIDs(refs).Strings(), maxCount}, targets, func() error {
+			s.Unread, s.exists = min(s.Unread, maxCount), true
+			found[ref], s = s, summary{} // scanning NULL leaves a UUID unchanged
+			return nil
+		})
+	})
+	return found, err
+}
+
+// stream sends the inbox's summary as a server-sent event at the start, and whenever it changes.
+func (h *handler) stream(w http.ResponseWriter, r *http.Request, s session) error {
+	streams := h.c.streams
+	l, err := streams.join(r.Context(), h.c, s.ref)
+	if err != nil {
+		return err
+	}
+	defer streams.leave(s.ref, l)
+	w.Header().Set("Content-Type", "text/event-stream")
+	w.Header().Set("Cache-Control", "no-store, no-transform")
+	w.Header().Set("X-Accel-Buffering", "no") // for nginx
+	if r.Method == http.MethodHead {
+		return nil
+	}
+	httpserver.Uncounted(w, r)
+	control := http.NewResponseController(w)
+	limitWrites := func() { _ = control.SetWriteDeadline(time.Now().Add(streams.writeTimeout)) }
+	defer limitWrites()
+	// Each write gets its own deadline instead of the server's, which covers the whole response.
+	send := func(text string) error {
+		limitWrites()
+		_, _ = io.WriteString(w, text) // Flush reports a failure
+		err := control.Flush()
+		_ = control.SetWriteDeadline(time.Time{})
+		return err
+	}
+	shutdown := streams.shutdown(r)
+	heartbeat, expired := time.NewTicker(streams.heartbeatEvery), time.After(time.Until(s.expiry))
+	defer heartbeat.Stop()
+	for err = send(":\n\n"); err == nil; {
+		select {
+		case latest := <-l.latest:
+			if !latest.exists {
+				return nil
+			}
+			data, _ := json.Marshal(latest) // it has only numbers and an ID
+			err = send("event: inbox\ndata: " + string(data) + "\n\n")
+		case <-heartbeat.C:
+			err = send(":\n\n")
+		case <-expired:
+			return nil
+		case <-shutdown:
+			return nil
+		case <-r.Context().Done():
+			return nil
+		}
+	}
+	if errors.Is(err, http.ErrNotSupported) {
+		h.c.core.Log.ErrorContext(r.Context(), "users.request_failed", "error", "middleware hides the ResponseWriter's Flush method; add an Unwrap method")
+	}
+	return nil
+}

@@ -1,0 +1,161 @@
+package users
+
+import (
+	"cmp"
+	"context"
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/binary"
+	"strings"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// A credential is a kind, a user's ref, a body and a signature, in base64. Links stay in mailboxes for years, so every release
+// must read this format. The signature's key belongs to one user of one tenant, and is deleted by erasure.
+const (
+	kindToken = 1 // the body is the expiry, in Unix milliseconds
+	kindLink  = 2 // the body is a category and a channel, which may be empty, separated by a space
+
+	headBytes          = 1 + len(uuid.UUID{})
+	signatureBytes     = 16
+	maxCredentialBytes = 400
+	pagePath           = "/me/page/"
+)
+
+// signer is the part of a user's row that credentials need.
+type signer struct {
+	ref        uuid.UUID
+	secret     []byte
+	tenant, id string
+}
+
+func (u signer) signature(signed []byte) []byte {
+	mac := hmac.New(sha256.New, u.secret)
+	mac.Write(signed)
+	return mac.Sum(nil)[:signatureBytes]
+}
+
+func (u signer) seal(kind byte, body []byte) string {
+	signed := append(append([]byte{kind}, u.ref[:]...), body...)
+	return base64.RawURLEncoding.EncodeToString(append(signed, u.signature(signed)...))
+}
+
+// credential is a decoded token or link, which may be forged.
+type credential struct{ signed, signature []byte }
+
+func parseCredential(kind byte, text string) (cr credential, ok bool) {
+	if len(text) > maxCredentialBytes || strings.ContainsAny(text, "\r\n") { // the decoder ignores line breaks
+		return cr, false
+	}
+	raw, err := base64.RawURLEncoding.Strict().DecodeString(text)
+	end := len(raw) - signatureBytes
+	if err != nil || end < headBytes || raw[0] != kind || kind == kindToken && end != headBytes+8 {
+		return cr, false
+	}
+	return credential{raw[:end], raw[end:]}, true
+}
+
+func (cr credential) ref() uuid.UUID { return uuid.UUID(cr.signed[1:headBytes]) }
+
+func (cr credential) signedBy(u signer) bool {
+	return len(u.secret) > 0 && hmac.Equal(cr.signature, u.signature(cr.signed))
+}
+
+func (u signer) token(expiry time.Time) string {
+	return u.seal(kindToken, binary.BigEndian.AppendUint64(nil, uint64(expiry.UnixMilli())))
+}
+
+func (cr credential) expiry() time.Time {
+	return time.UnixMilli(int64(binary.BigEndian.Uint64(cr.signed[headBytes:])))
+}
+
+func (u signer) link(s subject) string {
+	body := []byte(s.category + " " + string(s.channel))
+	for (headBytes+len(body)+signatureBytes)%3 != 1 { // base64 then ends in a letter; mail clients leave a final - or _ out of a link
+		body = append(body, 0)
+	}
+	return u.seal(kindLink, body)
+}
+
+func (cr credential) subject() subject {
+	name, channel, _ := strings.Cut(strings.TrimRight(string(cr.signed[headBytes:]), "\x00"), " ")
+	return subject{name, notifyq.Channel(channel)}
+}
+
+// unsubscribeURL returns a user's link for a category and channel, which is the same for every attempt. It is empty without
+// Config.URL.
+func (c *Client) unsubscribeURL(ref uuid.UUID, secret []byte, name string, channel notifyq.Channel) string {
+	if c.cfg.URL == "" {
+		return ""
+	}
+	return c.cfg.URL + pagePath + signer{ref: ref, secret: secret}.link(subject{name, channel})
+}
+
+const (
+	signerByIDSQL  = `select u.ref, u.secret, u.tenant, u.id from @users u where u.tenant = $1 and u.id = $2 and not u.erasing`
+	signerByRefSQL = `select u.ref, u.secret, u.tenant, u.id from @users u where u.ref = $1::uuid and not u.erasing`
+)
+
+func (c *Client) findSigner(ctx context.Context, q store.Querier, sql string, args ...any) (u signer, err error) {
+	err = c.query(ctx, q, sql, args, []any{&u.ref, &u.secret, &u.tenant, &u.id}, nil)
+	if err == nil && u.ref == uuid.Nil {
+		err = notifyq.ErrNotFound
+	}
+	return u, err
+}
+
+// readUser is read for one user. It returns ErrNotFound if the user is unknown or is being erased.
+func (c *Client) readUser(ctx context.Context, what, id string, do func(q store.Querier, u signer) error) error {
+	if err := c.checkID("ID", id); err != nil {
+		return err
+	}
+	return c.read(ctx, what, func(q store.Querier) error {
+		u, err := c.findSigner(ctx, q, signerByIDSQL, c.tenant, id)
+		if err != nil {
+			return err
+		}
+		return do(q, u)
+	})
+}
+
+// verify returns the user who signed cr, or ErrNotFound.
+func (c *Client) verify(ctx context.Context, cr credential) (u signer, err error) {
+	err = c.read(ctx, "verify credential", func(q store.Querier) (err error) {
+		u, err = c.findSigner(ctx, q, signerByRefSQL, cr.ref())
+		return err
+	})
+	if err == nil && (!cr.signedBy(u) || c.scoped && c.tenant != u.tenant) {
+		err = notifyq.ErrNotFound
+	}
+	return u, err
+}
+
+// Token returns a bearer token with which a user's browser or app can use the inbox and preferences at [Client.Handler].
+// lifetime is from one second to 24 hours, and 0 means one hour. Erasing the user revokes it. An unknown user causes
+// [notifyq.ErrNotFound].
+func (c *Client) Token(ctx context.Context, id string, lifetime time.Duration) (token string, err error) {
+	if lifetime = cmp.Or(lifetime, time.Hour); lifetime < time.Second || lifetime > day {
+		return "", invalid("Lifetime", "must be from one second to 24 hours")
+	}
+	err = c.readUser(ctx, "create token", id, func(_ store.Querier, u signer) error {
+		token = u.token(time.Now().Add(lifetime))
+		return nil
+	})
+	return token, err
+}
+
+// PreferencesURL returns the address of a user's preference page, or [notifyq.ErrNotFound]. Without Config.URL, it is a path.
+// Anyone who has it can change the user's preferences until the user is erased, but cannot read the inbox.
+func (c *Client) PreferencesURL(ctx context.Context, id string) (link string, err error) {
+	err = c.readUser(ctx, "create link", id, func(_ store.Querier, u signer) error {
+		link = c.cfg.URL + pagePath + u.link(subject{})
+		return nil
+	})
+	return link, err
+}
