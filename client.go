@@ -393,7 +393,7 @@ type TenantKey struct {
 	// Name identifies the key in logs and in the audit log, and is unique across tenants. It has up to 64 lowercase letters,
 	// digits and ._- characters.
 	Name string
-	// Scopes has one or more of "schedule", "read", "reveal" and "operate".
+	// Scopes has one or more of "schedule", "read", "reveal", "operate" and "users".
 	Scopes     []string
 	CreatedAt  time.Time
 	ExpiresAt  time.Time // zero if the key is valid until it is revoked
@@ -410,11 +410,11 @@ func tenantKey(k *store.APIKey) TenantKey {
 // expiry. A tenant can have 100 keys. A name stays taken, with [ErrKeyNameTaken], until its key is revoked.
 func (tk TenantKeys) Create(ctx context.Context, tenant, name string, scopes []string, lifetime time.Duration, op Operation) (key TenantKey, secret string, err error) {
 	unknown := func(scope string) bool {
-		return !slices.Contains([]string{"schedule", "read", "reveal", "operate"}, scope)
+		return !slices.Contains([]string{"schedule", "read", "reveal", "operate", "users"}, scope)
 	}
 	switch {
 	case len(scopes) == 0 || slices.ContainsFunc(scopes, unknown):
-		err = invalid("Scopes", "must be one or more of schedule, read, reveal and operate")
+		err = invalid("Scopes", "must be one or more of schedule, read, reveal, operate and users")
 	case lifetime != 0 && (lifetime < time.Minute || lifetime > 3650*24*time.Hour):
 		err = invalid("Lifetime", "must be from 1 minute to 3650 days, or 0 for no expiry")
 	}

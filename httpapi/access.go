@@ -29,7 +29,8 @@ func (a *apiHandler) authorize(c *call, r *http.Request, e *endpoint) error {
 	if e.anyTenant && r.URL.RawQuery != "" {
 		named = r.URL.Query().Get("tenant")
 	}
-	if named != "" && id.AllTenants {
+	// ScopeTenants replaces only ScopeSchedule. Any other scope is required in addition.
+	if named != "" && id.AllTenants && (scope == ScopeSchedule || id.allows(scope)) {
 		scope = ScopeTenants
 	}
 	switch {
@@ -100,6 +101,7 @@ const (
 	ScopeRead     Scope = "read"     // read jobs, attempts, failures, redrives, channels, holds and workers
 	ScopeReveal   Scope = "reveal"   // read payloads, with an audit log entry
 	ScopeOperate  Scope = "operate"  // change jobs, erase recipients, pause and resume channels, manage webhook endpoints
+	ScopeUsers    Scope = "users"    // read and change users, their preferences and inboxes; see package users/api
 	ScopeTenants  Scope = "tenants"  // manage tenants' keys and senders, purge tenants, schedule for any tenant; requires AllTenants
 )
 

@@ -97,7 +97,7 @@ func backendEndpoints(routes ...backendRoute) (all []endpoint) {
 
 type createKeyBody struct {
 	Name            string   `json:"name" minLength:"1" maxLength:"64" doc:"Unique across tenants: lowercase letters, digits and ._- characters"`
-	Scopes          []string `json:"scopes" minItems:"1" nullable:"false" enum:"schedule,read,reveal,operate"`
+	Scopes          []string `json:"scopes" minItems:"1" nullable:"false" enum:"schedule,read,reveal,operate,users"`
 	LifetimeSeconds int64    `json:"lifetimeSeconds,omitempty" minimum:"0" maximum:"315360000" doc:"At least 60. If it is 0 or omitted, the key is valid until it is revoked"`
 	Reason          string   `json:"reason,omitempty" maxLength:"255" doc:"The reason, recorded in the audit log with the caller's name"`
 }

@@ -27,7 +27,7 @@ type endpoint struct {
 	allTenants bool
 	// sharedWithTenants is like allTenants, unless tenants can have webhook endpoints.
 	sharedWithTenants bool
-	// anyTenant lets ScopeTenants name a tenant in the query, in place of scope.
+	// anyTenant lets ScopeTenants name a tenant in the query.
 	anyTenant bool
 	// transfer marks an import or export, which streams rows and may take minutes.
 	transfer bool
@@ -98,7 +98,11 @@ func (c *call) operation(reason string) notifyq.Operation {
 func (a *apiHandler) add(e endpoint) {
 	e.requiresReason = a.cfg.RequireReason && e.changes() && e.takesReason()
 	if e.anyTenant {
-		e.query = append(e.query, parameter{"tenant", "Act as this tenant, which requires the tenants scope instead. Defaults to the key's tenant, " +
+		how := "too"
+		if e.scope == ScopeSchedule {
+			how = "instead"
+		}
+		e.query = append(e.query, parameter{"tenant", "Act as this tenant, which requires the tenants scope " + how + ". Defaults to the key's tenant, " +
 			"or to the default tenant for a key with access to all tenants", &huma.Schema{Type: huma.TypeString}})
 	}
 	op := a.document(e)

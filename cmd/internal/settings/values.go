@@ -214,7 +214,7 @@ func role(into *string) value {
 }
 
 func apiKeys(into *[]auth.Key) value {
-	return value{"key:tenant:scope+scope,… with the scopes schedule, read, reveal, operate and tenants", func(given string) error {
+	return value{"key:tenant:scope+scope,… with the scopes schedule, read, reveal, operate, users and tenants", func(given string) error {
 		keys, err := auth.ParseKeys(joinLines(given))
 		if err != nil {
 			return errors.New(strings.TrimPrefix(err.Error(), "API_KEYS: "))

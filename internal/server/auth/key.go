@@ -26,6 +26,7 @@ const (
 	ScopeRead     Scope = "read"     // read jobs and attempts
 	ScopeOperate  Scope = "operate"  // cancel, redrive, pause, enable, erase, reveal
 	ScopeReveal   Scope = "reveal"   // reveal payloads
+	ScopeUsers    Scope = "users"    // read and change users, their preferences and inboxes
 	ScopeTenants  Scope = "tenants"  // manage tenants and schedule for them; only with a key for all tenants
 )
 
@@ -125,13 +126,13 @@ func parseScopes(text string) (map[Scope]bool, error) {
 	scopes := make(map[Scope]bool)
 	for name := range strings.SplitSeq(text, "+") {
 		switch scope := Scope(name); scope {
-		case ScopeSchedule, ScopeRead, ScopeOperate, ScopeReveal, ScopeTenants:
+		case ScopeSchedule, ScopeRead, ScopeOperate, ScopeReveal, ScopeUsers, ScopeTenants:
 			if scopes[scope] {
 				return nil, fmt.Errorf("has the scope %s twice", scope)
 			}
 			scopes[scope] = true
 		default:
-			return nil, errors.New("must list one or more of the scopes schedule, read, reveal, operate and tenants, joined by +")
+			return nil, errors.New("must list one or more of the scopes schedule, read, reveal, operate, users and tenants, joined by +")
 		}
 	}
 	return scopes, nil
