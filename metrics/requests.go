@@ -62,7 +62,7 @@ func (q *requests) count(pattern string, code int, took time.Duration) {
 		code = http.StatusOK
 	}
 	q.total.WithLabelValues(method, route, strconv.Itoa(code)).Inc()
-	if !refused(code) {
+	if !refused(code) && route != "/me/stream" { // a stream lasts as long as its page is open
 		q.duration.WithLabelValues(method, route).Observe(took.Seconds())
 	}
 }

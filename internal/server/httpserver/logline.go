@@ -129,7 +129,7 @@ func loggedMethod(method string) string {
 }
 
 // loggedPath returns the matched pattern's path with IDs filled in, or "*" if no pattern matched. Other path text is
-// omitted, because a client may have put an address or a key there by mistake.
+// omitted, because a client may have put an address or a key there by mistake. A user's ID is personal data.
 func loggedPath(pattern, path string) string {
 	_, route, found := strings.Cut(pattern, " ")
 	if !found {
@@ -137,7 +137,7 @@ func loggedPath(pattern, path string) string {
 	}
 	segments, given := strings.Split(route, "/"), strings.Split(path, "/")
 	for i, segment := range segments {
-		if strings.HasPrefix(segment, "{") && i < len(given) && isID(given[i]) {
+		if strings.HasPrefix(segment, "{") && segment != "{user}" && i < len(given) && isID(given[i]) {
 			segments[i] = given[i]
 		}
 	}
