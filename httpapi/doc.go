@@ -15,5 +15,5 @@
 // The handler limits body sizes, memory, concurrent requests and database time. TLS, connection limits and the
 // [http.Server] read and write timeouts are your server's responsibility. API keys, health checks and the OpenAPI
 // document are features of notifyq-api and are not included. For metrics and the web console, see the metrics and
-// console packages.
+// console packages. Package users/api adds the routes for users.
 package httpapi

@@ -21,6 +21,9 @@ func everything(c *standalone.Config) {
 	c.Health, c.Metrics, c.Demo = ok, ok, ok
 }
 
+// usersRoute matches the patterns of package users/api, which are disabled in these tests.
+var usersRoute = regexp.MustCompile(` /(users|notices|categories|me)\b`)
+
 // document is the OpenAPI document as a client gets it.
 type document struct {
 	OpenAPI    string
@@ -87,7 +90,7 @@ func TestDocumentAndRoutesAgree(t *testing.T) {
 		}
 	}
 	open := slices.DeleteFunc(slices.Clone(s.serves.Patterns()), func(p string) bool {
-		return strings.HasPrefix(p, "GET /docs") || strings.Contains(p, " /unsubscribe/") || p == "GET /openapi.json"
+		return strings.HasPrefix(p, "GET /docs") || strings.Contains(p, " /unsubscribe/") || p == "GET /openapi.json" || usersRoute.MatchString(p)
 	})
 	require.ElementsMatch(t, open, documented)
 	contract := []string{

@@ -1,4 +1,4 @@
-// Package standalone builds notifyq-api's handler: package httpapi plus API keys, the console with its sign-in page,
+// Package standalone builds notifyq-api's handler: packages httpapi and users/api plus API keys, the console with its sign-in page,
 // the API documentation, health checks and metrics.
 package standalone
 
@@ -12,6 +12,8 @@ import (
 	"github.com/notifyq/notifyq/httpapi"
 	"github.com/notifyq/notifyq/internal/server/auth"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/users"
+	usersapi "github.com/notifyq/notifyq/users/api"
 )
 
 // Config configures the handler. Only Client is required. New sets Authenticate.
@@ -35,6 +37,8 @@ type Config struct {
 	Inbox http.Handler
 	// Reports serves /reports/{provider}. It may be nil.
 	Reports http.Handler
+	// Users serves the routes of package users/api. If it is nil, they say how to enable them.
+	Users *users.Client
 }
 
 // extensible is implemented by the handler that httpapi.New returns. Routes added through it share the API's
@@ -59,7 +63,7 @@ type Handler struct {
 func New(cfg Config) (*Handler, error) {
 	keys := &auth.Door{Keys: cfg.Keys, Stored: cfg.Stored, Public: cfg.Public}
 	cfg.Authenticate = func(r *http.Request) (httpapi.Identity, error) { return authenticate(keys, r) }
-	api, err := httpapi.New(cfg.Config)
+	api, err := usersapi.New(usersapi.Config{Config: cfg.Config, Users: cfg.Users})
 	if err != nil {
 		return nil, err
 	}

@@ -1,0 +1,114 @@
+// Package api adds the routes of package users to notifyq's HTTP API: notices, users, devices, preferences, inboxes and
+// categories for backends, and /me/ for users' browsers and apps.
+//
+//	handler, err := api.New(api.Config{
+//		Config: httpapi.Config{Client: queue, Authenticate: authenticate},
+//		Users:  people,
+//	})
+//
+// The routes for backends follow the rules of package httpapi. /me/ does not call Authenticate, because its credential is a
+// user's token or link; see [users.Client.Handler].
+package api
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/danielgtaylor/huma/v2"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/httpapi"
+	"github.com/notifyq/notifyq/internal/server/route"
+	"github.com/notifyq/notifyq/users"
+)
+
+// Config configures the handler.
+type Config struct {
+	httpapi.Config
+
+	// Users is the client that [users.New] returned. The handler restricts it to the caller's tenant for each request. If it is
+	// nil, its routes respond with 409 and the code not_configured.
+	Users *users.Client
+}
+
+// New is like [httpapi.New], and its handler also serves the routes for users.
+func New(cfg Config) (http.Handler, error) {
+	handler, err := httpapi.New(cfg.Config)
+	if err != nil {
+		return nil, err
+	}
+	s, table := server{cfg.Users}, handler.(route.Table)
+	backend, own := slices.Concat(s.noticeRoutes(), s.userRoutes(), s.inboxRoutes()), ownRoutes()
+	if cfg.Users == nil {
+		table.Disable("Users are not enabled on this server. The operator must set USERS=true for the API and the workers.", append(backend, own...)...)
+		return handler, nil
+	}
+	for _, r := range backend {
+		r.Serve, r.Channels = withJSONNames(r.Serve), []notifyq.Channel{users.Inbox}
+		table.Add(r)
+	}
+	me := cfg.Users.Handler()
+	for _, r := range own {
+		r.Handler = me
+		table.Add(r)
+	}
+	return handler, nil
+}
+
+type server struct{ users *users.Client }
+
+// of returns the client for the call's tenant.
+func (s server) of(c *route.Call) *users.Client { return s.users.ForTenant(c.Tenant) }
+
+const scopeUsers = string(httpapi.ScopeUsers)
+
+// userID returns the path's {user}. The request log omits a wildcard of that name even if it is a UUID.
+func userID(c *route.Call) string { return c.Request.PathValue("user") }
+
+func operation(id, method, path, summary, description string) huma.Operation {
+	return huma.Operation{OperationID: id, Method: method, Path: path, Summary: summary, Description: description, Tags: []string{"users"}}
+}
+
+// each converts a list. The result is never nil, so that it is encoded as an array.
+func each[From, To any](list []From, convert func(From) To) []To {
+	converted := make([]To, len(list))
+	for i, element := range list {
+		converted[i] = convert(element)
+	}
+	return converted
+}
+
+func invalid(field, rule string) error { return &notifyq.InvalidError{Field: field, Rule: rule} }
+
+var (
+	// fieldPart matches a field's name or a map's key in a path such as Users[0].Addresses[EMAIL].
+	fieldPart = regexp.MustCompile(`\[[A-Za-z][^\]]*\]|[A-Z][A-Za-z]*`)
+	jsonNames = map[string]string{
+		"ID": "id", "IDs": "ids", "Key": "idempotencyKey", "Lifetime": "lifetimeSeconds",
+		"Delay": "delaySeconds", "Digest": "digestSeconds", "FallbackAfter": "fallbackAfterSeconds",
+	}
+)
+
+// withJSONNames makes the library's validation errors name the request's members.
+func withJSONNames(serve func(context.Context, *route.Call) (any, error)) func(context.Context, *route.Call) (any, error) {
+	return func(ctx context.Context, c *route.Call) (any, error) {
+		body, err := serve(ctx, c)
+		broken, ok := errors.AsType[*notifyq.InvalidError](err)
+		if !ok {
+			return body, err
+		}
+		return nil, invalid(fieldPart.ReplaceAllStringFunc(broken.Field, func(part string) string {
+			switch {
+			case part[0] == '[':
+				return "." + strings.Trim(part, "[]")
+			case jsonNames[part] != "":
+				return jsonNames[part]
+			}
+			return strings.ToLower(part[:1]) + part[1:]
+		}), broken.Rule)
+	}
+}

@@ -1,0 +1,209 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/danielgtaylor/huma/v2"
+	"github.com/google/uuid"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/server/route"
+	wire "github.com/notifyq/notifyq/internal/wire/api"
+	"github.com/notifyq/notifyq/users"
+)
+
+// sharedRoutes returns the routes that a backend calls under /users/{user}, and a user under /me. whose is part of their IDs.
+func (s server) sharedRoutes(prefix, whose string) []route.Route {
+	flag := &huma.Schema{Type: huma.TypeBoolean}
+	return []route.Route{{
+		Op: operation("get-"+whose+"-preferences", http.MethodGet, prefix+"/preferences", "Get preferences",
+			"Returns an entry for each channel of each category."),
+		Serve: s.getPreferences, Response: preferences{}, Returns: "The preferences",
+	}, {
+		Op: operation("set-"+whose+"-preferences", http.MethodPatch, prefix+"/preferences", "Change preferences",
+			"Stores the listed choices, all or none. Opting in never lifts a STOP, a complaint or an operator's block."),
+		Serve: s.setPreferences, Body: preferenceChanges{}, Batch: true,
+		Example:  `{"preferences": [{"category": "mention", "channel": "EMAIL", "enabled": false}]}`,
+		Response: preferences{}, Returns: "All preferences",
+	}, {
+		Op: operation("get-"+whose+"-inbox", http.MethodGet, prefix+"/inbox", "List the inbox",
+			"Returns items, newest first, and the unread and unseen counts, which stop at 100. The texts are plain text."),
+		Query: []route.Parameter{
+			{Name: "unread", Doc: "Only unread items", Schema: flag},
+			{Name: "archived", Doc: "Only archived items, which are otherwise omitted", Schema: flag},
+			{Name: "limit", Doc: "Defaults to 20", Schema: &huma.Schema{Type: huma.TypeInteger, Minimum: new(1.0), Maximum: new(100.0)}},
+			{Name: "cursor", Doc: "The nextCursor of the previous page", Schema: &huma.Schema{Type: huma.TypeString}},
+		},
+		Serve: s.getInbox, Response: inboxPage{}, Returns: "A page of items",
+	}, {
+		Op: operation("mark-"+whose+"-inbox", http.MethodPost, prefix+"/inbox/mark", "Mark inbox items",
+			"Give either ids or upTo. Unknown IDs are skipped."),
+		Serve: s.mark, Body: markItems{}, Example: `{"state": "read", "ids": ["01890000-0000-7000-8000-000000000001"]}`,
+		Response: markedItems{}, Returns: "The number of items that changed",
+	}}
+}
+
+func (s server) inboxRoutes() []route.Route {
+	routes := append(s.sharedRoutes(userPath, "user"), route.Route{
+		Op: operation("create-user-token", http.MethodPost, userPath+"/tokens", "Create a token for a user",
+			"The user's browser or app sends it to /me/ as a bearer token. Erasing the user revokes it."),
+		Serve: s.createToken, Body: createUserToken{}, BodyOptional: true, Example: `{"lifetimeSeconds": 3600}`,
+		Response: userToken{}, Returns: "The token",
+	})
+	for i := range routes {
+		routes[i].Scope, routes[i].Problems = scopeUsers, missing
+	}
+	return routes
+}
+
+// ownRoutes lists the routes of users.Client.Handler.
+func ownRoutes() (all []route.Route) {
+	documented := append(server{}.sharedRoutes("/me", "own"), route.Route{
+		Op: operation("stream-own-inbox", http.MethodGet, "/me/stream", "Follow the inbox",
+			`Sends the server-sent event inbox at the start and after each change. Its data has unread, unseen and, unless the inbox is `+
+				`empty, newestId. Reconnect when the stream ends.`),
+		Stream: true, Response: inboxPage{}, Returns: "The events",
+	})
+	hidden := func(method, path string) route.Route {
+		return route.Route{Op: huma.Operation{Method: method, Path: path, Hidden: true}}
+	}
+	for _, r := range documented {
+		if all = append(all, r); r.Op.Method != http.MethodPatch { // its path also has GET
+			all = append(all, hidden(http.MethodOptions, r.Op.Path))
+		}
+	}
+	return append(all, hidden(http.MethodGet, "/me/page/{link}"), hidden(http.MethodPost, "/me/page/{link}")) // HTML
+}
+
+type preferences struct {
+	_           struct{}     `additionalProperties:"true"`
+	Preferences []preference `json:"preferences" nullable:"false"`
+	PageURL     string       `json:"pageUrl,omitempty" doc:"The user's preference page. Anybody who has it can change the preferences. It is absent under /me/"`
+}
+
+type preference struct {
+	_ struct{} `additionalProperties:"true"`
+	users.Preference
+}
+
+type preferenceChanges struct {
+	Preferences []preferenceChange `json:"preferences" minItems:"1" maxItems:"3200" nullable:"false"`
+	PageURL     string             `json:"pageUrl,omitempty" readOnly:"true"`
+}
+
+type preferenceChange struct {
+	Category    string          `json:"category"`
+	Channel     notifyq.Channel `json:"channel"`
+	Enabled     bool            `json:"enabled"`
+	Title       string          `json:"title,omitempty" readOnly:"true"`
+	Essential   bool            `json:"essential,omitempty" readOnly:"true"`
+	FallbackFor string          `json:"fallbackFor,omitempty" readOnly:"true"`
+	Blocked     string          `json:"blocked,omitempty" readOnly:"true"`
+}
+
+func (s server) getPreferences(ctx context.Context, c *route.Call) (any, error) {
+	list, err := s.of(c).Preferences(ctx, userID(c))
+	if err != nil {
+		return nil, err
+	}
+	return s.withPage(ctx, c, list)
+}
+
+func (s server) setPreferences(ctx context.Context, c *route.Call) (any, error) {
+	var body preferenceChanges
+	if err := c.Decode(&body); err != nil {
+		return nil, err
+	}
+	list, err := s.of(c).SetPreferences(ctx, userID(c), each(body.Preferences, func(p preferenceChange) users.Preference {
+		return users.Preference{Category: p.Category, Channel: p.Channel, Enabled: p.Enabled}
+	})...)
+	if err != nil {
+		return nil, err
+	}
+	return s.withPage(ctx, c, list)
+}
+
+func (s server) withPage(ctx context.Context, c *route.Call, list []users.Preference) (preferences, error) {
+	link, err := s.of(c).PreferencesURL(ctx, userID(c))
+	return preferences{Preferences: each(list, func(p users.Preference) preference { return preference{Preference: p} }), PageURL: link}, err
+}
+
+type inboxPage struct {
+	_     struct{}    `additionalProperties:"true"`
+	Items []inboxItem `json:"items" nullable:"false"`
+	users.InboxPage
+}
+
+type inboxItem struct {
+	_ struct{} `additionalProperties:"true"`
+	users.Item
+}
+
+func (s server) getInbox(ctx context.Context, c *route.Call) (any, error) {
+	for _, flag := range []string{"unread", "archived"} {
+		if value := c.Query.Get(flag); value != "" && value != "true" && value != "false" {
+			return nil, invalid(flag, "must be true or false")
+		}
+	}
+	limit, err := c.Limit()
+	if err != nil {
+		return nil, invalid("limit", "must be between 1 and 100")
+	}
+	page, err := s.of(c).Inbox(ctx, userID(c), users.InboxParams{
+		Unread: c.Query.Get("unread") == "true", Archived: c.Query.Get("archived") == "true", Limit: limit, Cursor: c.Query.Get("cursor"),
+	})
+	return inboxPage{InboxPage: page, Items: each(page.Items, func(item users.Item) inboxItem { return inboxItem{Item: item} })}, err
+}
+
+type markItems struct {
+	State users.State `json:"state" enum:"seen,read,unread,archived"`
+	IDs   []string    `json:"ids,omitempty" maxItems:"1000"`
+	UpTo  string      `json:"upTo,omitempty" doc:"The upTo of the first page. It selects all items except those that have arrived since"`
+}
+
+type markedItems struct {
+	_       struct{} `additionalProperties:"true"`
+	Changed int      `json:"changed"`
+}
+
+func (s server) mark(ctx context.Context, c *route.Call) (any, error) {
+	var body markItems
+	if err := c.Decode(&body); err != nil {
+		return nil, err
+	}
+	selection := users.Selection{UpTo: body.UpTo}
+	for i, text := range body.IDs {
+		id, err := uuid.Parse(text)
+		if err != nil {
+			return nil, invalid(fmt.Sprintf("ids[%d]", i), "must be an item's ID")
+		}
+		selection.IDs = append(selection.IDs, id)
+	}
+	changed, err := s.of(c).Mark(ctx, userID(c), body.State, selection)
+	return markedItems{Changed: changed}, err
+}
+
+type createUserToken struct {
+	LifetimeSeconds route.Seconds `json:"lifetimeSeconds,omitempty" minimum:"1" maximum:"86400" default:"3600"`
+}
+
+type userToken struct {
+	_         struct{}  `additionalProperties:"true"`
+	Token     string    `json:"token"`
+	ExpiresAt wire.Time `json:"expiresAt"`
+}
+
+func (s server) createToken(ctx context.Context, c *route.Call) (any, error) {
+	var body createUserToken
+	if err := c.Decode(&body); err != nil {
+		return nil, err
+	}
+	lifetime := cmp.Or(body.LifetimeSeconds.Duration(), time.Hour)
+	expiry := time.Now().Add(lifetime).Truncate(time.Second) // no later than the token's own
+	token, err := s.of(c).Token(ctx, userID(c), lifetime)
+	return userToken{Token: token, ExpiresAt: wire.At(expiry)}, err
+}

@@ -1,0 +1,115 @@
+package api_test
+
+import (
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestAResponseIsAValidRequest(t *testing.T) {
+	t.Parallel()
+	s := serve(t)
+	s.ok(root, "PUT /users/bare", `{}`)
+	s.ok(root, "PUT /users/org%2F7", `{"name": "Zoë <z>", "locale": "de-CH", "timeZone": "Europe/Zurich",
+		"addresses": {"email": "zoe@example.com", "SMS": "+41791234567", "PUSH": null}}`)
+	s.ok(root, "PUT /categories/auth", `{"title": "Codes", "via": [{"channel": "INBOX", "optIn": true}, {"channel": "PUSH", "digestSeconds": 6e1},
+		{"channel": "SMS", "fallback": "EMAIL", "fallbackAfterSeconds": 20, "delaySeconds": 5, "unlessRead": true}]}`)
+	for path, method := range map[string]string{
+		"/users/bare": "PUT", "/users/org%2F7": "PUT", "/categories/auth": "PUT", "/categories/mention": "PUT", "/users/org%2F7/preferences": "PATCH",
+	} {
+		stored := s.ok(root, "GET "+path, "")
+		require.JSONEq(t, stored, s.ok(root, method+" "+path, stored))
+		require.JSONEq(t, stored, s.ok(root, "GET "+path, ""))
+	}
+	zoe := s.ok(root, "GET /users/org%2F7", "")
+	require.JSONEq(t, `{"id": "org/7", "name": "Zoë <z>", "locale": "de-CH", "timeZone": "Europe/Zurich",
+		"addresses": {"EMAIL": "zoe@example.com", "SMS": "+41791234567"}}`, zoe)
+	require.JSONEq(t, `{"stored": 2}`, s.ok(root, "POST /users/batch", `{"users": [`+zoe+`, `+s.ok(root, "GET /users/bare", "")+`]}`))
+	require.JSONEq(t, `{"name": "auth", "title": "Codes", "via": [{"channel": "INBOX", "optIn": true}, {"channel": "PUSH", "digestSeconds": 60},
+		{"channel": "SMS", "fallback": "EMAIL", "fallbackAfterSeconds": 20, "delaySeconds": 5, "unlessRead": true}]}`, s.ok(root, "GET /categories/auth", ""))
+}
+
+func TestNoticeReportsEachUserAndReplays(t *testing.T) {
+	t.Parallel()
+	s := serve(t)
+	type result struct {
+		Jobs, Replayed, Unreached []string
+		Warning                   string
+	}
+	const notice = `{"idempotencyKey": "k", "category": "mention", "to": ["` + ann + `", "nobody"], "data": {"issue": "7"}, "priority": "high",
+		"group": "g", "expiresAt": "2200-01-31 09:30:00+0100", "extra": {"email": {"replyTo": "issues@example.com"}}, "sendAt": null}`
+	first := parse[result](t, s.ok(acme, "POST /notices", notice))
+	require.Len(t, first.Jobs, 1)
+	require.Equal(t, result{Jobs: first.Jobs, Replayed: []string{}, Unreached: []string{"nobody"}}, first)
+	job := parse[struct{ User, Priority, Group, ExpiresAt string }](t, s.ok("acme:read", "GET /notifications/"+first.Jobs[0], ""))
+	require.Equal(t, []string{ann, "HIGH", "g", "2200-01-31T08:30:00.000000Z"}, []string{job.User, job.Priority, job.Group, job.ExpiresAt})
+	require.Contains(t, s.ok(acme, "POST /notifications/"+first.Jobs[0]+"/reveal", `{"reason": "test"}`), "issues@example.com")
+	require.Equal(t, result{Jobs: []string{}, Replayed: []string{ann}, Unreached: []string{"nobody"}}, parse[result](t, s.ok(acme, "POST /notices", notice)))
+	s.refused(acme, "POST /notices", strings.Replace(notice, `"7"`, `"8"`, 1), http.StatusConflict, "idempotency_key_reused")
+
+	page := parse[struct {
+		Items []struct{ Title string }
+		UpTo  string
+	}](t, s.ok(acme, "GET /users/"+ann+"/inbox?unread=true&limit=1", ""))
+	require.Equal(t, "7", page.Items[0].Title)
+	require.JSONEq(t, `{"changed": 1}`, s.ok(acme, "POST /users/"+ann+"/inbox/mark", `{"state": "ARCHIVED", "upTo": "`+page.UpTo+`"}`))
+	require.Contains(t, s.ok(acme, "GET /users/"+ann+"/inbox", ""), `"items":[]`)
+	require.Contains(t, s.ok(acme, "GET /users/"+ann+"/inbox?archived=true", ""), `"title":"7"`)
+}
+
+func TestErrorsNameTheMemberAndStoreNothing(t *testing.T) {
+	t.Parallel()
+	s := serve(t)
+	const user, notice = "/users/" + ann, `{"idempotencyKey": "k", "category": "mention", "to": ["` + ann + `"], `
+	s.ok(root, "PUT "+user, `{"addresses": {"EMAIL": "ann@example.com"}}`)
+	for _, c := range [][3]string{
+		{"PUT /users/x", `[]`, "body: must be an object"},
+		{"PUT /users/x", `{"id": "y"}`, "id: must be omitted or match"},
+		{"PUT /users/x", `{"timezone": "UTC"}`, `body: must not contain the unknown field "timezone"; did you mean timeZone?`},
+		{"PUT /users/x", `{"timeZone": "canary"}`, "timeZone: must be an IANA"},
+		{"PUT /users/x", `{"name": 7}`, "name: must be a string"},
+		{"PUT /users/x", `{"addresses": ["canary"]}`, "addresses: must be an object"},
+		{"PUT /users/x", `{"addresses": {"canary@example.com": "EMAIL"}}`, "addresses: must name only this server's channels"},
+		{"PUT /users/x", `{"addresses": {"EMAIL": "a@example.com", "email": "b@example.com"}}`, "addresses.EMAIL: must not be repeated"},
+		{"PUT /users/x", `{"addresses": {"EMAIL": "can\u0007ary"}}`, "addresses.EMAIL: "},
+		{"PUT /users/" + strings.Repeat("x", 256), `{}`, "id: "},
+		{"POST /users/batch", `{"users": []}`, "users: must not be empty"},
+		{"POST /users/batch", `{"users": [{}]}`, "users[0].id: "},
+		{"POST /users/batch", `{"users": [{"id": "x"}, null]}`, "users[1]: must be an object"},
+		{"POST /users/batch", `{"users": [{"id": "x"}, {"id": "y", "locale": "canary!"}]}`, "users[1].locale: "},
+		{"POST /users/batch", `{"users": [` + strings.Repeat(`{},`, 1000) + `{}]}`, "users: must have at most 1000 entries"},
+		{"POST " + user + "/devices", `{"token": "canary"}`, "channel: is required"},
+		{"POST " + user + "/devices", `{"channel": "PUSH", "subscription": {}}`, "subscription: "},
+		{"POST " + user + "/tokens", `{"lifetimeSeconds": 18446744074}`, "lifetimeSeconds: "},
+		{"PATCH " + user + "/preferences", `{"preferences": [{"category": "mention", "channel": "EMAIL"}]}`, "preferences[0].enabled: is required"},
+		{"PATCH " + user + "/preferences", `{"preferences": [{"category": "x", "channel": "EMAIL", "enabled": true}]}`, "preferences[0].category: "},
+		{"GET " + user + "/inbox?limit=101", ``, "limit: must be between 1 and 100"},
+		{"GET " + user + "/inbox?unread=1", ``, "unread: must be true or false"},
+		{"POST " + user + "/inbox/mark", `{"state": "gone"}`, "state: must be one of"},
+		{"POST " + user + "/inbox/mark", `{"state": "read"}`, "ids: "},
+		{"POST " + user + "/inbox/mark", `{"state": "read", "ids": ["canary"]}`, "ids[0]: "},
+		{"PUT /categories/x", `{"name": "y", "via": []}`, "name: must be omitted or match"},
+		{"PUT /categories/x", `{"via": [{"channel": "EMIAL"}]}`, "via[0].channel: must name only"},
+		{"PUT /categories/x", `{"via": [{"channel": "EMAIL", "delaySeconds": -1}]}`, "via[0].delaySeconds: "},
+		{"POST /notices", `{"idempotencyKey": "", "category": "mention", "to": ["x"]}`, "idempotencyKey: "},
+		{"POST /notices", `{"idempotencyKey": "k", "category": "x", "to": ["x"]}`, "category: must be declared"},
+		{"POST /notices", `{"idempotencyKey": "k", "category": "mention", "to": null}`, "to: must not be null"},
+		{"POST /notices", `{"idempotencyKey": "k", "category": "mention", "to": [7]}`, "to[0]: must be a string"},
+		{"POST /notices", notice + `"sendAt": "canary"}`, "sendAt: must be an RFC 3339"},
+		{"POST /notices", notice + `"extra": {"EMAIL": 7}}`, "extra.EMAIL: "},
+		{"POST /notices", notice + `"data": {"other": "canary"}}`, "template: cannot be rendered"},
+	} {
+		p := s.refused(root, c[0], c[1], http.StatusBadRequest, "invalid_request")
+		require.Len(t, p.Errors, 1, c[1])
+		got := p.Errors[0].Field + ": " + p.Errors[0].Rule
+		require.True(t, strings.HasPrefix(got, c[2]), "%s: got %s, want %s", c[0], got, c[2])
+		require.NotContains(t, got, "canary")
+	}
+	s.refused(root, "PUT /users/x", `{"name": "a", "name": "b"}`, http.StatusBadRequest, "invalid_json")
+	s.refused(root, "GET /users/x", "", http.StatusNotFound, "not_found")
+	s.refused(root, "GET /categories/x", "", http.StatusNotFound, "not_found")
+	require.Contains(t, s.ok("*:read", "GET /notifications", ""), `"items":[]`)
+	require.NotContains(t, s.logs.String(), "canary")
+}

@@ -1,0 +1,163 @@
+package api
+
+import (
+	"context"
+	"encoding/json"
+	"maps"
+	"net/http"
+	"slices"
+
+	"github.com/google/uuid"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/httpapi"
+	"github.com/notifyq/notifyq/internal/server/route"
+	wire "github.com/notifyq/notifyq/internal/wire/api"
+	"github.com/notifyq/notifyq/users"
+)
+
+func (s server) noticeRoutes() []route.Route {
+	const path, operate = "/categories/{name}", string(httpapi.ScopeOperate)
+	return []route.Route{{
+		Op: operation("notify-users", http.MethodPost, "/notices", "Notify up to 1,000 users",
+			"Stores a job for each user, channel and device of the category, and their inbox items, all or none. Each user gets an "+
+				"idempotency key once, so it is safe to retry after any failure."),
+		Scope: string(httpapi.ScopeSchedule), Serve: s.notify, Body: notice{}, Batch: true,
+		Example:  `{"idempotencyKey": "comment-17", "category": "mention", "to": ["u1"], "data": {"issue": "Login fails"}}`,
+		Response: noticeResult{}, Returns: "The new jobs, and the users who got none", Problems: []int{http.StatusConflict},
+	}, {
+		Op: operation("set-category", http.MethodPut, path, "Declare or replace a category",
+			"A category lists the channels of its notices, for all tenants. Waiting jobs keep their channels and times."),
+		Scope: operate, Global: true, AllTenants: true, Serve: s.setCategory, Body: category{},
+		Example:  `{"title": "Mentions", "via": [{"channel": "INBOX"}, {"channel": "EMAIL", "delaySeconds": 600, "unlessRead": true}]}`,
+		Response: storedCategory{}, Returns: "The category",
+	}, {
+		Op:    operation("get-category", http.MethodGet, path, "Get a category", ""),
+		Scope: operate, Global: true, Serve: s.getCategory, Response: storedCategory{}, Returns: "The category", Problems: missing,
+	}, {
+		Op:    operation("list-categories", http.MethodGet, "/categories", "List categories", ""),
+		Scope: operate, Global: true, Serve: s.listCategories, Response: categories{}, Returns: "All categories, by name",
+	}}
+}
+
+type notice struct {
+	IdempotencyKey string   `json:"idempotencyKey" minLength:"1" maxLength:"180" doc:"Identifies the event. A large audience can share a key across requests"`
+	Category       string   `json:"category" doc:"A declared category"`
+	To             []string `json:"to" minItems:"1" maxItems:"1000" nullable:"false" doc:"The users' IDs"`
+
+	Template string                              `json:"template,omitempty" doc:"Defaults to the category"`
+	Data     json.RawMessage                     `json:"data,omitempty" doc:"The template's variables, an object of at most 60 KiB"`
+	Extra    map[notifyq.Channel]json.RawMessage `json:"extra,omitempty" maxProperties:"16" doc:"Members to add to each channel's payloads. On a server without templates, the whole payloads"`
+
+	DigestKey string    `json:"digestKey,omitempty" maxLength:"180" doc:"Separates a user's digests, such as one for each discussion"`
+	SendAt    wire.Time `json:"sendAt,omitzero"`
+	ExpiresAt wire.Time `json:"expiresAt,omitzero"`
+	Local     bool      `json:"local,omitempty" doc:"Reads the date and clock of sendAt and expiresAt in each user's time zone"`
+	Priority  string    `json:"priority,omitempty" enum:"LOW,NORMAL,HIGH" default:"NORMAL"`
+	Group     string    `json:"group,omitempty" maxLength:"255"`
+	Replace   bool      `json:"replace,omitempty" doc:"Cancels the group's jobs from earlier requests"`
+	Sensitive bool      `json:"sensitive,omitempty" doc:"Erases each payload when its job ends, and creates no inbox item"`
+}
+
+type noticeResult struct {
+	_         struct{} `additionalProperties:"true"`
+	Jobs      []string `json:"jobs" nullable:"false" doc:"The IDs of the new jobs, without their fallbacks"`
+	Replayed  []string `json:"replayed" nullable:"false" doc:"The users who got the notice from an earlier request"`
+	Unreached []string `json:"unreached" nullable:"false" doc:"The users who got nothing: they are unknown, have no contact or have opted out"`
+	Warning   string   `json:"warning,omitempty" doc:"Present if no user was reached"`
+}
+
+var priorities = map[string]notifyq.Priority{
+	"": notifyq.PriorityNormal, "LOW": notifyq.PriorityLow, "NORMAL": notifyq.PriorityNormal, "HIGH": notifyq.PriorityHigh,
+}
+
+func (s server) notify(ctx context.Context, c *route.Call) (any, error) {
+	var n notice
+	if err := c.Decode(&n); err != nil {
+		return nil, err
+	}
+	done, err := s.of(c).Notify(ctx, users.Notice{
+		Key: n.IdempotencyKey, Category: n.Category, To: n.To, Template: n.Template, Data: n.Data, Extra: n.Extra, DigestKey: n.DigestKey,
+		SendAt: n.SendAt.Time, ExpiresAt: n.ExpiresAt.Time, Local: n.Local, Priority: priorities[n.Priority],
+		Group: n.Group, Replace: n.Replace, Sensitive: n.Sensitive,
+	})
+	result := noticeResult{
+		Jobs: each(done.Jobs, uuid.UUID.String), Replayed: append([]string{}, done.Replayed...), Unreached: append([]string{}, done.Unreached...),
+	}
+	if len(done.Unreached) == len(slices.Compact(slices.Sorted(slices.Values(n.To)))) {
+		result.Warning = "Nobody was notified. The users are unknown in this tenant, have no contact on the category's channels, or have opted out."
+	}
+	return result, err
+}
+
+type category struct {
+	Name    string `json:"name,omitempty" doc:"Must match the path"`
+	Title   string `json:"title,omitempty" maxLength:"255" doc:"Shown on the preference page. Defaults to the name"`
+	Via     []via  `json:"via" minItems:"1" maxItems:"8" nullable:"false"`
+	Warning string `json:"warning,omitempty" readOnly:"true"`
+}
+
+type via struct {
+	_                    struct{}        `additionalProperties:"true"` // it is also in responses
+	Channel              notifyq.Channel `json:"channel" doc:"A channel or INBOX. PUSH also covers PUSH.ios"`
+	Fallback             notifyq.Channel `json:"fallback,omitempty" doc:"Used if the user has no contact on the channel, or if the job fails"`
+	FallbackAfterSeconds route.Seconds   `json:"fallbackAfterSeconds,omitempty" minimum:"0" doc:"Also starts the fallback if the job is still pending after this long"`
+	DelaySeconds         route.Seconds   `json:"delaySeconds,omitempty" minimum:"0" maximum:"7776000"`
+	DigestSeconds        route.Seconds   `json:"digestSeconds,omitempty" minimum:"0" maximum:"7776000" doc:"Collects notices for this long, and sends them as one"`
+	OptIn                bool            `json:"optIn,omitempty" doc:"The channel is off until the user turns it on"`
+	UnlessRead           bool            `json:"unlessRead,omitempty" doc:"Cancels the job if the user has read the inbox item"`
+}
+
+type storedCategory struct {
+	_     struct{}  `additionalProperties:"true"`
+	Name  string    `json:"name"`
+	Title wire.Text `json:"title"`
+	Via   []via     `json:"via" nullable:"false"`
+}
+
+type categories struct {
+	_     struct{}         `additionalProperties:"true"`
+	Items []storedCategory `json:"items" nullable:"false"`
+}
+
+func (s server) setCategory(ctx context.Context, c *route.Call) (any, error) {
+	var body category
+	if err := c.Decode(&body); err != nil {
+		return nil, err
+	}
+	name := c.Request.PathValue("name")
+	if body.Name != "" && body.Name != name {
+		return nil, invalid("name", "must be omitted or match the request's name")
+	}
+	cat := users.Category{Title: body.Title, Via: each(body.Via, func(v via) users.Via {
+		return users.Via{
+			Channel: v.Channel, Fallback: v.Fallback, FallbackAfter: v.FallbackAfterSeconds.Duration(),
+			Delay: v.DelaySeconds.Duration(), Digest: v.DigestSeconds.Duration(), OptIn: v.OptIn, UnlessRead: v.UnlessRead,
+		}
+	})}
+	return encodeCategory(name, cat), s.users.SetCategory(ctx, name, cat)
+}
+
+func (s server) getCategory(ctx context.Context, c *route.Call) (any, error) {
+	name := c.Request.PathValue("name")
+	all, err := s.users.Categories(ctx)
+	cat, found := all[name]
+	if err == nil && !found {
+		err = notifyq.ErrNotFound
+	}
+	return encodeCategory(name, cat), err
+}
+
+func (s server) listCategories(ctx context.Context, _ *route.Call) (any, error) {
+	all, err := s.users.Categories(ctx)
+	return categories{Items: each(slices.Sorted(maps.Keys(all)), func(name string) storedCategory { return encodeCategory(name, all[name]) })}, err
+}
+
+func encodeCategory(name string, cat users.Category) storedCategory {
+	return storedCategory{Name: name, Title: wire.Text(cat.Title), Via: each(cat.Via, func(v users.Via) via {
+		return via{
+			Channel: v.Channel, Fallback: v.Fallback, FallbackAfterSeconds: route.InSeconds(v.FallbackAfter),
+			DelaySeconds: route.InSeconds(v.Delay), DigestSeconds: route.InSeconds(v.Digest), OptIn: v.OptIn, UnlessRead: v.UnlessRead,
+		}
+	})}
+}

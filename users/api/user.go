@@ -1,0 +1,187 @@
+package api
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"net/http"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/httpapi"
+	"github.com/notifyq/notifyq/internal/server/route"
+	wire "github.com/notifyq/notifyq/internal/wire/api"
+	"github.com/notifyq/notifyq/users"
+)
+
+const (
+	userPath    = "/users/{user}"
+	userMembers = `"name": "Ann", "locale": "de-CH", "timeZone": "Europe/Zurich", "addresses": {"EMAIL": "ann@example.com"}`
+	tokenMember = `{"channel": "PUSH", "token": "dQw4w9WgXcQ"}`
+)
+
+var missing, missingOrPurging = []int{http.StatusNotFound}, []int{http.StatusNotFound, http.StatusConflict}
+
+func (s server) userRoutes() []route.Route {
+	return []route.Route{{
+		Op: operation("put-user", http.MethodPut, userPath, "Create or replace a user",
+			"Waiting jobs follow a changed address. An address that is left out is removed. Devices and preferences are kept."),
+		Scope: scopeUsers, Serve: s.putUser, Body: user{}, Example: "{" + userMembers + "}",
+		Response: storedUser{}, Returns: "The user", Problems: missingOrPurging,
+	}, {
+		Op:    operation("get-user", http.MethodGet, userPath, "Get a user", ""),
+		Scope: scopeUsers, Serve: s.getUser, Response: storedUser{}, Returns: "The user", Problems: missing,
+	}, {
+		Op:    operation("put-users", http.MethodPost, "/users/batch", "Create or replace up to 1,000 users", "Stores all of them or none."),
+		Scope: scopeUsers, Serve: s.putUsers, Body: userBatch{}, Batch: true, Example: `{"users": [{"id": "u1", ` + userMembers + `}]}`,
+		Response: storedUsers{}, Returns: "The number of users", Problems: []int{http.StatusConflict},
+	}, {
+		Op: operation("add-device", http.MethodPost, userPath+"/devices", "Register a device",
+			"Repeat the request whenever the app starts. A token that belonged to another user moves to this one."),
+		Scope: scopeUsers, Serve: s.changeDevice((*users.Client).AddDevice), Body: device{}, Example: tokenMember,
+		Response: devices{}, Returns: "The user's devices", Problems: missingOrPurging,
+	}, {
+		Op:    operation("list-devices", http.MethodGet, userPath+"/devices", "List a user's devices", ""),
+		Scope: scopeUsers, Serve: s.listDevices, Response: devices{}, Returns: "The user's devices", Problems: missing,
+	}, {
+		Op:    operation("remove-device", http.MethodPost, userPath+"/devices/remove", "Remove a device", "The token is in the body, to keep it out of URLs."),
+		Scope: scopeUsers, Serve: s.changeDevice((*users.Client).RemoveDevice), Body: device{}, Example: tokenMember,
+		Response: devices{}, Returns: "The remaining devices", Problems: missingOrPurging,
+	}, {
+		Op: operation("erase-user", http.MethodPost, userPath+"/erase", "Erase a user",
+			"Cancels the user's jobs, removes their personal data, and revokes their tokens and links. Repeat the request until inFlight is 0."),
+		Scope: string(httpapi.ScopeOperate), Serve: s.erase, Body: eraseUser{}, BodyOptional: true, Example: `{"reason": "Ticket 1234"}`,
+		Response: erasedUser{}, Returns: "The number of jobs",
+	}}
+}
+
+// user has the fields of users.User.
+type user struct {
+	ID        string                     `json:"id,omitempty" maxLength:"255" doc:"Required in a batch. Otherwise it must match the path. It must not be an address"`
+	Name      string                     `json:"name,omitempty" maxLength:"255" doc:"Passed to templates"`
+	Locale    string                     `json:"locale,omitempty" doc:"A language tag, which selects templates"`
+	TimeZone  string                     `json:"timeZone,omitempty" doc:"An IANA time zone, for quiet hours and local times"`
+	Addresses map[notifyq.Channel]string `json:"addresses,omitempty" maxProperties:"16" doc:"One address for each channel"`
+}
+
+type storedUser struct {
+	_         struct{}                   `additionalProperties:"true"`
+	ID        string                     `json:"id"`
+	Name      wire.Text                  `json:"name"`
+	Locale    wire.Text                  `json:"locale"`
+	TimeZone  wire.Text                  `json:"timeZone"`
+	Addresses map[notifyq.Channel]string `json:"addresses"`
+}
+
+func (s server) putUser(ctx context.Context, c *route.Call) (any, error) {
+	var u user
+	if err := c.Decode(&u); err != nil {
+		return nil, err
+	}
+	if u.ID != "" && u.ID != userID(c) {
+		return nil, invalid("id", "must be omitted or match the request's user")
+	}
+	u.ID = userID(c)
+	if err := s.of(c).Put(ctx, users.User(u)); err != nil {
+		return nil, err
+	}
+	return s.getUser(ctx, c)
+}
+
+func (s server) getUser(ctx context.Context, c *route.Call) (any, error) {
+	u, err := s.of(c).Get(ctx, userID(c))
+	if u.Addresses == nil {
+		u.Addresses = map[notifyq.Channel]string{}
+	}
+	return storedUser{ID: u.ID, Name: wire.Text(u.Name), Locale: wire.Text(u.Locale), TimeZone: wire.Text(u.TimeZone), Addresses: u.Addresses}, err
+}
+
+type userBatch struct {
+	Users []user `json:"users" minItems:"1" maxItems:"1000" nullable:"false"`
+}
+
+type storedUsers struct {
+	_      struct{} `additionalProperties:"true"`
+	Stored int      `json:"stored"`
+}
+
+func (s server) putUsers(ctx context.Context, c *route.Call) (any, error) {
+	var batch userBatch
+	if err := c.Decode(&batch); err != nil {
+		return nil, err
+	}
+	if len(batch.Users) == 0 {
+		return nil, invalid("users", "must not be empty")
+	}
+	err := s.of(c).Put(ctx, each(batch.Users, func(u user) users.User { return users.User(u) })...)
+	if broken, ok := errors.AsType[*notifyq.InvalidError](err); ok && len(batch.Users) == 1 && broken.Field != "Tenant" {
+		err = invalid("Users[0]."+broken.Field, broken.Rule) // Put gives a single user no index
+	}
+	return storedUsers{Stored: len(batch.Users)}, err
+}
+
+// device has the fields of users.Device.
+type device struct {
+	Channel      notifyq.Channel `json:"channel" doc:"Where its jobs are scheduled, such as PUSH or PUSH.ios"`
+	Token        string          `json:"token,omitempty" doc:"Required without a subscription"`
+	Subscription json.RawMessage `json:"subscription,omitempty" doc:"A browser's Web Push subscription, of at most 4 KiB"`
+}
+
+type storedDevice struct {
+	_            struct{}        `additionalProperties:"true"`
+	Channel      notifyq.Channel `json:"channel"`
+	Token        string          `json:"token"`
+	Subscription json.RawMessage `json:"subscription,omitempty"`
+}
+
+type devices struct {
+	_     struct{}       `additionalProperties:"true"`
+	Items []storedDevice `json:"items" nullable:"false" doc:"The most recently registered first"`
+}
+
+func (s server) changeDevice(change func(*users.Client, context.Context, string, users.Device) error) func(context.Context, *route.Call) (any, error) {
+	return func(ctx context.Context, c *route.Call) (any, error) {
+		var d device
+		if err := c.Decode(&d); err != nil {
+			return nil, err
+		}
+		if err := change(s.of(c), ctx, userID(c), users.Device(d)); err != nil {
+			return nil, err
+		}
+		return s.listDevices(ctx, c)
+	}
+}
+
+func (s server) listDevices(ctx context.Context, c *route.Call) (any, error) {
+	all, err := s.of(c).Devices(ctx, userID(c))
+	return devices{Items: each(all, func(d users.Device) storedDevice {
+		return storedDevice{Channel: d.Channel, Token: d.Token, Subscription: d.Subscription}
+	})}, err
+}
+
+type eraseUser struct {
+	Reason string `json:"reason,omitempty" maxLength:"255" doc:"The reason, recorded in the audit log with the caller's name"`
+}
+
+type erasedUser struct {
+	_ struct{} `additionalProperties:"true"`
+	wire.Erased
+	Warning string `json:"warning,omitempty" doc:"Present if there was nothing to erase"`
+}
+
+func (s server) erase(ctx context.Context, c *route.Call) (any, error) {
+	var body eraseUser
+	if err := c.Decode(&body); err != nil {
+		return nil, err
+	}
+	_, err := s.of(c).Get(ctx, userID(c))
+	unknown := errors.Is(err, notifyq.ErrNotFound)
+	if err != nil && !unknown {
+		return nil, err
+	}
+	done, err := s.of(c).Erase(ctx, userID(c), notifyq.Operation{Actor: c.Actor, Reason: body.Reason})
+	result := erasedUser{Erased: wire.Erased{Erased: done.Erased, Cancelled: done.Cancelled, InFlight: done.InFlight}}
+	if unknown && done.Erased+done.InFlight == 0 {
+		result.Warning = "The user is unknown in this tenant, or was already erased."
+	}
+	return result, err
+}
