@@ -17,6 +17,12 @@ import (
 // returns a reply for a command's verb or for the "." that ends a message.
 func newMailServer(t *testing.T, override func(step string) string) (settings []string) {
 	t.Helper()
+	return newMailbox(t, override, func([]byte) {})
+}
+
+// newMailbox is like newMailServer, and passes each message to received.
+func newMailbox(t *testing.T, override func(step string) string, received func(message []byte)) (settings []string) {
+	t.Helper()
 	listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	var sessions sync.WaitGroup
@@ -26,7 +32,7 @@ func newMailServer(t *testing.T, override func(step string) string) (settings []
 			if err != nil {
 				return
 			}
-			sessions.Go(func() { talk(textproto.NewConn(conn), override) })
+			sessions.Go(func() { talk(textproto.NewConn(conn), override, received) })
 		}
 	})
 	t.Cleanup(func() {
@@ -36,7 +42,7 @@ func newMailServer(t *testing.T, override func(step string) string) (settings []
 	return []string{"PROVIDER=smtp", "SMTP_FROM=no-reply@shop.example", "SMTP_URL=smtp://" + listener.Addr().String()}
 }
 
-func talk(conn *textproto.Conn, override func(step string) string) {
+func talk(conn *textproto.Conn, override func(step string) string, received func(message []byte)) {
 	defer conn.Close()
 	for reply := "220 ready"; conn.PrintfLine("%s", reply) == nil; {
 		line, err := conn.ReadLine()
@@ -49,9 +55,11 @@ func talk(conn *textproto.Conn, override func(step string) string) {
 			return
 		case step == "DATA":
 			_ = conn.PrintfLine("354 go on")
-			if _, err := conn.ReadDotBytes(); err != nil {
+			message, err := conn.ReadDotBytes()
+			if err != nil {
 				return
 			}
+			received(message)
 			step = "."
 		}
 		reply = cmp.Or(override(step), "250 ok")

@@ -27,6 +27,7 @@ import (
 	"github.com/notifyq/notifyq/metrics"
 	"github.com/notifyq/notifyq/recipients"
 	"github.com/notifyq/notifyq/templates"
+	"github.com/notifyq/notifyq/users"
 )
 
 // probeGrace is how long probes and scrapes may finish after a worker has drained. With 2 s to record outcomes and 1 s
@@ -61,6 +62,7 @@ type Node struct {
 	handler http.Handler
 
 	templates *templates.Set // nil without TEMPLATES_DIR
+	users     *users.Client  // nil without USERS
 }
 
 // NewNode does not connect to the database. Call Close if Run is never called.
@@ -99,6 +101,9 @@ func (n *Node) assemble(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	if n.users, err = n.newUsers(); err != nil {
+		return err
+	}
 	database, err := n.probed(ctx, n.pool)
 	if err != nil {
 		return err
@@ -116,7 +121,7 @@ func (n *Node) assemble(ctx context.Context) (err error) {
 		return err
 	}
 	if n.cfg.Worker {
-		if n.worker, err = newWorker(s, n.pool, n.client, n.templates, n.metrics.Collector, n.log); err != nil {
+		if n.worker, err = newWorker(s, n.pool, n.client, n.attach, n.metrics.Collector, n.log); err != nil {
 			return err
 		}
 		checks.Beating = n.worker.beating
@@ -192,7 +197,7 @@ func (n *Node) routes() (http.Handler, error) {
 			MaxMemoryBytes: int64(s.APIMemoryMB) << 20, MaxRequests: s.APIMaxConnections / 4 * 3, PoolSize: s.DatabasePoolMax,
 		},
 		Keys: s.APIKeys, Stored: n.keys, Public: auth.RequireKeys(s.Host, nil) != nil,
-		Docs: s.Docs, Console: n.consoleSessions(), Health: n.health, Reports: webhooks,
+		Docs: s.Docs, Console: n.consoleSessions(), Health: n.health, Reports: webhooks, Users: n.users,
 	}
 	if s.MetricsPort == nil {
 		cfg.Metrics = n.metrics
@@ -251,6 +256,9 @@ func (n *Node) Run(ctx context.Context, ln net.Listener) error {
 	background.Go(func() { n.health.Watch(serve) })
 	background.Go(func() { n.expectReports(serve) })
 	background.Go(func() { n.register(work) })
+	if n.users != nil && n.worker != nil {
+		background.Go(func() { _ = n.users.Run(work) }) // fails only for a scoped client
+	}
 	var served, scraped error
 	if metricsLn != nil {
 		background.Go(func() {

@@ -17,7 +17,6 @@ import (
 	"github.com/notifyq/notifyq/internal/store/schema"
 	"github.com/notifyq/notifyq/metrics"
 	"github.com/notifyq/notifyq/publishers/webhook"
-	"github.com/notifyq/notifyq/templates"
 )
 
 const (
@@ -40,7 +39,7 @@ type worker struct {
 }
 
 // newWorker validates everything that the worker needs to run.
-func newWorker(s settings.Settings, pool *pgxpool.Pool, client *notifyq.Client, set *templates.Set, collector *metrics.Collector, log *slog.Logger) (*worker, error) {
+func newWorker(s settings.Settings, pool *pgxpool.Pool, client *notifyq.Client, attach func(*notifyq.WorkerConfig), collector *metrics.Collector, log *slog.Logger) (*worker, error) {
 	providers, err := provider.New(s, pool, log)
 	if err != nil {
 		return nil, err
@@ -50,9 +49,7 @@ func newWorker(s settings.Settings, pool *pgxpool.Pool, client *notifyq.Client, 
 	w.cfg = workerConfig(s)
 	w.cfg.Providers, w.cfg.Logger, w.cfg.Client = providers.Channels, log, client
 	w.cfg.Settings = s.Compared(settings.RoleWorker)
-	if set != nil {
-		w.cfg.Prepare = set.Prepare
-	}
+	attach(&w.cfg)
 	if s.ArchiveDir != "" {
 		if w.cfg.Archive, err = newDirArchive(s.ArchiveDir, time.Now); err != nil {
 			return nil, fmt.Errorf("ARCHIVE_DIR: %w", err)

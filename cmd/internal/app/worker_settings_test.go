@@ -26,7 +26,7 @@ func TestIsolationSettingsReachTheWorker(t *testing.T) {
 		require.NoError(t, err)
 		collector, err := metrics.New(metrics.Config{Client: client})
 		require.NoError(t, err)
-		w, err := newWorker(s, db.Pool, client, nil, collector, slog.New(slog.DiscardHandler))
+		w, err := newWorker(s, db.Pool, client, func(*notifyq.WorkerConfig) {}, collector, slog.New(slog.DiscardHandler))
 		require.NoError(t, err)
 		return w.cfg
 	}

@@ -46,6 +46,10 @@ func (s screen) welcome(set settings.Settings, base string) {
 	if set.TemplatesDir != "" {
 		s.say("\nTemplate previews: %s/inbox?template", base)
 	}
+	if set.Users {
+		s.say("\nUsers are enabled. Store one:\n")
+		s.say(`  curl -sS -X PUT %s/users/u1 -H 'Content-Type: application/json' -d '{"name":"Ann","addresses":{"EMAIL":"ann@example.com"}}'`, base)
+	}
 	if set.Console {
 		s.say("\nWeb console: %s/console/", base)
 	}

@@ -20,6 +20,9 @@ func (s Settings) Compared(role Role) []notifyq.Setting {
 		templates.Value = "set" // the path may differ between machines
 	}
 	all := append(s.apiDefaults(role), templates)
+	if s.Users && role == RoleWorker {
+		all = append(all, notifyq.Setting{Name: "USERS_RETENTION_DAYS", Value: strconv.Itoa(s.UsersRetentionDays)})
+	}
 	for _, channel := range slices.Compact(slices.Sorted(slices.Values(s.Channels))) {
 		if role == RoleWorker && len(s.FailoverOf(channel)) == 0 {
 			continue
@@ -43,7 +46,7 @@ func (s Settings) apiDefaults(role Role) (all []notifyq.Setting) {
 		}
 		if value := row.show(); value != row.fallback {
 			all = append(all, notifyq.Setting{Name: row.name, Value: value})
-		} else if role == RoleAPI {
+		} else if role == RoleAPI || s.readForUsers(row.name) {
 			all = append(all, notifyq.Setting{Name: row.name})
 		}
 	}
@@ -57,6 +60,9 @@ func (s Settings) channelValues(channel notifyq.Channel, role Role) map[string]s
 		return channel == medium || slices.ContainsFunc(names, func(name string) bool { return homeOf(KindOf(name)) == medium })
 	}
 	values := map[string]string{variable: strings.Join(s.FailoverOf(channel), ","), variable + tenantsSuffix: "", "PUBLIC_URL": s.PublicURL}
+	if values["USERS"] = ""; s.Users {
+		values["USERS"] = "true"
+	}
 	if role == RoleAPI && values[variable] == ProviderMock { // its default
 		delete(values, variable)
 	}

@@ -64,7 +64,7 @@ func (s Settings) IgnoredBy(role Role, environ []string) (found Ignored) {
 			text = given[row.name+fileSuffix]
 		}
 		switch reader := row.reader(); {
-		case text == "" || reader == both || reader == role || strings.HasPrefix(row.name, "AWS_"):
+		case text == "" || reader == both || reader == role || s.readForUsers(row.name) || strings.HasPrefix(row.name, "AWS_"):
 		case row.name == "API_KEYS", row.secret && strings.HasPrefix(row.group, groupOf("")):
 			found.Shared = true
 		case text != row.fallback:

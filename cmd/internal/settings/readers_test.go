@@ -28,6 +28,7 @@ func TestSettingsOfTheOtherBinaryAreListed(t *testing.T) {
 	}{
 		{RoleWorker, "AMBIGUOUS_POLICY=park MAX_RETRIES=999 RETENTION_DAYS=7", Ignored{[]string{"AMBIGUOUS_POLICY"}, RoleAPI, false}},
 		{RoleWorker, "PROVIDER_SMS_MAX_PAYLOAD_BYTES=70000", Ignored{[]string{"PROVIDER_SMS_MAX_PAYLOAD_BYTES"}, RoleAPI, false}},
+		{RoleWorker, "USERS=true RECIPIENT_FORMS=together", Ignored{}},
 		{RoleWorker, "API_KEYS=" + key, Ignored{Shared: true}},
 		{RoleAPI, "AMBIGUOUS_POLICY=park RETENTION_DAYS=7 PUBLIC_URL=https://h.example", Ignored{[]string{"RETENTION_DAYS"}, RoleWorker, false}},
 		{RoleAPI, "WEBHOOK_URL=https://h.example RESEND_API_KEY=another-program", Ignored{[]string{"WEBHOOK_URL"}, RoleWorker, false}},
@@ -77,6 +78,9 @@ func TestComparedSettingsDifferOnlyIfMessagesWould(t *testing.T) {
 		{RoleAPI, "", "AMBIGUOUS_POLICY=park", ""},
 		{RoleAPI, "", "TEMPLATES_DIR=/a", "TEMPLATES_DIR"},
 		{RoleAPI, "TEMPLATES_DIR=/b", "TEMPLATES_DIR=/a", ""},
+		{RoleAPI, "CHANNELS=SMS", "USERS=true", "USERS"},
+		{RoleAPI, "USERS=true", "USERS=true RECIPIENT_FORMS=together", "RECIPIENT_FORMS"},
+		{RoleWorker, "USERS=true", "USERS=true USERS_RETENTION_DAYS=7", "USERS_RETENTION_DAYS"},
 		{RoleAPI, smtp + "SMTP_FROM=a@a.example EMAIL_SENDERS=a.example", "", ""},
 		{RoleAPI, "", "EMAIL_SENDERS=a.example", "EMAIL_SENDERS"},
 	} {

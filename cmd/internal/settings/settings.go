@@ -45,6 +45,10 @@ type Settings struct {
 	PublicURL      string // without a trailing slash
 	EncryptionKeys []string
 
+	Users              bool
+	UsersRetentionDays int
+	UsersOrigins       []string
+
 	APIMemoryMB       int
 	APIMaxConnections int
 

@@ -27,7 +27,7 @@ func TestDefaultsAreTheContract(t *testing.T) {
 		require.Equal(t, Settings{
 			DatabaseURL: "postgres://u:canary@h/db", DatabaseSchema: "notifyq", DatabaseHints: notifyq.HintsAuto, DatabasePoolMax: 10,
 			Host: "127.0.0.1", Port: 3000, LogLevel: slog.LevelInfo, Docs: true, Console: true,
-			APIMemoryMB: 128, APIMaxConnections: 4096, TenantWebhookRetentionDays: 30,
+			APIMemoryMB: 128, APIMaxConnections: 4096, TenantWebhookRetentionDays: 30, UsersRetentionDays: 90,
 			Channels:   []notifyq.Channel{notifyq.ChannelEmail, notifyq.ChannelSMS, notifyq.ChannelPush},
 			MaxRetries: 999, AmbiguousPolicy: notifyq.AmbiguousRetry, RecipientForms: FormsApart,
 			WorkerConcurrency: 10, WorkerPayloadMemoryMB: 32, WorkerPollInterval: time.Second, WorkerShutdownTimeout: 10 * time.Second,
@@ -46,6 +46,7 @@ func TestEverySettingReachesItsField(t *testing.T) {
 		"DATABASE_URL=host=h user=u password=canary", "DATABASE_READ_URL=host=r", "DATABASE_SCHEMA=s1", "DATABASE_GRANT_TO=a b", "DATABASE_HINTS=off", "DATABASE_POOL_MAX=2", "HOST=0.0.0.0", "PORT=0",
 		"LOG_LEVEL=DEBUG", "API_KEYS=" + key, "API_REQUIRE_REASON=1", "API_MEMORY_MB=20", "API_MAX_CONNECTIONS=21", "DOCS=0", "CONSOLE=0", "DEMO=1", "CHANNELS=EMAIL,x.y-z_1", "MAX_RETRIES=0", "AMBIGUOUS_POLICY=park",
 		"RECIPIENT_FORMS=aliases", "RECIPIENT_COUNTRY=GB",
+		"USERS=true", "USERS_RETENTION_DAYS=23", "USERS_ALLOWED_ORIGINS=https://App.example/, http://localhost:5173", "PUBLIC_URL=https://n.example",
 		"WORKER_CONCURRENCY=3", "WORKER_PAYLOAD_MEMORY_MB=48", "WORKER_BATCH_SIZE=4", "WORKER_POLL_INTERVAL_MS=50", "WORKER_SHUTDOWN_TIMEOUT_MS=60",
 		"JOB_VISIBILITY_TIMEOUT_SECONDS=7", "RECOVERY_INTERVAL_MS=800", "BASE_RETRY_DELAY_MS=9", "MAX_RETRY_DELAY_MS=10", "GIVE_UP_AFTER_HOURS=19",
 		"LOW_PRIORITY_SHARE=0.25", "RATE_LIMIT_MAX=11", "RATE_LIMIT_RESERVE=10", "RATE_LIMIT_WINDOW_SECONDS=12", "PROVIDER=http", "PROVIDER_TIMEOUT_MS=13",
@@ -65,6 +66,7 @@ func TestEverySettingReachesItsField(t *testing.T) {
 		Host: "0.0.0.0", Port: 0, LogLevel: slog.LevelDebug, Demo: true, APIRequireReason: true, APIMemoryMB: 20, APIMaxConnections: 21,
 		Channels: []notifyq.Channel{"EMAIL", "x.y-z_1"}, MaxRetries: 0, AmbiguousPolicy: notifyq.AmbiguousPark,
 		RecipientForms: FormsAliases, RecipientCountry: "GB",
+		Users: true, UsersRetentionDays: 23, UsersOrigins: []string{"https://app.example", "http://localhost:5173"}, PublicURL: "https://n.example",
 		WorkerConcurrency: 3, WorkerPayloadMemoryMB: 48, WorkerBatchSize: 4, WorkerPollInterval: 50 * time.Millisecond,
 		WorkerShutdownTimeout: 60 * time.Millisecond, VisibilityTimeout: 7 * time.Second, RecoveryInterval: 800 * time.Millisecond,
 		BaseRetryDelay: 9 * time.Millisecond, MaxRetryDelay: 10 * time.Millisecond, GiveUpAfter: 19 * time.Hour, LowPriorityShare: 0.25,
@@ -102,6 +104,9 @@ func TestInvalidValueErrorNamesSettingButNotValue(t *testing.T) {
 		"API_MAX_CONNECTIONS":            {"0", "15", "1048577"},
 		"DOCS":                           {"yes", "TRUE", "2", " true"},
 		"CONSOLE":                        {"yes", "on"},
+		"USERS":                          {"yes"},
+		"USERS_RETENTION_DAYS":           {"0", "3651"},
+		"USERS_ALLOWED_ORIGINS":          {"canary.example", "https://canary.example/app", "https://*.canary.example", "https://canary.example,"},
 		"DEMO":                           {"on"},
 		"CHANNELS":                       {",", "EMAIL,", "EMAIL, SMS", "EMAIL,EMAIL", "1A", "canary!", strings.Repeat("x", 65)},
 		"MAX_RETRIES":                    {"-1", "1000"},
@@ -168,7 +173,7 @@ func TestInvalidValueErrorNamesSettingButNotValue(t *testing.T) {
 		require.False(t, names[row.name], row.name)
 		names[row.name] = true
 	}
-	require.Len(t, names, 82)
+	require.Len(t, names, 86)
 }
 
 // A setting that this role ignores may be used later, and is logged at startup.

@@ -29,6 +29,7 @@ const (
 	groupProvider  = "Provider"
 	groupWebhook   = "Webhook"
 	groupRetention = "Retention"
+	groupUsers     = "Users"
 )
 
 // Upper bounds, which match the library's where it has them.
@@ -44,6 +45,7 @@ func table(s *Settings) []setting {
 	var rows []setting
 	for _, part := range [][]setting{
 		databaseRows(s), httpRows(s), jobRows(s), workerRows(s), providerRows(s), webhookRows(s), reportSourceRows(s), retentionRows(s),
+		userRows(s),
 	} {
 		rows = append(rows, part...)
 	}
@@ -100,7 +102,7 @@ func jobRows(s *Settings) []setting {
 		row("EMAIL_SENDERS", "", senders(&s.EmailSenders),
 			"addresses and domains allowed as an email's from; semicolons separate lists, and TENANT= starts a tenant's list"),
 		row("RECIPIENT_FORMS", FormsApart, word(&s.RecipientForms, FormsApart, FormsTogether, FormsAliases),
-			"recipient matching in notifyq-api; together ignores email case and phone number formatting, and aliases also ignores +tags").readBy(RoleAPI),
+			"recipient matching in notifyq-api, and in workers with USERS=true; together ignores email case and phone number formatting, and aliases also ignores +tags").readBy(RoleAPI),
 		row("RECIPIENT_COUNTRY", "", country(&s.RecipientCountry), "country of phone numbers without a country code, which the built-in SMS providers then receive in E.164"),
 		row("TEMPLATES_DIR", "", directory(&s.TemplatesDir),
 			"directory of templates, with which the API checks templated payloads and the worker renders them"),
