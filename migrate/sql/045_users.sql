@@ -53,14 +53,14 @@ create table if not exists {{.Schema}}.user_categories (
 ---- step: create user_notices ----
 -- One row for each notice and user, by which a repeat is recognized. A row with content is also an inbox item.
 -- id is a UUIDv7, so it orders the inbox. Retention counts from due_at, when the notice's last job is due.
+-- state is 0 (unseen), 1 (seen), 2 (read) or 3 (archived). read_at is when the item was first read.
 create table if not exists {{.Schema}}.user_notices (
     ref         uuid        not null,
     id          uuid        not null,
     created_at  timestamptz not null,
     due_at      timestamptz not null,
-    seen_at     timestamptz,
     read_at     timestamptz,
-    archived_at timestamptz,
+    state       smallint    not null default 0,
     tenant      text collate "C" not null,
     key         text collate "C" not null,
     category    text collate "C" not null,
@@ -68,10 +68,7 @@ create table if not exists {{.Schema}}.user_notices (
     content     jsonb,
     primary key (tenant, ref, key)
 );
-create index if not exists user_notices_item on {{.Schema}}.user_notices (ref, id) where content is not null;
-create index if not exists user_notices_inbox on {{.Schema}}.user_notices (ref, id) where content is not null and archived_at is null;
-create index if not exists user_notices_unread on {{.Schema}}.user_notices (ref, id) where content is not null and archived_at is null and read_at is null;
-create index if not exists user_notices_archived on {{.Schema}}.user_notices (ref, id) where content is not null and archived_at is not null;
+create index if not exists user_notices_item on {{.Schema}}.user_notices (ref, state, id) where content is not null;
 create index if not exists user_notices_due on {{.Schema}}.user_notices (due_at);
 
 ---- step: grant the tables of users ----
