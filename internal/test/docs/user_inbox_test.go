@@ -1,0 +1,36 @@
+package docs_test
+
+import (
+	"context"
+	"net/http"
+	"time"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/users"
+)
+
+// The snippets of docs/guides/preferences.md.
+func _(ctx context.Context, client *notifyq.Client, people *users.Client, mux *http.ServeMux) ([]users.Preference, string, error) {
+	list, err := people.SetPreferences(ctx, "u42", users.Preference{Category: "mention", Channel: notifyq.ChannelEmail, Enabled: false})
+
+	mux.Handle("/me/", people.Handler())
+	link, err := people.PreferencesURL(ctx, "u42")
+
+	err = client.Policies().Set(ctx, "mention", notifyq.Policy{Unsubscribe: true}, notifyq.Operation{})
+	return list, link, err
+}
+
+// The snippets of docs/guides/user-inbox.md.
+func _(ctx context.Context, people *users.Client, mux *http.ServeMux) (int, string, error) {
+	err := people.SetCategory(ctx, "mention", users.Category{Via: []users.Via{
+		{Channel: users.Inbox},
+		{Channel: notifyq.ChannelEmail, Delay: 10 * time.Minute, UnlessRead: true},
+	}})
+
+	page, err := people.Inbox(ctx, "u42", users.InboxParams{Limit: 10})
+	changed, err := people.Mark(ctx, "u42", users.Read, users.Selection{UpTo: page.UpTo})
+
+	mux.Handle("/me/", people.Handler())
+	token, err := people.Token(ctx, "u42", time.Hour)
+	return changed, token, err
+}
