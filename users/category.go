@@ -117,7 +117,7 @@ func (c *Client) checkVia(field string, v Via, hasInbox bool) error {
 }
 
 const (
-	setCategorySQL    = `
+	setCategorySQL = `
 insert into @user_categories (name, definition) values ($1, $2::text::jsonb) on conflict (name) do update set definition = excluded.definition`
 	categoriesSQL = `select c.name, c.definition::text from @user_categories c order by c.name`
 	categorySQL   = `select c.name, c.definition::text from @user_categories c where c.name = $1`

@@ -30,7 +30,7 @@ type fanOut struct {
 	now       time.Time // by the database clock
 	category  Category
 	essential bool
-	chosen map[uuid.UUID]choices // by ref
+	chosen    map[uuid.UUID]choices // by ref
 	known     map[string]*addressee
 	fresh     []*addressee // those who have not had the notice, in the order of their IDs
 	reused    bool         // somebody had a different notice with the key
@@ -43,9 +43,9 @@ type fanOut struct {
 // An addressee is a known user of a notice.
 type addressee struct {
 	User
-	ref         uuid.UUID
-	contacts    []contact // newest first
-	replayed    bool
+	ref      uuid.UUID
+	contacts []contact // newest first
+	replayed bool
 
 	notice            uuid.UUID
 	sendAt, expiresAt time.Time

@@ -28,7 +28,7 @@ type payloads struct {
 	set    *templates.Set                    // nil for plain payloads
 	share  func(text string) (string, error) // stores a content and returns its ID; nil if nothing is shared
 
-	shapes map[shapeKey]shape
+	shapes      map[shapeKey]shape
 	checkedItem []byte // the latest valid inbox item, which is usually also the next
 }
 

@@ -39,7 +39,9 @@ type User struct {
 	Addresses map[notifyq.Channel]string
 }
 
-func (c *Client) checkID(field, id string) error { return c.core.CheckName(field, id, notifyq.MaxUserBytes) }
+func (c *Client) checkID(field, id string) error {
+	return c.core.CheckName(field, id, notifyq.MaxUserBytes)
+}
 
 var languageTag = regexp.MustCompile(`^[A-Za-z]{2,8}([-_][A-Za-z0-9]{1,8})*$`)
 
