@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"os"
 	"os/exec"
 	"syscall"
@@ -62,7 +63,7 @@ const childArg = "child"
 
 // children maps task names to their implementations.
 func children() map[string]func(context.Context, task) (figures, error) {
-	return map[string]func(context.Context, task) (figures, error){
+	all := map[string]func(context.Context, task) (figures, error){
 		"notifyq drain":       drainNotifyq,
 		"notifyq worker":      workNotifyq,
 		"notifyq past":        makePast,
@@ -93,6 +94,8 @@ func children() map[string]func(context.Context, task) (figures, error) {
 		"river commit":        commitRiver,
 		"interleaved enqueue": enqueueInterleaved,
 	}
+	maps.Copy(all, userTasks())
+	return all
 }
 
 // child is a process that runs a task.

@@ -77,7 +77,7 @@ func measurements(o options) []measurement {
 	return slices.Concat(inTransactions(o), drains(o), bigDrains(o), schedules(o), lives(o), smtpCampaigns(o), isolation(o), featureBursts(o), []measurement{
 		gated(o), realisticDrain(o), suppressed(o), untuned(o), abreast(o), lists(o), deliveryReports(o), batchedCampaign(o),
 		erasures(o),
-	})
+	}, userMeasurements(o))
 }
 
 // drainer returns a constructor for contenders that drain the given number of jobs.
