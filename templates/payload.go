@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/wire/content"
@@ -108,6 +109,13 @@ func (m *templated) parseMember(name string, value []byte) error {
 		m.data = value
 	case name == "data":
 		return invalid(name, "must be a JSON object")
+	case name == "dataJSON":
+		if value[0] == '"' {
+			m.data = []byte(strings.TrimSpace(text(value)))
+		}
+		if !isObject(m.data) || strictjson.Check(m.data, strictjson.Limits{MaxBytes: len(m.data), MaxDepth: notifyq.MaxPayloadDepth}) != nil {
+			return invalid(name, "must be a string that contains a JSON object")
+		}
 	case name == "user":
 		if json.Unmarshal(value, &m.user) != nil {
 			return invalid(name, "must be a JSON object with the strings id and name")

@@ -210,6 +210,21 @@ func TestErrorsNameTheMistakeButNoValue(t *testing.T) {
 	}
 }
 
+func TestVariablesCanBeOneString(t *testing.T) {
+	t.Parallel()
+	set := load(t, "t/sms.tmpl", "{{.Data.a}}")
+	render := func(value string) ([]byte, error) {
+		return set.Render(notifyq.Notification{Channel: "sms", Payload: []byte(`{"$notifyqTemplate":{"name":"t","dataJSON":` + value + `}}`)})
+	}
+	rendered, err := render(`" {\"a\":\"hello\"}"`)
+	require.NoError(t, err)
+	require.Contains(t, string(rendered), "hello")
+	for _, value := range []string{`{"a":1}`, `""`, `"[]"`, `"{\"a\":"`} {
+		_, err = render(value)
+		require.ErrorContains(t, err, "dataJSON", value)
+	}
+}
+
 func TestValidatorsSeeTheRenderedPayload(t *testing.T) {
 	t.Parallel()
 	var seen string
