@@ -29,7 +29,7 @@ func (c *Client) checkDevice(id string, d Device) (contact, error) {
 	if err := cmp.Or(c.broken, c.checkID("ID", id), c.checkContactChannel("Channel", d.Channel)); err != nil {
 		return contact{}, err
 	}
-	if d.Channel == notifyq.ChannelEmail || d.Channel == notifyq.ChannelSMS {
+	if covers(notifyq.ChannelEmail, d.Channel) || covers(notifyq.ChannelSMS, d.Channel) {
 		return contact{}, invalid("Channel", "must not be EMAIL or SMS; set those in the user's addresses")
 	}
 	var subscription []byte
@@ -64,64 +64,102 @@ func (c *Client) checkDevice(id string, d Device) (contact, error) {
 }
 
 const (
+	// The cast keeps the planner from reading all of the partial index user_contacts_owner.
+	isDeviceSQL = `c.device::int = 1`
+	// A token is the same on a channel and its subchannels.
+	sameTokenSQL = `c.canonical = $3 and c.tenant || '' = $1 and ` + isDeviceSQL + `
+   and split_part(c.channel, '.', 1) = split_part($2::text, '.', 1)`
+
+	lastOwnerSQL = `
+select u.id, c.address
+  from (select c.ref, c.address from @user_contacts c where ` + sameTokenSQL + ` order by c.registered_at desc limit 1) c
+ cross join lateral (select u.id from @users u where u.ref = c.ref offset 0) u`
+
 	releaseTokenSQL = `
-update @user_contacts c set removed_at = statement_timestamp(), subscription = null
- where c.channel = $3 and c.canonical = $4 and c.tenant = any(array[$1::text]) and c.device and c.removed_at is null and c.ref <> $2::uuid`
+update @user_contacts c set removed_at = statement_timestamp(), subscription = null where ` + sameTokenSQL + ` and c.removed_at is null`
+
+	// Limits count by recipient, so the next owner would otherwise wait for the previous owner's slots.
+	freeSlotsSQL = `
+with jobs as materialized (
+    select n.id from (select n.id, n.recipient from @notifications n
+                       where n.user_id = $2 and n.tenant = $1 order by n.id desc limit 5000) n
+     where n.recipient = $3
+), reservations as (
+    delete from @rate_limit_reservations r using jobs where r.job_id = any(array[jobs.id])
+)
+delete from @category_usage u using jobs where u.job_id = any(array[jobs.id])`
 
 	dropOldestDevicesSQL = `
 with old as materialized (
-    select c.channel, c.canonical from @user_contacts c
-     where c.tenant = $1 and c.ref = $2::uuid and c.device and c.removed_at is null order by c.registered_at desc offset $3
+    select c.channel, c.canonical from (select * from @user_contacts c where c.tenant = $1 and c.ref = $2::uuid offset 0) c
+     where c.device and c.removed_at is null order by c.registered_at desc offset $3
 )
 update @user_contacts c set removed_at = statement_timestamp(), subscription = null from old
  where c.tenant = $1 and c.ref = $2::uuid and c.channel = any(array[old.channel]) and c.canonical = any(array[old.canonical])`
 
 	removeDeviceSQL = `
 update @user_contacts c set removed_at = statement_timestamp(), subscription = null
- where c.tenant = $1 and c.ref = $2::uuid and c.channel = $3 and c.canonical = $4 and c.device
+ where c.tenant = $1 and c.ref = $2::uuid and c.channel = $3 and c.canonical = $4 and ` + isDeviceSQL + `
 returning true`
 )
 
 // AddDevice registers a device for an existing user, and may be called whenever the app starts. A user has up to 20 devices,
 // and a further one replaces the least recently registered.
 //
-// A token belongs to one user of a tenant. If another user had it, that user's waiting jobs for it are cancelled.
-// The call also removes the token's suppression with [notifyq.SuppressionInvalid].
+// A token belongs to one user of a tenant. If another user had it, that user's waiting jobs for it are cancelled, and their
+// unsubscribes and use of rate limits no longer count. The call also removes a suppression with [notifyq.SuppressionInvalid].
 func (c *Client) AddDevice(ctx context.Context, id string, d Device) error {
 	device, err := c.checkDevice(id, d)
 	if err != nil {
 		return err
 	}
-	channel := string(d.Channel)
 	return c.write(ctx, "add device", func(q store.Querier) error {
 		locked, err := c.lockUser(ctx, q, id)
 		if err != nil {
 			return err
 		}
-		if err := c.lock(ctx, q, "device", channel, device.canonical); err != nil { // two users may register it at once
+		if err := c.releaseToken(ctx, q, id, &device); err != nil {
 			return err
 		}
 		ref := locked.String()
 		var row columns
-		row.add(ref, channel, device.canonical, device.address, device.subscription)
-		for _, step := range []struct {
-			sql  string
-			args []any
-		}{
-			{releaseTokenSQL, []any{c.tenant, ref, channel, device.canonical}},
-			{addContactsSQL, row.args(c.tenant, true)},
-			{dropOldestDevicesSQL, []any{c.tenant, ref, maxDevices}},
-			{forgetContactsSQL, []any{c.tenant, true, []string{ref}, maxPastContacts}},
-		} {
-			if err := c.exec(ctx, q, step.sql, step.args...); err != nil {
-				return err
-			}
+		row.add(ref, string(device.channel), device.canonical, device.address, device.subscription)
+		if err := c.exec(ctx, q, addContactsSQL, row.args(c.tenant, true)...); err != nil {
+			return err
 		}
-		_, err = c.core.Store.RemoveSuppressions(ctx, q, store.Removal{SuppressionFilter: store.SuppressionFilter{
-			Tenant: &c.tenant, Addresses: []string{device.canonical}, Channel: channel, Reason: store.SuppressInvalid,
+		if err := c.exec(ctx, q, dropOldestDevicesSQL, c.tenant, ref, maxDevices); err != nil {
+			return err
+		}
+		return c.exec(ctx, q, forgetContactsSQL, c.tenant, true, []string{ref}, maxPastContacts)
+	})
+}
+
+// releaseToken takes a token from whoever has it, and prepares it for the user id.
+func (c *Client) releaseToken(ctx context.Context, q store.Querier, id string, device *contact) error {
+	if err := c.lock(ctx, q, "device", device.canonical); err != nil { // two users may register it at once
+		return err
+	}
+	var owner, address string
+	token := []any{c.tenant, string(device.channel), device.canonical}
+	if err := c.query(ctx, q, lastOwnerSQL, token, []any{&owner, &address}, nil); err != nil {
+		return err
+	}
+	if err := c.exec(ctx, q, releaseTokenSQL, token...); err != nil {
+		return err
+	}
+	lift := func(reason string) error {
+		_, err := c.core.Store.RemoveSuppressions(ctx, q, store.Removal{SuppressionFilter: store.SuppressionFilter{
+			Tenant: &c.tenant, Addresses: []string{device.canonical}, Channel: string(device.channel), Reason: reason,
 		}})
 		return err
-	})
+	}
+	if err := lift(store.SuppressInvalid); err != nil || owner == "" || owner == id {
+		return err
+	}
+	if err := lift(store.SuppressUnsubscribe); err != nil {
+		return err
+	}
+	return c.exec(ctx, q, freeSlotsSQL, c.tenant, owner, address)
 }
 
 // RemoveDevice removes a device, for example when the user signs out. Its waiting jobs are cancelled when they become due.
@@ -168,7 +206,7 @@ with walk as materialized (
 ), dead as (
     update @user_contacts c set removed_at = statement_timestamp(), subscription = null from walk
      where walk.reason = 'invalid' and c.channel = any(array[walk.channel]) and c.canonical = any(array[walk.address])
-       and c.device and c.removed_at is null and coalesce(walk.tenant, c.tenant) = c.tenant and c.registered_at < walk.created_at
+       and ` + isDeviceSQL + ` and c.removed_at is null and coalesce(walk.tenant, c.tenant) = c.tenant and c.registered_at < walk.created_at
 )
 select count(*) over (), walk.created_at, walk.id from walk order by walk.created_at desc, walk.id desc limit 1`
 

@@ -104,6 +104,7 @@ func (c *Client) eraseAddresses(ctx context.Context, id, ref string, op notifyq.
 	if err != nil {
 		return err
 	}
+	op.Reason = "address of an erased user" // the caller's may name the user, and only the user's erasure removes that
 	slices.Sort(addresses)
 	for _, address := range slices.Compact(addresses) {
 		shared, err := c.hasOthersJobs(ctx, id, address)

@@ -79,6 +79,14 @@ func (f *fanOut) run(ctx context.Context) error {
 			return err
 		}
 	}
+	// A user who gets nothing has no record, so a repeat neither lists them as replayed nor passes them over once they have a
+	// contact. Replace needs the record, or a late repeat would cancel a newer notice.
+	if !f.n.Replace {
+		f.fresh = slices.DeleteFunc(f.fresh, func(a *addressee) bool { return !a.reached && len(a.jobs) == 0 })
+	}
+	if len(f.fresh) == 0 {
+		return nil
+	}
 	if err := f.record(ctx); err != nil || len(f.fresh) == 0 {
 		return err
 	}
@@ -301,7 +309,13 @@ func (f *fanOut) schedule(ctx context.Context) error {
 		waiting = append(waiting, a.jobs...)
 	}
 	if len(f.fresh) >= minSharers && !f.n.Sensitive {
-		f.payloads.share = func(text string) (string, error) { return f.c.core.Store.StoreContent(ctx, f.q, f.c.tenant, text) }
+		ids := map[string]string{} // each locale and channel has the same texts
+		f.payloads.share = func(text string) (_ string, err error) {
+			if ids[text] == "" {
+				ids[text], err = f.c.core.Store.StoreContent(ctx, f.q, f.c.tenant, text)
+			}
+			return ids[text], err
+		}
 	}
 	for len(waiting) > 0 {
 		batch := make([]notifyq.Notification, 0, min(len(waiting), notifyq.MaxBatch))

@@ -174,12 +174,12 @@ func (a *app) begin() pgx.Tx {
 	return tx
 }
 
-// awaitLock returns once a statement in the app's schema waits for a lock.
-func (a *app) awaitLock() {
+// awaitLocks returns once n statements in the app's schema wait for a lock.
+func (a *app) awaitLocks(n int) {
 	a.t.Helper()
-	const sql = `select exists (select from pg_stat_activity where wait_event_type = 'Lock' and strpos(query, $1) > 0)`
+	const sql = `select count(*) >= $2 from pg_stat_activity where wait_event_type = 'Lock' and strpos(query, $1) > 0`
 	require.Eventually(a.t, func() (waits bool) {
-		return a.db.Storage().QueryRow(a.t.Context(), sql, a.db.Schema).Scan(&waits) == nil && waits
+		return a.db.Storage().QueryRow(a.t.Context(), sql, a.db.Schema, n).Scan(&waits) == nil && waits
 	}, patience, 5*time.Millisecond)
 }
 

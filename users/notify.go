@@ -62,6 +62,7 @@ type Result struct {
 	// Replayed lists the users who were given the notice by an earlier call.
 	Replayed []string
 	// Unreached lists the users who got neither a job nor an inbox item: they are unknown, have no contact or have opted out.
+	// A repeat tries them again, unless the notice has Replace.
 	Unreached []string
 }
 

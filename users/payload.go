@@ -28,8 +28,7 @@ type payloads struct {
 	set    *templates.Set                    // nil for plain payloads
 	share  func(text string) (string, error) // stores a content and returns its ID; nil if nothing is shared
 
-	shapes      map[shapeKey]shape
-	checkedItem []byte // the latest valid inbox item, which is usually also the next
+	shapes map[shapeKey]shape
 }
 
 type shapeKey struct {
@@ -79,16 +78,20 @@ func (p *payloads) shape(u *User, channel notifyq.Channel, digest *notifyq.Diges
 		if s.extra == nil {
 			s.extra = []byte(`{}`)
 		}
-		s.template = fmt.Appendf(nil, `{"name":%s,"locale":%s,"data":%s}`, quote(p.notice.Template), quote(u.Locale), p.notice.Data)
+		s.template = p.template(u, "data", p.notice.Data)
 		if !content.HasReference(s.template) { // the client's validators check it after expanding them
 			_, err = p.render(u, channel, s, digest)
 		}
 	}
 	s.size = len(s.extra) + len(s.template)
 	if err == nil && p.share != nil && digest == nil && s.size > minSharedBytes && !content.HasReference(s.payload(u)) {
+		// As one string, the variables are shared even if each of them is short.
+		if text := quote(string(p.notice.Data)); s.template != nil && len(text) >= minSharedBytes && len(text) <= maxDataBytes {
+			s.template = p.template(u, "dataJSON", text)
+		}
 		left := maxShared
-		if s.extra, err = p.shared(s.extra, &left); err == nil && s.template != nil {
-			s.template, err = p.shared(s.template, &left)
+		if s.template, err = p.shared(s.template, &left); err == nil {
+			s.extra, err = p.shared(s.extra, &left)
 		}
 	}
 	if p.shapes == nil {
@@ -96,6 +99,10 @@ func (p *payloads) shape(u *User, channel notifyq.Channel, digest *notifyq.Diges
 	}
 	p.shapes[key] = s
 	return s, err
+}
+
+func (p *payloads) template(u *User, member string, variables []byte) []byte {
+	return fmt.Appendf(nil, `{"name":%s,"locale":%s,%q:%s}`, quote(p.notice.Template), quote(u.Locale), member, variables)
 }
 
 func (p *payloads) render(u *User, channel notifyq.Channel, s shape, digest *notifyq.Digest) ([]byte, error) {
@@ -160,10 +167,12 @@ func (p *payloads) item(u *User) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if bytes.Equal(item, p.checkedItem) {
-		return item, nil
+	// Only these members are stored, so that the inbox shows what was checked.
+	var parts struct {
+		Title string `json:"title,omitempty"`
+		Body  string `json:"body,omitempty"`
+		URL   string `json:"url,omitempty"`
 	}
-	var parts struct{ Title, Body, URL string }
 	if json.Unmarshal(item, &parts) != nil || parts.Title+parts.Body == "" {
 		return nil, invalid(field, "must give the inbox item a title or a body, as strings")
 	}
@@ -173,8 +182,7 @@ func (p *payloads) item(u *User) ([]byte, error) {
 	case err != nil || link.Scheme == "javascript" || link.Scheme == "vbscript" || link.Scheme == "data":
 		return nil, invalid(field, "must give the inbox item a valid url that runs no script")
 	}
-	p.checkedItem = item
-	return item, nil
+	return json.Marshal(parts)
 }
 
 // withMember returns a copy of a JSON object with a further member.

@@ -156,7 +156,9 @@ func (c *Client) apply(t *notifyq.Target, r *resolution, chosen choices) {
 		if !r.current {
 			t.Recipient = r.address
 		}
-		t.TimeZone = cmp.Or(r.zone, t.TimeZone)
+		if r.zone != "" || noticeOf(t.IdempotencyKey) != uuid.Nil { // the application's own job may have a zone of its own
+			t.TimeZone = r.zone
+		}
 		if t.Category != "" {
 			t.UnsubscribeURL = c.unsubscribeURL(r.ref, r.secret, t.Category, t.Channel)
 		}

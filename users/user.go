@@ -161,10 +161,12 @@ select x.n, c.channel, c.address, c.canonical
  cross join lateral (select * from @user_contacts c
                       where c.tenant = $1 and c.ref = x.ref::uuid and not c.device and c.removed_at is null offset 0) c`
 
+	// With the tenant as a parameter of its own, the planner may read all of its contacts.
 	removeAddressesSQL = `
 update @user_contacts c set removed_at = statement_timestamp()
-  from unnest($2::text[], $3::text[], $4::text[]) x (ref, channel, canonical)
- where c.tenant = $1 and c.ref = any(array[x.ref::uuid]) and c.channel = any(array[x.channel]) and c.canonical = any(array[x.canonical])`
+  from unnest($1::text[], $2::text[], $3::text[], $4::text[]) x (tenant, ref, channel, canonical)
+ where c.tenant = any(array[x.tenant]) and c.ref = any(array[x.ref::uuid]) and c.channel = any(array[x.channel])
+   and c.canonical = any(array[x.canonical])`
 
 	addContactsSQL = `
 insert into @user_contacts (tenant, device, ref, channel, canonical, address, subscription, registered_at)
@@ -178,15 +180,15 @@ returning 1`
 	// Addresses and devices are counted separately, so that refreshed tokens cannot push out a past address.
 	forgetContactsSQL = `
 with old as materialized (
-    select c.ref, c.channel, c.canonical
+    select c.tenant, c.ref, c.channel, c.canonical
       from unnest($3::text[]) x (ref)
      cross join lateral (select * from @user_contacts c
                           where c.tenant = $1 and c.ref = x.ref::uuid and c.device = $2 and c.removed_at is not null
                           order by c.removed_at desc offset $4) c
 )
 delete from @user_contacts c using old
- where c.tenant = $1 and c.ref = any(array[old.ref]) and c.channel = any(array[old.channel]) and c.canonical = any(array[old.canonical])
-   and c.removed_at is not null`
+ where c.tenant = any(array[old.tenant]) and c.ref = any(array[old.ref]) and c.channel = any(array[old.channel])
+   and c.canonical = any(array[old.canonical]) and c.removed_at is not null`
 )
 
 // setAddresses makes wanted[i] the addresses of the locked user refs[i].
@@ -207,7 +209,7 @@ func (c *Client) setAddresses(ctx context.Context, q store.Querier, refs []strin
 		}
 		for _, a := range current[i] {
 			if !slices.ContainsFunc(wanted[i], func(w contact) bool { return w.channel == a.channel && w.canonical == a.canonical }) {
-				removed.add(ref, string(a.channel), a.canonical)
+				removed.add(c.tenant, ref, string(a.channel), a.canonical)
 			}
 		}
 	}
@@ -217,10 +219,10 @@ func (c *Client) setAddresses(ctx context.Context, q store.Querier, refs []strin
 	if err != nil || removed == nil {
 		return err
 	}
-	if err := c.exec(ctx, q, removeAddressesSQL, removed.args(c.tenant)...); err != nil {
+	if err := c.exec(ctx, q, removeAddressesSQL, removed.args()...); err != nil {
 		return err
 	}
-	return c.exec(ctx, q, forgetContactsSQL, c.tenant, false, removed[0], maxPastContacts)
+	return c.exec(ctx, q, forgetContactsSQL, c.tenant, false, removed[1], maxPastContacts)
 }
 
 const userSQL = `

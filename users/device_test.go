@@ -1,0 +1,155 @@
+package users_test
+
+import (
+	"encoding/json"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/users"
+)
+
+const endpoint = "https://push.example/1"
+
+var subscription = json.RawMessage(`{"endpoint":"` + endpoint + `","keys":{"p256dh":"key","auth":"secret"}}`)
+
+func (a *app) tokens(id string) (all []string) {
+	a.t.Helper()
+	devices, err := a.Devices(a.t.Context(), id)
+	require.NoError(a.t, err)
+	for _, d := range devices {
+		all = append(all, d.Token)
+	}
+	return all
+}
+
+func TestANewOwnerGetsNoneOfTheWaitingJobs(t *testing.T) {
+	t.Parallel()
+	a, ctx := newApp(t, users.Via{Channel: push, Digest: time.Hour}), t.Context()
+	require.NoError(t, a.SetCategory(ctx, "later", users.Category{Via: []users.Via{{Channel: push, Delay: time.Hour}}}))
+	a.put(person("ann"), person("ben"))
+	a.addDevice("ann", "phone")
+	a.notify(news("item", "ann"))
+	later := news("later", "ann")
+	later.Category, later.Template = "later", "news"
+	job := a.notify(later).Jobs[0]
+
+	a.addDevice("ann", "tablet")
+	a.addDevice("ben", "phone")
+	a.notify(news("b", "ben"))
+	require.Equal(t, []string{"phone [b]"}, a.run(2*time.Hour))
+	require.Equal(t, notifyq.UnreachableNoContact, a.job(job).ErrorCode)
+
+	require.NoError(t, a.AddDevice(ctx, "ben", users.Device{Channel: "PUSH.ios", Token: "tablet"}))
+	require.Empty(t, a.tokens("ann"), "a subchannel has the same tokens")
+}
+
+func TestANewOwnerInheritsNoLimitOrUnsubscribe(t *testing.T) {
+	t.Parallel()
+	a, ctx := newApp(t, users.Via{Channel: push}), t.Context()
+	a.worker.RateLimits = []notifyq.RateLimit{{Max: 1, Window: time.Hour}}
+	require.NoError(t, a.queue.Policies().Set(ctx, "news", notifyq.Policy{Limits: []notifyq.CategoryLimit{{Max: 1, Window: time.Hour}}}, op))
+	a.put(person("ann"), person("ben"))
+	a.addDevice("ann", "phone")
+	a.notify(news("a", "ann"))
+	require.Equal(t, []string{"phone [a]"}, a.run(0))
+	a.addDevice("ann", "phone")
+	a.notify(news("limited", "ann"))
+	require.Empty(t, a.run(0), "registering again resets nothing")
+
+	a.addDevice("ann", "blocked")
+	for token, reason := range map[string]notifyq.SuppressionReason{"phone": notifyq.SuppressionUnsubscribe, "blocked": notifyq.SuppressionManual} {
+		_, err := a.queue.Suppressions().Add(ctx, notifyq.Suppression{Channel: push, Address: token, Reason: reason}, op)
+		require.NoError(t, err)
+		a.addDevice("ann", token)
+	}
+	require.Equal(t, 2, a.count("suppressions"))
+	require.NoError(t, a.RemoveDevice(ctx, "ann", users.Device{Channel: push, Token: "phone"}))
+	a.addDevice("ben", "phone")
+	a.addDevice("ben", "blocked")
+	a.notify(news("b", "ben"))
+	require.Equal(t, []string{"phone [b]"}, a.run(0))
+}
+
+func TestATokenHasOneOwnerAfterARace(t *testing.T) {
+	t.Parallel()
+	a, ctx, phone := newApp(t), t.Context(), users.Device{Channel: push, Token: "phone"}
+	a.put(person("ann"), person("ben"))
+	tx, done := a.begin(), make(chan error, 1)
+	require.NoError(t, a.In(tx).AddDevice(ctx, "ann", phone))
+	go func() { done <- a.AddDevice(ctx, "ben", phone) }()
+	require.Eventually(t, func() (waits bool) {
+		const sql = `select exists (select from pg_stat_activity where $1::int = any(pg_blocking_pids(pid)))`
+		return a.pool.QueryRow(ctx, sql, int(tx.Conn().PgConn().PID())).Scan(&waits) == nil && waits
+	}, patience, 5*time.Millisecond)
+	require.NoError(t, tx.Commit(ctx))
+	require.NoError(t, <-done)
+	require.Empty(t, a.tokens("ann"))
+	require.Equal(t, []string{"phone"}, a.tokens("ben"))
+}
+
+func TestDeadTokensAreRemoved(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: push})
+	acme := a.tenant("acme")
+	a.provider.Answer = func(d notifyq.Delivery) (notifyq.Receipt, error) {
+		switch d.Recipient {
+		case "dead":
+			return notifyq.Receipt{}, notifyq.Suppress(errors.New("unregistered"), notifyq.SuppressionInvalid)
+		case "refused":
+			return notifyq.Receipt{}, notifyq.Permanent(errors.New("bad payload"))
+		}
+		return notifyq.Receipt{}, nil
+	}
+	for _, in := range []*app{a, acme} {
+		in.put(person("ann"))
+		in.addDevice("ann", "dead")
+		in.addDevice("ann", "refused")
+	}
+	acme.notify(news("a", "ann"))
+	a.run(0)
+	require.NoError(t, a.RemoveDeadDevices(t.Context()))
+	require.Equal(t, []string{"refused"}, acme.tokens("ann"))
+	require.Len(t, a.tokens("ann"), 2)
+
+	acme.addDevice("ann", "dead")
+	require.NoError(t, a.RemoveDeadDevices(t.Context()))
+	acme.notify(news("b", "ann"))
+	require.Equal(t, []string{"dead [b]", "refused [b]"}, a.run(0))
+}
+
+func TestOnlyTheNewestDeviceHasTheFallback(t *testing.T) {
+	t.Parallel()
+	a, ctx := newApp(t, users.Via{Channel: push, Fallback: email}), t.Context()
+	a.put(person("ann", "ann@example.com"))
+	for _, token := range names("t", 21) {
+		a.addDevice("ann", token)
+	}
+	require.NotContains(t, a.tokens("ann"), "t0")
+	jobs := a.notify(news("a", "ann")).Jobs
+	require.Len(t, jobs, 20)
+	require.Equal(t, 1, a.count("notifications where channel = 'EMAIL'"))
+	for range 2 {
+		require.NoError(t, a.RemoveDevice(ctx, "ann", users.Device{Channel: push, Token: "t20"}))
+	}
+	require.ErrorIs(t, a.RemoveDevice(ctx, "ann", users.Device{Channel: push, Token: "unknown"}), notifyq.ErrNotFound)
+	calls := a.run(0)
+	require.Contains(t, calls, "ann@example.com [a]")
+	require.NotContains(t, calls, "t20 [a]")
+}
+
+func TestABrowsersDigestKeepsItsSubscription(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: push, Digest: time.Hour})
+	a.put(person("ann"))
+	require.NoError(t, a.AddDevice(t.Context(), "ann", users.Device{Channel: "PUSH.web", Subscription: subscription}))
+	a.notify(news("a", "ann"))
+	a.notify(news("b", "ann"))
+	require.Equal(t, []string{endpoint + " [a][b]"}, a.run(2*time.Hour))
+	var sent users.Device
+	require.NoError(t, json.Unmarshal(a.provider.Deliveries()[0].Payload, &sent))
+	require.JSONEq(t, string(subscription), string(sent.Subscription))
+}

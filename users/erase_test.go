@@ -1,0 +1,160 @@
+package users_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/users"
+)
+
+// mail schedules a job that names no user.
+func (a *app) mail(address string) uuid.UUID {
+	a.t.Helper()
+	s, err := a.queue.Schedule(a.t.Context(), notifyq.Notification{
+		IdempotencyKey: uuid.NewString(), Channel: email, Recipient: address, Payload: []byte(`{"subject":"s","text":"t"}`),
+	})
+	require.NoError(a.t, err)
+	return s.ID
+}
+
+func (a *app) requireGone(texts ...string) {
+	a.t.Helper()
+	for _, text := range texts {
+		tables, err := a.db.TablesWith(a.t.Context(), text)
+		require.NoError(a.t, err)
+		require.Empty(a.t, tables, text)
+	}
+}
+
+func TestEraseLeavesNothingOfTheUser(t *testing.T) {
+	t.Parallel()
+	root, ctx := newApp(t, users.Via{Channel: users.Inbox}, users.Via{Channel: email, Digest: time.Hour},
+		users.Via{Channel: push, Fallback: sms}), t.Context()
+	a := root.tenant("acme")
+	a.put(users.User{ID: "zoe-42", Name: "zoe-name", Addresses: person("", "zoe-first@example.com").Addresses})
+	a.mail("zoe-first@example.com")
+	a.put(users.User{ID: "zoe-42", Name: "zoe-name", Addresses: person("", "zoe-second@example.com", "+14155550177").Addresses})
+	a.addDevice("zoe-42", "zoe-phone")
+	notice := func(key string) users.Notice {
+		return users.Notice{Key: key, Category: "news", To: []string{"zoe-42"}, Data: []byte(`{"text":"zoe-data"}`)}
+	}
+	a.notify(notice("sent"))
+	require.Len(t, root.run(2*time.Hour), 3)
+	a.notify(notice("waiting"))
+	a.prefer("zoe-42", email, false)
+	a.put(users.User{ID: "zoe-42", Name: "zoe-name", Addresses: person("", "zoe-third@example.com").Addresses})
+	_, err := a.queue.Suppressions().Add(ctx,
+		notifyq.Suppression{Channel: email, Address: "zoe-third@example.com", Reason: notifyq.SuppressionComplaint}, op)
+	require.NoError(t, err)
+	var ref string
+	require.NoError(t, a.pool.QueryRow(ctx, "select ref::text from "+a.db.Schema+".users").Scan(&ref))
+
+	erased, err := a.Erase(ctx, "zoe-42", notifyq.Operation{Actor: "privacy", Reason: "zoe-42 asked"})
+	require.NoError(t, err)
+	require.Equal(t, 8, erased.Erased)
+	a.requireGone("zoe-", "4155550177", ref)
+	erased, err = a.Erase(ctx, "zoe-42", op)
+	require.NoError(t, err)
+	require.Zero(t, erased)
+	require.Empty(t, root.run(2*time.Hour))
+}
+
+func TestEraseSparesAddressesOfOtherUsers(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email})
+	jobs := map[string]uuid.UUID{}
+	for _, address := range []string{"own@example.com", "taken@example.com", "used@example.com", "shared@example.com"} {
+		a.put(person("ann", address))
+		a.notify(news(address[:3], "ann"))
+		jobs[address] = a.mail(address)
+	}
+	a.put(person("ben", "Taken@Example.com"), person("cy", "shared@example.com"), person("dan", "used@example.com"))
+	a.notify(news("d", "dan"))
+	a.put(person("dan", "dan@example.com"))
+
+	_, err := a.Erase(t.Context(), "ann", op)
+	require.NoError(t, err)
+	require.Equal(t, []string{"dan@example.com [d]", "shared@example.com t", "taken@example.com t", "used@example.com t"}, a.run(0))
+	require.Empty(t, a.job(jobs["own@example.com"]).Recipient)
+	require.Len(t, a.notify(news("e", "ben", "cy", "dan")).Jobs, 3)
+}
+
+func TestEraseWaitsForAnOpenNotify(t *testing.T) {
+	t.Parallel()
+	a, ctx := newApp(t, users.Via{Channel: users.Inbox}, users.Via{Channel: email}), t.Context()
+	a.put(person("zoe-42", "zoe-mail@example.com"))
+	tx, done := a.begin(), make(chan error, 1)
+	_, err := a.In(tx).Notify(ctx, news("a", "zoe-42"))
+	require.NoError(t, err)
+	go func() {
+		_, err := a.Erase(ctx, "zoe-42", op)
+		done <- err
+	}()
+	a.awaitLocks(1)
+	require.NoError(t, tx.Commit(ctx))
+	require.NoError(t, <-done)
+	a.requireGone("zoe-", "ZOE-")
+}
+
+func TestNotifySkipsAUserWhoseErasureItWaitedFor(t *testing.T) {
+	t.Parallel()
+	a, ctx := newApp(t, users.Via{Channel: users.Inbox}, users.Via{Channel: email}), t.Context()
+	a.put(person("zoe-42", "zoe-mail@example.com"))
+	// This stops the erasure's first transaction after it has locked the user.
+	blocker, erased, notified := a.begin(), make(chan error, 1), make(chan users.Result, 1)
+	_, err := blocker.Exec(ctx, "select from "+a.db.Schema+".user_contacts for update")
+	require.NoError(t, err)
+	go func() {
+		_, err := a.Erase(ctx, "zoe-42", op)
+		erased <- err
+	}()
+	a.awaitLocks(1)
+	go func() {
+		result, _ := a.Notify(ctx, news("a", "zoe-42"))
+		notified <- result
+	}()
+	a.awaitLocks(2)
+	require.NoError(t, blocker.Commit(ctx))
+	require.NoError(t, <-erased)
+	require.Equal(t, users.Result{Unreached: []string{"zoe-42"}}, <-notified)
+	a.requireGone("zoe-", "ZOE-")
+}
+
+func TestEraseIsRepeatedAfterACallInFlight(t *testing.T) {
+	t.Parallel()
+	a, ctx := newApp(t, users.Via{Channel: email}), t.Context()
+	a.put(person("zoe-42", "zoe-mail@example.com"))
+	a.notify(news("a", "zoe-42"))
+	var during notifyq.Erased
+	a.provider.Answer = func(notifyq.Delivery) (_ notifyq.Receipt, err error) {
+		during, err = a.Erase(context.WithoutCancel(ctx), "zoe-42", op)
+		return notifyq.Receipt{}, err
+	}
+	require.Len(t, a.run(0), 1)
+	require.Equal(t, notifyq.Erased{InFlight: 1}, during)
+	_, err := a.Get(ctx, "zoe-42")
+	require.ErrorIs(t, err, notifyq.ErrNotFound)
+	requireInvalid(t, "ID", a.Put(ctx, person("zoe-42")))
+
+	erased, err := a.Erase(ctx, "zoe-42", op)
+	require.NoError(t, err)
+	require.Equal(t, notifyq.Erased{Erased: 1}, erased)
+	a.requireGone("zoe-", "ZOE-")
+	a.put(person("zoe-42"))
+}
+
+func TestEraseRecipientRemovesTheContact(t *testing.T) {
+	t.Parallel()
+	a := newApp(t)
+	a.put(person("ann", "zoe-mail@example.com", "+14155550100"))
+	_, err := a.queue.EraseRecipient(t.Context(), "Zoe-Mail@example.com")
+	require.NoError(t, err)
+	u, err := a.Get(t.Context(), "ann")
+	require.NoError(t, err)
+	require.Equal(t, person("ann", "+14155550100"), u)
+}

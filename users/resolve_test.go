@@ -1,0 +1,123 @@
+package users_test
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/notifyqtest"
+	"github.com/notifyq/notifyq/users"
+)
+
+func TestWaitingJobsUseTheCurrentAddressAndPreference(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email, Delay: time.Hour})
+	a.put(person("ann", "ann@example.com"), person("ben", "ben@example.com"), person("cy", "cy@example.com"))
+	a.prefer("cy", email, false)
+	jobs := a.notify(news("a", "ann", "ben", "cy")).Jobs
+	_, err := a.queue.Suppressions().Add(t.Context(),
+		notifyq.Suppression{Channel: email, Address: "ann@example.com", Reason: notifyq.SuppressionBounce}, op)
+	require.NoError(t, err)
+	a.put(person("ann", "new@example.com"))
+	a.prefer("ben", email, false)
+	a.prefer("cy", email, true)
+
+	require.Equal(t, []string{"cy@example.com [a]", "new@example.com [a]"}, a.run(time.Hour))
+	require.Equal(t, notifyq.UnreachablePreference, a.job(jobs[1]).ErrorCode)
+}
+
+func TestQuietHoursUseTheCurrentZone(t *testing.T) {
+	t.Parallel()
+	a, ctx := newApp(t, users.Via{Channel: email}), t.Context()
+	now, err := notifyqtest.Now(ctx, a.pool, a.db.Schema)
+	require.NoError(t, err)
+	quiet := notifyq.QuietHours{From: now.Add(-time.Hour).Format("15:04"), Until: now.Add(time.Hour).Format("15:04")}
+	require.NoError(t, a.queue.Policies().Set(ctx, "news", notifyq.Policy{QuietHours: []notifyq.QuietHours{quiet}, TimeZone: "UTC"}, op))
+	ann, ben, cy := person("ann", "ann@example.com"), person("ben", "ben@example.com"), person("cy", "cy@example.com")
+	ann.TimeZone, ben.TimeZone, cy.TimeZone = "UTC", "Asia/Tokyo", "Asia/Tokyo"
+	a.put(ann, ben, cy)
+	a.notify(news("a", "ann", "ben", "cy"))
+	ann.TimeZone, ben.TimeZone, cy.TimeZone = "Asia/Tokyo", "UTC", ""
+	a.put(ann, ben, cy)
+	require.Equal(t, []string{"ann@example.com [a]"}, a.run(0))
+	require.Equal(t, []string{"ben@example.com [a]", "cy@example.com [a]"}, a.run(2*time.Hour))
+}
+
+func TestADigestSurvivesAnAddressChange(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email, Digest: time.Hour})
+	a.put(person("ann", "shared@example.com"), person("ben", "shared@example.com"))
+	a.notify(news("a", "ann", "ben"))
+	a.notify(news("b", "ann"))
+	require.Empty(t, a.run(0))
+	a.put(person("ann", "new@example.com"))
+	a.notify(news("c", "ann"))
+	require.Equal(t, []string{"new@example.com [a][b]", "new@example.com [c]", "shared@example.com [a]"}, a.run(2*time.Hour))
+}
+
+func TestSensitiveAndUnknownJobsNeverMove(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email})
+	a.put(person("ann", "ann@example.com"), person("ben", "ben@example.com"))
+	code := news("code", "ann")
+	code.Sensitive, code.ExpiresAt = true, time.Now().Add(time.Hour)
+	jobs := append(a.notify(code).Jobs, a.notify(news("a", "ben")).Jobs...)
+	a.put(person("ann", "ann2@example.com"))
+	a.provider.Answer = func(notifyq.Delivery) (notifyq.Receipt, error) {
+		return notifyq.Receipt{}, errors.Join(notifyq.Ambiguous(errors.New("no response")), a.Put(t.Context(), person("ben", "ben2@example.com")))
+	}
+	require.Equal(t, []string{"ben@example.com [a]"}, a.run(0))
+	for _, id := range jobs {
+		require.Equal(t, notifyq.UnreachableAddressChanged, a.job(id).ErrorCode)
+	}
+}
+
+func TestOnlyAMissingContactStartsTheFallback(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: sms, Fallback: email, FallbackAfter: time.Hour})
+	ids := []string{"erased", "kept", "off", "removed"}
+	for i, id := range ids {
+		a.put(person(id, id+"@example.com", names("+1415555010", 4)[i]))
+	}
+	a.put(person("never", "never@example.com"))
+	a.notify(news("a", append(ids, "never")...))
+	a.put(person("removed", "moved@example.com"))
+	a.prefer("off", sms, false)
+	_, err := a.Erase(t.Context(), "erased", op)
+	require.NoError(t, err)
+
+	require.Equal(t, []string{"+14155550101 [a]", "moved@example.com [a]", "never@example.com [a]"}, a.run(0))
+	require.Empty(t, a.run(2*time.Hour))
+	require.Zero(t, a.count("notification_queue"))
+}
+
+func TestAttachKeepsTheApplicationsHooks(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email})
+	a.worker.Resolve = func(_ context.Context, targets []*notifyq.Target) error {
+		if targets[0].Recipient == "banned@example.com" {
+			targets[0].Unreachable = "banned"
+		}
+		return nil
+	}
+	a.worker.Prepare = func(_ context.Context, d *notifyq.Delivery) error {
+		if d.User == "ben" {
+			return notifyq.Skip("muted")
+		}
+		return nil
+	}
+	a.Attach(&a.worker)
+	a.put(person("ann", "ann@example.com"), person("ben", "ben@example.com"), person("cy", "cy@example.com"))
+	a.notify(news("a", "ann", "ben", "cy"))
+	a.put(person("ann", "banned@example.com"))
+	own, err := a.queue.Schedule(t.Context(), notifyq.Notification{
+		IdempotencyKey: "own", User: "nobody", Channel: email, Recipient: "x@example.com", Payload: []byte(`{"subject":"s","text":"t"}`),
+	})
+	require.NoError(t, err)
+	require.Equal(t, []string{"cy@example.com [a]"}, a.run(0))
+	require.Equal(t, "unknown_user", a.job(own.ID).ErrorCode)
+}

@@ -1,0 +1,232 @@
+//go:build system
+
+package users_test
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"go/ast"
+	"go/constant"
+	"go/parser"
+	"go/token"
+	"go/types"
+	"maps"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+	_ "github.com/lib/pq"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/migrate"
+	"github.com/notifyq/notifyq/users"
+)
+
+var everyChannel = []users.Via{{Channel: users.Inbox}, {Channel: email, UnlessRead: true}, {Channel: push}}
+
+const awkward = `o'a "{,}\ $1`
+
+// write makes each call that can join a transaction.
+func (a *app) write(c *users.Client) {
+	t, ctx := a.t, a.t.Context()
+	t.Helper()
+	require.NoError(t, c.SetCategory(ctx, "news", users.Category{Via: everyChannel}))
+	require.NoError(t, c.Put(ctx, person(awkward, "old@example.com"), person("NULL", "null@example.com")))
+	for _, id := range []string{"NULL", awkward} {
+		require.NoError(t, c.AddDevice(ctx, id, users.Device{Channel: push, Token: awkward}))
+	}
+	require.NoError(t, c.RemoveDevice(ctx, "NULL", users.Device{Channel: push, Token: awkward}))
+	_, err := c.SetPreferences(ctx, "NULL", users.Preference{Category: "news", Channel: email})
+	require.NoError(t, err)
+	n := news(awkward, awkward, "NULL")
+	n.Group, n.Replace = "g", true
+	for _, replayed := range []int{0, 2} {
+		result, err := c.Notify(ctx, n)
+		require.NoError(t, err)
+		require.Len(t, result.Replayed, replayed)
+		require.NoError(t, c.Put(ctx, person(awkward, "new@example.com")))
+	}
+	u, err := c.Get(ctx, awkward)
+	require.NoError(t, err)
+	require.Equal(t, person(awkward, "new@example.com"), u)
+}
+
+// finish sends and erases what write has stored.
+func (a *app) finish() {
+	t, ctx := a.t, a.t.Context()
+	t.Helper()
+	require.Equal(t, []string{"new@example.com [" + awkward + "]", awkward + " [" + awkward + "]"}, a.run(0))
+	require.NoError(t, a.RemoveDeadDevices(ctx))
+	for _, id := range []string{"NULL", awkward} {
+		_, err := a.Erase(ctx, id, op)
+		require.NoError(t, err)
+	}
+	a.requireGone("@example.com")
+}
+
+func connect(t *testing.T, db *dbtest.DB, edit func(*pgx.ConnConfig)) *pgxpool.Pool {
+	cfg := db.Pool.Config()
+	edit(cfg.ConnConfig)
+	pool, err := pgxpool.NewWithConfig(t.Context(), cfg)
+	require.NoError(t, err)
+	t.Cleanup(pool.Close)
+	return pool
+}
+
+// restricted returns a role that has only the documented grants.
+func restricted(t *testing.T, db *dbtest.DB) string {
+	role := "r_" + db.Schema
+	grants, err := migrate.Grants(db.Schema, role)
+	require.NoError(t, err)
+	_, err = db.Pool.Exec(t.Context(), "create role "+role+" login")
+	require.NoError(t, err)
+	t.Cleanup(func() {
+		for _, drop := range []string{"drop owned by ", "drop role "} {
+			_, err := db.Pool.Exec(context.WithoutCancel(t.Context()), drop+role)
+			require.NoError(t, err)
+		}
+	})
+	_, err = db.Pool.Exec(t.Context(), grants)
+	require.NoError(t, err)
+	return role
+}
+
+func TestSystemUsersWorkInEveryQueryModeWithTheGrants(t *testing.T) {
+	t.Parallel()
+	for _, mode := range []pgx.QueryExecMode{
+		pgx.QueryExecModeCacheStatement, pgx.QueryExecModeDescribeExec, pgx.QueryExecModeExec, pgx.QueryExecModeSimpleProtocol,
+	} {
+		t.Run(mode.String(), func(t *testing.T) {
+			t.Parallel()
+			db := dbtest.New(t)
+			role := restricted(t, db)
+			limit := func(cfg *pgx.ConnConfig) { cfg.DefaultQueryExecMode, cfg.RuntimeParams["role"] = mode, role }
+			a := newAppOn(t, db, connect(t, db, func(cfg *pgx.ConnConfig) {
+				limit(cfg)
+				cfg.RuntimeParams["DateStyle"], cfg.RuntimeParams["TimeZone"] = "SQL, DMY", "Asia/Kolkata"
+			}))
+			tx := a.begin()
+			a.write(a.In(tx))
+			require.NoError(t, tx.Rollback(t.Context()))
+			a.write(a.Client)
+			a.pool = connect(t, db, limit) // RunDue needs ISO dates
+			a.finish()
+		})
+	}
+}
+
+func TestSystemUsersWorkWithLibPQ(t *testing.T) {
+	t.Parallel()
+	a := newApp(t)
+	address := a.db.URL
+	if !strings.Contains(address, "?") {
+		address += "?sslmode=disable"
+	}
+	db, err := sql.Open("postgres", address)
+	require.NoError(t, err)
+	defer func() { _ = db.Close() }()
+	tx, err := db.BeginTx(t.Context(), nil)
+	require.NoError(t, err)
+	a.write(a.InSQL(tx))
+	require.NoError(t, tx.Commit())
+	a.finish()
+}
+
+func TestSystemNotifyIsAtomicAcrossBatches(t *testing.T) {
+	t.Parallel()
+	a, ids := newApp(t, users.Via{Channel: users.Inbox}, users.Via{Channel: email}, users.Via{Channel: sms, Delay: time.Hour}), names("u", 1000)
+	var all []users.User
+	for i, id := range ids {
+		all = append(all, person(id, id+"@example.com", fmt.Sprintf("+1415555%04d", i)))
+	}
+	acme := a.tenant("acme")
+	acme.put(all...)
+	require.NoError(t, a.queue.Limits().Set(t.Context(), "acme", notifyq.TenantLimits{Backlog: 1999}, op))
+	_, err := acme.Notify(t.Context(), news("a", ids...))
+	require.ErrorIs(t, err, notifyq.ErrBacklogFull)
+	require.Zero(t, a.count("notifications")+a.count("user_notices"))
+	require.Len(t, acme.notify(news("a", ids[1:]...)).Jobs, 1998)
+}
+
+// statements returns the package's constants that are SQL statements, so that a new one cannot be forgotten.
+func statements(t *testing.T) map[string]string {
+	paths, err := filepath.Glob("*.go")
+	require.NoError(t, err)
+	set, all := token.NewFileSet(), map[string]string{}
+	var files []*ast.File
+	for _, path := range paths {
+		if !strings.HasSuffix(path, "_test.go") {
+			file, err := parser.ParseFile(set, path, nil, 0)
+			require.NoError(t, err)
+			files = append(files, file)
+		}
+	}
+	pkg, _ := (&types.Config{Error: func(error) {}, IgnoreFuncBodies: true}).Check("users", set, files, nil) // constants need no imports
+	for _, name := range pkg.Scope().Names() {
+		if c, ok := pkg.Scope().Lookup(name).(*types.Const); ok && c.Val().Kind() == constant.String {
+			if text := constant.StringVal(c.Val()); regexp.MustCompile(`^\s*(select|with|insert|update|delete)\s`).MatchString(text) {
+				all[name] = text
+			}
+		}
+	}
+	maps.DeleteFunc(all, func(_, text string) bool { return strings.Count(text, "(") != strings.Count(text, ")") }) // a fragment
+	require.Greater(t, len(all), 25)
+	return all
+}
+
+// A session keeps the plan that it chose while a table was small, so each scan must name an index's first columns.
+func TestSystemStatementsUseIndexesOnSmallTables(t *testing.T) {
+	t.Parallel()
+	if dbtest.OnCitus(t) {
+		t.Skip("Citus has other plans")
+	}
+	a, ctx := newApp(t), t.Context()
+	a.write(a.Client)
+	const firstColumnsSQL = `
+select c.relname, array(select a.attname from pg_attribute a where a.attrelid = c.oid and a.attnum <= 2 order by a.attnum)
+  from pg_class c where c.relnamespace = $1::text::regnamespace and c.relkind = 'i'`
+	rows, _ := a.pool.Query(ctx, firstColumnsSQL, a.db.Schema)
+	first, index, columns := map[string]string{}, "", []string{}
+	_, err := pgx.ForEachRow(rows, []any{&index, &columns}, func() error {
+		if first[index] = columns[0]; columns[0] == "tenant" && len(columns) > 1 {
+			first[index] = columns[1]
+		}
+		return nil
+	})
+	require.NoError(t, err)
+	role, all := restricted(t, a.db), statements(t)
+	for _, analyzed := range []bool{false, true} {
+		for _, table := range []string{"users", "user_contacts", "user_preferences", "user_notices", "notifications", "suppressions"} {
+			if analyzed {
+				_, err = a.pool.Exec(ctx, "analyze "+a.db.Schema+"."+table)
+				require.NoError(t, err)
+			}
+		}
+		require.NoError(t, store.InTx(ctx, a.pool, func(q store.Querier) error {
+			_, err := q.Exec(ctx, "set local role "+role)
+			require.NoError(t, err)
+			conn := q.(pgx.Tx).Conn()
+			for name, text := range all {
+				text = strings.ReplaceAll(text, "@", a.db.Schema+".")
+				described, err := conn.PgConn().Prepare(ctx, "", text, nil)
+				require.NoError(t, err, name)
+				plan, err := dbtest.Explain(ctx, conn, text, make([]any, len(described.ParamOIDs))...)
+				require.NoError(t, err, name)
+				for _, scan := range plan.Scans() {
+					bound := scan.Index != "" && regexp.MustCompile(`\b`+first[scan.Index]+`\b`).MatchString(scan.Cond)
+					assert.True(t, bound || scan.Relation == "user_categories", "%s, analyzed %t:\n%s", name, analyzed, plan)
+				}
+			}
+			return nil
+		}))
+	}
+}
