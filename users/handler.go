@@ -1,6 +1,7 @@
 package users
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -29,10 +30,8 @@ import (
 const (
 	requestTimeout = 5 * time.Second
 	markTimeout    = 30 * time.Second // marking all items may change very many rows
-	maxBodyBytes   = 128 << 10
+	maxBodyBytes   = 1 << 20          // fits maxPreferences, as JSON or as a form
 	maxOrigins     = 100
-	// linkConnections keeps link scanners from taking the whole pool after a large mailing.
-	linkConnections = 3
 )
 
 // checkHandler validates and normalizes URL and Origins.
@@ -48,8 +47,9 @@ func (cfg *Config) checkHandler() (err error) {
 	for i, origin := range cfg.Origins {
 		u, err := url.Parse(origin)
 		valid := err == nil && u.Host != "" && origin == u.Scheme+"://"+strings.ToLower(u.Host) && !strings.Contains(origin, "*")
-		if origin != "*" && (!valid || len(origin) > baseurl.MaxBytes) {
-			return invalid(fmt.Sprintf("Origins[%d]", i), `must be "*" or a lower-case origin without a path, such as "https://app.example.com"`)
+		// Browsers omit a default port, so such an entry would never match.
+		if origin != "*" && (!valid || len(origin) > baseurl.MaxBytes || u.Scheme+u.Port() == "https443" || u.Scheme+u.Port() == "http80") {
+			return invalid(fmt.Sprintf("Origins[%d]", i), `must be "*" or a lower-case origin without a path or default port, such as "https://app.example.com"`)
 		}
 	}
 	return nil
@@ -71,13 +71,16 @@ func (cfg *Config) checkHandler() (err error) {
 func (c *Client) Handler() http.Handler {
 	base := *c
 	base.tx, base.sqlTx = nil, nil
-	// Half of the pool stays free for the application, even when every client reconnects at once.
-	tokens := semaphore.NewWeighted(int64(max(c.pool.Config().MaxConns/2, 1)))
-	h := &handler{c: &base, tokens: tokens, links: semaphore.NewWeighted(linkConnections)}
+	// Part of the pool stays free for the application, even when every client reconnects or link scanners follow a large mailing.
+	size := int64(c.pool.Config().MaxConns)
+	h := &handler{c: &base, tokens: semaphore.NewWeighted(max(size/2, 1)), links: semaphore.NewWeighted(max(size/4, 1))}
 	mux := http.NewServeMux()
 	mux.Handle("GET /me/inbox", h.withToken(h.inbox))
 	mux.Handle("POST /me/inbox/mark", h.withToken(h.mark))
-	mux.Handle("GET /me/stream", h.withToken(h.stream))
+	mux.HandleFunc("GET /me/stream", func(w http.ResponseWriter, r *http.Request) {
+		c.streams.shutdown(r) // a shutdown may begin during authentication
+		h.withToken(h.stream)(w, r)
+	})
 	mux.Handle("GET /me/preferences", h.withToken(h.preferences))
 	mux.Handle("PATCH /me/preferences", h.withToken(h.setPreferences))
 	for _, path := range []string{"/me/inbox", "/me/inbox/mark", "/me/stream", "/me/preferences"} {
@@ -220,11 +223,11 @@ func jsonName(field string) string {
 	return strings.Join(parts, ".")
 }
 
-func readBody(w http.ResponseWriter, r *http.Request, maxBytes int64) ([]byte, error) {
-	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBytes))
+func readBody(w http.ResponseWriter, r *http.Request) ([]byte, error) {
+	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBodyBytes))
 	switch _, large := errors.AsType[*http.MaxBytesError](err); {
 	case large:
-		return nil, &refusal{http.StatusRequestEntityTooLarge, "body_too_large", fmt.Sprintf("The request body must be at most %d bytes.", maxBytes)}
+		return nil, &refusal{http.StatusRequestEntityTooLarge, "body_too_large", fmt.Sprintf("The request body must be at most %d bytes.", maxBodyBytes)}
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		return nil, &refusal{http.StatusRequestTimeout, "request_timeout", "Timed out reading the request body."}
 	case err != nil:
@@ -246,10 +249,11 @@ func readObject(w http.ResponseWriter, r *http.Request, members ...member) error
 	if mediaType != "application/json" || !strings.EqualFold(cmp.Or(r.Header.Get("Content-Encoding"), "identity"), "identity") {
 		return &refusal{http.StatusUnsupportedMediaType, "unsupported_media_type", "The request body must be uncompressed JSON, sent with Content-Type: application/json."}
 	}
-	body, err := readBody(w, r, maxBodyBytes)
+	body, err := readBody(w, r)
 	if err != nil {
 		return err
 	}
+	body = bytes.TrimPrefix(body, []byte("\ufeff")) // Windows editors add a byte order mark
 	if broken, ok := errors.AsType[*strictjson.Error](strictjson.Check(body, strictjson.Limits{})); ok {
 		return &refusal{http.StatusBadRequest, "invalid_json", "The request body " + broken.Rule + "."}
 	}
@@ -258,6 +262,10 @@ func readObject(w http.ResponseWriter, r *http.Request, members ...member) error
 
 // decodeObject's errors never repeat the input. prefix is the object's path and a dot, or empty for the body.
 func decodeObject(prefix string, object []byte, members []member) error {
+	field := cmp.Or(strings.TrimSuffix(prefix, "."), "body")
+	if bytes.TrimSpace(object)[0] != '{' {
+		return invalid(field, "must be an object")
+	}
 	for name, value := range strictjson.Members(object) {
 		i := slices.IndexFunc(members, func(m member) bool { return m.name == name })
 		if i < 0 {
@@ -265,7 +273,7 @@ func decodeObject(prefix string, object []byte, members []member) error {
 			for _, m := range members {
 				names = append(names, m.name)
 			}
-			return invalid(cmp.Or(strings.TrimSuffix(prefix, "."), "body"), "must have only these members: "+strings.Join(names, ", "))
+			return invalid(field, "must have only these members: "+strings.Join(names, ", "))
 		}
 		if m := members[i]; m.into != nil && json.Unmarshal(value, m.into) != nil {
 			return invalid(prefix+m.name, m.rule)
@@ -352,6 +360,9 @@ func (h *handler) setPreferences(w http.ResponseWriter, r *http.Request, s sessi
 	var objects []json.RawMessage
 	if err := readObject(w, r, member{"preferences", &objects, "must be an array"}); err != nil {
 		return err
+	}
+	if len(objects) > maxPreferences {
+		return tooMany("preferences", maxPreferences)
 	}
 	changes := make([]Preference, len(objects))
 	for i, object := range objects {

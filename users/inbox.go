@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/base64"
+	"fmt"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -85,7 +86,8 @@ const (
 type Selection struct {
 	// IDs has at most 1,000 entries.
 	IDs []uuid.UUID
-	// UpTo is the InboxPage.UpTo of the page that the user saw. It selects all items except those that have arrived since.
+	// UpTo is the InboxPage.UpTo of the page that the user saw. It selects the items on all pages of that list, except those
+	// that have arrived since.
 	UpTo string
 }
 
@@ -160,8 +162,8 @@ func (c *Client) Inbox(ctx context.Context, id string, p InboxParams) (InboxPage
 		page.Items, page.NextCursor = page.Items[:p.Limit], encodeIDs(page.Items[p.Limit-1].ID)
 	}
 	if p.Cursor == "" && !p.Archived {
-		var newest uuid.UUID
-		if len(page.Items) > 0 {
+		var newest uuid.UUID // bounds the read items
+		if len(page.Items) > 0 && !p.Unread {
 			newest = page.Items[0].ID
 		}
 		page.UpTo = encodeIDs(append([]uuid.UUID{newest}, unread[:page.Unread]...)...)
@@ -233,9 +235,11 @@ func newMarking(state State, s Selection) (m marking, err error) {
 	listed := decodeIDs(s.UpTo, 1, 1+maxCount)
 	switch m.ids = s.IDs; {
 	case (len(s.IDs) == 0) == (s.UpTo == ""):
-		return m, invalid("IDs", "must be set if, and only if, upTo is not")
+		return m, invalid("IDs", "must have at least one entry, or else be omitted for upTo")
 	case len(s.IDs) > maxMarkedIDs:
 		return m, tooMany("IDs", maxMarkedIDs)
+	case slices.Contains(s.IDs, uuid.Nil): // also a null in JSON
+		return m, invalid(fmt.Sprintf("IDs[%d]", slices.Index(s.IDs, uuid.Nil)), "must be an item's ID")
 	case s.UpTo == "":
 		return m, nil
 	case listed == nil:
@@ -293,7 +297,7 @@ type cachedCategories struct {
 
 // prepare cancels a job whose inbox item has been read, and removes such items from a digest. It must run before rendering.
 func (u *unlessRead) prepare(ctx context.Context, d *notifyq.Delivery) error {
-	if d.User == "" || d.Category == "" {
+	if d.User == "" || d.Category == "" || d.Sensitive { // these have no item
 		return nil
 	}
 	var readAt map[uuid.UUID]time.Time
@@ -309,18 +313,20 @@ func (u *unlessRead) prepare(ctx context.Context, d *notifyq.Delivery) error {
 		return err
 	case len(readAt) >= max(len(d.Items), 1):
 		return notifyq.Skip("read")
-	case len(readAt) == 0:
-		return nil
 	}
 	// Later reads are ignored, because vendors require the same content in every attempt.
-	d.Items = slices.DeleteFunc(slices.Clone(d.Items), func(item notifyq.DigestItem) bool {
+	kept := slices.DeleteFunc(slices.Clone(d.Items), func(item notifyq.DigestItem) bool {
 		at, read := readAt[item.ID]
 		return read && at.Before(d.FirstAttemptAt)
 	})
-	items := make([]digest.Item, len(d.Items))
-	for i, item := range d.Items {
+	if len(kept) == len(d.Items) {
+		return nil
+	}
+	items := make([]digest.Item, len(kept))
+	for i, item := range kept {
 		items[i] = digest.Item(item)
 	}
+	d.Items = kept
 	d.Payload, err = digest.Rewrite(string(d.Channel), d.DigestKey, items)
 	return err
 }
@@ -345,6 +351,7 @@ const (
 	noticeKeysSQL = `
 select j.id, coalesce((select p.idempotency_key from @notifications p where p.id = j.fallback_for), j.idempotency_key, '')
   from @notifications j where j.id = any($1::text[]::uuid[])`
+	// An item that was marked as unread again still counts as read, because the user knows it.
 	readNoticesSQL = `
 select n.id, n.read_at from @users u
  cross join lateral (select n.id, n.read_at from @user_notices n

@@ -13,9 +13,6 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// maxFormBytes fits the form for the largest set of categories.
-const maxFormBytes = 1 << 20
-
 //go:embed page.html
 var pageSource string
 
@@ -74,7 +71,7 @@ func (h *handler) pageView(w http.ResponseWriter, r *http.Request) (v view, err 
 	}
 	var form url.Values
 	if r.Method == http.MethodPost {
-		body, err := readBody(w, r, maxFormBytes)
+		body, err := readBody(w, r)
 		if err != nil {
 			return v, err
 		}

@@ -228,6 +228,7 @@ func (c *Client) listPreferences(ctx context.Context, q store.Querier, ref uuid.
 	if linked != (subject{}) && findPreference(list, linked) == nil {
 		title := cmp.Or(categories[linked.category].Title, linked.category)
 		list = append(list, Preference{Category: linked.category, Title: title, Channel: linked.channel, Enabled: true})
+		slices.SortStableFunc(list, func(a, b Preference) int { return cmp.Compare(a.Category, b.Category) })
 	}
 	var name string
 	essential := map[string]bool{}
@@ -303,7 +304,7 @@ func (c *Client) setPreferences(ctx context.Context, id string, linked subject, 
 			return err
 		}
 		wanted, err := checkChanges(before, changes)
-		if err != nil {
+		if list = before; err != nil || wanted == nil {
 			return err
 		}
 		if err := c.storePreferences(ctx, q, ref, wanted); err != nil {
@@ -315,7 +316,10 @@ func (c *Client) setPreferences(ctx context.Context, id string, linked subject, 
 		list, _, err = c.listPreferences(ctx, q, ref, linked)
 		return err
 	})
-	return list, err
+	if err != nil {
+		return nil, err
+	}
+	return list, nil
 }
 
 // checkChanges returns changes in their declared spelling. They are sorted, so that concurrent calls lock rows in the same order.
@@ -335,7 +339,9 @@ func checkChanges(list, changes []Preference) (wanted []Preference, err error) {
 			return nil, invalid(field+"Channel", "must not be repeated for one category")
 		}
 		given[p.subject()] = true
-		wanted = append(wanted, Preference{Category: p.Category, Channel: p.Channel, Enabled: change.Enabled})
+		if !p.Essential { // a client that sends back the list has not opted in
+			wanted = append(wanted, Preference{Category: p.Category, Channel: p.Channel, Enabled: change.Enabled})
+		}
 	}
 	slices.SortFunc(wanted, func(a, b Preference) int {
 		return cmp.Or(cmp.Compare(a.Category, b.Category), cmp.Compare(a.Channel, b.Channel))

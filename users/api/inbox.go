@@ -162,7 +162,7 @@ func (s server) getInbox(ctx context.Context, c *route.Call) (any, error) {
 type markItems struct {
 	State users.State `json:"state" enum:"seen,read,unread,archived"`
 	IDs   []string    `json:"ids,omitempty" maxItems:"1000"`
-	UpTo  string      `json:"upTo,omitempty" doc:"The upTo of the first page. It selects all items except those that have arrived since"`
+	UpTo  string      `json:"upTo,omitempty" doc:"The upTo of the first page. It selects all items of that list except those that have arrived since"`
 }
 
 type markedItems struct {
