@@ -14,6 +14,7 @@ import (
 	"strings"
 	"text/template"
 	"text/template/parse"
+	"unicode/utf8"
 
 	"github.com/notifyq/notifyq"
 )
@@ -76,10 +77,10 @@ func readSources(fsys fs.FS, dir string, into map[string]string) error {
 		info, err := fs.Stat(fsys, name)
 		if err == nil && info.IsDir() {
 			err = readSources(fsys, name, into)
-		} else if err == nil && path.Ext(name) == extension {
+		} else if err == nil && strings.EqualFold(path.Ext(name), extension) {
 			var source []byte
 			source, err = fs.ReadFile(fsys, name)
-			into[name] = strings.TrimPrefix(string(source), "\uFEFF")
+			into[name] = strings.ReplaceAll(strings.TrimPrefix(string(source), "\uFEFF"), "\r\n", "\n")
 		}
 		if err != nil {
 			return err
@@ -96,7 +97,7 @@ func load(cfg Config, sources map[string]string) (*library, error) {
 	}
 	parsed, paths := map[string]trees{}, map[string]string{}
 	for _, name := range slices.Sorted(maps.Keys(sources)) {
-		dir, stem := path.Dir(name), normalize(strings.TrimSuffix(path.Base(name), extension))
+		dir, stem := path.Dir(name), strings.TrimSuffix(normalize(path.Base(name)), extension)
 		key := path.Join(dir, stem)
 		if paths[key] != "" {
 			return nil, fmt.Errorf("%s and %s are for the same channel and locale", paths[key], name)
@@ -138,8 +139,10 @@ func baseOf(name string) string {
 
 // parseFile returns a file's definitions. Text outside them is defined under the file's name.
 func parseFile(name, source string, funcs template.FuncMap) (trees, error) {
-	if before, _, found := strings.Cut(source, valueMark); found {
-		return nil, fmt.Errorf("%s:%d: must be UTF-8 text without NUL characters", name, strings.Count(before, "\n")+1)
+	for i, line := range strings.Split(source, "\n") {
+		if !utf8.ValidString(line) || strings.Contains(line, valueMark) {
+			return nil, fmt.Errorf("%s:%d: must be UTF-8 text without NUL characters", name, i+1)
+		}
 	}
 	t, err := template.New(name).Funcs(funcs).Parse(source)
 	if err != nil {

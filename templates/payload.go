@@ -17,6 +17,9 @@ import (
 var (
 	validName   = regexp.MustCompile(`^[\w-][\w.-]*(/[\w-][\w.-]*)*$`)
 	validLocale = regexp.MustCompile(`^[\w-]{0,64}$`)
+
+	zero          = regexp.MustCompile(`^-?0(\.0+)?([eE]|$)`)
+	smallExponent = regexp.MustCompile(`^-?\d{1,30}(\.\d{1,30})?[eE][-+]?0?[0-2]?\d$`)
 )
 
 const (
@@ -121,7 +124,7 @@ func (m *templated) parseMember(name string, value []byte) error {
 			return invalid(name, "must be a JSON object with the strings id and name")
 		}
 	default:
-		return &notifyq.InvalidError{Field: "Payload." + content.TemplateMember, Rule: "must contain only name, locale, data and user"}
+		return &notifyq.InvalidError{Field: "Payload." + content.TemplateMember, Rule: "must contain only name, locale, data, dataJSON and user"}
 	}
 	return nil
 }
@@ -150,6 +153,14 @@ func variables(value []byte) any {
 	}
 	if n, err := strconv.Atoi(string(value)); err == nil {
 		return n
+	}
+	switch {
+	case zero.Match(value): // a condition would take 0.0 for true
+		return 0
+	case smallExponent.Match(value): // Java writes ten million as 1.0E7
+		n := number(json.Number(value))
+		places, _ := n.FloatPrec()
+		return json.Number(n.FloatString(places))
 	}
 	return json.Number(value)
 }

@@ -120,6 +120,30 @@ func TestFunctionsAndExactNumbers(t *testing.T) {
 	}
 }
 
+func TestNumbersOfOtherEncoders(t *testing.T) {
+	t.Parallel()
+	set := load(t, "t/sms.tmpl", `{{if .Data.v}}{{.Data.v}}{{else}}none{{end}}`)
+	for v, want := range map[string]string{
+		"0.0": "none", "-0.00": "none", "0E-10": "none", "0.01": "0.01", "1.0E7": "10000000", "-1.25e-07": "-0.000000125", "1e300": "1e300",
+	} {
+		require.Equal(t, `{"text":"`+want+`"}`, send(t, set, notifyq.Delivery{Channel: "SMS", Payload: payload("t", "", `{"v":`+v+`}`)}))
+	}
+}
+
+func TestTimesOfOtherEncoders(t *testing.T) {
+	t.Parallel()
+	set := load(t, "t/sms.tmpl", `{{.Date "15:04" .Data.v}}`)
+	for _, v := range []string{"2030-01-31 08:00:00Z", "2030-01-31T09:00:00+0100", "2030-01-31 09:00:00.123456+01"} {
+		require.JSONEq(t, `{"text":"08:00"}`, send(t, set, notifyq.Delivery{Channel: "SMS", Payload: payload("t", "", `{"v":"`+v+`"}`)}))
+	}
+}
+
+func TestFilesSavedOnWindows(t *testing.T) {
+	t.Parallel()
+	set := load(t, "t/sms.tmpl", "other", "t/SMS.DE.TMPL", "\uFEFFa\r\nb\r\n")
+	require.JSONEq(t, `{"text":"a\nb"}`, send(t, set, notifyq.Delivery{Channel: "SMS", Payload: payload("t", "de", "{}")}))
+}
+
 func TestLocalesChannelsAndLayouts(t *testing.T) {
 	t.Parallel()
 	set, err := templates.New(templates.Config{Locale: "fr", FS: files(
@@ -163,6 +187,7 @@ func TestBrokenFilesAreRefusedAtStartup(t *testing.T) {
 		`t/email.tmpl:1:.*text outside`:             {"t/email.tmpl", "a«text:t»"},
 		`t/chat.tmpl: must say how to escape`:       {"t/chat.tmpl", "t"},
 		`t/sms.tmpl: must define one of`:            {"t/sms.tmpl", ""},
+		`t/sms.tmpl:2: must be UTF-8`:               {"t/sms.tmpl", "Hallo\nGr\xfc\xdfe"},
 		`t/sms.tmpl:1: .*NUL`:                       {"t/sms.tmpl", "\x00"},
 		`layout.tmpl:1:.*must contain.*content`:     {"t/sms.tmpl", "t", "layout.tmpl", "«html:a»"},
 		`layout.tmpl: a layout must`:                {"t/sms.tmpl", "t", "layout.tmpl", "<html>"},
