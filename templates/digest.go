@@ -14,6 +14,7 @@ import (
 	"text/template"
 
 	"github.com/notifyq/notifyq"
+	summaries "github.com/notifyq/notifyq/internal/policy/digest"
 	"github.com/notifyq/notifyq/internal/policy/optout"
 	"github.com/notifyq/notifyq/internal/wire/content"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
@@ -75,7 +76,11 @@ func (j *job) digest(key string, stored []notifyq.DigestItem) (members, error) {
 	newest := &items[len(items)-1]
 	whole := *newest.view
 	whole.items = nil
+	allPlain := true
 	for _, it := range items {
+		if it.file != nil {
+			whole.Data, allPlain = it.view.Data, false
+		}
 		whole.items = append(whole.items, it.view)
 		whole.user, whole.Locale = cmp.Or(it.user, whole.user), cmp.Or(it.locale, whole.Locale)
 	}
@@ -86,11 +91,26 @@ func (j *job) digest(key string, stored []notifyq.DigestItem) (members, error) {
 			return nil, err
 		case len(items) == 1:
 			return rendered.with(newest.kept), nil
-		case j.usedItems: // otherwise it shows only the newest
+		case j.usedItems && j.fits(rendered): // otherwise it shows only the newest
 			return rendered.with(envelope(items, func(it item) members { return it.kept })), nil
 		}
 	}
-	return j.combine(key, items, &whole)
+	own, _ := j.find(digestTemplate, j.channel, whole.Locale)
+	rendered, err := j.combine(own, key, items, &whole)
+	// Plain items were accepted without a template, so none may keep them from being sent.
+	if own != nil && (err != nil && allPlain || !j.fits(rendered)) {
+		return j.combine(nil, key, items, &whole)
+	}
+	return rendered, err
+}
+
+// fits reports whether a digest is short enough for its channel, whose provider would refuse all of its items otherwise.
+func (j *job) fits(m members) bool {
+	limit := maxListBytes[baseOf(string(j.channel))]
+	if m["telegram"] != nil {
+		limit = maxChatBytes
+	}
+	return limit == 0 || len(text(m["title"]))+len(cmp.Or(text(m["text"]), text(m["body"]))) <= limit
 }
 
 func (j *job) parseItems(stored []notifyq.DigestItem) (items []item, err error) {
@@ -113,9 +133,8 @@ func (j *job) parseItems(stored []notifyq.DigestItem) (items []item, err error) 
 	return items, nil
 }
 
-// combine renders each item alone, and joins the results.
-func (j *job) combine(key string, items []item, whole *view) (members, error) {
-	own, _ := j.find(digestTemplate, j.channel, whole.Locale)
+// combine renders each item alone, and joins the results with the file own, which may be nil.
+func (j *job) combine(own *file, key string, items []item, whole *view) (members, error) {
 	mail, hasText, hasHTML, hasBodies, allPlain := true, true, false, true, true
 	for i := range items {
 		it := &items[i]
@@ -129,8 +148,9 @@ func (j *job) combine(key string, items []item, whole *view) (members, error) {
 	base := baseOf(string(j.channel))
 	mail = base == "email" || mail && !allPlain && maxListBytes[base] == 0
 	kept := envelope(items, func(it item) members { return it.rendered })
+	_, filesFit := attachments(items, func(it item) members { return it.rendered })
 	switch {
-	case allPlain && (!hasBodies || !mail && own == nil):
+	case allPlain && (!hasBodies || !filesFit || !mail && own == nil):
 		return nil, nil
 	case len(items) == 1:
 		return items[0].rendered, nil
@@ -148,6 +168,9 @@ func (j *job) combine(key string, items []item, whole *view) (members, error) {
 		return nil, err
 	}
 	rendered, err := f.render(f.parts, whole)
+	if err != nil { // the layout needs variables that these items lack
+		rendered, err = f.render(f.bare, whole)
+	}
 	if !hasHTML {
 		delete(rendered, "html")
 	} else if !hasText { // a client that prefers text would miss an item
@@ -220,18 +243,20 @@ func envelope(items []item, of func(item) members) members {
 	for _, name := range append([]string{"cc", "bcc", "template", "slack", "telegram", "attachments"}, partNames...) {
 		delete(kept, name)
 	}
-	var files [][]byte
-	for _, it := range items {
-		for _, file := range strictjson.Elements(of(it)["attachments"]) {
-			if !slices.ContainsFunc(files, func(other []byte) bool { return bytes.Equal(file, other) }) {
-				files = append(files, file)
-			}
-		}
-	}
-	if files != nil {
+	if files, _ := attachments(items, of); files != nil {
 		kept["attachments"] = array(files)
 	}
 	return kept
+}
+
+// attachments returns the distinct attachments of all items, and whether one email can hold them.
+func attachments(items []item, of func(item) members) (files [][]byte, fit bool) {
+	lists := make([][]byte, len(items))
+	for i, it := range items {
+		lists[i] = of(it)["attachments"]
+	}
+	files, n := summaries.Attachments(lists)
+	return files, n == len(items)
 }
 
 func array(elements [][]byte) []byte {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/message"
+	"github.com/notifyq/notifyq/templates"
 )
 
 const summary = `{"subject":"default","text":"default","digest":{}}`
@@ -32,6 +33,9 @@ func TestDigestsKeepEveryItem(t *testing.T) {
 	const file = `"attachments":[{"name":"a.pdf","content":"YQ=="}]`
 	invoice := []byte(`{"subject":"Invoice","html":"<a href=\"{{unsubscribe_url}}\">9</a>","cc":"c@example.com",` + file + `}`)
 	invoiceHTML := `<a href=\"` + optOut + `\">9</a>`
+	ticket := func(image string) []byte {
+		return []byte(`{"subject":"s","html":"<img src=cid:qr>","attachments":[{"name":"qr.png","cid":"qr","content":"` + image + `"}]}`)
+	}
 	item := func(name, v string, kept ...string) []byte { return payload(name, "", `{"v":"`+v+`"}`, kept...) }
 	for name, c := range map[string]struct {
 		items [][]byte
@@ -53,7 +57,8 @@ func TestDigestsKeepEveryItem(t *testing.T) {
 			`{"subject":"2 new notifications",` + file + `,"html":"<body><h2>Invoice</h2>` + invoiceHTML +
 				`<hr><h2>1 on &lt;</h2><p style=\"white-space:pre-wrap\">&lt;;</p></body>"}`,
 		},
-		"items for another hook": {[][]byte{[]byte(`{"author":"Ben"}`), []byte(`7`)}, summary},
+		"plain items with rival images": {[][]byte{ticket("YQ=="), ticket("Yg==")}, summary},
+		"items for another hook":        {[][]byte{[]byte(`{"author":"Ben"}`), []byte(`7`)}, summary},
 	} {
 		require.JSONEq(t, c.want, send(t, load(t, sources...), *digest("EMAIL", c.items...)), name)
 	}
@@ -95,4 +100,32 @@ func TestShortDigestsFitTheirChannel(t *testing.T) {
 
 	got = send(t, set, *digest("TELEGRAM", payload("t", "", `{"v":"<"}`), []byte(`{"text":"<i>"}`)))
 	require.Contains(t, got, `"telegram":{"parse_mode":"HTML"},"text":"<b>&lt;</b>\n&lt;i&gt;"`)
+}
+
+func TestADigestThatItsTemplateMakesTooLongBecomesAList(t *testing.T) {
+	t.Parallel()
+	const list = `{{range .Items}}{{.Data.v}};{{end}}`
+	item := payload("t", "", `{"v":"<`+strings.Repeat("a", 599)+`"}`)
+	for _, channel := range []string{"sms", "push", "telegram"} {
+		for _, set := range []*templates.Set{
+			load(t, "t/"+channel+".tmpl", list), load(t, "t/"+channel+".tmpl", "{{.Data.v}}", "digest/"+channel+".tmpl", list),
+		} {
+			require.NotContains(t, send(t, set, *digest(notifyq.Channel(channel), item, item)), `"digest"`)
+			got := send(t, set, *digest(notifyq.Channel(channel), slices.Repeat([][]byte{item}, 9)...))
+			require.Regexp(t, `and \d more`, got)
+			require.NotContains(t, got, "&amp;")
+		}
+	}
+}
+
+func TestNoTemplateHoldsBackPlainItems(t *testing.T) {
+	t.Parallel()
+	sources := []string{"layout.tmpl", `«text:{{.Data.shop}}: {{template "content" .}}»`, "t/email.tmpl", "«subject:s»«text:t»"}
+	plain := []byte(`{"subject":"a","text":"b"}`)
+	for _, set := range []*templates.Set{
+		load(t, sources...), load(t, append(sources, "digest/email.tmpl", "«subject:{{.Data.shop}}»«text:t»")...),
+	} {
+		require.JSONEq(t, `{"subject":"2 new notifications","text":"a\n\nb\n\n---\n\na\n\nb"}`, send(t, set, *digest("EMAIL", plain, plain)))
+	}
+	require.Contains(t, send(t, load(t, sources...), *digest("EMAIL", payload("t", "", `{"shop":"Acme"}`), plain)), `"text":"Acme: s`)
 }

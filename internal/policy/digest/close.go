@@ -187,11 +187,14 @@ func (c Check) build(ctx context.Context, tx pgx.Tx, open []*window) error {
 		if len(w.items) == 0 {
 			continue
 		}
+		slices.SortStableFunc(w.items, func(a, b store.DigestItem) int { return a.ScheduledAt.Compare(b.ScheduledAt) })
+		if !w.admission.Drop {
+			w.items = renderable(w.items)
+		}
 		ids := make([]uuid.UUID, len(w.items))
 		for i := range w.items {
 			ids[i] = w.items[i].ID
 		}
-		slices.SortStableFunc(w.items, func(a, b store.DigestItem) int { return a.ScheduledAt.Compare(b.ScheduledAt) })
 		switch job := newJob(w.DigestBucket, w.items); {
 		case c.Category != nil && w.Category != "" && w.User == "" && !slices.Contains(w.zones, job.TimeZone): // a user has one zone
 			w.zone = new(job.TimeZone)

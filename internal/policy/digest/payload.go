@@ -15,6 +15,7 @@ import (
 	"github.com/notifyq/notifyq/internal/policy/optout"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/content"
+	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
 
 // Item is an item in a digest's payload.
@@ -60,6 +61,44 @@ func HasTemplates(payload []byte) bool {
 	var p struct{ Digest struct{ Items []Item } }
 	_ = json.Unmarshal(payload, &p) // Prepare may have produced any other value
 	return slices.ContainsFunc(p.Digest.Items, func(item Item) bool { return content.IsTemplate(item.Payload) })
+}
+
+// maxAttachments is the limit of an email, as in package message.
+const maxAttachments = 20
+
+// Attachments returns the distinct files in items' lists of attachments. n is how many leading items one email can hold, and at
+// least 1. Two different images must not have the same content ID.
+func Attachments(lists [][]byte) (files [][]byte, n int) {
+	n = len(lists)
+	seen, ids := map[string]bool{}, map[string]bool{}
+	for i, list := range lists {
+		for _, file := range strictjson.Elements(list) {
+			if seen[string(file)] {
+				continue
+			}
+			m := membersOf(file)
+			id := strings.TrimPrefix(strings.Trim(cmp.Or(m.line("contentId"), m.line("content_id"), m.line("cid")), "<>"), "cid:")
+			if len(files) >= maxAttachments || id != "" && ids[id] {
+				n = min(n, max(i, 1))
+			}
+			files, seen[string(file)], ids[id] = append(files, file), true, true
+		}
+	}
+	return files, n
+}
+
+// renderable returns the leading items that a template can combine. The others go into the next digest. The default summary
+// has no attachments, so plain items are never split.
+func renderable(items []store.DigestItem) []store.DigestItem {
+	if !slices.ContainsFunc(items, func(item store.DigestItem) bool { return item.Templated }) {
+		return items
+	}
+	lists := make([][]byte, len(items))
+	for i := range items {
+		lists[i] = membersOf(items[i].Payload)["attachments"]
+	}
+	_, n := Attachments(lists)
+	return items[:n]
 }
 
 // Rewrite returns the payload of a digest that has only the given items, of which there must be at least one.
