@@ -19,7 +19,7 @@ const (
 	// quickHook is how long jobs at the hook keep their room in the batch. That keeps lower priorities from taking it, but a
 	// slow hook must not keep it from other jobs.
 	quickHook = 50 * time.Millisecond
-	// Each job that a hook fails pauses the flows that need that hook, so that a backlog does not spin.
+	// Each job that a hook stops pauses its flow, so that a backlog does not spin. A failed call pauses all flows with users.
 	pausePerFailure = 10 * time.Millisecond
 	maxHookPause    = time.Second
 )
@@ -29,7 +29,7 @@ type hookState struct {
 	calls                int
 	reserved, unreserved int  // jobs at the Resolve hook, with and without room in the batch
 	slow                 bool // the last call took longer than quickHook
-	resolveAt, prepareAt time.Time
+	resolveAt            time.Time
 }
 
 // hookCall is claimed jobs of one channel and priority on their way through the Resolve hook and the gate.
@@ -56,8 +56,7 @@ func (cfg *Config) Hooks() (h store.Hooks) {
 // hooksReady reports whether ch can take jobs that need the given hooks now.
 func (ch *channelState) hooksReady(need store.Hooks, priority int, now time.Time) bool {
 	h := &ch.levels[priority].hooks
-	return ch.hooks.Has(need) && (!need.Has(store.HookResolve) || (h.calls < maxHookCalls && !now.Before(h.resolveAt))) &&
-		(!need.Has(store.HookPrepare) || !now.Before(h.prepareAt))
+	return ch.hooks.Has(need) && (!need.Has(store.HookResolve) || (h.calls < maxHookCalls && !now.Before(h.resolveAt)))
 }
 
 // allowsHooks also limits the jobs at a slow hook, because they all need room when it returns.
@@ -75,17 +74,19 @@ func (ch *channelState) resolvingFrom(priority int) (n int) {
 	return n
 }
 
-// noteFailure pauses the flows that need a hook, if that hook has just stopped j. The caller holds the lock.
+// noteFailure pauses claims if a hook has just stopped j. The caller holds the lock.
 func (ch *channelState) noteFailure(j *Job, now time.Time) {
-	h := &ch.levels[j.Priority].hooks
+	if j.verdict.Reason != store.WaitsForResolve && j.verdict.Reason != store.WaitsForTemplate {
+		return
+	}
+	lv := &ch.levels[j.Priority]
 	extend := func(until time.Time) time.Time {
 		return now.Add(min(max(until.Sub(now), 0)+pausePerFailure, maxHookPause))
 	}
-	switch j.verdict.Reason {
-	case store.WaitsForResolve:
-		h.resolveAt = extend(h.resolveAt)
-	case store.WaitsForTemplate:
-		h.prepareAt = extend(h.prepareAt)
+	if j.resolution != nil && j.resolution.CallFailed {
+		lv.hooks.resolveAt = extend(lv.hooks.resolveAt)
+	} else if f := lv.flows.byName[j.storedFlow()]; f != nil && f.Hooks() != 0 {
+		f.pausedUntil = extend(f.pausedUntil)
 	}
 }
 

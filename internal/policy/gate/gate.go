@@ -51,6 +51,7 @@ type Resolution struct {
 	Recipient, RecipientKey string // set only if the job must move
 	TimeZone                string
 	UnsubscribeURL          string
+	CallFailed              bool // for all of its jobs
 }
 
 // Verdict is what happens to a job. The zero value lets it pass.

@@ -1,0 +1,35 @@
+package engine
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/internal/policy/gate"
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+func TestOnlyAFailedHookCallPausesOtherFlows(t *testing.T) {
+	t.Parallel()
+	const both = store.HookResolve | store.HookPrepare
+	now := time.Now()
+	for name, c := range map[string]struct {
+		reason     string
+		callFailed bool
+	}{
+		"unrendered":     {store.WaitsForTemplate, false},
+		"invalid result": {store.WaitsForResolve, false},
+		"failed call":    {store.WaitsForResolve, true},
+	} {
+		j := &Job{
+			Claimed: &store.Claimed{Tenant: "acme", Subqueue: both.Mark(""), Priority: high},
+			verdict: gate.Verdict{Action: gate.Wait, Reason: c.reason}, resolution: &gate.Resolution{CallFailed: c.callFailed},
+		}
+		ch, own := &channelState{hooks: both}, &flow{DueFlow: store.DueFlow{Flow: j.storedFlow()}}
+		ch.levels[high].flows.byName = map[store.Flow]*flow{own.Flow: own}
+		ch.noteFailure(j, now)
+		require.Equal(t, !c.callFailed, ch.hooksReady(both, high, now), name)
+		require.Equal(t, !c.callFailed, own.pausedUntil.After(now), name)
+	}
+}
