@@ -342,6 +342,7 @@ func (e *skipError) Error() string { return "skipped: " + e.reason }
 // unknown TimeZone is logged and ignored. After any other invalid value, the job waits.
 //
 // A digest is a target in place of its items. An item is one only if its category has quiet hours, and only its TimeZone is used.
+// Before a fallback starts, its primary is a target once more, and only its Unreachable is used.
 type Target struct {
 	ID             uuid.UUID
 	Tenant         string

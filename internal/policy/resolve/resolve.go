@@ -11,6 +11,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"math/rand/v2"
 	"runtime/debug"
 	"slices"
@@ -86,25 +87,66 @@ func (c *Check) Resolve(ctx context.Context, jobs []*store.Claimed) []gate.Resol
 	for i, j := range jobs {
 		// The digest is resolved in place of its items. They need only the time zone, because they wait in quiet hours.
 		if results[i].TimeZone = j.TimeZone; j.DigestWindow == 0 || policies[i].HasQuietHours(j.Channel) {
-			p := policies[i]
-			targets = append(targets, Target{Job: *j, Essential: p != nil && p.Essential, HasLink: p != nil && p.Unsubscribe})
-			positions = append(positions, i)
+			targets, positions = append(targets, newTarget(j, policies[i])), append(positions, i)
 		}
 	}
 	if len(targets) == 0 {
 		return results
 	}
-	if err = c.call(call, targets); err != nil && ctx.Err() == nil {
+	refused, err := c.refusedPrimaries(call, jobs, policies)
+	if err == nil {
+		err = c.call(call, targets)
+	}
+	if err != nil && ctx.Err() == nil {
 		c.logFailure(err, len(positions))
 	}
 	for n, i := range positions {
 		if err != nil {
-			results[i].Verdict = c.wait(ctx, store.WaitsForResolve)
-		} else {
-			results[i] = c.resultOf(&targets[n])
+			results[i].Verdict, results[i].CallFailed = c.wait(ctx, store.WaitsForResolve), true
+		} else if results[i] = c.resultOf(&targets[n]); refused[jobs[i].FallbackFor] && results[i].Verdict.Action != gate.Cancel {
+			results[i].Verdict = gate.Verdict{Action: gate.Cancel, Reason: store.ReasonFallbackUnused}
 		}
 	}
 	return results
+}
+
+func newTarget(j *store.Claimed, p *category.Policy) Target {
+	return Target{Job: *j, Essential: p != nil && p.Essential, HasLink: p != nil && p.Unsubscribe}
+}
+
+// refusedPrimaries returns the primaries of fallbacks among jobs for which the hook gives a code that cancels both. A primary may be
+// held, or may have failed before its user opted out, so its own check would come too late.
+func (c *Check) refusedPrimaries(ctx context.Context, jobs []*store.Claimed, policies []*category.Policy) (map[uuid.UUID]bool, error) {
+	policyOf := map[uuid.UUID]*category.Policy{}
+	for i, j := range jobs {
+		if j.FallbackFor != uuid.Nil && !j.FallbackStarted {
+			policyOf[j.FallbackFor] = policies[i]
+		}
+	}
+	if len(policyOf) == 0 {
+		return nil, nil
+	}
+	primaries, err := c.Store.Jobs(ctx, c.Pool, nil, slices.Collect(maps.Keys(policyOf))...)
+	var targets []Target
+	for i := range primaries {
+		if p := &primaries[i]; p.User != "" && p.Status != store.StatusCancelled {
+			targets = append(targets, newTarget(&store.Claimed{
+				ID: p.ID, Tenant: p.Tenant, Channel: p.Channel, Recipient: p.Recipient, IdempotencyKey: p.Key, Priority: p.Priority, Options: p.Options,
+			}, policyOf[p.ID]))
+		}
+	}
+	if err == nil && targets != nil {
+		err = c.call(ctx, targets)
+	}
+	if err != nil {
+		return nil, err
+	}
+	refused := map[uuid.UUID]bool{}
+	for i := range targets {
+		t := &targets[i]
+		refused[t.Job.ID] = t.Invalid == "" && !slices.Contains([]string{"", store.CodeNoContact, store.CodeAddressChanged}, t.Unreachable)
+	}
+	return refused, nil
 }
 
 var (

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"sync/atomic"
 	"testing"
+	"testing/fstest"
 	"time"
 
 	"github.com/google/uuid"
@@ -16,7 +17,9 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/engine/testmode"
 	"github.com/notifyq/notifyq/internal/policy/gate"
+	"github.com/notifyq/notifyq/message"
 	"github.com/notifyq/notifyq/notifyqtest"
+	"github.com/notifyq/notifyq/templates"
 )
 
 func renderAnything(_ context.Context, d *notifyq.Delivery) error {
@@ -215,6 +218,58 @@ func TestSystemUnreachableJobsAndTheirFallbacks(t *testing.T) {
 	}
 	b.requireOutcomes(primaries["banned"], "cancelled/unreachable")
 	b.requireOutcomes(primaries[notifyq.UnreachableNoContact], "sent/")
+}
+
+func TestSystemAPreferenceStopsTheFallbackOfAHeldOrFailedPrimary(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	want := map[uuid.UUID]string{}
+	for code, reason := range map[string]string{notifyq.UnreachablePreference: notifyq.ReasonFallbackUnused, notifyq.UnreachableNoContact: ""} {
+		for _, failed := range []bool{false, true} {
+			primary, fallback := b.scheduleWithFallback(toUser(code))
+			if want[fallback] = reason; failed {
+				b.end(notifyq.StatusFailed, "refused", primary)
+			}
+			b.reachDeadline(fallback)
+		}
+	}
+	cfg := b.fallbackConfig(nil) // no worker sends the primaries
+	cfg.Resolve = eachTarget(func(target *notifyq.Target) {
+		if target.Channel == notifyq.ChannelEmail {
+			target.Unreachable = target.User
+		}
+	})
+	b.runDue(cfg)
+	for id, reason := range want {
+		job := b.job(id)
+		require.Equal(t, []any{reason, reason == ""}, []any{job.Reason, job.Status == notifyq.StatusSent})
+	}
+}
+
+func TestSystemADigestIsSplitWhereItsAttachmentsWouldFail(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	set, err := templates.New(templates.Config{FS: fstest.MapFS{
+		"t/email.tmpl": {Data: []byte(`{{define "subject"}}s{{end}}{{define "text"}}t{{end}}`)},
+	}})
+	require.NoError(t, err)
+	for key, items := range map[string]int{"": 25, "qr": 2} {
+		for i := range items {
+			b.schedule(func(n *notifyq.Notification) {
+				n.Digest = &notifyq.Digest{Key: key, Window: time.Hour}
+				n.Payload = fmt.Appendf(nil, `{"$notifyqTemplate":{"name":"t"},"attachments":[{"name":"%d.png","cid":%q,"content":"YQ=="}]}`, i, key)
+			})
+		}
+	}
+	b.exec(`update @notification_queue set next_attempt_at = now()`)
+	cfg := b.config(notifyq.ProviderFunc(func(_ context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
+		mail, err := message.ParseEmail(d.Payload)
+		return notifyq.Receipt{ProviderID: fmt.Sprint(len(mail.Attachments))}, err
+	}))
+	cfg.Prepare = set.Prepare
+	b.runDue(cfg)
+	require.Equal(t, []string{"1", "1", "20", "5"},
+		one[[]string](b, `select array_agg(provider_id order by provider_id) from @notification_outcomes where status = 2`))
 }
 
 func TestSystemAJobInDoubtNeverMoves(t *testing.T) {
