@@ -20,8 +20,8 @@ type EraseParams struct {
 	// Recipient matches the same spellings as ListParams.Search, but never an idempotency key or job ID. A national
 	// phone number is rejected if it matches numbers in several countries.
 	Recipient string
-	// User selects the jobs of a Notification.User instead, whatever their recipients. Other jobs to those recipients are
-	// kept, and so are the suppressions, holds and unmatched reports of a recipient that such a job has.
+	// User selects the jobs of a Notification.User instead, whatever their recipients. Another user may have the same
+	// recipients, so their other jobs are kept, and their suppressions still apply, even those for dead addresses.
 	User string
 	// Tenant limits the erasure to one tenant. By default, a Recipient is erased in all tenants visible to the client, and a
 	// User in the client's tenant or the default tenant.
@@ -130,7 +130,7 @@ func (c *Client) eraseByUser(ctx context.Context, p *EraseParams, tenant *string
 	return c.eraseAll(ctx, p, all, func(ctx context.Context, q store.Querier, total *Erased) error {
 		unshared, err := c.store.UnsharedRecipients(ctx, q, &all[0])
 		if err == nil {
-			err = c.eraseAddresses(ctx, q, unshared, tenant)
+			err = c.eraseAddresses(ctx, q, p, unshared, tenant)
 		}
 		if err == nil {
 			total.InFlight, err = c.store.EraseEnd(ctx, q, all, nil, tenant)
@@ -154,12 +154,12 @@ func (c *Client) eraseSpellings(ctx context.Context, p *EraseParams, tenant *str
 		for i := range all {
 			recipients = append(recipients, all[i].Recipients()...)
 		}
-		if err := c.eraseAddresses(ctx, q, recipients, tenant); err != nil {
+		if err := c.eraseAddresses(ctx, q, p, recipients, tenant); err != nil {
 			return err
 		}
 		// Vendors report a national number in international form, whose country no job shows.
 		if total.Erased > 0 && len(found.numbers) == 0 && address.IsNational(p.Recipient) {
-			if err := c.store.EraseSuppressions(ctx, q, address.Internationals(address.Number(p.Recipient)), tenant); err != nil {
+			if err := c.store.EraseSuppressions(ctx, q, address.Internationals(address.Number(p.Recipient)), tenant, false); err != nil {
 				return err
 			}
 		}
@@ -198,7 +198,7 @@ func (c *Client) eraseAll(
 }
 
 // eraseAddresses erases the data that belongs to an address and not to a job.
-func (c *Client) eraseAddresses(ctx context.Context, q store.Querier, recipients []string, tenant *string) error {
+func (c *Client) eraseAddresses(ctx context.Context, q store.Querier, p *EraseParams, recipients []string, tenant *string) error {
 	for _, recipient := range recipients {
 		if err := c.store.EraseReports(ctx, q, c.suppressionAddresses(recipient), tenant); err != nil {
 			return err
@@ -206,7 +206,7 @@ func (c *Client) eraseAddresses(ctx context.Context, q store.Querier, recipients
 		if err := c.store.EraseHolds(ctx, q, breaker.TraitsOf("", recipient).Recipient, tenant); err != nil {
 			return err
 		}
-		if err := c.store.EraseSuppressions(ctx, q, c.suppressionAddresses(recipient), tenant); err != nil {
+		if err := c.store.EraseSuppressions(ctx, q, c.suppressionAddresses(recipient), tenant, p.User != ""); err != nil {
 			return err
 		}
 	}

@@ -203,7 +203,7 @@ func (s *Store) EraseFinished(ctx context.Context, q Querier, e *Erasure, after 
 			return 0, last, err
 		}
 	}
-	if err = s.eraseSubscriptions(ctx, q, ids, e.Tenant); err != nil {
+	if err = s.eraseSubscriptions(ctx, q, ids, e); err != nil {
 		return 0, last, err
 	}
 	hashes, err := s.contentsOf(ctx, q, ids)

@@ -556,29 +556,33 @@ delete from @outbox_events e where e.recipient_key = any($1::text[]) and ($2::te
 )
 
 // EraseSuppressions deletes the bounces and suppression events of canonical addresses, and reduces their other entries to a
-// hash.
-func (s *Store) EraseSuppressions(ctx context.Context, q Querier, addresses []string, tenant *string) error {
+// hash. With keepBounces, it reduces those to a hash too.
+func (s *Store) EraseSuppressions(ctx context.Context, q Querier, addresses []string, tenant *string, keepBounces bool) error {
 	secret, err := s.ReadSecret(ctx, q)
 	if err != nil || secret == (Secret{}) {
 		return err
 	}
-	return s.eraseHashes(ctx, q, secret.hashes(addresses), tenant)
+	return s.eraseHashes(ctx, q, secret.hashes(addresses), tenant, keepBounces)
 }
 
 var suppressedByJobsSQL = register(`
 select s.address_hash from @suppressions s where s.job_id = any($1::uuid[]) and s.reason = 'invalid'`)
 
 // eraseSubscriptions erases the dead Web Push endpoints of jobs, which cannot be derived from their recipient.
-func (s *Store) eraseSubscriptions(ctx context.Context, q Querier, jobs []pgtype.UUID, tenant *string) error {
+func (s *Store) eraseSubscriptions(ctx context.Context, q Querier, jobs []pgtype.UUID, e *Erasure) error {
 	hashes, err := collect(ctx, q, s.sql(suppressedByJobsSQL), []any{jobs}, pgx.RowTo[int64])
 	if err != nil || len(hashes) == 0 {
 		return err
 	}
-	return s.eraseHashes(ctx, q, hashes, tenant)
+	return s.eraseHashes(ctx, q, hashes, e.Tenant, e.ByUser)
 }
 
-func (s *Store) eraseHashes(ctx context.Context, q Querier, hashes []int64, tenant *string) error {
-	for _, st := range []statement{eraseUndeliverableSQL, eraseOptOutsSQL} {
+func (s *Store) eraseHashes(ctx context.Context, q Querier, hashes []int64, tenant *string, keepBounces bool) error {
+	steps := []statement{eraseUndeliverableSQL, eraseOptOutsSQL}
+	if keepBounces {
+		steps = steps[1:]
+	}
+	for _, st := range steps {
 		if _, err := q.Exec(ctx, s.sql(st), hashes, tenant); err != nil {
 			return err
 		}
