@@ -229,6 +229,9 @@ func (c *Client) filterTarget(f *ListParams, matched int) diagnose.Target {
 	} else {
 		t.Group = store.GroupKey{Tenant: t.Tenants[0], Name: f.Group}
 	}
+	if matched == 0 && c.tenant == nil {
+		t.User = store.UserKey{Tenant: f.Tenant, ID: f.User}
+	}
 	switch {
 	case f.Tenant != "" || c.tenant != nil:
 	case f.User != "":

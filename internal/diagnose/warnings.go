@@ -38,6 +38,8 @@ type Target struct {
 	Evident string
 	// Group is the group of a filter that matched nothing.
 	Group store.GroupKey
+	// User is the user of a filter that matched nothing.
+	User store.UserKey
 }
 
 // Warnings describes the names in t that are probably mistakes. After an error, it returns the warnings found so far.
@@ -92,7 +94,29 @@ func (r Reader) tenantWarnings(ctx context.Context, t Target) (all []string, err
 			all = append(all, warning)
 		}
 	}
-	return all, nil
+	if t.User.ID == "" {
+		return all, nil
+	}
+	warning, err := r.userWarning(ctx, t.User)
+	if warning != "" {
+		all = append(all, warning)
+	}
+	return all, err
+}
+
+// userWarning names another tenant that has the user's jobs, if the given one has none.
+func (r Reader) userWarning(ctx context.Context, user store.UserKey) (string, error) {
+	found, err := r.Store.FindUsers(ctx, r.Pool, &user.Tenant, user.ID, 1)
+	if err != nil || len(found) > 0 {
+		return "", err
+	}
+	switch found, err = r.Store.FindUsers(ctx, r.Pool, nil, user.ID, 1); {
+	case len(found) == 0:
+		return "", err
+	case found[0].Tenant == "":
+		return "The user has no jobs in this tenant, but has jobs without a tenant.", nil
+	}
+	return fmt.Sprintf("The user has jobs in the tenant %q, which this does not cover.", found[0].Tenant), nil
 }
 
 // tenantWarning accepts a tenant without jobs only if no other spelling has any, because its data may stem from an earlier mistake.

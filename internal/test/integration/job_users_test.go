@@ -242,6 +242,56 @@ func TestErasingAUserSparesOtherOwners(t *testing.T) {
 	require.Zero(t, b.count(`@notifications where user_id is not null`)+b.count(`@outbox_events where user_id is not null`))
 }
 
+// The other user has no job yet, so nothing shows that the addresses are shared.
+func TestErasingAUserKeepsDeadAddressesBlocked(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	for recipient, reason := range map[string]notifyq.SuppressionReason{
+		"team@example.test": notifyq.SuppressionBounce, "gone@example.test": notifyq.SuppressionInvalid,
+	} {
+		id := b.schedule(ofUser("", "ann", recipient))
+		b.addSuppression(notifyq.Suppression{Channel: "EMAIL", Address: recipient, Reason: reason})
+		b.exec(`update @suppressions set job_id = $1 where address = $2`, id, recipient)
+		b.erased(notifyq.EraseParams{User: "ann"})
+		require.Zero(t, b.count(`@suppressions where address is not null or job_id is not null`))
+
+		id = b.schedule(ofUser("", "bob", recipient))
+		b.runDue(b.resolving(func(*notifyq.Target) {}))
+		require.Equal(t, notifyq.ReasonSuppressed, b.job(id).Reason, recipient)
+		b.erased(notifyq.EraseParams{Recipient: recipient})
+		require.Zero(t, b.count(`@suppressions`))
+	}
+}
+
+func TestAUserInAnotherTenantGetsAWarning(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	b.schedule(ofUser("acme", "ann", secret))
+	b.end(notifyq.StatusSent, "", b.schedule(ofUser("shop", "bob", secret)))
+	b.schedule(ofUser("bank", "bob", secret))
+	for name, act := range map[string]func(context.Context, *notifyq.Client, notifyq.ListParams) error{
+		"list": func(ctx context.Context, c *notifyq.Client, p notifyq.ListParams) error {
+			return errorOf(c.List(ctx, p))
+		},
+		"cancel": func(ctx context.Context, c *notifyq.Client, p notifyq.ListParams) error {
+			return errorOf(c.CancelMany(ctx, notifyq.CancelParams{Filter: p}))
+		},
+		"erase": func(ctx context.Context, c *notifyq.Client, p notifyq.ListParams) error {
+			return errorOf(c.Erase(ctx, notifyq.EraseParams{Tenant: p.Tenant, User: p.User, DryRun: true}))
+		},
+	} {
+		warning := func(c *notifyq.Client, tenant, user string) string {
+			ctx, warnings := c.WithWarnings(t.Context())
+			require.NoError(t, act(ctx, c, notifyq.ListParams{Tenant: tenant, User: user}))
+			return warnings()
+		}
+		require.Regexp(t, `No tenant was given.*"acme"`, warning(b.client, "", "ann"), name)
+		require.Contains(t, warning(b.client, "shop", "ann"), `"acme"`, name)
+		require.Empty(t, warning(b.client, "shop", "bob"), name)
+		require.Empty(t, warning(b.client.ForTenant("shop"), "", "ann"), name)
+	}
+}
+
 func TestEventsNameTheUserUntilItIsErased(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
