@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/fstest"
@@ -270,6 +271,66 @@ func TestSystemADigestIsSplitWhereItsAttachmentsWouldFail(t *testing.T) {
 	b.runDue(cfg)
 	require.Equal(t, []string{"1", "1", "20", "5"},
 		one[[]string](b, `select array_agg(provider_id order by provider_id) from @notification_outcomes where status = 2`))
+}
+
+func TestSystemEveryFormOfPayloadIsRenderedAfterAMoveAndARedrive(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	set, err := templates.New(templates.Config{FS: fstest.MapFS{
+		"welcome/email.tmpl": {Data: []byte(`{{define "subject"}}s{{end}}{{define "text"}}{{truncate 3 .Data.body}}{{end}}`)},
+		"welcome/sms.tmpl":   {Data: []byte(`{{truncate 3 .Data.body}}`)},
+	}})
+	require.NoError(t, err)
+	var checks notifyq.ClientConfig
+	set.Attach(&checks)
+	client := b.newClient(b.Pool, checks)
+	var ids, fallbacks []uuid.UUID
+	for _, body := range []string{`"xxxx"`, `"` + strings.Repeat("x", 70_000) + `"`, `{"$contentRef":"` + b.storeContent("xxxx") + `"}`} {
+		n := email(uuid.NewString())
+		n.User, n.Payload = "ann", []byte(strings.Replace(string(templatePayload(body)), "body", "other", 1))
+		_, err := client.Schedule(t.Context(), n)
+		require.ErrorContains(t, err, ".Data.body is missing")
+		n.Payload = templatePayload(body)
+		s, err := client.Schedule(t.Context(), n)
+		require.NoError(t, err)
+		ids = append(ids, s.ID)
+		if len(body) < 70_000 { // the limit of SMS
+			n.IdempotencyKey, n.Sensitive = uuid.NewString(), true
+			n.Fallback = &notifyq.Fallback{Channel: notifyq.ChannelSMS, Recipient: "+14155550123", Payload: n.Payload}
+			s, err = client.Schedule(t.Context(), n)
+			require.NoError(t, err)
+			fallbacks = append(fallbacks, s.Job.FallbackID)
+		}
+	}
+	var refusing atomic.Bool
+	var texts atomic.Int64
+	send := notifyq.ProviderFunc(func(_ context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
+		if !strings.HasSuffix(string(d.Payload), `"text":"xx…"}`) {
+			t.Errorf("unexpected payload %.100s", d.Payload)
+		}
+		if d.Channel == notifyq.ChannelSMS {
+			texts.Add(1)
+		} else if refusing.Load() {
+			return notifyq.Receipt{}, notifyq.Permanent(errors.New("refused"))
+		}
+		return notifyq.Receipt{ProviderID: d.Recipient}, nil
+	})
+	cfg := b.config(send)
+	cfg.Providers[notifyq.ChannelSMS] = notifyq.ProviderConfig{Provider: send}
+	cfg.Prepare, cfg.Resolve = set.Prepare, eachTarget(func(*notifyq.Target) {})
+	refusing.Store(true)
+	b.runDue(cfg)
+	require.EqualValues(t, len(fallbacks), texts.Load())
+	for _, id := range ids {
+		_, err := b.client.Redrive(t.Context(), id, operator)
+		require.NoError(t, err)
+	}
+	refusing.Store(false)
+	cfg.Resolve = eachTarget(moveMail)
+	b.runDue(cfg)
+	for _, id := range ids {
+		require.Equal(t, newAddress, b.job(id).ProviderID)
+	}
 }
 
 func TestSystemAJobInDoubtNeverMoves(t *testing.T) {
