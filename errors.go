@@ -106,8 +106,8 @@ func init() {
 		return core.Parts{
 			Store: c.store, Log: c.log, Scoped: c.tenant != nil, DatabaseError: databaseError, CheckText: checkText, CheckName: checkName,
 			CheckChannel: func(field, name string) error { return checkChannel(field, Channel(name)) },
-			ReportEvents: c.cfg.ReportEvents,
-			Canonical:    func(channel, recipient string) string { return c.suppressionAddress(Channel(channel), recipient) },
+			ReportEvents: c.cfg.ReportEvents, Canonicals: c.suppressionAddresses,
+			Canonical: func(channel, recipient string) string { return c.suppressionAddress(Channel(channel), recipient) },
 		}
 	}
 	probe.Database = func(ctx context.Context, client probe.Client) error {

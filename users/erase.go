@@ -30,11 +30,11 @@ with walk as materialized (
 )
 select count(*) from walk`
 
-	unsharedAddressesSQL = `
-select c.address from @user_contacts c
- where c.tenant = $1 and c.ref = $2::uuid and not exists (
-           select from (select o.tenant, o.removed_at from @user_contacts o where o.canonical = c.canonical offset 0) o
-            where o.tenant = c.tenant and o.removed_at is null)`
+	allAddressesSQL = `select c.address from @user_contacts c where c.tenant = $1 and c.ref = $2::uuid`
+	addressInUseSQL = `
+select true from unnest($2::text[]) x (canonical)
+ cross join lateral (select c.tenant, c.removed_at from @user_contacts c where c.canonical = x.canonical offset 0) c
+ where c.tenant = $1 and c.removed_at is null limit 1`
 
 	finishErasureSQL = `
 with contacts as (
@@ -96,7 +96,7 @@ func (c *Client) eraseAddresses(ctx context.Context, id, ref string, op notifyq.
 	var addresses []string
 	err := c.read(ctx, "erase user", func(q store.Querier) error {
 		var address string
-		return c.query(ctx, q, unsharedAddressesSQL, []any{c.tenant, ref}, []any{&address}, func() error {
+		return c.query(ctx, q, allAddressesSQL, []any{c.tenant, ref}, []any{&address}, func() error {
 			addresses = append(addresses, address)
 			return nil
 		})
@@ -107,7 +107,7 @@ func (c *Client) eraseAddresses(ctx context.Context, id, ref string, op notifyq.
 	op.Reason = "address of an erased user" // the caller's may name the user, and only the user's erasure removes that
 	slices.Sort(addresses)
 	for _, address := range slices.Compact(addresses) {
-		shared, err := c.hasOthersJobs(ctx, id, address)
+		shared, err := c.isShared(ctx, id, address)
 		var erased notifyq.Erased
 		if err == nil && !shared {
 			erased, err = c.queue.Erase(ctx, notifyq.EraseParams{Recipient: address, Operation: op})
@@ -122,9 +122,15 @@ func (c *Client) eraseAddresses(ctx context.Context, id, ref string, op notifyq.
 	return nil
 }
 
-// hasOthersJobs reports whether erasing an address would erase a job of another user. That user may have had the address
-// earlier, or may have a spelling with the same ClientConfig.RecipientKey.
-func (c *Client) hasOthersJobs(ctx context.Context, id, address string) (bool, error) {
+// isShared reports whether erasing an address would erase a contact or a job of another user. That user may have it on another
+// channel, may have had it earlier, or may have a spelling with the same ClientConfig.RecipientKey.
+func (c *Client) isShared(ctx context.Context, id, address string) (shared bool, err error) {
+	err = c.read(ctx, "erase user", func(q store.Querier) error {
+		return c.query(ctx, q, addressInUseSQL, []any{c.tenant, c.core.Canonicals(address)}, []any{&shared}, nil)
+	})
+	if err != nil || shared {
+		return true, err
+	}
 	for p := (notifyq.ListParams{Search: address, Limit: 500}); ; {
 		page, err := c.queue.List(ctx, p)
 		if err != nil || slices.ContainsFunc(page.Jobs, func(j notifyq.Job) bool { return j.User != "" && j.User != id }) {

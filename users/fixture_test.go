@@ -31,6 +31,10 @@ const (
 	patience = time.Minute
 )
 
+const endpoint = "https://push.example/1"
+
+var subscription = json.RawMessage(`{"endpoint":"` + endpoint + `","keys":{"p256dh":"key","auth":"secret"}}`)
+
 var op = notifyq.Operation{Actor: "test"}
 
 // An app is a users client with a schema, a fake provider and the template "news", which shows the variable "text".

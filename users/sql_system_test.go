@@ -5,6 +5,7 @@ package users_test
 import (
 	"context"
 	"database/sql"
+	"encoding/json"
 	"fmt"
 	"go/ast"
 	"go/constant"
@@ -229,4 +230,28 @@ select c.relname, array(select a.attname from pg_attribute a where a.attrelid = 
 			return nil
 		}))
 	}
+}
+
+func TestSystemLargeDataIsStoredOnce(t *testing.T) {
+	t.Parallel()
+	a, ids := newApp(t, users.Via{Channel: email}), names("u", 10)
+	var all []users.User
+	for _, id := range ids {
+		all = append(all, person(id, id+"@example.com"))
+	}
+	all[0].Locale = "de"
+	a.put(all...)
+	for key, data := range map[string]map[string]any{
+		"short strings": {"text": "hi", "list": names("article ", 3000)},
+		"long string":   {"text": "hi", "html": strings.Repeat(`"`, 20<<10)},
+	} {
+		n := news(key, ids...)
+		n.Data, _ = json.Marshal(data)
+		a.notify(n)
+	}
+	require.Equal(t, 2, a.count("contents"))
+	require.Equal(t, 20, a.count("notifications where length(payload::text) < 300"))
+	calls := a.run(0)
+	require.Len(t, calls, 20)
+	require.Equal(t, "u0@example.com [hi]", calls[0])
 }

@@ -1,10 +1,8 @@
 package users_test
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
-	"log/slog"
 	"strings"
 	"testing"
 	"time"
@@ -210,34 +208,3 @@ func TestTenantsHaveSeparateUsers(t *testing.T) {
 	}
 }
 
-func TestPurgeDeletesATenantsUsers(t *testing.T) {
-	t.Parallel()
-	a := newApp(t, users.Via{Channel: users.Inbox}, users.Via{Channel: email})
-	gone, kept := a.tenant("gone-tenant"), a.tenant("kept")
-	for _, in := range []*app{gone, kept} {
-		in.put(person("ann", "ann@example.com"))
-		in.addDevice("ann", "phone")
-		in.prefer("ann", email, false) // so the tenant has no job
-		in.notify(news("a", "ann"))
-	}
-	ctx, stop := context.WithCancel(t.Context())
-	defer stop()
-	_, err := a.queue.PurgeTenant(ctx, "gone-tenant", op)
-	require.NoError(t, err)
-	require.ErrorIs(t, gone.Put(ctx, person("ben")), notifyq.ErrTenantPurging)
-	_, err = gone.Notify(ctx, news("b", "ann"))
-	require.ErrorIs(t, err, notifyq.ErrTenantPurging)
-
-	a.worker.RecoveryInterval, a.worker.Logger = 100*time.Millisecond, slog.New(slog.DiscardHandler)
-	worker, err := notifyq.NewWorker(a.pool, a.worker)
-	require.NoError(t, err)
-	done := make(chan error, 1)
-	go func() { done <- worker.Run(ctx) }()
-	require.Eventually(t, func() bool { return a.count("user_notices") == 1 }, patience, 10*time.Millisecond)
-	stop()
-	require.NoError(t, <-done)
-	for _, table := range []string{"users", "user_contacts", "user_preferences", "user_notices"} {
-		require.Zero(t, a.count(table+" where tenant <> 'kept'"), table)
-		require.NotZero(t, a.count(table), table)
-	}
-}

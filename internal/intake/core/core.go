@@ -26,6 +26,8 @@ type Parts struct {
 	CheckChannel func(field, name string) error
 	// Canonical returns the form of a recipient that the suppression list uses.
 	Canonical func(channel, recipient string) string
+	// Canonicals returns those forms for all channels.
+	Canonicals func(recipient string) []string
 }
 
 // Of returns a client's parts. The root package sets it during initialization.

@@ -1,3 +1,5 @@
+//go:build system
+
 package users_test
 
 import (
@@ -12,10 +14,6 @@ import (
 	"github.com/notifyq/notifyq/users"
 )
 
-const endpoint = "https://push.example/1"
-
-var subscription = json.RawMessage(`{"endpoint":"` + endpoint + `","keys":{"p256dh":"key","auth":"secret"}}`)
-
 func (a *app) tokens(id string) (all []string) {
 	a.t.Helper()
 	devices, err := a.Devices(a.t.Context(), id)
@@ -26,7 +24,7 @@ func (a *app) tokens(id string) (all []string) {
 	return all
 }
 
-func TestANewOwnerGetsNoneOfTheWaitingJobs(t *testing.T) {
+func TestSystemANewOwnerGetsNoneOfTheWaitingJobs(t *testing.T) {
 	t.Parallel()
 	a, ctx := newApp(t, users.Via{Channel: push, Digest: time.Hour}), t.Context()
 	require.NoError(t, a.SetCategory(ctx, "later", users.Category{Via: []users.Via{{Channel: push, Delay: time.Hour}}}))
@@ -47,7 +45,7 @@ func TestANewOwnerGetsNoneOfTheWaitingJobs(t *testing.T) {
 	require.Empty(t, a.tokens("ann"), "a subchannel has the same tokens")
 }
 
-func TestANewOwnerInheritsNoLimitOrUnsubscribe(t *testing.T) {
+func TestSystemANewOwnerInheritsNoLimitOrUnsubscribe(t *testing.T) {
 	t.Parallel()
 	a, ctx := newApp(t, users.Via{Channel: push}), t.Context()
 	a.worker.RateLimits = []notifyq.RateLimit{{Max: 1, Window: time.Hour}}
@@ -74,7 +72,7 @@ func TestANewOwnerInheritsNoLimitOrUnsubscribe(t *testing.T) {
 	require.Equal(t, []string{"phone [b]"}, a.run(0))
 }
 
-func TestATokenHasOneOwnerAfterARace(t *testing.T) {
+func TestSystemATokenHasOneOwnerAfterARace(t *testing.T) {
 	t.Parallel()
 	a, ctx, phone := newApp(t), t.Context(), users.Device{Channel: push, Token: "phone"}
 	a.put(person("ann"), person("ben"))
@@ -91,7 +89,7 @@ func TestATokenHasOneOwnerAfterARace(t *testing.T) {
 	require.Equal(t, []string{"phone"}, a.tokens("ben"))
 }
 
-func TestDeadTokensAreRemoved(t *testing.T) {
+func TestSystemDeadTokensAreRemoved(t *testing.T) {
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: push})
 	acme := a.tenant("acme")
@@ -121,7 +119,7 @@ func TestDeadTokensAreRemoved(t *testing.T) {
 	require.Equal(t, []string{"dead [b]", "refused [b]"}, a.run(0))
 }
 
-func TestOnlyTheNewestDeviceHasTheFallback(t *testing.T) {
+func TestSystemOnlyTheNewestDeviceHasTheFallback(t *testing.T) {
 	t.Parallel()
 	a, ctx := newApp(t, users.Via{Channel: push, Fallback: email}), t.Context()
 	a.put(person("ann", "ann@example.com"))
@@ -141,7 +139,7 @@ func TestOnlyTheNewestDeviceHasTheFallback(t *testing.T) {
 	require.NotContains(t, calls, "t20 [a]")
 }
 
-func TestABrowsersDigestKeepsItsSubscription(t *testing.T) {
+func TestSystemABrowsersDigestKeepsItsSubscription(t *testing.T) {
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: push, Digest: time.Hour})
 	a.put(person("ann"))

@@ -1,3 +1,5 @@
+//go:build system
+
 package users_test
 
 import (
@@ -13,7 +15,7 @@ import (
 	"github.com/notifyq/notifyq/users"
 )
 
-func TestWaitingJobsUseTheCurrentAddressAndPreference(t *testing.T) {
+func TestSystemWaitingJobsUseTheCurrentAddressAndPreference(t *testing.T) {
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email, Delay: time.Hour})
 	a.put(person("ann", "ann@example.com"), person("ben", "ben@example.com"), person("cy", "cy@example.com"))
@@ -30,7 +32,7 @@ func TestWaitingJobsUseTheCurrentAddressAndPreference(t *testing.T) {
 	require.Equal(t, notifyq.UnreachablePreference, a.job(jobs[1]).ErrorCode)
 }
 
-func TestQuietHoursUseTheCurrentZone(t *testing.T) {
+func TestSystemQuietHoursUseTheCurrentZone(t *testing.T) {
 	t.Parallel()
 	a, ctx := newApp(t, users.Via{Channel: email}), t.Context()
 	now, err := notifyqtest.Now(ctx, a.pool, a.db.Schema)
@@ -47,7 +49,7 @@ func TestQuietHoursUseTheCurrentZone(t *testing.T) {
 	require.Equal(t, []string{"ben@example.com [a]", "cy@example.com [a]"}, a.run(2*time.Hour))
 }
 
-func TestADigestSurvivesAnAddressChange(t *testing.T) {
+func TestSystemADigestSurvivesAnAddressChange(t *testing.T) {
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email, Digest: time.Hour})
 	a.put(person("ann", "shared@example.com"), person("ben", "shared@example.com"))
@@ -59,7 +61,7 @@ func TestADigestSurvivesAnAddressChange(t *testing.T) {
 	require.Equal(t, []string{"new@example.com [a][b]", "new@example.com [c]", "shared@example.com [a]"}, a.run(2*time.Hour))
 }
 
-func TestSensitiveAndUnknownJobsNeverMove(t *testing.T) {
+func TestSystemSensitiveAndUnknownJobsNeverMove(t *testing.T) {
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email})
 	a.put(person("ann", "ann@example.com"), person("ben", "ben@example.com"))
@@ -76,7 +78,7 @@ func TestSensitiveAndUnknownJobsNeverMove(t *testing.T) {
 	}
 }
 
-func TestOnlyAMissingContactStartsTheFallback(t *testing.T) {
+func TestSystemOnlyAMissingContactStartsTheFallback(t *testing.T) {
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: sms, Fallback: email, FallbackAfter: time.Hour})
 	ids := []string{"erased", "kept", "off", "removed"}
@@ -95,7 +97,7 @@ func TestOnlyAMissingContactStartsTheFallback(t *testing.T) {
 	require.Zero(t, a.count("notification_queue"))
 }
 
-func TestAttachKeepsTheApplicationsHooks(t *testing.T) {
+func TestSystemAttachKeepsTheApplicationsHooks(t *testing.T) {
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email})
 	a.worker.Resolve = func(_ context.Context, targets []*notifyq.Target) error {

@@ -1,7 +1,10 @@
+//go:build system
+
 package users_test
 
 import (
 	"context"
+	"log/slog"
 	"testing"
 	"time"
 
@@ -31,7 +34,7 @@ func (a *app) requireGone(texts ...string) {
 	}
 }
 
-func TestEraseLeavesNothingOfTheUser(t *testing.T) {
+func TestSystemEraseLeavesNothingOfTheUser(t *testing.T) {
 	t.Parallel()
 	root, ctx := newApp(t, users.Via{Channel: users.Inbox}, users.Via{Channel: email, Digest: time.Hour},
 		users.Via{Channel: push, Fallback: sms}), t.Context()
@@ -64,7 +67,7 @@ func TestEraseLeavesNothingOfTheUser(t *testing.T) {
 	require.Empty(t, root.run(2*time.Hour))
 }
 
-func TestEraseSparesAddressesOfOtherUsers(t *testing.T) {
+func TestSystemEraseSparesAddressesOfOtherUsers(t *testing.T) {
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email})
 	jobs := map[string]uuid.UUID{}
@@ -75,16 +78,21 @@ func TestEraseSparesAddressesOfOtherUsers(t *testing.T) {
 	}
 	a.put(person("ben", "Taken@Example.com"), person("cy", "shared@example.com"), person("dan", "used@example.com"))
 	a.notify(news("d", "dan"))
-	a.put(person("dan", "dan@example.com"))
+	a.put(person("dan", "dan@example.com"), person("eve", "eve@example.com"),
+		users.User{ID: "ann", Addresses: map[notifyq.Channel]string{"CHAT": "Eve@example.com", sms: "+1 415 555 0100"}},
+		users.User{ID: "fay", Addresses: map[notifyq.Channel]string{"CHAT": "+1 415 555 0100"}})
 
 	_, err := a.Erase(t.Context(), "ann", op)
 	require.NoError(t, err)
 	require.Equal(t, []string{"dan@example.com [d]", "shared@example.com t", "taken@example.com t", "used@example.com t"}, a.run(0))
 	require.Empty(t, a.job(jobs["own@example.com"]).Recipient)
-	require.Len(t, a.notify(news("e", "ben", "cy", "dan")).Jobs, 3)
+	require.Len(t, a.notify(news("e", "ben", "cy", "dan", "eve")).Jobs, 4)
+	fay, err := a.Get(t.Context(), "fay")
+	require.NoError(t, err)
+	require.Len(t, fay.Addresses, 1)
 }
 
-func TestEraseWaitsForAnOpenNotify(t *testing.T) {
+func TestSystemEraseWaitsForAnOpenNotify(t *testing.T) {
 	t.Parallel()
 	a, ctx := newApp(t, users.Via{Channel: users.Inbox}, users.Via{Channel: email}), t.Context()
 	a.put(person("zoe-42", "zoe-mail@example.com"))
@@ -101,7 +109,7 @@ func TestEraseWaitsForAnOpenNotify(t *testing.T) {
 	a.requireGone("zoe-", "ZOE-")
 }
 
-func TestNotifySkipsAUserWhoseErasureItWaitedFor(t *testing.T) {
+func TestSystemNotifySkipsAUserWhoseErasureItWaitedFor(t *testing.T) {
 	t.Parallel()
 	a, ctx := newApp(t, users.Via{Channel: users.Inbox}, users.Via{Channel: email}), t.Context()
 	a.put(person("zoe-42", "zoe-mail@example.com"))
@@ -125,7 +133,7 @@ func TestNotifySkipsAUserWhoseErasureItWaitedFor(t *testing.T) {
 	a.requireGone("zoe-", "ZOE-")
 }
 
-func TestEraseIsRepeatedAfterACallInFlight(t *testing.T) {
+func TestSystemEraseIsRepeatedAfterACallInFlight(t *testing.T) {
 	t.Parallel()
 	a, ctx := newApp(t, users.Via{Channel: email}), t.Context()
 	a.put(person("zoe-42", "zoe-mail@example.com"))
@@ -148,7 +156,7 @@ func TestEraseIsRepeatedAfterACallInFlight(t *testing.T) {
 	a.put(person("zoe-42"))
 }
 
-func TestEraseRecipientRemovesTheContact(t *testing.T) {
+func TestSystemEraseRecipientRemovesTheContact(t *testing.T) {
 	t.Parallel()
 	a := newApp(t)
 	a.put(person("ann", "zoe-mail@example.com", "+14155550100"))
@@ -157,4 +165,36 @@ func TestEraseRecipientRemovesTheContact(t *testing.T) {
 	u, err := a.Get(t.Context(), "ann")
 	require.NoError(t, err)
 	require.Equal(t, person("ann", "+14155550100"), u)
+}
+
+func TestSystemPurgeDeletesATenantsUsers(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: users.Inbox}, users.Via{Channel: email})
+	gone, kept := a.tenant("gone-tenant"), a.tenant("kept")
+	for _, in := range []*app{gone, kept} {
+		in.put(person("ann", "ann@example.com"))
+		in.addDevice("ann", "phone")
+		in.prefer("ann", email, false) // so the tenant has no job
+		in.notify(news("a", "ann"))
+	}
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	_, err := a.queue.PurgeTenant(ctx, "gone-tenant", op)
+	require.NoError(t, err)
+	require.ErrorIs(t, gone.Put(ctx, person("ben")), notifyq.ErrTenantPurging)
+	_, err = gone.Notify(ctx, news("b", "ann"))
+	require.ErrorIs(t, err, notifyq.ErrTenantPurging)
+
+	a.worker.RecoveryInterval, a.worker.Logger = 100*time.Millisecond, slog.New(slog.DiscardHandler)
+	worker, err := notifyq.NewWorker(a.pool, a.worker)
+	require.NoError(t, err)
+	done := make(chan error, 1)
+	go func() { done <- worker.Run(ctx) }()
+	require.Eventually(t, func() bool { return a.count("user_notices") == 1 }, patience, 10*time.Millisecond)
+	stop()
+	require.NoError(t, <-done)
+	for _, table := range []string{"users", "user_contacts", "user_preferences", "user_notices"} {
+		require.Zero(t, a.count(table+" where tenant <> 'kept'"), table)
+		require.NotZero(t, a.count(table), table)
+	}
 }
