@@ -4,8 +4,6 @@ import (
 	"context"
 	"testing"
 
-	"github.com/chromedp/cdproto/cdp"
-	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
 	"github.com/stretchr/testify/require"
@@ -73,10 +71,7 @@ func TestRefreshKeepsSelectionAndOpenForms(t *testing.T) {
 func TestConsoleWorksWithoutScript(t *testing.T) {
 	tab := openTab(t)
 	m, base := serveIncident(t)
-	do(t, tab, chromedp.Func(func(ctx context.Context, target *chromedp.Target) error {
-		_, err := cdp.Call(ctx, target, emulation.SetScriptExecutionDisabled, emulation.SetScriptExecutionDisabledParams{Value: true})
-		return err
-	}), chromedp.Navigate(base+"jobs/"+m.deadLettered.String()))
+	do(t, tab, withScripts(false), chromedp.Navigate(base+"jobs/"+m.deadLettered.String()))
 	do(t, tab, chromedp.Click(`#reveal summary`), loads(chromedp.SendKeys(`#reveal input[name=reason]`, "she asks"+kb.Enter)),
 		chromedp.WaitReady(`main section pre`))
 	page := got(t, tab, chromedp.OuterHTML(`main`))
