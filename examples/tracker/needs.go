@@ -53,8 +53,12 @@ func (t *tracker) openPreferences(w http.ResponseWriter, r *http.Request) error 
 	return err
 }
 
-func (t *tracker) makeEssential(ctx context.Context, category string) error {
-	return t.queue.Policies().Set(ctx, category, notifyq.Policy{Essential: true}, notifyq.Operation{Actor: "tracker"})
+func (t *tracker) setPolicies(ctx context.Context) (err error) {
+	optional, essential := notifyq.Policy{Unsubscribe: true}, notifyq.Policy{Essential: true}
+	for name, policy := range map[string]notifyq.Policy{"mention": optional, "comment": optional, "summary": optional, "invoice": essential} {
+		err = errors.Join(err, t.queue.Policies().Set(ctx, name, policy, notifyq.Operation{Actor: "tracker"}))
+	}
+	return err
 }
 
 // Need: a bell with an unread count, and email only if unread.

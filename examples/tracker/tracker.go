@@ -81,7 +81,7 @@ func newTracker(ctx context.Context, pool *pgxpool.Pool, schema, url string) (*t
 		t.people.SetCategory(ctx, "comment", comments),
 		t.people.SetCategory(ctx, "summary", summaries),
 		t.people.SetCategory(ctx, "invoice", invoices),
-		t.makeEssential(ctx, "invoice"),
+		t.setPolicies(ctx),
 	)
 }
 
