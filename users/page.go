@@ -34,7 +34,7 @@ type viewGroup struct {
 
 type viewBox struct {
 	Value, Label, Note string
-	On, Fixed          bool
+	On, Fixed, Blocked bool
 }
 
 // page changes nothing on GET, because mail filters open links.
@@ -173,7 +173,7 @@ func viewGroups(list []Preference) (groups []viewGroup) {
 		box := viewBox{Value: p.Category + " " + string(p.Channel), Label: channelLabel(p.Channel), On: p.Enabled, Fixed: p.Essential}
 		switch {
 		case p.Blocked != "":
-			box.Note = blockedNote(p.Blocked)
+			box.Note, box.Blocked = blockedNote(p.Blocked), true
 		case p.Essential:
 			box.Note = "Always on."
 		case p.FallbackFor != "":
@@ -189,6 +189,9 @@ func viewGroups(list []Preference) (groups []viewGroup) {
 func channelLabel(channel notifyq.Channel) string {
 	if channel == notifyq.ChannelSMS {
 		return "Text message"
+	}
+	if channel == Inbox { // "Inbox" would suggest email
+		return "In the app"
 	}
 	words := strings.NewReplacer("_", " ", "-", " ", ".", " ").Replace(string(channel))
 	return strings.ToUpper(words[:1]) + strings.ToLower(words[1:])

@@ -57,7 +57,8 @@ func withScripts(enabled bool) chromedp.Action[chromedp.Void] {
 }
 
 func TestTrackerHasALiveBellAndAPreferencePage(t *testing.T) {
-	tab, base := openTab(t), startTracker(t)
+	tab := openTab(t, "ERR_INCOMPLETE_CHUNKED_ENCODING") // the tracker stops before the tab closes
+	base := startTracker(t)
 	openIssue := func(title string) {
 		response, err := http.PostForm(base+"/issues", url.Values{"title": {title}})
 		require.NoError(t, err)
@@ -136,7 +137,7 @@ func servePreferences(t *testing.T) string {
 func TestPreferencePageIsAccessible(t *testing.T) {
 	tab := openTab(t)
 	do(t, tab, chromedp.Navigate(servePreferences(t)))
-	for _, text := range []string{hostileTitle, "Always on.", "Blocked because you replied STOP"} {
+	for _, text := range []string{hostileTitle, "In the app", "Always on.", "Blocked because you replied STOP"} {
 		require.Contains(t, got(t, tab, chromedp.Text(`main`)), text)
 	}
 	checkAccessible(t, tab)
