@@ -29,7 +29,8 @@ import (
 
 // Config configures a [Client]. The zero value is ready to use. The schema and the logger are those of the queue's client.
 type Config struct {
-	// URL is the public address at which [Client.Handler] is served. Unsubscribe links need it.
+	// URL is the public address at which [Client.Handler] is served. Unsubscribe links need it, and also
+	// Policy.Unsubscribe on their category.
 	URL string
 	// Templates renders notices. Without it, Notice.Extra holds the payloads.
 	Templates *templates.Set
