@@ -6,17 +6,58 @@ import (
 	"slices"
 	"strings"
 	"sync"
+
+	"github.com/notifyq/notifyq"
 )
 
 // coverage counts the requests in which each pair of features met. Features are named after verbs and arguments, so a new
 // one needs no entry here.
 type coverage struct {
-	mu    sync.Mutex
-	pairs map[[2]string]int // a feature is also paired with itself
+	mu        sync.Mutex
+	pairs     map[[2]string]int // a feature is also paired with itself
+	reached   map[string]int    // scenarios by situation
+	scenarios int
+}
+
+// situations are the cases with users that the fixed seeds must reach. Those without a test are reported by a step.
+var situations = map[string]func(*job) bool{
+	"a job moves": func(j *job) bool { return j.called(func(c *call) bool { return c.person() != j.person() }) },
+	"a digest moves": func(j *job) bool {
+		return j.isDigest() && j.called(func(c *call) bool { return c.person() != j.person() })
+	},
+	"a sensitive job stays": func(j *job) bool { return j.ErrorCode == notifyq.UnreachableAddressChanged && j.Sensitive },
+	"a job in doubt stays":  func(j *job) bool { return j.ErrorCode == notifyq.UnreachableAddressChanged && !j.Sensitive },
+	"a job loses its device": func(j *job) bool {
+		return j.ErrorCode == notifyq.UnreachableNoContact && j.Channel == notifyq.ChannelPush
+	},
+	"a missing contact starts a fallback": func(j *job) bool {
+		return j.ErrorCode == notifyq.UnreachableNoContact && j.fallback != nil && len(j.fallback.calls) > 0
+	},
+	"a preference cancels a pair": func(j *job) bool { return j.ErrorCode == notifyq.UnreachablePreference && j.fallback != nil },
+	"an erasure cancels a pair":   func(j *job) bool { return j.has("user") && j.Reason == notifyq.ReasonErased && j.fallback != nil },
+	"a notice is replaced":        func(j *job) bool { return j.has("user") && j.Reason == notifyq.ReasonReplaced },
+	"a read item cancels a job":   func(j *job) bool { return j.Reason == "read" },
+	"a digest omits a read item":  func(j *job) bool { return j.called(func(c *call) bool { return len(c.messages) < len(j.requests) }) },
+	"a job has a new time zone": func(j *job) bool {
+		return j.called(func(c *call) bool { return c.TimeZone != j.TimeZone && j.ErasedAt.IsZero() })
+	},
+	"a template has no user": func(j *job) bool { return j.has("template") && len(j.calls) > 0 },
+
+	"a notice is replayed": nil, "a device changes its owner": nil, "a dead device is removed": nil, "a link unsubscribes": nil,
+	"an opt-in meets a block": nil, "a tenant with users is purged": nil,
+}
+
+func (l *ledger) reach(situation string) { l.reached = append(l.reached, situation) }
+
+func (c *coverage) missedSituations() []string {
+	return filter(slices.Sorted(maps.Keys(situations)), func(name string) bool { return c.reached[name] == 0 })
 }
 
 // details are the arguments that are not features of their own.
-var details = []string{"key", "to", "channel", "provider", "window", "answer", "answers", "fallback-answers", "kind", "job", "quiet-on", "limit-on", "reason", "workers"}
+var details = []string{
+	"key", "to", "channel", "provider", "window", "answer", "answers", "fallback-answers", "kind", "job", "quiet-on", "limit-on", "reason", "workers",
+	"users", "fallback-to",
+}
 
 // features returns the request's own arguments, the answers and reports that it got, and the steps that selected it while
 // it was unfinished.
@@ -41,12 +82,12 @@ func (l *ledger) features(r *request) (names []string) {
 			names = append(names, "redrive")
 		}
 		for _, w := range l.withdrawals {
-			if l.withdraws(w, j) && w.verb != "send" && (j.endedAt().After(w.begin.at) || !j.sent() && j.CancelledAt.IsZero()) {
+			if l.withdraws(w, j) && !w.has("replace") && (j.endedAt().After(w.begin.at) || !j.sent() && j.CancelledAt.IsZero()) {
 				names = append(names, w.verb)
 			}
 		}
 		for _, a := range l.actions {
-			if a.verb == "send-now" && a.text("key") == r.key && j.endedAt().After(a.begin.at) {
+			if a.verb == "send-now" && a.text("key") == r.text("key") && j.endedAt().After(a.begin.at) {
 				names = append(names, a.verb)
 			}
 		}
@@ -62,11 +103,12 @@ func (l *ledger) features(r *request) (names []string) {
 
 // settingsMet returns the settings that selected a job during the runs in its life.
 func (l *ledger) settingsMet(j *job) (met []step) {
-	own := newStep("job tenant=%s group=%s category=%s channel=%s to=%s", j.Tenant, j.Group, j.Category, j.Channel, j.person())
+	own := newStep("job tenant=%s group=%s category=%s channel=%s to=%s user=%s", j.Tenant, j.Group, j.Category, j.Channel, j.person(), j.user().id)
 	for _, r := range l.runs {
 		if r.end.at.After(j.CreatedAt) && r.start.at.Before(j.endedAt()) {
 			met = append(met, filter(r.settings[0], func(s step) bool {
-				return !slices.ContainsFunc(selectors, func(name string) bool { return s.has(name) && s.text(name) != own.text(name) })
+				return (s.verb == "prefer" || !slices.Contains(facts, s.verb)) &&
+					!slices.ContainsFunc(selectors, func(name string) bool { return s.has(name) && s.text(name) != own.text(name) })
 			})...)
 		}
 	}
@@ -77,7 +119,13 @@ func (c *coverage) add(l *ledger) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.pairs == nil {
-		c.pairs = map[[2]string]int{}
+		c.pairs, c.reached = map[[2]string]int{}, map[string]int{}
+	}
+	c.scenarios++
+	for name, test := range situations {
+		if slices.Contains(l.reached, name) || test != nil && slices.ContainsFunc(l.jobs, test) {
+			c.reached[name]++
+		}
 	}
 	for _, r := range l.requests {
 		names := l.features(r)
@@ -104,6 +152,9 @@ func (c *coverage) String() string {
 			text += "; never with " + strings.Join(missed, ", ")
 		}
 		text += "\n"
+	}
+	for _, name := range slices.Sorted(maps.Keys(situations)) {
+		text += fmt.Sprintf("%-36s %4d scenarios\n", name, c.reached[name])
 	}
 	return text
 }

@@ -2,18 +2,23 @@
 // PostgreSQL, and compares the providers' calls, the events and the usage with what the script asked for. The checks
 // import none of the rules that they test.
 //
-//	generator_test.go   draws a script from a seed
-//	script_test.go      the text form of a script
-//	steps_test.go       what each step does
-//	runner_test.go      plays a script: workers, simulated time and the final drain
-//	providers_test.go   the fake providers
-//	ledger_test.go      what happened, and which settings were in force
-//	results_test.go     reads the jobs, events and usage
-//	invariants_test.go  what must not happen
-//	limits_test.go      the invariants of usage, quotas and limits
-//	endings_test.go     the invariants that catch lost and late messages
-//	shrink_test.go      shortens a failing script
-//	coverage_test.go    counts the pairs of features that met in one request
+//	generator_test.go      draws a script from a seed
+//	usergenerator_test.go  draws the steps with users
+//	script_test.go         the text form of a script
+//	steps_test.go          what each step does
+//	users_test.go          the steps that change users
+//	notices_test.go        the steps of notices and inboxes
+//	runner_test.go         plays a script: workers, simulated time and the final drain
+//	providers_test.go      the fake providers
+//	ledger_test.go         what happened, and which settings were in force
+//	directory_test.go      the ledger's model of users
+//	results_test.go        reads the jobs, events and usage
+//	invariants_test.go     what must not happen
+//	contacts_test.go       the invariants of users and templates
+//	limits_test.go         the invariants of usage, quotas and limits
+//	endings_test.go        the invariants that catch lost and late messages
+//	shrink_test.go         shortens a failing script
+//	coverage_test.go       counts the pairs of features that met in one request, and the situations with users
 //
 // See docs/development.md for the commands, and for how to add a feature.
 package scenarios

@@ -30,6 +30,8 @@ var causes = map[string]func(*ledger, *job) bool{
 	notifyq.ReasonGroupCancelled:  (*ledger).withdrawn,
 	notifyq.ReasonCancelRequested: (*ledger).withdrawn,
 	op.Reason:                     (*ledger).withdrawn,
+	notifyq.ReasonUnreachable:     (*ledger).unreachable,
+	"read":                        (*ledger).allRead,
 	"skipped":                     func(_ *ledger, j *job) bool { return j.requests[0].text("prepare") == "skip" },
 }
 
@@ -39,8 +41,8 @@ func everyEndingHasACause(l *ledger, fail failFunc) {
 		switch cause := causes[j.Reason]; {
 		case j.endedAt().IsZero():
 			fail("%v is still %s", j, j.Status)
-		case cause == nil || !cause(l, j):
-			fail("nothing explains why %v is %s with the reason %q", j, j.Status, j.Reason)
+		case cause == nil || !l.somewhere(j, func(j *job) bool { return cause(l, j) }):
+			fail("nothing explains why %v is %s with the reason %q and the code %q", j, j.Status, j.Reason, j.ErrorCode)
 		case j.sent() && j.Status != notifyq.StatusSent && j.Status != notifyq.StatusCancelled:
 			fail("%v was sent, but is %s", j, j.Status)
 		}
@@ -48,7 +50,7 @@ func everyEndingHasACause(l *ledger, fail failFunc) {
 }
 
 func (l *ledger) withdrawn(j *job) bool {
-	return slices.ContainsFunc(l.withdrawals, func(w *withdrawal) bool { return l.withdraws(w, j) })
+	return slices.ContainsFunc(l.withdrawals, func(w *withdrawal) bool { return l.mayWithdraw(w, j) })
 }
 
 // refused also accepts repeated account errors, which are blamed on a job while others succeed.
@@ -126,8 +128,8 @@ func (l *ledger) suppressed(j *job) bool {
 // overDropLimit reports whether enough other jobs were started for a limit to drop this one.
 func (l *ledger) overDropLimit(j *job) bool {
 	others := filter(l.jobs, func(o *job) bool {
-		return o != j && o.Tenant == j.Tenant && o.Category == j.Category && o.Channel == j.Channel && o.person() == j.person() &&
-			(len(o.calls) > 0 || l.lostClaim(o))
+		return o.ID != j.ID && o.Tenant == j.Tenant && o.Category == j.Category && o.Channel == j.Channel &&
+			l.somewhere(o, func(o *job) bool { return o.person() == j.person() }) && (len(o.calls) > 0 || l.lostClaim(o))
 	})
 	return l.ever(func(s settings) bool {
 		p := s.policy(j)
@@ -150,12 +152,14 @@ func (l *ledger) fallbackUnused(j *job) bool {
 		return r.undelivered() && r.begin.at.Before(j.endedAt()) && (r.about.unknown() && !p.called((*call).acknowledged) || l.withinUndelivered(r))
 	})
 	refusal := p.called(func(c *call) bool { return c.answer.optOut }) || p.reported(func(r *report) bool { return r.optOut })
-	optedOut := l.ever(func(s settings) bool {
-		return s.pairOptedOut(p) || !s.essential(p) && (refusal || s.suppressed(p, "maybe-opt-out"))
+	optedOut := l.somewhere(p, func(p *job) bool {
+		return l.ever(func(s settings) bool {
+			return s.pairOptedOut(p) || !s.essential(p) && (refusal || s.suppressed(p, "maybe-opt-out"))
+		})
 	})
 	parked := p.has("park") && (p.called((*call).ambiguous) || l.lostClaim(p) || p.Reason == notifyq.ReasonAmbiguous)
 	return p.sent() && !needed && !l.endedEarly(j) || parked && !needed || optedOut || l.withdrawn(j) ||
-		p.Reason == notifyq.ReasonCategoryLimit || p.Reason == "skipped"
+		p.Reason == notifyq.ReasonCategoryLimit || p.Reason == "skipped" || p.Reason == "read" || cancelsPair(p)
 }
 
 // undeliveredWait returns the FallbackOnUndelivered that certainly applied to a call, or zero.
@@ -181,7 +185,8 @@ func (l *ledger) endedEarly(j *job) bool {
 
 // mayBeLimited reports whether anything other than a pause or quiet hours can have delayed the job.
 func (l *ledger) mayBeLimited(j *job) bool {
-	return l.setup.has("breaker") || j.has("prepare") || l.lostClaim(j) || l.ever(func(s settings) bool {
+	movedTwice := len(l.changes(j.requests[0], j.channel())) > 2 // a second move soon after the first waits
+	return l.setup.has("breaker") || j.has("prepare") || l.lostClaim(j) || movedTwice || l.zoneChanged(j) || l.ever(func(s settings) bool {
 		return len(s.all("limit")) > 0 || s.policy(j).has("max") || s.quota(j.Tenant, j.Channel).exists()
 	})
 }
@@ -201,7 +206,7 @@ func heldPairsTryThePrimary(l *ledger, fail failFunc) {
 		heldUntilNow := !slices.ContainsFunc(l.runs[:c.start.run], func(earlier *run) bool {
 			return earlier.end.at.After(deadline) && earlier.forbids(j.fallback, earlier.end.at) == ""
 		})
-		moved := slices.ContainsFunc(l.actions, func(a action) bool { return a.verb == "send-now" && a.text("key") == j.requests[0].key })
+		moved := slices.ContainsFunc(l.actions, func(a action) bool { return a.verb == "send-now" && a.text("key") == j.requests[0].text("key") })
 		if len(j.calls) == 0 && j.Reason == notifyq.ReasonFallbackStarted && heldUntilNow && r.start.at.Sub(deadline) > 5*time.Second &&
 			c.start.at.Sub(r.start.at) < after/2 && r.free(j) && !moved && !l.mayBeLimited(j) && j.fallback.ExpiresAt.IsZero() {
 			fail("%v came before any call for the primary", c)

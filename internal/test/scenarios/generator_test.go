@@ -111,6 +111,7 @@ type generator struct {
 	sent    []step
 	current string // the send step that is being drawn
 	options []feature
+	users   []user // nil in a script without users
 }
 
 func generate(seed uint64) script {
@@ -121,24 +122,33 @@ func generate(seed uint64) script {
 	for _, option := range g.half(setupOptions) {
 		setup += " " + option(g)
 	}
-	g.add(setup)
+	if seed%2 == 1 {
+		g.add(setup)
+	} else {
+		g.add(setup + " links" + g.maybe("bare-worker"))
+		g.addUsers()
+	}
 	g.send(4 + g.IntN(5))
+	g.changeUsers(3)
 	g.draw(settings, g.IntN(5))
 	if g.IntN(2) == 0 {
 		g.add(g.pick("", "run") + "\n" + g.longPause())
 	}
 	for range 3 + g.IntN(3) {
 		g.send(g.IntN(6))
+		g.changeUsers(2)
 		workers := fmt.Sprint(" workers=", 1+g.IntN(3))
 		if mode := g.pick("", "", "", "block", "block", "start"); mode != "" {
 			g.add(mode + workers)
 			g.draw(actions, 1+g.IntN(3))
 			g.draw(settings, g.IntN(2))
 			g.send(g.IntN(2))
+			g.changeUsers(2)
 		}
 		g.add(g.pick("run", "run", "run", "run", "run", "run", "crash") + workers)
 		g.draw(actions, g.IntN(4))
 		g.draw(settings, g.IntN(2))
+		g.changeUsers(3)
 		g.add("advance by=" + g.pick("70s", "70s", "6m", "6m", "20m", "70m", "3h", "9h", "26h"))
 		g.lift(g.IntN(3))
 	}
@@ -169,19 +179,30 @@ func (g *generator) lift(n int) {
 }
 
 func (g *generator) send(n int) {
+	if g.users != nil { // a notice has several jobs
+		n -= n / 3
+	}
 	for range n {
+		if g.users != nil && g.IntN(5) < 3 {
+			g.notify(g.users[g.IntN(len(g.users))], g.pick(categories...), "")
+			continue
+		}
 		g.current = fmt.Sprintf("send key=r%d %s", len(g.sent)+1, g.message())
-		for _, option := range g.options {
-			if g.IntN(3) == 0 {
-				g.current += " " + option(g)
-			}
-		}
-		g.current += g.maybe("answers=" + g.answers())
-		if len(g.sent)%2 == 1 { // ScheduleTx has its own insert statement, which must meet every feature
-			g.current += " tx"
-		}
+		g.addOptions()
 		g.sent = append(g.sent, newStep("%s", g.current))
 		g.add(g.current)
+	}
+}
+
+func (g *generator) addOptions() {
+	for _, option := range g.options {
+		if g.IntN(3) == 0 {
+			g.current += " " + option(g)
+		}
+	}
+	g.current += g.maybe("answers=" + g.answers())
+	if len(g.sent)%2 == 1 { // ScheduleTx has its own insert statement, which must meet every feature
+		g.current += " tx"
 	}
 }
 
@@ -253,6 +274,9 @@ func (g *generator) request(preferred ...string) step {
 func (g *generator) job(preferred ...string) string {
 	r := g.request(preferred...)
 	text := "key=" + r.text("key")
+	if r.has("user") {
+		text += " nth=" + g.pick("", "", "1", "2")
+	}
 	for _, role := range []string{"fallback", "digest"} {
 		if r.has(role) && g.IntN(3) == 0 {
 			text += " job=" + role

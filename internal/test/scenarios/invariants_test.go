@@ -34,6 +34,11 @@ var invariants = []struct {
 	{"senders", callsCarryTheirTenantsSenders},
 	{"opt-out", optOutsBlockFallbacks},
 	{"digest", digestsCarryTheirItems},
+	{"contact", callsGoToCurrentContacts},
+	{"move", onlyUnsentJobsMove},
+	{"preference", preferencesHold},
+	{"read", readItemsAreNotSent},
+	{"template", templatesAreRendered},
 	{"usage", usageCountsSentJobs},
 	{"deliverability", deliverabilityCountsReportedJobs},
 	{"quota", quotasHold},
@@ -165,7 +170,11 @@ func (l *ledger) withdraws(w *withdrawal, j *job) bool {
 	if !j.isDigest() || len(items) == 0 {
 		return slices.Contains(w.jobs, j.ID)
 	}
-	return w.verb == "erase" || w.has("group") && len(items) == len(j.requests) || w.end.bindsRun(l.runAt(j.CreatedAt))
+	return w.erases() || w.has("group") && len(items) == len(j.requests) || w.end.bindsRun(l.runAt(j.CreatedAt))
+}
+
+func (l *ledger) mayWithdraw(w *withdrawal, j *job) bool {
+	return l.withdraws(&withdrawal{action: w.action, jobs: slices.Concat(w.jobs, w.perhaps), end: w.end}, j)
 }
 
 func noCallAfterWithdrawal(l *ledger, fail failFunc) {
@@ -196,7 +205,7 @@ func (r *run) forbids(j *job, t time.Time) string {
 // No call starts after an opt-out or expiry, or during a pause or quiet hours.
 func noCallWhileForbidden(l *ledger, fail failFunc) {
 	for _, c := range l.calls {
-		if why := l.runs[c.start.run].forbids(c.job, c.start.at); why != "" {
+		if why := l.runs[c.start.run].forbids(c.job.at(c.person()), c.start.at); why != "" {
 			fail("%v started although the job %s", c, why)
 		}
 	}
@@ -219,7 +228,7 @@ func callsCarryTheirTenantsSenders(l *ledger, fail failFunc) {
 func optOutsBlockFallbacks(l *ledger, fail failFunc) {
 	for _, c := range filter(l.calls, func(c *call) bool { return c.job.primary != nil }) {
 		primary, r := c.job.primary, l.runs[c.start.run]
-		if r.always(func(s settings) bool { return s.pairOptedOut(primary) }) {
+		if !l.somewhere(primary, func(p *job) bool { return !r.always(func(s settings) bool { return s.pairOptedOut(p) }) }) {
 			fail("%v started although the primary's address has opted out", c)
 		}
 		if r.sometimes(func(s settings) bool { return s.essential(primary) }) {
@@ -242,30 +251,33 @@ func digestsCarryTheirItems(l *ledger, fail failFunc) {
 		if !bytes.Equal(c.Payload, c.job.calls[0].Payload) {
 			fail("%v has another payload than the first call", c)
 		}
-		if len(c.messages) != len(c.job.requests) {
-			fail("%v carries %d requests", c, len(c.messages))
+		if len(c.messages) != len(filter(c.job.requests, c.carries)) {
+			fail("%v carries %v", c, c.messages)
 		}
-		for _, m := range c.messages {
-			i := slices.IndexFunc(c.job.requests, func(r *request) bool { return r.key == m.Key })
-			if i < 0 {
-				fail("%v carries %s", c, m.Key)
-				continue
-			}
-			r, channel := c.job.requests[i], c.job.requests[i].text("channel")
+		if slices.ContainsFunc(c.messages, func(m message) bool { return m.endpoint() != whole.endpoint() }) {
+			fail("%v takes an item to another browser", c)
+		}
+		for _, r := range c.job.requests {
+			channel := r.text("channel")
 			if c.job.primary != nil {
 				channel = r.text("fallback")
 			}
-			if c.Channel != notifyq.Channel(channel) || c.Recipient != address(r.text("to"), channel) || c.Tenant != r.text("tenant") ||
-				m.endpoint() != whole.endpoint() || r.has("digest") != c.job.isDigest() {
-				fail("%v takes %s to another destination", c, m.Key)
+			if !c.carries(r) && !l.everRead(r) {
+				fail("%v lacks %s", c, r.key)
+			}
+			if c.Channel != notifyq.Channel(channel) || !r.has("user") && c.Recipient != address(r.text("to"), channel) ||
+				(user{c.Tenant, c.User}) != userOf(r.step) || r.has("digest") != c.job.isDigest() {
+				fail("%v takes %s to another destination", c, r.key)
 			}
 		}
 	}
 	for _, digest := range filter(l.jobs, (*job).isDigest) {
 		for _, r := range digest.requests {
 			item := *r.jobs[0]
-			item.TimeZone = digest.TimeZone
-			if why := l.runs[l.runAt(digest.CreatedAt)].forbids(&item, digest.CreatedAt); why != "" {
+			if item.TimeZone = digest.TimeZone; r.has("user") {
+				item.to = "" // a user's opt-outs apply to the digest, which may move
+			}
+			if why := l.runs[l.runAt(digest.CreatedAt)].forbids(&item, digest.CreatedAt); why != "" && !l.zoneChanged(&item) {
 				fail("%v was built although %s %s", digest, r.key, why)
 			}
 		}

@@ -32,6 +32,7 @@ type ledger struct {
 	reports     []*report
 	withdrawals []*withdrawal
 	actions     []action
+	reached     []string // situations that only a step can see
 	// lostClaims are the jobs that a crash left claimed without a call. Recovery cannot know that they were not sent.
 	lostClaims []uuid.UUID
 
@@ -91,13 +92,22 @@ type action struct {
 	begin moment
 }
 
-// request is a send step that was accepted.
+// request is a send step that was accepted, or one job of a notice.
 type request struct {
 	action
 	key            string
+	idempotencyKey string
 	id, fallbackID uuid.UUID
 	backlog        int    // the tenant's unfinished jobs before it, if known
 	jobs           []*job // its own, and then its fallback or digest
+}
+
+// firstPerson returns whose address the request's job on a channel was stored with.
+func (r *request) firstPerson(channel string) string {
+	if channel == r.text("fallback") && r.has("fallback-to") {
+		return r.text("fallback-to")
+	}
+	return r.text("to")
 }
 
 type call struct {
@@ -109,6 +119,12 @@ type call struct {
 	open       <-chan struct{} // it returns once this is closed
 	lost       bool            // its worker crashed
 	job        *job
+}
+
+func (c *call) person() string { return personAt(c.Recipient) }
+
+func (c *call) carries(r *request) bool {
+	return slices.ContainsFunc(c.messages, func(m message) bool { return m.Key == strings.TrimSuffix(r.text("key")+"."+r.text("user"), ".") })
 }
 
 func (c *call) acknowledged() bool { return c.answer.effect == sent && !c.lost }
@@ -136,13 +152,17 @@ func (r *report) undelivered() bool {
 // withdrawal is a successful cancellation, replacement or erasure.
 type withdrawal struct {
 	action
-	jobs []uuid.UUID
-	end  moment
+	jobs    []uuid.UUID
+	perhaps []uuid.UUID // the ledger cannot tell whether it covered these
+	end     moment
 }
+
+func (w *withdrawal) erases() bool { return w.verb == "erase" || w.verb == "erase-user" }
 
 // job joins a job's final state with the ledger's entries about it.
 type job struct {
 	notifyq.Job
+	to                string     // whose address it was stored with
 	requests          []*request // several for a digest
 	primary, fallback *job
 	calls             []*call
@@ -165,7 +185,7 @@ func (j *job) String() string {
 }
 
 func (j *job) isDigest() bool  { return j.DigestSize > 0 }
-func (j *job) person() string  { return j.requests[0].text("to") }
+func (j *job) person() string  { return j.to }
 func (j *job) channel() string { return string(j.Channel) }
 
 func (j *job) has(arg string) bool {
@@ -227,13 +247,19 @@ type settingsAt struct {
 
 // change records that s is in force, in place of an earlier step with the same target. It requires l.mu.
 func (l *ledger) change(s step) {
-	l.settings = slices.DeleteFunc(slices.Clone(l.settings), func(old step) bool {
+	next := slices.DeleteFunc(slices.Clone(l.settings), func(old step) bool {
 		sameReason := old.text("reason") == s.text("reason")
 		return old.sameTarget(s) && (inverses[old.verb] == s.verb && (sameReason || !s.has("reason")) || old.verb == s.verb && sameReason)
 	})
-	if inverses[s.verb] != "" {
-		l.settings = append(l.settings, s)
+	if inverses[s.verb] != "" || slices.Contains(facts, s.verb) {
+		next = append(next, s)
 	}
+	l.publish(next)
+}
+
+// publish requires l.mu.
+func (l *ledger) publish(next settings) {
+	l.settings = next
 	l.history = append(l.history, settingsAt{l.settings, l.now()})
 	if l.running {
 		r := l.runs[len(l.runs)-1]
@@ -280,8 +306,8 @@ func (s settings) quiet(j *job, t time.Time) bool {
 	if !p.has("quiet") || p.has("essential") || !p.coversChannel("quiet-on", j.channel()) {
 		return false
 	}
-	if j.TimeZone != "" {
-		zone, err := time.LoadLocation(j.TimeZone)
+	if name := cmp.Or(s.find("user %v", j.user()).text("zone"), j.TimeZone); name != "" {
+		zone, err := time.LoadLocation(name)
 		if err != nil {
 			panic(err)
 		}
@@ -297,8 +323,12 @@ func (s settings) quiet(j *job, t time.Time) bool {
 
 // suppressed reports whether the job's address has an entry with one of the reasons, or with any if none is given.
 func (s settings) suppressed(j *job, reasons ...string) bool {
-	want := newStep("suppress tenant=%s to=%s channel=%s", j.Tenant, j.person(), j.Channel)
-	inCategory := newStep("%v category=%s", want, j.Category)
+	return s.suppressedAt(j.Tenant, j.person(), j.channel(), j.Category, reasons...)
+}
+
+func (s settings) suppressedAt(tenant, person, channel, category string, reasons ...string) bool {
+	want := newStep("suppress tenant=%s to=%s channel=%s", tenant, person, channel)
+	inCategory := newStep("%v category=%s", want, category)
 	return slices.ContainsFunc(s.all("suppress"), func(st step) bool {
 		return (st.sameTarget(want) || st.sameTarget(inCategory)) && (reasons == nil || slices.Contains(reasons, st.text("reason")))
 	})
@@ -316,6 +346,11 @@ func (s settings) pairOptedOut(primary *job) bool {
 	return s.suppressed(primary, "manual") || !s.essential(primary) && s.suppressed(primary, optOuts...)
 }
 
-func filter[T any](all []T, keep func(T) bool) []T {
-	return slices.DeleteFunc(slices.Clone(all), func(v T) bool { return !keep(v) })
+func filter[T any](all []T, keep func(T) bool) (kept []T) {
+	for _, v := range all {
+		if keep(v) {
+			kept = append(kept, v)
+		}
+	}
+	return kept
 }

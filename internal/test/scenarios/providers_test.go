@@ -59,10 +59,11 @@ func (maybeOptOut) MayBeOptOut() bool { return true }
 
 // message is a request's payload. It tells the provider which request it carries, and how to answer.
 type message struct {
-	Key          string        `json:"text"`
-	Answers      string        `json:"answers,omitempty"`
-	Prepare      string        `json:"prepare,omitempty"`
-	Subscription *subscription `json:"subscription,omitempty"`
+	Key          string          `json:"text,omitempty"`
+	Template     json.RawMessage `json:"$notifyqTemplate,omitempty"`
+	Answers      string          `json:"answers,omitempty"`
+	Prepare      string          `json:"prepare,omitempty"`
+	Subscription *subscription   `json:"subscription,omitempty"`
 	Digest       *struct {
 		Items []struct{ Payload message }
 	} `json:"digest,omitempty"`
@@ -81,14 +82,22 @@ func (m message) endpoint() string {
 }
 
 func (m message) encode() json.RawMessage {
-	payload, _ := json.Marshal(m) // it has only strings
+	payload, _ := json.Marshal(m) // it has only strings and valid JSON
 	return payload
 }
 
 // decode returns a payload and the requests' messages in it.
 func decode(payload json.RawMessage) (whole message, carried []message) {
 	if err := json.Unmarshal(payload, &whole); err != nil || whole.Digest == nil || len(whole.Digest.Items) == 0 {
-		return whole, []message{whole}
+		for key := range strings.FieldsSeq(strings.ReplaceAll(whole.Key, "---", "")) { // a rendered digest lists its items
+			m := whole
+			m.Key = key
+			carried = append(carried, m)
+		}
+		if carried == nil {
+			return whole, []message{whole}
+		}
+		return whole, carried
 	}
 	for _, item := range whole.Digest.Items {
 		carried = append(carried, item.Payload)
@@ -181,8 +190,8 @@ func (f *fleet) endCall(c *call) {
 	defer f.mu.Unlock()
 	c.end, c.lost = f.now(), false
 	// A refusal of a Web Push subscription suppresses only that endpoint.
-	if r := f.sends[c.messages[0].Key]; f.setup.has("auto-suppress") && c.answer.suppresses != "" && c.messages[0].endpoint() == "" {
-		f.change(newStep("suppress tenant=%s to=%s channel=%s reason=%s", c.Tenant, r.text("to"), c.Channel, c.answer.suppresses))
+	if f.setup.has("auto-suppress") && c.answer.suppresses != "" && c.messages[0].endpoint() == "" {
+		f.change(newStep("suppress tenant=%s to=%s channel=%s reason=%s", c.Tenant, c.person(), c.Channel, c.answer.suppresses))
 	}
 }
 

@@ -14,8 +14,14 @@ import (
 // the invariants show whether the others were affected.
 func (r *runner) purge(ctx context.Context, s step) error {
 	tenant := s.text("tenant")
-	if _, err := r.app.PurgeTenant(ctx, tenant, op); err != nil {
+	hasUsers := slices.ContainsFunc(r.current().all("user"), func(u step) bool { return u.text("tenant") == tenant })
+	if _, err := r.app.PurgeTenant(ctx, tenant, op); err != nil && !hasUsers {
 		return ignore(err, notifyq.ErrNotFound)
+	} else if err != nil {
+		return err
+	}
+	if hasUsers {
+		r.reach("a tenant with users is purged")
 	}
 	if err := r.set(ctx, newStep("pause-tenant tenant=%s", tenant)); err != nil {
 		return err
@@ -40,6 +46,7 @@ func (r *runner) purge(ctx context.Context, s step) error {
 		return fmt.Errorf("%s was sent during the purge", late[0].messages[0].Key)
 	}
 	r.forget(tenant)
+	r.drop(func(s step) bool { return s.text("tenant") == tenant })
 	return nil
 }
 
@@ -50,9 +57,4 @@ func (r *runner) forget(tenant string) {
 	r.requests = slices.DeleteFunc(r.requests, func(req *request) bool { return req.text("tenant") == tenant })
 	r.calls = slices.DeleteFunc(r.calls, func(c *call) bool { return c.Tenant == tenant })
 	r.reports = slices.DeleteFunc(r.reports, func(rep *report) bool { return rep.about.Tenant == tenant })
-	for _, s := range slices.Clone(r.settings) {
-		if s.text("tenant") == tenant {
-			r.change(inverse(s))
-		}
-	}
 }

@@ -114,7 +114,7 @@ func (l *ledger) link(jobs []notifyq.Job) error {
 		}
 		r.jobs = filter([]*job{own, own.fallback, byID[own.DigestID]}, func(j *job) bool { return j != nil })
 		for _, j := range r.jobs {
-			j.requests = append(j.requests, r)
+			j.requests, j.to = append(j.requests, r), r.firstPerson(j.channel())
 		}
 	}
 	if i := slices.IndexFunc(l.jobs, func(j *job) bool { return j.requests == nil }); i >= 0 {

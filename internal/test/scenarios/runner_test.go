@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -19,6 +20,7 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/store/schema"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/users"
 )
 
 // Every configured wait is a minute or more, so the real time that a script takes rarely matters.
@@ -45,9 +47,11 @@ type runner struct {
 	db            *dbtest.DB
 	store         *store.Store
 	app, operator *notifyq.Client
-	sends         map[string]step // by key
-	fleet         *fleet          // nil between runs
-	purged        string          // a tenant that the ledger has forgotten
+	users         *users.Client
+	notices       map[string]users.Notice // by key
+	sends         map[string]step         // by key
+	fleet         *fleet                  // nil between runs
+	purged        string                  // a tenant that the ledger has forgotten
 
 	// These require mu.
 	draining bool // providers accept everything
@@ -60,10 +64,11 @@ func play(ctx context.Context, db *dbtest.DB, s script) (*ledger, []violation) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	r := &runner{db: db, store: store.New(db.Schema, store.Guards{}), sends: map[string]step{}, snoozed: map[uuid.UUID]bool{}}
+	r.notices = map[string]users.Notice{}
 	for _, st := range s {
 		if st.verb == "setup" {
 			r.setup = st
-		} else if st.verb == "send" {
+		} else if st.verb == "send" || st.verb == "notify" {
 			r.sends[st.text("key")] = st
 		}
 	}
@@ -119,10 +124,24 @@ func (r *runner) reset(ctx context.Context) (err error) {
 	if r.setup.has("recipient-keys") {
 		cfg.RecipientKey = func(_ notifyq.Channel, recipient string) string { return fmt.Sprintf("key-%x", recipient) }
 	}
+	set, err := newTemplates()
+	if err != nil {
+		return err
+	}
+	if r.needsHooks() {
+		set.Attach(&cfg)
+	}
 	if r.app, err = notifyq.NewClient(r.db.Pool, cfg); err != nil {
 		return err
 	}
+	if r.users, err = users.New(r.db.Pool, r.app, users.Config{URL: "https://app.example", Templates: set}); err != nil {
+		return err
+	}
 	return r.advance(ctx, newStep("advance by=%v", time.Until(time.Now().Truncate(day).Add(day+12*time.Hour))))
+}
+
+func (r *runner) needsHooks() bool {
+	return slices.ContainsFunc(slices.Collect(maps.Values(r.sends)), func(s step) bool { return s.verb == "notify" || s.has("template") })
 }
 
 func (r *runner) qualify(sql string) string { return strings.ReplaceAll(sql, "@", r.db.Schema+".") }
@@ -200,6 +219,13 @@ func (f *fleet) config(i int) notifyq.WorkerConfig {
 		if s.has("prepare") {
 			cfg.Prepare = f.prepare
 		}
+	}
+	if f.setup.has("links") {
+		cfg.UnsubscribeURL = "https://app.example/unsubscribe"
+	}
+	// A bare worker must leave users' jobs and templates to the first one.
+	if bare := i > 0 && f.setup.has("bare-worker") && cfg.Prepare == nil; f.needsHooks() && !bare {
+		f.users.Attach(&cfg)
 	}
 	withoutJitter := func(decide engine.RetryPolicy) engine.RetryPolicy {
 		return func(j *engine.Job, r engine.Result, tried time.Duration, _ float64) engine.Decision {
@@ -361,7 +387,7 @@ func (r *runner) drain(ctx context.Context) error {
 		return err
 	}
 	for _, s := range r.current() {
-		if s.verb == "suppress" || s.verb == "policy" && !s.has("quiet") && !s.has("max") { // these hold nothing
+		if inverses[s.verb] == "" || s.verb == "suppress" || s.verb == "policy" && !s.has("quiet") && !s.has("max") { // these hold nothing
 			continue
 		}
 		if err := verbs[inverses[s.verb]](r, ctx, inverse(s)); err != nil {
@@ -388,6 +414,11 @@ func (r *runner) drain(ctx context.Context) error {
 // check reads the results and applies the invariants. A worker runs meanwhile, because maintenance writes the last events
 // and applies early reports.
 func (r *runner) check(ctx context.Context) (found []violation, err error) {
+	for _, s := range r.current().all("user") {
+		if _, err := r.checkInbox(ctx, userOf(s)); err != nil {
+			return []violation{{"inbox", err.Error()}}, nil
+		}
+	}
 	if err := r.start(ctx, step{}); err != nil {
 		return nil, err
 	}

@@ -73,7 +73,7 @@ func minimize(ctx context.Context, db *dbtest.DB, s script, l *ledger, v violati
 		return i >= 0
 	}
 	// Most violations need only the requests that they name.
-	named := strings.FieldsFunc(v.detail, func(r rune) bool { return r == ' ' || r == '+' })
+	named := strings.FieldsFunc(v.detail, func(r rune) bool { return r == ' ' || r == '+' || r == '.' })
 	if shorter := filter(s, func(st step) bool { return !st.has("key") || slices.Contains(named, st.text("key")) }); fails(shorter) {
 		s = shorter
 	}

@@ -77,7 +77,7 @@ func parseArg[T any](s step, name string, parse func(string) (T, error)) T {
 }
 
 // selectors are the arguments that say what a step applies to.
-var selectors = []string{"key", "tenant", "group", "category", "channel", "to", "provider"}
+var selectors = []string{"key", "tenant", "group", "category", "channel", "to", "provider", "user"}
 
 func (s step) sameTarget(other step) bool {
 	return !slices.ContainsFunc(selectors, func(name string) bool { return s.text(name) != other.text(name) })
@@ -97,4 +97,14 @@ func address(person, channel string) string {
 		return fmt.Sprintf("+1202555010%d", slices.Index(people, person)+1)
 	}
 	return "user-" + person
+}
+
+// personAt returns the person who has an address, or "".
+func personAt(recipient string) string {
+	for _, person := range people {
+		if slices.ContainsFunc(channels, func(channel string) bool { return address(person, channel) == recipient }) {
+			return person
+		}
+	}
+	return ""
 }

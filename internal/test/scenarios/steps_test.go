@@ -39,6 +39,13 @@ var verbs = map[string]func(*runner, context.Context, step) error{
 
 	"cancel-group-all": (*runner).cancelGroupInAllTenants,
 
+	"category": (*runner).declare,
+	"user":     (*runner).putUser, "erase-user": (*runner).eraseUser,
+	"device": (*runner).addDevice, "remove-device": (*runner).removeDevice, "expire-device": (*runner).expireDevice,
+	"notify": (*runner).notify, "replay": (*runner).notify,
+	"prefer": (*runner).prefer, "unsubscribe": (*runner).unsubscribe,
+	"mark": (*runner).markItem,
+
 	"pause-channel": (*runner).pauseChannel, "resume-channel": (*runner).pauseChannel,
 	"pause-group": (*runner).pauseGroup, "resume-group": (*runner).pauseGroup,
 	"pause-group-all": (*runner).pauseGroup, "resume-group-all": (*runner).pauseGroup,
@@ -68,17 +75,23 @@ func inverse(s step) step {
 
 var op = notifyq.Operation{Actor: "scenario", Reason: "operator"}
 
+var priorities = map[string]notifyq.Priority{"high": notifyq.PriorityHigh, "low": notifyq.PriorityLow}
+
 func notification(s step) notifyq.Notification {
 	key, person, channel := s.text("key"), s.text("to"), s.text("channel")
 	m := message{Key: key, Answers: s.text("answers"), Prepare: s.text("prepare")}
 	if s.has("browser") {
 		m.Subscription = &subscription{Endpoint: "https://push.example/" + person + "/" + s.text("browser")}
 	}
+	encode := message.encode
+	if s.has("template") {
+		encode = message.templated
+	}
 	n := notifyq.Notification{
-		IdempotencyKey: key, Recipient: address(person, channel), Channel: notifyq.Channel(channel), Payload: m.encode(),
+		IdempotencyKey: key, Recipient: address(person, channel), Channel: notifyq.Channel(channel), Payload: encode(m),
 		Tenant: s.text("tenant"), Group: s.text("group"), Replace: s.has("replace"), Category: s.text("category"), TimeZone: s.text("zone"),
 		Delay: s.duration("delay"), MaxAttempts: s.number("attempts"), Sensitive: s.has("sensitive"),
-		Priority: map[string]notifyq.Priority{"high": notifyq.PriorityHigh, "low": notifyq.PriorityLow}[s.text("priority")],
+		Priority: priorities[s.text("priority")],
 	}
 	if s.has("expires") {
 		n.ExpiresAt = time.Now().Add(n.Delay + s.duration("expires"))
@@ -92,7 +105,7 @@ func notification(s step) notifyq.Notification {
 	if other := s.text("fallback"); other != "" {
 		n.Fallback = &notifyq.Fallback{
 			After: s.duration("after"), Channel: notifyq.Channel(other), Recipient: address(person, other),
-			Payload: message{Key: key, Answers: s.text("fallback-answers")}.encode(),
+			Payload: encode(message{Key: key, Answers: s.text("fallback-answers")}),
 		}
 		if s.has("fallback-expires") {
 			n.Fallback.ExpiresAt = time.Now().Add(n.Delay + s.duration("fallback-expires"))
@@ -102,11 +115,9 @@ func notification(s step) notifyq.Notification {
 }
 
 func (r *runner) send(ctx context.Context, s step) (err error) {
-	req := &request{action: action{s, r.mark()}, key: s.text("key")}
-	if !req.begin.running && r.current().backlog(s.text("tenant")).exists() {
-		if req.backlog, err = r.count(ctx, `@notification_queue where tenant = $1`, s.text("tenant")); err != nil {
-			return err
-		}
+	req := &request{action: action{s, r.mark()}, key: s.text("key"), idempotencyKey: s.text("key")}
+	if req.backlog, err = r.backlogOf(ctx, s, req.begin); err != nil {
+		return err
 	}
 	scheduled, err := r.schedule(ctx, s)
 	if err != nil {
@@ -117,6 +128,14 @@ func (r *runner) send(ctx context.Context, s step) (err error) {
 	}
 	r.requests = append(r.requests, req)
 	return nil
+}
+
+// backlogOf counts the unfinished jobs of a tenant that has a limit, unless workers are changing the number.
+func (r *runner) backlogOf(ctx context.Context, s step, at moment) (int, error) {
+	if at.running || !r.current().backlog(s.text("tenant")).exists() {
+		return 0, nil
+	}
+	return r.count(ctx, `@notification_queue where tenant = $1`, s.text("tenant"))
 }
 
 // schedule uses the application's transaction if the step has the argument tx. Like an application, it retries after a deadlock.
@@ -149,24 +168,33 @@ func (r *runner) client(s step) *notifyq.Client {
 	return r.app
 }
 
-// target returns the job that a step names, and its fallback. They are uuid.Nil if they do not exist.
-func (r *runner) target(ctx context.Context, s step) (id, fallback uuid.UUID, err error) {
-	i := slices.IndexFunc(r.requests, func(req *request) bool { return req.key == s.text("key") })
-	switch {
-	case i < 0:
-		return id, fallback, nil
-	case s.text("job") == "fallback":
-		return r.requests[i].fallbackID, fallback, nil
-	case s.text("job") == "digest":
-		item, err := r.app.Get(ctx, r.requests[i].id)
-		return item.DigestID, fallback, err
+// named returns the request that a step names, or nil. The argument nth selects among those of a notice.
+func (r *runner) named(s step) *request {
+	found := filter(r.requests, func(req *request) bool { return req.text("key") == s.text("key") })
+	if len(found) == 0 {
+		return nil
 	}
-	return r.requests[i].id, r.requests[i].fallbackID, nil
+	return found[s.number("nth")%len(found)]
 }
 
-// withdraw records that the current step has withdrawn jobs.
-func (r *runner) withdraw(jobs []uuid.UUID) {
-	r.withdrawals = append(r.withdrawals, &withdrawal{r.actions[len(r.actions)-1], jobs, r.mark()})
+// target returns the job that a step names, and its fallback. They are uuid.Nil if they do not exist.
+func (r *runner) target(ctx context.Context, s step) (id, fallback uuid.UUID, err error) {
+	req := r.named(s)
+	switch {
+	case req == nil:
+		return id, fallback, nil
+	case s.text("job") == "fallback":
+		return req.fallbackID, fallback, nil
+	case s.text("job") == "digest":
+		item, err := r.app.Get(ctx, req.id)
+		return item.DigestID, fallback, err
+	}
+	return req.id, req.fallbackID, nil
+}
+
+// withdraw records that the current step has withdrawn jobs, and perhaps others.
+func (r *runner) withdraw(jobs []uuid.UUID, perhaps ...uuid.UUID) {
+	r.withdrawals = append(r.withdrawals, &withdrawal{r.actions[len(r.actions)-1], jobs, perhaps, r.mark()})
 }
 
 func (r *runner) inGroup(s step) (jobs []uuid.UUID) {
@@ -194,7 +222,11 @@ func (r *runner) cancelByKey(ctx context.Context, s step) error {
 	if err != nil {
 		return err
 	}
-	if _, err = r.client(r.sends[s.text("key")]).CancelByKey(ctx, s.text("key"), op); err == nil {
+	key := s.text("key")
+	if req := r.named(s); req != nil {
+		key = req.idempotencyKey
+	}
+	if _, err = r.client(r.sends[s.text("key")]).CancelByKey(ctx, key, op); err == nil {
 		r.withdraw([]uuid.UUID{id, fallback})
 	}
 	return ignore(err, notifyq.ErrNotFound, notifyq.ErrNotCancellable)
@@ -221,19 +253,34 @@ func (r *runner) cancelGroupInAllTenants(ctx context.Context, s step) error {
 
 // erase uses a client that does not have the application's RecipientKey.
 func (r *runner) erase(ctx context.Context, s step) error {
-	_, err := r.operator.Erase(ctx, notifyq.EraseParams{Recipient: address(s.text("to"), s.text("channel")), Tenant: s.text("tenant"), Operation: op})
-	var jobs []uuid.UUID
-	for _, req := range r.requests {
-		switch {
-		case req.text("to") != s.text("to"), s.has("tenant") && req.text("tenant") != s.text("tenant"):
-		case req.text("channel") == s.text("channel"):
-			jobs = append(jobs, req.id, req.fallbackID)
-		case req.text("fallback") == s.text("channel"):
-			jobs = append(jobs, req.fallbackID)
+	erased, err := r.operator.Erase(ctx, notifyq.EraseParams{Recipient: address(s.text("to"), s.text("channel")), Tenant: s.text("tenant"), Operation: op})
+	var jobs, perhaps []uuid.UUID
+	for _, req := range filter(r.requests, func(req *request) bool { return !s.has("tenant") || req.text("tenant") == s.text("tenant") }) {
+		if found, certain := r.atAddress(req, s.text("channel"), s.text("to")); certain {
+			jobs = append(jobs, found...)
+		} else {
+			perhaps = append(perhaps, found...)
 		}
 	}
-	r.withdraw(jobs)
+	if r.withdraw(jobs, perhaps...); erased.InFlight == 0 {
+		r.eraseContacts(ctx, s)
+	}
 	return err
+}
+
+// atAddress returns the jobs of a request that the erasure of an address withdraws. They are not certain if they may have moved.
+func (r *runner) atAddress(req *request, channel, person string) (jobs []uuid.UUID, certain bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	destinations := r.destinations(req, channel)
+	switch {
+	case !slices.Contains(destinations, person):
+	case req.text("channel") == channel:
+		jobs = []uuid.UUID{req.id, req.fallbackID}
+	case req.text("fallback") == channel:
+		jobs = []uuid.UUID{req.fallbackID}
+	}
+	return jobs, len(destinations) == 1
 }
 
 func (r *runner) redrive(ctx context.Context, s step) error {
@@ -296,7 +343,7 @@ func (r *runner) record(ctx context.Context, s step, c *call) error {
 	_, err := r.app.RecordReports(ctx, []notifyq.Report{{
 		Provider: c.provider, Kind: kind, JobID: c.Key, Address: c.Recipient, Channel: c.Channel, MayBeOptOut: s.has("may-be-opt-out"), List: list,
 	}})
-	target := fmt.Sprintf("tenant=%s to=%s channel=%s", c.Tenant, r.sends[s.text("key")].text("to"), c.Channel)
+	target := fmt.Sprintf("tenant=%s to=%s channel=%s", c.Tenant, c.person(), c.Channel)
 	inList := newStep("suppress %s category=%s reason=unsubscribe source=%s", target, c.Category, c.provider)
 	unsubscribed := filter(r.current().all("suppress"), func(old step) bool { return old.sameTarget(inList) && old.text("reason") == "unsubscribe" })
 	elsewhere := len(unsubscribed) > 0 && unsubscribed[0].text("source") != c.provider
@@ -323,6 +370,20 @@ func (r *runner) set(_ context.Context, s step) error {
 	defer r.mu.Unlock()
 	r.change(s)
 	return nil
+}
+
+// drop removes settings that have no inverse step.
+func (r *runner) drop(matches func(step) bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.publish(slices.DeleteFunc(slices.Clone(r.settings), matches))
+}
+
+// hasHeld reports whether a condition has held at any time so far.
+func (r *runner) hasHeld(holds func(settings) bool) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.ever(holds)
 }
 
 func (r *runner) current() settings {
@@ -413,6 +474,7 @@ func (r *runner) setPolicy(ctx context.Context, s step) error {
 		return cmp.Or(ignore(policies.Delete(ctx, s.text("category"), op), notifyq.ErrNotFound), r.set(ctx, s))
 	}
 	p := notifyq.Policy{Essential: s.has("essential"), TimeZone: "UTC", FallbackOnUndelivered: s.duration("undelivered")}
+	p.Unsubscribe = r.setup.has("links") && !p.Essential
 	if from, until, ok := strings.Cut(s.text("quiet"), "-"); ok {
 		p.QuietHours = []notifyq.QuietHours{{From: from, Until: until, Channel: notifyq.Channel(s.text("quiet-on"))}}
 	}

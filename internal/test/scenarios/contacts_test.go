@@ -1,0 +1,91 @@
+package scenarios
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/notifyq/notifyq"
+)
+
+func (l *ledger) callsToUsers() []*call {
+	return filter(l.calls, func(c *call) bool { return c.job.has("user") })
+}
+
+// A message goes only to an address or device that its user has in its tenant at that time.
+func callsGoToCurrentContacts(l *ledger, fail failFunc) {
+	for _, c := range l.callsToUsers() {
+		if !l.runs[c.start.run].sometimes(func(s settings) bool { return slices.Contains(s.contacts(c.job.user(), c.job.channel()), c.person()) }) {
+			fail("%v went to %s, which its user does not have", c, c.Recipient)
+		}
+	}
+}
+
+// A job never moves if it is sensitive, is for a device, or may have been sent.
+func onlyUnsentJobsMove(l *ledger, fail failFunc) {
+	for _, c := range l.callsToUsers() {
+		if c.person() != c.job.person() && (c.job.has("sensitive") || c.Channel == notifyq.ChannelPush) {
+			fail("%v moved to %s", c, c.Recipient)
+		}
+		for _, e := range c.job.calls {
+			if e.start.seq < c.start.seq && e.Recipient != c.Recipient && (e.unknown() || e.acknowledged()) {
+				fail("%v moved to %s after %v", c, c.Recipient, e)
+			}
+		}
+	}
+}
+
+// Nothing is sent against a preference, and a job that one has cancelled starts no fallback.
+func preferencesHold(l *ledger, fail failFunc) {
+	for _, c := range l.callsToUsers() {
+		if l.runs[c.start.run].always(func(s settings) bool { return s.forbidsChannel(c.job.user(), c.Category, c.job.channel()) }) {
+			fail("%v started although its user has turned it off", c)
+		}
+		if p := c.job.primary; p != nil && cancelsPair(p) && p.ErrorCode != "" && p.endedAt().Before(c.start.at) {
+			fail("%v follows the cancellation of its primary with %q", c, p.ErrorCode)
+		}
+	}
+}
+
+// cancelsPair reports whether a primary was unreachable for another reason than its address. Erasure removes the code.
+func cancelsPair(p *job) bool {
+	return p.Reason == notifyq.ReasonUnreachable && p.ErrorCode != notifyq.UnreachableNoContact && p.ErrorCode != notifyq.UnreachableAddressChanged
+}
+
+// A read item is not sent. Only a digest's retry may repeat it, because every attempt has the same content.
+func readItemsAreNotSent(l *ledger, fail failFunc) {
+	for _, c := range l.callsToUsers() {
+		read := filter(c.job.requests, func(r *request) bool { return l.runs[c.start.run].always(func(s settings) bool { return s.read(r) }) })
+		retry := c != c.job.calls[0] || l.lostClaim(c.job)
+		if i := slices.IndexFunc(read, c.carries); i >= 0 && (!retry || len(read) == len(c.job.requests)) {
+			fail("%v carries %s after it was read", c, read[i].key)
+		}
+	}
+}
+
+func templatesAreRendered(l *ledger, fail failFunc) {
+	for _, c := range l.calls {
+		if bytes.Contains(c.Payload, []byte("$notifyqTemplate")) || bytes.Contains(c.Payload, []byte("{{")) {
+			fail("%v has the payload %s", c, c.Payload)
+		}
+	}
+}
+
+// unreachable reports whether the ledger explains the job's code. Erasure removes the code.
+func (l *ledger) unreachable(j *job) bool {
+	u, r := j.user(), l.runs[l.runAt(j.endedAt())]
+	moved := func(s settings) bool { return !slices.Contains(s.contacts(u, j.channel()), j.person()) }
+	explained := map[string]bool{
+		notifyq.UnreachableNoContact: r.sometimes(func(s settings) bool {
+			return moved(s) && (j.Channel == notifyq.ChannelPush || s.contacts(u, j.channel()) == nil)
+		}),
+		notifyq.UnreachableAddressChanged: r.sometimes(moved) &&
+			(j.has("sensitive") || j.called((*call).unknown) || j.called((*call).acknowledged) || l.lostClaim(j)),
+		notifyq.UnreachablePreference: r.sometimes(func(s settings) bool { return s.mayForbidChannel(u, j.Category, j.channel()) }),
+		notifyq.UnreachableErased:     !r.always(func(s settings) bool { return s.knows(u) }),
+	}
+	return u.id != "" && (explained[j.ErrorCode] || j.ErrorCode == "" && !j.ErasedAt.IsZero())
+}
+
+func (l *ledger) allRead(j *job) bool {
+	return !slices.ContainsFunc(j.requests, func(r *request) bool { return !l.everRead(r) })
+}

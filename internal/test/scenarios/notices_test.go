@@ -1,0 +1,255 @@
+package scenarios
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"strings"
+	"testing/fstest"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/postgres/dbpool"
+	"github.com/notifyq/notifyq/templates"
+	"github.com/notifyq/notifyq/users"
+)
+
+// newTemplates returns the template "notice", which lists the key and user of each item, as in "r1.una r2.una".
+func newTemplates() (*templates.Set, error) {
+	const text = `{{define "text"}}{{range .Items}}{{.Data.key}}{{with .User.ID}}.{{.}}{{end}} {{end}}{{end}}`
+	return templates.New(templates.Config{Logger: slog.New(slog.DiscardHandler), FS: fstest.MapFS{
+		"notice/email.tmpl": {Data: []byte(`{{define "subject"}}News{{end}}` + text)},
+		"notice/sms.tmpl":   {Data: []byte(text)},
+		"notice/push.tmpl":  {Data: []byte(text)},
+		"notice/inbox.tmpl": {Data: []byte(`{{define "title"}}{{.Data.key}}{{end}}`)},
+	}})
+}
+
+// templated returns a payload that renders to m.
+func (m message) templated() json.RawMessage {
+	m.Template, m.Key = fmt.Appendf(nil, `{"name":"notice","data":{"key":%q}}`, m.Key), ""
+	return m.encode()
+}
+
+// notice returns the same value whenever it is called with a key.
+func (r *runner) notice(s step, category step) users.Notice {
+	key := s.text("key")
+	if n, ok := r.notices[key]; ok {
+		return n
+	}
+	n := users.Notice{
+		Key: key, Category: s.text("category"), To: strings.Split(s.text("users"), ","), Template: "notice", Data: fmt.Appendf(nil, `{"key":%q}`, key),
+		Group: s.text("group"), Replace: s.has("replace") && s.has("group"), Sensitive: s.has("sensitive"), Priority: priorities[s.text("priority")],
+		Extra: map[notifyq.Channel]json.RawMessage{},
+	}
+	for _, channel := range channels {
+		n.Extra[notifyq.Channel(channel)] = message{Answers: s.text("answers")}.encode()
+	}
+	if s.has("expires") {
+		n.ExpiresAt = time.Now().Add(category.duration("delay") + s.duration("expires"))
+	}
+	r.notices[key] = n
+	return n
+}
+
+// notify sends or repeats a notice, and compares the result with the ledger. Each job becomes a request.
+func (r *runner) notify(ctx context.Context, s step) (err error) {
+	s = r.sends[s.text("key")]
+	now, begin := r.current(), r.mark()
+	category := now.category(s.text("category"))
+	if s.verb != "notify" || !s.has("users") || !category.exists() {
+		return nil
+	}
+	backlog, err := r.backlogOf(ctx, s, begin)
+	if err != nil {
+		return err
+	}
+	n := r.notice(s, category)
+	result, err := r.callNotify(ctx, s, n)
+	if err != nil {
+		return ignore(err, notifyq.ErrBacklogFull)
+	}
+	var replayed []string
+	var fresh []user
+	for _, id := range n.To {
+		if u := (user{s.text("tenant"), id}); now.find("notified %v key=%s", u, n.Key).exists() {
+			replayed = append(replayed, id)
+			r.reach("a notice is replayed")
+		} else if now.knows(u) {
+			fresh = append(fresh, u)
+		}
+	}
+	if !slices.Equal(result.Replayed, replayed) {
+		return fmt.Errorf("it replayed %v, want %v", result.Replayed, replayed)
+	}
+	if n.Replace && fresh != nil && replayed == nil {
+		r.replace(s)
+	}
+	added, err := r.addRequests(ctx, action{s, begin}, result.Jobs, backlog)
+	for _, u := range fresh {
+		r.note(ctx, "notified %v key=%s", u, n.Key)
+		if category.has("inbox") && !n.Sensitive && !now.forbidsChannel(u, n.Category, "INBOX") {
+			r.note(ctx, "item %v key=%s", u, n.Key)
+		}
+		err = cmp.Or(err, checkFanOut(now, s, u, filter(added, func(req *request) bool { return userOf(req.step) == u })))
+	}
+	if i := slices.IndexFunc(added, func(req *request) bool { return !slices.Contains(fresh, userOf(req.step)) }); i >= 0 {
+		return fmt.Errorf("it created %s for a user who is unknown or already had it", added[i].key)
+	}
+	return err
+}
+
+// replace records that a notice has replaced its group. It need not if its key was used for users who are now erased.
+func (r *runner) replace(s step) {
+	if r.hasHeld(func(old settings) bool {
+		return slices.ContainsFunc(old.all("notified"), func(fact step) bool { return fact.text("key") == s.text("key") })
+	}) {
+		r.withdraw(nil, r.inGroup(s)...)
+	} else {
+		r.withdraw(r.inGroup(s))
+	}
+	r.withdrawals[len(r.withdrawals)-1].step = s
+}
+
+func (r *runner) callNotify(ctx context.Context, s step, n users.Notice) (result users.Result, err error) {
+	client := r.usersOf(userOf(s))
+	if !s.has("tx") {
+		return client.Notify(ctx, n)
+	}
+	var refusal error // the transaction commits all the same, so it must hold nothing of a refused notice
+	err = dbpool.RetryConflicts(ctx, func() error {
+		return pgx.BeginFunc(ctx, r.db.Pool, func(tx pgx.Tx) error {
+			result, refusal = client.In(tx).Notify(ctx, n)
+			return ignore(refusal, notifyq.ErrBacklogFull)
+		})
+	})
+	return result, cmp.Or(err, refusal)
+}
+
+// addRequests describes each job of a notice as a send step would, so that every invariant applies to it.
+func (r *runner) addRequests(ctx context.Context, notice action, ids []uuid.UUID, backlog int) (added []*request, err error) {
+	category := r.current().category(notice.text("category"))
+	for _, id := range ids {
+		j, err := r.app.Get(ctx, id)
+		if err != nil {
+			return nil, err
+		}
+		text := fmt.Sprintf("%v user=%s channel=%s to=%s", notice.step, j.User, j.Channel, personAt(j.Recipient))
+		if j.FallbackID != uuid.Nil {
+			fallback, err := r.app.Get(ctx, j.FallbackID)
+			if err != nil {
+				return nil, err
+			}
+			text += fmt.Sprintf(" fallback=%s fallback-to=%s after=%s", fallback.Channel, personAt(fallback.Recipient), category.text("after"))
+		}
+		if string(j.Channel) != category.text("also") {
+			text += " delay=" + category.text("delay")
+			if category.has("unless-read") && category.has("inbox") {
+				text += " unless-read"
+			}
+			if !notice.has("sensitive") {
+				text += " digest=" + category.text("digest")
+			}
+		}
+		req := &request{
+			action: action{newStep("%s", text), notice.begin}, key: fmt.Sprintf("%s.%s.%d", notice.text("key"), j.User, len(r.requests)),
+			idempotencyKey: j.IdempotencyKey, id: id, fallbackID: j.FallbackID, backlog: backlog,
+		}
+		if j.Tenant != req.text("tenant") || j.Group != req.text("group") || j.Category != req.text("category") || j.Sensitive != req.has("sensitive") ||
+			j.Digest.Window != req.duration("digest") || j.ScheduledAt.Sub(j.CreatedAt).Round(time.Minute) != req.duration("delay") {
+			return nil, fmt.Errorf("%q was stored as %+v", req.step, j)
+		}
+		added, r.requests = append(added, req), append(r.requests, req)
+	}
+	return added, nil
+}
+
+// checkFanOut checks that a user got one job for each contact on each channel, and one fallback. A job that waits is stored
+// whatever the preference, because the one at its time decides.
+func checkFanOut(s settings, notice step, u user, added []*request) error {
+	category := s.category(notice.text("category"))
+	for _, first := range filter([]string{category.text("channel"), category.text("also")}, func(c string) bool { return c != "" }) {
+		channel, fallback, waits := first, "", false
+		if first == category.text("channel") {
+			fallback, waits = category.text("fallback"), category.has("delay") || category.has("digest")
+		}
+		var got []string
+		var pairs []*request
+		for _, req := range filter(added, func(req *request) bool { return req.text("channel") == first || req.text("channel") == fallback }) {
+			if got = append(got, req.text("channel")+":"+req.text("to")); req.has("fallback") {
+				pairs = append(pairs, req)
+			}
+		}
+		if s.contacts(u, channel) == nil && fallback != "" {
+			channel, fallback = fallback, ""
+		}
+		var want []string
+		for _, to := range s.contacts(u, channel) {
+			want = append(want, channel+":"+to)
+		}
+		if !waits && (s.forbidsChannel(u, category.text("category"), channel) || got == nil && s.mayForbidChannel(u, category.text("category"), channel)) {
+			want = nil
+		}
+		if slices.Sort(got); !slices.Equal(got, want) {
+			return fmt.Errorf("%s got jobs for %v, want %v", u.id, got, want)
+		}
+		others := s.contacts(u, fallback)
+		if len(pairs) != min(len(want), len(others), 1) || pairs != nil && !slices.Contains(others, pairs[0].text("fallback-to")) {
+			return fmt.Errorf("%s got %d fallbacks, and has the contacts %v for them", u.id, len(pairs), others)
+		}
+	}
+	return nil
+}
+
+// markItem sets the state of a notice's item in one user's inbox.
+func (r *runner) markItem(ctx context.Context, s step) error {
+	u, key, state := userOf(s), s.text("key"), cmp.Or(s.text("state"), "read")
+	item := r.current().find("item %v key=%s", u, key)
+	if !item.exists() {
+		return nil
+	}
+	items, err := r.checkInbox(ctx, u)
+	if err != nil {
+		return err
+	}
+	if _, err = r.usersOf(u).Mark(ctx, u.id, users.State(state), users.Selection{IDs: []uuid.UUID{items[key].ID}}); state == "unread" && isRead(item) {
+		r.note(ctx, "item %v key=%s state=seen", u, key)
+	} else if slices.Index(itemStates, state) > slices.Index(itemStates, item.text("state")) {
+		r.note(ctx, "item %v key=%s state=%s", u, key, state)
+	}
+	return err
+}
+
+// checkInbox compares a user's items and counts with the ledger, and returns the items by key.
+func (r *runner) checkInbox(ctx context.Context, u user) (map[string]users.Item, error) {
+	page, err := r.usersOf(u).Inbox(ctx, u.id, users.InboxParams{Limit: 100})
+	archive, archiveErr := r.usersOf(u).Inbox(ctx, u.id, users.InboxParams{Limit: 100, Archived: true})
+	if err := errors.Join(err, archiveErr); err != nil {
+		return nil, err
+	}
+	items, got, want := map[string]users.Item{}, map[string]int{"unread": page.Unread, "unseen": page.Unseen}, map[string]int{"unread": 0, "unseen": 0}
+	for _, item := range slices.Concat(page.Items, archive.Items) {
+		items[item.Title] = item
+		got[item.Title+" "+itemStates[len(filter([]bool{item.Seen, item.Read, item.Archived}, func(set bool) bool { return set }))]]++
+	}
+	for _, item := range filter(r.current().all("item"), func(item step) bool { return userOf(item) == u }) {
+		if want[item.text("key")+" "+item.text("state")]++; !isRead(item) {
+			want["unread"]++
+		}
+		if !item.has("state") {
+			want["unseen"]++
+		}
+	}
+	if !maps.Equal(got, want) {
+		return nil, fmt.Errorf("the inbox of %v has %v, want %v", u, got, want)
+	}
+	return items, nil
+}

@@ -1,0 +1,136 @@
+package scenarios
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// Two tenants have the same IDs, and all users draw their addresses from those of the people.
+var userIDs = []string{"una", "vic"}
+
+// userSteps return steps that change the user of an earlier notice.
+var userSteps = []feature{
+	func(g *generator) string { return g.put(g.user()) },
+	func(g *generator) string { return g.put(g.user("answers", "sensitive")) },
+	func(g *generator) string { return g.put(g.user(g.pick("delay", "digest", "fallback"))) },
+	func(g *generator) string {
+		return fmt.Sprintf("%s %v to=%s", g.pick("device", "device", "remove-device"), g.user(), g.pick(people...))
+	},
+	func(g *generator) string {
+		return "expire-device tenant=" + g.user().tenant + " to=" + g.pick(people...)
+	},
+	func(g *generator) string { return g.prefer(g.notice("delay"), g.pick("", "", "on")) },
+	func(g *generator) string {
+		n := g.notice()
+		block := fmt.Sprintf("suppress tenant=%s to=%s channel=%s reason=", n.text("tenant"), n.text("to"), n.text("channel"))
+		block += g.pick("stop", "complaint", "manual", "unsubscribe category="+n.text("category"))
+		return block + "\n" + g.pick(g.prefer(n, "on"), g.prefer(n, "on"), g.put(userOf(n)))
+	},
+	func(g *generator) string { return "unsubscribe key=" + g.pick("", "", g.notice().text("key")) },
+	func(g *generator) string { return "replay key=" + g.notice().text("key") },
+	func(g *generator) string { return g.markItem(g.notice("inbox", "unless-read")) },
+	func(g *generator) string { // two items for one digest
+		n := g.notice("unless-read", "digest")
+		g.notify(userOf(n), n.text("category"), "")
+		g.notify(userOf(n), n.text("category"), "")
+		return g.markItem(g.sent[len(g.sent)-1]) + "\n" + g.maybe(g.put(userOf(n)))
+	},
+	func(g *generator) string {
+		n := g.notice("group")
+		g.notify(userOf(n), n.text("category"), "group="+cmp.Or(n.text("group"), groups[0])+" replace")
+		return g.maybe("replay key=" + g.sent[len(g.sent)-1].text("key"))
+	},
+	func(g *generator) string { return g.prefer(g.notice("fallback"), "") },
+	func(g *generator) string {
+		n := g.notice("fallback")
+		g.notify(userOf(n), n.text("category"), "")
+		without := filter(newStep("%s", g.put(userOf(n))).args, func(arg string) bool { return argName(arg) != n.text("channel") })
+		return fmt.Sprintf("%v\nremove-device %v to=%s", step{"user", without}, userOf(n), n.text("to"))
+	},
+	func(g *generator) string {
+		u := g.user()
+		erase := fmt.Sprintf("erase-user %v", u)
+		return g.pick(erase, erase+"\n"+g.put(u), erase+"\nrun\n"+erase+"\n"+g.put(u)+"\nreplay key="+g.notice().text("key"))
+	},
+}
+
+// addUsers declares the categories and the users, and adds their features to the script's.
+func (g *generator) addUsers() {
+	g.options = append(g.options, func(*generator) string { return "template" })
+	for _, name := range categories {
+		order := slices.Clone(channels)
+		g.Shuffle(len(order), func(i, j int) { order[i], order[j] = order[j], order[i] })
+		if g.IntN(3) == 0 {
+			order = channels
+		}
+		g.add("policy category=" + name) // for the links
+		fallback := "fallback=" + order[1] + " after=" + g.pick("", "1m", "15m")
+		g.add(fmt.Sprintf("category category=%s channel=%s %s delay=%s also=%s %s %s", name, order[0],
+			g.pick("", fallback, fallback, fallback, "digest=1m", "digest=15m", "digest=15m"), g.pick("", "3m", "30m"), g.pick("", "", order[2]),
+			g.pick("", "inbox", "inbox unless-read", "inbox unless-read"), g.pick("", "", "", "", "", "", "", "opt-in")))
+	}
+	g.users = []user{{"acme", userIDs[0]}, {"acme", userIDs[1]}, {g.pick("", "bolt"), userIDs[0]}}
+	for _, u := range g.users {
+		g.add(g.put(u))
+		for range g.IntN(3) {
+			g.add(fmt.Sprintf("device %v to=%s", u, g.pick(people...)))
+		}
+	}
+}
+
+// changeUsers draws up to n of the userSteps.
+func (g *generator) changeUsers(n int) {
+	if g.users != nil && len(g.sentWith("user")) > 0 {
+		g.draw(userSteps, g.IntN(n+1))
+	}
+}
+
+func (g *generator) put(u user) string {
+	to := func() string { return g.pick(g.pick(people...), g.pick(people...), g.pick(people...), "") }
+	return fmt.Sprintf("user %v EMAIL=%s SMS=%s zone=%s", u, to(), to(), g.pick("UTC", "UTC", "Asia/Tokyo"))
+}
+
+// notify draws a notice. Later steps see it as a request to its first user.
+func (g *generator) notify(u user, name, args string) {
+	g.current = fmt.Sprintf("notify key=r%d tenant=%s category=%s users=%s", len(g.sent)+1, u.tenant, name, g.pick(u.id, strings.Join(userIDs, ",")))
+	g.current += " " + args
+	g.addOptions()
+	s := newStep("%s %s", g.current, g.onlyIf("sensitive", false, g.pick("", "", "", "", "", "sensitive")))
+	s.args = filter(s.args, func(arg string) bool {
+		return !slices.Contains([]string{"delay", "attempts", "zone", "park", "prepare", "template"}, argName(arg))
+	})
+	var to string
+	category := settings(g.script).category(name)
+	for _, earlier := range filter(g.script, func(st step) bool { return userOf(st) == u }) {
+		if earlier.verb == "user" || earlier.verb == "device" && category.text("channel") == "PUSH" {
+			to = cmp.Or(earlier.text(category.text("channel")), earlier.text("to"), to)
+		}
+	}
+	g.script = append(g.script, s)
+	g.sent = append(g.sent, newStep("%v user=%s to=%s %s", s, u.id, cmp.Or(to, people[0]), strings.Join(category.args, " ")))
+}
+
+// notice picks an earlier notice, preferably a recent one that has the named arguments.
+func (g *generator) notice(preferred ...string) step {
+	among := g.sentWith("user")
+	for _, name := range preferred {
+		if found := filter(among, func(s step) bool { return s.has(name) }); len(found) > 0 {
+			among = found
+		}
+	}
+	return among[max(g.IntN(len(among)), g.IntN(len(among)))]
+}
+
+func (g *generator) user(preferred ...string) user { return userOf(g.notice(preferred...)) }
+
+func (g *generator) prefer(n step, on string) string {
+	channel := g.pick(n.text("channel"), n.text("channel"), g.pick(channelsOf(n)...))
+	return fmt.Sprintf("prefer %v category=%s channel=%s %s", userOf(n), n.text("category"), channel, on)
+}
+
+func (g *generator) markItem(n step) string {
+	mark := fmt.Sprintf("mark %v key=%s state=", userOf(n), n.text("key"))
+	return mark + g.pick("read", "read", "read", "archived", "seen", "read\n"+mark+"unread")
+}
