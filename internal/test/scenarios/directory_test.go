@@ -161,8 +161,10 @@ func (l *ledger) somewhere(j *job, test func(*job) bool) bool {
 	})
 }
 
-func (l *ledger) mayHaveMoved(j *job) bool {
-	return l.somewhere(j, func(moved *job) bool { return moved.to != j.to })
+// mayHaveLeft reports whether a job may no longer count at its address, because it has moved or its device has another owner.
+func (l *ledger) mayHaveLeft(j *job) bool {
+	return l.somewhere(j, func(moved *job) bool { return moved.to != j.to }) ||
+		j.has("user") && j.channel() == "PUSH" && l.ever(func(s settings) bool { return s.sharedWith(j.user(), "PUSH", j.to) })
 }
 
 // zoneChanged reports whether the job may have been postponed by quiet hours in a time zone that its user has left.

@@ -157,9 +157,12 @@ func (l *ledger) fallbackUnused(j *job) bool {
 			return s.pairOptedOut(p) || !s.essential(p) && (refusal || s.suppressed(p, "maybe-opt-out"))
 		})
 	})
+	turnedOff := p.has("user") && l.runs[l.runAt(j.endedAt())].sometimes(func(s settings) bool {
+		return s.mayForbidChannel(p.user(), p.Category, p.channel())
+	})
 	parked := p.has("park") && (p.called((*call).ambiguous) || l.lostClaim(p) || p.Reason == notifyq.ReasonAmbiguous)
 	return p.sent() && !needed && !l.endedEarly(j) || parked && !needed || optedOut || l.withdrawn(j) ||
-		p.Reason == notifyq.ReasonCategoryLimit || p.Reason == "skipped" || p.Reason == "read" || cancelsPair(p)
+		p.Reason == notifyq.ReasonCategoryLimit || p.Reason == "skipped" || p.Reason == "read" || cancelsPair(p) || turnedOff
 }
 
 // undeliveredWait returns the FallbackOnUndelivered that certainly applied to a call, or zero.

@@ -168,7 +168,7 @@ func (l *ledger) shareWindow(limit step, e, c *call) bool {
 		}
 	}
 	erased := slices.ContainsFunc(l.withdrawals, func(w *withdrawal) bool { return w.erases() && l.mayWithdraw(w, e.job) })
-	return e.Tenant == c.Tenant && e.Recipient == c.Recipient && limit.coversChannel(channel, c.job.channel()) && !erased && !l.mayHaveMoved(e.job) &&
+	return e.Tenant == c.Tenant && e.Recipient == c.Recipient && limit.coversChannel(channel, c.job.channel()) && !erased && !l.mayHaveLeft(e.job) &&
 		c.start.at.Sub(l.runs[e.start.run].start.at) < limit.duration("window") &&
 		!slices.ContainsFunc(l.runs[e.start.run:c.start.run+1], func(r *run) bool { return !r.always(inForce) })
 }

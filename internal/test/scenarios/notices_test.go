@@ -95,11 +95,15 @@ func (r *runner) notify(ctx context.Context, s step) (err error) {
 	}
 	added, err := r.addRequests(ctx, action{s, begin}, result.Jobs, backlog)
 	for _, u := range fresh {
-		r.note(ctx, "notified %v key=%s", u, n.Key)
-		if category.has("inbox") && !n.Sensitive && !now.forbidsChannel(u, n.Category, "INBOX") {
+		own := filter(added, func(req *request) bool { return userOf(req.step) == u })
+		item := category.has("inbox") && !n.Sensitive && !now.forbidsChannel(u, n.Category, "INBOX")
+		if item {
 			r.note(ctx, "item %v key=%s", u, n.Key)
 		}
-		err = cmp.Or(err, checkFanOut(now, s, u, filter(added, func(req *request) bool { return userOf(req.step) == u })))
+		if item || own != nil || n.Replace { // otherwise a repeat may still reach the user
+			r.note(ctx, "notified %v key=%s", u, n.Key)
+		}
+		err = cmp.Or(err, checkFanOut(now, s, u, own))
 	}
 	if i := slices.IndexFunc(added, func(req *request) bool { return !slices.Contains(fresh, userOf(req.step)) }); i >= 0 {
 		return fmt.Errorf("it created %s for a user who is unknown or already had it", added[i].key)

@@ -91,6 +91,11 @@ func (r *runner) addDevice(ctx context.Context, s step) error {
 	if owner := r.current().owner(u.tenant, to); owner.id != "" && owner != u {
 		r.reach("a device changes its owner")
 	}
+	if r.hasHeld(func(old settings) bool { return old.sharedWith(u, "PUSH", to) }) { // the unsubscribes may be another user's
+		for _, name := range append([]string{""}, categories...) {
+			r.note(ctx, "unsuppress tenant=%s to=%s channel=PUSH category=%s reason=unsubscribe", u.tenant, to, name)
+		}
+	}
 	r.note(ctx, "had %v channel=PUSH to=%s", u, to)
 	r.note(ctx, "unsuppress tenant=%s to=%s channel=PUSH reason=invalid", u.tenant, to)
 	r.note(ctx, "token tenant=%s to=%s owner=%s", u.tenant, to, u.id)
