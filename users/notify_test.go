@@ -226,4 +226,3 @@ func TestReplaceCancelsOnlyEarlierNotices(t *testing.T) {
 	}
 	require.Equal(t, []string{"+14155550100 [v2]", "ben@example.com [v2]"}, a.run(0))
 }
-

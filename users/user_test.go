@@ -207,4 +207,3 @@ func TestTenantsHaveSeparateUsers(t *testing.T) {
 		require.Equal(t, "acme", d.Tenant)
 	}
 }
-
