@@ -113,7 +113,9 @@ func TestSystemUsersWorkInEveryQueryModeWithTheGrants(t *testing.T) {
 			limit := func(cfg *pgx.ConnConfig) { cfg.DefaultQueryExecMode, cfg.RuntimeParams["role"] = mode, role }
 			a := newAppOn(t, db, connect(t, db, func(cfg *pgx.ConnConfig) {
 				limit(cfg)
-				cfg.RuntimeParams["DateStyle"], cfg.RuntimeParams["TimeZone"] = "SQL, DMY", "Asia/Kolkata"
+				if !dbtest.OnCitus(t) { // Citus sends times to its nodes in the session's format, which they do not share
+					cfg.RuntimeParams["DateStyle"], cfg.RuntimeParams["TimeZone"] = "SQL, DMY", "Asia/Kolkata"
+				}
 			}))
 			tx := a.begin()
 			a.write(a.In(tx))
