@@ -255,7 +255,7 @@ func readObject(w http.ResponseWriter, r *http.Request, members ...member) error
 	}
 	body = bytes.TrimPrefix(body, []byte("\ufeff")) // Windows editors add a byte order mark
 	if broken, ok := errors.AsType[*strictjson.Error](strictjson.Check(body, strictjson.Limits{})); ok {
-		return &refusal{http.StatusBadRequest, "invalid_json", "The request body " + broken.Rule + "."}
+		return &refusal{http.StatusBadRequest, "invalid_json", fmt.Sprintf("The request body %s (at byte %d).", broken.Rule, broken.Offset)}
 	}
 	return decodeObject("", body, members)
 }

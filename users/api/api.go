@@ -86,7 +86,7 @@ func invalid(field, rule string) error { return &notifyq.InvalidError{Field: fie
 
 var (
 	// fieldPart matches a field's name or a map's key in a path such as Users[0].Addresses[EMAIL].
-	fieldPart = regexp.MustCompile(`\[[A-Za-z][^\]]*\]|[A-Z][A-Za-z]*`)
+	fieldPart = regexp.MustCompile(`\[[A-Za-z][^\]]*\]|\b[A-Z][A-Za-z]*`)
 	jsonNames = map[string]string{
 		"ID": "id", "IDs": "ids", "Key": "idempotencyKey", "Lifetime": "lifetimeSeconds",
 		"Delay": "delaySeconds", "Digest": "digestSeconds", "FallbackAfter": "fallbackAfterSeconds",

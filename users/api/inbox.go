@@ -1,7 +1,6 @@
 package api
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -198,11 +197,14 @@ type userToken struct {
 }
 
 func (s server) createToken(ctx context.Context, c *route.Call) (any, error) {
-	var body createUserToken
+	body := createUserToken{LifetimeSeconds: route.InSeconds(time.Hour)}
 	if err := c.Decode(&body); err != nil {
 		return nil, err
 	}
-	lifetime := cmp.Or(body.LifetimeSeconds.Duration(), time.Hour)
+	lifetime := body.LifetimeSeconds.Duration()
+	if lifetime == 0 { // a session with no time left must not get the default
+		return nil, invalid("lifetimeSeconds", "must be from one second to 24 hours")
+	}
 	expiry := time.Now().Add(lifetime).Truncate(time.Second) // no later than the token's own
 	token, err := s.of(c).Token(ctx, userID(c), lifetime)
 	return userToken{Token: token, ExpiresAt: wire.At(expiry)}, err

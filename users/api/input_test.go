@@ -83,6 +83,7 @@ func TestErrorsNameTheMemberAndStoreNothing(t *testing.T) {
 		{"POST " + user + "/devices", `{"token": "canary"}`, "channel: is required"},
 		{"POST " + user + "/devices", `{"channel": "PUSH", "subscription": {}}`, "subscription: "},
 		{"POST " + user + "/tokens", `{"lifetimeSeconds": 18446744074}`, "lifetimeSeconds: "},
+		{"POST " + user + "/tokens", `{"lifetimeSeconds": 0}`, "lifetimeSeconds: "},
 		{"PATCH " + user + "/preferences", `{"preferences": [{"category": "mention", "channel": "EMAIL"}]}`, "preferences[0].enabled: is required"},
 		{"PATCH " + user + "/preferences", `{"preferences": [{"category": "x", "channel": "EMAIL", "enabled": true}]}`, "preferences[0].category: "},
 		{"GET " + user + "/inbox?limit=101", ``, "limit: must be between 1 and 100"},
@@ -108,6 +109,7 @@ func TestErrorsNameTheMemberAndStoreNothing(t *testing.T) {
 		require.NotContains(t, got, "canary")
 	}
 	s.refused(root, "PUT /users/x", `{"name": "a", "name": "b"}`, http.StatusBadRequest, "invalid_json")
+	s.ok(root, "POST "+user+"/tokens", `{"lifetimeSeconds": null}`)
 	s.refused(root, "GET /users/x", "", http.StatusNotFound, "not_found")
 	s.refused(root, "GET /categories/x", "", http.StatusNotFound, "not_found")
 	require.Contains(t, s.ok("*:read", "GET /notifications", ""), `"items":[]`)
