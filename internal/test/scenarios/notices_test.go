@@ -22,11 +22,13 @@ import (
 	"github.com/notifyq/notifyq/users"
 )
 
+const subject = "News"
+
 // newTemplates returns the template "notice", which lists the key and user of each item, as in "r1.una r2.una".
 func newTemplates() (*templates.Set, error) {
 	const text = `{{define "text"}}{{range .Items}}{{.Data.key}}{{with .User.ID}}.{{.}}{{end}} {{end}}{{end}}`
 	return templates.New(templates.Config{Logger: slog.New(slog.DiscardHandler), FS: fstest.MapFS{
-		"notice/email.tmpl": {Data: []byte(`{{define "subject"}}News{{end}}` + text)},
+		"notice/email.tmpl": {Data: []byte(`{{define "subject"}}` + subject + `{{end}}` + text)},
 		"notice/sms.tmpl":   {Data: []byte(text)},
 		"notice/push.tmpl":  {Data: []byte(text)},
 		"notice/inbox.tmpl": {Data: []byte(`{{define "title"}}{{.Data.key}}{{end}}`)},

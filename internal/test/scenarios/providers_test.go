@@ -89,7 +89,8 @@ func (m message) encode() json.RawMessage {
 // decode returns a payload and the requests' messages in it.
 func decode(payload json.RawMessage) (whole message, carried []message) {
 	if err := json.Unmarshal(payload, &whole); err != nil || whole.Digest == nil || len(whole.Digest.Items) == 0 {
-		for key := range strings.FieldsSeq(strings.ReplaceAll(whole.Key, "---", "")) { // a rendered digest lists its items
+		// A rendered digest lists its items. A combined mail also has their subjects, and rules between them.
+		for key := range strings.FieldsSeq(strings.NewReplacer(subject, "", "---", "").Replace(whole.Key)) {
 			m := whole
 			m.Key = key
 			carried = append(carried, m)
