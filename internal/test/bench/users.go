@@ -36,12 +36,13 @@ func userMeasurements(o options) []measurement {
 		{
 			name: "users", what: "drain of jobs that each have their own user", figure: "jobs/s",
 			contenders: []contender{
-				drain("with users", "notifyq users", nil),
-				drain("with users and templates", "notifyq templates", nil),
+				drain("package users", "notifyq users", nil),
+				drain("with templates too", "notifyq templates", nil),
+				drain("a hook that does nothing", "notifyq hook", nil),
 				drain("plain", "notifyq drain", nil),
 			},
 			yardstick: "plain",
-			targets:   []target{{to: "plain", atLeast: 0.7}},
+			targets:   []target{{to: "plain", atLeast: 0.7}, {of: "a hook that does nothing", to: "plain", atLeast: 0.7}},
 		},
 		{
 			name: "newsletter", what: "a notice with 40 KB of variables to 100,000 users", figure: "MB added", least: true, atMost: 1,
@@ -61,6 +62,7 @@ func userTasks() map[string]func(context.Context, task) (figures, error) {
 		"notifyq notify":    measureNotify,
 		"notifyq users":     func(ctx context.Context, t task) (figures, error) { return drainUsers(ctx, t, false) },
 		"notifyq templates": func(ctx context.Context, t task) (figures, error) { return drainUsers(ctx, t, true) },
+		"notifyq hook":      drainWithHook,
 		"notifyq inbox":     measureInbox,
 	}
 }
@@ -208,19 +210,42 @@ func drainUsers(ctx context.Context, t task, templated bool) (figures, error) {
 	if err := errors.Join(a.pool.QueryRow(ctx, sizeSQL).Scan(&before), a.notify(ctx, a.people, n, a.ids)); err != nil {
 		return nil, err
 	}
-	m, err := settle(ctx, a.pool, t, "")
+	out, err := a.drain(ctx, t, a.people.Attach)
+	if err != nil {
+		return nil, err
+	}
+	err = a.pool.QueryRow(ctx, sizeSQL).Scan(&after)
+	out["MB added"] = float64(after-before) / 1e6
+	return out, err
+}
+
+// drainWithHook measures the worker's own cost of jobs with a user.
+func drainWithHook(ctx context.Context, t task) (figures, error) {
+	q, err := openQueue(ctx, t)
+	if err != nil {
+		return nil, err
+	}
+	defer q.pool.Close()
+	if err := q.fill(ctx, t, 0, func(n *notifyq.Notification) { n.User = n.IdempotencyKey }); err != nil {
+		return nil, err
+	}
+	return q.drain(ctx, t, func(cfg *notifyq.WorkerConfig) {
+		cfg.Resolve = func(context.Context, []*notifyq.Target) error { return nil }
+	})
+}
+
+func (q *queue) drain(ctx context.Context, t task, attach func(*notifyq.WorkerConfig)) (figures, error) {
+	m, err := settle(ctx, q.pool, t, "")
 	if err != nil {
 		return nil, err
 	}
 	p, out := &counting{}, figures{}
-	w, err := a.worker(t, p, a.people.Attach)
+	w, err := q.worker(t, p, attach)
 	if err != nil {
 		return nil, err
 	}
 	m.start(ctx)
 	stop := running(ctx, w)
-	err = errors.Join(emptied(ctx, a.pool, anyJobLeft, func() bool { return p.n.Load() >= int64(t.Jobs) }),
-		m.stop(ctx, t.Jobs, out), stop(), a.pool.QueryRow(ctx, sizeSQL).Scan(&after), a.check(ctx, t))
-	out["MB added"] = float64(after-before) / 1e6
-	return out, err
+	err = emptied(ctx, q.pool, anyJobLeft, func() bool { return p.n.Load() >= int64(t.Jobs) })
+	return out, errors.Join(err, m.stop(ctx, t.Jobs, out), stop(), q.check(ctx, t))
 }
