@@ -119,8 +119,8 @@ func (c *Client) checkVia(field string, v Via, hasInbox bool) error {
 const (
 	setCategorySQL = `
 insert into @user_categories (name, definition) values ($1, $2::text::jsonb) on conflict (name) do update set definition = excluded.definition`
-	categoriesSQL = `select c.name, c.definition::text from @user_categories c order by c.name`
-	categorySQL   = `select c.name, c.definition::text from @user_categories c where c.name = $1`
+	categoriesSQL      = `select c.name, c.definition::text from @user_categories c order by c.name`
+	namedCategoriesSQL = `select c.name, c.definition::text from @user_categories c where c.name = any($1::text[])`
 )
 
 // SetCategory declares or replaces a category for all tenants, so a client from [Client.ForTenant] cannot call it. The name has
@@ -162,7 +162,7 @@ func (c *Client) Categories(ctx context.Context) (all map[string]Category, err e
 	return all, err
 }
 
-// categories runs categoriesSQL or categorySQL.
+// categories runs categoriesSQL or namedCategoriesSQL.
 func (c *Client) categories(ctx context.Context, q store.Querier, sql string, args ...any) (map[string]Category, error) {
 	all := map[string]Category{}
 	var name, definition string

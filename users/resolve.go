@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"fmt"
+	"maps"
+	"slices"
+	"strings"
 
 	"github.com/google/uuid"
 
@@ -67,17 +69,20 @@ func keepSubscription(d *notifyq.Delivery) {
 }
 
 // A job moves only to an address, and only from one. If its recipient is no longer on record, any device on the channel
-// means that it was a device.
+// means that it was a device. The last column is false for most users, and spares them choicesSQL.
 const resolveSQL = `
 select t.n, u.ref, u.secret, u.erasing, u.time_zone, coalesce(k.current, false), coalesce(k.address, ''),
-       coalesce((select c.definition::text from @user_categories c where c.name = t.category), '{}')
+       coalesce(k.has_past, false)
+       or exists (select from @user_preferences p where p.tenant = u.tenant and p.ref = u.ref and p.category = t.category offset 0)
   from unnest($1::text[], $2::text[], $3::text[], $4::text[], $5::text[]) with ordinality t (tenant, id, category, channel, canonical, n)
- cross join lateral (select * from @users u where u.tenant = t.tenant and u.id = t.id offset 0) u
+ cross join lateral (select u.tenant, u.ref, u.secret, u.erasing, u.time_zone from @users u where u.tenant = t.tenant and u.id = t.id offset 0) u
  cross join lateral (
-    select bool_or(k.canonical = t.canonical and k.removed_at is null) as current,
-           case when not coalesce(bool_or(k.device) filter (where k.canonical = t.canonical), bool_or(k.device))
-                then max(k.address) filter (where not k.device and k.removed_at is null) end as address
-      from (select * from @user_contacts k where k.tenant = u.tenant and k.ref = u.ref offset 0) k where k.channel = t.channel) k`
+    select bool_or(k.canonical = t.canonical and k.removed_at is null) filter (where k.channel = t.channel) as current,
+           bool_or(k.removed_at is not null and not k.device) as has_past,
+           case when not coalesce(bool_or(k.device) filter (where k.channel = t.channel and k.canonical = t.canonical),
+                                  bool_or(k.device) filter (where k.channel = t.channel))
+                then max(k.address) filter (where k.channel = t.channel and not k.device and k.removed_at is null) end as address
+      from @user_contacts k where k.tenant = u.tenant and k.ref = u.ref) k`
 
 // A resolution is what is stored about one target.
 type resolution struct {
@@ -85,7 +90,7 @@ type resolution struct {
 	secret           []byte
 	erasing, current bool   // current: the user still has the job's recipient
 	zone, address    string // address is where the job may move
-	category         *Category
+	mayHaveChosen    bool
 }
 
 // resolve is the WorkerConfig.Resolve hook.
@@ -98,21 +103,29 @@ func (c *Client) resolve(ctx context.Context, targets []*notifyq.Target) error {
 		if err != nil {
 			return err
 		}
-		var refs []uuid.UUID
-		seen := make(map[uuid.UUID]bool, len(found))
-		for i, r := range found {
-			if !targets[i].Essential && !seen[r.ref] {
-				refs, seen[r.ref] = append(refs, r.ref), true
+		refs, names := map[uuid.UUID]bool{}, map[string]bool{}
+		for i, t := range targets {
+			if t.Essential {
+				continue
+			}
+			if names[t.Category] = true; found[i].mayHaveChosen {
+				refs[found[i].ref] = true
 			}
 		}
+		var categories map[string]Category
 		var chosen map[uuid.UUID]choices
-		if refs != nil {
-			if chosen, err = c.loadChoices(ctx, q, refs...); err != nil {
-				return err
-			}
+		if len(names) > 0 {
+			categories, err = c.categories(ctx, q, namedCategoriesSQL, slices.Collect(maps.Keys(names)))
+		}
+		if len(refs) > 0 && err == nil {
+			chosen, err = c.loadChoices(ctx, q, slices.Collect(maps.Keys(refs))...)
+		}
+		if err != nil {
+			return err
 		}
 		for i, t := range targets {
-			c.apply(t, &found[i], chosen[found[i].ref])
+			category := categories[t.Category]
+			c.apply(t, &found[i], t.Essential || chosen[found[i].ref].allow(t.Category, category.via(t.Channel), t.Channel))
 		}
 		return nil
 	})
@@ -121,34 +134,26 @@ func (c *Client) resolve(ctx context.Context, targets []*notifyq.Target) error {
 func (c *Client) readResolutions(ctx context.Context, q store.Querier, targets []*notifyq.Target) ([]resolution, error) {
 	var rows columns
 	for _, t := range targets {
-		rows.add(t.Tenant, t.User, t.Category, string(t.Channel), c.core.Canonical(string(t.Channel), t.Recipient))
+		rows.add(t.Tenant, t.User, strings.ToLower(t.Category), string(t.Channel), c.core.Canonical(string(t.Channel), t.Recipient))
 	}
-	found, decoded := make([]resolution, len(targets)), map[string]*Category{}
+	found := make([]resolution, len(targets))
 	var n int
 	var r resolution
-	var definition string
-	columns := []any{&n, &r.ref, &r.secret, &r.erasing, &r.zone, &r.current, &r.address, &definition}
+	columns := []any{&n, (*[16]byte)(&r.ref), &r.secret, &r.erasing, &r.zone, &r.current, &r.address, &r.mayHaveChosen}
 	return found, c.query(ctx, q, resolveSQL, rows.args(), columns, func() error {
-		if r.category = decoded[definition]; r.category == nil {
-			r.category = new(Category)
-			if err := json.Unmarshal([]byte(definition), r.category); err != nil {
-				return fmt.Errorf("decode category: %w", err)
-			}
-			decoded[definition] = r.category
-		}
 		found[n-1] = r
 		return nil
 	})
 }
 
 // apply checks preferences before contacts, so that a user who has opted out gets no fallback either.
-func (c *Client) apply(t *notifyq.Target, r *resolution, chosen choices) {
+func (c *Client) apply(t *notifyq.Target, r *resolution, allowed bool) {
 	switch {
 	case r.ref == uuid.Nil:
 		t.Unreachable = unknownUser
 	case r.erasing:
 		t.Unreachable = notifyq.UnreachableErased
-	case !t.Essential && !chosen.allow(t.Category, r.category.via(t.Channel), t.Channel):
+	case !allowed:
 		t.Unreachable = notifyq.UnreachablePreference
 	case !r.current && r.address == "":
 		t.Unreachable = notifyq.UnreachableNoContact
