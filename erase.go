@@ -21,7 +21,8 @@ type EraseParams struct {
 	// phone number is rejected if it matches numbers in several countries.
 	Recipient string
 	// User selects the jobs of a Notification.User instead, whatever their recipients. Another user may have the same
-	// recipients, so their other jobs are kept, and their suppressions still apply, even those for dead addresses.
+	// recipients, so their other jobs are kept, and their suppressions still apply, even those for dead addresses. A user
+	// that package users stores is kept, with a warning; call that package's Erase instead.
 	User string
 	// Tenant limits the erasure to one tenant. By default, a Recipient is erased in all tenants visible to the client, and a
 	// User in the client's tenant or the default tenant.
@@ -80,7 +81,20 @@ func (c *Client) Erase(ctx context.Context, p EraseParams) (total Erased, err er
 	} else if err == nil {
 		c.warn(ctx, "erase", c.target(p.Tenant, ""))
 	}
+	if err == nil && p.User != "" {
+		err = c.warnIfUserStored(ctx, *cmp.Or(tenant, new("")), p.User)
+	}
 	return total, databaseError("erase", err)
+}
+
+// warnIfUserStored keeps the erasure of a user's jobs from being taken for that of all their data.
+func (c *Client) warnIfUserStored(ctx context.Context, tenant, user string) error {
+	stored, err := c.store.UserStored(ctx, c.pool, tenant, user)
+	if stored {
+		c.reportWarnings(ctx, "erase", "This erases only jobs. The user's name, contacts, preferences and inbox are still stored. "+
+			"Erase them with POST /users/{user}/erase, or with Erase in package users.")
+	}
+	return err
 }
 
 func (c *Client) eraseByRecipient(ctx context.Context, p *EraseParams, tenant *string) (Erased, error) {

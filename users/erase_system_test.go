@@ -34,6 +34,30 @@ func (a *app) requireGone(texts ...string) {
 	}
 }
 
+func TestSystemErasingOnlyTheJobsOfAStoredUserWarns(t *testing.T) {
+	t.Parallel()
+	root := newApp(t, users.Via{Channel: email})
+	a := root.tenant("acme")
+	a.put(person("zoe", "zoe@example.com"))
+	a.notify(news("hello", "zoe"))
+	eraseJobs := func(in *app, dryRun bool) string {
+		ctx, warnings := in.queue.WithWarnings(t.Context())
+		_, err := in.queue.Erase(ctx, notifyq.EraseParams{User: "zoe", DryRun: dryRun})
+		require.NoError(t, err)
+		return warnings()
+	}
+	const remains = "POST /users/{user}/erase"
+	require.NotContains(t, eraseJobs(root.tenant("other"), false), remains)
+	require.Contains(t, eraseJobs(a, true), remains)
+	require.Contains(t, eraseJobs(a, false), remains)
+
+	ctx, warnings := a.queue.WithWarnings(t.Context())
+	_, err := a.Erase(ctx, "zoe", op)
+	require.NoError(t, err)
+	require.NotContains(t, warnings(), remains)
+	require.NotContains(t, eraseJobs(a, false), remains)
+}
+
 func TestSystemEraseLeavesNothingOfTheUser(t *testing.T) {
 	t.Parallel()
 	root, ctx := newApp(t, users.Via{Channel: users.Inbox}, users.Via{Channel: email, Digest: time.Hour},

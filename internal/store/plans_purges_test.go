@@ -23,10 +23,11 @@ func TestSystemPlansOfPurges(t *testing.T) {
 
 	sql := p.store.sql
 	plans := map[string]planned{
-		"lock":        {sql: sql(lockPurgedJobsSQL), args: []any{tenant, pgUUID(uuid.Nil), planBatch}, reads: []string{"notifications_tenant"}},
+		"lock":           {sql: sql(lockPurgedJobsSQL), args: []any{tenant, pgUUID(uuid.Nil), planBatch}, reads: []string{"notifications_tenant"}},
 		"erase contacts": {sql: sql(eraseContactsSQL), args: []any{[]string{"a"}, tenant}, reads: []string{"user_contacts_address"}},
-		"purges":      {sql: sql(purgesSQL), args: []any{[]string{tenant}}, reads: []string{"tenant_purges_pkey"}},
-		"keep owners": {sql: sql(keepUnfinishedOwnersSQL), args: []any{uuids(ids)}, reads: []string{"notification_queue_pkey", "notifications_pkey"}},
+		"user stored":    {sql: sql(userStoredSQL), args: []any{tenant, "a"}, reads: []string{"users_pkey"}},
+		"purges":         {sql: sql(purgesSQL), args: []any{[]string{tenant}}, reads: []string{"tenant_purges_pkey"}},
+		"keep owners":    {sql: sql(keepUnfinishedOwnersSQL), args: []any{uuids(ids)}, reads: []string{"notification_queue_pkey", "notifications_pkey"}},
 		"states": {
 			sql: sql(purgeStatesSQL), args: []any{uuids(ids)}, reads: []string{"notification_queue_pkey", "notification_outcomes_pkey", "outbox_events_pkey"},
 		},

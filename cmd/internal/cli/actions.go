@@ -248,7 +248,8 @@ func eraseCommand() command {
 		name: "erase", args: "ADDRESS", summary: "erase a recipient's personal data",
 		more: "Cancels the recipient's pending jobs and permanently removes personal data from all of their jobs, under every\n" +
 			"spelling that a search finds. The command counts the jobs first and is safe to repeat.\n" +
-			"With -user instead of an address, it erases that user's jobs, whatever their recipients.",
+			"With -user instead of an address, it erases that user's jobs, whatever their recipients. To erase a stored user's\n" +
+			"contacts and inbox too, call POST /users/{user}/erase instead.",
 		example: "notifyq erase ann@example.com -dry-run",
 		prepare: func(flags *flag.FlagSet) run {
 			var r api.Erase
