@@ -189,6 +189,9 @@ func TestReadingAnItemStopsItsEmailAndFallback(t *testing.T) {
 	for _, id := range jobs[:3] {
 		job := s.job(id)
 		require.Equal(t, "read", job.Reason)
+		why, err := s.queue.Explain(s.ctx, id)
+		require.NoError(t, err)
+		require.Contains(t, why.Causes[0].Text, "the user had already read the notice")
 		require.Equal(t, []notifyq.Status{notifyq.StatusCancelled, notifyq.StatusCancelled}, []notifyq.Status{job.Status, s.job(job.FallbackID).Status})
 	}
 }

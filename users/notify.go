@@ -92,6 +92,7 @@ func (c *Client) Notify(ctx context.Context, n Notice) (Result, error) {
 
 // checkNotice validates n and applies its defaults. It does not rely on the checks of jobs, because there may be none.
 func (c *Client) checkNotice(n *Notice) error {
+	const needsTemplates = "requires templates; set TEMPLATES_DIR or Config.Templates, or give each channel's whole payload as extra"
 	n.Template, n.Priority = cmp.Or(n.Template, n.Category), cmp.Or(n.Priority, notifyq.PriorityNormal)
 	if len(n.Data) == 0 || string(n.Data) == "null" {
 		n.Data = json.RawMessage(`{}`)
@@ -111,8 +112,10 @@ func (c *Client) checkNotice(n *Notice) error {
 		return invalid("Priority", "must be low (1), normal (2) or high (3)")
 	case n.Replace && n.Group == "":
 		return invalid("Replace", "requires a group")
-	case c.cfg.Templates == nil && (n.Template != n.Category || string(n.Data) != `{}`):
-		return invalid("Data", "and Template require templates; without them, put each channel's payload in Extra")
+	case c.cfg.Templates == nil && string(n.Data) != `{}`:
+		return invalid("Data", needsTemplates)
+	case c.cfg.Templates == nil && n.Template != n.Category:
+		return invalid("Template", needsTemplates)
 	}
 	for i, id := range n.To {
 		if err := c.checkID("To", id); err != nil {

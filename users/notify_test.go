@@ -117,6 +117,9 @@ func TestNotifyWithoutTemplates(t *testing.T) {
 	}
 	_, err = a.Notify(ctx, news("a", "ann"))
 	requireInvalid(t, "Data", err)
+	require.ErrorContains(t, err, "TEMPLATES_DIR")
+	_, err = a.Notify(ctx, users.Notice{Key: "a", Category: "news", To: []string{"ann"}, Template: "other"})
+	requireInvalid(t, "Template", err)
 
 	a.notify(notice(`{"Title":"a","url":"javascript:x","URL":"/ok"}`))
 	page, err := a.Inbox(ctx, "ann", users.InboxParams{})

@@ -63,6 +63,6 @@ func (t terminal) operates(refused string) {
 
 	printed, _ := t.run("show", "Bob@Example.com")
 	require.Contains(t.s.t, printed, "\nThe latest job for Bob@Example.com is addressed to bob@example.com.\n")
-	t.expect(3, `NOT FOUND: no job has the recipient, idempotency key or provider ID nobody@example\.com$`, "explain", "nobody@example.com")
+	t.expect(3, `NOT FOUND: no job has the recipient, user, idempotency key or provider ID nobody@example\.com$`, "explain", "nobody@example.com")
 	require.NotContains(t.s.t, t.s.api.log(), "nobody@")
 }

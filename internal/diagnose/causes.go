@@ -463,6 +463,8 @@ func describeCancelled(s *jobState) Cause {
 		c.Text = "The job was cancelled at " + at + " because its recipient's data was erased."
 	case s.unreachable():
 		c.Text = "The job was cancelled at " + at + " because " + whyUnreachable(job.ErrorCode) + " (" + job.ErrorCode + ")."
+	case job.Reason == reasonRead && job.User != "" && s.What != "cancel":
+		c.Text = "The job was cancelled at " + at + " because the user had already read the notice in their inbox."
 	case job.Reason == reasonCategoryLimit && job.Category != "":
 		c.Text = "The job was dropped at " + at + " because the recipient had reached a limit of the " + job.Category + " category."
 	}

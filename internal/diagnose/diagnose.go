@@ -31,6 +31,7 @@ const (
 	reasonAmbiguous      = "ambiguous"
 	reasonCategoryLimit  = "category_limit"
 	reasonErased         = "erased"
+	reasonRead           = "read" // given by package users
 	reasonExpired        = "expired"
 	reasonFallbackUnused = "fallback_unused"
 	reasonGroupCancelled = "group_cancelled"

@@ -146,11 +146,11 @@ func TestExplainFindsJobByRecipientOrKey(t *testing.T) {
 		api := newFake(t, map[string]string{"POST /notifications/search": page()})
 		got := api.run(t, "explain", "nobody@example.com")
 		require.Equal(t, exitNotFound, got.code)
-		require.Contains(t, got.err, "NOT FOUND: no job has the recipient, idempotency key or provider ID nobody@example.com\n  - Check the spelling. ")
+		require.Contains(t, got.err, "NOT FOUND: no job has the recipient, user, idempotency key or provider ID nobody@example.com\n  - Check the spelling. ")
 		for _, hint := range []string{"The application may not", "The job may have been deleted", "Your API key"} {
 			require.Contains(t, got.err, "\n  - "+hint, "a line each")
 		}
-		require.Contains(t, api.run(t, "explain", jobID).err, "no job has the ID, recipient, idempotency key or provider ID "+jobID)
+		require.Contains(t, api.run(t, "explain", jobID).err, "no job has the ID, recipient, user, idempotency key or provider ID "+jobID)
 	})
 }
 

@@ -115,7 +115,7 @@ const maxOthers = 100
 // find returns the latest job with the given ID, recipient, user, idempotency key or provider ID.
 func (s *session) find(ctx context.Context, given string) (f found, err error) {
 	given = strings.TrimSpace(given)
-	what := "recipient, idempotency key or provider ID"
+	what := "recipient, user, idempotency key or provider ID"
 	if isID(given) {
 		f.job = &job{}
 		_, err := s.get(ctx, "/notifications/"+given, f.job)
