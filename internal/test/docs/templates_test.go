@@ -7,7 +7,7 @@ import (
 	"github.com/notifyq/notifyq/templates"
 )
 
-func _(clientConfig notifyq.ClientConfig, workerConfig *notifyq.WorkerConfig, n *notifyq.Notification) error {
+func _(clientConfig notifyq.ClientConfig, workerConfig *notifyq.WorkerConfig, n *notifyq.Notification, title, text, link string) error {
 	set, err := templates.New(templates.Config{FS: os.DirFS("templates")})
 	if err != nil {
 		return err // names the file and line
@@ -15,6 +15,6 @@ func _(clientConfig notifyq.ClientConfig, workerConfig *notifyq.WorkerConfig, n 
 	set.Attach(&clientConfig)
 	workerConfig.Prepare = set.Prepare
 
-	n.Payload, err = templates.Payload("mention", "de-CH", map[string]any{"author": "Ben", "issue": "Login fails"})
+	n.Payload, err = templates.Payload("mention", "de-CH", map[string]any{"author": "Ben", "issue": title, "comment": text, "url": link})
 	return err
 }
