@@ -1,6 +1,7 @@
 package templates
 
 import (
+	"bytes"
 	"cmp"
 	"crypto/rand"
 	"errors"
@@ -22,11 +23,21 @@ const maxSubjectBytes = 1000 // as in package message
 // noLink stands for the unsubscribe placeholder until rendering ends. No escaping changes it, and users cannot guess it.
 var noLink = rand.Text()
 
-// link is false in a condition if the job has no unsubscribe link. If it is printed anyway, the job is sent with the
-// placeholder, which the worker and the health report warn about.
+// link is false in a condition if the job has no unsubscribe link. If it is printed anyway, Prepare keeps the job
+// pending. Scheduling cannot refuse it, because the policy at send time decides.
 type link string
 
 func (l link) String() string { return cmp.Or(string(l), noLink) }
+
+// printsNoLink reports whether a template printed the unsubscribe link of a job that has none.
+func (m members) printsNoLink() bool {
+	for _, value := range m {
+		if bytes.Contains(value, []byte(noLink)) {
+			return true
+		}
+	}
+	return false
+}
 
 // job is the state of rendering one notification or digest.
 type job struct {
@@ -224,6 +235,9 @@ func (l *library) check(n notifyq.Notification, m templated) (members, error) {
 	j := &job{library: l, channel: n.Channel, zone: n.TimeZone}
 	v := j.view(m, now)
 	rendered, err := f.render(f.parts, v)
+	if err == nil && j.usedLink && strings.EqualFold(string(n.Channel), "INBOX") && rendered.printsNoLink() {
+		err = fmt.Errorf("%s: prints .UnsubscribeURL, which an inbox item does not have", f.path)
+	}
 	if err == nil && j.usedLink {
 		j.link = "https://example.com/unsubscribe"
 		_, err = f.render(f.parts, v)

@@ -184,6 +184,10 @@ func (s *Set) prepare(d *notifyq.Delivery) error {
 	} else {
 		rendered, err = j.single(d.Payload, d.FirstAttemptAt)
 	}
+	if err == nil && j.usedLink && rendered.printsNoLink() {
+		return fmt.Errorf("a template prints .UnsubscribeURL, but the category %q has no unsubscribe links; "+
+			"set unsubscribe in its policy, or print the link inside {{with .UnsubscribeURL}}", d.Category)
+	}
 	if err == nil && rendered != nil {
 		d.Payload = rendered.payload()
 	}

@@ -104,14 +104,14 @@ func TestFunctionsAndExactNumbers(t *testing.T) {
 	t.Parallel()
 	const data = `{"big":123456789012345678901234567890,"id":9007199254740993,"price":19.90,"zero":0,"at":"2030-01-31T23:30:00Z","day":"2030-01-31","s":"Grüße"}`
 	for source, want := range map[string]string{
-		`{{.Data.big}} {{.Data.id}} {{.Data.price}}`:                                      "123456789012345678901234567890 9007199254740993 19.90",
-		`{{gt .Data.price 9}} {{eq .Data.price 19.9}} {{lt .Data.id 9007199254740994}}`:   "true true true",
-		`{{eq .Data.s "a" "Grüße"}} {{ne .Data.zero "0"}} {{not .Data.zero}}`:             "true true true",
-		`{{decimal 2 .Data.zero}} {{decimal 1 "2.25"}} {{plural .Data.zero "a" "b"}}`:     "0.00 2.3 b",
-		`{{.Date "Jan 2 15:04" .Data.at}}, {{.Date "Jan 2" .Data.day}}`:                   "Feb 1 08:30, Jan 31",
-		`{{truncate 4 .Data.s}} {{or (index .Data "x") "none"}} {{range 2}}{{.}}{{end}}`:  "Grü… none 01",
-		`{{$a := .Data.s}}{{$a}} {{.User.ID}} {{.User.Name}} {{.Locale}} {{.Template}}`:   "Grüße u1 Ann de-CH t",
-		`a{{with .UnsubscribeURL}}hidden{{end}} https://a.example/?u={{.UnsubscribeURL}}`: "a https://a.example/?u={{unsubscribe_url}}",
+		`{{.Data.big}} {{.Data.id}} {{.Data.price}}`:                                     "123456789012345678901234567890 9007199254740993 19.90",
+		`{{gt .Data.price 9}} {{eq .Data.price 19.9}} {{lt .Data.id 9007199254740994}}`:  "true true true",
+		`{{eq .Data.s "a" "Grüße"}} {{ne .Data.zero "0"}} {{not .Data.zero}}`:            "true true true",
+		`{{decimal 2 .Data.zero}} {{decimal 1 "2.25"}} {{plural .Data.zero "a" "b"}}`:    "0.00 2.3 b",
+		`{{.Date "Jan 2 15:04" .Data.at}}, {{.Date "Jan 2" .Data.day}}`:                  "Feb 1 08:30, Jan 31",
+		`{{truncate 4 .Data.s}} {{or (index .Data "x") "none"}} {{range 2}}{{.}}{{end}}`: "Grü… none 01",
+		`{{$a := .Data.s}}{{$a}} {{.User.ID}} {{.User.Name}} {{.Locale}} {{.Template}}`:  "Grüße u1 Ann de-CH t",
+		`a{{with .UnsubscribeURL}}hidden{{end}}`:                                         "a",
 	} {
 		p, err := templates.WithUser(payload("t", "de-CH", data), "u1", "Ann")
 		require.NoError(t, err)
@@ -222,6 +222,7 @@ func TestErrorsNameTheMistakeButNoValue(t *testing.T) {
 		{"sms", `{{if .UnsubscribeURL}}{{.Data.a}}{{end}}t`, `.Data.a is missing`},
 		{"sms", `{{if gt (len .Items) 1}}{{.Data.a}}{{end}}t`, `.Data.a is missing`},
 		{"inbox", `«url:{{.Data.js}}»`, `must not be a javascript:`},
+		{"inbox", `«url:{{.UnsubscribeURL}}»`, `which an inbox item does not have`},
 		{"slack", `<{{.Data.all}}|a>`, `must be a URL`},
 		{"push", `«json:{"a":{{.Data.s}}»`, `"json" must be valid JSON`},
 		{"push", `«json:{"a":{ {{.Data.key}}:"b"}}»`, `must not contain \$contentRef`},
@@ -326,6 +327,27 @@ func TestPrepareLogsWhyItCannotRender(t *testing.T) {
 	require.ErrorIs(t, set.Prepare(t.Context(), &d), content.ErrUnrendered)
 	require.Equal(t, 1, strings.Count(log.String(), "\n"))
 	require.Regexp(t, `template.render_failed.*new.* does not exist`, log.String())
+}
+
+func TestAMissingUnsubscribeLinkKeepsTheJobPending(t *testing.T) {
+	t.Parallel()
+	p := payload("t", "", "{}")
+	for _, sources := range [][]string{
+		{"t/email.tmpl", `«subject:s»«text:https://a.example/?u={{.UnsubscribeURL}}»`},
+		{"t/email.tmpl", `«subject:s»«text:t»«json:{"headers":{"X-A":"{{.UnsubscribeURL}}"}}»`},
+		{"t/email.tmpl", `«subject:s»«html:t»`, "layout.tmpl", `«html:{{template "content" .}}<a href="{{.UnsubscribeURL}}">x</a>»`},
+	} {
+		set := load(t, sources...)
+		_, err := set.Render(notifyq.Notification{Channel: "EMAIL", Payload: p})
+		require.NoError(t, err, "the policy at send time decides")
+		require.Contains(t, send(t, set, notifyq.Delivery{Channel: "EMAIL", Payload: p, UnsubscribeURL: optOut}), "example")
+		for _, d := range []*notifyq.Delivery{{Channel: "EMAIL", Payload: p}, digest("EMAIL", p)} {
+			d.UnsubscribeURL, d.Category = "", "news"
+			err := set.Prepare(t.Context(), d)
+			require.ErrorIs(t, err, content.ErrUnrendered, sources)
+			require.ErrorContains(t, err, `"news" has no unsubscribe links`)
+		}
+	}
 }
 
 func FuzzPayload(f *testing.F) {

@@ -117,7 +117,8 @@ func (q *queue) useTemplates() (*templates.Set, error) {
 		return &fstest.MapFile{Data: []byte(text)}
 	}
 	set, err := templates.New(templates.Config{FS: fstest.MapFS{
-		"news/email.tmpl": file("subject", "News for {{.User.Name}}", "html", `<p>{{.Data.body}}</p><a href="{{.UnsubscribeURL}}">Unsubscribe</a>`),
+		"news/email.tmpl": file("subject", "News for {{.User.Name}}", "html",
+			`<p>{{.Data.body}}</p>{{with .UnsubscribeURL}}<a href="{{.}}">Unsubscribe</a>{{end}}`),
 		"news/sms.tmpl":   file("text", "{{.Data.body}}"),
 		"news/push.tmpl":  file("title", "News", "body", "{{.Data.body}}"),
 		"news/inbox.tmpl": file("title", "News", "body", "{{.Data.body}}"),
