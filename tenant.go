@@ -54,6 +54,8 @@ type Caps struct {
 	Redrives         int64 // background redrives that the tenant started, until they are done or cancelled
 	Suppressions     int64 // unexpired entries with the reason [SuppressionManual]; opt-outs and bounces are never refused
 	WebhookEndpoints int64
+	Users            int64 // of package users; each has a limited number of addresses and devices
+	InboxItems       int64 // of all users, including read and archived items
 }
 
 // Quota limits the notifications sent on one channel per UTC day and calendar month. Zero means no limit, and the maximum

@@ -99,6 +99,7 @@ var rules = map[string]string{
 	"BacklogReserve": "Enter a whole number that is less than the backlog.",
 	"Exempt":         "Enter names of limits, such as backlog, contentBytes or quotas.EMAIL.daily.",
 	"ContentBytes":   capRule, "Policies": capRule, "PausedGroups": capRule, "Redrives": capRule, "Suppressions": capRule, "WebhookEndpoints": capRule,
+	"Users": capRule, "InboxItems": capRule,
 }
 
 const capRule = "Enter a whole number up to 1,000,000,000,000,000."

@@ -59,6 +59,8 @@ func capFields(c *notifyq.Caps) []capField {
 		{"Redrives", "Unfinished redrives", &c.Redrives},
 		{"Suppressions", "Manual suppressions", &c.Suppressions},
 		{"WebhookEndpoints", "Webhook endpoints", &c.WebhookEndpoints},
+		{"Users", "Users", &c.Users},
+		{"InboxItems", "Inbox items", &c.InboxItems},
 	}
 }
 

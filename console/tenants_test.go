@@ -108,7 +108,7 @@ func TestTenantPageEditsCapsAndExemptions(t *testing.T) {
 	b := open(t, console.Options{Viewer: operator})
 	b.post("tenants/limits?name=acme", url.Values{
 		"CountCopies": {"on"}, "Exempt": {"weight, backlog"}, "ContentBytes": {"1"}, "Policies": {"2"}, "PausedGroups": {"3"}, "Redrives": {"4"},
-		"Suppressions": {"5"}, "WebhookEndpoints": {"6"},
+		"Suppressions": {"5"}, "WebhookEndpoints": {"6"}, "Users": {"7"}, "InboxItems": {"8"},
 	})
 	for field, bad := range map[string]string{"Policies": "-1", "ContentBytes": "1 MB", "Redrives": "1000000000000001", "Exempt": "backlogs"} {
 		status, page := b.post("tenants/limits?name=acme", url.Values{field: {bad}})
@@ -119,7 +119,7 @@ func TestTenantPageEditsCapsAndExemptions(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, notifyq.TenantLimits{
 		CountCopies: true, Exempt: []string{"backlog", "weight"},
-		Caps: notifyq.Caps{ContentBytes: 1, Policies: 2, PausedGroups: 3, Redrives: 4, Suppressions: 5, WebhookEndpoints: 6},
+		Caps: notifyq.Caps{ContentBytes: 1, Policies: 2, PausedGroups: 3, Redrives: 4, Suppressions: 5, WebhookEndpoints: 6, Users: 7, InboxItems: 8},
 	}, stored.TenantLimits)
 	require.Regexp(t, `(?s)At most 6.*name="CountCopies" checked.*name="Redrives"[^>]* value="4".*value="backlog, weight"`, b.get("tenants?name=acme"))
 }

@@ -121,15 +121,13 @@ const (
 insert into @user_categories (name, definition) values ($1, $2::text::jsonb) on conflict (name) do update set definition = excluded.definition`
 	categoriesSQL      = `select c.name, c.definition::text from @user_categories c order by c.name`
 	namedCategoriesSQL = `select c.name, c.definition::text from @user_categories c where c.name = any($1::text[])`
+	deleteCategorySQL  = `delete from @user_categories c where c.name = $1 returning true`
 )
 
 // SetCategory declares or replaces a category for all tenants, so a client from [Client.ForTenant] cannot call it. The name has
 // the syntax of a channel name, and there can be 200. Waiting jobs keep their channels and times.
 func (c *Client) SetCategory(ctx context.Context, name string, cat Category) error {
-	if c.scoped {
-		return invalid("Tenant", "categories are shared, so they can be set only with access to all tenants")
-	}
-	if err := c.checkCategory(name, &cat); err != nil {
+	if err := cmp.Or(c.checkUnscoped(), c.checkCategory(name, &cat)); err != nil {
 		return err
 	}
 	definition, _ := json.Marshal(cat) // it has only strings, numbers and booleans
@@ -150,6 +148,28 @@ func (c *Client) SetCategory(ctx context.Context, name string, cat Category) err
 			return invalid("Name", fmt.Sprintf("must be an existing category, because there are already %d", maxCategories))
 		}
 		return c.exec(ctx, q, setCategorySQL, name, string(definition))
+	})
+}
+
+func (c *Client) checkUnscoped() error {
+	if c.scoped {
+		return invalid("Tenant", "categories are shared, so they can be changed only with access to all tenants")
+	}
+	return nil
+}
+
+// DeleteCategory removes a category for all tenants, or returns [notifyq.ErrNotFound]. It leaves the preference page, and new
+// notices are refused. Its policy, inbox items and users' choices stay. Waiting jobs are still sent, even if their item is read.
+func (c *Client) DeleteCategory(ctx context.Context, name string) error {
+	if err := cmp.Or(c.checkUnscoped(), c.core.CheckChannel("Name", name)); err != nil {
+		return err
+	}
+	return c.write(ctx, "delete category", func(q store.Querier) error {
+		var found bool
+		if err := c.query(ctx, q, deleteCategorySQL, []any{name}, []any{&found}, nil); err != nil || found {
+			return err
+		}
+		return notifyq.ErrNotFound
 	})
 }
 

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/postgres/replica"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -132,7 +133,7 @@ func (c *Client) isShared(ctx context.Context, id, address string) (shared bool,
 		return true, err
 	}
 	for p := (notifyq.ListParams{Search: address, Limit: 500}); ; {
-		page, err := c.queue.List(ctx, p)
+		page, err := c.queue.List(replica.OnPrimary(ctx), p)
 		if err != nil || slices.ContainsFunc(page.Jobs, func(j notifyq.Job) bool { return j.User != "" && j.User != id }) {
 			return true, err
 		}

@@ -90,6 +90,11 @@ func (f *fanOut) run(ctx context.Context) error {
 	if err := f.record(ctx); err != nil || len(f.fresh) == 0 {
 		return err
 	}
+	if slices.ContainsFunc(f.fresh, func(a *addressee) bool { return a.item != nil }) {
+		if err := f.c.core.Store.CheckCap(ctx, f.q, store.CapInboxItems, f.c.tenant); err != nil {
+			return err
+		}
+	}
 	replaces, err := f.replaces(ctx)
 	if err == nil {
 		err = f.schedule(ctx)
@@ -119,8 +124,8 @@ func (f *fanOut) load(ctx context.Context) error {
 	err := c.query(ctx, f.q, noticeCategorySQL, []any{[]string{f.n.Category}}, []any{&f.now, &definition, &f.essential}, func() error {
 		return json.Unmarshal([]byte(definition), &f.category)
 	})
-	if err != nil || definition == "" {
-		return cmp.Or(err, invalid("Category", "must be declared before it is used"))
+	if err != nil {
+		return err
 	}
 	f.known = make(map[string]*addressee, len(f.n.To))
 	var row addressee
@@ -138,10 +143,18 @@ func (f *fanOut) load(ctx context.Context) error {
 		}
 		return nil
 	})
-	if err == nil && f.reused {
+	switch {
+	case err != nil:
+		return err
+	case f.reused:
 		return notifyq.ErrKeyReused
+	case definition != "":
+	case len(f.fresh) == len(f.known):
+		return invalid("Category", "must be declared before it is used")
+	default: // a repeat after the category was deleted
+		f.fresh = nil
 	}
-	return err
+	return nil
 }
 
 func (f *fanOut) loadChoices(ctx context.Context) (err error) {
@@ -197,13 +210,14 @@ func (f *fanOut) planJobs(a *addressee, via *Via) {
 	if (f.n.Local || via.Delay > 0) && !a.expiresAt.IsZero() && !a.expiresAt.After(due.Add(expiryMargin)) {
 		return
 	}
-	// A job that waits is stored even if its channel is off, because the preference at that time decides.
-	immediate := due.Equal(f.now) && via.Digest == 0
-	if immediate && !f.allows(a, via.Channel) {
+	// A job that waits is stored even if its channel is off, because the preference at that time decides. An opt-in channel
+	// needs consent now, because its default is lost if the category changes.
+	decided := due.Equal(f.now) && via.Digest == 0 || via.OptIn
+	if decided && !f.allows(a, via.Channel) {
 		return
 	}
 	contacts, fallbacks := a.on(via.Channel), a.on(via.Fallback)
-	if len(contacts) == 0 && (!immediate || f.allows(a, via.Fallback)) {
+	if len(contacts) == 0 && (!decided || f.allows(a, via.Fallback)) {
 		contacts, fallbacks = fallbacks, nil
 	}
 	for i, to := range contacts {

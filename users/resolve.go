@@ -73,7 +73,7 @@ func keepSubscription(d *notifyq.Delivery) {
 const resolveSQL = `
 select t.n, u.ref, u.secret, u.erasing, u.time_zone, coalesce(k.current, false), coalesce(k.address, ''),
        coalesce(k.has_past, false)
-       or exists (select from @user_preferences p where p.tenant = u.tenant and p.ref = u.ref and p.category = t.category offset 0)
+       or exists (select from @user_preferences p where p.tenant = u.tenant and p.ref = u.ref and p.category = any(array[t.category, '']) offset 0)
   from unnest($1::text[], $2::text[], $3::text[], $4::text[], $5::text[]) with ordinality t (tenant, id, category, channel, canonical, n)
  cross join lateral (select u.tenant, u.ref, u.secret, u.erasing, u.time_zone from @users u where u.tenant = t.tenant and u.id = t.id offset 0) u
  cross join lateral (

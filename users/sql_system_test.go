@@ -40,7 +40,11 @@ const awkward = `o'a "{,}\ $1`
 func (a *app) write(c *users.Client) {
 	t, ctx := a.t, a.t.Context()
 	t.Helper()
-	require.NoError(t, c.SetCategory(ctx, "news", users.Category{Via: everyChannel}))
+	a.unsubscribe("gone@example.com", "old")
+	for _, name := range []string{"news", "old"} {
+		require.NoError(t, c.SetCategory(ctx, name, users.Category{Via: everyChannel}))
+	}
+	require.NoError(t, c.DeleteCategory(ctx, "old"))
 	require.NoError(t, c.Put(ctx, person(awkward, "old@example.com"), person("NULL", "null@example.com")))
 	for _, id := range []string{"NULL", awkward} {
 		require.NoError(t, c.AddDevice(ctx, id, users.Device{Channel: push, Token: awkward}))
@@ -56,6 +60,8 @@ func (a *app) write(c *users.Client) {
 		require.Len(t, result.Replayed, replayed)
 		require.NoError(t, c.Put(ctx, person(awkward, "new@example.com")))
 	}
+	require.NoError(t, c.Put(ctx, person("NULL", "gone@example.com")))
+	require.NoError(t, c.Put(ctx, person("NULL", "null@example.com"), person("next", "gone@example.com")))
 	u, err := c.Get(ctx, awkward)
 	require.NoError(t, err)
 	require.Equal(t, person(awkward, "new@example.com"), u)
@@ -67,7 +73,7 @@ func (a *app) finish() {
 	t.Helper()
 	require.Equal(t, []string{"new@example.com [" + awkward + "]", awkward + " [" + awkward + "]"}, a.run(0))
 	require.NoError(t, a.RemoveDeadDevices(ctx))
-	for _, id := range []string{"NULL", awkward} {
+	for _, id := range []string{"NULL", awkward, "next"} {
 		_, err := a.Erase(ctx, id, op)
 		require.NoError(t, err)
 	}

@@ -104,6 +104,7 @@ returning u.id, u.ref`
 
 // Put creates or replaces up to 1,000 users, all or none. It removes the addresses that a user no longer lists, and keeps
 // devices, preferences and the inbox. Waiting jobs follow a changed address, and so does an unsubscribe.
+// It returns [notifyq.ErrCapReached] if new users do not fit into the tenant's cap.
 func (c *Client) Put(ctx context.Context, users ...User) error {
 	if len(users) > maxUsers {
 		return tooMany("Users", maxUsers)
@@ -126,9 +127,11 @@ func (c *Client) Put(ctx context.Context, users ...User) error {
 		positions[users[i].ID], addresses[i] = i, found
 	}
 	var rows columns
+	newRefs := make(map[string]bool, len(users))
 	for _, id := range slices.Sorted(maps.Keys(positions)) { // the order of the locks
-		u := &users[positions[id]]
-		rows.add(id, u.Name, u.Locale, u.TimeZone, uuid.NewString(), newSecret())
+		u, ref := &users[positions[id]], uuid.NewString()
+		rows.add(id, u.Name, u.Locale, u.TimeZone, ref, newSecret())
+		newRefs[ref] = true
 	}
 	return c.write(ctx, "put users", func(q store.Querier) error {
 		if len(users) == 0 {
@@ -136,14 +139,18 @@ func (c *Client) Put(ctx context.Context, users ...User) error {
 		}
 		refs := make([]string, len(users))
 		var id, ref string
+		var created bool
 		err := c.query(ctx, q, putUsersSQL, rows.args(c.tenant), []any{&id, &ref}, func() error {
-			refs[positions[id]] = ref
+			refs[positions[id]], created = ref, created || newRefs[ref] // an existing user keeps its ref
 			return nil
 		})
 		if i := slices.Index(refs, ""); err != nil || i >= 0 {
 			return cmp.Or(err, invalid(field(i)+"ID", "must not name a user who is being erased; repeat the erasure to finish it"))
 		}
-		return c.setAddresses(ctx, q, refs, addresses)
+		if err := c.setAddresses(ctx, q, refs, addresses); err != nil || !created {
+			return err
+		}
+		return c.core.Store.CheckCap(ctx, q, store.CapUsers, c.tenant)
 	})
 }
 
@@ -213,13 +220,17 @@ func (c *Client) setAddresses(ctx context.Context, q store.Querier, refs []strin
 			}
 		}
 	}
+	var changed []string
 	if err == nil && added != nil {
-		err = c.exec(ctx, q, addContactsSQL, added.args(c.tenant, false)...)
+		changed, err = added[2], c.exec(ctx, q, addContactsSQL, added.args(c.tenant, false)...)
+	}
+	if err == nil && removed != nil {
+		changed, err = slices.Concat(changed, removed[3]), c.exec(ctx, q, removeAddressesSQL, removed.args()...)
+	}
+	if err == nil && changed != nil {
+		err = c.core.Store.KeepOptOuts(ctx, q, changed, c.tenant)
 	}
 	if err != nil || removed == nil {
-		return err
-	}
-	if err := c.exec(ctx, q, removeAddressesSQL, removed.args()...); err != nil {
 		return err
 	}
 	return c.exec(ctx, q, forgetContactsSQL, c.tenant, false, removed[1], maxPastContacts)

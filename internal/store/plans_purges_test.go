@@ -26,6 +26,7 @@ func TestSystemPlansOfPurges(t *testing.T) {
 		"lock":           {sql: sql(lockPurgedJobsSQL), args: []any{tenant, pgUUID(uuid.Nil), planBatch}, reads: []string{"notifications_tenant"}},
 		"erase contacts": {sql: sql(eraseContactsSQL), args: []any{[]string{"a"}, tenant}, reads: []string{"user_contacts_address"}},
 		"user stored":    {sql: sql(userStoredSQL), args: []any{tenant, "a"}, reads: []string{"users_pkey"}},
+		"address owners": {sql: sql(addressOwnersSQL), args: []any{[]string{"a"}, tenant, false}, reads: []string{"user_contacts_address"}},
 		"purges":         {sql: sql(purgesSQL), args: []any{[]string{tenant}}, reads: []string{"tenant_purges_pkey"}},
 		"keep owners":    {sql: sql(keepUnfinishedOwnersSQL), args: []any{uuids(ids)}, reads: []string{"notification_queue_pkey", "notifications_pkey"}},
 		"states": {

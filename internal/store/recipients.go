@@ -199,19 +199,3 @@ func (s *Store) FindUsers(ctx context.Context, pool *pgxpool.Pool, tenant *strin
 	})
 	return users, err
 }
-
-var userStoredSQL = register(`select count(*) > 0 from @users u where u.tenant = $1 and u.id = $2 and not u.erasing`)
-
-// UserStored reports whether package users has the user, and has not begun to erase them.
-func (s *Store) UserStored(ctx context.Context, q Querier, tenant, id string) (stored bool, err error) {
-	err = q.QueryRow(ctx, s.sql(userStoredSQL), tenant, id).Scan(&stored)
-	return stored, err
-}
-
-var eraseContactsSQL = register(`delete from @user_contacts c where c.canonical = any($1::text[]) and coalesce(c.tenant = $2::text, true)`)
-
-// EraseContacts removes canonical addresses from the users that have or had them.
-func (s *Store) EraseContacts(ctx context.Context, q Querier, addresses []string, tenant *string) error {
-	_, err := q.Exec(ctx, s.sql(eraseContactsSQL), addresses, tenant)
-	return err
-}

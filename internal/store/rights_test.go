@@ -74,6 +74,7 @@ func textsOf(s *Store) map[string]string {
 		texts["add_"+table] = s.expand(`insert into @{table} ({column}) values ($1)`, "{table}", table, "{column}", column)
 		texts["change_"+table] = s.expand(`update @{table} set {column} = {column}`, "{table}", table, "{column}", column)
 	}
+	texts["deleteCategory"] = s.expand(`delete from @user_categories`)
 	return texts
 }
 

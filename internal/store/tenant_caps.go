@@ -20,6 +20,8 @@ type Caps struct {
 	Redrives         int64 `json:"redrives,omitempty"`
 	Suppressions     int64 `json:"suppressions,omitempty"`
 	WebhookEndpoints int64 `json:"webhookEndpoints,omitempty"`
+	Users            int64 `json:"users,omitempty"`
+	InboxItems       int64 `json:"inboxItems,omitempty"`
 }
 
 // Cap names a field of Caps, as in JSON.
@@ -33,17 +35,19 @@ const (
 	CapRedrives         Cap = "redrives"
 	CapSuppressions     Cap = "suppressions"
 	CapWebhookEndpoints Cap = "webhookEndpoints"
+	CapUsers            Cap = "users"
+	CapInboxItems       Cap = "inboxItems"
 )
 
 // AllCaps lists the caps in the order of their fields.
 func AllCaps() []Cap {
-	return []Cap{CapContentBytes, CapPolicies, CapPausedGroups, CapRedrives, CapSuppressions, CapWebhookEndpoints}
+	return []Cap{CapContentBytes, CapPolicies, CapPausedGroups, CapRedrives, CapSuppressions, CapWebhookEndpoints, CapUsers, CapInboxItems}
 }
 
 // Of returns the field of a cap, or nil if the name is unknown.
 func (c *Caps) Of(name Cap) *int64 {
 	if i := slices.Index(AllCaps(), name); i >= 0 {
-		return [...]*int64{&c.ContentBytes, &c.Policies, &c.PausedGroups, &c.Redrives, &c.Suppressions, &c.WebhookEndpoints}[i]
+		return [...]*int64{&c.ContentBytes, &c.Policies, &c.PausedGroups, &c.Redrives, &c.Suppressions, &c.WebhookEndpoints, &c.Users, &c.InboxItems}[i]
 	}
 	return nil
 }
@@ -139,6 +143,15 @@ func (s *Store) WithinCap(ctx context.Context, tx Querier, name Cap, tenants []s
 	}
 	_, err = tx.Exec(ctx, `release savepoint notifyq_cap`)
 	return cmp.Or(err, refusal)
+}
+
+// CheckCap returns a *CapError if a tenant is above a cap. Call it after a write that has added items, and undo that on an error.
+func (s *Store) CheckCap(ctx context.Context, tx Querier, name Cap, tenant string) error {
+	rooms, err := s.capRooms(ctx, tx, name, []string{tenant})
+	if rooms[tenant] < 0 {
+		return &CapError{Cap: name}
+	}
+	return err
 }
 
 var unexpiredSuppressionsSQL = register(`

@@ -198,6 +198,11 @@ begin
          where s.tenant = of_tenant and s.tenant <> '' and s.reason = 'manual' and coalesce(s.expires_at, 'infinity') > statement_timestamp();
     when 'webhookEndpoints' then
         select count(*) into used from {{.Schema}}.tenant_endpoints e where e.tenant = of_tenant;
+    when 'users' then
+        select count(*) into used from {{.Schema}}.users u where u.tenant = of_tenant;
+    when 'inboxItems' then
+        select count(*) into used from (select n.content is not null as item from {{.Schema}}.user_notices n
+                                         where n.tenant = of_tenant offset 0) n where n.item;
     end case;
     return most - coalesce(used, 0);
 end $$;

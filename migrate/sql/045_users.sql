@@ -84,6 +84,46 @@ begin
     end loop;
 end $$;
 
+---- step: create cap_room() ----
+-- Returns how much more of a resource a tenant may store, which is negative above the cap, or null if it has no cap. With a
+-- cap, other callers wait until the transaction ends, so that they count what it stores.
+create or replace function {{.Schema}}.cap_room(of_tenant text, cap text) returns bigint
+    language plpgsql set search_path = pg_catalog, pg_temp set enable_seqscan = off set jit = off
+as $$
+declare
+    most bigint;
+    used bigint;
+begin
+    select l.options ->> cap into most from {{.Schema}}.tenant_limits l
+     where l.tenant = any(array[of_tenant, '']) and (l.options ? cap or l.options -> 'exempt' ? cap) order by l.tenant desc limit 1;
+    if most is null or of_tenant = '' then
+        return null;
+    end if;
+    perform pg_advisory_xact_lock(hashtextextended(concat_ws(' ', 'notifyq cap', '{{.Schema}}', cap, of_tenant), 0));
+    case cap
+    when 'contentBytes' then
+        select sum(octet_length(c.data)) into used from {{.Schema}}.contents c where c.tenant = of_tenant and c.tenant <> '';
+    when 'policies' then
+        select count(*) into used from {{.Schema}}.category_policies p where p.override and p.tenant = of_tenant;
+    when 'pausedGroups' then
+        select count(*) into used from {{.Schema}}.groups g where g.tenant = of_tenant and g.paused_at is not null;
+    when 'redrives' then
+        select count(*) into used from {{.Schema}}.redrives r where r.owner = of_tenant and r.owner <> '' and r.ended_at is null;
+    when 'suppressions' then
+        select count(*) into used from {{.Schema}}.suppressions s
+         where s.tenant = of_tenant and s.tenant <> '' and s.reason = 'manual' and coalesce(s.expires_at, 'infinity') > statement_timestamp();
+    when 'webhookEndpoints' then
+        select count(*) into used from {{.Schema}}.tenant_endpoints e where e.tenant = of_tenant;
+    when 'users' then
+        select count(*) into used from {{.Schema}}.users u where u.tenant = of_tenant;
+    when 'inboxItems' then
+        select count(*) into used from (select n.content is not null as item from {{.Schema}}.user_notices n
+                                         where n.tenant = of_tenant offset 0) n where n.item;
+    end case;
+    return most - coalesce(used, 0);
+end $$;
+
 ---- create above / drop below ----
 
+-- cap_room() keeps working for the earlier caps.
 drop table {{.Schema}}.user_notices, {{.Schema}}.user_categories, {{.Schema}}.user_preferences, {{.Schema}}.user_contacts, {{.Schema}}.users;

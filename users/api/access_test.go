@@ -34,6 +34,7 @@ var routes = [][2]string{
 	{"GET /users/{user}/inbox", "users"},
 	{"POST /users/{user}/inbox/mark", "users"},
 	{"POST /users/{user}/erase", "operate"},
+	{"DELETE /categories/{name}", "operate"},
 }
 
 var ownRoutes = []string{"GET /me/inbox", "POST /me/inbox/mark", "GET /me/preferences", "PATCH /me/preferences"}
@@ -42,7 +43,7 @@ var ownRoutes = []string{"GET /me/inbox", "POST /me/inbox/mark", "GET /me/prefer
 func (s *server) example(pattern string) (op *huma.Operation, request, body string) {
 	method, path, _ := strings.Cut(pattern, " ")
 	item := s.document().Paths[path]
-	op = map[string]*huma.Operation{"GET": item.Get, "PUT": item.Put, "POST": item.Post, "PATCH": item.Patch}[method]
+	op = map[string]*huma.Operation{"GET": item.Get, "PUT": item.Put, "POST": item.Post, "PATCH": item.Patch, "DELETE": item.Delete}[method]
 	if op.RequestBody != nil {
 		body = strings.ReplaceAll(string(op.RequestBody.Content["application/json"].Example.(json.RawMessage)), "u1", ann)
 	}
@@ -76,8 +77,10 @@ func TestEveryRouteRequiresItsScope(t *testing.T) {
 			s.refused("*:"+others, request+"?tenant=acme", body, http.StatusForbidden, "missing_scope")
 		}
 	}
-	_, request, body := s.example("PUT /categories/{name}")
-	s.refused(acme, request, body, http.StatusForbidden, "tenant_key")
+	for _, method := range []string{"PUT", "DELETE"} {
+		_, request, body := s.example(method + " /categories/{name}")
+		s.refused(acme, request, body, http.StatusForbidden, "tenant_key")
+	}
 	for _, pattern := range append(ownRoutes, "GET /me/stream") {
 		_, request, body := s.example(pattern)
 		s.refused(backend, request, body, http.StatusUnauthorized, "unauthorized")
@@ -101,14 +104,14 @@ func TestOtherTenantsNeitherSeeNorChangeAUser(t *testing.T) {
 	}
 	before := state()
 	for _, key := range []string{"rival:schedule+users+operate", backend} { // the second acts in the default tenant
-		for _, r := range routes[5:] {
+		for _, r := range routes[5 : len(routes)-1] {
 			if _, request, body := s.example(r[0]); r[1] == "users" {
 				s.refused(key, request, body, http.StatusNotFound, "not_found")
 			} else {
 				require.Contains(t, s.ok(key, request, body), `"warning":`, request)
 			}
 		}
-		for _, r := range routes[3:] { // a namesake
+		for _, r := range routes[3 : len(routes)-1] { // a namesake
 			_, request, body := s.example(r[0])
 			s.ok(key, request, body)
 		}
@@ -147,11 +150,25 @@ func TestExamplesAndResponsesMatchTheDocument(t *testing.T) {
 			check("*:tenants+"+r[1], r[0], "?tenant=acme")
 		}
 	}
+	s.refused(root, "DELETE /categories/mention", "", http.StatusNotFound, "not_found")
 	s.refused(token, "GET /me/inbox", "", http.StatusUnauthorized, "unauthorized")
 	require.Contains(t, s.logs.String(), `"path":"/users/{user}/erase"`)
 	for _, secret := range []string{ann, token, "ann@example.com", "dQw4w9WgXcQ"} {
 		require.NotContains(t, s.logs.String(), secret)
 	}
+}
+
+func TestATenantsLimitsRefuseUsersAndNotices(t *testing.T) {
+	t.Parallel()
+	s := serve(t)
+	s.ok(backend, "PUT /tenants/acme/limits", `{"users": 1, "inboxItems": 1}`)
+	require.Contains(t, s.refused(acme, "PUT /users/ben", "{}", http.StatusConflict, "cap_reached").Detail, "users")
+	_, request, body := s.example("POST /notices")
+	s.ok(acme, request, body)
+	body = strings.Replace(body, "comment-17", "comment-18", 1)
+	require.Contains(t, s.refused(acme, request, body, http.StatusConflict, "cap_reached").Detail, "inboxItems")
+	s.ok(backend, "PUT /tenants/acme/limits", `{"backlog": 1}`)
+	s.refused(acme, request, body, http.StatusTooManyRequests, "backlog_full")
 }
 
 func TestBrowsersOfAnAllowedOriginPassThePreflight(t *testing.T) {

@@ -37,6 +37,11 @@ func (s server) noticeRoutes() []route.Route {
 	}, {
 		Op:    operation("list-categories", http.MethodGet, "/categories", "List categories", ""),
 		Scope: operate, Global: true, Serve: s.listCategories, Response: categories{}, Returns: "All categories, by name",
+	}, {
+		Op: operation("delete-category", http.MethodDelete, path, "Delete a category",
+			"Removes it from the preference page, and refuses new notices. Waiting jobs, inbox items and users' choices stay."),
+		Scope: operate, Global: true, AllTenants: true, Serve: s.deleteCategory,
+		Response: storedCategory{}, Returns: "The deleted category", Problems: missing,
 	}}
 }
 
@@ -146,6 +151,14 @@ func (s server) getCategory(ctx context.Context, c *route.Call) (any, error) {
 		err = notifyq.ErrNotFound
 	}
 	return encodeCategory(name, cat), err
+}
+
+func (s server) deleteCategory(ctx context.Context, c *route.Call) (any, error) {
+	deleted, err := s.getCategory(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	return deleted, s.users.DeleteCategory(ctx, c.Request.PathValue("name"))
 }
 
 func (s server) listCategories(ctx context.Context, _ *route.Call) (any, error) {

@@ -201,6 +201,8 @@ type limitsChange struct {
 	Redrives         *int64    `json:"redrives,omitempty"`
 	Suppressions     *int64    `json:"suppressions,omitempty"`
 	WebhookEndpoints *int64    `json:"webhookEndpoints,omitempty"`
+	Users            *int64    `json:"users,omitempty"`
+	InboxItems       *int64    `json:"inboxItems,omitempty"`
 
 	given bool // a flag has set a limit
 }
@@ -233,6 +235,8 @@ func bindLimits(flags *flag.FlagSet) *limitsChange {
 	bind("redrives", "maximum `number` of unfinished redrives", "a whole number", integer(&c.Redrives))
 	bind("suppressions", "maximum `number` of manual suppressions", "a whole number", integer(&c.Suppressions))
 	bind("webhook-endpoints", "maximum `number` of webhook endpoints", "a whole number", integer(&c.WebhookEndpoints))
+	bind("users", "maximum `number` of users", "a whole number", integer(&c.Users))
+	bind("inbox-items", "maximum `number` of inbox items", "a whole number", integer(&c.InboxItems))
 	bind("exempt", "comma-separated `names` of the defaults that do not apply, such as backlog; replaces the list", "names", func(text string) bool {
 		c.Exempt = new(append([]string{}, strings.Fields(strings.ReplaceAll(text, ",", " "))...))
 		return true

@@ -55,8 +55,9 @@ func TestLimitsSetsCapsDefaultsAndExemptions(t *testing.T) {
 	t.Parallel()
 	l := newLive(t)
 	l.ok(t, "limits", "set", "-defaults", "-backlog", "9", "-daily", "EMAIL=7", "-count-copies", "-content-bytes", "1", "-policies", "2",
-		"-paused-groups", "3", "-redrives", "4", "-suppressions", "5", "-webhook-endpoints", "6", "-reason", "r")
-	require.Contains(t, l.ok(t, "limits", "show", "-defaults"), "contentBytes 1, policies 2, pausedGroups 3, redrives 4, suppressions 5, webhookEndpoints 6")
+		"-paused-groups", "3", "-redrives", "4", "-suppressions", "5", "-webhook-endpoints", "6", "-users", "7", "-inbox-items", "8", "-reason", "r")
+	require.Contains(t, l.ok(t, "limits", "show", "-defaults"),
+		"contentBytes 1, policies 2, pausedGroups 3, redrives 4, suppressions 5, webhookEndpoints 6, users 7, inboxItems 8")
 	l.exec(t, copiesSQL)
 	require.Regexp(t, `acme +active +0 of 9 +EMAIL 1 \(quota: 7 of 7\) +EMAIL 1\n`, l.ok(t, "tenants"))
 

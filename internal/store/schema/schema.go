@@ -56,7 +56,7 @@ func Rights(table string) []string {
 		return []string{"SELECT", "INSERT"}
 	case "claim_marks", "worker_options", consoleSignouts:
 		return []string{"SELECT", "INSERT", "DELETE"}
-	case "tenant_limits", "tenant_purges", "tenant_usage", "tenant_rates", "channel_states", "provider_rates", "webhook_endpoints", "user_categories":
+	case "tenant_limits", "tenant_purges", "tenant_usage", "tenant_rates", "channel_states", "provider_rates", "webhook_endpoints":
 		return []string{"SELECT", "INSERT", "UPDATE"}
 	default:
 		return []string{"SELECT", "INSERT", "UPDATE", "DELETE"}

@@ -11,10 +11,11 @@ import (
 //	token     the owner of a device
 //	had       a current or past address or device of a user
 //	prefer    a user's latest choice
+//	kept      an unsubscribe of an address may have become a user's choice
 //	notified  a user has had a notice
 //	item      the state of an inbox item
 //	erasing   a user's erasure must be repeated
-var facts = []string{"category", "user", "token", "had", "prefer", "notified", "item", "erasing"}
+var facts = []string{"category", "user", "token", "had", "prefer", "kept", "notified", "item", "erasing"}
 
 type user struct{ tenant, id string }
 
@@ -109,6 +110,8 @@ func (s settings) turnedOff(u user, name, channel string, certainly bool) bool {
 	case channel == category.text("fallback") && s.turnedOff(u, name, category.text("channel"), certainly):
 		return true
 	case !choice.has("on") && (choice.exists() || channel == category.text("channel") && category.has("opt-in")):
+		return true
+	case !certainly && s.find("kept %v category=%s channel=%s", u, name, channel).exists():
 		return true
 	}
 	return channel != "PUSH" && slices.ContainsFunc(s.had(u, channel), func(to string) bool {

@@ -179,13 +179,13 @@ func (r *runner) addRequests(ctx context.Context, notice action, ids []uuid.UUID
 }
 
 // checkFanOut checks that a user got one job for each contact on each channel, and one fallback. A job that waits is stored
-// whatever the preference, because the one at its time decides.
+// whatever the preference, because the one at its time decides, unless its channel is opt-in.
 func checkFanOut(s settings, notice step, u user, added []*request) error {
 	category := s.category(notice.text("category"))
 	for _, first := range filter([]string{category.text("channel"), category.text("also")}, func(c string) bool { return c != "" }) {
 		channel, fallback, waits := first, "", false
 		if first == category.text("channel") {
-			fallback, waits = category.text("fallback"), category.has("delay") || category.has("digest")
+			fallback, waits = category.text("fallback"), (category.has("delay") || category.has("digest")) && !category.has("opt-in")
 		}
 		var got []string
 		var pairs []*request

@@ -68,7 +68,11 @@ func (r *runner) putUser(ctx context.Context, s step) error {
 	for _, channel := range addressed {
 		stored.Addresses[notifyq.Channel(channel)] = address(s.text(channel), channel)
 	}
-	erasing := r.current().find("erasing %v", u).exists()
+	now := r.current()
+	r.keepOptOuts(ctx, func(owner user, channel, to string) bool {
+		return owner.tenant == u.tenant && (now.sharedWith(owner, channel, to) || owner != u && s.text(channel) == to)
+	})
+	erasing := now.find("erasing %v", u).exists()
 	if err := r.usersOf(u).Put(ctx, stored); err != nil || erasing {
 		return refusedIf(erasing, notifyq.ErrInvalid, err)
 	}
@@ -76,6 +80,19 @@ func (r *runner) putUser(ctx context.Context, s step) error {
 		r.note(ctx, "had %v channel=%s to=%s", u, channel, s.text(channel))
 	}
 	return r.set(ctx, s)
+}
+
+// keepOptOuts records that the unsubscribes of some addresses may stay with their owners, even if the entries are removed.
+func (r *runner) keepOptOuts(ctx context.Context, matches func(owner user, channel, to string) bool) {
+	now := r.current()
+	for _, fact := range now.all("had") {
+		owner, channel, to := userOf(fact), fact.text("channel"), fact.text("to")
+		for _, name := range append([]string{""}, categories...) {
+			if channel != "PUSH" && matches(owner, channel, to) && now.suppressedAt(owner.tenant, to, channel, name, "unsubscribe") {
+				r.note(ctx, "kept %v category=%s channel=%s", owner, name, channel)
+			}
+		}
+	}
 }
 
 func device(s step) users.Device {
@@ -207,6 +224,7 @@ func (r *runner) unsubscribe(ctx context.Context, s step) error {
 func (r *runner) eraseContacts(ctx context.Context, s step) {
 	channel, to := s.text("channel"), s.text("to")
 	inTenant := func(fact step) bool { return !s.has("tenant") || fact.text("tenant") == s.text("tenant") }
+	r.keepOptOuts(ctx, func(_ user, hadOn, had string) bool { return hadOn == channel && had == to })
 	for _, u := range filter(r.current().all("user"), inTenant) {
 		r.note(ctx, "%v", step{u.verb, filter(u.args, func(arg string) bool { return arg != channel+"="+to })})
 	}
@@ -219,6 +237,9 @@ func (r *runner) eraseContacts(ctx context.Context, s step) {
 // leave other users' jobs alone.
 func (r *runner) eraseUser(ctx context.Context, s step) error {
 	u, now := userOf(s), r.current()
+	r.keepOptOuts(ctx, func(owner user, channel, to string) bool {
+		return owner != u && slices.Contains(now.had(u, channel), to)
+	})
 	erased, err := r.usersOf(u).Erase(ctx, u.id, op)
 	var jobs, perhaps []uuid.UUID
 	for _, req := range filter(r.requests, func(req *request) bool { return req.text("tenant") == u.tenant }) {

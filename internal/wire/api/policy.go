@@ -72,6 +72,8 @@ type Caps struct {
 	Redrives         int64 `json:"redrives,omitempty" minimum:"0" maximum:"1000000000000000" doc:"The cap on redrives that are not done or cancelled"`
 	Suppressions     int64 `json:"suppressions,omitempty" minimum:"0" maximum:"1000000000000000" doc:"The cap on suppressions of the type manual"`
 	WebhookEndpoints int64 `json:"webhookEndpoints,omitempty" minimum:"0" maximum:"1000000000000000" doc:"The cap on webhook endpoints"`
+	Users            int64 `json:"users,omitempty" minimum:"0" maximum:"1000000000000000" doc:"The cap on users"`
+	InboxItems       int64 `json:"inboxItems,omitempty" minimum:"0" maximum:"1000000000000000" doc:"The cap on the inbox items of all users"`
 }
 
 // LimitValues holds the limits that can have a default.

@@ -1,0 +1,96 @@
+package store
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgtype"
+)
+
+// This file has the statements on the tables of package users that erasure needs.
+
+var userStoredSQL = register(`select count(*) > 0 from @users u where u.tenant = $1 and u.id = $2 and not u.erasing`)
+
+// UserStored reports whether package users has the user, and has not begun to erase them.
+func (s *Store) UserStored(ctx context.Context, q Querier, tenant, id string) (stored bool, err error) {
+	err = q.QueryRow(ctx, s.sql(userStoredSQL), tenant, id).Scan(&stored)
+	return stored, err
+}
+
+var eraseContactsSQL = register(`delete from @user_contacts c where c.canonical = any($1::text[]) and coalesce(c.tenant = $2::text, true)`)
+
+// EraseContacts removes canonical addresses from the users that have or had them. Those users keep their opt-outs.
+func (s *Store) EraseContacts(ctx context.Context, q Querier, addresses []string, tenant *string) error {
+	if err := s.keepOptOuts(ctx, q, addresses, tenant, true); err != nil {
+		return err
+	}
+	_, err := q.Exec(ctx, s.sql(eraseContactsSQL), addresses, tenant)
+	return err
+}
+
+// KeepOptOuts copies the unsubscribe entries of canonical addresses into the preferences of their previous owners, if another
+// user has the address now. That user can remove the entries by opting in.
+func (s *Store) KeepOptOuts(ctx context.Context, q Querier, addresses []string, tenant string) error {
+	return s.keepOptOuts(ctx, q, addresses, &tenant, false)
+}
+
+var (
+	// An entry of a past address is its previous owner's if it was created before another user had the address alone.
+	addressOwnersSQL = register(`
+select k.tenant, k.ref::text, k.channel, k.canonical, case when o.since is not null then greatest(k.removed_at, o.since) end
+  from (select * from @user_contacts k where k.canonical = any($1::text[]) offset 0) k
+ cross join lateral (select min(o.registered_at) as since from @user_contacts o
+                      where k.removed_at is not null and o.canonical = k.canonical and o.tenant || '' = k.tenant
+                        and o.channel || '' = k.channel and o.removed_at is null) o
+ where not k.device and coalesce(k.tenant = $2::text, true) and ($3::boolean or o.since is not null)`)
+
+	// The user's lock keeps an erasure from leaving a row behind.
+	keepOptOutsSQL = register(`
+insert into @user_preferences as p (tenant, ref, category, channel, enabled, changed_at)
+select u.tenant, u.ref, x.category, x.channel, false, x.at
+  from (select x.ref::uuid as ref, x.category, x.channel, max(x.at::timestamptz) as at
+          from unnest($1::text[], $2::text[], $3::text[], $4::text[]) x (ref, category, channel, at) group by 1, 2, 3 order by 1, 2, 3) x
+ cross join lateral (select u.tenant, u.ref from @users u where u.ref = x.ref and not u.erasing for key share) u
+on conflict (tenant, ref, category, channel) do update set enabled = false, changed_at = excluded.changed_at where p.changed_at < excluded.changed_at
+returning 1`)
+)
+
+// keepOptOuts is KeepOptOuts. With everyOwner, it covers all users who have or had the addresses.
+func (s *Store) keepOptOuts(ctx context.Context, q Querier, addresses []string, tenant *string, everyOwner bool) error {
+	type owner struct {
+		Tenant, Ref, Channel, Address string
+		Until                         pgtype.Timestamptz
+	}
+	var owners []owner
+	err := Query(ctx, q, s.sql(addressOwnersSQL), []any{addresses, tenant, everyOwner}, func(rows pgx.Rows) error {
+		var o owner
+		_, err := pgx.ForEachRow(rows, []any{&o.Tenant, &o.Ref, &o.Channel, &o.Address, &o.Until}, func() error {
+			owners = append(owners, o)
+			return nil
+		})
+		return err
+	})
+	if err != nil || len(owners) == 0 {
+		return err
+	}
+	entries, err := s.ReadSuppressions(ctx, q, addresses)
+	var refs, categories, channels, times []string
+	for _, o := range owners {
+		for _, e := range entries[o.Address] {
+			theirs := e.Channel == o.Channel && (e.Tenant == o.Tenant || e.AllTenants) && (!o.Until.Valid || e.CreatedAt.Before(o.Until.Time))
+			if theirs && e.Reason == SuppressUnsubscribe && e.ExpiresAt.IsZero() { // a preference cannot expire
+				refs, categories = append(refs, o.Ref), append(categories, strings.ToLower(e.Category))
+				channels, times = append(channels, o.Channel), append(times, e.CreatedAt.UTC().Format(time.RFC3339Nano))
+			}
+		}
+	}
+	if err != nil || refs == nil {
+		return err
+	}
+	return Query(ctx, q, s.sql(keepOptOutsSQL), []any{refs, categories, channels, times}, func(rows pgx.Rows) error {
+		rows.Close()
+		return rows.Err()
+	})
+}
