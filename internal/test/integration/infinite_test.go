@@ -99,7 +99,7 @@ func readWithTime(t *testing.T, value string, separately bool) {
 	b.exec(`insert into @console_signouts values ($1, now())`, ids[0])
 	b.exec(`insert into @user_contacts values ($1, now(), now(), false, '', 'EMAIL', 'a', 'a')`, ids[0])
 	b.exec(`insert into @user_preferences values ($1, now(), true, '', 'news', 'EMAIL')`, ids[0])
-	b.exec(`insert into @user_notices values ($1, $1, now(), now(), now(), now(), now(), '', 'k', 'news', '')`, ids[0])
+	b.exec(`insert into @user_notices values ($1, $1, now(), now(), now(), 2, '', 'k', 'news', '')`, ids[0])
 	b.exec(`select @store_content('shared')`)
 	b.recordReports(reportOf(ids[1], notifyq.ReportDelivered))
 	b.endpoint("a", "2 hours", "1 hour")
