@@ -74,7 +74,7 @@ func TestSystemTemplatesAndDigestsNeedNoGoCode(t *testing.T) {
 	// The worker lacks the new template, so the job waits for one that has it.
 	id := post(api, "SMS", "+15555550100", code+`,"maxAttempts":1`).want(http.StatusCreated).job().ID
 	until(t, "the worker has said why", func() bool { return worker.logged("template.render_failed", id) > 0 })
-	until(t, "the job is explained", func() bool { return strings.Contains(api.get("/notifications/"+id+"/explanation").body, "unrendered") })
+	until(t, "the job is explained", func() bool { return strings.Contains(api.get("/notifications/"+id+"/explain").body, "unrendered") })
 	worker.terminate()
 	require.Zero(t, worker.code())
 	require.Equal(t, "PENDING", api.job(id).Status)
