@@ -139,18 +139,21 @@ func TestSystemHeldSnapshotDoesNotMakeClaimsScanDeadRows(t *testing.T) {
 	require.NoError(t, err)
 	cfg := b.config(accepting())
 	cfg.Concurrency, cfg.BatchSize = batch, batch
-	w := b.start(cfg)
+	began, w := time.Now(), b.start(cfg)
 	require.Eventually(t, func() bool { // not by Stats, which reads that index too
 		return one[int64](b, `select count(*) from @notification_outcomes`) == jobs
 	}, patience, 10*poll)
 	require.NoError(t, w.stop()) // makes its connections flush their statistics
+	took := time.Since(began)
 	var read int64
 	require.Eventually(t, func() bool {
 		read = one[int64](b, `select idx_tup_read from pg_stat_user_indexes where schemaname = $1 and indexrelname = 'notification_queue_due'`, b.Schema)
 		return read >= jobs
 	}, patience, 10*poll, "nothing was counted")
 	t.Logf("%d index entries for %d jobs", read, jobs)
-	require.Less(t, read, int64(jobs/batch*jobs/2/4), "a quarter of the square")
+	// The worker also scans from the start once a second, for jobs that commit late.
+	lateScans := min(int(took.Seconds()), jobs/batch/2)
+	require.Less(t, read, int64((jobs/batch/4+lateScans)*jobs/2), "a quarter of the claims, and those scans")
 }
 
 // Claims, outcome writes, recovery, bulk redrives and cancels constantly compete for the same rows.

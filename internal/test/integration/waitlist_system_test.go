@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/engine/testmode"
 )
 
 // The jobs on a waitlist are due at least an hour after the next opening.
@@ -59,6 +60,7 @@ func TestSystemWaitlistKeepsOrderAndPriority(t *testing.T) {
 	ids := b.scheduleMany(300, asNews)
 	cfg := b.config(accepting())
 	cfg.Concurrency = 1
+	testmode.Set(&cfg, testmode.Options{KeepPrefetched: true}) // a job that is released during a stall can be overtaken
 	b.start(cfg)
 	for opening := 1; opening <= 4; opening++ {
 		b.requireSent(ids[:opening*most]...)
