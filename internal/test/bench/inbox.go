@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/jackc/pgx/v5"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/notifyq/notifyq/users"
@@ -55,7 +56,7 @@ func measureInbox(ctx context.Context, t task) (figures, error) {
 	return out, errors.Join(a.measureStreams(ctx, m, a.ids[1:1+t.Clients], out), a.expect(ctx, "user_notices", t.Jobs+t.Clients))
 }
 
-// measureStreams opens a stream for each user, leaves them idle for a while, and then notifies all the users.
+// measureStreams opens a stream for each user, leaves them idle for a while, and then notifies all the users in one transaction.
 func (a *audience) measureStreams(ctx context.Context, m *meter, ids []string, out figures) error {
 	server := httptest.NewServer(a.people.Handler())
 	defer server.Close()
@@ -85,12 +86,13 @@ func (a *audience) measureStreams(ctx context.Context, m *meter, ids []string, o
 		cpu += used - m.server[pid]
 	}
 	out["CPU % of idle streams"] = 100 * cpu.Seconds() / time.Since(m.began).Seconds()
-	began := time.Now()
-	if err := a.notify(ctx, a.people, news("live", task{}), ids); err != nil {
+	err := pgx.BeginFunc(ctx, a.pool, func(tx pgx.Tx) error { return a.notify(ctx, a.people.In(tx), news("live", task{}), ids) })
+	if err != nil {
 		return err
 	}
-	err := nextEvents(streams)
-	out[slowestArrival] = milliseconds(time.Since(began))
+	committed := time.Now()
+	err = nextEvents(streams)
+	out[slowestArrival] = milliseconds(time.Since(committed))
 	return err
 }
 
