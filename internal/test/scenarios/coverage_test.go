@@ -25,8 +25,8 @@ var situations = map[string]func(*job) bool{
 	"a digest moves": func(j *job) bool {
 		return j.isDigest() && j.called(func(c *call) bool { return c.person() != j.person() })
 	},
-	"a sensitive job stays": func(j *job) bool { return j.ErrorCode == notifyq.UnreachableAddressChanged && j.Sensitive },
-	"a job in doubt stays":  func(j *job) bool { return j.ErrorCode == notifyq.UnreachableAddressChanged && !j.Sensitive },
+	"a sensitive job stays":                       func(j *job) bool { return j.ErrorCode == notifyq.UnreachableAddressChanged && j.Sensitive },
+	"a job with an unknown outcome does not move": func(j *job) bool { return j.ErrorCode == notifyq.UnreachableAddressChanged && !j.Sensitive },
 	"a job loses its device": func(j *job) bool {
 		return j.ErrorCode == notifyq.UnreachableNoContact && j.Channel == notifyq.ChannelPush
 	},
