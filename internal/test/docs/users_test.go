@@ -33,7 +33,8 @@ func _(ctx context.Context, people *users.Client, tx pgx.Tx, token string, watch
 	})
 	err = people.In(tx).AddDevice(ctx, "u42", users.Device{Channel: notifyq.ChannelPush, Token: token})
 	result, err := people.In(tx).Notify(ctx, users.Notice{
-		Key: "comment-981", Category: "mention", To: watchers, Data: json.RawMessage(`{"issue":"Crash on login"}`),
+		Key: "comment-981", Category: "mention", To: watchers,
+		Data: json.RawMessage(`{"author":"Ben","issue":"Login fails","comment":"Can you look?","url":"https://tracker.example/issues/7"}`),
 	})
 	return result, err
 }
