@@ -49,18 +49,6 @@ func Payload(name, locale string, data any) (json.RawMessage, error) {
 	return payload, nil
 }
 
-// WithUser returns a copy of a templated payload in which templates see id and name as .User.ID and .User.Name.
-func WithUser(payload json.RawMessage, id, name string) (json.RawMessage, error) {
-	if _, err := parsePayload(payload); err != nil {
-		return nil, err
-	}
-	all := membersOf(payload)
-	reference := membersOf(all[content.TemplateMember])
-	reference["user"] = members{"id": quote(id), "name": quote(name)}.encode()
-	all[content.TemplateMember] = reference.encode()
-	return all.encode(), nil
-}
-
 type user struct{ ID, Name string }
 
 // templated is a parsed payload.

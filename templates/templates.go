@@ -95,7 +95,7 @@ func (s *Set) current() (*library, error) {
 func (s *Set) Attach(cfg *notifyq.ClientConfig) {
 	cfg.Payloads = maps.Clone(cfg.Payloads)
 	for channel, validate := range cfg.Payloads {
-		cfg.Payloads[channel] = s.Check(channel, validate)
+		cfg.Payloads[channel] = s.validator(channel, validate)
 	}
 	validate := cfg.Validate
 	cfg.Validate = func(n notifyq.Notification) (err error) {
@@ -106,9 +106,8 @@ func (s *Set) Attach(cfg *notifyq.ClientConfig) {
 	}
 }
 
-// Check returns a validator for ClientConfig.Payloads. It renders a templated payload and passes the result to validate,
-// which may be nil. [Set.Attach] applies it to every channel.
-func (s *Set) Check(channel notifyq.Channel, validate func(json.RawMessage) error) func(json.RawMessage) error {
+// validator renders a templated payload and passes the result to validate, which may be nil.
+func (s *Set) validator(channel notifyq.Channel, validate func(json.RawMessage) error) func(json.RawMessage) error {
 	return func(payload json.RawMessage) error {
 		rendered, err := s.Render(notifyq.Notification{Channel: channel, Payload: payload})
 		if err != nil || validate == nil {

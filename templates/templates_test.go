@@ -50,6 +50,11 @@ func payload(name, locale, data string, kept ...string) json.RawMessage {
 	return json.RawMessage("{" + strings.Join(append(kept, reference), ",") + "}")
 }
 
+// userPayload returns a payload of the template "t", as package users builds it.
+func userPayload(locale, data, id, name string) json.RawMessage {
+	return content.WithTemplate([]byte(`{}`), fmt.Appendf(nil, `{"name":"t","locale":%q,"data":%s}`, locale, data), id, name)
+}
+
 // send returns the payload that a provider would get.
 func send(t testing.TB, set *templates.Set, d notifyq.Delivery) string {
 	t.Helper()
@@ -113,8 +118,7 @@ func TestFunctionsAndExactNumbers(t *testing.T) {
 		`{{$a := .Data.s}}{{$a}} {{.User.ID}} {{.User.Name}} {{.Locale}} {{.Template}}`:  "Grüße u1 Ann de-CH t",
 		`a{{with .UnsubscribeURL}}hidden{{end}}`:                                         "a",
 	} {
-		p, err := templates.WithUser(payload("t", "de-CH", data), "u1", "Ann")
-		require.NoError(t, err)
+		p := userPayload("de-CH", data, "u1", "Ann")
 		got := send(t, load(t, "t/sms.tmpl", source), notifyq.Delivery{Channel: "SMS", Payload: p, TimeZone: "Asia/Tokyo"})
 		require.Equal(t, `{"text":"`+want+`"}`, got)
 	}
@@ -278,9 +282,7 @@ func TestCacheRendersOnceAndMissesNoBranch(t *testing.T) {
 		)})
 		require.NoError(t, err)
 		render := func(channel notifyq.Channel, data, name, zone string) (string, error) {
-			p, err := templates.WithUser(payload("t", "", data), "id", name)
-			require.NoError(t, err)
-			p, err = set.Render(notifyq.Notification{Channel: channel, Payload: p, TimeZone: zone})
+			p, err := set.Render(notifyq.Notification{Channel: channel, Payload: userPayload("", data, "id", name), TimeZone: zone})
 			return string(p), err
 		}
 		for i := range 1000 {
@@ -360,9 +362,7 @@ func FuzzPayload(f *testing.F) {
 	}
 	set := load(f, "t/slack.tmpl", `{{.User.Name}}: {{.Data.v}}«json:{"slack":{"a":{{.Data.v}},"b":"{{.Data.v}}"}}»`)
 	f.Fuzz(func(t *testing.T, p []byte) {
-		if withUser, err := templates.WithUser(p, "id", "name"); err == nil {
-			require.True(t, content.IsTemplate(withUser))
-		}
+		require.True(t, content.IsTemplate(userPayload("", `{}`, string(p), string(p))))
 		_ = set.Prepare(t.Context(), digest("SLACK", p, p))
 		rendered, err := set.Render(notifyq.Notification{Channel: "SLACK", Payload: p})
 		if err != nil {

@@ -52,7 +52,7 @@ func (p *payloads) of(u *User, to *contact, digest *notifyq.Digest) (payload []b
 	}
 	payload = s.payload(u)
 	if to.subscription != "" {
-		payload = withMember(payload, "subscription", []byte(to.subscription))
+		payload = strictjson.WithMember(payload, "subscription", []byte(to.subscription))
 	}
 	return payload, max(len(payload), s.size), nil
 }
@@ -61,8 +61,7 @@ func (s shape) payload(u *User) []byte {
 	if s.template == nil {
 		return s.extra
 	}
-	user := withMember(withMember([]byte(`{}`), "id", quote(u.ID)), "name", quote(u.Name))
-	return withMember(s.extra, content.TemplateMember, withMember(s.template, "user", user))
+	return content.WithTemplate(s.extra, s.template, u.ID, u.Name)
 }
 
 // shape builds and checks a shape on its first use.
@@ -140,7 +139,7 @@ func (p *payloads) shared(value []byte, left *int) (out []byte, err error) {
 			if member, err = p.shared(member, left); err != nil {
 				return nil, err
 			}
-			out = appendMember(out, name, member)
+			out = strictjson.AppendMember(out, name, member)
 		}
 		return out, nil
 	case '[':
@@ -183,20 +182,6 @@ func (p *payloads) item(u *User) ([]byte, error) {
 		return nil, invalid(field, "must give the inbox item a valid url that runs no script")
 	}
 	return json.Marshal(parts)
-}
-
-// withMember returns a copy of a JSON object with a further member.
-func withMember(object []byte, name string, value []byte) []byte {
-	return appendMember(append(make([]byte, 0, len(object)+len(name)+len(value)+4), object...), name, value)
-}
-
-// appendMember is like withMember but overwrites object.
-func appendMember(object []byte, name string, value []byte) []byte {
-	object = bytes.TrimRight(object[:bytes.LastIndexByte(object, '}')], " \t\r\n")
-	if object[len(object)-1] != '{' {
-		object = append(object, ',')
-	}
-	return append(append(append(append(object, quote(name)...), ':'), value...), '}')
 }
 
 func quote(text string) []byte {

@@ -62,7 +62,7 @@ func keepSubscription(d *notifyq.Delivery) {
 	}
 	for range strictjson.Members(d.Payload) { // only an object has members
 		if json.Unmarshal(d.Payload, &whole) == nil && whole.Subscription == nil {
-			d.Payload = withMember(d.Payload, "subscription", item.Subscription)
+			d.Payload = strictjson.WithMember(d.Payload, "subscription", item.Subscription)
 		}
 		return
 	}

@@ -8,6 +8,7 @@ import (
 	"hash/crc32"
 	"io/fs"
 	"log/slog"
+	"maps"
 	"path"
 	"regexp"
 	"slices"
@@ -15,6 +16,8 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
+	stored "github.com/notifyq/notifyq/internal/wire/content"
+	"github.com/notifyq/notifyq/internal/wire/strictjson"
 	"github.com/notifyq/notifyq/message"
 	"github.com/notifyq/notifyq/templates"
 )
@@ -103,5 +106,6 @@ func samplePayload(dir fs.FS, name, locale string) (json.RawMessage, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", file, err)
 	}
-	return templates.WithUser(payload, "ann", "Ann Example")
+	reference := maps.Collect(strictjson.Members(payload))[stored.TemplateMember]
+	return stored.WithTemplate([]byte(`{}`), reference, "ann", "Ann Example"), nil
 }

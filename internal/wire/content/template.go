@@ -14,6 +14,16 @@ const TemplateMember = "$notifyqTemplate"
 // ErrUnrendered is wrapped by a Prepare hook that cannot render a template. The job then waits for a worker that can.
 var ErrUnrendered = errors.New("the template was not rendered")
 
+// WithTemplate returns a copy of the JSON object others with TemplateMember. Its value is the JSON object reference, plus the
+// user that templates see as .User.
+func WithTemplate(others, reference []byte, userID, userName string) []byte {
+	user, _ := json.Marshal(struct { // strings cannot fail
+		ID   string `json:"id"`
+		Name string `json:"name"`
+	}{userID, userName})
+	return strictjson.WithMember(others, TemplateMember, strictjson.WithMember(reference, "user", user))
+}
+
 // IsTemplate reports whether payload is a JSON object with the member TemplateMember, however its name is escaped.
 // References need not be expanded first, because they only stand for strings.
 func IsTemplate(payload []byte) bool {

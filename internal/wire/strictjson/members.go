@@ -82,3 +82,18 @@ func closingQuote(b []byte, i int) int {
 		}
 	}
 }
+
+// WithMember returns a copy of a valid JSON object with a further member.
+func WithMember(object []byte, name string, value []byte) []byte {
+	return AppendMember(append(make([]byte, 0, len(object)+len(name)+len(value)+4), object...), name, value)
+}
+
+// AppendMember is like WithMember but overwrites object.
+func AppendMember(object []byte, name string, value []byte) []byte {
+	object = bytes.TrimRight(object[:bytes.LastIndexByte(object, '}')], " \t\r\n")
+	if object[len(object)-1] != '{' {
+		object = append(object, ',')
+	}
+	quoted, _ := json.Marshal(name) // a string cannot fail
+	return append(append(append(append(object, quoted...), ':'), value...), '}')
+}
