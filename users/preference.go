@@ -87,7 +87,8 @@ func (all choices) allow(name string, via *Via, channel notifyq.Channel) bool {
 	return all.enabled(name, via.Channel, !via.OptIn) && all.enabled(name, channel, true)
 }
 
-// A past address that another user now has speaks for this user only until it was removed.
+// A past address that another user now has speaks for this user only until it was removed. Store.KeepOptOuts has copied
+// the user's later entries, so a send need not read every owner of the address.
 const choicesSQL = `
 select u.ref, x.* from unnest($1::text[]::uuid[]) u (ref)
  cross join lateral (select m.tenant from @users m where m.ref = u.ref offset 0) m
@@ -129,8 +130,7 @@ func (c *Client) loadChoices(ctx context.Context, q store.Querier, refs ...uuid.
 	entries, err := c.core.Store.ReadSuppressions(ctx, q, addresses)
 	for _, r := range past {
 		for _, e := range entries[r.address] {
-			ours := e.Channel == string(r.channel) && (e.Tenant == r.tenant || e.AllTenants) && (r.at.IsZero() || e.CreatedAt.Before(r.at))
-			if ours && e.Reason == store.SuppressUnsubscribe {
+			if e.IsOptOutOf(r.tenant, string(r.channel), r.at) {
 				all[r.ref] = append(all[r.ref], choice{subject{e.Category, r.channel}, false, e.CreatedAt})
 			}
 		}

@@ -171,6 +171,8 @@ func TestAnAddressLinkFollowsTheUser(t *testing.T) {
 	s.move("ann", annsEmail+".au")
 	s.suppress(notifyq.Suppression{Category: "news", Reason: notifyq.SuppressionUnsubscribe})
 	require.True(t, s.preference(email).Enabled, "that was bob")
+	s.move("bob", "Bob <"+annsEmail+">")
+	require.True(t, s.preference(email).Enabled, "bob only added his name")
 	s.choose(email, true)
 	require.Len(t, s.suppressions(), 1, "ann cannot resubscribe bob")
 }

@@ -175,13 +175,15 @@ update @user_contacts c set removed_at = statement_timestamp()
  where c.tenant = any(array[x.tenant]) and c.ref = any(array[x.ref::uuid]) and c.channel = any(array[x.channel])
    and c.canonical = any(array[x.canonical])`
 
+	// A new spelling of a current address keeps registered_at, which decides whose opt-outs the address has.
 	addContactsSQL = `
-insert into @user_contacts (tenant, device, ref, channel, canonical, address, subscription, registered_at)
+insert into @user_contacts as c (tenant, device, ref, channel, canonical, address, subscription, registered_at)
 select $1::text, $2::boolean, x.ref::uuid, x.channel, x.canonical, x.address, nullif(x.subscription, ''), statement_timestamp()
   from unnest($3::text[], $4::text[], $5::text[], $6::text[], $7::text[]) x (ref, channel, canonical, address, subscription)
 on conflict (tenant, ref, channel, canonical) do update
    set device = excluded.device, address = excluded.address, subscription = excluded.subscription,
-       registered_at = excluded.registered_at, removed_at = null
+       removed_at = null,
+       registered_at = case when excluded.device or c.device or c.removed_at is not null then excluded.registered_at else c.registered_at end
 returning 1`
 
 	// Addresses and devices are counted separately, so that refreshed tokens cannot push out a past address.

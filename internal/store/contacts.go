@@ -36,6 +36,13 @@ func (s *Store) KeepOptOuts(ctx context.Context, q Querier, addresses []string, 
 	return s.keepOptOuts(ctx, q, addresses, &tenant, false)
 }
 
+// IsOptOutOf reports whether an entry of a contact's address is that user's own choice. Entries from until on are another
+// owner's. until is zero if there is none.
+func (e *Suppression) IsOptOutOf(tenant, channel string, until time.Time) bool {
+	return e.Reason == SuppressUnsubscribe && e.Channel == channel && (e.Tenant == tenant || e.AllTenants) &&
+		(until.IsZero() || e.CreatedAt.Before(until))
+}
+
 var (
 	// An entry of a past address is its previous owner's if it was created before another user had the address alone.
 	addressOwnersSQL = register(`
@@ -79,8 +86,7 @@ func (s *Store) keepOptOuts(ctx context.Context, q Querier, addresses []string, 
 	var refs, categories, channels, times []string
 	for _, o := range owners {
 		for _, e := range entries[o.Address] {
-			theirs := e.Channel == o.Channel && (e.Tenant == o.Tenant || e.AllTenants) && (!o.Until.Valid || e.CreatedAt.Before(o.Until.Time))
-			if theirs && e.Reason == SuppressUnsubscribe && e.ExpiresAt.IsZero() { // a preference cannot expire
+			if e.IsOptOutOf(o.Tenant, o.Channel, o.Until.Time) && e.ExpiresAt.IsZero() { // a preference cannot expire
 				refs, categories = append(refs, o.Ref), append(categories, strings.ToLower(e.Category))
 				channels, times = append(channels, o.Channel), append(times, e.CreatedAt.UTC().Format(time.RFC3339Nano))
 			}
