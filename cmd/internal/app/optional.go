@@ -4,12 +4,37 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
+	"time"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/cmd/internal/provider"
 	"github.com/notifyq/notifyq/internal/wire/content"
 	"github.com/notifyq/notifyq/templates"
+	"github.com/notifyq/notifyq/users"
 )
+
+// This file connects the optional packages users and templates to a node.
+
+// newUsers returns nil without USERS.
+func (n *Node) newUsers() (*users.Client, error) {
+	s := n.cfg.Settings
+	if !s.Users {
+		return nil, nil
+	}
+	return users.New(n.pool, n.client, users.Config{
+		URL: s.PublicURL, Origins: s.UsersOrigins, Templates: n.templates, Retention: time.Duration(s.UsersRetentionDays) * day,
+	})
+}
+
+// attach adds the hooks of users and templates to a worker.
+func (n *Node) attach(cfg *notifyq.WorkerConfig) {
+	switch {
+	case n.users != nil:
+		n.users.Attach(cfg) // it also renders templates
+	case n.templates != nil:
+		cfg.Prepare = n.templates.Prepare
+	}
+}
 
 // loadTemplates returns nil without TEMPLATES_DIR.
 func (n *Node) loadTemplates() (*templates.Set, error) {
