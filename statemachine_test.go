@@ -140,7 +140,7 @@ var workerOperations = []jobOperation{
 		decide := func(now, _ time.Time, _ []store.Reservation) ([]store.Reservation, []store.Deferral) {
 			return nil, []store.Deferral{{ID: id, Token: id, Due: now.Add(time.Hour)}}
 		}
-		return errorOf(c.store.Admit(ctx, c.pool, nil, nil, []uuid.UUID{id}, decide))
+		return errorOf(c.store.Admit(ctx, c.pool, nil, nil, []uuid.UUID{id}, &store.UsageCheck{}, decide))
 	}},
 	{"move", "", func(ctx context.Context, c *Client, id uuid.UUID) error {
 		return errorOf(c.store.MoveJobs(ctx, c.pool, []store.Move{{Job: &store.Claimed{ID: id}, Token: id, Recipient: "new", RecipientKey: "new"}}))

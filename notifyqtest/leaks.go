@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"runtime/pprof"
 	"strings"
+	"testing"
 	"time"
 )
 
@@ -41,4 +42,19 @@ func goroutinesOf(mark string) string {
 		}
 	}
 	return strings.Join(found, "\n\n")
+}
+
+// runCheck runs a check as a subtest. A failed check can leave blocked calls behind, so leaks are reported only if it passed.
+func runCheck(t *testing.T, name string, check func(*testing.T) error) {
+	passed := false
+	left := withoutLeaks(func() {
+		passed = t.Run(name, func(t *testing.T) {
+			if err := check(t); err != nil {
+				t.Error(err)
+			}
+		})
+	})
+	if passed && left != "" {
+		t.Errorf("%s: leaked goroutines:\n%s", name, left)
+	}
 }

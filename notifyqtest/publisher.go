@@ -87,17 +87,6 @@ type PublisherHarness interface {
 //   - no goroutines leak.
 func TestPublisher(t *testing.T, open func(t *testing.T) PublisherHarness) {
 	for _, check := range publisherChecks() {
-		passed := false
-		left := withoutLeaks(func() {
-			passed = t.Run(check.name, func(t *testing.T) {
-				if err := check.run(t.Context(), open(t), patient()); err != nil {
-					t.Error(err)
-				}
-			})
-		})
-		// A failed check can leave blocked calls behind, so report leaks only if it passed.
-		if passed && left != "" {
-			t.Errorf("%s: leaked goroutines:\n%s", check.name, left)
-		}
+		runCheck(t, check.name, func(t *testing.T) error { return check.run(t.Context(), open(t), patient()) })
 	}
 }

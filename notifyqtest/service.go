@@ -60,16 +60,6 @@ type ProviderHarness interface {
 //   - no goroutines leak.
 func TestProvider(t *testing.T, open func(t *testing.T) ProviderHarness) {
 	for _, check := range providerChecks() {
-		passed := false
-		left := withoutLeaks(func() {
-			passed = t.Run(check.name, func(t *testing.T) {
-				if err := check.run(t.Context(), open(t), patient()); err != nil {
-					t.Error(err)
-				}
-			})
-		})
-		if passed && left != "" {
-			t.Errorf("%s: leaked goroutines:\n%s", check.name, left)
-		}
+		runCheck(t, check.name, func(t *testing.T) error { return check.run(t.Context(), open(t), patient()) })
 	}
 }

@@ -1,11 +1,12 @@
 package unsubscribe
 
 import (
-	"crypto/rand"
 	_ "embed"
 	"html/template"
 	"net/http"
 	"sync"
+
+	"github.com/notifyq/notifyq/internal/policy/optout"
 )
 
 //go:embed page.html
@@ -43,20 +44,7 @@ func errorPage(status int) page {
 }
 
 func (p page) write(w http.ResponseWriter) {
-	p.Nonce = rand.Text()
-	h := w.Header()
-	h.Set("Content-Type", "text/html; charset=utf-8")
-	h.Set("Content-Security-Policy",
-		"default-src 'none'; style-src 'nonce-"+p.Nonce+"'; img-src data:; form-action 'self'; base-uri 'none'; frame-ancestors 'none'")
-	h.Set("Cross-Origin-Opener-Policy", "unsafe-none") // a stricter value blocks links from sandboxed webmail frames
-	h.Set("X-Content-Type-Options", "nosniff")
-	h.Set("X-Robots-Tag", "noindex")
-	h.Set("Referrer-Policy", "no-referrer")
-	h.Set("Cache-Control", "no-store")
-	h.Set("Allow", "GET, HEAD, POST")
-	if p.status == http.StatusServiceUnavailable {
-		h.Set("Retry-After", "60")
-	}
-	w.WriteHeader(p.status)
+	w.Header().Set("Allow", "GET, HEAD, POST")
+	p.Nonce = optout.WritePageHeader(w, p.status)
 	_ = pageTemplate().Execute(w, p) // fails only if the client has disconnected
 }

@@ -2,7 +2,6 @@ package users
 
 import (
 	"context"
-	"crypto/rand"
 	_ "embed"
 	"html/template"
 	"net/http"
@@ -11,6 +10,7 @@ import (
 	"sync"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/policy/optout"
 )
 
 //go:embed page.html
@@ -43,20 +43,7 @@ func (h *handler) page(w http.ResponseWriter, r *http.Request) {
 	if err != nil {
 		v = errorView(h.problem(r.Context(), err).Status)
 	}
-	v.Nonce = rand.Text()
-	header := w.Header()
-	header.Set("Content-Type", "text/html; charset=utf-8")
-	header.Set("Content-Security-Policy",
-		"default-src 'none'; style-src 'nonce-"+v.Nonce+"'; img-src data:; form-action 'self'; base-uri 'none'; frame-ancestors 'none'")
-	header.Set("Cross-Origin-Opener-Policy", "unsafe-none") // a stricter value blocks links from sandboxed webmail frames
-	header.Set("X-Content-Type-Options", "nosniff")
-	header.Set("X-Robots-Tag", "noindex")
-	header.Set("Referrer-Policy", "no-referrer")
-	header.Set("Cache-Control", "no-store")
-	if v.status == http.StatusServiceUnavailable {
-		header.Set("Retry-After", "60")
-	}
-	w.WriteHeader(v.status)
+	v.Nonce = optout.WritePageHeader(w, v.status)
 	_ = pageTemplate().Execute(w, v) // fails only if the client has disconnected
 }
 

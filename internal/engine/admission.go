@@ -88,7 +88,7 @@ func (s *starter) admitOnce(ctx context.Context, jobs []*Job, canStart int) (dec
 	ctx, cancel := s.e.call(ctx)
 	defer cancel()
 	usage := store.UsageCheck{Readings: ratelimit.UsageReadings(requests)}
-	deferred, err = s.e.cfg.Store.AdmitWith(ctx, s.e.cfg.AdmitPool, locks, readings, ids(jobs), &usage,
+	deferred, err = s.e.cfg.Store.Admit(ctx, s.e.cfg.AdmitPool, locks, readings, ids(jobs), &usage,
 		func(now, sent time.Time, reserved []store.Reservation) (reserve []store.Reservation, deferrals []store.Deferral) {
 			s.admissionSentAt = sent
 			decisions = s.limits.Decide(now, reserved, requests, usage.Found...)

@@ -156,13 +156,8 @@ func DeferredPastExpiry(nextAttemptAt, expiresAt time.Time) bool {
 type Decide func(now, sent time.Time, reserved []Reservation) (reserve []Reservation, deferrals []Deferral)
 
 // Admit locks the recipients, reads their reservations, calls decide and writes the result. It returns the IDs of the
-// deferred jobs, omitting jobs whose claims were lost.
-func (s *Store) Admit(ctx context.Context, pool *pgxpool.Pool, locks []int64, readings []Reading, jobs []uuid.UUID, decide Decide) ([]uuid.UUID, error) {
-	return s.AdmitWith(ctx, pool, locks, readings, jobs, &UsageCheck{}, decide)
-}
-
-// AdmitWith is like Admit, and applies category limits in the same transaction.
-func (s *Store) AdmitWith(
+// deferred jobs, omitting jobs whose claims were lost. It applies category limits in the same transaction.
+func (s *Store) Admit(
 	ctx context.Context, pool *pgxpool.Pool, locks []int64, readings []Reading, jobs []uuid.UUID, usage *UsageCheck, decide Decide,
 ) ([]uuid.UUID, error) {
 	var deferred []uuid.UUID

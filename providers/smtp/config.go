@@ -13,6 +13,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/wire/baseurl"
 	"github.com/notifyq/notifyq/internal/wire/mailaddr"
 	"github.com/notifyq/notifyq/message"
 )
@@ -155,7 +156,7 @@ func (c Config) validate() error {
 	switch {
 	case c.Host == "":
 		return invalid("Host", "is required")
-	case net.ParseIP(c.Host) == nil && !isHostname(c.Host):
+	case net.ParseIP(c.Host) == nil && !baseurl.IsHostname(c.Host):
 		return invalid("Host", "must be a host name or an IP address, without port")
 	case c.Port < 0 || c.Port > 65535:
 		return invalid("Port", "must be 1 to 65535, or 0 for the default")
@@ -219,20 +220,6 @@ func domainOr(field, value, fallback string) (string, error) {
 
 func isLoopback(host string) bool {
 	return strings.EqualFold(host, "localhost") || net.ParseIP(host).IsLoopback()
-}
-
-// isHostname accepts more than mail domains: container hostnames may have underscores.
-func isHostname(host string) bool {
-	if len(host) > mailaddr.MaxDomainBytes {
-		return false
-	}
-	for _, r := range host {
-		letter := 'a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9'
-		if !letter && r != '-' && r != '_' && r != '.' {
-			return false
-		}
-	}
-	return true
 }
 
 func durationOr(value, fallback time.Duration) time.Duration {

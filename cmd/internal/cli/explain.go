@@ -23,11 +23,7 @@ func explainCommand() command {
 }
 
 func (s *session) explain(ctx context.Context, args []string) error {
-	given, err := one(args, "job ID, recipient or idempotency key")
-	if err != nil {
-		return err
-	}
-	f, err := s.find(ctx, given)
+	f, err := s.find(ctx, args)
 	if err != nil {
 		return err
 	}

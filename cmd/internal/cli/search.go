@@ -113,7 +113,11 @@ type found struct {
 const maxOthers = 100
 
 // find returns the latest job with the given ID, recipient, user, idempotency key or provider ID.
-func (s *session) find(ctx context.Context, given string) (f found, err error) {
+func (s *session) find(ctx context.Context, args []string) (f found, err error) {
+	given, err := one(args, "job ID, recipient or idempotency key")
+	if err != nil {
+		return f, err
+	}
 	given = strings.TrimSpace(given)
 	what := "recipient, user, idempotency key or provider ID"
 	if isID(given) {

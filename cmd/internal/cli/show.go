@@ -23,11 +23,7 @@ func showCommand() command {
 }
 
 func (s *session) show(ctx context.Context, args []string) error {
-	given, err := one(args, "job ID, recipient or idempotency key")
-	if err != nil {
-		return err
-	}
-	f, err := s.find(ctx, given)
+	f, err := s.find(ctx, args)
 	if err != nil {
 		return err
 	}
@@ -139,11 +135,7 @@ func historyCommand() command {
 }
 
 func (s *session) history(ctx context.Context, args []string) error {
-	given, err := one(args, "job ID, recipient or idempotency key")
-	if err != nil {
-		return err
-	}
-	f, err := s.find(ctx, given)
+	f, err := s.find(ctx, args)
 	if err != nil {
 		return err
 	}

@@ -33,7 +33,7 @@ func (a *admission) ask(ctx context.Context, job uuid.UUID, lock int64, reached 
 	key := a.limits.Key("", "u@example.test")
 	asks := []Request{{JobID: job, Key: key, Channel: "EMAIL", CanStart: true, StartsIn: time.Millisecond}}
 	admitted := false
-	_, err := a.store.Admit(ctx, a.db.Pool, []int64{lock}, a.limits.Readings(key), []uuid.UUID{job},
+	_, err := a.store.Admit(ctx, a.db.Pool, []int64{lock}, a.limits.Readings(key), []uuid.UUID{job}, &store.UsageCheck{},
 		func(now, _ time.Time, existing []store.Reservation) (reserve []store.Reservation, send []store.Deferral) {
 			if reached != nil {
 				reached(existing)
@@ -204,7 +204,7 @@ func TestRateLimitSimulationReadsLikeTheStore(t *testing.T) {
 	require.NoError(t, rows.Err())
 	key := a.limits.Key("", "u@example.test")
 	job := uuid.New()
-	_, err = a.store.Admit(t.Context(), a.db.Pool, []int64{1}, a.limits.Readings(key), []uuid.UUID{job},
+	_, err = a.store.Admit(t.Context(), a.db.Pool, []int64{1}, a.limits.Readings(key), []uuid.UUID{job}, &store.UsageCheck{},
 		func(now, _ time.Time, existing []store.Reservation) ([]store.Reservation, []store.Deferral) {
 			want := make(map[uuid.UUID]bool)
 			for _, r := range sim.existing(now, []Request{{JobID: job, Key: key, Channel: "EMAIL"}}) {

@@ -116,7 +116,7 @@ func TestFirstAdmissionsWaitForFullAdmission(t *testing.T) {
 	a := newAdmission(t, Limit{Max: 1, Window: time.Hour})
 	key := a.limits.Key("", "u@example.test")
 	var meanwhile error
-	_, err := a.store.Admit(t.Context(), a.db.Pool, []int64{5}, a.limits.Readings(key), nil,
+	_, err := a.store.Admit(t.Context(), a.db.Pool, []int64{5}, a.limits.Readings(key), nil, &store.UsageCheck{},
 		func(time.Time, time.Time, []store.Reservation) ([]store.Reservation, []store.Deferral) {
 			_, _, meanwhile = a.store.AdmitFirst(t.Context(), a.db.Pool, []store.FirstAdmission{{JobID: uuid.New(), Key: key, Lock: 5, Channel: "EMAIL"}}, time.Hour, 0)
 			return nil, nil

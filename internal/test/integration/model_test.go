@@ -354,7 +354,7 @@ func (m *model) settle(r *rapid.T) {
 
 func (m *model) deferClaim(r *rapid.T) {
 	c := m.held(r)[0]
-	done, err := m.b.store.Admit(m.ctx, m.b.Pool, nil, nil, nil,
+	done, err := m.b.store.Admit(m.ctx, m.b.Pool, nil, nil, nil, &store.UsageCheck{},
 		func(now, _ time.Time, _ []store.Reservation) ([]store.Reservation, []store.Deferral) {
 			return nil, []store.Deferral{{ID: c.id, Token: c.token, Due: now.Add(time.Hour)}}
 		})

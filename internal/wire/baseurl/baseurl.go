@@ -1,4 +1,4 @@
-// Package baseurl validates the URL under which a service is reachable from the internet.
+// Package baseurl validates the URL under which a service is reachable from the internet, and host names.
 package baseurl
 
 import (
@@ -27,4 +27,18 @@ func Parse(text string) (string, error) {
 		return "", errors.New("must be an ASCII URL such as https://notify.example.com, without credentials, a query or a fragment")
 	}
 	return strings.TrimRight(u.Scheme+text[len(u.Scheme):], "/"), nil
+}
+
+// IsHostname accepts more than DNS does, because names in container networks can contain underscores.
+func IsHostname(host string) bool {
+	if len(host) > 253 {
+		return false
+	}
+	for _, r := range host {
+		letter := 'a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9'
+		if !letter && r != '-' && r != '_' && r != '.' {
+			return false
+		}
+	}
+	return true
 }

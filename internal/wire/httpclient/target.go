@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/notifyq/notifyq/internal/wire/baseurl"
 )
 
 // badPorts are blocked by the Fetch standard, to prevent cross-protocol attacks.
@@ -64,12 +66,12 @@ func (g Guard) brokenHostRule(host string) string {
 		switch {
 		case !g.Allows(addr):
 			return refused
-		case addr.Zone() != "" && !isHostname(addr.Zone()): // otherwise net/http would reject it for every event
+		case addr.Zone() != "" && !baseurl.IsHostname(addr.Zone()): // otherwise net/http would reject it for every event
 			return "must have a zone of letters, digits, '-', '_' and '.'"
 		}
 		return ""
 	}
-	if !isHostname(host) {
+	if !baseurl.IsHostname(host) {
 		return "must have a host of letters, digits, '-', '_' and '.'"
 	}
 	labels := strings.Split(strings.ToLower(strings.TrimSuffix(host, ".")), ".")
@@ -104,18 +106,4 @@ func isNumber(label string) bool {
 		_, err := strconv.ParseUint(string(r), base, 8)
 		return err != nil
 	}) < 0
-}
-
-// isHostname accepts more than DNS does, because names in container networks can contain underscores.
-func isHostname(host string) bool {
-	if len(host) > 253 {
-		return false
-	}
-	for _, r := range host {
-		letter := 'a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9'
-		if !letter && r != '-' && r != '_' && r != '.' {
-			return false
-		}
-	}
-	return true
 }
