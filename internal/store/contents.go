@@ -27,8 +27,11 @@ var storeContentSQL = register(`select @store_content($1::text, $2::text)`)
 // StoreContent stores a string for later references and returns its hash.
 func (s *Store) StoreContent(ctx context.Context, q Querier, tenant, text string) (hash string, err error) {
 	err = q.QueryRow(ctx, s.sql(storeContentSQL), text, tenant).Scan(&hash)
-	if Code(err) == "NQ002" {
+	switch Code(err) {
+	case "NQ002":
 		return "", &CapError{Cap: CapContentBytes}
+	case "NQ003":
+		return "", ErrTenantPurging
 	}
 	return hash, err
 }

@@ -30,6 +30,10 @@ begin
         raise invalid_parameter_value using message = 'content: must be 1 to 41943040 bytes';
     elsif octet_length(t) > 64 or t ~ '[[:cntrl:]]' then
         raise invalid_parameter_value using message = 'tenant: must be at most 64 bytes, without control characters';
+    elsif t <> '' then
+        if exists (select from {{.Schema}}.tenant_purges p where p.tenant = t and p.finished_at is null) then
+            raise sqlstate 'NQ003' using message = 'tenant: is being purged';
+        end if;
     end if;
     select c.id into stored from {{.Schema}}.contents c where c.hash = digest and c.tenant = t limit 1 for key share;
     if stored is null and t <> '' then

@@ -14,12 +14,7 @@ import (
 func TestSystemPurgeFindsATenantThatHasOnlyContents(t *testing.T) {
 	t.Parallel()
 	b, ctx := newBundle(t), t.Context()
-	upload := func(tenant string) {
-		_, err := b.store.StoreContent(ctx, b.Pool, tenant, "of-"+tenant) // as in SQL, which a purge does not refuse
-		require.NoError(t, err)
-	}
-	upload("bolt")
-	upload("dune")
+	b.exec(`select @store_content('of-bolt', 'bolt'), @store_content('of-dune', 'dune')`)
 	_, err := b.client.PurgeTenant(ctx, "dune", operator)
 	require.NoError(t, err)
 	b.exec(`update @tenant_purges set started_at = now() - interval '1 minute'`)
@@ -28,7 +23,8 @@ func TestSystemPurgeFindsATenantThatHasOnlyContents(t *testing.T) {
 		require.NoError(t, err)
 		require.True(t, advanced)
 	}
-	upload("dune") // after its step
+	// A transaction that began before the purge can commit after its step.
+	b.exec(`insert into @contents (keep_until, tenant, hash, data) values (now() + interval '1 day', 'dune', repeat('0', 64), 'late')`)
 	require.NoError(t, b.continuePurge("dune"))
 	require.Equal(t, "bolt", one[string](b, `select string_agg(tenant, ' ') from @contents`))
 }
@@ -47,6 +43,7 @@ func TestSystemPurgeRefusesToSetUpItsTenant(t *testing.T) {
 		_, _, errs["key"] = client.TenantKeys().Create(ctx, tenant, tenant, []string{"read"}, 0, operator)
 		_, errs["senders"] = client.TenantSenders().Set(ctx, tenant, nil, operator)
 		_, _, errs["endpoint"] = own.WebhookEndpoints().Create(ctx, "crm", notifyq.WebhookSettings{URL: "https://example.com/hooks"}, operator)
+		_, errs["content in SQL"] = b.store.StoreContent(ctx, b.Pool, tenant, "text")
 		errs["policy"] = own.Policies().Set(ctx, "news", quietNights, operator)
 		return errs
 	}
