@@ -100,9 +100,9 @@ func (r *reputationRule) alarms(scopes []store.Reputation) (all []Problem) {
 
 func (r *reputationRule) describe(p Problem, scope *store.Reputation, percent float64) Problem {
 	p.Tenant, p.Group, p.Category = *scope.Tenant, *cmp.Or(scope.Group, new("")), *cmp.Or(scope.Category, new(""))
-	jobs, base := p.Channel+" jobs", "sent"
+	jobs, base := p.Channel+" jobs of the default tenant", "sent"
 	if p.Tenant != "" {
-		jobs += ` of tenant "` + p.Tenant + `"`
+		jobs = p.Channel + ` jobs of tenant "` + p.Tenant + `"`
 	}
 	switch {
 	case p.Group != "":

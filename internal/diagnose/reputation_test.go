@@ -56,3 +56,10 @@ func TestFewComplaintsInASampleOfManyRaiseNoAlarm(t *testing.T) {
 	s.reputations[0].RecentComplaints = 3
 	require.Len(t, s.report().Problems, 1)
 }
+
+func TestAlarmNamesTheDefaultTenant(t *testing.T) {
+	t.Parallel()
+	s := healthyQueue()
+	s.reputations = []store.Reputation{groupRates("", "spring", 250, 10, 0)}
+	require.Equal(t, `SMS jobs of the default tenant in group "spring" have a bounce rate of 4.00%: 10 of 250 sent.`, s.report().Problems[0].Text)
+}

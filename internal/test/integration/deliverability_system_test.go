@@ -115,7 +115,7 @@ func TestSystemAlarmsSurviveOtherTraffic(t *testing.T) {
 	}
 	want := []string{
 		`EMAIL jobs of tenant "acme" in group "spring" have a bounce rate of 22.22%: 14 of 63 sent.`,
-		`EMAIL jobs in category "receipts" have a bounce rate of 50.00%: 10 of 20 sampled.`, // the default tenant has no index
+		`EMAIL jobs of the default tenant in category "receipts" have a bounce rate of 50.00%: 10 of 20 sampled.`, // the default tenant has no index
 		`EMAIL jobs of tenant "bolt" without a group or category have a complaint rate of 6.00%: 3 of 50 sent.`,
 	}
 	// The category of acme's campaigns is at 2.4% too, with 12 bounces that the first alarm does not explain.
