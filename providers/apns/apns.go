@@ -37,6 +37,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/secret"
+	"github.com/notifyq/notifyq/internal/policy/members"
 	"github.com/notifyq/notifyq/providers/internal/es256"
 	"github.com/notifyq/notifyq/providers/internal/payload"
 	"github.com/notifyq/notifyq/providers/internal/push"
@@ -136,7 +137,7 @@ func Check(payload json.RawMessage) error {
 
 // Deliver sends one message to one device. See docs/providers/apns.md for how responses are classified.
 func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
-	return p.api.DeliverMessage(ctx, d, payload.Push)
+	return p.api.DeliverMessage(ctx, d, members.Push)
 }
 
 // CloseIdleConnections closes idle connections, which otherwise time out after 90 s.

@@ -33,6 +33,7 @@ import (
 	"strings"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/policy/members"
 	"github.com/notifyq/notifyq/providers/internal/payload"
 	"github.com/notifyq/notifyq/providers/internal/push"
 	"github.com/notifyq/notifyq/providers/internal/vendorapi"
@@ -111,7 +112,7 @@ func Check(payload json.RawMessage) error {
 
 // Deliver sends one message to one device. See docs/providers/fcm.md for how responses are classified.
 func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
-	return p.api.DeliverMessage(ctx, d, payload.Push)
+	return p.api.DeliverMessage(ctx, d, members.Push)
 }
 
 // CloseIdleConnections closes idle connections, which otherwise time out after 90 s.

@@ -36,7 +36,7 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/providers/internal/payload"
+	"github.com/notifyq/notifyq/internal/policy/members"
 	"github.com/notifyq/notifyq/providers/internal/sms"
 	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
@@ -113,7 +113,7 @@ func Check(payload json.RawMessage) error {
 
 // Deliver sends one message to one number. See docs/providers/twilio.md for how responses are classified.
 func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
-	return p.api.DeliverMessage(ctx, d, payload.Text)
+	return p.api.DeliverMessage(ctx, d, members.Text)
 }
 
 // CloseIdleConnections closes idle connections, which otherwise time out after 90 s.

@@ -52,6 +52,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/secret"
+	"github.com/notifyq/notifyq/internal/policy/members"
 	"github.com/notifyq/notifyq/internal/wire/httpclient"
 	"github.com/notifyq/notifyq/providers/internal/es256"
 	"github.com/notifyq/notifyq/providers/internal/payload"
@@ -139,7 +140,7 @@ func Check(payload json.RawMessage) error {
 
 // Deliver sends one message to one browser. See docs/providers/webpush.md for how responses are classified.
 func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
-	receipt, err := p.api.DeliverMessage(ctx, d, payload.Push)
+	receipt, err := p.api.DeliverMessage(ctx, d, members.Push)
 	if notifyq.ScopeOf(err) == notifyq.ScopeDestination && !recipientIsEndpoint(d) {
 		// The worker derives the destination from the recipient, and would hold back an unrelated mail domain or host.
 		err = notifyq.WithScope(err, notifyq.ScopeRecipient)

@@ -14,8 +14,10 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/policy/members"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/store/schema"
+	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
 
 // refusedPrefix marks recipients that the mock provider rejects permanently.
@@ -151,7 +153,23 @@ func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Rec
 	if p.Accepted != nil {
 		p.Accepted(d)
 	}
-	return notifyq.Receipt{ProviderID: id}, nil
+	return notifyq.Receipt{ProviderID: id, Warning: warning(d)}, nil
+}
+
+var formats = map[notifyq.Channel]members.Format{
+	notifyq.ChannelEmail: members.Email, notifyq.ChannelSMS: members.Text, notifyq.ChannelPush: members.Push,
+}
+
+// warning returns a real provider's warning if a member is misspelled. Other members may be meant for the HTTP provider,
+// which forwards them.
+func warning(d notifyq.Delivery) string {
+	base, _, _ := strings.Cut(string(d.Channel), ".")
+	if format := formats[notifyq.Channel(base)]; format != nil && strictjson.Valid(d.Payload) {
+		if text := format.Ignored(d.Payload); strings.Contains(text, store.WarningHint) {
+			return text
+		}
+	}
+	return ""
 }
 
 func (p *Provider) accept(ctx context.Context, key uuid.UUID) (id string, repeats int64, err error) {

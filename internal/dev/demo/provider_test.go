@@ -160,3 +160,21 @@ func TestMockSettings(t *testing.T) {
 		require.Error(t, err)
 	}
 }
+
+func TestProviderWarnsAboutMisspelledMembers(t *testing.T) {
+	t.Parallel()
+	p := newProvider(t, dbtest.New(t), 0)
+	for _, c := range [][3]string{
+		{"EMAIL", `{"subject":"s","htlm":"x"}`, "the provider ignored payload members: htlm (did you mean html?)"},
+		{"PUSH.ios", `{"titel":"x"}`, "the provider ignored payload members: titel (did you mean title?)"},
+		{"EMAIL", `{"html":"x","orderId":1}`, ""},
+		{"EMAIL", `"htlm"`, ""},
+		{"CRM", `{"htlm":"x"}`, ""},
+	} {
+		d := delivery("a@example.com")
+		d.Channel, d.Payload = notifyq.Channel(c[0]), []byte(c[1])
+		receipt, err := p.Deliver(t.Context(), d)
+		require.NoError(t, err)
+		require.Equal(t, c[2], receipt.Warning, c)
+	}
+}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/intake/address"
+	"github.com/notifyq/notifyq/internal/policy/members"
 	"github.com/notifyq/notifyq/internal/wire/mailaddr"
 	"github.com/notifyq/notifyq/message"
 	"github.com/notifyq/notifyq/providers/internal/payload"
@@ -58,7 +59,7 @@ func Prepare(d notifyq.Delivery, sender Sender, parse Parser) (m Message, err er
 	if !d.Legacy && m.Template == nil && lacksImage(m.Email) {
 		m.Warn("html refers to a cid: image that is not among the attachments")
 	}
-	if ignored := payload.Email.Ignored(d.Payload); ignored != "" && !d.Legacy {
+	if ignored := members.Email.Ignored(d.Payload); ignored != "" && !d.Legacy {
 		m.Warn(ignored)
 	}
 	for i, a := range m.Attachments {
@@ -73,7 +74,7 @@ func PrepareForSMTP(d notifyq.Delivery, sender Sender) (Message, error) {
 		d.Payload = without(d.Payload, ignoredInLegacySMTP)
 	}
 	m, err := Prepare(d, sender, ParseForSMTP)
-	if err == nil && payload.Has(d.Payload, "template") { // ParseForSMTP drops a malformed one
+	if err == nil && members.Has(d.Payload, "template") { // ParseForSMTP drops a malformed one
 		m.Warn("template is not supported by SMTP: the payload's subject and body were sent")
 	}
 	return m, err

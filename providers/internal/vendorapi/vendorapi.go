@@ -17,8 +17,8 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/policy/members"
 	"github.com/notifyq/notifyq/internal/wire/httpclient"
-	"github.com/notifyq/notifyq/providers/internal/payload"
 )
 
 const (
@@ -85,7 +85,7 @@ func (a *API) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt,
 }
 
 // DeliverMessage is Deliver for a provider that reads only a format's members. The receipt warns about the others.
-func (a *API) DeliverMessage(ctx context.Context, d notifyq.Delivery, format payload.Format) (notifyq.Receipt, error) {
+func (a *API) DeliverMessage(ctx context.Context, d notifyq.Delivery, format members.Format) (notifyq.Receipt, error) {
 	receipt, err := a.Deliver(ctx, d)
 	if err == nil {
 		receipt.Warning = strings.Trim(receipt.Warning+"; "+format.Ignored(d.Payload), "; ")

@@ -1,4 +1,5 @@
-package payload
+// Package members warns about the members of a payload that the built-in providers ignore.
+package members
 
 import (
 	"fmt"
