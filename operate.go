@@ -220,7 +220,11 @@ func (c *Client) CancelMany(ctx context.Context, p CancelParams) (done Cancelled
 		c.log.Info("jobs.cancelled", "cancelled", done.Count, "actor", p.Operation.Actor)
 	}
 	if err == nil && p.Filter.Cursor == "" {
-		c.warn(ctx, "cancel", c.filterTarget(&p.Filter, done.Count))
+		t := c.filterTarget(&p.Filter, done.Count)
+		if done.Count == 0 {
+			t.Unmatched = resolved
+		}
+		c.warn(ctx, "cancel", t)
 	}
 	return done, databaseError("cancel", err)
 }

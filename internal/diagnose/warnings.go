@@ -10,6 +10,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/internal/base/suggest"
@@ -23,6 +24,9 @@ const (
 	maxWarnings = 3
 	// maxTenantScan is how many tenants with the same initial are searched for a suggestion.
 	maxTenantScan = 1000
+	// No index has a job's category, so only the newest jobs are searched for another spelling.
+	maxCategoryScan  = 1000
+	categoryScanTime = 200 * time.Millisecond
 )
 
 // Target holds the names that an operator action was given. Empty names are ignored.
@@ -40,6 +44,8 @@ type Target struct {
 	Group store.GroupKey
 	// User is the user of a filter that matched nothing.
 	User store.UserKey
+	// Unmatched is a filter that matched nothing. Its category is checked.
+	Unmatched store.Filter
 }
 
 // Warnings describes the names in t that are probably mistakes. After an error, it returns the warnings found so far.
@@ -62,6 +68,12 @@ func (r Reader) Warnings(ctx context.Context, t Target) (all []string, err error
 			all = append(all, fmt.Sprintf("Group names are case-sensitive. Did you mean %q?", names[0]))
 		}
 	}
+	if err == nil && t.Unmatched.Category != "" {
+		var name string
+		if name, err = r.categorySpelling(ctx, t.Unmatched); name != "" {
+			all = append(all, fmt.Sprintf("Category names are case-sensitive. Did you mean %q?", name))
+		}
+	}
 	if err != nil || t.Policy.Category == "" {
 		return all, err
 	}
@@ -70,6 +82,26 @@ func (r Reader) Warnings(ctx context.Context, t Target) (all []string, err error
 		all = append(all, fmt.Sprintf("The category %q has a separate policy, because names are case-sensitive.", policies[i].Category))
 	}
 	return all, err
+}
+
+// categorySpelling returns f's category in another case, as a job that matches the rest of f or a default policy has it, or "".
+func (r Reader) categorySpelling(ctx context.Context, f store.Filter) (string, error) {
+	given := f.Category
+	f.Category = ""
+	page, err := r.Store.List(ctx, r.Pool, f, uuid.Max, maxCategoryScan, categoryScanTime)
+	if err != nil {
+		return "", err
+	}
+	for i := range page.Jobs {
+		if name := page.Jobs[i].Category; name != given && strings.EqualFold(name, given) {
+			return name, nil
+		}
+	}
+	policies, err := r.Store.Policies(ctx, r.Pool, []store.PolicyKey{{Category: given}}, true)
+	if len(policies) == 0 || slices.ContainsFunc(policies, func(p store.Policy) bool { return p.Category == given }) {
+		return "", err
+	}
+	return policies[0].Category, err
 }
 
 func (r Reader) tenantWarnings(ctx context.Context, t Target) (all []string, err error) {

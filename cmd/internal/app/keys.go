@@ -182,7 +182,7 @@ func (p Process) changeKeys(ctx context.Context, what string, command keyCommand
 		err = &schema.Error{Problem: schema.Outdated, Schema: s.DatabaseSchema, Found: version}
 	}
 	if err == nil {
-		err = command.run(&keyTool{p, pool, store.NewAPIKeys(s.DatabaseSchema)}, ctx, a)
+		err = command.run(&keyTool{p, pool, store.NewAPIKeys(s.DatabaseSchema), store.New(s.DatabaseSchema, store.Guards{})}, ctx, a)
 	}
 	if err == nil {
 		return exitOK

@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/internal/base/apikey"
+	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -20,6 +21,7 @@ type keyTool struct {
 	p     Process
 	pool  *pgxpool.Pool
 	table *store.APIKeys
+	queue *store.Store
 }
 
 // keyRefusal is an error that is safe to print.
@@ -51,7 +53,15 @@ func (k *keyTool) create(ctx context.Context, a *keyArgs) error {
 		return keyRefusal("a key named " + a.name + " already exists: rotate it, or revoke it first")
 	}
 	key.ExpiresAt = expires
-	return k.hand(secret, &key)
+	if err := k.hand(secret, &key); err != nil || a.tenant == "*" {
+		return err
+	}
+	// The key exists, so a failed check must not fail the command.
+	warnings, _ := diagnose.Reader{Store: k.queue, Pool: k.pool}.Warnings(ctx, diagnose.Target{Tenants: []string{a.tenant}})
+	for _, text := range warnings {
+		k.say("Warning: %s", text)
+	}
+	return nil
 }
 
 func (k *keyTool) rotate(ctx context.Context, a *keyArgs) error {

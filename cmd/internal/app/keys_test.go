@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/cmd/internal/settings"
 	"github.com/notifyq/notifyq/internal/server/auth"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
@@ -74,6 +75,28 @@ func TestKeysCreateRotateRevokeAndList(t *testing.T) {
 	require.Equal(t, []any{"ann", "shop", []string{"read", "operate"}}, []any{revoked.Name, revoked.Tenant, revoked.Scopes})
 	require.NotNil(t, revoked.RevokedAt)
 	require.NotContains(t, out, "notifyq_")
+}
+
+func TestKeysCreateWarnsAboutAMisspelledTenant(t *testing.T) {
+	t.Parallel()
+	db := dbtest.New(t)
+	client, err := notifyq.NewClient(db.Pool, notifyq.ClientConfig{Schema: db.Schema})
+	require.NoError(t, err)
+	_, err = client.Schedule(t.Context(), notifyq.Notification{
+		IdempotencyKey: "k", Tenant: "acme", Channel: notifyq.ChannelEmail, Recipient: "ann@example.com", Payload: []byte(`{}`),
+	})
+	require.NoError(t, err)
+	environ := []string{"DATABASE_URL=" + db.URL, "DATABASE_SCHEMA=" + db.Schema}
+	for i, tenant := range []string{"Acme", "acme", "new", "*", ""} {
+		secret, errOut, code := keysCommand(t, environ, "create", fmt.Sprint("key-", i), "-tenant", tenant, "-scopes", "read")
+		require.Equal(t, exitOK, code, errOut)
+		require.Regexp(t, `\Anotifyq_\w+\n\z`, secret)
+		if tenant == "Acme" {
+			require.Regexp(t, `Warning: .* Did you mean "acme"\?`, errOut)
+		} else {
+			require.NotContains(t, errOut, "Warning")
+		}
+	}
 }
 
 func TestKeysCommandReportsInvalidArguments(t *testing.T) {

@@ -21,10 +21,11 @@ func TestSystemActionsThatMissTheirTargetWarn(t *testing.T) {
 	require.Empty(t, l.run(t, "suppressions", "add", "bob@example.com", "-channel", "EMAIL", "-reason", "r").err, "nobody uses tenants")
 	for _, tenant := range []string{"acme", "BigCorp", "bolt", "Bolt"} {
 		_, err := l.client.ForTenant(tenant).Schedule(t.Context(), notifyq.Notification{
-			IdempotencyKey: "k", Group: "spring", Channel: notifyq.ChannelEmail, Recipient: "ann@example.com", Payload: []byte(`{}`),
+			IdempotencyKey: "k", Group: "spring", Category: tenant + "-news", Channel: notifyq.ChannelEmail, Recipient: "ann@example.com", Payload: []byte(`{}`),
 		})
 		require.NoError(t, err)
 	}
+	require.NoError(t, l.client.Policies().Set(t.Context(), "offers", notifyq.Policy{Essential: true}, notifyq.Operation{Actor: "ann"}))
 	const acme = `No job has the tenant "Acme", so this affects no existing job. Did you mean "acme"?`
 	for _, c := range []struct {
 		line, warning string
@@ -48,6 +49,11 @@ func TestSystemActionsThatMissTheirTargetWarn(t *testing.T) {
 		{"cancel -group g -dry-run", "covers only jobs without a tenant", exitDone},
 		{"cancel -group Spring -tenant acme -dry-run", `Did you mean "spring"?`, exitDone},
 		{"cancel -group spring -tenant acme -category none -dry-run", "", exitDone},
+		{"cancel -category Acme-News -dry-run", `Category names are case-sensitive. Did you mean "acme-news"?`, exitDone},
+		{"cancel -category Acme-News -tenant BigCorp -dry-run", "", exitDone},
+		{"cancel -category acme-news -dry-run", "", exitDone},
+		{"cancel -category Offers -dry-run", `Did you mean "offers"?`, exitDone},
+		{"cancel -category offers -dry-run", "", exitDone},
 		{"erase ann@example.com -tenant Acme -dry-run", acme, exitDone},
 		{"redrive -tenant Acme -dry-run", acme, exitDone},
 		{"policies delete news -tenant Acme", acme, exitNotFound},
