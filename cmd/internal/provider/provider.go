@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"strings"
+	"sync"
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
@@ -54,7 +56,7 @@ func New(s settings.Settings, pool *pgxpool.Pool, logger *slog.Logger) (Set, err
 			}
 			made[name], set.made = p, append(set.made, p)
 		}
-		set.Channels[channel] = channelConfig(s, channel, made)
+		set.Channels[channel] = channelConfig(s, channel, made, logger)
 	}
 	if len(set.Channels) == 0 {
 		return Set{}, errors.New("CHANNELS: must include a channel that PROVIDER serves")
@@ -63,7 +65,7 @@ func New(s settings.Settings, pool *pgxpool.Pool, logger *slog.Logger) (Set, err
 }
 
 // channelConfig returns a channel's only provider, or its route.
-func channelConfig(s settings.Settings, channel notifyq.Channel, made map[string]notifyq.Provider) notifyq.ProviderConfig {
+func channelConfig(s settings.Settings, channel notifyq.Channel, made map[string]notifyq.Provider, log *slog.Logger) notifyq.ProviderConfig {
 	config := func(name string, l settings.Limits) notifyq.ProviderConfig {
 		return notifyq.ProviderConfig{
 			Provider: made[name], Timeout: l.Timeout, Concurrency: l.Concurrency, RatePerSecond: l.RatePerSecond, RateShared: l.RateShared,
@@ -84,9 +86,28 @@ func channelConfig(s settings.Settings, channel notifyq.Channel, made map[string
 	cfg := config("", own.Limits)
 	cfg.Route = &notifyq.Route{Failover: members[:len(failover)], Accounts: members[len(failover):], AllowDuplicates: own.AllowDuplicates}
 	if own.Tenants != nil {
-		cfg.Route.ForTenant = func(tenant string) string { return own.Tenants[tenant] }
+		cfg.Route.ForTenant = forTenant(channel, own.Tenants, log)
 	}
 	return cfg
+}
+
+// forTenant compares tenants exactly, because "Acme" and "acme" may be two customers who must not share an account. It
+// warns once for each listed name that a job has in another case.
+func forTenant(channel notifyq.Channel, providers map[string]string, log *slog.Logger) func(tenant string) string {
+	var unwarned sync.Map // the listed names, by their lower case
+	for listed := range providers {
+		unwarned.Store(strings.ToLower(listed), listed)
+	}
+	return func(tenant string) string {
+		name, found := providers[tenant]
+		if found || log == nil {
+			return name
+		}
+		if listed, near := unwarned.LoadAndDelete(strings.ToLower(tenant)); near {
+			log.Warn("worker.tenant_unlisted", "channel", channel, "tenant", tenant, "listed", listed)
+		}
+		return ""
+	}
 }
 
 // Wrap replaces each provider in Channels with the result of wrap.

@@ -125,3 +125,20 @@ func TestJobMustSuitEveryProviderThatItMayUse(t *testing.T) {
 		require.Contains(t, invalid.Field, c.field)
 	}
 }
+
+func TestATenantListedInAnotherCaseIsLoggedOnce(t *testing.T) {
+	t.Parallel()
+	var log strings.Builder
+	set, err := New(load(t, "CHANNELS=SMS", "PROVIDER_SMS=mock", "PROVIDER_SMS_TENANTS=Acme=http", "PROVIDER_URL=https://gateway.example"),
+		nil, slog.New(slog.NewTextHandler(&log, nil)))
+	require.NoError(t, err)
+	defer set.Close()
+	providerOf := set.Channels[notifyq.ChannelSMS].Route.ForTenant
+	require.Equal(t, "http", providerOf("Acme"))
+	require.Empty(t, providerOf("bolt"))
+	require.Empty(t, log.String())
+	for range 2 {
+		require.Empty(t, providerOf("acme"), "it may be another customer")
+	}
+	require.Equal(t, 1, strings.Count(log.String(), "worker.tenant_unlisted channel=SMS tenant=acme listed=Acme"), log.String())
+}
