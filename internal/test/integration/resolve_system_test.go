@@ -114,7 +114,7 @@ func TestSystemAnOldResultOfResolveIsNotUsed(t *testing.T) {
 	})
 	cfg.Prepare = func(context.Context, *notifyq.Delivery) error {
 		prepared.Store(true)
-		time.Sleep(gate.MaxAge)
+		time.Sleep(gate.MaxAge) // the result ages in real time, and a longer delay changes nothing
 		return nil
 	}
 	b.start(cfg)
