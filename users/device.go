@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"strings"
 	"time"
 
 	"github.com/google/uuid"
@@ -147,19 +148,75 @@ func (c *Client) releaseToken(ctx context.Context, q store.Querier, id string, d
 	if err := c.exec(ctx, q, releaseTokenSQL, token...); err != nil {
 		return err
 	}
-	lift := func(reason string) error {
-		_, err := c.core.Store.RemoveSuppressions(ctx, q, store.Removal{SuppressionFilter: store.SuppressionFilter{
-			Tenant: &c.tenant, Addresses: []string{device.canonical}, Channel: string(device.channel), Reason: reason,
-		}})
+	entries, err := c.core.Store.ReadSuppressions(ctx, q, []string{device.canonical})
+	if err != nil {
 		return err
 	}
-	if err := lift(store.SuppressInvalid); err != nil || owner == "" || owner == id {
-		return err
+	changesOwner := owner != "" && owner != id
+	for _, e := range entries[device.canonical] {
+		removal := store.Removal{SuppressionFilter: store.SuppressionFilter{ID: e.ID}}
+		switch {
+		case !c.isOfToken(&e, device.channel):
+			continue
+		case e.Reason == store.SuppressUnsubscribe && !changesOwner:
+			removal.Source = erasedOwner
+		case e.Reason != store.SuppressUnsubscribe && e.Reason != store.SuppressInvalid:
+			continue
+		}
+		if _, err := c.core.Store.RemoveSuppressions(ctx, q, removal); err != nil {
+			return err
+		}
 	}
-	if err := lift(store.SuppressUnsubscribe); err != nil {
-		return err
+	if !changesOwner {
+		return nil
 	}
 	return c.exec(ctx, q, freeSlotsSQL, c.tenant, owner, address)
+}
+
+// isOfToken reports whether an entry of a token belongs to the tenant and to the channel's family, as in sameTokenSQL.
+func (c *Client) isOfToken(e *store.Suppression, channel notifyq.Channel) bool {
+	family, _, _ := strings.Cut(string(channel), ".")
+	return !e.AllTenants && e.Tenant == c.tenant && covers(notifyq.Channel(family), notifyq.Channel(e.Channel))
+}
+
+// erasedOwner is the source of an unsubscribe entry whose token last belonged to an erased user. It applies until somebody
+// registers the token.
+const erasedOwner = "erased owner"
+
+const (
+	lastOwnedTokensSQL = `
+select k.channel, k.canonical from (select * from @user_contacts k where k.tenant = $1 and k.ref = $2::uuid offset 0) k
+ where k.device and not exists (
+           select from @user_contacts c
+            where c.canonical = k.canonical and c.tenant || '' = k.tenant and ` + isDeviceSQL + `
+              and split_part(c.channel, '.', 1) = split_part(k.channel, '.', 1) and c.registered_at > k.registered_at offset 0)`
+
+	setSourceSQL = `update @suppressions s set source = $2 where s.id = any($1::text[]::uuid[])`
+)
+
+// disownTokens marks the unsubscribe entries of a user's tokens, because erasure deletes the record of their owner.
+func (c *Client) disownTokens(ctx context.Context, q store.Querier, ref string) error {
+	var channel, token string
+	var channels, tokens, ids []string
+	err := c.query(ctx, q, lastOwnedTokensSQL, []any{c.tenant, ref}, []any{&channel, &token}, func() error {
+		channels, tokens = append(channels, channel), append(tokens, token)
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	entries, err := c.core.Store.ReadSuppressions(ctx, q, tokens)
+	for i, token := range tokens {
+		for _, e := range entries[token] {
+			if e.Reason == store.SuppressUnsubscribe && c.isOfToken(&e, notifyq.Channel(channels[i])) {
+				ids = append(ids, e.ID.String())
+			}
+		}
+	}
+	if err != nil || ids == nil {
+		return err
+	}
+	return c.exec(ctx, q, setSourceSQL, ids, erasedOwner)
 }
 
 // RemoveDevice removes a device, for example when the user signs out. Its waiting jobs are cancelled when they become due.

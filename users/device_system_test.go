@@ -5,6 +5,7 @@ package users_test
 import (
 	"encoding/json"
 	"errors"
+	"strings"
 	"testing"
 	"time"
 
@@ -70,6 +71,44 @@ func TestSystemANewOwnerInheritsNoLimitOrUnsubscribe(t *testing.T) {
 	a.addDevice("ben", "blocked")
 	a.notify(news("b", "ben"))
 	require.Equal(t, []string{"phone [b]"}, a.run(0))
+}
+
+func TestSystemAnUnsubscribeEndsWithItsOwnersUseOfTheToken(t *testing.T) {
+	t.Parallel()
+	root, ctx := newApp(t, users.Via{Channel: push}), t.Context()
+	for tenant, c := range map[string]struct {
+		steps string
+		stays bool
+	}{
+		"erased":            {steps: "ben unsubscribe -ben ann"},
+		"erased-and-back":   {steps: "ann ben unsubscribe -ben ann"},
+		"subchannel":        {steps: "ben unsubscribe ann.web ann"},
+		"no-next-owner":     {steps: "ben unsubscribe -ben", stays: true},
+		"past-owner-erased": {steps: "ben ann unsubscribe -ben ann", stays: true},
+		"first-owner":       {steps: "unsubscribe ann", stays: true},
+	} {
+		a := root.tenant(tenant)
+		a.put(person("ann"), person("ben"))
+		for step := range strings.FieldsSeq(c.steps) {
+			var err error
+			switch step {
+			case "unsubscribe":
+				_, err = a.queue.Suppressions().Add(ctx, notifyq.Suppression{Channel: push, Address: "phone", Reason: notifyq.SuppressionUnsubscribe}, op)
+			case "-ben":
+				_, err = a.Erase(ctx, "ben", op)
+			case "ann.web":
+				err = a.AddDevice(ctx, "ann", users.Device{Channel: "PUSH.web", Token: "phone"})
+			default:
+				a.addDevice(step, "phone")
+			}
+			require.NoError(t, err)
+		}
+		require.Equal(t, c.stays, a.count("suppressions where tenant = '"+tenant+"'") == 1, tenant)
+		if !c.stays {
+			a.notify(news(tenant, "ann"))
+		}
+	}
+	require.Equal(t, []string{"phone [erased-and-back]", "phone [erased]", "phone [subchannel]"}, root.run(0))
 }
 
 func TestSystemATokenHasOneOwnerAfterARace(t *testing.T) {

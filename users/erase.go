@@ -65,6 +65,9 @@ func (c *Client) Erase(ctx context.Context, id string, op notifyq.Operation) (to
 		if err := c.query(ctx, q, lockForErasureSQL, []any{c.tenant, id}, []any{&ref}, nil); err != nil || ref == "" {
 			return err
 		}
+		if err := c.disownTokens(ctx, q, ref); err != nil {
+			return err
+		}
 		return c.exec(ctx, q, startErasureSQL, c.tenant, ref, newSecret())
 	})
 	if err != nil {
