@@ -315,6 +315,7 @@ func deliveryOf(j *engine.Job) Delivery {
 		User: j.User, Recipient: j.Recipient, Channel: Channel(j.Channel), Payload: j.Payload,
 		Group: j.Group, Category: j.Category, TimeZone: j.TimeZone, Sensitive: j.Sensitive, UnsubscribeURL: j.UnsubscribeURL(),
 		TraceContext: j.TraceContext, Senders: j.Senders, Legacy: j.Legacy, Priority: Priority(j.Priority), ExpiresAt: j.ExpiresAt(),
+		Essential: j.Essential(),
 	}
 }
 

@@ -62,6 +62,8 @@ type Delivery struct {
 	// After WorkerConfig.Prepare, it replaces {{unsubscribe_url}} in Payload. The built-in email providers also send it in
 	// the List-Unsubscribe header.
 	UnsubscribeURL string
+	// Essential is true if the category has Policy.Essential. Such a job never has an UnsubscribeURL.
+	Essential bool
 	// Senders is the list that [TenantSenders] stores for the tenant, or nil if there is none. The built-in email providers
 	// apply it; see message.Senders.With. It must not be modified.
 	Senders []string

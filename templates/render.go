@@ -24,7 +24,8 @@ const maxSubjectBytes = 1000 // as in package message
 var noLink = rand.Text()
 
 // link is false in a condition if the job has no unsubscribe link. If it is printed anyway, Prepare keeps the job
-// pending. Scheduling cannot refuse it, because the policy at send time decides.
+// pending, unless it is essential or sensitive. Scheduling refuses only a job without a category, because the policy at
+// send time decides.
 type link string
 
 func (l link) String() string { return cmp.Or(string(l), noLink) }
@@ -37,6 +38,15 @@ func (m members) printsNoLink() bool {
 		}
 	}
 	return false
+}
+
+// withoutNoLink returns m with empty text wherever the missing link was printed.
+func (m members) withoutNoLink() members {
+	cleaned := make(members, len(m))
+	for name, value := range m {
+		cleaned[name] = bytes.ReplaceAll(value, []byte(noLink), nil)
+	}
+	return cleaned
 }
 
 // job is the state of rendering one notification or digest.

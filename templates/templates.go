@@ -10,6 +10,7 @@ package templates
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io/fs"
 	"log/slog"
@@ -99,7 +100,7 @@ func (s *Set) Attach(cfg *notifyq.ClientConfig) {
 	}
 	validate := cfg.Validate
 	cfg.Validate = func(n notifyq.Notification) (err error) {
-		if n.Payload, err = s.Render(n); err != nil || validate == nil {
+		if n.Payload, err = s.render(n, n.Category == "" && !n.Sensitive); err != nil || validate == nil {
 			return err
 		}
 		return validate(n)
@@ -122,7 +123,13 @@ func (s *Set) validator(channel notifyq.Channel, validate func(json.RawMessage) 
 // a digest if n is an item. Every error is a *notifyq.InvalidError, and contains no variable's value.
 //
 // Results are cached, so a batch of jobs with the same variables is rendered once.
-func (s *Set) Render(n notifyq.Notification) (json.RawMessage, error) {
+func (s *Set) Render(n notifyq.Notification) (json.RawMessage, error) { return s.render(n, false) }
+
+var errNeverLinked = errors.New("the template prints .UnsubscribeURL, which a job without a category never has; " +
+	"set a category, or print the link inside {{with .UnsubscribeURL}}")
+
+// render is Render. With refuseLink, it refuses a template that prints the unsubscribe link.
+func (s *Set) render(n notifyq.Notification, refuseLink bool) (json.RawMessage, error) {
 	if !content.IsTemplate(n.Payload) {
 		return n.Payload, nil
 	}
@@ -135,10 +142,13 @@ func (s *Set) Render(n notifyq.Notification) (json.RawMessage, error) {
 	if err == nil {
 		rendered, err = l.check(n, m)
 	}
+	if rendered = rendered.with(m.kept); err == nil && refuseLink && rendered.printsNoLink() {
+		err = errNeverLinked
+	}
 	if err != nil {
 		return nil, &notifyq.InvalidError{Field: "Payload", Rule: "cannot be rendered: " + err.Error()}
 	}
-	return rendered.with(m.kept).payload(), nil
+	return rendered.payload(), nil
 }
 
 // Prepare is a WorkerConfig.Prepare hook. It renders templated payloads and digests, and leaves other jobs unchanged. If it
@@ -183,7 +193,11 @@ func (s *Set) prepare(d *notifyq.Delivery) error {
 	} else {
 		rendered, err = j.single(d.Payload, d.FirstAttemptAt)
 	}
-	if err == nil && j.usedLink && rendered.printsNoLink() {
+	switch {
+	case err != nil || !j.usedLink || !rendered.printsNoLink():
+	case d.Essential || d.Sensitive: // a shared layout's footer must not hold back a password reset
+		rendered = rendered.withoutNoLink()
+	default:
 		return fmt.Errorf("a template prints .UnsubscribeURL, but the category %q has no unsubscribe links; "+
 			"set unsubscribe in its policy, or print the link inside {{with .UnsubscribeURL}}", d.Category)
 	}

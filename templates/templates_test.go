@@ -331,7 +331,7 @@ func TestPrepareLogsWhyItCannotRender(t *testing.T) {
 	require.Regexp(t, `template.render_failed.*new.* does not exist`, log.String())
 }
 
-func TestAMissingUnsubscribeLinkKeepsTheJobPending(t *testing.T) {
+func TestAMissingUnsubscribeLinkStopsOnlyOptionalMail(t *testing.T) {
 	t.Parallel()
 	p := payload("t", "", "{}")
 	for _, sources := range [][]string{
@@ -349,6 +349,16 @@ func TestAMissingUnsubscribeLinkKeepsTheJobPending(t *testing.T) {
 			require.ErrorIs(t, err, content.ErrUnrendered, sources)
 			require.ErrorContains(t, err, `"news" has no unsubscribe links`)
 		}
+		for _, d := range []notifyq.Delivery{{Essential: true}, {Sensitive: true}} {
+			d.Channel, d.Payload = "EMAIL", p
+			require.NoError(t, set.Prepare(t.Context(), &d))
+			require.Regexp(t, `\?u="|"X-A":""|href=\\"\\"`, string(d.Payload))
+		}
+		var cfg notifyq.ClientConfig
+		set.Attach(&cfg)
+		require.ErrorContains(t, cfg.Validate(notifyq.Notification{Channel: "EMAIL", Payload: p}), "a job without a category")
+		require.NoError(t, cfg.Validate(notifyq.Notification{Channel: "EMAIL", Payload: p, Category: "news"}))
+		require.NoError(t, cfg.Validate(notifyq.Notification{Channel: "EMAIL", Payload: p, Sensitive: true}))
 	}
 }
 

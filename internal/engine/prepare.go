@@ -28,6 +28,9 @@ const unbatchedFor = 10 * time.Second
 // UnsubscribeURL returns the link that the gate attached to j, if any.
 func (j *Job) UnsubscribeURL() string { return j.verdict.UnsubscribeURL }
 
+// Essential reports whether the gate found j's category to be essential.
+func (j *Job) Essential() bool { return j.verdict.Essential }
+
 // needsPreparing reports whether j's payload must be loaded or rendered.
 func (j *Job) needsPreparing() bool { return j.Packed || j.channel.prepares }
 

@@ -104,6 +104,7 @@ func (c *Check) Decide(ctx context.Context, now time.Time, jobs []*gate.Job) err
 				return err
 			}
 		}
+		v.Essential = p != nil && p.Essential
 		j.Verdict = v
 	}
 	return c.keepOrder(ctx, now, jobs)

@@ -67,6 +67,8 @@ type Verdict struct {
 	Quota *ratelimit.Quota
 	// UnsubscribeURL is set on a job that passes if its recipient may opt out.
 	UnsubscribeURL string
+	// Essential is set on a job that passes if its category is essential.
+	Essential bool
 	// Displaces is set on a fallback that passes if its call will cancel a pending primary.
 	Displaces bool
 }
