@@ -53,7 +53,8 @@ type Client struct {
 	prefix  string // the quoted schema and a dot
 	streams *hub
 
-	sweptAt *atomic.Pointer[time.Time] // see removeDeadDevices
+	sweptAt   *atomic.Pointer[time.Time] // see removeDeadDevices
+	inboxCaps *inboxCaps
 
 	tenant string
 	scoped bool          // it came from ForTenant
@@ -86,7 +87,7 @@ func New(pool *pgxpool.Pool, queue *notifyq.Client, cfg Config) (*Client, error)
 	return &Client{
 		pool: pool, root: queue, queue: queue.ForTenant(""), core: parts, cfg: cfg, prefix: schema.Quote(parts.Store.Schema()) + ".",
 		sweptAt: new(atomic.Pointer[time.Time]),
-		streams: newHub(),
+		streams: newHub(), inboxCaps: new(inboxCaps),
 	}, nil
 }
 

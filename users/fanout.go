@@ -90,10 +90,14 @@ func (f *fanOut) run(ctx context.Context) error {
 	if err := f.record(ctx); err != nil || len(f.fresh) == 0 {
 		return err
 	}
-	if slices.ContainsFunc(f.fresh, func(a *addressee) bool { return a.item != nil }) {
-		if err := f.c.core.Store.CheckCap(ctx, f.q, store.CapInboxItems, f.c.tenant); err != nil {
-			return err
+	var items int64
+	for _, a := range f.fresh {
+		if a.item != nil {
+			items++
 		}
+	}
+	if err := f.c.inboxCaps.check(ctx, f.c, f.q, items); err != nil {
+		return err
 	}
 	replaces, err := f.replaces(ctx)
 	if err == nil {

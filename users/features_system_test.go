@@ -3,10 +3,12 @@
 package users_test
 
 import (
+	"context"
 	"crypto/ecdh"
 	"crypto/rand"
 	"encoding/base64"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -164,6 +166,67 @@ func TestSystemCapsLimitUsersAndInboxItems(t *testing.T) {
 	code := news("code", "ann")
 	code.Sensitive = true
 	require.Len(t, a.notify(code).Jobs, 1, "it has no item")
+}
+
+func TestSystemTheInboxCapNeitherBlocksNorCountsEachNotice(t *testing.T) {
+	t.Parallel()
+	root := newApp(t, users.Via{Channel: users.Inbox})
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	limit := func(items int64) {
+		require.NoError(t, root.queue.Limits().Set(ctx, "acme", notifyq.TenantLimits{Caps: notifyq.Caps{InboxItems: items}}, op))
+	}
+	a, ids := root.tenant("acme"), names("u", 101)
+	for _, id := range ids {
+		a.put(person(id))
+	}
+	limit(250)
+	tx := a.begin()
+	_, err := a.In(tx).Notify(ctx, news("open", ids...))
+	require.NoError(t, err)
+	_, err = a.Notify(ctx, news("beside", ids...))
+	require.NoError(t, err, "it does not wait for the open transaction")
+	require.NoError(t, tx.Commit(ctx))
+	_, err = a.Notify(ctx, news("over", ids...))
+	require.ErrorIs(t, err, notifyq.ErrCapReached)
+
+	a.notify(news("counted", ids[:8]...))
+	rename := func(from, to string) {
+		_, err := a.pool.Exec(ctx, "alter function "+a.db.Schema+"."+from+" rename to "+to)
+		require.NoError(t, err)
+	}
+	rename("cap_room", "no_count")
+	a.notify(news("uncounted", ids[:39]...))
+	rename("no_count", "cap_room")
+	limit(249)
+	_, err = a.Notify(ctx, news("last", ids[0]))
+	require.ErrorIs(t, err, notifyq.ErrCapReached, "a lower cap applies at once")
+	limit(250)
+	a.notify(news("last", ids[0]))
+	_, err = a.Notify(ctx, news("over", ids[0]))
+	require.ErrorIs(t, err, notifyq.ErrCapReached)
+	require.Equal(t, 250, a.count("user_notices"))
+}
+
+func TestSystemEssentialMailNeedsNoUnsubscribeLink(t *testing.T) {
+	t.Parallel()
+	a, ctx := newApp(t, users.Via{Channel: sms, Fallback: email}), t.Context()
+	set, err := templates.New(templates.Config{FS: fstest.MapFS{
+		"news/email.tmpl": {Data: []byte(`{{define "subject"}}s{{end}}{{define "text"}}{{.Data.text}} <{{.UnsubscribeURL}}>{{end}}`)},
+		"news/sms.tmpl":   {Data: []byte(`{{.Data.text}} <{{.UnsubscribeURL}}>`)},
+	}})
+	require.NoError(t, err)
+	a.worker.Prepare = set.Prepare
+	a.provider.Answer = func(d notifyq.Delivery) (_ notifyq.Receipt, err error) {
+		if d.Channel == sms {
+			err = notifyq.Permanent(errors.New("refused"))
+		}
+		return notifyq.Receipt{}, err
+	}
+	require.NoError(t, a.queue.Policies().Set(ctx, "news", notifyq.Policy{Essential: true}, op))
+	a.put(person("ann", "ann@example.com", "+14155550100"))
+	a.notify(news("reset", "ann"))
+	require.Equal(t, []string{"+14155550100 reset <>", "ann@example.com reset <>"}, a.run(0))
 }
 
 func TestSystemANoticesOptionsWorkWithEveryKindOfChannel(t *testing.T) {

@@ -86,7 +86,8 @@ end $$;
 
 ---- step: create cap_room() ----
 -- Returns how much more of a resource a tenant may store, which is negative above the cap, or null if it has no cap. With a
--- cap, other callers wait until the transaction ends, so that they count what it stores.
+-- cap, other callers wait until the transaction ends, so that they count what it stores. Inbox items are exempt from that,
+-- because applications write them in many of their own transactions.
 create or replace function {{.Schema}}.cap_room(of_tenant text, cap text) returns bigint
     language plpgsql set search_path = pg_catalog, pg_temp set enable_seqscan = off set jit = off
 as $$
@@ -99,7 +100,9 @@ begin
     if most is null or of_tenant = '' then
         return null;
     end if;
-    perform pg_advisory_xact_lock(hashtextextended(concat_ws(' ', 'notifyq cap', '{{.Schema}}', cap, of_tenant), 0));
+    if cap <> 'inboxItems' then
+        perform pg_advisory_xact_lock(hashtextextended(concat_ws(' ', 'notifyq cap', '{{.Schema}}', cap, of_tenant), 0));
+    end if;
     case cap
     when 'contentBytes' then
         select sum(octet_length(c.data)) into used from {{.Schema}}.contents c where c.tenant = of_tenant and c.tenant <> '';

@@ -1,0 +1,71 @@
+package users
+
+import (
+	"context"
+	"sync"
+
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+const (
+	// A count permits a hundredth of the cap before the next count, and at least minAllowance items, if they fit.
+	countsPerCap = 100
+	minAllowance = 100
+	// maxAllowances bounds the memory. Losing an allowance costs only a count.
+	maxAllowances = 10_000
+)
+
+// inboxCaps applies Caps.InboxItems. A count reads all of a tenant's notices, which is too slow for every call of Notify.
+type inboxCaps struct {
+	mu         sync.Mutex
+	allowances map[string]allowance // by tenant
+}
+
+// An allowance is how many items this process may store without counting, while the cap stays the same.
+type allowance struct{ limit, left int64 }
+
+const inboxRoomSQL = `select coalesce(@cap_room($1::text, 'inboxItems'), 0)`
+
+// check returns a *store.CapError if the items that q has just stored do not fit.
+func (caps *inboxCaps) check(ctx context.Context, c *Client, q store.Querier, items int64) error {
+	if items == 0 || c.tenant == "" {
+		return nil
+	}
+	limits, err := c.core.Store.LimitsOfTenants(ctx, q, []string{c.tenant})
+	if err != nil || len(limits) == 0 {
+		return err
+	}
+	limit := limits[0].InboxItems
+	if limit == 0 || caps.take(c.tenant, limit, items) {
+		return nil
+	}
+	var room int64
+	if err := q.QueryRow(ctx, c.qualify(inboxRoomSQL), c.tenant).Scan(&room); err != nil {
+		return err
+	}
+	caps.grant(c.tenant, allowance{limit, min(room, max(limit/countsPerCap, minAllowance))})
+	if room < 0 {
+		return &store.CapError{Cap: store.CapInboxItems}
+	}
+	return nil
+}
+
+func (caps *inboxCaps) take(tenant string, limit, items int64) bool {
+	caps.mu.Lock()
+	defer caps.mu.Unlock()
+	a := caps.allowances[tenant]
+	if a.limit != limit || a.left < items {
+		return false
+	}
+	caps.allowances[tenant] = allowance{limit, a.left - items}
+	return true
+}
+
+func (caps *inboxCaps) grant(tenant string, a allowance) {
+	caps.mu.Lock()
+	defer caps.mu.Unlock()
+	if caps.allowances == nil || len(caps.allowances) >= maxAllowances {
+		caps.allowances = map[string]allowance{}
+	}
+	caps.allowances[tenant] = a
+}
