@@ -21,6 +21,7 @@
 //	booking*.go                          the scenarios, faults and checks of -day booking
 //	callers.go                           the API clients
 //	tenants*.go                          the tenants and checks of -features
+//	users.go                             the notices and checks of -features
 //	ledger.go, calls.go, limits.go       checks of jobs, events, provider calls and rate limits
 //	recoveries.go, comeback.go           checks of recovery times
 //	report.go                            the output

@@ -43,6 +43,7 @@ type call struct {
 	attempt uint8
 	ending  ending
 	primary bool // it went to the primary provider of the failover day
+	moved   bool // it went to a user's new address
 }
 
 func (c call) time() time.Time { return time.UnixMicro(c.at) }
@@ -88,7 +89,8 @@ type order struct {
 }
 
 func (o order) subject() subject {
-	s := subject{binary.BigEndian.Uint64(o.DeliveryKey[8:]), contentOf(o.Recipient, string(o.Channel), o.Payload), o.Channel == keysIgnored}
+	recipient := strings.TrimPrefix(o.Recipient, movedPrefix) // a user's job may move between calls
+	s := subject{binary.BigEndian.Uint64(o.DeliveryKey[8:]), contentOf(recipient, string(o.Channel), o.Payload), o.Channel == keysIgnored}
 	var wish struct{ N *uint64 }
 	if json.Unmarshal(o.Payload, &wish) == nil && wish.N != nil { // absent from jobs that a test schedules directly
 		s.wish = *wish.N
@@ -230,7 +232,9 @@ func (g *gateway) arrive(who string, o order) (place, treatment) {
 	} else if first != subject {
 		g.problems = append(g.problems, fmt.Sprintf("%s was delivered with two different contents", o.DeliveryKey))
 	}
-	g.calls[o.DeliveryKey] = append(calls, call{at: now, who: g.caller(who), attempt: uint8(o.Attempt), primary: o.primary})
+	g.calls[o.DeliveryKey] = append(calls, call{
+		at: now, who: g.caller(who), attempt: uint8(o.Attempt), primary: o.primary, moved: strings.HasPrefix(o.Recipient, movedPrefix),
+	})
 	return place{o.DeliveryKey, len(calls)}, g.treatment(subject.wish, len(calls))
 }
 

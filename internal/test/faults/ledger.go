@@ -4,6 +4,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/google/uuid"
@@ -27,7 +28,7 @@ type entry struct {
 	Next, Finished   *time.Time
 	Events, Unlike   int64     // all events, and duplicates within one redrive generation
 	Fallback, Digest uuid.UUID // of a primary and of an item
-	Derived          bool      // a fallback or a digest, which has no request of its own
+	Derived          bool      // a fallback, a digest or a notice's job, which has no request of its own
 }
 
 // Status codes, as stored in the tables.
@@ -46,7 +47,7 @@ const entriesSQL = `
 	       n.on_ambiguous & 1 = 1, n.expires_at is not null, coalesce(o.reason, ''), n.scheduled_at,
 	       nullif(q.next_attempt_at, 'infinity'), o.finished_at,
 	       coalesce(e.events, 0), coalesce(e.events - e.generations, 0),
-	       coalesce(n.fallback_id, $1), coalesce(n.digest_id, $1), n.fallback_for is not null or n.digest_size is not null,
+	       coalesce(n.fallback_id, $1), coalesce(n.digest_id, $1), num_nonnulls(n.fallback_for, n.digest_size, n.user_id) > 0,
 	       n.tenant, coalesce(n.delivery_state, '')
 	  from notifyq.notifications n
 	  left join notifyq.notification_queue q on q.id = n.id
@@ -92,7 +93,7 @@ func (s *system) account(ctx context.Context, r *report) error {
 		s.accountForPoison(r, jobs)
 	}
 	if s.cfg.Features {
-		if err := (tenantLedger{s, r, jobs}).check(ctx); err != nil {
+		if err := errors.Join(tenantLedger{s, r, jobs}.check(ctx), userLedger{s, r, jobs, attempts}.check(ctx)); err != nil {
 			return err
 		}
 	}

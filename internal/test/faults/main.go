@@ -40,7 +40,7 @@ func command(ctx context.Context, args []string) error {
 	flags.DurationVar(&cfg.Settle, "settle", 10*time.Minute, "time allowed for the queue to drain afterwards")
 	flags.IntVar(&cfg.Workers, "workers", 3, "number of notifyq-worker processes")
 	flags.DurationVar(&cfg.Every, "progress", 10*time.Second, "interval between progress lines")
-	flags.BoolVar(&cfg.Features, "features", false, "add groups, digests, fallbacks, and tenants with limits, suppressions, reports and webhooks")
+	flags.BoolVar(&cfg.Features, "features", false, "add groups, digests, fallbacks, users, templates, and tenants with limits, suppressions, reports and webhooks")
 	plan := flags.Bool("plan", false, "print the fault plan and exit")
 	var days []day
 	flags.Func("day", daysHelp(), func(text string) (err error) {

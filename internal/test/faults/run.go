@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
@@ -44,7 +45,7 @@ type config struct {
 	For     time.Duration // over which jobs and faults are spread
 	Settle  time.Duration // time allowed for the queue to drain
 	Workers int
-	// Features adds the scenarios of the booking day and tenants to the usual requests.
+	// Features adds the scenarios of the booking day, tenants and users to the usual requests.
 	Features bool
 	// Failovers is the number of additional faults that involve a synchronous standby. With 0, no standby is started.
 	Failovers int
@@ -77,6 +78,7 @@ type system struct {
 	callers  *callers
 	stops    []stop   // by scenario
 	tenancy  *tenancy // nil without Features
+	members  []member // the users; nil without Features
 	history  history
 	unwatch  context.CancelFunc // stops history.pulse
 	baseline map[*process]usage
@@ -145,7 +147,7 @@ func (s *system) assemble(ctx context.Context) (err error) {
 	if s.folder, err = os.MkdirTemp("", "notifyq-faults-"); err != nil {
 		return err
 	}
-	if err = errors.Join(os.Mkdir(s.logs(), 0o700), os.Mkdir(s.binaries(), 0o700)); err != nil {
+	if err = errors.Join(os.Mkdir(s.logs(), 0o700), os.Mkdir(s.binaries(), 0o700), s.writeTemplates()); err != nil {
 		return err
 	}
 	if s.cfg.Binaries == "" {
@@ -219,7 +221,10 @@ func (s *system) addCallers(ctx context.Context) error {
 	const scenarioShare = 20
 	s.callers.features = true
 	s.addScenarios(s.cfg.Jobs / scenarioShare / batchSize * batchSize)
-	return s.addTenants(ctx)
+	if err := s.addTenants(ctx); err != nil {
+		return err
+	}
+	return s.addUsers(ctx)
 }
 
 // soften turns off the random failures, so that only the provider incident remains.
@@ -292,7 +297,7 @@ func (s *system) newProcess(ctx context.Context, name, binary string) (*process,
 			"WEBHOOK_URL=" + s.receiver.url, "WEBHOOK_SECRET=" + s.receiver.secret, "WEBHOOK_ALLOW_CIDRS=127.0.0.0/8",
 			fmt.Sprintf("WEBHOOK_POLL_INTERVAL_MS=%d", milliseconds(pollInterval)),
 			fmt.Sprintf("WEBHOOK_TIMEOUT_MS=%d", milliseconds(webhookTimeout)), "WEBHOOK_MAX_ATTEMPTS=1000",
-		}, append(s.routeSettings(name), s.tenantSettings()...)...),
+		}, slices.Concat(s.routeSettings(name), s.tenantSettings(), s.userSettings())...),
 	}, nil
 }
 
@@ -341,6 +346,7 @@ func (s *system) work(ctx context.Context) {
 	})
 	if s.cfg.Features {
 		all.Go(func() { s.callers.every(calling, pollInterval, s.sendReports) })
+		all.Go(func() { s.sendNotices(ctx) })
 	}
 	all.Wait()
 	for _, l := range s.links {
