@@ -20,6 +20,7 @@ import (
 	"github.com/notifyq/notifyq/internal/base/registration"
 	"github.com/notifyq/notifyq/internal/engine"
 	"github.com/notifyq/notifyq/internal/engine/testmode"
+	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/maintenance"
 	"github.com/notifyq/notifyq/internal/maintenance/heartbeat"
 	"github.com/notifyq/notifyq/internal/maintenance/rollup"
@@ -378,7 +379,7 @@ func (w *Worker) engineConfig(own *pgxpool.Pool, events *listen.Throttle) engine
 	}
 	cfg.Tenants = &tenant.Limits{Store: w.store, Pool: own}
 	if w.cfg.Prepare != nil {
-		cfg.Prepare = w.prepare
+		cfg.Prepare, cfg.NeedsPrepare = w.prepare, core.PreparerOf(&w.cfg).Applies
 	}
 	w.hooks = &resolve.Check{
 		Store: w.store, Pool: own, Logger: w.log, Hook: w.resolve, StartedAt: time.Now(),

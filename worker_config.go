@@ -19,6 +19,7 @@ import (
 	"github.com/notifyq/notifyq/internal/base/registration"
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/engine/testmode"
+	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/store/schema"
 	"github.com/notifyq/notifyq/internal/wire/baseurl"
 )
@@ -169,9 +170,13 @@ type WorkerConfig struct {
 	batchMost int           // upper bound of the adaptive batch; 0 if BatchSize was set
 	clock     *timing.Clock // nil except in tests
 	testOptions
+	usersHook
 }
 
-type testOptions = testmode.Slot
+type (
+	testOptions = testmode.Slot
+	usersHook   = core.Slot[*Delivery]
+)
 
 // DatabaseHints controls the ctid fast path, in which a worker finds its claimed rows by their physical location. It
 // affects only speed, and requires PostgreSQL's own heap storage.
@@ -224,6 +229,12 @@ const maxBatch = 10_000
 func (cfg WorkerConfig) withDefaults() (WorkerConfig, error) {
 	cfg.Schema = cmp.Or(cfg.Schema, DefaultSchema)
 	cfg.ID = cmp.Or(cfg.ID, defaultID())
+	if p := core.PreparerOf(&cfg); p.Wrap != nil {
+		if cfg.Prepare != nil {
+			p.Applies = nil // the application's hook sees every job
+		}
+		cfg.Prepare, p.Wrap = p.Wrap(cfg.Prepare), nil
+	}
 	if cfg.Concurrency == 0 {
 		cfg.Concurrency = 10
 		if cfg.BatchSize > 0 {

@@ -15,6 +15,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/engine"
 	"github.com/notifyq/notifyq/internal/engine/testmode"
+	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/policy/tenant"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -126,7 +127,7 @@ func awaitQuiet(ctx context.Context, pool *pgxpool.Pool, cfg notifyq.WorkerConfi
 	if cfg.Resolve != nil {
 		hooks |= store.HookResolve
 	}
-	if cfg.Prepare != nil {
+	if cfg.Prepare != nil || core.PreparerOf(&cfg).Wrap != nil {
 		hooks |= store.HookPrepare
 	}
 	ticker := time.NewTicker(pollEvery)

@@ -297,15 +297,12 @@ type cachedCategories struct {
 
 // prepare cancels a job whose inbox item has been read, and removes such items from a digest. It must run before rendering.
 func (u *unlessRead) prepare(ctx context.Context, d *notifyq.Delivery) error {
-	if d.User == "" || d.Category == "" || d.Sensitive { // these have no item
+	if d.User == "" || d.Sensitive || !u.applies(d.Category, d.Channel) { // a sensitive job has no item
 		return nil
 	}
 	var readAt map[uuid.UUID]time.Time
-	err := u.c.read(ctx, "check for read items", func(q store.Querier) error {
-		applies, err := u.applies(ctx, q, d)
-		if applies {
-			readAt, err = u.c.readJobs(ctx, q, d)
-		}
+	err := u.c.read(ctx, "check for read items", func(q store.Querier) (err error) {
+		readAt, err = u.c.readJobs(ctx, q, d)
 		return err
 	})
 	switch {
@@ -331,19 +328,28 @@ func (u *unlessRead) prepare(ctx context.Context, d *notifyq.Delivery) error {
 	return err
 }
 
-func (u *unlessRead) applies(ctx context.Context, q store.Querier, d *notifyq.Delivery) (bool, error) {
-	cached := u.cache.Load()
-	if cached == nil || time.Since(cached.readAt) > gate.CacheFor {
-		all, err := u.c.categories(ctx, q, categoriesSQL)
-		if err != nil {
-			return false, err
-		}
-		cached = &cachedCategories{all, time.Now()}
-		u.cache.Store(cached)
+// refresh reads the categories if the cache is old. Resolve calls it, and so precedes every call of applies.
+func (u *unlessRead) refresh(ctx context.Context) error {
+	if cached := u.cache.Load(); cached != nil && time.Since(cached.readAt) <= gate.CacheFor {
+		return nil
 	}
-	cat := cached.all[d.Category]
-	via := cat.via(d.Channel)
-	return via != nil && via.UnlessRead, nil
+	return u.c.read(ctx, "read categories", func(q store.Querier) error {
+		all, err := u.c.categories(ctx, q, categoriesSQL)
+		if err == nil {
+			u.cache.Store(&cachedCategories{all, time.Now()})
+		}
+		return err
+	})
+}
+
+func (u *unlessRead) applies(name string, channel notifyq.Channel) bool {
+	cached := u.cache.Load()
+	if cached == nil {
+		return false
+	}
+	category := cached.all[name]
+	via := category.via(channel)
+	return via != nil && via.UnlessRead
 }
 
 const (

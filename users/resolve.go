@@ -9,9 +9,12 @@ import (
 	"strings"
 
 	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/wire/content"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
 
@@ -21,26 +24,45 @@ const unknownUser = "unknown_user"
 // Attach makes a worker apply users' current addresses, time zones and preferences, in all tenants. It also applies
 // Via.UnlessRead and renders Config.Templates. It sets cfg.Client if that is nil.
 //
-// Set the application's hooks first. Its Resolve then runs after this package's, and its Prepare runs before rendering.
+// Set the application's Resolve hook first. It then runs after this package's. The application's Prepare hook runs before rendering.
 func (c *Client) Attach(cfg *notifyq.WorkerConfig) {
 	worker := *c
 	worker.tx, worker.sqlTx, worker.broken = nil, nil, nil
 	cfg.Client = cmp.Or(cfg.Client, c.root)
-	resolve := cfg.Resolve
+	resolve, p := cfg.Resolve, &preparer{unlessRead{c: &worker}}
 	cfg.Resolve = func(ctx context.Context, targets []*notifyq.Target) error {
-		if err := worker.resolve(ctx, targets); err != nil || resolve == nil {
+		err := worker.resolve(ctx, targets)
+		if err == nil && slices.ContainsFunc(targets, func(t *notifyq.Target) bool { return t.Category != "" }) {
+			err = p.unlessRead.refresh(ctx)
+		}
+		if err != nil || resolve == nil {
 			return err
 		}
 		return resolve(ctx, targets)
 	}
-	steps := []func(context.Context, *notifyq.Delivery) error{(&unlessRead{c: &worker}).prepare}
-	if cfg.Prepare != nil {
-		steps = append(steps, cfg.Prepare)
+	*core.PreparerOf(cfg) = core.Preparer[*notifyq.Delivery]{Wrap: p.wrap, Applies: p.applies}
+}
+
+type prepareHook = func(context.Context, *notifyq.Delivery) error
+
+// preparer is this package's part of the Prepare hook.
+type preparer struct{ unlessRead unlessRead }
+
+// applies spares most jobs the hook, which costs as much as the rest of the worker.
+func (p *preparer) applies(j *store.Claimed) bool {
+	return j.DigestSize > 0 || j.Templated || j.Packed || content.IsTemplate(j.Payload) ||
+		j.User != "" && p.unlessRead.applies(j.Category, notifyq.Channel(j.Channel))
+}
+
+func (p *preparer) wrap(own prepareHook) prepareHook {
+	steps := []prepareHook{p.unlessRead.prepare}
+	if own != nil {
+		steps = append(steps, own)
 	}
-	if c.cfg.Templates != nil {
-		steps = append(steps, c.cfg.Templates.Prepare)
+	if set := p.unlessRead.c.cfg.Templates; set != nil {
+		steps = append(steps, set.Prepare)
 	}
-	cfg.Prepare = func(ctx context.Context, d *notifyq.Delivery) error {
+	return func(ctx context.Context, d *notifyq.Delivery) error {
 		for _, step := range steps {
 			if err := step(ctx, d); err != nil {
 				return err
@@ -68,21 +90,20 @@ func keepSubscription(d *notifyq.Delivery) {
 	}
 }
 
-// A job moves only to an address, and only from one. If its recipient is no longer on record, any device on the channel
-// means that it was a device. The last column is false for most users, and spares them choicesSQL.
+// The address is null if the user still has the job's recipient, and otherwise where the job may move. A job moves only to an
+// address, and only from one. If its recipient is no longer on record, any device on the channel means that it was a device.
+// The last column is false for most users, and spares them choicesSQL.
 const resolveSQL = `
-select t.n, u.ref, u.secret, u.erasing, u.time_zone, coalesce(k.current, false), coalesce(k.address, ''),
-       coalesce(k.has_past, false)
-       or exists (select from @user_preferences p where p.tenant = u.tenant and p.ref = u.ref and p.category = any(array[t.category, '']) offset 0)
+select t.n, u.ref, u.secret, u.erasing, u.time_zone,
+       case when not exists (select from @user_contacts k where k.tenant = u.tenant and k.ref = u.ref and k.channel = t.channel
+                                and k.canonical = t.canonical and k.removed_at is null offset 0) then
+           (select coalesce(case when not coalesce(bool_or(k.device) filter (where k.canonical = t.canonical), bool_or(k.device))
+                                 then max(k.address) filter (where not k.device and k.removed_at is null) end, '')
+              from @user_contacts k where k.tenant = u.tenant and k.ref = u.ref and k.channel = t.channel) end,
+       exists (select from @user_preferences p where p.tenant = u.tenant and p.ref = u.ref and (p.category || '') in (t.category, '') offset 0)
+       or exists (select from @user_contacts k where k.tenant = u.tenant and k.ref = u.ref and k.removed_at is not null and not k.device offset 0)
   from unnest($1::text[], $2::text[], $3::text[], $4::text[], $5::text[]) with ordinality t (tenant, id, category, channel, canonical, n)
- cross join lateral (select u.tenant, u.ref, u.secret, u.erasing, u.time_zone from @users u where u.tenant = t.tenant and u.id = t.id offset 0) u
- cross join lateral (
-    select bool_or(k.canonical = t.canonical and k.removed_at is null) filter (where k.channel = t.channel) as current,
-           bool_or(k.removed_at is not null and not k.device) as has_past,
-           case when not coalesce(bool_or(k.device) filter (where k.channel = t.channel and k.canonical = t.canonical),
-                                  bool_or(k.device) filter (where k.channel = t.channel))
-                then max(k.address) filter (where k.channel = t.channel and not k.device and k.removed_at is null) end as address
-      from @user_contacts k where k.tenant = u.tenant and k.ref = u.ref) k`
+ cross join lateral (select u.tenant, u.ref, u.secret, u.erasing, u.time_zone from @users u where u.tenant = t.tenant and u.id = t.id offset 0) u`
 
 // A resolution is what is stored about one target.
 type resolution struct {
@@ -139,8 +160,10 @@ func (c *Client) readResolutions(ctx context.Context, q store.Querier, targets [
 	found := make([]resolution, len(targets))
 	var n int
 	var r resolution
-	columns := []any{&n, (*[16]byte)(&r.ref), &r.secret, &r.erasing, &r.zone, &r.current, &r.address, &r.mayHaveChosen}
+	var address pgtype.Text
+	columns := []any{&n, (*[16]byte)(&r.ref), &r.secret, &r.erasing, &r.zone, &address, &r.mayHaveChosen}
 	return found, c.query(ctx, q, resolveSQL, rows.args(), columns, func() error {
+		r.current, r.address = !address.Valid, address.String
 		found[n-1] = r
 		return nil
 	})

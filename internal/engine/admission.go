@@ -33,7 +33,7 @@ func (j *Job) slack() time.Duration {
 // quota returns the category limits to check j against. A waiting job is screened only if its policy is current and
 // Prepare can no longer snooze it.
 func (j *Job) quota(canStart bool, now time.Time) *ratelimit.Quota {
-	if !canStart && (j.channel.prepares || j.needsCheck(now)) {
+	if !canStart && (j.prepares || j.needsCheck(now)) {
 		return nil
 	}
 	return j.verdict.Quota

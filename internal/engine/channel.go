@@ -29,7 +29,7 @@ type channelState struct {
 	highSlot  bool
 	checks    gate.Checks
 	limits    *tenant.Limits
-	prepares  bool
+	prepares  func(*store.Claimed) bool // whether a job goes to the Prepare hook
 	hooks     store.Hooks
 
 	levels    [high + 1]level // by priority
@@ -112,7 +112,7 @@ func newChannelState(cfg Config, cc ChannelConfig) *channelState {
 		highSlot:      cfg.HighSlot,
 		checks:        cfg.Checks,
 		limits:        cfg.Tenants,
-		prepares:      cfg.Prepare != nil,
+		prepares:      cfg.prepares,
 		hooks:         cfg.Hooks(),
 		tenants:       make(map[string]*tenantLoad),
 		sendRate:      rateLimiter{rate: cc.RatePerSecond, shared: cc.RateShared},
@@ -149,6 +149,7 @@ func (ch *channelState) attach(j *Job) {
 		ch.tenants[j.Tenant] = load
 	}
 	j.channel, j.load, load.weight = ch, load, ch.limits.Weight(j.Tenant)
+	j.prepares = ch.prepares(j.Claimed)
 	load.jobs++
 	ch.claimed++
 }

@@ -49,6 +49,7 @@ type Job struct {
 	rechecked        bool      // see takeRecheck
 	checkedAt        time.Time // when its last gate check began
 	verdict          gate.Verdict
+	prepares         bool // it goes to the Prepare hook
 	preparing        bool
 
 	unresolved    bool // it must go to the Resolve hook before the gate

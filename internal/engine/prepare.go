@@ -30,9 +30,12 @@ func (j *Job) UnsubscribeURL() string { return j.verdict.UnsubscribeURL }
 
 // Essential reports whether the gate found j's category to be essential.
 func (j *Job) Essential() bool { return j.verdict.Essential }
+func (cfg *Config) prepares(job *store.Claimed) bool {
+	return cfg.Prepare != nil && (cfg.NeedsPrepare == nil || cfg.NeedsPrepare(job))
+}
 
 // needsPreparing reports whether j's payload must be loaded or rendered.
-func (j *Job) needsPreparing() bool { return j.Packed || j.channel.prepares }
+func (j *Job) needsPreparing() bool { return j.Packed || j.prepares }
 
 // prepare loads and renders the payloads of one call, which holds a slot, and passes the remaining jobs to the starter. The
 // rate limit, started_at and the provider's timeout all apply afterwards.
@@ -47,7 +50,7 @@ func (e *Engine) prepare(jobs []*Job) {
 			e.load(j)
 		}
 		switch {
-		case !j.channel.prepares || (j.Packed && j.packed.err != nil):
+		case !j.prepares || (j.Packed && j.packed.err != nil):
 			ready = append(ready, j)
 		case j != jobs[0] && time.Since(began) > horizon: // a batch does not wait to fill
 			e.starter.abort([]*Job{j}, whySurplus)

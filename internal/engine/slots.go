@@ -331,7 +331,7 @@ func (cj *claimedJobs) fillBatch(j *Job, q *flowQueue, now time.Time) {
 		return
 	}
 	// A sensitive job goes alone, because the other jobs would store an error that quotes its payload.
-	accepts := func(j *Job) bool { return !j.Packed && !j.Sensitive && (ch.prepares || p.Batching.Accepts(j)) } // see batchable
+	accepts := func(j *Job) bool { return !j.Packed && !j.Sensitive && (j.prepares || p.Batching.Accepts(j)) } // see batchable
 	if p.perCall = 1; !accepts(j) || now.Before(p.unbatchedUntil) {
 		return
 	}

@@ -49,7 +49,7 @@ func (s *starter) add(j *Job) {
 	if j.batch != nil {
 		jobs = j.batch.jobs
 	}
-	if j.needsPreparing() {
+	if slices.ContainsFunc(jobs, (*Job).needsPreparing) {
 		go s.e.prepare(jobs)
 	} else {
 		s.enqueue(jobs...)

@@ -30,6 +30,7 @@ create table if not exists {{.Schema}}.user_contacts (
     primary key (tenant, ref, channel, canonical)
 );
 create index if not exists user_contacts_address on {{.Schema}}.user_contacts (canonical);
+create index if not exists user_contacts_past on {{.Schema}}.user_contacts (ref, tenant) where removed_at is not null and not device;
 create unique index if not exists user_contacts_owner on {{.Schema}}.user_contacts (channel, canonical, tenant) where device and removed_at is null;
 
 ---- step: create user_preferences ----

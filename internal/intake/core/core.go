@@ -2,6 +2,7 @@
 package core
 
 import (
+	"context"
 	"log/slog"
 
 	"github.com/notifyq/notifyq/internal/store"
@@ -32,3 +33,19 @@ type Parts struct {
 
 // Of returns a client's parts. The root package sets it during initialization.
 var Of func(client Client) Parts
+
+// Preparer is the part of a worker's Prepare hook that package users adds. D is *notifyq.Delivery.
+type Preparer[D any] struct {
+	// Wrap returns the whole hook. own is the application's, which may be nil.
+	Wrap func(own func(context.Context, D) error) func(context.Context, D) error
+	// Applies reports whether a job needs the hook if the application has none. It is called after Resolve, and must not block.
+	Applies func(*store.Claimed) bool
+}
+
+// Slot is embedded in notifyq.WorkerConfig. It exports no field or method, so it is invisible to users.
+type Slot[D any] struct{ preparer Preparer[D] }
+
+func (s *Slot[D]) slot() *Preparer[D] { return &s.preparer }
+
+// PreparerOf returns the Preparer in a *notifyq.WorkerConfig. Its fields are nil until package users sets them.
+func PreparerOf[D any](cfg interface{ slot() *Preparer[D] }) *Preparer[D] { return cfg.slot() }
