@@ -7,7 +7,6 @@ import (
 	"encoding/base64"
 	"fmt"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/google/uuid"
@@ -15,7 +14,6 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/policy/digest"
-	"github.com/notifyq/notifyq/internal/policy/gate"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -284,25 +282,14 @@ func (c *Client) Mark(ctx context.Context, id string, state State, s Selection) 
 	return changed, nil
 }
 
-// unlessRead is the Prepare step for Via.UnlessRead.
-type unlessRead struct {
-	c     *Client
-	cache atomic.Pointer[cachedCategories] // spares other jobs a query
-}
-
-type cachedCategories struct {
-	all    map[string]Category
-	readAt time.Time
-}
-
-// prepare cancels a job whose inbox item has been read, and removes such items from a digest. It must run before rendering.
-func (u *unlessRead) prepare(ctx context.Context, d *notifyq.Delivery) error {
-	if d.User == "" || d.Sensitive || !u.applies(d.Category, d.Channel) { // a sensitive job has no item
+// skipRead cancels a job whose inbox item has been read, and removes such items from a digest. It must run before rendering.
+func (h *hooks) skipRead(ctx context.Context, d *notifyq.Delivery) error {
+	if d.User == "" || d.Sensitive || !h.unlessRead(d.Category, d.Channel) { // a sensitive job has no item
 		return nil
 	}
 	var readAt map[uuid.UUID]time.Time
-	err := u.c.read(ctx, "check for read items", func(q store.Querier) (err error) {
-		readAt, err = u.c.readJobs(ctx, q, d)
+	err := h.c.read(ctx, "check for read items", func(q store.Querier) (err error) {
+		readAt, err = h.c.readJobs(ctx, q, d)
 		return err
 	})
 	switch {
@@ -326,30 +313,6 @@ func (u *unlessRead) prepare(ctx context.Context, d *notifyq.Delivery) error {
 	d.Items = kept
 	d.Payload, err = digest.Rewrite(string(d.Channel), d.DigestKey, items)
 	return err
-}
-
-// refresh reads the categories if the cache is old. Resolve calls it, and so precedes every call of applies.
-func (u *unlessRead) refresh(ctx context.Context) error {
-	if cached := u.cache.Load(); cached != nil && time.Since(cached.readAt) <= gate.CacheFor {
-		return nil
-	}
-	return u.c.read(ctx, "read categories", func(q store.Querier) error {
-		all, err := u.c.categories(ctx, q, categoriesSQL)
-		if err == nil {
-			u.cache.Store(&cachedCategories{all, time.Now()})
-		}
-		return err
-	})
-}
-
-func (u *unlessRead) applies(name string, channel notifyq.Channel) bool {
-	cached := u.cache.Load()
-	if cached == nil {
-		return false
-	}
-	category := cached.all[name]
-	via := category.via(channel)
-	return via != nil && via.UnlessRead
 }
 
 const (

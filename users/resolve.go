@@ -7,12 +7,15 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync/atomic"
+	"time"
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/intake/core"
+	"github.com/notifyq/notifyq/internal/policy/gate"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/content"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
@@ -29,37 +32,74 @@ func (c *Client) Attach(cfg *notifyq.WorkerConfig) {
 	worker := *c
 	worker.tx, worker.sqlTx, worker.broken = nil, nil, nil
 	cfg.Client = cmp.Or(cfg.Client, c.root)
-	resolve, p := cfg.Resolve, &preparer{unlessRead{c: &worker}}
+	resolve, h := cfg.Resolve, &hooks{c: &worker}
+	h.cache.Store(new(cachedCategories))
 	cfg.Resolve = func(ctx context.Context, targets []*notifyq.Target) error {
-		err := worker.resolve(ctx, targets)
-		if err == nil && slices.ContainsFunc(targets, func(t *notifyq.Target) bool { return t.Category != "" }) {
-			err = p.unlessRead.refresh(ctx)
-		}
-		if err != nil || resolve == nil {
+		if err := h.resolve(ctx, targets); err != nil || resolve == nil {
 			return err
 		}
 		return resolve(ctx, targets)
 	}
-	*core.PreparerOf(cfg) = core.Preparer[*notifyq.Delivery]{Wrap: p.wrap, Applies: p.applies}
+	*core.PreparerOf(cfg) = core.Preparer[*notifyq.Delivery]{Wrap: h.wrapPrepare, Applies: h.needsPrepare}
+}
+
+// hooks is the state of one worker's hooks.
+type hooks struct {
+	c     *Client
+	cache atomic.Pointer[cachedCategories] // refreshed by resolve, which a user's job passes first
+}
+
+type cachedCategories struct {
+	all      map[string]Category
+	spelling map[string]string // by the name in lower case
+	readAt   time.Time
+}
+
+func (h *hooks) refreshCache(ctx context.Context, q store.Querier) error {
+	if time.Since(h.cache.Load().readAt) <= gate.CacheFor {
+		return nil
+	}
+	all, err := h.c.categories(ctx, q, categoriesSQL)
+	if err != nil {
+		return err
+	}
+	spelling := map[string]string{}
+	for name := range all {
+		spelling[strings.ToLower(name)] = name
+	}
+	h.cache.Store(&cachedCategories{all, spelling, time.Now()})
+	return nil
+}
+
+// declaredName returns a category's name as it was declared. Preferences ignore the case, so their defaults must too.
+func (h *hooks) declaredName(name string) string {
+	cached := h.cache.Load()
+	if _, ok := cached.all[name]; ok {
+		return name
+	}
+	return cmp.Or(cached.spelling[strings.ToLower(name)], name)
+}
+
+func (h *hooks) unlessRead(name string, channel notifyq.Channel) bool {
+	category := h.cache.Load().all[name]
+	via := category.via(channel)
+	return via != nil && via.UnlessRead
+}
+
+// needsPrepare spares most jobs the Prepare hook, which costs as much as the rest of the worker.
+func (h *hooks) needsPrepare(j *store.Claimed) bool {
+	return j.DigestSize > 0 || j.Templated || j.Packed || content.IsTemplate(j.Payload) ||
+		j.User != "" && h.unlessRead(j.Category, notifyq.Channel(j.Channel))
 }
 
 type prepareHook = func(context.Context, *notifyq.Delivery) error
 
-// preparer is this package's part of the Prepare hook.
-type preparer struct{ unlessRead unlessRead }
-
-// applies spares most jobs the hook, which costs as much as the rest of the worker.
-func (p *preparer) applies(j *store.Claimed) bool {
-	return j.DigestSize > 0 || j.Templated || j.Packed || content.IsTemplate(j.Payload) ||
-		j.User != "" && p.unlessRead.applies(j.Category, notifyq.Channel(j.Channel))
-}
-
-func (p *preparer) wrap(own prepareHook) prepareHook {
-	steps := []prepareHook{p.unlessRead.prepare}
+func (h *hooks) wrapPrepare(own prepareHook) prepareHook {
+	steps := []prepareHook{h.skipRead}
 	if own != nil {
 		steps = append(steps, own)
 	}
-	if set := p.unlessRead.c.cfg.Templates; set != nil {
+	if set := h.c.cfg.Templates; set != nil {
 		steps = append(steps, set.Prepare)
 	}
 	return func(ctx context.Context, d *notifyq.Delivery) error {
@@ -115,12 +155,16 @@ type resolution struct {
 }
 
 // resolve is the WorkerConfig.Resolve hook.
-func (c *Client) resolve(ctx context.Context, targets []*notifyq.Target) error {
+func (h *hooks) resolve(ctx context.Context, targets []*notifyq.Target) error {
 	if len(targets) == 0 {
 		return nil
 	}
+	c := h.c
 	return c.read(ctx, "resolve users", func(q store.Querier) error {
 		found, err := c.readResolutions(ctx, q, targets)
+		if err == nil {
+			err = h.refreshCache(ctx, q)
+		}
 		if err != nil {
 			return err
 		}
@@ -129,7 +173,7 @@ func (c *Client) resolve(ctx context.Context, targets []*notifyq.Target) error {
 			if t.Essential {
 				continue
 			}
-			if names[t.Category] = true; found[i].mayHaveChosen {
+			if names[h.declaredName(t.Category)] = true; found[i].mayHaveChosen {
 				refs[found[i].ref] = true
 			}
 		}
@@ -145,7 +189,7 @@ func (c *Client) resolve(ctx context.Context, targets []*notifyq.Target) error {
 			return err
 		}
 		for i, t := range targets {
-			category := categories[t.Category]
+			category := categories[h.declaredName(t.Category)]
 			c.apply(t, &found[i], t.Essential || chosen[found[i].ref].allow(t.Category, category.via(t.Channel), t.Channel))
 		}
 		return nil

@@ -97,6 +97,31 @@ func TestSystemOnlyAMissingContactStartsTheFallback(t *testing.T) {
 	require.Zero(t, a.count("notification_queue"))
 }
 
+func TestSystemAPrepareHookSetAfterAttachSeesEveryJob(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email})
+	a.worker.Prepare = func(context.Context, *notifyq.Delivery) error { return notifyq.Skip("muted") }
+	own, err := a.queue.Schedule(t.Context(), notifyq.Notification{
+		IdempotencyKey: "own", Channel: email, Recipient: "x@example.com", Payload: []byte(`{"subject":"s","text":"t"}`),
+	})
+	require.NoError(t, err)
+	require.Empty(t, a.run(0))
+	require.EqualValues(t, "muted", a.job(own.ID).Reason)
+}
+
+func TestSystemAnotherSpellingOfACategoryKeepsItsDefault(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email, OptIn: true})
+	a.put(person("ann", "ann@example.com"))
+	own, err := a.queue.Schedule(t.Context(), notifyq.Notification{
+		IdempotencyKey: "own", User: "ann", Category: "News", Channel: email, Recipient: "ann@example.com",
+		Payload: []byte(`{"subject":"s","text":"t"}`),
+	})
+	require.NoError(t, err)
+	require.Empty(t, a.run(0))
+	require.Equal(t, notifyq.UnreachablePreference, a.job(own.ID).ErrorCode)
+}
+
 func TestSystemAttachKeepsTheApplicationsHooks(t *testing.T) {
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email})

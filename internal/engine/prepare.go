@@ -30,6 +30,7 @@ func (j *Job) UnsubscribeURL() string { return j.verdict.UnsubscribeURL }
 
 // Essential reports whether the gate found j's category to be essential.
 func (j *Job) Essential() bool { return j.verdict.Essential }
+
 func (cfg *Config) prepares(job *store.Claimed) bool {
 	return cfg.Prepare != nil && (cfg.NeedsPrepare == nil || cfg.NeedsPrepare(job))
 }
