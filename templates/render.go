@@ -53,6 +53,7 @@ func (m members) withoutNoLink() members {
 type job struct {
 	*library
 	channel notifyq.Channel
+	userID  string
 	zone    string
 	link    link
 
@@ -84,10 +85,10 @@ func (j *job) view(m templated, scheduledAt time.Time) *view {
 	return v
 }
 
-// User returns the recipient's ID and name, which are empty unless the payload has them.
+// User returns the recipient's ID and name, from the payload. The ID defaults to the job's User.
 func (v *view) User() user {
 	v.job.usedUser = true
-	return v.user
+	return user{ID: cmp.Or(v.user.ID, v.job.userID), Name: v.user.Name}
 }
 
 // UnsubscribeURL returns the recipient's opt-out link.
@@ -238,11 +239,12 @@ func (l *library) check(n notifyq.Notification, m templated) (members, error) {
 		return nil, err
 	}
 	now := time.Now().Truncate(time.Minute)
+	m.user.ID = cmp.Or(m.user.ID, n.User)
 	key := cacheKey{file: f, locale: m.locale, data: string(m.data), minute: now.Unix(), item: n.Digest != nil}
 	if rendered := l.cache.get(key, m.user, n.TimeZone); rendered != nil {
 		return rendered, nil
 	}
-	j := &job{library: l, channel: n.Channel, zone: n.TimeZone}
+	j := &job{library: l, channel: n.Channel, userID: n.User, zone: n.TimeZone}
 	v := j.view(m, now)
 	rendered, err := f.render(f.parts, v)
 	if err == nil && j.usedLink && strings.EqualFold(string(n.Channel), "INBOX") && rendered.printsNoLink() {

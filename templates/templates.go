@@ -186,7 +186,7 @@ func (s *Set) prepare(d *notifyq.Delivery) error {
 	if err != nil {
 		return err
 	}
-	j := &job{library: l, channel: d.Channel, zone: d.TimeZone, link: link(d.UnsubscribeURL)}
+	j := &job{library: l, channel: d.Channel, userID: d.User, zone: d.TimeZone, link: link(d.UnsubscribeURL)}
 	var rendered members
 	if digest {
 		rendered, err = j.digest(d.DigestKey, d.Items)

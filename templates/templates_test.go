@@ -124,6 +124,14 @@ func TestFunctionsAndExactNumbers(t *testing.T) {
 	}
 }
 
+func TestTheUsersIDDefaultsToTheJobs(t *testing.T) {
+	t.Parallel()
+	p, err := templates.Payload("t", "", nil)
+	require.NoError(t, err)
+	got := send(t, load(t, "t/sms.tmpl", `/users/{{.User.ID}}`), notifyq.Delivery{Channel: "SMS", User: "u7", Payload: p})
+	require.JSONEq(t, `{"text":"/users/u7"}`, got)
+}
+
 func TestNumbersOfOtherEncoders(t *testing.T) {
 	t.Parallel()
 	set := load(t, "t/sms.tmpl", `{{if .Data.v}}{{.Data.v}}{{else}}none{{end}}`)
