@@ -55,7 +55,8 @@ func TestGrantsAreExactlyWhatStatementsNeed(t *testing.T) {
 // textsOf returns every statement of the store. A list's text depends on its filter, but other filters read no other tables.
 func textsOf(s *Store) map[string]string {
 	texts := map[string]string{}
-	for i, text := range s.texts {
+	for i := range registry {
+		text := s.text(statement(i))
 		texts[fmt.Sprint(i)] = text
 	}
 	keys := NewAPIKeys(s.schema) // the grants allow only reading them

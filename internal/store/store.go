@@ -23,10 +23,10 @@ type Store struct {
 
 	schema   string
 	expander *strings.Replacer
-	variants map[statement]statement // see UseDeliveries
-	texts    []string                // by statement
-	ctidMode atomic.Int32            // CTIDMode
-	secret   atomic.Pointer[Secret]  // see SuppressionsOf
+	variants map[statement]statement  // see UseDeliveries
+	texts    []atomic.Pointer[string] // by statement; see text
+	ctidMode atomic.Int32             // CTIDMode
+	secret   atomic.Pointer[Secret]   // see SuppressionsOf
 
 	largeGroups largeGroups
 
@@ -36,11 +36,7 @@ type Store struct {
 
 // New renders the statements for a schema, whose name must pass schema.ValidName.
 func New(name string, guards Guards) *Store {
-	s := &Store{schema: name, expander: newExpander(name, guards), texts: make([]string, len(registry))}
-	for i, text := range registry {
-		s.texts[i] = s.expander.Replace(text)
-	}
-	return s
+	return &Store{schema: name, expander: newExpander(name, guards), texts: make([]atomic.Pointer[string], len(registry))}
 }
 
 // Schema returns the name of the store's schema.
@@ -49,7 +45,7 @@ func (s *Store) Schema() string { return s.schema }
 // statement identifies a registered SQL text.
 type statement int
 
-// registry holds every fixed statement, so that New renders each once and tests can check them all. It is written only
+// registry holds every fixed statement, so that a store renders each once and tests can check them all. It is written only
 // during package initialization.
 var registry []string
 
@@ -71,7 +67,17 @@ func (s *Store) sql(st statement) string {
 	if texts := s.citusTexts.Load(); texts != nil {
 		return (*texts)[st]
 	}
-	return s.texts[st]
+	return s.text(st)
+}
+
+// text renders a statement on its first use, because most programs use few of them.
+func (s *Store) text(st statement) string {
+	text := s.texts[st].Load()
+	if text == nil {
+		text = new(s.expander.Replace(registry[st]))
+		s.texts[st].Store(text)
+	}
+	return *text
 }
 
 // expand renders a statement whose parts depend on the call.
