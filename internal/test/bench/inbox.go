@@ -43,7 +43,7 @@ func measureInbox(ctx context.Context, t task) (figures, error) {
 		return nil, err
 	}
 	var pages []time.Duration
-	for i := range 300 {
+	for i := range 301 {
 		id := a.ids[i%2*i%len(a.ids)] // every other page is u0's
 		began := time.Now()
 		if _, err := a.people.Inbox(ctx, id, users.InboxParams{Unread: i%3 == 1, Archived: i%3 == 2}); err != nil {
@@ -51,8 +51,10 @@ func measureInbox(ctx context.Context, t task) (figures, error) {
 		}
 		pages = append(pages, time.Since(began))
 	}
+	first := pages[0] // it also opens a connection and plans the statements
+	pages = pages[1:]
 	slices.Sort(pages)
-	out := figures{"median page ms": percentile(pages, 0.5), slowestInbox: percentile(pages, 1)}
+	out := figures{"first page ms": milliseconds(first), "median page ms": percentile(pages, 0.5), slowestInbox: percentile(pages, 1)}
 	return out, errors.Join(a.measureStreams(ctx, m, a.ids[1:1+t.Clients], out), a.expect(ctx, "user_notices", t.Jobs+t.Clients))
 }
 

@@ -154,7 +154,7 @@ func (t task) warming() int { return int(t.PerSecond) }
 // paced calls one t.PerSecond times per second, without waiting for earlier calls: for one second of warm-up, then t.Jobs times.
 // It then allows a second for the last jobs to be delivered.
 func paced(ctx context.Context, t task, one func(i int) error) error {
-	time.Sleep(time.Second)
+	letSettle(time.Second)
 	var wg sync.WaitGroup
 	jobs := t.warming() + t.Jobs
 	errs := make(chan error, jobs)

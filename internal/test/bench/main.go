@@ -50,6 +50,7 @@ func run(ctx context.Context, args []string) error {
 		return errors.New("-rounds must be at least 1")
 	}
 	if o.quick {
+		_ = os.Setenv(quickVariable, "1")
 		o.rounds = 1
 	}
 	if o.history < 0 {

@@ -77,6 +77,17 @@ func (m *meter) backends(ctx context.Context) map[int]time.Duration {
 	return used
 }
 
+// quickVariable is set for the children of a smoke test.
+const quickVariable = "NOTIFYQ_BENCH_QUICK"
+
+// letSettle is a wait that only makes the figures more exact. A smoke test shortens it.
+func letSettle(d time.Duration) {
+	if os.Getenv(quickVariable) != "" {
+		d /= 10
+	}
+	time.Sleep(d)
+}
+
 // stop adds the throughput and per-job costs to out.
 func (m *meter) stop(ctx context.Context, jobs int, out figures) error {
 	took := time.Since(m.began)
@@ -88,7 +99,7 @@ func (m *meter) stop(ctx context.Context, jobs int, out figures) error {
 	if m.holder != nil {
 		defer func() { _ = m.holder.Rollback(ctx) }()
 	}
-	time.Sleep(1100 * time.Millisecond) // backends report their commit counts once per second
+	letSettle(1100 * time.Millisecond) // backends report their commit counts once per second
 	var wal, commits int64
 	if err := m.pool.QueryRow(ctx, meterSQL).Scan(&wal, &commits); err != nil {
 		return err
