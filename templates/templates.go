@@ -8,6 +8,7 @@
 package templates
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -92,33 +93,50 @@ func (s *Set) current() (*library, error) {
 }
 
 // Attach makes a client refuse a job whose template, file or variable is missing. This covers every channel, fallbacks and
-// digest items. The validators in cfg then see rendered payloads, so set them first.
+// digest items. The validators in cfg then see rendered payloads, so set them first. Do not replace cfg.Validate afterwards.
 func (s *Set) Attach(cfg *notifyq.ClientConfig) {
-	cfg.Payloads = maps.Clone(cfg.Payloads)
-	for channel, validate := range cfg.Payloads {
-		cfg.Payloads[channel] = s.validator(channel, validate)
+	payloads, validate := cfg.Payloads, cfg.Validate
+	cfg.Payloads = maps.Clone(payloads)
+	for channel, check := range payloads {
+		cfg.Payloads[channel] = func(payload json.RawMessage) error {
+			if check == nil || content.IsTemplate(payload) { // rendering needs the whole notification
+				return nil
+			}
+			return check(payload)
+		}
 	}
-	validate := cfg.Validate
 	cfg.Validate = func(n notifyq.Notification) (err error) {
-		if n.Payload, err = s.render(n, n.Category == "" && !n.Sensitive); err != nil || validate == nil {
-			return err
+		if content.IsTemplate(n.Payload) {
+			if n.Payload, err = s.render(n, n.Category == "" && !n.Sensitive); err != nil {
+				return err
+			}
+			if err := checkPayload(payloads[n.Channel], n.Payload); err != nil {
+				return err
+			}
+		}
+		if validate == nil {
+			return nil
 		}
 		return validate(n)
 	}
 }
 
-// validator renders a templated payload and passes the result to validate, which may be nil.
-func (s *Set) validator(channel notifyq.Channel, validate func(json.RawMessage) error) func(json.RawMessage) error {
-	return func(payload json.RawMessage) error {
-		rendered, err := s.Render(notifyq.Notification{Channel: channel, Payload: payload})
-		if err != nil || validate == nil {
-			return err
-		}
-		return validate(rendered)
+// checkPayload runs a validator, which may be nil. Like the client, it blames the payload unless the error names a field.
+func checkPayload(check func(json.RawMessage) error, payload json.RawMessage) error {
+	if check == nil {
+		return nil
 	}
+	err := check(payload)
+	if err == nil {
+		return nil
+	}
+	if known, ok := errors.AsType[*notifyq.InvalidError](err); ok {
+		return &notifyq.InvalidError{Field: cmp.Or(known.Field, "Payload"), Rule: known.Rule}
+	}
+	return &notifyq.InvalidError{Field: "Payload", Rule: err.Error()}
 }
 
-// Render returns n's payload as it would be sent without an unsubscribe link. It reads n's Channel, Payload, TimeZone and
+// Render returns n's payload as it would be sent without an unsubscribe link. It reads n's Channel, Payload, User, TimeZone and
 // Digest, and returns a payload without a template unchanged. It also verifies that the template works with a link, and in
 // a digest if n is an item. Every error is a *notifyq.InvalidError, and contains no variable's value.
 //

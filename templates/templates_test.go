@@ -3,6 +3,7 @@ package templates_test
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"log/slog"
 	"strings"
@@ -270,11 +271,16 @@ func TestValidatorsSeeTheRenderedPayload(t *testing.T) {
 		Payloads: map[notifyq.Channel]func(json.RawMessage) error{"EMAIL": smtp.Check},
 		Validate: func(n notifyq.Notification) error { seen = string(n.Payload); return nil },
 	}
-	load(t, "t/email.tmpl", "«subject:{{.Data.s}}»«text:t»").Attach(&cfg)
-	require.NoError(t, cfg.Payloads["EMAIL"](payload("t", "", `{"s":"s"}`)))
-	require.ErrorContains(t, cfg.Payloads["EMAIL"](payload("t", "", `{"s":""}`)), "subject is required")
-	require.ErrorContains(t, cfg.Payloads["EMAIL"](payload("t", "", `{"s":"s"}`, `"cc":"nobody"`)), "cc")
-	require.ErrorContains(t, cfg.Payloads["EMAIL"](payload("x", "", "{}")), `the template "x" does not exist`)
+	load(t, "t/email.tmpl", "«subject:{{.Data.s}}»«text:t»", "id/email.tmpl", "«subject:{{.User.ID}}»«text:t»").Attach(&cfg)
+	check := func(p json.RawMessage) error { // as the client does
+		return errors.Join(cfg.Payloads["EMAIL"](p), cfg.Validate(notifyq.Notification{Channel: "EMAIL", User: "u1", Payload: p}))
+	}
+	require.NoError(t, check(payload("t", "", `{"s":"s"}`)))
+	require.NoError(t, check(payload("id", "", "{}")))
+	require.ErrorContains(t, check(payload("t", "", `{"s":""}`)), "Payload.subject: is required")
+	require.ErrorContains(t, check([]byte(`{"text":"t"}`)), "subject is required")
+	require.ErrorContains(t, check(payload("t", "", `{"s":"s"}`, `"cc":"nobody"`)), "cc")
+	require.ErrorContains(t, check(payload("x", "", "{}")), `the template "x" does not exist`)
 	require.ErrorContains(t, cfg.Validate(notifyq.Notification{Channel: "SMS", Payload: payload("t", "", "{}")}), `"t" has no file sms.tmpl`)
 	require.NoError(t, cfg.Validate(notifyq.Notification{Channel: "EMAIL", Payload: payload("t", "", `{"s":"s"}`)}))
 	require.JSONEq(t, `{"subject":"s","text":"t"}`, seen)
