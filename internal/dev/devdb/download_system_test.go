@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -19,7 +20,10 @@ import (
 // The files keep their paths, because the server finds its libraries and data relative to its executable.
 func packInstalledServer(t *testing.T) []byte {
 	t.Helper()
-	installed := localBinaries(t.Context())
+	installed := slices.DeleteFunc(localBinaries(t.Context()), func(bin string) bool {
+		_, err := os.Stat(filepath.Join(bin, "..", "conda-meta")) // a copy of conda's build still uses the original's files
+		return err == nil
+	})
 	if len(installed) == 0 {
 		t.Skip("needs installed PostgreSQL binaries to serve")
 	}
