@@ -43,7 +43,8 @@ type Via struct {
 	Digest time.Duration
 	// OptIn turns the channel off until the user turns it on.
 	OptIn bool
-	// UnlessRead cancels the job if the user has read the notice's inbox item.
+	// UnlessRead cancels the job if the user has read the notice's inbox item. Turning it on does not affect jobs that a
+	// worker has already claimed.
 	UnlessRead bool
 }
 

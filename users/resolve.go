@@ -27,7 +27,8 @@ const unknownUser = "unknown_user"
 // Attach makes a worker apply users' current addresses, time zones and preferences, in all tenants. It also applies
 // Via.UnlessRead and renders Config.Templates. It sets cfg.Client if that is nil.
 //
-// Set the application's Resolve hook first. It then runs after this package's. The application's Prepare hook runs before rendering.
+// Call it once for a worker, after setting the application's Resolve hook, which then runs after this package's. The application's
+// Prepare hook runs before rendering.
 func (c *Client) Attach(cfg *notifyq.WorkerConfig) {
 	worker := *c
 	worker.tx, worker.sqlTx, worker.broken = nil, nil, nil
