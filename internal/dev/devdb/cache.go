@@ -2,11 +2,7 @@ package devdb
 
 import (
 	"context"
-	"crypto/hmac"
-	"crypto/pbkdf2"
-	"crypto/rand"
 	"crypto/sha256"
-	"encoding/base64"
 	"errors"
 	"fmt"
 	"io"
@@ -58,27 +54,9 @@ func (c *cluster) restore(ctx context.Context, entry string) error {
 	if err := copyTree(entry, c.data(), c.account); err != nil {
 		return err
 	}
-	verifier, err := scramVerifier(c.password)
-	if err != nil {
-		return err
-	}
 	cmd := c.command(ctx, "postgres", "--single", "-F", "-D", c.data(), "-c", "exit_on_error=on", "-c", "shared_buffers=2MB", "postgres")
-	cmd.Stdin = strings.NewReader("alter role " + superuser + " password '" + verifier + "'\n")
+	cmd.Stdin = strings.NewReader("alter role " + superuser + " password '" + c.password + "'\n")
 	return c.run(ctx, cmd)
-}
-
-// scramVerifier returns a password in PostgreSQL's stored form, with one iteration instead of 4,096. More would slow down every
-// connection, and add nothing to a random password.
-func scramVerifier(password string) (string, error) {
-	salt := []byte(rand.Text())
-	salted, err := pbkdf2.Key(sha256.New, password, salt, 1, sha256.Size)
-	key := func(name string) []byte {
-		mac := hmac.New(sha256.New, salted)
-		mac.Write([]byte(name))
-		return mac.Sum(nil)
-	}
-	stored, encode := sha256.Sum256(key("Client Key")), base64.StdEncoding.EncodeToString
-	return "SCRAM-SHA-256$1:" + encode(salt) + "$" + encode(stored[:]) + ":" + encode(key("Server Key")), err
 }
 
 // save adds the data directory to the cache. The rename keeps other processes from seeing a partial entry. A failure
