@@ -170,12 +170,12 @@ type WorkerConfig struct {
 	batchMost int           // upper bound of the adaptive batch; 0 if BatchSize was set
 	clock     *timing.Clock // nil except in tests
 	testOptions
-	usersHook
+	usersHook //nolint:unused // core.PreparerOf calls its method
 }
 
 type (
 	testOptions = testmode.Slot
-	usersHook   = core.Slot[*Delivery]
+	usersHook   = core.Slot[*Delivery] //nolint:unused // see the field
 )
 
 // DatabaseHints controls the ctid fast path, in which a worker finds its claimed rows by their physical location. It
