@@ -53,13 +53,16 @@ select k.tenant, k.ref::text, k.channel, k.canonical, case when o.since is not n
                         and o.channel || '' = k.channel and o.removed_at is null) o
  where not k.device and coalesce(k.tenant = $2::text, true) and ($3::boolean or o.since is not null)`)
 
-	// The user's lock keeps an erasure from leaving a row behind.
+	// The user's lock keeps an erasure from leaving a row behind. Without the CTE, Citus generates invalid SQL.
 	keepOptOutsSQL = register(`
+with kept as materialized (
+    select u.tenant, u.ref, x.category, x.channel, x.at
+      from (select x.ref::uuid as ref, x.category, x.channel, max(x.at::timestamptz) as at
+              from unnest($1::text[], $2::text[], $3::text[], $4::text[]) x (ref, category, channel, at) group by 1, 2, 3 order by 1, 2, 3) x
+     cross join lateral (select u.tenant, u.ref from @users u where u.ref = x.ref and not u.erasing for key share) u
+)
 insert into @user_preferences as p (tenant, ref, category, channel, enabled, changed_at)
-select u.tenant, u.ref, x.category, x.channel, false, x.at
-  from (select x.ref::uuid as ref, x.category, x.channel, max(x.at::timestamptz) as at
-          from unnest($1::text[], $2::text[], $3::text[], $4::text[]) x (ref, category, channel, at) group by 1, 2, 3 order by 1, 2, 3) x
- cross join lateral (select u.tenant, u.ref from @users u where u.ref = x.ref and not u.erasing for key share) u
+select k.tenant, k.ref, k.category, k.channel, false, k.at from kept k
 on conflict (tenant, ref, category, channel) do update set enabled = false, changed_at = excluded.changed_at where p.changed_at < excluded.changed_at
 returning 1`)
 )
