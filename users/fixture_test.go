@@ -183,7 +183,8 @@ func (a *app) awaitLocks(n int) {
 	a.t.Helper()
 	const sql = `select count(*) >= $2 from pg_stat_activity where wait_event_type = 'Lock' and strpos(query, $1) > 0`
 	require.Eventually(a.t, func() (waits bool) {
-		return a.db.Storage().QueryRow(a.t.Context(), sql, a.db.Schema, n).Scan(&waits) == nil && waits
+		return a.db.Storage().QueryRow(a.t.Context(), sql, a.db.Schema, n).Scan(&waits) == nil && waits ||
+			a.pool.QueryRow(a.t.Context(), sql, a.db.Schema, n).Scan(&waits) == nil && waits // Citus takes advisory locks here
 	}, patience, 5*time.Millisecond)
 }
 
