@@ -163,7 +163,7 @@ func (h *hooks) resolve(ctx context.Context, targets []*notifyq.Target) error {
 	c := h.c
 	return c.read(ctx, "resolve users", func(q store.Querier) error {
 		found, err := c.readResolutions(ctx, q, targets)
-		if err == nil {
+		if err == nil && slices.ContainsFunc(targets, func(t *notifyq.Target) bool { return t.Category != "" }) {
 			err = h.refreshCache(ctx, q)
 		}
 		if err != nil {
