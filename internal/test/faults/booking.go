@@ -119,6 +119,10 @@ func bookingMood(draw uint64) mood {
 	return ""
 }
 
+// alwaysRefused selects one login code of each scenario. Its fallback is needed even if the other faults keep the workers
+// from calling until the provider's incident is over.
+func alwaysRefused(i int) bool { return scenarioOf(i) == loginCodes && i%scenarioSize == 0 }
+
 // bookingPlan repeats a fixed cycle of faults, so that even a short run has all of them.
 func bookingPlan(seed uint64, over time.Duration) []fault {
 	const interval = 2 * time.Second

@@ -44,6 +44,7 @@ type bookingCallers struct {
 // addScenarios assigns the first jobs requests to scenarios.
 func (s *system) addScenarios(jobs int) {
 	s.callers.scenarios, s.callers.workload, s.callers.next = jobs/scenarioSize, s.runScenarios, jobs
+	s.gateway.scenarios = s.callers.scenarios
 }
 
 // runScenarios is the workload of the booking day. It gives up if no scenario ends for too long. A deadline for all would

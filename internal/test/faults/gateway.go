@@ -58,6 +58,7 @@ type gateway struct {
 	temper     *temper
 	calendar   calendar
 	poisoned   func(wish uint64) bool              // selects the requests that always get 403; nil: none
+	scenarios  int                                 // of the booking day; see alwaysRefused
 	takes      time.Duration                       // response latency
 	onAccepted func(job uuid.UUID, request uint64) // optional
 
@@ -241,6 +242,9 @@ func (g *gateway) arrive(who string, o order) (place, treatment) {
 func (g *gateway) treatment(wish uint64, times int) treatment {
 	if g.poisoned != nil && g.poisoned(wish) {
 		return treatment{turnedAway, http.StatusForbidden}
+	}
+	if wish < uint64(g.scenarios*scenarioSize) && alwaysRefused(int(wish)) {
+		return treatment{mood: refusing}
 	}
 	if t := g.calendar.treat(time.Now(), wish, g.temper.draw(wish, times)); t.mood != "" {
 		return t
