@@ -15,6 +15,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/engine/testmode"
+	"github.com/notifyq/notifyq/internal/store"
 )
 
 // The jobs on a waitlist are due at least an hour after the next opening.
@@ -25,18 +26,27 @@ const (
 	waitlists    = `@category_usage where limit_key = '00000000-0000-0000-0000-000000000000'`
 )
 
-// awaitWaitlisted waits until every job has been refused, and at most n are due at the next opening. A job whose
-// refusal is recorded late misses its waitlist until it is refused again, so such jobs are made due.
-func (b *bundle) awaitWaitlisted(n int) {
+// awaitJoined waits until done reports that jobs are on their waitlist. A job whose refusal is recorded late misses its
+// waitlist until it is refused again, so the refused jobs after the first n are made due from time to time.
+func (b *bundle) awaitJoined(n int, done func() bool) {
 	b.t.Helper()
 	polls := 0
 	require.Eventually(b.t, func() bool {
 		if polls++; polls%150 == 0 {
 			b.exec(`update @notification_queue set next_attempt_at = now()
-				where status = 0 and id in (select id from `+dueAtOpening+` order by id offset $1)`, n)
+				where status = 0 and starts_with(waits_for, $2) and id in (select id from `+dueAtOpening+` order by id offset $1)`,
+				n, store.WaitsForCategory)
 		}
-		return b.count(`@notification_queue where waits_for is null or next_attempt_at < now()`) == 0 && b.count(dueAtOpening) <= n
+		return done()
 	}, time.Minute, 20*time.Millisecond)
+}
+
+// awaitWaitlisted waits until every job has been refused, and at most n are due at the next opening.
+func (b *bundle) awaitWaitlisted(n int) {
+	b.t.Helper()
+	b.awaitJoined(n, func() bool {
+		return b.count(`@notification_queue where waits_for is null or next_attempt_at < now()`) == 0 && b.count(dueAtOpening) <= n
+	})
 }
 
 // reachOpening lets the hour pass for the slots, the checks of waitlists and the jobs ahead of them. A due time in the
@@ -142,7 +152,10 @@ func (b *bundle) overdueFallback() uuid.UUID {
 		n.Fallback = &notifyq.Fallback{After: 30 * time.Second, Channel: "CHAT", Recipient: "ann", Payload: []byte(`{}`)}
 	})
 	fallback := b.job(primary).FallbackID
-	b.awaitDue(b.schedule(asNews), afterOpening)
+	last := b.schedule(asNews)
+	b.awaitJoined(18, func() bool {
+		return b.count(`@notification_queue where id = $1 and next_attempt_at `+afterOpening, last) == 1
+	})
 	b.exec(`update @notification_queue set next_attempt_at = now(), deadline_at = now() where id = $1`, fallback)
 	b.client.Wake()
 	b.awaitDue(fallback, `> now() + interval '30 minutes'`)
