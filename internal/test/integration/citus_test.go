@@ -4,7 +4,7 @@ package integration
 var notOnCitus = map[string][]string{
 	"transaction settings do not reach the nodes": {
 		"TestLockedEventDoesNotBlockOthers", "TestLockedJobDoesNotBlockOthers", "TestCommitsAreDurableAndKeepCallerSettings",
-		"TestManyUncommittedKeysDoNotBlockOtherCalls",
+		"TestUncommittedKeyDoesNotBlockOtherCalls", "TestManyUncommittedKeysDoNotBlockOtherCalls",
 	},
 	"a node takes its snapshot when the transaction first reaches it": {
 		"TestScheduleTxAtRepeatableReadShows40001", "TestReplacementWithAnOldSnapshotFailsToSerialize",

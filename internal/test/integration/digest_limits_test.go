@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
@@ -39,7 +40,9 @@ func TestRetentionKeepsItemsAndDigestUntilTheOutcomeIsPublished(t *testing.T) {
 		Options: store.Options{Group: "g", DigestSize: 2}, Key: "digest", Fingerprint: []byte("digest"), Payload: []byte(`{}`),
 		Channel: "EMAIL", Recipient: "ann@example.com", RecipientKey: "ann@example.com", Priority: 2, MaxAttempts: 1,
 	}}
-	require.NoError(t, b.store.InsertDigests(t.Context(), b.Pool, []*store.NewDigest{built}))
+	require.NoError(t, pgx.BeginFunc(t.Context(), b.Pool, func(tx pgx.Tx) error {
+		return b.store.InsertDigests(t.Context(), tx, []*store.NewDigest{built})
+	}))
 	digest := built.ID
 	require.Zero(t, b.pruneAll(uuid.Nil), "the digest is in the queue")
 

@@ -108,7 +108,7 @@ func TestUsersNeverShareADigest(t *testing.T) {
 	}
 	plain := []byte(`{}`)
 	ann, ann2, bob, nobody := item("ann", templatePayload(`1`)), item("ann", plain), item("bob", plain), item("", plain)
-	_, err := b.Pool.Exec(t.Context(), b.sql(`update @notifications set digest_id = gen_random_uuid() where id = $1`), bob)
+	_, err := b.Fixture(t.Context(), b.sql(`update @notifications set digest_id = gen_random_uuid() where id = $1`), bob)
 	require.ErrorContains(t, err, "notifications_on_ambiguous", "0.3.0 cannot add the item to a digest")
 
 	b.exec(`update @notification_queue set next_attempt_at = now()`)

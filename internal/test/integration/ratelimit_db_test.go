@@ -280,7 +280,7 @@ func TestRateLimitIgnoresJobsThatNeverStarted(t *testing.T) {
 	token := uuid.New()
 	r.exec(`update @notification_queue set status = 1, attempt_count = 1, first_attempt_at = now(), claim_token = $2, locked_by = 'w',
 		locked_at = now(), leased_until = now() + interval '1 minute' where id = $1`, ids[2], token)
-	done, err := store.New(r.Schema, store.Guards{}).Record(t.Context(), r.Pool, &store.Batch{
+	done, err := r.store.Record(t.Context(), r.Pool, &store.Batch{
 		Ended: []store.Ended{{ID: ids[2], Token: token, Status: 3, Reason: notifyq.ReasonExpired}},
 	})
 	require.NoError(t, err)

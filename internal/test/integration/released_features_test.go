@@ -315,7 +315,7 @@ func TestReleasedWorkerCannotClaimJobsWithNewerFeatures(t *testing.T) {
 	} {
 		n := email(name)
 		change(&n)
-		_, err := b.Pool.Exec(t.Context(), b.sql(claim), b.scheduled(n).ID)
+		_, err := b.Fixture(t.Context(), b.sql(claim), b.scheduled(n).ID)
 		require.ErrorContains(t, err, "job_needs_newer_worker", name)
 	}
 	require.Zero(t, b.count(`@notifications n join @notification_queue q using (id) where n.on_ambiguous <> q.on_ambiguous`))
