@@ -48,6 +48,7 @@ type file struct {
 	path   string
 	markup markup
 	mail   bool
+	push   bool
 	parts  map[string]executor
 	// bare has the parts without the layout, for an item of a combined digest.
 	bare map[string]executor
@@ -212,7 +213,7 @@ func compile(name string, own, shared trees, funcs template.FuncMap) (f *file, e
 		own[part] = outside
 		delete(own, name)
 	}
-	f = &file{path: name, mail: own["subject"] != nil, parts: map[string]executor{}, bare: map[string]executor{}}
+	f = &file{path: name, mail: own["subject"] != nil, push: base == "push", parts: map[string]executor{}, bare: map[string]executor{}}
 	if f.markup, err = markupOf(base, own); err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}

@@ -165,6 +165,8 @@ func (f *file) render(parts map[string]executor, v *view) (members, error) {
 			rendered[part] = quote(shorten(oneLine(s), maxSubjectBytes))
 		case part == "title":
 			rendered[part] = quote(oneLine(s))
+		case part == "url" && f.push: // push services have no link of their own
+			rendered["data"] = members{part: quote(s)}.encode()
 		default:
 			rendered[part] = quote(s)
 		}

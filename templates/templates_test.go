@@ -91,6 +91,7 @@ func TestUsersTextStaysText(t *testing.T) {
 			"push", `«title:{{.Data.v}}»«json:{"data":{"a":"\"{{.Data.v}}"},"ttl":{{len .Data.v}}}»`, "\",\n\"x\":\"",
 			`{"title":"\", \"x\":\"","data":{"a":"\"\",\n\"x\":\""},"ttl":8}`,
 		},
+		{"push", `«url:/issues/{{.Data.v}}»«json:{"data":{"id":"7"}}»`, "a b", `{"data":{"url":"/issues/a%20b","id":"7"}}`},
 		{"inbox", `«url:/issues/{{.Data.v}}?from={{.Data.v}}»{{.Data.v}}`, "a b/c", `{"url":"/issues/a%20b/c?from=a%20b%2Fc","body":"a b/c"}`},
 		{"inbox", `«url:{{.Data.v}}»`, " java\nscript:x", `{"url":"%20java%0Ascript:x"}`},
 		{
