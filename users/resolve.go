@@ -171,16 +171,16 @@ func (h *hooks) resolve(ctx context.Context, targets []*notifyq.Target) error {
 		}
 		refs, names := map[uuid.UUID]bool{}, map[string]bool{}
 		for i, t := range targets {
-			if t.Essential {
-				continue
+			if !t.Essential && t.Category != "" {
+				names[h.declaredName(t.Category)] = true
 			}
-			if names[h.declaredName(t.Category)] = true; found[i].mayHaveChosen {
+			if !t.Essential && found[i].mayHaveChosen {
 				refs[found[i].ref] = true
 			}
 		}
 		var categories map[string]Category
 		var chosen map[uuid.UUID]choices
-		if len(names) > 0 {
+		if len(names) > 0 { // not from the cache, which would let a job pass in a new opt-in category
 			categories, err = c.categories(ctx, q, namedCategoriesSQL, slices.Collect(maps.Keys(names)))
 		}
 		if len(refs) > 0 && err == nil {

@@ -5,9 +5,12 @@ package users_test
 import (
 	"context"
 	"errors"
+	"fmt"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
@@ -107,6 +110,69 @@ func TestSystemAPrepareHookSetAfterAttachSeesEveryJob(t *testing.T) {
 	require.NoError(t, err)
 	require.Empty(t, a.run(0))
 	require.EqualValues(t, "muted", a.job(own.ID).Reason)
+}
+
+// batching records every delivery in a provider, and the size of the largest batch.
+type batching struct {
+	*notifyqtest.Provider
+	largest *atomic.Int32
+}
+
+func (batching) MaxBatch() int                  { return 100 }
+func (batching) CanBatch(notifyq.Delivery) bool { return true }
+
+func (b batching) DeliverBatch(ctx context.Context, batch []notifyq.Delivery) []notifyq.DeliveryResult {
+	b.largest.Store(max(b.largest.Load(), int32(len(batch))))
+	results := make([]notifyq.DeliveryResult, len(batch))
+	for i, d := range batch {
+		results[i].Receipt, results[i].Err = b.Deliver(ctx, d)
+	}
+	return results
+}
+
+func TestSystemABatchMixesRenderedAndPlainJobs(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email})
+	provider := batching{a.provider, new(atomic.Int32)}
+	a.worker.Providers[email], a.worker.Concurrency = notifyq.ProviderConfig{Provider: provider}, 1
+	worker, err := notifyq.NewWorker(a.pool, a.worker) // RunDue claims one job at a time
+	require.NoError(t, err)
+	var want []string
+	for i := range 20 {
+		id := fmt.Sprint("u", i)
+		address := id + "@example.com"
+		a.put(person(id, address))
+		a.notify(news(id, id))
+		for _, user := range []string{id, ""} {
+			_, err := a.queue.Schedule(t.Context(), notifyq.Notification{
+				IdempotencyKey: id + user, User: user, Channel: email, Recipient: address,
+				Payload: fmt.Appendf(nil, `{"subject":"s","text":"plain %s"}`, user),
+			})
+			require.NoError(t, err)
+		}
+		want = append(want, address+" ["+id+"]", address+" plain "+id, address+" plain ")
+	}
+	ctx, stop := context.WithCancel(t.Context())
+	done := make(chan error)
+	go func() { done <- worker.Run(ctx) }()
+	assert.Eventually(t, func() bool { return len(a.provider.Deliveries()) == len(want) }, patience, 10*time.Millisecond)
+	stop()
+	require.NoError(t, <-done)
+	require.ElementsMatch(t, want, a.run(0))
+	require.Greater(t, provider.largest.Load(), int32(1))
+}
+
+func TestSystemALoginCodeDoesNotWaitForCategories(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email})
+	a.put(person("ann", "ann@example.com"))
+	_, err := a.queue.Schedule(t.Context(), notifyq.Notification{
+		IdempotencyKey: "code", User: "ann", Channel: email, Recipient: "ann@example.com", Payload: []byte(`{"subject":"s","text":"1234"}`),
+	})
+	require.NoError(t, err)
+	_, err = a.begin().Exec(t.Context(), "lock table "+a.db.Schema+".user_categories")
+	require.NoError(t, err)
+	require.Equal(t, []string{"ann@example.com 1234"}, a.run(0))
 }
 
 func TestSystemAnotherSpellingOfACategoryKeepsItsDefault(t *testing.T) {
