@@ -3,6 +3,7 @@ package templates
 import (
 	"bytes"
 	"cmp"
+	"crypto/rand"
 	"encoding/json"
 	"fmt"
 	"html"
@@ -34,6 +35,9 @@ const (
 var maxListBytes = map[string]int{"sms": 1400, "push": 1400}
 
 const maxChatBytes = 4000
+
+// unfilled stands for a plain item's unsubscribe placeholder if the digest has no link. Unlike noLink, it holds nothing back.
+var unfilled = rand.Text()
 
 // addCombined compiles the built-in digest mail for each top-level layout.
 func (l *library) addCombined(funcs template.FuncMap) error {
@@ -98,7 +102,7 @@ func (j *job) digest(key string, stored []notifyq.DigestItem) (members, error) {
 	own, _ := j.find(digestTemplate, j.channel, whole.Locale)
 	rendered, err := j.combine(own, key, items, &whole)
 	// Plain items were accepted without a template, so none may keep them from being sent.
-	if own != nil && (err != nil && allPlain || !j.fits(rendered)) {
+	if own != nil && (allPlain && (err != nil || rendered.printsNoLink()) || !j.fits(rendered)) {
 		return j.combine(nil, key, items, &whole)
 	}
 	return rendered, err
@@ -126,7 +130,7 @@ func (j *job) parseItems(stored []notifyq.DigestItem) (items []item, err error) 
 			}
 		} else if strictjson.Valid(it.Payload) {
 			// Rendering hides placeholders, so those of a plain item are filled first.
-			it.kept = membersOf(optout.Fill(it.Payload, j.link.String()))
+			it.kept = membersOf(optout.Fill(it.Payload, cmp.Or(string(j.link), unfilled)))
 		}
 		it.view = j.view(it.templated, it.ScheduledAt)
 	}
@@ -168,7 +172,7 @@ func (j *job) combine(own *file, key string, items []item, whole *view) (members
 		return nil, err
 	}
 	rendered, err := f.render(f.parts, whole)
-	if err != nil { // the layout needs variables that these items lack
+	if err != nil || allPlain && rendered.printsNoLink() { // the layout needs variables or a link that these items lack
 		rendered, err = f.render(f.bare, whole)
 	}
 	if !hasHTML {

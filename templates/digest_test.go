@@ -129,3 +129,33 @@ func TestNoTemplateHoldsBackPlainItems(t *testing.T) {
 	}
 	require.Contains(t, send(t, load(t, sources...), *digest("EMAIL", payload("t", "", `{"shop":"Acme"}`), plain)), `"text":"Acme: s`)
 }
+
+func TestAMissingLinkHoldsBackNoPlainItem(t *testing.T) {
+	t.Parallel()
+	plain, linked := []byte(`{"subject":"a","text":"b"}`), []byte(`{"subject":"a","text":"b {{unsubscribe_url}}"}`)
+	const guarded = `«text:{{template "content" .}}{{with .UnsubscribeURL}} {{.}}{{end}}»`
+	for name, c := range map[string]struct {
+		path, source string
+		items        [][]byte
+		want         string
+	}{
+		"the layout prints it": {
+			"layout.tmpl", `«text:{{template "content" .}} {{.UnsubscribeURL}}»`, [][]byte{plain, plain}, "a\n\nb\n\n---\n\na\n\nb",
+		},
+		"the digest file prints it": {
+			"digest/email.tmpl", `«subject:s»«text:{{.UnsubscribeURL}}»`, [][]byte{plain, plain}, "a\n\nb\n\n---\n\na\n\nb",
+		},
+		"only a plain item has a placeholder": {
+			"layout.tmpl", guarded, [][]byte{payload("t", "", "{}"), linked}, "s\n\nt\n\n---\n\na\n\nb {{unsubscribe_url}}",
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			d := digest("EMAIL", c.items...)
+			d.UnsubscribeURL = ""
+			var got struct{ Text string }
+			require.NoError(t, json.Unmarshal([]byte(send(t, load(t, c.path, c.source, "t/email.tmpl", "«subject:s»«text:t»"), *d)), &got))
+			require.Equal(t, c.want, got.Text)
+		})
+	}
+}

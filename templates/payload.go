@@ -198,7 +198,8 @@ func (m members) encode() []byte {
 
 // payload is the last step of rendering. It is the only one that writes the unsubscribe placeholder.
 func (m members) payload() json.RawMessage {
-	return bytes.ReplaceAll(m.encode(), []byte(noLink), []byte("{{unsubscribe_url}}"))
+	placeholder := []byte("{{unsubscribe_url}}")
+	return bytes.ReplaceAll(bytes.ReplaceAll(m.encode(), []byte(noLink), placeholder), []byte(unfilled), placeholder)
 }
 
 // hidePlaceholder respells JSON without changing its meaning, so that the worker finds no unsubscribe placeholder in it.
