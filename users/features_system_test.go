@@ -87,6 +87,18 @@ func TestSystemAnOptOutOutlivesItsAddress(t *testing.T) {
 	require.Len(t, a.notify(news("a", "ann")).Jobs, 1, "that was ben")
 }
 
+func TestSystemAnOptInSparesAnotherPastOwnersOptOut(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email})
+	a.put(person("ann", "desk@example.com"))
+	a.put(person("ann", "ann@example.com"), person("ben", "desk@example.com"))
+	a.unsubscribe("desk@example.com", "news")
+	a.put(person("ben", "ben@example.com"))
+	a.prefer("ann", email, true)
+	a.notify(news("a", "ann", "ben"))
+	require.Equal(t, []string{"ann@example.com [a]"}, a.run(0))
+}
+
 func TestSystemWorkersApplyAKeptOptOutOfAllCategories(t *testing.T) {
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email, Delay: time.Minute})

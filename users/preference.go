@@ -146,13 +146,13 @@ type suppressible struct {
 	entries            []store.Suppression
 }
 
-// Past contacts are listed only if they are addresses that no other user has.
+// Past contacts are listed only if they are addresses that no other user has or had. An entry may be that user's opt-out.
 const suppressibleSQL = `
 select k.channel, k.canonical, k.address, k.device, k.removed_at is not null from @user_contacts k
  where k.tenant = $1 and k.ref = $2::uuid
    and (k.removed_at is null or not k.device and not exists (
            select from @user_contacts o
-            where o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel and o.removed_at is null offset 0))`
+            where o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel and o.ref <> k.ref offset 0))`
 
 func (c *Client) loadSuppressible(ctx context.Context, q store.Querier, ref uuid.UUID) (all []suppressible, err error) {
 	var k suppressible
