@@ -4,9 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"crypto/rand"
 	"crypto/sha256"
-	"encoding/binary"
 	"fmt"
 	"slices"
 	"strconv"
@@ -327,62 +325,6 @@ values ({operation_id}, $1::text, $2::text, $3::text, $4::text, $5::integer)`)
 func (s *Store) AuditSuppressions(ctx context.Context, q Querier, what string, tenant *string, by By, affected int) error {
 	_, err := q.Exec(ctx, s.sql(auditSuppressionsSQL), what, tenant, by.Actor, by.Reason, affected)
 	return err
-}
-
-// Secret is a schema's key for hashing addresses. It is stored in the database, so that all processes agree on it without
-// configuration. The zero value means that there is none yet.
-type Secret [32]byte
-
-// Hash returns the keyed hash of a canonical address. Truncation rules out length extension, so one SHA-256 can replace
-// HMAC. The chance that an address collides with any of 5,000,000 others is below 1 in 10^12.
-func (k *Secret) Hash(address string) int64 {
-	var buffer [128]byte
-	sum := sha256.Sum256(append(append(buffer[:0], k[:]...), address...))
-	return int64(binary.BigEndian.Uint64(sum[:]))
-}
-
-func (k *Secret) hashes(addresses []string) []int64 {
-	hashes := make([]int64, len(addresses))
-	for i, address := range addresses {
-		hashes[i] = k.Hash(address)
-	}
-	return hashes
-}
-
-func (k *Secret) collect(rows pgx.Rows) error {
-	var stored []byte
-	_, err := pgx.ForEachRow(rows, []any{&stored}, func() error { return nil })
-	copy(k[:], stored)
-	return err
-}
-
-var (
-	secretSQL       = register(`select k.secret from @suppression_secret k where k.only_row`)
-	createSecretSQL = register(`insert into @suppression_secret (secret) values ($1::bytea) on conflict do nothing`)
-)
-
-// Secret returns the schema's secret, and creates it on first use.
-func (s *Store) Secret(ctx context.Context, q Querier) (Secret, error) {
-	k, err := s.ReadSecret(ctx, q)
-	if err != nil || k != (Secret{}) {
-		return k, err
-	}
-	_, _ = rand.Read(k[:]) // never fails
-	if pool, ok := q.(*pgxpool.Pool); ok {
-		err = pinned(ctx, pool, func(b *pgx.Batch) { b.Queue(s.sql(createSecretSQL), k[:]) })
-	} else {
-		_, err = q.Exec(ctx, s.sql(createSecretSQL), k[:])
-	}
-	if err != nil {
-		return Secret{}, err
-	}
-	return s.ReadSecret(ctx, q) // another transaction may have been first
-}
-
-// ReadSecret is like Secret, but never writes.
-func (s *Store) ReadSecret(ctx context.Context, q Querier) (k Secret, err error) {
-	err = query(ctx, q, s.sql(secretSQL), nil, k.collect)
-	return k, err
 }
 
 // SuppressionFilter selects unexpired entries. A zero field matches all.
