@@ -99,6 +99,28 @@ func TestSystemAnOptInSparesAnotherPastOwnersOptOut(t *testing.T) {
 	require.Equal(t, []string{"ann@example.com [a]"}, a.run(0))
 }
 
+func TestSystemARepeatedUnsubscribeOutlastsAnEarlierOptIn(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email})
+	ids := []string{"past", "erased", "taken", "not-hers"}
+	for _, id := range ids {
+		old := id + "@example.com"
+		a.put(person(id, old))
+		a.unsubscribe(old, "") // an opt-in leaves this entry
+		a.put(person(id, "new-"+old))
+		a.prefer(id, email, true)
+		if id == "not-hers" {
+			a.put(person("owner", old))
+		}
+		a.unsubscribe(old, "")
+	}
+	_, err := a.queue.EraseRecipient(t.Context(), "erased@example.com")
+	require.NoError(t, err)
+	a.put(person("next", "taken@example.com"))
+	a.notify(news("a", ids...))
+	require.Equal(t, []string{"new-not-hers@example.com [a]"}, a.run(0))
+}
+
 func TestSystemWorkersApplyAKeptOptOutOfAllCategories(t *testing.T) {
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email, Delay: time.Minute})

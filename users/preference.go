@@ -130,8 +130,8 @@ func (c *Client) loadChoices(ctx context.Context, q store.Querier, refs ...uuid.
 	entries, err := c.core.Store.ReadSuppressions(ctx, q, addresses)
 	for _, r := range past {
 		for _, e := range entries[r.address] {
-			if e.IsOptOutOf(r.tenant, string(r.channel), r.at) {
-				all[r.ref] = append(all[r.ref], choice{subject{e.Category, r.channel}, false, e.CreatedAt})
+			if at, ok := e.IsOptOutOf(r.tenant, string(r.channel), r.at); ok {
+				all[r.ref] = append(all[r.ref], choice{subject{e.Category, r.channel}, false, at})
 			}
 		}
 	}

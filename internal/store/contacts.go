@@ -36,10 +36,13 @@ func (s *Store) KeepOptOuts(ctx context.Context, q Querier, addresses []string, 
 	return s.keepOptOuts(ctx, q, addresses, &tenant, false)
 }
 
-// IsOptOutOf reports whether an entry of a contact's address is that user's own choice. Entries from until on are another
-// owner's. until is zero if there is none.
-func (e *Suppression) IsOptOutOf(tenant, channel string, until time.Time) bool {
-	return e.Reason == SuppressUnsubscribe && e.Channel == channel && (e.Tenant == tenant || e.AllTenants) &&
+// IsOptOutOf reports whether an entry of a contact's address is that user's own choice, and when they last made it. Entries
+// and repeats from until on are another owner's. until is zero if there is none.
+func (e *Suppression) IsOptOutOf(tenant, channel string, until time.Time) (at time.Time, ok bool) {
+	if at = e.CreatedAt; e.repeatedAt.After(at) && (until.IsZero() || e.repeatedAt.Before(until)) {
+		at = e.repeatedAt
+	}
+	return at, e.Reason == SuppressUnsubscribe && e.Channel == channel && (e.Tenant == tenant || e.AllTenants) &&
 		(until.IsZero() || e.CreatedAt.Before(until))
 }
 
@@ -89,9 +92,9 @@ func (s *Store) keepOptOuts(ctx context.Context, q Querier, addresses []string, 
 	var refs, categories, channels, times []string
 	for _, o := range owners {
 		for _, e := range entries[o.Address] {
-			if e.IsOptOutOf(o.Tenant, o.Channel, o.Until.Time) && e.ExpiresAt.IsZero() { // a preference cannot expire
+			if at, ok := e.IsOptOutOf(o.Tenant, o.Channel, o.Until.Time); ok && e.ExpiresAt.IsZero() { // a preference cannot expire
 				refs, categories = append(refs, o.Ref), append(categories, strings.ToLower(e.Category))
-				channels, times = append(channels, o.Channel), append(times, e.CreatedAt.UTC().Format(time.RFC3339Nano))
+				channels, times = append(channels, o.Channel), append(times, at.UTC().Format(time.RFC3339Nano))
 			}
 		}
 	}

@@ -45,6 +45,7 @@ type Suppression struct {
 	JobID                     uuid.UUID
 	JobCategory               string // a complaint lists every reported category, separated by spaces
 	CreatedAt, ExpiresAt      time.Time
+	repeatedAt                time.Time
 	MayBeOptOut               bool // it is Undeliverable, but the vendor reports opt-outs in the same way
 
 	// The remaining fields are options of AddSuppressions.
@@ -236,7 +237,7 @@ func (e *Suppression) merge(other *Suppression) {
 const (
 	suppressionFieldsSQL = `s.id, s.address_hash, coalesce(s.address, ''), coalesce(s.tenant, ''), s.tenant is null, s.channel, s.category, s.reason,
        coalesce(s.provider, ''), coalesce(s.code, ''), s.job_id, coalesce(s.job_category, ''), s.created_at, s.expires_at,
-       s.may_be_opt_out is true`
+       s.may_be_opt_out is true, s.repeated_at`
 	selectSuppressionsSQL = `select ` + suppressionFieldsSQL + ` from @suppressions s where `
 	unexpiredSQL          = `coalesce(s.expires_at, 'infinity') > statement_timestamp()`
 )
@@ -246,7 +247,7 @@ func collectSuppressions(into *[]Suppression) func(rows pgx.Rows) error {
 		*into, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (e Suppression, err error) {
 			var job pgtype.UUID
 			err = row.Scan((*[16]byte)(&e.ID), &e.Hash, &e.Address, &e.Tenant, &e.AllTenants, &e.Channel, &e.Category, &e.Reason,
-				&e.Provider, &e.Code, &job, &e.JobCategory, timeScanner{&e.CreatedAt}, timeScanner{&e.ExpiresAt}, &e.MayBeOptOut)
+				&e.Provider, &e.Code, &job, &e.JobCategory, timeScanner{&e.CreatedAt}, timeScanner{&e.ExpiresAt}, &e.MayBeOptOut, timeScanner{&e.repeatedAt})
 			e.JobID = job.Bytes
 			return e, err
 		})
