@@ -233,38 +233,47 @@ func describe(f *file, err error) error {
 	return fmt.Errorf("%s failed with this job's variables", at)
 }
 
-// check renders a job at scheduling, without its kept members. It also tries what only the worker will know: a link, and
-// other items.
-func (l *library) check(n notifyq.Notification, m templated) (members, error) {
+// checked is the result of rendering a job at scheduling, without its kept members.
+type checked struct {
+	rendered  members
+	needsLink bool // the job or its digest prints the unsubscribe link unconditionally
+}
+
+// check renders a job at scheduling. It also tries what only the worker will know: a link, and other items.
+func (l *library) check(n notifyq.Notification, m templated) (checked, error) {
 	f, err := l.find(m.name, n.Channel, m.locale)
 	if err != nil {
-		return nil, err
+		return checked{}, err
 	}
 	now := time.Now().Truncate(time.Minute)
 	m.user.ID = cmp.Or(m.user.ID, n.User)
 	key := cacheKey{file: f, locale: m.locale, data: string(m.data), minute: now.Unix(), item: n.Digest != nil}
-	if rendered := l.cache.get(key, m.user, n.TimeZone); rendered != nil {
-		return rendered, nil
+	if result, ok := l.cache.get(key, m.user, n.TimeZone); ok {
+		return result, nil
 	}
 	j := &job{library: l, channel: n.Channel, userID: n.User, zone: n.TimeZone}
-	v := j.view(m, now)
-	rendered, err := f.render(f.parts, v)
-	if err == nil && j.usedLink && strings.EqualFold(string(n.Channel), "INBOX") && rendered.printsNoLink() {
+	v, item := j.view(m, now), notifyq.DigestItem{ScheduledAt: now, Payload: n.Payload}
+	try := func() (alone, whole members, err error) {
+		if alone, err = f.render(f.parts, v); err == nil && key.item {
+			whole, err = j.digest("", []notifyq.DigestItem{item, item})
+		}
+		return alone, whole, err
+	}
+	alone, whole, err := try()
+	result := checked{alone, j.usedLink && (alone.printsNoLink() || whole.printsNoLink())}
+	switch {
+	case err != nil:
+	case result.needsLink && strings.EqualFold(string(n.Channel), "INBOX"):
 		err = fmt.Errorf("%s: prints .UnsubscribeURL, which an inbox item does not have", f.path)
-	}
-	if err == nil && j.usedLink {
+	case j.usedLink:
 		j.link = "https://example.com/unsubscribe"
-		_, err = f.render(f.parts, v)
-	}
-	if err == nil && key.item {
-		item := notifyq.DigestItem{ScheduledAt: now, Payload: n.Payload}
-		_, err = j.digest("", []notifyq.DigestItem{item, item})
+		_, _, err = try()
 	}
 	if err != nil {
-		return nil, err
+		return checked{}, err
 	}
-	l.cache.put(key.and(j.usedUser, m.user, j.usedZone, n.TimeZone), rendered)
-	return rendered, nil
+	l.cache.put(key.and(j.usedUser, m.user, j.usedZone, n.TimeZone), result)
+	return result, nil
 }
 
 const maxCacheBytes = 4 << 20
@@ -294,33 +303,33 @@ func (k cacheKey) and(usedUser bool, u user, usedZone bool, zone string) cacheKe
 // cache holds the results of check, which must not be modified.
 type cache struct {
 	mu      sync.Mutex
-	entries map[cacheKey]members
+	entries map[cacheKey]checked
 	bytes   int
 }
 
-func (c *cache) get(key cacheKey, u user, zone string) members {
+func (c *cache) get(key cacheKey, u user, zone string) (checked, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, usedUser := range []bool{false, true} {
 		for _, usedZone := range []bool{false, true} {
-			if rendered := c.entries[key.and(usedUser, u, usedZone, zone)]; rendered != nil {
-				return rendered
+			if result, ok := c.entries[key.and(usedUser, u, usedZone, zone)]; ok {
+				return result, true
 			}
 		}
 	}
-	return nil
+	return checked{}, false
 }
 
 // put empties a full cache. It keeps the newest entry at any size, because the next job probably needs it.
-func (c *cache) put(key cacheKey, rendered members) {
+func (c *cache) put(key cacheKey, result checked) {
 	size := 512 + len(key.data) + len(key.user.ID) + len(key.user.Name)
-	for _, value := range rendered {
+	for _, value := range result.rendered {
 		size += len(value)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.bytes += size; c.entries == nil || c.bytes > maxCacheBytes {
-		c.entries, c.bytes = map[cacheKey]members{}, size
+		c.entries, c.bytes = map[cacheKey]checked{}, size
 	}
-	c.entries[key] = rendered
+	c.entries[key] = result
 }

@@ -156,11 +156,13 @@ func (s *Set) render(n notifyq.Notification, refuseLink bool) (json.RawMessage, 
 		return nil, err
 	}
 	l, err := s.current()
-	var rendered members
+	var result checked
 	if err == nil {
-		rendered, err = l.check(n, m)
+		result, err = l.check(n, m)
 	}
-	if rendered = rendered.with(m.kept); err == nil && refuseLink && rendered.printsNoLink() {
+	rendered := result.rendered.with(m.kept)
+	// A kept member can replace the part that prints the link, but a digest does not keep it.
+	if refuseLink && result.needsLink && (n.Digest != nil || rendered.printsNoLink()) {
 		err = errNeverLinked
 	}
 	if err != nil {

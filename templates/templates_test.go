@@ -377,6 +377,18 @@ func TestAMissingUnsubscribeLinkStopsOnlyOptionalMail(t *testing.T) {
 	}
 }
 
+func TestSchedulingRefusesAnItemWhoseDigestNeedsALink(t *testing.T) {
+	t.Parallel()
+	var cfg notifyq.ClientConfig
+	load(t, "t/sms.tmpl", "hello", "digest/sms.tmpl", "News. Stop: {{.UnsubscribeURL}}").Attach(&cfg)
+	n := notifyq.Notification{Channel: "SMS", Payload: payload("t", "", "{}")}
+	require.NoError(t, cfg.Validate(n))
+	n.Digest, n.Category = &notifyq.Digest{Window: time.Hour}, "news"
+	require.NoError(t, cfg.Validate(n))
+	n.Category = ""
+	require.ErrorContains(t, cfg.Validate(n), "a job without a category")
+}
+
 func FuzzPayload(f *testing.F) {
 	for _, seed := range []string{
 		`{"$notifyqTemplate":{"name":"t","data":{"v":"<{{unsubscribe_url}}\n"},"user":{"name":"Ann"}}}`,
