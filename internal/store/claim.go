@@ -102,6 +102,16 @@ type Claimed struct {
 	Location                                 RowLocation
 	Warning                                  string   // set by a check, and stored if the job is sent
 	Senders                                  []string // the tenant's stored list of senders, set by a check; nil if it has none
+
+	storedZone *string // nil unless SetTimeZone has changed TimeZone
+}
+
+// SetTimeZone changes the time zone for this claim only.
+func (j *Claimed) SetTimeZone(zone string) {
+	if j.storedZone == nil && zone != j.TimeZone {
+		j.storedZone = new(j.TimeZone)
+	}
+	j.TimeZone = zone
 }
 
 // RowLocation is a queue row's ctid. It saves an index descent until the row is updated or the table is rewritten. It

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"fmt"
@@ -37,7 +38,8 @@ const (
 // WaitlistKey identifies the jobs that wait for the same slots and have the same quiet hours and priority. It includes the
 // address, so that an open circuit holds either all jobs of a waitlist or none.
 func WaitlistKey(j *Claimed) uuid.UUID {
-	sum := sha256.Sum256(fmt.Appendf(nil, "%s\n%s\n%s\n%s\n%s\n%s\n%d", j.Tenant, j.Category, j.RecipientKey, j.Recipient, j.TimeZone, j.Channel, j.Priority))
+	zone := *cmp.Or(j.storedZone, &j.TimeZone) // waitlistKeySQL knows no other
+	sum := sha256.Sum256(fmt.Appendf(nil, "%s\n%s\n%s\n%s\n%s\n%s\n%d", j.Tenant, j.Category, j.RecipientKey, j.Recipient, zone, j.Channel, j.Priority))
 	return uuid.UUID(sum[:16])
 }
 

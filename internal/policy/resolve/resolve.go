@@ -274,7 +274,7 @@ func (c *Check) Decide(ctx context.Context, _ time.Time, jobs []*gate.Job) error
 				Job: j.Claimed, Token: j.Token, Recipient: r.Recipient, RecipientKey: r.RecipientKey, From: c.Canonical(j.Channel, j.Recipient),
 			})
 		default:
-			j.TimeZone = r.TimeZone
+			j.SetTimeZone(r.TimeZone)
 		}
 	}
 	if len(moves) == 0 {

@@ -86,6 +86,22 @@ func TestSystemWaitlistKeepsOrderAndPriority(t *testing.T) {
 	b.requireSent(ids[:5*most]...)
 }
 
+func TestSystemWaitlistReleasesJobsWhoseZoneTheHookChanged(t *testing.T) {
+	t.Parallel()
+	const most, batch = 10, 18
+	b := newBundle(t)
+	b.setNews(newsPerHour(most, false))
+	b.scheduleMany(100, asNews, toUser("ann"))
+	b.start(b.resolving(func(t *notifyq.Target) { t.TimeZone = "Asia/Tokyo" }))
+	for opening := 1; opening <= 5; opening++ {
+		b.awaitCount(notifyq.StatusSent, opening*most)
+		b.awaitWaitlisted(3 * batch)
+		require.Eventually(t, func() bool { return b.count(dueAtOpening) >= most }, time.Minute, 20*time.Millisecond)
+		b.reachOpening()
+	}
+	b.awaitCount(notifyq.StatusSent, 6*most)
+}
+
 func TestSystemWaitlistFillsTheOpeningsOfCancelledAndExpiredJobs(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
