@@ -163,7 +163,7 @@ func runChild(ctx context.Context, t task) (figures, error) {
 
 // beChild is the child's entry point; see childArg.
 func beChild(ctx context.Context) error {
-	slog.SetLogLoggerLevel(slog.LevelWarn) // clients log each operator action
+	slog.SetLogLoggerLevel(slog.LevelError) // clients log each operator action, and warn about the limits of tenants without jobs
 	var t task
 	decoder := json.NewDecoder(os.Stdin)
 	decoder.DisallowUnknownFields() // an older build must not silently run a different workload
