@@ -44,11 +44,11 @@ func (b *bundle) allowed(statement string, args ...any) bool {
 
 func TestInfiniteTimestampBreaksNoRead(t *testing.T) {
 	t.Parallel()
-	readWithTime(t, infinite[0], false) // the system tier covers each value in each column
+	readWithTime(t, infinite[0], func(int) bool { return false }) // the system tier covers the other values, and each column alone
 }
 
-// readWithTime stores value in the timestamp columns, one at a time or all together, and makes every read.
-func readWithTime(t *testing.T, value string, separately bool) {
+// readWithTime stores value in each selected timestamp column alone, and then in all columns together. Each time, it makes every read.
+func readWithTime(t *testing.T, value string, alone func(column int) bool) {
 	b := bundleOn(t, dbtest.NewIsolated(t))
 	ids := b.scheduleMany(7, expiring)
 	b.hold(ids[1])
@@ -111,30 +111,38 @@ func readWithTime(t *testing.T, value string, separately bool) {
 	b.publish(1)
 	b.park(1, "a", notifyq.ParkedDisabled)
 	b.exec(`update @outbox_events set published_at = now() where id = $1`, b.publish(1)[0])
-	for _, table := range schema.Tables() {
-		b.exec(fmt.Sprintf(`create table @kept_%s as table @%[1]s`, table))
+	columns := b.timeColumns()
+	set := func(table, column string) bool {
+		return b.allowed(fmt.Sprintf(`update @%s set %s = $1::text::timestamptz where %[2]s is not null`, table, column), value)
 	}
-	changed := 0
-	for _, c := range b.timeColumns() {
-		table, column := c[0], c[1]
-		if strings.HasPrefix(table, "kept_") {
-			continue
-		}
-		if column != "erased_at" {
-			require.NotZero(t, b.count(fmt.Sprintf(`@%s where %s is not null`, table, column)), "no row has a value in %s of %s", column, table)
-		}
-		if !b.allowed(fmt.Sprintf(`update @%s set %s = $1::text::timestamptz where %[2]s is not null`, table, column), value) {
-			continue
-		}
-		if changed++; !separately {
-			continue
-		}
-		b.readEverything(fmt.Sprintf("%s of %s is %s", column, table, value), ids)
+	restore := func(table string) {
 		b.exec(fmt.Sprintf(`delete from @%s`, table)) // TRUNCATE would invalidate the cached plans
 		b.exec(fmt.Sprintf(`insert into @%s overriding system value table @kept_%[1]s`, table))
 	}
+	for _, table := range schema.Tables() {
+		b.exec(fmt.Sprintf(`create table @kept_%s as table @%[1]s`, table))
+	}
+	for i, c := range columns {
+		table, column := c[0], c[1]
+		if column != "erased_at" {
+			require.NotZero(t, b.count(fmt.Sprintf(`@%s where %s is not null`, table, column)), "no row has a value in %s of %s", column, table)
+		}
+		if alone(i) && set(table, column) {
+			b.readEverything(fmt.Sprintf("%s of %s is %s", column, table, value), ids)
+			restore(table)
+		}
+	}
+	changed := 0
+	for _, c := range columns {
+		if set(c[0], c[1]) {
+			changed++
+		}
+	}
 	b.readEverything(value, ids)
 	require.Greater(t, changed, 30, "constraints rejected the value in too many columns")
+	for _, table := range schema.Tables() { // for the invariants
+		restore(table)
+	}
 }
 
 // readEverything makes every read and encodes the results as the API does.
