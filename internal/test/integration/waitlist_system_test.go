@@ -27,15 +27,14 @@ const (
 )
 
 // awaitJoined waits until done reports that jobs are on their waitlist. A job whose refusal is recorded late misses its
-// waitlist until it is refused again, so the refused jobs after the first n are made due from time to time.
-func (b *bundle) awaitJoined(n int, done func() bool) {
+// waitlist until it is refused again, so the refused jobs are made due from time to time.
+func (b *bundle) awaitJoined(done func() bool) {
 	b.t.Helper()
 	polls := 0
 	require.Eventually(b.t, func() bool {
 		if polls++; polls%150 == 0 {
 			b.exec(`update @notification_queue set next_attempt_at = now()
-				where status = 0 and starts_with(waits_for, $2) and id in (select id from `+dueAtOpening+` order by id offset $1)`,
-				n, store.WaitsForCategory)
+				where status = 0 and starts_with(waits_for, $1) and id in (select id from `+dueAtOpening+`)`, store.WaitsForCategory)
 		}
 		return done()
 	}, time.Minute, 20*time.Millisecond)
@@ -44,7 +43,7 @@ func (b *bundle) awaitJoined(n int, done func() bool) {
 // awaitWaitlisted waits until every job has been refused, and at most n are due at the next opening.
 func (b *bundle) awaitWaitlisted(n int) {
 	b.t.Helper()
-	b.awaitJoined(n, func() bool {
+	b.awaitJoined(func() bool {
 		return b.count(`@notification_queue where waits_for is null or next_attempt_at < now()`) == 0 && b.count(dueAtOpening) <= n
 	})
 }
@@ -169,7 +168,7 @@ func (b *bundle) overdueFallback() uuid.UUID {
 	})
 	fallback := b.job(primary).FallbackID
 	last := b.schedule(asNews)
-	b.awaitJoined(18, func() bool {
+	b.awaitJoined(func() bool {
 		return b.count(`@notification_queue where id = $1 and next_attempt_at `+afterOpening, last) == 1
 	})
 	b.exec(`update @notification_queue set next_attempt_at = now(), deadline_at = now() where id = $1`, fallback)
