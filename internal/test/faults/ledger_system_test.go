@@ -17,6 +17,7 @@ func TestSystemLedgerDetectsLossesAndDuplicates(t *testing.T) {
 	s := assembled(t, config{Seed: 1, Jobs: 600, For: time.Second, Settle: patience})
 	s.callers.work(t.Context())
 	require.True(t, s.settle(t.Context()), s.standing(t.Context()))
+	s.unwatch()
 	s.stopAll()
 	account := func() map[string][]string {
 		r := &report{}
@@ -107,7 +108,6 @@ func TestSystemLedgerDetectsLossesAndDuplicates(t *testing.T) {
 				        from notifyq.notification_outcomes where id = $1`, victim)
 			},
 			func() {
-				s.history.past = nil
 				exec(`update notifyq.notification_outcomes set status = 2, reason = null where id = $1`, victim)
 				exec(`delete from notifyq.notification_attempts where id = $1`, victim)
 			},
@@ -119,7 +119,6 @@ func TestSystemLedgerDetectsLossesAndDuplicates(t *testing.T) {
 				exec(`update notifyq.notification_outcomes set status = 3, reason = 'refused' where id = $1`, victim)
 			},
 			func() {
-				s.history.past = nil
 				exec(`update notifyq.notification_outcomes set status = 2, reason = null where id = $1`, victim)
 			},
 		},
@@ -129,9 +128,12 @@ func TestSystemLedgerDetectsLossesAndDuplicates(t *testing.T) {
 			func() { s.gateway.calls[victim] = calls },
 		},
 	} {
+		stalls := s.history.past
+		s.history.past = nil // a stall of the machine would excuse a planted violation
 		c.break_()
 		require.Contains(t, account(), c.kind, name)
 		c.undo()
+		s.history.past = stalls
 		require.Empty(t, account(), name)
 	}
 }
