@@ -338,12 +338,17 @@ func TestRateLimitReusesFreedReservations(t *testing.T) {
 	r := newLimitRun(t)
 	r.work(1, notifyq.WorkerConfig{}, notifyq.RateLimit{Max: 1, Window: time.Hour})
 	limited := 0
+	awaitDeferred := func(id uuid.UUID) {
+		t.Helper()
+		limited++
+		require.Eventually(t, func() bool { return strings.Count(r.logs.written(), "job.rate_limited") == limited }, patience, poll)
+		r.awaitCount(1, "@notification_queue where id = $1 and status = 0", id) // the log can precede the commit
+	}
 	next := func(n notifyq.Notification) (uuid.UUID, time.Time) {
 		t.Helper()
 		n.Recipient = "hot@example.test"
 		id := r.scheduled(n).ID
-		limited++
-		require.Eventually(t, func() bool { return strings.Count(r.logs.written(), "job.rate_limited") == limited }, patience, poll)
+		awaitDeferred(id)
 		return id, one[time.Time](r.bundle, "select next_attempt_at from @notification_queue where id = $1", id)
 	}
 	n := email("first")
@@ -381,8 +386,7 @@ func TestRateLimitReusesFreedReservations(t *testing.T) {
 	r.exec("update @notifications set expires_at = now() + interval '10 min', scheduled_at = now() where id = $1", ending)
 	r.exec(`update @notification_queue q set expires_at = n.expires_at, next_attempt_at = now() from @notifications n
 		where n.id = q.id and q.id = $1`, ending)
-	limited++
-	require.Eventually(t, func() bool { return strings.Count(r.logs.written(), "job.rate_limited") == limited }, patience, poll)
+	awaitDeferred(ending)
 	require.Zero(t, r.count("@rate_limit_reservations where job_id = $1", ending))
 	require.Equal(t, 1, r.count("@notification_queue where id = $1 and next_attempt_at > expires_at", ending))
 }
