@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"crypto/rand"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"html"
 	htmltemplate "html/template"
@@ -34,7 +35,11 @@ const (
 // maxListBytes is the length of a list of items that fits one message. Other channels get Telegram's limit.
 var maxListBytes = map[string]int{"sms": 1400, "push": 1400}
 
-const maxChatBytes = 4000
+const (
+	maxChatBytes = 4000
+	// maxExcerptBytes lets the subjects and texts of 1,000 items fit maxRenderedBytes, in both parts and however they are escaped.
+	maxExcerptBytes = 500
+)
 
 // unfilled stands for a plain item's unsubscribe placeholder if the digest has no link. Unlike noLink, it holds nothing back.
 var unfilled = rand.Text()
@@ -91,6 +96,7 @@ func (j *job) digest(key string, stored []notifyq.DigestItem) (members, error) {
 	if newest.file != nil && !slices.ContainsFunc(items, func(it item) bool { return it.name != newest.name }) {
 		rendered, err := newest.file.render(newest.file.parts, &whole)
 		switch {
+		case errors.Is(err, errTooLarge) && len(items) > 1:
 		case err != nil:
 			return nil, err
 		case len(items) == 1:
@@ -102,7 +108,8 @@ func (j *job) digest(key string, stored []notifyq.DigestItem) (members, error) {
 	own, _ := j.find(digestTemplate, j.channel, whole.Locale)
 	rendered, err := j.combine(own, key, items, &whole)
 	// Plain items were accepted without a template, so none may keep them from being sent.
-	if own != nil && (allPlain && (err != nil || rendered.printsNoLink()) || !j.fits(rendered)) {
+	holdsBack := allPlain && (err != nil || rendered.printsNoLink())
+	if own != nil && (holdsBack || errors.Is(err, errTooLarge) || !j.fits(rendered)) {
 		return j.combine(nil, key, items, &whole)
 	}
 	return rendered, err
@@ -167,13 +174,12 @@ func (j *job) combine(own *file, key string, items []item, whole *view) (members
 	case !mail:
 		return kept.with(summarize(key, items, cmp.Or(maxListBytes[base], maxChatBytes))), nil
 	}
-	f, err := j.find(combined, notifyq.ChannelEmail, whole.Locale)
-	if err != nil {
-		return nil, err
-	}
-	rendered, err := f.render(f.parts, whole)
-	if err != nil || allPlain && rendered.printsNoLink() { // the layout needs variables or a link that these items lack
-		rendered, err = f.render(f.bare, whole)
+	rendered, err := j.joinMail(whole, allPlain)
+	if errors.Is(err, errTooLarge) {
+		for _, it := range items {
+			it.view.show(shorten(string(it.view.Subject), maxExcerptBytes), shorten(string(it.view.Text), maxExcerptBytes), "")
+		}
+		rendered, err = j.joinMail(whole, allPlain)
 	}
 	if !hasHTML {
 		delete(rendered, "html")
@@ -181,6 +187,19 @@ func (j *job) combine(own *file, key string, items []item, whole *view) (members
 		delete(rendered, "text")
 	}
 	return kept.with(rendered), err
+}
+
+// joinMail renders the built-in digest mail.
+func (j *job) joinMail(whole *view, allPlain bool) (members, error) {
+	f, err := j.find(combined, notifyq.ChannelEmail, whole.Locale)
+	if err != nil {
+		return nil, err
+	}
+	rendered, err := f.render(f.parts, whole)
+	if err != nil || allPlain && rendered.printsNoLink() { // the layout needs variables or a link that these items lack
+		return f.render(f.bare, whole)
+	}
+	return rendered, err
 }
 
 func (it *item) render() (err error) {
@@ -191,10 +210,14 @@ func (it *item) render() (err error) {
 	}
 	m := it.rendered.with(it.kept)
 	it.rendered = m
-	body := cmp.Or(text(m["text"]), text(m["body"]))
-	it.view.Subject, it.view.Text = escaped(cmp.Or(text(m["subject"]), text(m["title"]))), escaped(body)
-	it.view.HTML = htmltemplate.HTML(cmp.Or(text(m["html"]), `<p style="white-space:pre-wrap">`+html.EscapeString(body)+"</p>"))
+	it.view.show(cmp.Or(text(m["subject"]), text(m["title"])), cmp.Or(text(m["text"]), text(m["body"])), text(m["html"]))
 	return nil
+}
+
+// show sets an item's rendered content. The HTML defaults to the text.
+func (v *view) show(subject, text, page string) {
+	v.Subject, v.Text = escaped(subject), escaped(text)
+	v.HTML = htmltemplate.HTML(cmp.Or(page, `<p style="white-space:pre-wrap">`+html.EscapeString(text)+"</p>"))
 }
 
 // convert escapes the item's text if it is to be shown in another markup than its own.

@@ -3,6 +3,7 @@ package templates_test
 import (
 	"encoding/json"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -115,6 +116,29 @@ func TestADigestThatItsTemplateMakesTooLongBecomesAList(t *testing.T) {
 			require.Regexp(t, `and \d more`, got)
 			require.NotContains(t, got, "&amp;")
 		}
+	}
+}
+
+func TestAMailDigestThatIsTooLargeShowsExcerpts(t *testing.T) {
+	t.Parallel()
+	const layout, single = `«html:<body>{{template "content" .}}</body>»`, `«subject:{{.Data.n}}»«text:{{.Data.v}}»«html:{{.Data.v}}»`
+	const list = `«subject:{{.Data.n}}»«text:{{range .Items}}{{.Data.v}}{{end}}»«html:{{range .Items}}{{.Data.v}}{{end}}»`
+	var items [][]byte
+	for n := range 1000 { // 2 MB of variables, which escaping enlarges
+		items = append(items, payload("t", "", `{"n":"item `+strconv.Itoa(n)+`","v":"`+strings.Repeat("&", 2000)+`"}`))
+	}
+	for name, sources := range map[string][]string{
+		"the built-in mail":      {"t/email.tmpl", single},
+		"a template with .Items": {"t/email.tmpl", list},
+		"the digest file":        {"t/email.tmpl", single, "digest/email.tmpl", list},
+	} {
+		var got struct{ Subject, Text, HTML string }
+		sent := send(t, load(t, append(sources, "layout.tmpl", layout)...), *digest("EMAIL", items...))
+		require.NoError(t, json.Unmarshal([]byte(sent), &got), name)
+		require.Equal(t, "1000 new notifications", got.Subject, name)
+		require.Equal(t, 1000, strings.Count(got.Text, "\n\n"+strings.Repeat("&", 497)+"…"), name)
+		require.Equal(t, 1000, strings.Count(got.HTML, "<h2>item "), name)
+		require.True(t, strings.HasPrefix(got.HTML, `<body><h2>item 0</h2><p style="white-space:pre-wrap">&amp;`), name)
 	}
 }
 
