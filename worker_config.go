@@ -306,6 +306,8 @@ func (cfg *WorkerConfig) validate() error {
 		return invalid("Schema", schemaRule)
 	}
 	switch {
+	case core.PreparerOf(cfg).Repeated:
+		return invalid("Resolve", "must be set by only one call of users.Client.Attach, which covers all tenants")
 	case cfg.Concurrency > 10_000:
 		return invalid("Concurrency", "must be between 1 and 10,000")
 	case cfg.BatchSize < cfg.Concurrency || cfg.BatchSize > maxBatch:

@@ -85,6 +85,7 @@ func TestSystemAnUnsubscribeEndsWithItsOwnersUseOfTheToken(t *testing.T) {
 		"subchannel":        {steps: "ben unsubscribe ann.web ann"},
 		"no-next-owner":     {steps: "ben unsubscribe -ben", stays: true},
 		"past-owner-erased": {steps: "ben ann unsubscribe -ben ann", stays: true},
+		"between-owners":    {steps: "ben unsubscribe -ben unsubscribe ann", stays: true}, // the second may be Ann's
 		"first-owner":       {steps: "unsubscribe ann", stays: true},
 	} {
 		a := root.tenant(tenant)

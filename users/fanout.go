@@ -366,7 +366,7 @@ func (f *fanOut) notification(j *plannedJob) (n notifyq.Notification, size int, 
 	n = notifyq.Notification{
 		IdempotencyKey: jobKey(f.n.Key, a.notice, j.number), User: a.ID, Channel: j.contact.channel, Recipient: j.contact.address,
 		Category: f.n.Category, Group: f.n.Group, Priority: f.n.Priority, Sensitive: f.n.Sensitive,
-		TimeZone: a.TimeZone, Delay: via.Delay, ExpiresAt: a.expiresAt,
+		Delay: via.Delay, ExpiresAt: a.expiresAt, // no TimeZone, which would still apply after the user clears theirs
 	}
 	if !a.sendAt.IsZero() {
 		n.SendAt, n.Delay = a.sendAt.Add(via.Delay), 0

@@ -41,7 +41,8 @@ func (c *Client) Attach(cfg *notifyq.WorkerConfig) {
 		}
 		return resolve(ctx, targets)
 	}
-	*core.PreparerOf(cfg) = core.Preparer[*notifyq.Delivery]{Wrap: h.wrapPrepare, Applies: h.needsPrepare}
+	p := core.PreparerOf(cfg)
+	*p = core.Preparer[*notifyq.Delivery]{Wrap: h.wrapPrepare, Applies: h.needsPrepare, Repeated: p.Wrap != nil}
 }
 
 // hooks is the state of one worker's hooks.
@@ -216,6 +217,7 @@ func (c *Client) readResolutions(ctx context.Context, q store.Querier, targets [
 
 // apply checks preferences before contacts, so that a user who has opted out gets no fallback either.
 func (c *Client) apply(t *notifyq.Target, r *resolution, allowed bool) {
+	t.TimeZone = cmp.Or(r.zone, t.TimeZone) // also if it is unreachable, because a digest item ignores that
 	switch {
 	case r.ref == uuid.Nil:
 		t.Unreachable = unknownUser
@@ -228,9 +230,6 @@ func (c *Client) apply(t *notifyq.Target, r *resolution, allowed bool) {
 	default:
 		if !r.current {
 			t.Recipient = r.address
-		}
-		if r.zone != "" || noticeOf(t.IdempotencyKey) != uuid.Nil { // the application's own job may have a zone of its own
-			t.TimeZone = r.zone
 		}
 		if t.Category != "" {
 			t.UnsubscribeURL = c.unsubscribeURL(r.ref, r.secret, t.Category, t.Channel)

@@ -52,6 +52,41 @@ func TestSystemQuietHoursUseTheCurrentZone(t *testing.T) {
 	require.Equal(t, []string{"ben@example.com [a]", "cy@example.com [a]"}, a.run(2*time.Hour))
 }
 
+func TestSystemEveryKindOfJobLosesAClearedZone(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email, Digest: time.Hour}, users.Via{Channel: push, Fallback: sms})
+	ann := person("ann", "ann@example.com", "+14155550100")
+	ann.TimeZone = "Asia/Tokyo"
+	a.put(ann)
+	a.addDevice("ann", "phone")
+	a.notify(news("a", "ann"))
+	_, err := a.queue.Schedule(t.Context(), notifyq.Notification{
+		IdempotencyKey: "own", User: "ann", Channel: push, Recipient: "phone", TimeZone: "Europe/Berlin", Payload: []byte(`{"body":"own"}`),
+	})
+	require.NoError(t, err)
+	ann.TimeZone = ""
+	a.put(ann)
+	a.provider.Answer = func(notifyq.Delivery) (notifyq.Receipt, error) {
+		return notifyq.Receipt{}, notifyq.Permanent(errors.New("refused"))
+	}
+	require.Equal(t, []string{"+14155550100 [a]", "ann@example.com [a]", "phone [a]", "phone own"}, a.run(2*time.Hour))
+	for _, d := range a.provider.Deliveries() {
+		if d.Category == "" {
+			require.Equal(t, "Europe/Berlin", d.TimeZone, "the application's job keeps its own")
+		} else {
+			require.Empty(t, d.TimeZone, d.Channel)
+		}
+	}
+}
+
+func TestSystemAWorkerRefusesASecondAttach(t *testing.T) {
+	t.Parallel()
+	a := newApp(t)
+	a.Attach(&a.worker)
+	_, err := notifyq.NewWorker(a.pool, a.worker)
+	require.ErrorContains(t, err, "Attach")
+}
+
 func TestSystemADigestSurvivesAnAddressChange(t *testing.T) {
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email, Digest: time.Hour})
@@ -191,6 +226,7 @@ func TestSystemAnotherSpellingOfACategoryKeepsItsDefault(t *testing.T) {
 func TestSystemAttachKeepsTheApplicationsHooks(t *testing.T) {
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email})
+	a.worker = notifyq.WorkerConfig{Schema: a.db.Schema, Providers: a.worker.Providers}
 	a.worker.Resolve = func(_ context.Context, targets []*notifyq.Target) error {
 		if targets[0].Recipient == "banned@example.com" {
 			targets[0].Unreachable = "banned"

@@ -40,6 +40,8 @@ type Preparer[D any] struct {
 	Wrap func(own func(context.Context, D) error) func(context.Context, D) error
 	// Applies reports whether a job needs the hook if the application has none. It is called after Resolve, and must not block.
 	Applies func(*store.Claimed) bool
+	// Repeated is true if it has replaced another Preparer, whose templates would be lost.
+	Repeated bool
 }
 
 // Slot is embedded in notifyq.WorkerConfig. It exports no field or method, so it is invisible to users.

@@ -89,3 +89,16 @@ func (l *ledger) unreachable(j *job) bool {
 func (l *ledger) allRead(j *job) bool {
 	return !slices.ContainsFunc(j.requests, func(r *request) bool { return !l.everRead(r) })
 }
+
+func callsHaveTheirUsersZone(l *ledger, fail failFunc) {
+	for _, j := range filter(l.jobs, func(j *job) bool { return j.has("user") }) {
+		zones := l.changes(j.requests[0], "zone")
+		for _, c := range j.calls {
+			if !slices.Contains(zones, c.TimeZone) {
+				fail("%v was sent in the time zone %q, but its user had %q", j, c.TimeZone, zones)
+			} else if c.TimeZone != zones[0] {
+				l.reach("a job has a new time zone")
+			}
+		}
+	}
+}

@@ -19,7 +19,7 @@ type coverage struct {
 	scenarios int
 }
 
-// situations are the cases with users that the fixed seeds must reach. Those without a test are reported by a step.
+// situations are the cases with users that the fixed seeds must reach. Those without a test are reported by a step or an invariant.
 var situations = map[string]func(*job) bool{
 	"a job moves": func(j *job) bool { return j.called(func(c *call) bool { return c.person() != j.person() }) },
 	"a digest moves": func(j *job) bool {
@@ -38,13 +38,10 @@ var situations = map[string]func(*job) bool{
 	"a notice is replaced":        func(j *job) bool { return j.has("user") && j.Reason == notifyq.ReasonReplaced },
 	"a read item cancels a job":   func(j *job) bool { return j.Reason == "read" },
 	"a digest omits a read item":  func(j *job) bool { return j.called(func(c *call) bool { return len(c.messages) < len(j.requests) }) },
-	"a job has a new time zone": func(j *job) bool {
-		return j.called(func(c *call) bool { return c.TimeZone != j.TimeZone && j.ErasedAt.IsZero() })
-	},
-	"a template has no user": func(j *job) bool { return j.has("template") && len(j.calls) > 0 },
+	"a template has no user":      func(j *job) bool { return j.has("template") && len(j.calls) > 0 },
 
 	"a notice is replayed": nil, "a device changes its owner": nil, "a dead device is removed": nil, "a link unsubscribes": nil,
-	"an opt-in meets a block": nil, "a tenant with users is purged": nil,
+	"an opt-in meets a block": nil, "a tenant with users is purged": nil, "a job has a new time zone": nil,
 }
 
 func (l *ledger) reach(situation string) { l.reached = append(l.reached, situation) }

@@ -35,6 +35,7 @@ var invariants = []struct {
 	{"opt-out", optOutsBlockFallbacks},
 	{"digest", digestsCarryTheirItems},
 	{"contact", callsGoToCurrentContacts},
+	{"zone", callsHaveTheirUsersZone},
 	{"move", onlyUnsentJobsMove},
 	{"preference", preferencesHold},
 	{"read", readItemsAreNotSent},
