@@ -34,6 +34,8 @@ type fanOut struct {
 	known     map[string]*addressee
 	fresh     []*addressee // those who have not had the notice, in the order of their IDs
 	reused    bool         // somebody had a different notice with the key
+	replaces  bool         // it is the first call of a notice with Replace
+	outdated  bool         // a newer notice has replaced it
 	payloads  payloads
 
 	jobIDs, fallbackIDs []uuid.UUID
@@ -64,9 +66,21 @@ type plannedJob struct {
 }
 
 func (f *fanOut) run(ctx context.Context) error {
-	if err := f.load(ctx); err != nil || len(f.fresh) == 0 {
-		return err
+	err := f.load(ctx)
+	if err == nil {
+		err = f.addVersion(ctx)
 	}
+	if err == nil && len(f.fresh) > 0 {
+		err = f.expand(ctx)
+	}
+	if err == nil && f.replaces {
+		err = f.replaceGroup(ctx)
+	}
+	return err
+}
+
+// expand stores the jobs and inbox items of the users who have not had the notice.
+func (f *fanOut) expand(ctx context.Context) error {
 	f.payloads = payloads{notice: f.n, set: f.c.cfg.Templates}
 	if err := f.checkTimes(); err != nil {
 		return err
@@ -79,11 +93,8 @@ func (f *fanOut) run(ctx context.Context) error {
 			return err
 		}
 	}
-	// A user who gets nothing has no record, so a repeat neither lists them as replayed nor passes them over once they have a
-	// contact. Replace needs the record, or a late repeat would cancel a newer notice.
-	if !f.n.Replace {
-		f.fresh = slices.DeleteFunc(f.fresh, func(a *addressee) bool { return !a.reached && len(a.jobs) == 0 })
-	}
+	// A user who gets nothing has no record, so a repeat tries them again.
+	f.fresh = slices.DeleteFunc(f.fresh, func(a *addressee) bool { return !a.reached && len(a.jobs) == 0 })
 	if len(f.fresh) == 0 {
 		return nil
 	}
@@ -99,15 +110,7 @@ func (f *fanOut) run(ctx context.Context) error {
 	if err := f.c.inboxCaps.check(ctx, f.c, f.q, items); err != nil {
 		return err
 	}
-	replaces, err := f.replaces(ctx)
-	if err == nil {
-		err = f.schedule(ctx)
-	}
-	if err == nil && replaces { // only now are the jobs of all batches known
-		keep := append(append([]uuid.UUID{}, f.jobIDs...), f.fallbackIDs...)
-		_, _, err = f.c.core.Store.ReplaceGroup(ctx, f.q, store.GroupKey{Tenant: f.c.tenant, Name: f.n.Group}, keep)
-	}
-	return err
+	return f.schedule(ctx)
 }
 
 const (
@@ -209,6 +212,9 @@ func (f *fanOut) allows(a *addressee, channel notifyq.Channel) bool {
 }
 
 func (f *fanOut) planJobs(a *addressee, via *Via) {
+	if f.outdated {
+		return
+	}
 	due := cmp.Or(a.sendAt, f.now).Add(via.Delay)
 	// One channel's delay or one user's zone must not make the whole notice invalid.
 	if (f.n.Local || via.Delay > 0) && !a.expiresAt.IsZero() && !a.expiresAt.After(due.Add(expiryMargin)) {
@@ -297,25 +303,6 @@ func (f *fanOut) record(ctx context.Context) error {
 		return notifyq.ErrKeyReused
 	}
 	return err
-}
-
-const hasJobsSQL = `
-select true from (select n.tenant from @notifications n
-                            where n.idempotency_key > $2::text and n.idempotency_key < $2::text || '~' offset 0) n
- where n.tenant = $1 limit 1`
-
-// replaces reports whether the call must cancel its group's earlier jobs. A further page or a partial replay must not,
-// because it would cancel the notice's own jobs.
-func (f *fanOut) replaces(ctx context.Context) (bool, error) {
-	if !f.n.Replace || len(f.fresh) < len(f.known) {
-		return false, nil
-	}
-	var started bool
-	err := f.c.lock(ctx, f.q, "replace", f.n.Key)
-	if err == nil {
-		err = f.c.query(ctx, f.q, hasJobsSQL, []any{f.c.tenant, f.n.Key + keyInfix}, []any{&started}, nil)
-	}
-	return !started, err
 }
 
 // maxBatchBytes bounds the payloads of one batch, including shared strings. The last job may exceed it.

@@ -61,8 +61,8 @@ type Result struct {
 	Jobs []uuid.UUID
 	// Replayed lists the users who were given the notice by an earlier call.
 	Replayed []string
-	// Unreached lists the users who got neither a job nor an inbox item: they are unknown, have no contact or have opted out.
-	// A repeat tries them again, unless the notice has Replace.
+	// Unreached lists the users who got neither a job nor an inbox item: they are unknown, have no contact or have opted out,
+	// or a newer notice has replaced this one. A repeat tries them again.
 	Unreached []string
 }
 

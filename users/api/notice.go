@@ -68,7 +68,7 @@ type noticeResult struct {
 	_         struct{} `additionalProperties:"true"`
 	Jobs      []string `json:"jobs" nullable:"false" doc:"The IDs of the new jobs, without their fallbacks"`
 	Replayed  []string `json:"replayed" nullable:"false" doc:"The users who got the notice from an earlier request"`
-	Unreached []string `json:"unreached" nullable:"false" doc:"The users who got nothing: they are unknown, have no contact or have opted out"`
+	Unreached []string `json:"unreached" nullable:"false" doc:"The users who got nothing: they are unknown, have no contact or have opted out, or the notice was replaced"`
 	Warning   string   `json:"warning,omitempty" doc:"Present if no user was reached"`
 }
 
@@ -91,6 +91,9 @@ func (s server) notify(ctx context.Context, c *route.Call) (any, error) {
 	}
 	if len(done.Unreached) == len(slices.Compact(slices.Sorted(slices.Values(n.To)))) {
 		result.Warning = "Nobody was notified. The users are unknown in this tenant, have no contact on the category's channels, or have opted out."
+		if n.Replace {
+			result.Warning += " Or a newer notice has replaced this one."
+		}
 	}
 	return result, err
 }

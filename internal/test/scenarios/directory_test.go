@@ -13,9 +13,10 @@ import (
 //	prefer    a user's latest choice
 //	kept      an unsubscribe of an address may have become a user's choice
 //	notified  a user has had a notice
+//	version   a notice has replaced its group
 //	item      the state of an inbox item
 //	erasing   a user's erasure must be repeated
-var facts = []string{"category", "user", "token", "had", "prefer", "kept", "notified", "item", "erasing"}
+var facts = []string{"category", "user", "token", "had", "prefer", "kept", "notified", "version", "item", "erasing"}
 
 type user struct{ tenant, id string }
 

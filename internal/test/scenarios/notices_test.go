@@ -92,8 +92,9 @@ func (r *runner) notify(ctx context.Context, s step) (err error) {
 	if !slices.Equal(result.Replayed, replayed) {
 		return fmt.Errorf("it replayed %v, want %v", result.Replayed, replayed)
 	}
-	if n.Replace && fresh != nil && replayed == nil {
-		r.replace(s)
+	outdated := n.Replace && r.replace(ctx, s)
+	if outdated && len(result.Jobs) > 0 {
+		return errors.New("it created jobs although it was replaced")
 	}
 	added, err := r.addRequests(ctx, action{s, begin}, result.Jobs, backlog)
 	for _, u := range fresh {
@@ -102,10 +103,12 @@ func (r *runner) notify(ctx context.Context, s step) (err error) {
 		if item {
 			r.note(ctx, "item %v key=%s", u, n.Key)
 		}
-		if item || own != nil || n.Replace { // otherwise a repeat may still reach the user
+		if item || own != nil { // otherwise a repeat may still reach the user
 			r.note(ctx, "notified %v key=%s", u, n.Key)
 		}
-		err = cmp.Or(err, checkFanOut(now, s, u, own))
+		if !outdated {
+			err = cmp.Or(err, checkFanOut(now, s, u, own))
+		}
 	}
 	if i := slices.IndexFunc(added, func(req *request) bool { return !slices.Contains(fresh, userOf(req.step)) }); i >= 0 {
 		return fmt.Errorf("it created %s for a user who is unknown or already had it", added[i].key)
@@ -113,16 +116,16 @@ func (r *runner) notify(ctx context.Context, s step) (err error) {
 	return err
 }
 
-// replace records that a notice has replaced its group. It need not if its key was used for users who are now erased.
-func (r *runner) replace(s step) {
-	if r.hasHeld(func(old settings) bool {
-		return slices.ContainsFunc(old.all("notified"), func(fact step) bool { return fact.text("key") == s.text("key") })
-	}) {
-		r.withdraw(nil, r.inGroup(s)...)
-	} else {
-		r.withdraw(r.inGroup(s))
+// replace records that a notice's first call has replaced its group, and reports whether a newer notice has done so since.
+func (r *runner) replace(ctx context.Context, s step) (outdated bool) {
+	versions := filter(r.current().all("version"), func(v step) bool { return v.text("tenant") == s.text("tenant") && v.text("group") == s.text("group") })
+	if i := slices.IndexFunc(versions, func(v step) bool { return v.text("key") == s.text("key") }); i >= 0 {
+		return i < len(versions)-1
 	}
+	r.note(ctx, "version tenant=%s group=%s key=%s", s.text("tenant"), s.text("group"), s.text("key"))
+	r.withdraw(r.inGroup(s))
 	r.withdrawals[len(r.withdrawals)-1].step = s
+	return false
 }
 
 func (r *runner) callNotify(ctx context.Context, s step, n users.Notice) (result users.Result, err error) {
