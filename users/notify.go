@@ -17,6 +17,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/store"
+	wire "github.com/notifyq/notifyq/internal/wire/api"
 	"github.com/notifyq/notifyq/internal/wire/content"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
 	"github.com/notifyq/notifyq/templates"
@@ -203,21 +204,18 @@ func (n *Notice) fingerprint() []byte {
 	return sum[:16]
 }
 
-// keyInfix separates a notice's key from the rest of a job's, and keeps the jobs of "a" apart from those of "a/b".
-const keyInfix = "/notice:"
-
 // jobKey returns the idempotency key of a notice's job for one user. notice is user_notices.id.
 func jobKey(key string, notice uuid.UUID, number int) string {
-	return key + keyInfix + notice.String() + "/" + strconv.Itoa(number)
+	return key + wire.NoticeInfix + notice.String() + "/" + strconv.Itoa(number)
 }
 
 // noticeOf returns the user_notices.id in a job's idempotency key, or uuid.Nil if Notify did not create the job.
 func noticeOf(key string) uuid.UUID {
-	i := strings.LastIndex(key, keyInfix)
+	i := strings.LastIndex(key, wire.NoticeInfix)
 	if i < 0 {
 		return uuid.Nil
 	}
-	text, _, _ := strings.Cut(key[i+len(keyInfix):], "/")
+	text, _, _ := strings.Cut(key[i+len(wire.NoticeInfix):], "/")
 	id, err := uuid.Parse(text)
 	if err != nil {
 		return uuid.Nil

@@ -62,6 +62,16 @@ func TestKeyPrefixDoesNotIdentifyAJob(t *testing.T) {
 	require.Contains(t, api.requests()[1], `"providerId":"order-1"`)
 }
 
+func TestANoticesKeyIdentifiesItsJobs(t *testing.T) {
+	t.Parallel()
+	const search = "POST /notifications/search"
+	own, other := aJob(jobID, "SENT", `"idempotencyKey":"order-1/notice:x/0"`), aJob(otherID, "SENT", `"idempotencyKey":"order-17/notice:x/0"`)
+	api := explained(t, own, `{"code":"sent","text":"It was accepted."}`).then(search, page(other, own)).then(search, page(own))
+	got := api.run(t, "explain", "order-1")
+	require.Contains(t, got.out, jobID, got.err)
+	require.Contains(t, api.requests()[1], `"query":"order-1/notice:"`)
+}
+
 func TestSupportCaseFromSearchToErasure(t *testing.T) {
 	t.Parallel()
 	l := newLive(t)

@@ -109,8 +109,10 @@ type found struct {
 	more   bool // others is incomplete
 }
 
-// maxOthers limits how many matches are counted.
-const maxOthers = 100
+const (
+	maxOthers   = 100 // limits how many matches are counted
+	maxByPrefix = 50  // is how many jobs the API finds by the start of their key
+)
 
 // find returns the latest job with the given ID, recipient, user, idempotency key or provider ID.
 func (s *session) find(ctx context.Context, args []string) (f found, err error) {
@@ -130,12 +132,20 @@ func (s *session) find(ctx context.Context, args []string) (f found, err error) 
 	}
 	f.given = given
 	err = s.findBy(ctx, &f, filter{Query: given})
+	ofNotice := func(j job) bool { return strings.HasPrefix(j.IdempotencyKey, given+api.NoticeInfix) }
 	switch {
 	case hasStatus(err, http.StatusBadRequest): // an older API has no query
 		if err = s.findBy(ctx, &f, filter{Recipient: given}); f.job == nil && !isTemporary(err) {
 			err = s.findBy(ctx, &f, filter{IdempotencyKey: given})
 		}
-	case f.job != nil && onlyKeyPrefix(f.job, given): // order-1 must not select order-17
+	case f.job == nil || !onlyKeyPrefix(f.job, given):
+	case ofNotice(*f.job) || slices.ContainsFunc(f.others, ofNotice):
+		f.given += api.NoticeInfix
+		err = s.findBy(ctx, &f, filter{Query: f.given})
+		if len(f.others)+1 == maxByPrefix { // there may be more
+			f.others, f.more = f.others[:len(f.others)-1], true
+		}
+	default: // order-1 must not select order-17
 		err = s.findBy(ctx, &f, filter{ProviderID: given})
 	}
 	if f.job != nil || err != nil && !hasStatus(err, http.StatusBadRequest) { // a 400 means that no job can match the term

@@ -5,6 +5,9 @@ import (
 	"time"
 )
 
+// NoticeInfix follows a notice's key in the idempotency keys of its jobs. It keeps the jobs of "a" apart from those of "a/b".
+const NoticeInfix = "/notice:"
+
 // Job is a job without its payload. Its members must stay safe to show to a key with the read scope.
 type Job struct {
 	_              struct{} `additionalProperties:"true"`
