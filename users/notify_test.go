@@ -270,3 +270,19 @@ func TestConcurrentPagesOfAReplacementKeepEachOther(t *testing.T) {
 	require.NoError(t, <-done)
 	require.Equal(t, []string{"ann@example.com [v2]", "ben@example.com [v2]"}, a.run(0))
 }
+
+func TestAnInboxItemCannotShowStoredContent(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: users.Inbox}, users.Via{Channel: email})
+	a.put(person("ann", "ann@example.com"))
+	id, err := a.queue.StoreContent(t.Context(), "long text")
+	require.NoError(t, err)
+	n := news("a", "ann")
+	n.Data = json.RawMessage(`{"text":{"$contentRef":"` + id + `"}}`)
+	_, err = a.Notify(t.Context(), n)
+	requireInvalid(t, "Template", err)
+	require.ErrorContains(t, err, "an inbox item cannot show a content reference")
+
+	n.Data = json.RawMessage(`{"text":"short","article":{"$contentRef":"` + id + `"}}`)
+	require.Len(t, a.notify(n).Jobs, 1)
+}

@@ -3,6 +3,7 @@ package users
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/url"
 	"slices"
@@ -162,6 +163,9 @@ func (p *payloads) item(u *User) ([]byte, error) {
 	if err == nil && p.set != nil {
 		item, err = p.render(u, Inbox, s, nil)
 		field = "Template"
+	}
+	if broken, ok := errors.AsType[*notifyq.InvalidError](err); ok && content.HasReference(p.notice.Data) {
+		return nil, invalid(broken.Field, broken.Rule+"; an inbox item cannot show a content reference")
 	}
 	if err != nil {
 		return nil, err
