@@ -156,6 +156,22 @@ func (s *Store) FindDigestItems(ctx context.Context, tx Querier, buckets []Diges
 	})
 }
 
+var splitBucketsSQL = register(`
+select b.item
+  from unnest({arrays}) as b({columns})
+ cross join lateral (
+     select from (select * from @notifications n where n.user_id = b.user_id and n.tenant = b.tenant and n.id > b.item offset 0) n
+      where n.digest_size > 0 and n.moved_at is not null and n.channel = b.channel and coalesce(n.category, '') = b.category
+        and coalesce(n.digest_key, '') = b.digest_key
+      limit 1) moved`, digestBucketColumns.parts(1)...)
+
+// SplitBuckets returns the Item of each user's bucket that missed a digest because of a change of address. That digest is
+// newer than the item, and has moved.
+func (s *Store) SplitBuckets(ctx context.Context, tx Querier, buckets []DigestBucket) (items []uuid.UUID, err error) {
+	err = query(ctx, tx, s.sql(splitBucketsSQL), digestBucketColumns.args(buckets), collectIDs(&items))
+	return items, err
+}
+
 // It waits for locked rows, because skipping one would split the window.
 var lockDigestItemsSQL = register(`
 with mine as materialized (

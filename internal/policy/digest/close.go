@@ -18,6 +18,7 @@ import (
 type closing struct {
 	held      []uuid.UUID // the claims that were still held at its start
 	admission ratelimit.Decision
+	opensIn   time.Duration // until admission.At
 	items     []store.DigestItem
 	digest    *store.NewDigest
 
@@ -108,6 +109,9 @@ func (c Check) tryClose(ctx context.Context, batch []*window) error {
 			return err
 		}
 		if err := c.lockItems(ctx, tx, open); err != nil {
+			return err
+		}
+		if err := c.keepSplitDigests(ctx, tx, open); err != nil {
 			return err
 		}
 		return c.build(ctx, tx, open)

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
 	"github.com/notifyq/notifyq/internal/policy/gate"
@@ -48,15 +49,40 @@ func (c Check) admit(ctx context.Context, tx pgx.Tx, open []*window) ([]*window,
 	}
 	for i, d := range limits.Decide(now, reserved, requests, usage.Found...) {
 		w := limited[i]
-		if w.admission = d; d.Admitted || (d.Drop && d.At.Sub(now) > graceOf(w.quota)) {
-			continue
-		}
-		w.wait = gate.Verdict{Action: gate.Wait, Reason: store.WaitsForRateLimit, Until: d.At, Delay: d.At.Sub(now)}
-		if d.OverQuota {
-			w.wait.Reason = w.quota.WaitsFor
+		w.admission, w.opensIn = d, d.At.Sub(now)
+		if !d.Admitted && (!d.Drop || w.opensIn <= graceOf(w.quota)) {
+			w.waitForSlot()
 		}
 	}
 	return slices.DeleteFunc(open, func(w *window) bool { return w.wait.Action == gate.Wait }), nil
+}
+
+func (w *window) waitForSlot() {
+	w.items, w.wait = nil, gate.Verdict{Action: gate.Wait, Reason: store.WaitsForRateLimit, Until: w.admission.At, Delay: w.opensIn}
+	if w.admission.OverQuota {
+		w.wait.Reason = w.quota.WaitsFor
+	}
+}
+
+// keepSplitDigests makes a user's items wait instead of being dropped, if a change of address kept one of them out of the
+// previous digest.
+func (c Check) keepSplitDigests(ctx context.Context, tx pgx.Tx, open []*window) error {
+	var buckets []store.DigestBucket
+	byOldest := make(map[uuid.UUID]*window)
+	for _, w := range open {
+		if b := w.DigestBucket; w.admission.Drop && b.User != "" && len(w.items) > 0 {
+			b.Item = w.items[0].ID
+			buckets, byOldest[b.Item] = append(buckets, b), w
+		}
+	}
+	if buckets == nil {
+		return nil
+	}
+	split, err := c.Store.SplitBuckets(ctx, tx, buckets)
+	for _, item := range split {
+		byOldest[item].waitForSlot()
+	}
+	return err
 }
 
 func isHigh(j *gate.Job) bool { return j.Priority == store.HighPriority }
