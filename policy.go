@@ -48,7 +48,8 @@ type CategoryLimit struct {
 	Max int
 	// Window is a whole number of seconds, from 1 s to 31 days.
 	Window time.Duration
-	// Channel limits one channel; empty counts all channels together.
+	// Channel limits one channel; empty counts all channels together. For a job with a user, PUSH also limits each of its
+	// subchannels, such as PUSH.ios.
 	Channel Channel
 	// Drop cancels a job over the limit with [ReasonCategoryLimit]. By default, the job waits.
 	Drop bool
@@ -64,7 +65,8 @@ type QuietHours struct {
 	From, Until string
 	// Days lists the days on which the period starts. Empty means every day.
 	Days []time.Weekday
-	// Channel restricts the period to one channel. Empty means all channels.
+	// Channel restricts the period to one channel. Empty means all channels. For a job with a user, PUSH also covers its
+	// subchannels, such as PUSH.ios.
 	Channel Channel
 }
 

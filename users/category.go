@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
+	policy "github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -50,8 +51,7 @@ type Via struct {
 
 // covers reports whether channel is general or one of its subchannels.
 func covers(general, channel notifyq.Channel) bool {
-	rest, ok := strings.CutPrefix(string(channel), string(general))
-	return ok && general != "" && (rest == "" || rest[0] == '.')
+	return policy.Covers(string(general), string(channel))
 }
 
 // via returns the entry that sends on channel, or else the one that falls back to it. It returns nil if there is none.

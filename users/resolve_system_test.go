@@ -250,3 +250,44 @@ func TestSystemAttachKeepsTheApplicationsHooks(t *testing.T) {
 	require.Equal(t, []string{"cy@example.com [a]"}, a.run(0))
 	require.Equal(t, "unknown_user", a.job(own.ID).ErrorCode)
 }
+
+func TestSystemAPolicyCoversAUsersSubchannels(t *testing.T) {
+	t.Parallel()
+	a, ctx := newApp(t, users.Via{Channel: push}), t.Context()
+	now, err := notifyqtest.Now(ctx, a.pool, a.db.Schema)
+	require.NoError(t, err)
+	require.NoError(t, a.queue.Policies().Set(ctx, "news", notifyq.Policy{
+		QuietHours: []notifyq.QuietHours{{Channel: push, From: now.Add(-time.Hour).Format("15:04"), Until: now.Add(time.Hour).Format("15:04")}},
+		Limits:     []notifyq.CategoryLimit{{Channel: push, Max: 1, Window: time.Hour}}, TimeZone: "UTC",
+	}, op))
+	a.put(person("ann"))
+	require.NoError(t, a.AddDevice(ctx, "ann", users.Device{Channel: "PUSH.web", Token: "browser"}))
+	a.notify(news("a", "ann"))
+	a.notify(news("b", "ann"))
+	_, err = a.queue.Schedule(ctx, notifyq.Notification{
+		IdempotencyKey: "plain", Category: "news", Channel: "PUSH.web", Recipient: "other", Payload: []byte(`{"body":"plain"}`),
+	})
+	require.NoError(t, err)
+	require.Equal(t, []string{"other plain"}, a.run(0), "without a user, the channel must match exactly")
+	require.Equal(t, []string{"browser [a]"}, a.run(2*time.Hour))
+	require.Equal(t, []string{"browser [b]"}, a.run(2*time.Hour))
+}
+
+func TestSystemALimitDropsNoPartOfASplitDigest(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email, Digest: time.Hour})
+	limit := notifyq.CategoryLimit{Max: 1, Window: 24 * time.Hour, Drop: true}
+	require.NoError(t, a.queue.Policies().Set(t.Context(), "news", notifyq.Policy{Limits: []notifyq.CategoryLimit{limit}}, op))
+	a.put(person("ann", "ann@old.example"), person("ben", "ben@old.example"))
+	a.notify(news("a", "ann", "ben"))
+	require.Empty(t, a.run(30*time.Minute))
+	a.put(person("ann", "ann@new.example"), person("ben", "ben@new.example"))
+	a.notify(news("b", "ann"))
+	require.Equal(t, []string{"ann@new.example [a]", "ben@new.example [a]"}, a.run(40*time.Minute))
+	require.Empty(t, a.run(time.Hour))
+
+	late := a.notify(news("c", "ann", "ben")).Jobs
+	require.Empty(t, a.run(2*time.Hour))
+	require.Equal(t, notifyq.ReasonCategoryLimit, a.job(late[1]).Reason, "Ben's item came after his digest")
+	require.Equal(t, []string{"ann@new.example [b][c]"}, a.run(24*time.Hour))
+}

@@ -67,11 +67,11 @@ func (c *Check) Decide(ctx context.Context, now time.Time, jobs []*gate.Job) err
 	}
 	type kind struct {
 		tenant, category, channel, zone string
-		needsLink                       bool
+		needsLink, hasUser              bool
 	}
 	verdicts := make(map[kind]gate.Verdict)
 	for _, j := range jobs {
-		k := kind{j.Tenant, j.Category, j.Channel, j.TimeZone, needsLink(j)}
+		k := kind{j.Tenant, j.Category, j.Channel, j.TimeZone, needsLink(j), j.User != ""}
 		v, known := verdicts[k]
 		found := policies[Key(j.Tenant, j.Category)]
 		if !strings.Contains(j.Warning, found.warning) { // a job can pass the gate twice
@@ -131,9 +131,9 @@ func (c *Check) Policies(ctx context.Context, jobs []*store.Claimed) ([]*Policy,
 	return policies, err
 }
 
-// HasQuietHours reports whether p, which may be nil, has quiet hours on a channel.
-func (p *Policy) HasQuietHours(channel string) bool {
-	return p != nil && slices.ContainsFunc(p.QuietHours, func(q Period) bool { return q.covers(channel) })
+// HasQuietHours reports whether p, which may be nil, has quiet hours for a job.
+func (p *Policy) HasQuietHours(j *store.Claimed) bool {
+	return p != nil && slices.ContainsFunc(p.QuietHours, func(q Period) bool { return selects(q.Channel, j) })
 }
 
 // policies returns the jobs' policies, and reads the ones that are not cached.
@@ -164,21 +164,21 @@ func (c *Check) policies(ctx context.Context, jobs []*gate.Job) (map[store.Polic
 	return found, err
 }
 
-// verdict depends only on the job's tenant, channel and time zone.
+// verdict depends only on the job's tenant, channel and time zone, and on whether it has a user.
 func (p *Policy) verdict(j *store.Claimed, now time.Time) (v gate.Verdict, err error) {
-	if p.HasQuietHours(j.Channel) {
+	periods, limits := p.rulesFor(j)
+	if len(periods) > 0 {
 		name := cmp.Or(j.TimeZone, p.TimeZone)
 		zone := timing.Zone(name)
 		if zone == nil {
 			return v, fmt.Errorf("unknown time zone %q: install zone data or import time/tzdata", name)
 		}
 		for _, t := range []time.Time{now, now.Add(margin)} {
-			if opening, _ := Opening(p.QuietHours, j.Channel, t.In(zone)); opening.After(t) {
+			if opening, _ := Opening(periods, j.Channel, t.In(zone)); opening.After(t) {
 				return gate.Verdict{Action: gate.Wait, Reason: p.wait(WaitQuiet, j.Tenant), Until: opening, Delay: opening.Sub(now)}, nil
 			}
 		}
 	}
-	limits := slices.DeleteFunc(slices.Clone(p.Limits), func(l ratelimit.QuotaLimit) bool { return !l.Counts(j.Channel) })
 	if len(limits) > 0 {
 		v.Quota = &ratelimit.Quota{Category: j.Category, Limits: limits, WaitsFor: p.wait(WaitLimit, j.Tenant)}
 	}

@@ -48,6 +48,38 @@ func Decode(row store.Policy) *Policy {
 	return p
 }
 
+// Covers reports whether channel is general or one of its subchannels, as PUSH.ios is of PUSH.
+func Covers(general, channel string) bool {
+	rest, ok := strings.CutPrefix(channel, general)
+	return ok && general != "" && (rest == "" || rest[0] == '.')
+}
+
+// selects reports whether a rule for a channel applies to a job. A user's category and preferences cover subchannels, so its
+// policy does too. Other jobs need the exact name, as in 0.3.0.
+func selects(channel string, j *store.Claimed) bool {
+	return channel == "" || channel == j.Channel || j.User != "" && Covers(channel, j.Channel)
+}
+
+// rulesFor returns the rules that apply to a job, narrowed to its subchannel.
+func (p *Policy) rulesFor(j *store.Claimed) (periods []Period, limits []ratelimit.QuotaLimit) {
+	for _, q := range p.QuietHours {
+		if selects(q.Channel, j) {
+			q.Channel = j.Channel
+			periods = append(periods, q)
+		}
+	}
+	for _, l := range p.Limits {
+		if !selects(l.Channel, j) {
+			continue
+		}
+		if l.Channel != "" {
+			l.Channel = j.Channel
+		}
+		limits = append(limits, l)
+	}
+	return periods, limits
+}
+
 // Key returns the key under which Load finds the policy for a tenant's jobs.
 func Key(tenant, category string) store.PolicyKey {
 	return store.PolicyKey{Override: true, Tenant: tenant, Category: category}

@@ -86,7 +86,7 @@ func (c *Check) Resolve(ctx context.Context, jobs []*store.Claimed) []gate.Resol
 	targets, positions := make([]Target, 0, len(jobs)), make([]int, 0, len(jobs))
 	for i, j := range jobs {
 		// The digest is resolved in place of its items. They need only the time zone, because they wait in quiet hours.
-		if results[i].TimeZone = j.TimeZone; j.DigestWindow == 0 || policies[i].HasQuietHours(j.Channel) {
+		if results[i].TimeZone = j.TimeZone; j.DigestWindow == 0 || policies[i].HasQuietHours(j) {
 			targets, positions = append(targets, newTarget(j, policies[i])), append(positions, i)
 		}
 	}
