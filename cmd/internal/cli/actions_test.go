@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -57,19 +58,27 @@ func TestEraseReportsJobsInFlight(t *testing.T) {
 func TestKeyPrefixDoesNotIdentifyAJob(t *testing.T) {
 	t.Parallel()
 	const search = "POST /notifications/search"
-	api := newFake(t, nil).then(search, page(aJob(jobID, "SENT", `"idempotencyKey":"order-17"`))).then(search, page())
+	api := newFake(t, nil).then(search, page(aJob(jobID, "SENT", `"idempotencyKey":"order-17"`))).then(search, page()).then(search, page())
 	require.Equal(t, exitNotFound, api.run(t, "show", "order-1").code)
-	require.Contains(t, api.requests()[1], `"providerId":"order-1"`)
+	require.Contains(t, api.requests()[2], `"providerId":"order-1"`)
 }
 
 func TestANoticesKeyIdentifiesItsJobs(t *testing.T) {
 	t.Parallel()
-	const search = "POST /notifications/search"
-	own, other := aJob(jobID, "SENT", `"idempotencyKey":"order-1/notice:x/0"`), aJob(otherID, "SENT", `"idempotencyKey":"order-17/notice:x/0"`)
-	api := explained(t, own, `{"code":"sent","text":"It was accepted."}`).then(search, page(other, own)).then(search, page(own))
-	got := api.run(t, "explain", "order-1")
-	require.Contains(t, got.out, jobID, got.err)
-	require.Contains(t, api.requests()[1], `"query":"order-1/notice:"`)
+	l := newLive(t)
+	schedule := func(key string) string {
+		job, err := l.client.Schedule(t.Context(), notifyq.Notification{
+			IdempotencyKey: key, Channel: notifyq.ChannelEmail, Recipient: "ann@example.com", Payload: []byte(`{"text":"x"}`),
+		})
+		require.NoError(t, err)
+		return job.ID.String()
+	}
+	id := schedule("launch/notice:x/0")
+	for i := range 60 { // these keys sort first
+		schedule(fmt.Sprint("launch-reminder/notice:x/", i))
+	}
+	require.Contains(t, l.ok(t, "explain", "launch"), id)
+	require.Contains(t, l.ok(t, "explain", "launch-reminder"), "more than 49 matching jobs")
 }
 
 func TestSupportCaseFromSearchToErasure(t *testing.T) {

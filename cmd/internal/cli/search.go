@@ -132,21 +132,15 @@ func (s *session) find(ctx context.Context, args []string) (f found, err error) 
 	}
 	f.given = given
 	err = s.findBy(ctx, &f, filter{Query: given})
-	ofNotice := func(j job) bool { return strings.HasPrefix(j.IdempotencyKey, given+api.NoticeInfix) }
 	switch {
 	case hasStatus(err, http.StatusBadRequest): // an older API has no query
 		if err = s.findBy(ctx, &f, filter{Recipient: given}); f.job == nil && !isTemporary(err) {
 			err = s.findBy(ctx, &f, filter{IdempotencyKey: given})
 		}
-	case f.job == nil || !onlyKeyPrefix(f.job, given):
-	case ofNotice(*f.job) || slices.ContainsFunc(f.others, ofNotice):
-		f.given += api.NoticeInfix
-		err = s.findBy(ctx, &f, filter{Query: f.given})
-		if len(f.others)+1 == maxByPrefix { // there may be more
-			f.others, f.more = f.others[:len(f.others)-1], true
+	case f.job != nil && onlyKeyPrefix(f.job, given): // order-1 must not select order-17
+		if err = s.findNotice(ctx, &f); f.job == nil && !isTemporary(err) {
+			err = s.findBy(ctx, &f, filter{ProviderID: given})
 		}
-	default: // order-1 must not select order-17
-		err = s.findBy(ctx, &f, filter{ProviderID: given})
 	}
 	if f.job != nil || err != nil && !hasStatus(err, http.StatusBadRequest) { // a 400 means that no job can match the term
 		return f, err
@@ -172,6 +166,18 @@ func (s *session) findBy(ctx context.Context, f *found, by filter) (err error) {
 		f.job, f.others = &jobs[0], jobs[1:]
 	}
 	return err
+}
+
+// findNotice replaces the matches in f with the jobs of the notice whose key is the search term.
+func (s *session) findNotice(ctx context.Context, f *found) error {
+	prefix := f.given + api.NoticeInfix
+	if err := s.findBy(ctx, f, filter{Query: prefix}); f.job == nil || err != nil {
+		return err
+	}
+	if f.given = prefix; len(f.others)+1 == maxByPrefix { // there may be more
+		f.others, f.more = f.others[:len(f.others)-1], true
+	}
+	return nil
 }
 
 // onlyKeyPrefix reports whether a search found j only by the start of its idempotency key.
