@@ -7,13 +7,14 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"html"
 	htmltemplate "html/template"
 	"maps"
 	"path"
 	"slices"
 	"strings"
 	"text/template"
+
+	"golang.org/x/net/html"
 
 	"github.com/notifyq/notifyq"
 	summaries "github.com/notifyq/notifyq/internal/policy/digest"
@@ -177,7 +178,7 @@ func (j *job) combine(own *file, key string, items []item, whole *view) (members
 	rendered, err := j.joinMail(whole, allPlain)
 	if errors.Is(err, errTooLarge) {
 		for _, it := range items {
-			it.view.show(shorten(string(it.view.Subject), maxExcerptBytes), shorten(string(it.view.Text), maxExcerptBytes), "")
+			it.view.abridge()
 		}
 		rendered, err = j.joinMail(whole, allPlain)
 	}
@@ -217,7 +218,29 @@ func (it *item) render() (err error) {
 // show sets an item's rendered content. The HTML defaults to the text.
 func (v *view) show(subject, text, page string) {
 	v.Subject, v.Text = escaped(subject), escaped(text)
-	v.HTML = htmltemplate.HTML(cmp.Or(page, `<p style="white-space:pre-wrap">`+html.EscapeString(text)+"</p>"))
+	v.HTML = htmltemplate.HTML(cmp.Or(page, `<p style="white-space:pre-wrap">`+htmltemplate.HTMLEscapeString(text)+"</p>"))
+}
+
+// abridge keeps only the start of an item's subject and text. An item without a text gets the words of its HTML.
+func (v *view) abridge() {
+	text := string(v.Text)
+	if text == "" {
+		text = wordsOf(string(v.HTML))
+	}
+	v.show(shorten(string(v.Subject), maxExcerptBytes), shorten(text, maxExcerptBytes), "")
+}
+
+func wordsOf(page string) string {
+	var words []string
+	hidden := false
+	for tokens := html.NewTokenizer(strings.NewReader(page)); len(words) < maxExcerptBytes && tokens.Next() != html.ErrorToken; {
+		t := tokens.Token()
+		if t.Type == html.TextToken && !hidden {
+			words = append(words, strings.Fields(t.Data)...)
+		}
+		hidden = t.Type == html.StartTagToken && slices.Contains([]string{"style", "script", "title"}, t.Data)
+	}
+	return strings.Join(words, " ")
 }
 
 // convert escapes the item's text if it is to be shown in another markup than its own.

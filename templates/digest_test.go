@@ -142,6 +142,15 @@ func TestAMailDigestThatIsTooLargeShowsExcerpts(t *testing.T) {
 	}
 }
 
+func TestTheExcerptOfAnItemWithoutTextComesFromItsHTML(t *testing.T) {
+	t.Parallel()
+	set := load(t, "t/email.tmpl", `«subject:s»«html:<style>`+strings.Repeat("p{} ", 10_000)+`</style><p>{{.Data.v}}</p><p>end</p>»`)
+	items := slices.Repeat([][]byte{payload("t", "", `{"v":"<b>news"}`)}, 300)
+	var got struct{ HTML string }
+	require.NoError(t, json.Unmarshal([]byte(send(t, set, *digest("EMAIL", items...))), &got))
+	require.Equal(t, 300, strings.Count(got.HTML, `">&lt;b&gt;news end</p>`))
+}
+
 func TestNoTemplateHoldsBackPlainItems(t *testing.T) {
 	t.Parallel()
 	sources := []string{"layout.tmpl", `«text:{{.Data.shop}}: {{template "content" .}}»`, "t/email.tmpl", "«subject:s»«text:t»"}
