@@ -119,7 +119,10 @@ func TestSystemATokenHasOneOwnerAfterARace(t *testing.T) {
 	tx, done := a.begin(), make(chan error, 1)
 	require.NoError(t, a.In(tx).AddDevice(ctx, "ann", phone))
 	go func() { done <- a.AddDevice(ctx, "ben", phone) }()
-	a.awaitBlockedBy(tx, 1)
+	require.Eventually(t, func() (waits bool) {
+		const sql = `select exists (select from pg_stat_activity where $1::int = any(pg_blocking_pids(pid)) and wait_event <> 'virtualxid')`
+		return a.pool.QueryRow(ctx, sql, int(tx.Conn().PgConn().PID())).Scan(&waits) == nil && waits
+	}, patience, 5*time.Millisecond)
 	require.NoError(t, tx.Commit(ctx))
 	require.NoError(t, <-done)
 	require.Empty(t, a.tokens("ann"))

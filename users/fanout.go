@@ -70,7 +70,7 @@ func (f *fanOut) run(ctx context.Context) error {
 	if err == nil {
 		err = f.addVersion(ctx)
 	}
-	if err == nil && len(f.fresh) > 0 {
+	if err == nil && (len(f.fresh) > 0 || f.replaces) { // expand also validates the times
 		err = f.expand(ctx)
 	}
 	if err == nil && f.replaces {

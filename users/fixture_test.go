@@ -188,15 +188,6 @@ func (a *app) awaitLocks(n int) {
 	}, patience, 5*time.Millisecond)
 }
 
-// awaitBlockedBy returns once n statements wait for tx. It ignores other tests' index builds.
-func (a *app) awaitBlockedBy(tx pgx.Tx, n int) {
-	a.t.Helper()
-	const sql = `select count(*) >= $2 from pg_stat_activity where $1::int = any(pg_blocking_pids(pid)) and wait_event <> 'virtualxid'`
-	require.Eventually(a.t, func() (waits bool) {
-		return a.pool.QueryRow(a.t.Context(), sql, int(tx.Conn().PgConn().PID()), n).Scan(&waits) == nil && waits
-	}, patience, 5*time.Millisecond)
-}
-
 // requireInvalid checks that err is a refusal of field.
 func requireInvalid(t *testing.T, field string, err error) {
 	t.Helper()

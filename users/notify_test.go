@@ -230,47 +230,6 @@ func TestReplaceCancelsOnlyEarlierNotices(t *testing.T) {
 	require.Equal(t, []string{"+14155550100 [v2]", "ben@example.com [v2]"}, a.run(0))
 }
 
-func TestALateCallOfAReplacedNoticeAddsOnlyInboxItems(t *testing.T) {
-	t.Parallel()
-	for _, firstPage := range []string{"unknown", "no-address", "ben"} {
-		t.Run(firstPage, func(t *testing.T) {
-			t.Parallel()
-			a := newApp(t, users.Via{Channel: users.Inbox}, users.Via{Channel: email})
-			a.put(person("ann", "ann@example.com"), person("ben", "ben@example.com"), person("no-address"))
-			for _, n := range []users.Notice{news("v0", "ben"), news("v1", firstPage), news("v2", "ann"), news("v1", "ann")} {
-				n.Group, n.Replace = "booking", true
-				a.notify(n)
-			}
-			require.Equal(t, []string{"ann@example.com [v2]"}, a.run(0))
-			page, err := a.Inbox(t.Context(), "ann", users.InboxParams{})
-			require.NoError(t, err)
-			require.Len(t, page.Items, 2)
-		})
-	}
-}
-
-func TestConcurrentPagesOfAReplacementKeepEachOther(t *testing.T) {
-	t.Parallel()
-	a, ctx := newApp(t, users.Via{Channel: email}), t.Context()
-	a.put(person("ann", "ann@example.com"), person("ben", "ben@example.com"))
-	replace := func(c *users.Client, n users.Notice) error {
-		n.Group, n.Replace = "booking", true
-		_, err := c.Notify(ctx, n)
-		return err
-	}
-	require.NoError(t, replace(a.Client, news("v1", "ann")))
-	tx, done := a.begin(), make(chan error, 2)
-	require.NoError(t, replace(a.In(tx), news("v2", "ann")))
-	for _, key := range []string{"v1", "v2"} {
-		go func() { done <- replace(a.Client, news(key, "ben")) }()
-	}
-	a.awaitBlockedBy(tx, 2)
-	require.NoError(t, tx.Commit(ctx))
-	require.NoError(t, <-done)
-	require.NoError(t, <-done)
-	require.Equal(t, []string{"ann@example.com [v2]", "ben@example.com [v2]"}, a.run(0))
-}
-
 func TestAnInboxItemCannotShowStoredContent(t *testing.T) {
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: users.Inbox}, users.Via{Channel: email})

@@ -4,6 +4,8 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
+	"slices"
+	"time"
 
 	"github.com/google/uuid"
 
@@ -14,45 +16,60 @@ import (
 // cancel nothing, and add no jobs once the group has a newer version.
 //
 // A version is a row of user_notices, so retention and purges cover it. Its ref and key are hashes of the group and the
-// notice's key, because erasing a user does not delete it.
+// notice's key, because erasing a user does not delete it. Versions are ordered by due_at, so retention deletes the oldest first.
 const (
+	newestVersionSQL = `
+select n.key <> $3, n.due_at from (select n.key, n.due_at from @user_notices n where n.tenant = $1 and n.ref = $2::uuid offset 0) n
+ order by n.due_at desc limit 1`
+
 	addVersionSQL = `
 insert into @user_notices (tenant, ref, key, id, category, fingerprint, created_at, due_at)
 values ($1, $2::uuid, $3, $2::uuid, '', '', statement_timestamp(), $4::timestamptz)
 on conflict (tenant, ref, key) do nothing
 returning true`
-
-	outdatedSQL = `
-select n.key <> $3 from (select n.key, n.created_at from @user_notices n where n.tenant = $1 and n.ref = $2::uuid offset 0) n
- order by n.created_at desc limit 1`
 )
 
-// addVersion sets f.replaces and f.outdated. Other versions of the group wait until the transaction ends.
+// addVersion sets f.replaces and f.outdated. The group stays locked until the transaction ends.
 func (f *fanOut) addVersion(ctx context.Context) error {
 	c, n := f.c, f.n
-	if !n.Replace {
+	if !n.Replace || len(f.fresh) == 0 && len(f.known) > 0 {
 		return nil
 	}
-	if err := c.lock(ctx, f.q, "replace", n.Group); err != nil {
+	if err := c.core.Store.LockGroup(ctx, f.q, f.group()); err != nil {
 		return err
 	}
 	group, key := sha256.Sum256([]byte(n.Group)), sha256.Sum256([]byte(n.Key))
 	version := []any{c.tenant, uuid.UUID(group[:16]).String(), hex.EncodeToString(key[:16])}
-	if len(f.fresh) == len(f.known) { // a user's record may outlast the version
-		due := f.now
-		if n.SendAt.After(due) {
-			due = n.SendAt
-		}
-		if err := c.query(ctx, f.q, addVersionSQL, append(version, due), []any{&f.replaces}, nil); err != nil || f.replaces {
-			return err
-		}
+	var newest time.Time
+	err := c.query(ctx, f.q, newestVersionSQL, version, []any{&f.outdated, &newest}, nil)
+	if err != nil || len(f.fresh) < len(f.known) { // a user's record may outlast the version
+		return err
 	}
-	return c.query(ctx, f.q, outdatedSQL, version, []any{&f.outdated}, nil)
+	due := latest(f.lastDue(), newest.Add(time.Microsecond))
+	err = c.query(ctx, f.q, addVersionSQL, append(version, due), []any{&f.replaces}, nil)
+	f.outdated = f.outdated && !f.replaces
+	return err
 }
+
+// lastDue returns when the notice's last job is due, whoever its users are.
+func (f *fanOut) lastDue() time.Time {
+	var wait time.Duration
+	for _, via := range f.category.Via {
+		wait = max(wait, via.Delay+via.Digest+via.FallbackAfter)
+	}
+	if f.n.Local {
+		wait += 26 * time.Hour // the largest difference between time zones
+	}
+	return latest(f.now, f.n.SendAt).Add(wait)
+}
+
+func latest(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Time.Compare) }
+
+func (f *fanOut) group() store.GroupKey { return store.GroupKey{Tenant: f.c.tenant, Name: f.n.Group} }
 
 // replaceGroup cancels the group's jobs, except those that the call has stored.
 func (f *fanOut) replaceGroup(ctx context.Context) error {
 	keep := append(append([]uuid.UUID{}, f.jobIDs...), f.fallbackIDs...)
-	_, _, err := f.c.core.Store.ReplaceGroup(ctx, f.q, store.GroupKey{Tenant: f.c.tenant, Name: f.n.Group}, keep)
+	_, _, err := f.c.core.Store.ReplaceGroup(ctx, f.q, f.group(), keep)
 	return err
 }

@@ -156,6 +156,12 @@ func groupArgs(groups []GroupKey) []any {
 	}
 }
 
+// LockGroup takes the lock of ReplaceGroup. It is a write, so it fails in a snapshot that has missed a replacement.
+func (s *Store) LockGroup(ctx context.Context, q Querier, g GroupKey) error {
+	_, err := q.Exec(ctx, s.sql(lockGroupSQL), g.Tenant, g.Name)
+	return err
+}
+
 var replaceGroupSQL = register(`select * from @replace_group($1, $2, $3::uuid[])`)
 
 // ReplaceGroup cancels a group's jobs other than keep. The group stays locked until the transaction ends.
