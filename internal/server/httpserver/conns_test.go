@@ -5,6 +5,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"strings"
 	"testing"
@@ -173,3 +174,19 @@ func TestRefusalsDoNotWaitForBodies(t *testing.T) {
 	require.Equal(t, http.StatusNotFound, readStatus(t, conn))
 	_, _ = io.Copy(io.Discard, conn)
 }
+
+// net/http would reset the connection at once, and the client could miss the response.
+func TestClientWithoutKeepAliveCanFinishARefusedRequest(t *testing.T) {
+	t.Parallel()
+	body := strings.NewReader("unread")
+	r := httptest.NewRequest(http.MethodPost, "/", body)
+	r.Close = true
+	w := deadlineRecorder{httptest.NewRecorder()}
+	Wrap(nil, http.HandlerFunc(NotFound)).ServeHTTP(w, r)
+	require.True(t, w.Flushed)
+	require.Zero(t, body.Len())
+}
+
+type deadlineRecorder struct{ *httptest.ResponseRecorder }
+
+func (deadlineRecorder) SetReadDeadline(time.Time) error { return nil }

@@ -29,13 +29,15 @@ const (
 // response.
 func withPromptEnd(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		next.ServeHTTP(w, r)
+		sent := &Recorder{ResponseWriter: w}
+		next.ServeHTTP(sent, r)
 		if r.ContentLength == 0 {
 			return
 		}
 		control := http.NewResponseController(w)
 		bounded := control.SetReadDeadline(time.Now().Add(lateTime)) == nil
-		if bounded && w.Header().Get("Connection") == "close" && control.Flush() == nil {
+		closes := w.Header().Get("Connection") == "close" || r.Close && sent.Status >= http.StatusBadRequest
+		if bounded && closes && control.Flush() == nil {
 			spare(r.Context())
 			_, _ = io.CopyN(io.Discard, r.Body, lateBytes)
 		}
