@@ -46,6 +46,8 @@ type NodeConfig struct {
 	Worker bool
 	// Inbox serves the messages of the mock provider at /inbox. It needs API and Worker. It also reloads and previews templates.
 	Inbox bool
+	// OnReady, if set, is called once, when /readyz first succeeds.
+	OnReady func()
 }
 
 // Node is a running API, worker or both. It owns its pools.
@@ -256,6 +258,13 @@ func (n *Node) Run(ctx context.Context, ln net.Listener) error {
 	background.Go(func() { n.health.Watch(serve) })
 	background.Go(func() { n.expectReports(serve) })
 	background.Go(func() { n.register(work) })
+	if n.cfg.OnReady != nil {
+		background.Go(func() {
+			if n.health.AwaitReady(work) {
+				n.cfg.OnReady()
+			}
+		})
+	}
 	if n.users != nil && n.worker != nil {
 		background.Go(func() { _ = n.users.Run(work) }) // fails only for a scoped client
 	}

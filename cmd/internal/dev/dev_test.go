@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"net/netip"
 	"strings"
 	"sync"
@@ -146,6 +147,32 @@ func TestProvidedDatabaseIsNamedAndKept(t *testing.T) {
 		return err == nil && got.Status == notifyq.StatusSent
 	}, patience, 5*time.Millisecond)
 	require.NoError(t, again.end(t))
+}
+
+func TestReadyWhenTheWelcomeScreenAppears(t *testing.T) {
+	t.Parallel()
+	r := run(t, dbtest.New(t))
+	r.shows(t, "Ctrl-C")
+	_, rest, _ := strings.Cut(r.screen.String(), "curl -sS ")
+	base, _, _ := strings.Cut(rest, "/notifications")
+	require.Contains(t, r.log.String(), "worker.started")
+	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, base+"/readyz", nil)
+	require.NoError(t, err)
+	resp, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(req)
+	require.NoError(t, err)
+	require.NoError(t, resp.Body.Close())
+	require.Equal(t, http.StatusOK, resp.StatusCode)
+}
+
+func TestFailedStartShowsNoWelcomeScreen(t *testing.T) {
+	t.Parallel()
+	taken := httptest.NewServer(http.NotFoundHandler())
+	defer taken.Close()
+	_, port, err := net.SplitHostPort(taken.Listener.Addr().String())
+	require.NoError(t, err)
+	r := run(t, dbtest.New(t), "METRICS_PORT="+port)
+	require.ErrorContains(t, <-r.ended, "METRICS_PORT")
+	require.NotContains(t, r.screen.String(), "is running")
 }
 
 func TestWildcardHostPrintsReachableAddress(t *testing.T) {

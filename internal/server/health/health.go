@@ -173,6 +173,20 @@ func (c *Checker) logChange(s state) {
 	}
 }
 
+// AwaitReady waits until the process is ready. It returns false if ctx ends first.
+func (c *Checker) AwaitReady(ctx context.Context) bool {
+	tick := time.NewTicker(10 * time.Millisecond) // cheap, because the database check is cached
+	defer tick.Stop()
+	for len(c.state(ctx).failing) > 0 {
+		select {
+		case <-ctx.Done():
+			return false
+		case <-tick.C:
+		}
+	}
+	return ctx.Err() == nil
+}
+
 // watchInterval is the time between Watch's checks.
 const watchInterval = 5 * time.Second
 
