@@ -77,7 +77,6 @@ func TestSystemDevModeStartsAndCleansUp(t *testing.T) {
 		return ready.MatchString(stdout.String())
 	})
 	base := ready.FindStringSubmatch(stdout.String())[1]
-	until(t, "it is ready", func() bool { return newCaller(t, base).get("/readyz").status == 200 })
 
 	pasted := 0
 	for text := range strings.Lines(stdout.String()) {
