@@ -40,19 +40,37 @@ func usageOf(ctx context.Context, p *process) (usage, error) {
 }
 
 func metricsOf(ctx context.Context, p *process) ([]byte, error) {
+	_, body, err := p.get(ctx, "/metrics")
+	return body, err
+}
+
+// get closes its connection, which would otherwise count as resource use.
+func (p *process) get(ctx context.Context, path string) (status int, body []byte, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, p.base()+"/metrics", nil)
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, p.base()+path, nil)
 	if err != nil {
-		return nil, err
+		return 0, nil, err
 	}
 	request.Close = true
 	response, err := http.DefaultClient.Do(request)
 	if err != nil {
-		return nil, err
+		return 0, nil, err
 	}
 	defer response.Body.Close()
-	return io.ReadAll(response.Body)
+	body, err = io.ReadAll(response.Body)
+	return response.StatusCode, body, err
+}
+
+func (p *process) awaitReady(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, startPatience)
+	defer cancel()
+	for ; ctx.Err() == nil; pause(ctx, 20*time.Millisecond) {
+		if status, _, _ := p.get(ctx, "/readyz"); status == http.StatusOK {
+			return nil
+		}
+	}
+	return fmt.Errorf("%s did not become ready: %w", p.name, ctx.Err())
 }
 
 // figure returns a metric's value as an integer.
@@ -77,6 +95,10 @@ func measure(metrics []byte, name string) (float64, error) {
 func (s *system) measureBaseline(ctx context.Context) error {
 	s.baseline = map[*process]usage{}
 	for _, p := range s.processes() {
+		// A worker listens before it starts its loops.
+		if err := p.awaitReady(ctx); err != nil {
+			return err
+		}
 		u, err := usageOf(ctx, p)
 		if err != nil {
 			return err
