@@ -150,12 +150,13 @@ func (c *Client) Health(ctx context.Context, p HealthParams) (Health, error) {
 	}
 	p.LagCritical = cmp.Or(p.LagCritical, 10*time.Minute)
 	p.LagWarning = min(cmp.Or(p.LagWarning, time.Minute), p.LagCritical)
-	ctx, cancel := context.WithTimeout(ctx, cmp.Or(p.Timeout, 3*time.Second))
-	defer cancel()
 	params := diagnose.HealthParams{LagWarning: p.LagWarning, LagCritical: p.LagCritical}
 	if c.keys != nil && c.registrations.Load() == 0 {
 		params.Own = []registration.Setting{c.keys.Setting()}
 	}
+	// The timeout starts here, because hashing the keys is slow the first time and says nothing about the database.
+	ctx, cancel := context.WithTimeout(ctx, cmp.Or(p.Timeout, 3*time.Second))
+	defer cancel()
 	report, err := c.diagnose().Health(ctx, params)
 	h := Health{Level: HealthLevel(report.Level), CheckedAt: utc(report.CheckedAt), Unchecked: report.Unchecked}
 	if report.Channels != nil {

@@ -4,16 +4,21 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/engine/testmode"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/webhooktest"
 )
 
 // idleWorker registers a running EMAIL worker that never claims a job.
@@ -283,4 +288,29 @@ func TestIdleWorkerSendsHeartbeatsWithoutWriting(t *testing.T) {
 	written := one[time.Time](b, `select seen_at from @workers`)
 	b.workers(func(w notifyq.KnownWorker) bool { return w.SeenAt.After(written) })
 	require.Equal(t, 1, b.count(`@workers where seen_at = $1`, written))
+}
+
+func TestHealthTimeoutExcludesHashingTheKeys(t *testing.T) {
+	t.Parallel()
+	db := dbtest.New(t)
+	var deadline atomic.Pointer[time.Time]
+	cfg := db.Pool.Config()
+	cfg.PrepareConn = func(ctx context.Context, _ *pgx.Conn) (bool, error) {
+		at, _ := ctx.Deadline()
+		deadline.CompareAndSwap(nil, &at)
+		return true, nil
+	}
+	pool, err := pgxpool.NewWithConfig(t.Context(), cfg)
+	require.NoError(t, err)
+	defer pool.Close()
+	webhooks := webhooktest.Config()
+	webhooks.EncryptionKeys = slices.Repeat(webhooks.EncryptionKeys, 4)
+	client, err := notifyq.NewClient(pool, notifyq.ClientConfig{Schema: db.Schema, TenantWebhooks: webhooks})
+	require.NoError(t, err)
+
+	start := time.Now()
+	_, err = client.Health(t.Context(), notifyq.HealthParams{Timeout: time.Minute})
+	require.NoError(t, err)
+	const hashing = 5 * time.Millisecond // far less than 400,000 rounds of PBKDF2 take
+	require.Greater(t, deadline.Load().Sub(start), time.Minute+hashing)
 }
