@@ -20,7 +20,7 @@ func underSnapshot(t *testing.T) *testStore {
 	if dbtest.OnCitus(t) {
 		t.Skip("the coordinator has no statistics of the rows that a node reads")
 	}
-	db := dbtest.NewIsolated(t)
+	db := dbtest.New(t)
 	b := &testStore{db, t, New(db.Schema, Guards{Cancel: []int16{0}, Redrive: []int16{3, 4}})}
 	require.NoError(t, b.store.Detect(t.Context(), b.Pool))
 	conn := must(pgx.Connect(t.Context(), b.URL))

@@ -20,8 +20,7 @@ import (
 // OnCitus reports whether the shared server is a Citus coordinator, in which case New returns distributed schemas.
 func OnCitus(t testing.TB) bool {
 	t.Helper()
-	shared.start(t)
-	return shared.schemas.citus
+	return shared.start(t).root.citus
 }
 
 // NeedCitus skips the test unless the shared server is a Citus coordinator.
@@ -39,7 +38,7 @@ func skipIfExcluded(t testing.TB) {
 	t.Helper()
 	name, _, _ := strings.Cut(t.Name(), "/")
 	for reason, names := range shared.excluded {
-		if shared.schemas.citus && slices.Contains(names, name) {
+		if slices.Contains(names, name) && OnCitus(t) {
 			t.Skip("on Citus, " + reason)
 		}
 	}

@@ -19,31 +19,34 @@ const cleanupTimeout = 20 * time.Second
 type DB struct {
 	Pool   *pgxpool.Pool
 	Schema string
-	URL    string // the server's superuser URL
+	URL    string // a superuser's URL of the schema's database
 
 	admin *pgxpool.Pool // for checks and cleanup, whatever the test did to Pool
 	node  *node         // nil unless the schema is distributed
 }
 
 // New returns an empty, migrated schema that the test may use and alter freely. Its invariants are checked when the
-// test ends.
+// test ends. Schemas share a database only if they were created with the same t, or on Citus.
 func New(t testing.TB) *DB {
 	t.Helper()
-	server, admin := shared.start(t)
 	skipIfExcluded(t)
-	s, err := shared.schemas.acquire(t.Context())
+	d, err := shared.start(t).lend(t)
+	if err != nil {
+		t.Fatalf("dbtest: %v", err)
+	}
+	s, err := d.acquire(t.Context())
 	if err != nil {
 		t.Fatalf("dbtest: %v", err)
 	}
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), cleanupTimeout)
 		defer cancel()
-		if err := shared.schemas.release(ctx, s); err != nil {
+		if err := d.release(ctx, s); err != nil {
 			t.Errorf("release schema %s: %v", s.name, err)
 		}
 	})
-	db := newDB(t, server.URL(), s.name, admin)
-	if shared.schemas.citus {
+	db := newDB(t, d.url, s.name, d.admin)
+	if d.citus {
 		db.node = db.connectToNode(t)
 	}
 	t.Cleanup(func() { db.CheckInvariants(t) })

@@ -1,5 +1,5 @@
-// Package dbtest gives tests a real PostgreSQL: one server per test binary, started on first use, and one schema per
-// test. Each package that uses it has
+// Package dbtest gives tests a real PostgreSQL: one server per test binary, started on first use, and one database per
+// running test. Each package that uses it has
 //
 //	func TestMain(m *testing.M) { dbtest.Main(m) }
 //
@@ -50,11 +50,10 @@ type binary struct {
 	mu     sync.Mutex
 	main   bool
 	server *devdb.Server
-	admin  *pgxpool.Pool
 	err    error
 
-	schemas  schemaPool
-	excluded map[string][]string // see ExcludeOnCitus
+	databases *databasePool
+	excluded  map[string][]string // see ExcludeOnCitus
 }
 
 var shared binary
@@ -90,8 +89,8 @@ func AtOnce(n int) {
 	}
 }
 
-// start returns the shared server, starting it on first use.
-func (b *binary) start(t testing.TB) (*devdb.Server, *pgxpool.Pool) {
+// start returns the databases of the shared server, starting it on first use.
+func (b *binary) start(t testing.TB) *databasePool {
 	t.Helper()
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -99,16 +98,15 @@ func (b *binary) start(t testing.TB) (*devdb.Server, *pgxpool.Pool) {
 		t.Fatal("dbtest: the package needs func TestMain(m *testing.M) { dbtest.Main(m) }")
 	}
 	if b.server == nil && b.err == nil {
-		b.server, b.admin, b.err = startShared()
-		b.schemas.admin = b.admin
-		if b.err == nil {
-			b.schemas.citus, b.err = hasCitus(b.admin)
+		var admin *pgxpool.Pool
+		if b.server, admin, b.err = startShared(); b.err == nil {
+			b.databases, b.err = newDatabasePool(b.server.URL(), admin)
 		}
 	}
 	if b.err != nil {
 		t.Fatal(b.err)
 	}
-	return b.server, b.admin
+	return b.databases
 }
 
 func startShared() (*devdb.Server, *pgxpool.Pool, error) {
@@ -165,10 +163,10 @@ func (b *binary) stop() error {
 	ctx, cancel := context.WithTimeout(context.Background(), cleanupTimeout)
 	defer cancel()
 	var err error
-	if os.Getenv(urlVariable) != "" { // any other server is deleted with its schemas
-		err = b.schemas.close(ctx)
+	if os.Getenv(urlVariable) != "" { // any other server is deleted with its databases
+		err = b.databases.dropIdle(ctx)
 	}
-	b.admin.Close()
+	b.databases.disconnect()
 	return errors.Join(err, b.server.Stop())
 }
 

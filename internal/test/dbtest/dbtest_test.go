@@ -26,22 +26,39 @@ func TestMain(m *testing.M) { Main(m) }
 
 func TestEveryTestHasASchemaOfItsOwnAndLeavesNone(t *testing.T) {
 	t.Parallel()
-	var admin, first *DB
-	admin = New(t)
+	var first *DB
 	t.Run("inner", func(t *testing.T) {
 		first = New(t)
 		second := New(t)
 		require.NotEqual(t, first.Schema, second.Schema)
+		require.Equal(t, first.URL, second.URL, "so that a test can check that two schemas do not interfere")
 		require.True(t, schema.ValidName(first.Schema))
 		version, err := schema.Check(t.Context(), first.Pool, first.Schema)
 		require.NoError(t, err)
 		require.Equal(t, schema.Version, version)
 	})
+	admin, err := connect(t.Context(), first.URL)
+	require.NoError(t, err)
+	defer admin.Close()
 	var left int
-	err := admin.Pool.QueryRow(t.Context(), "select count(*) from pg_namespace where nspname = $1", first.Schema).Scan(&left)
+	err = admin.QueryRow(t.Context(), "select count(*) from pg_namespace where nspname = $1", first.Schema).Scan(&left)
 	require.NoError(t, err)
 	require.Zero(t, left)
 	require.Error(t, first.Pool.Ping(t.Context()), "the pool is closed")
+}
+
+func TestRunningTestsShareNoAdvisoryLock(t *testing.T) {
+	t.Parallel()
+	if OnCitus(t) {
+		t.Skip("a Citus cluster has one database")
+	}
+	lock := func(t *testing.T) {
+		var taken bool
+		require.NoError(t, New(t).Pool.QueryRow(t.Context(), "select pg_try_advisory_lock(1)").Scan(&taken))
+		require.True(t, taken)
+	}
+	lock(t)
+	t.Run("other", lock)
 }
 
 func TestBrokenInvariantFailsTheTest(t *testing.T) {

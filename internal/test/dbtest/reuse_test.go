@@ -14,7 +14,7 @@ import (
 // afterUse runs sql in a schema of a new pool, releases the schema, and acquires the next one.
 func afterUse(t *testing.T, sql string) (p *schemaPool, used, next pooledSchema) {
 	t.Helper()
-	_, admin := shared.start(t)
+	admin := shared.start(t).root.admin
 	p = &schemaPool{admin: admin}
 	used, err := p.acquire(t.Context())
 	require.NoError(t, err)

@@ -49,7 +49,7 @@ func TestInfiniteTimestampBreaksNoRead(t *testing.T) {
 
 // readWithTime stores value in each selected timestamp column alone, and then in all columns together. Each time, it makes every read.
 func readWithTime(t *testing.T, value string, alone func(column int) bool) {
-	b := bundleOn(t, dbtest.NewIsolated(t))
+	b := bundleOn(t, dbtest.New(t))
 	ids := b.scheduleMany(7, expiring)
 	b.hold(ids[1])
 	b.exec(`update @notification_queue set started_at = now(), tried_since = now(), refused_at = now(), refunded_until = now(),

@@ -85,7 +85,7 @@ func TestStoreFollowsTheModelOfStatesAndFences(t *testing.T) {
 // followModel compares the store with the model after each random step. check_invariants() costs more than a step, so
 // it runs only at the end of each sequence unless everyStep is set.
 func followModel(t *testing.T, everyStep bool) {
-	b := bundleOn(t, dbtest.NewIsolated(t))
+	b := bundleOn(t, dbtest.New(t))
 	rapid.Check(t, func(r *rapid.T) {
 		m := newModel(b, r)
 		defer m.clear()

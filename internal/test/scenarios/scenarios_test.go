@@ -45,7 +45,7 @@ func TestScripts(t *testing.T) {
 
 // playSeeds plays the scenarios of a range of seeds in one schema.
 func playSeeds(t *testing.T, first, last uint64, covered *coverage) {
-	db := dbtest.NewIsolated(t)
+	db := dbtest.New(t)
 	for seed := first; seed <= last; seed++ {
 		s := generate(seed)
 		l, found := play(t.Context(), db, s)
