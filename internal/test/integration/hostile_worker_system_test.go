@@ -70,11 +70,11 @@ func TestSystemListenerReleasesTheLastConnection(t *testing.T) {
 	b.startRun(worker.Run)
 	b.awaitCount(notifyq.StatusSent, len(ids))
 	require.Eventually(t, func() bool { return worker.Stats().Listening }, patience, poll)
+	listener := b.awaitListener(name)
 
 	server.Occupy(t)
 	require.Eventually(t, func() bool { // the worker may reconnect first
-		b.exec(`select pg_terminate_backend(pid, 1000) from pg_stat_activity
-			where application_name = $1 and query not like 'listen%' and query not like '-- ping%'`, name)
+		b.exec(`select pg_terminate_backend(pid, 1000) from pg_stat_activity where application_name = $1 and pid <> $2`, name, listener)
 		server.Occupy(t)
 		// A backend that is still starting has no name yet, and may be the worker's.
 		return one[bool](b, `select count(*) = 25 and count(*) filter (where application_name = $1) = 1

@@ -51,6 +51,19 @@ func (b *bundle) listeningRelay(p notifyq.Publisher) *runningRelay {
 	return r
 }
 
+// awaitListener returns the process ID of an application's only LISTEN session. It must wait, because a new session runs
+// other statements after it reports that it is listening.
+func (b *bundle) awaitListener(application string) int32 {
+	b.t.Helper()
+	const sql = `select array(select pid from pg_stat_activity where application_name = $1 and query ~ '^(listen |-- ping)')`
+	var pids []int32
+	require.Eventually(b.t, func() bool {
+		pids = one[[]int32](b, sql, application)
+		return len(pids) == 1
+	}, patience, poll)
+	return pids[0]
+}
+
 // mute returns a client that can schedule only in its callers' transactions, and so cannot wake anyone.
 func (b *bundle) mute() *notifyq.Client {
 	b.t.Helper()
@@ -237,15 +250,17 @@ func TestJobScheduledDuringListenerOutageIsFoundOnReconnect(t *testing.T) {
 	there := b.elsewhere()
 	worker := here.listening(accepting())
 	b.await(there.schedule(), notifyq.StatusSent) // its initial polls are done
-	for range 3 {
+	for outages := 1; outages <= 3; outages++ {
+		listener := b.awaitListener(name)
 		id := there.scheduleQuietly()
-		n := b.exec(`select pg_terminate_backend(pid) from pg_stat_activity where application_name = $1 and query ~ '^(listen |-- ping)'`, name)
-		require.EqualValues(t, 1, n)
+		require.True(t, one[bool](b, `select pg_terminate_backend($1, $2)`, listener, patience.Milliseconds()))
 		b.await(id, notifyq.StatusSent)
-		require.Eventually(t, func() bool { return worker.Stats().Listening }, patience, poll)
+		// Listening can still be true of the terminated session.
+		require.Eventually(t, func() bool { return len(b.logs.matching("listener.back", nil)) == outages }, patience, poll)
+		require.True(t, worker.Stats().Listening)
 		b.await(there.schedule(), notifyq.StatusSent)
 	}
-	require.Len(t, b.logs.matching("listener.lost", nil), len(b.logs.matching("listener.back", nil)))
+	require.Len(t, b.logs.matching("listener.lost", nil), 3)
 	require.Equal(t, "database error 57P01", b.logs.await(t, "listener.lost").attrs["error"])
 }
 
@@ -365,8 +380,8 @@ func TestListenerConnectsAsThePoolDoes(t *testing.T) {
 	})
 	here := b.through(pool)
 	here.listening(accepting())
-	require.Equal(t, 1, one[int](b, `select count(*)::int from pg_stat_activity where application_name = $1 and query ~ '^(listen |-- ping)'`, name))
-	require.Equal(t, before.Load(), after.Load())
+	b.awaitListener(name)
+	require.Eventually(t, func() bool { return before.Load() == after.Load() }, patience, poll) // the pool may be connecting
 	b.await(b.elsewhere().schedule(), notifyq.StatusSent)
 }
 

@@ -176,7 +176,7 @@ func TestRateLimitHoldsOverTenWorkers(t *testing.T) {
 	require.Len(t, r.started(), 5)
 	// Each remaining job has its own booked time, five per window.
 	require.Equal(t, 7, r.count(`(select from @rate_limit_reservations where booked
-		group by round(extract(epoch from reserved_at) / 3600.05) having count(*) = 5) w`))
+		group by round(extract(epoch from reserved_at - now()) / 3600) having count(*) = 5) w`))
 	require.Equal(t, 35, r.count("@notification_queue q join @rate_limit_reservations s on s.job_id = q.id and s.reserved_at = q.next_attempt_at"))
 }
 
