@@ -3,6 +3,7 @@ package timing_test
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -20,17 +21,19 @@ func TestDatabaseBackoffIsBoundedAndNeverZero(t *testing.T) {
 
 func TestFullScansTakeAtMostATenthOfTheTime(t *testing.T) {
 	t.Parallel()
-	var f timing.FullLook
-	require.True(t, f.Due(time.Now(), false), "the first claim is one")
-	f.Record(time.Now().Add(-2*time.Second), true, nil) // 2 s, over an index full of dead entries
-	now := time.Now()
-	require.False(t, f.Due(now.Add(17*time.Second), true))
-	require.True(t, f.Due(now.Add(19*time.Second), true))
-	f.Record(time.Now(), true, nil)
-	now = time.Now()
-	require.True(t, f.Due(now.Add(time.Millisecond), true), "after a short claim, at once")
-	require.False(t, f.Due(now.Add(900*time.Millisecond), false))
-	require.True(t, f.Due(now.Add(1100*time.Millisecond), false), "and every second")
+	synctest.Test(t, func(t *testing.T) {
+		var f timing.FullLook
+		require.True(t, f.Due(time.Now(), false), "the first claim is one")
+		f.Record(time.Now().Add(-2*time.Second), true, nil) // 2 s, over an index full of dead entries
+		now := time.Now()
+		require.False(t, f.Due(now.Add(17*time.Second), true))
+		require.True(t, f.Due(now.Add(19*time.Second), true))
+		f.Record(time.Now(), true, nil)
+		now = time.Now()
+		require.True(t, f.Due(now.Add(time.Millisecond), true), "after a short claim, at once")
+		require.False(t, f.Due(now.Add(900*time.Millisecond), false))
+		require.True(t, f.Due(now.Add(1100*time.Millisecond), false), "and every second")
+	})
 }
 
 func TestFailedFullScanPausesOnlyIfItIsToBlame(t *testing.T) {
