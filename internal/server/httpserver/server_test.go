@@ -140,12 +140,13 @@ func TestSlowClientsAreDisconnected(t *testing.T) {
 	t.Parallel()
 	const limit = 50 * time.Millisecond
 	read := make(chan error, 1)
-	s := run(t, func(_ http.ResponseWriter, r *http.Request) {
+	handler := func(_ http.ResponseWriter, r *http.Request) {
 		_, err := io.ReadAll(r.Body)
 		read <- err
-	}, Config{ReadHeaderTimeout: limit, ReadTimeout: 2 * limit, IdleTimeout: limit})
+	}
 
-	head := s.dial(t)
+	// Each server has one short timeout, so that an earlier one cannot close the connection first.
+	head := run(t, handler, Config{ReadHeaderTimeout: limit}).dial(t)
 	for _, b := range []byte("GET / HTTP/1.1\r\nX: ") { // a byte at a time, never completed
 		if _, err := head.Write([]byte{b}); err != nil {
 			break
@@ -153,7 +154,7 @@ func TestSlowClientsAreDisconnected(t *testing.T) {
 	}
 	_, _ = io.Copy(io.Discard, head) // until the server closes
 
-	body := s.dial(t)
+	body := run(t, handler, Config{ReadTimeout: 2 * limit}).dial(t)
 	_, err := io.WriteString(body, "POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 100\r\n\r\nx")
 	require.NoError(t, err)
 	var timeout net.Error
@@ -161,7 +162,7 @@ func TestSlowClientsAreDisconnected(t *testing.T) {
 	require.True(t, timeout.Timeout())
 	_, _ = io.Copy(io.Discard, body)
 
-	idle := s.dial(t)
+	idle := run(t, handler, Config{IdleTimeout: limit}).dial(t)
 	_, err = io.WriteString(idle, "GET / HTTP/1.1\r\nHost: x\r\n\r\n")
 	require.NoError(t, err)
 	_, _ = io.Copy(io.Discard, idle)
