@@ -197,7 +197,8 @@ func TestListenerReconnectsAndWakesForMissedWork(t *testing.T) {
 	for range 3 {
 		pids := e.backends(t.Context())
 		require.Len(t, pids, 1)
-		_, err := e.Pool.Exec(t.Context(), `select pg_terminate_backend($1::int)`, pids[0])
+		// Wait for the exit, because the listener can reconnect while its old backend is still listed.
+		_, err := e.Pool.Exec(t.Context(), `select pg_terminate_backend($1::int, $2)`, pids[0], patience.Milliseconds())
 		require.NoError(t, err)
 		await(t, e.jobs, "no wake-up after reconnecting")
 		require.Eventually(t, func() bool { return e.count("listener.back") == e.count("listener.lost") && e.l.Listening() }, patience, time.Millisecond)
