@@ -192,23 +192,26 @@ func TestTimeoutAfterTheRequestWasWrittenIsAmbiguous(t *testing.T) {
 
 func TestConnectionLostAfterTheRequestIsAmbiguousAndNotRepeated(t *testing.T) {
 	t.Parallel()
-	var requests atomic.Int32
-	p := provider(t, raw(t, func(conn net.Conn) {
-		// The first request of a connection gets a response, so that the second finds it kept; that one is read and left
-		// without a response.
-		readRequest(conn)
-		requests.Add(1)
-		_, _ = io.WriteString(conn, "HTTP/1.1 202 Accepted\r\nContent-Length: 0\r\n\r\n")
-		if readRequest(conn) != "" {
+	// The clock is frozen, because net/http drops a connection whose writer stalls for 50 ms.
+	synctest.Test(t, func(t *testing.T) {
+		var requests atomic.Int32
+		p := provider(t, raw(t, func(conn net.Conn) {
+			// The first request of a connection gets a response, so that the second finds it kept; that one is read and left
+			// without a response.
+			readRequest(conn)
 			requests.Add(1)
-		}
-	}))
-	_, err := p.Deliver(t.Context(), delivery())
-	require.NoError(t, err)
-	_, err = p.Deliver(t.Context(), delivery())
-	require.Equal(t, "ambiguous", class(err), "%v", err)
-	require.EqualValues(t, 2, requests.Load())
-	requireNothingPersonal(t, err)
+			_, _ = io.WriteString(conn, "HTTP/1.1 202 Accepted\r\nContent-Length: 0\r\n\r\n")
+			if readRequest(conn) != "" {
+				requests.Add(1)
+			}
+		}))
+		_, err := p.Deliver(t.Context(), delivery())
+		require.NoError(t, err)
+		_, err = p.Deliver(t.Context(), delivery())
+		require.Equal(t, "ambiguous", class(err), "%v", err)
+		require.EqualValues(t, 2, requests.Load())
+		requireNothingPersonal(t, err)
+	})
 }
 
 func TestMalformedResponseIsAmbiguous(t *testing.T) {
@@ -290,21 +293,24 @@ func TestCertificateThatDoesNotVerifyIsMisconfigured(t *testing.T) {
 
 func TestConnectionsAreReused(t *testing.T) {
 	t.Parallel()
-	var mu sync.Mutex
-	connections := map[string]bool{}
-	status := atomic.Int32{}
-	p, _ := endpoint(t, func(w http.ResponseWriter, r *http.Request) {
-		mu.Lock()
-		connections[r.RemoteAddr] = true
-		mu.Unlock()
-		w.WriteHeader(int(status.Load()))
-		_, _ = io.WriteString(w, strings.Repeat("x", vendorapi.MaxResponseBytes/2))
+	// The clock is frozen, because net/http drops a connection whose writer stalls for 50 ms.
+	synctest.Test(t, func(t *testing.T) {
+		var mu sync.Mutex
+		connections := map[string]bool{}
+		status := atomic.Int32{}
+		p, _ := endpoint(t, func(w http.ResponseWriter, r *http.Request) {
+			mu.Lock()
+			connections[r.RemoteAddr] = true
+			mu.Unlock()
+			w.WriteHeader(int(status.Load()))
+			_, _ = io.WriteString(w, strings.Repeat("x", vendorapi.MaxResponseBytes/2))
+		})
+		for _, s := range []int32{200, 202, 503, 422, 429, 200} {
+			status.Store(s)
+			_, _ = p.Deliver(t.Context(), delivery())
+		}
+		require.Len(t, connections, 1)
 	})
-	for _, s := range []int32{200, 202, 503, 422, 429, 200} {
-		status.Store(s)
-		_, _ = p.Deliver(t.Context(), delivery())
-	}
-	require.Len(t, connections, 1)
 }
 
 // A success status counts even if the body never ends.

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 	"unicode"
 	"unicode/utf8"
@@ -236,34 +237,37 @@ func FuzzEchoes(f *testing.F) {
 // The next request finds a new connection after a bad response, and the old one after a good one.
 func TestConnectionIsNotUsedAgainAfterABadResponse(t *testing.T) {
 	t.Parallel()
-	server, client := certificate(t)
-	for what, body := range map[string]string{"nothing": "", "little": "no", "much": strings.Repeat("no", 5000)} {
-		for _, secured := range []bool{false, true} {
-			var requests atomic.Int64
-			response := func(w http.ResponseWriter, _ *http.Request) {
-				if requests.Add(1)%2 == 0 {
-					w.WriteHeader(http.StatusInternalServerError)
+	// The clock is frozen, because net/http drops a connection whose writer stalls for 50 ms.
+	synctest.Test(t, func(t *testing.T) {
+		server, client := certificate(t)
+		for what, body := range map[string]string{"nothing": "", "little": "no", "much": strings.Repeat("no", 5000)} {
+			for _, secured := range []bool{false, true} {
+				var requests atomic.Int64
+				response := func(w http.ResponseWriter, _ *http.Request) {
+					if requests.Add(1)%2 == 0 {
+						w.WriteHeader(http.StatusInternalServerError)
+					}
+					_, _ = io.WriteString(w, body)
 				}
-				_, _ = io.WriteString(w, body)
+				var s *sink
+				var p *Publisher
+				if secured {
+					tlsConfig := server.Clone()
+					tlsConfig.NextProtos = []string{"http/1.1"}
+					s = newSink(t, tlsConfig, response)
+					p = newPublisher(t, s.url, func(cfg *Config) { cfg.TLS = client })
+				} else {
+					s = newSink(t, nil, response)
+					p = newPublisher(t, s.url)
+				}
+				for i := range 20 {
+					err := send(t, p, newEvent("x"))
+					require.Equal(t, i%2 == 0, err == nil, "%v", err)
+				}
+				require.EqualValues(t, 10, s.conns.Load(), "%s, TLS: %t", what, secured)
 			}
-			var s *sink
-			var p *Publisher
-			if secured {
-				tlsConfig := server.Clone()
-				tlsConfig.NextProtos = []string{"http/1.1"}
-				s = newSink(t, tlsConfig, response)
-				p = newPublisher(t, s.url, func(cfg *Config) { cfg.TLS = client })
-			} else {
-				s = newSink(t, nil, response)
-				p = newPublisher(t, s.url)
-			}
-			for i := range 20 {
-				err := send(t, p, newEvent("x"))
-				require.Equal(t, i%2 == 0, err == nil, "%v", err)
-			}
-			require.EqualValues(t, 10, s.conns.Load(), "%s, TLS: %t", what, secured)
 		}
-	}
+	})
 }
 
 // Other requests in flight are unaffected, and nothing is sent twice.
