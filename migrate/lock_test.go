@@ -3,6 +3,7 @@ package migrate_test
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -37,14 +38,17 @@ func TestWaitForPausedLockHolderTimesOut(t *testing.T) {
 	pool := open(t, dbtest.NewDatabase(t))
 	hold(t, pool, migrate.LockKey(schema.Default))
 	log := &logged{}
-	err := upError(t, pool, migrate.Options{LockTimeout: 300 * time.Millisecond, Logger: log.logger()})
-	require.ErrorIs(t, err, migrate.ErrLocked)
-	require.ErrorContains(t, err, "backend")
+	// The fake clock stops during queries, so a slow first attempt cannot use up the timeout.
+	synctest.Test(t, func(t *testing.T) {
+		err := upError(t, pool, migrate.Options{LockTimeout: 300 * time.Millisecond, Logger: log.logger()})
+		require.ErrorIs(t, err, migrate.ErrLocked)
+		require.ErrorContains(t, err, "backend")
+	})
 	require.Equal(t, 1, log.count(waiting))
 	require.Zero(t, count(t, pool, "select count(*) from pg_namespace where nspname = 'notifyq'"))
 
 	// Another schema's migration has a lock of its own.
-	_, err = migrate.Up(t.Context(), pool, migrate.Options{Schema: "another"})
+	_, err := migrate.Up(t.Context(), pool, migrate.Options{Schema: "another"})
 	require.NoError(t, err)
 }
 
