@@ -244,19 +244,22 @@ func TestConcurrentProbesShareOneQuery(t *testing.T) {
 
 func TestCancelledProbeDoesNotCancelSharedQuery(t *testing.T) {
 	t.Parallel()
-	db := &fake{arrived: make(chan struct{}, 1), release: make(chan struct{}), err: errors.New("down")}
-	c := New(Config{Database: Server{Pool: db}})
-	ctx, cancel := context.WithCancel(t.Context())
-	left := make(chan []string)
-	go func() { left <- c.state(ctx).failing }()
-	<-db.arrived
-	stays := make(chan []string)
-	go func() { stays <- c.state(t.Context()).failing }()
-	cancel()
-	require.Equal(t, []string{CheckDatabase}, <-left)
-	close(db.release)
-	require.Equal(t, []string{CheckDatabase}, <-stays)
-	require.EqualValues(t, 1, db.looks.Load())
+	synctest.Test(t, func(t *testing.T) {
+		db := &fake{arrived: make(chan struct{}, 1), release: make(chan struct{}), err: errors.New("down")}
+		c := New(Config{Database: Server{Pool: db}})
+		ctx, cancel := context.WithCancel(t.Context())
+		left := make(chan []string)
+		go func() { left <- c.state(ctx).failing }()
+		<-db.arrived
+		stays := make(chan []string)
+		go func() { stays <- c.state(t.Context()).failing }()
+		synctest.Wait()
+		cancel()
+		require.Equal(t, []string{CheckDatabase}, <-left)
+		close(db.release)
+		require.Equal(t, []string{CheckDatabase}, <-stays)
+		require.EqualValues(t, 1, db.looks.Load())
+	})
 }
 
 // An unresponsive database is reported down within the timeout, and can recover.
