@@ -106,6 +106,7 @@ func TestLaggingStandbyIsSkippedWhilePrimaryIsUp(t *testing.T) {
 func TestNonStandbyIsSkippedUnderLoad(t *testing.T) {
 	t.Parallel()
 	primary := dbtest.New(t).Pool
+	require.NoError(t, primary.Ping(t.Context())) // connecting must not count against writtenTimeout
 	r := New(primary, primary, slog.New(slog.DiscardHandler))
 	looked := make(chan struct{})
 	go func() {
