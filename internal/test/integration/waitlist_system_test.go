@@ -222,6 +222,7 @@ func TestSystemHeldDestinationDoesNotStallAnotherAddress(t *testing.T) {
 		return nil
 	}))
 	cfg.Concurrency = 1
+	testmode.Set(&cfg, testmode.Options{KeepPrefetched: true}) // a job that is released during a stall can be overtaken
 	b.start(cfg)
 	b.requireSent(ids[0])
 	b.awaitWaitlisted(2 * 2 * 9)
@@ -244,6 +245,7 @@ func (b *bundle) fullWaitlist(ahead int) (sent uuid.UUID, behind []uuid.UUID) {
 	b.setNews(newsPerHour(1, false))
 	cfg := b.config(accepting())
 	cfg.Concurrency = 1
+	testmode.Set(&cfg, testmode.Options{KeepPrefetched: true}) // a job that is released during a stall can be overtaken
 	b.start(cfg)
 	sent = b.await(b.schedule(asNews), notifyq.StatusSent).ID
 	b.scheduleMany(ahead, asNews, func(n *notifyq.Notification) { n.Group = "ahead" })
