@@ -64,6 +64,8 @@ func TestSystemListeningWorkerTakesNoTransactionIDs(t *testing.T) {
 	require.NoError(t, err)
 	b.startRun(worker.Run)
 	require.Eventually(t, func() bool { return worker.Stats().Listening && b.count(`@workers where not beats`) == 1 }, patience, poll)
+	// A maintenance task stores RecordEvents once, possibly after the worker has registered.
+	require.Eventually(t, func() bool { return b.count(`@worker_options`) == 1 }, patience, poll)
 	before, polled := next(), worker.Stats().PolledAt
 	require.Eventually(t, func() bool { return worker.Stats().PolledAt.Sub(polled) > 500*time.Millisecond }, patience, poll)
 	require.Equal(t, before, next())
