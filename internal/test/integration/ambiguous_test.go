@@ -47,7 +47,9 @@ func TestPolicyDecidesHowAmbiguousOutcomeIsHandled(t *testing.T) {
 			})
 			cfg := b.config(p)
 			cfg.RecordEvents = true
-			cfg.Providers["EMAIL"] = notifyq.ProviderConfig{Provider: p, Timeout: 50 * time.Millisecond}
+			if name == "timeout" || name == "marked timeout" { // in other cases, a late error would count as a timeout
+				cfg.Providers["EMAIL"] = notifyq.ProviderConfig{Provider: p, Timeout: 50 * time.Millisecond}
+			}
 			b.start(cfg)
 			require.Equal(t, 2, b.await(retry, notifyq.StatusSent).AttemptCount)
 			require.Equal(t, c.class, b.failedAttempts(retry)[0].Class)

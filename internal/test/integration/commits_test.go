@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
@@ -19,29 +20,67 @@ func (b *bundle) notification(key string) notifyq.Notification {
 	}
 }
 
-// scheduleAtOnce makes one concurrent call per notification, queued behind transactions that are blocked until all
-// calls have begun.
-func (b *bundle) scheduleAtOnce(ns ...notifyq.Notification) ([]notifyq.Scheduled, []error) {
+// occupyCommits returns a client whose Schedule calls stay queued until release. It blocks the running commits in a tracer,
+// because they would soon stop waiting for a database lock.
+func (b *bundle) occupyCommits() (client *notifyq.Client, release func()) {
 	b.t.Helper()
-	blocked, release := b.block("notifications", "insert", "new.idempotency_key like 'plug%'")
-	results, errs := make([]notifyq.Scheduled, len(ns)), make([]error, len(ns))
-	var all, begun sync.WaitGroup
+	blocked := make(chan struct{})
+	blocking, unblock := context.WithCancel(b.t.Context())
+	client = b.newClient(b.newPool(func(cfg *pgxpool.Config) {
+		cfg.ConnConfig.Tracer = &hook{text: "lock_timeout", do: func() {
+			select {
+			case blocked <- struct{}{}:
+			case <-blocking.Done():
+			}
+			<-blocking.Done()
+		}}
+	}), notifyq.ClientConfig{})
+	var plugs sync.WaitGroup
 	for i := range 2 { // the number of concurrent transactions
-		all.Go(func() {
-			_, err := b.client.Schedule(b.t.Context(), b.notification(fmt.Sprintf("plug-%d", i)))
+		plugs.Go(func() {
+			_, err := client.Schedule(b.t.Context(), b.notification(fmt.Sprintf("plug-%d", i)))
 			require.NoError(b.t, err)
 		})
+		select {
+		case <-blocked:
+		case <-time.After(patience):
+			require.FailNow(b.t, "the commit is not blocked")
+		}
 	}
-	blocked()
+	return client, func() { unblock(); plugs.Wait() }
+}
+
+// queueContext detects that a Schedule call is queued, which is when it first uses Done.
+type queueContext struct {
+	context.Context
+	queued func()
+}
+
+func (c queueContext) Done() <-chan struct{} {
+	c.queued()
+	return c.Context.Done()
+}
+
+// queueCall runs schedule in wg, and waits until it is queued or has returned.
+func queueCall(ctx context.Context, wg *sync.WaitGroup, schedule func(context.Context)) {
+	queued := make(chan struct{})
+	signal := sync.OnceFunc(func() { close(queued) })
+	wg.Go(func() {
+		defer signal()
+		schedule(queueContext{ctx, signal})
+	})
+	<-queued
+}
+
+// scheduleAtOnce makes one concurrent call per notification. None runs until all are queued.
+func (b *bundle) scheduleAtOnce(ns ...notifyq.Notification) ([]notifyq.Scheduled, []error) {
+	b.t.Helper()
+	client, release := b.occupyCommits()
+	results, errs := make([]notifyq.Scheduled, len(ns)), make([]error, len(ns))
+	var all sync.WaitGroup
 	for i := range ns {
-		begun.Add(1)
-		all.Go(func() {
-			begun.Done()
-			results[i], errs[i] = b.client.Schedule(b.t.Context(), ns[i])
-		})
+		queueCall(b.t.Context(), &all, func(ctx context.Context) { results[i], errs[i] = client.Schedule(ctx, ns[i]) })
 	}
-	begun.Wait()
-	time.Sleep(20 * time.Millisecond) // lets started calls reach the queue; correctness does not depend on it
 	release()
 	all.Wait()
 	return results, errs
@@ -150,23 +189,16 @@ func TestUnstorableCallFailsNoOther(t *testing.T) {
 func TestCancelledCallerFailsNoOther(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
-	blocked, release := b.block("notifications", "insert", "new.idempotency_key like 'plug%'")
+	client, release := b.occupyCommits()
 	var wg sync.WaitGroup
-	for i := range 2 {
-		wg.Go(func() {
-			_, err := b.client.Schedule(t.Context(), b.notification(fmt.Sprintf("plug-%d", i)))
-			require.NoError(t, err)
-		})
-	}
-	blocked()
 	ctx, cancel := context.WithCancel(t.Context())
-	left := make(chan error)
-	go func() {
-		_, err := b.client.Schedule(ctx, b.notification("left"))
+	left := make(chan error, 1)
+	queueCall(ctx, &wg, func(ctx context.Context) {
+		_, err := client.Schedule(ctx, b.notification("left"))
 		left <- err
-	}()
-	wg.Go(func() {
-		_, err := b.client.Schedule(t.Context(), b.notification("stays"))
+	})
+	queueCall(t.Context(), &wg, func(ctx context.Context) {
+		_, err := client.Schedule(ctx, b.notification("stays"))
 		require.NoError(t, err)
 	})
 	cancel()

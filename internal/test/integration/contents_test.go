@@ -279,7 +279,7 @@ func TestContentLoadThatBlocksAndFailsUsesNoAttempt(t *testing.T) {
 	id, c := b.scheduled(n).ID, accepting()
 	b.exec(`insert into @contents (tenant, hash, data) values ('', 'unused', 'x')`)
 	cfg := b.config(c)
-	cfg.Lease = 2 * time.Second
+	shortLease(&cfg, 2*time.Second)
 	b.start(cfg)
 	b.logs.await(t, "housekeeping.pruned") // so that only the load waits for the lock
 	b.inTx(pgx.ReadCommitted, func(tx pgx.Tx) {

@@ -73,11 +73,13 @@ func TestJobThatExpiresWhileItWaitsInMemoryIsNotDelivered(t *testing.T) {
 	c, results := held()
 	cfg := b.config(c)
 	cfg.Concurrency, cfg.BatchSize, cfg.RecordEvents = 1, 2, true
-	first := b.schedule(withPriority(notifyq.PriorityHigh))
-	b.start(cfg)
-	c.next(t)
+	b.startIdle(cfg)
 	expires := time.Now().Add(3 * time.Second) // long enough for a running worker to claim it
-	second := b.schedule(func(n *notifyq.Notification) { n.ExpiresAt = expires })
+	ns := emails("k", 2)
+	ns[0].Priority, ns[1].ExpiresAt = notifyq.PriorityHigh, expires
+	ids := b.scheduleAll(ns) // in one claim, because a worker does not prefetch behind a slow call
+	first, second := ids[0], ids[1]
+	c.next(t)
 	b.awaitJob(second, func(j notifyq.Job) bool { return j.Status == notifyq.StatusProcessing })
 	require.Eventually(t, func() bool { return one[bool](b, `select now() > $1`, expires) }, patience, poll)
 	respondAll(t, results, 1, nil)

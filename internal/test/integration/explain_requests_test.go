@@ -38,6 +38,7 @@ func TestDiagnosisAdvisesNoResendAfterAFallback(t *testing.T) {
 		return notifyq.Receipt{}, notifyq.Permanent(errors.New("no such user"))
 	}))
 	b.await(fallback, notifyq.StatusSent)
+	b.workers(func(w notifyq.KnownWorker) bool { return w.Alive }) // a worker registers in the background
 	for _, c := range []*notifyq.Client{b.client, b.client.ForTenant("acme")} {
 		cause := b.onlyCause(c, primary, notifyq.CauseFailed)
 		require.Contains(t, cause.Text, "took its place and was sent.")

@@ -103,7 +103,8 @@ func TestExplainReportsTheProviderTheLimitAndTheNextAttempt(t *testing.T) {
 		}
 		return circuitOpen.JobID == id
 	}, patience, poll)
-	require.Equal(t, "535 wrong password", b.job(id).LastError)
+	failed := b.awaitJob(id, func(j notifyq.Job) bool { return j.LastError != "" }) // the circuit may be stored first
+	require.Equal(t, "535 wrong password", failed.LastError)
 
 	sms := notifyq.WorkerConfig{
 		Schema: b.Schema, Logger: b.logs.logger(), PollInterval: 20 * time.Millisecond, RateLimits: []notifyq.RateLimit{{Max: 1, Window: time.Hour}},

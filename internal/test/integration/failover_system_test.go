@@ -89,7 +89,9 @@ func TestSystemFailoverLosesNoJob(t *testing.T) {
 			ids := append(stop(), after)
 			t.Logf("%d accepted", len(ids))
 			require.Equal(t, len(ids), b.count(`@notifications where id = any($1::uuid[])`, ids), "nothing that was accepted is missing")
-			b.awaitCount(notifyq.StatusSent, b.count(`@notifications`))
+			require.Eventually(t, func() bool { // a cancelled call may still add a job
+				return one[bool](b, `select count(*) = (select count(*) from @notifications) from @notification_outcomes where status = 2`)
+			}, patience, poll, "every job is sent")
 			require.Eventually(t, func() bool { return b.count(`@outbox_events where published_at is null`) == 0 }, patience, poll)
 			require.Zero(t, b.count(`@check_invariants()`))
 		})

@@ -14,6 +14,16 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
+// startIdle is like start, but waits for the worker's first poll.
+func (b *bundle) startIdle(cfg notifyq.WorkerConfig) *runningWorker {
+	b.t.Helper()
+	worker, err := notifyq.NewWorker(b.Pool, cfg)
+	require.NoError(b.t, err)
+	w := b.startRun(worker.Run)
+	require.Eventually(b.t, func() bool { return !worker.Stats().PolledAt.IsZero() }, patience, poll)
+	return w
+}
+
 // takes starts a worker that polls only once, and waits until it accepts handoffs from the client.
 func (b *bundle) takes(c *courier, edit ...func(*notifyq.WorkerConfig)) *runningWorker {
 	b.t.Helper()
@@ -22,7 +32,7 @@ func (b *bundle) takes(c *courier, edit ...func(*notifyq.WorkerConfig)) *running
 	for _, e := range edit {
 		e(&cfg)
 	}
-	w := b.start(cfg)
+	w := b.startIdle(cfg) // a poll that finds a job causes more polls, which leave no room for a handoff
 	for began := time.Now(); ; {
 		someone := func(n *notifyq.Notification) { n.Recipient = n.IdempotencyKey + "@example.test" }
 		if c.took(b.await(b.schedule(someone), notifyq.StatusSent)) {
