@@ -346,11 +346,12 @@ func TestStormOfNotificationsLeadsToFewClaims(t *testing.T) {
 	var counted claims
 	here := b.through(b.newPool(func(cfg *pgxpool.Config) { cfg.ConnConfig.Tracer = &counted }))
 	here.listening(accepting())
-	b.await(b.elsewhere().schedule(), notifyq.StatusSent)
+	there := b.elsewhere()
+	b.await(there.schedule(), notifyq.StatusSent)
 	before, began := counted.n.Load(), time.Now()
 	require.Positive(t, before)
 	b.exec(`do $$ begin for i in 1..10000 loop perform pg_notify('notifyq', '` + b.Schema + ` jobs'); commit; end loop; end $$`)
-	b.await(b.elsewhere().schedule(), notifyq.StatusSent) // the job is not missed among the notifications
+	b.await(there.schedule(), notifyq.StatusSent) // the job is not missed among the notifications
 	made := counted.n.Load() - before
 	t.Logf("%d claims in %v", made, time.Since(began))
 	require.Positive(t, made)

@@ -57,7 +57,9 @@ func TestSnoozeAndSkipUseNoAttemptSlotOrRetryTime(t *testing.T) {
 		job := b.await(skipped[i], notifyq.StatusCancelled)
 		require.Equal(t, "already paid", job.Reason)
 		require.Zero(t, job.AttemptCount)
-		job = b.await(snoozed[i], notifyq.StatusPending)
+		job = b.awaitJob(snoozed[i], func(j notifyq.Job) bool { // it is also pending before its claim
+			return j.Status == notifyq.StatusPending && time.Until(j.NextAttemptAt) > time.Hour
+		})
 		require.WithinDuration(t, until, job.NextAttemptAt, time.Minute)
 		require.Zero(t, job.AttemptCount)
 	}

@@ -3,6 +3,7 @@ package integration
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -56,6 +57,7 @@ func TestRecoveredHighPriorityGoesBeforeFreshLow(t *testing.T) {
 // endless keeps 200 HIGH jobs due at any time and counts what is delivered of each priority.
 type endless struct {
 	b         *bundle
+	lower     atomic.Int64 // LOW and NORMAL deliveries
 	delivered [4]atomic.Int64
 	lowDone   chan struct{} // closed when every LOW and NORMAL job is delivered
 	highDone  chan struct{} // closed when enough HIGH are
@@ -80,7 +82,7 @@ func (e *endless) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Rece
 	priority := d.Payload[0] - '0'
 	n := e.delivered[priority].Add(1)
 	if priority < 3 {
-		if e.delivered[1].Load()+e.delivered[2].Load() == 6 && n == e.delivered[priority].Load() {
+		if e.lower.Add(1) == 6 {
 			close(e.lowDone)
 		}
 		return notifyq.Receipt{}, nil
@@ -192,7 +194,10 @@ func TestHangingChannelsCannotTakeSlotsReservedForOthers(t *testing.T) {
 func TestUrgentJobNeedNotWaitForHalfABatch(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
+	scheduled, resume := context.WithCancel(t.Context())
+	defer resume()
 	c := newCourier(func(context.Context, notifyq.Delivery) error {
+		<-scheduled.Done() // only calls that overtake the urgent job count
 		<-time.After(10 * time.Millisecond)
 		return nil
 	})
@@ -202,6 +207,7 @@ func TestUrgentJobNeedNotWaitForHalfABatch(t *testing.T) {
 	b.start(cfg)
 	c.next(t)
 	urgent := b.schedule(withPriority(notifyq.PriorityHigh))
+	resume()
 	b.await(urgent, notifyq.StatusSent)
-	require.Less(t, len(c.all()), 80)
+	require.Less(t, 1+slices.IndexFunc(c.all(), func(d notifyq.Delivery) bool { return d.Key == urgent }), 80)
 }

@@ -99,14 +99,16 @@ func TestSystemCancelledStandbyWaitIsAnError(t *testing.T) {
 	server := dbtest.NewServer(t)
 	b := bundleOn(t, server.New(t))
 	back := b.stallCommits()
-	client := b.newClient(b.newPool(notifyq.TendPool), notifyq.ClientConfig{})
+	client := b.newClient(b.newPool(notifyq.TendPool, with("application_name", "caller")), notifyq.ClientConfig{})
 	done := make(chan error, 1)
 	go func() {
 		_, err := client.Schedule(t.Context(), email("k"))
 		done <- err
 	}()
 	require.Eventually(t, func() bool {
-		return one[int](b, `select count(pg_cancel_backend(pid)) from pg_stat_activity where wait_event = 'SyncRep'`) > 0
+		// The probe of stallCommits may still be waiting too.
+		return one[int](b, `select count(pg_cancel_backend(pid)) from pg_stat_activity
+			where wait_event = 'SyncRep' and application_name = 'caller'`) > 0
 	}, patience, poll)
 	require.ErrorContains(t, <-done, "cancelled while it waited for a standby")
 	back()

@@ -154,14 +154,7 @@ func TestChannelWithAbandonedCallsStopsClaimingAndHoldsNoJobs(t *testing.T) {
 	}, patience, poll, "what waits must not wait for it")
 	require.Len(t, c.all(), abandoned)
 
-	for range abandoned {
-		respondAll(t, results, 1, errNo) // the abandoned calls return
-	}
-	go func() {
-		for range len(ids) - abandoned {
-			results <- nil
-		}
-	}()
+	close(results) // later calls must not wait for the test, or they would be abandoned too
 	b.awaitCount(notifyq.StatusSent, len(ids)-abandoned+1)
 }
 

@@ -172,12 +172,11 @@ func TestAnotherWorkerResumesARedrive(t *testing.T) {
 	r := b.startRedrive(notifyq.StartRedriveParams{})
 	b.awaitLock()
 	require.Equal(t, 500, b.awaitRedrive(r.ID, func(r notifyq.Redrive) bool { return r.Done > 0 }).Done)
+	w.cancel() // otherwise it retries the step after a second
 	_, err = gate.Exec(t.Context(), `select pg_terminate_backend(pid) from pg_stat_activity where wait_event_type = 'Lock' and strpos(query, $1) > 0`, b.Schema)
 	require.NoError(t, err)
-	stopped := make(chan error, 1)
-	go func() { stopped <- w.stop() }()
 	require.NoError(t, gate.Rollback(context.WithoutCancel(t.Context())))
-	require.NoError(t, <-stopped)
+	require.NoError(t, w.stop())
 	require.Less(t, b.awaitRedrive(r.ID, func(notifyq.Redrive) bool { return true }).Done, 700)
 
 	b.redriver()

@@ -65,6 +65,7 @@ func TestReceiverThatOnlyFailsIsDisabledAfterAWhile(t *testing.T) {
 	for _, id := range held {
 		require.Equal(t, "disabled", b.awaitEvent(id, func(e eventRow) bool { return e.Parked }).Reason)
 	}
+	b.awaitEvent(last[0], func(e eventRow) bool { return e.Parked }) // its first failure can already disable the endpoint
 	n, err := b.client.EnableEndpoint(t.Context(), notifyq.EnableParams{Name: "shop"})
 	require.NoError(t, err)
 	require.Equal(t, len(given)+len(last)+len(held), n, "what was held, and what was given up since it began to fail")

@@ -21,7 +21,7 @@ func TestSystemLogicalSwitchoverLosesNothing(t *testing.T) {
 	from := dbtest.NewServer(t, "wal_level", "logical")
 	old := bundleOn(t, from.New(t))
 	old.exec(`insert into @operations (what, actor, reason) select 'erase', 'an earlier release', '' from generate_series(1, 100)`)
-	old.runEverything()
+	stopWrites := old.runEverything()
 	old.scheduleMany(20, func(n *notifyq.Notification) { n.Delay = time.Hour })
 	old.publish(5)
 
@@ -35,6 +35,7 @@ func TestSystemLogicalSwitchoverLosesNothing(t *testing.T) {
 	old.exec(`create publication notifyq for all tables`)
 	_, err = b.Pool.Exec(t.Context(), fmt.Sprintf(`create subscription notifyq connection '%s' publication notifyq`, from.URL()))
 	require.NoError(t, err)
+	stopWrites() // the late jobs must be the last write, so that their arrival shows that the copy is complete
 	late := old.scheduleMany(20, func(n *notifyq.Notification) { n.Delay = time.Hour })
 	require.Eventually(t, func() bool {
 		return b.count(`pg_subscription_rel where srsubstate <> 'r'`) == 0 && b.count(`@notification_queue where id = any($1)`, late) == len(late)

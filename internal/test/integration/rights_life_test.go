@@ -47,7 +47,8 @@ func TestRoleWithTheGrantsRunsEverything(t *testing.T) {
 }
 
 // runEverything takes jobs through their whole life cycle, including every operator action.
-func (b *bundle) runEverything() {
+// Its worker and relay run until stop is called or the test ends.
+func (b *bundle) runEverything() (stop func()) {
 	t := b.t
 	t.Helper()
 	ctx := t.Context()
@@ -73,7 +74,7 @@ func (b *bundle) runEverything() {
 	cfg := b.config(c)
 	cfg.RateLimits = []notifyq.RateLimit{{Max: 1000, Window: time.Minute}}
 	cfg.Retention, cfg.EventRetention, cfg.RecordEvents = time.Minute, time.Minute, true
-	b.start(cfg)
+	worker := b.start(cfg)
 	p := acknowledging()
 	p.begin = func(_ context.Context, e notifyq.Event) error {
 		if e.Topic == "parked" {
@@ -81,7 +82,7 @@ func (b *bundle) runEverything() {
 		}
 		return nil
 	}
-	b.relay(p, func(cfg *notifyq.RelayConfig) { cfg.MaxAttempts = 1 })
+	relay := b.relay(p, func(cfg *notifyq.RelayConfig) { cfg.MaxAttempts = 1 })
 
 	_, err := b.client.Cancel(ctx, cancelled, by)
 	require.NoError(t, err)
@@ -109,6 +110,7 @@ func (b *bundle) runEverything() {
 	_, err = b.client.EraseRecipient(ctx, "sent@example.test")
 	require.NoError(t, err)
 	require.NoError(t, migrate.Validate(ctx, b.Pool, migrate.Options{Schema: b.Schema}))
+	return func() { require.NoError(t, errors.Join(worker.stop(), relay.stop())) }
 }
 
 // requireNothingDenied checks the log, because background loops only log permission errors.
