@@ -14,9 +14,9 @@ import (
 func TestSystemFrozenWorkerCancelsLostDeliveries(t *testing.T) {
 	begin(t)
 	gateway := newGateway(t)
-	s := assemble(t, 0, append(gateway.settings(), "JOB_VISIBILITY_TIMEOUT_SECONDS=2", "PROVIDER_TIMEOUT_MS=60000")...)
+	s := assemble(t, 0, append(gateway.settings(), "PROVIDER_TIMEOUT_MS=60000")...)
 	c := s.as(shop)
-	frozen := s.worker()
+	frozen := s.worker("JOB_VISIBILITY_TIMEOUT_SECONDS=2")
 	gateway.hold("ann")
 	ann := c.schedule("ann")
 	gateway.awaits("ann", 1)

@@ -24,7 +24,7 @@ func TestSystemExplainReportsEachCause(t *testing.T) {
 	on := func(channel string) string { return `"channel":"` + channel + `"` }
 	expiring := func() string { return `"expiresAt":"` + time.Now().Add(2*time.Second).Format(time.RFC3339Nano) + `"` }
 	narrow := s.launch("notifyq-worker", "CHANNELS=NARROW", "WORKER_CONCURRENCY=1", "WORKER_BATCH_SIZE=1")
-	brief := s.launch("notifyq-worker", append(receiver.settings(), "CHANNELS=BRIEF", "JOB_VISIBILITY_TIMEOUT_SECONDS=1")...)
+	brief := s.launch("notifyq-worker", append(receiver.settings(), "CHANNELS=BRIEF")...)
 	narrow.listens()
 	brief.listens()
 	// held returns a job that a worker holds until it is killed.
@@ -126,7 +126,10 @@ func TestSystemExplainReportsEachCause(t *testing.T) {
 			return late
 		}, `PENDING: the job expired at ` + when + ` before it could be sent\. The next maintenance run .+ will end it\. Schedule a new notification if it is still needed\.`},
 		{"worker_gone", func() job {
-			return second // its lease expired before the previous case's job did
+			expire := "update " + s.table("notification_queue") + " set leased_until = now() where id = $1"
+			_, err := s.db.Pool.Exec(t.Context(), expire, second.ID)
+			require.NoError(t, err)
+			return second
 		}, `PROCESSING: worker \S+ claimed the job at ` + when + ` but recorded no result before the lease expired\. The next maintenance.+\. No running worker is registered for the BRIEF channel\. Start one\.`},
 	} {
 		j := r.arrange()
