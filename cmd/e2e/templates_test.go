@@ -79,8 +79,8 @@ func TestSystemTemplatesAndDigestsNeedNoGoCode(t *testing.T) {
 	require.Zero(t, worker.code())
 	require.Equal(t, "PENDING", api.job(id).Status)
 	require.Empty(t, api.attempts(id))
+	api.post("/notifications/"+id+"/send-now", "").want(http.StatusOK) // before a worker can claim the job
 	s.worker()
-	api.post("/notifications/"+id+"/send-now", "").want(http.StatusOK)
 	api.ends(id, "SENT")
 	require.JSONEq(t, `{"text":"Code 12345678901234567890"}`, string(g.seen("+15555550100")[0].Payload))
 
