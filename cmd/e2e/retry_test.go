@@ -34,6 +34,7 @@ func TestSystemFailuresAreRetriedUnderOneKey(t *testing.T) {
 		require.NotEmpty(t, s.as(owner).attempts(sent.ID)[i].Worker)
 	}
 	require.Equal(t, "sent", attempts[3].Class)
+	until(t, "the retries are logged", func() bool { return s.logged("job.retry", sent.ID) >= 3 })
 	require.Equal(t, 3, s.logged("job.retry", sent.ID))
 	require.Len(t, receiver.awaits(sent.ID, 1), 1, "retries produce no events")
 	c.post("/notifications/"+sent.ID+"/retry", "").refused(http.StatusConflict, "not_redrivable")

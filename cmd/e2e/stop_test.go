@@ -122,7 +122,7 @@ func TestSystemKilledWorkersJobKeepsItsDeliveryKey(t *testing.T) {
 	c.post("/notifications/"+once.ID+"/retry", `{"reason":"it has not arrived"}`).want(http.StatusOK)
 	c.ends(once.ID, "SENT")
 	require.Equal(t, once.ID, gateway.seen("once")[1].DeliveryKey)
-	require.Positive(t, s.logged("jobs.recovered", ""))
+	until(t, "the recovery is logged", func() bool { return s.logged("jobs.recovered", "") > 0 })
 }
 
 // After SIGTERM, the API finishes in-flight requests, and every job that got a 201 is stored.

@@ -57,6 +57,8 @@ func TestSystemProbesAndMetrics(t *testing.T) {
 	m := s.metrics()
 	require.False(t, m.Estimated)
 	require.Zero(t, m.QueueLagSeconds, "nothing is due")
+	// A worker commits an outcome, then counts it, and then logs it.
+	until(t, "the outcomes are logged", func() bool { return s.logged("job.sent", "")+s.logged("job.fail", "") >= 3 })
 	outcomes := map[string]float64{}
 	for _, p := range s.workers {
 		text := s.probe(p).get("/metrics").want(http.StatusOK).body

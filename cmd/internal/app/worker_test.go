@@ -90,6 +90,8 @@ func TestWorkerDeliversWithMockSendsWebhookAndExitsCleanly(t *testing.T) {
 		code, body := p.get(path)
 		require.Equal(t, want, code, path+body)
 	}
+	// A worker commits an outcome, then counts it, and then logs it.
+	until(t, "the outcome is logged", func() bool { return strings.Contains(p.stdout(), "job.sent") })
 	_, text := p.get("/metrics")
 	require.Contains(t, text, `notifyq_worker_outcomes_total{outcome="sent"} 1`)
 	until(t, "the counts are there", func() bool {
