@@ -165,6 +165,7 @@ func TestSlowBodyGetsAResponse(t *testing.T) {
 	require.NoError(t, err)
 	impatient := httptest.NewUnstartedServer(handler)
 	impatient.Config.ReadTimeout = 100 * time.Millisecond
+	impatient.Config.ReadHeaderTimeout = time.Minute // defaults to ReadTimeout, and late headers get no response
 	impatient.Start()
 	t.Cleanup(impatient.Close)
 	s.url = impatient.URL
