@@ -243,10 +243,6 @@ func (n *Node) Run(ctx context.Context, ln net.Listener) error {
 	}
 	n.log.InfoContext(ctx, "process.started", "name", n.cfg.Name, "version", Version(), "address", ln.Addr().String(),
 		"metricsAddress", cmp.Or(metricsLn, ln).Addr().String(), "settings", n.cfg.Settings)
-	defer context.AfterFunc(ctx, func() {
-		n.health.Drain()
-		n.log.InfoContext(ctx, "process.stopping", "name", n.cfg.Name)
-	})()
 
 	// If the worker or a server fails, the others stop too.
 	work, stopWork := context.WithCancel(ctx)
@@ -254,6 +250,13 @@ func (n *Node) Run(ctx context.Context, ln net.Listener) error {
 	serve, stopServing := context.WithCancel(context.WithoutCancel(ctx))
 	defer stopServing()
 	var background sync.WaitGroup
+	background.Go(func() {
+		<-work.Done()
+		if ctx.Err() != nil {
+			n.health.Drain()
+			n.log.InfoContext(ctx, "process.stopping", "name", n.cfg.Name)
+		}
+	})
 	background.Go(func() { n.metrics.Run(serve) })
 	background.Go(func() { n.health.Watch(serve) })
 	background.Go(func() { n.expectReports(serve) })

@@ -11,6 +11,7 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -102,6 +103,31 @@ func TestNodeStopsWhenListenerFails(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, listener.Close())
 	require.ErrorContains(t, node.Run(t.Context(), listener), "serve HTTP")
+}
+
+// slowStoppingLog delays the process.stopping line, so that the rest of the shutdown finishes first.
+type slowStoppingLog struct{ buffer }
+
+func (l *slowStoppingLog) Write(p []byte) (int, error) {
+	if strings.Contains(string(p), "process.stopping") {
+		time.Sleep(200 * time.Millisecond)
+	}
+	return l.buffer.Write(p)
+}
+
+func TestIdleNodeLogsThatItStopsBeforeRunReturns(t *testing.T) {
+	t.Parallel()
+	s, err := settings.Load(append(fast(dbtest.New(t)), "PORT=0"), settings.Options{Role: settings.RoleAPI})
+	require.NoError(t, err)
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	out := &slowStoppingLog{}
+	node, err := NewNode(ctx, NodeConfig{Name: "notifyq-api", Settings: s, Logger: NewLogger(out, s.LogLevel), API: true, OnReady: stop})
+	require.NoError(t, err)
+	listener, err := node.Listen(ctx)
+	require.NoError(t, err)
+	require.NoError(t, node.Run(ctx, listener))
+	require.Contains(t, out.String(), "process.stopping")
 }
 
 func TestPortInUseIsReported(t *testing.T) {
