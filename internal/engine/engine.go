@@ -255,6 +255,8 @@ func (e *Engine) Run(ctx context.Context) (stuck []uuid.UUID, unrecorded int) {
 	run := func(g *errgroup.Group, ctx context.Context, loop func(context.Context)) {
 		g.Go(func() error { loop(ctx); return nil })
 	}
+	e.log.Info("worker.started", "channels", len(e.cfg.Channels), "concurrency", e.cfg.Concurrency, "batchSize", e.cfg.BatchSize,
+		"connections", e.cfg.Connections)
 	run(&lateLoops, lateCtx, e.recorder.Loop)
 	run(&lateLoops, lateCtx, e.renewer.loop)
 	run(&lateLoops, lateCtx, e.watch)
@@ -264,8 +266,6 @@ func (e *Engine) Run(ctx context.Context) (stuck []uuid.UUID, unrecorded int) {
 	run(&intake, ctx, e.sendRateLoop)
 	run(&tasks, ctx, e.maintain)
 
-	e.log.Info("worker.started", "channels", len(e.cfg.Channels), "concurrency", e.cfg.Concurrency, "batchSize", e.cfg.BatchSize,
-		"connections", e.cfg.Connections)
 	<-ctx.Done()
 	began := time.Now()
 	deadline := began.Add(e.cfg.ShutdownTimeout)
