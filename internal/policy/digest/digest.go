@@ -33,7 +33,7 @@ const (
 	// A transaction closes up to batchWindows windows. It takes more than one only up to batchItems items and maxBytes.
 	batchWindows = 100
 	batchItems   = 250
-	// buildFor bounds how long digests delay the other jobs of a claim. No batch starts later.
+	// buildFor bounds how long digests delay the other jobs of a claim. Only the first batch may start later.
 	buildFor   = 15 * time.Millisecond
 	retryAfter = time.Second
 )
@@ -79,7 +79,7 @@ func (c Check) Decide(ctx context.Context, now time.Time, jobs []*gate.Job) (fir
 	}
 	defer c.Wake()
 	items, first = c.withinTenantQuotas(ctx, items)
-	for began, open := time.Now(), windowsOf(items); len(open) > 0 && time.Since(began) <= buildFor; {
+	for began, open := time.Now(), windowsOf(items); len(open) > 0; {
 		batch, rest := c.nextBatch(open)
 		err := c.closeWindows(ctx, now, batch)
 		if err != nil && len(batch) > 1 {
@@ -87,6 +87,9 @@ func (c Check) Decide(ctx context.Context, now time.Time, jobs []*gate.Job) (fir
 		}
 		if err != nil {
 			return cmp.Or(first, err)
+		}
+		if time.Since(began) > buildFor {
+			break
 		}
 		open = append(slices.DeleteFunc(batch, func(w *window) bool { return !w.skipped }), rest...)
 	}
