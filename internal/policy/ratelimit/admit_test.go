@@ -53,7 +53,11 @@ func (a *admission) askTogether(t *testing.T, n int, lock func(i int) int64, rea
 	var wg sync.WaitGroup
 	results, errs := make([]bool, n), make([]error, n)
 	for i := range n {
-		wg.Go(func() { results[i], errs[i] = a.ask(t.Context(), uuid.New(), lock(i), reached) })
+		wg.Go(func() {
+			for busy := true; busy; busy = store.IsBusy(errs[i]) { // a worker also asks again after a lock timeout
+				results[i], errs[i] = a.ask(t.Context(), uuid.New(), lock(i), reached)
+			}
+		})
 	}
 	wg.Wait()
 	admitted := 0
