@@ -430,8 +430,9 @@ func TestPollOnlyOpensNoConnectionToListenOn(t *testing.T) {
 	require.NoError(t, err)
 	b.startRun(worker.Run)
 	r := here.relay(acknowledging(), func(cfg *notifyq.RelayConfig) { cfg.PollOnly = true })
+	there := b.elsewhere()
 	for range 5 { // in the other tests, the listener has connected by the first claim
-		b.await(b.elsewhere().schedule(), notifyq.StatusSent)
+		b.await(there.schedule(), notifyq.StatusSent)
 		require.Zero(t, listeners())
 	}
 	require.False(t, worker.Stats().Listening)

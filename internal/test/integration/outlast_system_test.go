@@ -37,12 +37,12 @@ func TestSystemDeliveryIsCancelledBeforeUnrenewableLeaseExpires(t *testing.T) {
 		ended <- end{context.Cause(ctx), err}
 		return ctx.Err()
 	})
-	first := b.behind(proxy).start(b.outlasting(c, "first", 4*time.Second, time.Minute))
+	first := b.behind(proxy).start(b.outlasting(c, "first", renewableLease, time.Minute))
 	c.next(t)
 	lighten := proxy.Darken()
 	defer lighten()
 	second := accepting()
-	b.start(b.outlasting(second, "second", 4*time.Second, time.Minute))
+	b.start(b.outlasting(second, "second", renewableLease, time.Minute))
 
 	select {
 	case e := <-ended:
@@ -67,14 +67,14 @@ func TestSystemDeliveryThatOutlastsItsLeaseIsMadeOnce(t *testing.T) {
 	b := newBundle(t)
 	ids := []uuid.UUID{b.schedule(), b.schedule(parked)}
 	c, results := held()
-	b.start(b.outlasting(c, "first", 3*time.Second, time.Minute))
+	b.start(b.outlasting(c, "first", renewableLease, time.Minute))
 	for range ids {
 		c.next(t)
 	}
 	second := accepting()
-	b.start(b.outlasting(second, "second", 3*time.Second, time.Minute)) // runs recovery continuously
+	b.start(b.outlasting(second, "second", renewableLease, time.Minute)) // runs recovery continuously
 	claimed := one[time.Time](b, `select min(locked_at) from @notification_queue`)
-	require.Eventually(t, func() bool { return one[bool](b, `select now() > $1::timestamptz + interval '7 seconds'`, claimed) }, patience, poll)
+	require.Eventually(t, func() bool { return one[bool](b, `select now() > $1`, claimed.Add(5*renewableLease/2)) }, patience, poll)
 	respondAll(t, results, len(ids), nil)
 	for _, id := range ids {
 		require.Equal(t, 1, b.await(id, notifyq.StatusSent).AttemptCount)

@@ -2,7 +2,6 @@ package integration
 
 import (
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -14,10 +13,10 @@ func TestHungDeliveryRunsUntilItsTimeoutDespiteShortLease(t *testing.T) {
 	b := newBundle(t)
 	id := b.schedule(withAttempts(1))
 	c, results := ignoringContext()
-	timeout := 2500 * time.Millisecond
+	timeout := 5 * renewableLease / 2
 	cfg := b.config(c)
 	cfg.Providers["EMAIL"] = notifyq.ProviderConfig{Provider: c, Timeout: timeout}
-	shortLease(&cfg, time.Second)
+	shortLease(&cfg, renewableLease)
 	b.start(cfg)
 	entry := b.logs.awaitJob(t, "provider.stuck", id)
 	require.GreaterOrEqual(t, entry.attrs["durationMs"], timeout.Milliseconds())

@@ -132,8 +132,8 @@ func TestWaitingJobsKeepTheirLease(t *testing.T) {
 	ids := b.scheduleMany(4)
 	c, results := held()
 	cfg := b.config(c)
-	cfg.Lease, cfg.Concurrency, cfg.BatchSize = 1500*time.Millisecond, 1, 4
-	cfg.Providers["EMAIL"] = notifyq.ProviderConfig{Provider: c, Timeout: 1400 * time.Millisecond}
+	cfg.Lease, cfg.Concurrency, cfg.BatchSize = renewableLease, 1, 4
+	cfg.Providers["EMAIL"] = notifyq.ProviderConfig{Provider: c, Timeout: renewableLease * 14 / 15}
 	b.start(cfg)
 	c.next(t)
 	claimed := one[time.Time](b, `select max(leased_until) from @notification_queue`)

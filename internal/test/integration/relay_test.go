@@ -93,13 +93,13 @@ func TestLeaseIsRenewedWhileTheAcknowledgementCannotBeRecorded(t *testing.T) {
 	id := b.publish(1)[0]
 	fix := b.sabotage("outbox_events", "update", "new.published_at is not null", "53100")
 	p := acknowledging()
-	short := func(cfg *notifyq.RelayConfig) { cfg.Timeout, cfg.Lease = 100*time.Millisecond, time.Second }
+	short := func(cfg *notifyq.RelayConfig) { cfg.Timeout, cfg.Lease = time.Second, renewableLease }
 	b.relay(p, short)
 	b.next(p)
 	b.relay(p, short) // would take over an expired claim
 	first := one[time.Time](b, `select next_attempt_at from @outbox_events where id = $1`, id)
 	require.Eventually(t, func() bool {
-		return one[time.Time](b, `select next_attempt_at from @outbox_events where id = $1`, id).Sub(first) > 2*time.Second
+		return one[time.Time](b, `select next_attempt_at from @outbox_events where id = $1`, id).Sub(first) > 2*renewableLease
 	}, patience, poll, "for longer than a lease or two")
 	fix()
 	b.awaitPublished(id)

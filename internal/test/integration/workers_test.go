@@ -28,6 +28,10 @@ func (b *bundle) config(p notifyq.Provider) notifyq.WorkerConfig {
 	return cfg
 }
 
+// renewableLease is the shortest lease for a test in which every renewal must be on time. Leases run on the database's
+// clock, and a renewal can have as little as a quarter of one.
+const renewableLease = 4 * time.Second
+
 // shortLease gives a lone worker a lease that a test can outlast. It turns off recovery, which would take the worker's own
 // jobs whenever a busy machine delays a renewal.
 func shortLease(cfg *notifyq.WorkerConfig, lease time.Duration) {
