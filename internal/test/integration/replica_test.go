@@ -25,6 +25,12 @@ func newReplicated(t *testing.T) *replicated {
 	b := bundleOn(t, server.New(t))
 	r := &replicated{bundle: b, server: server, standby: server.Standby(t)}
 	r.replica = r.replicaPool(nil)
+	// The first read and its lag check each need a session. Connecting would count against their time limits.
+	for range 2 {
+		conn, err := r.replica.Acquire(t.Context())
+		require.NoError(t, err)
+		defer conn.Release()
+	}
 	b.client = b.newClient(b.Pool, notifyq.ClientConfig{Reads: r.replica})
 	return r
 }
@@ -63,7 +69,7 @@ func TestReplicaServesWhatItHasAndThePrimaryTheRest(t *testing.T) {
 	get := func(id uuid.UUID) func(ctx context.Context) error {
 		return func(ctx context.Context) (err error) { job, err = r.client.Get(ctx, id); return err }
 	}
-	require.True(t, asked(t, get(old)))
+	require.True(t, asked(t, get(old)), r.logs.written())
 	require.Equal(t, notifyq.StatusPending, job.Status, "as the replica knows it")
 	require.False(t, asked(t, get(fresh)))
 	require.Equal(t, fresh, job.ID)
