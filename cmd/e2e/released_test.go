@@ -81,6 +81,9 @@ func (r *rolling) schedule(c *caller, recipient string, members ...string) job {
 // both starts two concurrent deliveries, one on each worker, and returns their jobs.
 func (r *rolling) both(c *caller, name string) (pair []job) {
 	r.t.Helper()
+	for _, p := range r.processes { // otherwise the first call can time out while the second worker starts
+		until(r.t, p.name+" is ready", func() bool { return p.hasExited() || r.probe(p).get("/readyz").status == http.StatusOK })
+	}
 	for _, recipient := range []string{name + "-1", name + "-2"} {
 		r.gateway.hold(recipient)
 		pair = append(pair, r.schedule(c, recipient))

@@ -85,12 +85,12 @@ func TestSystemKilledWorkersJobKeepsItsDeliveryKey(t *testing.T) {
 	settings := append(gateway.settings(), receiver.settings()...)
 	s := assemble(t, 0, append(settings, "JOB_VISIBILITY_TIMEOUT_SECONDS=4", "PROVIDER_TIMEOUT_MS=3500")...)
 	c := s.as(shop)
-	first := s.worker()
 	recipients := []string{"ann", "last", "once"}
 	for _, recipient := range recipients {
 		gateway.hold(recipient)
 	}
 	ann, last, once := c.schedule("ann"), c.schedule("last", `"maxAttempts":1`), c.schedule("once", `"onAmbiguous":"park"`)
+	first := s.worker() // only now, so that scheduling does not count against the first call's timeout
 	for _, recipient := range recipients {
 		gateway.awaits(recipient, 1)
 	}
