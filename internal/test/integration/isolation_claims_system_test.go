@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
@@ -36,14 +37,18 @@ func TestSystemIsolationReleasedJobsCanBeCancelledAndKeepTheirOrder(t *testing.T
 	s := newScenario(t)
 	s.fleet.concurrency = 1
 	ids, restore := s.hangAfterPrefetch()
-	next := s.countCalls(anyCall)
-	s.cancelWhenPending(ids[next])
+	// A stall also releases jobs, and others can overtake them. The calls so far may therefore not be the first jobs.
+	made := s.callsWhere(anyCall)
+	want := slices.DeleteFunc(ids, func(id uuid.UUID) bool {
+		return slices.ContainsFunc(made, func(c providerCall) bool { return c.Key == id })
+	})
+	s.cancelWhenPending(want[0])
+	want = want[1:]
 	s.until("the prefetched jobs are released", func() bool { return s.count(`@notification_queue where status = 1`) == 1 })
 	restore()
-	want := slices.Delete(ids, next, next+1)
-	s.awaitCalls(len(want), acceptedCall)
-	for i, c := range s.callsWhere(anyCall)[next:] {
-		require.Equal(t, next+i, slices.Index(want, c.Key), "position in the queue")
+	s.awaitCalls(len(made)+len(want), acceptedCall)
+	for i, c := range s.callsWhere(anyCall)[len(made):] {
+		require.Equal(t, i, slices.Index(want, c.Key), "position in the queue")
 		require.Equal(t, 1, c.Attempt)
 	}
 }
