@@ -18,9 +18,11 @@ var (
 	simDays  = flag.Int("sim.days", 10, "how many days TestGeneratedDays simulates")
 	simSeed  = flag.Uint64("sim.seed", 1, "the seed of the first day")
 	simMatch = flag.String("sim.match", "", "simulate only the days whose description matches this regular expression")
+
+	simMeasure = flag.Bool("sim.measure", false, "list the days on which a figure exceeds its limit, instead of failing")
 )
 
-// For 10,000 days: go test ./internal/engine -run TestGeneratedDays -v -timeout 0 -sim.days 10000
+// For 10,000 days: go test ./internal/engine -run TestGeneratedDays -v -timeout 0 -sim.days 10000 -sim.measure
 func TestGeneratedDays(t *testing.T) {
 	t.Parallel()
 	simulateDays(t, *simSeed, *simDays)
@@ -42,6 +44,10 @@ func (m measure) quantile(q float64) float64 { return m[int(q*float64(len(m)-1))
 type simReport struct{ codes, delays, refusedLoss, slowLoss, probes, releases measure }
 
 func simulateDays(t *testing.T, first uint64, days int) {
+	exceeded := t.Errorf
+	if *simMeasure {
+		exceeded = t.Logf
+	}
 	var r simReport
 	for seed := first; seed < first+uint64(days); seed++ {
 		d := newSimDay(seed)
@@ -73,7 +79,7 @@ func simulateDays(t *testing.T, first uint64, days int) {
 		t.Logf("%s: n=%d p50=%.2f p90=%.2f p99=%.2f p99.9=%.2f max=%.2f (seed %d)",
 			target.name, len(m), m.quantile(0.5), m.quantile(0.9), m.quantile(0.99), m.quantile(0.999), worst.value, worst.seed)
 		if m.quantile(0.99) > target.p99 || worst.value > target.worst {
-			t.Errorf("want p99 <= %v and max <= %v; the worst days:%s", target.p99, target.worst, m.worstDays(8))
+			exceeded("want p99 <= %v and max <= %v; the worst days:%s", target.p99, target.worst, m.worstDays(8))
 		}
 	}
 }

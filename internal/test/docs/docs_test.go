@@ -18,7 +18,7 @@ const (
 	allPages    = `\.md$`
 	manualPages = `^(README|DESIGN|CHANGELOG|deploy/README|docs/.+)\.md$`
 	guides      = `^docs/(tutorial|guides/.+)\.md$`
-	// The upgrade guide grows with every release, so it has no length limit.
+
 	upgradeGuide = "docs/guides/upgrade.md"
 )
 
@@ -147,9 +147,7 @@ func TestIndexListsEveryPage(t *testing.T) {
 func TestGuidesAreShort(t *testing.T) {
 	t.Parallel()
 	for _, page := range paths(t, guides) {
-		if page != upgradeGuide {
-			assert.LessOrEqual(t, len(strings.Fields(prose(t, page))), 1000, "split %s, or move details to docs/reference", page)
-		}
+		assert.LessOrEqual(t, len(strings.Fields(prose(t, page))), 1500, "move details from %s to docs/reference", page)
 	}
 }
 

@@ -3,6 +3,7 @@ package docs_test
 import (
 	"context"
 	"encoding/json"
+	"os"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -14,15 +15,24 @@ import (
 )
 
 // The snippets of docs/guides/users.md.
-func _(ctx context.Context, pool *pgxpool.Pool, client *notifyq.Client, set *templates.Set, workerConfig notifyq.WorkerConfig) error {
+//
+//nolint:errcheck // a snippet
+func _(ctx context.Context, pool *pgxpool.Pool, clientConfig notifyq.ClientConfig, workerConfig notifyq.WorkerConfig) error {
+	set, err := templates.New(templates.Config{FS: os.DirFS("templates")})
+	set.Attach(&clientConfig) // before NewClient, so that the client's validators see rendered payloads
+	client, err := notifyq.NewClient(pool, clientConfig)
+
 	people, err := users.New(pool, client, users.Config{Templates: set, URL: "https://example.com"})
+	people.Attach(&workerConfig) // before NewWorker, so that the worker checks users and renders templates
+	worker, err := notifyq.NewWorker(pool, workerConfig)
+
 	err = people.SetCategory(ctx, "mention", users.Category{Via: []users.Via{
 		{Channel: users.Inbox},
 		{Channel: notifyq.ChannelPush},
 		{Channel: notifyq.ChannelEmail, Delay: 10 * time.Minute, UnlessRead: true},
 	}})
-	people.Attach(&workerConfig)
-	go people.Run(ctx) //nolint:errcheck // a snippet
+	go people.Run(ctx) // deletes old inbox items and dead device tokens
+	go worker.Run(ctx)
 	return err
 }
 
@@ -47,6 +57,7 @@ func _(ctx context.Context, people *users.Client, year int, month time.Month, da
 	return result, err
 }
 
+// The snippet of docs/guides/personal-data.md.
 func _(ctx context.Context, people *users.Client) (notifyq.Erased, error) {
 	erased, err := people.Erase(ctx, "u42", notifyq.Operation{Actor: "privacy", Reason: "account deleted"})
 	return erased, err
