@@ -123,7 +123,7 @@ linters:
           files:
             - $all
             - "!$test"
-            - "!**/internal/test/dbtest/*.go"
+            - "!**/internal/test/dbtest/**"
           deny:
             - pkg: github.com/stretchr/testify
               desc: only in tests
@@ -139,7 +139,7 @@ linters:
         dbtest:
           list-mode: lax
           files:
-            - "**/internal/test/dbtest/*.go"
+            - "**/internal/test/dbtest/**"
             - "!$test"
           deny:
             - pkg: github.com/stretchr/testify

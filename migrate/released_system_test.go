@@ -1,5 +1,3 @@
-//go:build system
-
 // Tests of what individual released migrations do. Those files never change.
 
 package migrate_test

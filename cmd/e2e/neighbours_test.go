@@ -1,5 +1,3 @@
-//go:build system
-
 package e2e_test
 
 import (
@@ -25,7 +23,7 @@ import (
 // fullSizeVariable runs the test with a million rows and a memory cgroup (version 1). That takes three minutes, needs
 // root, and has too many clients for the race detector.
 //
-//	NOTIFYQ_TEST_NEIGHBOURS=full go test -tags system -run NoisyTenant -v ./cmd/e2e
+//	NOTIFYQ_TEST_NEIGHBOURS=full go test -run NoisyTenant -v ./cmd/e2e
 const fullSizeVariable = "NOTIFYQ_TEST_NEIGHBOURS"
 
 // maxContainer is the API's memory limit in deploy/kubernetes.yaml.

@@ -1,5 +1,3 @@
-//go:build system
-
 package e2e_test
 
 import (

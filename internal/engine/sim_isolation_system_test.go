@@ -1,4 +1,4 @@
-//go:build system && !race
+//go:build !race
 
 package engine
 

@@ -1,17 +1,28 @@
-//go:build system && !race
+//go:build !race
 
 package engine
 
 import (
 	"flag"
 	"testing"
+
+	testlevel "github.com/notifyq/notifyq/internal/test/level"
 )
 
 var simFull = flag.Bool("sim.full", false, "simulate the 14-hour outage at every size, which takes minutes")
 
+func TestMain(m *testing.M) {
+	testlevel.Select()
+	m.Run()
+}
+
 func TestSystemGeneratedDays(t *testing.T) {
 	t.Parallel()
-	simulateDays(t, 1, 300)
+	if testlevel.Release() {
+		simulateDays(t, 1, 300)
+	} else {
+		simulateDays(t, 1, 60)
+	}
 }
 
 // Throttling in fleets of slow workers, invoices behind a broken campaign, hangs with two slots or a shared rate,

@@ -1,19 +1,17 @@
 package dbtest
 
 import (
+	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
+	"os/exec"
 	"slices"
-
-	"github.com/testcontainers/testcontainers-go"
-	"github.com/testcontainers/testcontainers-go/modules/postgres"
-	"go.uber.org/goleak"
+	"strings"
 
 	"github.com/notifyq/notifyq/internal/dev/devdb"
 )
-
-const image = "postgres:17-alpine"
 
 // container returns the fallback that runs the server in Docker if no binaries are installed.
 func container() devdb.Fallback {
@@ -21,44 +19,50 @@ func container() devdb.Fallback {
 }
 
 func startContainer(ctx context.Context) (url string, stop func() error, err error) {
-	if err := checkEngine(ctx); err != nil {
-		return "", nil, err
+	// Nested modules lack testcontainers, so the program runs in the main module.
+	root, err := exec.CommandContext(ctx, "go", "list", "-m", "-f", "{{.Dir}}", "github.com/notifyq/notifyq").Output()
+	if err != nil {
+		return "", nil, fmt.Errorf("find the notifyq module: %w", err)
 	}
-	args := []string{"-c", "synchronous_commit=off", "-c", "full_page_writes=off"}
+	args := []string{
+		"run", "-C", strings.TrimSpace(string(root)), "-buildvcs=false", "-tags=container", "./internal/test/dbtest/container",
+		"-c", "synchronous_commit=off", "-c", "full_page_writes=off",
+	}
 	all := settings()
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		args = append(args, "-c", name+"="+all[name])
 	}
-	c, err := postgres.Run(ctx, image, postgres.BasicWaitStrategies(), testcontainers.WithCmdArgs(args...))
-	stop = func() error { return testcontainers.TerminateContainer(c) }
-	if err == nil {
-		url, err = c.ConnectionString(ctx, "sslmode=disable")
-	}
+	return startProgram(ctx, exec.CommandContext(context.WithoutCancel(ctx), "go", args...))
+}
+
+// startProgram starts a program that prints a server's URL, and then runs until its standard input closes. It therefore also
+// stops if this process is killed.
+func startProgram(ctx context.Context, cmd *exec.Cmd) (url string, stop func() error, err error) {
+	var stderr strings.Builder
+	cmd.Stderr = &stderr
+	stdin, err := cmd.StdinPipe()
 	if err != nil {
-		_ = stop() // the first error is more useful
 		return "", nil, err
 	}
-	return url, stop, nil
-}
-
-// checkEngine quickly checks that a Docker engine responds. Without one, testcontainers can panic.
-func checkEngine(ctx context.Context) (err error) {
-	defer func() {
-		if r := recover(); r != nil {
-			err = fmt.Errorf("no engine: %v", r)
-		}
-	}()
-	provider, err := testcontainers.ProviderDefault.GetProvider()
+	stdout, err := cmd.StdoutPipe()
 	if err != nil {
-		return err
+		return "", nil, err
 	}
-	defer func() { _ = provider.Close() }()
-	return provider.Health(ctx)
-}
-
-// leakOptions ignores the goroutine that keeps testcontainers' connection to its reaper open.
-func leakOptions() []goleak.Option {
-	return []goleak.Option{
-		goleak.IgnoreAnyFunction("github.com/testcontainers/testcontainers-go.(*Reaper).connect.func1"),
+	if err := cmd.Start(); err != nil {
+		return "", nil, err
 	}
+	stop = func() error {
+		_ = stdin.Close()
+		if err := cmd.Wait(); err != nil {
+			return fmt.Errorf("%w: %s", err, strings.TrimSpace(stderr.String()))
+		}
+		return nil
+	}
+	defer context.AfterFunc(ctx, func() { _ = stdin.Close() })()
+	for lines := bufio.NewScanner(stdout); lines.Scan(); {
+		if strings.HasPrefix(lines.Text(), "postgres://") {
+			return lines.Text(), stop, nil
+		}
+	}
+	return "", nil, errors.Join(errors.New("no server was started"), stop(), ctx.Err())
 }

@@ -31,6 +31,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/notifyq/notifyq/internal/dev/devdb"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 // urlVariable names an existing server for the tests.
@@ -58,19 +59,20 @@ type binary struct {
 
 var shared binary
 
-// Main runs the tests, stops the shared server, fails if a goroutine has leaked, and exits.
+// Main runs the tests that [level.Select] chooses, stops the shared server, fails if a goroutine has leaked, and exits.
 func Main(m *testing.M) {
 	shared.mu.Lock()
 	shared.main = true
 	shared.mu.Unlock()
 	AtOnce(minParallel)
+	level.Select()
 	code := m.Run()
 	if err := shared.stop(); err != nil {
 		fmt.Fprintln(os.Stderr, "dbtest: stop the server:", err)
 		code = max(code, 1)
 	}
 	if code == 0 {
-		if err := goleak.Find(leakOptions()...); err != nil {
+		if err := goleak.Find(); err != nil {
 			fmt.Fprintln(os.Stderr, "dbtest: goroutines are left:", err)
 			code = 1
 		}

@@ -82,6 +82,11 @@ func TestStoreFollowsTheModelOfStatesAndFences(t *testing.T) {
 	followModel(t, false)
 }
 
+func TestSystemInvariantsHoldAfterEveryModelStep(t *testing.T) {
+	t.Parallel()
+	followModel(t, true)
+}
+
 // followModel compares the store with the model after each random step. check_invariants() costs more than a step, so
 // it runs only at the end of each sequence unless everyStep is set.
 func followModel(t *testing.T, everyStep bool) {
