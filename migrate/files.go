@@ -25,6 +25,10 @@ func load(m *migrate.Migrator, schemaName string) error {
 	if err := m.LoadMigrations(folder); err != nil {
 		return fmt.Errorf("load the migrations: %w", err)
 	}
+	// Git may have checked the files out with CRLF. The patterns that split them into steps and statements expect LF.
+	for _, migration := range m.Migrations {
+		migration.UpSQL = strings.ReplaceAll(migration.UpSQL, "\r\n", "\n")
+	}
 	return nil
 }
 
