@@ -5,6 +5,7 @@ import (
 	"io"
 	"maps"
 	"net"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -29,6 +30,9 @@ func (s screen) database(at *pgx.ConnConfig, schema string) {
 // welcome prints example commands. Each is self-contained and succeeds unless API_KEYS is set.
 func (s screen) welcome(set settings.Settings, base string) {
 	s.say("\nnotifyq is running, with %s and %s. Try:\n", deliverer(set), receiver(set, base))
+	if runtime.GOOS == "windows" {
+		s.say("  # Use a POSIX shell such as Git Bash. cmd.exe and Windows PowerShell treat the quotes differently.")
+	}
 	metrics := "  curl -sS BASE/metrics -H 'Accept: application/json'\n"
 	if set.MetricsPort != nil {
 		metrics = ""

@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -30,6 +31,8 @@ const (
 	leftoverTries    = 100
 	leftoverPause    = 50 * time.Millisecond
 	leftoverPatience = 20 // tries
+	// exitMissingDLL is STATUS_DLL_NOT_FOUND. Windows prints no message with it.
+	exitMissingDLL = 0xC0000135
 )
 
 var errLeftovers = errors.New("processes from the server's previous run are still running")
@@ -42,14 +45,21 @@ type cluster struct {
 	password string
 	settings map[string]string
 	port     int
+	pgCtl    bool // whether pg_ctl starts the server
 
-	mu      sync.Mutex
-	process *process // nil while it is down
+	mu       sync.Mutex
+	instance instance // nil while it is down
+}
+
+// instance is one run of a cluster's server.
+type instance interface {
+	ended() bool
+	stop(shutdown) error
 }
 
 func newCluster(ctx context.Context, bin string, cfg Config) (*cluster, error) {
-	c := &cluster{bin: bin, password: rand.Text(), settings: serverSettings(cfg)}
-	if cfg.Fast {
+	c := &cluster{bin: serverPath(bin), password: rand.Text(), settings: serverSettings(cfg), pgCtl: cfg.pgCtl || runtime.GOOS == "windows"}
+	if cfg.Fast && !c.pgCtl { // restoring from the cache runs postgres directly
 		return c.create(ctx, cfg.Dir, func(ctx context.Context) error { return c.initializeCached(ctx, cfg.cache) })
 	}
 	return c.create(ctx, cfg.Dir, c.initialize)
@@ -82,7 +92,7 @@ func (c *cluster) create(ctx context.Context, parent string, makeData func(conte
 	return c, err
 }
 
-// serverSettings go on the command line, where they override what initdb wrote.
+// serverSettings override what initdb wrote.
 func serverSettings(cfg Config) map[string]string {
 	settings := map[string]string{
 		"listen_addresses": "127.0.0.1",
@@ -115,7 +125,7 @@ func initdbArgs() []string {
 	return []string{"-U", superuser, "-A", "scram-sha-256", "-E", "UTF8", "--locale=C", "-N"}
 }
 
-// run runs a program that creates the data folder.
+// run runs a PostgreSQL program to completion.
 func (c *cluster) run(ctx context.Context, cmd *exec.Cmd) error {
 	// Otherwise its children keep writing to the folder during removal.
 	cmd.Cancel = func() error { return killGroup(cmd) }
@@ -124,6 +134,9 @@ func (c *cluster) run(ctx context.Context, cmd *exec.Cmd) error {
 		return err
 	}
 	if err := p.wait(); err != nil {
+		if cmd.ProcessState != nil && uint32(cmd.ProcessState.ExitCode()) == exitMissingDLL {
+			err = fmt.Errorf("%w: a DLL is missing; install the Microsoft Visual C++ Redistributable for x64", err)
+		}
 		return fmt.Errorf("%s: %w\n%s", filepath.Base(cmd.Path), errors.Join(ctx.Err(), err), c.logTail())
 	}
 	return nil
@@ -133,13 +146,13 @@ func (c *cluster) run(ctx context.Context, cmd *exec.Cmd) error {
 func (c *cluster) start(ctx context.Context) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.process != nil && !c.process.ended() {
+	if c.instance != nil && !c.instance.ended() {
 		return nil
 	}
 	for tries := 1; ; tries++ {
 		p, err := c.launch(ctx)
 		if err == nil {
-			c.process = p
+			c.instance = p
 			return nil
 		}
 		if tries == leftoverTries || !errors.Is(err, errLeftovers) {
@@ -152,21 +165,16 @@ func (c *cluster) start(ctx context.Context) error {
 	}
 }
 
-func (c *cluster) launch(ctx context.Context) (*process, error) {
-	args := []string{"-D", c.data(), "-p", strconv.Itoa(c.port)}
-	for _, name := range slices.Sorted(maps.Keys(c.settings)) {
-		args = append(args, "-c", name+"="+c.settings[name])
+func (c *cluster) launch(ctx context.Context) (instance, error) {
+	start := c.startDirectly
+	if c.pgCtl {
+		start = c.startWithPgCtl
 	}
 	logOffset := len(c.log())
-	// The server must outlive ctx.
-	p, err := startProcess(c.command(context.WithoutCancel(ctx), "postgres", args...), c.logPath())
-	if err != nil {
-		return nil, err
-	}
-	err = c.awaitReady(ctx, p)
+	p, err := start(ctx)
 	switch {
-	case err == nil:
-		return p, nil
+	case err == nil || p == nil:
+		return p, err
 	case !p.ended():
 		err = errors.Join(err, p.stop(immediateShutdown))
 	case strings.Contains(c.log()[logOffset:], "is still in use"):
@@ -175,6 +183,20 @@ func (c *cluster) launch(ctx context.Context) (*process, error) {
 		err = fmt.Errorf("%w: %w", errPortTaken, err)
 	}
 	return nil, err
+}
+
+// startDirectly also returns the instance if it started but did not become ready.
+func (c *cluster) startDirectly(ctx context.Context) (instance, error) {
+	args := []string{"-D", c.data(), "-p", strconv.Itoa(c.port)}
+	for _, name := range slices.Sorted(maps.Keys(c.settings)) {
+		args = append(args, "-c", name+"="+c.settings[name])
+	}
+	// The server must outlive ctx.
+	p, err := startProcess(c.command(context.WithoutCancel(ctx), "postgres", args...), c.logPath())
+	if err != nil {
+		return nil, err
+	}
+	return p, c.awaitReady(ctx, p)
 }
 
 func (c *cluster) awaitReady(ctx context.Context, p *process) error {
@@ -210,12 +232,12 @@ func (c *cluster) ready(pid int) bool {
 func (c *cluster) halt(how shutdown) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.process == nil {
+	if c.instance == nil {
 		return nil
 	}
-	err := c.process.stop(how)
+	err := c.instance.stop(how)
 	if err == nil {
-		c.process = nil
+		c.instance = nil
 	}
 	return err
 }
@@ -239,12 +261,15 @@ func (c *cluster) url() string {
 func (c *cluster) data() string    { return filepath.Join(c.folder.path, "data") }
 func (c *cluster) logPath() string { return filepath.Join(c.folder.path, "server.log") }
 
-// command prepares a PostgreSQL program. It inherits only PATH, because variables such as PGDATA and PGPORT would change
+// command prepares a PostgreSQL program. It inherits few variables, because those such as PGDATA and PGPORT would change
 // its behaviour, and its messages must be in English.
 func (c *cluster) command(ctx context.Context, name string, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, filepath.Join(c.bin, executable(name)), args...)
 	cmd.Dir = c.folder.path
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "LC_ALL=C", "TZ=UTC"}
+	if shell := os.Getenv("COMSPEC"); shell != "" { // on Windows, initdb and pg_ctl run the server through it
+		cmd.Env = append(cmd.Env, "COMSPEC="+shell)
+	}
 	cmd.SysProcAttr = processAttributes(c.account)
 	return cmd
 }

@@ -52,6 +52,8 @@ type Config struct {
 	download func(context.Context) (string, error)
 	// cache overrides the user's cache directory in tests.
 	cache string
+	// pgCtl makes tests start the server as on Windows.
+	pgCtl bool
 }
 
 // Fallback is an alternative source of a database.

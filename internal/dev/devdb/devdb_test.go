@@ -7,8 +7,10 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -389,6 +391,14 @@ func anyProcessIn(dir string) bool {
 
 // processRuns checks the process state, because a zombie can still be signalled.
 func processRuns(pid int) bool {
+	if runtime.GOOS != "linux" {
+		p, err := os.FindProcess(pid)
+		if err != nil {
+			return false
+		}
+		defer func() { _ = p.Release() }()
+		return runtime.GOOS == "windows" || p.Signal(syscall.Signal(0)) == nil
+	}
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
 		return false

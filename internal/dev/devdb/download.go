@@ -25,7 +25,9 @@ import (
 )
 
 const (
-	downloadVersion = "17.5.0"
+	// Before changing the version, check that its macOS archive has arm64 code, which 18.0.0 lacks. Releases before
+	// 18.2.0 do not load on arm64 Linux with 16 KiB pages.
+	downloadVersion = "18.3.0"
 	mavenCentral    = "https://repo1.maven.org/maven2"
 	downloadTimeout = 10 * time.Minute
 	maxDownloadSize = 256 << 20
@@ -112,20 +114,28 @@ func (d download) install(ctx context.Context, server string) (err error) {
 	if err := unpack(ctx, jar, unpacked); err != nil {
 		return fmt.Errorf("unpack: %w", err)
 	}
-	if err := os.Rename(unpacked, server); err != nil && !exists(server) { // lockDir does not lock on every system
-		return err
-	}
-	return nil
+	return retryWhileInUse(func() error {
+		if exists(server) { // lockDir does not lock on every system
+			return nil
+		}
+		return os.Rename(unpacked, server)
+	})
 }
 
 // artifactPath returns the location of this platform's archive in a Maven repository.
 func artifactPath() string {
-	arch := cmp.Or(map[string]string{"arm64": "arm64v8", "arm": "arm32v7", "386": "i386"}[runtime.GOARCH], runtime.GOARCH)
-	name := "embedded-postgres-binaries-" + runtime.GOOS + "-" + arch
+	name := "embedded-postgres-binaries-" + artifactPlatform(runtime.GOOS, runtime.GOARCH)
 	if exists("/etc/alpine-release") {
 		name += "-alpine"
 	}
 	return fmt.Sprintf("/io/zonky/test/postgres/%[1]s/%[2]s/%[1]s-%[2]s.jar", name, downloadVersion)
+}
+
+func artifactPlatform(goos, goarch string) string {
+	if goos == "windows" {
+		return "windows-amd64" // the only build, which Windows 11 on Arm runs in emulation
+	}
+	return goos + "-" + cmp.Or(map[string]string{"arm64": "arm64v8", "arm": "arm32v7", "386": "i386"}[goarch], goarch)
 }
 
 // fetchVerified returns a file that matches its published checksum. Maven repositories must publish SHA-1, and may

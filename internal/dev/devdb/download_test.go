@@ -133,3 +133,14 @@ func TestCtrlCInterruptsDownload(t *testing.T) {
 	require.ErrorIs(t, err, context.Canceled)
 	require.Empty(t, entries(t, d.cache))
 }
+
+func TestEachPlatformHasAPublishedArtifact(t *testing.T) {
+	t.Parallel()
+	for platform, want := range map[[2]string]string{
+		{"linux", "amd64"}: "linux-amd64", {"linux", "arm64"}: "linux-arm64v8",
+		{"darwin", "amd64"}: "darwin-amd64", {"darwin", "arm64"}: "darwin-arm64v8",
+		{"windows", "amd64"}: "windows-amd64", {"windows", "arm64"}: "windows-amd64", {"windows", "386"}: "windows-amd64",
+	} {
+		require.Equal(t, want, artifactPlatform(platform[0], platform[1]))
+	}
+}

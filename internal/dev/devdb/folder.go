@@ -30,7 +30,7 @@ func newFolder(parent string, who *account) (*folder, error) {
 	if path, err = filepath.Abs(path); err != nil {
 		return nil, err
 	}
-	f := &folder{path: path, account: who}
+	f := &folder{path: serverPath(path), account: who}
 	if f.lock, err = lockFolder(path); err == nil {
 		err = who.own(path)
 	}
@@ -49,20 +49,26 @@ func (f *folder) write(name, text string) error {
 	return f.account.own(path)
 }
 
-// remove retries, because killed server processes may still be writing.
+// remove closes the lock first, because Windows cannot remove an open file.
 func (f *folder) remove() error {
 	var err error
-	for range 10 {
-		if err = os.RemoveAll(f.path); err == nil {
-			break
-		}
-		time.Sleep(20 * time.Millisecond)
-	}
 	if f.lock != nil {
-		err = errors.Join(err, f.lock.Close())
+		err = f.lock.Close()
 		f.lock = nil
 	}
-	return err
+	return errors.Join(err, retryWhileInUse(func() error { return os.RemoveAll(f.path) }))
+}
+
+// retryWhileInUse retries a change to a directory for 5 s. Exiting server processes may still be writing there. On
+// Windows, any open file blocks the change, and virus scanners open new files.
+func retryWhileInUse(change func() error) error {
+	for range 100 {
+		if change() == nil {
+			return nil
+		}
+		time.Sleep(50 * time.Millisecond)
+	}
+	return change()
 }
 
 // removeStale removes the folders that killed owners left behind. A server that still runs in one ends by itself within

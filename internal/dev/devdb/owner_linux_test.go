@@ -1,9 +1,12 @@
 package devdb
 
 import (
+	"encoding/binary"
 	"log/slog"
 	"syscall"
 	"testing"
+
+	"github.com/stretchr/testify/require"
 )
 
 func TestServerExitsWhenOwnerIsKilled(t *testing.T) {
@@ -56,4 +59,25 @@ func TestServerHasAProcessGroupOfItsOwn(t *testing.T) {
 	if err != nil || group != pid {
 		t.Errorf("process group %d, %v; want %d", group, err, pid)
 	}
+}
+
+// Windows cannot remove an open file. The test is not parallel, because a process that another test starts would briefly
+// share the file.
+func TestLockIsClosedBeforeItIsRemoved(t *testing.T) {
+	f, err := newFolder(t.TempDir(), nil)
+	require.NoError(t, err)
+	watch, err := syscall.InotifyInit1(syscall.IN_CLOEXEC | syscall.IN_NONBLOCK)
+	require.NoError(t, err)
+	defer func() { _ = syscall.Close(watch) }()
+	_, err = syscall.InotifyAddWatch(watch, f.path, syscall.IN_CLOSE_WRITE|syscall.IN_DELETE)
+	require.NoError(t, err)
+
+	require.NoError(t, f.remove())
+	events := make([]byte, 4096)
+	_, err = syscall.Read(watch, events)
+	require.NoError(t, err)
+	var first syscall.InotifyEvent
+	_, err = binary.Decode(events, binary.NativeEndian, &first)
+	require.NoError(t, err)
+	require.EqualValues(t, syscall.IN_CLOSE_WRITE, first.Mask)
 }

@@ -62,3 +62,6 @@ func askToEnd(cmd *exec.Cmd, how shutdown) error {
 
 // killGroup kills a process and its children.
 func killGroup(cmd *exec.Cmd) error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
+
+// serverPath returns the path unchanged, because PostgreSQL accepts any path on this system.
+func serverPath(path string) string { return path }

@@ -64,8 +64,9 @@ func Listen(ctx context.Context, addr string) (net.Listener, error) {
 	}
 	setting := "HOST"
 	var addrError *net.AddrError
+	const windowsInUse, windowsDenied = syscall.Errno(10048), syscall.Errno(10013) // WSAEADDRINUSE, WSAEACCES
 	switch {
-	case errors.Is(err, syscall.EADDRINUSE), errors.Is(err, syscall.EACCES):
+	case errors.Is(err, syscall.EADDRINUSE), errors.Is(err, syscall.EACCES), errors.Is(err, windowsInUse), errors.Is(err, windowsDenied):
 		setting = "PORT"
 	case errors.As(err, &addrError) && strings.Contains(addrError.Err, "port"):
 		setting = "PORT"
