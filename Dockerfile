@@ -6,8 +6,10 @@
 # Building requires BuildKit, the default since Docker 23. The image has no PostgreSQL server for -dev.
 
 ARG GO_VERSION=1.26
+# Releases set this to "prebuilt", so that the image has the same binaries as the archives.
+ARG BINARIES=source
 
-FROM --platform=$BUILDPLATFORM golang:${GO_VERSION}-trixie AS build
+FROM --platform=$BUILDPLATFORM golang:${GO_VERSION}-trixie AS source
 WORKDIR /src
 COPY . .
 ARG VERSION=devel
@@ -18,6 +20,11 @@ RUN --mount=type=cache,target=/go/pkg/mod --mount=type=cache,target=/root/.cache
     go build -trimpath -buildvcs=false \
     -ldflags="-s -w -X github.com/notifyq/notifyq/internal/base/buildinfo.version=$VERSION" \
     -o /out/ ./cmd/notifyq-api ./cmd/notifyq-worker ./cmd/notifyq
+
+FROM --platform=$BUILDPLATFORM golang:${GO_VERSION}-trixie AS prebuilt
+COPY notifyq-api notifyq-worker notifyq /out/
+
+FROM ${BINARIES} AS build
 
 FROM scratch
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt

@@ -1,0 +1,48 @@
+name: CI
+
+on:
+  push:
+    branches: ["**"] # a tag runs this workflow through release.yaml
+  pull_request:
+  workflow_call:
+
+permissions:
+  contents: read
+
+jobs:
+  run:
+    runs-on: ubuntu-24.04
+    # .ci/setup installs Debian's packages, and some tests need root.
+    container:
+      image: buildpack-deps:bookworm-scm
+      options: --init --shm-size=2g
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0 # the compatibility checks build earlier releases
+          persist-credentials: false
+      - uses: ./.github/actions/setup
+      - run: .ci/run
+
+  quickstart:
+    strategy:
+      fail-fast: false
+      matrix:
+        os: [ubuntu-24.04, macos-15, windows-2025]
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 20
+    env:
+      NOTIFYQ_POSTGRES_DOWNLOAD: always # the README requires only Go, so ignore the runner's PostgreSQL
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: go.mod
+      - name: Run the README's command
+        shell: bash
+        run: |
+          command=$(sed -n '/^<!-- quickstart -->$/{n;n;p;}' README.md)
+          eval "${command:?README.md has no quickstart}"
