@@ -124,6 +124,7 @@ linters:
             - $all
             - "!$test"
             - "!**/internal/test/dbtest/**"
+            - "!**/internal/test/exampledb/**"
           deny:
             - pkg: github.com/stretchr/testify
               desc: only in tests

@@ -44,6 +44,71 @@
 // Two optional packages build on the queue. [github.com/notifyq/notifyq/templates] renders messages from Go templates.
 // [github.com/notifyq/notifyq/users] notifies people instead of addresses, with their devices, preferences and inboxes.
 //
+// # Client methods by task
+//
+// A method whose name ends in Tx runs in your pgx transaction. One that ends in SQLTx runs in your database/sql
+// transaction.
+//
+// To schedule notifications:
+//
+//   - One job: [Client.Schedule], [Client.ScheduleTx], [Client.ScheduleSQLTx]
+//   - A batch: [Client.ScheduleMany], [Client.ScheduleManyTx], [Client.ScheduleManySQLTx]
+//   - Prepare the input: [Client.NormalizeRecipient], [Client.PayloadLimit], [Client.StoreContent]
+//   - Make workers look for jobs now: [Client.Wake], [Client.WakeTx], [Client.WakeSQLTx]
+//
+// To find and inspect jobs:
+//
+//   - Find jobs: [Client.Get], [Client.GetByKey], [Client.List], [Client.ListByKey], [Client.ListByKeyPrefix]
+//   - Learn why a job was not delivered: [Client.Explain]
+//   - Read a job's history: [Client.Attempts], [Client.Reports], [Client.JobEvents], [Client.Operations]
+//
+// To change jobs:
+//
+//   - Cancel by ID: [Client.Cancel], [Client.CancelTx], [Client.CancelSQLTx]
+//   - Cancel by idempotency key: [Client.CancelByKey], [Client.CancelByKeyTx], [Client.CancelByKeySQLTx]
+//   - Cancel by filter: [Client.CancelMany]
+//   - Send early: [Client.SendNow]
+//   - Follow, pause or cancel a group, such as a campaign: [Client.Group], [Client.ListGroups]
+//   - Requeue failed jobs: [Client.Redrive], [Client.RedriveMany]
+//   - Requeue them in the background: [Client.StartRedrive], [Client.GetRedrive], [Client.Redrives],
+//     [Client.PauseRedrive], [Client.ResumeRedrive], [Client.CancelRedrive]
+//   - Learn whether an action probably missed its target: [Client.WithWarnings]
+//
+// To control delivery:
+//
+//   - Stop and restart a channel: [Client.PauseChannel], [Client.ResumeChannel]
+//   - Set a category's quiet hours and limits: [Client.Policies]
+//   - Block addresses: [Client.Suppressions]
+//   - Record bounces and other delivery reports: [Client.RecordReports], [Client.ExpectReports],
+//     [Client.RecordReportAuth]
+//
+// To serve tenants:
+//
+//   - Restrict a client to one tenant: [Client.ForTenant]
+//   - Configure a tenant: [Client.Limits], [Client.TenantKeys], [Client.TenantSenders], [Client.WebhookEndpoints]
+//   - List and bill tenants: [Client.Tenants], [Client.Usage]
+//
+// To publish events:
+//
+//   - Add your own event to the outbox: [Client.PublishTx], [Client.PublishSQLTx]
+//   - Retry the events that a relay gave up on: [Client.ListParked], [Client.RedriveEvent], [Client.RedriveEvents]
+//   - Check and enable the relay's endpoints: [Client.Endpoints], [Client.EnableEndpoint]
+//
+// To monitor the queue:
+//
+//   - Find current problems: [Client.Health], [Client.Failures], [Client.Holds]
+//   - Read counts and rates: [Client.Stats], [Client.Outcomes], [Client.Deliverability]
+//   - List workers and channels: [Client.Workers], [Client.ChannelStates]
+//   - Let Health compare this process's settings with others: [Client.Register]
+//   - Read operators' actions: [Client.AuditLog]
+//
+// To handle personal data:
+//
+//   - Read a payload, with an audit entry: [Client.Reveal]
+//   - Tell masked recipients apart: [Client.RecipientTagger]
+//   - Erase a person: [Client.Erase], [Client.EraseRecipient]
+//   - Delete a tenant: [Client.PurgeTenant], [Client.GetPurge]
+//
 // # Job lifecycle
 //
 // Each scheduled notification becomes a [Job]:
@@ -82,7 +147,7 @@
 //
 // Rate limits count admitted jobs, not successful deliveries, and apply only to notifyq workers.
 //
-// A worker opens three connections in addition to the pool, and up to eight more for optional features. A standalone
+// A worker opens three connections in addition to the pool, and up to nine more for optional features. A standalone
 // [Relay] opens three. One of the three uses LISTEN to learn of new work from other processes. PollOnly saves that
 // connection at the cost of latency.
 //

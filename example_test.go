@@ -6,31 +6,26 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
-	"slices"
-	"testing"
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/jackc/pgx/v5/stdlib"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/test/dbtest"
-	"github.com/notifyq/notifyq/migrate"
+	"github.com/notifyq/notifyq/internal/test/exampledb"
 	"github.com/notifyq/notifyq/notifyqtest"
 	"github.com/notifyq/notifyq/publishers/webhook"
 )
 
 // Schedule a notification and run a worker that delivers it.
 //
-// In these examples, openQueue stands for your setup code: pgxpool.New, migrate.Up and notifyq.NewClient.
+// In these examples, exampledb.Open stands for your setup code: pgxpool.New, migrate.Up and notifyq.NewClient.
 func Example() {
 	ctx := context.Background()
-	pool, client, cleanup := openQueue(ctx)
+	pool, client, cleanup := exampledb.Open(ctx)
 	defer cleanup()
 
 	_, err := client.Schedule(ctx, notifyq.Notification{
@@ -76,7 +71,7 @@ func Example() {
 // Schedule a notification in the same transaction as your own data, so that both commit or neither does.
 func ExampleClient_ScheduleTx() {
 	ctx := context.Background()
-	pool, client, cleanup := openQueue(ctx)
+	pool, client, cleanup := exampledb.Open(ctx)
 	defer cleanup()
 
 	if _, err := pool.Exec(ctx, "create table orders (id int primary key)"); err != nil {
@@ -110,7 +105,7 @@ func ExampleClient_ScheduleTx() {
 // Schedule in a database/sql transaction. The job becomes visible when the transaction commits.
 func ExampleClient_ScheduleSQLTx() {
 	ctx := context.Background()
-	pool, client, cleanup := openQueue(ctx)
+	pool, client, cleanup := exampledb.Open(ctx)
 	defer cleanup()
 
 	db := stdlib.OpenDBFromPool(pool)
@@ -148,7 +143,7 @@ func ExampleClient_ScheduleSQLTx() {
 // The idempotency key makes it safe to repeat a request, for example after a timeout.
 func ExampleClient_Schedule() {
 	ctx := context.Background()
-	_, client, cleanup := openQueue(ctx)
+	_, client, cleanup := exampledb.Open(ctx)
 	defer cleanup()
 
 	n := notifyq.Notification{
@@ -178,7 +173,7 @@ func ExampleClient_Schedule() {
 // Schedule a batch in one transaction. An invalid item does not affect the others.
 func ExampleClient_ScheduleMany() {
 	ctx := context.Background()
-	_, client, cleanup := openQueue(ctx)
+	_, client, cleanup := exampledb.Open(ctx)
 	defer cleanup()
 
 	var batch []notifyq.Notification
@@ -211,7 +206,7 @@ func ExampleClient_ScheduleMany() {
 // Schedule a reminder for tomorrow, and cancel it when it is no longer needed.
 func ExampleClient_Cancel() {
 	ctx := context.Background()
-	_, client, cleanup := openQueue(ctx)
+	_, client, cleanup := exampledb.Open(ctx)
 	defer cleanup()
 
 	reminder, err := client.Schedule(ctx, notifyq.Notification{
@@ -240,7 +235,7 @@ func ExampleClient_Cancel() {
 // Write a provider that classifies its errors. Plain errors are retried with backoff, and permanent errors fail the job.
 func ExampleProviderFunc() {
 	ctx := context.Background()
-	pool, client, cleanup := openQueue(ctx)
+	pool, client, cleanup := exampledb.Open(ctx)
 	defer cleanup()
 
 	sms := notifyq.ProviderFunc(func(_ context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
@@ -286,7 +281,7 @@ func ExampleProviderFunc() {
 // Send each recipient at most two messages per hour. Further jobs stay pending until the window allows them.
 func ExampleRateLimit() {
 	ctx := context.Background()
-	pool, client, cleanup := openQueue(ctx)
+	pool, client, cleanup := exampledb.Open(ctx)
 	defer cleanup()
 
 	for i := range 3 {
@@ -320,7 +315,7 @@ func ExampleRateLimit() {
 // Inspect the dead-letter queue after an outage and redrive its jobs.
 func ExampleClient_RedriveMany() {
 	ctx := context.Background()
-	pool, client, cleanup := openQueue(ctx)
+	pool, client, cleanup := exampledb.Open(ctx)
 	defer cleanup()
 
 	// Simulate an outage that exhausts a job's attempts.
@@ -375,7 +370,7 @@ func ExampleClient_RedriveMany() {
 // Publish delivery outcomes to a webhook, and verify them in the receiver.
 func ExampleVerifyWebhook() {
 	ctx := context.Background()
-	pool, client, cleanup := openQueue(ctx)
+	pool, client, cleanup := exampledb.Open(ctx)
 	defer cleanup()
 
 	secrets := []string{"whsec_bm90aWZ5cSBleGFtcGxlIHNlY3JldCBrZXk="} // load yours from configuration
@@ -429,47 +424,4 @@ func ExampleVerifyWebhook() {
 		panic(err)
 	}
 	// Output: verified event: SENT
-}
-
-// openQueue returns a pool and a client for a new, migrated database. Each example gets a whole database so that it can
-// use the default schema.
-func openQueue(ctx context.Context) (pool *pgxpool.Pool, client *notifyq.Client, cleanup func()) {
-	t := &exampleT{}
-	pool, err := pgxpool.New(ctx, dbtest.NewDatabase(t))
-	if err != nil {
-		panic(err)
-	}
-	t.Cleanup(pool.Close)
-	if _, err := migrate.Up(ctx, pool, migrate.Options{}); err != nil {
-		panic(err)
-	}
-	client, err = notifyq.NewClient(pool, notifyq.ClientConfig{Logger: slog.New(slog.DiscardHandler)})
-	if err != nil {
-		panic(err)
-	}
-	return pool, client, t.close
-}
-
-// exampleT implements the methods of testing.TB that dbtest.NewDatabase calls, because examples have no *testing.T.
-type exampleT struct {
-	testing.TB
-	cleanups []func()
-}
-
-func (*exampleT) Helper() {}
-
-func (*exampleT) Context() context.Context { return context.Background() }
-
-func (*exampleT) Fatal(args ...any) { panic(fmt.Sprint(args...)) }
-
-func (*exampleT) Fatalf(format string, args ...any) { panic(fmt.Sprintf(format, args...)) }
-
-func (*exampleT) Errorf(format string, args ...any) { panic(fmt.Sprintf(format, args...)) }
-
-func (t *exampleT) Cleanup(f func()) { t.cleanups = append(t.cleanups, f) }
-
-func (t *exampleT) close() {
-	for _, f := range slices.Backward(t.cleanups) {
-		f()
-	}
 }

@@ -6,12 +6,10 @@ import (
 	"log"
 	"net/http"
 	"net/http/httptest"
-	"os"
-
-	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/httpapi"
+	"github.com/notifyq/notifyq/internal/test/exampledb"
 )
 
 type account struct{ ID, Organization string }
@@ -22,17 +20,12 @@ func findAccount(r *http.Request) (account, bool) {
 }
 
 // Mount the API under /queue and restrict each caller to its own tenant.
+//
+// exampledb.Open stands for your setup code: pgxpool.New, migrate.Up and notifyq.NewClient.
 func Example() {
 	ctx := context.Background()
-	pool, err := pgxpool.New(ctx, os.Getenv("DATABASE_URL"))
-	if err != nil {
-		log.Fatal(err)
-	}
-	defer pool.Close()
-	client, err := notifyq.NewClient(pool, notifyq.ClientConfig{})
-	if err != nil {
-		log.Fatal(err)
-	}
+	pool, client, cleanup := exampledb.Open(ctx)
+	defer cleanup()
 	mux := http.NewServeMux()
 
 	authenticate := func(r *http.Request) (httpapi.Identity, error) {

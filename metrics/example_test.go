@@ -2,6 +2,7 @@ package metrics_test
 
 import (
 	"context"
+	"fmt"
 	"log"
 	"net/http"
 	"os"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/metrics"
+	"github.com/notifyq/notifyq/notifyqtest"
 )
 
 // Values that the service has already created.
@@ -74,4 +76,34 @@ func ExampleCollector_AddWorker() {
 func ExampleCollector_InstrumentHandler() {
 	mux := http.NewServeMux()
 	mux.Handle("/queue/", http.StripPrefix("/queue", collector.InstrumentHandler(api)))
+}
+
+// idleClient stands for a *notifyq.Client. Only Collector.Run would call its methods.
+type idleClient struct{ metrics.Source }
+
+// Time a provider's calls. In a service, pass the wrapped provider to notifyq.NewWorker.
+func ExampleCollector_InstrumentProvider() {
+	collector, err := metrics.New(metrics.Config{Client: idleClient{}})
+	if err != nil {
+		log.Fatal(err)
+	}
+	registry := prometheus.NewRegistry()
+	registry.MustRegister(collector)
+
+	sms := collector.InstrumentProvider(notifyq.ChannelSMS, &notifyqtest.Provider{})
+	if _, err := sms.Deliver(context.Background(), notifyq.Delivery{Recipient: "+15550100"}); err != nil {
+		log.Fatal(err)
+	}
+
+	families, err := registry.Gather()
+	if err != nil {
+		log.Fatal(err)
+	}
+	for _, family := range families {
+		if family.GetName() == "notifyq_provider_call_duration_seconds" {
+			calls := family.GetMetric()[0]
+			fmt.Println(calls.GetLabel()[0].GetValue(), "calls:", calls.GetHistogram().GetSampleCount())
+		}
+	}
+	// Output: SMS calls: 1
 }

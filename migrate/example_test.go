@@ -4,27 +4,28 @@ import (
 	"context"
 	"fmt"
 	"log"
-	"log/slog"
-	"os"
+	"strings"
 
-	"github.com/jackc/pgx/v5/pgxpool"
-
+	"github.com/notifyq/notifyq/internal/test/exampledb"
 	"github.com/notifyq/notifyq/migrate"
 )
 
 // Migrate at startup. Any number of instances can do this concurrently.
 func ExampleUp() {
 	ctx := context.Background()
-	pool, err := pgxpool.New(ctx, os.Getenv("DATABASE_URL"))
-	if err != nil {
-		log.Fatal(err)
+	pool, cleanup := exampledb.Empty(ctx) // stands for pgxpool.New
+	defer cleanup()
+
+	for range 2 {
+		result, err := migrate.Up(ctx, pool, migrate.Options{})
+		if err != nil {
+			log.Fatal(err)
+		}
+		fmt.Println("migrated:", result.To > result.From)
 	}
-	defer pool.Close()
-	result, err := migrate.Up(ctx, pool, migrate.Options{Logger: slog.Default()})
-	if err != nil {
-		log.Fatal(err)
-	}
-	fmt.Printf("from version %d to %d\n", result.From, result.To)
+	// Output:
+	// migrated: true
+	// migrated: false
 }
 
 // Export the schema and the application role's grants for another migration tool.
@@ -37,5 +38,10 @@ func ExampleSQL() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	fmt.Fprintln(os.Stderr, ddl, grants)
+	script := ddl + grants // save this as one of your migrations
+	fmt.Println("creates the queue:", strings.Contains(script, "notification_queue"))
+	fmt.Println("grants to the role:", strings.Contains(script, `to "app"`))
+	// Output:
+	// creates the queue: true
+	// grants to the role: true
 }

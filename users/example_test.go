@@ -1,0 +1,78 @@
+package users_test
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"testing/fstest"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/exampledb"
+	"github.com/notifyq/notifyq/notifyqtest"
+	"github.com/notifyq/notifyq/templates"
+	"github.com/notifyq/notifyq/users"
+)
+
+// Store a user, and notify her by SMS and in her inbox.
+//
+// exampledb.Open stands for your setup code: pgxpool.New and migrate.Up.
+func Example() {
+	ctx := context.Background()
+	pool, _, cleanup := exampledb.Open(ctx)
+	defer cleanup()
+
+	set, err := templates.New(templates.Config{FS: fstest.MapFS{ // or os.DirFS("templates")
+		"mention/sms.tmpl":   {Data: []byte(`{{define "text"}}{{.Data.author}} mentioned you.{{end}}`)},
+		"mention/inbox.tmpl": {Data: []byte(`{{define "title"}}New mention by {{.Data.author}}{{end}}`)},
+	}})
+	if err != nil {
+		panic(err)
+	}
+	var clientConfig notifyq.ClientConfig
+	set.Attach(&clientConfig) // before NewClient
+	client, err := notifyq.NewClient(pool, clientConfig)
+	if err != nil {
+		panic(err)
+	}
+	people, err := users.New(pool, client, users.Config{Templates: set})
+	if err != nil {
+		panic(err)
+	}
+
+	err = people.SetCategory(ctx, "mention", users.Category{Via: []users.Via{{Channel: users.Inbox}, {Channel: notifyq.ChannelSMS}}})
+	if err != nil {
+		panic(err)
+	}
+	err = people.Put(ctx, users.User{ID: "ann", Addresses: map[notifyq.Channel]string{notifyq.ChannelSMS: "+15550100"}})
+	if err != nil {
+		panic(err)
+	}
+	result, err := people.Notify(ctx, users.Notice{
+		Key: "comment-981", Category: "mention", To: []string{"ann", "nobody"}, Data: json.RawMessage(`{"author":"Ben"}`),
+	})
+	if err != nil {
+		panic(err)
+	}
+	fmt.Println("unreached:", result.Unreached)
+
+	// In production, pass this configuration to notifyq.NewWorker, and also call people.Run.
+	sms := &notifyqtest.Provider{}
+	workerConfig := notifyq.WorkerConfig{Providers: map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelSMS: {Provider: sms}}}
+	people.Attach(&workerConfig)
+	if err := notifyqtest.RunDue(ctx, pool, workerConfig); err != nil {
+		panic(err)
+	}
+	for _, d := range sms.Deliveries() {
+		fmt.Printf("to %s: %s\n", d.Recipient, d.Payload)
+	}
+
+	inbox, err := people.Inbox(ctx, "ann", users.InboxParams{})
+	if err != nil {
+		panic(err)
+	}
+	fmt.Printf("%d unread: %s\n", inbox.Unread, inbox.Items[0].Title)
+	// Output:
+	// unreached: [nobody]
+	// to +15550100: {"text":"Ben mentioned you."}
+	// 1 unread: New mention by Ben
+}
