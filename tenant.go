@@ -278,8 +278,10 @@ func (ls Limits) replace(ctx context.Context, q store.Querier, old store.TenantL
 	}
 	own, err := s.OwnLimits(ctx, q)
 	defaults := own[store.DefaultLimits]
+	// A pause leaves the recheck to the resumption, unless that will not know that copies were counted.
+	later := limits.Paused && stored.Inherit(defaults).CountCopies
 	// A tenant with its own CountCopies can wait for a default quota.
-	if err == nil && !limits.Paused && (old.Tenant == store.DefaultLimits || old.Inherit(defaults).CountCopies) {
+	if err == nil && !later && (old.Tenant == store.DefaultLimits || old.Inherit(defaults).CountCopies) {
 		err = s.RecheckQuotaWaits(ctx, q, old.Tenant)
 	}
 	return storedLimits(stored, defaults), err

@@ -253,9 +253,10 @@ func (s *starter) stopOverQuota(j *Job, canStart bool, a ratelimit.Decision) {
 	if a.Drop {
 		j.verdict = gate.Verdict{Action: gate.Cancel, Reason: "category_limit"}
 	} else {
-		delay := time.Until(a.At) - time.Duration(s.e.clockOffset.Load())
-		j.verdict.Quota.NoteRefusal(j.Claimed, a.At)
-		j.verdict = gate.Verdict{Action: gate.Wait, Reason: j.verdict.Quota.WaitsFor, Until: a.At, Delay: delay}
+		quota, delay := j.verdict.Quota, time.Until(a.At)-time.Duration(s.e.clockOffset.Load())
+		j.verdict = gate.Verdict{
+			Action: gate.Wait, Reason: quota.WaitsFor, Until: a.At, Delay: delay, Recorded: func() { quota.NoteRefusal(j.Claimed, a.At) },
+		}
 	}
 	s.e.stop(j)
 }

@@ -135,7 +135,7 @@ func (r *recorder) write(ctx context.Context, batch []outcome) (writeback.Writte
 			if v := o.job.verdict; v.Action == gate.Cancel {
 				b.Ended = append(b.Ended, store.Ended{ID: id, Token: token, Status: store.StatusCancelled, Reason: v.Reason, ErrorCode: v.Code})
 			} else {
-				b.Waiting = append(b.Waiting, store.Waiting{ID: id, Token: token, For: v.Reason, Delay: v.Delay, Until: v.Until})
+				b.Waiting = append(b.Waiting, store.Waiting{ID: id, Token: token, For: v.Reason, Delay: v.Delay, Until: v.Until, Premise: v.Premise})
 			}
 		case released:
 			b.Released = append(b.Released, store.Released{
@@ -207,6 +207,11 @@ const statusFailed = 3
 // done forgets the jobs of a written batch, and counts and logs its outcomes. A missing claim is expected if an
 // earlier try may have committed.
 func (r *recorder) done(batch []outcome, written writeback.Written, uncertain bool) {
+	for i := range batch {
+		if o := &batch[i]; o.kind == stopped && o.job.verdict.Recorded != nil {
+			o.job.verdict.Recorded()
+		}
+	}
 	r.e.jobs.removeRecorded(batch)
 	if r.e.cfg.Written != nil {
 		r.e.cfg.Written()

@@ -171,7 +171,9 @@ func (t *tenantAdmissions) admitOnce(ctx context.Context, jobs []*Job, withEarly
 		case r.RetryAt.IsZero():
 			pending[i].tenantAdmitted = true
 		case r.WaitsFor != "":
-			pending[i].verdict = gate.Verdict{Action: gate.Wait, Reason: r.WaitsFor, Delay: r.RetryAt.Sub(state.Now)}
+			pending[i].verdict = gate.Verdict{
+				Action: gate.Wait, Reason: r.WaitsFor, Delay: r.RetryAt.Sub(state.Now), Premise: &store.Premise{Limits: r.Limits},
+			}
 			if r.WaitsFor == store.WaitsForLargerQuota {
 				e.log.Warn("worker.job_exceeds_quota", "jobId", r.ID, "tenant", r.Tenant, "channel", r.Channel, "addresses", 1+r.Copies)
 			}

@@ -130,7 +130,8 @@ func (s *Store) PolicyWaits(ctx context.Context, pool *pgxpool.Pool, after strin
 	return waits, err
 }
 
-// An overdue fallback waits for its primary's due time plus its own delay, so it moves with its primary.
+// An overdue fallback waits for its primary's due time plus its own delay, so it moves with its primary. OFFSET 0 applies the
+// conditions to the locked row, because its wait may have been recorded after this statement's snapshot.
 var endPolicyWaitsSQL = register(`
 with mine as materialized (
     select q.* from unnest($1::text[]) as w(waits_for)
@@ -151,9 +152,9 @@ with mine as materialized (
          select f.id, f.fallback_after_us, statement_timestamp() + coalesce(f.fallback_after_us, 0) * interval '1 microsecond' as due
            from @notifications n join @notifications f on f.id = any(array[n.fallback_id]) where n.id = mine.id offset 0) f
      cross join lateral (
-         select q.id from @notification_queue q
-          where q.id = f.id and q.waits_for = '{fallback}' and (q.next_attempt_at > f.due) is true
-            and (f.fallback_after_us > 0 or q.refunded_until is not null) for update skip locked) q
+         select q.id, q.waits_for, q.next_attempt_at, q.refunded_until from @notification_queue q
+          where q.id = f.id offset 0 for update skip locked) q
+     where q.waits_for = '{fallback}' and q.next_attempt_at > f.due and (f.fallback_after_us > 0 or q.refunded_until is not null)
 ), fallbacks as (
     update @notification_queue q set next_attempt_at = overdue.due from overdue where q.id = any(array[overdue.id])
 )

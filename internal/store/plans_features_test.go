@@ -114,11 +114,13 @@ func (p *planTables) policyPlans() map[string]planned {
 		"wake": {
 			sql: p.store.sql(endPolicyWaitsSQL), args: []any{[]string{"category a"}, planBatch}, reads: []string{"notification_queue_pkey", waiting, "notifications_pkey"},
 		},
-		"usage":         {sql: p.store.sql(usageSQL), args: readings, reads: []string{byKey, "notification_outcomes_pkey"}},
-		"return":        {sql: p.store.sql(returnUsageSQL), args: []any{ids, ids}, reads: []string{byJob}},
-		"erase":         {sql: p.store.sql(eraseUsageSQL), args: []any{ids}, reads: []string{byJob}},
-		"prune":         {sql: p.store.sql(pruneUsageSQL), args: []any{pgUUID(anID), 1, planBatch}, reads: []string{byJob}},
-		"join waitlist": {sql: p.store.sql(joinWaitlistSQL), args: []any{pgUUID(anID), ids, "category a"}, reads: []string{byJob, "notification_queue_pkey"}},
+		"lock primaries": {sql: p.store.sql(lockPrimariesSQL), args: []any{ids}, reads: []string{"notification_queue_pkey"}},
+		"shorten waits":  {sql: p.store.sql(shortenWaitsSQL), args: waitingColumns.args([]Waiting{{ID: anID}}), reads: []string{"notification_queue_pkey"}},
+		"usage":          {sql: p.store.sql(usageSQL), args: readings, reads: []string{byKey, "notification_outcomes_pkey"}},
+		"return":         {sql: p.store.sql(returnUsageSQL), args: []any{ids, ids}, reads: []string{byJob}},
+		"erase":          {sql: p.store.sql(eraseUsageSQL), args: []any{ids}, reads: []string{byJob}},
+		"prune":          {sql: p.store.sql(pruneUsageSQL), args: []any{pgUUID(anID), 1, planBatch}, reads: []string{byJob}},
+		"join waitlist":  {sql: p.store.sql(joinWaitlistSQL), args: []any{pgUUID(anID), ids, "category a"}, reads: []string{byJob, "notification_queue_pkey"}},
 		"due waitlists": {
 			sql: p.store.sql(dueWaitlistsSQL), args: []any{planBatch}, reads: []string{byKey, "notification_queue_pkey", "notification_outcomes_pkey"},
 		},

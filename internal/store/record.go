@@ -67,6 +67,17 @@ type Waiting struct {
 	For       string // stored until the next claim, for Explain
 	Delay     time.Duration
 	Until     time.Time // the exact end of Delay, if it is known
+	Premise   *Premise  // may be nil
+}
+
+// Premise is the stored state from which a long wait follows. A change of that state wakes the waiting jobs, but cannot see a
+// wait that is recorded later. Record therefore checks the premise under a lock that the change takes too. If the state has
+// changed, or the lock is not free, the job waits only a second.
+type Premise struct {
+	Limits *TenantLimits // the effective limits that refused the job; if nil, the job is a fallback
+	// Primary is the fallback's primary, which waits for a category limit.
+	Primary         uuid.UUID
+	PrimaryWaitsFor string
 }
 
 // Batch holds the outcomes to record in one transaction. IDs must be distinct.
@@ -213,8 +224,51 @@ with back as (
 )
 select id from back`, waitingColumns.parts(1)...)
 
+var lockPrimariesSQL = register(`
+select q.id, coalesce(q.waits_for, '') from @notification_queue q where q.id = any($1::uuid[]) for update skip locked`)
+
+// A second is longer than workers cache stored rules, and keeps a job from spinning while a change is in progress.
+var shortenWaitsSQL = register(`
+update @notification_queue q set next_attempt_at = w.due
+  from (select w.*, statement_timestamp() + interval '1 second' as due from unnest({arrays}) as w({columns}) offset 0) w
+ where q.id = any(array[w.id]) and coalesce(q.waits_for, '') = w.waits_for and (q.next_attempt_at > w.due) is true`, waitingColumns.parts(1)...)
+
+// queueWaits queues the waits and the checks of their premises. After the batch has run, holds reports whether a wait stands.
+func (s *Store) queueWaits(b *pgx.Batch, waits []Waiting, done *[]uuid.UUID) (holds func(Waiting) bool) {
+	b.Queue(s.sql(waitSQL), waitingColumns.args(waits)...).Query(collectIDs(done))
+	var tenants []string
+	var primaries []uuid.UUID
+	for i := range waits {
+		if p := waits[i].Premise; p != nil && p.Limits != nil {
+			tenants = append(tenants, p.Limits.Tenant)
+		} else if p != nil {
+			primaries = append(primaries, p.Primary)
+		}
+	}
+	var current func(*TenantLimits) bool
+	if tenants != nil {
+		current = s.queueLimitsCheck(b, tenants)
+	}
+	waitsFor := make(map[uuid.UUID]string)
+	if primaries != nil {
+		each(b, s.sql(lockPrimariesSQL), []any{uuids(primaries)}, func(row pgx.CollectableRow) error {
+			var id uuid.UUID
+			var reason string
+			err := row.Scan(&id, &reason)
+			waitsFor[id] = reason
+			return err
+		})
+	}
+	return func(w Waiting) bool {
+		if p := w.Premise; p != nil && p.Limits != nil {
+			return current(p.Limits)
+		}
+		return w.Premise == nil || waitsFor[w.Premise.Primary] == w.Premise.PrimaryWaitsFor
+	}
+}
+
 // Record writes a batch in one transaction and returns the IDs whose claims were still held. Nothing is written for
-// lost claims. Rows whose ctid has changed need a second transaction; see InPart.
+// lost claims. Rows whose ctid has changed, and waits whose premise has, need a second transaction; see InPart.
 func (s *Store) Record(ctx context.Context, pool *pgxpool.Pool, batch *Batch) ([]uuid.UUID, error) {
 	batch.Sent = sortedByID(batch.Sent, func(f *Sent) *uuid.UUID { return &f.ID })
 	batch.Ended = sortedByID(batch.Ended, func(f *Ended) *uuid.UUID { return &f.ID })
@@ -223,6 +277,7 @@ func (s *Store) Record(ctx context.Context, pool *pgxpool.Pool, batch *Batch) ([
 	batch.Waiting = sortedByID(batch.Waiting, func(f *Waiting) *uuid.UUID { return &f.ID })
 	located, unlocated := byLocation(batch.Sent)
 	found, done := make([]uuid.UUID, 0, len(located)), make([]uuid.UUID, 0, batch.Len())
+	var holds func(Waiting) bool
 	err := recording(ctx, pool, func(b *pgx.Batch) {
 		if len(unlocated) > 0 {
 			b.Queue(s.sql(sentByIDSQL), sentArgs(unlocated, batch.Events)...).Query(collectArray(&done))
@@ -237,7 +292,7 @@ func (s *Store) Record(ctx context.Context, pool *pgxpool.Pool, batch *Batch) ([
 			b.Queue(s.sql(releaseSQL), releaseArgs(batch.Released)...).Query(collectIDs(&done))
 		}
 		if len(batch.Waiting) > 0 {
-			b.Queue(s.sql(waitSQL), waitingColumns.args(batch.Waiting)...).Query(collectIDs(&done))
+			holds = s.queueWaits(b, batch.Waiting, &done)
 		}
 		s.queueUsageReturn(b, batch.Unused)
 		if len(batch.Fallbacks) > 0 {
@@ -262,9 +317,12 @@ func (s *Store) Record(ctx context.Context, pool *pgxpool.Pool, batch *Batch) ([
 				s.queueFanOut(b, moved, nil)
 			}
 		})
-		if err != nil {
-			return nil, &partError{err}
-		}
+	}
+	if outdated := slices.DeleteFunc(slices.Clone(batch.Waiting), holds); err == nil && len(outdated) > 0 {
+		err = recording(ctx, pool, func(b *pgx.Batch) { b.Queue(s.sql(shortenWaitsSQL), waitingColumns.args(outdated)...) })
+	}
+	if err != nil {
+		return nil, &partError{err}
 	}
 	return done, nil
 }

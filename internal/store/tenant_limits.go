@@ -28,6 +28,14 @@ type TenantLimits struct {
 	BacklogReserve      int
 	Horizon             time.Duration
 	PausedAt, UpdatedAt time.Time
+	// Effective limits come from two rows. UpdatedAt is that of the newer one, and olderAt that of the other.
+	olderAt time.Time
+}
+
+// SameVersion reports whether two effective limits come from the same versions of their rows. UpdatedAt alone could miss a
+// change, because changes can commit in another order than their timestamps.
+func (l *TenantLimits) SameVersion(other *TenantLimits) bool {
+	return l.UpdatedAt.Equal(other.UpdatedAt) && l.olderAt.Equal(other.olderAt)
 }
 
 // LimitOptions is the JSON in tenant_limits.options.
@@ -52,8 +60,8 @@ func (l *TenantLimits) Inherit(defaults *TenantLimits) TenantLimits {
 	if defaults == nil {
 		return e
 	}
-	if defaults.UpdatedAt.After(e.UpdatedAt) {
-		e.UpdatedAt = defaults.UpdatedAt
+	if e.olderAt = defaults.UpdatedAt; e.olderAt.After(e.UpdatedAt) {
+		e.UpdatedAt, e.olderAt = e.olderAt, e.UpdatedAt
 	}
 	e.Rate = inherited(l, "ratePerSecond", l.Rate, defaults.Rate)
 	e.Backlog = inherited(l, "backlog", l.Backlog, defaults.Backlog)
@@ -271,10 +279,47 @@ with recursive live (channel) as (
 update @notification_queue q set next_attempt_at = statement_timestamp() from mine where q.id = any(array[mine.id])`)
 
 // RecheckQuotaWaits makes up to 10,000 jobs due that wait because of their copies. The others are due within minutes.
-// DefaultLimits means all tenants.
+// DefaultLimits means all tenants. It first waits for the waits that are being recorded; see Premise.
 func (s *Store) RecheckQuotaWaits(ctx context.Context, tx Querier, tenant string) error {
+	if _, err := tx.Exec(ctx, lockLimitsSQL, s.limitsLock(tenant)); err != nil {
+		return err
+	}
 	_, err := tx.Exec(ctx, s.sql(recheckQuotaWaitsSQL), tenant)
 	return err
+}
+
+// The lock is advisory, because a tenant's first change has no row that others can see. Workers never wait for it.
+const (
+	lockLimitsSQL     = `select pg_advisory_xact_lock($1::bigint)`
+	changingLimitsSQL = `select k from unnest($1::bigint[]) k where not pg_try_advisory_xact_lock_shared(k)`
+)
+
+// limitsLock is not the lock of admissions, which must not wait for an operator.
+func (s *Store) limitsLock(tenant string) int64 { return s.TenantLock("limits\x00" + tenant) }
+
+// queueLimitsCheck keeps changes of the tenants' limits from rechecking their jobs until the transaction ends. After the batch
+// has run, current reports whether effective limits are the stored ones, with no change in progress.
+func (s *Store) queueLimitsCheck(b *pgx.Batch, tenants []string) (current func(*TenantLimits) bool) {
+	tenants = distinct(append(tenants, DefaultLimits))
+	locks := make([]int64, len(tenants))
+	for i, tenant := range tenants {
+		locks[i] = s.limitsLock(tenant)
+	}
+	changing, rows := map[int64]bool{}, map[string]*TenantLimits{}
+	each(b, changingLimitsSQL, []any{locks}, func(row pgx.CollectableRow) error {
+		lock, err := pgx.RowTo[int64](row)
+		changing[lock] = true
+		return err
+	})
+	each(b, s.sql(tenantLimitsSQL), []any{tenants}, func(row pgx.CollectableRow) error { // its snapshot follows the locks
+		l, err := scanTenantLimits(row)
+		rows[l.Tenant] = &l
+		return err
+	})
+	return func(l *TenantLimits) bool {
+		stored := cmp.Or(rows[l.Tenant], &TenantLimits{}).Inherit(rows[DefaultLimits])
+		return stored.SameVersion(l) && !changing[s.limitsLock(l.Tenant)] && !changing[s.limitsLock(DefaultLimits)]
+	}
 }
 
 // Such a job is checked every five minutes, so it is near the front of the jobs that are not due.

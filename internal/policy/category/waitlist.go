@@ -40,7 +40,8 @@ const (
 	maxNoted = 100_000
 )
 
-// refusals collects the jobs that limits have refused in this worker.
+// refusals collects the jobs that limits have refused in this worker. A job is noted only after its wait is stored, because a
+// claimed job cannot join a waitlist.
 type refusals struct {
 	mu        sync.Mutex
 	byOpening map[opening]*refused
@@ -160,8 +161,9 @@ func (c *Check) keepOrder(ctx context.Context, now time.Time, jobs []*gate.Job) 
 		switch id, ok := oldest[keys[i]]; {
 		case !ok:
 		case compareIDs(id, j.ID) < 0:
-			c.refusals.checkSoon(keys[i], now, j, j.ID)
-			j.Verdict = gate.Verdict{Action: gate.Wait, Reason: j.Quota.WaitsFor, Delay: joinWithin}
+			passed := *j
+			join := func() { c.refusals.checkSoon(keys[i], now, &passed, passed.ID) }
+			j.Verdict = gate.Verdict{Action: gate.Wait, Reason: j.Quota.WaitsFor, Delay: joinWithin, Recorded: join}
 		case now.Sub(j.NextAttemptAt) > refillLead: // a pause has ended, during which the checks became rare
 			c.refusals.checkSoon(keys[i], now, j)
 		}

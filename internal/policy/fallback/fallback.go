@@ -137,6 +137,7 @@ func (c Check) applyLimits(ctx context.Context, now time.Time, pairs []pair) err
 	for i, d := range none.Decide(now, nil, requests, usage.Found...) {
 		if p := limited[i]; d.OverQuota {
 			p.Verdict = wait(p.grace(max(d.At.Sub(now), p.Primary.DueIn)))
+			p.Premise = &store.Premise{Primary: p.Primary.ID, PrimaryWaitsFor: p.Primary.WaitsFor}
 		}
 	}
 	return nil

@@ -63,6 +63,10 @@ type Verdict struct {
 	// Until, if set, is the exact end of Delay by the database's clock. Jobs with the same value stay in order.
 	// With Done, it is the due time of a job that has taken this job's place in the queue.
 	Until time.Time
+	// Premise, if set on a job that waits, cuts the wait short if it no longer holds when the wait is stored.
+	Premise *store.Premise
+	// Recorded, if set, is called once the verdict is stored. It must not block.
+	Recorded func()
 	// Quota, if set on a job that passes, is applied together with the worker's rate limits.
 	Quota *ratelimit.Quota
 	// UnsubscribeURL is set on a job that passes if its recipient may opt out.

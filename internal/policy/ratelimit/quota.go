@@ -25,7 +25,7 @@ type Quota struct {
 	Category string
 	Limits   []QuotaLimit
 	WaitsFor string // stored with the jobs that wait
-	// Refused, if set, is told of each job that waits for the opening at until.
+	// Refused, if set, is told of each job that waits for the opening at until, once that wait is stored.
 	Refused func(q *Quota, job *store.Claimed, until time.Time)
 }
 

@@ -201,3 +201,16 @@ func TestEarlyJobsAreAdmittedOnlyFarFromTheLimits(t *testing.T) {
 		}
 	}
 }
+
+// The tenant's change has an earlier timestamp than the defaults, but commits after them.
+func TestRefusalUnderOutdatedLimitsHoldsNothing(t *testing.T) {
+	t.Parallel()
+	var ls Limits
+	ls.Put(store.TenantLimits{UpdatedAt: leapNoon, Quotas: map[string]store.Quota{"EMAIL": {Daily: 1}}})
+	outdated := ls.Of("acme")
+	ls.Put(store.TenantLimits{Tenant: "acme", UpdatedAt: leapNoon.Add(-time.Millisecond), Quotas: map[string]store.Quota{"EMAIL": {Daily: 9}}})
+	ls.Hold(outdated, "EMAIL", 2, leapNoon.Add(time.Hour))
+	require.False(t, ls.Held("acme", "EMAIL", 2, leapNoon))
+	ls.Hold(ls.Of("acme"), "EMAIL", 2, leapNoon.Add(time.Hour))
+	require.True(t, ls.Held("acme", "EMAIL", 2, leapNoon))
+}

@@ -90,7 +90,7 @@ func (ls *Limits) Weight(tenant string) int {
 // Hold stops claims for a tenant's jobs of one priority, on one channel or on all if channel is empty. The hold ends at the
 // given local time, or when the tenant's limits are no longer those given.
 func (ls *Limits) Hold(limits *store.TenantLimits, channel string, priority int16, until time.Time) {
-	if e := ls.entry(limits.Tenant); e != nil && e.UpdatedAt.Equal(limits.UpdatedAt) {
+	if e := ls.entry(limits.Tenant); e != nil && e.SameVersion(limits) {
 		e.heldUntil.Store(scope{channel, priority}, until)
 	}
 }

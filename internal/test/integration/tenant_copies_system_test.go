@@ -62,9 +62,6 @@ func TestSystemQuotaCountsCopies(t *testing.T) {
 
 	b.limitByDefault(notifyq.TenantLimits{Quotas: emailQuota(notifyq.Quota{Daily: 8}), CountCopies: true})
 	b.await(last, notifyq.StatusSent)
-	require.Eventually(t, func() bool { // a change of limits does not reach a job that a worker is deferring
-		return b.count("@notification_queue where status = 1 or id = $1 and next_attempt_at <= now()", oversized) == 0
-	}, patience, 10*time.Millisecond)
 	b.limitTenant("acme", notifyq.TenantLimits{Quotas: emailQuota(notifyq.Quota{Daily: 8 + 2 + 50})})
 	b.await(oversized, notifyq.StatusSent)
 	b.await(pair, notifyq.StatusSent)
@@ -175,4 +172,86 @@ func TestSystemRaisingADefaultQuotaRechecksWaitingJobs(t *testing.T) {
 	b.limitByDefault(notifyq.TenantLimits{Quotas: emailQuota(notifyq.Quota{Daily: 5})})
 	b.sendDue(b.config(c))
 	require.Len(t, c.all(), 2)
+}
+
+func copiesPerDay(daily int64) notifyq.TenantLimits {
+	return notifyq.TenantLimits{Quotas: emailQuota(notifyq.Quota{Daily: daily}), CountCopies: true}
+}
+
+func TestSystemQuotaRemovedByAPauseRechecksWaitingJobs(t *testing.T) {
+	t.Parallel()
+	b, c := countingCopies(t, 2), accepting()
+	b.schedule(ownedBy("acme"), withBcc(2, ""))
+	b.sendDue(b.config(c))
+	require.Empty(t, c.all())
+	b.limitTenant("acme", notifyq.TenantLimits{Paused: true})
+	b.limitTenant("acme", notifyq.TenantLimits{})
+	b.sendDue(b.config(c))
+	require.Len(t, c.all(), 1)
+}
+
+func TestSystemQuotaChangeReachesAJobThatIsBeingDeferred(t *testing.T) {
+	t.Parallel()
+	own := func(l notifyq.TenantLimits) func(*bundle) { return func(b *bundle) { b.limitTenant("acme", l) } }
+	byDefault := func(l notifyq.TenantLimits) func(*bundle) { return func(b *bundle) { b.limitByDefault(l) } }
+	for name, c := range map[string]struct{ before, change func(*bundle) }{
+		"raised":             {own(copiesPerDay(2)), own(copiesPerDay(3))},
+		"removed":            {own(copiesPerDay(2)), own(notifyq.TenantLimits{})},
+		"default raised":     {byDefault(copiesPerDay(2)), byDefault(copiesPerDay(3))},
+		"default overridden": {byDefault(copiesPerDay(2)), own(copiesPerDay(3))},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			b := newBundle(t)
+			c.before(b)
+			deferring, release := b.block("notification_queue", "update", `new.waits_for = 'larger_quota'`)
+			id := b.schedule(ownedBy("acme"), withBcc(2, ""))
+			b.run(accepting())
+			deferring()
+			c.change(b)
+			release()
+			require.Equal(t, 1, b.await(id, notifyq.StatusSent).AttemptCount)
+		})
+	}
+}
+
+// The change has already searched for waiting jobs, and the worker cannot see it yet.
+func TestSystemQuotaChangeReachesAJobThatIsDeferredBeforeItsCommit(t *testing.T) {
+	t.Parallel()
+	raise := func(l *notifyq.TenantLimits) { *l = copiesPerDay(6) }
+	for name, change := range map[string]func(context.Context, notifyq.Limits) (notifyq.StoredLimits, error){
+		"default raised": func(ctx context.Context, l notifyq.Limits) (notifyq.StoredLimits, error) {
+			return l.UpdateDefaults(ctx, raise, operator)
+		},
+		"default overridden": func(ctx context.Context, l notifyq.Limits) (notifyq.StoredLimits, error) {
+			return l.Update(ctx, "acme", raise, operator)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			b := newBundle(t)
+			b.limitByDefault(copiesPerDay(2))
+			b.run(accepting())
+			deferred := func() uuid.UUID {
+				id := b.schedule(ownedBy("acme"), withBcc(2, ""))
+				require.Eventually(t, func() bool {
+					return b.count(`@notification_queue where id = $1 and waits_for = 'larger_quota'`, id) == 1
+				}, patience, poll)
+				return id
+			}
+			early := deferred()
+			rechecking, release := b.block("notification_queue", "update", fmt.Sprintf(`old.id = '%s'`, early))
+			changed := make(chan error, 1)
+			go func() {
+				_, err := change(t.Context(), b.client.Limits())
+				changed <- err
+			}()
+			rechecking()
+			late := deferred()
+			release()
+			require.NoError(t, <-changed)
+			b.await(late, notifyq.StatusSent)
+			b.await(early, notifyq.StatusSent)
+		})
+	}
 }

@@ -13,7 +13,6 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/engine/testmode"
-	"github.com/notifyq/notifyq/internal/store"
 )
 
 // The jobs on a waitlist are due at least an hour after the next opening.
@@ -24,26 +23,12 @@ const (
 	waitlists    = `@category_usage where limit_key = '00000000-0000-0000-0000-000000000000'`
 )
 
-// awaitJoined waits until done reports that jobs are on their waitlist. A job whose refusal is recorded late misses its
-// waitlist until it is refused again, so the refused jobs are made due from time to time.
-func (b *bundle) awaitJoined(done func() bool) {
-	b.t.Helper()
-	polls := 0
-	require.Eventually(b.t, func() bool {
-		if polls++; polls%150 == 0 {
-			b.exec(`update @notification_queue set next_attempt_at = now()
-				where status = 0 and starts_with(waits_for, $1) and id in (select id from `+dueAtOpening+`)`, store.WaitsForCategory)
-		}
-		return done()
-	}, time.Minute, 20*time.Millisecond)
-}
-
 // awaitWaitlisted waits until every job has been refused, and at most n are due at the next opening.
 func (b *bundle) awaitWaitlisted(n int) {
 	b.t.Helper()
-	b.awaitJoined(func() bool {
+	require.Eventually(b.t, func() bool {
 		return b.count(`@notification_queue where waits_for is null or next_attempt_at < now()`) == 0 && b.count(dueAtOpening) <= n
-	})
+	}, time.Minute, 20*time.Millisecond)
 }
 
 // reachOpening lets the hour pass for the slots, the checks of waitlists and the jobs ahead of them. A due time in the
@@ -81,6 +66,24 @@ func TestSystemWaitlistKeepsOrderAndPriority(t *testing.T) {
 		b.reachOpening()
 	}
 	b.requireSent(ids[:5*most]...)
+}
+
+func TestSystemJobWhoseRefusalIsRecordedLateJoinsItsWaitlist(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	b.setNews(newsPerHour(1, false))
+	b.run(accepting())
+	b.await(b.schedule(asNews), notifyq.StatusSent)
+	b.scheduleMany(18, asNews)
+	b.awaitWaitlisted(18)
+
+	deferring, release := b.block("notification_queue", "update", `new.waits_for is not null and new.max_attempts = 7`)
+	late := b.schedule(asNews, func(n *notifyq.Notification) { n.MaxAttempts = 7 })
+	deferring()
+	b.awaitDue(b.schedule(asNews), afterOpening) // the waitlist has been updated since the refusal
+	release()
+	b.awaitDue(late, afterOpening)
+	require.Equal(t, 18, b.count(dueAtOpening))
 }
 
 func TestSystemWaitlistReleasesJobsWhoseZoneTheHookChanged(t *testing.T) {
@@ -151,8 +154,8 @@ func (b *bundle) awaitDue(id uuid.UUID, when string) {
 	}, time.Minute, 20*time.Millisecond)
 }
 
-// overdueFallback returns a fallback that waits for its primary, which is far from its turn.
-func (b *bundle) overdueFallback() uuid.UUID {
+// fallbackOfRefusedJob returns a fallback whose primary is far from its turn.
+func (b *bundle) fallbackOfRefusedJob() uuid.UUID {
 	b.t.Helper()
 	b.setNews(notifyq.Policy{Limits: []notifyq.CategoryLimit{{Max: 1, Window: time.Hour}}})
 	cfg := b.config(accepting())
@@ -165,12 +168,21 @@ func (b *bundle) overdueFallback() uuid.UUID {
 		n.Fallback = &notifyq.Fallback{After: 30 * time.Second, Channel: "CHAT", Recipient: "ann", Payload: []byte(`{}`)}
 	})
 	fallback := b.job(primary).FallbackID
-	last := b.schedule(asNews)
-	b.awaitJoined(func() bool {
-		return b.count(`@notification_queue where id = $1 and next_attempt_at `+afterOpening, last) == 1
-	})
+	b.awaitDue(b.schedule(asNews), afterOpening)
+	return fallback
+}
+
+func (b *bundle) makeOverdue(fallback uuid.UUID) {
+	b.t.Helper()
 	b.exec(`update @notification_queue set next_attempt_at = now(), deadline_at = now() where id = $1`, fallback)
 	b.client.Wake()
+}
+
+// overdueFallback returns a fallback that waits for its primary, which is far from its turn.
+func (b *bundle) overdueFallback() uuid.UUID {
+	b.t.Helper()
+	fallback := b.fallbackOfRefusedJob()
+	b.makeOverdue(fallback)
 	b.awaitDue(fallback, `> now() + interval '30 minutes'`)
 	return fallback
 }
@@ -192,6 +204,22 @@ func TestSystemFallbackFollowsItsPrimaryAfterAPolicyChange(t *testing.T) {
 	require.NoError(t, b.client.PauseChannel(t.Context(), notifyq.ChannelEmail, operator))
 	b.setNews(notifyq.Policy{})
 	b.awaitDue(fallback, `<= now() + interval '1 minute'`)
+}
+
+func TestSystemFallbackDeferredAfterAPolicyChangeFollowsItsPrimary(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	fallback := b.fallbackOfRefusedJob()
+	deferring, release := b.block("notification_queue", "update", `old.status = 1 and new.waits_for = 'fallback'`)
+	b.makeOverdue(fallback)
+	deferring()
+	require.NoError(t, b.client.PauseChannel(t.Context(), notifyq.ChannelEmail, operator))
+	b.setNews(notifyq.Policy{})
+	require.Eventually(t, func() bool { return b.count(`@notification_queue where waits_for like 'category %'`) == 0 }, patience, poll)
+	release()
+	require.Eventually(t, func() bool {
+		return b.count(`@notification_queue where id = $1 and (status = 1 or next_attempt_at > now() + interval '5 minutes')`, fallback) == 0
+	}, patience, poll)
 }
 
 // oneUser schedules jobs for addresses that share a recipient key.
