@@ -28,8 +28,6 @@ func TestSystemAPIWaitsForDatabase(t *testing.T) {
 	require.Equal(t, http.StatusServiceUnavailable, code)
 	server.Restart(t)
 	until(t, "it is ready", func() bool { code, _ := p.get("/readyz"); return code == http.StatusOK })
-	// The key cache remembers a failed read for a second, independently of the readiness check.
-	until(t, "it has read the keys", func() bool { code, _ := p.get("/notifications"); return code == http.StatusOK })
 	post(t, "http://"+p.address)
 	require.Zero(t, p.end())
 	requireNoCanary(t, p)

@@ -25,6 +25,8 @@ const (
 	waitAfter = 5 * time.Second
 	// refreshPause is the minimum interval between refreshes, even for unknown keys.
 	refreshPause = time.Second
+	// retryPause replaces refreshPause after a failure, for requests that would otherwise fail.
+	retryPause = 100 * time.Millisecond
 	// refreshTimeout bounds a refresh.
 	refreshTimeout = 3 * time.Second
 	// heldFor is how long cached keys stay valid while the database is unavailable, so that replica reads continue. It
@@ -48,6 +50,7 @@ type Ring struct {
 	began      time.Time     // start of the last refresh
 	failed     error         // error of the last completed refresh
 	failedAt   time.Time     // when it ended
+	ended      int           // number of completed refreshes
 	refreshing chan struct{} // closed when the running refresh ends; nil if there is none
 }
 
@@ -56,14 +59,24 @@ func NewRing(read func(ctx context.Context) (Known, error)) *Ring { return &Ring
 
 // Find returns the presented key, or ErrUnknownKey, ErrNoKeys or the error that prevented the check. It runs in
 // constant time, except that an unknown key triggers a refresh in case it was just created.
+//
+// A request fails only because of a read that started after it arrived, since the database may have just come back.
 func (r *Ring) Find(ctx context.Context, presented string) (Key, error) {
 	if r == nil {
 		return Key{}, ErrNoKeys
 	}
+	earlier := r.begun()
 	known, err := r.at(ctx, waitAfter)
 	key, found := known.find(presented)
 	if !found && presented != "" {
 		known, err = r.at(ctx, refreshPause)
+		key, found = known.find(presented)
+	}
+	if !found && err != nil && (known == nil || known.Ever && presented != "") {
+		r.awaitAfter(ctx, earlier)
+		r.mu.Lock()
+		known, err = r.cached(0)
+		r.mu.Unlock()
 		key, found = known.find(presented)
 	}
 	switch {
@@ -86,21 +99,40 @@ func (r *Ring) Reload(ctx context.Context) {
 	if r == nil {
 		return
 	}
-	changed := time.Now()
-	for fresh := false; !fresh && ctx.Err() == nil; {
-		r.mu.Lock()
-		if r.refreshing == nil && r.began.Before(changed) {
+	r.awaitAfter(ctx, r.begun())
+}
+
+// begun returns the number of refreshes that have started.
+func (r *Ring) begun() int {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.refreshing != nil {
+		return r.ended + 1
+	}
+	return r.ended
+}
+
+// awaitAfter waits until more than n refreshes have ended, and starts one if necessary.
+func (r *Ring) awaitAfter(ctx context.Context, n int) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for r.ended <= n && ctx.Err() == nil {
+		var paused <-chan time.Time
+		switch pause := retryPause - time.Since(r.began); {
+		case r.refreshing != nil:
+		case r.failed != nil && pause > 0:
+			paused = time.After(pause)
+		default:
 			r.refresh() //nolint:contextcheck // shared with other callers
 		}
 		refreshing := r.refreshing
-		fresh = !r.began.Before(changed)
 		r.mu.Unlock()
-		if refreshing != nil {
-			select {
-			case <-refreshing:
-			case <-ctx.Done():
-			}
+		select {
+		case <-refreshing:
+		case <-paused:
+		case <-ctx.Done():
 		}
+		r.mu.Lock()
 	}
 }
 
@@ -132,6 +164,11 @@ func (r *Ring) at(ctx context.Context, most time.Duration) (*Known, error) {
 		}
 		r.mu.Lock()
 	}
+	return r.cached(most)
+}
+
+// cached is like at, but starts no refresh. The caller must hold the lock.
+func (r *Ring) cached(most time.Duration) (*Known, error) {
 	switch {
 	case r.age() < most:
 		return r.known, nil
@@ -165,6 +202,7 @@ func (r *Ring) refresh() {
 			r.known, r.seen = &known, began
 		}
 		r.refreshing = nil
+		r.ended++
 		close(done)
 	}()
 }

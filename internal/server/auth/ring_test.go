@@ -179,6 +179,63 @@ func TestRevokedKeyDoesNotOutliveAnOutage(t *testing.T) {
 	})
 }
 
+// The readiness check has its own connection, so it can succeed at any moment after a read of the keys has failed.
+func TestRequestAfterAnOutageGetsNoEarlierError(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		cached    bool
+		hangs     time.Duration
+		presented string
+		want      error
+	}{
+		"first read":             {presented: "ann"},
+		"first read hangs":       {presented: "ann", hangs: time.Minute},
+		"no key":                 {want: ErrUnknownKey},
+		"no key while one hangs": {want: ErrUnknownKey, hangs: time.Minute},
+		"new key":                {cached: true, presented: "ann"},
+		"wrong key":              {cached: true, presented: "eve", want: ErrUnknownKey},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, func(t *testing.T, d *table, r *Ring) {
+				if c.cached {
+					d.store("bob")
+					r.Reload(t.Context())
+					time.Sleep(waitAfter)
+				}
+				d.respondWith(errors.New("away"), c.hangs)
+				impatient, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+				defer cancel()
+				_, err := r.Find(impatient, "ann")
+				require.Error(t, err)
+
+				d.store("ann")
+				d.respondWith(nil, 0)
+				_, err = r.Find(t.Context(), c.presented)
+				require.ErrorIs(t, err, c.want)
+			})
+		})
+	}
+}
+
+func TestRequestsShareTheReadsDuringAnOutage(t *testing.T) {
+	inBubble(t, func(t *testing.T, d *table, r *Ring) {
+		errDown := errors.New("away")
+		d.respondWith(errDown, 0)
+		errs := make(chan error, 1000)
+		for range cap(errs) {
+			go func() {
+				_, err := r.Find(t.Context(), "ann")
+				errs <- err
+			}()
+			time.Sleep(time.Millisecond)
+		}
+		for range cap(errs) {
+			require.ErrorIs(t, <-errs, errDown)
+		}
+		require.LessOrEqual(t, d.counted(), 11)
+	})
+}
+
 func TestExpiredKeyIsRejected(t *testing.T) {
 	inBubble(t, func(t *testing.T, d *table, r *Ring) {
 		d.known = Known{Ever: true, Keys: []Key{Stored("ann", "", []string{"read"}, apikey.Hash("ann"), time.Now().Add(time.Second))}}
