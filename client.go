@@ -15,6 +15,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/internal/base/apikey"
+	"github.com/notifyq/notifyq/internal/base/guard"
 	"github.com/notifyq/notifyq/internal/base/keyring"
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/diagnose"
@@ -87,8 +88,8 @@ type ClientConfig struct {
 	TenantWebhooks *TenantWebhooks
 }
 
-// Client schedules notifications and queries and manages jobs. It is safe for concurrent use. It opens no connections
-// outside its pools and does not need to be closed.
+// Client schedules notifications and queries and manages jobs. It is safe for concurrent use. It does not need to be
+// closed. It opens no connections outside its pools, except as [Client.Wake] describes.
 type Client struct {
 	pool     *pgxpool.Pool
 	store    *store.Store
@@ -106,6 +107,9 @@ type Client struct {
 	channels *diagnose.ChannelCache
 	reports  *reportCommits
 	servers  *replica.Reads // routes reads to the replica or the primary
+
+	background *dbpool.Background // for work on pool that no caller waits for
+	hooked     bool               // see dbpool.HasAcquireHook
 
 	senderCache *sender.Cache
 	senders     map[string][]string // stored lists by tenant; set only by withSenders
@@ -135,6 +139,7 @@ func NewClient(pool *pgxpool.Pool, cfg ClientConfig) (*Client, error) {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.Default()
 	}
+	cfg.Logger = guard.Logger(cfg.Logger)
 	ownKeys := cfg.RecipientKey != nil
 	if !ownKeys {
 		cfg.RecipientKey = func(_ Channel, recipient string) string { return recipient }
@@ -160,13 +165,15 @@ func NewClient(pool *pgxpool.Pool, cfg ClientConfig) (*Client, error) {
 		return nil, err
 	}
 	c := &Client{pool: pool, store: newStore(cfg.Schema), cfg: cfg, log: cfg.Logger, ownKeys: ownKeys, keys: keys}
+	c.background, c.hooked = dbpool.NewBackground(pool, c.log), dbpool.HasAcquireHook(pool) || dbpool.HasAcquireHook(cfg.Reads)
 	c.wakers, c.relays = c.newWakers(store.KindJobs), c.newWakers(store.KindEvents)
 	c.redrives = c.newWakers(store.KindRedrives)
 	c.registrations = new(atomic.Int32)
-	c.senderCache = &sender.Cache{Store: c.store}
+	c.senderCache = &sender.Cache{Store: c.store, Disabled: c.hooked}
 	c.packer, c.workers = new(content.Packer), engine.NewLocalWorkers()
 	c.producer = producer.New(producer.Config{
 		Store: c.store, Pool: pool, Workers: c.workers, Wake: c.wakers.wake, Horizon: Horizon,
+		Logger: c.log, Background: c.background, Unshared: c.hooked,
 		PayloadLimit: func(channel string) int { return c.PayloadLimit(Channel(channel)) },
 		Invalid:      invalid, ErrKeyReused: ErrKeyReused, ErrBacklogFull: ErrBacklogFull,
 	})
@@ -233,9 +240,16 @@ func (c *Client) wholeOutbox() error {
 //
 // Wake does not block. It directly wakes workers and relays configured with this client, and reaches other processes
 // with a NOTIFY on the client's pool. Calls are coalesced. If the NOTIFY fails, polling still finds the work.
+//
+// Wake has no context for a pool's PrepareConn or BeforeAcquire hook, so it first tries such a hook on a temporary connection.
+// If the hook fails there, Wake reaches only this process. Use [Client.WakeTx] with such a pool.
 func (c *Client) Wake() {
-	c.wakers.wake()
-	c.relays.wake()
+	c.wakers.wakeHere()
+	c.relays.wakeHere()
+	c.background.WithoutContext(func(ctx context.Context) {
+		c.wakers.others.Trigger(ctx)
+		c.relays.others.Trigger(ctx)
+	})
 }
 
 // WakeTx is like [Client.Wake] but takes effect when tx commits, even if the process exits right afterwards. It has no
@@ -263,7 +277,7 @@ func (c *Client) wakeIn(ctx context.Context, tx callerTx) error {
 
 // wakers wakes the loops for one kind of work, first in this process and then in others.
 type wakers struct {
-	others *listen.Throttle
+	others *listen.Notifier
 
 	mu    sync.Mutex
 	funcs map[int]func()
@@ -274,7 +288,7 @@ func (c *Client) newWakers(kind string) *wakers {
 	return &wakers{
 		funcs: make(map[int]func()),
 		others: listen.NewNotifier(kind, c.log, func(ctx context.Context, kind string) error {
-			return c.store.Notify(ctx, c.pool, kind)
+			return c.background.Do("NOTIFY", func() error { return c.store.Notify(ctx, c.pool, kind) })
 		}),
 	}
 }
@@ -292,13 +306,17 @@ func (w *wakers) add(f func()) (remove func()) {
 	}
 }
 
-func (w *wakers) wake() {
+func (w *wakers) wake(ctx context.Context) {
+	w.wakeHere()
+	w.others.Trigger(ctx)
+}
+
+func (w *wakers) wakeHere() {
 	w.mu.Lock()
+	defer w.mu.Unlock()
 	for _, f := range w.funcs {
 		f()
 	}
-	w.mu.Unlock()
-	w.others.Trigger()
 }
 
 // Read routing. Writes, and the reads they depend on, always use the primary.

@@ -144,7 +144,7 @@ func (c *Client) Explain(ctx context.Context, id uuid.UUID) (Explanation, error)
 }
 
 func (c *Client) diagnose() diagnose.Reader {
-	return diagnose.Reader{Store: c.store, Pool: c.pool, Tenant: c.tenant}
+	return diagnose.Reader{Store: c.store, Pool: c.pool, Tenant: c.tenant, Logger: c.log}
 }
 
 // Hold describes a set of a channel's jobs that workers are holding back or slowing down.

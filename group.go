@@ -181,10 +181,10 @@ func (g Group) change(ctx context.Context, tx callerTx, change store.GroupAction
 		done: func(done groupChange) {
 			c.log.Info("group.changed", "action", string(change), "actor", op.Actor)
 			if change == store.ResumeGroup {
-				c.wakers.wake()
+				c.wakers.wake(ctx)
 			}
 			if done.More {
-				c.redrives.wake()
+				c.redrives.wake(ctx)
 			}
 		},
 	})

@@ -45,7 +45,9 @@ type foundJob struct {
 	by  replica.Server
 }
 
-func newReads(c *Client) *reads { return &reads{Run: c.readTogether} }
+func newReads(c *Client) *reads {
+	return &reads{Run: c.readTogether, Name: "Get", Logger: c.log, Unshared: c.hooked}
+}
 
 // readTogether completes each call with its job or ErrNotFound. Jobs missing on the replica are read from the primary.
 func (c *Client) readTogether(ctx context.Context, calls []*groupcommit.Call[uuid.UUID, foundJob]) (separate []*groupcommit.Call[uuid.UUID, foundJob]) {

@@ -446,7 +446,7 @@ func perform[T any](ctx context.Context, c *Client, tx callerTx, a action[T]) (T
 		report(result)
 	}
 	if err == nil && a.wakes != nil {
-		a.wakes.wake()
+		a.wakes.wake(ctx)
 	}
 	return result, err
 }

@@ -407,7 +407,7 @@ func (c *Client) redriveEvents(ctx context.Context, f store.ParkedFilter, limit 
 	done.Remaining = c.store.EventsLeft(ctx, c.pool, f)
 	c.log.Info("events.redriven", "endpoint", f.Endpoint, "retried", done.Retried, "remaining", done.Remaining, "actor", op.Actor)
 	if done.Retried > 0 {
-		c.relays.wake()
+		c.relays.wake(ctx)
 	}
 	return done, last, nil
 }

@@ -272,7 +272,7 @@ func (ps Policies) changed(ctx context.Context, name string, op Operation) {
 	if woken, err := category.SweepFrom(name).Step(ctx, c.store, c.pool); err != nil {
 		c.log.Warn("policy.sweep_failed", "error", store.Describe(err))
 	} else if woken > 0 {
-		c.wakers.wake()
+		c.wakers.wake(ctx)
 	}
 }
 

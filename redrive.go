@@ -98,7 +98,7 @@ func (c *Client) RedriveMany(ctx context.Context, p RedriveParams) (Redriven, er
 	c.log.Info("jobs.redriven", "status", cmp.Or(p.Status, StatusDeadLettered), "retried", done.Retried, "remaining", done.Remaining,
 		"byRecipient", p.Recipient != "", "actor", p.Operation.Actor)
 	if done.Retried > 0 {
-		c.wakers.wake()
+		c.wakers.wake(ctx)
 	}
 	return done, nil
 }
@@ -405,7 +405,7 @@ func (c *Client) changeRedrive(ctx context.Context, id uuid.UUID, to RedriveStat
 				c.log.Info("redrive.changed", "redriveId", id, "state", to, "done", r.Done, "actor", op.Actor)
 			}
 			if to == RedriveRunning {
-				c.redrives.wake()
+				c.redrives.wake(ctx)
 			}
 		},
 	})

@@ -14,6 +14,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/notifyq/notifyq/internal/base/guard"
 	"github.com/notifyq/notifyq/internal/base/keyring"
 	"github.com/notifyq/notifyq/internal/base/registration"
 	"github.com/notifyq/notifyq/internal/base/timing"
@@ -130,6 +131,7 @@ func (cfg RelayConfig) withDefaults() RelayConfig {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.Default()
 	}
+	cfg.Logger = guard.Logger(cfg.Logger)
 	if cfg.Concurrency == 0 {
 		cfg.Concurrency = cmp.Or(onlyEndpoint(cfg.Publisher).Concurrency, 500)
 	}
@@ -184,7 +186,7 @@ func (r *Relay) run(ctx context.Context, config func(own *pgxpool.Pool) relay.Co
 	if !r.started.CompareAndSwap(false, true) {
 		return invalid("Relay", "must be run only once")
 	}
-	own, err := dbpool.OwnPool(ctx, r.pool, 2)
+	own, err := dbpool.GuardedPool(ctx, r.pool, 2, r.log)
 	if err != nil {
 		return err
 	}

@@ -167,7 +167,7 @@ func (c *Client) RecordReports(ctx context.Context, reports []Report) (total Rec
 		return total, databaseError("record reports", err)
 	}
 	if total = countRecorded(batch); total.Settled > 0 || c.cfg.ReportEvents && total.Stored > 0 {
-		c.relays.wake()
+		c.relays.wake(ctx)
 	}
 	return total, nil
 }
@@ -250,9 +250,12 @@ type (
 )
 
 func newReportCommits(c *Client) *reportCommits {
-	return &reportCommits{Run: c.commitReportCalls, Alone: func(ctx context.Context, call *reportCall) {
-		call.Result, call.Err = c.commitReports(ctx, call.Request)
-	}}
+	return &reportCommits{
+		Run: c.commitReportCalls, Name: "RecordReports", Logger: c.log, Unshared: c.hooked,
+		Alone: func(ctx context.Context, call *reportCall) {
+			call.Result, call.Err = c.commitReports(ctx, call.Request)
+		},
+	}
 }
 
 func (c *Client) commitReportCalls(ctx context.Context, calls []*reportCall) (separate []*reportCall) {

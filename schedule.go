@@ -110,7 +110,7 @@ func (c *Client) scheduleIn(ctx context.Context, tx callerTx, ns []Notification)
 			}
 			results, err := b.StoreIn(ctx, q)
 			if err == nil && tx != nil {
-				b.WakeAfterCommit() //nolint:contextcheck // the commit comes after this call has returned
+				b.WakeAfterCommit(ctx)
 			}
 			return c.allScheduled(results, err)
 		},

@@ -147,7 +147,7 @@ func (w *Worker) openPool(ctx context.Context, conns int32) (*pgxpool.Pool, func
 	if testmode.Get(&w.cfg).SharePool {
 		return w.pool, func() {}, nil
 	}
-	pool, err := dbpool.OwnPool(ctx, w.pool, conns)
+	pool, err := dbpool.GuardedPool(ctx, w.pool, conns, w.log)
 	return pool, func() { dbpool.ClosePool(pool, time.Second) }, err
 }
 
@@ -187,12 +187,13 @@ func (w *Worker) detectEngine(ctx context.Context, own *pgxpool.Pool) {
 func (w *Worker) work(ctx context.Context, own *pgxpool.Pool) error {
 	notify := dbpool.Notifier(w.backgroundCall, w.store, own)
 	events := listen.NewNotifier(store.KindEvents, w.log, notify)
+	notifyRelays := func() { events.Trigger(ctx) }
 	loads, closeLoads, err := w.openPool(ctx, engine.LoadConnections)
 	if err != nil {
 		return err
 	}
 	defer closeLoads()
-	cfg := w.engineConfig(own, events)
+	cfg := w.engineConfig(own, notifyRelays)
 	cfg.LoadPool, cfg.PayloadMemory = loads, w.cfg.PayloadMemoryBytes
 	if cfg.AdmitPool = own; len(w.cfg.RateLimits) == 0 {
 		// Deliveries wait for admissions and suppression lookups, which therefore must not queue behind claims and
@@ -203,7 +204,7 @@ func (w *Worker) work(ctx context.Context, own *pgxpool.Pool) error {
 		}
 		defer closeAdmit()
 	}
-	requests := w.requestEvents(&cfg, events)
+	requests := w.requestEvents(&cfg, notifyRelays)
 	if requests != nil && requests.Start(ctx) != nil {
 		return nil // stopped before it started
 	}
@@ -243,7 +244,7 @@ func drainError(stuck []uuid.UUID, unrecorded int) error {
 }
 
 // requestEvents returns the task that writes request events, or nil without the option. It makes the engine wake the task.
-func (w *Worker) requestEvents(cfg *engine.Config, events *listen.Throttle) *maintenance.RequestEvents {
+func (w *Worker) requestEvents(cfg *engine.Config, notifyRelays func()) *maintenance.RequestEvents {
 	if !w.cfg.RequestEvents {
 		return nil
 	}
@@ -256,7 +257,7 @@ func (w *Worker) requestEvents(cfg *engine.Config, events *listen.Throttle) *mai
 	}
 	return &maintenance.RequestEvents{
 		Store: w.store, Pool: cfg.Pool, Logger: w.log, Every: w.cfg.PollInterval, Wake: wake,
-		Outbox: w.cfg.usesOutbox(), Written: func() { w.eventsWritten(events) },
+		Outbox: w.cfg.usesOutbox(), Written: func() { w.eventsWritten(notifyRelays) },
 	}
 }
 
@@ -278,14 +279,14 @@ func publishRequests(ctx context.Context, r *maintenance.RequestEvents) (end fun
 }
 
 // eventsWritten wakes the relays, in this process if they run here.
-func (w *Worker) eventsWritten(others *listen.Throttle) {
+func (w *Worker) eventsWritten(notifyRelays func()) {
 	if w.tenantRelay != nil {
 		w.tenantRelay.Relay.wake() // only if it has started
 	}
 	if w.relay != nil {
 		w.relay.wake()
 	} else if w.cfg.usesOutbox() {
-		others.Trigger()
+		notifyRelays()
 	}
 }
 
@@ -358,7 +359,7 @@ func (w *Worker) listen(ctx context.Context, own *pgxpool.Pool, notify func(ctx 
 	return wait
 }
 
-func (w *Worker) engineConfig(own *pgxpool.Pool, events *listen.Throttle) engine.Config {
+func (w *Worker) engineConfig(own *pgxpool.Pool, notifyRelays func()) engine.Config {
 	test := testmode.Get(&w.cfg)
 	cooldown := cmp.Or(test.Cooldown, breaker.DefaultCooldown.First)
 	cfg := engine.Config{
@@ -389,7 +390,7 @@ func (w *Worker) engineConfig(own *pgxpool.Pool, events *listen.Throttle) engine
 		cfg.Resolve = w.hooks.Resolve
 	}
 	w.hooks.Hooks = cfg.Hooks()
-	cfg.Recorded = func() { w.eventsWritten(events) }
+	cfg.Recorded = func() { w.eventsWritten(notifyRelays) }
 	for channel, p := range w.cfg.Providers {
 		cfg.Channels = append(cfg.Channels, w.channelConfig(channel, p))
 	}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/notifyq/notifyq/internal/base/guard"
 	"github.com/notifyq/notifyq/internal/base/registration"
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/engine/testmode"
@@ -255,6 +256,7 @@ func (cfg WorkerConfig) withDefaults() (WorkerConfig, error) {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.Default()
 	}
+	cfg.Logger = guard.Logger(cfg.Logger)
 	if cfg.Concurrency < 1 {
 		return cfg, invalid("Concurrency", "must be between 1 and 10,000")
 	}

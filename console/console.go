@@ -28,6 +28,8 @@ import (
 	"strings"
 
 	"github.com/notifyq/notifyq"
+
+	"github.com/notifyq/notifyq/internal/base/guard"
 )
 
 // Options configures a [Handler].
@@ -74,6 +76,7 @@ func Handler(client *notifyq.Client, o Options) http.Handler {
 	if o.Logger == nil {
 		o.Logger = slog.Default()
 	}
+	o.Logger = guard.Logger(o.Logger)
 	s := &site{client: client, options: o, pages: parsePages(), mux: http.NewServeMux(), shared: newShared(client, o.Logger)}
 	for _, origin := range o.Origins {
 		if err := s.cross.AddTrustedOrigin(origin); err != nil {
@@ -96,7 +99,7 @@ type site struct {
 	pages   pages
 	mux     *http.ServeMux
 	cross   http.CrossOriginProtection
-	shared  *shared
+	shared  *shared // use request.cache to read it
 }
 
 // routes maps patterns to handlers. GET requests never change anything.

@@ -50,7 +50,7 @@ func (c *counts) latest(ctx context.Context) part[notifyq.Stats] {
 
 func (c *counts) refresh(ctx context.Context) {
 	started := time.Now()
-	counted := loadOne(ctx, c.log, c.query)
+	counted := loadInBackground(ctx, c.log, c.query)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !counted.Unavailable {

@@ -19,7 +19,7 @@ func (s *site) endpoints(req *request) error {
 	if o.down {
 		return errDatabase
 	}
-	stats := s.shared.counts.latest(req.ctx())
+	stats := req.cache().counts.latest(req.ctx())
 	all := make([]endpoint, len(o.Endpoints.Value))
 	for i, status := range o.Endpoints.Value {
 		all[i] = endpoint{status}

@@ -47,7 +47,7 @@ func (s *site) latestFailures(req *request) part[notifyq.Failures] {
 	if req.viewer.Tenant != nil {
 		return loadFailures(req.ctx(), req.client, s.options.Logger)
 	}
-	return s.shared.failures.latest(req.ctx())
+	return req.cache().failures.latest(req.ctx())
 }
 
 func loadFailures(ctx context.Context, client *notifyq.Client, log *slog.Logger) part[notifyq.Failures] {

@@ -43,7 +43,7 @@ func (s *site) home(req *request) error {
 	case req.viewer.Tenant != nil:
 		page.Stats = loadOne(req.ctx(), s.options.Logger, req.client.Stats)
 	default:
-		page.Stats, page.Outcomes = s.shared.counts.latest(req.ctx()), s.shared.outcomes[page.Range].latest(req.ctx())
+		page.Stats, page.Outcomes = req.cache().counts.latest(req.ctx()), req.cache().outcomes[page.Range].latest(req.ctx())
 	}
 	page.addChannels(page.channelRows(req.viewer), time.Now())
 	req.render(status, "home", "Overview", page)

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
+
+	"github.com/notifyq/notifyq/internal/intake/core"
 )
 
 // overviewAge is how long an overview is cached.
@@ -47,7 +49,15 @@ func (req *request) overview() *overview {
 	if req.viewer.Tenant != nil {
 		return checkHealth(req.ctx(), req.client, req.options.Logger)
 	}
-	return req.shared.overview.latest(req.ctx())
+	return req.cache().overview.latest(req.ctx())
+}
+
+// cache returns the data that operators share. If the pool's hook may select what a request sees, each request loads its own.
+func (req *request) cache() *shared {
+	if core.Of(req.client).Hooked {
+		return newShared(req.client, req.options.Logger)
+	}
+	return req.shared
 }
 
 // shared caches the data that is the same for all operators, because many of them reload it during an incident.

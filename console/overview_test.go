@@ -1,8 +1,10 @@
 package console
 
 import (
+	"bytes"
 	"context"
 	"log/slog"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -59,6 +61,21 @@ func TestPageLimitsConcurrentQueries(t *testing.T) {
 		require.EqualValues(t, maxConcurrentLoads, concurrent)
 		require.EqualValues(t, len(parts), started.Load())
 	})
+}
+
+func TestPanicInABackgroundQueryMakesItsPartUnavailable(t *testing.T) {
+	t.Parallel()
+	var logged bytes.Buffer
+	log := slog.New(slog.NewTextHandler(&logged, nil))
+	query := func(context.Context) (notifyq.Stats, error) { panic("canary") }
+	var p part[notifyq.Stats]
+	g := newLoader(log)
+	load(t.Context(), g, &p, query)
+	g.wait()
+	require.True(t, p.Unavailable)
+	synctest.Test(t, func(t *testing.T) { require.True(t, newCounts(query, log).latest(t.Context()).Unavailable) })
+	require.Equal(t, 2, strings.Count(logged.String(), "panic.recovered"))
+	require.NotContains(t, logged.String(), "canary")
 }
 
 func TestCountsKeepTheirAgeWhenRefreshFails(t *testing.T) {

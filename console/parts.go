@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
+
+	"github.com/notifyq/notifyq/internal/base/guard"
 )
 
 // part holds the data for one section of a page. If its query fails or times out, Unavailable is set and the page
@@ -40,6 +42,13 @@ func loadOne[T any](ctx context.Context, log *slog.Logger, query func(ctx contex
 	return p
 }
 
+// loadInBackground is loadOne for the console's own goroutines, where net/http does not recover from a panic.
+func loadInBackground[T any](ctx context.Context, log *slog.Logger, query func(ctx context.Context) (T, error)) part[T] {
+	p := part[T]{Unavailable: true}
+	guard.Run(log, "console", func() { p = loadOne(ctx, log, query) })
+	return p
+}
+
 func logMissing(log *slog.Logger, err error) {
 	if err != nil && !errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, context.Canceled) {
 		log.Error("console.part_missing", "error", err)
@@ -63,7 +72,7 @@ func newLoader(log *slog.Logger) *loader {
 // load starts loading a part. Waiting for a slot counts toward its timeout.
 func load[T any](ctx context.Context, g *loader, into *part[T], query func(ctx context.Context) (T, error)) {
 	g.group.Go(func() {
-		*into = loadOne(ctx, g.log, func(ctx context.Context) (T, error) {
+		*into = loadInBackground(ctx, g.log, func(ctx context.Context) (T, error) {
 			g.slots <- struct{}{}
 			defer func() { <-g.slots }()
 			return query(ctx)

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/notifyq/notifyq/internal/base/guard"
 )
 
 // progressEvery is the interval between progress log messages. Tests shorten it.
@@ -20,7 +22,7 @@ const progressSQL = `
 func logProgress(ctx context.Context, conn *pgx.Conn, opts Options, s step) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	cfg, builder, done := conn.Config(), conn.PgConn().PID(), make(chan struct{})
-	go func() {
+	go guard.Run(guard.Logger(opts.Logger), "migration progress", func() {
 		defer close(done)
 		if sleep(ctx, progressEvery) != nil {
 			return
@@ -41,7 +43,7 @@ func logProgress(ctx context.Context, conn *pgx.Conn, opts Options, s step) (sto
 				return
 			}
 		}
-	}()
+	})
 	return func() {
 		cancel()
 		<-done

@@ -86,7 +86,7 @@ func (c *Client) Notify(ctx context.Context, n Notice) (Result, error) {
 		return Result{}, err
 	}
 	if !c.joined() && len(f.jobIDs) > 0 {
-		c.queue.Wake()
+		c.core.Wake(ctx)
 	}
 	return f.result(ctx), nil
 }

@@ -13,6 +13,8 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/notifyq/notifyq/internal/base/guard"
+	"github.com/notifyq/notifyq/internal/postgres/dbpool"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -54,6 +56,7 @@ type summary struct {
 
 // listener is one stream. It holds only the latest summary, so a slow client cannot delay the others.
 type listener struct {
+	ctx    context.Context // of its request, for the pool's hooks
 	latest chan summary
 	last   *summary
 }
@@ -68,11 +71,12 @@ func (h *hub) join(ctx context.Context, c *Client, ref uuid.UUID) (*listener, er
 	case h.open >= maxStreams:
 		return nil, &refusal{status: http.StatusServiceUnavailable, code: "overloaded", detail: "The server has too many open streams."}
 	}
-	l := &listener{latest: make(chan summary, 1)}
+	l := &listener{ctx: ctx, latest: make(chan summary, 1)}
 	h.users[ref] = append(h.users[ref], l)
 	if h.open++; h.stop == nil {
-		ctx, h.stop = context.WithCancel(context.WithoutCancel(ctx))
-		go h.poll(ctx, c)
+		var polling context.Context // outlives this stream, so it must not keep its context
+		polling, h.stop = context.WithCancel(context.Background())
+		go h.poll(polling, c) //nolint:contextcheck // each query has the values of an open stream
 	}
 	return l, nil
 }
@@ -109,14 +113,10 @@ func (h *hub) shutdown(r *http.Request) <-chan struct{} {
 func (h *hub) poll(ctx context.Context, c *Client) {
 	ticker := time.NewTicker(h.pollEvery)
 	defer ticker.Stop()
+	hooked := dbpool.HasAcquireHook(c.pool)
 	for failing := false; ; {
-		h.mu.Lock()
-		refs := slices.Collect(maps.Keys(h.users))
-		h.mu.Unlock()
-		found, err := c.summaries(ctx, refs)
-		if err == nil {
-			h.publish(ctx, refs, found)
-		} else if !failing && ctx.Err() == nil {
+		err := guard.Call(c.core.Log, "streams", func() error { return h.update(ctx, c, hooked) })
+		if err != nil && !failing && ctx.Err() == nil {
 			c.core.Log.WarnContext(ctx, "users.task_failed", "task", "streams", "error", err)
 		}
 		failing = err != nil
@@ -126,6 +126,50 @@ func (h *hub) poll(ctx context.Context, c *Client) {
 		case <-ticker.C:
 		}
 	}
+}
+
+// update reads and publishes every stream's summary. If the pool has a hook, row-level security may hide a user from another
+// stream's context. A user then counts as erased only if the query had the context of the user's own stream.
+func (h *hub) update(ctx context.Context, c *Client, hooked bool) error {
+	h.mu.Lock()
+	refs := slices.Collect(maps.Keys(h.users))
+	h.mu.Unlock()
+	for len(refs) > 0 && ctx.Err() == nil {
+		request := h.requestOf(refs[0])
+		if request == nil {
+			refs = refs[1:]
+			continue
+		}
+		call, cancel := context.WithCancel(context.WithoutCancel(request))
+		stop := context.AfterFunc(ctx, cancel)
+		found, err := c.summaries(call, refs) //nolint:contextcheck // it ends with ctx
+		stop()
+		cancel()
+		if err != nil {
+			return err
+		}
+		var known, hidden []uuid.UUID
+		for i, ref := range refs {
+			if hooked && i > 0 && !found[ref].exists {
+				hidden = append(hidden, ref)
+			} else {
+				known = append(known, ref)
+			}
+		}
+		h.publish(ctx, known, found)
+		refs = hidden
+	}
+	return nil
+}
+
+// requestOf returns the context of one of a user's streams, or nil if all have ended.
+func (h *hub) requestOf(ref uuid.UUID) context.Context {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if streams := h.users[ref]; len(streams) > 0 {
+		return streams[0].ctx
+	}
+	return nil
 }
 
 func (h *hub) publish(ctx context.Context, refs []uuid.UUID, found map[uuid.UUID]summary) {

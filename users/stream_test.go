@@ -166,6 +166,35 @@ func TestAStreamEndsWhenItsTokenExpires(t *testing.T) {
 	s.awaitOpenStreams(0)
 }
 
+func TestStreamsUseTheirOwnContextsUnderRowLevelSecurity(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, inboxOnly)
+	require.NoError(t, s.all.ForTenant("other").Put(s.ctx, User{ID: "bob"}))
+	_, err := s.pool.Exec(s.ctx, s.qualify(`
+		alter table @users enable row level security;
+		create policy own on @users using (tenant = current_setting('app.tenant'))`))
+	require.NoError(t, err)
+	type tenantKey struct{}
+	cfg := s.pool.Config()
+	cfg.PrepareConn = func(ctx context.Context, conn *pgx.Conn) (bool, error) {
+		_, err := conn.Exec(ctx, `select set_config('role', 'pg_read_all_data', false), set_config('app.tenant', $1, false)`, ctx.Value(tenantKey{}))
+		return true, err
+	}
+	c := *s.all
+	c.pool, err = pgxpool.NewWithConfig(s.ctx, cfg)
+	require.NoError(t, err)
+	defer c.pool.Close()
+
+	for _, tenant := range []string{"acme", "other"} {
+		var ref uuid.UUID
+		require.NoError(t, s.pool.QueryRow(s.ctx, s.qualify(`select ref from @users where tenant = $1`), tenant).Scan(&ref))
+		l, err := s.streams.join(context.WithValue(s.ctx, tenantKey{}, tenant), &c, ref)
+		require.NoError(t, err)
+		defer s.streams.leave(ref, l)
+		require.True(t, (<-l.latest).exists, "the stream of %s's user ends as if the user were erased", tenant)
+	}
+}
+
 func TestOpenStreamsAreLimited(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, inboxOnly)

@@ -9,6 +9,7 @@ package diagnose
 
 import (
 	"fmt"
+	"log/slog"
 	"strings"
 	"time"
 
@@ -24,6 +25,8 @@ type Reader struct {
 	Pool  *pgxpool.Pool
 	// Tenant is set if the result is for a tenant, who must not learn about other tenants, operators or workers.
 	Tenant *string
+	// Logger records a panic during a health check. Only Health needs it.
+	Logger *slog.Logger
 }
 
 // Stored values that the rules read. The root package has their public constants.

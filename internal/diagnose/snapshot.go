@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/notifyq/notifyq/internal/base/guard"
 	"github.com/notifyq/notifyq/internal/base/registration"
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/policy/tenant"
@@ -85,7 +86,13 @@ func (r Reader) snapshot(ctx context.Context, p HealthParams) (*snapshot, error)
 	}
 	run(others[:1]) // first, because it reads the clock and can explain why later checks block
 	var running sync.WaitGroup
-	running.Go(func() { run(queue) })
+	running.Go(func() {
+		if err := guard.Call(r.Logger, "Health", func() error { run(queue); return nil }); err != nil {
+			for i := range queue {
+				queue[i].err = err
+			}
+		}
+	})
 	run(others[1:])
 	running.Wait()
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/notifyq/notifyq/internal/base/guard"
 	"github.com/notifyq/notifyq/internal/intake/fingerprint"
 	"github.com/notifyq/notifyq/internal/postgres/dbpool"
 	"github.com/notifyq/notifyq/internal/store"
@@ -62,7 +63,7 @@ func (b *Batch) Commit(ctx context.Context) ([]Result, error) {
 		return nil, err
 	}
 	if b.due != uuid.Nil {
-		b.p.cfg.Wake()
+		b.p.cfg.Wake(ctx)
 	}
 	return b.results, nil
 }
@@ -79,9 +80,9 @@ func (b *Batch) StoreIn(ctx context.Context, tx store.Querier) ([]Result, error)
 }
 
 // WakeAfterCommit wakes workers once the transaction of [Batch.StoreIn] has committed, if it stored due jobs.
-func (b *Batch) WakeAfterCommit() {
+func (b *Batch) WakeAfterCommit(ctx context.Context) {
 	if b.due != uuid.Nil {
-		b.p.commits.watch(b.due)
+		b.p.commits.watch(ctx, b.due)
 	}
 }
 
@@ -164,7 +165,11 @@ func (b *Batch) insert(ctx context.Context, tx store.Querier, lockWait time.Dura
 	if handoff == nil {
 		return b.insertCommitted(ctx, store.Handoff{}, lockWait)
 	}
-	inserted, err := b.insertCommitted(ctx, handoff.To, sharedLockWait) // short wait: worker capacity is reserved
+	var inserted []store.Inserted
+	err := guard.Call(b.p.cfg.Logger, "Schedule", func() (err error) { // a panic would leave the worker's capacity reserved
+		inserted, err = b.insertCommitted(ctx, handoff.To, sharedLockWait) // short wait, for the same reason
+		return err
+	})
 	handoff.Finish(b.jobs, b.indexes, inserted, err)
 	if isLockTimeout(err) { // retry without holding worker capacity
 		return b.insertCommitted(ctx, store.Handoff{}, lockWait)

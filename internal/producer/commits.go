@@ -18,6 +18,8 @@ const (
 	maxWatched = 64
 	// firstCheck is the time that a short transaction needs to commit.
 	firstCheck = time.Millisecond
+	// backoff spaces the checks by at least this fraction of the newest job's age, so that a rollback causes few of them.
+	backoff = 10
 )
 
 // commitWatcher wakes workers when callers' transactions commit. A NOTIFY in those transactions would serialize their
@@ -25,10 +27,11 @@ const (
 // watches a job.
 type commitWatcher struct {
 	committed func(ctx context.Context, ids []uuid.UUID) ([]uuid.UUID, error)
-	wake      func()
+	wake      func(ctx context.Context)
 
 	mu      sync.Mutex
 	jobs    []watchedJob // oldest first
+	turn    int          // checks since the newest job was added
 	running bool
 	pace    timing.Pace // used only by run
 }
@@ -36,45 +39,63 @@ type commitWatcher struct {
 type watchedJob struct {
 	id    uuid.UUID
 	since time.Time
+	ctx   context.Context // of the call that stored it, for the pool's hooks
 }
 
 // watch does not block.
-func (w *commitWatcher) watch(id uuid.UUID) {
+func (w *commitWatcher) watch(ctx context.Context, id uuid.UUID) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if len(w.jobs) == maxWatched {
 		w.jobs = slices.Delete(w.jobs, 0, 1)
 	}
-	if w.jobs = append(w.jobs, watchedJob{id, time.Now()}); !w.running {
+	w.turn = 0
+	if w.jobs = append(w.jobs, watchedJob{id, time.Now(), context.WithoutCancel(ctx)}); !w.running {
 		w.running = true
-		go w.run()
+		go w.run() //nolint:contextcheck // each job has its own
 	}
 }
 
 func (w *commitWatcher) run() {
+	var checkedAt time.Time
 	for wait := firstCheck; wait > 0; {
 		time.Sleep(max(wait, time.Until(w.pace.Next())))
-		w.pace.Take(time.Now())
-		wait = w.forget(w.check())
+		var done []uuid.UUID
+		if time.Since(checkedAt) >= w.newestAge()/backoff {
+			checkedAt = time.Now()
+			w.pace.Take(checkedAt)
+			done = w.check()
+		}
+		wait = w.forget(done)
 	}
 }
 
+func (w *commitWatcher) newestAge() time.Duration {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return time.Since(w.jobs[len(w.jobs)-1].since)
+}
+
 // check returns the jobs that need no further check. After an error that is all of them, and polling finds them.
+//
+// The jobs' contexts take turns, newest first, because row-level security may show each context only its own tenant's jobs.
 func (w *commitWatcher) check() (done []uuid.UUID) {
 	w.mu.Lock()
 	ids := make([]uuid.UUID, len(w.jobs))
 	for i, j := range w.jobs {
 		ids[i] = j.id
 	}
+	cause := w.jobs[len(w.jobs)-1-w.turn%len(w.jobs)].ctx
+	w.turn++
 	w.mu.Unlock()
-	ctx, cancel := context.WithTimeout(context.Background(), watchFor)
+	ctx, cancel := context.WithTimeout(cause, watchFor)
 	defer cancel()
 	done, err := w.committed(ctx, ids)
 	if err != nil {
 		return ids
 	}
 	if len(done) > 0 {
-		w.wake()
+		w.wake(cause)
 	}
 	return done
 }

@@ -27,7 +27,7 @@ type watched struct {
 func inBubble(t *testing.T, test func(t *testing.T, w *watched)) {
 	synctest.Test(t, func(t *testing.T) {
 		w := new(watched)
-		w.wake = func() { w.wakes.Add(1) }
+		w.wake = func(context.Context) { w.wakes.Add(1) }
 		w.committed = func(_ context.Context, ids []uuid.UUID) ([]uuid.UUID, error) {
 			w.checks.Add(1)
 			assert.LessOrEqual(t, len(ids), maxWatched)
@@ -47,10 +47,11 @@ func inBubble(t *testing.T, test func(t *testing.T, w *watched)) {
 func TestWorkersWakeSoonAfterACommitAndNotBefore(t *testing.T) {
 	t.Parallel()
 	for open, within := range map[time.Duration]time.Duration{
-		0: firstCheck, 3 * time.Millisecond: 3 * time.Millisecond, 300 * time.Millisecond: timing.PaceGap, 4 * time.Second: timing.PaceGap,
+		0: firstCheck, 3 * time.Millisecond: 3 * time.Millisecond, 300 * time.Millisecond: timing.PaceGap,
+		4 * time.Second: 4*time.Second/backoff + 2*timing.PaceGap,
 	} {
 		inBubble(t, func(t *testing.T, w *watched) {
-			w.watch(uuid.New())
+			w.watch(t.Context(), uuid.New())
 			time.Sleep(open)
 			synctest.Wait()
 			require.Zero(t, w.wakes.Load(), open)
@@ -66,15 +67,52 @@ func TestRollbacksAndErrorsWakeNoWorker(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t *testing.T, w *watched) {
 		for range 1000 {
-			w.watch(uuid.New())
+			w.watch(t.Context(), uuid.New())
 		}
 		time.Sleep(watchFor + time.Second)
 		before := w.checks.Load()
 		w.broken.Store(true)
-		w.watch(uuid.New())
+		w.watch(t.Context(), uuid.New())
 		time.Sleep(time.Minute)
 		require.Equal(t, before+1, w.checks.Load())
 		require.Zero(t, w.wakes.Load())
+	})
+}
+
+func TestRollbackCausesFewChecksAndDelaysNoLaterCommit(t *testing.T) {
+	t.Parallel()
+	inBubble(t, func(t *testing.T, w *watched) {
+		w.watch(t.Context(), uuid.New())
+		time.Sleep(watchFor + time.Second)
+		require.LessOrEqual(t, w.checks.Load(), int64(40))
+
+		w.watch(t.Context(), uuid.New())
+		time.Sleep(4 * time.Second)
+		w.visible.Store(true)
+		w.watch(t.Context(), uuid.New())
+		time.Sleep(timing.PaceGap)
+		synctest.Wait()
+		require.EqualValues(t, 1, w.wakes.Load())
+	})
+}
+
+func TestOpenTransactionDoesNotHideAnotherTenantsCommit(t *testing.T) {
+	t.Parallel()
+	inBubble(t, func(t *testing.T, w *watched) {
+		type tenantKey struct{}
+		committed := uuid.New()
+		w.committed = func(ctx context.Context, _ []uuid.UUID) ([]uuid.UUID, error) {
+			if ctx.Value(tenantKey{}) == "acme" {
+				return []uuid.UUID{committed}, ctx.Err()
+			}
+			return nil, nil
+		}
+		request, end := context.WithCancel(context.WithValue(t.Context(), tenantKey{}, "acme"))
+		w.watch(request, committed)
+		end()
+		w.watch(t.Context(), uuid.New())
+		time.Sleep(timing.PaceGap)
+		require.EqualValues(t, 1, w.wakes.Load())
 	})
 }
 
@@ -83,7 +121,7 @@ func TestAStreamOfCommitsSharesItsChecks(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *watched) {
 		w.visible.Store(true)
 		for range 1000 {
-			w.watch(uuid.New())
+			w.watch(t.Context(), uuid.New())
 			time.Sleep(timing.PaceGap / 10)
 		}
 		require.InDelta(t, 100, w.checks.Load(), 10)

@@ -8,6 +8,7 @@ package producer
 import (
 	"bytes"
 	"context"
+	"log/slog"
 	"math/rand/v2"
 	"sync"
 	"time"
@@ -20,6 +21,7 @@ import (
 	"github.com/notifyq/notifyq/internal/intake/fingerprint"
 	"github.com/notifyq/notifyq/internal/intake/groupcommit"
 	"github.com/notifyq/notifyq/internal/intake/references"
+	"github.com/notifyq/notifyq/internal/postgres/dbpool"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -28,8 +30,13 @@ type Config struct {
 	Store   *store.Store
 	Pool    *pgxpool.Pool
 	Workers *engine.LocalWorkers
+	Logger  *slog.Logger
+	// Background runs the checks for commits on Pool.
+	Background *dbpool.Background
+	// Unshared keeps concurrent calls from sharing a transaction; see groupcommit.Group.
+	Unshared bool
 	// Wake is called after a commit that stored due jobs and did not hand them all to a worker.
-	Wake func()
+	Wake func(ctx context.Context)
 	// PayloadLimit returns the size of a channel's largest payload.
 	PayloadLimit func(channel string) int
 	// Horizon is how far ahead a tenant without limits can schedule.
@@ -78,11 +85,18 @@ const sharedLockWait = 50 * time.Millisecond
 // New returns a Producer. It does not connect to the database.
 func New(cfg Config) *Producer {
 	p := &Producer{cfg: cfg, references: references.New(cfg.Store)}
-	p.commits = &commitWatcher{wake: cfg.Wake, committed: func(ctx context.Context, ids []uuid.UUID) ([]uuid.UUID, error) {
-		return cfg.Store.Committed(ctx, cfg.Pool, ids)
+	p.commits = &commitWatcher{wake: cfg.Wake, committed: func(ctx context.Context, ids []uuid.UUID) (found []uuid.UUID, err error) {
+		err = cfg.Background.Do("commit check", func() (err error) {
+			found, err = cfg.Store.Committed(ctx, cfg.Pool, ids)
+			return err
+		})
+		return found, err
 	}}
 	group := func() *commitGroup {
-		return &commitGroup{Run: p.commitTogether, Alone: p.commitAlone, Size: func(job store.NewJob) int { return len(job.Payload) }}
+		return &commitGroup{
+			Run: p.commitTogether, Alone: p.commitAlone, Size: func(job store.NewJob) int { return len(job.Payload) },
+			Name: "Schedule", Logger: cfg.Logger, Unshared: cfg.Unshared,
+		}
 	}
 	p.unlimited, p.limited = group(), group()
 	return p
@@ -132,7 +146,7 @@ func (p *Producer) commit(ctx context.Context, calls []*commitCall) (failed []*c
 	}
 	err = b.store(ctx, nil, sharedLockWait)
 	if b.due != uuid.Nil {
-		p.cfg.Wake()
+		p.cfg.Wake(ctx)
 	}
 	for i, call := range calls {
 		r := &b.results[i]

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/notifyq/notifyq/internal/base/guard"
 	"github.com/notifyq/notifyq/internal/store/schema"
 )
 
@@ -33,6 +34,16 @@ type unsentError struct{ error }
 
 func (e *unsentError) Unwrap() error     { return e.error }
 func (e *unsentError) SafeToRetry() bool { return true }
+
+// ErrRefused means that a pool's hook did not accept a new connection.
+var ErrRefused = errors.New("the pool's PrepareConn or BeforeAcquire hook refused a new connection; it may need a value in the context")
+
+// IsRefused reports whether one of the pool's hooks withheld a connection. Such errors have no type, so it excludes the other causes.
+func IsRefused(err error) bool {
+	unsent, ok := errors.AsType[*unsentError](err)
+	return ok && !errors.As(err, new(*pgconn.ConnectError)) && !errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, context.Canceled) &&
+		unsent.Error() != "closed pool"
+}
 
 // mayHaveCommitted reports whether the transaction may have committed despite err. Severity ERROR implies a rollback. An error
 // that ends the session can replace the response to a successful commit: 57P01 at server shutdown, or 08P01 when
@@ -148,6 +159,7 @@ func Describe(err error) string {
 	var unsent *unsentError
 	var refused *readOnlyError
 	var notArchived *ArchiveError
+	var panicked *guard.PanicError
 	switch {
 	case errors.As(err, &notArchived) && (Code(notArchived.Err) != "" || errors.As(notArchived.Err, &unsent)):
 		return "not archived: " + Describe(notArchived.Err)
@@ -155,6 +167,10 @@ func Describe(err error) string {
 		return "not archived: " + notArchived.Err.Error()
 	case errors.As(err, &unsent):
 		return Describe(unsent.error)
+	case errors.As(err, &panicked):
+		return panicked.Error()
+	case errors.Is(err, ErrRefused):
+		return ErrRefused.Error()
 	case errors.As(err, &incompatible):
 		return incompatible.Error()
 	case errors.As(err, &refused) && refused.standby:

@@ -12,6 +12,8 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/notifyq/notifyq"
+
+	"github.com/notifyq/notifyq/internal/base/guard"
 )
 
 // Publisher sends events to JetStream. It is safe for concurrent use and can be shared by several relays.
@@ -40,6 +42,7 @@ func open(cfg Config, inFlight int) (*Publisher, error) {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.Default()
 	}
+	cfg.Logger = guard.Logger(cfg.Logger)
 	if cfg.Subject == nil {
 		cfg.Subject = func(e notifyq.Event) string { return e.Topic }
 	}

@@ -18,6 +18,10 @@ type Parts struct {
 	Scoped bool // the client came from ForTenant
 	// ReportEvents is ClientConfig.ReportEvents.
 	ReportEvents bool
+	// Hooked means that results may depend on the values of the caller's context; see dbpool.HasAcquireHook.
+	Hooked bool
+	// Wake is like the client's method, but has a context for the pool's hooks.
+	Wake func(ctx context.Context)
 
 	// DatabaseError maps an error to one that is safe to log. Errors of the root package pass through.
 	DatabaseError func(what string, err error) error

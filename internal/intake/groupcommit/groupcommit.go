@@ -5,10 +5,13 @@ package groupcommit
 
 import (
 	"context"
+	"log/slog"
 	"runtime"
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/notifyq/notifyq/internal/base/guard"
 )
 
 const (
@@ -31,6 +34,7 @@ type Call[Q, A any] struct {
 	Result  A
 	Err     error
 
+	ctx   context.Context // its caller's
 	done  chan struct{}
 	gone  bool   // its caller has stopped waiting; guarded by the lock
 	leave func() // detaches the caller from its batch; nil until batched; guarded by the lock
@@ -44,6 +48,12 @@ type Group[Q, A any] struct {
 	Alone func(ctx context.Context, call *Call[Q, A])
 	// Size returns a request's size in bytes. If it is nil, sizes are ignored.
 	Size func(ask Q) int
+	// Unshared makes each call a batch of its own. Set it if a call's result can depend on its context's values, because a
+	// batch has only those of its first call.
+	Unshared bool
+	// Logger records a panic in Run or Alone under Name. The panic fails the calls.
+	Logger *slog.Logger
+	Name   string
 
 	mu       sync.Mutex
 	waiting  []*Call[Q, A]
@@ -58,13 +68,8 @@ func (g *Group[Q, A]) Do(ctx context.Context, ask Q) (result A, err error) {
 	if err := ctx.Err(); err != nil {
 		return result, err
 	}
-	call := &Call[Q, A]{Request: ask, done: make(chan struct{})}
-	g.mu.Lock()
-	g.waiting = append(g.waiting, call)
-	if calls := g.take(); len(calls) > 0 {
-		go g.runAll(ctx, calls)
-	}
-	g.mu.Unlock()
+	call := &Call[Q, A]{Request: ask, ctx: ctx, done: make(chan struct{})}
+	g.start(call) //nolint:contextcheck // the call has the context
 	select {
 	case <-call.done:
 		return call.Result, call.Err
@@ -80,11 +85,24 @@ func (g *Group[Q, A]) Do(ctx context.Context, ask Q) (result A, err error) {
 	return result, ctx.Err()
 }
 
+func (g *Group[Q, A]) start(call *Call[Q, A]) {
+	if g.Unshared {
+		go g.run([]*Call[Q, A]{call})
+		return
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.waiting = append(g.waiting, call)
+	if calls := g.take(); len(calls) > 0 {
+		go g.runAll(calls)
+	}
+}
+
 // runAll runs a batch and then further batches, until take returns none.
-func (g *Group[Q, A]) runAll(ctx context.Context, calls []*Call[Q, A]) {
+func (g *Group[Q, A]) runAll(calls []*Call[Q, A]) {
 	for len(calls) > 0 {
-		late := time.AfterFunc(maxWait, func() { g.more(ctx) })
-		g.run(ctx, calls)
+		late := time.AfterFunc(maxWait, g.more)
+		g.run(calls)
 		late.Stop()
 		if len(calls) > 1 {
 			g.gather()
@@ -116,11 +134,11 @@ func (g *Group[Q, A]) gather() {
 }
 
 // more starts the calls that are waiting behind a slow batch.
-func (g *Group[Q, A]) more(ctx context.Context) {
+func (g *Group[Q, A]) more() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if calls := g.take(); len(calls) > 0 {
-		go g.runAll(ctx, calls)
+		go g.runAll(calls)
 	}
 }
 
@@ -154,13 +172,12 @@ func (g *Group[Q, A]) take() (calls []*Call[Q, A]) {
 	return calls
 }
 
-func (g *Group[Q, A]) run(ctx context.Context, calls []*Call[Q, A]) {
-	together, cancel := g.contextOf(ctx, calls)
-	defer cancel()
-	separate := g.Run(together, calls)
+func (g *Group[Q, A]) run(calls []*Call[Q, A]) {
+	var separate []*Call[Q, A]
+	g.execute(calls, func(ctx context.Context) { separate = g.Run(ctx, calls) })
 	for _, call := range calls {
 		if slices.Contains(separate, call) {
-			go g.runAlone(ctx, call)
+			go g.runAlone(call)
 		} else {
 			close(call.done)
 		}
@@ -168,11 +185,20 @@ func (g *Group[Q, A]) run(ctx context.Context, calls []*Call[Q, A]) {
 }
 
 // runAlone executes a call outside any batch.
-func (g *Group[Q, A]) runAlone(ctx context.Context, call *Call[Q, A]) {
-	ctx, cancel := g.contextOf(ctx, []*Call[Q, A]{call})
-	defer cancel()
-	g.Alone(ctx, call)
+func (g *Group[Q, A]) runAlone(call *Call[Q, A]) {
+	g.execute([]*Call[Q, A]{call}, func(ctx context.Context) { g.Alone(ctx, call) })
 	close(call.done)
+}
+
+// execute runs do for the calls, and fails them if it panics.
+func (g *Group[Q, A]) execute(calls []*Call[Q, A], do func(ctx context.Context)) {
+	ctx, cancel := g.contextOf(calls[0].ctx, calls)
+	defer cancel()
+	if err := guard.Call(g.Logger, g.Name, func() error { do(ctx); return nil }); err != nil {
+		for _, call := range calls {
+			call.Err = err
+		}
+	}
 }
 
 // contextOf returns a context that ends on timeout or when all callers have returned.

@@ -48,8 +48,10 @@ func MayName(payload []byte) bool { return bytes.Contains(payload, []byte(`"from
 
 // Cache keeps the lists that scheduling has read for gate.CacheFor, so that a burst of requests shares one read.
 type Cache struct {
-	Store   *store.Store
-	current atomic.Pointer[generation]
+	Store *store.Store
+	// Disabled is for a pool on which one caller may not see the list that another needs.
+	Disabled bool
+	current  atomic.Pointer[generation]
 }
 
 type generation struct {
@@ -67,7 +69,7 @@ func (c *Cache) Lists(ctx context.Context, q store.Querier, tenants []string) (m
 		g = &generation{began: time.Now()}
 		c.current.Store(g)
 	}
-	if _, own := q.(*pgxpool.Pool); !own { // a transaction may have an old snapshot, which others must not get
+	if _, own := q.(*pgxpool.Pool); !own || c.Disabled { // a transaction may have an old snapshot, which others must not get
 		return c.Store.SendersOfTenants(ctx, q, tenants)
 	}
 	lists := make(map[string][]string, len(tenants))

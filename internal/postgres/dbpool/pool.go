@@ -11,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/notifyq/notifyq/internal/base/guard"
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/store/schema"
@@ -18,7 +19,10 @@ import (
 
 // OwnPool opens a small pool to the same database, so that lease renewals do not queue behind the service's queries.
 func OwnPool(ctx context.Context, pool *pgxpool.Pool, conns int32) (*pgxpool.Pool, error) {
-	cfg := pool.Config().Copy()
+	return openOwn(ctx, pool.Config(), conns)
+}
+
+func openOwn(ctx context.Context, cfg *pgxpool.Config, conns int32) (*pgxpool.Pool, error) {
 	cfg.MaxConns, cfg.MinConns, cfg.MinIdleConns = conns, 0, 0
 	SetTimeouts(cfg.ConnConfig)
 	store.MonitorPool(cfg)
@@ -99,11 +103,11 @@ func checkSchema(ctx context.Context, pool *pgxpool.Pool, s *store.Store, limit 
 	return version, s.Detect(ctx, pool)
 }
 
-// isFinal reports whether retrying cannot fix err: an incompatible schema or pooler, invalid credentials, or an unknown
-// database, role or parameter.
+// isFinal reports whether retrying cannot fix err: an incompatible schema or pooler, invalid credentials, a panic in
+// one of the pool's hooks, or an unknown database, role or parameter.
 func isFinal(err error) bool {
 	var incompatible *schema.Error
-	if errors.As(err, &incompatible) || store.IsMismatch(err) || store.IsPooled(err) {
+	if errors.As(err, &incompatible) || store.IsMismatch(err) || store.IsPooled(err) || errors.As(err, new(*guard.PanicError)) {
 		return true
 	}
 	switch store.Code(err) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/notifyq/notifyq/internal/base/timing"
@@ -30,24 +31,39 @@ type Throttle struct {
 // NewThrottle returns a Throttle that runs do.
 func NewThrottle(do func()) *Throttle { return &Throttle{do: do} }
 
-// notifier sends notifications for one kind of work.
-type notifier struct {
-	kind string
-	log  *slog.Logger
-	send func(ctx context.Context, kind string) error
-	pace timing.Pace
+// Notifier notifies other processes of one kind of work, at a timing.Pace. Concurrent triggers share a notification.
+type Notifier struct {
+	kind     string
+	log      *slog.Logger
+	send     func(ctx context.Context, kind string) error
+	throttle *Throttle
+	pace     timing.Pace
+	cause    atomic.Pointer[context.Context] // of the latest trigger; nil once its notification is being sent
 }
 
-// NewNotifier returns a Throttle that notifies other processes of one kind of work, at a timing.Pace.
-func NewNotifier(kind string, log *slog.Logger, send func(ctx context.Context, kind string) error) *Throttle {
-	return NewThrottle((&notifier{kind: kind, log: log, send: send}).notify)
+// NewNotifier returns a Notifier that calls send.
+func NewNotifier(kind string, log *slog.Logger, send func(ctx context.Context, kind string) error) *Notifier {
+	n := &Notifier{kind: kind, log: log, send: send}
+	n.throttle = NewThrottle(n.notify)
+	return n
 }
 
-// notify sends one notification on behalf of many callers, so it uses none of their contexts.
-func (n *notifier) notify() {
+// Trigger requests a notification. It is sent with the values of the latest trigger's context, which the pool's hooks may need.
+func (n *Notifier) Trigger(ctx context.Context) {
+	n.cause.Store(&ctx)
+	n.throttle.Trigger()
+}
+
+// Wait is like [Throttle.Wait].
+func (n *Notifier) Wait() { n.throttle.Wait() }
+
+func (n *Notifier) notify() {
+	if n.cause.Load() == nil { // the previous notification covered the trigger
+		return
+	}
 	time.Sleep(time.Until(n.pace.Next()))
 	n.pace.Take(time.Now())
-	ctx, cancel := context.WithTimeout(context.Background(), sendTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(*n.cause.Swap(nil)), sendTimeout)
 	defer cancel()
 	if err := n.send(ctx, n.kind); err != nil {
 		n.log.Debug("notify.failed", "kind", n.kind, "error", store.Describe(err))

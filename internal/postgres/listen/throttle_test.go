@@ -74,7 +74,7 @@ func TestFailedNotifyIsLoggedAtDebugLevel(t *testing.T) {
 		}
 		return errors.New("canary")
 	})
-	p.Trigger()
+	p.Trigger(t.Context())
 	p.Wait()
 	require.Contains(t, log.String(), `"level":"DEBUG","msg":"notify.failed","kind":"jobs","error":"database connection failed`)
 	require.NotContains(t, log.String(), "canary")

@@ -8,9 +8,11 @@ import (
 	"sync"
 	"time"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/notifyq/notifyq/internal/postgres/dbpool"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -42,10 +44,11 @@ type Server struct {
 
 // Reads routes reads between a primary and its standby. It holds no connection.
 type Reads struct {
-	primary, standby *pgxpool.Pool
-	log              *slog.Logger
-	maxBehind        time.Duration
-	probe            store.WALProbe // used only by the running check
+	primary, standby             *pgxpool.Pool
+	checksPrimary, checksStandby *dbpool.Background
+	log                          *slog.Logger
+	maxBehind                    time.Duration
+	probe                        store.WALProbe // used only by the running check
 
 	mu          sync.Mutex
 	bound       bound
@@ -58,7 +61,10 @@ type Reads struct {
 
 // New returns a Reads without querying either server. If standby is nil, all reads use the primary.
 func New(primary, standby *pgxpool.Pool, log *slog.Logger) *Reads {
-	return &Reads{primary: primary, standby: standby, log: log, maxBehind: maxBehind}
+	return &Reads{
+		primary: primary, standby: standby, log: log, maxBehind: maxBehind,
+		checksPrimary: dbpool.NewBackground(primary, log), checksStandby: dbpool.NewBackground(standby, log),
+	}
 }
 
 type onPrimaryKey struct{}
@@ -203,7 +209,7 @@ func (r *Reads) compare(ctx context.Context) error {
 		r.learn(func(b *bound) { b.written(begun, written.Int64) })
 	}
 	for pause := firstPause; ; pause *= 2 {
-		replayed, err := r.probe.Replayed(ctx, r.standby)
+		replayed, err := r.replayed(ctx)
 		switch {
 		case err != nil:
 			return err
@@ -237,11 +243,27 @@ func (r *Reads) compare(ctx context.Context) error {
 func (r *Reads) written(ctx context.Context) pgtype.Int8 {
 	ctx, cancel := context.WithTimeout(ctx, writtenTimeout)
 	defer cancel()
-	lsn, err := r.probe.Written(ctx, r.primary)
+	var lsn pgtype.Int8
+	err := r.checksPrimary.Do("replica check", func() error {
+		return store.Read(ctx, r.primary, func(conn *pgx.Conn) (err error) {
+			lsn, err = r.probe.Written(ctx, conn)
+			return err
+		})
+	})
 	if err != nil {
 		return pgtype.Int8{}
 	}
 	return lsn
+}
+
+func (r *Reads) replayed(ctx context.Context) (replayed store.Replayed, err error) {
+	err = r.checksStandby.Do("replica check", func() error {
+		return store.Read(ctx, r.standby, func(conn *pgx.Conn) (err error) {
+			replayed, err = r.probe.Replayed(ctx, conn)
+			return err
+		})
+	})
+	return replayed, err
 }
 
 func (r *Reads) learn(what func(b *bound)) {

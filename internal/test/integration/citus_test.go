@@ -5,6 +5,7 @@ var notOnCitus = map[string][]string{
 	"transaction settings do not reach the nodes": {
 		"TestLockedEventDoesNotBlockOthers", "TestLockedJobDoesNotBlockOthers", "TestCommitsAreDurableAndKeepCallerSettings",
 		"TestUncommittedKeyDoesNotBlockOtherCalls", "TestManyUncommittedKeysDoNotBlockOtherCalls",
+		"TestConcurrentCallsRunUnderTheirOwnTenants", "TestAnotherTenantsCallDoesNotHideAListOfSenders",
 	},
 	"a node takes its snapshot when the transaction first reaches it": {
 		"TestScheduleTxAtRepeatableReadShows40001", "TestReplacementWithAnOldSnapshotFailsToSerialize",

@@ -1,0 +1,177 @@
+package dbpool
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/notifyq/notifyq/internal/base/guard"
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// HasAcquireHook reports whether the pool passes each caller's context to a hook. The hook may select a tenant for row-level
+// security, so what one caller reads or may write says nothing about another.
+func HasAcquireHook(pool *pgxpool.Pool) bool {
+	return pool != nil && acquireHook(pool.Config()) != nil
+}
+
+// acquireHook returns the hook that pgx would use, or nil.
+func acquireHook(cfg *pgxpool.Config) func(context.Context, *pgx.Conn) (bool, error) {
+	if before := cfg.BeforeAcquire; cfg.PrepareConn == nil && before != nil { //nolint:staticcheck // applications still set it
+		return func(ctx context.Context, conn *pgx.Conn) (bool, error) { return before(ctx, conn), nil }
+	}
+	return cfg.PrepareConn
+}
+
+// GuardedPool is OwnPool for an application's pool. Panics in its hooks become errors, and its tracer's are only logged.
+func GuardedPool(ctx context.Context, pool *pgxpool.Pool, conns int32, log *slog.Logger) (*pgxpool.Pool, error) {
+	cfg := pool.Config()
+	if hook := cfg.BeforeConnect; hook != nil {
+		cfg.BeforeConnect = func(ctx context.Context, c *pgx.ConnConfig) error {
+			return guard.Call(log, "BeforeConnect", func() error { return hook(ctx, c) })
+		}
+	}
+	if hook := cfg.AfterConnect; hook != nil {
+		cfg.AfterConnect = func(ctx context.Context, conn *pgx.Conn) error {
+			return guard.Call(log, "AfterConnect", func() error { return hook(ctx, conn) })
+		}
+	}
+	if hook := acquireHook(cfg); hook != nil {
+		cfg.PrepareConn = guardAcquire(hook, log)
+	}
+	if hook := cfg.ShouldPing; hook != nil {
+		cfg.ShouldPing = func(ctx context.Context, p pgxpool.ShouldPingParams) (ping bool) {
+			guard.Run(log, "ShouldPing", func() { ping = hook(ctx, p) })
+			return ping
+		}
+	}
+	if hook := cfg.AfterRelease; hook != nil {
+		cfg.AfterRelease = func(conn *pgx.Conn) (keep bool) {
+			guard.Run(log, "AfterRelease", func() { keep = hook(conn) })
+			return keep
+		}
+	}
+	if hook := cfg.BeforeClose; hook != nil {
+		cfg.BeforeClose = func(conn *pgx.Conn) { guard.Run(log, "BeforeClose", func() { hook(conn) }) }
+	}
+	if next := cfg.ConnConfig.Tracer; next != nil {
+		cfg.ConnConfig.Tracer = &tracer{next, log}
+	}
+	return openOwn(ctx, cfg, conns)
+}
+
+// guardAcquire also stops pgx from replacing a new connection that the hook refuses, which it would do MaxConns times.
+func guardAcquire(hook func(context.Context, *pgx.Conn) (bool, error), log *slog.Logger) func(context.Context, *pgx.Conn) (bool, error) {
+	const usedKey = "notifyq: used"
+	return func(ctx context.Context, conn *pgx.Conn) (ok bool, err error) {
+		err = guard.Call(log, "PrepareConn or BeforeAcquire", func() (err error) {
+			ok, err = hook(ctx, conn)
+			return err
+		})
+		data := conn.PgConn().CustomData()
+		if !ok && err == nil && data[usedKey] == nil {
+			return false, store.ErrRefused
+		}
+		data[usedKey] = true
+		return ok, err
+	}
+}
+
+const (
+	// refusalPause is long because each refusal makes pgx replace all of the pool's idle connections.
+	refusalPause = time.Minute
+	// trialTimeout bounds the trial of a context without values.
+	trialTimeout = 5 * time.Second
+)
+
+// Background runs optional work, such as waking workers, on an application's pool. It backs off if the pool's hooks fail.
+type Background struct {
+	pool   *pgxpool.Pool
+	log    *slog.Logger
+	hooked bool
+
+	mu        sync.Mutex
+	failure   error     // the refusal or panic that suspended the work
+	until     time.Time // when the work resumes; zero for never
+	accepted  bool      // a context without values is safe to use
+	nextTrial time.Time
+}
+
+// NewBackground returns a Background. It does not connect to the database.
+func NewBackground(pool *pgxpool.Pool, log *slog.Logger) *Background {
+	hooked := HasAcquireHook(pool)
+	return &Background{pool: pool, log: log, hooked: hooked, accepted: !hooked}
+}
+
+// Do runs call, which must reach the pool through package store. While the work is suspended, it returns the cause instead.
+//
+// A refusal or a panic suspends the work for refusalPause. With an acquire hook, a panic suspends it permanently, because pgx
+// never gets back the connection that it passed to the hook.
+func (b *Background) Do(in string, call func() error) error {
+	if err := b.suspended(); err != nil {
+		return err
+	}
+	err := guard.Call(b.log, in, call)
+	_, panicked := errors.AsType[*guard.PanicError](err)
+	if !panicked && (!b.hooked || !store.IsRefused(err)) {
+		return err
+	}
+	permanent := panicked && b.hooked
+	b.log.Warn("pool.background_suspended", "in", in, "permanent", permanent)
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if permanent {
+		b.failure, b.until = err, time.Time{}
+	} else if b.failure == nil || !b.until.IsZero() {
+		b.failure, b.until = err, time.Now().Add(refusalPause)
+	}
+	return err
+}
+
+func (b *Background) suspended() error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.until.IsZero() || time.Now().Before(b.until) {
+		return b.failure
+	}
+	return nil
+}
+
+// WithoutContext calls start for a caller that has no context, unless the pool's hook needs one. It does not block. The hook
+// is first tried on a separate connection, where a panic or a refusal does not harm the pool.
+func (b *Background) WithoutContext(start func(ctx context.Context)) {
+	b.mu.Lock()
+	accepted, due := b.accepted, !b.accepted && time.Now().After(b.nextTrial)
+	if due {
+		b.nextTrial = time.Now().Add(refusalPause)
+	}
+	b.mu.Unlock()
+	if accepted {
+		start(context.Background())
+	} else if due {
+		go b.try(start)
+	}
+}
+
+func (b *Background) try(start func(ctx context.Context)) {
+	ctx, cancel := context.WithTimeout(context.Background(), trialTimeout)
+	defer cancel()
+	own, err := GuardedPool(ctx, b.pool, 1, b.log)
+	if err == nil {
+		defer own.Close()
+		err = own.AcquireFunc(ctx, func(*pgxpool.Conn) error { return nil })
+	}
+	if err != nil {
+		b.log.Warn("pool.wake_skipped", "error", store.Describe(err))
+		return
+	}
+	b.mu.Lock()
+	b.accepted = true
+	b.mu.Unlock()
+	start(context.Background())
+}
