@@ -49,6 +49,22 @@ func TestMigrationsAreNeverEdited(t *testing.T) {
 		"027_tenant_usage.sql":       "f494bf4c7e52ef576b4adcea4aea79bdbda754db71321f7fee8285ca576ead12",
 		"028_event_routing.sql":      "24574ab2cd4bd5e3df52a5395d926afe4d68293988dc179a98201b2314501532",
 		"029_tenant_endpoints.sql":   "3b4b08126d207bc49e53a334c893a44059cd9c2581d7c6b3802770753c37513c",
+		"030_lifecycle.sql":          "841c7ce5f22228d42fec6d2209bbc2a01ed2bf60c6a50ac8ba1d0814eab6fd8c",
+		"031_requests.sql":           "3c01f2910f735354df10ebc5c271d2b6764376aaf42717f216aecd0aba24c6ed",
+		"032_reserves.sql":           "47473744b5e95aef1d4225bfd987694bed5f6a1dd47bc450ad82f0475c51e0ec",
+		"033_addresses.sql":          "6d4f78485d0587e232389fdd85abaaeca43046fe5dfd3df471a3bb752b272cd7",
+		"034_owners.sql":             "5c9a04d96aeb4a590ed03080a12963716880742b33c3c87e4be80a5f425e1320",
+		"035_reasons.sql":            "59055b21a4104a88e307932903b0a9a9e9c02e21a031dbee3dfc926ac767864f",
+		"036_counts.sql":             "067738ff039e1768aaf3d7e6746866941f3e5404819a455963212bbe8e4b2f10",
+		"037_group_lists.sql":        "45c1f6bc1ef6a97c0046e3ab9129ce2bb1b1d2e4b4ff0d0802711b28dd2659bc",
+		"038_bounce_counts.sql":      "906b89793ab3f7c944d6168d5a68cd6386b33c827822660d33356d30625e25e5",
+		"039_backends.sql":           "251aefcf2fd30dfb395fb769953a95cda390d2aef1b698b4c1bfce4ba22b4bee",
+		"040_audit.sql":              "d006a6a0f4b3897fa7ab0962081c8cfadcfc71e2a40595f16e368cbc9f7d2fb8",
+		"041_purges.sql":             "3b88f0e341cd9a8c940eb2ff10cb6fd610d33f4c6291b9a5b8b2d1d6e34bea2f",
+		"042_processes.sql":          "ec4f09eeb69ee4407683146f71ab02b5606e1e24aca59d011a37811adecf3490",
+		"043_caps.sql":               "ed52fa65441b522021aa435e2bcfcea15989310bcb1bc1f3d6335f9e63af0fa7",
+		"044_job_users.sql":          "b52af950b004e265a3fbe765c7949da944d0457c84617daf688d7e99ac94473d",
+		"045_users.sql":              "d834a5a511ad21b84cfd525d70eb8187096541b0769810fd266b9ba0eb13b64a",
 	}
 	folder := os.DirFS("sql")
 	names, err := fs.Glob(folder, "*")
