@@ -1,5 +1,3 @@
-//go:build !nousers
-
 package main
 
 import (
