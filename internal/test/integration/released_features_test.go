@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -16,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/users"
 )
 
 // The fixture ends at noon UTC. An hour later it is night in Tokyo, and after tenYears it is day in both Tokyo and Europe.
@@ -38,10 +40,12 @@ var schema29Rows = map[string]string{
 	"a parked webhook delivery":     `@webhook_deliveries where parked_at is not null`,
 }
 
-// featureJobs has the jobs of testdata/released/maker/features.go, by idempotency key. A state is a status, followed by the
-// reason or by the cause of the wait. The results are those after the test has resumed and redriven all it can. An empty
-// result is the same as the one before it.
-var featureJobs = map[string]struct{ stored, afterAnHour, afterTenYears string }{
+// jobStates has a job's state in the fixture, and its results after the test has resumed and redriven all it can. A state is a
+// status, followed by the reason or by the cause of the wait. An empty result is the same as the one before it.
+type jobStates struct{ stored, afterAnHour, afterTenYears string }
+
+// featureJobs has the jobs of testdata/released/maker/features.go, by idempotency key.
+var featureJobs = map[string]jobStates{
 	"daytime-sent":     {"SENT", "", ""},
 	"daytime-waiting":  {"PENDING", "SENT", ""},
 	"night-deferred":   {"PENDING", "PENDING quiet_hours", "SENT"},
@@ -133,9 +137,14 @@ type releasedFeatures struct {
 		EncryptionKey    string
 		WebhookSecrets   map[string][]string // by URL, newest first
 		UnsubscribeToken string
+		UserLink         string
+		Templates        map[string]string // by file name
+		Notices          []users.Notice
 		Requests         []notifyq.Notification
 	}
-	ids map[string]uuid.UUID // of the requests' jobs, by idempotency key
+	jobs   map[string]jobStates
+	people *users.Client        // nil before schema version 45
+	ids    map[string]uuid.UUID // of the requests' jobs, by idempotency key
 
 	mu       sync.Mutex
 	secrets  map[string][]string // that the worker decrypted, by URL
@@ -143,15 +152,19 @@ type releasedFeatures struct {
 }
 
 // takeFeatures checks the stored jobs of featureJobs, repeats their requests, and removes them from jobs.
-func (r *released) takeFeatures(release string, jobs map[uuid.UUID]notifyq.Job) *releasedFeatures {
+func (r *released) takeFeatures(release string, version int, jobs map[uuid.UUID]notifyq.Job) *releasedFeatures {
 	r.t.Helper()
 	f := &releasedFeatures{released: r, ids: map[string]uuid.UUID{}, secrets: map[string][]string{}, webhooks: acknowledging()}
 	text, err := os.ReadFile(releasedDir + release + "/application.json")
 	require.NoError(r.t, err)
 	require.NoError(r.t, json.Unmarshal(text, &f.kept))
+	if f.jobs = maps.Clone(featureJobs); version >= 45 {
+		maps.Copy(f.jobs, schema45Jobs())
+		f.takeUsers()
+	}
 	for _, n := range f.kept.Requests {
 		key := n.IdempotencyKey
-		require.Contains(r.t, featureJobs, key)
+		require.Contains(r.t, f.jobs, key)
 		f.ids[key] = one[uuid.UUID](r.bundle, `select id from @notifications where idempotency_key = $1`, key)
 		if jobs[f.ids[key]].ErasedAt.IsZero() {
 			again, err := r.client.Schedule(r.t.Context(), n)
@@ -160,7 +173,7 @@ func (r *released) takeFeatures(release string, jobs map[uuid.UUID]notifyq.Job) 
 			require.Equal(r.t, f.ids[key], again.ID, key)
 		}
 	}
-	for name, want := range featureJobs {
+	for name, want := range f.jobs {
 		if want.stored != "" {
 			f.assertState(r.t, name, want.stored)
 			delete(jobs, f.id(r.t, name))
@@ -184,7 +197,7 @@ func (f *releasedFeatures) assertState(t require.TestingT, name, want string) {
 	explanation, err := f.client.Explain(f.t.Context(), f.id(t, name))
 	require.NoError(t, err, name)
 	job := explanation.Job
-	details := []string{"", job.Reason, job.Provider, string(job.DeliveryState)}
+	details := []string{"", job.Reason, job.ErrorCode, job.Provider, string(job.DeliveryState)}
 	for _, cause := range explanation.Causes {
 		details = append(details, string(cause.Code))
 	}
@@ -193,9 +206,14 @@ func (f *releasedFeatures) assertState(t require.TestingT, name, want string) {
 	assert.Contains(t, details, detail, name)
 }
 
+func (f *releasedFeatures) awaitState(name, want string) {
+	f.t.Helper()
+	require.EventuallyWithT(f.t, func(t *assert.CollectT) { f.assertState(t, name, want) }, patience, poll)
+}
+
 // result returns the state that a job must reach.
 func (f *releasedFeatures) result(name string) string {
-	want := featureJobs[name]
+	want := f.jobs[name]
 	if f.age == tenYears {
 		return cmp.Or(want.afterTenYears, want.afterAnHour, want.stored)
 	}
@@ -211,6 +229,10 @@ func (f *releasedFeatures) configure(cfg *notifyq.WorkerConfig, p notifyq.Provid
 		EncryptionKeys: []string{f.kept.EncryptionKey}, Sender: f, Retention: 2 * tenYears,
 		Relay: notifyq.RelayConfig{PollInterval: 50 * time.Millisecond},
 	}
+	if f.people != nil {
+		cfg.RequestEvents = true
+		f.people.Attach(cfg)
+	}
 }
 
 func (f *releasedFeatures) Publisher(url string, secrets []string) (notifyq.Publisher, error) {
@@ -224,25 +246,31 @@ func (f *releasedFeatures) Publisher(url string, secrets []string) (notifyq.Publ
 func (f *releasedFeatures) resume() {
 	f.t.Helper()
 	for _, name := range []string{"group-paused", "group-waiting", "tenant-paused"} {
-		f.assertState(f.t, name, featureJobs[name].stored)
+		f.assertState(f.t, name, f.jobs[name].stored)
 	}
 	ctx, op := f.t.Context(), notifyq.Operation{Actor: "test"}
 	require.NoError(f.t, f.client.ForTenant("acme").Group("paused").Resume(ctx, op))
 	require.NoError(f.t, f.client.Limits().Set(ctx, "paused", notifyq.TenantLimits{}, op))
 	_, _, err := f.client.ForTenant("hooked").WebhookEndpoints().Enable(ctx, "gone", op)
 	require.NoError(f.t, err)
+	if f.people != nil {
+		f.resumeWaitlist()
+	}
 }
 
-// await waits until every job has its result, and every webhook delivery is published.
+// await waits until every job has its result, and no webhook delivery, request event or purge is left.
 func (f *releasedFeatures) await() {
 	f.t.Helper()
-	for name := range featureJobs {
-		require.EventuallyWithT(f.t, func(t *assert.CollectT) { f.assertState(t, name, f.result(name)) }, patience, poll)
+	for name := range f.jobs {
+		if want := f.result(name); want != "" { // a digest may not exist yet
+			f.awaitState(name, want)
+		}
 	}
 	require.Eventually(f.t, func() bool {
 		var left bool
 		err := f.Pool.QueryRow(context.WithoutCancel(f.t.Context()),
-			f.sql(`select exists (select from @webhook_deliveries where published_at is null)`)).Scan(&left)
+			f.sql(`select exists (select from @webhook_deliveries where published_at is null) or exists (select from @finished_jobs)
+				or exists (select from @tenant_purges where finished_at is null)`)).Scan(&left)
 		return err == nil && !left
 	}, patience, poll)
 }
@@ -254,7 +282,7 @@ func (f *releasedFeatures) requireDelivered(provider *courier) {
 	for _, d := range provider.all() {
 		deliveries[d.Key] = d
 	}
-	for name, want := range featureJobs {
+	for name, want := range f.jobs {
 		calls := 0
 		if strings.HasPrefix(f.result(name), "SENT") && !strings.HasPrefix(want.stored, "SENT") {
 			calls = 1
@@ -263,7 +291,7 @@ func (f *releasedFeatures) requireDelivered(provider *courier) {
 	}
 	for _, n := range f.kept.Requests {
 		d, sent := deliveries[f.ids[n.IdempotencyKey]]
-		if !sent {
+		if _, rendered := renderedJobs[n.IdempotencyKey]; !sent || rendered {
 			continue
 		}
 		payload := strings.ReplaceAll(string(n.Payload), "{{unsubscribe_url}}", d.UnsubscribeURL)
@@ -271,6 +299,9 @@ func (f *releasedFeatures) requireDelivered(provider *courier) {
 			payload = `{"text":"Shared \"text\", 你好"}`
 		}
 		assert.JSONEq(f.t, payload, string(d.Payload), n.IdempotencyKey)
+		if n.User == "ann" {
+			n.TimeZone = "Europe/Zurich" // from the stored user
+		}
 		assert.Equal(f.t, []any{n.Tenant, n.Recipient, n.Channel, n.Group, n.Category, n.TimeZone, n.Sensitive, n.Category == "newsletter"},
 			[]any{d.Tenant, d.Recipient, d.Channel, d.Group, d.Category, d.TimeZone, d.Sensitive, d.UnsubscribeURL != ""})
 	}
@@ -293,6 +324,9 @@ func (f *releasedFeatures) requireDelivered(provider *courier) {
 			secrets = secrets[:1] // the rotation's overlap has ended
 		}
 		assert.Equal(f.t, secrets, f.secrets[url], url)
+	}
+	if f.people != nil {
+		f.requireUsersDelivered(deliveries)
 	}
 }
 

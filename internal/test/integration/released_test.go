@@ -42,12 +42,15 @@ func migrateAndDeliver(t *testing.T, name string, version int, age time.Duration
 	if version >= 29 {
 		r.requireRows(schema29Rows)
 	}
+	if version >= 45 {
+		r.requireRows(schema45Rows)
+	}
 	r.migrateFrom(version)
 	r.shadowClockInFunctions()
 	jobs := r.read()
 	var features *releasedFeatures
 	if version >= 29 {
-		features = r.takeFeatures(name, jobs)
+		features = r.takeFeatures(name, version, jobs)
 	}
 	r.replay(jobs)
 	r.finish(jobs, features)

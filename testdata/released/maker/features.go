@@ -10,12 +10,17 @@ import (
 	"fmt"
 	"net/http"
 	"net/netip"
+	"os"
 	"path"
 	"strings"
 	"time"
 
+	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
+
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/publishers/webhook"
+	"github.com/notifyq/notifyq/users"
 )
 
 // application is what a program keeps outside the database, and can still use after an upgrade.
@@ -23,6 +28,9 @@ type application struct {
 	EncryptionKey    string
 	WebhookSecrets   map[string][]string // by URL, newest first
 	UnsubscribeToken string
+	UserLink         string            // a user's unsubscribe link
+	Templates        map[string]string // by file name
+	Notices          []users.Notice
 	Requests         []notifyq.Notification
 }
 
@@ -40,6 +48,7 @@ type features struct {
 	*maker
 	ctx    context.Context
 	client *notifyq.Client
+	people *users.Client
 }
 
 // useFeatures finishes jobs of every feature, kills the worker during deliveries, and schedules jobs that no worker sees.
@@ -52,24 +61,35 @@ func (m *maker) useFeatures() {
 	})
 	check(err)
 	f := &features{maker: m, ctx: context.Background(), client: client}
-	m.api = m.start("notifyq-api")
+	templateDir, err := os.MkdirTemp("", "templates")
+	check(err)
+	defer os.RemoveAll(templateDir)
+	f.writeTemplates(templateDir)
+	m.api = m.start("notifyq-api", "REPORTS_GENERIC_TOKEN=reports-0123456789abcdef0123456789")
 	m.signInAndOut()
 	f.configure()
-	worker := m.worker("good", "CHANNELS=EMAIL,SMS,PUSH,reported,routed", "PUBLIC_URL=https://notify.example.test",
+	worker := m.worker("good", "CHANNELS=EMAIL,SMS,PUSH,reported,routed", "PUBLIC_URL="+publicURL,
+		"USERS=true", "TEMPLATES_DIR="+templateDir,
 		"PROVIDER_ROUTED=http,backup_http", "BACKUP_PROVIDER_URL="+m.mocks.url+"/backup",
 		"PROVIDER_ROUTED_HTTP_RATE_PER_SECOND=100", "PROVIDER_ROUTED_HTTP_RATE_SHARED=true",
 		"ENCRYPTION_KEYS="+m.kept.EncryptionKey, "TENANT_WEBHOOK_ALLOW_CIDRS=127.0.0.0/8", "WEBHOOK_EVENT_DETAILS=true",
 		"PROVIDER_TIMEOUT_MS=240000", "JOB_VISIBILITY_TIMEOUT_SECONDS=300", "BASE_RETRY_DELAY_MS=1800000", "MAX_RETRY_DELAY_MS=1800000")
 	for _, feature := range []func(){
 		f.categories, f.groups, f.digests, f.fallbacks, f.payloads, f.reports, f.suppressions, f.routes, f.holds, f.tenants, f.webhooks,
+		f.users, f.waitlist, f.purge,
 	} {
 		feature()
 	}
 	f.hang()
 	m.until("not exists (select from outbox_events where published_at is null)")
 	worker.kill()
+	f.requestEvents()
 	f.leaveWaiting()
-	m.api.stop()
+	f.leaveUsersWaiting()
+	f.leaveWaitlist()
+	f.startPurge("leaving")
+	m.until("exists (select from processes)")
+	m.api.kill() // a process that stops deletes its row
 }
 
 // configure stores the policies, limits and endpoints.
@@ -79,6 +99,8 @@ func (f *features) configure() {
 		"limited":    {Limits: []notifyq.CategoryLimit{{Max: 1, Window: day}}},
 		"newsletter": {Unsubscribe: true},
 		"login":      {Essential: true},
+		"receipt":    {Unsubscribe: true},
+		"paced":      {Limits: []notifyq.CategoryLimit{{Max: 1, Window: 3 * tenMinutes}}},
 	} {
 		check(f.client.Policies().Set(f.ctx, category, policy, operator))
 	}
@@ -87,9 +109,14 @@ func (f *features) configure() {
 
 	check(f.client.Limits().Set(f.ctx, "paused", notifyq.TenantLimits{Paused: true}, operator))
 	check(f.client.Limits().Set(f.ctx, "metered", notifyq.TenantLimits{
-		RatePerSecond: 50, Backlog: 100, Horizon: 730 * day, Weight: 3,
-		Quotas: map[notifyq.Channel]notifyq.Quota{notifyq.ChannelEmail: {Daily: 2, Monthly: 20}},
+		RatePerSecond: 50, Backlog: 100, BacklogReserve: 10, Horizon: 730 * day, Weight: 3, CountCopies: true,
+		Quotas: map[notifyq.Channel]notifyq.Quota{notifyq.ChannelEmail: {Daily: 2, Monthly: 20}, notifyq.ChannelSMS: {Daily: 9, Reserve: 2}},
+		Caps:   notifyq.Caps{PausedGroups: 5}, Exempt: []string{"users"},
 	}, operator))
+	_, err := f.client.Limits().UpdateDefaults(f.ctx, func(l *notifyq.TenantLimits) { l.Caps.Users = 1000 }, operator)
+	check(err)
+	_, err = f.client.TenantSenders().Set(f.ctx, "metered", []string{"billing@metered.test"}, operator)
+	check(err)
 
 	f.kept.WebhookSecrets = map[string][]string{}
 	endpoints := f.client.ForTenant("hooked").WebhookEndpoints()
@@ -163,20 +190,20 @@ func (f *features) groups() {
 
 func (f *features) digests() {
 	for _, d := range []struct{ key, zone, condition string }{
-		{"digest-sent", "", "select from notification_outcomes where status = 2"},
-		{"digest-deferred", "Asia/Tokyo", "select from notification_queue where " + deferred},
+		{"digest-sent", "", "select from notification_outcomes o join notifications n on n.digest_id = o.id where o.status = 2 and n.id = $1"},
+		{"digest-deferred", "Asia/Tokyo", "select from notification_queue where id = $1 and " + deferred},
 	} {
 		item := request{Recipient: d.key, Category: "quiet", TimeZone: d.zone, Digest: &notifyq.Digest{Key: "post-42", Window: time.Hour}}
 		first := f.schedule(d.key+"-1", item)
 		f.schedule(d.key+"-2", item)
 		_, err := f.client.SendNow(f.ctx, first.ID, operator)
 		check(err)
-		f.until("exists ("+d.condition+" and id = (select digest_id from notifications where id = $1))", first.ID)
+		f.until("exists ("+d.condition+")", first.ID)
 	}
 }
 
 func fallback(channel notifyq.Channel) *notifyq.Fallback {
-	return &notifyq.Fallback{After: 10 * time.Minute, Channel: channel, Recipient: "+15550100", Payload: []byte(`{"text":"fallback"}`)}
+	return &notifyq.Fallback{After: tenMinutes, Channel: channel, Recipient: "+15550100", Payload: []byte(`{"text":"fallback"}`)}
 }
 
 func (f *features) fallbacks() {
@@ -226,6 +253,11 @@ func (f *features) reports() {
 	f.record(notifyq.Report{Kind: notifyq.ReportDelivered, JobID: job.ID})
 	f.ended("SENT", job.ID.String())
 	f.record(notifyq.Report{Kind: notifyq.ReportStopped, EventID: "e-1", Channel: "reported", Address: "stopped@features.test"})
+
+	response, err := http.Post("http://"+f.api.address+"/reports/generic", "application/json", strings.NewReader("{}")) // without the token
+	check(err)
+	check(response.Body.Close())
+	f.until("exists (select from report_rejections)")
 }
 
 func (f *features) suppressions() {
@@ -301,6 +333,68 @@ func (f *features) webhooks() {
 		and exists (select from tenant_endpoints where failures > 0 and disabled_at is null)`)
 }
 
+// The worker keeps the oldest frontJobs that a limit refuses due, and moves the others to a waitlist.
+const frontJobs, waitlistedJobs = 18, 6
+
+func pacedKey(i int) string { return fmt.Sprintf("paced-%02d", i) }
+
+func (f *features) waitlist() {
+	paced := request{Category: "paced", Recipient: "paced"}
+	f.finish("SENT", pacedKey(0), paced)
+	check(pgx.BeginFunc(f.ctx, f.pool, func(tx pgx.Tx) error {
+		for i := range frontJobs + waitlistedJobs {
+			if _, err := f.client.ScheduleTx(f.ctx, tx, f.complete(pacedKey(1+i), paced)); err != nil {
+				return err
+			}
+		}
+		return nil
+	}))
+	f.until(`(select count(*) from notification_queue q join category_usage u on u.keep_until = q.next_attempt_at
+		where u.limit_key = $1) = $2`, uuid.Nil, waitlistedJobs)
+}
+
+// leaveWaitlist cancels the jobs ahead of the waitlist. Only a worker that reads the waitlist then sends a job at the next opening.
+func (f *features) leaveWaitlist() {
+	for i := range frontJobs {
+		_, err := f.client.ForTenant("acme").CancelByKey(f.ctx, pacedKey(1+i), notifyq.Operation{Actor: "ops"})
+		check(err)
+	}
+}
+
+// startPurge gives a tenant a user and a sender, and starts to purge it.
+func (f *features) startPurge(tenant string) {
+	_, err := f.client.TenantSenders().Set(f.ctx, tenant, []string{"mail@" + tenant + ".test"}, operator)
+	check(err)
+	people, err := users.New(f.pool, f.client, users.Config{})
+	check(err)
+	check(people.ForTenant(tenant).Put(f.ctx, userWithEmail("gus", "gus")))
+	_, err = f.client.PurgeTenant(f.ctx, tenant, operator)
+	check(err)
+}
+
+// purge finishes a purge, which keeps only the owner of the tenant's job.
+func (f *features) purge() {
+	job, err := f.client.Schedule(f.ctx, request{
+		IdempotencyKey: "purged", Tenant: "purged", Channel: notifyq.ChannelEmail, Recipient: "purged@features.test", Payload: []byte(`{}`),
+	})
+	check(err)
+	f.ended("SENT", job.ID.String())
+	f.startPurge("purged")
+	f.until("exists (select from tenant_purges where finished_at is not null) and exists (select from job_owners)")
+}
+
+// requestEvents turns request events on. No later worker has the option, so the jobs that end later wait for their events.
+// The receiver is gone, so the events are parked. In the other eras, the next relay redrives such events after ten seconds.
+func (f *features) requestEvents() {
+	check(f.people.Put(f.ctx, users.User{ID: "rita", Addresses: map[notifyq.Channel]string{"requested": "rita@features.test"}}))
+	worker := f.worker("gone", "CHANNELS=requested", "REQUEST_EVENTS=true", "USERS=true", "PUBLIC_URL="+publicURL,
+		"PROVIDER_TIMEOUT_MS=30000", "JOB_VISIBILITY_TIMEOUT_SECONDS=60")
+	f.until("exists (select from worker_options where name = 'request_events')")
+	f.finish("SENT", "request-sent", request{Channel: "requested", User: "rita", Recipient: "rita"})
+	f.until("exists (select from outbox_events where user_id is not null and parked_reason = 'disabled')")
+	worker.stop()
+}
+
 // hang cancels jobs that the worker is delivering.
 func (f *features) hang() {
 	acme := f.client.ForTenant("acme")
@@ -314,7 +408,7 @@ func (f *features) hang() {
 
 // leaveWaiting schedules jobs that only the next release's workers see. No worker serves the channel "unserved".
 func (f *features) leaveWaiting() {
-	item := request{Recipient: "digest", Digest: &notifyq.Digest{Key: "post-43", Window: 10 * time.Minute}}
+	item := request{Recipient: "digest", Digest: &notifyq.Digest{Key: "post-43", Window: tenMinutes}}
 	f.schedule("digest-waiting-1", item)
 	f.schedule("digest-waiting-2", item)
 	f.schedule("daytime-waiting", request{Category: "quiet"})

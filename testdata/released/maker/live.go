@@ -122,7 +122,7 @@ func (m *maker) publish() {
 	check(err)
 	ended := make(chan error)
 	go func() { ended <- relay.Run(ctx) }()
-	m.until("not exists (select from outbox_events where topic is not null and published_at is null and parked_at is null)")
+	m.until("not exists (select from outbox_events where topic like 'order.%' and published_at is null and parked_at is null)")
 	stop()
 	check(<-ended)
 }

@@ -19,7 +19,7 @@ import (
 	"github.com/notifyq/notifyq/internal/store/schema"
 )
 
-const day = 24 * time.Hour
+const day, tenMinutes = 24 * time.Hour, 10 * time.Minute
 
 // patience is the timeout of each wait.
 const patience = time.Minute
