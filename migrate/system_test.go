@@ -2,7 +2,10 @@ package migrate_test
 
 import (
 	"context"
+	"os"
+	"slices"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -12,13 +15,21 @@ import (
 
 	"github.com/notifyq/notifyq/internal/store/schema"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/migrate"
 )
 
+// Only the release check starts from every version. Other runs start from the released ones and the preceding one.
 func TestSystemUpgradeFromEveryVersion(t *testing.T) {
 	t.Parallel()
+	releases, err := os.ReadFile("../testdata/released/releases")
+	require.NoError(t, err)
+	fields := strings.Fields(string(releases)) // only a release's schema version is a plain number
+	require.Contains(t, fields, "45")
 	for version := range schema.Version {
-		t.Run(strconv.Itoa(version), func(t *testing.T) { checkUpgrade(t, version) })
+		if name := strconv.Itoa(version); level.Release() || version == schema.Version-1 || slices.Contains(fields, name) {
+			t.Run(name, func(t *testing.T) { checkUpgrade(t, version) })
+		}
 	}
 }
 

@@ -38,7 +38,7 @@ const files = `
 	  from pg_class c join pg_namespace n on n.oid = c.relnamespace
 	 where n.nspname = 'notifyq' and c.relkind in ('r', 'i')`
 
-// An upgrade from version 1 runs every later migration. The system tier starts from each version.
+// An upgrade from version 1 runs every later migration. TestSystemUpgradeFromEveryVersion starts from others.
 func TestUpgradedSchemaMatchesNewSchema(t *testing.T) {
 	t.Parallel()
 	checkUpgrade(t, 1)

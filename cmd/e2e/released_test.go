@@ -2,14 +2,17 @@ package e2e_test
 
 import (
 	"net/http"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+	"testing/fstest"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/notifyq/notifyq/internal/store/schema"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
@@ -36,8 +39,9 @@ type rolling struct {
 	jobs     []job  // that were accepted
 }
 
-// newRolling creates the latest release's schema and starts the current API on it.
-func newRolling(t *testing.T) *rolling {
+// newRolling creates the latest release's schema and starts the current API on it. That API is ready at once, unless
+// migrations have been added since the release.
+func newRolling(t *testing.T, settings ...string) *rolling {
 	t.Helper()
 	r := &rolling{gateway: newGateway(t), receiver: newReceiver(t), folder: releasedBinaries(t)}
 	db := dbtest.New(t)
@@ -47,8 +51,23 @@ func newRolling(t *testing.T) *rolling {
 	r.system = assembleOn(t, db, 0, slices.Concat(r.gateway.settings(), r.receiver.settings(), []string{
 		"JOB_VISIBILITY_TIMEOUT_SECONDS=6", "PROVIDER_TIMEOUT_MS=5500",
 		"WORKER_CONCURRENCY=1", "WORKER_BATCH_SIZE=1", // so that two jobs at once are one for each worker
-	})...)
+	}, settings)...)
 	return r
+}
+
+// migrate applies the migrations that are newer than the release, if there are any, and waits for the current API.
+func (r *rolling) migrate() {
+	r.t.Helper()
+	migrateUp(r.t, binary(r.t, "notifyq-api"), r.db)
+	version, err := schema.Installed(r.t.Context(), r.db.Pool, r.db.Schema)
+	require.NoError(r.t, err)
+	require.Equal(r.t, schema.Version, version)
+	r.awaitReady(r.api)
+}
+
+func (r *rolling) awaitReady(p *process) {
+	r.t.Helper()
+	until(r.t, p.name+" is ready", func() bool { return p.hasExited() || r.probe(p).get("/readyz").status == http.StatusOK })
 }
 
 // migrateUp runs one version's migrate up.
@@ -80,7 +99,7 @@ func (r *rolling) schedule(c *caller, recipient string, members ...string) job {
 func (r *rolling) both(c *caller, name string) (pair []job) {
 	r.t.Helper()
 	for _, p := range r.processes { // otherwise the first call can time out while the second worker starts
-		until(r.t, p.name+" is ready", func() bool { return p.hasExited() || r.probe(p).get("/readyz").status == http.StatusOK })
+		r.awaitReady(p)
 	}
 	for _, recipient := range []string{name + "-1", name + "-2"} {
 		r.gateway.hold(recipient)
@@ -106,9 +125,8 @@ func TestSystemRollingUpgrade(t *testing.T) {
 	before.key = shop
 	old := r.released("notifyq-worker")
 	before.ends(r.schedule(before, "first").ID, "SENT")
-	migrateUp(t, binary(t, "notifyq-api"), r.db)
+	r.migrate()
 	today := r.as(shop)
-	until(t, "the new API is ready", func() bool { return r.probe(r.api).get("/readyz").status == http.StatusOK })
 	before.ends(r.schedule(before, "migrated").ID, "SENT")
 	current := r.worker()
 
@@ -138,28 +156,53 @@ func TestSystemRollingUpgrade(t *testing.T) {
 	r.account(today)
 }
 
-// The latest release's worker would ignore the user's preferences, and its redrive copies only the columns that it knows.
-func TestSystemReleasedBinariesCannotSendAUsersJob(t *testing.T) {
+// One version's API stores a user, a templated notice and a filtered redrive. The other version's API and worker do the rest.
+func TestSystemRollingUpgradeWithUsers(t *testing.T) {
 	begin(t)
-	r := newRolling(t)
-	migrateUp(t, binary(t, "notifyq-api"), r.db)
-	today := r.as(shop)
-	until(t, "the new API is ready", func() bool { return r.probe(r.api).get("/readyz").status == http.StatusOK })
-	j := today.schedule("ann", `"user":"u1"`)
-	today.delete("/notifications/" + j.ID).want(http.StatusOK)
-	_, err := r.db.Pool.Exec(t.Context(), "update "+r.table("notification_outcomes")+" set status = 3, reason = 'refused'")
-	require.NoError(t, err)
+	const key = "people-0123456789abcdef"
+	dir := t.TempDir()
+	require.NoError(t, os.CopyFS(dir, fstest.MapFS{
+		"mention/email.tmpl": {Data: []byte(`{{define "subject"}}Hello {{.User.Name}}{{end}}{{define "text"}}Hi{{end}}`)},
+	}))
+	r := newRolling(t, "USERS=true", "TEMPLATES_DIR="+dir, "PUBLIC_URL=https://notify.example", "REQUEST_EVENTS=true",
+		"API_KEYS="+apiKeys+","+key+":*:schedule+read+operate+users")
+	oldAPI := r.released("notifyq-api")
+	r.awaitReady(oldAPI)
+	before := r.probe(oldAPI)
+	before.key = key
+	before.do(http.MethodPut, "/categories/mention", `{"via":[{"channel":"EMAIL"}]}`).want(http.StatusOK)
+	r.migrate()
+	today := r.as(key)
 
-	before := newCaller(t, r.released("notifyq-api").base())
-	before.key = shop
-	before.post("/notifications/"+j.ID+"/retry", "").want(http.StatusOK)
-	old := r.released("notifyq-worker")
-	until(t, "the claim is rejected", func() bool { return strings.Contains(old.log(), "job_needs_newer_worker") })
-	require.Equal(t, "PENDING", today.job(j.ID).Status)
-	require.Empty(t, r.gateway.seen("ann"))
+	for _, c := range []struct {
+		user     string
+		from, to *caller
+		worker   func() *process
+	}{
+		{"ann", before, today, func() *process { return r.worker() }},
+		{"ben", today, before, func() *process { return r.released("notifyq-worker") }},
+	} {
+		address := c.user + "@example.test"
+		r.gateway.plan(address, http.StatusUnprocessableEntity)
+		c.from.do(http.MethodPut, "/users/"+c.user, `{"name":"`+c.user+`","addresses":{"EMAIL":"`+address+`"}}`).want(http.StatusOK)
+		notice := `{"idempotencyKey":"k","category":"mention","to":["` + c.user + `"]}`
+		var first, again struct{ Jobs, Replayed []string }
+		c.from.post("/notices", notice).want(http.StatusOK).into(&first)
+		require.Len(t, first.Jobs, 1)
+		c.to.post("/notices", notice).want(http.StatusOK).into(&again)
+		require.Equal(t, []string{c.user}, again.Replayed)
 
-	before.delete("/notifications/" + j.ID).want(http.StatusOK)
-	before.ends(before.schedule("bob").ID, "SENT")
+		worker := c.worker()
+		c.to.ends(first.Jobs[0], "FAILED")
+		c.from.post("/redrives", `{"status":"FAILED","errorContains":"422","reason":"fixed"}`).want(http.StatusOK)
+		r.gateway.awaits(address, 2)
+		c.to.ends(first.Jobs[0], "SENT")
+		require.Contains(t, string(r.gateway.seen(address)[1].Payload), "Hello "+c.user)
+		require.NotRegexp(t, "workers_outdated|settings_differ", c.from.get("/status").want(http.StatusOK).body)
+		worker.terminate()
+		require.Zero(t, worker.code())
+	}
+	r.db.CheckInvariants(t)
 }
 
 // takesOver kills one of the two workers in mid-delivery. The other one finishes its job.

@@ -15,8 +15,8 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// The latest release keeps scheduling and delivering during the migrations. NOTIFYQ_TEST_UPGRADE_JOBS sets the number of jobs
-// that are already stored.
+// The latest release keeps scheduling and delivering during the migrations, if there are any. The current worker and API then
+// take over without losing or repeating a job. NOTIFYQ_TEST_UPGRADE_JOBS sets the number of jobs that are already stored.
 func TestSystemUpgradeUnderLoad(t *testing.T) {
 	begin(t)
 	stored, err := strconv.Atoi(cmp.Or(os.Getenv("NOTIFYQ_TEST_UPGRADE_JOBS"), "5000"))
@@ -38,12 +38,14 @@ func TestSystemUpgradeUnderLoad(t *testing.T) {
 	var accepted atomic.Int64
 	var stop atomic.Bool
 	var slowest time.Duration
+	var serving atomic.Pointer[caller]
+	serving.Store(api)
 	defer stop.Store(true)
 	load.Go(func() error {
 		defer stop.Store(true)
 		for ; !stop.Load(); time.Sleep(2 * time.Millisecond) {
 			began := time.Now()
-			response, err := api.try(http.MethodPost, "/notifications", notification(fmt.Sprint("now-", accepted.Load())))
+			response, err := serving.Load().try(http.MethodPost, "/notifications", notification(fmt.Sprint("now-", accepted.Load())))
 			if err != nil || response.status != http.StatusCreated {
 				return cmp.Or(err, fmt.Errorf("status %d", response.status))
 			}
@@ -58,10 +60,12 @@ func TestSystemUpgradeUnderLoad(t *testing.T) {
 	}
 	keepsDelivering()
 	began := time.Now()
-	migrateUp(t, binary(t, "notifyq-api"), r.db)
+	r.migrate()
 	took := time.Since(began)
 	keepsDelivering()
 	r.worker()
+	keepsDelivering()
+	serving.Store(r.as(shop))
 	keepsDelivering()
 	old.terminate()
 	require.Zero(t, old.code())
