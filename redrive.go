@@ -184,7 +184,7 @@ type StartRedriveParams struct {
 	// Error selects jobs with a similar error. Pass a Job.LastError or a FailureKind.Error.
 	Error string
 	// CreatedSince, CreatedUntil and ErrorContains select the same jobs as Since, Until and ErrorContains in
-	// [ListParams]. Workers of earlier releases do not run a redrive with these three filters.
+	// [ListParams].
 	CreatedSince, CreatedUntil time.Time
 	ErrorContains              string
 	// PerSecond limits the redrive rate, up to 1,000,000. Jobs are requeued shortly before they are due, so the

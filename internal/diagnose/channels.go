@@ -200,10 +200,9 @@ func ReadyLag(flows []store.Backlog, held map[store.Scope]bool, channelLag time.
 // channelWorkers summarizes the workers that claim a channel's jobs.
 type channelWorkers struct {
 	running int
-	// circuits counts the workers that report an open circuit. failedJob shows its error, and probeAt is the first probe.
+	// circuits counts the workers that report an open circuit. failedJob shows its error.
 	circuits  int
 	failedJob uuid.UUID
-	probeAt   time.Time
 }
 
 func workersOf(channel string, workers []store.KnownWorker) (sum channelWorkers) {
@@ -216,7 +215,7 @@ func workersOf(channel string, workers []store.KnownWorker) (sum channelWorkers)
 		for _, circuit := range w.OpenCircuits {
 			if circuit.Channel == channel {
 				sum.circuits++
-				sum.failedJob, sum.probeAt = cmp.Or(sum.failedJob, circuit.Job), earliest(sum.probeAt, circuit.Until)
+				sum.failedJob = cmp.Or(sum.failedJob, circuit.Job)
 			}
 		}
 	}

@@ -38,8 +38,11 @@ func TestEveryUnfinishedJobHasACause(t *testing.T) {
 			LastError: []string{"", "503"}[random.IntN(2)],
 		}
 		at := store.Situation{
-			Now: now, LockedAt: now, PausedAt: maybe(now), PausedBy: store.By{Actor: "ann"}, CircuitOpenedAt: maybe(now), ProbeAt: around(),
+			Now: now, LockedAt: now, PausedAt: maybe(now), PausedBy: store.By{Actor: "ann"},
 			SlotAt: maybe(now.Add(time.Minute)), Ahead: random.IntN(2),
+		}
+		if random.IntN(2) == 0 {
+			at.Holds = []store.HoldRow{{Scope: store.Scope{Kind: store.ScopeProvider}, Channel: "SMS", Open: true, ProbeAt: around()}}
 		}
 		for range random.IntN(3) {
 			w := store.KnownWorker{Alive: random.IntN(3) > 0}
@@ -56,7 +59,7 @@ func TestEveryUnfinishedJobHasACause(t *testing.T) {
 			require.NotEmpty(t, c.Text)
 			require.False(t, c.Code == CauseNext && len(causes) > 1, "%v", causes)
 		}
-		held := !at.PausedAt.IsZero() || !at.CircuitOpenedAt.IsZero() || at.Ahead > 0 || job.NextAttemptAt.After(now)
+		held := !at.PausedAt.IsZero() || at.Holds != nil || at.Ahead > 0 || job.NextAttemptAt.After(now)
 		require.False(t, job.Status == store.StatusPending && held && causes[0].Code == CauseNext)
 	}
 	for _, code := range []CauseCode{

@@ -103,28 +103,21 @@ func (s *snapshot) workerProblems() (all []Problem) {
 	if len(killed) > 0 {
 		all = append(all, offlineProblem(killed, "went offline unexpectedly", "Check the worker logs."))
 	}
-	return slices.Concat(all, s.outdatedProblems(), s.blockedWorkers(), s.settingProblems())
+	return slices.Concat(all, s.outdatedProblems(), s.settingProblems())
 }
 
 // outdatedProblems reports each feature in use that a running worker ignores.
 func (s *snapshot) outdatedProblems() (all []Problem) {
 	for _, feature := range []struct {
 		rule store.Rules
-		used bool
 		name string
 	}{
-		{store.RuleSuppressions, s.rules.Has(store.RuleSuppressions), "Suppressions"},
-		{store.RuleTenantLimits, s.rules.Has(store.RuleTenantLimits), "Tenant limits"},
-		{store.RuleWebhookEndpoints, s.rules.Has(store.RuleWebhookEndpoints), "Tenants' webhook endpoints"},
-		{store.RuleSenders, s.rules.Has(store.RuleSenders), "Tenants' stored senders"},
-		{store.RuleRequests, s.optIns.RequestEvents, "Request events"},
-		{store.RuleRequests, s.optIns.QuotaReserves, "Quota reserves"},
-		{store.RuleRequests, s.optIns.DefaultsOrCopies, "Default limits and countCopies"},
-		{store.RuleRequests, s.optIns.FallbackOnUndelivered, "Policies with FallbackOnUndelivered"},
-		{store.RuleRequests, s.optIns.GroupPauses, "Pauses of a group in all tenants"},
-		{store.RuleRequests, s.optIns.Purges, "Purges of tenants"},
+		{store.RuleSuppressions, "Suppressions"},
+		{store.RuleTenantLimits, "Tenant limits"},
+		{store.RuleWebhookEndpoints, "Tenants' webhook endpoints"},
+		{store.RuleSenders, "Tenants' stored senders"},
 	} {
-		if names := s.workersWithout(feature.rule); feature.used && len(names) > 0 {
+		if names := s.workersWithout(feature.rule); s.rules.Has(feature.rule) && len(names) > 0 {
 			all = append(all, Problem{
 				Code: ProblemWorkersOutdated, Level: LevelWarning, Count: len(names), Advice: Advice{Do: "Upgrade or stop these workers."},
 				Text: feature.name + " are ignored by " + count(len(names), "worker") + " of an earlier release: " + workerNames(names) + ".",
@@ -132,25 +125,6 @@ func (s *snapshot) outdatedProblems() (all []Problem) {
 		}
 	}
 	return all
-}
-
-// blockedWorkers reports the running workers whose claims the database rejects because of a job with a user or a template.
-func (s *snapshot) blockedWorkers() []Problem {
-	var names []string
-	guarded := func(channel string) bool { return slices.Contains(s.guardedChannels, channel) }
-	for i := range s.workers {
-		if w := &s.workers[i]; w.Alive && !w.KnownRules.Has(store.RuleRequests) && slices.ContainsFunc(w.Channels, guarded) {
-			names = append(names, w.Name)
-		}
-	}
-	if len(names) == 0 {
-		return nil
-	}
-	return []Problem{{
-		Code: ProblemWorkersOutdated, Level: LevelWarning, Count: len(names),
-		Text:   "Jobs with a user or a template block " + count(len(names), "worker") + " of an earlier release: " + workerNames(names) + ".",
-		Advice: Advice{Do: "Upgrade these workers. Their claims fail while such a job is due."},
-	}}
 }
 
 // workersWithout names the running workers that do not know a rule.

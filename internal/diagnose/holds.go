@@ -87,9 +87,6 @@ func providerFailingText(channel string) string {
 
 // holdCauses explains the holds on a pending job. It reports a lowered rate only if no circuit is open.
 func (s *jobState) holdCauses() (causes []Cause) {
-	if s.unscopedCircuit() {
-		return []Cause{s.cause(CauseProviderFailing)}
-	}
 	add := func(code CauseCode) {
 		if s.widestHold(code) != nil {
 			causes = append(causes, s.cause(code))
@@ -105,10 +102,6 @@ func (s *jobState) holdCauses() (causes []Cause) {
 	}
 	return causes
 }
-
-// unscopedCircuit reports a circuit that an older worker opened. Such workers write no holds, and their shared circuit covers
-// the whole channel. A worker's own report is not enough, because it has no scope and can precede the hold.
-func (s *jobState) unscopedCircuit() bool { return !s.ScopedCircuits && !s.CircuitOpenedAt.IsZero() }
 
 // widestHold returns the job's widest hold with the given code, or nil.
 func (s *jobState) widestHold(code CauseCode) (widest *store.HoldRow) {
@@ -156,14 +149,11 @@ func describeCircuitOpen(s *jobState) Cause {
 	return c
 }
 
-func describeProviderFailing(s *jobState) (c Cause) {
-	if s.unscopedCircuit() {
-		c = s.describeUnscopedCircuit()
-	} else {
-		row := s.widestHold(CauseProviderFailing)
-		if c = s.describeCircuit(row); row.Tenant == "" && row.Destination == "" && row.Recipient == 0 {
-			c.Text = "The " + row.Channel + " provider is failing. " + c.Text
-		}
+func describeProviderFailing(s *jobState) Cause {
+	row := s.widestHold(CauseProviderFailing)
+	c := s.describeCircuit(row)
+	if row.Tenant == "" && row.Destination == "" && row.Recipient == 0 {
+		c.Text = "The " + row.Channel + " provider is failing. " + c.Text
 	}
 	c.Do = s.circuitAdvice(c.JobID, " and the provider's status page")
 	return c
@@ -193,18 +183,6 @@ func (s *jobState) describeCircuit(row *store.HoldRow) Cause {
 	if probeAt.After(s.Now) {
 		c.Text += " The next probe is expected at " + formatTime(probeAt) + "."
 		c.Until = probeAt
-	}
-	return c
-}
-
-func (s *jobState) describeUnscopedCircuit() Cause {
-	workers := s.channelWorkers()
-	c := Cause{Text: providerFailingText(s.Job.Channel), JobID: workers.failedJob, Until: s.ProbeAt}
-	if c.Until.IsZero() {
-		c.Until = workers.probeAt
-	}
-	if c.Until.After(s.Now) {
-		c.Text += " The next probe is at " + formatTime(c.Until) + "."
 	}
 	return c
 }

@@ -36,14 +36,14 @@ func TestHoldCauses(t *testing.T) {
 		"rate":     {store.Job{}, []store.HoldRow{rate}, CauseThrottled, "The rate is lowered for all SMS jobs", time.Time{}},
 		"provider": {store.Job{}, []store.HoldRow{outage}, CauseProviderFailing, "The SMS provider is failing.", time.Time{}},
 	} {
-		causes := holdCausesOf(c.job, store.Situation{Now: now, ScopedCircuits: true, Holds: c.holds})
+		causes := holdCausesOf(c.job, store.Situation{Now: now, Holds: c.holds})
 		require.Len(t, causes, 1, name)
 		require.Equal(t, c.code, causes[0].Code, name)
 		require.Contains(t, causes[0].Text, c.text, name)
 		require.Equal(t, c.until, causes[0].Until, name)
 	}
 	scheduled := store.Job{NextAttemptAt: now.Add(time.Hour)}
-	require.Empty(t, holdCausesOf(scheduled, store.Situation{Now: now, ScopedCircuits: true, Holds: []store.HoldRow{rate, circuit}}))
+	require.Empty(t, holdCausesOf(scheduled, store.Situation{Now: now, Holds: []store.HoldRow{rate, circuit}}))
 }
 
 func TestWorkerReportWithoutAHoldIsNoCause(t *testing.T) {

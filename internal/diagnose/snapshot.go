@@ -44,7 +44,6 @@ type snapshot struct {
 	database  store.Writability
 	workers   []store.KnownWorker
 	rules     store.Rules
-	optIns    store.OptIns // read only if a worker would ignore them
 	holds     []store.HoldRow
 	failures  []store.FailureRow
 	redrives  []store.Redrive
@@ -63,7 +62,6 @@ type snapshot struct {
 	reputations     []store.Reputation
 	policyWaits     []string // in order of category
 	limitWaits      []tenant.Wait
-	guardedChannels []string // only in the operator's snapshot
 	hookWaits       []hookWait
 	oversized       []store.OversizedJobs
 }
@@ -148,9 +146,6 @@ func (r Reader) healthChecks(ctx context.Context, s *snapshot) (others, queue []
 		}},
 		{name: "leases", load: func() (err error) {
 			s.stalled, err = r.Store.Stalled(ctx, r.Pool, r.Tenant, s.LagWarning, s.LagCritical)
-			if err == nil && r.Tenant == nil {
-				s.guardedChannels, err = r.Store.GuardedChannels(ctx, r.Pool)
-			}
 			return err
 		}},
 		{name: "deliveries", load: func() (err error) {
@@ -185,9 +180,6 @@ func (r Reader) oversizedJobs(ctx context.Context, channels []Channel) ([]store.
 func (r Reader) checkWorkers(ctx context.Context, s *snapshot) (err error) {
 	if s.workers, err = r.Store.Workers(ctx, r.Pool); err == nil && r.Tenant == nil {
 		s.rules, err = r.Store.Rules(ctx, r.Pool)
-	}
-	if err == nil && r.Tenant == nil && len(s.workersWithout(store.RuleRequests)) > 0 {
-		s.optIns, err = r.Store.OptIns(ctx, r.Pool)
 	}
 	if err == nil && r.Tenant == nil {
 		s.processes, err = r.Store.Processes(ctx, r.Pool)

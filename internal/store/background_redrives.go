@@ -53,7 +53,8 @@ const (
 	missedSQL = `interval '1 second'`
 )
 
-// notBeforeSQL is the due time of the redrive's next job; see migration 017.
+// notBeforeSQL is the due time of the redrive's next job. Releases up to 0.4.0 stored it in filtered_not_before for some
+// redrives; see migration 017.
 const notBeforeSQL = `greatest(coalesce(r.filtered_not_before, r.not_before), r.catch_up_until)`
 
 // maxScansPerStep is the maximum number of batches that a step scans without finding a match.
@@ -64,14 +65,12 @@ const redriveColumns = `r.id, r.owner, r.status, r.tenant, coalesce(r.channel, '
        r.changed_by, r.changed_for, r.passed, r.missed, case when r.per_second > 0 then ` + notBeforeSQL + ` end,
        r.created_since, r.created_before, coalesce(r.error_contains, '')`
 
-// Like job IDs, redrive IDs are time-ordered. Workers of earlier releases never reach the not_before of a redrive with
-// filters that they would ignore. It is finite, because their queries fail on infinity.
+// Like job IDs, redrive IDs are time-ordered.
 var startRedriveSQL = register(`
 with new as (
     insert into @redrives (id, owner, status, tenant, channel, recipient_keys, recipient_channels, ended_since, ended_before, error, per_second,
-                           total, more, actor, reason, created_since, created_before, error_contains, not_before, filtered_not_before)
-    values ((lpad(to_hex((extract(epoch from statement_timestamp()) * 1000)::bigint), 12, '0') || '7' || substr($1::text, 16, 3) || right($1::text, 18))::uuid, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17, $18,
-            case when $19 then timestamptz '9000-01-01Z' end, case when $19 then timestamptz 'epoch' end)
+                           total, more, actor, reason, created_since, created_before, error_contains)
+    values ((lpad(to_hex((extract(epoch from statement_timestamp()) * 1000)::bigint), 12, '0') || '7' || substr($1::text, 16, 3) || right($1::text, 18))::uuid, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17, $18)
     returning *
 )
 select ` + redriveColumns + ` from new r`)
@@ -81,7 +80,7 @@ func (s *Store) StartRedrive(ctx context.Context, q Querier, r *Redrive) (Redriv
 	scope := r.scope() // status, tenant, keys, channels, since
 	return readRedrive(q.QueryRow(ctx, s.sql(startRedriveSQL), uuid.NewString(), r.Owner, scope[0], scope[1], optional(r.Channel), scope[2], scope[3], scope[4],
 		optionalTime(r.Before), optional(r.Kind), r.PerSecond, r.Total, r.More, r.By.Actor, r.By.Reason,
-		optionalTime(r.Created.Since), optionalTime(r.Created.Until), optional(r.Contains), r.Created != Period{} || r.Contains != ""))
+		optionalTime(r.Created.Since), optionalTime(r.Created.Until), optional(r.Contains)))
 }
 
 func readRedrive(row pgx.Row, more ...any) (r Redrive, err error) {

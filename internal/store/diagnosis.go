@@ -17,16 +17,14 @@ type Situation struct {
 	Workers   []KnownWorker
 	ForTenant bool // the reader may not learn about other tenants
 
-	LockedAt                 time.Time // when it was claimed
-	PausedAt                 time.Time // the channel
-	PausedBy                 By
-	CircuitOpenedAt, ProbeAt time.Time // when a wide circuit opened, and its next probe
-	SlotAt                   time.Time // the booked rate limit slot
-	Ahead                    int       // due jobs of a higher priority or earlier in the same flow, up to AheadCap+1
-	Subqueue                 string
+	LockedAt time.Time // when it was claimed
+	PausedAt time.Time // the channel
+	PausedBy By
+	SlotAt   time.Time // the booked rate limit slot
+	Ahead    int       // due jobs of a higher priority or earlier in the same flow, up to AheadCap+1
+	Subqueue string
 
-	ScopedCircuits bool      // the holds table has a circuit for the channel, possibly an expired one
-	Holds          []HoldRow // on the job's scopes; the caller reads them with HoldsOn
+	Holds []HoldRow // on the job's scopes; the caller reads them with HoldsOn
 
 	Unanswered  int  // calls without a response; 0 unless they have caused a long wait
 	Resumable   bool // a success can end the current wait
@@ -60,8 +58,7 @@ with job as materialized (
     select q.id, q.tenant, q.channel, q.priority, q.status, q.next_attempt_at, q.locked_at, q.subqueue, q.unanswered, q.resume_on
       from @notification_queue q where q.id = $1
 )
-select statement_timestamp(), j.locked_at, c.paused_at, coalesce(p.actor, ''), coalesce(p.reason, ''), c.doubted_at, c.probe_at,
-       r.reserved_at,
+select statement_timestamp(), j.locked_at, c.paused_at, coalesce(p.actor, ''), coalesce(p.reason, ''), r.reserved_at,
        (select count(*)
           from ((select 1 from @notification_queue q
                   where {own} and (q.next_attempt_at, q.id) < (j.next_attempt_at, j.id) and q.next_attempt_at <= j.next_attempt_at
@@ -78,7 +75,6 @@ select statement_timestamp(), j.locked_at, c.paused_at, coalesce(p.actor, ''), c
                  where higher.priority > j.priority
                  limit $2) x
          where j.status = {pending} and j.next_attempt_at <= statement_timestamp()),
-       exists (select from @holds h where h.channel = j.channel and h.open offset 0),
        coalesce(case when j.resume_on is not null then j.unanswered end, 0), coalesce(j.resume_on <> '', false), coalesce(j.subqueue, '')
   from (select) one
   left join job j on true
@@ -125,8 +121,7 @@ func (s *Store) Situation(ctx context.Context, pool *pgxpool.Pool, id uuid.UUID,
 		})
 		each(b, sql, args, func(row pgx.CollectableRow) error {
 			return row.Scan(&at.Now, timeScanner{&at.LockedAt}, timeScanner{&at.PausedAt}, &at.PausedBy.Actor, &at.PausedBy.Reason,
-				timeScanner{&at.CircuitOpenedAt}, timeScanner{&at.ProbeAt}, timeScanner{&at.SlotAt}, &at.Ahead,
-				&at.ScopedCircuits, &at.Unanswered, &at.Resumable, &at.Subqueue)
+				timeScanner{&at.SlotAt}, &at.Ahead, &at.Unanswered, &at.Resumable, &at.Subqueue)
 		})
 		each(b, s.sql(lastUnknownSQL), []any{pgUUID(id)}, func(row pgx.CollectableRow) error {
 			return row.Scan(&at.LastUnknown, &at.Proven, &at.InDoubt)
@@ -333,26 +328,6 @@ func (s *Store) TenantProviders(ctx context.Context, pool *pgxpool.Pool, tenant,
 
 func (s *Store) tenantProvidersText(tenant string) string {
 	return s.expand(tenantProvidersSQL, "{latest}", jobsOf(&tenant, "$1").latest("x"))
-}
-
-// OptIns lists the features in use that need workers with RuleRequests.
-type OptIns struct{ DefaultsOrCopies, RequestEvents, QuotaReserves, FallbackOnUndelivered, GroupPauses, Purges bool }
-
-var optInsSQL = register(`
-select ` + requestEventsOnSQL + `,
-       exists (select from @category_policies c where c.rules -> 'fallbackOnUndeliveredSeconds' is not null),
-       exists (select from @groups g where g.tenant = chr(10) and g.paused_at is not null),
-       exists (select from @tenant_purges p where p.finished_at is null)`)
-
-// OptIns may read every policy and every tenant's limits.
-func (s *Store) OptIns(ctx context.Context, q Querier) (o OptIns, err error) {
-	if err = q.QueryRow(ctx, s.sql(optInsSQL)).Scan(&o.RequestEvents, &o.FallbackOnUndelivered, &o.GroupPauses, &o.Purges); err == nil {
-		o.QuotaReserves, err = s.HasQuotaReserves(ctx, q)
-	}
-	if err == nil {
-		err = q.QueryRow(ctx, s.sql(newerLimitsSQL)).Scan(&o.DefaultsOrCopies)
-	}
-	return o, err
 }
 
 var requestEventsOverdueSQL = register(`select ` + requestEventsOnSQL + ` and ` + requestsOverdueSQL)

@@ -52,8 +52,8 @@ select q.id
   from unnest($1::uuid[], $2::uuid[]) as m(id, token)
   join @notification_queue q on q.id = any(array[m.id]) and q.claim_token = m.token`)
 
-// LockName is the same for all buckets that can have an item in common. It must not change, because workers of 0.3.0 take
-// the lock too.
+// LockName is the same for all buckets that can have an item in common. It must not change, because workers of the
+// previous release take the lock too.
 func (b *DigestBucket) LockName() string {
 	return strings.Join([]string{b.Tenant, b.Channel, b.RecipientKey, b.Category, b.Key}, "\n")
 }

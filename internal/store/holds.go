@@ -117,7 +117,7 @@ update @holds h
        retry_at = case when h.retry_at <= g.now then g.retry_at else h.retry_at end
   from `+givenHoldsSQL+` where `+isGivenHoldSQL+` and h.probe_at <= g.now
 returning h.kind, h.tenant, h.destination, h.recipient, h.retry_at = g.retry_at, h.probes - 1, g.now`, holdColumns.parts(3)...)
-	// channel_states shows whether the channel as a whole is failing, for reports and for older workers.
+	// channel_states shows whether the channel as a whole is failing, for reports, signals and fallbacks.
 	summarizeHoldsSQL = register(`
 insert into @channel_states as c (channel, doubted_at, probe_at)
 select $1, w.since, w.probe_at

@@ -67,14 +67,8 @@ func (p *planTables) checkUsers(t *testing.T) {
 			"unerased":          {sql: e.text(p.store, unerasedSQL, firstID), args: e.args(nil), reads: []string{index}, pages: 50},
 		})
 	}
-	p.exec(t, `insert into @workers (id, lock_key, beats, draining, name, version, channels, left_alone, left_until, left_for)
-		values (gen_random_uuid(), 1, true, false, 'old', '', '{EMAIL}', '{}', '{}', '{}')`)
 	p.check(t, "users", map[string]planned{
 		"find":   {sql: p.store.sql(findUsersSQL), args: []any{"admin", nil, 5}, reads: []string{index}, pages: 50},
 		"outbox": {sql: p.store.sql(eraseEventsOfUser.outbox), args: []any{"u101", "many", nil}, reads: []string{"outbox_events_user"}},
-		"guarded channels": {
-			sql: p.store.sql(guardedChannelsSQL), args: []any{int16(RuleRequests), planBatch}, walks: true, most: 3 * planBatch,
-			reads: []string{"notification_queue_due", "Seq Scan on workers"},
-		},
 	})
 }

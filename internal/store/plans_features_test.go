@@ -175,7 +175,6 @@ func (p *planTables) reportPlans() map[string]planned {
 		"deadline":     plan(moveDeadlineSQL, []any{pgUUID(anID)}, job, live),
 		"list":         plan(reportsSQL, []any{ids}, byJob),
 		"about":        plan(reportsAboutSQL, []any{texts, texts}, job, byAddress),
-		"newer":        {sql: p.store.sql(newerLimitsSQL), reads: []string{"tenant_limits_pkey"}, most: 500},
 		"recheck":      plan(claimRechecksSQL, []any{planBatch, lowAt(Mark{})}, byJob, "delivery_reports_recheck"),
 		"end":          plan(endRechecksSQL, keys, byJob),
 		"delete":       plan(deleteReportsSQL, keys, byJob),

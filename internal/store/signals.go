@@ -19,7 +19,7 @@ const (
 	RuleSuppressions Rules = 1 << iota
 	RuleTenantLimits
 	RuleWebhookEndpoints
-	// RuleRequests describes workers that know request events, FallbackOnUndelivered and reserves. 0.3.0's workers lack it.
+	// RuleRequests only describes workers. The health report of 0.4.0 warns about a worker that lacks it.
 	RuleRequests
 	RuleSenders
 

@@ -189,20 +189,6 @@ func (s *Store) ChangedTenantLimits(ctx context.Context, pool *pgxpool.Pool, sin
 	return changed, now, err
 }
 
-var quotaReservesSQL = register(`
-select exists (select from @tenant_limits l where l.tenant >= '' and jsonb_path_exists(l.quotas, '$.*.reserve'))`)
-
-// HasQuotaReserves reports whether any quota has a reserve. It may read every tenant's limits.
-func (s *Store) HasQuotaReserves(ctx context.Context, q Querier) (found bool, err error) {
-	err = q.QueryRow(ctx, s.sql(quotaReservesSQL)).Scan(&found)
-	return found, err
-}
-
-var newerLimitsSQL = register(`
-select exists (select from @tenant_limits l
-                where l.tenant >= '' and (l.options -> 'countCopies' is not null
-                   or l.tenant = '' and (l.quotas <> jsonb_build_object() or greatest(l.rate, l.weight) > 0)))`)
-
 var lockTenantLimitsSQL = register(`
 insert into @tenant_limits as l (tenant, updated_at) values ($1, statement_timestamp())
 on conflict (tenant) do update set updated_at = excluded.updated_at

@@ -111,7 +111,7 @@ func Heartbeat(ctx context.Context, conn *pgx.Conn) error {
 	return conn.PgConn().Exec(ctx, heartbeatSQL).Close()
 }
 
-// observedSQL adds each worker's liveness to its row. Workers of earlier releases have no heartbeat lock.
+// observedSQL adds each worker's liveness to its row.
 const observedSQL = `
 locks as materialized (
     select l.classid::bigint as high, l.objid::bigint as low, l.objsubid as keys
@@ -119,13 +119,12 @@ locks as materialized (
      where l.locktype = 'advisory' and l.granted
        and l.database = (select d.oid from pg_catalog.pg_database d where d.datname = pg_catalog.current_database())
 ), signs as (
-    select w.*, w.lock_key in (select (high << 32) | low from locks where keys = 1) as connected, p.pulse,
+    select w.*, w.lock_key in (select (high << 32) | low from locks where keys = 1) as connected,
            greatest(w.seen_at, p.pulse) as last_seen
       from @workers w
       left join (select high, to_timestamp(max(low)) as pulse from locks where keys = 2 group by high) p on p.high = w.lock_key & 4294967295
 ), observed as (
-    select s.*, (s.connected and s.pulse is null)
-                or ((s.connected or s.beats) and s.last_seen > statement_timestamp() - ` + heartbeatTTL + `) as alive
+    select s.*, (s.connected or s.beats) and s.last_seen > statement_timestamp() - ` + heartbeatTTL + ` as alive
       from signs s
 )`
 
@@ -210,32 +209,4 @@ func scanWorker(row pgx.CollectableRow) (w KnownWorker, err error) {
 		w.OpenCircuits = append(w.OpenCircuits, l)
 	}
 	return w, err
-}
-
-// guardedSample is how many jobs of each channel and priority GuardedChannels reads.
-const guardedSample = 1000
-
-// The queue is read only while a worker of 0.3.0 or earlier is registered.
-var guardedChannelsSQL = register(`
-select c.channel
-  from (select distinct unnest(w.channels) as channel from @workers w
-         where w.gone_at is null and coalesce(w.known_rules, 0) & $1::smallint = 0) c
- where exists (
-     select from generate_series(1, 3) p (priority)
-      cross join lateral (
-          select q.on_ambiguous from @notification_queue q
-           where q.status = {pending} and q.channel = c.channel and q.priority = p.priority
-           order by q.next_attempt_at, q.id
-           limit $2) q
-      where q.on_ambiguous & {guarded} > 0 offset 0)`)
-
-// GuardedChannels returns the channels of earlier releases' workers whose next jobs include one with a user or a template.
-func (s *Store) GuardedChannels(ctx context.Context, pool *pgxpool.Pool) (channels []string, err error) {
-	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(guardedChannelsSQL), int16(RuleRequests), guardedSample).Query(func(rows pgx.Rows) (err error) {
-			channels, err = pgx.CollectRows(rows, pgx.RowTo[string])
-			return err
-		})
-	})
-	return channels, err
 }

@@ -132,15 +132,10 @@ func TestInterruptedRedriveShowsHowToContinue(t *testing.T) {
 	require.Contains(t, got.err, "the redrive failed: a job can't be changed. To continue: notifyq redrives resume r1")
 }
 
-func TestRedriveFallsBackOnOlderAPI(t *testing.T) {
+func TestRedriveAdvisesUpgradingAnAPIWithoutTheRoute(t *testing.T) {
 	t.Parallel()
-	api := newFake(t, map[string]string{"POST /notifications/retry": `{"retried":1000,"remaining":500}`})
-	api.then("POST /notifications/retry", `{"retried":500,"remaining":3}`)
-	got := api.run(t, "redrive", "-status", "FAILED", "-since", "2h", "-reason", "x", "-yes")
-	require.Equal(t, exitRemain, got.code, "what failed again is not redriven again and again")
-	require.Equal(t, "1,500 jobs redriven.\n", got.out)
-	require.Equal(t, `POST /notifications/retry {"status":"FAILED","since":"2026-01-02T01:26:00Z","reason":"x","limit":1000}`, api.requests()[1])
-	for _, args := range []string{"-channel SMS -yes", "-error x -yes", "-until 1h -yes", "-dry-run"} {
+	api := newFake(t, map[string]string{})
+	for _, args := range []string{"-status FAILED -yes", "-dry-run"} {
 		got := api.run(t, append([]string{"redrive", "-reason", "x"}, strings.Fields(args)...)...)
 		require.Equal(t, exitFailed, got.code, args)
 		require.Contains(t, got.err, "does not support POST /redrives: use a notifyq-api version at least as new")

@@ -264,15 +264,11 @@ func hasStatus(err error, statuses ...int) bool {
 	return false
 }
 
-// isOlder reports whether the API lacks the route. Use it only where a 404 cannot mean a missing resource.
-func isOlder(err error) bool {
-	return hasStatus(err, http.StatusNotFound, http.StatusMethodNotAllowed)
-}
-
-// explainMissingRoute turns the error for an unknown route into advice to upgrade the API.
+// explainMissingRoute turns the error for an unknown route into advice to upgrade the API. Use it only where a 404 cannot mean
+// a missing resource.
 func explainMissingRoute(err error) error {
 	var p *apiError
-	if isOlder(err) && errors.As(err, &p) {
+	if hasStatus(err, http.StatusNotFound, http.StatusMethodNotAllowed) && errors.As(err, &p) {
 		return &failure{exitFailed, "the API at " + p.client.base.String() + " does not support " + p.route + ": use a notifyq-api version at least as new as this CLI (notifyq -version)"}
 	}
 	return err

@@ -128,13 +128,6 @@ func TestExplainFindsJobByRecipientOrKey(t *testing.T) {
 		api.then("POST /notifications/search", page(aJob(jobID, "SENT"), aJob(otherID, "PENDING")))
 		require.Contains(t, api.run(t, "explain", "ann@example.com").out, "Latest unsent job: notifyq explain "+otherID+"\n")
 	})
-	t.Run("a key on an older API", func(t *testing.T) {
-		t.Parallel()
-		api := explained(t, aJob(jobID, "PENDING"), `{"code":"next","text":"It is due."}`)
-		api.then("POST /notifications/search", `{"status":400,"code":"invalid_request"}`).then("POST /notifications/search", page()).then("POST /notifications/search", page(aJob(jobID, "PENDING")))
-		require.Equal(t, "PENDING: it is due.", api.run(t, "explain", "order-17").first())
-		require.Contains(t, api.requests()[2], `"idempotencyKey":"order-17"`)
-	})
 	t.Run("a key that looks like an id", func(t *testing.T) {
 		t.Parallel()
 		api := explained(t, aJob(jobID, "PENDING"), `{"code":"next","text":"It is due."}`)

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"flag"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -44,14 +43,10 @@ func (s *session) list(ctx context.Context, f filter, limit int) error {
 	if err := f.parseTimes(s); err != nil {
 		return err
 	}
-	wide := f
 	if hasSpellings(f.Recipient) && f.Query+f.ProviderID == "" {
-		wide.Query, wide.Recipient = f.Recipient, ""
+		f.Query, f.Recipient = f.Recipient, ""
 	}
-	found, more, err := s.listExactly(ctx, wide, limit)
-	if wide != f && hasStatus(err, http.StatusBadRequest) { // an older API has no query
-		found, more, err = s.listExactly(ctx, f, limit)
-	}
+	found, more, err := s.listExactly(ctx, f, limit)
 	switch {
 	case err != nil || s.json:
 		return err

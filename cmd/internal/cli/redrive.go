@@ -89,8 +89,6 @@ func (s *session) redriveMany(ctx context.Context, r *api.StartRedrive, reason *
 	var counted redrive
 	raw, err := s.post(ctx, "/redrives", count, &counted)
 	switch {
-	case isOlder(err) && !r.DryRun && r.Channel+r.Error+r.Tenant+r.ErrorContains == "" && r.Until+r.CreatedSince+r.CreatedUntil == "":
-		return s.redriveInBatches(ctx, r, reason, yes)
 	case err != nil:
 		return explainMissingRoute(err)
 	case r.DryRun && s.json:
@@ -269,69 +267,6 @@ func (s *session) follow(ctx context.Context, r *redrive, raw json.RawMessage) e
 	default:
 		return &failure{exitRemain, "some jobs remain: start a new redrive with the same filters"}
 	}
-}
-
-// batchSpan sizes a batch: it holds as many jobs as the requested rate allows in this time.
-const batchSpan = 10 * time.Second
-
-// redriveInBatches falls back to POST /notifications/retry for an API that has no /redrives.
-func (s *session) redriveInBatches(ctx context.Context, r *api.StartRedrive, reason *string, yes bool) error {
-	if err := s.needReason(ctx, reason); err != nil {
-		return err
-	}
-	if !yes {
-		if err := s.confirm(ctx, "Redrive all matching "+r.Status+" jobs? This API version cannot count them first."); err != nil {
-			return err
-		}
-	}
-	body := struct {
-		*api.StartRedrive
-		Limit int `json:"limit"`
-	}{r, maxPage}
-	r.Reason = *reason
-	if r.PerSecond > 0 {
-		body.Limit = max(1, min(maxPage, int(r.PerSecond*batchSpan.Seconds())))
-	}
-	done, total := 0, 0
-	for {
-		var step api.BulkRetried
-		if _, err := s.post(ctx, "/notifications/retry", body, &step); err != nil {
-			s.showProgress("")
-			s.warn(count(done, "job") + " redriven.")
-			return err
-		}
-		if done += step.Retried; total == 0 {
-			total = done + step.Remaining
-		}
-		// Jobs that fail again match the filter again, so stop at the initial total.
-		if step.Remaining == 0 || step.Retried == 0 || done >= total {
-			s.showProgress("")
-			return s.redriven(done, step.Remaining)
-		}
-		s.showProgress(number(done) + " of " + number(total))
-		delay := time.Duration(0)
-		if r.PerSecond > 0 {
-			delay = time.Duration(float64(step.Retried) / r.PerSecond * float64(time.Second))
-		}
-		if !wait(ctx, delay) {
-			s.showProgress("")
-			return s.redriven(done, step.Remaining)
-		}
-	}
-}
-
-func (s *session) redriven(done, remaining int) error {
-	if s.json {
-		if err := s.object(fmt.Appendf(nil, `{"retried":%d,"remaining":%d}`, done, remaining)); err != nil {
-			return err
-		}
-	} else {
-		s.println(count(done, "job") + " redriven.")
-	}
-	if remaining > 0 {
-		return &failure{exitRemain, count(remaining, "job") + " remaining: run the same command to continue"}
-	}
-	return nil
 }
 
 func failuresCommand() command {

@@ -132,12 +132,7 @@ func (s *session) find(ctx context.Context, args []string) (f found, err error) 
 	}
 	f.given = given
 	err = s.findBy(ctx, &f, filter{Query: given})
-	switch {
-	case hasStatus(err, http.StatusBadRequest): // an older API has no query
-		if err = s.findBy(ctx, &f, filter{Recipient: given}); f.job == nil && !isTemporary(err) {
-			err = s.findBy(ctx, &f, filter{IdempotencyKey: given})
-		}
-	case f.job != nil && onlyKeyPrefix(f.job, given): // order-1 must not select order-17
+	if f.job != nil && onlyKeyPrefix(f.job, given) { // order-1 must not select order-17
 		if err = s.findNotice(ctx, &f); f.job == nil && !isTemporary(err) {
 			err = s.findBy(ctx, &f, filter{ProviderID: given})
 		}

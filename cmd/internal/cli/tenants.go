@@ -54,7 +54,7 @@ type storedLimits api.StoredLimits
 
 var limitColumns = []column{{name: "TENANT"}, {name: "STATE"}, {name: "RATE"}, {name: "BACKLOG"}, {name: "HORIZON"}, {name: "WEIGHT"}, {name: "QUOTAS"}}
 
-// effective falls back on the tenant's own limits, because the API of 0.3.0 has no defaults.
+// effective falls back on the tenant's own limits, because the member is optional in the API's schema.
 func (l *storedLimits) effective() *api.LimitValues { return cmp.Or(l.Effective, &l.LimitValues) }
 
 func (l *storedLimits) cells() []string {

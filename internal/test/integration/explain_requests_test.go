@@ -193,37 +193,6 @@ func TestTenantSeesOnlyTheOutagesOfItsProviders(t *testing.T) {
 	require.NotContains(t, fmt.Sprint(unknown), "acme")
 }
 
-func TestHealthNamesWorkersThatIgnoreAnOptIn(t *testing.T) {
-	t.Parallel()
-	b := newBundle(t)
-	b.currentIdleWorker()
-	b.idleWorker()
-	const ofPreviousRelease = store.RuleSuppressions | store.RuleTenantLimits | store.RuleWebhookEndpoints
-	b.exec(`update @workers set known_rules = $1, name = 'old' where lock_key = 1`, int16(ofPreviousRelease))
-	b.setNews(notifyq.Policy{Essential: true})
-	b.limitTenant("acme", notifyq.TenantLimits{Quotas: map[notifyq.Channel]notifyq.Quota{"EMAIL": {Daily: 5}}})
-	b.health(b.client)
-
-	b.exec(`insert into @worker_options (name) values ('request_events')`)
-	b.limitTenant("acme", notifyq.TenantLimits{Quotas: map[notifyq.Channel]notifyq.Quota{"EMAIL": {Daily: 5, Reserve: 1}}})
-	b.setNews(notifyq.Policy{FallbackOnUndelivered: time.Minute})
-	b.setPaused(b.client.Group("news").InAllTenants(), true)
-	b.limitTenant("dune", notifyq.TenantLimits{Weight: 2})
-	_, err := b.client.PurgeTenant(t.Context(), "dune", operator)
-	require.NoError(t, err)
-	const outdated = "warning workers_outdated"
-	problems := b.health(b.client, outdated, outdated, outdated, outdated, outdated).Problems
-	for i, feature := range []string{
-		"Request events", "Quota reserves", "Policies with FallbackOnUndelivered", "Pauses of a group in all tenants", "Purges of tenants",
-	} {
-		require.Equal(t, feature+" are ignored by 1 worker of an earlier release: old.", problems[i].Text)
-	}
-	b.health(b.client.ForTenant("acme"))
-
-	b.exec(`delete from @workers where name = 'old'`)
-	b.health(b.client)
-}
-
 func TestHealthReportsOverdueRequestEvents(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)

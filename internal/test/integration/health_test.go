@@ -233,7 +233,6 @@ func TestHealthDatesFrozenAndKilledWorkers(t *testing.T) {
 	b.exec(`insert into @workers (id, lock_key, beats, draining, name, version, channels, left_alone, left_until, left_for, seen_at)
 		values (gen_random_uuid(), $1, false, false, 'w', '', '{EMAIL}', '{}', '{}', '{}', now() - interval '2 hours')`, key)
 	require.NoError(t, store.HoldLock(t.Context(), conn, key))
-	b.health(b.client) // an earlier release has no pulse
 
 	_, err = conn.Exec(t.Context(), `select pg_advisory_lock_shared($1, $2), set_config('notifyq.pulse', $2::text, false)`, int32(key), int32(frozenAt.Unix()))
 	require.NoError(t, err)

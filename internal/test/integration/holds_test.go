@@ -92,8 +92,6 @@ func TestExplainAppliesAWideHoldOnlyToItsScope(t *testing.T) {
 	b := newBundle(t)
 	inside, outside := b.schedule(addressed("acme", "ann@example.com")), b.schedule(addressed("shop", "ann@example.com"))
 	b.exec(`insert into @channel_states (channel, doubted_at, probe_at) values ('EMAIL', now(), now())`)
-	require.Contains(t, b.causeCodes(outside), notifyq.CauseProviderLeftAlone, "older workers hold the whole channel")
-
 	b.HoldTenant(t, "acme", inside)
 	b.exec(`update @holds set wide = true`)
 	require.Contains(t, b.causeCodes(inside), notifyq.CauseProviderLeftAlone)

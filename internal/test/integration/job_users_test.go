@@ -307,21 +307,3 @@ func TestEventsNameTheUserUntilItIsErased(t *testing.T) {
 	b.erased(notifyq.EraseParams{Tenant: "acme", User: "ann"})
 	require.NotRegexp(t, `"user"|"idempotencyKey"`, b.attemptEvent(true))
 }
-
-func TestHealthNamesWorkersThatUsersBlock(t *testing.T) {
-	t.Parallel()
-	b := newBundle(t)
-	b.exec(`insert into @workers (id, lock_key, beats, draining, name, version, channels, left_alone, left_until, left_for, known_rules)
-		select gen_random_uuid(), 1, true, false, 'old-' || c, '', array[c], '{}', '{}', '{}', 7 from unnest('{EMAIL,SMS}'::text[]) c`)
-	b.schedule(memberOf("g"))
-	b.health(b.client)
-
-	b.schedule(ofUser("", "ann", secret))
-	var texts []string
-	h, err := b.client.Health(t.Context(), notifyq.HealthParams{Timeout: patience})
-	require.NoError(t, err)
-	for _, p := range h.Problems {
-		texts = append(texts, p.Text)
-	}
-	require.Contains(t, texts, "Jobs with a user or a template block 1 worker of an earlier release: old-EMAIL.")
-}

@@ -86,19 +86,16 @@ func TestRedriveKeepsItsRateWhenJobsAreClaimedLate(t *testing.T) {
 	require.Zero(t, b.stepRedrive(id), "the remaining jobs follow the late jobs")
 }
 
-func TestEarlierReleasesDoNotRunRedrivesWithNewFilters(t *testing.T) {
+func TestFilteredRedriveKeepsItsRate(t *testing.T) {
 	t.Parallel()
-	const takenByRelease = `@redrives where state = 'running' and (not_before is null or not_before <= now() + interval '5 seconds')`
-	b := newBundle(t)
-	b.dead("k", 15, nil)
-	b.startRedrive(notifyq.StartRedriveParams{ErrorContains: "quota"})
-	b.startRedrive(notifyq.StartRedriveParams{CreatedUntil: time.Now()})
-	id := b.startRedrive(notifyq.StartRedriveParams{CreatedSince: time.Unix(1, 0), PerSecond: 0.01}).ID
-	require.Equal(t, 1, b.stepRedrive(id))
-	require.Zero(t, b.stepRedrive(id), "the rate applies")
-	b.elapse(time.Hour)
-	require.Zero(t, b.count(takenByRelease))
-	require.Equal(t, 1, b.stepRedrive(id))
-	b.startRedrive(notifyq.StartRedriveParams{})
-	require.Equal(t, 1, b.count(takenByRelease))
+	for _, storedByRelease := range []bool{false, true} {
+		b := newBundle(t)
+		b.dead("k", 15, nil)
+		id := b.startRedrive(notifyq.StartRedriveParams{CreatedSince: time.Unix(1, 0), PerSecond: 0.01}).ID
+		b.exec(`update @redrives set not_before = '9000-01-01Z', filtered_not_before = 'epoch' where $1`, storedByRelease) // up to 0.4.0
+		require.Equal(t, 1, b.stepRedrive(id))
+		require.Zero(t, b.stepRedrive(id), "the rate applies")
+		b.elapse(time.Hour)
+		require.Equal(t, 1, b.stepRedrive(id))
+	}
 }

@@ -168,16 +168,13 @@ func TestReserveMustBeBelowItsLimit(t *testing.T) {
 	stored, err := limits.Update(t.Context(), "acme", func(*notifyq.TenantLimits) {}, operator)
 	require.NoError(t, err)
 	require.Equal(t, want, stored.TenantLimits)
-	reserved, err := b.store.HasQuotaReserves(t.Context(), b.Pool)
-	require.NoError(t, err)
-	require.True(t, reserved)
+	const reserved = `@tenant_limits where jsonb_path_exists(quotas, '$.*.reserve')`
+	require.Equal(t, 1, b.count(reserved))
 
 	stored, err = limits.Update(t.Context(), "acme", func(l *notifyq.TenantLimits) { l.Backlog, l.Quotas["SMS"] = 0, notifyq.Quota{Reserve: 1} }, operator)
 	require.NoError(t, err)
 	require.Zero(t, stored.TenantLimits, "a reserve is removed with its limit")
-	reserved, err = b.store.HasQuotaReserves(t.Context(), b.Pool)
-	require.NoError(t, err)
-	require.False(t, reserved)
+	require.Zero(t, b.count(reserved))
 }
 
 func TestRefundedTokenServesAnotherWorker(t *testing.T) {
