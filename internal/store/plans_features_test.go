@@ -226,7 +226,6 @@ func (p *planTables) tenantLimitPlans() map[string]planned {
 		"load":    {sql: p.store.sql(tenantLimitsSQL), args: []any{[]string{"a"}}, reads: []string{"tenant_limits_pkey"}},
 		"list":    {sql: p.store.sql(listTenantLimitsSQL), args: []any{"", planBatch, "a"}, reads: []string{"tenant_limits_pkey"}},
 		"changes": {sql: p.store.sql(changedTenantLimitsSQL), args: []any{time.Now()}, reads: []string{"tenant_limits_updated"}},
-		// Health reads every row, but only while a worker of an earlier release runs.
 		"recheck": {sql: p.store.sql(recheckQuotaWaitsSQL), args: []any{"a"}, reads: []string{"notification_queue_due", "notification_queue_pkey"}},
 		"oversized": {
 			sql: p.store.sql(oversizedJobsSQL), args: []any{[]string{"EMAIL"}, nil}, reads: []string{"tenant_limits_copies", "notification_queue_due"},

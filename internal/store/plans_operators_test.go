@@ -229,7 +229,7 @@ func filterIndex(f Filter) string {
 func (p *planTables) explainPlans() map[string]planned {
 	id := pgUUID(p.ids()[0])
 	reads := []string{
-		"channel_states_pkey", "holds_pkey", "notification_queue_flow", "notification_queue_pkey", "operations_channel", "rate_limit_reservations_pkey",
+		"channel_states_pkey", "notification_queue_flow", "notification_queue_pkey", "operations_channel", "rate_limit_reservations_pkey",
 	}
 	const most = 2 * (AheadCap + 1)
 	return map[string]planned{
