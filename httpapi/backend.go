@@ -12,6 +12,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/policy/sender"
 	"github.com/notifyq/notifyq/internal/wire/api"
 )
 
@@ -147,9 +148,11 @@ func (b *backendRoute) read(c *call) (*backendRequest, error) {
 		case "name":
 			r.name = d.text(field, value)
 		case "scopes":
-			r.scopes = d.texts(field, value)
+			r.scopes = d.texts(field, value, "strings")
 		case "senders":
-			r.senders = d.texts(field, value)
+			if d.fits(field, value, sender.MaxEntries) {
+				r.senders = d.texts(field, value, "strings")
+			}
 		case "lifetimeSeconds":
 			r.lifetime = d.clampedSeconds(field, value)
 		case "graceSeconds":
@@ -164,15 +167,22 @@ func (b *backendRoute) read(c *call) (*backendRequest, error) {
 	return r, d.err()
 }
 
-// texts decodes an array of strings, up to its first error.
-func (d *decoder) texts(field string, array []byte) (list []string) {
-	if !d.is(array[0] == '[', field, array, "must be an array of strings") {
+// texts decodes an array of strings, which errors call kind. A set may repeat its entries, so only the body's size limits it.
+func (d *decoder) texts(field string, array []byte, kind string) []string {
+	if !d.is(array[0] == '[', field, array, "must be an array of "+kind) {
 		return nil
 	}
+	count := 0
 	for value := range elements(array) {
-		if list = append(list, d.text(fmt.Sprintf("%s[%d]", field, len(list)), value)); d.broken != nil {
-			break
+		if value[0] != '"' {
+			d.text(fmt.Sprintf("%s[%d]", field, count), value)
+			return nil
 		}
+		count++
+	}
+	list := make([]string, 0, count)
+	for value := range elements(array) {
+		list = append(list, string(unescaped(value)))
 	}
 	return list
 }

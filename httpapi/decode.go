@@ -12,6 +12,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/base/suggest"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
+	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
 
 // decoder converts JSON members to Go values and collects field errors. An invalid member yields the zero value, so
@@ -35,10 +36,18 @@ func (d *decoder) err() error {
 	return invalidFields(d.broken)
 }
 
+// maxMembers is more than any body type has, so a larger object has unknown members.
+const maxMembers = 100
+
 // members yields an object's members, except for optional members that are null, and read-only ones.
 func (d *decoder) members(object []byte) iter.Seq2[[]byte, []byte] {
 	return func(yield func(name, value []byte) bool) {
+		count := 0
 		for name, value := range members(object) {
+			if count++; count > maxMembers {
+				d.unknown(name)
+				return
+			}
 			if value[0] == 'n' && d.optional(string(name)) || d.readOnly(string(name)) {
 				continue
 			}
@@ -99,6 +108,15 @@ func (d *decoder) object(value []byte) bool {
 		d.fault(d.whole, "must be an object")
 	}
 	return value[0] == '{'
+}
+
+// fits reports whether an array has at most so many elements. Call it before allocating them.
+func (d *decoder) fits(field string, array []byte, most int) bool {
+	long := strictjson.LongerThan(array, most)
+	if long {
+		d.fault(field, "must have at most "+strconv.Itoa(most)+" entries")
+	}
+	return !long
 }
 
 // complete reports required members that are missing.

@@ -106,7 +106,7 @@ func (a *apiHandler) add(e endpoint) {
 			"or to the default tenant for a key with access to all tenants", &huma.Schema{Type: huma.TypeString}})
 	}
 	op := a.document(e)
-	a.Handle(op, func(w http.ResponseWriter, r *http.Request) {
+	a.register(op, func(w http.ResponseWriter, r *http.Request) {
 		c := &call{request: r}
 		if err := a.authorize(c, r, &e); err != nil {
 			a.fail(w, r, err)

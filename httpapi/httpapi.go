@@ -58,7 +58,8 @@ type Config struct {
 	MaxRequests int
 
 	// MaxMemoryBytes limits the memory held by request and response bodies. Actors share it like MaxRequests. A
-	// body must be smaller than half of it. The default is 128 MiB.
+	// body must be smaller than half of it. In package users/api, all end users count as one actor, and one user gets at
+	// most an eighth. The default is 128 MiB.
 	MaxMemoryBytes int64
 
 	// PoolSize is the size of Client's connection pool. The handler divides that many connections fairly among actors.
@@ -128,8 +129,19 @@ func (a *apiHandler) endpoints() []endpoint {
 		a.changeRedriveEndpoints(), a.policyEndpoints(), webhookEndpoints(), a.suppressionEndpoints(), a.limitEndpoints(), a.purgeEndpoints())
 }
 
-// Handle adds an operation to both the mux and the OpenAPI document, so that the two always agree.
+// Handle adds a route that does its own authentication, if any. Its handler finds the memory budget with httpserver.Memory.
+// A request with a body is evictable, so that slow senders cannot occupy the connections that API keys need.
 func (a *apiHandler) Handle(op *huma.Operation, serve http.HandlerFunc) {
+	a.register(op, func(w http.ResponseWriter, r *http.Request) {
+		if r.ContentLength != 0 {
+			defer httpserver.Evictable(r.Context())()
+		}
+		serve(w, r.WithContext(httpserver.WithMemory(r.Context(), a.quotas.memory)))
+	})
+}
+
+// register adds an operation to both the mux and the OpenAPI document, so that the two always agree.
+func (a *apiHandler) register(op *huma.Operation, serve http.HandlerFunc) {
 	a.patterns = append(a.patterns, op.Method+" "+op.Path)
 	a.huma.Adapter().Handle(op, func(ctx huma.Context) {
 		r, w := humago.Unwrap(ctx)

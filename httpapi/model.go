@@ -120,13 +120,13 @@ func (d modelDecoder) array(field string, array []byte, tag reflect.StructTag, i
 	if !d.is(array[0] == '[', field, array, "must be an array") {
 		return
 	}
+	if most, err := strconv.Atoi(tag.Get("maxItems")); err == nil && !d.fits(field, array, most) {
+		return
+	}
 	into.Set(reflect.MakeSlice(into.Type(), 0, 0))
 	faults := len(d.broken)
 	for value := range elements(array) {
 		i := into.Len()
-		if !d.hasRoom(field, i, tag.Get("maxItems")) {
-			return
-		}
 		into.Set(reflect.Append(into, reflect.Zero(into.Type().Elem())))
 		if d.value(fmt.Sprintf("%s[%d]", field, i), value, tag, into.Index(i)); len(d.broken) > faults {
 			return

@@ -190,9 +190,9 @@ func (a *apiHandler) decodePolicy(body []byte, stored ...notifyq.Channel) (p not
 		case "unsubscribe":
 			p.Unsubscribe = d.boolean(field, value)
 		case "limits":
-			p.Limits = decodeObjects[api.CategoryLimit](&d, field, value, r.decodeCategoryLimit)
+			p.Limits = decodeObjects[api.CategoryLimit](&d, field, value, 10, r.decodeCategoryLimit)
 		case "quietHours":
-			p.QuietHours = decodeObjects[api.QuietHours](&d, field, value, r.decodeQuietHours)
+			p.QuietHours = decodeObjects[api.QuietHours](&d, field, value, 50, r.decodeQuietHours)
 		case "timeZone":
 			p.TimeZone = d.text(field, value)
 		case "fallbackOnUndeliveredSeconds":
@@ -207,8 +207,8 @@ func (a *apiHandler) decodePolicy(body []byte, stored ...notifyq.Channel) (p not
 }
 
 // decodeObjects decodes an array of objects that Model documents. It stops at the first invalid one.
-func decodeObjects[Model, T any](d *decoder, field string, array []byte, decode func(*decoder, []byte) T) (items []T) {
-	if !d.is(array[0] == '[', field, array, "must be an array") {
+func decodeObjects[Model, T any](d *decoder, field string, array []byte, most int, decode func(*decoder, []byte) T) (items []T) {
+	if !d.is(array[0] == '[', field, array, "must be an array") || !d.fits(field, array, most) {
 		return nil
 	}
 	for value := range elements(array) {
@@ -253,6 +253,9 @@ func (r ruleDecoder) decodeQuietHours(d *decoder, object []byte) (q notifyq.Quie
 		case "until":
 			q.Until = d.text(field, value)
 		case "days":
+			if !d.fits(field, value, 7) {
+				continue
+			}
 			if q.Days = decodeDays(value); q.Days == nil {
 				d.fault(field, `must be an array of one or more days, such as ["saturday", "sunday"]`)
 			}

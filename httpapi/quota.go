@@ -3,7 +3,6 @@ package httpapi
 import (
 	"context"
 	"errors"
-	"io"
 	"net/http"
 
 	"github.com/notifyq/notifyq"
@@ -71,38 +70,6 @@ func (q *requestQuota) acquireSlot(ctx context.Context, e *endpoint, body []byte
 func (q *requestQuota) releaseSlot() {
 	q.database.Release()
 	q.storing.Release()
-}
-
-// read charges memory as bytes arrive, so that a large Content-Length alone reserves nothing.
-func (q *requestQuota) read(from io.Reader, announced int64) ([]byte, error) {
-	var body []byte
-	for {
-		if len(body) == cap(body) {
-			size := grown(cap(body), announced)
-			if err := q.memory.Take(int64(size - cap(body))); err != nil {
-				return nil, err
-			}
-			body = append(make([]byte, 0, size), body...)
-		}
-		n, err := from.Read(body[len(body):cap(body)])
-		body = body[:len(body)+n]
-		switch {
-		case errors.Is(err, io.EOF):
-			return body, nil
-		case err != nil:
-			return nil, err
-		}
-	}
-}
-
-// grown doubles a buffer size, up to the Content-Length plus one byte to detect EOF.
-func grown(size int, announced int64) int {
-	const least = 4 << 10
-	size = max(2*size, least)
-	if announced > 0 && int64(size) > announced {
-		return int(announced) + 1
-	}
-	return size
 }
 
 // keep charges a response until it is sent. The response to a change is never rejected, because the change has been

@@ -45,7 +45,7 @@ func batchOf(bytes int) string {
 	return `{"notifications":[` + strings.Repeat(one+",", bytes/len(one)) + one + `]}`
 }
 
-// held is a set of the greedy tenant's requests that block until the test ends. Each reports its outcome once.
+// held is a set of requests, by default the greedy tenant's, that block until the test ends. Each reports its outcome once.
 type held struct {
 	became chan int // the response status, or stuck
 	over   chan struct{}
@@ -57,6 +57,11 @@ const stuck = 0
 
 func (s *server) hold(t *testing.T, count int, target, text string) *held {
 	t.Helper()
+	return s.holdAs(t, greedy, count, target, text)
+}
+
+func (s *server) holdAs(t *testing.T, key string, count int, target, text string) *held {
+	t.Helper()
 	h := &held{became: make(chan int, 2*count), over: make(chan struct{})}
 	t.Cleanup(func() {
 		close(h.over)
@@ -65,7 +70,7 @@ func (s *server) hold(t *testing.T, count int, target, text string) *held {
 	method, path, _ := strings.Cut(target, " ")
 	for range count {
 		r := httptest.NewRequest(method, path, &endless{text: strings.NewReader(text), in: h})
-		r.Header.Set("Authorization", "Bearer "+greedy)
+		r.Header.Set("Authorization", "Bearer "+key)
 		r.ContentLength = 0
 		if text != "" {
 			r.Header.Set("Content-Type", "application/json")
@@ -103,7 +108,8 @@ func (e *endless) Read(p []byte) (int, error) {
 // unread is a client that does not read its response.
 type unread struct {
 	*httptest.ResponseRecorder
-	in *held
+	in       *held
+	reported bool
 }
 
 func (u *unread) Write(b []byte) (int, error) {
@@ -112,7 +118,10 @@ func (u *unread) Write(b []byte) (int, error) {
 		return 0, io.ErrClosedPipe
 	default:
 	}
-	u.in.became <- u.Code
+	if !u.reported { // a page is written in pieces
+		u.reported = true
+		u.in.became <- u.Code
+	}
 	if u.Code == http.StatusOK {
 		<-u.in.over
 	}

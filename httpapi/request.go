@@ -4,19 +4,16 @@ import (
 	"bytes"
 	"errors"
 	"mime"
-	"net"
 	"net/http"
 	"net/url"
 	"path"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/notifyq/notifyq/internal/server/httpserver"
-	"github.com/notifyq/notifyq/internal/server/quota"
 )
 
 // Limits of bodies.
@@ -108,41 +105,16 @@ func unsupported(detail, header, taken string) error {
 	}
 }
 
-// readAll reads at most maxBytes, regardless of Content-Length. It allocates as bytes arrive.
+// readAll reads at most maxBytes, within the actor's memory quota.
 func readAll(w http.ResponseWriter, r *http.Request, maxBytes int64, q *requestQuota) ([]byte, error) {
-	if r.ContentLength > maxBytes {
-		return nil, tooLarge(maxBytes)
+	body, err := httpserver.ReadBody(w, r, maxBytes, q.memory)
+	if broken, ok := errors.AsType[*httpserver.BodyError](err); ok {
+		return nil, &problem{status: broken.Status, code: broken.Code, detail: broken.Detail}
 	}
-	expected := r.ContentLength
-	if expected < 0 { // keeps the buffer of a chunked body within the limit
-		expected = maxBytes
+	if err != nil {
+		return nil, quotaProblem(err)
 	}
-	body, err := q.read(http.MaxBytesReader(w, r.Body, maxBytes), expected)
-	var larger *http.MaxBytesError
-	var network net.Error
-	switch {
-	case err == nil:
-		return body, nil
-	case errors.As(err, &larger):
-		return nil, tooLarge(maxBytes)
-	case errors.Is(err, quota.ErrShare), errors.Is(err, quota.ErrFull):
-		return nil, quotaProblem(err, closing()...)
-	case errors.As(err, &network) && network.Timeout():
-		return nil, &problem{
-			status: http.StatusRequestTimeout, code: codeRequestTimeout, detail: "Timed out reading the request body.", header: closing(),
-		}
-	default: // the client disconnected or sent malformed chunks
-		return nil, &problem{
-			status: http.StatusBadRequest, code: codeIncompleteBody, detail: "The request body is incomplete.", header: closing(),
-		}
-	}
-}
-
-func tooLarge(maxBytes int64) error {
-	return &problem{
-		status: http.StatusRequestEntityTooLarge, code: codeBodyTooLarge,
-		detail: "The request body must be at most " + strconv.FormatInt(maxBytes, 10) + " bytes.", header: closing(),
-	}
+	return body, nil
 }
 
 // closing returns the header that sends the response without waiting for the rest of the body.

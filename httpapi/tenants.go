@@ -222,7 +222,7 @@ func (a *apiHandler) decodeLimits(body []byte, l *notifyq.TenantLimits, stored .
 // decodeExempt spells channels as quotas do. An unknown one is allowed, because an exemption can precede its default.
 func (r ruleDecoder) decodeExempt(d *decoder, array []byte) (names []string) {
 	const rule = "must be an array of strings"
-	if !d.is(array[0] == '[', "exempt", array, rule) {
+	if !d.is(array[0] == '[', "exempt", array, rule) || !d.fits("exempt", array, 400) {
 		return nil
 	}
 	for value := range elements(array) {
@@ -256,7 +256,9 @@ func (r ruleDecoder) decodeQuotas(d *decoder, object []byte, quotas map[notifyq.
 		if value[0] != 'n' && item.object(value) {
 			quotas[channel] = decodeQuota(&item, value, quotas[channel])
 		}
-		d.broken = append(d.broken, item.broken...)
+		if d.broken = append(d.broken, item.broken...); item.broken != nil {
+			return // reporting every channel would let a request cause a larger response
+		}
 	}
 }
 

@@ -3,7 +3,6 @@ package httpapi
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net/http"
 	"reflect"
 	"slices"
@@ -388,7 +387,7 @@ func (r *webhookRequest) decode(d *decoder, body []byte) {
 		case "url":
 			r.settings.URL = d.filter(field, value)
 		case "events":
-			r.settings.Events = decodeTopics(d, value)
+			r.settings.Events = d.texts("events", value, "topics")
 		case "overlapSeconds":
 			seconds := d.integer(field, value)
 			d.is(seconds >= 0 && seconds <= 604_800, field, value, "must be between 0 and 604,800 (7 days)")
@@ -424,17 +423,4 @@ func (r *webhookRequest) setFilter(d *decoder, field, text string) {
 	if !validTime {
 		d.fault(field, timeRule)
 	}
-}
-
-func decodeTopics(d *decoder, array []byte) []string {
-	topics := []string{}
-	if !d.is(array[0] == '[', "events", array, "must be an array of topics") {
-		return nil
-	}
-	for value := range elements(array) {
-		if topics = append(topics, d.text(fmt.Sprintf("events[%d]", len(topics)), value)); d.broken != nil {
-			break
-		}
-	}
-	return topics
 }

@@ -2,10 +2,7 @@ package reports
 
 import (
 	"errors"
-	"fmt"
-	"io"
 	"net/http"
-	"os"
 	"strings"
 	"time"
 
@@ -17,9 +14,9 @@ const (
 	maxFormBytes = 64 << 10
 	maxBodyBytes = 2 << 20 // SendGrid's batches reach 768 KB
 	maxMailBytes = 64 << 20
-	// maxMemoryBytes limits the bodies in progress, most of which must be read before they can be authenticated.
-	maxMemoryBytes = 32 << 20
-	readTimeout    = 15 * time.Second
+	// maxParsingBytes limits the bodies of one provider that are being parsed or stored, which takes many times their size.
+	maxParsingBytes = 2 * maxBodyBytes
+	readTimeout     = 15 * time.Second
 )
 
 // readBody reads a body of at most limit bytes and returns the first maxBodyBytes. Only mail can be longer, and its
@@ -28,38 +25,14 @@ func readBody(w http.ResponseWriter, r *http.Request, limit int64, memory *quota
 	if encoding := r.Header.Get("Content-Encoding"); encoding != "" && !strings.EqualFold(encoding, "identity") {
 		return nil, errCompressed
 	}
-	if r.ContentLength > limit {
-		return nil, tooLarge(limit)
-	}
 	defer httpserver.Evictable(r.Context())()
 	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(readTimeout)) // otherwise the server's timeout applies
-	all := http.MaxBytesReader(w, r.Body, limit)
-	body, err := io.ReadAll(io.TeeReader(io.LimitReader(all, maxBodyBytes), meter{memory}))
-	if err == nil {
-		_, err = io.Copy(io.Discard, all)
+	body, err := httpserver.ReadBodyStart(w, r, min(limit, maxBodyBytes), limit, memory)
+	if broken, ok := errors.AsType[*httpserver.BodyError](err); ok {
+		return nil, &statusError{broken.Status, broken.Code, strings.ToLower(strings.TrimSuffix(broken.Detail, "."))}
 	}
-	switch _, large := errors.AsType[*http.MaxBytesError](err); {
-	case err == nil, errors.Is(err, errOverloaded):
-		return body, err
-	case large:
-		return nil, tooLarge(limit)
-	case errors.Is(err, os.ErrDeadlineExceeded):
-		return nil, errSlowBody
-	default:
-		return nil, errIncomplete
+	if err != nil {
+		return nil, errOverloaded
 	}
-}
-
-func tooLarge(limit int64) error {
-	return &statusError{http.StatusRequestEntityTooLarge, "body_too_large", fmt.Sprintf("the request body must be at most %d bytes", limit)}
-}
-
-// meter charges bytes to a quota as they arrive, so that a false Content-Length reserves nothing.
-type meter struct{ memory *quota.Part }
-
-func (m meter) Write(b []byte) (int, error) {
-	if m.memory.Take(int64(len(b))) != nil {
-		return 0, errOverloaded
-	}
-	return len(b), nil
+	return body, nil
 }

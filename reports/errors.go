@@ -21,8 +21,6 @@ func (e *statusError) Error() string { return e.text }
 var (
 	errMethod     = &statusError{http.StatusMethodNotAllowed, httpserver.CodeMethodNotAllowed, "this path does not support the request method"}
 	errCompressed = &statusError{http.StatusUnsupportedMediaType, "unsupported_media_type", "compressed request bodies are not supported"}
-	errIncomplete = &statusError{http.StatusBadRequest, "incomplete_body", "the request body is incomplete"}
-	errSlowBody   = &statusError{http.StatusRequestTimeout, "request_timeout", "timed out reading the request body"}
 	errOverloaded = &statusError{http.StatusServiceUnavailable, "overloaded", "too many reports are being received"}
 	errTimedOut   = &statusError{http.StatusServiceUnavailable, "overloaded", "the reports were not stored in time, although the database responds"}
 	errSignature  = unauthorized("the signature is missing or does not match")

@@ -103,10 +103,9 @@ func (t *tags) UnmarshalJSON(data []byte) error {
 		t.job = jobID(string(object.Notifyq))
 		return nil
 	}
-	var pairs []struct{ Name, Value scalar }
-	_ = json.Unmarshal(data, &pairs) // metadata of any other shape has no job ID
-	for _, pair := range pairs {
-		if pair.Name == jobTag {
+	for _, element := range strictjson.Elements(data) { // metadata of any other shape has no job ID
+		var pair struct{ Name, Value scalar }
+		if len(element) > len(jobTag) && json.Unmarshal(element, &pair) == nil && pair.Name == jobTag {
 			t.job = jobID(string(pair.Value))
 		}
 	}
@@ -128,16 +127,36 @@ func decode[T any](body []byte) (v T, err error) {
 	return v, nil
 }
 
+// decodeLists is decode for an event with lists, such as its recipients. It counts their entries before it allocates them.
+func decodeLists[T any](body []byte) (v T, err error) {
+	const depth = 3 // of the deepest list that is decoded
+	if body = trim(body); json.Valid(body) && hasLongList(body, depth) {
+		return v, invalid("body", fmt.Sprintf("must have at most %d entries in a list", notifyq.MaxReports))
+	}
+	return decode[T](body)
+}
+
+func hasLongList(value []byte, depth int) bool {
+	if depth > 0 {
+		for _, member := range strictjson.Members(value) {
+			if hasLongList(member, depth-1) {
+				return true
+			}
+		}
+	}
+	return strictjson.LongerThan(value, notifyq.MaxReports)
+}
+
 // decodeBatch splits a JSON array into its events.
 func decodeBatch(body []byte) ([][]byte, error) {
 	if body = trim(body); !json.Valid(body) || body[0] != '[' {
 		return nil, invalid("body", "must be a valid JSON array in UTF-8")
 	}
+	if strictjson.LongerThan(body, notifyq.MaxReports) {
+		return nil, invalid("body", fmt.Sprintf("must have at most %d events", notifyq.MaxReports))
+	}
 	var events [][]byte
-	for i, event := range strictjson.Elements(body) {
-		if i == notifyq.MaxReports {
-			return nil, invalid("body", fmt.Sprintf("must have at most %d events", notifyq.MaxReports))
-		}
+	for _, event := range strictjson.Elements(body) {
 		events = append(events, event)
 	}
 	return events, nil

@@ -12,6 +12,8 @@ import (
 	"path"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/intake/probe"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
@@ -33,6 +35,8 @@ type source struct {
 	allowGET          bool
 	dropsUnauthorized bool // the vendor never retries a 401, so it gets a 429 instead
 	twiML             bool // Twilio logs an error if the response to an inbound message is JSON
+
+	parsing *semaphore.Weighted // of maxParsingBytes
 }
 
 // request is a webhook request whose body has been read.
@@ -55,7 +59,7 @@ type handler struct {
 	sources map[string]source
 	auth    authLog
 	probe   probe.Shared
-	memory  *quota.Total
+	memory  *quota.Total // unless the API serves the request
 	log     *slog.Logger
 	onSkip  func(provider string, events int)
 	now     func() time.Time
@@ -103,7 +107,7 @@ func (h *handler) receive(w http.ResponseWriter, r *http.Request, provider strin
 		w.Header().Set("Connection", "close")
 		return result{}, unauthorized("the token is missing or wrong")
 	}
-	memory := h.memory.Part(provider)
+	memory := httpserver.Memory(r.Context(), h.memory).Part(httpserver.Anonymous, provider) // most signatures cover the body
 	defer memory.Release()
 	body, err := readBody(w, r, s.maxBytes, memory)
 	if err != nil {
@@ -113,6 +117,10 @@ func (h *handler) receive(w http.ResponseWriter, r *http.Request, provider strin
 	// Some events are never sent again, so a vendor that stops waiting must not cancel the write.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), recordTimeout)
 	defer cancel()
+	if s.parsing.Acquire(ctx, int64(len(body))) != nil {
+		return result{}, errOverloaded
+	}
+	defer s.parsing.Release(int64(len(body)))
 	events, err := s.parse(ctx, &request{header: r.Header, query: r.URL.RawQuery, body: body, now: h.now()})
 	if err != nil {
 		return result{}, err

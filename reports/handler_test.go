@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/server/httpserver"
 )
 
 // retriedRefusal returns the status for a wrong secret. Postmark and SNS would never send the report again after a 401.
@@ -134,12 +135,25 @@ func TestBadInputIsRejected(t *testing.T) {
 func TestOneProviderCannotUseAllMemory(t *testing.T) {
 	t.Parallel()
 	f := newFixture(testSecret)
-	held := f.memory.Part("resend")
-	held.Add(maxMemoryBytes / 2)
+	held := f.memory.Part(httpserver.Anonymous, "resend")
+	held.Add(16 << 20)
 	f.expect(t, http.StatusServiceUnavailable, signed("resend", samples["resend"]))
 	f.expect(t, http.StatusOK, signed("postmark", samples["postmark"]))
 	held.Release()
-	require.NoError(t, held.Take(maxMemoryBytes), "requests must release their memory")
+	require.NoError(t, held.Take(httpserver.OwnMemoryBytes), "requests must release their memory")
+}
+
+func TestLongListsAreRefusedBeforeTheyAreDecoded(t *testing.T) {
+	t.Parallel()
+	f, list := newFixture(testSecret), "["+strings.Repeat(`"",`, notifyq.MaxReports)+`""]`
+	for _, c := range [][2]string{
+		{"resend", `{"type": "email.sent", "data": {"to": ` + list + `}}`},
+		{"resend", `{"type": "email.bounced", "data": {"bounce": {"diagnosticCode": ` + list + `}}}`},
+		{"ses", `{"eventType": "Send", "mail": {"destination": ` + list + `}}`},
+	} {
+		require.Contains(t, f.expect(t, http.StatusBadRequest, signed(c[0], c[1])), "at most 10000 entries")
+	}
+	f.expect(t, http.StatusOK, signed("resend", `{"type": "new", "data": {"to": `+list+`}}`))
 }
 
 func TestLargeBatchSurvivesUnusableEvents(t *testing.T) {

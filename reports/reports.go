@@ -20,8 +20,11 @@ import (
 	"slices"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/secret"
+	"github.com/notifyq/notifyq/internal/server/httpserver"
 	"github.com/notifyq/notifyq/internal/server/quota"
 )
 
@@ -83,7 +86,7 @@ func New(cfg Config) (http.Handler, error) {
 	}
 	h := &handler{
 		client: cfg.Client, log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)), onSkip: cfg.OnSkip, now: time.Now,
-		sources: map[string]source{}, memory: quota.New(maxMemoryBytes), auth: authLog{providers: map[string]authState{}},
+		sources: map[string]source{}, memory: quota.New(httpserver.OwnMemoryBytes), auth: authLog{providers: map[string]authState{}},
 	}
 	for _, p := range []struct {
 		name, field string
@@ -117,6 +120,7 @@ func New(cfg Config) (http.Handler, error) {
 		if err != nil {
 			return nil, invalid(p.field, err.Error())
 		}
+		s.parsing = semaphore.NewWeighted(maxParsingBytes)
 		h.sources[p.name] = s
 	}
 	return h, nil

@@ -30,10 +30,10 @@ func (v resend) parse(_ context.Context, r *request) ([]notifyq.Report, error) {
 	if err := signature.Verify(v.keys, m, r.now, notifyq.DefaultWebhookTolerance); err != nil {
 		return nil, unauthorized(strings.Replace(err.Error(), "webhook-", "the header svix-", 1))
 	}
-	// An unknown type may have data of any shape.
-	switch e, err := decode[resendEvent](r.body); {
-	case e.Type != "" && e.kind() == "":
-		return skip(), nil
+	if e, _ := decode[struct{ Type string }](r.body); e.Type != "" && (&resendEvent{Type: e.Type}).kind() == "" {
+		return skip(), nil // an unknown type may have data of any shape
+	}
+	switch e, err := decodeLists[resendEvent](r.body); {
 	case err != nil:
 		return nil, err
 	case e.Type == "":

@@ -25,7 +25,7 @@ func (c Config) newSES(topics []string) (source, error) {
 		case m.Type != "Notification", !strings.HasPrefix(strings.TrimSpace(m.Message), "{"): // SES tests a topic with plain text
 			return skip(), nil
 		}
-		event, err := decode[sesEvent]([]byte(m.Message))
+		event, err := decodeLists[sesEvent]([]byte(m.Message))
 		if err != nil {
 			return nil, err
 		}

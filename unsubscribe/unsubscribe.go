@@ -12,7 +12,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"io"
 	"log/slog"
 	"net/http"
 	"net/url"
@@ -24,11 +23,11 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/policy/optout"
+	"github.com/notifyq/notifyq/internal/server/httpserver"
 )
 
 const (
-	timeout      = 5 * time.Second
-	maxBodyBytes = 8 << 10
+	timeout = 5 * time.Second
 	// maxConnections keeps link scanners from taking the whole pool after a large mailing.
 	maxConnections = 3
 )
@@ -65,8 +64,8 @@ func (h *handler) respond(w http.ResponseWriter, r *http.Request) page {
 	default:
 		return errorPage(http.StatusMethodNotAllowed)
 	}
-	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBodyBytes))
-	if _, large := errors.AsType[*http.MaxBytesError](err); large {
+	body, err := httpserver.ReadSmallBody(w, r)
+	if broken, ok := errors.AsType[*httpserver.BodyError](err); ok && broken.Status == http.StatusRequestEntityTooLarge {
 		return errorPage(http.StatusRequestEntityTooLarge)
 	} else if err != nil {
 		return errorPage(http.StatusBadRequest)

@@ -7,21 +7,19 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"mime"
 	"net/http"
 	"net/url"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
-	"github.com/google/uuid"
 	"golang.org/x/sync/semaphore"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
+	"github.com/notifyq/notifyq/internal/server/quota"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/baseurl"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
@@ -68,12 +66,18 @@ func (cfg *Config) checkHandler() (err error) {
 //
 // A stream ends when its token expires, its user is erased, or [http.Server.Shutdown] is called. A process allows 10,000
 // streams, and 20 for each user.
+//
+// The bodies of requests and responses hold at most 32 MiB, and those of one user 8 MiB. A user who needs more gets 429. In
+// package users/api, they count against the API's MaxMemoryBytes instead.
 func (c *Client) Handler() http.Handler {
 	base := *c
 	base.tx, base.sqlTx = nil, nil
 	// Part of the pool stays free for the application, even when every client reconnects or link scanners follow a large mailing.
 	size := int64(c.pool.Config().MaxConns)
-	h := &handler{c: &base, tokens: semaphore.NewWeighted(max(size/2, 1)), links: semaphore.NewWeighted(max(size/4, 1))}
+	h := &handler{
+		c: &base, tokens: semaphore.NewWeighted(max(size/2, 1)), links: semaphore.NewWeighted(max(size/4, 1)),
+		memory: quota.New(httpserver.OwnMemoryBytes),
+	}
 	mux := http.NewServeMux()
 	mux.Handle("GET /me/inbox", h.withToken(h.inbox))
 	mux.Handle("POST /me/inbox/mark", h.withToken(h.mark))
@@ -94,6 +98,7 @@ func (c *Client) Handler() http.Handler {
 type handler struct {
 	c             *Client
 	tokens, links *semaphore.Weighted // limit the database connections of each kind of request
+	memory        *quota.Total        // unless the API serves the request
 }
 
 // session is the user of an authenticated request.
@@ -101,6 +106,7 @@ type session struct {
 	signer
 	c      *Client // for the user's tenant
 	expiry time.Time
+	memory *quota.Part // for the request's body and its response
 }
 
 // refusal is an error with its HTTP response. Its code is one of package httpapi's.
@@ -111,25 +117,49 @@ type refusal struct {
 
 func (r *refusal) Error() string { return r.detail }
 
-var errUnauthorized = &refusal{http.StatusUnauthorized, "unauthorized", "The token is missing, invalid or expired."}
+var (
+	errUnauthorized = &refusal{http.StatusUnauthorized, "unauthorized", "The token is missing, invalid or expired."}
+	errOverloaded   = &refusal{http.StatusServiceUnavailable, "overloaded", "The server has no free capacity. Try again."}
+	errOverShare    = &refusal{http.StatusTooManyRequests, "too_many_requests", "The user has too many requests in progress. Try again."}
+)
 
 // limited runs do with a timeout, and with one of the connections that limit allows.
 func limited(ctx context.Context, limit *semaphore.Weighted, timeout time.Duration, do func(ctx context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	if limit.Acquire(ctx, 1) != nil {
-		return &refusal{http.StatusServiceUnavailable, "overloaded", "The server has no free capacity. Try again."}
+		return errOverloaded
 	}
 	defer limit.Release(1)
 	return do(ctx)
 }
 
+// run is limited for an authenticated request. Bodies are decoded in do, so that the limit also bounds their decoded forms.
+func (s session) run(ctx context.Context, limit *semaphore.Weighted, timeout time.Duration, do func(ctx context.Context) error) error {
+	return limited(ctx, limit, timeout, func(ctx context.Context) error {
+		if err := s.memory.Take(0); err != nil { // unread responses have exceeded the user's share during the wait
+			return err
+		}
+		return do(ctx)
+	})
+}
+
+// keep charges a response until it is sent. The response to a change is never refused, because the change has been made.
+func (s session) keep(r *http.Request, size int) error {
+	if r.Method == http.MethodGet || r.Method == http.MethodHead {
+		return s.memory.Take(int64(size))
+	}
+	s.memory.Add(int64(size))
+	return nil
+}
+
+// authenticate returns a session whose memory the caller must release.
 func (h *handler) authenticate(ctx context.Context, limit *semaphore.Weighted, cr credential) (s session, err error) {
 	err = limited(ctx, limit, requestTimeout, func(ctx context.Context) (err error) {
 		s.signer, err = h.c.verify(ctx, cr)
 		return err
 	})
-	s.c = h.c.ForTenant(s.tenant)
+	s.c, s.memory = h.c.ForTenant(s.tenant), httpserver.Memory(ctx, h.memory).Part(httpserver.EndUsers, s.tenant, s.id)
 	return s, err
 }
 
@@ -145,6 +175,7 @@ func (h *handler) withToken(serve func(http.ResponseWriter, *http.Request, sessi
 			return
 		}
 		s, err := h.authenticate(r.Context(), h.tokens, cr)
+		defer s.memory.Release()
 		if s.expiry = cr.expiry(); err == nil {
 			err = serve(w, r, s)
 		}
@@ -194,8 +225,16 @@ func (h *handler) fail(w http.ResponseWriter, r *http.Request, err error) {
 
 // problem returns the response for err, and logs err if it is the server's fault.
 func (h *handler) problem(ctx context.Context, err error) httpserver.Problem {
-	if errors.Is(err, notifyq.ErrNotFound) { // the user was erased
+	switch {
+	case errors.Is(err, notifyq.ErrNotFound): // the user was erased
 		err = errUnauthorized
+	case errors.Is(err, quota.ErrShare):
+		err = errOverShare
+	case errors.Is(err, quota.ErrFull):
+		err = errOverloaded
+	}
+	if body, ok := errors.AsType[*httpserver.BodyError](err); ok {
+		return httpserver.Problem{Status: body.Status, Code: body.Code, Detail: body.Detail}
 	}
 	if known, ok := errors.AsType[*refusal](err); ok {
 		return httpserver.Problem{Status: known.status, Code: known.code, Detail: known.detail}
@@ -223,36 +262,25 @@ func jsonName(field string) string {
 	return strings.Join(parts, ".")
 }
 
-func readBody(w http.ResponseWriter, r *http.Request) ([]byte, error) {
-	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBodyBytes))
-	switch _, large := errors.AsType[*http.MaxBytesError](err); {
-	case large:
-		return nil, &refusal{http.StatusRequestEntityTooLarge, "body_too_large", fmt.Sprintf("The request body must be at most %d bytes.", maxBodyBytes)}
-	case errors.Is(err, os.ErrDeadlineExceeded):
-		return nil, &refusal{http.StatusRequestTimeout, "request_timeout", "Timed out reading the request body."}
-	case err != nil:
-		return nil, &refusal{http.StatusBadRequest, "incomplete_body", "The request body is incomplete."}
-	}
-	return body, nil
-}
-
 // member is a member of a JSON object, and the rule that its value breaks if it cannot be decoded.
 type member struct {
 	name string
 	into any
 	rule string
+	most int // elements, if it is an array
 }
 
-// readObject decodes a request body that has only the given members.
-func readObject(w http.ResponseWriter, r *http.Request, members ...member) error {
+// readJSON reads a request body for decodeBody.
+func (s session) readJSON(w http.ResponseWriter, r *http.Request) ([]byte, error) {
 	mediaType, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type"))
 	if mediaType != "application/json" || !strings.EqualFold(cmp.Or(r.Header.Get("Content-Encoding"), "identity"), "identity") {
-		return &refusal{http.StatusUnsupportedMediaType, "unsupported_media_type", "The request body must be uncompressed JSON, sent with Content-Type: application/json."}
+		return nil, &refusal{http.StatusUnsupportedMediaType, "unsupported_media_type", "The request body must be uncompressed JSON, sent with Content-Type: application/json."}
 	}
-	body, err := readBody(w, r)
-	if err != nil {
-		return err
-	}
+	return httpserver.ReadBody(w, r, maxBodyBytes, s.memory)
+}
+
+// decodeBody decodes a request body that has only the given members.
+func decodeBody(body []byte, members ...member) error {
 	body = bytes.TrimPrefix(body, []byte("\ufeff")) // Windows editors add a byte order mark
 	if broken, ok := errors.AsType[*strictjson.Error](strictjson.Check(body, strictjson.Limits{})); ok {
 		return &refusal{http.StatusBadRequest, "invalid_json", fmt.Sprintf("The request body %s (at byte %d).", broken.Rule, broken.Offset)}
@@ -275,7 +303,11 @@ func decodeObject(prefix string, object []byte, members []member) error {
 			}
 			return invalid(field, "must have only these members: "+strings.Join(names, ", "))
 		}
-		if m := members[i]; m.into != nil && json.Unmarshal(value, m.into) != nil {
+		switch m := members[i]; {
+		case m.into == nil:
+		case m.most > 0 && strictjson.LongerThan(value, m.most):
+			return tooMany(prefix+m.name, m.most)
+		case json.Unmarshal(value, m.into) != nil:
 			return invalid(prefix+m.name, m.rule)
 		}
 	}
@@ -283,15 +315,19 @@ func decodeObject(prefix string, object []byte, members []member) error {
 }
 
 // respond writes the result of a database call as JSON.
-func respond[T any](h *handler, w http.ResponseWriter, r *http.Request, timeout time.Duration, call func(context.Context) (T, error)) error {
-	var result T
-	err := limited(r.Context(), h.tokens, timeout, func(ctx context.Context) (err error) {
-		result, err = call(ctx)
-		return err
+func respond[T any](h *handler, w http.ResponseWriter, r *http.Request, s session, timeout time.Duration, call func(context.Context) (T, error)) error {
+	var response bytes.Buffer
+	err := s.run(r.Context(), h.tokens, timeout, func(ctx context.Context) error {
+		result, err := call(ctx)
+		if err != nil {
+			return err
+		}
+		_ = json.NewEncoder(&response).Encode(result) // the results have only strings, numbers, times and valid JSON
+		return s.keep(r, response.Cap())
 	})
 	if err == nil {
 		w.Header().Set("Content-Type", "application/json")
-		_ = json.NewEncoder(w).Encode(result) // fails only if the client has disconnected
+		_, _ = response.WriteTo(w) // fails only if the client has disconnected
 	}
 	return err
 }
@@ -324,24 +360,27 @@ func (h *handler) inbox(w http.ResponseWriter, r *http.Request, s session) error
 	if err != nil {
 		return err
 	}
-	return respond(h, w, r, requestTimeout, func(ctx context.Context) (InboxPage, error) { return s.c.Inbox(ctx, s.id, p) })
+	return respond(h, w, r, s, requestTimeout, func(ctx context.Context) (InboxPage, error) { return s.c.Inbox(ctx, s.id, p) })
 }
 
 func (h *handler) mark(w http.ResponseWriter, r *http.Request, s session) error {
-	var state State
-	var ids []uuid.UUID
-	var upTo string
-	err := readObject(w, r, member{"state", &state, "must be a string"}, member{"ids", &ids, "must be an array of item IDs"},
-		member{"upTo", &upTo, "must be a string"})
+	body, err := s.readJSON(w, r)
 	if err != nil {
 		return err
 	}
 	type marked struct {
 		Changed int `json:"changed"`
 	}
-	return respond(h, w, r, markTimeout, func(ctx context.Context) (marked, error) {
-		changed, err := s.c.Mark(ctx, s.id, state, Selection{IDs: ids, UpTo: upTo})
-		return marked{changed}, err
+	return respond(h, w, r, s, markTimeout, func(ctx context.Context) (m marked, err error) {
+		var state State
+		var selection Selection
+		err = decodeBody(body, member{name: "state", into: &state, rule: "must be a string"},
+			member{name: "ids", into: &selection.IDs, rule: "must be an array of item IDs", most: maxMarkedIDs},
+			member{name: "upTo", into: &selection.UpTo, rule: "must be a string"})
+		if err == nil {
+			m.Changed, err = s.c.Mark(ctx, s.id, state, selection)
+		}
+		return m, err
 	})
 }
 
@@ -350,28 +389,40 @@ type preferenceList struct {
 }
 
 func (h *handler) preferences(w http.ResponseWriter, r *http.Request, s session) error {
-	return respond(h, w, r, requestTimeout, func(ctx context.Context) (preferenceList, error) {
+	return respond(h, w, r, s, requestTimeout, func(ctx context.Context) (preferenceList, error) {
 		list, err := s.c.Preferences(ctx, s.id)
 		return preferenceList{list}, err
 	})
 }
 
 func (h *handler) setPreferences(w http.ResponseWriter, r *http.Request, s session) error {
-	var objects []json.RawMessage
-	if err := readObject(w, r, member{"preferences", &objects, "must be an array"}); err != nil {
+	body, err := s.readJSON(w, r)
+	if err != nil {
 		return err
 	}
-	if len(objects) > maxPreferences {
-		return tooMany("preferences", maxPreferences)
+	return respond(h, w, r, s, requestTimeout, func(ctx context.Context) (preferenceList, error) {
+		changes, err := decodeChanges(body)
+		if err != nil {
+			return preferenceList{}, err
+		}
+		list, err := s.c.SetPreferences(ctx, s.id, changes...)
+		return preferenceList{list}, err
+	})
+}
+
+func decodeChanges(body []byte) ([]Preference, error) {
+	var objects []json.RawMessage
+	if err := decodeBody(body, member{name: "preferences", into: &objects, rule: "must be an array", most: maxPreferences}); err != nil {
+		return nil, err
 	}
 	changes := make([]Preference, len(objects))
 	for i, object := range objects {
 		var enabled *bool
 		prefix := fmt.Sprintf("preferences[%d].", i)
 		err := decodeObject(prefix, object, []member{
-			{"category", &changes[i].Category, "must be a string"},
-			{"channel", &changes[i].Channel, "must be a string"},
-			{"enabled", &enabled, "must be true or false"},
+			{name: "category", into: &changes[i].Category, rule: "must be a string"},
+			{name: "channel", into: &changes[i].Channel, rule: "must be a string"},
+			{name: "enabled", into: &enabled, rule: "must be true or false"},
 			// A client may send back an entry of the response.
 			{name: "title"},
 			{name: "essential"},
@@ -379,12 +430,9 @@ func (h *handler) setPreferences(w http.ResponseWriter, r *http.Request, s sessi
 			{name: "blocked"},
 		})
 		if err != nil || enabled == nil {
-			return cmp.Or(err, invalid(prefix+"enabled", "is required"))
+			return nil, cmp.Or(err, invalid(prefix+"enabled", "is required"))
 		}
 		changes[i].Enabled = *enabled
 	}
-	return respond(h, w, r, requestTimeout, func(ctx context.Context) (preferenceList, error) {
-		list, err := s.c.SetPreferences(ctx, s.id, changes...)
-		return preferenceList{list}, err
-	})
+	return changes, nil
 }

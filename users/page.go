@@ -11,6 +11,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/policy/optout"
+	"github.com/notifyq/notifyq/internal/server/httpserver"
 )
 
 //go:embed page.html
@@ -39,38 +40,64 @@ type viewBox struct {
 
 // page changes nothing on GET, because mail filters open links.
 func (h *handler) page(w http.ResponseWriter, r *http.Request) {
-	v, err := h.pageView(w, r)
-	if err != nil {
-		v = errorView(h.problem(r.Context(), err).Status)
+	if err := h.servePage(w, r); err != nil {
+		errorView(h.problem(r.Context(), err).Status).write(w)
 	}
+}
+
+func (v view) write(w http.ResponseWriter) {
 	v.Nonce = optout.WritePageHeader(w, v.status)
 	_ = pageTemplate().Execute(w, v) // fails only if the client has disconnected
 }
 
-func (h *handler) pageView(w http.ResponseWriter, r *http.Request) (v view, err error) {
+// size estimates the memory that v holds while it is written.
+func (v view) size() (size int) {
+	const boxBytes, groupBytes = 256, 512
+	for _, group := range v.Groups {
+		size += groupBytes + boxBytes*len(group.Boxes)
+	}
+	return size
+}
+
+func (h *handler) servePage(w http.ResponseWriter, r *http.Request) error {
 	cr, ok := parseCredential(kindLink, strings.TrimRight(r.PathValue("link"), ".,;:!)]> ")) // links in plain text pick up punctuation
 	if !ok {
-		return v, notifyq.ErrNotFound
+		return notifyq.ErrNotFound
 	}
 	s, err := h.authenticate(r.Context(), h.links, cr)
 	if err != nil {
-		return v, err
-	}
-	var form url.Values
-	if r.Method == http.MethodPost {
-		body, err := readBody(w, r)
-		if err != nil {
-			return v, err
-		}
-		if form, _ = url.ParseQuery(string(body)); len(body) == 0 && r.PostForm != nil { // middleware has consumed the form
-			form = r.PostForm
-		}
-	}
-	err = limited(r.Context(), h.links, requestTimeout, func(ctx context.Context) (err error) {
-		v, err = s.submit(ctx, cr.subject(), form)
 		return err
+	}
+	defer s.memory.Release()
+	var body []byte
+	if r.Method == http.MethodPost {
+		if body, err = httpserver.ReadBody(w, r, maxBodyBytes, s.memory); err != nil {
+			return err
+		}
+	}
+	var v view
+	err = s.run(r.Context(), h.links, requestTimeout, func(ctx context.Context) (err error) {
+		if v, err = s.submit(ctx, cr.subject(), pageForm(r, body)); err != nil {
+			return err
+		}
+		return s.keep(r, v.size())
 	})
-	return v, err
+	if err == nil {
+		v.write(w)
+	}
+	return err
+}
+
+// pageForm returns nil unless the request is a POST.
+func pageForm(r *http.Request, body []byte) url.Values {
+	switch {
+	case r.Method != http.MethodPost:
+		return nil
+	case len(body) == 0 && r.PostForm != nil: // middleware has consumed the form
+		return r.PostForm
+	}
+	form, _ := url.ParseQuery(string(body)) // it refuses more than 10,000 fields before it allocates them
+	return form
 }
 
 // submit applies a form, which is nil for a GET request, and returns the resulting page.
@@ -203,7 +230,7 @@ func errorView(status int) view {
 	switch {
 	case status == http.StatusUnauthorized:
 		return view{status: http.StatusNotFound, Title: "This link is not valid", Text: "Check that you copied the whole link, or use the link in another message."}
-	case status >= http.StatusInternalServerError:
+	case status >= http.StatusInternalServerError, status == http.StatusTooManyRequests:
 		return view{status: status, Title: "We could not complete your request", Text: "Please reload this page in a few minutes."}
 	}
 	return view{status: status, Title: "We could not read your request", Text: "Nothing was changed. Please open the link again."}

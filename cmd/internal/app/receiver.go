@@ -40,6 +40,8 @@ func refuseEvent(w http.ResponseWriter, r *http.Request, status int, detail stri
 		code = "body_too_large"
 	case http.StatusUnsupportedMediaType:
 		code = "unsupported_media_type"
+	case http.StatusTooManyRequests:
+		code = "too_many_requests"
 	case http.StatusServiceUnavailable:
 		code = "database_unavailable"
 	}

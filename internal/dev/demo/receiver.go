@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"mime"
 	"net/http"
@@ -18,6 +17,8 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/notifyq/notifyq/internal/server/httpserver"
+	"github.com/notifyq/notifyq/internal/server/quota"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/store/schema"
 	"github.com/notifyq/notifyq/internal/wire/signature"
@@ -43,6 +44,7 @@ type Receiver struct {
 	logger *slog.Logger
 	refuse func(w http.ResponseWriter, r *http.Request, status int, detail string)
 	sql    statements
+	memory *quota.Total // unless the API serves the request
 }
 
 // ReceiverConfig configures NewReceiver.
@@ -66,7 +68,7 @@ func NewReceiver(pool *pgxpool.Pool, cfg ReceiverConfig) (*Receiver, error) {
 	if !schema.ValidName(cfg.Schema) {
 		return nil, &schema.Error{Problem: schema.NameInvalid, Schema: cfg.Schema}
 	}
-	r := &Receiver{pool: pool, logger: cfg.Logger, refuse: cfg.Refuse, sql: render(cfg.Schema)}
+	r := &Receiver{pool: pool, logger: cfg.Logger, refuse: cfg.Refuse, sql: render(cfg.Schema), memory: quota.New(httpserver.OwnMemoryBytes)}
 	if r.refuse == nil {
 		r.refuse = writeProblem
 	}
@@ -128,8 +130,8 @@ func (r *Receiver) Stats(ctx context.Context) (stats ReceiverStats, err error) {
 	return stats, nil
 }
 
-// ServeHTTP responds with 200 and {"duplicate": bool, "redeliveries": n}, or with a problem: 400, 401, 405, 413, 415, or
-// 503 while the database is unavailable.
+// ServeHTTP responds with 200 and {"duplicate": bool, "redeliveries": n}, or with a problem: 400, 401, 405, 413, 415,
+// 429, or 503 while the database is unavailable.
 func (r *Receiver) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	id, refused := r.accept(w, req)
 	if refused != nil {
@@ -156,13 +158,17 @@ func (r *Receiver) accept(w http.ResponseWriter, req *http.Request) (uuid.UUID, 
 	if kind, _, err := mime.ParseMediaType(req.Header.Get("Content-Type")); err != nil || kind != "application/json" {
 		return uuid.Nil, &problem{http.StatusUnsupportedMediaType, "Content-Type must be application/json"}
 	}
-	body, err := io.ReadAll(http.MaxBytesReader(w, req.Body, maxBodyBytes))
-	var tooLarge *http.MaxBytesError
-	switch {
-	case errors.As(err, &tooLarge):
+	memory := httpserver.Memory(req.Context(), r.memory).Part(httpserver.Anonymous, "demo")
+	defer memory.Release()
+	body, err := httpserver.ReadBody(w, req, maxBodyBytes, memory)
+	switch broken, ok := errors.AsType[*httpserver.BodyError](err); {
+	case ok && broken.Status == http.StatusRequestEntityTooLarge:
 		return uuid.Nil, &problem{http.StatusRequestEntityTooLarge, "the body is too large"}
-	case err != nil:
+	case ok:
 		return uuid.Nil, &problem{http.StatusBadRequest, "the body can't be read"}
+	case err != nil:
+		w.Header().Set("Retry-After", retryAfter)
+		return uuid.Nil, &problem{http.StatusTooManyRequests, "too many events are being received"}
 	}
 	if err := r.verify(req.Header, body); err != nil {
 		return uuid.Nil, &problem{http.StatusUnauthorized, err.Error()}

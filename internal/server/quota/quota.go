@@ -26,6 +26,7 @@ type Total struct {
 	mu    sync.Mutex
 	used  int64
 	held  map[string]int64 // by key, without zero entries
+	inner map[string]int64 // by path below a key, without zero entries
 	lines []*line          // non-empty queues in round-robin order
 }
 
@@ -41,7 +42,9 @@ type waiter struct {
 }
 
 // New divides size.
-func New(size int64) *Total { return &Total{size: size, held: make(map[string]int64)} }
+func New(size int64) *Total {
+	return &Total{size: size, held: make(map[string]int64), inner: make(map[string]int64)}
+}
 
 // NewTurns returns a Total for a resource that is held only briefly. It keeps only spare free, for keys that hold
 // nothing, and divides the rest equally.
@@ -53,23 +56,52 @@ func NewTurns(size, spare int64) *Total {
 
 // Part is what one request of a key holds. It is for one goroutine.
 type Part struct {
-	of   *Total
-	key  string
-	held int64
+	of    *Total
+	key   string
+	paths []string // below key, outermost first
+	held  int64
 }
 
-// Part returns an empty allocation for key.
-func (t *Total) Part(key string) *Part { return &Part{of: t, key: key} }
+// Part returns an empty allocation for key. Further names, such as a tenant and its user, divide the key's share by the same
+// rule: a lone user gets half of the tenant's half. Such a Part must not Wait.
+func (t *Total) Part(key string, within ...string) *Part {
+	p := &Part{of: t, key: key}
+	for _, name := range within {
+		key += "\x00" + name
+		p.paths = append(p.paths, key)
+	}
+	return p
+}
 
 // Take acquires n more without waiting, or returns ErrShare or ErrFull.
 func (p *Part) Take(n int64) error {
 	p.of.mu.Lock()
 	defer p.of.mu.Unlock()
-	if !p.of.allows(p.key, n) {
-		return p.of.reason(p.key, n)
+	if err := p.refusal(n); err != nil {
+		return err
 	}
 	p.add(n)
 	return nil
+}
+
+// refusal applies the limit of each level. Only the innermost one is the caller's own share.
+func (p *Part) refusal(n int64) (err error) {
+	t := p.of
+	if !t.allows(p.key, n) {
+		err = t.reason(p.key, n)
+	}
+	outer := t.held[p.key]
+	share := (t.size - t.used + outer) / 2
+	for _, path := range p.paths {
+		held := t.inner[path]
+		if share = (share - outer + held) / 2; held > 0 && held+n > share {
+			err = ErrShare
+		} else if err != nil {
+			err = ErrFull
+		}
+		outer = held
+	}
+	return err
 }
 
 // Add acquires n more regardless of the limit, for work that can no longer be rejected.
@@ -82,6 +114,11 @@ func (p *Part) Add(n int64) {
 func (p *Part) add(n int64) {
 	p.of.hold(p.key, n)
 	p.held += n
+	for _, path := range p.paths {
+		if p.of.inner[path] += n; p.of.inner[path] == 0 {
+			delete(p.of.inner, path)
+		}
+	}
 }
 
 // Wait blocks until it acquires n more, capped at the total size. It returns context.Canceled if ctx is cancelled, and
@@ -110,8 +147,7 @@ func (p *Part) Release() {
 	}
 	p.of.mu.Lock()
 	defer p.of.mu.Unlock()
-	p.of.hold(p.key, -p.held)
-	p.held = 0
+	p.add(-p.held)
 	p.of.serve()
 }
 

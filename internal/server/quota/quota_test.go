@@ -2,6 +2,7 @@ package quota
 
 import (
 	"context"
+	"strconv"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -10,8 +11,8 @@ import (
 )
 
 // fill takes one unit at a time until Take fails.
-func fill(t *Total, key string) (taken int, err error) {
-	for p := t.Part(key); ; taken++ {
+func fill(t *Total, key string, within ...string) (taken int, err error) {
+	for p := t.Part(key, within...); ; taken++ {
 		if err = p.Take(1); err != nil {
 			return taken, err
 		}
@@ -31,6 +32,34 @@ func TestEachKeyLeavesCapacityForTheNext(t *testing.T) {
 	_, err := fill(total, "d")
 	require.ErrorIs(t, err, ErrFull, "it has less than a fifth")
 	require.ErrorIs(t, total.Part("new").Take(50), ErrFull)
+}
+
+func TestNamesWithinAKeyDivideItsShare(t *testing.T) {
+	t.Parallel()
+	total := New(1024)
+	taken, err := fill(total, "users", "acme", "ann")
+	require.Equal(t, 128, taken)
+	require.ErrorIs(t, err, ErrShare)
+	for user := range 100 {
+		more, _ := fill(total, "users", "acme", strconv.Itoa(user))
+		taken += more
+	}
+	require.Equal(t, 256, taken, "the tenant's share")
+	require.ErrorIs(t, total.Part("users", "acme", "new").Take(1), ErrFull, "others hold the tenant's share")
+
+	for tenant := range 500 {
+		more, _ := fill(total, "users", strconv.Itoa(tenant), "ann")
+		taken += more
+	}
+	require.Equal(t, 512, taken, "the key's share")
+	taken, _ = fill(total, "other")
+	require.Equal(t, 256, taken)
+
+	total = New(8)
+	p := total.Part("users", "acme", "ann")
+	p.Add(2)
+	p.Release()
+	require.Empty(t, total.inner)
 }
 
 func TestReleasedCapacityIsAvailableToOtherKeys(t *testing.T) {

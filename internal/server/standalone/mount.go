@@ -37,7 +37,7 @@ func (h *Handler) mount() {
 			Tags:        []string{"webhooks"},
 		}, map[int]string{http.StatusOK: "Received"}, []int{
 			http.StatusBadRequest, http.StatusUnauthorized, http.StatusRequestEntityTooLarge, http.StatusUnsupportedMediaType,
-			http.StatusServiceUnavailable,
+			http.StatusTooManyRequests, http.StatusServiceUnavailable,
 		}},
 	} {
 		if m.handler != nil {

@@ -33,6 +33,16 @@ func Elements(array []byte) iter.Seq2[int, []byte] {
 	}
 }
 
+// LongerThan reports whether a valid JSON value is an array of more than n elements. It does not allocate.
+func LongerThan(value []byte, n int) bool {
+	for i := range Elements(value) {
+		if i == n {
+			return true
+		}
+	}
+	return false
+}
+
 // Unquote returns the content of a valid JSON string. If it has no escapes, the result is a slice of quoted.
 func Unquote(quoted []byte) []byte {
 	content := quoted[1 : len(quoted)-1]

@@ -2,48 +2,92 @@ package strictjson
 
 import (
 	"bytes"
+	"hash/maphash"
 	"unicode/utf16"
 	"unicode/utf8"
 )
 
-// nameSet holds the unescaped member names of one object. Up to fewNames, which covers nearly every object, it uses a
-// linear search and does not allocate. Beyond that, a map keeps the total time linear.
+// nameSet holds the member names of one object, as the offsets of their contents in the input. Up to fewNames, which covers
+// nearly every object, it uses a linear search and does not allocate. Beyond that, a hash table keeps the total time linear.
+// A map of strings would take six times the size of the input.
 type nameSet struct {
-	few   [fewNames][]byte
+	few   [fewNames]struct{ at, hash uint32 }
 	count int
-	many  map[string]struct{}
+	many  []uint32 // open addressing; 0 is a free slot
 }
 
 const fewNames = 16
 
-// add reports whether name is new.
-func (s *nameSet) add(name []byte) bool {
-	if s.many != nil {
-		return s.addToMany(name)
+var nameSeed = maphash.MakeSeed()
+
+// isName reports whether the validated string whose content starts raw is name. It stops at the first difference.
+func isName(raw, name []byte) bool {
+	for same := true; same; {
+		if raw[0] == '"' {
+			return len(name) == 0
+		}
+		next, size := raw[:1], 1
+		if raw[0] == '\\' {
+			var r rune
+			r, size = unescape(raw)
+			next = utf8.AppendRune(make([]byte, 0, utf8.UTFMax), r)
+		}
+		name, same = bytes.CutPrefix(name, next)
+		raw = raw[size:]
 	}
-	for _, known := range s.few[:s.count] {
-		if bytes.Equal(known, name) {
+	return false
+}
+
+// add reports whether name, the unescaped content at b[at], is new.
+func (s *nameSet) add(b []byte, at uint32, name []byte) bool {
+	hash := uint32(maphash.Bytes(nameSeed, name))
+	if s.count++; s.count <= fewNames {
+		for _, known := range s.few[:s.count-1] {
+			if known.hash == hash && isName(b[known.at:], name) {
+				return false
+			}
+		}
+		s.few[s.count-1].at, s.few[s.count-1].hash = at, hash
+		return true
+	}
+	if 4*s.count > 3*len(s.many) {
+		s.grow(b)
+	}
+	i := s.slot(hash)
+	for ; s.many[i] != 0; i = s.slot(i + 1) {
+		if isName(b[s.many[i]:], name) {
 			return false
 		}
 	}
-	if s.count < fewNames {
-		s.few[s.count] = name
-		s.count++
-		return true
-	}
-	s.many = make(map[string]struct{}, 4*fewNames)
-	for _, known := range s.few {
-		s.many[string(known)] = struct{}{}
-	}
-	return s.addToMany(name)
+	s.many[i] = at
+	return true
 }
 
-func (s *nameSet) addToMany(name []byte) bool {
-	if _, known := s.many[string(name)]; known {
-		return false
+func (s *nameSet) slot(hash uint32) uint32 { return hash & uint32(len(s.many)-1) }
+
+func (s *nameSet) grow(b []byte) {
+	old := s.many
+	s.many = make([]uint32, max(2*len(old), 4*fewNames))
+	if old == nil {
+		for _, known := range s.few {
+			s.place(known.at, known.hash)
+		}
 	}
-	s.many[string(name)] = struct{}{}
-	return true
+	var name []byte
+	for _, at := range old {
+		if at != 0 {
+			name = appendUnescaped(name[:0], b[at:closingQuote(b, int(at)-1)])
+			s.place(at, uint32(maphash.Bytes(nameSeed, name)))
+		}
+	}
+}
+
+func (s *nameSet) place(at, hash uint32) {
+	i := s.slot(hash)
+	for s.many[i] != 0 {
+		i = s.slot(i + 1)
+	}
+	s.many[i] = at
 }
 
 // appendUnescaped appends the unescaped content of a validated string.

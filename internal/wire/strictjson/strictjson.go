@@ -7,9 +7,11 @@ package strictjson
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
+	"math"
 	"math/bits"
 	"strconv"
 	"unicode/utf8"
@@ -17,7 +19,8 @@ import (
 
 // Limits bound what Check accepts.
 type Limits struct {
-	// MaxBytes limits the input length, including surrounding white space. Zero means no limit.
+	// MaxBytes limits the input length, including surrounding white space. Zero means 2 GiB, which is also the most
+	// that Check supports.
 	MaxBytes int
 	// MaxDepth is how deep values may be nested. The root is depth 1, whether scalar, array or object, and each array
 	// or object inside another adds one: 1, [] and [1] have depth 1, [[]] has depth 2. Zero means DefaultMaxDepth.
@@ -59,10 +62,10 @@ func (e *Error) Error() string {
 // (compared after unescaping), and numbers that a double can't hold: 1e400 is refused, while 1e-400, which rounds to
 // zero, and digits beyond a double's precision are not. Every error is an *Error.
 //
-// It takes linear time, and allocates only for objects of more than 16 members and for names with escapes.
+// It takes linear time, and allocates only for objects of more than 16 members, more than 8 levels and names with escapes.
 func Check(b []byte, limits Limits) error {
-	if limits.MaxBytes != 0 && len(b) > limits.MaxBytes {
-		return &Error{Rule: "must be at most " + strconv.Itoa(limits.MaxBytes) + " bytes", Offset: limits.MaxBytes}
+	if most := cmp.Or(limits.MaxBytes, math.MaxInt32); len(b) > most {
+		return &Error{Rule: "must be at most " + strconv.Itoa(most) + " bytes", Offset: most}
 	}
 	if bytes.HasPrefix(b, []byte("\xef\xbb\xbf")) {
 		return &Error{Rule: RuleBOM}
@@ -75,7 +78,7 @@ func Check(b []byte, limits Limits) error {
 	if c.pos == len(b) {
 		return c.fail(RuleEmpty, c.pos)
 	}
-	if err := c.value(1); err != nil {
+	if err := c.value(); err != nil {
 		return err
 	}
 	c.space()
@@ -88,8 +91,7 @@ func Check(b []byte, limits Limits) error {
 // Valid is json.Valid, but much faster for long strings.
 func Valid(b []byte) bool { return Check(b, Limits{}) == nil || json.Valid(b) }
 
-// checker scans the input once. Its methods start at pos and advance it past what they read. The recursion is bounded
-// by maxDepth.
+// checker scans the input once. Its methods start at pos and advance it past what they read.
 type checker struct {
 	b        []byte
 	pos      int
@@ -123,13 +125,54 @@ func isSpace(b byte) bool {
 	return b == ' ' || b == '\n' || b == '\t' || b == '\r'
 }
 
-// value reads one value of the given depth, without white space around it.
-func (c *checker) value(depth int) error {
+// container is an array or object that has begun.
+type container struct {
+	end   byte
+	names nameSet
+}
+
+// value reads one value, without white space around it. It does not recurse, because a few kilobytes of nested objects would
+// leave the goroutine of their connection with a stack of a megabyte.
+func (c *checker) value() error {
+	open := make([]container, 0, 8)
+	for {
+		var more bool
+		var err error
+		if b := c.peek(); b != '{' && b != '[' {
+			err = c.scalar()
+		} else if len(open) >= c.maxDepth {
+			err = c.tooDeep()
+		} else if end := b + '}' - '{'; c.begin(end) { // the brackets are as far apart as the braces
+			open, more = append(open, container{end: end}), true
+		}
+		for err == nil && !more && len(open) > 0 {
+			if more, err = c.next(open[len(open)-1].end); !more {
+				open = open[:len(open)-1]
+			}
+		}
+		if err != nil || !more {
+			return err
+		}
+		if inner := &open[len(open)-1]; inner.end == '}' {
+			if err := c.name(&inner.names); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+// begin enters an array or object, and reports whether it has elements. Otherwise it also reads the end byte.
+func (c *checker) begin(end byte) bool {
+	c.pos++
+	if c.space(); c.peek() != end {
+		return true
+	}
+	c.pos++
+	return false
+}
+
+func (c *checker) scalar() error {
 	switch c.peek() {
-	case '{':
-		return c.object(depth)
-	case '[':
-		return c.array(depth)
 	case '"':
 		_, err := c.text()
 		return err
@@ -154,29 +197,8 @@ func (c *checker) word(word string) error {
 	return nil
 }
 
-func (c *checker) object(depth int) error {
-	if depth > c.maxDepth {
-		return c.tooDeep()
-	}
-	c.pos++
-	c.space()
-	if c.peek() == '}' {
-		c.pos++
-		return nil
-	}
-	var names nameSet
-	for {
-		if err := c.member(depth, &names); err != nil {
-			return err
-		}
-		if more, err := c.next('}'); !more {
-			return err
-		}
-	}
-}
-
-// member reads a name, which it puts into names, a colon and a value.
-func (c *checker) member(depth int, names *nameSet) error {
+// name reads a member's name, which it puts into names, and the colon.
+func (c *checker) name(names *nameSet) error {
 	start := c.pos
 	if c.peek() != '"' {
 		return c.fail(RuleSyntax, start)
@@ -189,7 +211,7 @@ func (c *checker) member(depth int, names *nameSet) error {
 	if escaped {
 		name = appendUnescaped(nil, name)
 	}
-	if !names.add(name) {
+	if !names.add(c.b, uint32(start+1), name) {
 		return c.fail(RuleDuplicate, start)
 	}
 	c.space()
@@ -198,27 +220,7 @@ func (c *checker) member(depth int, names *nameSet) error {
 	}
 	c.pos++
 	c.space()
-	return c.value(depth + 1)
-}
-
-func (c *checker) array(depth int) error {
-	if depth > c.maxDepth {
-		return c.tooDeep()
-	}
-	c.pos++
-	c.space()
-	if c.peek() == ']' {
-		c.pos++
-		return nil
-	}
-	for {
-		if err := c.value(depth + 1); err != nil {
-			return err
-		}
-		if more, err := c.next(']'); !more {
-			return err
-		}
-	}
+	return nil
 }
 
 func (c *checker) tooDeep() error {

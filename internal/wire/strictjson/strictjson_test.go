@@ -247,6 +247,24 @@ func TestCheckOfOrdinaryPayloadsAllocatesNothing(t *testing.T) {
 	}
 }
 
+func TestEveryNameOfAWideObjectIsRemembered(t *testing.T) {
+	t.Parallel()
+	const members = 200
+	var object strings.Builder
+	for i := range members {
+		fmt.Fprintf(&object, `"%s%d":0,`, []string{`é\"`, `\u00e9\"`}[i%2], i)
+	}
+	if err := Check([]byte("{"+object.String()+`"é\"":0}`), Limits{}); err != nil {
+		t.Fatal(err)
+	}
+	for i := range members {
+		err := Check(fmt.Appendf(nil, `{%s"é\u0022%d":0}`, object.String(), i), Limits{})
+		if broken, ok := errors.AsType[*Error](err); !ok || broken.Rule != RuleDuplicate {
+			t.Errorf("member %d: %v", i, err)
+		}
+	}
+}
+
 func wideObject(members int) string {
 	var b bytes.Buffer
 	b.WriteByte('{')

@@ -1,0 +1,115 @@
+package httpserver
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net"
+	"net/http"
+	"strconv"
+
+	"github.com/notifyq/notifyq/internal/server/quota"
+)
+
+// Keys in the memory budget for callers without an API key. Anybody can multiply such callers, so each kind shares one key,
+// which gets at most half of the budget. No actor has these names.
+const (
+	EndUsers  = "\x00users"
+	Anonymous = "\x00anonymous"
+)
+
+// OwnMemoryBytes is the budget of a handler that is mounted outside the API. It has one key, so it uses at most half.
+const OwnMemoryBytes = 64 << 20
+
+type memoryKey struct{}
+
+// WithMemory makes the handlers of a request charge their bodies to budget.
+func WithMemory(ctx context.Context, budget *quota.Total) context.Context {
+	return context.WithValue(ctx, memoryKey{}, budget)
+}
+
+// Memory returns the budget of the API that serves the request, or else own.
+func Memory(ctx context.Context, own *quota.Total) *quota.Total {
+	if budget, ok := ctx.Value(memoryKey{}).(*quota.Total); ok {
+		return budget
+	}
+	return own
+}
+
+// BodyError is the response to a body that is too large, too slow or incomplete.
+type BodyError struct {
+	Status       int
+	Code, Detail string
+}
+
+func (e *BodyError) Error() string { return e.Detail }
+
+// ReadBody reads a body of at most limit bytes. It charges memory before each allocation and only as bytes arrive, so a large
+// Content-Length alone reserves nothing. Its error is a *BodyError, quota.ErrShare or quota.ErrFull. The response then
+// closes the connection, so that it need not wait for the rest of the body.
+func ReadBody(w http.ResponseWriter, r *http.Request, limit int64, memory *quota.Part) ([]byte, error) {
+	return ReadBodyStart(w, r, limit, limit, memory)
+}
+
+// ReadSmallBody reads up to 8 KiB outside the budget, so that no other caller can make it fail. The connection's own buffers are
+// as large, and the connection limit bounds both.
+func ReadSmallBody(w http.ResponseWriter, r *http.Request) ([]byte, error) {
+	const limit = 8 << 10
+	return ReadBody(w, r, limit, quota.New(4*limit).Part(""))
+}
+
+// ReadBodyStart is like ReadBody, but discards all except the first keep bytes.
+func ReadBodyStart(w http.ResponseWriter, r *http.Request, keep, limit int64, memory *quota.Part) (body []byte, err error) {
+	if r.ContentLength > limit {
+		err = &http.MaxBytesError{Limit: limit}
+	} else {
+		body, err = read(http.MaxBytesReader(w, r.Body, limit), r.ContentLength, keep, memory)
+	}
+	if err == nil {
+		return body, nil
+	}
+	w.Header().Set("Connection", "close")
+	_, large := errors.AsType[*http.MaxBytesError](err)
+	switch network, ok := errors.AsType[net.Error](err); {
+	case errors.Is(err, quota.ErrShare), errors.Is(err, quota.ErrFull):
+		return nil, err
+	case large:
+		return nil, &BodyError{http.StatusRequestEntityTooLarge, "body_too_large", "The request body must be at most " + strconv.FormatInt(limit, 10) + " bytes."}
+	case ok && network.Timeout():
+		return nil, &BodyError{http.StatusRequestTimeout, "request_timeout", "Timed out reading the request body."}
+	default: // the client disconnected or sent malformed chunks
+		return nil, &BodyError{http.StatusBadRequest, "incomplete_body", "The request body is incomplete."}
+	}
+}
+
+// read doubles its buffer up to the expected length, plus one byte to detect the end.
+func read(from io.Reader, announced, keep int64, memory *quota.Part) (body []byte, err error) {
+	const least = 4 << 10
+	for err == nil {
+		if int64(len(body)) > keep {
+			_, err = io.Copy(io.Discard, from)
+			return body[:keep], err
+		}
+		if full := int64(cap(body)); len(body) == cap(body) {
+			expected := keep
+			if announced >= full { // a chunked body announces nothing, and middleware may have decompressed the body
+				expected = min(announced, keep)
+			}
+			size := max(2*full, least)
+			if size >= expected {
+				size = expected + 1
+			}
+			if err := memory.Take(size - full); err != nil {
+				return nil, err
+			}
+			body = append(make([]byte, 0, size), body...)
+		}
+		var n int
+		n, err = from.Read(body[len(body):cap(body)])
+		body = body[:len(body)+n]
+	}
+	if !errors.Is(err, io.EOF) {
+		return nil, err
+	}
+	return body[:min(int64(len(body)), keep)], nil
+}
