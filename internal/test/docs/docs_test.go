@@ -79,8 +79,8 @@ var (
 	codeSpan = regexp.MustCompile("`[^`\n]+`")
 	// A folder in capitals, as in VERSION/data.sql, is a placeholder.
 	fileName = regexp.MustCompile("^`(?:[A-Z]+/)?([\\w.][\\w./-]*\\.(?:go|sql|md|yaml|json|sh))`$")
-	// A path starts with one of the repository's folders, and ends before a placeholder such as NAME or a wildcard.
-	rootedPath = regexp.MustCompile("[\\s`](?:\\./)?((?:\\.ci|cmd|deploy|docs|examples|internal|migrate|providers|publishers|testdata)(?:/[a-z\\d_][a-z\\d_.-]*)+)")
+	// A path starts with one of the repository's folders, and ends before a placeholder such as NAME. It may contain a wildcard.
+	rootedPath = regexp.MustCompile("[\\s`](?:\\./)?((?:\\.ci|cmd|deploy|docs|examples|internal|migrate|providers|publishers|testdata)(?:/[a-z\\d_][a-z\\d_.*-]*)+)")
 )
 
 func TestNamedPathsExist(t *testing.T) {
@@ -93,8 +93,9 @@ func TestNamedPathsExist(t *testing.T) {
 				assert.True(t, strings.Contains(files, "/"+name[1]+"\n"), "%s names %s", page, name[1])
 			}
 			for _, name := range rootedPath.FindAllStringSubmatch(code, -1) {
-				_, err := fs.Stat(repository, strings.TrimRight(name[1], "."))
-				assert.NoError(t, err, "%s names %s", page, name[1])
+				found, err := fs.Glob(repository, strings.TrimRight(name[1], "."))
+				require.NoError(t, err)
+				assert.NotEmpty(t, found, "%s names %s", page, name[1])
 			}
 		}
 	}
